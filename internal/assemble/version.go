@@ -24,6 +24,9 @@ func versionFunc(p *plan.Plan, name string) func() [16]byte {
 		document, _ := json.Marshal(r.Document) // cannot fail for these settings
 		// Hash the role's fingerprint, its settings for JSON documents, and r.OK, the exit codes that count as success.
 		fmt.Fprintln(sum, p.File().RoleFingerprint(name).Digest, string(document), r.OK)
+		if r.Accept != "" { // A journal holds outputs after their merge, which the filter cannot check again.
+			fmt.Fprintf(sum, "accept %q\n", r.Accept)
+		}
 		if isGoFunc {
 			fmt.Fprintln(sum, p.StepTraits(name).Func, executableVersion())
 		}

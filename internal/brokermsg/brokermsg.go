@@ -4,6 +4,7 @@ package brokermsg
 
 import (
 	"bytes"
+	"strings"
 
 	"weir/internal/base/jsonl"
 )
@@ -39,6 +40,10 @@ const (
 // HeaderDeadLetterID is set on a replayed record, and holds the ID of its dead letter.
 const HeaderDeadLetterID = "weir-dead-id"
 
+// HeaderResponsePrefix, followed by the name of a role with remember, is the header that names the cached response from
+// which a record was made. Its value is a responsecache.Entry.
+const HeaderResponsePrefix = "weir-response-"
+
 // HeaderJobStepPrefix, followed by a role name, is the header that records when and on which node a job's record passed
 // through that role.
 const HeaderJobStepPrefix = "weir-job-step-"
@@ -46,7 +51,7 @@ const HeaderJobStepPrefix = "weir-job-step-"
 // IsOriginHeader reports whether a header only tells later steps where a record came from. Such a header is not part of
 // the message.
 func IsOriginHeader(name string) bool {
-	return name == HeaderFile || name == HeaderFiles || name == HeaderSource || name == HeaderWindow
+	return name == HeaderFile || name == HeaderFiles || name == HeaderSource || name == HeaderWindow || strings.HasPrefix(name, HeaderResponsePrefix)
 }
 
 // The values of HeaderValue.

@@ -38,11 +38,12 @@ internal/responsecache/cachestore  <- topology, stream, consensus, internal/stat
 internal/step, internal/step/*     <- topology, stream, internal/step/*, internal/state, internal/state/operator, internal/state/store, internal/connector/*
 node/post                          <- stream
 node/pipes                         <-
-node/worker                        <- stream, node/post, node/pipes, internal/connector/endpoint
+internal/callfilter                <- stream, internal/step/jq
+node/worker                        <- stream, node/post, node/pipes, internal/callfilter, internal/connector/endpoint
 internal/connector                 <- topology, stream, internal/connector/text, internal/connector/csv
 internal/connector/*               <- topology, stream, stream/wire, internal/connector, internal/connector/*, internal/step/*, node/post, node/pipes, node/worker, internal/jobs, consensus/state
 internal/pipefile/casefile         <- internal/step/jq
-internal/pipefile                  <- topology, internal/pipefile/casefile, internal/connector, internal/connector/*, internal/step, internal/step/window, node/worker
+internal/pipefile                  <- topology, internal/pipefile/casefile, internal/connector, internal/connector/*, internal/step, internal/step/jq, internal/step/kind, internal/step/window, node/worker
 internal/plan                      <- topology, stream, internal/pipefile, internal/connector, internal/connector/*, internal/step, internal/step/window, node/worker
 node/spec                          <- topology, internal/pipefile, internal/plan, internal/connector, internal/connector/*, internal/step, internal/step/*, node/worker
 node/tap, node/sink                <- stream, internal/connector/*, node/spec
@@ -86,7 +87,7 @@ internal/run/supervisor            <- internal/responsecache/cachestore, node, n
 internal/run                       <- topology, node, node/api, node/report, node/spec, node/tap, internal/plan, internal/assemble, internal/connector/kinds, internal/runmonitor, internal/run/ssh, internal/run/supervisor
 internal/run/datadir               <- internal/responsecache/cachestore, topology, consensus, internal/state/upsertcheck, node, node/api, node/dead, internal/pipefile, internal/plan, internal/connector, internal/connector/kinds, internal/runmonitor
 internal/run/session               <- internal/responsecache/cachestore, topology, node, node/api, node/dead, node/letters, internal/pipefile, internal/plan, internal/assemble, stream, internal/state/upsertcheck, internal/connector, internal/connector/kinds, internal/runmonitor, internal/run, internal/run/datadir, internal/run/supervisor
-internal/run/testcases             <- topology, stream, node, node/api, node/job, node/spec, node/worker, internal/connector/*, internal/step, internal/step/jq, internal/pipefile/casefile, internal/run, internal/pipefile, internal/plan, internal/assemble
+internal/run/testcases             <- topology, stream, node, node/api, node/job, node/spec, node/worker, internal/callfilter, internal/connector/*, internal/step, internal/step/jq, internal/pipefile/casefile, internal/run, internal/pipefile, internal/plan, internal/assemble
 internal/run/dryrun                <- topology, stream, node, node/api, node/spec, internal/connector, internal/connector/kinds, internal/run, internal/pipefile, internal/plan, internal/assemble
 internal/run/pipe                  <- topology, stream, node, node/spec, internal/run, internal/cmdchain, node/pipes, node/sink, node/tap, node/worker, internal/connector/text
 mapreduce                          <- topology, stream, node, node/sink, node/tap, internal/run

@@ -100,6 +100,9 @@ type Role struct {
 
 	Remember *Remember `json:",omitempty"` // response cache of a program or an endpoint; nil if there is none
 
+	Body   string `json:",omitempty"` // jq filter that builds an endpoint's request from a document
+	Accept string `json:",omitempty"` // jq filter that each response of a program or an endpoint must pass
+
 	Speculate bool `json:",omitempty"` // an idle node may repeat work that a slow node has started
 
 	Copies  int  `json:",omitempty"` // number of nodes that hold the role's state; 0 means two if several nodes serve it
@@ -198,8 +201,11 @@ func (f *File) CheckVariables(roles ...string) error {
 	return errors.Join(errs...)
 }
 
-// fillModeDefaults fills in the defaults of Mode and OK.
+// fillModeDefaults fills in the defaults of Mode, OK and Document.
 func (r *Role) fillModeDefaults() {
+	if r.Body != "" && r.Document == nil {
+		r.Document = new(worker.Document)
+	}
 	if r.stepTraits().Stateful {
 		r.makeStateful()
 	}
@@ -240,7 +246,8 @@ func (f *File) ProgramHash(role string) string {
 		Origin bool             `json:",omitempty"`
 		Step   *step.Settings   `json:",omitempty"`
 		Env    []string         `json:",omitempty"`
-	}{r.Exec, r.Sh, r.Document, r.HTTP, r.Tap, r.Sink, r.Merge, r.Mode, r.Every, r.Zone, r.OK, r.Rate, r.Origin, r.Step, r.Environ()})
+		Body   string           `json:",omitempty"`
+	}{r.Exec, r.Sh, r.Document, r.HTTP, r.Tap, r.Sink, r.Merge, r.Mode, r.Every, r.Zone, r.OK, r.Rate, r.Origin, r.Step, r.Environ(), r.Body})
 	h := fnv.New64a()
 	_, _ = h.Write(text) // Writing to a hash cannot fail.
 	return hex.EncodeToString(h.Sum(nil))

@@ -97,7 +97,7 @@ func (r *Role) keySet() configkey.Set {
 		"shared": configkey.Flag.Bind(&r.Shared, configkey.ChangesRecordIDs, "All nodes of the tap see the same files, and divide them."),
 		"takeover": configkey.NewType(text, readTakeover).Bind(&r.Takeover, configkey.TuningOnly,
 			"How long the nodes of a shared tap wait for one that does not answer (default: 10s), or never."),
-	}.With(r.stepKeys()).With(r.mergeAndOrderKeys()).With(r.documentKeys())
+	}.With(r.stepKeys()).With(r.mergeAndOrderKeys()).With(r.documentKeys()).With(r.callFilterKeys())
 }
 
 // readRole parses and validates the role called name from the mapping n. Errors about the entire role point at
@@ -114,7 +114,7 @@ func readRole(d *configkey.Decoder, name string, nameNode, n configkey.Node) (Ro
 	keyNodes := configkey.KeyNodes(n)
 	return r, cmp.Or(checkKeyCombination(d, subject, nameNode, keyNodes), checkMergeAndOrderKeys(d, subject, r, keyNodes),
 		checkDocumentKeys(d, subject, r, keyNodes), checkEnvKey(d, subject, r, keyNodes),
-		checkKindSpecificKeys(d, subject, r, keyNodes), checkRememberKey(d, subject, r, keyNodes))
+		checkKindSpecificKeys(d, subject, r, keyNodes), checkRememberKey(d, subject, r, keyNodes), checkBodyKey(d, subject, r, keyNodes))
 }
 
 // checkKindSpecificKeys validates the keys that are allowed only with certain taps, sinks, steps or modes.
@@ -176,7 +176,8 @@ var restrictedKeys = []struct{ keys, allowedWith []string }{
 	{[]string{"order"}, []string{"exec", "sh", "http", "sink", anyBuiltInStep}},
 	{[]string{"deadline"}, []string{"exec", "sh", "sink", anyBuiltInStep}},
 	{[]string{"rate"}, []string{"exec", "sh", "http", anyBuiltInStep}},
-	{[]string{"output", "under", "requires", "speculate", "batch", "remember"}, []string{"exec", "sh", "http"}},
+	{[]string{"output", "under", "requires", "speculate", "batch", "remember", "accept"}, []string{"exec", "sh", "http"}},
+	{[]string{"body"}, []string{"http"}},
 	{[]string{"attempts", "backoff"}, []string{"exec", "sh", "http", "go", "sink"}},
 	{[]string{"origin", "shared", "takeover"}, []string{"tap"}},
 	{[]string{"send"}, []string{"exec", "sh", "http", "tap", "merge", anyBuiltInStep}},

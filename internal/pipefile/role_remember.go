@@ -86,6 +86,9 @@ func (f *File) RoleFingerprint(role string) responsecache.Decider {
 			}
 		}
 	}
+	if r.Body != "" {
+		fmt.Fprintf(sum, "body %q\n", r.Body)
+	}
 	versions := make(map[string]fileVersion)
 	for _, name := range f.fingerprintedFiles(role) {
 		versions[name] = f.statFile(name) // taken before hashing, so that no concurrent edit goes unnoticed

@@ -51,6 +51,10 @@ func TestRoleFingerprintCoversWhatAffectsResponses(t *testing.T) {
 		same bool
 	}{
 		{role(script), role(script + ", rate: 5/s, capacity: 3, procs: 2, nodes: 2, deadline: 1m, attempts: 9, output: merge"), true},
+		{role(script), role(script + ", accept: .a"), true},
+		{role("http: 'http://h', body: .a"), role("http: 'http://h', body: .b"), false},
+		{withVariable("http: 'http://h', body: '[${TOKEN}]'", "TOKEN", "a"), withVariable("http: 'http://h', body: '[${TOKEN}]'", "TOKEN", "b"), true},
+		{withVariable("http: 'http://h', body: '[${MODEL}]'", "MODEL", "a"), withVariable("http: 'http://h', body: '[${MODEL}]'", "MODEL", "b"), false},
 		{role(script), cachedRoleCase{role: script, editedFile: "other.py"}, true},
 		{role(script), cachedRoleCase{role: script, editedFile: "calls.log"}, true},
 		{role(script), cachedRoleCase{role: script, editedFile: "m.py"}, false},

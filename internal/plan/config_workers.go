@@ -34,6 +34,7 @@ func (p *Plan) ProgramConfig(name string) worker.Config {
 	r := p.role(name)
 	// OK lists the exit codes that count as success.
 	cfg := worker.Config{Exec: r.Exec, Sh: r.Sh, Dir: p.file.Dir, Env: r.Environ(), OK: r.OK, Pipeline: p.file.Pipeline.Name, Role: name}
+	cfg.Accept = r.Accept
 	if r.kind == KindWhole {
 		return cfg
 	}
@@ -49,6 +50,7 @@ func (p *Plan) ProgramConfig(name string) worker.Config {
 	cfg.Tombstones = p.PassesTombstones(name)
 	cfg.RecordMax = p.file.Pipeline.RecordMax
 	cfg.BlockMax = p.largeBlockLimit(name)
+	cfg.Blocks = r.Accept != "" && slices.Contains(p.inputFramings(name), Blocks)
 	return cfg
 }
 
@@ -58,7 +60,7 @@ func (p *Plan) EndpointConfig(name string) worker.HTTPConfig {
 	// Dead and Retry list the HTTP status codes that make a record a dead letter, or cause a retry.
 	return worker.HTTPConfig{
 		URL: string(r.HTTP.URL), Header: r.HTTP.Headers(), Method: r.HTTP.Method, Timeout: r.HTTP.Timeout, Dead: r.HTTP.Dead, Retry: r.HTTP.Retry,
-		Role: name, Document: r.Document, Batch: r.Batch, Attempts: r.Attempts, Capacity: r.Requests(),
+		Role: name, Document: r.Document, Batch: r.Batch, Attempts: r.Attempts, Capacity: r.Requests(), Body: r.Body, Accept: r.Accept,
 		Tombstones: p.PassesTombstones(name), RecordMax: p.file.Pipeline.RecordMax, Remember: p.responseCacheConfig(name),
 	}
 }

@@ -140,6 +140,7 @@ func (ls *Letters) Write(ctx context.Context, l stream.Letter) error {
 	if w.Letter.Port == stream.PortDead { // The role rejected part of its input, so a replay enters at the same role.
 		w.Letter.Port = ""
 	}
+	ls.forgetResponsesIfReplayed(ctx, &l)
 	defer ls.clearWaitReason(&l)
 	for backoff := (wait.Backoff{Min: minRetryDelay, Max: maxRetryDelay}); ; {
 		id, err := ls.tryStore(ctx, w)

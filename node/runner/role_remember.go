@@ -36,3 +36,11 @@ func (env *nodeEnv) attachResponseCache(key Key, cfg Role) error {
 func (rn *Runner) ForgetAnswers(ctx context.Context, key Key, fingerprints ...[16]byte) error {
 	return rn.Answers.Forget(ctx, key.Pipeline, key.Role, fingerprints...)
 }
+
+// ForgetResponse deletes one response from the cache of a pipeline. If the store is unavailable, it waits.
+func (rn *Runner) ForgetResponse(ctx context.Context, pipeline string, entry responsecache.Entry) error {
+	if rn.Answers == nil {
+		return nil
+	}
+	return rn.Answers.ForgetEntry(ctx, pipeline, entry)
+}

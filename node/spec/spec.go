@@ -28,9 +28,9 @@ type File pipefile.File
 // Merge is set, except that a role with a program may also have a Merge.
 //
 // Env, Files, Document, Order, Mode, Nodes, Capacity, Procs, OK, Every, Zone, Deadline, Attempts, Backoff, Rate, Needs,
-// Records, Send, Origin, Shared, Takeover, Batch, Speculate, Remember and Copies correspond to the keys of a role, and
-// their zero values select the defaults. Rate is per second. Block fixes the size in bytes of a tap's blocks, which are
-// records of many lines. Local is true if all nodes of the role are in one process.
+// Records, Send, Origin, Shared, Takeover, Batch, Speculate, Remember, Body, Accept and Copies correspond to the keys of
+// a role, and their zero values select the defaults. Rate is per second. Block fixes the size in bytes of a tap's blocks,
+// which are records of many lines. Local is true if all nodes of the role are in one process.
 //
 // Resolve sets three fields. AnyRecords is true if both lines and blocks would work as Records. Expires is true if a
 // dedupe's input is unbounded, so that its keys may expire. Feeds describes how event time advances in each role

@@ -126,6 +126,7 @@ func (h *batchingHandler) tryBatch(ctx context.Context, process int, lines []*ba
 		l.sent = true
 	}
 	h.target.sendBatch(ctx, process, lines)
+	h.checker.checkBatch(ctx, lines)
 	for _, l := range lines {
 		if l.err == nil {
 			l.journal.Add(l.number, 1, l.outs) // journal this one line's outputs, so that a redelivery needs no call

@@ -111,8 +111,11 @@ func (p *program) runProcess(ctx context.Context, r *stream.Record, body []byte,
 	if len(out.buf) > p.maxOutput && !p.allLinesFit(out.buf) {
 		return p.outputLimitError()
 	}
+	if err = p.classifyExit(cmd.ProcessState, err, out, tail); err == nil {
+		return p.checker.check(ctx, r, body, out.buf)
+	}
 	// If the process failed after it may have begun work, mark the error so that no other node runs the record again.
-	return cmd.markIfStarted(p.classifyExit(cmd.ProcessState, err, out, tail))
+	return cmd.markIfStarted(err)
 }
 
 // startWatchdog calls onStall when the value of progress has not changed for timeout, at most an eighth of timeout

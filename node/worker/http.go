@@ -14,6 +14,7 @@ import (
 
 	"weir/internal/base/fieldpath"
 	"weir/internal/base/jsonl"
+	"weir/internal/callfilter"
 	"weir/internal/connector/endpoint"
 	"weir/stream"
 )
@@ -32,6 +33,11 @@ type HTTPConfig struct {
 	// Both override the usual meaning of a status.
 	Dead, Retry []int
 
+	// Body, if not empty, is a jq filter that builds each request from a document. The request is sent as application/json,
+	// unless Header sets another type. Body implies a Document, and excludes Batch.
+	Body   string
+	Accept string // a jq filter that each response must pass, as in Config
+
 	Role       string    // the role's name, for error messages
 	Document   *Document // treats records as JSON objects; if nil, they are arbitrary text
 	Tombstones bool      // passes Kafka tombstones (messages without a value) through unchanged
@@ -48,8 +54,8 @@ type HTTPConfig struct {
 }
 
 // HTTP returns a handler that posts each record's body to an endpoint. The response body, minus a final newline, is the
-// output, and an empty response produces none. The header Weir-Id holds the record's ID as 80 hex digits, and is the
-// same on every attempt. Weir-Attempt holds the attempt number.
+// output, and an empty response produces none. Indented JSON becomes one line. The header Weir-Id holds the record's
+// ID as 80 hex digits, and is the same on every attempt. Weir-Attempt holds the attempt number.
 //
 // The outcome of a request determines what happens to the record:
 //
@@ -60,7 +66,8 @@ type HTTPConfig struct {
 //     accepts none.
 //   - Any other 4xx status is a stream.Poison.
 //   - A redirect, which would lose the body, and an untrusted certificate are a *stream.ConfigError.
-//   - Everything else is a failed attempt: another status, a timeout, or a truncated or oversized response.
+//   - Everything else is a failed attempt: another status, a timeout, a truncated or oversized response, a blank one
+//     that claims to be JSON, or one that Accept rejects.
 //
 // Errors never contain a header, or the URL's user, password, path or query.
 func HTTP(cfg HTTPConfig) (stream.Handler, error) {
@@ -70,6 +77,12 @@ func HTTP(cfg HTTPConfig) (stream.Handler, error) {
 	cfg.Capacity = cmp.Or(cfg.Capacity, stream.CapacityDefault)
 	if cfg.Batch != nil && (cfg.Batch.Lines < 1 || strings.Contains(cfg.URL, "{json:")) {
 		return nil, errors.New("worker: field Batch: it needs at least one line, and a URL without fields")
+	}
+	if cfg.Body != "" {
+		if cfg.Batch != nil {
+			return nil, errors.New("worker: fields Body and Batch: only one of them may be set")
+		}
+		cfg.Document = cmp.Or(cfg.Document, new(Document))
 	}
 	h := &httpHandler{cfg: cfg, readsJSON: strings.Contains(cfg.URL, "{json:")}
 	h.limits = &program{role: cfg.Role, name: cfg.Role, maxOutput: cfg.RecordMax + 1, attempts: cfg.Attempts}
@@ -82,6 +95,12 @@ func HTTP(cfg HTTPConfig) (stream.Handler, error) {
 		Attempts: cfg.Attempts, Conns: cfg.Capacity, Post: h.post,
 	})
 	if err != nil {
+		return nil, err
+	}
+	if h.body, err = callfilter.CompileBody(cfg.Body); err != nil {
+		return nil, &stream.ConfigError{Err: err}
+	}
+	if h.limits.checker, err = newResponseChecker(cfg.Accept, h.client.Secrets(), false); err != nil { // false: a block may get one response
 		return nil, err
 	}
 	if cfg.Remember != nil {
@@ -103,6 +122,8 @@ type httpHandler struct {
 	client    *endpoint.Client
 	limits    *program // the type that describes a worker process, reused here only for its names, limits and call counts
 	readsJSON bool     // the URL template or the endpoint parses records as JSON
+
+	body *callfilter.Body // builds the requests; nil if records are sent as they are
 }
 
 // Run blocks until ctx is done, and then closes the connections.
@@ -154,18 +175,46 @@ func (h *httpHandler) countRequest(req *endpoint.Request) {
 	h.limits.calls.addCalls(req.Record, 1, req.Part != "" && !strings.Contains(h.cfg.URL, "{json:"))
 }
 
-// post sends one request, and returns the response body if the status is 2xx.
+// post makes one call, and returns the response if it is good.
 func (h *httpHandler) post(ctx context.Context, req *endpoint.Request) ([]byte, error) {
+	r, input := req.Record, req.Body()
+	switch {
+	case h.body != nil:
+		request, err := h.body.Build(ctx, input)
+		if err != nil {
+			return nil, err
+		}
+		req.SetBody(request)
+		req.ContentType = "application/json"
+	case r.IsFile():
+		req.ContentType = "application/octet-stream"
+	default:
+		req.ContentType = "text/plain"
+	}
+	response, err := h.roundTrip(ctx, req)
+	if err != nil {
+		return nil, err
+	}
+	if !r.IsFile() {
+		response = endpoint.FlattenJSON(response, !bytes.Contains(bytes.TrimSuffix(input, newline), newline))
+	}
+	if h.cfg.Batch == nil { // with a Batch, batchingHandler checks the response to each line
+		err = h.limits.checker.check(ctx, r, input, response)
+	}
+	if err != nil {
+		return nil, err
+	}
+	return response, nil
+}
+
+// roundTrip sends one request, and returns the response body if the status is 2xx.
+func (h *httpHandler) roundTrip(ctx context.Context, req *endpoint.Request) ([]byte, error) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	// req.Moved counts the body bytes transferred in both directions. Cancel the request if it stops growing.
 	defer startWatchdog(h.cfg.Timeout, req.Moved.Load, func() { cancel(fmt.Errorf("no byte came or went for %v", h.cfg.Timeout)) })()
 
 	r, id := req.Record, req.Record.ID
-	req.ContentType = "text/plain"
-	if r.IsFile() {
-		req.ContentType = "application/octet-stream"
-	}
 	req.Header = map[string]string{
 		"Weir-Id":      fmt.Sprintf("%016x%016x%016x%016x%016x", id.Source, id.Gen, id.Seq, id.Path, id.Sum) + req.Part,
 		"Weir-Attempt": strconv.Itoa(r.Attempt),
@@ -183,8 +232,8 @@ func (h *httpHandler) post(ctx context.Context, req *endpoint.Request) ([]byte, 
 		return nil, err
 	}
 	defer resp.Body.Close()
-	if resp.StatusCode/100 != 2 {
-		return nil, h.client.ClassifyResponse(resp)
+	if err := h.client.ClassifyResponse(req, resp); err != nil {
+		return nil, err
 	}
 	limit := h.maxResponseSize(r)
 	body, err := io.ReadAll(io.LimitReader(resp.Body, int64(limit)+2)) // +2: a final newline, and one byte to detect excess
@@ -197,6 +246,8 @@ func (h *httpHandler) post(ctx context.Context, req *endpoint.Request) ([]byte, 
 		return nil, fmt.Errorf("the answer broke off after %d bytes", len(body))
 	case err != nil:
 		return nil, fmt.Errorf("read the answer: %w", err)
+	case endpoint.IsBlankJSON(resp, body):
+		return nil, errors.New("the response claims to be JSON, but is blank")
 	}
 	return body, nil
 }

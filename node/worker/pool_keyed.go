@@ -22,6 +22,11 @@ func (pool *processPool) queueFor(r *stream.Record) chan task {
 // handle groups the records by queue and submits the groups concurrently. It returns when every record has a response
 // or was nacked. b receives the outputs and errors of the records, by their index.
 func (pool *processPool) handle(ctx context.Context, records []stream.Record, b resultBatch) error {
+	if pool.checker != nil {
+		var release func()
+		b, release = pool.holdForCheck(ctx, records, b)
+		defer release()
+	}
 	first := pool.queueFor(&records[0])
 	sameQueueCount := 1
 	for sameQueueCount < len(records) && pool.queueFor(&records[sameQueueCount]) == first {

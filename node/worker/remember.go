@@ -12,6 +12,7 @@ import (
 
 	"weir/internal/base/jsonl"
 	"weir/internal/base/wait"
+	"weir/internal/connector/endpoint"
 	"weir/internal/responsecache"
 	"weir/internal/urltemplate"
 	"weir/stream"
@@ -56,6 +57,12 @@ type cachingHandler struct {
 	coalescer      *lineCoalescer  // groups waiting lines into one write to the program; nil if each is sent alone
 	versions       *versionTracker // tracks edits of the role's files, each of which starts a new version; nil if nothing is cached
 
+	// responses checks new and cached responses against the key accept. inner does not, so a rejection fails only its own
+	// line, also in a shared task. May be nil.
+	responses    *responseChecker
+	flattensJSON bool         // an endpoint's cached responses may be indented, if release 0.5.0 stored them
+	replayed     replayedKeys // the lines that a replay of dead letters has requested again
+
 	callSlots chan struct{} // semaphore with one slot for each concurrent call
 	// largeBlockLock is held while the lines of a large block are being started. Without it, all such blocks would
 	// advance together, and none would be acked.
@@ -99,6 +106,7 @@ func (h *httpHandler) newCachingHandler() *cachingHandler {
 	c := newCachingHandler(h.limits, *h.cfg.Remember, h.cfg.Document, slog.New(slog.DiscardHandler))
 	c.tombstones = h.cfg.Tombstones
 	c.inner, c.call = h, h.handle
+	c.flattensJSON = true
 	c.batched = h.cfg.Batch != nil
 	c.cacheKeyFields = visibleFields{headers: !c.batched}
 	if c.batched {
@@ -111,6 +119,7 @@ func (h *httpHandler) newCachingHandler() *cachingHandler {
 
 func newCachingHandler(p *program, cfg Remember, d *Document, log *slog.Logger) *cachingHandler {
 	h := &cachingHandler{program: p, document: d, callSlots: make(chan struct{}, max(cfg.Calls, 1)), largeBlockLock: make(chan struct{}, 1)}
+	h.responses, p.checker = p.checker, nil
 	if cfg.Decide != nil {
 		h.versions = &versionTracker{cfg: cfg, log: log}
 	}
@@ -187,6 +196,9 @@ type lineRequest struct {
 	number      int          // line number within its block, starting at 1
 	version     *roleVersion // the role version whose cache was searched; nil if nothing is cached
 	releaseSlot func()       // releases the line's call slot; nil if it took none
+
+	key            responsecache.Key // set together with version
+	isEntireRecord bool              // the record has no other line or document
 }
 
 // handle processes one record and returns once its outputs are emitted. It iterates over the record's documents twice:
@@ -209,7 +221,9 @@ func (h *cachingHandler) handle(ctx context.Context, r stream.Record, em stream.
 		return err
 	}
 	if len(lines) == 1 {
+		lines[0].isEntireRecord = true
 		h.resolve(ctx, lines[0])
+		h.tagWithCacheEntry(lines[0], &r)
 	} else if err := h.resolveAll(ctx, slices.Values(lines), func(l *lineRequest) error { return l.err }); err != nil {
 		return err
 	}
@@ -305,7 +319,7 @@ func (h *cachingHandler) resolve(ctx context.Context, l *lineRequest) {
 	l.record.Calls = recordCalls.ForLine()
 	defer func() { recordCalls.Add(l.record.Calls.Take(responsecache.AllCalls)) }()
 	if h.versions == nil {
-		l.err = h.callWithSlot(ctx, l)
+		l.err = h.callAndCheck(ctx, l)
 	} else {
 		l.err = h.lookUpOrCall(ctx, l)
 	}
@@ -321,24 +335,19 @@ func (h *cachingHandler) lookUpOrCall(ctx context.Context, l *lineRequest) error
 	if err != nil {
 		return err
 	}
-	key := h.cacheKeyFields.cacheKey(&l.record)
-	stored, found, err := v.cache.Recall(ctx, key) // the cache lookup
-	if err != nil {
+	l.version, l.key = v, h.cacheKeyFields.cacheKey(&l.record)
+	hit, rejected, err := h.lookUp(ctx, l)
+	if hit || err != nil {
 		return err
 	}
-	// Record the time of this reply, which shows that the cache is reachable.
-	v.recordReply()
-	l.version = v
-	if found {
-		h.calls.cacheHits.Add(1)
-		l.outs, err = decodeCachedResponse(stored, &l.record)
+	if err := h.callAndCheck(ctx, l); err != nil || h.causesDeadLetter(l.outs) || !h.versions.isStillCurrent(v) {
+		v.cache.Release(l.key)
 		return err
 	}
-	if err := h.callWithSlot(ctx, l); err != nil || h.causesDeadLetter(l.outs) || !h.versions.isStillCurrent(v) {
-		v.cache.Release(key)
-		return err
+	if entersAsReplay(&l.record) {
+		h.replayed.add(&l.record, l.key)
 	}
-	stored, err = v.cache.Store(ctx, key, encodeCachedResponse(l.outs, &l.record))
+	stored, err := v.cache.Store(ctx, l.key, encodeCachedResponse(l.outs, &l.record))
 	if errors.Is(err, responsecache.ErrTooLarge) {
 		return stream.Poison(err)
 	}
@@ -346,9 +355,56 @@ func (h *cachingHandler) lookUpOrCall(ctx context.Context, l *lineRequest) error
 		return err
 	}
 	v.recordReply()
-	l.record.Calls.Take(responsecache.AllCalls)           // no longer pending: a retry finds the cached response
-	l.outs, err = decodeCachedResponse(stored, &l.record) // another node may have stored its response first
+	l.record.Calls.Take(responsecache.AllCalls) // no longer pending: a retry finds the cached response
+	if rejected != nil && bytes.Equal(stored, rejected) {
+		return nil // The store has lost the lock, or runs release 0.5.0, which cannot replace a response.
+	}
+	return h.decodeInto(l, stored) // another node may have stored its response first
+}
+
+// lookUp puts the cached response for a line into l.outs, and reports whether there is a usable one. rejected is not nil
+// if the cache has a response that the caller must replace.
+func (h *cachingHandler) lookUp(ctx context.Context, l *lineRequest) (hit bool, rejected []byte, err error) {
+	cache := l.version.cache
+	stored, found, err := cache.Recall(ctx, l.key)
+	for ; err == nil; stored, found, err = cache.RecallOther(ctx, l.key, rejected) {
+		l.version.recordReply()
+		if !found {
+			return false, rejected, nil
+		}
+		if err := h.decodeInto(l, stored); err != nil {
+			return false, nil, err
+		}
+		if !h.mustCallForReplay(l) && h.responses.checkOutputs(ctx, &l.record, l.outs) == nil {
+			h.calls.cacheHits.Add(1)
+			return true, nil, nil
+		}
+		isSecondLookup := rejected != nil
+		l.outs, rejected = nil, append([]byte{}, stored...) // not nil, even for an empty response
+		if isSecondLookup {
+			return false, rejected, nil
+		}
+	}
+	return false, nil, err
+}
+
+// decodeInto sets the outputs of a line to a cached response.
+func (h *cachingHandler) decodeInto(l *lineRequest, stored []byte) (err error) {
+	l.outs, err = decodeCachedResponse(stored, &l.record)
+	if h.flattensJSON && !l.record.IsFile() {
+		for i := range l.outs {
+			l.outs[i].Body = endpoint.FlattenJSON(l.outs[i].Body, true) // true: the request was one line
+		}
+	}
 	return err
+}
+
+// callAndCheck makes the call for a line, and fails if the key accept rejects the response.
+func (h *cachingHandler) callAndCheck(ctx context.Context, l *lineRequest) error {
+	if err := h.callWithSlot(ctx, l); err != nil {
+		return err
+	}
+	return h.responses.checkOutputs(ctx, &l.record, l.outs)
 }
 
 // callWithSlot makes the call for a line, once a call slot is free and the rate limit allows it.

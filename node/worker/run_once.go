@@ -38,12 +38,15 @@ func Reads(cfg Config) (func(ctx context.Context, stdin, stdout *os.File) error,
 		return nil, err
 	}
 	return func(ctx context.Context, stdin, stdout *os.File) error {
+		if p.checker != nil {
+			return p.runOnceChecked(ctx, stdin, stdout)
+		}
 		return p.runOnce(ctx, stdin, stdout, nil)
 	}, nil
 }
 
 // runOnce runs one process to completion. stdin and readRemaining may be nil. See Prints for readRemaining.
-func (p *program) runOnce(ctx context.Context, stdin io.Reader, stdout *os.File, readRemaining func() bool) error {
+func (p *program) runOnce(ctx context.Context, stdin io.Reader, stdout io.Writer, readRemaining func() bool) error {
 	tail := p.stderrTails.Get().(*stderrTail) // keeps the end of the program's stderr, for error messages
 	defer p.stderrTails.Put(tail)
 	cmd := p.newProcess(ctx)

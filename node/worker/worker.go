@@ -64,6 +64,13 @@ type Config struct {
 
 	Remember *Remember // configures the response cache; nil disables it
 
+	// Accept, if not empty, is a jq filter for each response. The attempt fails if it gives false, null or no value. The
+	// filter sees text that is not JSON as a string, and a missing response as null.
+	Accept string
+	// Blocks tells Accept that the lines of a record are independent, so that an output with fewer lines lacks a response.
+	// Line implies it.
+	Blocks bool
+
 	// Deadline is how long the program may go without progress. With Line or Frame, progress means a response, and the
 	// default is DeadlineDefault. In mode each, it means a byte read or printed, and the default is DeadlineEach.
 	Deadline time.Duration
@@ -149,6 +156,9 @@ type program struct {
 	attempts      int
 	stderrLog     *rateLimitedLog
 	processSlots  chan struct{} // semaphore with one slot for each concurrent process
+
+	checker *responseChecker // nil without Accept, and with Remember, whose handler checks the responses itself
+
 	// presumedBroken is set if no line succeeded when a failed block was last bisected to find its bad lines. The program
 	// itself is then probably at fault, so the next bisection gives up early.
 	presumedBroken  atomic.Bool
@@ -214,6 +224,9 @@ func newProgram(cfg Config) (*program, error) {
 	var err error
 	if p.path, err = cfg.findExecutable(p.argv[0]); err != nil {
 		return nil, &stream.ConfigError{Err: err}
+	}
+	if p.checker, err = newResponseChecker(cfg.Accept, nil, cfg.Line || cfg.Blocks); err != nil {
+		return nil, err
 	}
 	p.env = buildEnv(cfg)
 	p.okExitCodes[0] = true

@@ -64,6 +64,8 @@ type Client struct {
 	unpooled     *http.Transport // opens a new connection for each request
 	blame        BlameTracker    // decides whether a failure is the fault of the record or of the endpoint
 	results      resultCache     // the results of partly delivered blocks, so that a retry does not post their lines again
+
+	conflicts conflictTracker // recognizes a 409 that a retry has caused
 }
 
 // New creates a client. Any error is a *stream.ConfigError.
@@ -87,6 +89,7 @@ func New(cfg Config) (*Client, error) {
 	c.pooled.Proxy = proxyWithoutResend
 	c.unpooled = NewTransport(cfg.Timeout)
 	c.unpooled.DisableKeepAlives = true
+	c.unpooled.Proxy = proxyWithoutResend
 	return c, nil
 }
 
@@ -120,6 +123,12 @@ type Request struct {
 	isRetry bool // The same request has failed before.
 }
 
+// Body returns the lines of the record that the request covers, unless SetBody has replaced them.
+func (q *Request) Body() []byte { return q.body }
+
+// SetBody replaces what the request sends. The URL retains the fields of the record.
+func (q *Request) SetBody(body []byte) { q.body = body }
+
 // maxSmallBodyBytes is the largest body that a socket accepts in one write. Counting the bytes of such a body would not
 // show any real progress.
 const maxSmallBodyBytes = 16 << 10
@@ -143,36 +152,73 @@ type requestProgress struct {
 
 type progressKey struct{}
 
-var errNoResponse = errors.New("the connection was closed without an answer")
+var (
+	errNoResponse  = errors.New("the connection was closed without an answer")
+	errUnprocessed = errors.New("the server rejected the request without processing it")
+)
 
-// proxyWithoutResend is the Proxy function of the pooled transport. net/http calls it before each try, which makes it
-// the place to prevent a second try of a request that was already sent. Otherwise net/http would repeat a GET, or a
-// request with an Idempotency-Key, on every idle connection in turn.
+// resendError returns the error that takes the place of net/http's own second try of a request, or nil if nothing has been
+// sent yet. Over HTTP/2, net/http tries again only if the server has not processed the request (RFC 9113, section 8.7).
+func (p *requestProgress) resendError() error {
+	switch {
+	case !p.wroteHeaders.Load():
+		return nil
+	case p.multiplexed.Load():
+		return errUnprocessed
+	}
+	return errNoResponse
+}
+
+// isUnprocessed reports whether an HTTP/2 server has guaranteed, by GOAWAY or REFUSED_STREAM, that a failed request had no
+// effect. net/http exports no error for the two cases in which it gives up by itself.
+func isUnprocessed(err error) bool {
+	return err != nil && (errors.Is(err, errUnprocessed) ||
+		strings.HasPrefix(err.Error(), "http2: Transport received GOAWAY") || strings.Contains(err.Error(), "; REFUSED_STREAM"))
+}
+
+// proxyWithoutResend is the Proxy function of both transports. net/http calls it before each try, which makes it the
+// place to prevent a second try of a request that was already sent. Otherwise net/http would repeat a GET, or a request
+// with an Idempotency-Key, on every idle connection in turn.
 func proxyWithoutResend(req *http.Request) (*url.URL, error) {
-	if progress, ok := req.Context().Value(progressKey{}).(*requestProgress); ok && progress.wroteHeaders.Load() {
-		return nil, errNoResponse
+	if progress, ok := req.Context().Value(progressKey{}).(*requestProgress); ok {
+		if err := progress.resendError(); err != nil {
+			return nil, err
+		}
 	}
 	return http.ProxyFromEnvironment(req)
 }
 
-// Do sends a request. If it fails, connected reports whether the endpoint may have received the request.
+// Do sends a request, and decompresses the body of its response. If it fails, connected reports whether the endpoint may
+// have processed the request.
 //
-// Servers close idle connections, so a request that gets no response on a reused HTTP/1 connection is sent once more on
-// a new one. A record that has failed before gets a new connection right away, because the pooled ones may be dead.
+// Servers close connections. A request is therefore sent once more on a new one if an HTTP/2 server has not processed it,
+// or if it gets no response on a reused HTTP/1 connection. A record that has failed before gets a new connection right
+// away, because the pooled ones may be dead.
 func (c *Client) Do(ctx context.Context, q *Request) (resp *http.Response, connected bool, err error) {
 	transport, progress := c.pooled, new(requestProgress)
 	if q.isRetry {
 		transport = c.unpooled
 	}
 	resp, err = transport.RoundTrip(c.newHTTPRequest(ctx, q, progress))
+	lostOnReuse := err != nil && progress.reused.Load() && !progress.multiplexed.Load() && !progress.gotResponse.Load()
+	if lostOnReuse {
+		c.conflicts.markUnsettled(q.idempotencyKey())
+	}
 	// The repeated request first waits for the role's rate limit (stream.Pace).
-	if err != nil && progress.reused.Load() && !progress.multiplexed.Load() && !progress.gotResponse.Load() && stream.Pace(ctx, 1) == nil && ctx.Err() == nil {
+	if (lostOnReuse || isUnprocessed(err)) && stream.Pace(ctx, 1) == nil && ctx.Err() == nil {
 		progress = new(requestProgress)
 		resp, err = c.unpooled.RoundTrip(c.newHTTPRequest(ctx, q, progress))
 	}
 	if err == nil {
 		resp.Body = &countingReader{resp.Body, &q.Moved}
+		decodeBody(resp)
 		return resp, true, nil
+	}
+	if isUnprocessed(err) {
+		return nil, false, errUnprocessed
+	}
+	if progress.connected.Load() {
+		c.conflicts.markUnsettled(q.idempotencyKey())
 	}
 	if cert, ok := errors.AsType[*tls.CertificateVerificationError](err); ok {
 		// The cause may be this machine's trust store, so mark the error as local: another node may still succeed.
@@ -211,8 +257,9 @@ func (c *Client) newHTTPRequest(ctx context.Context, q *Request, progress *reque
 		req.Header.Set("Content-Type", q.ContentType)
 	}
 	if c.hasBody() && len(q.body) > 0 {
-		req.GetBody = func() (io.ReadCloser, error) { return q.bodyReader(), nil }
-		req.Body, _ = req.GetBody()
+		// HTTP/2 calls GetBody before its own retries, whose backoff would use up the request's timeout.
+		req.GetBody = func() (io.ReadCloser, error) { return q.bodyReader(), progress.resendError() }
+		req.Body = q.bodyReader()
 		req.ContentLength = int64(len(q.body))
 	}
 	if u := q.url.User; u != nil {
@@ -236,15 +283,36 @@ func (c *Client) hasBody() bool {
 	return m != http.MethodGet && m != http.MethodHead && (m != http.MethodDelete || !c.url.HasFields())
 }
 
-// ClassifyResponse returns nil for a 2xx response. For any other, it reads the start of the body and returns the error
-// from StatusPolicy.Classify.
-func (c *Client) ClassifyResponse(resp *http.Response) error {
+// ClassifyResponse returns nil for a 2xx response to q. For any other, it reads the start of the body and returns the
+// error from StatusPolicy.Classify. A 409 that a retry of q has caused is a stream.Defer instead.
+func (c *Client) ClassifyResponse(q *Request, resp *http.Response) error {
 	if resp.StatusCode/100 == 2 {
+		c.conflicts.markSettled(q.idempotencyKey())
 		return nil
 	}
 	start, _ := io.ReadAll(io.LimitReader(resp.Body, maxErrorBodyBytes)) // Only the status matters.
-	return c.statusPolicy.Classify(resp, start)
+	err := c.statusPolicy.Classify(resp, start)
+	switch status := resp.StatusCode; {
+	case status >= 500 && status != http.StatusServiceUnavailable: // A gateway may have given up on a server that is still working.
+		c.conflicts.markUnsettled(q.idempotencyKey())
+	case status == http.StatusConflict && !slices.Contains(c.cfg.Dead, status) && !slices.Contains(c.cfg.Retry, status) && c.isOwnConflict(q):
+		return stream.Defer(max(post.RetryAfter(resp, time.Now()), conflictRetryDelay), errors.New(err.Error()))
+	}
+	return err
 }
+
+// isOwnConflict reports whether an earlier try of q may have caused its 409.
+func (c *Client) isOwnConflict(q *Request) bool {
+	// Another node may have sent a repeated record. The parts of a bisected block are exempt, or a real conflict would be
+	// waited out at each level.
+	if (q.Record.Repeated || q.Record.Attempt > 1) && (q.Part == "" || c.url.HasFields()) {
+		c.conflicts.markUnsettled(q.idempotencyKey())
+	}
+	return c.conflicts.isOwnConflict(q.idempotencyKey(), c.cfg.Timeout)
+}
+
+// Secrets returns the parts of the URL and the headers that no message may show.
+func (c *Client) Secrets() urltemplate.Secrets { return c.statusPolicy.Secrets }
 
 // A countingReader adds the number of bytes read to n.
 type countingReader struct {

@@ -202,7 +202,7 @@ func (s *sink) post(ctx context.Context, q *endpoint.Request) ([]byte, error) {
 	defer resp.Body.Close()
 	discardTimer := time.AfterFunc(discardTimeout, cancel)
 	defer discardTimer.Stop()
-	err = s.client.ClassifyResponse(resp)
+	err = s.client.ClassifyResponse(q, resp)
 	_, _ = io.CopyN(io.Discard, resp.Body, maxDiscardBytes)
 	// An error without an exit code, such as a 500, may be the fault of either side. Ever is the delay after which the
 	// record is blamed even if nothing shows that the endpoint works.

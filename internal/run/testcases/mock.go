@@ -10,7 +10,9 @@ import (
 
 	"weir/internal/assemble"
 	"weir/internal/base/fieldpath"
+	"weir/internal/callfilter"
 	"weir/internal/configkey"
+	"weir/internal/connector/endpoint"
 	"weir/internal/plan"
 	"weir/internal/step"
 	"weir/internal/urltemplate"
@@ -22,8 +24,8 @@ import (
 
 // BuildMockRole builds a role for a pipeline's test case. It replaces the role's endpoint, program or Go code with a mock
 // that replies or fails as spec prescribes. Everything that weir does around the call stays real: the handling of JSON
-// documents, ordering, and the substitution of record fields into a URL. The variables that the role refers to need not
-// be set.
+// documents, ordering, the filters body and accept, and the substitution of record fields into a URL. The variables that
+// the role refers to need not be set.
 func BuildMockRole(p *plan.Plan, name string, spec Mock, env assemble.Env) (node.Role, error) {
 	f := p.File()
 	r, reply := f.Roles[name], spec.Reply
@@ -31,7 +33,14 @@ func BuildMockRole(p *plan.Plan, name string, spec Mock, env assemble.Env) (node
 	m := mockHandler{reply: []byte(reply), repliesPerLine: r.HTTP == nil && r.Mode != topology.KindFrame, emitsEmptyReply: r.Mode == topology.KindLine}
 	m.maxRecordBytes = cmp.Or(f.Pipeline.RecordMax, stream.RecordBytesMax)
 	m.failures = &failureInjector{err: mockError(r, spec), numFailures: spec.Fail, calls: make(map[stream.ID]int)}
+	var bodyErr, acceptErr error
+	m.body, bodyErr = callfilter.CompileBody(r.Body)
+	m.accept, acceptErr = callfilter.CompileAccept(r.Accept, nil)
+	if err := cmp.Or(bodyErr, acceptErr); err != nil {
+		return node.Role{}, err
+	}
 	if r.HTTP != nil {
+		m.flattensJSON = true
 		m.url = mockURLTemplate(string(r.HTTP.URL))
 		m.repliesPerLine = m.url != nil
 	}
@@ -80,18 +89,35 @@ type mockHandler struct {
 	emitsEmptyReply bool                  // an empty reply produces an empty line, instead of no output
 	url             *urltemplate.Template // nil unless the endpoint's URL uses record fields
 	failures        *failureInjector
+
+	body         *callfilter.Body   // nil if the role has no key body
+	accept       *callfilter.Accept // nil if the role has no key accept
+	flattensJSON bool               // an indented reply becomes one line, as that of an endpoint does
 }
 
 // handle emits the reply once for each request in r. Requests for which the URL cannot be built become dead letters.
 func (m mockHandler) handle(ctx context.Context, r stream.Record, em stream.Emitter) error {
+	if m.body != nil {
+		if _, err := m.body.Build(ctx, r.Body); err != nil {
+			return err
+		}
+	}
 	if err := m.failures.nextError(r.ID); err != nil {
 		return err
+	}
+	if m.accept != nil {
+		if err := m.accept.Check(ctx, m.reply); err != nil {
+			return err
+		}
 	}
 	newline := []byte{'\n'}
 	reply := m.reply
 	requests := [][]byte{r.Body}
 	if !r.IsFile() {
 		reply = bytes.TrimSuffix(reply, newline)
+		if m.flattensJSON {
+			reply = endpoint.FlattenJSON(reply, true) // true: the reply is to one line
+		}
 		if m.repliesPerLine {
 			requests = bytes.Split(r.Body, newline)
 		}

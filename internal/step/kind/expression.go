@@ -29,8 +29,8 @@ func readFilter(d *configkey.Decoder, n configkey.Node, label string) (string, e
 	if syntaxErr, ok := errors.AsType[*jq.SyntaxError](err); ok {
 		return "", e.ErrorAt(d, syntaxErr.Offset, syntaxErr.Text)
 	}
-	// In a route step, the entire filter is a condition.
-	e.WarnOfAssignment(d, strings.HasPrefix(label, "route "))
+	// In a route step and in the key accept, the entire filter is a condition.
+	e.WarnOfAssignment(d, strings.HasPrefix(label, "route ") || label == "accept")
 	return e.Text, err
 }
 

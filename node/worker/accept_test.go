@@ -1,0 +1,199 @@
+package worker
+
+import (
+	"compress/gzip"
+	"fmt"
+	"io"
+	"maps"
+	"net/http"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"weir/internal/brokermsg"
+	"weir/internal/responsecache"
+	"weir/internal/tier"
+	"weir/stream"
+)
+
+// startEchoServer starts an endpoint that responds with the request's body.
+func startEchoServer(t *testing.T) string {
+	return startServer(t, func(w http.ResponseWriter, r *http.Request) {
+		body, _ := io.ReadAll(r.Body)
+		_, _ = w.Write(body)
+	})
+}
+
+// runRecordFunc runs a handler until the test ends, and returns the function by which it handles one record.
+func runRecordFunc(t *testing.T, handler stream.Handler, err error) recordFunc {
+	t.Helper()
+	if err != nil {
+		t.Fatal(err)
+	}
+	if runner, ok := handler.(stream.HandlerRunner); ok {
+		var group sync.WaitGroup
+		group.Go(func() { _ = runner.Run(t.Context()) })
+		t.Cleanup(group.Wait)
+	}
+	switch h := handler.(type) {
+	case *cachingHandler:
+		h.Remember(newMapCache().open)
+		return h.handle
+	case *batchingHandler:
+		return h.handle
+	case *httpHandler:
+		return h.handle
+	case *eachHandler:
+		return h.handle
+	case *lineHandler:
+		return h.handleOne
+	}
+	return handler.(*processPool).handleOne
+}
+
+// Each target responds to a line with that line.
+func TestAcceptFailsTheAttempt(t *testing.T) {
+	tier.Slow(t)
+	const accept = `. != "bad"`
+	frame := frameScript(`l=${line#*'"body":"'}; echo '{"id":'$id',"body":"'${l%%'"'*}'","done":true}'`)
+	batch := &Batch{Lines: 1, Wait: time.Millisecond}
+	for _, remember := range []*Remember{nil, fixedRemember(1)} {
+		handlers := make(map[string]recordFunc)
+		for name, cfg := range map[string]Config{
+			"each":        {Sh: "cat"},
+			"line":        {Sh: "cat", Line: true},
+			"frame":       {Sh: frame, Frame: true},
+			"line batch":  {Sh: `while read n; do read l; echo $l; done`, Line: true, Batch: batch},
+			"frame batch": {Sh: frame, Frame: true, Batch: batch},
+		} {
+			cfg.Procs, cfg.Accept, cfg.Remember = 1, accept, remember
+			h, err := New(cfg)
+			handlers[name] = runRecordFunc(t, h, err)
+		}
+		for name, batch := range map[string]*Batch{"http": nil, "http batch": batch} {
+			h, err := HTTP(HTTPConfig{URL: startEchoServer(t), Batch: batch, Accept: accept, Remember: remember})
+			handlers[name] = runRecordFunc(t, h, err)
+		}
+		for name, handle := range handlers {
+			var em fakeEmitter
+			rejected, accepted := handle(t.Context(), makeRecord("bad"), &em), handle(t.Context(), makeRecord("good"), &em)
+			if !strings.HasSuffix(errText(rejected), `accept rejected the response "bad"`) || stream.ExitCode(rejected) != 0 ||
+				accepted != nil || formatOutputs(&em) != `"good"` {
+				t.Errorf("%s, remember %v: got %v, %v and the outputs %s", name, remember != nil, rejected, accepted, formatOutputs(&em))
+			}
+		}
+	}
+}
+
+func TestAcceptFindsTheLineWithoutResponse(t *testing.T) {
+	p, ctx := newTestProgram(t, Config{Sh: "grep -v lost | cat", Accept: ". != null", Blocks: true, Attempts: 1})
+	var em fakeEmitter
+	err := p.handle(ctx, makeRecord("a\nlost\n\nb"), &em)
+	if got, want := formatOutputs(&em), `"a\n\nb"dead2:"lost"`; got != want || err != nil {
+		t.Errorf("got %s, %v, want %s", got, err, want)
+	}
+}
+
+func TestAcceptRepairsTheCache(t *testing.T) {
+	url, cache := startCountingServer(t), newMapCache()
+	for _, step := range []struct{ accept, line, want string }{
+		{"", "a", `"a1"`}, {"", "b", `"b2"`},
+		{`. != "a1"`, "a", `"a3"`}, {`. != "a1"`, "b", `"b2"`},
+		{"false", "a", "failed"}, {"false", "c", "failed"}, // A wrong filter destroys nothing, and nothing that it rejects is stored.
+		{"", "a", `"a3"`}, {"", "c", `"c6"`},
+	} {
+		handler, err := HTTP(HTTPConfig{URL: url, Accept: step.accept, Remember: fixedRemember(1)})
+		if got := handleAndSummarize(t, runCachingHandler(t, handler, err, cache.open), makeRecord(step.line)); got != step.want {
+			t.Errorf("%+v: got %s", step, got)
+		}
+	}
+}
+
+func TestReplayReplacesCachedResponse(t *testing.T) {
+	cache := newMapCache()
+	handler, err := HTTP(HTTPConfig{URL: startCountingServer(t), Role: "model", Remember: fixedRemember(1)})
+	h := runCachingHandler(t, handler, err, cache.open)
+	for _, step := range []struct {
+		replay           uint64 // the generation of the replay; 0 for a record from a tap
+		from, body, want string
+	}{
+		{0, "in", "a", `"a1"`},
+		{1, "upstream", "a", `"a1"`},
+		{1, "", "a\na", `"a1\na1"`},
+		{1, "", "a", `"a2"`}, {1, "", "a", `"a2"`}, {0, "in", "a", `"a2"`},
+		{2, "", "a", `"a3"`},
+	} {
+		r := makeRecord(step.body)
+		if r.From, r.ID.Gen = step.from, step.replay; step.replay != 0 {
+			r.Header = map[string]string{brokermsg.HeaderDeadLetterID: "x"}
+		}
+		if got := handleAndSummarize(t, h, r); got != step.want {
+			t.Errorf("%+v: got %s", step, got)
+		}
+	}
+	var em fakeEmitter
+	_ = h.handle(t.Context(), makeRecord("a"), &em)
+	if entry, _ := responsecache.ParseEntry(em.outs[0].Header["weir-response-model"]); cache.responses[entry.Key] == nil {
+		t.Errorf("the headers %v name no cached response", em.outs[0].Header)
+	}
+}
+
+func TestIndentedCachedResponseIsOneLine(t *testing.T) {
+	cache, r := newMapCache(), makeRecord("a")
+	handler, err := HTTP(HTTPConfig{URL: startCountingServer(t), Remember: fixedRemember(1)})
+	h := runCachingHandler(t, handler, err, cache.open)
+	handleAndSummarize(t, h, r)
+	for key := range maps.Keys(cache.responses) {
+		cache.responses[key] = encodeCachedResponse([]stream.Out{{Body: []byte("[\n  1\n]")}}, &r)
+	}
+	if got := handleAndSummarize(t, h, r); got != `"[1]"` {
+		t.Errorf("got %s", got)
+	}
+}
+
+// The endpoint behaves like the API of a model: it needs JSON, and indents and compresses all that it sends.
+func TestBodyBuildsTheRequest(t *testing.T) {
+	var requests atomic.Int32
+	url := startServer(t, func(w http.ResponseWriter, r *http.Request) {
+		body, _ := io.ReadAll(r.Body)
+		w.Header().Set("Content-Type", "application/json")
+		w.Header().Set("Content-Encoding", "gzip")
+		z := gzip.NewWriter(w)
+		defer z.Close()
+		switch requests.Add(1); {
+		case r.Header.Get("Content-Type") != "application/json" || string(body) == `{"q":null}`:
+			w.WriteHeader(http.StatusBadRequest)
+			fmt.Fprint(z, "q is missing")
+		case string(body) == `{"q":"blank"}`:
+			fmt.Fprint(z, "\n\n")
+		case string(body) == `{"q":"bomb"}`:
+			fmt.Fprint(z, strings.Repeat("0", 1000))
+		default:
+			fmt.Fprintf(z, "{\n  \"path\": %q,\n  \"got\": %s\n}\n", r.URL.Path, body)
+		}
+	})
+	handler, err := HTTP(HTTPConfig{URL: url + "/{json:id}", Header: map[string]string{"Accept-Encoding": "gzip"}, RecordMax: 200,
+		Body: "{q: (.text | if . == 0 then error end)}", Document: &Document{Merge: true}, Remember: fixedRemember(1)})
+	handle := runRecordFunc(t, handler, err)
+	for document, want := range map[string]string{
+		`{"id":7,"text":"a"}`:     `{"id":7,"text":"a","path":"/7","got":{"q":"a"}}`,
+		`{"id":7}`:                "400 Bad Request: q is missing",
+		`{"id":7,"text":"blank"}`: "the response claims to be JSON, but is blank",
+		`{"id":7,"text":"bomb"}`:  "answered more than 200 bytes",
+		`{"id":7,"text":0}`:       ": body: ",
+	} {
+		var em fakeEmitter
+		got := errText(handle(t.Context(), makeRecord(document), &em))
+		if len(em.outs) > 0 {
+			got = string(em.outs[0].Body)
+		}
+		if !strings.Contains(got, want) {
+			t.Errorf("%s: got %s, want %s", document, got, want)
+		}
+	}
+	if got := requests.Load(); got != 4 {
+		t.Errorf("got %d requests, want none for the document that has no body", got)
+	}
+}

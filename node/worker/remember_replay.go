@@ -1,0 +1,93 @@
+package worker
+
+// This file keeps a bad response from staying in the response cache once it has caused a dead letter.
+//
+//   - A replay that enters at the caching role calls again, and replaces the cached response.
+//   - A replay that enters downstream cannot do that, because its dead letter lacks the role's input. Each output
+//     therefore has a header that names its cache entry. If the replayed record fails again, package letters deletes
+//     that entry, so the line is requested again when it is next read.
+
+import (
+	"maps"
+	"sync"
+
+	"weir/internal/brokermsg"
+	"weir/internal/responsecache"
+	"weir/stream"
+)
+
+const (
+	// maxReplayedKeys limits replayedKeys, which is cleared when it is full. A key that is lost costs one more call.
+	maxReplayedKeys = 1 << 16
+	// A record with maxTaggedHeaders headers, or maxTaggedHeaderBytes in them, gets no header for its cache entry. Both are
+	// half the limits of a stream.Out, so that this optional header cannot displace those of later roles.
+	maxTaggedHeaders     = 16
+	maxTaggedHeaderBytes = 2 << 10
+)
+
+// entersAsReplay reports whether r is a dead letter that is being replayed into this role. Its descendants have the
+// same header, but come from a role.
+func entersAsReplay(r *stream.Record) bool {
+	return r.From == "" && r.Header[brokermsg.HeaderDeadLetterID] != ""
+}
+
+// replayedKeys is the set of cache keys that have had their call in a replay, so that equal dead letters share one. The
+// zero value is ready to use, and safe for concurrent use.
+type replayedKeys struct {
+	mu   sync.Mutex
+	keys map[replayedKey]bool // protected by mu
+}
+
+type replayedKey struct {
+	generation uint64 // identifies the replay
+	key        responsecache.Key
+}
+
+func (s *replayedKeys) add(r *stream.Record, key responsecache.Key) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.keys == nil || len(s.keys) == maxReplayedKeys {
+		s.keys = make(map[replayedKey]bool)
+	}
+	s.keys[replayedKey{r.ID.Gen, key}] = true
+}
+
+func (s *replayedKeys) contains(r *stream.Record, key responsecache.Key) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.keys[replayedKey{r.ID.Gen, key}]
+}
+
+// mustCallForReplay reports whether a replay needs a new response in place of the cached one in l.outs. In a record of
+// several lines or documents, most cached responses belong to those that have not failed, and remain in use.
+func (h *cachingHandler) mustCallForReplay(l *lineRequest) bool {
+	return entersAsReplay(&l.record) && (l.isEntireRecord || h.causesDeadLetter(l.outs)) && !h.replayed.contains(&l.record, l.key)
+}
+
+// tagWithCacheEntry adds the header that names l's cache entry to its outputs. r gets the header too, because output:
+// merge emits r itself if there is no response.
+func (h *cachingHandler) tagWithCacheEntry(l *lineRequest, r *stream.Record) {
+	if l.version == nil || l.err != nil {
+		return
+	}
+	name, value := brokermsg.HeaderResponsePrefix+h.role, responsecache.Entry{Fingerprint: l.version.Digest, Key: l.key}.String()
+	r.Header = withOptionalHeader(r.Header, name, value)
+	for i := range l.outs {
+		l.outs[i].Header = withOptionalHeader(l.outs[i].Header, name, value)
+	}
+}
+
+// withOptionalHeader returns a copy of header with one more entry, or header itself if it is too large already.
+func withOptionalHeader(header map[string]string, name, value string) map[string]string {
+	size := 0
+	for k, v := range header {
+		size += len(k) + len(v)
+	}
+	if len(header) >= maxTaggedHeaders || size >= maxTaggedHeaderBytes {
+		return header
+	}
+	extended := make(map[string]string, len(header)+1)
+	maps.Copy(extended, header)
+	extended[name] = value
+	return extended
+}
