@@ -183,6 +183,12 @@ func (r *roleInfo) lintProgram() []string {
 	if !strings.Contains(r.Sh, "\n") && shellcmd.HasUnclosedQuote(r.Sh) {
 		messages = append(messages, "has an sh that ends within quotes: in YAML a # behind a space begins a comment, so write the text below sh: |")
 	}
+	if r.Remember != nil && r.Accept == "" {
+		if name := shellcmd.HiddenFailure(r.Exec, r.Sh, isLongRunning); name != "" {
+			messages = append(messages, fmt.Sprintf("has remember, and its pipe hides a failure of %s, whose empty output would be stored: "+
+				"add accept: '. != null', or write exec: [bash, -o, pipefail, -c, COMMAND]", name))
+		}
+	}
 	if !isLongRunning {
 		return messages
 	}
