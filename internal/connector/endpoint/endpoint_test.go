@@ -13,6 +13,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"weir/internal/tier"
 	"weir/stream"
 )
 
@@ -86,6 +87,7 @@ func startHTTP2Client(t *testing.T, method string, frames ...string) (*Client, *
 }
 
 func TestUnprocessedRequestIsNoAttempt(t *testing.T) {
+	tier.Slow(t)
 	for name, c := range map[string]struct {
 		method    string
 		frames    []string
