@@ -30,8 +30,9 @@ func readFilter(d *configkey.Decoder, n configkey.Node, label string) (string, e
 	if syntaxErr, ok := errors.AsType[*jq.SyntaxError](err); ok {
 		return "", e.ErrorAt(d, syntaxErr.Offset, syntaxErr.Text)
 	}
-	// The step "route" has a condition for each of its ports, labeled "route PORT". Such a filter is a condition as a whole.
-	e.WarnOfAssignment(d, strings.HasPrefix(label, "route "))
+	// The step "route" has a filter for each of its ports, labeled "route PORT". Such a filter is a condition as a whole,
+	// and so is that of the key "accept".
+	e.WarnOfAssignment(d, strings.HasPrefix(label, "route ") || label == "accept")
 	return e.Text, err
 }
 
