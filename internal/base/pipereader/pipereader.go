@@ -62,6 +62,14 @@ func (r *Reader) Pause(d time.Duration) {
 	PreciseSleep(d)
 }
 
+// AwaitOnThread blocks the calling thread until the pipe is readable, for at most timeout, which is rounded down to
+// milliseconds. For a reply that is due within microseconds, that is much cheaper than a trip through Go's scheduler.
+func (r *Reader) AwaitOnThread(timeout time.Duration) (isReadable bool) {
+	r.unregister()
+	ready, _ := unix.Poll([]unix.PollFd{{Fd: int32(r.fd), Events: unix.POLLIN}}, int(timeout.Milliseconds()))
+	return ready > 0
+}
+
 // PreciseSleep blocks the calling thread for a short duration, or until a signal arrives. time.Sleep would round the
 // duration up to the next millisecond.
 func PreciseSleep(d time.Duration) {
@@ -108,7 +116,7 @@ func (r *Reader) ReadWithTimeout(p []byte, timeout time.Duration) (int, error) {
 
 // readBlocking is the fallback of ReadWithTimeout for when the process has run out of file descriptors.
 func (r *Reader) readBlocking(p []byte, timeout time.Duration) (int, error) {
-	if ready, _ := unix.Poll([]unix.PollFd{{Fd: int32(r.fd), Events: unix.POLLIN}}, int(timeout.Milliseconds())); ready <= 0 {
+	if !r.AwaitOnThread(timeout) {
 		return 0, os.ErrDeadlineExceeded
 	}
 	return r.Read(p)

@@ -26,8 +26,12 @@ func ParentPIDs() map[int]int {
 }
 
 // ChildPIDs lists the processes that one thread of a process has started. The main thread's ID equals the PID.
-func ChildPIDs(pid, thread int) (pids []int) {
-	for field := range strings.FieldsSeq(readProcFile(fmt.Sprintf("/proc/%d/task/%d/children", pid, thread))) {
+func ChildPIDs(pid, thread int) []int {
+	return parsePIDs(readProcFile(threadFile(pid, thread, "children")))
+}
+
+func parsePIDs(text string) (pids []int) {
+	for field := range strings.FieldsSeq(text) {
 		if child, err := strconv.Atoi(field); err == nil {
 			pids = append(pids, child)
 		}
@@ -41,35 +45,11 @@ func IsSleeping(pid int) bool {
 	return !isRunning(pid) && !slices.ContainsFunc(ChildPIDs(pid, pid), isRunning)
 }
 
-// IsIdleOnStdin reports whether a process will certainly do nothing until more input arrives: it has no children, and
-// its only thread is blocked in read(2) on stdin.
-func IsIdleOnStdin(pid int) bool {
-	return isThreadReadingStdin(pid, strconv.Itoa(pid)) && procStat(pid).NumThreads == 1 && len(ChildPIDs(pid, pid)) == 0
-}
-
-// IsReadingStdin reports whether some thread of a process is blocked reading stdin, or the process has children and the
-// same is true of each of them.
-func IsReadingStdin(pid int) bool {
-	if isThreadReadingStdin(pid, strconv.Itoa(pid)) {
-		return true
-	}
-	threads, _ := os.ReadDir(fmt.Sprintf("/proc/%d/task", pid)) // The process may have exited.
-	if slices.ContainsFunc(threads, func(t os.DirEntry) bool { return isThreadReadingStdin(pid, t.Name()) }) {
-		return true
-	}
-	children := ChildPIDs(pid, pid)
-	return len(children) > 0 && !slices.ContainsFunc(children, func(child int) bool { return !IsReadingStdin(child) })
-}
-
-func isThreadReadingStdin(pid int, thread string) bool {
-	call, args, _ := strings.Cut(readProcFile(fmt.Sprintf("/proc/%d/task/%s/syscall", pid, thread)), " ")
-	// The first argument of the call, "0x0", is the descriptor of stdin.
-	return (call == strconv.Itoa(unix.SYS_READ) || call == strconv.Itoa(unix.SYS_READV)) && strings.HasPrefix(args, "0x0 ")
-}
-
 // isRunning reports whether a process is running, runnable or waiting for disk I/O (see proc_pid_stat(5)).
-func isRunning(pid int) bool {
-	stat := readProcFile(fmt.Sprintf("/proc/%d/stat", pid))
+func isRunning(pid int) bool { return showsRunning(readProcFile(threadFile(pid, pid, "stat"))) }
+
+// showsRunning is isRunning for the contents of a stat file.
+func showsRunning(stat string) bool {
 	state := stat[strings.LastIndexByte(stat, ')')+1:] // The command name before the state may contain any character.
 	return strings.HasPrefix(state, " R") || strings.HasPrefix(state, " D")
 }

@@ -57,3 +57,57 @@ func TestIsIdleOnStdin(t *testing.T) {
 		}
 	}
 }
+
+func TestStdinStateOf(t *testing.T) {
+	if readProcFile("/proc/self/syscall") == "" {
+		t.Skip("this kernel does not show the system call of a process")
+	}
+	for script, want := range map[string]StdinState{
+		"echo; read line": StdinAwaited,
+		"exec 3<&0 </dev/null; echo; cat /dev/fd/3": StdinAwaited,
+		"sleep 600 & cat | { echo; cat; }":          StdinAwaited,
+		"cat | { echo; sleep 600; }":                StdinIgnored,
+		"x=$(echo >&3; sleep 600)":                  StdinIgnored,
+	} {
+		stdin, input, err := os.Pipe()
+		must(t, err)
+		cmd := exec.Command("sh", "-c", "exec 3>&1; "+script)
+		cmd.Stdin = stdin
+		out, err := cmd.StdoutPipe()
+		must(t, err)
+		var tree ProcessTree
+		must(t, tree.Start(cmd))
+		_, err = out.Read(make([]byte, 1))
+		must(t, err)
+		pollUntil(func() bool { return IsSleeping(cmd.Process.Pid) && StdinStateOf(cmd.Process.Pid, input) == want })
+		tree.Kill()
+		_ = errors.Join(Wait(cmd), stdin.Close(), input.Close()) // The exit code does not matter.
+	}
+}
+
+func FuzzParseBlockedCall(f *testing.F) {
+	for text, want := range map[string]blockedCall{
+		"0 0x1f 0x7ffc 0x1 0x0 0x0 0x0 0x7ffc 0x7f1\n": {0, 31},
+		"running\n":         {number: threadRunning},
+		"-1 0x7ffc 0x7f1\n": {threadRunning, 0x7ffc},
+		"":                  {number: threadUnreadable},
+	} {
+		if got := parseBlockedCall(text); got != want {
+			f.Errorf("%q is %v, want %v", text, got, want)
+		}
+		f.Add(text)
+	}
+	f.Fuzz(func(t *testing.T, text string) {
+		if parseBlockedCall(text).readsStdin() && !strings.Contains(text, " 0") {
+			t.Errorf("%q names no descriptor 0", text)
+		}
+	})
+}
+
+func TestChildOOMScoreIsAboveTheNodes(t *testing.T) {
+	for node, want := range map[int]int{-997: 500, 0: 500, 100: 600, 985: 1000, 999: 1000} {
+		if got := childOOMScore(node); got != want {
+			t.Errorf("a node of %d gives its programs %d, want %d", node, got, want)
+		}
+	}
+}

@@ -76,14 +76,6 @@ func ParentPIDs() map[int]int {
 	return all
 }
 
-// IsIdleOnStdin reports whether a process will certainly do nothing until more input arrives. This system cannot tell,
-// so the result is always false.
-func IsIdleOnStdin(int) bool { return false }
-
-// IsReadingStdin reports whether a process is blocked reading stdin. This system cannot tell, so the result is always
-// false.
-func IsReadingStdin(int) bool { return false }
-
 // IsSleeping reports whether a process and its children are all waiting for some event. It also returns true if their
 // state is unknown.
 func IsSleeping(pid int) bool {
