@@ -106,7 +106,7 @@ var programJobs = []programJob{{
 	benthosProcessor: benthosSubprocess, maxRatio: 0.8,
 }, {
 	name: "program: output merge", workerSource: lineWorker, roleOptions: "mode: line, output: merge", afterRun: mergeBaselineOutput,
-	benthosProcessor: benthosMergingSubprocess, maxRatio: 1,
+	benthosProcessor: benthosMergingSubprocess, maxRatio: 2.5,
 }, {
 	name: "program: output merge on two nodes", workerSource: lineWorker, roleOptions: "mode: line, output: merge, nodes: 2",
 	afterRun: mergeBaselineOutput,

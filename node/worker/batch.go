@@ -3,6 +3,7 @@ package worker
 import (
 	"bytes"
 	"context"
+	"errors"
 	"sync"
 	"time"
 
@@ -41,6 +42,8 @@ type batchingHandler struct {
 	// blockSlots is a semaphore that limits how many blocks larger than one batch are in progress. Without it, all such
 	// blocks would advance together, and none would be acked for a long time.
 	blockSlots chan struct{}
+
+	singleLinesWarning sync.Once
 }
 
 // batchTarget is a program or an endpoint that responds to batches.
@@ -82,6 +85,9 @@ func (h *batchingHandler) Waits() string {
 // resolveBatch obtains a result for every line of a batch. A line that failed an earlier attempt is sent alone, so that
 // it cannot fail another batch. The other lines are sent together. If they fail as a batch, they are bisected to find
 // the lines at fault.
+//
+// Once the target has responded with a wrong number of lines, every line is sent alone. In a batch, such a target might
+// skip one response and add another, and the count would not show that those between them have shifted.
 func (h *batchingHandler) resolveBatch(ctx context.Context, process int, lines []*batchLine) {
 	var fresh []*batchLine
 	for _, l := range lines {
@@ -113,11 +119,21 @@ func (h *batchingHandler) resolveBatch(ctx context.Context, process int, lines [
 	}
 }
 
+// errCountNotTrusted fails the lines of a batch whose responses may have shifted, so that they are sent again.
+var errCountNotTrusted = errors.New("another batch was answered with a wrong number of lines")
+
 // tryBatch sends one batch. It returns the lines whose failure may have been caused by another line of the batch. All
 // other lines are marked as done.
 func (h *batchingHandler) tryBatch(ctx context.Context, process int, lines []*batchLine) (toBisect []*batchLine) {
 	lines = failHaltedLines(lines) // If the role has halted, no new call may start.
 	if len(lines) == 0 {
+		return nil
+	}
+	if len(lines) > 1 && h.hadCountMismatch.Load() {
+		h.warnOfSingleLines()
+		for i := range lines {
+			h.tryBatch(ctx, process, lines[i:i+1])
+		}
 		return nil
 	}
 	for _, l := range lines {
@@ -126,7 +142,11 @@ func (h *batchingHandler) tryBatch(ctx context.Context, process int, lines []*ba
 		l.sent = true
 	}
 	h.target.sendBatch(ctx, process, lines)
+	countIsSuspect := len(lines) > 1 && h.hadCountMismatch.Load() // a concurrent batch may have had the wrong count
 	for _, l := range lines {
+		if l.err == nil && countIsSuspect {
+			l.err = errCountNotTrusted
+		}
 		if l.err == nil {
 			l.journal.Add(l.number, 1, l.outs) // journal this one line's outputs, so that a redelivery needs no call
 		}
@@ -136,6 +156,15 @@ func (h *batchingHandler) tryBatch(ctx context.Context, process int, lines []*ba
 		}
 	}
 	return linesToBisect(lines)
+}
+
+// warnOfSingleLines tells the user, once, why the role has become slow. An endpoint has no logger.
+func (h *batchingHandler) warnOfSingleLines() {
+	if h.stderrLog != nil {
+		h.singleLinesWarning.Do(func() {
+			h.stderrLog.log.Warn("a batch was answered with a wrong number of lines, so each batch now has one line: fix the program, or use mode: frame")
+		})
+	}
 }
 
 // Handle processes all records of b concurrently, so that they can share a batch.

@@ -41,28 +41,19 @@ func (ls batchLineResults) Nack(i int, err error) { ls[i].err = err }
 // awaitsFirstResponse reports whether no process of the program has responded yet.
 func (pool *processPool) awaitsFirstResponse() bool { return !pool.hasResponded.Load() }
 
-// sendBatch submits a batch to one process and waits for the responses. A task is a run of records for one process.
-// The batch is a single task in mode line, and one task per line in mode frame.
+// sendBatch submits a batch to one process, as a single task, and waits for the responses.
 func (pool *processPool) sendBatch(ctx context.Context, process int, lines []*batchLine) {
 	records := make([]stream.Record, len(lines))
 	for i, l := range lines {
 		records[i] = l.record
 	}
-	linesPerTask := 1
-	if pool.lineMode {
-		linesPerTask = len(lines)
-	}
 	var done sync.WaitGroup
-	for from := 0; from < len(lines); from += linesPerTask {
-		// A process gets only a limited number of bytes of unanswered input. The program reads the entire batch before it
-		// responds, so each task is charged just 1 byte against that limit.
-		t := task{results: batchLineResults(lines), records: records, next: from, end: from + linesPerTask, cost: 1, done: &done}
-		done.Add(1)
-		select {
-		case pool.perProcessTasks[process] <- t:
-		case <-ctx.Done():
-			t.nack(context.Cause(ctx))
-		}
+	done.Add(1)
+	t := task{results: batchLineResults(lines), records: records, end: len(lines), cost: len(lines), done: &done} // see inFlightCost
+	select {
+	case pool.slots[process].tasks <- t:
+	case <-ctx.Done():
+		t.nack(context.Cause(ctx))
 	}
 	done.Wait()
 }
@@ -84,6 +75,7 @@ func (h *httpHandler) sendBatch(ctx context.Context, _ int, lines []*batchLine) 
 	response, err := h.client.DeliverBatch(ctx, h.joinRequest(lines), len(lines))
 	text := bytes.TrimSuffix(response, newline)
 	if n := bytes.Count(text, newline) + 1; len(response) > 0 && n != len(lines) {
+		h.limits.hadCountMismatch.Store(true)
 		err = fmt.Errorf("the endpoint answered a batch of %d with %d lines: it must answer each line with one", len(lines), n)
 	}
 	for _, l := range lines {

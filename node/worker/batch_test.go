@@ -141,3 +141,36 @@ func TestBatchKeepsKeysWithTheirProcess(t *testing.T) {
 		}
 	}
 }
+
+// The first batch has a wrong count. In the second, "mute" and "twice" would cancel out, and "b" would get a response
+// to "twice".
+func TestBatchStopsTrustingCounts(t *testing.T) {
+	endpoint := startServer(t, func(w http.ResponseWriter, r *http.Request) {
+		body, _ := io.ReadAll(r.Body)
+		_, _ = io.WriteString(w, strings.NewReplacer("mute\n", "", "twice\n", "twice\ntwice\n").Replace(string(body)))
+	})
+	const script = `while read -r n; do out=
+		while [ $((n -= 1)) -ge 0 ]; do read -r l; case $l in mute) ;; twice) out="$out $l $l";; *) out="$out $l";; esac; done
+		printf '%s\n' ${out:?}
+	done`
+	for name, start := range map[string]func(*Batch) (stream.Handler, error){
+		"line": func(b *Batch) (stream.Handler, error) { return New(Config{Sh: script, Line: true, Procs: 1, Batch: b}) },
+		"http": func(b *Batch) (stream.Handler, error) { return HTTP(HTTPConfig{URL: endpoint, Batch: b}) },
+	} {
+		handler, err := start(&Batch{3, time.Hour})
+		if err != nil {
+			t.Fatal(err)
+		}
+		h := handler.(*batchingHandler)
+		runBatcher(t, h)
+		for _, bodies := range [][]string{{"a", "b", "c"}, {"a", "b", "twice"}, {"mute", "b", "twice"}} {
+			results := newFakeBatch(len(bodies))
+			if err := h.handleLines(t.Context(), makeRecords(bodies...), results); err != nil {
+				t.Fatal(err)
+			}
+			if got := formatOutputs(&results.emitters[1]); got != `"b"` {
+				t.Errorf("%s: in %q, b got %s", name, bodies, got)
+			}
+		}
+	}
+}

@@ -65,8 +65,9 @@ type frameContent struct {
 // oldest unanswered record.
 type frameProtocol struct {
 	*pooledProcess
-	requestBuf  bytes.Buffer // the encoded requests of a task; owned by writeTask
-	responseBuf []byte       // the response line being read; owned by readResponses
+	requestBuf    bytes.Buffer // the encoded requests of a task; owned by writeTask
+	requestStarts []int        // offset of each request in requestBuf; owned by writeTask
+	responseBuf   []byte       // the response line being read; owned by readResponses
 
 	maxBodyBytes atomic.Int64 // the largest maxResponseSize of any record sent so far
 }
@@ -76,12 +77,14 @@ func (p *frameProtocol) writeTask(_ context.Context, w io.Writer, t task) bool {
 	p.requestBuf.Reset()
 	enc := json.NewEncoder(&p.requestBuf)
 	enc.SetEscapeHTML(false)
+	p.requestStarts = p.requestStarts[:0]
 	for i := t.next; i < t.end; i++ {
 		r := &t.records[i]
+		p.requestStarts = append(p.requestStarts, p.requestBuf.Len())
 		p.maxBodyBytes.Store(max(p.maxBodyBytes.Load(), int64(p.pool.maxResponseSize(r))))
 		req := frameRequest{ID: t.id + uint64(i-t.next), Attempt: r.Attempt}
 		if p.pool.batched {
-			req.Last = new(i == len(t.records)-1)
+			req.Last = new(i == t.end-1)
 		}
 		if r.Parts == nil {
 			req.frameContent = newFrameContent(&r.Out)
@@ -92,6 +95,10 @@ func (p *frameProtocol) writeTask(_ context.Context, w io.Writer, t task) bool {
 		_ = enc.Encode(&req) // cannot fail for this type and a bytes.Buffer
 	}
 	p.mu.Lock()
+	// Each record has become a task of its own. A batch keeps one offset, because its records are read together or not at all.
+	for i := len(p.inFlight) - 1; i >= 0 && p.inFlight[i].id > t.id && !p.pool.batched; i-- {
+		p.inFlight[i].stdinOffset += int64(p.requestStarts[p.inFlight[i].id-t.id])
+	}
 	if len(p.inFlight) > 0 && p.inFlight[0].id == t.id { // the deadline starts if this is the oldest unanswered task
 		p.resetTimerLocked(p.pool.deadline)
 	}
@@ -199,6 +206,7 @@ func (p *frameProtocol) handleResponse(ctx context.Context, resp *frameResponse)
 		p.mu.Unlock()
 		return fmt.Errorf("no record with id %d waits for an answer", resp.ID)
 	}
+	p.inFlight[i].hasOutput = p.inFlight[i].hasOutput || resp.Body != nil || resp.Body64 != nil
 	t := p.inFlight[i]
 	p.emitting = true
 	p.mu.Unlock()
@@ -219,7 +227,13 @@ func (p *frameProtocol) handleResponse(ctx context.Context, resp *frameResponse)
 	case isFinal:
 		err = p.pool.emitStderr(ctx, &stderr, t.record(), t.results.To(t.next)) // To returns the emitter for the record's outputs.
 	}
-	if err != nil {
+	if isFinal {
+		p.recordOutcome(t.record(), err)
+	}
+	if resp.Error != nil {
+		t.done.Add(1) // for the failed task, which outlives its entry in inFlight
+		p.settleFailure(ctx, failedTask{task: t, firstUnread: t.end, err: err})
+	} else if err != nil {
 		t.results.Nack(t.next, err)
 	}
 

@@ -157,7 +157,7 @@ func TestFrameErrors(t *testing.T) {
 	}{
 		{"not JSON", ok + "echo hello; sleep 600", false, no("invalid character 'h' looking for beginning of value", "hello")},
 		{"blank lines and a mark are skipped", ok + `printf '\r\n\357\273\277\nhello\n'; sleep 600`, false, no("invalid character 'h' looking for beginning of value", "hello")},
-		{"a greeting", "echo hello; sleep 600", true, no("invalid character 'h' looking for beginning of value", "hello") + "~"},
+		{"text for the first record", "read -r line; echo hello; sleep 600", true, no("invalid character 'h' looking for beginning of value", "hello") + "~"},
 		{"an echo", "cat", true, no(`unknown field "attempt"`, `{"id":1,"attempt":1,"body":"a"}`) + "~"},
 		{"an unknown id", ok + `echo '{"id":7,"done":true}'; sleep 600`, false, no("no record with id 7 waits for an answer", `{"id":7,"done":true}`)},
 		{"an id again", ok + `echo '{"id":1,"done":true}'; sleep 600`, false, no("no record with id 1 waits for an answer", `{"id":1,"done":true}`)},

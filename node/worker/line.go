@@ -13,13 +13,12 @@ import (
 	"weir/internal/base/platform"
 	"weir/internal/base/shellcmd"
 	"weir/internal/base/wait"
-	"weir/node/pipes"
 	"weir/stream"
 )
 
 const (
-	// firstResponseTimeout is how long the first response may take once the program has read the first line. A program
-	// that flushes its output, such as sed -u, needs milliseconds. A user whose program buffers should find out quickly.
+	// firstResponseTimeout is how long a program may wait for more input without having responded to its first line. A
+	// user whose program buffers its output should find out quickly. A program that may be working has its full deadline.
 	firstResponseTimeout = 2 * time.Second
 	// minSilenceTimeout is the shortest time that a program may stay silent after it has read all its lines. Its stdin
 	// is then closed, so that it prints any responses that it still has. That costs a new process, so the actual
@@ -32,7 +31,7 @@ const (
 // process.
 type lineHandler struct {
 	*processPool
-	firstResponseLimit time.Duration // how long the role's first response may take
+	firstResponseLimit time.Duration // firstResponseTimeout, except in tests
 	idleTimeout        time.Duration // how long to wait for a process to sleep after its last response; only tests change it
 	unbufferedCommand  string        // a variant of the command that does not buffer its output; empty if unknown
 
@@ -50,11 +49,7 @@ func newLineHandler(p *program, cfg Config) *lineHandler {
 	h.lineMode = true
 	h.tombstones = cfg.Tombstones
 	h.silenceTimeoutNanos.Store(int64(minSilenceTimeout))
-	// A program that waits for a GPU sleeps just like one that forgot to flush. If the user has configured a deadline or
-	// batching, the program is expected to be slow, so allow the full deadline.
-	if cfg.Deadline > 0 || cfg.Batch != nil {
-		h.firstResponseLimit = p.deadline
-	}
+	h.pairsResponses = cfg.Remember != nil || cfg.Document != nil && cfg.Document.Merge
 	h.newProtocol = func(proc *pooledProcess) processProtocol { return &lineProtocol{pooledProcess: proc, handler: h} }
 	return h
 }
@@ -65,24 +60,25 @@ func (h *lineHandler) silenceTimeout() time.Duration {
 	return time.Duration(max(h.silenceTimeoutNanos.Load(), h.startupNanos.Load()))
 }
 
-// noResponseError explains why a program may have read its first line without printing anything.
-func (h *lineHandler) noResponseError() error {
+// noResponseError explains why a program may have read its first line without printing anything for the given time.
+func (h *lineHandler) noResponseError(waited time.Duration) error {
 	if h.unbufferedCommand != "" {
 		return fmt.Errorf("%s has read a line and not answered it for %v: run %s, so that it holds no answer back; one that does "+
-			"not answer every line needs mode: each", h.name, h.firstResponseLimit, h.unbufferedCommand)
+			"not answer every line needs mode: each", h.name, waited, h.unbufferedCommand)
 	}
 	return fmt.Errorf("%s has read a line and not answered it for %v: let it flush each answer (as python3 -u does), or raise "+
-		"deadline if it is slow; one that does not answer every line needs mode: each", h.name, h.firstResponseLimit)
+		"deadline if it is slow; one that does not answer every line needs mode: each", h.name, waited)
 }
 
 // lineProtocol implements processProtocol for one process in mode line.
 //
 // A response does not identify its line, so one missing or surplus response would shift all later ones to the wrong
-// records. Two rules prevent that:
+// records. These rules prevent that:
 //
 //   - A process has only one task at a time. A task t is the adjacent records t.records[t.next:t.end].
 //   - No record of a task is complete until there are exactly as many responses as lines. To be sure that no surplus
 //     response follows, the reader waits until the process is asleep, in the kernel's sense.
+//   - If the role pairs responses with records, that check follows every record (line_lockstep.go).
 type lineProtocol struct {
 	*pooledProcess
 	handler    *lineHandler
@@ -93,8 +89,10 @@ type lineProtocol struct {
 	recordsDone   int            // records of the current task that have their response
 	heldStderr    []recordStderr // stderr of those records, emitted when the task completes
 	heldResponses []heldResponse // responses that are emitted when the task completes
-	neverSleeps   bool           // the process keeps running after its last response, so do not wait for it to sleep
-	tasksEnded    uint64         // number of tasks whose last response has arrived
+	watcher       *platform.IdleWatcher
+	nextLine      []byte // in lockstep, the text of the next record
+	neverSleeps   bool   // the process keeps running after its last response, so do not wait for it to sleep
+	tasksEnded    uint64 // number of tasks whose last response has arrived
 
 	linesCounted int // lines of all records that have their response; owned by readResponses
 
@@ -104,10 +102,12 @@ type lineProtocol struct {
 	busySince             time.Time     // when the process last went from no outstanding lines to some
 	answeredAtBusyStart   int           // linesAnswered at busySince
 	hasKeyState           bool          // it has had a record with a key and may hold state, so silence never closes its stdin
-	fullySent             bool          // all lines of the task have been sent
+	fullySent             bool          // no further line will be sent until the outstanding ones have their responses
+	backlog               []byte        // in lockstep, text that the reader has left to the writer
 	answeredAtLastTimeout int           // linesAnswered at the last call of onTimeout
 	silentFor             time.Duration // time without a response, summed over timeouts
 	hadUnreadInput        bool          // part of the first line was unread at the last timeout
+	wasIdle               bool          // at the last timeout, the process had read its first line and could only be waiting for the next
 }
 
 // heldResponse is a response that may become several output records. It is held until its task completes, because a
@@ -130,10 +130,19 @@ type recordStderr struct {
 	lines stderrLines
 }
 
-// writeTask writes the lines of a task. Until some process of the role has responded, the first line is sent alone as a
+// writeTask implements processProtocol. In lockstep it returns only when the task is complete.
+func (p *lineProtocol) writeTask(ctx context.Context, w io.Writer, t task) bool {
+	if !p.handler.runsInLockstep() {
+		return p.writeRecords(ctx, w, t)
+	}
+	t.end = t.next + 1
+	return p.writeRecords(ctx, w, t) && p.writeBacklog(ctx, w)
+}
+
+// writeRecords writes the lines of a task. Until some process of the role has responded, the first line is sent alone as a
 // test: the program must respond to it exactly once while its stdin stays open. If the role has the key "batch", there
 // is no such test, and the lines are preceded by a line with their count.
-func (p *lineProtocol) writeTask(ctx context.Context, w io.Writer, t task) bool {
+func (p *lineProtocol) writeRecords(ctx context.Context, w io.Writer, t task) bool {
 	text := p.requestBuf[:0]
 	if p.handler.batched {
 		text = fmt.Appendln(text, t.end-t.next)
@@ -168,7 +177,7 @@ func (p *lineProtocol) writeTask(ctx context.Context, w io.Writer, t task) bool 
 	return err == nil
 }
 
-// trackSent records that lines are about to be written. isLast indicates that they are the task's final lines.
+// trackSent records that lines are about to be written. isLast indicates that no more follow before their responses.
 func (p *lineProtocol) trackSent(lines int, isLast bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -189,7 +198,7 @@ func (p *lineProtocol) isResponsiveLocked() bool {
 
 // scheduleCheckLocked sets the timer for the next call of onTimeout. The caller must hold p.mu.
 func (p *lineProtocol) scheduleCheckLocked() {
-	timeout := p.handler.firstResponseLimit
+	timeout := min(p.handler.firstResponseLimit/2, p.handler.deadline) // checkFirstResponse needs two observations
 	if p.isResponsiveLocked() {
 		timeout = max(p.handler.deadline-p.silentFor, time.Millisecond)
 		if !p.closingStdin {
@@ -200,7 +209,13 @@ func (p *lineProtocol) scheduleCheckLocked() {
 }
 
 func (p *lineProtocol) readResponses(ctx context.Context, r *pipereader.Reader) {
-	br := bufio.NewReaderSize(&bulkResponseReader{Reader: r, progress: p.currentProgress}, initialBufferBytes)
+	p.watcher = platform.NewIdleWatcher(p.cmd.Process.Pid)
+	defer p.watcher.Close()
+	var paced io.Reader = &bulkResponseReader{Reader: r, progress: p.currentProgress}
+	if p.handler.runsInLockstep() {
+		paced = lockstepReader{Reader: r, awaitsResponse: p.awaitsResponse}
+	}
+	br := bufio.NewReaderSize(paced, initialBufferBytes)
 	for {
 		p.responseBuf = p.responseBuf[:0]
 		if !p.readLine(br, r, p.handler.maxOutput) {
@@ -217,6 +232,9 @@ func (p *lineProtocol) readResponses(ctx context.Context, r *pipereader.Reader) 
 				return
 			}
 		}
+		if index < t.end-1 && p.handler.runsInLockstep() {
+			p.sendNextOrSplit(&t, index+1)
+		}
 		if index == t.end-1 {
 			p.stderrTail.readPending()
 		}
@@ -230,6 +248,7 @@ func (p *lineProtocol) readResponses(ctx context.Context, r *pipereader.Reader) 
 		} else {
 			err = t.results.To(index).Emit(ctx, out)
 		}
+		p.recordResponse(rec, err)
 		if err != nil {
 			t.results.Nack(index, err)
 		} else if stderr := p.takeStderr(); len(stderr.text)+stderr.dropped > 0 {
@@ -270,7 +289,9 @@ func (p *lineProtocol) readLine(br *bufio.Reader, r *pipereader.Reader, limit in
 			}
 			if !last || p.hasNoSurplus(br, r) {
 				p.handler.hasResponded.Store(true)
-				wait.Notify(p.wakeWriter)
+				if p.linesCounted == 0 { // only the first record makes the writer wait
+					wait.Notify(p.wakeWriter)
+				}
 				return true
 			}
 			err := p.surplusError()
@@ -315,6 +336,7 @@ func (p *lineProtocol) currentProgress() taskProgress {
 func (p *lineProtocol) trackResponse() (last bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
+	p.inFlight[0].hasOutput = true
 	if p.linesAnswered++; p.linesAnswered == 1 {
 		p.madeProgress = true
 		p.handler.startupNanos.Store(int64(time.Since(p.startedAt)))
@@ -345,12 +367,9 @@ func (p *lineProtocol) finishTask(ctx context.Context, t *task) {
 	p.completeTaskLocked(0)
 }
 
-// onTimeout checks for responses since its last call, and decides what the silence means:
-//
-//   - A program that has not read its first line may still be starting.
-//   - A program that has read that line and is not asleep may be working on it, or waiting for a CPU.
-//   - A responsive program that has read all lines may have skipped one. Its stdin is closed, so that it prints the
-//     responses that it has and exits.
+// onTimeout checks for responses since its last call, and decides what the silence means. A responsive program that has
+// read all lines and may be waiting for more has perhaps skipped one. Its stdin is closed, so that it prints the
+// responses that it has and exits.
 func (p *lineProtocol) onTimeout() error {
 	waiting := p.linesSent - p.linesAnswered
 	if waiting == 0 {
@@ -359,33 +378,55 @@ func (p *lineProtocol) onTimeout() error {
 	if p.silentFor += p.timeout; p.linesAnswered != p.answeredAtLastTimeout {
 		p.answeredAtLastTimeout, p.silentFor = p.linesAnswered, 0
 	}
-	unread := pipes.Unread(p.stdin) > 0 // its stdin pipe still holds input
 	switch {
-	case p.isResponsiveLocked():
-		if p.silentFor >= p.handler.deadline {
+	case !p.isResponsiveLocked():
+		if err := p.checkFirstResponse(waiting); err != nil {
+			return err
+		}
+	case p.silentFor >= p.handler.deadline:
+		if p.closingStdin || p.mayHaveSkippedLine() {
 			p.handler.hadCountMismatch.Store(true)
-			return fmt.Errorf("%s: gave no answer for %v, with %d of its lines unanswered, and was killed: in mode: line it must "+
-				"answer each; raise deadline if it is slow", p.handler.name, p.handler.deadline, waiting)
 		}
-		if !p.closingStdin && !p.hasKeyState && p.fullySent && !unread && p.silentFor >= p.handler.silenceTimeout() {
-			p.closingStdin = true
-			wait.Notify(p.wakeWriter)
-		}
-	// Keep waiting while the process is starting or running, or if it has read the line only since the last check.
-	case (unread || !platform.IsSleeping(p.cmd.Process.Pid)) && time.Since(p.startedAt) < p.handler.deadline,
-		p.hadUnreadInput && !unread:
-		p.hadUnreadInput = unread
-	case unread:
-		// unusableOnNode marks an error that stops the run, unless the program works on another node.
-		return unusableOnNode(fmt.Errorf("%s has not read a line for %v: raise deadline if it is "+
-			"slow to start", p.handler.name, p.handler.deadline))
-	case waiting > 1: // one line of the first batch may be the cause
-		return p.handler.noResponseError()
-	default:
-		return unusableOnNode(p.handler.noResponseError())
+		return fmt.Errorf("%s: gave no answer for %v, with %d of its lines unanswered, and was killed: in mode: line it must "+
+			"answer each; raise deadline if it is slow", p.handler.name, p.handler.deadline, waiting)
+	case !p.closingStdin && !p.hasKeyState && p.fullySent && p.silentFor >= p.handler.silenceTimeout() && p.mayHaveSkippedLine():
+		p.closingStdin = true
+		wait.Notify(p.wakeWriter)
 	}
 	p.scheduleCheckLocked()
 	return nil
+}
+
+// mayHaveSkippedLine reports whether a silent process has read all its input, and may be waiting for more.
+func (p *lineProtocol) mayHaveSkippedLine() bool {
+	return !p.hasUnreadInput() && len(p.backlog) == 0 && p.stdinState() != platform.StdinIgnored
+}
+
+// checkFirstResponse is onTimeout for a program that has never responded. The program has one deadline to start and
+// read its first line, and another to respond. If it certainly waits for more input instead, it has buffered or skipped
+// the response. That must be seen twice in a row, because the first time the response may just have been on its way.
+func (p *lineProtocol) checkFirstResponse(waiting int) error {
+	unread := p.hasUnreadInput()
+	if p.hadUnreadInput && !unread {
+		p.silentFor = 0
+	}
+	isIdle := !unread && platform.IsIdleOnStdin(p.cmd.Process.Pid)
+	staysIdle := isIdle && p.wasIdle
+	p.hadUnreadInput, p.wasIdle = unread, isIdle
+	waited := p.handler.deadline
+	switch {
+	case staysIdle:
+		waited = min(waited, p.handler.firstResponseLimit)
+	case p.silentFor < p.handler.deadline:
+		return nil
+	case unread:
+		// unusableOnNode marks an error that stops the run, unless the program works on another node.
+		return unusableOnNode(fmt.Errorf("%s has not read a line for %v: raise deadline if it is slow to start", p.handler.name, waited))
+	}
+	if waiting > 1 { // one line of the first batch may be the cause
+		return p.handler.noResponseError(waited)
+	}
+	return unusableOnNode(p.handler.noResponseError(waited))
 }
 
 func (p *lineProtocol) checkCleanExit() error {

@@ -28,6 +28,10 @@ const (
 	// stdinReadWaitFactor multiplies idleWaitTimeout when we wait for the process to read stdin again, because its last
 	// line may be waiting for a service.
 	stdinReadWaitFactor = 10
+	// yieldsBeforeSleep is how often we offer the CPU to a process before we sleep between checks of its state. Its
+	// response usually wakes us on its own CPU, microseconds before it would block. Even the shortest sleep takes longer
+	// than a cheap line.
+	yieldsBeforeSleep = 16
 	// maxProcessPollInterval is the longest pause between two checks of a process's state.
 	maxProcessPollInterval = 5 * time.Millisecond
 )
@@ -35,24 +39,30 @@ const (
 // hasNoSurplus waits until the process is idle, and reports whether it printed nothing after the last expected
 // response. Idle means asleep and, if the program is known to block on stdin between tasks, back in that read.
 func (p *lineProtocol) hasNoSurplus(br *bufio.Reader, r *pipereader.Reader) bool {
-	if br.Buffered() > 0 || r.UnreadBytes() > 0 {
+	if br.Buffered() > 0 {
 		return false
+	}
+	if !platform.HasCheapProcessState && p.isWithinLockstepTask() {
+		return r.UnreadBytes() == 0
 	}
 	if !p.handler.hasResponded.Load() && p.printsAfterFirstResponse(r) {
 		return false
 	}
-	pid := p.cmd.Process.Pid
-	isDone := func() bool { return platform.IsReadingStdin(pid) || r.UnreadBytes() > 0 || p.cmd.hasExited() }
-	if p.handler.blocksOnStdin.Load() && !pollUntil(stdinReadWaitFactor*p.handler.idleTimeout, isDone) {
+	isDone := func() bool { return p.watcher.IsReadingStdin() || r.UnreadBytes() > 0 || p.cmd.hasExited() }
+	readTimeout := stdinReadWaitFactor * p.handler.idleTimeout
+	if p.handler.pairsResponses { // a surplus line may come as late as any response
+		readTimeout = max(readTimeout, p.handler.deadline)
+	}
+	if p.handler.blocksOnStdin.Load() && !pollUntil(readTimeout, isDone) {
 		p.handler.blocksOnStdin.Store(false)
 	}
 	// Wait for the process to sleep. If it does not do so in time, do not wait for that again.
 	if !p.neverSleeps {
-		p.neverSleeps = !pollUntil(p.handler.idleTimeout, func() bool { return platform.IsSleeping(pid) })
+		p.neverSleeps = !pollUntil(p.handler.idleTimeout, func() bool { return p.watcher.IsSleeping() || r.UnreadBytes() > 0 })
 	}
 	p.tasksEnded++
 	// Check with decreasing frequency whether the program blocks on stdin. One with an event loop never does.
-	if isPowerOfTwo := p.tasksEnded&(p.tasksEnded-1) == 0; isPowerOfTwo && !p.handler.blocksOnStdin.Load() && platform.IsReadingStdin(pid) {
+	if isPowerOfTwo := p.tasksEnded&(p.tasksEnded-1) == 0; isPowerOfTwo && !p.handler.blocksOnStdin.Load() && p.watcher.IsReadingStdin() {
 		p.handler.blocksOnStdin.Store(true)
 	}
 	return r.UnreadBytes() == 0
@@ -72,6 +82,12 @@ func (p *lineProtocol) printsAfterFirstResponse(r *pipereader.Reader) bool {
 
 // pollUntil polls cond with exponential backoff, and reports whether it became true within timeout.
 func pollUntil(timeout time.Duration, cond func() bool) bool {
+	for i := 0; i < yieldsBeforeSleep && platform.HasCheapProcessState; i++ {
+		if cond() {
+			return true
+		}
+		platform.YieldCPU()
+	}
 	pause := 10 * time.Microsecond
 	for start := time.Now(); !cond(); pause = min(2*pause, maxProcessPollInterval) {
 		if time.Since(start) >= timeout {

@@ -142,7 +142,7 @@ func TestLineErrors(t *testing.T) {
 		{"drops", "cat >/dev/null", []string{"a"}, true, "!sh has read a line and not answered it for 1s: let it flush each answer (as python3 -u does), or raise deadline if it is slow; one that does not answer every line needs mode: each "},
 		{"two for one", "sed -u p", []string{"a"}, true, "!" + asks + " "},
 		{"two for one, one after the other", `while read x; do echo "$x"; echo "$x"; done`, []string{"a"}, true, "!" + asks + " "},
-		{"a greeting", "echo hello; exec cat", []string{"a"}, true, "!" + asks + " "},
+		{"a greeting after the first read", `read x; echo hello; echo "$x"; exec cat`, []string{"a"}, true, "!" + asks + " "},
 		{"a line without end", "read x; exec cat /dev/zero", []string{"a"}, false, "!sh: printed more than 1048576 bytes for one record and was killed: raise record-max "},
 	} {
 		t.Run(tc.name, func(t *testing.T) {

@@ -6,6 +6,7 @@ import (
 	"io"
 	"log/slog"
 	"math/rand/v2"
+	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -45,30 +46,36 @@ const (
 //  1. Handle splits its records into tasks and offers them on unbuffered channels.
 //  2. A process (pooledProcess) takes a task when it is below its in-flight limit. Its processProtocol writes the
 //     records and emits the responses.
-//  3. If a process exits, its unanswered records are nacked, and supervise starts a replacement.
+//  3. If a process exits, its unanswered records are nacked, and supervise starts a replacement in the same poolSlot.
+//     Records that are not to blame move to a working process instead (pool_failover.go).
 //
 // Every task is completed or nacked before Handle returns. Processes exist only during Run, which may be called again
 // after it has returned.
 type processPool struct {
 	*program
-	log              *slog.Logger
-	procs            int
-	maxTaskRecords   int  // 0 means no limit
-	lineMode         bool // mode line, in which a process has only one task at a time
-	batched          bool // the role sends lines in batches, so the protocol marks where each batch ends
-	newProtocol      func(*pooledProcess) processProtocol
-	hasResponded     atomic.Bool // some process has responded, which proves that the program works
-	hadCountMismatch atomic.Bool // in mode line, the program once printed more or fewer lines than it was given
+	log            *slog.Logger
+	procs          int
+	maxTaskRecords int  // 0 means no limit
+	lineMode       bool // mode line, in which a process has only one task at a time
+	batched        bool // the role sends lines in batches, so the protocol marks where each batch ends
+	// pairsResponses is set in mode line if weir merges each response into its record, or stores it under that record. A
+	// shifted response would then be a wrong result, and not only one in the wrong place.
+	pairsResponses bool
+	newProtocol    func(*pooledProcess) processProtocol
+	hasResponded   atomic.Bool // some process has responded, which proves that the program works
 	// blocksOnStdin is set if a program in mode line was seen to block in a read of stdin between tasks. If such a program
 	// is blocked on anything else, it is therefore still working on a line.
-	blocksOnStdin   atomic.Bool
-	sharedTasks     chan task   // unbuffered; any process receives from it when it has capacity
-	perProcessTasks []chan task // unbuffered; for each process, the tasks with the keys that it owns
+	blocksOnStdin atomic.Bool
+	sharedTasks   chan task   // unbuffered; any process receives from it when it has capacity
+	slots         []*poolSlot // one for each process
+	greetingLog   *rateLimitedLog
+	failedStarts  failedStarts
+	failovers     sync.WaitGroup // the goroutines that move failed tasks to other slots; Run waits for them
 
 	// beingProbed is set if the last batch was a probe: senders consider this node unhealthy and send it only
 	// occasional records. A process starts only for a record, so restarts are then rare and need no backoff.
 	beingProbed    atomic.Bool
-	stdinPipes     sync.Map               // a set whose keys are the stdin pipes of running processes
+	running        sync.Map               // a set whose keys are the *pooledProcess that accept input
 	backingOff     atomic.Int32           // number of processes that are waiting to be restarted
 	lastExitReason atomic.Pointer[string] // why the most recent of those exited
 
@@ -82,8 +89,9 @@ type processPool struct {
 
 func newProcessPool(p *program) *processPool {
 	pool := &processPool{program: p, log: p.stderrLog.log, procs: cap(p.processSlots), sharedTasks: make(chan task)}
-	for range pool.procs {
-		pool.perProcessTasks = append(pool.perProcessTasks, make(chan task))
+	pool.greetingLog = &rateLimitedLog{log: pool.log, isGreeting: true}
+	for index := range pool.procs {
+		pool.slots = append(pool.slots, &poolSlot{index: index, tasks: make(chan task)})
 	}
 	return pool
 }
@@ -111,6 +119,15 @@ type task struct {
 	id      uint64 // sequence number within its process, starting at 1
 	cost    int    // bytes that it counts against maxInFlightBytes
 	done    *sync.WaitGroup
+
+	stdinOffset int64 // position of its first byte in the input of its process
+	hasOutput   bool  // its process has printed something for it, so no other process can take it over
+	wasRetried  bool  // a suspect process has read it and failed, so its next failure counts
+}
+
+// hasKey reports whether any record of the task has a key, which ties it to the process that owns that key.
+func (t *task) hasKey() bool {
+	return slices.ContainsFunc(t.records[t.next:t.end], func(r stream.Record) bool { return r.KeySlot != 0 })
 }
 
 // record returns the task's first record.
@@ -165,17 +182,22 @@ func (pool *processPool) submit(ctx context.Context, queue chan<- task, records 
 			done.Done()
 			return context.Cause(ctx)
 		}
-		// Update the role's call statistics. In mode line, count only the first line here. lineProtocol counts the others
-		// as the process reaches them.
-		if pool.lineMode {
-			pool.calls.addCalls(&records[from], 1, false)
-			from = t.end
-		}
-		for ; from < t.end; from++ {
-			pool.calls.addCalls(&records[from], callsForBody(&records[from], records[from].Body), false)
-		}
+		pool.countCalls(&t, false)
+		from = t.end
 	}
 	return nil
+}
+
+// countCalls updates the role's call statistics for a task that a process has taken. In mode line without batches it
+// counts only the first line. lineProtocol counts the others as the process reaches them.
+func (pool *processPool) countCalls(t *task, isRepeat bool) {
+	if pool.lineMode && !pool.batched {
+		pool.calls.addCalls(t.record(), 1, isRepeat)
+		return
+	}
+	for i := t.next; i < t.end; i++ {
+		pool.calls.addCalls(&t.records[i], callsForBody(&t.records[i], t.records[i].Body), isRepeat)
+	}
 }
 
 // inFlightCost returns how many bytes a record counts against maxInFlightBytes. A record that has failed before takes
@@ -183,6 +205,8 @@ func (pool *processPool) submit(ctx context.Context, queue chan<- task, records 
 func (pool *processPool) inFlightCost(r *stream.Record) int {
 	minCost := maxInFlightBytes / WindowRecords
 	switch {
+	case pool.batched: // the program reads an entire batch before it responds, so the limit must not hold back a part
+		return 1
 	case r.Attempt > 1:
 		return maxInFlightBytes
 	case pool.lineMode:
@@ -195,32 +219,40 @@ func (pool *processPool) inFlightCost(r *stream.Record) int {
 // closed, and any that has not exited after the grace period is killed.
 func (pool *processPool) Run(ctx context.Context) error {
 	var group sync.WaitGroup
-	for _, ownTasks := range pool.perProcessTasks {
-		group.Go(func() { pool.supervise(ctx, ownTasks) })
+	pool.failedStarts.reset()
+	for _, slot := range pool.slots {
+		slot.reset()
+	}
+	for _, slot := range pool.slots {
+		group.Go(func() { pool.supervise(ctx, slot) })
 	}
 	group.Wait()
+	pool.failovers.Wait()
 	return context.Cause(ctx)
 }
 
-// supervise runs one of the pool's processes, and replaces it when it exits, with a backoff after failures. It starts a
+// supervise runs the process of one slot, and replaces it when it exits, with a backoff after failures. It starts a
 // process only when there is a task for it.
-func (pool *processPool) supervise(ctx context.Context, ownTasks <-chan task) {
+func (pool *processPool) supervise(ctx context.Context, slot *poolSlot) {
 	backoff := wait.Backoff{Min: minBackoff, Max: maxBackoff}
 	var firstStartedAt time.Time // start of the first process, which limits how long the role may go without a response
-	var next *task               // dequeued by the previous process, but not sent
+	var next *task               // dequeued, but not sent to a process
 	for {
+		if successor := pool.chooseSuccessor(slot); successor != nil {
+			pool.forwardTasks(ctx, slot, successor, next)
+			return
+		}
 		if next == nil {
 			select {
 			case t := <-pool.sharedTasks:
 				next = &t
-			case t := <-ownTasks:
+			case t := <-slot.tasks:
 				next = &t
 			case <-ctx.Done():
 				return
 			}
 		}
-		proc := newPooledProcess(pool)
-		proc.ownTasks = ownTasks
+		proc := newPooledProcess(pool, slot)
 		if firstStartedAt.IsZero() {
 			firstStartedAt = proc.startedAt
 		}
@@ -228,49 +260,59 @@ func (pool *processPool) supervise(ctx context.Context, ownTasks <-chan task) {
 		err := proc.run(ctx, *next)
 		next = proc.unsentTask
 		if _, isConfigErr := errors.AsType[*stream.ConfigError](err); isConfigErr || ctx.Err() != nil {
-			next = pool.rejectTasks(ctx, ownTasks, next, err)
+			next = pool.rejectTasks(ctx, slot.tasks, next, err)
 			if next == nil {
 				return
 			}
 			continue
 		}
 		progressed := proc.madeProgress && pool.hasResponded.Load()
-		if time.Since(proc.startedAt) >= healthyUptime || progressed {
+		if time.Since(proc.startedAt) >= healthyUptime || progressed && !proc.wasBlamed.Load() {
 			backoff.Reset()
 		}
 		if err == nil {
 			continue
 		}
-		if progressed {
+		// Without a backoff, a broken process would keep taking records from the working ones.
+		if (progressed || errors.Is(err, errFailsEverything)) && !proc.wasBlamed.Load() {
 			pool.log.Warn("program ended", "err", err)
 			continue
 		}
 		half := backoff.Next() / 2
 		pause := half + rand.N(half) // add jitter, because the processes of a role often exit together
 		pool.log.Warn("program ended", "err", err, "again_in", pause.Round(time.Millisecond))
-		if !pool.waitBeforeRestart(ctx, pause, err) {
+		if next = pool.waitBeforeRestart(ctx, slot, next, pause, err); ctx.Err() != nil {
 			next.nack(context.Cause(ctx))
 			return
 		}
 	}
 }
 
-// waitBeforeRestart sleeps before a process that exited with err is restarted. A probe ends the wait early. It returns
-// false if ctx is done.
-func (pool *processPool) waitBeforeRestart(ctx context.Context, pause time.Duration, err error) bool {
+// waitBeforeRestart sleeps before a process that exited with err is restarted. A probe or the end of ctx ends the wait
+// early. Meanwhile the slot's tasks, starting with next, go to working processes if possible. The result is the task
+// that is left for the new process, or nil.
+func (pool *processPool) waitBeforeRestart(ctx context.Context, slot *poolSlot, next *task, pause time.Duration, err error) *task {
 	reason, _, _ := strings.Cut(err.Error(), "\n")
 	pool.lastExitReason.Store(&reason)
 	pool.backingOff.Add(1)
 	defer pool.backingOff.Add(-1)
 	for ; pause > 0; pause -= minBackoff {
-		if wait.Sleep(ctx, min(pause, minBackoff)) != nil {
-			return false
+		if next == nil {
+			select {
+			case t := <-slot.tasks:
+				next = &t
+			default:
+			}
 		}
-		if pool.beingProbed.Load() {
+		if next != nil && !next.hasKey() && pool.workingSibling(slot) != nil {
+			pool.failOver(ctx, slot, failedTask{task: *next, firstUnread: next.next, unreadErr: stream.Retry(0, err)})
+			next = nil
+		}
+		if wait.Sleep(ctx, min(pause, minBackoff)) != nil || pool.beingProbed.Load() {
 			break
 		}
 	}
-	return true
+	return next
 }
 
 // Waits returns the reason why a process of the role is waiting to be restarted, or "" if none is.
@@ -312,8 +354,8 @@ func (p *program) Hungry() bool { return len(p.processSlots) < cap(p.processSlot
 // running. A busy program that handles one record at a time leaves the next one in its pipe.
 func (pool *processPool) Hungry() bool {
 	running := false
-	for stdin := range pool.stdinPipes.Range {
-		if pipes.Unread(stdin) == 0 {
+	for proc := range pool.running.Range {
+		if !proc.(*pooledProcess).hasUnreadInput() {
 			return true
 		}
 		running = true

@@ -16,7 +16,7 @@ func (pool *processPool) queueFor(r *stream.Record) chan task {
 	if r.KeySlot == 0 { // the record has no key
 		return pool.sharedTasks
 	}
-	return pool.perProcessTasks[r.KeySlot%len(pool.perProcessTasks)]
+	return pool.slots[r.KeySlot%len(pool.slots)].tasks
 }
 
 // handle groups the records by queue and submits the groups concurrently. It returns when every record has a response

@@ -1,9 +1,7 @@
 package worker
 
 import (
-	"bytes"
 	"context"
-	"errors"
 	"fmt"
 	"io"
 	"os"
@@ -23,13 +21,13 @@ import (
 // input that awaits a response. The program responds to lines in order (mode line), or to requests by ID (mode frame). A
 // timer kills the process if it stops responding.
 //
-// Two goroutines of os/exec drive it. One takes tasks and writes them to stdin (writeLoop). The other reads the
+// Two goroutines drive it. One takes tasks and writes them to stdin (writeLoop). The other reads the
 // responses and emits them (the protocol's readResponses). With a single goroutine both pipes could fill up, and we
 // would wait for the program while it waits for us.
 type pooledProcess struct {
 	pool       *processPool
 	protocol   processProtocol
-	ownTasks   <-chan task // tasks with keys that this process owns
+	slot       *poolSlot
 	startedAt  time.Time
 	kill       context.CancelCauseFunc
 	cmd        *process
@@ -38,14 +36,15 @@ type pooledProcess struct {
 	wakeWriter chan struct{} // capacity 1; signals that a response has arrived, or that stdin must be closed
 	readerDone chan struct{} // closed when readResponses returns
 	hasStderr  atomic.Bool   // pendingStderr is not empty
-	// unsentTask was dequeued, but none of it was written. It belongs to writeLoop, and to the pool once run has
-	// returned.
+	// unsentTask was dequeued, but none of it was written. It is set at most once, just before stdin is closed, and
+	// belongs to the pool once run has returned.
 	unsentTask *task
+	greeting   greeting
+	processHealth
 
 	filesVersion uint64 // version of the role's files, such as its script, when the process was created
 
 	mu            sync.Mutex // protects the fields below
-	stdin         io.Writer  // nil until the process has started
 	inFlight      []task     // tasks with unanswered records, oldest first
 	lastTaskID    uint64
 	inFlightBytes int         // total cost of inFlight, in bytes
@@ -60,8 +59,9 @@ type pooledProcess struct {
 	completedTask bool          // the process has completed at least one task
 }
 
-func newPooledProcess(pool *processPool) *pooledProcess {
-	p := &pooledProcess{pool: pool, startedAt: time.Now(), stderrTail: new(stderrTail), wakeWriter: make(chan struct{}, 1), readerDone: make(chan struct{})}
+func newPooledProcess(pool *processPool, slot *poolSlot) *pooledProcess {
+	p := &pooledProcess{pool: pool, slot: slot, startedAt: time.Now(), stderrTail: new(stderrTail), greeting: newGreeting(),
+		wakeWriter: make(chan struct{}, 1), readerDone: make(chan struct{})}
 	p.pendingStderr.limit = pool.maxOutput
 	p.filesVersion = pool.filesVersion.Load()
 	p.protocol = pool.newProtocol(p)
@@ -74,6 +74,9 @@ func (p *pooledProcess) run(ctx context.Context, first task) error {
 	procCtx, kill := context.WithCancelCause(context.WithoutCancel(ctx))
 	defer kill(nil)
 	cmd := p.pool.newProcess(procCtx)
+	cmd.isPooled, cmd.slot = true, p.slot.index
+	p.slot.recordStart(p.startedAt)
+	defer p.slot.recordExit()
 	p.kill, p.cmd = kill, cmd // set before the timer starts, whose callback reads them
 	p.timer = time.AfterFunc(noTimeout, p.onTimer)
 	defer p.timer.Stop()
@@ -84,7 +87,7 @@ func (p *pooledProcess) run(ctx context.Context, first task) error {
 	defer lease.Release()
 	cmd.Stdin = stdinFunc(func(w io.Writer) {
 		lease.Grow(w, pipes.Size)
-		p.writeLoop(ctx, w, first)
+		p.writeLoop(ctx, first)
 	})
 	cmd.Stdout = stdoutFunc(func(r io.Reader) {
 		defer p.startGracePeriod() // with its output closed, the process must exit
@@ -93,16 +96,18 @@ func (p *pooledProcess) run(ctx context.Context, first task) error {
 		responses, err := pipereader.New(r.(pipereader.Pipe), p.pool.gracePeriod/ticksPerDeadline, p.graceExpiredFunc())
 		if err != nil {
 			kill(stream.Retry(0, fmt.Errorf("read the output of %s: %w", p.pool.name, err)))
+			close(p.greeting.stdout)
 			return
 		}
 		defer responses.Close()
-		p.protocol.readResponses(ctx, responses)
+		if p.awaitGreeting(responses) {
+			p.protocol.readResponses(ctx, responses)
+		}
 	})
 	cmd.Stderr = p.stderrTail
 	p.stderrTail.prepare(p.pool.stderrLog, p.addStderrLine)
-	// If records have only one attempt, stdin is watched, so that we can tell afterwards whether the program read anything.
 	if err := p.pool.startWithWatchedStdin(cmd); err != nil {
-		p.nackInFlight(err)
+		p.failInFlight(ctx, err)
 		return err
 	}
 	stop := context.AfterFunc(ctx, p.startGracePeriod)
@@ -110,11 +115,11 @@ func (p *pooledProcess) run(ctx context.Context, first task) error {
 	stop()
 	p.stderrTail.flush()
 	err := p.exitReason(ctx, procCtx, cmd.ProcessState)
-	if p.isLastTry && ctx.Err() == nil && !p.pool.hasResponded.Load() {
+	if ctx.Err() == nil && p.provesProgramBroken() {
 		err = unusableOnNode(fmt.Errorf("%w; it was started again and again and never answered: try it by hand", err))
 	}
 	// If the program may have begun a record that has only one attempt, tell the sender not to run it on another node.
-	p.nackInFlight(cmd.markIfStarted(err))
+	p.failInFlight(ctx, cmd.markIfStarted(err))
 	return err
 }
 
@@ -132,25 +137,23 @@ func (p *pooledProcess) graceExpiredFunc() func() bool {
 
 // writeLoop writes t, and then further tasks as the in-flight limit allows, until ctx is done or the process exits. The
 // program's stdin is closed when writeLoop returns.
-func (p *pooledProcess) writeLoop(ctx context.Context, w io.Writer, t task) {
-	p.mu.Lock()
-	p.stdin = w
-	p.mu.Unlock()
-	p.pool.stdinPipes.Store(w, nil)
-	defer p.pool.stdinPipes.Delete(w)
+func (p *pooledProcess) writeLoop(ctx context.Context, t task) {
+	p.pool.running.Store(p, nil)
+	defer p.pool.running.Delete(p)
+	w := p.newGreetingWriter(ctx)
 	for p.protocol.writeTask(ctx, w, t) &&
 		p.waitUntil(ctx, func() bool { return p.inFlightBytes == 0 || !p.pool.lineMode && p.inFlightBytes < maxInFlightBytes }) {
 		select {
 		case t = <-p.pool.sharedTasks:
-		case t = <-p.ownTasks:
+		case t = <-p.slot.tasks:
 		case <-p.readerDone:
 			return
 		case <-ctx.Done():
 			return
 		}
-		// The role's files have changed, so this process is replaced. That happens only at the start of a batch (t.next is
-		// 0), because the rest of a batch stays with its process.
-		if t.next == 0 && p.filesVersion != p.pool.filesVersion.Load() {
+		// Replace this process if it is broken, or if the role's files have changed. A change counts only at the start of a
+		// batch (t.next is 0), because the rest of a batch stays with its process.
+		if p.checkFailsEverything() || t.next == 0 && p.filesVersion != p.pool.filesVersion.Load() {
 			p.unsentTask = &t
 			p.drainAndClose(ctx)
 			return
@@ -199,7 +202,10 @@ func (p *pooledProcess) waitUntil(ctx context.Context, cond func() bool) bool {
 func (p *pooledProcess) addTask(t task) task {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	t.id = p.lastTaskID + 1
+	t.id, t.stdinOffset = p.lastTaskID+1, 0
+	if p.lastTaskID > 0 { // the first task is added before the process starts
+		t.stdinOffset = p.cmd.watchedStdin.written.Load()
+	}
 	p.inFlightBytes += t.cost
 	rest := t
 	for ; !p.pool.lineMode && rest.next < rest.end-1; rest.next++ {
@@ -307,6 +313,8 @@ func (p *pooledProcess) exitReason(ctx, procCtx context.Context, ps *os.ProcessS
 	}
 	err := p.protocol.checkCleanExit()
 	switch {
+	case p.closingStdin && err == nil && p.failsEverything.Load():
+		return fmt.Errorf("%s: %w", p.pool.name, errFailsEverything)
 	case p.closingStdin && err == nil:
 		return nil
 	case p.closingStdin && ps.ExitCode() != 0:
@@ -317,31 +325,4 @@ func (p *pooledProcess) exitReason(ctx, procCtx context.Context, ps *os.ProcessS
 		return err
 	}
 	return fmt.Errorf("%s: exit 0", p.pool.name)
-}
-
-// isSingleBlamableRecord reports whether exit code 65 (bad data) can be attributed to the only record of this task. A block on
-// its first attempt does not qualify: it is retried first, and then sent line by line.
-func (t *task) isSingleBlamableRecord() bool {
-	r := t.record()
-	return t.end == t.next+1 && (r.Attempt > 1 || !bytes.Contains(r.Body, newline))
-}
-
-// nackInFlight nacks all unanswered records. The exit counts as progress, so that the next process starts without a
-// backoff, if the records are the likely cause: if they have failed before, or if the program takes lines in batches
-// (pool.batched), which are bisected after a failure.
-func (p *pooledProcess) nackInFlight(err error) {
-	p.mu.Lock()
-	unanswered := p.inFlight
-	p.inFlight = nil
-	if line, ok := p.protocol.(*lineProtocol); ok && len(unanswered) > 0 {
-		line.countUnfinishedTask(&unanswered[0]) // adds the lines that the process had started to the role's call statistics
-	}
-	p.madeProgress = p.madeProgress || len(unanswered) > 0 && (unanswered[0].record().Attempt > 1 || p.pool.batched)
-	p.mu.Unlock()
-	if exit, ok := errors.AsType[*ExitError](err); ok && exit.Code == exitDataErr && len(unanswered) == 1 && unanswered[0].isSingleBlamableRecord() {
-		err = stream.Poison(err)
-	}
-	for _, t := range unanswered {
-		t.nack(err)
-	}
 }

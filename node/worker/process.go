@@ -6,6 +6,9 @@ import (
 	"fmt"
 	"os"
 	"os/exec"
+	"slices"
+	"strconv"
+	"sync"
 	"sync/atomic"
 	"syscall"
 	"time"
@@ -26,9 +29,12 @@ type process struct {
 	tree            platform.ProcessTree
 	killDescendants bool // kill all descendants at its exit, even if it succeeds
 	started         atomic.Bool
-	// watchedStdin detects whether the process has read any input. It is nil unless the role allows only one attempt per
-	// record. Such a record may go to another node only if the program has certainly not begun it.
-	watchedStdin *watchedPipe
+	slot            int  // the value of WEIR_SLOT
+	isPooled        bool // a processPool runs the process, and has chosen slot
+	// watchedStdin measures how much input the process has read. It is nil unless the process is pooled, or the role allows
+	// only one attempt per record. Such a record may go to another node only if the program has certainly not begun it.
+	watchedStdin   *watchedPipe
+	stdinBytesRead int64 // set by wait, if there is a watchedStdin
 	// mayHaveStartedWork means that the process may have begun such a record, which no node may then rerun.
 	mayHaveStartedWork bool
 }
@@ -47,7 +53,12 @@ func (p *program) newProcess(ctx context.Context) *process {
 
 // start starts the process, and lowers its priority for both CPU and memory.
 func (p *program) start(cmd *process) error {
+	if !cmd.isPooled {
+		cmd.slot = p.slotNumbers.acquire()
+	}
+	cmd.Env = append(slices.Clip(cmd.Env), "WEIR_SLOT="+strconv.Itoa(cmd.slot))
 	if err := cmd.tree.Start(cmd.Cmd); err != nil {
+		p.releaseSlotNumber(cmd)
 		return p.startError(err)
 	}
 	cmd.started.Store(true)
@@ -71,10 +82,42 @@ func (p *program) wait(ctx context.Context, cmd *process) error {
 	case ctx.Err() != nil || cmd.killDescendants || err != nil:
 		cmd.tree.Kill()
 	}
-	if cmd.watchedStdin != nil && cmd.watchedStdin.closeAndCheckRead() {
-		cmd.mayHaveStartedWork = true
+	if cmd.watchedStdin != nil {
+		cmd.stdinBytesRead = cmd.watchedStdin.closeAndCountRead()
+		cmd.mayHaveStartedWork = cmd.mayHaveStartedWork || p.attempts == 1 && cmd.stdinBytesRead > 0
 	}
+	p.releaseSlotNumber(cmd)
 	return err
+}
+
+func (p *program) releaseSlotNumber(cmd *process) {
+	if !cmd.isPooled {
+		p.slotNumbers.release(cmd.slot)
+	}
+}
+
+// slotNumbers gives each live process of a role the lowest number that no other has. The numbers stay below procs,
+// because no more processes run concurrently. The zero value is ready to use, and safe for concurrent use.
+type slotNumbers struct {
+	mu    sync.Mutex
+	inUse []bool
+}
+
+func (s *slotNumbers) acquire() int {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	number := slices.Index(s.inUse, false)
+	if number < 0 {
+		number, s.inUse = len(s.inUse), append(s.inUse, false)
+	}
+	s.inUse[number] = true
+	return number
+}
+
+func (s *slotNumbers) release(number int) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.inUse[number] = false
 }
 
 // hasExited reports whether wait has seen the process exit. wait itself may still be blocked on pipes that a daemon

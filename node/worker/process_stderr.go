@@ -235,8 +235,9 @@ func (p *program) emitStderr(ctx context.Context, lines *stderrLines, r *stream.
 
 // rateLimitedLog logs the stderr of all processes of a role, up to logBytesPerSecond, and reports how much it dropped.
 type rateLimitedLog struct {
-	log      *slog.Logger
-	isStdout bool // the lines are standard output, and are logged as Info instead of Warn
+	log        *slog.Logger
+	isStdout   bool // the lines are standard output, and are logged as Info instead of Warn
+	isGreeting bool // the lines are what a long-running program printed before it read any input
 
 	mu          sync.Mutex // protects the fields below
 	periodStart time.Time  // start of the current one-second period
@@ -250,6 +251,9 @@ func (l *rateLimitedLog) logLine(line []byte) {
 	name, log := "stderr", l.log.Warn
 	if l.isStdout {
 		name, log = "stdout", l.log.Info
+	}
+	if l.isGreeting {
+		name = "stdout before the first read"
 	}
 	if dropped > 0 {
 		l.log.Warn(name+" was too much for the log", "dropped_bytes", dropped)

@@ -4,28 +4,32 @@ import (
 	"errors"
 	"io"
 	"os"
+	"sync/atomic"
+
+	"golang.org/x/sys/unix"
 
 	"weir/internal/health"
 	"weir/node/pipes"
 )
 
 // watchedPipe is a program's stdin pipe, of which we keep both ends open. After the process has exited, the bytes left
-// in the pipe prove whether it read anything.
+// in the pipe prove how much it has read.
 //
-// Only roles with a single attempt need this, because their records must be processed at most once. If a program fails
-// for a reason that is local to this node and has read nothing, another node may still take the record.
+// A record that a long-running process has not read uses no attempt. Roles with a single attempt need the proof in every
+// mode, because their records must be processed at most once. If a program fails for a reason that is local to this
+// node and has read nothing, another node may still take the record.
 type watchedPipe struct {
 	*os.File // the write end
 	readEnd  *os.File
-	written  int           // bytes; valid once done is closed
+	written  atomic.Int64  // bytes
 	done     chan struct{} // closed when the writing goroutine exits
 }
 
-// startWithWatchedStdin starts a process that receives records. If records have a single attempt, it connects stdin
-// through a watchedPipe.
+// startWithWatchedStdin starts a process that receives records. If the process is pooled or records have a single
+// attempt, it connects stdin through a watchedPipe.
 func (p *program) startWithWatchedStdin(cmd *process) error {
 	in, ok := cmd.Stdin.(io.WriterTo)
-	if !ok || p.attempts > 1 {
+	if !ok || p.attempts > 1 && !cmd.isPooled {
 		return p.start(cmd)
 	}
 	r, w, err := os.Pipe()
@@ -48,16 +52,29 @@ func (p *program) startWithWatchedStdin(cmd *process) error {
 
 func (in *watchedPipe) Write(p []byte) (int, error) {
 	n, err := in.File.Write(p)
-	in.written += n
+	in.written.Add(int64(n))
 	return n, err
 }
 
-// closeAndCheckRead closes the pipe, and reports whether the program may have read any of it.
-func (in *watchedPipe) closeAndCheckRead() bool {
+// tryWrite writes as much of p as the pipe accepts without blocking, and returns the number of bytes.
+func (in *watchedPipe) tryWrite(p []byte) (n int) {
+	if conn, err := in.SyscallConn(); err == nil {
+		_ = conn.Control(func(fd uintptr) { n, _ = unix.Write(int(fd), p) }) // after any error, nothing is written
+	}
+	n = max(n, 0)
+	in.written.Add(int64(n))
+	return n
+}
+
+// unreadBytes returns how many bytes are in the pipe.
+func (in *watchedPipe) unreadBytes() int { return pipes.Unread(in.readEnd) }
+
+// closeAndCountRead closes the pipe, and returns how many bytes the program has read.
+func (in *watchedPipe) closeAndCountRead() int64 {
 	defer in.readEnd.Close()
 	_ = in.Close() // the writer may have closed it already
 	<-in.done
-	return pipes.Unread(in.readEnd) != in.written
+	return in.written.Load() - int64(in.unreadBytes())
 }
 
 // markIfStarted returns the error for the records of a process that failed with err. If the failure is local to this

@@ -149,6 +149,10 @@ type program struct {
 	attempts      int
 	stderrLog     *rateLimitedLog
 	processSlots  chan struct{} // semaphore with one slot for each concurrent process
+	slotNumbers   slotNumbers   // the values of WEIR_SLOT that are in use, except in a processPool
+	// hadCountMismatch is set once the program or endpoint has responded to some lines with more or fewer lines. Equal
+	// counts then no longer prove that each response belongs to its line.
+	hadCountMismatch atomic.Bool
 	// presumedBroken is set if no line succeeded when a failed block was last bisected to find its bad lines. The program
 	// itself is then probably at fault, so the next bisection gives up early.
 	presumedBroken  atomic.Bool

@@ -1,0 +1,203 @@
+package worker
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"weir/internal/tier"
+	"weir/stream"
+)
+
+// startPool runs a long-running program until the test ends. It returns its pool, and a function that handles records.
+func startPool(t *testing.T, cfg Config) (*processPool, func([]stream.Record) *fakeBatch) {
+	t.Helper()
+	p, ctx := newTestProgram(t, cfg)
+	pool := newFramePool(p)
+	if cfg.Line {
+		pool = newLineHandler(p, cfg).processPool
+	}
+	run, handle := pool.Run, pool.handle
+	if cfg.Batch != nil {
+		batcher := newProgramBatcher(p, cfg)
+		pool, run, handle = batcher.target.(*processPool), batcher.Run, batcher.handleLines
+	}
+	ctx, cancel := context.WithCancel(ctx)
+	var running sync.WaitGroup
+	running.Go(func() { _ = run(ctx) })
+	t.Cleanup(func() { cancel(); running.Wait() })
+	return pool, func(records []stream.Record) *fakeBatch {
+		b := newFakeBatch(len(records))
+		if err := handle(ctx, records, b); err != nil {
+			t.Fatal(err)
+		}
+		return b
+	}
+}
+
+// outcomes returns a letter for each record: s for success, r for a retry without an attempt, and f for any other failure.
+func (f *fakeBatch) outcomes() string {
+	letters := []byte(strings.Repeat("s", len(f.emitters)))
+	for i, err := range f.nacks {
+		letters[i] = 'f'
+		if _, isRetry := stream.RetryAfter(err); isRetry && !stream.IsDeferred(err) {
+			letters[i] = 'r'
+		}
+	}
+	return string(letters)
+}
+
+func makeKeyedRecord(body string, keySlot int) []stream.Record {
+	records := makeRecords(body)
+	records[0].KeySlot = keySlot
+	return records
+}
+
+// Programs that respond to each record with their slot.
+const (
+	printSlotLines   = `while read x; do echo $WEIR_SLOT; done`
+	printSlotBatches = `while read n; do read x; echo $WEIR_SLOT; done`
+	printSlotFrames  = `while read -r f; do echo "${f%%,*},\"body\":\"$WEIR_SLOT\",\"done\":true}"; done`
+	failAllFrames    = `while read -r f; do echo "${f%%,*},\"error\":\"no GPU\"}"; done`
+)
+
+func TestUnreadRecordsUseNoAttempt(t *testing.T) {
+	t.Parallel()
+	for _, tc := range []struct {
+		cfg  Config
+		want string
+	}{
+		{Config{Line: true, Sh: "exit 1"}, "rrr"},
+		{Config{Line: true, Sh: "exit 65"}, "rrr"},
+		{Config{Line: true, Sh: "read x; exit 1"}, "frr"},
+		{Config{Line: true, Sh: "read x; echo $x; read x; exit 1", Attempts: 1}, "ffr"},
+		{Config{Frame: true, Sh: "exit 1"}, "rrr"},
+		{Config{Frame: true, Sh: "read x; read x; exit 1"}, "ffr"},
+		{Config{Line: true, Sh: "exit 1", Batch: &Batch{3, time.Hour}}, "rrr"},
+	} {
+		tc.cfg.Procs = 1
+		_, handle := startPool(t, tc.cfg)
+		if b := handle(makeRecords("a", "b", "c")); b.outcomes() != tc.want {
+			t.Errorf("%q: got %s, want %s: %s", tc.cfg.Sh, b.outcomes(), tc.want, b.summary())
+		}
+	}
+}
+
+// Slot 1 is broken. Its records succeed in slot 0, and never use an attempt.
+func TestBrokenProcessCostsNoAttempts(t *testing.T) {
+	tier.Slow(t)
+	t.Parallel()
+	single := &Batch{1, time.Hour}
+	for name, tc := range map[string]struct {
+		cfg    Config
+		broken string
+	}{
+		"does not start":   {Config{Line: true, Sh: printSlotLines, Attempts: 1}, "exit 1"},
+		"dies at a line":   {Config{Line: true, Sh: printSlotLines}, "read x; exit 1"},
+		"dies at a batch":  {Config{Line: true, Sh: printSlotBatches, Batch: single}, "read n; read x; exit 1"},
+		"fails each frame": {Config{Frame: true, Sh: printSlotFrames}, failAllFrames + "; exit"},
+		"fails each batch": {Config{Frame: true, Sh: printSlotFrames, Batch: single}, failAllFrames + "; exit"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			tc.cfg.Procs, tc.cfg.Sh = 2, `if [ $WEIR_SLOT = 1 ]; then `+tc.broken+"; fi; "+tc.cfg.Sh
+			pool, handle := startPool(t, tc.cfg)
+			handle(makeKeyedRecord("first", 2))
+			for i := 0; i < 4 || !pool.slots[1].hasFailed(); i++ {
+				if got := handle(makeRecords(fmt.Sprint(i))).summary(); got != `"0"` {
+					t.Fatalf("record %d: %s", i, got)
+				}
+			}
+			b := handle(makeKeyedRecord("keyed", 1))
+			for b.outcomes() == "r" {
+				b = handle(makeKeyedRecord("keyed", 1))
+			}
+			if got := b.summary(); got != `"0"` {
+				t.Errorf("a record with a key of the broken slot: %s", got)
+			}
+		})
+	}
+}
+
+func (s *poolSlot) hasFailed() bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.hasOutcome && !s.hasSucceeded
+}
+
+// A record that also fails in a working process is to blame itself.
+func TestBadRecordFailsInWorkingProcess(t *testing.T) {
+	t.Parallel()
+	_, handle := startPool(t, Config{Line: true, Procs: 2, Sh: `while read x; do [ $x != bad ] || exit 3; echo $x; done`})
+	handle(makeKeyedRecord("first", 2))
+	for range 2 {
+		if b := handle(makeRecords("bad")); b.outcomes() != "f" {
+			t.Errorf("got %s", b.summary())
+		}
+	}
+}
+
+// The first process fails every record without exiting. Its replacement has the same slot, and works.
+func TestProcessThatFailsEverythingIsReplaced(t *testing.T) {
+	tier.Slow(t)
+	t.Parallel()
+	_, handle := startPool(t, Config{Frame: true, Procs: 1, Dir: t.TempDir(),
+		Sh: "if mkdir first 2>/dev/null; then " + failAllFrames + "; exit; fi; " + printSlotFrames})
+	for i := 0; handle(makeRecords(fmt.Sprint(i))).summary() != `"0"`; i++ {
+		time.Sleep(minBackoff) // only to save CPU
+	}
+}
+
+// A role whose processes never start is stopped, however many slots share its few records.
+func TestProgramThatNeverStartsStopsRun(t *testing.T) {
+	tier.In(t, tier.E2E)
+	t.Parallel()
+	_, handle := startPool(t, Config{Line: true, Procs: 64, Sh: "exit 1"})
+	for starts := 1; ; starts++ {
+		b := handle(makeRecords("a"))
+		if errors.As(b.nacks[0], new(*stream.ConfigError)) {
+			return
+		}
+		if b.outcomes() != "r" || starts > 2*maxFailedStarts {
+			t.Fatalf("start %d: %s", starts, b.summary())
+		}
+		time.Sleep(firstResponseTimeout / 4) // as the sender would
+	}
+}
+
+// Slot 1 exhausts its starts while slot 0 is still loading.
+func TestRoleOutlastsFailedStartsWhileSiblingLoads(t *testing.T) {
+	tier.In(t, tier.E2E)
+	t.Parallel()
+	_, handle := startPool(t, Config{Line: true, Procs: 2, Sh: `[ $WEIR_SLOT = 0 ] || exit 1; sleep 5; ` + printSlotLines})
+	var loading sync.WaitGroup
+	defer loading.Wait()
+	loading.Go(func() { handle(makeKeyedRecord("first", 2)) })
+	b := handle(makeKeyedRecord("a", 1))
+	for b.outcomes() == "r" {
+		b = handle(makeKeyedRecord("a", 1))
+	}
+	if got := b.summary(); got != `"0"` {
+		t.Errorf("got %s", got)
+	}
+}
+
+// In mode each, concurrent processes have different slots, and later ones reuse them.
+func TestSlotsOfModeEach(t *testing.T) {
+	t.Parallel()
+	p, ctx := newTestProgram(t, Config{Procs: 2, Dir: t.TempDir(),
+		Sh: `touch slot$WEIR_SLOT; until [ -e slot0 -a -e slot1 ]; do sleep 0.01; done; echo $WEIR_SLOT`})
+	var em fakeEmitter
+	var group sync.WaitGroup
+	for range 6 {
+		group.Go(func() { _ = p.handle(ctx, makeRecord("a"), &em) })
+	}
+	group.Wait()
+	if got := formatOutputs(&em); len(em.outs) != 6 || strings.Trim(got, `"01`) != "" {
+		t.Errorf("got %s", got)
+	}
+}
