@@ -71,9 +71,9 @@ type stderrError struct {
 func (e stderrError) Unwrap() error       { return e.error }
 func (e stderrError) StderrLines() []byte { return e.lines }
 
-// runProcess runs one process to completion on body, which is r's body or a slice of it. It leaves the process's output
-// in out, and its stderr lines in stderr.
-func (p *program) runProcess(ctx context.Context, r *stream.Record, body []byte, deadline time.Duration, out *stdoutBuffer, stderr *stderrLines) error {
+// runInSlot runs one process to completion on body, which is r's body or a slice of it. It leaves the process's output
+// in out, and its stderr lines in stderr. slot is the value of WEIR_SLOT.
+func (p *program) runInSlot(ctx context.Context, slot int, r *stream.Record, body []byte, deadline time.Duration, out *stdoutBuffer, stderr *stderrLines) error {
 	ctx, kill := context.WithCancelCause(ctx)
 	defer kill(nil)
 	tail := p.stderrTails.Get().(*stderrTail)
@@ -86,6 +86,7 @@ func (p *program) runProcess(ctx context.Context, r *stream.Record, body []byte,
 	in := &stdinWriter{body: body, omitNewline: r.IsFile(), lease: out.lease}
 	cmd := p.newProcess(ctx)
 	cmd.Env = append(appendHeaderEnv(p.env, r.Header), "WEIR_ATTEMPT="+strconv.Itoa(r.Attempt))
+	cmd.hasSlot, cmd.slot = true, slot
 	cmd.killDescendants = belongsToJob(*r)
 	// With a single attempt, a record must not be run on another node once work on it may have begun. For a file or a job,
 	// the headers in the environment are enough for the program to begin, even if it never reads stdin.

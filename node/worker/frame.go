@@ -3,6 +3,7 @@ package worker
 import (
 	"bufio"
 	"bytes"
+	"cmp"
 	"context"
 	"encoding/json"
 	"fmt"
@@ -206,7 +207,6 @@ func (p *frameProtocol) handleResponse(ctx context.Context, resp *frameResponse)
 		p.mu.Unlock()
 		return fmt.Errorf("no record with id %d waits for an answer", resp.ID)
 	}
-	p.inFlight[i].hasOutput = p.inFlight[i].hasOutput || resp.Body != nil || resp.Body64 != nil
 	t := p.inFlight[i]
 	p.emitting = true
 	p.mu.Unlock()
@@ -219,18 +219,29 @@ func (p *frameProtocol) handleResponse(ctx context.Context, resp *frameResponse)
 		stderr = p.takeStderr()
 	}
 
-	err := p.emitOutput(ctx, &t, resp)
+	var err error
+	if p.pool.screenResponse != nil && resp.Body != nil && resp.Port == "" && t.rejection == nil {
+		var withheld *failedTask
+		withheld, t.rejection = p.screen(ctx, t, t.next, []byte(*resp.Body))
+		t.isWithheld = withheld != nil
+	}
+	if !t.isWithheld {
+		t.hasOutput = t.hasOutput || resp.Body != nil || resp.Body64 != nil
+		err = p.emitOutput(ctx, &t, resp)
+	}
 	switch {
 	case err != nil:
 	case resp.Error != nil:
 		err = resp.toError(p.pool.name)
+	case t.isWithheld && isFinal:
+		err = t.rejection
 	case isFinal:
 		err = p.pool.emitStderr(ctx, &stderr, t.record(), t.results.To(t.next)) // To returns the emitter for the record's outputs.
 	}
 	if isFinal {
-		p.recordOutcome(t.record(), err)
+		p.recordOutcome(t.record(), cmp.Or(err, t.rejection))
 	}
-	if resp.Error != nil {
+	if resp.Error != nil || t.isWithheld && isFinal {
 		t.done.Add(1) // for the failed task, which outlives its entry in inFlight
 		p.settleFailure(ctx, failedTask{task: t, firstUnread: t.end, err: err})
 	} else if err != nil {
@@ -240,7 +251,8 @@ func (p *frameProtocol) handleResponse(ctx context.Context, resp *frameResponse)
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.emitting = false
-	if isFinal { // i is still valid, because only this goroutine removes tasks
+	p.inFlight[i].taskOutput = t.taskOutput // i is still valid, because only this goroutine removes tasks
+	if isFinal {
 		p.madeProgress = p.madeProgress || err == nil
 		p.completeTaskLocked(i)
 	}

@@ -3,6 +3,7 @@ package worker
 import (
 	"bufio"
 	"bytes"
+	"cmp"
 	"context"
 	"fmt"
 	"io"
@@ -89,6 +90,7 @@ type lineProtocol struct {
 	recordsDone   int            // records of the current task that have their response
 	heldStderr    []recordStderr // stderr of those records, emitted when the task completes
 	heldResponses []heldResponse // responses that are emitted when the task completes
+	heldFailures  []failedTask   // records whose responses are withheld, settled when the task completes
 	watcher       *platform.IdleWatcher
 	nextLine      []byte // in lockstep, the text of the next record
 	neverSleeps   bool   // the process keeps running after its last response, so do not wait for it to sleep
@@ -238,22 +240,7 @@ func (p *lineProtocol) readResponses(ctx context.Context, r *pipereader.Reader) 
 		if index == t.end-1 {
 			p.stderrTail.readPending()
 		}
-		// Emitting before the task is complete is safe. t.results, a stream.Batch, holds back a record's first output until
-		// the record is done, and discards it on a nack.
-		out := stream.Out{Body: p.responseBuf[:len(p.responseBuf)-1], Key: rec.Key, Header: rec.Header}
-		var err error
-		if len(p.responseBuf) > p.handler.maxOutput || mayHoldSeveralDocuments(out.Body) {
-			p.heldResponses = append(p.heldResponses, heldResponse{index, p.responseBuf})
-			p.responseBuf = nil
-		} else {
-			err = t.results.To(index).Emit(ctx, out)
-		}
-		p.recordResponse(rec, err)
-		if err != nil {
-			t.results.Nack(index, err)
-		} else if stderr := p.takeStderr(); len(stderr.text)+stderr.dropped > 0 {
-			p.heldStderr = append(p.heldStderr, recordStderr{index, stderr})
-		}
+		p.emitResponse(ctx, t, index)
 		p.countFinishedRecord(&t, index)
 		if p.recordsDone++; index == t.end-1 {
 			p.finishTask(ctx, &t)
@@ -261,6 +248,34 @@ func (p *lineProtocol) readResponses(ctx context.Context, r *pipereader.Reader) 
 		if cap(p.responseBuf) > maxRetainedBufferBytes {
 			p.responseBuf = nil
 		}
+	}
+}
+
+// emitResponse emits responseBuf as the response to the record at index, or holds it until the task completes.
+func (p *lineProtocol) emitResponse(ctx context.Context, t task, index int) {
+	rec := &t.records[index]
+	out := stream.Out{Body: p.responseBuf[:len(p.responseBuf)-1], Key: rec.Key, Header: rec.Header}
+	t.hasOutput = false // nothing has been emitted for this record
+	withheld, rejection := p.screen(ctx, t, index, out.Body)
+	var err error
+	switch {
+	case withheld != nil:
+		p.heldFailures = append(p.heldFailures, *withheld)
+		p.takeStderr() // discarded, since another process will handle the record
+		return
+	case len(p.responseBuf) > p.handler.maxOutput || mayHoldSeveralDocuments(out.Body):
+		p.heldResponses = append(p.heldResponses, heldResponse{index, p.responseBuf})
+		p.responseBuf = nil
+	default:
+		// Emitting before the task is complete is safe. t.results, a stream.Batch, holds back a record's first output until
+		// the record is done, and discards it on a nack.
+		err = t.results.To(index).Emit(ctx, out)
+	}
+	p.recordResponse(rec, cmp.Or(err, rejection))
+	if err != nil {
+		t.results.Nack(index, err)
+	} else if stderr := p.takeStderr(); len(stderr.text)+stderr.dropped > 0 {
+		p.heldStderr = append(p.heldStderr, recordStderr{index, stderr})
 	}
 }
 
@@ -355,7 +370,11 @@ func (p *lineProtocol) finishTask(ctx context.Context, t *task) {
 			t.results.Nack(resp.index, err)
 		}
 	}
-	p.heldResponses = nil
+	for _, f := range p.heldFailures {
+		f.done.Add(1)
+		p.settleFailure(ctx, f)
+	}
+	p.heldResponses, p.heldFailures = nil, nil
 	for _, held := range p.heldStderr {
 		if err := p.pool.emitStderr(ctx, &held.lines, &t.records[held.index], t.results.To(held.index)); err != nil {
 			t.results.Nack(held.index, err)

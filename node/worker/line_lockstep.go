@@ -47,7 +47,7 @@ func (p *lineProtocol) sendNextOrSplit(t *task, index int) {
 	isClosing, hasBacklog := p.closingStdin, len(p.backlog) > 0
 	if isClosing {
 		rest := *t
-		rest.next, rest.hasOutput = index, false
+		rest.next = index
 		rest.done.Add(1)
 		p.pool.countCalls(&rest, false)
 		p.unsentTask = &rest

@@ -121,8 +121,15 @@ type task struct {
 	done    *sync.WaitGroup
 
 	stdinOffset int64 // position of its first byte in the input of its process
-	hasOutput   bool  // its process has printed something for it, so no other process can take it over
 	wasRetried  bool  // a suspect process has read it and failed, so its next failure counts
+	taskOutput
+}
+
+// taskOutput describes what the current process of a task has printed for it.
+type taskOutput struct {
+	hasOutput  bool  // something may have been emitted, so no other process can take the task over
+	rejection  error // in mode frame, why the role will reject an output; see pooledProcess.screen
+	isWithheld bool  // in mode frame, its outputs are dropped, because another process will take the task over
 }
 
 // hasKey reports whether any record of the task has a key, which ties it to the process that owns that key.

@@ -110,7 +110,7 @@ func isBlamableAlone(r *stream.Record) bool { return r.Attempt > 1 || !bytes.Con
 
 // settleFailure nacks the records of a failed task, or moves them to another process. It does not block.
 func (p *pooledProcess) settleFailure(ctx context.Context, f failedTask) {
-	if !p.isToBlame(&f) || !p.pool.mayHaveWorkingSibling(p.slot) {
+	if !p.canSpareRecords(&f) {
 		f.nackRecords()
 		return
 	}
@@ -127,6 +127,28 @@ func (p *pooledProcess) settleFailure(ctx context.Context, f failedTask) {
 		f.unreadErr = stream.Retry(0, f.err)
 	}
 	f.nack(f.unreadErr)
+}
+
+// screen returns the error with which the role will reject a response to the record at index of t, or nil. If the
+// process is to blame for that, withheld is not nil. The caller must then settle withheld instead of emitting the response.
+func (p *pooledProcess) screen(ctx context.Context, t task, index int, response []byte) (withheld *failedTask, rejection error) {
+	r := &t.records[index]
+	if p.pool.screenResponse == nil || bytes.Contains(r.Body, newline) {
+		return nil, nil
+	}
+	if rejection = p.pool.screenResponse(ctx, r, response); rejection == nil {
+		return nil, nil
+	}
+	p.recordResponse(r, rejection)
+	t.next, t.end = index, index+1
+	if f := (failedTask{task: t, firstUnread: t.end, err: rejection}); p.canSpareRecords(&f) {
+		return &f, rejection
+	}
+	return nil, rejection
+}
+
+func (p *pooledProcess) canSpareRecords(f *failedTask) bool {
+	return p.isToBlame(f) && p.pool.mayHaveWorkingSibling(p.slot)
 }
 
 // isToBlame reports whether the process is a likelier cause of a failure than the records are, provided that another

@@ -14,9 +14,16 @@ import (
 )
 
 // startPool runs a long-running program until the test ends. It returns its pool, and a function that handles records.
+// The pool expects the role to reject the response "rejected".
 func startPool(t *testing.T, cfg Config) (*processPool, func([]stream.Record) *fakeBatch) {
 	t.Helper()
 	p, ctx := newTestProgram(t, cfg)
+	p.screenResponse = func(_ context.Context, _ *stream.Record, response []byte) error {
+		if string(response) == "rejected" {
+			return errors.New("not accepted")
+		}
+		return nil
+	}
 	pool := newFramePool(p)
 	if cfg.Line {
 		pool = newLineHandler(p, cfg).processPool
@@ -96,11 +103,13 @@ func TestBrokenProcessCostsNoAttempts(t *testing.T) {
 		cfg    Config
 		broken string
 	}{
-		"does not start":   {Config{Line: true, Sh: printSlotLines, Attempts: 1}, "exit 1"},
-		"dies at a line":   {Config{Line: true, Sh: printSlotLines}, "read x; exit 1"},
-		"dies at a batch":  {Config{Line: true, Sh: printSlotBatches, Batch: single}, "read n; read x; exit 1"},
-		"fails each frame": {Config{Frame: true, Sh: printSlotFrames}, failAllFrames + "; exit"},
-		"fails each batch": {Config{Frame: true, Sh: printSlotFrames, Batch: single}, failAllFrames + "; exit"},
+		"does not start":        {Config{Line: true, Sh: printSlotLines, Attempts: 1}, "exit 1"},
+		"dies at a line":        {Config{Line: true, Sh: printSlotLines}, "read x; exit 1"},
+		"dies at a batch":       {Config{Line: true, Sh: printSlotBatches, Batch: single}, "read n; read x; exit 1"},
+		"is rejected":           {Config{Line: true, Sh: printSlotLines}, "WEIR_SLOT=rejected"},
+		"is rejected in frames": {Config{Frame: true, Sh: printSlotFrames}, "WEIR_SLOT=rejected"},
+		"fails each frame":      {Config{Frame: true, Sh: printSlotFrames}, failAllFrames + "; exit"},
+		"fails each batch":      {Config{Frame: true, Sh: printSlotFrames, Batch: single}, failAllFrames + "; exit"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
@@ -182,22 +191,6 @@ func TestRoleOutlastsFailedStartsWhileSiblingLoads(t *testing.T) {
 		b = handle(makeKeyedRecord("a", 1))
 	}
 	if got := b.summary(); got != `"0"` {
-		t.Errorf("got %s", got)
-	}
-}
-
-// In mode each, concurrent processes have different slots, and later ones reuse them.
-func TestSlotsOfModeEach(t *testing.T) {
-	t.Parallel()
-	p, ctx := newTestProgram(t, Config{Procs: 2, Dir: t.TempDir(),
-		Sh: `touch slot$WEIR_SLOT; until [ -e slot0 -a -e slot1 ]; do sleep 0.01; done; echo $WEIR_SLOT`})
-	var em fakeEmitter
-	var group sync.WaitGroup
-	for range 6 {
-		group.Go(func() { _ = p.handle(ctx, makeRecord("a"), &em) })
-	}
-	group.Wait()
-	if got := formatOutputs(&em); len(em.outs) != 6 || strings.Trim(got, `"01`) != "" {
 		t.Errorf("got %s", got)
 	}
 }

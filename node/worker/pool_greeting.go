@@ -6,10 +6,12 @@ package worker
 //
 //  1. The writer logs the program's output until the system shows that the program is waiting for input.
 //  2. If the system cannot tell, the writer sends one byte, which is too little to respond to, and waits until that is
-//     read. This is the second choice, because a careless program takes each read for complete lines.
+//     read. This is the second choice, because a careless program takes each read for complete lines. A program
+//     such as cat echoes the byte, so an unfinished line that it prints after reading is kept for the response.
 //  3. The writer logs what is left in the pipe, hands stdout over to the reader, and sends the text.
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"io"
@@ -104,10 +106,23 @@ func (p *pooledProcess) logGreeting(ctx context.Context, text []byte) (sent int,
 	log := p.newGreetingLogger()
 	defer log.flush()
 	buf := make([]byte, maxLogLineBytes)
+	var unlogged []byte
+	hasReadByte := func() bool { return sent > 0 && p.cmd.watchedStdin.unreadBytes() == 0 }
+	addOutput := func(output []byte) {
+		unlogged = append(unlogged, output...)
+		end := len(unlogged)
+		if lineStart := bytes.LastIndexByte(unlogged, '\n') + 1; hasReadByte() && end-lineStart < maxLogLineBytes {
+			end = lineStart
+		}
+		if end > 0 {
+			_, _ = log.Write(unlogged[:end]) // cannot fail
+			unlogged = unlogged[end:]
+		}
+	}
 	for ctx.Err() == nil && !p.cmd.hasExited() {
 		elapsed := time.Since(p.startedAt)
 		isOverdue := elapsed > p.pool.deadline/unseenReadDivisor
-		hasReadByte := sent > 0 && p.cmd.watchedStdin.unreadBytes() == 0
+		wasByteRead := hasReadByte() // before the state, which must not be older
 		switch state := p.stdinState(); {
 		case state == platform.StdinAwaited:
 			isReady = true
@@ -117,18 +132,16 @@ func (p *pooledProcess) logGreeting(ctx context.Context, text []byte) (sent int,
 		case sent == 0:
 			sent = p.cmd.watchedStdin.tryWrite(text[:1])
 		default:
-			isReady = hasReadByte
+			isReady = wasByteRead
 		}
 		if isReady {
-			if unread := stdout.UnreadBytes(); unread > 0 {
-				_, _ = log.ReadFrom(io.LimitReader(stdout, int64(unread))) // the reader will meet any error again
-			}
+			rest, _ := io.ReadAll(io.LimitReader(stdout, int64(stdout.UnreadBytes()))) // the reader will meet any error again
+			addOutput(rest)
+			stdout.PushBack(unlogged)
 			return sent, true
 		}
 		n, err := stdout.ReadWithTimeout(buf, min(max(elapsed/greetingPollDivisor, minGreetingPoll), maxGreetingPoll))
-		if n > 0 {
-			_, _ = log.Write(buf[:n]) // cannot fail
-		}
+		addOutput(buf[:n])
 		if err != nil && !errors.Is(err, os.ErrDeadlineExceeded) {
 			break
 		}

@@ -74,7 +74,7 @@ func (p *pooledProcess) run(ctx context.Context, first task) error {
 	procCtx, kill := context.WithCancelCause(context.WithoutCancel(ctx))
 	defer kill(nil)
 	cmd := p.pool.newProcess(procCtx)
-	cmd.isPooled, cmd.slot = true, p.slot.index
+	cmd.isPooled, cmd.hasSlot, cmd.slot = true, true, p.slot.index
 	p.slot.recordStart(p.startedAt)
 	defer p.slot.recordExit()
 	p.kill, p.cmd = kill, cmd // set before the timer starts, whose callback reads them
@@ -202,7 +202,7 @@ func (p *pooledProcess) waitUntil(ctx context.Context, cond func() bool) bool {
 func (p *pooledProcess) addTask(t task) task {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	t.id, t.stdinOffset = p.lastTaskID+1, 0
+	t.id, t.stdinOffset, t.taskOutput = p.lastTaskID+1, 0, taskOutput{}
 	if p.lastTaskID > 0 { // the first task is added before the process starts
 		t.stdinOffset = p.cmd.watchedStdin.written.Load()
 	}

@@ -8,7 +8,6 @@ import (
 	"os/exec"
 	"slices"
 	"strconv"
-	"sync"
 	"sync/atomic"
 	"syscall"
 	"time"
@@ -30,7 +29,8 @@ type process struct {
 	killDescendants bool // kill all descendants at its exit, even if it succeeds
 	started         atomic.Bool
 	slot            int  // the value of WEIR_SLOT
-	isPooled        bool // a processPool runs the process, and has chosen slot
+	hasSlot         bool // the caller has chosen slot; otherwise start does
+	isPooled        bool // a processPool runs the process
 	// watchedStdin measures how much input the process has read. It is nil unless the process is pooled, or the role allows
 	// only one attempt per record. Such a record may go to another node only if the program has certainly not begun it.
 	watchedStdin   *watchedPipe
@@ -53,7 +53,7 @@ func (p *program) newProcess(ctx context.Context) *process {
 
 // start starts the process, and lowers its priority for both CPU and memory.
 func (p *program) start(cmd *process) error {
-	if !cmd.isPooled {
+	if !cmd.hasSlot {
 		cmd.slot = p.slotNumbers.acquire()
 	}
 	cmd.Env = append(slices.Clip(cmd.Env), "WEIR_SLOT="+strconv.Itoa(cmd.slot))
@@ -91,33 +91,9 @@ func (p *program) wait(ctx context.Context, cmd *process) error {
 }
 
 func (p *program) releaseSlotNumber(cmd *process) {
-	if !cmd.isPooled {
+	if !cmd.hasSlot {
 		p.slotNumbers.release(cmd.slot)
 	}
-}
-
-// slotNumbers gives each live process of a role the lowest number that no other has. The numbers stay below procs,
-// because no more processes run concurrently. The zero value is ready to use, and safe for concurrent use.
-type slotNumbers struct {
-	mu    sync.Mutex
-	inUse []bool
-}
-
-func (s *slotNumbers) acquire() int {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	number := slices.Index(s.inUse, false)
-	if number < 0 {
-		number, s.inUse = len(s.inUse), append(s.inUse, false)
-	}
-	s.inUse[number] = true
-	return number
-}
-
-func (s *slotNumbers) release(number int) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	s.inUse[number] = false
 }
 
 // hasExited reports whether wait has seen the process exit. wait itself may still be blocked on pipes that a daemon

@@ -24,6 +24,7 @@ package worker
 
 import (
 	"cmp"
+	"context"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -158,6 +159,10 @@ type program struct {
 	presumedBroken  atomic.Bool
 	lostStderrLines atomic.Uint64 // stderr lines that were dropped because they exceeded the limit for the output port named err
 	calls           callCounter
+
+	// screenResponse, if not nil, predicts whether the role will reject the response to a single line. A processPool uses it
+	// to tell whether a process works.
+	screenResponse func(ctx context.Context, r *stream.Record, response []byte) error
 
 	stdoutBuffers sync.Pool // of *stdoutBuffer
 	stderrTails   sync.Pool // of *stderrTail

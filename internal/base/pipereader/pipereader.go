@@ -28,6 +28,7 @@ type Pipe interface {
 type Reader struct {
 	fd         int      // the pipe; never registered with the poller
 	polledFile *os.File // a duplicate of fd that is registered with the poller, or nil
+	pushedBack []byte   // returned by Read before the data in the pipe
 
 	checkInterval time.Duration
 	shouldAbort   func() bool
@@ -56,6 +57,9 @@ func dup(fd int) (int, error) { return unix.FcntlInt(uintptr(fd), unix.F_DUPFD_C
 // UnreadBytes returns how many bytes are buffered in the pipe.
 func (r *Reader) UnreadBytes() int { return platform.UnreadPipeBytes(uintptr(r.fd)) }
 
+// PushBack makes Read return data before anything else. Only Read sees the data.
+func (r *Reader) PushBack(data []byte) { r.pushedBack = data }
+
 // Pause sleeps for d with the pipe unregistered, so that the program can write without waking this process.
 func (r *Reader) Pause(d time.Duration) {
 	r.unregister()
@@ -79,6 +83,11 @@ func PreciseSleep(d time.Duration) {
 
 // Read returns the data that is in the pipe, or waits for some if the pipe is empty.
 func (r *Reader) Read(p []byte) (int, error) {
+	if len(r.pushedBack) > 0 {
+		n := copy(p, r.pushedBack)
+		r.pushedBack = r.pushedBack[n:]
+		return n, nil
+	}
 	for {
 		if time.Since(r.lastCheckedAt) >= r.checkInterval {
 			if r.lastCheckedAt = time.Now(); r.shouldAbort() {
