@@ -64,10 +64,10 @@ func TestStdinStateOf(t *testing.T) {
 	}
 	for script, want := range map[string]StdinState{
 		"echo; read line": StdinAwaited,
-		"exec 3<&0 </dev/null; echo; cat /dev/fd/3": StdinAwaited,
-		"sleep 600 & cat | { echo; cat; }":          StdinAwaited,
-		"cat | { echo; sleep 600; }":                StdinIgnored,
-		"x=$(echo >&3; sleep 600)":                  StdinIgnored,
+		"exec 3<&0 </dev/null; echo; exec cat /dev/fd/3": StdinAwaited,
+		"sleep 600 & cat | { echo; cat; }":               StdinAwaited,
+		"cat | { echo; sleep 600; }":                     StdinIgnored,
+		"x=$(echo >&3; sleep 600)":                       StdinIgnored,
 	} {
 		stdin, input, err := os.Pipe()
 		must(t, err)
