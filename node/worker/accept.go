@@ -5,7 +5,7 @@ package worker
 //
 //	with Remember            cachingHandler.lookUpOrCall, which also checks cached responses
 //	with Batch               batchingHandler.tryBatch
-//	mode each                program.runProcess, so that bisection finds the rejected lines of a block
+//	mode each                program.runInSlot, so that bisection finds the rejected lines of a block
 //	mode line and frame      processPool.handle
 //	mode whole               Reads
 //	an endpoint              httpHandler.post, likewise within bisection

@@ -24,6 +24,7 @@ package worker
 
 import (
 	"cmp"
+	"context"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -159,11 +160,19 @@ type program struct {
 
 	checker *responseChecker // nil without Accept, and with Remember, whose handler checks the responses itself
 
+	slotNumbers slotNumbers // the values of WEIR_SLOT that are in use, except in a processPool
+	// hadCountMismatch is set once the program or endpoint has responded to some lines with more or fewer lines. Equal
+	// counts then no longer prove that each response belongs to its line.
+	hadCountMismatch atomic.Bool
 	// presumedBroken is set if no line succeeded when a failed block was last bisected to find its bad lines. The program
 	// itself is then probably at fault, so the next bisection gives up early.
 	presumedBroken  atomic.Bool
 	lostStderrLines atomic.Uint64 // stderr lines that were dropped because they exceeded the limit for the output port named err
 	calls           callCounter
+
+	// screenResponse, if not nil, predicts whether the role will reject the response to a single line. A processPool uses it
+	// to tell whether a process works.
+	screenResponse func(ctx context.Context, r *stream.Record, response []byte) error
 
 	stdoutBuffers sync.Pool // of *stdoutBuffer
 	stderrTails   sync.Pool // of *stderrTail
@@ -227,6 +236,11 @@ func newProgram(cfg Config) (*program, error) {
 	}
 	if p.checker, err = newResponseChecker(cfg.Accept, nil, cfg.Line || cfg.Blocks); err != nil {
 		return nil, err
+	}
+	if checker := p.checker; checker != nil {
+		p.screenResponse = func(ctx context.Context, r *stream.Record, response []byte) error {
+			return checker.check(ctx, r, r.Body, response)
+		}
 	}
 	p.env = buildEnv(cfg)
 	p.okExitCodes[0] = true

@@ -28,6 +28,7 @@ type Pipe interface {
 type Reader struct {
 	fd         int      // the pipe; never registered with the poller
 	polledFile *os.File // a duplicate of fd that is registered with the poller, or nil
+	pushedBack []byte   // returned by Read before the data in the pipe
 
 	checkInterval time.Duration
 	shouldAbort   func() bool
@@ -57,10 +58,21 @@ func dup(fd int) (int, error) { return unix.FcntlInt(uintptr(fd), unix.F_DUPFD_C
 // UnreadBytes returns how many bytes are buffered in the pipe.
 func (r *Reader) UnreadBytes() int { return platform.UnreadPipeBytes(uintptr(r.fd)) }
 
+// PushBack makes Read return data before anything else. Only Read sees the data.
+func (r *Reader) PushBack(data []byte) { r.pushedBack = data }
+
 // Pause sleeps for d with the pipe unregistered, so that the program can write without waking this process.
 func (r *Reader) Pause(d time.Duration) {
 	r.unregister()
 	PreciseSleep(d)
+}
+
+// AwaitOnThread blocks the calling thread until the pipe is readable, for at most timeout, which is rounded down to
+// milliseconds. For a reply that is due within microseconds, that is much cheaper than a trip through Go's scheduler.
+func (r *Reader) AwaitOnThread(timeout time.Duration) (isReadable bool) {
+	r.unregister()
+	ready, _ := unix.Poll([]unix.PollFd{{Fd: int32(r.fd), Events: unix.POLLIN}}, int(timeout.Milliseconds()))
+	return ready > 0
 }
 
 // PreciseSleep blocks the calling thread for a short duration, or until a signal arrives. time.Sleep would round the
@@ -72,6 +84,11 @@ func PreciseSleep(d time.Duration) {
 
 // Read returns the data that is in the pipe, or waits for some if the pipe is empty.
 func (r *Reader) Read(p []byte) (int, error) {
+	if len(r.pushedBack) > 0 {
+		n := copy(p, r.pushedBack)
+		r.pushedBack = r.pushedBack[n:]
+		return n, nil
+	}
 	for {
 		if time.Since(r.lastCheckedAt) >= r.checkInterval {
 			if r.lastCheckedAt = time.Now(); r.shouldAbort() {
@@ -110,7 +127,7 @@ func (r *Reader) ReadWithTimeout(p []byte, timeout time.Duration) (int, error) {
 // readBlocking waits for data with poll(2), which blocks the thread. ReadWithTimeout falls back to it if the pipe
 // cannot be duplicated for Go's poller, because the process has run out of file descriptors.
 func (r *Reader) readBlocking(p []byte, timeout time.Duration) (int, error) {
-	if ready, _ := unix.Poll([]unix.PollFd{{Fd: int32(r.fd), Events: unix.POLLIN}}, int(timeout.Milliseconds())); ready <= 0 {
+	if !r.AwaitOnThread(timeout) {
 		return 0, os.ErrDeadlineExceeded
 	}
 	return r.Read(p)
