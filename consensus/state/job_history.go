@@ -11,6 +11,9 @@ import (
 // IDs, and it holds up to 10,000 jobs. To make that cheap, the parallel slice Jobs.endedHashes holds a 16-bit hash of
 // each ID, which lets a search skip nearly all jobs without reading them.
 
+// maxEvictedFailures limits Jobs.EvictedFailures. The limit is more than a message lists, and takes about 30 KiB.
+const maxEvictedFailures = 100
+
 // idHash is a short hash of a job ID.
 type idHash uint16
 
@@ -41,6 +44,23 @@ func (j *Jobs) appendToHistory(job *Job) {
 	j.endedHashes = append(j.endedHashes, hashID(job.ID))
 	j.endedBytes += job.accountedBytes()
 	j.EndedMS = job.EndedMS
+}
+
+// EvictedFailures returns the most recent jobs that failed or timed out and have since left the history, oldest first,
+// without their documents and outcomes. A poll of the history alone can miss a failure, because one log entry may both
+// end a job and evict it.
+//
+// The list is not part of a snapshot, so it covers only the entries that this node has applied itself.
+func (j *Jobs) EvictedFailures() []*Job { return j.evictedFailures }
+
+// recordIfFailed adds a job that leaves the history to EvictedFailures, if it has failed or timed out.
+func (j *Jobs) recordIfFailed(job *Job) {
+	if job.State != JobFailed && job.State != JobTimedOut {
+		return
+	}
+	newest := j.evictedFailures[max(0, len(j.evictedFailures)+1-maxEvictedFailures):]
+	summary := &Job{ID: job.ID, Attempt: job.Attempt, State: job.State, AcceptedMS: job.AcceptedMS, EndedMS: job.EndedMS}
+	j.evictedFailures = append(slices.Clip(newest), summary) // Clip forces a copy, because the previous State shares the array.
 }
 
 // rehashHistory rebuilds j.endedHashes from j.Ended.

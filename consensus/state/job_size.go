@@ -92,6 +92,7 @@ func (j *Jobs) evictOldest(keepForCallback bool) {
 		j.retainForCallback(j.Ended[0])
 	}
 	j.rememberID(j.Ended[0]) // so that a late repeat of the submission is still deduplicated
+	j.recordIfFailed(j.Ended[0])
 	n := j.Ended[0].accountedBytes()
 	j.Ended, j.endedBytes, j.evictedBytes = j.Ended[1:], j.endedBytes-n, j.evictedBytes+n
 	if len(j.endedHashes) > 1 {

@@ -135,6 +135,7 @@ type Jobs struct {
 	openBytes, endedBytes int      // sizes of Open plus Calling, and of Ended
 	evictedBytes          int      // size of the jobs that were dropped from Ended, but are still in its backing array
 	endedHashes           []idHash // hash of the ID of each job in Ended
+	evictedFailures       []*Job   // see EvictedFailures
 }
 
 // ErrBusy rejects a job or a result for which the State has no space.

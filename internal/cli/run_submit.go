@@ -44,13 +44,14 @@ type otherJobs struct {
 
 	ids        map[string][]string // by state, sorted
 	unfinished int                 // the number of jobs that were running or ready to run at the last poll
+	// isPartial means that failed jobs have left the history. The node lists only the latest of those.
+	isPartial bool
 }
 
-// poll updates the lists, and reports whether no job is left to wait for. Failures accumulate over all polls, because
-// later jobs push them out of the pipeline's history.
+// poll updates the lists, and reports whether no job is left to wait for.
 func (o *otherJobs) poll(ctx context.Context) (done bool, err error) {
-	var list api.Jobs
-	if err := o.client.callWithRetry(ctx, api.Path("GET /v1/jobs?pipeline=%s&limit=1", o.own.Pipeline), nil, &list); err != nil {
+	list, err := o.fetch(ctx, map[string]string{"limit": "1"})
+	if err != nil {
 		return false, err
 	}
 	// A job in the state "accepted" is ready to run. Counts covers all jobs, regardless of the limit in the request.
@@ -59,25 +60,74 @@ func (o *otherJobs) poll(ctx context.Context) (done bool, err error) {
 		if list.Counts[state] == 0 {
 			continue
 		}
-		ids, err := otherJobIDs(ctx, o.client, o.own, state)
+		ids, err := o.idsInState(ctx, state)
 		if err != nil {
 			return false, err
 		}
-		o.ids[state] = slices.Compact(slices.Sorted(slices.Values(append(ids, o.ids[state]...))))
+		o.addFailures(state, ids...)
 	}
 	if o.unfinished > 0 || list.Counts["scheduled"] == 0 {
 		return o.unfinished == 0, nil
 	}
-	o.ids["scheduled"], err = otherJobIDs(ctx, o.client, o.own, "scheduled")
+	o.ids["scheduled"], err = o.idsInState(ctx, "scheduled")
 	return len(o.ids["scheduled"]) > 0, err // An empty list means that the scheduled jobs have just become due.
+}
+
+// fetch returns a page of the pipeline's jobs. It also records the failed jobs that are in no page any more, because
+// later jobs have pushed them out of the history.
+func (o *otherJobs) fetch(ctx context.Context, query map[string]string) (list api.Jobs, err error) {
+	query["pipeline"], query["evicted"] = o.own.Pipeline, "true"
+	err = o.client.callWithRetry(ctx, "GET /v1/jobs"+encodeQuery(query), nil, &list)
+	for _, job := range list.EvictedFailures {
+		if o.includes(job) {
+			o.addFailures(job.State, job.ID)
+			o.isPartial = true
+		}
+	}
+	return list, err
+}
+
+func (o *otherJobs) addFailures(state string, ids ...string) {
+	for _, id := range ids {
+		if i, found := slices.BinarySearch(o.ids[state], id); !found {
+			o.ids[state] = slices.Insert(o.ids[state], i, id)
+		}
+	}
+}
+
+// includes reports whether a job is neither that of --submit, nor one that ended in an earlier run.
+func (o *otherJobs) includes(job api.Job) bool {
+	return job.ID != o.own.ID && (!job.Ended() || job.EndedMS >= o.own.AcceptedMS)
+}
+
+// idsInState returns the IDs of the other jobs in the given state.
+func (o *otherJobs) idsInState(ctx context.Context, state string) (ids []string, err error) {
+	for after := ""; ; {
+		list, err := o.fetch(ctx, map[string]string{"state": state, "limit": "1000", "after": after})
+		if err != nil {
+			return nil, err
+		}
+		for _, job := range list.Jobs {
+			if o.includes(job) {
+				ids = append(ids, job.ID)
+			}
+		}
+		if after = list.Next; after == "" {
+			return ids, nil
+		}
+	}
 }
 
 // summary returns an error that describes the jobs that have not succeeded, or nil if there are none.
 func (o *otherJobs) summary() error {
 	var lines []string
-	for _, state := range []string{"failed", "timed out", "scheduled"} {
-		lines = appendJobIDs(lines, state, o.ids[state])
+	atLeast := ""
+	if o.isPartial {
+		atLeast = "at least "
 	}
+	lines = appendJobIDs(lines, atLeast, "failed", o.ids["failed"])
+	lines = appendJobIDs(lines, atLeast, "timed out", o.ids["timed out"])
+	lines = appendJobIDs(lines, "", "scheduled", o.ids["scheduled"])
 	if o.unfinished > 0 {
 		lines = append(lines, formatPlural(uint64(o.unfinished), "job")+" had not finished")
 	}
@@ -88,32 +138,12 @@ func (o *otherJobs) summary() error {
 		strings.Join(lines, "\n"))
 }
 
-// otherJobIDs returns the IDs of the jobs in the given state, except for ownJob and for jobs that ended in an earlier
-// run.
-func otherJobIDs(ctx context.Context, client *jobClient, ownJob api.Job, state string) (ids []string, err error) {
-	for after := ""; ; {
-		var list api.Jobs
-		params := encodeQuery(map[string]string{"pipeline": ownJob.Pipeline, "state": state, "limit": "1000", "after": after})
-		if err := client.callWithRetry(ctx, "GET /v1/jobs"+params, nil, &list); err != nil {
-			return nil, err
-		}
-		for _, job := range list.Jobs {
-			if job.ID != ownJob.ID && (!job.Ended() || job.EndedMS >= ownJob.AcceptedMS) {
-				ids = append(ids, job.ID)
-			}
-		}
-		if after = list.Next; after == "" {
-			return ids, nil
-		}
-	}
-}
-
 // appendJobIDs appends a line that lists the jobs in one state, unless there are none.
-func appendJobIDs(lines []string, state string, ids []string) []string {
+func appendJobIDs(lines []string, prefix, state string, ids []string) []string {
 	if len(ids) == 0 {
 		return lines
 	}
-	line := fmt.Sprintf("%s %s: %s", formatPlural(uint64(len(ids)), "job"), state, strings.Join(ids[:min(len(ids), maxListedJobs)], ", "))
+	line := fmt.Sprintf("%s%s %s: %s", prefix, formatPlural(uint64(len(ids)), "job"), state, strings.Join(ids[:min(len(ids), maxListedJobs)], ", "))
 	if len(ids) > maxListedJobs {
 		line += ", ..."
 	}

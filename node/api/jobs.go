@@ -191,6 +191,8 @@ type Jobs struct {
 	Counts map[string]int `json:"counts,omitempty" doc:"how many jobs are in each state, of all that pipeline and id select; state and limit have no effect"`
 	// Silent lists the unresponsive nodes.
 	Silent []string `json:"silent,omitempty" doc:"nodes that did not answer; a job that runs there is listed as accepted"`
+
+	EvictedFailures []Job `json:"evicted_failures,omitempty" doc:"the last 100 failed or timed out jobs of each pipeline that this node saw leave the history"`
 }
 
 // Duration is a time.Duration that is encoded as text, such as "90s" or "1h30m".

@@ -61,6 +61,20 @@ func (m *Manager) pipelinesWithJobs(s *consensus.State, name string) (found []co
 	return found, nil
 }
 
+// evictedFailures returns the latest failed jobs that have left the history of the named pipeline, or of any pipeline if
+// name is "".
+func evictedFailures(s *consensus.State, name string) (failed []api.Job) {
+	for _, p := range s.Pipelines {
+		if p.Jobs == nil || name != "" && p.Name != name {
+			continue
+		}
+		for _, job := range p.Jobs.EvictedFailures() {
+			failed = append(failed, toAPIJob(p.Name, job, false))
+		}
+	}
+	return failed
+}
+
 // waitingStates are the states that a job in the backlog can have.
 var waitingStates = []state.JobState{state.JobAccepted, state.JobScheduled}
 

@@ -152,3 +152,19 @@ func FuzzCursor(f *testing.F) {
 		}
 	})
 }
+
+// One log entry ends a job and evicts it, so no poll of the history can see the failure.
+func TestListEvictedFailures(t *testing.T) {
+	s := stateWithTwoQueues()
+	s.Pipelines[0].Roles[0].Jobs.History = 1
+	end := func(number uint64, as state.JobState) state.Command {
+		return state.Tell("p", state.News{Number: number, Ended: as}, state.News{Number: number + 1, Ended: state.JobDone})
+	}
+	for n := uint64(1); n < 220; n += 2 {
+		s = mustApply(t, s, state.Submit("p", state.Job{ID: fmt.Sprint(n), Doc: []byte("1")}, state.Job{ID: fmt.Sprint(n + 1), Doc: []byte("1")}))
+		s = mustApply(t, s, end(n, []state.JobState{state.JobFailed, state.JobTimedOut}[n/2%2]))
+		if got := evictedFailures(s, "p"); len(got) != min(int(n/2)+1, 100) || got[len(got)-1].ID != fmt.Sprint(n) {
+			t.Fatalf("after job %d: got %+v", n, got)
+		}
+	}
+}

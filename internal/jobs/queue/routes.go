@@ -29,8 +29,12 @@ func (m *Manager) Routes(t *api.Table) {
 	api.Add(t, api.RightSubmit, "POST /v1/pipelines/{pipeline}/jobs/batch", "Submit many jobs", m.handleBatch)
 	api.AddStream(t, api.RightSubmit, "POST /v1/pipelines/{pipeline}/jobs/retry", "Retry all jobs in a state", m.bulkHandler(bulkRetry))
 	api.AddStream(t, api.RightSubmit, "POST /v1/pipelines/{pipeline}/jobs/cancel", "Cancel all jobs in a state", m.bulkHandler(bulkCancel))
-	api.Add(t, api.RightLook, "GET /v1/jobs", "List jobs", func(ctx context.Context, in *api.PickJobs) (*api.Answer[api.Jobs], error) {
-		return api.Reply(m.List(ctx, *in))
+	api.Add(t, api.RightLook, "GET /v1/jobs", "List jobs", func(ctx context.Context, in *listRequest) (*api.Answer[api.Jobs], error) {
+		list, err := m.List(ctx, in.PickJobs)
+		if in.Evicted { // Read these after the page, so that a job which is evicted in between is in one of the two.
+			list.EvictedFailures = evictedFailures(m.log.State(), in.Pipeline)
+		}
+		return api.Reply(list, err)
 	})
 	api.Add(t, api.RightRead, "GET /v1/jobs/{job}", "Show a job", func(ctx context.Context, in *getJobRequest) (*api.Answer[api.Job], error) {
 		return api.Reply(m.longPoll(ctx, in.Name(), in.Wait))
@@ -41,6 +45,12 @@ func (m *Manager) Routes(t *api.Table) {
 	api.Add(t, api.RightSubmit, "POST /v1/jobs/{job}/retry", "Retry a job", func(ctx context.Context, in *api.JobName) (*api.Answer[api.Job], error) {
 		return api.Reply(m.Retry(ctx, in.Name()))
 	})
+}
+
+// listRequest is the request for a page of jobs.
+type listRequest struct {
+	api.PickJobs
+	Evicted bool `query:"evicted" doc:"also give evicted_failures"`
 }
 
 // submitRequest is the request to submit one job.
