@@ -166,7 +166,7 @@ func TestRepeatedCalls(t *testing.T) {
 				close(open)
 				got, want := c.waitFor("the end", isFinished).Pipelines[0].Calls[0].Repeated, calls.repeated()
 				t.Logf("%d calls were repeated, and %d reported", want, got)
-				if exact := tc.kill == "" && !tc.partial || tc.kill == "sink"; got < want || exact && got != want {
+				if exact := tc.kill == "" || tc.kill == "sink"; got < want || exact && got != want {
 					t.Fail()
 				}
 			})

@@ -41,10 +41,15 @@ type weightSplitter struct {
 // outputLineage returns the lineage that an output inherits from its record, before the weight is split.
 func (s *weightSplitter) outputLineage() wire.Lineage {
 	l := s.parent
-	// These flags serve only to count repeated handler calls. Redelivered means that a handler may have seen the record
-	// before, and OutputsRedelivered that this applies only to its outputs.
-	l.Redelivered, l.OutputsRedelivered = l.Redelivered || l.OutputsRedelivered, false
+	// These fields serve only to count repeated handler calls. A caller that knows the output's ordinal narrows the flag
+	// with isOutputRedelivered.
+	l.Redelivered, l.OutputsRedelivered = s.isOutputRedelivered(0), 0
 	return l
+}
+
+// isOutputRedelivered reports whether a downstream handler may have seen the output with this ordinal before.
+func (s *weightSplitter) isOutputRedelivered(ordinal int) bool {
+	return s.parent.Redelivered || int64(ordinal) < int64(s.parent.OutputsRedelivered)
 }
 
 // nextLineage returns the lineage for an output that is not the last.
@@ -80,9 +85,11 @@ func (b *Batch) lineage(i int) wire.Lineage {
 // withLineage returns item with its lineage set. It skips the last output, which gets its lineage in
 // Batch.flushOutputs, after all others. It also skips outputs at PortErr, because stderr is not part of a result. The
 // caller must hold Batch.mu.
-func (e *recordEmitter) withLineage(item outputItem) outputItem {
+func (e *recordEmitter) withLineage(item outputItem, ordinal int) outputItem {
 	if item.rec.Path&1 == 0 && item.port != PortErr { // the lowest bit of the ID path marks the last output
-		item.rec.Lineage = e.batch.weights[e.index].nextLineage(item.rec.Path, item.rec.Body)
+		s := &e.batch.weights[e.index]
+		item.rec.Lineage = s.nextLineage(item.rec.Path, item.rec.Body)
+		item.rec.Lineage.Redelivered = s.isOutputRedelivered(ordinal)
 	}
 	return item
 }
@@ -98,6 +105,7 @@ func (e *recordEmitter) assignFinalLineage(items []outputItem) {
 	for i := range items {
 		if r := &items[i].rec; r.Path&1 == 1 {
 			r.Lineage = s.finalLineage()
+			r.Lineage.Redelivered = s.isOutputRedelivered(max(e.ordinal, 0))
 		}
 	}
 }

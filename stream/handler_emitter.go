@@ -75,7 +75,7 @@ func (e *recordEmitter) newItem(o *Out, ordinal int, last bool) outputItem {
 		},
 		port:      o.Port,
 		ackParent: ackParent{tracker: e.batch.trackers[e.index]},
-	})
+	}, ordinal)
 }
 
 // newStderrItem converts the next output at PortErr. These outputs are numbered separately, because a program may print

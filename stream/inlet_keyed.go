@@ -259,7 +259,7 @@ func (k *keyedIntake) prepareRetry(b *Batch, i int, n wire.Nack) queuedRecord {
 		Lineage: b.lineage(i),
 	}, t)
 	// If the failed attempt has sent outputs, those of the retry count as repeats downstream.
-	qr.rec.Lineage.OutputsRedelivered = qr.rec.Lineage.OutputsRedelivered || n.OutputsSent
+	qr.rec.Lineage.OutputsRedelivered = max(qr.rec.Lineage.OutputsRedelivered, n.OutputsSent)
 	now := time.Now()
 	switch {
 	case n.Code == wire.CodeStop: // an error local to this node; the sender decides whether the run stops

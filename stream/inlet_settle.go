@@ -163,7 +163,7 @@ func (in *Inlet) handleFailedRecord(ctx context.Context, b *Batch, i int, err er
 		t.stopRun(n)
 	} else {
 		rec.Calls.Discard() // Calls counts this attempt's calls to a program or an endpoint. A retry will repeat them, so report them as wasted.
-		n.OutputsSent = b.hasSentOutputs(i)
+		n.OutputsSent = b.sentOutputs(i)
 		b.intake.retryRecord(b, i, n) // The intake, which moves queued records into batches, retries the record here or nacks it.
 	}
 	return false

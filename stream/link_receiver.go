@@ -354,7 +354,9 @@ func (r *Receiver) reportHandled(lo, hi uint64) {
 
 // nack makes the ack writer return a record to the sender.
 func (r *Receiver) nack(n wire.Nack) {
-	n.OutputsSent = n.OutputsSent && r.version >= wire.VersionRepeats // older versions lack this field
+	if r.version < wire.VersionRepeats { // older versions lack this field
+		n.OutputsSent = 0
+	}
 	r.mu.Lock()
 	r.nacks = append(r.nacks, n)
 	r.mu.Unlock()

@@ -76,7 +76,7 @@ func (s *Sender) appendRecord(r *wire.Record, parent ackParent, size int) {
 	}
 	// Older protocol versions lack the redelivery flags.
 	if s.version < wire.VersionRepeats {
-		r.Lineage.Redelivered, r.Lineage.OutputsRedelivered = false, false
+		r.Lineage.Redelivered, r.Lineage.OutputsRedelivered = false, 0
 	}
 	bytes := s.pending.appendRecord(s.window.next, r)
 	entry := s.window.entryAt(s.window.add(parent))

@@ -106,7 +106,7 @@ func (s *Sender) requeueNacked(n wire.Nack) (stop bool) {
 	requeued := o.copyFromWindow(entry, n.Seq)
 	s.releaseCopied(entry) // frees the record's space in the window's buffer
 	requeued.avoidNode = s.peer
-	requeued.rec.Lineage.OutputsRedelivered = requeued.rec.Lineage.OutputsRedelivered || n.OutputsSent
+	requeued.rec.Lineage.OutputsRedelivered = max(requeued.rec.Lineage.OutputsRedelivered, n.OutputsSent)
 	requeued.failure = s.health.recordFailure(n, requeued.failure)
 	switch {
 	case isLocalStop(n) && s.edge.keyed == nil && s.edge.health.retryOnOtherNode(&requeued, nackDelay(n)):

@@ -9,7 +9,7 @@ import "weir/internal/responsecache"
 // A record gets the flag in these cases, and its outputs inherit it:
 //
 //  1. The link that carried the record closed before the ack arrived (Sender.reclaimWindow).
-//  2. The record is an output of a retry, and the failed attempt had already sent outputs (Batch.hasSentOutputs).
+//  2. The record is an output of a retry, and the failed attempt had already sent it (Batch.sentOutputs).
 //  3. A tap reads the record again after a crash. Each tap publishes how far it has read, its high-water mark, which
 //     reveals this (source_high_water.go).
 
@@ -65,10 +65,15 @@ func (b *Batch) discardSupersededCalls() {
 	}
 }
 
-// hasSentOutputs reports whether outputs of record i were sent downstream before its handler failed. An emitter holds
+// sentOutputs returns how many outputs of record i were sent downstream before its handler failed. An emitter holds
 // back only the newest output, and its ordinal counts the earlier ones. Upstream of a merge or an ordered role
 // (b.defersOutputs), it holds back all outputs.
-func (b *Batch) hasSentOutputs(i int) bool { return !b.defersOutputs && b.emitters[i].ordinal > 0 }
+func (b *Batch) sentOutputs(i int) uint32 {
+	if b.defersOutputs {
+		return 0
+	}
+	return uint32(max(b.emitters[i].ordinal, 0))
+}
 
 // maxCalls returns the most calls that a chunk can take, which is its number of lines. A chunk is either a section of a
 // split block, whose units are lines, or an entire batch.

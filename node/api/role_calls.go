@@ -6,7 +6,7 @@ package api
 type RoleCalls struct {
 	Role     string `json:"role"`
 	Made     uint64 `json:"made"`
-	Repeated uint64 `json:"repeated" doc:"calls beyond the first for the same input; an upper bound after the loss of a node, or a retry upstream"`
+	Repeated uint64 `json:"repeated" doc:"calls beyond the first for the same input; an upper bound after the loss of a node"`
 	// Remembered counts the cache hits.
 	Remembered uint64 `json:"remembered" doc:"calls that were not made, since their answers were stored"`
 }

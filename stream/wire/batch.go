@@ -170,7 +170,7 @@ func (c *Coder) Append(b []byte, r *Record) []byte {
 		flags |= flagKey
 		b = appendLengthPrefixed(b, r.Key)
 	}
-	hasLineage := r.Lineage.Origin != 0 || r.Lineage.Redelivered || r.Lineage.OutputsRedelivered // Origin is 0 if it is unknown.
+	hasLineage := r.Lineage.Origin != 0 || r.Lineage.Redelivered || r.Lineage.OutputsRedelivered > 0 // Origin is 0 if it is unknown.
 	if hasLineage || len(r.Header) > 0 || r.At != "" {
 		flags |= flagHeader
 		b = appendRecordHeaders(b, r)

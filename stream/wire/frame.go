@@ -356,8 +356,8 @@ type Nack struct {
 	After  uint64
 	Reason string
 
-	// OutputsSent is set if the failed attempt has already sent outputs downstream. It requires VersionRepeats.
-	OutputsSent bool
+	// OutputsSent is the number of outputs that the failed attempt has already sent downstream. It requires VersionRepeats.
+	OutputsSent uint32
 }
 
 // Append appends the encoded frame to b. It truncates an overlong Reason.
@@ -366,8 +366,8 @@ func (n Nack) Append(b []byte) []byte {
 		for _, v := range []uint64{n.Seq, uint64(n.Code), n.Exit, n.After} {
 			b = binary.AppendUvarint(b, v)
 		}
-		if b = appendLengthPrefixed(b, truncateReason(n.Reason)); n.OutputsSent {
-			b = append(b, 1)
+		if b = appendLengthPrefixed(b, truncateReason(n.Reason)); n.OutputsSent > 0 {
+			b = binary.BigEndian.AppendUint32(b, n.OutputsSent)
 		}
 		return b
 	})
@@ -378,7 +378,7 @@ func ParseNack(body []byte) (Nack, error) {
 	d := decoder{buf: body}
 	n := Nack{Seq: d.readUvarint(), Code: Code(d.readUvarint()), Exit: d.readUvarint(), After: d.readUvarint(), Reason: d.readString(maxReasonBytes)}
 	if len(d.buf) > 0 {
-		if n.OutputsSent = d.readByte() == 1; !n.OutputsSent {
+		if n.OutputsSent = d.readUint32(); n.OutputsSent == 0 {
 			d.fail(ErrBad)
 		}
 	}

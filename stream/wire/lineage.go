@@ -21,12 +21,13 @@ type Lineage struct {
 	Share uint64
 
 	// Redelivered is set if a handler may have processed the record before, in an attempt whose outcome is unknown, for
-	// example because its node crashed. Outputs inherit the flag. OutputsRedelivered says that only the record's outputs
-	// may have been processed before, so they get the flag, but the record itself does not.
+	// example because its node crashed. Outputs inherit the flag. OutputsRedelivered is the number of outputs that earlier
+	// attempts have sent before they failed. That many outputs get the flag, but the record itself does not.
 	//
 	// Both serve only to count repeated handler calls, and are sent only from protocol version VersionRepeats on. Sinks
 	// ignore them. A record of unknown lineage, such as a dead letter, may have them too.
-	Redelivered, OutputsRedelivered bool
+	Redelivered        bool
+	OutputsRedelivered uint32
 }
 
 // A lineage is encoded before the headers of a record. The following bits indicate which of its fields are present.
@@ -36,13 +37,12 @@ const (
 	hasForkPath = 1 << 7 // 4 bytes
 	hasWeight   = 1 << 8 // 8 bytes
 
-	// These two bits are the values of Redelivered and OutputsRedelivered, and add no bytes.
-	isRedelivered      = 1 << 9
-	outputsRedelivered = 1 << 10
+	isRedelivered      = 1 << 9  // the value of Redelivered, which adds no bytes
+	outputsRedelivered = 1 << 10 // 4 bytes, before the other fields
 
 	lineageFlags = hasRootHash | hasForkPath | hasWeight | isRedelivered | outputsRedelivered
 
-	maxLineageBytes = 2 + 4 + 4 + 8
+	maxLineageBytes = 2 + 4 + 4 + 4 + 8
 )
 
 // appendWithHeaderCount appends the number of a record's headers, followed by the lineage.
@@ -51,11 +51,11 @@ func (l *Lineage) appendWithHeaderCount(b []byte, numHeaders int) []byte {
 	if l.Redelivered {
 		count |= isRedelivered
 	}
-	if l.OutputsRedelivered {
+	if l.OutputsRedelivered > 0 {
 		count |= outputsRedelivered
 	}
 	if l.Origin == 0 {
-		return binary.AppendUvarint(b, count)
+		return l.appendOutputsRedelivered(binary.AppendUvarint(b, count))
 	}
 	if l.Way != 0 {
 		count |= hasForkPath
@@ -63,7 +63,7 @@ func (l *Lineage) appendWithHeaderCount(b []byte, numHeaders int) []byte {
 	if l.Share != 0 {
 		count |= hasWeight
 	}
-	b = binary.BigEndian.AppendUint32(binary.AppendUvarint(b, count|hasRootHash), l.Origin)
+	b = binary.BigEndian.AppendUint32(l.appendOutputsRedelivered(binary.AppendUvarint(b, count|hasRootHash)), l.Origin)
 	if l.Way != 0 {
 		b = binary.BigEndian.AppendUint32(b, l.Way)
 	}
@@ -73,10 +73,20 @@ func (l *Lineage) appendWithHeaderCount(b []byte, numHeaders int) []byte {
 	return b
 }
 
+func (l *Lineage) appendOutputsRedelivered(b []byte) []byte {
+	if l.OutputsRedelivered == 0 {
+		return b
+	}
+	return binary.BigEndian.AppendUint32(b, l.OutputsRedelivered)
+}
+
 // readLineage decodes the output of appendWithHeaderCount into l, and returns the number of headers.
 func (d *decoder) readLineage(l *Lineage) (numHeaders uint64) {
 	count := d.readUvarint()
-	l.Redelivered, l.OutputsRedelivered = count&isRedelivered != 0, count&outputsRedelivered != 0
+	l.Redelivered, l.OutputsRedelivered = count&isRedelivered != 0, 0
+	if count&outputsRedelivered != 0 {
+		l.OutputsRedelivered = d.readUint32()
+	}
 	if count&hasRootHash == 0 {
 		return count &^ (isRedelivered | outputsRedelivered)
 	}

@@ -38,7 +38,7 @@ func genRecord(t *rapid.T) Record {
 	if origin := rapid.Uint32Max(3).Draw(t, "origin"); origin != 0 {
 		r.Lineage = Lineage{
 			origin, rapid.Uint32Max(1).Draw(t, "way"), rapid.Uint64Max(1).Draw(t, "share"),
-			rapid.Bool().Draw(t, "redelivered"), rapid.Bool().Draw(t, "outputs redelivered"),
+			rapid.Bool().Draw(t, "redelivered"), rapid.Uint32().Draw(t, "outputs redelivered"),
 		}
 	}
 	return r
@@ -102,7 +102,7 @@ func TestWithoutLineage(t *testing.T) {
 
 // Dead letters and lines of stderr have no lineage, but their redelivery must still be counted.
 func TestRedeliveryFlagsWithoutLineage(t *testing.T) {
-	for _, want := range []Lineage{{Redelivered: true}, {OutputsRedelivered: true}} {
+	for _, want := range []Lineage{{Redelivered: true}, {OutputsRedelivered: 300}, {Origin: 1, Share: 2, OutputsRedelivered: 3}} {
 		frame := new(Coder).Append(make([]byte, BatchPrefix), &Record{Attempt: 1, Lineage: want, Body: []byte("x")})
 		FinishBatch(frame, 7, 1, false)
 		var got Record
@@ -122,7 +122,7 @@ func TestControlRoundTrip(t *testing.T) {
 	refuse := HelloErr{CodeStale, "behind"}
 	low := LowWater{1, 2, 3, 4, []byte("pos")}
 	taken := TakenAck{1 << 40}
-	nack := Nack{5, CodeStop, 78, 1500, "no such program", false}
+	nack := Nack{5, CodeStop, 78, 1500, "no such program", 0}
 	ack := Ack{7, 9, []Range{{0, 3}}, []Range{{4, 5}, {7, 100}}, false}
 	check := func(name string, frame []byte, parse func([]byte) (any, error), want any) {
 		t.Helper()
@@ -191,7 +191,7 @@ func TestLengthsBeforeAllocation(t *testing.T) {
 func FuzzDecode(f *testing.F) {
 	var c Coder
 	r := Record{Source: 1, Seq: 3, Attempt: 2, Key: []byte("k"), Header: map[string]string{"a": "b"}, Body: []byte("body")}
-	r.Lineage = Lineage{1, 2, 3, true, true}
+	r.Lineage = Lineage{1, 2, 3, true, 4}
 	b := c.Append(make([]byte, BatchPrefix), &r)
 	FinishBatch(b, 0, 1, false)
 	f.Add(b[HeaderBytes:])
