@@ -5,7 +5,9 @@ import (
 	"context"
 	"errors"
 	"io"
+	"slices"
 	"strconv"
+	"strings"
 	"sync"
 	"testing"
 	"time"
@@ -100,8 +102,10 @@ func TestRepeatedCalls(t *testing.T) {
 	tier.Slow(t)
 	for name, tc := range map[string]struct {
 		firstErr    error
-		kill, drain string // the role that loses a node in this way, if any
+		kill, drain string // the roles that lose a node in this way
 		partial     bool   // the upstream role fails once, after it has sent one of its outputs
+		rejects     bool   // the calls are for the dead letters of the upstream role
+		oneWorker   bool
 	}{
 		"no fault":       {},
 		"failed calls":   {firstErr: errors.New("failed")},
@@ -113,9 +117,20 @@ func TestRepeatedCalls(t *testing.T) {
 		"lost tap":       {kill: "tap"},
 		"partial output": {partial: true},
 		"lost sink":      {kill: "sink"},
+
+		"lost upstream of dead letters": {kill: "pass", rejects: true},
+		"all nodes lost":                {kill: "tap pass call sink", oneWorker: true},
+		"all nodes drained":             {drain: "tap pass call sink", oneWorker: true},
 	} {
 		t.Run(name, func(t *testing.T) {
-			withCluster(t, "tap -> pass -> call -> sink", func(t *testing.T, c *testCluster) {
+			graph, roles := "tap -> pass -> call -> sink", []string{"sink", "call", "call", "pass", "tap"}
+			if tc.rejects {
+				graph = "tap -> pass -> sink\npass.dead -> call -> sink"
+			}
+			if tc.oneWorker {
+				roles = slices.Compact(roles)
+			}
+			withCluster(t, graph, func(t *testing.T, c *testCluster) {
 				for i, r := range c.def.Roles {
 					c.def.Roles[i].Shared = r.Name == "tap"
 					if r.Name == "call" {
@@ -124,6 +139,9 @@ func TestRepeatedCalls(t *testing.T) {
 				}
 				calls, open := &callTally{calls: make(map[string]int)}, make(chan struct{})
 				pass := stream.Each(func(ctx context.Context, r stream.Record, e stream.Emitter) error {
+					if tc.rejects {
+						return stream.Poison(io.ErrUnexpectedEOF)
+					}
 					if tc.partial && r.ID.Seq == 5 {
 						_ = e.Emit(ctx, stream.Out{Body: []byte("extra")}) // if this fails, so does the next Emit
 						if r.Attempt == 1 {
@@ -141,7 +159,7 @@ func TestRepeatedCalls(t *testing.T) {
 				oneVoter := func(cfg *Config) { cfg.Voters = 1 }
 				c.addNode(Role{}, oneVoter, func(cfg *Config) { cfg.Roles = nil })
 				stop := make(map[string]context.CancelCauseFunc)
-				for _, role := range []string{"sink", "call", "call", "pass", "tap"} {
+				for _, role := range roles {
 					cfg := c.newConfig(roleOf[role]())
 					oneVoter(&cfg)
 					n, err := New(cfg)
@@ -155,15 +173,24 @@ func TestRepeatedCalls(t *testing.T) {
 				c.waitFor("calls are made", func(st api.Status) bool {
 					return len(st.Pipelines) == 1 && len(st.Pipelines[0].Calls) == 1 && st.Pipelines[0].Calls[0].Made >= 40
 				})
-				if tc.kill != "" {
-					stop[tc.kill](ErrKilled)
-					c.addNode(roleOf[tc.kill](), oneVoter)
-					time.Sleep(20 * time.Second) // virtual time, in which another node takes over
-				} else if tc.drain != "" {
-					stop[tc.drain](nil)
-					c.addNode(roleOf[tc.drain](), oneVoter)
+				openSink := sync.OnceFunc(func() { close(open) })
+				for _, role := range strings.Fields(tc.kill) {
+					stop[role](ErrKilled)
 				}
-				close(open)
+				for _, role := range strings.Fields(tc.drain) {
+					stop[role](nil)
+					if tc.oneWorker { // No node takes over, so each must finish its work.
+						openSink()
+						time.Sleep(20 * time.Second)
+					}
+				}
+				for _, role := range strings.Fields(tc.kill + tc.drain) {
+					c.addNode(roleOf[role](), oneVoter)
+				}
+				if tc.kill != "" || tc.oneWorker {
+					time.Sleep(20 * time.Second) // virtual time, in which another node takes over
+				}
+				openSink()
 				got, want := c.waitFor("the end", isFinished).Pipelines[0].Calls[0].Repeated, calls.repeated()
 				t.Logf("%d calls were repeated, and %d reported", want, got)
 				if exact := tc.kill == "" || tc.kill == "sink"; got < want || exact && got != want {

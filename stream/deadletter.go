@@ -57,6 +57,8 @@ type pendingDeadLetter struct {
 	claim   uint64       // the fencing token under which the tap read the record
 	tracker *ackTracker  // counts the failed record's unacked outputs, of which the dead letter is one
 	seqPath sequencePath // the record's position at a downstream merge or ordered role, or nil
+	// redelivered means that a lost node may have sent the same dead letter through PortDead.
+	redelivered bool
 }
 
 // deadLetterWriter writes the dead letters of an inlet to their destination. At most maxPendingDeadLetters writes are in
@@ -107,6 +109,7 @@ func (b *Batch) newDeadLetter(i int, rec Record, err error) *pendingDeadLetter {
 	l := &pendingDeadLetter{tracker: b.trackers[i], claim: b.claims[i], Letter: Letter{
 		Pipeline: r.hello.Pipeline, Role: b.inlet.cfg.Role, Record: rec, Reason: err.Error(),
 	}}
+	l.redelivered = b.lineage(i).Redelivered
 	var withStderr interface{ Stderr() string }
 	if errors.As(err, &withStderr) {
 		l.Stderr = withStderr.Stderr()
@@ -156,7 +159,7 @@ func (w *deadLetterWriter) deliver(ctx context.Context, l *pendingDeadLetter) er
 	item := outputItem{port: PortDead, ackParent: ackParent{tracker: l.tracker}, rec: wire.Record{
 		Source: id.Source, Gen: id.Gen, Claim: l.claim, Seq: id.Seq,
 		Path:    childIDPath(id.Path, o.roleHash, deadLetterOrdinal, true), // true: the record's last output
-		Attempt: 1,
+		Attempt: 1, Lineage: wire.Lineage{Redelivered: l.redelivered},
 	}}
 	item.pos = outputPosition{parentPath: l.seqPath, tombstoneKind: tombstoneDeadLetter, last: true}
 	if o.hasOpenEdge(PortDead) && len(l.Record.Body) <= o.cfg.RecordMax { // RecordMax is the largest body, in bytes

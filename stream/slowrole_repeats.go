@@ -22,8 +22,10 @@ const taskEndPeerLost = 1
 func (in *Inlet) Repeats() *responsecache.Repeats { return &in.repeats }
 
 // trackCalls gives each record of a batch a counter for its calls, Record.Calls, and decides whether the record counts as
-// redelivered. It does nothing unless the inlet measures the role's calls, which Inlet.WatchCalls enables.
+// redelivered. Unless the inlet measures the role's calls, which Inlet.WatchCalls enables, it only updates the high-water
+// marks.
 func (in *Inlet) trackCalls(b *Batch) {
+	in.highWaters().advanceToBatch(b)
 	if !in.callCost.enabled {
 		return
 	}

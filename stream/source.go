@@ -57,12 +57,14 @@ type SourceConfig struct {
 	// when the quota is used up.
 	Quota *linelimit.Tap
 
-	// OnHighWater is called with the high-water mark, the first sequence number that the source has not sent, within a
-	// few milliseconds of each change. If it is nil, the mark is not sent downstream either, and the roles there do not
-	// count the calls that are repeated after a crash of the tap.
+	// OnHighWater is called with an upper bound of the high-water mark, the first sequence number that the source has not
+	// sent. The source stays below that bound until the next call. If OnHighWater is nil, the mark is not sent downstream
+	// either, and the roles there do not count the calls that are repeated after a crash of the tap.
 	OnHighWater func(next uint64)
 	// HighWater is the last value that OnHighWater received before a crash, or 0.
 	HighWater uint64
+	// ReaderLost means that the previous reader of this generation may have crashed, and that HighWater does not cover it.
+	ReaderLost bool
 }
 
 // Source reads one partition of a tap, and emits its records into an Outlet. It gives each record the next sequence
@@ -76,6 +78,8 @@ type Source struct {
 	gate     pauseGate         // blocks the reading while the source is paused
 	receipts *receiptFile      // nil if the source keeps no ack receipts
 	quota    *linelimit.Source // nil if there is no quota; used only by the reading goroutine
+	// reservedBelow is the last bound that OnHighWater has received. Only the reading goroutine uses it.
+	reservedBelow uint64
 
 	mu              sync.Mutex
 	window          sourceWindow
@@ -168,6 +172,9 @@ func (s *Source) Run(ctx, readCtx context.Context) error {
 	readCtx, stop := context.WithCancel(context.WithValue(readCtx, meterContextKey{}, s.cfg.Outlet.meter))
 	defer stop()
 	defer context.AfterFunc(ctx, stop)() // a fenced source stops reading
+	if s.cfg.OnHighWater != nil {
+		s.startHighWater()
+	}
 	finished := make(chan struct{})
 	g.Go(func() error {
 		defer close(finished)
@@ -270,6 +277,7 @@ func (s *Source) readLoop(ctx, readCtx context.Context) (err error) {
 			}
 		}
 		seq, span := s.assignSeq(positions[len(positions)-len(position):], receipt, &out, gap)
+		s.reserveSeq(seq, span)
 		if s.quota != nil {
 			s.quota.Sent() // commit the lines that were reserved for this record
 		}

@@ -6,27 +6,36 @@ import (
 	"maps"
 	"slices"
 	"sync"
+	"sync/atomic"
 
 	"weir/internal/base/wait"
 	"weir/stream/wire"
 )
+
+// reservationDivisor sets how far the stored bound of a source is ahead of its high-water mark, as a fraction of the
+// records in flight. A crash overcounts by that fraction, and a busy source stores a bound only once for many records.
+const reservationDivisor = 16
 
 // highWaters holds the high-water marks that a role knows. The high-water mark of a source, which reads one partition of
 // a tap, is the first sequence number that it has not sent. The marks serve only a statistic: how many expensive calls
 // to programs or endpoints were repeated because records were redelivered (slowrole_repeats.go).
 //
 // When a link closes, its sender knows which records may have been processed already. When a tap's node is lost, no
-// sender survives to know that, so each source publishes in advance how far it has read:
+// sender survives to know that, so the marks are replicated:
 //
-//  1. The source sends its mark downstream, and the callback SourceConfig.OnHighWater may store it.
-//  2. Every role stores the marks and forwards them. It also sends them upstream on each new link, for the benefit of
-//     roles that have restarted.
+//  1. The source sends its mark downstream every few milliseconds. Before it sends a record, it also has the callback
+//     SourceConfig.OnHighWater store a bound that is above that record.
+//  2. Every role stores the marks and forwards them, and raises them for the records that overtake them. It also sends
+//     them upstream on each new link, for the benefit of roles that have restarted.
 //  3. A record counts as redelivered if its source record is below the mark of an earlier claim (an earlier reader of
-//     the partition), or below SourceConfig.HighWater, the mark that the callback stored before a crash.
+//     the partition), or below SourceConfig.HighWater, the bound that the callback stored before a crash.
+//  4. If the earlier reader was lost together with all marks, every record counts that can have been in flight.
 //
 // A generation is one numbering of a source's records. A highWaters tracks at most maxTrackedSources generations, and
 // evicts an arbitrary one when it is full. The zero value is empty. No other lock is acquired while mu is held.
 type highWaters struct {
+	inUse atomic.Bool // some source publishes marks, which it does only if a role makes calls
+
 	mu    sync.Mutex
 	marks map[generationID]highWaterMark
 }
@@ -55,6 +64,7 @@ func (h *highWaters) advance(m wire.LowWater) bool {
 	}
 	if h.marks == nil {
 		h.marks = make(map[generationID]highWaterMark)
+		h.inUse.Store(true)
 	}
 	if !known && len(h.marks) == maxTrackedSources {
 		for other := range h.marks {
@@ -64,6 +74,26 @@ func (h *highWaters) advance(m wire.LowWater) bool {
 	}
 	h.marks[id] = mark
 	return mark != old
+}
+
+// advanceToBatch raises the marks to cover the records of b. A source that is lost has not published the marks for its
+// last records.
+func (h *highWaters) advanceToBatch(b *Batch) {
+	if !h.inUse.Load() {
+		return
+	}
+	var next uint64
+	for i := range b.Records {
+		id, claim := &b.Records[i].ID, b.claims[i]
+		next = max(next, id.Seq+1)
+		if k := i + 1; k < b.Len() && b.Records[k].ID.Source == id.Source && b.Records[k].ID.Gen == id.Gen && b.claims[k] == claim {
+			continue
+		}
+		if claim > 0 { // A source without a claim never reads a record again.
+			h.advance(wire.LowWater{Source: id.Source, Gen: id.Gen, Claim: claim, Next: next})
+		}
+		next = 0
+	}
 }
 
 // sentBeforeClaim returns the sequence number below which claims older than claim may have sent the records of a
@@ -155,6 +185,29 @@ func (s *Sender) appendHighWaters(frames []byte) []byte {
 	return frames
 }
 
+// startHighWater publishes the source's first mark, before any record is sent. The frame also passes the marks of earlier
+// claims, which single nodes have reported, on to all nodes downstream.
+func (s *Source) startHighWater() {
+	c := &s.cfg
+	if c.ReaderLost && !slices.Contains(c.Outlet.highWaters.generations(), generationID{c.ID, c.Gen}) {
+		c.HighWater = max(c.HighWater, c.Next+maxSourceSpan)
+	}
+	s.publishHighWater(c.Next)
+}
+
+func (s *Source) publishHighWater(next uint64) {
+	s.cfg.Outlet.sendHighWater(wire.LowWater{Source: s.cfg.ID, Gen: s.cfg.Gen, Claim: s.cfg.Claim, Next: next})
+}
+
+// reserveSeq makes sure that the stored bound is above seq. span is the number of records in flight. Only the reading
+// goroutine calls it.
+func (s *Source) reserveSeq(seq, span uint64) {
+	if s.cfg.OnHighWater != nil && seq >= s.reservedBelow {
+		s.reservedBelow = seq + 1 + span/reservationDivisor
+		s.cfg.OnHighWater(s.reservedBelow)
+	}
+}
+
 // highWaterLoop publishes the source's high-water mark whenever it advances, but at most once per lowWaterInterval. It
 // returns when ctx is done.
 func (s *Source) highWaterLoop(ctx context.Context) {
@@ -162,8 +215,7 @@ func (s *Source) highWaterLoop(ctx context.Context) {
 		s.mu.Lock()
 		next := s.window.next
 		s.mu.Unlock()
-		s.cfg.Outlet.sendHighWater(wire.LowWater{Source: s.cfg.ID, Gen: s.cfg.Gen, Claim: s.cfg.Claim, Next: next})
-		s.cfg.OnHighWater(next)
+		s.publishHighWater(next)
 		_ = wait.Sleep(ctx, lowWaterInterval) // if ctx is done, the loop condition fails too
 	}
 }

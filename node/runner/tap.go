@@ -329,6 +329,9 @@ func (t *tapRunner) reconcile(ctx context.Context) {
 // is true, the caller must propose the claim.
 func (t *tapRunner) applyDecisionLocked(ctx context.Context, facts partitionFacts) (_ consensus.Claim, wanted bool) {
 	c, part := facts.claim, facts.partition
+	if c.Holder != "" && (c.Holder != facts.self.ID || c.Boot != facts.self.Boot) {
+		part.previousClaim = c
+	}
 	switch decidePartition(facts) {
 	case doStop:
 		part.run.cancel(errClaimLost)
@@ -342,7 +345,8 @@ func (t *tapRunner) applyDecisionLocked(ctx context.Context, facts partitionFact
 		last := part.lastClaim
 		part.run = t.startRun(ctx, &partitionRun{part: part, claim: c}, func(run *partitionRun) error { return t.restoreGeneration(run, last) })
 	case doRead:
-		part.run = t.startRun(ctx, &partitionRun{part: part, claim: c}, func(run *partitionRun) error {
+		readerLost := mayHaveLostReader(facts.state, part.previousClaim, c)
+		part.run = t.startRun(ctx, &partitionRun{part: part, claim: c, readerLost: readerLost}, func(run *partitionRun) error {
 			t.warnIfPositionLost(run.claim)
 			return t.readPartition(run)
 		})

@@ -7,13 +7,14 @@ import (
 	"path/filepath"
 	"slices"
 
+	"weir/consensus"
 	"weir/node/report"
 	"weir/stream"
 	"weir/topology"
 )
 
 // highWaterFileBytes is the size of a high-water file. The file holds two big-endian uint64 values: a generation, and
-// the first sequence number of that generation that has not been sent.
+// a sequence number of that generation that the tap has not reached.
 const highWaterFileBytes = 16
 
 // trackHighWater configures a source to publish its high-water mark, the sequence number up to which it has sent
@@ -25,13 +26,14 @@ const highWaterFileBytes = 16
 // With a data directory, the mark is also stored in a file, in case all nodes crash. The file is not synced, and errors
 // are ignored, because only a statistic depends on it. Call stop when the source has returned. It removes the file, so
 // that only a crash leaves one behind.
-func (rr *roleRunner) trackHighWater(cfg *stream.SourceConfig) (stop func()) {
+func (rr *roleRunner) trackHighWater(cfg *stream.SourceConfig, readerLost bool) (stop func()) {
 	p, _ := rr.Consensus.State().Pipeline(rr.key.Pipeline)
 	if rr.caps.ReadsOnce || !slices.ContainsFunc(p.Roles, func(r topology.Role) bool { return report.MakesCalls(r.Kind) }) {
 		return func() {}
 	}
 	cfg.OnHighWater = func(uint64) {} // any non-nil callback makes the source send its marks downstream
 	if rr.DataDir == "" {
+		cfg.ReaderLost = readerLost
 		return func() {}
 	}
 	path := filepath.Join(rr.DataDir, "high-water", fmt.Sprintf("%016x", cfg.ID))
@@ -50,4 +52,16 @@ func (rr *roleRunner) trackHighWater(cfg *stream.SourceConfig) (stop func()) {
 		_ = file.Close()
 		_ = os.Remove(path)
 	}
+}
+
+// mayHaveLostReader reports whether the node that read a partition before the claim c may have crashed with records in
+// flight. previous is the last claim of another incarnation that this node has seen, if any.
+func mayHaveLostReader(s *consensus.State, previous, c consensus.Claim) bool {
+	switch {
+	case c.Before == 0, c.Next == 0 && len(c.Position) == 0: // Nothing of this generation has been sent.
+		return false
+	case previous.Number != c.Before: // The leader may assign a shared partition before its new holder sees the old claim.
+		return c.Shared
+	}
+	return previous.Gen == c.Gen && !previous.Done && !s.HasLeft(previous.Holder, previous.Boot)
 }

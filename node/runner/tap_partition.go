@@ -36,6 +36,7 @@ type tapPartition struct {
 	checkedForInput     bool            // since it started, this node has checked the done partition for new input, or need not check
 	staleClaim          uint64          // number of the claim under which this node first saw it done; that claim's position may be out of date
 	lastClaim           consensus.Claim // under which this node last read it; zero if the log has a newer generation
+	previousClaim       consensus.Claim // the last claim of another node or incarnation that this node has seen
 	recoveryIndex       uint64          // first log index after the last cluster recovery (State.Began), as last seen
 	genRolledBack       bool            // a recovery has rolled the log back to before the generation of lastClaim
 
@@ -91,6 +92,7 @@ type partitionRun struct {
 	cancel     context.CancelCauseFunc
 	source     *stream.Source // nil until the partition is open; protected by roleRunner.mu
 	leaderless bool           // no leader has confirmed the claim, so its position may be old
+	readerLost bool           // the previous reader may have crashed with records in flight
 
 	// The reading goroutine sets the remaining fields.
 	isPrevious bool          // the generation was started before an edit of the tap

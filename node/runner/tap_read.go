@@ -140,7 +140,7 @@ func (t *tapRunner) readPartition(run *partitionRun) error {
 		cfg.Reader = rereadCheck
 	}
 	// Publish how far the source has read, so that calls repeated after a crash can be counted.
-	defer rr.trackHighWater(&cfg)()
+	defer rr.trackHighWater(&cfg, run.readerLost)()
 	source := stream.NewSource(cfg)
 	rr.mu.Lock()
 	source.Pause(rr.paused || rr.leaseExpired)
