@@ -1,6 +1,7 @@
 package worker
 
 import (
+	"bytes"
 	"sync"
 	"sync/atomic"
 
@@ -70,7 +71,7 @@ func (c *callCounter) wasInFailedGroup(id stream.ID) bool {
 // The next two methods count the calls of a long-running program in "mode: line", with which lineProtocol exchanges one
 // response for each line. The process is given a task at a time: the consecutive records t.records[t.next:t.end].
 //
-// The process works on one line at a time, so the lines that are still waiting in its pipe do not count as calls yet.
+// The lines that are still waiting in the pipe of the process do not count as calls yet.
 // The first line of a record is counted when the process reaches it. The other lines are counted when the record's
 // response is complete, or when the process has exited. A role with the "batch" setting counts its lines when it sends
 // a batch instead, so the two methods count no calls for it.
@@ -92,14 +93,10 @@ func (p *lineProtocol) countFinishedRecord(t *task, index int) {
 }
 
 // countUnfinishedTask is called when a process has exited in the middle of task t. It counts the lines that the process
-// had started: those with a response, and the next one. A process that exited successfully after its stdin was closed
-// may have omitted responses, so all lines that it was sent count. The caller must hold pooledProcess.mu.
+// had read, because a concurrent program may have started all of them. The caller must hold pooledProcess.mu.
 func (p *lineProtocol) countUnfinishedTask(t *task) {
-	lines := p.linesSent - p.linesCounted
-	if ps := p.cmd.ProcessState; !p.closingStdin || ps == nil || !ps.Success() {
-		lines = min(lines, p.linesAnswered-p.linesCounted+1)
-	}
 	current := t.next + p.recordsDone
+	lines := linesRead(t.records[min(current, t.end):t.end], p.linesSent-p.linesCounted, p.unreadBytes)
 	for i := current; i < t.end && lines > 0 && !p.handler.batched; i++ {
 		r := &t.records[i]
 		calls := min(callsForBody(r, r.Body), uint64(lines))
@@ -109,6 +106,22 @@ func (p *lineProtocol) countUnfinishedTask(t *task) {
 		p.pool.calls.addCalls(r, calls, false)
 		lines -= int(stream.Lines(r.Body))
 	}
+}
+
+// linesRead returns how many lines a process has begun to read, if it was sent that many lines of records, and left
+// unreadBytes in its pipe.
+func linesRead(records []stream.Record, sent, unreadBytes int) int {
+	var sizes []int
+	for i := range records {
+		for line := range bytes.SplitSeq(records[i].Body, newline) {
+			sizes = append(sizes, len(line)+len(newline))
+		}
+	}
+	lines := min(sent, len(sizes))
+	for ; lines > 0 && unreadBytes >= sizes[lines-1]; lines-- {
+		unreadBytes -= sizes[lines-1]
+	}
+	return lines
 }
 
 // Calls returns how many calls were made, and how many the response cache saved, since the handler was created.

@@ -58,6 +58,7 @@ type pooledProcess struct {
 	closingStdin  bool          // stdin is being closed, so that the process prints any responses it still has
 	madeProgress  bool          // the process has responded to something, so a restart needs no backoff
 	completedTask bool          // the process has completed at least one task
+	unreadBytes   int           // input that the process had not read when it exited; 0 if that is unknown
 }
 
 func newPooledProcess(pool *processPool) *pooledProcess {
@@ -138,6 +139,13 @@ func (p *pooledProcess) writeLoop(ctx context.Context, w io.Writer, t task) {
 	p.mu.Unlock()
 	p.pool.stdinPipes.Store(w, nil)
 	defer p.pool.stdinPipes.Delete(w)
+	defer func() {
+		p.mu.Lock()
+		defer p.mu.Unlock()
+		if !p.closingStdin && ctx.Err() == nil { // Otherwise the process is still running, and may read on.
+			p.unreadBytes = pipes.Unread(w)
+		}
+	}()
 	for p.protocol.writeTask(ctx, w, t) &&
 		p.waitUntil(ctx, func() bool { return p.inFlightBytes == 0 || !p.pool.lineMode && p.inFlightBytes < maxInFlightBytes }) {
 		select {
