@@ -94,6 +94,9 @@ type Config struct {
 	// of another node. While no node has a data directory, such a record waits. If DeadLetters is false, such a record
 	// fails its pipeline.
 	DeadLetters bool
+	// MaxDead implements --max-dead, and is nil for no limit. A role takes no more records once more than that many lines
+	// have become dead letters in it. The caller must stop the node when api.Pipeline.NewDeadLines exceeds the limit.
+	MaxDead *uint64
 
 	// Caller is the data directory of the temporary node with which weir run --join --data-dir joins a cluster, as a
 	// client that submits its pipeline. That command sets it in place of DataDir. Other programs leave it unset.

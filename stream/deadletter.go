@@ -71,8 +71,18 @@ type deadLetterWriter struct {
 }
 
 // hasDestination reports whether the role has a dead letter store or an edge at PortDead.
-func (w *deadLetterWriter) hasDestination() bool {
-	return w.cfg.Dead != nil || w.cfg.Outlet != nil && w.cfg.Outlet.hasOpenEdge(PortDead)
+func (w *deadLetterWriter) hasDestination() bool { return w.cfg.Dead != nil || w.usesPort() }
+
+// usesPort reports whether dead letters leave through PortDead, because an edge starts there.
+func (w *deadLetterWriter) usesPort() bool {
+	return w.cfg.Outlet != nil && w.cfg.Outlet.hasOpenEdge(PortDead)
+}
+
+// reportIfDeadLetter calls OutletConfig.OnDeadLetter if item is a dead letter, and not just the tombstone for one.
+func (o *Outlet) reportIfDeadLetter(item *outputItem) {
+	if o.cfg.OnDeadLetter != nil && item.port == PortDead && !item.pos.noOutput {
+		o.cfg.OnDeadLetter(Out{Body: item.rec.Body, Header: item.rec.Header})
+	}
 }
 
 // writeAsync copies rec, which derives from record i of b, and writes it as a dead letter in a new goroutine. It blocks

@@ -197,8 +197,7 @@ func (b *Batch) writeBundleAsync(ctx context.Context) {
 // writeBundle writes all dead letters of a bundle: in order if they are emitted to another role, and concurrently if they
 // go to a store.
 func (w *deadLetterWriter) writeBundle(ctx context.Context, bundle []lineDeadLetter) error {
-	// The dead letters leave through PortDead, the role's output port "dead", if an edge is connected to it.
-	inOrder := w.cfg.Outlet != nil && w.cfg.Outlet.hasOpenEdge(PortDead)
+	inOrder := w.usesPort()
 	errs := make([]error, len(bundle))
 	var group sync.WaitGroup
 	for k, l := range bundle {

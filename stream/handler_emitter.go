@@ -295,6 +295,7 @@ func (e *recordEmitter) Offer(o Out) error {
 			e.batch.Progress() // the handler is not the one that is stalled
 			return err
 		}
+		e.batch.outlet.reportIfDeadLetter(&previous)
 	} else if !e.batch.outlet.Writable() {
 		e.batch.Progress()
 		return ErrBusy

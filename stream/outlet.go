@@ -38,6 +38,9 @@ type OutletConfig struct {
 	// Fail is called once, with the reason, when the run must stop because a record has failed too often or a role can
 	// never work. It must not block.
 	Fail func(reason string, exitCode int)
+	// OnDeadLetter is called with each record that leaves through PortDead, before its input is acked. It must not block.
+	// It may be nil.
+	OnDeadLetter func(Out)
 	// Stamp returns the headers for an output, given its input, the headers that the handler set, and the time at which
 	// the handler was called. If Stamp is nil, the handler's headers are used unchanged.
 	Stamp func(input *Record, header map[string]string, startedAt time.Time) map[string]string
@@ -156,6 +159,9 @@ func (o *Outlet) noEdgeError(port string) error {
 // emit sends items in order. It blocks while an edge has no link with credit, window space and memory. If it returns an
 // error, earlier items have still been sent.
 func (o *Outlet) emit(ctx context.Context, items []outputItem) error {
+	for i := 0; o.cfg.OnDeadLetter != nil && i < len(items); i++ {
+		o.reportIfDeadLetter(&items[i])
+	}
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	if o.cfg.Pieces != nil {

@@ -3,6 +3,7 @@ package stream
 import (
 	"context"
 	"errors"
+	"sync/atomic"
 	"time"
 
 	"weir/internal/base/wait"
@@ -41,6 +42,8 @@ type haltState struct {
 	ctx         context.Context // done while the role starts no calls
 	cancel      context.CancelFunc
 	highestSeqs map[generationID]uint64 // in a sink: the highest sequence number received from each source, to tell whether it is ahead of the checkpoint
+
+	intakeStopped atomic.Bool // StopIntake was called; needs no lock
 }
 
 // isActive reports whether the role has stopped starting calls.
@@ -58,6 +61,10 @@ func (in *Inlet) Halt(mode Halt) {
 	in.updateHaltContext()
 	in.dispatchCond.Signal()
 }
+
+// StopIntake makes the role take no further record for good, even if it is cheap. The role finishes the records that it
+// has taken, and then counts as halted with HaltHolding. StopIntake takes no lock, so any callback may call it.
+func (in *Inlet) StopIntake() { in.halt.intakeStopped.Store(true) }
 
 // reevaluateHalt updates the halt after the duration of the role's calls has been measured again, because a role that
 // had no measurement before may have turned out to be cheap. The caller must hold in.mu.
@@ -87,7 +94,7 @@ func (in *Inlet) updateHaltContext() {
 // haltHoldsQueue reports whether a halt is leaving records in the queue. The caller must hold in.mu.
 func (in *Inlet) haltHoldsQueue() bool {
 	// Only a role with plain input (not keyed, merged or ordered) can return records.
-	return in.halt.isActive() && (in.halt.requested == HaltHolding || in.intake != plainIntake{})
+	return in.halt.intakeStopped.Load() || in.halt.isActive() && (in.halt.requested == HaltHolding || in.intake != plainIntake{})
 }
 
 // haltContext returns a context that is done while the role starts no calls.
@@ -135,8 +142,8 @@ func (b *Batch) wasHalted() bool {
 
 // HaltStatus reports the progress of an inlet's halt.
 type HaltStatus struct {
-	// Halt is the mode in which the role has halted. It is HaltNone if the role is cheap, or has never received a
-	// record.
+	// Halt is the mode in which the role has halted. It is HaltNone if the role is cheap and StopIntake was not
+	// called, or if the role has never received a record.
 	Halt Halt
 	// Works is true while the role is still busy: a handler has records and is not merely waiting for credit, or
 	// outputs are still being written to the output journal, which stores the results of slow calls for reuse.
@@ -153,8 +160,11 @@ func (in *Inlet) HaltStatus(ctx context.Context) HaltStatus {
 	// another node. It is also busy if more handler goroutines (loops) are active than are blocked waiting for credit.
 	st := HaltStatus{Works: in.callCost.journaledBatches+in.stealer.remoteExecutions > 0 || in.pool.loops-in.pool.idle > meter.blocked}
 	meter.mu.Unlock()
+	stopped := in.halt.intakeStopped.Load()
+	// A record is acked only when its dead letters are stored. Those for PortDead may be waiting for a halted role instead.
+	st.Works = st.Works || stopped && len(in.deadLetters.sem) > 0 && !in.deadLetters.usesPort()
 	// Report a halt only if the role has received records: some are queued, or a handler has had some.
-	if _, hasQueued := in.queuedSince(); in.halt.isActive() && (hasQueued || in.pool.bytes > 0) {
+	if _, hasQueued := in.queuedSince(); stopped || in.halt.isActive() && (hasQueued || in.pool.bytes > 0) {
 		st.Halt = HaltReturning
 		if in.haltHoldsQueue() {
 			st.Halt = HaltHolding
@@ -172,5 +182,5 @@ func (in *Inlet) HaltStatus(ctx context.Context) HaltStatus {
 func (in *Inlet) Halted() bool {
 	in.mu.Lock()
 	defer in.mu.Unlock()
-	return in.halt.isActive()
+	return in.halt.isActive() || in.halt.intakeStopped.Load()
 }

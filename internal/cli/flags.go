@@ -107,6 +107,21 @@ func (v variablesFlag) Set(text string) error {
 	return nil
 }
 
+// optionalCountFlag is the pflag.Value of a count for which 0 differs from no value, as in --max-dead.
+type optionalCountFlag struct{ count **uint64 }
+
+func (f optionalCountFlag) String() string { return "" }
+func (f optionalCountFlag) Type() string   { return "NUMBER" }
+
+func (f optionalCountFlag) Set(text string) error {
+	n, err := strconv.ParseUint(text, 10, 64)
+	if err != nil {
+		return errors.New("choose a whole number from 0 on")
+	}
+	*f.count = &n
+	return nil
+}
+
 // logLevelFlag is the pflag.Value of --log-level.
 type logLevelFlag struct{ *slog.Level }
 

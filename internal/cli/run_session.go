@@ -53,6 +53,7 @@ type pipelineRunner struct {
 	ReplayDead bool
 	FromStart  bool
 	Limit      int64      // lines to read from each tap; 0 means all
+	MaxDead    *uint64    // nil without --max-dead
 	Forget     []string   // the roles whose cached responses are deleted first
 	Funcs      node.Funcs // the roles that are implemented as Go functions
 
@@ -80,6 +81,7 @@ func (r *pipelineRunner) addFlags(cmd *cobra.Command) {
 	flags.BoolVar(&r.JSON, "json", false, "print the figures of the run as one JSON object, the last line of stdout")
 	flags.StringVar(&r.Submit, "submit", "", "run a job with the document `JSON`, print its result, and exit when no job is left")
 	flags.BoolVar(&r.ReplayDead, "replay-dead", false, "also replay the dead letters that earlier runs have left in --data-dir")
+	flags.Var(optionalCountFlag{&r.MaxDead}, "max-dead", "stop, and exit 65, when more than `NUMBER` lines have become dead letters in this run")
 	addFromStartFlag(flags, &r.FromStart)
 	addForgetFlag(flags, &r.Forget)
 	flags.DurationVar(&r.watchdog.Timeout, "timeout", 0, "after this `TIME`, stop the run, print what held it up, and exit 124; no environment variable sets this flag")
@@ -157,7 +159,7 @@ func (r *pipelineRunner) withSession(cfg session.Config, fn func(*session.Sessio
 	// The session reports to cfg.Verb, the running subcommand, by calling its Notify, Progress and Summary methods.
 	cfg.DataDir, cfg.ReplayDead, cfg.Watchdog, cfg.Verb, cfg.FindSecret = r.DataDir, r.ReplayDead, &r.watchdog, r, r.clusterSecret
 	cfg.FromStart, cfg.Forget = r.FromStart, r.Forget
-	cfg.Limit = r.Limit
+	cfg.Limit, cfg.MaxDead = r.Limit, r.MaxDead
 	s, err := session.Open(cfg)
 	if err != nil {
 		return err

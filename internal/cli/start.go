@@ -72,6 +72,8 @@ type startConfig struct {
 	SecretFD   int // 0 means that the secret comes from the environment or from SecretFile
 	Together   int // how many nodes "weir up" starts; 0 in a standalone node
 
+	MaxDead *uint64 // the --max-dead of "weir up", or nil
+
 	// serviceManager is the notification socket of the service manager, such as systemd. It is empty if there is none.
 	serviceManager platform.ServiceManager
 	// stopForIncompatibleFile stops the node because its file is incompatible with the cluster's pipeline. If it is nil,
@@ -174,8 +176,9 @@ func (cfg *startConfig) addFlags(cmd *cobra.Command) {
 	flags.IntVar(&cfg.HelloFD, "hello-fd", 0, "write address or error as one JSON line to this descriptor")
 	flags.IntVar(&cfg.SecretFD, "secret-fd", 0, "read the cluster's secret from this descriptor")
 	flags.IntVar(&cfg.Together, "together", 0, "so many nodes start together, and share a barrier for their end")
+	flags.Var(optionalCountFlag{&cfg.MaxDead}, "max-dead", "a role takes no more records after so many lines have become dead letters")
 	addLogFlags(cmd, &cfg.LogLevel)
-	for _, name := range []string{"answers-dir", "dead-letters", "hello-fd", "secret-fd", "together"} { // Only "weir up" passes these.
+	for _, name := range []string{"answers-dir", "dead-letters", "hello-fd", "max-dead", "secret-fd", "together"} { // Only "weir up" passes these.
 		flags.Lookup(name).Hidden = true
 	}
 }
@@ -340,6 +343,7 @@ func buildNode(
 	}
 	if cfg.Together > 0 {
 		nc.Together = cfg.Together
+		nc.MaxDead = cfg.MaxDead // A standalone node ignores WEIR_MAX_DEAD, since no command would end its run.
 		// At shutdown, wait at a barrier until all nodes of "weir up" have drained.
 		nc.Drained = supervisor.InheritBarrier().Arrive
 	}

@@ -97,6 +97,9 @@ func (r *pipelineRunner) supervisorConfig(exe string) supervisor.Config {
 		Stdout: r.stdout, Console: r.con, KillAfter: r.KillAfter,
 		Args: []string{"--file", r.File, "--memory", r.Memory.String(), "--voters", strconv.Itoa(r.Voters), "--log-level", r.LogLevel.String()},
 	}
+	if r.MaxDead != nil {
+		c.Args = append(c.Args, "--max-dead", strconv.FormatUint(*r.MaxDead, 10))
+	}
 	if logsJSON(r.con) {
 		c.Args = append(c.Args, "--log-format", "json")
 	}

@@ -173,6 +173,10 @@ type Pipeline struct {
 	Taps             []Tap         `json:"taps"`
 	Missing          []Missing     `json:"missing,omitempty"` // fields that most lines lack
 
+	// NewDeadLines counts the lines in the dead letters that the run has added to the store or sent through a port "dead".
+	// Only a run with --max-dead counts them.
+	NewDeadLines uint64 `json:"new_dead_lines,omitempty"`
+
 	// InSinceMS and OutSinceMS are the start times of the input and output counters, which a restart resets.
 	InSinceMS  int64 `json:"in_since_ms,omitempty" doc:"after a restart: since when the counts of its taps are complete"`
 	OutSinceMS int64 `json:"out_since_ms,omitempty" doc:"after a restart: since when the counts of its sinks are complete"`

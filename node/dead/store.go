@@ -188,6 +188,16 @@ func (s *Store) PutAll(letters []Letter, contents []Content) (ids []string, err 
 	return ids, nil
 }
 
+// Has reports whether a dead letter for the same record and role is stored, or was replayed or dropped.
+func (s *Store) Has(l Letter) (has bool, err error) {
+	err = s.db.View(func(tx *bbolt.Tx) error {
+		_, isNew, err := assignID(tx, &s.alias.toStored([]Letter{l})[0])
+		has = err == nil && !isNew
+		return err
+	})
+	return has, err
+}
+
 // putLetter writes a dead letter if it is new.
 func putLetter(tx *bbolt.Tx, l Letter, c Content) (id string, isNew bool, err error) {
 	if l.ID, isNew, err = assignID(tx, &l); err != nil || !isNew {

@@ -127,15 +127,10 @@ func (ls *Letters) Write(ctx context.Context, l stream.Letter) error {
 	w := wireLetter{
 		Letter: dead.Letter{
 			TimeMS: time.Now().UnixMilli(), Pipeline: l.Pipeline, Role: l.Role, Node: string(ls.Self), From: l.Record.From, Port: l.Record.Port,
-			Attempts: l.Record.Attempt, Reason: l.Reason, Stderr: l.Stderr, Record: formatRecordName(l.Record.ID),
+			Attempts: l.Record.Attempt, Reason: l.Reason, Stderr: l.Stderr, Record: recordNameOf(&l.Record),
 			Fork: l.Fork, Trail: l.Trail, Part: l.Part,
 		},
 		Record: dead.Content{Key: l.Record.Key, Header: l.Record.Header, Body: l.Record.Body}.Encode(),
-	}
-	// If only some lines of a block have failed, add their checksum to the record's name (its ID as text), because another
-	// attempt may reject other lines of the same block.
-	if l.Record.Port == "" && l.Record.Header[stream.HeaderLine] != "" {
-		w.Letter.Record += fmt.Sprintf("-%08x", crc32.ChecksumIEEE(l.Record.Body))
 	}
 	if w.Letter.Port == stream.PortDead { // The role rejected part of its input, so a replay enters at the same role.
 		w.Letter.Port = ""
@@ -160,6 +155,24 @@ func (ls *Letters) Write(ctx context.Context, l stream.Letter) error {
 			return err
 		}
 	}
+}
+
+// recordNameOf returns the name that identifies the record of a dead letter. If only some lines of a block have failed,
+// it includes their checksum, because another attempt may reject other lines of the same block.
+func recordNameOf(r *stream.Record) string {
+	if r.Port == "" && r.Header[stream.HeaderLine] != "" {
+		return fmt.Sprintf("%s-%08x", formatRecordName(r.ID), crc32.ChecksumIEEE(r.Body))
+	}
+	return formatRecordName(r.ID)
+}
+
+// Has reports whether this node has stored the same dead letter before, because its record is a redelivery.
+func (ls *Letters) Has(l stream.Letter) bool {
+	if ls.Store == nil {
+		return false
+	}
+	has, _ := ls.Store.Has(dead.Letter{Pipeline: l.Pipeline, Role: l.Role, Record: recordNameOf(&l.Record)}) // Write reports a broken store.
+	return has
 }
 
 // Recent returns a role's dead letters among the newest ones that this node has stored, oldest first and without

@@ -147,6 +147,7 @@ func (v Survey) describeNotRunning(s *consensus.State, p topology.Pipeline) stri
 func addCounters(out *api.Pipeline, kind topology.Kind, r Role) {
 	out.ErrLost += r.ErrLost // dropped lines of stderr
 	out.FailedLines += r.FailedLines
+	out.NewDeadLines += r.NewDeadLines
 	out.Deduped += r.Deduped
 	out.Nondeterministic += r.Others // records that were redelivered with different content
 	switch {

@@ -40,12 +40,14 @@ type haltState struct {
 }
 
 // Haltable returns the roles of a pipeline that can halt without losing any record.
-func (rn *Runner) Haltable(p consensus.Pipeline) []string {
+func (rn *Runner) Haltable(p consensus.Pipeline) []string { return rn.haltableRoles(p) }
+
+func (env *nodeEnv) haltableRoles(p consensus.Pipeline) []string {
 	full := p.Whole() // the complete pipeline, including the roles that are draining
 	hasState := slices.ContainsFunc(full.Roles, func(r topology.Role) bool { return r.Kind == topology.KindWhole })
 	takesJobs := jobs.HasJobTap(full)
 	// A node's Disk field says that it has a data directory.
-	hasDisk := rn.Self.Disk || slices.ContainsFunc(rn.Consensus.State().Roster, func(n topology.Node) bool { return n.Disk })
+	hasDisk := env.Self.Disk || slices.ContainsFunc(env.Consensus.State().Roster, func(n topology.Node) bool { return n.Disk })
 	switch {
 	case p.Failed != nil:
 		return nil
@@ -59,7 +61,7 @@ func (rn *Runner) Haltable(p consensus.Pipeline) []string {
 	// The callback reports whether the next run could read the records of a source again.
 	return quiesce.HaltableRoles(full, func(r topology.Role) bool {
 		claimed := len(p.Partitions(r.Name)) > 0 // A tap that cannot reread its input makes no claims.
-		return claimed && (r.Kind != topology.KindWhole || rn.Self.Disk)
+		return claimed && (r.Kind != topology.KindWhole || env.Self.Disk)
 	})
 }
 

@@ -84,7 +84,7 @@ func (rr *roleRunner) report() report.Role {
 		st := rr.inlet.Stats()
 		// Times is how long the handlers have been busy, blocked and idle.
 		out.Times, out.Handled, out.Bytes, out.Dead = rr.inlet.Times(), st.Handled, st.Bytes, st.Dead
-		out.FailedLines = rr.failedLines.Load()
+		out.FailedLines, out.NewDeadLines = rr.failedLines.Load(), rr.deadLimit.lines.Load()
 		out.Hung = st.Hung // how long a sink's current write has been running, if it is slow
 		rr.reportHalt(&out)
 		// Stuck describes the handlers that have missed their deadline. Report them only once they keep the role from taking
@@ -258,9 +258,10 @@ func (rr *roleRunner) countFailedLines(store func(context.Context, stream.Letter
 		return nil
 	}
 	return func(ctx context.Context, l stream.Letter) error {
-		lines := uint64(1)
-		if !l.Record.IsFile() {
-			lines = stream.Lines(l.Record.Body)
+		// Count before the write, during which a quick role would take many more records. A dead letter that exists belongs to
+		// a record that an earlier run has left unacked.
+		if rr.MaxDead != nil && !rr.DeadExists(l) {
+			rr.countTowardsDeadLimit(l.Record.Out)
 		}
 		// For a pipeline with a cron schedule, record in the Raft log that this run has had a dead letter.
 		if err := rr.recordRunHadDeadLetter(ctx); err != nil {
@@ -268,7 +269,7 @@ func (rr *roleRunner) countFailedLines(store func(context.Context, stream.Letter
 		}
 		err := store(ctx, l)
 		if err == nil {
-			rr.failedLines.Add(lines)
+			rr.failedLines.Add(failedLinesOf(l.Record.Out))
 		}
 		return err
 	}

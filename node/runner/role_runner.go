@@ -62,6 +62,7 @@ type roleRunner struct {
 	ready chan struct{} // closed when the role can accept records
 
 	failedLines atomic.Uint64 // lines in the dead letters that the role has stored
+	deadLimit   deadLimit
 
 	createdIndex   uint64      // log index at which the pipeline was created
 	scheduledRunID uint64      // identifies the scheduled run; 0 without a schedule
@@ -135,7 +136,7 @@ func newRoleRunner(ctx context.Context, env *nodeEnv, s *consensus.State, p cons
 			Slack:    env.Slack,
 			Pipeline: p.Name, Role: r.Name, Twin: sendsplit.CanonicalRole(p.Pipeline, r.Name), Budget: env.Budget,
 			Share: rr.memoryShare(), RecordMax: p.RecordMax, BlockMax: caps.BlockMax, Hooks: env.Hooks, Stamp: env.jobStampFunc(p, r.Name),
-			Awaited: caps.Awaited || r.Jobs != nil, Fail: rr.failPipeline, OnHealth: env.healthCallback(p.Name),
+			Awaited: caps.Awaited || r.Jobs != nil, Fail: rr.failPipeline, OnHealth: env.healthCallback(p.Name), OnDeadLetter: rr.deadPortCallback(),
 		})
 	}
 	if r.Kind == topology.KindTap {

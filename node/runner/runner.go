@@ -64,6 +64,10 @@ type Config struct {
 	Layout func(epoch uint64, layout topology.Layout)
 	// DeadBefore returns the dead letters that a role produced before it started, oldest first. It may be nil.
 	DeadBefore func(pipeline, role string) []stream.Letter
+	// MaxDead is the limit of --max-dead, or nil. DeadExists reports whether a dead letter is stored already, and is
+	// required if MaxDead is set. See dead_limit.go.
+	MaxDead    *uint64
+	DeadExists func(stream.Letter) bool
 	// DeadOfCaller stores a dead letter on the pipeline's caller, which is the node of the command that runs it.
 	DeadOfCaller func(context.Context, stream.Letter) error
 	// PositionsFile and OwnPipeline are set only on a pipeline's caller. OwnPipeline names that pipeline, and the file stores

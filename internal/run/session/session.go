@@ -13,6 +13,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"sync/atomic"
 	"time"
 
 	"weir/internal/callerdir"
@@ -50,6 +51,7 @@ type Config struct {
 	ReplayDead bool
 	FromStart  bool
 	Limit      int64     // number of lines to read from each tap; 0 means all input
+	MaxDead    *uint64   // most lines that may become dead letters in this run; nil means no limit
 	Forget     []string  // roles whose cached responses are deleted
 	Watchdog   *Watchdog // stops the run when it times out
 	// Verb prints the output of the subcommand ("verb") that the session runs for.
@@ -74,6 +76,7 @@ type Session struct {
 	rejections  rejectionTracker  // detects a role that none of the nodes is able to run
 	prevFailure previousFailure   // a pipeline failure that an earlier run has left in the data directory
 	limit       limitState        // the progress towards --limit
+	tooManyDead atomic.Bool       // a status has exceeded --max-dead
 
 	prevOutputs outputSnapshots     // the output files before the run, to warn later about those that it did not overwrite
 	prevRowKeys map[string][]string // by sink, the keys of the rows that were upserted before --from-start
@@ -93,7 +96,7 @@ func Open(cfg Config) (s *Session, err error) {
 	if s.Dir, err = datadir.New(cfg.DataDir, cfg.Plan); err != nil {
 		return nil, err
 	}
-	if err := cmp.Or(s.checkLimit(), s.checkReplay(), s.checkResponseCache()); err != nil {
+	if err := cmp.Or(s.checkLimit(), s.checkMaxDead(), s.checkReplay(), s.checkResponseCache()); err != nil {
 		return nil, err
 	}
 	cfg.Watchdog.session.Store(s)
@@ -145,7 +148,7 @@ func Open(cfg Config) (s *Session, err error) {
 func (s *Session) Close(err error) error {
 	defer s.Dir.Unlock()
 	s.Dir.RecordShardStores()
-	return s.saveResumeState(err)
+	return s.translateDeadLimit(s.saveResumeState(err))
 }
 
 // recordStatus stores a status that includes the pipeline p, and reports progress.
@@ -202,6 +205,7 @@ func (s *Session) finishRun(out supervisor.Outcome) error {
 	}
 	// Cut means that a second Ctrl-C killed the nodes before they had drained.
 	s.outcome.Cut, s.outcome.Complete = out.Cut, out.Err == nil && !s.limit.reached
+	s.observeDeadLetters(s.outcome.Status)
 	st, stats := s.outcome.Status, s.finalStats(out)
 	replayErr := s.replay.finish(&stats, s.Verb.Notify)
 	if err := s.Verb.Summary(stats, st, out.Kill); err != nil {
@@ -233,7 +237,7 @@ func (s *Session) finishRun(out supervisor.Outcome) error {
 // finalStats returns the statistics of a run that has ended.
 func (s *Session) finalStats(out supervisor.Outcome) RunStats {
 	stats := StatsFromStatus(s.outcome.Status, s.Name, out.Kill)
-	switch err := s.Watchdog.translateError(out.Err); {
+	switch err := s.translateDeadLimit(s.Watchdog.translateError(out.Err)); {
 	case err == nil:
 		stats.State = "finished"
 	case errors.Is(err, exitcode.ErrInterrupted):

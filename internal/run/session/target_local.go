@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"weir/internal/base/platform"
+	"weir/internal/exitcode"
 	"weir/internal/plan"
 	"weir/internal/responsecache/cachestore"
 	"weir/internal/run"
@@ -29,6 +30,7 @@ func (s *Session) RunInProcess(ctx context.Context, cfg run.Config) error {
 	cfg.Adapt = s.limit.attachQuota // gives each role its quota for --limit
 	cfg.Env.RunDir = s.DataDir
 	nodeCfg := &cfg.Node
+	nodeCfg.MaxDead = s.MaxDead
 	nodeCfg.AnswersDir = cachestore.DirPath(s.DataDir) // the directory of the response cache and the output journals
 	// The data directory stores the secret, so the cluster must not rotate it (FixedSecret).
 	nodeCfg.ID, nodeCfg.Secret, nodeCfg.FixedSecret, nodeCfg.Socket = datadir.RunNodeID, s.secret, true, s.Socket
@@ -60,12 +62,17 @@ func (s *Session) runNode(ctx context.Context, n *node.Node) (out supervisor.Out
 	requestCtx, cancel := context.WithCancel(context.WithoutCancel(ctx))
 	defer cancel()
 	defer s.NotifyOnInterrupt(ctx)()
+	ctx, drain := context.WithCancelCause(ctx)
+	defer drain(nil)
 	// checkStatus normally polls once more after the pipeline finishes, to get exact counts. Setting finished in advance
 	// skips that poll, because the counts come from the final status below. A replay of dead letters still needs the poll.
 	s.sawFinished = s.replay == nil
 	var jobErr chan error // nil until the job of --submit is started
 	onStatus := func(st api.Status) error {
 		s.trackHeldBytes(st) // records the peak memory that is used for records
+		if s.observeDeadLetters(st) {
+			drain(exitcode.ErrInterrupted)
+		}
 		p := runmonitor.PipelineOf(st, s.Name)
 		// Fail the run if all nodes of some role reject it, for example because they lack a required tag.
 		result := cmp.Or(s.rejections.check(s.Plan, s.Nodes, st, time.Now()), runmonitor.ErrKeepWatching)
@@ -132,13 +139,20 @@ func (s *Session) RunInChildProcesses(ctx context.Context, target run.LocalProce
 	target.Nodes = s.nodesWithOldVoters()
 	target.Secret = hex.EncodeToString(s.secret)
 	target.Socket, target.DataDir = s.Socket, s.DataDir
-	target.Task = s.Job // runs the job of --submit, if there is one
+	target.Task = s.jobWithFinalCount() // runs the job of --submit, if there is one
 	if err := s.Dir.ApplyIfChanged(func() error { return s.applyEditInChildren(ctx, s.withVoterFirst(target)) }); err != nil {
 		return err
 	}
 	s.Began = time.Now()
-	// target.Seen has the supervisor's latest information about the processes.
-	onStatus := func(st api.Status) error { return s.checkStatus(st, target.Seen) }
+	drainRequested := make(chan struct{})
+	drain := sync.OnceFunc(func() { close(drainRequested) })
+	target.Drain = drainRequested
+	onStatus := func(st api.Status) error {
+		if s.observeDeadLetters(st) {
+			drain()
+		}
+		return s.checkStatus(st, target.Seen) // Seen has the supervisor's latest information about the processes.
+	}
 	_ = run.Run(ctx, run.Config{Plan: s.Plan, Look: onStatus}, &target) // The error is also in target.Outcome.
 	s.nodeCount = min(s.nodeCount, target.Outcome.Started)
 	return s.finishRun(target.Outcome)

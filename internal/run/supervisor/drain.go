@@ -27,11 +27,20 @@ type drainState struct {
 
 // onSignal starts the drain at the first Ctrl-C, and kills all nodes at the second.
 func (s *Supervisor) onSignal(ctx context.Context) {
-	switch {
-	case s.drain.started || s.isStopping():
+	if s.drain.started || s.isStopping() {
 		s.outcome.Cut = true // Cut means that the run was cut short: the nodes were killed before they had drained.
 		s.stop(exitcode.ErrInterrupted)
 		s.children.forEach((*nodeProcess).kill)
+		return
+	}
+	if s.startDrain(ctx); s.drain.awaitingStatus {
+		s.Console.PrintLine("weir: interrupted: finishing what is in flight; interrupt again to stop at once")
+	}
+}
+
+// startDrain takes the first step of the drain.
+func (s *Supervisor) startDrain(ctx context.Context) {
+	switch {
 	case len(s.children) < len(s.Nodes): // Not all nodes have started, so no records are flowing yet.
 		s.stop(exitcode.ErrInterrupted)
 	case !slices.ContainsFunc(s.children, s.isTap): // There is no tap process: records come only from `weir put`.
@@ -39,7 +48,6 @@ func (s *Supervisor) onSignal(ctx context.Context) {
 		s.advanceDrain()
 	default:
 		s.drain.started, s.drain.awaitingStatus = true, true
-		s.Console.PrintLine("weir: interrupted: finishing what is in flight; interrupt again to stop at once")
 		s.wg.Go(func() { s.fetchFinalStatus(ctx) })
 	}
 }

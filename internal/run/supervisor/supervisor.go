@@ -47,6 +47,8 @@ type Config struct {
 	Console   *terminal.Console
 	Grace     time.Duration // time from SIGTERM to SIGKILL; 0 means defaultGracePeriod
 	KillAfter time.Duration // time from the first record at a sink until the leader is killed; 0 means never
+	// Drain, when it is closed, ends the run like a first Ctrl-C, but without a message. It may be nil.
+	Drain <-chan struct{}
 
 	// Watch and Task each run in a goroutine once all nodes have been started. The run ends when either returns. Task may
 	// be nil.
@@ -125,6 +127,10 @@ func Run(cfg Config, signals <-chan os.Signal) Outcome {
 			s.leaderKiller.timerFired = true
 		case <-signals:
 			s.onSignal(ctx)
+		case <-s.Drain:
+			if s.Drain = nil; !s.drain.started && !s.isStopping() {
+				s.startDrain(ctx)
+			}
 		case <-s.graceTimer:
 			s.Console.PrintLine("weir: some nodes did not end in time and were killed")
 			s.children.forEach((*nodeProcess).kill)

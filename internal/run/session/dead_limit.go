@@ -1,0 +1,79 @@
+package session
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+
+	"weir/internal/exitcode"
+	"weir/internal/plan"
+	"weir/internal/runmonitor"
+	"weir/node/api"
+	"weir/topology"
+)
+
+// This file implements --max-dead. When a status shows too many dead letters, the run drains as it does after Ctrl-C, so
+// the calls in flight are finished, and the next run resumes in the same way. Only the result differs, which is exit code
+// 65. Between two polls, each role enforces the limit for itself (node/runner/dead_limit.go).
+
+// checkMaxDead rejects --max-dead for a run that could not honor it.
+func (s *Session) checkMaxDead() error {
+	switch {
+	case s.MaxDead == nil:
+	case s.Plan.RunMode().Place == plan.RemoteCluster:
+		return exitcode.Errorf(exitcode.Usage, "--max-dead works only in weir run and weir up, without --join and --on")
+	case *s.MaxDead > 0 && s.DataDir == "" && !survivesDeadLetters(s.Plan.Pipeline()):
+		return exitcode.Errorf(exitcode.Usage, "--max-dead %d needs --data-dir: without it, a run stops at its first dead letter", *s.MaxDead)
+	}
+	return nil
+}
+
+// survivesDeadLetters reports whether a pipeline can continue after a dead letter that it cannot store.
+func survivesDeadLetters(p topology.Pipeline) bool {
+	return slices.ContainsFunc(p.Graph.Edges, func(e topology.Edge) bool { return e.Port == topology.PortDead }) ||
+		slices.ContainsFunc(p.Roles, func(r topology.Role) bool { return r.Jobs != nil })
+}
+
+// observeDeadLetters evaluates a status, and reports whether the run has exceeded --max-dead.
+func (s *Session) observeDeadLetters(st api.Status) (exceeded bool) {
+	if s.MaxDead != nil && runmonitor.PipelineOf(st, s.Name).NewDeadLines > *s.MaxDead {
+		s.tooManyDead.Store(true)
+	}
+	return s.tooManyDead.Load()
+}
+
+// jobWithFinalCount returns s.Job for `weir up`, which ends with the job and so would not poll its last dead letters.
+func (s *Session) jobWithFinalCount() func(context.Context) error {
+	if s.Job == nil || s.MaxDead == nil {
+		return s.Job
+	}
+	return func(ctx context.Context) error {
+		jobErr := s.Job(ctx)
+		st, err := api.Get(ctx, "unix:"+s.Socket)
+		s.observeDeadLetters(st)
+		return cmp.Or(jobErr, err)
+	}
+}
+
+// translateDeadLimit returns the error of --max-dead if the run has exceeded it, unless err is a failure of its own.
+func (s *Session) translateDeadLimit(err error) error {
+	if !s.tooManyDead.Load() {
+		return err
+	}
+	text := fmt.Sprintf("the run has more dead letters than --max-dead %d allows", *s.MaxDead)
+	if len(runmonitor.PipelineOf(s.outcome.Status, s.Name).Dead) > 0 {
+		text += ": weir dead list --data-dir " + s.DataDir + " says why"
+	}
+	if s.DataDir != "" && !s.outcome.Complete {
+		text += "; the next run continues"
+	}
+	switch {
+	case err == nil, errors.Is(err, exitcode.ErrInterrupted):
+		return exitcode.Errorf(exitcode.Data, "%s", text)
+	case s.Job != nil: // The dead letter has failed a job, which may end the run before a poll does.
+		return exitcode.Errorf(exitcode.Data, "%s\n%v", text, err)
+	}
+	return err
+}

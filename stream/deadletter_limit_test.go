@@ -1,0 +1,47 @@
+package stream
+
+import (
+	"context"
+	"errors"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+)
+
+// A cheap role that is stopped at its first dead letter stores those of the records that it has taken, and holds the rest.
+func TestStopIntake(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r, budget := newTestRig(t), NewBudget(0)
+		defer r.stop()
+		var in *Inlet
+		var taken, stored atomic.Uint64
+		tap := r.outlet("tap", budget, "", "parse")
+		in = r.inlet(InletConfig{
+			Role: "parse", Budget: budget,
+			Handler: Each(func(context.Context, Record, Emitter) error {
+				taken.Add(1)
+				return Poison(errors.New("bad"))
+			}),
+			Dead: func(context.Context, Letter) error {
+				in.StopIntake()
+				stored.Add(1)
+				return nil
+			},
+		})
+		r.link(tap, "tap", "parse", in, "n0")
+		synctest.Wait()
+		const records = 20_000
+		r.source(tap, budget, &numberedReader{n: records})
+		for stored.Load() == 0 {
+			time.Sleep(time.Second) // virtual time
+		}
+		time.Sleep(time.Second)
+		if taken.Load() > records/10 || stored.Load() != taken.Load() {
+			t.Errorf("the role took %d records, and stored %d dead letters", taken.Load(), stored.Load())
+		}
+		if st := in.HaltStatus(r.ctx); st != (HaltStatus{Halt: HaltHolding}) || !in.Halted() {
+			t.Errorf("got %+v, want an idle role that holds its queue", st)
+		}
+	})
+}
