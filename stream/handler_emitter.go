@@ -75,7 +75,7 @@ func (e *recordEmitter) newItem(o *Out, ordinal int, last bool) outputItem {
 		},
 		port:      o.Port,
 		ackParent: ackParent{tracker: e.batch.trackers[e.index]},
-	})
+	}, ordinal)
 }
 
 // newStderrItem converts the next output at PortErr. These outputs are numbered separately, because a program may print
@@ -295,6 +295,7 @@ func (e *recordEmitter) Offer(o Out) error {
 			e.batch.Progress() // the handler is not the one that is stalled
 			return err
 		}
+		e.batch.outlet.reportIfDeadLetter(&previous)
 	} else if !e.batch.outlet.Writable() {
 		e.batch.Progress()
 		return ErrBusy

@@ -53,7 +53,8 @@ type pipelineRunner struct {
 	ReplayDead bool       // --replay-dead: also replay the dead letters of earlier runs
 	FromStart  bool       // --from-start: discard what earlier runs have stored
 	Limit      int64      // lines to read from each tap; 0 means all
-	Forget     []string   // --forget: the roles whose cached responses are deleted first
+	MaxDead    *uint64    // nil without --max-dead
+	Forget     []string   // the roles whose cached responses are deleted first
 	Funcs      node.Funcs // the roles that are implemented as Go functions
 
 	resumed         bool // DataDir contains an earlier run
@@ -80,6 +81,7 @@ func (r *pipelineRunner) addFlags(cmd *cobra.Command) {
 	flags.BoolVar(&r.JSON, "json", false, "print the figures of the run as one JSON object, the last line of stdout")
 	flags.StringVar(&r.Submit, "submit", "", "run a job with the document `JSON`, print its result, and exit when no job is left")
 	flags.BoolVar(&r.ReplayDead, "replay-dead", false, "also replay the dead letters that earlier runs have left in --data-dir")
+	flags.Var(optionalCountFlag{&r.MaxDead}, "max-dead", "stop, and exit 65, when more than `NUMBER` lines have become dead letters in this run")
 	addFromStartFlag(flags, &r.FromStart)
 	addForgetFlag(flags, &r.Forget)
 	flags.DurationVar(&r.watchdog.Timeout, "timeout", 0, "after this `TIME`, stop the run, print what held it up, and exit 124; no environment variable sets this flag")
@@ -158,7 +160,7 @@ func (r *pipelineRunner) withSession(cfg session.Config, fn func(*session.Sessio
 	// session calls.
 	cfg.DataDir, cfg.ReplayDead, cfg.Watchdog, cfg.Verb, cfg.FindSecret = r.DataDir, r.ReplayDead, &r.watchdog, r, r.clusterSecret
 	cfg.FromStart, cfg.Forget = r.FromStart, r.Forget
-	cfg.Limit = r.Limit
+	cfg.Limit, cfg.MaxDead = r.Limit, r.MaxDead
 	s, err := session.Open(cfg)
 	if err != nil {
 		return err

@@ -68,18 +68,17 @@ func provesCompletion(r Role) bool { return r.Tap && r.Done || !r.Tap && r.Begun
 // plusPastCounters returns the pseudo-node r with the counters of a node incarnation that has ended added to it.
 func (r Node) plusPastCounters(incarnation Node) Node {
 	roles := slices.Clone(r.Roles)
-	for _, old := range incarnation.Roles {
-		// Copy only the counters, and set Past, which marks them as those of an ended incarnation. Dups counts the duplicates
-		// that a sink dropped. Others counts the records that were redelivered to it with different content. ErrLost counts the
-		// dropped lines of a program's stderr.
-		old = Role{Past: true, Pipeline: old.Pipeline, Role: old.Role, Tap: old.Tap, Edges: old.Edges, Fields: old.Fields, FailedLines: old.FailedLines,
-			Records: old.Records, Lines: old.Lines, Bytes: old.Bytes, Written: old.Written, Dups: old.Dups, Others: old.Others, ErrLost: old.ErrLost, Round: old.Round,
-			Calls: old.Calls, Deduped: old.Deduped, Times: stream.Times{Busy: old.Times.Busy}}
-		i := slices.IndexFunc(roles, func(r Role) bool { return r.Pipeline == old.Pipeline && r.Role == old.Role && r.Round == old.Round })
+	for _, o := range incarnation.Roles {
+		// Copy only the counters, and mark the copy as Past. Dups counts dropped duplicates, Others the records that were
+		// redelivered with different content, and ErrLost dropped lines of stderr.
+		o = Role{Past: true, Pipeline: o.Pipeline, Role: o.Role, Tap: o.Tap, Edges: o.Edges, Fields: o.Fields, FailedLines: o.FailedLines,
+			Records: o.Records, Lines: o.Lines, Bytes: o.Bytes, Written: o.Written, Dups: o.Dups, Others: o.Others, ErrLost: o.ErrLost, Round: o.Round,
+			Calls: o.Calls, Deduped: o.Deduped, NewDeadLines: o.NewDeadLines, Times: stream.Times{Busy: o.Times.Busy}}
+		i := slices.IndexFunc(roles, func(r Role) bool { return r.Pipeline == o.Pipeline && r.Role == o.Role && r.Round == o.Round })
 		if i < 0 {
-			roles = append(roles, old)
+			roles = append(roles, o)
 		} else {
-			roles[i] = roles[i].Plus(old)
+			roles[i] = roles[i].Plus(o)
 		}
 	}
 	return Node{Roles: roles}

@@ -64,6 +64,7 @@ type roleRunner struct {
 	ready chan struct{} // closed when the role can accept records
 
 	failedLines atomic.Uint64 // lines in the dead letters that the role has stored
+	deadLimit   deadLimit
 
 	createdIndex   uint64 // log index at which the pipeline was created
 	scheduledRunID uint64 // for a pipeline that runs on a schedule, changes with each run; otherwise 0
@@ -142,7 +143,7 @@ func newRoleRunner(ctx context.Context, env *nodeEnv, s *consensus.State, p cons
 			// Share is the outlet's memory limit. Stamp adds a header to a job's records, which says that it has passed this role.
 			Share: rr.memoryShare(), RecordMax: p.RecordMax, BlockMax: caps.BlockMax, Hooks: env.Hooks, Stamp: env.jobHeaderFunc(p, r.Name),
 			// Awaited means that a client waits for each ack, as for a job, so sinks must not delay acks by buffering.
-			Awaited: caps.Awaited || r.Jobs != nil, Fail: rr.failPipeline, OnHealth: env.healthCallback(p.Name),
+			Awaited: caps.Awaited || r.Jobs != nil, Fail: rr.failPipeline, OnHealth: env.healthCallback(p.Name), OnDeadLetter: rr.deadPortCallback(),
 		})
 	}
 	if r.Kind == topology.KindTap {

@@ -42,6 +42,7 @@ type tapPartition struct {
 	// every checkpoint, so only a later claim is sure to carry the final position.
 	firstDoneClaim uint64
 	lastClaim      consensus.Claim // the claim under which this node last read it; zero if the log has a newer generation
+	previousClaim  consensus.Claim // the last claim of another node or incarnation that this node has seen
 	recoveryIndex  uint64          // first log index after the last cluster recovery (State.Began), as last seen
 	genRolledBack  bool            // a recovery has rolled the log back to before the generation of lastClaim
 
@@ -98,6 +99,7 @@ type partitionRun struct {
 	cancel     context.CancelCauseFunc
 	source     *stream.Source // nil until the partition is open; protected by roleRunner.mu
 	leaderless bool           // no leader has confirmed the claim, so its position may be old
+	readerLost bool           // the previous reader may have crashed with records in flight
 
 	// The reading goroutine sets the remaining fields.
 	isPrevious bool          // the generation was started before an edit of the tap

@@ -150,7 +150,7 @@ func (t *tapRunner) readPartition(run *partitionRun) error {
 		cfg.Reader = rereadGuard
 	}
 	// Publish how far the source has sent records. After a crash, downstream roles can then count the calls that they repeat.
-	defer role.trackHighWater(&cfg)()
+	defer role.trackHighWater(&cfg, run.readerLost)()
 	source := stream.NewSource(cfg)
 	role.mu.Lock()
 	// The lease expires while no leader is reachable, because another node may then have taken over the partition.

@@ -36,6 +36,10 @@ type lineHandler struct {
 	idleTimeout        time.Duration // how long to wait for a process to sleep after its last response; only tests change it
 	unbufferedCommand  string        // a variant of the command that does not buffer its output; empty if unknown
 
+	// isSequential is set if the program was last seen to wait for input without other threads or children. It then works
+	// on one line at a time, however many it has read into its buffer.
+	isSequential atomic.Bool
+
 	// silenceTimeoutNanos starts at minSilenceTimeout. It doubles whenever we close a silent process's stdin and no response
 	// turns out to be missing.
 	silenceTimeoutNanos atomic.Int64

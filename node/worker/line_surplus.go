@@ -62,8 +62,9 @@ func (p *lineProtocol) hasNoSurplus(br *bufio.Reader, r *pipereader.Reader) bool
 	}
 	p.tasksEnded++
 	// Check with decreasing frequency whether the program blocks on stdin. One with an event loop never does.
-	if isPowerOfTwo := p.tasksEnded&(p.tasksEnded-1) == 0; isPowerOfTwo && !p.handler.blocksOnStdin.Load() && p.watcher.IsReadingStdin() {
+	if isPowerOfTwo := p.tasksEnded&(p.tasksEnded-1) == 0; isPowerOfTwo && p.watcher.IsReadingStdin() {
 		p.handler.blocksOnStdin.Store(true)
+		p.handler.isSequential.Store(platform.IsIdleOnStdin(p.cmd.Process.Pid))
 	}
 	return r.UnreadBytes() == 0
 }

@@ -173,8 +173,7 @@ func (c *Coder) Append(b []byte, r *Record) []byte {
 		flags |= flagKey
 		b = appendLengthPrefixed(b, r.Key)
 	}
-	// Origin is a hash of the root's body, and is 0 if the lineage is unknown. The two redelivery flags are sent even then.
-	hasLineage := r.Lineage.Origin != 0 || r.Lineage.Redelivered || r.Lineage.OutputsRedelivered
+	hasLineage := r.Lineage.Origin != 0 || r.Lineage.Redelivered || r.Lineage.OutputsRedelivered > 0 // Origin is 0 if it is unknown.
 	if hasLineage || len(r.Header) > 0 || r.At != "" {
 		flags |= flagHeader
 		b = appendRecordHeaders(b, r)

@@ -22,13 +22,13 @@ type Lineage struct {
 	Share uint64
 
 	// Redelivered is set if a handler may have processed the record before, in an attempt whose outcome is unknown, for
-	// example because its node crashed. Outputs inherit the flag. OutputsRedelivered is set if an earlier attempt is known
-	// to have failed, but had already sent outputs downstream. The outputs of the retry are then marked Redelivered, while
-	// the record itself is not.
+	// example because its node crashed. Outputs inherit the flag. OutputsRedelivered is the number of outputs that earlier
+	// attempts have sent before they failed. That many outputs get the flag, but the record itself does not.
 	//
 	// Both serve only to count repeated handler calls, and are sent only from protocol version VersionRepeats on. Sinks
 	// ignore them. A record of unknown lineage, such as a dead letter, may have them too.
-	Redelivered, OutputsRedelivered bool
+	Redelivered        bool
+	OutputsRedelivered uint32
 }
 
 // On the wire, a record's lineage follows the uvarint that counts the record's headers. The count needs only the low six
@@ -38,13 +38,12 @@ const (
 	hasForkPath = 1 << 7 // 4 bytes
 	hasWeight   = 1 << 8 // 8 bytes
 
-	// These two bits are the values of Redelivered and OutputsRedelivered, and add no bytes.
-	isRedelivered         = 1 << 9
-	hasRedeliveredOutputs = 1 << 10
+	isRedelivered         = 1 << 9  // the value of Redelivered, which adds no bytes
+	hasRedeliveredOutputs = 1 << 10 // 4 bytes, before the other fields
 
 	lineageFlags = hasOrigin | hasForkPath | hasWeight | isRedelivered | hasRedeliveredOutputs
 
-	maxLineageBytes = 2 + 4 + 4 + 8 // the uvarint and the three fields
+	maxLineageBytes = 2 + 4 + 4 + 4 + 8
 )
 
 // appendWithHeaderCount appends the number of a record's headers, followed by the lineage.
@@ -53,11 +52,11 @@ func (l *Lineage) appendWithHeaderCount(b []byte, numHeaders int) []byte {
 	if l.Redelivered {
 		count |= isRedelivered
 	}
-	if l.OutputsRedelivered {
+	if l.OutputsRedelivered > 0 {
 		count |= hasRedeliveredOutputs
 	}
 	if l.Origin == 0 {
-		return binary.AppendUvarint(b, count)
+		return l.appendOutputsRedelivered(binary.AppendUvarint(b, count))
 	}
 	if l.Way != 0 {
 		count |= hasForkPath
@@ -65,7 +64,7 @@ func (l *Lineage) appendWithHeaderCount(b []byte, numHeaders int) []byte {
 	if l.Share != 0 {
 		count |= hasWeight
 	}
-	b = binary.BigEndian.AppendUint32(binary.AppendUvarint(b, count|hasOrigin), l.Origin)
+	b = binary.BigEndian.AppendUint32(l.appendOutputsRedelivered(binary.AppendUvarint(b, count|hasOrigin)), l.Origin)
 	if l.Way != 0 {
 		b = binary.BigEndian.AppendUint32(b, l.Way)
 	}
@@ -75,10 +74,20 @@ func (l *Lineage) appendWithHeaderCount(b []byte, numHeaders int) []byte {
 	return b
 }
 
+func (l *Lineage) appendOutputsRedelivered(b []byte) []byte {
+	if l.OutputsRedelivered == 0 {
+		return b
+	}
+	return binary.BigEndian.AppendUint32(b, l.OutputsRedelivered)
+}
+
 // readLineage decodes the output of appendWithHeaderCount into l, and returns the number of headers.
 func (d *decoder) readLineage(l *Lineage) (numHeaders uint64) {
 	count := d.readUvarint()
-	l.Redelivered, l.OutputsRedelivered = count&isRedelivered != 0, count&hasRedeliveredOutputs != 0
+	l.Redelivered, l.OutputsRedelivered = count&isRedelivered != 0, 0
+	if count&hasRedeliveredOutputs != 0 {
+		l.OutputsRedelivered = d.readUint32()
+	}
 	if count&hasOrigin == 0 {
 		return count &^ (isRedelivered | hasRedeliveredOutputs)
 	}

@@ -46,7 +46,9 @@ type Config struct {
 	Stdout    io.Writer
 	Console   *terminal.Console
 	Grace     time.Duration // time from SIGTERM to SIGKILL; 0 means defaultGracePeriod
-	KillAfter time.Duration // to test failover, kill the leader this long after the first record reaches a sink; 0 means never
+	KillAfter time.Duration // time from the first record at a sink until the leader is killed; 0 means never
+	// Drain, when it is closed, ends the run like a first Ctrl-C, but without a message. It may be nil.
+	Drain <-chan struct{}
 
 	// Watch polls the pipeline's status, and returns when the run has finished or failed. Task is further work to do
 	// meanwhile, such as submitting a job, and may be nil. Each runs in a goroutine once all nodes have been started. The
@@ -126,6 +128,10 @@ func Run(cfg Config, signals <-chan os.Signal) Outcome {
 			s.leaderKiller.timerFired = true
 		case <-signals:
 			s.onSignal(ctx)
+		case <-s.Drain:
+			if s.Drain = nil; !s.drain.started && !s.isStopping() {
+				s.startDrain(ctx)
+			}
 		case <-s.graceTimer:
 			s.Console.PrintLine("weir: some nodes did not end in time and were killed")
 			s.children.forEach((*nodeProcess).kill)
