@@ -106,8 +106,8 @@ func (b *benchRunner) printRows(j benchJob, usages [][]resourceUsage) {
 	}
 }
 
-// run prepares the job and measures each of its tools runs times. It returns the measurements, indexed by tool and run.
-// Every run must produce the same non-empty result as the first one.
+// run prepares the job and measures each of its tools repeatedly. runs is the number of repetitions. run returns the
+// measurements, indexed by tool and run. Every run must produce the same non-empty result as the first one.
 func (j benchJob) run(ctx context.Context, dir string, runs int) ([][]resourceUsage, error) {
 	if len(j.tools) == 0 {
 		return nil, nil

@@ -85,8 +85,8 @@ func (n *Node) Offer(s *Shipment) (withdraw func()) {
 	if s.bundle != nil {
 		withdrawFiles = sh.store.Offer(s.bundle)
 	}
-	// The cluster's name for a run may have a suffix, as in "etl~7". FirstPass strips it, so that the shipment is found
-	// under the pipeline's base name.
+	// The cluster's name for a run may end in the number of a pass or a repeated run, as in "etl~7". FirstPass strips that,
+	// so that the shipment is found under the pipeline's base name.
 	name := topology.FirstPass(s.file.Pipeline.Name)
 	sh.offers.Store(name, s.file)
 	return func() {
@@ -167,8 +167,8 @@ func (sh *shipManager) prepareRole(ctx context.Context, p topology.Pipeline, r t
 	}
 	return func(topology.Pipeline, topology.Role) (Role, error) {
 		role, err := assemble.BuildRole(rolePlan, p.Name+"/"+r.Name, env)
-		// A role reads some facts about its pipeline only at start-up. Premises is a function that summarizes them, and the
-		// runner restarts the role when the summary changes.
+		// Premises returns the role's start-up dependencies: an encoding of what it reads from the pipeline in the Raft log only
+		// when it starts. The runner restarts the role when they change.
 		role.Premises = assemble.StartupDependencies(rolePlan, r.Name)
 		return role, err
 	}, release, nil
@@ -195,9 +195,9 @@ func (sh *shipManager) loadShippedPlan(ctx context.Context, p topology.Pipeline,
 		release()
 		return nil, nil, err
 	}
-	// A role has no Settings if a command such as weir mapreduce has built its pipeline in Go. The sinks of such a pipeline
-	// are not in the shipped definition, so the planner must be told how they behave. Together means that they write the
-	// records of each source contiguously, without interleaving them.
+	// r.Settings holds keys from the pipeline file, such as "output". It is nil if a command such as weir mapreduce has
+	// built its pipeline in Go. The sinks of such a pipeline are not in the shipped definition, so the planner must be told
+	// how they behave. Together means that they write the records of each source contiguously, without interleaving them.
 	mode := plan.RunMode{Machine: assemble.ThisMachine(), DataDir: p.Owner == "" && sh.cfg.DataDir != "", Together: r.Settings == nil}
 	return plan.New(f, mode), release, nil
 }
@@ -249,7 +249,7 @@ func (sh *shipManager) acquireWorkDir(ctx context.Context, key workDirKey) (dir 
 func (sh *shipManager) latestProgramRunner(initial topology.Pipeline, initialRole topology.Role) whole.Run {
 	return func(ctx context.Context, stdin, stdout *os.File) error {
 		stored, _ := sh.consensus.State().Pipeline(initial.Name)
-		p := stored.Whole() // includes the roles that an update has removed but that are still draining
+		p := stored.Whole() // includes removed roles that are still draining; unrelated to `mode: whole`
 		r, _ := p.Role(initialRole.Name)
 		if r.Spec == "" || r.Kind != initialRole.Kind {
 			p, r = initial, initialRole

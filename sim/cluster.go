@@ -46,7 +46,7 @@ type simCluster struct {
 	net      *fault.Network
 	workload *load.Workload // generates synthetic records, and the roles that handle them
 	// modelRun creates the roles of a user's pipeline, with simulated taps and sinks. It is nil for a synthetic
-	// workload, in which case its method End does nothing.
+	// workload, in which case its method NodeStopped does nothing.
 	modelRun     *simmodel.Run
 	history      *check.History
 	log          *slog.Logger
@@ -199,7 +199,7 @@ func (c *simCluster) startNode(m *member) error {
 	// Expose the Raft log and the shard store, which use real files, to the faults of the simulated disk.
 	if c.dataRoot != "" {
 		cfg.Hooks.Log.Disk = mount.AwaitSync  // delays writes to the Raft log by the duration of a sync
-		cfg.Hooks.Commit = mount.Commit       // tears or loses those writes after a power cut
+		cfg.Hooks.Commit = mount.Commit       // wraps each Raft log transaction, so that a power cut can tear or lose it
 		cfg.Hooks.StateDisk = mount.StateDisk // fails writes to the shard store while the disk is full or hung
 	}
 	if c.machines > 0 {
@@ -210,7 +210,8 @@ func (c *simCluster) startNode(m *member) error {
 		if c.modelRun != nil {
 			continue
 		}
-		// The workload tags only the first few nodes of a role, so it needs this node's number within the role.
+		// A role can require a tag, so that only some of its nodes may run it. The workload gives that tag to the first
+		// load.Role.Tagged nodes, so it needs this node's number within the role.
 		numberInRole := 1 + slices.Index(c.nodesByRole()[name], m.name)
 		cfg.Tags = append(cfg.Tags, c.workload.Tags(name, nodeName(name, numberInRole))...)
 		role, err := c.workload.Role(name, id, mount, cfg.DataDir, workFaults[name])
@@ -225,7 +226,7 @@ func (c *simCluster) startNode(m *member) error {
 	}
 	if c.modelRun != nil {
 		// Add the roles of the user's pipeline to cfg.
-		if err := c.modelRun.Equip(&cfg, workFaults, mount); err != nil {
+		if err := c.modelRun.ConfigureNode(&cfg, workFaults, mount); err != nil {
 			return fmt.Errorf("start %s: %w", id, err)
 		}
 	}
@@ -282,8 +283,8 @@ func (c *simCluster) kill(m *member) {
 	// Cut off the network, the disk and the simulated taps and sinks first, so that the node cannot clean up.
 	inc.port.Crash()
 	inc.mount.End() // revokes access to the disk
-	// End stops the node's simulated taps and sinks. true says that the node was killed.
-	c.modelRun.End(inc.mount, true)
+	// Stop the node's simulated taps and sinks. true says that the node was killed.
+	c.modelRun.NodeStopped(inc.mount, true)
 	inc.stop(node.ErrKilled)
 }
 
@@ -295,7 +296,7 @@ func (c *simCluster) drain(m *member) {
 	m.goroutines.Go(func() { // returns when the node has exited
 		<-inc.done
 		if !inc.forceStopped.Load() {
-			c.modelRun.End(inc.mount, false) // false: the node was not killed
+			c.modelRun.NodeStopped(inc.mount, false) // false: the node was not killed
 			c.history.Add(check.Event{Kind: check.EventStopped, Node: inc.id})
 		}
 	})
@@ -315,8 +316,8 @@ func (c *simCluster) forceStop(m *member) {
 	c.history.Add(check.Event{Kind: check.EventKilled, Node: inc.id})
 	inc.port.Crash()
 	inc.mount.End()
-	c.modelRun.End(inc.mount, true) // true: the node was killed
-	_ = inc.port.Close()            // never fails; a draining node exits when it loses its socket
+	c.modelRun.NodeStopped(inc.mount, true) // true: the node was killed
+	_ = inc.port.Close()                    // never fails; a draining node exits when it loses its socket
 }
 
 // freeze suspends a node's packets and work, until each call has been matched by a call to thaw.
@@ -371,12 +372,12 @@ func (c *simCluster) close() {
 	}
 }
 
-// nodesByRole returns the names of the members of each role. Members without a role are listed under the key bareName.
+// nodesByRole returns the names of the members of each role. Members without a role are listed under the key noRoleName.
 func (c *simCluster) nodesByRole() map[string][]string {
 	nodes := make(map[string][]string)
 	for _, m := range c.members {
 		if len(m.roles) == 0 {
-			nodes[bareName] = append(nodes[bareName], m.name)
+			nodes[noRoleName] = append(nodes[noRoleName], m.name)
 		}
 		for _, role := range m.roles {
 			nodes[role] = append(nodes[role], m.name)

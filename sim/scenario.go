@@ -351,8 +351,8 @@ func (p *scenarioParser) buildCluster(shape Shape) error {
 	if err := p.buildRoles(shape); err != nil {
 		return err
 	}
-	if slices.ContainsFunc(p.s.Roles, func(r load.Role) bool { return r.Name == bareName }) {
-		return fmt.Errorf("a role may not be called %s: nodes without a role have that name", bareName)
+	if slices.ContainsFunc(p.s.Roles, func(r load.Role) bool { return r.Name == noRoleName }) {
+		return fmt.Errorf("a role may not be called %s: nodes without a role have that name", noRoleName)
 	}
 	if p.s.placement == nil {
 		p.assignNodeCounts()

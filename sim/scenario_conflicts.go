@@ -120,7 +120,7 @@ func recordOutage(st *scenarioStep, name string, outages map[string]outage, node
 	outages[name] = outage{step: st}
 	// A node is named after its role, as in work-1. Nodes without a role are named bare-1, and so on.
 	role := check.RoleOf(name)
-	if nodesLeft[role]--; nodesLeft[role] == 0 && role != bareName {
+	if nodesLeft[role]--; nodesLeft[role] == 0 && role != noRoleName {
 		return fmt.Errorf("%s leaves role %s without a node for good: add a time, as in %q", st.text, role, st.text+" for 10s")
 	}
 	return nil

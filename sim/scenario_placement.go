@@ -26,8 +26,8 @@ type nodeSpec struct {
 }
 
 const (
-	// bareName takes the place of the role in the names of nodes without a role, as in bare-1.
-	bareName = "bare"
+	// noRoleName takes the place of the role in the names of nodes without a role, as in bare-1.
+	noRoleName = "bare"
 	// sharedNodePrefix takes the place of the role in the names of generated nodes that serve several roles, as in node-1.
 	sharedNodePrefix = "node"
 )
@@ -72,7 +72,7 @@ func (p *scenarioParser) validateAndAddBareNodes() error {
 	}
 	p.line = 0
 	for i := range p.bare {
-		p.s.placement = append(p.s.placement, nodeSpec{name: nodeName(bareName, i+1)})
+		p.s.placement = append(p.s.placement, nodeSpec{name: nodeName(noRoleName, i+1)})
 	}
 	if p.nodes > 0 && p.nodes != len(p.s.placement) {
 		return fmt.Errorf("nodes %d: the text describes %d, so leave the number out", p.nodes, len(p.s.placement))
@@ -137,7 +137,7 @@ func (s *Scenario) placeTotalsAndCountNodes() error {
 	if tagged > 1 {
 		return errors.New("where nodes share roles, only one role can be tagged")
 	}
-	s.Bare = len(s.nodeNames(bareName)) // the number of nodes without a role
+	s.Bare = len(s.nodeNames(noRoleName)) // the number of nodes without a role
 	return nil
 }
 
@@ -154,18 +154,18 @@ func (s *Scenario) Placement() string {
 	return b.String()
 }
 
-// nodeNames returns the names of the nodes of a role. For bareName, it returns the nodes without a role.
+// nodeNames returns the names of the nodes of a role. For noRoleName, it returns the nodes without a role.
 func (s *Scenario) nodeNames(role string) (names []string) {
 	if s.placement != nil {
 		for _, n := range s.placement {
-			if slices.Contains(n.roles, role) || role == bareName && len(n.roles) == 0 {
+			if slices.Contains(n.roles, role) || role == noRoleName && len(n.roles) == 0 {
 				names = append(names, n.name)
 			}
 		}
 		return names
 	}
 	n := findRole(s.Roles, role).Nodes
-	if role == bareName {
+	if role == noRoleName {
 		n = s.Bare
 	}
 	for i := range n {
@@ -188,7 +188,7 @@ func (s *Scenario) allNames() (names []string) {
 	for _, r := range s.Roles {
 		names = append(names, s.nodeNames(r.Name)...)
 	}
-	return append(names, s.nodeNames(bareName)...)
+	return append(names, s.nodeNames(noRoleName)...)
 }
 
 // rolesOf returns the roles of the named node, which may be one that has replaced a destroyed node during the run.
@@ -198,7 +198,7 @@ func (s *Scenario) rolesOf(name string) []string {
 			return n.roles
 		}
 	}
-	if role := check.RoleOf(name); role != bareName {
+	if role := check.RoleOf(name); role != noRoleName {
 		return []string{role}
 	}
 	return nil

@@ -92,8 +92,8 @@ type stepTarget struct {
 
 var (
 	// nodeClasses are the keywords that select several nodes, as the name of a role does. "rest" is all nodes that the
-	// step's other targets do not select. bareName is the keyword "bare", for the nodes without a role.
-	nodeClasses = append([]string{"all", "rest", "worker", "tap", "sink", bareName}, raftClasses...)
+	// step's other targets do not select. noRoleName is the keyword "bare", for the nodes without a role.
+	nodeClasses = append([]string{"all", "rest", "worker", "tap", "sink", noRoleName}, raftClasses...)
 	// raftClasses are the classes whose members depend on the current Raft state.
 	raftClasses = []string{"leader", "follower", "voter"}
 )
@@ -276,7 +276,7 @@ func (p *scenarioParser) parseAdd(a *stepAction, words []string) (err error) {
 		return err
 	}
 	a.role = words[1]
-	if roles := append(p.s.Graph.Roles(), bareName); !slices.Contains(roles, a.role) {
+	if roles := append(p.s.Graph.Roles(), noRoleName); !slices.Contains(roles, a.role) {
 		return unknownWordError("role", a.role, roles...)
 	}
 	if findRole(p.s.Roles, a.role).Kind == topology.KindTap {

@@ -19,12 +19,12 @@ type edgeKind interface {
 	// emitRecord sends a record, and releases Outlet.mu while it waits for capacity. parent identifies the input whose ack
 	// depends on the record. emitRecord reports false if the edge was closed before the record could be sent.
 	emitRecord(ctx context.Context, r wire.Record, parent ackParent) (sent bool, err error)
-	// reserveCapacity reports whether the edge can accept a record of size bytes now. The result stays valid until
+	// canAccept reports whether the edge can accept a record of size bytes now. The result stays valid until
 	// Outlet.mu is released. allOrNothing is set if the record is one of the copies that sequencedEdges sends
 	// atomically.
-	reserveCapacity(size int, allOrNothing bool) bool
-	// sendReserved sends the record for which reserveCapacity has just succeeded. It never blocks.
-	sendReserved(r wire.Record, parent ackParent)
+	canAccept(size int, allOrNothing bool) bool
+	// sendAccepted sends the record for which canAccept has just succeeded. It never blocks.
+	sendAccepted(r wire.Record, parent ackParent)
 	// sendQueued assigns queued records to links. It is called after each ack, and whenever else a link may have gained
 	// capacity.
 	sendQueued()

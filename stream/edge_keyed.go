@@ -111,19 +111,19 @@ func (k *keyedEdge) emitPart(ctx context.Context, r *wire.Record, parent ackPare
 	return true, nil
 }
 
-// reserveCapacity reports whether the edge can accept a record of size bytes now. It reserves nothing explicitly: the
-// result stays valid for sendReserved until Outlet.mu is released. allOrNothing is set if copies of the record must go
-// to several edges atomically.
-func (k *keyedEdge) reserveCapacity(size int, allOrNothing bool) bool {
+// canAccept reports whether the edge can accept a record of size bytes now. It reserves nothing explicitly: the result
+// stays valid for sendAccepted until Outlet.mu is released. allOrNothing is set if copies of the record must go to
+// several edges atomically.
+func (k *keyedEdge) canAccept(size int, allOrNothing bool) bool {
 	if allOrNothing {
 		return len(k.edge.senders) > 0 && k.canAcceptAnyKey(size)
 	}
 	return !k.queuesFull(size) || k.edge.unackedCount() == 0 // an empty edge always accepts one record, even beyond the limits
 }
 
-// sendReserved splits a record by slot and sends the parts, after reserveCapacity has accepted it. Parts that their
+// sendAccepted splits a record by slot and sends the parts, after canAccept has accepted it. Parts that their
 // owners cannot take immediately are queued.
-func (k *keyedEdge) sendReserved(r wire.Record, parent ackParent) {
+func (k *keyedEdge) sendAccepted(r wire.Record, parent ackParent) {
 	ks := keySplitterPool.Get().(*keySplitter)
 	defer keySplitterPool.Put(ks)
 	parts := ks.split(&k.key, &r)
@@ -201,7 +201,7 @@ func (k *keyedEdge) isStalled(slotState *outboundSlot) bool {
 	return k.senderFor(slotState) == nil || len(slotState.queue) > 0 && slotState.queue[0].crashes.isQuarantined()
 }
 
-// canAcceptAnyKey reports whether the edge accepts a record of size bytes, whatever its keys are. sendReserved queues
+// canAcceptAnyKey reports whether the edge accepts a record of size bytes, whatever its keys are. sendAccepted queues
 // such a record if its owner has no credit. To preserve backpressure, the edge then accepts no further one until all
 // slots that still have a queue are stalled, that is, wait for something other than credit.
 func (k *keyedEdge) canAcceptAnyKey(size int) bool {

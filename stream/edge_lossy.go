@@ -68,9 +68,9 @@ func (l *lossyEdge) emitRecord(_ context.Context, r wire.Record, _ ackParent) (b
 	return true, nil
 }
 
-// reserveCapacity always succeeds, because a record for which there is no capacity is dropped.
-func (l *lossyEdge) reserveCapacity(int, bool) bool          { return true }
-func (l *lossyEdge) sendReserved(r wire.Record, _ ackParent) { l.sendOrDrop(&r) }
+// canAccept always succeeds, because a record for which there is no capacity is dropped.
+func (l *lossyEdge) canAccept(int, bool) bool                { return true }
+func (l *lossyEdge) sendAccepted(r wire.Record, _ ackParent) { l.sendOrDrop(&r) }
 
 // sendOrDrop puts a record on a link, queues it, or drops it. The record's input does not wait for its ack.
 func (l *lossyEdge) sendOrDrop(r *wire.Record) {

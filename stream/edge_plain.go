@@ -19,9 +19,9 @@ const maxFailedNackedSends = 16
 // plainEdge sends each record to the least loaded link, which is the one with the fewest records that no handler has
 // taken yet. While unassigned is not empty, the edge accepts no new records. Protected by Outlet.mu.
 type plainEdge struct {
-	edge      *outboundEdge
-	nextIndex int     // round-robin position among equally loaded links
-	reserved  *Sender // the link that reserveCapacity found for sendReserved
+	edge         *outboundEdge
+	nextIndex    int     // round-robin position among equally loaded links
+	chosenSender *Sender // the link that canAccept found for sendAccepted
 
 	unassigned []unassignedRecord // records whose link has closed, or that have had no link yet
 	nacked     []unassignedRecord // records that should go to a node other than the one that nacked them
@@ -51,14 +51,15 @@ func (p *plainEdge) emitRecord(ctx context.Context, r wire.Record, parent ackPar
 	return false, nil
 }
 
-// reserveCapacity reports whether a link can take a record of size bytes now, and remembers that link for sendReserved.
-func (p *plainEdge) reserveCapacity(size int, _ bool) bool {
-	p.reserved = p.bestSender(size)
-	return p.reserved != nil
+// canAccept reports whether a link can take a record of size bytes now, and remembers that link for sendAccepted. The
+// caller must hold Outlet.mu across both calls.
+func (p *plainEdge) canAccept(size int, _ bool) bool {
+	p.chosenSender = p.bestSender(size)
+	return p.chosenSender != nil
 }
 
-func (p *plainEdge) sendReserved(r wire.Record, parent ackParent) {
-	p.reserved.sendNew(&r, parent, wire.RecordBytes(&r))
+func (p *plainEdge) sendAccepted(r wire.Record, parent ackParent) {
+	p.chosenSender.sendNew(&r, parent, wire.RecordBytes(&r))
 }
 
 // bestSender returns the least loaded link that can take a new record of size bytes now, or nil.
@@ -93,9 +94,10 @@ func (p *plainEdge) isOverloaded(size int) bool {
 	case e.inflight == 0:
 		return !e.outlet.hasMemoryFor(newBufferBytes(size))
 	}
-	// A link may exceed the memory budget to allocate a buffer for a retry. New records must not fill the rest of that
-	// buffer, because they may all be nacked too. The edge therefore accepts none while it is over budget, unless all
-	// records in flight are parked. A parked record is already handled, and its ack only waits for other records.
+	// A link packs several records into one buffer, and may exceed the memory budget to allocate one for a retry. New
+	// records must not fill the rest of that buffer: if they were nacked too, their retries could exceed the budget further.
+	// The edge therefore accepts none while it is over budget, unless all records in flight are parked. A parked record is
+	// already handled, but its ack waits at a merge or an ordered role for other records, which the edge must not hold back.
 	return e.inflight > e.parked && !e.outlet.hasMemoryFor(0)
 }
 
@@ -118,7 +120,8 @@ func (p *plainEdge) pickSender(size int, exclude linkFilter) *Sender {
 	for k := range e.senders {
 		i := (p.nextIndex + k) % len(e.senders)
 		s := e.senders[i]
-		// Work stealing marks a link as throttled if its node is slow. Skip it if another node can take the record.
+		// Work stealing avoids the link to a slow node for a limited time, if another node can take the record. maybeThrottled
+		// is a cheap first check: it is set when that time begins, and may still be set after it has ended.
 		if exclude.unhealthy && s.health.isUnhealthy() || exclude.lowerRanked.excludes(s) || s.balancer.maybeThrottled && s.balancer.shouldSkip(exclude) {
 			continue
 		}

@@ -106,7 +106,7 @@ func (se *sequencedEdges) trySend(item *outputItem) (fullEdge *outboundEdge, err
 func trySendCopies(copies []edgeCopy, item *outputItem) (fullEdge *outboundEdge) {
 	for i := range copies {
 		c := &copies[i]
-		if r := c.toRecord(item); !c.edge.kind.reserveCapacity(wire.RecordBytes(&r), true) { // true: all copies or none
+		if r := c.toRecord(item); !c.edge.kind.canAccept(wire.RecordBytes(&r), true) { // true: all copies or none
 			return c.edge
 		}
 	}
@@ -114,7 +114,7 @@ func trySendCopies(copies []edgeCopy, item *outputItem) (fullEdge *outboundEdge)
 	// exceed the budget.
 	for i := range copies {
 		c := &copies[i]
-		c.edge.kind.sendReserved(c.toRecord(item), ackParent{tracker: item.tracker, ackGroup: c.ackGroup})
+		c.edge.kind.sendAccepted(c.toRecord(item), ackParent{tracker: item.tracker, ackGroup: c.ackGroup})
 	}
 	return nil
 }

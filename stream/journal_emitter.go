@@ -55,8 +55,8 @@ func (b *Batch) callHandlerJournaled(ctx context.Context) error {
 		if !j.discarded {
 			// The journal stores a Piece for some adjacent lines of a record. One that names no lines covers the entire record.
 			call.journal.Add(call.entries[j.index].key, responsecache.Piece{Outputs: encodeOutputs(j.outputs)})
-			// For the role's statistics, j.calls counts the calls to a program or an endpoint that would be repeated if the
-			// record were redelivered now. With the outputs in the journal, none would be, so remove them all from the count.
+			// For the role's statistics, j.calls counts the calls to a program or an endpoint that would be repeated if the record
+			// were redelivered now. With the outputs in the journal, none would be, so reset the count: Take subtracts from it.
 			j.calls.Take(responsecache.AllCalls)
 		}
 		j.mu.Unlock()
@@ -69,7 +69,7 @@ func (b *Batch) callHandlerJournaled(ctx context.Context) error {
 func (in *Inlet) addJournalingBatches(n int) {
 	in.mu.Lock()
 	defer in.mu.Unlock()
-	in.callCost.journaledBatches += n
+	in.callCost.journalingBatches += n
 }
 
 // discardOutputs keeps the record's outputs out of the journal. It returns the record's index in the underlying batch.
@@ -139,7 +139,8 @@ func (j *journalingEmitter) Offer(o Out) error {
 // journaled copy alike, if there is no merge downstream or if it is too large.
 func (j *journalingEmitter) EmitNoted(ctx context.Context, o Out, note []byte) error {
 	var annotation sequencePath
-	if capacity, hasMerge := j.NoteRoom(); hasMerge && len(note) <= capacity { // NoteRoom returns the size limit for an annotation
+	// NoteRoom returns the size limit of an annotation (a "note" in the public API), and whether a merge is downstream.
+	if maxBytes, hasMerge := j.NoteRoom(); hasMerge && len(note) <= maxBytes {
 		annotation = annotation.appendAnnotation(note)
 	}
 	return j.emitAndRetain(ctx, annotation, []Out{o}, func(ctx context.Context) error { return j.recordEmitter.EmitNoted(ctx, o, note) })

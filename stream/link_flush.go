@@ -64,7 +64,7 @@ func AskFlush(ctx context.Context) {
 func (o *Outlet) requestFlush() {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	o.forEachBufferedLink((*Sender).requestFlush)
+	o.forEachLinkAwaitingFlush((*Sender).requestFlush)
 }
 
 // requestFlush makes the link send FLUSH once its current records have been handled, unless a FLUSH for earlier records
@@ -115,8 +115,9 @@ func (s *Sender) shouldSendFlush() bool {
 	return due
 }
 
-// forEachBufferedLink calls fn for each link that has unacked records for a BufferedSink. The caller must hold o.mu.
-func (o *Outlet) forEachBufferedLink(fn func(*Sender)) {
+// forEachLinkAwaitingFlush calls fn for each link that has unacked records for a BufferedSink. The caller must hold
+// o.mu.
+func (o *Outlet) forEachLinkAwaitingFlush(fn func(*Sender)) {
 	for _, e := range o.edges {
 		for _, s := range e.senders {
 			if s.feedsBufferedSink() && s.window.records > 0 {
@@ -130,7 +131,7 @@ func (o *Outlet) forEachBufferedLink(fn func(*Sender)) {
 // are short of window or memory, which only acks can free. A mere lack of credit is no reason to flush, because credit
 // returns when a handler takes a record. The caller must hold o.mu.
 func (o *Outlet) flushIfBlocked(size int) {
-	o.forEachBufferedLink(func(s *Sender) {
+	o.forEachLinkAwaitingFlush(func(s *Sender) {
 		// Memory is short if the receiving node is over its budget, or if this link may not retain another buffer.
 		if s.window.isFull() || s.peerOverBudget || !s.canPin(newBufferBytes(size)) {
 			s.flush.blockedAtSeq = s.window.next
@@ -144,7 +145,7 @@ func (o *Outlet) addSourceCounts(delta sourceCounts) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	o.sources = sourceCounts{o.sources.running + delta.running, o.sources.ended + delta.ended, o.sources.blocked + delta.blocked}
-	o.forEachBufferedLink(func(s *Sender) { wait.Notify(s.wakeWriter) })
+	o.forEachLinkAwaitingFlush(func(s *Sender) { wait.Notify(s.wakeWriter) })
 }
 
 // handleFlush passes a received FLUSH to the role's sink, and forwards it through the outlet. A merge or an ordered
@@ -164,7 +165,7 @@ func (in *Inlet) handleFlush() {
 	if o := in.cfg.Outlet; o != nil { // a sink may have an outlet too, for its dead letters
 		o.mu.Lock()
 		defer o.mu.Unlock()
-		o.forEachBufferedLink((*Sender).requestFlush)
+		o.forEachLinkAwaitingFlush((*Sender).requestFlush)
 	}
 }
 

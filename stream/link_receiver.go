@@ -402,7 +402,7 @@ func (r *Receiver) writeAckLoop(ctx context.Context) error {
 			tick.Reset(keepaliveInterval)
 		}
 		if frames = frames[:0]; sendAck {
-			overBudget = r.inlet.isOverBudget()
+			overBudget = r.inlet.refreshOverBudget()
 			frames = r.appendPendingFrames(r.appendHealthStats(frames), overBudget)
 		}
 		if read := r.counter.n.Load(); sendsWindows && remote && (sendAck || read >= window.updateThreshold()) {

@@ -54,18 +54,19 @@ func (o *Outlet) downstreamOverBudgetLocked() bool {
 	return false
 }
 
-// isOverBudget reports whether the records that wait for other records exceed the memory budget, at this inlet, at the
-// role's outlet, or further downstream. It also stores the outlet's state for mustPauseForLargeOutputs, and ends such a
-// pause when the outlet is within budget again.
-func (in *Inlet) isOverBudget() bool {
+// refreshOverBudget reports whether the records that wait for other records exceed the memory budget, at this inlet, at
+// the role's outlet, or further downstream. It also stores the outlet's state for mustPauseForLargeOutputs, and ends
+// such a pause when the outlet is within budget again.
+func (in *Inlet) refreshOverBudget() bool {
 	outletOver := in.cfg.Outlet.isOverBudget()
 	if in.outletOverBudget.Swap(outletOver) && !outletOver {
 		in.mu.Lock()
 		defer in.mu.Unlock()
 		in.dispatchCond.Signal() // wakes the goroutine that gives queued records to the handlers
 	}
-	// heldBuffers has the received records that wait at this inlet. The limit is at least two of a sink's largest writes,
-	// because a sink normally receives that much in advance.
+	// heldBuffers has the received records that wait at this inlet. Their threshold is the budget, but at least two of a
+	// sink's largest writes, because a sink normally has that much queued. The same threshold is used for every kind of
+	// role.
 	return outletOver || in.heldBuffers.receivedBytes.Load() > max(in.cfg.Budget.limit, 2*maxSinkWriteBytes)
 }
 

@@ -223,7 +223,7 @@ func (o *Outlet) tryEmit(item *outputItem) error {
 		if !e.usesFastPath || e.spec.Port != item.port || e.isSkippedBySplit(&item.rec) {
 			continue
 		}
-		if !e.kind.reserveCapacity(size, false) {
+		if !e.kind.canAccept(size, false) {
 			return ErrBusy
 		}
 		if targets = append(targets, e); o.isSplit() {
@@ -234,7 +234,7 @@ func (o *Outlet) tryEmit(item *outputItem) error {
 		return o.noEdgeError(item.port)
 	}
 	for _, e := range targets { // may exceed the budget, because all edges checked the same free memory
-		e.kind.sendReserved(e.withForkPath(item.rec), item.ackParent)
+		e.kind.sendAccepted(e.withForkPath(item.rec), item.ackParent)
 	}
 	return nil
 }
@@ -288,7 +288,7 @@ func (o *Outlet) hasMemoryFor(size int64) bool {
 func (o *Outlet) Writable() bool {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	return !slices.ContainsFunc(o.edges, func(e *outboundEdge) bool { return !e.closed && !e.kind.reserveCapacity(1, false) })
+	return !slices.ContainsFunc(o.edges, func(e *outboundEdge) bool { return !e.closed && !e.kind.canAccept(1, false) })
 }
 
 // charge adds bytes, which may be negative, to the memory usage of the outlet and of its budget.

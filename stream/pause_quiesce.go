@@ -3,8 +3,8 @@ package stream
 // After a pipeline is paused, some records are still in flight. To wait until they are finished, a caller polls
 // Outlet.Quiesce, Inlet.Quiesce, SinkHandler.RecordsUnstored and Source.InFlight until they return 0.
 
-// Quiesce returns the number of the outlet's unacked records. It may also ask the downstream [BufferedSink]s, which
-// collect records before they store them, to flush.
+// Quiesce returns the number of the outlet's unacked records. It does not wait for them, so the caller polls it. It may
+// also ask the downstream [BufferedSink]s, which collect records before they store them, to flush.
 //
 // Normally only a tap's outlet starts that request, and each later role forwards it after its last record. If every role
 // started one, the sink would store many small objects. A lossy edge needs its own request, because no tap waits for the
@@ -17,7 +17,7 @@ func (o *Outlet) Quiesce() (records int) {
 	}
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	o.forEachBufferedLink(func(s *Sender) {
+	o.forEachLinkAwaitingFlush(func(s *Sender) {
 		if o.sources.running > 0 || s.edge.lossy != nil { // only a tap's outlet has running sources
 			s.requestFlush()
 		}

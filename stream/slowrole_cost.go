@@ -37,9 +37,9 @@ type callCost struct {
 	longestCall      time.Duration // longest time for one batch
 	lookupTime       time.Duration // smoothed journal lookup time per line; see maxSlowThresholdFactor
 
-	journaledBatches int    // batches that a handler is processing now, and whose outputs will go to the journal
-	savedCalls       uint64 // calls that the journal has made unnecessary; counts lines if the rate limit does
-	replayedRecords  uint64 // records that were replayed entirely from the journal
+	journalingBatches int    // batches that a handler is processing now, and whose outputs will go to the journal
+	savedCalls        uint64 // calls that the journal has made unnecessary; counts lines if the rate limit does
+	replayedRecords   uint64 // records that were replayed entirely from the journal
 
 	lastBlockedTime time.Duration // the role's total time blocked on credit or memory, at the last check
 	blockedAt       time.Time     // time of the last check that saw that total grow

@@ -151,7 +151,7 @@ func (in *Inlet) HaltStatus(ctx context.Context) HaltStatus {
 	meter.mu.Lock()
 	// The role is busy if a handler is working on a batch whose outputs go to the output journal, or on a task stolen from
 	// another node. It is also busy if more handler goroutines (loops) are active than are blocked waiting for credit.
-	st := HaltStatus{Works: in.callCost.journaledBatches+in.stealer.remoteExecutions > 0 || in.pool.loops-in.pool.idle > meter.blocked}
+	st := HaltStatus{Works: in.callCost.journalingBatches+in.stealer.remoteExecutions > 0 || in.pool.loops-in.pool.idle > meter.blocked}
 	meter.mu.Unlock()
 	// Report a halt only if the role has received records: some are queued, or a handler has had some.
 	if _, hasQueued := in.queuedSince(); in.halt.isActive() && (hasQueued || in.pool.bytes > 0) {

@@ -64,13 +64,14 @@ func (cfg *startConfig) resumeFailedPipeline(ctx context.Context, n *node.Node, 
 			p := findPipeline(st, f.Pipeline.Name)
 			switch {
 			// Poll again if there is no status or quorum yet. A single node also waits until the cluster's feature version supports
-			// the settings on the edges of f, since it could not apply f before. That takes a moment after an upgrade.
-			case err != nil || !st.Quorum || len(st.Nodes) == 1 && !session.CanStoreEdges(st, f):
+			// the settings on the edges of f, such as compression, because it cannot apply f until then. That takes a moment after
+			// an upgrade.
+			case err != nil || !st.Quorum || len(st.Nodes) == 1 && !session.SupportsEdgeSettings(st, f):
 			// The pipeline has failed although this process has read no record, so the failure predates the restart. p.GoesOn is true
 			// if applying the file would resume the pipeline instead of starting it over.
 			case p.State == "failed" && len(st.Nodes) == 1 && p.RecordsIn == 0 && p.GoesOn:
 				// A revision is a request to apply the file, as `weir apply` does. Version makes it fail if the pipeline has changed in
-				// the meantime. Basis is a fingerprint of the file's settings, with which later edits are compared.
+				// the meantime. Basis is a fingerprint of the file's plan, with which later edits are compared.
 				rev := session.NewRevision(f)
 				rev.Version = p.Version
 				rev.Pipeline.Basis = plan.EncodedFingerprint(f)

@@ -13,9 +13,10 @@ import (
 // blockSizing returns the two values from which a tap chooses the size of its blocks, which are records of many lines.
 // Blocks should be small enough to keep all workers busy, and large enough to amortize the start of a process.
 //
-// workers is the highest concurrency of any role downstream. If one of them has a rate limit, workers is 0, which makes
-// the blocks grow only slowly. A large block is one that exceeds the usual limit on a record's size, the setting
-// `record-max`. maxBlockBytes is the limit for large blocks, or 0 if they are not allowed.
+// workers is the highest concurrency of any role downstream. A tap starts with small blocks, and grows them to a size
+// that it derives from workers and the size of its input. If a downstream role has a rate limit, workers is 0: the tap
+// then plans no size, and its blocks grow only slowly. A large block is one that exceeds the usual limit on a record's
+// size, the setting `record-max`. maxBlockBytes is the limit for large blocks, or 0 if they are not allowed.
 //
 // Both values are zero in a cluster, where no node knows how many others will join, or whether they accept large blocks.
 // Otherwise, whether large blocks are allowed depends only on the graph, and never on the machine. A resumed run can

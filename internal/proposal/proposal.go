@@ -29,7 +29,7 @@ type Proposer struct {
 	Log     Log
 	Changed func() <-chan struct{} // returns a channel that is closed when the State changes
 	Wait    time.Duration          // how long to wait for a committed change to reach this node
-	// Explain converts an error from Log.Propose to an API error. Propose itself converts most rejections of a command.
+	// Explain converts an error from Log.Propose to an API error. Proposer.Propose converts most rejections without it.
 	Explain func(error) error
 }
 
@@ -81,7 +81,8 @@ func NoLeaderError(log *consensus.Consensus, members *gossip.Gossip) error {
 	switch {
 	case s.LogID == 0: // No Raft log has been created yet.
 		return api.Unavailable.Errorf(NoClusterMessage)
-	case log.Quorum() || liveVoters > len(s.Voters)/2: // Quorum: there was a leader within the last few seconds.
+	// An election is likely to succeed soon. log.Quorum reports whether there was a leader within the last few seconds.
+	case log.Quorum() || liveVoters > len(s.Voters)/2:
 		return api.Unavailable.Errorf("there is no leader at this moment: try again")
 	}
 	return api.Unavailable.Errorf("there is no leader: NO QUORUM (%d/%d voters): the graph is frozen; "+

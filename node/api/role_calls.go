@@ -1,8 +1,8 @@
 package api
 
 // RoleCalls counts the calls that an expensive role has made to its program or HTTP endpoint since its nodes started. A
-// role is expensive if it has `remember` (which caches responses) or a rate limit, or if it is slow. For an endpoint
-// without `batch`, a call is one HTTP request. Otherwise each line counts as a call.
+// role is expensive if it has `remember` (which caches responses) or a rate limit, or if it takes at least 1 ms per
+// line. For an endpoint without `batch`, a call is one HTTP request. Otherwise each line counts as a call.
 type RoleCalls struct {
 	Role     string `json:"role"`
 	Made     uint64 `json:"made"`

@@ -9,7 +9,7 @@ type FileHashes struct {
 // `weir apply --ship` packs it.
 type Upload struct {
 	Pipeline string `path:"pipeline"`
-	Feed
+	Feed            // the request body, which the handler reads as a stream
 }
 
 // Uploaded is the response to an Upload. It reports which nodes store the files.

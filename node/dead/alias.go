@@ -15,9 +15,9 @@ type pipelineAlias struct{ stored, shown string }
 // those that it accepts. It hides the dead letters of all other pipelines. Alias must be called directly after Open.
 func (s *Store) Alias(storedName, shownName string) { s.alias = pipelineAlias{storedName, shownName} }
 
-// renameIfVisible replaces the pipeline name of a stored dead letter with the alias. It returns false if the dead letter
+// applyAlias replaces the pipeline name of a stored dead letter with the alias. It returns false if the dead letter
 // is hidden.
-func (a pipelineAlias) renameIfVisible(l *Letter) bool {
+func (a pipelineAlias) applyAlias(l *Letter) bool {
 	if a.shown == "" {
 		return true
 	}

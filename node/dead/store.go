@@ -248,7 +248,7 @@ func (s *Store) Each(f Filter, visit func(Letter)) error {
 			l, err := readLetter(tx, []byte(f.Prefix))
 			if errors.Is(err, ErrNone) {
 				return nil
-			} else if err == nil && s.alias.renameIfVisible(&l) && f.matches(&l) {
+			} else if err == nil && s.alias.applyAlias(&l) && f.matches(&l) {
 				visit(l)
 			}
 			return err
@@ -259,7 +259,7 @@ func (s *Store) Each(f Filter, visit func(Letter)) error {
 			if err != nil {
 				return err
 			}
-			if s.alias.renameIfVisible(&l) && f.matches(&l) {
+			if s.alias.applyAlias(&l) && f.matches(&l) {
 				visit(l)
 			}
 		}
@@ -277,12 +277,12 @@ func (s *Store) Newest(n int) (letters []Letter, err error) {
 			if err != nil {
 				return err
 			}
-			if s.alias.renameIfVisible(&l) {
+			if s.alias.applyAlias(&l) {
 				letters = append(letters, l)
 			}
 		}
 		return forEachMoved(tx, func(l Letter) {
-			if s.alias.renameIfVisible(&l) {
+			if s.alias.applyAlias(&l) {
 				letters = append(letters, l)
 			}
 		})
@@ -297,7 +297,7 @@ func (s *Store) Get(id string) (l Letter, c Content, err error) {
 		if l, err = readLetter(tx, []byte(id)); err != nil {
 			return err
 		}
-		if !s.alias.renameIfVisible(&l) {
+		if !s.alias.applyAlias(&l) {
 			return ErrNone
 		}
 		b, err := verifyChecksum(tx.Bucket(bucketRecords).Get([]byte(id)))

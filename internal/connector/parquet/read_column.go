@@ -186,7 +186,7 @@ func (c *columnReader) readEntries(n int, reps, defs []byte, encoding format.Enc
 	switch {
 	case repErr != nil || defErr != nil || present == 0:
 		return cmp.Or(repErr, defErr)
-		//lint:ignore SA1019 Writers still use this name for a dictionary.
+		//lint:ignore SA1019 format.PlainDictionary is deprecated, but Parquet writers still mark dictionary-encoded data pages with it.
 	case encoding != format.RLEDictionary && encoding != format.PlainDictionary:
 		return c.decodeValues(encoding, data, present)
 	case len(data) == 0:

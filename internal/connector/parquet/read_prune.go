@@ -18,8 +18,9 @@ const minUnprunedRows = 1000
 // It returns n unchanged in two cases:
 //
 //   - The file lacks a needed field. A step then warns of a misspelling, and needs the other fields to suggest a name.
-//   - A needed field has nested values, and a jq step may combine nested objects into one (needed.Merges). The order of the
-//     members in such an object depends on the entire line, so pruning could change the step's output.
+//   - A needed field has nested values, and a jq step may combine nested objects into one (needed.Merges). The jq
+//     interpreter loses the order of such an object's members, and weir estimates it from the entire input line. Pruning
+//     could therefore change the step's output.
 func (n *schemaNode) withOnlyFields(needed fieldprune.Columns) *schemaNode {
 	names := needed.Fields
 	for _, name := range names {
@@ -53,7 +54,8 @@ func (r *Reader) planPruning() {
 // up to which offset each file is pruned, so that reading a file again gives the same lines. These offsets count the bytes
 // of the JSON lines, not those of the Parquet file.
 func (r *Reader) choosePrunedOrFullSchema() error {
-	// Extend returns that offset. While pruning is on, it first moves the offset beyond the current one.
+	// Extend returns the offset at which the pruned part of the file ends. While pruning is on, that is always beyond the
+	// read position, r.pos.Offset.
 	prunedUntil := r.in.Pruning.Gate.Extend(r.in.Name, r.pos.Offset)
 	if prunedUntil <= r.pos.Offset {
 		r.recheckPruningAt = math.MaxInt64

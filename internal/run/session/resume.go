@@ -147,7 +147,7 @@ func (s *Session) applyEditInChildren(ctx context.Context, target run.LocalProce
 
 // isReadyToApply reports whether the cluster has started up far enough to accept the pipeline file.
 func (s *Session) isReadyToApply(st api.Status) bool {
-	return st.Quorum && st.Epoch > 0 && CanStoreEdges(st, s.Plan.File())
+	return st.Quorum && st.Epoch > 0 && SupportsEdgeSettings(st, s.Plan.File())
 }
 
 // NewRevision returns the API request that applies the pipeline file f.
@@ -159,9 +159,9 @@ func NewRevision(f *pipefile.File) api.Revision {
 	return r
 }
 
-// CanStoreEdges reports whether the cluster's Raft log can represent the edges of f. Compressed edges need the cluster's
-// feature version, which is st.Rules, to be above 0. If the data directory is from an older release, the version is 0 at
-// first, and is raised shortly after the nodes start.
-func CanStoreEdges(st api.Status, f *pipefile.File) bool {
+// SupportsEdgeSettings reports whether the cluster's Raft log can represent the edges of f. Compressed edges need the
+// cluster's feature version, which is st.Rules, to be above 0. If the data directory is from an older release, the
+// version is 0 at first, and is raised shortly after the nodes start.
+func SupportsEdgeSettings(st api.Status, f *pipefile.File) bool {
 	return st.Rules > 0 || len(f.Pipeline.Compress) == 0
 }

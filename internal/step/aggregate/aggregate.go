@@ -215,8 +215,8 @@ func (a *Aggregate) SourceUsage() jq.SourceUsage { return a.program.SourceUsage(
 // Interpreted returns the parts of the filters that run in the jq interpreter because they could not be compiled.
 func (a *Aggregate) Interpreted() []string { return a.program.Interpreted() }
 
-// Reads returns the set of fields that the filters read from a line. If a filter may output the entire line, which
-// Passes indicates, Reads returns the zero value. That means that all fields are needed.
+// Reads returns the set of fields that the filters read from a line. If a filter may output the entire line, as the
+// field jq.FieldUsage.Passes indicates, Reads returns the zero value. That means that all fields are needed.
 func (a *Aggregate) Reads() jq.FieldUsage {
 	if reads := a.program.Reads(); !reads.Passes {
 		return reads
@@ -230,8 +230,9 @@ func (a *Aggregate) SetWarningLogger(log *slog.Logger) { a.program.SetWarningLog
 // SetMaxRowBytes makes rows longer than limit fail with a *LimitError. Call it before any row is built.
 func (a *Aggregate) SetMaxRowBytes(limit int) { a.maxRowBytes = limit }
 
-// Missing returns, for each field of the aggregate, the number of lines in which its filter gave null. A warning reports
-// these counts. Fields that are computed by count are omitted, because skipping nulls is the purpose of that function.
+// Missing returns, for each field of the aggregate, the number of lines in which its filter gave null. It implements
+// fieldpath.MissingCounter, to which a null is a missing field. A warning reports these counts. Fields that are computed
+// by count are omitted, because skipping nulls is the purpose of that function.
 func (a *Aggregate) Missing() (counts []fieldpath.Count) {
 	a.mu.Lock()
 	defer a.mu.Unlock()

@@ -74,7 +74,8 @@ func explode(m *Machine, s []byte) Value {
 	}
 	m.scratch = closeContainer(m.scratch, ']')
 	// finishValue returns the text written since start as a Value. The argument 0, here and in the rest of this file, means
-	// that the Value needs no flags, such as the one for text that contains whitespace.
+	// that the Value needs no valueFlags: its text is already as jq -c prints it, without whitespace between tokens or
+	// unnecessary escapes.
 	return m.finishValue(start, 0)
 }
 

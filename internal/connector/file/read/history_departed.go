@@ -74,8 +74,9 @@ func (l departedList) withFiles(limit int, files ...departedFile) departedList {
 	return l[max(0, len(l)-limit):]
 }
 
-// appendTo appends the encoded list to b. The encoding starts with a zero byte, the top byte of a size. That lets
-// decodeDeparted tell a list from an encoded tap position, which never starts with zero.
+// appendTo appends the encoded list to b. The encoding starts with a zero byte, the top byte of a size. An offsetStore
+// keeps the list among the positions of followed files. An encoded position never starts with zero, so decodeDeparted
+// cannot mistake one for a list.
 func (l departedList) appendTo(b []byte) []byte {
 	for _, f := range l {
 		b = binary.BigEndian.AppendUint64(b, uint64(f.size))

@@ -76,6 +76,9 @@ type passProgress struct {
 	inaccessibleDirs uint8  // number of paths that could not be listed because a directory was inaccessible
 }
 
+// hasFullCRC reports whether the position was stored with a passProgress, so that fullCRC is valid.
+func (p passProgress) hasFullCRC() bool { return p.filesLeft >= 0 }
+
 // filesLeftBits is the width of passProgress.filesLeft when packed. It allows 16 million files.
 const filesLeftBits = 24
 

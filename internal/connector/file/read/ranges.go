@@ -122,7 +122,7 @@ func (t *rangesTap) Open(_ context.Context, partition string, position stream.Po
 	}
 	src.pos = startPos
 	// Without a stored position, the range is read from its start, as a new generation.
-	if err := src.seekToStart(len(position) == 0); err != nil {
+	if err := src.seekToFirstUnread(len(position) == 0); err != nil {
 		_ = src.Close()
 		return nil, err
 	}
@@ -146,9 +146,9 @@ type rangeSource struct {
 	posCRC     uint32 // CRC-32C of the text from lineStart to pos, if hasHistory
 }
 
-// seekToStart moves to where reading starts. In a new generation, that is the first line of the range. Otherwise it is
-// pos, and seekToStart verifies by a checksum that the file still has the same text before pos.
-func (s *rangeSource) seekToStart(isNewGeneration bool) (err error) {
+// seekToFirstUnread moves to where reading starts. In a new generation, that is the first line of the range. Otherwise
+// it is pos, and seekToFirstUnread verifies by a checksum that the file still has the same text before pos.
+func (s *rangeSource) seekToFirstUnread(isNewGeneration bool) (err error) {
 	if s.file.decoder != nil && s.file.parquetReader() == nil {
 		return fmt.Errorf("%s has become a file that cannot be split, such as a compressed one, since its tap started: start the node again", s.file.Name())
 	}

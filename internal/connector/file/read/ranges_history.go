@@ -18,8 +18,7 @@ import (
 //
 // Every position holds trailingSum, a checksum of the last few KiB before it. If its reader had a read history, it also
 // holds fullCRC, the checksum of all text from the first line of the range. The position's method progress returns
-// fullCRC along with filesLeft. That field counts files for other taps, but here only its sign matters: a negative
-// value means that the position has no fullCRC.
+// fullCRC.
 
 // Input returns the statistics of a partition: how many files it has, and how many of them are new, resumed or replaced.
 // Only the first range reports the file, so that it is counted once. Input implements stream.RereadTap.
@@ -39,7 +38,7 @@ func (t *rangesTap) Unread(_ context.Context, _ string, encodedHistory []byte) (
 
 // Ledger returns the read history of a range that was read up to position. It implements stream.RereadTap.
 func (t *rangesTap) Ledger(ctx context.Context, partition string, encodedHistory []byte, position stream.Position) ([]byte, error) {
-	from, err := decodePosition(position)
+	readUpTo, err := decodePosition(position)
 	if err != nil {
 		return encodedHistory, nil // Nothing is acked, or the position is unusable.
 	}
@@ -50,11 +49,11 @@ func (t *rangesTap) Ledger(ctx context.Context, partition string, encodedHistory
 		return nil, err
 	}
 	defer src.Close()
-	e, err := entryUpTo(ctx, src.cfg, f, src.lineStart, from)
-	// An entry counts as completely read only if it has the file's statHash, a hash of its inode, size and mtime. For a
-	// position without fullCRC, entryUpTo has reread the text, and has set e.crc only if that text still matches the
-	// position. But it sets statHash only at the end of the file, so do that here for a range that ends earlier, at src.end.
-	if src.end >= 0 && e.size >= src.end && e.crc != 0 && from.progress().filesLeft < 0 {
+	e, err := entryUpTo(ctx, src.cfg, f, src.lineStart, readUpTo)
+	// An entry counts as completely read only if it has the file's statHash, a hash of its inode, size and mtime. entryUpTo
+	// sets statHash only at the end of the file, so set it here for a range that ends earlier. That requires that entryUpTo
+	// has just verified the text: it does so only for a position without fullCRC, and sets e.crc on success.
+	if src.end >= 0 && e.size >= src.end && e.crc != 0 && !readUpTo.progress().hasFullCRC() {
 		e.statHash = f.statHash // The range is complete, since any further text belongs to the next one.
 	}
 	return updateRangeHistory(encodedHistory, e), err
@@ -152,7 +151,8 @@ func (t incrementalRangesTap) openReader(ctx context.Context, partition string, 
 	addToCounts, err := t.skipOrVerify(ctx, src, f, history, len(position) == 0)
 	if err == nil {
 		// Seek to the position or, if nothing has been read yet, to the first line of the range.
-		err = src.seekToStart(src.pos.offset == 0)
+		nothingRead := src.pos.offset == 0
+		err = src.seekToFirstUnread(nothingRead)
 	}
 	if err != nil {
 		_ = src.Close()
@@ -172,14 +172,15 @@ func (t incrementalRangesTap) skipOrVerify(ctx context.Context, src *rangeSource
 	resumed := func(in *stream.Input) { in.Resumed++ }
 	if progress := src.pos.progress(); !isNewGeneration {
 		src.posCRC = progress.fullCRC // src continues this checksum as it reads
-		// The position has a checksum, and the file has not changed since, so there is nothing to verify.
-		if progress.filesLeft >= 0 && f.ctime <= src.pos.ageCutoff {
+		// The position has a checksum, and the file has not changed since, so there is nothing to verify. In a range's position,
+		// ageCutoff holds the ctime that the file had when it was opened.
+		if progress.hasFullCRC() && f.ctime <= src.pos.ageCutoff {
 			return resumed, nil
 		}
 		// Reread the range up to the position, and check that its text is the same.
 		prefix, err := scanPrefix(ctx, src.cfg, nil, t.path, src.lineStart, src.pos.offset)
 		src.posCRC = prefix.end.fullCRC
-		if err == nil && (prefix.resumeOffset().offset != src.pos.offset || progress.filesLeft >= 0 && progress.fullCRC != src.posCRC) {
+		if err == nil && (prefix.resumeOffset().offset != src.pos.offset || progress.hasFullCRC() && progress.fullCRC != src.posCRC) {
 			err = src.file.replacedError(src.pos)
 		}
 		return resumed, err

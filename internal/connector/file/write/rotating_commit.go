@@ -25,8 +25,8 @@ import (
 
 // writeAcrossFiles writes text that may not fit into the current file, using the three steps above.
 //
-// weir abandons a Write if it ejects this node as unhealthy, and reroutes the Write's records to other nodes. An
-// abandoned Write is not committed.
+// weir abandons a Write if it ejects this node as unhealthy, and reroutes the Write's records to other nodes. A Write
+// that is abandoned before its commit is not committed.
 func (s *rotatingSink) writeAcrossFiles(ctx context.Context, text []byte, dedupUpdate stream.Seen, now time.Time) error {
 	current, j := s.current, s.current.journal
 	// writtenFiles is a list of the files that the sink has created. Compacting it drops the names that do not exist on
@@ -67,10 +67,10 @@ func (s *rotatingSink) writeAcrossFiles(ctx context.Context, text []byte, dedupU
 		current.size = size
 		return nil
 	}
-	// If publish fails, the next Write completes it. That Write is normally a retry with the same records, and then has
-	// nothing left to write. But if this Write is abandoned in the meantime, the next one brings other records, and must
-	// write them.
-	s.pendingWasAbandoned = func() bool { return checkAbandoned(ctx) != nil }
+	// stagingWriteAbandoned tells the next Write whether it is a retry of this one. That matters if publish fails: this
+	// Write is then committed but returns an error, and the next one finishes publishing. A retry has nothing more to write.
+	// But if weir has abandoned this Write instead of retrying it, the next one brings other records, and must write them.
+	s.stagingWriteAbandoned = func() bool { return checkAbandoned(ctx) != nil }
 	s.closeCurrent()
 	current.size = size
 	s.rotateAt = s.series.End(now) // when the new file's rotation period ends
@@ -224,8 +224,8 @@ func (s *rotatingSink) recoverFiles(ctx context.Context) error {
 	s.state.Pending = nil
 	if s.state.Open == "" || !s.disk.Exists(filepath.Join(s.dir, s.state.Open)) {
 		// There is no current file with which to compare the last entry, so accept it only if it is known to be committed. That
-		// is so if it describes no text, like the entries with which a replaced journal starts, or if the journal ends with a
-		// sync marker, an entry which confirms that the Write before it was synced.
+		// is so if it describes no text, like the dedup entries that a new journal copies from the one it replaces, or if the
+		// journal ends with a sync marker, an entry which confirms that the Write before it was synced.
 		if last != nil && (last.dataLen == 0 || j.endsWithSyncMarker) {
 			j.acceptEntry(last)
 		}

@@ -88,9 +88,9 @@ type rotatingSink struct {
 	rotateAt     time.Time       // when the period of the current file ends; zero means never
 	rotateTimer  *time.Timer
 
-	// pendingWasAbandoned reports whether weir gave up on the Write that staged the files in state.Pending, and handed its
+	// stagingWriteAbandoned reports whether weir gave up on the Write that staged the files in state.Pending, and handed its
 	// records to other nodes.
-	pendingWasAbandoned func() bool
+	stagingWriteAbandoned func() bool
 }
 
 // rotationState is the progress of a rotating sink. It is stored as JSON in the journal's metadata. File names are
@@ -194,7 +194,7 @@ func (s *rotatingSink) Write(ctx context.Context, records []stream.Record, seen 
 	// is the retry of that Write, and the files hold its records already. If that Write was abandoned, these are other
 	// records, which must still be written.
 	case len(s.state.Pending) > 0:
-		if err := s.publish(); err != nil || !s.pendingWasAbandoned() {
+		if err := s.publish(); err != nil || !s.stagingWriteAbandoned() {
 			return s.handleError(err)
 		}
 	}
