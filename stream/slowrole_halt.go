@@ -158,7 +158,7 @@ func (in *Inlet) HaltStatus(ctx context.Context) HaltStatus {
 	meter.mu.Lock()
 	// The role is busy if a handler is working on a batch whose outputs go to the output journal, or on a task stolen from
 	// another node. It is also busy if more handler goroutines (loops) are active than are blocked waiting for credit.
-	st := HaltStatus{Works: in.callCost.journaledBatches+in.stealer.remoteExecutions > 0 || in.pool.loops-in.pool.idle > meter.blocked}
+	st := HaltStatus{Works: in.callCost.journalingBatches+in.stealer.remoteExecutions > 0 || in.pool.loops-in.pool.idle > meter.blocked}
 	meter.mu.Unlock()
 	stopped := in.halt.intakeStopped.Load()
 	// A record is acked only when its dead letters are stored. Those for PortDead may be waiting for a halted role instead.
