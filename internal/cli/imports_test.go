@@ -113,7 +113,7 @@ packaging                          <-
 // leafPackages may be imported by every package outside internal/base, and import only each other and internal/base.
 // Unlike internal/base, they know about weir.
 const leafPackages = `
-internal/badinput, internal/benchharness, internal/brokermsg, internal/callerdir, internal/chunksize
+internal/badinput, internal/benchharness, internal/breaker, internal/brokermsg, internal/callerdir, internal/chunksize
 internal/configkey, internal/connector/fileseries, internal/exitcode, internal/fieldprune, internal/health
 internal/idlereason, internal/linelimit, internal/outputsplit, internal/responsecache, internal/secretfile
 internal/urltemplate

@@ -1,0 +1,182 @@
+package breaker
+
+import "time"
+
+// A Failure describes a failed call for one record.
+type Failure struct {
+	ID        ID
+	Err       error
+	StartedAt time.Time
+	// Attempt is the record's attempt, from 1, and Attempts is how many the role allows.
+	Attempt, Attempts int
+	IsBlock           bool // the record has several lines, of which one may have made it fail
+	IsGrouped         bool // the call had further records, which have failed with this one
+	IsProbe           bool
+	InFlight          int // how many other records are in calls
+}
+
+// An Action says what happens to a failed record.
+type Action int
+
+const (
+	// Proceed treats the error as if there were no breaker.
+	Proceed Action = iota
+	// Count retries the record, and uses one of its attempts.
+	Count
+	// Hold retries the record without using an attempt.
+	Hold
+	// Blame makes the record a dead letter.
+	Blame
+	// Stop stops the run.
+	Stop
+)
+
+// A Decision is the result of Breaker.Fail.
+type Decision struct {
+	Action Action
+	Delay  time.Duration // before the retry; with Count, 0 means the role's backoff
+	Reason error         // why the run stops
+}
+
+// Fail records a failed call, and decides what happens to its record.
+func (b *Breaker) Fail(f Failure, now time.Time) Decision {
+	class, pause := Classify(f.Err)
+	if until := now.Add(pause); pause > 0 && until.After(b.pausedUntil) {
+		b.pausedUntil = until
+	}
+	if class == Final {
+		delete(b.records, f.ID)
+		return Decision{}
+	}
+	b.successesInRow, b.episode.skipsPassed = 0, 0
+	if f.IsProbe {
+		b.episode.failedProbes++
+		b.episode.probeFailed = true
+	}
+	if b.isOpen && (b.episode.isOutage || b.episode.failedProbes >= outageProbes) {
+		b.episode.isOutage, b.excusedUntil = true, now
+	}
+	var d Decision
+	if class != Throttled {
+		d = b.decide(f, class, now)
+	}
+	if d.Action == Blame {
+		b.stall = stallTimer{}
+		return d
+	}
+	b.stall.record(f.StartedAt, pause, now)
+	if reason := b.stopReason(f, class, pause, now); reason != nil && d.Action != Count {
+		return Decision{Action: Stop, Reason: reason}
+	}
+	return d
+}
+
+// evidence is what is known about a record at one of its failures.
+type evidence struct {
+	recordHistory
+	hasFailedBefore bool // since the last outage
+	// isQuiet means that no further record has joined the streak since this one last failed, so waiting would show nothing.
+	isQuiet bool
+}
+
+// decide updates the streak and the record's history, and opens the breaker if necessary.
+func (b *Breaker) decide(f Failure, class Class, now time.Time) (d Decision) {
+	ev := b.recordFailure(f, class, now)
+	isLast := f.Attempt >= f.Attempts || class == Rejected && (f.Attempt > 1 || ev.hasFailedBefore)
+	tolerance := b.tolerance
+	// If a few percent of the lines are bad, every block fails until its last attempt bisects it.
+	// Likewise, one bad line makes a program retry all records of its group.
+	if f.IsBlock && !isLast && (class == Failed || class == Denied) || f.IsGrouped && class == Transient && !b.cfg.IsEndpoint {
+		tolerance = maxTolerance
+	}
+	grace, isIsolated := b.isolatedGrace(class)
+	needsEvidence := class.canBlame() && !isIsolated && (isLast || class == Unavailable)
+	switch {
+	case class == Widespread:
+		b.open(now)
+	case ev.isSuspect:
+	// Failures are often faster than successes, so the streak must also outnumber the calls that may yet succeed.
+	case len(b.streak) > max(tolerance, f.InFlight), needsEvidence && ev.hasFailedBefore && ev.isQuiet && f.InFlight == 0:
+		b.open(now)
+	}
+	waited := now.Sub(ev.firstFailedAt)
+	isProven := ev.isSuspect && waited >= b.suspectGrace(class) || isIsolated && ev.isQuiet && waited >= grace
+	switch {
+	case b.isOpen && (f.IsProbe || f.StartedAt.After(b.episode.openedAt) || isLast || class > Denied):
+		d = Decision{Action: Hold, Delay: SkipDelay}
+	case class == Transient:
+	case ev.refunds > 0 || class == Unavailable && !ev.isSuspect || isLast && !isProven:
+		d = Decision{Action: Hold, Delay: doubled(minHoldDelay, ev.holds, maxHoldDelay)}
+		ev.refunds = max(ev.refunds-1, 0)
+		ev.holds++
+	case isLast:
+		delete(b.records, f.ID)
+		return Decision{Action: Blame}
+	default:
+		if d.Action = Count; class == Rejected {
+			d.Delay = minHoldDelay
+		}
+		ev.attemptsUsed++
+	}
+	b.remember(f.ID, ev.recordHistory)
+	return d
+}
+
+// recordFailure adds a record to the streak, unless it is a suspect or already there, and returns its updated history.
+func (b *Breaker) recordFailure(f Failure, class Class, now time.Time) evidence {
+	if class != Widespread { // Otherwise the block has the class of its lines.
+		b.lastClass = class
+	}
+	h, known := b.records[f.ID]
+	if h.onlySkipped && !h.failedAt.After(b.skipsVoidUntil) {
+		h, known = recordHistory{}, false
+	}
+	hasSucceededSince := known && b.HasSucceeded() && !b.lastSuccessStart.Before(h.failedAt)
+	isInStreak := known && !h.onlySkipped && !h.isSuspect && !hasSucceededSince
+	isExcused := known && !h.failedAt.After(b.excusedUntil)
+	ev := evidence{hasFailedBefore: known && !h.onlySkipped && !isExcused}
+	switch {
+	case isExcused:
+		ev.refunds = h.refunds + h.attemptsUsed
+	case known && h.class != b.lastClass:
+		ev.hasFailedBefore, ev.refunds, ev.isQuiet = false, h.refunds, true
+	case known:
+		ev.recordHistory = h
+		ev.isSuspect = h.isSuspect || hasSucceededSince
+		ev.isQuiet = len(b.streak) == 0 || !b.streak[len(b.streak)-1].After(h.failedAt)
+	default: // Any earlier attempts were on other nodes. A Rejected record comes from there too soon to tell much.
+		ev.isQuiet = class != Rejected || len(b.streak) == 0
+	}
+	if !ev.isSuspect && !isInStreak && len(b.streak) < maxTrackedRecords {
+		b.streak = append(b.streak, now)
+	}
+	if !ev.hasFailedBefore {
+		ev.firstFailedAt = now
+	}
+	ev.failedAt, ev.onlySkipped, ev.class = now, false, b.lastClass
+	return ev
+}
+
+// isolatedGrace reports whether the streak is short enough to blame a failure of this class without a later success, and
+// how long the record must have been failing.
+func (b *Breaker) isolatedGrace(class Class) (grace time.Duration, ok bool) {
+	switch {
+	case len(b.streak) > MaxIsolatedFailures || class > Denied:
+		return 0, false
+	case class == Denied && !b.HasSucceeded(): // A wrong URL or password is far more likely than several unknown records.
+		return 2 * deniedGrace, len(b.streak) == 1
+	case class == Denied:
+		return deniedGrace, true
+	case class == Failed && b.cfg.IsSink:
+		return sinkIsolatedGrace, true
+	}
+	return 0, true
+}
+
+// suspectGrace returns how long a suspect must have been failing before it is blamed.
+func (b *Breaker) suspectGrace(class Class) time.Duration {
+	if b.cfg.IsSink && (class == Failed || class == Unavailable) {
+		return sinkGrace
+	}
+	return 0
+}

@@ -1,0 +1,303 @@
+// Package breaker protects records from a service that fails, and the service from the records. A service is a program
+// or an HTTP endpoint.
+//
+// A Breaker decides whether a failed call is the fault of its record or of the service, and limits the calls during an
+// outage. A Throttle adapts the rate and the concurrency of requests to an endpoint. Both are pure state machines: the
+// caller provides the clock and the lock. DESIGN.md explains the rules.
+package breaker
+
+import (
+	"slices"
+	"time"
+)
+
+const (
+	// MaxIsolatedFailures is how many records may fail in a row and still be blamed without any later success. It is
+	// therefore also the most dead letters that an outage can cause on one node.
+	MaxIsolatedFailures = 8
+	// maxTolerance caps the streak at which the breaker opens. That length starts at MaxIsolatedFailures, and doubles after
+	// each false alarm. It starts over after toleranceResetSuccesses successes in a row.
+	maxTolerance            = 256
+	toleranceResetSuccesses = 64
+	// maxTrackedRecords limits the records whose failures a Breaker remembers. It equals the number of unacked records that
+	// the senders of four nodes can hold.
+	maxTrackedRecords = 1 << 14
+
+	// The delay between two probes doubles from minProbeDelay to maxProbeDelay.
+	minProbeDelay = 100 * time.Millisecond
+	maxProbeDelay = 5 * time.Second
+	// Before each probe, skipGrowth times as many records are skipped as before the previous one. The first probe skips
+	// minSkip records, and none skips more than maxSkip, which is as many as a sender retains.
+	minSkip    = 16
+	skipGrowth = 4
+	maxSkip    = 4096
+	// probesBeforeCheck is how many probes must fail before a check is made although further records could be probed. By
+	// then the probes have reached maxSkip.
+	probesBeforeCheck = 5
+	// outageProbes is how many failed probes establish an outage if no check is possible. They take about ten seconds.
+	outageProbes = 8
+
+	// A record that failed without using an attempt waits minHoldDelay, and twice as long after each further such failure,
+	// up to maxHoldDelay.
+	minHoldDelay = 100 * time.Millisecond
+	maxHoldDelay = 2 * time.Second
+	// SkipDelay is how long a record stays away if the open breaker has skipped it, or has seen it fail.
+	SkipDelay = time.Second
+
+	// deniedGrace is how long a Denied record must keep failing to be blamed without a later success.
+	deniedGrace = 8 * time.Second
+	// A sink's requests have an idempotency key and are cheap to repeat, so a Failed or Unavailable record is blamed only
+	// after sinkGrace, which should outlast a brief failure of one of several servers behind an address. Without a later
+	// success, a Failed record is blamed after sinkIsolatedGrace.
+	sinkGrace         = 10 * time.Second
+	sinkIsolatedGrace = time.Minute
+)
+
+// A Policy says what a role does during an outage.
+type Policy int
+
+const (
+	// Wait keeps the records waiting for as long as the outage lasts.
+	Wait Policy = iota
+	// StopWhenStalled is for batch runs. It stops the run once the outage has lasted for the stall limit.
+	StopWhenStalled
+	// Ignore disables the breaker.
+	Ignore
+)
+
+// Config describes the role that a Breaker protects.
+type Config struct {
+	Policy Policy
+	Service
+	IsSink bool
+	// NoChecks forbids checks, the calls that repeat an earlier one only to see whether the service works.
+	NoChecks bool
+}
+
+// Service describes what a handler calls.
+type Service struct {
+	IsEndpoint bool
+	// Caches is set if the handler may succeed without a call. It then reports its calls through Guard.Called.
+	Caches bool
+}
+
+// Caller is implemented by a handler whose role needs a breaker.
+type Caller interface {
+	// CalledService describes the handler's service. ok is false if there is none.
+	CalledService() (s Service, ok bool)
+}
+
+// ServiceOf returns the service of a handler, if the handler is a Caller and has one.
+func ServiceOf(handler any) (s Service, ok bool) {
+	if c, isCaller := handler.(Caller); isCaller {
+		return c.CalledService()
+	}
+	return s, false
+}
+
+// An ID identifies a record across its retries.
+type ID struct{ Source, Gen, Seq, Path uint64 }
+
+// A Breaker is the circuit breaker of one role on one node.
+//
+// An outage and a bad record can produce the same error, so the Breaker compares the outcomes of different records:
+//
+//  1. A failed record joins the streak. A call that starts later and succeeds ends the streak, and makes its records
+//     suspects: they have failed although the service works.
+//  2. A long streak opens the breaker. The role then makes one call at a time, a probe, and failures use no attempts.
+//  3. Probes skip more and more records, to get past a stretch of bad ones. If that does not help, the caller makes a
+//     check: it repeats a call that succeeded before.
+//  4. Any success closes the breaker. If a check has failed in the meantime, there was an outage, and no record is a suspect
+//     because of it.
+//
+// A record is blamed only while the breaker is closed, and only if it is a suspect or one of a few in the streak.
+type Breaker struct {
+	cfg     Config
+	records map[ID]recordHistory
+	// streak has the times at which records failed for the first time since lastSuccessStart, in ascending order.
+	// Suspects are left out.
+	streak           []time.Time
+	lines            lineStreak
+	lastSuccessStart time.Time // the latest start of a call that succeeded; zero if none has
+	successesInRow   int
+	lastClass        Class // of the latest failure of a record or a line
+	tolerance        int   // the longest streak that leaves the breaker closed
+	pausedUntil      time.Time
+	stall            stallTimer
+
+	isOpen  bool
+	episode episode // the current or the last period in which the breaker was open
+	// Failures up to excusedUntil were caused by an outage. Records that were skipped up to skipsVoidUntil are no suspects.
+	excusedUntil, skipsVoidUntil time.Time
+}
+
+// An episode is a period in which the breaker is open.
+type episode struct {
+	startedAt          time.Time // the first failure of the streak that opened the breaker
+	openedAt, closedAt time.Time
+	isOutage           bool
+
+	probing      bool // a probe is in flight
+	probeFailed  bool // the latest probe has failed
+	failedProbes int
+	nextProbeAt  time.Time
+	skipLimit    int  // how many records to skip before the next probe
+	skipped      int  // how many of those have been skipped
+	probedRetry  bool // the last probe was a record that had used an attempt
+	probedLast   bool // no record was waiting after the last probe
+	skipsPassed  int  // how many skipped records have succeeded in a row since the breaker closed
+}
+
+// recordHistory is what a Breaker remembers about a record that has failed, or has been skipped.
+type recordHistory struct {
+	firstFailedAt, failedAt time.Time
+	onlySkipped             bool  // the record has had no call; failedAt is when it was skipped
+	class                   Class // A failure of another class has another cause, so it starts a new history.
+	isSuspect               bool
+	attemptsUsed            int
+	refunds                 int // attempts that were used in an outage, and that further failures therefore get for free
+	holds                   int // failures that used no attempt
+}
+
+// New returns a closed Breaker.
+func New(cfg Config) *Breaker {
+	return &Breaker{cfg: cfg, records: make(map[ID]recordHistory), tolerance: MaxIsolatedFailures}
+}
+
+// IsOpen reports whether calls are limited to probes.
+func (b *Breaker) IsOpen() bool { return b.isOpen }
+
+// HasSucceeded reports whether any call has succeeded.
+func (b *Breaker) HasSucceeded() bool { return !b.lastSuccessStart.IsZero() }
+
+// PausedUntil returns the end of the latest pause that the service has asked for.
+func (b *Breaker) PausedUntil() time.Time { return b.pausedUntil }
+
+// NextProbe returns when an open breaker allows its next probe. ok is false while a probe is in flight.
+func (b *Breaker) NextProbe() (at time.Time, ok bool) {
+	return b.episode.nextProbeAt, !b.episode.probing
+}
+
+// StartProbe offers a record as the probe that is due, and reports whether it is taken. If so, the caller must make the
+// call and then call EndProbe. Otherwise the record is skipped, and should be offered again after SkipDelay. hasMore
+// says that other records are waiting, and isRetry that this one has used an attempt.
+func (b *Breaker) StartProbe(id ID, isRetry, hasMore bool, now time.Time) bool {
+	e := &b.episode
+	// Some services fail the first attempt of every record, so every other probe may be a retry.
+	if hasMore && e.skipped < e.skipLimit && (!isRetry || e.probedRetry) {
+		e.skipped++
+		// The records between two probes are presumed to fail like them. Otherwise a stretch of bad records would come back
+		// unsuspected, when no good one is left to show that the service works.
+		if _, known := b.records[id]; !known {
+			b.remember(id, recordHistory{failedAt: now, onlySkipped: true, class: b.lastClass})
+		}
+		return false
+	}
+	e.probing, e.probeFailed, e.probedRetry, e.probedLast = true, false, isRetry, !hasMore
+	return true
+}
+
+// WantsCheck reports whether a probe that has failed with the given class should be followed by a check. Probes with
+// other records come first, because a check repeats work.
+func (b *Breaker) WantsCheck(class Class) bool {
+	e := &b.episode
+	return b.isOpen && !b.cfg.NoChecks && class.canBlame() && (e.probedLast || e.failedProbes >= probesBeforeCheck)
+}
+
+// FailCheck records that a call which had succeeded before has failed, which establishes an outage.
+func (b *Breaker) FailCheck(now time.Time) {
+	b.open(now)
+	b.episode.isOutage, b.excusedUntil = true, now
+}
+
+// EndProbe allows the next probe. That is due immediately unless this one has failed: a probe that was served from a
+// cache, for example, shows nothing.
+func (b *Breaker) EndProbe(now time.Time) {
+	e := &b.episode
+	if e.probing = false; !e.probeFailed || !b.isOpen {
+		return
+	}
+	e.nextProbeAt = now.Add(doubled(minProbeDelay, e.failedProbes-1, maxProbeDelay))
+	switch {
+	case e.skipped == e.skipLimit && e.skipLimit < maxSkip:
+		e.skipLimit = min(e.skipLimit*skipGrowth, maxSkip)
+	case e.probedLast || e.skipped == maxSkip: // The probes have reached the last record. Start over with other distances.
+		e.skipLimit = minSkip + e.failedProbes%minSkip
+	}
+	e.skipped = 0
+}
+
+// Succeed records a successful call, which closes the breaker.
+func (b *Breaker) Succeed(startedAt, now time.Time) {
+	b.stall = stallTimer{}
+	if startedAt.After(b.lastSuccessStart) {
+		b.lastSuccessStart = startedAt
+	}
+	if b.successesInRow++; b.successesInRow == toleranceResetSuccesses {
+		b.tolerance = MaxIsolatedFailures
+	}
+	// A slow call may complete long after the service has broken, so it is evidence only about earlier failures.
+	b.streak = slices.DeleteFunc(b.streak, func(failedAt time.Time) bool { return !failedAt.After(startedAt) })
+	if !b.lines.startedAt.After(startedAt) {
+		b.lines = lineStreak{}
+	}
+	if !b.isOpen || len(b.streak) > b.tolerance {
+		return
+	}
+	b.isOpen, b.episode.closedAt = false, now
+	if b.episode.isOutage {
+		b.excusedUntil = now
+	} else {
+		b.raiseTolerance()
+	}
+}
+
+// Forget drops the history of a record that has been handled.
+func (b *Breaker) Forget(id ID) {
+	h, known := b.records[id]
+	if !known {
+		return
+	}
+	delete(b.records, id)
+	switch e := &b.episode; {
+	case b.isOpen || h.failedAt.Before(e.startedAt) || h.failedAt.After(e.closedAt):
+	case h.onlySkipped:
+		if e.skipsPassed++; e.skipsPassed > MaxIsolatedFailures { // The stretch of bad records is over.
+			b.skipsVoidUntil = e.closedAt
+		}
+	case e.failedProbes > 0 && e.closedAt.After(b.excusedUntil): // The record was good, so there was a short outage.
+		b.excusedUntil = e.closedAt
+	}
+}
+
+func (b *Breaker) open(now time.Time) {
+	if b.isOpen {
+		return
+	}
+	b.isOpen = true
+	b.episode = episode{startedAt: now, openedAt: now, skipLimit: minSkip, probing: b.episode.probing}
+	if len(b.streak) > 0 {
+		b.episode.startedAt = b.streak[0]
+	}
+}
+
+func (b *Breaker) raiseTolerance() { b.tolerance = min(2*b.tolerance, maxTolerance) }
+
+// remember stores the history of a record. If there are too many, it evicts an arbitrary one.
+func (b *Breaker) remember(id ID, h recordHistory) {
+	if _, known := b.records[id]; !known && len(b.records) == maxTrackedRecords {
+		for other := range b.records {
+			delete(b.records, other)
+			break
+		}
+	}
+	b.records[id] = h
+}
+
+// doubled returns d after doubling it the given number of times, but at most limit.
+func doubled(d time.Duration, times int, limit time.Duration) time.Duration {
+	for ; times > 0 && d < limit; times-- {
+		d *= 2
+	}
+	return min(d, limit)
+}
