@@ -382,7 +382,7 @@ func (d *scenarioDriver) resolveTarget(st scenarioStep, t stepTarget, random uin
 			continue // the pipeline would legitimately wait for this node forever
 		}
 		if t.random && st.action.verb == verbBreak && !d.cluster.hasHealthyPeer(m, d.scenario.affectedRoles(st, m.name)) {
-			continue // all records would legitimately become dead letters
+			continue // the role would legitimately make no progress
 		}
 		found = append(found, m)
 	}

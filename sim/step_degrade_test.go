@@ -53,6 +53,19 @@ func TestThroughputSurvivesDegradedMachines(t *testing.T) {
 	}
 }
 
+// If all nodes of a role are broken, its records wait.
+func TestWholeRoleBreaks(t *testing.T) {
+	tier.Slow(t)
+	t.Parallel()
+	for _, more := range []string{"", "keys 30"} {
+		text := "graph source -> work -> sink\nrole work nodes 2\nrate 50\nlength 18s\nat 3s break work for 12s\n" + more
+		r := Run(Config{Scenario: mustParse(t, "outage", text, Shape{}), Seed: 1})
+		if checkAllAcked(t, r); r.Letters > 0 {
+			t.Errorf("%q: %d dead letters", more, r.Letters)
+		}
+	}
+}
+
 // A sink that dies between a write and its sync finds the records at its next start, and acks them without writing them
 // again.
 func TestSinkDiesDuringASync(t *testing.T) {

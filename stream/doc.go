@@ -107,6 +107,7 @@
 //
 //	ack_         ack counting for each input, and sets of sequence numbers
 //	assemble_    merges and ordered roles: sequence paths, groups, tombstones, replay of forks
+//	breaker_     the circuit breaker of a role that calls a program or an endpoint
 //	deadletter_  dead letters for records and for single lines
 //	debug_       hooks for the simulator, and sampling of an edge's records
 //	dedup_       the dedup set of a sink, and lineage

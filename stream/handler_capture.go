@@ -52,6 +52,9 @@ func packOutput(i int, o Out, annotation sequencePath) wire.Record {
 	}
 }
 
+// isCapturedDeadLetter reports whether a captured output is for port dead.
+func isCapturedDeadLetter(o wire.Record) bool { return string(o.Body[:o.Path]) == PortDead }
+
 // emitCaptured emits an output that was captured earlier, along with its annotation, the bytes that the handler
 // attached for a downstream merge. No handler may be using the emitter.
 func (e *recordEmitter) emitCaptured(ctx context.Context, r *wire.Record) error {

@@ -1,6 +1,7 @@
 package stream
 
 import (
+	"cmp"
 	"errors"
 	"slices"
 	"strconv"
@@ -64,7 +65,7 @@ type healthTracker struct {
 // recordCall counts one call of the handler. A call is a success if it handled at least one record, or identified one
 // as bad.
 func (h *healthTracker) recordCall(b *Batch) {
-	if b.rejectionReason() != nil || b.wasHalted() { // the handler did not get the batch, or could not finish it
+	if b.rejectionReason() != nil || b.call.skipped || b.wasHalted() { // the handler did not get the batch, or could not finish it
 		return
 	}
 	var failure error
@@ -228,9 +229,11 @@ func (in *Inlet) healthStats() (stats health.Vitals, writing bool) {
 // healthStatus returns the worst health status that any sender has assigned to this node.
 func (in *Inlet) healthStatus() health.Standing { return health.Standing(in.worstStatus.Load()) }
 
-// Probe reports whether the batch is a probe: a test of a node that the senders consider unhealthy. The senders
-// space probes out, so the handler does not need to back off.
-func (b *Batch) Probe() bool { return b.inlet != nil && b.inlet.healthStatus() >= health.Suspect }
+// Probe reports whether the batch is a probe: a test of a node that the senders consider unhealthy, or of a role whose
+// calls have all been failing. Probes are spaced out, so the handler does not need to back off.
+func (b *Batch) Probe() bool {
+	return b.inlet != nil && b.inlet.healthStatus() >= health.Suspect || cmp.Or(b.fullBatch, b).call.probe
+}
 
 // applyHealthStatus applies the status from a STANDING frame.
 func (r *Receiver) applyHealthStatus(s health.Standing) {
@@ -242,6 +245,7 @@ func (r *Receiver) applyHealthStatus(s health.Standing) {
 	if s == health.Ejected {
 		clear(in.failures)
 	}
+	in.dispatchCond.Signal() // The breaker of an unhealthy node no longer blocks the queue.
 	in.mu.Unlock()
 	r.abandonWriteIfEjected()
 }

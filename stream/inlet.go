@@ -12,6 +12,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"weir/internal/breaker"
 	"weir/internal/responsecache"
 	"weir/stream/wire"
 	"weir/topology"
@@ -70,6 +71,9 @@ type InletConfig struct {
 	// Attempts is how often a record may fail before it becomes a dead letter. 0 means AttemptsDefault.
 	Attempts int
 	Backoff  Backoff // delay between attempts; the zero value means none
+	// Breaker configures the circuit breaker of a role that calls a program or an endpoint. If it is nil, each failure
+	// counts against its record.
+	Breaker *breaker.Config
 	// Deadline is how long a handler may go without progress. 0 means forever. Progress is an emitted or acked output,
 	// a nacked record, or a call of Batch.Progress. When the deadline passes, the handler's context is cancelled, and
 	// the records that it has not handled fail.
@@ -131,6 +135,7 @@ type Inlet struct {
 	assembly          *assemblyIntake // nil unless the role is a merge or is ordered
 	pool              handlerPool
 	rate              rateLimiter
+	breaker           *inletBreaker // nil if the role has none; the pointer is constant
 	stealer           workStealer
 	callCost          callCost // measures the calls, to detect a slow role
 	halt              haltState
@@ -180,6 +185,7 @@ func NewInlet(cfg InletConfig) *Inlet {
 	in.claimFence = claimFence{cfg: &in.cfg, newest: make(map[uint64]uint64)}
 	in.keyed = keyedIntake{cfg: &in.cfg, links: in.links, afterFunc: in.afterFuncLocked, wake: func() { in.workCond.Signal(); in.dispatchCond.Signal() }}
 	in.stealer.inlet = in
+	in.breaker = newInletBreaker(in)
 	in.rate = rateLimiter{afterFunc: in.afterFuncLocked, wake: in.dispatchCond.Signal}
 	in.pool = handlerPool{cfg: &in.cfg, meter: &utilizationMeter{updatedAt: time.Now()}}
 	if h, ok := cfg.Handler.(bulkHandler); ok {
@@ -219,6 +225,9 @@ func (in *Inlet) Run(ctx context.Context) error {
 		in.suspectsCond.Broadcast()
 	})
 	defer stop()
+	if in.breaker != nil {
+		ctx = breaker.WithGuard[Record](ctx, in.breaker)
+	}
 	in.mu.Lock()
 	in.stealer.ctx = context.WithValue(ctx, inletContextKey{}, in)
 	for !in.closed {
@@ -428,7 +437,7 @@ func (in *Inlet) Stats() InletStats {
 	return InletStats{
 		Handled: in.pool.handled + in.callCost.replayedRecords, Dead: in.deadLetters.written.Load(), DeadWaiting: len(in.deadLetters.sem),
 		Stuck: in.pool.stuck, Hangs: in.pool.stuck >= in.pool.maxLoops(), Bytes: in.pool.bytes, Hung: stats.Hung,
-		Waits: cmp.Or(in.retryStatus.currentReason(), in.keyed.backoffReason()), Rests: in.rate.throttled && len(in.queue) > 0,
+		Waits: cmp.Or(in.breaker.waitReason(), in.retryStatus.currentReason(), in.keyed.backoffReason()), Rests: in.rate.throttled && len(in.queue) > 0,
 	}
 }
 

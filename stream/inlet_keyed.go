@@ -266,6 +266,8 @@ func (k *keyedIntake) prepareRetry(b *Batch, i int, n wire.Nack) queuedRecord {
 		qr.notBefore = now.Add(nackDelay(n))
 	case n.Code == wire.CodeRetry && b.inlet.healthStatus() == health.Ejected: // a retry that uses no attempt, on a node that is known to be unhealthy
 		qr.notBefore = now.Add(ejectedRetryDelay)
+	case isHeld(n):
+		qr.notBefore = now.Add(nackDelay(n))
 	case n.Code == wire.CodeRetry:
 		b.inlet.mu.Lock()
 		qr.notBefore = now.Add(max(nackDelay(n), k.backoff.nextDelay(now)))

@@ -50,14 +50,14 @@ func (in *Inlet) dispatchOnce(ctx context.Context) {
 //   - The limit that LimitCalls has set on the records in handlers is reached.
 //   - The role is paused, or halted.
 //   - The rate limit is exhausted.
+//   - The breaker allows no call at the moment.
 //   - There is too little memory for large outputs.
 //   - A record that is suspected of crashing nodes is being handled alone.
 //   - A handler that accepts records ahead of time already has enough.
 //   - A sink is waiting for a larger batch.
 func (in *Inlet) isIntakeBlocked() bool {
-	return in.remainingCallQuota() <= 0 || in.paused || in.haltHoldsQueue() || in.rate.throttled || in.mustPauseForLargeOutputs() ||
-		in.keyed.isolation.batch != nil || in.stealer.isSaturated() ||
-		in.linger.active
+	return in.remainingCallQuota() <= 0 || in.paused || in.haltHoldsQueue() || in.rate.throttled || in.breaker.blocksIntake() ||
+		in.mustPauseForLargeOutputs() || in.keyed.isolation.batch != nil || in.stealer.isSaturated() || in.linger.active
 }
 
 // queuedSince reports whether there are records to take, and since when they have been waiting.
@@ -105,6 +105,10 @@ func (in *Inlet) handlerLoop(ctx context.Context) {
 		}
 		if b.call.halted {
 			in.finishBatch(ctx, b, errHalted, 0)
+			continue
+		}
+		if b.call.skipped {
+			in.finishBatch(ctx, b, errSkipped, 0)
 			continue
 		}
 		// A record that is suspected of crashing nodes waits until its sender knows that it was taken. If this node then
@@ -167,6 +171,10 @@ func (in *Inlet) takeBatch(b *Batch) bool {
 	b.reset()
 	now := time.Now()
 	b.maxRecords, b.maxBytes = in.pool.batchLimits(min(in.rate.maxBatch(), in.stealer.maxBatchSize(), max(in.remainingCallQuota(), 1)))
+	probing := in.breaker.takesOnlyProbes()
+	if probing {
+		b.maxRecords = 1
+	}
 	in.intake.fillBatch(b, now)
 	b.intake = in.intake
 	if len(b.Records) > 0 {
@@ -175,7 +183,10 @@ func (in *Inlet) takeBatch(b *Batch) bool {
 		in.pool.bytes += uint64(b.bytes)
 		in.pool.updateMeter(now) // report the role's utilization
 		in.beginCall(b)
-		if !b.call.halted {
+		if probing {
+			in.breaker.offerProbe(b, now)
+		}
+		if !b.call.halted && !b.call.skipped {
 			in.rate.consume(b, now)
 		}
 		in.stealer.onBatchTaken(b, now)
@@ -292,6 +303,7 @@ func (in *Inlet) finishBatch(ctx context.Context, b *Batch, err error, took time
 func (in *Inlet) releaseBatch(b *Batch) {
 	in.pool.busyRecords -= len(b.Records)
 	in.keyed.releaseLanes(b)
+	in.breaker.endProbe(b)
 	if in.keyed.isolation.batch == b {
 		in.keyed.isolation.finish()
 		in.dispatchCond.Signal()

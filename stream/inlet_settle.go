@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"time"
 
+	"weir/internal/breaker"
 	"weir/internal/health"
 	"weir/stream/wire"
 )
@@ -49,6 +50,7 @@ func (in *Inlet) settleBatch(ctx context.Context, b *Batch) (handled int, retryE
 	if ctx.Err() == nil && !b.heldFinalFailure {
 		in.health.recordCall(b)
 	}
+	in.breaker.recordSuccesses(b)
 	acks := ackBatch{slabs: &in.cfg.Budget.slabs}
 	for i, t := range b.trackers {
 		reason := b.emitters[i].nackErr
@@ -61,7 +63,7 @@ func (in *Inlet) settleBatch(ctx context.Context, b *Batch) (handled int, retryE
 		}
 		nacked := reason != nil && !in.handleFailedRecord(ctx, b, i, reason)
 		if nacked {
-			if _, retry := RetryAfter(reason); retry {
+			if _, retry := RetryAfter(reason); retry && !b.call.skipped {
 				retryErr = reason
 			}
 		}
@@ -123,6 +125,7 @@ func (in *Inlet) handleFailedRecord(ctx context.Context, b *Batch, i int, err er
 	var configErr *ConfigError
 	var retry *retryError
 	var poison *poisonError // the data is bad, so a retry cannot help
+	decision := in.breaker.recordFailure(ctx, b, i, err)
 	switch {
 	case ctx.Err() != nil: // the record is redelivered when its link closes
 		return false
@@ -134,6 +137,12 @@ func (in *Inlet) handleFailedRecord(ctx context.Context, b *Batch, i int, err er
 		n.Code, n.Reason = wire.CodeStop, fmt.Sprintf("role %s: %v", in.cfg.Role, err)
 	case in.healthStatus() == health.Ejected && in.cfg.Attempts > 1 && !IsPoison(err): // the node is known to be unhealthy, so do not blame the record
 		n.Code = wire.CodeRetry
+	case decision.Action == breaker.Stop:
+		n.Code, n.Exit, n.Reason = wire.CodeStop, uint64(ExitCode(decision.Reason)), fmt.Sprintf("role %s: %v", in.cfg.Role, decision.Reason)
+	case decision.Action == breaker.Hold:
+		n.Code, n.Exit, n.After = wire.CodeRetry, exitHeld, uint64(decision.Delay/time.Millisecond)
+	case decision.Action == breaker.Count:
+		n.After = uint64(cmp.Or(decision.Delay, in.cfg.Backoff.Pause(rec.Attempt)) / time.Millisecond)
 	case errors.As(err, &retry) && !(retry.usesAttempt && rec.Attempt < in.cfg.Attempts):
 		n.Code, n.After = wire.CodeRetry, uint64(max(retry.after, 0)/time.Millisecond)
 	case (retry != nil || !errors.As(err, &poison)) && rec.Attempt < in.cfg.Attempts:

@@ -28,6 +28,8 @@ import (
 // output journal has for its records.
 type callState struct {
 	halted        bool                  // the role has halted, so the records go back to their senders
+	probe         bool                  // the call tests whether an open breaker can close
+	skipped       bool                  // an open breaker has passed over the record, which goes back to its sender
 	journal       responsecache.Journal // nil if the batch does not use the journal
 	entries       []journalEntry        // one for each record, if journal is set
 	replayed      int                   // records that need no call
@@ -130,9 +132,7 @@ func (b *Batch) journaledChunks() (chunks []journalChunk) {
 // addChunkToJournal stores the outputs for a range of lines of the batch's only record, and reports whether it did.
 // It stores nothing if the call has no journal, or if the outputs include a dead letter. It does not block.
 func (b *Batch) addChunkToJournal(first, lines int, outputs []wire.Record) (added bool) {
-	// A stored output has its port name at the start of Body, and the length of that name in Path.
-	isDeadLetter := func(o wire.Record) bool { return string(o.Body[:o.Path]) == PortDead }
-	if c := &b.call; c.journal != nil && !slices.ContainsFunc(outputs, isDeadLetter) {
+	if c := &b.call; c.journal != nil && !slices.ContainsFunc(outputs, isCapturedDeadLetter) {
 		c.journal.Add(c.entries[0].key, responsecache.Piece{First: first, Lines: lines, Outputs: encodeOutputs(outputs)})
 		return true
 	}

@@ -29,6 +29,9 @@ func nackDelay(n wire.Nack) time.Duration {
 	return time.Duration(min(n.After, uint64(maxRetryAfter/time.Millisecond))) * time.Millisecond // After is in milliseconds
 }
 
+// isHeld reports whether a breaker has chosen the delay of a nack.
+func isHeld(n wire.Nack) bool { return n.Code == wire.CodeRetry && n.Exit == exitHeld && n.After > 0 }
+
 // sharedBackoff is the exponential backoff that all records of an edge share after Retry errors. It doubles at most once
 // per elapsed delay, and not once per record, because many simultaneous rejections usually have one cause. The caller
 // provides the clock.
@@ -115,6 +118,8 @@ func (s *Sender) requeueNacked(n wire.Nack) (stop bool) {
 		o.failed = true
 	case s.health.Standing == health.Ejected: // the peer is unhealthy, so the failure uses no attempt
 		s.edge.health.handleEjectedFailure(&requeued)
+	case isHeld(n):
+		s.edge.plain.scheduleRetry(&requeued, nackDelay(n))
 	case n.Code == wire.CodeRetry:
 		o.cfg.Hooks.Sometimes("a record is to be tried later")
 		s.edge.plain.scheduleRetry(&requeued, max(nackDelay(n), s.edge.backoff.nextDelay(time.Now())))

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"weir/internal/base/wait"
+	"weir/internal/breaker"
 	"weir/internal/chunksize"
 	"weir/stream/wire"
 )
@@ -154,6 +155,10 @@ func (cb *chunkedBatch) waitForChunks(ctx context.Context) error {
 		finished := cb.localChunks == 0 && (cb.err != nil || cb.isComplete())
 		err := cb.err
 		ws.inlet.mu.Unlock()
+		if finished && err == nil && cb.deadChunkErr != nil {
+			guard, _ := breaker.GuardOf[Record](ctx)
+			return guard.Confirm(ctx, &cb.batch.Records[0], cb.deadChunkErr)
+		}
 		if finished {
 			return err
 		}
@@ -181,12 +186,23 @@ func (cb *chunkedBatch) failChunk(chunk *workChunk, err error) {
 // runChunk processes a chunk on this node.
 func (cb *chunkedBatch) runChunk(chunk *workChunk) {
 	ws := cb.stealer
-	outputs, calls, err := ws.runCaptured(context.WithValue(cb.ctx, firstLineContextKey{}, chunk.firstLine), cb.batch.receiver, chunk.inputRecords())
-	if err != nil && cb.ctx.Err() == nil {
-		outputs, err = chunk.classifyFailure(err)
+	block, startedAt := &cb.batch.Records[0], time.Now()
+	outputs, calls, callErr := ws.runCaptured(context.WithValue(cb.ctx, firstLineContextKey{}, chunk.firstLine), cb.batch.receiver, chunk.inputRecords())
+	err := callErr
+	switch {
+	case err == nil && !slices.ContainsFunc(outputs, isCapturedDeadLetter):
+		ws.inlet.breaker.passLines(block, chunk.body, startedAt)
+	case err != nil && cb.ctx.Err() == nil:
+		if outputs, err = chunk.classifyFailure(err); err == nil {
+			guard, _ := breaker.GuardOf[Record](cb.ctx)
+			err = guard.Failed(cb.ctx, block, callErr)
+		}
 	}
 	ws.inlet.mu.Lock()
 	defer ws.inlet.mu.Unlock()
+	if err == nil && callErr != nil {
+		cb.deadChunkErr = callErr
+	}
 	if err == nil {
 		chunk.setResult(outputs, calls)
 	} else {

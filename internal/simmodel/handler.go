@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"weir/internal/base/wait"
+	"weir/internal/breaker"
 	"weir/sim/check"
 	"weir/stream"
 )
@@ -50,6 +51,8 @@ type instrumentedHandler struct {
 	roleInstance
 	inner     stream.Handler
 	isProgram bool // inner runs an external program, and must be called in real time
+	// callsService is set if the role runs a program or calls an endpoint, even if inner is a stub.
+	callsService bool
 }
 
 // Run runs the background work of the inner handler, such as the processes of a long-running program, until ctx is
@@ -66,7 +69,18 @@ func (h *instrumentedHandler) Run(ctx context.Context) error {
 	return context.Cause(ctx)
 }
 
+// CalledService gives the role a breaker if it has one outside the simulator. It implements breaker.Caller.
+func (h *instrumentedHandler) CalledService() (breaker.Service, bool) {
+	return breaker.Service{}, h.callsService
+}
+
 func (h *instrumentedHandler) Handle(ctx context.Context, b *stream.Batch) error {
+	if breaker.IsCheck(ctx) { // A check only tests the scenario's fault, and is not part of the history.
+		if h.faults.Broken() {
+			return errBroken
+		}
+		return nil
+	}
 	// Run the batch under the faults that the scenario currently injects into this role.
 	return h.faults.Work(ctx, func() error {
 		h.countCalls(b.Records) // for the report: is each line a first call, a repeated call, or a hit in the response cache?

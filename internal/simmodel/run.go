@@ -9,6 +9,7 @@ import (
 
 	"weir/internal/assemble"
 	"weir/internal/connector/kinds"
+	"weir/internal/plan"
 	"weir/node"
 	"weir/node/api"
 	"weir/sim/check"
@@ -236,7 +237,10 @@ func (ri roleInstance) wrap(built *node.Role) {
 		// The model rejects the same lines as the real sink.
 		built.Sink = ri.run.pipeline.rejectFunc(ri.role).WrapStub(&modelSink{ri})
 	case built.Handler != nil:
-		built.Handler = &instrumentedHandler{roleInstance: ri, inner: built.Handler, isProgram: impl == implRealProgram}
+		kind := ri.run.pipeline.plan.Kind(ri.role)
+		built.Handler = &instrumentedHandler{
+			roleInstance: ri, inner: built.Handler, isProgram: impl == implRealProgram, callsService: kind == plan.KindProgram || kind == plan.KindEndpoint,
+		}
 	default:
 		ri.observeStatefulRole(built)
 	}

@@ -6,6 +6,7 @@ package post
 import (
 	"errors"
 	"fmt"
+	"math"
 	"net/http"
 	"net/url"
 	"slices"
@@ -99,13 +100,16 @@ func Outcome(resp *http.Response, bodyPrefix []byte, now time.Time) error {
 // rather than a particular record. Some endpoints nevertheless use such a code to reject a single record.
 func IsRefusal(status int) bool { return endpointRejectionHints[status] != "" }
 
-// RetryAfter returns the delay from a response's Retry-After header, or 0 if there is none. The header holds seconds or
-// a date (RFC 9110, section 10.2.3). A date is by the endpoint's clock, so it is compared with the response's Date
-// header if there is one, and with now otherwise.
+// RetryAfter returns the delay from a response's header retry-after-ms or Retry-After, or 0 if there is none. Retry-After
+// holds seconds, which may have a fraction, or a date (RFC 9110, section 10.2.3). A date is by the endpoint's clock, so it
+// is compared with the response's Date header if there is one, and with now otherwise.
 func RetryAfter(resp *http.Response, now time.Time) time.Duration {
+	if delay, ok := parseDelay(resp.Header.Get("Retry-After-Ms"), time.Millisecond); ok {
+		return delay
+	}
 	text := resp.Header.Get("Retry-After")
-	if seconds, err := strconv.ParseUint(text, 10, 32); err == nil {
-		return time.Duration(seconds) * time.Second
+	if delay, ok := parseDelay(text, time.Second); ok {
+		return delay
 	}
 	until, err := http.ParseTime(text)
 	if err != nil {
@@ -115,6 +119,15 @@ func RetryAfter(resp *http.Response, now time.Time) time.Duration {
 		now = sent
 	}
 	return max(until.Sub(now), 0)
+}
+
+// parseDelay parses a decimal number of the given unit, which must fit into 32 bits.
+func parseDelay(text string, unit time.Duration) (time.Duration, bool) {
+	n, err := strconv.ParseFloat(text, 64)
+	if err != nil || strings.Trim(text, "0123456789.") != "" || !(n >= 0 && n <= math.MaxUint32) {
+		return 0, false
+	}
+	return time.Duration(math.Round(n * float64(unit))), true
 }
 
 // SetHeaders copies the headers of a record to a request, each as Weir-Header-NAME. Values are percent-encoded like a

@@ -40,7 +40,7 @@ func TestRetryAfter(t *testing.T) {
 		text, date string
 		want       time.Duration
 	}{
-		{"", "", 0}, {"7", "", 7 * time.Second}, {"-7", "", 0}, {"7.5", "", 0}, {"soon", "", 0}, {"99999999999999999999", "", 0},
+		{"", "", 0}, {"7", "", 7 * time.Second}, {"-7", "", 0}, {"7.5", "", 7500 * time.Millisecond}, {"NaN", "", 0}, {"1e3", "", 0}, {".", "", 0}, {"soon", "", 0}, {"99999999999999999999", "", 0},
 		{"86400", "", 24 * time.Hour}, {"4000000000", "", 4_000_000_000 * time.Second},
 		{"Sun, 22 Nov 2026 08:01:30 GMT", "", 90 * time.Second},
 		{"Sun, 22 Nov 2026 07:00:00 GMT", "", 0},
@@ -51,4 +51,22 @@ func TestRetryAfter(t *testing.T) {
 			t.Errorf("%q at %q: %v, want %v", tc.text, tc.date, got, tc.want)
 		}
 	}
+}
+
+// retry-after-ms is more precise than Retry-After, and therefore wins if it is valid.
+func FuzzRetryAfterInMilliseconds(f *testing.F) {
+	for _, text := range []string{"250", "0.5", "-1", "Inf", "4294967296", ""} {
+		f.Add(text)
+	}
+	delayFor := func(text string) time.Duration {
+		return RetryAfter(&http.Response{Header: http.Header{"Retry-After": {"1"}, "Retry-After-Ms": {text}}}, time.Time{})
+	}
+	if got := delayFor("250"); got != 250*time.Millisecond {
+		f.Errorf("250 ms gives %v", got)
+	}
+	f.Fuzz(func(t *testing.T, text string) {
+		if got := delayFor(text); got < 0 || got > (1<<32)*time.Millisecond {
+			t.Errorf("%q gives %v", text, got)
+		}
+	})
 }

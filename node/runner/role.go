@@ -3,6 +3,7 @@ package runner
 import (
 	"time"
 
+	"weir/internal/breaker"
 	"weir/internal/connector"
 	"weir/internal/fieldprune"
 	"weir/internal/linelimit"
@@ -27,6 +28,9 @@ type Role struct {
 	Attempts int // how often a record may fail before it becomes a dead letter; 0 means 3
 	// Backoff is how long a record waits between two attempts. The zero value means 1.5 s to 10 s.
 	Backoff stream.Backoff
+	// OnOutage says what a Handler that calls a program or an endpoint does while all its calls fail. By default it waits.
+	// OnOutage is set by the assembler.
+	OnOutage breaker.Policy
 	// Pauses is the total retry delay: the time that a record may spend waiting between attempts, across all roles. It
 	// matters for a Tap that cannot reread its input. When its node drains, such a Tap waits this much longer for acks.
 	Pauses time.Duration

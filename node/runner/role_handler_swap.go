@@ -5,6 +5,7 @@ import (
 	"sync"
 
 	"weir/internal/base/fieldpath"
+	"weir/internal/breaker"
 	"weir/internal/responsecache"
 	"weir/stream"
 )
@@ -110,6 +111,11 @@ func (sw *swappableHandler) Waits() string {
 		return h.Waits()
 	}
 	return ""
+}
+
+// CalledService describes what the running handler calls. It implements breaker.Caller.
+func (sw *swappableHandler) CalledService() (breaker.Service, bool) {
+	return breaker.ServiceOf(sw.oldestHandler().Handler)
 }
 
 // ErrLost returns how many stderr lines the running program could not emit. It implements stream.StderrCounter.

@@ -286,8 +286,10 @@ func (h *batchingHandler) handleBlock(ctx context.Context, r *stream.Record, em 
 // letter. If emitSeparately is set, a line may have any number of outputs, which are not joined.
 func (b *bisector) addLineResult(ctx context.Context, line *stream.Record, number int, result *lineResult, emitSeparately bool) error {
 	if b.prog.isPermanentFailure(ctx, result.err, line.Attempt) {
-		b.addDeadLetter(line.Body, number, result.err)
-		return nil
+		return b.failLine(ctx, line.Body, number, result.err)
+	}
+	if result.err == nil {
+		b.passLines(ctx, line.Body)
 	}
 	for stderrLine := range bytes.Lines(result.stderr.text) {
 		b.stderr.add(bytes.TrimSuffix(stderrLine, newline))

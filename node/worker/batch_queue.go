@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"weir/internal/base/wait"
+	"weir/internal/connector/endpoint"
 	"weir/stream"
 )
 
@@ -153,7 +154,7 @@ func linesToBisect(lines []*batchLine) []*batchLine {
 // isBatchWideError reports whether a line's error may have been caused by any line of its batch. That excludes an error
 // that the target attributed to this line, and one that blames no line at all, such as a request to retry later.
 func isBatchWideError(err error) bool {
-	if _, perLine := errors.AsType[singleRecordError](err); perLine || err == nil {
+	if _, perLine := errors.AsType[singleRecordError](err); perLine || err == nil || endpoint.IsOutage(err) {
 		return false
 	}
 	// stream.ExitCode returns 0 only for an unclassified error. Only those and poison errors blame the input.

@@ -26,17 +26,13 @@ type lineRetrier struct {
 	*batchingHandler
 	// madeProgress is set once a line has succeeded or failed permanently.
 	madeProgress bool
-	// sawPermanentFailure is set once a resent line has failed permanently, which shows that the input has bad lines.
-	// Other lines with a deferred error, one that may be the fault of either the line or the target, then skip the requested
-	// delay before their first retry, so that bad lines are found sooner.
-	sawPermanentFailure bool
 }
 
 // awaitWithRetries blocks until every line has its result. Lines that it resends are replaced in the slice.
 func (lr *lineRetrier) awaitWithRetries(ctx context.Context, lines []*batchLine) error {
 	backoff := wait.Backoff{Min: minBackoff, Max: maxBackoff}
 	pending, retries := lines, 0
-	for isFirstTry := true; ; isFirstTry = false {
+	for {
 		if err := awaitLines(ctx, pending); err != nil {
 			return err
 		}
@@ -44,12 +40,9 @@ func (lr *lineRetrier) awaitWithRetries(ctx context.Context, lines []*batchLine)
 		for _, l := range pending {
 			requestedDelay, retry := stream.RetryAfter(l.err)
 			needsRetry = needsRetry || retry
-			if skipDelay := isFirstTry && lr.sawPermanentFailure && stream.IsDeferred(l.err); !skipDelay {
-				delay = max(delay, requestedDelay)
-			}
+			delay = max(delay, requestedDelay)
 			if l.err == nil || lr.isPermanentFailure(ctx, l.err, l.record.Attempt) {
 				lr.madeProgress = true
-				lr.sawPermanentFailure = lr.sawPermanentFailure || !isFirstTry && l.err != nil
 				retries = 0
 				backoff.Reset()
 			}
@@ -80,11 +73,6 @@ func (lr *lineRetrier) replaceRetriable(ctx context.Context, lines []*batchLine)
 		l.number = old.number
 		l.journal = old.journal
 		l.sent = old.sent
-		// An endpoint's client attributes a deferred failure to the line only on the last attempt. Treat the retry as that
-		// attempt, so that a bad line fails permanently instead of being deferred again.
-		if stream.IsDeferred(old.err) {
-			l.record.Attempt = max(l.record.Attempt, lr.attempts)
-		}
 		lines[i] = l
 		fresh = append(fresh, l)
 	}

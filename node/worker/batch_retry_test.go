@@ -10,7 +10,6 @@ import (
 	"testing/synctest"
 	"time"
 
-	"weir/internal/connector/endpoint"
 	"weir/stream"
 )
 
@@ -70,32 +69,4 @@ func TestRecordOfManyBatchesOutlastsARateLimit(t *testing.T) {
 			}
 		})
 	}
-}
-
-// The endpoint client blames a line only on its second failure, and then stops tracking it. Retrying the entire block
-// for each bad line would take 2^n passes.
-func TestRejectedLinesOfABlockAreClassifiedInOnePass(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		const pause = 5 * time.Second
-		p := &httpHandler{cfg: HTTPConfig{Attempts: 3, Capacity: 1, RecordMax: 1 << 10, Batch: &Batch{2, time.Millisecond}}}
-		p.limits = &program{maxOutput: p.cfg.RecordMax + 1, attempts: p.cfg.Attempts}
-		post := func(_ context.Context, q *endpoint.Request) ([]byte, error) {
-			if strings.Contains(string(q.Record.Body), "bad") {
-				return nil, &endpoint.AmbiguousError{Err: errors.New("403 Forbidden"), Pause: pause, Alone: time.Hour}
-			}
-			return q.Record.Body, nil
-		}
-		var err error
-		p.client, err = endpoint.New(endpoint.Config{URL: "http://127.0.0.1", Attempts: 3, Conns: 1, Post: post})
-		if err != nil {
-			t.Fatal(err)
-		}
-		h := p.newBatcher()
-		runBatcher(t, h)
-		began := time.Now()
-		got := handleConcurrently(t, h, makeRecords("bad\na\nb\nbad\nbad\nc"))[0]
-		if want := `"a\nb\nc"dead1:"bad"dead4:"bad"dead5:"bad"`; got != want || time.Since(began) >= 2*pause {
-			t.Errorf("got %s after %v, want %s", got, time.Since(began), want)
-		}
-	})
 }

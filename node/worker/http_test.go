@@ -128,13 +128,12 @@ func TestHTTPStatus(t *testing.T) {
 		var status int
 		_, _ = fmt.Fscan(r.Body, &status)
 		w.Header().Set("Location", "/elsewhere")
-		w.Header().Set("Retry-After", "7")
 		w.WriteHeader(status)
 		fmt.Fprint(w, "because\n of it "+strings.Repeat("x", 1000))
 	})
 	h, ctx := startHTTP(t, HTTPConfig{URL: url + "/?token=secret"})
 	for status, want := range map[int]int{
-		200: 0, 204: 0, 307: 78, 301: 78, 304: 78, 400: 65, 413: 65, 422: 65, 401: 75, 403: 75, 404: 75, 408: 75, 425: 75, 429: 75, 503: 75,
+		200: 0, 204: 0, 307: 78, 301: 78, 304: 78, 400: 65, 413: 65, 422: 65, 401: 1, 403: 1, 404: 1, 408: 75, 425: 75, 429: 75, 503: 75,
 		500: 1, 502: 1, 504: 1,
 	} {
 		var em fakeEmitter

@@ -60,12 +60,15 @@ func (h *lineHandler) handleLineByLine(ctx context.Context, r *stream.Record, em
 		err := responses.collect(ctx, h.processPool, line)
 		switch {
 		case err == nil:
+			joiner.passLines(ctx, line.Body)
 			joiner.stdout.buf = responses.text
 			if err = joiner.appendOutput(ctx); err != nil {
 				return err
 			}
 		case h.isPermanentFailure(ctx, err, r.Attempt):
-			joiner.addDeadLetter(line.Body, n, err)
+			if err = joiner.failLine(ctx, line.Body, n, err); err != nil {
+				return err
+			}
 		default:
 			return err
 		}

@@ -12,6 +12,7 @@ import (
 
 	"weir/internal/base/jsonl"
 	"weir/internal/base/wait"
+	"weir/internal/breaker"
 	"weir/internal/responsecache"
 	"weir/internal/urltemplate"
 	"weir/stream"
@@ -184,6 +185,7 @@ func (h *cachingHandler) Handle(ctx context.Context, b *stream.Batch) error {
 type lineRequest struct {
 	lineResult
 	record      stream.Record
+	calledAt    time.Time    // when the line began to wait for its call; zero after a cache hit
 	number      int          // line number within its block, starting at 1
 	version     *roleVersion // the role version whose cache was searched; nil if nothing is cached
 	releaseSlot func()       // releases the line's call slot; nil if it took none
@@ -304,7 +306,8 @@ func (h *cachingHandler) resolve(ctx context.Context, l *lineRequest) {
 	recordCalls := l.record.Calls
 	l.record.Calls = recordCalls.ForLine()
 	defer func() { recordCalls.Add(l.record.Calls.Take(responsecache.AllCalls)) }()
-	if h.versions == nil {
+	defer h.reportCall(ctx, l)
+	if h.versions == nil || breaker.IsCheck(ctx) {
 		l.err = h.callWithSlot(ctx, l)
 	} else {
 		l.err = h.lookUpOrCall(ctx, l)
@@ -353,6 +356,7 @@ func (h *cachingHandler) lookUpOrCall(ctx context.Context, l *lineRequest) error
 
 // callWithSlot makes the call for a line, once a call slot is free and the rate limit allows it.
 func (h *cachingHandler) callWithSlot(ctx context.Context, l *lineRequest) error {
+	l.calledAt = time.Now()
 	if h.coalescer.canCoalesce(&l.record) {
 		// settled is false if the shared call gave no final result, and the line must be retried alone.
 		settled, err := h.callCoalesced(ctx, l)

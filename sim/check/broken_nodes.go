@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strings"
 
+	"weir/internal/breaker"
 	"weir/internal/health"
 	"weir/topology"
 )
@@ -24,6 +25,9 @@ type brokenNodeTracker struct {
 	receiverLinks map[LifeID]topology.Link
 	// unavoidableFailures holds the EventFailed events on nodes to which some sender had no healthy alternative.
 	unavoidableFailures map[*Event]bool
+	// evidentOutages holds the EventFailed events in which a node fails a record again, after it has failed so many others
+	// that its breaker may no longer blame any.
+	evidentOutages map[*Event]bool
 	// failedRecords lists, by node, the numbers of the distinct records that it has failed since it last broke, in
 	// order.
 	failedRecords map[topology.NodeID][]uint64
@@ -32,7 +36,7 @@ type brokenNodeTracker struct {
 func newBrokenNodeTracker(h *History) *brokenNodeTracker {
 	return &brokenNodeTracker{
 		history: h, activeBreaks: make(map[topology.NodeID]int), senderLinks: make(map[LifeID]topology.Link), unavoidableFailures: make(map[*Event]bool),
-		receiverLinks: make(map[LifeID]topology.Link), failedRecords: make(map[topology.NodeID][]uint64),
+		receiverLinks: make(map[LifeID]topology.Link), failedRecords: make(map[topology.NodeID][]uint64), evidentOutages: make(map[*Event]bool),
 	}
 }
 
@@ -62,6 +66,8 @@ func (b *brokenNodeTracker) observe(e *Event) {
 	case e.Kind == EventFailed: // a handler has failed a record because its node is broken
 		if !slices.Contains(b.failedRecords[e.Node], e.Record) {
 			b.failedRecords[e.Node] = append(b.failedRecords[e.Node], e.Record)
+		} else if len(b.failedRecords[e.Node]) > 2*breaker.MaxIsolatedFailures { // Twice, because the node may serve two roles.
+			b.evidentOutages[e] = true
 		}
 		for _, links := range []map[LifeID]topology.Link{b.senderLinks, b.receiverLinks} {
 			for _, l := range links {

@@ -154,7 +154,7 @@ func (c *attemptChecker) inheritsDeadLetter(deadLetter *Event) bool {
 // dead letter. The following count:
 //
 //   - failures that the workload planned;
-//   - failures on a broken node, but only if no other node could take the record;
+//   - failures on a broken node, but only if no other node could take the record, and the outage was not yet evident;
 //   - attempts that a fault made too slow;
 //   - links that closed while they carried the record, except the first, which only makes the record a suspect.
 func (c *attemptChecker) justifiedAttempts(deadLetter *Event, fate Fate) uint64 {
@@ -172,7 +172,7 @@ func (c *attemptChecker) justifiedAttempts(deadLetter *Event, fate Fate) uint64 
 				failed++
 			}
 		case e.Kind == EventFailed && e.Record == deadLetter.Record && e.Text == deadLetter.Text: // the node is broken
-			if e.N > uint64(fate.Fails) && c.brokenNodes.unavoidableFailures[e] {
+			if e.N > uint64(fate.Fails) && c.brokenNodes.unavoidableFailures[e] && !(fate.Fails == 0 && e.N > 1 && c.brokenNodes.evidentOutages[e]) {
 				failed++
 			}
 		case e.Kind == EventLate && e.Record == deadLetter.Record && e.Text == deadLetter.Text: // the handler was canceled

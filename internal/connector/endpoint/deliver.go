@@ -9,6 +9,7 @@ import (
 	"sync"
 
 	"weir/internal/base/fieldpath"
+	"weir/internal/breaker"
 	"weir/internal/connector"
 	"weir/internal/urltemplate"
 	"weir/node/post"
@@ -16,9 +17,9 @@ import (
 )
 
 const (
-	// maxFailedPartsWithoutSuccess is how many parts of a block (ranges of lines, each sent as one request) may fail before
-	// any has succeeded. Beyond that, the endpoint is assumed to reject everything for now.
-	maxFailedPartsWithoutSuccess = 32
+	// maxFailuresInRow is how many requests may fail in a row before further lines of a batch or a block are not worth
+	// trying, unless the attempt is the last. Bisection takes at most 13 to find one bad line.
+	maxFailuresInRow = 32
 	// maxResultCacheBytes limits the results that a client caches for partly delivered blocks. Evicting them costs
 	// repeated requests.
 	maxResultCacheBytes = 32 << 20
@@ -35,9 +36,8 @@ var newline = []byte{'\n'}
 // are posted separately, down to the lines that are rejected on their own, and those are returned as a
 // stream.PoisonLines error. If the URL has placeholders for record fields, each line is a separate request.
 //
-// Some failures, such as a 404, are ambiguous: either the lines or the endpoint may be at fault. Lines are "blamed" for
-// such a failure, and become dead letters, if other requests succeed or only a few fail. Otherwise they are retried. The
-// blame is "conclusive" unless it rests only on a lack of contrary evidence.
+// A failure may be the fault of the endpoint instead. Each rejected line is therefore reported to the breaker.Guard in ctx,
+// which has the entire block retried if it suspects an outage.
 //
 // If the block must be retried, the results of its finished parts are cached, so that they are not posted again.
 func (c *Client) Deliver(ctx context.Context, r *stream.Record, onResponse func(response []byte) error) error {
@@ -54,11 +54,21 @@ func (c *Client) Deliver(ctx context.Context, r *stream.Record, onResponse func(
 	}
 	d.lines, d.finished = bytes.Split(r.Body, newline), c.results.remove(r.ID)
 	d.journal = stream.PartsOf(ctx, r) // this record's entries in the output journal; nil if there is no journal
+	d.guard, _ = breaker.GuardOf[stream.Record](ctx)
+	if g, ok := d.guard.(*sinkGuard); ok {
+		g.delivery = &d
+	}
 	var err error
 	if c.url.HasFields() {
 		err = d.postEachLine(ctx)
 	} else {
 		err = d.postBlock(ctx)
+	}
+	if stream.IsPoison(err) {
+		err = cmp.Or(d.guard.Confirm(ctx, r, err), breaker.Mark(err, breaker.Final))
+	}
+	if err != nil && !stream.IsPoison(err) {
+		d.finished.dropUnprovenFailures()
 	}
 	if err != nil && !stream.IsPoison(err) {
 		c.results.put(r.ID, d.finished)
@@ -92,11 +102,27 @@ func RejectFunc(url string) connector.RejectFunc {
 }
 
 // DeliverBatch posts a record that the caller has assembled from the given number of lines, and returns the response
-// body. The caller bisects a failed batch itself. Blame is therefore assigned only to single lines, and an
-// *AmbiguousError for several lines becomes a plain error.
+// body. The caller bisects a failed batch itself, unless IsOutage says that this would be useless.
 func (c *Client) DeliverBatch(ctx context.Context, r *stream.Record, lines int) ([]byte, error) {
-	d := deliveryAttempt{Client: c, record: r, isLastAttempt: r.Attempt >= c.cfg.Attempts, isBatch: lines > 1}
-	return d.post(ctx, r.Body, "")
+	d := deliveryAttempt{Client: c, record: r}
+	response, err := d.post(ctx, r.Body, "")
+	class, _ := breaker.Classify(err)
+	if err != nil && lines > 1 && class <= breaker.Unavailable && r.Attempt < c.cfg.Attempts && c.gate.failuresInRow() > maxFailuresInRow {
+		err = outageError(err.Error())
+	}
+	return response, err
+}
+
+// An outageError is the failure of a batch at an endpoint that has failed many requests in a row. Each line uses an attempt,
+// and is then sent alone, when the role's breaker allows it.
+type outageError string
+
+func (e outageError) Error() string { return string(e) }
+
+// IsOutage reports whether an error of DeliverBatch is more likely the endpoint's fault than that of any line.
+func IsOutage(err error) bool {
+	_, ok := errors.AsType[outageError](err)
+	return ok
 }
 
 // A deliveryAttempt is one attempt to deliver one record. It may involve many requests.
@@ -105,17 +131,12 @@ type deliveryAttempt struct {
 	record        *stream.Record
 	onResponse    func([]byte) error
 	isLastAttempt bool
-	isBatch       bool // The record is a DeliverBatch of several lines.
 	lines         [][]byte
 	finished      *blockResults // the parts that need not be posted again
 	requestCount  int
 
 	journal *stream.Parts // stores responses so that they survive a restart of this process
-
-	// firstBlamed is the first part of the block that was blamed for an ambiguous failure, that is, for one such as a 404
-	// that could also be the endpoint's fault. Once it is set, further ambiguous failures are blamed immediately, so that
-	// bisection does not wait again at each level.
-	firstBlamed *blamedError
+	guard   breaker.Guard[stream.Record]
 }
 
 // post sends one request. part identifies the range of lines in body, and is "" for the entire record. The role's rate
@@ -130,25 +151,18 @@ func (d *deliveryAttempt) post(ctx context.Context, body []byte, part string) ([
 			return nil, err
 		}
 	}
-	// d.blame compares the outcomes of all requests. Its Finish method decides whether to blame an ambiguous failure on
-	// the lines.
-	tracked := d.blame.Start(d.record.ID, part)
-	isRetry := tracked.isRetry || d.record.Attempt > 1 && d.requestCount == 1
+	admitted, err := d.gate.admit(ctx, requestKey{d.record.ID, part})
+	if err != nil {
+		return nil, err
+	}
+	isRetry := admitted.hasFailed || d.record.Attempt > 1 && d.requestCount == 1
 	response, err := d.cfg.Post(ctx, &Request{Record: d.record, Part: part, body: body, url: u, isRetry: isRetry})
-	_, ambiguous := err.(*AmbiguousError)
-	switch {
-	case err != nil && ctx.Err() != nil:
+	if err != nil && ctx.Err() != nil {
 		err = context.Cause(ctx)
-	case ambiguous && d.isBatch:
-		err = errors.New(err.Error())
-	case ambiguous && d.firstBlamed != nil:
-		err = stream.Poison(&blamedError{errors.New(err.Error()), d.firstBlamed.conclusive})
-	// weir classifies errors by exit code, so an error without one is unclassified. On a block's last attempt, blame it on
-	// these lines, conclusively.
-	case err != nil && stream.ExitCode(err) == 0 && d.isLastAttempt && d.lines != nil:
-		err = stream.Poison(&blamedError{err, true})
-	default:
-		err = d.blame.Finish(tracked, d.isLastAttempt, err)
+	}
+	// With a single attempt, a request that the endpoint may have processed is not sent again.
+	if wasQueued := d.gate.finish(admitted, err, d.cfg.Timeout); wasQueued && d.cfg.Attempts > 1 {
+		err = stream.Retry(0, fmt.Errorf("%w, so fewer requests are sent at a time than capacity allows", err))
 	}
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w", d.name, err)
@@ -172,7 +186,20 @@ func (d *deliveryAttempt) postPart(ctx context.Context, lo, hi int) ([]byte, err
 	if outs, found := d.journal.Find(lo, hi-lo); found && len(outs) == 1 {
 		return outs[0].Body, nil
 	}
-	res.response, res.err = d.post(ctx, bytes.Join(d.lines[lo:hi], newline), part)
+	body := bytes.Join(d.lines[lo:hi], newline)
+	res.response, res.err = d.post(ctx, body, part)
+	class, _ := breaker.Classify(res.err)
+	switch {
+	case res.err == nil && part != "":
+		d.guard.Passed(d.record, body)
+	case res.err != nil && class <= breaker.Unavailable && d.isLastAttempt: // No retry will follow, so look for the bad lines.
+		res.err = breaker.Mark(stream.Poison(res.err), class)
+	}
+	if res.isLine = hi-lo == 1; res.isLine && stream.IsPoison(res.err) {
+		if err := d.guard.Failed(ctx, d.record, res.err); err != nil {
+			return nil, err
+		}
+	}
 	// The role's statistics (record.Calls) count the calls that are made more than once. Without a journal, this response
 	// survives only in this client's cache, so a retry of the block will count the request as repeated.
 	res.countedAsRepeated = d.url.HasFields() && res.err == nil && d.journal == nil && !d.record.Calls.Redelivered()
@@ -186,37 +213,17 @@ func (d *deliveryAttempt) postPart(ctx context.Context, lo, hi int) ([]byte, err
 // postBlock posts the whole block, and bisects it as far as needed for the endpoint to accept the parts.
 func (d *deliveryAttempt) postBlock(ctx context.Context) error {
 	var rejected post.Refused
-	var firstBlamedErr error // the error that wraps d.firstBlamed
-	failures, anyAccepted := 0, false
 	// Sift calls the function for a range of lines, at first for all of them. It bisects each range that is rejected, and
 	// collects the bad lines in rejected. Its arguments 0 and nil mean that the lines start the block and are untried.
 	err := rejected.Sift(d.lines, 0, nil, func(lo, hi int) error {
 		response, err := d.postPart(ctx, lo, hi)
-		if err == nil {
-			anyAccepted = true
-			return d.onResponse(response)
+		if err != nil {
+			return err
 		}
-		if blamed, ok := errors.AsType[*blamedError](err); ok {
-			d.firstBlamed, firstBlamedErr = cmp.Or(d.firstBlamed, blamed), cmp.Or(firstBlamedErr, err)
-			if failures++; failures > maxFailedPartsWithoutSuccess && !anyAccepted {
-				return errAllPartsFailed
-			}
-		}
-		return err
+		return d.onResponse(response)
 	})
-	switch allFailed := errors.Is(err, errAllPartsFailed); {
-	case (allFailed || err == nil) && !anyAccepted && d.firstBlamed != nil && !d.firstBlamed.conclusive && len(d.lines) > maxIsolatedFailures:
-		// More than maxIsolatedFailures rejected lines without any success suggest that the endpoint is at fault. Discard the
-		// results, and use Defer to retry later without using up an attempt.
-		d.finished = newBlockResults()
-		return stream.Defer(isolatedRejectionDelay, errors.New(firstBlamedErr.Error()))
-	case allFailed:
-		return firstBlamedErr
-	}
 	return cmp.Or(err, rejected.Err())
 }
-
-var errAllPartsFailed = errors.New("each part of the block fails")
 
 // postEachLine sends one request per line. A line that must be retried does not keep later lines from being posted,
 // unless the endpoint is ordered or the error affects all requests.
@@ -235,7 +242,8 @@ func (d *deliveryAttempt) postEachLine(ctx context.Context) error {
 			}
 			return d.onResponse(response)
 		})
-		if err != nil && (d.cfg.Ordered || ctx.Err() != nil || stream.ExitCode(err) != 0 && !stream.IsDeferred(err)) {
+		affectsAll := stream.ExitCode(err) != 0 && !stream.IsDeferred(err) || d.gate.failuresInRow() > maxFailuresInRow
+		if err != nil && (d.cfg.Ordered || ctx.Err() != nil || affectsAll) {
 			return err
 		}
 		retryErr = cmp.Or(retryErr, err)
@@ -247,6 +255,7 @@ func (d *deliveryAttempt) postEachLine(ctx context.Context) error {
 type partResult struct {
 	response []byte
 	err      error
+	isLine   bool // the request had a single line
 	// countedAsRepeated is set if a retry of the block counts this request as a repeated call in the role's statistics,
 	// because the retry may run on another node. A retry that finds this result in the cache corrects the count.
 	countedAsRepeated bool
@@ -265,6 +274,21 @@ func (rs *blockResults) add(part string, r partResult) {
 	if size := len(r.response) + resultOverheadBytes; (r.err == nil || stream.IsPoison(r.err)) && rs.bytes+size <= maxResultCacheBytes {
 		rs.byPart[part] = r
 		rs.bytes += size
+	}
+}
+
+// dropUnprovenFailures prepares the results for a retry of the block, by removing the failures that an outage may have
+// caused. Once a part has succeeded, the failures of larger parts remain, because posting those again would repeat it.
+func (rs *blockResults) dropUnprovenFailures() {
+	anySucceeded := false
+	for _, r := range rs.byPart {
+		anySucceeded = anySucceeded || r.err == nil
+	}
+	for part, r := range rs.byPart {
+		if class, _ := breaker.Classify(r.err); r.err != nil && class != breaker.Final && (r.isLine || !anySucceeded) {
+			delete(rs.byPart, part)
+			rs.bytes -= resultOverheadBytes
+		}
 	}
 }
 

@@ -1,10 +1,10 @@
 // Package endpoint delivers records to an HTTP endpoint, for both http roles and http sinks. It sends the requests,
-// and splits a rejected block in halves until it has found the bad lines. It also decides whether a failure is the
-// fault of the record or of the endpoint.
+// and splits a rejected block in halves until it has found the bad lines. It also keeps the requests within what
+// the endpoint can take.
 //
 // Client.Deliver passes a record, or a range of its lines, to the caller's function Config.Post. That function sends it
-// with Client.Do, and turns a failed response into an error with Client.ClassifyResponse. The client's BlameTracker then
-// decides whose fault the error is.
+// with Client.Do, and turns a failed response into an error with Client.ClassifyResponse. The breaker of the role or of the sink
+// then decides whose fault the error is.
 //
 // The package never sleeps to retry a failure: a record that must be retried goes back to package stream. It starts no
 // goroutines.
@@ -62,7 +62,7 @@ type Client struct {
 	statusPolicy StatusPolicy
 	pooled       *http.Transport // reuses connections
 	unpooled     *http.Transport // opens a new connection for each request
-	blame        BlameTracker    // decides whether a failure is the fault of the record or of the endpoint
+	gate         requestGate     // adapts the rate and the concurrency of requests to the endpoint
 	results      resultCache     // the results of partly delivered blocks, so that a retry does not post their lines again
 }
 
@@ -82,6 +82,7 @@ func New(cfg Config) (*Client, error) {
 		}
 	}
 	c := &Client{cfg: cfg, url: t, name: strings.ToLower(cfg.Method) + " " + t.Origin(), pooled: NewTransport(cfg.Timeout)}
+	c.gate.init(cfg.Conns)
 	c.statusPolicy = StatusPolicy{cfg.Dead, cfg.Retry, urltemplate.CollectSecrets(cfg.URL, slices.Collect(maps.Values(cfg.Header))...)}
 	c.pooled.MaxConnsPerHost, c.pooled.MaxIdleConns, c.pooled.MaxIdleConnsPerHost = cfg.Conns, cfg.Conns, cfg.Conns
 	c.pooled.Proxy = proxyWithoutResend

@@ -7,19 +7,19 @@ import (
 	"strings"
 	"time"
 
+	"weir/internal/breaker"
 	"weir/internal/urltemplate"
 	"weir/node/post"
 	"weir/stream"
 )
 
-const (
-	// maxErrorBodyBytes is how much of an error response is read and searched for secrets. It exceeds the amount that
-	// is shown, so that truncation cannot cut a secret in two and leave its first half visible.
-	maxErrorBodyBytes = 4 << 10
-	// isolatedRejectionDelay is how long a record must keep being rejected before the record, and not the endpoint, is held
-	// to be at fault. It applies if only a few records are being rejected, and no later request has succeeded.
-	isolatedRejectionDelay = 8 * time.Second
-)
+// maxErrorBodyBytes is how much of an error response is read and searched for secrets. It exceeds the amount that is shown,
+// so that truncation cannot cut a secret in two and leave its first half visible.
+const maxErrorBodyBytes = 4 << 10
+
+// outageStatuses are the statuses with which a gateway reports that its server is down, or a service that it is overloaded.
+// Those above 520 are in no standard, but widely used.
+var outageStatuses = []int{http.StatusBadGateway, 521, 522, 523, 529, 530}
 
 // A StatusPolicy maps an endpoint's HTTP responses to errors that tell package stream whether to retry a record or make
 // it a dead letter.
@@ -31,8 +31,8 @@ type StatusPolicy struct {
 }
 
 // Classify returns nil for a 2xx response. Otherwise it returns an error, with secrets redacted, whose type says whether
-// to retry the record, make it a dead letter, or stop the run. A rejection that could be the fault of either the endpoint
-// or the record, such as a 404, is an *AmbiguousError.
+// to retry the record, make it a dead letter, or stop the run. The error also has a breaker.Class, and
+// carries the response's Retry-After.
 func (p StatusPolicy) Classify(resp *http.Response, body []byte) error {
 	if resp.StatusCode/100 == 2 {
 		return nil
@@ -44,18 +44,25 @@ func (p StatusPolicy) Classify(resp *http.Response, body []byte) error {
 	if words := strings.Fields(strings.ToValidUTF8(text, "?")); len(words) > 0 {
 		message += ": " + strings.Join(words, " ")
 	}
-	switch {
-	case slices.Contains(p.Dead, resp.StatusCode):
-		return stream.Poison(errors.New(message))
-	case slices.Contains(p.Retry, resp.StatusCode):
-		return stream.Defer(post.RetryAfter(resp, time.Now()), errors.New(message)) // Only this record waits; the others proceed.
-	}
+	status, pause := resp.StatusCode, post.RetryAfter(resp, time.Now())
 	// Outcome applies the defaults: a retry for statuses such as 429 and 503, and a dead letter for most other 4xx.
 	err := post.Outcome(redacted, []byte(text), time.Now())
-	// A refusal is a status such as 401 or 404, which usually concerns the URL or the client rather than the record. Pause
-	// is the delay before the next try, and Alone the delay after which an isolated failure is blamed on the record.
-	if after, _ := stream.RetryAfter(err); post.IsRefusal(resp.StatusCode) {
-		return &AmbiguousError{Err: errors.New(err.Error()), Pause: after, Alone: isolatedRejectionDelay}
+	class, _ := breaker.Classify(err)
+	switch {
+	case slices.Contains(p.Dead, status):
+		err, class = stream.Poison(errors.New(message)), breaker.Final
+	case slices.Contains(p.Retry, status):
+		err, class = stream.Defer(pause, errors.New(message)), breaker.Transient // Only this record waits; the others proceed.
+	case status < 400:
+	case post.IsRefusal(status) && pause == 0: // A status such as 401 or 404 usually concerns the URL or the client.
+		err, class = errors.New(err.Error()), breaker.Denied
+	case (class != breaker.Transient || post.IsRefusal(status)) && pause > 0, slices.Contains(outageStatuses, status):
+		err, class = errors.New(err.Error()), breaker.Unavailable
+	case stream.IsPoison(err):
+		class = breaker.Rejected
 	}
-	return err
+	if class == breaker.Transient && (pause > 0 || status == http.StatusTooManyRequests) {
+		class = breaker.Throttled
+	}
+	return breaker.MarkWithPause(err, class, pause)
 }

@@ -168,7 +168,7 @@ var SinkKind = connector.Sink[*Endpoint]{
 	Open: func(e *Endpoint, env connector.SinkEnv) (stream.Sink, error) {
 		return NewSink(SinkConfig{
 			URL: string(e.URL), Header: e.Headers(), Timeout: e.Timeout, Method: e.Method, Dead: e.Dead, Retry: e.Retry,
-			Ordered: env.Ordered, Attempts: env.Attempts,
+			Ordered: env.Ordered, Attempts: env.Attempts, StopsWhenStalled: env.StopsWhenStalled,
 		})
 	},
 }

@@ -34,6 +34,8 @@ type SinkConfig struct {
 	// Attempts is the role's number of attempts. If a failure may be the fault of either the endpoint or the record, the
 	// record gets all its attempts before it is blamed, that is, held to be at fault. With 0, it can be blamed at any attempt.
 	Attempts int
+	// StopsWhenStalled stops the run once all requests have failed for 5 minutes, or for 30 s if none has ever succeeded.
+	StopsWhenStalled bool
 }
 
 const (
@@ -48,12 +50,6 @@ const (
 	// maxCachedOutcomes is how many records of partly failed Writes are remembered: two of the largest batches, which
 	// have 4096 records. Eviction costs repeated requests, which the idempotency key makes harmless.
 	maxCachedOutcomes = 8192
-	// minBlameDelay is how long a record is retried after an ambiguous failure, one that may be the fault of either the
-	// endpoint or the record, even though the endpoint accepts other records. Only then is the record blamed, so that it may
-	// become a dead letter. The delay should outlast a brief failure of one of several servers behind the same address.
-	minBlameDelay = 10 * time.Second
-	// ambiguousRetryDelay is the minimum delay between the retries of such a record once its attempts are used up.
-	ambiguousRetryDelay = time.Second
 )
 
 // NewSink returns a sink that posts each record to an endpoint, up to 16 concurrently. A block of lines is one request
@@ -61,16 +57,15 @@ const (
 // that is delivered twice is posted twice with the same key.
 //
 // A 2xx response acks the record. Whether the record is durable by then is up to the endpoint. The sink retries if it
-// cannot connect, or if the response calls for a retry (see post.Outcome), and it honors Retry-After. Any other 4xx is
-// a stream.Poison. A redirect, which would lose the body, and an untrusted certificate are a *stream.ConfigError.
+// cannot connect, or if the response calls for a retry (see post.Outcome), and it honors Retry-After.
+// A redirect, which would lose the body, and an untrusted certificate are a *stream.ConfigError.
 // Errors never show a header, or the user, password, path or query of the URL.
 //
 // A block that is rejected or too large (413) is bisected, down to single lines. Only the lines that are rejected on
 // their own become dead letters. The idempotency key of a part ends with its range of lines, as in -0-499.
 //
-// A response such as 404 or 500, or no response at all, may be the fault of either the endpoint or the record. That
-// record then waits while others proceed. It is blamed if the endpoint accepts the others, and in the case of a 5xx
-// after 5 minutes regardless.
+// A response such as 400, 404 or 500, or no response at all, may be the fault of either the endpoint or the record. The
+// sink has a circuit breaker, which makes the record a dead letter only if the endpoint accepts others, or if few fail.
 func NewSink(cfg SinkConfig) (stream.Sink, error) {
 	cfg.Timeout = cmp.Or(cfg.Timeout, store.ResponseTimeout)
 	s := &sink{cfg: cfg, outcomes: make(map[stream.ID]cachedOutcome)}
@@ -82,6 +77,7 @@ func NewSink(cfg SinkConfig) (stream.Sink, error) {
 	if err != nil {
 		return nil, err
 	}
+	s.breaker = endpoint.NewSinkBreaker(cfg.StopsWhenStalled)
 	return s, nil
 }
 
@@ -89,6 +85,7 @@ type sink struct {
 	store.NoDedup // The sink stores no dedup set, and relies on the idempotency key instead.
 	cfg           SinkConfig
 	client        *endpoint.Client
+	breaker       *endpoint.SinkBreaker
 	outcomes      map[stream.ID]cachedOutcome // for the records of failed Writes
 }
 
@@ -145,11 +142,14 @@ func (s *sink) postAll(ctx context.Context, records []stream.Record) []error {
 			continue
 		}
 		results[i] = errNotTried
+		if s.breaker.IsOpen() {
+			_ = g.Wait() // An open breaker takes the records one at a time.
+		}
 		g.Go(func() error {
 			if stopPosting.Load() || ctx.Err() != nil {
 				return nil
 			}
-			results[i] = s.client.Deliver(ctx, &records[i], func([]byte) error { return nil })
+			results[i] = s.breaker.Deliver(ctx, s.client, &records[i], i < len(records)-1 && !s.cfg.Ordered)
 			if results[i] != nil && (s.cfg.Ordered || !isRecordSpecific(results[i])) {
 				stopPosting.Store(true)
 			}
@@ -193,22 +193,13 @@ func (s *sink) post(ctx context.Context, q *endpoint.Request) ([]byte, error) {
 	case !connected:
 		return nil, stream.Retry(0, store.NetworkCause(err))
 	default:
-		// No response arrived. Pause is the delay before the next try. The record is blamed after the delay Proven if the
-		// endpoint accepts later requests, or after the delay Alone if only a few records fail. Stands means that no further
-		// records are tried while many are failing.
-		return nil, &endpoint.AmbiguousError{Err: store.NetworkCause(err), Pause: ambiguousRetryDelay,
-			Proven: minBlameDelay, Alone: store.RetryTimeout, Stands: true}
+		return nil, store.NetworkCause(err)
 	}
 	defer resp.Body.Close()
 	discardTimer := time.AfterFunc(discardTimeout, cancel)
 	defer discardTimer.Stop()
 	err = s.client.ClassifyResponse(resp)
 	_, _ = io.CopyN(io.Discard, resp.Body, maxDiscardBytes)
-	// An error without an exit code, such as a 500, may be the fault of either side. Ever is the delay after which the
-	// record is blamed even if nothing shows that the endpoint works.
-	if err != nil && stream.ExitCode(err) == 0 {
-		err = &endpoint.AmbiguousError{Err: err, Pause: ambiguousRetryDelay, Proven: minBlameDelay, Alone: store.RetryTimeout, Ever: store.RetryTimeout}
-	}
 	return nil, err
 }
 

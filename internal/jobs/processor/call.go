@@ -17,6 +17,7 @@ import (
 	"weir/consensus"
 	"weir/internal/base/jsonl"
 	"weir/internal/base/wait"
+	"weir/internal/breaker"
 	"weir/internal/connector/endpoint"
 	"weir/internal/jobs"
 	"weir/internal/urltemplate"
@@ -71,19 +72,24 @@ var (
 //  2. sends the record to it with POST /process;
 //  3. emits the data in the response or, after status 202, the data that later arrives with POST /complete.
 func (ps *Processors) Handler(p topology.Pipeline, r topology.Role) stream.Handler {
-	var classifier endpoint.BlameTracker // distinguishes bad records from a processor that fails for all records
-	return stream.Each(func(ctx context.Context, rec stream.Record, em stream.Emitter) error {
-		request := classifier.Start(rec.ID, "") // "": the request covers the entire record
+	return processorHandler{stream.Each(func(ctx context.Context, rec stream.Record, em stream.Emitter) error {
 		data, err := ps.callProcessor(ctx, p.Name, r.Processor, &rec)
 		if errors.Is(err, errActionEnded) {
 			return nil
 		}
-		// Finish decides whether an error uses up one of the record's attempts. Its second argument marks the last attempt.
-		if err = classifier.Finish(request, rec.Attempt >= stream.AttemptsDefault, err); err != nil {
+		if err != nil {
 			return err
 		}
 		return em.Emit(ctx, stream.Out{Body: data, Header: rec.Header})
-	})
+	})}
+}
+
+// processorHandler is a handler whose role has a breaker, which tells bad records from a processor that fails all of them.
+type processorHandler struct{ stream.Handler }
+
+// CalledService implements breaker.Caller.
+func (processorHandler) CalledService() (breaker.Service, bool) {
+	return breaker.Service{IsEndpoint: true}, true
 }
 
 // callProcessor has a processor of the given name process a record, and returns the resulting data. It updates the

@@ -39,11 +39,6 @@ func mockError(r pipefile.Role, m Mock) error {
 	resp := &http.Response{StatusCode: status, Status: fmt.Sprint(status, " ", http.StatusText(status))}
 	// Dead and Retry list the statuses for which the role stores a dead letter, or retries the call.
 	err := endpoint.StatusPolicy{Dead: r.HTTP.Dead, Retry: r.HTTP.Retry}.Classify(resp, nil)
-	// The response could be the fault of the record or of the server. Treat it as a real run does while other records
-	// succeed.
-	if ambiguous, ok := errors.AsType[*endpoint.AmbiguousError](err); ok {
-		return ambiguous.Err
-	}
 	if _, isRetry := stream.RetryAfter(err); isRetry {
 		return stream.Retry(time.Millisecond, errors.New(resp.Status))
 	}

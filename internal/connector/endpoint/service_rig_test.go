@@ -1,0 +1,268 @@
+package endpoint_test
+
+import (
+	"bytes"
+	"context"
+	"fmt"
+	"io"
+	"net"
+	"net/http"
+	"strconv"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"weir/internal/base/wait"
+	"weir/internal/breaker"
+	httpconnector "weir/internal/connector/http"
+	"weir/node/worker"
+	"weir/stream"
+	"weir/topology"
+)
+
+const (
+	rigCapacity = 16
+	rigTimeout  = 3 * time.Second
+	// hang, in place of a status, means that the service never responds.
+	hang = -1
+)
+
+// A service is an HTTP endpoint whose behavior changes over time. Each line of a request is a number.
+type service struct {
+	latency    time.Duration
+	bad        map[int]int // the status for each bad line
+	perSecond  int         // the limit on requests in each second; 0 means none
+	isSerial   bool        // requests wait in a queue, and are served one at a time
+	outage     outage
+	retryAfter string // the header of the responses during the outage
+
+	mu             sync.Mutex
+	served         map[int]int // how often each line was accepted
+	requests       int
+	rateLimited    int
+	outageRequests int
+	outageEnd      time.Time
+	window         map[int64]int // requests by second
+	busyUntil      time.Time
+}
+
+// An outage starts once a number of lines have been accepted.
+type outage struct {
+	afterLines int
+	lasts      time.Duration
+	status     int
+}
+
+// respond decides on the status of a request, and how long it takes.
+func (s *service) respond(lines []int) (status int, delay time.Duration) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	now := time.Now()
+	s.requests++
+	if s.outageEnd.IsZero() && len(s.served) >= s.outage.afterLines {
+		s.outageEnd = now.Add(s.outage.lasts)
+	}
+	if now.Before(s.outageEnd) {
+		s.outageRequests++
+		return s.outage.status, time.Millisecond
+	}
+	if s.window[now.Unix()]++; s.perSecond > 0 && s.window[now.Unix()] > s.perSecond {
+		s.rateLimited++
+		return http.StatusTooManyRequests, time.Millisecond
+	}
+	for _, n := range lines {
+		if s.bad[n] != 0 {
+			return s.bad[n], time.Millisecond
+		}
+	}
+	if delay = s.latency; s.isSerial {
+		if delay += max(s.busyUntil.Sub(now), 0); delay >= rigTimeout {
+			return hang, 0
+		}
+		s.busyUntil = now.Add(delay)
+	}
+	for _, n := range lines {
+		s.served[n]++
+	}
+	return http.StatusOK, delay
+}
+
+func (s *service) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+	body, _ := io.ReadAll(r.Body)
+	status, delay := s.respond(numbersOf(body))
+	if status == hang {
+		delay = time.Hour
+	}
+	if wait.Sleep(r.Context(), delay) != nil {
+		return
+	}
+	if s.retryAfter != "" && status == s.outage.status {
+		w.Header().Set("Retry-After", s.retryAfter)
+	}
+	w.WriteHeader(status)
+}
+
+func numbersOf(body []byte) (numbers []int) {
+	for _, field := range strings.Fields(string(body)) {
+		n, _ := strconv.Atoi(field)
+		numbers = append(numbers, n)
+	}
+	return numbers
+}
+
+// pipeListener is a net.Listener without a network.
+type pipeListener struct {
+	ctx   context.Context
+	conns chan net.Conn
+}
+
+func (l pipeListener) Accept() (net.Conn, error) {
+	select {
+	case c := <-l.conns:
+		return c, nil
+	case <-l.ctx.Done():
+		return nil, net.ErrClosed
+	}
+}
+func (pipeListener) Close() error   { return nil }
+func (pipeListener) Addr() net.Addr { return new(net.TCPAddr) }
+
+func (l pipeListener) dial(context.Context, string, string) (net.Conn, error) {
+	client, server := net.Pipe()
+	select {
+	case l.conns <- server:
+		return client, nil
+	case <-l.ctx.Done():
+		return nil, net.ErrClosed
+	}
+}
+
+// numberReader reads the numbers from 0 as lines.
+type numberReader struct{ next, end, perRecord int }
+
+func (r *numberReader) Next(context.Context) (stream.Out, stream.Position, error) {
+	if r.next == r.end {
+		return stream.Out{}, nil, io.EOF
+	}
+	var body []byte
+	for last := min(r.next+r.perRecord, r.end); r.next < last; r.next++ {
+		body = fmt.Appendln(body, r.next)
+	}
+	return stream.Out{Body: bytes.TrimSpace(body)}, body, nil
+}
+func (*numberReader) Done(stream.Position, error) {}
+func (*numberReader) Close() error                { return nil }
+
+// A client is a way to call the service.
+type client struct {
+	name           string
+	linesPerRecord int
+	isSink         bool
+	isKeyed        bool
+	batch          *worker.Batch
+}
+
+var clients = []client{
+	{name: "role", linesPerRecord: 1},
+	{name: "keyed role", linesPerRecord: 1, isKeyed: true},
+	{name: "role with blocks", linesPerRecord: 40},
+	{name: "role with batches", linesPerRecord: 1, batch: &worker.Batch{Lines: 4, Wait: 10 * time.Millisecond}},
+	{name: "sink", linesPerRecord: 1, isSink: true},
+	{name: "sink with blocks", linesPerRecord: 40, isSink: true},
+}
+
+func (c client) inletConfig(t *testing.T) stream.InletConfig {
+	const url = "http://127.0.0.1:1" // never dialed
+	cfg := stream.InletConfig{Role: "work", Capacity: rigCapacity, Backoff: stream.Backoff{}.OrDefault(), Serial: c.isSink}
+	if c.isSink {
+		sink, err := httpconnector.NewSink(httpconnector.SinkConfig{URL: url, Timeout: rigTimeout, Attempts: 3, StopsWhenStalled: true})
+		if err != nil {
+			t.Fatal(err)
+		}
+		cfg.Handler = stream.NewSinkHandler(stream.SinkHandlerConfig{Sink: sink})
+		return cfg
+	}
+	var err error
+	if cfg.Handler, err = worker.HTTP(worker.HTTPConfig{URL: url, Timeout: rigTimeout, Capacity: rigCapacity, Batch: c.batch}); err != nil {
+		t.Fatal(err)
+	}
+	called, _ := breaker.ServiceOf(cfg.Handler)
+	cfg.Breaker = &breaker.Config{Policy: breaker.StopWhenStalled, Service: called}
+	return cfg
+}
+
+// runResult is the outcome of a run against a service.
+type runResult struct {
+	took    time.Duration
+	dead    map[int]bool
+	stopped string // why the run stopped early
+}
+
+// run sends a number of lines to the service. It must be called in a synctest bubble.
+func (c client) run(t *testing.T, s *service, lines int) runResult {
+	s.served, s.window = make(map[int]int), make(map[int64]int)
+	ctx, stop := context.WithCancel(t.Context())
+	var group sync.WaitGroup
+	listener, server := pipeListener{ctx, make(chan net.Conn)}, &http.Server{Handler: s}
+	group.Go(func() { _ = server.Serve(listener) })
+	original := http.DefaultTransport // the template for the transports of a client
+	http.DefaultTransport = &http.Transport{DialContext: listener.dial}
+	cfg := c.inletConfig(t)
+	http.DefaultTransport = original
+
+	res, stopped := runResult{dead: make(map[int]bool)}, make(chan string, 2)
+	cfg.Budget = stream.NewBudget(0)
+	cfg.Dead = func(_ context.Context, l stream.Letter) error {
+		s.mu.Lock()
+		defer s.mu.Unlock()
+		for _, n := range numbersOf(l.Record.Body) {
+			res.dead[n] = true
+		}
+		return nil
+	}
+	edge := topology.Edge{From: "tap", To: "work"}
+	outlet := stream.NewOutlet(stream.OutletConfig{Pipeline: "p", Role: "tap", Budget: cfg.Budget,
+		Fail: func(reason string, exit int) { stopped <- fmt.Sprintf("%s (exit %d)", reason, exit) }})
+	if c.isKeyed {
+		owners := new(topology.Owners)
+		for slot := range owners {
+			owners[slot] = "n"
+		}
+		outlet.Route(map[topology.Edge]topology.Route{edge: {Key: topology.Key{Kind: topology.KeyLine}, Owners: owners}})
+	}
+	outlet.Revise([]topology.Edge{edge}, "")
+	inlet := stream.NewInlet(cfg)
+	if runner, ok := cfg.Handler.(stream.HandlerRunner); ok {
+		group.Go(func() { _ = runner.Run(ctx) })
+	}
+	here, there := net.Pipe()
+	group.Go(func() { _ = inlet.Run(ctx) })
+	group.Go(func() {
+		if l, err := stream.Accept(there); err == nil {
+			_ = inlet.Serve(ctx, l, "n")
+		}
+	})
+	group.Go(func() {
+		_ = outlet.Serve(ctx, here, stream.Hello{Link: topology.Link{Pipeline: "p", Edge: edge, From: "n", To: "n"}, Generation: 1}, nil)
+	})
+	source := stream.NewSource(stream.SourceConfig{
+		ID: 1, Gen: 1, Partition: "numbers", Reader: &numberReader{end: lines, perRecord: c.linesPerRecord}, Outlet: outlet, Budget: cfg.Budget,
+	})
+	began := time.Now()
+	group.Go(func() {
+		_ = source.Run(ctx, ctx)
+		stopped <- ""
+	})
+	select {
+	case res.stopped = <-stopped:
+	case <-time.After(time.Hour):
+		res.stopped = "it hangs"
+	}
+	res.took = time.Since(began)
+	stop()
+	outlet.Close()
+	group.Wait()
+	_ = server.Close()
+	return res
+}

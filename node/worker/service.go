@@ -1,0 +1,36 @@
+package worker
+
+import (
+	"context"
+
+	"weir/internal/breaker"
+	"weir/stream"
+)
+
+// The handlers of this package implement breaker.Caller, so their roles have a circuit breaker.
+
+// CalledService describes a program.
+func (*program) CalledService() (breaker.Service, bool) { return breaker.Service{}, true }
+
+// CalledService describes an endpoint.
+func (*httpHandler) CalledService() (breaker.Service, bool) {
+	return breaker.Service{IsEndpoint: true}, true
+}
+
+// CalledService describes the target of the batches.
+func (h *batchingHandler) CalledService() (breaker.Service, bool) { return breaker.ServiceOf(h.target) }
+
+// CalledService describes the program or the endpoint behind the response cache.
+func (h *cachingHandler) CalledService() (breaker.Service, bool) {
+	s, _ := breaker.ServiceOf(h.inner) // inner is nil in mode each.
+	s.Caches = true
+	return s, true
+}
+
+// reportCall tells the role's breaker if a line has had a successful call. A cache hit does not show that the service works.
+func (h *cachingHandler) reportCall(ctx context.Context, l *lineRequest) {
+	if l.err == nil && !l.calledAt.IsZero() {
+		guard, _ := breaker.GuardOf[stream.Record](ctx)
+		guard.Called(&l.record, l.calledAt)
+	}
+}

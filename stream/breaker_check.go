@@ -1,0 +1,195 @@
+package stream
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"maps"
+	"math/rand/v2"
+	"time"
+
+	"weir/internal/base/wait"
+	"weir/internal/breaker"
+	"weir/internal/responsecache"
+	"weir/internal/urltemplate"
+	"weir/stream/wire"
+)
+
+// At the end of the input, or within a block, no other record may be left to show that the service works. The inlet then
+// makes a check: it repeats the latest call that succeeded, and discards the outputs. Being the latest, that call overtakes
+// no record with the same key. If no call has succeeded yet, a check tries a few single lines of the failing block.
+
+const (
+	// maxCheckBytes limits the call that an inlet retains for a check.
+	maxCheckBytes = RecordBytesMax
+	// sampledLines is how many lines of a block a check tries at random, in addition to the last one.
+	sampledLines = 2
+)
+
+// rememberGoodCall retains the last of the given lines of r for a check. The caller must hold Inlet.mu.
+func (ib *inletBreaker) rememberGoodCall(r *Record, lines []byte) {
+	if ib.cfg.NoChecks {
+		return
+	}
+	if !r.IsFile() {
+		lines = bytes.TrimRight(lines, " \t\r\n")
+		if i := bytes.LastIndexByte(lines, '\n'); i >= 0 && !urltemplate.IsMultilineDocument(lines) {
+			lines = lines[i+1:]
+		}
+	}
+	if len(lines) > maxCheckBytes || r.Parts != nil {
+		lines = nil
+	}
+	good := &ib.lastGood
+	out := Out{Body: append(good.Body[:0], lines...), Key: append(good.Key[:0], r.Key...), Header: maps.Clone(r.Header)}
+	*good = Record{ID: r.ID, From: r.From, Attempt: r.Attempt, KeySlot: r.KeySlot, Out: out}
+}
+
+// A check is a list of calls, of which one must succeed.
+type check struct {
+	calls     []Record
+	knownGood bool // The only call has succeeded before, so its failure establishes an outage.
+}
+
+// planCheck returns the check for a record that has failed. It has no calls if no check is possible. The caller must hold
+// Inlet.mu.
+func (ib *inletBreaker) planCheck(failed *Record) (c check) {
+	add := func(r *Record, body []byte) {
+		out := Out{Body: bytes.Clone(body), Key: append([]byte(nil), r.Key...), Header: maps.Clone(r.Header)}
+		c.calls = append(c.calls, Record{ID: r.ID, From: r.From, Attempt: r.Attempt, KeySlot: r.KeySlot, Repeated: true, Out: out})
+	}
+	switch good := &ib.lastGood; {
+	case ib.cfg.NoChecks:
+	case len(good.Body) > 0:
+		if c.knownGood = true; good.KeySlot == 0 || ib.inlet.pool.busyRecords <= 1 { // Another call may have the same key.
+			add(good, good.Body)
+		}
+	case failed.lineCount() > 1 && failed.KeySlot == 0:
+		lines := bytes.Split(failed.Body, newline)
+		for i, n := len(lines)-1, 0; n <= sampledLines; i, n = rand.IntN(len(lines)), n+1 {
+			if len(bytes.TrimSpace(lines[i])) > 0 {
+				add(failed, lines[i])
+			}
+		}
+	}
+	return c
+}
+
+// startCheck starts a check after a probe has failed. The caller must hold Inlet.mu.
+func (ib *inletBreaker) startCheck(ctx context.Context, probe *Record) {
+	c := ib.planCheck(probe)
+	if len(c.calls) == 0 {
+		return
+	}
+	ib.checking = true
+	ib.inlet.wg.Go(func() { // exits when the handler returns
+		ib.runCheck(ctx, c)
+		ib.inlet.mu.Lock()
+		defer ib.inlet.mu.Unlock()
+		ib.checking = false
+		ib.wakeDispatcher()
+	})
+}
+
+// runCheck makes the calls of a check until one succeeds, and reports the result to the breaker. It acquires Inlet.mu.
+func (ib *inletBreaker) runCheck(ctx context.Context, c check) (passed bool) {
+	in := ib.inlet
+	for i := range c.calls {
+		if Pace(ctx, 1) != nil {
+			return false
+		}
+		startedAt := time.Now()
+		err := in.callAndDiscard(ctx, c.calls[i])
+		in.mu.Lock()
+		if err == nil {
+			ib.PassCheck()
+			ib.succeedAndUnlock(&c.calls[i], c.calls[i].Body, startedAt)
+			return true
+		}
+		if c.knownGood && ctx.Err() == nil && !errors.Is(err, errHalted) {
+			ib.FailCheck(time.Now())
+		}
+		in.mu.Unlock()
+	}
+	return false
+}
+
+// callAndDiscard calls the handler for one record, discards its outputs, and counts the call as repeated.
+func (in *Inlet) callAndDiscard(ctx context.Context, r Record) error {
+	if in.cfg.Deadline > 0 {
+		var cancel context.CancelFunc
+		ctx, cancel = context.WithTimeout(ctx, in.cfg.Deadline)
+		defer cancel()
+	}
+	tracker := &ackTracker{slab: &trackerSlab{owner: new(Receiver)}} // a dummy, because nothing is acked
+	b := in.newStandaloneBatch([]wire.Record{{Body: r.Body}}, []*ackTracker{tracker}, true)
+	b.captureOnly, b.call.probe = true, true
+	defer b.closeEmitters(nil)
+	r.ID.Sum, r.Calls = b.Records[0].ID.Sum, new(responsecache.Attempt)
+	r.Calls.Reset(&in.repeats, false)
+	defer r.Calls.Discard()
+	b.Records[0] = r
+	if err := b.callHandler(breaker.WithCheck(ctx)); err != nil {
+		return err
+	}
+	_, err := b.capturedOutputs(true)
+	return err
+}
+
+// The remaining methods implement breaker.Guard, for handlers that find the bad lines of a block. They acquire Inlet.mu.
+
+// Passed reports that some lines of a block have just succeeded.
+func (ib *inletBreaker) Passed(block *Record, lines []byte) { ib.passLines(block, lines, time.Now()) }
+
+// passLines is like Passed, for a call that started at the given time. ib may be nil.
+func (ib *inletBreaker) passLines(block *Record, lines []byte, startedAt time.Time) {
+	if ib != nil && !ib.cfg.Caches && len(bytes.TrimSpace(lines)) > 0 {
+		ib.inlet.mu.Lock()
+		ib.succeedAndUnlock(block, lines, startedAt)
+	}
+}
+
+// Called reports a successful call of a handler that has a cache.
+func (ib *inletBreaker) Called(r *Record, startedAt time.Time) {
+	if r.Parts != nil || len(bytes.TrimSpace(r.Body)) > 0 {
+		ib.inlet.mu.Lock()
+		ib.succeedAndUnlock(r, r.Body, startedAt)
+	}
+}
+
+// Failed reports a line that is about to become a dead letter, and returns an error if the block must be abandoned.
+func (ib *inletBreaker) Failed(ctx context.Context, block *Record, lineErr error) error {
+	class, _ := breaker.Classify(lineErr)
+	ib.inlet.mu.Lock()
+	if ib.hasDeadLines == nil || len(ib.hasDeadLines) == maxWindowRecords { // The block of a stolen task is never settled here.
+		ib.hasDeadLines = make(map[breaker.ID]bool)
+	}
+	ib.hasDeadLines[breakerID(block.ID)] = true
+	// Without checks, the bad lines of a block could not be told from an outage.
+	isExempt := ib.isExempt(block, class) || ib.cfg.NoChecks && (class <= breaker.Rejected || ib.IsSuspect(breakerID(block.ID), class))
+	needsEvidence := !isExempt && ib.FailLine(class, time.Now())
+	ib.inlet.mu.Unlock()
+	if !needsEvidence {
+		return nil
+	}
+	return ib.Confirm(ctx, block, lineErr)
+}
+
+// Confirm returns an error unless the lines that have failed may become dead letters.
+func (ib *inletBreaker) Confirm(ctx context.Context, block *Record, lineErr error) error {
+	if err := wait.Acquire(ctx, ib.checkSlot); err != nil {
+		return err
+	}
+	defer func() { <-ib.checkSlot }()
+	var c check
+	ib.inlet.mu.Lock()
+	needsEvidence := ib.LinesNeedEvidence()
+	if needsEvidence && !ib.IsOpen() { // An open breaker makes its checks after the probes.
+		c = ib.planCheck(block)
+	}
+	ib.inlet.mu.Unlock()
+	if !needsEvidence || ib.runCheck(ctx, c) {
+		return nil
+	}
+	return breaker.Mark(Retry(0, errors.New(lineErr.Error())), breaker.Widespread)
+}
