@@ -157,8 +157,8 @@ func (ib *inletBreaker) Called(r *Record, startedAt time.Time) {
 	}
 }
 
-// Failed reports a line that is about to become a dead letter, and returns an error if the block must be abandoned.
-func (ib *inletBreaker) Failed(ctx context.Context, block *Record, lineErr error) error {
+// LineFailed reports a line that is about to become a dead letter, and returns an error if the block must be abandoned.
+func (ib *inletBreaker) LineFailed(ctx context.Context, block *Record, lineErr error) error {
 	class, _ := breaker.Classify(lineErr)
 	ib.inlet.mu.Lock()
 	if ib.hasDeadLines == nil || len(ib.hasDeadLines) == maxWindowRecords { // The block of a stolen task is never settled here.

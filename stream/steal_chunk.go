@@ -195,7 +195,7 @@ func (cb *chunkedBatch) runChunk(chunk *workChunk) {
 	case err != nil && cb.ctx.Err() == nil:
 		if outputs, err = chunk.classifyFailure(err); err == nil {
 			guard, _ := breaker.GuardOf[Record](cb.ctx)
-			err = guard.Failed(cb.ctx, block, callErr)
+			err = guard.LineFailed(cb.ctx, block, callErr)
 		}
 	}
 	ws.inlet.mu.Lock()

@@ -15,10 +15,10 @@ type Guard[R any] interface {
 	Passed(block *R, lines []byte)
 	// Called reports a successful call of a handler that has a cache.
 	Called(r *R, startedAt time.Time)
-	// Failed reports that a line of a block is about to become a dead letter. It may call the handler for a check. If it
+	// LineFailed reports that a line of a block is about to become a dead letter. It may call the handler for a check. If it
 	// returns an error, the handler must fail the block with that error.
-	Failed(ctx context.Context, block *R, lineErr error) error
-	// Confirm is like Failed, and must be called before the block's dead letters are emitted. lineErr is the error of the
+	LineFailed(ctx context.Context, block *R, lineErr error) error
+	// Confirm is like LineFailed, and must be called before the block's dead letters are emitted. lineErr is the error of the
 	// last one.
 	Confirm(ctx context.Context, block *R, lineErr error) error
 }
@@ -40,10 +40,10 @@ func GuardOf[R any](ctx context.Context) (Guard[R], bool) {
 
 type noGuard[R any] struct{}
 
-func (noGuard[R]) Passed(*R, []byte)                        {}
-func (noGuard[R]) Called(*R, time.Time)                     {}
-func (noGuard[R]) Failed(context.Context, *R, error) error  { return nil }
-func (noGuard[R]) Confirm(context.Context, *R, error) error { return nil }
+func (noGuard[R]) Passed(*R, []byte)                           {}
+func (noGuard[R]) Called(*R, time.Time)                        {}
+func (noGuard[R]) LineFailed(context.Context, *R, error) error { return nil }
+func (noGuard[R]) Confirm(context.Context, *R, error) error    { return nil }
 
 type checkKey struct{}
 

@@ -211,7 +211,7 @@ func (b *bisector) failLine(ctx context.Context, text []byte, line int, lineErr 
 		defer func() { b.prog.processSlots <- struct{}{} }() // Every holder of a slot releases it once ctx is done.
 	}
 	guard, _ := breaker.GuardOf[stream.Record](ctx)
-	return guard.Failed(ctx, b.record, lineErr)
+	return guard.LineFailed(ctx, b.record, lineErr)
 }
 
 // confirmDeadLetters returns an error if the role's breaker does not allow the failed lines to become dead letters.

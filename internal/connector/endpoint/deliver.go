@@ -196,7 +196,7 @@ func (d *deliveryAttempt) postPart(ctx context.Context, lo, hi int) ([]byte, err
 		res.err = breaker.Mark(stream.Poison(res.err), class)
 	}
 	if res.isLine = hi-lo == 1; res.isLine && stream.IsPoison(res.err) {
-		if err := d.guard.Failed(ctx, d.record, res.err); err != nil {
+		if err := d.guard.LineFailed(ctx, d.record, res.err); err != nil {
 			return nil, err
 		}
 	}

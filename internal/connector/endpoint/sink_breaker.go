@@ -25,6 +25,7 @@ type SinkBreaker struct {
 	breaker  *breaker.Breaker
 	inFlight int
 	lastErr  error // the text of the latest failure
+	isDown   bool  // The latest failure concerned the endpoint alone, so one record is as good a probe as any other.
 }
 
 // NewSinkBreaker returns a closed breaker.
@@ -78,7 +79,10 @@ func (s *SinkBreaker) Deliver(ctx context.Context, c *Client, r *stream.Record, 
 		return f.Err
 	}
 	f.InFlight, s.lastErr = s.inFlight, errors.New(f.Err.Error())
-	return sinkError(s.breaker.Fail(f, now), f.Err)
+	err = sinkError(s.breaker.Fail(f, now), f.Err)
+	_, isRetry := stream.RetryAfter(err)
+	s.isDown = isRetry && !stream.IsDeferred(err)
+	return err
 }
 
 func breakerID(r *stream.Record) breaker.ID {
@@ -99,7 +103,7 @@ func (s *SinkBreaker) admit(r *stream.Record, maySkip bool) (isProbe bool, err e
 		if at, ok := s.breaker.NextProbe(); !ok || time.Now().Before(at) {
 			return false, stream.Retry(max(time.Until(at), 0), s.lastErr)
 		}
-		if !s.breaker.StartProbe(breakerID(r), r.Attempt > 1, maySkip, time.Now()) {
+		if !s.breaker.StartProbe(breakerID(r), r.Attempt > 1, maySkip && !s.isDown, time.Now()) {
 			return false, breaker.Mark(stream.Defer(breaker.SkipDelay, s.lastErr), breaker.Held)
 		}
 	}
@@ -148,7 +152,7 @@ func (g *sinkGuard) Passed(*stream.Record, []byte) {
 
 func (*sinkGuard) Called(*stream.Record, time.Time) {}
 
-func (g *sinkGuard) Failed(ctx context.Context, block *stream.Record, lineErr error) error {
+func (g *sinkGuard) LineFailed(ctx context.Context, block *stream.Record, lineErr error) error {
 	class, _ := breaker.Classify(lineErr)
 	g.mu.Lock()
 	g.isProven = g.isProven || isExempt(g.delivery.Client, block, class) || !g.breaker.IsOpen() && g.breaker.IsSuspect(breakerID(block), class)
