@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"weir/internal/base/wait"
+	"weir/internal/breaker"
 	"weir/sim/check"
 	"weir/stream"
 )
@@ -55,6 +56,8 @@ type instrumentedHandler struct {
 	// isProgram is set if inner runs an external program. A goroutine that waits for a real process would stop virtual time,
 	// so cfg.RealTime makes all calls of such a handler on goroutines outside the simulation.
 	isProgram bool
+	// callsService is set if the role runs a program or calls an endpoint, even if inner is a stub.
+	callsService bool
 }
 
 // Run runs the background work of the inner handler, such as the processes of a long-running program, until ctx is
@@ -72,8 +75,19 @@ func (h *instrumentedHandler) Run(ctx context.Context) error {
 	return context.Cause(ctx)
 }
 
+// CalledService gives the role a breaker if it has one outside the simulator. It implements breaker.Caller.
+func (h *instrumentedHandler) CalledService() (breaker.Service, bool) {
+	return breaker.Service{}, h.callsService
+}
+
 func (h *instrumentedHandler) Handle(ctx context.Context, b *stream.Batch) error {
-	// faults.Work runs the function under the stalls and slowdowns that the scenario currently injects into this role.
+	if breaker.IsCheck(ctx) { // A check only tests the scenario's fault, and is not part of the history.
+		if h.faults.Broken() {
+			return errBroken
+		}
+		return nil
+	}
+	// Run the batch under the faults that the scenario currently injects into this role.
 	return h.faults.Work(ctx, func() error {
 		// For the report, count each line as a first call, a repeated call, or a hit in the response cache.
 		h.countCalls(b.Records)

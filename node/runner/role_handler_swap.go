@@ -5,6 +5,7 @@ import (
 	"sync"
 
 	"weir/internal/base/fieldpath"
+	"weir/internal/breaker"
 	"weir/internal/responsecache"
 	"weir/stream"
 )
@@ -113,8 +114,12 @@ func (sw *swappableHandler) Waits() string {
 	return ""
 }
 
-// ErrLost returns how many lines of the running program's stderr were dropped instead of being emitted as records. It
-// implements stream.StderrCounter.
+// CalledService describes what the running handler calls. It implements breaker.Caller.
+func (sw *swappableHandler) CalledService() (breaker.Service, bool) {
+	return breaker.ServiceOf(sw.oldestHandler().Handler)
+}
+
+// ErrLost returns how many stderr lines the running program could not emit. It implements stream.StderrCounter.
 func (sw *swappableHandler) ErrLost() uint64 {
 	if h, ok := sw.oldestHandler().Handler.(stream.StderrCounter); ok {
 		return h.ErrLost()

@@ -62,12 +62,13 @@ type HTTPConfig struct {
 //   - A 2xx status acks it.
 //   - An unreachable endpoint, or a response that asks for a later retry (see endpoint.Client.ClassifyResponse), is a
 //     stream.Retry, which blames no record.
-//   - A status such as 404 is the record's fault while the endpoint accepts other records, and is waited out while it
-//     accepts none.
+//   - A status such as 404, which usually concerns the URL or the client, is a failed attempt.
 //   - Any other 4xx status is a stream.Poison.
 //   - A redirect, which would lose the body, and an untrusted certificate are a *stream.ConfigError.
 //   - Everything else is a failed attempt: another status, a timeout, a truncated or oversized response, a blank one
 //     that claims to be JSON, or one that Accept rejects.
+//
+// The role's circuit breaker keeps records from being blamed while the endpoint fails all of them.
 //
 // Errors never contain a header, or the URL's user, password, path or query.
 func HTTP(cfg HTTPConfig) (stream.Handler, error) {

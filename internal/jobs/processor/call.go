@@ -17,6 +17,7 @@ import (
 	"weir/consensus"
 	"weir/internal/base/jsonl"
 	"weir/internal/base/wait"
+	"weir/internal/breaker"
 	"weir/internal/connector/endpoint"
 	"weir/internal/jobs"
 	"weir/internal/urltemplate"
@@ -74,21 +75,24 @@ var (
 //  2. sends the record to it with POST /process;
 //  3. emits the data in the response or, after status 202, the data that later arrives with POST /complete.
 func (ps *Processors) Handler(p topology.Pipeline, r topology.Role) stream.Handler {
-	// blame decides whether a failure is the fault of the record, or of a processor that fails for all records.
-	var blame endpoint.BlameTracker
-	return stream.Each(func(ctx context.Context, rec stream.Record, em stream.Emitter) error {
-		tracked := blame.Start(rec.ID, "") // "": the request is for the entire record, and not for one of its lines
+	return processorHandler{stream.Each(func(ctx context.Context, rec stream.Record, em stream.Emitter) error {
 		data, err := ps.callProcessor(ctx, p.Name, r.Processor, &rec)
 		if errors.Is(err, errJobHasEnded) {
 			return nil
 		}
-		// Finish wraps an error so that a record does not use up its attempts while the processor is at fault. Its second
-		// argument says whether this is the record's last attempt.
-		if err = blame.Finish(tracked, rec.Attempt >= stream.AttemptsDefault, err); err != nil {
+		if err != nil {
 			return err
 		}
 		return em.Emit(ctx, stream.Out{Body: data, Header: rec.Header})
-	})
+	})}
+}
+
+// processorHandler is a handler whose role has a breaker, which tells bad records from a processor that fails all of them.
+type processorHandler struct{ stream.Handler }
+
+// CalledService implements breaker.Caller.
+func (processorHandler) CalledService() (breaker.Service, bool) {
+	return breaker.Service{IsEndpoint: true}, true
 }
 
 // callProcessor has a processor of the given name process a record, and returns the resulting data. It updates the

@@ -40,11 +40,6 @@ func mockError(r pipefile.Role, m Mock) error {
 	resp := &http.Response{StatusCode: status, Status: fmt.Sprint(status, " ", http.StatusText(status))}
 	// The role's settings list the statuses that make a record a dead letter (Dead), and those that cause a retry (Retry).
 	err := endpoint.StatusPolicy{Dead: r.HTTP.Dead, Retry: r.HTTP.Retry}.Classify(resp, nil)
-	// A status such as 404 could be the fault of the record or of the server. A real run blames the record if other records
-	// succeed. The mock assumes that they do, and returns the underlying error as an ordinary failure of the record.
-	if ambiguous, ok := errors.AsType[*endpoint.AmbiguousError](err); ok {
-		return ambiguous.Err
-	}
 	if _, isRetry := stream.RetryAfter(err); isRetry {
 		return stream.Retry(time.Millisecond, errors.New(resp.Status))
 	}
