@@ -83,7 +83,7 @@ func (h *instrumentedHandler) CalledService() (breaker.Service, bool) {
 func (h *instrumentedHandler) Handle(ctx context.Context, b *stream.Batch) error {
 	if breaker.IsCheck(ctx) { // A check only tests the scenario's fault, and is not part of the history.
 		if h.faults.Broken() {
-			return errBroken
+			return errInjectedFailure
 		}
 		return nil
 	}
