@@ -37,7 +37,8 @@ func (ib *inletBreaker) rememberGoodCall(r *Record, lines []byte) {
 			lines = lines[i+1:]
 		}
 	}
-	if len(lines) > maxCheckBytes || r.Parts != nil {
+	mayChangeState := r.KeySlot != 0 && !ib.cfg.IsEndpoint // A program may keep a total for each key, for example.
+	if len(lines) > maxCheckBytes || r.Parts != nil || mayChangeState {
 		lines = nil
 	}
 	good := &ib.lastGood

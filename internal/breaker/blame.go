@@ -95,6 +95,9 @@ func (b *Breaker) decide(f Failure, class Class, now time.Time) (d Decision) {
 	case class == Widespread:
 		b.open(now)
 	case ev.isSuspect:
+	// Only a failure without other calls in flight can stop the run, and calls that wait for a process may never cease.
+	case !b.stall.since.IsZero() && now.Sub(b.stall.since) >= StallLimit:
+		b.open(now)
 	// Failures are often faster than successes, so the streak must also outnumber the calls that may yet succeed.
 	case len(b.streak) > max(tolerance, f.InFlight), needsEvidence && ev.hasFailedBefore && ev.isQuiet && f.InFlight == 0:
 		b.open(now)

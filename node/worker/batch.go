@@ -299,7 +299,13 @@ func (h *batchingHandler) handleBlock(ctx context.Context, r *stream.Record, em 
 		if err := retrier.awaitWithRetries(ctx, queued); err != nil {
 			return err
 		}
+		if err := retrier.confirmFailures(ctx, queued); err != nil {
+			return err
+		}
 		for _, l := range queued {
+			if l.err == nil && l.sent { // A line from the journal does not show that the service works.
+				joiner.passLines(ctx, l.record.Body)
+			}
 			if err := joiner.addLineResult(ctx, &l.record, l.number, &l.lineResult, h.frameMode); err != nil {
 				return err
 			}
@@ -317,9 +323,6 @@ func (h *batchingHandler) handleBlock(ctx context.Context, r *stream.Record, em 
 func (b *bisector) addLineResult(ctx context.Context, line *stream.Record, number int, result *lineResult, emitSeparately bool) error {
 	if b.prog.isPermanentFailure(ctx, result.err, line.Attempt) {
 		return b.failLine(ctx, line.Body, number, result.err)
-	}
-	if result.err == nil {
-		b.passLines(ctx, line.Body)
 	}
 	for stderrLine := range bytes.Lines(result.stderr.text) {
 		b.stderr.add(bytes.TrimSuffix(stderrLine, newline))

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"weir/internal/base/wait"
+	"weir/internal/breaker"
 	"weir/stream"
 )
 
@@ -54,7 +55,10 @@ func (lr *lineRetrier) awaitWithRetries(ctx context.Context, lines []*batchLine)
 		if err := stream.Sleep(ctx, max(delay, backoff.Next())); err != nil {
 			return err
 		}
-		pending = lr.replaceRetriable(ctx, lines)
+		pending = replaceLines(ctx, lines, func(l *batchLine) bool {
+			_, retry := stream.RetryAfter(l.err)
+			return retry
+		})
 		if err := stream.Pace(ctx, len(pending)); err != nil { // wait for the role's rate limit
 			return err
 		}
@@ -62,11 +66,47 @@ func (lr *lineRetrier) awaitWithRetries(ctx context.Context, lines []*batchLine)
 	}
 }
 
-// replaceRetriable replaces each line that is to be retried with a new copy, and returns the copies. The old lines
-// cannot be reused, because a process may still be reading them.
-func (lr *lineRetrier) replaceRetriable(ctx context.Context, lines []*batchLine) (fresh []*batchLine) {
+// confirmFailures resends the lines that are about to become dead letters, if there are many, until none of them
+// succeeds any more. The role's breaker learns of them only afterwards, and would blame them for an outage that has ended
+// in the meantime.
+func (lr *lineRetrier) confirmFailures(ctx context.Context, lines []*batchLine) error {
+	if _, hasBreaker := breaker.GuardOf[stream.Record](ctx); !hasBreaker || lr.attempts == 1 {
+		return nil
+	}
+	isUnconfirmed := func(l *batchLine) bool {
+		class, _ := breaker.Classify(l.err)
+		return class != breaker.Final && lr.isPermanentFailure(ctx, l.err, l.record.Attempt)
+	}
+	for previous := len(lines) + 1; ; {
+		failed := 0
+		for _, l := range lines {
+			if isUnconfirmed(l) {
+				failed++
+			}
+		}
+		if failed <= breaker.MaxIsolatedFailures || failed == previous {
+			return nil
+		}
+		previous = failed
+		if err := stream.Pace(ctx, failed); err != nil {
+			return err
+		}
+		resent := replaceLines(ctx, lines, isUnconfirmed)
+		for _, l := range resent {
+			l.sendAlone = true
+		}
+		lr.queue.add(resent)
+		if err := lr.awaitWithRetries(ctx, lines); err != nil {
+			return err
+		}
+	}
+}
+
+// replaceLines replaces each selected line with a new copy, and returns the copies. The old lines cannot be reused,
+// because a process may still be reading them.
+func replaceLines(ctx context.Context, lines []*batchLine, isSelected func(*batchLine) bool) (fresh []*batchLine) {
 	for i, old := range lines {
-		if _, retry := stream.RetryAfter(old.err); !retry {
+		if !isSelected(old) {
 			continue
 		}
 		l := newBatchLine(ctx, old.record)

@@ -44,6 +44,7 @@ func newDocumentHandler(pool *processPool, cfg Config) *documentHandler {
 
 // Handle sends the documents of b to the program in order.
 func (h *documentHandler) Handle(ctx context.Context, b *stream.Batch) error {
+	h.beingProbed.Store(b.Probe())
 	g := newRecordGroup(b, h.documentConfig, h.role)
 	defer g.returnToPool()
 	send := h.handle

@@ -29,7 +29,7 @@ func (h *cachingHandler) CalledService() (breaker.Service, bool) {
 
 // reportCall tells the role's breaker if a line has had a successful call. A cache hit does not show that the service works.
 func (h *cachingHandler) reportCall(ctx context.Context, l *lineRequest) {
-	if l.err == nil && !l.calledAt.IsZero() {
+	if l.err == nil && !l.calledAt.IsZero() && !h.causesDeadLetter(l.outs) {
 		guard, _ := breaker.GuardOf[stream.Record](ctx)
 		guard.Called(&l.record, l.calledAt)
 	}

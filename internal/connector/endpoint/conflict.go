@@ -15,7 +15,7 @@ const (
 	conflictWaitTimeouts = 10
 	minConflictWait      = 30 * time.Second
 	maxConflictWait      = time.Hour
-	// maxUnsettledRequests limits conflictTracker.firstConflicts, which is cleared when it is full. The limit equals the
+	// maxUnsettledRequests limits each map of a conflictTracker, which is cleared when it is full. The limit equals the
 	// number of unacked records that the senders of four nodes can hold.
 	maxUnsettledRequests = 1 << 14
 )
@@ -32,6 +32,8 @@ type conflictTracker struct {
 	mu sync.Mutex
 	// firstConflicts has the unsettled requests, each with the time of its first 409, or the zero time. Protected by mu.
 	firstConflicts map[idempotencyKey]time.Time
+	// realConflicts has the requests that got a 409 while no earlier try could have caused it. Protected by mu.
+	realConflicts map[idempotencyKey]bool
 }
 
 // An idempotencyKey identifies a request across its retries.
@@ -55,6 +57,13 @@ func (t *conflictTracker) markUnsettled(key idempotencyKey) {
 	t.firstConflicts[key] = time.Time{}
 }
 
+// hadRealConflict reports whether a request has had a 409 that no earlier try could have caused.
+func (t *conflictTracker) hadRealConflict(key idempotencyKey) bool {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return t.realConflicts[key]
+}
+
 // markSettled forgets a request that has succeeded.
 func (t *conflictTracker) markSettled(key idempotencyKey) {
 	t.mu.Lock()
@@ -68,9 +77,16 @@ func (t *conflictTracker) isOwnConflict(key idempotencyKey, timeout time.Duratio
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	first, unsettled := t.firstConflicts[key]
-	if unsettled && first.IsZero() {
+	if !unsettled {
+		if t.realConflicts == nil || len(t.realConflicts) == maxUnsettledRequests {
+			t.realConflicts = make(map[idempotencyKey]bool)
+		}
+		t.realConflicts[key] = true
+		return false
+	}
+	if first.IsZero() {
 		first = time.Now()
 		t.firstConflicts[key] = first
 	}
-	return unsettled && time.Since(first) < min(max(conflictWaitTimeouts*timeout, minConflictWait), maxConflictWait)
+	return time.Since(first) < min(max(conflictWaitTimeouts*timeout, minConflictWait), maxConflictWait)
 }

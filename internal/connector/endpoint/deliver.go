@@ -42,7 +42,7 @@ var newline = []byte{'\n'}
 // If the block must be retried, the results of its finished parts are cached, so that they are not posted again.
 func (c *Client) Deliver(ctx context.Context, r *stream.Record, onResponse func(response []byte) error) error {
 	d := deliveryAttempt{Client: c, record: r, onResponse: onResponse, isLastAttempt: r.Attempt >= c.cfg.Attempts}
-	if c.url.HasFields() && !r.IsFile() && fieldpath.IsBlank(r.Body) {
+	if c.needsNoRequest(r) {
 		return nil
 	}
 	if isOneRequest(c.url, r) {
@@ -69,11 +69,14 @@ func (c *Client) Deliver(ctx context.Context, r *stream.Record, onResponse func(
 	}
 	if err != nil && !stream.IsPoison(err) {
 		d.finished.dropUnprovenFailures()
-	}
-	if err != nil && !stream.IsPoison(err) {
 		c.results.put(r.ID, d.finished)
 	}
 	return err
+}
+
+// needsNoRequest reports whether a record is a blank line, which has no fields for the URL.
+func (c *Client) needsNoRequest(r *stream.Record) bool {
+	return c.url.HasFields() && !r.IsFile() && fieldpath.IsBlank(r.Body)
 }
 
 // isOneRequest reports whether a record must be sent as a single request, because it cannot be split into lines.
@@ -134,6 +137,7 @@ type deliveryAttempt struct {
 	lines         [][]byte
 	finished      *blockResults // the parts that need not be posted again
 	requestCount  int
+	failedLines   []string // the single-line parts that have failed since the last success
 
 	journal *stream.Parts // stores responses so that they survive a restart of this process
 	guard   breaker.Guard[stream.Record]
@@ -189,13 +193,18 @@ func (d *deliveryAttempt) postPart(ctx context.Context, lo, hi int) ([]byte, err
 	body := bytes.Join(d.lines[lo:hi], newline)
 	res.response, res.err = d.post(ctx, body, part)
 	class, _ := breaker.Classify(res.err)
+	wasSuspect := d.finished.suspects[part]
+	if res.err != nil && class <= breaker.Unavailable && hi-lo == 1 {
+		d.failedLines = append(d.failedLines, part)
+	}
 	switch {
 	case res.err == nil && part != "":
+		d.markSuspects()
 		d.guard.Passed(d.record, body)
 	case res.err != nil && class <= breaker.Unavailable && d.isLastAttempt: // No retry will follow, so look for the bad lines.
 		res.err = breaker.Mark(stream.Poison(res.err), class)
 	}
-	if res.isLine = hi-lo == 1; res.isLine && stream.IsPoison(res.err) {
+	if res.isLine = hi-lo == 1; res.isLine && stream.IsPoison(res.err) && !wasSuspect {
 		if err := d.guard.LineFailed(ctx, d.record, res.err); err != nil {
 			return nil, err
 		}
@@ -208,6 +217,17 @@ func (d *deliveryAttempt) postPart(ctx context.Context, lo, hi int) ([]byte, err
 		d.journal.Add(lo, hi-lo, []stream.Out{{Body: res.response}})
 	}
 	return res.response, res.err
+}
+
+// markSuspects records that a request has succeeded after the failed lines, unless these are so many that they suggest an
+// outage. On the block's last attempt the good lines are cached, and can no longer give that evidence.
+func (d *deliveryAttempt) markSuspects() {
+	if len(d.failedLines) <= breaker.MaxIsolatedFailures {
+		for _, part := range d.failedLines {
+			d.finished.suspects[part] = true
+		}
+	}
+	d.failedLines = nil
 }
 
 // postBlock posts the whole block, and bisects it as far as needed for the endpoint to accept the parts.
@@ -263,11 +283,14 @@ type partResult struct {
 
 // blockResults holds the final results of a block's parts: successes and permanent rejections.
 type blockResults struct {
-	byPart map[string]partResult
-	bytes  int
+	byPart   map[string]partResult
+	suspects map[string]bool // the single-line parts that have failed before a later one succeeded
+	bytes    int
 }
 
-func newBlockResults() *blockResults { return &blockResults{byPart: make(map[string]partResult)} }
+func newBlockResults() *blockResults {
+	return &blockResults{byPart: make(map[string]partResult), suspects: make(map[string]bool)}
+}
 
 // add stores r if it is final and fits within maxResultCacheBytes.
 func (rs *blockResults) add(part string, r partResult) {

@@ -28,6 +28,7 @@ import (
 	"time"
 
 	"weir/internal/base/dialerror"
+	"weir/internal/breaker"
 	"weir/internal/health"
 	"weir/internal/urltemplate"
 	"weir/node/post"
@@ -297,7 +298,8 @@ func (c *Client) ClassifyResponse(q *Request, resp *http.Response) error {
 	case status >= 500 && status != http.StatusServiceUnavailable: // A gateway may have given up on a server that is still working.
 		c.conflicts.markUnsettled(q.idempotencyKey())
 	case status == http.StatusConflict && !slices.Contains(c.cfg.Dead, status) && !slices.Contains(c.cfg.Retry, status) && c.isOwnConflict(q):
-		return stream.Defer(max(post.RetryAfter(resp, time.Now()), conflictRetryDelay), errors.New(err.Error()))
+		delay := max(post.RetryAfter(resp, time.Now()), conflictRetryDelay)
+		return breaker.Mark(stream.Defer(delay, errors.New(err.Error())), breaker.Held) // The wait is no outage.
 	}
 	return err
 }
@@ -305,8 +307,9 @@ func (c *Client) ClassifyResponse(q *Request, resp *http.Response) error {
 // isOwnConflict reports whether an earlier try of q may have caused its 409.
 func (c *Client) isOwnConflict(q *Request) bool {
 	// Another node may have sent a repeated record. The parts of a bisected block are exempt, or a real conflict would be
-	// waited out at each level.
-	if (q.Record.Repeated || q.Record.Attempt > 1) && (q.Part == "" || c.url.HasFields()) {
+	// waited out at each level. So is a request whose earlier attempt was itself a real conflict.
+	mayHaveBeenSent := q.Record.Repeated || q.Record.Attempt > 1
+	if mayHaveBeenSent && (q.Part == "" || c.url.HasFields()) && !c.conflicts.hadRealConflict(q.idempotencyKey()) {
 		c.conflicts.markUnsettled(q.idempotencyKey())
 	}
 	return c.conflicts.isOwnConflict(q.idempotencyKey(), c.cfg.Timeout)

@@ -31,6 +31,9 @@ func TestConflictAfterOwnRetryIsNoAttempt(t *testing.T) {
 		if err := classify(c, first, http.StatusConflict); !stream.IsPoison(err) {
 			t.Errorf("a first try gave %v", err)
 		}
+		if err := classify(c, &Request{Record: &stream.Record{Attempt: 2}}, http.StatusConflict); !stream.IsPoison(err) {
+			t.Errorf("the retry of a real conflict gave %v", err)
+		}
 		_ = classify(c, first, http.StatusGatewayTimeout)
 		if err := classify(c, first, http.StatusConflict); !stream.IsDeferred(err) {
 			t.Errorf("a retry gave %v", err)

@@ -63,6 +63,9 @@ func (g *requestGate) admit(ctx context.Context, key requestKey) (admittedReques
 	}
 	defer func() { <-g.head }()
 	for {
+		if err := stream.Sleep(ctx, 0); err != nil { // A sleep of zero length fails if ctx is done or the role has halted.
+			return admittedRequest{}, err
+		}
 		g.mu.Lock()
 		now := time.Now()
 		r, delay, ok := g.throttle.Start(now)
@@ -83,9 +86,6 @@ func (g *requestGate) admit(ctx context.Context, key requestKey) (admittedReques
 		case <-ctx.Done():
 		}
 		timer.Stop()
-		if err := stream.Sleep(ctx, 0); err != nil { // A sleep of zero length fails if ctx is done or the role has halted.
-			return admittedRequest{}, err
-		}
 	}
 }
 

@@ -47,6 +47,9 @@ func (s *SinkBreaker) IsOpen() bool {
 // Deliver posts a record with c if the breaker allows it. Any error has the meaning that stream.Sink gives it. maySkip
 // says that a later record of the Write could be posted instead.
 func (s *SinkBreaker) Deliver(ctx context.Context, c *Client, r *stream.Record, maySkip bool) error {
+	if c.needsNoRequest(r) { // Its success would be no evidence.
+		return nil
+	}
 	f := breaker.Failure{
 		ID: breakerID(r), StartedAt: time.Now(), Attempt: r.Attempt, Attempts: c.cfg.Attempts, IsBlock: !isOneRequest(c.url, r),
 	}
@@ -75,7 +78,7 @@ func (s *SinkBreaker) Deliver(ctx context.Context, c *Client, r *stream.Record, 
 		s.breaker.Forget(f.ID)
 		s.breaker.Succeed(f.StartedAt, now)
 		return nil
-	case ctx.Err() != nil, isExempt(c, r, class):
+	case ctx.Err() != nil, class == breaker.Held, isExempt(c, r, class):
 		return f.Err
 	}
 	f.InFlight, s.lastErr = s.inFlight, errors.New(f.Err.Error())
