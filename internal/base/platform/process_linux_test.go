@@ -11,6 +11,7 @@ import (
 	"runtime"
 	"strconv"
 	"strings"
+	"syscall"
 	"testing"
 )
 
@@ -75,13 +76,14 @@ func TestStdinStateOf(t *testing.T) {
 		cmd.Stdin = stdin
 		out, err := cmd.StdoutPipe()
 		must(t, err)
-		var tree ProcessTree
-		must(t, tree.Start(cmd))
+		// A ProcessTree would leave marked zombies behind, which TestOnlyOwnMarkerIsFound could find.
+		cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
+		must(t, cmd.Start())
 		_, err = out.Read(make([]byte, 1))
 		must(t, err)
 		pollUntil(func() bool { return IsSleeping(cmd.Process.Pid) && StdinStateOf(cmd.Process.Pid, input) == want })
-		tree.Kill()
-		_ = errors.Join(Wait(cmd), stdin.Close(), input.Close()) // The exit code does not matter.
+		must(t, syscall.Kill(-cmd.Process.Pid, syscall.SIGKILL))
+		_ = errors.Join(cmd.Wait(), stdin.Close(), input.Close()) // The exit code does not matter.
 	}
 }
 

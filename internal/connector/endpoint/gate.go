@@ -47,8 +47,8 @@ type admittedRequest struct {
 	hasFailed bool
 }
 
-// init prepares the gate for up to capacity concurrent requests. 0 means any number.
-func (g *requestGate) init(capacity int) {
+// setUp prepares the gate for up to capacity concurrent requests. 0 means any number.
+func (g *requestGate) setUp(capacity int) {
 	if capacity == 0 {
 		capacity = math.MaxInt32
 	}
