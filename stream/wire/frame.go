@@ -381,7 +381,7 @@ func (n Nack) Append(b []byte) []byte {
 func ParseNack(body []byte) (Nack, error) {
 	d := decoder{buf: body}
 	n := Nack{Seq: d.readUvarint(), Code: Code(d.readUvarint()), Exit: d.readUvarint(), After: d.readUvarint(), Reason: d.readString(maxReasonBytes)}
-	if len(d.buf) > 0 {
+	if len(d.buf) >= 4 { // the size of OutputsSent, which is optional
 		if n.OutputsSent = d.readUint32(); n.OutputsSent == 0 {
 			d.fail(ErrBad)
 		}
