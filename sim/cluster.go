@@ -46,7 +46,7 @@ type simCluster struct {
 	net      *fault.Network
 	workload *load.Workload // generates synthetic records, and the roles that handle them
 	// modelRun creates the roles of a user's pipeline, with simulated taps and sinks. It is nil for a synthetic
-	// workload, in which case its method NodeStopped does nothing.
+	// workload, in which case its method End does nothing.
 	modelRun     *simmodel.Run
 	history      *check.History
 	log          *slog.Logger
@@ -226,7 +226,7 @@ func (c *simCluster) startNode(m *member) error {
 	}
 	if c.modelRun != nil {
 		// Add the roles of the user's pipeline to cfg.
-		if err := c.modelRun.ConfigureNode(&cfg, workFaults, mount); err != nil {
+		if err := c.modelRun.Equip(&cfg, workFaults, mount); err != nil {
 			return fmt.Errorf("start %s: %w", id, err)
 		}
 	}
@@ -284,7 +284,7 @@ func (c *simCluster) kill(m *member) {
 	inc.port.Crash()
 	inc.mount.End() // revokes access to the disk
 	// Stop the node's simulated taps and sinks. true says that the node was killed.
-	c.modelRun.NodeStopped(inc.mount, true)
+	c.modelRun.End(inc.mount, true)
 	inc.stop(node.ErrKilled)
 }
 
@@ -296,7 +296,7 @@ func (c *simCluster) drain(m *member) {
 	m.goroutines.Go(func() { // returns when the node has exited
 		<-inc.done
 		if !inc.forceStopped.Load() {
-			c.modelRun.NodeStopped(inc.mount, false) // false: the node was not killed
+			c.modelRun.End(inc.mount, false) // false: the node was not killed
 			c.history.Add(check.Event{Kind: check.EventStopped, Node: inc.id})
 		}
 	})
@@ -316,7 +316,7 @@ func (c *simCluster) forceStop(m *member) {
 	c.history.Add(check.Event{Kind: check.EventKilled, Node: inc.id})
 	inc.port.Crash()
 	inc.mount.End()
-	c.modelRun.NodeStopped(inc.mount, true) // true: the node was killed
+	c.modelRun.End(inc.mount, true) // true: the node was killed
 	_ = inc.port.Close()                    // never fails; a draining node exits when it loses its socket
 }
 

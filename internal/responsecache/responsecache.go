@@ -34,15 +34,19 @@ type Memory interface {
 	// Release. Until then, Recall for the same key blocks on all nodes. The lock is released automatically if the
 	// caller's node is lost.
 	Recall(ctx context.Context, key Key) (response []byte, found bool, err error)
-	// RecallOther is like Recall, but treats the response rejected as a miss, which the caller's Store then replaces. The
-	// old response stays in the cache until that succeeds. A store of release 0.5.0 returns rejected as found.
-	RecallOther(ctx context.Context, key Key, rejected []byte) (response []byte, found bool, err error)
 	// Store saves the response for a line, and returns once it is on the disk of every replica. It releases the key
 	// lock, even on an error. The caller must continue with stored instead of response: a lock can be lost in an
 	// outage, and then the first of two responses wins. A response above MaxResponseBytes gives ErrTooLarge.
 	Store(ctx context.Context, key Key, response []byte) (stored []byte, err error)
 	// Release releases the key lock without storing a response. It does not block.
 	Release(key Key)
+}
+
+// Replacer is implemented by a Memory that can replace a cached response.
+type Replacer interface {
+	// RecallOther is like Memory.Recall, but treats the response rejected as a miss, which the caller's Store then replaces. The
+	// old response stays in the cache until that succeeds. A store of release 0.5.0 returns rejected as found.
+	RecallOther(ctx context.Context, key Key, rejected []byte) (response []byte, found bool, err error)
 }
 
 // Record identifies a record in a Journal. Source, Gen and Seq are the partition, generation and sequence number of its

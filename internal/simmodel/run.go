@@ -42,7 +42,7 @@ type Config struct {
 // A Run models everything outside the nodes during one simulation: the inputs that the taps read, and the stores that
 // the sinks write. These outlive the nodes, which the simulator kills and restarts.
 //
-// The simulator calls ConfigureNode to set up a node before each start, NodeStopped when a node stops, and finally
+// The simulator calls Equip to set up a node before each start, End when a node stops, and finally
 // Judge, which compares the result with that of the reference run. In between, the Run records which lines each source
 // record has produced at each destination: a sink, a stateful role, or a role's dead letters. A Run is safe for
 // concurrent use.
@@ -165,10 +165,10 @@ func (r *Run) Pipeline() topology.Pipeline {
 	return p
 }
 
-// ConfigureNode prepares a node that is about to start. faults has an entry for each role that the node serves: a
-// load.Pace, through which the scenario stalls, slows or breaks the role's work. ConfigureNode adds those roles to cfg,
+// Equip prepares a node that is about to start. faults has an entry for each role that the node serves: a
+// load.Pace, through which the scenario stalls, slows or breaks the role's work. Equip adds those roles to cfg,
 // and installs the hooks by which the Run observes the node.
-func (r *Run) ConfigureNode(cfg *node.Config, faults map[string]*load.Pace, disk *fault.Mount) error {
+func (r *Run) Equip(cfg *node.Config, faults map[string]*load.Pace, disk *fault.Mount) error {
 	inc := &incarnation{
 		id: cfg.ID, name: check.NameOf(cfg.ID), disk: disk, durable: cfg.DataDir != "",
 		readers: make(map[string]*partitionReader), spoolTaps: make(map[string]stream.SpoolTap),
@@ -290,9 +290,9 @@ func (r *Run) addEventLocked(kind check.EventKind, inc *incarnation, role string
 	}
 }
 
-// NodeStopped tells the Run that the node with this disk was killed or has shut down. From now on, the node reads and
+// End tells the Run that the node with this disk was killed or has shut down. From now on, the node reads and
 // stores nothing. r may be nil.
-func (r *Run) NodeStopped(disk *fault.Mount, killed bool) {
+func (r *Run) End(disk *fault.Mount, killed bool) {
 	if r == nil {
 		return
 	}

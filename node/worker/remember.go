@@ -370,7 +370,8 @@ func (h *cachingHandler) lookUpOrCall(ctx context.Context, l *lineRequest) error
 func (h *cachingHandler) lookUp(ctx context.Context, l *lineRequest) (hit bool, rejected []byte, err error) {
 	cache := l.version.cache
 	stored, found, err := cache.Recall(ctx, l.key)
-	for ; err == nil; stored, found, err = cache.RecallOther(ctx, l.key, rejected) {
+	replacer, canReplace := cache.(responsecache.Replacer)
+	for ; err == nil; stored, found, err = replacer.RecallOther(ctx, l.key, rejected) {
 		l.version.recordReply()
 		if !found {
 			return false, rejected, nil
@@ -384,7 +385,7 @@ func (h *cachingHandler) lookUp(ctx context.Context, l *lineRequest) (hit bool, 
 		}
 		isSecondLookup := rejected != nil
 		l.outs, rejected = nil, append([]byte{}, stored...) // not nil, even for an empty response
-		if isSecondLookup {
+		if isSecondLookup || !canReplace {
 			return false, rejected, nil
 		}
 	}

@@ -90,7 +90,8 @@ func (c *roleCache) Recall(ctx context.Context, key responsecache.Key) ([]byte, 
 	return reply.value, reply.op == opFound, err
 }
 
-// RecallOther is Recall for a caller that has rejected the cached response, and wants to replace it.
+// RecallOther is Recall for a caller that has rejected the cached response, and wants to replace it. It implements
+// responsecache.Replacer.
 func (c *roleCache) RecallOther(ctx context.Context, key responsecache.Key, rejected []byte) ([]byte, bool, error) {
 	request := c.newRequest(opLookup, key)
 	request.value = responseDigest(rejected)

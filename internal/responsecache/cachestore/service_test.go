@@ -160,7 +160,7 @@ func TestRejectedResponseIsReplaced(t *testing.T) {
 	runInVirtualTime(t, func(t *testing.T, c *testCluster) {
 		a, b := c.start("a").cache("model", 1), c.start("b").cache("model", 1)
 		isFound := func(rejected string) bool {
-			_, found, _ := a.RecallOther(t.Context(), responsecache.Key{1}, []byte(rejected))
+			_, found, _ := a.(responsecache.Replacer).RecallOther(t.Context(), responsecache.Key{1}, []byte(rejected))
 			return found
 		}
 		storeResponse(t, a, 1, "")
