@@ -317,7 +317,7 @@ func (c *simCluster) forceStop(m *member) {
 	inc.port.Crash()
 	inc.mount.End()
 	c.modelRun.End(inc.mount, true) // true: the node was killed
-	_ = inc.port.Close()                    // never fails; a draining node exits when it loses its socket
+	_ = inc.port.Close()            // never fails; a draining node exits when it loses its socket
 }
 
 // freeze suspends a node's packets and work, until each call has been matched by a call to thaw.
