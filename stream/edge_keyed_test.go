@@ -380,6 +380,9 @@ func TestPoisonRecordOfKey(t *testing.T) {
 		kc = newKeyedCluster(t, nil, func(id topology.NodeID, r Record) error {
 			time.Sleep(time.Millisecond)
 			if strings.Contains(string(r.Body), "k3 50") {
+				// Crash between two of the instants at which handlers finish. At such an instant, the scheduler would decide
+				// whether their acks still leave, and each lost one can cost a further crash.
+				time.Sleep(time.Millisecond / 2)
 				kill <- id
 				time.Sleep(time.Second)
 				return errors.New("dead")
