@@ -181,7 +181,7 @@ func TestRepeatedCalls(t *testing.T) {
 					stop[role](nil)
 					if tc.oneWorker { // No node takes over, so each must finish its work.
 						openSink()
-						time.Sleep(20 * time.Second)
+						time.Sleep(20 * time.Second) // virtual time, longer than this role needs to drain
 					}
 				}
 				for _, role := range strings.Fields(tc.kill + tc.drain) {

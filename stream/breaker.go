@@ -144,7 +144,7 @@ func (ib *inletBreaker) recordSuccesses(b *Batch) {
 		delete(ib.hasDeadLines, id)
 	}
 	if called == nil || ib.cfg.Caches || b.call.replayed > 0 { // Outputs from a cache or the journal show nothing.
-		if called != nil && len(ib.lastGood.Body) == 0 { // Their line has succeeded before, though, so a check can repeat it.
+		if called != nil && len(ib.lastGood.Body) == 0 { // A cached line has succeeded before, so a check can repeat it.
 			ib.rememberGoodCall(called, called.Body)
 		}
 		ib.inlet.mu.Unlock()

@@ -41,7 +41,7 @@ func TestBrokenSlotOfModeEachStopsCostingAttempts(t *testing.T) {
 	result := make(chan error)
 	go func() { result <- p.handle(ctx, r, &em) }()
 	for !p.slotNumbers.isBroken(1) && ctx.Err() == nil {
-		time.Sleep(time.Millisecond)
+		time.Sleep(time.Millisecond) // only to save CPU
 	}
 	p.slotNumbers.release(held)
 	if err := <-result; err != nil {

@@ -109,7 +109,7 @@ func compileSegment(seg string) (string, error) {
 		case c == '[' && len(rest) > 1 && slices.Contains([]byte(":=."), rest[0]): // the start of [:class:], [=x=] or [.x.]
 			name, _, closed := strings.Cut(rest[1:], rest[:1]+"]")
 			if !closed {
-				break // It is no class after all, so the bracket is an ordinary member.
+				break // The text is no character class after all, so the bracket is an ordinary member.
 			}
 			if rest[0] != ':' || posixClasses[name] == "" {
 				return "", fmt.Errorf("there is no class %s: list its characters, as in [a-z]", seg[i:i+len(name)+4])

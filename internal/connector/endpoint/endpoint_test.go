@@ -38,7 +38,7 @@ func TestConflictAfterOwnRetryIsNoAttempt(t *testing.T) {
 		if err := classify(c, first, http.StatusConflict); !stream.IsDeferred(err) {
 			t.Errorf("a retry gave %v", err)
 		}
-		time.Sleep(conflictWaitTimeouts * time.Minute)
+		time.Sleep(conflictWaitTimeouts * time.Minute) // virtual time, to the end of the wait for a conflict
 		if err := classify(c, repeated, http.StatusConflict); !stream.IsPoison(err) {
 			t.Errorf("a lasting conflict gave %v", err)
 		}

@@ -47,7 +47,7 @@ func (s *SinkBreaker) IsOpen() bool {
 // Deliver posts a record with c if the breaker allows it. Any error has the meaning that stream.Sink gives it. maySkip
 // says that a later record of the Write could be posted instead.
 func (s *SinkBreaker) Deliver(ctx context.Context, c *Client, r *stream.Record, maySkip bool) error {
-	if c.needsNoRequest(r) { // Its success would be no evidence.
+	if c.needsNoRequest(r) { // A record without a request does not show that the endpoint works.
 		return nil
 	}
 	f := breaker.Failure{
