@@ -43,8 +43,9 @@ type File struct {
 
 	Files []string // patterns, relative to Dir, of files that all programs need; see RequiredFiles
 
-	sources     map[string]roleSource // the YAML of each role; nil for a File built in Go
-	shippedFrom *shippedSpec          // the spec from which FromShippedRole built the File; otherwise nil
+	sources         map[string]roleSource // the YAML of each role; nil for a File built in Go
+	shippedFrom     *shippedSpec          // the spec from which FromShippedRole built the File; otherwise nil
+	shipsCallerView bool                  // set by ShipCallerView
 
 	implicitlyShared []string // taps whose Role.Shared was set by default, because any node can read their input
 

@@ -13,7 +13,6 @@ import (
 	"strings"
 	"time"
 
-	"weir/internal/base/shellcmd"
 	"weir/internal/configkey"
 	"weir/internal/responsecache"
 	"weir/topology"
@@ -70,27 +69,64 @@ var (
 // that has changed since, or "". Credentials are excluded, so rotating one does not invalidate the cache. The hash must
 // be identical on every machine and in every release.
 func (f *File) RoleFingerprint(role string) responsecache.Decider {
+	if s := f.shippedFrom; s != nil && s.Caller.Fingerprint != [16]byte{} {
+		return responsecache.Decider{Digest: s.Caller.Fingerprint, Changed: func() string { return "" }}
+	}
+	return f.fingerprint(role, f.fingerprintedFiles(role, true))
+}
+
+// RunFingerprints returns the fingerprints that the nodes of a run may have for a role. There is a second one if the command
+// names a script of the project by its absolute path, which the nodes of a cluster do not see as part of the project.
+func (f *File) RunFingerprints(role string) [][16]byte {
+	local, remote := f.fingerprintedFiles(role, true), f.fingerprintedFiles(role, false)
+	fingerprints := [][16]byte{f.fingerprint(role, local).Digest}
+	if !slices.Equal(local, remote) {
+		fingerprints = append(fingerprints, f.fingerprint(role, remote).Digest)
+	}
+	return fingerprints
+}
+
+// SettingBody is the name of the key body among the Settings of a RoleSnapshot.
+const SettingBody = "its body"
+
+// A responseSetting is a setting on which responses depend. name is for messages, and text is what the fingerprint hashes.
+type responseSetting struct{ name, text string }
+
+func (f *File) responseSettings(role string) (settings []responseSetting) {
+	add := func(name, format string, args ...any) {
+		settings = append(settings, responseSetting{name, fmt.Sprintf(format, args...)})
+	}
 	r := f.withoutCredentials(role)
-	sum := sha256.New()
-	fmt.Fprintf(sum, "%q %q %q\n", f.Roles[role].Mode, r.Exec, r.Sh)
+	add("its mode", "%q ", f.Roles[role].Mode)
+	add("its command", "%q %q\n", r.Exec, r.Sh)
 	for _, name := range slices.Sorted(maps.Keys(r.Env)) {
 		if !credentialNamePattern.MatchString(name) {
-			fmt.Fprintf(sum, "env %q %q\n", name, string(r.Env[name]))
+			add("env "+name, "env %q %q\n", name, string(r.Env[name]))
 		}
 	}
 	if e := r.HTTP; e != nil {
-		fmt.Fprintf(sum, "%q %q\n", strings.ToUpper(cmp.Or(e.Method, http.MethodPost)), stripURLCredentials(string(e.URL)))
+		add("its method", "%q ", strings.ToUpper(cmp.Or(e.Method, http.MethodPost)))
+		add("its URL", "%q\n", stripURLCredentials(string(e.URL)))
 		for _, name := range slices.Sorted(maps.Keys(e.Header)) {
 			if !credentialNamePattern.MatchString(name) {
-				fmt.Fprintf(sum, "header %q %q\n", strings.ToLower(name), string(e.Header[name]))
+				add("header "+strings.ToLower(name), "header %q %q\n", strings.ToLower(name), string(e.Header[name]))
 			}
 		}
 	}
 	if r.Body != "" {
-		fmt.Fprintf(sum, "body %q\n", r.Body)
+		add(SettingBody, "body %q\n", r.Body)
+	}
+	return settings
+}
+
+// fingerprint hashes the settings of a role and the given files.
+func (f *File) fingerprint(role string, files []string) responsecache.Decider {
+	sum := sha256.New()
+	for _, s := range f.responseSettings(role) {
+		fmt.Fprint(sum, s.text)
 	}
 	versions := make(map[string]fileVersion)
-	for _, name := range f.fingerprintedFiles(role) {
+	for _, name := range files {
 		versions[name] = f.statFile(name) // taken before hashing, so that no concurrent edit goes unnoticed
 		digest, _ := f.hashFiles([]string{name})
 		fmt.Fprintf(sum, "file %q %s\n", name, digest)
@@ -104,6 +140,9 @@ func (f *File) RoleFingerprint(role string) responsecache.Decider {
 		return ""
 	}}
 }
+
+// BodyWithoutCredentials returns the key body of a role, with a placeholder for each variable that is a credential.
+func (f *File) BodyWithoutCredentials(role string) string { return f.withoutCredentials(role).Body }
 
 // withoutCredentials returns a role in a form that is independent of the file's directory, with a placeholder for each
 // variable that is a credential.
@@ -142,34 +181,29 @@ func stripURLCredentials(url string) string {
 
 // fingerprintedFiles returns the files that are part of a role's fingerprint: those that would be shipped with the role
 // (RequiredFiles), and any program or script of the user that the command names by an absolute path. It omits files
-// that programs are known to write.
-func (f *File) fingerprintedFiles(role string) (names []string) {
+// that programs are known to write. relativeToProject makes absolute paths within f.Dir relative.
+func (f *File) fingerprintedFiles(role string, relativeToProject bool) (names []string) {
 	for _, pattern := range f.RequiredFiles(role) {
 		names = append(names, f.expandPattern(pattern)...)
 	}
-	r := f.Roles[role]
-	commands := [][]string{r.Exec}
-	for _, c := range shellcmd.Commands(r.Exec, r.Sh) {
-		commands = append(commands, c.Words)
-	}
-	for _, words := range commands {
+	relativeProgram := filepath.Join(f.Dir, f.relativeProgram(role)) // as the parser has resolved it
+	for _, words := range f.Roles[role].commandWords() {
 		for _, path := range programAndScript(words) {
-			isSystemPath := slices.ContainsFunc(systemDirs, func(dir string) bool { return strings.HasPrefix(path, dir) })
 			name, isInDir := strings.CutPrefix(path, filepath.Clean(f.Dir)+"/")
-			if isInDir || filepath.IsAbs(path) && !isSystemPath {
+			if isInDir && (relativeToProject || path == relativeProgram) {
 				names = append(names, name)
+			} else if filepath.IsAbs(path) && !isSystemPath(path) {
+				names = append(names, path)
 			}
 		}
 	}
-	return slices.DeleteFunc(configkey.SortedUnique(names), func(name string) bool {
-		return strings.Contains(name, "__pycache__/") || filepath.Ext(name) == ".log"
-	})
+	return slices.DeleteFunc(configkey.SortedUnique(names), isByproduct)
 }
 
 // programAndScript returns the first word of a command. If that is an interpreter, it also returns the first argument
 // that is not a flag.
 func programAndScript(words []string) []string {
-	if len(words) > 1 && interpreterPattern.MatchString(filepath.Base(words[0])) {
+	if len(words) > 1 && isInterpreter(words[0]) {
 		if i := slices.IndexFunc(words[1:], func(word string) bool { return !strings.HasPrefix(word, "-") }); i >= 0 {
 			return []string{words[0], words[1+i]}
 		}

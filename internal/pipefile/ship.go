@@ -31,6 +31,27 @@ type shippedSpec struct {
 
 	Variables []string `json:",omitempty"` // the variable names that Text and Env use, sorted
 	Writers   []string `json:",omitempty"` // the sinks directly downstream that store the role's output byte for byte, in one file or on stdout
+
+	Caller callerView `json:",omitzero"`
+}
+
+// A callerView tells the nodes of a run on a cluster how the calling command sees a role with remember, so that they use the
+// same cache keys as a local run.
+type callerView struct {
+	Dir string // the directory of the pipeline file
+	// Fingerprint is zero if the caller lacks a script of the role, whose edits only the nodes can then see.
+	Fingerprint [16]byte `json:",omitzero"`
+}
+
+// ShipCallerView makes EncodeSpec include this machine's view of each role with remember.
+func (f *File) ShipCallerView() { f.shipsCallerView = true }
+
+// ProjectDir returns the directory of the pipeline file on the machine that reads the input, or "" if that is unknown.
+func (f *File) ProjectDir() string {
+	if f.shippedFrom != nil {
+		return f.shippedFrom.Caller.Dir
+	}
+	return f.Dir
 }
 
 // keysShippedAsText are the keys whose values may contain variables or paths, which the receiving node must resolve
@@ -42,6 +63,12 @@ var keysShippedAsText = slices.Concat([]string{"exec", "sh", "http", "env", "bod
 func (f *File) EncodeSpec(name string, verbatimSinks []string) (string, error) {
 	s := f.toShippedSpec(name)
 	s.Writers = verbatimSinks
+	if f.shipsCallerView && s.Role.Remember != nil {
+		s.Caller.Dir = f.Dir
+		if !slices.ContainsFunc(f.ProgramFiles(name), func(file string) bool { return f.statFile(file) == fileVersion{} }) {
+			s.Caller.Fingerprint = f.RoleFingerprint(name).Digest
+		}
+	}
 	text, err := json.Marshal(s)
 	if s.Role.Remember != nil {
 		return rememberPrefix + string(text), err

@@ -114,6 +114,7 @@ func (c Cluster) run(ctx context.Context, cfg Config) (err error) {
 	if cfg.Plan != nil {
 		// Bundle the files that the remote roles need. Pack modifies the pipeline file, so it gets a copy.
 		packed := cfg.Plan.File().Clone()
+		packed.ShipCallerView()
 		packed.Pipeline.Name = cmp.Or(cfg.Node.Caller.Pass, packed.Pipeline.Name)
 		if r.Shipment, err = node.Pack((*spec.File)(packed)); err != nil {
 			return err

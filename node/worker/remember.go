@@ -29,6 +29,10 @@ type Remember struct {
 	// Decide computes the role's fingerprint, a digest of its definition and current files under which responses are
 	// cached. If it is nil, nothing is cached, and the inlet applies the rate limit instead of the handler.
 	Decide func() responsecache.Decider
+	// ProjectDir is the directory of the pipeline file. Cache keys have the paths of input files relative to it.
+	ProjectDir string
+	// KeyBody, if not empty, replaces HTTPConfig.Body in cache keys, so that they need not depend on credentials.
+	KeyBody string
 }
 
 // storeWaitDivisor limits how long a finished call still occupies its semaphore slot while its response is being stored.
@@ -63,6 +67,9 @@ type cachingHandler struct {
 	responses    *responseChecker
 	flattensJSON bool         // an endpoint's cached responses may be indented, if release 0.5.0 stored them
 	replayed     replayedKeys // the lines that a replay of dead letters has requested again
+
+	// requestContent reduces a line to what an endpoint receives of it. It is nil for programs and batches.
+	requestContent func(ctx context.Context, line []byte) []byte
 
 	callSlots chan struct{} // semaphore with one slot for each concurrent call
 	// largeBlockLock is held while the lines of a large block are being started. Without it, all such blocks would
@@ -114,6 +121,8 @@ func (h *httpHandler) newCachingHandler() *cachingHandler {
 		b := h.newBatcher()
 		b.document, b.tombstones = nil, false
 		c.inner, c.call = b, b.handle
+	} else {
+		c.requestContent = h.requestContentFunc()
 	}
 	return c
 }
@@ -338,7 +347,7 @@ func (h *cachingHandler) lookUpOrCall(ctx context.Context, l *lineRequest) error
 	if err != nil {
 		return err
 	}
-	l.version, l.key = v, h.cacheKeyFields.cacheKey(&l.record)
+	l.version, l.key = v, h.requestKey(ctx, l.record)
 	hit, rejected, err := h.lookUp(ctx, l)
 	if hit || err != nil {
 		return err
@@ -368,9 +377,8 @@ func (h *cachingHandler) lookUpOrCall(ctx context.Context, l *lineRequest) error
 // lookUp puts the cached response for a line into l.outs, and reports whether there is a usable one. rejected is not nil
 // if the cache has a response that the caller must replace.
 func (h *cachingHandler) lookUp(ctx context.Context, l *lineRequest) (hit bool, rejected []byte, err error) {
-	cache := l.version.cache
-	stored, found, err := cache.Recall(ctx, l.key)
-	replacer, canReplace := cache.(responsecache.Replacer)
+	stored, found, err := h.recall(ctx, l)
+	replacer, canReplace := l.version.cache.(responsecache.Replacer)
 	for ; err == nil; stored, found, err = replacer.RecallOther(ctx, l.key, rejected) {
 		l.version.recordReply()
 		if !found {

@@ -33,6 +33,7 @@ type storeServer struct {
 	writeQueued chan struct{}   // signals that writes is not empty
 	ctx         context.Context // done at the store's first error, which is its cause
 	cancel      context.CancelCauseFunc
+	aliases     map[Namespace]Namespace // Catalog.Aliases; immutable, and nil for a shard
 
 	mu              sync.Mutex // protects the fields below
 	keyLocks        map[string]*keyLock
@@ -87,6 +88,7 @@ func (s *storeServer) stopOnError(err error) bool {
 }
 
 func (s *storeServer) handle(r request) {
+	s.resolveAlias(&r.message)
 	switch r.op {
 	case opLookup:
 		s.handleLookup(r)

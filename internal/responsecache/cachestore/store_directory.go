@@ -149,6 +149,10 @@ func (d *directoryStore) serverFor(op opcode) (*storeServer, error) {
 
 func (d *directoryStore) openLocked() error {
 	s := d.service
+	catalog, err := LoadCatalog(s.cfg.Dir)
+	if err != nil {
+		return err
+	}
 	// The database calls Troubled when a disk problem starts or ends.
 	db, kv, err := openStore(store.Config{Dir: s.cfg.Dir, NoSync: s.cfg.NoSync, Log: s.cfg.Log, Troubled: d.setDiskProblem})
 	if err != nil {
@@ -157,6 +161,7 @@ func (d *directoryStore) openLocked() error {
 	}
 	d.db = db
 	d.server = newStoreServer(s.ctx, kv)
+	d.server.aliases = catalog.Aliases
 	s.spawn(d.server.commitLoop)
 	return nil
 }
@@ -233,10 +238,15 @@ func updateOffline(dir string, change func(store.Store, *store.Batch) error) err
 	if err == nil {
 		err = change(kv, &b)
 	}
-	if err == nil {
-		cancelled, cancel := context.WithCancel(context.Background())
-		cancel() // the commit is still attempted, but does not wait for disk space
-		err = kv.Commit(cancelled, &b)
+	if err == nil && b.Size() > 0 {
+		err = commitOffline(kv, &b)
 	}
 	return errors.Join(err, db.Close())
+}
+
+// commitOffline commits b without waiting for disk space.
+func commitOffline(s store.Store, b *store.Batch) error {
+	cancelled, cancel := context.WithCancel(context.Background())
+	cancel() // the commit is still attempted
+	return s.Commit(cancelled, b)
 }

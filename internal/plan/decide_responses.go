@@ -1,0 +1,86 @@
+package plan
+
+import (
+	"fmt"
+	"slices"
+
+	"weir/internal/connector"
+	"weir/internal/pipefile"
+)
+
+// StoredResponses holds the facts about the response cache of each role with `remember`.
+type StoredResponses []RoleResponses
+
+// RoleResponses describes how the stored responses of a role relate to its current command and files.
+type RoleResponses struct {
+	Role string
+	// Stale counts the responses of the role's previous version that the current one lacks. Edits names the settings and files
+	// in which the two differ, and is empty if that is unknown.
+	Stale int
+	Edits []string
+	// Older counts the responses that only still earlier versions have.
+	Older int
+	// Suspects names the changed files on which the responses may or may not depend.
+	Suspects []string
+	// Announced is set if an earlier run has reported Stale and Older, and this one reads only new input.
+	Announced bool
+	// Keep is set if --keep applies to the Stale responses, and Forget if --forget names the role.
+	Keep, Forget bool
+}
+
+// Notes returns what the user must know about stored responses before any call is made.
+func (s StoredResponses) Notes() (notes []string) {
+	for _, r := range s {
+		if !r.Forget {
+			notes = append(notes, r.notes()...)
+		}
+	}
+	return notes
+}
+
+// RepeatsCalls reports whether a role with `remember` would make calls for lines that have had a response.
+func (s StoredResponses) RepeatsCalls(role string) bool {
+	return slices.ContainsFunc(s, func(r RoleResponses) bool {
+		return r.Role == role && (r.Forget || r.Older > 0 || r.Stale > 0 && !r.Keep)
+	})
+}
+
+func (r RoleResponses) notes() (notes []string) {
+	add := func(format string, args ...any) { notes = append(notes, fmt.Sprintf(format, args...)) }
+	edits := "its settings or files"
+	if len(r.Edits) > 0 {
+		edits = connector.FormatNames(r.Edits)
+	}
+	switch {
+	case r.Stale == 0:
+	case r.Keep && slices.Contains(r.Edits, pipefile.SettingBody):
+		add("role %s: --keep carries over %s, but those for which the new body builds another request no longer apply", r.Role, countResponses(r.Stale))
+	case r.Keep:
+		add("role %s: --keep carries over %s, although %s changed", r.Role, countResponses(r.Stale), edits)
+	case !r.Announced:
+		add("role %s: %s, because %s changed, so lines that are read again cost new calls; if the edit does not affect the responses, add --keep %[1]s",
+			r.Role, countStaleResponses(r.Stale), edits)
+	}
+	if r.Older > 0 && !r.Announced {
+		add("role %s: %s because of earlier edits, so lines that are read again cost new calls", r.Role, countStaleResponses(r.Older))
+	}
+	if len(r.Suspects) > 0 {
+		add("warning: role %s reuses responses that were stored before %s changed; if they depend on that, list it under files or add --forget %[1]s, "+
+			"and otherwise add --keep %[1]s", r.Role, connector.FormatNames(r.Suspects))
+	}
+	return notes
+}
+
+func countResponses(n int) string {
+	if n == 1 {
+		return "1 stored response"
+	}
+	return fmt.Sprintf("%d stored responses", n)
+}
+
+func countStaleResponses(n int) string {
+	if n == 1 {
+		return countResponses(n) + " no longer applies"
+	}
+	return countResponses(n) + " no longer apply"
+}

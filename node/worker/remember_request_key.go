@@ -1,0 +1,92 @@
+package worker
+
+// A response is cached under what the program or endpoint receives. Release 0.5.0 used the entire line and the absolute
+// path of its file instead. Where the two keys differ, a miss is followed by a lookup of that older key.
+
+import (
+	"context"
+	"maps"
+	"slices"
+	"strings"
+
+	"weir/internal/base/jsonl"
+	"weir/internal/base/varint"
+	"weir/internal/callfilter"
+	"weir/internal/responsecache"
+	"weir/stream"
+)
+
+const (
+	// headerPath names the file that a record came from. It duplicates text.HeaderPath.
+	headerPath = "path"
+	// requestKeyPrefix keeps the key of a request apart from that of a line, which never contains a newline.
+	requestKeyPrefix = "\nrequest\x00"
+)
+
+// requestKey returns the cache key of a record.
+func (h *cachingHandler) requestKey(ctx context.Context, r stream.Record) responsecache.Key {
+	if h.requestContent != nil {
+		r.Body = h.requestContent(ctx, r.Body)
+	}
+	r.Header, r.Parts = h.withRelativePath(r.Header), slices.Clone(r.Parts)
+	for i := range r.Parts {
+		r.Parts[i].Header = h.withRelativePath(r.Parts[i].Header)
+	}
+	return h.cacheKeyFields.cacheKey(&r)
+}
+
+// withRelativePath returns header with a path that stays the same when the project's folder moves.
+func (h *cachingHandler) withRelativePath(header map[string]string) map[string]string {
+	folder := h.versions.cfg.ProjectDir
+	if path, inFolder := strings.CutPrefix(header[headerPath], folder+"/"); inFolder && folder != "" {
+		header = maps.Clone(header)
+		header[headerPath] = path
+	}
+	return header
+}
+
+// requestContentFunc returns a function that reduces a line to the parts of its request that depend on it. The rest of the
+// request is in the role's fingerprint. A line stands for itself if it is sent as it is, or gives no request.
+func (h *httpHandler) requestContentFunc() func(context.Context, []byte) []byte {
+	filter := h.body
+	if keyFilter, err := callfilter.CompileBody(h.cfg.Remember.KeyBody); err == nil && keyFilter != nil {
+		filter = keyFilter
+	}
+	return func(ctx context.Context, line []byte) []byte {
+		parts, sendsBody, err := h.client.RequestContent(line)
+		if err != nil || sendsBody && filter == nil || jsonl.IsBlank(line) {
+			return line
+		}
+		if sendsBody {
+			body, err := filter.Build(ctx, line)
+			if err != nil {
+				return line
+			}
+			parts = append(parts, body)
+		}
+		content := []byte(requestKeyPrefix)
+		for _, part := range parts {
+			content = varint.AppendBytes(content, part)
+		}
+		return content
+	}
+}
+
+// recall looks up l.key, as Memory.Recall does. If only the key of release 0.5.0 has a response, that key becomes l.key.
+func (h *cachingHandler) recall(ctx context.Context, l *lineRequest) (stored []byte, found bool, err error) {
+	cache := l.version.cache
+	if stored, found, err = cache.Recall(ctx, l.key); found || err != nil {
+		return stored, found, err
+	}
+	lineKey := h.cacheKeyFields.cacheKey(&l.record)
+	if lineKey == l.key {
+		return nil, false, nil
+	}
+	if stored, found, err = cache.Recall(ctx, lineKey); found || err != nil {
+		cache.Release(l.key)
+		l.key = lineKey
+	} else {
+		cache.Release(lineKey)
+	}
+	return stored, found, err
+}
