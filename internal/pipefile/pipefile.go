@@ -109,6 +109,7 @@ type Role struct {
 	Copies  int  `json:",omitempty"` // number of nodes that hold the role's state; 0 means two if several nodes serve it
 	Local   bool `json:"-"`          // all nodes are in one process, so a replica would protect nothing; not settable in YAML
 	Expires bool `json:",omitempty"` // the input is unbounded, so a dedupe's keys may expire while lines arrive; set by plan.Resolve
+	Endless bool `json:",omitempty"` // the pipeline has an unbounded tap; set under --join and --on, whose nodes do not know the taps
 
 	// Feeds describes, for a stateful step, how event time advances in each upstream role. plan.Resolve sets it.
 	Feeds map[string]window.Feed `json:",omitempty"`
