@@ -219,6 +219,7 @@ func (n *Node) buildComponents() error {
 	n.shipping = newShipManager(n)
 	n.shards = n.newShardHost()
 	n.responseCache = n.newResponseCache()
+	positions := n.cfg.positionsDir()
 	n.runner = runner.New(n.withRemoteExec(runner.Config{
 		// Process builds the roles that registered HTTP workers serve. Stores hosts the shards, and Answers is the response cache.
 		// AskLoads asks peers how many more jobs their roles could start.
@@ -230,7 +231,7 @@ func (n *Node) buildComponents() error {
 		// the data directory of such a node, and is empty on any other. Its field Pass is the name under which the cluster runs
 		// that pipeline. DeadOfCaller stores a dead letter on the caller of its pipeline. KnowNewestRules reports whether all
 		// nodes support the newest feature version.
-		PositionsFile: n.cfg.Caller.PositionsFile(), OwnPipeline: n.cfg.Caller.Pass, KnowNewestRules: n.allSupportNewestFeatures,
+		PositionsFile: positions.PositionsFile(), OwnPipeline: positions.Pass, KnowNewestRules: n.allSupportNewestFeatures,
 		DeadOfCaller: func(ctx context.Context, l stream.Letter) error { return n.deadLetters.Write(ctx, l) },
 		// Owner is the prefix for the names of the partitions that only this node can read, such as local files.
 		Self: n.self, Owner: n.cfg.partitionOwner(n.self.ID), Roles: n.cfg.Roles, Consensus: n.consensus, Budget: n.budget, Slack: n.slack.extraWait,

@@ -4,6 +4,7 @@ import (
 	"encoding/hex"
 	"fmt"
 	"net/url"
+	"slices"
 
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
@@ -35,6 +36,28 @@ func checkForgetFlag(f *pipefile.File, roles []string) error {
 			return exitcode.Errorf(exitcode.Usage, "--forget: the pipeline has no role %q", role)
 		default:
 			return exitcode.Errorf(exitcode.Usage, "--forget: role %s has no answers: only a program or an endpoint with remember has", role)
+		}
+	}
+	return nil
+}
+
+// addKeepFlag adds --keep to the subcommand "run", "up" or "plan".
+func addKeepFlag(flags *pflag.FlagSet, roles *[]string) {
+	flags.StringSliceVar(roles, "keep", nil,
+		"keep using the responses that `ROLE` stored before its last edit; may be repeated; no environment variable sets this flag")
+	flags.Lookup("keep").Annotations = map[string][]string{noEnvAnnotation: {"a variable would hide every later edit"}}
+}
+
+// checkKeepFlag rejects --keep for a role that would use no stored responses.
+func checkKeepFlag(f *pipefile.File, keep, forget []string) error {
+	for _, role := range keep {
+		switch r, exists := f.Roles[role]; {
+		case !exists:
+			return exitcode.Errorf(exitcode.Usage, "--keep: the pipeline has no role %q", role)
+		case r.Remember == nil:
+			return exitcode.Errorf(exitcode.Usage, "--keep: role %s stores no responses: name a role with remember", role)
+		case slices.Contains(forget, role):
+			return exitcode.Errorf(exitcode.Usage, "--keep and --forget both name role %s: leave one out", role)
 		}
 	}
 	return nil

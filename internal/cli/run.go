@@ -72,6 +72,9 @@ can resume on any cluster.`,
 		if dry.enabled && len(r.Forget) > 0 {
 			return exitcode.Errorf(exitcode.Usage, "--dry does not go with --forget, since it uses no remembered answers: leave one out")
 		}
+		if dry.enabled && len(r.Keep) > 0 {
+			return exitcode.Errorf(exitcode.Usage, "--dry does not go with --keep, since it uses no stored responses: leave one out")
+		}
 		return r.runWithTimeout(cmd, args[0], func(ctx context.Context) error {
 			if remote.remoteFlagName() != "" {
 				return r.run(ctx, remote)

@@ -75,7 +75,9 @@ type startConfig struct {
 	SecretFD int // 0 means that the secret comes from the environment or from SecretFile
 	Together int // how many nodes "weir up" starts together; 0 in a standalone node
 
-	MaxDead *uint64 // the --max-dead of "weir up", or nil
+	MaxDead         *uint64 // the --max-dead of "weir up", or nil
+	TapLimit        int64   // the --limit of "weir up", or 0
+	RecordsInFlight bool    // an earlier run of "weir up" has left records in flight
 
 	// serviceManager is the notification socket of the service manager, such as systemd. It is empty if there is none.
 	serviceManager platform.ServiceManager
@@ -178,8 +180,11 @@ func (cfg *startConfig) addFlags(cmd *cobra.Command) {
 	flags.IntVar(&cfg.SecretFD, "secret-fd", 0, "read the cluster's secret from this descriptor")
 	flags.IntVar(&cfg.Together, "together", 0, "so many nodes start together, and share a barrier for their end")
 	flags.Var(optionalCountFlag{&cfg.MaxDead}, "max-dead", "a role takes no more records after so many lines have become dead letters")
+	flags.Int64Var(&cfg.TapLimit, "tap-limit", 0, "a tap reads only this many lines")
+	flags.BoolVar(&cfg.RecordsInFlight, "records-in-flight", false, "a tap must form the same blocks as in the last run")
 	addLogFlags(cmd, &cfg.LogLevel)
-	for _, name := range []string{"answers-dir", "dead-letters", "hello-fd", "max-dead", "secret-fd", "together"} { // Only "weir up" passes these.
+	// Only "weir up" passes these flags.
+	for _, name := range []string{"answers-dir", "dead-letters", "hello-fd", "max-dead", "records-in-flight", "secret-fd", "tap-limit", "together"} {
 		flags.Lookup(name).Hidden = true
 	}
 }
@@ -416,7 +421,12 @@ func (cfg *startConfig) buildRole(f *pipefile.File, name string, env assemble.En
 	if cfg.HelloFD != 0 {
 		// Place says where the roles run, and Machine describes this machine's resources.
 		mode := plan.RunMode{Place: plan.LocalProcesses, Machine: assemble.ThisMachine(), DataDir: cfg.DataDir != ""}
-		return assemble.BuildRole(plan.New(f, mode), name, env)
+		p := plan.New(f, mode)
+		role, err := assemble.BuildRole(p, name, env)
+		if err == nil {
+			role.Quota, err = cfg.openTapQuota(p.File().Roles[nameInFile])
+		}
+		return role, err
 	}
 	return assemble.BuildAdoptingRole(plan.New(f, cfg.longRunningMode()), name, env)
 }

@@ -43,10 +43,14 @@ every node reads it.`,
 	cmd.Flags().DurationVar(&r.KillAfter, "kill-orchestrator", 0,
 		"kill -9 the orchestrator's process this long `AFTER` the first record reached a sink")
 	cmd.Flags().IntVar(&r.Voters, "voters", defaultVoters, "`NUMBER` of nodes that elect the orchestrator, 1 to 5")
-	cmd.Flags().Int64Var(&r.Limit, "limit", 0, "refused, with a pointer to weir run")
-	_ = cmd.Flags().MarkHidden("limit") // fails only for an unknown flag
+	cmd.Flags().Int64Var(&r.Limit, "limit", 0, "read only the next `NUMBER` lines of each tap (default all); no environment variable sets this flag")
 	cmd.Flags().Lookup("limit").Annotations = map[string][]string{noEnvAnnotation: {"WEIR_LIMIT is meant for other verbs"}}
-	cmd.RunE = wrapRunE(func(cmd *cobra.Command, args []string) error { return r.runWithTimeout(cmd, args[0], r.up) })
+	cmd.RunE = wrapRunE(func(cmd *cobra.Command, args []string) error {
+		if cmd.Flags().Changed("limit") && r.Limit < 1 {
+			return exitcode.Errorf(exitcode.Usage, "--limit %d: choose 1 or more", r.Limit)
+		}
+		return r.runWithTimeout(cmd, args[0], r.up)
+	})
 	return cmd
 }
 

@@ -7,11 +7,15 @@ import (
 	"io/fs"
 	"maps"
 	"os"
+	"path/filepath"
 	"sync"
 
 	"weir/internal/base/atomicfile"
 	"weir/internal/exitcode"
 )
+
+// CapLogName is the name of the cap log in a data directory.
+const CapLogName = "limit.blocks"
 
 // Run holds the state of --limit, which stops each tap after a number of lines, for one run of a pipeline.
 //
@@ -45,6 +49,9 @@ func Open(path string, limit int64, recordsInFlight bool) (*Run, error) {
 	r.unloggedBlocksInFlight = recordsInFlight && (missing || hasUnlogged)
 	if path == "" {
 		return r, nil
+	}
+	if err := os.MkdirAll(filepath.Dir(path), 0o700); err != nil {
+		return nil, diskError(err)
 	}
 	// The next run must know if there may be unlogged blocks: either some are still in flight, or this run has no limit and
 	// will send some. encode records that in a special entry. The last argument of Replace makes it sync the file.

@@ -250,6 +250,15 @@ type Tap struct {
 
 	Lag      Lag    `json:"lag,omitzero" doc:"absent if it is not known"`
 	LagError string `json:"lag_error,omitempty" doc:"why the lag cannot be measured now"`
+
+	Limit TapLimit `json:"limit,omitzero" doc:"absent unless the tap has stopped at the --limit of a run"`
+}
+
+// TapLimit describes where --limit has stopped a tap. It covers all partitions of the tap.
+type TapLimit struct {
+	Reached       bool  `json:"reached"`
+	Lines         int64 `json:"lines" doc:"lines that the tap has read"`
+	OversizeLines int64 `json:"oversize_lines,omitempty" doc:"lines of the next record, if that exceeds the limit and cannot be split"`
 }
 
 // Files counts the files that a tap has seen since its nodes started.

@@ -50,6 +50,7 @@ func (survey Survey) partitionStatus(s *consensus.State, p consensus.Pipeline) [
 				}
 				merged.Read += t.Read
 				merged.Acked += t.Acked
+				merged.Limit = cmp.Or(merged.Limit, t.Limit)
 				// Keep the largest size of an incomplete last line (OpenBytes), and add up the bad input items that were skipped
 				// (SetAside). Idle is a message that says what the tap waits for. For messages, max picks a non-empty one, regardless of
 				// the order of the nodes.

@@ -4,12 +4,11 @@ import (
 	"bytes"
 	"cmp"
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
-	"io/fs"
 	"maps"
 	"os"
+	"path/filepath"
 	"slices"
 	"sync"
 
@@ -17,6 +16,7 @@ import (
 	"weir/internal/base/atomicfile"
 	"weir/internal/base/wait"
 	"weir/internal/exitcode"
+	"weir/internal/positionfile"
 	"weir/topology"
 )
 
@@ -28,17 +28,9 @@ import (
 //   - The list of output files that the sinks have opened, to which a later run must append.
 //
 // Before its roles start, the node proposes the file's content to the Raft log of whichever cluster it has joined.
-
-// positionFileVersion is the version of the file format.
-const positionFileVersion = 1
-
-// savedPositions is the content of the file. A claim gets a new number when it is restored, so the saved numbers only
-// determine the order in which the claims are restored.
-type savedPositions struct {
-	Version int                 `json:"version"`
-	Claims  []consensus.Claim   `json:"claims"`
-	Opened  []consensus.Opening `json:"opened"` // the output files that sinks have already truncated, and must now append to
-}
+//
+// A node of "weir run" or "weir up" finds such a file if it takes over from another subcommand. Its Raft log is durable, so
+// it deletes the file once it has proposed it, and never writes one.
 
 type partitionKey struct{ role, partition string }
 
@@ -80,19 +72,10 @@ func (f *positionFile) restore(ctx context.Context) error {
 }
 
 // load reads the file, omitting the claims of taps that are no longer in the pipeline.
-func (f *positionFile) load(p consensus.Pipeline) (saved savedPositions, _ error) {
-	text, err := os.ReadFile(f.path)
-	if errors.Is(err, fs.ErrNotExist) {
-		return saved, nil
-	}
-	if err == nil {
-		err = json.Unmarshal(text, &saved)
-	}
+func (f *positionFile) load(p consensus.Pipeline) (positionfile.Positions, error) {
+	saved, err := positionfile.Read(f.path)
 	if err != nil {
-		return saved, exitcode.Errorf(exitcode.Disk, "read %s: %w: put it back, or start over with --from-start", f.path, err)
-	}
-	if saved.Version > positionFileVersion {
-		return saved, exitcode.Errorf(exitcode.Config, "%s was written by a newer weir", f.path)
+		return saved, err
 	}
 	saved.Claims = slices.DeleteFunc(saved.Claims, func(c consensus.Claim) bool {
 		r, exists := p.Role(c.Role)
@@ -104,6 +87,10 @@ func (f *positionFile) load(p consensus.Pipeline) (saved savedPositions, _ error
 
 // proposeSaved proposes the content of the file to the log.
 func (f *positionFile) proposeSaved(ctx context.Context) error {
+	// A node with a log starts from its saved state, which may lack the claims of an attempt that was interrupted.
+	if err := wait.Until(ctx, f.raft.Changed, func() bool { return isStateCurrent(f.raft.State(), f.self) }); err != nil {
+		return err
+	}
 	saved, err := f.load(f.replicatedPipeline())
 	if err != nil {
 		return err
@@ -127,6 +114,9 @@ func (f *positionFile) proposeSaved(ctx context.Context) error {
 		f.claims[partitionKey{savedClaim.Role, savedClaim.Partition}] = savedClaim
 		f.mu.Unlock()
 	}
+	if f.self.Disk {
+		return errors.Join(os.Remove(f.path), atomicfile.SyncDir(filepath.Dir(f.path)))
+	}
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.opened = saved.Opened
@@ -138,7 +128,7 @@ func (f *positionFile) proposeSaved(ctx context.Context) error {
 // checkpoint, and claims the partition again. The last step is needed because this node may be an observer. Observers are
 // not sent each checkpoint, and see the latest one only when the partition is next claimed.
 func (f *positionFile) proposeClaim(ctx context.Context, saved consensus.Claim) error {
-	var current consensus.Claim
+	current, _ := f.replicatedPipeline().Claim(saved.Role, saved.Partition)
 	claim := func() error {
 		// A Claims command must name the number of the claim that it replaces, or 0 for a new one.
 		saved.Number = current.Number
@@ -273,6 +263,5 @@ func (f *positionFile) encode() []byte {
 	claims := slices.SortedFunc(maps.Values(f.claims), func(a, b consensus.Claim) int {
 		return cmp.Or(cmp.Compare(a.Role, b.Role), cmp.Compare(a.Partition, b.Partition))
 	})
-	text, _ := json.Marshal(savedPositions{Version: positionFileVersion, Claims: claims, Opened: f.opened}) // cannot fail: only strings and numbers
-	return text
+	return positionfile.Positions{Claims: claims, Opened: f.opened}.Encode()
 }

@@ -170,9 +170,14 @@ func (rr *roleRunner) reportTap(out *report.Role) {
 	out.Records += rr.retiredStats.Read
 	out.Lines += rr.retiredStats.Lines
 	out.Bytes += rr.retiredStats.Bytes
+	var limit api.TapLimit
+	if quota := rr.cfg.Quota; quota != nil && quota.Spent() {
+		limit.Reached = true
+		limit.Lines, limit.OversizeLines = quota.Short()
+	}
 	for _, p := range rr.partitions {
 		st := p.stats()
-		tapStats := api.Tap{Partition: p.name, Read: st.Read, Acked: st.Acked, Done: p.done, Idle: out.Idle}
+		tapStats := api.Tap{Partition: p.name, Read: st.Read, Acked: st.Acked, Done: p.done, Idle: out.Idle, Limit: limit}
 		// Rereads is set for a tap whose finished partitions may receive more input, and such a tap counts the files that it
 		// reads. A file that is open when its partition changes nodes is counted twice, so corrected subtracts one count.
 		if tap := rr.caps.Rereads; tap != nil {

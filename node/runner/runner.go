@@ -72,8 +72,8 @@ type Config struct {
 	// DeadOfCaller stores a dead letter on the pipeline's caller. The caller is the node inside the command, such as
 	// "weir run", that is running the pipeline.
 	DeadOfCaller func(context.Context, stream.Letter) error
-	// PositionsFile and OwnPipeline are set only on a pipeline's caller. OwnPipeline names that pipeline, and the file stores
-	// its read positions. If PositionsFile is empty, only the Raft log has them.
+	// PositionsFile and OwnPipeline are set on a pipeline's caller, and on a node that takes over from another subcommand.
+	// OwnPipeline names the pipeline, and the file stores its read positions. Without the file, only the Raft log has them.
 	PositionsFile, OwnPipeline string
 	// Answers stores the response caches (for `remember`) and the output journals of roles. It may be nil.
 	Answers *cachestore.Service

@@ -12,7 +12,6 @@ import (
 	"strings"
 	"syscall"
 
-	"weir/internal/callerdir"
 	"weir/internal/exitcode"
 	"weir/internal/plan"
 )
@@ -41,44 +40,15 @@ type Dir struct {
 	duplicateRisk string
 }
 
-// New returns the data directory at path for a run of p, without modifying it. It rejects a directory that another
-// subcommand created. Tap positions are stored under the ID of their node, and each subcommand uses different IDs, so
-// all input would be read again.
+// New returns the data directory at path for a run of p, without modifying it. It rejects the directory of a long-running
+// node, whose state belongs to a cluster.
 func New(path string, p *plan.Plan) (*Dir, error) {
-	entries, _ := os.ReadDir(path) // Lock reports any problem with the directory.
-	for _, e := range entries {
-		creator := subcommandOf(path, e.Name())
-		// Place is the run's ExecutionTarget, which says where its nodes run: in this process or on a cluster, for example.
-		if creator != "" && creator != subcommandByTarget[p.RunMode().Place] {
-			return nil, exitcode.Errorf(exitcode.Config, "data dir %s belongs to weir %s: go on with that command, or choose another directory", path, creator)
+	for _, name := range []string{"node.json", "log.restore"} { // `weir cluster restore` leaves log.restore.
+		if _, err := os.Lstat(filepath.Join(path, name)); err == nil && path != "" {
+			return nil, exitcode.Errorf(exitcode.Config, "data dir %s belongs to weir start: go on with that command, or choose another directory", path)
 		}
 	}
 	return &Dir{Path: path, plan: p}, nil
-}
-
-// subcommandByTarget names the subcommand that runs a pipeline on each execution target.
-var subcommandByTarget = map[plan.ExecutionTarget]string{
-	plan.LongRunning: "start", plan.SingleNode: "run", plan.LocalProcesses: "up", plan.RemoteCluster: "run with --join or --on",
-}
-
-// subcommandOf returns the subcommand that created the entry name in dir, or "" if the entry does not reveal that.
-func subcommandOf(dir, name string) string {
-	// Each node has a directory with a file node.json. `weir start` uses dir itself for that, and the other subcommands
-	// use subdirectories that are named after their nodes.
-	_, err := os.Lstat(filepath.Join(dir, name, "node.json"))
-	switch {
-	case name == "node.json", name == "log.restore": // `weir cluster restore` leaves log.restore.
-		return subcommandByTarget[plan.LongRunning]
-	// To run a pipeline on a remote cluster, the command joins it with a temporary local node, which is called the caller.
-	// Only that node has a directory here.
-	case name == callerdir.NodeName && hasCallerDir(dir):
-		return subcommandByTarget[plan.RemoteCluster]
-	case err != nil:
-		return ""
-	case name == RunNodeID:
-		return subcommandByTarget[plan.SingleNode]
-	}
-	return subcommandByTarget[plan.LocalProcesses]
 }
 
 // SecretFile returns the path of the file that stores the cluster's secret.

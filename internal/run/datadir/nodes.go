@@ -62,13 +62,7 @@ func (d *Dir) CheckNodes(nodes []plan.LocalNode) error {
 	if len(present) == 0 || !slices.ContainsFunc(nodes, func(n plan.LocalNode) bool { return isMissing(n.ID) }) {
 		return nil
 	}
-	// Use the most recent replicated state that any remaining node has.
-	newestState := new(consensus.State)
-	for _, name := range present {
-		if s := d.loadClusterState(name); s != nil && s.Index > newestState.Index {
-			newestState = s
-		}
-	}
+	newestState := d.newestClusterState()
 	first := nodes[0].ID
 	firstInRoster := slices.ContainsFunc(newestState.Roster, func(n topology.Node) bool { return string(n.ID) == first })
 	missingVoters := slices.DeleteFunc(slices.Clone(newestState.Voters), func(id topology.NodeID) bool { return !isMissing(string(id)) })
@@ -91,6 +85,17 @@ func (d *Dir) CheckNodes(nodes []plan.LocalNode) error {
 func (d *Dir) missingNodeError(node string) error {
 	return exitcode.Errorf(exitcode.Config, "the run in %s cannot go on: the data of node %s in %s is gone, and the other nodes need it: "+
 		"put it back, or start over with --from-start", d.Path, node, filepath.Join(d.Path, node))
+}
+
+// newestClusterState returns the most recent replicated state that any node has, which is empty if there is none.
+func (d *Dir) newestClusterState() *consensus.State {
+	newest := new(consensus.State)
+	for _, name := range d.NodeIDs() {
+		if s := d.loadClusterState(name); s != nil && s.Index > newest.Index {
+			newest = s
+		}
+	}
+	return newest
 }
 
 // loadClusterState returns the replicated state with which a node would start, or nil if it cannot be read. In that
@@ -123,10 +128,11 @@ func (d *Dir) NodeIDs() (names []string) {
 	if d.Path == "" {
 		return nil
 	}
-	// A run on a remote cluster has only one local node, which lives inside the weir command that submitted the run. That
-	// node is called the caller.
-	if hasCallerDir(d.Path) {
-		return []string{callerdir.NodeName}
+	// The caller of a run on a cluster has positions, but no identity. So has a node that has yet to start after a transfer.
+	for _, path := range glob.FindIn(d.Path, "*/"+callerdir.PositionsDirName) {
+		if name := filepath.Base(filepath.Dir(path)); name == callerdir.NodeName || nodeIDPattern.MatchString(name) {
+			names = append(names, name)
+		}
 	}
 	// A cluster's ID is derived from its secret. If the secret cannot be read, the ID matches that of no node.
 	text, _ := os.ReadFile(d.SecretFile())
@@ -138,7 +144,8 @@ func (d *Dir) NodeIDs() (names []string) {
 			names = append(names, name)
 		}
 	}
-	return names
+	slices.Sort(names)
+	return slices.Compact(names)
 }
 
 // readClusterID returns the cluster ID in the node.json at path, or "" if it cannot be read.

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"maps"
 	"os"
+	"path/filepath"
 	"slices"
 
 	"weir/internal/connector/kinds"
@@ -30,15 +31,16 @@ import (
 // limitState holds a session's state for --limit, including the blocks that earlier runs with a limit have truncated.
 type limitState struct {
 	quotaFactory *linelimit.Run                 // creates the taps' line quotas, and holds the log of blocks; nil if there is no limit and no such log
-	tapQuotas    map[string]*linelimit.TapQuota // the line quota of each tap, by role
+	tapQuotas    map[string]*linelimit.TapQuota // the line quota of each tap, by role; under weir up, the nodes use their own
 	inFlight     bool                           // an earlier run left records in flight
 
 	callLimitedRole string // the role whose calls are counted; "" if the lines of the taps are counted
 	callQuota       linelimit.CallQuota
 
-	wasIdle        bool   // at the previous poll, the taps had stopped and no record was in flight
-	lastDeliveries uint64 // total deliveries on all edges at the previous poll
-	reached        bool   // the limit has ended the run
+	stoppedTaps    map[string]api.TapLimit // by role, the taps that have reached the limit, according to the status
+	wasIdle        bool                    // at the previous poll, the taps had stopped and no record was in flight
+	lastDeliveries uint64                  // total deliveries on all edges at the previous poll
+	reached        bool                    // the limit has ended the run
 }
 
 // checkLimit rejects --limit for a run that could not stop at the limit, or could not resume from there.
@@ -46,8 +48,6 @@ func (s *Session) checkLimit() error {
 	switch {
 	case s.Limit == 0:
 		return nil
-	case s.Plan.RunMode().Place != plan.SingleNode: // Place says where the roles run.
-		return exitcode.Errorf(exitcode.Usage, "--limit works only in weir run, without --join and --on")
 	case s.ReplayDead:
 		return exitcode.Errorf(exitcode.Usage, "--limit does not go with --replay-dead: replay in a run of its own")
 	}
@@ -66,6 +66,8 @@ func (s *Session) whyRoleCannotPause(name string) string {
 	switch {
 	case kind == plan.KindTap && (!tapTraits.Resumes || tapTraits.Jobs != nil):
 		return "cannot continue where a run has stopped: write its input to a file, and read that"
+	case kind == plan.KindTap && roles[name].Nodes > 1:
+		return "has several nodes, which cannot share a limit: set nodes: 1, or use weir run"
 	case kind.HasState() && s.DataDir == "":
 		return "keeps its state for the next run, which needs --data-dir"
 	case kind != plan.KindOperator: // KindOperator is a stateful step that emits while input still arrives.
@@ -87,7 +89,8 @@ func (s *Session) openLimit() (err error) {
 	// Use the data directory's plan, which differs from s.Plan if roles must keep the framing of an unfinished run.
 	roles, tapLimit := s.Dir.Plan().File().Roles, s.Limit
 	emitsBlocks := func(name string) bool { return roles[name].Tap != nil && roles[name].Records == plan.Blocks } // Records is the role's framing.
-	if s.Limit > 0 && l.inFlight && slices.ContainsFunc(s.Dir.Plan().Roles(), emitsBlocks) {
+	// Calls can be counted only if this process makes them.
+	if s.Limit > 0 && l.inFlight && s.Plan.RunMode().Place == plan.SingleNode && slices.ContainsFunc(s.Dir.Plan().Roles(), emitsBlocks) {
 		l.callLimitedRole = s.Dir.Plan().SoleCallingRole()
 	}
 	if l.callLimitedRole != "" {
@@ -98,6 +101,7 @@ func (s *Session) openLimit() (err error) {
 	if l.quotaFactory == nil {
 		return err
 	}
+	l.stoppedTaps = make(map[string]api.TapLimit)
 	l.tapQuotas = make(map[string]*linelimit.TapQuota)
 	for name, r := range roles {
 		if r.Tap != nil {
@@ -146,11 +150,15 @@ func (l *limitState) checkReached(st api.Status, p api.Pipeline) bool {
 		l.reached = l.callQuota.Spent() // Spent means that the quota is exhausted.
 		return l.reached
 	}
-	idle, exhausted := true, false
-	for name, quota := range l.tapQuotas {
+	for _, t := range p.Taps {
+		if t.Limit.Reached {
+			l.stoppedTaps[t.Role] = t.Limit
+		}
+	}
+	idle, exhausted := true, len(l.stoppedTaps) > 0
+	for name := range l.tapQuotas {
 		partitions := slices.DeleteFunc(slices.Clone(p.Taps), func(t api.Tap) bool { return t.Role != name })
-		exhausted = exhausted || quota.Spent()
-		busy := slices.ContainsFunc(partitions, func(t api.Tap) bool { return t.Read > t.Acked || !t.Done && !quota.Spent() })
+		busy := slices.ContainsFunc(partitions, func(t api.Tap) bool { return t.Read > t.Acked || !t.Done && !l.stoppedTaps[name].Reached })
 		idle = idle && len(partitions) > 0 && !busy
 	}
 	var deliveries uint64
@@ -175,13 +183,11 @@ func (s *Session) reportLimit() (err error) {
 		s.Verb.Notify("role " + s.limit.callLimitedRole + " has stopped at the --limit, and the next run continues there")
 	}
 	for _, name := range s.Plan.Roles() {
-		quota := s.limit.tapQuotas[name]
-		if quota == nil || !quota.Spent() {
+		stop := s.limit.stoppedTaps[name]
+		if !stop.Reached {
 			continue
 		}
-		// Short returns how many lines the tap has read. If it stopped short of its quota because the next record did not fit,
-		// oversizeLines is the number of lines in that record.
-		linesRead, oversizeLines := quota.Short()
+		linesRead, oversizeLines := stop.Lines, stop.OversizeLines
 		reason := fmt.Sprintf("the next record of role %s has %d lines and cannot be cut", name, oversizeLines)
 		if s.limit.inFlight {
 			reason += ", since an earlier run has left it in flight"
@@ -208,7 +214,7 @@ func (s *Session) reportLimit() (err error) {
 // hasLimitedUpstream reports whether a tap upstream of role has stopped at its limit.
 func (l *limitState) hasLimitedUpstream(p *plan.Plan, role string) bool {
 	for name := range p.Upstream(role) {
-		if quota := l.tapQuotas[name]; quota != nil && quota.Spent() {
+		if l.stoppedTaps[name].Reached {
 			return true
 		}
 	}
@@ -221,7 +227,9 @@ func (l *limitState) hasLimitedUpstream(p *plan.Plan, role string) bool {
 func (s *Session) saveResumeState(err error) error {
 	s.limit.quotaFactory.Close()
 	if s.outcome.Complete && s.limit.quotaFactory != nil && s.DataDir != "" {
-		_ = os.Remove(s.Dir.LimitBlocksFile()) // If the file stays, its entries are harmless: those blocks are not read again.
+		for _, node := range append(s.Dir.NodeIDs(), "") {
+			_ = os.Remove(filepath.Join(s.DataDir, node, linelimit.CapLogName)) // A log that stays is harmless: its blocks are not read again.
+		}
 	}
 	if !s.limit.reached {
 		return s.Dir.EndRun(s.outcome, err)

@@ -2,7 +2,6 @@ package session
 
 import (
 	"weir/internal/exitcode"
-	"weir/internal/responsecache/cachestore"
 )
 
 // checkResponseCache rejects a run that needs the response cache but has no data directory to hold it. The cache stores
@@ -17,14 +16,13 @@ func (s *Session) checkResponseCache() error {
 	return nil
 }
 
-// deleteCachedResponses implements --forget, which deletes the cached responses of the named roles. The data directory
-// must be locked.
-func (s *Session) deleteCachedResponses() error {
+// updateResponseCache carries out --keep and --forget, and records the current version of each role with `remember`. The
+// data directory must be locked.
+func (s *Session) updateResponseCache() error {
+	if err := s.responses.BeginRun(); err != nil {
+		return err
+	}
 	for _, role := range s.Forget {
-		// The cache stores responses under the role's fingerprint (Digest), which is a hash of its definition and its files.
-		if err := cachestore.DeleteResponses(cachestore.DirPath(s.DataDir), role, s.Plan.File().RoleFingerprint(role).Digest); err != nil {
-			return err
-		}
 		msg := "the answers of role " + role + " are forgotten"
 		// If an earlier run has used this data directory (Again), this run skips the input that was read then. Deleting the
 		// responses alone therefore repeats no call for those lines.

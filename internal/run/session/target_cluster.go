@@ -27,6 +27,7 @@ func (s *Session) RunOnCluster(ctx context.Context, cfg run.Config, target run.C
 	cfg.Node.Caller = s.callerDir
 	// AnswersDir is where the node stores the response cache.
 	cfg.Node.AnswersDir = cachestore.DirPath(s.DataDir)
+	cfg.Adapt = s.limit.attachQuota
 	cfg.Env.RunDir = s.DataDir
 	s.replay.setPipelineInCluster(s.clusterPipelineName())
 	// result.Cut means that the run was cut short with records in flight. Assume so until the target reports a drain.
@@ -52,6 +53,10 @@ func (s *Session) RunOnCluster(ctx context.Context, cfg run.Config, target run.C
 		s.nodeCount = max(s.nodeCount, len(st.Nodes))
 		if result.Exact || time.Since(s.polledAt) >= run.MaxPollInterval {
 			s.recordStatus(st, p)
+		}
+		if p.State != "failed" && s.limit.checkReached(st, p) {
+			result.Cut, result.Exact = false, true
+			return runmonitor.ErrDone
 		}
 		return s.awaitReplay(p, st.Quorum)
 	}

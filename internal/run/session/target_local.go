@@ -137,6 +137,7 @@ func (s *Session) NotifyOnInterrupt(ctx context.Context) (stop func() bool) {
 // processes are started.
 func (s *Session) RunInChildProcesses(ctx context.Context, target run.LocalProcesses) error {
 	target.Nodes = s.nodesWithOldVoters()
+	target.Args = append(slices.Clip(target.Args), fmt.Sprint("--tap-limit=", s.Limit), fmt.Sprint("--records-in-flight=", s.limit.inFlight))
 	target.Secret = hex.EncodeToString(s.secret)
 	target.Socket, target.DataDir = s.Socket, s.DataDir
 	target.Task = s.jobWithFinalCount() // runs the job of --submit, if there is one

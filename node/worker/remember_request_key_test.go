@@ -1,0 +1,61 @@
+package worker
+
+import (
+	"fmt"
+	"net/http"
+	"net/http/httptest"
+	"sync/atomic"
+	"testing"
+
+	"weir/stream"
+)
+
+// newCountingEndpoint returns the handler of an endpoint that responds with the number of the call.
+func newCountingEndpoint(t *testing.T, cfg HTTPConfig, cache *mapCache) *cachingHandler {
+	var calls atomic.Int64
+	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { fmt.Fprint(w, calls.Add(1)) }))
+	t.Cleanup(server.Close)
+	cfg.URL, cfg.Remember = server.URL+cfg.URL, fixedRemember(1)
+	handler, err := HTTP(cfg)
+	return runCachingHandler(t, handler, err, cache.open)
+}
+
+func TestEqualRequestsShareOneCall(t *testing.T) {
+	for _, c := range []struct {
+		cfg    HTTPConfig
+		shared bool
+	}{
+		{HTTPConfig{URL: "/{json:user}", Method: "GET"}, true},
+		{HTTPConfig{URL: "/{json:user}?o={json:order}", Method: "GET"}, false},
+		{HTTPConfig{URL: "/{json:user}"}, false},
+		{HTTPConfig{Body: "{user}"}, true},
+		{HTTPConfig{Body: "{order}"}, false},
+		{HTTPConfig{URL: "/{json:order}", Body: "{user}"}, false},
+	} {
+		h := newCountingEndpoint(t, c.cfg, newMapCache())
+		first, second := handleAndSummarize(t, h, makeRecord(`{"user":1,"order":1}`)), handleAndSummarize(t, h, makeRecord(`{"user":1,"order":2}`))
+		if first == "failed" || (first == second) != c.shared {
+			t.Errorf("URL %q and body %q: got %s and %s, want one call: %v", c.cfg.URL, c.cfg.Body, first, second, c.shared)
+		}
+	}
+}
+
+func TestResponseUnderLineKeyStaysValid(t *testing.T) {
+	cache, r := newMapCache(), makeRecord(`{"user":1}`)
+	cache.responses[visibleFields{headers: true}.cacheKey(&r)] = encodeCachedResponse([]stream.Out{{Body: []byte("old")}}, &r)
+	h := newCountingEndpoint(t, HTTPConfig{URL: "/{json:user}", Method: "GET"}, cache)
+	handleAndSummarize(t, h, r)
+	if calls := h.Calls(); calls.Made != 0 || calls.Remembered != 1 || len(cache.keyLocks) > 0 {
+		t.Errorf("got %+v and %d key locks, want one cache hit and no lock", calls, len(cache.keyLocks))
+	}
+}
+
+func TestRequestKeyIgnoresProjectDir(t *testing.T) {
+	keyOf := func(dir, name string) [16]byte {
+		h := cachingHandler{cacheKeyFields: visibleFields{headers: true}, versions: &versionTracker{cfg: Remember{ProjectDir: dir}}}
+		return h.requestKey(t.Context(), stream.Record{Out: stream.Out{Header: map[string]string{headerPath: dir + name}}})
+	}
+	if key := keyOf("/old", "/a"); key != keyOf("/new", "/a") || key == keyOf("/old", "/b") {
+		t.Error("the key must depend on the path within the project, and on nothing else")
+	}
+}
