@@ -89,6 +89,7 @@ func BuildRole(p *plan.Plan, role string, env Env) (runner.Role, error) {
 		Linger: limits.Linger, Remembers: p.CachesResponses(name), OnOutage: p.OutagePolicy(),
 	}}
 	b.result.Version = versionFunc(p, name) // Version returns a hash of everything that determines the role's outputs.
+	b.result.Inspect = b.inspect
 	if err := b.build(); err != nil {
 		return runner.Role{}, fmt.Errorf("role %s: %w", name, err)
 	}

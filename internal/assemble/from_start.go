@@ -1,10 +1,10 @@
 package assemble
 
 import (
-	"cmp"
 	"context"
 	"fmt"
 	"os"
+	"slices"
 	"strings"
 
 	"weir/internal/connector"
@@ -33,8 +33,8 @@ type resettableConnector struct {
 
 // OpenExternalState opens the taps that commit their offsets outside weir, as to Kafka. It also opens the sinks that
 // write files, which locks those files. nodeIDs returns the nodes of a role, because a sink whose file name contains the
-// placeholder `{node}` has a file for each. OpenExternalState deletes nothing, and returns an error for anything that
-// would prevent a run from starting.
+// placeholder `{node}` has a file for each. OpenExternalState deletes nothing, and returns an error if a run could not
+// open them. Call CheckInputsExist first.
 func OpenExternalState(p *plan.Plan, nodeIDs func(role string) []string) (_ *ExternalState, err error) {
 	state, f := new(ExternalState), p.File()
 	defer func() {
@@ -45,11 +45,8 @@ func OpenExternalState(p *plan.Plan, nodeIDs func(role string) []string) (_ *Ext
 	for _, name := range p.Roles() {
 		r := f.Roles[name]
 		tapTraits, sinkTraits := kinds.TapTraits(r.Tap), kinds.SinkTraits(r.Sink)
-		if err := cmp.Or(f.CheckVariables(name), checkInputIsNotOutput(f, r)); err != nil {
+		if err := checkInputIsNotOutput(f, r); err != nil {
 			return nil, err
-		}
-		if err := checkInputExists(tapTraits); err != nil {
-			return nil, exitcode.Errorf(exitcode.Failed, "role %s has no input, so --from-start leaves all as it is: %w", name, err)
 		}
 		if !tapTraits.Commits && sinkTraits.File == "" {
 			continue
@@ -72,6 +69,19 @@ func OpenExternalState(p *plan.Plan, nodeIDs func(role string) []string) (_ *Ext
 		}
 	}
 	return state, nil
+}
+
+// CheckInputsExist returns an error if a run that starts over would fail because a tap has no input at all.
+func CheckInputsExist(p *plan.Plan) error {
+	for _, name := range p.Roles() {
+		if err := p.File().CheckVariables(name); err != nil {
+			return err
+		}
+		if err := checkInputExists(kinds.TapTraits(p.File().Roles[name].Tap)); err != nil {
+			return exitcode.Errorf(exitcode.Failed, "role %s has no input, so --from-start leaves all as it is: %w", name, err)
+		}
+	}
+	return nil
 }
 
 // checkInputExists returns an error if the file of a bounded tap is missing, or if one of its patterns matches no file.
@@ -108,17 +118,19 @@ func (e *ExternalState) ClaimPreviousOutput(previousName string) {
 
 // ResetOffsets deletes the offsets that the taps have committed. report receives messages for the user.
 func (e *ExternalState) ResetOffsets(ctx context.Context, report func(string)) error {
-	return resetAll(ctx, e.taps, report)
+	return resetAll(ctx, e.taps, nil, report)
 }
 
-// ResetFiles removes what the sinks have written to files. report receives messages for the user.
-func (e *ExternalState) ResetFiles(ctx context.Context, report func(string)) error {
-	return resetAll(ctx, e.sinks, report)
+// ResetFiles removes what the sinks have written to files. The sinks in keepOutput rename their files instead.
+// report receives messages for the user.
+func (e *ExternalState) ResetFiles(ctx context.Context, keepOutput []string, report func(string)) error {
+	return resetAll(ctx, e.sinks, keepOutput, report)
 }
 
-func resetAll(ctx context.Context, connectors []resettableConnector, report func(string)) error {
+func resetAll(ctx context.Context, connectors []resettableConnector, keepOutput []string, report func(string)) error {
 	for _, c := range connectors {
-		if err := c.ClearState(ctx, func(message string) { report("role " + c.role + " " + message) }); err != nil {
+		reportForRole := func(message string) { report("role " + c.role + " " + message) }
+		if err := connector.ResetState(ctx, c.StateClearer, slices.Contains(keepOutput, c.role), reportForRole); err != nil {
 			return fmt.Errorf("role %s: %w", c.role, err)
 		}
 	}

@@ -33,17 +33,17 @@ The cluster stores the graph and the settings of the roles, such as output and a
 come from each node's own copy of the file. Finally, apply lists what the nodes are missing.
 
 With --from-start, apply first removes the pipeline. It forgets positions, state, dead letters and the offsets of a
-Kafka group, drops jobs that wait, and has the nodes replace the files that the pipeline has written.
+Kafka group, drops jobs that wait, and has the nodes replace the files that the pipeline has written. If input is
+missing, the old files and the dead letters are kept. It exits 78 if a table would get duplicates or partial totals.
 
 With --ship, every node with --allow-exec serves the programs, built-in steps, endpoints and merges, and needs no
 copy of the file. Programs that the file names by a relative path, and what its key files lists, are uploaded and
 travel to those nodes. Apply again to roll out a changed script; no record is lost.`,
 		Example: "  weir plan enrich.yaml; weir apply enrich.yaml",
 	}
-	addFromStartFlag(cmd.Flags(), new(bool))
 	var forget []string
 	addForgetFlag(cmd.Flags(), &forget)
-	return setUpRevisionCommand(cmd, func(cmd *cobra.Command, addr string, f *pipefile.File, rev api.Revision, files *ship.Bundle) (plan api.Plan, err error) {
+	return setUpRevisionCommand(cmd, new(plan.Request), func(cmd *cobra.Command, addr string, f *pipefile.File, rev api.Revision, files *ship.Bundle) (plan api.Plan, err error) {
 		if err = callNode(cmd.Context(), addr, api.Path("POST /v1/pipelines/%s/plan", rev.Pipeline.Name), rev, &plan); err != nil || plan.Refused != "" {
 			return plan, err
 		}
@@ -75,9 +75,11 @@ travel to those nodes. Apply again to roll out a changed script; no record is lo
 //
 // A node of an older release rejects fields that it does not know. RunE retries without the fields that are optional,
 // and otherwise tells the user to upgrade.
-func setUpRevisionCommand(cmd *cobra.Command, send func(*cobra.Command, string, *pipefile.File, api.Revision, *ship.Bundle) (api.Plan, error)) *cobra.Command {
+func setUpRevisionCommand(cmd *cobra.Command, request *plan.Request,
+	send func(*cobra.Command, string, *pipefile.File, api.Revision, *ship.Bundle) (api.Plan, error)) *cobra.Command {
 	cmd.Args, cmd.ValidArgsFunction = oneFileArg, completeFile
 	client := newNodeClient(cmd, "print the changes as JSON")
+	addFromStartFlags(cmd.Flags(), request)
 	shipFiles := cmd.Flags().Bool("ship", false, "send the programs and their files to the nodes that have --allow-exec")
 	cmd.RunE = wrapRunE(func(cmd *cobra.Command, args []string) error {
 		// The pipeline will not run in this process, so the file is loaded without requiring values for its variables.
@@ -95,8 +97,11 @@ func setUpRevisionCommand(cmd *cobra.Command, send func(*cobra.Command, string, 
 				return err
 			}
 		}
-		if fromStart, _ := cmd.Flags().GetBool("from-start"); fromStart { // Only apply has this flag.
-			if err := resetPipeline(cmd, client.addr, f); err != nil {
+		if request.FromStart && cmd.Name() == "plan" {
+			return previewReset(cmd, client.addr, f, *request)
+		}
+		if request.FromStart {
+			if err := resetPipeline(cmd, client.addr, f, *request); err != nil {
 				return err
 			}
 		}

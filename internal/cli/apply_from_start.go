@@ -1,13 +1,17 @@
 package cli
 
 import (
+	"context"
+	"encoding/json"
 	"fmt"
 	"net/http"
 	"slices"
+	"strings"
 
 	"github.com/spf13/cobra"
 
 	"weir/internal/base/terminal"
+	"weir/internal/exitcode"
 	"weir/internal/pipefile"
 	"weir/internal/plan"
 	"weir/internal/run/session"
@@ -17,32 +21,27 @@ import (
 // resetPipeline implements "weir apply --from-start". It erases what the cluster has stored about a pipeline, so that
 // apply can then create the pipeline anew:
 //
-//  1. Check, without changing anything, that the nodes are able to reset their taps and sinks.
+//  1. Check, without changing anything, that the nodes are able to reset their taps and sinks, and get the verdict.
 //  2. Remove the pipeline, abandoning its records in flight.
 //  3. Have the nodes discard the output files and read offsets of those taps and sinks.
 //  4. Drop the dead letters, if the input that caused them will be read again.
-func resetPipeline(cmd *cobra.Command, addr string, f *pipefile.File) error {
+func resetPipeline(cmd *cobra.Command, addr string, f *pipefile.File, request plan.Request) error {
 	ctx, name, p := cmd.Context(), f.Pipeline.Name, plan.New(f, plan.RunMode{})
 	report := func(msg string) { fmt.Fprintln(cmd.ErrOrStderr(), "weir:", terminal.Sanitize(msg)) }
 	nodeAddr, err := resolveNodeAddr(ctx, addr)
 	if err != nil {
 		return err
 	}
-	var resetResp struct{ Said []string } // the nodes' messages for the user
-	// resetConnectors asks the nodes to reset the taps and sinks, or only to check that they can. The API calls this
-	// operation "forget".
-	resetConnectors := func(checkOnly bool) error {
-		connectorRoles := slices.DeleteFunc(p.Roles(), func(role string) bool { return p.Kind(role) != plan.KindTap && p.Kind(role) != plan.KindSink })
-		body := struct {
-			Roles    []string          `json:"roles"`
-			Check    bool              `json:"check"`
-			Programs map[string]string `json:"programs"` // a hash of each role's definition, to detect a node that runs a different tap or sink
-		}{connectorRoles, checkOnly, session.NewRevision(f).Programs}
-		return api.Do(ctx, nodeAddr, api.Path("POST /v1/pipelines/%s/forget", name), body, &resetResp)
-	}
 	// Step 1: only check.
-	if err := resetConnectors(true); err != nil {
-		return explainUnknownRoute(err, "start over") // A 404 means that the node's release is too old for this operation.
+	verdict, err := decideReset(ctx, nodeAddr, p, request)
+	if err != nil {
+		return err
+	}
+	if verdict.Action == plan.Reject {
+		return session.RejectionError("", request, verdict)
+	}
+	for _, note := range verdict.Notes {
+		report(note)
 	}
 	// Step 2: remove the pipeline.
 	st, err := api.Get(ctx, nodeAddr)
@@ -54,7 +53,9 @@ func resetPipeline(cmd *cobra.Command, addr string, f *pipefile.File) error {
 	}
 	var dropped api.Dropped
 	// Steps 3 and 4. Dead letters are retained if some input cannot be read again, since they may be its only copy.
-	if err = resetConnectors(false); err == nil && !p.RetainsDeadLetters() {
+	keepLetters := p.RetainsDeadLetters() || len(verdict.KeepOutput) > 0
+	resetResp, err := postReset(ctx, nodeAddr, p, resetBody{Keep: verdict.KeepOutput})
+	if err == nil && !keepLetters {
 		// api.Pick is a filter for dead letters. This one selects all those of the pipeline.
 		err = api.Do(ctx, nodeAddr, "DELETE /v1/dead"+encodeFilterQuery(api.Pick{Name: name}), nil, &dropped)
 		// The cluster knows the name of a removed pipeline only from its dead letters, so a 404 means that there are none.
@@ -69,10 +70,63 @@ func resetPipeline(cmd *cobra.Command, addr string, f *pipefile.File) error {
 	if err != nil {
 		return fmt.Errorf("%w; pipeline %s is removed: when that is mended, apply it with --from-start again", err, name)
 	}
-	if dropped.Letters > 0 || p.RetainsDeadLetters() {
-		report(p.DeadLetterNotice(dropped.Letters))
+	if dropped.Letters > 0 || keepLetters {
+		report(plan.DeadLetterNotice(dropped.Letters, keepLetters))
 	}
 	// The nodes in dropped.Silent did not respond, so they may still have dead letters.
 	warnUnresponsiveNodes(cmd.ErrOrStderr(), dropped.Silent, "dead letters that are kept there are not dropped, and must not be replayed")
 	return nil
+}
+
+// previewReset implements "weir plan --from-start" for a cluster.
+func previewReset(cmd *cobra.Command, addr string, f *pipefile.File, request plan.Request) error {
+	nodeAddr, err := resolveNodeAddr(cmd.Context(), addr)
+	if err != nil {
+		return err
+	}
+	verdict, err := decideReset(cmd.Context(), nodeAddr, plan.New(f, plan.RunMode{}), request)
+	if err != nil {
+		return err
+	}
+	return printVerdict(cmd, f.Pipeline.Name, "the cluster", request, verdict)
+}
+
+// decideReset returns the cluster's verdict on --from-start, or an error if a node cannot reset its tap or sink.
+func decideReset(ctx context.Context, nodeAddr string, p *plan.Plan, request plan.Request) (plan.Verdict, error) {
+	basis, _ := json.Marshal(p.Fingerprint()) // Unlike Encode, this has no size limit. It cannot fail.
+	response, err := postReset(ctx, nodeAddr, p, resetBody{Check: true, Programs: session.NewRevision(p.File()).Programs,
+		Basis: string(basis), AllowDuplicates: request.AllowDuplicates, AllowPartial: request.AllowPartial})
+	switch {
+	case err != nil && strings.Contains(err.Error(), ": unexpected property"):
+		return plan.Verdict{}, exitcode.Errorf(exitcode.Failed, "the node runs a release that cannot check what --from-start would lose: upgrade all nodes first")
+	case err != nil:
+		return plan.Verdict{}, explainUnknownRoute(err, "start over") // A 404 means that the node's release is too old for this operation.
+	case response.Refused != "":
+		return plan.Verdict{Action: plan.Reject, Refusal: response.Refused}, nil
+	}
+	return plan.Verdict{Action: plan.StartOver, Notes: response.Said, KeepOutput: response.Keep}, nil
+}
+
+// resetBody and resetResponse are the messages of the API's operation "forget". node/admin documents their fields.
+type (
+	resetBody struct {
+		Roles           []string          `json:"roles"`
+		Check           bool              `json:"check"`
+		Programs        map[string]string `json:"programs,omitempty"`
+		Basis           string            `json:"basis,omitempty"`
+		AllowDuplicates bool              `json:"allow_duplicates,omitempty"`
+		AllowPartial    bool              `json:"allow_partial,omitempty"`
+		Keep            []string          `json:"keep,omitempty"`
+	}
+	resetResponse struct {
+		Said, Keep []string
+		Refused    string
+	}
+)
+
+// postReset sends the request for all taps and sinks of p.
+func postReset(ctx context.Context, nodeAddr string, p *plan.Plan, body resetBody) (response resetResponse, err error) {
+	body.Roles = slices.DeleteFunc(p.Roles(), func(role string) bool { return p.Kind(role) != plan.KindTap && p.Kind(role) != plan.KindSink })
+	err = api.Do(ctx, nodeAddr, api.Path("POST /v1/pipelines/%s/forget", p.File().Pipeline.Name), body, &response)
+	return response, err
 }

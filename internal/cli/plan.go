@@ -8,9 +8,12 @@ import (
 	"github.com/spf13/cobra"
 
 	"weir/internal/assemble"
+	"weir/internal/base/terminal"
 	"weir/internal/exitcode"
 	"weir/internal/pipefile"
+	"weir/internal/plan"
 	"weir/internal/run/datadir"
+	"weir/internal/run/session"
 	"weir/internal/ship"
 	"weir/node/api"
 )
@@ -28,15 +31,19 @@ differ from those in the file or beside it. It exits 0 if the cluster matches th
 reason. Give it --ship if you give that to apply.
 
 With --data-dir, plan asks no cluster. It says whether weir run or weir up can continue in that directory with the
-file, and exits 0 or 78.`,
+file, and exits 0 or 78.
+
+With --from-start, plan says what starting over would do: which input is missing, which calls are repeated, and
+whether a table prevents it. It exits 0 or 78.`,
 		Example: "  weir plan enrich.yaml\n  weir plan enrich.yaml --data-dir state",
 	}
 	dataDir := cmd.Flags().String("data-dir", "", "compare with the earlier runs in `DIR`; no environment variable sets this flag")
 	cmd.Flags().Lookup("data-dir").Annotations = map[string][]string{noEnvAnnotation: {"WEIR_DATA_DIR is that of a node, whose cluster plan asks"}}
+	var request plan.Request
 	variables := addSetFlag(cmd.Flags())
 	// setUpRevisionCommand adds the flags and the RunE that plan has in common with apply. That RunE loads the file, and
 	// calls this function with the revision rev, which is the proposed new definition of the pipeline.
-	setUpRevisionCommand(cmd, func(cmd *cobra.Command, addr string, _ *pipefile.File, rev api.Revision, _ *ship.Bundle) (plan api.Plan, err error) {
+	setUpRevisionCommand(cmd, &request, func(cmd *cobra.Command, addr string, _ *pipefile.File, rev api.Revision, _ *ship.Bundle) (plan api.Plan, err error) {
 		err = callNode(cmd.Context(), addr, api.Path("POST /v1/pipelines/%s/plan", rev.Pipeline.Name), rev, &plan)
 		// Unless the node would reject the file, exit with WouldChange if the cluster differs from it. That is so if an apply
 		// would raise the pipeline's version to Next or make other changes, or if the cluster lacks something, such as a node
@@ -48,7 +55,7 @@ file, and exits 0 or 78.`,
 	})
 	runOnCluster := cmd.RunE
 	runOnDataDir := wrapRunE(func(cmd *cobra.Command, args []string) error {
-		return planAgainstDataDir(cmd, args[0], *dataDir, variables)
+		return planAgainstDataDir(cmd, args[0], *dataDir, variables, request)
 	})
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		// --set without --data-dir also takes the second path, which rejects it.
@@ -61,8 +68,7 @@ file, and exits 0 or 78.`,
 }
 
 // planAgainstDataDir reports whether "weir run" or "weir up" could resume from dataDir with the pipeline file at path.
-// It prints the result in the same form as a cluster's plan.
-func planAgainstDataDir(cmd *cobra.Command, path, dataDir string, variables map[string]string) error {
+func planAgainstDataDir(cmd *cobra.Command, path, dataDir string, variables map[string]string, request plan.Request) error {
 	if dataDir == "" {
 		return exitcode.Errorf(exitcode.Usage, "--set goes with --data-dir: in a cluster, each node has its own variables")
 	}
@@ -71,22 +77,31 @@ func planAgainstDataDir(cmd *cobra.Command, path, dataDir string, variables map[
 	if err != nil {
 		return err
 	}
-	preview, err := datadir.PreviewResume(dataDir, f, assemble.ThisMachine())
+	verdict, err := datadir.PreviewResume(dataDir, f, assemble.ThisMachine(), request)
 	if err != nil {
 		return err
 	}
-	text := fmt.Sprintf("pipeline %s can continue in %s\n", f.Pipeline.Name, dataDir)
-	for _, remark := range preview.Notes {
-		text += "  " + remark + "\n"
+	return printVerdict(cmd, f.Pipeline.Name, dataDir, request, verdict)
+}
+
+// printVerdict prints the verdict on a pipeline in the form of a cluster's plan, and returns an error for a rejection.
+// location names the data directory or the cluster.
+func printVerdict(cmd *cobra.Command, pipeline, location string, request plan.Request, verdict plan.Verdict) (err error) {
+	var text string
+	switch verdict.Action {
+	case plan.Continue:
+		text = fmt.Sprintf("pipeline %s can continue in %s\n", pipeline, location)
+	case plan.StartOver:
+		text = fmt.Sprintf("pipeline %s can start over in %s\n", pipeline, location)
+	case plan.Reject:
+		err = session.RejectionError(location, request, verdict)
 	}
-	if preview.Refusal != "" {
-		text = ""
-		err = exitcode.Errorf(exitcode.Config, "the run in %s cannot go on: %s", dataDir, preview.Refusal)
+	for _, note := range verdict.Notes {
+		text += "  " + terminal.Sanitize(note) + "\n"
 	}
-	result := api.Plan{Pipeline: f.Pipeline.Name, Changes: []string{}, Lacks: []string{}, Notes: preview.Notes}
-	result.Refused = preview.Refusal
-	result.Unsafe = preview.Refusal != ""    // Records or state would not survive the edit.
-	result.NeedsFromStart = result.Unsafe    // The edit is possible only with --from-start, which discards the progress.
+	result := api.Plan{Pipeline: pipeline, Changes: []string{}, Lacks: []string{}, Notes: verdict.Notes, Refused: verdict.Refusal}
+	result.Unsafe = verdict.Action == plan.Reject
+	result.NeedsFromStart = result.Unsafe && !request.FromStart
 	asJSON, _ := cmd.Flags().GetBool("json") // setUpRevisionCommand has added the flag.
 	return cmp.Or((&nodeClient{cmd: cmd, asJSON: asJSON}).printResponse(result, text), err)
 }

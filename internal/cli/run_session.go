@@ -23,6 +23,7 @@ import (
 	"weir/internal/connector/kinds"
 	"weir/internal/exitcode"
 	"weir/internal/pipefile"
+	"weir/internal/plan"
 	"weir/internal/run"
 	"weir/internal/run/datadir"
 	"weir/internal/run/session"
@@ -50,8 +51,9 @@ type pipelineRunner struct {
 	JSON      bool
 	Submit    string // the document of a single job to run; empty means run until the taps end
 
+	plan.Request // --from-start and its confirmations
+
 	ReplayDead bool       // --replay-dead: also replay the dead letters of earlier runs
-	FromStart  bool       // --from-start: discard what earlier runs have stored
 	Limit      int64      // lines to read from each tap; 0 means all
 	MaxDead    *uint64    // nil without --max-dead
 	Forget     []string   // the roles whose cached responses are deleted first
@@ -82,18 +84,22 @@ func (r *pipelineRunner) addFlags(cmd *cobra.Command) {
 	flags.StringVar(&r.Submit, "submit", "", "run a job with the document `JSON`, print its result, and exit when no job is left")
 	flags.BoolVar(&r.ReplayDead, "replay-dead", false, "also replay the dead letters that earlier runs have left in --data-dir")
 	flags.Var(optionalCountFlag{&r.MaxDead}, "max-dead", "stop, and exit 65, when more than `NUMBER` lines have become dead letters in this run")
-	addFromStartFlag(flags, &r.FromStart)
+	addFromStartFlags(flags, &r.Request)
 	addForgetFlag(flags, &r.Forget)
 	flags.DurationVar(&r.watchdog.Timeout, "timeout", 0, "after this `TIME`, stop the run, print what held it up, and exit 124; no environment variable sets this flag")
 	flags.Lookup("timeout").Annotations = map[string][]string{noEnvAnnotation: {"WEIR_TIMEOUT limits jobs, and must not end a run"}}
 	addLogFlags(cmd, &r.LogLevel)
 }
 
-// addFromStartFlag adds --from-start to run, up or apply.
-func addFromStartFlag(flags *pflag.FlagSet, fromStart *bool) {
-	flags.BoolVar(fromStart, "from-start", false,
-		"forget positions, state and dead letters, and replace the files that the pipeline has written; no environment variable sets this flag")
-	flags.Lookup("from-start").Annotations = map[string][]string{noEnvAnnotation: {"a variable would make every run destroy the last one"}}
+// addFromStartFlags adds --from-start and its confirmations to run, up, plan or apply.
+func addFromStartFlags(flags *pflag.FlagSet, request *plan.Request) {
+	add := func(value *bool, name, usage string) {
+		flags.BoolVar(value, name, false, usage+"; no environment variable sets this flag")
+		flags.Lookup(name).Annotations = map[string][]string{noEnvAnnotation: {"a variable would make every run destroy the last one"}}
+	}
+	add(&request.FromStart, "from-start", "forget positions, state and dead letters, and replace the files that the pipeline has written")
+	add(&request.AllowDuplicates, "allow-duplicates", "read input again although a table without upsert already has its rows")
+	add(&request.AllowPartial, "allow-partial", "let --from-start replace the totals in a table although some of their input is missing")
 }
 
 // runWithTimeout records the pipeline file and cmd's output streams, and calls fn under the watchdog of --timeout.
@@ -159,7 +165,7 @@ func (r *pipelineRunner) withSession(cfg session.Config, fn func(*session.Sessio
 	// cfg.Verb is the subcommand to which the session reports. It is r, whose Notify, Progress and Summary methods the
 	// session calls.
 	cfg.DataDir, cfg.ReplayDead, cfg.Watchdog, cfg.Verb, cfg.FindSecret = r.DataDir, r.ReplayDead, &r.watchdog, r, r.clusterSecret
-	cfg.FromStart, cfg.Forget = r.FromStart, r.Forget
+	cfg.Request, cfg.Forget = r.Request, r.Forget
 	cfg.Limit, cfg.MaxDead = r.Limit, r.MaxDead
 	s, err := session.Open(cfg)
 	if err != nil {

@@ -37,7 +37,9 @@ type CompareResult struct {
 	Basis Fingerprint
 }
 
-// Compare decides whether a pipeline that has made progress under oldPlan still produces correct results if it
+// Compare is the first stage of Decide.
+//
+// It checks whether a pipeline that has made progress under oldPlan still produces correct results if it
 // continues under newPlan. It applies each rule to each role, and reports the first rejection. Every rejection also
 // offers the flag --from-start, which discards all progress.
 func Compare(oldPlan Fingerprint, progress Progress, newPlan Fingerprint) CompareResult {
@@ -57,7 +59,7 @@ func Compare(oldPlan Fingerprint, progress Progress, newPlan Fingerprint) Compar
 		}
 	}
 	if result.Refusal != "" {
-		return CompareResult{Refusal: result.Refusal + ", or start over with --from-start"}
+		return CompareResult{Refusal: orStartOver(result.Refusal)}
 	}
 	result.Basis.Roles = d.rolesToStore()
 	// A later edit may restore a tap that this one removes, or point a sink back at a file that it no longer writes. So
@@ -178,9 +180,23 @@ func (f Fingerprint) declaredName(name string) string {
 	return name
 }
 
+// changedScript returns the name of a script of a role whose content has changed, or "" if there is none. A script that
+// only one of the fingerprints has is unknown, and does not count.
+func (d *planDiff) changedScript(name string) string {
+	oldDigests, newDigests := d.oldPlan.Roles[name].Scripts, d.newPlan.Roles[name].Scripts
+	for _, script := range slices.Sorted(maps.Keys(newDigests)) {
+		if oldDigests[script] != "" && oldDigests[script] != newDigests[script] {
+			return script
+		}
+	}
+	return ""
+}
+
+// reprocessHint ends the notes about something that applies only to new input.
+const reprocessHint = "--from-start processes all input again"
+
 // editNotice returns a message about a consequence of the edit for a role that the user may not expect, or "".
 func (d *planDiff) editNotice(name string) string {
-	const reprocessHint = "--from-start processes all input again"
 	newRole, displayName, tap := d.newPlan.Roles[name], d.newPlan.declaredName(name), d.resumingTap(name)
 	// Keeps is the kind of state that a role retains between runs. A role that was stateless ("") counts as new.
 	isNew := !d.inBothPlans(name) || d.oldPlan.Roles[name].Keeps == "" && newRole.Keeps != ""
@@ -203,6 +219,8 @@ func (d *planDiff) editNotice(name string) string {
 	case !isNew && d.changedKey(name, configkey.ChangesResults, configkey.InvalidatesState) != "":
 		return fmt.Sprintf("the new %s of role %s applies only to new input; %s",
 			d.changedKey(name, configkey.ChangesResults, configkey.InvalidatesState), name, reprocessHint)
+	case !isNew && d.changedScript(name) != "":
+		return fmt.Sprintf("the new %s of role %s applies only to new input; %s", d.changedScript(name), name, reprocessHint)
 	}
 	return ""
 }

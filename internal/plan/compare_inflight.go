@@ -74,7 +74,7 @@ func (r CompareResult) CheckFraming(oldPlan Fingerprint, framingOf func(role str
 		}
 		text := fmt.Sprintf("role %s has begun with blocks, but %s, so each block arrives branch by branch", r.Basis.declaredName(name), reason)
 		if oldRole, known := oldPlan.Roles[name]; known && oldRole.LinesFor == "" {
-			return CompareResult{Refusal: text + ": undo the edit, or start over with --from-start"}
+			return CompareResult{Refusal: orStartOver(text + ": undo the edit")}
 		}
 		r.Notes = append(r.Notes, "warning: "+text+"; --from-start gives the right order")
 	}
@@ -94,12 +94,12 @@ func (d *planDiff) mayDuplicateLines(name string) bool {
 		slices.ContainsFunc(affected, func(role string) bool { return slices.Contains(d.progress.InFlight, role) })
 }
 
-// hasChangedLogic reports whether a role's step or command was edited, so that it may give another result for the same
-// line.
+// hasChangedLogic reports whether a role's step, command or script was edited, so that it may give another result for
+// the same line.
 func (d *planDiff) hasChangedLogic(name string) bool {
 	oldRole, newRole := d.oldPlan.Roles[name], d.newPlan.Roles[name]
 	return newRole.Kind == KindStep && d.changedKey(name, configkey.ChangesResults) != "" ||
-		newRole.Kind == KindProgram && (oldRole.Keys["exec"] != newRole.Keys["exec"] || oldRole.Keys["sh"] != newRole.Keys["sh"])
+		newRole.Kind == KindProgram && (oldRole.Keys["exec"] != newRole.Keys["exec"] || oldRole.Keys["sh"] != newRole.Keys["sh"] || d.changedScript(name) != "")
 }
 
 // idChangingEdit describes the edit of a role that changes the IDs of its records on their path to dest. It returns ""

@@ -38,6 +38,10 @@ type StoredRole struct {
 	Kind Kind `json:"kind"`
 	// Keys maps the dotted path of each configuration key that affects results to a digest of its value.
 	Keys map[string]string `json:"keys,omitempty"`
+	// Scripts maps each script that the role's command names to a digest of its content.
+	Scripts map[string]string `json:"scripts,omitempty"`
+	// Remembers is true for a role with a response cache.
+	Remembers bool `json:"remembers,omitempty"`
 	// From lists the roles that have an edge to this one, sorted.
 	From []string `json:"from,omitempty"`
 	// Edges is a digest of the edges on which the IDs of the role's records depend.
@@ -73,6 +77,8 @@ type StoredRole struct {
 
 	// Inputs lists the paths, patterns or topics of a tap that stores a position. Any other input appears as a digest.
 	Inputs []string `json:"inputs,omitempty"`
+	// Transient is true for a tap that cannot deliver its input again.
+	Transient bool `json:"transient,omitempty"`
 
 	// Feed is a tap's event-time description: how event time advances in its input. An aggregate over unbounded input reads
 	// it from here, because the pipeline file on the aggregate's node may not contain that tap.
@@ -143,6 +149,11 @@ func (p *Plan) Fingerprint() Fingerprint {
 func (p *Plan) storedRole(name string) StoredRole {
 	r := p.role(name)
 	stored := StoredRole{Kind: r.kind, Keys: make(map[string]string), Records: r.Records, AnyRecords: r.AnyRecords, Keeps: p.retention(name)}
+	stored.Remembers, stored.Transient = r.wantsResponseCache(), r.hasTransientInput()
+	stored.Scripts = p.file.ScriptDigests(name)
+	for script, digest := range stored.Scripts {
+		stored.Scripts[script] = shortDigest(digest)
+	}
 	stored.LinesFor = p.orderLossReason(name)
 	stored.Divides = r.kind == KindStep && r.Records == Lines && slices.Contains(p.inputFramings(name), Blocks)
 	var location []string // paths and values of the keys that identify the role's input or output

@@ -26,7 +26,7 @@ func (p *Plan) IrreversibleOutputs() (messages []string) {
 		case r.sinkTraits.Upserts:
 			output = fmt.Sprintf("the rows in %s: this run replaces those with the same key, and no others", kinds.DescribeDestination(r.Sink))
 		case r.sinkTraits.Stores == connector.StoresRows:
-			output = fmt.Sprintf("the rows in %s, %s", kinds.DescribeDestination(r.Sink), duplicateWarning)
+			continue // Decide has found the table empty, or the user has allowed duplicates.
 		case r.sinkTraits.Topic != "":
 			output = fmt.Sprintf("the records in topic %s, %s", r.sinkTraits.Topic, duplicateWarning)
 		// RecordName is a name template, which is set if each record becomes a file or an object. Objects is set if the sink
@@ -53,14 +53,18 @@ func (p *Plan) hasUnrepeatableInput(role string) bool {
 	info := p.role(role)
 	accumulatesRuns := info.kind == KindSink && (info.Sink.Append || info.sinkTraits.Rotates)
 	for name := range p.Upstream(role) {
-		// Submitted jobs are never delivered again. Neither is the input of a tap that starts at its current end, or of a tap
-		// that never ends and cannot resume from a stored position.
-		if r := p.role(name); r.kind == KindTap && (r.tapTraits.Jobs != nil || r.tapTraits.SkipsOld ||
-			!r.tapTraits.Resumes && (r.tapTraits.Endless || accumulatesRuns)) {
+		if r := p.role(name); r.hasTransientInput() || r.kind == KindTap && !r.tapTraits.Resumes && accumulatesRuns {
 			return true
 		}
 	}
 	return false
+}
+
+// hasTransientInput reports whether the role is a tap that never delivers a line again: one of submitted jobs, one that
+// starts at the current end of its input, or one that never ends and cannot resume from a stored position.
+func (r *roleInfo) hasTransientInput() bool {
+	t := r.tapTraits
+	return t.Jobs != nil || t.SkipsOld || t.Endless && !t.Resumes
 }
 
 // RetainsDeadLetters reports whether --from-start retains the dead letters, because some may be the only copy of a
@@ -68,8 +72,8 @@ func (p *Plan) hasUnrepeatableInput(role string) bool {
 func (p *Plan) RetainsDeadLetters() bool { return slices.ContainsFunc(p.names, p.hasUnrepeatableInput) }
 
 // DeadLetterNotice returns the message that reports what --from-start did with the count dead letters of earlier runs.
-func (p *Plan) DeadLetterNotice(count int) string {
-	if p.RetainsDeadLetters() {
+func DeadLetterNotice(count int, retained bool) string {
+	if retained {
 		return "the dead letters of earlier runs stay, since a tap cannot give its lines again: drop those whose lines do come again"
 	}
 	return fmt.Sprintf("the dead letters of earlier runs are dropped, %d in all, since their lines are read again", count)

@@ -113,7 +113,7 @@ func (a *Admin) Answers() map[string]peers.Answer {
 		"status": a.monitor.handleStatus, "sample": peers.Once(a.monitor.handleSample), "node": peers.Once(a.monitor.handleNodeDetail),
 		"state": a.recovery.handleState, "drain": a.handleDrain, "end": a.handleAwaitExit, "peek": a.tailer.handlePeek, "logs": a.tailer.handleLogs,
 		"jobs/work": peers.Once(a.jobs.HandleWorkQuery), "digests": peers.Once(a.handleDigests), kindHealth: peers.Once(a.events.handleHealth),
-		"quiesce": peers.Once(a.handleQuiesce), "forget": peers.Once(a.handleReset),
+		"quiesce": peers.Once(a.handleQuiesce), "forget": peers.Once(a.handleReset), "inspect": peers.Once(a.handleInspect),
 	}
 	maps.Copy(handlers, a.cfg.Letters.Answers())
 	return handlers

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"weir/consensus"
+	"weir/internal/plan"
 	"weir/node/api"
 	"weir/node/peers"
 	"weir/node/report"
@@ -34,20 +35,29 @@ type forgetRequest struct {
 
 		// Programs maps each role to its "program hash", a hash of its definition in the user's file. Taps and sinks have one too.
 		Programs map[string]string `json:"programs,omitempty" doc:"with check: what these roles must run, a hash by role"`
+
+		Basis           string   `json:"basis,omitempty" doc:"with check: the fingerprint of the new plan, to decide what starting over would lose"`
+		AllowDuplicates bool     `json:"allow_duplicates,omitempty" doc:"with basis: a table without upsert may get its rows again"`
+		AllowPartial    bool     `json:"allow_partial,omitempty" doc:"with basis: totals may be replaced although input is missing"`
+		Keep            []string `json:"keep,omitempty" doc:"the sinks that rename their files instead of removing them"`
 	}
 }
 
 // resetRequest is the "forget" request to a peer, which has three forms. An empty request is only a ping. With just a
 // Pipeline, the peer waits until that pipeline's roles have stopped. With Roles too, it also resets those roles.
 type resetRequest struct {
-	Pipeline string
-	Roles    []string
+	Pipeline   string
+	Roles      []string
+	KeepOutput []string `json:",omitempty"` // the sinks among Roles that rename their files
 }
 
 // forgotten is the response to a forgetRequest: what the reset has deleted. Its name appears in the OpenAPI document.
 type forgotten struct {
 	// Said holds the messages in which the roles describe what they have deleted and kept, without duplicates.
-	Said []string `json:"said" doc:"what the roles have removed, and what they have left"`
+	Said []string `json:"said" doc:"what the roles have removed, and what they have left; with basis, the consequences of starting over"`
+
+	Refused string   `json:"refused,omitempty" doc:"with basis: why the pipeline must not start over, and what to do"`
+	Keep    []string `json:"keep,omitempty" doc:"with basis: the sinks whose files may not be made again"`
 }
 
 // resetRoles makes the nodes that serve the given taps and sinks delete their files and offsets. It goes through those
@@ -55,7 +65,7 @@ type forgotten struct {
 // offset again after the deletion. Only then does it tell them to delete.
 //
 // With Check set, resetRoles only verifies that the nodes are reachable, and that they have the same definitions of
-// these roles as the request.
+// these roles as the request. It then responds with the verdict on starting over.
 func (a *Admin) resetRoles(ctx context.Context, in *forgetRequest) (*api.Answer[forgotten], error) {
 	s, out := a.cfg.Consensus.State(), forgotten{Said: []string{}}
 	requests, timeout := []resetRequest{{}}, resetCheckTimeout
@@ -63,7 +73,7 @@ func (a *Admin) resetRoles(ctx context.Context, in *forgetRequest) (*api.Answer[
 		if _, exists := s.Pipeline(in.Pipeline); exists {
 			return nil, api.Conflict.Errorf("pipeline %s is still there, perhaps since a node was started with its file: try again", in.Pipeline)
 		}
-		requests, timeout = []resetRequest{{Pipeline: in.Pipeline}, {in.Pipeline, in.Body.Roles}}, resetTimeout
+		requests, timeout = []resetRequest{{Pipeline: in.Pipeline}, {in.Pipeline, in.Body.Roles, in.Body.Keep}}, resetTimeout
 	}
 	for _, req := range requests {
 		for _, n := range s.Roster {
@@ -77,10 +87,29 @@ func (a *Admin) resetRoles(ctx context.Context, in *forgetRequest) (*api.Answer[
 			out.Said = append(out.Said, slices.DeleteFunc(msgs, func(s string) bool { return slices.Contains(out.Said, s) })...)
 		}
 	}
-	if in.Body.Check {
-		return api.Reply(out, checkSamePrograms(s, in, a.monitor.pollNodes(ctx, s)))
+	if !in.Body.Check {
+		return api.Reply(out, nil)
 	}
-	return api.Reply(out, nil)
+	if err := checkSamePrograms(s, in, a.monitor.pollNodes(ctx, s)); err != nil || in.Body.Basis == "" {
+		return api.Reply(out, err)
+	}
+	return api.Reply(a.decideReset(ctx, s, in))
+}
+
+// decideReset returns the verdict on starting the pipeline over.
+func (a *Admin) decideReset(ctx context.Context, s *consensus.State, in *forgetRequest) (forgotten, error) {
+	old, _ := s.Pipeline(in.Pipeline)
+	facts, isValid := storedFacts(old, in.Body.Basis)
+	if !isValid || facts.New.Pipeline != in.Pipeline {
+		return forgotten{}, api.BadConfig.Errorf("the basis is no fingerprint of pipeline %s", in.Pipeline)
+	}
+	facts.Request = plan.Request{FromStart: true, AllowDuplicates: in.Body.AllowDuplicates, AllowPartial: in.Body.AllowPartial}
+	var silent []topology.NodeID
+	if facts.Inspections, silent = a.inspectRoles(ctx, s, facts); len(silent) > 0 {
+		return forgotten{}, api.Conflict.Errorf("node %s cannot check what --from-start would lose: upgrade it if it runs an older release, and try again", silent[0])
+	}
+	verdict := plan.Decide(facts)
+	return forgotten{Said: append([]string{}, verdict.Notes...), Refused: verdict.Refusal, Keep: verdict.KeepOutput}, nil
 }
 
 // checkSamePrograms returns an error if a node's program hash for a tap or sink differs from the one in the request. A
@@ -124,6 +153,6 @@ func (a *Admin) handleReset(ctx context.Context, req resetRequest) ([]string, er
 	}
 	ctx, cancel := context.WithTimeout(ctx, resetTimeout)
 	defer cancel()
-	more, err := a.cfg.Runner.ForgetOutput(ctx, req.Pipeline, req.Roles)
+	more, err := a.cfg.Runner.ResetOutput(ctx, req.Pipeline, req.Roles, req.KeepOutput)
 	return append(msgs, more...), err
 }

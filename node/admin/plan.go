@@ -57,7 +57,7 @@ func (a *Admin) Plan(ctx context.Context, r api.Revision) (api.Plan, error) {
 	var shardNotes []string
 	r.Pipeline, shardNotes = capShardCounts(s, r.Pipeline) // A role that continues with its state keeps its number of shards.
 	plan := api.Plan{Pipeline: r.Pipeline.Name, Version: old.Version, Changes: diffPipelines(old, r.Pipeline), Lacks: []string{}}
-	result, _ := compareVersions(s, old, r.Pipeline) // checks whether the stored positions and state remain valid
+	result := a.decideEdit(ctx, s, old, r.Pipeline) // checks whether the stored positions and state remain valid
 	if result.Refusal != "" {
 		plan.Next, plan.Refused = old.Version+1, "pipeline "+old.Name+" cannot go on: "+result.Refusal
 		plan.Unsafe = true
@@ -123,7 +123,7 @@ func (a *Admin) Apply(ctx context.Context, r api.Revision) (api.Plan, error) {
 	s := a.cfg.Consensus.State()
 	old, _ := s.Pipeline(r.Pipeline.Name)
 	r.Pipeline, _ = capShardCounts(s, r.Pipeline)
-	_, r.Pipeline.Basis = compareVersions(s, old, r.Pipeline)
+	r.Pipeline.Basis = basisToStore(s, old, r.Pipeline)
 	// Nothing needs to be proposed if both the pipeline and its fingerprint (Basis) are unchanged.
 	if old.Version == r.Version && plan.Version == plan.Next && (r.Pipeline.Basis == "" || r.Pipeline.Basis == old.Basis) {
 		return plan, nil

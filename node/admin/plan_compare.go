@@ -1,6 +1,7 @@
 package admin
 
 import (
+	"context"
 	"slices"
 
 	"weir/consensus"
@@ -8,35 +9,54 @@ import (
 	"weir/topology"
 )
 
-// compareVersions decides whether a running pipeline still produces correct results if it continues from its current
-// progress with the edited definition p. Each version has a plan fingerprint, which summarizes what the stored positions
-// and state depend on, and compareVersions compares the two. The fields that hold a fingerprint are named Basis. Unless
-// both versions have one, nothing is rejected.
-//
-// compareVersions also returns the fingerprint to store in the Raft log with p. It is a pure function.
-func compareVersions(s *consensus.State, old consensus.Pipeline, p topology.Pipeline) (result plan.CompareResult, fingerprint string) {
-	oldPlan, hasOldPlan := plan.ParseFingerprint(old.Basis)
-	newPlan, hasNewPlan := plan.ParseFingerprint(p.Basis)
-	switch {
-	case !hasNewPlan:
-		return result, ""
-	case !s.GoesOn(old): // the pipeline will start over instead of resuming, so there is no progress to protect
-		return result, newPlan.Encode()
-	case !hasOldPlan:
-		result.Basis = newPlan
-	default:
-		result = plan.Compare(oldPlan, pipelineProgress(old, oldPlan), newPlan)
+// storedFacts returns what the Raft log knows about replacing the pipeline old by one with the encoded fingerprint basis.
+// It returns false if basis is no fingerprint.
+func storedFacts(old consensus.Pipeline, basis string) (facts plan.Facts, isValid bool) {
+	if oldPlan, ok := plan.ParseFingerprint(old.Basis); ok {
+		facts.Old, facts.Progress = oldPlan, pipelineProgress(old, oldPlan)
 	}
-	// A running role keeps the framing that it started with, which is in its field Records, even if the new plan prefers
-	// another. CheckFraming reports a role that thus continues to emit blocks, although the new plan needs single lines to
-	// keep the lines in order downstream. Revise computes the pipeline as it would be after the edit. The caller reports its
-	// error.
+	facts.New, isValid = plan.ParseFingerprint(basis)
+	return facts, isValid
+}
+
+// editFacts returns the facts about continuing the pipeline old with the edited definition p, without the inspections.
+// They are zero if p has no fingerprint, so that nothing is rejected.
+func editFacts(s *consensus.State, old consensus.Pipeline, p topology.Pipeline) plan.Facts {
+	facts, isValid := storedFacts(old, p.Basis)
+	switch {
+	case !isValid:
+		return plan.Facts{}
+	case !s.GoesOn(old): // the pipeline will start over instead of resuming, so there is no progress to protect
+		return plan.Facts{New: facts.New}
+	}
+	// A running role keeps the framing that it started with, even if the new plan prefers another. Revise computes the
+	// pipeline as it would be after the edit. The caller reports its error.
 	edited, _ := s.Revise(p)
-	result = result.CheckFraming(oldPlan, func(role string) string {
-		r, _ := edited.Role(role)
-		return r.Records
-	})
-	return result, result.Basis.Encode()
+	facts.Framings = make(map[string]string)
+	for _, r := range edited.Roles {
+		facts.Framings[r.Name] = r.Records
+	}
+	return facts
+}
+
+// decideEdit returns the verdict on continuing the pipeline old with the edited definition p.
+func (a *Admin) decideEdit(ctx context.Context, s *consensus.State, old consensus.Pipeline, p topology.Pipeline) plan.Verdict {
+	facts := editFacts(s, old, p)
+	if plan.Decide(facts).MentionsStartOver() {
+		// The inspections only add to the advice here, so an unreachable node must not hold up the edit.
+		ctx, cancel := context.WithTimeout(ctx, convergeTimeout)
+		defer cancel()
+		facts.Inspections, _ = a.inspectRoles(ctx, s, facts)
+	}
+	return plan.Decide(facts)
+}
+
+// basisToStore returns the encoded fingerprint that goes into the Raft log with p, or "" if p has none.
+func basisToStore(s *consensus.State, old consensus.Pipeline, p topology.Pipeline) string {
+	if basis := plan.Decide(editFacts(s, old, p)).Basis; basis.Roles != nil {
+		return basis.Encode()
+	}
+	return ""
 }
 
 // pipelineProgress derives from the replicated state which roles have handled input, and which of them have emitted

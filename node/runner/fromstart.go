@@ -16,6 +16,11 @@ import (
 //
 // The method is exported for the node's HTTP API. Programs that use weir do not need it.
 func (rn *Runner) ForgetOutput(ctx context.Context, pipeline string, roles []string) (messages []string, _ error) {
+	return rn.ResetOutput(ctx, pipeline, roles, nil)
+}
+
+// ResetOutput is like ForgetOutput, but the sinks in keepOutput rename their files instead of deleting them.
+func (rn *Runner) ResetOutput(ctx context.Context, pipeline string, roles, keepOutput []string) (messages []string, _ error) {
 	for rn.hasPipeline(pipeline) {
 		if err := wait.Sleep(ctx, minRetryDelay); err != nil {
 			return nil, fmt.Errorf("pipeline %s has not ended: %w", pipeline, err)
@@ -42,7 +47,8 @@ func (rn *Runner) ForgetOutput(ctx context.Context, pipeline string, roles []str
 		case slices.ContainsFunc(rn.Consensus.State().Pipelines, inUse):
 			return messages, fmt.Errorf("role %s is at work for a pipeline, so its output stays", name)
 		default:
-			if err := clearer.ClearState(ctx, func(msg string) { messages = append(messages, "role "+name+" "+msg) }); err != nil {
+			report := func(msg string) { messages = append(messages, "role "+name+" "+msg) }
+			if err := connector.ResetState(ctx, clearer, slices.Contains(keepOutput, name), report); err != nil {
 				return messages, fmt.Errorf("role %s: %w", name, err)
 			}
 		}

@@ -1,8 +1,10 @@
 package runner
 
 import (
+	"context"
 	"time"
 
+	"weir/consensus"
 	"weir/internal/breaker"
 	"weir/internal/connector"
 	"weir/internal/fieldprune"
@@ -53,6 +55,9 @@ type Role struct {
 	// Digests returns the hashes of the program's files by name, for "weir plan". It is nil if there are no such files.
 	// Any goroutine may call it.
 	Digests func() map[string]string
+	// Inspect compares the input of a Tap with what was read under the claims, or examines the table of a Sink. Any
+	// goroutine may call it. It is set by weir.
+	Inspect func(context.Context, []consensus.Claim) connector.Inspection
 	// Remembers means that the role has the setting `remember`, so its Handler needs a response cache. It is set by weir.
 	Remembers bool
 	// Version returns a hash of everything that determines the Handler's outputs, so that stored outputs are reused only by

@@ -45,6 +45,8 @@ roles:
 `
 )
 
+const repeatsCalls = "; --from-start repeats the calls of role work, whose responses are not remembered"
+
 // runEnding is how the simulated earlier run ended.
 type runEnding int
 
@@ -54,7 +56,7 @@ const (
 	killed
 )
 
-// TestEditAfterRunIsAcceptedOrRejected checks that `weir plan` (PreviewResume) and the next run (BeginRun) reach the
+// TestEditAfterRunIsAcceptedOrRejected checks that `weir plan` (PreviewResume) and the next run (Decide) reach the
 // same decision from what the earlier run stored.
 func TestEditAfterRunIsAcceptedOrRejected(t *testing.T) {
 	const (
@@ -62,7 +64,7 @@ func TestEditAfterRunIsAcceptedOrRejected(t *testing.T) {
 			"run the earlier file until it ends, or until it has caught up with its input and you stop it with Ctrl-C"
 		replaces = " with the results of only the new input: set append: true, move that file away"
 	)
-	newStep := []string{"work -> out", "work -> mark -> out", "roles:", "roles:\n  mark: {exec: [cat]}"}
+	newStep := []string{"work -> out", "work -> mark -> out", "roles:", "roles:\n  mark: {jq: .}"}
 	newSink := []string{"graph: ", "graph: in -> copy; ", "roles:", "roles:\n  copy: {sink: {file: copy.txt}}"}
 	appendingSink := slices.Concat(newSink, []string{"copy.txt", "copy.txt, append: true"})
 	otherOutput := []string{"out.txt", "out.csv, csv: true"}
@@ -109,18 +111,17 @@ func TestEditAfterRunIsAcceptedOrRejected(t *testing.T) {
 				}
 				text = strings.Replace(text, pair[0], pair[1], 1)
 			}
-			var rejection, message string
+			var rejection string
 			if c.rejection != "" {
-				rejection = strings.ReplaceAll(c.rejection, "FOLDER", folder) + ", or start over with --from-start"
-				message = "the run in " + path + " cannot go on: " + rejection
+				rejection = strings.ReplaceAll(c.rejection, "FOLDER", folder) + ", or start over with --from-start" + repeatsCalls
 			}
 
-			if v, err := PreviewResume(path, parsePipeline(t, folder, text), testMachine); err != nil || v.Refusal != rejection {
+			if v, err := PreviewResume(path, parsePipeline(t, folder, text), testMachine, plan.Request{}); err != nil || v.Refusal != rejection {
 				t.Errorf("Preview: got %q, %v, want %q", v.Refusal, err, rejection)
 			}
 			d := lockDir(t, path, planOf(t, folder, text, c.target))
 			defer d.Unlock()
-			checkError(t, d.BeginRun(false, func(string) {}), exitcode.Config, message)
+			checkRejection(t, d, rejection)
 		})
 	}
 }
@@ -134,8 +135,8 @@ func TestRemovedTapCannotReturn(t *testing.T) {
 	simulateRun(t, path, planOf(t, folder, otherTap, plan.SingleNode), finished)
 	d := lockDir(t, path, planOf(t, folder, copyPipeline, plan.SingleNode))
 	defer d.Unlock()
-	checkError(t, d.BeginRun(false, func(string) {}), exitcode.Config, "the run in "+path+" cannot go on: role in lost its position when it was removed, "+
-		"so its input would be read again, and role out would have those lines twice: keep role in from that input, or start over with --from-start")
+	checkRejection(t, d, "role in lost its position when it was removed, "+
+		"so its input would be read again, and role out would have those lines twice: keep role in from that input, or start over with --from-start"+repeatsCalls)
 }
 
 func TestDirBelongsToOneCommand(t *testing.T) {
@@ -191,7 +192,7 @@ func simulateRun(t *testing.T, path string, p *plan.Plan, ended runEnding) {
 	t.Helper()
 	d := lockDir(t, path, p)
 	defer d.Unlock()
-	if err := d.BeginRun(false, func(string) {}); err != nil {
+	if err := d.BeginRun(checkRejection(t, d, "")); err != nil {
 		t.Fatal(err)
 	}
 	writeNodeFiles(t, path, p.RunMode().Place)
@@ -233,6 +234,16 @@ func writeFile(t *testing.T, path, text string) {
 	if err := errors.Join(os.MkdirAll(filepath.Dir(path), 0o700), os.WriteFile(path, []byte(text), 0o600)); err != nil {
 		t.Fatal(err)
 	}
+}
+
+// checkRejection returns the verdict on the next run, and checks its rejection, which is "" for a run that continues.
+func checkRejection(t *testing.T, d *Dir, want string) plan.Verdict {
+	t.Helper()
+	verdict, err := d.Decide(plan.Request{}, false)
+	if err != nil || verdict.Refusal != want {
+		t.Fatalf("got the rejection %q and the error %v, want %q", verdict.Refusal, err, want)
+	}
+	return verdict
 }
 
 // checkError checks that err has the given exit code and message, or that it is nil if message is "".

@@ -6,6 +6,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"time"
 
 	"weir/internal/base/atomicfile"
 	"weir/internal/base/glob"
@@ -23,6 +24,10 @@ const resetMarkerFile = "from-start"
 // resetMarkerText is the content of the marker. It distinguishes the marker from a user's file with the same name.
 const resetMarkerText = "weir is starting over. The next run completes that.\n"
 
+// keptLettersFile holds the time of a reset that has kept dead letters, whose input may be gone. Later resets no longer
+// know of that input, and must keep the dead letters too.
+const keptLettersFile = "weir-kept-letters"
+
 // deadLettersFile is the dead letter database in each node's directory.
 const deadLettersFile = "dead.db"
 
@@ -35,11 +40,11 @@ var (
 	// last, because it is what identifies a directory as that of a node.
 	nodeFilesToDelete = []string{
 		"log", "log.backlog-*", "state", "whole", "ledgers", "receipts", "high-water", "postgres", "uploads", "ship",
-		"secrets.json", "secrets.json.new", callerdir.PositionsDirName, "node.json.new", "node.json",
+		"output-names", "secrets.json", "secrets.json.new", callerdir.PositionsDirName, "node.json.new", "node.json",
 	}
 	// topFilesToKeep lists the files of weir at the top level that survive a reset. Any other file that remains there is
 	// reported to the user as unknown.
-	topFilesToKeep = []string{"secret", "pipeline.json", resetMarkerFile, cachestore.DirName}
+	topFilesToKeep = []string{"secret", "pipeline.json", resetMarkerFile, keptLettersFile, cachestore.DirName}
 )
 
 // ResetPending reports whether an earlier run stopped in the middle of --from-start.
@@ -82,14 +87,15 @@ func (d *Dir) BeginReset() (undo func(), _ error) {
 
 // ResetResult describes what FinishReset did.
 type ResetResult struct {
-	Nodes   int // number of nodes whose positions and state were deleted
-	Letters int // number of dead letters that the nodes had
+	Nodes       int  // number of nodes whose positions and state were deleted
+	Letters     int  // number of dead letters that the nodes had
+	KeptLetters bool // the dead letters were not deleted
 	// Others lists the paths of unknown files, which were kept because no run created them.
 	Others []string
 }
 
 // FinishReset deletes everything that earlier runs have stored, and then the marker that BeginReset wrote. If
-// keepDeadLetters is set, the dead letters are kept.
+// keepDeadLetters is set, or was set in an earlier reset, the dead letters are kept.
 func (d *Dir) FinishReset(keepDeadLetters bool) (res ResetResult, err error) {
 	if d.Path == "" {
 		return res, nil
@@ -97,6 +103,13 @@ func (d *Dir) FinishReset(keepDeadLetters bool) (res ResetResult, err error) {
 	nodes := d.NodeIDs()
 	res.Letters = d.countDeadLetters(nodes)
 	res.Nodes = len(nodes)
+	marker := filepath.Join(d.Path, keptLettersFile)
+	res.KeptLetters = keepDeadLetters || res.Letters > 0 && isNonEmptyFile(marker)
+	if !res.KeptLetters || res.Letters == 0 {
+		_ = os.Remove(marker) // If the marker stays, a later reset only keeps more than it has to.
+	} else if err := atomicfile.Replace(marker, time.Now().AppendFormat(nil, time.RFC3339Nano), true); err != nil {
+		return res, exitcode.Errorf(exitcode.Disk, "--from-start: %w", err)
+	}
 	// d.Again is true if an earlier run has used the directory.
 	if d.Again || len(nodes) > 0 {
 		// d.pipelineFile is pipeline.json, in which weir records the pipeline that the nodes run. It is emptied instead of
@@ -107,7 +120,7 @@ func (d *Dir) FinishReset(keepDeadLetters bool) (res ResetResult, err error) {
 	err = errors.Join(err, cachestore.DeleteJournal(cachestore.DirPath(d.Path)))
 	for _, name := range nodes {
 		dir := filepath.Join(d.Path, name)
-		if !keepDeadLetters {
+		if !res.KeptLetters {
 			err = errors.Join(err, removeMatching(dir, []string{deadLettersFile}))
 		}
 		err = errors.Join(err, removeMatching(dir, nodeFilesToDelete), removeMatching(dir, []string{"lock"}))
@@ -129,6 +142,13 @@ func (d *Dir) FinishReset(keepDeadLetters bool) (res ResetResult, err error) {
 	}
 	d.Again = false
 	return res, nil
+}
+
+// LettersKeptAt returns the time of the last reset if that has kept dead letters, and otherwise the zero time.
+func (d *Dir) LettersKeptAt() (at time.Time) {
+	text, _ := os.ReadFile(filepath.Join(d.Path, keptLettersFile)) // The file usually does not exist.
+	_ = at.UnmarshalText(text)
+	return at
 }
 
 // countDeadLetters returns the number of dead letters of the given nodes. It returns 0 if a store is damaged.

@@ -1,7 +1,7 @@
 package datadir
 
-// This file decides whether a pipeline file, which may have been edited, can resume from the state that earlier runs
-// left in the data directory. Each run stores a resumeState there. Its field names are part of the stored format:
+// This file loads and interprets the resumeState that the last run has left in the data directory.
+// Its field names are part of the stored format:
 //
 //   - Basis is the fingerprint of the run's plan, or nil if an older release stored none.
 //   - Used lists the roles that may have processed a line.
@@ -11,7 +11,6 @@ package datadir
 //     role that may have stored records which the taps will read again, it holds a hash of the graph upstream of it.
 
 import (
-	"cmp"
 	"encoding/json"
 	"errors"
 	"io/fs"
@@ -20,7 +19,6 @@ import (
 	"path/filepath"
 	"slices"
 
-	"weir/internal/connector/kinds"
 	"weir/internal/exitcode"
 	"weir/internal/pipefile"
 	"weir/internal/plan"
@@ -28,13 +26,13 @@ import (
 	"weir/node/api"
 )
 
-// PreviewResume reports whether f could resume in the data directory of `weir run` or `weir up` at path. It makes the
-// same comparison as BeginRun, but modifies nothing and needs no lock.
-func PreviewResume(path string, f *pipefile.File, machine plan.Machine) (plan.CompareResult, error) {
+// PreviewResume returns the verdict on a run of f in the data directory of `weir run` or `weir up` at path.
+// It modifies nothing and needs no lock.
+func PreviewResume(path string, f *pipefile.File, machine plan.Machine, request plan.Request) (plan.Verdict, error) {
 	d := &Dir{Path: path}
 	nodes := d.NodeIDs()
 	if len(nodes) == 0 {
-		return plan.CompareResult{}, exitcode.Errorf(exitcode.Usage, "--data-dir %s: neither weir run nor weir up has run there", path)
+		return plan.Verdict{}, exitcode.Errorf(exitcode.Usage, "--data-dir %s: neither weir run nor weir up has run there", path)
 	}
 	// Work out where the earlier runs ran, from the node directories that they have left.
 	mode := plan.RunMode{Place: plan.LocalProcesses, Machine: machine, DataDir: true}
@@ -48,14 +46,9 @@ func PreviewResume(path string, f *pipefile.File, machine plan.Machine) (plan.Co
 	d.plan = plan.New(f, mode)
 	// Reject the run with the first problem, if there is any.
 	for _, problem := range d.plan.ResumeProblems() {
-		return plan.CompareResult{Refusal: problem.Text}, nil
+		return plan.Verdict{Action: plan.Reject, Refusal: problem.Text}, nil
 	}
-	prev, err := d.loadResumeState()
-	if err != nil {
-		return plan.CompareResult{}, err
-	}
-	d.plan = d.planWithPreviousFraming(prev)
-	return prev.checkResume(d.plan, initialResumeState(d.plan)), nil
+	return d.Decide(request, false)
 }
 
 // IsResuming reports whether an earlier run of the same pipeline has used the directory. Call it after BeginRun.
@@ -66,6 +59,9 @@ func (d *Dir) IsResuming() bool {
 
 // loadResumeState reads the state that the last run left. It returns the zero state for a new directory.
 func (d *Dir) loadResumeState() (prev resumeState, err error) {
+	if d.Path == "" {
+		return prev, nil
+	}
 	text, err := os.ReadFile(d.resumeStatePath())
 	if err == nil {
 		err = json.Unmarshal(text, &prev)
@@ -83,42 +79,6 @@ func (d *Dir) loadResumeState() (prev resumeState, err error) {
 	return prev, nil
 }
 
-// checkResume decides whether a run of p can resume from the previous state s. cur is the initial state of the new
-// run. If it cannot, the result's Refusal holds the reason and the remedy.
-func (s resumeState) checkResume(p *plan.Plan, cur resumeState) plan.CompareResult {
-	result := plan.CompareResult{Basis: *cur.Basis}
-	reason := s.compareLegacyHashes(cur)
-	var prevPlan plan.Fingerprint
-	if s.Basis != nil {
-		prevPlan = *s.Basis
-		result = plan.Compare(prevPlan, s.roleProgress(), *cur.Basis)
-		reason = ""
-	}
-	// Record IDs depend on framing, so a role that emitted blocks in an unfinished run must go on doing so. But if its
-	// output passes through a fork, it may need to emit single lines, because each block would arrive branch by branch,
-	// and not in the order of its lines. CheckFraming detects that conflict. The callback returns the framing of a role,
-	// which is the value of its key "records".
-	result = result.CheckFraming(prevPlan, func(role string) string { return cur.Basis.Roles[role].Records })
-	// result.BeginFiles names the sinks that would begin their file afresh, instead of appending to it.
-	reason = cmp.Or(reason, s.inputDuplicateRisk(p, cur), overwriteRisk(p, result.BeginFiles))
-	if result.Refusal == "" && reason != "" {
-		return plan.CompareResult{Refusal: reason + ", or start over with --from-start"}
-	}
-	return result
-}
-
-// overwriteRisk describes the first of the given sinks whose output file is not empty, and gives the remedy. It returns
-// "" if there is none.
-func overwriteRisk(p *plan.Plan, sinks []string) string {
-	for _, name := range sinks {
-		path := kinds.SinkTraits(p.File().Roles[name].Sink).File
-		if info, err := os.Stat(path); err == nil && info.Mode().IsRegular() && info.Size() > 0 {
-			return "role " + name + " would replace " + path + " with the results of only the new input: set append: true, move that file away"
-		}
-	}
-	return ""
-}
-
 // roleProgress summarizes how far each role got. After an unfinished run, any used role may hold input whose result is
 // still pending.
 func (s resumeState) roleProgress() plan.Progress {
@@ -128,27 +88,6 @@ func (s resumeState) roleProgress() plan.Progress {
 		progress.Pending = s.Used
 	}
 	return progress
-}
-
-// compareLegacyHashes is used instead of plan.Compare if the directory was last used by a release that stored no plan
-// fingerprint. It returns the reason why the run cannot resume, or "" if it can.
-//
-// Such releases stored three kinds of hashes. Flow covers everything that record IDs depend on. Ways covers the graph
-// upstream of each role with records in flight. Sums covers the settings of the aggregates that hold partial results.
-// A hash is empty if there was nothing to protect, and then imposes no restriction.
-func (s resumeState) compareLegacyHashes(cur resumeState) string {
-	differs := s.Flow != "" && s.Flow != cur.Flow
-	for role, hash := range s.Ways {
-		differs = differs || cur.Ways[role] != "" && cur.Ways[role] != hash
-	}
-	switch {
-	case s.Sums != "" && s.Sums != cur.Sums:
-		return "it has partial sums of an aggregate that this file lacks: run the earlier file to its end"
-	case differs:
-		return "it has ended with records in flight, which another graph or step would deliver twice: " +
-			"run the earlier file until it ends or you stop it with Ctrl-C"
-	}
-	return ""
 }
 
 // retainedRoles filters roles down to those that still exist in newPlan. It returns none if s belongs to a pipeline

@@ -8,11 +8,9 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
-	"strings"
 
 	"weir/internal/base/atomicfile"
 	"weir/internal/base/glob"
-	"weir/internal/connector"
 	"weir/internal/connector/kinds"
 	"weir/internal/exitcode"
 	"weir/internal/pipefile"
@@ -28,7 +26,7 @@ import (
 // will read them again. Sinks recognize these records by their IDs, which depend on the input and on the graph. If
 // either has changed, lines would be stored twice. To prevent that:
 //
-//  1. BeginRun compares the previous state with the new plan and input, and rejects an unsafe change.
+//  1. Decide compares the previous state with the new plan and input, and rejects an unsafe change.
 //  2. BeginRun saves the worst case for this run, in which records are in flight everywhere.
 //  3. EndRun replaces that with a more precise state, which depends on how the run ended.
 //
@@ -73,9 +71,9 @@ type fileFingerprint struct {
 	WrittenNS int64 `json:"written_ns"`
 }
 
-// initialResumeState returns the state that a run of p leaves if it is killed.
+// initialResumeState returns the state that a run of p leaves if it is killed, except for Basis.
 func initialResumeState(p *plan.Plan) resumeState {
-	s := resumeState{Basis: new(p.Fingerprint()), Used: p.Roles(), Folder: p.File().Dir, Open: true, Stored: true}
+	s := resumeState{Used: p.Roles(), Folder: p.File().Dir, Open: true, Stored: true}
 	s.Flow, s.Sums, s.Ways = p.ResumeHashes()
 	if !p.ExpectsGrowingInput() { // Followed or watched files are expected to change.
 		files := inputFiles(p.File())
@@ -87,48 +85,15 @@ func initialResumeState(p *plan.Plan) resumeState {
 	return s
 }
 
-// inputDuplicateRisk explains how the input could make a run of p store lines that the previous run has already
-// stored, and gives the remedy. It returns "" if there is no such risk. s is the previous state, and cur is the initial
-// state of the new run. It performs no I/O.
-func (s resumeState) inputDuplicateRisk(p *plan.Plan, cur resumeState) string {
-	const inFlight = " while records are in flight, so their lines may arrive twice: "
-	switch path, isNew := s.changedFile(p, cur); {
-	case isNew:
-		return path + " is new, and the folder has moved" + inFlight + "take that file away until the run has ended"
-	case path != "":
-		return path + " has changed" + inFlight + "put it back until the run has ended"
-	}
-	for _, name := range p.Roles() {
-		r := p.File().Roles[name]
-		// r.Shared is set if all nodes of the tap see the same input, and divide it among them.
-		if t := kinds.TapTraits(r.Tap); len(s.Ways) > 0 && s.folderMoved(cur) && r.Shared && t.File+strings.Join(t.Globs, "") != "" {
-			return "the folder of the shared role " + name + " has moved" + inFlight + "move it back until the run has ended"
-		}
-	}
-	// A repeating tap stores no position, and so starts over in every run.
-	for _, tap := range p.RepeatingTaps() {
-		for role := range p.Downstream(tap) {
-			// After bad input, the user will probably fix it and run again, and the tap then repeats the earlier lines. That is a risk
-			// for a sink that is meant to store each line once, unless it overwrites rows by key (Upserts). sink.Repeats ranks how well
-			// a sink drops duplicates, and from DuplicatesOnOtherNode upwards it counts as storing each line once.
-			if sink := kinds.SinkTraits(p.File().Roles[role].Sink); s.Rejected && sink.Repeats >= connector.DuplicatesOnOtherNode && !sink.Upserts {
-				return "its sinks have the lines before the bad one, and role " + tap + " starts over, so lines may arrive twice: " +
-					"give only the remaining input to a run with a new --data-dir"
-			}
-		}
-	}
-	return ""
-}
-
 func (s resumeState) folderMoved(cur resumeState) bool {
 	return s.Folder != "" && s.Folder != cur.Folder
 }
 
-// changedFile returns an input file that has changed since the records in flight were read, or "" if there is none.
-// isNew means that the file was added after the pipeline's folder moved.
-func (s resumeState) changedFile(p *plan.Plan, cur resumeState) (_ string, isNew bool) {
+// changedFile returns an input file that has changed since the records in flight were read, or else one that was added
+// after the pipeline's folder moved. Both are "" if there is none.
+func (s resumeState) changedFile(p *plan.Plan, cur resumeState) (changed, added string) {
 	if s.Files == nil || cur.Files == nil {
-		return "", false
+		return "", ""
 	}
 	paths := make(map[string]string) // the current input paths, by their name relative to the folder
 	for path := range cur.Files {
@@ -143,55 +108,15 @@ func (s resumeState) changedFile(p *plan.Plan, cur resumeState) (_ string, isNew
 			now.WrittenNS = before.WrittenNS // A copy of the folder has new modification times.
 		}
 		if now != before && !(now.Bytes > before.Bytes && isAppendSafe(p.File(), path)) {
-			return path, false
+			return path, ""
 		}
 	}
 	// A tap normally recognizes the files that were added later by their timestamps. Moving the folder may have changed those,
 	// so any added file is then unsafe.
-	if added := slices.Sorted(maps.Values(paths)); s.folderMoved(cur) && len(added) > 0 {
-		return added[0], true
+	if s.folderMoved(cur) && len(paths) > 0 {
+		return "", slices.Min(slices.Collect(maps.Values(paths)))
 	}
-	return "", false
-}
-
-// rereadDuplicateRisk describes a tap that starts over while a sink may still hold its lines from an unfinished run.
-// It returns "" if there is none.
-//
-// isCertain is set if the tap reads a regular file on stdin, which will deliver the same lines again. A pipe or a program
-// may instead be a live stream that delivers only new lines, and must be allowed to restart. If its input then ends, it
-// was not a live stream after all, and EndRun reports the risk.
-func (s resumeState) rereadDuplicateRisk(p *plan.Plan) (reason string, isCertain bool) {
-	roles := p.File().Roles
-	for _, tap := range p.RepeatingTaps() {
-		// The search stops at totaling roles, which compute one result from their entire input; checkRepeatingTaps covers those.
-		// Other stateful roles are at risk if they count incrementally, which means that they add each line to their state on
-		// arrival.
-		for _, role := range p.DownstreamUntilTotals(tap) {
-			if s.Stored && (mayHaveStoredLines(kinds.SinkTraits(roles[role].Sink)) || p.CountsIncrementally(role) && p.WouldCountTwice(tap, role)) {
-				stdin, err := os.Stdin.Stat()
-				isCertain = kinds.TapTraits(roles[tap].Tap).Stdin && err == nil && stdin.Mode().IsRegular()
-				return "role " + tap + " starts over, and role " + role + " keeps what an unfinished run has written", isCertain
-			}
-		}
-	}
-	return "", false
-}
-
-// mayHaveStoredLines reports whether a sink that is meant to store each line once may already hold lines, to which a
-// new run would append.
-func mayHaveStoredLines(s connector.SinkTraits) bool {
-	keepsNothing := s.Stores == connector.StoresText && s.File == "" && s.Objects == "" // The sink takes text, but writes it to no file or object.
-	if s.Repeats < connector.DuplicatesOnOtherNode || s.Upserts || keepsNothing {
-		return false
-	}
-	path := cmp.Or(s.File, s.Database)
-	// Assume that the sink holds lines if it has no single file whose size could be checked. A Parquet sink, which delays its
-	// acks (HoldsAcks), may have rows in a hidden temporary file.
-	if path == "" || s.Rotates || s.HoldsAcks || strings.Contains(path, "{") {
-		return true
-	}
-	info, err := os.Stat(path)
-	return err == nil && info.Size() > 0
+	return "", ""
 }
 
 // isAppendSafe reports whether the records of the input file at path keep their IDs when lines are appended to it. That
@@ -236,38 +161,15 @@ func (s resumeState) afterFailure(prev resumeState, runPlan *plan.Plan, st api.S
 	return next
 }
 
-// checkRepeatingTaps handles the taps that start over in every run. It returns an error if a whole-input role
-// downstream would count lines twice, because it still holds the tap's lines or gets some from a dead letter replay.
-func (d *Dir) checkRepeatingTaps(replaying bool, notify func(string)) error {
-	for _, tap := range d.plan.RepeatingTaps() {
-		for _, role := range slices.Sorted(maps.Keys(d.plan.Downstream(tap))) {
-			// A totaling role computes one result from its entire input. Its spool keeps that input in the files "input.*", and the
-			// result in "result.*".
-			if d.plan.IsTotaling(role) && (replaying || d.hasSpooledLines(role, "input.*") || d.previous.Open && d.hasSpooledLines(role, "result.*")) {
-				return exitcode.Errorf(exitcode.Config, "the run in %s cannot go on: role %s starts over, so role %s would count lines twice; "+
-					"give all input to a run with --from-start", d.Path, tap, role)
-			}
-		}
-		if d.previous.Open {
-			notify("warning: role " + tap + " starts over, and the sinks keep what the unfinished run has written")
-		}
-	}
-	return nil
-}
-
 // hasSpooledLines reports whether a whole-input role has a nonempty file that matches pattern, on any node.
 func (d *Dir) hasSpooledLines(role, pattern string) bool {
 	paths := glob.FindIn(d.Path, filepath.Join("*", "whole", d.plan.Pipeline().Name, role, pattern))
-	return slices.ContainsFunc(paths, func(path string) bool {
-		info, err := os.Stat(path)
-		return err == nil && info.Size() > 0
-	})
+	return slices.ContainsFunc(paths, isNonEmptyFile)
 }
 
-// BeginRun returns an error if the pipeline file cannot resume from the state that the last run left. Otherwise it
-// records that a run has started, and the caller must call EndRun later. replaying means that the run replays dead
-// letters. Warnings are passed to notify.
-func (d *Dir) BeginRun(replaying bool, notify func(msg string)) error {
+// BeginRun records that a run has started, and the caller must call EndRun later. verdict is the result of Decide, and
+// must not be a rejection.
+func (d *Dir) BeginRun(verdict plan.Verdict) error {
 	if d.Path == "" {
 		return nil
 	}
@@ -278,24 +180,10 @@ func (d *Dir) BeginRun(replaying bool, notify func(msg string)) error {
 	// If the previous run is unfinished, keep splitting the input into the same records, so that their IDs stay the same.
 	d.plan = d.planWithPreviousFraming(prev)
 	cur := initialResumeState(d.plan)
-	result := prev.checkResume(d.plan, cur)
-	risk, riskIsCertain := prev.rereadDuplicateRisk(d.plan)
-	switch {
-	case result.Refusal != "": // Refusal is the reason why the run cannot resume.
-		return exitcode.Errorf(exitcode.Config, "the run in %s cannot go on: %s", d.Path, result.Refusal)
-	case riskIsCertain:
-		return exitcode.Errorf(exitcode.Config, "the run in %s cannot go on: %s, so lines may arrive twice: start over with --from-start", d.Path, risk)
-	}
-	cur.Basis = &result.Basis
+	cur.Basis = &verdict.Basis
 	// Keep only the roles that still exist in the new plan.
-	cur.Emitted = prev.retainedRoles(result.Basis, prev.Emitted)
-	d.previous, d.current, d.duplicateRisk = prev, cur, risk
-	if err := d.checkRepeatingTaps(replaying, notify); err != nil {
-		return err
-	}
-	for _, msg := range result.Notes {
-		notify(msg)
-	}
+	cur.Emitted = prev.retainedRoles(verdict.Basis, prev.Emitted)
+	d.previous, d.current, d.duplicateRisk = prev, cur, verdict.DuplicateRisk
 	return d.saveResumeState(cur)
 }
 

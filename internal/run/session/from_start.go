@@ -10,11 +10,51 @@ import (
 	"weir/internal/assemble"
 	"weir/internal/connector"
 	"weir/internal/exitcode"
+	"weir/internal/plan"
 )
 
-// resetIfNeeded implements --from-start, which discards the results of earlier runs. requested says whether that flag was
-// given. Without the flag, it still completes a reset in the middle of which an earlier run was killed. The data directory
-// must be locked.
+// checkFromStart rejects the flags that conflict with --from-start.
+func (s *Session) checkFromStart() error {
+	if s.FromStart && s.ReplayDead {
+		return exitcode.Errorf(exitcode.Usage, "--from-start does not go with --replay-dead, since it reads the lines of the dead letters again: leave one out")
+	}
+	return nil
+}
+
+// decide returns the verdict on the run and prints its notes. A rejection is an error. The data directory must be locked.
+func (s *Session) decide() (plan.Verdict, error) {
+	verdict, err := s.Dir.Decide(s.Request, s.replay.hasWork())
+	if verdict.Action == plan.Reject {
+		err = RejectionError(s.DataDir, s.Request, verdict)
+	}
+	for _, note := range verdict.Notes {
+		s.notifyRelative(note)
+	}
+	return verdict, err
+}
+
+// RejectionError returns the error for a verdict that rejects a run in dataDir.
+func RejectionError(dataDir string, request plan.Request, verdict plan.Verdict) error {
+	if request.FromStart {
+		return exitcode.Errorf(exitcode.Config, "nothing was changed: %s", verdict.Refusal)
+	}
+	return exitcode.Errorf(exitcode.Config, "the run in %s cannot go on: %s", dataDir, verdict.Refusal)
+}
+
+// withStartOverCaveats completes an error that suggests --from-start. The roles and checks that suggest it cannot know
+// what it would do to the rest of the pipeline. Their errors arrive as text, through the Raft log or from other processes.
+func (s *Session) withStartOverCaveats(err error) error {
+	if err == nil || !strings.Contains(err.Error(), "--from-start") {
+		return err
+	}
+	for _, caveat := range s.Dir.StartOverCaveats() {
+		err = fmt.Errorf("%w; %s", err, caveat)
+	}
+	return err
+}
+
+// startOver implements --from-start, which discards the results of earlier runs. It also completes a reset in the middle
+// of which an earlier run was killed. The data directory must be locked.
 //
 // The steps that are most likely to fail come first, so that a failure usually destroys nothing:
 //
@@ -24,13 +64,8 @@ import (
 //  3. Reset the offsets that are stored on servers, such as Kafka brokers.
 //  4. Reset the output files.
 //  5. Clear the data directory, and remove the mark.
-func (s *Session) resetIfNeeded(requested bool) error {
-	switch {
-	case requested && s.ReplayDead:
-		return exitcode.Errorf(exitcode.Usage, "--from-start does not go with --replay-dead, since it reads the lines of the dead letters again: leave one out")
-	case !requested && !s.Dir.ResetPending():
-		return nil
-	case !requested:
+func (s *Session) startOver(verdict plan.Verdict) error {
+	if !s.FromStart {
 		// s.Verb is the running subcommand, and its Notify prints a message for the user.
 		s.Verb.Notify("the last run was stopped in the middle of --from-start, so this one starts over")
 	}
@@ -55,10 +90,10 @@ func (s *Session) resetIfNeeded(requested bool) error {
 		}
 		return err
 	}
-	if err := external.ResetFiles(ctx, notify); err != nil {
+	if err := external.ResetFiles(ctx, verdict.KeepOutput, notify); err != nil {
 		return err
 	}
-	result, err := s.Dir.FinishReset(s.Plan.RetainsDeadLetters()) // Dead letters are retained if a tap could not read their lines again.
+	result, err := s.Dir.FinishReset(s.Plan.RetainsDeadLetters() || len(verdict.KeepOutput) > 0)
 	if err != nil {
 		return err
 	}
@@ -69,7 +104,7 @@ func (s *Session) resetIfNeeded(requested bool) error {
 		notify("jobs that were still waiting there are dropped")
 	}
 	if result.Letters > 0 {
-		notify(s.Plan.DeadLetterNotice(result.Letters))
+		notify(plan.DeadLetterNotice(result.Letters, result.KeptLetters))
 	}
 	if len(result.Others) > 0 { // Others lists the files that weir does not know.
 		notify("these files in " + s.DataDir + " stay, since no run has made them: " + connector.FormatNames(result.Others))
@@ -84,7 +119,7 @@ func (s *Session) resetIfNeeded(requested bool) error {
 // notifyRelative prints a message in which paths below the current directory are made relative.
 func (s *Session) notifyRelative(msg string) {
 	if cwd, err := os.Getwd(); err == nil {
-		msg = strings.ReplaceAll(msg, " "+cwd+"/", " ")
+		msg = strings.NewReplacer(" "+cwd+"/", " ", "("+cwd+"/", "(").Replace(msg)
 	}
 	s.Verb.Notify(msg)
 }

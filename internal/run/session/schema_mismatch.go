@@ -48,8 +48,9 @@ func (s *Session) countSchemaMismatches(role string) (count int, reason string, 
 	}
 	defer store.Close()
 	all, err := store.List(api.Pick{Name: s.Name + "/" + role})
+	keptAt := s.Dir.LettersKeptAt() // Older dead letters belong to the output that --from-start has replaced.
 	for _, l := range all.Letters {
-		if strings.Contains(l.Reason, connector.InferredSchemaPhrase) {
+		if l.TimeMS >= keptAt.UnixMilli() && strings.Contains(l.Reason, connector.InferredSchemaPhrase) {
 			count++
 			reason = l.Reason
 		}

@@ -43,13 +43,14 @@ type Reporter interface {
 
 // Config holds the options of the subcommand.
 type Config struct {
+	plan.Request // --from-start and its confirmations
+
 	Plan       *plan.Plan
 	Name       string           // the pipeline's name in the file; on a cluster, the plan uses a different one
 	Nodes      []plan.LocalNode // the processes of `weir up`, or the single node of `weir run`
 	Began      time.Time        // start time of the run
 	DataDir    string           // if "", nothing is persisted
 	ReplayDead bool
-	FromStart  bool
 	Limit      int64     // number of lines to read from each tap; 0 means all input
 	MaxDead    *uint64   // most lines that may become dead letters in this run; nil means no limit
 	Forget     []string  // roles whose cached responses are deleted
@@ -96,7 +97,7 @@ func Open(cfg Config) (s *Session, err error) {
 	if s.Dir, err = datadir.New(cfg.DataDir, cfg.Plan); err != nil {
 		return nil, err
 	}
-	if err := cmp.Or(s.checkLimit(), s.checkMaxDead(), s.checkReplay(), s.checkResponseCache()); err != nil {
+	if err := cmp.Or(s.checkLimit(), s.checkMaxDead(), s.checkReplay(), s.checkResponseCache(), s.checkFromStart()); err != nil {
 		return nil, err
 	}
 	cfg.Watchdog.session.Store(s)
@@ -104,15 +105,18 @@ func Open(cfg Config) (s *Session, err error) {
 		return nil, err
 	}
 	s.prevRowKeys = s.rowKeysBeforeReset()
-	err = s.resetIfNeeded(cfg.FromStart)
-	if err == nil {
-		err = s.Dir.CheckShardStores(cfg.Nodes)
-	}
-	if err == nil {
-		err = s.Dir.CheckNodes(cfg.Nodes)
-	}
-	if err == nil && cfg.ReplayDead {
+	if cfg.ReplayDead && !s.Dir.ResetPending() {
 		s.replay, err = newDeadLetterReplay(cfg.DataDir, cfg.Name, cfg.Nodes)
+	}
+	var verdict plan.Verdict
+	if err == nil {
+		verdict, err = s.decide()
+	}
+	if err == nil && verdict.Action == plan.StartOver {
+		err = s.startOver(verdict)
+	}
+	if err == nil {
+		err = s.withStartOverCaveats(cmp.Or(s.Dir.CheckShardStores(cfg.Nodes), s.Dir.CheckNodes(cfg.Nodes)))
 	}
 	if err == nil {
 		s.secret, err = cfg.FindSecret(s.Dir)
@@ -121,7 +125,7 @@ func Open(cfg Config) (s *Session, err error) {
 		s.callerDir, err = s.Dir.CreateCallerDir(s.secret)
 	}
 	if err == nil {
-		err = s.Dir.BeginRun(s.replay.hasWork(), cfg.Verb.Notify)
+		err = s.Dir.BeginRun(verdict)
 	}
 	if err == nil {
 		err = s.prepareUpsertCheck() // At the end, checkStaleRows looks for rows of earlier runs that this one did not replace.
@@ -148,7 +152,7 @@ func Open(cfg Config) (s *Session, err error) {
 func (s *Session) Close(err error) error {
 	defer s.Dir.Unlock()
 	s.Dir.RecordShardStores()
-	return s.translateDeadLimit(s.saveResumeState(err))
+	return s.withStartOverCaveats(s.translateDeadLimit(s.saveResumeState(err)))
 }
 
 // recordStatus stores a status that includes the pipeline p, and reports progress.

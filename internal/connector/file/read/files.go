@@ -265,6 +265,8 @@ type multiFileSource struct {
 	atLineEnd     bool       // those bytes end with a complete line
 	finishedSizes []int64    // text sizes of paths[posIndex:readIndex]
 
+	catalogEntry catalogEntry // describes what was read of file, if pass is set and the tap has a catalog
+
 	afterLastSkipped int // one more than the index of the last skipped file
 
 	posIndex   int          // index in paths of the file that pos is in
@@ -352,6 +354,7 @@ func (s *multiFileSource) openCurrent(pos filePosition, partlyRead bool) (err er
 	s.tap.compressionRatios.record(s.paths[s.readIndex], s.file, s.readOffset)
 	if s.pass != nil {
 		s.pass.startTask(s.readIndex)
+		s.catalogEntry = catalogEntry{Path: s.paths[s.readIndex], From: s.readOffset, Size: s.readOffset}
 	}
 	return nil
 }
@@ -448,6 +451,10 @@ func (s *multiFileSource) readCurrent(ctx context.Context, p []byte) (int, error
 	s.tap.compressionRatios.record(s.paths[s.readIndex], s.file, s.readOffset)
 	if s.pass != nil {
 		s.readCRC = crc32.Update(s.readCRC, castagnoliTable(), p[:n])
+		if s.tap.cfg.LedgerDir != "" {
+			s.catalogEntry.addText(p[:n], s.tap.cfg.CSV)
+			s.catalogEntry.CRC = s.readCRC
+		}
 		if n == 0 && err == io.EOF {
 			s.pass.finishTask(s.readIndex, s.readOffset, s.readCRC)
 		}
@@ -540,6 +547,7 @@ func (s *multiFileSource) Close() error {
 	if s.file != nil {
 		s.file.Close()
 		s.file = nil
+		s.catalogEntry.appendToCatalog(s.tap.cfg.LedgerDir)
 	}
 	return nil
 }

@@ -9,9 +9,9 @@ import (
 
 // A file has "departed" if a tap has read it, and it was then moved or rotated to a name that the tap's glob pattern does
 // not match. If the user later widens the pattern, the tap finds the file again, and must not read it twice. The read
-// history therefore also lists the most recently departed files. Only the position migrator consults this list, after the
-// pattern was edited. If the pattern is unchanged and the tap does not follow its files, a file that comes back is new
-// input.
+// history therefore also lists the most recently departed files. The position migrator consults this list after the
+// pattern was edited, and to find missing input. If the pattern is unchanged and the tap does not follow its files, a
+// file that comes back is new input.
 
 const (
 	// maxDeparted is how many departed files a tap remembers. They add 36 KB to its history.
@@ -108,10 +108,9 @@ func (t *filesTap) departedLimit() int {
 	return maxDeparted
 }
 
-// addDeparted records the files of entries as departed. It does nothing if the pass reads from an object store
-// (storeView is set), because objects are never renamed.
+// addDeparted records the files of entries as departed.
 func (p *pass) addDeparted(entries ...historyEntry) {
-	if p.storeView != nil || len(entries) == 0 {
+	if len(entries) == 0 {
 		return
 	}
 	// Order the files by their inode change time, so that the oldest are dropped first.

@@ -156,6 +156,14 @@ func (p *pass) matchEntries(ctx context.Context) error {
 	if p.storeView != nil {
 		p.storeView.ctx = ctx
 		p.retainUnlistedEntries(p.oldEntries) // Keep the entries of objects that may exist although the listing could not see them.
+		var deleted []historyEntry
+		for key, e := range p.oldEntries {
+			if _, exists := p.history.files[key]; !exists {
+				e.size = max(e.size, 1) // A placeholder has no size, and would be taken for an empty object.
+				deleted = append(deleted, e)
+			}
+		}
+		p.addDeparted(deleted...)
 		return nil
 	}
 	for _, f := range p.filesWithLostEntries {

@@ -9,7 +9,8 @@ package write
 //   - If the offset is the special value mixedOwnership, somebody else's text may be anywhere in the file, so the file is
 //     renamed to a backup.
 //
-// A file is also renamed if the taps cannot replay their input, because it may be the only copy of those records.
+// A file is also renamed if the taps cannot replay their input, or if the caller has found input missing (keepOutput),
+// because the file may be the only copy of those records.
 //
 // There are three file sinks. A fileSink writes a single file, and keeps the offset in its journal. A rotatingSink starts
 // a new file by size or by time, and a partitionedFileSink chooses a file for each line. These two name their files after
@@ -41,6 +42,7 @@ import (
 const (
 	reasonMixedOwnership  = "it may have lines that this pipeline has not written"
 	reasonNotReplayable   = "a tap cannot give its lines again"
+	reasonInputMissing    = "some of its input may no longer exist"
 	reasonNoLongerAppends = "the sink no longer appends"
 )
 
@@ -55,8 +57,38 @@ func (s *partitionedFileSink) ClaimPreviousOutput(pipeline string) {
 	s.writtenFiles.previousPipeline = pipeline
 }
 
-// ClearState implements connector.StateClearer. It removes the sink's text from the file, and deletes the journal.
-func (s *fileSink) ClearState(_ context.Context, report func(string)) (err error) {
+// ClearState implements connector.StateClearer.
+func (s *fileSink) ClearState(ctx context.Context, report func(string)) error {
+	return s.reset(ctx, false, report)
+}
+
+// ArchiveOutput implements connector.OutputArchiver.
+func (s *fileSink) ArchiveOutput(ctx context.Context, report func(string)) error {
+	return s.reset(ctx, true, report)
+}
+
+// ClearState implements connector.StateClearer.
+func (s *rotatingSink) ClearState(ctx context.Context, report func(string)) error {
+	return s.reset(ctx, false, report)
+}
+
+// ArchiveOutput implements connector.OutputArchiver.
+func (s *rotatingSink) ArchiveOutput(ctx context.Context, report func(string)) error {
+	return s.reset(ctx, true, report)
+}
+
+// ClearState implements connector.StateClearer.
+func (s *partitionedFileSink) ClearState(ctx context.Context, report func(string)) error {
+	return s.reset(ctx, false, report)
+}
+
+// ArchiveOutput implements connector.OutputArchiver.
+func (s *partitionedFileSink) ArchiveOutput(ctx context.Context, report func(string)) error {
+	return s.reset(ctx, true, report)
+}
+
+// reset removes the sink's text from the file, and deletes the journal.
+func (s *fileSink) reset(_ context.Context, keepOutput bool, report func(string)) (err error) {
 	defer func() { err = cmp.Or(err, s.Close()) }()
 	if err := cmp.Or(s.Close(), s.openAndLock()); err != nil {
 		return err
@@ -77,6 +109,8 @@ func (s *fileSink) ClearState(_ context.Context, report func(string)) (err error
 		report("leaves the text of " + s.cfg.Path + ", which it has not written")
 	case s.cfg.upstream.Fleeting && ownedFrom != length: // Fleeting: a tap cannot replay its input.
 		err = renameToBackup(s.cfg.Path, bytesToRestore(ownedFrom, willReplace), reasonNotReplayable, report)
+	case keepOutput:
+		err = renameToBackup(s.cfg.Path, bytesToRestore(ownedFrom, willReplace), reasonInputMissing, report)
 	// The sink owns the entire file, or has no record of ownership and would replace the file in a first run too.
 	case ownedFrom == 0, !hasMetadata && !s.cfg.Append:
 		report("empties " + s.cfg.Path)
@@ -128,8 +162,8 @@ func (s *fileSink) setOwnedFrom(offset int64) {
 	}
 }
 
-// ClearState implements connector.StateClearer. It removes the files that the sink has written, and its journal.
-func (s *rotatingSink) ClearState(ctx context.Context, report func(string)) (err error) {
+// reset removes the files that the sink has written, and its journal.
+func (s *rotatingSink) reset(ctx context.Context, keepOutput bool, report func(string)) (err error) {
 	defer func() { err = cmp.Or(err, s.Close()) }()
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -142,7 +176,7 @@ func (s *rotatingSink) ClearState(ctx context.Context, report func(string)) (err
 		return ClassifyDiskError(s.template, err)
 	}
 	// The file with the suffix .seen is the journal. willReplace is false, because a later run never replaces rotating files.
-	return s.writtenFiles.clearOutputs(s.series, s.hiddenPrefix+".seen", false, report)
+	return s.writtenFiles.clearOutputs(s.series, s.hiddenPrefix+".seen", false, keepOutput, report)
 }
 
 // inferWrittenFiles reconstructs which files the sink has written, and from which offsets, if the list s.writtenFiles is
@@ -160,9 +194,9 @@ func (s *rotatingSink) inferWrittenFiles() map[string]int64 {
 	return files
 }
 
-// ClearState implements connector.StateClearer. It removes the files that the sink has written, and its manifest, the
+// reset removes the files that the sink has written, and its manifest, the
 // commit record that serves a partitioned sink as a journal.
-func (s *partitionedFileSink) ClearState(ctx context.Context, report func(string)) (err error) {
+func (s *partitionedFileSink) reset(ctx context.Context, keepOutput bool, report func(string)) (err error) {
 	defer func() { err = cmp.Or(err, s.Close()) }()
 	if err := s.acquireLock(); err != nil {
 		return err
@@ -182,7 +216,7 @@ func (s *partitionedFileSink) ClearState(ctx context.Context, report func(string
 	// The next run replaces existing files, unless it appends, the files rotate, or an upstream tap (described by Feed)
 	// continues from a position stored outside weir.
 	willReplace := !s.cfg.Append && !s.cfg.Feed.Continues && !s.cfg.Series("").Rotates()
-	return s.writtenFiles.clearOutputs(s.series, s.manifest.path, willReplace, report)
+	return s.writtenFiles.clearOutputs(s.series, s.manifest.path, willReplace, keepOutput, report)
 }
 
 // inferWrittenFiles reconstructs from the manifest which files the sink has written, and from which offsets, if the list
@@ -208,7 +242,7 @@ func (s *partitionedFileSink) inferWrittenFiles() map[string]int64 {
 // clearOutputs deletes, truncates or renames each listed file that belongs to this pipeline. It then removes the
 // journal or manifest at statePath, and finally removes those files from the list. series is the sink's name template.
 // willReplace means that the next run replaces an existing file instead of appending to it.
-func (l *writtenFileList) clearOutputs(series fileseries.Series, statePath string, willReplace bool, report func(string)) error {
+func (l *writtenFileList) clearOutputs(series fileseries.Series, statePath string, willReplace, keepOutput bool, report func(string)) error {
 	files, err := l.load()
 	otherPipelines := maps.Clone(files)
 	maps.DeleteFunc(otherPipelines, func(_ string, o fileOwnership) bool {
@@ -232,7 +266,7 @@ func (l *writtenFileList) clearOutputs(series fileseries.Series, statePath strin
 		if err != nil || statErr != nil || !info.Mode().IsRegular() || ownedFrom > 0 && info.Size() <= ownedFrom && !willReplace {
 			continue
 		}
-		if reason := l.reasonToPreserve(ownedFrom, willReplace); reason != "" {
+		if reason := l.reasonToPreserve(ownedFrom, willReplace, keepOutput); reason != "" {
 			err = renameToBackup(path, bytesToRestore(ownedFrom, willReplace), reason, report)
 			continue
 		}
@@ -278,10 +312,12 @@ func (l *writtenFileList) clearOutputs(series fileseries.Series, statePath strin
 
 // reasonToPreserve returns why a file whose text belongs to the sink from ownedFrom on must be renamed to a backup, or
 // "" if that text may be destroyed. The receiver holds the settings of the sink that keeps the list of written files.
-func (sink sinkRemovalInfo) reasonToPreserve(ownedFrom int64, willReplace bool) string {
+func (sink sinkRemovalInfo) reasonToPreserve(ownedFrom int64, willReplace, keepOutput bool) string {
 	switch {
 	case sink.notReplayable:
 		return reasonNotReplayable
+	case keepOutput:
+		return reasonInputMissing
 	case ownedFrom == mixedOwnership, sink.appendMode: // If the sink appends, other processes may have appended to its files too.
 		return reasonMixedOwnership
 	case ownedFrom > 0 && willReplace:

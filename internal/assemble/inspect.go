@@ -1,0 +1,69 @@
+package assemble
+
+import (
+	"cmp"
+	"context"
+	"path/filepath"
+	"slices"
+	"strings"
+
+	"weir/consensus"
+	"weir/internal/base/glob"
+	"weir/internal/connector"
+	"weir/internal/connector/kinds"
+	"weir/internal/plan"
+)
+
+// StoredProgress is what earlier runs have stored about the input of one tap.
+type StoredProgress struct {
+	Pipeline string // the name that the pipeline had in those runs
+	Claims   []consensus.Claim
+	NodeDirs []string // the data directories of the nodes that may have read the input
+}
+
+// Inspect examines the input of a tap or the table of a sink for plan.Decide, and modifies nothing. rereadOnly has the
+// meaning of connector.InputQuery.RereadOnly.
+func Inspect(ctx context.Context, p *plan.Plan, name string, stored StoredProgress, rereadOnly bool) connector.Inspection {
+	r := p.File().Roles[name]
+	if r.Sink != nil {
+		return kinds.InspectTable(ctx, r.Sink, outputPaths(r))
+	}
+	if t := kinds.TapTraits(r.Tap); t.File == "" && len(t.Globs)+len(t.Objects) == 0 {
+		return connector.Inspection{Verified: !t.Remote} // A server may have deleted old messages or rows.
+	}
+	// Open a tap without a data directory, so that it cannot disturb the files of one that runs.
+	b, cfg := &roleBuilder{plan: p, name: name}, p.TapConfig(name, r.Records)
+	cfg.Env.Env, cfg.Env.UntilEnd = b.connectorEnv(), false
+	cfg.Env.Text = b.textConfig(plan.TapConfig{Env: cfg.Env})
+	tap, err := kinds.OpenTap(r.Tap, cfg.Env)
+	if err != nil {
+		return connector.Inspection{} // The run reports the error.
+	}
+	inspector, ok := connector.TapCapabilitiesOf(tap).Heir.(connector.InputInspector)
+	if !ok {
+		return connector.Inspection{}
+	}
+	query := connector.InputQuery{RereadOnly: rereadOnly}
+	for _, dir := range stored.NodeDirs {
+		query.HistoryDirs = append(query.HistoryDirs, glob.FindIn(filepath.Join(dir, "ledgers", stored.Pipeline), "*")...)
+	}
+	for _, c := range slices.SortedStableFunc(slices.Values(stored.Claims), func(a, b consensus.Claim) int { return cmp.Compare(a.Number, b.Number) }) {
+		if !c.Shared { // A local partition is named NODE:PARTITION.
+			_, c.Partition, _ = strings.Cut(c.Partition, ":")
+		}
+		if c.Done && len(c.Ledger) > 0 { // The read history covers everything.
+			c.Position, c.Next = nil, 0
+		}
+		query.Progress = append(query.Progress, connector.PartitionProgress{Partition: c.Partition, Ledger: c.Ledger, Position: c.Position, Acked: c.Next > 0})
+	}
+	return inspector.InspectInput(ctx, query)
+}
+
+// inspect implements runner.Role.Inspect.
+func (b *roleBuilder) inspect(ctx context.Context, claims []consensus.Claim) connector.Inspection {
+	stored := StoredProgress{Pipeline: b.plan.File().Pipeline.Name, Claims: claims}
+	if b.DataDir != "" {
+		stored.NodeDirs = []string{b.DataDir}
+	}
+	return Inspect(ctx, b.plan, b.name, stored, false)
+}

@@ -1,0 +1,123 @@
+package read
+
+// A read history has to fit into the Raft log, so it holds only hashes. The catalog is a local file that adds what
+// InspectInput needs besides: the path of each file that a pass has read, and a sample of its lines. Positions never
+// depend on the catalog, so it is not synced, and errors are ignored.
+
+import (
+	"bytes"
+	"encoding/json"
+	"os"
+	"path/filepath"
+	"slices"
+
+	"github.com/zeebo/xxh3"
+)
+
+const (
+	// catalogName is the catalog's name in the tap's directory. Each of its lines is a catalogEntry.
+	catalogName = "catalog"
+	// A catalog of maxCatalogBytes, which is about 40,000 files, replaces the one named oldCatalogName.
+	maxCatalogBytes = 16 << 20
+	oldCatalogName  = "catalog.old"
+	// sampledLines is how many lines are sampled at each end of a file.
+	sampledLines = 12
+)
+
+// A catalogEntry describes the text that one reader has read of one file.
+type catalogEntry struct {
+	Path  string   `json:"path"`
+	From  int64    `json:"from,omitempty"` // offset at which the reader started
+	Size  int64    `json:"size"`           // offset at which it stopped
+	CRC   uint32   `json:"crc"`            // CRC-32C of the text before Size
+	Lines int64    `json:"lines"`          // newlines between From and Size
+	Head  []uint32 `json:"head,omitempty"` // hashes of the first lines of the file, without a CSV header
+	Tail  []uint32 `json:"tail,omitempty"` // hashes of the last lines before Size
+}
+
+func hashLine(line []byte) uint32 { return uint32(xxh3.Hash(bytes.TrimRight(line, "\r\n"))) }
+
+// addText extends the entry by the next chunk of the file. Lines that span two chunks are not sampled.
+func (e *catalogEntry) addText(chunk []byte, hasHeader bool) {
+	atFileStart := e.Size == 0
+	e.Size += int64(len(chunk))
+	e.Lines += int64(bytes.Count(chunk, []byte("\n")))
+	if chunk = chunk[:bytes.LastIndexByte(chunk, '\n')+1]; !atFileStart || hasHeader {
+		_, chunk, _ = bytes.Cut(chunk, []byte("\n"))
+	}
+	for line := range bytes.Lines(chunk) {
+		if !atFileStart || len(e.Head) == sampledLines {
+			break
+		}
+		e.Head = append(e.Head, hashLine(line))
+	}
+	tailStart := len(chunk)
+	for i := 0; i < sampledLines && tailStart > 0; i++ {
+		tailStart = bytes.LastIndexByte(chunk[:tailStart-1], '\n') + 1
+	}
+	for line := range bytes.Lines(chunk[tailStart:]) {
+		e.Tail = append(e.Tail, hashLine(line))
+	}
+	e.Tail = slices.Delete(e.Tail, 0, max(len(e.Tail)-sampledLines, 0))
+}
+
+// appendToCatalog stores the entry in the catalog in dir, unless dir is "" or nothing was read.
+func (e catalogEntry) appendToCatalog(dir string) {
+	if dir == "" || e.Size == e.From {
+		return
+	}
+	path := filepath.Join(dir, catalogName)
+	if info, err := os.Stat(path); err != nil {
+		_ = os.MkdirAll(dir, 0o700)
+	} else if info.Size() >= maxCatalogBytes {
+		_ = os.Rename(path, filepath.Join(dir, oldCatalogName))
+	}
+	if f, err := os.OpenFile(path, os.O_WRONLY|os.O_CREATE|os.O_APPEND, 0o600); err == nil {
+		_ = json.NewEncoder(f).Encode(e)
+		_ = f.Close()
+	}
+}
+
+// textID identifies the text that was read of a file.
+type textID struct {
+	size int64
+	crc  uint32
+}
+
+// A catalog indexes the entries of catalog files.
+type catalog struct {
+	byText map[textID]catalogEntry
+	byPath map[uint32]catalogEntry // the newest entry for each departedFile.pathHash
+}
+
+// loadCatalog reads the catalogs in dirs. It joins the entries of a file that was read in several portions.
+func loadCatalog(dirs []string) catalog {
+	c := catalog{make(map[textID]catalogEntry), make(map[uint32]catalogEntry)}
+	for _, dir := range dirs {
+		older, _ := os.ReadFile(filepath.Join(dir, oldCatalogName))
+		newer, _ := os.ReadFile(filepath.Join(dir, catalogName))
+		for line := range bytes.Lines(append(older, newer...)) {
+			var e catalogEntry
+			if json.Unmarshal(line, &e) != nil {
+				continue
+			}
+			pathHash := uint32(hashPath(e.Path))
+			if earlier := c.byPath[pathHash]; e.From > 0 {
+				e.Head = earlier.Head
+				if earlier.Size == e.From {
+					e.From, e.Lines = earlier.From, earlier.Lines+e.Lines
+				}
+			}
+			c.byPath[pathHash], c.byText[textID{e.Size, e.CRC}] = e, e
+		}
+	}
+	return c
+}
+
+// find returns the entry for the text that was read of f, or else the newest entry for its path, or else a zero entry.
+func (c catalog) find(f departedFile) (_ catalogEntry, isSameText bool) {
+	if e, known := c.byText[textID{f.size, f.crc}]; known {
+		return e, true
+	}
+	return c.byPath[f.pathHash], false
+}

@@ -1,0 +1,260 @@
+package read
+
+// This file compares what a tap has read with the files that it would read now:
+//
+//  1. Collect the text that was read from the stored progress: the entries of files, and the departed files.
+//  2. Drop the text of the files that are unchanged, which takes no reading.
+//  3. Drop the text with which some file still starts, as after an append, a copy or a rotation within the pattern.
+//  4. Compare each remaining text with the file that now has its path, by the sample in the catalog. The text is missing
+//     unless that file is a corrected version of it.
+
+import (
+	"bufio"
+	"cmp"
+	"context"
+	"fmt"
+	"io"
+	"maps"
+	"slices"
+	"sync"
+
+	"weir/internal/connector"
+	"weir/internal/connector/text"
+)
+
+// inputInspection is the state of one call of InspectInput.
+type inputInspection struct {
+	historyMigration // collects the stored progress, in any format
+	files            []listedFile
+	fileAtPath       map[uint32]listedFile // by departedFile.pathHash
+	storeView        *objectView           // nil for local files
+	// unmatched holds the text that was not found yet. The value is true if the tap expects that text at its path, and
+	// will therefore read the file there again.
+	unmatched map[departedFile]bool
+	unchanged map[uint32]bool // statHash of each file that was read to its end
+}
+
+// InspectInput implements connector.InputInspector. The tap must not be in use, and must have no cfg.LedgerDir.
+func (pm positionMigrator) InspectInput(ctx context.Context, query connector.InputQuery) (result connector.Inspection) {
+	in := inputInspection{historyMigration: historyMigration{positionMigrator: pm, byPathHash: make(map[uint64][]fileObservation),
+		byInode: make(map[uint64]fileObservation), globMetadata: make(map[string]string)}}
+	if query.RereadOnly && pm.format != formatPass || in.listFiles(ctx) != nil {
+		return result
+	}
+	isComplete := in.loadProgress(ctx, query)
+	in.collectChangedText(ctx, query.RereadOnly)
+	// Most text is still at its own path. Looking there first usually saves opening the other files.
+	ownPaths := make(map[uint32]bool)
+	for old := range in.unmatched {
+		ownPaths[old.pathHash] = true
+	}
+	for _, atOwnPath := range []bool{true, false} {
+		for _, f := range in.files {
+			if ownPaths[uint32(f.pathHash)] == atOwnPath {
+				in.matchPrefixes(ctx, f)
+			}
+		}
+	}
+	var names catalog
+	if len(in.unmatched) > 0 {
+		names = loadCatalog(query.HistoryDirs)
+	}
+	unnamed := 0
+	for old, isExpected := range in.unmatched {
+		entry, isSameText := names.find(old)
+		f, hasSuccessor := in.fileAtPath[old.pathHash]
+		var overlaps, isCorrection bool
+		if hasSuccessor && (isSameText || isExpected) {
+			overlaps, isCorrection = in.compareLines(ctx, f, entry, isExpected)
+		}
+		if overlaps && isExpected {
+			result.Reread = append(result.Reread, f.path)
+		}
+		switch name := cmp.Or(entry.Path, pm.tap.path); {
+		case isCorrection, query.RereadOnly, ctx.Err() != nil:
+		case hasSuccessor:
+			result.Missing = append(result.Missing, "the earlier content of "+f.path)
+		case name != "":
+			result.Missing = append(result.Missing, name)
+		default:
+			unnamed++
+		}
+	}
+	if unnamed > 0 {
+		result.Missing = append(result.Missing, fmt.Sprintf("%d of the files that matched %s", unnamed, connector.FormatNames(in.patterns)))
+	}
+	result.Verified = isComplete && !query.RereadOnly && ctx.Err() == nil
+	return result
+}
+
+// listFiles finds the files that a run without positions would read.
+func (in *inputInspection) listFiles(ctx context.Context) error {
+	if in.tap.objects != nil {
+		if err := (objectsTap{incrementalTap{filesTap: in.tap}}).refreshListing(ctx, false); err != nil {
+			return err
+		}
+	}
+	listing, err := in.tap.currentListing(false)
+	if err != nil {
+		return err
+	}
+	in.files = slices.DeleteFunc(slices.Concat(listing.buckets[:]...), func(f listedFile) bool {
+		return !f.isRegular || in.format == formatGlob && text.CompressionByName(f.path) != "" // A follower skips compressed files.
+	})
+	slices.SortFunc(in.files, func(a, b listedFile) int { return cmp.Compare(a.path, b.path) })
+	if in.storeView = in.tap.newObjectView(in.files); in.storeView != nil {
+		in.storeView.ctx = ctx
+	}
+	in.fileAtPath = make(map[uint32]listedFile, len(in.files))
+	for _, f := range in.files {
+		in.fileAtPath[uint32(f.pathHash)] = f
+	}
+	return nil
+}
+
+// loadProgress decodes the stored progress, and reports whether it covers everything that was read.
+func (in *inputInspection) loadProgress(ctx context.Context, query connector.InputQuery) (isComplete bool) {
+	isComplete = true
+	for seq, progress := range query.Progress {
+		for _, dir := range query.HistoryDirs {
+			progress.Ledger = (&localHistoryStore{dir: dir}).restore(progress.Partition, progress.Ledger)
+		}
+		// The history of a followed glob may be older than its position, and then lacks the newest files.
+		isStale := historyFormat(progress) == formatGlob && progress.Acked &&
+			decodeOffsetStore(progress.Ledger).recordSerial != decodeOffsetStore(progress.Position).recordSerial
+		if in.Classify(progress) == connector.RelationUnrelated || in.addProgress(ctx, progress, seq, false) != nil || isStale {
+			isComplete = false
+		}
+	}
+	return isComplete
+}
+
+// collectChangedText fills in.unmatched and in.unchanged.
+func (in *inputInspection) collectChangedText(ctx context.Context, expectedOnly bool) {
+	in.unmatched, in.unchanged = make(map[departedFile]bool), make(map[uint32]bool)
+	listed := make(map[uint32]bool)
+	for _, f := range in.files {
+		listed[f.statHash] = true
+	}
+	add := func(old departedFile, isExpected bool) {
+		if old.noticedAt = 0; old.size > 0 && (isExpected || !expectedOnly) {
+			in.unmatched[old] = isExpected
+		}
+	}
+	for _, old := range in.departed {
+		add(old, false)
+	}
+	for pathHash, observations := range in.byPathHash {
+		f, exists := in.fileAtPath[uint32(pathHash)]
+		hasRanges := sync.OnceValue(func() bool { // reports whether a file that was read in byte ranges still has their text
+			_, matches, err := in.chooseObservation(ctx, f, slices.Clone(observations))
+			return matches && err == nil
+		})
+		for i, o := range observations {
+			switch {
+			case listed[o.statHash]:
+				in.unchanged[o.statHash] = true
+			case o.fileRange != nil && exists && hasRanges():
+			default:
+				if in.storeView != nil {
+					o.size = max(o.size, 1) // The entry of an object may lack its size.
+				}
+				add(o.asDeparted(), exists && i == len(observations)-1 && in.format == formatPass)
+			}
+		}
+	}
+}
+
+// matchPrefixes removes from in.unmatched each text with which f starts.
+func (in *inputInspection) matchPrefixes(ctx context.Context, f listedFile) {
+	if len(in.unmatched) == 0 || ctx.Err() != nil {
+		return
+	}
+	// Reading all input for each missing file would take too long. So f must be related to the text: by its path, its inode
+	// or its size, as a rotation of it, or as a local file that is new.
+	identity := rotationIdentityOf(f)
+	mayBeCopy := f.object == nil && !in.unchanged[f.statHash]
+	candidates := slices.DeleteFunc(slices.Collect(maps.Keys(in.unmatched)), func(old departedFile) bool {
+		isSameFile := old.pathHash == uint32(f.pathHash) || old.inodeHash != 0 && old.inodeHash == identity.inodeHash
+		return !mayBeCopy && !isSameFile && old.size != f.size && old.pathHash != identity.logPathHash
+	})
+	if len(candidates) == 0 {
+		return
+	}
+	content, err := in.open(f)
+	if err != nil {
+		return
+	}
+	defer content.Close()
+	slices.SortFunc(candidates, func(a, b departedFile) int { return cmp.Compare(a.size, b.size) })
+	var scanned checksummedOffset
+	buf := make([]byte, min(text.MinReadBytes, candidates[len(candidates)-1].size))
+	for _, old := range candidates {
+		for scanned.offset < old.size {
+			n, err := io.ReadFull(content, buf[:min(int64(len(buf)), old.size-scanned.offset)])
+			if err != nil || ctx.Err() != nil {
+				return
+			}
+			scanned.advance(buf[:n])
+		}
+		if old.matchesTextUpTo(scanned) {
+			delete(in.unmatched, old)
+		}
+	}
+}
+
+// open returns the text of f that the read history counts.
+func (in *inputInspection) open(f listedFile) (io.ReadCloser, error) {
+	if in.tap.cfg.Files { // Each file is one record of its stored bytes.
+		return openUndecoded(in.storeView, f.path)
+	}
+	return openText(in.tap.cfg, in.storeView, f.path)
+}
+
+// compareLines compares f with the sample of the text that was at its path before. A few common lines, such as a banner,
+// prove nothing. So the two overlap if f has half of the sampled lines of either end, or starts within the old end. f is a
+// correction if half of the first lines are in their old places, and it is not shorter. Unless findOverlap is set, only
+// isCorrection is valid.
+func (in *inputInspection) compareLines(ctx context.Context, f listedFile, old catalogEntry, findOverlap bool) (overlaps, isCorrection bool) {
+	content, err := in.open(f)
+	if err != nil {
+		return false, false
+	}
+	defer content.Close()
+	var size, lines int64
+	var row, sameRows int
+	found, reader := make(map[uint32]bool), bufio.NewReaderSize(content, text.MinReadBytes)
+	for err == nil && ctx.Err() == nil && (findOverlap || row < len(old.Head) || sameRows > 0) {
+		var line []byte
+		line, err = reader.ReadSlice('\n')
+		size += int64(len(line))
+		if err == bufio.ErrBufferFull {
+			err = nil
+			continue
+		}
+		if lines += int64(min(len(line), 1)); len(line) == 0 || lines == 1 && in.tap.cfg.CSV {
+			continue
+		}
+		hash := hashLine(line)
+		if row < len(old.Head) && old.Head[row] == hash {
+			sameRows++
+		} else if row == 0 && slices.Contains(old.Tail, hash) {
+			overlaps = isMostlyDistinct(old.Tail)
+		}
+		if row++; slices.Contains(old.Head, hash) || slices.Contains(old.Tail, hash) {
+			found[hash] = true
+		}
+	}
+	hasHalf := func(sample []uint32) bool {
+		absent := slices.DeleteFunc(slices.Clone(sample), func(hash uint32) bool { return found[hash] })
+		return isMostlyDistinct(sample) && 2*len(absent) <= len(sample)
+	}
+	hasSameHead := sameRows > 0 && sameRows == len(old.Head) || isMostlyDistinct(old.Head) && 2*sameRows >= len(old.Head)
+	isShorter := lines < old.Lines || old.From > 0 && size < old.Size
+	return overlaps || hasSameHead || hasHalf(old.Head) || hasHalf(old.Tail), hasSameHead && !isShorter
+}
+
+// isMostlyDistinct reports whether a sample identifies its text. Lines that repeat within one file also occur in new input.
+func isMostlyDistinct(sample []uint32) bool {
+	return 2*len(slices.Compact(slices.Sorted(slices.Values(sample)))) > len(sample)
+}

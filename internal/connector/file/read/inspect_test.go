@@ -1,0 +1,78 @@
+package read
+
+import (
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+
+	"weir/internal/connector"
+	"weir/internal/connector/taptest"
+	"weir/internal/connector/text"
+)
+
+// Each script changes the files. The tap reads them after all scripts but the last, and then inspects them.
+func TestInspectInput(t *testing.T) {
+	const earlier = "the earlier content of a.log"
+	for _, c := range []struct{ name, tap, scripts, missing, reread string }{
+		{"unchanged", "catalog", "seq 50 >a.log | :", "", ""},
+		{"appended, renamed and copied", "catalog", "seq 5 >a.log; seq 9 >b.log | seq 6 7 >>a.log; mv a.log c.log; cp b.log d.log; rm b.log", "", ""},
+		{"archived two runs ago", "catalog", "seq 5 >a.log | mv a.log done; echo b >b.log | echo c >c.log | :", "a.log", ""},
+		{"restored", "catalog", "seq 5 >a.log | mv a.log done; echo b >b.log | cp done a.log", "", ""},
+		{"rotated within the pattern", "catalog", "seq 5 >a.log | gzip <a.log >a.log.1.gz; seq 6 9 >a.log", "", ""},
+		{"a new day with the same banner", "catalog", "seq 50 >a.log | (echo 1; seq 51 150) >a.log", earlier, ""},
+		{"a new day with few distinct lines", "catalog", `printf 'a\na\nb\nb\n' >a.log | printf 'b\nb\na\na\n' >a.log`, earlier, ""},
+		{"corrected", "catalog", "seq 50 >a.log | (seq 29; echo x; seq 31 50) >a.log", "", "a.log"},
+		{"corrected and read again", "catalog", "seq 50 >a.log | (echo x; seq 2 50) >a.log | :", "", ""},
+		{"shorter", "catalog", "seq 30 >a.log | seq 31 50 >>a.log | seq 40 >a.log", earlier, "a.log"},
+		{"overlapping export", "catalog", "seq 50 >a.log | seq 49 150 >a.log", earlier, "a.log"},
+		{"without a catalog", "glob *.log", "seq 5 >a.log | rm a.log; echo b >b.log | :", "1 of the files that matched *.log", ""},
+		{"ranges that have grown", "ranges a.log", "seq 9 >a.log | echo 10 >>a.log", "", ""},
+		{"ranges that were replaced", "ranges a.log", "seq 9 >a.log | seq 20 29 >a.log", earlier, ""},
+		{"followed", "tail a.log", "seq 5 >a.log | seq 6 9 >>a.log", "", ""},
+		{"followed and rotated", "tail a.log", "seq 5 >a.log | mv a.log a.log.1; seq 6 9 >a.log | :", earlier, ""},
+		{"followed glob", "tails *.log", "seq 5 >a.log; echo b >b.log | rm b.log | :", "1 of the files that matched *.log", ""},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			t.Parallel()
+			role, query := &fakeRole{t: t, dir: t.TempDir()}, connector.InputQuery{HistoryDirs: []string{t.TempDir()}}
+			spec := strings.Replace(c.tap, "catalog", "glob *.log*", 1)
+			for i, script := range strings.Split(c.scripts, " | ") {
+				if i > 0 && c.tap == "catalog" {
+					role.run(taptest.Must(NewGlobTap([]string{role.dir + "/*.log*"}, text.Config{LedgerDir: query.HistoryDirs[0]})))
+				} else if i > 0 {
+					role.run(role.newTap(spec))
+				}
+				runShell(t, role.dir, script)
+			}
+			for _, claim := range role.claims {
+				query.Progress = append(query.Progress, claim.PartitionProgress)
+			}
+			got := connector.TapCapabilitiesOf(role.newTap(spec)).Heir.(connector.InputInspector).InspectInput(t.Context(), query)
+			format := func(names []string) string {
+				return strings.ReplaceAll(strings.Join(slices.Compact(names), ", "), role.dir+"/", "")
+			}
+			if format(got.Missing) != c.missing || format(got.Reread) != c.reread || !got.Verified {
+				t.Errorf("got %+v, want %q missing and %q reread", got, c.missing, c.reread)
+			}
+		})
+	}
+}
+
+// Whatever lines a catalog already has, a new entry can be found.
+func FuzzCatalog(f *testing.F) {
+	f.Add([]byte(`{"path":"a","from":3,"size":`), []byte("1\n\n2"))
+	f.Fuzz(func(t *testing.T, existing, chunk []byte) {
+		dir, entry := t.TempDir(), catalogEntry{Path: "a"}
+		if err := os.WriteFile(filepath.Join(dir, catalogName), append(existing, '\n'), 0o600); err != nil {
+			t.Fatal(err)
+		}
+		entry.addText(chunk, true)
+		entry.addText([]byte("x"), true)
+		entry.appendToCatalog(dir)
+		if got, _ := loadCatalog([]string{dir}).find(departedFile{size: entry.Size}); got.Path != "a" || max(len(got.Head), len(got.Tail)) > sampledLines {
+			t.Errorf("got %+v, want %+v", got, entry)
+		}
+	})
+}

@@ -1,0 +1,47 @@
+package connector
+
+import "context"
+
+// An Inspection is what weir has found out about the input of a tap or the table of a sink before a run. Nodes exchange
+// it as JSON.
+type Inspection struct {
+	// Missing names the input that the tap has read, and would not find again: it is gone, rotated away, shorter, or
+	// replaced by other lines.
+	Missing []string `json:"missing,omitempty"`
+	// Reread names the replaced files that the tap will read from their start, and that have lines which it has read.
+	Reread []string `json:"reread,omitempty"`
+	// Verified is set if Missing is known to be complete.
+	Verified bool `json:"verified,omitempty"`
+
+	// Table describes the table of a sink for messages. It is "" for any other role.
+	Table string `json:"table,omitempty"`
+	// HasRows is set unless the table is known to be empty or absent. TableError says why the table could not be queried.
+	HasRows    bool   `json:"has_rows,omitempty"`
+	TableError string `json:"table_error,omitempty"`
+}
+
+// Merge combines the inspections that two nodes have made of the same role.
+func (i Inspection) Merge(other Inspection) Inspection {
+	if other.HasRows {
+		return other
+	}
+	i.Missing, i.Reread = append(i.Missing, other.Missing...), append(i.Reread, other.Reread...)
+	i.Verified = i.Verified && other.Verified
+	return i
+}
+
+// An InputQuery asks a tap to compare what it has read with its present input.
+type InputQuery struct {
+	// Progress lists the stored partitions, in the order in which they were last read.
+	Progress []PartitionProgress
+	// HistoryDirs lists the directories in which the readers of those partitions kept their own files.
+	HistoryDirs []string
+	// RereadOnly limits the result to Inspection.Reread, for which only changed files must be read.
+	RereadOnly bool
+}
+
+// An InputInspector is a PositionMigrator that can tell which input has changed since it was read.
+type InputInspector interface {
+	// InspectInput modifies nothing. If it fails or ctx ends, the result is not Verified.
+	InspectInput(ctx context.Context, query InputQuery) Inspection
+}

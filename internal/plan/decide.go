@@ -1,0 +1,114 @@
+package plan
+
+// This file decides whether a pipeline continues from its stored progress, starts over, or is rejected. weir plan, run, up
+// and apply all collect Facts, call Decide, and print or act on its Verdict.
+
+import (
+	"cmp"
+	"maps"
+	"slices"
+	"strings"
+
+	"weir/internal/connector"
+)
+
+// A Request holds the flags that affect a Verdict.
+type Request struct {
+	FromStart       bool // discard all progress, and read all input again
+	AllowDuplicates bool // a table without upsert may get lines that it already has
+	AllowPartial    bool // totals in a table may be replaced by those of a part of the input
+}
+
+// Facts is everything that a Verdict depends on.
+type Facts struct {
+	Request
+	// Old is the stored fingerprint, under which Progress was made. It is zero if none was stored.
+	Old, New Fingerprint
+	Progress Progress
+	// Framings has the framing of each role that must continue with another one than New has.
+	Framings map[string]string
+	// Directory is nil unless the progress is in the data directory of weir run or weir up.
+	Directory *DirectoryFacts
+	// Inspections describes the input of each tap of New, and the table of each sink. Collecting them takes time, so a
+	// caller may first decide without them; see Verdict.MentionsStartOver.
+	Inspections map[string]connector.Inspection
+}
+
+// An Action is what a Verdict tells its caller to do.
+type Action int
+
+const (
+	Continue Action = iota
+	StartOver
+	Reject
+)
+
+// A Verdict is the result of Decide.
+type Verdict struct {
+	Action Action
+	// Refusal is the message of Reject: the cause, what would go wrong, and the remedy.
+	Refusal string
+	// Notes lists the consequences, which the user must see before the run starts. A surprising one starts with "warning: ".
+	Notes []string
+	// Basis is the fingerprint to store. The next edit is compared with it.
+	Basis Fingerprint
+	// DuplicateRisk explains why a run that continues has stored lines twice if its input ends, or is "".
+	DuplicateRisk string
+	// KeepOutput lists the sinks whose files StartOver must rename, because it may be unable to write them again. If there
+	// are any, the dead letters must be kept too.
+	KeepOutput []string
+}
+
+// MentionsStartOver reports whether the verdict starts over or suggests that. Only then does it depend on missing input.
+func (v Verdict) MentionsStartOver() bool {
+	return v.Action != Continue || slices.ContainsFunc(v.Notes, func(note string) bool { return strings.Contains(note, "--from-start") })
+}
+
+// Decide returns the verdict on a run. Wherever it suggests --from-start, it adds what the verdict on that would be. It
+// performs no I/O.
+func Decide(f Facts) Verdict {
+	if f.FromStart {
+		return f.decideStartOver()
+	}
+	edits := CompareResult{Basis: f.New}
+	if f.Old.Roles != nil {
+		edits = Compare(f.Old, f.Progress, f.New)
+	}
+	edits = edits.CheckFraming(f.Old, func(role string) string { return cmp.Or(f.Framings[role], f.New.Roles[role].Records) })
+	v := Verdict{Refusal: edits.Refusal, Notes: edits.Notes, Basis: edits.Basis}
+	if f.Directory != nil {
+		f.Directory.applyRules(&v, edits.BeginFiles)
+	}
+	if v.Refusal != "" {
+		return Verdict{Action: Reject, Refusal: strings.Join(append([]string{v.Refusal}, f.StartOverCaveats()...), "; ")}
+	}
+	rejection, warnings := f.checkReplacedFiles()
+	if rejection != "" {
+		return Verdict{Action: Reject, Refusal: rejection}
+	}
+	if v.Notes = append(v.Notes, warnings...); v.MentionsStartOver() {
+		v.Notes = append(v.Notes, f.StartOverCaveats()...)
+	}
+	return v
+}
+
+// orStartOver adds the last remedy to the message of a rejection. It returns "" for "".
+func orStartOver(rejection string) string {
+	if rejection == "" {
+		return ""
+	}
+	return rejection + ", or start over with --from-start"
+}
+
+func (f Facts) diff() *planDiff { return newPlanDiff(f.Old, f.Progress, f.New) }
+
+// ProgressOwners returns the stored roles whose input a tap now reads: the tap itself, and the taps that it has replaced.
+func (f Facts) ProgressOwners(tap string) []string {
+	owners := []string{tap}
+	for _, name := range slices.Sorted(maps.Keys(f.Old.Roles)) {
+		if f.New.Roles[name].Kind != KindTap && inputsMayOverlap(f.Old.Roles[name].Inputs, f.New.Roles[tap].Inputs) {
+			owners = append(owners, name)
+		}
+	}
+	return owners
+}

@@ -1,0 +1,170 @@
+package plan
+
+// This file has the rules of Decide for input that is read again, by --from-start or because a file was replaced:
+//
+//   - Output that cannot be made again is kept, and a total in a table is not replaced by that of a part of the input.
+//   - A table without upsert does not get the same lines twice.
+//   - Calls that will be repeated are announced.
+
+import (
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+
+	"weir/internal/configkey"
+	"weir/internal/connector"
+)
+
+// startOverEffects describes what --from-start would do. Each message is a sentence that names the flag.
+type startOverEffects struct {
+	rejections []string
+	losses     []string // missing input and repeated calls
+	keepOutput []string // names of sinks
+}
+
+func (f Facts) decideStartOver() Verdict {
+	effects := f.startOverEffects()
+	if len(effects.rejections) > 0 {
+		return Verdict{Action: Reject, Refusal: strings.Join(slices.Concat(effects.losses, effects.rejections), "; ")}
+	}
+	return Verdict{Action: StartOver, Notes: effects.losses, Basis: f.New, KeepOutput: effects.keepOutput}
+}
+
+// StartOverCaveats returns what a user must know before following the advice to use --from-start.
+func (f Facts) StartOverCaveats() []string {
+	effects := f.startOverEffects()
+	return slices.Concat(effects.losses, effects.rejections)
+}
+
+func (f Facts) startOverEffects() (effects startOverEffects) {
+	d := f.diff()
+	if missing := f.inputOf(d, d.names).missing; len(missing) > 0 {
+		effects.losses = append(effects.losses, "--from-start cannot read the input that is missing ("+connector.FormatNames(missing)+
+			"), so the new results lack its lines, and old output files are kept as NAME.1")
+	}
+	if callers := slices.DeleteFunc(slices.Clone(d.names), func(name string) bool { return !f.repeatsCalls(name) }); len(callers) > 0 {
+		effects.losses = append(effects.losses, "--from-start repeats the calls of role "+strings.Join(callers, " and role ")+", whose responses are not remembered")
+	}
+	for _, name := range d.names {
+		r := f.New.Roles[name]
+		if r.Kind != KindSink {
+			continue
+		}
+		upstream, table := d.upstream(name, neverStop), f.Inspections[name]
+		input := f.inputOf(d, upstream)
+		if len(input.missing)+len(input.unverified) > 0 {
+			effects.keepOutput = append(effects.keepOutput, name)
+		}
+		hasTotals := r.Writes == WriteIdempotent && slices.ContainsFunc(upstream, func(role string) bool {
+			return slices.Contains([]Retention{RetainAllInput, RetainUntilFinal, RetainRunningState}, f.New.Roles[role].Keeps)
+		})
+		switch {
+		case !table.HasRows:
+		case r.Writes == WriteAppend && input.isRepeated && !f.AllowDuplicates:
+			effects.rejections = append(effects.rejections, "--from-start would store lines twice in "+describeTable(table)+": "+
+				duplicatesRemedy("empty the table first", len(input.missing) > 0))
+		case !hasTotals || f.AllowPartial:
+		case len(input.missing) > 0:
+			effects.rejections = append(effects.rejections, "--from-start would replace the totals in "+describeTable(table)+" by those of a part of the input: "+
+				"restore the missing input, use another table, empty the table, or confirm with --allow-partial")
+		case len(input.unverified) > 0:
+			effects.losses = append(effects.losses, fmt.Sprintf("--from-start replaces the totals in %s, and cannot check whether role %s still has all its input",
+				table.Table, input.unverified[0]))
+		}
+	}
+	return effects
+}
+
+// repeatsCalls reports whether a role would call its program or endpoint for lines that are read again.
+func (f Facts) repeatsCalls(name string) bool {
+	r := f.New.Roles[name]
+	return (r.Kind == KindProgram || r.Kind == KindEndpoint) && len(f.Progress.Used) > 0 && !r.Remembers
+}
+
+// earlierInput describes whether some taps can deliver their input again.
+type earlierInput struct {
+	missing    []string // descriptions of the input that they cannot deliver, sorted
+	unverified []string // the taps that may lack more than that
+	isRepeated bool     // some tap delivers earlier lines again
+}
+
+// inputOf describes the input of the taps among roles. The input of a removed tap counts as missing for all roles,
+// because a fingerprint does not record which of them it has reached.
+func (f Facts) inputOf(d *planDiff, roles []string) (input earlierInput) {
+	for _, name := range roles {
+		switch r := f.New.Roles[name]; {
+		case r.Kind != KindTap:
+		case !r.Transient:
+			input.isRepeated = true
+			input.missing = append(input.missing, f.Inspections[name].Missing...)
+			if !f.Inspections[name].Verified {
+				input.unverified = append(input.unverified, name)
+			}
+		case d.hasProgress(name):
+			input.missing = append(input.missing, "the lines that role "+name+" has received")
+		}
+	}
+	removed := slices.Clone(f.Old.Retired)
+	for _, name := range slices.Sorted(maps.Keys(f.Old.Roles)) {
+		if r := f.Old.Roles[name]; r.Kind == KindTap && d.hasProgress(name) && f.New.Roles[name].Kind != KindTap && (r.Transient || len(r.Inputs) > 0) {
+			removed = append(removed, RetiredTap{name, r.Inputs})
+		}
+	}
+	for i, tap := range removed {
+		if !slices.ContainsFunc(d.names, func(name string) bool { return inputsMayOverlap(tap.Inputs, f.New.Roles[name].Inputs) }) {
+			input.missing = append(input.missing, "the input of the removed role "+tap.Role)
+		} else if i < len(f.Old.Retired) { // An earlier edit has deleted the tap's read history.
+			input.unverified = append(input.unverified, tap.Role)
+		}
+	}
+	input.missing = configkey.SortedUnique(input.missing)
+	return input
+}
+
+// checkReplacedFiles rejects a run that would read a replaced file into a table that already has some of its lines.
+func (f Facts) checkReplacedFiles() (rejection string, warnings []string) {
+	d := f.diff()
+	for _, tap := range d.names {
+		files := connector.FormatNames(configkey.SortedUnique(f.Inspections[tap].Reread))
+		if files == "" || f.AllowDuplicates {
+			continue
+		}
+		for _, sink := range reachable(tap, d.successors, d.isCompleteDedupe) {
+			switch table := f.Inspections[sink]; {
+			case table.Table == "" || f.New.Roles[sink].Writes != WriteAppend:
+			case table.HasRows:
+				remedy := duplicatesRemedy("empty the table and use --from-start", len(f.inputOf(d, d.upstream(sink, neverStop)).missing) > 0)
+				rejection = fmt.Sprintf("role %s would read the replaced %s again, and store lines twice in %s: %s", tap, files, describeTable(table), remedy)
+				return strings.Join(append([]string{rejection}, f.startOverEffects().losses...), "; "), nil
+			default:
+				warnings = append(warnings, "warning: "+table.Table+" is empty, and gets only new and replaced files; "+reprocessHint)
+			}
+		}
+	}
+	return "", warnings
+}
+
+// duplicatesRemedy lists the ways to avoid duplicate rows, of which emptyTable is the first.
+func duplicatesRemedy(emptyTable string, isInputMissing bool) string {
+	if isInputMissing {
+		emptyTable = "save the rows of the missing input, then " + strings.TrimSuffix(emptyTable, " first")
+	}
+	return emptyTable + ", add upsert with a new table, or confirm with --allow-duplicates"
+}
+
+func describeTable(table connector.Inspection) string {
+	if table.TableError != "" {
+		return table.Table + ", which could not be checked for rows (" + table.TableError + ")"
+	}
+	return table.Table
+}
+
+// AppendsToTable reports whether a sink inserts rows without upsert. Only then does the verdict on a run that continues
+// depend on replaced files.
+func (p *Plan) AppendsToTable() bool {
+	return slices.ContainsFunc(p.names, func(name string) bool {
+		s := p.role(name).sinkTraits
+		return s.Stores == connector.StoresRows && !s.Upserts
+	})
+}

@@ -1,0 +1,160 @@
+package datadir
+
+// This file collects the facts from which plan.Decide decides on a run. It modifies nothing.
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"maps"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"time"
+
+	"weir/consensus"
+	"weir/internal/assemble"
+	"weir/internal/callerdir"
+	"weir/internal/connector"
+	"weir/internal/connector/kinds"
+	"weir/internal/plan"
+)
+
+// inspectionTimeout limits the inspection of one role, which may read changed files or wait for an object store. Input
+// that was not verified by then counts as possibly missing.
+const inspectionTimeout = time.Minute
+
+// Decide returns the verdict on a run of d's plan. replaying means that the run replays dead letters.
+func (d *Dir) Decide(request plan.Request, replaying bool) (plan.Verdict, error) {
+	if d.Path == "" && !request.FromStart {
+		return plan.Verdict{}, nil
+	}
+	if d.ResetPending() { // The run that began the reset has passed the checks.
+		request = plan.Request{FromStart: true, AllowDuplicates: true, AllowPartial: true}
+	}
+	prev, err := d.loadResumeState()
+	if request.FromStart { // A damaged resume state does not matter then.
+		err = assemble.CheckInputsExist(d.plan)
+	}
+	if err != nil {
+		return plan.Verdict{}, err
+	}
+	facts := plan.Facts{Request: request, Old: *cmp.Or(prev.Basis, new(plan.Fingerprint)), Progress: prev.roleProgress()}
+	if request.FromStart {
+		facts.New = d.plan.Fingerprint()
+	} else {
+		p := d.planWithPreviousFraming(prev)
+		facts.New, facts.Directory = p.Fingerprint(), d.directoryFacts(p, prev, initialResumeState(p))
+		facts.Directory.Replaying, facts.Directory.HasKeptLetters = replaying, !d.LettersKeptAt().IsZero()
+	}
+	if plan.Decide(facts).MentionsStartOver() || d.hasRereadFiles(facts, prev) {
+		facts.Inspections = d.inspectRoles(facts, prev, false)
+	}
+	return plan.Decide(facts), nil
+}
+
+// StartOverCaveats returns what a user must know before using --from-start in this directory. The nodes must have stopped.
+func (d *Dir) StartOverCaveats() []string {
+	state, _ := d.loadResumeState() // --from-start works without it.
+	facts := plan.Facts{Old: *cmp.Or(state.Basis, new(plan.Fingerprint)), New: d.plan.Fingerprint(), Progress: state.roleProgress()}
+	facts.Inspections = d.inspectRoles(facts, state, false)
+	return facts.StartOverCaveats()
+}
+
+// directoryFacts compares prev, the state that the last run left, with cur, the initial state of a run of p.
+func (d *Dir) directoryFacts(p *plan.Plan, prev, cur resumeState) *plan.DirectoryFacts {
+	facts := &plan.DirectoryFacts{Plan: p, Unfinished: prev.Open, SinksHaveRecords: prev.Stored, StoppedAtBadLine: prev.Rejected,
+		FolderMoved: len(prev.Ways) > 0 && prev.folderMoved(cur)}
+	facts.ChangedFile, facts.AddedFile = prev.changedFile(p, cur)
+	if prev.Basis == nil { // A hash is empty if there was nothing to protect.
+		facts.LegacyTotalsChanged = prev.Sums != "" && prev.Sums != cur.Sums
+		facts.LegacyIDsChanged = prev.Flow != "" && prev.Flow != cur.Flow
+		for role, hash := range prev.Ways {
+			facts.LegacyIDsChanged = facts.LegacyIDsChanged || cur.Ways[role] != "" && cur.Ways[role] != hash
+		}
+	}
+	stdin, err := os.Stdin.Stat()
+	facts.StdinIsFile = err == nil && stdin.Mode().IsRegular()
+	for _, name := range p.Roles() {
+		if sink := kinds.SinkTraits(p.File().Roles[name].Sink); isNonEmptyFile(cmp.Or(sink.File, sink.Database)) {
+			facts.NonEmptyOutputs = append(facts.NonEmptyOutputs, name)
+		}
+		if p.IsTotaling(name) && (d.hasSpooledLines(name, "input.*") || prev.Open && d.hasSpooledLines(name, "result.*")) {
+			facts.SpooledRoles = append(facts.SpooledRoles, name)
+		}
+	}
+	return facts
+}
+
+func isNonEmptyFile(path string) bool {
+	info, err := os.Stat(path)
+	return err == nil && info.Mode().IsRegular() && info.Size() > 0
+}
+
+// hasRereadFiles reports whether a table may get the lines of a replaced file again.
+func (d *Dir) hasRereadFiles(facts plan.Facts, prev resumeState) bool {
+	if len(prev.Used) == 0 || facts.AllowDuplicates || !d.plan.AppendsToTable() {
+		return false
+	}
+	inspections := slices.Collect(maps.Values(d.inspectRoles(facts, prev, true)))
+	return slices.ContainsFunc(inspections, func(i connector.Inspection) bool { return len(i.Reread) > 0 })
+}
+
+// inspectRoles returns Facts.Inspections. With rereadOnly, it only looks for replaced files.
+func (d *Dir) inspectRoles(facts plan.Facts, prev resumeState, rereadOnly bool) map[string]connector.Inspection {
+	all, hasProgress := d.loadProgress(cmp.Or(facts.Old.Pipeline, facts.New.Pipeline))
+	inspections := make(map[string]connector.Inspection)
+	for name, r := range facts.New.Roles {
+		if r.Kind != plan.KindTap && (r.Kind != plan.KindSink || rereadOnly) {
+			continue
+		}
+		stored, owners := all, facts.ProgressOwners(name)
+		stored.Claims = slices.DeleteFunc(slices.Clone(all.Claims), func(c consensus.Claim) bool { return !slices.Contains(owners, c.Role) })
+		ctx, cancel := context.WithTimeout(context.Background(), inspectionTimeout)
+		result := assemble.Inspect(ctx, d.plan, name, stored, rereadOnly)
+		cancel()
+		// Without a data directory, each run replaces the output anyway.
+		result.Verified = result.Verified && (hasProgress || d.Path == "" || len(r.Inputs) == 0)
+		if len(r.Inputs) > 0 {
+			result.Missing = append(result.Missing, prev.vanishedFiles(d.plan.File().Dir)...)
+		}
+		inspections[name] = result
+	}
+	return inspections
+}
+
+// vanishedFiles returns the input files of an unfinished run that no longer exist. A run that was killed may have read
+// them without updating its read history. folder is the present directory of the pipeline file.
+func (s resumeState) vanishedFiles(folder string) (paths []string) {
+	for path := range s.Files {
+		if name, isInFolder := strings.CutPrefix(path, s.Folder+"/"); isInFolder && s.Folder != "" {
+			path = filepath.Join(folder, name)
+		}
+		if _, err := os.Stat(path); err != nil {
+			paths = append(paths, path)
+		}
+	}
+	return paths
+}
+
+// loadProgress returns the claims of all taps of a pipeline, and whether the directory has them.
+func (d *Dir) loadProgress(pipeline string) (stored assemble.StoredProgress, found bool) {
+	stored.Pipeline = pipeline
+	var newestIndex uint64
+	for _, node := range d.NodeIDs() {
+		dir := filepath.Join(d.Path, node)
+		stored.NodeDirs = append(stored.NodeDirs, dir)
+		if text, err := os.ReadFile(callerdir.Dir{Path: dir, Pipeline: pipeline}.PositionsFile()); err == nil {
+			var positions struct{ Claims []consensus.Claim }
+			found = json.Unmarshal(text, &positions) == nil
+			stored.Claims = positions.Claims
+		}
+		if s := d.loadClusterState(node); s != nil && s.Index > newestIndex {
+			var p consensus.Pipeline
+			p, found = s.Pipeline(pipeline)
+			newestIndex, stored.Claims = s.Index, slices.Concat(p.Retired.Claims, p.Claims)
+		}
+	}
+	return stored, found
+}
