@@ -30,6 +30,7 @@ gossip                             <- topology
 internal/sendsplit                 <- topology
 consensus/state                    <- topology, internal/sendsplit
 consensus                          <- topology, consensus/state
+internal/positionfile              <- consensus
 internal/base/*                    <-
 internal/state                     <- stream, stream/wire
 internal/state/*                   <- stream, stream/wire, internal/state, internal/state/store
@@ -72,7 +73,7 @@ node/peers                         <- topology, consensus, stream/mux, node/api
 node/orchestrator                  <- topology, gossip, consensus, node/report, consensus/state, internal/jobs
 node/names                         <- topology, consensus, node/api, node/spec
 node/links                         <- topology, stream, stream/mux, gossip, consensus
-node/runner                        <- internal/responsecache/cachestore, internal/sendsplit, node/internal/quiesce, internal/jobs/admit, node/internal/healthreport, topology, stream, stream/mux, stream/wire, consensus, consensus/state, node/api, node/report, node/worker, node/links, internal/jobs, internal/connector, internal/state, internal/state/shardhost, internal/state/store, internal/step
+node/runner                        <- internal/positionfile, internal/responsecache/cachestore, internal/sendsplit, node/internal/quiesce, internal/jobs/admit, node/internal/healthreport, topology, stream, stream/mux, stream/wire, consensus, consensus/state, node/api, node/report, node/worker, node/links, internal/jobs, internal/connector, internal/state, internal/state/shardhost, internal/state/store, internal/step
 internal/proposal                  <- gossip, consensus, node/api
 node/internal/secretrotation       <- topology, gossip, consensus, consensus/state, stream/mux, node/api, node/peers, internal/proposal
 internal/jobs/processor            <- internal/proposal, topology, stream, consensus, node/api, internal/jobs, node/peers, internal/connector/endpoint
@@ -85,7 +86,7 @@ node                               <- all of the above
 internal/run/ssh                   <- topology, node
 internal/run/supervisor            <- internal/responsecache/cachestore, node, node/api, internal/plan, internal/connector/kinds, internal/runmonitor
 internal/run                       <- topology, node, node/api, node/report, node/spec, node/tap, internal/plan, internal/assemble, internal/connector/kinds, internal/runmonitor, internal/run/ssh, internal/run/supervisor
-internal/run/datadir               <- internal/assemble, internal/responsecache/cachestore, topology, consensus, internal/state/upsertcheck, node, node/api, node/dead, internal/pipefile, internal/plan, internal/connector, internal/connector/kinds, internal/runmonitor
+internal/run/datadir               <- internal/assemble, internal/positionfile, internal/responsecache/cachestore, topology, consensus, internal/state/upsertcheck, node, node/api, node/dead, internal/pipefile, internal/plan, internal/connector, internal/connector/kinds, internal/runmonitor
 internal/run/session               <- internal/responsecache/cachestore, topology, node, node/api, node/dead, node/letters, internal/pipefile, internal/plan, internal/assemble, stream, internal/state/upsertcheck, internal/connector, internal/connector/kinds, internal/runmonitor, internal/run, internal/run/datadir, internal/run/supervisor
 internal/run/testcases             <- topology, stream, node, node/api, node/job, node/spec, node/worker, internal/callfilter, internal/connector/*, internal/step, internal/step/jq, internal/pipefile/casefile, internal/run, internal/pipefile, internal/plan, internal/assemble
 internal/run/dryrun                <- topology, stream, node, node/api, node/spec, internal/connector, internal/connector/kinds, internal/run, internal/pipefile, internal/plan, internal/assemble

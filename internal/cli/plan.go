@@ -40,6 +40,8 @@ whether a table prevents it. It exits 0 or 78.`,
 	dataDir := cmd.Flags().String("data-dir", "", "compare with the earlier runs in `DIR`; no environment variable sets this flag")
 	cmd.Flags().Lookup("data-dir").Annotations = map[string][]string{noEnvAnnotation: {"WEIR_DATA_DIR is that of a node, whose cluster plan asks"}}
 	var request plan.Request
+	var keep []string
+	addKeepFlag(cmd.Flags(), &keep)
 	variables := addSetFlag(cmd.Flags())
 	// setUpRevisionCommand adds the flags and the RunE that plan has in common with apply. That RunE loads the file, and
 	// calls this function with the revision rev, which is the proposed new definition of the pipeline.
@@ -55,11 +57,11 @@ whether a table prevents it. It exits 0 or 78.`,
 	})
 	runOnCluster := cmd.RunE
 	runOnDataDir := wrapRunE(func(cmd *cobra.Command, args []string) error {
-		return planAgainstDataDir(cmd, args[0], *dataDir, variables, request)
+		return planAgainstDataDir(cmd, args[0], *dataDir, variables, request, keep)
 	})
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
-		// --set without --data-dir also takes the second path, which rejects it.
-		if *dataDir == "" && len(variables) == 0 {
+		// --set or --keep without --data-dir also takes the second path, which rejects it.
+		if *dataDir == "" && len(variables)+len(keep) == 0 {
 			return runOnCluster(cmd, args)
 		}
 		return runOnDataDir(cmd, args)
@@ -68,7 +70,10 @@ whether a table prevents it. It exits 0 or 78.`,
 }
 
 // planAgainstDataDir reports whether "weir run" or "weir up" could resume from dataDir with the pipeline file at path.
-func planAgainstDataDir(cmd *cobra.Command, path, dataDir string, variables map[string]string, request plan.Request) error {
+func planAgainstDataDir(cmd *cobra.Command, path, dataDir string, variables map[string]string, request plan.Request, keep []string) error {
+	if dataDir == "" && len(keep) > 0 {
+		return exitcode.Errorf(exitcode.Usage, "--keep needs the --data-dir that has the responses")
+	}
 	if dataDir == "" {
 		return exitcode.Errorf(exitcode.Usage, "--set goes with --data-dir: in a cluster, each node has its own variables")
 	}
@@ -77,7 +82,10 @@ func planAgainstDataDir(cmd *cobra.Command, path, dataDir string, variables map[
 	if err != nil {
 		return err
 	}
-	verdict, err := datadir.PreviewResume(dataDir, f, assemble.ThisMachine(), request)
+	if err := checkKeepFlag(f, keep, nil); err != nil {
+		return err
+	}
+	verdict, err := datadir.PreviewResume(dataDir, f, assemble.ThisMachine(), request, keep)
 	if err != nil {
 		return err
 	}

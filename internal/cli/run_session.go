@@ -57,6 +57,7 @@ type pipelineRunner struct {
 	Limit      int64      // lines to read from each tap; 0 means all
 	MaxDead    *uint64    // nil without --max-dead
 	Forget     []string   // the roles whose cached responses are deleted first
+	Keep       []string   // the roles whose cached responses outlive their last edit
 	Funcs      node.Funcs // the roles that are implemented as Go functions
 
 	resumed         bool // DataDir contains an earlier run
@@ -86,6 +87,7 @@ func (r *pipelineRunner) addFlags(cmd *cobra.Command) {
 	flags.Var(optionalCountFlag{&r.MaxDead}, "max-dead", "stop, and exit 65, when more than `NUMBER` lines have become dead letters in this run")
 	addFromStartFlags(flags, &r.Request)
 	addForgetFlag(flags, &r.Forget)
+	addKeepFlag(flags, &r.Keep)
 	flags.DurationVar(&r.watchdog.Timeout, "timeout", 0, "after this `TIME`, stop the run, print what held it up, and exit 124; no environment variable sets this flag")
 	flags.Lookup("timeout").Annotations = map[string][]string{noEnvAnnotation: {"WEIR_TIMEOUT limits jobs, and must not end a run"}}
 	addLogFlags(cmd, &r.LogLevel)
@@ -159,13 +161,13 @@ func (r *pipelineRunner) withSession(cfg session.Config, fn func(*session.Sessio
 		}
 		cfg.Job = r.runSubmittedJob
 	}
-	if err := cmp.Or(assemble.CheckFuncs(cfg.Plan, r.Funcs), checkForgetFlag(cfg.Plan.File(), r.Forget)); err != nil {
+	if err := cmp.Or(assemble.CheckFuncs(cfg.Plan, r.Funcs), checkForgetFlag(cfg.Plan.File(), r.Forget), checkKeepFlag(cfg.Plan.File(), r.Keep, r.Forget)); err != nil {
 		return err
 	}
 	// cfg.Verb is the subcommand to which the session reports. It is r, whose Notify, Progress and Summary methods the
 	// session calls.
 	cfg.DataDir, cfg.ReplayDead, cfg.Watchdog, cfg.Verb, cfg.FindSecret = r.DataDir, r.ReplayDead, &r.watchdog, r, r.clusterSecret
-	cfg.Request, cfg.Forget = r.Request, r.Forget
+	cfg.Request, cfg.Forget, cfg.Keep = r.Request, r.Forget, r.Keep
 	cfg.Limit, cfg.MaxDead = r.Limit, r.MaxDead
 	s, err := session.Open(cfg)
 	if err != nil {

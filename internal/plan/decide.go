@@ -32,6 +32,8 @@ type Facts struct {
 	// Inspections describes the input of each tap of New, and the table of each sink. Collecting them takes time, so a
 	// caller may first decide without them; see Verdict.MentionsStartOver.
 	Inspections map[string]connector.Inspection
+	// Responses describes the response cache of a data directory.
+	Responses StoredResponses
 }
 
 // An Action is what a Verdict tells its caller to do.
@@ -89,6 +91,7 @@ func Decide(f Facts) Verdict {
 	if v.Notes = append(v.Notes, warnings...); v.MentionsStartOver() {
 		v.Notes = append(v.Notes, f.StartOverCaveats()...)
 	}
+	v.Notes = append(v.Notes, f.Responses.Notes()...)
 	return v
 }
 

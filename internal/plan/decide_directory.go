@@ -16,6 +16,8 @@ import (
 // changed since.
 type DirectoryFacts struct {
 	Plan *Plan // the plan of the new run
+	// CommandObstacle explains why the positions of another subcommand cannot pass to this run, or is "".
+	CommandObstacle string
 
 	Unfinished       bool // the last run did not reach the end of its input
 	SinksHaveRecords bool // sinks may hold records of an unfinished run
@@ -37,7 +39,7 @@ type DirectoryFacts struct {
 
 // applyRules adds to v, which holds the result of comparing the plans. replacingSinks is CompareResult.BeginFiles.
 func (f *DirectoryFacts) applyRules(v *Verdict, replacingSinks []string) {
-	v.Refusal = cmp.Or(v.Refusal, orStartOver(cmp.Or(f.checkLegacyHashes(), f.checkInputInFlight(), f.checkOverwrite(replacingSinks))))
+	v.Refusal = cmp.Or(v.Refusal, orStartOver(cmp.Or(f.CommandObstacle, f.checkLegacyHashes(), f.checkInputInFlight(), f.checkOverwrite(replacingSinks))))
 	if f.Replaying && f.HasKeptLetters {
 		v.Notes = append(v.Notes, "warning: dead letters were kept when the pipeline started over, so the replay duplicates those whose lines were read again")
 	}

@@ -28,7 +28,7 @@ func (f Facts) decideStartOver() Verdict {
 	if len(effects.rejections) > 0 {
 		return Verdict{Action: Reject, Refusal: strings.Join(slices.Concat(effects.losses, effects.rejections), "; ")}
 	}
-	return Verdict{Action: StartOver, Notes: effects.losses, Basis: f.New, KeepOutput: effects.keepOutput}
+	return Verdict{Action: StartOver, Notes: append(effects.losses, f.Responses.Notes()...), Basis: f.New, KeepOutput: effects.keepOutput}
 }
 
 // StartOverCaveats returns what a user must know before following the advice to use --from-start.
@@ -44,7 +44,7 @@ func (f Facts) startOverEffects() (effects startOverEffects) {
 			"), so the new results lack its lines, and old output files are kept as NAME.1")
 	}
 	if callers := slices.DeleteFunc(slices.Clone(d.names), func(name string) bool { return !f.repeatsCalls(name) }); len(callers) > 0 {
-		effects.losses = append(effects.losses, "--from-start repeats the calls of role "+strings.Join(callers, " and role ")+", whose responses are not remembered")
+		effects.losses = append(effects.losses, "--from-start repeats the calls of role "+strings.Join(callers, " and role ")+", for lack of remembered responses")
 	}
 	for _, name := range d.names {
 		r := f.New.Roles[name]
@@ -79,7 +79,7 @@ func (f Facts) startOverEffects() (effects startOverEffects) {
 // repeatsCalls reports whether a role would call its program or endpoint for lines that are read again.
 func (f Facts) repeatsCalls(name string) bool {
 	r := f.New.Roles[name]
-	return (r.Kind == KindProgram || r.Kind == KindEndpoint) && len(f.Progress.Used) > 0 && !r.Remembers
+	return (r.Kind == KindProgram || r.Kind == KindEndpoint) && len(f.Progress.Used) > 0 && (!r.Remembers || f.Responses.RepeatsCalls(name))
 }
 
 // earlierInput describes whether some taps can deliver their input again.

@@ -45,7 +45,7 @@ roles:
 `
 )
 
-const repeatsCalls = "; --from-start repeats the calls of role work, whose responses are not remembered"
+const repeatsCalls = "; --from-start repeats the calls of role work, for lack of remembered responses"
 
 // runEnding is how the simulated earlier run ended.
 type runEnding int
@@ -116,7 +116,7 @@ func TestEditAfterRunIsAcceptedOrRejected(t *testing.T) {
 				rejection = strings.ReplaceAll(c.rejection, "FOLDER", folder) + ", or start over with --from-start" + repeatsCalls
 			}
 
-			if v, err := PreviewResume(path, parsePipeline(t, folder, text), testMachine, plan.Request{}); err != nil || v.Refusal != rejection {
+			if v, err := PreviewResume(path, parsePipeline(t, folder, text), testMachine, plan.Request{}, nil); err != nil || v.Refusal != rejection {
 				t.Errorf("Preview: got %q, %v, want %q", v.Refusal, err, rejection)
 			}
 			d := lockDir(t, path, planOf(t, folder, text, c.target))
@@ -139,7 +139,7 @@ func TestRemovedTapCannotReturn(t *testing.T) {
 		"so its input would be read again, and role out would have those lines twice: keep role in from that input, or start over with --from-start"+repeatsCalls)
 }
 
-func TestDirBelongsToOneCommand(t *testing.T) {
+func TestOnlyDirOfStartIsRejected(t *testing.T) {
 	commands := map[plan.ExecutionTarget]string{
 		plan.LongRunning: "start", plan.SingleNode: "run", plan.LocalProcesses: "up", plan.RemoteCluster: "run with --join or --on",
 	}
@@ -149,7 +149,7 @@ func TestDirBelongsToOneCommand(t *testing.T) {
 				path := t.TempDir()
 				writeNodeFiles(t, path, owner)
 				var message string
-				if place != owner {
+				if owner == plan.LongRunning {
 					message = "data dir " + path + " belongs to weir " + command + ": go on with that command, or choose another directory"
 				}
 				_, err := New(path, planOf(t, path, copyPipeline, place))
@@ -239,7 +239,7 @@ func writeFile(t *testing.T, path, text string) {
 // checkRejection returns the verdict on the next run, and checks its rejection, which is "" for a run that continues.
 func checkRejection(t *testing.T, d *Dir, want string) plan.Verdict {
 	t.Helper()
-	verdict, err := d.Decide(plan.Request{}, false)
+	verdict, err := d.Decide(plan.Request{}, nil, false)
 	if err != nil || verdict.Refusal != want {
 		t.Fatalf("got the rejection %q and the error %v, want %q", verdict.Refusal, err, want)
 	}

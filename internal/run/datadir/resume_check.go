@@ -27,8 +27,8 @@ import (
 )
 
 // PreviewResume returns the verdict on a run of f in the data directory of `weir run` or `weir up` at path.
-// It modifies nothing and needs no lock.
-func PreviewResume(path string, f *pipefile.File, machine plan.Machine, request plan.Request) (plan.Verdict, error) {
+// It modifies nothing and needs no lock. keep lists the roles of --keep.
+func PreviewResume(path string, f *pipefile.File, machine plan.Machine, request plan.Request, keep []string) (plan.Verdict, error) {
 	d := &Dir{Path: path}
 	nodes := d.NodeIDs()
 	if len(nodes) == 0 {
@@ -48,7 +48,11 @@ func PreviewResume(path string, f *pipefile.File, machine plan.Machine, request 
 	for _, problem := range d.plan.ResumeProblems() {
 		return plan.Verdict{Action: plan.Reject, Refusal: problem.Text}, nil
 	}
-	return d.Decide(request, false)
+	responses, err := InspectResponses(path, d.plan, ResponseOptions{FromStart: request.FromStart, Keep: keep})
+	if err != nil {
+		return plan.Verdict{}, err
+	}
+	return d.Decide(request, responses.Facts, false)
 }
 
 // IsResuming reports whether an earlier run of the same pipeline has used the directory. Call it after BeginRun.

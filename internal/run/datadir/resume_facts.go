@@ -5,7 +5,6 @@ package datadir
 import (
 	"cmp"
 	"context"
-	"encoding/json"
 	"maps"
 	"os"
 	"path/filepath"
@@ -19,14 +18,15 @@ import (
 	"weir/internal/connector"
 	"weir/internal/connector/kinds"
 	"weir/internal/plan"
+	"weir/internal/positionfile"
 )
 
 // inspectionTimeout limits the inspection of one role, which may read changed files or wait for an object store. Input
 // that was not verified by then counts as possibly missing.
 const inspectionTimeout = time.Minute
 
-// Decide returns the verdict on a run of d's plan. replaying means that the run replays dead letters.
-func (d *Dir) Decide(request plan.Request, replaying bool) (plan.Verdict, error) {
+// Decide returns the verdict on a run of d's plan. replayDead is the flag --replay-dead.
+func (d *Dir) Decide(request plan.Request, responses plan.StoredResponses, replayDead bool) (plan.Verdict, error) {
 	if d.Path == "" && !request.FromStart {
 		return plan.Verdict{}, nil
 	}
@@ -40,13 +40,13 @@ func (d *Dir) Decide(request plan.Request, replaying bool) (plan.Verdict, error)
 	if err != nil {
 		return plan.Verdict{}, err
 	}
-	facts := plan.Facts{Request: request, Old: *cmp.Or(prev.Basis, new(plan.Fingerprint)), Progress: prev.roleProgress()}
+	facts := plan.Facts{Request: request, Old: *cmp.Or(prev.Basis, new(plan.Fingerprint)), Progress: prev.roleProgress(), Responses: responses}
 	if request.FromStart {
 		facts.New = d.plan.Fingerprint()
 	} else {
 		p := d.planWithPreviousFraming(prev)
 		facts.New, facts.Directory = p.Fingerprint(), d.directoryFacts(p, prev, initialResumeState(p))
-		facts.Directory.Replaying, facts.Directory.HasKeptLetters = replaying, !d.LettersKeptAt().IsZero()
+		facts.Directory.Replaying = replayDead && d.countDeadLetters(d.NodeIDs()) > 0
 	}
 	if plan.Decide(facts).MentionsStartOver() || d.hasRereadFiles(facts, prev) {
 		facts.Inspections = d.inspectRoles(facts, prev, false)
@@ -55,9 +55,9 @@ func (d *Dir) Decide(request plan.Request, replaying bool) (plan.Verdict, error)
 }
 
 // StartOverCaveats returns what a user must know before using --from-start in this directory. The nodes must have stopped.
-func (d *Dir) StartOverCaveats() []string {
+func (d *Dir) StartOverCaveats(responses plan.StoredResponses) []string {
 	state, _ := d.loadResumeState() // --from-start works without it.
-	facts := plan.Facts{Old: *cmp.Or(state.Basis, new(plan.Fingerprint)), New: d.plan.Fingerprint(), Progress: state.roleProgress()}
+	facts := plan.Facts{Old: *cmp.Or(state.Basis, new(plan.Fingerprint)), New: d.plan.Fingerprint(), Progress: state.roleProgress(), Responses: responses}
 	facts.Inspections = d.inspectRoles(facts, state, false)
 	return facts.StartOverCaveats()
 }
@@ -65,7 +65,7 @@ func (d *Dir) StartOverCaveats() []string {
 // directoryFacts compares prev, the state that the last run left, with cur, the initial state of a run of p.
 func (d *Dir) directoryFacts(p *plan.Plan, prev, cur resumeState) *plan.DirectoryFacts {
 	facts := &plan.DirectoryFacts{Plan: p, Unfinished: prev.Open, SinksHaveRecords: prev.Stored, StoppedAtBadLine: prev.Rejected,
-		FolderMoved: len(prev.Ways) > 0 && prev.folderMoved(cur)}
+		FolderMoved: len(prev.Ways) > 0 && prev.folderMoved(cur), CommandObstacle: d.CommandChangeObstacle(), HasKeptLetters: !d.LettersKeptAt().IsZero()}
 	facts.ChangedFile, facts.AddedFile = prev.changedFile(p, cur)
 	if prev.Basis == nil { // A hash is empty if there was nothing to protect.
 		facts.LegacyTotalsChanged = prev.Sums != "" && prev.Sums != cur.Sums
@@ -140,21 +140,14 @@ func (s resumeState) vanishedFiles(folder string) (paths []string) {
 
 // loadProgress returns the claims of all taps of a pipeline, and whether the directory has them.
 func (d *Dir) loadProgress(pipeline string) (stored assemble.StoredProgress, found bool) {
-	stored.Pipeline = pipeline
-	var newestIndex uint64
+	logged, found := d.newestClusterState().Pipeline(pipeline)
+	stored.Pipeline, stored.Claims = pipeline, slices.Concat(logged.Retired.Claims, logged.Claims)
 	for _, node := range d.NodeIDs() {
 		dir := filepath.Join(d.Path, node)
-		stored.NodeDirs = append(stored.NodeDirs, dir)
-		if text, err := os.ReadFile(callerdir.Dir{Path: dir, Pipeline: pipeline}.PositionsFile()); err == nil {
-			var positions struct{ Claims []consensus.Claim }
-			found = json.Unmarshal(text, &positions) == nil
-			stored.Claims = positions.Claims
-		}
-		if s := d.loadClusterState(node); s != nil && s.Index > newestIndex {
-			var p consensus.Pipeline
-			p, found = s.Pipeline(pipeline)
-			newestIndex, stored.Claims = s.Index, slices.Concat(p.Retired.Claims, p.Claims)
-		}
+		// The node of --join has a file instead of a log. So has a node that has yet to take over from another subcommand.
+		positions, _ := positionfile.Read(callerdir.Dir{Path: dir, Pipeline: pipeline}.PositionsFile()) // The run reports an error.
+		stored.NodeDirs, stored.Claims = append(stored.NodeDirs, dir), append(stored.Claims, positions.Claims...)
+		found = found || positions.Version > 0
 	}
 	return stored, found
 }

@@ -3,10 +3,11 @@ package datadir
 import (
 	"path/filepath"
 
+	"weir/internal/linelimit"
 	"weir/node/api"
 )
 
-const limitBlocksFile = "limit.blocks"
+const limitBlocksFile = linelimit.CapLogName
 
 // LimitBlocksFile returns the path of the file that records where --limit has shortened blocks, or "" if the run has no
 // data directory. That flag makes each tap stop after a number of lines, usually in the middle of a block. If a later

@@ -8,9 +8,11 @@ import (
 	"strings"
 
 	"weir/internal/assemble"
+	"weir/internal/callerdir"
 	"weir/internal/connector"
 	"weir/internal/exitcode"
 	"weir/internal/plan"
+	"weir/internal/run/datadir"
 )
 
 // checkFromStart rejects the flags that conflict with --from-start.
@@ -22,8 +24,12 @@ func (s *Session) checkFromStart() error {
 }
 
 // decide returns the verdict on the run and prints its notes. A rejection is an error. The data directory must be locked.
-func (s *Session) decide() (plan.Verdict, error) {
-	verdict, err := s.Dir.Decide(s.Request, s.replay.hasWork())
+func (s *Session) decide() (verdict plan.Verdict, err error) {
+	s.responses, err = datadir.InspectResponses(s.DataDir, s.Plan, datadir.ResponseOptions{FromStart: s.FromStart, Keep: s.Keep, Forget: s.Forget})
+	if err != nil {
+		return verdict, err
+	}
+	verdict, err = s.Dir.Decide(s.Request, s.responses.Facts, s.ReplayDead)
 	if verdict.Action == plan.Reject {
 		err = RejectionError(s.DataDir, s.Request, verdict)
 	}
@@ -47,7 +53,7 @@ func (s *Session) withStartOverCaveats(err error) error {
 	if err == nil || !strings.Contains(err.Error(), "--from-start") {
 		return err
 	}
-	for _, caveat := range s.Dir.StartOverCaveats() {
+	for _, caveat := range s.Dir.StartOverCaveats(s.responses.Facts) {
 		err = fmt.Errorf("%w; %s", err, caveat)
 	}
 	return err
@@ -134,7 +140,8 @@ func (s *Session) nodeIDsForRole(role string) (ids []string) {
 	// An earlier run may have had more nodes. Their IDs have the form ROLE-NUMBER, and the data directory lists them.
 	for _, id := range s.Dir.NodeIDs() {
 		var number int
-		if _, err := fmt.Sscanf(id, role+"-%d", &number); err == nil && !slices.Contains(ids, id) {
+		servedAllRoles := id == datadir.RunNodeID || id == callerdir.NodeName
+		if _, err := fmt.Sscanf(id, role+"-%d", &number); (err == nil || servedAllRoles) && !slices.Contains(ids, id) {
 			ids = append(ids, id)
 		}
 	}

@@ -54,6 +54,7 @@ type Config struct {
 	Limit      int64     // number of lines to read from each tap; 0 means all input
 	MaxDead    *uint64   // most lines that may become dead letters in this run; nil means no limit
 	Forget     []string  // roles whose cached responses are deleted
+	Keep       []string  // roles whose cached responses outlive their last edit
 	Watchdog   *Watchdog // stops the run when it times out
 	// Verb prints the output of the subcommand ("verb") that the session runs for.
 	Verb Reporter
@@ -72,12 +73,13 @@ type Session struct {
 	Socket string // path of the Unix socket with the first node's API
 
 	secret      []byte
-	callerDir   callerdir.Dir     // the directory of the temporary node with which the run joins a cluster; zero without one, or without a data directory
-	replay      *deadLetterReplay // nil without --replay-dead
-	rejections  rejectionTracker  // detects a role that none of the nodes is able to run
-	prevFailure previousFailure   // a pipeline failure that an earlier run has left in the data directory
-	limit       limitState        // the progress towards --limit
-	tooManyDead atomic.Bool       // a status has exceeded --max-dead
+	callerDir   callerdir.Dir      // the directory of the temporary node with which the run joins a cluster; zero without one, or without a data directory
+	responses   *datadir.Responses // the versions of the roles with `remember`
+	replay      *deadLetterReplay  // nil without --replay-dead
+	rejections  rejectionTracker   // detects a role that none of the nodes is able to run
+	prevFailure previousFailure    // a pipeline failure that an earlier run has left in the data directory
+	limit       limitState         // the progress towards --limit
+	tooManyDead atomic.Bool        // a status has exceeded --max-dead
 
 	prevOutputs outputSnapshots     // the output files before the run, to warn later about those that it did not overwrite
 	prevRowKeys map[string][]string // by sink, the keys of the rows that were upserted before --from-start
@@ -105,18 +107,18 @@ func Open(cfg Config) (s *Session, err error) {
 		return nil, err
 	}
 	s.prevRowKeys = s.rowKeysBeforeReset()
-	if cfg.ReplayDead && !s.Dir.ResetPending() {
-		s.replay, err = newDeadLetterReplay(cfg.DataDir, cfg.Name, cfg.Nodes)
-	}
-	var verdict plan.Verdict
-	if err == nil {
-		verdict, err = s.decide()
-	}
+	verdict, err := s.decide()
 	if err == nil && verdict.Action == plan.StartOver {
 		err = s.startOver(verdict)
 	}
 	if err == nil {
+		err = s.withStartOverCaveats(s.Dir.TransferPositions(cfg.Nodes))
+	}
+	if err == nil {
 		err = s.withStartOverCaveats(cmp.Or(s.Dir.CheckShardStores(cfg.Nodes), s.Dir.CheckNodes(cfg.Nodes)))
+	}
+	if err == nil && cfg.ReplayDead {
+		s.replay, err = newDeadLetterReplay(cfg.DataDir, cfg.Name, cfg.Nodes)
 	}
 	if err == nil {
 		s.secret, err = cfg.FindSecret(s.Dir)
@@ -131,7 +133,7 @@ func Open(cfg Config) (s *Session, err error) {
 		err = s.prepareUpsertCheck() // At the end, checkStaleRows looks for rows of earlier runs that this one did not replace.
 	}
 	if err == nil {
-		err = s.deleteCachedResponses()
+		err = s.updateResponseCache()
 	}
 	if err == nil {
 		err = s.openLimit()
@@ -152,7 +154,8 @@ func Open(cfg Config) (s *Session, err error) {
 func (s *Session) Close(err error) error {
 	defer s.Dir.Unlock()
 	s.Dir.RecordShardStores()
-	return s.withStartOverCaveats(s.translateDeadLimit(s.saveResumeState(err)))
+	err = s.withStartOverCaveats(s.translateDeadLimit(s.saveResumeState(err)))
+	return cmp.Or(err, s.responses.EndRun(s.outcome.Complete, s.Verb.Notify))
 }
 
 // recordStatus stores a status that includes the pipeline p, and reports progress.
