@@ -62,7 +62,7 @@ func (f Facts) startOverEffects() (effects startOverEffects) {
 		switch {
 		case !table.HasRows:
 		case r.Writes == WriteAppend && input.isRepeated && !f.AllowDuplicates:
-			effects.rejections = append(effects.rejections, "--from-start would store lines twice in "+describeTable(table)+": "+
+			effects.rejections = append(effects.rejections, "--from-start would duplicate rows in "+describeTable(table)+": "+
 				duplicatesRemedy("empty the table first", len(input.missing) > 0))
 		case !hasTotals || f.AllowPartial:
 		case len(input.missing) > 0:
@@ -135,7 +135,7 @@ func (f Facts) checkReplacedFiles() (rejection string, warnings []string) {
 			case table.Table == "" || f.New.Roles[sink].Writes != WriteAppend:
 			case table.HasRows:
 				remedy := duplicatesRemedy("empty the table and use --from-start", len(f.inputOf(d, d.upstream(sink, neverStop)).missing) > 0)
-				rejection = fmt.Sprintf("role %s would read the replaced %s again, and store lines twice in %s: %s", tap, files, describeTable(table), remedy)
+				rejection = fmt.Sprintf("role %s would read the replaced %s again, and duplicate rows in %s: %s", tap, files, describeTable(table), remedy)
 				return strings.Join(append([]string{rejection}, f.startOverEffects().losses...), "; "), nil
 			default:
 				warnings = append(warnings, "warning: "+table.Table+" is empty, and gets only new and replaced files; "+reprocessHint)

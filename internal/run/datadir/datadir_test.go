@@ -136,7 +136,9 @@ func TestRemovedTapCannotReturn(t *testing.T) {
 	d := lockDir(t, path, planOf(t, folder, copyPipeline, plan.SingleNode))
 	defer d.Unlock()
 	checkRejection(t, d, "role in lost its position when it was removed, "+
-		"so its input would be read again, and role out would have those lines twice: keep role in from that input, or start over with --from-start"+repeatsCalls)
+		"so its input would be read again, and role out would have those lines twice: keep role in from that input, or start over with --from-start; "+
+		"--from-start cannot read the input that is missing (the input of the removed role other), so the new results lack its lines, "+
+		"and old output files are kept as NAME.1"+repeatsCalls)
 }
 
 func TestOnlyDirOfStartIsRejected(t *testing.T) {

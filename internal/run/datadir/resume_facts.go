@@ -5,6 +5,8 @@ package datadir
 import (
 	"cmp"
 	"context"
+	"errors"
+	"io"
 	"maps"
 	"os"
 	"path/filepath"
@@ -14,6 +16,7 @@ import (
 
 	"weir/consensus"
 	"weir/internal/assemble"
+	"weir/internal/base/glob"
 	"weir/internal/callerdir"
 	"weir/internal/connector"
 	"weir/internal/connector/kinds"
@@ -140,7 +143,13 @@ func (s resumeState) vanishedFiles(folder string) (paths []string) {
 
 // loadProgress returns the claims of all taps of a pipeline, and whether the directory has them.
 func (d *Dir) loadProgress(pipeline string) (stored assemble.StoredProgress, found bool) {
-	logged, found := d.newestClusterState().Pipeline(pipeline)
+	newest := new(consensus.State)
+	for _, node := range d.NodeIDs() {
+		if s := d.peekClusterState(node); s != nil && s.Index > newest.Index {
+			newest = s
+		}
+	}
+	logged, found := newest.Pipeline(pipeline)
 	stored.Pipeline, stored.Claims = pipeline, slices.Concat(logged.Retired.Claims, logged.Claims)
 	for _, node := range d.NodeIDs() {
 		dir := filepath.Join(d.Path, node)
@@ -150,4 +159,37 @@ func (d *Dir) loadProgress(pipeline string) (stored assemble.StoredProgress, fou
 		found = found || positions.Version > 0
 	}
 	return stored, found
+}
+
+// peekClusterState is loadClusterState for a temporary copy of the node's log. Opening a log rewrites it, which neither
+// weir plan nor a rejected run may do.
+func (d *Dir) peekClusterState(node string) *consensus.State {
+	scratch, err := os.MkdirTemp("", "weir-log-")
+	if err != nil {
+		return nil
+	}
+	defer os.RemoveAll(scratch)
+	if isLocked(filepath.Join(d.Path, node, "lock")) || os.Mkdir(filepath.Join(scratch, node), 0o700) != nil {
+		return nil
+	}
+	for _, path := range glob.FindIn(filepath.Join(d.Path, node), "log*") {
+		if copyFile(filepath.Join(scratch, node, filepath.Base(path)), path) != nil {
+			return nil
+		}
+	}
+	return (&Dir{Path: scratch}).loadClusterState(node)
+}
+
+func copyFile(to, from string) error {
+	src, err := os.Open(from)
+	if err != nil {
+		return err
+	}
+	defer src.Close()
+	dst, err := os.Create(to)
+	if err != nil {
+		return err
+	}
+	_, err = io.Copy(dst, src)
+	return errors.Join(err, dst.Close())
 }

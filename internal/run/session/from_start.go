@@ -2,6 +2,7 @@ package session
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"os"
 	"slices"
@@ -55,6 +56,9 @@ func (s *Session) withStartOverCaveats(err error) error {
 	}
 	for _, caveat := range s.Dir.StartOverCaveats(s.responses.Facts) {
 		err = fmt.Errorf("%w; %s", err, caveat)
+	}
+	if coded, ok := errors.AsType[*exitcode.Error](err); ok { // Only the text inside the outermost one is printed.
+		return exitcode.Wrap(coded.Code, err)
 	}
 	return err
 }
