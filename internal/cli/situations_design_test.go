@@ -251,9 +251,10 @@ func (f *fileBuilder) addBranch(b sinkBranch) {
 	}
 }
 
-func (d pipelineDesign) yaml() string {
-	f := d.build()
-	return fmt.Sprintf("pipeline: %s\ngraph: %s\nroles:\n  %s\n", d.pipeline, strings.Join(f.chains, "; "), strings.Join(f.roles, "\n  "))
+func (d pipelineDesign) yaml() string { return d.build().yaml(d.pipeline) }
+
+func (f *fileBuilder) yaml(pipeline string) string {
+	return fmt.Sprintf("pipeline: %s\ngraph: %s\nroles:\n  %s\n", pipeline, strings.Join(f.chains, "; "), strings.Join(f.roles, "\n  "))
 }
 
 func (d pipelineDesign) roleNames() (names []string) {

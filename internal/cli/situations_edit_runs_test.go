@@ -18,7 +18,7 @@ import (
 	"weir/node/servertest"
 )
 
-// This file has the "edits" half of TestSituations. It runs a generated pipeline several times, with new input and an
+// This file has the "edits" kind of TestSituations. It runs a generated pipeline several times, with new input and an
 // edit between runs, and defines what each run is allowed to do: continue with the result that the model predicts, or
 // reject the edit with exit code 78 and leave the output unchanged.
 
@@ -328,7 +328,7 @@ func (s *editScenario) mayReject(ed pipelineEdit, old pipelineDesign) bool {
 	// away from blocks.
 	needsLines := old.readMode == followForever && old.fork != byMerge && s.design.fork == byMerge
 	if s.wasKilled() {
-		mayTakeOtherPort := (old.fork == byPort || old.fork == byPorts) && old.yaml() != s.design.yaml()
+		mayTakeOtherPort := (old.fork == byPort || old.fork == byPorts) && (old.yaml() != s.design.yaml() || old.script != s.design.script)
 		if !ed.has(okAfterKill) || s.grewInFlight || mayTakeOtherPort {
 			return true
 		}
@@ -377,8 +377,28 @@ func (s *editScenario) runFromStart() {
 	d := s.design
 	d.fromEnd = false
 	s.setDesign(d)
+	s.emptyTablesAsAdvised(s.runCommand + " weir.yaml --data-dir data --from-start")
 	history := s.historyIfRestarted()
 	s.checkRun(s.runToEnd(" --from-start", history), history)
+}
+
+// emptyTablesAsAdvised prepares for restartArgs, a command with --from-start. If that would double the rows of a table,
+// weir must reject it first.
+func (s *editScenario) emptyTablesAsAdvised(restartArgs string) {
+	before := s.readSinks(s.design)
+	wouldDouble := func(b sinkBranch) bool { return b.store == inTable && len(before[b.target]) > 0 }
+	if !s.design.hasBranch(wouldDouble) {
+		return
+	}
+	c := s.mustRun(restartArgs, exitcode.Config)
+	if !strings.Contains(c.output(), "empty the table") || !maps.EqualFunc(before, s.readSinks(s.design), slices.Equal) {
+		s.t.Fatalf("the rejection lacks its remedy, or has changed the output: %s", c.output())
+	}
+	for _, b := range s.design.branches {
+		if wouldDouble(b) {
+			s.emptyTable(b)
+		}
+	}
 }
 
 // checkRun checks a run that weir has not rejected. Its result must match one of the candidate histories.
@@ -463,7 +483,6 @@ func (s *editScenario) applyEdit(ed pipelineEdit, old pipelineDesign) {
 		s.startNode(roles, "--listen "+servertest.FreeAddr()+" --join "+s.addr)
 	}
 	before := s.readSinks(s.design)
-	history := s.historyIfRestarted()
 	restart := ed.name == editFromStart
 	if !restart {
 		c := s.mustRun("apply weir.yaml", exitcode.OK, exitcode.Config)
@@ -476,12 +495,13 @@ func (s *editScenario) applyEdit(ed pipelineEdit, old pipelineDesign) {
 	}
 	s.mustRun("resume p", exitcode.OK)
 	if restart {
-		s.history = history
+		s.emptyTablesAsAdvised("apply weir.yaml --from-start")
+		s.history = s.historyIfRestarted()
 		s.mustRun("apply weir.yaml --from-start", exitcode.OK)
 	}
 }
 
-// mustRun runs a weir command against the long-running nodes, and checks that it exits with one of codes.
+// mustRun runs a weir command, and checks that it exits with one of codes.
 func (s *editScenario) mustRun(args string, codes ...int) *loggedProcess {
 	c := s.wait(s.start(args))
 	if !slices.Contains(codes, c.code) {

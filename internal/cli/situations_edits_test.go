@@ -18,7 +18,7 @@ func pickAny[T any](e *editGenerator, choices ...T) T { return choices[e.IntN(le
 
 // pickOther returns a random one of choices, other than current.
 func pickOther[T comparable](e *editGenerator, current T, choices ...T) T {
-	return pickAny(e, slices.DeleteFunc(choices, func(c T) bool { return c == current })...)
+	return pickAny(e, slices.DeleteFunc(slices.Clone(choices), func(c T) bool { return c == current })...)
 }
 
 func (e *editGenerator) oneIn(n int) bool { return e.IntN(n) == 0 }

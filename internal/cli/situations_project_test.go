@@ -91,11 +91,19 @@ func (p *projectDir) move(toOtherDisk bool) {
 	if toOtherDisk {
 		line = `cp -Rp "$PWD" "$PWD-moved"; rm -r "$PWD"`
 	}
-	p.logStep(`%s; cd "$PWD-moved"`, line)
-	cmd := exec.Command("sh", "-ec", line)
-	cmd.Dir = p.dir
-	p.must(cmd.Run())
+	p.shell(`%s; cd "$PWD-moved"`, line)
 	p.dir += "-moved"
+}
+
+// shell runs a shell command in the directory, and returns its stdout.
+func (p *projectDir) shell(format string, args ...any) string {
+	p.t.Helper()
+	p.logStep(format, args...)
+	cmd := exec.Command("sh", "-ec", fmt.Sprintf(format, args...))
+	cmd.Dir = p.dir
+	out, err := cmd.Output()
+	p.must(err)
+	return string(out)
 }
 
 // A loggedProcess is a weir process whose output goes to a file.
@@ -219,12 +227,28 @@ func (p *projectDir) fileLines(b sinkBranch) (lines [][]byte) {
 	return lines
 }
 
+func (p *projectDir) openDatabase(b sinkBranch) *sql.DB {
+	db, err := sql.Open("sqlite", "file:"+p.path(b.target+".db")+"?_pragma=busy_timeout(60000)")
+	p.must(err)
+	return db
+}
+
+func (p *projectDir) emptyTable(b sinkBranch) {
+	if len(p.tableLines(b)) == 0 { // The table may not exist yet.
+		return
+	}
+	p.logStep("sqlite3 %s.db 'DELETE FROM t'", b.target)
+	db := p.openDatabase(b)
+	defer db.Close()
+	_, err := db.Exec("DELETE FROM t")
+	p.must(err)
+}
+
 func (p *projectDir) tableLines(b sinkBranch) (lines [][]byte) {
 	if _, err := os.Stat(p.path(b.target + ".db")); err != nil {
 		return nil
 	}
-	db, err := sql.Open("sqlite", "file:"+p.path(b.target+".db")+"?_pragma=busy_timeout(60000)")
-	p.must(err)
+	db := p.openDatabase(b)
 	defer db.Close()
 	var tables int
 	p.must(db.QueryRow("SELECT count(*) FROM sqlite_master WHERE name = 't'").Scan(&tables))

@@ -24,7 +24,7 @@ import (
 var (
 	situationSeed    = flag.Uint64("situation-seed", tier.Size(24, uint64(time.Now().Unix())), "the first seed of TestSituations")
 	situationCount   = flag.Uint64("situation-draws", 0, "how many situations of each kind TestSituations draws (default: a few, or 1000 in a soak)")
-	situationKind    = flag.String("situation-kind", "", "faults or edits: TestSituations draws only that kind (default: both)")
+	situationKind    = flag.String("situation-kind", "", "faults, edits or remedies: TestSituations draws only that kind (default: all)")
 	situationEarlier = flag.String("situation-earlier", "", "the absolute path of an earlier release, which begins the edited pipelines that it can run")
 	situationWeir    = flag.String("situation-weir", "", "the absolute path of the weir that TestSituations tests (default: that of this tree)")
 )
@@ -60,8 +60,8 @@ func withTopicPattern(tap tapCase) tapCase {
 }
 
 // TestSituations is a randomized end-to-end test that compares the output of real weir processes with a reference
-// model. Each seed generates two scenarios, or "situations": one that interrupts the runs of an unchanged pipeline with
-// faults, and one that edits the pipeline between runs.
+// model. Each seed generates three scenarios, or "situations": one that interrupts the runs of an unchanged pipeline with
+// faults, one that edits the pipeline between runs, and one that follows weir's remedies while old input disappears.
 func TestSituations(t *testing.T) {
 	tier.In(t, tier.E2E, tier.Soak)
 	parallelUnlessMeasuring(t)
@@ -69,14 +69,29 @@ func TestSituations(t *testing.T) {
 	if *situationWeir == "" && tier.Running == tier.Soak {
 		binary = buildWeir(t)
 	}
-	if !slices.Contains([]string{"", "faults", "edits"}, *situationKind) {
+	if !slices.Contains([]string{"", "faults", "edits", "remedies"}, *situationKind) {
 		t.Fatalf("there is no kind of situation %q", *situationKind)
 	}
-	if *situationKind != "edits" {
+	isSelected := func(kind string) bool { return *situationKind == "" || *situationKind == kind }
+	if isSelected("faults") {
 		runFaultScenarios(t, binary, cmp.Or(*situationCount, tier.Size[uint64](12, 1000)))
 	}
-	if *situationKind != "faults" {
+	if isSelected("edits") {
 		runEditScenarios(t, binary, cmp.Or(*situationCount, tier.Size[uint64](20, 1000)))
+	}
+	if isSelected("remedies") {
+		runRemedyScenarios(t, binary, cmp.Or(*situationCount, tier.Size[uint64](12, 1000)))
+	}
+}
+
+func runRemedyScenarios(t *testing.T, binary string, count uint64) {
+	tier.Need(t, "perl")
+	cluster := startExecCluster(t, binary, fastPathEnv)
+	for seed := *situationSeed; seed < *situationSeed+count; seed++ {
+		t.Run(fmt.Sprint(seed, ",remedies"), func(t *testing.T) {
+			parallelUnlessMeasuring(t)
+			runRemedyScenario(t, seed, binary, cluster)
+		})
 	}
 }
 
