@@ -4,6 +4,7 @@ import (
 	"weir/internal/base/cron"
 	"weir/internal/configkey"
 	"weir/internal/connector"
+	"weir/internal/connector/file/write"
 	"weir/internal/connector/fileseries"
 	"weir/internal/connector/http"
 	"weir/internal/connector/kafka"
@@ -120,5 +121,9 @@ func OpenSink(s *Sink, env connector.SinkEnv) (stream.Sink, error) {
 		return nil, &stream.ConfigError{Err: err}
 	}
 	env.SinkOptions = s.options()
-	return Sinks.open(s, "sink", env)
+	sink, err := Sinks.open(s, "sink", env)
+	if naming, ok := sink.(write.NamingSink); ok && err == nil {
+		return write.GuardNames(naming, SinkTraits(s).RecordName, env)
+	}
+	return sink, err
 }

@@ -1,0 +1,24 @@
+package s3
+
+import (
+	"context"
+	"time"
+
+	"weir/internal/connector/file/write"
+	"weir/stream"
+)
+
+var _ write.NamingSink = (*recordObjectSink)(nil)
+
+// OutputName returns the key of a record's object.
+func (s *recordObjectSink) OutputName(r *stream.Record) (string, error) {
+	prefix, name, err := recordObjectKey(s.nameExpander, r, time.Now())
+	return prefix + name, err
+}
+
+// HasOutput reports whether an object may exist. It returns true if the store does not tell, as for a user who may only
+// write.
+func (s *recordObjectSink) HasOutput(ctx context.Context, key string) bool {
+	metadata, err := s.bucket.GetMetadata(ctx, key)
+	return err != nil || metadata != nil
+}
