@@ -47,7 +47,8 @@ func (b *roleBuilder) openOperator(stateStore store.Store, shard shardhost.Shard
 	}
 	opConfig := operator.Config{
 		Role: b.name, Format: step.StateFormat(r.Step), Kept: shard.Kept, // Kept reports whether the state is durable.
-		HoldAcks: b.plan.LoggedHoldsAcks(raftPipeline.Whole(), b.name), // Ack an input only when its output is acked.
+		CanUseState: step.CanUseState,
+		HoldAcks:    b.plan.LoggedHoldsAcks(raftPipeline.Whole(), b.name), // Ack an input only when its output is acked.
 		HasEdge: func(port string) bool {
 			p, known := shard.State().Pipeline(shard.Pipeline)
 			return known && slices.ContainsFunc(p.Graph.Edges, func(e topology.Edge) bool { return e.From == b.name && e.Port == port })

@@ -187,7 +187,7 @@ func HaveCompatibleState(a, b topology.Role) bool {
 		}
 		formats = append(formats, step.StateFormat(r.Step))
 	}
-	return formats[0] == formats[1]
+	return step.CanUseState(formats[0], formats[1])
 }
 
 // parseClusterSettings parses the settings of clusterRole as those of a role of the same kind as local. It builds a

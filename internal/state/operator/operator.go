@@ -51,15 +51,16 @@ type Windowed interface {
 	WarnOfLoss()
 }
 
-// Config describes the role in which an operator runs. All fields except HoldAcks and UntilAck are required.
+// Config describes the role in which an operator runs. All fields except CanUseState, HoldAcks and UntilAck are required.
 type Config struct {
 	Role string
 	// Format is a fingerprint of the settings that determine the format and meaning of the stored state. New rejects a store
-	// that was written with a different one.
-	Format   string
-	HasEdge  func(port string) bool // reports whether an edge starts at the named output port
-	Kept     func() bool            // reports whether the state is kept durably, so that it survives this node
-	HoldAcks bool                   // ack a record only when its output is acked, because the output may be lost with the store
+	// that was written with a different one, unless CanUseState accepts that.
+	Format      string
+	CanUseState func(format, storedFormat string) bool
+	HasEdge     func(port string) bool // reports whether an edge starts at the named output port
+	Kept        func() bool            // reports whether the state is kept durably, so that it survives this node
+	HoldAcks    bool                   // ack a record only when its output is acked, because the output may be lost with the store
 	// Some headers of a record, such as a job's ID, are valid only until the record is acked. UntilAck is the prefix of their
 	// names. Such headers are removed from the output, unless HoldAcks keeps them valid by delaying the ack.
 	UntilAck string
@@ -69,6 +70,7 @@ type Config struct {
 type instance struct {
 	cfg          Config
 	store        store.Store
+	storedFormat string // returned by Tx.StoredFormat
 	outbox       *outbox
 	failedLines  *failedLineStore // lines that the operator failed on, stored until they have become dead letters
 	droppedLines atomic.Uint64    // lines dropped as duplicates by committed transactions
@@ -108,11 +110,11 @@ func New(st store.Store, op Operator, cfg Config) (stream.SpoolTap, stream.Sink,
 	if err != nil {
 		return nil, nil, err
 	}
-	if hasFormat && string(format) != cfg.Format {
+	if hasFormat && string(format) != cfg.Format && (cfg.CanUseState == nil || !cfg.CanUseState(cfg.Format, string(format))) {
 		return nil, nil, &stream.ConfigError{Err: errFormatMismatch}
 	}
 	inst := &instance{
-		cfg: cfg, store: st, operator: op, needsAdvance: true, pendingLowWater: make(map[uint64]wire.LowWater),
+		cfg: cfg, store: st, storedFormat: string(format), operator: op, needsAdvance: true, pendingLowWater: make(map[uint64]wire.LowWater),
 		advanceRequested: make(chan struct{}, 1), lateRecords: make(chan struct{}, 1), operatorLock: make(chan struct{}, 1),
 	}
 	if inst.outbox, err = openOutbox(st); err != nil {

@@ -45,6 +45,9 @@ type Tx struct {
 	lowWater        []wire.LowWater // returned by LowWaterMarks
 }
 
+// StoredFormat returns the Config.Format with which the state began, or "" if the operator was opened without state.
+func (tx *Tx) StoredFormat() string { return tx.inst.storedFormat }
+
 // Get returns the value of a key.
 func (tx *Tx) Get(key []byte) (value []byte, found bool, err error) { return tx.inst.store.Get(key) }
 

@@ -18,10 +18,12 @@ import (
 	"weir/internal/state/operator"
 )
 
-// The store has three kinds of entries, each of which begins with its own prefix byte.
+// Each kind of entry in the store begins with its own prefix byte.
 const (
 	prefixBucket = 'b' // the time at which the last key of a time bucket expires
 	prefixClock  = 'c' // how far event time has advanced in one partition of the input
+	prefixExpiry = 'e' // which keys have been deleted, and which are next
+	prefixLayout = 'l' // the keyLayout, if the time limit was ever edited
 	prefixSeen   = 'k' // the key of a line that was forwarded
 )
 
@@ -92,7 +94,7 @@ type seenEntry struct {
 //  2. A Bloom filter (prefilter) identifies most new keys.
 //  3. A temporary file (diskCache) has hashes that were evicted from memory.
 //
-// One goroutine uses a Set. It calls Maintain first. After that, each transaction consists either of a call of
+// One goroutine uses a Set. It calls Convert, and then Maintain. After that, each transaction consists either of a call of
 // Maintain, or of calls of Add followed by Flush.
 type Set struct {
 	timeLimit int64 // the time limit in microseconds; 0 if there is none
@@ -111,14 +113,19 @@ type Set struct {
 
 	unflushed []seenEntry // lines forwarded since the last Flush, which are not visible in the store yet
 
+	untimedUntil  int64  // see keyLayout
+	nextKeyToMove []byte // the store key at which Convert continues
+	// mayHaveForgotten is set once a line has passed that is so old that an earlier line's key may have expired.
+	mayHaveForgotten bool
+
 	keyBuf, valueBuf []byte // reused across calls
 }
 
 // NewSet returns a Set with the time limit within, or without a limit if that is 0. If the input is unbounded, keys
-// expire as event time advances. Otherwise they expire only when the input ends.
+// expire as event time advances. Otherwise they expire only when the input ends, and minRetainedLines have followed.
 func NewSet(within time.Duration, unbounded bool) *Set {
-	s := &Set{timeLimit: (within + time.Microsecond - 1).Microseconds(), cacheLimit: maxCachedKeys}
-	s.expiry = expiryTracker{timeLimit: s.timeLimit, unbounded: unbounded}
+	s := &Set{timeLimit: ceilMicroseconds(within), cacheLimit: maxCachedKeys}
+	s.expiry = expiryTracker{timeLimit: s.timeLimit, unbounded: unbounded, deletedUpTo: negInfinity, markTime: negInfinity}
 	s.prefilter.keysExpire = within > 0
 	return s
 }
@@ -145,6 +152,9 @@ func (s *Set) Add(tx Tx, partition uint64, key Key, t int64) (first bool, err er
 		partitionTime := s.expiry.observe(partition, t) // how far the partition's event time had advanced before this line
 		e.bucket, e.seenTimes = floorDiv(t, s.timeLimit), seenTimes{t, s.expiry.expiryTime(t, partitionTime)}
 		duplicate, err = s.hasKeyWithinLimit(tx, &e, h, partitionTime)
+		if !duplicate && (t-s.timeLimit < s.expiry.deletedUpTo || s.expiry.expiryTime(t, t) <= partitionTime) {
+			s.mayHaveForgotten = true
+		}
 	}
 	if duplicate || err != nil {
 		return false, err
@@ -198,7 +208,7 @@ func (s *Set) hasKeyWithinLimit(tx Tx, e *seenEntry, h keyHash, partitionTime in
 			return true, nil
 		}
 	}
-	return false, nil
+	return s.hasUntimedKey(tx, e)
 }
 
 // loadSeenTimes reads the times that are stored for a key in a bucket.
@@ -286,7 +296,7 @@ func (s *Set) Maintain(tx Tx, inputEnded bool) error {
 
 // storeKey returns the store key for bk. It is valid until the next call.
 func (s *Set) storeKey(bk *bucketKey) []byte {
-	s.keyBuf = append(appendBucketPrefix(s.keyBuf[:0], prefixSeen, bk.bucket), bk.key.bytes()...)
+	s.keyBuf = append(appendBucketPrefix(s.keyBuf[:0], prefixSeen, bk.bucket+s.expiry.bucketOffset), bk.key.bytes()...)
 	return s.keyBuf
 }
 

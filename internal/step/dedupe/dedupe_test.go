@@ -154,7 +154,11 @@ func TestExpiredKeysAreFreed(t *testing.T) {
 				lines = append(lines, testLine{1, fmt.Sprint(i), time.Duration(i) * time.Second})
 			}
 			r.add(lines...)
-			r.commit(r.set.Maintain(r, !endless))
+			for range 2 { // With bounded input, the first end sets the mark up to which the second deletes.
+				r.set.expiry.lineCount++
+				r.set.expiry.markLines -= minRetainedLines
+				r.commit(r.set.Maintain(r, !endless))
+			}
 			if n := r.countStoredKeys(); n < 11*60 || n > 15*60 {
 				t.Fatalf("endless %v: %d keys after hour %d, want those of 11 to 15 minutes", endless, n, hour)
 			}

@@ -31,13 +31,16 @@ const (
 	// linesBetweenDeletions limits how often expired keys are deleted, because each range deletion slows down the store's
 	// reads for a while.
 	linesBetweenDeletions = 1024
+	// minRetainedLines is how many lines of bounded input must follow a key before it may expire. A later run may read files
+	// of the same period, and should give the result that one run over all files would give.
+	minRetainedLines = 10_000_000
 )
 
 // partitionClock tracks the event time of one partition. It depends only on the lines of that partition.
 type partitionClock struct {
 	maxMedian int64 // the greatest median of any complete sample
-	// now is the time by which keys expire. For unbounded input it equals maxMedian. For bounded input it catches up with
-	// maxMedian only when the input ends.
+	// now is the time by which keys expire. For unbounded input it equals maxMedian. For bounded input it advances only
+	// when the input ends, and at most to expiryTracker.markTime.
 	now               int64
 	linesAtLastSample int64                 // the value of expiryTracker.lineCount when the last sample was completed
 	sample            []int64               // the times in the current, incomplete sample
@@ -57,6 +60,11 @@ type expiryTracker struct {
 	lineCount           int64                      // lines seen, over all partitions
 	futureCutoff        int64                      // later times are in the future; updated by deleteExpiredIfDue
 	linesAtLastDeletion int64
+	bucketOffset        int64 // see keyLayout.bucketOffset
+	deletedUpTo         int64 // no deleted key had a later event time
+	// markLines and markTime are lineCount and the time of the fastest clock at the end of an earlier run over bounded input.
+	// The clocks advance to markTime once minRetainedLines more lines have arrived.
+	markLines, markTime int64
 }
 
 // expiryTime returns when a key expires. t is the event time of its first line, and now is the time of the partition's
@@ -126,7 +134,7 @@ func (e *expiryTracker) load(tx Tx) error {
 	if err != nil || decodeErr != nil {
 		return cmp.Or(err, decodeErr)
 	}
-	return e.loadSkewFilters(tx)
+	return cmp.Or(e.loadSkewFilters(tx), loadNumbers(tx, prefixExpiry, &e.deletedUpTo, &e.markLines, &e.markTime))
 }
 
 // loadSkewFilters loads the skew filter of each clock. Release 0.4.0 did not store them, so they may be absent.
@@ -155,11 +163,12 @@ func (e *expiryTracker) deleteExpiredIfDue(tx Tx, inputEnded bool) error {
 		}
 	}
 	due := e.unbounded && e.lineCount-e.linesAtLastDeletion >= linesBetweenDeletions || inputEnded && e.lineCount > e.linesAtLastDeletion
-	if !due {
+	if !due || !e.unbounded && e.lineCount-e.markLines < minRetainedLines {
 		return nil
 	}
 	e.linesAtLastDeletion = e.lineCount
 	var clockTimes []int64
+	fastestClock := int64(negInfinity)
 	for partition, c := range e.clocks {
 		if e.lineCount-c.linesAtLastSample > dormantAfterLines {
 			tx.Delete(clockKey(partition))
@@ -168,14 +177,22 @@ func (e *expiryTracker) deleteExpiredIfDue(tx Tx, inputEnded bool) error {
 			continue
 		}
 		c.dirty = c.now != c.maxMedian
-		c.now = c.maxMedian
+		if e.unbounded {
+			c.now = c.maxMedian
+		} else {
+			c.now = max(c.now, min(c.maxMedian, e.markTime))
+		}
+		fastestClock = max(fastestClock, c.maxMedian)
 		clockTimes = append(clockTimes, c.now)
 	}
 	e.save(tx)
 	if len(clockTimes) == 0 {
 		return nil
 	}
-	return e.deleteExpiredBuckets(tx, slices.Min(clockTimes))
+	err := e.deleteExpiredBuckets(tx, slices.Min(clockTimes))
+	e.markLines, e.markTime = e.lineCount, fastestClock
+	tx.Set([]byte{prefixExpiry}, appendVarints(nil, e.deletedUpTo, e.markLines, e.markTime))
+	return err
 }
 
 // deleteExpiredBuckets deletes the buckets whose keys have all expired at time now. Event time is divided into numbered
@@ -186,7 +203,7 @@ func (e *expiryTracker) deleteExpiredBuckets(tx Tx, now int64) error {
 	var from, to int64 // the pending range of buckets to delete
 	deleteRange := func() {
 		if from < to {
-			tx.DeleteRange(appendBucketPrefix(nil, prefixSeen, from), appendBucketPrefix(nil, prefixSeen, to))
+			tx.DeleteRange(appendBucketPrefix(nil, prefixSeen, from+e.bucketOffset), appendBucketPrefix(nil, prefixSeen, to+e.bucketOffset))
 			tx.DeleteRange(appendBucketPrefix(nil, prefixBucket, from), appendBucketPrefix(nil, prefixBucket, to))
 		}
 		from = to
@@ -196,7 +213,8 @@ func (e *expiryTracker) deleteExpiredBuckets(tx Tx, now int64) error {
 	// cannot have expired, so the scan stops there.
 	firstUnexpired := floorDiv(max(now, negInfinity/2)-e.expiryTime(0, 0), e.timeLimit) + 1
 	return tx.Scan([]byte{prefixBucket}, appendBucketPrefix(nil, prefixBucket, firstUnexpired), func(key, value []byte) bool {
-		if expires, _ := binary.Varint(value); expires > now || len(key) != bucketPrefixBytes {
+		expires, _ := binary.Varint(value)
+		if expires > now || len(key) != bucketPrefixBytes {
 			deleteRange()
 			return true
 		}
@@ -205,6 +223,7 @@ func (e *expiryTracker) deleteExpiredBuckets(tx Tx, now int64) error {
 			from = bucket
 		}
 		to = bucket + 1
+		e.deletedUpTo = max(e.deletedUpTo, min(to*e.timeLimit, expires-e.expiryTime(0, 0)))
 		return true
 	})
 }

@@ -1,8 +1,11 @@
 package dedupe
 
 import (
+	"cmp"
 	"context"
+	"encoding/json"
 	"fmt"
+	"log/slog"
 	"strings"
 	"time"
 
@@ -42,8 +45,8 @@ var Kind = kind.Kind[Settings, lineKey]{
 		}
 		return []string{s.Key, s.Time}
 	},
-	// A pipeline can resume with its stored keys only if the settings that produced them are unchanged. Lasting selects
-	// those settings, by clearing the ones that the user may edit between runs.
+	// Lasting selects the settings that are stored with the keys. Key must not change. After an edit of Within, the step
+	// converts its keys.
 	Lasting: func(s Settings) Settings {
 		s.Time = "" // Stored times stay comparable if the filter that extracts them changes.
 		return s
@@ -57,14 +60,23 @@ var Kind = kind.Kind[Settings, lineKey]{
 		set.diskCache = diskHashCache{dir: env.SpillDir, onError: func(err error) {
 			env.Log.Warn("dedupe cannot write its temporary file, so repeats of old keys take longer", "err", err)
 		}}
-		return &dedupeStep{set: set, hasTimeLimit: s.Time != "", keyIsEntireLine: strings.TrimSpace(s.Key) == "."}
+		return &dedupeStep{set: set, settings: s, log: env.Log, hasTimeLimit: s.Time != "", keyIsEntireLine: strings.TrimSpace(s.Key) == "."}
 	},
+}
+
+// ParseStateFormat returns the settings in a result of step.StateFormat, or nil if that does not describe a dedupe.
+func ParseStateFormat(format string) *Settings {
+	var step struct{ Dedupe *Settings }
+	if json.Unmarshal([]byte(format), &step) != nil {
+		return nil
+	}
+	return step.Dedupe
 }
 
 func settingsKeys(s *Settings) configkey.Set {
 	return configkey.Set{
 		"key": kind.Filter.Bind(&s.Key, configkey.InvalidatesState, "The jq filter that gives a line's key, as in .id."),
-		"within": kind.SpanType(time.Millisecond).Bind(&s.Within, configkey.InvalidatesState,
+		"within": kind.SpanType(time.Millisecond).Bind(&s.Within, configkey.ChangesResults,
 			"How close in time a duplicate is to the first line, as in 1h (default: the whole input)."),
 		"time": kind.Filter.Bind(&s.Time, configkey.ChangesResults, "The jq filter that gives a line's time, in RFC 3339 or seconds since 1970."),
 	}
@@ -94,6 +106,10 @@ func readSettings(d *configkey.Decoder, n configkey.Node, key string) (*Settings
 // batch.
 type dedupeStep struct {
 	set             *Set
+	settings        *Settings
+	log             *slog.Logger
+	converted       bool // the stored keys fit settings.Within
+	warnedOfExpiry  bool
 	hasTimeLimit    bool
 	keyIsEntireLine bool // the key filter is ".", so an empty key does not indicate a missing field
 }
@@ -150,6 +166,11 @@ func (s *dedupeStep) ApplyLine(tx *operator.Tx, line *kind.Line, lk lineKey) err
 	}
 	// line.Origin identifies the partition that the line came from. The set expires keys by the event time of each partition.
 	isNew, err := s.set.Add(tx, line.Origin, lk.key, lk.time)
+	if s.set.mayHaveForgotten && !s.warnedOfExpiry {
+		s.warnedOfExpiry = true
+		s.log.Warn("dedupe passes a line that may be a repeat, since the keys of its time have expired",
+			"line_time", time.UnixMicro(lk.time).UTC(), "remedy", "raise within, so that keys are kept longer")
+	}
 	if isNew {
 		line.Pass("")
 	} else {
@@ -160,8 +181,15 @@ func (s *dedupeStep) ApplyLine(tx *operator.Tx, line *kind.Line, lk lineKey) err
 
 func (s *dedupeStep) Flush(tx *operator.Tx) error { return s.set.Flush(tx) }
 
-// Advance runs between batches. It lets the set delete expired keys and continue to build its Bloom filter. The result,
-// false, means that Advance need not be called again immediately.
+// Advance runs between batches. It lets the set delete expired keys and continue to build its Bloom filter. Before the
+// first batch, it converts the stored keys, and returns true until that is done.
 func (s *dedupeStep) Advance(_ context.Context, tx *operator.Tx) (bool, error) {
+	if !s.converted {
+		first := cmp.Or(ParseStateFormat(tx.StoredFormat()), s.settings)
+		if more, err := s.set.Convert(tx, first.Within); more || err != nil {
+			return more, err
+		}
+		s.converted = true
+	}
 	return false, s.set.Maintain(tx, tx.InputEnded())
 }
