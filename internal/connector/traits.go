@@ -15,7 +15,7 @@ type TapTraits struct {
 	Endless    bool // The tap is unbounded: it never ends by itself.
 	Suspends   bool // The tap stops at the current end of an unbounded input. Unfinished work waits for the next run.
 	Resumes    bool // The tap can continue from a stored position, so a crash loses nothing.
-	Rereadable bool // A run can read the input again from its start, and can tell whether it changed.
+	Rereadable bool // A run can read the input again from its start, and a second run adds only new lines or detects the change.
 	StableIDs  bool // A reread record has the same ID, so sinks can drop the duplicate.
 	Ordered    bool // All records have a total order, rather than an order per partition.
 	SkipsOld   bool // Without a stored position, the tap starts at the current end of its input.

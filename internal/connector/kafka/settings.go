@@ -106,7 +106,7 @@ var TapKind = connector.Tap[*TapSettings]{
 		return connector.TapTraits{
 			// The tap is unbounded (Endless) without `until: end`. It resumes from checkpoints, and a reread record keeps its ID.
 			// With a "group" it also commits its offsets to Kafka, and with `from: latest` it skips the existing records.
-			Endless: !s.UntilEnd, Resumes: true, StableIDs: true, Commits: s.Group != "", SkipsOld: s.Latest,
+			Endless: !s.UntilEnd, Resumes: true, Rereadable: s.UntilEnd, StableIDs: true, Commits: s.Group != "", SkipsOld: s.Latest,
 			// Remote says that all nodes see the same input. Origin says that the tap can add headers with the topic and offset
 			// of each record. WholeFiles says that it can emit each message's value as a record of the kind "file", unsplit.
 			Remote: true, Headers: true, Origin: true, WholeFiles: true,
@@ -127,6 +127,10 @@ var TapKind = connector.Tap[*TapSettings]{
 			AnyRecords: env.AnyRecords, Documents: env.Documents, Tombstones: env.Tombstones, Meta: env.Meta,
 			Blocks: framing.Block, Files: framing.Files, Origin: framing.Origin != nil,
 			SkipBlank: framing.SkipBlank && !framing.Files, RecordMax: framing.RecordMax,
+		}
+		if env.Counted.Keeper != "" && env.DataDir == "" && !env.VolatileAcks {
+			env.Log.Warn("the group's offsets outlive this run, but without a data directory the state of a role downstream does not",
+				"group", s.Group, "role", env.Counted.Keeper, "remedy", "use --data-dir")
 		}
 		if len(s.Topics) > 0 {
 			return newMultiTopicTap(cfg)

@@ -46,9 +46,8 @@ func (s *TapSettings) configKeys() configkey.Set {
 
 // TapKind defines the postgres tap, which reads a table or a query.
 //
-// The tap cannot tell whether rows have changed since it read them, so it lacks the trait Rereadable, which would let a
-// run read the input again from its start. After a crash, a table's rows still get the same record IDs as before, because
-// the tap replays them from a journal in the node's data directory.
+// After a crash, a table's rows get the same record IDs as before, even if they have changed, because the tap replays them
+// from a journal in the node's data directory.
 var TapKind = connector.Tap[*TapSettings]{
 	Name: "postgres",
 	Doc:  "Reads rows of Postgres as JSON objects.",
@@ -58,6 +57,7 @@ var TapKind = connector.Tap[*TapSettings]{
 		// The tap is unbounded if it polls, and it can resume from a stored position. Remote says that its input is on a server
 		// that all nodes can reach.
 		t := connector.TapTraits{Endless: s.Poll > 0, Resumes: true, StableIDs: true, Ordered: true, Remote: true}
+		t.Rereadable = s.Query == "" && s.Poll == 0 // checkRowCount notices a row that would come twice.
 		if s.Query != "" {
 			// The first run uses up a query, so a second run would read nothing. Spent is the message that tells the user so.
 			t.Spent = "reads its query only once: make a view of it, and read that by table and cursor"
@@ -68,6 +68,9 @@ var TapKind = connector.Tap[*TapSettings]{
 		cfg := Config{
 			URL: string(s.URL), Table: s.Table, Cursor: s.Cursor, Poll: s.Poll, Query: s.Query,
 			Block: env.Text.Block, BlockBytes: env.Text.BlockBytes, RecordMax: env.Text.RecordMax, Dir: env.DataDir, Log: env.Log,
+		}
+		if env.Counted.ForEver {
+			cfg.TotalRole = strings.TrimSuffix(env.Counted.By, "-total") // the name of an aggregate as the user wrote it
 		}
 		if env.DataDir != "" {
 			cfg.JournalDir = filepath.Join(env.DataDir, "postgres", env.Pipeline, env.Role)

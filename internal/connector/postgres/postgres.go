@@ -34,6 +34,8 @@ type Config struct {
 	Cursor []string      // the columns by which Table is ordered, and whose values tell how far it was read; nil means its primary key
 	Poll   time.Duration // interval between checks for new rows of Table; 0 means read it once
 	Query  string
+	// TotalRole names a downstream role that adds each run's rows to those of earlier runs, or is "". See checkRowCount.
+	TotalRole string
 
 	Block      bool   // each record is a block of several rows, instead of a single row
 	BlockBytes int    // target size of a block; 0 means that blocks grow as more input is read

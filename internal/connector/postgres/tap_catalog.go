@@ -21,8 +21,9 @@ type tableInfo struct {
 	// sortKey is the cursor, followed by the other columns of a unique key if the table has one.
 	sortKey []tableColumn
 	// isBaseTable is false for views and similar relations, whose rows have no xmin system column.
-	isBaseTable bool
-	keyIsUnique bool // no two rows have the same sortKey
+	isBaseTable        bool
+	keyIsUnique        bool // no two rows have the same sortKey
+	cursorIsPrimaryKey bool // all columns of the cursor belong to the primary key
 	// mayGetLateTies is true if a new row can tie with one that was already read, in the first column of the sort key, as two
 	// rows can have the same timestamp. Such a late tie may sort at or before the tap's position, where paging by key would
 	// miss it. The tap therefore finds it by its xmin, the ID of the inserting transaction.
@@ -167,6 +168,8 @@ func (info *tableInfo) chooseSortKey(cursor []string, columns []tableColumn, ind
 	if len(cursor) == 0 && (len(indexes) == 0 || !indexes[0].primary) {
 		return configErrorf("it has no primary key: name the columns to read it by with cursor, or read it once with query")
 	}
+	info.cursorIsPrimaryKey = len(indexes) > 0 && indexes[0].primary &&
+		!slices.ContainsFunc(info.sortKey, func(col tableColumn) bool { return !slices.Contains(indexes[0].attnums, col.attnum) })
 	var tieBreakers []tableColumn
 	for _, idx := range indexes {
 		if extra, ok := idx.tieBreakingColumns(info.sortKey, columns); ok && (!info.keyIsUnique || len(extra) == 0) {

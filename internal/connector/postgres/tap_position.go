@@ -48,6 +48,10 @@ type tablePosition struct {
 	identityHash int64 // hash of the table's OID and the sort key's collations, to detect that either has changed
 	journalID    int64 // ID of the on-disk journal from which the next records are resent after a crash; 0 if there is none
 	nextRecord   int64 // number of the next record; the numbering restarts with each journal
+
+	// rowCount is the number of rows up to the latest bound when its round began. It is 0, and not stored, unless the tap
+	// has a Config.TotalRole.
+	rowCount int64
 }
 
 // tablePositionTag is the first byte of an encoded tablePosition.
@@ -66,6 +70,9 @@ func (p tablePosition) appendTo(b []byte) []byte {
 	for _, n := range [...]int64{p.identityHash, p.journalID, p.nextRecord} {
 		b = binary.AppendUvarint(b, uint64(n))
 	}
+	if p.rowCount > 0 {
+		b = binary.AppendUvarint(b, uint64(p.rowCount))
+	}
 	return b
 }
 
@@ -81,6 +88,9 @@ func parseTablePosition(b []byte) (p tablePosition) {
 		p.identityHash = int64(r.Uvarint())
 		p.journalID = int64(r.Uvarint())
 		p.nextRecord = int64(r.Uvarint())
+	}
+	if len(r.Rest) > 0 {
+		p.rowCount = int64(r.Uvarint())
 	}
 	if r.Short { // the input was truncated or malformed
 		return tablePosition{}

@@ -83,8 +83,7 @@ func (r *tableReader) startRound(ctx context.Context) error {
 			return err
 		}
 		if bound.key == "" || len(openTxs) == 0 {
-			r.pos.upper = bound
-			return nil
+			return r.beginRound(ctx, bound)
 		}
 		if waited := time.Since(r.roundStartedAt); waited > r.waitReportDelay {
 			r.setOpenTxWaitReason(fmt.Sprintf("%s: new rows have waited %v for %s to end, since it may still commit earlier rows",

@@ -112,6 +112,9 @@ func (t tableTap) Unread(ctx context.Context, _ string, history []byte) (bool, e
 		if _, err = ts.checkTable(ctx, &pos); err == nil {
 			nextUpper, err = ts.nextBound(ctx, pos)
 		}
+		if err == nil && nextUpper.key == "" && t.TotalRole != "" {
+			_, err = ts.checkRowCount(ctx, pos, nextUpper)
+		}
 		return err
 	})
 	if err == nil && nextUpper.key == "" {
