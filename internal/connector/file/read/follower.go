@@ -91,6 +91,8 @@ type follower struct {
 	// resumeOffset is set when the follower gives up a file that was deleted or shortened. If the next file at path turns
 	// out to be that same file, reading continues at this offset instead of at 0.
 	resumeOffset int64
+	// copiedInode is the inode of the file that was being read, if the follower has continued in a copy of it. Otherwise 0.
+	copiedInode uint64
 
 	needsSearch     bool  // the file of pos has to be found again
 	resetIfMissing  bool  // if the search finds no file, reset instead of moving on; only for the first search
@@ -411,6 +413,9 @@ func (fl *follower) searchAndResume() error {
 		// still at the path, then all rotated files are older, and their checksums can replace the time.
 		if !logrotate.OlderFilesSummary(fl.pos.ageCutoff).HasChecksums() && pathNamesFile(fl.path, in.info) {
 			fl.pos.ageCutoff = int64(fl.dirCache.CurrentOlderFiles(fl.path))
+		}
+		if inodeOf(in.info) != fl.pos.inode && !pathNamesFile(fl.path, in.info) {
+			fl.copiedInode = fl.pos.inode
 		}
 		fl.switchToFile(in)
 		if fl.rewindWhenFound {

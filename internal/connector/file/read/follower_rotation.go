@@ -128,6 +128,12 @@ func (fl *follower) startNextFile() error {
 	// the checksum of the text just before the position.
 	isPreviousFile := !next.isRotated && fl.resumeOffset > 0 && next.size >= fl.resumeOffset &&
 		(fl.resumeOffset < fl.pos.offset || next.isReplacement && next.checksumAt(fl.resumeOffset) == fl.pos.trailingSum)
+	if fl.continuesBackup(next) {
+		isPreviousFile, fl.resumeOffset = true, fl.pos.offset
+	}
+	if !next.isRotated {
+		fl.copiedInode = 0
+	}
 	fl.pos.offset, fl.pos.trailingSum = 0, trailingChecksum{}
 	// Clear the state that describes the previous file. atPassEnd says that a run that did not follow the log stopped at the
 	// end of that file, and head is the checksum of the file's start.

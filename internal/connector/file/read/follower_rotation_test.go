@@ -54,6 +54,10 @@ func TestFollowIdentifiesFilesByContent(t *testing.T) {
 		{"written long after its rotation", "write a.log a1/;" + up + "rename a.log a.log.1;write a.log;settle;append a.log.1 x/;append a.log a2/", "a1 a2", ""},
 		{"synced with its rotation", "write a.log a1/;" + up + "write a.log.1 a1/a2/;" + fmt.Sprintf(replace, "a3/"), "a1 a2 a3", ""},
 		{"copied and edited", "write a.log a1/a2/;" + up + "copy a.log a.log.20260101;" + fmt.Sprintf(replace, "a0/a2/"), "a1 a2 a0 a2", again},
+		{"copied and edited while down", "write a.log a1/a2/a3/;" + up + "crash;copy a.log a.log.20260101;write .tmp a0/a2/a3/;rename .tmp a.log;start",
+			"a1 a2 a3 a0 a2 a3", again},
+		{"copied and edited in place", "write a.log a1/a2/a3/;" + up + "crash;copy a.log a.log.20260101;write a.log a0/a2/a3/;start", "a1 a2 a3 a0 a2 a3", again},
+		{"copied and extended while down", "write a.log a1/;" + up + "crash;copy a.log a.log.20260101;write .tmp a1/a2/;rename .tmp a.log;start", "a1 a2", ""},
 		{"quiet days begin alike", "write a.log.1 a0/;write a.log a0/;" + up + "crash;rename a.log.1 a.log.4;copy a.log a.log.3;write a.log.2 a0/a1/;" +
 			"write a.log.1 a0/;write a.log a2/;start", "a0 a0 a1 a0 a2", ""},
 		{"counters before the extension", "write a.log a1/;" + up + "crash;append a.log a2/;rename a.log a-1.log;pack a-1.log;write a.log a3/;start", "a1 a2 a3", ""},
