@@ -136,6 +136,7 @@ func (r *EventReader) collectEvents(maxEvents int) (complete bool, defective Joi
 			prefix = append(prefix, '\n')
 		}
 		body, result := r.joiner.Next(prefix, text, r.consumedAhead, r.inputState())
+		r.warnOfCRLineEnds(text, result)
 		switch {
 		case r.textBytes > 0 && (result.Flaw != 0 || result.Size > 0 && len(body) > r.rule.RecordMax):
 			return true, JoinResult{} // This event starts the next record.

@@ -35,8 +35,12 @@ func CanStartAtAnyLine(c Config) bool {
 
 // WithJSONConversion returns a FileDecoder that converts f to JSON Lines and adds any Hive partition columns. A
 // FileDecoder reads a file through two optional stages: decompression, and then a converter. base is the FileDecoder
-// that decompresses f, or nil if f is not compressed. If f needs no conversion, base is returned unchanged.
+// that decompresses f, or nil if f is not compressed. If f needs no conversion, base is returned unchanged. A log that
+// becomes events is not JSON yet, and only gets its line ends converted.
 func WithJSONConversion(f InputFile, base *FileDecoder, c Config) *FileDecoder {
+	if c.Events != nil && !IsUTF16(c) {
+		base = withCRConversion(f, base)
+	}
 	return withHiveColumns(f, withDocumentSplitting(f, base, c), c)
 }
 

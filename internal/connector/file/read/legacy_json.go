@@ -22,7 +22,7 @@ func withoutJSONSplitting(cfg text.Config) text.Config {
 // splitsJSONImplicitly reports whether decoder, which may be nil, converts JSON documents to lines although the tap does
 // not have the key `json` in the pipeline file.
 func splitsJSONImplicitly(cfg text.Config, decoder *text.FileDecoder) bool {
-	return cfg.JSON && cfg.JSONPath == "" && decoder != nil && decoder.Converter() != nil
+	return cfg.JSON && cfg.Events == nil && cfg.JSONPath == "" && decoder != nil && decoder.Converter() != nil
 }
 
 // seekWithLegacyJSONFallback advances an open file to the stored position pos, and verifies the position's checksum.

@@ -32,6 +32,8 @@ func TestWarningsOfText(t *testing.T) {
 		{text.Config{Events: criTraceEvents}, "1 stdout F  a\n2 stdout F  b\n", "start matches no line"},
 		{indented, "a\n  at b\nc\n", "continue matches no line"},
 		{indented, "a\nb\nc\n", ""},
+		{dated, "2026 a\n2026 b\r at c\r2026 d\n", "CR alone"},
+		{dated, "2026 a 10%\r20%\r\n2026 b\r\n", ""},
 		{dated, `C:\new\x` + "\n", ""},
 		{indented, "\ta\n\tb\n", "continue matches every line"},
 		{indented, "a\n b\nc\n\td\n", ""},
