@@ -29,6 +29,7 @@ func TestOmitColumns(t *testing.T) {
 	for _, c := range [][3]string{
 		{"app=a%2Fb/month=03/f", `{"app":"a/b", "id":1, "month":3,"env":"prod"}`, `{"id":1}`},
 		{"app=" + nullDirValue + "/month=03/f", `{"id":1,"app":null,"o":{"app":1}}`, `{"id":1,"o":{"app":1}}`},
+		{"app=" + nullDirValue + "/month=03/f", `{"app":""}`, `{}`},
 		{"app=/month=03/f", `{"app":""}`, `{}`},
 		{"app=a/month=03/f", `{"app":"a","month":"March"}`, ""},
 		{"app=a-0123/month=03/f", `{"app":"a name that was cut"}`, ""},

@@ -84,13 +84,17 @@ func (l Layout) OmitColumns(name, line []byte) ([]byte, error) {
 }
 
 // pathHasValue reports whether value can be recovered from the directory for key in a file name. It also returns
-// true for null, since there is then no value to lose.
+// true for null, since there is then no value to lose, and for an empty string in the directory of null, where Hive and
+// Spark put it too.
 func (l Layout) pathHasValue(name []byte, key string, value []byte) bool {
 	text := string(fieldpath.AppendCanonicalKey(nil, value)) // Unquote a string, and normalize a number: 1.0 becomes 1.
 	if len(value) > maxExactNumberLength && fieldpath.NumberLength(value) > 0 {
 		text = string(value)
 	}
 	for k, v := range partitionDirs(l.prefix + string(name)) {
+		if k == key && text == "" && v == nullDirValue {
+			return true
+		}
 		if k == key && (v == text || v == "0"+text && slices.Contains(zeroPaddedKeys, key)) { // For parts of a date, a leading zero is allowed: month=03 matches 3.
 			return true
 		}

@@ -196,9 +196,12 @@ func (n *NameExpander) Name(line []byte, now time.Time) (_ []byte, err error) {
 		n.valueBuf = fieldpath.AppendCanonicalKey(n.valueBuf[:0], found)
 		if len(n.valueBuf) > 0 {
 			name = n.appendValue(name, n.valueBuf)
-			// The field is missing, null or empty. If it is present and follows "=", append nothing, because query engines read a
-			// directory such as "app=" as an empty string. In all other cases, append missingValueName.
-		} else if found == nil || !bytes.HasSuffix(name, []byte("=")) {
+			continue
+		}
+		// An empty string after "=" stays empty, as in app=.csv, except at the end of a directory's name: Spark reads nothing of
+		// a lake that has a directory such as app=.
+		endsDirectory := i+1 < len(n.parts) && strings.HasPrefix(n.parts[i+1].text, "/")
+		if found == nil || endsDirectory || !bytes.HasSuffix(name, []byte("=")) {
 			name = append(name, missingValueName...)
 		}
 	}

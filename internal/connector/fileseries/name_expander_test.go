@@ -18,7 +18,7 @@ func TestNameExpanderEscapesFieldValues(t *testing.T) {
 		`"../é"`: "%2E.%2Fé/k=%2E.%2Fé",
 		`"{n}%"`: "%7Bn%7D%25/k=%7Bn%7D%25",
 		`1.0`:    "1/k=1",
-		`""`:     missingValueName + "/k=",
+		`""`:     missingValueName + "/k=" + missingValueName,
 		`null`:   missingValueName + "/k=" + missingValueName,
 	} {
 		got, err := n.Name([]byte(`{"a":{"b":`+value+"}}\r"), now)

@@ -78,6 +78,7 @@ func OpenPartitioned(cfg PartitionedConfig) (stream.Sink, error) {
 	if err := s.acquireLock(); err != nil {
 		return nil, err
 	}
+	s.warnOfEmptyValueDirs()
 	return s, nil
 }
 

@@ -5,6 +5,8 @@ package write
 // pipeline file, it omits those columns from the files themselves.
 
 import (
+	"io/fs"
+	"os"
 	"slices"
 	"strings"
 	"time"
@@ -50,6 +52,19 @@ func (s *partitionedSink) findDuplicatedColumn() string {
 		return ""
 	}
 	return s.hiveLayout.Keys[i]
+}
+
+// warnOfEmptyValueDirs warns of a directory such as app=, which releases up to 0.5.0 made for an empty string.
+func (s *partitionedFileSink) warnOfEmptyValueDirs() {
+	parts := strings.SplitAfter(s.series.Shown(), "=*/")
+	for i := 1; i < len(parts); i++ {
+		pattern := strings.TrimSuffix(strings.Join(parts[:i], ""), "*/")
+		if found, _ := fs.Glob(os.DirFS(s.pathOf(".")), pattern); len(found) > 0 { // An invalid pattern matches nothing.
+			s.cfg.Log.Warn("Spark cannot read a lake that has a directory with an empty value", "role", s.cfg.Role, "directory", s.pathOf(found[0]),
+				"remedy", "move its files, under unused names, to "+s.pathOf(found[0])+"__HIVE_DEFAULT_PARTITION__, and remove it")
+			return
+		}
+	}
 }
 
 // HiveKeys returns the keys of the key=value directories in a sink's name template. dir is the directory of the
