@@ -232,6 +232,9 @@ func (sh *shipManager) acquireWorkDir(ctx context.Context, key workDirKey) (dir 
 	if err = wait.Acquire(ctx, d.fetchLock); err == nil {
 		if d.path == "" {
 			d.path, d.unpin, err = sh.store.Fetch(ctx, key.bundle)
+			if err == nil {
+				d.unpin = sh.watchWorkDir(key.pipeline, d.path, d.unpin)
+			}
 		}
 		dir = d.path
 		<-d.fetchLock

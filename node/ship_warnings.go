@@ -27,6 +27,8 @@ const (
 
 // warningStore holds the warning buffers of one node. The zero value is ready to use, and is safe for concurrent use.
 type warningStore struct {
+	leftoverChecks sync.Map // the set of the *leftoverCheck of each working copy
+
 	mu      sync.Mutex
 	buffers map[string]*warningBuffer // keyed by pipeline name
 }
@@ -93,13 +95,18 @@ func (w *warningStore) loggerFor(n *Node, p topology.Pipeline) *slog.Logger {
 	return slog.New(slog.NewMultiHandler(n.log.Handler(), warningHandler{buffer: w.buffers[p.Name]}))
 }
 
+// bufferOf returns the buffer of a pipeline, or nil if it has none.
+func (w *warningStore) bufferOf(pipeline string) *warningBuffer {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	return w.buffers[pipeline]
+}
+
 // rpcHandler returns the handler for the requests of LogWarnings. self is this node's ID.
 func (w *warningStore) rpcHandler(self topology.NodeID) peers.Answer {
 	// peers.Once builds an RPC handler that sends a single response, as opposed to a stream of them.
 	return peers.Once(func(_ context.Context, req warningsRequest) (warningsResponse, error) {
-		w.mu.Lock()
-		b := w.buffers[req.Pipeline]
-		w.mu.Unlock()
+		b := w.bufferOf(req.Pipeline)
 		if b == nil {
 			return warningsResponse{}, nil
 		}

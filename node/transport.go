@@ -81,6 +81,7 @@ func (n *Node) registerHandlers() {
 	handlers[lastBootCall] = peers.Once(n.handleLastBoot)
 	handlers[tapProgressCall] = peers.Once(n.runner.AnswerFlow)
 	handlers["ship/variables"] = peers.Once(n.shipping.handleVariables)
+	handlers["ship/leftovers"] = peers.Once(n.shipping.handleLeftovers)
 	handlers["ship/warnings"] = n.shipping.warnings.rpcHandler(n.self.ID)
 	handlers["ship/keep"] = peers.Once(n.shipping.handlePinRequest)
 	n.mux.Handle(mux.KindShip, func(ctx context.Context, _ mux.Peer, c net.Conn) { n.shipping.store.Handle(ctx, c) })

@@ -275,6 +275,7 @@ func (r *clusterRun) hostsErr() error {
 func (r *clusterRun) monitor(ctx, nodeCtx context.Context) error {
 	defer r.reportUnhealthyNodes(nodeCtx)
 	defer r.logWarnings(nodeCtx, true) // true marks the final call
+	defer r.checkWorkDirs(nodeCtx)
 	var haltWG sync.WaitGroup
 	defer haltWG.Wait()
 	haltCtx, stop := context.WithCancel(nodeCtx)
@@ -348,6 +349,17 @@ func (r *clusterRun) checkStatus(ctx, nodeCtx context.Context, st api.Status) er
 		return cmp.Or(r.stopCause, err)
 	}
 	return nil
+}
+
+// checkWorkDirs has the live nodes warn of the files that the run's programs have left in their working directories.
+func (r *clusterRun) checkWorkDirs(ctx context.Context) {
+	var ids []topology.NodeID
+	for _, n := range EligibleNodes(topology.Role{}, r.lastStatus) {
+		if n.State == "alive" {
+			ids = append(ids, topology.NodeID(n.ID))
+		}
+	}
+	r.node.CheckWorkDirs(ctx, r.pipeline.Name, ids)
 }
 
 // logWarnings fetches and logs the warnings that the nodes have newly recorded for this run, such as the stderr of its
