@@ -143,6 +143,13 @@ var generalJobs = []benchJob{{
 		{"parallel --pipe", "parallel", "parallel --will-cite --pipe -q " + jqCommand + " <in.jsonl >out", 1},
 	},
 }, {
+	name:  "a command for each of 2,000 lines",
+	setup: "seq 2000 >arguments",
+	tools: []tool{
+		{"weir pipe --arg", "weir", "weir pipe --arg '/bin/echo {}' <arguments >out", 0},
+		{"parallel", "parallel", "parallel --will-cite -k /bin/echo {} <arguments >out", 0.5},
+	},
+}, {
 	name: "grep and tr",
 	tools: []tool{
 		{"weir pipe", "weir", `weir pipe 'grep -v :200,' 'tr a-z A-Z' <in.jsonl >out`, 0},

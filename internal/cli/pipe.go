@@ -70,10 +70,14 @@ run, and numbers the commands for --whole and --each.
 
 If a command fails, pipe reports its exit code and exits 1. A grep without a match is not a failure, except with -q.
 
+The command after --arg runs once for each line, with the line in place of {}, or else as its last argument. The line
+needs no quoting. If the command fails on a line, pipe reports that line, goes on with the others, and exits 1.
+
 With --join, the parallel commands run on the nodes of a cluster, with -j processes on each. The files that they name
 by relative paths are sent along. Commands that run once stay on this machine.`,
 		Example: `  weir pipe 'grep -v ^#' 'tr a-z A-Z' <hosts
-  weir pipe 'jq -r .user | sort | uniq -c' <events.jsonl`,
+  weir pipe 'jq -r .user | sort | uniq -c' <events.jsonl
+  find . -name '*.log' | weir pipe --arg 'gzip {}'`,
 		Args: func(_ *cobra.Command, args []string) error {
 			if len(args) == 0 {
 				return errors.New("pipe takes at least one command")
@@ -90,6 +94,13 @@ by relative paths are sent along. Commands that run once stay on this machine.`,
 	flags.BoolVar(&cfg.Unordered, "unordered", false, "allow blocks of lines to be reordered, except upstream of a command that runs once")
 	flags.IntSliceVar(&cfg.Whole, "whole", nil, "run command `N` once, over the whole stream; may be given several times")
 	flags.IntSliceVar(&cfg.Each, "each", nil, "run command `N` in parallel, on blocks of lines; may be given several times")
+	flags.BoolFunc("arg", "run the next command once for each line, with the line in place of {}", func(value string) error {
+		if value != "true" {
+			return errors.New("write the command after a space, as in --arg 'gzip {}'")
+		}
+		cfg.Arg = append(cfg.Arg, flags.NArg()+1) // NArg counts the commands before this flag.
+		return nil
+	})
 	flags.BoolVar(&cfg.Explain, "explain", false, "show how each command would run, and run nothing")
 	flags.Var(&cfg.RecordMax, "record-max", "the longest line; after a longer one, a command runs as a single process")
 	flags.Var(&cfg.Memory, "memory", "the most memory for records in flight")
@@ -98,6 +109,9 @@ by relative paths are sent along. Commands that run once stay on this machine.`,
 	addLogFlags(cmd, &cfg.LogLevel)
 	cmd.RunE = wrapRunE(func(cmd *cobra.Command, args []string) error {
 		cfg.Commands = args
+		for i := range cfg.Arg {
+			cfg.Arg[i] = min(cfg.Arg[i], len(args)) // After the last command, the flag applies to that one.
+		}
 		if cfg.Procs < 1 || cfg.Procs > maxProcs {
 			return exitcode.Errorf(exitcode.Usage, "-j %d: choose 1 to %d", cfg.Procs, maxProcs)
 		}
@@ -172,7 +186,7 @@ func explainPipe(w io.Writer, cfg pipeConfig, parts []pipe.Part) error {
 			reason := cmp.Or(stage.Why, "it treats each line alone") // stage.Why is the reason for the stage's mode, and may be empty
 			// Scope says how much input the command needs to see. If weir does not know, suggest --whole, unless the user has already
 			// chosen with --each to run the command in parallel.
-			if stage.Scope == shellcmd.Unknown && !slices.Contains(cfg.Each, stage.Number) {
+			if stage.Scope == shellcmd.Unknown && stage.LineScript == "" && !slices.Contains(cfg.Each, stage.Number) {
 				reason = fmt.Sprintf("%s; give --whole %d if it needs all lines", cmp.Or(stage.Why, "weir does not know it"), stage.Number)
 			}
 			fmt.Fprintf(table, "%d\t%s\t%s\t# %s\n", stage.Number, mode,

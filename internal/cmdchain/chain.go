@@ -11,6 +11,7 @@ import (
 	"fmt"
 	"os"
 	"slices"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"syscall"
@@ -129,6 +130,24 @@ func ignoreSilentExit1(step Step) Step {
 	}}
 }
 
+// withoutRetries wraps the step of a command that runs on a single line, so that any exit code fails just that line, at
+// the first attempt. The run stops only if the shell does not find the command's own program, which no line can cause.
+func withoutRetries(step Step) Step {
+	return Step{pipeMode: step.pipeMode, Run: func(ctx context.Context, in, out *os.File) error {
+		err := step.Run(ctx, in, out)
+		if e, ok := errors.AsType[*worker.ExitError](err); ok {
+			if e.Code == exitNotFound && (strings.Contains(e.Last, e.Name+": not found") || strings.Contains(e.Last, e.Name+": command not found")) {
+				return err
+			}
+			err = &CommandError{Code: e.Code, Reason: e.Error()}
+		}
+		if cmdErr, ok := errors.AsType[*CommandError](err); ok {
+			cmdErr.final = true
+		}
+		return err
+	}}
+}
+
 // CopyStep returns a step that copies its input to its output. Commands run in their own process groups, where they
 // cannot read from a terminal, so a chain that reads a terminal must start with this step.
 func CopyStep() Step {
@@ -144,6 +163,7 @@ const (
 	exitFailure    = 1
 	exitBadData    = 65
 	exitTempfail   = 75
+	exitNotFound   = 127
 	exitSignalBase = 128 // plus the number of the signal that killed the process
 	exitBrokenPipe = exitSignalBase + int(syscall.SIGPIPE)
 )
@@ -153,6 +173,7 @@ type CommandError struct {
 	Code   int // as a shell reports it in $?
 	Reason string
 
+	final  bool // the command must not be tried again
 	silent bool // the command wrote nothing to stderr
 }
 

@@ -134,9 +134,9 @@ func (h *Handler) HandleBlock(ctx context.Context, r stream.Record, em stream.Em
 	case h.Spans:
 		header[headerExitCode] = strconv.Itoa(cmdErr.Code)
 		output.fullChunks, output.partialChunk = nil, output.partialChunk[:0]
-	case output.emittedChunks == 0 && cmdErr.Code == exitTempfail:
+	case output.emittedChunks == 0 && !cmdErr.final && cmdErr.Code == exitTempfail:
 		return stream.Retry(0, err) // The command has exited with EX_TEMPFAIL. 0 requests no particular delay.
-	case output.emittedChunks == 0 && cmdErr.Code != exitBadData && r.Attempt < stream.AttemptsDefault:
+	case output.emittedChunks == 0 && !cmdErr.final && cmdErr.Code != exitBadData && r.Attempt < stream.AttemptsDefault:
 		// Return only the text. A node acts on the exit code in a handler's error, and would take the code of the user's
 		// command for one of weir's.
 		return errors.New(cmdErr.Reason)

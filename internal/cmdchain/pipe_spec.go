@@ -20,6 +20,8 @@ type Command struct {
 	Name  string `json:"name,omitempty"`  // used in messages
 	OK    []int  `json:"ok,omitempty"`    // exit codes besides 0 that count as success
 	Piped bool   `json:"piped,omitempty"` // the command is followed by a |
+	// LineArgument is set for the command of --arg, which gets a single line, and is not retried.
+	LineArgument bool `json:"line_argument,omitempty"`
 
 	// Argv is equivalent to Text, and saves starting a shell when the command runs on this machine. It is nil if the
 	// command needs a shell.
@@ -42,6 +44,9 @@ func (c Command) NewStep(cfg worker.Config) (Step, error) {
 	// weir does too.
 	if c.Piped {
 		step = ignoreSilentExit1(step)
+	}
+	if c.LineArgument {
+		step = withoutRetries(step)
 	}
 	return step, err
 }

@@ -58,6 +58,7 @@ type Stage struct {
 	// failsOnBadInput marks a stage that aborts on bad input. The shell ignores the exit code of a command before a |, so
 	// such a stage is not merged with the next one, which would hide the failure.
 	failsOnBadInput     bool
+	printsRawBytes      bool // The output need not be lines, so the next command must not get it block by block.
 	printsMultilineJSON bool // The stage prints JSON values that span several lines.
 
 	// squeezesNewlines marks a tr -s that collapses runs of newlines. If such a run spans two blocks, the command prints an
@@ -70,6 +71,7 @@ type Stage struct {
 // commands with the same scope. Anything else, such as a list, a loop or a subshell, is a single Stage. SplitStages
 // returns an error if sh could not parse the text.
 func SplitStages(command string) ([]Stage, error) {
+	command = withXargsSkippingBlankInput(command)
 	file, isPOSIX, err := parseShell(command)
 	if err != nil {
 		return nil, fmt.Errorf("the shell cannot read it: %w", err)
@@ -121,7 +123,7 @@ func ApplyPipelineRules(stages []Stage) {
 // canMerge reports whether a and the following stage b can run as one stage, in one shell. PerLine stages stay apart if
 // the pipe would hide a failure of a, or if b reads JSON and so may have to be run again on its own (see Stage.JSON).
 func canMerge(a, b Stage) bool {
-	return a.Scope == b.Scope && (a.Scope != PerLine || !a.failsOnBadInput && !b.JSON)
+	return a.Scope == b.Scope && (a.Scope == WholeInput || !a.printsRawBytes) && (a.Scope != PerLine || !a.failsOnBadInput && !b.JSON)
 }
 
 // mergeStages returns the Stage for a | b.

@@ -151,7 +151,8 @@ perl -0777 -pe s/a/b/
 python3.12 -c 'print(1)'
 xargs
 xargs -n2 ./mine
-xargs -n1 ./mine
+xargs -n1
+xargs -n1 grep a
 xargs -I{} printf {}
 iconv -t utf-16
 gzip -d
@@ -224,6 +225,8 @@ ssh host 'cd x; ./mine | grep y'
 ask 'please sort these words'
 while read -r url; do curl "$url"; done
 xargs -I {} ./mine {}
+xargs -r -n1 ./mine
+xargs -r -n 1 gzip
 `
 
 func TestSplitStages(t *testing.T) {

@@ -221,7 +221,7 @@ func classifyCompressor(c *Command) {
 //
 //   - xargs runs its program once for each line or word.
 //   - It does not run the program for empty input.
-//   - The program is not in the table.
+//   - The program is not in the table, or gets one argument (-n 1) and is not expected to exit nonzero, as grep is.
 //
 // Any other use is WholeInput.
 func classifyXargs(c *Command) {
@@ -236,12 +236,14 @@ func classifyXargs(c *Command) {
 	withoutCommand.args = c.args[:commandStart]
 	parsed, ok := flagSpec{boolFlags: "-r --no-run-if-empty", valueFlags: "-I -n -P --max-args --max-procs"}.parseArgs(&withoutCommand)
 	oneArgPerRun := slices.Equal(parsed.flagValues("-n --max-args"), []string{"1"})
-	switch {
+	switch program := classifyWords(literalWords(c.args[commandStart:])); {
 	case !ok || !oneArgPerRun && (!parsed.has("-I") || parsed.has("-n --max-args")):
 		c.markUncertain("gathers the words of many lines")
 	case oneArgPerRun && !parsed.has("-r --no-run-if-empty"):
 		c.markNonFilter("without -r runs its command for an empty block too")
-	case classifyWords(literalWords(c.args[commandStart:])).Scope != Unknown:
+	case oneArgPerRun && program.Name != "" && len(program.OK) == 0:
+		c.Why, c.printsRawBytes = "xargs runs a program for each word", true
+	case program.Scope != Unknown:
 		c.markNonFilter("runs a command whose output need not be lines")
 	default:
 		c.Why = "xargs runs an unknown program for each line"

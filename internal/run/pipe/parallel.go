@@ -11,6 +11,7 @@ import (
 	"os"
 	"slices"
 	"sync"
+	"sync/atomic"
 
 	"weir/internal/base/wait"
 	"weir/internal/cmdchain"
@@ -36,6 +37,8 @@ type Config struct {
 	// Divides allows blocks to be divided into smaller sub-blocks. It is set if weir does not recognize the first command,
 	// which may therefore be slow on each line.
 	Divides bool
+	// LineArgument makes each line a block, whose failure does not stop the others.
+	LineArgument bool
 	// RecordMax is the length, in bytes, of the longest line that can go into a block.
 	RecordMax int
 	// Memory limits the bytes of records in flight. In addition, up to half as much out-of-order output is buffered in
@@ -78,12 +81,20 @@ func NewParallelStep(cfg Config) cmdchain.Step {
 		r := &parallelRun{cfg: cfg, splitter: splitter, blockSizeCap: splitCfg.Spread, spill: newSpillLimiter(cfg.Memory),
 			blockCompleted: make(chan struct{}, 1), inflight: make(map[uint64]inflightBlock)}
 		r.readBlock = splitter.Next
+		if cfg.LineArgument {
+			r.subBlockLines = func(int) int { return 1 }
+		}
 		var err error
 		if r.pendingInput, err = splitter.Next(ctx); err == nil {
 			r.pendingInput = bytes.Clone(r.pendingInput)
 			err = r.runBlocks(ctx, in, out)
+		} else if errors.Is(err, io.EOF) && cfg.LineArgument {
+			return nil
 		} else if errors.Is(err, io.EOF) {
 			err = tap.ErrNoLines // Run once anyway, since commands such as gzip print something for empty input.
+		}
+		if cfg.LineArgument {
+			return r.resultOfLines(err)
 		}
 		// Despite its name, tap.ErrNoLines has the general meaning that the remaining input cannot be processed in blocks.
 		if !errors.Is(err, tap.ErrNoLines) {
@@ -120,7 +131,8 @@ type parallelRun struct {
 	stop             func(error)   // stops the run; the first call determines what runBlocks returns
 	headBytesWritten int64         // output of the head block that the sink has written so far
 
-	pendingLines int // number of lines in pendingInput if takeSubBlock left them there, and otherwise 0
+	pendingLines int          // number of lines in pendingInput if takeSubBlock left them there, and otherwise 0
+	failedLines  atomic.Int64 // counted only with Config.LineArgument
 
 	readBlock     func(context.Context) ([]byte, error) // returns the splitter's next block
 	subBlockLines func(lines int) int                   // how many of a block's lines go into the next sub-block; nil means all
@@ -134,7 +146,7 @@ type parallelRun struct {
 // inflightBlock describes a block that has been read, and whose output has not been written completely.
 type inflightBlock struct {
 	bytes, firstLine, lastLine int64
-	body                       []byte // retained only with Config.Spans, so that the commands can run over it again
+	body                       []byte // retained only for a second run (Config.Spans), or a report (Config.LineArgument)
 }
 
 // runBlocks processes blocks until all their output is written to out. It returns tap.ErrNoLines if input remains that
@@ -232,7 +244,7 @@ func (r *parallelRun) Next(ctx context.Context) (stream.Out, stream.Position, er
 	}
 	lines, maxInflight := int64(bytes.Count(block, []byte{'\n'})), maxInflightBlocks
 	if block[len(block)-1] != '\n' {
-		if lines++; r.cfg.Unordered {
+		if lines++; r.cfg.Unordered && !r.cfg.LineArgument {
 			maxInflight = 1 // This block's output must come last, or another line would be joined to its unterminated one.
 		}
 	}
@@ -241,7 +253,7 @@ func (r *parallelRun) Next(ctx context.Context) (stream.Out, stream.Position, er
 	// capacity then counts against the memory limit. A run on a cluster keeps a copy.
 	if r.cfg.Spans && r.cfg.deployment == nil {
 		info.body, info.bytes = block, int64(cap(block))
-	} else if r.cfg.Spans {
+	} else if r.cfg.Spans || r.cfg.LineArgument {
 		info.body = bytes.Clone(block)
 	}
 	r.mu.Lock()
@@ -311,6 +323,10 @@ func (r *parallelRun) lookUpInflight(seq uint64) (info inflightBlock, ok bool) {
 // returns an error that stops the run at that point, as a shell would. With Config.Spans that error is tap.ErrNoLines,
 // and the block stays in flight for runRemainderOnce.
 func (r *parallelRun) completeBlock(seq uint64, failure *cmdchain.CommandError) error {
+	if failure != nil && r.cfg.LineArgument {
+		r.reportFailedLine(seq, failure)
+		failure = nil
+	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	info := r.inflight[seq]

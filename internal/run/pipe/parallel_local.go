@@ -90,7 +90,7 @@ func (l *localExecutor) dispatchBlocks(ctx context.Context) {
 		}
 		wg.Go(func() { l.processBlock(ctx, r) })
 		// pendingInput holds the remaining lines of a divided block, from which the next call of Next takes another sub-block.
-		if l.pendingInput != nil {
+		if l.pendingInput != nil && l.cfg.Divides {
 			l.awaitFreshTiming(ctx, firstStartedAt)
 		}
 	}

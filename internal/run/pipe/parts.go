@@ -1,6 +1,7 @@
 package pipe
 
 import (
+	"cmp"
 	"fmt"
 	"regexp"
 	"slices"
@@ -16,6 +17,7 @@ type CommandLine struct {
 	Commands  []string // one per argument; each may itself be a shell pipeline
 	Whole     []int    // --whole: numbers, from 1, of the commands that must run once over all input
 	Each      []int    // --each: numbers of the commands that must run in parallel
+	Arg       []int    // --arg: numbers of the commands that run once for each line
 	Unordered bool     // output may be written in any order
 }
 
@@ -25,6 +27,8 @@ type Stage struct {
 	// run: PerLine for a known line-by-line tool, WholeInput for a command that needs all input, and otherwise Unknown.
 	shellcmd.Stage
 	Number int
+	// LineScript is set for a command with --arg. It runs in place of Text, and reads the one line that it gets.
+	LineScript string
 }
 
 // Part is a group of consecutive stages that `weir pipe` runs as a unit. It is either a single stage that runs once
@@ -74,11 +78,14 @@ func SplitIntoParts(line CommandLine) (parts []Part, err error) {
 	return parts, nil
 }
 
-// parseStages splits the commands into stages, and applies --whole and --each.
+// parseStages splits the commands into stages, and applies --arg, --whole and --each.
 func parseStages(line CommandLine) (stages []Stage, err error) {
 	for _, n := range slices.Concat(line.Whole, line.Each) {
 		if n < 1 || n > len(line.Commands) {
 			return nil, fmt.Errorf("there is no command %d for --whole or --each: each argument is one command, so choose 1 to %d", n, len(line.Commands))
+		}
+		if slices.Contains(line.Arg, n) {
+			return nil, fmt.Errorf("command %d has --arg, so it runs once for each line: leave out its --whole or --each", n)
 		}
 		if slices.Contains(line.Whole, n) && slices.Contains(line.Each, n) {
 			return nil, fmt.Errorf("--whole %d and --each %[1]d: leave one of both out", n)
@@ -96,7 +103,17 @@ func parseStages(line CommandLine) (stages []Stage, err error) {
 		// With --whole or --each, the entire command is one stage. Its field Why will name the flag as the reason for its scope.
 		// OK lists the exit codes besides 0 that count as success, such as 1 for a grep that matches nothing.
 		forced := shellcmd.Stage{Text: command, Name: commandStages[0].Name, OK: commandStages[len(commandStages)-1].OK}
+		stage := Stage{Number: i + 1}
 		switch {
+		case slices.Contains(line.Arg, i+1):
+			if stage.LineScript, err = shellcmd.ScriptForLine(command); err != nil {
+				return nil, fmt.Errorf("command %d: %w", i+1, err)
+			}
+			forced.Scope, forced.Why = shellcmd.Unknown, "--arg runs it once for each line"
+			if grepQuietFlag.MatchString(command) {
+				forced.OK = nil
+			}
+			commandStages = []shellcmd.Stage{forced}
 		case slices.Contains(line.Whole, i+1):
 			forced.Scope, forced.Why = shellcmd.WholeInput, fmt.Sprintf("--whole %d", i+1)
 			commandStages = []shellcmd.Stage{forced}
@@ -104,7 +121,7 @@ func parseStages(line CommandLine) (stages []Stage, err error) {
 			forced.Scope, forced.Why = shellcmd.Unknown, fmt.Sprintf("--each %d", i+1)
 			commandStages = []shellcmd.Stage{forced}
 		}
-		parsed, stages = append(parsed, commandStages...), append(stages, slices.Repeat([]Stage{{Number: i + 1}}, len(commandStages))...)
+		parsed, stages = append(parsed, commandStages...), append(stages, slices.Repeat([]Stage{stage}, len(commandStages))...)
 	}
 	// Some stages that are line-by-line on their own must run once over all input because of their neighbors. An example is
 	// a compressor whose output another command reads.
@@ -130,12 +147,15 @@ func (p Part) NewStep(cfg Config, cluster *run.Cluster, nodeProcs int, patterns 
 	// A compressor (Concat) accepts blocks of binary data. Pure says that the commands have no side effects, and stays true
 	// only if all stages are known line-by-line tools. Spans says that one input value may span lines, as JSON can.
 	cfg.Unordered, cfg.Binary, cfg.Pure, cfg.Spans = p.Unordered, p.Stages[0].Concat, true, p.readsJSON()
+	cfg.LineArgument = p.Stages[0].LineScript != ""
 	// An unknown program may be slow on each line, so let weir divide its blocks into smaller ones.
-	cfg.Divides = p.Stages[0].Scope == shellcmd.Unknown
+	cfg.Divides = p.Stages[0].Scope == shellcmd.Unknown && !cfg.LineArgument
 	pipeSpec := cmdchain.PipeSpec{Spans: cfg.Spans, Procs: nodeProcs}
 	for _, st := range p.Stages {
 		// Piped means that a | follows the stage within its command, so a shell would ignore its exit code.
-		pipeSpec.Commands = append(pipeSpec.Commands, cmdchain.Command{Text: st.Text, Name: st.Name, OK: st.OK, Piped: st.Piped, Argv: st.Argv()})
+		pipeSpec.Commands = append(pipeSpec.Commands, cmdchain.Command{
+			Text: cmp.Or(st.LineScript, st.Text), Name: st.Name, OK: st.OK, Piped: st.Piped, Argv: st.Argv(), LineArgument: cfg.LineArgument,
+		})
 		cfg.Pure = cfg.Pure && st.Scope == shellcmd.PerLine
 	}
 	var err error
