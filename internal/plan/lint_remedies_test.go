@@ -38,16 +38,20 @@ func TestLintRemediesResolveProblems(t *testing.T) {
 			continue
 		}
 		for _, remedy := range remedies {
-			fixed := text
-			for edit := range strings.SplitSeq(strings.TrimSpace(remedy), " && ") {
-				before, after, _ := strings.Cut(edit, " =>")
-				fixed = strings.Replace(fixed, before, strings.TrimPrefix(after, " "), 1)
-			}
-			if output, rejected := lintOutput(fixed); rejected || strings.Contains(output, c.Name) {
+			if output, rejected := lintOutput(withRemedyEdits(text, remedy)); rejected || strings.Contains(output, c.Name) {
 				t.Errorf("%s: after %s lint says %s", c.Name, strings.TrimSpace(remedy), output)
 			}
 		}
 	}
+}
+
+// withRemedyEdits returns text after the edits of one remedy.
+func withRemedyEdits(text, remedy string) string {
+	for edit := range strings.SplitSeq(strings.TrimSpace(remedy), " && ") {
+		before, after, _ := strings.Cut(edit, " =>")
+		text = strings.Replace(text, before, strings.TrimPrefix(after, " "), 1)
+	}
+	return text
 }
 
 // caseToFile builds a pipeline file from the lines of a case: the graph, then the roles, then any top-level keys. It

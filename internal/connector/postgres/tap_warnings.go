@@ -75,7 +75,7 @@ func (ts *tableSession) logCursorWarnings() {
 	// If ts.Cursor is empty, the user has named no columns, and the primary key serves as the cursor.
 	if len(ts.Cursor) == 0 && (!isNumberOrTime || len(ts.info.sortKey) > 1) {
 		ts.Log.Warn("a new row is read only if its primary key sorts after all earlier ones", "tap", ts.displayName,
-			"key", joinColumnNames(ts.info.sortKey, unquotedName), "remedy", "set cursor to a column that grows")
+			"key", joinColumnNames(ts.info.sortKey, unquotedName), "remedy", "set cursor to a column that grows, which reads the table again and so needs upsert or --from-start")
 	}
 	if first.typeCategory == categoryTime && !strings.HasSuffix(first.baseTypeName, " with time zone") {
 		ts.Log.Warn("the cursor has no time zone, so rows are missed if writers are in different zones, or when summer time ends", "tap", ts.displayName,

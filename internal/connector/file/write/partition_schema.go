@@ -120,7 +120,7 @@ func (s *partitionedSink) checkSchema(ctx context.Context) error {
 	s.schemaChecked = true
 	if column != "" {
 		s.cfg.Log.Warn("a column is both in the files and in the names of their directories, which pyarrow and pandas refuse", "column", column,
-			"remedy", "set hive: true on the sink")
+			"remedy", "set hive: true on the sink, with a new directory or --from-start")
 	}
 	hiddenKey := slices.IndexFunc(s.hiveLayout.Keys, func(key string) bool { return key[0] == '_' || key[0] == '.' })
 	if hiddenKey >= 0 {

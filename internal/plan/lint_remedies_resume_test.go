@@ -1,0 +1,37 @@
+package plan
+
+import (
+	"strings"
+	"testing"
+
+	"github.com/rogpeppe/go-internal/txtar"
+
+	"weir/internal/tier"
+)
+
+// TestAdviceIsAcceptedAfterARun checks that a pipeline that has run despite a warning can continue with each remedy.
+func TestAdviceIsAcceptedAfterARun(t *testing.T) {
+	tier.Slow(t)
+	cases, err := txtar.ParseFile("testdata/remedies.txtar")
+	if err != nil {
+		t.Fatal(err)
+	}
+	runMode := RunMode{Place: LocalProcesses, DataDir: true}
+	for _, c := range cases.Files {
+		parts := strings.Split(string(c.Data), "\n> ")
+		text := caseToFile(parts[0])
+		if _, rejected := lintOutput(text); rejected {
+			continue
+		}
+		oldPlan, ended := fingerprintOf(t, "p.yaml", "pipeline: p\n"+text, runMode), finished
+		if strings.Contains(text, "follow: true") {
+			ended = stopped
+		}
+		for _, remedy := range parts[1:] {
+			newPlan := fingerprintOf(t, "p.yaml", "pipeline: p\n"+withRemedyEdits(text, remedy), runMode)
+			if refusal := Compare(oldPlan, ended.progress(oldPlan), newPlan).Refusal; refusal != "" {
+				t.Errorf("%s: after %s: %s", c.Name, strings.TrimSpace(remedy), refusal)
+			}
+		}
+	}
+}
