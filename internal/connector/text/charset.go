@@ -140,6 +140,9 @@ func DetectRowFormat(cfg Config, in io.Reader) *csv.FileFormat {
 // belongs to the same event as a later line. excerpt is a part of a file, offset is an index into excerpt, and head is
 // the start of the same file.
 func SplitsEvent(cfg Config, head, excerpt []byte, offset int) bool {
+	if hasOnlyCRLineEnds(excerpt) {
+		excerpt = bytes.ReplaceAll(excerpt, []byte("\r"), newline)
+	}
 	before := excerpt[:min(offset, len(excerpt))]
 	if DecodesLines(cfg) {
 		s := detectCharset(cfg, head)
