@@ -95,6 +95,12 @@ func GuardNames(sink NamingSink, template string, env connector.SinkEnv) (stream
 	return g, nil
 }
 
+// ConsumesFileRefs reports whether the wrapped sink stores files that travel by reference.
+func (g *nameGuard) ConsumesFileRefs() bool {
+	consumer, ok := g.NamingSink.(interface{ ConsumesFileRefs() bool })
+	return ok && consumer.ConsumesFileRefs()
+}
+
 func (g *nameGuard) ownerOf(r *stream.Record) nameOwner {
 	path := r.Header["path"]
 	if path == "" || !g.namedAfterFiles {
