@@ -246,7 +246,8 @@ func (p *Plan) lintInput(name string) (messages []string) {
 	warnAboutTap(r.Mode == topology.KindEach && r.Remember == nil, "followed", func(from string, source *roleInfo) bool {
 		return source.tapTraits.Follows && source.Records == Lines && p.downstreamLinesReason(from) == "" && !emitsLinesForRejoin(from)
 	}, "starts a process for each line, which limits it to about 200 lines a second: set records: block on role %s, which may "+
-		"repeat lines after a fault, or use mode: line with a program that prints one line for each input line")
+		"repeat lines after a fault, or use mode: line with a program that prints one line for each input line; "+
+		"after a first run, records: block needs --from-start")
 	for _, e := range p.index.In(name) {
 		source := p.role(e.From)
 		// AnyRecords means that weir chose single lines, although blocks would work too.

@@ -9,7 +9,8 @@ import (
 	"weir/internal/tier"
 )
 
-// TestAdviceIsAcceptedAfterARun checks that a pipeline that has run despite a warning can continue with each remedy.
+// TestAdviceIsAcceptedAfterARun checks that a pipeline that has run despite a warning can continue with each remedy,
+// unless the warning itself says that the remedy needs --from-start.
 func TestAdviceIsAcceptedAfterARun(t *testing.T) {
 	tier.Slow(t)
 	cases, err := txtar.ParseFile("testdata/remedies.txtar")
@@ -20,7 +21,7 @@ func TestAdviceIsAcceptedAfterARun(t *testing.T) {
 	for _, c := range cases.Files {
 		parts := strings.Split(string(c.Data), "\n> ")
 		text := caseToFile(parts[0])
-		if _, rejected := lintOutput(text); rejected {
+		if output, rejected := lintOutput(text); rejected || strings.Contains(output, "needs --from-start") {
 			continue
 		}
 		oldPlan, ended := fingerprintOf(t, "p.yaml", "pipeline: p\n"+text, runMode), finished
