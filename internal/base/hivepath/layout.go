@@ -83,6 +83,19 @@ func (l Layout) OmitColumns(name, line []byte) ([]byte, error) {
 	return append(row, line[end:]...), nil
 }
 
+// StoresEmptyAsNull reports whether OmitColumns drops an empty string from a line, which readers then take for null.
+func (l Layout) StoresEmptyAsNull(name, line []byte) bool {
+	if !bytes.Contains(name, []byte(nullDirValue)) || !IsObject(line) {
+		return false
+	}
+	for key, value := range fieldpath.Members(jsonl.Trim(line)) {
+		if string(value) == `""` && slices.Contains(l.Keys, string(key)) {
+			return true
+		}
+	}
+	return false
+}
+
 // pathHasValue reports whether value can be recovered from the directory for key in a file name. It also returns
 // true for null, since there is then no value to lose, and for an empty string in the directory of null, where Hive and
 // Spark put it too.

@@ -33,6 +33,11 @@ func (s *partitionedSink) routeLine(nameExpander *fileseries.NameExpander, line 
 	if err != nil || !s.cfg.Hive {
 		return name, line, err
 	}
+	if s.hiveLayout.StoresEmptyAsNull(name, line) {
+		s.warnings.emptyValueOnce.Do(func() {
+			s.cfg.Log.Warn("a directory's value cannot be empty, so an empty string is stored as null", "role", s.cfg.Role, "name", string(name))
+		})
+	}
 	row, err = s.hiveLayout.OmitColumns(name, line)
 	return name, row, err
 }

@@ -13,6 +13,7 @@ import (
 // Each warning is logged only once.
 type encodingWarnings struct {
 	formulaOnce       sync.Once // a Once, because several goroutines encode rows
+	emptyValueOnce    sync.Once
 	loggedInvalidUTF8 bool
 }
 
