@@ -36,3 +36,19 @@ func TestAdviceIsAcceptedAfterARun(t *testing.T) {
 		}
 	}
 }
+
+// Release 0.5.0 discarded the sums of these taps after each run, so its data directories cannot continue.
+func TestTotalsOfServersContinueOnlyWithTheirSums(t *testing.T) {
+	for _, tap := range []string{"postgres: {url: 'postgres://db/shop', table: t}", "kafka: {brokers: ['b:9092'], topic: t, until: end}"} {
+		text, runMode := applyEdits(t, upsertPipeline, "glob: 'in/*.jsonl'", tap), RunMode{Place: LocalProcesses, DataDir: true}
+		for kept, wantRejection := range map[Retention]bool{RetainAllInput: false, RetainUntilFinal: true} {
+			oldPlan := fingerprintOf(t, "p.yaml", text, runMode)
+			total := oldPlan.Roles["count-total"]
+			total.Keeps = kept
+			oldPlan.Roles["count-total"] = total
+			if got := Compare(oldPlan, finished.progress(oldPlan), fingerprintOf(t, "p.yaml", text, runMode)).Refusal; (got != "") != wantRejection {
+				t.Errorf("%s, after keeping %q: got the rejection %q", tap, kept, got)
+			}
+		}
+	}
+}
