@@ -28,7 +28,8 @@ import (
 )
 
 // tapStateDirs lists the directories of a node in which taps keep read histories and journals, under PIPELINE/ROLE.
-var tapStateDirs = []string{"ledgers", "postgres"}
+// Sinks keep the owners of their file names in the same way.
+var tapStateDirs = []string{"ledgers", "postgres", "output-names"}
 
 // TransferPositions gives the positions and dead letters of another subcommand's nodes to the nodes of this run. The
 // directory must be locked, and there must be no CommandChangeObstacle.

@@ -124,10 +124,12 @@ func (d *Dir) FinishReset(keepDeadLetters bool) (res ResetResult, err error) {
 		if !res.KeptLetters {
 			err = errors.Join(err, removeMatching(dir, []string{deadLettersFile}))
 		}
-		err = errors.Join(err, removeMatching(dir, nodeFilesToDelete), removeMatching(dir, []string{"lock"}))
+		// If input is gone, its results cannot be made again, so their names stay protected.
+		obsolete := slices.DeleteFunc(slices.Clone(nodeFilesToDelete), func(name string) bool { return keepDeadLetters && name == "output-names" })
+		err = errors.Join(err, removeMatching(dir, obsolete), removeMatching(dir, []string{"lock"}))
 		if os.Remove(dir) != nil { // The directory is not empty, so report what remains in it.
 			res.Others = append(res.Others, slices.DeleteFunc(glob.FindIn(dir, "*"),
-				func(path string) bool { return filepath.Base(path) == deadLettersFile })...)
+				func(path string) bool { return filepath.Base(path) == deadLettersFile || filepath.Base(path) == "output-names" })...)
 		}
 	}
 	for _, path := range glob.FindIn(d.Path, "*") {
