@@ -223,7 +223,7 @@ func (n *Node) buildComponents() error {
 	n.runner = runner.New(n.withRemoteExec(runner.Config{
 		// Process builds the roles that registered HTTP workers serve. Stores hosts the shards, and Answers is the response cache.
 		// AskLoads asks peers how many more jobs their roles could start.
-		Process: n.buildProcessorRole, Stores: n.shards, Answers: n.responseCache, AskLoads: n.queryJobCapacity,
+		Process: n.buildProcessorRole, Stores: n.shards, Answers: n.responseCache, AskLoads: n.queryJobCapacity, Files: n.shipping.files,
 		// Older and Upgraded detect nodes of releases before 0.4.0 during a rolling upgrade. Expected is the number of nodes, by
 		// role, that start together with this one.
 		Older: n.isOlderThanV040, Upgraded: n.allSupportV040, Expected: n.cfg.Expected, DataDir: cmp.Or(n.cfg.DataDir, n.cfg.Caller.Path),
@@ -251,7 +251,7 @@ func (n *Node) buildComponents() error {
 	// Kept notifies the simulator of each stored dead letter.
 	n.deadLetters = letters.New(letters.Config{
 		Self: n.self.ID, Store: n.dir.deadLetters, State: n.consensus.State, Peers: n.peers, Runner: n.runner, Kept: n.cfg.Hooks.observeDeadLetter, Log: n.log,
-		OwnPipeline: n.cfg.Caller.Pass, Boot: n.self.Boot, Ephemeral: n.cfg.Ephemeral,
+		OwnPipeline: n.cfg.Caller.Pass, Boot: n.self.Boot, Ephemeral: n.cfg.Ephemeral, Files: n.shipping.files,
 	})
 	n.Admin = admin.New(admin.Config{
 		// ClusterNow returns the cluster's current name, and Logbook buffers recent log lines for weir logs.

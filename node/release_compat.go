@@ -78,6 +78,17 @@ func (n *Node) isOlderThanV040(id topology.NodeID) bool {
 	return slices.ContainsFunc(n.gossip.Members(), func(m gossip.Member) bool { return m.ID == id && m.Version == "0.1.0" })
 }
 
+// nodeWithoutFileRefs returns a live node of a release before 0.6.0, or "".
+func (n *Node) nodeWithoutFileRefs() topology.NodeID {
+	for _, m := range n.gossip.Members() {
+		isOlder := m.Version == "0.1.0" || m.Version == "0.4.0" || m.Version == "0.5.0"
+		if isOlder && m.State == gossip.StateAlive {
+			return m.ID
+		}
+	}
+	return ""
+}
+
 // allSupportV040 reports whether the roster, the voters and all live members support RulesQueue, the feature version
 // of release 0.4.0. skipUnseen ignores nodes that gossip has not seen.
 func (n *Node) allSupportV040(s *consensus.State, skipUnseen bool) bool {

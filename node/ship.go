@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"net"
 	"os"
 	"path/filepath"
@@ -13,6 +14,7 @@ import (
 	"weir/internal/assemble"
 	"weir/internal/base/wait"
 	"weir/internal/cmdchain"
+	"weir/internal/largefile"
 	"weir/internal/pipefile"
 	"weir/internal/plan"
 	"weir/internal/ship"
@@ -103,6 +105,8 @@ type shipManager struct {
 	localStore *ship.Store // the same cache, but never fetches; for a node without AllowExec
 	offers     sync.Map    // pipeline name -> *spec.File, for each shipment that this node offers
 
+	files *largefile.Service // serves the files above record-max that records refer to
+
 	warnings warningStore // what shipped roles have logged, until the command that shipped them fetches it
 
 	mu   sync.Mutex
@@ -132,7 +136,24 @@ func newShipManager(n *Node) *shipManager {
 	cfg.Open = func(ctx context.Context, id topology.NodeID) (net.Conn, error) {
 		return n.mux.Open(ctx, id, n.peerAddr(id), mux.KindShip)
 	}
-	return &shipManager{Node: n, store: ship.New(cfg), localStore: local, dirs: make(map[workDirKey]*workDir)}
+	sh := &shipManager{Node: n, localStore: local, dirs: make(map[workDirKey]*workDir)}
+	cfg.OpenFile = func(ctx context.Context, key []byte, from int64) (io.ReadCloser, ship.Location, error) {
+		return sh.files.OpenForPeer(ctx, key, from)
+	}
+	sh.store = ship.New(cfg)
+	sh.files = largefile.NewService(largefile.Config{
+		Self: n.self.ID, Store: sh.store, Roster: n.peers.Roster, OlderNode: n.nodeWithoutFileRefs, DeadLetterPath: n.deadLetterFilePath,
+	})
+	return sh
+}
+
+// deadLetterFilePath implements largefile.Config.DeadLetterPath.
+func (n *Node) deadLetterFilePath(digest string) string {
+	if n.dir.deadLetters == nil {
+		return ""
+	}
+	path, _ := filepath.Abs(n.dir.deadLetters.FilePath(digest)) // the data directory is open, so its path resolves
+	return path
 }
 
 // prepareRole is the runner's callback for a shipped role r. It fetches what the role needs, and checks that the role

@@ -115,6 +115,9 @@ func (sh *shipManager) handlePinRequest(ctx context.Context, hash string) (struc
 // pinBundles protects the bundles of all long-running pipelines from cache eviction until ctx is done. A node with
 // AllowExec also fetches missing bundles, even for roles that it does not serve. Each bundle has its own goroutine.
 func (sh *shipManager) pinBundles(ctx context.Context) error {
+	if !sh.isSimulated() {
+		sh.store.RemoveAbandoned(ctx) // what a crash has left in the cache
+	}
 	var group sync.WaitGroup
 	defer group.Wait()
 	pinned := make(map[string]context.CancelFunc)

@@ -46,7 +46,8 @@ type ackOwner interface {
 type trackerSlab struct {
 	owner    ackOwner // the same for all trackers
 	trackers []ackTracker
-	live     atomic.Int32 // trackers that still have references
+	live     atomic.Int32                    // trackers that still have references
+	cleanups atomic.Pointer[trackerCleanups] // nil unless a handler has emitted references to files
 }
 
 // slabSizeClasses is the number of slab sizes, which are the powers of two from 1 to 1<<32. A batch may have as many
@@ -104,6 +105,7 @@ func (a *ackBatch) release(t *ackTracker) bool {
 		a.slab = t.slab
 	}
 	a.finished++
+	t.runCleanups()
 	if t.nacked {
 		return true
 	}

@@ -71,7 +71,7 @@ func (ai *assemblyIntake) canDeliverNow(r *wire.Record) bool {
 	// sequence path (Trail), is never passed to a handler.
 	return b != nil && !b.runsAlone && len(queue.records) == 0 && queue.busyLanes == 0 && r.Attempt == 1 &&
 		!ai.inlet.cfg.singleAttempt() && sequencePath(r.Trail).tombstoneKind() == 0 &&
-		!r.Suspect && b.hasCapacity() && !b.isFromOtherSource(r)
+		!r.Suspect && b.hasCapacity() && !b.isFromOtherSource(r) && !b.isolatesFileRef(r)
 }
 
 // deliverNow adds r, which canDeliverNow has accepted, to the batch that is being filled. t is the tracker through which r

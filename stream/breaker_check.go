@@ -38,7 +38,7 @@ func (ib *inletBreaker) rememberGoodCall(r *Record, lines []byte) {
 		}
 	}
 	mayChangeState := r.KeySlot != 0 && !ib.cfg.IsEndpoint // A program may keep a total for each key, for example.
-	if len(lines) > maxCheckBytes || r.Parts != nil || mayChangeState {
+	if len(lines) > maxCheckBytes || r.isFileRef() || r.Parts != nil || mayChangeState {
 		lines = nil
 	}
 	good := &ib.lastGood

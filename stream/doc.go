@@ -114,7 +114,7 @@
 //	edge_        the kinds of outbound edges, and records that wait for a link
 //	handler_     the Handler API, batches and emitters
 //	health_      detection and ejection of unhealthy nodes
-//	inlet_       the receiving side of a role: intake, handler loops, credit, rate limit, deadline
+//	inlet_       the receiving side of a role: intake, handler loops, credit, rate limit, deadline, references to files
 //	journal_     the output journal of slow roles
 //	link_        the two ends of a link: frames, windows, compression, liveness
 //	memory_      the memory budget, buffers and spilling to disk

@@ -63,6 +63,12 @@ type InletConfig struct {
 	// Sharing configures work stealing. It applies while Inlet.Share has enabled work stealing, and only if there is
 	// no Deadline.
 	Sharing Sharing
+	// ConsumesFileRefs says that Handler can fetch the files above RecordMax that records refer to, as only weir's own
+	// handlers can. Otherwise such records become dead letters. Deadline and Sharing do not apply to them.
+	ConsumesFileRefs bool
+	// PrefetchFile is called repeatedly with the headers of the next queued reference, while Handler works on another one.
+	// It must not block, and may be nil.
+	PrefetchFile func(header map[string]string)
 	// OnLowWater is called with each new low-water mark. It must not block.
 	OnLowWater func(wire.LowWater)
 	// OnFlush is set for a [BufferedSink]. It is called when an upstream role is waiting for the acks of the records

@@ -23,6 +23,9 @@ func (in *Inlet) runCall(ctx context.Context, b *Batch) (err error, ok bool) {
 	if in.replayFromJournal(ctx, b) {
 		return nil, true
 	}
+	if first := firstFileRef(b.Records); first != nil {
+		return in.callWithFileRefs(ctx, b, first), true
+	}
 	// A batch that can be stolen is marked by setting b.receiver to the link on which it arrived.
 	if in.cfg.Deadline <= 0 && b.receiver != nil {
 		return in.stealer.runStealable(ctx, b), true

@@ -63,7 +63,7 @@ func (b *Batch) tryAddNext(rb *receivedBatch) bool {
 		b.tombstones = append(b.tombstones, tombstoneRecord{*r, rb.take()}) // take consumes the record, and returns its ack tracker
 		return true
 	}
-	singleOnly := r.Attempt > 1 || b.inlet.cfg.singleAttempt()
+	singleOnly := r.Attempt > 1 || b.inlet.cfg.singleAttempt() || r.Header != nil && b.isolatesFileRef(r)
 	// b.received is not empty if b already has records from an earlier frame than rb.
 	if len(b.Records) > 0 && (singleOnly || b.runsAlone || r.Suspect != b.hasSuspects || b.hasSuspects && len(b.received) > 0 || b.isFromOtherSource(r)) {
 		return false

@@ -174,7 +174,7 @@ func (k *keyedIntake) fillFromReady(b *Batch) {
 		// A suspect, a record that may have crashed a node, runs alone, until such runs have taken maxIsolationTime in total.
 		suspect := qr.rec.Suspect && k.isolation.totalTime < maxIsolationTime
 		// A record also gets a batch of its own if it is a retry, has only one attempt, or is a merge that has failed.
-		singleOnly := qr.rec.Attempt > 1 || suspect || k.cfg.singleAttempt() || qr.group != nil && qr.group.rejectErr != nil
+		singleOnly := qr.rec.Attempt > 1 || suspect || k.cfg.singleAttempt() || qr.group != nil && qr.group.rejectErr != nil || b.isolatesFileRef(&qr.rec)
 		if len(b.Records) > 0 && (singleOnly || b.isFromOtherSource(&qr.rec)) {
 			return
 		}

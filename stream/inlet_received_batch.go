@@ -21,17 +21,17 @@ type receivedBatch struct {
 	receivedAt time.Time
 	refs       atomic.Int32 // one for the queue, and one for each call of the handler that has some of the records
 
-	rec    wire.Record // the next record; valid if peeked is set
-	peeked bool
+	rec     wire.Record // the next record; valid if peeked is set
+	peeked  bool
+	peekErr error // why rec could not be decoded
 }
 
 // peek decodes the next record into rb.rec, unless it is already there.
 func (rb *receivedBatch) peek() error {
-	if rb.peeked {
-		return nil
+	if !rb.peeked {
+		rb.peeked, rb.peekErr = true, rb.decoder.Next(&rb.rec)
 	}
-	rb.peeked = true
-	return rb.decoder.Next(&rb.rec)
+	return rb.peekErr
 }
 
 // take consumes the peeked record and returns its ack tracker.

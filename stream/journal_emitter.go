@@ -112,8 +112,9 @@ func (j *journalingEmitter) emitAndRetain(ctx context.Context, annotation sequen
 	for i := range outs {
 		j.bytes += len(outs[i].Body)
 		// The journal must have all of a record's outputs or none. It gets none if one could not be sent, goes to the port
-		// for dead letters, or exceeds the limits on size and number.
-		j.discarded = j.discarded || err != nil || outs[i].Port == PortDead || j.bytes > maxBlockOutputBytes || len(j.outputs) == maxCapturedRecords
+		// for dead letters, refers to a scratch file, or exceeds the limits on size and number.
+		j.discarded = j.discarded || err != nil || outs[i].Port == PortDead || outs[i].refersToOutputFile() ||
+			j.bytes > maxBlockOutputBytes || len(j.outputs) == maxCapturedRecords
 		if !j.discarded {
 			j.outputs = append(j.outputs, cloneOutput(&outs[i], annotation))
 		}

@@ -9,6 +9,7 @@ import (
 	"github.com/zeebo/xxh3"
 
 	"weir/internal/brokermsg"
+	"weir/internal/fileref"
 	"weir/internal/responsecache"
 	"weir/stream/wire"
 )
@@ -54,7 +55,8 @@ func journalKey(r *Record, salt uint64) responsecache.Record {
 		sum = xxh3.HashSeed(r.Parts[i].Body, sum)
 	}
 	for name, value := range r.Header {
-		if !strings.HasPrefix(name, brokermsg.HeaderJobStepPrefix) { // these headers have timestamps, which differ in each run
+		// Skip the headers with timestamps or with the location of a file, which differ in each run.
+		if !strings.HasPrefix(name, brokermsg.HeaderJobStepPrefix) && name != fileref.Header {
 			sum += xxh3.HashStringSeed(value, xxh3.HashString(name))
 		}
 	}

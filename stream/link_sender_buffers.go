@@ -2,6 +2,7 @@ package stream
 
 import (
 	"weir/internal/base/wait"
+	"weir/internal/fileref"
 	"weir/stream/wire"
 )
 
@@ -78,7 +79,12 @@ func (s *Sender) appendRecord(r *wire.Record, parent ackParent, size int) {
 	if s.version < wire.VersionRepeats {
 		r.Lineage.Redelivered, r.Lineage.OutputsRedelivered = false, 0
 	}
+	attempt := r.Attempt
+	if s.version < wire.VersionFileRefs && fileref.In(r.Header) { // The peer would take the reference for the file's content.
+		r.Attempt = exhaustedAttempt
+	}
 	bytes := s.pending.appendRecord(s.window.next, r)
+	r.Attempt = attempt
 	entry := s.window.entryAt(s.window.add(parent))
 	// Trail is the record's sequence path.
 	entry.buffer, entry.bytes, entry.keyed, entry.slot, entry.sequenced = s.pending, uint32(bytes), r.Keyed, r.Slot, r.Trail != nil

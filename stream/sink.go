@@ -294,7 +294,7 @@ func (h *SinkHandler) selectRecords(b *Batch, indices []int) []Record {
 
 // commitWritten marks the given records as written in the dedup set, and counts them.
 func (h *SinkHandler) commitWritten(b *Batch, indices []int) {
-	lines, bytes := uint64(0), 0
+	var lines, bytes uint64
 	for _, i := range indices {
 		r := &b.Records[i]
 		total, rejected := r.lineCount(), h.buffer.rejectedLines(r)
@@ -303,7 +303,7 @@ func (h *SinkHandler) commitWritten(b *Batch, indices []int) {
 			rejected, _ = h.step.Failed(r.ID) // finishStep will report the error
 		}
 		lines += total - min(total, uint64(len(rejected)))
-		bytes += len(r.Body) + 1 - rejected.totalBytes()
+		bytes += r.countedBytes() - min(r.countedBytes(), uint64(rejected.totalBytes()))
 	}
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -315,7 +315,7 @@ func (h *SinkHandler) commitWritten(b *Batch, indices []int) {
 	h.stats.Nondeterministic += h.conflicts
 	h.stats.Records += uint64(len(indices))
 	h.stats.Lines += lines
-	h.bytesWritten += uint64(bytes)
+	h.bytesWritten += bytes
 	h.traceDedupSize(s.lastGen, b.Records[0].ID.Source)
 }
 
@@ -462,7 +462,7 @@ func (h *SinkHandler) Stats() SinkStats {
 }
 
 // BytesWritten returns the total size of the records that the sink has written. Like a source, it counts a newline for
-// each record.
+// each record that is not a file.
 func (h *SinkHandler) BytesWritten() uint64 {
 	h.mu.Lock()
 	defer h.mu.Unlock()

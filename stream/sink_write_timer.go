@@ -3,6 +3,7 @@ package stream
 import (
 	"context"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"weir/internal/health"
@@ -19,6 +20,9 @@ const (
 // for the node's health stats, from which senders detect a node whose writes hang. It also holds the context of the calls,
 // so that a hanging one can be canceled. It is safe for concurrent use.
 type writeTimer struct {
+	// copiesFiles is set while the sink has references to files of any size, so that a long call need not be hanging.
+	copiesFiles atomic.Bool
+
 	mu          sync.Mutex
 	startedAt   time.Time     // zero while no call is running
 	retryErr    error         // why the current call is being retried, or nil
@@ -72,7 +76,7 @@ func (w *writeTimer) fillStats(stats *health.Vitals) bool {
 	if w.startedAt.IsZero() {
 		return false
 	}
-	if elapsed := time.Since(w.startedAt); elapsed >= hungWriteThreshold {
+	if elapsed := time.Since(w.startedAt); elapsed >= hungWriteThreshold && (!w.copiesFiles.Load() || w.retryErr != nil) {
 		stats.Hung = elapsed.Truncate(healthReportInterval) // how long the current call has been running
 	}
 	if stats.Hung > 0 && w.retryErr != nil {

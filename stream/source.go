@@ -366,7 +366,7 @@ func (s *Source) assignSeq(position Position, receipt uint64, out *Out, gap bool
 		s.gaps++
 	} else {
 		s.lines += lines
-		s.bytes += uint64(len(out.Body)) + 1
+		s.bytes += out.countedBytes()
 	}
 	seq = s.window.push(position, receipt)
 	wait.Notify(s.highWaterChanged)
@@ -463,7 +463,7 @@ type SourceStats struct {
 	Partition   string
 	Read, Acked uint64 // records, in this Run
 	Lines       uint64
-	Bytes       uint64 // including one newline for each record
+	Bytes       uint64 // including one newline for each record that is not a file
 	Done        bool   // the input has ended, and all of it is acked
 }
 

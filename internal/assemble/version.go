@@ -27,6 +27,9 @@ func versionFunc(p *plan.Plan, name string) func() [16]byte {
 		if r.Accept != "" { // A journal holds outputs after their merge, which the filter cannot check again.
 			fmt.Fprintf(sum, "accept %q\n", r.Accept)
 		}
+		if r.InputPath || r.OutputFiles {
+			fmt.Fprintln(sum, "files", r.InputPath, r.OutputFiles)
+		}
 		if isGoFunc {
 			fmt.Fprintln(sum, p.StepTraits(name).Func, executableVersion())
 		}

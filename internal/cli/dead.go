@@ -15,6 +15,7 @@ import (
 
 	"weir/internal/base/terminal"
 	"weir/internal/exitcode"
+	"weir/internal/fileref"
 	"weir/internal/run/datadir"
 	"weir/node/api"
 	"weir/node/dead"
@@ -99,6 +100,9 @@ byte for byte. Any unique prefix of an id will do.`,
 		dl, err := queryDeadLetters(client, *dir, api.Path("GET /v1/dead/%s", args[0]), api.Pick{IDs: args}, (*datadir.DeadLetters).Show)
 		if err != nil {
 			return err
+		}
+		if bodyOnly && fileref.In(dl.Header) {
+			return largeBodyError(dl.Letter)
 		}
 		if bodyOnly {
 			return printf(cmd, "%s", dl.Body)
@@ -267,7 +271,7 @@ func formatDeadLetterList(list api.Letters) string {
 	for _, l := range list.Letters {
 		// l.Of() names the role that the dead letter belongs to, as PIPELINE/ROLE. l.Keeper is the node that stores it.
 		t.AddRow(uniqueIDPrefix(l.ID, list.Letters), formatUnixMilli(l.TimeMS), l.Of(), strconv.Itoa(l.Attempts), formatCount(uint64(l.Bytes)), l.Keeper,
-			truncateToLine(l.Reason, maxReasonWidth))
+			formatFilePrefix(l)+truncateToLine(l.Reason, maxReasonWidth))
 	}
 	noun := "dead letters"
 	if len(list.Silent) > 0 {

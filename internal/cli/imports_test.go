@@ -40,9 +40,9 @@ internal/step, internal/step/*     <- topology, stream, internal/step/*, interna
 node/post                          <- stream
 node/pipes                         <-
 internal/callfilter                <- stream, internal/step/jq
-node/worker                        <- stream, node/post, node/pipes, internal/callfilter, internal/connector/endpoint
+node/worker                        <- internal/largefile, stream, node/post, node/pipes, internal/callfilter, internal/connector/endpoint
 internal/connector                 <- topology, stream, internal/connector/text, internal/connector/csv
-internal/connector/*               <- topology, stream, stream/wire, internal/connector, internal/connector/*, internal/step/*, node/post, node/pipes, node/worker, internal/jobs, consensus/state
+internal/connector/*               <- internal/largefile, topology, stream, stream/wire, internal/connector, internal/connector/*, internal/step/*, node/post, node/pipes, node/worker, internal/jobs, consensus/state
 internal/pipefile/casefile         <- internal/step/jq
 internal/pipefile                  <- topology, internal/pipefile/casefile, internal/connector, internal/connector/*, internal/step, internal/step/jq, internal/step/kind, internal/step/window, node/worker
 internal/plan                      <- topology, stream, internal/pipefile, internal/connector, internal/connector/*, internal/step, internal/step/window, node/worker
@@ -51,6 +51,7 @@ node/tap, node/sink                <- stream, internal/connector/*, node/spec
 node/bench                         <- stream
 internal/cmdchain                  <- stream, node/pipes, node/tap, node/worker
 internal/ship                      <- topology, stream/mux
+internal/largefile                 <- topology, stream, internal/ship
 node/servertest                    <- internal/tier
 node/servertest/kfake              <-
 node/servertest/s3cat              <-
@@ -73,13 +74,13 @@ node/peers                         <- topology, consensus, stream/mux, node/api
 node/orchestrator                  <- topology, gossip, consensus, node/report, consensus/state, internal/jobs
 node/names                         <- topology, consensus, node/api, node/spec
 node/links                         <- topology, stream, stream/mux, gossip, consensus
-node/runner                        <- internal/positionfile, internal/responsecache/cachestore, internal/sendsplit, node/internal/quiesce, internal/jobs/admit, node/internal/healthreport, topology, stream, stream/mux, stream/wire, consensus, consensus/state, node/api, node/report, node/worker, node/links, internal/jobs, internal/connector, internal/state, internal/state/shardhost, internal/state/store, internal/step
+node/runner                        <- internal/largefile, internal/positionfile, internal/responsecache/cachestore, internal/sendsplit, node/internal/quiesce, internal/jobs/admit, node/internal/healthreport, topology, stream, stream/mux, stream/wire, consensus, consensus/state, node/api, node/report, node/worker, node/links, internal/jobs, internal/connector, internal/state, internal/state/shardhost, internal/state/store, internal/step
 internal/proposal                  <- gossip, consensus, node/api
 node/internal/secretrotation       <- topology, gossip, consensus, consensus/state, stream/mux, node/api, node/peers, internal/proposal
 internal/jobs/processor            <- internal/proposal, topology, stream, consensus, node/api, internal/jobs, node/peers, internal/connector/endpoint
 node/processor                     <- internal/jobs/processor
 internal/jobs/queue                <- topology, gossip, consensus, node/api, internal/jobs, node/names, node/peers, internal/jobs/processor, internal/proposal, internal/connector/endpoint, consensus/state, node/orchestrator, node/report
-node/letters                       <- internal/step, topology, stream, consensus, node/api, node/dead, internal/jobs, node/names, node/peers, node/runner
+node/letters                       <- internal/largefile, internal/step, topology, stream, consensus, node/api, node/dead, internal/jobs, node/names, node/peers, node/runner
 node/admin                         <- internal/connector, internal/pipefile, internal/plan, node/internal/quiesce, node/internal/healthreport, internal/jobs/queue, internal/proposal, topology, stream, gossip, consensus, consensus/state, node/api, internal/jobs, node/letters, node/names, node/orchestrator, node/peers, node/report, node/runner, node/tap, node/host, node/why, node/metrics, internal/step
 internal/assemble                  <- topology, stream, consensus, internal/pipefile, internal/plan, internal/connector, internal/connector/*, internal/state/*, internal/step, internal/step/window, internal/jobs, node/runner, node/sink, node/tap, node/whole, node/worker
 node                               <- all of the above
@@ -88,8 +89,8 @@ internal/run/supervisor            <- internal/responsecache/cachestore, node, n
 internal/run                       <- topology, node, node/api, node/report, node/spec, node/tap, internal/plan, internal/assemble, internal/connector/kinds, internal/runmonitor, internal/run/ssh, internal/run/supervisor
 internal/run/datadir               <- internal/assemble, internal/positionfile, internal/responsecache/cachestore, topology, consensus, internal/state/upsertcheck, node, node/api, node/dead, internal/pipefile, internal/plan, internal/connector, internal/connector/kinds, internal/runmonitor
 internal/run/session               <- internal/responsecache/cachestore, topology, node, node/api, node/dead, node/letters, internal/pipefile, internal/plan, internal/assemble, stream, internal/state/upsertcheck, internal/connector, internal/connector/kinds, internal/runmonitor, internal/run, internal/run/datadir, internal/run/supervisor
-internal/run/testcases             <- topology, stream, node, node/api, node/job, node/spec, node/worker, internal/callfilter, internal/connector/*, internal/step, internal/step/jq, internal/pipefile/casefile, internal/run, internal/pipefile, internal/plan, internal/assemble
-internal/run/dryrun                <- topology, stream, node, node/api, node/spec, internal/connector, internal/connector/kinds, internal/run, internal/pipefile, internal/plan, internal/assemble
+internal/run/testcases             <- internal/largefile, topology, stream, node, node/api, node/job, node/spec, node/worker, internal/callfilter, internal/connector/*, internal/step, internal/step/jq, internal/pipefile/casefile, internal/run, internal/pipefile, internal/plan, internal/assemble
+internal/run/dryrun                <- internal/largefile, topology, stream, node, node/api, node/spec, internal/connector, internal/connector/kinds, internal/run, internal/pipefile, internal/plan, internal/assemble
 internal/run/pipe                  <- topology, stream, node, node/spec, internal/run, internal/cmdchain, node/pipes, node/sink, node/tap, node/worker, internal/connector/text
 mapreduce                          <- topology, stream, node, node/sink, node/tap, internal/run
 sim/draw                           <-
@@ -116,7 +117,7 @@ packaging                          <-
 // Unlike internal/base, they know about weir.
 const leafPackages = `
 internal/badinput, internal/benchharness, internal/breaker, internal/brokermsg, internal/callerdir, internal/chunksize
-internal/configkey, internal/connector/fileseries, internal/exitcode, internal/fieldprune, internal/health
+internal/configkey, internal/connector/fileseries, internal/exitcode, internal/fieldprune, internal/fileref, internal/health
 internal/idlereason, internal/linelimit, internal/outputsplit, internal/responsecache, internal/secretfile
 internal/urltemplate
 `
@@ -179,7 +180,7 @@ github.com/jackc/pgx               <- internal/connector/postgres, bench/queues
 github.com/redis/rueidis           <- internal/connector/redis, node/servertest
 modernc.org/sqlite                 <- internal/connector/sqlite
 github.com/google/btree            <- consensus/state
-github.com/zeebo/xxh3              <- consensus/state, stream, stream/wire, internal/assemble, node, node/runner, node/worker, internal/connector/*, internal/run/ssh, internal/state/upsertcheck, internal/step, internal/step/dedupe
+github.com/zeebo/xxh3              <- internal/largefile, consensus/state, stream, stream/wire, internal/assemble, node, node/runner, node/worker, internal/connector/*, internal/run/ssh, internal/state/upsertcheck, internal/step, internal/step/dedupe
 github.com/tidwall/gjson           <- stream, internal/urltemplate, internal/base/jsonl
 github.com/danielgtaylor/huma      <- node/api
 github.com/prometheus              <- node/metrics, node/host, internal/base/platform

@@ -43,8 +43,9 @@ func (p runProgress) formatLine(width int) string {
 		return fmt.Sprintf("%s waits: %s", p.Name, p.Reason)
 	}
 	leader := cmp.Or(p.Status.Leader, "none")
+	in, out := formatAmounts(p.Pipeline)
 	parts := []string{
-		p.Name, formatPlural(p.LinesIn, "line") + " in", formatCount(p.LinesOut) + " out", elapsed + p.formatRemaining(),
+		p.Name, in, out, elapsed + p.formatRemaining(),
 		// "held" is the memory that unacked records take up.
 		formatCount(uint64(p.PerSecond)) + "/s", "held " + api.Size(totalHeldBytes(p.Status)), "leader " + leader,
 	}
@@ -52,6 +53,15 @@ func (p runProgress) formatLine(width int) string {
 		parts = parts[:len(parts)-1]
 	}
 	return strings.Join(parts, "  ")
+}
+
+// formatAmounts describes how much a pipeline has read and written: in lines, or in files and bytes.
+func formatAmounts(p api.Pipeline) (in, out string) {
+	if !p.ReadsFiles {
+		return formatPlural(p.LinesIn, "line") + " in", formatCount(p.LinesOut) + " out"
+	}
+	return fmt.Sprintf("%s (%s) in", formatPlural(p.LinesIn, "file"), api.Size(int64(p.BytesIn))),
+		fmt.Sprintf("%s (%s) out", formatCount(p.LinesOut), api.Size(int64(p.BytesOut)))
 }
 
 // formatRemaining returns the percentage that is done or read and an estimate of the remaining time, or "" if these are

@@ -30,7 +30,7 @@ var (
 	// gateScripts run in the gate tier. They cover important paths that no other test of that tier reaches, according to
 	// "make coverage".
 	gateScripts = []string{
-		"bench", "edit-from-start-once", "edit-remedies-flight", "edit-start", "edit-totals", "http", "join", "judge", "lake", "merge_replay",
+		"bench", "edit-from-start-once", "edit-remedies-flight", "edit-start", "edit-totals", "files_large", "http", "join", "judge", "lake", "merge_replay",
 		"remember", "run_dry", "slow_lines", "test", "verbs",
 	}
 )

@@ -214,6 +214,10 @@ func writePipelines(b *strings.Builder, pipelines []api.Pipeline) {
 		} else if p.State == "failed" {
 			fmt.Fprintf(b, "%s: when that is mended, weir apply FILE starts it again; its taps read from the start\n", p.Name)
 		}
+		if p.ReadsFiles {
+			in, out := formatAmounts(p)
+			fmt.Fprintf(b, "%s: %s, %s\n", p.Name, in, out)
+		}
 		for _, w := range p.Watermarks {
 			fmt.Fprintf(b, "%s: %s\n", p.Name, terminal.Sanitize(w.Text))
 		}

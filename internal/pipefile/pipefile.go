@@ -104,6 +104,9 @@ type Role struct {
 	Body   string `json:",omitempty"` // jq filter that builds an endpoint's request from a document
 	Accept string `json:",omitempty"` // jq filter that each response of a program or an endpoint must pass
 
+	InputPath   bool `json:",omitempty"` // the program gets its record as the file $WEIR_INPUT, instead of on stdin
+	OutputFiles bool `json:",omitempty"` // the program's outputs are the files that it leaves in $WEIR_OUTPUT
+
 	Speculate bool `json:",omitempty"` // an idle node may repeat work that a slow node has started
 
 	Copies  int  `json:",omitempty"` // number of nodes that hold the role's state; 0 means two if several nodes serve it
@@ -249,7 +252,10 @@ func (f *File) ProgramHash(role string) string {
 		Step   *step.Settings   `json:",omitempty"`
 		Env    []string         `json:",omitempty"`
 		Body   string           `json:",omitempty"`
-	}{r.Exec, r.Sh, r.Document, r.HTTP, r.Tap, r.Sink, r.Merge, r.Mode, r.Every, r.Zone, r.OK, r.Rate, r.Origin, r.Step, r.Environ(), r.Body})
+		Input  bool             `json:",omitempty"`
+		Output bool             `json:",omitempty"`
+	}{r.Exec, r.Sh, r.Document, r.HTTP, r.Tap, r.Sink, r.Merge, r.Mode, r.Every, r.Zone, r.OK, r.Rate, r.Origin, r.Step, r.Environ(), r.Body,
+		r.InputPath, r.OutputFiles})
 	h := fnv.New64a()
 	_, _ = h.Write(text) // Writing to a hash cannot fail.
 	return hex.EncodeToString(h.Sum(nil))

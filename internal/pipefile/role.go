@@ -61,7 +61,9 @@ func (r *Role) keySet() configkey.Set {
 			"Files that travel to other nodes with the role's program."),
 		"http": http.EndpointType.Bind(&r.HTTP, configkey.ChangesResults, "Sends each record to an HTTP endpoint, and its response downstream."),
 
-		"mode":  modes.Bind(&r.Mode, configkey.ChangesResults, "How the program runs: for each record, staying for lines or frames, or once over all."),
+		"mode": modes.Bind(&r.Mode, configkey.ChangesResults, "How the program runs: for each record, staying for lines or frames, or once over all."),
+		"input": configkey.EnumBool("path", "stdin", "path").Bind(&r.InputPath, configkey.ChangesResults,
+			"Whether the program gets a record on stdin or as the file $WEIR_INPUT (default: stdin)."),
 		"every": configkey.Duration(maxPeriod).Bind(&r.Every, configkey.ChangesResults, "The period of mode: whole or of an aggregate, as in 1m."),
 		"zone": configkey.NewType(text, readZone).Bind(&r.Zone, configkey.ChangesResults,
 			"The time zone by whose clock the periods of every begin (default: UTC)."),
@@ -113,7 +115,7 @@ func readRole(d *configkey.Decoder, name string, nameNode, n configkey.Node) (Ro
 	}
 	keyNodes := configkey.KeyNodes(n)
 	return r, cmp.Or(checkKeyCombination(d, subject, nameNode, keyNodes), checkMergeAndOrderKeys(d, subject, r, keyNodes),
-		checkDocumentKeys(d, subject, r, keyNodes), checkEnvKey(d, subject, r, keyNodes),
+		checkDocumentKeys(d, subject, r, keyNodes), checkEnvKey(d, subject, r, keyNodes), checkFileKeys(d, subject, r, keyNodes),
 		checkKindSpecificKeys(d, subject, r, keyNodes), checkRememberKey(d, subject, r, keyNodes), checkBodyKey(d, subject, r, keyNodes))
 }
 
@@ -171,7 +173,7 @@ const anyBuiltInStep = "a built-in step"
 // but names a role whose handler is a Go function.
 var restrictedKeys = []struct{ keys, allowedWith []string }{
 	{[]string{"procs"}, []string{"exec", "sh", "go"}},
-	{[]string{"ok", "mode", "files"}, []string{"exec", "sh"}},
+	{[]string{"ok", "mode", "files", "input"}, []string{"exec", "sh"}},
 	{[]string{"every"}, []string{"exec", "sh", "aggregate"}},
 	{[]string{"order"}, []string{"exec", "sh", "http", "sink", anyBuiltInStep}},
 	{[]string{"deadline"}, []string{"exec", "sh", "sink", anyBuiltInStep}},

@@ -11,16 +11,17 @@ import (
 // the response an answer. configkey.ChangesResults marks a key whose edit changes what the role emits.
 func (r *Role) documentKeys() configkey.Set {
 	var doc worker.Document
+	var output string
 	// r.Document stays nil, so that records are treated as arbitrary text, unless a key needs them to be documents.
 	enableDocumentsIfNeeded := func() {
+		doc.Merge, r.OutputFiles = output == "merge", output == "files"
 		if doc.Merge || doc.Requires != nil {
 			r.Document = &doc
 		}
 	}
 	return configkey.Set{
-		// `output` has the value `replace` or `merge`. The first argument is the value that sets doc.Merge to true.
-		"output": configkey.EnumBool("merge", "replace", "merge").Bind(&doc.Merge, configkey.ChangesResults,
-			"Whether an answer replaces the document or goes into it (default: replace).").OnPresent(enableDocumentsIfNeeded),
+		"output": configkey.OneOf("replace", "merge", "files").Bind(&output, configkey.ChangesResults,
+			"Whether a response replaces the document, goes into it, or is the files in $WEIR_OUTPUT (default: replace).").OnPresent(enableDocumentsIfNeeded),
 		"under": configkey.Text.Bind(&doc.Under, configkey.ChangesResults, "The field that an answer becomes, with output: merge."),
 		"requires": configkey.FieldNames.Bind(&doc.Requires, configkey.ChangesResults,
 			"The fields without which a document is a dead letter.").OnPresent(enableDocumentsIfNeeded),

@@ -97,7 +97,7 @@ func FromCommand(pipeline, role string, argv []string, procs int) *File {
 // Some settings cannot be adopted:
 //
 //   - A program is written for one response protocol. If f is a pipeline file, Adopt therefore fails when logged differs
-//     in any of the keys "mode", "batch", "output", "under" and "ok". A File from FromCommand adopts these too.
+//     in any of the keys "mode", "batch", "input", "output", "under" and "ok". A File from FromCommand adopts these too.
 //   - A step adopts the filters of logged, but evaluates their variables with the values of f.
 //   - An aggregate must equal that of logged except for the keys "late" and "idle", because its nodes add up each
 //     other's partial sums.
@@ -254,7 +254,9 @@ func (r Role) responseProtocolDiff(other Role) string {
 		return "mode"
 	case (r.Batch == nil) != (other.Batch == nil):
 		return "batch"
-	case a.Merge != b.Merge:
+	case r.InputPath != other.InputPath:
+		return "input"
+	case a.Merge != b.Merge, r.OutputFiles != other.OutputFiles:
 		return "output"
 	case a.Under != b.Under:
 		return "under"

@@ -111,7 +111,7 @@ func (f *File) toShippedSpec(name string) shippedSpec {
 	s.Role.Body, s.Role.Accept = "", ""
 	var lines []string
 	for key, value := range configkey.Pairs(f.sources[f.DeclaredName(name)].node) {
-		if slices.Contains(keysShippedAsText, key.Value) {
+		if slices.Contains(keysShippedAsText, key.Value) || r.usesFileKey(key.Value) {
 			lines = append(lines, key.Value+": "+toFlowYAML(key.Value, value)+"\n")
 		}
 	}

@@ -44,6 +44,7 @@ func (p *Plan) ProgramConfig(name string) worker.Config {
 	cfg.Deadline = r.Deadline
 	cfg.Attempts = r.Attempts
 	cfg.Document = r.Document
+	cfg.InputPath, cfg.OutputFiles = r.InputPath, r.OutputFiles
 	cfg.Batch = r.Batch
 	cfg.Remember = p.responseCacheConfig(name)
 	cfg.Procs = p.processCount(r)

@@ -71,6 +71,8 @@ func (p *Plan) inputFramings(name string) (framings []string) {
 			switch from := p.role(e.From); {
 			case !isResultEdge(e):
 				framings = append(framings, e.Port)
+			case from.OutputFiles:
+				framings = append(framings, Files)
 			case p.isRecordSource(e.From) || from.Records == Lines:
 				framings = append(framings, from.Records)
 			case !seen[e.From]:
@@ -192,6 +194,8 @@ func (p *Plan) edgeLinesReason(e topology.Edge) string {
 		return "role " + e.To + " has a rate"
 	case to.Remember != nil:
 		return "role " + e.To + " has remember"
+	case to.OutputFiles:
+		return "role " + e.To + " has output: files"
 	case to.runsProgram() && (to.Mode == topology.KindEach || to.Mode == topology.KindWhole):
 		return ""
 	case to.runsProgram():

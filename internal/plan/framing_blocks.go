@@ -67,7 +67,7 @@ func (p *Plan) blockSizing(name string) (workers, maxBlockBytes int) {
 // sort or wc, whose output would depend on where the block is split, and thus on timing.
 func (p *Plan) canSplitBlocks(name string) bool {
 	r := p.role(name)
-	if r.Mode != topology.KindEach || r.Document != nil || !slices.Equal(p.inputFramings(name), []string{Blocks}) {
+	if r.Mode != topology.KindEach || r.Document != nil || r.InputPath || r.OutputFiles || !slices.Equal(p.inputFramings(name), []string{Blocks}) {
 		return false
 	}
 	commands := shellcmd.Commands(r.Exec, r.Sh)

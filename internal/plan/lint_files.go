@@ -48,7 +48,8 @@ func (p *Plan) lintFiles(role string) (messages []string) {
 	// The rest checks RecordName, the name template of a sink that writes one file per record. Placeholders such as {name}
 	// are filled from the headers of a whole-file record. The sink gets those headers from a tap of whole files, unless a
 	// whole-input role lies between them. It may also get them from a program in mode: frame, which can set any header.
-	if r.sinkTraits.RecordName == "" || fileTap != "" && !afterWholeInput || p.downstreamOfMode[topology.KindFrame][role] {
+	if r.sinkTraits.RecordName == "" || fileTap != "" && (!afterWholeInput || slices.Contains(p.inputFramings(role), Files)) ||
+		p.downstreamOfMode[topology.KindFrame][role] {
 		return messages
 	}
 	const numberedObjectsRemedy = "end the address with a name such as part-{n}.gz for objects of many lines"
@@ -75,14 +76,19 @@ func (p *Plan) lintFiles(role string) (messages []string) {
 	return messages
 }
 
-// wholeFileTapOf returns the first tap upstream of a role that emits each file as one record, or "" if there is none.
+// wholeFileTapOf returns the first role upstream of a role that emits each file as one record, or "" if there is none. That is
+// a tap, or a program with `output: files`.
 func (p *Plan) wholeFileTapOf(role string) string {
-	return p.findUpstreamTap(role, "files", func(tap string) bool { return p.role(tap).Records == Files })
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.firstUpstreamLocked(role, searchKey{"files", false}, func(from string) bool { return p.role(from).Records == Files || p.role(from).OutputFiles })
 }
 
-// getsOnlyWholeFiles reports whether all taps upstream of a role emit each file as one record.
+// getsOnlyWholeFiles reports whether all taps upstream of a role emit each file as one record, or programs turn
+// their records into files.
 func (p *Plan) getsOnlyWholeFiles(role string) bool {
-	return p.wholeFileTapOf(role) != "" && p.findUpstreamTap(role, "text", func(tap string) bool { return p.role(tap).Records != Files }) == ""
+	return p.wholeFileTapOf(role) != "" && (slices.Equal(p.inputFramings(role), []string{Files}) ||
+		p.findUpstreamTap(role, "text", func(tap string) bool { return p.role(tap).Records != Files }) == "")
 }
 
 // areInOneDirectory reports whether all files that the patterns can match are in the same directory.

@@ -32,7 +32,7 @@ func Resolve(f *pipefile.File) error {
 	// Pipeline.Keys has the routing key of each keyed edge.
 	for i, k := range f.Pipeline.Keys {
 		// If each record is an entire file, the edge computes one key for the whole record, instead of one for each line.
-		f.Pipeline.Keys[i].Key.Whole = p.role(k.From).Records == Files || p.getsOnlyWholeFiles(k.From)
+		f.Pipeline.Keys[i].Key.Whole = p.role(k.From).Records == Files || p.role(k.From).OutputFiles || p.getsOnlyWholeFiles(k.From)
 	}
 	for _, name := range p.names {
 		r := p.role(name)

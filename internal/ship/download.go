@@ -146,7 +146,7 @@ func (d *bundleDownload) runRound(ctx context.Context) error {
 	}
 	for id, files := range d.badFiles {
 		for batch := range slices.Chunk(files, maxFilesPerRequest) {
-			if err := d.roundTrip(ctx, id, opRehashFiles, batch, readRehashResponse); errors.Is(err, ErrRejected) {
+			if err := d.requestBundle(ctx, id, opRehashFiles, batch, readRehashResponse); errors.Is(err, ErrRejected) {
 				return err
 			}
 		}
@@ -197,7 +197,7 @@ func (d *bundleDownload) peersWithBundle(ctx context.Context) iter.Seq[topology.
 
 func (d *bundleDownload) peerHasBundle(ctx context.Context, id topology.NodeID) bool {
 	var status byte
-	err := d.roundTrip(ctx, id, opHasBundle, nil, func(in *bufio.Reader) (err error) {
+	err := d.requestBundle(ctx, id, opHasBundle, nil, func(in *bufio.Reader) (err error) {
 		status, err = in.ReadByte()
 		return err
 	})
@@ -245,7 +245,7 @@ func (d *bundleDownload) downloadFrom(ctx context.Context, id topology.NodeID) e
 // fetchManifest downloads and verifies the manifest, and acquires a lease that reserves space for its files.
 func (d *bundleDownload) fetchManifest(ctx context.Context, id topology.NodeID) error {
 	var text []byte
-	err := d.roundTrip(ctx, id, opGetManifest, nil, func(in *bufio.Reader) (err error) {
+	err := d.requestBundle(ctx, id, opGetManifest, nil, func(in *bufio.Reader) (err error) {
 		// readManifestBytes returns ErrRejected if the stated length is too large. That is this peer's fault, so report it as a
 		// mismatch, after which other peers are tried.
 		if text, err = readManifestBytes(in); errors.Is(err, ErrRejected) || err == nil && hashBytes(text) != d.hash {
@@ -274,7 +274,7 @@ func (d *bundleDownload) fetchFiles(ctx context.Context, id topology.NodeID, par
 	for _, p := range partials {
 		files = append(files, fileRequest{p.hash, p.size, p.received})
 	}
-	return d.roundTrip(ctx, id, opGetFiles, files, func(in *bufio.Reader) error {
+	return d.requestBundle(ctx, id, opGetFiles, files, func(in *bufio.Reader) error {
 		var bytes int64
 		for i, p := range partials {
 			status, err := in.ReadByte()
@@ -294,16 +294,21 @@ func (d *bundleDownload) fetchFiles(ctx context.Context, id topology.NodeID, par
 	})
 }
 
+// requestBundle makes a round trip that concerns the bundle.
+func (d *bundleDownload) requestBundle(ctx context.Context, id topology.NodeID, op string, files []fileRequest, readResponse func(*bufio.Reader) error) error {
+	return d.roundTrip(ctx, id, shipRequest{Op: op, Bundle: d.hash, Files: files}, readResponse)
+}
+
 // roundTrip sends one request to a peer on a new stream, and calls readResponse to consume the response.
-func (d *bundleDownload) roundTrip(ctx context.Context, id topology.NodeID, op string, files []fileRequest, readResponse func(*bufio.Reader) error) error {
-	conn, err := d.cfg.Open(ctx, id)
+func (s *Store) roundTrip(ctx context.Context, id topology.NodeID, req shipRequest, readResponse func(*bufio.Reader) error) error {
+	conn, err := s.cfg.Open(ctx, id)
 	if err != nil {
 		return err
 	}
 	defer conn.Close()
 	defer context.AfterFunc(ctx, func() { conn.Close() })()
-	c := timeoutConn{conn, ctx.Err}                         // fails I/O that stalls, or that follows cancellation
-	text, _ := json.Marshal(shipRequest{op, d.hash, files}) // encoding strings and numbers cannot fail
+	c := timeoutConn{conn, ctx.Err} // fails I/O that stalls, or that follows cancellation
+	text, _ := json.Marshal(req)    // encoding strings and numbers cannot fail
 	if _, err := c.Write(text); err != nil {
 		return err
 	}

@@ -17,5 +17,8 @@ func (r rejectionError) Error() string { return string(r) }
 
 func (r rejectionError) Is(target error) bool { return target == ErrRejected }
 
+// Reject returns an error with the given message that matches ErrRejected.
+func Reject(message string) error { return rejectionError(message) }
+
 // rejectf formats a rejectionError.
 func rejectf(format string, args ...any) error { return rejectionError(fmt.Sprintf(format, args...)) }

@@ -52,12 +52,7 @@ func (s *Store) acquireLease(ctx context.Context, c cacheDir, m *manifest, needs
 	if need := diskUsage(bundleSizes); need > s.cfg.BytesMax { // BytesMax is the size limit of the cache
 		return nil, rejectf("the shipped files take %s, but the node caches at most %s: raise --ship-cache", roundUpToMiB(need), bytesize.Bytes(s.cfg.BytesMax))
 	}
-	cacheLock, err := tryLockFile(filepath.Join(string(c), "lock"), os.O_CREATE)
-	for errors.Is(err, errLocked) {
-		if err = waitForLockRetry(ctx); err == nil {
-			cacheLock, err = tryLockFile(filepath.Join(string(c), "lock"), os.O_CREATE)
-		}
-	}
+	cacheLock, err := c.lock(ctx)
 	if err != nil {
 		return nil, c.wrapDiskFull(err)
 	}
@@ -92,6 +87,17 @@ func (s *Store) acquireLease(ctx context.Context, c cacheDir, m *manifest, needs
 	}
 	l.touch()
 	return l, nil
+}
+
+// lock waits for the cache-wide lock.
+func (c cacheDir) lock(ctx context.Context) (*os.File, error) {
+	cacheLock, err := tryLockFile(filepath.Join(string(c), "lock"), os.O_CREATE)
+	for errors.Is(err, errLocked) {
+		if err = waitForLockRetry(ctx); err == nil {
+			cacheLock, err = tryLockFile(filepath.Join(string(c), "lock"), os.O_CREATE)
+		}
+	}
+	return cacheLock, err
 }
 
 // collectLeases garbage-collects the leases and working copies of dead processes. It returns the sizes of the files that

@@ -18,6 +18,8 @@ const (
 	maxRequestBytes = 32 << 10
 	// streamBufferBytes is the size of the read and write buffers of a stream.
 	streamBufferBytes = 64 << 10
+	// fileBufferBytes is how much of a single file is sent with one write.
+	fileBufferBytes = 256 << 10
 	// streamStallTimeout is how long one read or write may block. It is twice the time after which QUIC declares a
 	// silent peer dead.
 	streamStallTimeout = 20 * time.Second
@@ -36,6 +38,10 @@ const (
 	// opRehashFiles has the peer hash its files again, after their content has arrived with the wrong hash. The response is
 	// statusOK, or statusChanged followed by an error message.
 	opRehashFiles = "check"
+	// opLocateFile queries whether the peer serves a single file, which is in no bundle. The response is a fileResponse.
+	opLocateFile = "locate"
+	// opStreamFile is like opLocateFile, but the content follows, up to the end of the stream.
+	opStreamFile = "stream"
 )
 
 // The status bytes of a response. The node that has built a bundle serves it straight from the user's own files, the
@@ -47,7 +53,12 @@ type shipRequest struct {
 	Op     string        `json:"op"`
 	Bundle string        `json:"bundle"` // hash of the manifest
 	Files  []fileRequest `json:"files,omitempty"`
+
+	Key  []byte `json:"key,omitempty"`  // names a single file
+	From int64  `json:"from,omitempty"` // offset in that file
 }
+
+func (r shipRequest) isForSingleFile() bool { return r.Op == opLocateFile || r.Op == opStreamFile }
 
 // fileRequest identifies one requested file by its content hash.
 type fileRequest struct {
@@ -62,7 +73,7 @@ func (r shipRequest) isValid() bool {
 			return false
 		}
 	}
-	return isHash(r.Bundle) && len(r.Files) <= maxFilesPerRequest
+	return (isHash(r.Bundle) || r.isForSingleFile()) && r.From >= 0 && len(r.Files) <= maxFilesPerRequest
 }
 
 // Handle serves one request from a peer. If this node has built the bundle and currently offers it to its peers, the
@@ -72,6 +83,12 @@ func (s *Store) Handle(ctx context.Context, conn net.Conn) {
 	var req shipRequest
 	if err := json.NewDecoder(io.LimitReader(c, maxRequestBytes)).Decode(&req); err != nil || !req.isValid() {
 		s.cfg.Log.Debug("request for shipped files not read", "err", err)
+		return
+	}
+	if req.isForSingleFile() {
+		if err := s.serveFile(ctx, c, req); err != nil {
+			s.cfg.Log.Debug("file not sent", "err", err)
+		}
 		return
 	}
 	out := bufio.NewWriterSize(c, streamBufferBytes)

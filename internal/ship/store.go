@@ -30,6 +30,9 @@ type Config struct {
 	BytesMax int64                                                    // size limit of the cache; 0 means DefaultCacheBytes
 	Peers    func() []topology.NodeID                                 // the nodes to download from, including this one; may be nil
 	Open     func(context.Context, topology.NodeID) (net.Conn, error) // opens a stream to a node's Store.Handle
+	// OpenFile opens a single file at an offset, for a peer's LocateFile or StreamFile. The peer receives ErrNotServed and
+	// the errors that match ErrRejected. OpenFile may be nil.
+	OpenFile func(ctx context.Context, key []byte, from int64) (io.ReadCloser, Location, error)
 	// Patience is the stall timeout: how long Fetch and Pin continue without progress. Zero means 15 s.
 	Patience time.Duration
 	Log      *slog.Logger // nil discards the log

@@ -183,6 +183,8 @@ type Pipeline struct {
 	Taps         []Tap         `json:"taps"`
 	Missing      []Missing     `json:"missing,omitempty"` // fields that most lines lack
 
+	ReadsFiles bool `json:"reads_files,omitempty" doc:"all taps have records: file, so its records are files"`
+
 	// NewDeadLines counts the lines in the dead letters that the run has added to the store or sent through a port "dead".
 	// Only a run with --max-dead counts them.
 	NewDeadLines uint64 `json:"new_dead_lines,omitempty"`

@@ -9,7 +9,9 @@ import (
 	"fmt"
 	"hash/crc32"
 	"io/fs"
+	"math"
 	"os"
+	"path/filepath"
 	"runtime/debug"
 	"slices"
 	"sync"
@@ -20,6 +22,7 @@ import (
 	bbolterrors "go.etcd.io/bbolt/errors"
 
 	"weir/internal/base/atomicfile"
+	"weir/internal/fileref"
 )
 
 const (
@@ -63,6 +66,11 @@ type Store struct {
 
 	mu     sync.Mutex
 	counts map[string]int // number of dead letters by pipeline/role; protected by mu
+
+	filesDir string // the path of FilesDir
+	// filesMu is held while a file is deleted, so that PinFile never relies on one that is about to disappear.
+	filesMu  sync.Mutex
+	fileUses map[string]int // by digest, the dead letters and pins of each file in FilesDir
 }
 
 // Open opens the store at path, and creates it if necessary. It reads the metadata of all dead letters, but not their
@@ -91,13 +99,14 @@ func Open(path string, noSync bool) (s *Store, err error) {
 		return nil, err
 	}
 	db.MaxBatchDelay = groupCommitDelay
-	s = &Store{db: db, counts: make(map[string]int)}
+	s = &Store{db: db, counts: make(map[string]int), filesDir: filepath.Join(filepath.Dir(path), FilesDir), fileUses: make(map[string]int)}
 	if s.fileInfo, err = os.Stat(path); err == nil {
 		err = s.loadCounts()
 	}
 	if err != nil {
 		return nil, errors.Join(err, db.Close())
 	}
+	s.removeUnusedFiles()
 	return s, nil
 }
 
@@ -141,6 +150,7 @@ func (s *Store) loadCounts() error {
 		}
 		return tx.Bucket(bucketLetters).ForEach(func(id, _ []byte) error {
 			l, err := readLetter(tx, id)
+			s.adjustFileUses(l.Header, 1)
 			// Not every entry is a dead letter. When one branch of a fork fails, the merge stores the outputs of the other
 			// branches here, so that it has all its parts when the failed record is replayed. These entries have Part set, and
 			// are not counted.
@@ -153,7 +163,10 @@ func (s *Store) loadCounts() error {
 }
 
 // Close closes the file.
-func (s *Store) Close() error { return s.db.Close() }
+func (s *Store) Close() error {
+	_ = os.Remove(s.filesDir) // succeeds only if it is empty
+	return s.db.Close()
+}
 
 // Put stores a dead letter, unless the same record already has one or its ID is retired. The store remembers the IDs of
 // replayed and dropped dead letters as retired, so that they do not reappear if the record fails once more.
@@ -183,6 +196,9 @@ func (s *Store) PutAll(letters []Letter, contents []Content) (ids []string, err 
 		return nil, err
 	}
 	for i := range letters {
+		if isNew[i] {
+			s.adjustFileUses(contents[i].Header, 1)
+		}
 		if isNew[i] && !letters[i].Part {
 			s.adjustCount(letters[i].Of(), 1)
 		}
@@ -210,7 +226,7 @@ func putLetter(tx *bbolt.Tx, l Letter, c Content) (id string, isNew bool, err er
 		return l.ID, false, err
 	}
 	l.truncateTexts()
-	l.Key, l.Header, l.Bytes = string(c.Key), c.Header, len(c.Body)
+	l.Key, l.Header, l.Bytes = string(c.Key), c.Header, int(min(fileref.Size(c.Header, c.Body), math.MaxInt))
 	b, err := json.Marshal(l)
 	if err != nil {
 		return "", false, err
@@ -329,8 +345,9 @@ func (s *Store) Drop(ids ...string) (int, error) {
 // deleteLetters implements Drop, and also calls inSameTx within its transaction.
 func (s *Store) deleteLetters(ids []string, inSameTx func(*bbolt.Tx) error) (int, error) {
 	var rolesOfDeleted []string
+	var fileHeaders []map[string]string
 	err := s.db.Batch(func(tx *bbolt.Tx) error {
-		rolesOfDeleted = rolesOfDeleted[:0]
+		rolesOfDeleted, fileHeaders = rolesOfDeleted[:0], fileHeaders[:0]
 		for _, id := range ids {
 			l, err := readLetter(tx, []byte(id))
 			if errors.Is(err, ErrNone) {
@@ -344,6 +361,9 @@ func (s *Store) deleteLetters(ids []string, inSameTx func(*bbolt.Tx) error) (int
 			); err != nil {
 				return err
 			}
+			if fileref.In(l.Header) {
+				fileHeaders = append(fileHeaders, l.Header)
+			}
 			if !l.Part {
 				rolesOfDeleted = append(rolesOfDeleted, l.Of())
 			}
@@ -355,6 +375,9 @@ func (s *Store) deleteLetters(ids []string, inSameTx func(*bbolt.Tx) error) (int
 	}
 	for _, role := range rolesOfDeleted {
 		s.adjustCount(role, -1)
+	}
+	for _, header := range fileHeaders {
+		s.adjustFileUses(header, -1)
 	}
 	return len(rolesOfDeleted), nil
 }

@@ -116,6 +116,9 @@ func (ls *Letters) readBatch(ctx context.Context, ids []string) (batch []wireLet
 			return nil, 0, err
 		}
 		letter.Letter.Keeper = "" // Keeper names this node as the one that stores the dead letter, which it no longer will
+		if ls.holdsFile(letter.Letter) {
+			letter.FileHolder = ls.Self
+		}
 		batch = append(batch, letter)
 		bytes += len(letter.Record) + len(letter.Letter.Reason) + len(letter.Letter.Stderr)
 	}

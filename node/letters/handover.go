@@ -242,7 +242,7 @@ func (ls *Letters) transferBatch(ctx context.Context, to topology.NodeID, ids []
 	if len(letters) == 0 {
 		return 0, ids[count:], nil
 	}
-	ctx, cancel := context.WithTimeout(ctx, storeTimeout)
+	ctx, cancel := context.WithTimeout(ctx, storeTimeoutFor(req.Letters...))
 	defer cancel()
 	if _, err := peers.AskOne[struct{}](ctx, ls.Peers, to, "dead/inherit", req); err != nil {
 		return 0, nil, err

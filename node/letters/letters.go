@@ -26,6 +26,7 @@ import (
 	"weir/consensus"
 	"weir/internal/base/groupcommit"
 	"weir/internal/base/wait"
+	"weir/internal/largefile"
 	"weir/node/dead"
 	"weir/node/peers"
 	"weir/node/runner"
@@ -53,6 +54,7 @@ type Config struct {
 	State  func() *consensus.State
 	Peers  *peers.Peers
 	Runner *runner.Runner
+	Files  *largefile.Service  // fetches the files that dead letters refer to
 	Kept   func(stream.Letter) // called after each dead letter from this node is stored; may be nil
 	Log    *slog.Logger
 
@@ -116,6 +118,8 @@ func New(cfg Config) *Letters {
 type wireLetter struct {
 	Letter dead.Letter `json:"letter"`
 	Record []byte      `json:"record"`
+	// FileHolder is the node that is moving the dead letter, if it has a file for it. That node may have left the roster.
+	FileHolder topology.NodeID `json:"file_holder,omitempty"`
 }
 
 // Write stores a dead letter on the disk of this node or of another one. It retries until it succeeds or ctx is done,

@@ -69,7 +69,7 @@ func (ls *Letters) handleGet(_ context.Context, id string) (wireLetter, error) {
 	}
 	l, c, err := ls.Store.Get(id)
 	l.Keeper = string(ls.Self)
-	return wireLetter{l, c.Encode()}, err // the dead letter's metadata and its encoded content
+	return wireLetter{Letter: l, Record: c.Encode()}, err // the dead letter's metadata and its encoded content
 }
 
 func (ls *Letters) handleDrop(_ context.Context, sel letterSelector) (resp api.Dropped, err error) {

@@ -45,7 +45,7 @@ func (ls *Letters) tryStore(ctx context.Context, letter wireLetter) (id string, 
 		return "", err
 	}
 	if cliNode != "" && cliNode != ls.Self {
-		reqCtx, cancel := context.WithTimeout(ctx, storeTimeout)
+		reqCtx, cancel := context.WithTimeout(ctx, storeTimeoutFor(letter))
 		defer cancel()
 		return peers.AskOne[string](reqCtx, ls.Peers, cliNode, "dead/keep", letter) // an RPC, which handleStore serves
 	}
@@ -138,7 +138,7 @@ func (ls *Letters) storeAnywhere(ctx context.Context, letters []wireLetter) (ids
 // storeOnPeer has another node store dead letters. A node with an older release accepts only one per request.
 func (ls *Letters) storeOnPeer(ctx context.Context, to topology.NodeID, letters []wireLetter) (ids []string, err error) {
 	if len(letters) > 1 {
-		reqCtx, cancel := context.WithTimeout(ctx, storeTimeout)
+		reqCtx, cancel := context.WithTimeout(ctx, storeTimeoutFor(letters...))
 		defer cancel()
 		// peers.Unknown reports that the peer's release lacks this RPC.
 		if ids, err = peers.AskOne[[]string](reqCtx, ls.Peers, to, "dead/keep-all", letters); !peers.Unknown(err) {
@@ -146,7 +146,7 @@ func (ls *Letters) storeOnPeer(ctx context.Context, to topology.NodeID, letters 
 		}
 	}
 	for _, letter := range letters {
-		reqCtx, cancel := context.WithTimeout(ctx, storeTimeout)
+		reqCtx, cancel := context.WithTimeout(ctx, storeTimeoutFor(letter))
 		id, err := peers.AskOne[string](reqCtx, ls.Peers, to, "dead/keep", letter)
 		cancel()
 		if err != nil {
@@ -169,7 +169,7 @@ func (ls *Letters) handleStore(ctx context.Context, letter wireLetter) (id strin
 // handleStoreBatch stores dead letters on this node, for itself or for the RPC "dead/keep-all". It rejects them if the
 // node has no store or is about to leave, or if it belongs to a CLI command that runs another pipeline. An ephemeral node
 // also rejects the cluster's dead letters while some persistent node can store them.
-func (ls *Letters) handleStoreBatch(_ context.Context, batch []wireLetter) (ids []string, err error) {
+func (ls *Letters) handleStoreBatch(ctx context.Context, batch []wireLetter) (ids []string, err error) {
 	isOtherPipeline := func(w wireLetter) bool { return ls.OwnPipeline != "" && w.Letter.Pipeline != ls.OwnPipeline }
 	if ls.Store == nil || slices.ContainsFunc(batch, isOtherPipeline) {
 		return nil, errNoStorageNode
@@ -187,6 +187,13 @@ func (ls *Letters) handleStoreBatch(_ context.Context, batch []wireLetter) (ids 
 		letters[i] = w.Letter
 		if contents[i], err = dead.Decode(w.Record); err != nil {
 			return nil, err
+		}
+		missingPath, unpin := ls.Store.PinFile(contents[i].Header)
+		defer unpin()
+		if missingPath != "" {
+			if err := ls.saveFile(ctx, w, contents[i].Header, missingPath); err != nil {
+				return nil, err
+			}
 		}
 	}
 	if ids, err = ls.Store.PutAll(letters, contents); err == nil {

@@ -35,6 +35,7 @@ func (v Survey) Pipeline(s *consensus.State, p consensus.Pipeline, unreachable [
 		Taps: v.partitionStatus(s, p), Missing: v.missingFields(p.Pipeline), Dead: v.deadLetterCounts(s, p.Name),
 		Sick: v.unhealthyNodes(s, p), FailingRoles: v.failingRoles(p.Name),
 	}
+	out.ReadsFiles = readsOnlyFiles(p.Pipeline)
 	out.Schedule = Schedule(p)
 	out.Watermarks = v.roleWatermarks(p)
 	out.Calls = v.roleCalls(p.Pipeline)
@@ -149,6 +150,12 @@ func (v Survey) describeNotRunning(s *consensus.State, p topology.Pipeline) stri
 		return "no node serves " + strings.Join(unserved, ", ")
 	}
 	return strings.Join(v.notRunningReasons(s, p), "; ")
+}
+
+// readsOnlyFiles reports whether p has taps, and all of them emit each file as one record.
+func readsOnlyFiles(p topology.Pipeline) bool {
+	return slices.ContainsFunc(p.Roles, func(r topology.Role) bool { return r.Records == "file" }) &&
+		!slices.ContainsFunc(p.Roles, func(r topology.Role) bool { return r.Kind == topology.KindTap && r.Records != "file" })
 }
 
 // addCounters adds the counters of one role on one node to the pipeline's totals.

@@ -16,6 +16,7 @@ import (
 
 	"weir/consensus"
 	"weir/internal/connector"
+	"weir/internal/largefile"
 	"weir/internal/sendsplit"
 	"weir/internal/state"
 	"weir/stream"
@@ -48,6 +49,8 @@ type roleRunner struct {
 	input    state.Input    // stores the incoming records of a sink or a role with state; otherwise nil
 	state    state.Role     // nil unless the role has state
 	lag      *lagMeter      // nil unless the role has a tap that can measure its lag
+
+	fileScope *largefile.Scope // the role's scratch files; nil without Config.Files
 
 	// shardsChanged reports whether the Raft log assigns this node other shards than the role started with.
 	shardsChanged func(consensus.Pipeline) bool
@@ -131,7 +134,7 @@ func newRoleRunner(ctx context.Context, env *nodeEnv, s *consensus.State, p cons
 	if caps.Lags != nil {
 		rr.lag = &lagMeter{requested: make(chan struct{}, 1)}
 	}
-	rr.ctx, rr.cancel = context.WithCancelCause(ctx)
+	rr.ctx, rr.cancel = context.WithCancelCause(rr.openFileScope(ctx))
 	rr.readCtx, rr.stopReading = context.WithCancel(rr.ctx)
 	rr.resetInboundLinks()
 	if cfg.Sink == nil || cfg.Tap != nil {
@@ -168,6 +171,7 @@ func newRoleRunner(ctx context.Context, env *nodeEnv, s *consensus.State, p cons
 		rr.input.Attach(&in)
 	}
 	in.BatchRecords, in.BatchBytes = batchLimits(p, r, cfg)
+	rr.configureFileRefs(&in)
 	rr.inlet = stream.NewInlet(in)
 	rr.slowCalls.fingerprint = cfg.Version // identifies the handler, so that only its own stored outputs are reused
 	rr.loadDeadLetters(p)
@@ -286,6 +290,9 @@ func (rr *roleRunner) memoryShare() int64 {
 // run runs the role until its context is done.
 func (rr *roleRunner) run() {
 	defer close(rr.exited)
+	if rr.fileScope != nil {
+		defer rr.fileScope.Close()
+	}
 	defer rr.cancel(nil)
 	// If earlier runs saved their taps' positions in a file, wait until the Raft log has those positions.
 	if err := rr.positionFile.restore(rr.ctx); err != nil {

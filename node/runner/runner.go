@@ -36,6 +36,7 @@ import (
 	"weir/internal/base/wait"
 	"weir/internal/jobs"
 	"weir/internal/jobs/admit"
+	"weir/internal/largefile"
 	"weir/internal/responsecache/cachestore"
 	"weir/internal/state/shardhost"
 	"weir/node/links"
@@ -55,6 +56,8 @@ type Config struct {
 	Links     *links.Opener
 	Stores    *shardhost.Host // hosts the shards of roles with state; nil if no role sets Shard
 	Budget    *stream.Budget  // limits the memory of the records in flight on this node
+	// Files gives roles access to files that travel by reference. If it is nil, no file may exceed a record.
+	Files *largefile.Service
 	// Slack returns how much to add to timeouts, because the machine is overloaded and schedules this process late.
 	Slack func() time.Duration
 	// Dead stores a dead letter. If it is nil, the pipeline fails instead.

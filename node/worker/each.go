@@ -33,11 +33,7 @@ func (p *program) handle(ctx context.Context, r stream.Record, em stream.Emitter
 		return err
 	}
 	out := p.stdoutBuffers.Get().(*stdoutBuffer)
-	defer func() {
-		if out.resetForReuse(p.maxBlockBytes) {
-			p.stdoutBuffers.Put(out)
-		}
-	}()
+	defer p.recycle(out)
 	stderr := stderrLines{limit: p.maxPrintedBytes(&r)}
 	err := p.runProcess(ctx, &r, r.Body, p.deadline, out, &stderr)
 	if lines := bytes.Count(r.Body, newline) + 1; lines > 1 && !r.IsFile() && p.isPermanentFailure(ctx, err, r.Attempt) {
@@ -59,6 +55,13 @@ func (p *program) handle(ctx context.Context, r stream.Record, em stream.Emitter
 		return err
 	}
 	return p.emitStderr(ctx, &stderr, &r, em)
+}
+
+// recycle returns a buffer to the pool, unless it has grown too large.
+func (p *program) recycle(out *stdoutBuffer) {
+	if out.resetForReuse(p.maxBlockBytes) {
+		p.stdoutBuffers.Put(out)
+	}
 }
 
 // stderrError is a failure together with the program's stderr lines. If the failed record is a chunk of a larger block,
@@ -95,6 +98,9 @@ func (p *program) runInSlot(ctx context.Context, slot int, r *stream.Record, bod
 	cmd.Stdout = out
 	cmd.Stderr = tail
 	out.prepare(p.maxPrintedBytes(r), cmd.tree.Kill)
+	if err := out.files.attach(ctx, cmd, out); err != nil {
+		return err
+	}
 
 	if err := p.startWithWatchedStdin(cmd); err != nil {
 		return err
@@ -102,12 +108,17 @@ func (p *program) runInSlot(ctx context.Context, slot int, r *stream.Record, bod
 	// Count each line, or the file, as one call in the role's statistics. A run on a slice of the body is part of a
 	// bisection, so its calls count as repeats.
 	p.calls.addCalls(r, callsForBody(r, body), len(body) < len(r.Body))
-	stop := cmd.startWatchdog(deadline, func() int64 { return in.bytesConsumed() + out.bytesRead.Load() + tail.bytesRead.Load() }, kill)
+	stop := cmd.startWatchdog(deadline, func() int64 {
+		return in.bytesConsumed() + out.bytesRead.Load() + tail.bytesRead.Load() + out.files.progress()
+	}, kill)
 	err := p.wait(ctx, cmd)
 	stop()
 	tail.flush()
 	if ctx.Err() != nil {
 		return fmt.Errorf("run %s: %w", p.name, context.Cause(ctx))
+	}
+	if err := out.files.finish(cmd, tail); err != nil && out.readErr == nil {
+		return err
 	}
 	if len(out.buf) > p.maxOutput && !p.allLinesFit(out.buf) {
 		return p.outputLimitError()

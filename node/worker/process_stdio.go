@@ -112,6 +112,10 @@ type stdoutBuffer struct {
 	overflowed bool   // the program exceeded limit
 	readErr    error  // set if the pipe was closed on our side before EOF
 
+	files *fileRun // connects the process to files on disk; nil for plain text
+	// spill, if not nil, consumes an output that exceeds limit. The program is killed only if spill fails.
+	spill func(io.Reader) error
+
 	bytesRead atomic.Int64 // from the current process
 }
 
@@ -125,6 +129,7 @@ func (o *stdoutBuffer) prepare(limit int, onOverflow func()) {
 // with large input blocks needs a large buffer every time, so the limit is at least twice maxBlockBytes.
 func (o *stdoutBuffer) resetForReuse(maxBlockBytes int) bool {
 	o.prepare(0, nil)
+	o.files, o.spill = nil, nil
 	return cap(o.buf) <= max(maxRetainedBufferBytes, 2*maxBlockBytes+1)
 }
 
@@ -140,6 +145,9 @@ func (o *stdoutBuffer) ReadFrom(r io.Reader) (int64, error) {
 	o.lease.Grow(r, pipes.Size)
 	for start := len(o.buf); ; {
 		if len(o.buf) > o.limit {
+			if o.spill != nil && (o.spill(io.MultiReader(bytes.NewReader(o.buf), spilledStdout{o, r})) == nil || o.readErr != nil) {
+				return o.bytesRead.Load(), o.readErr
+			}
 			o.overflowed = true
 			o.onOverflow()
 			return int64(len(o.buf) - start), errOutputTooLarge
@@ -167,6 +175,19 @@ func (o *stdoutBuffer) ReadFrom(r io.Reader) (int64, error) {
 func (o *stdoutBuffer) Write(p []byte) (int, error) {
 	n, err := o.ReadFrom(bytes.NewReader(p))
 	return int(n), err
+}
+
+// spilledStdout reads the rest of an output that its buffer cannot hold, and records progress and errors there.
+type spilledStdout struct {
+	buffer *stdoutBuffer
+	pipe   io.Reader
+}
+
+func (s spilledStdout) Read(p []byte) (int, error) {
+	n, err := s.pipe.Read(p)
+	s.buffer.bytesRead.Add(int64(n))
+	s.buffer.readErr = ignoreEOF(err)
+	return n, err
 }
 
 // errOutputTooLarge stops the copying of an output that exceeds its limit.

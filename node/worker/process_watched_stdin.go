@@ -29,7 +29,7 @@ type watchedPipe struct {
 // attempt, it connects stdin through a watchedPipe.
 func (p *program) startWithWatchedStdin(cmd *process) error {
 	in, ok := cmd.Stdin.(io.WriterTo)
-	if !ok || p.attempts > 1 && !cmd.isPooled {
+	if _, isFile := cmd.Stdin.(*os.File); !ok || isFile || p.attempts > 1 && !cmd.isPooled {
 		return p.start(cmd)
 	}
 	r, w, err := os.Pipe()

@@ -60,6 +60,10 @@ type Config struct {
 	Line  bool // mode line: a long-running program prints one line for each line that it reads
 	Frame bool // mode frame: a long-running program reads and prints JSON Lines
 
+	// InputPath passes each record as the file $WEIR_INPUT instead of on stdin. OutputFiles emits the files that the program
+	// leaves in the directory $WEIR_OUTPUT instead of its stdout. Both need mode each, without Document or Remember.
+	InputPath, OutputFiles bool
+
 	// Batch, if not nil, sends lines in batches and marks where each batch ends. It requires Line or Frame.
 	Batch *Batch
 
@@ -116,6 +120,8 @@ func (c Config) Validate() error {
 		return errors.New("field OK: a program that stays is not judged by its exit code")
 	case c.Batch != nil && (c.Batch.Lines < 1 || !c.Line && !c.Frame):
 		return errors.New("field Batch: it needs at least one line, and Line or Frame")
+	case (c.InputPath || c.OutputFiles) && (c.Line || c.Frame || c.Document != nil || c.Remember != nil):
+		return errors.New("fields InputPath and OutputFiles: they cannot be combined with Line, Frame, Document or Remember")
 	case c.Deadline < 0:
 		return fmt.Errorf("field Deadline: %v is negative", c.Deadline)
 	case c.Attempts < 0:
@@ -200,18 +206,24 @@ func New(cfg Config) (stream.Handler, error) {
 		return newLineHandler(p, cfg), nil
 	case cfg.Frame:
 		return newFramePool(p), nil
+	case cfg.Document == nil:
+		return &eachHandler{stream.Each(withTombstoneBypass(cfg.Tombstones, newFileProgram(p, cfg).handle)), p, true}, nil
 	}
-	// Mode each. stream.Each iterates over the records of a batch. withTombstoneBypass passes Kafka tombstones through.
+	// Mode each with documents. stream.Each iterates over the records of a batch. withTombstoneBypass passes Kafka tombstones through.
 	// withJournaledDocuments splits a record into documents, and stores their outputs in the output journal. p.handle runs
 	// one process.
-	return &eachHandler{stream.Each(withTombstoneBypass(cfg.Tombstones, withJournaledDocuments(cfg.Document, cfg.Role, p.handle))), p}, nil
+	return &eachHandler{stream.Each(withTombstoneBypass(cfg.Tombstones, withJournaledDocuments(cfg.Document, cfg.Role, p.handle))), p, false}, nil
 }
 
 // eachHandler is the handler of mode each, which starts a process for every record.
 type eachHandler struct {
 	stream.Handler
 	*program
+	consumesFileRefs bool
 }
+
+// ConsumesFileRefs implements fileref.Consumer.
+func (h *eachHandler) ConsumesFileRefs() bool { return h.consumesFileRefs }
 
 // ErrLost returns the number of stderr lines that were dropped instead of being sent to port err.
 func (p *program) ErrLost() uint64 { return p.lostStderrLines.Load() }

@@ -35,6 +35,8 @@ const (
 	// VersionRepeats adds flags to [Lineage] and [Nack] which say that a record or its outputs may have been delivered before.
 	// They serve only to count repeated handler calls.
 	VersionRepeats = 4
+	// VersionFileRefs changes no frame. It says that the node recognizes records that refer to files.
+	VersionFileRefs = 5
 )
 
 // Type is the first byte of a frame.

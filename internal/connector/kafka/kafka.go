@@ -34,6 +34,7 @@ import (
 	"github.com/twmb/franz-go/pkg/sasl/scram"
 
 	"weir/internal/brokermsg"
+	"weir/internal/fileref"
 	"weir/stream"
 )
 
@@ -60,7 +61,8 @@ func isControlHeader(name string) bool {
 	// The headers of package brokermsg describe the Kafka messages from which the record was made. HeaderRecord marks a
 	// record that is an entire file, and HeaderAt gives the file name and line number at which a record starts. "weir-job"
 	// names the record's job, and "weir-unended" marks a record that has no final newline.
-	case brokermsg.HeaderValue, brokermsg.HeaderSingle, brokermsg.HeaderMessages, stream.HeaderRecord, stream.HeaderAt, "weir-job", "weir-unended":
+	case brokermsg.HeaderValue, brokermsg.HeaderSingle, brokermsg.HeaderMessages, stream.HeaderRecord, stream.HeaderAt, fileref.Header,
+		"weir-job", "weir-unended":
 		return true
 	}
 	return brokermsg.IsOriginHeader(name) // headers that say where the record came from, such as the name of its file

@@ -106,7 +106,6 @@ func (b Bucket) putIfAbsent(ctx context.Context, in sdk.PutObjectInput, body [][
 
 // putOnce sends one PutObject request, and translates the error responses that are specific to uploads.
 func (b Bucket) putOnce(ctx context.Context, in sdk.PutObjectInput, body [][]byte) error {
-	addr := Address{Bucket: b.Name, Key: *in.Key}
 	// The watchdog cancels ctx if the upload makes no progress.
 	ctx, watchdog := withStallTimeout(ctx, uploadStallTimeout)
 	defer watchdog.stop(nil)
@@ -123,8 +122,16 @@ func (b Bucket) putOnce(ctx context.Context, in sdk.PutObjectInput, body [][]byt
 		return &stream.ConfigError{Err: errNoConditionalPut}
 	case response.status == http.StatusPreconditionFailed:
 		return ErrKeyExists
+	}
+	return b.classifyUploadError(ctx, err, *in.Key, *in.ContentLength)
+}
+
+// classifyUploadError is classifyError for a request that uploads an object of the given size, or a part of it.
+func (b Bucket) classifyUploadError(ctx context.Context, err error, key string, size int64) error {
+	addr := Address{Bucket: b.Name, Key: key}
+	switch response := errorResponseOf(err); {
 	case response.code == "EntityTooLarge", response.status == http.StatusRequestEntityTooLarge:
-		return rejectionError{fmt.Sprintf("%s would have %d bytes, which is above the store's limit", addr, *in.ContentLength), ErrObjectRejected}
+		return rejectionError{fmt.Sprintf("%s would have %d bytes, which is above the store's limit", addr, size), ErrObjectRejected}
 	case response.code == "KeyTooLongError", response.code == "XMinioInvalidObjectName", response.code == "XMinioInvalidResourceName",
 		response.code == "XMinioObjectExistsAsDirectory", response.code == "XMinioParentIsObject":
 		return rejectionError{fmt.Sprintf("no object can be called %s (%s)", addr, response.code), ErrObjectRejected}

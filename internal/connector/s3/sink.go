@@ -15,6 +15,7 @@ import (
 	"weir/internal/connector/file/write"
 	"weir/internal/connector/fileseries"
 	"weir/internal/connector/store"
+	"weir/internal/fileref"
 	"weir/internal/urltemplate"
 	"weir/stream"
 )
@@ -54,7 +55,7 @@ func NewSink(cfg SinkConfig) (stream.Sink, error) {
 		// Values that fill a placeholder are percent-escaped (PathAlphabet). The key's extension determines the compression, and
 		// the objects get no header line.
 		bucket: bucket, nameExpander: fileseries.NewNameExpander(key, cfg.timeField, fileseries.PathAlphabet).WithZone(cfg.zone),
-		format: write.FormatOf(key, ""), keyCollisions: write.NewCollisionDetector(cfg.Log),
+		keyTemplate: key, format: write.FormatOf(key, ""), keyCollisions: write.NewCollisionDetector(cfg.Log),
 	}, nil
 }
 
@@ -74,30 +75,38 @@ type recordObjectSink struct {
 	store.NoDedup // the sink stores no dedup set
 	bucket        Bucket
 	nameExpander  *fileseries.NameExpander // fills in the placeholders for times and JSON fields
+	keyTemplate   string
 	format        write.Format
 	keyCollisions write.CollisionDetector // warns if two different records get the same key
 }
 
+// ConsumesFileRefs implements fileref.Consumer. A key with JSON fields needs the content in memory.
+func (s *recordObjectSink) ConsumesFileRefs() bool { return !s.nameExpander.ReadsJSON() }
+
 // Write implements stream.Sink. It uploads the records concurrently.
 func (s *recordObjectSink) Write(ctx context.Context, records []stream.Record, _ stream.Seen) error {
 	now := time.Now()
-	bodies := make(map[string][]byte, len(records)) // If several records have the same key, only the last is written.
+	byKey := make(map[string]*stream.Record, len(records)) // If several records have the same key, only the last is written.
 	for i := range records {
 		prefix, name, err := recordObjectKey(s.nameExpander, &records[i], now)
 		if err != nil {
 			return stream.Poison(err)
 		}
-		bodies[prefix+name] = records[i].Body
+		byKey[prefix+name] = &records[i]
 		s.keyCollisions.Observe("s3://"+s.bucket.Name+"/"+prefix, name, records[i].ID)
 	}
 	g, ctx := errgroup.WithContext(ctx)
 	g.SetLimit(maxConcurrentUploads)
-	for key, body := range bodies {
+	for key, r := range byKey {
 		if ctx.Err() != nil {
 			g.Go(func() error { return context.Cause(ctx) }) // makes Wait fail, since some objects were not uploaded
 			break
 		}
-		body = s.format.CompressFile(body)
+		if fileref.In(r.Header) {
+			g.Go(func() error { return s.bucket.putFileRef(ctx, key, write.FormatOf(s.keyTemplate, ""), r.Header) })
+			continue
+		}
+		body := s.format.CompressFile(r.Body)
 		g.Go(func() error { return s.bucket.Put(ctx, Upload{Key: key, Body: [][]byte{body}, Replace: true}) })
 	}
 	err := g.Wait()

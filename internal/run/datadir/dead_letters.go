@@ -222,11 +222,7 @@ func (dl *DeadLetters) MoveFromRemovedNodes(pipeline string, inUse func(node str
 			return err
 		}
 		for _, id := range ids {
-			l, content, err := store.Get(id)
-			if err == nil {
-				_, err = dl.stores[dst].Put(l, content)
-			}
-			if err != nil {
+			if err := copyDeadLetter(store, dl.stores[dst], id); err != nil {
 				return exitcode.Errorf(exitcode.Disk, "move dead letter %s from %s to %s: %w", id, dl.nodes[i], dl.nodes[dst], err)
 			}
 		}

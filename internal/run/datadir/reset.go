@@ -122,14 +122,16 @@ func (d *Dir) FinishReset(keepDeadLetters bool) (res ResetResult, err error) {
 	for _, name := range nodes {
 		dir := filepath.Join(d.Path, name)
 		if !res.KeptLetters {
-			err = errors.Join(err, removeMatching(dir, []string{deadLettersFile}))
+			err = errors.Join(err, removeMatching(dir, []string{deadLettersFile, dead.FilesDir}))
 		}
 		// If input is gone, its results cannot be made again, so their names stay protected.
 		obsolete := slices.DeleteFunc(slices.Clone(nodeFilesToDelete), func(name string) bool { return keepDeadLetters && name == "output-names" })
 		err = errors.Join(err, removeMatching(dir, obsolete), removeMatching(dir, []string{"lock"}))
 		if os.Remove(dir) != nil { // The directory is not empty, so report what remains in it.
 			res.Others = append(res.Others, slices.DeleteFunc(glob.FindIn(dir, "*"),
-				func(path string) bool { return filepath.Base(path) == deadLettersFile || filepath.Base(path) == "output-names" })...)
+				func(path string) bool {
+					return slices.Contains([]string{deadLettersFile, dead.FilesDir, "output-names"}, filepath.Base(path))
+				})...)
 		}
 	}
 	for _, path := range glob.FindIn(d.Path, "*") {

@@ -23,6 +23,7 @@ import (
 	"weir/internal/connector"
 	"weir/internal/connector/kinds"
 	"weir/internal/exitcode"
+	"weir/internal/largefile"
 	"weir/internal/pipefile"
 	"weir/internal/plan"
 	"weir/internal/run"
@@ -72,7 +73,7 @@ func Run(ctx context.Context, f *pipefile.File, cfg Config) (*Report, error) {
 	if err != nil {
 		return nil, err
 	}
-	if report.tapSamples, err = sampleTaps(ctx, f, nodeCfg.Roles, cfg); err != nil {
+	if report.tapSamples, err = sampleTaps(largefile.SamplingContext(ctx, nodeCfg.ID), f, nodeCfg.Roles, cfg); err != nil {
 		return nil, err
 	}
 	n, err := run.NewNode(run.Config{Pipeline: p.Pipeline(), Node: nodeCfg})
@@ -120,6 +121,9 @@ func buildDryRoles(p *plan.Plan, env assemble.Env) (roles []node.Role, _ error) 
 			return nil, fmt.Errorf("role %s: %w", name, err)
 		}
 		role.Sink = validator.WrapStub(role.Sink) // Lines that fail the checks become dead letters.
+		if p.Kind(name) == plan.KindSink {
+			role.Sink = kinds.WithFileRefsOf(p.File().Roles[name].Sink, role.Sink)
+		}
 		roles = append(roles, role)
 	}
 	return roles, nil

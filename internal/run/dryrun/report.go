@@ -11,6 +11,7 @@ import (
 	"sync/atomic"
 
 	"weir/internal/base/terminal"
+	"weir/internal/fileref"
 	"weir/internal/plan"
 	"weir/node"
 	"weir/stream"
@@ -124,8 +125,10 @@ type previewLine struct {
 func (p *linePreview) add(seq uint64, record stream.Out, suffix string) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if record.IsFile() {
-		record.Body = fmt.Appendf(nil, "(%s, %d bytes) %.60q", cmp.Or(record.Header["path"], "a file"), len(record.Body), record.Body)
+	if ref, ok := fileref.Of(record.Header); ok {
+		record.Body = fmt.Appendf(nil, "(%s, %d bytes)", fileref.Describe(record.Header), ref.Size)
+	} else if record.IsFile() {
+		record.Body = fmt.Appendf(nil, "(%s, %d bytes) %.60q", cmp.Or(fileref.Describe(record.Header), "a file"), len(record.Body), record.Body)
 	}
 	pos := sort.Search(len(p.firstLines), func(i int) bool { return p.firstLines[i].seq > seq })
 	for line := range bytes.SplitSeq(record.Body, newline) {

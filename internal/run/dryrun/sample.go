@@ -16,6 +16,7 @@ import (
 	"weir/internal/base/wait"
 	"weir/internal/connector"
 	"weir/internal/exitcode"
+	"weir/internal/largefile"
 	"weir/stream"
 )
 
@@ -208,6 +209,14 @@ func (s *tapSample) Replayable() bool { return false }
 
 // BlockMax returns the real tap's maximum block size in bytes.
 func (s *tapSample) BlockMax() int { return connector.TapCapabilitiesOf(s.tap).BlockMax }
+
+// FileInputs implements largefile.Tap, so that the node serves the large files of the sample.
+func (s *tapSample) FileInputs() (largefile.Inputs, bool) {
+	if tap, ok := s.tap.(largefile.Tap); ok {
+		return tap.FileInputs()
+	}
+	return largefile.Inputs{}, false
+}
 
 func (s *tapSample) Open(context.Context, string, stream.Position) (stream.Reader, error) {
 	return s, nil

@@ -51,6 +51,8 @@ func BuildMockRole(p *plan.Plan, name string, spec Mock, env assemble.Env) (node
 		m.repliesPerLine = true
 		r.Batch = nil // The mock gets the lines directly, without batching.
 	}
+	m.emitsFile = r.OutputFiles
+	consumesFileRefs := r.Mode == topology.KindEach && r.Document == nil && r.Remember == nil
 	r.HTTP = nil
 	r.Exec = nil
 	if r.Mode == topology.KindWhole {
@@ -64,7 +66,11 @@ func BuildMockRole(p *plan.Plan, name string, spec Mock, env assemble.Env) (node
 		r.Step = &step.Settings{Go: name}
 		env.Funcs = node.Funcs{name: worker.Func(r.Document, name, m.handle)}
 	}
-	return assemble.BuildRole(p.WithRole(name, r), name, env)
+	role, err := assemble.BuildRole(p.WithRole(name, r), name, env)
+	if consumesFileRefs {
+		role.Handler = fileRefMock{role.Handler}
+	}
+	return role, err
 }
 
 // unsetVariable matches the ${NAME} placeholder that a variable without a value leaves in a URL.
@@ -90,6 +96,7 @@ type mockHandler struct {
 	maxRecordBytes  int                   // the replies to one block are split into records of at most this size
 	repliesPerLine  bool                  // each line of a block is a request, instead of the entire block
 	emitsEmptyReply bool                  // an empty reply produces an empty line, instead of no output
+	emitsFile       bool                  // the role has `output: files`, so the reply is one file
 	url             *urltemplate.Template // nil unless the endpoint's URL uses record fields
 	failures        *failureInjector
 
@@ -113,6 +120,7 @@ func (m mockHandler) handle(ctx context.Context, r stream.Record, em stream.Emit
 			return err
 		}
 	}
+	r.Header = replyHeader(r.Header, m.emitsFile)
 	newline := []byte{'\n'}
 	reply := m.reply
 	requests := [][]byte{r.Body}

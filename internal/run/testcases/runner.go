@@ -154,6 +154,9 @@ func (r *Runner) execute(ctx context.Context, g *testGraph) ([]actualOutput, err
 		if findRejected != nil {
 			role.Sink = validatingSink{role.Sink, findRejected}
 		}
+		if def.Kind == topology.KindSink {
+			role.Sink = kinds.WithFileRefsOf(g.file.Roles[def.Name].Sink, role.Sink)
+		}
 		cfg.Roles = append(cfg.Roles, role)
 	}
 	if err := runToEnd(ctx, run.Config{Pipeline: g.Pipeline, Node: cfg}); err != nil {

@@ -9,6 +9,7 @@ import (
 	"cmp"
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"maps"
 	"os"
@@ -24,6 +25,7 @@ import (
 	"weir/internal/connector/file/write"
 	"weir/internal/connector/kinds"
 	"weir/internal/connector/store"
+	"weir/internal/fileref"
 	"weir/internal/pipefile"
 	"weir/internal/plan"
 	"weir/node"
@@ -164,7 +166,7 @@ type collectingSink struct {
 	mu           sync.Mutex
 	textBySource map[uint64][]byte // by the ID of the source partition; the text is what a file sink would write
 	files        []fileRecord
-	totalBytes   int
+	totalBytes   int64
 	firstReason  string // if the sink collects dead letters: why the first one failed
 }
 
@@ -174,17 +176,21 @@ type fileRecord struct {
 	content string
 }
 
-func (c *collectingSink) Write(_ context.Context, records []stream.Record, _ stream.Seen) error {
+func (c *collectingSink) Write(ctx context.Context, records []stream.Record, _ stream.Seen) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	for _, r := range records {
-		c.totalBytes += len(r.Body) + 1
+		c.totalBytes += fileref.Size(r.Header, r.Body) + 1
 		if c.totalBytes > maxTextBytes {
 			return &stream.ConfigError{Err: fmt.Errorf("%s has more than %d MiB: give the case less input", c.name, maxTextBytes>>20)}
 		}
 		c.firstReason = cmp.Or(c.firstReason, strings.Clone(r.Header["weir-reason"]))
 		if r.IsFile() {
-			c.files = append(c.files, fileRecord{r.ID, string(r.Body)})
+			content, err := fileContent(ctx, &r)
+			if err != nil {
+				return &stream.ConfigError{Err: errors.New(err.Error())} // A retry would collect the earlier records again.
+			}
+			c.files = append(c.files, fileRecord{r.ID, content})
 		} else {
 			c.textBySource[r.ID.Source] = write.AppendText(c.textBySource[r.ID.Source], &r)
 		}

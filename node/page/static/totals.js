@@ -23,7 +23,8 @@ function Moved({ name, pipelines, end }) {
   const [records, lines, size] = ["records", "lines", "bytes"].map((what) => sum(pipelines, `${what}_${end}`));
   const sinceMS = Math.max(0, ...pipelines.map((p) => p[`${end}_since_ms`] ?? 0));
   const since = sinceMS ? `, complete since ${new Date(sinceMS).toLocaleString()}` : "";
-  if (lines === records) return html`<${Total} name=${name} figure=${plural(records, "record")} note="${bytes(size)}${since}" />`;
+  const unit = pipelines.every((p) => p.reads_files) ? "file" : "record";
+  if (lines === records) return html`<${Total} name=${name} figure=${plural(records, unit)} note="${bytes(size)}${since}" />`;
   return html`<${Total} name=${name} figure=${plural(lines, "line")} note="${bytes(size)} in ${plural(records, "record")}${since}" />`;
 }
 

@@ -13,19 +13,22 @@ import (
 	"weir/internal/badinput"
 	"weir/internal/base/glob"
 	"weir/internal/connector/text"
+	"weir/internal/exitcode"
+	"weir/internal/fileref"
 	"weir/stream"
 )
 
 // Headers of a record that holds an entire file, in addition to text.HeaderPath and stream.HeaderRecord.
 const (
-	headerName = "name" // base name of the file
+	headerName = fileref.HeaderName // base name of the file
 	// headerDir is the file's directory, relative to the fixed part of the tap's pattern. For logs/*/*.txt, the file
 	// logs/web/a.txt has "web". A file directly in the fixed directory has ".".
-	headerDir   = "dir"
+	headerDir   = fileref.HeaderDir
 	headerMtime = "mtime" // modification time (RFC 3339, UTC)
 )
 
-// FileSizeError reports a file that is too large for one record. Retrying does not help.
+// FileSizeError reports a file that is too large for one record. It occurs only if the tap is read outside a node, because
+// a node sends a reference to such a file.
 type FileSizeError struct {
 	File      string
 	Size      int64 // bytes
@@ -58,7 +61,8 @@ type wholeFileReader struct {
 }
 
 // Next returns the next file as a record. The body and the position are valid until the next call. A tap that watches
-// for new files skips one that is too large, and returns stream.ErrGap with a position but no record in its place.
+// for new files skips a large one that cannot become a reference, and
+// returns stream.ErrGap with a position but no record in its place.
 func (r *wholeFileReader) Next(ctx context.Context) (stream.Out, stream.Position, error) {
 	if ctx.Err() != nil {
 		return stream.Out{}, nil, context.Cause(ctx)
@@ -72,8 +76,17 @@ func (r *wholeFileReader) Next(ctx context.Context) (stream.Out, stream.Position
 		r.storeView.startPrefetches(r.pass.tasks[len(r.pass.tasks)-len(r.names)+1:])
 	}
 	modTime, err := r.readBody(path)
-	_, tooLarge := errors.AsType[*FileSizeError](err)
-	skipped := tooLarge && r.tap.cfg.Watch
+	var ref fileref.Ref
+	var size int64
+	var crc uint32
+	sizeErr, tooLarge := errors.AsType[*FileSizeError](err)
+	if tooLarge {
+		ref, crc, err = r.referTo(ctx, path, sizeErr)
+		size = ref.Size
+	} else {
+		size, crc = int64(len(r.body)), crc32.Checksum(r.body, castagnoliTable())
+	}
+	skipped := tooLarge && stream.ExitCode(err) == exitcode.Data && r.tap.cfg.Watch
 	if skipped {
 		badinput.Report(ctx, err)
 		r.body = r.body[:0]
@@ -87,7 +100,7 @@ func (r *wholeFileReader) Next(ctx context.Context) (stream.Out, stream.Position
 		}
 		if err == nil {
 			r.pass.startTask(i)
-			r.pass.finishTask(i, int64(len(r.body)), crc32.Checksum(r.body, castagnoliTable()))
+			r.pass.finishTask(i, size, crc)
 			// The position's inode field is otherwise unused here, so it stores how far the pass has got.
 			r.pos.inode = passProgress{filesLeft: len(r.names) - 1, inaccessibleDirs: r.pass.listing.inaccessibleDirs}.pack()
 		}
@@ -99,6 +112,9 @@ func (r *wholeFileReader) Next(ctx context.Context) (stream.Out, stream.Position
 		stream.HeaderRecord: stream.RecordFile, text.HeaderPath: path, headerName: filepath.Base(path), headerDir: r.tap.relativeDir(path),
 		headerMtime: modTime.UTC().Format(time.RFC3339Nano),
 	}}
+	if tooLarge {
+		out.Body, out.Header[fileref.Header] = ref.Body(), ref.String()
+	}
 	// Add the configured headers that say where the record came from.
 	for key, value := range text.OriginHeader(r.tap.cfg.Origin, path, 0) {
 		if key != text.HeaderPath && key != text.HeaderLine {
@@ -141,7 +157,7 @@ func (r *wholeFileReader) readBody(path string) (modTime time.Time, err error) {
 	case !info.Mode().IsRegular():
 		return modTime, &stream.ConfigError{Err: fmt.Errorf("%s is no regular file: records: file needs one", path)}
 	case info.Size() > int64(maxBytes):
-		return modTime, &FileSizeError{path, info.Size(), maxBytes}
+		return info.ModTime(), &FileSizeError{path, info.Size(), maxBytes}
 	}
 	if size := int(info.Size()) + 1; cap(r.body) < size { // The extra byte reveals a file that is growing.
 		r.body = make([]byte, size)

@@ -17,6 +17,8 @@ import (
 
 	"weir/internal/base/atomicfile"
 	"weir/internal/connector/store"
+	"weir/internal/fileref"
+	"weir/internal/largefile"
 	"weir/stream"
 )
 
@@ -67,22 +69,25 @@ type directorySink struct {
 	otherFileSystemDirs sync.Map
 }
 
+// ConsumesFileRefs implements fileref.Consumer.
+func (*directorySink) ConsumesFileRefs() bool { return true }
+
 // Write creates a file for each record, and returns once all of them are durable. It ignores the update to the dedup
 // set (stream.Seen).
 func (s *directorySink) Write(ctx context.Context, records []stream.Record, _ stream.Seen) error {
-	files := make(map[string][]byte, len(records)) // by path; of several records with the same name, the last one wins
+	files := make(map[string]*stream.Record, len(records)) // by path; of several records with the same name, the last one wins
 	for i := range records {
 		name, err := ExpandFileName(s.cfg.Name, &records[i])
 		if err != nil {
 			return stream.Poison(err)
 		}
-		files[filepath.Join(s.cfg.Path, name)] = records[i].Body
+		files[filepath.Join(s.cfg.Path, name)] = &records[i]
 		s.collisions.Observe(s.cfg.Path, name, records[i].ID)
 	}
 	dirs := map[string]bool{s.cfg.Path: true}
 	g, ctx := errgroup.WithContext(ctx)
 	g.SetLimit(maxConcurrentFiles)
-	for path, body := range files {
+	for path, record := range files {
 		for dir := filepath.Dir(path); !dirs[dir]; dir = filepath.Dir(dir) { // A new directory needs its parent synced too.
 			dirs[dir] = true
 		}
@@ -90,7 +95,7 @@ func (s *directorySink) Write(ctx context.Context, records []stream.Record, _ st
 			if ctx.Err() != nil {
 				return context.Cause(ctx)
 			}
-			return s.writeFile(path, body)
+			return s.writeFile(ctx, path, record)
 		})
 	}
 	if err := g.Wait(); err != nil {
@@ -107,7 +112,7 @@ func (s *directorySink) Write(ctx context.Context, records []stream.Record, _ st
 // writeFile atomically creates or replaces one file. The temporary file normally goes into the sink's top directory, so
 // that a single scan finds all leftovers. A rename cannot cross file systems, though, so for a path on another file
 // system the temporary file goes into the path's own directory.
-func (s *directorySink) writeFile(path string, body []byte) error {
+func (s *directorySink) writeFile(ctx context.Context, path string, r *stream.Record) error {
 	dir := filepath.Dir(path)
 	if dir != s.cfg.Path {
 		if err := os.MkdirAll(dir, 0o777); err != nil {
@@ -116,17 +121,17 @@ func (s *directorySink) writeFile(path string, body []byte) error {
 	}
 	cleanOnce, onOtherFileSystem := s.otherFileSystemDirs.Load(dir)
 	if !onOtherFileSystem {
-		if err := writeViaTempFile(s.cfg.Path, path, body); !errors.Is(err, syscall.EXDEV) {
+		if err := writeViaTempFile(ctx, s.cfg.Path, path, r); !errors.Is(err, syscall.EXDEV) {
 			return err
 		}
 		cleanOnce, _ = s.otherFileSystemDirs.LoadOrStore(dir, sync.OnceFunc(func() { removeStaleTempFiles(dir) }))
 	}
 	cleanOnce.(func())()
-	return writeViaTempFile(dir, path, body)
+	return writeViaTempFile(ctx, dir, path, r)
 }
 
-// writeViaTempFile writes body to a temporary file in tempDir, syncs it, and renames it to path.
-func writeViaTempFile(tempDir, path string, body []byte) error {
+// writeViaTempFile writes the content of r to a temporary file in tempDir, syncs it, and renames it to path.
+func writeViaTempFile(ctx context.Context, tempDir, path string, r *stream.Record) error {
 	f, err := os.OpenFile(filepath.Join(tempDir, tempFilePrefix+rand.Text()), os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o666)
 	if err != nil {
 		return ClassifyDiskError(path, err)
@@ -135,12 +140,19 @@ func writeViaTempFile(tempDir, path string, body []byte) error {
 	// Lock the file until it is closed, so that other sinks do not remove it as stale. Locking fails if another sink is
 	// already removing it. That error can be ignored, because the rename below then fails too, and the write is retried.
 	_ = (osFile{File: f}).Lock()
-	_, err = f.Write(body)
+	if scope := largefile.ScopeOf(ctx); scope != nil && fileref.In(r.Header) {
+		err = scope.SaveAs(ctx, r.Header, f)
+	} else {
+		_, err = f.Write(r.Body)
+	}
 	if err == nil {
 		err = f.Sync()
 	}
 	if err != nil {
-		_ = os.Remove(f.Name()) // If this fails, removeStaleTempFiles cleans up later.
+		_ = os.Remove(f.Name())                            // If this fails, removeStaleTempFiles cleans up later.
+		if ctx.Err() != nil || stream.ExitCode(err) != 0 { // The disk is not at fault.
+			return err
+		}
 		return ClassifyDiskError(path, err)
 	}
 	if err = os.Rename(f.Name(), path); err != nil {

@@ -50,6 +50,9 @@ type discardSink struct{ store.NoDedup }
 
 func (discardSink) Write(context.Context, []stream.Record, stream.Seen) error { return nil }
 
+// ConsumesFileRefs implements fileref.Consumer.
+func (discardSink) ConsumesFileRefs() bool { return true }
+
 func (discardSink) Close() error { return nil }
 
 // HeaderNoNewline marks a record after which no newline is added when it is written to a file or an io.Writer. Such a

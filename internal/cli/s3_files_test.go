@@ -1,0 +1,59 @@
+package cli
+
+import (
+	"compress/gzip"
+	"io"
+	"math/rand/v2"
+	"strings"
+	"testing"
+
+	"github.com/minio/minio-go/v7"
+
+	"weir/internal/tier"
+	"weir/node/servertest"
+)
+
+const largeObjectsPipeline = `
+pipeline: p
+graph: in -> work -> plain, packed
+record-max: 1KiB
+roles:
+  in:     {tap: {s3: 's3://bucket/in/'}, records: file}
+  work:   {sh: 'cat "$WEIR_INPUT"', input: path}
+  plain:  {sink: {s3: 's3://bucket/plain/'}}
+  packed: {sink: {s3: 's3://bucket/packed/{dir}/{name}.gz'}}
+`
+
+// TestS3FilesAboveRecordMax copies objects that need no reference, one request, and several parts.
+func TestS3FilesAboveRecordMax(t *testing.T) {
+	tier.In(t, tier.E2E)
+	r := newConnectorRig(t, "unused")
+	server := servertest.MinIO(t, "bucket")
+	r.env = server.Env()
+	r.writeFile("weir.yaml", largeObjectsPipeline)
+	random, err := io.ReadAll(io.LimitReader(rand.NewChaCha8([32]byte{}), 10<<20))
+	r.must(err)
+	objects := map[string]string{"in/small": "a", "in/sub/medium": string(random[:5000]), "in/parts": string(random)}
+	putObjects(t, server, objects)
+	for _, want := range []string{"read   3 ", "read   0 "} {
+		if output, code := r.runWeir("run", "weir.yaml", "--data-dir", "d"); code != 0 || !strings.Contains(output, want) {
+			t.Fatalf("exit code %d, want 0 and %q:\n%s", code, want, output)
+		}
+	}
+	open := func(key string) io.Reader {
+		object, err := server.S3().GetObject(t.Context(), "bucket", key, minio.GetObjectOptions{})
+		r.must(err)
+		t.Cleanup(func() { object.Close() })
+		return object
+	}
+	for key, want := range objects {
+		name := strings.TrimPrefix(key, "in/")
+		unpacked, err := gzip.NewReader(open("packed/" + name + ".gz"))
+		r.must(err)
+		for _, result := range []io.Reader{open("plain/" + name), unpacked} {
+			if got, err := io.ReadAll(result); err != nil || string(got) != want {
+				t.Errorf("%s: got %d bytes, want %d: %v", name, len(got), len(want), err)
+			}
+		}
+	}
+}

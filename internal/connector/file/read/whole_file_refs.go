@@ -1,0 +1,116 @@
+package read
+
+// With `records: file`, a file above record-max becomes a reference, and the tap's node serves its content on request.
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"hash/crc32"
+	"io"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"time"
+
+	"weir/internal/base/glob"
+	"weir/internal/exitcode"
+	"weir/internal/fileref"
+	"weir/internal/largefile"
+)
+
+// objectReadTimeout limits a read for another node, which the store would retry throughout an outage. That node has given up
+// its request by then.
+const objectReadTimeout = 30 * time.Second
+
+// FileInputs implements largefile.Tap.
+func (t *filesTap) FileInputs() (largefile.Inputs, bool) {
+	inputs := largefile.Inputs{Name: t.partition, Contains: t.containsPath}
+	if t.objects != nil {
+		inputs.OpenObject = func(ctx context.Context, path string, ref fileref.Ref, from int64) io.ReadCloser {
+			return &servedObject{ctx, t.objects.store.Open(Object{Path: path, Size: ref.Size, Version: ref.Version}, from), ref.Size - from}
+		}
+	}
+	return inputs, t.cfg.Files
+}
+
+// containsPath reports whether the tap's patterns cover a path.
+func (t *filesTap) containsPath(path string) bool {
+	matches := func(word string) bool {
+		if t.objects != nil {
+			matchKey, _ := glob.KeyMatcher(word)
+			return matchKey(path)
+		}
+		// A wildcard must not stand for "..".
+		return strings.Count(path, "../") <= strings.Count(word, "../")+strings.Count(filepath.Clean(path), "../") &&
+			glob.Match(filepath.Clean(word), filepath.Clean(path))
+	}
+	return t.patterns == nil && path == t.path || slices.ContainsFunc(t.patterns, func(pattern string) bool {
+		words, _ := glob.ExpandBraces(pattern) // The pattern has been validated.
+		return slices.ContainsFunc(words, matches)
+	})
+}
+
+// referTo returns the reference for a file that is too large for a record, and the file's CRC-32C for the read history.
+// That of an object is 0, because it would take a download.
+func (r *wholeFileReader) referTo(ctx context.Context, path string, tooLarge *FileSizeError) (ref fileref.Ref, crc uint32, err error) {
+	scope := largefile.ScopeOf(ctx)
+	if scope == nil {
+		return ref, 0, tooLarge
+	}
+	inputs, _ := r.tap.FileInputs()
+	scope.ServeInputs(inputs) // The runner has not seen this tap if it is wrapped, or has the settings before an edit.
+	if r.storeView != nil {
+		ref, err = scope.ObjectRef(tooLarge.Size, r.storeView.findExtent(path).Version)
+	} else {
+		ref, crc, err = referToLocalFile(ctx, scope, path)
+	}
+	if _, isOlder := errors.AsType[*largefile.OlderNodeError](err); isOlder {
+		return ref, 0, exitcode.Errorf(exitcode.Data, "%s has %d bytes, and %w", path, tooLarge.Size, err)
+	} else if err != nil {
+		return ref, 0, fmt.Errorf("read the input: %w", err)
+	}
+	return ref, crc, nil
+}
+
+func referToLocalFile(ctx context.Context, scope *largefile.Scope, path string) (fileref.Ref, uint32, error) {
+	f, err := os.Open(path)
+	if err != nil {
+		return fileref.Ref{}, 0, err
+	}
+	defer f.Close()
+	info, err := f.Stat()
+	if err != nil {
+		return fileref.Ref{}, 0, err
+	}
+	checksum := crc32.New(castagnoliTable())
+	ref, err := scope.InputRef(ctx, f, info, checksum)
+	return ref, checksum.Sum32(), err
+}
+
+// servedObject reads an object on behalf of a downstream role.
+type servedObject struct {
+	ctx       context.Context
+	download  Download
+	remaining int64 // bytes, according to the reference
+}
+
+func (o *servedObject) Read(p []byte) (int, error) {
+	ctx, cancel := context.WithTimeout(o.ctx, objectReadTimeout)
+	defer cancel()
+	n, err := o.download.Read(ctx, p)
+	o.remaining -= int64(n)
+	switch {
+	case errors.Is(err, ErrReplaced), err == io.EOF && o.remaining > 0:
+		err = largefile.ErrChanged
+	case err != nil && err != io.EOF && ctx.Err() == nil: // The store has retried all transient errors.
+		err = largefile.Unreadable(err)
+	}
+	return n, err
+}
+
+func (o *servedObject) Close() error {
+	o.download.Close()
+	return nil
+}

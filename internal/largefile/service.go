@@ -1,0 +1,166 @@
+// Package largefile lets files above record-max travel between roles by reference. The record is a small fileref.Ref, and
+// the node that needs the content opens it in place, or streams it from the node that has it.
+//
+// Each node has one Service, which serves its files to peers. Each running role has a Scope, which its tap, handler or sink
+// finds in its context. DESIGN.md explains who keeps a file, and for how long.
+package largefile
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"os"
+	"slices"
+	"sync"
+	"syscall"
+
+	"weir/internal/fileref"
+	"weir/internal/ship"
+	"weir/topology"
+)
+
+// Config holds what a Service needs from its node. All fields are required.
+type Config struct {
+	Self   topology.NodeID
+	Store  *ship.Store // whose Config.OpenFile must call Service.OpenForPeer
+	Roster func() []topology.NodeID
+	// OlderNode returns a live node whose release cannot read references, or "".
+	OlderNode func() topology.NodeID
+	// DeadLetterPath returns where this node would keep a file for its dead letters, or "" if it keeps none.
+	DeadLetterPath func(digest string) string
+}
+
+// Inputs describes the files that a tap may read. Its node serves these, and no other files of the user.
+type Inputs struct {
+	Name     string // equal for taps with the same patterns
+	Contains func(path string) bool
+	// OpenObject opens one version of an object at an offset. It is nil for a tap of local files.
+	OpenObject func(ctx context.Context, path string, ref fileref.Ref, from int64) io.ReadCloser
+}
+
+// Tap is implemented by the taps that can emit references. ok is false if the tap's records are not files.
+type Tap interface {
+	FileInputs() (inputs Inputs, ok bool)
+}
+
+// Service is a node's registry of the files that it serves. Its methods may be called concurrently.
+type Service struct {
+	cfg Config
+
+	mu sync.Mutex
+	// inputs is indexed by pipeline. Taps come from the node's own configuration, so the entries are few, and never removed.
+	inputs  map[string][]Inputs
+	outputs map[string][]outputFile // by digest
+}
+
+// outputFile is a program's output that awaits its ack.
+type outputFile struct {
+	path      string
+	workspace *Workspace
+}
+
+// NewService returns a service without files. It does no I/O.
+func NewService(cfg Config) *Service {
+	return &Service{cfg: cfg, inputs: make(map[string][]Inputs), outputs: make(map[string][]outputFile)}
+}
+
+// fileKey names a file in a request to a peer.
+type fileKey struct {
+	Pipeline string `json:"pipeline"`
+	Ref      string `json:"ref"`
+	Path     []byte `json:"path"`
+}
+
+// ErrChanged means that a file no longer has the content for which its reference was made.
+var ErrChanged = ship.Reject("it has changed since its record was made: the next run reads a changed input again")
+
+// Unreadable marks an error that will recur whenever a file is read.
+func Unreadable(err error) error { return ship.Reject(err.Error()) }
+
+// OpenForPeer implements ship.Config.OpenFile.
+func (s *Service) OpenForPeer(ctx context.Context, encodedKey []byte, from int64) (io.ReadCloser, ship.Location, error) {
+	var key fileKey
+	err := json.Unmarshal(encodedKey, &key)
+	ref, ok := fileref.Of(map[string]string{fileref.Header: key.Ref})
+	if err != nil || !ok || from > ref.Size {
+		return nil, ship.Location{}, ship.ErrNotServed
+	}
+	var f *os.File
+	switch inputs, isInput := s.findInputs(key, ref.Kind); {
+	case ref.Kind == fileref.Output:
+		f, err = s.openOutput(ref.Digest)
+	case !isInput:
+		err = ship.ErrNotServed
+	case ref.Kind == fileref.Object:
+		return inputs.OpenObject(ctx, string(key.Path), ref, from), ship.Location{}, nil
+	default:
+		f, err = openRegular(string(key.Path))
+		if errors.Is(err, fs.ErrNotExist) || errors.Is(err, fs.ErrPermission) || errors.Is(err, syscall.ENOTDIR) {
+			err = Unreadable(errors.Unwrap(err))
+		}
+	}
+	if err != nil {
+		return nil, ship.Location{}, err
+	}
+	info, err := f.Stat()
+	if err == nil && info.Size() != ref.Size {
+		err = ErrChanged
+	}
+	if err == nil {
+		_, err = f.Seek(from, io.SeekStart)
+	}
+	if err != nil {
+		f.Close()
+		return nil, ship.Location{}, err
+	}
+	return f, ship.Location{Path: []byte(f.Name()), Version: versionOf(info)}, nil
+}
+
+// findInputs returns the inputs of a tap that contain the requested path.
+func (s *Service) findInputs(key fileKey, kind fileref.Kind) (Inputs, bool) {
+	s.mu.Lock()
+	taps := s.inputs[key.Pipeline]
+	s.mu.Unlock()
+	for _, inputs := range taps {
+		if (inputs.OpenObject != nil) == (kind == fileref.Object) && inputs.Contains(string(key.Path)) {
+			return inputs, true
+		}
+	}
+	return Inputs{}, false
+}
+
+// openOutput opens any output or dead letter's file with the given digest.
+func (s *Service) openOutput(digest string) (*os.File, error) {
+	s.mu.Lock()
+	outputs := slices.Clone(s.outputs[digest])
+	s.mu.Unlock()
+	var paths []string
+	for _, output := range outputs {
+		output.workspace.leaveBacklog()
+		paths = append(paths, output.path)
+	}
+	for _, path := range append(paths, s.cfg.DeadLetterPath(digest)) {
+		if f, err := openRegular(path); !errors.Is(err, fs.ErrNotExist) {
+			return f, err
+		}
+	}
+	return nil, ship.ErrNotServed
+}
+
+// newRef returns a reference to a file of this node, unless some node could not read it.
+func (s *Service) newRef(kind fileref.Kind, size int64, digest, version string) (fileref.Ref, error) {
+	if id := s.cfg.OlderNode(); id != "" {
+		return fileref.Ref{}, &OlderNodeError{id}
+	}
+	return fileref.Ref{Kind: kind, Size: size, Digest: digest, Owner: string(s.cfg.Self), Version: version}, nil
+}
+
+// OlderNodeError means that no file can exceed a record, because of a node's release.
+type OlderNodeError struct{ Node topology.NodeID }
+
+func (e *OlderNodeError) Error() string {
+	return fmt.Sprintf("node %s runs a release before 0.6.0, which takes no file above record-max: upgrade it", e.Node)
+}

@@ -1,0 +1,41 @@
+package pipefile
+
+import (
+	"weir/internal/configkey"
+	"weir/topology"
+)
+
+// usesFileKey reports whether the role has the given key as `input: path` or `output: files`. Such a key is shipped as text,
+// so that a release without it rejects the role.
+func (r Role) usesFileKey(key string) bool {
+	return key == "input" && r.InputPath || key == "output" && r.OutputFiles
+}
+
+// checkFileKeys verifies that a role with `input: path` or `output: files` starts a program for each record, and needs
+// neither its input nor its output in memory.
+func checkFileKeys(d *configkey.Decoder, subject string, r Role, keyNodes map[string]configkey.Node) error {
+	key, setting := "input", "input: path"
+	if r.OutputFiles {
+		key, setting = "output", "output: files"
+	}
+	conflict := ""
+	switch {
+	case !r.usesFileKey(key):
+		return nil
+	case !r.runsProgram() || r.Mode != "" && r.Mode != topology.KindEach:
+		return d.Errorf(keyNodes[key], "%s has %s, which needs exec or sh in mode: each", subject, setting)
+	case r.Remember != nil:
+		conflict = "remember"
+	case r.Merge != nil:
+		conflict = "merge"
+	case r.Document != nil && r.Document.Merge:
+		conflict = "output: merge"
+	case r.Document != nil:
+		conflict = "requires"
+	case r.OutputFiles && r.Accept != "":
+		conflict = "accept"
+	default:
+		return nil
+	}
+	return d.Errorf(keyNodes[key], "%s has %s, which cannot be combined with %s: remove one of them", subject, setting, conflict)
+}

@@ -1,0 +1,47 @@
+package runner
+
+import (
+	"context"
+
+	"weir/internal/fileref"
+	"weir/internal/largefile"
+	"weir/stream"
+)
+
+// openFileScope lets the role use files that travel by reference, and returns the context in which it finds them. A tap
+// serves its files from the start, because a replay may need one that this run does not read.
+func (rr *roleRunner) openFileScope(ctx context.Context) context.Context {
+	if rr.Files == nil {
+		return ctx
+	}
+	rr.fileScope = rr.Files.NewScope(rr.key.Pipeline)
+	if tap, ok := rr.cfg.Tap.(largefile.Tap); ok {
+		if inputs, ok := tap.FileInputs(); ok {
+			rr.fileScope.ServeInputs(inputs)
+		}
+	}
+	return rr.fileScope.NewContext(ctx)
+}
+
+// configureFileRefs tells the inlet whether the role can process references. A sink needs no prefetching, because it
+// downloads several files concurrently, straight to their destination.
+func (rr *roleRunner) configureFileRefs(in *stream.InletConfig) {
+	if rr.fileScope == nil {
+		return
+	}
+	if sink, ok := rr.cfg.Sink.(fileref.Consumer); ok {
+		in.ConsumesFileRefs = sink.ConsumesFileRefs()
+	}
+	if consumesFileRefs(rr.cfg.Handler) {
+		in.ConsumesFileRefs = true
+		in.PrefetchFile = func(header map[string]string) { rr.fileScope.Prefetch(rr.ctx, header) }
+	}
+}
+
+func consumesFileRefs(h stream.Handler) bool {
+	if sw, ok := h.(*swappableHandler); ok {
+		h = sw.oldestHandler().Handler
+	}
+	consumer, ok := h.(fileref.Consumer)
+	return ok && consumer.ConsumesFileRefs()
+}

@@ -1,0 +1,39 @@
+package spec
+
+import (
+	"strings"
+	"testing"
+
+	"weir/internal/pipefile"
+	"weir/internal/plan"
+)
+
+func TestFileKeys(t *testing.T) {
+	for role, want := range map[string]string{
+		"sh: x, input: path, output: files":    "",
+		"sh: x, input: path, mode: line":       "input: path, which needs exec or sh in mode: each",
+		"sh: x, output: files, mode: whole":    "output: files, which needs exec or sh in mode: each",
+		"http: 'http://x', output: files":      "output: files, which needs exec or sh in mode: each",
+		"jq: ., input: path":                   "input, which goes with exec or sh",
+		"sh: x, input: path, remember: true":   "cannot be combined with remember",
+		"sh: x, input: path, output: merge":    "cannot be combined with output: merge",
+		"sh: x, requires: [a], output: files":  "cannot be combined with requires",
+		"sh: x, output: files, accept: 'true'": "cannot be combined with accept",
+	} {
+		text := "pipeline: p\ngraph: a -> b -> c\nroles: {a: {tap: {file: in}}, b: {" + role + "}, c: {sink: {directory: out}}}"
+		f, err := pipefile.Parse("f.yaml", []byte(text), nil, plan.Resolve)
+		if (err != nil) != (want != "") || err != nil && !strings.Contains(err.Error(), want) {
+			t.Errorf("%s: got %v, want %q", role, err, want)
+		}
+		if err != nil {
+			continue
+		}
+		if problems := plan.CheckFile(f); len(problems) > 0 || f.Roles["a"].Records != plan.Lines {
+			t.Errorf("%s: records: %s, and problems %v", role, f.Roles["a"].Records, problems)
+		}
+		// Release 0.5.0 ignores unknown JSON fields, but rejects unknown YAML.
+		if shipped, _ := f.EncodeSpec("b", nil); !strings.Contains(shipped, `input: path\noutput: files\n`) {
+			t.Errorf("%s is shipped as %s", role, shipped)
+		}
+	}
+}

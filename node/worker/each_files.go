@@ -1,0 +1,218 @@
+package worker
+
+// This file extends mode each to files on disk: inputs and outputs above record-max, and the keys `input: path` and
+// `output: files`. Package largefile provides the files.
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"errors"
+	"io"
+	"maps"
+	"path"
+	"strings"
+	"sync"
+	"syscall"
+
+	"weir/internal/base/wait"
+	"weir/internal/fileref"
+	"weir/internal/largefile"
+	"weir/stream"
+)
+
+const (
+	// backlogPerProcess is for how many runs of each process large outputs may wait until a downstream role reads them.
+	backlogPerProcess = 2
+	// defaultInputName names $WEIR_INPUT for a record without a usable name.
+	defaultInputName = "input"
+	// maxInputNameBytes is NAME_MAX of the common file systems.
+	maxInputNameBytes = 255
+)
+
+// fileProgram is a program in mode each that has neither documents nor a response cache, and so can work on files of any
+// size.
+type fileProgram struct {
+	*program
+	inputPath, outputFiles bool
+	stdoutLog              *rateLimitedLog // with outputFiles, stdout is logged like stderr
+	noOutputWarning        sync.Once
+}
+
+func newFileProgram(p *program, cfg Config) *fileProgram {
+	return &fileProgram{program: p, inputPath: cfg.InputPath, outputFiles: cfg.OutputFiles, stdoutLog: &rateLimitedLog{log: p.stderrLog.log, isStdout: true}}
+}
+
+// fileRun holds the files for one record. One goroutine at a time uses it, except for its method progress.
+type fileRun struct {
+	prog      *fileProgram
+	scope     *largefile.Scope
+	record    *stream.Record
+	workspace *largefile.Workspace // nil until it is needed
+
+	input     *largefile.File // nil unless the record is a reference
+	inputPath string          // $WEIR_INPUT, or ""
+	outputDir string          // $WEIR_OUTPUT, or ""
+
+	stdoutTail stderrTail       // with outputDir
+	spilled    largefile.Output // stdout, if that has exceeded record-max
+	spillErr   error
+}
+
+// handle runs the program for one record, and emits its outputs once it has succeeded.
+func (p *fileProgram) handle(ctx context.Context, r stream.Record, em stream.Emitter) error {
+	scope, hasFileKeys := largefile.ScopeOf(ctx), p.inputPath || p.outputFiles
+	switch {
+	case hasFileKeys && scope == nil:
+		return &stream.ConfigError{Err: errors.New("input: path and output: files work only in a node")}
+	case scope == nil, !hasFileKeys && !r.IsFile():
+		return p.program.handle(ctx, r, em)
+	}
+	run := &fileRun{prog: p, scope: scope, record: &r}
+	defer run.close()
+	if err := run.prepareInput(ctx); err != nil {
+		return err
+	}
+	if err := scope.AwaitBacklog(ctx, backlogPerProcess*cap(p.processSlots)); err != nil {
+		return err
+	}
+	out := p.stdoutBuffers.Get().(*stdoutBuffer)
+	defer p.recycle(out)
+	stderr := stderrLines{limit: p.maxPrintedBytes(&r)}
+	if err := wait.Acquire(ctx, p.processSlots); err != nil {
+		return err
+	}
+	err := stream.Sleep(ctx, 0) // fails if the role has halted
+	if err == nil {
+		out.files = run
+		err = p.runProcess(ctx, &r, r.Body, p.deadline, out, &stderr)
+	}
+	<-p.processSlots
+	if run.input != nil { // A changed input explains any failure, and spoils any result.
+		err = cmp.Or(run.input.Verify(ctx), err)
+	}
+	if err == nil {
+		err = run.emitOutputs(ctx, out.buf, em)
+	}
+	if err != nil {
+		return err
+	}
+	return p.emitStderr(ctx, &stderr, &r, em)
+}
+
+// prepareInput gets the record's content, and removes the reference from the headers, which outputs inherit.
+func (run *fileRun) prepareInput(ctx context.Context) (err error) {
+	r := run.record
+	if fileref.In(r.Header) {
+		if run.input, err = run.scope.Open(ctx, r.Header); err != nil {
+			return err
+		}
+	}
+	r.Header = maps.Clone(r.Header)
+	delete(r.Header, fileref.Header)
+	dir, name := path.Split(r.Header[fileref.HeaderName])
+	if dir != "" && run.prog.outputFiles { // An earlier role has put the input into a subdirectory, where the outputs belong too.
+		r.Header[fileref.HeaderDir], r.Header[fileref.HeaderName] = path.Join(r.Header[fileref.HeaderDir], dir), name
+	}
+	if !run.prog.inputPath {
+		return nil
+	}
+	if name == "" || name == "." || name == ".." || len(name) > maxInputNameBytes || strings.ContainsRune(name, 0) {
+		name = defaultInputName
+	}
+	body := r.Body
+	if !r.IsFile() {
+		body = append(bytes.Clone(body), '\n')
+	}
+	if err := run.ensureWorkspace(ctx); err != nil {
+		return err
+	}
+	run.inputPath, err = run.workspace.PlaceInput(ctx, name, run.input, body)
+	return err
+}
+
+func (run *fileRun) ensureWorkspace(ctx context.Context) (err error) {
+	if run.workspace == nil {
+		run.workspace, err = run.scope.NewWorkspace(ctx)
+	}
+	return err
+}
+
+// attach connects a process that is about to start to the files. A record may get a second process. run may be nil.
+func (run *fileRun) attach(ctx context.Context, cmd *process, out *stdoutBuffer) (err error) {
+	switch {
+	case run == nil:
+		return nil
+	case run.inputPath != "":
+		cmd.Stdin, cmd.Env = nil, append(cmd.Env, "WEIR_INPUT="+run.inputPath)
+		cmd.mayHaveStartedWork = run.prog.attempts == 1
+	case run.input != nil:
+		cmd.Stdin = run.input.File
+		if _, err := run.input.Seek(0, io.SeekStart); err != nil {
+			return err
+		}
+	}
+	run.spilled, run.spillErr = largefile.Output{}, nil
+	if !run.prog.outputFiles {
+		if run.record.IsFile() && run.prog.checker == nil { // The filter accept needs the output in memory.
+			out.limit = run.prog.maxFileBytes()
+			out.spill = func(content io.Reader) error { return run.spillStdout(ctx, content) }
+		}
+		return nil
+	}
+	if err := run.ensureWorkspace(ctx); err != nil {
+		return err
+	}
+	run.outputDir, err = run.workspace.NewOutputDir()
+	run.stdoutTail.prepare(run.prog.stdoutLog, func([]byte) {})
+	cmd.Stdout, cmd.Env = &run.stdoutTail, append(cmd.Env, "WEIR_OUTPUT="+run.outputDir)
+	return cmp.Or(err, run.workspace.CheckSpace(false))
+}
+
+// maxFileBytes returns the size of the largest file that fits into a record.
+func (p *fileProgram) maxFileBytes() int { return p.maxOutput - len(newline) }
+
+func (run *fileRun) spillStdout(ctx context.Context, content io.Reader) error {
+	if run.spillErr = run.ensureWorkspace(ctx); run.spillErr == nil {
+		run.spilled, run.spillErr = run.workspace.WriteOutput(ctx, content)
+	}
+	return run.spillErr
+}
+
+// progress returns a number that changes while the process reads its stdin or writes output files. run may be nil.
+func (run *fileRun) progress() (sum int64) {
+	if run == nil {
+		return 0
+	}
+	if run.input != nil {
+		sum, _ = run.input.Seek(0, io.SeekCurrent) // The process shares the offset.
+	}
+	if run.outputDir != "" {
+		sum += run.stdoutTail.bytesRead.Load() + outputDirProgress(run.outputDir)
+	}
+	return sum
+}
+
+// finish is called when the process has exited. It returns an error if the scratch disk has failed, whatever the exit
+// code says. run may be nil.
+func (run *fileRun) finish(cmd *process, stderr *stderrTail) error {
+	if run == nil {
+		return nil
+	}
+	if run.outputDir == "" {
+		return run.spillErr
+	}
+	run.stdoutTail.flush()
+	// Many tools delete their partial output, so the disk has space again.
+	reportsFullDisk := strings.Contains(strings.ToLower(stderr.excerpt()), syscall.ENOSPC.Error())
+	return run.workspace.CheckSpace(reportsFullDisk && !cmd.ProcessState.Success() && cmd.ProcessState.ExitCode() != exitDataErr)
+}
+
+func (run *fileRun) close() {
+	if run.input != nil {
+		run.input.Close()
+	}
+	if run.workspace != nil {
+		run.workspace.Close()
+	}
+}

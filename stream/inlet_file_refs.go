@@ -1,0 +1,188 @@
+package stream
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"sync"
+	"time"
+
+	"weir/internal/base/wait"
+	"weir/internal/fileref"
+	"weir/stream/wire"
+)
+
+// A file above record-max travels as a reference: a small record from which a handler fetches the content. This package
+// never touches such a file. It keeps references from the handlers that would mistake them for content, and tells a
+// handler when the files that it has emitted may be deleted. internal/largefile/DESIGN.md has the entire design.
+
+const (
+	// maxFileRefsPerWrite limits the references in a sink's batch. None is acked before the largest is stored.
+	maxFileRefsPerWrite = 8
+	// fileRefPollInterval is how often a call with references checks its links, and looks for a file to prefetch.
+	fileRefPollInterval = 50 * time.Millisecond
+	// exhaustedAttempt exceeds the attempts of any role, so a node of any release makes a dead letter of the record.
+	exhaustedAttempt = 1 << 20
+)
+
+func (o *Out) isFileRef() bool { return fileref.In(o.Header) }
+
+// refersToOutputFile reports whether the record refers to a file that is deleted once the record is acked.
+func (o *Out) refersToOutputFile() bool {
+	ref, _ := fileref.Of(o.Header)
+	return ref.Kind == fileref.Output
+}
+
+// countedBytes returns the size of the record for statistics, which count the newline after text.
+func (o *Out) countedBytes() uint64 {
+	if o.IsFile() {
+		return uint64(fileref.Size(o.Header, o.Body))
+	}
+	return uint64(len(o.Body)) + 1
+}
+
+// isolatesFileRef reports whether r is a reference that must start a batch of its own. Only a sink gets several, since it
+// writes them concurrently.
+func (b *Batch) isolatesFileRef(r *wire.Record) bool {
+	return fileref.In(r.Header) && (!b.inlet.cfg.Serial || !b.inlet.cfg.ConsumesFileRefs || len(b.Records) >= maxFileRefsPerWrite)
+}
+
+// firstFileRef returns the first record or merged part that is a reference, or nil.
+func firstFileRef(records []Record) *Record {
+	for i := range records {
+		r := &records[i]
+		if fileref.In(r.Header) {
+			return r
+		}
+		if r.Parts != nil {
+			if part := firstFileRef(r.Parts); part != nil {
+				return part
+			}
+		}
+	}
+	return nil
+}
+
+// callWithFileRefs calls the handler for a batch that contains the reference first. The call is cancelled if nobody awaits
+// the ack of a reference any more: its file may be gone, and an upstream node sends the input again anyway.
+func (in *Inlet) callWithFileRefs(ctx context.Context, b *Batch, first *Record) error {
+	if !in.cfg.ConsumesFileRefs || b.Records[0].Parts != nil {
+		return Poison(fmt.Errorf("%s has %d bytes, more than record-max: only programs in mode: each without remember or documents, "+
+			"and sinks with a file or an object for each record, take such files", fileref.Describe(first.Header), first.countedBytes()))
+	}
+	if b.hasOrphanedFileRef() {
+		return errHalted // like a halt, this uses no attempt, and says nothing about the role or the node
+	}
+	ctx, cancel := context.WithCancelCause(ctx)
+	var watcher sync.WaitGroup
+	watcher.Go(func() { // exits on cancel
+		for ctx.Err() == nil {
+			in.prefetchNextFile()
+			if wait.Sleep(ctx, fileRefPollInterval) == nil && b.hasOrphanedFileRef() {
+				cancel(errHalted)
+			}
+		}
+	})
+	if sink, ok := in.cfg.Handler.(*SinkHandler); ok {
+		sink.writeTimer.copiesFiles.Store(true)
+		defer sink.writeTimer.copiesFiles.Store(false)
+	}
+	err := b.callHandler(ctx)
+	cancel(nil)
+	watcher.Wait()
+	if b.hasOrphanedFileRef() {
+		for i := range b.Records {
+			b.Nack(i, errHalted)
+		}
+	}
+	return err
+}
+
+// hasOrphanedFileRef reports whether nobody awaits the ack of one of the batch's references. The records of an ordered
+// role are exempt, because they outlive their links.
+func (b *Batch) hasOrphanedFileRef() bool {
+	for i, t := range b.trackers {
+		if b.inlet.assembly == nil && fileref.In(b.Records[i].Header) && t.isOrphan() {
+			return true
+		}
+	}
+	return false
+}
+
+// prefetchNextFile announces the reference at the head of the queue, if there is one. The record stays in the queue, so its
+// sender can still recall it for an idle node.
+func (in *Inlet) prefetchNextFile() {
+	if in.cfg.PrefetchFile == nil {
+		return
+	}
+	var header map[string]string
+	in.mu.Lock()
+	if len(in.queue) > 0 && in.queue[0].remaining > 0 && !in.halt.isActive() {
+		if rb := in.queue[0]; rb.peek() == nil && fileref.In(rb.rec.Header) {
+			header = maps.Clone(rb.rec.Header)
+		}
+	}
+	in.mu.Unlock()
+	if header != nil {
+		in.cfg.PrefetchFile(header)
+	}
+}
+
+// RetainFiles implements fileref.Retainer.
+func (e *recordEmitter) RetainFiles(release func()) error {
+	b := e.batch
+	if b.outlet == nil {
+		return ErrNoEdge
+	}
+	b.outlet.mu.Lock()
+	// No input waits for the acks of a lossy edge. An assembling role keeps the first copy of a record even if its node dies.
+	outlivesFile := slices.ContainsFunc(b.outlet.openEdges, func(e *outboundEdge) bool {
+		return e.spec.Port == "" && (e.lossy != nil || e.keyed != nil && e.keyed.key.Gathers())
+	})
+	b.outlet.mu.Unlock()
+	switch {
+	case outlivesFile:
+		return errors.New("such an output cannot go to a lossy edge, a merge or an ordered role")
+	case !b.captureOnly:
+		b.trackers[e.index].addCleanup(release)
+	case b.call.probe: // a breaker's check, whose outputs are discarded
+		release()
+	default: // Work for another node is never acked here.
+		return errCapturedFailure
+	}
+	return nil
+}
+
+// trackerCleanups holds the functions to call when trackers of a slab are finished.
+type trackerCleanups struct {
+	mu        sync.Mutex
+	byTracker map[*ackTracker][]func()
+}
+
+// addCleanup registers f for runCleanups. The caller must hold a reference to t.
+func (t *ackTracker) addCleanup(f func()) {
+	t.slab.cleanups.CompareAndSwap(nil, &trackerCleanups{byTracker: make(map[*ackTracker][]func())})
+	c := t.slab.cleanups.Load()
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.byTracker[t] = append(c.byTracker[t], f)
+}
+
+// runCleanups is called when t has lost its last reference, or when its outputs are cancelled.
+func (t *ackTracker) runCleanups() {
+	if c := t.slab.cleanups.Load(); c != nil {
+		c.run(t)
+	}
+}
+
+func (c *trackerCleanups) run(t *ackTracker) {
+	c.mu.Lock()
+	cleanups := c.byTracker[t]
+	delete(c.byTracker, t)
+	c.mu.Unlock()
+	for _, f := range cleanups {
+		f()
+	}
+}

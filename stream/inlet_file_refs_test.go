@@ -1,0 +1,62 @@
+package stream
+
+import (
+	"context"
+	"net"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+
+	"weir/internal/fileref"
+	"weir/stream/wire"
+	"weir/topology"
+)
+
+// oneFileRefReader is a numberedReader whose second record is a reference.
+type oneFileRefReader struct{ numberedReader }
+
+func (r *oneFileRefReader) Next(ctx context.Context) (Out, Position, error) {
+	out, position, err := r.numberedReader.Next(ctx)
+	if r.at == 2 {
+		ref := fileref.Ref{Kind: fileref.Input, Size: 1 << 30, Digest: strings.Repeat("0", 32)}
+		out.Header = map[string]string{HeaderRecord: RecordFile, fileref.Header: ref.String()}
+	}
+	return out, position, err
+}
+
+func TestFileRefReachesOnlyConsumers(t *testing.T) {
+	for name, tc := range map[string]struct {
+		consumes        bool
+		version         uint64
+		wantDeadLetters int32
+	}{
+		"consumer":      {true, wire.VersionFileRefs, 0},
+		"another role":  {false, wire.VersionFileRefs, 1},
+		"older release": {true, wire.VersionRepeats, 1},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			r, budget, sink := newTestRig(t), NewBudget(0), newMemorySink()
+			defer r.stop()
+			var deadLetters atomic.Int32
+			in := r.inlet(InletConfig{
+				Role: "sink", Handler: NewSinkHandler(SinkHandlerConfig{Sink: sink}), Serial: true, Attempts: 1, ConsumesFileRefs: tc.consumes,
+				Dead: func(context.Context, Letter) error { deadLetters.Add(1); return nil },
+			})
+			tap := r.outlet("tap", budget, "", "sink")
+			near, far := net.Pipe()
+			hello := Hello{Link: topology.Link{Pipeline: "p", Edge: topology.Edge{From: "tap", To: "sink"}, To: "n1"}}
+			r.group.Go(func() { _ = tap.Serve(r.ctx, near, hello, nil) })
+			link, err := Accept(far)
+			if err != nil {
+				t.Fatal(err)
+			}
+			link.Max = tc.version
+			r.group.Go(func() { _ = in.Serve(r.ctx, link, "n0") })
+			_, done := r.source(tap, budget, &oneFileRefReader{numberedReader{n: 3}})
+			if err := <-done; err != nil || deadLetters.Load() != tc.wantDeadLetters || len(sink.bodies) != 3-int(tc.wantDeadLetters) {
+				t.Errorf("%s: %d dead letters, and the sink has %v: %v", name, deadLetters.Load(), sink.bodies, err)
+			}
+		})
+	}
+}
