@@ -38,18 +38,23 @@ type Surroundings struct {
 func (s Snapshot) Edits(next Snapshot, outputs []string) []string {
 	// A run on a cluster needs modules and models listed under the key files. Listing an unchanged file is no edit.
 	program := slices.DeleteFunc(s.Program.ChangedIn(next.Program), func(name string) bool {
+		if isWithin(name, outputs) { // Its earlier changes have not invalidated anything.
+			return false
+		}
 		return s.Program[name] == "" && s.covers(name, next.Program[name]) || next.Program[name] == "" && next.covers(name, s.Program[name])
 	})
 	named := slices.DeleteFunc(s.Named.ChangedIn(next.Named), func(name string) bool { return slices.Contains(outputs, name) })
 	return slices.Concat(s.Settings.ChangedIn(next.Settings), program, named)
 }
 
-// covers reports whether s has a file with the given digest, or a directory that contains the file.
+// covers reports whether a file is a neighbor with the given digest, or is compared as part of Named.
 func (s Surroundings) covers(name, digest string) bool {
-	for dir := range s.Named {
-		if strings.HasSuffix(dir, "/") && strings.HasPrefix(name, dir) {
-			return true
-		}
-	}
-	return s.Neighbors[name] == digest
+	return s.Neighbors[name] == digest || isWithin(name, slices.Collect(maps.Keys(s.Named)))
+}
+
+// isWithin reports whether paths has the named file, or a directory that contains it.
+func isWithin(name string, paths []string) bool {
+	return slices.ContainsFunc(paths, func(path string) bool {
+		return name == path || strings.HasSuffix(path, "/") && strings.HasPrefix(name, path)
+	})
 }
