@@ -27,9 +27,8 @@ import (
 	"weir/node/dead"
 )
 
-// tapStateDirs lists the directories of a node in which taps keep read histories and journals, under PIPELINE/ROLE.
-// Sinks keep the owners of their file names in the same way.
-var tapStateDirs = []string{"ledgers", "postgres", "output-names"}
+// roleStateDirs lists the directories of a node in which taps and sinks keep their files, under PIPELINE/ROLE.
+var roleStateDirs = []string{"ledgers", "postgres", "output-names"}
 
 // TransferPositions gives the positions and dead letters of another subcommand's nodes to the nodes of this run. The
 // directory must be locked, and there must be no CommandChangeObstacle.
@@ -80,7 +79,7 @@ func (d *Dir) distributeFromCaller(positions positionfile.Positions, nodes []pla
 		if err := d.writePositions(n, positions); err != nil {
 			return err
 		}
-		if err := d.moveTapState(callerdir.NodeName, n.ID, cmp.Or(n.Role, "*")); err != nil {
+		if err := d.moveRoleState(callerdir.NodeName, n.ID, cmp.Or(n.Role, "*")); err != nil {
 			return err
 		}
 	}
@@ -131,9 +130,9 @@ func (d *Dir) writePositions(n plan.LocalNode, all positionfile.Positions) error
 	return d.createDurably(path, func() error { return atomicfile.Replace(path, own.Encode(), true) })
 }
 
-// moveTapState moves the files of the taps that match rolePattern from one node to another.
-func (d *Dir) moveTapState(from, to, rolePattern string) error {
-	for _, dir := range tapStateDirs {
+// moveRoleState moves the files of the roles that match rolePattern from one node to another.
+func (d *Dir) moveRoleState(from, to, rolePattern string) error {
+	for _, dir := range roleStateDirs {
 		dir = filepath.Join(dir, d.plan.Pipeline().Name)
 		for _, source := range glob.FindIn(filepath.Join(d.Path, from, dir), rolePattern) {
 			target := filepath.Join(d.Path, to, dir, filepath.Base(source))
@@ -158,9 +157,9 @@ func (d *Dir) createDurably(path string, create func() error) error {
 	return err
 }
 
-// dissolveNode moves the tap state and the dead letters of a node to its successor, and deletes its other files.
+// dissolveNode moves the roles' files and the dead letters of a node to its successor, and deletes its other files.
 func (d *Dir) dissolveNode(id, successor string) error {
-	if err := errors.Join(d.moveTapState(id, successor, "*"), d.moveDeadLetters(id, successor)); err != nil {
+	if err := errors.Join(d.moveRoleState(id, successor, "*"), d.moveDeadLetters(id, successor)); err != nil {
 		return err
 	}
 	dir := filepath.Join(d.Path, id)
