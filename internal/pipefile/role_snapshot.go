@@ -31,11 +31,11 @@ func (f *File) RoleSnapshot(role string) responsecache.Snapshot {
 		sum := sha256.Sum256([]byte(strings.ReplaceAll(s.text, f.Dir+"/", "./")))
 		settings[s.name] = fmt.Sprintf("%x", sum[:16])
 	}
-	return responsecache.Snapshot{Settings: settings, Program: f.ProgramDigests(role), Surroundings: f.RoleSurroundings(role)}
+	return responsecache.Snapshot{Settings: settings, Program: f.programDigests(role), Surroundings: f.RoleSurroundings(role)}
 }
 
-// ProgramDigests returns the content hashes of ProgramFiles.
-func (f *File) ProgramDigests(role string) responsecache.Digests {
+// programDigests returns the content hashes of ProgramFiles.
+func (f *File) programDigests(role string) responsecache.Digests {
 	digests := make(responsecache.Digests)
 	for _, name := range f.ProgramFiles(role) {
 		digests[name], _ = f.hashFiles([]string{name})

@@ -91,7 +91,7 @@ func (d *Dir) missingNodeError(node string) error {
 func (d *Dir) newestClusterState() *consensus.State {
 	newest := new(consensus.State)
 	for _, name := range d.NodeIDs() {
-		if s := d.loadClusterState(name); s != nil && s.Index > newest.Index {
+		if s := d.peekClusterState(name); s != nil && s.Index > newest.Index {
 			newest = s
 		}
 	}
