@@ -11,6 +11,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"sync"
 )
 
 // systemDirs lists the path prefixes of system programs, which are allowed to differ between machines.
@@ -53,19 +54,45 @@ func (f *File) hashFiles(names []string) (string, bool) {
 		if !filepath.IsAbs(name) {
 			name = filepath.Join(f.Dir, name)
 		}
-		if info, err := os.Stat(name); err != nil || !info.Mode().IsRegular() {
+		info, err := os.Stat(name)
+		if err != nil || !info.Mode().IsRegular() {
 			continue
 		}
-		file, err := os.Open(name)
+		sum, err := hashContent(name, info)
 		if err != nil {
 			return "", false
 		}
-		fileHash := sha256.New()
-		_, err = io.Copy(fileHash, file)
-		if file.Close(); err != nil {
-			return "", false
-		}
-		combined.Write(fileHash.Sum(nil))
+		combined.Write(sum)
 	}
 	return hex.EncodeToString(combined.Sum(nil)[:16]), len(names) > 0
+}
+
+// minMemoizedBytes is the size from which a process hashes an unchanged file only once. A smaller file could be rewritten
+// within one tick of the file system's clock.
+const minMemoizedBytes = 16 << 20
+
+// largeFileHashes maps the path of each large file to its latest hashedFile.
+var largeFileHashes sync.Map
+
+type hashedFile struct {
+	info os.FileInfo
+	sum  []byte
+}
+
+// hashContent returns the SHA-256 of the file at path, whose current metadata is info.
+func hashContent(path string, info os.FileInfo) ([]byte, error) {
+	entry, _ := largeFileHashes.Load(path)
+	if old, ok := entry.(hashedFile); ok && os.SameFile(old.info, info) && old.info.Size() == info.Size() && old.info.ModTime().Equal(info.ModTime()) {
+		return old.sum, nil
+	}
+	file, err := os.Open(path)
+	if err != nil {
+		return nil, err
+	}
+	defer file.Close()
+	hash := sha256.New()
+	if _, err = io.Copy(hash, file); err == nil && info.Size() >= minMemoizedBytes {
+		largeFileHashes.Store(path, hashedFile{info, hash.Sum(nil)})
+	}
+	return hash.Sum(nil), err
 }

@@ -92,7 +92,7 @@ func (d *Dir) storedPositions() (positionfile.Positions, error) {
 	if err != nil || all.Version > 0 {
 		return all, err
 	}
-	logged, _ := d.newestClusterState().Pipeline(d.plan.Pipeline().Name)
+	logged, _ := d.newestClusterState(d.loadClusterState).Pipeline(d.plan.Pipeline().Name)
 	all.Claims, all.Opened = logged.Claims, logged.Opened
 	for _, id := range d.NodeIDs() {
 		// A node still has a positions file if it has not got as far as proposing it.

@@ -62,7 +62,7 @@ func (d *Dir) CheckNodes(nodes []plan.LocalNode) error {
 	if len(present) == 0 || !slices.ContainsFunc(nodes, func(n plan.LocalNode) bool { return isMissing(n.ID) }) {
 		return nil
 	}
-	newestState := d.newestClusterState()
+	newestState := d.newestClusterState(d.loadClusterState)
 	first := nodes[0].ID
 	firstInRoster := slices.ContainsFunc(newestState.Roster, func(n topology.Node) bool { return string(n.ID) == first })
 	missingVoters := slices.DeleteFunc(slices.Clone(newestState.Voters), func(id topology.NodeID) bool { return !isMissing(string(id)) })
@@ -88,10 +88,10 @@ func (d *Dir) missingNodeError(node string) error {
 }
 
 // newestClusterState returns the most recent replicated state that any node has, which is empty if there is none.
-func (d *Dir) newestClusterState() *consensus.State {
+func (d *Dir) newestClusterState(read func(node string) *consensus.State) *consensus.State {
 	newest := new(consensus.State)
 	for _, name := range d.NodeIDs() {
-		if s := d.peekClusterState(name); s != nil && s.Index > newest.Index {
+		if s := read(name); s != nil && s.Index > newest.Index {
 			newest = s
 		}
 	}

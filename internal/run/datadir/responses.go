@@ -5,11 +5,13 @@ package datadir
 
 import (
 	"crypto/rand"
+	"errors"
 	"fmt"
 	"maps"
 	"slices"
 
 	"weir/internal/connector"
+	"weir/internal/exitcode"
 	"weir/internal/pipefile"
 	"weir/internal/plan"
 	"weir/internal/responsecache"
@@ -34,6 +36,7 @@ type Responses struct {
 	options ResponseOptions
 	catalog cachestore.Catalog
 	copies  []pendingCopy // the responses that --keep has yet to copy
+	busyErr error         // set if a node has the store open, which prevents a run, but not weir plan
 }
 
 type pendingCopy struct{ from, to cachestore.Namespace }
@@ -49,7 +52,10 @@ func InspectResponses(path string, p *plan.Plan, options ResponseOptions) (r *Re
 		return nil, err
 	}
 	for _, role := range roles {
-		if err := r.inspectRole(role); err != nil {
+		err := r.inspectRole(role)
+		if exit, ok := errors.AsType[*exitcode.Error](err); ok && exit.Code == exitcode.Busy {
+			r.busyErr, r.Facts = err, append(r.Facts, plan.RoleResponses{Role: role, Uncounted: true})
+		} else if err != nil {
 			return nil, err
 		}
 	}
@@ -230,6 +236,9 @@ func recordOutputs(v *cachestore.RoleVersion, now responsecache.Surroundings) (u
 
 // BeginRun carries out --keep and --forget, and stores the catalog. The data directory must be locked.
 func (r *Responses) BeginRun() error {
+	if r.busyErr != nil {
+		return r.busyErr
+	}
 	for _, c := range r.copies {
 		if err := cachestore.CopyResponses(r.dir, c.from, c.to); err != nil {
 			return err
