@@ -1,0 +1,82 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net"
+	"os"
+	"path/filepath"
+)
+
+// fileJobs compare weir with GNU parallel at running one command for each file. The command only copies its file, so the
+// jobs measure what each tool adds.
+func fileJobs() []benchJob {
+	local := benchJob{
+		name: "200 files of 5 MB",
+		files: pipelineFiles("in -> copy -> out", `
+  in:   {tap: {glob: 'blobs/*'}, records: file}
+  copy: {sh: 'cp "$WEIR_INPUT" "$WEIR_OUTPUT/"', input: path, output: files}
+  out:  {sink: {directory: copies}}`),
+		setup:     "mkdir -p blobs; for n in $(seq 200); do [ -s blobs/$n ] || head -c 5000000 /dev/urandom >blobs/$n; done",
+		beforeRun: "rm -rf copies; mkdir copies; sync",
+		afterRun:  "cksum copies/* >out; rm -r copies",
+		tools: []tool{
+			weirRunTool,
+			{"parallel", "parallel", "parallel --will-cite cp {} copies/ ::: blobs/*", 1},
+			// Unlike cp, weir has made each result durable when it ends.
+			{"parallel, and sync", "parallel", "parallel --will-cite cp {} copies/ ::: blobs/* && sync copies/*", 0},
+		},
+	}
+	const useLocalSSH = `PATH="$PWD/ssh:$PATH" `
+	remote := local
+	remote.name, remote.requiredProgram, remote.startServer = local.name+" over ssh", "sshd", startSSHServer
+	remote.tools = []tool{
+		{"weir run --on", "weir", useLocalSSH + "weir run weir.yaml --on 127.0.0.1", 0},
+		{"parallel --sshlogin", "rsync", useLocalSSH + `parallel --will-cite --sshlogin 127.0.0.1 --controlmaster --workdir "$PWD/ssh/work" \
+			--transferfile {} --return copies/{/} --cleanup 'mkdir -p copies; cp {} copies/' ::: blobs/*`, 0.7},
+	}
+	return []benchJob{local, remote}
+}
+
+// sshServerScript starts an sshd on the loopback port $port, which accepts only a new key. It also writes ssh/ssh, a client
+// for that server. As root, sshd needs the directory /run/sshd.
+const sshServerScript = `set -e; rm -rf ssh; mkdir -p ssh/work; cd ssh
+[ "$(id -u)" != 0 ] || mkdir -p /run/sshd
+ssh-keygen -q -t ed25519 -N '' -f key
+echo "[127.0.0.1]:$port $(cat key.pub)" >known_hosts
+cat >ssh <<END
+#!/bin/sh
+exec "$(command -v ssh)" -F /dev/null -p $port -i "$PWD/key" -o IdentitiesOnly=yes -o UserKnownHostsFile="$PWD/known_hosts" "\$@"
+END
+chmod +x ssh
+cat >sshd_config <<END
+ListenAddress 127.0.0.1:$port
+HostKey "$PWD/key"
+AuthorizedKeysFile "$PWD/key.pub"
+AuthenticationMethods publickey
+PidFile "$PWD/pid"
+StrictModes no
+SetEnv "XDG_CACHE_HOME=$PWD/cache"
+END
+"$(command -v sshd)" -f "$PWD/sshd_config"
+./ssh -o ConnectionAttempts=10 127.0.0.1 true`
+
+// startSSHServer runs sshServerScript in dir, on a free port.
+func startSSHServer(_ context.Context, dir string) (stop func(), err error) {
+	listener, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		return nil, err
+	}
+	stop = func() {
+		_, _ = runShell(dir, `kill "$(cat ssh/pid)"`) // The server may never have started.
+		_ = os.RemoveAll(filepath.Join(dir, "ssh"))   // The next start tries again.
+	}
+	closeErr := listener.Close()
+	_, err = runShell(dir, fmt.Sprintf("port=%d; %s", listener.Addr().(*net.TCPAddr).Port, sshServerScript))
+	if err = errors.Join(err, closeErr); err != nil {
+		stop()
+		return nil, err
+	}
+	return stop, nil
+}
