@@ -148,7 +148,7 @@ func (p *Plan) lintCrossLineCommands(name string) (messages []string) {
 		}
 		return nil
 	}
-	if p.getsOnlyWholeFiles(name) || r.Mode == topology.KindWhole {
+	if p.getsOnlyWholeFiles(name) || r.Mode == topology.KindWhole || r.OutputFiles {
 		return nil
 	}
 	for _, c := range shellcmd.Commands(r.Exec, r.Sh) {
@@ -238,12 +238,13 @@ func (p *Plan) lintInput(name string) (messages []string) {
 	// Where the branches of a fork meet again before an ordered role (a rejoin), the order can only be restored if each
 	// record is a single line. linesNeededFor has the roles that must emit single lines for that reason.
 	emitsLinesForRejoin := func(from string) bool { return p.linesNeededFor[from] != rejoin{} }
-	alwaysGetsLines := r.Rate > 0 || r.Remember != nil // A rate limit and the response cache work on single lines.
-	if from := p.upstreamForcedToLines(name); from != "" && r.Mode == topology.KindEach && !alwaysGetsLines {
+	processesAreOverhead := r.Mode == topology.KindEach && !r.OutputFiles // With output: files, a process for each line is intended.
+	alwaysGetsLines := r.Rate > 0 || r.Remember != nil                    // A rate limit and the response cache work on single lines.
+	if from := p.upstreamForcedToLines(name); from != "" && processesAreOverhead && !alwaysGetsLines {
 		warn("starts a process for each line, since %s, and that limits it to about 200 lines a second: use mode: line with a program that "+
 			"prints one line for each input line", p.linesNeededFor[from])
 	}
-	warnAboutTap(r.Mode == topology.KindEach && r.Remember == nil, "followed", func(from string, source *roleInfo) bool {
+	warnAboutTap(processesAreOverhead && r.Remember == nil, "followed", func(from string, source *roleInfo) bool {
 		return source.tapTraits.Follows && source.Records == Lines && p.downstreamLinesReason(from) == "" && !emitsLinesForRejoin(from)
 	}, "starts a process for each line, which limits it to about 200 lines a second: set records: block on role %s, which may "+
 		"repeat lines after a fault, or use mode: line with a program that prints one line for each input line; "+
@@ -252,12 +253,12 @@ func (p *Plan) lintInput(name string) (messages []string) {
 		source := p.role(e.From)
 		// AnyRecords means that weir chose single lines, although blocks would work too.
 		if (source.tapTraits.Stdin || source.tapTraits.Program.IsSet()) && source.Records == Lines && source.AnyRecords &&
-			r.Mode == topology.KindEach && !alwaysGetsLines && !emitsLinesForRejoin(e.From) {
+			processesAreOverhead && !alwaysGetsLines && !emitsLinesForRejoin(e.From) {
 			warn("starts a process for each line, which limits it to about 200 lines a second: set records: block on role %s, if all "+
 				"roles that it feeds accept many lines at once", e.From)
 		}
 	}
-	warnAboutTap(r.Mode == topology.KindEach && r.Remember == nil, "merged", func(from string, source *roleInfo) bool {
+	warnAboutTap(processesAreOverhead && r.Remember == nil, "merged", func(from string, source *roleInfo) bool {
 		return source.Records == Lines && p.file.AsWritten(from).Records == "" && source.tapTraits.Jobs == nil && p.feedsMerge[from]
 	}, "starts a process for each line, since the lines of role %s are merged, which limits it to about 200 lines a second: use "+
 		"mode: line with a program that prints one line for each input line")
