@@ -32,7 +32,7 @@ type File pipefile.File
 // hold the settings that a role has in the pipeline file, which docs/reference/pipeline.md describes.
 // Their zero values select the defaults. Rate is per second.
 // The file cannot set two other fields: Block, which fixes the size in bytes of a tap's blocks, and Local, which is true
-// if all nodes of the role are in one process.
+// if all nodes of the role are in one process. Endless is set for a shipped role whose pipeline has an unbounded tap.
 //
 // File.Resolve sets three more fields:
 //
