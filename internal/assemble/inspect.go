@@ -3,6 +3,7 @@ package assemble
 import (
 	"cmp"
 	"context"
+	"os"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -33,7 +34,8 @@ func Inspect(ctx context.Context, p *plan.Plan, name string, stored StoredProgre
 	}
 	// Open a tap without a data directory, so that it cannot disturb the files of one that runs.
 	b, cfg := &roleBuilder{plan: p, name: name}, p.TapConfig(name, r.Records)
-	cfg.Env.Env, cfg.Env.UntilEnd = b.connectorEnv(), false
+	cfg.Env.Env = b.connectorEnv()
+	cfg.Env.DataDir = os.DevNull // "until: end" demands a data directory, but these taps write only to Text.LedgerDir.
 	cfg.Env.Text = b.textConfig(plan.TapConfig{Env: cfg.Env})
 	tap, err := kinds.OpenTap(r.Tap, cfg.Env)
 	if err != nil {

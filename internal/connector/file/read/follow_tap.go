@@ -166,8 +166,9 @@ func (t *followTap) Ledger(_ context.Context, _ string, history []byte, position
 	}
 	// formatFileAcked says that the store has the offset of a single file, and that everything before it is acked.
 	offsets := offsetStore{format: formatFileAcked, entries: map[string]string{keySingleFile: string(offset.appendTo(nil))}}
-	// Keep the list of the files that were rotated away earlier.
-	offsets.addDeparted(decodeOffsetStore(history).departed()...)
+	// Keep the list of the files that were rotated away earlier. Add the file of position, since a generation ends when its
+	// file is lost.
+	offsets.addDeparted(append(decodeOffsetStore(history).departed(), offset.asDeparted(hashPath(t.path)))...)
 	return offsets.encode(), nil
 }
 

@@ -171,9 +171,9 @@ func (in *inputInspection) matchPrefixes(ctx context.Context, f listedFile) {
 		return
 	}
 	// Reading all input for each missing file would take too long. So f must be related to the text: by its path, its inode
-	// or its size, as a rotation of it, or as a local file that is new.
+	// or its size, as a rotation of it, or as a local file that is new or whose folder may have been copied.
 	identity := rotationIdentityOf(f)
-	mayBeCopy := f.object == nil && !in.unchanged[f.statHash]
+	mayBeCopy := f.object == nil && (!in.unchanged[f.statHash] || len(in.baseDirs) > 1)
 	candidates := slices.DeleteFunc(slices.Collect(maps.Keys(in.unmatched)), func(old departedFile) bool {
 		isSameFile := old.pathHash == uint32(f.pathHash) || old.inodeHash != 0 && old.inodeHash == identity.inodeHash
 		return !mayBeCopy && !isSameFile && old.size != f.size && old.pathHash != identity.logPathHash

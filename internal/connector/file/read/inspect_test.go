@@ -32,6 +32,9 @@ func TestInspectInput(t *testing.T) {
 		{"ranges that were replaced", "ranges a.log", "seq 9 >a.log | seq 20 29 >a.log", earlier, ""},
 		{"followed", "tail a.log", "seq 5 >a.log | seq 6 9 >>a.log", "", ""},
 		{"followed and rotated", "tail a.log", "seq 5 >a.log | mv a.log a.log.1; seq 6 9 >a.log | :", earlier, ""},
+		{"followed and overwritten", "tail a.log", "seq 5 >a.log | seq 10 19 >a.log | :", earlier, ""},
+		{"followed and deleted", "tail a.log", "seq 5 >a.log | rm a.log; seq 10 19 >a.log | :", earlier, ""},
+		{"followed glob, overwritten", "tails *.log", "seq 5 >a.log | seq 10 19 >a.log | :", earlier, ""},
 		{"followed glob", "tails *.log", "seq 5 >a.log; echo b >b.log | rm b.log | :", "1 of the files that matched *.log", ""},
 	} {
 		t.Run(c.name, func(t *testing.T) {
