@@ -45,7 +45,7 @@ func Inspect(ctx context.Context, p *plan.Plan, name string, stored StoredProgre
 	if !ok {
 		return connector.Inspection{}
 	}
-	query := connector.InputQuery{RereadOnly: rereadOnly}
+	query := connector.InputQuery{Dir: p.File().Dir, RereadOnly: rereadOnly}
 	for _, dir := range stored.NodeDirs {
 		query.HistoryDirs = append(query.HistoryDirs, glob.FindIn(filepath.Join(dir, "ledgers", stored.Pipeline), "*")...)
 	}

@@ -22,7 +22,7 @@ import (
 //  1. No row is lost or doubled. Only the user removes rows, by emptying a table after a rejection.
 //  2. No call is repeated, unless that run announces it.
 
-var staleResponsesNote = regexp.MustCompile(`(?m)^weir: .*no longer appl`)
+var staleResponsesNote = regexp.MustCompile(`(?m)^(weir:| ) .*no longer appl`)
 
 // A remedyScenario is the sequence of nights that one seed generates, and its progress so far.
 type remedyScenario struct {

@@ -3,13 +3,15 @@ package connector
 import "context"
 
 // An Inspection is what weir has found out about the input of a tap or the table of a sink before a run. Nodes exchange
-// it as JSON.
+// it as JSON, without the replaced files: a running tap reads those whether or not an edit is applied.
 type Inspection struct {
 	// Missing names the input that the tap has read, and would not find again: it is gone, rotated away, shorter, or
 	// replaced by other lines.
 	Missing []string `json:"missing,omitempty"`
 	// Reread names the replaced files that the tap will read from their start, and that have lines which it has read.
-	Reread []string `json:"reread,omitempty"`
+	Reread []string `json:"-"`
+	// MaybeReread names the replaced files for which that cannot be ruled out.
+	MaybeReread []string `json:"-"`
 	// Verified is set if Missing is known to be complete.
 	Verified bool `json:"verified,omitempty"`
 
@@ -25,18 +27,19 @@ func (i Inspection) Merge(other Inspection) Inspection {
 	if other.HasRows {
 		return other
 	}
-	i.Missing, i.Reread = append(i.Missing, other.Missing...), append(i.Reread, other.Reread...)
+	i.Missing = append(i.Missing, other.Missing...)
 	i.Verified = i.Verified && other.Verified
 	return i
 }
 
 // An InputQuery asks a tap to compare what it has read with its present input.
 type InputQuery struct {
+	Dir string // the directory of the pipeline file
 	// Progress lists the stored partitions, in the order in which they were last read.
 	Progress []PartitionProgress
 	// HistoryDirs lists the directories in which the readers of those partitions kept their own files.
 	HistoryDirs []string
-	// RereadOnly limits the result to Inspection.Reread, for which only changed files must be read.
+	// RereadOnly limits the result to the replaced files, for which only changed files must be read.
 	RereadOnly bool
 }
 

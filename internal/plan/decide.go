@@ -81,8 +81,8 @@ func Decide(f Facts) Verdict {
 	if f.Directory != nil {
 		f.Directory.applyRules(&v, edits.BeginFiles)
 	}
-	if v.Refusal != "" {
-		return Verdict{Action: Reject, Refusal: strings.Join(append([]string{v.Refusal}, f.StartOverCaveats()...), "; ")}
+	if v.Refusal = cmp.Or(v.Refusal, f.checkRecount()); v.Refusal != "" {
+		return Verdict{Action: Reject, Refusal: withCaveats(v.Refusal, f.StartOverCaveats())}
 	}
 	rejection, warnings := f.checkReplacedFiles()
 	if rejection != "" {

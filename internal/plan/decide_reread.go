@@ -26,7 +26,7 @@ type startOverEffects struct {
 func (f Facts) decideStartOver() Verdict {
 	effects := f.startOverEffects()
 	if len(effects.rejections) > 0 {
-		return Verdict{Action: Reject, Refusal: strings.Join(slices.Concat(effects.losses, effects.rejections), "; ")}
+		return Verdict{Action: Reject, Refusal: JoinCaveats(f.StartOverCaveats())}
 	}
 	return Verdict{Action: StartOver, Notes: append(effects.losses, f.Responses.Notes()...), Basis: f.New, KeepOutput: effects.keepOutput}
 }
@@ -68,12 +68,20 @@ func (f Facts) startOverEffects() (effects startOverEffects) {
 		case len(input.missing) > 0:
 			effects.rejections = append(effects.rejections, "--from-start would replace the totals in "+describeTable(table)+" by those of a part of the input: "+
 				"restore the missing input, use another table, empty the table, or confirm with --allow-partial")
+		case slices.ContainsFunc(input.unverified, f.readsFiles):
+			effects.rejections = append(effects.rejections, "--from-start would replace the totals in "+describeTable(table)+
+				", and cannot check that all their input files still exist: use another table, empty the table, or confirm with --allow-partial")
 		case len(input.unverified) > 0:
-			effects.losses = append(effects.losses, fmt.Sprintf("--from-start replaces the totals in %s, and cannot check whether role %s still has all its input",
+			effects.losses = append(effects.losses, fmt.Sprintf("warning: --from-start replaces the totals in %s, and cannot check whether role %s still has all its input",
 				table.Table, input.unverified[0]))
 		}
 	}
 	return effects
+}
+
+// readsFiles reports whether a tap reads files or objects, as opposed to the messages or rows of a server.
+func (f Facts) readsFiles(tap string) bool {
+	return inputsMayOverlap(f.New.Roles[tap].Inputs, []string{"file:*", "object:*"})
 }
 
 // repeatsCalls reports whether a role would call its program or endpoint for lines that are read again.
@@ -136,7 +144,7 @@ func (f Facts) checkReplacedFiles() (rejection string, warnings []string) {
 			case table.HasRows:
 				remedy := duplicatesRemedy("empty the table and use --from-start", len(f.inputOf(d, d.upstream(sink, neverStop)).missing) > 0)
 				rejection = fmt.Sprintf("role %s would read the replaced %s again, and duplicate rows in %s: %s", tap, files, describeTable(table), remedy)
-				return strings.Join(append([]string{rejection}, f.startOverEffects().losses...), "; "), nil
+				return withCaveats(rejection, f.startOverEffects().losses), nil
 			default:
 				warnings = append(warnings, "warning: "+table.Table+" is empty, and gets only new and replaced files; "+reprocessHint)
 			}
@@ -150,7 +158,7 @@ func duplicatesRemedy(emptyTable string, isInputMissing bool) string {
 	if isInputMissing {
 		emptyTable = "save the rows of the missing input, then " + strings.TrimSuffix(emptyTable, " first")
 	}
-	return emptyTable + ", add upsert with a new table, or confirm with --allow-duplicates"
+	return emptyTable + ", write to a new table that has upsert, or confirm with --allow-duplicates"
 }
 
 func describeTable(table connector.Inspection) string {
@@ -160,11 +168,43 @@ func describeTable(table connector.Inspection) string {
 	return table.Table
 }
 
-// AppendsToTable reports whether a sink inserts rows without upsert. Only then does the verdict on a run that continues
-// depend on replaced files.
-func (p *Plan) AppendsToTable() bool {
+// AccumulatesInTable reports whether a table gets rows without upsert, or totals. Only then does the verdict on a run that
+// continues depend on replaced files.
+func (p *Plan) AccumulatesInTable() bool {
 	return slices.ContainsFunc(p.names, func(name string) bool {
 		s := p.role(name).sinkTraits
-		return s.Stores == connector.StoresRows && !s.Upserts
+		return s.Stores == connector.StoresRows && !s.Upserts || p.Kind(name).HasState() && p.reachesUpsert(name)
 	})
+}
+
+// JoinCaveats joins sentences about --from-start to follow a rejection, and names the flag only once.
+func JoinCaveats(caveats []string) (text string) {
+	for i, caveat := range caveats {
+		if caveat = strings.TrimPrefix(caveat, "warning: "); i > 0 {
+			caveat = ". It" + strings.TrimPrefix(caveat, "--from-start")
+		}
+		text += caveat
+	}
+	return text
+}
+
+func withCaveats(rejection string, caveats []string) string {
+	return strings.TrimSuffix(rejection+"; "+JoinCaveats(caveats), "; ")
+}
+
+// checkRecount rejects a run in which the totals for a table would count the lines of a replaced file again.
+func (f Facts) checkRecount() string {
+	d := f.diff()
+	for _, tap := range d.names {
+		files := configkey.SortedUnique(slices.Concat(f.Inspections[tap].Reread, f.Inspections[tap].MaybeReread))
+		if len(files) == 0 {
+			continue
+		}
+		for _, name := range reachable(tap, d.successors, d.isCompleteDedupe) {
+			if r := f.New.Roles[name]; d.resumes(name) && (r.Keeps == RetainAllInput || r.Upserts) {
+				return connector.DownstreamAccumulators{By: name}.Twice("lines of " + connector.FormatNames(files) + " have changed since they were read").Error()
+			}
+		}
+	}
+	return ""
 }

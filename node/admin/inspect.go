@@ -63,7 +63,6 @@ func (a *Admin) inspectRoles(ctx context.Context, s *consensus.State, facts plan
 			unchecked = slices.DeleteFunc(unchecked, func(c consensus.Claim) bool { return isVisibleTo(id, c) })
 		}
 		merged.Verified = merged.Verified && len(unchecked) == 0
-		merged.Reread = nil // A running tap reads a replaced file whether or not an edit is applied.
 		inspections[name] = merged
 	}
 	return inspections, silent

@@ -138,7 +138,7 @@ func TestRemovedTapCannotReturn(t *testing.T) {
 	checkRejection(t, d, "role in lost its position when it was removed, "+
 		"so its input would be read again, and role out would have those lines twice: keep role in from that input, or start over with --from-start; "+
 		"--from-start cannot read the input that is missing (the input of the removed role other), so the new results lack its lines, "+
-		"and old output files are kept as NAME.1"+repeatsCalls)
+		"and old output files are kept as NAME.1. It repeats the calls of role work, for lack of remembered responses")
 }
 
 func TestOnlyDirOfStartIsRejected(t *testing.T) {

@@ -97,11 +97,11 @@ func isNonEmptyFile(path string) bool {
 
 // hasRereadFiles reports whether a table may get the lines of a replaced file again.
 func (d *Dir) hasRereadFiles(facts plan.Facts, prev resumeState) bool {
-	if len(prev.Used) == 0 || facts.AllowDuplicates || !d.plan.AppendsToTable() {
+	if len(prev.Used) == 0 || !d.plan.AccumulatesInTable() {
 		return false
 	}
 	inspections := slices.Collect(maps.Values(d.inspectRoles(facts, prev, true)))
-	return slices.ContainsFunc(inspections, func(i connector.Inspection) bool { return len(i.Reread) > 0 })
+	return slices.ContainsFunc(inspections, func(i connector.Inspection) bool { return len(i.Reread)+len(i.MaybeReread) > 0 })
 }
 
 // inspectRoles returns Facts.Inspections. With rereadOnly, it only looks for replaced files.

@@ -54,8 +54,8 @@ func (s *Session) withStartOverCaveats(err error) error {
 	if err == nil || !strings.Contains(err.Error(), "--from-start") {
 		return err
 	}
-	for _, caveat := range s.Dir.StartOverCaveats(s.responses.Facts) {
-		err = fmt.Errorf("%w; %s", err, caveat)
+	if caveats := s.Dir.StartOverCaveats(s.responses.Facts); len(caveats) > 0 {
+		err = fmt.Errorf("%w; %s", err, plan.JoinCaveats(caveats))
 	}
 	if coded, ok := errors.AsType[*exitcode.Error](err); ok { // Only the text inside the outermost one is printed.
 		return exitcode.Wrap(coded.Code, err)

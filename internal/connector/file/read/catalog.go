@@ -1,8 +1,8 @@
 package read
 
 // A read history has to fit into the Raft log, so it holds only hashes. The catalog is a local file that adds what
-// InspectInput needs besides: the path of each file that a pass has read, and a sample of its lines. Positions never
-// depend on the catalog, so it is not synced, and errors are ignored.
+// InspectInput needs besides: the path of each file that a bounded tap has read, and a sample of its lines. Positions
+// never depend on the catalog, so it is not synced, and errors are ignored.
 
 import (
 	"bytes"
@@ -26,27 +26,40 @@ const (
 
 // A catalogEntry describes the text that one reader has read of one file.
 type catalogEntry struct {
-	Path  string   `json:"path"`
-	From  int64    `json:"from,omitempty"` // offset at which the reader started
-	Size  int64    `json:"size"`           // offset at which it stopped
-	CRC   uint32   `json:"crc"`            // CRC-32C of the text before Size
-	Lines int64    `json:"lines"`          // newlines between From and Size
+	Path string `json:"path"`
+	// From and To identify the text before the offsets at which the reader started and stopped.
+	From  textID   `json:"from,omitzero"`
+	To    textID   `json:"to"`
+	Lines int64    `json:"lines"`          // newlines between From and To
 	Head  []uint32 `json:"head,omitempty"` // hashes of the first lines of the file, without a CSV header
-	Tail  []uint32 `json:"tail,omitempty"` // hashes of the last lines before Size
+	Tail  []uint32 `json:"tail,omitempty"` // hashes of the last lines before To
+
+	endsMidLine bool // the last chunk ended within a line
+}
+
+// textID identifies the first Size bytes of a file.
+type textID struct {
+	Size     int64  `json:"size"`
+	Checksum uint32 `json:"sum"`
+}
+
+// textID uses the checksum of a pass or that of a follower, whichever f has.
+func (f departedFile) textID() textID {
+	return textID{f.size, f.crc ^ f.trailingSum.previous ^ f.trailingSum.current}
 }
 
 func hashLine(line []byte) uint32 { return uint32(xxh3.Hash(bytes.TrimRight(line, "\r\n"))) }
 
-// addText extends the entry by the next chunk of the file. Lines that span two chunks are not sampled.
-func (e *catalogEntry) addText(chunk []byte, hasHeader bool) {
-	atFileStart := e.Size == 0
-	e.Size += int64(len(chunk))
+// addText extends the entry by the next chunk of the file, which ends at end. Lines that span two chunks are not sampled.
+func (e *catalogEntry) addText(chunk []byte, end textID, hasHeader bool) {
+	skipFirstLine := e.endsMidLine || hasHeader && e.To.Size == 0
+	e.To, e.endsMidLine = end, !bytes.HasSuffix(chunk, []byte("\n"))
 	e.Lines += int64(bytes.Count(chunk, []byte("\n")))
-	if chunk = chunk[:bytes.LastIndexByte(chunk, '\n')+1]; !atFileStart || hasHeader {
+	if chunk = chunk[:bytes.LastIndexByte(chunk, '\n')+1]; skipFirstLine {
 		_, chunk, _ = bytes.Cut(chunk, []byte("\n"))
 	}
 	for line := range bytes.Lines(chunk) {
-		if !atFileStart || len(e.Head) == sampledLines {
+		if e.From.Size > 0 || len(e.Head) == sampledLines {
 			break
 		}
 		e.Head = append(e.Head, hashLine(line))
@@ -63,7 +76,7 @@ func (e *catalogEntry) addText(chunk []byte, hasHeader bool) {
 
 // appendToCatalog stores the entry in the catalog in dir, unless dir is "" or nothing was read.
 func (e catalogEntry) appendToCatalog(dir string) {
-	if dir == "" || e.Size == e.From {
+	if dir == "" || e.To.Size <= e.From.Size {
 		return
 	}
 	path := filepath.Join(dir, catalogName)
@@ -76,12 +89,6 @@ func (e catalogEntry) appendToCatalog(dir string) {
 		_ = json.NewEncoder(f).Encode(e)
 		_ = f.Close()
 	}
-}
-
-// textID identifies the text that was read of a file.
-type textID struct {
-	size int64
-	crc  uint32
 }
 
 // A catalog indexes the entries of catalog files.
@@ -102,13 +109,12 @@ func loadCatalog(dirs []string) catalog {
 				continue
 			}
 			pathHash := uint32(hashPath(e.Path))
-			if earlier := c.byPath[pathHash]; e.From > 0 {
-				e.Head = earlier.Head
-				if earlier.Size == e.From {
-					e.From, e.Lines = earlier.From, earlier.Lines+e.Lines
-				}
+			if earlier, isAdjacent := c.byText[e.From]; isAdjacent {
+				e.From, e.Lines, e.Head = earlier.From, earlier.Lines+e.Lines, earlier.Head
+			} else if e.From.Size > 0 {
+				e.Head = c.byPath[pathHash].Head
 			}
-			c.byPath[pathHash], c.byText[textID{e.Size, e.CRC}] = e, e
+			c.byPath[pathHash], c.byText[e.To] = e, e
 		}
 	}
 	return c
@@ -116,7 +122,7 @@ func loadCatalog(dirs []string) catalog {
 
 // find returns the entry for the text that was read of f, or else the newest entry for its path, or else a zero entry.
 func (c catalog) find(f departedFile) (_ catalogEntry, isSameText bool) {
-	if e, known := c.byText[textID{f.size, f.crc}]; known {
+	if e, known := c.byText[f.textID()]; known {
 		return e, true
 	}
 	return c.byPath[f.pathHash], false

@@ -354,7 +354,8 @@ func (s *multiFileSource) openCurrent(pos filePosition, partlyRead bool) (err er
 	s.tap.compressionRatios.record(s.paths[s.readIndex], s.file, s.readOffset)
 	if s.pass != nil {
 		s.pass.startTask(s.readIndex)
-		s.catalogEntry = catalogEntry{Path: s.paths[s.readIndex], From: s.readOffset, Size: s.readOffset}
+		start := textID{s.readOffset, s.readCRC}
+		s.catalogEntry = catalogEntry{Path: s.paths[s.readIndex], From: start, To: start}
 	}
 	return nil
 }
@@ -452,8 +453,7 @@ func (s *multiFileSource) readCurrent(ctx context.Context, p []byte) (int, error
 	if s.pass != nil {
 		s.readCRC = crc32.Update(s.readCRC, castagnoliTable(), p[:n])
 		if s.tap.cfg.LedgerDir != "" {
-			s.catalogEntry.addText(p[:n], s.tap.cfg.CSV)
-			s.catalogEntry.CRC = s.readCRC
+			s.catalogEntry.addText(p[:n], textID{s.readOffset, s.readCRC}, s.tap.cfg.CSV)
 		}
 		if n == 0 && err == io.EOF {
 			s.pass.finishTask(s.readIndex, s.readOffset, s.readCRC)

@@ -95,6 +95,7 @@ func (r *tailReader) finishTail(t *fileTail) error {
 	for _, pending := range t.pending {
 		r.tap.incompleteBytes.Add(int64(pending.length))
 	}
+	t.saveToCatalog(t.pending)
 	t.awake = false // Mark the tail as not queued for reading.
 	// Record which file is at the path now. Other tails may still compare with it, to check for an unnoticed rotation.
 	t.infoAtSleep, _ = os.Stat(t.path)

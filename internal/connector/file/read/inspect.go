@@ -9,7 +9,6 @@ package read
 //     unless that file is a corrected version of it.
 
 import (
-	"bufio"
 	"cmp"
 	"context"
 	"fmt"
@@ -36,12 +35,13 @@ type inputInspection struct {
 
 // InspectInput implements connector.InputInspector. The tap must not be in use, and must have no cfg.LedgerDir.
 func (pm positionMigrator) InspectInput(ctx context.Context, query connector.InputQuery) (result connector.Inspection) {
-	in := inputInspection{historyMigration: historyMigration{positionMigrator: pm, byPathHash: make(map[uint64][]fileObservation),
+	in := inputInspection{historyMigration: historyMigration{positionMigrator: pm, pipelineDir: query.Dir, byPathHash: make(map[uint64][]fileObservation),
 		byInode: make(map[uint64]fileObservation), globMetadata: make(map[string]string)}}
-	if query.RereadOnly && pm.format != formatPass || in.listFiles(ctx) != nil {
+	if in.listFiles(ctx) != nil {
 		return result
 	}
 	isComplete := in.loadProgress(ctx, query)
+	in.addPathsBeforeMove()
 	in.collectChangedText(ctx, query.RereadOnly)
 	// Most text is still at its own path. Looking there first usually saves opening the other files.
 	ownPaths := make(map[uint32]bool)
@@ -59,20 +59,24 @@ func (pm positionMigrator) InspectInput(ctx context.Context, query connector.Inp
 	if len(in.unmatched) > 0 {
 		names = loadCatalog(query.HistoryDirs)
 	}
-	unnamed := 0
+	unnamed, isMissingAt := 0, make(map[string]bool)
 	for old, isExpected := range in.unmatched {
 		entry, isSameText := names.find(old)
 		f, hasSuccessor := in.fileAtPath[old.pathHash]
 		var overlaps, isCorrection bool
-		if hasSuccessor && (isSameText || isExpected) {
-			overlaps, isCorrection = in.compareLines(ctx, f, entry, isExpected)
+		// A log may have been rotated a thousand times, and one missing version is enough.
+		if hasSuccessor && len(entry.Tail) > 0 && (isExpected || isSameText && !isMissingAt[f.path]) {
+			overlaps, isCorrection = pm.tap.compareLines(ctx, in.storeView, f, entry)
 		}
 		if overlaps && isExpected {
 			result.Reread = append(result.Reread, f.path)
+		} else if isExpected && pm.format == formatPass && !(isSameText && entry.isDecisive()) {
+			result.MaybeReread = append(result.MaybeReread, f.path)
 		}
 		switch name := cmp.Or(entry.Path, pm.tap.path); {
 		case isCorrection, query.RereadOnly, ctx.Err() != nil:
 		case hasSuccessor:
+			isMissingAt[f.path] = true
 			result.Missing = append(result.Missing, "the earlier content of "+f.path)
 		case name != "":
 			result.Missing = append(result.Missing, name)
@@ -129,6 +133,25 @@ func (in *inputInspection) loadProgress(ctx context.Context, query connector.Inp
 	return isComplete
 }
 
+// addPathsBeforeMove also lists each file in in.fileAtPath under the path that it had before its folder was moved.
+func (in *inputInspection) addPathsBeforeMove() {
+	if in.storeView != nil {
+		return
+	}
+	in.listedPaths = make(map[uint64]bool)
+	for _, f := range in.files {
+		in.listedPaths[f.pathHash] = true
+	}
+	in.inferDirMoves(in.files)
+	for _, move := range in.moves {
+		for _, f := range in.files {
+			if pathHash, wasRead := in.previousPathHash(move, f.path); wasRead {
+				in.fileAtPath[uint32(pathHash)] = f
+			}
+		}
+	}
+}
+
 // collectChangedText fills in.unmatched and in.unchanged.
 func (in *inputInspection) collectChangedText(ctx context.Context, expectedOnly bool) {
 	in.unmatched, in.unchanged = make(map[departedFile]bool), make(map[uint32]bool)
@@ -144,13 +167,18 @@ func (in *inputInspection) collectChangedText(ctx context.Context, expectedOnly 
 	for _, old := range in.departed {
 		add(old, false)
 	}
+	newestSeq := make(map[string]int) // by the present path, since a moved file has observations under several
+	for pathHash, observations := range in.byPathHash {
+		path := in.fileAtPath[uint32(pathHash)].path
+		newestSeq[path] = max(newestSeq[path], observations[len(observations)-1].seq)
+	}
 	for pathHash, observations := range in.byPathHash {
 		f, exists := in.fileAtPath[uint32(pathHash)]
 		hasRanges := sync.OnceValue(func() bool { // reports whether a file that was read in byte ranges still has their text
 			_, matches, err := in.chooseObservation(ctx, f, slices.Clone(observations))
 			return matches && err == nil
 		})
-		for i, o := range observations {
+		for _, o := range observations {
 			switch {
 			case listed[o.statHash]:
 				in.unchanged[o.statHash] = true
@@ -159,7 +187,7 @@ func (in *inputInspection) collectChangedText(ctx context.Context, expectedOnly 
 				if in.storeView != nil {
 					o.size = max(o.size, 1) // The entry of an object may lack its size.
 				}
-				add(o.asDeparted(), exists && i == len(observations)-1 && in.format == formatPass)
+				add(o.asDeparted(), exists && o.seq == newestSeq[f.path])
 			}
 		}
 	}
@@ -181,7 +209,7 @@ func (in *inputInspection) matchPrefixes(ctx context.Context, f listedFile) {
 	if len(candidates) == 0 {
 		return
 	}
-	content, err := in.open(f)
+	content, err := in.tap.openCounted(in.storeView, f)
 	if err != nil {
 		return
 	}
@@ -201,60 +229,4 @@ func (in *inputInspection) matchPrefixes(ctx context.Context, f listedFile) {
 			delete(in.unmatched, old)
 		}
 	}
-}
-
-// open returns the text of f that the read history counts.
-func (in *inputInspection) open(f listedFile) (io.ReadCloser, error) {
-	if in.tap.cfg.Files { // Each file is one record of its stored bytes.
-		return openUndecoded(in.storeView, f.path)
-	}
-	return openText(in.tap.cfg, in.storeView, f.path)
-}
-
-// compareLines compares f with the sample of the text that was at its path before. A few common lines, such as a banner,
-// prove nothing. So the two overlap if f has half of the sampled lines of either end, or starts within the old end. f is a
-// correction if half of the first lines are in their old places, and it is not shorter. Unless findOverlap is set, only
-// isCorrection is valid.
-func (in *inputInspection) compareLines(ctx context.Context, f listedFile, old catalogEntry, findOverlap bool) (overlaps, isCorrection bool) {
-	content, err := in.open(f)
-	if err != nil {
-		return false, false
-	}
-	defer content.Close()
-	var size, lines int64
-	var row, sameRows int
-	found, reader := make(map[uint32]bool), bufio.NewReaderSize(content, text.MinReadBytes)
-	for err == nil && ctx.Err() == nil && (findOverlap || row < len(old.Head) || sameRows > 0) {
-		var line []byte
-		line, err = reader.ReadSlice('\n')
-		size += int64(len(line))
-		if err == bufio.ErrBufferFull {
-			err = nil
-			continue
-		}
-		if lines += int64(min(len(line), 1)); len(line) == 0 || lines == 1 && in.tap.cfg.CSV {
-			continue
-		}
-		hash := hashLine(line)
-		if row < len(old.Head) && old.Head[row] == hash {
-			sameRows++
-		} else if row == 0 && slices.Contains(old.Tail, hash) {
-			overlaps = isMostlyDistinct(old.Tail)
-		}
-		if row++; slices.Contains(old.Head, hash) || slices.Contains(old.Tail, hash) {
-			found[hash] = true
-		}
-	}
-	hasHalf := func(sample []uint32) bool {
-		absent := slices.DeleteFunc(slices.Clone(sample), func(hash uint32) bool { return found[hash] })
-		return isMostlyDistinct(sample) && 2*len(absent) <= len(sample)
-	}
-	hasSameHead := sameRows > 0 && sameRows == len(old.Head) || isMostlyDistinct(old.Head) && 2*sameRows >= len(old.Head)
-	isShorter := lines < old.Lines || old.From > 0 && size < old.Size
-	return overlaps || hasSameHead || hasHalf(old.Head) || hasHalf(old.Tail), hasSameHead && !isShorter
-}
-
-// isMostlyDistinct reports whether a sample identifies its text. Lines that repeat within one file also occur in new input.
-func isMostlyDistinct(sample []uint32) bool {
-	return 2*len(slices.Compact(slices.Sorted(slices.Values(sample)))) > len(sample)
 }

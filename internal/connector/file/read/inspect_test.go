@@ -25,6 +25,7 @@ func TestInspectInput(t *testing.T) {
 		{"a new day with few distinct lines", "catalog", `printf 'a\na\nb\nb\n' >a.log | printf 'b\nb\na\na\n' >a.log`, earlier, ""},
 		{"corrected", "catalog", "seq 50 >a.log | (seq 29; echo x; seq 31 50) >a.log", "", "a.log"},
 		{"corrected and read again", "catalog", "seq 50 >a.log | (echo x; seq 2 50) >a.log | :", "", ""},
+		{"only the same start", "catalog", "seq 50 >a.log | (seq 12; seq 100 150) >a.log", earlier, "a.log"},
 		{"shorter", "catalog", "seq 30 >a.log | seq 31 50 >>a.log | seq 40 >a.log", earlier, "a.log"},
 		{"overlapping export", "catalog", "seq 50 >a.log | seq 49 150 >a.log", earlier, "a.log"},
 		{"without a catalog", "glob *.log", "seq 5 >a.log | rm a.log; echo b >b.log | :", "1 of the files that matched *.log", ""},
@@ -65,16 +66,16 @@ func TestInspectInput(t *testing.T) {
 
 // Whatever lines a catalog already has, a new entry can be found.
 func FuzzCatalog(f *testing.F) {
-	f.Add([]byte(`{"path":"a","from":3,"size":`), []byte("1\n\n2"))
+	f.Add([]byte(`{"path":"a","to":`), []byte("1\n\n2"))
 	f.Fuzz(func(t *testing.T, existing, chunk []byte) {
 		dir, entry := t.TempDir(), catalogEntry{Path: "a"}
 		if err := os.WriteFile(filepath.Join(dir, catalogName), append(existing, '\n'), 0o600); err != nil {
 			t.Fatal(err)
 		}
-		entry.addText(chunk, true)
-		entry.addText([]byte("x"), true)
+		entry.addText(chunk, textID{Size: 1}, true)
+		entry.addText([]byte("x"), textID{Size: 2}, true)
 		entry.appendToCatalog(dir)
-		if got, _ := loadCatalog([]string{dir}).find(departedFile{size: entry.Size}); got.Path != "a" || max(len(got.Head), len(got.Tail)) > sampledLines {
+		if got, _ := loadCatalog([]string{dir}).find(departedFile{size: 2}); got.Path != "a" || max(len(got.Head), len(got.Tail)) > sampledLines {
 			t.Errorf("got %+v, want %+v", got, entry)
 		}
 	})

@@ -44,6 +44,8 @@ type pass struct {
 	// next generation has a later ctime. Positions store it.
 	ageCutoff int64
 
+	catalog catalog // loaded by the first call of isNewInput
+
 	// The remaining fields matter only for an object store, where a new object may look as old as one that was read. To
 	// detect that, each position has two digests, which are sums of the hashes of fingerprints. One covers the objects that
 	// are finished, and the other those that remain.
@@ -59,9 +61,10 @@ type pass struct {
 // fileTask is a file that a pass reads.
 type fileTask struct {
 	listedFile
-	from     checksummedOffset // where reading starts
-	replaced bool              // the file has other content than its history entry records
-	started  bool              // the file has been opened and counted
+	from       checksummedOffset // where reading starts
+	replaced   bool              // the file has other content than its history entry records
+	isNewInput bool              // the file is replaced, but repeats no lines
+	started    bool              // the file has been opened and counted
 	// jsonUnsplit turns off the conversion of JSON input to one document per line. It is set if a release before 0.4.0, which
 	// lacked that conversion, began to read this file, because the position then refers to the unconverted text.
 	jsonUnsplit bool
@@ -264,7 +267,7 @@ func (p *pass) addTask(ctx context.Context, f listedFile) error {
 	default:
 		// Remember the old content, in case it reappears under another path.
 		p.addDeparted(e)
-		p.tasks = append(p.tasks, fileTask{listedFile: f, replaced: true})
+		p.tasks = append(p.tasks, fileTask{listedFile: f, replaced: true, isNewInput: p.tap.isGuarded.Load() && p.isNewInput(ctx, f, e)})
 	}
 	return nil
 }
@@ -326,6 +329,9 @@ func (p *pass) startTask(i int) {
 		text.Logger(p.tap.cfg).Warn("a file has another content than the one that was read: it is read from its start", "file", t.path)
 	}
 	p.tasks[i].started = true
+	if t.replaced && t.isNewInput {
+		p.tap.countNewInput(p.partition)
+	}
 	p.tap.updateCounts(p.partition, t.addToCounts)
 }
 

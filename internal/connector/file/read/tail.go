@@ -76,6 +76,20 @@ type pendingText struct {
 	fileOffset      // where the text starts
 	length     int  // in bytes
 	padded     bool // the last byte is a newline that the file itself lacks
+
+	consumed catalogEntry // with `until: end`, describes the text of the file that has become records
+}
+
+func (p *pendingText) consumedID() textID {
+	return departedFile{size: p.offset, trailingSum: p.trailingSum}.textID()
+}
+
+// saveToCatalog stores what the tail has consumed of the given files.
+func (t *fileTail) saveToCatalog(files []pendingText) {
+	for i := range files {
+		files[i].consumed.appendToCatalog(t.cfg.LedgerDir)
+		files[i].consumed = catalogEntry{}
+	}
 }
 
 // newFileTail returns a tail that resumes at from, or starts at the beginning if from is zero.
@@ -336,7 +350,14 @@ func (t *fileTail) Consume(p []byte) stream.Position {
 		if pending.padded && pending.length == 0 {
 			taken = bytes.TrimSuffix(taken, []byte{'\n'})
 		}
+		start := pending.consumedID()
 		pending.advance(taken)
+		if t.untilEnd && len(taken) > 0 {
+			if pending.consumed.Path == "" {
+				pending.consumed = catalogEntry{Path: t.path, From: start, To: start}
+			}
+			pending.consumed.addText(taken, pending.consumedID(), t.cfg.CSV)
+		}
 	}
 	return nil
 }
@@ -370,6 +391,7 @@ func (t *fileTail) queueOffsetUpdate(madeRecord bool) {
 // those that have left their path. Within a glob, it also leaves the file's offset with the tail set.
 func (t *fileTail) dropOldestPending() {
 	old := t.pending[0].fileOffset
+	t.saveToCatalog(t.pending[:1])
 	t.pending = t.pending[1:]
 	t.storedOffsetStale = true
 	if old.offset > 0 {

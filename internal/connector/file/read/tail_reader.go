@@ -333,6 +333,7 @@ func (r *tailReader) Ledger(context.Context, stream.Position, bool) ([]byte, err
 func (r *tailReader) Close() error {
 	r.tap.activeReader.CompareAndSwap(r, nil)
 	for _, t := range slices.Concat(r.ready, r.waiting) {
+		t.saveToCatalog(t.pending)
 		_ = t.Close() // The file was only read.
 	}
 	if r.tailSet != nil {

@@ -1,0 +1,87 @@
+package read
+
+import (
+	"bufio"
+	"context"
+	"io"
+	"slices"
+
+	"weir/internal/connector/text"
+)
+
+// openCounted returns the text of f that the read history counts.
+func (t *filesTap) openCounted(objects *objectView, f listedFile) (io.ReadCloser, error) {
+	if t.cfg.Files { // Each file is one record of its stored bytes.
+		return openUndecoded(objects, f.path)
+	}
+	return openText(t.cfg, objects, f.path)
+}
+
+// compareLines compares f with the sample of the text that was at its path before. A few common lines, such as a banner,
+// prove nothing. So the two overlap if f has half of the sampled lines of either end, or starts within the old end. f is a
+// correction if half of the first lines are in their old places, it has half of the last lines, and it is not shorter.
+func (t *filesTap) compareLines(ctx context.Context, objects *objectView, f listedFile, old catalogEntry) (overlaps, isCorrection bool) {
+	content, err := t.openCounted(objects, f)
+	if err != nil {
+		return false, false
+	}
+	defer content.Close()
+	var size, lines int64
+	var row, sameRows int
+	found, reader := make(map[uint32]bool), bufio.NewReaderSize(content, text.MinReadBytes)
+	for err == nil && ctx.Err() == nil {
+		var line []byte
+		line, err = reader.ReadSlice('\n')
+		size += int64(len(line))
+		if err == bufio.ErrBufferFull {
+			err = nil
+			continue
+		}
+		if lines += int64(min(len(line), 1)); len(line) == 0 || lines == 1 && t.cfg.CSV {
+			continue
+		}
+		hash := hashLine(line)
+		if row < len(old.Head) && old.Head[row] == hash {
+			sameRows++
+		} else if row == 0 && slices.Contains(old.Tail, hash) {
+			overlaps = isMostlyDistinct(old.Tail)
+		}
+		if row++; slices.Contains(old.Head, hash) || slices.Contains(old.Tail, hash) {
+			found[hash] = true
+		}
+	}
+	hasHalf := func(sample []uint32) bool {
+		absent := slices.DeleteFunc(slices.Clone(sample), func(hash uint32) bool { return found[hash] })
+		return isMostlyDistinct(sample) && 2*len(absent) <= len(sample)
+	}
+	hasSameHead := sameRows > 0 && sameRows == len(old.Head) || isMostlyDistinct(old.Head) && 2*sameRows >= len(old.Head)
+	isShorter := lines < old.Lines || old.From.Size > 0 && size < old.To.Size
+	return overlaps || hasSameHead || hasHalf(old.Head) || hasHalf(old.Tail), hasSameHead && hasHalf(old.Tail) && !isShorter
+}
+
+// isMostlyDistinct reports whether a sample identifies its text. Lines that repeat within one file also occur in new input.
+func isMostlyDistinct(sample []uint32) bool {
+	return 2*len(slices.Compact(slices.Sorted(slices.Values(sample)))) > len(sample)
+}
+
+// minDecisiveLines is the smallest sample that can prove a file to be new input. A correction may well change all lines of
+// a shorter file.
+const minDecisiveLines = 5
+
+// isDecisive reports whether a file that does not overlap the sample is new input, such as a rotated log.
+func (e catalogEntry) isDecisive() bool {
+	return len(e.Head) >= minDecisiveLines && isMostlyDistinct(e.Head)
+}
+
+// isNewInput reports whether f has other lines than the completely read file of e, which it has replaced.
+func (p *pass) isNewInput(ctx context.Context, f listedFile, e historyEntry) bool {
+	if p.catalog.byText == nil && p.tap.cfg.LedgerDir != "" {
+		p.catalog = loadCatalog([]string{p.tap.cfg.LedgerDir})
+	}
+	old, isSameText := p.catalog.find(e.asDeparted())
+	if !isSameText || !old.isDecisive() {
+		return false
+	}
+	overlaps, _ := p.tap.compareLines(ctx, p.storeView, f, old)
+	return !overlaps
+}
