@@ -70,7 +70,7 @@ func (pm positionMigrator) InspectInput(ctx context.Context, query connector.Inp
 		}
 		if overlaps && isExpected {
 			result.Reread = append(result.Reread, f.path)
-		} else if isExpected && pm.format == formatPass && !(isSameText && entry.isDecisive()) {
+		} else if isExpected && old.pathHash == uint32(f.pathHash) && pm.format == formatPass && !(isSameText && entry.isDecisive()) {
 			result.MaybeReread = append(result.MaybeReread, f.path)
 		}
 		switch name := cmp.Or(entry.Path, pm.tap.path); {
