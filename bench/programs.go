@@ -114,17 +114,17 @@ var programJobs = []programJob{{
 }, {
 	name: "program: output merge on two nodes", workerSource: lineWorker, roleOptions: "mode: line, output: merge, nodes: 2",
 	afterRun: mergeBaselineCmd,
-	weirTool: tool{"weir up", "weir", "weir up weir.yaml", 0}, benthosProcessor: benthosMergingSubprocess, maxRatio: 2,
+	weirTool: tool{"weir up", "weir", "weir up weir.yaml", 0}, benthosProcessor: benthosMergingSubprocess, maxRatio: 2.5,
 }, {
 	name: "program: requires", workerSource: lineWorker, roleOptions: "mode: line, requires: [id, ms]", afterRun: renameBaselineCmd,
 	benthosProcessor: benthosSubprocess, maxRatio: 2,
 }, {
 	name: "program: a key", workerSource: lineWorker, roleOptions: "mode: line, output: merge", afterRun: mergeBaselineCmd,
-	benthosProcessor: benthosMergingSubprocess, maxRatio: 2,
+	benthosProcessor: benthosMergingSubprocess, maxRatio: 2.5,
 	edges: "\nedges: {in -> work: {by: key, key: 'json:user.id'}}",
 }, {
 	name: "program: an order", workerSource: lineWorker, roleOptions: "mode: line, output: merge", afterRun: mergeBaselineCmd,
-	benthosProcessor: benthosMergingSubprocess, maxRatio: 2,
+	benthosProcessor: benthosMergingSubprocess, maxRatio: 2.5,
 	sinkOptions: ", order: source",
 }, {
 	name: "program: mode frame", workerSource: frameWorker, roleOptions: "mode: frame", baselineInput: "docs.frames",

@@ -8,6 +8,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"weir/internal/base/pipereader"
 	"weir/internal/health"
 	"weir/node/pipes"
 )
@@ -32,7 +33,7 @@ func (p *program) startWithWatchedStdin(cmd *process) error {
 	if _, isFile := cmd.Stdin.(*os.File); !ok || isFile || p.attempts > 1 && !cmd.isPooled {
 		return p.start(cmd)
 	}
-	r, w, err := os.Pipe()
+	r, w, err := pipereader.StdinPipe()
 	if err != nil {
 		return p.startError(err)
 	}
