@@ -95,7 +95,8 @@ func (ls *Letters) handleReplay(ctx context.Context, in json.RawMessage, send fu
 		if l.fork != "" {
 			forked[l.role.Pipeline] = append(forked[l.role.Pipeline], l)
 		} else {
-			idsByRole[l.role] = append(idsByRole[l.role], l.id)
+			key := ls.entryRole(l)
+			idsByRole[key] = append(idsByRole[key], l.id)
 		}
 	}
 	ctx, cancel := context.WithCancel(ctx)
@@ -287,6 +288,11 @@ func (lr *letterReader) Next(ctx context.Context) (stream.Out, stream.Position, 
 	if errors.Is(err, dead.ErrNone) { // It was deleted meanwhile, at another node's request.
 		lr.letterIDs[seq] = ""
 		return out, position, stream.ErrGap
+	}
+	if err == nil && l.Fork == "" && lr.injection.Role == l.From && l.From != l.Role { // entryRole has chosen the caching role.
+		// The new response may not replace the old one, because the restored input has no white space between its fields.
+		lr.replay.letters.forgetResponse(ctx, lr.injection.Pipeline, l.From, c.Header[brokermsg.HeaderResponsePrefix+l.From])
+		c, _ = upstreamInput(l, c)
 	}
 	return stream.Out{Body: c.Body, Key: c.Key, Header: withLetterID(c.Header, l.ID), Port: lr.injection.Port}, position, err
 }

@@ -16,16 +16,22 @@ func (ls *Letters) forgetResponsesIfReplayed(ctx context.Context, l *stream.Lett
 	if l.Part || l.Record.Header[brokermsg.HeaderDeadLetterID] == "" {
 		return
 	}
+	for name, value := range l.Record.Header {
+		if role, namesEntry := strings.CutPrefix(name, brokermsg.HeaderResponsePrefix); namesEntry {
+			ls.forgetResponse(ctx, l.Pipeline, role, value)
+		}
+	}
+}
+
+// forgetResponse deletes the cached response that the value of a header names, if it names one.
+func (ls *Letters) forgetResponse(ctx context.Context, pipeline, role, headerValue string) {
+	entry, ok := responsecache.ParseEntry(headerValue)
+	if !ok {
+		return
+	}
 	ctx, cancel := context.WithTimeout(ctx, storeTimeout)
 	defer cancel()
-	for name, value := range l.Record.Header {
-		role, namesEntry := strings.CutPrefix(name, brokermsg.HeaderResponsePrefix)
-		entry, ok := responsecache.ParseEntry(value)
-		if !namesEntry || !ok {
-			continue
-		}
-		if err := ls.Runner.ForgetResponse(ctx, l.Pipeline, entry); err != nil {
-			ls.Log.Warn("the response behind a dead letter stays in the cache", "pipeline", l.Pipeline, "role", role, "err", err)
-		}
+	if err := ls.Runner.ForgetResponse(ctx, pipeline, entry); err != nil {
+		ls.Log.Warn("the response behind a dead letter stays in the cache", "pipeline", pipeline, "role", role, "err", err)
 	}
 }

@@ -3,14 +3,16 @@ package worker
 // This file keeps a bad response from staying in the response cache once it has caused a dead letter.
 //
 //   - A replay that enters at the caching role calls again, and replaces the cached response.
-//   - A replay that enters downstream cannot do that, because its dead letter lacks the role's input. Each output
-//     therefore has a header that names its cache entry. If the replayed record fails again, package letters deletes
-//     that entry, so the line is requested again when it is next read.
+//   - With output: merge, a header lets package letters restore the role's input from a dead letter of the next role.
+//     Such a replay enters at the caching role too.
+//   - Any other dead letter lacks the role's input. Each output therefore has a header that names its cache entry. If
+//     the replayed record fails again, package letters deletes that entry, so the line is requested again when it is next read.
 
 import (
 	"maps"
 	"sync"
 
+	"weir/internal/base/jsonl"
 	"weir/internal/brokermsg"
 	"weir/internal/responsecache"
 	"weir/stream"
@@ -74,6 +76,12 @@ func (h *cachingHandler) tagWithCacheEntry(l *lineRequest, r *stream.Record) {
 	r.Header = withOptionalHeader(r.Header, name, value)
 	for i := range l.outs {
 		l.outs[i].Header = withOptionalHeader(l.outs[i].Header, name, value)
+	}
+	// If a line has several outputs, a second call would duplicate those that have not failed.
+	if h.document != nil && h.document.Merge && len(l.outs) == 1 && jsonl.Valid(l.outs[0].Body) {
+		var input jsonObject
+		input.addMembers(l.record.Body)
+		l.outs[0].Header = withOptionalHeader(l.outs[0].Header, name+responsecache.InputMarkerSuffix, responsecache.InputMarker(input.encode()))
 	}
 }
 
