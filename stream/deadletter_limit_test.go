@@ -45,3 +45,30 @@ func TestStopIntake(t *testing.T) {
 		}
 	})
 }
+
+func TestStopIntakeLeavesFailedRetries(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r, budget := newTestRig(t), NewBudget(0)
+		defer r.stop()
+		var in *Inlet
+		var stored atomic.Uint64
+		tap := r.outlet("tap", budget, "", "call")
+		in = r.inlet(InletConfig{
+			Role: "call", Budget: budget, Capacity: 16,
+			Handler: Each(func(_ context.Context, rec Record, _ Emitter) error {
+				time.Sleep(time.Second + time.Duration(rec.ID.Seq)*time.Millisecond)
+				return errors.New("bad")
+			}),
+			Dead: func(context.Context, Letter) error {
+				in.StopIntake()
+				stored.Add(1)
+				return nil
+			},
+		})
+		r.link(tap, "tap", "call", in, "n0")
+		r.source(tap, budget, &numberedReader{n: 8})
+		if time.Sleep(time.Minute); stored.Load() != 1 { // virtual time
+			t.Errorf("the role stored %d dead letters, want 1", stored.Load())
+		}
+	})
+}

@@ -57,6 +57,8 @@ type InletConfig struct {
 	// BatchRecords and BatchBytes lower the limits on the size of a batch. 0 means the default. No record is acked
 	// before the outputs of its entire batch have been sent.
 	BatchRecords, BatchBytes int
+	// PendingDeadLetters limits the concurrent writes of dead letters, each for one record or batch. 0 means the default.
+	PendingDeadLetters int
 	// Gather configures an assembling role: a merge or an ordered role, which waits for records that belong
 	// together. It is nil for other roles.
 	Gather *Gather
@@ -186,7 +188,7 @@ func NewInlet(cfg InletConfig) *Inlet {
 		intake:          plainIntake{},
 		incarnation:     rand.Uint64()>>2 | 1<<62, // fixed top bits give every incarnation the same encoded length
 	}
-	in.deadLetters = deadLetterWriter{cfg: &in.cfg, wg: &in.wg, sem: make(chan struct{}, maxPendingDeadLetters)}
+	in.deadLetters = deadLetterWriter{cfg: &in.cfg, wg: &in.wg, sem: make(chan struct{}, min(cmp.Or(cfg.PendingDeadLetters, maxPendingDeadLetters), maxPendingDeadLetters))}
 	in.heldBuffers.budget, in.heldBuffers.hooks = cfg.Budget, cfg.Hooks
 	in.claimFence = claimFence{cfg: &in.cfg, newest: make(map[uint64]uint64)}
 	in.keyed = keyedIntake{cfg: &in.cfg, links: in.links, afterFunc: in.afterFuncLocked, wake: func() { in.workCond.Signal(); in.dispatchCond.Signal() }}

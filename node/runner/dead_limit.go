@@ -1,6 +1,7 @@
 package runner
 
 import (
+	"math"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -13,8 +14,15 @@ import (
 // off its entire queue. A role therefore also stops taking records as soon as its own count exceeds the limit. The
 // command is then certain to end the run, and the next run reads the queued records again.
 //
-// A role finishes the records that it has taken, and stores all their dead letters. If it left a block unacked instead,
-// the next run would send the good lines of that block a second time.
+// A role finishes the records that it has taken, and stores their dead letters, except those of retries. If it left a block
+// unacked instead, the next run would send the good lines of that block a second time.
+
+const (
+	// minDeadLimitBatch is the fewest records to which --max-dead limits a batch. Smaller batches would slow the run.
+	minDeadLimitBatch = 8
+	// linesPerPendingWrite is how much of the limit allows one more concurrent write, which has up to 256 dead letters.
+	linesPerPendingWrite = 1024
+)
 
 // deadLimit is a role's progress towards Config.MaxDead.
 type deadLimit struct {
@@ -50,4 +58,17 @@ func (rr *roleRunner) deadPortCallback() func(stream.Out) {
 		return nil
 	}
 	return rr.countTowardsDeadLimit
+}
+
+// applyDeadLimit keeps a role from running far ahead of the count, which grows only when a dead letter is written. A
+// built-in step also gets small batches, since it finishes a batch however many records fail.
+func (rr *roleRunner) applyDeadLimit(in *stream.InletConfig) {
+	if rr.MaxDead == nil {
+		return
+	}
+	limit := int(min(*rr.MaxDead, math.MaxInt32))
+	in.PendingDeadLetters = 1 + limit/linesPerPendingWrite
+	if !in.Serial && in.Breaker == nil && in.BatchRecords == 0 {
+		in.BatchRecords = max(limit/4, minDeadLimitBatch) // About four batches are under way at a time.
+	}
 }

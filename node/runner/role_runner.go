@@ -172,6 +172,7 @@ func newRoleRunner(ctx context.Context, env *nodeEnv, s *consensus.State, p cons
 	}
 	in.BatchRecords, in.BatchBytes = batchLimits(p, r, cfg)
 	rr.configureFileRefs(&in)
+	rr.applyDeadLimit(&in)
 	rr.inlet = stream.NewInlet(in)
 	rr.slowCalls.fingerprint = cfg.Version // identifies the handler, so that only its own stored outputs are reused
 	rr.loadDeadLetters(p)
