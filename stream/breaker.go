@@ -40,8 +40,9 @@ type inletBreaker struct {
 	loggedAt  time.Time   // when the log last said that the role waits
 	awaitsLog bool        // the log has yet to say that the role continues
 	timer     *time.Timer // wakes the dispatcher when a probe is due or a pause ends
-	checking  bool        // a check that follows a probe is in flight
-	lastGood  Record      // the latest call that succeeded, which a check repeats; its Body is empty if there is none
+	checking  bool        // a check of startCheck is in flight
+	lastGood  Record      // the latest call that succeeded, which a check repeats; empty if there is none
+	awaiting  int         // how many records are in awaitEvidence, and thus busy without a call
 	// hasDeadLines holds the blocks in handlers that have had a bad line, and whose success therefore shows nothing.
 	hasDeadLines map[breaker.ID]bool
 	// checkSlot is a semaphore that admits one check for a block at a time. It needs no lock.
@@ -54,7 +55,8 @@ func newInletBreaker(in *Inlet) *inletBreaker {
 		return nil
 	}
 	cfg := *in.cfg.Breaker
-	cfg.NoChecks = cfg.NoChecks || in.cfg.Attempts == 1
+	// A job that has finished must not run again, and a sink (Serial) must not store a record twice.
+	cfg.NoChecks = cfg.NoChecks || cfg.ServesJobs || in.cfg.Serial || in.cfg.Attempts == 1
 	return &inletBreaker{Breaker: breaker.New(cfg), inlet: in, cfg: cfg, checkSlot: make(chan struct{}, 1)}
 }
 
@@ -144,7 +146,7 @@ func (ib *inletBreaker) recordSuccesses(b *Batch) {
 		delete(ib.hasDeadLines, id)
 	}
 	if called == nil || ib.cfg.Caches || b.call.replayed > 0 { // Outputs from a cache or the journal show nothing.
-		if called != nil && len(ib.lastGood.Body) == 0 { // A cached line has succeeded before, so a check can repeat it.
+		if called != nil && !ib.canCheck() { // A cached line has succeeded before, so a check can repeat it.
 			ib.rememberGoodCall(called, called.Body)
 		}
 		ib.inlet.mu.Unlock()
@@ -157,6 +159,7 @@ func (ib *inletBreaker) recordSuccesses(b *Batch) {
 func (ib *inletBreaker) succeedAndUnlock(r *Record, lines []byte, startedAt time.Time) {
 	wasOpen := ib.IsOpen()
 	ib.Succeed(startedAt, time.Now())
+	ib.RecordSucceeded(breakerID(r.ID))
 	ib.rememberGoodCall(r, lines)
 	shouldLog := ib.awaitsLog && !ib.IsOpen()
 	if wasOpen && !ib.IsOpen() {
@@ -203,6 +206,7 @@ func (ib *inletBreaker) recordFailure(ctx context.Context, b *Batch, i int, err 
 	d = ib.Fail(breaker.Failure{
 		ID: breakerID(r.ID), Err: err, StartedAt: b.startedAt, Attempt: r.Attempt, Attempts: in.cfg.Attempts,
 		IsBlock: r.lineCount() > 1, IsGrouped: b.Len() > 1, IsProbe: b.call.probe, InFlight: in.pool.busyRecords - b.Len(),
+		CanCheck: ib.canCheck(), IsManyLines: in.cfg.Serial && r.lineCount() > breaker.MaxIsolatedFailures, // A sink's program is not bisected.
 	}, now)
 	if class != breaker.Final {
 		ib.lastErr = err

@@ -24,6 +24,10 @@ const (
 	maxCheckBytes = RecordBytesMax
 	// sampledLines is how many lines of a block a check tries at random, in addition to the last one.
 	sampledLines = 2
+	// maxEvidenceWait is how long a record waits for other calls to make a check unnecessary. They may never finish, if a merge
+	// downstream is waiting for this record. evidencePollInterval is how often it looks.
+	maxEvidenceWait      = 30 * time.Second
+	evidencePollInterval = 20 * time.Millisecond
 )
 
 // rememberGoodCall retains the last of the given lines of r for a check. The caller must hold Inlet.mu.
@@ -37,13 +41,61 @@ func (ib *inletBreaker) rememberGoodCall(r *Record, lines []byte) {
 			lines = lines[i+1:]
 		}
 	}
-	mayChangeState := r.KeySlot != 0 && !ib.cfg.IsEndpoint // A program may keep a total for each key, for example.
-	if len(lines) > maxCheckBytes || r.isFileRef() || r.Parts != nil || mayChangeState {
-		lines = nil
-	}
 	good := &ib.lastGood
+	if len(lines) > maxCheckBytes || r.isFileRef() || r.KeySlot != 0 && ib.cfg.KeepsState {
+		*good = Record{}
+		return
+	}
 	out := Out{Body: append(good.Body[:0], lines...), Key: append(good.Key[:0], r.Key...), Header: maps.Clone(r.Header)}
 	*good = Record{ID: r.ID, From: r.From, Attempt: r.Attempt, KeySlot: r.KeySlot, Out: out}
+	for i := range r.Parts {
+		good.Parts = append(good.Parts, copyForCheck(&r.Parts[i], r.Parts[i].Body))
+	}
+}
+
+// copyForCheck returns a copy of r with the given body. The copy shares only Parts with r.
+func copyForCheck(r *Record, body []byte) Record {
+	out := Out{Body: bytes.Clone(body), Key: append([]byte(nil), r.Key...), Header: maps.Clone(r.Header)}
+	return Record{ID: r.ID, From: r.From, Attempt: r.Attempt, KeySlot: r.KeySlot, Parts: r.Parts, Repeated: true, Out: out}
+}
+
+// canCheck reports whether there is a successful call to repeat. The caller must hold Inlet.mu.
+func (ib *inletBreaker) canCheck() bool { return len(ib.lastGood.Body) > 0 || ib.lastGood.Parts != nil }
+
+// awaitEvidence delays the last call for a failed record until another call has succeeded, and makes a check if no other
+// is to be expected. It reports false if the record must go back without a call. It acquires Inlet.mu. ib may be nil.
+func (ib *inletBreaker) awaitEvidence(ctx context.Context, b *Batch) bool {
+	r := &b.Records[0]
+	if ib == nil || b.Len() > 1 { // A retry has a batch of its own.
+		return true
+	}
+	in := ib.inlet
+	in.mu.Lock()
+	defer in.mu.Unlock()
+	isLacking := func() bool {
+		return ib.canCheck() && !ib.isBypassed() && ib.LacksEvidence(breakerID(r.ID), r.Attempt >= in.cfg.Attempts, r.lineCount() > 1)
+	}
+	if !isLacking() {
+		return true
+	}
+	ib.awaiting++
+	defer func() { ib.awaiting-- }()
+	for deadline := time.Now().Add(maxEvidenceWait); ctx.Err() == nil && isLacking(); {
+		_, hasQueued := in.queuedSince()
+		expectsCall := in.pool.busyRecords > ib.awaiting || hasQueued && in.pool.hasSpareLoop() && in.pool.busyRecords < in.cfg.Capacity
+		if in.haltHoldsQueue() {
+			return false
+		}
+		if !ib.checking && (!expectsCall || time.Now().After(deadline)) {
+			if ib.startCheck(ctx, r); !ib.checking { // Another call may have the same key.
+				return false
+			}
+		}
+		in.mu.Unlock()
+		_ = wait.Sleep(ctx, evidencePollInterval)
+		in.mu.Lock()
+	}
+	return !ib.IsOpen() && !in.halt.isActive()
 }
 
 // A check is a list of calls, of which one must succeed.
@@ -55,14 +107,11 @@ type check struct {
 // planCheck returns the check for a record that has failed. It has no calls if no check is possible. The caller must hold
 // Inlet.mu.
 func (ib *inletBreaker) planCheck(failed *Record) (c check) {
-	add := func(r *Record, body []byte) {
-		out := Out{Body: bytes.Clone(body), Key: append([]byte(nil), r.Key...), Header: maps.Clone(r.Header)}
-		c.calls = append(c.calls, Record{ID: r.ID, From: r.From, Attempt: r.Attempt, KeySlot: r.KeySlot, Repeated: true, Out: out})
-	}
+	add := func(r *Record, body []byte) { c.calls = append(c.calls, copyForCheck(r, body)) }
 	switch good := &ib.lastGood; {
 	case ib.cfg.NoChecks:
-	case len(good.Body) > 0:
-		if c.knownGood = true; good.KeySlot == 0 || ib.inlet.pool.busyRecords <= 1 { // Another call may have the same key.
+	case ib.canCheck():
+		if c.knownGood = true; good.KeySlot == 0 || ib.inlet.pool.busyRecords <= max(ib.awaiting, 1) { // Another call may have the same key.
 			add(good, good.Body)
 		}
 	case failed.lineCount() > 1 && failed.KeySlot == 0:
@@ -76,9 +125,9 @@ func (ib *inletBreaker) planCheck(failed *Record) (c check) {
 	return c
 }
 
-// startCheck starts a check after a probe has failed. The caller must hold Inlet.mu.
-func (ib *inletBreaker) startCheck(ctx context.Context, probe *Record) {
-	c := ib.planCheck(probe)
+// startCheck starts a check for a record that has failed. The caller must hold Inlet.mu.
+func (ib *inletBreaker) startCheck(ctx context.Context, failed *Record) {
+	c := ib.planCheck(failed)
 	if len(c.calls) == 0 {
 		return
 	}
@@ -102,7 +151,8 @@ func (ib *inletBreaker) runCheck(ctx context.Context, c check) (passed bool) {
 		startedAt := time.Now()
 		err := in.callAndDiscard(ctx, c.calls[i])
 		in.mu.Lock()
-		if err == nil {
+		// A service that rejects the call as a duplicate works too. Status 409 is Held, and exit code 65 is Final.
+		if class, _ := breaker.Classify(err); err == nil || c.knownGood && (class == breaker.Held || class == breaker.Final && IsPoison(err)) {
 			ib.PassCheck()
 			ib.succeedAndUnlock(&c.calls[i], c.calls[i].Body, startedAt)
 			return true
@@ -173,18 +223,18 @@ func (ib *inletBreaker) LineFailed(ctx context.Context, block *Record, lineErr e
 	if !needsEvidence {
 		return nil
 	}
-	return ib.Confirm(ctx, block, lineErr)
+	return ib.Confirm(ctx, block, lineErr, false)
 }
 
 // Confirm returns an error unless the lines that have failed may become dead letters.
-func (ib *inletBreaker) Confirm(ctx context.Context, block *Record, lineErr error) error {
+func (ib *inletBreaker) Confirm(ctx context.Context, block *Record, lineErr error, lastLineFailed bool) error {
 	if err := wait.Acquire(ctx, ib.checkSlot); err != nil {
 		return err
 	}
 	defer func() { <-ib.checkSlot }()
 	var c check
 	ib.inlet.mu.Lock()
-	needsEvidence := ib.LinesNeedEvidence()
+	needsEvidence := ib.LinesNeedEvidence(lastLineFailed && ib.canCheck())
 	if needsEvidence && !ib.IsOpen() { // An open breaker makes its checks after the probes.
 		c = ib.planCheck(block)
 	}
@@ -193,4 +243,11 @@ func (ib *inletBreaker) Confirm(ctx context.Context, block *Record, lineErr erro
 		return nil
 	}
 	return breaker.Mark(Retry(0, errors.New(lineErr.Error())), breaker.Widespread)
+}
+
+// SuspectsOutage reports whether the breaker is open.
+func (ib *inletBreaker) SuspectsOutage() bool {
+	ib.inlet.mu.Lock()
+	defer ib.inlet.mu.Unlock()
+	return ib.takesOnlyProbes()
 }

@@ -107,7 +107,7 @@ func (in *Inlet) handlerLoop(ctx context.Context) {
 			in.finishBatch(ctx, b, errHalted, 0)
 			continue
 		}
-		if b.call.skipped {
+		if b.call.skipped = b.call.skipped || !in.breaker.awaitEvidence(ctx, b); b.call.skipped {
 			in.finishBatch(ctx, b, errSkipped, 0)
 			continue
 		}

@@ -153,11 +153,11 @@ func (cb *chunkedBatch) waitForChunks(ctx context.Context) error {
 		}
 		ws.startLocalChunks()
 		finished := cb.localChunks == 0 && (cb.err != nil || cb.isComplete())
-		err := cb.err
+		err, lastLineFailed := cb.err, slices.ContainsFunc(cb.chunks[len(cb.chunks)-1].outputs, isCapturedDeadLetter)
 		ws.inlet.mu.Unlock()
 		if finished && err == nil && cb.deadChunkErr != nil {
 			guard, _ := breaker.GuardOf[Record](ctx)
-			return guard.Confirm(ctx, &cb.batch.Records[0], cb.deadChunkErr)
+			return guard.Confirm(ctx, &cb.batch.Records[0], cb.deadChunkErr, lastLineFailed)
 		}
 		if finished {
 			return err

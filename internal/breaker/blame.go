@@ -12,7 +12,10 @@ type Failure struct {
 	IsBlock           bool // the record has several lines, of which one may have made it fail
 	IsGrouped         bool // the call had further records, which have failed with this one
 	IsProbe           bool
-	InFlight          int // how many other records are in calls
+	CanCheck          bool // the caller has a successful call that it may repeat
+	// IsManyLines is set if blame would make dead letters of more than MaxIsolatedFailures lines, which were not tried alone.
+	IsManyLines bool
+	InFlight    int // how many other records are in calls
 }
 
 // An Action says what happens to a failed record.
@@ -48,6 +51,8 @@ func (b *Breaker) Fail(f Failure, now time.Time) Decision {
 		delete(b.records, f.ID)
 		return Decision{}
 	}
+	b.furthest.observe(f.ID, false)
+	b.isReordered = b.isReordered || !class.canBlame()
 	b.successesInRow, b.episode.skipsPassed = 0, 0
 	if f.IsProbe {
 		b.episode.failedProbes++
@@ -86,10 +91,11 @@ func (b *Breaker) decide(f Failure, class Class, now time.Time) (d Decision) {
 	tolerance := b.tolerance
 	// If a few percent of the lines are bad, every block fails until its last attempt bisects it.
 	// Likewise, one bad line makes a program retry all records of its group.
-	if f.IsBlock && !isLast && (class == Failed || class == Denied) || f.IsGrouped && class == Transient && !b.cfg.IsEndpoint {
+	if f.IsBlock && !f.IsManyLines && !isLast && (class == Failed || class == Denied) || f.IsGrouped && class == Transient && !b.cfg.IsEndpoint {
 		tolerance = maxTolerance
 	}
 	grace, isIsolated := b.isolatedGrace(class)
+	isIsolated = isIsolated && (!f.IsManyLines || b.cfg.ServesJobs)
 	needsEvidence := class.canBlame() && !isIsolated && (isLast || class == Unavailable)
 	switch {
 	case class == Widespread:
@@ -103,7 +109,7 @@ func (b *Breaker) decide(f Failure, class Class, now time.Time) (d Decision) {
 		b.open(now)
 	}
 	waited := now.Sub(ev.firstFailedAt)
-	isProven := ev.isSuspect && waited >= b.suspectGrace(class) || isIsolated && ev.isQuiet && waited >= grace
+	isProven := ev.isSuspect && !(ev.isPresumed && f.CanCheck) && waited >= b.suspectGrace(class) || isIsolated && ev.isQuiet && waited >= grace && b.mayBlameIsolated(f, now)
 	switch {
 	case b.isOpen && (f.IsProbe || f.StartedAt.After(b.episode.openedAt) || isLast || class > Denied):
 		d = Decision{Action: Hold, Delay: SkipDelay}
@@ -146,6 +152,7 @@ func (b *Breaker) recordFailure(f Failure, class Class, now time.Time) evidence 
 	case known:
 		ev.recordHistory = h
 		ev.isSuspect = h.isSuspect || hasSucceededSince
+		ev.isPresumed = h.onlySkipped || h.isPresumed && !hasSucceededSince
 		ev.isQuiet = len(b.streak) == 0 || !b.streak[len(b.streak)-1].After(h.failedAt)
 	default: // Any earlier attempts were on other nodes. A Rejected record comes from there too soon to tell much.
 		ev.isQuiet = class != Rejected || len(b.streak) == 0

@@ -13,7 +13,7 @@ import (
 
 const (
 	// MaxIsolatedFailures is how many records may fail in a row and still be blamed without any later success. It is
-	// therefore also the most dead letters that an outage can cause on one node.
+	// therefore also the most dead letters that an outage can cause on one node, in a role that can make no checks.
 	MaxIsolatedFailures = 8
 	// maxTolerance caps the streak at which the breaker opens. That length starts at MaxIsolatedFailures, and doubles after
 	// each false alarm. It starts over after toleranceResetSuccesses successes in a row.
@@ -72,11 +72,15 @@ type Config struct {
 	IsSink bool
 	// NoChecks forbids checks, the calls that repeat an earlier one only to see whether the service works.
 	NoChecks bool
+	// ServesJobs is set if a client waits for each record, and can retry one that has failed.
+	ServesJobs bool
 }
 
 // Service describes what a handler calls.
 type Service struct {
 	IsEndpoint bool
+	// KeepsState is set for a long-running program, which may keep a total for each key, for example.
+	KeepsState bool
 	// Caches is set if the handler may succeed without a call. It then reports its calls through Guard.Called.
 	Caches bool
 }
@@ -110,7 +114,7 @@ type ID struct{ Source, Gen, Seq, Path uint64 }
 //  4. Any success closes the breaker. If a check has failed in the meantime, there was an outage, and no record is a suspect
 //     because of it.
 //
-// A record is blamed only while the breaker is closed, and only if it is a suspect or one of a few in the streak.
+// A record is blamed only while the breaker is closed, and only if it is a suspect or one of a few in the streak (evidence.go).
 type Breaker struct {
 	cfg     Config
 	records map[ID]recordHistory
@@ -118,6 +122,8 @@ type Breaker struct {
 	// Suspects are left out.
 	streak           []time.Time
 	lines            lineStreak
+	furthest         furthestOutcome
+	isReordered      bool      // records have been postponed, so calls no longer follow the order of the input
 	lastSuccessStart time.Time // the latest start of a call that succeeded; zero if none has
 	successesInRow   int
 	lastClass        Class // of the latest failure of a record or a line
@@ -154,6 +160,7 @@ type recordHistory struct {
 	onlySkipped             bool  // the record has had no call; failedAt is when it was skipped
 	class                   Class // A failure of another class has another cause, so it starts a new history.
 	isSuspect               bool
+	isPresumed              bool // The record is a suspect only because probes have skipped it.
 	attemptsUsed            int
 	refunds                 int // attempts that were used in an outage, and that further failures therefore get for free
 	holds                   int // failures that used no attempt
@@ -219,8 +226,10 @@ func (b *Breaker) EndProbe(now time.Time) {
 	}
 	e.nextProbeAt = now.Add(doubled(minProbeDelay, e.failedProbes-1, maxProbeDelay))
 	switch {
+	case e.probedLast && e.skipped > 0 && e.skipped < 2*minSkip: // With so few records, each probe might be the same one.
+		e.skipLimit = e.failedProbes % e.skipped
 	case e.skipped == e.skipLimit && e.skipLimit < maxSkip:
-		e.skipLimit = min(e.skipLimit*skipGrowth, maxSkip)
+		e.skipLimit = min(max(e.skipLimit*skipGrowth, 1), maxSkip)
 	case e.probedLast || e.skipped == maxSkip: // The probes have reached the last record. Start over with other distances.
 		e.skipLimit = minSkip + e.failedProbes%minSkip
 	}
@@ -274,7 +283,7 @@ func (b *Breaker) open(now time.Time) {
 	if b.isOpen {
 		return
 	}
-	b.isOpen = true
+	b.isOpen, b.isReordered = true, true
 	b.episode = episode{startedAt: now, openedAt: now, skipLimit: minSkip, probing: b.episode.probing}
 	if len(b.streak) > 0 {
 		b.episode.startedAt = b.streak[0]

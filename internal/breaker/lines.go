@@ -19,8 +19,10 @@ type Guard[R any] interface {
 	// returns an error, the handler must fail the block with that error.
 	LineFailed(ctx context.Context, block *R, lineErr error) error
 	// Confirm is like LineFailed, and must be called before the block's dead letters are emitted. lineErr is the error of the
-	// last one.
-	Confirm(ctx context.Context, block *R, lineErr error) error
+	// last one. lastLineFailed says that no later line of the block has shown that the service works.
+	Confirm(ctx context.Context, block *R, lineErr error, lastLineFailed bool) error
+	// SuspectsOutage reports whether the breaker is open.
+	SuspectsOutage() bool
 }
 
 type guardKey struct{}
@@ -40,10 +42,11 @@ func GuardOf[R any](ctx context.Context) (Guard[R], bool) {
 
 type noGuard[R any] struct{}
 
-func (noGuard[R]) Passed(*R, []byte)                           {}
-func (noGuard[R]) Called(*R, time.Time)                        {}
-func (noGuard[R]) LineFailed(context.Context, *R, error) error { return nil }
-func (noGuard[R]) Confirm(context.Context, *R, error) error    { return nil }
+func (noGuard[R]) Passed(*R, []byte)                              {}
+func (noGuard[R]) Called(*R, time.Time)                           {}
+func (noGuard[R]) LineFailed(context.Context, *R, error) error    { return nil }
+func (noGuard[R]) Confirm(context.Context, *R, error, bool) error { return nil }
+func (noGuard[R]) SuspectsOutage() bool                           { return false }
 
 type checkKey struct{}
 
@@ -79,15 +82,15 @@ func (b *Breaker) FailLine(class Class, now time.Time) (needsEvidence bool) {
 }
 
 // LinesNeedEvidence reports whether the lines that have failed since the last success may become dead letters only after
-// another success.
-func (b *Breaker) LinesNeedEvidence() bool {
-	return b.lines.count > 0 && (b.isOpen || b.lines.needsSuccess || max(b.lines.count, len(b.streak)) > MaxIsolatedFailures)
+// another success. With evenIfFew, that holds for any number of them.
+func (b *Breaker) LinesNeedEvidence(evenIfFew bool) bool {
+	return b.lines.count > 0 && (evenIfFew || b.isOpen || b.lines.needsSuccess || max(b.lines.count, len(b.streak)) > MaxIsolatedFailures)
 }
 
 // PassCheck is called before Succeed for a check. If a block has asked for the check, the next one is due after twice as
 // many lines.
 func (b *Breaker) PassCheck() {
-	if !b.isOpen {
+	if !b.isOpen && b.lines.count > b.tolerance {
 		b.raiseTolerance()
 	}
 }

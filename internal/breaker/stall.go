@@ -62,10 +62,12 @@ func (b *Breaker) stopReason(f Failure, class Class, pause time.Duration, now ti
 	advice := ""
 	switch {
 	case !class.canBlame():
+	case b.cfg.IsEndpoint && b.lastClass == Failed: // A timeout, or a response that accept rejects, has no status to list.
+		advice = "; if the records are bad, list their status in dead or set attempts: 1, and if the calls are slow, raise timeout"
 	case b.cfg.IsEndpoint:
-		advice = "; if the records are bad, list their status in dead, and if the calls are slow, raise timeout"
+		advice = "; if the records are bad, list their status in dead"
 	default:
-		advice = "; if the records are bad, exit with code 65 for them, and if the calls are slow, raise deadline"
+		advice = "; if the records are bad, exit with code 65 for them or set attempts: 1, and if the calls are slow, raise deadline"
 	}
 	return stallError{fmt.Errorf("all its calls have failed for %v (%s): run this again when that is fixed%s", limit, oneLine(f.Err), advice)}
 }

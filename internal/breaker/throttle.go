@@ -87,7 +87,7 @@ func (t *Throttle) Finish(r Request, outcome Outcome, pause time.Duration, now t
 		t.limit = min(t.limit, float64(max(concurrent/queueBackoffFactor, 1)))
 		return true
 	// The endpoint completes this many requests within one timeout, so with half as many, each takes half the timeout.
-	case completed > 0 && completed < concurrent:
+	case completed > 0 && completed <= concurrent:
 		t.limit = min(t.limit, float64(max(completed/2, 1)))
 		return true
 	}

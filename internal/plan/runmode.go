@@ -110,14 +110,17 @@ func AdaptToSingleNode(f *pipefile.File, cpus int) {
 	}
 }
 
-// adaptToRemoteCluster makes the node in this process the only node of each role that cannot be shipped.
+// adaptToRemoteCluster makes the node in this process the only node of each role that cannot be shipped. The other
+// roles learn whether the input ends.
 func adaptToRemoteCluster(f *pipefile.File) {
+	isEndless := buildPlan(f, RunMode{}).Endless()
 	for i, graphRole := range f.Pipeline.Roles {
-		if r := f.Roles[graphRole.Name]; !f.IsShippable(graphRole.Name) {
+		r := f.Roles[graphRole.Name]
+		if r.Endless = isEndless; !f.IsShippable(graphRole.Name) {
 			r.Nodes, r.Needs = 1, nil
-			f.Roles[graphRole.Name] = r
 			f.Pipeline.Roles[i].Needs = nil
 		}
+		f.Roles[graphRole.Name] = r
 	}
 }
 

@@ -125,27 +125,29 @@ type batchLine struct {
 	sent      bool      // the line has already been sent to the target in this attempt
 	// needsBisect is set if the line's last batch failed, possibly because of another line. Such a batch is split in
 	// halves and sent again, until the bad line is found.
-	needsBisect    bool
-	awaitRateLimit func(lines int) // blocks until the role's rate limit allows resending that many lines
-	checkHalted    func() error    // returns an error if the role has halted and may start no new call
+	needsBisect bool
 	// journal stores the results of the calls for the line's block, so that a redelivery does not repeat them. It may be
 	// nil.
 	journal   *stream.Parts
-	cancelled <-chan struct{} // closed when nobody waits for the result any more
+	callerCtx context.Context // of the line's handler; done when nobody waits for the result any more
 	done      chan struct{}
 }
 
 func newBatchLine(ctx context.Context, r stream.Record) *batchLine {
 	r.Body, r.Key = bytes.Clone(r.Body), bytes.Clone(r.Key)
 	r.Header = maps.Clone(r.Header)
-	// stream.Pace waits for the role's rate limit. It fails only if the line is abandoned or the role has halted.
-	awaitRateLimit := func(lines int) { _ = stream.Pace(ctx, lines) }
-	// A sleep of zero length returns immediately, with an error if the role has halted.
-	checkHalted := func() error { return stream.Sleep(ctx, 0) }
-	return &batchLine{record: r, awaitRateLimit: awaitRateLimit, checkHalted: checkHalted, cancelled: ctx.Done(), done: make(chan struct{})}
+	return &batchLine{record: r, callerCtx: ctx, done: make(chan struct{})}
 }
 
-func (l *batchLine) isAbandoned() bool { return wait.Poll(l.cancelled) }
+func (l *batchLine) isAbandoned() bool { return l.callerCtx.Err() != nil }
+
+// awaitRateLimit blocks until the role's rate limit allows resending that many lines.
+func (l *batchLine) awaitRateLimit(lines int) {
+	_ = stream.Pace(l.callerCtx, lines) // fails only if the line is abandoned or the role has halted
+}
+
+// checkHalted returns an error if the role has halted and may start no new call.
+func (l *batchLine) checkHalted() error { return stream.Sleep(l.callerCtx, 0) }
 
 func linesToBisect(lines []*batchLine) []*batchLine {
 	return slices.DeleteFunc(slices.Clone(lines), func(l *batchLine) bool { return !l.needsBisect })

@@ -40,7 +40,7 @@ func (lr *lineRetrier) awaitWithRetries(ctx context.Context, lines []*batchLine)
 		needsRetry, delay := false, time.Duration(0)
 		for _, l := range pending {
 			requestedDelay, retry := stream.RetryAfter(l.err)
-			needsRetry = needsRetry || retry
+			needsRetry = needsRetry || retry && !wasNotSent(l.err)
 			delay = max(delay, requestedDelay)
 			if l.err == nil || lr.isPermanentFailure(ctx, l.err, l.record.Attempt) {
 				lr.madeProgress = true

@@ -50,6 +50,7 @@ func (pool *processPool) sendBatch(ctx context.Context, process int, lines []*ba
 	var done sync.WaitGroup
 	done.Add(1)
 	t := task{results: batchLineResults(lines), records: records, end: len(lines), cost: len(lines), done: &done} // see inFlightCost
+	t.callerCtx = lines[0].callerCtx
 	select {
 	case pool.slots[process].tasks <- t:
 	case <-ctx.Done():

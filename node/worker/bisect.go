@@ -60,6 +60,7 @@ type bisector struct {
 	pendingOutput     []byte       // output of successful chunks that is not yet emitted, newline-terminated
 	deadLetters       []stream.Out // their bodies are slices of the record's body
 	firstErr, lastErr error        // the errors of the first and the last dead letter
+	lastLineFailed    bool         // the record's last line is a dead letter
 	holdsSlot         bool         // the bisector occupies one of the program's processSlots
 }
 
@@ -206,6 +207,7 @@ func (b *bisector) passLines(ctx context.Context, lines []byte) {
 // suspects an outage.
 func (b *bisector) failLine(ctx context.Context, text []byte, line int, lineErr error) error {
 	b.addDeadLetter(text, line, lineErr)
+	b.lastLineFailed = bytes.Equal(text, b.record.Body[bytes.LastIndexByte(b.record.Body, '\n')+1:])
 	if b.holdsSlot { // The breaker may need a process for a check.
 		<-b.prog.processSlots
 		defer func() { b.prog.processSlots <- struct{}{} }() // Every holder of a slot releases it once ctx is done.
@@ -220,7 +222,7 @@ func (b *bisector) confirmDeadLetters(ctx context.Context) error {
 		return nil
 	}
 	guard, _ := breaker.GuardOf[stream.Record](ctx)
-	return guard.Confirm(ctx, b.record, b.lastErr)
+	return guard.Confirm(ctx, b.record, b.lastErr, b.lastLineFailed)
 }
 
 // appendOutput appends the current chunk's output to the pending output. It flushes first if the two would not fit into

@@ -55,12 +55,6 @@ func (h *documentHandler) Handle(ctx context.Context, b *stream.Batch) error {
 	// alone.
 	wantsStderr := b.HasEdge(stream.PortErr)
 	for i := range b.Records {
-		// Each further record would wait for a restart with a longer backoff, while the breaker and a stop wait for the
-		// batch. Doubt has the records sent alone instead. It uses an attempt, but never the last one.
-		if g.failuresInRow >= suspectStreak {
-			b.Nack(i, stream.Doubt(0, g.lastFailure))
-			continue
-		}
 		r := &b.Records[i]
 		sendAlone := h.lineMode && (wantsStderr || h.mustSendAlone(r))
 		if sendAlone {

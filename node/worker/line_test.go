@@ -340,8 +340,8 @@ func TestUnsentTaskMovesToNextProcess(t *testing.T) {
 	var done sync.WaitGroup
 	done.Add(2)
 	for _, j := range []task{
-		{results: bad, records: makeRecords("bad"), end: 1, cost: 1, done: &done},
-		{results: good, records: makeRecords("good"), end: 1, cost: maxInFlightBytes, done: &done},
+		{results: bad, records: makeRecords("bad"), end: 1, cost: 1, callerCtx: t.Context(), done: &done},
+		{results: good, records: makeRecords("good"), end: 1, cost: maxInFlightBytes, callerCtx: t.Context(), done: &done},
 	} {
 		select {
 		case s.sharedTasks <- j: // the process that has the first task also takes the second

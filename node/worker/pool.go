@@ -119,6 +119,8 @@ type task struct {
 	id      uint64 // sequence number within its process, starting at 1
 	cost    int    // bytes that it counts against maxInFlightBytes
 	done    *sync.WaitGroup
+	// callerCtx is the context of the handler that waits for the task. It gives access to the role's breaker and halt.
+	callerCtx context.Context
 
 	stdinOffset int64 // position of its first byte in the input of its process
 	wasRetried  bool  // a suspect process has read it and failed, so its next failure counts
@@ -173,7 +175,7 @@ func (pool *processPool) submit(ctx context.Context, queue chan<- task, records 
 	var done sync.WaitGroup
 	defer done.Wait() // the records are valid only until we return
 	for from := 0; from < len(records); {
-		t := task{results: b, records: records, next: from, end: from, done: &done}
+		t := task{results: b, records: records, next: from, end: from, done: &done, callerCtx: ctx}
 		for t.end < len(records) && (pool.maxTaskRecords == 0 || t.end-from < pool.maxTaskRecords) {
 			cost := pool.inFlightCost(&records[t.end])
 			if t.end > from && t.cost+cost > maxInFlightBytes {
@@ -238,12 +240,13 @@ func (pool *processPool) Run(ctx context.Context) error {
 	return context.Cause(ctx)
 }
 
-// supervise runs the process of one slot, and replaces it when it exits, with a backoff after failures. It starts a
-// process only when there is a task for it.
+// supervise runs the process of one slot, and replaces it when it exits, with a backoff after failures unless the
+// role's breaker spaces the restarts (pool_outage.go). It starts a process only when there is a task for it.
 func (pool *processPool) supervise(ctx context.Context, slot *poolSlot) {
 	backoff := wait.Backoff{Min: minBackoff, Max: maxBackoff}
 	var firstStartedAt time.Time // start of the first process, which limits how long the role may go without a response
 	var next *task               // dequeued, but not sent to a process
+	var crashes crashStreak
 	for {
 		if successor := pool.chooseSuccessor(slot); successor != nil {
 			pool.forwardTasks(ctx, slot, successor, next)
@@ -259,12 +262,17 @@ func (pool *processPool) supervise(ctx context.Context, slot *poolSlot) {
 				return
 			}
 		}
-		proc := newPooledProcess(pool, slot)
+		if err := pool.checkRestart(slot, next, crashes); err != nil {
+			next.nack(err)
+			next = nil
+			continue
+		}
+		first, proc := next, newPooledProcess(pool, slot)
 		if firstStartedAt.IsZero() {
 			firstStartedAt = proc.startedAt
 		}
 		proc.isLastTry = backoff.Peek() > firstResponseTimeout || time.Since(firstStartedAt) > time.Duration(pool.attempts)*pool.deadline
-		err := proc.run(ctx, *next)
+		err := proc.run(ctx, *first)
 		next = proc.unsentTask
 		if _, isConfigErr := errors.AsType[*stream.ConfigError](err); isConfigErr || ctx.Err() != nil {
 			next = pool.rejectTasks(ctx, slot.tasks, next, err)
@@ -278,10 +286,12 @@ func (pool *processPool) supervise(ctx context.Context, slot *poolSlot) {
 			backoff.Reset()
 		}
 		if err == nil {
+			crashes = crashStreak{}
 			continue
 		}
+		crashes.add(proc, err)
 		// Without a backoff, a broken process would keep taking records from the working ones.
-		if (progressed || errors.Is(err, errFailsEverything)) && !proc.wasBlamed.Load() {
+		if (progressed || errors.Is(err, errFailsEverything) || pool.leavesRestartsToBreaker(slot, first)) && !proc.wasBlamed.Load() {
 			pool.log.Warn("program ended", "err", err)
 			continue
 		}

@@ -26,11 +26,6 @@ type recordGroup struct {
 	// docs has the parsed document of each record, into which the program's responses are merged if the role asks for
 	// that. It is parallel to records, or empty if docConfig is nil.
 	docs []*documentMerger
-
-	// failuresInRow counts the calls of flush whose first record has failed with an unclassified error, as in a crash,
-	// since one last succeeded. lastFailure is the latest such error.
-	failuresInRow int
-	lastFailure   error
 }
 
 // groupResult receives the outputs and the error of one record in a group.
@@ -50,7 +45,7 @@ func newRecordGroup(parent *stream.Batch, docConfig *Document, role string) *rec
 
 // returnToPool makes the group, which must be empty, available for reuse.
 func (g *recordGroup) returnToPool() {
-	g.parent, g.failuresInRow, g.lastFailure = nil, 0, nil
+	g.parent = nil
 	recordGroupPool.Put(g)
 }
 
@@ -84,12 +79,6 @@ func (g *recordGroup) flush(ctx context.Context, handle func(context.Context, []
 		return
 	}
 	err := handle(ctx, g.records, g)
-	switch first := g.results[0].err; {
-	case first == nil:
-		g.failuresInRow = 0
-	case stream.ExitCode(first) == 0:
-		g.failuresInRow, g.lastFailure = g.failuresInRow+1, first
-	}
 	for i, res := range g.results {
 		if res.err = cmp.Or(res.err, err); res.err == nil && g.docConfig != nil {
 			res.err = g.docs[i].finish(ctx) // emits the document unchanged if it got no response to merge

@@ -12,6 +12,11 @@ import (
 // CalledService describes a program.
 func (*program) CalledService() (breaker.Service, bool) { return breaker.Service{}, true }
 
+// CalledService describes a long-running program.
+func (*processPool) CalledService() (breaker.Service, bool) {
+	return breaker.Service{KeepsState: true}, true
+}
+
 // CalledService describes an endpoint.
 func (*httpHandler) CalledService() (breaker.Service, bool) {
 	return breaker.Service{IsEndpoint: true}, true

@@ -65,7 +65,8 @@ func (c *Client) Deliver(ctx context.Context, r *stream.Record, onResponse func(
 		err = d.postBlock(ctx)
 	}
 	if stream.IsPoison(err) {
-		err = cmp.Or(d.guard.Confirm(ctx, r, err), breaker.Mark(err, breaker.Final))
+		last := d.finished.byPart[partName(len(d.lines)-1, len(d.lines))]
+		err = cmp.Or(d.guard.Confirm(ctx, r, err, last.err != nil), breaker.Mark(err, breaker.Final))
 	}
 	if err != nil && !stream.IsPoison(err) {
 		d.finished.dropUnprovenFailures()
@@ -174,9 +175,12 @@ func (d *deliveryAttempt) post(ctx context.Context, body []byte, part string) ([
 	return response, nil
 }
 
+// partName identifies the lines of a block in the range [lo, hi).
+func partName(lo, hi int) string { return fmt.Sprintf("-%d-%d", lo, hi-1) }
+
 // postPart posts the lines in the range [lo, hi), unless the cache or the journal already has their result.
 func (d *deliveryAttempt) postPart(ctx context.Context, lo, hi int) ([]byte, error) {
-	part := fmt.Sprintf("-%d-%d", lo, hi-1)
+	part := partName(lo, hi)
 	if hi-lo == len(d.lines) {
 		part = ""
 	}

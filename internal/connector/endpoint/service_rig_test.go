@@ -2,6 +2,7 @@ package endpoint_test
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"fmt"
 	"io"
@@ -149,7 +150,7 @@ func (r *numberReader) Next(context.Context) (stream.Out, stream.Position, error
 	for last := min(r.next+r.perRecord, r.end); r.next < last; r.next++ {
 		body = fmt.Appendln(body, r.next)
 	}
-	return stream.Out{Body: bytes.TrimSpace(body)}, body, nil
+	return stream.Out{Body: bytes.TrimSpace(body), Header: map[string]string{"k": "v"}}, body, nil
 }
 func (*numberReader) Done(stream.Position, error) {}
 func (*numberReader) Close() error                { return nil }
@@ -160,6 +161,8 @@ type client struct {
 	linesPerRecord int
 	isSink         bool
 	isKeyed        bool
+	hasOneKey      bool // The role gets one record at a time, as an ordered role does.
+	attempts       int  // 0 means 3
 	batch          *worker.Batch
 }
 
@@ -170,13 +173,14 @@ var clients = []client{
 	{name: "role with batches", linesPerRecord: 1, batch: &worker.Batch{Lines: 4, Wait: 10 * time.Millisecond}},
 	{name: "sink", linesPerRecord: 1, isSink: true},
 	{name: "sink with blocks", linesPerRecord: 40, isSink: true},
+	{name: "role with one key", linesPerRecord: 1, isKeyed: true, hasOneKey: true},
 }
 
 func (c client) inletConfig(t *testing.T) stream.InletConfig {
 	const url = "http://127.0.0.1:1" // never dialed
-	cfg := stream.InletConfig{Role: "work", Capacity: rigCapacity, Backoff: stream.Backoff{}.OrDefault(), Serial: c.isSink}
+	cfg := stream.InletConfig{Role: "work", Capacity: rigCapacity, Backoff: stream.Backoff{}.OrDefault(), Serial: c.isSink, Attempts: cmp.Or(c.attempts, 3)}
 	if c.isSink {
-		sink, err := httpconnector.NewSink(httpconnector.SinkConfig{URL: url, Timeout: rigTimeout, Attempts: 3, StopsWhenStalled: true})
+		sink, err := httpconnector.NewSink(httpconnector.SinkConfig{URL: url, Timeout: rigTimeout, Attempts: cfg.Attempts, StopsWhenStalled: true})
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -184,7 +188,7 @@ func (c client) inletConfig(t *testing.T) stream.InletConfig {
 		return cfg
 	}
 	var err error
-	if cfg.Handler, err = worker.HTTP(worker.HTTPConfig{URL: url, Timeout: rigTimeout, Capacity: rigCapacity, Batch: c.batch}); err != nil {
+	if cfg.Handler, err = worker.HTTP(worker.HTTPConfig{URL: url, Timeout: rigTimeout, Capacity: rigCapacity, Batch: c.batch, Attempts: cfg.Attempts}); err != nil {
 		t.Fatal(err)
 	}
 	called, _ := breaker.ServiceOf(cfg.Handler)
@@ -229,7 +233,11 @@ func (c client) run(t *testing.T, s *service, lines int) runResult {
 		for slot := range owners {
 			owners[slot] = "n"
 		}
-		outlet.Route(map[topology.Edge]topology.Route{edge: {Key: topology.Key{Kind: topology.KeyLine}, Owners: owners}})
+		key := topology.Key{Kind: topology.KeyLine}
+		if c.hasOneKey {
+			key = topology.Key{Kind: topology.KeyHeader, Name: "k"}
+		}
+		outlet.Route(map[topology.Edge]topology.Route{edge: {Key: key, Owners: owners}})
 	}
 	outlet.Revise([]topology.Edge{edge}, "")
 	inlet := stream.NewInlet(cfg)

@@ -11,6 +11,7 @@ import (
 
 	"weir/internal/breaker"
 	"weir/internal/tier"
+	"weir/node/worker"
 )
 
 var serviceSeeds = flag.Uint64("service-seeds", 2, "how many behaviors of a service each client is tested against")
@@ -38,11 +39,18 @@ func generateService(seed uint64, c client) (s *service, lines int, description 
 		first = min(first, 150)
 		s.outage.lasts *= time.Duration(random.IntN(2))
 	}
+	if c.hasOneKey { // Without any success, and without access to later lines, a bad line cannot be told from an outage.
+		delete(s.bad, 0)
+		first, s.outage.afterLines = max(first, 1), max(s.outage.afterLines, 1)
+	}
 	for n := first; n < first+length; n++ {
 		s.bad[n] = badStatus
 	}
 	if s.outage.afterLines == 0 { // A run in which nothing has worked yet stops after 30 s.
 		s.outage.lasts = min(s.outage.lasts, 8*time.Second)
+	}
+	if seed%2 == 1 && !c.isSink { // Only a few good lines are left to fail, so it takes a check to see the outage.
+		s.outage.afterLines = lines - len(s.bad) - 1 - int(seed/2%breaker.MaxIsolatedFailures)
 	}
 	switch random.IntN(4) {
 	case 0:
@@ -83,11 +91,19 @@ func TestRecordsAreBlamedOnlyIfOthersSucceed(t *testing.T) {
 					if c.batch != nil {
 						maxOutageRequests *= 2
 					}
-					// After an outage, a sink may have no good line left to compare a stretch with. It must then stop, and lose nothing.
-					if c.isSink && len(s.bad) > breaker.MaxIsolatedFailures && s.outage.lasts > 0 && strings.Contains(res.stopped, "list their status in dead") {
+					if s.outage.afterLines > 100 || s.bad[0] != 0 { // Bad lines from before the outage, and those skipped with them, still get their attempts.
+						maxOutageRequests += 2 * len(s.bad)
+					}
+					// After an outage, or if all blocks are posted concurrently, a sink may have no good line left to compare a stretch with.
+					// It must then stop, and lose nothing.
+					if c.isSink && len(s.bad) > breaker.MaxIsolatedFailures && (s.outage.lasts > 0 || c.linesPerRecord > 1) && strings.Contains(res.stopped, "list their status in dead") {
 						res.stopped, liveBad = "", 0
 					}
-					if res.stopped != "" || deadGood+liveBad > 0 || s.outageRequests > maxOutageRequests || repeated > 16 || c.isSink && repeated > 0 {
+					maxRepeated := 16
+					if c.hasOneKey { // Each bad line needs a check.
+						maxRepeated += len(s.bad)
+					}
+					if res.stopped != "" || deadGood+liveBad > 0 || s.outageRequests > maxOutageRequests || repeated > maxRepeated || c.isSink && repeated > 0 {
 						t.Error(report)
 					}
 				})
@@ -98,7 +114,7 @@ func TestRecordsAreBlamedOnlyIfOthersSucceed(t *testing.T) {
 
 func TestRunStopsWithoutProgress(t *testing.T) {
 	tier.Slow(t)
-	const advice = "; if the records are bad, list their status in dead, and if the calls are slow, raise timeout"
+	const advice = "; if the records are bad, list their status in dead"
 	for _, tc := range []struct {
 		outage     outage
 		retryAfter string
@@ -154,4 +170,45 @@ func TestRateAdaptsTo429(t *testing.T) {
 			}
 		})
 	}
+}
+
+// A sink cannot tell a stretch of bad lines at the end from an outage. It loses nothing, and its advice gets past them.
+func TestSinkHasAWayPastBadLines(t *testing.T) {
+	tier.Slow(t)
+	for _, c := range []client{clients[4], clients[5]} {
+		for attempts, wantDead := range map[int]int{3: 0, 1: 20} {
+			synctest.Test(t, func(t *testing.T) {
+				s := &service{latency: time.Millisecond, bad: make(map[int]int)}
+				for n := range 20 {
+					s.bad[n] = 500
+				}
+				c.attempts = attempts
+				if res := c.run(t, s, 20); len(res.dead) != wantDead || strings.Contains(res.stopped, "set attempts: 1") != (wantDead == 0) {
+					t.Errorf("%s, %d attempts: %d dead letters, and %q", c.name, attempts, len(res.dead), res.stopped)
+				}
+			})
+		}
+	}
+}
+
+func TestSinkOutlastsShortOutageAtTheEnd(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := &service{latency: time.Millisecond, outage: outage{32, 12 * time.Second, 400}}
+		if res := clients[4].run(t, s, 38); len(s.served) != 38 {
+			t.Errorf("%d lines were served: %+v", len(s.served), res)
+		}
+	})
+}
+
+// The lines of a block wait for each other, so an outage may be over before the breaker learns of their failures.
+func TestBatchedBlockOutlastsOutage(t *testing.T) {
+	tier.Slow(t)
+	c := clients[3]
+	c.linesPerRecord, c.batch = 40, &worker.Batch{Lines: 40, Wait: time.Millisecond}
+	synctest.Test(t, func(t *testing.T) {
+		s := &service{latency: time.Millisecond, outage: outage{0, 28 * time.Millisecond, 400}}
+		if res := c.run(t, s, 40); len(res.dead) > 0 || len(s.served) != 40 {
+			t.Errorf("%d lines were served: %+v", len(s.served), res)
+		}
+	})
 }

@@ -76,10 +76,13 @@ func (s *SinkBreaker) Deliver(ctx context.Context, c *Client, r *stream.Record, 
 	switch class, _ := breaker.Classify(f.Err); {
 	case f.Err == nil:
 		s.breaker.Forget(f.ID)
+		s.breaker.RecordSucceeded(f.ID)
 		s.breaker.Succeed(f.StartedAt, now)
 		return nil
-	case ctx.Err() != nil, class == breaker.Held, isExempt(c, r, class):
+	case ctx.Err() != nil, class == breaker.Held:
 		return f.Err
+	case isExempt(c, r, class):
+		return stream.Poison(f.Err)
 	}
 	f.InFlight, s.lastErr = s.inFlight, errors.New(f.Err.Error())
 	err = sinkError(s.breaker.Fail(f, now), f.Err)
@@ -92,10 +95,10 @@ func breakerID(r *stream.Record) breaker.ID {
 	return breaker.ID{Source: r.ID.Source, Gen: r.ID.Gen, Seq: r.ID.Seq, Path: r.ID.Path}
 }
 
-// isExempt reports whether a rejection needs no evidence, because the user allows only one attempt, or because the record is
+// isExempt reports whether a failure needs no evidence, because the user allows only one attempt, or because the record is
 // a replayed dead letter, which comes from no role.
 func isExempt(c *Client, r *stream.Record, class breaker.Class) bool {
-	return class == breaker.Rejected && (c.cfg.Attempts <= 1 || r.From == "")
+	return class == breaker.Rejected && (c.cfg.Attempts <= 1 || r.From == "") || class == breaker.Failed && c.cfg.Attempts == 1
 }
 
 // admit returns an error if the record must not be posted now.
@@ -167,13 +170,15 @@ func (g *sinkGuard) LineFailed(ctx context.Context, block *stream.Record, lineEr
 	if g.lookAhead(ctx); g.isProven {
 		return nil
 	}
-	return g.Confirm(ctx, block, lineErr)
+	return g.Confirm(ctx, block, lineErr, false)
 }
 
-func (g *sinkGuard) Confirm(_ context.Context, _ *stream.Record, lineErr error) error {
+func (g *sinkGuard) SuspectsOutage() bool { return g.IsOpen() }
+
+func (g *sinkGuard) Confirm(_ context.Context, _ *stream.Record, lineErr error, _ bool) error {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	if g.isProven || !g.breaker.LinesNeedEvidence() {
+	if g.isProven || !g.breaker.LinesNeedEvidence(false) {
 		return nil
 	}
 	return breaker.Mark(stream.Retry(0, errors.New(lineErr.Error())), breaker.Widespread)
