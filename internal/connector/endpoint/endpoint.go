@@ -86,7 +86,7 @@ func New(cfg Config) (*Client, error) {
 	}
 	c := &Client{cfg: cfg, url: t, name: strings.ToLower(cfg.Method) + " " + t.Origin(), pooled: NewTransport(cfg.Timeout)}
 	c.gate.setUp(cfg.Conns)
-	c.statusPolicy = StatusPolicy{cfg.Dead, cfg.Retry, urltemplate.CollectSecrets(cfg.URL, slices.Collect(maps.Values(cfg.Header))...)}
+	c.statusPolicy = StatusPolicy{cfg.Dead, cfg.Retry, urltemplate.CollectSecrets(cfg.URL, slices.Collect(maps.Values(cfg.Header))...), cfg.Attempts == 1}
 	c.pooled.MaxConnsPerHost, c.pooled.MaxIdleConns, c.pooled.MaxIdleConnsPerHost = cfg.Conns, cfg.Conns, cfg.Conns
 	c.pooled.Proxy = proxyWithoutResend
 	c.unpooled = NewTransport(cfg.Timeout)

@@ -28,6 +28,8 @@ type StatusPolicy struct {
 	// default meaning of a status.
 	Dead, Retry []int
 	Secrets     urltemplate.Secrets // removed from error messages
+	// SingleAttempt is set for attempts: 1. No check can then show that a rejection with Retry-After is no outage.
+	SingleAttempt bool
 }
 
 // Classify returns nil for a 2xx response. Otherwise it returns an error, with secrets redacted, whose type says whether
@@ -56,6 +58,8 @@ func (p StatusPolicy) Classify(resp *http.Response, body []byte) error {
 	case status < 400:
 	case post.IsRefusal(status) && pause == 0: // A status such as 401 or 404 usually concerns the URL or the client.
 		err, class = errors.New(err.Error()), breaker.Denied
+	case p.SingleAttempt && stream.IsPoison(err):
+		class = breaker.Rejected
 	case (class != breaker.Transient || post.IsRefusal(status)) && pause > 0, slices.Contains(outageStatuses, status):
 		err, class = errors.New(err.Error()), breaker.Unavailable
 	case stream.IsPoison(err):
