@@ -91,6 +91,7 @@ func setUpRevisionCommand(cmd *cobra.Command, request *plan.Request,
 		if err := checkForgetFlag(f, forget); err != nil {
 			return err
 		}
+		warnOfUntrackedFiles(cmd, f)
 		var files *ship.Bundle
 		if *shipFiles {
 			if files, err = packBundle(f); err != nil {

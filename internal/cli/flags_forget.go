@@ -9,6 +9,7 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
+	"weir/internal/base/terminal"
 	"weir/internal/exitcode"
 	"weir/internal/pipefile"
 	"weir/internal/plan"
@@ -61,6 +62,16 @@ func checkKeepFlag(f *pipefile.File, keep, forget []string) error {
 		}
 	}
 	return nil
+}
+
+// warnOfUntrackedFiles names the files whose edits a cluster's response cache does not notice.
+func warnOfUntrackedFiles(cmd *cobra.Command, f *pipefile.File) {
+	p := plan.New(f, plan.RunMode{})
+	for _, role := range p.Roles() {
+		if warning := p.UntrackedFilesWarning(role); warning != "" {
+			fmt.Fprintln(cmd.ErrOrStderr(), "weir: warning:", terminal.Sanitize(warning))
+		}
+	}
 }
 
 // clearResponseCaches has the cluster delete the cached responses of roles. "weir apply" calls it before it changes the

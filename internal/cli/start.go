@@ -428,7 +428,11 @@ func (cfg *startConfig) buildRole(f *pipefile.File, name string, env assemble.En
 		}
 		return role, err
 	}
-	return assemble.BuildAdoptingRole(plan.New(f, cfg.longRunningMode()), name, env)
+	p := plan.New(f, cfg.longRunningMode())
+	if warning := p.UntrackedFilesWarning(nameInFile); warning != "" {
+		env.Log.Warn("stored responses may become stale", "reason", warning)
+	}
+	return assemble.BuildAdoptingRole(p, name, env)
 }
 
 // longRunningMode returns the run mode of a standalone node.

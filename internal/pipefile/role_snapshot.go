@@ -70,6 +70,16 @@ func (f *File) RoleSurroundings(role string) responsecache.Surroundings {
 	return s
 }
 
+// UntrackedFiles returns the files and directories of a role's snapshot that RoleFingerprint does not cover.
+func (f *File) UntrackedFiles(role string) []string {
+	scripts, others := f.commandPaths(role)
+	tracked := f.fingerprintedFiles(role, true)
+	return slices.DeleteFunc(configkey.SortedUnique(slices.Concat(scripts, others, f.neighborFiles(role, scripts))), func(name string) bool {
+		i, found := slices.BinarySearch(tracked, name)
+		return found || strings.HasSuffix(name, "/") && i < len(tracked) && strings.HasPrefix(tracked[i], name)
+	})
+}
+
 // commandPaths returns the existing scripts, and the other files and directories, that a role's command or env names. The
 // names have the form that responsecache.Digests describes.
 func (f *File) commandPaths(role string) (scripts, others []string) {

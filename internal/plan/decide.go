@@ -69,6 +69,9 @@ func (v Verdict) MentionsStartOver() bool {
 // Decide returns the verdict on a run. Wherever it suggests --from-start, it adds what the verdict on that would be. It
 // performs no I/O.
 func Decide(f Facts) Verdict {
+	if f.Responses == nil {
+		f.Responses = f.responsesFromEdits()
+	}
 	if f.FromStart {
 		return f.decideStartOver()
 	}

@@ -22,7 +22,7 @@ type RoleResponses struct {
 	Older int
 	// Suspects names the changed files on which the responses may or may not depend.
 	Suspects []string
-	// Uncounted is set if the role has changed, but a run has the store open. The other facts are then unknown.
+	// Uncounted is set if the role has changed, but a run or a cluster has the store open. The other facts are then unknown.
 	Uncounted bool
 	// Announced is set if an earlier run has reported Stale and Older, and this one reads only new input.
 	Announced bool
@@ -55,7 +55,7 @@ func (r RoleResponses) notes() (notes []string) {
 	}
 	switch {
 	case r.Uncounted:
-		add("role %s has changed, so stored responses may no longer apply: they can be counted when the current run has ended", r.Role)
+		add("role %s has changed, so its stored responses may no longer apply, and lines that are read again would cost new calls", r.Role)
 	case r.Stale == 0:
 	case r.Keep && slices.Contains(r.Edits, pipefile.SettingBody):
 		add("role %s: --keep carries over %s, but those for which the new body builds another request no longer apply", r.Role, countResponses(r.Stale))
