@@ -136,10 +136,10 @@ func (s *remedyScenario) runTrial() {
 	}
 }
 
-// changeInput may remove or replace the oldest input file. It reports whether old lines will be read again.
+// changeInput may remove or replace the oldest input file. It reports whether a table might get old lines again.
 func (s *remedyScenario) changeInput() (replaced bool) {
 	oldest := s.input[0]
-	if s.hasStore(inTable) && s.oneIn(5) { // The file is exported again, with a correction in its first line.
+	if slices.ContainsFunc(s.branches, sinkBranch.isTable) && s.oneIn(5) { // The file is exported again, with a correction.
 		s.shell(`sed '1s/,/, /' %s >export; mv export %[1]s`, oldest.name)
 		return true
 	}
@@ -147,13 +147,15 @@ func (s *remedyScenario) changeInput() (replaced bool) {
 		return false
 	}
 	removals := []string{`mkdir -p archive; mv $file archive/$n`, `rm $file`}
-	if s.rotatesInput {
-		removals = append(removals, `mv $file $file.$n`, `cp $file $file.$n; : >$file`)
+	if s.rotatesInput && s.oneIn(2) {
+		removals = []string{`mv $file $file.$n`, `cp $file $file.$n; : >$file`}
+	} else if s.rotatesInput && s.readMode == readOnce { // The next file with this name looks like a new export of the same rows.
+		replaced = slices.ContainsFunc(s.branches, sinkBranch.isTable)
 	}
 	s.shell("file=%s n=%d; %s", oldest.name, s.lines, pickAny(&s.editGenerator, removals...))
 	s.input = s.input[1:]
 	s.missingFiles = append(s.missingFiles, oldest.name)
-	return false
+	return replaced
 }
 
 // editPipeline may make one edit. It reports whether the edit invalidates an aggregate's state.

@@ -8,10 +8,8 @@ type Inspection struct {
 	// Missing names the input that the tap has read, and would not find again: it is gone, rotated away, shorter, or
 	// replaced by other lines.
 	Missing []string `json:"missing,omitempty"`
-	// Reread names the replaced files that the tap will read from their start, and that have lines which it has read.
+	// Reread names the replaced files that the tap will read from their start, and that may repeat rows which it has read.
 	Reread []string `json:"-"`
-	// MaybeReread names the replaced files for which that cannot be ruled out.
-	MaybeReread []string `json:"-"`
 	// Verified is set if Missing is known to be complete.
 	Verified bool `json:"verified,omitempty"`
 

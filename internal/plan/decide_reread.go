@@ -130,7 +130,7 @@ func (f Facts) inputOf(d *planDiff, roles []string) (input earlierInput) {
 	return input
 }
 
-// checkReplacedFiles rejects a run that would read a replaced file into a table that already has some of its lines.
+// checkReplacedFiles rejects a run that would read a replaced file into a table that may already have some of its lines.
 func (f Facts) checkReplacedFiles() (rejection string, warnings []string) {
 	d := f.diff()
 	for _, tap := range d.names {
@@ -143,7 +143,7 @@ func (f Facts) checkReplacedFiles() (rejection string, warnings []string) {
 			case table.Table == "" || f.New.Roles[sink].Writes != WriteAppend:
 			case table.HasRows:
 				remedy := duplicatesRemedy("empty the table and use --from-start", len(f.inputOf(d, d.upstream(sink, neverStop)).missing) > 0)
-				rejection = fmt.Sprintf("role %s would read the replaced %s again, and duplicate rows in %s: %s", tap, files, describeTable(table), remedy)
+				rejection = fmt.Sprintf("role %s would read the replaced %s again, and may duplicate rows in %s: %s", tap, files, describeTable(table), remedy)
 				return withCaveats(rejection, f.startOverEffects().losses), nil
 			default:
 				warnings = append(warnings, "warning: "+table.Table+" is empty, and gets only new and replaced files; "+reprocessHint)
@@ -196,7 +196,7 @@ func withCaveats(rejection string, caveats []string) string {
 func (f Facts) checkRecount() string {
 	d := f.diff()
 	for _, tap := range d.names {
-		files := configkey.SortedUnique(slices.Concat(f.Inspections[tap].Reread, f.Inspections[tap].MaybeReread))
+		files := configkey.SortedUnique(f.Inspections[tap].Reread)
 		if len(files) == 0 {
 			continue
 		}

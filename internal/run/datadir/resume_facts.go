@@ -101,7 +101,7 @@ func (d *Dir) hasRereadFiles(facts plan.Facts, prev resumeState) bool {
 		return false
 	}
 	inspections := slices.Collect(maps.Values(d.inspectRoles(facts, prev, true)))
-	return slices.ContainsFunc(inspections, func(i connector.Inspection) bool { return len(i.Reread)+len(i.MaybeReread) > 0 })
+	return slices.ContainsFunc(inspections, func(i connector.Inspection) bool { return len(i.Reread) > 0 })
 }
 
 // inspectRoles returns Facts.Inspections. With rereadOnly, it only looks for replaced files.

@@ -64,24 +64,15 @@ func isMostlyDistinct(sample []uint32) bool {
 	return 2*len(slices.Compact(slices.Sorted(slices.Values(sample)))) > len(sample)
 }
 
-// minDecisiveLines is the smallest sample that can prove a file to be new input. A correction may well change all lines of
-// a shorter file.
-const minDecisiveLines = 5
-
-// isDecisive reports whether a file that does not overlap the sample is new input, such as a rotated log.
-func (e catalogEntry) isDecisive() bool {
-	return len(e.Head) >= minDecisiveLines && isMostlyDistinct(e.Head)
-}
-
-// isNewInput reports whether f has other lines than the completely read file of e, which it has replaced.
+// isNewInput reports whether f is a rotated log, and has other lines than the completely read file of e, which it has replaced.
 func (p *pass) isNewInput(ctx context.Context, f listedFile, e historyEntry) bool {
+	if !p.rotations.wasRotated(ctx, p.tap, f, e.asDeparted()) {
+		return false
+	}
 	if p.catalog.byText == nil && p.tap.cfg.LedgerDir != "" {
 		p.catalog = loadCatalog([]string{p.tap.cfg.LedgerDir})
 	}
 	old, isSameText := p.catalog.find(e.asDeparted())
-	if !isSameText || !old.isDecisive() {
-		return false
-	}
 	overlaps, _ := p.tap.compareLines(ctx, p.storeView, f, old)
-	return !overlaps
+	return isSameText && !overlaps
 }

@@ -12,7 +12,6 @@ import (
 	"cmp"
 	"context"
 	"fmt"
-	"io"
 	"maps"
 	"slices"
 	"sync"
@@ -55,6 +54,7 @@ func (pm positionMigrator) InspectInput(ctx context.Context, query connector.Inp
 			}
 		}
 	}
+	var rotations rotationFinder
 	var names catalog
 	if len(in.unmatched) > 0 {
 		names = loadCatalog(query.HistoryDirs)
@@ -68,10 +68,9 @@ func (pm positionMigrator) InspectInput(ctx context.Context, query connector.Inp
 		if hasSuccessor && len(entry.Tail) > 0 && (isExpected || isSameText && !isMissingAt[f.path]) {
 			overlaps, isCorrection = pm.tap.compareLines(ctx, in.storeView, f, entry)
 		}
-		if overlaps && isExpected {
+		// A followed file is a log, so other lines are new lines. Any other file must show that it was rotated.
+		if isExpected && (overlaps || pm.format == formatPass && !(isSameText && rotations.wasRotated(ctx, pm.tap, f, old))) {
 			result.Reread = append(result.Reread, f.path)
-		} else if isExpected && old.pathHash == uint32(f.pathHash) && pm.format == formatPass && !(isSameText && entry.isDecisive()) {
-			result.MaybeReread = append(result.MaybeReread, f.path)
 		}
 		switch name := cmp.Or(entry.Path, pm.tap.path); {
 		case isCorrection, query.RereadOnly, ctx.Err() != nil:
@@ -218,12 +217,8 @@ func (in *inputInspection) matchPrefixes(ctx context.Context, f listedFile) {
 	var scanned checksummedOffset
 	buf := make([]byte, min(text.MinReadBytes, candidates[len(candidates)-1].size))
 	for _, old := range candidates {
-		for scanned.offset < old.size {
-			n, err := io.ReadFull(content, buf[:min(int64(len(buf)), old.size-scanned.offset)])
-			if err != nil || ctx.Err() != nil {
-				return
-			}
-			scanned.advance(buf[:n])
+		if !scanned.readUpTo(ctx, content, old.size, buf) {
+			return
 		}
 		if old.matchesTextUpTo(scanned) {
 			delete(in.unmatched, old)

@@ -44,7 +44,8 @@ type pass struct {
 	// next generation has a later ctime. Positions store it.
 	ageCutoff int64
 
-	catalog catalog // loaded by the first call of isNewInput
+	catalog   catalog // loaded by the first call of isNewInput
+	rotations rotationFinder
 
 	// The remaining fields matter only for an object store, where a new object may look as old as one that was read. To
 	// detect that, each position has two digests, which are sums of the hashes of fingerprints. One covers the objects that

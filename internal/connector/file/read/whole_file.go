@@ -100,6 +100,7 @@ func (r *wholeFileReader) Next(ctx context.Context) (stream.Out, stream.Position
 		}
 		if err == nil {
 			r.pass.startTask(i)
+			catalogEntry{Path: r.pass.tasks[i].path, To: textID{size, crc}}.appendToCatalog(r.tap.cfg.LedgerDir)
 			r.pass.finishTask(i, size, crc)
 			// The position's inode field is otherwise unused here, so it stores how far the pass has got.
 			r.pos.inode = passProgress{filesLeft: len(r.names) - 1, inaccessibleDirs: r.pass.listing.inaccessibleDirs}.pack()
