@@ -5,6 +5,7 @@ import (
 	"context"
 	"os"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strings"
 
@@ -22,12 +23,14 @@ type StoredProgress struct {
 	NodeDirs []string // the data directories of the nodes that may have read the input
 }
 
-// Inspect examines the input of a tap or the table of a sink for plan.Decide, and modifies nothing. rereadOnly has the
+// Inspect examines the input of a tap or the output of a sink for plan.Decide, and modifies nothing. rereadOnly has the
 // meaning of connector.InputQuery.RereadOnly.
 func Inspect(ctx context.Context, p *plan.Plan, name string, stored StoredProgress, rereadOnly bool) connector.Inspection {
 	r := p.File().Roles[name]
 	if r.Sink != nil {
-		return kinds.InspectTable(ctx, r.Sink, outputPaths(r))
+		result := kinds.InspectTable(ctx, r.Sink, outputPaths(r))
+		result.HasFiles = matchesAnyFile(kinds.SinkTraits(r.Sink).File)
+		return result
 	}
 	if t := kinds.TapTraits(r.Tap); t.File == "" && len(t.Globs)+len(t.Objects) == 0 {
 		return connector.Inspection{Verified: !t.Remote} // A server may have deleted old messages or rows.
@@ -59,6 +62,18 @@ func Inspect(ctx context.Context, p *plan.Plan, name string, stored StoredProgre
 		query.Progress = append(query.Progress, connector.PartitionProgress{Partition: c.Partition, Ledger: c.Ledger, Position: c.Position, Acked: c.Next > 0})
 	}
 	return inspector.InspectInput(ctx, query)
+}
+
+// namePlaceholder matches a placeholder in the name of a sink's file, such as {json:day} or %Y.
+var namePlaceholder = regexp.MustCompile(`(\{[^}]*\}|%.)+`)
+
+// matchesAnyFile reports whether a file exists whose name fits a sink's template.
+func matchesAnyFile(template string) bool {
+	literals := namePlaceholder.Split(template, -1)
+	for i := range literals {
+		literals[i] = glob.Quote(literals[i])
+	}
+	return template != "" && len(glob.FindIn("", strings.Join(literals, "*"))) > 0
 }
 
 // inspect implements runner.Role.Inspect.

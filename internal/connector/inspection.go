@@ -13,6 +13,9 @@ type Inspection struct {
 	// Verified is set if Missing is known to be complete.
 	Verified bool `json:"verified,omitempty"`
 
+	// HasFiles is set if any file has a name that a file sink writes.
+	HasFiles bool `json:"has_files,omitempty"`
+
 	// Table describes the table of a sink for messages. It is "" for any other role.
 	Table string `json:"table,omitempty"`
 	// HasRows is set unless the table is known to be empty or absent. TableError says why the table could not be queried.
@@ -26,6 +29,7 @@ func (i Inspection) Merge(other Inspection) Inspection {
 		return other
 	}
 	i.Missing = append(i.Missing, other.Missing...)
+	i.HasFiles = i.HasFiles || other.HasFiles
 	i.Verified = i.Verified && other.Verified
 	return i
 }

@@ -22,6 +22,8 @@ var (
 	sourceFilePattern = regexp.MustCompile(`\.(py|(ba|z)?sh|[cm]?[jt]s|rb|p[lm]|php|lua|[rR]|jl|jq|awk|sed|sql)$`)
 	// pathSuffixPattern matches the end of a name such as TOKEN_FILE.
 	pathSuffixPattern = regexp.MustCompile(`(?i)[-_]?(file|path)$`)
+	// assignmentPattern matches NAME=VALUE in a shell command, and captures both.
+	assignmentPattern = regexp.MustCompile(`(?:^|[\s;&|(])([A-Za-z_]\w*)=["']?([^\s"';&|)]+)`)
 )
 
 // RoleSnapshot returns what currently determines the responses of a program or an endpoint.
@@ -96,6 +98,13 @@ func (f *File) commandPaths(role string) (scripts, others []string) {
 	}
 	for _, value := range r.Env {
 		add(string(value), false)
+	}
+	for _, match := range assignmentPattern.FindAllStringSubmatch(r.Sh, -1) { // They count like env.
+		if !namesCredential(match[1]) && !excluded["$"+match[1]] {
+			for _, path := range filepath.SplitList(match[2]) {
+				add(path, false)
+			}
+		}
 	}
 	for _, words := range r.commandWords() {
 		if len(words) == 2 && words[0] == "cd" {

@@ -64,7 +64,14 @@ func (f *File) neighborFiles(role string, scripts []string) (names []string) {
 		path := resolvePath(f.Dir, script)
 		text := readScript(path)
 		mentions := func(base string) bool { return strings.Contains(text, base) }
-		found := slices.DeleteFunc(f.filesBelow(filepath.Dir(path), mentions), func(name string) bool {
+		found := f.filesBelow(filepath.Dir(path), mentions)
+		for dir := filepath.Dir(filepath.Dir(path)); dir != filepath.Dir(dir); dir = filepath.Dir(dir) { // the enclosing Python packages
+			if _, err := os.Stat(filepath.Join(dir, "__init__.py")); err != nil {
+				break
+			}
+			found = append(found, f.filesBelow(dir, mentions)...)
+		}
+		found = slices.DeleteFunc(found, func(name string) bool {
 			base := filepath.Base(name)
 			if !IsSourceFile(base) {
 				return !mentions(base) || filepath.Ext(base) == "" // A name such as "log" occurs in scripts by chance.

@@ -15,6 +15,7 @@ func TestRoleSnapshotClassifiesEdits(t *testing.T) {
 		{role: "exec: [python3, -m, m]", edited: "m.py", invalidates: "m.py"},
 		{role: "exec: [python3, -m, src.m]", edited: "src/m.py", invalidates: "src/m.py"},
 		{role: "sh: cd src && python3 m.py", edited: "src/m.py", invalidates: "src/m.py"},
+		{role: "sh: PYTHONPATH=src python3 -m pkg", edited: "src/pkg/__main__.py", invalidates: "src/"},
 		{role: "exec: [a, --model=best]", edited: "best/w.bin", invalidates: "best/"},
 		{role: "exec: [a], env: {MODEL: DIR/best}", edited: "best/w.bin", invalidates: "best/"},
 		{role: "exec: [a, DIR/w.bin]", edited: "w.bin", invalidates: "w.bin"},

@@ -52,7 +52,7 @@ func (f Facts) startOverEffects() (effects startOverEffects) {
 			continue
 		}
 		upstream, table := d.upstream(name, neverStop), f.Inspections[name]
-		input := f.inputOf(d, upstream)
+		input := f.inputOfOutput(d, name)
 		if len(input.missing)+len(input.unverified) > 0 {
 			effects.keepOutput = append(effects.keepOutput, name)
 		}
@@ -60,6 +60,13 @@ func (f Facts) startOverEffects() (effects startOverEffects) {
 			return slices.Contains([]Retention{RetainAllInput, RetainUntilFinal, RetainRunningState}, f.New.Roles[role].Keeps)
 		})
 		switch {
+		case r.Keys["sink.directory"] != "" && r.Writes == WriteIdempotent && len(input.missing) > 0 && d.previousWriter(name) != "":
+			if !f.AllowPartial && slices.ContainsFunc(upstream, func(role string) bool { return f.New.Roles[role].Keeps == RetainUntilEmitted }) {
+				effects.rejections = append(effects.rejections, "--from-start would replace the totals in the directory of role "+name+
+					" by those of a part of the input: restore the missing input, use another directory, or confirm with --allow-partial")
+			} else {
+				effects.losses = append(effects.losses, "warning: --from-start keeps no copy of the files that role "+name+" replaces in its directory")
+			}
 		case !table.HasRows:
 		case r.Writes == WriteAppend && input.isRepeated && !f.AllowDuplicates:
 			effects.rejections = append(effects.rejections, "--from-start would duplicate rows in "+describeTable(table)+": "+
@@ -86,8 +93,13 @@ func (f Facts) readsFiles(tap string) bool {
 
 // repeatsCalls reports whether a role would call its program or endpoint for lines that are read again.
 func (f Facts) repeatsCalls(name string) bool {
+	makesCalls := func(r StoredRole) bool { return r.Kind == KindProgram || r.Kind == KindEndpoint }
+	mayHaveCalled := f.Old.Roles == nil
+	for oldName, oldRole := range f.Old.Roles { // A role that has left the plan may have been renamed to this one.
+		mayHaveCalled = mayHaveCalled || makesCalls(oldRole) && (oldName == name || !makesCalls(f.New.Roles[oldName]))
+	}
 	r := f.New.Roles[name]
-	return (r.Kind == KindProgram || r.Kind == KindEndpoint) && len(f.Progress.Used) > 0 && (!r.Remembers || f.Responses.RepeatsCalls(name))
+	return makesCalls(r) && mayHaveCalled && len(f.Progress.Used) > 0 && (!r.Remembers || f.Responses.RepeatsCalls(name))
 }
 
 // earlierInput describes whether some taps can deliver their input again.
@@ -95,6 +107,23 @@ type earlierInput struct {
 	missing    []string // descriptions of the input that they cannot deliver, sorted
 	unverified []string // the taps that may lack more than that
 	isRepeated bool     // some tap delivers earlier lines again
+}
+
+// inputOfOutput describes the input from which the existing output of a sink was made.
+func (f Facts) inputOfOutput(d *planDiff, sink string) earlierInput {
+	upstream := d.upstream(sink, neverStop)
+	input := f.inputOf(d, upstream)
+	// The output also has the lines of the taps that fed it before this edit.
+	previous := f.inputOf(d, reachable(d.previousWriter(sink), func(role string) []string { return f.Old.Roles[role].From }, neverStop))
+	input.missing, input.unverified = append(input.missing, previous.missing...), append(input.unverified, previous.unverified...)
+
+	// Output that the last run did not write may be older than the read history, which each --from-start deletes.
+	hasSameOutput := func(r StoredRole) bool { return r.Output == f.New.Roles[sink].Output }
+	exists := f.Inspections[sink].HasRows || f.Inspections[sink].HasFiles
+	if exists && len(f.Progress.Used) > 0 && !slices.ContainsFunc(slices.Collect(maps.Values(f.Old.Roles)), hasSameOutput) {
+		input.unverified = append(input.unverified, slices.DeleteFunc(upstream, func(role string) bool { return f.New.Roles[role].Kind != KindTap })...)
+	}
+	return input
 }
 
 // inputOf describes the input of the taps among roles. The input of a removed tap counts as missing for all roles,
@@ -106,7 +135,9 @@ func (f Facts) inputOf(d *planDiff, roles []string) (input earlierInput) {
 		case !r.Transient:
 			input.isRepeated = true
 			input.missing = append(input.missing, f.Inspections[name].Missing...)
-			if !f.Inspections[name].Verified {
+			// Stdin or a program cannot check the input that the role read as another kind of tap.
+			old := f.Old.Roles[name]
+			if !f.Inspections[name].Verified || d.hasProgress(name) && (old.Transient || len(old.Inputs) > 0 && len(r.Inputs) == 0) {
 				input.unverified = append(input.unverified, name)
 			}
 		case d.hasProgress(name):
@@ -158,7 +189,7 @@ func duplicatesRemedy(emptyTable string, isInputMissing bool) string {
 	if isInputMissing {
 		emptyTable = "save the rows of the missing input, then " + strings.TrimSuffix(emptyTable, " first")
 	}
-	return emptyTable + ", write to a new table that has upsert, or confirm with --allow-duplicates"
+	return emptyTable + ", use --from-start with a new table that has upsert, or confirm with --allow-duplicates"
 }
 
 func describeTable(table connector.Inspection) string {

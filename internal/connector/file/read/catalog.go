@@ -122,6 +122,9 @@ func loadCatalog(dirs []string) catalog {
 
 // find returns the entry for the text that was read of f, or else the newest entry for its path, or else a zero entry.
 func (c catalog) find(f departedFile) (_ catalogEntry, isSameText bool) {
+	if e := c.byPath[f.pathHash]; e.To == f.textID() { // Several files may have this text.
+		return e, true
+	}
 	if e, known := c.byText[f.textID()]; known {
 		return e, true
 	}

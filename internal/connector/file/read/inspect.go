@@ -30,6 +30,8 @@ type inputInspection struct {
 	// will therefore read the file there again.
 	unmatched map[departedFile]bool
 	unchanged map[uint32]bool // statHash of each file that was read to its end
+	catalog   catalog
+	grown     []string // the files that are one record each, and are read again because they have grown
 }
 
 // InspectInput implements connector.InputInspector. The tap must not be in use, and must have no cfg.LedgerDir.
@@ -42,6 +44,9 @@ func (pm positionMigrator) InspectInput(ctx context.Context, query connector.Inp
 	isComplete := in.loadProgress(ctx, query)
 	in.addPathsBeforeMove()
 	in.collectChangedText(ctx, query.RereadOnly)
+	if len(in.unmatched) > 0 {
+		in.catalog = loadCatalog(query.HistoryDirs)
+	}
 	// Most text is still at its own path. Looking there first usually saves opening the other files.
 	ownPaths := make(map[uint32]bool)
 	for old := range in.unmatched {
@@ -54,14 +59,11 @@ func (pm positionMigrator) InspectInput(ctx context.Context, query connector.Inp
 			}
 		}
 	}
+	result.Reread = in.grown
 	var rotations rotationFinder
-	var names catalog
-	if len(in.unmatched) > 0 {
-		names = loadCatalog(query.HistoryDirs)
-	}
 	unnamed, isMissingAt := 0, make(map[string]bool)
 	for old, isExpected := range in.unmatched {
-		entry, isSameText := names.find(old)
+		entry, isSameText := in.catalog.find(old)
 		f, hasSuccessor := in.fileAtPath[old.pathHash]
 		var overlaps, isCorrection bool
 		// A log may have been rotated a thousand times, and one missing version is enough.
@@ -203,7 +205,8 @@ func (in *inputInspection) matchPrefixes(ctx context.Context, f listedFile) {
 	mayBeCopy := f.object == nil && (!in.unchanged[f.statHash] || len(in.baseDirs) > 1)
 	candidates := slices.DeleteFunc(slices.Collect(maps.Keys(in.unmatched)), func(old departedFile) bool {
 		isSameFile := old.pathHash == uint32(f.pathHash) || old.inodeHash != 0 && old.inodeHash == identity.inodeHash
-		return !mayBeCopy && !isSameFile && old.size != f.size && old.pathHash != identity.logPathHash
+		wasReadSeparately := in.catalog.byPath[uint32(f.pathHash)].To == old.textID() && old.pathHash != uint32(f.pathHash)
+		return wasReadSeparately || !mayBeCopy && !isSameFile && old.size != f.size && old.pathHash != identity.logPathHash
 	})
 	if len(candidates) == 0 {
 		return
@@ -221,6 +224,9 @@ func (in *inputInspection) matchPrefixes(ctx context.Context, f listedFile) {
 			return
 		}
 		if old.matchesTextUpTo(scanned) {
+			if in.tap.cfg.Files && in.unmatched[old] && f.size > old.size && in.fileAtPath[old.pathHash].path == f.path {
+				in.grown = append(in.grown, f.path)
+			}
 			delete(in.unmatched, old)
 		}
 	}

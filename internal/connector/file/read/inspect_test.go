@@ -19,6 +19,7 @@ func TestInspectInput(t *testing.T) {
 		{"unchanged", "catalog", "seq 50 >a.log | :", "", ""},
 		{"appended, renamed and copied", "catalog", "seq 5 >a.log; seq 9 >b.log | seq 6 7 >>a.log; mv a.log c.log; cp b.log d.log; rm b.log", "", ""},
 		{"archived two runs ago", "catalog", "seq 5 >a.log | mv a.log done; echo b >b.log | echo c >c.log | :", "a.log", ""},
+		{"one of two identical files archived", "catalog", "seq 5 >a.log; seq 5 >b.log | rm a.log", "a.log", ""},
 		{"restored", "catalog", "seq 5 >a.log | mv a.log done; echo b >b.log | cp done a.log", "", ""},
 		{"rotated within the pattern", "catalog", "seq 5 >a.log | gzip <a.log >a.log.1.gz; seq 6 9 >a.log", "", ""},
 		{"a new day with the same banner", "catalog of *.log", "seq 50 >a.log | mv a.log a.log.1; (echo 1; seq 51 150) >a.log", earlier, ""},
