@@ -1,6 +1,9 @@
 package stream
 
-import "weir/stream/wire"
+import (
+	"weir/internal/brokermsg"
+	"weir/stream/wire"
+)
 
 // A nondeterministic handler may produce different outputs when a record is retried, and those have different IDs. A
 // sink drops them if it already has a complete result, which is all the outputs that one attempt made of the source
@@ -71,6 +74,17 @@ func (s *dedupSet) checkAndMark(id *ID, lineage wire.Lineage) lookupOutcome {
 		s.markPending(g, complete, id.Seq, lineage.Origin)
 	}
 	return outcome
+}
+
+// hasInputOf reports whether r is the output of an inserted step, for an input that the sink wrote before that step
+// existed.
+func (s *dedupSet) hasInputOf(r *Record) bool {
+	path, sum, ok := brokermsg.ParseInputID(r.Header[brokermsg.HeaderInputID])
+	if !ok {
+		return false
+	}
+	set := s.generationFor(r.ID.Gen).byPath[path]
+	return set != nil && set.find(r.ID.Seq, uint32(sum)) == lookupDuplicate
 }
 
 // completeResults returns the set of source records for which the sink has a complete result on the given fork path.

@@ -145,8 +145,8 @@ func (p *plainEdge) pickSender(size int, exclude linkFilter) *Sender {
 // isLessLoaded reports whether s has fewer records than other that no handler has taken.
 //
 // In a pipeline of jobs, records seldom queue on a link, so the number of unacked records breaks a tie. The next job then
-// goes to a node whose last job has finished. Only pipelines of jobs set cfg.Stamp, a callback that adds headers to
-// outputs, so it serves to recognize them.
+// goes to a node whose last job has finished. Among roles with several receivers, only those of jobs set cfg.Stamp, a
+// callback that adds headers to outputs, so it serves to recognize them.
 func (s *Sender) isLessLoaded(other *Sender) bool {
 	if s.untakenCount() == other.untakenCount() && s.outlet.cfg.Stamp != nil {
 		return s.window.records < other.window.records

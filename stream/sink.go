@@ -251,6 +251,10 @@ func (h *SinkHandler) deduplicate(b *Batch, indices []int) (toWrite, copies []in
 	toWrite = indices[:0]
 	h.conflicts = 0
 	for _, i := range indices {
+		if r := &b.Records[i]; r.Header != nil && s.hasInputOf(r) {
+			h.stats.Duplicates++
+			continue
+		}
 		id := &b.Records[i].ID
 		switch outcome := s.checkAndMark(id, b.lineage(i)); {
 		// After a lossy edge, an ID below the low-water mark has been evicted, and may or may not have been written.

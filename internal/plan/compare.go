@@ -14,12 +14,17 @@ import (
 	"weir/internal/pipefile"
 )
 
-// Progress describes how far the roles of the stored plan got. Each field lists role names.
+// Progress describes how far the roles of the stored plan got.
 type Progress struct {
 	Used     []string // roles that have run on some input: they may have read, stored or written a line
 	Pending  []string // roles that may hold input whose result they have not emitted
 	Emitted  []string // roles that have emitted a result for their entire input
 	InFlight []string // roles that may have stored unacked records, which will be redelivered
+
+	// StoppedCleanly is true if all records in flight stem from Ctrl-C, and none from a kill or a failure.
+	StoppedCleanly bool
+	// Insertable lists the roles of the new plan that satisfy Plan.IsInsertable.
+	Insertable []string
 }
 
 // A CompareResult is the outcome of Compare.

@@ -35,6 +35,9 @@ func (d *planDiff) checkRecordIDs(dest string) string {
 	// so edits upstream of it do not matter to dest.
 	hasState := func(name string) bool { return d.newPlan.Roles[name].Keeps != "" }
 	rolesOnPath := append(d.upstream(dest, hasState), dest)
+	if inserted := d.insertedStep(dest); inserted != "" { // dest recognizes records by the IDs with which they reach that step
+		rolesOnPath = d.upstream(inserted, hasState)
+	}
 	changedUpstream := make(map[string]string) // maps a role to an upstream role that was edited, and whose output may differ now
 	for _, name := range rolesOnPath {
 		if d.hasChangedLogic(name) {
@@ -117,6 +120,8 @@ func (d *planDiff) idChangingEdit(name, dest string) string {
 	switch key := d.changedKey(name, effects...); {
 	case !d.inBothPlans(name):
 		return "role " + declaredName + " is new"
+	case oldRole.Inserted && !d.labelsOutputs(name):
+		return "role " + declaredName + " was added to an unfinished run, and the graph or the command has changed again"
 	case key != "":
 		return "role " + declaredName + " has another " + key
 	case oldRole.Edges != newRole.Edges && (name == dest || newRole.Keeps == ""): // Edges is a digest of the edges on which the role's record IDs depend

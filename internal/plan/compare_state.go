@@ -147,13 +147,15 @@ func (d *planDiff) windowsChanged(name string) bool {
 // rolesToStore returns the descriptions of the roles that are stored after the edit, and with which the next edit is
 // compared. A dedupe role that was connected to a tap midway has never seen that tap's earlier lines, and will never
 // recognize them as duplicates. rolesToStore marks it with the flag Forgets, which all later edits preserve.
+// The flag Inserted depends on earlier edits too.
 func (d *planDiff) rolesToStore() map[string]StoredRole {
 	roles := maps.Clone(d.newPlan.Roles)
 	for name, r := range roles {
 		if r.Keeps == RetainDedupeKeys && (d.newlyConnectedTap(name) != "" || d.inBothPlans(name) && d.oldPlan.Roles[name].Forgets) {
 			r.Forgets = true
-			roles[name] = r
 		}
+		r.Inserted = d.labelsOutputs(name)
+		roles[name] = r
 	}
 	return roles
 }

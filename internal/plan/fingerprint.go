@@ -59,6 +59,8 @@ type StoredRole struct {
 	// Splits marks content-based routing: the content of a line decides whether it reaches this role, which node gets
 	// it, or which file it is written to.
 	Splits bool `json:"splits,omitempty"`
+	// Inserted is true for a step that was added before a sink while records were in flight (compare_inserted.go).
+	Inserted bool `json:"inserted,omitempty"`
 
 	// Keeps is the state that the role retains between runs. It is "" for a stateless role.
 	Keeps Retention `json:"keeps,omitempty"`
@@ -218,7 +220,7 @@ func (p *Plan) addEdgeInfo(name string, stored *StoredRole) {
 		// A line's content picks the node if the edge routes each line by its key (OfLines). It picks the role if the edge starts
 		// at a named port and is a result edge, that is, carries neither dead letters nor stderr.
 		stored.Splits = stored.Splits || key.OfLines() && p.role(name).Nodes > 1 || e.Port != "" && isResultEdge(e)
-		edges = append(edges, fmt.Sprint(e, key, p.index.LossyOf(e)))
+		edges = append(edges, inboundEdgeText(e, key, p.index.LossyOf(e)))
 	}
 	for _, e := range p.index.Out(name) {
 		// Of the outgoing edges, only those count that take records away from the role's other edges, instead of getting

@@ -64,6 +64,9 @@ type Role struct {
 	// an identical Handler. It is non-nil only if calls may be expensive. Such a role has an output journal, and when its
 	// node leaves, it finishes only the calls that it has started. Version is set by weir.
 	Version func() [16]byte
+	// OutputHeader returns the headers for each output of a Handler; see stream.OutletConfig.Stamp. It must be nil in a
+	// pipeline of jobs. It is set by weir.
+	OutputHeader func(input *stream.Record, header map[string]string, startedAt time.Time) map[string]string
 	// Generation is the first generation of each partition of a Tap, or 0 for a random one. A caller that runs a pipeline
 	// several times can pass the same value each time, so that the same input gets the same record IDs. The caller must
 	// have chosen that value at random, and the Tap must be able to read its input again.

@@ -138,13 +138,17 @@ func newRoleRunner(ctx context.Context, env *nodeEnv, s *consensus.State, p cons
 	rr.readCtx, rr.stopReading = context.WithCancel(rr.ctx)
 	rr.resetInboundLinks()
 	if cfg.Sink == nil || cfg.Tap != nil {
+		stamp := cfg.OutputHeader
+		if stamp == nil {
+			stamp = env.jobHeaderFunc(p, r.Name)
+		}
 		// The outlet derives the IDs of outputs from the name in Twin. That is the role's own name, except that interchangeable
 		// roles after "send: split" use a common one, so that an output has the same ID whichever of them produces it.
 		rr.outlet = stream.NewOutlet(stream.OutletConfig{
 			Slack:    env.Slack, // extends timeouts while this process is starved of CPU
 			Pipeline: p.Name, Role: r.Name, Twin: sendsplit.CanonicalRole(p.Pipeline, r.Name), Budget: env.Budget,
 			// Share is the outlet's memory limit. Stamp adds a header to a job's records, which says that it has passed this role.
-			Share: rr.memoryShare(), RecordMax: p.RecordMax, BlockMax: caps.BlockMax, Hooks: env.Hooks, Stamp: env.jobHeaderFunc(p, r.Name),
+			Share: rr.memoryShare(), RecordMax: p.RecordMax, BlockMax: caps.BlockMax, Hooks: env.Hooks, Stamp: stamp,
 			// Awaited means that a client waits for each ack, as for a job, so sinks must not delay acks by buffering.
 			Awaited: caps.Awaited || r.Jobs != nil, Fail: rr.failPipeline, OnHealth: env.healthCallback(p.Name), OnDeadLetter: rr.deadPortCallback(),
 		})

@@ -87,7 +87,7 @@ func (d *Dir) loadResumeState() (prev resumeState, err error) {
 // still pending.
 func (s resumeState) roleProgress() plan.Progress {
 	// The keys of Ways are the roles that may have stored records which the taps will read again.
-	progress := plan.Progress{Used: s.Used, Emitted: s.Emitted, InFlight: slices.Collect(maps.Keys(s.Ways))}
+	progress := plan.Progress{Used: s.Used, Emitted: s.Emitted, InFlight: slices.Collect(maps.Keys(s.Ways)), StoppedCleanly: s.StoppedCleanly}
 	if s.Open {
 		progress.Pending = s.Used
 	}

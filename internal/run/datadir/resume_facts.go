@@ -49,6 +49,7 @@ func (d *Dir) Decide(request plan.Request, responses plan.StoredResponses, repla
 	} else {
 		p := d.planWithPreviousFraming(prev)
 		facts.New, facts.Directory = p.Fingerprint(), d.directoryFacts(p, prev, initialResumeState(p))
+		facts.Progress.Insertable = p.InsertableSteps()
 		facts.Directory.Replaying = replayDead && d.countDeadLetters(d.NodeIDs()) > 0
 	}
 	if plan.Decide(facts).MentionsStartOver() || d.hasRereadFiles(facts, prev) {

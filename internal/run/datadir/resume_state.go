@@ -9,6 +9,7 @@ import (
 	"path/filepath"
 	"slices"
 
+	"weir/internal/assemble"
 	"weir/internal/base/atomicfile"
 	"weir/internal/base/glob"
 	"weir/internal/connector/kinds"
@@ -56,6 +57,8 @@ type resumeState struct {
 	Files map[string]fileFingerprint `json:"files,omitempty"`
 	// Open is set if the run is unfinished: it has started, but has not reached the end of its input.
 	Open bool `json:"open,omitempty"`
+	// StoppedCleanly is set if all records in flight stem from interrupted runs that have drained.
+	StoppedCleanly bool `json:"stopped_cleanly,omitempty"`
 	// Rejected is set if the run stopped because it rejected bad input, after sinks had stored some records.
 	Rejected bool `json:"rejected,omitempty"`
 	// Stored is set if sinks may hold records of this run, or of the unfinished runs before it.
@@ -229,6 +232,7 @@ func (d *Dir) EndRun(outcome RunOutcome, err error) error {
 		used = usedByStatus
 	case errors.Is(err, exitcode.ErrInterrupted) && !outcome.Cut:
 		next = next.afterInterrupt(d.previous, d.plan.Pipeline().Name, outcome.Status)
+		next.StoppedCleanly = len(d.previous.Ways) == 0 || d.previous.StoppedCleanly
 	}
 	next.Basis = d.current.Basis
 	next.Folder = cmp.Or(next.Folder, d.current.Folder)
@@ -243,7 +247,7 @@ func (d *Dir) EndRun(outcome RunOutcome, err error) error {
 	return cmp.Or(err, d.saveResumeState(next))
 }
 
-func (d *Dir) resumeStatePath() string { return filepath.Join(d.Path, "unfinished.json") }
+func (d *Dir) resumeStatePath() string { return filepath.Join(d.Path, assemble.ResumeStateFile) }
 
 func (d *Dir) saveResumeState(s resumeState) error {
 	text, _ := json.Marshal(s)                                                  // Encoding this type cannot fail.

@@ -1,0 +1,48 @@
+package assemble
+
+import (
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io/fs"
+	"maps"
+	"os"
+	"path/filepath"
+	"time"
+
+	"weir/internal/brokermsg"
+	"weir/internal/plan"
+	"weir/stream"
+)
+
+// ResumeStateFile is the file in a run's data directory that has the plan's fingerprint. Package datadir writes it before
+// any node starts.
+const ResumeStateFile = "unfinished.json"
+
+// configureInsertedStep makes the step label its outputs if the run's fingerprint has plan.StoredRole.Inserted for it.
+func (b *roleBuilder) configureInsertedStep() error {
+	if b.runDir() == "" || !b.plan.IsInsertable(b.name) {
+		return nil
+	}
+	var state struct{ Basis plan.Fingerprint }
+	path := filepath.Join(b.runDir(), ResumeStateFile)
+	text, err := os.ReadFile(path)
+	if err == nil {
+		err = json.Unmarshal(text, &state)
+	}
+	if err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return fmt.Errorf("read %s: %w", path, err)
+	}
+	if state.Basis.Roles[b.name].Inserted {
+		b.result.OutputHeader = withInputID
+	}
+	return nil
+}
+
+// withInputID returns a copy of an output's headers, with brokermsg.HeaderInputID added.
+func withInputID(input *stream.Record, header map[string]string, _ time.Time) map[string]string {
+	labeled := make(map[string]string, len(header)+1)
+	maps.Copy(labeled, header)
+	labeled[brokermsg.HeaderInputID] = brokermsg.FormatInputID(input.ID.Path, input.ID.Sum)
+	return labeled
+}
