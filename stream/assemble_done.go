@@ -77,6 +77,7 @@ func (s *Sender) scanParked() {
 		case entry.tracker.isOrphan() && !s.outlet.cfg.Hooks.Has(BugOrphans): // BugOrphans is a planted bug.
 			// Sometimes reports to the simulator that a rare branch was reached.
 			s.outlet.cfg.Hooks.Sometimes("a sender drops an orphan")
+			entry.tracker.runCleanups() // The tracker keeps this output's reference, and so never finishes.
 			s.cancelRecord(seq)
 		case s.isGroupAcked(entry):
 			// Send the tombstone at scans 2, 4, 8 and so on.

@@ -48,9 +48,6 @@ func (s *Sender) slotsWithUnhandledOrphans() (slots [topology.Slots]bool) {
 // hold Outlet.mu.
 func (s *Sender) cancelRecord(seq uint64) {
 	entry, _ := s.removeEntry(seq)
-	if s.edge.lossy == nil { // The tracker keeps this output's reference, and so never finishes.
-		entry.tracker.runCleanups()
-	}
 	s.releaseRecords(entry.buffer, 1, int(entry.bytes)) // stops counting the record's memory
 	s.traceEvent(EventWithdrawn, seq, seq+1)
 	s.cancelDue = true // the writer must send a CANCEL frame
