@@ -167,6 +167,9 @@
 //	sinkBuffer.mu → spillStore.mu
 //	sinkBuffer.mu → writeTimer.mu
 //	sinkBuffer.mu → journalingEmitter.mu
+//	watchdog.mu → Batch.mu → Outlet.mu → trackerCleanups.mu
+//	sinkBuffer.mu → trackerCleanups.mu
+//	Inlet.mu → trackerCleanups.mu
 //	pauseGate.mu
 //
 // The mutex of an outlet protects all of its senders, so that Emit takes a single lock. The mutex of an inlet protects
