@@ -159,6 +159,9 @@ func (ib *inletBreaker) runCheck(ctx context.Context, c check) (passed bool) {
 		}
 		if c.knownGood && ctx.Err() == nil && !errors.Is(err, errHalted) {
 			ib.FailCheck(time.Now())
+			if c.calls[i].KeySlot != 0 {
+				in.health.recordFailedCheck()
+			}
 		}
 		in.mu.Unlock()
 	}
