@@ -33,13 +33,13 @@ const meteredLines = 150
 type slowService struct {
 	*httptest.Server
 
-	mu             sync.Mutex
-	responses      map[string]int // keyed by path and line
-	count          int
-	fast           bool      // respond without delay
-	throttlesFirst bool      // respond to the first line with 429 and Retry-After
-	limit          int       // hang after this many responses; 0 means no limit
-	notBefore      time.Time // delay all responses until this time
+	mu          sync.Mutex
+	responses   map[string]int // keyed by path and line
+	count       int
+	fast        bool      // respond without delay
+	defersFirst bool      // respond to the first line with 503, so that it waits while the others pass it
+	limit       int       // hang after this many responses; 0 means no limit
+	notBefore   time.Time // delay all responses until this time
 }
 
 func newSlowService(t *testing.T) *slowService {
@@ -51,7 +51,7 @@ func newSlowService(t *testing.T) *slowService {
 
 func (s *slowService) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	body, _ := io.ReadAll(r.Body)
-	var fast, throttled, hangs bool
+	var fast, deferred, hangs bool
 	var notBefore time.Time
 	var limit int
 	s.withLock(func() {
@@ -64,11 +64,11 @@ func (s *slowService) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	}
 	var resp []byte
 	s.withLock(func() {
-		throttled = s.throttlesFirst && bytes.Contains(body, []byte(`"id":1}`))
+		deferred = s.defersFirst && bytes.Contains(body, []byte(`"id":1}`))
 		hangs = limit > 0 && s.count >= limit
 		for line := range bytes.Lines(body) {
 			var doc struct{ ID int }
-			if json.Unmarshal(line, &doc) == nil && !throttled && !hangs {
+			if json.Unmarshal(line, &doc) == nil && !deferred && !hangs {
 				s.count++
 				s.responses[fmt.Sprint(r.URL.Path, " ", doc.ID)]++
 				resp = fmt.Appendf(resp, "{\"id\":%d,%q:%d}\n", doc.ID, r.URL.Path[1:], s.count)
@@ -76,9 +76,8 @@ func (s *slowService) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		}
 	})
 	switch {
-	case throttled:
-		w.Header().Set("Retry-After", "60")
-		w.WriteHeader(http.StatusTooManyRequests)
+	case deferred:
+		w.WriteHeader(http.StatusServiceUnavailable)
 	case hangs:
 		<-r.Context().Done()
 	default:
@@ -154,7 +153,7 @@ type meteredRun struct {
 
 func newMeteredRun(t *testing.T, name string) *meteredRun {
 	r := &meteredRun{slowService: newSlowService(t), dir: t.TempDir(), wantCalls: meteredLines}
-	r.throttlesFirst = name == "retry"
+	r.defersFirst = name == "retry"
 	graph, roles, _ := strings.Cut(meteredPipelines[name], "\n")
 	sink := "{file: out.jsonl}"
 	r.wantCalls *= strings.Count(roles, "http:")
@@ -257,7 +256,7 @@ func (r *meteredRun) runAndStop(t *testing.T, how string, args ...string) {
 // finish runs the pipeline to completion, and checks that each line was sent to the service and stored exactly once.
 func (r *meteredRun) finish(t *testing.T, args ...string) {
 	t.Helper()
-	r.withLock(func() { r.fast, r.throttlesFirst, r.limit = true, false, 0 })
+	r.withLock(func() { r.fast, r.defersFirst, r.limit = true, false, 0 })
 	r.mustRun(t, "1000", args...)
 	r.checkExactlyOnce(t)
 }
@@ -339,7 +338,7 @@ func TestEditAfterHalt(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			r := newMeteredRun(t, "retry")
-			r.throttlesFirst = throttles
+			r.defersFirst = throttles
 			args := []string{"run", "p.yaml", "--data-dir", "d"}
 			r.runAndStop(t, "interrupt", args...)
 			earlier := r.file
