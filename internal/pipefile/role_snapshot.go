@@ -99,7 +99,7 @@ func (f *File) commandPaths(role string) (scripts, others []string) {
 	for _, value := range r.Env {
 		add(string(value), false)
 	}
-	for _, match := range assignmentPattern.FindAllStringSubmatch(r.Sh, -1) { // They count like env.
+	for _, match := range assignmentPattern.FindAllStringSubmatch(r.Sh, -1) { // Shell assignments count like env.
 		if !namesCredential(match[1]) && !excluded["$"+match[1]] {
 			for _, path := range filepath.SplitList(match[2]) {
 				add(path, false)

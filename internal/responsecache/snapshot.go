@@ -38,7 +38,7 @@ type Surroundings struct {
 func (s Snapshot) Edits(next Snapshot, outputs []string) []string {
 	// A run on a cluster needs modules and models listed under the key files. Listing an unchanged file is no edit.
 	program := slices.DeleteFunc(s.Program.ChangedIn(next.Program), func(name string) bool {
-		if isWithin(name, outputs) { // Its earlier changes have not invalidated anything.
+		if isWithin(name, outputs) { // Earlier changes of an output file have not invalidated anything.
 			return false
 		}
 		return s.Program[name] == "" && s.covers(name, next.Program[name]) || next.Program[name] == "" && next.covers(name, s.Program[name])
