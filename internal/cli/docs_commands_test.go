@@ -13,23 +13,32 @@ import (
 // commandDocPages maps a command to the page that explains it and its subcommands. The command reference links to that
 // page instead of repeating the long help.
 var commandDocPages = map[string]string{
-	"run":       "../tasks/operate.md#one-process",
-	"pipe":      "../tasks/pipe.md",
-	"mapreduce": "../tasks/mapreduce.md",
-	"start":     "../tasks/operate.md#start",
-	"apply":     "../tasks/operate.md#while-it-runs",
-	"sim":       "../tasks/simulate.md",
-	"lint":      "pipeline.md",
-	"schema":    "pipeline.md#yaml",
-	"submit":    "connectors/jobs.md",
-	"jobs":      "connectors/jobs.md",
-	"dead":      "../tasks/operate.md#dead-letters",
-	"why":       "../tasks/watch.md",
-	"top":       "../tasks/watch.md",
-	"cluster":   "../tasks/operate.md",
-	"drain":     "../tasks/operate.md#stop-and-upgrade",
-	"token":     "api.md#tokens",
+	"apply":     "../tasks/operate.md#manage-pipelines",
 	"bench":     "../figures.md#one-hop",
+	"cluster":   "../tasks/operate.md",
+	"dead":      "../tasks/dead-letters.md",
+	"drain":     "../tasks/operate.md#stop-a-node",
+	"jobs":      "connectors/jobs.md",
+	"lint":      "pipeline.md#check-a-file",
+	"logs":      "../tasks/watch.md",
+	"mapreduce": "../tasks/mapreduce.md",
+	"pause":     "../tasks/operate.md#manage-pipelines",
+	"peek":      "../tasks/watch.md",
+	"pipe":      "../tasks/pipe.md",
+	"plan":      "../tasks/change.md",
+	"remove":    "../tasks/operate.md#manage-pipelines",
+	"resume":    "../tasks/operate.md#manage-pipelines",
+	"run":       "pipeline.md#ways-to-run-a-file",
+	"schema":    "pipeline.md#yaml",
+	"sim":       "../tasks/simulate.md",
+	"start":     "../tasks/operate.md#start-a-cluster",
+	"submit":    "connectors/jobs.md",
+	"test":      "../tasks/test.md",
+	"token":     "api.md#tokens",
+	"top":       "../tasks/watch.md",
+	"trigger":   "../tasks/schedule.md",
+	"up":        "pipeline.md#ways-to-run-a-file",
+	"why":       "../tasks/watch.md",
 }
 
 // commandsIntro is the start of the command reference. Apostrophes stand for backticks, which a raw string cannot hold.
@@ -37,7 +46,7 @@ const commandsIntro = `# Commands
 
 This page lists every command and flag. 'weir COMMAND --help' adds details and examples.
 
-A flag can also be set by an environment variable. Here 'WEIR_PROCS=2' does the same as '--procs 2':
+You can set most flags with an environment variable. Here 'WEIR_PROCS=2' does the same as '--procs 2':
 
 '''sh
 seq 20 | weir pipe --procs 2 "grep 1" "wc -l"
@@ -49,9 +58,9 @@ seq 20 | WEIR_PROCS=2 weir pipe "grep 1" "wc -l"
 11
 '''
 
-An empty flag, argument or variable is an error. All commands share one table of [exit codes](../tasks/operate.md#exit-codes).
+An empty flag, argument or variable is an error. All commands share one table of [exit codes](../tasks/troubleshoot.md#exit-codes).
 
-'go test ./internal/cli -run TestCommandsPage -update' generates this page from the help texts.
+<!-- Generated from the help texts by: go test ./internal/cli -run TestCommandsPage -update -->
 `
 
 // TestCommandsPage checks that docs/reference/commands.md matches the help texts. -update regenerates the page.

@@ -112,7 +112,7 @@ func TestDocsYAML(t *testing.T) {
 			lintText(t, name, block)
 		}
 	}
-	_, roles, _ := strings.Cut(all[filepath.Join("docs", "reference", "pipeline.md")], "## The keys of every role")
+	_, roles, _ := strings.Cut(all[filepath.Join("docs", "reference", "pipeline.md")], "## Role settings")
 	keys := regexp.MustCompile("(?m)^\\| `([a-z]+): (.*?)` \\|").FindAllStringSubmatch(roles, -1)
 	if len(keys) < 35 {
 		t.Errorf("only %d keys were found", len(keys))
@@ -165,7 +165,7 @@ func lintText(t *testing.T, name, text string) {
 // the pipeline reference links to each.
 func TestDocsConnectors(t *testing.T) {
 	all := readDocPages(t)
-	want := []string{"## Example", "## Keys", "## Guarantees", "## Limits"}
+	want := []string{"## Example", "## Settings", "## Guarantees", "## Limits"}
 	entries, err := os.ReadDir(filepath.Join(repoRoot, "docs", "reference", "connectors"))
 	if err != nil {
 		t.Fatal(err)
@@ -243,8 +243,8 @@ func TestDocsLinks(t *testing.T) {
 	}
 }
 
-// TestDocsMessages checks that each message explained in docs/tasks/operate.md occurs in the source code. The page
-// writes the variable parts of a message as "..." or in capitals.
+// TestDocsMessages checks that each message explained in docs/tasks/troubleshoot.md occurs in the source code. The
+// page writes the variable parts of a message as "..." or in capitals.
 func TestDocsMessages(t *testing.T) {
 	tier.Slow(t)
 	var code strings.Builder
@@ -257,7 +257,7 @@ func TestDocsMessages(t *testing.T) {
 			code.Write(text)
 		}
 	}
-	_, tables, _ := strings.Cut(readDocPages(t)[filepath.Join("docs", "tasks", "operate.md")], "## What a message means")
+	_, tables, _ := strings.Cut(readDocPages(t)[filepath.Join("docs", "tasks", "troubleshoot.md")], "## Common messages")
 	messages := regexp.MustCompile("(?m)^\\| `(.*?)`").FindAllStringSubmatch(tables, -1)
 	for _, m := range messages {
 		for _, part := range regexp.MustCompile(`\.\.\.|\b[A-Z]+\b( ->)?`).Split(m[1], -1) {
