@@ -28,7 +28,7 @@ const (
 var (
 	// ErrNotEmpty is returned if a restore would overwrite a State that has pipelines, access tokens or processors
 	// (registered HTTP workers).
-	ErrNotEmpty = errors.New("it has pipelines, tokens or processors already")
+	ErrNotEmpty = errors.New("it already has pipelines, tokens or processors")
 	// ErrCannotApply is returned if the backup was produced by a newer release, whose State this one does not understand.
 	ErrCannotApply = state.ErrCannotApply
 )
@@ -153,7 +153,7 @@ func (c *Consensus) restoreStagedBackup(ctx context.Context, backup *State) erro
 	case ctx.Err() != nil:
 		return nil
 	case errors.Is(err, ErrNotEmpty):
-		c.log.Warn("the backup in the data dir is not restored, because the cluster has state already")
+		c.log.Warn("the backup in the data directory is not restored, because the cluster already has state")
 	case err != nil:
 		return err
 	default:

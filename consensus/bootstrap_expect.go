@@ -112,7 +112,7 @@ func (c *Consensus) Form(ctx context.Context, expect, maxVoters int, addrs []str
 		return fmt.Sprintf("a majority of the first voters must elect a leader: %s; if their data is lost, empty the data directories of all nodes",
 			formatNodes(tally.promises[chosen].Accepted.Voters))
 	case tally.otherExpect != 0:
-		return fmt.Sprintf("this node has --expect %d, and another one --expect %d: give all the same number", expect, tally.otherExpect)
+		return fmt.Sprintf("this node has --expect %d, but another has --expect %d: give all nodes the same number", expect, tally.otherExpect)
 	case len(tally.promises) < expect:
 		return fmt.Sprintf("it sees %d of %d nodes with --expect: %s", len(tally.promises), expect, formatNodes(promisedServers(tally.promises)))
 	// Some address has not responded. c.slack() extends the wait while this machine is overloaded.
@@ -260,7 +260,7 @@ func (s *Store) savePromise(p paxosPromise) error {
 		return nil
 	}
 	data, _ := json.Marshal(p) // cannot fail: p has only strings, numbers and booleans
-	return s.update("write the pledge", func(tx *bbolt.Tx) error { return putValue(tx, bucketNode, keyPromise, data) })
+	return s.update("store the bootstrap vote", func(tx *bbolt.Tx) error { return putValue(tx, bucketNode, keyPromise, data) })
 }
 
 // elapsedSinceFirstCall returns the time since *since. If *since is zero, it is first set to the current time.

@@ -23,7 +23,7 @@ const (
 )
 
 // ErrInitialised is returned if a cluster already exists, or is being created.
-var ErrInitialised = errors.New("there is a cluster already")
+var ErrInitialised = errors.New("a cluster already exists")
 
 // Init creates a single-node cluster that other nodes can join, and returns the ID of its log. It first queries the
 // seeds, the configured addresses of peers, and extraAddrs, given as host:port. If this node or any node that responds
@@ -74,7 +74,7 @@ func (c *Consensus) winInitRace(ctx context.Context, addrs []string) error {
 		}
 		advertise = rivalNonce < nonce
 		if wait.Sleep(ctx, initRetryDelay) != nil {
-			return fmt.Errorf("%w: another node makes it at this moment", ErrInitialised)
+			return fmt.Errorf("%w: another node is creating it", ErrInitialised)
 		}
 	}
 }
@@ -111,7 +111,7 @@ func (c *Consensus) handleInitRequest(ctx context.Context) error {
 		return err
 	}
 	if c.currentVoter() != nil {
-		return fmt.Errorf("%w: this node is being made one of its voters", ErrInitialised)
+		return fmt.Errorf("%w: this node is becoming one of its voters", ErrInitialised)
 	}
 	return c.startVoter(ctx, true) // true: create a single-node cluster
 }
@@ -128,7 +128,7 @@ func (c *Consensus) checkNoCluster() error {
 	// function that unlocks.
 	defer c.formation.writeLock.acquire()()
 	if c.formation.hasAccepted() {
-		return fmt.Errorf("%w: the nodes with --expect make it at this moment", ErrInitialised)
+		return fmt.Errorf("%w: the nodes with --expect are creating it", ErrInitialised)
 	}
 	return nil
 }

@@ -23,7 +23,7 @@ func writeFrame(w io.Writer, v any) error {
 		return fmt.Errorf("encode %T: %w", v, err)
 	}
 	if b.Len()-4 > maxFrameBytes {
-		return fmt.Errorf("%T holds %d bytes, %d is the most", v, b.Len()-4, maxFrameBytes)
+		return fmt.Errorf("%T holds %d bytes; the limit is %d", v, b.Len()-4, maxFrameBytes)
 	}
 	binary.BigEndian.PutUint32(b.Bytes(), uint32(b.Len()-4))
 	_, err := w.Write(b.Bytes())
@@ -39,7 +39,7 @@ func readFrame(r io.Reader, limit int, v any) error {
 	}
 	n := int64(binary.BigEndian.Uint32(header[:]))
 	if n > int64(limit) {
-		return fmt.Errorf("a message announces %d bytes, %d is the most", n, limit)
+		return fmt.Errorf("a message announces %d bytes; the limit is %d", n, limit)
 	}
 	var b bytes.Buffer
 	if _, err := io.CopyN(&b, r, n); err != nil {

@@ -71,7 +71,7 @@ func (c *Consensus) proposeWithRetry(ctx context.Context, cmd Command) error {
 		return fmt.Errorf("propose %s: %w", cmd.Kind, err)
 	}
 	if len(b) > state.EntryBytesMax {
-		return fmt.Errorf("propose %s: it holds %d bytes, %d is the most", cmd.Kind, len(b), state.EntryBytesMax)
+		return fmt.Errorf("propose %s: it holds %d bytes; the limit is %d", cmd.Kind, len(b), state.EntryBytesMax)
 	}
 	ctx, cancel := context.WithTimeout(ctx, proposeTimeout)
 	defer cancel()
@@ -104,7 +104,7 @@ func (c *Consensus) ProposeUntil(ctx context.Context, cmd Command, done func(*St
 			return nil
 		}
 		if err := c.Propose(ctx, cmd); err != nil {
-			c.log.Debug("propose again later", "err", err)
+			c.log.Debug("proposal failed, retrying", "err", err)
 			if _, rejected := errors.AsType[Refusal](err); rejected {
 				changed = nil // A rejected command is a log entry too, and would trigger an immediate retry.
 			}
@@ -237,7 +237,7 @@ func (c *Consensus) HandlePropose(ctx context.Context, from topology.NodeID, con
 	}
 	var req proposeRequest
 	if err := readFrame(conn, 2*state.EntryBytesMax, &req); err != nil {
-		c.log.Debug("proposal is not read", "peer", from, "err", err)
+		c.log.Debug("cannot read a proposal", "peer", from, "err", err)
 		return
 	}
 	var resp proposeResponse
@@ -248,7 +248,7 @@ func (c *Consensus) HandlePropose(ctx context.Context, from topology.NodeID, con
 		resp.Refused = err.Error()
 	}
 	if err := writeFrame(conn, resp); err != nil {
-		c.log.Debug("proposal is not answered", "peer", from, "err", err)
+		c.log.Debug("cannot respond to a proposal", "peer", from, "err", err)
 	}
 }
 
@@ -260,7 +260,7 @@ func (c *Consensus) proposeForPeer(ctx context.Context, encoded []byte) error {
 		return fmt.Errorf("decode proposal: %w", err)
 	}
 	if len(encoded) > state.EntryBytesMax {
-		return fmt.Errorf("the proposal holds %d bytes, %d is the most", len(encoded), state.EntryBytesMax)
+		return fmt.Errorf("the proposal holds %d bytes; the limit is %d", len(encoded), state.EntryBytesMax)
 	}
 	if err := state.CheckProposal(cmd); err != nil {
 		return err

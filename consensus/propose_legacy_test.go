@@ -16,7 +16,7 @@ func TestLegacyNodesRestrictCommands(t *testing.T) {
 	s := stateAfter(t, Admit(testNode(1, "in")), Create(tap(topology.Role{Records: "line"})))
 	old := []topology.NodeID{"n1"}
 	c := &Consensus{state: s, firstReleaseNodes: func(context.Context, *State) []topology.NodeID { return old }}
-	const upgrade = "node n1 runs a release that lacks this"
+	const upgrade = "node n1 runs a release that does not support this"
 	for _, tt := range []struct {
 		cmd     Command
 		wantErr string

@@ -33,7 +33,7 @@ func (c *Consensus) HandleRaft(ctx context.Context, peer topology.NodeID, conn n
 			resp = c.dispatchRequest(ctx, peer, req)
 		} else if resp, err = c.receiveSnapshot(ctx, peer, conn, req); err != nil {
 			if ctx.Err() == nil {
-				c.log.Warn("snapshot refused", "peer", peer, "bytes", req.Snapshot.Size, "err", err)
+				c.log.Warn("snapshot rejected", "peer", peer, "bytes", req.Snapshot.Size, "err", err)
 			}
 			return
 		}
@@ -115,7 +115,7 @@ func (c *Consensus) dispatchRequest(ctx context.Context, peer topology.NodeID, r
 // is State.Began. Otherwise one of the two is still on a log that a recovery has replaced.
 func (c *Consensus) serveStart(ctx context.Context, peer topology.NodeID, logStart uint64) raftResponse {
 	if s := c.State(); !s.Votes(peer) || s.Began != logStart {
-		return raftResponse{Err: fmt.Sprintf("%s is no voter as far as this node knows", peer)}
+		return raftResponse{Err: fmt.Sprintf("%s is not a voter as far as this node knows", peer)}
 	}
 	ctx, cancel := context.WithTimeout(ctx, rpcTimeout)
 	defer cancel()

@@ -40,7 +40,7 @@ func TestInvalidRaftRequestsAreRejected(t *testing.T) {
 			{"with bad voters in a snapshot", "n1",
 				raftRequest{To: id, Snapshot: &raft.InstallSnapshotRequest{RPCHeader: from, Configuration: badVoters}},
 				"voters that cannot be read"},
-			{"start raft, by no voter", "n3", raftRequest{Start: true}, "n3 is no voter as far as this node knows"},
+			{"start raft, by no voter", "n3", raftRequest{Start: true}, "n3 is not a voter as far as this node knows"},
 		} {
 			if got := to.dispatchRequest(to.ctx, tt.from, tt.in); !strings.Contains(got.Err, tt.want) || got.Err == "" {
 				t.Errorf("%s: %+v, want %q", tt.name, got, tt.want)

@@ -35,7 +35,7 @@ const (
 )
 
 // ErrQuorum is returned by Recover if the cluster has a quorum, so there is nothing to recover.
-var ErrQuorum = errors.New("a leader was heard of a moment ago")
+var ErrQuorum = errors.New("a leader was active a moment ago")
 
 // recoverRequest asks raftLoop, the goroutine that owns the local raft server, to start a new log from state.
 type recoverRequest struct {

@@ -87,7 +87,7 @@ func (c *Consensus) stateCheckLoop(ctx context.Context) {
 	var last stateCheck
 	for wait.Sleep(ctx, stateCheckInterval+stateCheckDelayPerNode*time.Duration(len(c.State().Roster))) == nil {
 		if err := c.checkState(ctx, &last); err != nil && ctx.Err() == nil {
-			c.log.Debug("state is not compared with the leader's, trying again", "err", err)
+			c.log.Debug("cannot compare the state with the leader's, retrying", "err", err)
 		}
 		// Without a snapshot, the voter would rebuild the diverged State from its log at the next start.
 		if v := last.needsSnapshot; v != nil && (v != c.currentVoter() || v.raft.Snapshot().Error() == nil) {

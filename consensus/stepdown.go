@@ -150,7 +150,7 @@ func (c *Consensus) stepDown(v *voter, next raft.ServerID, reason string) {
 		c.log.Warn("leadership not handed over, trying again", "peer", nodeOfServer(next), "why", reason, "err", err)
 		return
 	}
-	c.log.Warn("this node hands its leadership over", "peer", nodeOfServer(next), "why", reason)
+	c.log.Warn("transferring leadership to another node", "peer", nodeOfServer(next), "why", reason)
 }
 
 // serveStepDownRequest handles, on a follower, a leader's request to test the disk or its notice that it is stepping

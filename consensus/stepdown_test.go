@@ -41,7 +41,7 @@ func TestUnhealthyLeaderStepsDown(t *testing.T) {
 	}{
 		{"slow disk", []time.Duration{slow}, false, "its disk took 700ms"},
 		{"hung disk", []time.Duration{time.Hour}, false, "its disk hung"},
-		{"stuck orchestrator", nil, true, "its orchestrator made no progress"},
+		{"stuck orchestrator", nil, true, "its leader loop made no progress"},
 		{"all disks are slow", []time.Duration{slow, slow, slow}, false, ""},
 		{"all disks nearly hang", []time.Duration{4 * time.Second, 4 * time.Second, 4 * time.Second}, false, ""},
 		{"two disks are slow", []time.Duration{slow, slow}, false, ""},

@@ -179,7 +179,7 @@ func (s *Store) failAfterTimeout(op string, done <-chan struct{}) {
 		case <-time.After(storeTimeoutTick):
 		}
 	}
-	_ = s.fail(op, fmt.Errorf("the disk does not answer within %v", storeWriteTimeout))
+	_ = s.fail(op, fmt.Errorf("the disk does not respond within %v", storeWriteTimeout))
 }
 
 // view runs f in a read-only transaction. If f finds corruption, the store is marked as failed.

@@ -70,7 +70,7 @@ func prependChecksum(key, value []byte) []byte {
 // verifyChecksum checks a stored value, and returns it without the checksum.
 func verifyChecksum(key, stored []byte) ([]byte, error) {
 	if len(stored) < 4 || binary.BigEndian.Uint32(stored) != checksum(key, stored[4:]) {
-		return nil, fmt.Errorf("%w: a value does not fit its checksum", ErrDamaged)
+		return nil, fmt.Errorf("%w: a value does not match its checksum", ErrDamaged)
 	}
 	return stored[4:], nil
 }

@@ -198,7 +198,7 @@ func checkMetaPages(path string) error {
 		hash := fnv.New64a()
 		hash.Write(b[:metaChecksumOffset])
 		if hash.Sum64() != binary.NativeEndian.Uint64(b[metaChecksumOffset:]) {
-			return fmt.Errorf("%w: one of its first pages does not fit its checksum", ErrDamaged)
+			return fmt.Errorf("%w: one of its first pages does not match its checksum", ErrDamaged)
 		}
 		pageSize := int64(binary.NativeEndian.Uint32(b[metaPageSizeOffset:]))
 		if pages := int64(binary.NativeEndian.Uint64(b[metaPageCountOffset:])); info.Size() < pages*pageSize {

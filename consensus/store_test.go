@@ -229,7 +229,7 @@ func TestStoreFailsWhenDiskHangs(t *testing.T) {
 		start := time.Now()
 		go func() { done <- s.update("test", func(*bbolt.Tx) error { <-disk; return nil }) }()
 		err = <-told
-		if took := time.Since(start); took != storeWriteTimeout || err == nil || !strings.Contains(err.Error(), "does not answer within 5s") {
+		if took := time.Since(start); took != storeWriteTimeout || err == nil || !strings.Contains(err.Error(), "does not respond within 5s") {
 			t.Errorf("told %v after %v", err, took)
 		}
 		close(disk)

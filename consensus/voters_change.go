@@ -76,7 +76,7 @@ func (c *Consensus) addVoters(ctx context.Context, nodes []topology.NodeID, prev
 	}
 	for _, id := range ids {
 		if prevIndex, err = c.awaitConfig(ctx, v, v.raft.AddNonvoter(id, raft.ServerAddress(id), prevIndex, configChangeTimeout)); err != nil {
-			return "", fmt.Errorf("add voter %s: teach it: %w", id, err)
+			return "", fmt.Errorf("add voter %s: replicate the log to it: %w", id, err)
 		}
 	}
 	for i, n := range nodes {
@@ -138,7 +138,7 @@ func (c *Consensus) removeStaleLearners(ctx context.Context, v *voter, keep []ra
 		}
 		var err error
 		if prevIndex, err = c.awaitConfig(ctx, v, v.raft.RemoveServer(s.ID, prevIndex, configChangeTimeout)); err != nil {
-			return 0, fmt.Errorf("forget %s, which did not catch up: %w", s.ID, err)
+			return 0, fmt.Errorf("remove %s, which did not catch up: %w", s.ID, err)
 		}
 	}
 	return prevIndex, nil
@@ -217,7 +217,7 @@ func (c *Consensus) TransferLeadership(ctx context.Context, to topology.NodeID) 
 	}
 	s, ok := c.State().Server(to)
 	if !ok {
-		return fmt.Errorf("transfer leadership to %s: it is no voter", to)
+		return fmt.Errorf("transfer leadership to %s: it is not a voter", to)
 	}
 	id := raft.ServerID(s)
 	if err := c.awaitCaughtUp(ctx, to, id, v.raft.LastIndex(), leaderTransferTimeout); err != nil {

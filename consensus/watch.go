@@ -305,7 +305,7 @@ func (c *Consensus) watchLoop(ctx context.Context) {
 func (c *Consensus) watchPeer(ctx context.Context, p watchTarget) time.Duration {
 	err := c.runWatch(ctx, p)
 	if err != nil && ctx.Err() == nil {
-		c.log.Debug("watch ends, try the next node", "peer", p.id, "addr", p.addr, "err", err)
+		c.log.Debug("watch ended, trying the next node", "peer", p.id, "addr", p.addr, "err", err)
 	}
 	if errors.Is(err, errPeerLagging) || errors.Is(err, errPeerLeaderless) || errors.Is(err, errRaftTookOver) {
 		return staleRetryDelay
@@ -444,7 +444,7 @@ func (c *Consensus) applyFrame(f *watchFrame, now time.Time) error {
 	s := c.State()
 	switch {
 	case f.Err != "":
-		c.log.Warn("a node refuses to be watched", "err", f.Err)
+		c.log.Warn("a node rejected the watch request", "err", f.Err)
 		return errors.New(f.Err)
 	case f.LogID == 0:
 		return errPeerHasNoLog

@@ -41,7 +41,7 @@ func listenUDP(addr string) (*net.UDPConn, error) {
 	addr = cmp.Or(addr, defaultPort)
 	udp, err := net.ResolveUDPAddr("udp", addr)
 	if err != nil {
-		return nil, &usageError{fmt.Sprintf("--listen %s: want HOST:PORT or :PORT: %v", addr, err)}
+		return nil, &usageError{fmt.Sprintf("--listen %s: expected HOST:PORT or :PORT: %v", addr, err)}
 	}
 	conn, err := net.ListenUDP("udp", udp)
 	switch {
@@ -80,9 +80,10 @@ func chooseAdvertiseAddr(cfg Config, bound netip.AddrPort) (string, error) {
 	}
 	switch remote := firstRemoteSeed(ctx, cfg.Join); {
 	case addr.Addr().IsUnspecified(), addr.Port() == 0:
-		return "", &usageError{fmt.Sprintf("%s %s: others cannot send there: give --advertise an address of this machine", origin, addr)}
+		return "", &usageError{fmt.Sprintf("%s %s: other nodes cannot reach that address: give --advertise an address of this machine", origin, addr)}
 	case addr.Addr().IsLoopback() && remote != "":
-		return "", &usageError{fmt.Sprintf("%s %s: %s, on another machine, cannot send there: give --advertise an address that it reaches", origin, addr, remote)}
+		return "", &usageError{fmt.Sprintf("%s %s: %s, on another machine, cannot reach that address: give --advertise an address that it reaches",
+			origin, addr, remote)}
 	}
 	return addr.String(), nil
 }
@@ -99,7 +100,7 @@ func parseAdvertise(ctx context.Context, text string, port uint16) (netip.AddrPo
 	}
 	ip, err := resolveHost(ctx, host)
 	if err != nil {
-		return netip.AddrPort{}, &usageError{fmt.Sprintf("--advertise %s: want HOST or HOST:PORT: %v", text, err)}
+		return netip.AddrPort{}, &usageError{fmt.Sprintf("--advertise %s: expected HOST or HOST:PORT: %v", text, err)}
 	}
 	return netip.AddrPortFrom(ip, port), nil
 }

@@ -32,12 +32,12 @@ func TestChooseAdvertiseAddr(t *testing.T) {
 		{"IPv6", "fd00::9", nil, any6, "[fd00::9]:7411"},
 		{"IPv6 and a port", "[fd00::9]:17411", nil, any6, "[fd00::9]:17411"},
 		{"bound to loopback, a seed elsewhere", "", []string{"127.0.0.1:7412", "10.0.0.1:7411"}, loop,
-			"--listen 127.0.0.1:7411: 10.0.0.1:7411, on another machine, cannot send there: give --advertise an address that it reaches"},
+			"--listen 127.0.0.1:7411: 10.0.0.1:7411, on another machine, cannot reach that address: give --advertise an address that it reaches"},
 		{"loopback for a seed elsewhere", "localhost", []string{"10.0.0.1:7411"}, any4,
-			"--advertise 127.0.0.1:7411: 10.0.0.1:7411, on another machine, cannot send there: give --advertise an address that it reaches"},
-		{"no address", "0.0.0.0", nil, any4, "--advertise 0.0.0.0:7411: others cannot send there: give --advertise an address of this machine"},
+			"--advertise 127.0.0.1:7411: 10.0.0.1:7411, on another machine, cannot reach that address: give --advertise an address that it reaches"},
+		{"no address", "0.0.0.0", nil, any4, "--advertise 0.0.0.0:7411: other nodes cannot reach that address: give --advertise an address of this machine"},
 		{"no port", "10.0.0.9:http", nil, any4, "--advertise 10.0.0.9:http: a port is a number from 1 to 65535"},
-		{"no name", "no such host", nil, any4, "--advertise no such host: want HOST or HOST:PORT: lookup no such host: no such host"},
+		{"no name", "no such host", nil, any4, "--advertise no such host: expected HOST or HOST:PORT: lookup no such host: no such host"},
 	} {
 		got, err := chooseAdvertiseAddr(Config{Advertise: tt.advertise, Join: tt.join}, tt.bound)
 		if err != nil {

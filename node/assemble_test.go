@@ -210,7 +210,7 @@ func TestAssembleRejectsSinkOnTapFile(t *testing.T) {
 	}
 	for _, pair := range [][2]string{{"link", "in.txt"}, {"in.txt", "link"}, {"in.txt", "hard"}, {"in.txt", "sub/in.txt"}} {
 		f := loadPipelineFile(t, dir, fmt.Sprintf("pipeline: p\ngraph: in -> out\nroles: {in: {tap: {file: %s}}, out: {sink: {file: %s}}}\n", pair[0], pair[1]))
-		want := fmt.Sprintf("role in reads %s/%s, which role out writes as %[1]s/%[3]s: give each its own", dir, pair[0], pair[1])
+		want := fmt.Sprintf("role in reads %s/%s, which role out writes as %[1]s/%[3]s: use a separate one for each", dir, pair[0], pair[1])
 		if _, err := Assemble(f, "out", AssembleOptions{}); stream.ExitCode(err) != 78 || err.Error() != want {
 			t.Errorf("error %v (%d), want %s", err, stream.ExitCode(err), want)
 		}
@@ -232,7 +232,7 @@ func TestRateCountsRequestsOrLines(t *testing.T) {
 func TestRoleThatNoNodeCanHave(t *testing.T) {
 	f := loadPipelineFile(t, t.TempDir(), "pipeline: p\ngraph: in -> out\nroles: {in: {tap: put}, out: {sink: discard}}")
 	for role, want := range map[string]string{
-		"in":    "role in: no node serves it: weir put brings its records",
+		"in":    "role in: no node serves it: its records come from weir put",
 		"other": "pipeline p has no role other: it has in, out",
 	} {
 		if _, err := Assemble(f, role, AssembleOptions{}); fmt.Sprint(err) != want || stream.ExitCode(err) != 2 {

@@ -76,7 +76,7 @@ type DirError struct {
 	Code int // from sysexits.h: 74 for a disk error, 75 for a directory in use, 78 for the wrong directory
 }
 
-func (e *DirError) Error() string { return fmt.Sprintf("data dir %s: %v", e.Dir, e.Err) }
+func (e *DirError) Error() string { return fmt.Sprintf("data directory %s: %v", e.Dir, e.Err) }
 func (e *DirError) Unwrap() error { return e.Err }
 
 // ExitCode returns the exit code for the process.
@@ -131,7 +131,7 @@ func (d *dataDir) generateIdentity(cfg Config, clusterName string) error {
 // lock file.
 func (d *dataDir) createAndLock() error {
 	if err := os.MkdirAll(d.path, 0o700); err != nil {
-		return d.diskError("make it", err)
+		return d.diskError("create it", err)
 	}
 	f, err := os.OpenFile(d.filePath("lock"), os.O_RDWR|os.O_CREATE, 0o600)
 	if err != nil {
@@ -168,7 +168,7 @@ func (d *dataDir) openStores(cfg Config, clusterName string) error {
 		err = &DirError{d.path, fmt.Errorf("it belongs to node %s, not to %s: leave out the name, or choose another directory", d.ID, cfg.ID), 78}
 	case exists:
 	case d.hasFile("log"):
-		err = &DirError{d.path, fmt.Errorf("node.json, which says whose log this is, is missing: put it back, or %s", d.recoveryHint()), 74}
+		err = &DirError{d.path, fmt.Errorf("node.json, which identifies the node, is missing: put it back, or %s", d.recoveryHint()), 74}
 	default:
 		if err = d.generateIdentity(cfg, clusterName); err == nil {
 			d.Boot = 0 // marks a node that has never started, and so may have no Raft log yet
@@ -182,7 +182,7 @@ func (d *dataDir) openStores(cfg Config, clusterName string) error {
 		return err
 	}
 	if d.Boot > 0 && !d.hasFile("log") {
-		return &DirError{d.path, fmt.Errorf("log, which the node must not forget, is missing: put it back, or %s", d.recoveryHint()), 74}
+		return &DirError{d.path, fmt.Errorf("log, the node's Raft log, is missing: put it back, or %s", d.recoveryHint()), 74}
 	}
 	// The store calls cfg.Broken when a write fails. The commit hook lets the simulator intercept writes.
 	d.raftStore, err = consensus.OpenStore(consensus.StoreConfig{Path: d.filePath("log"), NoSync: d.noSync, Broken: cfg.Broken, Commit: cfg.Hooks.commitHook()})
@@ -210,7 +210,7 @@ func (d *dataDir) openDeadLetters() (err error) {
 	case errors.Is(err, dead.ErrNewer):
 		return &DirError{d.path, fmt.Errorf("dead.db: %w", err), 78}
 	case errors.Is(err, dead.ErrDamaged):
-		return &DirError{d.path, fmt.Errorf("dead.db, which holds dead letters: %w: move it away, and they are lost", err), 74}
+		return &DirError{d.path, fmt.Errorf("dead.db, which holds dead letters: %w: move it away to start without them", err), 74}
 	case err != nil:
 		return d.diskError("open dead.db", err)
 	}
@@ -281,7 +281,7 @@ func (d *dataDir) diskError(op string, err error) error {
 
 // recoveryHint tells the user what to do about a directory that cannot be read. Its dead letters are still usable.
 func (d *dataDir) recoveryHint() string {
-	return "remove all in " + d.path + " but dead.db, the dead letters, and the node starts anew"
+	return "remove everything in " + d.path + " except dead.db (the dead letters) to start as a new node"
 }
 
 // readIdentity loads and verifies node.json. exists is false if there is no such file.
@@ -331,7 +331,7 @@ func (d *dataDir) watchForRemoval(ctx context.Context, log *slog.Logger) {
 		held, err := d.lock.Stat()
 		onDisk, statErr := os.Stat(d.filePath("lock"))
 		if err == nil && (errors.Is(statErr, fs.ErrNotExist) || statErr == nil && !os.SameFile(held, onDisk)) {
-			log.Error("the data dir was removed or replaced: drain this node and start it again, or its next start is that of a new node", "dir", d.path)
+			log.Error("the data directory was removed or replaced: drain this node and start it again, or it will next start as a new node", "dir", d.path)
 			return
 		}
 	}

@@ -111,47 +111,47 @@ func TestUnusableDataDirIsRejected(t *testing.T) {
 		want    string
 	}{
 		{"another cluster", func(t *testing.T, _ string, cfg *Config) { cfg.Secret = bytes.Repeat([]byte{2}, secretBytes) }, 78,
-			"data dir DIR: it belongs to cluster c6bb91ad55bf2d74, and the secret is that of cluster da4015283fa838c8: start with the other secret, or choose another directory"},
+			"data directory DIR: it belongs to cluster c6bb91ad55bf2d74, but the secret is for cluster da4015283fa838c8: start with the other secret, or choose another directory"},
 		{"another node", func(t *testing.T, _ string, cfg *Config) { cfg.ID = "b" }, 78,
-			"data dir DIR: it belongs to node ID, not to b: leave out the name, or choose another directory"},
+			"data directory DIR: it belongs to node ID, not to b: leave out the name, or choose another directory"},
 		{"a newer program", func(t *testing.T, dir string, _ *Config) {
 			edit(t, dir+"/node.json", func(b []byte) []byte { return bytes.Replace(b, []byte(`"version":1`), []byte(`"version":9`), 1) })
-		}, 78, "data dir DIR: it was written by a newer weir: its format is 9, this one reads 1"},
+		}, 78, "data directory DIR: it was written by a newer weir: its format is 9, this one reads 1"},
 		{"a bit of the identity", func(t *testing.T, dir string, _ *Config) {
 			edit(t, dir+"/node.json", func(b []byte) []byte { return bytes.Replace(b, []byte(`"boot":1`), []byte(`"boot":3`), 1) })
-		}, 74, "data dir DIR: node.json is damaged: remove all in DIR but dead.db, the dead letters, and the node starts anew"},
+		}, 74, "data directory DIR: node.json is damaged: remove everything in DIR except dead.db (the dead letters) to start as a new node"},
 		{"half an identity", func(t *testing.T, dir string, _ *Config) {
 			edit(t, dir+"/node.json", func(b []byte) []byte { return b[:len(b)/2] })
-		}, 74, "data dir DIR: node.json is damaged: remove all in DIR but dead.db, the dead letters, and the node starts anew"},
+		}, 74, "data directory DIR: node.json is damaged: remove everything in DIR except dead.db (the dead letters) to start as a new node"},
 		{"an empty identity", func(t *testing.T, dir string, _ *Config) {
 			edit(t, dir+"/node.json", func(b []byte) []byte { return nil })
-		}, 74, "data dir DIR: node.json is damaged: remove all in DIR but dead.db, the dead letters, and the node starts anew"},
+		}, 74, "data directory DIR: node.json is damaged: remove everything in DIR except dead.db (the dead letters) to start as a new node"},
 		{"no identity", func(t *testing.T, dir string, _ *Config) {
 			if err := os.Remove(dir + "/node.json"); err != nil {
 				t.Fatal(err)
 			}
-		}, 74, "data dir DIR: node.json, which says whose log this is, is missing: put it back, or remove all in DIR but dead.db, the dead letters, and the node starts anew"},
+		}, 74, "data directory DIR: node.json, which identifies the node, is missing: put it back, or remove everything in DIR except dead.db (the dead letters) to start as a new node"},
 		{"no log", func(t *testing.T, dir string, _ *Config) {
 			if err := os.Remove(dir + "/log"); err != nil {
 				t.Fatal(err)
 			}
-		}, 74, "data dir DIR: log, which the node must not forget, is missing: put it back, or remove all in DIR but dead.db, the dead letters, and the node starts anew"},
+		}, 74, "data directory DIR: log, the node's Raft log, is missing: put it back, or remove everything in DIR except dead.db (the dead letters) to start as a new node"},
 		{"a torn log", func(t *testing.T, dir string, _ *Config) {
 			edit(t, dir+"/log", func(b []byte) []byte { return b[:5000] })
-		}, 74, "data dir DIR: log store DIR/log: the file is damaged: it has 5000 of 20480 bytes: remove all in DIR but dead.db, the dead letters, and the node starts anew"},
+		}, 74, "data directory DIR: log store DIR/log: the file is damaged: it has 5000 of 20480 bytes: remove everything in DIR except dead.db (the dead letters) to start as a new node"},
 		{"a log that is none", func(t *testing.T, dir string, _ *Config) {
 			edit(t, dir+"/log", func(b []byte) []byte { return bytes.Repeat([]byte("x"), 1<<16) })
-		}, 74, "data dir DIR: log store DIR/log: the file is damaged: one of its first pages does not fit its checksum: remove all in DIR but dead.db, the dead letters, and the node starts anew"},
+		}, 74, "data directory DIR: log store DIR/log: the file is damaged: one of its first pages does not match its checksum: remove everything in DIR except dead.db (the dead letters) to start as a new node"},
 		{"torn letters", func(t *testing.T, dir string, _ *Config) {
 			edit(t, dir+"/dead.db", func(b []byte) []byte { return b[:5000] })
-		}, 74, "data dir DIR: dead.db, which holds dead letters: the file is damaged: "},
+		}, 74, "data directory DIR: dead.db, which holds dead letters: the file is damaged: "},
 		{"letters that are none", func(t *testing.T, dir string, _ *Config) {
 			edit(t, dir+"/dead.db", func(b []byte) []byte { return bytes.Repeat([]byte("x"), 1<<16) })
-		}, 74, "data dir DIR: dead.db, which holds dead letters: the file is damaged: "},
+		}, 74, "data directory DIR: dead.db, which holds dead letters: the file is damaged: "},
 		{"a file", func(t *testing.T, dir string, cfg *Config) { cfg.DataDir = dir + "/log" }, 78,
-			"data dir DIR: there is a file of that name: choose another directory"},
+			"data directory DIR: there is a file of that name: choose another directory"},
 		{"below a file", func(t *testing.T, dir string, cfg *Config) { cfg.DataDir = dir + "/log/x" }, 78,
-			"data dir DIR: there is a file of that name: choose another directory"},
+			"data directory DIR: there is a file of that name: choose another directory"},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			dir := t.TempDir()
@@ -188,7 +188,7 @@ func TestDataDirInUse(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer holder.close()
-	const want = "data dir DIR: it is in use by process %d: stop that node, or choose another directory"
+	const want = "data directory DIR: it is in use by process %d: stop that node, or choose another directory"
 	checkDirRejected(t, cfg, 75, fmt.Sprintf(want, os.Getpid()))
 	other := os.Getpid() + 1
 	if err := os.WriteFile(filepath.Join(cfg.DataDir, "lock"), fmt.Appendln(nil, other), 0o600); err != nil {
@@ -222,7 +222,7 @@ func TestDataDirRemovalIsLogged(t *testing.T) {
 			t.Fatal(err)
 		}
 		<-over
-		if found := said.linesContaining(""); len(found) != 1 || !strings.Contains(found[0], "the data dir was removed") {
+		if found := said.linesContaining(""); len(found) != 1 || !strings.Contains(found[0], "the data directory was removed") {
 			t.Errorf("it says %q", found)
 		}
 	})

@@ -75,7 +75,7 @@ func TestDeadLetters(t *testing.T) {
 			exit int
 			text string
 		}{
-			{[]string{"xyz"}, 2, "cannot begin the id"},
+			{[]string{"xyz"}, 2, "is not a dead letter id"},
 			{[]string{"0123456789abcdef"}, 2, "there is no dead letter"},
 			{nil, 2, "name 1 to"},
 		} {
@@ -129,7 +129,7 @@ func TestDeadLettersWaitForDataDir(t *testing.T) {
 		c.addNode(Role{Name: "work", Handler: rejectEverySeventh(failing)}, enableDeadLetters)
 		c.addNode(Role{Name: "b", Sink: got}, enableDeadLetters)
 		st := c.waitFor("a letter waits", func(st api.Status) bool {
-			return len(st.Pipelines) == 1 && strings.Contains(st.Pipelines[0].Reason, "dead letters wait: no node has a data dir")
+			return len(st.Pipelines) == 1 && strings.Contains(st.Pipelines[0].Reason, "dead letters wait: no node has a data directory")
 		})
 		if p := st.Pipelines[0]; p.State != "waiting" {
 			t.Errorf("the pipeline is %s", p.State)

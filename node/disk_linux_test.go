@@ -33,7 +33,7 @@ func mountTestFS(t *testing.T, flags uintptr, options string) string {
 
 func TestDataDirOnABadDisk(t *testing.T) {
 	tier.In(t, tier.E2E)
-	checkDirRejected(t, dataDirConfig(mountTestFS(t, syscall.MS_RDONLY, "")+"/d", 1), 74, "data dir DIR: make it: read-only file system: a node must be able to write there")
+	checkDirRejected(t, dataDirConfig(mountTestFS(t, syscall.MS_RDONLY, "")+"/d", 1), 74, "data directory DIR: create it: read-only file system: a node must be able to write there")
 	checkDirRejected(t, dataDirConfig(mountTestFS(t, 0, "size=16k"), 1), 74, "log store DIR/log: no space left on device (0 bytes are free)")
 }
 

@@ -35,13 +35,13 @@ type DuplicateError struct {
 func (e *DuplicateError) Error() string {
 	switch {
 	case e.Evicted:
-		return fmt.Sprintf("node %s was evicted while the cluster did not see it: start it again, and it joins anew", e.ID)
+		return fmt.Sprintf("node %s was evicted while it was unreachable: start it again to rejoin", e.ID)
 	case e.Addr == "" && e.Kept:
-		return fmt.Sprintf("another node %s has been in the cluster since this data dir was last used or copied: empty it, and the node joins anew", e.ID)
+		return fmt.Sprintf("another node %s has been in the cluster since this data directory was last used or copied: empty it to join as a new node", e.ID)
 	case e.Addr == "":
 		return fmt.Sprintf("the cluster has seen a later start of node %s, which has gone: check the clock, and start this one again", e.ID)
 	case e.Kept:
-		return fmt.Sprintf("another node runs under the name %s at %s: if this data dir is a copy or was replaced, start with an empty one", e.ID, e.Addr)
+		return fmt.Sprintf("another node runs under the name %s at %s: if this data directory is a copy or was replaced, start with an empty one", e.ID, e.Addr)
 	}
 	return fmt.Sprintf("another node runs under the name %s at %s: give this one another --id", e.ID, e.Addr)
 }

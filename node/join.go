@@ -126,7 +126,7 @@ func (n *Node) warnWhileLeaderless(ctx context.Context) error {
 				missing = slices.DeleteFunc(missing, func(id topology.NodeID) bool { return id == m.ID })
 			}
 		}
-		n.log.Warn("waiting for a leader, whom a majority of the voters elects", "voters", voters, "away", missing, "serves", "nothing yet")
+		n.log.Warn("waiting for a majority of the voters to elect a leader", "voters", voters, "away", missing, "serves", "nothing yet")
 		loggedAt = time.Now()
 	}
 	return nil
@@ -252,7 +252,7 @@ func probeUDP(ctx context.Context, seed string) error {
 func validateSeed(seed string) error {
 	host, port, err := net.SplitHostPort(seed)
 	if n, portErr := strconv.ParseUint(port, 10, 16); err != nil || host == "" || portErr != nil || n == 0 {
-		return &usageError{fmt.Sprintf("--join %s: want HOST:PORT, as 10.0.0.1%s", seed, defaultPort)}
+		return &usageError{fmt.Sprintf("--join %s: expected HOST:PORT, such as 10.0.0.1%s", seed, defaultPort)}
 	}
 	return nil
 }

@@ -185,7 +185,7 @@ func TestJoinSucceedsWhenSeedStarts(t *testing.T) {
 func TestInvalidSeedsAreRejected(t *testing.T) {
 	for _, seed := range []string{"10.0.0.1", ":7411", "10.0.0.1:0", "10.0.0.1:99999", "10.0.0.1:http", "a b"} {
 		_, err := New(Config{Secret: newSecret(), Listen: "127.0.0.1:0", Join: []string{seed}})
-		if want := "--join " + seed + ": want HOST:PORT, as 10.0.0.1:7411"; err == nil || err.Error() != want {
+		if want := "--join " + seed + ": expected HOST:PORT, such as 10.0.0.1:7411"; err == nil || err.Error() != want {
 			t.Errorf("New: %v, want %s", err, want)
 		}
 	}

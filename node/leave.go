@@ -54,7 +54,7 @@ func (n *Node) drainAndLeave(ctx context.Context, stopRoles func()) {
 	err := n.runner.Drain(ctx)
 	stopHalting()
 	if err != nil {
-		n.log.Warn("leave with records in flight", "err", err)
+		n.log.Warn("leaving with records in flight", "err", err)
 	}
 	// The callback Config.Drained is set only if all nodes of the cluster can be stopped together. A signal may then mean
 	// that the entire cluster is stopping, and all its data directories remain available to the next start. In any other
@@ -131,7 +131,7 @@ func (n *Node) handOffVote(ctx context.Context) {
 			leftRoster = true
 			err := n.runner.Withdraw(ctx)
 			if err != nil && !n.isClusterStopping() && n.consensus.State().Votes(n.self.ID) {
-				n.log.Warn("leave as a voter", "err", err)
+				n.log.Warn("leaving as a voter", "err", err)
 			}
 			if err != nil {
 				return
@@ -143,7 +143,7 @@ func (n *Node) handOffVote(ctx context.Context) {
 		case <-time.After(voteHandoffPollInterval): // the others may be leaving too
 		case <-ctx.Done():
 			if !n.isClusterStopping() {
-				n.log.Warn("leave as a voter whom the others need: its vote was not taken in time", "waited", timeout)
+				n.log.Warn("leaving while still needed for the quorum: this voter was not replaced in time", "waited", timeout)
 			}
 			return
 		}

@@ -39,8 +39,8 @@ func TestTapAndSinkServeOnePipelineAtATime(t *testing.T) {
 		st := c.waitFor("waiting", func(st api.Status) bool {
 			return second(st).State == "waiting" && strings.Count(second(st).Reason, "role ") == 2
 		})
-		want := "role sink does not run on " + string(c.nodes[2].ID()) + ": it is at work for pipeline p; role tap does not run on " +
-			string(first.ID()) + ": it is at work for pipeline p"
+		want := "role sink does not run on " + string(c.nodes[2].ID()) + ": it is in use by pipeline p; role tap does not run on " +
+			string(first.ID()) + ": it is in use by pipeline p"
 		if got := second(st).Reason; got != want {
 			t.Errorf("reason %q, want %q", got, want)
 		}
@@ -131,12 +131,12 @@ func TestTapStartedDuringLeaveReadsNothing(t *testing.T) {
 
 func TestNewRejectsInvalidConfig(t *testing.T) {
 	for want, cfg := range map[string]Config{
-		"config: Join needs the Secret of the cluster":                                   {Join: []string{"127.0.0.1:1"}},
-		"config: Secret has 3 bytes, want 32":                                            {Secret: []byte("abc")},
-		"config: Voters is 9, want 1 to 5":                                               {Voters: 9},
-		"role r: want exactly one of Handler, Tap and Sink, got 0":                       {Roles: []Role{{Name: "r"}}},
-		"role r: want exactly one of Handler, Tap and Sink, got 2":                       {Roles: []Role{{Name: "r", Tap: numberedTap{}, Handler: stream.Each(nil)}}},
-		"--listen 127.0.0.1:99999: want HOST:PORT or :PORT: address 99999: invalid port": {Listen: "127.0.0.1:99999"},
+		"config: Join needs the Secret of the cluster":                                       {Join: []string{"127.0.0.1:1"}},
+		"config: Secret has 3 bytes, want 32":                                                {Secret: []byte("abc")},
+		"config: Voters is 9, want 1 to 5":                                                   {Voters: 9},
+		"role r: expected exactly one of Handler, Tap and Sink, got 0":                       {Roles: []Role{{Name: "r"}}},
+		"role r: expected exactly one of Handler, Tap and Sink, got 2":                       {Roles: []Role{{Name: "r", Tap: numberedTap{}, Handler: stream.Each(nil)}}},
+		"--listen 127.0.0.1:99999: expected HOST:PORT or :PORT: address 99999: invalid port": {Listen: "127.0.0.1:99999"},
 	} {
 		if _, err := New(cfg); err == nil || err.Error() != want {
 			t.Errorf("New: %v, want %s", err, want)

@@ -112,14 +112,14 @@ func (n *Node) verifySecret(ctx context.Context) error {
 	if err := n.rotator.AdoptSecret(); err != nil {
 		return &DirError{n.dir.path, err, 74} // 74 is EX_IOERR
 	}
-	n.log.Info("the secret was changed while this node was down, and the data dir has the new one now")
+	n.log.Info("the secret was changed while this node was down, and the data directory has the new one now")
 	return nil
 }
 
 // wrongClusterError returns the error for a secret that does not match the data directory, with exit code 78
 // (EX_CONFIG). hint is appended to the message.
 func (d *dataDir) wrongClusterError(secret []byte, hint string) error {
-	return &DirError{d.path, fmt.Errorf("it belongs to cluster %s, and the secret is that of cluster %s: "+
+	return &DirError{d.path, fmt.Errorf("it belongs to cluster %s, but the secret is for cluster %s: "+
 		"start with the other secret, or choose another directory%s", d.secrets.LastClusterName(), ClusterOf(secret), hint), 78}
 }
 

@@ -80,7 +80,7 @@ func (r *release) buildDeb(arch string, tree fileTree) ([]byte, error) {
 		Name: "weir", Version: r.version, Arch: arch, Section: "net", Priority: "optional", Maintainer: "The weir authors", MTime: r.modTime,
 		Description: "stream records through a graph of programs, on one machine or many\n" +
 			"A stage can be any Unix filter, an HTTP endpoint or a built-in step. There is no\n" +
-			"broker: every node runs the same program, and the nodes elect their orchestrator.",
+			"broker: every node runs the same program, and the nodes elect their leader.",
 		DisableGlobbing: true,
 	}
 	info.Depends = []string{"passwd"}

@@ -118,7 +118,7 @@ func TestExpectCountsOnlyMatchingNodes(t *testing.T) {
 		f.startNth(1)
 		f.logs[1].waitForLine(f.t, "it sees 2 of 3 nodes with --expect: n1, n3")
 		f.startNth(2, func(cfg *node.Config) { cfg.Expect = 2 })
-		f.logs[2].waitForLine(f.t, "this node has --expect 2, and another one --expect 3")
+		f.logs[2].waitForLine(f.t, "this node has --expect 2, but another has --expect 3")
 		f.wantClusters(0)
 		if lines := f.logs[1].linesContaining("weir cluster init"); len(lines) > 0 {
 			f.t.Errorf("it asks for a person: %s", lines)

@@ -65,7 +65,7 @@ func TestInitCreatesClusterOnce(t *testing.T) {
 		for _, n := range nodes {
 			n.waitForJoin(t, created.Log)
 		}
-		want := "cluster " + created.Cluster + ": there is a cluster already: this node belongs to log " + created.Log
+		want := "cluster " + created.Cluster + ": a cluster already exists: this node belongs to log " + created.Log
 		for _, n := range nodes {
 			_, err := n.Init(t.Context())
 			if e, ok := errors.AsType[*api.Error](err); !ok || e.Text != want || e.Exit != 1 {
@@ -81,7 +81,7 @@ func TestInitChecksSeedsFirst(t *testing.T) {
 		tc.startJoiningNodes(nil)
 		tc.waitFor("n1", "a leader", hasVoters(1))
 		late := tc.startJoiningNodes([]int{1})[0]
-		if _, err := late.Init(t.Context()); err == nil || !strings.Contains(err.Error(), "there is a cluster already: ") {
+		if _, err := late.Init(t.Context()); err == nil || !strings.Contains(err.Error(), "a cluster already exists: ") {
 			t.Errorf("init of a node whose seed belongs to a cluster: %v", err)
 		}
 	})

@@ -95,7 +95,7 @@ func Chaos(level Level, seed uint64, nodes int) (string, error) {
 	}
 	r := rand.New(rand.NewPCG(seed, draw.Hash(string(level))))
 	b := new(strings.Builder)
-	fmt.Fprintf(b, "about chaos %s, drawn from seed %d\n", level, seed)
+	fmt.Fprintf(b, "about chaos %s, generated from seed %d\n", level, seed)
 	fmt.Fprintf(b, "length %v\n", chaosLength)
 	c := generateCluster(seed, cmp.Or(nodes, defaultNodes))
 	b.WriteString(c.header)

@@ -12,10 +12,10 @@ import (
 
 func TestChurnStatementErrors(t *testing.T) {
 	for text, want := range map[string]string{
-		"ephemeral":                    "line 1: want: ephemeral NODES",
+		"ephemeral":                    "line 1: expected: ephemeral NODES",
 		"ephemeral wrok":               "line 1: unknown node wrok: did you mean work?",
 		"ephemeral leader":             "line 1: unknown node leader",
-		"ephemeral bare-3":             "line 1: bare-3 begins the cluster, so it cannot be ephemeral",
+		"ephemeral bare-3":             "line 1: bare-3 creates the cluster, so it cannot be ephemeral",
 		"at 5s wipe sink-1":            "line 1: wipe needs real roles, or a random node",
 		"at 5s reinstall random voter": "line 1: reinstall needs nodes that keep their names",
 	} {

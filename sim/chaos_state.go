@@ -91,7 +91,7 @@ func StatefulShape(ctx context.Context, seed uint64) (Shape, error) {
 	// Simulate the pipeline with weir's real steps, rather than with synthetic workers. That sets shape.Real to p.
 	shape := RealShape(p)
 	shape.generatedYAML = text
-	shape.About = []string{"real: the steps that each seed draws", "modelled: taps that resume, and a sink that drops duplicates"}
+	shape.About = []string{"real: the steps that each seed generates", "modelled: taps that resume, and a sink that drops duplicates"}
 	return shape, nil
 }
 
@@ -166,7 +166,7 @@ func ChaosFor(level Level, seed uint64, shape Shape) (string, error) {
 		// Cap the size of the generated text. One node beyond maxNodes is enough for the parser to reject the scenario.
 		nodes = min(shape.Nodes, maxNodes+1)
 		nodes = cmp.Or(nodes, []int{3, 3, 3, 4}[r.IntN(4)])
-		text = fmt.Sprintf("about chaos %s for steps with state, drawn from seed %d\n%s", level, seed, generateStatefulScenario(r, profile, shape, nodes))
+		text = fmt.Sprintf("about chaos %s for steps with state, generated from seed %d\n%s", level, seed, generateStatefulScenario(r, profile, shape, nodes))
 		duration = statefulLength
 	}
 	// Wipe nodes only if Real.Copied reports that the state of some role is replicated. Do not wipe any if the scenario

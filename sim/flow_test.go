@@ -198,7 +198,7 @@ func TestSilentLinkIsNamed(t *testing.T) {
 		tc.waitFor("n1", "records flow", pipelineCond(func(p api.Pipeline) bool { return p.RecordsOut > 0 }))
 		lift, imposedAt := tc.net.Impose(smallMTU, fault.Scope{}), time.Now()
 		st := tc.waitFor("n1", "the link is named", pipelineCond(func(p api.Pipeline) bool {
-			return strings.Contains(p.Reason, "link tap -> sink to n2 carries nothing")
+			return strings.Contains(p.Reason, "link tap -> sink to n2 is stalled")
 		}))
 		if took := time.Since(imposedAt); took > 5*time.Second {
 			t.Errorf("it is named after %s", took)
@@ -223,7 +223,7 @@ func TestSilentLossyLink(t *testing.T) {
 		})
 		defer tc.net.Impose(smallMTU, fault.Scope{From: []string{"n1"}})()
 		st := tc.waitFor("n1", "the link is named", pipelineCond(func(p api.Pipeline) bool {
-			return strings.Contains(p.Reason, "link tap -> log to n2 carries nothing")
+			return strings.Contains(p.Reason, "link tap -> log to n2 is stalled")
 		}))
 		if p := st.Pipelines[0]; p.State != "running" {
 			t.Errorf("%s: %s", p.State, p.Reason)

@@ -90,7 +90,7 @@ func TestEdgeEndsWhileAPutIsCutOff(t *testing.T) {
 		tc.waitFor("n1", "the end of the edge", isChangeComplete)
 		lift()
 		tc.waitFor("n1", "the end of the put", func(api.Status) bool { return len(put) > 0 })
-		if err := <-put; err == nil || !strings.Contains(err.Error(), "bring them again") {
+		if err := <-put; err == nil || !strings.Contains(err.Error(), "send them again") {
 			t.Errorf("the put ends with %v", err)
 		}
 	})
@@ -281,7 +281,7 @@ func TestEdgeKeyRemovedDuringPut(t *testing.T) {
 		tc.waitFor("n1", "a record that waits", func(st api.Status) bool { return st.Pipelines[0].RecordsIn == 1 })
 		tc.apply("n1", "tap -> a -> sink")
 		tc.waitFor("n1", "the end of the put", func(api.Status) bool { return len(put) > 0 })
-		if err := <-put; err == nil || !strings.Contains(err.Error(), "bring them again") {
+		if err := <-put; err == nil || !strings.Contains(err.Error(), "send them again") {
 			t.Errorf("the put ends with %v", err)
 		}
 	})

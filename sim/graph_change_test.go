@@ -409,7 +409,7 @@ func TestApplyRejectsOutdatedVersion(t *testing.T) {
 		tc.apply("n2", "tap -> a, b -> sink")
 		_, err := tc.nodes["n1"].Apply(context.Background(), api.Revision{Pipeline: tc.newPipeline("tap -> b -> sink"), Version: 1})
 		var failure *api.Error
-		want := "pipeline p was changed meanwhile: it is at version 2, not 1 as planned; look at it again with weir plan"
+		want := "pipeline p was changed meanwhile: it is at version 2, not 1 as planned; check it again with weir plan"
 		if !errors.As(err, &failure) || failure.Text != want || failure.Status != 409 || failure.Exit != 75 {
 			t.Errorf("apply: %#v, want %q", err, want)
 		}

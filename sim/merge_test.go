@@ -172,9 +172,9 @@ func TestOnlyMergeLeaves(t *testing.T) {
 func TestOmitStepErrors(t *testing.T) {
 	const graph = "graph source -> left, right -> join -> sink\nrole join merges any\nrole right drops 1%\n"
 	for step, want := range map[string]string{
-		"omit":       "want: omit ROLE",
+		"omit":       "expected: omit ROLE",
 		"omit lft":   "did you mean left?",
-		"omit join":  "want a role in a branch of a merge",
+		"omit join":  "expected a role in a branch of a merge",
 		"omit right": "the role must give one record for each",
 		"omit left":  "a merge must keep two branches",
 	} {

@@ -33,7 +33,7 @@ func TestOperatorScenarios(t *testing.T) {
 
 func TestOperatorStepErrors(t *testing.T) {
 	for text, want := range map[string]string{
-		"at 5s rerun":                           "rerun needs the data dirs",
+		"at 5s rerun":                           "rerun needs the data directories",
 		"disks\nat 5s rerun work":               `"work" has no meaning here`,
 		"disks\nat 5s rerun for 1s":             `leave out "for"`,
 		"at 5s replay":                          "need disks",
@@ -41,7 +41,7 @@ func TestOperatorStepErrors(t *testing.T) {
 		"at 5s recover":                         "names no node",
 		"at 5s recover voter":                   "takes one node",
 		"at 5s recover sink":                    "takes one node",
-		"at 5s recover bare-1 behind soon":      "is not a time",
+		"at 5s recover bare-1 behind soon":      "is not a duration",
 		"at 5s recover bare-1 behind 5s for 5s": "must last longer than 5s",
 	} {
 		if _, err := ParseScenario("mine", text, Shape{}); err == nil || !strings.Contains(err.Error(), want) {

@@ -93,7 +93,7 @@ func TestPutStopsWhenNodeLeaves(t *testing.T) {
 		}()
 		last, err := n.putLines("tap", body)
 		body.Close()
-		if e, ok := errors.AsType[*api.Error](err); !ok || e.Exit != 75 || !strings.Contains(e.Text, "this node leaves") {
+		if e, ok := errors.AsType[*api.Error](err); !ok || e.Exit != 75 || !strings.Contains(e.Text, "this node is shutting down") {
 			t.Errorf("the node left: %v", err)
 		}
 		if got := sink.distinctCount(); last.Lines != last.ReadL || uint64(got) != last.Lines || got < 100 {

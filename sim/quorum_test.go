@@ -133,7 +133,7 @@ func TestStatusExplainsWaitingTap(t *testing.T) {
 		}
 		tc.kill("t1")
 		tc.kill("t2")
-		tc.waitFor("n1", "a role without a node", waits("no node of role tap answers"))
+		tc.waitFor("n1", "a role without a node", waits("no node of role tap responds"))
 		tc.start("t1", numbers.tap("t1"))
 		tc.waitFor("n1", "why the tap does not read", waits("another node may read its shared partitions by now"))
 	})

@@ -60,7 +60,7 @@ func TestRecoverAndEvict(t *testing.T) {
 		}
 
 		_, err = survivor.Evict(ctx, api.Evict{Node: "a1"})
-		wantRejected(err, 1, "node a1 is alive: weir drain a1 has it finish what is in flight and leave")
+		wantRejected(err, 1, "node a1 is alive: weir drain a1 lets it finish what is in flight and leave")
 		_, err = survivor.Evict(ctx, api.Evict{Node: "b1"})
 		wantRejected(err, 2, "there is no node b1: did you mean a1?")
 		for _, id := range st.Voters[:2] {

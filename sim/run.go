@@ -125,7 +125,7 @@ func (r *simRun) runWithWatchdog() {
 			if now == last {
 				stuck := &Result{Seed: r.cfg.Seed} // a new Result, because the stalled run may still write to the old one
 				// The error includes the stacks of the goroutines that run in virtual time, which package synctest calls a bubble.
-				stuck.Err = fmt.Errorf("virtual time stands still at %v:\n%s", time.Duration(now), filterBubbleStacks(dumpStacks()))
+				stuck.Err = fmt.Errorf("virtual time is stuck at %v:\n%s", time.Duration(now), filterBubbleStacks(dumpStacks()))
 				r.result = stuck
 				return
 			}

@@ -101,7 +101,7 @@ func (s *Scenario) checkConflicts(mayLoseRoles bool) error {
 // nodesLeft, and fails if the node's role has no node left.
 func recordOutage(st *scenarioStep, name string, outages map[string]outage, nodesLeft map[string]int) error {
 	if o := outages[name]; o.isActiveAt(st.at) {
-		return fmt.Errorf("%s at %v: %s has been away since %v (line %d)", st.text, st.at, name, o.step.at, o.step.line)
+		return fmt.Errorf("%s at %v: %s has been down since %v (line %d)", st.text, st.at, name, o.step.at, o.step.line)
 	}
 	// Only these steps keep a node down. "crash" also drops its unsynced writes, "lose" crashes all nodes on its machine,
 	// and "wipe" and "reinstall" destroy the node with its disk.
@@ -121,7 +121,7 @@ func recordOutage(st *scenarioStep, name string, outages map[string]outage, node
 	// A node is named after its role, as in work-1. Nodes without a role are named bare-1, and so on.
 	role := check.RoleOf(name)
 	if nodesLeft[role]--; nodesLeft[role] == 0 && role != noRoleName {
-		return fmt.Errorf("%s leaves role %s without a node for good: add a time, as in %q", st.text, role, st.text+" for 10s")
+		return fmt.Errorf("%s leaves role %s without a node permanently: add a duration, as in %q", st.text, role, st.text+" for 10s")
 	}
 	return nil
 }

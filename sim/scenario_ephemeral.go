@@ -16,7 +16,7 @@ const keywordEphemeral = "ephemeral"
 // process records in between.
 func (p *scenarioParser) parseEphemeral(words []string) error {
 	if len(words) == 0 {
-		return errors.New("want: ephemeral NODES, as in: ephemeral work")
+		return errors.New("expected: ephemeral NODES, as in: ephemeral work")
 	}
 	known := slices.Concat(p.s.allNames(), p.s.Graph.Roles(), []string{"worker", "tap", "sink"})
 	for _, word := range words {
@@ -25,7 +25,7 @@ func (p *scenarioParser) parseEphemeral(words []string) error {
 		case !slices.Contains(known, word):
 			return unknownWordError("node", word, known...)
 		case word == p.s.bootstrapNode():
-			return fmt.Errorf("%s begins the cluster, so it cannot be ephemeral", word)
+			return fmt.Errorf("%s creates the cluster, so it cannot be ephemeral", word)
 		}
 		p.s.ephemeral = append(p.s.ephemeral, word)
 	}

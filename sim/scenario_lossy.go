@@ -18,7 +18,7 @@ func (p *scenarioParser) parseLossy(words []string, overrides Shape) error {
 		return nil // the pipeline file determines the lossy edges
 	}
 	if len(words) < 2 {
-		return errors.New("want: lossy newest source -> sink, or lossy oldest source -> sink")
+		return errors.New("expected: lossy newest source -> sink, or lossy oldest source -> sink")
 	}
 	graph, err := topology.Parse(strings.Join(words[1:], " "))
 	for _, e := range graph.Edges {

@@ -35,7 +35,7 @@ const (
 // parseNode parses the arguments of "node NAME [roles ROLE...]".
 func (p *scenarioParser) parseNode(words []string) error {
 	if len(words) != 1 && (len(words) < 3 || words[1] != "roles") {
-		return errors.New("want: node NAME roles ROLE..., or node NAME for one without a role")
+		return errors.New("expected: node NAME roles ROLE..., or node NAME for one without a role")
 	}
 	n := nodeSpec{name: words[0], roles: words[min(2, len(words)):], line: p.line}
 	switch err := topology.CheckName(n.name); {

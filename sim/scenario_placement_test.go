@@ -34,7 +34,7 @@ func TestPlacement(t *testing.T) {
 func TestPlacementErrors(t *testing.T) {
 	const all = "node a roles source work sink\n"
 	for text, want := range map[string]string{
-		"node a work":                   "line 1: want: node NAME roles",
+		"node a work":                   "line 1: expected: node NAME roles",
 		"node ../a":                     "line 1: node ../a: ",
 		"node a.2":                      "line 1: node a.2: ",
 		"node a roles source work":      "no node serves role sink",
@@ -44,7 +44,7 @@ func TestPlacementErrors(t *testing.T) {
 		all + "node leader":             "line 2: node leader: that word has another meaning",
 		all + "nodes 2":                 "nodes 2: the text describes 1",
 		all + "node work-2\nadd 1 work": "two nodes would be called work-2",
-		all + "kill a\nkill work-1":     "line 3: kill work-1 at 0s: a has been away",
+		all + "kill a\nkill work-1":     "line 3: kill work-1 at 0s: a has been down",
 	} {
 		if _, err := ParseScenario("t", text, Shape{}); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%q: %v, want %s", text, err, want)

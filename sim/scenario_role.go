@@ -20,7 +20,7 @@ var roleOptions = []string{
 // parseRole parses the arguments of "role NAME [OPTION VALUE]...".
 func (p *scenarioParser) parseRole(words []string, overrides Shape) (err error) {
 	if len(words)%2 == 0 {
-		return fmt.Errorf("want: role NAME WORD VALUE..., with these words: %s", strings.Join(roleOptions, ", "))
+		return fmt.Errorf("expected: role NAME WORD VALUE..., with these words: %s", strings.Join(roleOptions, ", "))
 	}
 	// If a user's pipeline file replaces the scenario's graph, start from its role of that name. Otherwise r is a new role.
 	r := findRole(overrides.Roles, words[0])
@@ -118,7 +118,7 @@ func checkRole(r *load.Role, s *Scenario) error {
 	case r.Kind == topology.KindWhole && r.Nodes > 1 && s.Keys == 0: // Keys is the number of distinct record keys
 		return fail("%d nodes with mode whole need keys: add a line such as \"keys 30\"", r.Nodes)
 	case r.Kind != topology.KindWhole && r.Every > 0:
-		return fail("every %v goes with mode whole", r.Every)
+		return fail("every %v requires mode whole", r.Every)
 	case r.Kind != topology.KindTap && (r.Partitions > 0 || r.Takeover > 0):
 		return fail("only a tap has partitions")
 	case r.Takeover > 0 && !r.Shared:

@@ -26,7 +26,7 @@ func parseInt(word string, lo, hi int) (int, error) {
 func parseDuration(word string) (time.Duration, error) {
 	d, err := time.ParseDuration(word)
 	if err != nil || d < 0 {
-		return 0, fmt.Errorf("%q is not a time, such as 90s or 20ms", word)
+		return 0, fmt.Errorf("%q is not a duration, such as 90s or 20ms", word)
 	}
 	return d, nil
 }
@@ -36,7 +36,7 @@ func parsePercent(word string) (float64, error) {
 	digits, ok := strings.CutSuffix(word, "%")
 	x, err := strconv.ParseFloat(digits, 64)
 	if !ok || err != nil || !(x >= 0 && x < 100) {
-		return 0, fmt.Errorf("%q is not a share from 0%% to below 100%%", word)
+		return 0, fmt.Errorf("%q is not a percentage from 0%% to below 100%%", word)
 	}
 	return x / 100, nil
 }

@@ -54,12 +54,12 @@ func (s *Scenario) checkSchedule() error {
 		}
 	}
 	if !s.Disks {
-		return errors.New("a schedule needs the data dirs of earlier runs: add a line \"disks\"")
+		return errors.New("a schedule needs the data directories of earlier runs: add a line \"disks\"")
 	}
 	// Each scheduled run continues the input where the previous run stopped. A tap with Live set cannot do that, because
 	// its input cannot be read again.
 	if slices.ContainsFunc(s.Roles, func(r load.Role) bool { return r.Live }) {
-		return errors.New("a schedule needs taps that end: take away live")
+		return errors.New("a schedule needs taps that end: remove live")
 	}
 	return nil
 }

@@ -109,7 +109,7 @@ func (s *Scenario) singleFailures() (all []singleFailure) {
 		add(n.name+" dies"+forClause, "kill "+n.name+forClause)
 		add(n.name+" dies for good", "kill "+n.name)
 	}
-	add("the orchestrator dies"+forClause, "kill leader"+forClause)
+	add("the leader dies"+forClause, "kill leader"+forClause)
 	add("a majority of voters dies"+forClause, "kill leader random follower"+forClause) // The step kills the leader and one random follower.
 
 	var sinks, diskWriters []string // diskWriters has one node for each role that writes to its local disk.

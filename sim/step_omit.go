@@ -21,7 +21,7 @@ import (
 // with and without it.
 func (p *scenarioParser) parseOmit(words []string) ([]string, error) {
 	if len(words) != 1 {
-		return nil, errors.New("want: omit ROLE")
+		return nil, errors.New("expected: omit ROLE")
 	}
 	s, name := &p.s, words[0] // p.s is the scenario that is being parsed.
 	i := slices.IndexFunc(s.Roles, func(r load.Role) bool { return r.Name == name })
@@ -34,11 +34,11 @@ func (p *scenarioParser) parseOmit(words []string) ([]string, error) {
 	// out, and lie on a branch of a merge, whose name MergeOf returns. validationWorkload builds a temporary copy of the
 	// scenario's pipeline, so that its graph can be examined.
 	case r.Gather != "" || len(s.Graph.In(name)) != 1 || len(s.Graph.Out(name)) != 1 || s.validationWorkload().Pipeline().MergeOf(name) == "":
-		return nil, fmt.Errorf("omit %s: want a role in a branch of a merge, with one role before it and one behind it", name)
+		return nil, fmt.Errorf("omit %s: expected a role in a branch of a merge, with one role before it and one after it", name)
 	// The role must emit exactly one output for each record. These fields are the fractions of records for which it always
 	// fails (Poisons), blocks (Hangs), crashes its node (Kills), emits two outputs (Pairs), or emits none (Drops).
 	case r.Poisons+r.Hangs+r.Kills+r.Pairs+r.Drops > 0:
-		return nil, fmt.Errorf("omit %s: the role must give one record for each: take away poisons, hangs, kills, pairs and drops", name)
+		return nil, fmt.Errorf("omit %s: the role must give one record for each: remove poisons, hangs, kills, pairs and drops", name)
 	}
 	r.Optional = true
 	if err := s.validationWorkload().CheckOptional(); err != nil {

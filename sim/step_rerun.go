@@ -20,7 +20,7 @@ func (p *scenarioParser) validateRerun(words []string) error {
 	case len(words) > 0:
 		return fmt.Errorf("rerun: %q has no meaning here", words[0])
 	case !p.s.Disks:
-		return errors.New("rerun needs the data dirs of the first run: add a line \"disks\"")
+		return errors.New("rerun needs the data directories of the first run: add a line \"disks\"")
 	}
 	return nil
 }

@@ -21,7 +21,7 @@ func (p *scenarioParser) parseRotate(a *stepAction, words []string) (err error) 
 	case len(words) == 0:
 		return nil
 	case words[0] != verbKill:
-		return errors.New("want: rotate, or rotate kill NODES")
+		return errors.New("expected: rotate, or rotate kill NODES")
 	}
 	// parseGroups parses lists of nodes that are separated by "|". This step needs only one list.
 	a.victims, err = p.parseGroups(words[1:], "|", 1)

@@ -62,7 +62,7 @@ func (t *Timeline) Write(w io.Writer, width int) error {
 	a.writeRow(b, "", a.formatScale())
 	rates, held := t.columnValues(a)
 	a.writeRow(b, fmt.Sprintf("records/s, at most %.0f", slices.Max(rates)), sparkline(rates, fullBarMedianMultiple*positiveMedian(rates)))
-	a.writeRow(b, "held, at most "+formatBytes(slices.Max(held)), sparkline(held, slices.Max(held)))
+	a.writeRow(b, "buffered, at most "+formatBytes(slices.Max(held)), sparkline(held, slices.Max(held)))
 	a.writeRow(b, fmt.Sprintf("leaders, %d", len(t.Elections)), a.formatElections(t.Elections))
 	for i, s := range t.Faults {
 		if i == maxFaultRows {

@@ -170,7 +170,7 @@ func TestEvictWithTheInput(t *testing.T) {
 		tc.waitFor("n", "lines in the window", func(st api.Status) bool { return ackedCount(st) > 0 })
 		tc.kill("w")
 		tc.waitFor("n", "its death", func(st api.Status) bool { return isDead(st, "w") })
-		const want = "role a: node w was evicted, and the lines that it held are lost"
+		const want = "role a: node w was evicted, and the lines that it stored are lost"
 		if e, err := n.Evict(context.Background(), api.Evict{Node: "w"}); err != nil || !strings.Contains(strings.Join(e.Notes, ""), want) {
 			tc.t.Errorf("%+v, %v", e, err)
 		}

@@ -59,7 +59,7 @@ func (p Pipeline) validateCompression(problems *Problems, index *Index) {
 		case seen[c.Edge]:
 			problems.add(c.From, "the edge %s has compress twice", c.Edge)
 		case c.With != CompressOff && c.With != CompressS2 && c.With != CompressZstd:
-			problems.add(c.From, "the edge %s has compress %q: it can be off, s2 or zstd, and an edge that is not listed has auto", c.Edge, c.With)
+			problems.add(c.From, "the edge %s has compress %q: it must be off, s2 or zstd, and an edge that is not listed has auto", c.Edge, c.With)
 		}
 		seen[c.Edge] = true
 	}

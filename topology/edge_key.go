@@ -60,12 +60,12 @@ func ParseKey(text string) (Key, error) {
 	case KeyField:
 		n, err := strconv.Atoi(rest)
 		if err != nil || n < 1 || n > FieldMax {
-			return Key{}, fmt.Errorf("the key %q has no number of a field from 1 to %d: write field:2 for the second", text, FieldMax)
+			return Key{}, fmt.Errorf("the key %q needs a field number from 1 to %d: write field:2 for the second", text, FieldMax)
 		}
 		return Key{Kind: KeyField, Field: n}, nil
 	case KeyJSON:
 		if rest == "" || strings.HasSuffix("."+rest, ".*") && !strings.HasSuffix(rest, `\.*`) { // wildcards are not supported in a path
-			return Key{}, fmt.Errorf("the key %q has no path of a JSON member: write json:id, or json:user.id for one within another", text)
+			return Key{}, fmt.Errorf("the key %q needs the path of a JSON field: write json:id, or json:user.id for a nested field", text)
 		}
 		if fieldpath.Parse(rest).IsLikelyTypo() {
 			return Key{}, fmt.Errorf(`the key %q has an empty name, or a quote or bracket that is not closed: write json:a.b, or json:."a name"`, text)
@@ -73,7 +73,7 @@ func ParseKey(text string) (Key, error) {
 		return k, nil
 	case KeyHeader:
 		if rest == "" {
-			return Key{}, fmt.Errorf("the key %q has no name of a header: write header:NAME", text)
+			return Key{}, fmt.Errorf("the key %q needs a header name: write header:NAME", text)
 		}
 		return k, nil
 	case KeyLine:
@@ -81,7 +81,7 @@ func ParseKey(text string) (Key, error) {
 			return k, nil
 		}
 	}
-	return Key{}, fmt.Errorf("%q is no key: write field:2, json:user.id, header:NAME or line", text)
+	return Key{}, fmt.Errorf("%q is not a valid key: write field:2, json:user.id, header:NAME or line", text)
 }
 
 // Gathers reports whether the key is the implicit key of an edge into an assembling role. Such a role, a merge or an

@@ -85,16 +85,16 @@ func (p Pipeline) validateLossy(problems *Problems, index *Index) {
 		case !index.Has(l.Edge):
 			problems.add(l.From, "the graph has no edge %s, which is lossy", l.Edge)
 		case l.Drops != LossyNewest && l.Drops != LossyOldest:
-			problems.add(l.From, "the edge %s drops %q: it can be newest or oldest", l.Edge, l.Drops)
+			problems.add(l.From, "the edge %s drops %q: it must be newest or oldest", l.Edge, l.Drops)
 		case keyed:
-			problems.add(l.From, "the edge %s is lossy and has a key: it can have one of both", l.Edge)
+			problems.add(l.From, "the edge %s is lossy and has a key: remove one of them", l.Edge)
 		case from.Send == SendSplit: // With "send: split", each record takes only one of the role's edges, so a dropped record reaches no role.
 			problems.add(l.From, "role %s has send: split, and the edge %s is lossy: it would get records that then go nowhere", l.From, l.Edge)
 		case l.Port != PortErr && !hasLosslessEdge[outputPort{l.From, l.Port}]:
-			problems.add(l.From, "the edge %s is lossy, and its records go nowhere else: all of them could be lost: take lossy away", l.Edge)
+			problems.add(l.From, "the edge %s is lossy, and its records go nowhere else: all of them could be lost: remove lossy", l.Edge)
 		}
 		if name := completeInputRole[l.To]; name != "" {
-			problems.add(name, "the edge %s is lossy and leads to role %s, which needs all records: take lossy away", l.Edge, name)
+			problems.add(name, "the edge %s is lossy and leads to role %s, which needs all records: remove lossy", l.Edge, name)
 		}
 	}
 }

@@ -16,21 +16,21 @@ func TestValidateLossy(t *testing.T) {
 		{graph: "a -> b, c", lossy: "a -> c"},
 		{graph: "a -> b -> c; b.err -> d", lossy: "b.err -> d"}, // stderr may be lost anyway
 		{graph: "a -> b, c", lossy: "a -> b; a -> c",
-			want: "the edge a -> b is lossy, and its records go nowhere else: all of them could be lost: take lossy away\n" +
-				"the edge a -> c is lossy, and its records go nowhere else: all of them could be lost: take lossy away"},
+			want: "the edge a -> b is lossy, and its records go nowhere else: all of them could be lost: remove lossy\n" +
+				"the edge a -> c is lossy, and its records go nowhere else: all of them could be lost: remove lossy"},
 		{graph: "a -> b -> c; b.dead -> d", lossy: "b.dead -> d",
-			want: "the edge b.dead -> d is lossy, and its records go nowhere else: all of them could be lost: take lossy away"},
+			want: "the edge b.dead -> d is lossy, and its records go nowhere else: all of them could be lost: remove lossy"},
 		{graph: "a -> b", lossy: "a -> c", want: "the graph has no edge a -> c, which is lossy"},
-		{graph: "a -> b, c", lossy: "a -> c", want: `the edge a -> c drops "some": it can be newest or oldest`,
+		{graph: "a -> b, c", lossy: "a -> c", want: `the edge a -> c drops "some": it must be newest or oldest`,
 			mutate: func(p *topology.Pipeline) { p.Lossy[0].Drops = "some" }},
-		{graph: "a -> b, c", lossy: "a -> c", want: "the edge a -> c is lossy and has a key: it can have one of both",
+		{graph: "a -> b, c", lossy: "a -> c", want: "the edge a -> c is lossy and has a key: remove one of them",
 			mutate: func(p *topology.Pipeline) {
 				p.Keys = []topology.EdgeKey{{Edge: p.Lossy[0].Edge, Key: topology.Key{Kind: topology.KeyLine}}}
 			}},
 		{graph: "a -> b, c", lossy: "a -> c",
 			want:   "role a has send: split, and the edge a -> c is lossy: it would get records that then go nowhere",
 			mutate: func(p *topology.Pipeline) { p.Roles[0].Send = topology.SendSplit }},
-		{graph: "a -> b, c -> d -> e", lossy: "a -> c", want: "the edge a -> c is lossy and leads to role d, which needs all records: take lossy away",
+		{graph: "a -> b, c -> d -> e", lossy: "a -> c", want: "the edge a -> c is lossy and leads to role d, which needs all records: remove lossy",
 			mutate: func(p *topology.Pipeline) { p.Roles[3].Gather = topology.GatherParts }},
 	} {
 		p := mustParsePipeline(t, "p", c.graph)

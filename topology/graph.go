@@ -206,7 +206,7 @@ func (g Graph) Check() error {
 type cycleError struct{ roles []string }
 
 func (e *cycleError) Error() string {
-	return "the graph has a cycle: " + strings.Join(e.roles, " -> ") + ": take one of these edges away"
+	return "the graph has a cycle: " + strings.Join(e.roles, " -> ") + ": remove one of these edges"
 }
 
 // CheckName returns an error if name is not a valid name for a role, port, tag or pipeline.

@@ -81,7 +81,7 @@ func (b *Builder) recordError(err error) { b.err = cmp.Or(b.err, err) }
 func (b *Builder) addEdge(from outputPort, to string) error {
 	e := Edge{From: from.role, Port: from.port, To: to}
 	if b.addedEdges[e] {
-		return fmt.Errorf("the edge %s is there twice", e)
+		return fmt.Errorf("the edge %s is duplicated", e)
 	}
 	if len(b.graph.Edges) == maxEdges {
 		return fmt.Errorf("the graph has more than %d edges", maxEdges)

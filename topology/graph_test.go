@@ -76,15 +76,15 @@ func TestBuilder(t *testing.T) {
 	}
 
 	for want, b := range map[string]*topology.Builder{
-		"the graph is empty":                   topology.New(),
-		"To needs a From before it and a role": topology.New().To("a"),
-		"From needs a role":                    topology.New().From().To("a"),
-		"the edge a -> b is there twice":       topology.New().From("a").To("b", "b"),
-		"the graph has a cycle: a -> b -> a: take one of these edges away": topology.New().From("a").To("b").To("a"),
-		"a name is empty":                          topology.New().From("").To("a"),
-		`the name "b.c" has '.' in it`:             topology.New().From("a").To("b.c"),
-		"port of a: a name is empty":               topology.New().From("a.").To("b"),
-		`the name "-x" begins or ends with a dash`: topology.New().From("-x").To("b"),
+		"the graph is empty":                                            topology.New(),
+		"To needs a From before it and a role":                          topology.New().To("a"),
+		"From needs a role":                                             topology.New().From().To("a"),
+		"the edge a -> b is duplicated":                                 topology.New().From("a").To("b", "b"),
+		"the graph has a cycle: a -> b -> a: remove one of these edges": topology.New().From("a").To("b").To("a"),
+		"a name is empty":                                               topology.New().From("").To("a"),
+		`the name "b.c" has '.' in it`:                                  topology.New().From("a").To("b.c"),
+		"port of a: a name is empty":                                    topology.New().From("a.").To("b"),
+		`the name "-x" begins or ends with a dash`:                      topology.New().From("-x").To("b"),
 	} {
 		if _, err := b.Graph(); err == nil || !strings.HasPrefix(err.Error(), want) {
 			t.Errorf("got %v, want %s", err, want)

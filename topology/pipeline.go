@@ -106,7 +106,7 @@ func (p Pipeline) Validate() error {
 		problems.add("", "the pipeline's name: %v", err)
 	}
 	if p.RecordMax < 0 || p.RecordMax > RecordBytesCeiling {
-		problems.add("", "record-max is %d bytes, it can be up to %d", p.RecordMax, RecordBytesCeiling)
+		problems.add("", "record-max is %d bytes, but must be at most %d", p.RecordMax, RecordBytesCeiling)
 	}
 	if n := len(p.Roles); n > maxRoles {
 		problems.add("", "the pipeline has %d roles, at most %d are allowed", n, maxRoles)
@@ -145,7 +145,7 @@ func (p Pipeline) validateRoles(problems *Problems) {
 		if i > 0 {
 			switch previous := p.Roles[i-1].Name; {
 			case previous == r.Name:
-				problems.add(r.Name, "role %s is there twice", r.Name)
+				problems.add(r.Name, "role %s is duplicated", r.Name)
 			case previous > r.Name:
 				problems.add(r.Name, "role %s comes after %s: roles are sorted by name", r.Name, previous)
 			}
@@ -160,12 +160,12 @@ func (p Pipeline) validateRoles(problems *Problems) {
 		switch r.Send {
 		case "", SendCopy, SendSplit:
 		default:
-			problems.add(r.Name, "role %s sends by %q: it can be copy or split", r.Name, r.Send)
+			problems.add(r.Name, "role %s sends by %q: it must be copy or split", r.Name, r.Send)
 		}
 		switch r.Records { // the role's framing
 		case "", "line", "block", "file":
 		default:
-			problems.add(r.Name, "role %s cuts records by %q: it can be line, block or file", r.Name, r.Records)
+			problems.add(r.Name, "role %s has records %q: it must be line, block or file", r.Name, r.Records)
 		}
 		switch {
 		case len(r.Sh) > maxCommandBytes:
@@ -178,7 +178,7 @@ func (p Pipeline) validateRoles(problems *Problems) {
 		// Only a tap can have partitions that all its nodes see (Shared), a timeout after which another node takes them over
 		// (Takeover), or input from `weir put` (Put).
 		if r.Kind != KindTap && (r.Shared || r.Takeover != 0 || r.Put) {
-			problems.add(r.Name, "role %s is no tap: it cannot be shared, taken over or put to", r.Name)
+			problems.add(r.Name, "role %s is not a tap: it cannot be shared, taken over or put to", r.Name)
 		}
 		if j := r.Jobs; j != nil && (r.Kind != KindTap || j.Max < 0 || j.History < 0 || j.Timeout < 0) {
 			problems.add(r.Name, "role %s takes jobs: it must be a tap, and no limit may be negative", r.Name)
@@ -201,7 +201,7 @@ func (p Pipeline) validateEdges(problems *Problems, index *Index) {
 	seen := make(map[Edge]bool)
 	for _, e := range p.Graph.Edges {
 		if seen[e] {
-			problems.add(e.From, "the edge %s is there twice", e)
+			problems.add(e.From, "the edge %s is duplicated", e)
 		}
 		seen[e] = true
 		if e.Port != "" {
@@ -213,7 +213,7 @@ func (p Pipeline) validateEdges(problems *Problems, index *Index) {
 		}
 		for _, r := range [2]string{e.From, e.To} {
 			if index.kinds[r] == "" && !used[r] {
-				problems.add(r, "the graph names %s, which is no role of the pipeline", r)
+				problems.add(r, "the graph names %s, which is not a role of the pipeline", r)
 			}
 			used[r] = true
 		}
@@ -276,18 +276,18 @@ func (p Pipeline) validateTapsAndSinks(problems *Problems, index *Index) {
 				problems.add(r.Name, "role %s is a sink and cannot have an output: it leads to %s", r.Name, to)
 			}
 		case hasOutput && !hasInput:
-			problems.add(r.Name, "role %s has no input and is no tap", r.Name)
+			problems.add(r.Name, "role %s has no input and is not a tap", r.Name)
 		case hasInput && !hasOutput && r.Kind == KindGo:
 			sinks++ // a Go handler need not emit records
 		case hasInput && !hasOutput:
-			problems.add(r.Name, "role %s has no output and is no sink", r.Name)
+			problems.add(r.Name, "role %s has no output and is not a sink", r.Name)
 		}
 	}
 	if taps == 0 {
 		problems.add("", "the pipeline has no tap: nothing would flow")
 	}
 	if sinks == 0 {
-		problems.add("", "the pipeline has no sink: records would never end")
+		problems.add("", "the pipeline has no sink: records would have no destination")
 	}
 }
 

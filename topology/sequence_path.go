@@ -187,9 +187,9 @@ func (p Pipeline) validateAssemblers(problems *Problems, index *Index) {
 	for _, a := range assemblers {
 		switch {
 		case a.Gather != GatherParts && a.Gather != GatherOrder:
-			problems.add(a.Name, "role %s gathers %q: it can be parts or order", a.Name, a.Gather)
+			problems.add(a.Name, "role %s gathers %q: it must be parts or order", a.Name, a.Gather)
 		case a.Kind == KindTap || a.Kind.Ends() && a.Gather == GatherParts: // a sink or whole-input role cannot merge
-			problems.add(a.Name, "role %s is a %s and gathers %s: it cannot", a.Name, a.Kind, a.Gather)
+			problems.add(a.Name, "role %s is a %s and cannot gather %s", a.Name, a.Kind, a.Gather)
 		case a.Gather == GatherParts:
 			p.validateFork(problems, a)
 		}
@@ -197,13 +197,13 @@ func (p Pipeline) validateAssemblers(problems *Problems, index *Index) {
 		// reach the same node. Such an edge therefore cannot have a key from the user.
 		for _, k := range p.Keys {
 			if k.To == a.Name {
-				problems.add(a.Name, "the edge %s has a key, but what role %s waits for comes to one node anyway: take the key away", k.Edge, a.Name)
+				problems.add(a.Name, "the edge %s has a key, but what role %s waits for comes to one node anyway: remove the key", k.Edge, a.Name)
 			}
 		}
 		for _, inner := range assemblers {
 			if _, found := a.upstreamKinds[inner.Name]; found && a.Gather == GatherParts && inner.Gather == GatherOrder && inner.Name != a.forkRole {
 				problems.add(inner.Name, "role %s keeps an order between %s and %s, where records split up and are merged: "+
-					"let a role behind %s keep the order", inner.Name, a.forkRole, a.Name, a.Name)
+					"move order to a role after %s", inner.Name, a.forkRole, a.Name, a.Name)
 			}
 		}
 	}
@@ -238,7 +238,7 @@ func (p Pipeline) validateFork(problems *Problems, merge assembler) {
 		problems.add(merge.Name, "merge %s has %d branches from %s, at most %d are allowed: fork and merge in two stages",
 			merge.Name, len(branches), merge.forkRole, maxBranches)
 	case fork.Send == SendSplit:
-		problems.add(merge.forkRole, "role %s has send: split, so merge %s never gets two parts of a record: take send: split away", merge.forkRole, merge.Name)
+		problems.add(merge.forkRole, "role %s has send: split, so merge %s never gets two parts of a record: remove send: split", merge.forkRole, merge.Name)
 	}
 	for _, e := range branches {
 		if e.Port != branches[0].Port {
@@ -308,7 +308,7 @@ func (p Pipeline) validateForkNesting(problems *Problems, index *Index, assemble
 			case !found[outer.Name]:
 			case outer.Gather == GatherOrder:
 				problems.add(inner.forkRole, "role %s keeps an order, and the branches from %s to merge %s lead to it past the merge: "+
-					"take the order away, or let only %[3]s lead to %[1]s", outer.Name, inner.forkRole, inner.Name)
+					"remove the order, or let only %[3]s lead to %[1]s", outer.Name, inner.forkRole, inner.Name)
 			default:
 				problems.add(inner.forkRole, "the branches from %s to merge %s also lead past it to %s: let only %s lead to %s",
 					inner.forkRole, inner.Name, outer.Name, inner.Name, outer.Name)

@@ -54,7 +54,7 @@ func (s *State) applyGrant(t *Token) error {
 	case exists:
 		return fmt.Errorf("somebody has just created a token %s: choose another name", t.Name)
 	case len(s.Tokens) >= maxTokens:
-		return fmt.Errorf("the cluster has %d tokens, the most it holds: revoke one", maxTokens)
+		return fmt.Errorf("the cluster has %d tokens, which is the limit: revoke one", maxTokens)
 	}
 	s.Tokens = append(slices.Clip(s.Tokens), *t) // Clip forces a copy, because earlier States share the slice.
 	return nil

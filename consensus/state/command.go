@@ -144,7 +144,7 @@ func IsFrequent(c Command) bool {
 // CheckProposal returns an error if the leader must not accept c from another node.
 func CheckProposal(c Command) error {
 	if c.Version != commandVersion {
-		return fmt.Errorf("the leader knows commands of version %d, not %d: run a newer program there", commandVersion, c.Version)
+		return fmt.Errorf("the leader knows commands of version %d, not %d: upgrade weir there", commandVersion, c.Version)
 	}
 	switch c.Kind {
 	case kindAdmit, kindEvict, kindDeclareLost, kindSetNodeUnfit, kindCreate,
@@ -157,7 +157,7 @@ func CheckProposal(c Command) error {
 		kindCreateResponseCache, kindRetirePartitions, kindRememberIDs, kindReplaceJob:
 		return nil
 	}
-	return fmt.Errorf("the leader takes no command %q from other nodes", c.Kind)
+	return fmt.Errorf("the leader does not accept the command %q from other nodes", c.Kind)
 }
 
 // Lead returns the command that every new leader appends as its first entry. logID becomes the identifier of the Raft

@@ -45,7 +45,7 @@ func Raise(version int) Command {
 // release rejects the State when it finds it in a store or a snapshot.
 func (s *State) raiseFeatureVersion(version int) error {
 	if version > NewestRules() {
-		return fmt.Errorf("entry %d: %w: it has rules of version %d", s.Index, ErrCannotApply, version)
+		return fmt.Errorf("entry %d: %w: it requires feature version %d", s.Index, ErrCannotApply, version)
 	}
 	s.Rules = max(s.Rules, version)
 	s.Version = VersionFirst + s.Rules

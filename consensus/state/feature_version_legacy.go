@@ -34,7 +34,7 @@ func Screen(s *State, cmd Command, legacyNodes func() []topology.NodeID) (Comman
 	case len(legacy) == 0:
 		return cmd, nil
 	case cmd.Kind != kindCreate && cmd.Kind != kindApply || cmd.Pipeline == nil || !supportedByFirstRelease(*cmd.Pipeline):
-		return cmd, Refusal(fmt.Sprintf("node %s runs a release that lacks this: upgrade all nodes first", legacy[0]))
+		return cmd, Refusal(fmt.Sprintf("node %s runs a release that does not support this: upgrade all nodes first", legacy[0]))
 	case cmd.Kind == kindCreate:
 		return cmd, nil
 	}

@@ -205,10 +205,10 @@ func (s *State) applyCreateOrUpdate(p *topology.Pipeline, baseVersion uint64) er
 		}
 		return nil
 	case exists && s.Pipelines[i].Version != baseVersion:
-		return fmt.Errorf("pipeline %s was changed meanwhile: it is at version %d, not %d as planned; look at it again with weir plan",
+		return fmt.Errorf("pipeline %s was changed meanwhile: it is at version %d, not %d as planned; check it again with weir plan",
 			p.Name, s.Pipelines[i].Version, baseVersion)
 	case !exists && baseVersion != 0:
-		return fmt.Errorf("pipeline %s is not there any more: look at it again with weir plan", p.Name)
+		return fmt.Errorf("pipeline %s no longer exists: check it again with weir plan", p.Name)
 	case !exists:
 		if err := s.ensurePipelineCapacity(p); err != nil {
 			return err
@@ -232,7 +232,7 @@ func (s *State) applyRemove(name string, version uint64) error {
 	case p == nil:
 		return fmt.Errorf("there is no pipeline %s", name)
 	case p.Version != version:
-		return fmt.Errorf("pipeline %s was changed meanwhile: it is at version %d, not %d; look at it again with weir status",
+		return fmt.Errorf("pipeline %s was changed meanwhile: it is at version %d, not %d; check it again with weir status",
 			name, p.Version, version)
 	case p.Removed:
 		return nil

@@ -34,7 +34,7 @@ func preserveFraming(old Pipeline, next topology.Pipeline, isRunning, resumes bo
 		case r.AnyRecords && prev.Records != "file":
 			r.Records = prev.Records
 		case partlyRead:
-			return nil, unsafeErrorf("pipeline %s: role %s would have records: %s instead of %s, and begin its input again: "+
+			return nil, unsafeErrorf("pipeline %s: role %s would have records: %s instead of %s, and read its input again: "+
 				"write records: %[4]s there, or start over with --from-start", next.Name, r.Name, r.Records, prev.Records)
 		default:
 			return nil, unsafeErrorf("pipeline %s: role %s cannot have records: %s instead of %s while it runs, since records in flight would get other IDs: "+

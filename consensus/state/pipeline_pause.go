@@ -35,7 +35,7 @@ func (s *State) applyPause(pipeline, role string, paused bool, seenIndex uint64)
 		if updated.Paused == current.Paused && slices.Equal(updated.PausedRoles, current.PausedRoles) {
 			return nil // probably a duplicate proposal
 		}
-		return fmt.Errorf("pipeline %s was paused or resumed meanwhile: look at it with weir status, then ask again", pipeline)
+		return fmt.Errorf("pipeline %s was paused or resumed meanwhile: check it with weir status, then try again", pipeline)
 	}
 	updated.PausedAt = s.Index
 	*current = updated

@@ -70,7 +70,7 @@ func (s *State) Revise(p topology.Pipeline) (Pipeline, error) {
 	}
 	for _, role := range old.Unfinished() { // whole-input roles that have not emitted all their results
 		if r, _ := p.Role(role); r.Kind != topology.KindWhole {
-			return Pipeline{}, unsafeErrorf("pipeline %s: role %s cannot go before its program has run over all lines, or these would be lost: "+
+			return Pipeline{}, unsafeErrorf("pipeline %s: role %s cannot be removed before its program has run over all lines, or these would be lost: "+
 				"wait until the role is done, or start over with --from-start", p.Name, role)
 		}
 	}
@@ -92,7 +92,7 @@ func (s *State) Revise(p topology.Pipeline) (Pipeline, error) {
 		// If a role in which records originate, such as a tap (Kind.Reads), was removed and is still draining (Leaves), it cannot
 		// be added again yet.
 		if r.Kind.Reads() && old.Leaves(r.Name) {
-			return Pipeline{}, fmt.Errorf("pipeline %s: role %s is still ending: apply again when weir status no longer shows it",
+			return Pipeline{}, fmt.Errorf("pipeline %s: role %s is still draining: apply again when weir status no longer shows it",
 				p.Name, r.Name)
 		}
 	}
@@ -105,7 +105,7 @@ func (s *State) Revise(p topology.Pipeline) (Pipeline, error) {
 		}
 	}
 	if err := next.Whole().Graph.Check(); err != nil {
-		return Pipeline{}, unsafeErrorf("pipeline %s: the new edges and those that end make a loop until nothing is in flight: "+
+		return Pipeline{}, unsafeErrorf("pipeline %s: the new edges and the removed ones form a cycle while records are in flight: "+
 			"apply a file without the new ones first (%v)", p.Name, err)
 	}
 	return next, nil
@@ -184,13 +184,13 @@ const restartHint = "stop the nodes that serve the pipeline, apply, and start th
 // checkLiveUpdate returns an error if running nodes cannot switch from the definition old to p.
 func checkLiveUpdate(old, p topology.Pipeline) error {
 	if old.RecordMax != p.RecordMax {
-		return unsafeErrorf("pipeline %s: record-max cannot change while it runs, since nodes with the old limit could refuse records in flight: %s",
+		return unsafeErrorf("pipeline %s: record-max cannot change while it runs, since nodes with the old limit could reject records in flight: %s",
 			p.Name, restartHint)
 	}
 	for _, r := range p.Roles {
 		prev, existed := old.Role(r.Name)
 		if existed && endpointKind(prev.Kind) != endpointKind(r.Kind) {
-			return unsafeErrorf("pipeline %s: role %s cannot turn from %s to %s while it runs, since its records in flight could be lost: "+
+			return unsafeErrorf("pipeline %s: role %s cannot change from %s to %s while it runs, since its records in flight could be lost: "+
 				"give it another name, or %s", p.Name, r.Name, prev.Kind, r.Kind, restartHint)
 		}
 		if existed && prev.Nodes != r.Nodes { // only roles with `mode: whole` set Nodes
@@ -198,8 +198,8 @@ func checkLiveUpdate(old, p topology.Pipeline) error {
 				p.Name, r.Name, r.Nodes, prev.Nodes, restartHint)
 		}
 		if existed && prev.Gather != r.Gather { // Gather is the assembly mode: merge, order or none
-			return unsafeErrorf("pipeline %s: role %s cannot begin or cease to merge, or to keep an order, while it runs, "+
-				"since records in flight would miss their places: give it another name, or %s", p.Name, r.Name, restartHint)
+			return unsafeErrorf("pipeline %s: role %s cannot gain or lose merge or order while it runs, "+
+				"since records in flight would arrive out of order: give it another name, or %s", p.Name, r.Name, restartHint)
 		}
 	}
 	before, after := old.Index(), p.Index() // tables for looking up edges and their settings

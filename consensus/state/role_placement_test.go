@@ -70,7 +70,7 @@ func TestWholeRoleIsRemovableOnlyWhenDone(t *testing.T) {
 	old.Claims = []Claim{{Role: "count", Partition: "a:result", Holder: "a"}}
 	s := &State{Index: 1, Pipelines: []Pipeline{old}}
 	without := parsePipeline(t, "tap -> sink", kinds)
-	const want = "pipeline p: role count cannot go before its program has run over all lines, or these would be lost: " +
+	const want = "pipeline p: role count cannot be removed before its program has run over all lines, or these would be lost: " +
 		"wait until the role is done, or start over with --from-start"
 	if _, err := s.Revise(without); err == nil || err.Error() != want {
 		t.Errorf("%v, want %s", err, want)

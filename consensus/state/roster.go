@@ -49,7 +49,7 @@ func (s *State) applyAdmit(nodes []topology.Node) error {
 		case s.HasLeft(n.ID, n.Boot):
 			continue
 		case !found && len(roster) >= maxRosterSize:
-			return fmt.Errorf("admit %s: the cluster has %d nodes, the most it holds", n.ID, maxRosterSize)
+			return fmt.Errorf("admit %s: the cluster has %d nodes, which is the limit", n.ID, maxRosterSize)
 		case !found:
 			roster = slices.Insert(roster, i, n)
 		case n.Boot < roster[i].Boot || n.Equal(roster[i]):

@@ -170,7 +170,7 @@ type Entry struct {
 
 // ErrCannotApply means that this release does not understand an entry. The node must stop, because its State would
 // diverge from that of the other nodes.
-var ErrCannotApply = errors.New("this node cannot apply an entry of the log, run a newer program")
+var ErrCannotApply = errors.New("this node cannot apply an entry of the log: upgrade weir")
 
 // Next is the state machine's transition function. It returns the State that results from applying e to s, and does
 // not modify s. It also fills in the fields of e that observers (non-voting nodes that follow the log) need.

@@ -98,7 +98,7 @@ func Encode(s *State) (*Encoded, error) {
 		return nil, fmt.Errorf("encode state: %w", err)
 	}
 	if len(text) >= maxHeaderBytes {
-		return nil, fmt.Errorf("encode state: it holds %d bytes, %d is the most", len(text), maxHeaderBytes)
+		return nil, fmt.Errorf("encode state: it holds %d bytes; the limit is %d", len(text), maxHeaderBytes)
 	}
 	e.Head = text
 	if len(e.sections) > 0 {

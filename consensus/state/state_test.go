@@ -68,7 +68,7 @@ func TestApply(t *testing.T) {
 		{"the dead may come back", []Command{Admit(nodeWithBoot(1, 1)), Evict(false, "n1"), Admit(nodeWithBoot(1, 1))}, 3, "", "n1:1", nil},
 		{"who left does not", []Command{Admit(nodeWithBoot(1, 1)), Evict(true, "n1"), Admit(nodeWithBoot(1, 1))}, 2, "", "", nil},
 		{"but in its next boot", []Command{Admit(nodeWithBoot(1, 1)), Evict(true, "n1"), Admit(nodeWithBoot(1, 2))}, 3, "", "n1:2", nil},
-		{"too many nodes", []Command{Admit(tooMany...)}, 0, "the cluster has 4096 nodes, the most it holds", "", nil},
+		{"too many nodes", []Command{Admit(tooMany...)}, 0, "the cluster has 4096 nodes, which is the limit", "", nil},
 		{"create", []Command{Create(p)}, 1, "", "", nil},
 		{"the first of a name stays", []Command{Create(p), Create(q)}, 1, "", "", func(s *State) string {
 			return fmt.Sprint(s.Pipelines[0].Version == 1)

@@ -63,7 +63,7 @@ func BuildAdoptingRole(p *plan.Plan, role string, env Env) (runner.Role, error) 
 			return fromFile, err
 		case !settingsChanged: // only the tap's headers have changed, which needs no warning
 		case declaredInFile:
-			logger.Warn("role has other settings in the cluster than in this node's file, and uses the cluster's: weir plan shows them",
+			logger.Warn("the role's settings in this node's file differ from the cluster's, which take precedence: weir plan shows the differences",
 				"pipeline", clusterPipeline.Name, "role", r.Name)
 		case r.Settings == nil && r.Kind != topology.KindGo:
 			logger.Warn("the cluster knows only the mode of this role: if its file has output or other settings, weir apply that file",

@@ -147,7 +147,7 @@ func (b *roleBuilder) openWithFraming(open func(framing string) (stream.Tap, str
 	b.result.Cut = func(framing string) (stream.Tap, stream.Sink, error) {
 		if r.Records == plan.Lines && !r.AnyRecords && framing == plan.Blocks { // AnyRecords is set if the role accepts either framing.
 			return nil, nil, errors.New(
-				"it has begun with records: block, and this file needs lines: write records: block there, or start over with --from-start")
+				"it was started with records: block, but this file needs lines: write records: block there, or start over with --from-start")
 		}
 		if framing != current {
 			current = framing

@@ -36,7 +36,7 @@ func (b *roleBuilder) buildTap() error {
 	r := b.plan.File().Roles[b.name]
 	// A tap is Unserved if it only marks where `weir put` sends records into the pipeline, and has nothing to open.
 	if kinds.TapTraits(r.Tap).Unserved {
-		return usageError("no node serves it: weir put brings its records")
+		return usageError("no node serves it: its records come from weir put")
 	}
 	planned := b.plan.TapConfig(b.name, r.Records)
 	// Pass on which downstream roles, such as aggregates, accumulate the tap's lines (Counted). Their results would be
@@ -156,7 +156,7 @@ func checkInputIsNotOutput(f *pipefile.File, checked pipefile.Role) error {
 			}
 			for _, path := range outputPaths(r) {
 				if output, err := os.Stat(path); err == nil && os.SameFile(input, output) {
-					return &stream.ConfigError{Err: fmt.Errorf("role %s reads %s, which role %s writes as %s: give each its own", name, t.File, writer, path)}
+					return &stream.ConfigError{Err: fmt.Errorf("role %s reads %s, which role %s writes as %s: use a separate one for each", name, t.File, writer, path)}
 				}
 			}
 		}

@@ -78,7 +78,7 @@ func CheckInputsExist(p *plan.Plan) error {
 			return err
 		}
 		if err := checkInputExists(kinds.TapTraits(p.File().Roles[name].Tap)); err != nil {
-			return exitcode.Errorf(exitcode.Failed, "role %s has no input, so --from-start leaves all as it is: %w", name, err)
+			return exitcode.Errorf(exitcode.Failed, "role %s has no input, so --from-start changed nothing: %w", name, err)
 		}
 	}
 	return nil

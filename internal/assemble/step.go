@@ -22,7 +22,7 @@ type Lines func(ctx context.Context, line []byte, emit func(out []byte)) error
 // Handle makes Lines a stream.Handler, so that a user can register it in the same map as other Go functions. It is not
 // meant to be called, and always fails: buildStep creates the real handler, which calls the function for each line.
 func (Lines) Handle(context.Context, *stream.Batch) error {
-	return &stream.ConfigError{Err: errors.New("a Lines is no Handler by itself: put it into Funcs, or use stream.Each")}
+	return &stream.ConfigError{Err: errors.New("a Lines is not a Handler by itself: put it into Funcs, or use stream.Each")}
 }
 
 // buildStep creates the handler of a stateless built-in step or of a Go function. An aggregate runs as two roles: this

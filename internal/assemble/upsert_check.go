@@ -39,7 +39,7 @@ func (b *roleBuilder) withRowTracking(sink stream.Sink) stream.Sink {
 	// That comparison is not made for runs that a schedule starts, which Schedule.Reads reports. Warn instead, if a later
 	// result may lack a row of an earlier one (MayLose).
 	if inputs.MayLose && b.plan.File().Pipeline.Schedule.Reads() {
-		b.connectorEnv().Log.Warn("upsert deletes no row: if the totals of a later run lack one, as when a filter drops it, the old row stays",
+		b.connectorEnv().Log.Warn("upsert never deletes rows: if the totals of a later run lack one, as when a filter drops it, the old row stays",
 			"role", b.name, "remedy", "let all rows through, and filter in the query")
 	}
 	if b.runDir() == "" || inputs.Totals == nil { // Totals is nil if the sink upserts no totals.

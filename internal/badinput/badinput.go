@@ -38,9 +38,9 @@ func (c *Counter) NewContext(ctx context.Context, log *slog.Logger) context.Cont
 	return context.WithValue(ctx, contextKey{}, func(reason error) {
 		switch inMinute := c.add(reason.Error(), time.Now()); {
 		case inMinute <= maxLoggedPerMinute:
-			log.Warn("a tap sets an item aside, and continues", "err", reason)
+			log.Warn("a tap skipped an invalid item", "err", reason)
 		case inMinute == maxLoggedPerMinute+1:
-			log.Warn("a tap sets many items aside: for a minute, only weir status counts them")
+			log.Warn("a tap is skipping many invalid items: logging is suspended for a minute, but weir status counts them")
 		}
 	})
 }

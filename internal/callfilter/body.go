@@ -28,9 +28,9 @@ func (b *Body) Build(ctx context.Context, document []byte) (request []byte, err 
 	err = b.run(ctx, jsonl.Trim(document), func(outputs []jq.Value) error {
 		switch {
 		case len(outputs) != 1:
-			return fmt.Errorf("the filter gave %d values, and a request is one", len(outputs))
+			return fmt.Errorf("the filter returned %d values, but a request needs exactly one", len(outputs))
 		case outputs[0].Kind() == jq.Null:
-			return errors.New("the filter gave null")
+			return errors.New("the filter returned null")
 		}
 		request = outputs[0].AppendCompact(nil)
 		return nil

@@ -52,9 +52,9 @@ func TestBody(t *testing.T) {
 	for filter, want := range map[string]string{
 		"{m: [{c: .text}], n}": `{"m":[{"c":"a\"b"}],"n":1.10}`,
 		".text":                `"a\"b"`,
-		".absent":              "body: the filter gave null",
-		".n, .n":               "body: the filter gave 2 values, and a request is one",
-		"empty":                "body: the filter gave 0 values, and a request is one",
+		".absent":              "body: the filter returned null",
+		".n, .n":               "body: the filter returned 2 values, but a request needs exactly one",
+		"empty":                "body: the filter returned 0 values, but a request needs exactly one",
 		`error("no")`:          "body: ",
 	} {
 		b, err := CompileBody(filter)

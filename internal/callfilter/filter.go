@@ -15,7 +15,7 @@ import (
 // filterTimeout is how long a filter may take for one value. The limit is meant to end a filter that loops forever.
 const filterTimeout = 30 * time.Second
 
-var errFilterTimeout = errors.New("the filter has not ended after " + filterTimeout.String())
+var errFilterTimeout = errors.New("the filter did not finish within " + filterTimeout.String())
 
 // A filter is a compiled jq filter that is safe for concurrent use.
 type filter struct {

@@ -223,8 +223,8 @@ func (c *contractClient) checkProcessorRoutes() {
 	c.expect("POST /action", `{"jobs":["inc"],"data":1}`, 202, `"action_id"`)
 	c.expect("DELETE /v1/processors/inc/i1", "", 204, "")
 	c.expect("GET /meta", "", 200, `"processors":\[\]`)
-	c.pollFor("GET /v1/why", "no processor inc answers")
-	c.expect("GET /v1/events", "", 200, `(?s)"inc/i1","text":"is available".*"inc/i1","text":"is away"`)
+	c.pollFor("GET /v1/why", "no processor inc responds")
+	c.expect("GET /v1/events", "", 200, `(?s)"inc/i1","text":"is available".*"inc/i1","text":"is unavailable"`)
 }
 
 func (c *contractClient) checkPipelineRoutes() {
@@ -255,7 +255,7 @@ func (c *contractClient) checkPipelineRoutes() {
 	if err != nil {
 		c.t.Fatal(err)
 	}
-	if events := c.checkResponse(resp, 200, `(?s).*"goes on"`); strings.Contains(events, "is paused") || strings.Contains(events, "joined") {
+	if events := c.checkResponse(resp, 200, `(?s).*"is resumed"`); strings.Contains(events, "is paused") || strings.Contains(events, "joined") {
 		c.t.Errorf("after event %s come %s", paused, events)
 	}
 	c.checkThroughProxy()

@@ -25,20 +25,20 @@ func newApplyCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "apply FILE",
 		Short: "Create or update a pipeline from a file",
-		Long: `apply creates a pipeline in the cluster, or updates the one with that name while records flow. New edges open at
-once. Removed edges and roles close when they have no records in flight. If someone else changed the pipeline at the
+		Long: `apply creates a pipeline in the cluster, or updates the one with that name while records flow. New edges open
+immediately. Removed edges and roles close when they have no records in flight. If someone else changed the pipeline at the
 same time, apply changes nothing and exits 75. It exits 78 for an edit that would lose records or give a wrong result.
 
 The cluster stores the graph and the settings of the roles, such as output and attempts. Programs, taps and sinks
 come from each node's own copy of the file. Finally, apply lists what the nodes are missing.
 
-With --from-start, apply first removes the pipeline. It forgets positions, state, dead letters and the offsets of a
-Kafka group, drops jobs that wait, and has the nodes replace the files that the pipeline has written. If input is
+With --from-start, apply first removes the pipeline. It deletes positions, state, dead letters and the offsets of a
+Kafka group, drops waiting jobs, and has the nodes replace the files that the pipeline has written. If input is
 missing, the old files and the dead letters are kept. It exits 78 if a table would get duplicates or partial totals.
 
 With --ship, every node with --allow-exec serves the programs, built-in steps, endpoints and merges, and needs no
-copy of the file. Programs that the file names by a relative path, and what its key files lists, are uploaded and
-travel to those nodes. Apply again to roll out a changed script; no record is lost.`,
+copy of the file. Programs that the file names by a relative path, and those listed under files, are
+uploaded to those nodes. Apply again to roll out a changed script; no record is lost.`,
 		Example: "  weir plan enrich.yaml; weir apply enrich.yaml",
 	}
 	var forget []string
@@ -119,7 +119,7 @@ func setUpRevisionCommand(cmd *cobra.Command, request *plan.Request,
 		response, sendErr := send(cmd, client.addr, f, rev, files)
 		if sendErr != nil && strings.Contains(sendErr.Error(), "basis: unexpected property") { // The node's release stores no fingerprints.
 			if usesResponseCache(f) {
-				return exitcode.Errorf(exitcode.Config, "the node runs a release that lacks remember: upgrade all nodes first")
+				return exitcode.Errorf(exitcode.Config, "the node runs a release that does not support remember: upgrade all nodes first")
 			}
 			rev.Pipeline.Basis = ""
 			response, sendErr = send(cmd, client.addr, f, rev, files)
@@ -132,13 +132,13 @@ func setUpRevisionCommand(cmd *cobra.Command, request *plan.Request,
 			response, sendErr = send(cmd, client.addr, f, rev, files)
 		}
 		if sendErr != nil && strings.Contains(sendErr.Error(), "compress: unexpected property") {
-			return exitcode.Errorf(exitcode.Failed, "the node runs a release that lacks compress: upgrade all nodes first")
+			return exitcode.Errorf(exitcode.Failed, "the node runs a release that does not support compress: upgrade all nodes first")
 		}
 		if sendErr != nil && strings.Contains(sendErr.Error(), "schedule: unexpected property") {
-			return exitcode.Errorf(exitcode.Failed, "the node runs a release that lacks schedule: upgrade all nodes first")
+			return exitcode.Errorf(exitcode.Failed, "the node runs a release that does not support schedule: upgrade all nodes first")
 		}
 		if sendErr != nil && *shipFiles && strings.Contains(sendErr.Error(), ": unexpected property") {
-			return exitcode.Errorf(exitcode.Failed, "the node runs a release that lacks --ship: upgrade all nodes first")
+			return exitcode.Errorf(exitcode.Failed, "the node runs a release that does not support --ship: upgrade all nodes first")
 		}
 		// A plan from the cluster always names its pipeline. If no plan has arrived, there is nothing to print.
 		if response.Pipeline == "" {

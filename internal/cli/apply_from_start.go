@@ -68,13 +68,13 @@ func resetPipeline(cmd *cobra.Command, addr string, f *pipefile.File, request pl
 		report(msg)
 	}
 	if err != nil {
-		return fmt.Errorf("%w; pipeline %s is removed: when that is mended, apply it with --from-start again", err, name)
+		return fmt.Errorf("%w; pipeline %s was removed: when that is fixed, apply it with --from-start again", err, name)
 	}
 	if dropped.Letters > 0 || keepLetters {
 		report(plan.DeadLetterNotice(dropped.Letters, keepLetters))
 	}
 	// The nodes in dropped.Silent did not respond, so they may still have dead letters.
-	warnUnresponsiveNodes(cmd.ErrOrStderr(), dropped.Silent, "dead letters that are kept there are not dropped, and must not be replayed")
+	warnUnresponsiveNodes(cmd.ErrOrStderr(), dropped.Silent, "dead letters stored there were not dropped, and must not be replayed")
 	return nil
 }
 

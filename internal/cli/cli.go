@@ -111,7 +111,7 @@ func newRootCommand(funcs node.Funcs) *cobra.Command {
 		Use:   "weir",
 		Short: "Move records through a graph of programs, on this machine or many",
 		Long: `weir moves records through a graph of roles that run in one process, or on many machines. It needs no broker, and
-the nodes elect their own orchestrator. Any Unix filter can be a role.
+the nodes elect their own leader. Any Unix filter can be a role.
 
 Every flag can also be set in the environment: --log-level is WEIR_LOG_LEVEL. An empty flag, argument or variable is
 an error.

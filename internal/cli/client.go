@@ -23,8 +23,8 @@ import (
 
 // addAddrFlag adds --addr to a subcommand that sends requests to a node.
 func addAddrFlag(flags *pflag.FlagSet, addr *string) {
-	flags.StringVar(addr, "addr", "", "ask the node at `ADDR`: unix:PATH, or [https://]HOST:PORT with the token of WEIR_TOKEN "+
-		"(default any node of yours, if all are of one cluster)")
+	flags.StringVar(addr, "addr", "", "connect to the node at `ADDR`: unix:PATH, or [https://]HOST:PORT with the token in WEIR_TOKEN "+
+		"(default: any of your local nodes, if all are in one cluster)")
 }
 
 // resolveNodeAddr returns the address of the node that should receive a request. That is addr if it is set. Otherwise
@@ -61,7 +61,7 @@ func soleNodeAddr(socketPaths []string, listErr error) (addr string, _ error) {
 	case len(socketPaths) == 0:
 		return serviceNodeAddr()
 	case len(socketPaths) > 1:
-		return "", exitcode.Errorf(exitcode.Usage, "several nodes of yours run here; choose one:\n  --addr unix:%s",
+		return "", exitcode.Errorf(exitcode.Usage, "several of your nodes are running on this machine; choose one:\n  --addr unix:%s",
 			strings.Join(socketPaths, "\n  --addr unix:"))
 	}
 	return "unix:" + filepath.Clean(socketPaths[0]), nil
@@ -97,7 +97,7 @@ func streamFromNode[T any](ctx context.Context, addr, route string, body io.Read
 	return api.Stream(ctx, addr, route, body, func(b json.RawMessage) error {
 		var v T
 		if err := json.Unmarshal(b, &v); err != nil {
-			return fmt.Errorf("the node runs another version of weir: %w", err)
+			return fmt.Errorf("the node runs a different version of weir: %w", err)
 		}
 		return handle(v)
 	})

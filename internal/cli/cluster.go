@@ -46,13 +46,13 @@ func newClusterInitCommand() *cobra.Command {
 		Use:   "init",
 		Short: "Create a cluster from nodes that were all started with --join",
 		Long: `If all nodes were started with --join and without --expect, they wait for each other. Run init once, on any of them, to
-create the cluster. init is refused on a node that already belongs to a cluster, as one started without --join does.`,
+create the cluster. init is rejected on a node that already belongs to a cluster, as one started without --join does.`,
 		Example: "  weir cluster init",
 		Args:    cobra.NoArgs,
 	}
 	// newNodeClient adds the flags --addr and --json to cmd. Its second argument is the help text of --json.
 	client := newNodeClient(cmd, "print the cluster as JSON")
-	cmd.Flag("addr").Usage = "ask the node at `ADDR`: unix:PATH (default your only node)"
+	cmd.Flag("addr").Usage = "connect to the node at `ADDR`: unix:PATH (default your only node)"
 	cmd.RunE = wrapRunE(func(cmd *cobra.Command, _ []string) error {
 		// Without --addr, use the only node that the user runs on this machine. api.Sockets lists the Unix sockets of such nodes.
 		if client.addr == "" {
@@ -66,7 +66,7 @@ create the cluster. init is refused on a node that already belongs to a cluster,
 			return err
 		}
 		// created.Log is the random ID of the new cluster's Raft log.
-		return client.printResponse(created, fmt.Sprintf("node %s made cluster %s, log %s: the nodes that wait for it join now\n",
+		return client.printResponse(created, fmt.Sprintf("node %s created cluster %s, log %s: the waiting nodes will now join\n",
 			created.Node, created.Cluster, created.Log))
 	})
 	return cmd

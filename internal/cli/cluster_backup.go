@@ -23,10 +23,10 @@ func newClusterBackupCommand() *cobra.Command {
 		Use:   "backup FILE",
 		Short: "Save the cluster's state in a file",
 		Long: `backup saves a consistent copy of the cluster's state: pipelines, the positions of taps, jobs, tokens and registered
-processors. Run it on any node, also while records flow. Over TCP it needs a token with the right admin. FILE is
+processors. Run it on any node, also while records flow. Over TCP it needs a token with admin permission. FILE is
 replaced atomically and has mode 0600; - writes to stdout. It has a format version and a checksum.
 
-A backup does not contain the state of dedupe, windows, aggregates and mode: whole, remembered answers, dead letters
+A backup does not contain the state of dedupe, windows, aggregates and mode: whole, stored responses, dead letters
 or shipped files. backup warns about each pipeline that has any of these. Nor does it contain the secret, pipeline
 files, the input of taps or the files of sinks.`,
 		Example: "  weir cluster backup weir.backup\n  weir cluster backup - | gzip >weir.backup.gz",
@@ -41,7 +41,7 @@ files, the input of taps or the files of sinks.`,
 		}
 		// Stale means that the node could reach no leader, and sent its own copy of the state.
 		if b.Stale {
-			printWarnings(cmd, "no leader answers, so the backup has this node's state, which may be old")
+			printWarnings(cmd, "no leader responded, so the backup has this node's state, which may be stale")
 		}
 		warnAboutOmissions(cmd, client.addr)
 		// Print no confirmation unless the backup went to a regular file. It may have gone to stdout, perhaps under a name such
@@ -63,7 +63,7 @@ func warnAboutOmissions(cmd *cobra.Command, addr string) {
 		err = api.Do(cmd.Context(), addr, "GET /v1/cluster/backup/omissions", nil, &omissions)
 	}
 	if err != nil {
-		omissions = []string{"the backup does not contain the state of dedupe, windows and aggregates, remembered answers or dead letters"}
+		omissions = []string{"the backup does not contain the state of dedupe, windows and aggregates, stored responses or dead letters"}
 	}
 	printWarnings(cmd, omissions...)
 }
@@ -120,7 +120,7 @@ Taps continue from the backup's positions, and unfinished jobs start again. No r
 lost, but those that the old cluster delivered after the backup arrive twice. The secret and the names of the nodes
 may be new. restore names the pipelines that need more, such as shipped files.
 
-A damaged file is refused, and so is a cluster or a directory that has state. Nothing is changed then.`,
+A damaged file is rejected, and so is a cluster or a directory that has state. In these cases nothing changes.`,
 		Example: "  weir cluster restore weir.backup\n  weir cluster restore weir.backup --data-dir /var/lib/weir/data",
 		Args:    argsBetween(1, 1, "a file, not %d arguments"),
 	}
@@ -128,7 +128,7 @@ A damaged file is refused, and so is a cluster or a directory that has state. No
 	cmd.Flags().StringVar(&dir, "data-dir", "", "restore into `DIR`, the data directory of a node that has not started yet")
 	cmd.RunE = wrapRunE(func(cmd *cobra.Command, args []string) error {
 		if dir != "" && cmd.Flags().Changed("addr") {
-			return exitcode.Errorf(exitcode.Usage, "--addr names a node that runs, and --data-dir one that does not: give one of them")
+			return exitcode.Errorf(exitcode.Usage, "--addr is for a running node and --data-dir for a stopped one: use only one of them")
 		}
 		b, err := readBackup(cmd.InOrStdin(), args[0])
 		if err != nil {

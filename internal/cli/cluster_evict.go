@@ -11,8 +11,8 @@ func newClusterEvictCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "evict NODE",
 		Short: "Remove a dead node from the cluster",
-		Long: `evict declares that a dead node will not return. The cluster replaces it as a voter at once, reassigns its shared
-partitions, and removes it from weir status. A live node is refused: use weir drain. A node that was only
+		Long: `evict declares that a dead node will not return. The cluster replaces it as a voter immediately, reassigns its shared
+partitions, and removes it from weir status. A live node is rejected: use weir drain. A node that was only
 unreachable exits when it reconnects, and can then be started again like a new node.
 
 If the node holds lines of a role with mode: whole, they are lost, and the pipeline fails with that reason.`,

@@ -22,13 +22,13 @@ func newClusterRecoverCommand() *cobra.Command {
 	var confirmedID string
 	cmd := &cobra.Command{
 		Use:   "recover",
-		Short: "Restore a cluster that has lost most of its voters for good",
+		Short: "Restore a cluster that has permanently lost most of its voters",
 		Long: `Use recover when the cluster shows NO QUORUM and the lost voters will not return. Without a quorum records still
 flow, but nothing can be changed and no tap can start. Restart the lost nodes if you can: with a majority of voters
-the cluster continues by itself, and recover is refused.
+the cluster continues by itself, and recover is rejected.
 
 Run it on a surviving voter, preferably one with a data directory, or on any node if no voter is left. It shows
-which nodes answer and how old their state is, and asks you to confirm with the cluster's id. The node then starts a
+which nodes respond and how old their state is, and asks you to confirm with the cluster's id. The node then starts a
 new log from the newest state, which keeps pipelines, read positions and dead letters. All other nodes follow,
 including those that return later. Changes that only the lost nodes knew, such as a pipeline applied at the last
 moment, are lost. A pipeline fails if a node that returns shows that a role's state is outdated.`,
@@ -36,7 +36,7 @@ moment, are lost. A pipeline fails if a node that returns shows that a role's st
 		Args:    cobra.NoArgs,
 	}
 	client := newNodeClient(cmd, "") // adds the flag --addr; the empty help text means that there is no --json
-	cmd.Flags().StringVar(&confirmedID, "yes", "", "do not ask: `ID` is the cluster's id")
+	cmd.Flags().StringVar(&confirmedID, "yes", "", "skip the confirmation: `ID` is the cluster's id")
 	cmd.RunE = wrapRunE(func(cmd *cobra.Command, _ []string) error {
 		addr, err := resolveNodeAddr(cmd.Context(), client.addr)
 		if err != nil {
@@ -50,8 +50,8 @@ moment, are lost. A pipeline fails if a node that returns shows that a role's st
 		b := new(strings.Builder)
 		writeRecoveryTable(b, recovery)
 		if confirmedID == "" {
-			fmt.Fprintf(b, "\nThe log of cluster %s begins anew at node %s. Nodes that do not answer must be gone for good.\nType the "+
-				"cluster's id to go on: ",
+			fmt.Fprintf(b, "\nCluster %s will start a new log on node %s. Nodes that do not respond must be permanently gone.\nType the "+
+				"cluster's id to continue: ",
 				recovery.Cluster, recovery.Node)
 		}
 		if _, err := io.WriteString(cmd.ErrOrStderr(), b.String()); err != nil {
@@ -60,7 +60,7 @@ moment, are lost. A pipeline fails if a node that returns shows that a role's st
 		if confirmedID == "" {
 			line, err := bufio.NewReader(cmd.InOrStdin()).ReadString('\n')
 			if confirmedID = strings.TrimSpace(line); confirmedID == "" {
-				return exitcode.Errorf(exitcode.Usage, "no id was typed: nothing is changed; in scripts say --yes ID (%w)", cmp.Or(err, io.EOF))
+				return exitcode.Errorf(exitcode.Usage, "no id was entered, so nothing was changed; in scripts, use --yes ID (%w)", cmp.Or(err, io.EOF))
 			}
 		}
 		if err := callNode(cmd.Context(), addr, api.Path("POST /v1/cluster/recovery?cluster=%s", confirmedID), nil, &recovery); err != nil {

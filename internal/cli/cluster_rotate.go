@@ -32,15 +32,15 @@ const (
 	defaultRotationTimeout = time.Minute
 )
 
-const rotateHelp = `rotate changes the cluster's secret while records flow. All living nodes first store the new secret and accept
+const rotateHelp = `rotate changes the cluster's secret while records flow. All live nodes first store the new secret and accept
 both. Then they drop the old one, and close every connection whose peer cannot prove the new one. API tokens stay
-valid. The cluster's name changes, since it follows from the secret.
+valid. The cluster's name changes, since it is derived from the secret.
 
-The new secret is that of --new-secret-file. If that file does not exist, rotate creates it with a new secret.
+The new secret is read from --new-secret-file. If that file does not exist, rotate creates it with a new secret.
 Without the flag, rotate prints a new secret on stdout. Either happens before anything changes.
 
 The cluster finishes a rotation by itself, also if a node or this command dies. Running the command again with the
-same file is always safe, and waits for the end. Running it with another secret changes to that one instead.
+same file is always safe, and waits for completion. Running it with another secret changes to that one instead.
 
 Each node stores the new secret in its --data-dir, and in its --secret-file if it may write that. It then restarts
 with an unchanged command line. rotate names the nodes that have neither: they need the new secret at their next
@@ -130,7 +130,7 @@ func (r *secretRotator) rotate(ctx context.Context, initial api.Rotation) error 
 		fmt.Fprintf(stderr, "weir: warning: node %s has the new secret only in memory: give it the new one at its next start\n", id)
 	}
 	for _, id := range final.Down {
-		fmt.Fprintf(stderr, "weir: warning: node %s is down: start it with the new secret, and keep its data dir\n", id)
+		fmt.Fprintf(stderr, "weir: warning: node %s is down: start it with the new secret, and keep its data directory\n", id)
 	}
 	switch {
 	case r.asJSON:
@@ -138,7 +138,7 @@ func (r *secretRotator) rotate(ctx context.Context, initial api.Rotation) error 
 	// An unchanged name means that the cluster had this secret already. If it was still dropping the old one, however, this
 	// command has waited for the end of that rotation, and reports it as usual.
 	case initial.Cluster == final.Cluster && initial.Phase != "drop":
-		fmt.Fprintf(stderr, "cluster %s has this secret already\n", final.Cluster)
+		fmt.Fprintf(stderr, "cluster %s already has this secret\n", final.Cluster)
 	default:
 		fmt.Fprintf(stderr, "the old secret is locked out: the cluster is now %s, with %s\n", final.Cluster, strings.Join(final.Nodes, ", "))
 	}
@@ -179,7 +179,7 @@ func (r *secretRotator) obtainSecret() ([]byte, error) {
 // becomes unreachable it submits again, to another node unless --addr names one.
 func (r *secretRotator) driveRotation(ctx context.Context, secret []byte) (state api.Rotation, _ error) {
 	// newCluster is the name that the cluster will have under the new secret. waitReason goes into the timeout error.
-	newCluster, accepted, waitReason := node.ClusterOf(secret), false, "no node has answered"
+	newCluster, accepted, waitReason := node.ClusterOf(secret), false, "no node has responded"
 	waitCtx, cancel := context.WithTimeout(ctx, r.timeout)
 	defer cancel()
 	for ; waitCtx.Err() == nil; _ = wait.Sleep(waitCtx, rotationPollInterval) {
@@ -205,7 +205,7 @@ func (r *secretRotator) driveRotation(ctx context.Context, secret []byte) (state
 			return state, nil
 		// state.To is the name that the cluster will have after the rotation in progress.
 		case accepted && state.To != newCluster:
-			return state, exitcode.Errorf(exitcode.Failed, "somebody else changes the secret now: this one is not the cluster's")
+			return state, exitcode.Errorf(exitcode.Failed, "another rotation is in progress: the cluster is not using this secret")
 		default:
 			// The secret counts as accepted only while some node has it (state.Nodes). Otherwise the next iteration submits it
 			// again. state.Waiting has a sentence for each node that the rotation is waiting for.
@@ -231,7 +231,7 @@ func (r *secretRotator) printProgress(state api.Rotation) error {
 	}[state.Phase]
 	// If all nodes that had the new secret have died, the rotation cannot proceed.
 	if state.Phase == "spread" && len(state.Nodes) == 0 {
-		state.Waiting = []string{"no living node has the new secret: run weir cluster rotate again"}
+		state.Waiting = []string{"no live node has the new secret: run weir cluster rotate again"}
 	}
 	return printf(r.cmd, "cluster %s %s\n", state.Cluster, strings.Join(append([]string{text}, state.Waiting...), "\n  "))
 }

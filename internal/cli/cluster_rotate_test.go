@@ -60,7 +60,7 @@ func TestSecretRotationSurvivesKills(t *testing.T) {
 	}
 	tc.waitFor("the middle of the rotation", func() bool {
 		out, _ := tc.rotateCommand("--status").Output() // On error, the next poll retries.
-		return bytes.Contains(out, []byte("node w: store the secret in the data dir"))
+		return bytes.Contains(out, []byte("node w: store the secret in the data directory"))
 	})
 	_ = first.Process.Kill() // Wait reports whether it had already exited.
 	if first.Wait() == nil {

@@ -21,7 +21,7 @@ func newCompletionCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "completion bash|zsh|fish",
 		Short: "Print a shell completion script",
-		Long: `completion prints a script for a shell. The shell then completes verbs, flags and files, and the pipelines, roles
+		Long: `completion prints a script for a shell. The shell then completes commands, flags and files, and the pipelines, roles
 and nodes of the running cluster.`,
 		Example: `  source <(weir completion bash)                               # this shell
   weir completion bash > ~/.local/share/bash-completion/completions/weir
@@ -39,7 +39,7 @@ and nodes of the running cluster.`,
 		case "fish":
 			return root.GenFishCompletion(w, true)
 		}
-		return exitcode.Errorf(exitcode.Usage, "completion for %s is not there: choose bash, zsh or fish", args[0])
+		return exitcode.Errorf(exitcode.Usage, "completion for %s is not available: choose bash, zsh or fish", args[0])
 	})
 	return cmd
 }

@@ -200,7 +200,7 @@ func TestNewConnectorNeedsOnlyRegistration(t *testing.T) {
 	expect(false, "sample", "lint", "good.yaml")
 	r.env = append(r.env, sampleConnectorEnv+"=1")
 	expect(true, "", "lint", "good.yaml")
-	expect(false, "shared, which goes with", "lint", "bad.yaml")
+	expect(false, "shared, which is valid only with", "lint", "bad.yaml")
 	expect(true, sample.TapKind.Doc, "schema")
 	expect(true, sample.SinkKind.Doc, "schema")
 

@@ -14,6 +14,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"weir/internal/base/terminal"
+	"weir/internal/callerdir"
 	"weir/internal/exitcode"
 	"weir/internal/fileref"
 	"weir/internal/run/datadir"
@@ -173,7 +174,7 @@ func reportReplayResult(w io.Writer, console *terminal.Console, progress api.Rep
 	case err != nil:
 		return err
 	case progress.Again > 0: // Some failed again, and became new dead letters.
-		return exitcode.Errorf(exitcode.Data, "%s came of that: weir dead list", formatDeadLetterCount(progress.Again))
+		return exitcode.Errorf(exitcode.Data, "%s resulted from the replay: see weir dead list", formatDeadLetterCount(progress.Again))
 	case progress.Partial || len(progress.Silent) > 0: // A node stopped during the replay, or never responded.
 		return exitcode.Wrap(exitcode.Unreachable, nil) // With a nil error, the command exits with this code and prints no further message.
 	case progress.Letters < progress.Of:
@@ -203,7 +204,7 @@ func newDeadDropCommand() *cobra.Command {
 		}
 		// dropped.Busy counts the dead letters that were kept because a replay is using them.
 		if dropped.Busy > 0 {
-			warnUnresponsiveNodes(cmd.ErrOrStderr(), dropped.Silent, "dead letters that are kept there are not dropped")
+			warnUnresponsiveNodes(cmd.ErrOrStderr(), dropped.Silent, "dead letters stored there were not dropped")
 			return exitcode.Errorf(exitcode.Busy, "not dropped, because they are being replayed: %s", formatDeadLetterCount(dropped.Busy))
 		}
 		return unresponsiveNodesError(dropped.Silent, "are not dropped")
@@ -245,8 +246,8 @@ func unresponsiveNodesError(nodes []string, consequence string) error {
 	if len(nodes) == 0 {
 		return nil
 	}
-	return exitcode.Errorf(exitcode.Unreachable, "%s, so dead letters that are kept there %s: start %s again, or run weir cluster evict %[3]s "+
-		"if it is gone for good", formatUnresponsiveNodes(nodes), consequence, nodes[0])
+	return exitcode.Errorf(exitcode.Unreachable, "%s, so dead letters stored there %s: start %s again, or run weir cluster evict %[3]s "+
+		"if it is permanently gone", formatUnresponsiveNodes(nodes), consequence, nodes[0])
 }
 
 // warnUnresponsiveNodes prints a warning that names the nodes that did not respond, if there are any.
@@ -258,27 +259,36 @@ func warnUnresponsiveNodes(w io.Writer, nodes []string, consequence string) {
 
 func formatUnresponsiveNodes(nodes []string) string {
 	if len(nodes) == 1 {
-		return "node " + nodes[0] + " did not answer"
+		return "node " + nodes[0] + " did not respond"
 	}
-	return "nodes " + strings.Join(nodes, ", ") + " did not answer"
+	return "nodes " + strings.Join(nodes, ", ") + " did not respond"
 }
 
 func formatDeadLetterCount(n int) string { return formatPlural(uint64(n), "dead letter") }
 
 // formatDeadLetterList formats list as a table.
 func formatDeadLetterList(list api.Letters) string {
-	t := terminal.NewTable("ID", "TIME", "ROLE", ">TRIES", ">BYTES", "KEPT BY", "REASON") // ">" right-aligns a column.
+	t := terminal.NewTable("ID", "TIME", "ROLE", ">TRIES", ">BYTES", "STORED ON", "REASON") // ">" right-aligns a column.
 	for _, l := range list.Letters {
 		// l.Of() names the role that the dead letter belongs to, as PIPELINE/ROLE. l.Keeper is the node that stores it.
-		t.AddRow(uniqueIDPrefix(l.ID, list.Letters), formatUnixMilli(l.TimeMS), l.Of(), strconv.Itoa(l.Attempts), formatCount(uint64(l.Bytes)), l.Keeper,
-			formatFilePrefix(l)+truncateToLine(l.Reason, maxReasonWidth))
+		t.AddRow(uniqueIDPrefix(l.ID, list.Letters), formatUnixMilli(l.TimeMS), l.Of(), strconv.Itoa(l.Attempts), formatCount(uint64(l.Bytes)),
+			formatStoringNode(l.Keeper), formatFilePrefix(l)+truncateToLine(l.Reason, maxReasonWidth))
 	}
 	noun := "dead letters"
 	if len(list.Silent) > 0 {
-		noun += " on the nodes that answered"
+		noun += " on the nodes that responded"
 	}
 	// list.More counts the dead letters that were left out because of --limit.
 	return formatTable(t, noun) + formatOmittedRows(len(list.Letters), list.More, "name a role, or replay or drop the newer ones")
+}
+
+// formatStoringNode names the node that stores a dead letter. A run with --join or --on stores its dead letters locally,
+// under a node name that the user has never seen.
+func formatStoringNode(id string) string {
+	if id == callerdir.NodeName {
+		return "this machine"
+	}
+	return id
 }
 
 // uniqueIDPrefix returns the shortest prefix of id, of at least minShortIDLen characters, that no other ID in list has.
@@ -300,11 +310,11 @@ func formatDeadLetter(dl api.Letter) string {
 	row("role", dl.Of())
 	// Port is set if the role did not fail, but emitted the record on a port that has no edge.
 	if dl.Port != "" {
-		row("port", dl.Port+", by which the role gave it out, and no edge starts there")
+		row("port", dl.Port+", which has no edge")
 	}
 	row("from", cmp.Or(dl.From, "-"))
 	row("failed on", fmt.Sprintf("%s, attempt %d", dl.Node, dl.Attempts))
-	row("kept by", dl.Keeper)
+	row("stored on", formatStoringNode(dl.Keeper))
 	row("record", dl.Record)
 	if dl.Key != "" {
 		row("key", strconv.Quote(dl.Key))

@@ -30,14 +30,14 @@ func newDrainCommand() *cobra.Command {
 		Use:   "drain [NODE]",
 		Short: "Shut a node down gracefully",
 		Long: `drain has the same effect as SIGTERM: the node stops its taps, finishes the records in flight, hands its dead
-letters to another node, leaves the cluster and exits. Without NODE it drains the node that it asks. Ctrl-C stops the
+letters to another node, leaves the cluster and exits. Without NODE it drains the node that it connects to. Ctrl-C stops the
 waiting, not the drain. Once drain has returned, another node may start with the same --data-dir.
 
 The node abandons a role that has finished no record for 30 s, or for the longest deadline in its file. If a
 downstream role has no node, it waits 8 s. Abandoned records are redelivered or read again. Records from stdin, http
 or a program cannot be read again: they are abandoned after 10 minutes, and are lost.
 
-Without a quorum, drain refuses a voter and the last node of a role, unless you give --force.`,
+Without a quorum, drain rejects a voter and the last node of a role, unless you give --force.`,
 		Example:           "  weir drain facebook-2",
 		ValidArgsFunction: newNameCompleter(nodeNamesInState("alive")),
 		Args:              argsBetween(0, 1, "one node, not %d"),
@@ -134,15 +134,15 @@ func waitForDrain(ctx, watchCtx context.Context, console *terminal.Console, addr
 			console.PrintLine(drainResp.Node + " has left")
 			return nil
 		case err != nil && !drainResp.Self:
-			return fmt.Errorf("%w; %s was told to drain, and may have left by now", err, drainResp.Node)
+			return fmt.Errorf("%w; %s was asked to drain, and may have left by now", err, drainResp.Node)
 		case err != nil, hasLeft:
-			console.SetProgress(drainResp.Node + " has left, and its process is about to end")
+			console.SetProgress(drainResp.Node + " has left, and its process is about to exit")
 		case status.Nodes[i].State == "dead":
 			console.SetProgress("")
-			return fmt.Errorf("node %s died while it drained: what it had in flight is sent again", drainResp.Node)
+			return fmt.Errorf("node %s died while draining: its records in flight will be redelivered", drainResp.Node)
 		default:
 			// HeldBytes is the memory of the records that the node has sent and that are not yet acked.
-			console.SetProgress(fmt.Sprintf("%s drains, %s held, %.0fs", drainResp.Node, api.Size(status.Nodes[i].HeldBytes), time.Since(start).Seconds()))
+			console.SetProgress(fmt.Sprintf("%s is draining, %s buffered, %.0fs", drainResp.Node, api.Size(status.Nodes[i].HeldBytes), time.Since(start).Seconds()))
 		}
 		if wait.Sleep(ctx, drainPollInterval) != nil {
 			return context.Cause(ctx)

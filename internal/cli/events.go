@@ -15,7 +15,7 @@ func newEventsCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "events",
 		Short: "Show what has changed in the cluster",
-		Long: `events prints changes in the cluster: nodes that joined, left, died or were found sick, elections and voters, pipeline
+		Long: `events prints changes in the cluster: nodes that joined, left, died or became unhealthy, elections and voters, pipeline
 states, and partition assignments. A node remembers the last 1,024 events that it saw itself. Older events have a -
 instead of a time.`,
 		Example: "  weir events --follow",
@@ -23,7 +23,7 @@ instead of a time.`,
 	}
 	client := newNodeClient(cmd, "print a JSON object for each event")
 	cmd.Flags().BoolVarP(&follow, "follow", "f", false, "keep printing new ones until Ctrl-C")
-	cmd.Flags().BoolVar(&jobs, "jobs", false, "follow, and also show each job that is accepted or ends")
+	cmd.Flags().BoolVar(&jobs, "jobs", false, "follow, and also show each job that is accepted or finishes")
 	cmd.RunE = wrapRunE(func(cmd *cobra.Command, _ []string) error {
 		route := fmt.Sprintf("GET /v1/events?follow=%t&jobs=%t", follow || jobs, jobs)
 		// followStream calls the function for each event, until the node ends the response or the user presses Ctrl-C.
@@ -32,6 +32,9 @@ instead of a time.`,
 				return writeJSON(cmd.OutOrStdout(), e, false)
 			}
 			name := e.Kind
+			if name == "claim" { // Users know these events as changes in what a role reads.
+				name = "role"
+			}
 			if e.Name != "" {
 				name += " " + e.Name
 			}

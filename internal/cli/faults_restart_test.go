@@ -71,7 +71,7 @@ func TestAllKilledAtOnce(t *testing.T) {
 	tc.assignPorts()
 	first := tc.node("w2")
 	first.start()
-	first.awaitLog(`msg="waiting for a leader, whom a majority of the voters elects" node=w2`)
+	first.awaitLog(`msg="waiting for a majority of the voters to elect a leader" node=w2`)
 	for _, name := range []string{"out", "v3", "in", "v1", "w1", "v2"} {
 		tc.node(name).start()
 		time.Sleep(200 * time.Millisecond) // Stagger the starts.

@@ -67,11 +67,11 @@ func explainFlagError(format string, err error) error {
 	reason := invalid.Unwrap()
 	switch invalid.GetFlag().Value.Type() {
 	case "int", "uint64":
-		reason = errors.New("want a number")
+		reason = errors.New("expected a number")
 	case "duration":
-		reason = errors.New("want a time, as 1s or 500ms; the largest unit is h")
+		reason = errors.New("expected a duration, such as 1s or 500ms; the largest unit is h")
 	case "bool":
-		reason = errors.New("want true or false")
+		reason = errors.New("expected true or false")
 	}
 	return fmt.Errorf(format+": %w", invalid.GetFlag().Name, invalid.GetValue(), reason)
 }
@@ -117,7 +117,7 @@ func (f optionalCountFlag) Type() string   { return "NUMBER" }
 func (f optionalCountFlag) Set(text string) error {
 	n, err := strconv.ParseUint(text, 10, 64)
 	if err != nil {
-		return errors.New("choose a whole number from 0 on")
+		return errors.New("choose a whole number of 0 or more")
 	}
 	*f.count = &n
 	return nil
@@ -176,17 +176,17 @@ func addLogFlags(cmd *cobra.Command, level *slog.Level) {
 // addSetFlag adds --set to flags and returns the map that it fills.
 func addSetFlag(flags *pflag.FlagSet) variablesFlag {
 	set := variablesFlag{}
-	flags.Var(set, "set", "give `NAME=VALUE` to ${NAME} in the file's paths and programs; may be repeated")
+	flags.Var(set, "set", "define `NAME=VALUE` for ${NAME} in the file's paths and programs; may be repeated")
 	return set
 }
 
 // addHTTPFlags adds --http and the related flags, which configure a node's TCP listener.
 func addHTTPFlags(flags *pflag.FlagSet, tcp *api.TCP) {
 	flags.StringVar(&tcp.Addr, "http", "", "serve the page, the API and metrics on `HOST:PORT`; changes there need a token")
-	flags.StringVar(&tcp.Cert, "http-cert", "", "serve --http with TLS, and the certificate of the PEM `FILE`")
+	flags.StringVar(&tcp.Cert, "http-cert", "", "serve --http with TLS, using the certificate in the PEM `FILE`")
 	flags.StringVar(&tcp.Key, "http-key", "", "the PEM `FILE` with the key of --http-cert")
-	flags.BoolVar(&tcp.Insecure, "http-insecure", false, "allow --http beyond loopback without TLS: the network sees the tokens")
-	flags.StringSliceVar(&tcp.Names, "http-name", nil, "also answer requests for the host `NAME`, as behind a proxy; may be repeated")
+	flags.BoolVar(&tcp.Insecure, "http-insecure", false, "allow --http beyond loopback without TLS: tokens are sent unencrypted")
+	flags.StringSliceVar(&tcp.Names, "http-name", nil, "also accept requests for the host `NAME`, for example behind a proxy; may be repeated")
 }
 
 // httpArgs converts tcp back into the flags of addHTTPFlags, for the command line of a child process.

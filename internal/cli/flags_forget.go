@@ -20,7 +20,7 @@ import (
 // program or endpoint, and --forget ROLE deletes that cache before the pipeline starts. The messages and the API call those
 // responses answers.
 func addForgetFlag(flags *pflag.FlagSet, roles *[]string) {
-	flags.StringSliceVar(roles, "forget", nil, "first drop the answers that `ROLE` has remembered; may be repeated; no environment variable sets this flag")
+	flags.StringSliceVar(roles, "forget", nil, "first delete the stored responses of `ROLE`; may be repeated; no environment variable sets this flag")
 	// Most flags can also be set by an environment variable. This annotation prevents that, and its text is the reason: every
 	// run would clear the cache, and repeat calls that may cost money.
 	flags.Lookup("forget").Annotations = map[string][]string{noEnvAnnotation: {"a variable would make every run pay again"}}
@@ -36,7 +36,7 @@ func checkForgetFlag(f *pipefile.File, roles []string) error {
 		case "":
 			return exitcode.Errorf(exitcode.Usage, "--forget: the pipeline has no role %q", role)
 		default:
-			return exitcode.Errorf(exitcode.Usage, "--forget: role %s has no answers: only a program or an endpoint with remember has", role)
+			return exitcode.Errorf(exitcode.Usage, "--forget: role %s stores no responses: name a role with remember", role)
 		}
 	}
 	return nil
@@ -58,7 +58,7 @@ func checkKeepFlag(f *pipefile.File, keep, forget []string) error {
 		case r.Remember == nil:
 			return exitcode.Errorf(exitcode.Usage, "--keep: role %s stores no responses: name a role with remember", role)
 		case slices.Contains(forget, role):
-			return exitcode.Errorf(exitcode.Usage, "--keep and --forget both name role %s: leave one out", role)
+			return exitcode.Errorf(exitcode.Usage, "--keep and --forget both name role %s: remove one of them", role)
 		}
 	}
 	return nil
@@ -84,9 +84,9 @@ func clearResponseCaches(cmd *cobra.Command, addr string, f *pipefile.File, role
 		query := url.Values{"role": {role}, "decider": {hex.EncodeToString(fingerprint[:])}}
 		route := api.Path("DELETE /v1/pipelines/%s/answers", f.Pipeline.Name) + "?" + query.Encode()
 		if err := callNode(cmd.Context(), addr, route, nil, new(struct{})); err != nil {
-			return explainUnknownRoute(err, "remember answers") // a node of an older release lacks the route, so name the missing feature
+			return explainUnknownRoute(err, "store responses") // a node of an older release lacks the route, so name the missing feature
 		}
-		fmt.Fprintf(cmd.ErrOrStderr(), "weir: the answers of role %s are forgotten\n", role)
+		fmt.Fprintf(cmd.ErrOrStderr(), "weir: deleted the stored responses of role %s\n", role)
 	}
 	return nil
 }

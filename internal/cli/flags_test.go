@@ -27,7 +27,7 @@ func TestSetFlagsFromEnv(t *testing.T) {
 		t.Errorf("--set gave %q", got)
 	}
 	for value, want := range map[string]string{
-		"much": "WEIR_MEMORY=much: want a size, as 64MiB or 65536",
+		"much": "WEIR_MEMORY=much: expected a size, such as 64MiB or 65536",
 		"":     "WEIR_MEMORY is empty: give it a value, or unset it",
 	} {
 		env = map[string]string{"WEIR_MEMORY": value}
@@ -67,13 +67,13 @@ func TestUsage(t *testing.T) {
 		{"up a b", 2, "up takes one pipeline file, not 2"},
 		{"up a --votrs 3", 2, "unknown flag: --votrs"},
 		{"up a --voters 9", 2, "--voters 9: choose 1 to 5"},
-		{"up a --kill-orchestrator -1s", 2, "choose a time from 0 on"},
+		{"up a --kill-orchestrator -1s", 2, "choose a duration of 0 or more"},
 		{"up a --memory 64", 78, "a: there is no such file"},
 		{"up a --set x", 2, "weir: --set x: want NAME=VALUE\n"},
 		{"up a --log-level loud", 2, "weir: --log-level loud: choose debug, info, warn or error\n"},
-		{"up a --voters many", 2, "weir: --voters many: want a number\n"},
-		{"up a --kill-orchestrator soon", 2, "weir: --kill-orchestrator soon: want a time, as 1s or 500ms; the largest unit is h\n"},
-		{"up a --json=maybe", 2, "weir: --json maybe: want true or false\n"},
+		{"up a --voters many", 2, "weir: --voters many: expected a number\n"},
+		{"up a --kill-orchestrator soon", 2, "weir: --kill-orchestrator soon: expected a duration, such as 1s or 500ms; the largest unit is h\n"},
+		{"up a --json=maybe", 2, "weir: --json maybe: expected true or false\n"},
 		{"up a --data-dir=", 2, "weir: --data-dir is empty: give it a value, or leave it out\n"},
 		{"status --addr=", 2, "weir: --addr is empty: give it a value, or leave it out\n"},
 		{"drain ''", 2, "weir: argument 1 is empty: give it a value, or leave it out\n"},
@@ -85,8 +85,8 @@ func TestUsage(t *testing.T) {
 		{"pipe cat -j 4097", 2, "-j 4097: choose 1 to 4096"},
 		{"status x", 2, "unknown command"},
 		{"status --addr x", 2, "an address is unix:PATH, HOST:PORT, http://HOST:PORT or https://HOST:PORT"},
-		{"status --addr http://127.0.0.1:1", 69, "no node answers at http://127.0.0.1:1"},
-		{"status --addr 127.0.0.1:1", 69, "no node answers at 127.0.0.1:1 (connection refused): check the address"},
+		{"status --addr http://127.0.0.1:1", 69, "no node responds at http://127.0.0.1:1"},
+		{"status --addr 127.0.0.1:1", 69, "no node responds at 127.0.0.1:1 (connection refused): check the address"},
 		{"cluster nosuch", 2, "unknown command"},
 		{"cluster init x", 2, "unknown command"},
 		{"start --join 127.0.0.1:1", 2, "--join needs the secret of the cluster"},

@@ -23,12 +23,12 @@ func newGraphCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "graph [FILE]",
 		Short: "Draw the graph of a pipeline file, or of a running cluster",
-		Long: `graph draws the graph of a pipeline file, or of the running cluster where no file is named.
+		Long: `graph draws the graph of a pipeline file, or of the running cluster if no file is named.
 
   ascii    for a terminal: a line that ends in ^ or v joins the line it meets; lines that cross are not
            joined; what cannot be drawn is written as in the file
   dot      for Graphviz
-  mermaid  for pages that know Mermaid
+  mermaid  for pages that render Mermaid
   svg      a picture, for light and dark pages
   json     roles and edges`,
 		Example:           "  weir graph enrich.yaml\n  weir graph enrich.yaml --format svg > enrich.svg",
@@ -72,7 +72,7 @@ func renderClusterGraphs(w io.Writer, format, selected string, status api.Status
 	status.Pipelines = slices.DeleteFunc(status.Pipelines, func(p api.Pipeline) bool { return p.Name != cmp.Or(selected, p.Name) })
 	switch {
 	case len(names) == 0:
-		return errors.New("the cluster has no pipeline yet: weir apply FILE makes one")
+		return errors.New("the cluster has no pipeline yet: weir apply FILE creates one")
 	case len(status.Pipelines) == 0:
 		return exitcode.Errorf(exitcode.Usage, "the cluster has no pipeline %s: it has %s", selected, strings.Join(names, ", "))
 	case len(status.Pipelines) > 1 && format != "ascii":

@@ -215,7 +215,7 @@ func (r *meteredRun) awaitJournal(t *testing.T, earlier int) {
 }
 
 // drainWarning matches what a node logs if it waits for records instead of halting their role.
-var drainWarning = regexp.MustCompile(`WARN msg="(still draining|(leave|given up) with records in flight|a pipeline fails)`)
+var drainWarning = regexp.MustCompile(`WARN msg="(still draining|(leaving|drain abandoned) with records in flight|a pipeline fails)`)
 
 // runAndStop starts a run and stops it early. how is "first-call", "timeout", "interrupt" or "kill".
 func (r *meteredRun) runAndStop(t *testing.T, how string, args ...string) {

@@ -33,7 +33,7 @@ var commandHints = []hintRule{
 	{"stop kill down shutdown leave quit exit terminate halt restart", "weir cluster",
 		"to stop a node, use weir drain NODE or send it SIGTERM; for a pipeline, use weir pause or weir remove"},
 	{"nodes node members member peers ps servers voters", "weir cluster status", "to list the nodes, use weir status nodes"},
-	{"leader orchestrator master raft operator", "weir cluster status", "to see which node is the orchestrator, use weir status leader"},
+	{"leader orchestrator master raft operator", "weir cluster status", "to see which node is the leader, use weir status leader"},
 	{"ls list get describe inspect show info health state status stats pipelines topics roles", "weir cluster",
 		"to see the pipelines and nodes, use weir status"},
 	{"join add agent serve server daemon worker start", "weir cluster",
@@ -59,7 +59,7 @@ var commandHints = []hintRule{
 	{"rm delete remove purge", "dead", "to delete dead letters, use weir dead drop"},
 	{"retry requeue", "dead", "to retry dead letters, use weir dead replay"},
 	{"rm delete remove", "token", "to delete a token, use weir token revoke NAME"},
-	{"add new", "token", "to make a token, use weir token create NAME"},
+	{"add new", "token", "to create a token, use weir token create NAME"},
 }
 
 // flagHints holds the hints for unknown flags. A guess of a single letter is a short flag.
@@ -101,14 +101,14 @@ var flagHints = []hintRule{
 	{"loss drop packet-loss", "sim", scenarioHint("loss 5%")},
 	{"latency delay jitter", "sim", scenarioHint("delay 50ms jitter 20ms")},
 	{"bandwidth", "sim", scenarioHint("bandwidth 1MiB")},
-	{"kill crash fail fault faults kill-leader kill-orchestrator", "sim", scenarioHint("at 10s kill orchestrator for 5s")},
+	{"kill crash fail fault faults kill-leader kill-orchestrator", "sim", scenarioHint("at 10s kill leader for 5s")},
 	{"partition split", "sim", scenarioHint("at 10s partition leader | rest for 5s")},
 	{"duration length time", "sim", scenarioHint("length 60s")},
 	{"rate", "sim", scenarioHint("rate 1000")},
 }
 
 // electionHint is the hint for a user who tries to choose which node is the orchestrator (the Raft leader).
-const electionHint = "the nodes elect the orchestrator among themselves, so leave this out; weir status leader shows which node it is"
+const electionHint = "the nodes elect the leader among themselves, so leave this out; weir status leader shows which node it is"
 
 // orchestratorRoleGuesses lists the names that users pass to --role in the mistaken belief that this makes a node the
 // orchestrator. Such a name is rejected with electionHint, unless the pipeline file really defines a role of that name.

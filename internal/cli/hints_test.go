@@ -69,7 +69,7 @@ func TestCommandLineHints(t *testing.T) {
 		"start -join=a":       "did you mean --join?",
 		"start --name a":      "use --id NAME",
 		"start --secret a":    "set WEIR_SECRET", // not an abbreviation of --secret-file
-		"start --leader":      "the nodes elect the orchestrator",
+		"start --leader":      "the nodes elect the leader",
 		"start --workers 2":   "use --capacity",
 		"start --datadir d":   "did you mean --data-dir?",
 		"start --hello":       "--hello\nSee", // a hidden flag is not suggested
@@ -84,9 +84,9 @@ func TestCommandLineHints(t *testing.T) {
 		"sim --latency 5ms":   `"delay 50ms`,
 		"sim --node 5":        "did you mean --nodes?",
 
-		"start --role orchestrator":                  "the nodes elect the orchestrator",
-		"start --role work,leader":                   "the nodes elect the orchestrator",
-		"start --role orchestrator --file weir.yaml": "the nodes elect the orchestrator",
+		"start --role orchestrator":                  "the nodes elect the leader",
+		"start --role work,leader":                   "the nodes elect the leader",
+		"start --role orchestrator --file weir.yaml": "the nodes elect the leader",
 		"start weir.yaml":                            "weir start --file weir.yaml --role ROLE",
 		"start a:7411":                               "--join a:7411",
 		"run":                                        "did you mean weir run weir.yaml?",
@@ -107,7 +107,7 @@ func TestPipelineFileHints(t *testing.T) {
 		"sh: cat, max_retries: 3":                   "write attempts",
 		"sh: cat, dependsOn: in":                    "the graph connects the roles",
 		"image: alpine":                             "not containers",
-		"sh: cat, name: a":                          "it can have", // not rate
+		"sh: cat, name: a":                          "the valid settings are", // not rate
 		"sh: cat, porcs: 3":                         `did you mean "procs"?`,
 		"http: 'http://localhost', procs: 3":        "write capacity",
 		"http: 'http://localhost', deadline: 3s":    "timeout: 2m",

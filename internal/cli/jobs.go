@@ -50,7 +50,7 @@ Name a job by its id, or as PIPELINE/ID.`,
 	cmd.Flags().StringVar(&filter.State, "state", "", "only those in this `STATE`: "+strings.Join(jobStates, ", "))
 	setFlagCompletions(cmd, "state", jobStates...)
 	cmd.Flags().IntVar(&filter.Limit, "limit", defaultJobListLimit, "show at most `NUMBER`")
-	cmd.Flags().StringVar(&filter.After, "after", "", "show the page after this `CURSOR`, which the previous page gave")
+	cmd.Flags().StringVar(&filter.After, "after", "", "show the page after this `CURSOR`, which the previous page printed")
 	cmd.RunE = wrapRunE(func(cmd *cobra.Command, args []string) error {
 		if filter.State != "" && !slices.Contains(jobStates, filter.State) {
 			return exitcode.Errorf(exitcode.Usage, "--state %s: choose %s", filter.State, strings.Join(jobStates, ", "))
@@ -79,9 +79,9 @@ type jobAction struct {
 
 var jobActions = []jobAction{
 	{"show", "Show the document of jobs, and their result or failure", "GET /v1/jobs/%s", nil, formatJob},
-	{"wait", "Wait until jobs have ended, and print their results", "GET /v1/jobs/%s", isUnfinished, nil},
-	{"retry", "Run ended jobs again, or scheduled ones now", "POST /v1/jobs/%s/retry", canRetry,
-		func(j api.Job) string { return fmt.Sprintf("%s begins attempt %d", j.ID, j.Attempt) }},
+	{"wait", "Wait until jobs have finished, and print their results", "GET /v1/jobs/%s", isUnfinished, nil},
+	{"retry", "Run finished jobs again, or scheduled ones now", "POST /v1/jobs/%s/retry", canRetry,
+		func(j api.Job) string { return fmt.Sprintf("%s starts attempt %d", j.ID, j.Attempt) }},
 	{"cancel", "Cancel jobs, and discard their output", "DELETE /v1/jobs/%s", isUnfinished,
 		func(j api.Job) string { return j.ID + " is cancelled" }},
 }

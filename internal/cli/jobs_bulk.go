@@ -75,7 +75,7 @@ func (a bulkJobAction) run(cmd *cobra.Command, client *nodeClient, pipeline, sta
 	})
 	console.SetProgress("")
 	if err == nil && !progress.Done {
-		err = exitcode.Errorf(exitcode.Unreachable, "the node has left before the end: run the command again")
+		err = exitcode.Errorf(exitcode.Unreachable, "the node left before the operation finished: run the command again")
 	}
 	if err != nil && progress.Changed == 0 {
 		return explainOlderRelease(err, "retry and cancel by state") // If the node is too old for this request, tell the user to upgrade.

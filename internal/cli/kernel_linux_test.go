@@ -111,7 +111,7 @@ func TestDiskFull(t *testing.T) {
 		return st.Pipelines[0].State == "waiting" && strings.Contains(st.Pipelines[0].Reason, "no space left")
 	})
 	file, _ := strings.CutPrefix(st.Pipelines[0].Reason, "role out on out-1 tries again: write "+disk+"/")
-	if file, ok := strings.CutSuffix(file, ": no space left on device: make room there, and the sink goes on"); !ok || file != "out.txt" && file != ".out.txt.seen.new" {
+	if file, ok := strings.CutSuffix(file, ": no space left on device: free some disk space, and the sink continues"); !ok || file != "out.txt" && file != ".out.txt.seen.new" {
 		t.Errorf("it waits for %q, want for space for its file, or for what it remembers of it", st.Pipelines[0].Reason)
 	}
 	time.Sleep(2 * time.Second) // Let the retry backoff reach its maximum.

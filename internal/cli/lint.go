@@ -43,9 +43,9 @@ func newLintCommand() *cobra.Command {
 		Long: `lint checks a pipeline file without running it, and prints each problem with its position on stderr. It exits 0 if
 there are only warnings.
 
-With --explain it also prints the plan on stdout, with a row for each role: its kind, whether it gets lines, blocks
-or files, where its state is, where its acks end, which order it needs, and what it does in a second run. The plan is
-that of weir run, unless --as names another way to run.
+With --explain it also prints an explanation on stdout, with a row for each role: its kind, whether it gets lines, blocks
+or files, where its state is, where its acks end, which order it needs, and what it does in a second run. It
+describes weir run, unless --as names another way to run.
 
 With --as join, lint also warns of each role whose state --data-dir cannot resume under weir run --join or --on.`,
 		Example:           "  weir lint enrich.yaml\n  weir lint --explain --as up enrich.yaml",
@@ -54,17 +54,17 @@ With --as join, lint also warns of each role whose state --data-dir cannot resum
 	}
 	variables := addSetFlag(cmd.Flags())
 	cmd.Flags().BoolVar(&asJSON, "json", false, "print the problems on stdout instead, as a JSON array")
-	cmd.Flags().BoolVar(&explain, "explain", false, "print the plan, with a row for each role")
+	cmd.Flags().BoolVar(&explain, "explain", false, "explain how each role will run")
 	cmd.Flags().StringVar(&modeName, "as", "run", "with --explain, the `WAY` to run: run, up, start or join")
 	cmd.RunE = wrapRunE(func(cmd *cobra.Command, args []string) error {
 		chosen, known := runModesByName[modeName]
 		switch {
 		case !explain && cmd.Flags().Changed("as") && chosen.mode.Place != plan.RemoteCluster:
-			return exitcode.Errorf(exitcode.Usage, "--as chooses the plan to print: add --explain")
+			return exitcode.Errorf(exitcode.Usage, "--as chooses what to explain: add --explain")
 		case explain && !known:
 			return exitcode.Errorf(exitcode.Usage, "--as %s: choose run, up, start or join", modeName)
 		case explain && asJSON:
-			return exitcode.Errorf(exitcode.Usage, "--explain does not go with --json: leave one out")
+			return exitcode.Errorf(exitcode.Usage, "--explain cannot be combined with --json: remove one of them")
 		}
 		f, problems := lintFile(args[0], variables)
 		if f != nil {
@@ -91,7 +91,7 @@ func newSchemaCommand() *cobra.Command {
 	return &cobra.Command{
 		Use:   "schema",
 		Short: "Print the JSON Schema of pipeline files, for editors",
-		Long: `schema prints the JSON Schema of pipeline files, with which an editor can complete, explain and validate keys. Save
+		Long: `schema prints the JSON Schema of pipeline files, with which an editor can complete, explain and validate settings. Save
 it next to the pipeline file, and begin that file with this line:
 
   # yaml-language-server: $schema=weir.schema.json`,
@@ -156,7 +156,7 @@ func problemsFromError(path string, err error) (problems []plan.Problem) {
 		if configErr, ok := errors.AsType[*configkey.Error](err); ok {
 			p.Pos, p.Text = configErr.Pos, configErr.Text
 		} else if unsupported, ok := errors.AsType[*configkey.NotYetError](err); ok { // The file uses a feature that weir does not implement yet.
-			p.Pos, p.Text = unsupported.Pos, fmt.Sprintf("%q is not there yet", unsupported.What)
+			p.Pos, p.Text = unsupported.Pos, fmt.Sprintf("%q does not exist yet", unsupported.What)
 		}
 		problems = append(problems, p)
 	}

@@ -94,8 +94,8 @@ in turn. A map command runs under sh -c, in parallel on blocks of lines, so it m
 The --reduce command then runs once over the output of the last map, which arrives in any order unless you give
 --ordered. Its output goes to stdout unchanged.
 
-With --key, lines are partitioned by key among as many reducers as workers, up to 8. The key is field:2,
-json:user.id or line. Fields are separated by blanks, or by --sep. The outputs of reducers are not interleaved.
+With --key, lines are divided by key among as many reducers as workers, up to 8. The key is field:2,
+json:user.id or line. Fields are separated by whitespace, or by --sep. The outputs of reducers are not interleaved.
 
 If a map fails on a line three times, the line is skipped. Skipped lines are listed on stderr with the reason, and
 the exit code is 1.`,
@@ -103,26 +103,26 @@ the exit code is 1.`,
 	}
 	flags := cmd.Flags()
 	flags.StringArrayVar(&cfg.Maps, "map", nil, "run blocks of lines through `CMD`; may be given several times")
-	flags.StringVar(&cfg.Reduce, "reduce", "", "run `CMD` once over all that the maps print")
-	flags.StringVar(&cfg.Key, "key", "", "partition the lines among several reducers by `KEY`")
-	flags.StringVar(&cfg.Sep, "sep", "", "the separator of fields for --key field:N, a `TEXT` such as , or \\t (default: blanks)")
+	flags.StringVar(&cfg.Reduce, "reduce", "", "run `CMD` once over the output of the maps")
+	flags.StringVar(&cfg.Key, "key", "", "divide the lines among several reducers by `KEY`")
+	flags.StringVar(&cfg.Sep, "sep", "", "the separator of fields for --key field:N, a `TEXT` such as , or \\t (default: whitespace)")
 	flags.BoolVar(&cfg.Ordered, "ordered", false, "give the reducer the mapped lines in input order")
-	flags.IntVarP(&cfg.Workers, "workers", "j", cfg.Workers, "run `NUMBER` processes of each map at once, and with --key as many reducers")
+	flags.IntVarP(&cfg.Workers, "workers", "j", cfg.Workers, "run `NUMBER` processes of each map concurrently, and with --key as many reducers")
 	flags.BoolVar(&cfg.AllowFailures, "allow-failures", false, "exit 0 even if lines have failed")
 	cfg.addRemoteFlags(flags)
 	cfg.addShipFlag(flags)
-	flags.Var(&cfg.RecordMax, "record-max", "the longest line")
-	flags.Var(&cfg.Memory, "memory", "the most memory for records in flight")
+	flags.Var(&cfg.RecordMax, "record-max", "the maximum line length")
+	flags.Var(&cfg.Memory, "memory", "the maximum memory for records in flight")
 	addLogFlags(cmd, &cfg.LogLevel)
 	cmd.RunE = wrapRunE(func(cmd *cobra.Command, args []string) error {
 		cfg.Files = args
 		switch {
 		case cfg.Reduce == "":
-			return exitcode.Errorf(exitcode.Usage, "mapreduce needs --reduce: without one, weir pipe does the same")
+			return exitcode.Errorf(exitcode.Usage, "mapreduce needs --reduce: to run only maps, use weir pipe")
 		case cfg.Ordered && cfg.Key != "":
-			return exitcode.Errorf(exitcode.Usage, "--ordered and --key: several reducers have no common order, so leave one of both out")
+			return exitcode.Errorf(exitcode.Usage, "--ordered and --key: several reducers have no common order, so remove one of them")
 		case cfg.Sep != "" && !strings.HasPrefix(cfg.Key, "field:"):
-			return exitcode.Errorf(exitcode.Usage, "--sep parts the fields of a key: give --key field:N with it")
+			return exitcode.Errorf(exitcode.Usage, "--sep requires --key field:N")
 		case strings.Contains(cfg.Sep, "\n"):
 			return exitcode.Errorf(exitcode.Usage, "--sep must be the text between two fields of a line, such as , or \\t")
 		case cfg.Workers < 1 || cfg.Workers > maxProcs:
@@ -211,7 +211,7 @@ func runMapReduce(cmd *cobra.Command, cfg mapReduceConfig, f *pipefile.File) err
 	warnMissingFields(cmd.ErrOrStderr(), missing)
 	failed.write(cmd.ErrOrStderr())
 	if err == nil && failed.total > 0 && !cfg.AllowFailures {
-		return exitcode.Errorf(exitcode.Failed, "%s failed, and the result lacks what would have come of them: --allow-failures takes that for success",
+		return exitcode.Errorf(exitcode.Failed, "%s failed, so the result is incomplete: use --allow-failures to exit 0 anyway",
 			formatPlural(uint64(failed.total), "record"))
 	}
 	return err

@@ -160,7 +160,7 @@ func TestPageActionsWithToken(t *testing.T) {
 	page.waitForText("header .state", "running")
 
 	c.kill(c.nodes[1:]...)
-	page.waitForText(".banner", "Data flows on")
+	page.waitForText(".banner", "Data still flows")
 	page.evaluate(`window.confirm = () => true; ""`)
 	page.click("[aria-label='Drain n1']", "Drain")
 	page.waitForText(".said", "--force")
@@ -277,7 +277,7 @@ func TestPage(t *testing.T) {
 	page.waitUntil(`document.querySelector("tr.suspect, tr.dead")?.innerText.startsWith("` + st.Leader + `")`)
 	tier.AtMost(t, "a killed leader is on the page after", time.Since(killed), 10*time.Second)
 	page.waitForText(".banner", "Node "+st.Leader+" is dead.")
-	page.waitUntil(`/ leads in term /.test(document.querySelector(".top").innerText) && !document.querySelector(".top").innerText.includes("` + st.Leader + `")`)
+	page.waitUntil(`/ leads,/.test(document.querySelector(".top").innerText) && !document.querySelector(".top").innerText.includes("` + st.Leader + `")`)
 }
 
 // TestPageReconnectsAfterRestart checks that an open page recovers by itself when its node restarts.
@@ -308,7 +308,7 @@ func TestPageReconnectsAfterRestart(t *testing.T) {
 	const flows = `parseInt(document.querySelector(".rate")?.innerText) > 10 && !document.querySelector(".banner")`
 	page.waitUntil(flows)
 	end()
-	page.waitUntil(`document.querySelector(".banner")?.innerText.startsWith("This node does not answer")`)
+	page.waitUntil(`document.querySelector(".banner")?.innerText.startsWith("This node does not respond")`)
 	end = start()
 	page.waitUntil(flows)
 }

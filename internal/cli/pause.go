@@ -30,7 +30,7 @@ The pause lasts until weir resume, even if nodes restart.`,
 		ValidArgsFunction: newNameCompleter(pipelineAndRoleNames),
 	}, "paused", &waitFlags)
 	cmd.Flags().BoolVar(&waitFlags.enabled, "wait", false, "return when nothing is in flight")
-	cmd.Flags().DurationVar(&waitFlags.timeout, "timeout", 0, "with --wait, exit 124 after this `TIME`; the pause stays")
+	cmd.Flags().DurationVar(&waitFlags.timeout, "timeout", 0, "with --wait, exit 124 after this `TIME`; the pause remains in effect")
 	return cmd
 }
 
@@ -38,10 +38,10 @@ func newResumeCommand() *cobra.Command {
 	return setUpPauseOrResume(&cobra.Command{
 		Use:               "resume PIPELINE[/ROLE]",
 		Short:             "Resume a pipeline, or one of its roles",
-		Long:              `resume PIPELINE ends the pause of its taps and of all its roles. resume PIPELINE/ROLE ends that of one role.`,
+		Long:              `resume PIPELINE resumes its taps and all its roles. resume PIPELINE/ROLE resumes one role.`,
 		Example:           "  weir resume enrich",
 		ValidArgsFunction: newNameCompleter(pausedNames),
-	}, "goes on", new(idleWaitFlags))
+	}, "is resumed", new(idleWaitFlags))
 }
 
 // setUpPauseOrResume adds the argument check and the RunE that "weir pause" and "weir resume" share. RunE posts to the
@@ -76,7 +76,7 @@ func (w idleWaitFlags) validate() error {
 	// --timeout without --wait is an error, unless the environment variable WEIR_TIMEOUT may have set the flag. The user may
 	// have meant that variable for other subcommands.
 	if !w.enabled && w.timeout != 0 && os.Getenv("WEIR_TIMEOUT") == "" {
-		return exitcode.Errorf(exitcode.Usage, "--timeout limits a wait: add --wait")
+		return exitcode.Errorf(exitcode.Usage, "--timeout requires --wait")
 	}
 	return checkTimeout(w.timeout)
 }

@@ -18,15 +18,15 @@ func newPeekCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "peek FROM TO",
 		Short: "Sample the records on an edge",
-		Long: `peek prints the records that flow from role FROM to role TO, until Ctrl-C or --limit. It never holds up a record:
+		Long: `peek prints the records that flow from role FROM to role TO, until Ctrl-C or --limit. It never delays a record:
 each node samples at most 1,280 records a second, and 4 KiB of each. At the end peek reports how many it skipped. A
 redelivered record is shown only once.`,
 		Example:           "  weir peek parser facebook\n  weir peek enrich/parser facebook --limit 10 --json\n  weir peek classify.big gpu",
-		Args:              argsBetween(2, 2, "the two roles of an edge, as peek parser facebook, not %d arguments"),
+		Args:              argsBetween(2, 2, "the two roles of an edge, as in peek parser facebook, not %d arguments"),
 		ValidArgsFunction: completeEdge,
 	}
 	// newNodeClient adds the flags --addr and --json to cmd. Its second argument is the help for --json.
-	client := newNodeClient(cmd, "print a JSON object for each record, a line each, with the body as base64")
+	client := newNodeClient(cmd, "print each record as a line of JSON, with the body as base64")
 	cmd.Flags().IntVar(&limit, "limit", 0, "stop after `NUMBER` lines (default: at Ctrl-C)")
 	cmd.RunE = wrapRunE(func(cmd *cobra.Command, args []string) error {
 		if limit < 0 {
@@ -54,7 +54,7 @@ redelivered record is shown only once.`,
 				return err
 			})
 		if skipped+truncated > 0 {
-			fmt.Fprintf(cmd.ErrOrStderr(), "weir: %s shown, %s of them cut; %s more went by unseen\n", formatPlural(shown, "record"),
+			fmt.Fprintf(cmd.ErrOrStderr(), "weir: %s shown, %s of them truncated; %s more were not sampled\n", formatPlural(shown, "record"),
 				formatCount(truncated), formatCount(skipped))
 		}
 		return err

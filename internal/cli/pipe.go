@@ -71,7 +71,7 @@ run, and numbers the commands for --whole and --each.
 If a command fails, pipe reports its exit code and exits 1. A grep without a match is not a failure, except with -q.
 
 The command after --arg runs once for each line, with the line in place of {}, or else as its last argument. The line
-needs no quoting. If the command fails on a line, pipe reports that line, goes on with the others, and exits 1.
+needs no quoting. If the command fails on a line, pipe reports that line, continues with the others, and exits 1.
 
 With --join, the parallel commands run on the nodes of a cluster, with -j processes on each. The files that they name
 by relative paths are sent along. Commands that run once stay on this machine.`,
@@ -89,7 +89,7 @@ by relative paths are sent along. Commands that run once stay on this machine.`,
 		},
 	}
 	flags := cmd.Flags()
-	flags.IntVarP(&cfg.Procs, "procs", "j", cfg.Procs, "run `NUMBER` processes of each command at once")
+	flags.IntVarP(&cfg.Procs, "procs", "j", cfg.Procs, "run `NUMBER` processes of each command concurrently")
 	ordered := flags.Bool("ordered", false, "keep the order of stdin, which is the default")
 	flags.BoolVar(&cfg.Unordered, "unordered", false, "allow blocks of lines to be reordered, except upstream of a command that runs once")
 	flags.IntSliceVar(&cfg.Whole, "whole", nil, "run command `N` once, over the whole stream; may be given several times")
@@ -102,8 +102,8 @@ by relative paths are sent along. Commands that run once stay on this machine.`,
 		return nil
 	})
 	flags.BoolVar(&cfg.Explain, "explain", false, "show how each command would run, and run nothing")
-	flags.Var(&cfg.RecordMax, "record-max", "the longest line; after a longer one, a command runs as a single process")
-	flags.Var(&cfg.Memory, "memory", "the most memory for records in flight")
+	flags.Var(&cfg.RecordMax, "record-max", "the maximum line length; after a longer one, a command runs as a single process")
+	flags.Var(&cfg.Memory, "memory", "the maximum memory for records in flight")
 	cfg.addRemoteFlags(flags)
 	cfg.addShipFlag(flags)
 	addLogFlags(cmd, &cfg.LogLevel)
@@ -116,10 +116,10 @@ by relative paths are sent along. Commands that run once stay on this machine.`,
 			return exitcode.Errorf(exitcode.Usage, "-j %d: choose 1 to %d", cfg.Procs, maxProcs)
 		}
 		if *ordered && cfg.Unordered {
-			return exitcode.Errorf(exitcode.Usage, "--ordered and --unordered: leave one of both out")
+			return exitcode.Errorf(exitcode.Usage, "--ordered and --unordered: remove one of them")
 		}
 		if cfg.RecordMax > topology.RecordBytesCeiling {
-			return exitcode.Errorf(exitcode.Config, "record-max is %d bytes, it can be up to %d", cfg.RecordMax, topology.RecordBytesCeiling)
+			return exitcode.Errorf(exitcode.Config, "record-max is %d bytes, but must be at most %d", cfg.RecordMax, topology.RecordBytesCeiling)
 		}
 		parts, err := pipe.SplitIntoParts(cfg.CommandLine)
 		if err != nil {

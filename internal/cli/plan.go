@@ -27,13 +27,13 @@ func newPlanCommand() *cobra.Command {
 		Short: "Show what apply would change; exit 3 if there is a difference",
 		Long: `plan shows what apply would change, and changes nothing. It also lists roles that no node serves, and programs that
 differ from those in the file or beside it. It exits 0 if the cluster matches the file, and 3 if it differs. It exits
-78 for an edit that would lose records or give a wrong result, and 1 if apply would refuse the file for another
+78 for an edit that would lose records or give a wrong result, and 1 if apply would reject the file for another
 reason. Give it --ship if you give that to apply.
 
-With --data-dir, plan asks no cluster. It says whether weir run or weir up can continue in that directory with the
+With --data-dir, plan needs no cluster. It reports whether weir run or weir up can continue in that directory with the
 file, and exits 0 or 78.
 
-With --from-start, plan says what starting over would do: which input is missing, which calls are repeated, and
+With --from-start, plan reports what starting over would do: which input is missing, which calls are repeated, and
 whether a table prevents it. It exits 0 or 78.`,
 		Example: "  weir plan enrich.yaml\n  weir plan enrich.yaml --data-dir state",
 	}
@@ -75,7 +75,7 @@ func planAgainstDataDir(cmd *cobra.Command, path, dataDir string, variables map[
 		return exitcode.Errorf(exitcode.Usage, "--keep needs the --data-dir that has the responses")
 	}
 	if dataDir == "" {
-		return exitcode.Errorf(exitcode.Usage, "--set goes with --data-dir: in a cluster, each node has its own variables")
+		return exitcode.Errorf(exitcode.Usage, "--set requires --data-dir: in a cluster, each node has its own variables")
 	}
 	// variables holds the values of --set, for the ${NAME} placeholders in the file.
 	f, err := loadPipelineFromPath(path, variables, cmd.ErrOrStderr())
@@ -119,7 +119,7 @@ func formatPlan(plan api.Plan) string {
 	b := new(strings.Builder)
 	switch {
 	case plan.Version == plan.Next:
-		fmt.Fprintf(b, "pipeline %s is as this file has it, version %d\n", plan.Pipeline, plan.Version)
+		fmt.Fprintf(b, "pipeline %s matches this file, version %d\n", plan.Pipeline, plan.Version)
 	case plan.Version == 0:
 		fmt.Fprintf(b, "pipeline %s is new\n", plan.Pipeline)
 	default:

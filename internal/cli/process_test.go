@@ -98,7 +98,7 @@ func TestSignalsLeaveNothing(t *testing.T) {
 			waitForFile(t, filepath.Join(n.dir, "hangs"))
 			n.signal(t, signals[0])
 			if len(signals) > 1 {
-				waitForText(t, n.stderr, "a second signal stops at once")
+				waitForText(t, n.stderr, "a second signal stops immediately")
 				n.signal(t, signals[1])
 			}
 			_ = n.cmd.Wait() // The exit code is checked next.

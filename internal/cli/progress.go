@@ -40,14 +40,14 @@ func (p runProgress) formatLine(width int) string {
 	case p.RecordsIn == 0: // A role may still have no node, but that is normal during startup.
 		return fmt.Sprintf("%s  starting %s  %s", p.Name, formatPlural(uint64(p.Nodes), "node"), elapsed)
 	case p.State == "waiting":
-		return fmt.Sprintf("%s waits: %s", p.Name, p.Reason)
+		return fmt.Sprintf("%s is waiting: %s", p.Name, p.Reason)
 	}
 	leader := cmp.Or(p.Status.Leader, "none")
 	in, out := formatAmounts(p.Pipeline)
 	parts := []string{
 		p.Name, in, out, elapsed + p.formatRemaining(),
-		// "held" is the memory that unacked records take up.
-		formatCount(uint64(p.PerSecond)) + "/s", "held " + api.Size(totalHeldBytes(p.Status)), "leader " + leader,
+		// "buffered" is the memory that unacked records take up.
+		formatCount(uint64(p.PerSecond)) + "/s", "buffered " + api.Size(totalHeldBytes(p.Status)), "leader " + leader,
 	}
 	for len(parts) > 1 && utf8.RuneCountInString(strings.Join(parts, "  ")) > width {
 		parts = parts[:len(parts)-1]

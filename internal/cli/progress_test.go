@@ -24,18 +24,18 @@ func TestProgressLine(t *testing.T) {
 		width int
 		want  string
 	}{
-		{running, 90, "gosrc  2,853,112 lines in  223,980 out  4s  310,400/s  held 8.3 MiB  leader names-2"},
-		{sized, 90, "gosrc  2,853,112 lines in  223,980 out  4s  25 % read, 13s left  310,400/s  held 8.3 MiB"},
+		{running, 90, "gosrc  2,853,112 lines in  223,980 out  4s  310,400/s  buffered 8.3 MiB  leader names-2"},
+		{sized, 94, "gosrc  2,853,112 lines in  223,980 out  4s  25 % read, 13s left  310,400/s  buffered 8.3 MiB"},
 		{acked, 70, "gosrc  2,853,112 lines in  223,980 out  4s  19 % done, 1m30s left"},
 		{unbounded, 70, "gosrc  2,853,112 lines in  223,980 out  4s  5,000 entries behind"},
-		{running, 79, "gosrc  2,853,112 lines in  223,980 out  4s  310,400/s  held 8.3 MiB"},
+		{running, 79, "gosrc  2,853,112 lines in  223,980 out  4s  310,400/s  buffered 8.3 MiB"},
 		{running, 45, "gosrc  2,853,112 lines in  223,980 out  4s"},
 		{running, 10, "gosrc"},
-		{leaderless, 90, "gosrc  2,853,112 lines in  223,980 out  4s  310,400/s  held 0 B  leader none"},
+		{leaderless, 90, "gosrc  2,853,112 lines in  223,980 out  4s  310,400/s  buffered 0 B  leader none"},
 		{starting, 79, "p  starting 1 node  0s"},
 		{waiting, 79, "other  starting 8 nodes  1s"},
 		{idle, 79, "other  nothing read yet on 8 nodes  1s"},
-		{stuck, 79, "other waits: nobody serves role b"},
+		{stuck, 79, "other is waiting: nobody serves role b"},
 	} {
 		if got := tt.p.formatLine(tt.width); got != tt.want {
 			t.Errorf("in %d characters got %s\nwant %s", tt.width, got, tt.want)

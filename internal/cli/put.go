@@ -39,7 +39,7 @@ have been delivered too.
 The first Ctrl-C ends the input and waits for the records in flight. A second one stops the waiting.`,
 		Example:           "  tail -n 100 orders.jsonl | weir put enrich\n  weir put enrich/orders orders-*.jsonl",
 		ValidArgsFunction: completePut,
-		Args:              argsBetween(1, math.MaxInt, "a pipeline, or the role of one that takes lines as PIPELINE/ROLE, and files"),
+		Args:              argsBetween(1, math.MaxInt, "a pipeline, or its put tap as PIPELINE/ROLE, and files"),
 	}
 	client := newNodeClient(cmd, "print JSON at the end")
 	cmd.RunE = wrapRunE(func(cmd *cobra.Command, args []string) error {
@@ -128,7 +128,7 @@ func (p *putSession) run(ctx context.Context, addr, target string, files []*os.F
 	err := streamFromNode(ctx, addr, putRoute(target, files), body, func(update api.Put) error {
 		if p.interrupted.Load() && !notified {
 			notified = true
-			p.console.PrintLine("weir: interrupted: waiting for what is under way; interrupt again to stop at once")
+			p.console.PrintLine("weir: interrupted: waiting for records in flight; interrupt again to stop immediately")
 		}
 		p.progress = update
 		p.console.SetProgress(fmt.Sprintf("%s: %s read, %s arrived", p.progress.Name, formatPlural(p.progress.ReadL, "line"), formatCount(p.progress.Lines)))
@@ -182,7 +182,7 @@ func (p *putSession) reportResult(w io.Writer, asJSON bool, err error) error {
 	case err != nil:
 		return fmt.Errorf("%w: %s", err, ackedSummary)
 	case progress.Letters > 0:
-		return exitcode.Errorf(exitcode.Data, "%s put, of which came %s: weir dead list %s",
+		return exitcode.Errorf(exitcode.Data, "%s sent, resulting in %s: weir dead list %s",
 			formatPlural(progress.Lines, "line"), formatPlural(uint64(progress.Letters), "dead letter"), strings.Split(progress.Name, "/")[0])
 	case asJSON:
 		return nil

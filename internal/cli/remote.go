@@ -37,7 +37,7 @@ type remoteFlags struct {
 func (rf *remoteFlags) addRemoteFlags(flags *pflag.FlagSet) {
 	rf.flags = flags
 	flags.StringSliceVar(&rf.On, "on", nil, "run the work on these `HOSTS`, separated by commas; they need nothing but ssh")
-	flags.StringVar(&rf.Join, "join", "", "run the work on those nodes of the cluster of `HOST:PORT` that were started with --allow-exec")
+	flags.StringVar(&rf.Join, "join", "", "run the work on the nodes of the cluster at `HOST:PORT` that were started with --allow-exec")
 	flags.StringVar(&rf.SecretFile, "secret-file", "", "read the secret of that cluster from `FILE`")
 	flags.IntVar(&rf.SecretFD, "secret-fd", 0, "read the cluster's secret from this descriptor")
 	_ = flags.MarkHidden("secret-fd") // fails only for an unknown flag
@@ -91,7 +91,7 @@ func (rf remoteFlags) withCluster(ctx context.Context, stderr io.Writer, fn func
 // withSSHCluster starts a node on each host of --on, calls fn with the resulting cluster, and then stops the nodes.
 func (rf remoteFlags) withSSHCluster(ctx context.Context, stderr io.Writer, c *run.Cluster, fn func(*run.Cluster) error) error {
 	if rf.Join != "" {
-		return exitcode.Errorf(exitcode.Usage, "--on makes a cluster, and --join uses one that runs: leave one of both out")
+		return exitcode.Errorf(exitcode.Usage, "--on creates a cluster, but --join uses an existing one: remove one of them")
 	}
 	c.Secret = newSecret()
 	var err error

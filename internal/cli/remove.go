@@ -40,7 +40,7 @@ Starting a node with the pipeline's file creates the pipeline again. To replace 
 		}
 		text := removed.Name + " is removed"
 		if removed.Letters > 0 { // the number of dead letters, which are kept
-			text += fmt.Sprintf("; %s stay: weir dead list %s", formatPlural(uint64(removed.Letters), "dead letter"), removed.Name)
+			text += fmt.Sprintf("; %s kept: weir dead list %s", formatPlural(uint64(removed.Letters), "dead letter"), removed.Name)
 		}
 		return printf(cmd, "%s\n", text)
 	})
@@ -63,7 +63,7 @@ func removePipeline(cmd *cobra.Command, addr string, req api.Remove) (api.Remove
 	}
 	console := terminal.NewConsole(cmd.ErrOrStderr())
 	if removed.Partitions > 0 { // the number of tap partitions whose checkpoints are deleted
-		console.PrintLine(fmt.Sprintf("weir: how far %s is read will be forgotten", formatPlural(uint64(removed.Partitions), "input")))
+		console.PrintLine(fmt.Sprintf("weir: the read position of %s will be deleted", formatPlural(uint64(removed.Partitions), "input")))
 	}
 	if removed.Jobs > 0 {
 		console.PrintLine(fmt.Sprintf("weir: %s will be dropped", formatPlural(uint64(removed.Jobs), "waiting job")))
@@ -110,13 +110,13 @@ func waitForRemoval(ctx context.Context, console *terminal.Console, getStatus fu
 	for start := time.Now(); ; {
 		st, err := getStatus()
 		if err != nil {
-			return fmt.Errorf("%w; %s ends all the same", err, name)
+			return fmt.Errorf("%w; %s is still being removed", err, name)
 		}
 		p := findPipeline(st, name)
 		if p.State == "" { // The pipeline no longer exists.
 			return nil
 		}
-		console.SetProgress(fmt.Sprintf("%s ends, %.0fs: %s", name, time.Since(start).Seconds(), p.Reason))
+		console.SetProgress(fmt.Sprintf("%s is draining, %.0fs: %s", name, time.Since(start).Seconds(), p.Reason))
 		if wait.Sleep(ctx, drainPollInterval) != nil {
 			return context.Cause(ctx)
 		}

@@ -31,11 +31,11 @@ func newRunCommand(funcs node.Funcs) *cobra.Command {
 		Use:   "run FILE",
 		Short: "Run a whole pipeline in this process",
 		Long: `run runs all roles of a pipeline in one process, on all cores, until the input has ended and every record is
-acknowledged. The first Ctrl-C stops the taps and finishes the records in flight. A second one stops at once.
+acknowledged. The first Ctrl-C stops the taps and finishes the records in flight. A second one stops immediately.
 
 A record that a role cannot process stops the run. With --data-dir the record becomes a dead letter instead, and the
 run continues. The next run with that directory resumes where this one ended, even after a failure or kill -9: it
-reads only new files, replaced files and appended lines. With --from-start it reads all input again instead: it forgets
+reads only new files, replaced files and appended lines. With --from-start it reads all input again instead: it deletes
 positions, state and the offsets of a Kafka group, and replaces the files that the pipeline has written.
 
 A summary goes to stderr. A pipeline with sink: stdout prints one only if there are dead letters. FILE may be a
@@ -66,14 +66,14 @@ can resume on any cluster.`,
 		}
 		r.Limit = int64(dry.limit)
 		if dry.enabled && r.FromStart {
-			return exitcode.Errorf(exitcode.Usage, "--dry does not go with --from-start: leave one out")
+			return exitcode.Errorf(exitcode.Usage, "--dry cannot be combined with --from-start: remove one of them")
 		}
 		// --forget names the roles whose cached responses are deleted before the run.
 		if dry.enabled && len(r.Forget) > 0 {
-			return exitcode.Errorf(exitcode.Usage, "--dry does not go with --forget, since it uses no remembered answers: leave one out")
+			return exitcode.Errorf(exitcode.Usage, "--dry cannot be combined with --forget, since it uses no stored responses: remove one of them")
 		}
 		if dry.enabled && len(r.Keep) > 0 {
-			return exitcode.Errorf(exitcode.Usage, "--dry does not go with --keep, since it uses no stored responses: leave one out")
+			return exitcode.Errorf(exitcode.Usage, "--dry cannot be combined with --keep, since it uses no stored responses: remove one of them")
 		}
 		return r.runWithTimeout(cmd, args[0], func(ctx context.Context) error {
 			if remote.remoteFlagName() != "" {
@@ -120,6 +120,7 @@ func (r *pipelineRunner) run(ctx context.Context, remote remoteFlags) error {
 			return err
 		}
 		mode = plan.RunMode{Place: plan.RemoteCluster, Machine: mode.Machine, DataDir: mode.DataDir}
+		r.onCluster = true
 		local.ID = callerdir.NodeName // the temporary node with which this process joins the cluster
 		// A run without a data directory is never resumed, so nothing has to find it again by name. It gets a unique name,
 		// which lets several runs of one file share a cluster. Spread makes its taps choose a block size that gives work to all
@@ -172,11 +173,11 @@ func (r *pipelineRunner) localNodeConfig() run.Config {
 // there. flag is "--join" or "--on", for the message.
 func (r *pipelineRunner) checkRemoteRun(f *pipefile.File, flag string) error {
 	if r.Submit != "" {
-		return exitcode.Errorf(exitcode.Usage, "--submit does not go with %s: use weir apply --ship, and then weir submit", flag)
+		return exitcode.Errorf(exitcode.Usage, "--submit cannot be combined with %s: use weir apply --ship, and then weir submit", flag)
 	}
 	for _, role := range f.Pipeline.Roles {
 		if role.Jobs != nil || role.Put { // The role is fed by "weir submit" or "weir put".
-			return exitcode.Errorf(exitcode.Usage, "role %s takes what others send to the pipeline, which has no lasting name with %s: use weir apply --ship",
+			return exitcode.Errorf(exitcode.Usage, "role %s receives input from clients, but the pipeline has no stable name with %s: use weir apply --ship",
 				role.Name, flag)
 		}
 	}

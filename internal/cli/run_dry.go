@@ -40,7 +40,7 @@ func (d *dryRunFlags) validate(cmd *cobra.Command) error {
 	}
 	for _, flag := range []string{"join", "on", "submit", "replay-dead", "max-dead", "http", "json"} {
 		if d.enabled && cmd.Flags().Changed(flag) {
-			return exitcode.Errorf(exitcode.Usage, "--dry does not go with --%s: leave one out", flag)
+			return exitcode.Errorf(exitcode.Usage, "--dry cannot be combined with --%s: remove one of them", flag)
 		}
 	}
 	return nil

@@ -41,7 +41,7 @@ func loadPipelineFromPath(path string, variables map[string]string, w io.Writer)
 func dropSchedule(f *pipefile.File, w io.Writer) {
 	if f.Pipeline.Schedule.Reads() {
 		f.Pipeline.Schedule = topology.Schedule{}
-		fmt.Fprintln(w, "weir: this runs once, now; weir start and weir apply keep the schedule")
+		fmt.Fprintln(w, "weir: running once, now; to follow the schedule, use weir start or weir apply")
 	}
 }
 
@@ -65,7 +65,7 @@ func parseFromPipe(path, name string, variables map[string]string) (*pipefile.Fi
 	stdinInfo, _ := os.Stdin.Stat() // On error, SameFile reports false.
 	for role, r := range f.Roles {
 		if kinds.TapTraits(r.Tap).Stdin && os.SameFile(pipeInfo, stdinInfo) {
-			return nil, fmt.Errorf("role %s reads stdin, which has brought the pipeline file: give that as <(COMMAND), or write it to a file", role)
+			return nil, fmt.Errorf("role %s reads stdin, but the pipeline file was read from stdin: pass it as <(COMMAND), or write it to a file", role)
 		}
 	}
 	return f, f.CheckVariables()

@@ -60,6 +60,7 @@ type pipelineRunner struct {
 	Keep       []string   // the roles whose cached responses outlive their last edit
 	Funcs      node.Funcs // the roles that are implemented as Go functions
 
+	onCluster       bool // the run uses --join or --on
 	resumed         bool // DataDir contains an earlier run
 	recordsAreFiles bool // each record is an entire file, so there are no lines to count
 	quiet           bool // print the summary only if it concerns dead letters
@@ -79,16 +80,17 @@ func (r *pipelineRunner) addFlags(cmd *cobra.Command) {
 	flags := cmd.Flags()
 	r.Set = addSetFlag(flags)
 	addHTTPFlags(flags, &r.HTTP)
-	flags.StringVar(&r.DataDir, "data-dir", "", "keep dead letters, read positions and answers in `DIR` (default nothing is kept)")
-	flags.Var(&r.Memory, "memory", "the most memory that a node uses for records")
-	flags.BoolVar(&r.JSON, "json", false, "print the figures of the run as one JSON object, the last line of stdout")
+	flags.StringVar(&r.DataDir, "data-dir", "", "store dead letters, read positions and responses in `DIR` (default nothing is stored)")
+	flags.Var(&r.Memory, "memory", "the maximum memory that a node uses for records")
+	flags.BoolVar(&r.JSON, "json", false, "print the statistics as one JSON object, the last line of stdout")
 	flags.StringVar(&r.Submit, "submit", "", "run a job with the document `JSON`, print its result, and exit when no job is left")
 	flags.BoolVar(&r.ReplayDead, "replay-dead", false, "also replay the dead letters that earlier runs have left in --data-dir")
 	flags.Var(optionalCountFlag{&r.MaxDead}, "max-dead", "stop, and exit 65, when more than `NUMBER` lines have become dead letters in this run")
 	addFromStartFlags(flags, &r.Request)
 	addForgetFlag(flags, &r.Forget)
 	addKeepFlag(flags, &r.Keep)
-	flags.DurationVar(&r.watchdog.Timeout, "timeout", 0, "after this `TIME`, stop the run, print what held it up, and exit 124; no environment variable sets this flag")
+	flags.DurationVar(&r.watchdog.Timeout, "timeout", 0,
+		"after this `TIME`, stop the run, print what it was waiting for, and exit 124; no environment variable sets this flag")
 	flags.Lookup("timeout").Annotations = map[string][]string{noEnvAnnotation: {"WEIR_TIMEOUT limits jobs, and must not end a run"}}
 	addLogFlags(cmd, &r.LogLevel)
 }
@@ -99,7 +101,7 @@ func addFromStartFlags(flags *pflag.FlagSet, request *plan.Request) {
 		flags.BoolVar(value, name, false, usage+"; no environment variable sets this flag")
 		flags.Lookup(name).Annotations = map[string][]string{noEnvAnnotation: {"a variable would make every run destroy the last one"}}
 	}
-	add(&request.FromStart, "from-start", "forget positions, state and dead letters, and replace the files that the pipeline has written")
+	add(&request.FromStart, "from-start", "delete positions, state and dead letters, and replace the files that the pipeline has written")
 	add(&request.AllowDuplicates, "allow-duplicates", "read input again although a table without upsert already has its rows")
 	add(&request.AllowPartial, "allow-partial", "let --from-start replace the totals in a table although some of their input is missing")
 }
@@ -115,7 +117,7 @@ func (r *pipelineRunner) runWithTimeout(cmd *cobra.Command, file string, fn func
 
 func checkTimeout(timeout time.Duration) error {
 	if timeout < 0 {
-		return exitcode.Errorf(exitcode.Usage, "--timeout %s: choose a time from 0 on", timeout)
+		return exitcode.Errorf(exitcode.Usage, "--timeout %s: choose a duration of 0 or more", timeout)
 	}
 	return nil
 }
@@ -154,7 +156,7 @@ func (r *pipelineRunner) cleanUpForExit() {
 func (r *pipelineRunner) withSession(cfg session.Config, fn func(*session.Session) error) error {
 	if r.Submit != "" {
 		if !slices.ContainsFunc(cfg.Plan.Pipeline().Roles, func(role topology.Role) bool { return role.Jobs != nil }) {
-			return exitcode.Errorf(exitcode.Usage, "--submit: pipeline %s takes no jobs: no role of it has tap: jobs", cfg.Name)
+			return exitcode.Errorf(exitcode.Usage, "--submit: pipeline %s does not accept jobs: none of its roles has tap: jobs", cfg.Name)
 		}
 		if err := (api.Submit{Doc: jsonl.Trim([]byte(r.Submit))}).Check(); err != nil {
 			return err
@@ -258,6 +260,9 @@ func (r *pipelineRunner) Notify(msg string) { r.con.PrintLine("weir: " + msg) }
 // Progress updates the progress display from a new status.
 func (r *pipelineRunner) Progress(st api.Status, p api.Pipeline, nodes int, elapsed time.Duration) {
 	r.meter.Nodes = nodes
+	if r.onCluster {
+		r.meter.Nodes = max(nodes-1, 1) // The temporary node of this process does not count.
+	}
 	r.meter.update(st, p, elapsed)
 	r.meter.render(r.con)
 }
@@ -269,7 +274,7 @@ func (r *pipelineRunner) Summary(stats session.RunStats, st api.Status, kill sup
 	switch s := r.watchdog.Session(); {
 	case r.JSON:
 		if err := json.NewEncoder(r.stdout).Encode(stats); err != nil {
-			return fmt.Errorf("write the figures: %w", err)
+			return fmt.Errorf("write the statistics: %w", err)
 		}
 	case r.Submit != "", stats.State != "finished" && stats.LinesOut == 0: // The result or the error is all that matters.
 	case r.quiet && stats.DeadLetters == 0 && stats.Replayed == nil:

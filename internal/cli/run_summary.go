@@ -27,7 +27,7 @@ func allTapsEmitFiles(f *pipefile.File) bool {
 }
 
 // writeRunSummary writes the summary that "weir run" and "weir up" print at the end: how much was read and written,
-// dead letters, peak memory, and a table of the edges. command holds the flags and the state of the subcommand. If
+// dead letters, and a table of the edges. command holds the flags and the state of the subcommand. If
 // --kill-orchestrator killed the leader to show a failover, leaderKill names that node.
 func writeRunSummary(w io.Writer, stats session.RunStats, status api.Status, leaderKill supervisor.LeaderKill, command *pipelineRunner) {
 	b := new(strings.Builder)
@@ -41,7 +41,7 @@ func writeRunSummary(w io.Writer, stats session.RunStats, status api.Status, lea
 		}
 		return formatPlural(lines, "line") + " in " + formatPlural(records, "record")
 	}
-	fmt.Fprintf(b, "%s %s after %.1f s on %s\n", stats.Pipeline, stats.State, stats.Seconds, formatPlural(uint64(stats.Nodes), "node"))
+	fmt.Fprintf(b, "%s %s after %.1f s on %s\n", stats.Pipeline, stats.State, stats.Seconds, formatRunLocation(stats.Nodes, command.onCluster))
 	if stats.RecordsIn == 0 && stats.State == "finished" && command.resumed {
 		b.WriteString("  read   0 lines: all of it was read by an earlier run")
 		if !command.ReplayDead && stats.DeadLetters == 0 { // --from-start would also delete the dead letters.
@@ -67,15 +67,14 @@ func writeRunSummary(w io.Writer, stats session.RunStats, status api.Status, lea
 	// Calls counts the calls that slow roles made to their programs and endpoints.
 	b.WriteString(formatCallStats(stats.Calls))
 	b.WriteString(formatDeadLetterSummary(stats, command))
-	fmt.Fprintf(b, "  held   at most %s on one node\n", api.Size(stats.HeldBytesMax)) // the peak memory for records
 	if leaderKill.Node != "" {
-		fmt.Fprintf(b, "  killed %s, which led\n", leaderKill.Node)
+		fmt.Fprintf(b, "  killed %s, the leader\n", leaderKill.Node)
 	}
 	if stats.LeaderGapMS != nil {
 		fmt.Fprintf(b, "         the next leader committed after %s ms\n", formatCount(uint64(*stats.LeaderGapMS)))
 	}
 	if stats.FirstRedeliveryMS != nil {
-		fmt.Fprintf(b, "         the first record sent again was done after %s ms\n", formatCount(uint64(*stats.FirstRedeliveryMS)))
+		fmt.Fprintf(b, "         the first redelivered record was processed after %s ms\n", formatCount(uint64(*stats.FirstRedeliveryMS)))
 	}
 	t := terminal.NewTable("edge", ">records", ">redelivered", ">p99") // ">" right-aligns a column.
 	for _, e := range status.Edges {
@@ -88,7 +87,7 @@ func writeRunSummary(w io.Writer, stats session.RunStats, status api.Status, lea
 		if e.Pipeline == stats.Pipeline && e.Lossy {
 			fmt.Fprintf(b, "  %s -> %s is lossy, and has dropped %s", e.From, e.To, formatPlural(e.DroppedTotal, "record"))
 			if e.InflightRecords > 0 {
-				fmt.Fprintf(b, "; %s more had no ack at the end", formatCount(uint64(e.InflightRecords)))
+				fmt.Fprintf(b, "; %s more were not acked at the end", formatCount(uint64(e.InflightRecords)))
 			}
 			fmt.Fprintln(b)
 		}
@@ -96,9 +95,21 @@ func writeRunSummary(w io.Writer, stats session.RunStats, status api.Status, lea
 	fmt.Fprint(w, b) // If stderr fails, there is nowhere to report that.
 }
 
+// formatRunLocation describes where a run took place. With --join or --on, nodes includes the temporary node of this
+// process, which users do not count as one of their nodes.
+func formatRunLocation(nodes int, onCluster bool) string {
+	switch {
+	case !onCluster:
+		return formatPlural(uint64(nodes), "node")
+	case nodes <= 1:
+		return "this machine"
+	}
+	return formatPlural(uint64(nodes-1), "node")
+}
+
 // formatFileCounts describes the input of a resumed run: how many files were new, replaced, continued and skipped.
 func formatFileCounts(stats session.RunStats) string {
-	skipped := "passed over, which an earlier run has read"
+	skipped := "skipped (read by an earlier run)"
 	if stats.State != "finished" {
 		skipped = "not read by this run"
 	}
@@ -167,10 +178,10 @@ func (r *pipelineRunner) unreplayableCount(stats session.RunStats) int {
 // formatReplayAdvice tells the user how to reprocess total dead letters, of which unreplayable cannot be replayed.
 func formatReplayAdvice(total, unreplayable int) (text string) {
 	if unreplayable < total {
-		text = "         when their cause is mended, run this again with --replay-dead\n"
+		text = "         when their cause is fixed, run this again with --replay-dead\n"
 	}
 	if unreplayable > 0 {
-		text += fmt.Sprintf("         %s cannot be replayed, since the merge has not kept the other parts: when the cause is mended, "+
+		text += fmt.Sprintf("         %s cannot be replayed, since the merge has not kept the other parts: when the cause is fixed, "+
 			"run this again with --from-start\n", formatCount(uint64(unreplayable)))
 	}
 	return text

@@ -116,7 +116,7 @@ func TestRunSummary(t *testing.T) {
 
 func TestStatusTable(t *testing.T) {
 	b := new(strings.Builder)
-	if err := writeStatus(b, sampleStatus()); err != nil {
+	if err := new(statusConfig).writeStatus(b, sampleStatus()); err != nil {
 		t.Fatal(err)
 	}
 	frozen := sampleStatus()
@@ -128,8 +128,16 @@ func TestStatusTable(t *testing.T) {
 	}
 	frozen.Pipelines, frozen.Edges, frozen.Nodes = nil, nil, frozen.Nodes[:3]
 	b.WriteString("\n---\n\n")
-	if err := writeStatus(b, frozen); err != nil {
+	if err := new(statusConfig).writeStatus(b, frozen); err != nil {
 		t.Fatal(err)
 	}
 	checkGolden(t, "status.txt", b.String())
+}
+
+func TestRunOnClusterDoesNotCountItself(t *testing.T) {
+	for nodes, want := range map[int]string{1: "this machine", 2: "1 node", 4: "3 nodes"} {
+		if got := formatRunLocation(nodes, true); got != want {
+			t.Errorf("a run with %d nodes, its own included, ran on %q, want %q", nodes, got, want)
+		}
+	}
 }

@@ -77,7 +77,7 @@ func reexecWithoutSecret() error {
 	if err == nil {
 		err = syscall.Exec(exe, os.Args, env)
 	}
-	return fmt.Errorf("run this program anew, without %s in its environment: %w", secretEnv, err)
+	return fmt.Errorf("re-execute this program without %s in its environment: %w", secretEnv, err)
 }
 
 // takeInheritedSecret returns the secret that this process was started with: from descriptor fd, or from the
@@ -101,7 +101,7 @@ func takeInheritedSecret(fd int) (string, error) {
 func loadSecret(inherited, file string, stderr io.Writer) ([]byte, error) {
 	switch {
 	case inherited != "" && file != "":
-		return nil, exitcode.Errorf(exitcode.Usage, "the secret comes from %s or from --secret-file, not from both", secretEnv)
+		return nil, exitcode.Errorf(exitcode.Usage, "the secret is set by both %s and --secret-file: use only one of them", secretEnv)
 	case inherited != "":
 		return parseSecret(secretEnv, inherited)
 	case file == "":
@@ -113,7 +113,7 @@ func loadSecret(inherited, file string, stderr io.Writer) ([]byte, error) {
 	}
 	defer f.Close()
 	if fi, err := f.Stat(); err == nil && fi.Mode().IsRegular() && fi.Mode().Perm()&0o077 != 0 {
-		fmt.Fprintf(stderr, "weir: warning: secret file %s is open to others (mode %04o), who may join the cluster with it: "+
+		fmt.Fprintf(stderr, "weir: warning: secret file %s is accessible to other users (mode %04o), who may join the cluster with it: "+
 			"chmod 600 it\n", file, fi.Mode().Perm())
 	}
 	text, err := secretfile.Read(f)
@@ -134,9 +134,9 @@ func parseSecret(source, text string) ([]byte, error) {
 	if want := hex.EncodedLen(secretBytes); len(text) != want {
 		hint := "it cannot be a password, so generate one with weir cluster secret, and give the same one to every node"
 		if isHex := strings.Trim(text, "0123456789abcdefABCDEF \r\n") == ""; isHex && len(text) >= minTruncatedSecretLen {
-			hint = "was it copied whole?"
+			hint = "was it copied completely?"
 		}
-		return nil, exitcode.Errorf(exitcode.Usage, "%s has %d characters, a secret has %d: %s", source, len(text), want, hint)
+		return nil, exitcode.Errorf(exitcode.Usage, "%s has %d characters, but a secret has %d: %s", source, len(text), want, hint)
 	}
-	return nil, exitcode.Errorf(exitcode.Usage, "%s has a character that is no hex digit: a secret is what weir cluster secret prints", source)
+	return nil, exitcode.Errorf(exitcode.Usage, "%s has a character that is not a hex digit: generate a secret with weir cluster secret", source)
 }

@@ -84,7 +84,7 @@ no record was lost and that the other guarantees held. It exits 1 if one was vio
 With FILE it runs that pipeline's steps on the input of its tests, or on --input, and compares the sinks with those of
 an undisturbed run. Taps and sinks are modelled. Without input, all work is synthetic. The seed determines the load,
 the faults and the fate of each packet, but not Go's scheduler, so a failing seed is run again and reported as
-"fails k of K". A scenario has one step per line, such as "at 20s kill orchestrator for 5s"; --print shows it.`,
+"fails k of K". A scenario has one step per line, such as "at 20s kill leader for 5s"; --print shows it.`,
 		Example: "  weir sim\n  weir sim --list\n  weir sim examples/gosrc/weir.yaml --chaos medium --seeds 1..20",
 		Args:    cobra.MaximumNArgs(1),
 
@@ -93,15 +93,15 @@ the faults and the fate of each packet, but not Go's scheduler, so a failing see
 	flags := cmd.Flags()
 	flags.StringVar(&cfg.Scenario, "scenario", "", "the faults to inject: a `NAME` from --list, or a file (default "+sim.DefaultScenario+")")
 	flags.StringVar(&cfg.Chaos, "chaos", "", "generate random faults from the seed; `LEVEL` is low, medium or high")
-	flags.BoolVar(&cfg.Stateful, "stateful", false, "draw a pipeline of real windows, dedupe and aggregates from the seed")
+	flags.BoolVar(&cfg.Stateful, "stateful", false, "generate a pipeline of real windows, dedupe and aggregates from the seed")
 	flags.Uint64Var(&seed, "seed", 1, "the `NUMBER` that seeds all random choices")
 	flags.Var(&cfg.Seeds, "seeds", "run all seeds of the range `A..B`")
 	flags.IntVar(&cfg.Nodes, "nodes", 0, "`NUMBER` of nodes (default the scenario's)")
 	flags.BoolVar(&list, "list", false, "list the built-in scenarios")
 	flags.BoolVar(&cfg.Print, "print", false, "print the scenario's text and do not run it")
-	flags.BoolVar(&cfg.Check, "check", false, "run it twice and say where the runs first differ")
+	flags.BoolVar(&cfg.Check, "check", false, "run it twice and report where the runs first differ")
 	flags.BoolVar(&cfg.Realtime, "realtime", false, "run in real time")
-	flags.BoolVar(&cfg.JSON, "json", false, "print the figures as one JSON object, the last line of stdout")
+	flags.BoolVar(&cfg.JSON, "json", false, "print the statistics as one JSON object, the last line of stdout")
 	addSimOutputFlags(cmd, &cfg)
 	addSimInputFlags(cmd, &cfg)
 	addWhatIfFlag(cmd, &cfg)
@@ -305,7 +305,7 @@ func (r *seedRange) Set(text string) error {
 	last, err2 := strconv.ParseUint(b, 10, 64)
 	switch {
 	case err1 != nil || err2 != nil || last < first:
-		return errors.New("want A..B, as 1..50")
+		return errors.New("expected A..B, such as 1..50")
 	case last-first >= maxSimSeeds:
 		return fmt.Errorf("more than %d seeds", maxSimSeeds)
 	}

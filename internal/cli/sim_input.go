@@ -49,7 +49,7 @@ func shapeFromFile(cfg simConfig, f *spec.File) (sim.Shape, error) {
 	switch {
 	case len(opt.Samples) > 0:
 	case cfg.Programs:
-		return sim.Shape{}, exitcode.Errorf(exitcode.Usage, "--programs needs lines for them: add --input FILE, or a test with input for a tap")
+		return sim.Shape{}, exitcode.Errorf(exitcode.Usage, "--programs needs input: add --input FILE, or a test with input for a tap")
 	case !cfg.AnyInput:
 		shape := sim.ShapeOf(f)
 		shape.About = append(shape.About, opt.Notes...) // About holds descriptive lines for the report.
@@ -66,7 +66,7 @@ func shapeFromFile(cfg simConfig, f *spec.File) (sim.Shape, error) {
 // has roles with state, such as aggregates, and seed determines both it and its input.
 func statefulShape(cfg simConfig, seed uint64) (sim.Shape, error) {
 	if cfg.File != "" || len(cfg.inputArgs()) > 0 {
-		return sim.Shape{}, exitcode.Errorf(exitcode.Usage, "--stateful draws its own pipeline and input: leave it out to simulate yours")
+		return sim.Shape{}, exitcode.Errorf(exitcode.Usage, "--stateful generates its own pipeline and input: leave it out to simulate yours")
 	}
 	shape, err := sim.StatefulShape(context.Background(), seed) // reads only from memory
 	shape.Nodes = cfg.Nodes
@@ -90,7 +90,7 @@ func parseInputFlags(f *spec.File, inputs []string) (map[string][]simmodel.Sampl
 		case err != nil:
 			return nil, exitcode.Errorf(exitcode.Usage, "--input %s: there is no such file", input)
 		case !info.Mode().IsRegular():
-			return nil, exitcode.Errorf(exitcode.Usage, "--input %s is no regular file: save some lines in one", input)
+			return nil, exitcode.Errorf(exitcode.Usage, "--input %s is not a regular file: save some lines in one", input)
 		}
 		for _, tap := range taps {
 			samples[tap] = append(samples[tap], simmodel.Sample{File: path})

@@ -164,7 +164,7 @@ func (r *simReporter) reportViolation(res *sim.Result, failRate string) error {
 	}
 	b.WriteByte('\n')
 	if res.Err != nil {
-		fmt.Fprintf(b, "  the run broke: %v\n", res.Err)
+		fmt.Fprintf(b, "  the simulation failed: %v\n", res.Err)
 	}
 	reported := make(map[string]bool)
 	for i := range res.Violations {
@@ -239,7 +239,7 @@ func (r *simReporter) writeFinalReport() error {
 	fmt.Fprintf(b, "%s: %d of %d seeds, %.1f s in %.1f s (%.0fx)\n", cmp.Or(s.Outcome, s.Verdict), seedsWithVerdict, s.Seeds, s.VirtualSeconds, s.RealSeconds, speed)
 	if r.cfg.JSON {
 		if err := writeJSON(b, s, false); err != nil {
-			return fmt.Errorf("encode the figures: %w", err)
+			return fmt.Errorf("encode the statistics: %w", err)
 		}
 	}
 	if _, err := io.WriteString(r.w, b.String()); err != nil {
@@ -286,12 +286,12 @@ func (r *simReporter) compareRuns(a, b *sim.Result) error {
 		return a.Err
 	}
 	seededDiff, schedulerDiff := sim.Difference(a, b)
-	text := "the same faults, the same verdict\n"
+	text := "the same faults, the same result\n"
 	if seededDiff != "" {
 		text = "DIFFERENT: " + seededDiff + "\n"
 	}
 	if schedulerDiff != "" {
-		text += "what Go's scheduler draws differs first in: " + schedulerDiff + "\n"
+		text += "first difference caused by Go's scheduler: " + schedulerDiff + "\n"
 	}
 	if _, err := io.WriteString(r.w, text); err != nil {
 		return fmt.Errorf("write the difference: %w", err)

@@ -257,7 +257,7 @@ func writeWhatIfTable(b *strings.Builder, s *sim.Scenario, rows []whatIfRow) {
 	writeWhatIfCallStats(b, rows)
 	for _, role := range s.Roles {
 		if role.Kind == topology.KindWhole {
-			fmt.Fprintf(b, "\nPAUSE is that of the taps. Role %s stores its input, so a failure downstream of it shows none:\n"+
+			fmt.Fprintf(b, "\nPAUSE is how long the taps stop. Role %s stores its input, so a failure downstream of it shows none:\n"+
 				"results that are due then wait for as long as the failure lasts.\n", role.Name)
 		}
 	}

@@ -25,8 +25,8 @@ import (
 var (
 	notableEditOutput = regexp.MustCompile(`(?m)^(weir|panic|  read|  wrote|.*WARN|.*ERROR).*`)
 	untilWarning      = regexp.MustCompile(`(?m)^(weir:|.*WARN).*until`)
-	emptyStateWarning = regexp.MustCompile(`(?m)^weir: warning: .* begins empty`)
-	duplicatesWarning = regexp.MustCompile(`(?m)^weir: warning: .*a result was half stored`)
+	emptyStateWarning = regexp.MustCompile(`(?m)^weir: warning: .* starts with empty state`)
+	duplicatesWarning = regexp.MustCompile(`(?m)^weir: warning: .*a result was partly stored`)
 	upsertWarning     = regexp.MustCompile(`(?m)^(weir:|.*WARN).*upsert`)
 )
 

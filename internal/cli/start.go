@@ -109,15 +109,15 @@ WEIR_SECRET or --secret-file.
 With --join and --expect N, the nodes form a cluster by themselves as soon as N of them see each other and none knows
 a cluster. N must be more than half of the nodes that start together. Later the flag has no effect.
 
-On SIGTERM or Ctrl-C the node finishes the records in flight and leaves. A second signal stops it at once. Under
-systemd with Type=notify, the node reports that it is ready as soon as its API answers, even without a quorum.`,
+On SIGTERM or Ctrl-C the node finishes the records in flight and leaves. A second signal stops it immediately. Under
+systemd with Type=notify, the node reports that it is ready as soon as its API responds, even without a quorum.`,
 		Example: `  weir start --role numbers --role out --file sums.yaml
   WEIR_SECRET=... weir start --join 10.0.0.1:7411 --role double -- awk '{ print 2 * $1 }'
   WEIR_SECRET=... weir start --join 10.0.0.1:7411
   WEIR_SECRET=... weir start --join a:7411,b:7411,c:7411 --expect 3 --data-dir /var/lib/weir`,
 		Args: func(cmd *cobra.Command, args []string) error {
 			if len(args) > 0 && cmd.ArgsLenAtDash() != 0 {
-				return fmt.Errorf("start does not know what %q is: %s", args[0], startArgumentHint(args[0]))
+				return fmt.Errorf("unexpected argument %q: %s", args[0], startArgumentHint(args[0]))
 			}
 			return nil
 		},
@@ -144,20 +144,20 @@ systemd with Type=notify, the node reports that it is ready as soon as its API a
 func (cfg *startConfig) addFlags(cmd *cobra.Command) {
 	flags := cmd.Flags()
 	cfg.Set = addSetFlag(flags)
-	flags.StringVar(&cfg.ID, "id", "", "`NAME` of the node (default that of the data dir, else made from the first role)")
-	flags.StringVar(&cfg.DataDir, "data-dir", "", "keep the node's name, key, log and dead letters in `DIR`, so that it is the "+
-		"same node after a restart (default nothing is kept)")
+	flags.StringVar(&cfg.ID, "id", "", "`NAME` of the node (default: the name in the data directory, or one derived from the first role)")
+	flags.StringVar(&cfg.DataDir, "data-dir", "", "store the node's name, key, log and dead letters in `DIR`, so that it is the "+
+		"same node after a restart (default nothing is stored)")
 	flags.BoolVar(&cfg.Letters, "dead-letters", true, "")
-	flags.StringVar(&cfg.File, "file", "", "pipeline `FILE` that says what the roles are; the cluster gets this pipeline if it "+
+	flags.StringVar(&cfg.File, "file", "", "pipeline `FILE` that defines the roles; the cluster gets this pipeline if it "+
 		"has none of that name")
 	flags.StringSliceVar(&cfg.Roles, "role", nil, "serve `ROLE` of the pipeline of --file, or PIPELINE/ROLE; */ROLE is the role "+
 		"of that name of every pipeline, and so is ROLE with its program after --; with --file it may be repeated, or a list with commas")
-	flags.IntVar(&cfg.Capacity, "capacity", 0, "how many `RECORDS` each role works on at once, and how many processes a program "+
-		"after -- has (default as the file says, else one per CPU)")
+	flags.IntVar(&cfg.Capacity, "capacity", 0, "how many `RECORDS` each role processes concurrently, and how many processes a program "+
+		"after -- has (default: the file's setting, or one per CPU)")
 	flags.StringSliceVar(&cfg.Tags, "tag", nil, "this node has `TAG`, which a role may need; may be repeated, or a list with commas")
 	flags.StringVar(&cfg.Zone, "zone", "", "`NAME` of the rack or data center of this node; voters are spread over zones, then over machines")
-	flags.BoolVar(&cfg.Ephemeral, "ephemeral", false, "this node may vanish for good: it never votes, holds no state that another node "+
-		"could hold, and is forgotten a minute after it has gone")
+	flags.BoolVar(&cfg.Ephemeral, "ephemeral", false, "this node may disappear permanently: it never votes, holds no state that another node "+
+		"could hold, and is removed a minute after it has gone")
 	flags.BoolVar(&cfg.AllowExec, "allow-exec", false, "run the programs that --join and apply --ship send: any command, from anybody who knows "+
 		"the cluster's secret")
 	flags.BoolVar(&cfg.AwaitApply, "await-apply", false, "stay up if a tap or a sink of --file cannot continue the pipeline, and run "+
@@ -165,21 +165,21 @@ func (cfg *startConfig) addFlags(cmd *cobra.Command) {
 	flags.StringSliceVar(&cfg.Join, "join", nil, "join the cluster of the node at `HOST:PORT`; may be repeated, or a list with commas")
 	flags.IntVar(&cfg.Expect, "expect", 0, "form a cluster when this `NUMBER` of nodes with the flag see each other and none knows one; "+
 		"it must be more than half of those that start together")
-	flags.StringVar(&cfg.Listen, "listen", ":7411", "`HOST:PORT` of the one UDP port")
+	flags.StringVar(&cfg.Listen, "listen", ":7411", "`HOST:PORT` of the node's UDP socket")
 	flags.StringVar(&cfg.Advertise, "advertise", "", "`HOST[:PORT]` at which the others reach this node (default the address "+
 		"from which it reaches the first --join)")
 	addHTTPFlags(flags, &cfg.HTTP)
 	flags.StringVar(&cfg.Socket, "socket", "", "serve the API on the Unix socket `PATH` (default named after the node, where "+
 		"weir status looks)")
 	flags.StringVar(&cfg.SecretFile, "secret-file", "", "read the cluster's secret from `FILE`")
-	flags.Var(&cfg.Memory, "memory", "the most memory that the node uses for records")
-	flags.Var(&cfg.ShipCache, "ship-cache", "the most disk space that the node uses to cache shipped files")
-	flags.IntVar(&cfg.Voters, "voters", defaultVoters, "`NUMBER` of nodes that elect the orchestrator, 1 to 5")
-	flags.StringVar(&cfg.AnswersDir, "answers-dir", "", "keep answers in this directory, together with the other nodes")
+	flags.Var(&cfg.Memory, "memory", "the maximum memory that the node uses for records")
+	flags.Var(&cfg.ShipCache, "ship-cache", "the maximum disk space that the node uses to cache shipped files")
+	flags.IntVar(&cfg.Voters, "voters", defaultVoters, "`NUMBER` of nodes that elect the leader, 1 to 5")
+	flags.StringVar(&cfg.AnswersDir, "answers-dir", "", "store responses in this directory, shared with the other nodes")
 	flags.IntVar(&cfg.HelloFD, "hello-fd", 0, "write address or error as one JSON line to this descriptor")
 	flags.IntVar(&cfg.SecretFD, "secret-fd", 0, "read the cluster's secret from this descriptor")
-	flags.IntVar(&cfg.Together, "together", 0, "so many nodes start together, and share a barrier for their end")
-	flags.Var(optionalCountFlag{&cfg.MaxDead}, "max-dead", "a role takes no more records after so many lines have become dead letters")
+	flags.IntVar(&cfg.Together, "together", 0, "the number of nodes that start together and share a shutdown barrier")
+	flags.Var(optionalCountFlag{&cfg.MaxDead}, "max-dead", "a role takes no more records after this many lines have become dead letters")
 	flags.Int64Var(&cfg.TapLimit, "tap-limit", 0, "a tap reads only this many lines")
 	flags.BoolVar(&cfg.RecordsInFlight, "records-in-flight", false, "a tap must form the same blocks as in the last run")
 	addLogFlags(cmd, &cfg.LogLevel)
@@ -201,13 +201,13 @@ func (cfg *startConfig) validate() error {
 	case len(cfg.Program) > 0 && cfg.File != "":
 		return errors.New("the role's program comes from --file or after --, not from both")
 	case len(cfg.Program) > 0 && len(cfg.Roles) != 1:
-		return fmt.Errorf("a program after -- needs one --role that it is to serve, not %d", len(cfg.Roles))
+		return fmt.Errorf("a program after -- needs exactly one --role, not %d", len(cfg.Roles))
 	case len(cfg.Roles) > 1 && cfg.File == "":
-		return errors.New("several --role need --file, which says what the roles are")
+		return errors.New("several --role flags require --file, which defines the roles")
 	case len(cfg.Roles) > 0 && cfg.File == "" && len(cfg.Program) == 0:
-		return fmt.Errorf("--role %s needs --file FILE, which says what it is, or its program after --", cfg.Roles[0])
+		return fmt.Errorf("--role %s needs --file FILE, which defines it, or its program after --", cfg.Roles[0])
 	case len(distinct) < len(cfg.Roles):
-		return errors.New("a --role is there twice")
+		return errors.New("the same --role is given twice")
 	case cfg.Capacity < 0 || cfg.Capacity > maxCapacity:
 		return fmt.Errorf("--capacity %d: choose 1 to %d", cfg.Capacity, maxCapacity)
 	case cfg.Voters < 1 || cfg.Voters > maxVoters:
@@ -231,7 +231,7 @@ func (cfg *startConfig) validate() error {
 func (cfg *startConfig) rejectOrchestratorRole(defined map[string]pipefile.Role) error {
 	for _, role := range cfg.Roles {
 		if _, ok := defined[role]; !ok && slices.Contains(orchestratorRoleGuesses, role) {
-			return exitcode.Errorf(exitcode.Usage, "--role %s is no role of a pipeline: %s", role, electionHint)
+			return exitcode.Errorf(exitcode.Usage, "--role %s is not a valid role: %s", role, electionHint)
 		}
 	}
 	return nil
@@ -268,7 +268,7 @@ func runNode(ctx context.Context, cfg startConfig, stderr io.Writer, running *at
 		}
 		printStartupBanner(stderr, n, cfg, generatedSecret)
 		defer cfg.notifyServiceManager(ctx, n, log)() // reports the node's state in the background, until runNode returns
-		logDraining := sync.OnceFunc(func() { log.Info("draining: a second signal stops at once") })
+		logDraining := sync.OnceFunc(func() { log.Info("draining: a second signal stops immediately") })
 		defer context.AfterFunc(ctx, logDraining)()
 		err = n.Run(serveCtx)
 		if ctx.Err() != nil {
@@ -301,10 +301,10 @@ func printStartupBanner(w io.Writer, n *node.Node, cfg startConfig, generated []
 	case len(cfg.Join) > 0:
 		fmt.Fprintf(&b, "joining through %s\n", strings.Join(cfg.Join, ", "))
 	case generated == nil:
-		fmt.Fprintf(&b, "to add a node, type elsewhere, with the same secret, with or without a role:\n  weir start --join %s "+
+		fmt.Fprintf(&b, "to add a node, run this on another machine with the same secret (the role is optional):\n  weir start --join %s "+
 			"--role ROLE -- PROGRAM ARG...\n", n.Addr())
 	default:
-		fmt.Fprintf(&b, "to add a node, type elsewhere, with or without a role:\n  %s=%x weir start --join %s --role ROLE -- PROGRAM ARG...\n",
+		fmt.Fprintf(&b, "to add a node, run this on another machine (the role is optional):\n  %s=%x weir start --join %s --role ROLE -- PROGRAM ARG...\n",
 			secretEnv, generated, n.Addr())
 	}
 	if generated != nil && cfg.DataDir != "" {

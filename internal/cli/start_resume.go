@@ -34,7 +34,7 @@ func (cfg *startConfig) stopIfFileIncompatible(f *pipefile.File, pipelines []top
 				continue
 			}
 			if err := p.CheckLocalFileAtStart(current, name); err != nil {
-				cfg.stopForIncompatibleFile(fmt.Errorf("pipeline %s cannot go on: %w", current.Name, err))
+				cfg.stopForIncompatibleFile(fmt.Errorf("pipeline %s cannot resume: %w", current.Name, err))
 				return
 			}
 		}
@@ -82,7 +82,7 @@ func (cfg *startConfig) resumeFailedPipeline(ctx context.Context, n *node.Node, 
 				case err != nil:
 					cfg.logResumeCommand(log, p, err)
 				default:
-					log.Info("the pipeline goes on where it had failed", "pipeline", p.Name, "reason", p.Reason)
+					log.Info("resuming the pipeline where it failed", "pipeline", p.Name, "reason", p.Reason)
 				}
 				return
 			case p.State == "failed":
@@ -107,5 +107,5 @@ func (cfg *startConfig) logResumeCommand(log *slog.Logger, p api.Pipeline, apply
 	if applyErr != nil {
 		args = append(args, "err", applyErr)
 	}
-	log.Warn("the pipeline has failed: mend the cause, and run the command", args...)
+	log.Warn("the pipeline has failed: fix the cause, and run the command", args...)
 }

@@ -34,11 +34,11 @@ func serviceNodeAddr() (addr string, _ error) {
 		case err == nil:
 			return "unix:" + serviceSocket, nil
 		case errors.Is(err, fs.ErrPermission):
-			return "", exitcode.Errorf(exitcode.Unreachable, "no node of yours runs here, and only root and the user weir may ask the "+
+			return "", exitcode.Errorf(exitcode.Unreachable, "none of your nodes is running on this machine, and only root and the user weir may access the "+
 				"node of the service: use sudo, or name a node with --addr")
 		}
 	}
-	return "", exitcode.Errorf(exitcode.Unreachable, "no node of yours runs here: there is no socket in %s; name one with --addr", api.Dir())
+	return "", exitcode.Errorf(exitcode.Unreachable, "none of your nodes is running on this machine: there is no socket in %s; name one with --addr", api.Dir())
 }
 
 // notifyServiceManager implements the sd_notify protocol in the background, if a service manager started this node. It
@@ -53,7 +53,7 @@ func (cfg *startConfig) notifyServiceManager(ctx context.Context, n *node.Node, 
 	}
 	notify := func(state string) {
 		if err := cfg.serviceManager.Notify(state); err != nil {
-			log.Warn("the service manager is not told of this node", "state", state, "err", err)
+			log.Warn("cannot notify the service manager", "state", state, "err", err)
 		}
 	}
 	addr := "unix:" + cmp.Or(cfg.Socket, api.SocketOf(string(n.ID())))

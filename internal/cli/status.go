@@ -28,24 +28,31 @@ const statusHelp = `
   READ, ACKED         records of the partition since the nodes started: read, and acknowledged end to end
   CALLS               lines or requests that a costly role has given its program or endpoint
   REPEATED            calls beyond the first for the same input; after the loss of a node, an upper bound
-  REMEMBERED          calls that were not made, since their answers were stored
+  REMEMBERED          calls that were not made, since their responses were stored
   LINKS               pairs of nodes that the edge connects
   RECORDS             records handed to the edge
   REDELIVERED         how many of these records were sent again, to another node
   IN FLIGHT           records that were sent and are not acked yet
   P99                 the time from sending a record until it is processed, at the 99th percentile
-  RATIO               bytes sent to other nodes before compression, divided by those after it
-  STATE               alive, draining, suspect (does not answer), dead, left
-  VOTE                leads: the orchestrator; votes: elects it; lost: restarted without its vote; -: neither
-  HELD, OF            bytes of records that the node keeps until they are acked, and the most that it may keep
-  RSS                 the memory of the node's process, without its programs`
+  STATE               alive, draining, suspect (does not respond), dead, left
+  VOTE                leads: the leader; votes: elects it; lost: restarted without its vote; -: neither
+  BUFFERED            the memory used by records that the node has sent and that are not acked yet
+  RSS                 the memory of the node's process, without its programs
+
+With --verbose:
+
+  CLAIM               a number that increases each time the partition is assigned to a node
+  COMPRESSION         bytes sent to other nodes before compression, divided by those after it
+  LIMIT               the maximum for BUFFERED, which --memory sets
+  STATE HASH          a checksum of the node's copy of the cluster state; nodes that are in sync have the same one`
 
 // statusConfig holds the flags of "weir status" and "weir status nodes".
 type statusConfig struct {
-	Addr  string
-	JSON  bool
-	Watch bool
-	Nodes bool // show only the table of nodes
+	Addr    string
+	JSON    bool
+	Watch   bool
+	Verbose bool // add the columns that are only needed for debugging
+	Nodes   bool // show only the table of nodes
 }
 
 // newStatusCommand returns "weir status". It fetches an api.Status, which describes the entire cluster, from any one
@@ -70,7 +77,7 @@ func newStatusNodesCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:     "nodes",
 		Short:   "Show only the nodes",
-		Long:    `nodes shows the table of nodes of weir status. It adds a HASH of each node's copy of the cluster's state.`,
+		Long:    `nodes shows the table of nodes of weir status. weir status --help explains the columns.`,
 		Example: "  weir status nodes --watch",
 		Args:    cobra.NoArgs,
 	}
@@ -82,8 +89,9 @@ func newStatusNodesCommand() *cobra.Command {
 func (cfg *statusConfig) setUpCommand(cmd *cobra.Command) {
 	flags := cmd.Flags()
 	addAddrFlag(flags, &cfg.Addr)
-	flags.BoolVar(&cfg.JSON, "json", false, "print JSON; with --watch, a line each time")
-	flags.BoolVarP(&cfg.Watch, "watch", "w", false, "show it every second until Ctrl-C")
+	flags.BoolVar(&cfg.JSON, "json", false, "print JSON; with --watch, one line per update")
+	flags.BoolVarP(&cfg.Watch, "watch", "w", false, "refresh every second until Ctrl-C")
+	flags.BoolVarP(&cfg.Verbose, "verbose", "v", false, "also show the columns for debugging")
 	cmd.RunE = wrapRunE(func(cmd *cobra.Command, _ []string) error {
 		view := liveView{cfg.fetchAndFormat, cfg.JSON} // prints the text once, or refreshes it every second
 		if cfg.Watch {
@@ -110,16 +118,16 @@ func (cfg *statusConfig) fetchAndFormat(ctx context.Context) (string, error) {
 		}
 		err = writeJSON(b, value, !cfg.Watch) // indented, unless --watch needs each status on one line
 	case cfg.Nodes:
-		writeNodes(b, st, true) // true adds the HASH column
+		cfg.writeNodes(b, st)
 		return strings.TrimPrefix(b.String(), "\n"), nil
 	default:
-		err = writeStatus(b, st)
+		err = cfg.writeStatus(b, st)
 	}
 	return b.String(), err
 }
 
 // writeStatus writes st as human-readable text.
-func writeStatus(w io.Writer, st api.Status) error {
+func (cfg *statusConfig) writeStatus(w io.Writer, st api.Status) error {
 	b := new(strings.Builder)
 	fmt.Fprintf(b, "cluster %.8s, %s\n", st.Cluster, formatLeadership(st))
 	writeStepDownReason(b, st.Elections)
@@ -129,11 +137,11 @@ func writeStatus(w io.Writer, st api.Status) error {
 	for _, p := range st.Pipelines {
 		writeSchedule(b, p)
 	}
-	writePartitions(b, st.Pipelines)
+	writePartitions(b, st.Pipelines, cfg.Verbose)
 	writeCallStats(b, st.Pipelines) // the columns CALLS, REPEATED and REMEMBERED of statusHelp
 	writeShards(b, st.Pipelines)
-	writeEdges(b, st.Edges)
-	writeNodes(b, st, false)
+	writeEdges(b, st.Edges, cfg.Verbose)
+	cfg.writeNodes(b, st)
 	_, err := io.WriteString(w, b.String())
 	return err
 }
@@ -144,7 +152,7 @@ func formatLeadership(st api.Status) string {
 	liveVoters := len(st.VotersThere) // the voters that responded and can still vote
 	switch {
 	case len(st.Voters) == 0:
-		return "no cluster yet: it waits for one of its seeds, for all nodes of --expect, or else for weir cluster init"
+		return "no cluster yet: waiting for a --join address to respond, for all --expect nodes, or for weir cluster init"
 	case !st.Quorum:
 		return fmt.Sprintf("NO QUORUM (%d/%d voters): %sgraph frozen", liveVoters, len(st.Voters), formatDataFlow(st))
 	case st.Leader == "":
@@ -166,11 +174,11 @@ func formatDataFlow(st api.Status) string {
 	}
 	switch {
 	case len(running) > 0 && len(waiting) > 0:
-		return fmt.Sprintf("data flows on in %s, not in %s, ", strings.Join(running, ", "), strings.Join(waiting, ", "))
+		return fmt.Sprintf("data still flows in %s, not in %s, ", strings.Join(running, ", "), strings.Join(waiting, ", "))
 	case len(running) > 0:
-		return "data flows on, "
+		return "data still flows, "
 	case len(waiting) > 0:
-		return "data waits, "
+		return "data is waiting, "
 	}
 	return ""
 }
@@ -210,9 +218,9 @@ func writePipelines(b *strings.Builder, pipelines []api.Pipeline) {
 		if p.State == "failed" && p.GoesOn && p.Schedule != nil && len(p.Schedule.Runs) > 0 && p.Schedule.Runs[0].Job == "" {
 			fmt.Fprintf(b, "%s: its next run tries again, and weir trigger %[1]s starts one now\n", p.Name)
 		} else if p.State == "failed" && p.GoesOn {
-			fmt.Fprintf(b, "%s: when that is mended, weir apply FILE starts it again; its taps resume where they were\n", p.Name)
+			fmt.Fprintf(b, "%s: when that is fixed, weir apply FILE starts it again; its taps resume where they were\n", p.Name)
 		} else if p.State == "failed" {
-			fmt.Fprintf(b, "%s: when that is mended, weir apply FILE starts it again; its taps read from the start\n", p.Name)
+			fmt.Fprintf(b, "%s: when that is fixed, weir apply FILE starts it again; its taps read from the start\n", p.Name)
 		}
 		if p.ReadsFiles {
 			in, out := formatAmounts(p)
@@ -241,7 +249,7 @@ func writePipelines(b *strings.Builder, pipelines []api.Pipeline) {
 			fmt.Fprintf(b, "%s: %s\n", p.Name, formatMissingField(m))
 		}
 		if len(p.Ending) > 0 { // Ending lists the edges and roles that an edit has removed, and that are still draining.
-			fmt.Fprintf(b, "%s: ending, with what is in flight there: %s\n", p.Name, strings.Join(p.Ending, ", "))
+			fmt.Fprintf(b, "%s: removed, but still draining: %s\n", p.Name, strings.Join(p.Ending, ", "))
 		}
 	}
 }
@@ -257,7 +265,7 @@ func writeCounterResetNotice(b *strings.Builder, p api.Pipeline) {
 		parts = append(parts, "OUT since "+formatUnixMilli(p.OutSinceMS))
 	}
 	if len(parts) > 0 {
-		fmt.Fprintf(b, "%s: counts begin again when a node restarts, and are complete for %s\n", p.Name, strings.Join(parts, ", and for "))
+		fmt.Fprintf(b, "%s: counts are reset when a node restarts, and are complete for %s\n", p.Name, strings.Join(parts, ", and for "))
 	}
 }
 
@@ -279,8 +287,12 @@ func formatLags(lags []api.Lag) string {
 }
 
 // writePartitions writes the table of the tap partitions whose read positions are stored in the Raft log.
-func writePartitions(b *strings.Builder, pipelines []api.Pipeline) {
-	columns := withLagColumn(pipelines, "PARTITION", "READ BY", ">READ", ">ACKED", "STATE")
+func writePartitions(b *strings.Builder, pipelines []api.Pipeline, verbose bool) {
+	columns := []string{"PARTITION", "READ BY", ">READ", ">ACKED", "STATE"}
+	if verbose {
+		columns = append(columns, ">CLAIM")
+	}
+	columns = withLagColumn(pipelines, columns...)
 	t := terminal.NewTable(columns...)
 	for _, p := range pipelines {
 		for _, tap := range p.Taps { // Despite its name, Taps has one entry for each partition.
@@ -295,6 +307,9 @@ func writePartitions(b *strings.Builder, pipelines []api.Pipeline) {
 				state = "waits"
 			}
 			row := []string{p.Name + "/" + tap.Role + " " + tap.Partition, cmp.Or(tap.Node, "-"), formatCount(tap.Read), formatCount(tap.Acked), state}
+			if verbose {
+				row = append(row, fmt.Sprint(tap.Claim))
+			}
 			t.AddRow(append(row, tap.Lag.Amount())[:len(columns)]...)
 		}
 	}
@@ -302,10 +317,10 @@ func writePartitions(b *strings.Builder, pipelines []api.Pipeline) {
 }
 
 // writeEdges writes the table of edges, followed by remarks on keys, drops, retries and quarantined records.
-func writeEdges(b *strings.Builder, edges []api.Edge) {
+func writeEdges(b *strings.Builder, edges []api.Edge, verbose bool) {
 	columns := []string{"EDGE", ">LINKS", ">RECORDS", ">REDELIVERED", ">IN FLIGHT", ">P99"}
-	if slices.ContainsFunc(edges, func(e api.Edge) bool { return e.CompressionRatio > 0 }) {
-		columns = append(columns, ">RATIO")
+	if verbose && slices.ContainsFunc(edges, func(e api.Edge) bool { return e.CompressionRatio > 0 }) {
+		columns = append(columns, ">COMPRESSION")
 	}
 	t := terminal.NewTable(columns...)
 	for _, e := range edges {
@@ -326,11 +341,11 @@ func writeEdges(b *strings.Builder, edges []api.Edge) {
 			fmt.Fprintf(b, "%s/%s -> %s: lossy, and has dropped %s\n", e.Pipeline, e.From, e.To, formatPlural(e.DroppedTotal, "record"))
 		}
 		if e.RetryRecords > 0 {
-			fmt.Fprintf(b, "%s/%s -> %s: %d records wait to be tried again\n", e.Pipeline, e.From, e.To, e.RetryRecords)
+			fmt.Fprintf(b, "%s/%s -> %s: %d records are waiting to be retried\n", e.Pipeline, e.From, e.To, e.RetryRecords)
 		}
 		// Suspect records were on a node that died. They are in quarantine, since one of them may have caused the crash.
 		if e.SuspectRecords > 0 {
-			fmt.Fprintf(b, "%s/%s -> %s: %d records that a node died with go on one at a time\n", e.Pipeline, e.From, e.To, e.SuspectRecords)
+			fmt.Fprintf(b, "%s/%s -> %s: %d records from a node that died are being retried one at a time\n", e.Pipeline, e.From, e.To, e.SuspectRecords)
 		}
 	}
 }
@@ -355,21 +370,20 @@ func writeSlotOwners(b *strings.Builder, e api.Edge) {
 	b.WriteByte('\n')
 }
 
-// writeNodes writes the table of nodes. If the cluster has only one pipeline, role names omit its prefix. withHashes
-// adds the hash of each node's copy of the cluster state.
-func writeNodes(b *strings.Builder, st api.Status, withHashes bool) {
+// writeNodes writes the table of nodes. If the cluster has only one pipeline, role names omit its prefix.
+func (cfg *statusConfig) writeNodes(b *strings.Builder, st api.Status) {
 	nodes, prefix := st.Nodes, ""
 	if len(st.Pipelines) == 1 {
 		prefix = st.Pipelines[0].Name + "/"
 	}
-	columns := []string{"NODE", "STATE", "ROLES", "VOTE", ">HELD", ">OF", ">RSS", ">PID", "ADDRESS"}
-	showTags := slices.ContainsFunc(nodes, func(n api.Node) bool { return len(n.Tags) > 0 })
+	columns := []string{"NODE", "STATE", "ROLES", "VOTE", ">BUFFERED", ">RSS", ">PID", "ADDRESS"}
+	// "weir status nodes" always has TAGS, because scripts from earlier manuals read the PID as the third field from the end.
+	showTags := cfg.Nodes || slices.ContainsFunc(nodes, func(n api.Node) bool { return len(n.Tags) > 0 })
 	if showTags {
 		columns = append(columns, "TAGS")
 	}
-	showHashes := withHashes && slices.ContainsFunc(nodes, func(n api.Node) bool { return n.StateHash != "" })
-	if showHashes {
-		columns = append(columns, "HASH")
+	if cfg.Verbose {
+		columns = append(columns, ">LIMIT", "STATE HASH")
 	}
 	t := terminal.NewTable(columns...)
 	for _, n := range nodes {
@@ -387,14 +401,14 @@ func writeNodes(b *strings.Builder, st api.Status, withHashes bool) {
 			roles = append(roles, strings.TrimPrefix(r, prefix))
 		}
 		row := []string{
-			n.ID, n.State, cmp.Or(strings.Join(roles, ","), "-"), vote, api.Size(n.HeldBytes), api.Size(n.MemoryBytes), api.Size(n.RSSBytes),
+			n.ID, n.State, cmp.Or(strings.Join(roles, ","), "-"), vote, api.Size(n.HeldBytes), api.Size(n.RSSBytes),
 			strconv.Itoa(n.PID), n.Addr,
 		}
 		if showTags {
 			row = append(row, cmp.Or(strings.Join(n.Tags, ","), "-"))
 		}
-		if showHashes {
-			row = append(row, fmt.Sprintf("%.8s", cmp.Or(n.StateHash, "-")))
+		if cfg.Verbose {
+			row = append(row, api.Size(n.MemoryBytes), fmt.Sprintf("%.8s", cmp.Or(n.StateHash, "-")))
 		}
 		t.AddRow(row...)
 	}

@@ -17,7 +17,7 @@ func newStatusLeaderCommand() *cobra.Command {
 	var printPID bool
 	cmd := &cobra.Command{
 		Use:     "leader",
-		Short:   "Print the ID of the node that leads",
+		Short:   "Print the ID of the leader",
 		Long:    `leader prints the leader's node ID and nothing else, for scripts. While no node leads, it exits with 75.`,
 		Example: "  weir status leader\n  weir status leader --pid",
 		Args:    cobra.NoArgs,
@@ -40,7 +40,7 @@ func newStatusLeaderCommand() *cobra.Command {
 func writeLeader(w io.Writer, st api.Status, printPID bool) error {
 	i := slices.IndexFunc(st.Nodes, func(n api.Node) bool { return n.ID == st.Leader })
 	if i < 0 || !st.Quorum || !slices.Contains(st.VotersThere, st.Leader) { // VotersThere lists the voters that responded.
-		return exitcode.Errorf(exitcode.Busy, "no node leads at the moment: try again, or see weir status") // Busy is exit code 75.
+		return exitcode.Errorf(exitcode.Busy, "there is no leader at the moment: try again, or see weir status") // Busy is exit code 75.
 	}
 	if printPID {
 		_, err := fmt.Fprintln(w, st.Nodes[i].PID)

@@ -44,12 +44,12 @@ func longRunningStatus() api.Status {
 
 func TestStatusOfLongRunningCluster(t *testing.T) {
 	b := new(strings.Builder)
-	if err := writeStatus(b, longRunningStatus()); err != nil {
+	if err := new(statusConfig).writeStatus(b, longRunningStatus()); err != nil {
 		t.Fatal(err)
 	}
 	b.WriteString("\n---\n\n")
 	waiting := api.Status{Cluster: "4afe66061f0d2c3b", Nodes: longRunningStatus().Nodes[1:]}
-	if err := writeStatus(b, waiting); err != nil {
+	if err := new(statusConfig).writeStatus(b, waiting); err != nil {
 		t.Fatal(err)
 	}
 	checkGolden(t, "status-hand.txt", b.String())
@@ -85,10 +85,35 @@ func TestNobodyLeadsWithoutQuorum(t *testing.T) {
 		st.Quorum = false
 		st.Nodes[1].VoteLost = lost
 		b := new(strings.Builder)
-		writeNodes(b, st, false)
+		new(statusConfig).writeNodes(b, st)
 		if !strings.Contains(b.String(), want) {
 			t.Errorf("the last leader's vote is not %q:\n%s", want, b)
 		}
+	}
+}
+
+func TestDebugColumnsRequireVerbose(t *testing.T) {
+	st := longRunningStatus()
+	st.Edges[0].CompressionRatio = 2
+	for _, cfg := range []statusConfig{{}, {Verbose: true}} {
+		b := new(strings.Builder)
+		if err := cfg.writeStatus(b, st); err != nil {
+			t.Fatal(err)
+		}
+		for _, column := range []string{"CLAIM", "COMPRESSION", "LIMIT", "STATE HASH"} {
+			if shown := strings.Contains(b.String(), column); shown != cfg.Verbose {
+				t.Errorf("--verbose=%t shows %s: %t\n%s", cfg.Verbose, column, shown, b)
+			}
+		}
+	}
+}
+
+// An earlier manual finds the leader's PID with: weir status nodes | awk '/ leads / { print $(NF-2) }'.
+func TestStatusNodesKeepsPIDPosition(t *testing.T) {
+	cfg, b := statusConfig{Nodes: true}, new(strings.Builder)
+	cfg.writeNodes(b, api.Status{Nodes: []api.Node{{ID: "a", PID: 42, Addr: "127.0.0.1:7411"}}})
+	if fields := strings.Fields(b.String()); fields[len(fields)-3] != "42" {
+		t.Errorf("the PID is not the third field from the end:%s", b)
 	}
 }
 
@@ -98,7 +123,7 @@ func TestStatusNamesHandoverAndRisks(t *testing.T) {
 	st.Risks = []api.Risk{{Zone: "z", Quorum: true, Roles: []string{"p/w"}}, {Machine: "m", Roles: []string{"p/w"}}}
 	const want = "alive\nn2 handed over\nlosing zone z would stop the quorum, p/w\nlosing machine m would stop p/w\n"
 	b := new(strings.Builder)
-	if err := writeStatus(b, st); err != nil || !strings.Contains(b.String(), want) {
+	if err := new(statusConfig).writeStatus(b, st); err != nil || !strings.Contains(b.String(), want) {
 		t.Errorf("the status lacks %q (%v):\n%s", want, err, b)
 	}
 }
@@ -130,7 +155,7 @@ func TestFormatPlan(t *testing.T) {
 	for _, plan := range []api.Plan{
 		{Pipeline: "enrich", Next: 1, Changes: []string{"+ role a (each)"}, Lacks: []string{"no node serves role a yet"}},
 		{Pipeline: "enrich", Version: 3, Next: 4, Changes: []string{"~ role a: send default -> split", "- edge a -> b"}},
-		{Pipeline: "enrich", Version: 4, Next: 4, Lacks: []string{"n3: role a runs another program than this file: start the node again with it"}},
+		{Pipeline: "enrich", Version: 4, Next: 4, Lacks: []string{"n3: role a runs a different program from this file: start the node again with it"}},
 	} {
 		b.WriteString(formatPlan(plan))
 		b.WriteString("\n")
@@ -171,7 +196,7 @@ func TestWatch(t *testing.T) {
 			if took := time.Since(start); took != 2*watchInterval || len(b.texts) != 3 {
 				t.Errorf("%d blocks in %v", len(b.texts), took)
 			}
-			if asJSON && (text != "" || strings.Count(errs.String(), "; asking again\n") != 3) || !asJSON && strings.Count(text, "; asking again\n\nno node of yours") != 2 {
+			if asJSON && (text != "" || strings.Count(errs.String(), "; retrying\n") != 3) || !asJSON && strings.Count(text, "; retrying\n\nnone of your nodes is running on this machine") != 2 {
 				t.Errorf("it shows %q", text)
 			}
 		})
@@ -185,10 +210,10 @@ func TestWatch(t *testing.T) {
 // TestLeadershipWithoutAQuorum checks that the first line of a status claims flowing data only for running pipelines.
 func TestLeadershipWithoutAQuorum(t *testing.T) {
 	for want, states := range map[string][]string{
-		"graph frozen":                                 {"finished"},
-		"data flows on, graph frozen":                  {"running", "finished"},
-		"data waits, graph frozen":                     {"waiting", "paused"},
-		"data flows on in p0, not in p1, graph frozen": {"running", "waiting"},
+		"graph frozen":                                    {"finished"},
+		"data still flows, graph frozen":                  {"running", "finished"},
+		"data is waiting, graph frozen":                   {"waiting", "paused"},
+		"data still flows in p0, not in p1, graph frozen": {"running", "waiting"},
 	} {
 		st := api.Status{Epoch: 9, Voters: []string{"a", "b", "c"}, VotersThere: []string{"a"}}
 		for i, state := range states {

@@ -57,8 +57,8 @@ func newSubmitCommand() *cobra.Command {
 so it survives the loss of nodes. With --wait, submit prints the result instead: a single value as it is, several as
 an array, none as null. It exits 1 if the job failed, and 75 if the pipeline is full.
 
-If a job has the --id already, submit changes nothing, and names that job's state and time on stderr. An id is
-remembered for a day after its job has ended. --replace refuses a job that is running.
+If a job with that --id exists, submit changes nothing, and prints that job's state and time on stderr. An id is
+remembered for a day after its job has ended. --replace rejects a job that is running.
 
 With -f each line of the file is a job, and the jobs keep that order. submit then waits while the pipeline is full,
 and prints the ids or results in input order. With -f and --wait, --delay counts from the first line.`,
@@ -68,15 +68,15 @@ and prints the ids or results in input order. With -f and --wait, --delay counts
 	}
 	flags := cmd.Flags()
 	addAddrFlag(flags, &cfg.addr)
-	flags.BoolVar(&cfg.wait, "wait", false, "wait until the job has ended, and print its result")
+	flags.BoolVar(&cfg.wait, "wait", false, "wait until the job has finished, and print its result")
 	flags.StringVarP(&cfg.file, "file", "f", "", "submit each line of `FILE`; - is stdin")
 	flags.StringVar(&cfg.ID, "id", "", "use `NAME` as the id of the job; submitting the same id twice creates one job")
-	flags.BoolVar(&cfg.Replace, "replace", false, "replace the job with that --id if it waits, or run it again if it has ended")
-	flags.DurationVar(&cfg.Timeout, "timeout", 0, "end the job after this `TIME` (default that of the pipeline)")
+	flags.BoolVar(&cfg.Replace, "replace", false, "replace the job with that --id if it is waiting, or run it again if it has finished")
+	flags.DurationVar(&cfg.Timeout, "timeout", 0, "stop the job after this `TIME` (default: the pipeline's timeout)")
 	flags.DurationVar(&cfg.Delay, "delay", 0, "do not start the job before this `TIME` has passed")
 	flags.Func("at", "do not start the job before this `DATE`: 2030-01-31T03:00:00Z, or '2030-01-31 03:00' in local time", cfg.setStartTime)
 	flags.Func("priority", "start before jobs with a lower `NUMBER`, from -1000 to 1000", cfg.setPriority)
-	flags.StringVar(&cfg.Callback, "callback", "", "post the job to this `URL` when it has ended")
+	flags.StringVar(&cfg.Callback, "callback", "", "post the job to this `URL` when it has finished")
 	flags.BoolVar(&cfg.AllowPartial, "allow-partial", false, "let merges continue without a failed branch, for a partial result")
 	flags.BoolVar(&cfg.asJSON, "json", false, "print each job as a line of JSON, not its id or result")
 	cmd.Args = func(_ *cobra.Command, args []string) error {
@@ -86,7 +86,7 @@ and prints the ids or results in input order. With -f and --wait, --delay counts
 		case cfg.file != "" && len(args) != 1:
 			return errors.New("submit -f FILE takes a pipeline and nothing else")
 		case cfg.file != "" && cfg.ID != "":
-			return errors.New("--id names one job, and -f makes many")
+			return errors.New("--id names one job, but -f submits many")
 		case cfg.Replace && cfg.ID == "":
 			return errors.New("--replace needs the --id of a job")
 		}
@@ -196,7 +196,7 @@ func (cfg submitConfig) submitJob(ctx context.Context, send jobRequestFunc) (job
 // awaitAndPrintResult waits for job to finish and prints its result. If the job has none, the error says why.
 func awaitAndPrintResult(cmd *cobra.Command, client *jobClient, job api.Job, asJSON bool) error {
 	console := terminal.NewConsole(cmd.ErrOrStderr())
-	console.SetProgress(fmt.Sprintf("waiting for job %s, which goes on after Ctrl-C", job.ID))
+	console.SetProgress(fmt.Sprintf("waiting for job %s, which keeps running after Ctrl-C", job.ID))
 	existed := job.Existed
 	job, err := client.waitForJob(cmd.Context(), job)
 	job.Existed = existed
@@ -350,7 +350,7 @@ func (cfg submitConfig) readAndSubmit(ctx context.Context, r *os.File, printQueu
 	defer close(submitQueue)
 	batcher := &jobBatcher{cfg: cfg, client: &jobClient{addr: cfg.addr}, lines: submitQueue}
 	batcher.onStall = sync.OnceFunc(func() {
-		warn("the pipeline takes no more jobs for now, as when jobs.max or jobs.bytes is reached: waiting")
+		warn("the pipeline is full, for example because jobs.max or jobs.bytes is reached: waiting")
 	})
 	go batcher.run(ctx) // exits when submitQueue is closed
 	in := bufio.NewReaderSize(r, jsonl.HeadBytes)
@@ -387,7 +387,7 @@ func (cfg submitConfig) readAndSubmit(ctx context.Context, r *os.File, printQueu
 		line.id, line.doc = ids.next(), bytes.Clone(cfg.Doc)
 		submitQueue <- line
 	}
-	const splitHint = "jq -c '.[]' makes a line, and so a job, of each element"
+	const splitHint = "jq -c '.[]' turns each element into a line, and so into a job"
 	switch tooLong := errors.Is(scanner.Err(), bufio.ErrTooLong); {
 	case tooLong && isArray && numJobs == 0:
 		return exitcode.Errorf(exitcode.Data, "%s is a JSON array of more than %d bytes: %s", name, maxJobLineBytes, splitHint)

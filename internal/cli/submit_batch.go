@@ -134,7 +134,7 @@ func (b *jobBatcher) sendBatch(ctx context.Context, batchSize int) (tried, resol
 	}
 	tried = len(batch.Jobs)
 	if len(resp.Outcomes) != tried || slices.Contains(resp.Outcomes, api.JobOutcome{}) {
-		return 0, 0, errors.New("not a weir node's answer: it lacks the outcome of a job")
+		return 0, 0, errors.New("not a weir node's response: it lacks the outcome of a job")
 	}
 	var retry []*lineJob
 	for i, outcome := range resp.Outcomes {

@@ -73,7 +73,7 @@ func TestSubmitFileToAnOlderNode(t *testing.T) {
 		doc, _ := io.ReadAll(r.Body)
 		switch {
 		case r.URL.Path != "/v1/pipelines/p/jobs":
-			api.Refuse(w, api.NotFound.Errorf("there is no POST %s: GET /openapi.json lists what there is", r.URL.Path))
+			api.Refuse(w, api.NotFound.Errorf("there is no POST %s: GET /openapi.json lists the routes", r.URL.Path))
 		case r.URL.Query().Has("priority"):
 			api.Refuse(w, api.Invalid.Errorf("query.priority: unknown query parameter"))
 		default:

@@ -108,7 +108,7 @@ func TestFileIsReplacedWhileDown(t *testing.T) {
 		t.Errorf("%d lines, of the new ones %d and %d", len(counts), counts["1000001"], counts["1000002"])
 	}
 	checkNoDuplicates(t, tc)
-	pattern := regexp.MustCompile(`what was not acked is read anew.*in\.txt (is another file than|has 30 bytes, and)`)
+	pattern := regexp.MustCompile(`unacked records are read again.*in\.txt (was replaced after|has 30 bytes, but)`)
 	if log := in.logTail(); !pattern.MatchString(log) {
 		t.Errorf("it does not say %q:\n%s", pattern, log)
 	}

@@ -48,7 +48,7 @@ func newTestCommand(goHandlers node.Funcs) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "test [FILE...]",
 		Short: "Run the tests of pipeline files",
-		Long: `test runs the cases under the key tests of each pipeline file, and those in NAME.test.yaml beside it. A directory
+		Long: `test runs the cases under tests: in each pipeline file, and those in NAME.test.yaml beside it. A directory
 stands for its files that have tests, and the default is the current one.
 
 Steps and programs are real. Taps, sinks and endpoints are replaced, so weir opens no connection and changes no output
@@ -58,7 +58,7 @@ file. A failure prints a diff and exits 1.`,
 	}
 	flags := cmd.Flags()
 	cfg.Set = addSetFlag(flags)
-	flags.BoolVar(&cfg.Update, "update", false, "write the expected files from what the pipeline gives")
+	flags.BoolVar(&cfg.Update, "update", false, "write the expected files from the pipeline's output")
 	flags.StringVar(&cfg.JUnit, "junit", "", "also write a JUnit XML report to `FILE`")
 	flags.DurationVar(&cfg.Timeout, "timeout", defaultCaseTimeout, "fail a case that takes longer than this `TIME`")
 	addLogFlags(cmd, &level)
@@ -113,7 +113,7 @@ func (cfg *testConfig) loadCases(args []string, stderr io.Writer) (all []loadedC
 		}
 		if len(fileCases) == 0 {
 			name := strings.TrimSuffix(path, filepath.Ext(path))
-			return nil, exitcode.Errorf(exitcode.Config, "%s has no tests: add the key tests to it, or to %s.test.yaml", path, name)
+			return nil, exitcode.Errorf(exitcode.Config, "%s has no tests: add a tests setting to it, or to %s.test.yaml", path, name)
 		}
 		for _, c := range fileCases {
 			// Check verifies that the variables, Go handlers and files of expected output that the case needs all exist.

@@ -17,7 +17,7 @@ func newTokenCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "token",
 		Short: "Create, list and revoke tokens for the HTTP API",
-		Long: `Anyone who can reach the --http address of a node can see names and figures. Everything else needs a token, which is
+		Long: `Anyone who can reach the --http address of a node can see names and statistics. Everything else needs a token, which is
 valid on every node of the cluster. Send it as "Authorization: Bearer TOKEN"; the weir command reads it from
 WEIR_TOKEN. The Unix socket of a node needs no token.`,
 		Example: "  weir token create dashboard --can read",
@@ -34,8 +34,8 @@ func newTokenCreateCommand() *cobra.Command {
 	var ttl time.Duration
 	cmd := &cobra.Command{
 		Use:   "create NAME",
-		Short: "Make a token, and print it once",
-		Long: `create prints a new token. The cluster keeps only its hash. Each right includes those above it:
+		Short: "Create a token, and print it once",
+		Long: `create prints a new token. The cluster keeps only its hash. Each permission includes those above it:
 
   read    see what jobs, records, dead letters and logs contain
   submit  submit, retry and cancel jobs, put records, register processors
@@ -47,13 +47,13 @@ func newTokenCreateCommand() *cobra.Command {
 	flags := cmd.Flags()
 	// newNodeClient adds the flag --addr to cmd. Its second argument is the help text of --json, and "" omits that flag.
 	client := newNodeClient(cmd, "")
-	flags.StringSliceVar(&rights, "can", []string{"read"}, "what the token allows: the `RIGHT` read, submit or admin, or a list with commas")
+	flags.StringSliceVar(&rights, "can", []string{"read"}, "the token's `PERMISSION`: read, submit or admin, or a list with commas")
 	setFlagCompletions(cmd, "can", "read", "submit", "admin")
 	flags.StringVar(&req.Pipeline, "for", "", "allow only requests that name this `PIPELINE`")
-	flags.DurationVar(&ttl, "ttl", 0, "let the token expire after this `TIME`, as 720h (default never)")
+	flags.DurationVar(&ttl, "ttl", 0, "let the token expire after this `TIME`, such as 720h (default never)")
 	cmd.RunE = wrapRunE(func(cmd *cobra.Command, args []string) error {
 		if flags.Changed("ttl") && ttl < time.Millisecond {
-			return exitcode.Errorf(exitcode.Usage, "--ttl %s: choose a time from 1ms on", ttl)
+			return exitcode.Errorf(exitcode.Usage, "--ttl %s: choose a duration of 1ms or more", ttl)
 		}
 		// A token has a single permission level, req.Can. Each level includes the lower ones, so keep the highest that is listed.
 		for _, name := range rights {

@@ -24,17 +24,17 @@ const loadBarWidth = 20
 // newTopCommand returns "weir top". It shows a live view of the report of "weir why", the subcommand that finds the
 // bottleneck of each pipeline, and of the measurements behind that report.
 func newTopCommand() *cobra.Command {
-	var once bool
+	var once, verbose bool
 	cmd := &cobra.Command{
 		Use:   "top [PIPELINE]",
 		Short: "Show the load of roles, edges and nodes, live",
-		Long: `top shows the output of weir why and the underlying figures, updated every second. Press q or Ctrl-C to quit.
+		Long: `top shows the output of weir why and the underlying measurements, updated every second. Press q or Ctrl-C to quit.
 
   BUSY     █  the share of time that a role spends working
   BLOCKED  ▒  the share that it waits for downstream roles (backpressure)
   IDLE     ·  the share that it waits for input
   LAG         the input of a tap that is not acked yet
-  CREDIT      records that wait at the receivers, and how many these allow
+  CREDIT      with --verbose: records queued at the receivers, and how many the receivers allow
   CPU         the usage of a node and its programs; 100 % is one core
 
 weir status --help explains the other columns.`,
@@ -42,8 +42,9 @@ weir status --help explains the other columns.`,
 		Args:              cobra.MaximumNArgs(1),
 		ValidArgsFunction: newNameCompleter(pipelineNames),
 	}
-	client := newNodeClient(cmd, "print JSON, a line each time")
-	cmd.Flags().BoolVar(&once, "once", false, "show it once, and end")
+	client := newNodeClient(cmd, "print JSON, one line per update")
+	cmd.Flags().BoolVar(&once, "once", false, "print once and exit")
+	cmd.Flags().BoolVarP(&verbose, "verbose", "v", false, "also show the columns for debugging")
 	cmd.RunE = wrapRunE(func(cmd *cobra.Command, args []string) error {
 		w := cmd.OutOrStdout()
 		fullScreen := terminal.IsInteractive(w) && !once && !client.asJSON
@@ -57,9 +58,10 @@ weir status --help explains the other columns.`,
 			case client.asJSON:
 				err = writeJSON(b, report, false)
 			case fullScreen:
-				b.WriteString(terminal.FirstLines(terminal.WordWrap(formatBottlenecks(report), columns)+formatLoadTables(report), rows-1) + "q quits")
+				text := terminal.WordWrap(formatBottlenecks(report), columns) + formatLoadTables(report, verbose)
+				b.WriteString(terminal.FirstLines(text, rows-1) + "q quits")
 			default:
-				b.WriteString(formatBottlenecks(report) + formatLoadTables(report))
+				b.WriteString(formatBottlenecks(report) + formatLoadTables(report, verbose))
 			}
 			return b.String(), err
 		}}
@@ -82,7 +84,7 @@ weir status --help explains the other columns.`,
 
 // formatLoadTables formats the tables of roles, edges and nodes from the report of "weir why". The names of roles and
 // edges are prefixed with that of their pipeline, unless there is only one.
-func formatLoadTables(report api.Why) string {
+func formatLoadTables(report api.Why, verbose bool) string {
 	qualify := func(pipeline, name string) string {
 		if len(report.Limits) == 1 { // Limits has one entry for each pipeline, which names its bottleneck.
 			return name
@@ -108,15 +110,21 @@ func formatLoadTables(report api.Why) string {
 		}
 		roles.AddRow(row...)
 	}
-	edges := terminal.NewTable("EDGE", ">RECORDS/S", ">IN FLIGHT", ">CREDIT", ">REDELIVERED", ">DROPPED")
-	for _, e := range report.Edges {
-		edges.AddRow(qualify(e.Pipeline, e.From+" -> "+e.To), formatCount(uint64(math.Round(e.PerSecond))), formatCount(uint64(e.InflightRecords)),
-			fmt.Sprintf("%d/%d", e.CreditUsed, e.CreditLimit), formatCount(e.RedeliveredTotal), formatCount(e.DroppedTotal))
+	// The last column of the edges and of the nodes is shown only with --verbose.
+	visible := func(cells ...string) []string {
+		if verbose {
+			return cells
+		}
+		return cells[:len(cells)-1]
 	}
-	// The column HELD shows the memory that a node's unacked records take, and the column OF the limit on that memory.
-	nodes := terminal.NewTable("NODE", ">CPU", ">RSS", ">HELD", ">OF")
+	edges := terminal.NewTable(visible("EDGE", ">RECORDS/S", ">IN FLIGHT", ">REDELIVERED", ">DROPPED", ">CREDIT")...)
+	for _, e := range report.Edges {
+		edges.AddRow(visible(qualify(e.Pipeline, e.From+" -> "+e.To), formatCount(uint64(math.Round(e.PerSecond))), formatCount(uint64(e.InflightRecords)),
+			formatCount(e.RedeliveredTotal), formatCount(e.DroppedTotal), fmt.Sprintf("%d/%d", e.CreditUsed, e.CreditLimit))...)
+	}
+	nodes := terminal.NewTable(visible("NODE", ">CPU", ">RSS", ">BUFFERED", ">LIMIT")...)
 	for _, n := range report.Nodes {
-		nodes.AddRow(n.ID, api.Percent(n.CPU), api.Size(n.RSSBytes), api.Size(n.HeldBytes), api.Size(n.MemoryBytes))
+		nodes.AddRow(visible(n.ID, api.Percent(n.CPU), api.Size(n.RSSBytes), api.Size(n.HeldBytes), api.Size(n.MemoryBytes))...)
 	}
 	b := new(strings.Builder)
 	writeTable(b, roles)

@@ -31,7 +31,7 @@ func newUpCommand(funcs node.Funcs) *cobra.Command {
 		Short: "Run a whole pipeline on this machine, one process per node",
 		Long: `up is like run, but starts each node of the pipeline as a separate process on this machine. Use it to see how a
 cluster behaves, for example when a node is killed. The first Ctrl-C stops the taps and finishes the records in
-flight. A second one stops at once.
+flight. A second one stops immediately.
 
 Dead letters, resuming with --data-dir, --from-start and jobs work as in weir run. FILE cannot be a pipe, because
 every node reads it.`,
@@ -41,10 +41,10 @@ every node reads it.`,
 	}
 	r.addFlags(cmd)
 	cmd.Flags().DurationVar(&r.KillAfter, "kill-orchestrator", 0,
-		"kill -9 the orchestrator's process this long `AFTER` the first record reached a sink")
-	cmd.Flags().IntVar(&r.Voters, "voters", defaultVoters, "`NUMBER` of nodes that elect the orchestrator, 1 to 5")
+		"kill -9 the leader's process this long `AFTER` the first record reached a sink")
+	cmd.Flags().IntVar(&r.Voters, "voters", defaultVoters, "`NUMBER` of nodes that elect the leader, 1 to 5")
 	cmd.Flags().Int64Var(&r.Limit, "limit", 0, "read only the next `NUMBER` lines of each tap (default all); no environment variable sets this flag")
-	cmd.Flags().Lookup("limit").Annotations = map[string][]string{noEnvAnnotation: {"WEIR_LIMIT is meant for other verbs"}}
+	cmd.Flags().Lookup("limit").Annotations = map[string][]string{noEnvAnnotation: {"WEIR_LIMIT is meant for other commands"}}
 	cmd.RunE = wrapRunE(func(cmd *cobra.Command, args []string) error {
 		if cmd.Flags().Changed("limit") && r.Limit < 1 {
 			return exitcode.Errorf(exitcode.Usage, "--limit %d: choose 1 or more", r.Limit)
@@ -62,9 +62,9 @@ func (r *pipelineRunner) up(ctx context.Context) error {
 	case r.Voters < 1 || r.Voters > maxVoters:
 		return exitcode.Errorf(exitcode.Usage, "--voters %d: choose 1 to %d", r.Voters, maxVoters)
 	case r.KillAfter < 0:
-		return exitcode.Errorf(exitcode.Usage, "--kill-orchestrator %s: choose a time from 0 on", r.KillAfter)
+		return exitcode.Errorf(exitcode.Usage, "--kill-orchestrator %s: choose a duration of 0 or more", r.KillAfter)
 	case isReadOnce(r.File): // for example, a Unix pipe or /dev/stdin
-		return exitcode.Errorf(exitcode.Usage, "%s can be read once only, and each node reads the pipeline file: write it to a file", r.File)
+		return exitcode.Errorf(exitcode.Usage, "%s can be read only once, but each node reads the pipeline file: write it to a file", r.File)
 	}
 	f, err := loadForRun(r.File, r.Set, r.con.Out) // r.Set holds the variables given with --set
 	if err != nil {

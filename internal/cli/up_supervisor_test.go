@@ -116,15 +116,15 @@ func TestSupervisorReportsOutcome(t *testing.T) {
 		{"the only node of a role is drained", fakeNodeConfig{Nodes: map[string]string{"out-1": "leave"}},
 			exitcode.Failed, `^role out has no node left: out-1 was drained$`, `^out-1   \| a log line\n$`},
 		{"one of two nodes dies", fakeNodeConfig{EndAt: 6, Nodes: map[string]string{"work-2": "die"}},
-			exitcode.OK, ``, `(?m)^weir: node work-2 ended: exit status 74: disk full: /x; the run goes on without it$`},
+			exitcode.OK, ``, `(?m)^weir: node work-2 ended: exit status 74: disk full: /x; the run continues without it$`},
 		{"a voter dies", fakeNodeConfig{EndAt: 6, Nodes: map[string]string{"voter-1": "die"}},
-			exitcode.OK, ``, `(?m)^weir: node voter-1 ended: exit status 74: disk full: /x; the run goes on without it$`},
+			exitcode.OK, ``, `(?m)^weir: node voter-1 ended: exit status 74: disk full: /x; the run continues without it$`},
 		{"both nodes of a role die", fakeNodeConfig{Nodes: map[string]string{"work-1": "die", "work-2": "die"}},
-			74, `^node work-[12]: disk full: /x$`, `the run goes on without it`},
+			74, `^node work-[12]: disk full: /x$`, `the run continues without it`},
 		{"a node that talks", fakeNodeConfig{EndAt: 6, Nodes: map[string]string{"work-1": "chatter"}},
 			exitcode.OK, ``, `^work-1  \| one\nwork-1  \| two\nwork-1  \| x+\nwork-1  \| last\n$`},
 		{"a node that will not end", fakeNodeConfig{EndAt: 2, Nodes: map[string]string{"work-1": "deaf"}},
-			exitcode.OK, ``, `some nodes did not end in time and were killed`},
+			exitcode.OK, ``, `some nodes did not exit in time and were killed`},
 	}
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
@@ -193,7 +193,7 @@ func TestSupervisorHandlesInterrupts(t *testing.T) {
 			if sure := tt.signals == 1; figs.AtLeast == sure {
 				t.Errorf("counts are a lower bound: %t, want %t", figs.AtLeast, !sure)
 			}
-			if !strings.Contains(stderr.String(), "interrupt again to stop at once") {
+			if !strings.Contains(stderr.String(), "interrupt again to stop immediately") {
 				t.Errorf("stderr:\n%s", stderr)
 			}
 		})

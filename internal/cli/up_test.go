@@ -81,7 +81,7 @@ func TestKilledUpLeavesNoProcesses(t *testing.T) {
 func TestUpInterruptedTwice(t *testing.T) {
 	tier.In(t, tier.E2E)
 	cmd, tag := startSleepingUp(t)
-	for _, before := range []string{"", "interrupt again to stop at once"} {
+	for _, before := range []string{"", "interrupt again to stop immediately"} {
 		waitForText(t, cmd.Stderr.(*os.File).Name(), before) // Two signals in quick succession could be merged into one.
 		if err := cmd.Process.Signal(syscall.SIGINT); err != nil {
 			t.Fatal(err)

@@ -26,14 +26,14 @@ func writeUnhealthyNodes(w io.Writer, pipeline string, nodes []api.SickNode) {
 // writeUnhealthyDisks writes a line for each node whose disk cannot store state.
 func writeUnhealthyDisks(w io.Writer, disks []api.SickDisk) {
 	for _, d := range disks {
-		fmt.Fprintf(w, "sick: %s\n", terminal.Sanitize(d.Text))
+		fmt.Fprintf(w, "unhealthy: %s\n", terminal.Sanitize(d.Text))
 	}
 }
 
 // formatUnhealthyNode describes what weir did about an unhealthy node during a run. roleSuffix is printed after the
 // node's name, as in " of role parse". It is empty for "weir pipe", whose users write commands and never see role names.
 func formatUnhealthyNode(n api.SickNode, roleSuffix string) string {
-	action := "was taken out"
+	action := "was ejected"
 	switch {
 	case n.Times == 0: // the node was never ejected
 		action = "was slow, and got less work"
@@ -61,7 +61,7 @@ func writeSkippedInput(w io.Writer, prefix string, p api.Pipeline) {
 			continue
 		}
 		if total.SetAside > 0 {
-			fmt.Fprintf(w, "%s%s/%s: %s set aside, such as: %s\n",
+			fmt.Fprintf(w, "%s%s/%s: %s skipped as invalid, such as: %s\n",
 				prefix, p.Name, t.Role, formatPlural(total.SetAside, "item"), terminal.Sanitize(total.SetAsideReason))
 		}
 		total = api.Tap{}
@@ -91,7 +91,7 @@ func warnMissingFields(w io.Writer, missing []api.Missing) {
 // they were retried, and the retry produced different output. It writes nothing if recordCount is 0.
 func writeNondeterminismWarning(w io.Writer, prefix string, recordCount uint64) {
 	if recordCount > 0 {
-		fmt.Fprintf(w, "%sthe lines of %s may be stored or counted twice: a result was half stored, and the next attempt gave another\n",
+		fmt.Fprintf(w, "%sthe lines of %s may be stored or counted twice: a result was partly stored, and the retry produced a different one\n",
 			prefix, formatPlural(recordCount, "record"))
 	}
 }

@@ -58,9 +58,9 @@ func (v liveView) watch(ctx context.Context, w, stderr io.Writer) error {
 		case errors.Is(err, api.ErrAddress), apiErr != nil && apiErr.Status < http.StatusInternalServerError && !apiErr.Temporary():
 			return err
 		case err != nil && v.asJSON:
-			fmt.Fprintf(stderr, "weir: %v; asking again\n", err)
+			fmt.Fprintf(stderr, "weir: %v; retrying\n", err)
 		case err != nil:
-			text = fmt.Sprintf("%v; asking again\n", err)
+			text = fmt.Sprintf("%v; retrying\n", err)
 		}
 		// If w is a SafeWriter, it replaces control characters so that data cannot manipulate the terminal. That would also
 		// destroy clearScreen. The write below therefore bypasses the SafeWriter, and the text is sanitized here instead.

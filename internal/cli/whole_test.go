@@ -53,7 +53,7 @@ func TestWholeInputRoleSurvivesKills(t *testing.T) {
 	awaitRead(8)
 	tc.node("late").start()
 	tc.awaitStatus("why nothing is counted yet", func(st api.Status) bool {
-		return regexp.MustCompile("^role count has .* KiB of input, and runs when all of it is there$").MatchString(findPipeline(st, "counted").Reason)
+		return regexp.MustCompile("^role count has .* KiB of input, and runs when the input is complete$").MatchString(findPipeline(st, "counted").Reason)
 	})
 	touch(t, tc.path("go")) // The last lines have been waiting for this file.
 	tc.kill(tc.node("c1"))

@@ -18,12 +18,12 @@ func newWhyCommand() *cobra.Command {
 		Use:   "why [PIPELINE]",
 		Short: "Find the bottleneck of a pipeline, and suggest a remedy",
 		Long: `why samples all nodes for half a second. For each pipeline it names the role or edge that limits throughput, the
-cause, and a remedy, or says that the pipeline keeps up with its input. weir top shows the underlying figures.`,
+cause, and a remedy, or reports that the pipeline keeps up with its input. weir top shows the underlying measurements.`,
 		Example:           "  weir why enrich\n  weir why --json | jq -r '.limits[].cause'",
 		Args:              cobra.MaximumNArgs(1),
 		ValidArgsFunction: newNameCompleter(pipelineNames),
 	}
-	client := newNodeClient(cmd, "print JSON, with the figures of all roles, edges and nodes")
+	client := newNodeClient(cmd, "print JSON, with the measurements of all roles, edges and nodes")
 	cmd.RunE = wrapRunE(func(cmd *cobra.Command, args []string) error {
 		report, err := fetchBottlenecks(cmd.Context(), client.addr, args)
 		if err != nil {
@@ -54,7 +54,7 @@ func formatBottlenecks(report api.Why) string {
 	}
 	writeUnhealthyDisks(b, report.SickDisks)
 	if len(report.Silent) > 0 { // nodes that did not respond
-		fmt.Fprintf(b, "not counted, since no answer came in time: %s\n", strings.Join(report.Silent, ", "))
+		fmt.Fprintf(b, "not counted, because they did not respond in time: %s\n", strings.Join(report.Silent, ", "))
 	}
 	if len(report.Dead) > 0 {
 		fmt.Fprintf(b, "dead nodes, which do no work: %s\n", strings.Join(report.Dead, ", "))

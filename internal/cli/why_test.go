@@ -45,7 +45,7 @@ func TestWhyFindsBottleneck(t *testing.T) {
 		wantText       string
 	}{
 		{api.CauseNone, "{generate: {size: 20, rate: 50}}", cat, discard, "", 1, `nothing limits it: it keeps up with its input \([1-9]\d`},
-		{api.CauseNone, "{generate: {size: 20, rate: 4}}", "{sh: 'exit 65'}", discard, "", 1, `But work gives records up`},
+		{api.CauseNone, "{generate: {size: 20, rate: 4}}", "{sh: 'exit 65'}", discard, "", 1, `But work is producing`},
 		{api.CauseSlowProgram, flood, sleepingRole("0.02", cpus), discard, "", 2,
 			`work limits it \(2 nodes, busy \d+ %, [\d,]+ records/s; upstream blocked \d+ %\)\. It waits for its program: \d\d ms a record`},
 		{api.CauseFewHandlers, flood, sleepingRole("0.02", 1), discard, "", 1, `only 1 handler on w1.* Raise procs`},

@@ -1,6 +1,8 @@
 package cli
 
 import (
+	"go/scanner"
+	"go/token"
 	"io/fs"
 	"os"
 	"path/filepath"
@@ -24,6 +26,13 @@ var (
 		"accused": "pending", "acquit": "clear", "burial": "dead letter", "custody": "quarantine", "forgive": "relax",
 		"founder": "bootstrap", "hurry": "force", "stray": "unrouted", "unvote": "removeVoter", "unless said": "default:",
 		"weather": "network fault",
+	}
+	// bannedPhrases maps each phrase that must not appear in a message or a help text to its replacement.
+	bannedPhrases = map[string]string{
+		"are forgotten": "were deleted", "cannot go on": "cannot resume", "goes on": "continues",
+		"goes with": "is valid only with", "gone for good": "permanently gone", "is mended": "is fixed", "kept by": "stored on",
+		"leave one out": "remove one of them", "not go with": "cannot be combined with", "passed over": "skipped",
+		"remembered answer": "stored response", "set aside": "skipped", "the orchestrator": "the leader",
 	}
 )
 
@@ -67,6 +76,30 @@ func TestNoBannedWordsOrCitations(t *testing.T) {
 			t.Fatal(err)
 		}
 	})
+}
+
+// TestNoBannedPhrasesInMessages checks the string literals of all files other than tests.
+func TestNoBannedPhrasesInMessages(t *testing.T) {
+	tier.Slow(t)
+	for _, s := range readModuleSources(t) {
+		if strings.HasSuffix(s.path, "_test.go") {
+			continue
+		}
+		source := []byte(strings.Join(readRepoLines(t, s.path), "\n"))
+		file := token.NewFileSet().AddFile(s.path, -1, len(source))
+		var tokens scanner.Scanner
+		tokens.Init(file, source, nil, 0)
+		for pos, kind, text := tokens.Scan(); kind != token.EOF; pos, kind, text = tokens.Scan() {
+			if kind != token.STRING {
+				continue
+			}
+			for phrase, better := range bannedPhrases {
+				if strings.Contains(text, phrase) {
+					t.Errorf("%s has %q: write %q", file.Position(pos), phrase, better)
+				}
+			}
+		}
+	}
 }
 
 // readRepoLines returns the lines of a file, given its path from the repository's root.

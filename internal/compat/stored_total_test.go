@@ -15,7 +15,7 @@ import (
 
 const (
 	// rejectedByPlan is an error message that requires a stored plan.
-	rejectedByPlan = "role sums has another aggregate.by"
+	rejectedByPlan = "role sums has a different aggregate.by"
 	// rejectedByHashes is the error message for a data directory without a stored plan.
 	rejectedByHashes = "run the earlier file"
 )

@@ -114,7 +114,7 @@ func (d *Decoder) Path(n Node, subject string) (string, error) {
 		return "", err
 	}
 	if strings.HasPrefix(s, "~/") {
-		d.warn(d.PosInScalar(n, 1, 1), "~ is the name of a directory here: for the home directory, write ${HOME}")
+		d.warn(d.PosInScalar(n, 1, 1), "~ is not expanded here: for the home directory, write ${HOME}")
 	}
 	return d.ResolvePath(s), nil
 }
@@ -150,7 +150,7 @@ func (d *Decoder) ExpandFunc(n Node, s string, format func(before, value, after 
 		}
 		name, rest, closed := strings.Cut(after, "}")
 		if !closed || !IsVariableName(name) {
-			return "", d.Errorf(n, "${ begins a variable, as in ${NAME}: write $${ for the characters themselves")
+			return "", d.Errorf(n, "${ begins a variable, as in ${NAME}: write $${ for a literal ${")
 		}
 		out.WriteString(before)
 		d.Used = append(d.Used, name)

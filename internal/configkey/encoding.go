@@ -29,7 +29,7 @@ func (d *Decoder) decodeText(file []byte) (string, error) {
 		var err error
 		file, err = xunicode.UTF16(xunicode.BigEndian, xunicode.ExpectBOM).NewDecoder().Bytes(file)
 		if err != nil || bytes.ContainsRune(file, utf8.RuneError) {
-			return "", d.errorAt(1, 1, "the file begins as UTF-16 and does not go on so: save it as UTF-8")
+			return "", d.errorAt(1, 1, "the file has a UTF-16 byte order mark but is not valid UTF-16: save it as UTF-8")
 		}
 	case len(file) >= 4 && (file[0] == 0 && file[2] == 0 || file[1] == 0 && file[3] == 0):
 		return "", d.errorAt(1, 1, "the file looks like UTF-16 without a byte order mark: save it as UTF-8")
@@ -41,7 +41,7 @@ func (d *Decoder) decodeText(file []byte) (string, error) {
 				return "", d.errorAt(i+1, columnOf(line, offset),
 					"the byte 0x%02x is not UTF-8, but perhaps Windows-1252 (ANSI): save the file as UTF-8", line[offset])
 			} else if r == 0 {
-				return "", d.errorAt(i+1, columnOf(line, offset), "the byte 0x00 is not part of a text: save the file as UTF-8")
+				return "", d.errorAt(i+1, columnOf(line, offset), "the byte 0x00 is not allowed in text: save the file as UTF-8")
 			}
 		}
 	}
@@ -69,15 +69,15 @@ func findLookalike(line string) (offset int, description string) {
 		case r == '#' && (previous == ' ' || previous == '\t'): // The rest of the line is a comment.
 			return 0, ""
 		case r == '\u00a0':
-			return i, "a no-break space, which is no blank in YAML: write a space"
+			return i, "a no-break space, which is not whitespace in YAML: write a space"
 		case r != ' ' && unicode.Is(unicode.Zs, r):
-			return i, fmt.Sprintf("the space %U, which is no blank in YAML: write a plain space", r)
+			return i, fmt.Sprintf("the space %U, which is not whitespace in YAML: write a plain space", r)
 		case strings.ContainsRune("\u200b\u2060\ufeff\u200e\u200f\u202a\u202c\u00ad\x1a", r):
 			return i, fmt.Sprintf("the invisible character %U: remove it", r)
 		case startsWord && strings.ContainsRune("‘’‚“”„", r):
-			return i, fmt.Sprintf("the typographic quote %c, which quotes nothing: write ' or \"", r)
+			return i, fmt.Sprintf("the typographic quote %c, which is not a quote in YAML: write ' or \"", r)
 		case startsWord && strings.ContainsRune("–—−", r):
-			return i, fmt.Sprintf("the dash %c, which is no hyphen: write -", r)
+			return i, fmt.Sprintf("the dash %c, which is not a hyphen: write -", r)
 		}
 		previous = r
 	}
@@ -97,7 +97,7 @@ func (d *Decoder) warnAboutLookalike(n Node) {
 	}
 	for i, line := range strings.Split(n.Value, "\n") {
 		if offset, description := findLookalike(line); description != "" {
-			d.warn(d.PosInScalar(n, i+1, columnOf(line, offset)), "the text has "+description+", or put the text in straight quotes if it is meant")
+			d.warn(d.PosInScalar(n, i+1, columnOf(line, offset)), "the text has "+description+", or put the text in straight quotes if it is intended")
 			return
 		}
 	}

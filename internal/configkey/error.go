@@ -33,7 +33,7 @@ type NotYetError struct {
 	What string // the feature as the file spells it, such as "merge" or "mode: line"
 }
 
-func (e *NotYetError) Error() string { return fmt.Sprintf("%s: %q is not there yet", e.Pos, e.What) }
+func (e *NotYetError) Error() string { return fmt.Sprintf("%s: %q does not exist yet", e.Pos, e.What) }
 
 // maxMessageBytes limits the length of an error message, which may quote a long text from the file.
 const maxMessageBytes = 500

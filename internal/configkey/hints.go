@@ -19,11 +19,11 @@ var foreignKeyHints = []struct {
 	{"concurrency workers threads parallel parallelism procs capacity", "method", "write capacity with the role, as in {http: URL, capacity: 8}"},
 	{"replicas instances scale count", "procs",
 		"write nodes for the number of nodes that weir up starts, procs for the processes on each, or copies for the replicas of state"},
-	{"rate ratelimit", "method", "it goes with a role, as in {http: URL, rate: 50/s}"},
+	{"rate ratelimit", "method", "it belongs on a role, as in {http: URL, rate: 50/s}"},
 	{"ratelimit throttle rps qps", "procs", "write rate, as in rate: 50/s"},
 	{"batchsize", "batch", "write batch: {lines: 32}"},
 	{"size count max records", "lines", "write lines"},
-	{"cache", "remember", "write remember: true, which stores each answer and asks once for each line"},
+	{"cache", "remember", "write remember: true, which stores each response and makes one call for each line"},
 	{"command cmd args run script shell program entrypoint", "exec", "write sh: 'COMMAND', or exec: [PROGRAM, ARG]"},
 	{"image container", "exec", "weir runs programs, not containers: write exec: [PROGRAM, ARG]"},
 	{"environment", "env", "write env, as in env: {TZ: UTC}"},
@@ -38,7 +38,7 @@ var foreignKeyHints = []struct {
 	{"bootstrapservers servers", "brokers", "write brokers"},
 	{"groupid consumergroup", "group", "write group"},
 	{"name", "graph", "write pipeline: NAME"},
-	{"services steps stages tasks jobs nodes workers", "graph", "write roles, which says what each stage of the graph does"},
+	{"services steps stages tasks jobs nodes workers", "graph", "write roles, which defines what each stage of the graph does"},
 	{"cron", "schedule", "write schedule, as in schedule: '0 3 * * *'"},
 }
 

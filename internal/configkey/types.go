@@ -113,7 +113,7 @@ func LimitedText(maxBytes int) Type[string] {
 		text, err := d.ExpandedText(n, key)
 		// A ${NAME} whose variable has no value yet is left in the text. The final length is then unknown, and is not checked.
 		if err == nil && len(text) > maxBytes && !d.IsUnresolved(text) {
-			err = d.Errorf(n, "%s has %d bytes, it can have %d", key, len(text), maxBytes)
+			err = d.Errorf(n, "%s has %d bytes; the limit is %d", key, len(text), maxBytes)
 		}
 		return text, err
 	})

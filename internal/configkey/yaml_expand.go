@@ -102,9 +102,9 @@ func (e *expander) checkNode(n Node, depth int) error {
 	case depth > maxNestingDepth:
 		return e.Errorf(errorNode, "lists and mappings are nested more than %d deep", maxNestingDepth)
 	case e.valueCount > maxExpandedValues || e.byteCount > maxExpandedBytes:
-		return e.Errorf(errorNode, "with its aliases written out, the file has more than %d values or %d MiB of text", maxExpandedValues, maxExpandedBytes>>20)
+		return e.Errorf(errorNode, "with its aliases expanded, the file has more than %d values or %d MiB of text", maxExpandedValues, maxExpandedBytes>>20)
 	case n.Tag == "!" || n.Style&yaml.TaggedStyle != 0 && !slices.Contains(coreTags, n.Tag):
-		return e.Errorf(n, "YAML reads %s as a tag, which weir does not know: put a text that begins with ! in quotes", n.Tag)
+		return e.Errorf(n, "YAML reads %s as a tag, which weir does not know: put text that begins with ! in quotes", n.Tag)
 	}
 	return nil
 }
@@ -120,11 +120,11 @@ func (e *expander) applyMergeKey(m Node) error {
 	for key := range Pairs(m) {
 		switch {
 		case key.Kind != yaml.ScalarNode:
-			return e.Errorf(key, "a key must be text, not %s: put a text that begins with { or [ in quotes", DescribeNode(key))
+			return e.Errorf(key, "a key must be text, not %s: put text that begins with { or [ in quotes", DescribeNode(key))
 		case present[key.Value] && isMergeKey(key):
-			return e.Errorf(key, "the key << is there twice: merge several mappings with <<: [*a, *b]")
+			return e.Errorf(key, "the key << is duplicated: merge several mappings with <<: [*a, *b]")
 		case present[key.Value]:
-			return e.Errorf(key, "the key %q is there twice", key.Value)
+			return e.Errorf(key, "the key %q is duplicated", key.Value)
 		}
 		present[key.Value] = true
 	}

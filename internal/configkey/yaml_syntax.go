@@ -51,7 +51,7 @@ func (d *Decoder) singleDocument(docs []Node) (Node, error) {
 		switch {
 		case IsNull(doc) && doc.Value == "":
 		case found != nil:
-			return nil, d.Errorf(doc, "a second document begins: a file holds one pipeline")
+			return nil, d.Errorf(doc, "found a second YAML document: a file holds one pipeline")
 		default:
 			found = doc
 		}
@@ -90,20 +90,20 @@ func (d *Decoder) explainSyntaxError(err error) error {
 	case strings.HasPrefix(message, "exceeded max depth"):
 		return d.errorAt(pos.Line, 1, "lists and mappings are nested more than %d deep", maxNestingDepth)
 	case strings.HasPrefix(message, "unknown anchor"):
-		message = "no anchor (&) of this name comes before the alias: define it above, or put a text that begins with * in quotes"
+		message = "no anchor (&) of this name comes before the alias: define it above, or put text that begins with * in quotes"
 	case strings.HasSuffix(loadErr.ContextMsg, "an alias"), strings.HasSuffix(loadErr.ContextMsg, "an anchor"), strings.HasSuffix(loadErr.ContextMsg, "a tag"):
-		pos, message = loadErr.ContextMark, "*, & and ! begin an alias, an anchor and a tag: put a text that begins with one in quotes"
+		pos, message = loadErr.ContextMark, "*, & and ! begin an alias, an anchor and a tag: put text that begins with one in quotes"
 	case strings.HasSuffix(message, "cannot start any token"):
-		message = "a text cannot begin with " + strconv.Quote(char) + ": put it in quotes"
+		message = "unquoted text cannot begin with " + strconv.Quote(char) + ": put it in quotes"
 	case strings.HasSuffix(message, "end of stream"), strings.HasSuffix(message, "document indicator"):
 		pos, message = loadErr.ContextMark, "this quote is not closed"
 	// In the next two cases, the parser's message ends with the closing bracket that it expected, in quotes: ']' or '}'.
 	case strings.HasPrefix(message, "did not find expected ','") && pos.Line > loadErr.ContextMark.Line:
 		pos, message = loadErr.ContextMark, fmt.Sprintf("this bracket is not closed by %s, or a comma is missing before line %d", message[len(message)-3:], pos.Line)
 	case strings.HasPrefix(message, "did not find expected ','"):
-		message = "a comma or " + message[len(message)-3:] + " must come here: within brackets, put a text that has , [ ] { or } in quotes"
+		message = "a comma or " + message[len(message)-3:] + " must come here: within brackets, put text that has , [ ] { or } in quotes"
 	case strings.HasPrefix(message, "could not find expected ':'"):
-		pos, message = loadErr.ContextMark, "a key needs a colon and a space behind it"
+		pos, message = loadErr.ContextMark, "a key needs a colon and a space after it"
 	case friendlyMessages[message] != "":
 		message = friendlyMessages[message]
 	}
@@ -119,8 +119,8 @@ func (d *Decoder) explainSyntaxError(err error) error {
 
 // friendlyMessages maps messages of the YAML parser to more helpful ones.
 var friendlyMessages = map[string]string{
-	"mapping values are not allowed in this context": "no key can end here: indent it as the keys beside it, or put a text that has \": \" in quotes",
-	"did not find expected key":                      "a key must come here: indent it as the keys beside it, or put the whole value in quotes",
+	"mapping values are not allowed in this context": "unexpected colon: indent the line like its neighbors, or put text that has \": \" in quotes",
+	"did not find expected key":                      "expected a key: indent the line like its neighbors, or put the whole value in quotes",
 	"found unknown escape character":                 backslashRemedy,
 	"did not find expected hexadecimal number":       backslashRemedy,
 }

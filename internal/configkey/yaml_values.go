@@ -111,27 +111,27 @@ func (d *Decoder) DecodeMapping(n Node, subject string, known Set, unimplemented
 			return d.NotImplemented(keyNode, key)
 		}
 		if hint := misplacedKeyHints[key]; hint != "" {
-			return d.Errorf(keyNode, "%s has no key %q: it goes %s", subject, key, hint)
+			return d.Errorf(keyNode, "%s has no setting %q: it belongs %s", subject, key, hint)
 		}
 		// A mapping that accepts the key "jq" is a role. There, a key with these characters is probably part of an unquoted jq
 		// filter.
 		if known["jq"].Read != nil && strings.ContainsAny(key, ".()|") {
-			return d.Errorf(keyNode, "%s has no key %q%s", subject, key, QuoteHint)
+			return d.Errorf(keyNode, "%s has no setting %q%s", subject, key, QuoteHint)
 		}
 		// Users also write keys that they know from other tools, such as "cron" instead of "schedule".
 		if hint := foreignKeyHint(key, known); hint != "" {
-			return d.Errorf(keyNode, "%s has no key %q: %s", subject, key, hint)
+			return d.Errorf(keyNode, "%s has no setting %q: %s", subject, key, hint)
 		}
 		names := slices.Sorted(maps.Keys(known))
 		if matches := spellcheck.Corrections(key, names); len(matches) > 0 {
-			return d.Errorf(keyNode, `%s has no key %q: did you mean "%s"?`, subject, key, strings.Join(matches, `" or "`))
+			return d.Errorf(keyNode, `%s has no setting %q: did you mean "%s"?`, subject, key, strings.Join(matches, `" or "`))
 		}
 		// A mapping that accepts the key "graph" is the top level of the file. There, a key whose value has a YAML anchor was
 		// probably meant to hold shared settings. Such a key is allowed only if it begins with "x-".
 		if known["graph"].Read != nil && value != nil && value.Anchor != "" {
-			return d.Errorf(keyNode, "%s has no key %q: to hold shared settings, call it x-%[2]s", subject, key)
+			return d.Errorf(keyNode, "%s has no setting %q: to hold shared settings, call it x-%[2]s", subject, key)
 		}
-		return d.Errorf(keyNode, "%s has no key %q: it can have %s", subject, key, JoinOr(names))
+		return d.Errorf(keyNode, "%s has no setting %q: the valid settings are %s", subject, key, JoinOr(names))
 	})
 }
 
@@ -145,7 +145,7 @@ func (d *Decoder) warnAboutMissingComma(key string, value Node, known Set) {
 	for _, other := range slices.Sorted(maps.Keys(known)) {
 		before, _, containsKey := strings.Cut(text, other+": ")
 		if containsKey && strings.TrimRight(before, " ;\t") != before {
-			d.warn(d.Pos(value), fmt.Sprintf("%s is %q, with %s: in it: put a comma before a key, or quotes around the text", key, text, other))
+			d.warn(d.Pos(value), fmt.Sprintf("%s is %q, with %s: in it: put a comma before a setting, or quotes around the text", key, text, other))
 			return
 		}
 	}
@@ -214,10 +214,10 @@ func (d *Decoder) Int(n Node, subject string, low, high int) (int, error) {
 		return 0, d.Errorf(n, "%s must be a whole number, not %q", subject, s)
 	}
 	if i < int64(low) {
-		return 0, d.Errorf(n, "%s is %d, it must be at least %d", subject, i, low)
+		return 0, d.Errorf(n, "%s is %d, but must be at least %d", subject, i, low)
 	}
 	if i > int64(high) {
-		return 0, d.Errorf(n, "%s is %d, it can be at most %d", subject, i, high)
+		return 0, d.Errorf(n, "%s is %d, but must be at most %d", subject, i, high)
 	}
 	return int(i), nil
 }
@@ -226,14 +226,14 @@ func (d *Decoder) Int(n Node, subject string, low, high int) (int, error) {
 func (d *Decoder) Size(n Node, subject string, high int) (int, error) {
 	s, ok := Scalar(n)
 	if !ok {
-		return 0, d.Errorf(n, "%s must be a size as 4MiB, not %s", subject, DescribeNode(n))
+		return 0, d.Errorf(n, "%s must be a size such as 4MiB, not %s", subject, DescribeNode(n))
 	}
 	bytes, ok := bytesize.Parse(s)
 	if !ok {
-		return 0, d.Errorf(n, "%s must be a size as 4MiB or 65536, not %q", subject, s)
+		return 0, d.Errorf(n, "%s must be a size such as 4MiB or 65536, not %q", subject, s)
 	}
 	if bytes == 0 || bytes > bytesize.Bytes(high) {
-		return 0, d.Errorf(n, "%s is %s, it can be 1 byte to %d MiB", subject, s, high>>20)
+		return 0, d.Errorf(n, "%s is %s, but must be 1 byte to %d MiB", subject, s, high>>20)
 	}
 	return int(bytes), nil
 }
@@ -242,14 +242,14 @@ func (d *Decoder) Size(n Node, subject string, high int) (int, error) {
 func (d *Decoder) Duration(n Node, subject string, high time.Duration) (time.Duration, error) {
 	s, ok := Scalar(n)
 	if !ok {
-		return 0, d.Errorf(n, "%s must be a time as 30s, not %s", subject, DescribeNode(n))
+		return 0, d.Errorf(n, "%s must be a duration such as 30s, not %s", subject, DescribeNode(n))
 	}
 	t, err := time.ParseDuration(s)
 	switch {
 	case err != nil:
-		return 0, d.Errorf(n, "%s must be a time as 30s or 2m, not %q", subject, s)
+		return 0, d.Errorf(n, "%s must be a duration such as 30s or 2m, not %q", subject, s)
 	case t < time.Millisecond || t > high:
-		return 0, d.Errorf(n, "%s is %s, it can be 1ms to %s", subject, s, strings.Replace(high.String(), "h0m0s", "h", 1))
+		return 0, d.Errorf(n, "%s is %s, but must be 1ms to %s", subject, s, strings.Replace(high.String(), "h0m0s", "h", 1))
 	}
 	return t, nil
 }

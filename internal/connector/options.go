@@ -38,7 +38,7 @@ func (o *TapOptions) Keys() configkey.Set {
 		"from": configkey.EnumBool("end", "start", "end").Bind(&o.FromEnd, configkey.ChangesStartPosition,
 			"Where a tap with follow begins when it first starts; end skips the existing lines (default: start)."),
 		"until": configkey.EnumBool("end", "end").Bind(&o.UntilEnd, configkey.TuningOnly,
-			"With follow, stops at the current end of the input. What is open waits in the data directory for the next run."),
+			"With follow, stops at the current end of the input. Unfinished lines and windows wait in the data directory for the next run."),
 		"watch": configkey.Flag.Bind(&o.Watch, configkey.TuningOnly, "Keeps the tap running, and reads each new file or object that appears."),
 		"csv":   csv.DialectType.Bind(&o.Dialect, configkey.ChangesRecordIDs, "Reads each row of CSV as a JSON object.").OnPresent(func() { o.CSV = true }),
 		"encoding": csv.EncodingType.Bind(&o.Encoding, configkey.ChangesRecordIDs,
@@ -59,7 +59,7 @@ func TextOptions(kindOptions ...string) []string {
 // text and Parquet. n is the tap's YAML mapping, which gives the errors their positions.
 func (o *TapOptions) CheckText(d *configkey.Decoder, n configkey.Node) error {
 	if o.Hive && (o.Follow || o.Events != nil) {
-		return d.Errorf(configkey.KeyNodes(n)["hive"], "tap has hive, which is for complete files of rows, not for follow, format or multiline: leave one out")
+		return d.Errorf(configkey.KeyNodes(n)["hive"], "tap has hive, which is for complete files of rows, not for follow, format or multiline: remove one of them")
 	}
 	if err := o.checkEncoding(d, n); err != nil {
 		return err
@@ -71,13 +71,13 @@ func (o *TapOptions) CheckText(d *configkey.Decoder, n configkey.Node) error {
 	formatKeys := slices.DeleteFunc(TextOptions(), func(key string) bool { return keyNodes[key] == nil || key == "encoding" })
 	switch {
 	case o.Columns != nil && len(formatKeys) > 0:
-		return d.Errorf(keyNodes["columns"], "tap has columns, which is for Parquet, and %s, which is for text: leave one out", formatKeys[0])
+		return d.Errorf(keyNodes["columns"], "tap has columns, which is for Parquet, and %s, which is for text: remove one of them", formatKeys[0])
 	case o.Columns != nil && o.Follow:
 		return d.Errorf(keyNodes["columns"], "tap has columns and follow, but a Parquet file does not grow: read new files by glob and watch")
 	case len(formatKeys) > 1 && formatKeys[0] != "format":
-		return d.Errorf(keyNodes[formatKeys[1]], "tap has %s and %s, which are two ways to read a text: leave one out", formatKeys[0], formatKeys[1])
+		return d.Errorf(keyNodes[formatKeys[1]], "tap has %s and %s, which are two ways to read text: remove one of them", formatKeys[0], formatKeys[1])
 	case o.JSON != "" && o.Follow:
-		return d.Errorf(keyNodes["json"], "tap has json, which does not go with follow: read a file that grows by {sh: 'tail -n +1 -f PATH', json: '.'}")
+		return d.Errorf(keyNodes["json"], "tap has json, which cannot be combined with follow: read a file that grows with {sh: 'tail -n +1 -f PATH', json: '.'}")
 	}
 	return nil
 }
@@ -89,15 +89,15 @@ func (o *TapOptions) checkEncoding(d *configkey.Decoder, n configkey.Node) error
 	}
 	switch node := configkey.KeyNodes(n)["encoding"]; {
 	case o.Columns != nil:
-		return d.Errorf(node, "tap has columns, which is for Parquet, and encoding, which is for text: leave one out")
+		return d.Errorf(node, "tap has columns, which is for Parquet, and encoding, which is for text: remove one of them")
 	case o.Hive && !o.CSV && o.JSON == "":
-		return d.Errorf(node, "tap has encoding and hive, which go together only beside csv or json: for JSON Lines, add json: '.'")
+		return d.Errorf(node, "tap has encoding and hive, which can be combined only with csv or json: for JSON Lines, add json: '.'")
 	case o.Dialect != nil && o.Dialect.Encoding != "":
-		return d.Errorf(node, "tap has encoding both beside csv and within it: leave one out")
+		return d.Errorf(node, "tap has encoding both beside csv and within it: remove one of them")
 	case o.Events != nil && o.Events.Format == "docker":
-		return d.Errorf(node, "tap has encoding and format: docker, but Docker writes its logs in UTF-8: leave encoding out")
+		return d.Errorf(node, "tap has encoding and format: docker, but Docker writes its logs in UTF-8: remove encoding")
 	case o.Events != nil && o.Events.Format == "cri" && text.IsUTF16(text.Config{Encoding: o.Encoding}):
-		return d.Errorf(node, "tap has the encoding UTF-16 and format: cri, but no container runtime writes that: leave one out")
+		return d.Errorf(node, "tap has the encoding UTF-16 and format: cri, but no container runtime writes that: remove one of them")
 	}
 	return nil
 }
@@ -136,7 +136,7 @@ func (o *SinkOptions) Keys() configkey.Set {
 			"With guard, a cell of CSV that a spreadsheet would take for a formula gets a leading apostrophe (default: guard)."),
 		"columns": columnsType().Bind(&o.Columns, configkey.ChangesFormat,
 			"The columns of a Parquet file and their types (default: inferred from the first rows)."),
-		"hive": configkey.Bool.Bind(&o.Hive, configkey.ChangesFormat, "Leaves the fields that key=value directories of the name hold out of the files."),
+		"hive": configkey.Bool.Bind(&o.Hive, configkey.ChangesFormat, "Omits from the files the fields that already appear in key=value directories of the name."),
 	}
 }
 
@@ -145,7 +145,7 @@ func (o SinkOptions) CheckFormulas(d *configkey.Decoder, n configkey.Node) error
 	if !configkey.IsMapping(n) || o.CSV || configkey.KeyNodes(n)["formulas"] == nil {
 		return nil
 	}
-	return d.Errorf(configkey.KeyNodes(n)["formulas"], "sink has formulas, which goes with csv: true")
+	return d.Errorf(configkey.KeyNodes(n)["formulas"], "sink has formulas, which is valid only with csv: true")
 }
 
 // Series returns the series of rotated files or objects that the sink writes under the name template.

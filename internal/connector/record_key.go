@@ -22,7 +22,7 @@ func RecordKey(dst *topology.Key, effect configkey.EditEffect) configkey.Key {
 func mappingSettings(key *topology.Key, effect configkey.EditEffect) configkey.Set {
 	return configkey.Set{
 		"field": configkey.Count(topology.FieldMax).Bind(&key.Field, effect, "The number of the field that is the key, counted from 1."),
-		"sep":   configkey.Separator.Bind(&key.Sep, effect, "The text between two fields (default: blanks)."),
+		"sep":   configkey.Separator.Bind(&key.Sep, effect, "The text between two fields (default: whitespace)."),
 	}
 }
 

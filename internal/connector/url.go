@@ -81,11 +81,11 @@ func readURL(d *configkey.Decoder, n configkey.Node, schemes ...string) (URL, er
 		return "", d.Errorf(n, "url has no value: %s is empty", raw)
 	// Except in HTTP and socket paths, an @ in the path suggests that an unescaped slash in the password ended the host early.
 	case err != nil, !isUnixSocket && !strings.HasPrefix(schemes[0], "http") && strings.Contains(u.Path, "@"):
-		return "", d.Errorf(n, "url cannot be read: special characters of a password are written as %%XX")
+		return "", d.Errorf(n, "url cannot be parsed: special characters of a password must be written as %%XX")
 	case !isUnixSocket && (!slices.Contains(schemes, u.Scheme) || u.Host == ""):
 		return "", d.Errorf(n, "url must begin with %s:// and a host", strings.Join(schemes, ":// or "))
 	case u.Query().Has("password"):
-		return "", d.Errorf(n, "url has its password behind the question mark: write it before the host, as in %s://USER:PASSWORD@HOST", schemes[0])
+		return "", d.Errorf(n, "url has its password after the question mark: write it before the host, as in %s://USER:PASSWORD@HOST", schemes[0])
 	}
 	// Escape the user and password again. If the password contains an @, net/url ends it at the last one, but the parsers of
 	// other libraries end it at the first.

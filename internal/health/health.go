@@ -54,7 +54,7 @@ func (e scopedError) Unwrap() error { return e.error }
 
 // ErrAbandoned is the cause with which the context of a write is cancelled when its records are rerouted to other
 // nodes. A sink should then undo as much of that write as it can.
-var ErrAbandoned = errors.New("the write is abandoned, since the node is taken out of its role")
+var ErrAbandoned = errors.New("the write is abandoned, since the node is ejected from its role")
 
 // MarkWorkStarted adds to an error from MarkLocal that the processing of a record may already have started. After a
 // local error, a record normally goes to another node. This mark prevents that for a record that is allowed only one

@@ -78,7 +78,7 @@ func (l LeaderStats) ChooseSuccessor() (node, evidence string) {
 	// that the commits of one iteration may take. The successor must not be a slow voter.
 	timeout := orchestratorStallTimeout + 2*l.Slack + maxCommitsPerIteration*(ownLatency+successor.Write)
 	if l.Stalled >= timeout && successor.Write < max(SlowWriteThreshold, slowVoterFactor*ownLatency) {
-		return successor.Node, fmt.Sprintf("its orchestrator made no progress for %v", l.Stalled.Round(time.Second))
+		return successor.Node, fmt.Sprintf("its leader loop made no progress for %v", l.Stalled.Round(time.Second))
 	}
 	return "", ""
 }

@@ -103,8 +103,8 @@ func TestEachJSONValueIsAResult(t *testing.T) {
 	for body, want := range map[string]string{
 		"\ufeff{\"n\":1}\r\n\r\n[\n2]\n1234567890123456789": "{\"n\":1}|[\n2]|1234567890123456789|",
 		"\r":          "",
-		"3 14":        `the result is no JSON: "3 14"`,
-		"\"Jos\xe9\"": "the result is no JSON, since it is not UTF-8: convert it to UTF-8, as with iconv -f WINDOWS-1252 -t UTF-8",
+		"3 14":        `the result is not JSON: "3 14"`,
+		"\"Jos\xe9\"": "the result is not JSON, since it is not UTF-8: convert it to UTF-8, as with iconv -f WINDOWS-1252 -t UTF-8",
 	} {
 		log, got, ids := new(fullLog), "", map[uint64]bool{}
 		r := stream.Record{Out: stream.Out{Body: []byte(body), Header: map[string]string{headerNumber: "1"}}}

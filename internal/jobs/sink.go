@@ -40,16 +40,16 @@ func (s *Sink) Write(ctx context.Context, records []stream.Record, _ stream.Seen
 		number := NumberOf(&r) // the job's sequence number, from the record's headers; 0 if they have none
 		switch {
 		case number == 0:
-			return stream.Poison(errors.New("the record is of no job: hand on the headers of the record that it comes from"))
+			return stream.Poison(errors.New("the record does not belong to a job: forward the headers of the input record"))
 		case len(r.Body) > consensus.JobBytesMax:
-			return stream.Poison(fmt.Errorf("the result has %d bytes, at most %d are allowed: keep it in a file or a store, and give its place",
+			return stream.Poison(fmt.Errorf("the result has %d bytes, at most %d are allowed: keep it in a file or a store, and return its location",
 				len(r.Body), consensus.JobBytesMax))
 		case !utf8.Valid(r.Body):
-			return stream.Poison(errors.New("the result is no JSON, since it is not UTF-8" + jsonl.ErrorHint(r.Body)))
+			return stream.Poison(errors.New("the result is not JSON, since it is not UTF-8" + jsonl.ErrorHint(r.Body)))
 		}
 		values, ok := jsonl.Values(r.Body)
 		if !ok {
-			return stream.Poison(fmt.Errorf("the result is no JSON: %.80q%s", r.Body, jsonl.ErrorHint(r.Body)))
+			return stream.Poison(fmt.Errorf("the result is not JSON: %.80q%s", r.Body, jsonl.ErrorHint(r.Body)))
 		}
 		// The record's headers hold a timing for each role that has processed it, in order. The last role made the result.
 		timings, role := parseTimings(&r), ""
@@ -102,7 +102,7 @@ func WithJobFailures(log Log, node string, next func(context.Context, stream.Let
 		p, _ := log.State().Pipeline(letter.Pipeline)
 		number := cmp.Or(NumberOf(&letter.Record), numberFromRecordID(p, letter.Record.ID))
 		if number == 0 && next == nil {
-			return fmt.Errorf("%s, and nobody keeps dead letters", letter.Reason)
+			return fmt.Errorf("%s, and no node stores dead letters", letter.Reason)
 		}
 		if hasEnded(p.Jobs, number) {
 			return nil

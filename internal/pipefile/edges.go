@@ -46,7 +46,7 @@ func readEdges(d *configkey.Decoder, n configkey.Node, p *topology.Pipeline) err
 	err := d.ForEachPair(n, "edges", func(name string, nameNode, value configkey.Node) error {
 		subgraph, err := topology.Parse(name)
 		if parseErr := (*topology.ParseError)(nil); errors.As(err, &parseErr) {
-			return d.Errorf(nameNode, "%q is no edge: %v", name, parseErr.Err)
+			return d.Errorf(nameNode, "%q is not an edge: %v", name, parseErr.Err)
 		}
 		s, err := readEdge(d, name, nameNode, value)
 		if err != nil {
@@ -59,11 +59,11 @@ func readEdges(d *configkey.Decoder, n configkey.Node, p *topology.Pipeline) err
 			case !graph.Has(e):
 				return d.Errorf(nameNode, "the graph has no edge %s", e)
 			case setsRouting && existing.key != topology.Key{}:
-				return d.Errorf(nameNode, "the edge %s has a key already", e)
+				return d.Errorf(nameNode, "the edge %s already has a key", e)
 			case setsRouting && existing.lossy != "":
-				return d.Errorf(nameNode, "the edge %s is lossy already", e)
+				return d.Errorf(nameNode, "the edge %s is already lossy", e)
 			case s.compress != "" && existing.compress != "":
-				return d.Errorf(nameNode, "the edge %s has compress already", e)
+				return d.Errorf(nameNode, "the edge %s already has compress", e)
 			}
 			settingsSoFar[e] = edgeSettings{key: cmp.Or(existing.key, s.key), lossy: cmp.Or(existing.lossy, s.lossy),
 				compress: cmp.Or(existing.compress, s.compress)}
@@ -104,7 +104,7 @@ func readEdge(d *configkey.Decoder, name string, nameNode, n configkey.Node) (s 
 	case s.by == "key" && keyNode == nil:
 		err = d.Errorf(nameNode, "the edge %s has by: key and no key: write {by: key, key: field:2}, for example", name)
 	case s.by != "key" && keyNode != nil:
-		err = d.Errorf(keyNode, "the edge %s has a key, which goes with by: key", name)
+		err = d.Errorf(keyNode, "the edge %s has a key, which is valid only with by: key", name)
 	case s.by == "record":
 		s.key.Kind = topology.KeyRecord
 	}

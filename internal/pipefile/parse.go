@@ -50,7 +50,7 @@ func Schema() []byte {
 	schema := (&fileDecoder{file: new(File)}).topLevelKeys().Schema("pipeline", "graph", "roles")
 	schema["$schema"] = "http://json-schema.org/draft-07/schema#"
 	schema["title"] = "weir pipeline"
-	schema["patternProperties"] = map[string]configkey.Schema{"^x-": {"description": "Shared settings, for aliases to refer to. weir ignores this key."}}
+	schema["patternProperties"] = map[string]configkey.Schema{"^x-": {"description": "Shared settings, for aliases to refer to. weir ignores this setting."}}
 	var out bytes.Buffer
 	encoder := json.NewEncoder(&out)
 	encoder.SetEscapeHTML(false)
@@ -74,7 +74,7 @@ func parseDocument(d *configkey.Decoder, doc configkey.Node, overrides map[strin
 	if names := slices.Sorted(maps.Keys(unused)); len(names) > 0 {
 		usesInCommand := func(r Role) bool { return strings.Contains(r.Sh+strings.Join(r.Exec, " "), "${"+names[0]+"}") }
 		if slices.ContainsFunc(slices.Collect(maps.Values(f.Roles)), usesInCommand) {
-			return nil, d.Errorf(doc, "--set %s does not reach into a command: give the role env: {%[1]s: '${%[1]s}'}", names[0])
+			return nil, d.Errorf(doc, "--set %s is not expanded in a command: give the role env: {%[1]s: '${%[1]s}'}", names[0])
 		}
 		return nil, d.Errorf(doc, "--set %s: the file has no ${%s}", names[0], names[0])
 	}
@@ -115,19 +115,19 @@ func (d *fileDecoder) topLevelKeys() configkey.Set {
 	return configkey.Set{
 		"pipeline": name.Bind(&p.Name, configkey.ResetsPosition, "The name of the pipeline: letters, digits, - and _."),
 		"graph": configkey.NewType(configkey.TextSchema, readGraph).Bind(&p.Graph, configkey.ChangesRecordIDs,
-			"Where records flow, as in a -> b, c -> d. Several chains are parted by ; or by lines."),
+			"Where records flow, as in a -> b, c -> d. Separate several chains with ; or newlines."),
 		"record-max": configkey.Size(topology.RecordBytesCeiling).Bind(&p.RecordMax, configkey.TuningOnly,
-			"The most that a line or a whole file may hold, as in 4MiB (default: 1MiB)."),
+			"The maximum size of a line or a whole file, as in 4MiB (default: 1MiB)."),
 		"schedule": configkey.Cron.Bind(&p.Schedule.Cron, configkey.TuningOnly, "When a cluster runs the pipeline, as a cron line such as '0 3 * * *'."),
 		"zone":     configkey.Zone.Bind(&p.Schedule.Zone, configkey.TuningOnly, "The time zone of schedule, as in Europe/Berlin (default: UTC)."),
 		"files": configkey.NewType(configkey.TextOrListSchema, readFilePatterns).Bind(&d.file.Files, configkey.TuningOnly,
-			"Files that travel to other nodes with the programs, as in [model.bin, 'lib/**']."),
+			"Files that are sent to other nodes with the programs, as in [model.bin, 'lib/**']."),
 		"roles": {Schema: configkey.MapOf(new(Role).keySet().Schema()), Read: d.readRoles, Edit: configkey.GroupsKeys,
 			Doc: "What each role of the graph does."},
 		"tests": casefile.TestsKey(new([]casefile.Case)), // Test cases are only checked for their form here. A File does not retain them.
 		// Deferred only stores the YAML node of "edges", for decodeFile to parse once it has the graph.
 		"edges": configkey.Deferred(configkey.MapOf(new(edgeSettings).keySet().Schema())).Bind(&d.edgesNode, configkey.GroupsKeys,
-			"How records pass an edge, which is named as in a -> b."),
+			"Settings for individual edges, each named as in a -> b."),
 	}
 }
 
@@ -166,11 +166,11 @@ func (d *fileDecoder) decodeFile(doc configkey.Node, resolve Resolver) (*File, e
 	case err != nil:
 		return nil, err
 	case p.Name == "":
-		return nil, d.Errorf(doc, "the key pipeline is missing: it names the pipeline")
+		return nil, d.Errorf(doc, "the setting pipeline is missing: it names the pipeline")
 	case configkey.ValueOf(doc, "graph") == nil:
-		return nil, d.Errorf(doc, "the key graph is missing: it says what flows where, as in a -> b")
+		return nil, d.Errorf(doc, "the setting graph is missing: it defines where records flow, as in a -> b")
 	case len(f.Roles) == 0:
-		return nil, d.Errorf(doc, "the key roles is missing: it says what each role of the graph does")
+		return nil, d.Errorf(doc, "the setting roles is missing: it defines what each role of the graph does")
 	}
 	if d.edgesNode != nil {
 		if err := readEdges(d.Decoder, d.edgesNode, p); err != nil {

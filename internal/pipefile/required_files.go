@@ -20,12 +20,12 @@ import (
 // of that file.
 func readFilePatterns(d *configkey.Decoder, n configkey.Node, _ string) ([]string, error) {
 	return configkey.DecodeList(d, configkey.AsList(n), "files", "[model.bin, 'lib/**']", func(v configkey.Node) (string, error) {
-		pattern, err := d.Text(v, "a name of files")
+		pattern, err := d.Text(v, "an entry of files")
 		switch {
 		case err != nil:
 			return "", err
 		case strings.Contains(pattern, "${"):
-			return "", d.Errorf(v, "files takes no variable: write the name as it is in the directory of the pipeline file")
+			return "", d.Errorf(v, "files does not support variables: write the name as it is in the directory of the pipeline file")
 		case !filepath.IsLocal(pattern) || slices.Contains(strings.Split(pattern, "/"), ".."):
 			return "", d.Errorf(v, "files has %s, which is not within the directory of the pipeline file: write a relative name without ..",
 				configkey.Truncate(pattern))

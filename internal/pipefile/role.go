@@ -52,53 +52,54 @@ func (r *Role) keySet() configkey.Set {
 	modes := configkey.OneOf(topology.KindEach, topology.KindLine, topology.KindFrame, topology.KindWhole)
 	return configkey.Set{
 		"tap":  kinds.TapType().Bind(&r.Tap, configkey.GroupsKeys, "Where records come from."),
-		"sink": kinds.SinkType().Bind(&r.Sink, configkey.GroupsKeys, "Where records end."),
+		"sink": kinds.SinkType().Bind(&r.Sink, configkey.GroupsKeys, "Where records are written."),
 		"exec": program.ArgvType.Bind(&r.Exec, configkey.ChangesResults, "A program and its arguments, run without a shell."),
 		"sh":   configkey.Text.Bind(&r.Sh, configkey.ChangesResults, "A command for sh -c."),
 		"env": configkey.NewType(configkey.MapOf(text), readEnv).Bind(&r.Env, configkey.ChangesResults,
 			"Environment variables for the role's program. A value may use ${NAME}."),
 		"files": configkey.NewType(configkey.TextOrListSchema, readFilePatterns).Bind(&r.Files, configkey.TuningOnly,
-			"Files that travel to other nodes with the role's program."),
+			"Files that are sent to other nodes with the role's program."),
 		"http": http.EndpointType.Bind(&r.HTTP, configkey.ChangesResults, "Sends each record to an HTTP endpoint, and its response downstream."),
 
-		"mode": modes.Bind(&r.Mode, configkey.ChangesResults, "How the program runs: for each record, staying for lines or frames, or once over all."),
+		"mode": modes.Bind(&r.Mode, configkey.ChangesResults,
+			"How the program runs: once per record (each), long-running (line, frame), or once over all input (whole)."),
 		"input": configkey.EnumBool("path", "stdin", "path").Bind(&r.InputPath, configkey.ChangesResults,
 			"Whether the program gets a record on stdin or as the file $WEIR_INPUT (default: stdin)."),
 		"every": configkey.Duration(maxPeriod).Bind(&r.Every, configkey.ChangesResults, "The period of mode: whole or of an aggregate, as in 1m."),
 		"zone": configkey.NewType(text, readZone).Bind(&r.Zone, configkey.ChangesResults,
-			"The time zone by whose clock the periods of every begin (default: UTC)."),
-		"procs": configkey.Count(MaxProcs).Bind(&r.Procs, configkey.TuningOnly, "How many processes a node runs at once (default: one for each CPU)."),
+			"The time zone to which the periods of every are aligned (default: UTC)."),
+		"procs": configkey.Count(MaxProcs).Bind(&r.Procs, configkey.TuningOnly, "How many processes a node runs concurrently (default: one for each CPU)."),
 		"ok": configkey.NewType(configkey.ListOf(configkey.IntegerSchema(0)), readExitCodes).Bind(&r.OK, configkey.ChangesResults,
 			"The exit codes that ack a record. 0 always does."),
 		"deadline": configkey.Duration(maxDeadline).Bind(&r.Deadline, configkey.TuningOnly, "How long a program may show no sign of progress, as in 1m."),
 		"rate": configkey.NewType(text, readRate).Bind(&r.Rate, configkey.TuningOnly,
-			"The most that all nodes of the role take together, as in 200/s, 10/m or 1000/h."),
-		"batch": batchType.Bind(&r.Batch, configkey.TuningOnly, "How many lines a program that stays, or an endpoint, gets at once."),
+			"The rate limit across all nodes of the role, as in 200/s, 10/m or 1000/h."),
+		"batch": batchType.Bind(&r.Batch, configkey.TuningOnly, "Sends lines in batches to a long-running program or an endpoint."),
 
 		"remember": configkey.NewType(text, readRemember).Bind(&r.Remember, configkey.TuningOnly,
-			"Stores each answer, and asks once for each line: true, or when answers expire, as in 24h."),
+			"Stores responses, so that each line costs one call: true, or a time to live such as 24h."),
 		"speculate": configkey.Flag.Bind(&r.Speculate, configkey.TuningOnly,
-			"An idle node may repeat work that a slow one has begun. The first result counts."),
+			"An idle node may repeat work that a slow one has started. The first result is used."),
 
 		"nodes": configkey.Count(maxNodes).Bind(&r.Nodes, configkey.TuningOnly, "How many nodes weir up starts for the role (default: 1)."),
 		"copies": configkey.Count(MaxCopies).Bind(&r.Copies, configkey.TuningOnly,
-			"How many nodes have the role's state: 1 or 2 (default: 2 with several nodes)."),
+			"How many nodes store the role's state: 1 or 2 (default: 2 with several nodes)."),
 		"needs": configkey.NewType(configkey.TextOrListSchema, readTags).Bind(&r.Needs, configkey.TuningOnly,
 			"The tags that a node must have to serve the role."),
-		"capacity": configkey.Count(MaxCapacity).Bind(&r.Capacity, configkey.TuningOnly, "How many records a node works on at once."),
+		"capacity": configkey.Count(MaxCapacity).Bind(&r.Capacity, configkey.TuningOnly, "How many records a node processes concurrently."),
 		"attempts": configkey.Count(maxAttempts).Bind(&r.Attempts, configkey.TuningOnly,
-			"How often a record may fail before it is a dead letter (default: 3)."),
+			"How many times a record may fail before it becomes a dead letter (default: 3)."),
 		"backoff": configkey.NewType(text, readBackoff).Bind(&r.Backoff, configkey.TuningOnly,
-			"The first pause between two attempts and the longest, as in 1s..10m."),
+			"The initial and maximum delay between attempts, as in 1s..10m."),
 		"send": configkey.OneOf(topology.SendCopy, topology.SendSplit).Bind(&r.Send, configkey.ChangesRecordIDs,
 			"Whether a record goes to all roles downstream or to one of them (default: copy)."),
 
 		"records": configkey.OneOf("line", "block", "file").Bind(&r.Records, configkey.ChangesRecordIDs,
 			"What one record is: a line, many lines or a whole file."),
-		"origin": configkey.Flag.Bind(&r.Origin, configkey.ChangesResults, "Each record of the tap has headers that say where it comes from."),
+		"origin": configkey.Flag.Bind(&r.Origin, configkey.ChangesResults, "Adds headers that identify the source of each record."),
 		"shared": configkey.Flag.Bind(&r.Shared, configkey.ChangesRecordIDs, "All nodes of the tap see the same files, and divide them."),
 		"takeover": configkey.NewType(text, readTakeover).Bind(&r.Takeover, configkey.TuningOnly,
-			"How long the nodes of a shared tap wait for one that does not answer (default: 10s), or never."),
+			"How long the nodes of a shared tap wait for one that does not respond (default: 10s), or never."),
 	}.With(r.stepKeys()).With(r.mergeAndOrderKeys()).With(r.documentKeys()).With(r.callFilterKeys())
 }
 
@@ -122,14 +123,14 @@ func readRole(d *configkey.Decoder, name string, nameNode, n configkey.Node) (Ro
 // checkKindSpecificKeys validates the keys that are allowed only with certain taps, sinks, steps or modes.
 func checkKindSpecificKeys(d *configkey.Decoder, subject string, r Role, keyNodes map[string]configkey.Node) error {
 	if n := keyNodes["copies"]; n != nil && r.Mode != topology.KindWhole && !r.stepTraits().Sums && !r.stepTraits().Stateful { // Sums marks an aggregate.
-		return d.Errorf(n, "%s has copies, which goes with aggregate, dedupe or mode: whole: other roles keep no state", subject)
+		return d.Errorf(n, "%s has copies, which is valid only with aggregate, dedupe or mode: whole: other roles keep no state", subject)
 	}
 	if r.Tap != nil {
 		return checkTapKeys(d, subject, r, keyNodes)
 	}
 	if r.stepTraits().Window != nil {
 		if n := keyNodes["every"]; n != nil {
-			return d.Errorf(n, "%s has a window, whose rows come when it closes: remove every", subject)
+			return d.Errorf(n, "%s has a window, whose rows are emitted when it closes: remove every", subject)
 		}
 		if n := keyNodes["zone"]; n != nil {
 			return d.Errorf(n, "%s has a window: write zone within that, as in window: {size: 1d, time: .time, zone: Europe/Berlin}", subject)
@@ -141,10 +142,10 @@ func checkKindSpecificKeys(d *configkey.Decoder, subject string, r Role, keyNode
 		r.Mode = topology.KindWhole
 	}
 	if n := keyNodes["records"]; n != nil && (r.Mode != topology.KindWhole && r.Step == nil || r.Records == "file") {
-		return d.Errorf(n, "%s has records, which goes with tap, or as line or block with mode: whole or a built-in step", subject)
+		return d.Errorf(n, "%s has records, which is valid only with tap, or as line or block with mode: whole or a built-in step", subject)
 	}
 	if n := keyNodes["deadline"]; n != nil && r.Sink != nil && !r.sinkTraits().Program.IsSet() {
-		return d.Errorf(n, "%s has deadline, which goes with exec or sh: its sink runs no program", subject)
+		return d.Errorf(n, "%s has deadline, which is valid only with exec or sh: its sink runs no program", subject)
 	}
 	return checkModeKeys(d, subject, r.Mode, keyNodes)
 }
@@ -152,13 +153,13 @@ func checkKindSpecificKeys(d *configkey.Decoder, subject string, r Role, keyNode
 // checkModeKeys verifies that the keys of a program are allowed in its mode.
 func checkModeKeys(d *configkey.Decoder, subject string, mode topology.Kind, keyNodes map[string]configkey.Node) error {
 	if (mode == topology.KindLine || mode == topology.KindFrame) && keyNodes["ok"] != nil {
-		return d.Errorf(keyNodes["ok"], "%s has ok, which goes with mode: each: a program of mode: %s stays, and acks by its answers", subject, mode)
+		return d.Errorf(keyNodes["ok"], "%s has ok, which is valid only with mode: each: a program of mode: %s keeps running, and acks by responding", subject, mode)
 	}
 	if keyNodes["zone"] != nil && keyNodes["every"] == nil {
-		return d.Errorf(keyNodes["zone"], "%s has zone, which goes with every", subject)
+		return d.Errorf(keyNodes["zone"], "%s has zone, which is valid only with every", subject)
 	}
 	if keyNodes["every"] != nil && mode != topology.KindWhole {
-		return d.Errorf(keyNodes["every"], "%s has every, which goes with mode: whole", subject)
+		return d.Errorf(keyNodes["every"], "%s has every, which is valid only with mode: whole", subject)
 	}
 	return nil
 }
@@ -222,7 +223,7 @@ func checkKeyCombination(d *configkey.Decoder, subject string, nameNode configke
 				if primary == "http" {
 					hint = httpRoleHints[key]
 				}
-				return d.Errorf(n, "%s has %s, which goes with %s, not with %s%s", subject, key, configkey.JoinOr(rule.allowedWith), primary, hint)
+				return d.Errorf(n, "%s has %s, which is valid only with %s, not with %s%s", subject, key, configkey.JoinOr(rule.allowedWith), primary, hint)
 			}
 		}
 	}

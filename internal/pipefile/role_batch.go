@@ -31,7 +31,7 @@ const (
 var batchType = configkey.Object[worker.Batch]{
 	Keys: func(b *worker.Batch) configkey.Set {
 		return configkey.Set{
-			"lines": configkey.Count(MaxCapacity).Bind(&b.Lines, configkey.TuningOnly, "The most lines of a batch."),
+			"lines": configkey.Count(MaxCapacity).Bind(&b.Lines, configkey.TuningOnly, "The maximum number of lines in a batch."),
 			"wait":  configkey.Duration(maxBatchWait).Bind(&b.Wait, configkey.TuningOnly, "How long a line waits for its batch to fill (default: 50ms)."),
 		}
 	},

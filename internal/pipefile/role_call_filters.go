@@ -14,7 +14,7 @@ func (r *Role) callFilterKeys() configkey.Set {
 	filter := kind.Filter.WithCheck(checkCallFilter)
 	return configkey.Set{
 		"body":   filter.Bind(&r.Body, configkey.ChangesResults, "A jq filter that builds an endpoint's JSON request from the document."),
-		"accept": filter.Bind(&r.Accept, configkey.ChangesResults, "A jq filter for each response. The attempt fails if it gives false or null."),
+		"accept": filter.Bind(&r.Accept, configkey.ChangesResults, "A jq filter for each response. The attempt fails if it returns false or null."),
 	}
 }
 
@@ -35,9 +35,9 @@ func checkBodyKey(d *configkey.Decoder, subject string, r Role, keyNodes map[str
 	}
 	switch method := r.HTTP.Method; {
 	case r.Batch != nil:
-		return d.Errorf(n, "%s has body, which builds a request for each document, and batch, which joins lines: leave one out", subject)
+		return d.Errorf(n, "%s has body, which builds a request for each document, and batch, which joins lines: remove one of them", subject)
 	case method == http.MethodGet, method == http.MethodHead, method == http.MethodDelete && strings.Contains(string(r.HTTP.URL), "{json:"):
-		return d.Errorf(n, "%s has body, but its %s requests have none: use POST, or leave body out", subject, method)
+		return d.Errorf(n, "%s has body, but its %s requests have none: use POST, or remove body", subject, method)
 	}
 	return nil
 }

@@ -11,11 +11,11 @@ import (
 
 func TestInvalidCallFiltersAreRejected(t *testing.T) {
 	for role, want := range map[string]string{
-		"sh: a, body: .":                                             "has body, which goes with http",
-		"jq: ., accept: .":                                           "has accept, which goes with exec, sh or http",
+		"sh: a, body: .":                                             "has body, which is valid only with http",
+		"jq: ., accept: .":                                           "has accept, which is valid only with exec, sh or http",
 		"sh: a, accept: '.a |'":                                      "accept: ",
 		"sh: a, accept: $meta":                                       "cannot use $meta",
-		"http: 'http://h', body: ., batch: {lines: 2}":               "leave one out",
+		"http: 'http://h', body: ., batch: {lines: 2}":               "remove one of them",
 		"http: {url: 'http://h', method: get}, body: .":              "its GET requests have none",
 		"http: {url: 'http://h/{json:id}', method: delete}, body: .": "its DELETE requests have none",
 	} {

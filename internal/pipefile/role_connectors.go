@@ -24,34 +24,35 @@ func checkTapKeys(d *configkey.Decoder, subject string, r Role, keyNodes map[str
 	// The key "origin" asks for headers that say where each record came from. The trait Origin says that the tap can supply
 	// them.
 	case r.Origin && !t.Origin:
-		return d.Errorf(keyNodes["origin"], "%s has origin, which goes with %s: no other tap knows where a line comes from",
+		return d.Errorf(keyNodes["origin"], "%s has origin, which is valid only with %s: no other tap knows where a line comes from",
 			subject, kinds.FormatTapKinds(func(t connector.TapTraits) bool { return t.Origin }))
 	case r.Shared && !t.Sharable:
-		return d.Errorf(keyNodes["shared"], "%s has shared, which goes with %s: what else can be read on several nodes is shared anyway",
+		return d.Errorf(keyNodes["shared"], "%s has shared, which is valid only with %s: other taps that support several nodes are always shared",
 			subject, kinds.FormatTapKinds(func(t connector.TapTraits) bool { return t.Sharable }))
 	case keyNodes["attempts"] != nil && !t.Program.IsSet():
-		return d.Errorf(keyNodes["attempts"], "%s has attempts, which goes with a tap of exec or sh: no other tap is started again", subject)
+		return d.Errorf(keyNodes["attempts"], "%s has attempts, which is valid only with a tap of exec or sh: no other tap is restarted", subject)
 	// r.Records is the framing. Headers means that the tap's messages have keys or headers, which a block cannot carry.
 	case r.Records == "block" && t.Headers && r.Origin:
-		return d.Errorf(keyNodes["records"], "%s has records: block and origin, and a block of its tap has no headers: leave one out", subject)
+		return d.Errorf(keyNodes["records"], "%s has records: block and origin, and a block of its tap has no headers: remove one of them", subject)
 	case r.Records == "file" && !t.WholeFiles:
-		return d.Errorf(keyNodes["records"], "%s has records: file, which goes with %s, and not with follow: no other tap has whole files",
+		return d.Errorf(keyNodes["records"], "%s has records: file, which is valid only with %s, and not with follow: no other tap has whole files",
 			subject, kinds.FormatTapKinds(func(t connector.TapTraits) bool { return t.WholeFiles }))
 	case r.Records == "file" && r.Tap.CSV:
-		return d.Errorf(keyNodes["records"], "%s has records: file, and its tap has csv: true, which makes a record of each row: leave one out", subject)
+		return d.Errorf(keyNodes["records"], "%s has records: file, and its tap has csv: true, which makes a record of each row: remove one of them", subject)
 	// Events is set by the keys "format" and "multiline", which make the tap parse the lines of a log.
 	case r.Records == "file" && (r.Tap.Events != nil || r.Tap.JSON != "" || r.Tap.Columns != nil || r.Tap.Hive):
-		return d.Errorf(keyNodes["records"], "%s has records: file, and its tap takes files apart by columns, hive, json, format or multiline: leave one out",
+		return d.Errorf(keyNodes["records"], "%s has records: file, and its tap splits files with columns, hive, json, format or multiline: remove one of them",
 			subject)
 	case r.Records == "file" && r.Tap.Encoding != "":
-		return d.Errorf(keyNodes["records"], "%s has records: file, which passes on the exact bytes, and its tap has encoding: leave one out", subject)
+		return d.Errorf(keyNodes["records"], "%s has records: file, which passes on the exact bytes, and its tap has encoding: remove one of them", subject)
 	// Messages means that the input consists of messages, each of which is one record.
 	case keyNodes["records"] != nil && t.Messages:
-		return d.Errorf(keyNodes["records"], "%s has records, which goes with taps of text: each request or entry is a record", subject)
+		return d.Errorf(keyNodes["records"], "%s has records, which is valid only with taps of text: each request or entry is a record", subject)
 	// The key "takeover" sets how long a partition waits for an unresponsive node before another node reads it. That requires
 	// input which several nodes can read. Either the key "shared" declares that, or the input is on a server (Remote).
 	case keyNodes["takeover"] != nil && !r.Shared && !t.Remote:
-		return d.Errorf(keyNodes["takeover"], "%s has takeover, which goes with shared: true: what only one node can read waits for that node", subject)
+		return d.Errorf(keyNodes["takeover"],
+			"%s has takeover, which is valid only with shared: true: input that only one node can read waits for that node", subject)
 	}
 	return nil
 }

@@ -22,9 +22,9 @@ func (r *Role) documentKeys() configkey.Set {
 	return configkey.Set{
 		"output": configkey.OneOf("replace", "merge", "files").Bind(&output, configkey.ChangesResults,
 			"Whether a response replaces the document, goes into it, or is the files in $WEIR_OUTPUT (default: replace).").OnPresent(enableDocumentsIfNeeded),
-		"under": configkey.Text.Bind(&doc.Under, configkey.ChangesResults, "The field that an answer becomes, with output: merge."),
+		"under": configkey.Text.Bind(&doc.Under, configkey.ChangesResults, "The field that receives the response, with output: merge."),
 		"requires": configkey.FieldNames.Bind(&doc.Requires, configkey.ChangesResults,
-			"The fields without which a document is a dead letter.").OnPresent(enableDocumentsIfNeeded),
+			"Required fields. A document that lacks one becomes a dead letter.").OnPresent(enableDocumentsIfNeeded),
 	}
 }
 
@@ -32,12 +32,12 @@ func (r *Role) documentKeys() configkey.Set {
 // role in errors, and keyNodes has the YAML node of each key that is present.
 func checkDocumentKeys(d *configkey.Decoder, subject string, r Role, keyNodes map[string]configkey.Node) error {
 	if n := keyNodes["under"]; n != nil && (r.Document == nil || !r.Document.Merge) {
-		return d.Errorf(n, "%s has under, which goes with output: merge", subject)
+		return d.Errorf(n, "%s has under, which is valid only with output: merge", subject)
 	}
 	for _, key := range []string{"output", "requires"} {
 		// r.Merge, unlike r.Document.Merge, marks a role that joins the parts of a fork.
 		if n := keyNodes[key]; n != nil && r.Document != nil && (r.Mode == topology.KindWhole || r.Merge != nil) {
-			return d.Errorf(n, "%s has %s, which goes with a program that gets one document at a time", subject, key)
+			return d.Errorf(n, "%s has %s, which is valid only with a program that gets one document at a time", subject, key)
 		}
 	}
 	return nil

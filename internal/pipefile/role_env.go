@@ -26,11 +26,11 @@ func readEnv(d *configkey.Decoder, n configkey.Node, _ string) (map[string]confi
 		case hasEquals:
 			return d.Errorf(nameNode, "env has %s with an equals sign: write %[1]s: VALUE", beforeEquals)
 		case !configkey.IsVariableName(name):
-			return d.Errorf(nameNode, "env has %q: a name has letters a-z and A-Z, digits and _, and begins with no digit", name)
+			return d.Errorf(nameNode, "env has %q: a name has letters a-z and A-Z, digits and _, and cannot start with a digit", name)
 		case strings.HasPrefix(name, "WEIR_") && name != "WEIR_TOKEN":
-			return d.Errorf(nameNode, "env has %s: weir keeps the names that begin with WEIR_ for itself, except WEIR_TOKEN", name)
+			return d.Errorf(nameNode, "env has %s: weir reserves names that start with WEIR_, except WEIR_TOKEN", name)
 		case !ok:
-			return d.Errorf(valueNode, "%s must be text, not %s: write '' for an empty text", name, configkey.DescribeNode(valueNode))
+			return d.Errorf(valueNode, "%s must be text, not %s: write '' for an empty string", name, configkey.DescribeNode(valueNode))
 		case strings.ContainsRune(raw, 0):
 			return d.Errorf(valueNode, "%s has a NUL character in it", name)
 		}
@@ -41,7 +41,7 @@ func readEnv(d *configkey.Decoder, n configkey.Node, _ string) (map[string]confi
 	// weir parses each file a second time without the values of variables, to get a form that is the same on all machines.
 	// ShouldValidate is false in that pass, which need not repeat the check.
 	if err == nil && size > maxEnvBytes && d.ShouldValidate() {
-		err = d.Errorf(n, "env has %d bytes, it can have %d: give the program the path of a file instead", size, maxEnvBytes)
+		err = d.Errorf(n, "env has %d bytes; the limit is %d: give the program the path of a file instead", size, maxEnvBytes)
 	}
 	return env, err
 }
@@ -51,7 +51,7 @@ func readEnv(d *configkey.Decoder, n configkey.Node, _ string) (map[string]confi
 func checkEnvKey(d *configkey.Decoder, subject string, r Role, keyNodes map[string]configkey.Node) error {
 	hasProgram := r.runsProgram() || r.tapTraits().Program.IsSet() || r.sinkTraits().Program.IsSet()
 	if n := keyNodes["env"]; n != nil && !hasProgram {
-		return d.Errorf(n, "%s has env, which goes with exec or sh, also in a tap or a sink: it runs no program", subject)
+		return d.Errorf(n, "%s has env, which is valid only with exec or sh, also in a tap or a sink: it runs no program", subject)
 	}
 	return nil
 }

@@ -44,9 +44,9 @@ func (r *Role) mergeAndOrderKeys() configkey.Set {
 		"order": configkey.EnumBool("source", "source").Bind(&r.Order, configkey.ChangesResults,
 			"The role gets records in the order in which the tap read them."),
 		"merge": resultForms.Bind(&m.As, configkey.ChangesResults,
-			"How the parts of a record from several branches become one.").OnPresent(func() { r.Merge = m }),
+			"How the parts of a record from several branches are combined.").OnPresent(func() { r.Merge = m }),
 		"conflict": configkey.EnumBool("fail", "last", "fail").Bind(&m.Conflict, configkey.ChangesResults,
-			"What a merge does where two branches change one field (default: last)."),
+			"What a merge does when two branches change one field (default: last)."),
 		"wait": configkey.EnumBool("any", "all", "any").Bind(&m.Any, configkey.ChangesResults,
 			"Whether a merge needs a part from every branch (default: all)."),
 		"sep": separatorType.Bind(&m.Sep, configkey.ChangesResults, "The text between the parts of merge: text (default: a newline)."),
@@ -61,27 +61,27 @@ func checkMergeAndOrderKeys(d *configkey.Decoder, subject string, r Role, keyNod
 	switch n := keyNodes["timeout"]; {
 	case n == nil || r.Merge != nil:
 	case r.HTTP != nil:
-		return d.Errorf(n, "%s has timeout, which goes within http, as in {http: {url: URL, timeout: 2m}}", subject)
+		return d.Errorf(n, "%s has timeout, which belongs inside http, as in {http: {url: URL, timeout: 2m}}", subject)
 	case r.runsProgram():
-		return d.Errorf(n, "%s has timeout, which goes with merge: a program has a deadline, as in deadline: 2m", subject)
+		return d.Errorf(n, "%s has timeout, which is valid only with merge: a program has a deadline, as in deadline: 2m", subject)
 	}
 	for _, key := range []string{"conflict", "wait", "sep", "timeout"} {
 		if n := keyNodes[key]; n != nil && r.Merge == nil {
-			return d.Errorf(n, "%s has %s, which goes with merge", subject, key)
+			return d.Errorf(n, "%s has %s, which is valid only with merge", subject, key)
 		}
 	}
 	switch m := r.Merge; {
 	case m == nil:
 	case r.Order && r.runsProgram():
-		return d.Errorf(keyNodes["order"], "%s has merge and order: let a role behind it keep the order", subject)
+		return d.Errorf(keyNodes["order"], "%s has merge and order: move order to a downstream role", subject)
 	case m.As == mergeAsParts && r.Mode != topology.KindFrame:
-		return d.Errorf(keyNodes["merge"], "%s has merge: parts, which goes with a program of mode: frame", subject)
+		return d.Errorf(keyNodes["merge"], "%s has merge: parts, which is valid only with a program of mode: frame", subject)
 	case m.As != mergeAsParts && r.runsProgram():
-		return d.Errorf(keyNodes["merge"], "%s has merge: %s and a program: let a role merge, and lead to one with the program", subject, m.As)
+		return d.Errorf(keyNodes["merge"], "%s has merge: %s and a program: merge in one role, and run the program in the next", subject, m.As)
 	case keyNodes["conflict"] != nil && m.As != "object":
-		return d.Errorf(keyNodes["conflict"], "%s has conflict, which goes with merge: object", subject)
+		return d.Errorf(keyNodes["conflict"], "%s has conflict, which is valid only with merge: object", subject)
 	case keyNodes["sep"] != nil && m.As != "text":
-		return d.Errorf(keyNodes["sep"], "%s has sep, which goes with merge: text", subject)
+		return d.Errorf(keyNodes["sep"], "%s has sep, which is valid only with merge: text", subject)
 	}
 	return nil
 }

@@ -36,7 +36,7 @@ func readRemember(d *configkey.Decoder, n configkey.Node, key string) (*Remember
 		return nil, nil
 	}
 	if _, err := time.ParseDuration(text); err != nil {
-		return nil, d.Errorf(n, "%s must be true, false, or the time after which an answer expires, as in 30m or 720h", key)
+		return nil, d.Errorf(n, "%s must be true, false, or the time after which a response expires, as in 30m or 720h", key)
 	}
 	maxAge, err := d.Duration(n, key, maxResponseAge)
 	return &Remember{maxAge}, err
@@ -48,9 +48,9 @@ func checkRememberKey(d *configkey.Decoder, subject string, r Role, keyNodes map
 	switch n := keyNodes["remember"]; {
 	case r.Remember == nil:
 	case r.Mode == topology.KindWhole:
-		return d.Errorf(n, "%s has remember, which keeps an answer for each line: a program of mode: whole gives one for all lines", subject)
+		return d.Errorf(n, "%s has remember, which stores a response for each line: a program of mode: whole gives one for all lines", subject)
 	case r.Speculate:
-		return d.Errorf(n, "%s has remember, which asks once for each line, and speculate, which asks twice: leave one out", subject)
+		return d.Errorf(n, "%s has remember, which makes one call for each line, and speculate, which may make two: remove one of them", subject)
 	}
 	return nil
 }

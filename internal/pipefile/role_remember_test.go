@@ -110,10 +110,10 @@ func TestRoleFingerprintDetectsFileEdit(t *testing.T) {
 func TestInvalidRememberIsRejected(t *testing.T) {
 	for role, want := range map[string]string{
 		"sh: a, remember: true, mode: whole":     "gives one for all lines",
-		"sh: a, remember: true, speculate: true": "leave one out",
-		"jq: ., remember: true":                  "goes with exec, sh or http",
+		"sh: a, remember: true, speculate: true": "remove one of them",
+		"jq: ., remember: true":                  "is valid only with exec, sh or http",
 		"sh: a, remember: 7d":                    "as in 30m or 720h",
-		"sh: a, remember: 0s":                    "it can be 1ms to",
+		"sh: a, remember: 0s":                    "but must be 1ms to",
 	} {
 		if _, err := (cachedRoleCase{role: role}).parse(t); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%s: got %v, want %q", role, err, want)

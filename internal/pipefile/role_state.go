@@ -52,7 +52,7 @@ func WantsShards(r Role) (sharded bool, reason string) {
 	case r.Nodes > 1:
 		return true, "its nodes divide the keys"
 	case r.Copies > 1:
-		return true, "a second node is to have a copy"
+		return true, "a second node stores a copy"
 	case r.Copies == 1:
 		return false, "it has copies: 1"
 	case r.Step != nil:

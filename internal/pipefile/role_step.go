@@ -39,7 +39,7 @@ func (r *Role) stepKeys() configkey.Set {
 
 // keysForbiddenOnBuiltIns are the keys that no built-in step may have, each with the reason.
 var keysForbiddenOnBuiltIns = []step.RejectedKeys{
-	{Keys: []string{"attempts", "backoff"}, Why: "a line that a built-in step fails on is a dead letter at once"},
+	{Keys: []string{"attempts", "backoff"}, Why: "a line that a built-in step fails on is a dead letter immediately"},
 	{Keys: []string{"procs", "mode", "ok"}, Why: "a built-in step runs no program, and uses every core"},
 }
 
@@ -54,14 +54,14 @@ func checkStepKeys(d *configkey.Decoder, subject, actionKey string, keyNodes map
 		}
 		for _, key := range slices.Sorted(maps.Keys(k.Keys(new(step.Settings)))) {
 			if keyNodes[key] != nil && k.Name != actionKey {
-				return d.Errorf(keyNodes[key], "%s has %s, which goes with %s, not with %s", subject, key, k.Name, actionKey)
+				return d.Errorf(keyNodes[key], "%s has %s, which is valid only with %s, not with %s", subject, key, k.Name, actionKey)
 			}
 		}
 	}
 	for _, rule := range forbidden {
 		for _, key := range rule.Keys {
 			if keyNodes[key] != nil {
-				return d.Errorf(keyNodes[key], "%s has %s, which does not go with %s: %s", subject, key, actionKey, rule.Why)
+				return d.Errorf(keyNodes[key], "%s has %s, which cannot be combined with %s: %s", subject, key, actionKey, rule.Why)
 			}
 		}
 	}

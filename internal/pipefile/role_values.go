@@ -27,7 +27,7 @@ type Backoff struct {
 func readBackoff(d *configkey.Decoder, n configkey.Node, _ string) (Backoff, error) {
 	s, ok := configkey.Scalar(n)
 	if !ok {
-		return Backoff{}, d.Errorf(n, "backoff must be the first pause and the longest, as 1s..10m, not %s", configkey.DescribeNode(n))
+		return Backoff{}, d.Errorf(n, "backoff must be the initial and maximum delay, such as 1s..10m, not %s", configkey.DescribeNode(n))
 	}
 	first, longest, isRange := strings.Cut(s, "..")
 	if !isRange {
@@ -37,11 +37,11 @@ func readBackoff(d *configkey.Decoder, n configkey.Node, _ string) (Backoff, err
 	maxDelay, errMax := time.ParseDuration(strings.TrimSpace(longest))
 	switch {
 	case errMin != nil || errMax != nil || strings.HasPrefix(longest, "."): // With three dots, as in 1s...5m, the second delay would parse as half a minute.
-		return Backoff{}, d.Errorf(n, "backoff is %q: write the first pause and the longest, as 1s..10m, or one for all, as 5s", configkey.Truncate(s))
+		return Backoff{}, d.Errorf(n, "backoff is %q: write the initial and maximum delay, such as 1s..10m, or a fixed delay, such as 5s", configkey.Truncate(s))
 	case minDelay > maxDelay:
-		return Backoff{}, d.Errorf(n, "backoff is %s: the first pause is longer than the longest", configkey.Truncate(s))
+		return Backoff{}, d.Errorf(n, "backoff is %s: the initial delay exceeds the maximum", configkey.Truncate(s))
 	case minDelay < time.Millisecond || maxDelay > maxBackoff:
-		return Backoff{}, d.Errorf(n, "backoff is %s, a pause can be 1ms to %gh", configkey.Truncate(s), maxBackoff.Hours())
+		return Backoff{}, d.Errorf(n, "backoff is %s, but a delay must be 1ms to %gh", configkey.Truncate(s), maxBackoff.Hours())
 	}
 	return Backoff{minDelay, maxDelay}, nil
 }
@@ -53,13 +53,13 @@ var secondsPerUnit = map[string]float64{"s": 1, "m": 60, "h": 3600}
 func readRate(d *configkey.Decoder, n configkey.Node, _ string) (float64, error) {
 	s, ok := configkey.Scalar(n)
 	if !ok {
-		return 0, d.Errorf(n, "rate must be a number in a time, as 200/s, 10/m or 1000/h, not %s", configkey.DescribeNode(n))
+		return 0, d.Errorf(n, "rate must be a count per unit of time, such as 200/s, 10/m or 1000/h, not %s", configkey.DescribeNode(n))
 	}
 	number, unit, _ := strings.Cut(s, "/")
 	count, err := strconv.ParseUint(strings.TrimSpace(number), 10, 32)
 	seconds := secondsPerUnit[strings.TrimSpace(unit)]
 	if err != nil || count == 0 || seconds == 0 {
-		return 0, d.Errorf(n, "rate is %q: write it as 200/s, 10/m or 1000/h, with a whole number from 1 on", s)
+		return 0, d.Errorf(n, "rate is %q: write it as 200/s, 10/m or 1000/h, with a whole number of 1 or more", s)
 	}
 	return float64(count) / seconds, nil
 }
@@ -71,7 +71,7 @@ func readZone(d *configkey.Decoder, n configkey.Node, _ string) (string, error) 
 		return "", err
 	}
 	if _, err := time.LoadLocation(name); err != nil || name == "Local" || name == "" {
-		return "", d.Errorf(n, "zone %q is no time zone: write a name such as Europe/Berlin, America/New_York or UTC", name)
+		return "", d.Errorf(n, "zone %q is not a time zone: write a name such as Europe/Berlin, America/New_York or UTC", name)
 	}
 	return name, nil
 }
@@ -95,7 +95,7 @@ func readExitCodes(d *configkey.Decoder, n configkey.Node, _ string) ([]int, err
 // readTags parses the key `needs`, which lists the tags that a node must have to serve the role.
 func readTags(d *configkey.Decoder, n configkey.Node, _ string) ([]string, error) {
 	if n = configkey.AsList(n); len(n.Content) > topology.TagsMax {
-		return nil, d.Errorf(n, "needs has %d tags, it can have %d", len(n.Content), topology.TagsMax)
+		return nil, d.Errorf(n, "needs has %d tags; the limit is %d", len(n.Content), topology.TagsMax)
 	}
 	// The strings are for error messages: the key, an example of its value, and how to refer to an element.
 	tags, err := configkey.DecodeList(d, n, "needs", "[gpu]", func(v configkey.Node) (string, error) { return readName(d, v, "a tag", "a tag: ") })

@@ -14,7 +14,7 @@ func (d *fileDecoder) checkSchedule(doc configkey.Node) error {
 	scheduleNode := configkey.ValueOf(doc, "schedule")
 	if scheduleNode == nil {
 		if zone := configkey.ValueOf(doc, "zone"); zone != nil {
-			return d.Errorf(zone, "the file has zone, which goes with schedule")
+			return d.Errorf(zone, "the file has zone, which is valid only with schedule")
 		}
 		return nil
 	}
@@ -23,7 +23,7 @@ func (d *fileDecoder) checkSchedule(doc configkey.Node) error {
 	for _, name := range slices.Sorted(maps.Keys(d.file.Roles)) {
 		switch t := d.file.Roles[name].tapTraits(); {
 		case t.Jobs != nil:
-			return d.Errorf(scheduleNode, "a schedule needs a pipeline that ends, and role %s waits for jobs: move schedule below its key jobs", name)
+			return d.Errorf(scheduleNode, "a schedule needs a pipeline that ends, and role %s waits for jobs: move schedule under its jobs setting", name)
 		case t.Stdin:
 			return d.Errorf(scheduleNode, "a schedule needs input for each run, and role %s reads stdin, which ends only once", name)
 		case t.Endless, t.Unserved: // The tap is unbounded, or no node serves it because "weir put" supplies its records.

@@ -112,24 +112,24 @@ func (f *File) Adopt(logged topology.Pipeline, name string) (*File, error) {
 	}
 	if (local.Kind() == topology.KindMerge) != (clusterRole.Kind == topology.KindMerge) || (local.Tap != nil) != (clusterRole.Kind == topology.KindTap) ||
 		(local.Sink != nil) != (clusterRole.Kind == topology.KindSink) {
-		return nil, fmt.Errorf("this node has another kind of role than the cluster's %s", clusterRole.Kind)
+		return nil, fmt.Errorf("this node has a different kind of role from the cluster's %s", clusterRole.Kind)
 	}
 	if err := checkStepsCompatible(localRole, clusterRole); err != nil {
 		return nil, err
 	}
 	if clusterRole.Settings == nil && clusterRole.Kind == topology.KindWhole {
-		return nil, errors.New("the cluster does not know when its program is to run: start this node with --file, or weir apply that file")
+		return nil, errors.New("the cluster does not know how to run its program: start this node with --file, or weir apply that file")
 	}
 	settings, err := parseClusterSettings(&configkey.Decoder{Lookup: func(name string) (string, bool) { return lookupVariable(f.overrides, name) }},
 		local, clusterRole)
 	if err != nil {
-		return nil, fmt.Errorf("this node cannot do what the pipeline says (%w): start it with the pipeline's file and the cluster's weir", err)
+		return nil, fmt.Errorf("this node cannot apply the pipeline's settings (%w): start it with the pipeline's file and the cluster's weir", err)
 	}
 	adopted := local.withSettingsOf(settings)
 	adopted.fillModeDefaults()
 	adopted.Order = adopted.Order || adopted.sinkTraits().Upserts
 	if key := local.responseProtocolDiff(adopted); inFile && key != "" {
-		return nil, fmt.Errorf("its file has another %s than the cluster's pipeline: start it with the pipeline's file, or weir apply this one", key)
+		return nil, fmt.Errorf("its file has a different %s from the cluster's pipeline: start it with the pipeline's file, or weir apply this one", key)
 	}
 	next := *f
 	next.Roles, next.asWritten = maps.Clone(f.Roles), maps.Clone(f.asWritten)
@@ -163,7 +163,7 @@ func checkStepsCompatible(localRole, clusterRole topology.Role) error {
 	for _, k := range slices.Backward(step.Kinds) {
 		// Keeps describes the state that a kind of step keeps. It is "" for a stateless step, whose settings may differ.
 		if k.Keeps != "" && localRole.Settings[k.Name] != clusterRole.Settings[k.Name] && !HaveCompatibleState(localRole, clusterRole) {
-			return fmt.Errorf("its file has another %s than the cluster's pipeline: start it with the pipeline's file", k.Name)
+			return fmt.Errorf("its file has a different %s from the cluster's pipeline: start it with the pipeline's file", k.Name)
 		}
 	}
 	return nil

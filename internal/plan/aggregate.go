@@ -32,7 +32,7 @@ func splitAggregates(f *pipefile.File) (problems topology.Problems) {
 			problems = append(problems, topology.Problem{Role: total, Text: "the aggregate " + name + " needs the name " + total + ": rename that role"})
 		} else if topology.CheckName(total) != nil {
 			problems = append(problems, topology.Problem{Role: name,
-				Text: "the name of the aggregate " + name + " has no room for " + pipefile.TotalSuffix + ": shorten it"})
+				Text: "the name of the aggregate " + name + " is too long to append " + pipefile.TotalSuffix + ": shorten it"})
 		} else {
 			splitAggregate(f, name, total)
 		}

@@ -88,7 +88,7 @@ func (p *Plan) roleLosingMeta(tap string) string {
 // lintMeta rejects a tap that emits blocks of lines, if a filter downstream could not distinguish the messages in them.
 func (p *Plan) lintMeta(tap string) []string {
 	if role := p.roleLosingMeta(tap); role != "" && p.role(tap).Records == Blocks {
-		return []string{fmt.Sprintf("has records: block, and its lines lose their $meta at role %s: leave records out", role)}
+		return []string{fmt.Sprintf("has records: block, and its lines lose their $meta at role %s: remove records", role)}
 	}
 	return nil
 }

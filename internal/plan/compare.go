@@ -212,9 +212,9 @@ func (d *planDiff) editNotice(name string) string {
 	case tap == "":
 		return ""
 	case d.mayDuplicateLines(name):
-		return fmt.Sprintf("warning: role %s has changed while records are in flight, so lines repeat where a result was half stored; %s", name, reprocessHint)
+		return fmt.Sprintf("warning: role %s has changed while records are in flight, so lines repeat where a result was partly stored; %s", name, reprocessHint)
 	case isNew && newRole.Keeps != "", d.windowsChanged(name):
-		return fmt.Sprintf("warning: role %s begins empty, while role %s continues after what it has read; %s", displayName, tap, reprocessHint)
+		return fmt.Sprintf("warning: role %s starts with empty state, while role %s resumes from its checkpoint; %s", displayName, tap, reprocessHint)
 	case newRole.Keeps != "" && d.newlyConnectedTap(name) != "":
 		return fmt.Sprintf("warning: role %s lacks the lines that role %s has read so far; %s", displayName, d.newlyConnectedTap(name), reprocessHint)
 	case newRole.Kind == KindTotal:

@@ -57,7 +57,7 @@ func (p *Plan) CheckLocalFileAtStart(logged topology.Pipeline, name string) erro
 	r := p.role(name)
 	// AnyRecords would mean that the tap may use either lines or blocks.
 	if r.kind == KindTap && r.tapTraits.Resumes && r.Records == Lines && !r.AnyRecords && loggedRole(logged, name).Records == Blocks {
-		return fmt.Errorf("in this node's file, role %s has begun with records: block, and would now need lines: write records: block there, %s",
+		return fmt.Errorf("in this node's file, role %s was started with records: block, and would now need lines: write records: block there, %s",
 			name, applyRemedy)
 	}
 	return p.CheckLocalFile(logged, name)
@@ -98,7 +98,7 @@ func (d *planDiff) checkFramingChange(tap string) string {
 	if !stoppedMidInput || newRole.Kind != KindTap || oldRole.Records == newRole.Records || newRole.AnyRecords {
 		return ""
 	}
-	return fmt.Sprintf("role %s would have records: %s instead of %s, and begin its input again: write records: %[3]s there",
+	return fmt.Sprintf("role %s would have records: %s instead of %s, and read its input again: write records: %[3]s there",
 		tap, newRole.Records, oldRole.Records)
 }
 
@@ -109,7 +109,7 @@ func (d *planDiff) positionLosingEdit(tap string) (edit, remedy string) {
 	// Editing some keys makes a tap start over (ResetsPosition). That is harmless if the edit also points the tap at
 	// another input (ChangesLocation).
 	if key := d.changedKey(tap, configkey.ResetsPosition); key != "" && d.resumes(tap) && d.changedKey(tap, configkey.ChangesLocation) == "" {
-		return fmt.Sprintf("role %s has another %s", tap, key), "undo that edit, rename the role if it now reads only other input"
+		return fmt.Sprintf("role %s has a different %s", tap, key), "undo that edit, rename the role if it now reads only other input"
 	}
 	var ownOldInputs []string
 	if d.inBothPlans(tap) {
@@ -128,7 +128,7 @@ func (d *planDiff) positionLosingEdit(tap string) (edit, remedy string) {
 		case d.oldPlan.Pipeline != d.newPlan.Pipeline:
 			return fmt.Sprintf("pipeline %s is now named %s", d.oldPlan.Pipeline, d.newPlan.Pipeline), "give it its old name"
 		default:
-			return fmt.Sprintf("role %s has taken the place of role %s", tap, other), "leave that input to a role named " + other
+			return fmt.Sprintf("role %s has replaced role %s", tap, other), "leave that input to a role named " + other
 		}
 	}
 	// Retired lists the taps that earlier edits removed. Check those too.
@@ -237,7 +237,7 @@ func (d *planDiff) checkOutputDamage(name string) string {
 		// rows whose fields do not match the inferred columns.
 		wasInferred := key == "sink.columns" && d.oldPlan.Roles[name].Keys[key] == ""
 		if key != "" && !wasInferred {
-			return fmt.Sprintf("role %s has another %s, and would add to output of the old format: undo that edit, write to another place", name, key)
+			return fmt.Sprintf("role %s has a different %s, and would add to output of the old format: undo that edit, write to another location", name, key)
 		}
 	}
 	for _, abandoned := range d.oldPlan.LeftFiles {
@@ -246,7 +246,7 @@ func (d *planDiff) checkOutputDamage(name string) string {
 		}
 	}
 	if tap := d.resumingTap(name); previousSink != "" && previousSink != name && tap != "" && newRole.Writes == WriteOwnedFile {
-		return fmt.Sprintf("role %s has taken the place of role %s, and would replace its file while role %s continues: name the sink %[2]s",
+		return fmt.Sprintf("role %s has replaced role %s, and would replace its file while role %s continues: name the sink %[2]s",
 			name, previousSink, tap)
 	}
 	return ""

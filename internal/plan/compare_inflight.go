@@ -51,7 +51,7 @@ func (d *planDiff) checkRecordIDs(dest string) string {
 		// Splits is set if the content of a line decides how it is routed to this role. If an upstream edit changes that
 		// content, the line may take another path, and so get another ID.
 		if edit == "" && changedUpstream[name] != "" && d.newPlan.Roles[name].Splits && (name == dest || !hasState(name)) {
-			edit = "role " + changedUpstream[name] + " may now send a line another way"
+			edit = "role " + changedUpstream[name] + " may now route a line differently"
 		}
 		if edit != "" {
 			return fmt.Sprintf("%s while records are in flight, so role %s could get their lines twice: "+
@@ -75,7 +75,7 @@ func (r CompareResult) CheckFraming(oldPlan Fingerprint, framingOf func(role str
 		if reason == "" || framingOf(name) != Blocks {
 			continue
 		}
-		text := fmt.Sprintf("role %s has begun with blocks, but %s, so each block arrives branch by branch", r.Basis.declaredName(name), reason)
+		text := fmt.Sprintf("role %s was started with blocks, but %s, so each block arrives branch by branch", r.Basis.declaredName(name), reason)
 		if oldRole, known := oldPlan.Roles[name]; known && oldRole.LinesFor == "" {
 			return CompareResult{Refusal: orStartOver(text + ": undo the edit")}
 		}
@@ -123,9 +123,9 @@ func (d *planDiff) idChangingEdit(name, dest string) string {
 	case oldRole.Inserted && !d.labelsOutputs(name):
 		return "role " + declaredName + " was added to an unfinished run, and the graph or the command has changed again"
 	case key != "":
-		return "role " + declaredName + " has another " + key
+		return "role " + declaredName + " has a different " + key
 	case oldRole.Edges != newRole.Edges && (name == dest || newRole.Keeps == ""): // Edges is a digest of the edges on which the role's record IDs depend
-		return "role " + declaredName + " has other edges"
+		return "role " + declaredName + " has different edges"
 	// Records is the framing. AnyRecords means that the role can use either framing, and so can keep the old one.
 	case oldRole.Records != newRole.Records && !newRole.AnyRecords && name != dest:
 		return "role " + declaredName + " has records: " + newRole.Records

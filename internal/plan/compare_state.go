@@ -44,7 +44,7 @@ func (d *planDiff) checkStateLoss(name string) string {
 	if d.inBothPlans(name) && newRole.Kind == oldRole.Kind {
 		// State is a digest of the settings that define the state. It stays the same if a value is only spelled differently.
 		if key := d.changedKey(name, configkey.InvalidatesState); key != "" && newRole.State != oldRole.State {
-			return fmt.Sprintf("role %s has another %s, and its state was made with the old one: undo that edit", declared, key)
+			return fmt.Sprintf("role %s has a different %s, and its state was built with the old one: undo that edit", declared, key)
 		}
 		return ""
 	}
@@ -54,7 +54,7 @@ func (d *planDiff) checkStateLoss(name string) string {
 		r := d.newPlan.Roles[other]
 		if d.oldPlan.Pipeline == d.newPlan.Pipeline && !d.inBothPlans(other) && r.Kind == oldRole.Kind && r.State == oldRole.State &&
 			!d.getsEntireInput(other) {
-			return fmt.Sprintf("role %s is now named %s, and would begin without the state that the earlier input has made: give it its old name",
+			return fmt.Sprintf("role %s was renamed to %s, so its state would be lost: give it its old name",
 				declared, d.newPlan.declaredName(other))
 		}
 	}
@@ -63,15 +63,15 @@ func (d *planDiff) checkStateLoss(name string) string {
 	case finished && (oldRole.Keeps == RetainDedupeKeys || oldRole.Keeps == RetainAllInput):
 		return ""
 	case oldRole.Keeps == RetainDedupeKeys:
-		return fmt.Sprintf("role %s has gone before the end of its input, and may have lines that it has not passed on yet: put it back", declared)
+		return fmt.Sprintf("role %s was removed before the end of its input, and may have lines that it has not passed on yet: put it back", declared)
 	case !d.inBothPlans(declared):
-		return fmt.Sprintf("role %s has gone, and the lines that it has not emitted yet would be lost: put it back", declared)
+		return fmt.Sprintf("role %s was removed, and the lines that it has not emitted yet would be lost: put it back", declared)
 	case oldRole.Kind == KindOperator: // a stateful step; here, a window over unbounded input
-		return fmt.Sprintf("role %s no longer counts an endless input, and its open windows would be lost: undo that edit", declared)
+		return fmt.Sprintf("role %s no longer aggregates an unbounded input, and its open windows would be lost: undo that edit", declared)
 	case d.checkPartialUpsert(declared) != "": // Running the earlier file to its end would not help.
 		return d.checkPartialUpsert(declared)
 	}
-	return fmt.Sprintf("role %s now keeps its state in another way, and the lines that it has not emitted yet would be lost: "+
+	return fmt.Sprintf("role %s now stores its state differently, and the lines that it has not emitted yet would be lost: "+
 		"run the earlier file to its end first", declared)
 }
 
@@ -108,12 +108,12 @@ func (d *planDiff) checkPartialUpsert(name string) string {
 	case tap == "" || !upserts && !becameLiveWindow:
 		return ""
 	case becameLiveWindow:
-		edit = "now counts an endless input, and begins without its sums"
+		edit = "now aggregates an unbounded input, and starts without its sums"
 	case !d.inBothPlans(name) || oldRole.Kind != newRole.Kind:
 		edit = "is new"
 	case d.newlyConnectedTap(name) != "":
 		tap = d.newlyConnectedTap(name)
-		edit = "has another input"
+		edit = "has a different input"
 	// The role has received nothing yet, has retained all its input, or goes on retaining it as before.
 	case !d.hasProgress(name) || oldRole.Keeps == RetainAllInput || oldRole.Keeps == newRole.Keeps:
 		return ""

@@ -129,64 +129,64 @@ func TestCompare(t *testing.T) {
 		{"nothing", liveWindowPipeline, killed, nil, "", ""},
 		{"tuning", copyPipeline, killed, []string{"(.ok)'", "(.ok)', nodes: 3, rate: 5/s"}, "", ""},
 		{"wider glob", upsertPipeline, finished, []string{"*.jsonl", "*.json*"}, "", ""},
-		{"wider glob after a kill", upsertPipeline, killed, []string{"*.jsonl", "*.json*"}, "role in has another tap.glob while records are in flight", ""},
+		{"wider glob after a kill", upsertPipeline, killed, []string{"*.jsonl", "*.json*"}, "role in has a different tap.glob while records are in flight", ""},
 		{"same glob, spelled otherwise", upsertPipeline, killed, []string{"'in/", "'./in/"}, "", ""},
 		{"follow", copyPipeline, finished, []string{"jsonl'}", "jsonl', follow: true}"}, "", ""},
 		{"filter", upsertPipeline, finished, []string{".ok", ".good"}, "", "the new jq of role pick applies only to new input"},
 		{"filter after a kill", copyPipeline, killed, []string{".ok", ".good"}, "", "the new jq of role pick"},
 		{"filter of single lines after a kill", dividing, killed, []string{".ok", ".good"}, "", "warning: role pick has changed while records are in flight"},
-		{"route after a kill", routePipeline, killed, []string{"'.bad'", "'.worse'"}, "role kind may now send a line another way", ""},
+		{"route after a kill", routePipeline, killed, []string{"'.bad'", "'.worse'"}, "role kind may now route a line differently", ""},
 		{"route", routePipeline, stopped, []string{"'.bad'", "'.worse'"}, "", "the new route"},
 		{"new step after a kill", copyPipeline, killed, []string{"-> out", "-> more -> out", "roles:", "roles:\n  more: {jq: .}"}, "role more is new while", ""},
 		{"new sink", copyPipeline, finished, newSink, "", "role also gets only the results of new input"},
 		{"new sink after a kill", copyPipeline, killed, newSink, "", "role also gets only"},
 
-		{"aggregate", upsertPipeline, finished, []string{"n: count", "n: sum(.x)"}, "role count has another aggregate.into, and its state", ""},
+		{"aggregate", upsertPipeline, finished, []string{"n: count", "n: sum(.x)"}, "role count has a different aggregate.into, and its state", ""},
 		{"aggregate without a line", upsertPipeline, noInputRead, []string{"n: count", "n: sum(.x)"}, "", ""},
 		{"aggregate whose sums are emitted", summing, finished, []string{"n: count", "n: sum(.x)"}, "", "the new aggregate.into"},
-		{"aggregate whose sums wait", summing, stopped, []string{"n: count", "n: sum(.x)"}, "role count has another aggregate.into", ""},
-		{"renamed aggregate", upsertPipeline, finished, renameCount, "role count is now named peruser", ""},
+		{"aggregate whose sums wait", summing, stopped, []string{"n: count", "n: sum(.x)"}, "role count has a different aggregate.into", ""},
+		{"renamed aggregate", upsertPipeline, finished, renameCount, "role count was renamed to peruser", ""},
 		{"renamed and changed aggregate", upsertPipeline, finished, append(renameCount, "n: count", "n: sum(.x)"), "role peruser is new while role in continues", ""},
-		{"renamed aggregate whose sums are emitted", summing, finished, renameCount, "", "warning: role peruser begins empty"},
+		{"renamed aggregate whose sums are emitted", summing, finished, renameCount, "", "warning: role peruser starts with empty"},
 		{"removed aggregate whose sums wait", summing, stopped, []string{"-> count ", "", "  count:", "#"}, "role count has gone", ""},
 		{"upsert after a result", summing, finished, []string{"json:n}", "json:n}" + noUpsert}, "role count has not kept the lines of earlier runs", ""},
 		{"upsert before a result", summing, stopped, []string{"json:n}", "json:n}" + noUpsert}, "", "the new sink.sqlite.upsert"},
 
 		{"late", liveWindowPipeline, killed, []string{"late: 5s", "late: 9s, idle: 1m"}, "", "the new aggregate.window.idle"},
-		{"size", liveWindowPipeline, stopped, []string{"size: 1m", "size: 2m"}, "role count has another aggregate.window.size", ""},
+		{"size", liveWindowPipeline, stopped, []string{"size: 1m", "size: 2m"}, "role count has a different aggregate.window.size", ""},
 		{"same size, spelled otherwise", liveWindowPipeline, stopped, []string{"size: 1m", "size: 60s"}, "", "the new aggregate.window.size"},
 		{"window that no longer follows", liveWindowPipeline, stopped, []string{", follow: true", "", ", late: 5s", ""}, "its open windows would be lost", ""},
-		{"size of finished windows", boundedDedupe, finished, []string{"size: 1m", "size: 2m"}, "", "warning: role count begins empty"},
-		{"new live window", applyEdits(t, liveWindowPipeline, noWindow...), stopped, newWindow, "", "warning: role count begins empty"},
+		{"size of finished windows", boundedDedupe, finished, []string{"size: 1m", "size: 2m"}, "", "warning: role count starts with empty"},
+		{"new live window", applyEdits(t, liveWindowPipeline, noWindow...), stopped, newWindow, "", "warning: role count starts with empty"},
 		{"new live window for upsert", applyEdits(t, upserting, noWindow...), stopped, newWindow, "role count is new while role in continues", ""},
 		{"late of a live window for upsert", upserting, stopped, []string{"late: 5s", "late: 9s"}, "", "the new aggregate.window.late"},
-		{"key of a dedupe", liveWindowPipeline, stopped, []string{"key: .id", "key: .n"}, "role once has another dedupe.key", ""},
-		{"renamed dedupe", liveWindowPipeline, stopped, []string{"once", "first"}, "role once is now named first", ""},
+		{"key of a dedupe", liveWindowPipeline, stopped, []string{"key: .id", "key: .n"}, "role once has a different dedupe.key", ""},
+		{"renamed dedupe", liveWindowPipeline, stopped, []string{"once", "first"}, "role once was renamed to first", ""},
 		{"removed dedupe", liveWindowPipeline, finished, []string{"-> once ", "", "  once:", "#"}, "", ""},
-		{"removed dedupe whose input goes on", liveWindowPipeline, stopped, []string{"-> once ", "", "  once:", "#"}, "role once has gone before the end", ""},
+		{"removed dedupe whose input goes on", liveWindowPipeline, stopped, []string{"-> once ", "", "  once:", "#"}, "role once was removed before the end", ""},
 		{"cut of an endless tap", liveWindowPipeline, stopped, []string{"true}", "true}, records: line"}, "role in would have records: line instead of block", ""},
 		{"cut of a finished tap", copyPipeline, finished, []string{"jsonl'}", "jsonl'}, records: line"}, "", ""},
 		{"from", liveWindowPipeline, stopped, []string{"follow: true", "follow: true, from: end"}, "", "warning: role in has a position"},
 
-		{"renamed tap", copyPipeline, finished, renameTap, "role logs has taken the place of role in", ""},
+		{"renamed tap", copyPipeline, finished, renameTap, "role logs has replaced role in", ""},
 		{"renamed tap before a total", upsertPipeline, finished, append(renameTap, "*.jsonl", "*.json*"), "role count would have those lines twice", ""},
 		{"renamed tap before a dedupe", boundedDedupe, stopped, renameTap, "", ""},
 		{"renamed tap before a dedupe that forgets", liveWindowPipeline, stopped, renameTap, "role count would have those lines twice", ""},
 		{"renamed tap and aggregate", upsertPipeline, finished, slices.Concat(renameTap, renameCount), "", ""},
-		{"two taps become one", twoTaps, finished, []string{"more -> count; ", "", "  more:", "#", "'in/*.jsonl", "'*/*.jsonl"}, "role in has taken the place of role more", ""},
-		{"one tap becomes two", upsertPipeline, finished, []string{"'in/*", "'in/a*", "graph: ", "graph: b -> count; ", "roles:", "roles:\n  b: {tap: {glob: 'in/b*'}}"}, "role b has taken the place of role in", ""},
-		{"a tap that has read joins a total", separateTaps, finished, []string{"more -> rest", "more -> rest, count"}, "role count has another input while role more", ""},
+		{"two taps become one", twoTaps, finished, []string{"more -> count; ", "", "  more:", "#", "'in/*.jsonl", "'*/*.jsonl"}, "role in has replaced role more", ""},
+		{"one tap becomes two", upsertPipeline, finished, []string{"'in/*", "'in/a*", "graph: ", "graph: b -> count; ", "roles:", "roles:\n  b: {tap: {glob: 'in/b*'}}"}, "role b has replaced role in", ""},
+		{"a tap that has read joins a total", separateTaps, finished, []string{"more -> rest", "more -> rest, count"}, "role count has a different input while role more", ""},
 		{"column of a series", series, finished, []string{"a: string", "a: string, b: string"}, "", ""},
 		{"another tap", copyPipeline, finished, append(renameTap, "'in/", "'other/"), "", ""},
-		{"renamed sink", copyPipeline, finished, []string{"> out", "> end", "  out:", "  end:"}, "role end has taken the place of role out", ""},
+		{"renamed sink", copyPipeline, finished, []string{"> out", "> end", "  out:", "  end:"}, "role end has replaced role out", ""},
 		{"another file", copyPipeline, finished, []string{"out.jsonl", "new.jsonl"}, "", "role out gets only"},
-		{"format", copyPipeline, finished, []string{"out.jsonl", "out.jsonl, csv: true"}, "role out has another sink.csv", ""},
+		{"format", copyPipeline, finished, []string{"out.jsonl", "out.jsonl, csv: true"}, "role out has a different sink.csv", ""},
 		{"renamed pipeline that replaces its file", copyPipeline, finished, []string{": p\n", ": q\n"}, "", ""},
 		{"renamed pipeline that replaces its rows", upsertPipeline, finished, []string{": p\n", ": q\n"}, "", ""},
 		{"renamed pipeline that adds rows", summing, finished, []string{": p\n", ": q\n"}, "pipeline p is now named q", ""},
 		{"password", postgresPipeline, killed, []string{"ann:one", "bob:two", "shop", "shop?sslmode=disable"}, "", ""},
-		{"host", postgresPipeline, finished, []string{"@db", "@10.0.0.1"}, "role in has another tap.postgres.url", ""},
-		{"cursor", postgresPipeline, finished, []string{"[id]", "[at]"}, "role in has another tap.postgres.cursor", ""},
+		{"host", postgresPipeline, finished, []string{"@db", "@10.0.0.1"}, "role in has a different tap.postgres.url", ""},
+		{"cursor", postgresPipeline, finished, []string{"[id]", "[at]"}, "role in has a different tap.postgres.cursor", ""},
 		{"another table", postgresPipeline, finished, []string{"orders", "users", "[id]", "[at]"}, "", ""},
 		{"another host under another name", postgresPipeline, finished, append(renameTap, "@db", "@other"), "", ""},
 	} {
@@ -249,20 +249,20 @@ roles:
 		},
 		{
 			"renamed tap", upsertPipeline, finished, []string{"in -> ", "log -> ", "  in: ", "  log: "},
-			"role log has taken the place of role in, so its input would be read again, and role count would have those lines twice: " +
+			"role log has replaced role in, so its input would be read again, and role count would have those lines twice: " +
 				"leave that input to a role named in",
 		},
 		{
 			"renamed sink", branching, finished, []string{", out;", ", log;", "  out:", "  log:"},
-			"role log has taken the place of role out, and would replace its file while role in continues: name the sink out",
+			"role log has replaced role out, and would replace its file while role in continues: name the sink out",
 		},
 		{
 			"format", branching, finished, []string{"out.jsonl", "out.jsonl, csv: true"},
-			"role out has another sink.csv, and would add to output of the old format: undo that edit, write to another place",
+			"role out has a different sink.csv, and would add to output of the old format: undo that edit, write to another location",
 		},
 		{
 			"aggregate", branching, finished, []string{"n: count", "n: sum(.)"},
-			"role count has another aggregate.into, and its state was made with the old one: undo that edit",
+			"role count has a different aggregate.into, and its state was built with the old one: undo that edit",
 		},
 		{
 			"new aggregate for upsert", branching, finished,
@@ -271,20 +271,20 @@ roles:
 		},
 		{
 			"key of a dedupe", deduping, finished, []string{"key: .id", "key: .typo"},
-			"role once has another dedupe.key, and its state was made with the old one: undo that edit",
+			"role once has a different dedupe.key, and its state was built with the old one: undo that edit",
 		},
 		{
 			"removed window", windowing, finished, []string{"-> sums ", "", "  sums:", "#", ", follow: true, until: end", "", "windows.txt", "plain.txt"},
-			"role sums has gone, and the lines that it has not emitted yet would be lost: put it back",
+			"role sums was removed, and the lines that it has not emitted yet would be lost: put it back",
 		},
 		{
 			"window whose input now ends", windowing, finished, []string{", follow: true, until: end", ""},
-			"role sums no longer counts an endless input, and its open windows would be lost: undo that edit",
+			"role sums no longer aggregates an unbounded input, and its open windows would be lost: undo that edit",
 		},
 		{
 			"new sink that needs lines", generating, killed,
 			[]string{"graph: ", "graph: in -> web; ", "roles:", "roles:\n  web: {sink: {http: 'http://127.0.0.1:1/'}}"},
-			"role in would have records: line instead of block, and begin its input again: write records: block there",
+			"role in would have records: line instead of block, and read its input again: write records: block there",
 		},
 	} {
 		for _, runMode := range []RunMode{{Place: SingleNode, DataDir: true}, {Place: LocalProcesses, DataDir: true}, {DataDir: true}} {
@@ -356,7 +356,7 @@ func TestCompareRemembersFiles(t *testing.T) {
 		t.Errorf("back at the first file, got the refusal %q and the left files %v, want none and one", v.Refusal, v.Basis.LeftFiles)
 	}
 	renamed := fingerprintOf(t, "p.yaml", applyEdits(t, copyPipeline, "> out", "> end", "  out:", "  end:"), runMode)
-	if v := Compare(stored, finished.progress(stored), renamed); !strings.HasPrefix(v.Refusal, "role end has taken the place of role out") {
+	if v := Compare(stored, finished.progress(stored), renamed); !strings.HasPrefix(v.Refusal, "role end has replaced role out") {
 		t.Errorf("got the refusal %q, want one of role end", v.Refusal)
 	}
 }
@@ -387,9 +387,9 @@ func TestCheckLocalFileRejectsUnappliedEdits(t *testing.T) {
 	logged.Basis = planOf(postgresPipeline).Fingerprint().Encode()
 	for _, c := range []struct{ role, old, new, want string }{
 		{"in", "ann:one", "ann:two", ""},
-		{"in", "[id]", "[at]", "role in has another tap.postgres.cursor"},
+		{"in", "[id]", "[at]", "role in has a different tap.postgres.cursor"},
 		{"out", "[id]", "[at]", ""},
-		{"out", "out.jsonl", "out.jsonl, csv: true", "role out has another sink.csv"},
+		{"out", "out.jsonl", "out.jsonl, csv: true", "role out has a different sink.csv"},
 	} {
 		err := planOf(applyEdits(t, postgresPipeline, c.old, c.new)).CheckLocalFile(logged, c.role)
 		if (err == nil) != (c.want == "") || err != nil && !strings.Contains(err.Error(), c.want) {

@@ -31,7 +31,7 @@ func (r *roleInfo) wantsResponseCache() bool {
 func (p *Plan) CheckResponseCache(names ...string) error {
 	for _, name := range names {
 		if p.role(name).wantsResponseCache() && !p.CachesResponses(name) {
-			return fmt.Errorf("role %s has remember, which needs a place for its answers: add --data-dir DIR", name)
+			return fmt.Errorf("role %s has remember, which needs a directory for its responses: add --data-dir DIR", name)
 		}
 	}
 	return nil

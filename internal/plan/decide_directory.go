@@ -69,7 +69,7 @@ func (f *DirectoryFacts) checkInputInFlight() string {
 	const inFlight = " while records are in flight, so their lines may arrive twice: "
 	switch {
 	case f.AddedFile != "":
-		return f.AddedFile + " is new, and the folder has moved" + inFlight + "take that file away until the run has ended"
+		return f.AddedFile + " is new, and the folder has moved" + inFlight + "move that file elsewhere until the run has ended"
 	case f.ChangedFile != "":
 		return f.ChangedFile + " has changed" + inFlight + "put it back until the run has ended"
 	}

@@ -44,7 +44,7 @@ func (f Facts) startOverEffects() (effects startOverEffects) {
 			"), so the new results lack its lines, and old output files are kept as NAME.1")
 	}
 	if callers := slices.DeleteFunc(slices.Clone(d.names), func(name string) bool { return !f.repeatsCalls(name) }); len(callers) > 0 {
-		effects.losses = append(effects.losses, "--from-start repeats the calls of role "+strings.Join(callers, " and role ")+", for lack of remembered responses")
+		effects.losses = append(effects.losses, "--from-start repeats the calls of role "+strings.Join(callers, " and role ")+", because no responses are stored")
 	}
 	for _, name := range d.names {
 		r := f.New.Roles[name]
@@ -63,7 +63,7 @@ func (f Facts) startOverEffects() (effects startOverEffects) {
 		case r.Keys["sink.directory"] != "" && r.Writes == WriteIdempotent && len(input.missing) > 0 && d.previousWriter(name) != "":
 			if !f.AllowPartial && slices.ContainsFunc(upstream, func(role string) bool { return f.New.Roles[role].Keeps == RetainUntilEmitted }) {
 				effects.rejections = append(effects.rejections, "--from-start would replace the totals in the directory of role "+name+
-					" by those of a part of the input: restore the missing input, use another directory, or confirm with --allow-partial")
+					" with totals of only part of the input: restore the missing input, use another directory, or confirm with --allow-partial")
 			} else {
 				effects.losses = append(effects.losses, "warning: --from-start keeps no copy of the files that role "+name+" replaces in its directory")
 			}
@@ -73,7 +73,7 @@ func (f Facts) startOverEffects() (effects startOverEffects) {
 				duplicatesRemedy("empty the table first", len(input.missing) > 0))
 		case !hasTotals || f.AllowPartial:
 		case len(input.missing) > 0:
-			effects.rejections = append(effects.rejections, "--from-start would replace the totals in "+describeTable(table)+" by those of a part of the input: "+
+			effects.rejections = append(effects.rejections, "--from-start would replace the totals in "+describeTable(table)+" with totals of only part of the input: "+
 				"restore the missing input, use another table, empty the table, or confirm with --allow-partial")
 		case slices.ContainsFunc(input.unverified, f.readsFiles):
 			effects.rejections = append(effects.rejections, "--from-start would replace the totals in "+describeTable(table)+

@@ -90,7 +90,7 @@ func TestEditedScriptIsAnEditedCommand(t *testing.T) {
 			{unknown, edited, killed, ""},
 			{first, otherData, killed, ""},
 			{first, edited, finished, "the new model.sh of role model applies only to new input"},
-			{first, edited, killed, "role model may now send a line another way"},
+			{first, edited, killed, "role model may now route a line differently"},
 		} {
 			v := Decide(Facts{Old: c.old, New: c.new, Progress: c.ended.progress(c.old)})
 			if got := v.Refusal + strings.Join(v.Notes, "\n"); !strings.HasPrefix(got, c.want) || c.want == "" && got != "" {

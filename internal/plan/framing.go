@@ -104,7 +104,7 @@ func (p *Plan) preferredFraming(name string) framing {
 	// A merge combines the blocks from its branches line by line, so a step in a branch must not split the blocks that it
 	// receives. blockSourceOf returns the role from which it receives blocks, if there is one.
 	if r.isFramingStep() && p.feedsMerge[name] && p.blockSourceOf(name) != "" {
-		return framing{Blocks, false, "a merge downstream goes by the numbers of the lines in a block"}
+		return framing{Blocks, false, "a merge downstream matches lines by their position in a block"}
 	}
 	if reason := cmp.Or(p.downstreamLinesReason(name), p.tapLinesReason(name)); reason != "" {
 		return framing{Lines, false, reason}
@@ -136,10 +136,10 @@ func (p *Plan) downstreamLinesReason(name string) string {
 	}
 	// An edge that routes each line by its key would split the blocks before they reach a merge or an ordered role.
 	if e := p.blockSplittingEdge[name]; e != nil {
-		return fmt.Sprintf("the key of %s would take a block apart before a merge or an order", e)
+		return fmt.Sprintf("the key of %s would split a block before a merge or an order", e)
 	}
 	if to := p.windowWithSeveralPaths(name); to != "" {
-		return "its lines reach the window of role " + to + " by several ways"
+		return "its lines reach the window of role " + to + " by several paths"
 	}
 	return ""
 }
@@ -205,7 +205,7 @@ func (p *Plan) edgeLinesReason(e topology.Edge) string {
 	case to.Step != nil:
 		return ""
 	case to.sinkTraits.Stores == connector.StoresRecords:
-		return "role " + e.To + " would take a whole block for one item"
+		return "role " + e.To + " would treat a whole block as one item"
 	case p.role(e.From).tapTraits.Trickles: // The tap's lines arrive one at a time.
 		return "its lines come one by one, and role " + e.To + " should not wait for a block to fill"
 	}

@@ -62,7 +62,7 @@ func (p *Plan) Lint() (problems []Problem) {
 		switch {
 		case r.Nodes < 2:
 		case tap.Unserved: // The tap's records come from weir put, and not from a node.
-			add(SeverityError, "is a tap that weir put feeds: no node serves it, so leave nodes out")
+			add(SeverityError, "is a tap that weir put feeds: no node serves it, so remove nodes")
 		case tap.Sharable && !r.Shared: // Several nodes could divide the input, but the user has not asked for that.
 			add(SeverityError, "is a tap with %d nodes, and each would read everything: set nodes: 1, or shared: true", r.Nodes)
 		case tap.Listens:
@@ -82,7 +82,7 @@ func (p *Plan) Lint() (problems []Problem) {
 		}
 		if sink.File != "" {
 			if other := writers[sink.File]; other != "" {
-				add(SeverityError, "writes the file of role %s: give each its own", other)
+				add(SeverityError, "writes the file of role %s: use a separate one for each", other)
 			}
 			writers[sink.File] = name
 		}
@@ -99,7 +99,7 @@ func (p *Plan) Lint() (problems []Problem) {
 	for _, name := range p.names {
 		if t := p.role(name).tapTraits; writers[t.File] != "" {
 			problems = append(problems, Problem{p.file.Position(name), SeverityError, name,
-				fmt.Sprintf("role %s reads the file that role %s writes: give each its own", name, writers[t.File])})
+				fmt.Sprintf("role %s reads the file that role %s writes: use a separate one for each", name, writers[t.File])})
 		}
 	}
 	slices.SortStableFunc(problems, func(a, b Problem) int { return strings.Compare(a.Role, b.Role) })
@@ -115,7 +115,7 @@ func (p *Plan) lintWholeInput(name string) (messages []string) {
 		return nil
 	}
 	if r.kind == KindTotal {
-		action = "gives its rows"
+		action = "emits its rows"
 	}
 	for _, e := range p.index.In(name) {
 		if _, keyed := p.index.Key(e); r.Nodes > 1 && !keyed {
@@ -124,7 +124,7 @@ func (p *Plan) lintWholeInput(name string) (messages []string) {
 		}
 	}
 	if from := p.unboundedTapOf(name); from != "" && r.Every == 0 {
-		messages = append(messages, fmt.Sprintf("%s when all lines are there, and role %s never ends: set every: 1m, for example", action, from))
+		messages = append(messages, fmt.Sprintf("%s when its input ends, but role %s never ends: set every: 1m, for example", action, from))
 	}
 	return messages
 }
@@ -160,13 +160,13 @@ func (p *Plan) lintCrossLineCommands(name string) (messages []string) {
 		case !c.Across:
 		case r.Mode == topology.KindLine || r.Mode == topology.KindFrame:
 			if !c.Doubt && (c.Always || r.Procs != 1 || r.Nodes > 1) { // A single long-running process sees all lines.
-				text = fmt.Sprintf("runs %s, which in mode: %s must answer each line alone, and does not%s: %s", c.Name, r.Mode, reason, wholeModeRemedy)
+				text = fmt.Sprintf("runs %s, which in mode: %s must respond to each line separately, but does not%s: %s", c.Name, r.Mode, reason, wholeModeRemedy)
 			}
 		case !c.Doubt:
 			text = fmt.Sprintf("runs %s, which sees one block of lines at a time, not all of them%s: %s", c.Name, reason, wholeModeRemedy)
 		case p.file.AsWritten(name).Mode == "" && p.blockSourceOf(name) != "":
 			text = fmt.Sprintf("runs %s, which sees one block of lines at a time and may need all of them%s: %s, and mode: each "+
-				"says that blocks are meant", c.Name, reason, wholeModeRemedy)
+				"confirms that blocks are intended", c.Name, reason, wholeModeRemedy)
 		}
 		if text != "" && !slices.Contains(messages, text) {
 			messages = append(messages, text)
@@ -181,7 +181,7 @@ func (r *roleInfo) lintProgram() []string {
 	var messages []string
 	isLongRunning := r.Mode == topology.KindLine || r.Mode == topology.KindFrame
 	if !strings.Contains(r.Sh, "\n") && shellcmd.HasUnclosedQuote(r.Sh) {
-		messages = append(messages, "has an sh that ends within quotes: in YAML a # behind a space begins a comment, so write the text below sh: |")
+		messages = append(messages, "has an sh that ends within quotes: in YAML a # after a space starts a comment, so write the text below sh: |")
 	}
 	if r.Remember != nil && r.Accept == "" {
 		if name := shellcmd.HiddenFailure(r.Exec, r.Sh, isLongRunning); name != "" {
@@ -201,14 +201,15 @@ func (r *roleInfo) lintProgram() []string {
 		}
 	}
 	if r.Mode == topology.KindLine && shellcmd.HasJQThatMaySkipLines(commands) {
-		messages = append(messages, "runs jq, which answers nothing to a line that its filter fails on or leaves out: write try (FILTER) "+
+		messages = append(messages, "runs jq, which prints nothing for a line that its filter fails on or leaves out: write try (FILTER) "+
 			"catch null with no select or empty in it, or use mode: each")
 	}
 	for _, name := range filterCommands {
-		messages = append(messages, fmt.Sprintf("runs %s, which drops lines: a program of mode: %s answers each, so it needs mode: each", name, r.Mode))
+		messages = append(messages,
+			fmt.Sprintf("runs %s, which drops lines: a program of mode: %s must respond to every line, so it needs mode: each", name, r.Mode))
 	}
 	if fix := shellcmd.UnbufferedHint(r.Exec, r.Sh); fix != "" && len(filterCommands) == 0 {
-		messages = append(messages, fmt.Sprintf("runs a program that holds its answers back: mode: %s needs %s", r.Mode, fix))
+		messages = append(messages, fmt.Sprintf("runs a program that buffers its output: mode: %s needs %s", r.Mode, fix))
 	}
 	return messages
 }
@@ -265,12 +266,12 @@ func (p *Plan) lintInput(name string) (messages []string) {
 	warnAboutTap(r.postsEachRecord(), "posted", func(from string, source *roleInfo) bool {
 		return source.Records == Blocks && p.file.AsWritten(from).Records == ""
 	},
-		"posts blocks of many lines, as role %s cuts them: set records: line there for a request a line, or records: block if that is meant")
+		"posts blocks of many lines, as role %s emits them: set records: line there for one request per line, or records: block if that is intended")
 	if warning := r.sinkTraits.Warning; warning != "" {
 		messages = append(messages, warning)
 	}
 	for _, tap := range p.tapsReadingSinkTopic(name, false) { // false: include the taps that only may read it
-		warn("may write a topic that role %s reads, so that its output comes back as input: write another topic, unless that is meant", tap)
+		warn("may write a topic that role %s reads, so that its output comes back as input: write another topic, unless that is intended", tap)
 	}
 	if r.sinkTraits.RecordName != "" {
 		if tap := p.tapWithNameCollisions(name); tap != "" {
@@ -283,7 +284,7 @@ func (p *Plan) lintInput(name string) (messages []string) {
 	messages = append(messages, p.lintCSVComparisons(name)...)
 	for _, path := range append(r.inputPatterns(), r.tapTraits.File) {
 		if !r.Tap.CSV && r.Records != Files && strings.HasSuffix(strings.TrimSuffix(strings.TrimSuffix(path, ".gz"), ".zst"), ".csv") {
-			warn("cuts a CSV by lines, its header and fields of several lines too: write csv: true beside the path")
+			warn("reads a CSV file as plain lines, including its header and multi-line fields: write csv: true beside the path")
 			break
 		}
 	}

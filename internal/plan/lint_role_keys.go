@@ -20,7 +20,7 @@ import (
 func (p *Plan) lintSpeculate(name string) []string {
 	r := p.role(name)
 	reject := func(reason string) []string {
-		return []string{"has speculate, but " + reason + ": leave speculate out"}
+		return []string{"has speculate, but " + reason + ": remove speculate"}
 	}
 	switch {
 	case !r.Speculate:
@@ -52,22 +52,22 @@ func (p *Plan) lintBatch(name string) []string {
 	switch {
 	case r.Batch == nil:
 	case r.HTTP == nil && r.Mode != topology.KindLine && r.Mode != topology.KindFrame:
-		return reject("only a program that stays gets batches: set mode: line or mode: frame")
+		return reject("only a long-running program gets batches: set mode: line or mode: frame")
 	case r.Order:
 		return reject("an ordered role gets one record at a time: move order to the next role")
 	case r.Merge != nil:
-		return reject("the parts of a merge are no lines: merge in a role before it")
+		return reject("the parts of a merge are not lines: merge in a role before it")
 	case r.Attempts == 1:
 		return reject("the lines of a failed batch are sent again: allow at least 2 attempts")
 	case r.HTTP == nil && r.Capacity > 0 && r.Capacity < r.Batch.Lines:
-		return reject("its capacity of %d records cannot fill %d lines: leave capacity out", r.Capacity, r.Batch.Lines)
+		return reject("its capacity of %d records cannot fill %d lines: remove capacity", r.Capacity, r.Batch.Lines)
 	case r.HTTP == nil:
 	case strings.Contains(string(r.HTTP.URL), "{json:"):
-		return reject("a URL with fields needs a request for each line: leave batch out")
+		return reject("a URL with fields needs a request for each line: remove batch")
 	case strings.EqualFold(r.HTTP.Method, "GET"), strings.EqualFold(r.HTTP.Method, "HEAD"):
 		return reject("%s sends no body: use POST", r.HTTP.Method)
 	case p.wholeFileTapOf(name) != "":
-		return reject("it gets whole files from role %s: leave batch out", p.wholeFileTapOf(name))
+		return reject("it gets whole files from role %s: remove batch", p.wholeFileTapOf(name))
 	}
 	return nil
 }
@@ -78,7 +78,7 @@ func (p *Plan) lintMergeAndOrder(name string) (messages []string) {
 	// An edge that routes each line separately splits a block. blockSplittingEdge has such an edge if one lies between this
 	// role and a merge or an ordered role. r.Records is the role's framing.
 	if e := p.blockSplittingEdge[name]; e != nil && r.Records == Blocks {
-		messages = append(messages, fmt.Sprintf("cuts blocks, which the key of %s takes apart before a merge or an order: set records: line", e))
+		messages = append(messages, fmt.Sprintf("emits blocks, which the key of %s splits before a merge or an order: set records: line", e))
 	}
 	if r.sinkTraits.Upserts && r.Nodes > 1 {
 		messages = append(messages, fmt.Sprintf("has upsert and %d nodes, but the later line can win only where one node writes in order: set nodes: 1",
@@ -93,7 +93,7 @@ func (p *Plan) lintMergeAndOrder(name string) (messages []string) {
 func (p *Plan) lintDocuments(role string) (messages []string) {
 	if p.role(role).Document != nil {
 		if from := p.blockSourceOf(role); from != "" {
-			messages = append(messages, "gets documents, and role "+from+" cuts blocks of many lines: set records: line there")
+			messages = append(messages, "gets documents, and role "+from+" emits blocks of many lines: set records: line there")
 		}
 	}
 	return messages
@@ -108,7 +108,7 @@ func (p *Plan) lintDedupe(name string) (messages []string) {
 	// A dedupe stores a value, its dedupe key, for each distinct line. Expires is set if the input is unbounded, so that
 	// these keys would have to expire. Forgets is set if the dedupe is configured to expire them.
 	if r.Expires && !r.stepTraits.Forgets {
-		messages = append(messages, "keeps each key on disk for ever, and its input never ends: set within and time")
+		messages = append(messages, "keeps each key on disk forever, and its input never ends: set within and time")
 	}
 	const timingWarning = "so timing decides which of their lines with one key is the first"
 	// Find where the role's records originate: the nearest taps and whole-input roles upstream.
@@ -120,7 +120,7 @@ func (p *Plan) lintDedupe(name string) (messages []string) {
 			sources[0], sources[1], timingWarning))
 	// There is a single source, but several nodes read its partitions concurrently.
 	case len(sources) == 1 && p.file.PartitionsInput(sources[0]) && p.Kind(sources[0]) != KindOperator:
-		messages = append(messages, fmt.Sprintf("gets the parts of role %s side by side, %s: if these lines differ, choose one with min_by in an aggregate",
+		messages = append(messages, fmt.Sprintf("gets the parts of role %s concurrently, %s: if these lines differ, choose one with min_by in an aggregate",
 			sources[0], timingWarning))
 	}
 	return messages

@@ -98,7 +98,7 @@ func stepEdgeProblem(traits step.Traits, role string, edges []topology.Edge) str
 	case used[""] || traits.RoutesAll: // RoutesAll: every line matches a route, so the default port needs no edge.
 		return ""
 	case len(routes) == 0:
-		return "has no output and is no sink"
+		return "has no output and is not a sink"
 	}
 	return fmt.Sprintf("has no edge for the lines that no route matches: add %s -> ROLE to the graph, with sink: discard to drop them", role)
 }

@@ -26,17 +26,17 @@ const (
 	RerunStateless RerunBehavior = "" // The role retains nothing between runs.
 
 	// Behaviors of taps, and of roles with state.
-	RerunResumes      RerunBehavior = "continues after what it has read"
+	RerunResumes      RerunBehavior = "resumes from its checkpoint"
 	RerunStartsOver   RerunBehavior = "starts over"
 	RerunReadsOnlyNew RerunBehavior = "takes only what arrives while it runs"
 	RerunKeepsState   RerunBehavior = "continues with its state"
 	RerunKeepsWindows RerunBehavior = "continues with its open windows, and closed ones stay closed"
-	RerunStartsEmpty  RerunBehavior = "begins empty"
+	RerunStartsEmpty  RerunBehavior = "starts with empty state"
 
 	// Behaviors of totaling roles. They also apply to replayed dead letters.
-	RerunSeparateResult   RerunBehavior = "gives a result of the new lines"
-	RerunCumulativeResult RerunBehavior = "gives a result of all lines so far"
-	RerunRejectsInput     RerunBehavior = "refuses new lines" // Neither a separate nor a cumulative result would be correct for all sinks.
+	RerunSeparateResult   RerunBehavior = "emits a result of the new lines"
+	RerunCumulativeResult RerunBehavior = "emits a result of all lines so far"
+	RerunRejectsInput     RerunBehavior = "rejects new lines" // Neither a separate nor a cumulative result would be correct for all sinks.
 
 	// Behaviors of sinks.
 	RerunAppends           RerunBehavior = "appends"

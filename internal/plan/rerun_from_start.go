@@ -41,7 +41,7 @@ func (p *Plan) IrreversibleOutputs() (messages []string) {
 		default:
 			output = fmt.Sprintf("what it has sent to %s, %s", kinds.DescribeDestination(r.Sink), duplicateWarning)
 		}
-		messages = append(messages, "role "+name+" cannot take back "+output)
+		messages = append(messages, "role "+name+" cannot undo "+output)
 	}
 	return messages
 }
@@ -74,7 +74,7 @@ func (p *Plan) RetainsDeadLetters() bool { return slices.ContainsFunc(p.names, p
 // DeadLetterNotice returns the message that reports what --from-start did with the count dead letters of earlier runs.
 func DeadLetterNotice(count int, retained bool) string {
 	if retained {
-		return "the dead letters of earlier runs stay, since a tap cannot give its lines again: drop those whose lines do come again"
+		return "the dead letters of earlier runs are kept, since a tap cannot reread its input: drop those whose lines you send again"
 	}
 	return fmt.Sprintf("the dead letters of earlier runs are dropped, %d in all, since their lines are read again", count)
 }

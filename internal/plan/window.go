@@ -198,24 +198,24 @@ func (p *Plan) windowWithSeveralPaths(from string) string {
 func (p *Plan) lintWindow(name string) (messages []string) {
 	r := p.role(name)
 	if to := p.windowWithSeveralPaths(name); to != "" && r.Records != Lines {
-		messages = append(messages, fmt.Sprintf("has records: %s, whose lines would reach the window of role %s by several ways and out of order: "+
+		messages = append(messages, fmt.Sprintf("has records: %s, whose lines would reach the window of role %s by several paths and out of order: "+
 			"set records: line", r.Records, to))
 	}
 	if r.tapTraits.Suspends && p.Endless() {
-		messages = append(messages, fmt.Sprintf("has until: end, but role %s never ends, so there would be no next run: leave until out",
+		messages = append(messages, fmt.Sprintf("has until: end, but role %s never ends, so there would be no next run: remove until",
 			p.firstEndlessTap()))
 	}
 	if !r.isLiveWindow() {
 		return messages
 	}
 	if r.Rate > 0 {
-		messages = append(messages, "has rate, which does not go with a window over endless input: give the rate to the role downstream that needs it")
+		messages = append(messages, "has rate, which cannot be combined with a window over unbounded input: give the rate to the role downstream that needs it")
 	}
 	for _, from := range slices.Sorted(maps.Keys(r.Feeds)) {
 		// If several nodes divide a watched directory among themselves, a partition may never get a file, and so never advance.
 		if r.Feeds[from].Kind == window.KindWatched && p.file.PartitionsInput(from) && r.stepTraits.Window.Idle == 0 {
 			messages = append(messages, fmt.Sprintf("has a window that waits for all partitions of role %s, and some get no file: "+
-				"take shared away there, or give the window idle", from))
+				"remove shared there, or give the window idle", from))
 		}
 	}
 	return messages

@@ -16,7 +16,7 @@ import (
 )
 
 // NoClusterMessage is the message with which a node that has no log yet rejects a request.
-const NoClusterMessage = "this node belongs to no cluster yet: it waits for one of its seeds, for all nodes of --expect, or else for weir cluster init"
+const NoClusterMessage = "this node belongs to no cluster yet: waiting for a --join address to respond, for all --expect nodes, or for weir cluster init"
 
 // Log is the part of consensus.Consensus that a Proposer needs.
 type Log interface {

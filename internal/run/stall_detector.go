@@ -43,7 +43,7 @@ func checkRolesHaveNodes(p topology.Pipeline, st api.Status) error {
 		switch {
 		case !isRemoteRole(r) || len(EligibleNodes(r, st)) > 0:
 		case len(EligibleNodes(topology.Role{}, st)) == 0: // The zero Role needs no tags, so it matches every node with --allow-exec.
-			return exitcode.Errorf(exitcode.Failed, "no node of the cluster runs commands of others: start some with weir start --allow-exec")
+			return exitcode.Errorf(exitcode.Failed, "no node of the cluster accepts remote commands: start some with weir start --allow-exec")
 		default:
 			return exitcode.Errorf(exitcode.Failed, "role %s needs %s, and no node with --allow-exec has that: start one with --allow-exec --tag %s",
 				r.Name, strings.Join(r.Needs, " and "), strings.Join(r.Needs, " --tag "))

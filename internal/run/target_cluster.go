@@ -47,7 +47,7 @@ const (
 )
 
 // errClusterTooOld rejects a run that must ship roles or files to a cluster that does not support this.
-var errClusterTooOld = errors.New("the cluster has nodes of a release that takes no programs from others: upgrade all nodes first")
+var errClusterTooOld = errors.New("the cluster has nodes of a release that cannot run shipped programs: upgrade all nodes first")
 
 // UniquePipelineName returns the name of a pipeline with a random suffix, so that several runs of the same pipeline
 // can share a cluster.
@@ -168,7 +168,7 @@ func (r *clusterRun) joinAndApply(ctx, nodeCtx context.Context) error {
 			break
 		}
 		if v.Leader != "" && !v.Quorum && time.Since(start) > joinTimeout {
-			return exitcode.Errorf(exitcode.Busy, "there is no leader: weir status on a node of the cluster names the voters that are away")
+			return exitcode.Errorf(exitcode.Busy, "there is no leader: weir status on a node of the cluster names the voters that are unreachable")
 		}
 		if err := cmp.Or(wait.Sleep(ctx, admissionPollInterval), nodeCtx.Err()); err != nil {
 			return err
@@ -223,7 +223,7 @@ func (r *clusterRun) removeLeftoverPipelines(ctx context.Context, st api.Status)
 		}
 		// Dismiss removes the pipeline, and true makes it abort the pipeline's programs first.
 		if r.node.Dismiss(ctx, p.Name, true) != nil {
-			return exitcode.Errorf(exitcode.Busy, "the cluster has not removed pipeline %s of an earlier run: weir status there says why", p.Name)
+			return exitcode.Errorf(exitcode.Busy, "the cluster has not removed pipeline %s of an earlier run: weir status there shows why", p.Name)
 		}
 	}
 	return nil
@@ -326,7 +326,7 @@ func (r *clusterRun) checkStatus(ctx, nodeCtx context.Context, st api.Status) er
 		if r.stopCause != nil && r.Drained != nil {
 			r.Drained()
 		}
-		return cmp.Or(r.stopCause, fmt.Errorf("pipeline %s was removed, by hand or since this command was suspended or cut off: run this again", p.Name))
+		return cmp.Or(r.stopCause, fmt.Errorf("pipeline %s was removed, manually or because this command was suspended or disconnected: run this again", p.Name))
 	}
 	r.updateWorkerCount(st)
 	// cfg.Look is a callback that inspects each status, and may end the run by returning an error.

@@ -20,12 +20,12 @@ var (
 	// ErrDone makes Watch return without an error.
 	ErrDone = errors.New("the run is done")
 	// ErrKeepWatching makes Watch continue, even if the pipeline has finished or failed.
-	ErrKeepWatching = errors.New("the run goes on")
+	ErrKeepWatching = errors.New("the run continues")
 )
 
 // ErrStoppedEarly is returned by Watch if the nodes exited before the pipeline finished. Watch also returns it if its
 // context is canceled, as on Ctrl-C, and StatusSource.Drain does not ask it to continue.
-var ErrStoppedEarly = errors.New("the run was cut short")
+var ErrStoppedEarly = errors.New("the run was stopped early")
 
 // StatusHandler is called with each polled status. Any error other than ErrKeepWatching ends the watch.
 type StatusHandler = func(api.Status) error

@@ -167,7 +167,7 @@ type partialFile struct {
 }
 
 var (
-	errLocked       = errors.New("another holds the lock")
+	errLocked       = errors.New("another process holds the lock")
 	errHashMismatch = errors.New("the content differs from its hash")
 )
 

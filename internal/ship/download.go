@@ -138,7 +138,7 @@ func (d *bundleDownload) runRound(ctx context.Context) error {
 		}
 		if err != nil && ctx.Err() == nil {
 			d.lastPeerErr = fmt.Errorf("%s: %w", id, err)
-			d.cfg.Log.Warn("shipped files did not arrive, other nodes are asked", "peer", id, "err", err)
+			d.cfg.Log.Warn("shipped files did not arrive, trying other nodes", "peer", id, "err", err)
 		}
 		if d.missingBytes() == 0 {
 			return nil

@@ -193,7 +193,7 @@ func (l *bundleLease) createWorkingCopy(ctx context.Context) (corruptErr error) 
 			_ = os.Remove(l.cache.filePath(e.hash)) // if this fails, the next attempt detects the corruption again
 			corruptErr = fmt.Errorf("read %q from the cache of shipped files in %s: %w", e.name, l.cache, err)
 		case errors.Is(err, fs.ErrExist):
-			return rejectf("cannot ship %q: the node's file system does not tell it from another name", e.name)
+			return rejectf("cannot ship %q: the node's file system cannot distinguish it from another name", e.name)
 		case err != nil:
 			return err
 		}

@@ -204,7 +204,7 @@ func (r *Run) stallCauses(end FinalState) (all []*differenceCause) {
 		case !served:
 			all = append(all, r.newRoleCause(name, "has no node left", r.pipeline.redundancyRemedy(name), nil))
 		case hasNodeDown && role.Takeover == topology.TakeoverNever:
-			all = append(all, r.newRoleCause(name, "waits for its lost node", "give takeover a time", nil))
+			all = append(all, r.newRoleCause(name, "waits for its lost node", "set takeover to a duration", nil))
 		}
 	}
 	durable := r.incarnations[0].durable
@@ -228,14 +228,14 @@ func (r *Run) stallCauses(end FinalState) (all []*differenceCause) {
 // input.
 func (r *Run) nondeterminismCause(role string, differences []difference) *differenceCause {
 	example := r.nondeterministic[role]
-	remedy := "compute it from the record alone, without the clock, chance or earlier records, or use a sink with upsert"
+	remedy := "compute it from the record alone, without the clock, randomness or earlier records, or use a sink with upsert"
 	// A whole-input role runs only once over its input, so compare its results with those of the reference run instead. That
 	// is not possible if Every is set, which divides the input by time.
 	if want, got := r.cfg.Reference.wholeResults[role], r.wholeResults[role]; len(got) > 0 && len(got) == len(want) && r.pipeline.File.Roles[role].Every == 0 {
 		sameInput := !slices.ContainsFunc(differences, func(d difference) bool { return d.role == role }) && r.stateLossCause(role) == nil
 		if a, b := sortedLines(want), sortedLines(got); sameInput && a != b {
 			example = quoteDifference(a, b)
-			remedy = "sort its input first, and use neither the clock nor chance"
+			remedy = "sort its input first, and use neither the clock nor randomness"
 		}
 	}
 	if example == "" {
@@ -243,7 +243,7 @@ func (r *Run) nondeterminismCause(role string, differences []difference) *differ
 	}
 	// The cause does not excuse a duplicate that the sink was required to recognize by its record ID.
 	downstream := r.downstreamOfRole(role)
-	c := r.newRoleCause(role, "is not deterministic: its output differs on redelivery, so lines repeat where a result was half stored", remedy,
+	c := r.newRoleCause(role, "is not deterministic: its output differs on redelivery, so lines repeat where a result was partly stored", remedy,
 		func(d *difference) bool { return downstream(d) && !r.isUndroppedDuplicate(d) })
 	c.Example = example
 	c.reported = true
@@ -298,7 +298,7 @@ func (r *Run) sendSplitCause(role string) *differenceCause {
 		}
 	}
 	reaches := r.downstreamOfRole(role)
-	c := r.newRoleCause(role, "sends each delivery to whichever role has room", "use route in place of send: split", func(d *difference) bool {
+	c := r.newRoleCause(role, "sends each delivery to whichever role has capacity", "use route in place of send: split", func(d *difference) bool {
 		return moved[d.sourceRecord] && reaches(d)
 	})
 	c.adjustCounts = func(d *difference) {

@@ -101,7 +101,7 @@ func DescribeSkippedInputs(f *spec.File, tests []testcases.Case) (text []string)
 	for _, c := range tests {
 		for _, in := range c.Inputs {
 			if f.Roles[in.Role].Tap == nil {
-				text = append(text, fmt.Sprintf("not used: the tests' input into %s, which is no tap; give such lines to a tap", in.Role))
+				text = append(text, fmt.Sprintf("not used: the tests' input into %s, which is not a tap; give such lines to a tap", in.Role))
 			}
 		}
 	}
@@ -274,7 +274,7 @@ func DescribeSynthetic(f *spec.File) []string {
 	for _, name := range f.Pipeline.Graph.Roles() {
 		// A finding is a caveat for the report. This one says that the real tap can lose input.
 		if finding, ok := tapLossFinding(name, f.Roles[name].Tap); ok {
-			text = append(text, "not covered by this verdict: "+finding.String())
+			text = append(text, "not covered by this result: "+finding.String())
 		}
 	}
 	return text

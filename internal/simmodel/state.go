@@ -155,7 +155,7 @@ func (r *Run) outdatedStateCause() *differenceCause {
 
 // describeStateLoss returns a cause that explains why the state of a role did not survive the incarnation inc.
 func (r *Run) describeStateLoss(inc *incarnation, role string) *differenceCause {
-	const inMemory = "loses its state when its node ends without a data directory"
+	const inMemory = "loses its state when its node exits without a data directory"
 	// orReplicate is a second remedy, which is to replicate the state. It uses the role's name in the pipeline file
 	// (declaredName), since the plan may have generated the role.
 	orReplicate := ", or " + r.pipeline.replicationRemedy(r.pipeline.declaredName(role))
@@ -195,7 +195,7 @@ func (r *Run) stateTimingCause(name string) *differenceCause {
 		return r.newRoleCause(name, "takes the lines of its partitions as they come", "give lines with one key to one partition", isDownstream)
 	case traits.Window == nil:
 	case traits.Window.Idle > 0: // the watermark ignores a partition that has been silent for this long
-		return r.newRoleCause(name, "takes a partition that a fault delays for idle", "raise idle", isDownstream)
+		return r.newRoleCause(name, "treats a partition as idle when a fault delays it", "raise idle", isDownstream)
 	case slices.ContainsFunc(inputs, func(in *inputPartition) bool { return in.recovery != recoverByResume && in.openCount > 1 }):
 		return r.newRoleCause(name, "begins a new watermark when a tap that cannot resume starts again",
 			"use a tap that resumes, such as file or kafka", isDownstream)

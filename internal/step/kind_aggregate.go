@@ -22,7 +22,7 @@ import (
 var aggregateKind = Kind{
 	Name: "aggregate",
 	Keys: func(s *Settings) configkey.Set {
-		return configkey.Set{"aggregate": aggregateType.Bind(&s.Aggregate, configkey.InvalidatesState, "Groups lines and gives a row for each group.")}
+		return configkey.Set{"aggregate": aggregateType.Bind(&s.Aggregate, configkey.InvalidatesState, "Groups lines and emits a row for each group.")}
 	},
 	// A role with this step is rejected if it also has the key "order".
 	Refuses: []RejectedKeys{{Keys: []string{"order"}, Why: "the result of an aggregate does not depend on the order of its lines"}},
@@ -137,11 +137,11 @@ func windowType(expressions map[string]kind.Expression) configkey.Type[*aggregat
 				"The length of a window, as in 1m, 1d, 1w (from Monday) or 1mo (a calendar month)."),
 			"step": calendarDurationType(w, &w.StepMonths).Bind(&w.Step, configkey.InvalidatesState,
 				"The time between the starts of overlapping windows. It must divide size (default: size)."),
-			"gap":  length.Bind(&w.Gap, configkey.InvalidatesState, "In place of size: a session ends when its group has had no line for so long."),
-			"zone": configkey.Text.Bind(&w.Zone, configkey.InvalidatesState, "The time zone by whose clock windows begin (default: UTC)."),
+			"gap":  length.Bind(&w.Gap, configkey.InvalidatesState, "In place of size: a session ends when its group has had no line for this long."),
+			"zone": configkey.Text.Bind(&w.Zone, configkey.InvalidatesState, "The time zone to which windows are aligned (default: UTC)."),
 			"late": kind.SpanType(0).Bind(&w.Late, configkey.ChangesResults,
-				"How far a line of an endless input may be behind the earlier ones of its partition (default: 0s)."),
-			"idle": length.Bind(&w.Idle, configkey.ChangesResults, "A partition that is silent for so long holds no window open (default: it does)."),
+				"How far a line of unbounded input may lag behind the earlier ones of its partition (default: 0s)."),
+			"idle": length.Bind(&w.Idle, configkey.ChangesResults, "How long a partition may be silent before windows stop waiting for it (default: no limit)."),
 		}
 	}
 	return configkey.NewType(windowKeys(new(aggregate.Window)).Schema(), func(d *configkey.Decoder, n configkey.Node, key string) (*aggregate.Window, error) {

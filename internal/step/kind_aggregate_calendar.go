@@ -31,7 +31,7 @@ func calendarDurationType(w *aggregate.Window, months *int) configkey.Type[time.
 		}
 		count, err := strconv.Atoi(strings.TrimSuffix(text, unit))
 		if err != nil || count < 1 || count > maxCount {
-			return 0, d.Errorf(n, "%s is %s, it can be a whole number from 1%s to %d%[3]s", key, configkey.Truncate(text), unit, maxCount)
+			return 0, d.Errorf(n, "%s is %s, but must be a whole number from 1%s to %d%[3]s", key, configkey.Truncate(text), unit, maxCount)
 		}
 		if unit == "mo" {
 			*months = count

@@ -101,7 +101,7 @@ func (op *windowOperator) Watermark() *state.Watermark {
 // stops and its store is not durable.
 func (op *windowOperator) WarnOfLoss() {
 	if op.Status().Open {
-		op.cfg.Log.Warn("open windows have no rows yet, and end with this process: --data-dir keeps them", "role", op.cfg.Role)
+		op.cfg.Log.Warn("open windows have no rows yet, and are lost when this process exits: --data-dir keeps them", "role", op.cfg.Role)
 	}
 }
 
@@ -131,7 +131,7 @@ type rowBatcher struct {
 func (b *rowBatcher) EmitRow(line []byte, header string, tooLarge error) error {
 	row := bytes.TrimSuffix(line, newline)
 	if tooLarge == nil && len(row) > b.cfg.RecordMax {
-		tooLarge = fmt.Errorf("the row that begins %.120s has %d bytes, and a record at most %d: raise record-max", row, len(row), b.cfg.RecordMax)
+		tooLarge = fmt.Errorf("the row that begins %.120s has %d bytes, but the limit for a record is %d: raise record-max", row, len(row), b.cfg.RecordMax)
 	}
 	if tooLarge != nil {
 		return b.onTooLarge(row, tooLarge)

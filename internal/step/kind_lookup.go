@@ -61,10 +61,10 @@ var lookupType = configkey.Object[lookup.Spec]{
 		return configkey.Set{
 			"file":     configkey.ExpandedText.Bind(&s.File, configkey.ChangesResults, "A file of JSON Lines, Parquet or CSV."),
 			"csv":      csv.DialectType.Bind(&s.Dialect, configkey.ChangesResults, "Reads the file as CSV.").OnPresent(func() { s.CSV = true }),
-			"postgres": postgres.LookupType.Bind(&s.Postgres, configkey.ChangesResults, "A table of Postgres."),
-			"sqlite":   sqlite.LookupType.Bind(&s.SQLite, configkey.ChangesResults, "A table of SQLite."),
+			"postgres": postgres.LookupType.Bind(&s.Postgres, configkey.ChangesResults, "A Postgres table."),
+			"sqlite":   sqlite.LookupType.Bind(&s.SQLite, configkey.ChangesResults, "A SQLite table."),
 			"key":      kind.Filter.Bind(&s.Key, configkey.ChangesResults, "A jq filter that gives the key of a row, as in .id."),
-			"match":    kind.Filter.Bind(&s.Match, configkey.ChangesResults, "A jq filter that gives the key that a line asks for (default: the same as key)."),
+			"match":    kind.Filter.Bind(&s.Match, configkey.ChangesResults, "A jq filter that gives the key to look up for a line (default: the same as key)."),
 			"into":     configkey.Text.Bind(&s.Into, configkey.ChangesResults, "The field of the line that gets the row."),
 			"refresh": configkey.Duration(maxRefreshInterval).Bind(&s.Refresh, configkey.TuningOnly,
 				"How often a changed file is read again, or cached rows are dropped (default: never)."),
@@ -85,7 +85,7 @@ func checkLookup(d *configkey.Decoder, n configkey.Node, s *lookup.Spec) error {
 	case strings.Contains(s.File, "://"):
 		return d.Errorf(keyNodes["file"], "the file of a lookup must be local: download it first")
 	case s.CSV && s.File == "":
-		return d.Errorf(keyNodes["csv"], "lookup has csv, which goes with file")
+		return d.Errorf(keyNodes["csv"], "lookup has csv, which is valid only with file")
 	case s.File == "" && d.ShouldValidate() && s.Column() == "":
 		return d.Errorf(keyNodes["key"], "the key of a table must be one column, as in .id: compute others in a view")
 	case strings.HasPrefix(s.Into, "."):
@@ -179,5 +179,5 @@ func (p *lookupProcessor) findRow(ctx context.Context, collectingKeys bool) (str
 		return "", nil
 	}
 	// The second pass computed a key that the first did not, so the filter is not deterministic.
-	return "", errors.New("it gives another value each time")
+	return "", errors.New("it returns a different value each time")
 }

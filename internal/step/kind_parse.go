@@ -50,9 +50,9 @@ var parseSpecType = configkey.Object[parse.Spec]{
 		return configkey.Set{
 			"format": configkey.Text.Bind(&f.Format, configkey.ChangesResults, "combined, logfmt, syslog or json."),
 			"from": configkey.NewType(configkey.TextSchema, readFromKey).Bind(&f.From, configkey.ChangesResults,
-				"The field of a JSON line that has the text, as in .message. What is found is added to the line."),
+				"The field of a JSON line that has the text, as in .message. The parsed fields are added to the line."),
 			"zone": configkey.ExpandedText.Bind(&f.Zone, configkey.ChangesResults,
-				"The time zone of syslog's times that have none, as in Europe/Berlin (default: UTC)."),
+				"The time zone of syslog timestamps without one, as in Europe/Berlin (default: UTC)."),
 			"regex": configkey.NewType(configkey.TextSchema, readRegex).Bind(&f.Regex, configkey.ChangesResults,
 				"A regular expression whose named groups become fields."),
 			"fields":  configkey.FieldNames.Bind(&f.Fields, configkey.ChangesResults, "The names of the fields of a line, in order."),

@@ -21,7 +21,7 @@ var routeKind = Kind{
 	Keys: func(s *Settings) configkey.Set {
 		routes := configkey.NewType(configkey.MapOf(configkey.TextSchema), readRoutes)
 		return configkey.Set{"route": routes.Bind(&s.Routes, configkey.ChangesResults,
-			"Ports and their jq filters. A line leaves by the first port whose filter holds.")}
+			"Ports and their jq filters. A line goes to the first port whose filter is true.")}
 	},
 	isSet: func(s *Settings) bool { return len(s.Routes) > 0 },
 	traits: func(s *Settings) Traits {
@@ -58,7 +58,7 @@ func readRoutes(d *configkey.Decoder, n configkey.Node, _ string) (routes []Rout
 	}
 	err = d.ForEachPair(n, "route", func(port string, portNode, v configkey.Node) error {
 		if port == topology.PortDead || port == topology.PortErr {
-			return d.Errorf(portNode, "a route cannot be named %s, since that port has a meaning of its own: choose another name", port)
+			return d.Errorf(portNode, "a route cannot be named %s, since that port name is reserved: choose another name", port)
 		}
 		if err := topology.CheckName(port); err != nil {
 			// An invalid port name may be the second half of an unquoted filter: within braces, YAML splits such a filter at a

@@ -16,7 +16,7 @@ const maxHeaders, maxHeaderBytes = 32, 4 << 10
 
 // outputTooLongError returns the error for a line whose output does not fit in a record.
 func outputTooLongError(size, recordMax int) error {
-	return fmt.Errorf("its output has %d bytes, and a record at most %d: raise record-max", size, recordMax)
+	return fmt.Errorf("its output has %d bytes, but the limit for a record is %d: raise record-max", size, recordMax)
 }
 
 // portBuffer accumulates the output lines for one port, until the worker emits them as one or more records. A worker, in

@@ -80,13 +80,13 @@ var stepCases = map[string]struct {
 	},
 	"too long": {
 		Config{Settings: Settings{JQ: ".[]"}, RecordMax: 4}, newBlock("1", "[1,12345]", "[1234]"),
-		bodiesByPort{"": {"1234"}}, []string{"[1,12345] | line 1 of the input: its output has 5 bytes, and a record at most 4: raise record-max"},
+		bodiesByPort{"": {"1234"}}, []string{"[1,12345] | line 1 of the input: its output has 5 bytes, but the limit for a record is 4: raise record-max"},
 	},
 	"no number": {
 		Config{Settings: Settings{JQ: "."}}, newBlock("", "x", "1", "x"+strings.Repeat("ä", 30)), bodiesByPort{"": {"1"}},
 		[]string{
 			`x | the line "x": no JSON…`,
-			"x" + strings.Repeat("ä", 30) + ` | the line that begins "x` + strings.Repeat("ä", 19) + `": no JSON…`,
+			"x" + strings.Repeat("ä", 30) + ` | the line that begins "x` + strings.Repeat("ä", 19) + `": not JSON…`,
 		},
 	},
 	"route": {
@@ -253,7 +253,7 @@ func TestNonTerminatingFilterTimesOut(t *testing.T) {
 	r := newTestHarness(t)
 	r.run(r.startStep(Config{Settings: Settings{JQ: endless}, Deadline: 200 * time.Millisecond}, r.startSinks("")), newBlock("1", "1", "0", "2"), newBlock("4", "3"))
 	checkLines(t, "outputs", r.bodies(""), []string{"1\n2", "3"})
-	checkLines(t, "letters", r.deadLetterSummaries(), []string{"0 | line 2 of the input: the filter has not ended after 200ms: raise deadline if it is only slow"})
+	checkLines(t, "letters", r.deadLetterSummaries(), []string{"0 | line 2 of the input: the filter did not finish within 200ms: raise deadline if it is only slow"})
 }
 
 // slowProcessor is a lineProcessor whose successive attempts take the given durations.
@@ -283,7 +283,7 @@ func TestDeadlineFailsOnlyLinesThatTimeOutTwice(t *testing.T) {
 		in := r.startInlet(stream.InletConfig{Handler: s, Outlet: r.newOutlet("step", r.startSinks("")), Dead: r.storeDeadLetter})
 		r.run(in, newBlock("1", "stalled", "slow", "endless", "quick"))
 		checkLines(t, "outputs", r.bodies(""), []string{"stalled\nslow\nquick"})
-		checkLines(t, "letters", r.deadLetterSummaries(), []string{"endless | line 3 of the input: the filter has not ended after 10s…"})
+		checkLines(t, "letters", r.deadLetterSummaries(), []string{"endless | line 3 of the input: the filter did not finish within 10s…"})
 	})
 }
 

@@ -88,7 +88,7 @@ func (d *watchdog) runSecondAttempt(attempt func(context.Context) error) error {
 	d.mu.Unlock()
 	err := attempt(d.startLine())
 	if err != nil && d.hasFired() {
-		err = fmt.Errorf("the filter has not ended after %v: raise deadline if it is only slow", d.deadline)
+		err = fmt.Errorf("the filter did not finish within %v: raise deadline if it is only slow", d.deadline)
 	}
 	d.mu.Lock()
 	d.startAttempt(d.deadline / checksPerDeadline)

@@ -36,7 +36,7 @@ func ParseS3(text string) (S3Location, error) {
 		return S3Location{}, errors.New(
 			"the address has only a bucket and a key: set AWS_ENDPOINT_URL, AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY for the rest")
 	case !bucketNameSyntax.MatchString(bucket) || strings.Contains(bucket, ".."):
-		return S3Location{}, fmt.Errorf("%q is no name of a bucket, which has 3 to 63 letters, digits, dots and hyphens", bucket)
+		return S3Location{}, fmt.Errorf("%q is not a valid bucket name, which has 3 to 63 letters, digits, dots and hyphens", bucket)
 	case !utf8.ValidString(key):
 		return S3Location{}, errors.New("the key is not in UTF-8")
 	}

@@ -86,7 +86,7 @@ func Parse(text string) (*Template, error) {
 	}
 	u, err := url.Parse(replaced)
 	if err != nil || u.Scheme != "http" && u.Scheme != "https" || u.Host == "" || strings.Contains(text, fieldSentinel) {
-		return nil, errors.New("the URL cannot be read: write it as https://HOST/PATH")
+		return nil, errors.New("the URL cannot be parsed: write it as https://HOST/PATH")
 	}
 	t := &Template{parsedURL: u}
 	for _, name := range fields {

@@ -39,7 +39,7 @@ func (a *Admin) addBackupRoutes(t *api.Table) {
 			st, err := a.Status(ctx)
 			return api.Reply(backupOmissions(a.cfg.Consensus.State(), st), err)
 		})
-	api.AddStream(t, api.RightAdmin, "POST /v1/cluster/restore", "Make a cluster from a backup",
+	api.AddStream(t, api.RightAdmin, "POST /v1/cluster/restore", "Create a cluster from a backup",
 		func(ctx context.Context, in *restoreRequest, send func(...api.Restored) error) error {
 			// Calling send without values writes a keepalive. If that fails, the client has disconnected and ctx is cancelled.
 			r, err := a.restoreBackup(ctx, &in.Feed, func() { _ = send() })
@@ -77,7 +77,7 @@ func backupOmissions(s *consensus.State, st api.Status) []string {
 			}
 			// A role with the key "remember" has a response cache.
 			if remember := r.Settings["remember"]; remember != "" && remember != "false" {
-				missing = append(missing, "the remembered answers of role "+r.Name)
+				missing = append(missing, "the stored responses of role "+r.Name)
 			}
 		}
 		if i := slices.IndexFunc(st.Pipelines, func(o api.Pipeline) bool { return o.Name == p.Name }); i >= 0 {
@@ -121,7 +121,7 @@ func (a *Admin) restoreBackup(ctx context.Context, body *api.Feed, keepAlive fun
 	// Every live node must support the feature version (Rules) of the restored state.
 	for _, m := range a.cfg.Gossip.Members() {
 		if m.State == gossip.StateAlive && m.Rules < s.Rules {
-			return r, api.Conflict.Errorf("node %s runs a release that lacks restore: upgrade all nodes first", m.ID)
+			return r, api.Conflict.Errorf("node %s runs a release that does not support restore: upgrade all nodes first", m.ID)
 		}
 	}
 	// The restore is slow if the backup has large job backlogs to write. It can only proceed if the cluster is empty.
@@ -151,7 +151,7 @@ func RestoreDir(dir string, b api.Backup) (api.Restored, error) {
 	const backupFile = "log" + consensus.StagedSuffix
 	for _, pattern := range []string{"node.json", "log", backupFile, "*/node.json"} { // `weir up` has one subdirectory per node
 		if len(glob.FindIn(dir, pattern)) > 0 {
-			return r, api.Conflict.Errorf("data dir %s is not changed: it has state already, so choose an empty directory", dir)
+			return r, api.Conflict.Errorf("data directory %s is not changed: it already has state, so choose an empty directory", dir)
 		}
 	}
 	if err = os.MkdirAll(dir, 0o700); err == nil {

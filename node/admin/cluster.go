@@ -23,7 +23,7 @@ const initTimeout = 5 * time.Second
 // configured addresses, and those that it has found by gossip.
 func (a *Admin) Init(ctx context.Context) (api.Cluster, error) {
 	if slices.Contains(a.cfg.Self.Tags, topology.TagEphemeral) {
-		return api.Cluster{}, api.Conflict.Errorf("node %s is ephemeral, so it never votes: make the cluster on another node", a.cfg.Self.ID)
+		return api.Cluster{}, api.Conflict.Errorf("node %s is ephemeral, so it never votes: create the cluster on another node", a.cfg.Self.ID)
 	}
 	ctx, cancel := context.WithTimeout(ctx, initTimeout)
 	defer cancel()
@@ -36,7 +36,7 @@ func (a *Admin) Init(ctx context.Context) (api.Cluster, error) {
 	case err != nil:
 		return created, fmt.Errorf("init cluster %s: %w", created.Cluster, err)
 	}
-	a.cfg.Log.Info("cluster made", "cluster", created.Cluster, "log", created.Log)
+	a.cfg.Log.Info("cluster created", "cluster", created.Cluster, "log", created.Log)
 	return created, nil
 }
 
@@ -79,7 +79,7 @@ func (a *Admin) Evict(ctx context.Context, req api.Evict) (api.Evicted, error) {
 	// The response cache of the roles with `remember` is sharded like a pipeline's state, and s.Answers describes its shards.
 	// out.Notes collects the warnings for the user.
 	if s.Answers != nil && len(rolesLosingState(s, *s.Answers, id)) > 0 {
-		out.Notes = append(out.Notes, fmt.Sprintf("node %s had the last copy of the remembered answers: roles will ask for them again", id))
+		out.Notes = append(out.Notes, fmt.Sprintf("node %s had the last copy of the stored responses: roles will repeat those calls", id))
 	}
 	for _, p := range s.Pipelines {
 		for _, role := range rolesLosingState(s, p, id) { // the orchestrator will fail this pipeline
@@ -98,10 +98,10 @@ func (a *Admin) Evict(ctx context.Context, req api.Evict) (api.Evicted, error) {
 			// long-running.
 			case p.Owner == "" && a.allNodesUpgraded(s):
 				out.Notes = append(out.Notes, fmt.Sprintf("only node %s sees %s of role %s in pipeline %s: it is retired, and nothing waits for its "+
-					"further lines; if that node comes back soon it reads on, else it begins as a new node", id, c.Partition, c.Role, p.Name))
+					"further lines; if that node returns soon it resumes reading, otherwise it starts as a new node", id, c.Partition, c.Role, p.Name))
 			default:
 				out.Notes = append(out.Notes, fmt.Sprintf("only node %s sees %s of role %s in pipeline %s: "+
-					"it is not read on until that node comes back", id, c.Partition, c.Role, p.Name))
+					"reading stops until that node returns", id, c.Partition, c.Role, p.Name))
 			}
 		}
 	}
@@ -110,11 +110,11 @@ func (a *Admin) Evict(ctx context.Context, req api.Evict) (api.Evicted, error) {
 	defer cancel()
 	switch {
 	case s.GaveUp(id) && len(failures) == 0: // already declared lost
-		return out, api.Conflict.Errorf("node %s was evicted before", id)
+		return out, api.Conflict.Errorf("node %s was already evicted", id)
 	case id == "" || !slices.Contains(knownIDs, id):
 		return out, names.NoNode(s, out.Node, knownIDs...) // a "no such node" error that suggests similar names
 	case id == a.cfg.Self.ID || a.isAlive(ctx, id):
-		return out, api.Conflict.Errorf("node %s is alive: weir drain %s has it finish what is in flight and leave", id, id)
+		return out, api.Conflict.Errorf("node %s is alive: weir drain %s lets it finish what is in flight and leave", id, id)
 	}
 	// Fail the affected pipelines first, and then record the eviction.
 	for name, reason := range failures {

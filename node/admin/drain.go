@@ -42,7 +42,7 @@ func (a *Admin) Drain(ctx context.Context, req api.Drain) (d api.Drained, _ erro
 		return d, nil
 	}
 	if err := a.requestDrain(ctx, id); err != nil {
-		return d, api.NoAnswer.Errorf("node %s does not answer: %v", id, err) // NoAnswer is the kind of API error for an unresponsive node.
+		return d, api.NoAnswer.Errorf("node %s does not respond: %v", id, err) // NoAnswer is the kind of API error for an unresponsive node.
 	}
 	return d, nil
 }
@@ -113,7 +113,7 @@ func (a *Admin) deadLetterWarnings(s *consensus.State, n topology.Node) []string
 	if !a.cfg.Letters.Keeps(n.ID) || a.hasSuccessor(s, n) { // Keeps reports whether a node stores dead letters.
 		return nil
 	}
-	return []string{fmt.Sprintf("no other lasting node of this release has a data directory: the dead letters of node %s stay in its own", n.ID)}
+	return []string{fmt.Sprintf("no other permanent node of this release has a data directory: the dead letters of node %s stay on its disk", n.ID)}
 }
 
 // unservedRoleWarnings returns a warning for each role that no node will serve once n has left.
@@ -138,14 +138,14 @@ func (a *Admin) requestDrain(ctx context.Context, peer topology.NodeID) error {
 	defer cancel()
 	r, err := peers.AskOne[report.Node](ctx, a.cfg.Peers, peer, "drain", struct{}{})
 	if err == nil && (r.ID != peer || !r.Draining) {
-		err = errors.New("it does not drain")
+		err = errors.New("it is not draining")
 	}
 	return err
 }
 
 // handleDrain handles a peer's "drain" request. It starts draining and responds with this node's report.
 func (a *Admin) handleDrain(_ context.Context, _ json.RawMessage, send func(any) error) error {
-	a.cfg.Log.Info("told to drain by a peer")
+	a.cfg.Log.Info("drain requested by a peer")
 	a.startDrain()
 	return send(a.monitor.localReport())
 }

@@ -85,7 +85,7 @@ func eventsBetween(old, cur *consensus.State) (events []api.Event) {
 		add("leader", string(cur.Leader), "leads in term %d%s", cur.Term, reason)
 	}
 	if !slices.Equal(old.Voters, cur.Voters) {
-		add("voters", "", "vote: %s", joinIDs(cur.Voters))
+		add("voters", "", "are now: %s", joinIDs(cur.Voters))
 	}
 	for _, node := range cur.Roster {
 		prev, known := old.Node(node.ID)
@@ -135,7 +135,7 @@ func eventsBetween(old, cur *consensus.State) (events []api.Event) {
 		add("processor", name, "is available")
 	}
 	for _, name := range processorsOnlyIn(old, cur) {
-		add("processor", name, "is away")
+		add("processor", name, "is unavailable")
 	}
 	return events
 }
@@ -183,12 +183,12 @@ func addPipelineEvents(old, cur consensus.Pipeline, add func(name, text string, 
 	}
 	// Leaving holds the roles and edges that an edit has removed, until they have drained.
 	if !old.Leaving.IsZero() && cur.Leaving.IsZero() {
-		add(cur.Name, "all that version %d lacks has ended", cur.Version)
+		add(cur.Name, "has drained the roles and edges that version %d removed", cur.Version)
 	}
 }
 
 // pauseText maps the new value of a paused flag to the text of its event.
-var pauseText = map[bool]string{true: "is paused", false: "goes on"}
+var pauseText = map[bool]string{true: "is paused", false: "is resumed"}
 
 // addClaimEvents calls add for each change of a partition's claim, which records the node that reads the partition and
 // whether it has reached the end.
@@ -196,7 +196,7 @@ func addClaimEvents(old, cur consensus.Pipeline, add func(name, text string, arg
 	// A partition is retired when its input no longer exists.
 	for _, c := range cur.Retired.Claims {
 		if _, known := old.Claim(c.Role, c.Partition); known {
-			add(cur.Name+"/"+c.Role, "%s is retired, since its input is gone", c.Partition)
+			add(cur.Name+"/"+c.Role, "no longer reads %s, since that input is gone", c.Partition)
 		}
 	}
 	for _, c := range cur.Claims {
@@ -204,9 +204,9 @@ func addClaimEvents(old, cur consensus.Pipeline, add func(name, text string, arg
 		prev, known := old.Claim(c.Role, c.Partition)
 		switch {
 		case (!known || prev.Holder != c.Holder || prev.Boot != c.Boot) && c.Holder != "":
-			add(name, "%s reads %s, claim %d", c.Holder, c.Partition, c.Number)
+			add(name, "reads %s on node %s", c.Partition, c.Holder)
 		case known && prev.Holder != "" && c.Holder == "":
-			add(name, "nobody reads %s", c.Partition)
+			add(name, "has no node to read %s", c.Partition)
 		}
 		role, _ := cur.Role(c.Role)
 		// A new generation (Gen) usually means that the partition is read from the start, with two exceptions. Delivered means
@@ -214,10 +214,10 @@ func addClaimEvents(old, cur consensus.Pipeline, add func(name, text string, arg
 		// to a role with state instead of a tap. Such roles have the kind KindWhole, and retain their position.
 		resumes := prev.Delivered || role.Kind == topology.KindWhole
 		if known && prev.Gen != 0 && prev.Gen != c.Gen && !resumes {
-			add(name, "%s is read from its start again", c.Partition)
+			add(name, "reads %s from the beginning again", c.Partition)
 		}
 		if c.Done && !prev.Done {
-			add(name, "%s is read to its end", c.Partition)
+			add(name, "has finished reading %s", c.Partition)
 		}
 	}
 }
@@ -239,8 +239,8 @@ func joinIDs(ids []topology.NodeID) string {
 
 // eventsParams holds the parameters of GET /v1/events.
 type eventsParams struct {
-	After  uint64 `header:"Last-Event-ID" doc:"only the events after this one: a browser that reconnects says so by itself"`
-	Follow bool   `query:"follow" default:"true" doc:"go on with the events that come"`
+	After  uint64 `header:"Last-Event-ID" doc:"only the events after this one: a browser that reconnects sends it automatically"`
+	Follow bool   `query:"follow" default:"true" doc:"keep streaming new events"`
 	Jobs   bool   `query:"jobs" doc:"also each job that is accepted or ends from now on; these events have no id, and are not kept"`
 }
 

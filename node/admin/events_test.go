@@ -50,9 +50,9 @@ func TestEventsBetween(t *testing.T) {
 		{"another version", func(_ *consensus.State, q *consensus.Pipeline) { q.Version = 2 }, []string{"pipeline p is at version 2: in -> out"}},
 		{"a claim moves, and its place is gone", func(_ *consensus.State, q *consensus.Pipeline) {
 			q.Claims[0].Holder, q.Claims[0].Number, q.Claims[0].Gen = "n2", 10, 8
-		}, []string{"claim p/in n2 reads a, claim 10", "claim p/in a is read from its start again"}},
+		}, []string{"claim p/in reads a on node n2", "claim p/in reads a from the beginning again"}},
 		{"an end", func(_ *consensus.State, q *consensus.Pipeline) { q.Claims[0].Done, q.Claims[0].Next = true, 5 },
-			[]string{"claim p/in a is read to its end"}},
+			[]string{"claim p/in has finished reading a"}},
 		{"a mark", func(_ *consensus.State, q *consensus.Pipeline) { q.Claims[0].Next = 5 }, nil},
 	} {
 		var got []string

@@ -30,7 +30,7 @@ const (
 type forgetRequest struct {
 	Pipeline string `path:"pipeline"`
 	Body     struct {
-		Roles []string `json:"roles" doc:"the taps and sinks that forget"`
+		Roles []string `json:"roles" doc:"the taps and sinks to reset"`
 		Check bool     `json:"check,omitempty" doc:"only check that the nodes of these roles can do it"`
 
 		// Programs maps each role to its "program hash", a hash of its definition in the user's file. Taps and sinks have one too.
@@ -71,7 +71,7 @@ func (a *Admin) resetRoles(ctx context.Context, in *forgetRequest) (*api.Answer[
 	requests, timeout := []resetRequest{{}}, resetCheckTimeout
 	if !in.Body.Check {
 		if _, exists := s.Pipeline(in.Pipeline); exists {
-			return nil, api.Conflict.Errorf("pipeline %s is still there, perhaps since a node was started with its file: try again", in.Pipeline)
+			return nil, api.Conflict.Errorf("pipeline %s still exists, perhaps since a node was started with its file: try again", in.Pipeline)
 		}
 		requests, timeout = []resetRequest{{Pipeline: in.Pipeline}, {in.Pipeline, in.Body.Roles, in.Body.Keep}}, resetTimeout
 	}
@@ -101,7 +101,7 @@ func (a *Admin) decideReset(ctx context.Context, s *consensus.State, in *forgetR
 	old, _ := s.Pipeline(in.Pipeline)
 	facts, isValid := storedFacts(old, in.Body.Basis)
 	if !isValid || facts.New.Pipeline != in.Pipeline {
-		return forgotten{}, api.BadConfig.Errorf("the basis is no fingerprint of pipeline %s", in.Pipeline)
+		return forgotten{}, api.BadConfig.Errorf("the basis is not a fingerprint of pipeline %s", in.Pipeline)
 	}
 	facts.Request = plan.Request{FromStart: true, AllowDuplicates: in.Body.AllowDuplicates, AllowPartial: in.Body.AllowPartial}
 	var silent []topology.NodeID
@@ -122,7 +122,7 @@ func checkSamePrograms(s *consensus.State, in *forgetRequest, survey report.Surv
 			got, want := cmp.Or(programs[in.Pipeline+"/"+role], programs[role]), in.Body.Programs[role]
 			// A role that still runs with outdated settings reports ProgramBehind instead of a hash, so it cannot be compared.
 			if n.Serves(in.Pipeline, role) && got != "" && got != runner.ProgramBehind && want != "" && got != want {
-				return api.Conflict.Errorf("node %s has another tap or sink for role %s than this file: start that node again with the file first", n.ID, role)
+				return api.Conflict.Errorf("node %s has a different tap or sink for role %s than this file: start that node again with the file first", n.ID, role)
 			}
 		}
 	}
@@ -138,7 +138,7 @@ func (a *Admin) requestReset(ctx context.Context, id topology.NodeID, req resetR
 	case peers.Unknown(err): // the peer does not support this RPC
 		return nil, api.Conflict.Errorf("node %s runs an older release, which cannot start over: upgrade it first", id)
 	case err != nil && req.Pipeline == "":
-		return nil, api.Conflict.Errorf("node %s has a tap or a sink of the pipeline, and does not answer: start it, or weir cluster evict it", id)
+		return nil, api.Conflict.Errorf("node %s has a tap or a sink of the pipeline, and does not respond: start it, or weir cluster evict it", id)
 	case err != nil:
 		return nil, api.Conflict.Errorf("node %s: %v", id, err)
 	}

@@ -141,7 +141,7 @@ func (t tailer) handleLogs(ctx context.Context, in json.RawMessage, send func(an
 type logsParams struct {
 	Role   string `query:"role" required:"true" doc:"ROLE or PIPELINE/ROLE"`
 	Last   int    `query:"last" default:"100" minimum:"0" doc:"how many of the last lines of each node"`
-	Follow bool   `query:"follow" doc:"go on with the lines that come"`
+	Follow bool   `query:"follow" doc:"keep streaming new lines"`
 }
 
 // serveLogs serves GET /v1/logs. It merges a role's log lines from all nodes into one stream, and reports how many

@@ -218,7 +218,7 @@ func (m *monitor) showNode(ctx context.Context, in *nodeParams) (*api.Answer[api
 	defer cancel()
 	detail, err := peers.AskOne[api.NodeDetail](ctx, m.cfg.Peers, id, "node", struct{}{})
 	if err != nil {
-		return nil, api.NoAnswer.Errorf("node %s does not answer", in.Node)
+		return nil, api.NoAnswer.Errorf("node %s does not respond", in.Node)
 	}
 	return api.Reply(detail, nil)
 }

@@ -57,7 +57,7 @@ func (a *Admin) Remove(ctx context.Context, r api.Remove) (api.Removed, error) {
 	p, _ := s.Pipeline(r.Name)
 	if paused := report.Paused(p); len(paused) > 0 && p.Failed == nil && !r.Abandon {
 		return api.Removed{}, api.Conflict.Errorf(
-			"%s is paused: weir resume it first, so that what is in flight can end", strings.Join(paused, " and "))
+			"%s is paused: weir resume it first, so that the records in flight can finish", strings.Join(paused, " and "))
 	}
 	// p.Opened lists the output files that the sinks have opened, which stay on disk. The field Lose warns of data loss: it
 	// names the whole-input roles that have not yet processed the input that they have collected.

@@ -39,7 +39,7 @@ func (a *Admin) Plan(ctx context.Context, r api.Revision) (api.Plan, error) {
 	}
 	// Basis is the pipeline's fingerprint: a summary of what its stored positions and state depend on.
 	if len(r.Pipeline.Basis) > topology.BasisBytesMax {
-		return api.Plan{}, api.BadConfig.Errorf("the basis has %d bytes, it can have %d", len(r.Pipeline.Basis), topology.BasisBytesMax)
+		return api.Plan{}, api.BadConfig.Errorf("the basis has %d bytes; the limit is %d", len(r.Pipeline.Basis), topology.BasisBytesMax)
 	}
 	// A processor is an external HTTP worker that registers itself. A pipeline that uses processors runs on a single node,
 	// named in Home, and is created through a different API.
@@ -59,7 +59,7 @@ func (a *Admin) Plan(ctx context.Context, r api.Revision) (api.Plan, error) {
 	plan := api.Plan{Pipeline: r.Pipeline.Name, Version: old.Version, Changes: diffPipelines(old, r.Pipeline), Lacks: []string{}}
 	result := a.decideEdit(ctx, s, old, r.Pipeline) // checks whether the stored positions and state remain valid
 	if result.Refusal != "" {
-		plan.Next, plan.Refused = old.Version+1, "pipeline "+old.Name+" cannot go on: "+result.Refusal
+		plan.Next, plan.Refused = old.Version+1, "pipeline "+old.Name+" cannot resume: "+result.Refusal
 		plan.Unsafe = true
 		plan.NeedsFromStart = true
 		return plan, nil
@@ -95,7 +95,7 @@ func checkStatefulSteps(old consensus.Pipeline, p topology.Pipeline, roster []to
 		case k.Keeps == "" || prev.Settings[k.Name] == r.Settings[k.Name] || !served || old.Failed != nil:
 		case pipefile.HaveCompatibleState(prev, r):
 		case prev.Kind == topology.KindWhole: // A whole-input role keeps its state when its nodes stop, so stopping them would not help.
-			return state.UnsafeError(fmt.Sprintf("pipeline %s: the %s of role %s cannot change while it has its %s: give them up with --from-start",
+			return state.UnsafeError(fmt.Sprintf("pipeline %s: the %s of role %s cannot change while it has its %s: discard them with --from-start",
 				p.Name, k.Name, r.Name, k.Keeps))
 		default:
 			return state.UnsafeError(fmt.Sprintf("pipeline %s: the %s of role %s cannot change while it runs, since it would mix old and new %s: "+
@@ -207,7 +207,7 @@ func (a *Admin) nodeProblems(ctx context.Context, s *consensus.State, r api.Revi
 				continue
 			}
 			if tag := role.Lacks(n); tag != "" { // a required tag that the node is missing
-				list = append(list, fmt.Sprintf("%s: role %s needs %s, which the node has not: start it with --tag %s", n.ID, role.Name, tag, tag))
+				list = append(list, fmt.Sprintf("%s: role %s needs %s, which the node does not have: start it with --tag %s", n.ID, role.Name, tag, tag))
 				continue
 			}
 			// The report has the hash of each role's program, and the reason why a role does not run (Idle).
@@ -217,7 +217,7 @@ func (a *Admin) nodeProblems(ctx context.Context, s *consensus.State, r api.Revi
 			case got == runner.ProgramBehind: // sent in place of the hash by a node that runs outdated settings
 				list = append(list, fmt.Sprintf("%s: role %s runs with the settings of an earlier version: start the node again", n.ID, role.Name))
 			case got != "" && want != "" && got != want && !editChangesProgramHash(prev, role):
-				list = append(list, fmt.Sprintf("%s: role %s runs another program than this file: start the node again with it", n.ID, role.Name))
+				list = append(list, fmt.Sprintf("%s: role %s runs a different program from this file: start the node again with it", n.ID, role.Name))
 			// Some roles run on only a fixed number of nodes, so it is no problem that they are idle on the others. MayServe returns
 			// nil for a node that is allowed to run the role.
 			case idle != "" && sameSettings && stored.MayServe(role, n.ID) == nil:

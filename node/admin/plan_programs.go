@@ -52,7 +52,7 @@ func (a *Admin) fileMismatches(ctx context.Context, s *consensus.State, revision
 			digests := byNode[n.ID][role.Name]
 			for _, name := range slices.Sorted(maps.Keys(digests)) {
 				if want := revision.Programs[role.Name+"/"+name]; want != "" && want != digests[name] && !isShippedTo(n, role) {
-					list = append(list, fmt.Sprintf("%s: role %s runs another program: its %s differs from the one here; "+
+					list = append(list, fmt.Sprintf("%s: role %s runs a different program: its %s differs from the one here; "+
 						"copy it there and start the node again", n.ID, role.Name, name))
 				}
 			}

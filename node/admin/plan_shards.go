@@ -21,7 +21,7 @@ func capShardCounts(cluster *consensus.State, p topology.Pipeline) (_ topology.P
 		// The state survives only if cluster.GoesOn, which means that the pipeline resumes. A failed one may have to start over.
 		if shards := len(deployed.ShardsOf(r.Name)); shards > 0 && r.Nodes > shards && cluster.GoesOn(deployed) {
 			p.Roles[i].Nodes = shards
-			warnings = append(warnings, fmt.Sprintf("the state of role %s stays divided for nodes: %d; --from-start divides it anew", r.Name, shards))
+			warnings = append(warnings, fmt.Sprintf("the state of role %s stays divided for nodes: %d; --from-start redistributes it", r.Name, shards))
 		}
 	}
 	return p, warnings

@@ -84,8 +84,8 @@ func TestNodeProblems(t *testing.T) {
 	}
 	r := api.Revision{Pipeline: p, Programs: map[string]string{"a": "11", "b": "33", "c": "55"}}
 	want := []string{
-		"n2: role a runs another program than this file: start the node again with it",
-		"n1: role b needs gpu, which the node has not: start it with --tag gpu",
+		"n2: role a runs a different program from this file: start the node again with it",
+		"n1: role b needs gpu, which the node does not have: start it with --tag gpu",
 		"no node serves role c yet",
 	}
 	if diff := cmp.Diff(want, new(Admin).nodeProblems(t.Context(), s, r, report.Survey{Last: reports})); diff != "" {

@@ -104,9 +104,9 @@ func (a *Admin) findPutTap(name string) (*runner.Injection, tap.Config, error) {
 	}
 	switch {
 	case len(taps) == 0 && role != "":
-		return nil, tap.Config{}, api.Misplaced.Errorf("role %s takes nothing from weir put: only one with tap: put does", name)
+		return nil, tap.Config{}, api.Misplaced.Errorf("role %s does not accept input from weir put: only one with tap: put does", name)
 	case len(taps) == 0:
-		return nil, tap.Config{}, api.Misplaced.Errorf("pipeline %s takes nothing from weir put: no role of it has tap: put", name)
+		return nil, tap.Config{}, api.Misplaced.Errorf("pipeline %s does not accept input from weir put: none of its roles has tap: put", name)
 	case len(taps) > 1:
 		return nil, tap.Config{}, api.Misplaced.Errorf(
 			"pipeline %s has several put taps: choose %s/%s", name, name, strings.Join(taps, " or "+name+"/"))
@@ -195,7 +195,7 @@ func (pr *putReader) readError() error {
 	pr.mu.Lock()
 	defer pr.mu.Unlock()
 	if !pr.finished {
-		return api.Unavailable.Errorf("this node leaves: put the rest by another")
+		return api.Unavailable.Errorf("this node is shutting down: send the rest through another node")
 	}
 	return pr.err
 }

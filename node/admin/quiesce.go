@@ -45,7 +45,7 @@ func (a *Admin) Quiesce(ctx context.Context, target string) error {
 type quiesceParams struct {
 	Pipeline string       `path:"pipeline"`
 	Role     string       `query:"role" doc:"only this role"`
-	Wait     api.Duration `query:"wait" doc:"how long the answer may wait until nothing is in flight, such as 30s; at most 10m"`
+	Wait     api.Duration `query:"wait" doc:"how long to wait until nothing is in flight, such as 30s; at most 10m"`
 }
 
 // serveQuiesce is the HTTP form of Quiesce. A timeout is not an error here, but a response with Idle set to false.
@@ -98,7 +98,7 @@ func (a *Admin) activePeers() ([]topology.NodeID, error) {
 		// Rules is a feature version. A node that supports only an older one than the cluster's cannot join, so it is skipped.
 		case m.Rules < a.cfg.Consensus.State().Rules:
 		case m.Rules < minQuiesceVersion:
-			return nil, api.NotYet.Errorf("the pause holds, but node %s is too old to tell what is in flight: upgrade all nodes first", m.ID)
+			return nil, api.NotYet.Errorf("the pause is in effect, but node %s is too old to report what is in flight: upgrade all nodes first", m.ID)
 		case !slices.Contains(ids, m.ID):
 			ids = append(ids, m.ID)
 		}
@@ -121,7 +121,7 @@ func newQuiesceRequest(s *consensus.State, target string) (quiesce.InFlightReque
 	switch {
 	case err != nil:
 	case p.Failed != nil:
-		err = api.Conflict.Errorf("pipeline %s has failed, and cannot finish its records: weir status says why", name)
+		err = api.Conflict.Errorf("pipeline %s has failed, and cannot finish its records: weir status shows why", name)
 	case role == "" && !p.Paused, role != "" && !p.Pauses(r): // Pauses reports whether the role is paused
 		err = api.Conflict.Errorf("%s is not paused, or was resumed meanwhile: weir pause it", target)
 	}
@@ -134,7 +134,7 @@ func pausedRoleHint(s *consensus.State, req quiesce.InFlightRequest) string {
 	p, _ := s.Pipeline(req.Pipeline)
 	for _, r := range p.Roles {
 		if r.Name != req.Role && r.Kind != topology.KindTap && p.Pauses(r) {
-			return fmt.Sprintf("; %s/%s is paused too, and takes none", p.Name, r.Name)
+			return fmt.Sprintf("; %s/%s is paused too, and accepts no records", p.Name, r.Name)
 		}
 	}
 	return ""

@@ -161,10 +161,10 @@ func (s readinessState) evaluate() []readinessCheck {
 	}
 	return []readinessCheck{
 		cluster,
-		{"admitted", "it is not in the roster", s.admitted || awaitsLeader},
-		{"vote", "it is waiting for its vote", !s.awaitsPromotion},
+		{"admitted", "it is not a cluster member yet", s.admitted || awaitsLeader},
+		{"vote", "it is waiting to become a voter", !s.awaitsPromotion},
 		roles,
-		{"staying", "it drains", !s.draining},
+		{"staying", "it is draining", !s.draining},
 	}
 }
 

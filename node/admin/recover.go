@@ -96,19 +96,19 @@ func (r *quorumRecovery) run(ctx context.Context, req api.Recover) (api.Recovery
 }
 
 func errRecoveryRunning(id topology.NodeID) error {
-	return api.NotYet.Errorf("node %s recovers the cluster at this moment: see weir status", id)
+	return api.NotYet.Errorf("node %s is already recovering the cluster: see weir status", id)
 }
 
 // checkQuorumLost returns an error if the cluster has a quorum, or is about to regain one by itself.
 func checkQuorumLost(s *consensus.State, survey report.Survey) error {
 	for id := range survey.Answered {
 		if survey.Last[id].Quorum {
-			return api.Conflict.Errorf("the quorum is not lost: node %s has just heard of a leader", id)
+			return api.Conflict.Errorf("the quorum is not lost: node %s has just heard from a leader", id)
 		}
 	}
 	// survey.Voters lists the voters that have responded and still have their Raft state.
 	if voters := survey.Voters(s); 2*len(voters) > len(s.Voters) {
-		return api.Conflict.Errorf("the quorum is not lost: %d of %d voters answer (%s), and elect a leader within seconds",
+		return api.Conflict.Errorf("the quorum is not lost: %d of %d voters respond (%s), and elect a leader within seconds",
 			len(voters), len(s.Voters), strings.Join(voters, ", "))
 	}
 	return nil
@@ -144,7 +144,7 @@ func staleShardWarnings(s *consensus.State, survey report.Survey) (warnings []st
 			}
 			if down != "" && survey.Answered[up] && !survey.Answered[down] {
 				warnings = append(warnings, fmt.Sprintf("pipeline %s: role %s has only the copy of its state on node %s, which lacks what node %s "+
-					"may have taken alone: start that node first if you can", p.Name, sh.Role, up, down))
+					"may have stored without a copy: start that node first if you can", p.Name, sh.Role, up, down))
 			}
 		}
 	}

@@ -18,7 +18,7 @@ type clearCacheParams struct {
 	Role     string `query:"role" required:"true"`
 	// Decider is an optional fingerprint of the role: a hash, in hex, of the program that determines its responses. It finds
 	// the responses that were cached under an earlier name of the role.
-	Decider string `query:"decider" pattern:"^([0-9a-f]{32})?$" doc:"a digest of the role's program, whose answers go too, in case the role was renamed"`
+	Decider string `query:"decider" pattern:"^([0-9a-f]{32})?$" doc:"a digest of the role's program, whose responses are deleted too, in case the role was renamed"`
 }
 
 // clearResponseCache serves DELETE /v1/pipelines/{pipeline}/answers. It deletes the responses that are cached under the
@@ -31,7 +31,7 @@ func (a *Admin) clearResponseCache(ctx context.Context, in *clearCacheParams) (*
 	ctx, cancel := context.WithTimeout(ctx, resetTimeout) // the same limit as for deleting a pipeline's files
 	defer cancel()
 	if err := a.cfg.Runner.ForgetAnswers(ctx, runner.Key{Pipeline: in.Pipeline, Role: in.Role}, fingerprints...); err != nil {
-		return nil, api.Conflict.Errorf("the answers of role %s are not forgotten, since their store does not answer: %v", in.Role, err)
+		return nil, api.Conflict.Errorf("the responses of role %s were not deleted, since their store does not respond: %v", in.Role, err)
 	}
 	return api.Reply(struct{}{}, nil)
 }

@@ -65,12 +65,12 @@ func (a *Admin) addPipelineRoutes(t *api.Table) {
 		Body     api.Revision
 	}
 	api.AddStream(t, api.RightSubmit, "POST /v1/pipelines/{pipeline}/records", "Put records into a pipeline", a.Put)
-	api.Add(t, api.RightAdmin, "POST /v1/pipelines/{pipeline}/plan", "Say what a revision of a pipeline would change",
+	api.Add(t, api.RightAdmin, "POST /v1/pipelines/{pipeline}/plan", "Show what a revision of a pipeline would change",
 		func(ctx context.Context, in *revision) (*api.Answer[api.Plan], error) {
 			in.Body.Pipeline.Name = in.Pipeline
 			return api.Reply(a.Plan(ctx, in.Body))
 		})
-	api.Add(t, api.RightAdmin, "PUT /v1/pipelines/{pipeline}", "Make or change a pipeline",
+	api.Add(t, api.RightAdmin, "PUT /v1/pipelines/{pipeline}", "Create or update a pipeline",
 		func(ctx context.Context, in *revision) (*api.Answer[api.Plan], error) {
 			in.Body.Pipeline.Name = in.Pipeline
 			return api.Reply(a.Apply(ctx, in.Body))
@@ -78,7 +78,7 @@ func (a *Admin) addPipelineRoutes(t *api.Table) {
 	api.Add(t, api.RightAdmin, "DELETE /v1/pipelines/{pipeline}", "Remove a pipeline", asHandler(a.Remove))
 	// resetRoles makes the pipeline's sinks delete their files, and its taps their consumer group offsets.
 	api.Add(t, api.RightAdmin, "POST /v1/pipelines/{pipeline}/forget", "Remove the files and the group offsets of a removed pipeline", a.resetRoles)
-	api.Add(t, api.RightAdmin, "DELETE /v1/pipelines/{pipeline}/answers", "Drop the answers that a role has remembered", a.clearResponseCache)
+	api.Add(t, api.RightAdmin, "DELETE /v1/pipelines/{pipeline}/answers", "Delete the stored responses of a role", a.clearResponseCache)
 	api.Add(t, api.RightAdmin, "POST /v1/pipelines/{pipeline}/pause", "Pause a pipeline or a role",
 		func(ctx context.Context, in *targetParams) (*struct{}, error) {
 			return nil, a.Pause(ctx, in.target(), true) // true pauses
@@ -95,7 +95,7 @@ func (a *Admin) addNodeRoutes(t *api.Table) {
 	api.Add(t, api.RightLook, "GET /v1/nodes/{node}", "Show a node with its machine and its processes", a.monitor.showNode)
 	api.AddStream(t, api.RightRead, "GET /v1/nodes/{node}/end", "Wait until a node has exited", a.awaitExit)
 	api.Add(t, api.RightAdmin, "POST /v1/nodes/{node}/drain", "Drain a node, which finishes its records in flight and leaves", asHandler(a.Drain))
-	api.Add(t, api.RightAdmin, "DELETE /v1/nodes/{node}", "Evict a dead node for good", asHandler(a.Evict))
+	api.Add(t, api.RightAdmin, "DELETE /v1/nodes/{node}", "Evict a dead node permanently", asHandler(a.Evict))
 	api.Add(t, api.RightAdmin, "POST /v1/cluster", "Initialise a cluster from nodes that were all started with --join",
 		func(ctx context.Context, _ *struct{}) (*api.Answer[api.Cluster], error) {
 			return api.Reply(a.Init(ctx))
@@ -104,7 +104,7 @@ func (a *Admin) addNodeRoutes(t *api.Table) {
 		func(ctx context.Context, _ *struct{}) (*api.Answer[api.Recovery], error) {
 			return api.Reply(a.Recover(ctx, api.Recover{})) // an empty request is a dry run
 		})
-	api.Add(t, api.RightAdmin, "POST /v1/cluster/recovery", "Recover a cluster that has lost its quorum for good", asHandler(a.Recover))
+	api.Add(t, api.RightAdmin, "POST /v1/cluster/recovery", "Recover a cluster that has lost its quorum permanently", asHandler(a.Recover))
 }
 
 // asHandler adapts a method that takes a request value and returns a response body to the signature that api.Add needs.

@@ -72,7 +72,7 @@ func scheduledPipeline(s *consensus.State, name string) (consensus.Pipeline, err
 		return p, api.Invalid.Errorf("%s is a role: only a whole pipeline has runs", name)
 	case p.Schedule.Cron == "":
 		// Misplaced is HTTP 409 for a request that does not apply to this pipeline.
-		return p, api.Misplaced.Errorf("pipeline %s has no schedule: add the key schedule to its file, and weir apply it", name)
+		return p, api.Misplaced.Errorf("pipeline %s has no schedule: add a schedule to its file, and weir apply it", name)
 	}
 	return p, nil
 }
@@ -108,7 +108,7 @@ type newRunAnswer struct {
 type getRunParams struct {
 	Pipeline string       `path:"pipeline"`
 	Number   uint64       `path:"run"`
-	Wait     api.Duration `query:"wait" doc:"how long the answer may wait for the end of the run, such as 30s; at most 10m"`
+	Wait     api.Duration `query:"wait" doc:"how long to wait for the run to finish, such as 30s; at most 10m"`
 }
 
 // addRunRoutes registers the HTTP routes for runs. Each names the permission that a client needs: RightSubmit to submit

@@ -52,7 +52,7 @@ func (ts tokenStore) create(ctx context.Context, in *struct{ Body api.NewToken }
 	}
 	if _, exists := ts.proposer.Log.State().Token(req.Name); exists {
 		// api.Misplaced is the error class with the status 409 Conflict.
-		return nil, api.Misplaced.Errorf("there is a token %s already: choose another name, or revoke that token", req.Name)
+		return nil, api.Misplaced.Errorf("token %s already exists: choose another name, or revoke that token", req.Name)
 	}
 	if req.Pipeline != "" {
 		if err := names.Pipeline(ts.proposer.Log.State(), req.Pipeline); err != nil { // fails if there is no such pipeline

@@ -243,7 +243,7 @@ func TestClientRejectsForeignServers(t *testing.T) {
 		fmt.Fprint(w, "<html>hello</html>")
 	}))
 	defer page.Close()
-	if _, err := Get(t.Context(), page.URL); err == nil || !strings.Contains(err.Error(), "not a weir node's answer") {
+	if _, err := Get(t.Context(), page.URL); err == nil || !strings.Contains(err.Error(), "not a weir node's response") {
 		t.Errorf("Get: %v", err)
 	}
 	endless := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
@@ -308,11 +308,11 @@ func TestListenRejectsUnsafePaths(t *testing.T) {
 		t.Fatal(err)
 	}
 	for path, want := range map[string]string{
-		filepath.Join(open, "n.sock"):                 "is open to others (mode 0755)",
+		filepath.Join(open, "n.sock"):                 "is accessible to other users (mode 0755)",
 		filepath.Join(private, "file.sock"):           "is not a socket",
 		filepath.Join(private, "file.sock", "n.sock"): "not a directory",
-		filepath.Join(dir, "link", "n.sock"):          "is not a folder",
-		filepath.Join(dir, strings.Repeat("x", 2000)): "a Unix socket's may have 107",
+		filepath.Join(dir, "link", "n.sock"):          "is not a directory",
+		filepath.Join(dir, strings.Repeat("x", 2000)): "a Unix socket is 107",
 	} {
 		if l, err := Listen(path); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("Listen(%.60s): %v, %v; want %q", path, l, err, want)

@@ -21,7 +21,7 @@ type Backup struct {
 	Format  int    `json:"weir_backup" doc:"the version of this format"`
 	Cluster string `json:"cluster"`
 	TakenMS int64  `json:"taken_ms"` // when the snapshot was taken, in Unix milliseconds
-	Stale   bool   `json:"stale" doc:"no leader answered, so this is the state of the node that was asked, which may be old"`
+	Stale   bool   `json:"stale" doc:"no leader responded, so this is the state of the node that was asked, which may be old"`
 	State   []byte `json:"state"`
 	SHA256  string `json:"sha256" doc:"of all other fields"`
 }
@@ -31,7 +31,7 @@ type Restored struct {
 	Pipelines int `json:"pipelines"`
 	Tokens    int `json:"tokens"`
 	// Notes are warnings about what does not resume by itself after the restore.
-	Notes []string `json:"notes,omitempty" doc:"what does not simply go on, and what to do about it"`
+	Notes []string `json:"notes,omitempty" doc:"what does not resume automatically, and what to do about it"`
 }
 
 // Sealed returns a copy of b that is ready to be written: Format and the SHA256 checksum are filled in.

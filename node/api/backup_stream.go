@@ -159,7 +159,7 @@ func CopyBackup(ctx context.Context, addr string, w io.Writer) (Backup, error) {
 	defer resp.Body.Close()
 	body := backupDownload{resp.Body, addr, time.AfterFunc(backupStallTimeout, cancel)}
 	defer body.stallTimer.Stop()
-	return ScanBackup(io.TeeReader(body, w), "the answer of "+addr, func(io.Reader) {})
+	return ScanBackup(io.TeeReader(body, w), "the response of "+addr, func(io.Reader) {})
 }
 
 // backupDownload reads the response body of a backup. stallTimer cancels the request if a single read blocks for

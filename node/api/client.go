@@ -41,9 +41,9 @@ type UnreachableError struct {
 
 func (e *UnreachableError) Error() string {
 	if op, ok := errors.AsType[*net.OpError](e.Err); ok && op.Op == "dial" {
-		return fmt.Sprintf("no node answers at %s (%s): check the address, and that the node runs", e.Addr, dialerror.Cause(op.Err))
+		return fmt.Sprintf("no node responds at %s (%s): check the address, and that the node is running", e.Addr, dialerror.Cause(op.Err))
 	}
-	return fmt.Sprintf("no node answers at %s: %s", e.Addr, dialerror.Cause(e.Err))
+	return fmt.Sprintf("no node responds at %s: %s", e.Addr, dialerror.Cause(e.Err))
 }
 
 func (e *UnreachableError) Unwrap() error { return e.Err }
@@ -110,12 +110,12 @@ func Do(ctx context.Context, addr, route string, body, out any) error {
 	case err != nil:
 		return &UnreachableError{Addr: addr, Err: err}
 	case len(respBody) > maxResponseBytes:
-		return fmt.Errorf("answer of %s: longer than %d MiB, which no node sends", addr, maxResponseBytes>>20)
+		return fmt.Errorf("response from %s: longer than %d MiB, which no node sends", addr, maxResponseBytes>>20)
 	case out == nil:
 		return nil
 	}
 	if err := json.Unmarshal(respBody, out); err != nil {
-		return fmt.Errorf("%s at %s: not a weir node's answer: %w", route, addr, err)
+		return fmt.Errorf("%s at %s: not a weir node's response: %w", route, addr, err)
 	}
 	return nil
 }
@@ -157,7 +157,7 @@ func readLines(ctx context.Context, addr string, resp *http.Response, onValue fu
 	case ctx.Err() != nil:
 		return context.Cause(ctx)
 	case lines.Err() != nil:
-		return &UnreachableError{Addr: addr, Err: errors.New("it has gone")}
+		return &UnreachableError{Addr: addr, Err: errors.New("the connection was closed")}
 	}
 	return nil
 }

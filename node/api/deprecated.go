@@ -67,10 +67,10 @@ func Typed[In, Out any](f func(context.Context, In) (Out, error)) Call {
 		dec := json.NewDecoder(bytes.NewReader(body))
 		dec.DisallowUnknownFields()
 		if err := dec.Decode(&in); err != nil {
-			return nil, BadRequest.Errorf("the body is not what this call takes: %v", err)
+			return nil, BadRequest.Errorf("the body is invalid for this request: %v", err)
 		}
 		if _, err := dec.Token(); !errors.Is(err, io.EOF) {
-			return nil, BadRequest.Errorf("the body goes on after its one JSON value")
+			return nil, BadRequest.Errorf("the body has extra data after its JSON value")
 		}
 		return f(ctx, in)
 	}

@@ -51,7 +51,7 @@ func TestDeprecatedCallValidatesBody(t *testing.T) {
 		{`{"text":"a"}`, `{"text":"a"}`, 200},
 		{`{"text":"no"}`, `"exit":75,"error":"not now"`, 409},
 		{`{"txt":"a"}`, "unknown field", 400},
-		{`{} {}`, "goes on after", 400},
+		{`{} {}`, "has extra data after", 400},
 		{strings.Repeat(" ", maxBodyBytes) + "{}", "too large", 413},
 	} {
 		if status, got := rawRequest(t, addr, "POST /v1/echo", strings.NewReader(c.body)); status != c.status || !strings.Contains(got, c.has) {

@@ -11,9 +11,9 @@ type SickNode struct {
 	State    SickState `json:"state" doc:"moving: its keys wait for another node; out: it gets only probes; slow; back; gone: it left the cluster"`
 	Evidence string    `json:"evidence" doc:"one line, which may quote a program's stderr"`
 	// Since is when the node was last classified as unhealthy.
-	Since time.Time `json:"since,omitzero" doc:"when it was last found sick"`
+	Since time.Time `json:"since,omitzero" doc:"when it was last found unhealthy"`
 	// Times counts how often the node has been ejected from the role.
-	Times int    `json:"times" doc:"how often it was taken out of the role"`
+	Times int    `json:"times" doc:"how often it was ejected from the role"`
 	Text  string `json:"text" doc:"the node, what weir did, and the evidence"`
 }
 

@@ -26,14 +26,14 @@ func (b *JobBatch) UnmarshalJSON(text []byte) error {
 // BatchJob is one job in a JobBatch. It has the same options as a request that submits a single job.
 type BatchJob struct {
 	Doc          json.RawMessage `json:"doc" doc:"any JSON of up to 64 KiB"`
-	ID           string          `json:"id,omitempty" doc:"what is submitted twice with one id is one job; the default is random"`
+	ID           string          `json:"id,omitempty" doc:"submitting the same id twice creates one job; the default is random"`
 	Timeout      Duration        `json:"timeout,omitzero" doc:"how long the job may take, such as 90s"`
 	Callback     string          `json:"callback,omitempty" doc:"a URL to which the job is posted when it has ended"`
-	AllowPartial bool            `json:"allow_partial,omitempty" doc:"merges go on without a branch that failed"`
+	AllowPartial bool            `json:"allow_partial,omitempty" doc:"merges continue without a branch that failed"`
 	Delay        Duration        `json:"delay,omitzero" doc:"how long the job waits before it may start, such as 1h"`
 	At           time.Time       `json:"at,omitzero" doc:"the time before which the job does not start"`
 	Priority     int             `json:"priority,omitempty" doc:"from -1000 to 1000; a higher one starts first"`
-	Replace      bool            `json:"replace,omitempty" doc:"takes the place of a waiting job with this id, or runs an ended one again"`
+	Replace      bool            `json:"replace,omitempty" doc:"replaces a waiting job with this id, or runs a finished one again"`
 }
 
 // JobOutcomes is the response to a JobBatch.

@@ -62,25 +62,25 @@ func (s Submit) Check() error {
 	case len(s.Doc) > DocBytesMax:
 		// 65 is the exit code for bad data, EX_DATAERR.
 		return Errorf(http.StatusRequestEntityTooLarge, 65, "the document has %d bytes, at most %d are allowed: keep it in a file or a store, "+
-			"and submit its place", len(s.Doc), DocBytesMax)
+			"and submit its location", len(s.Doc), DocBytesMax)
 	case err != nil:
-		return BadData.Errorf("the document is no JSON: %v", err)
+		return BadData.Errorf("the document is not JSON: %v", err)
 	case s.ID != "" && !jobIDPattern.MatchString(s.ID):
 		return Invalid.Errorf("a job cannot have the id %.80q: use up to 64 letters, digits, and _ . : @ + -", s.ID)
 	case s.Replace && (s.ID == "" || s.RandomID):
 		return Invalid.Errorf("replace needs the id of a job")
 	case s.Timeout != 0 && s.Timeout < time.Millisecond:
-		return Invalid.Errorf("a job cannot end within %s: choose a timeout from 1ms on", s.Timeout)
+		return Invalid.Errorf("a job cannot have the timeout %s: choose 1ms or more", s.Timeout)
 	case s.Delay != 0 && !s.At.IsZero():
 		return Invalid.Errorf("a job cannot have both a delay and a time: choose one")
 	case s.Delay < 0 || max(s.Delay, time.Until(s.At)) > maxJobDelay:
-		return Invalid.Errorf("a job can wait from no time to ten years: choose another delay or time")
+		return Invalid.Errorf("a job can be delayed by zero to ten years: choose another delay or time")
 	case s.Priority < -maxJobPriority || s.Priority > maxJobPriority:
 		return Invalid.Errorf("a job cannot have the priority %d: choose one from -%d to %[2]d", s.Priority, maxJobPriority)
 	}
 	if u, err := url.Parse(s.Callback); s.Callback != "" &&
 		(err != nil || u.Scheme != "http" && u.Scheme != "https" || u.Host == "" || len(s.Callback) > maxCallbackBytes) {
-		return Invalid.Errorf("the callback is no URL: write it as https://HOST/PATH, in at most %d bytes", maxCallbackBytes)
+		return Invalid.Errorf("the callback is not a URL: write it as https://HOST/PATH, in at most %d bytes", maxCallbackBytes)
 	}
 	return nil
 }
@@ -115,16 +115,16 @@ type Job struct {
 	AtMS     int64 `json:"at_ms,omitempty"` // earliest start time, in Unix milliseconds
 	Priority int   `json:"priority,omitempty"`
 
-	Existed *ExistingJob `json:"existed,omitempty" doc:"only in the answer to a submit: the job that had the id already"`
+	Existed *ExistingJob `json:"existed,omitempty" doc:"only in the response to a submit: the job that had the id already"`
 	// Gone means that the job has ended, and was deleted from the bounded history of ended jobs.
-	Gone bool `json:"gone,omitempty" doc:"only in the answer to a submit: the job has left the history, with its document and result"`
+	Gone bool `json:"gone,omitempty" doc:"only in the response to a submit: the job has left the history, with its document and result"`
 }
 
 // ExistingJob describes the job that already had the ID of a newly submitted one.
 type ExistingJob struct {
 	State    string `json:"state"`
 	TimeMS   int64  `json:"time_ms" doc:"when it is due if it is scheduled, when it ended if it has, or else when it was accepted"`
-	Replaced bool   `json:"replaced" doc:"the submitted job has taken its place; otherwise the submit has changed nothing"`
+	Replaced bool   `json:"replaced" doc:"the submitted job has replaced it; otherwise the submit has changed nothing"`
 }
 
 // JobRunning is the state of a job that a role is processing. It is not stored in the Raft log, but determined by
@@ -182,7 +182,7 @@ type PickJobs struct {
 	State    string `query:"state" enum:"scheduled,accepted,running,done,failed,timed out,cancelled" doc:"only jobs in this state"`
 	ID       string `query:"id" maxLength:"256" doc:"only jobs whose id contains this text, in any case; with a slash, PIPELINE/ID is searched"`
 	Limit    int    `query:"limit" default:"100" minimum:"1" maximum:"1000" doc:"how many jobs at most"`
-	After    string `query:"after" maxLength:"512" doc:"the next of the previous page"`
+	After    string `query:"after" maxLength:"512" doc:"the field next of the previous page"`
 }
 
 // Jobs is one page of jobs, newest first. A job whose ID matches the search exactly comes before all others.
@@ -193,7 +193,7 @@ type Jobs struct {
 	Next   string         `json:"next,omitempty" doc:"pass it as after for the next page; the last page has none"`
 	Counts map[string]int `json:"counts,omitempty" doc:"how many jobs are in each state, of all that pipeline and id select; state and limit have no effect"`
 	// Silent lists the unresponsive nodes.
-	Silent []string `json:"silent,omitempty" doc:"nodes that did not answer; a job that runs there is listed as accepted"`
+	Silent []string `json:"silent,omitempty" doc:"nodes that did not respond; a job that runs there is listed as accepted"`
 
 	EvictedFailures []Job `json:"evicted_failures,omitempty" doc:"the last 100 failed or timed out jobs of each pipeline that this node saw leave the history"`
 }

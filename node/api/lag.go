@@ -28,7 +28,7 @@ type Lag struct {
 
 	AgeSeconds float64 `json:"age_seconds" doc:"how long ago it was measured; of a sum, the oldest part"`
 	// Old means that the lag cannot be measured at present, so the other fields hold the last known values.
-	Old     bool `json:"old,omitempty" doc:"the tap's server or its node does not answer, so this is the last lag that is known"`
+	Old     bool `json:"old,omitempty" doc:"the tap's server or its node does not respond, so this is the last lag that is known"`
 	Partial bool `json:"partial,omitempty" doc:"of a sum: the lag of some partitions is not known, so the true one may be larger"`
 }
 

@@ -8,7 +8,7 @@ type NodeDetail struct {
 	Processes []Process `json:"processes" doc:"the node itself, and then the programs that it runs"`
 	Roles     []Role    `json:"roles"`
 	// Jobs lists the jobs that the node's roles are processing.
-	Jobs []NodeJob `json:"jobs" doc:"what its roles have in hand"`
+	Jobs []NodeJob `json:"jobs" doc:"the jobs that its roles are running"`
 }
 
 // Host holds the stats of a node's machine. The CPU times and the network byte counts are totals since the machine booted.
@@ -23,7 +23,7 @@ type Host struct {
 	MemoryFreeBytes uint64  `json:"memory_free_bytes" doc:"with the caches that the kernel would give up"`
 	SwapBytes       uint64  `json:"swap_bytes"`
 	SwapFreeBytes   uint64  `json:"swap_free_bytes"`
-	DiskBytes       uint64  `json:"disk_bytes" doc:"of the disk with the data dir, else with the working directory"`
+	DiskBytes       uint64  `json:"disk_bytes" doc:"of the disk with the data directory, else with the working directory"`
 	DiskFreeBytes   uint64  `json:"disk_free_bytes"`
 	ReceivedBytes   uint64  `json:"received_bytes" doc:"by all network devices"`
 	SentBytes       uint64  `json:"sent_bytes"`

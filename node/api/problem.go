@@ -25,7 +25,7 @@ type Problem struct {
 	Type   string `json:"type" doc:"urn:weir: and a word that stays the same for this kind of error" example:"urn:weir:too-many-requests"`
 	Title  string `json:"title" doc:"the HTTP status in words"`
 	Status int    `json:"status" doc:"the HTTP status"`
-	Detail string `json:"detail" doc:"what weir prints: why not, and what to do"`
+	Detail string `json:"detail" doc:"what weir prints: what went wrong, and what to do"`
 	Exit   int    `json:"exit" doc:"the exit code that weir has in this case"`
 }
 

@@ -5,6 +5,6 @@ package api
 type Risk struct {
 	Machine string   `json:"machine,omitempty"`
 	Zone    string   `json:"zone,omitempty"`
-	Quorum  bool     `json:"quorum,omitempty" doc:"the voters that answer elsewhere are no majority"`
+	Quorum  bool     `json:"quorum,omitempty" doc:"the voters that remain would not be a majority"`
 	Roles   []string `json:"roles,omitempty" doc:"those that run nowhere else, as pipeline/role"`
 }

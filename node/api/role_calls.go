@@ -8,5 +8,5 @@ type RoleCalls struct {
 	Made     uint64 `json:"made"`
 	Repeated uint64 `json:"repeated" doc:"calls beyond the first for the same input; an upper bound after the loss of a node"`
 	// Remembered counts the cache hits.
-	Remembered uint64 `json:"remembered" doc:"calls that were not made, since their answers were stored"`
+	Remembered uint64 `json:"remembered" doc:"calls that were not made, since their responses were stored"`
 }

@@ -93,7 +93,7 @@ func finalStatusHandler(ctx context.Context, src Source) func(context.Context, *
 		case waiterSlots <- struct{}{}:
 			defer func() { <-waiterSlots }()
 		default:
-			return Unavailable.Errorf("%d others wait for the end already", maxExitWaiters)
+			return Unavailable.Errorf("%d other clients are already waiting for this node to stop", maxExitWaiters)
 		}
 		// A send without values only starts the response. That tells the client that it is registered, and can now stop the
 		// node without missing the final status.

@@ -94,7 +94,7 @@ func (a *routeAuthorizer) authorize(w http.ResponseWriter, r *http.Request, pipe
 	t, _ := a.tokenOf(secret)
 	defer a.addInFlight(t.Name, -1)
 	if a.addInFlight(t.Name, 1) > maxRequestsPerToken {
-		a.reject(w, r, Busy.Errorf("token %s has %d requests at work: try again", t.Name, maxRequestsPerToken))
+		a.reject(w, r, Busy.Errorf("token %s has %d requests in progress: try again", t.Name, maxRequestsPerToken))
 		return
 	}
 	ctx, cancel := context.WithCancelCause(r.Context())
@@ -118,12 +118,12 @@ func (a *routeAuthorizer) serveAnonymous(w http.ResponseWriter, r *http.Request,
 	defer a.anonInFlight.Add(-1)
 	switch {
 	case a.right != RightLook:
-		a.reject(w, r, Unauthorized.Errorf("this needs a token: weir token create NAME --can %s makes one; "+
+		a.reject(w, r, Unauthorized.Errorf("this needs a token: weir token create NAME --can %s creates one; "+
 			"send it as Authorization: Bearer TOKEN, or give it to weir as %s", a.right, TokenEnv))
 	case r.Method != http.MethodGet && r.Method != http.MethodHead, r.ContentLength != 0:
-		a.reject(w, r, Unauthorized.Errorf("without a token this node answers only a GET without a body"))
+		a.reject(w, r, Unauthorized.Errorf("without a token this node accepts only a GET without a body"))
 	case inFlight > maxAnonymousRequests:
-		a.reject(w, r, Busy.Errorf("%d others ask for this without a token: try again, or send one", maxAnonymousRequests))
+		a.reject(w, r, Busy.Errorf("%d other requests without a token are in progress: try again, or send one", maxAnonymousRequests))
 	case a.anonLimit.Wait(r.Context()) != nil:
 		// The wait for the rate limit fails only if the client has disconnected or the node is shutting down. ErrLeft reports
 		// the latter.
@@ -138,9 +138,9 @@ func (a *routeAuthorizer) serveAnonymous(w http.ResponseWriter, r *http.Request,
 func (a *routeAuthorizer) checkToken(secret, pipeline string) error {
 	switch t, known := a.tokenOf(secret); {
 	case !known:
-		return Unauthorized.Errorf("the token is wrong, or it was revoked: weir token create makes another")
+		return Unauthorized.Errorf("the token is wrong, or it was revoked: weir token create creates another")
 	case t.ExpiresMS != 0 && t.ExpiresMS <= time.Now().UnixMilli():
-		return Unauthorized.Errorf("token %s has expired: weir token create makes another", t.Name)
+		return Unauthorized.Errorf("token %s has expired: weir token create creates another", t.Name)
 	case !t.Can.Includes(a.right):
 		return Forbidden.Errorf("token %s can %s, and this needs a token with --can %s", t.Name, t.Can, a.right)
 	case t.Pipeline != "" && t.Pipeline != pipeline && a.right != RightLook:
@@ -165,7 +165,7 @@ func (a *authorizer) addInFlight(token string, n int) int {
 func (a *authorizer) reject(w http.ResponseWriter, r *http.Request, err error) {
 	// Above the rate limit, replace the explanation with a bare 429, unless the error already tells the client to retry.
 	if !a.logRejection(r.RemoteAddr, "route", r.Pattern, "err", err) && !asError(err).Temporary() {
-		err = Errorf(http.StatusTooManyRequests, exitDenied, "this request is refused, as too many others were: ask again later to hear why")
+		err = Errorf(http.StatusTooManyRequests, exitDenied, "too many rejected requests: try again later to see the reason")
 	}
 	w.Header().Set("Connection", "close")
 	_ = http.NewResponseController(w).SetReadDeadline(time.Now().Add(rejectLingerTimeout)) // fails only if the connection is already closed
@@ -182,7 +182,7 @@ func (a *authorizer) logRejection(peer string, attrs ...any) bool {
 	if n := a.unloggedRejections.Swap(0); n > 0 {
 		attrs = append(attrs, "unlogged", n)
 	}
-	a.log.With("peer", peer).Warn("request refused", attrs...)
+	a.log.With("peer", peer).Warn("request rejected", attrs...)
 	return true
 }
 
@@ -194,7 +194,7 @@ func (a *authorizer) Write(line []byte) (int, error) {
 		peer, reason, _ := strings.Cut(rest, ": ")
 		a.logRejection(peer, "err", reason)
 	} else {
-		a.log.Error("the HTTP server has a problem", "err", text)
+		a.log.Error("HTTP server error", "err", text)
 	}
 	return len(line), nil
 }

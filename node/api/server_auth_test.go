@@ -143,12 +143,12 @@ func TestAuthorization(t *testing.T) {
 		{"POST /some", "localhost", []string{bearer + "of-a"}, 403, "name pipeline a"},
 		{"POST /some?pipeline=b&pipeline=a", "localhost", []string{bearer + "of-a"}, 403, "name pipeline a"},
 		{"POST /all?pipeline=a", "localhost", []string{bearer + "of-a"}, 403, "name pipeline a"},
-		{"POST /all", "evil.example", []string{bearer + "admin"}, 421, "no name of this node"},
-		{"POST /all", "localhost", []string{bearer + "admin", "Origin: http://evil.example"}, 403, "may not ask"},
-		{"GET /livez", "localhost:1", []string{"Origin: http://localhost:2"}, 403, "may not ask"},
-		{"GET /livez", "localhost", []string{"Origin: http://localhost:2", "Sec-Fetch-Site: same-site"}, 403, "may not ask"},
-		{"GET /page/graph/p", "localhost", []string{"Origin: http://evil.example"}, 403, "may not ask"},
-		{"GET /livez", "localhost", []string{"Origin: null"}, 403, "may not ask"},
+		{"POST /all", "evil.example", []string{bearer + "admin"}, 421, "not a name of this node"},
+		{"POST /all", "localhost", []string{bearer + "admin", "Origin: http://evil.example"}, 403, "may not access"},
+		{"GET /livez", "localhost:1", []string{"Origin: http://localhost:2"}, 403, "may not access"},
+		{"GET /livez", "localhost", []string{"Origin: http://localhost:2", "Sec-Fetch-Site: same-site"}, 403, "may not access"},
+		{"GET /page/graph/p", "localhost", []string{"Origin: http://evil.example"}, 403, "may not access"},
+		{"GET /livez", "localhost", []string{"Origin: null"}, 403, "may not access"},
 		{"POST /body", "localhost", []string{bearer + "admin", "Content-Length: 1000000000"}, 413, "too large"},
 	} {
 		t.Run(fmt.Sprint(c.route, c.headers), func(t *testing.T) {

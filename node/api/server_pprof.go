@@ -76,7 +76,7 @@ func (in *profileRequest) writeProfile(ctx context.Context, w io.Writer) error {
 		return pprof.Lookup(in.Name).WriteTo(w, in.Debug)
 	}
 	if in.Debug > 0 {
-		return Invalid.Errorf("a CPU profile cannot be text: leave debug out, and read it with go tool pprof")
+		return Invalid.Errorf("a CPU profile cannot be text: remove debug, and read it with go tool pprof")
 	}
 	if err := pprof.StartCPUProfile(w); err != nil {
 		return NotYet.Errorf("another CPU profile of this process is being taken: try again when it has ended") // NotYet makes the response an HTTP 409 (Conflict)

@@ -101,11 +101,11 @@ func checkOrRemoveSocket(path string) bool {
 // socket.
 func Listen(path string) (net.Listener, error) {
 	if len(path) > maxSocketPathBytes {
-		return nil, fmt.Errorf("socket %s: the path has %d bytes, a Unix socket's may have %d", path, len(path), maxSocketPathBytes)
+		return nil, fmt.Errorf("socket %s: the path has %d bytes, but the limit for a Unix socket is %d", path, len(path), maxSocketPathBytes)
 	}
 	dir := filepath.Dir(path)
 	if err := os.MkdirAll(dir, 0o700); err != nil {
-		return nil, fmt.Errorf("make the socket's folder: %w: set XDG_RUNTIME_DIR to a folder of yours, or name the socket with --socket", err)
+		return nil, fmt.Errorf("create the socket's directory: %w: set XDG_RUNTIME_DIR to a directory that you own, or name the socket with --socket", err)
 	}
 	if err := checkPrivateDir(dir); err != nil {
 		return nil, err
@@ -130,16 +130,16 @@ func Listen(path string) (net.Listener, error) {
 func checkPrivateDir(dir string) error {
 	fi, err := os.Lstat(dir)
 	if err != nil {
-		return fmt.Errorf("look at the socket's folder: %w", err)
+		return fmt.Errorf("check the socket's directory: %w", err)
 	}
 	st, ok := fi.Sys().(*syscall.Stat_t)
 	switch {
 	case !fi.IsDir():
-		return fmt.Errorf("%s is not a folder, so no socket can be in it", dir)
+		return fmt.Errorf("%s is not a directory, so no socket can be in it", dir)
 	case ok && st.Uid != uint32(os.Geteuid()):
-		return fmt.Errorf("folder %s belongs to user %d, not to you: choose another with --socket", dir, st.Uid)
+		return fmt.Errorf("directory %s belongs to user %d, not to you: choose another with --socket", dir, st.Uid)
 	case fi.Mode().Perm()&0o077 != 0:
-		return fmt.Errorf("folder %s is open to others (mode %04o): chmod 700 it, or choose another with --socket",
+		return fmt.Errorf("directory %s is accessible to other users (mode %04o): chmod 700 it, or choose another with --socket",
 			dir, fi.Mode().Perm())
 	}
 	return nil
@@ -153,10 +153,10 @@ func removeStaleSocket(path string) error {
 		return nil
 	}
 	if err != nil {
-		return fmt.Errorf("look at socket %s: %w", path, err)
+		return fmt.Errorf("check socket %s: %w", path, err)
 	}
 	if fi.Mode()&os.ModeSocket == 0 {
-		return fmt.Errorf("%s is there and is not a socket: remove it or choose another path", path)
+		return fmt.Errorf("%s exists and is not a socket: remove it or choose another path", path)
 	}
 	if c, err := net.DialTimeout("unix", path, staleSocketTimeout); err == nil {
 		c.Close()

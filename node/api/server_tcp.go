@@ -34,7 +34,7 @@ func (c TCP) Check() error {
 	}
 	host, port, err := net.SplitHostPort(c.Addr)
 	if err != nil {
-		return usageError("--http %s: want HOST:PORT, as 127.0.0.1:8080", c.Addr)
+		return usageError("--http %s: expected HOST:PORT, such as 127.0.0.1:8080", c.Addr)
 	}
 	switch n, err := strconv.ParseUint(port, 10, 16); {
 	case err != nil || n == 0:
@@ -42,7 +42,7 @@ func (c TCP) Check() error {
 	case (c.Cert == "") != (c.Key == ""):
 		return usageError("TLS needs both --http-cert and --http-key")
 	case c.Cert == "" && !c.Insecure && !serverauth.IsLoopback(host):
-		return usageError("--http %s would take tokens over the network unencrypted: write 127.0.0.1:%s, "+
+		return usageError("--http %s would receive tokens over the network unencrypted: write 127.0.0.1:%s, "+
 			"or add --http-cert and --http-key, or --http-insecure", c.Addr, port)
 	}
 	return nil
@@ -78,13 +78,13 @@ func (l namedListener) checkHostAndOrigin(r *http.Request) error {
 	if !serverauth.IsLoopback(host) && !matchesHost(localAddr(r).String()) && !slices.ContainsFunc(l.names, matchesHost) &&
 		(l.cert == nil || l.cert.VerifyHostname(host) != nil) {
 		return Errorf(http.StatusMisdirectedRequest, exitDenied,
-			"host %.100q is no name of this node: ask for its address, or start the node with --http-name", host)
+			"host %.100q is not a name of this node: use its address, or start the node with --http-name", host)
 	}
 	// The scripts of the node's web page are exempt. They contain no cluster data, and without them the page could not
 	// display the rejection.
 	if origin := r.Header.Get("Origin"); origin != "" && !l.isSameOrigin(r, origin) && !isPageScript(r) {
 		return Forbidden.Errorf(
-			"a page of %.100q may not ask this node: open the node's own page, or give a proxy's HOST:PORT to --http-name", origin)
+			"a page from %.100q may not access this node: open the node's own page, or give a proxy's HOST:PORT to --http-name", origin)
 	}
 	return nil
 }

@@ -198,7 +198,7 @@ type Pipeline struct {
 	RoleLags []RoleLag `json:"role_lags,omitempty" doc:"one for each tap that measures its lag"`
 	Behind   bool      `json:"behind,omitempty" doc:"a tap is far behind its input, whatever the state is"`
 
-	Watermarks []Watermark `json:"watermarks,omitempty" doc:"one for each window over endless input"`
+	Watermarks []Watermark `json:"watermarks,omitempty" doc:"one for each window over unbounded input"`
 
 	Calls []RoleCalls `json:"calls,omitempty" doc:"one for each program or endpoint that has remember or a rate, or is slow"`
 
@@ -247,7 +247,7 @@ type Tap struct {
 
 	// SetAside counts the pieces of malformed input that a tap has skipped. A tap with unbounded input skips them instead
 	// of failing.
-	SetAside       uint64 `json:"set_aside,omitempty" doc:"bad items that an endless tap has skipped since the nodes started"`
+	SetAside       uint64 `json:"set_aside,omitempty" doc:"bad items that an unbounded tap has skipped since the nodes started"`
 	SetAsideReason string `json:"set_aside_reason,omitempty" doc:"one of these items, and what is wrong with it"`
 
 	Lag      Lag    `json:"lag,omitzero" doc:"absent if it is not known"`

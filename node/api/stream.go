@@ -63,7 +63,7 @@ func AddStream[In, Out any](
 	t *Table, permission Right, route, summary string, handler func(ctx context.Context, in *In, send func(...Out) error) error,
 ) {
 	op := t.newOperation(permission, route, summary)
-	op.Responses["200"] = t.newResponse("a JSON value a line, as they come; if the last one has the type of an error, it is why there are no more",
+	op.Responses["200"] = t.newResponse("a stream of JSON values, one per line; if the last one is an error, it explains why the stream ended",
 		ndjsonContentType, reflect.TypeFor[Out]())
 	if field, has := reflect.TypeFor[In]().FieldByName("Feed"); has && field.Type == feedType {
 		op.MaxBodyBytes = -1 // no limit, because the body is never held in memory

@@ -66,7 +66,7 @@ func NewTable(ctx context.Context, deps Config) *Table {
 	// Plain registers an ordinary http.Handler. This one catches all paths that no other route matches.
 	t.Plain("/", http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		// Refuse writes an error as the response, here with status 404.
-		Refuse(w, NotFound.Errorf("there is no %.10s %.100s: GET /openapi.json lists what there is", r.Method, r.URL.Path))
+		Refuse(w, NotFound.Errorf("there is no %.10s %.100s: GET /openapi.json lists the routes", r.Method, r.URL.Path))
 	}))
 	document := sync.OnceValues(t.api.OpenAPI().MarshalJSON)
 	t.Plain("GET /openapi.json", http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
@@ -182,7 +182,7 @@ func AddText[In any](t *Table, route, summary string, f func(context.Context, *I
 func (t *Table) newOperation(right Right, route, summary string) huma.Operation {
 	method, pattern, _ := strings.Cut(route, " ")
 	op := huma.Operation{Method: method, Path: pattern, Summary: summary, OperationID: casing.Kebab(summary), MaxBodyBytes: maxBodyBytes}
-	op.Responses = map[string]*huma.Response{"default": t.newResponse("why not", problemContentType, reflect.TypeFor[Problem]())}
+	op.Responses = map[string]*huma.Response{"default": t.newResponse("the reason for the failure", problemContentType, reflect.TypeFor[Problem]())}
 	op.Security = []map[string][]string{{}, {"token": {}}} // a token is optional
 	if right != RightLook {
 		op.Security = []map[string][]string{{"token": {string(right)}}}

@@ -31,9 +31,9 @@ const TokenEnv = "WEIR_TOKEN"
 type NewToken struct {
 	Name string `json:"name"`
 	// Can is the right that the token grants.
-	Can      Right  `json:"can" enum:"read,submit,admin" doc:"each right includes those before it"`
+	Can      Right  `json:"can" enum:"read,submit,admin" doc:"each permission includes those before it"`
 	Pipeline string `json:"pipeline,omitempty" doc:"only for requests that name this pipeline"`
-	TTLMS    int64  `json:"ttl_ms,omitempty" minimum:"0" maximum:"9223372036854" doc:"how long the token is valid; default: for ever"`
+	TTLMS    int64  `json:"ttl_ms,omitempty" minimum:"0" maximum:"9223372036854" doc:"how long the token is valid; default: forever"`
 }
 
 // Token is a bearer token. It defines what the holder of its secret may do over TCP.
@@ -43,7 +43,7 @@ type Token struct {
 	Pipeline  string `json:"pipeline,omitempty"`
 	CreatedMS int64  `json:"created_ms"`
 	ExpiresMS int64  `json:"expires_ms,omitempty"`
-	Secret    string `json:"secret,omitempty" doc:"only in the answer that creates the token"`
+	Secret    string `json:"secret,omitempty" doc:"only in the response that creates the token"`
 }
 
 // Tokens is a list of tokens, oldest first.

@@ -7,12 +7,12 @@ type Why struct {
 	Limits []Limit    `json:"limits" doc:"one for each pipeline"`
 	Roles  []RoleLoad `json:"roles" doc:"the roles that limit first, then the busiest"`
 	Edges  []EdgeLoad `json:"edges" doc:"in the order of the roles that they lead to"`
-	Nodes  []NodeLoad `json:"nodes" doc:"those that answered, the busiest first"`
-	Silent []string   `json:"silent,omitempty" doc:"nodes that did not answer in time"` // unresponsive nodes
+	Nodes  []NodeLoad `json:"nodes" doc:"those that responded, the busiest first"`
+	Silent []string   `json:"silent,omitempty" doc:"nodes that did not respond in time"` // unresponsive nodes
 	Dead   []string   `json:"dead_nodes,omitempty" doc:"nodes that have died and were not evicted"`
 
 	// Sick and SickDisks list the unhealthy nodes and disks.
-	Sick map[string][]SickNode `json:"sick_nodes,omitempty" doc:"nodes that are sick now, by pipeline"`
+	Sick map[string][]SickNode `json:"sick_nodes,omitempty" doc:"nodes that are unhealthy now, by pipeline"`
 
 	SickDisks []SickDisk `json:"sick_disks,omitempty" doc:"as in the status"`
 
@@ -24,11 +24,11 @@ type Why struct {
 type Limit struct {
 	Pipeline string `json:"pipeline"`
 	// Cause is a stable identifier for programs to match on.
-	Cause Cause `json:"cause" doc:"a word that stays the same; none: nothing limits"`
+	Cause Cause `json:"cause" doc:"a stable identifier; none: there is no bottleneck"`
 	// Role is the role that is the bottleneck or, if an edge is, the role to which that edge leads.
-	Role string `json:"role,omitempty" doc:"that limits, or to which the edge leads that does"`
+	Role string `json:"role,omitempty" doc:"the bottleneck, or the target of the edge that is the bottleneck"`
 	// Text describes the bottleneck, with measurements.
-	Text   string `json:"text" doc:"what limits, with the figures"`
+	Text   string `json:"text" doc:"the bottleneck, with its measurements"`
 	Advice string `json:"advice,omitempty" doc:"what to do"`
 	// Lags repeats the part of Text that says how far the taps are behind their input, and how far the watermarks have
 	// advanced.

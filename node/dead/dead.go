@@ -84,7 +84,7 @@ func (f Filter) matches(l *Letter) bool {
 }
 
 // ErrNone is returned when a dead letter does not exist.
-var ErrNone = errors.New("there is no such dead letter: it was replayed or dropped, or never was")
+var ErrNone = errors.New("there is no such dead letter: it was replayed or dropped, or never existed")
 
 // ErrDamaged is returned when the data on disk is corrupt.
 var ErrDamaged = errors.New("the file is damaged")
@@ -101,7 +101,7 @@ func formatID(n uint64) string { return fmt.Sprintf("%016x", n) }
 // CheckPrefix returns an error if text is not a valid prefix of a dead letter's ID.
 func CheckPrefix(text string) error {
 	if text == "" || len(text) > idDigits || strings.Trim(text, "0123456789abcdef") != "" {
-		return fmt.Errorf("%.40q cannot begin the id of a dead letter: it is 1 to %d of 0-9 and a-f", text, idDigits)
+		return fmt.Errorf("%.40q is not a dead letter id or prefix: use 1 to %d characters from 0-9 and a-f", text, idDigits)
 	}
 	return nil
 }

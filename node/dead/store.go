@@ -423,7 +423,7 @@ func prependChecksum(b []byte) []byte {
 
 func verifyChecksum(value []byte) ([]byte, error) {
 	if len(value) < 4 || binary.BigEndian.Uint32(value) != checksum(value[4:]) {
-		return nil, fmt.Errorf("%w: a value does not fit its checksum", ErrDamaged)
+		return nil, fmt.Errorf("%w: a value does not match its checksum", ErrDamaged)
 	}
 	return value[4:], nil
 }

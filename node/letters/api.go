@@ -34,7 +34,7 @@ const (
 // selectionParams holds the HTTP parameters that select dead letters.
 type selectionParams struct {
 	api.Place          // the pipeline and role
-	IDs       []string `query:"id,explode" doc:"only the letters whose ids begin so; may be repeated"`
+	IDs       []string `query:"id,explode" doc:"only the letters whose ids have this prefix; may be repeated"`
 }
 
 // toFilter converts the parameters to an api.Pick, the filter that selects dead letters by ID, or by pipeline and role.
@@ -52,7 +52,7 @@ func (ls *Letters) Routes(t *api.Table) {
 	})
 	api.Add(t, api.RightRead, "GET /v1/dead/{letter}", "Show a dead letter", func(ctx context.Context, in *struct {
 		api.Place
-		ID string `path:"letter" doc:"the id, or its beginning"`
+		ID string `path:"letter" doc:"the id, or a prefix of it"`
 	}) (*api.Answer[api.Letter], error) {
 		return api.Reply(ls.Show(ctx, api.Pick{IDs: []string{in.ID}, Name: in.Name()}))
 	})
@@ -62,7 +62,7 @@ func (ls *Letters) Routes(t *api.Table) {
 	api.AddStream(t, api.RightAdmin, "POST /v1/dead/replay", "Replay dead letters",
 		func(ctx context.Context, in *struct {
 			api.Place
-			IDs      []string `query:"id,explode" doc:"only the letters whose ids begin so; may be repeated"`
+			IDs      []string `query:"id,explode" doc:"only the letters whose ids have this prefix; may be repeated"`
 			BeforeMS int64    `query:"before_ms" minimum:"0" doc:"without id: only the letters that are older than this time, in Unix milliseconds"`
 		}, send func(...api.Replayed) error) error {
 			return ls.replayBefore(ctx, selectionParams{in.Place, in.IDs}.toFilter(), in.BeforeMS, send)
@@ -211,12 +211,12 @@ func (ls *Letters) resolveIDs(ctx context.Context, p api.Pick) (map[topology.Nod
 		case len(ids) == 0 && len(unreachable) > 0:
 			// 69 is the command's exit code (EX_UNAVAILABLE).
 			return nil, api.Errorf(http.StatusServiceUnavailable, 69,
-				"no node that answers keeps dead letter %s; %s did not answer", prefix, strings.Join(nodeNames(unreachable), ", "))
+				"no reachable node has dead letter %s; %s did not respond", prefix, strings.Join(nodeNames(unreachable), ", "))
 		case len(ids) == 0:
-			return nil, api.NotFound.Errorf("there is no dead letter %s: it was replayed or dropped, or never was", prefix)
+			return nil, api.NotFound.Errorf("there is no dead letter %s: it was replayed or dropped, or never existed", prefix)
 		case len(ids) > 1:
 			shown := strings.Join(ids[:min(len(ids), maxAmbiguousIDs)], ", ")
-			return nil, api.Misplaced.Errorf("%s begins several dead letters: %s", prefix, shown) // Misplaced gives HTTP status 409.
+			return nil, api.Misplaced.Errorf("the prefix %s matches several dead letters: %s", prefix, shown) // Misplaced gives HTTP status 409.
 		}
 		for _, node := range nodesByID[ids[0]] { // Two nodes may store the same dead letter.
 			if !slices.Contains(owners[node], ids[0]) {
@@ -297,7 +297,7 @@ func (ls *Letters) replayBefore(ctx context.Context, p api.Pick, beforeMS int64,
 				defer mu.Unlock()
 				r := progress[owner]
 				r.Partial = true
-				r.Notes = append(r.Notes, fmt.Sprintf("what %s keeps may be replayed in part, and stays where it was not acked: %v", owner, err))
+				r.Notes = append(r.Notes, fmt.Sprintf("the dead letters on %s may be partly replayed; those that were not acked are kept: %v", owner, err))
 				progress[owner] = r
 			}
 		})

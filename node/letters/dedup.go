@@ -278,8 +278,8 @@ func (ls *Letters) compareBeforeReplay(ctx context.Context, ids []string) (repla
 			return replaying, nil
 		}
 		if time.Since(start) >= replayCompareTimeout {
-			return nil, api.Unavailable.Errorf("node %s does not answer, and may replay the same letters: replay again when it is back, "+
-				"or when the cluster has a leader and has given it up", slices.Min(slices.Collect(maps.Keys(unanswered))))
+			return nil, api.Unavailable.Errorf("node %s does not respond, and may replay the same letters: replay again when it is back, "+
+				"or when the cluster has a leader and has declared it dead", slices.Min(slices.Collect(maps.Keys(unanswered))))
 		}
 		if err := wait.Sleep(ctx, compareRetryDelay); err != nil {
 			return nil, err

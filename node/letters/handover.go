@@ -34,7 +34,7 @@ const (
 )
 
 // errNoSuccessor explains why dead letters remain on a departing node.
-var errNoSuccessor = errors.New("no other node with a data dir takes them")
+var errNoSuccessor = errors.New("no other node with a data directory accepts them")
 
 // errStaleInventory means that an inventory predates its node's last handover, so deduplication must request it again.
 var errStaleInventory = errors.New("the node has handed letters over since it was asked")
@@ -81,7 +81,7 @@ func (ls *Letters) Leave(ctx context.Context) {
 	if err != nil {
 		ls.setWritesClosed(ctx, false) // Nodes without a disk may still need this one.
 		if len(successors) > 0 || ls.Ephemeral || ls.handoverExpected.Load() {
-			ls.Log.Warn("dead letters stay in the data dir of this node until it starts again", "letters", ls.storedCount(), "err", err)
+			ls.Log.Warn("dead letters stay in the data directory of this node until it starts again", "letters", ls.storedCount(), "err", err)
 		}
 		if ls.handoverExpected.Load() {
 			close(ls.handoverFailed)
@@ -208,7 +208,7 @@ func (ls *Letters) transferAll(ctx context.Context, to topology.NodeID) (moved i
 		case moved > before:
 			progressAt = time.Now()
 		case time.Since(progressAt) >= lockedLetterTimeout:
-			return moved, errors.New("a replay has them")
+			return moved, errors.New("they are being replayed")
 		case wait.Sleep(ctx, handoverPollInterval) != nil:
 			return moved, context.Cause(ctx)
 		}

@@ -207,9 +207,9 @@ func (r *localReplay) checkReplayable(id string, maxRecordBytes int) bool {
 	case err != nil:
 		r.warnf("letter %s: %v", id, err)
 	case l.Port != "":
-		r.warnf("letter %s came out of role %s by port %s, where no edge starts: there is no role to replay it into", id, l.Role, l.Port)
+		r.warnf("letter %s was emitted by role %s on port %s, which has no edge: there is no role to replay it into", id, l.Role, l.Port)
 	case c.Header[jobs.HeaderJob] != "": // Roles drop the records of a job that has finished.
-		r.warnf("letter %s is of a job: run weir jobs retry %s, and drop the letter", id, c.Header[jobs.HeaderJob])
+		r.warnf("letter %s belongs to a job: run weir jobs retry %s, and drop the letter", id, c.Header[jobs.HeaderJob])
 	case len(c.Body) > cmp.Or(max(maxRecordBytes, 0), stream.RecordBytesMax):
 		r.warnf("letter %s has %d bytes, more than a record of the pipeline may have: raise record-max", id, len(c.Body))
 	default:
@@ -228,7 +228,7 @@ func (r *localReplay) deleteAcked() {
 		return
 	}
 	if _, err := r.letters.retire(slices.Concat(ids, parts)); err != nil { // retire deletes them here, and later on the other nodes.
-		r.warnf("%d were replayed and are still there: %v", len(ids), err)
+		r.warnf("%d were replayed but could not be deleted: %v", len(ids), err)
 		return
 	}
 	r.mu.Lock()

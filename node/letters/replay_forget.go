@@ -32,6 +32,6 @@ func (ls *Letters) forgetResponse(ctx context.Context, pipeline, role, headerVal
 	ctx, cancel := context.WithTimeout(ctx, storeTimeout)
 	defer cancel()
 	if err := ls.Runner.ForgetResponse(ctx, pipeline, entry); err != nil {
-		ls.Log.Warn("the response behind a dead letter stays in the cache", "pipeline", pipeline, "role", role, "err", err)
+		ls.Log.Warn("cannot delete the stored response for a dead letter", "pipeline", pipeline, "role", role, "err", err)
 	}
 }

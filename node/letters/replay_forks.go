@@ -144,7 +144,7 @@ func (r *localReplay) replayForks(ctx context.Context, pipeline string, locked [
 	}
 	if incomplete > 0 {
 		// runner.MergeAgain is a sentence that tells the user what to do instead.
-		r.warnf("%s: %d cannot be replayed, since no node that answers has the other parts of their records: %s", pipeline, incomplete, runner.MergeAgain)
+		r.warnf("%s: %d cannot be replayed, since no node that responds has the other parts of their records: %s", pipeline, incomplete, runner.MergeAgain)
 	}
 	var group sync.WaitGroup
 	for _, merge := range slices.Sorted(maps.Keys(leadIDs)) {

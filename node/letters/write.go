@@ -24,7 +24,7 @@ const (
 )
 
 // errNoStorageNode means that no node can store a dead letter.
-var errNoStorageNode = errors.New("no node has a data dir: start one of this cluster with --data-dir")
+var errNoStorageNode = errors.New("no node has a data directory: start one of this cluster with --data-dir")
 
 // pendingWrite is a dead letter that is waiting to be stored.
 type pendingWrite struct {
@@ -68,7 +68,7 @@ func (ls *Letters) commandNodeOf(pipeline string) (topology.NodeID, error) {
 	// When a CLI command runs a pipeline again, the name gets a suffix, which FirstPass strips. An unknown name with such a
 	// suffix therefore belonged to a command that has ended.
 	if !known && pipeline != topology.FirstPass(pipeline) {
-		return "", errors.New("the run of its caller has ended")
+		return "", errors.New("the command that ran the pipeline has exited")
 	}
 	return p.Owner, nil // the node of the command, if there is one
 }

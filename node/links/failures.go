@@ -51,7 +51,7 @@ func (op *Opener) setFailureLocked(l topology.Link, f linkFailure) {
 func (op *Opener) markOpening(l topology.Link, now time.Time) {
 	op.mu.Lock()
 	defer op.mu.Unlock()
-	op.setFailureLocked(l, linkFailure{now, now, "it does not open"})
+	op.setFailureLocked(l, linkFailure{now, now, "it cannot be opened"})
 }
 
 // recordFailure records why a link failed. start is when this attempt to open and use the link started.
@@ -74,7 +74,7 @@ func (op *Opener) recordFailure(l topology.Link, err error, start, now time.Time
 	op.setFailureLocked(l, f)
 	op.mu.Unlock()
 	if silent && isNewOutage {
-		op.cfg.Log.Warn("link carries nothing, its records go to other nodes", "link", l.Edge, "peer", l.To, "why", reason)
+		op.cfg.Log.Warn("link is stalled, its records go to other nodes", "link", l.Edge, "peer", l.To, "why", reason)
 	}
 }
 
@@ -112,7 +112,7 @@ func (op *Opener) Troubles(pipeline, role string, edges []stream.EdgeStats) (los
 		case slices.ContainsFunc(edges, works):
 			delete(failures, l)
 		case alive[l.To] && now.Sub(f.firstAt) >= minReportedOutage:
-			*list = append(*list, fmt.Sprintf("link %s to %s carries nothing: %s", l.Edge, l.To, f.reason))
+			*list = append(*list, fmt.Sprintf("link %s to %s is stalled: %s", l.Edge, l.To, f.reason))
 		}
 	}
 	slices.Sort(lossless)

@@ -42,7 +42,7 @@ func Check(s *consensus.State, name string) error {
 	}
 	switch {
 	case len(names) == 0:
-		text += ", nor any other"
+		text += ", and the cluster has none"
 	case suggestion != "":
 		text += ": did you mean " + suggestion + "?"
 	}
@@ -52,7 +52,7 @@ func Check(s *consensus.State, name string) error {
 // Pipeline returns an error unless s has a pipeline with that name.
 func Pipeline(s *consensus.State, name string) error {
 	if strings.Contains(name, "/") {
-		return api.Invalid.Errorf("%.100s is no name of a pipeline: weir status lists them", name)
+		return api.Invalid.Errorf("%.100s is not a valid pipeline name: weir status lists them", name)
 	}
 	return Check(s, name)
 }
@@ -86,11 +86,11 @@ func NoNode(s *consensus.State, name string, others ...topology.NodeID) error {
 	text := fmt.Sprintf("there is no node %s", name)
 	switch suggestion := spec.Nearest(name, names); {
 	case s.HasLeft(topology.NodeID(name), 0): // boot number 0 matches any incarnation
-		text = fmt.Sprintf("node %s has left, or does so now", name)
+		text = fmt.Sprintf("node %s has left or is leaving", name)
 	case suggestion != "":
 		text += ": did you mean " + suggestion + "?"
 	default:
-		text += "; these are: " + strings.Join(names, ", ")
+		text += "; choose from: " + strings.Join(names, ", ")
 	}
 	return api.NotFound.Errorf("%s", text)
 }
@@ -132,12 +132,12 @@ func Edge(s *consensus.State, from, to string) (At, error) {
 	case len(found) == 1:
 		return found[0], nil
 	case len(found) > 1:
-		return At{}, api.Misplaced.Errorf("several pipelines have an edge %s -> %s: say PIPELINE/%s", from, to, from)
+		return At{}, api.Misplaced.Errorf("several pipelines have an edge %s -> %s: use PIPELINE/%s", from, to, from)
 	case len(all) == 0:
-		return At{}, api.NotFound.Errorf("there is no edge %s -> %s, nor any other", from, to)
+		return At{}, api.NotFound.Errorf("there is no edge %s -> %s, and the cluster has none", from, to)
 	}
 	if len(all) > maxListedEdges {
 		all = append(all[:maxListedEdges], "…")
 	}
-	return At{}, api.NotFound.Errorf("there is no edge %s -> %s; these are: %s", from, to, strings.Join(all, ", "))
+	return At{}, api.NotFound.Errorf("there is no edge %s -> %s; choose from: %s", from, to, strings.Join(all, ", "))
 }

@@ -33,10 +33,10 @@ func (o *Orchestrator) finishDraining(ctx context.Context) {
 			continue
 		}
 		if err := o.cfg.Ledger.Propose(ctx, consensus.Settle(p.Name, p.Version)); err != nil {
-			o.cfg.Log.Info("leaving roles and edges not ended, trying again", "pipeline", p.Name, "err", err)
+			o.cfg.Log.Info("cannot finish removing drained roles and edges, retrying", "pipeline", p.Name, "err", err)
 			continue
 		}
-		o.cfg.Log.Info("leaving roles and edges have ended", "pipeline", p.Name, "version", p.Version, "removed", p.Removed)
+		o.cfg.Log.Info("removed roles and edges have drained", "pipeline", p.Name, "version", p.Version, "removed", p.Removed)
 	}
 }
 

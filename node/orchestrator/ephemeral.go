@@ -35,10 +35,10 @@ func (o *Orchestrator) expireEphemeralNodes(ctx context.Context, members map[top
 		case e.declaredLost, now.Sub(e.lastSeenAt) < ephemeralTimeout, inGossip && m.state == gossip.StateAlive:
 		default:
 			if err := o.declareLost(ctx, s, id, e.boot); err != nil {
-				o.cfg.Log.Info("ephemeral node not forgotten, trying again", "peer", id, "err", err)
+				o.cfg.Log.Info("ephemeral node not removed, trying again", "peer", id, "err", err)
 				return
 			}
-			o.cfg.Log.Info("forgot an ephemeral node", "peer", id)
+			o.cfg.Log.Info("removed an ephemeral node", "peer", id)
 			e.declaredLost = true
 			o.ephemerals[id] = e
 		}
@@ -92,7 +92,7 @@ func LostWith(p consensus.Pipeline, id topology.NodeID) string {
 		// partition. The claim is not Shared, so no other node can take it over, and it is Done once all results are acked. A
 		// role that has shards uses no spool.
 		if c.Holder == id && r.Kind == topology.KindWhole && !c.Shared && !c.Done && p.Failed == nil && len(p.ShardsOf(c.Role)) == 0 {
-			return fmt.Sprintf("role %s: node %s was evicted, and the lines that it held are lost: weir apply starts the run again", c.Role, id)
+			return fmt.Sprintf("role %s: node %s was evicted, and the lines that it stored are lost: weir apply starts the run again", c.Role, id)
 		}
 	}
 	return ""

@@ -40,7 +40,7 @@ func NewFeature(p topology.Pipeline) string {
 	case p.Schedule.Cron != "":
 		return "a schedule"
 	case slices.ContainsFunc(p.Roles, func(r topology.Role) bool { return r.Jobs != nil && state.NeedsBacklog(*r.Jobs) }):
-		return "room for more than 10,000 jobs or 4 MiB"
+		return "capacity for more than 10,000 jobs or 4 MiB"
 	}
 	return ""
 }
@@ -86,10 +86,10 @@ func (o *Orchestrator) raiseFeatureVersion(ctx context.Context, members map[topo
 		return
 	}
 	if err := o.cfg.Ledger.Propose(ctx, consensus.Raise(version)); err != nil {
-		o.cfg.Log.Info("rules not raised, trying again", "err", err)
+		o.cfg.Log.Info("feature version not raised, trying again", "err", err)
 		return
 	}
-	o.cfg.Log.Info("all nodes are upgraded: older programs cannot join from now on", "rules", version)
+	o.cfg.Log.Info("all nodes are upgraded: older releases cannot join from now on", "rules", version)
 }
 
 // allSupport reports whether the nodes in the roster, the voters and all live members support a feature version. A

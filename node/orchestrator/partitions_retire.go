@@ -27,7 +27,7 @@ func (o *Orchestrator) retirePartitions(ctx context.Context, members map[topolog
 				return
 			}
 			for _, c := range batch {
-				o.cfg.Log.Info("partition retired, since its node is gone for good", "pipeline", p.Name, "partition", c.Partition,
+				o.cfg.Log.Info("partition retired, since its node is permanently gone", "pipeline", p.Name, "partition", c.Partition,
 					"peer", c.Holder, "read_to_its_end", c.Done)
 			}
 		}

@@ -81,10 +81,10 @@ func (o *Orchestrator) removeOwnerlessPipeline(ctx context.Context, p consensus.
 		err = o.cfg.Ledger.Propose(ctx, cmd)
 	}
 	if err != nil {
-		o.cfg.Log.Info("pipeline of a caller that is gone not removed, trying again", "pipeline", p.Name, "err", err)
+		o.cfg.Log.Info("cannot remove the pipeline of a command that has exited, retrying", "pipeline", p.Name, "err", err)
 		return
 	}
-	o.cfg.Log.Info("pipeline removed, since its caller is gone", "pipeline", p.Name, "peer", p.Owner)
+	o.cfg.Log.Info("pipeline removed, since the command that ran it is gone", "pipeline", p.Name, "peer", p.Owner)
 }
 
 // unstartableReason looks for a shipped role that has permanently failed to start on every node that could run it. It

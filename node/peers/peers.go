@@ -144,7 +144,7 @@ func (ps *Peers) Handle(handlers map[string]Answer) func(context.Context, mux.Pe
 			failure = &api.Error{Exit: 1, Text: err.Error()}
 		}
 		if err := send(callResponse{Error: failure}); err != nil {
-			ps.cfg.Log.Debug("answer not sent", "peer", p.ID, "call", req.Name, "err", err)
+			ps.cfg.Log.Debug("response not sent", "peer", p.ID, "call", req.Name, "err", err)
 		}
 	}
 }
@@ -209,7 +209,7 @@ func AskOne[Out any](ctx context.Context, ps *Peers, to topology.NodeID, name st
 		return json.Unmarshal(b, &out)
 	})
 	if err == nil && !responded {
-		err = fmt.Errorf("ask %s of %s: there is no answer", name, to)
+		err = fmt.Errorf("ask %s of %s: there is no response", name, to)
 	}
 	return out, err
 }
@@ -230,7 +230,7 @@ func AskAll[Out any](ctx context.Context, ps *Peers, ids []topology.NodeID, name
 			mu.Lock()
 			defer mu.Unlock()
 			if err != nil {
-				ps.cfg.Log.Debug("node does not answer", "peer", id, "call", name, "err", err)
+				ps.cfg.Log.Debug("node does not respond", "peer", id, "call", name, "err", err)
 				failed = append(failed, id)
 				return
 			}
@@ -277,5 +277,5 @@ func (ps *Peers) openStream(ctx context.Context, to topology.NodeID, name string
 }
 
 func tooManyCallsError(id topology.NodeID) error {
-	return api.Unavailable.Errorf("node %s has too many calls at once: try again", id)
+	return api.Unavailable.Errorf("node %s has too many concurrent requests: try again", id)
 }

@@ -38,19 +38,19 @@ var transientStatuses = []int{
 // regardless of the record, each with a hint for the user. These are retried, because an expired token or a mistyped
 // URL must not turn all records into dead letters.
 var endpointRejectionHints = map[int]string{
-	http.StatusUnauthorized:                  "are its credentials right?",
-	http.StatusPaymentRequired:               "is the account in order?",
-	http.StatusForbidden:                     "may they post there?",
-	http.StatusNotFound:                      "is the url right?",
-	http.StatusMethodNotAllowed:              "does the url take that method?",
-	http.StatusProxyAuthRequired:             "does the proxy know us?",
-	http.StatusGone:                          "is the url still right?",
-	http.StatusRequestURITooLong:             "is the url right?",
-	http.StatusUnsupportedMediaType:          "does it need another Content-Type in header?",
-	http.StatusMisdirectedRequest:            "is the host of the url right?",
-	http.StatusUpgradeRequired:               "does the url take plain HTTP?",
-	http.StatusRequestHeaderFieldsTooLarge:   "is the header too large?",
-	http.StatusNetworkAuthenticationRequired: "does the network know us?",
+	http.StatusUnauthorized:                  "check the credentials",
+	http.StatusPaymentRequired:               "check the account's billing",
+	http.StatusForbidden:                     "check the permissions of the credentials",
+	http.StatusNotFound:                      "check the url",
+	http.StatusMethodNotAllowed:              "check the method",
+	http.StatusProxyAuthRequired:             "check the proxy credentials",
+	http.StatusGone:                          "check that the url still exists",
+	http.StatusRequestURITooLong:             "check the url",
+	http.StatusUnsupportedMediaType:          "check the Content-Type in header",
+	http.StatusMisdirectedRequest:            "check the host of the url",
+	http.StatusUpgradeRequired:               "check whether the url requires HTTPS",
+	http.StatusRequestHeaderFieldsTooLarge:   "check the size of the headers",
+	http.StatusNetworkAuthenticationRequired: "log in to the network first",
 }
 
 // Name returns the name by which error messages refer to an endpoint: its scheme and host. Any other part of a URL,
@@ -58,7 +58,7 @@ var endpointRejectionHints = map[int]string{
 func Name(rawURL string) (string, error) {
 	u, err := url.Parse(rawURL)
 	if err != nil || u.Scheme != "http" && u.Scheme != "https" || u.Host == "" { // Do not quote the URL, which may contain a password.
-		return "", &stream.ConfigError{Err: errors.New("http: the URL cannot be read: write it as https://HOST/PATH")}
+		return "", &stream.ConfigError{Err: errors.New("http: the URL cannot be parsed: write it as https://HOST/PATH")}
 	}
 	return "post " + u.Scheme + "://" + u.Host, nil
 }

@@ -28,7 +28,7 @@ func TestOutcomeClassifiesStatusCodes(t *testing.T) {
 		t.Errorf("101: %v (%d), want an attempt", err, stream.ExitCode(err))
 	}
 	err := Outcome(&http.Response{StatusCode: 404, Status: "404 Not Found"}, []byte("<html>\n  why"), now)
-	if delay, _ := stream.RetryAfter(err); delay != minEndpointRejectionDelay || err.Error() != "404 Not Found (is the url right?): <html> why" {
+	if delay, _ := stream.RetryAfter(err); delay != minEndpointRejectionDelay || err.Error() != "404 Not Found (check the url): <html> why" {
 		t.Errorf("%v, after %v", err, delay)
 	}
 }

@@ -79,5 +79,5 @@ func (r *Refused) Err() error {
 			numbers.WriteString("-" + strconv.Itoa(lineRange[1]))
 		}
 	}
-	return stream.PoisonLines(fmt.Errorf("line %d of it: %w", r.ranges[0][0], r.firstErr), bytes.Join(r.lines, []byte{'\n'}), numbers.String())
+	return stream.PoisonLines(fmt.Errorf("line %d of the record: %w", r.ranges[0][0], r.firstErr), bytes.Join(r.lines, []byte{'\n'}), numbers.String())
 }

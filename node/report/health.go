@@ -30,7 +30,7 @@ func (v Survey) unhealthyNodes(s *consensus.State, p consensus.Pipeline) []api.S
 	for _, e := range p.Ejected {
 		// A node that cannot start a role ejects itself, so there may be no sender that knows about it. Add a finding for each
 		// ejection in the log. Its evidence comes from the field Idle of the node's report, which says why a role is not running.
-		evidence := cmp.Or(v.Last[e.Node].Idle[p.Name+"/"+e.Role], "weir logs "+e.Role+" says why")
+		evidence := cmp.Or(v.Last[e.Node].Idle[p.Name+"/"+e.Role], "weir logs "+e.Role+" shows why")
 		// The finding counts as one ejection (Times). It is marked as already over, so that Merge prefers any finding from a
 		// sender.
 		all = append(all, healthreport.FromFinding(e.Role,
@@ -143,7 +143,7 @@ func (v Survey) describeCacheWaits(s *consensus.State, p consensus.Pipeline) (re
 	for _, r := range p.Roles {
 		disk, waits := v.AwaitedDisk(s, p, r.Name)
 		if waits && v.cachesResponses(p.Name, r.Name) && !afterLossy[r.Name] {
-			reasons = append(reasons, fmt.Sprintf("role %s cannot store its answers: %s", r.Name, disk.Text))
+			reasons = append(reasons, fmt.Sprintf("role %s cannot store its responses: %s", r.Name, disk.Text))
 		}
 	}
 	return reasons

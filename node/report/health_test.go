@@ -22,18 +22,18 @@ func TestUnhealthyNodeFindingsAreMerged(t *testing.T) {
 	departed.Node = "x"
 	recovered := health.Finding{Node: "d", Cause: health.CauseHung, Evidence: "no disk", Since: early.Add(time.Second), Over: true, Times: 3}
 	slow := health.Finding{Node: "d", Cause: health.CauseSlow, Evidence: "3 s"}
-	const ejectedText = "node d is taken out of role w, and gets only probes: "
+	const ejectedText = "node d is ejected from role w, and gets only probes: "
 	for name, c := range map[string]struct {
 		found   bySender
 		ejected bool
 		want    string
 	}{
 		"senders agree":    {bySender{"a": out, "b": out}, false, ejectedText + "no model"},
-		"senders disagree": {bySender{"a": recovered, "b": out}, false, "node d is taken out of role w (3 times), and gets only probes: no model"},
+		"senders disagree": {bySender{"a": recovered, "b": out}, false, "node d is ejected from role w (3 times), and gets only probes: no model"},
 		"slow":             {bySender{"a": slow}, false, "node d is slow in role w, and gets less work: 3 s"},
-		"sender gone":      {bySender{"x": out}, false, "node d was taken out of role w, and gets its share again: no model"},
-		"node gone":        {bySender{"a": departed}, false, "node x was taken out of role w, and has left the cluster: no model"},
-		"keys wait":        {bySender{"a": moving}, false, "node d is taken out of role w, and its keys wait for the leader to move them: no model"},
+		"sender gone":      {bySender{"x": out}, false, "node d was ejected from role w, and gets its share again: no model"},
+		"node gone":        {bySender{"a": departed}, false, "node x was ejected from role w, and has left the cluster: no model"},
+		"keys wait":        {bySender{"a": moving}, false, "node d is ejected from role w, and its keys wait for the leader to move them: no model"},
 		"keys have moved":  {bySender{"a": moving}, true, ejectedText + "no model"},
 		"ejected itself":   {nil, true, ejectedText + "cannot open"},
 	} {

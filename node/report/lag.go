@@ -81,7 +81,7 @@ func sumLags(taps []api.Tap) (sums []api.Lag) {
 // responded says whether node has responded to the latest poll. If not, its report is an earlier one, and counts as stale.
 func mergeLag(merged *api.Tap, reported api.Tap, node string, responded bool) {
 	if !responded && reported.Lag.Known() {
-		reported.Lag.Old, reported.LagError = true, fmt.Sprintf("node %s does not answer", node)
+		reported.Lag.Old, reported.LagError = true, fmt.Sprintf("node %s does not respond", node)
 		reported.Lag = Estimate(reported.Lag)
 	}
 	switch prev := merged.Lag; {

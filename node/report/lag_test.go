@@ -25,7 +25,7 @@ func TestLagIsSummedOverPartitions(t *testing.T) {
 		"done":        {other: api.Tap{Lag: own, Done: true}, want: "85 % done with 2,000 rows, 30s left", total: 2000},
 		"old release": {want: "at least 300 rows behind"},
 		"frozen":      {other: api.Tap{LagError: "no answer"}, want: "at least 300 rows behind: no answer"},
-		"dead":        {other: api.Tap{Lag: own}, dead: true, want: "70 % done with 2,000 rows, as last measured: node b does not answer", total: 2000},
+		"dead":        {other: api.Tap{Lag: own}, dead: true, want: "70 % done with 2,000 rows, as last measured: node b does not respond", total: 2000},
 	} {
 		p := consensus.Pipeline{
 			Pipeline: topology.Pipeline{Name: "p", Graph: graph, Roles: []topology.Role{

@@ -130,7 +130,7 @@ func describeUnread(s *consensus.State, p consensus.Pipeline) (reasons []string)
 		switch _, inRoster := s.Node(c.Holder); {
 		case c.Done || inRoster || len(p.ShardsOf(c.Role)) > 0:
 		case c.Holder == "":
-			reasons = append(reasons, fmt.Sprintf("nobody reads %s of role %s yet", c.Partition, c.Role))
+			reasons = append(reasons, fmt.Sprintf("no node reads %s of role %s yet", c.Partition, c.Role))
 		default:
 			reasons = append(reasons, fmt.Sprintf("%s of role %s waits for node %s", c.Partition, c.Role, c.Holder))
 		}

@@ -44,7 +44,7 @@ func describeUnderReplicated(p consensus.Pipeline, shards []api.Shard) (msgs []s
 		} else if len(p.Takers(sh.Role)) > 1 { // Takers are the nodes that can accept a replica.
 			suffix = " yet"
 		} else if other := unavailableHost(p, sh); other != "" {
-			suffix = " while node " + other + " takes none"
+			suffix = " while node " + other + " cannot store one"
 		}
 		msgs = append(msgs, "role "+sh.Role+" has no copy of its state"+suffix)
 	}

@@ -56,7 +56,7 @@ func (v Survey) Status(s *consensus.State, self topology.NodeID, members []gossi
 			// because the edge drops records. p.Whole is the pipeline together with its removed roles that are still draining.
 			needed, _ := splitLossy(p.Whole())
 			for _, role := range Deserted(s, needed, v.Answered) { // roles none of whose nodes responded
-				unreachable = append(unreachable, fmt.Sprintf("no node of role %s answers", role))
+				unreachable = append(unreachable, fmt.Sprintf("no node of role %s responds", role))
 			}
 		}
 		st.Pipelines = append(st.Pipelines, v.Pipeline(s, p, unreachable))

@@ -39,7 +39,7 @@ func describeWatermark(w api.Watermark) string {
 		text += ", and is held back by " + w.HeldBy
 	}
 	if w.Silent { // the slowest input has produced no line yet
-		text += ", from which no line has come (the window's key idle limits that wait)"
+		text += ", from which no line has arrived (the window's idle setting limits that wait)"
 	}
 	if w.Late > 0 {
 		text += "; " + api.Plural(w.Late, "line") + " came late"

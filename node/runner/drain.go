@@ -222,7 +222,7 @@ func (rn *Runner) shouldAbandon(s *consensus.State, rr *roleRunner, p *drainProg
 	wasAbandoned := p.abandoned
 	p.abandoned = idle > rr.drainTimeout() || time.Since(p.unstuckAt) > DrainQuiet
 	if p.abandoned && !wasAbandoned && rr.isBusy() {
-		rn.Log.Warn("given up with records in flight", "role", rr.key.Pipeline+"/"+rr.key.Role, "lost", rr.caps.ReadsOnce)
+		rn.Log.Warn("drain abandoned with records in flight", "role", rr.key.Pipeline+"/"+rr.key.Role, "lost", rr.caps.ReadsOnce)
 	}
 	return p.abandoned
 }
@@ -282,7 +282,7 @@ func (rn *Runner) Withdraw(ctx context.Context) error {
 	hasLeft := func(s *consensus.State) bool { _, inRoster := s.Node(rn.Self.ID); return !inRoster }
 	// The argument true marks the eviction as a graceful departure.
 	if err := rn.Consensus.ProposeUntil(ctx, consensus.Evict(true, rn.Self.ID), hasLeft); err != nil {
-		return fmt.Errorf("leave the roster: %w", err)
+		return fmt.Errorf("leave the cluster: %w", err)
 	}
 	return nil
 }

@@ -45,7 +45,7 @@ func (rn *Runner) ResetOutput(ctx context.Context, pipeline string, roles, keepO
 		switch {
 		case !canClear:
 		case slices.ContainsFunc(rn.Consensus.State().Pipelines, inUse):
-			return messages, fmt.Errorf("role %s is at work for a pipeline, so its output stays", name)
+			return messages, fmt.Errorf("role %s is in use by a pipeline, so its output is kept", name)
 		default:
 			report := func(msg string) { messages = append(messages, "role "+name+" "+msg) }
 			if err := connector.ResetState(ctx, clearer, slices.Contains(keepOutput, name), report); err != nil {

@@ -23,13 +23,13 @@ func (rn *Runner) watchDisk(ctx context.Context) {
 	isHealthy := func() bool { return !rn.Stores.Waits() }
 	for wait.Until(ctx, rn.Stores.Changed, rn.Stores.Waits) == nil {
 		backoff.extend(time.Now())
-		rn.Log.Warn("the disk takes no state: other nodes take over where they have a copy", "cause", rn.Stores.Trouble())
+		rn.Log.Warn("the disk cannot store state: other nodes take over where they have a copy", "cause", rn.Stores.Trouble())
 		rn.diskUnhealthy.Store(true)
 		wait.Notify(rn.offersChanged) // Wake the goroutine that tells the leader whether this node can host shards.
 		if wait.Sleep(ctx, time.Until(backoff.retryAt)) != nil || wait.Until(ctx, rn.Stores.Changed, isHealthy) != nil {
 			return
 		}
-		rn.Log.Info("the disk takes state again")
+		rn.Log.Info("the disk can store state again")
 		rn.diskUnhealthy.Store(false)
 		wait.Notify(rn.offersChanged)
 	}

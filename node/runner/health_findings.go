@@ -61,7 +61,7 @@ func (env *nodeEnv) logFinding(f healthFinding) {
 		log.Info("peer is healthy again")
 	case f.Out: // The node is ejected.
 		// f.Times is how often the node has been ejected.
-		log.Warn("peer is taken out of its role", "cause", f.Cause, "evidence", f.Evidence, "times", f.Times)
+		log.Warn("peer is ejected from its role", "cause", f.Cause, "evidence", f.Evidence, "times", f.Times)
 	default:
 		log.Info("peer gets less work", "cause", f.Cause, "evidence", f.Evidence)
 	}

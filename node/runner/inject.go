@@ -173,7 +173,7 @@ func (reg *injectionRegistry) reservePort(in *Injection, stop context.CancelFunc
 		}, nil
 	}
 	return nil, api.Busy.Errorf(
-		"this node already brings records to %s/%s for %d others: try again, or ask another node", in.Pipeline, role, InjectionsMax)
+		"this node is already sending records to %s/%s for %d other clients: try again, or ask another node", in.Pipeline, role, InjectionsMax)
 }
 
 // edges returns the edges that the records take, with the injection's port.
@@ -238,11 +238,11 @@ func (in *Injection) validate(p consensus.Pipeline, exists bool) error {
 	case !exists:
 		return api.NotFound.Errorf("there is no pipeline %s", in.Pipeline)
 	case p.Failed != nil:
-		return api.NotYet.Errorf("pipeline %s failed: %s: mend that and apply it again first", in.Pipeline, p.Failed.Reason)
+		return api.NotYet.Errorf("pipeline %s failed: %s: fix that and apply it again first", in.Pipeline, p.Failed.Reason)
 	case p.Removed:
 		return api.NotYet.Errorf("pipeline %s is being removed", in.Pipeline)
 	case !has, (r.Kind == topology.KindTap) != (in.Tap != ""), in.Tap != "" && !r.Put:
-		return api.NotFound.Errorf("pipeline %s has no role %s any more that takes these records", in.Pipeline, role)
+		return api.NotFound.Errorf("pipeline %s no longer has a role %s that accepts these records", in.Pipeline, role)
 	case in.Tap == "" && !replaysForks && p.MergeOf(role) != "":
 		return api.Misplaced.Errorf("merge %s has not kept the other parts of these records: %s", p.MergeOf(role), MergeAgain)
 	}
@@ -339,7 +339,7 @@ func (reg *injectionRegistry) syncLoop(linksCtx, syncCtx context.Context, in *In
 			return err
 		}
 		if !in.updateEdges(s, p, reg.canEject(s)) {
-			return api.Unavailable.Errorf("%v: bring them again", errUndeliverable)
+			return api.Unavailable.Errorf("%v: send them again", errUndeliverable)
 		}
 		in.source.Pause(p.Paused || slices.Contains(p.PausedRoles, in.Tap))
 		linkSet.Want(linksCtx, in.outlet, reg.wantedLinks(s, p, in)) // opens and closes links to match

@@ -37,7 +37,7 @@ func (rn *Runner) HandleLink(ctx context.Context, p mux.Peer, c net.Conn) {
 	}
 	rr, err := rn.awaitLinkTarget(ctx, l, p.ID)
 	if err != nil {
-		rn.Log.Debug("link refused", "peer", p.ID, "role", l.To, "err", err)
+		rn.Log.Debug("link rejected", "peer", p.ID, "role", l.To, "err", err)
 		code := wire.CodeRefused
 		if errors.Is(err, errStaleState) {
 			code = wire.CodeStale
@@ -64,7 +64,7 @@ func (rn *Runner) HandleLink(ctx context.Context, p mux.Peer, c net.Conn) {
 		err = rr.inlet.Serve(serveCtx, l, p.ID)
 		rr.barrier.leave()
 	} else {
-		err = l.Refuse(wire.CodeStale, "the role has ended: ask again")
+		err = l.Refuse(wire.CodeStale, "the role has ended: try again")
 	}
 	cancel()
 	heartbeats.Wait()
@@ -72,7 +72,7 @@ func (rn *Runner) HandleLink(ctx context.Context, p mux.Peer, c net.Conn) {
 }
 
 // errStaleState rejects a link because this node's cluster state is older than the sender's.
-var errStaleState = errors.New("this node's state is behind: ask again")
+var errStaleState = errors.New("this node's state is behind: try again")
 
 // awaitLinkTarget returns the running role that a link leads to. It waits up to catchUpTimeout for the role to start,
 // or for a newer cluster state if the sender has one.
@@ -100,7 +100,7 @@ func (rn *Runner) awaitLinkTarget(ctx context.Context, l *stream.Incoming, sende
 		case <-stateChanged:
 		case <-rolesChanged:
 		case <-ctx.Done():
-			return nil, fmt.Errorf("epoch %d of yours, %d of mine: %w", l.Epoch, s.Epoch, errStaleState)
+			return nil, fmt.Errorf("sender epoch %d, receiver epoch %d: %w", l.Epoch, s.Epoch, errStaleState)
 		}
 	}
 }
@@ -158,7 +158,7 @@ func validateInjectionLink(s *consensus.State, p topology.Pipeline, edge topolog
 	case edge.From != "" && !slices.ContainsFunc(p.Graph.Out(edge.From), func(e topology.Edge) bool { return e.To == edge.To }):
 		return fmt.Errorf("pipeline %s has no edge %s -> %s", p.Name, edge.From, edge.To)
 	case !isInRoster(s, sender):
-		return errors.New("the node that brings records is not in the roster")
+		return errors.New("the sending node is not a cluster member")
 	}
 	return nil
 }

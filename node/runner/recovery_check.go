@@ -71,7 +71,7 @@ func (rn *Runner) proposeCorrections(ctx context.Context, oldState *consensus.St
 			err = errors.Join(err, rn.Consensus.Propose(ctx, c.cmd))
 		}
 		if err == nil {
-			rn.Log.Warn("the recovered log named an outdated copy of state, which is given up", "pipeline", corrections[0].cmd.Name)
+			rn.Log.Warn("the recovered log named an outdated copy of state, which is discarded", "pipeline", corrections[0].cmd.Name)
 			removedBackup = removedBackup || slices.ContainsFunc(corrections, removesBackup)
 			backoff.Reset()
 		}

@@ -87,7 +87,7 @@ const (
 var (
 	errShardsUnplaced  = errors.New(idlereason.AwaitingPlacement)
 	errOldRelease      = errors.New(idlereason.NeedsUpgrade)
-	errStorageMismatch = errors.New("it has begun with another kind of state: start this node with the earlier file, or start over with --from-start")
+	errStorageMismatch = errors.New("it was started with a different kind of state: start this node with the earlier file, or start over with --from-start")
 )
 
 // decideStorage returns where a role stores its state, and an error if the role cannot run at present.

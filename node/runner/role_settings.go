@@ -17,7 +17,7 @@ import (
 const ProgramBehind = "behind"
 
 // errSettingsChanged is the cancellation cause of a role that restarts to pick up new settings.
-var errSettingsChanged = errors.New("the pipeline has other settings for it")
+var errSettingsChanged = errors.New("the pipeline has different settings for it")
 
 // settingsSnapshots lets the runner detect that the settings of a running role have changed.
 type settingsSnapshots struct {

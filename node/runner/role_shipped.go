@@ -33,7 +33,7 @@ type Maker = func(topology.Pipeline, topology.Role) (Role, error)
 
 var (
 	errStillFetching   = errors.New(report.Arriving) // Arriving is the status text for a role whose files are being fetched.
-	errProgramReplaced = errors.New("the pipeline has another program for it")
+	errProgramReplaced = errors.New("the pipeline has a different program for it")
 )
 
 // shipmentID is everything that a shipped role is built from. When it changes, the role is fetched again.
@@ -185,7 +185,7 @@ func (rr *roleRunner) tryHotSwap(sh *shipment, p consensus.Pipeline, r topology.
 	// A slow role journals its outputs under a fingerprint of its program, which cfg.Version computes. Switch to the new one.
 	rr.slowCalls = slowCallConfig{fingerprint: cfg.Version}
 	rr.configureSlowCalls()
-	rr.Log.Info("role goes on with the new program", "pipeline", p.Name, "role", r.Name)
+	rr.Log.Info("role continues with the new program", "pipeline", p.Name, "role", r.Name)
 	return true
 }
 

@@ -27,7 +27,7 @@ func (rn *Runner) reconcileRole(ctx context.Context, s *consensus.State, p conse
 	if running != nil && running.ctx.Err() == nil {
 		action, cause := decideRoleAction(rn.updateRunningRole(running, sh, s, p, r))
 		if action == restartWithWarning {
-			rn.Log.Warn("role starts again, as after a death", "pipeline", p.Name, "role", r.Name, "why", cause)
+			rn.Log.Warn("restarting the role, as after a crash", "pipeline", p.Name, "role", r.Name, "why", cause)
 		}
 		if action == keepRunning {
 			return
@@ -219,18 +219,18 @@ func (rn *Runner) checkCompatible(key Key, r topology.Role, built Role) error {
 	// r and built must agree on whether the role is a source of records (Reads), and whether records terminate at it (Ends).
 	// A role with shards is both, because it stores its input and reads its output back.
 	if r.Kind.Reads() != (built.Tap != nil || built.Shard != nil) || r.Kind.Ends() != (built.Sink != nil || built.Shard != nil) {
-		return fmt.Errorf("this node has another kind of role than the cluster's %s", r.Kind)
+		return fmt.Errorf("this node has a different kind of role from the cluster's %s", r.Kind)
 	}
 	// Gather is set for a merge or an ordered role.
 	if (r.Gather != "") != (built.Gather != nil) {
 		return errors.New("the cluster's role merges or keeps an order, and this node's does not, or the reverse: start the node with the same file")
 	}
 	if tag := r.Lacks(rn.Self); tag != "" {
-		return fmt.Errorf("it needs %s, which this node has not: start it with --tag %s", tag, tag)
+		return fmt.Errorf("it needs %s, which this node does not have: start it with --tag %s", tag, tag)
 	}
 	for _, other := range rn.allRoles() {
 		if built.Handler == nil && other.cfg.Name == built.Name && other.key != key && other.ctx.Err() == nil {
-			return fmt.Errorf("it is at work for pipeline %s", other.key.Pipeline)
+			return fmt.Errorf("it is in use by pipeline %s", other.key.Pipeline)
 		}
 	}
 	return nil

@@ -35,11 +35,11 @@ const (
 )
 
 // reasonNoLeader is the status text of a tap that cannot start reading without a leader.
-const reasonNoLeader = "it reads nothing before a leader has noted who reads: a majority of the voters must be there"
+const reasonNoLeader = "it cannot read until a leader assigns its partitions: a majority of the voters must be running"
 
 // These errors end the reading of a partition early, without failing the pipeline.
 var (
-	errClaimLost   = errors.New("the partition is another node's")
+	errClaimLost   = errors.New("the partition belongs to another node")
 	errRestartRead = errors.New("the partition begins again")
 	// errPositionUnconfirmed ends a read that started without a leader, and found that its position does not match the
 	// input. The input may have been replaced, or this node's copy of the position may be out of date. Only a leader can tell.
@@ -217,7 +217,7 @@ func (t *tapRunner) listPartitions(ctx context.Context) error {
 	// The listing may fail because input that an earlier run has read is gone. That is tolerated if the tap keeps a read
 	// history (Rereads) and its set of partitions is fixed (not Growing). The partitions then come from the log.
 	if err != nil && t.role.caps.Rereads != nil && t.role.caps.Growing == nil && len(p.Partitions(t.role.key.Role)) > 0 {
-		t.role.Log.Warn("input that an earlier run has begun is not there", "role", t.role.key.Role, "err", err)
+		t.role.Log.Warn("input that an earlier run started reading is missing", "role", t.role.key.Role, "err", err)
 		names, err = append(names, t.otherLoggedPartitions(p, names)...), nil
 	}
 	if err = cmp.Or(err, t.checkPartitionCount(names)); err != nil {
@@ -327,7 +327,7 @@ func (t *tapRunner) reconcile(ctx context.Context) {
 	if changed && expired {
 		// Sometimes reports to the simulator that a rare branch was reached.
 		rr.Hooks.Sometimes("a shared partition is not read without a leader")
-		rr.Log.Warn("no leader is heard: shared partitions are not read, another node may have them", "role", rr.key.Role)
+		rr.Log.Warn("no leader is reachable: pausing shared partitions, since another node may own them", "role", rr.key.Role)
 	}
 	if len(toPropose) == 0 || t.claimPending {
 		return
@@ -409,9 +409,9 @@ func (t *tapRunner) recordClaimResult(err error) {
 	rr.mu.Unlock()
 	switch {
 	case reason != "" && reason != previous && rejected:
-		rr.Log.Warn("the log refuses a claim, trying again", "role", rr.key.Role, "err", err)
+		rr.Log.Warn("partition assignment rejected, retrying", "role", rr.key.Role, "err", err)
 	case err != nil:
-		rr.Log.Debug("claims not proposed, trying again", "role", rr.key.Role, "err", err)
+		rr.Log.Debug("cannot request partition assignments, retrying", "role", rr.key.Role, "err", err)
 	}
 }
 

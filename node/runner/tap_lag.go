@@ -163,7 +163,7 @@ func (t *tapRunner) measureLags(ctx context.Context) error {
 			lagAfter := func(pos stream.Position) (stream.Lag, error) {
 				lag, err := lags.Lag(ctx, part.localName, pos)
 				if err != nil && errors.Is(ctx.Err(), context.DeadlineExceeded) {
-					err = fmt.Errorf("no answer within %s", lagTimeout)
+					err = fmt.Errorf("no response within %s", lagTimeout)
 				}
 				return lag, err
 			}

@@ -141,7 +141,7 @@ func (t *tapRunner) readPartition(run *partitionRun) error {
 	} else {
 		// Sometimes reports branch coverage to the simulator.
 		role.Hooks.Sometimes("a partition is read on")
-		role.Log.Info("a partition is read on", "role", role.key.Role, "partition", run.part.name, "next", cfg.Next)
+		role.Log.Info("resuming a partition from its checkpoint", "role", role.key.Role, "partition", run.part.name, "next", cfg.Next)
 	}
 	run.part.lag.recordAck(run.acked)
 	readerCaps = connector.ReaderCapabilitiesOf(cfg.Reader)
@@ -240,7 +240,7 @@ func (t *tapRunner) commitFirstPosition(ctx context.Context, run *partitionRun, 
 			return errRestartRead
 		}
 		// An earlier run has logged a different input for this generation.
-		return fmt.Errorf("%w: it began with another record", stream.ErrReset)
+		return fmt.Errorf("%w: it began with a different record", stream.ErrReset)
 	}
 	run.part.firstRecord = wire.LowWater{Gen: c.Gen, Position: c.Position}
 	return nil
@@ -325,14 +325,14 @@ func (t *tapRunner) handleInputReset(run *partitionRun, gen uint64, cause error)
 			// An aggregate downstream would count the acked lines twice. Fail instead, with an error that says so.
 			return role.cfg.Counted.Twice(cause.Error())
 		}
-		role.Log.Warn("a partition is read from its start, as a new generation: its input is not the one that was read before",
+		role.Log.Warn("reading a partition from the beginning: its input was replaced",
 			"role", role.key.Role, "partition", run.part.name, "read", run.acked.Next, "err", cause)
 		return t.startGeneration(run, gen, nil)
 	}
 	if routine {
-		role.Log.Info("a partition is read on, as a new generation", "role", role.key.Role, "partition", run.part.name, "err", cause)
+		role.Log.Info("resuming a partition with new record IDs", "role", role.key.Role, "partition", run.part.name, "err", cause)
 	} else {
-		role.Log.Warn("the input has changed while it was read: what was not acked is read anew, and may come twice",
+		role.Log.Warn("the input has changed while it was read: unacked records are read again, and may be duplicated",
 			"role", role.key.Role, "partition", run.part.name, "read", run.acked.Next, "err", cause)
 	}
 	// Extend the read history up to the last acked position, so that the new generation skips what is acked.

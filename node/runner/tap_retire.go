@@ -159,7 +159,7 @@ func (t *tapRunner) warnIfPositionLost(c consensus.Claim) {
 	// ReadsOnce marks a tap that stores no positions at all. A role with an inlet is no real tap, but emits the output of a
 	// whole-input role.
 	if p.Retired.Forgotten > 0 && isNew && !c.Shared && !role.caps.ReadsOnce && role.inlet == nil {
-		role.Log.Warn("a partition is read as a new one: if this node has read it before it was evicted, its position is forgotten, "+
-			"and its lines may come twice, or be skipped by from: end", "role", role.key.Role, "partition", c.Partition)
+		role.Log.Warn("a partition is read as a new one: if this node has read it before it was evicted, its position was deleted, "+
+			"and its lines may be duplicated, or be skipped by from: end", "role", role.key.Role, "partition", c.Partition)
 	}
 }

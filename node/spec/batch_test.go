@@ -20,7 +20,7 @@ func TestBatchKeyValidation(t *testing.T) {
 		"{wait: 1s}, sh: x, mode: line":                       "needs lines",
 		"{lines: 8, wait: 1m}, sh: x, mode: line":             "1ms to 10s",
 		"{lines: 5000}, sh: x, mode: line":                    "4096",
-		"{lines: 8}, jq: .":                                   "goes with exec, sh or http",
+		"{lines: 8}, jq: .":                                   "is valid only with exec, sh or http",
 		"{lines: 8}, sh: x":                                   "set mode: line",
 		"{lines: 8}, sh: x, mode: frame, order: source":       "move order",
 		"{lines: 8}, sh: x, mode: frame, attempts: 1":         "at least 2 attempts",
@@ -47,7 +47,7 @@ func TestBatchIsAdopted(t *testing.T) {
 		t.Errorf("the size was not adopted: %v", err)
 	}
 	without, _ := parseWithRole("sh: x, mode: line")
-	if _, err := without.Adopt(cluster.Pipeline, "f"); !strings.Contains(fmt.Sprint(err), "another batch") {
+	if _, err := without.Adopt(cluster.Pipeline, "f"); !strings.Contains(fmt.Sprint(err), "a different batch") {
 		t.Errorf("a program without batches: %v", err)
 	}
 }

@@ -19,7 +19,7 @@ func TestCSVDialectRoundTrips(t *testing.T) {
 		"{sep: '''', encoding: cp850, names: [a, 'b c'], numbers: [a], decimal: ',', quotes: none, ragged: fill}": "",
 		"{sep: ab}":           "sep must be tab, or one ASCII character",
 		"{encoding: klingon}": `encoding is "klingon"`,
-		"{decimal: ','}":      "goes with numbers",
+		"{decimal: ','}":      "is valid only with numbers",
 	} {
 		f, err := parseCSV(dialect, ".")
 		if err != nil || wantErr != "" {

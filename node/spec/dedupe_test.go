@@ -10,8 +10,8 @@ import (
 func TestLintWarnsAboutDedupe(t *testing.T) {
 	for _, c := range []struct{ graph, roles, want string }{
 		{"", "in: {tap: {glob: '*.log'}}", ""},
-		{"", "in: {tap: {file: a, follow: true}}", "keeps each key on disk for ever"},
-		{"", "in: {tap: {glob: '*.log'}, shared: true, nodes: 2}", "gets the parts of role in side by side"},
+		{"", "in: {tap: {file: a, follow: true}}", "keeps each key on disk forever"},
+		{"", "in: {tap: {glob: '*.log'}, shared: true, nodes: 2}", "gets the parts of role in concurrently"},
 		{"; more -> fresh", "in: {tap: stdin}, more: {tap: {file: a}}", "gets lines from roles in and more"},
 	} {
 		text := "pipeline: p\ngraph: in -> fresh -> out" + c.graph + "\nroles: {fresh: {dedupe: {key: .id}, nodes: 2}, out: {sink: stdout}, " + c.roles + "}"

@@ -22,14 +22,14 @@ func TestKafkaKeys(t *testing.T) {
 		{"brokers: 'kafka://me:hunter2@h:9092', topic: t", "must be HOST:PORT"},
 		{"brokers: 'h:0', topic: t", "must be HOST:PORT"},
 		{"brokers: 'h,', topic: t", "must be HOST:PORT"},
-		{"brokers: '" + strings.Repeat("h,", 64) + "h', topic: t", "it can have 64"},
+		{"brokers: '" + strings.Repeat("h,", 64) + "h', topic: t", "; the limit is 64"},
 		{"brokers: h, topic: a/b", "Kafka allows letters"},
-		{required + "group: " + strings.Repeat("g", 256), "it can have 255"},
+		{required + "group: " + strings.Repeat("g", 256), "; the limit is 255"},
 		{required + "from: now", "earliest"},
 		{required + "tls: {cert: c.pem}", "both cert and key"},
 		{required + "sasl: 'me:hunter2'", "needs mechanism, user and password"},
 		{required + "sasl: {mechanism: plain, password: hunter2}", "needs mechanism, user and password"},
-		{required + "sasl: {mechanism: gssapi, user: me, password: hunter2}", "it can be plain"},
+		{required + "sasl: {mechanism: gssapi, user: me, password: hunter2}", "it must be plain"},
 	} {
 		text := "pipeline: p\ngraph: in -> out\nroles:\n  in: {tap: {kafka: {" + c.tap + "}}}\n  out: {sink: stdout}\n"
 		f, err := spec.Parse("weir.yaml", []byte(text), nil)
@@ -92,7 +92,7 @@ func TestFeedsWhole(t *testing.T) {
 }
 
 func TestLintDetectsOutputReadAsInput(t *testing.T) {
-	const rejected, warned = "narrow the pattern", "unless that is meant"
+	const rejected, warned = "narrow the pattern", "unless that is intended"
 	topic := func(name string) string { return "kafka: {brokers: h, topic: " + name + "}" }
 	for _, c := range []struct{ tap, sink, want string }{
 		{topic("'logs-*'"), topic("logs-clean"), rejected},

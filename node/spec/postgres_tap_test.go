@@ -16,9 +16,9 @@ func TestPostgresTapKeyValidation(t *testing.T) {
 		{keys: "query: SELECT 1"},
 		{keys: "table: t, cursor: id, poll: 5s", endless: true},
 		{keys: "cursor: [id]", wantErr: "table or query"},
-		{keys: "table: t, query: SELECT 1", wantErr: "leave one out"},
-		{keys: "query: SELECT 1, poll: 5s", wantErr: "poll, which goes with table"},
-		{keys: "query: SELECT 1, cursor: id", wantErr: "cursor, which goes with table"},
+		{keys: "table: t, query: SELECT 1", wantErr: "remove one of them"},
+		{keys: "query: SELECT 1, poll: 5s", wantErr: "poll, which is valid only with table"},
+		{keys: "query: SELECT 1, cursor: id", wantErr: "cursor, which is valid only with table"},
 		{keys: "table: t, cursor: [id, id]", wantErr: "id twice"},
 		{keys: "table: a.b.c", wantErr: "SCHEMA.NAME"},
 	} {

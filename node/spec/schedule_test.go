@@ -13,20 +13,20 @@ func TestInvalidSchedulesAreRejected(t *testing.T) {
 	const daily, file = "schedule: '@daily'", "{file: in}"
 	for _, tt := range []struct{ top, tap, want string }{
 		{"schedule: 0 0 30 2 *", file, "never fires"},
-		{"schedule: 0 24 * * *", file, "is no cron line"},
+		{"schedule: 0 24 * * *", file, "is not a valid cron expression"},
 		{"schedule: 0 0 3 * * *", file, "needs five fields"},
 		{"schedule: '@every 1ms'", file, "whole seconds"},
-		{"schedule: CRON_TZ=UTC 0 3 * * *", file, "the key zone"},
-		{daily + "\nzone: Mars/Olympus", file, "is no time zone"},
-		{daily + "\nzone: localtime", file, "is no time zone"},
-		{"zone: UTC", file, "goes with schedule"},
+		{"schedule: CRON_TZ=UTC 0 3 * * *", file, "the zone setting instead"},
+		{daily + "\nzone: Mars/Olympus", file, "is not a time zone"},
+		{daily + "\nzone: localtime", file, "is not a time zone"},
+		{"zone: UTC", file, "is valid only with schedule"},
 		{daily, "{file: in, follow: true}", "never does"},
 		{daily, "put", "never does"},
 		{daily, "stdin", "reads stdin"},
-		{daily, "jobs", "below its key jobs"},
+		{daily, "jobs", "under its jobs setting"},
 		{daily, "{generate: {records: 1}}", "only once"},
 		{daily, "{postgres: {url: 'postgres://127.0.0.1/d', query: SELECT 1}}", "make a view"},
-		{"", "{jobs: {document: {}}}", "goes with schedule"},
+		{"", "{jobs: {document: {}}}", "is valid only with schedule"},
 		{"", "{jobs: {" + daily + ", document: nightly}}", "must be a mapping"},
 	} {
 		if _, err := parseScheduled(tt.top, tt.tap); err == nil || !strings.Contains(err.Error(), tt.want) || strings.Contains(err.Error(), "\n") {

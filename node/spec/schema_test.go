@@ -83,7 +83,7 @@ func TestSchemaMatchesDecoder(t *testing.T) {
 			return
 		}
 		want := slices.Sorted(maps.Keys(s.Properties))
-		if got := listedInError(template, "{"+unknown+": 1}", ": it can have ", "$"); !slices.Equal(got, want) {
+		if got := listedInError(template, "{"+unknown+": 1}", ": the valid settings are ", "$"); !slices.Equal(got, want) {
 			t.Errorf("at %s the decoder has the keys %v, the schema %v", template, got, want)
 		}
 		for key, value := range s.Properties {

@@ -88,13 +88,13 @@ func TestInvalidYAMLIsRejected(t *testing.T) {
 	}
 	long := "x-0: &a " + strings.Repeat("x", 1e5) + "\nx-1: [" + strings.Repeat("*a, ", 50) + "]\n"
 	for text, want := range map[string]string{
-		billionLaughs:                            "with its aliases written out, the file has more than 200000 values",
-		long:                                     "2:167: with its aliases written out",
+		billionLaughs:                            "with its aliases expanded, the file has more than 200000 values",
+		long:                                     "2:167: with its aliases expanded",
 		"x-a: &a [*a]":                           "1:10: the alias *a is part of its own anchor",
-		withRole(" {sh: cat}\n---\npipeline: q"): "8:1: a second document begins",
-		withRole(" {sh: cat, 'sh': tac}"):        `6:16: the key "sh" is there twice`,
+		withRole(" {sh: cat}\n---\npipeline: q"): "8:1: found a second YAML document",
+		withRole(" {sh: cat, 'sh': tac}"):        `6:16: the key "sh" is duplicated`,
 		withRole(" {<<: cat}"):                   "6:7: << merges mappings",
-		withRole(" {exec: [ls, *.log]}"):         "put a text that begins with * in quotes",
+		withRole(" {exec: [ls, *.log]}"):         "put text that begins with * in quotes",
 		withRole("\n    sh: ! grep x"):           "7:9: YAML reads ! as a tag",
 		withRole(" {sh: !ENV x}"):                "6:11: YAML reads !ENV as a tag",
 		withRole(" {exec: [a, b :]}"):            "6:17: an argument of exec must be text",
@@ -102,7 +102,7 @@ func TestInvalidYAMLIsRejected(t *testing.T) {
 		withRole(" {exec: [a, ${V}]}"):           "6:18: this is not YAML: a comma or ']' must come here",
 		withRole("\n    sh: 'cat"):               "7:9: this is not YAML: this quote is not closed",
 		withRole("\n    sh: \"C:\\dir\""):        "use single quotes",
-		withRole("\n    sh: @x"):                 `7:9: this is not YAML: a text cannot begin with "@"`,
+		withRole("\n    sh: @x"):                 `7:9: this is not YAML: unquoted text cannot begin with "@"`,
 		withRole("\n\tsh: cat"):                  "7:1: a tab cannot indent YAML",
 		withRole("\n    sh: cat\n\tprocs: 1"):    "8:1: a tab cannot indent YAML",
 		withRole(" {sh: cat, mode: “line”}"):     "column 22 has the typographic quote “",
@@ -156,11 +156,11 @@ func TestEnvKeyIsParsedAndRedacted(t *testing.T) {
 	for text, want := range map[string]string{
 		" {sh: cat, env: [A=c4nary]}":                                 "env must be a mapping",
 		" {sh: cat, env: {A=c4nary}}":                                 "write A: VALUE",
-		" {sh: cat, env: {1A: c4nary}}":                               "begins with no digit",
-		" {sh: cat, env: {WEIR_ROLE: x}}":                             "weir keeps the names",
-		" {sh: cat, env: {A: }}":                                      "write '' for an empty text",
+		" {sh: cat, env: {1A: c4nary}}":                               "cannot start with a digit",
+		" {sh: cat, env: {WEIR_ROLE: x}}":                             "weir reserves names",
+		" {sh: cat, env: {A: }}":                                      "write '' for an empty string",
 		" {jq: ., env: {A: c4nary}}":                                  "it runs no program",
-		" {sh: cat, env: {A: " + strings.Repeat("c4nary", 2e4) + "}}": "it can have 65536",
+		" {sh: cat, env: {A: " + strings.Repeat("c4nary", 2e4) + "}}": "; the limit is 65536",
 	} {
 		if _, err := Parse("p.yaml", []byte(withRole(text)), nil); err == nil || !strings.Contains(err.Error(), want) || strings.Contains(err.Error(), "c4nary") {
 			t.Errorf("%.80q: the error is %v, want %s", text, err, want)

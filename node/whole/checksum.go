@@ -50,7 +50,7 @@ func (c checksum) compare(path string, got checksum) error {
 	case got.Bytes != c.Bytes:
 		return damagedError(path, fmt.Errorf("it has %d bytes, and %d were written", got.Bytes, c.Bytes))
 	case got.CRC != c.CRC:
-		return damagedError(path, errors.New("it has other bytes than were written"))
+		return damagedError(path, errors.New("its content differs from what was written"))
 	}
 	return nil
 }

@@ -43,7 +43,7 @@ func TestFullDiskLosesNoRecords(t *testing.T) {
 	fillDisk()
 	r := stream.Record{Out: stream.Out{Body: []byte(long)}}
 	err := h.sink.Write(t.Context(), []stream.Record{r}, stream.Seen{})
-	if _, retry := stream.RetryAfter(err); !retry || !strings.Contains(err.Error(), "make room there") {
+	if _, retry := stream.RetryAfter(err); !retry || !strings.Contains(err.Error(), "free some disk space") {
 		t.Errorf("%v, want a retry", err)
 	}
 	if err := os.Remove(fillerPath); err != nil {
@@ -52,7 +52,7 @@ func TestFullDiskLosesNoRecords(t *testing.T) {
 	h.write(long, "end")
 	h.tap.End()
 	go func() {
-		for retryReason := ""; !strings.Contains(retryReason, "make room there"); _, _, retryReason = h.tap.Waits() {
+		for retryReason := ""; !strings.Contains(retryReason, "free some disk space"); _, _, retryReason = h.tap.Waits() {
 			time.Sleep(time.Millisecond)
 		}
 		_ = os.Remove(fillerPath)

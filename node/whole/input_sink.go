@@ -121,7 +121,7 @@ func (r *wholeRole) prepareDir(fresh bool) (err error) {
 	for _, f := range files {
 		if fresh {
 			if info, _ := f.Info(); info != nil && info.Size() > 0 && strings.HasPrefix(f.Name(), "input.") {
-				r.cfg.Log.Warn("the run begins anew: lines that an earlier run has gathered are dropped", "dir", r.dir, "bytes", info.Size())
+				r.cfg.Log.Warn("the run starts over: dropping the lines that an earlier run collected", "dir", r.dir, "bytes", info.Size())
 			}
 			err = errors.Join(err, os.Remove(filepath.Join(r.dir, f.Name())))
 			// The journal of input.N is named .input.N.seen.

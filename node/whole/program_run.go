@@ -56,7 +56,7 @@ func (r *wholeRole) runWithRetries(ctx context.Context, n int) error {
 			return fmt.Errorf("its program failed %d times: %w", failures, err)
 		}
 		delay = max(delay, minBackoff.Next())
-		r.cfg.Log.Warn("the program of a whole input has failed: it runs again", "after", delay, "err", err)
+		r.cfg.Log.Warn("a program with mode: whole has failed: running it again", "after", delay, "err", err)
 		if err := wait.Sleep(ctx, delay); err != nil {
 			return err
 		}

@@ -120,7 +120,7 @@ func (t *resultTap) Waits() (bytes int64, schedule, retryReason string) {
 	case r.cfg.Every > 0:
 		schedule = fmt.Sprintf("runs every %v", r.cfg.Every)
 	case r.sealedInputs == 0 || r.activeHasRecords:
-		schedule = "runs when all of it is there"
+		schedule = "runs when the input is complete"
 	}
 	return r.backend.inputBytes(), schedule, r.retryReason
 }

@@ -203,7 +203,7 @@ func (r *wholeRole) resultPath(n int) string {
 func New(cfg Config) (stream.WholeTap, stream.Sink, error) {
 	if cfg.Dir != "" {
 		if err := os.MkdirAll(cfg.Dir, 0o700); err != nil {
-			return nil, nil, fmt.Errorf("keep the input of a role: %w", err)
+			return nil, nil, fmt.Errorf("store the input of a role: %w", err)
 		}
 	}
 	r := newWholeRole(cfg)
@@ -256,7 +256,7 @@ func (r *wholeRole) writeRecords(ctx context.Context, rs []stream.Record, seen s
 }
 
 // errLateRecords rejects late records whose result would replace the result of all earlier records.
-var errLateRecords = errors.New("lines have come after its result, and upsert would replace that by the result of these alone: " +
+var errLateRecords = errors.New("lines have arrived after its result, and upsert would replace it with the result of only those lines: " +
 	"read all input again with --from-start")
 
 // earlierInputCount returns how many earlier inputs the program reads before input n. That is all n of them if the role
@@ -330,7 +330,7 @@ func (r *wholeRole) stopEagerRunLocked() {
 }
 
 // errFormatMismatch reports that the stored inputs were written for a different program.
-var errFormatMismatch = errors.New("it holds partial sums of another aggregate: run with the earlier file and variables until its rows are out, " +
+var errFormatMismatch = errors.New("it holds partial sums of another aggregate: run with the earlier file and variables until its rows are emitted, " +
 	"or start over with --from-start")
 
 // canReadFormat reports whether the program can read records of the given format.

@@ -67,7 +67,7 @@ func (p *pipelineLoad) inputRate() (perSecond float64, caveats string) {
 			caveats += fmt.Sprintf(" %s has %s in an open object, and acks when that is closed.", r.Name, api.Plural(n, "record"))
 		}
 		if slices.ContainsFunc(r.instances, func(inst roleInstance) bool { return inst.after.Dead > inst.before.Dead }) { // Dead counts dead letters
-			caveats += fmt.Sprintf(" But %s gives records up as dead letters.", r.Name)
+			caveats += fmt.Sprintf(" But %s is producing dead letters.", r.Name)
 		}
 		if e, ok := find(r.in, func(e *edgeLoad) bool { return e.dropped }); ok { // r.in has the role's incoming edges
 			caveats += fmt.Sprintf(" But the lossy edge %s -> %s drops records.", e.From, e.To)

@@ -72,7 +72,7 @@ type bottleneckRule func(*roleLoad) *api.Limit
 func (p *pipelineLoad) findBottleneck(status api.Pipeline) api.Limit {
 	switch status.State {
 	case "failed":
-		return api.Limit{Cause: api.CauseFailed, Text: "it has failed: " + status.Reason, Advice: "Mend that, and weir apply its file again."}
+		return api.Limit{Cause: api.CauseFailed, Text: "it has failed: " + status.Reason, Advice: "Fix that, and weir apply its file again."}
 	case "scheduled":
 		if status.Reason == "" {
 			return api.Limit{Cause: api.CauseNone, Text: "nothing limits it: it waits for its next run.", Advice: "weir trigger starts one now."}
@@ -112,7 +112,7 @@ func (p *pipelineLoad) findBottleneck(status api.Pipeline) api.Limit {
 // checkStalled detects a pipeline that is stalled for a reason that no rule has identified. Either its status is
 // "waiting", or an edge has records in flight and none was acked during the sampling period.
 func (p *pipelineLoad) checkStalled(status api.Pipeline) *api.Limit {
-	const advice = "weir status and weir logs may say more."
+	const advice = "weir status and weir logs may show more."
 	if status.State == "waiting" {
 		return &api.Limit{Cause: api.CauseUnknown, Text: "it waits: " + status.Reason + ".", Advice: advice}
 	}
@@ -127,7 +127,7 @@ func (p *pipelineLoad) checkStalled(status api.Pipeline) *api.Limit {
 			return e.acked == 0 && (e.inFlightThroughout > 0 && !p.awaitsSinkFlush(e.to) || r.records == 0 && r.blocked() >= minBlocked)
 		}
 		if e, ok := find(r.out, stalled); ok {
-			return e.blame(api.CauseUnknown, advice, "It stands: records wait, and none was acked in %s.", formatDuration(Window))
+			return e.blame(api.CauseUnknown, advice, "It is stalled: records are waiting, and none was acked in %s.", formatDuration(Window))
 		}
 	}
 	return nil
@@ -169,7 +169,7 @@ func (p *pipelineLoad) checkLostInputNode(r *roleLoad) *api.Limit {
 	}
 	return &api.Limit{
 		Cause: api.CauseNoNode, Role: r.Name, Text: fmt.Sprintf("%s waits for node %s, which has a part of its input.", r.Name, c.Holder),
-		Advice: fmt.Sprintf("Start that node again, with its data directory. If it is gone for good, weir cluster evict %s ends the run.", c.Holder),
+		Advice: fmt.Sprintf("Start that node again, with its data directory. If it is permanently gone, weir cluster evict %s ends the run.", c.Holder),
 	}
 }
 
@@ -180,7 +180,7 @@ func (p *pipelineLoad) checkLostShardOwner(r *roleLoad) *api.Limit {
 		if nodes := report.AwaitedFor(p.Pipeline, sh, p.roster); nodes != "" {
 			return &api.Limit{
 				Cause: api.CauseNoNode, Role: r.Name, Text: fmt.Sprintf("%s waits for node %s, which has a part of its state.", r.Name, nodes),
-				Advice: "Start that node again, with its data directory. If it is gone for good, weir cluster evict NODE ends the run.",
+				Advice: "Start that node again, with its data directory. If it is permanently gone, weir cluster evict NODE ends the run.",
 			}
 		}
 	}
@@ -191,10 +191,10 @@ func (p *pipelineLoad) checkLostShardOwner(r *roleLoad) *api.Limit {
 func (p *pipelineLoad) checkPaused(r *roleLoad) *api.Limit {
 	switch {
 	case p.Paused:
-		return &api.Limit{Cause: api.CausePaused, Text: "it is paused.", Advice: "weir resume " + p.Name + " lets it go on."}
+		return &api.Limit{Cause: api.CausePaused, Text: "it is paused.", Advice: "weir resume " + p.Name + " resumes it."}
 	case slices.Contains(p.PausedRoles, r.Name):
 		return &api.Limit{
-			Cause: api.CausePaused, Role: r.Name, Text: r.Name + " is paused.", Advice: "weir resume " + p.Name + "/" + r.Name + " lets it go on.",
+			Cause: api.CausePaused, Role: r.Name, Text: r.Name + " is paused.", Advice: "weir resume " + p.Name + "/" + r.Name + " resumes it.",
 		}
 	}
 	return nil
@@ -205,27 +205,27 @@ func (p *pipelineLoad) checkPaused(r *roleLoad) *api.Limit {
 func (p *pipelineLoad) checkNoNode(r *roleLoad) *api.Limit {
 	available := func(other consensus.Processor) bool { return other.Name == r.Processor && other.AwayMS == 0 } // AwayMS is 0 if reachable
 	if r.Processor != "" && !slices.ContainsFunc(p.processors, available) {
-		return &api.Limit{Cause: api.CauseNoNode, Role: r.Name, Text: "no processor " + r.Processor + " answers.", Advice: "Start one."}
+		return &api.Limit{Cause: api.CauseNoNode, Role: r.Name, Text: "no processor " + r.Processor + " responds.", Advice: "Start one."}
 	}
 	n, unresponsive := find(p.unresponsive, func(n topology.Node) bool { return p.ServedBy(n, r.Name) })
 	if unresponsive && len(r.instances) > 0 && r.records == 0 && slices.ContainsFunc(r.in, func(e *edgeLoad) bool { return e.waitingSlots > 0 }) {
-		return r.blame(api.CauseNoNode, "Start that node again: without a leader no other node takes its part.",
-			"Records wait for node %s, which does not answer.", n.ID)
+		return r.blame(api.CauseNoNode, "Start that node again: without a leader no other node can take over.",
+			"Records wait for node %s, which does not respond.", n.ID)
 	}
 	if len(r.instances) > 0 || r.Put { // a tap for `weir put` needs no node
 		return nil
 	}
 	if unresponsive {
 		return &api.Limit{
-			Cause: api.CauseUnknown, Role: r.Name, Text: fmt.Sprintf("nothing is known of %s: its node %s did not answer in time.", r.Name, n.ID),
-			Advice: "That node is dead, or its machine is overloaded: ask again.",
+			Cause: api.CauseUnknown, Role: r.Name, Text: fmt.Sprintf("nothing is known about %s: its node %s did not respond in time.", r.Name, n.ID),
+			Advice: "That node is dead, or its machine is overloaded: try again.",
 		}
 	}
 	// Needs lists the tags that a node must have to serve the role.
 	flags := strings.Join(append([]string{"--role " + r.Name}, r.Needs...), " --tag ")
 	return &api.Limit{
 		Cause: api.CauseNoNode, Role: r.Name, Text: r.Name + " runs on no node.",
-		Advice: "Start a node with " + flags + "; if there is one, weir status says what it lacks.",
+		Advice: "Start a node with " + flags + "; if there is one, weir status shows what it lacks.",
 	}
 }
 
@@ -239,7 +239,7 @@ func (p *pipelineLoad) checkSaturated(r *roleLoad) *api.Limit {
 		checkCPU(r), checkSlowSink(r), checkFewHandlers(r), blameProgram(r))
 	if tap, ok := p.findLineTap(r); ok && slices.Contains([]api.Cause{api.CauseCPU, api.CauseFewHandlers, api.CauseSlowProgram}, limit.Cause) {
 		limit.Advice += fmt.Sprintf(" Its program starts for each line: if %s follows a file or reads other text, records: block there "+
-			"gives it many lines a run.", tap.Name)
+			"gives it many lines per process.", tap.Name)
 	}
 	// Mention a merge (GatherParts) that is waiting for r.
 	if m, waits := find(p.blockingRoles, func(m *roleLoad) bool { return m.Gather == topology.GatherParts && m.awaitsBranchOf(r) }); waits {
@@ -269,10 +269,10 @@ func (r *roleLoad) awaitsBranchOf(other *roleLoad) bool {
 // checkReportedWait detects a role whose own report explains its wait: a quarantine, a retry, an unavailable store,
 // hung handlers or a rate limit.
 func checkReportedWait(r *roleLoad) *api.Limit {
-	logs := "weir logs " + r.Name + " says more."
+	logs := "weir logs " + r.Name + " shows more."
 	if e, ok := find(r.in, func(e *edgeLoad) bool { return e.suspects > 0 }); ok {
-		return r.blame(api.CauseQuarantine, "Wait: this finds a record that kills nodes, and ends by itself.",
-			"A node died with %s in hand, which now go on one at a time.", api.Plural(e.suspects, "record"))
+		return r.blame(api.CauseQuarantine, "Wait: weir is checking whether one of them crashes nodes.",
+			"A node died with %s in flight, which are now retried one at a time.", api.Plural(e.suspects, "record"))
 	}
 	for _, inst := range r.instances {
 		// The field Waits of a report says why the role is retrying something, and DeadWaits why it cannot store its dead
@@ -292,7 +292,7 @@ func checkReportedWait(r *roleLoad) *api.Limit {
 		}
 	}
 	if e, ok := find(r.in, func(e *edgeLoad) bool { return e.retries > 0 }); ok {
-		return r.blame(api.CauseRetry, logs, "It has asked to get %s again later.", api.Plural(e.retries, "record"))
+		return r.blame(api.CauseRetry, logs, "It has asked to retry %s later.", api.Plural(e.retries, "record"))
 	}
 	return nil
 }
@@ -304,7 +304,7 @@ func checkSlowNode(r *roleLoad) *api.Limit {
 	if slowest.busy() < minBusy || others.records < minSignificant*uint64(len(r.instances)) || slowest.timePerRecord() < skewFactor*others.timePerRecord() {
 		return nil
 	}
-	return r.blame(api.CauseSlowNode, fmt.Sprintf("Look at that machine, or weir drain %s.", slowest.nodeID()),
+	return r.blame(api.CauseSlowNode, fmt.Sprintf("Check that machine, or weir drain %s.", slowest.nodeID()),
 		"Node %s takes %s a record, the others take %s.", slowest.nodeID(), formatDuration(slowest.timePerRecord()), formatDuration(others.timePerRecord()))
 }
 
@@ -333,7 +333,7 @@ func checkHotKey(r *roleLoad) *api.Limit {
 		busyHandlers < minBusy && !(r.holdsRecords() && busiest.Busy > busiest.Blocked) {
 		return nil
 	}
-	return r.blame(api.CauseSkewedKey, skewedKeyAdvice, "The key %s is skewed: most records have the same, and node %s takes those one at a time.",
+	return r.blame(api.CauseSkewedKey, skewedKeyAdvice, "The key %s is skewed: most records have the same key, and node %s processes those one at a time.",
 		e.key, busiest.nodeID())
 }
 
@@ -442,7 +442,7 @@ func checkSenderMemory(r *roleLoad) *api.Limit {
 	for _, e := range r.in {
 		if sender, ok := find(e.from.instances, func(inst roleInstance) bool { return inst.blocked() >= minBlocked && inst.after.LacksMemory }); ok {
 			return e.from.blame(api.CauseMemory, "Raise --memory of that node.",
-				"Node %s has no memory for more records in flight: it holds %s of %s.",
+				"Node %s has no memory for more records in flight: it buffers %s of %s.",
 				sender.nodeID(), api.Size(sender.sample.After.Held), api.Size(sender.sample.After.Memory))
 		}
 	}
@@ -456,7 +456,7 @@ func checkSlowRecords(r *roleLoad) *api.Limit {
 	if !r.holdsRecords() || r.Busy <= r.Blocked || slices.ContainsFunc(r.in, func(e *edgeLoad) bool { return e.CreditUsed > 0 }) {
 		return nil
 	}
-	return r.blame(api.CauseSlowProgram, "It has handlers to spare: if its records are blocks, records: line at the tap gives work to all.",
+	return r.blame(api.CauseSlowProgram, "It has idle handlers: if its records are blocks, records: line at the tap gives work to all.",
 		"It waits for its %s: %s.", r.workerNoun(), r.describeSpeed())
 }
 
@@ -466,7 +466,7 @@ func checkSlowLink(r *roleLoad) *api.Limit {
 	if !ok || r.blocked() >= minBlocked {
 		return nil
 	}
-	return cmp.Or(checkCPU(r), checkCPU(e.from), e.blame(api.CauseLink, "Send blocks of lines, or start more nodes: each link has its own window.",
+	return cmp.Or(checkCPU(r), checkCPU(e.from), e.blame(api.CauseLink, "Send blocks of lines, or start more nodes: the limit applies to each link.",
 		"Its records are on their way, or wait for their acks: %d are in flight, and a round trip takes %s.",
 		e.InflightRecords, formatDuration(e.from.busiestInstance().networkStats(r).RTT)))
 }
@@ -483,5 +483,5 @@ func checkSlowTap(r *roleLoad) *api.Limit {
 		return nil
 	}
 	return cmp.Or(checkCPU(r), r.blame(api.CauseSlowTap, "Split its input, and read the parts on several nodes with shared: true.",
-		"It reads no faster: %s.", r.describeSpeed()))
+		"It cannot read faster: %s.", r.describeSpeed()))
 }

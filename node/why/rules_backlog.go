@@ -51,7 +51,7 @@ func (p *pipelineLoad) checkJobBacklog() *api.Limit {
 	// CauseBehind means that input is waiting although no role is a bottleneck.
 	return &api.Limit{
 		Cause: api.CauseBehind, Role: tap.Name, Text: fmt.Sprintf("no role limits it at the moment (%s).%s", formatRate(perSecond), caveats),
-		Advice: "Ask again: the jobs may just have come. Otherwise they wait for the cluster's log, or for callbacks to make room in it.",
+		Advice: "Try again: the jobs may have just arrived. Otherwise they wait for the cluster's log, or for callbacks to make room in it.",
 	}
 }
 
@@ -70,7 +70,7 @@ func withBacklog(limit api.Limit, jobs *consensus.Jobs) api.Limit {
 	nowMS := max(jobs.EndedMS, dueAtMS(lastStarted))
 	for job, ok := nextLowerPriority(jobs, lastStarted.Priority); ok; job, ok = nextLowerPriority(jobs, job.Priority) {
 		if waited := time.Duration(nowMS-dueAtMS(&job)) * time.Millisecond; waited >= starvationThreshold && isPassedOver(jobs, &job) {
-			limit.Text += fmt.Sprintf(" Priority %d starves: its next job has waited %s, while jobs of priority %d start.",
+			limit.Text += fmt.Sprintf(" Priority %d is starved: its next job has waited %s, while jobs of priority %d start.",
 				job.Priority, formatDuration(waited), lastStarted.Priority)
 			break
 		}

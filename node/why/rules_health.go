@@ -41,11 +41,11 @@ func checkUnhealthyDisk(r *roleLoad) *api.Limit {
 	if r.disk.Cause == "" {
 		return nil
 	}
-	advice := "Look at that disk: nothing is lost meanwhile."
+	advice := "Check that disk: nothing is lost meanwhile."
 	if r.disk.Cause == "full" {
-		advice = "Make room there: nothing is lost meanwhile."
+		advice = "Free some disk space: nothing is lost meanwhile."
 	}
-	what := "its answers"             // the message's word for cached responses
+	what := "its responses"           // the message's word for cached responses
 	if r.Kind == topology.KindWhole { // All roles with state have this kind.
 		what = "its state"
 	}
@@ -59,8 +59,8 @@ func checkEjectedKeyOwner(r *roleLoad) *api.Limit {
 	if !ok {
 		return nil
 	}
-	return r.blame(api.CauseSickNode, "Only a leader can move them: weir status says whether there is one.",
-		"The records of some keys wait for node %s, which is sick.", n.Node)
+	return r.blame(api.CauseSickNode, "Only a leader can move them: weir status shows whether there is one.",
+		"The records of some keys wait for node %s, which is unhealthy.", n.Node)
 }
 
 // checkHungWrite detects a sink's write that neither completes nor fails, even before a sender has classified its node
@@ -90,7 +90,7 @@ func checkHungWrite(r *roleLoad) *api.Limit {
 		}
 		return limit
 	}
-	return r.blame(api.CauseSickNode, fmt.Sprintf("Look at the disk or server that %s writes to.", slowest.nodeID()),
+	return r.blame(api.CauseSickNode, fmt.Sprintf("Check the disk or server that %s writes to.", slowest.nodeID()),
 		"%s, while none is late on %s.", msg, peer.nodeID())
 }
 
@@ -106,7 +106,7 @@ func checkAvoidedNode(r *roleLoad) *api.Limit {
 		// records, and each of them that many times faster.
 		if inst.busy() < minBusy && inst.records < minSignificant && own.records > 0 &&
 			baseline.records >= minSignificant*own.records && own.timePerRecord() >= minSignificant*baseline.timePerRecord() {
-			return r.blame(api.CauseSlowNode, fmt.Sprintf("Look at that machine, or weir drain %s.", inst.nodeID()),
+			return r.blame(api.CauseSlowNode, fmt.Sprintf("Check that machine, or weir drain %s.", inst.nodeID()),
 				"Node %s takes %s a record so far, and gets little work: %s takes %s.",
 				inst.nodeID(), formatDuration(own.timePerRecord()), peer.nodeID(), formatDuration(baseline.timePerRecord()))
 		}

@@ -76,7 +76,7 @@ func TestFullResponseCacheDiskIsBlamed(t *testing.T) {
 			"a": {After: report.Node{ID: "a", Roles: roles}, Took: Window},
 			"b": {After: report.Node{ID: "b", SickDisk: full}, Took: Window},
 		}, "")
-		named := strings.Contains(got.Limits[0].Text, "cannot store its answers, since the disk of node b is full")
+		named := strings.Contains(got.Limits[0].Text, "cannot store its responses, since the disk of node b is full")
 		if named != c.named || len(got.SickDisks) != 1 {
 			t.Errorf("%s: %+v, %+v", name, got.Limits[0], got.SickDisks)
 		}

@@ -16,10 +16,10 @@ func (p *pipelineLoad) checkTapLag(status api.Pipeline) *api.Limit {
 	rate, caveats := p.inputRate() // caveats says where records are buffered, dead-lettered or dropped
 	text := fmt.Sprintf("no role limits it at the moment (%s).%s", formatRate(rate), caveats)
 	if tap, ok := find(status.RoleLags, func(r api.RoleLag) bool { return r.Error != "" }); ok {
-		return &api.Limit{Cause: api.CauseUnknown, Role: tap.Role, Text: text, Advice: "weir logs " + tap.Role + " may say more."}
+		return &api.Limit{Cause: api.CauseUnknown, Role: tap.Role, Text: text, Advice: "weir logs " + tap.Role + " may show more."}
 	}
 	if tap, ok := find(status.RoleLags, func(r api.RoleLag) bool { return r.Lag.Far }); ok {
-		return &api.Limit{Cause: api.CauseBehind, Role: tap.Role, Text: text, Advice: "Ask again: the input may just have come."}
+		return &api.Limit{Cause: api.CauseBehind, Role: tap.Role, Text: text, Advice: "Try again: the input may have just arrived."}
 	}
 	return nil
 }

@@ -35,5 +35,5 @@ func (p *pipelineLoad) checkRateLimit(r *roleLoad) *api.Limit {
 // rateBottleneck returns the diagnosis for a role that is at its rate limit.
 func (r *roleLoad) rateBottleneck() *api.Limit {
 	// blame names the role as the bottleneck. Its arguments are the cause, the advice to the user, and the explanation.
-	return r.blame(api.CauseRate, "Raise rate: in its file, if what it calls allows that.", "It takes as much as its rate allows.")
+	return r.blame(api.CauseRate, "Raise rate: in its file, if what it calls allows that.", "It is running at its rate limit.")
 }

@@ -48,7 +48,7 @@ func TestStalledPipelineIsNotReportedHealthy(t *testing.T) {
 		"no input":      {idle: "a is missing", want: "in waits for input on n: a is missing."},
 		"idle":          {want: "nothing limits it"},
 		"keys wait":     {edge: api.Edge{WaitingSlots: 3}, want: "wait for their node"},
-		"none is acked": {edge: api.Edge{InflightRecords: 1}, want: "It stands"},
+		"none is acked": {edge: api.Edge{InflightRecords: 1}, want: "It is stalled"},
 		"holder gone":   {claims: []consensus.Claim{{Role: "w", Partition: "c:result", Holder: "c"}}, want: "w waits for node c"},
 		"reader gone":   {claims: []consensus.Claim{{Role: "in", Partition: "c:x", Holder: "c"}}, want: "it waits: c:x of role in waits for node c"},
 	} {

@@ -49,7 +49,7 @@ func (c *attemptChecker) observe(e *Event) {
 	case EventHandled, EventSunk: // a handler has received the record, or a sink has written it
 		c.run.countCheckIf("I9", limit > 0)
 		if limit > 0 && e.N > limit {
-			c.run.report("I9", e.At, recordFilter(e.Record), "record %s is at attempt %d, %d is the most", recordName(e.Record), e.N, limit)
+			c.run.report("I9", e.At, recordFilter(e.Record), "record %s is at attempt %d; the limit is %d", recordName(e.Record), e.N, limit)
 		}
 	case EventLetter: // the record has become a dead letter
 		c.checkDeadLetter(e)

@@ -141,7 +141,7 @@ func (c *consensusChecker) checkLayout(e *Event, epoch termOrEpochKey) {
 		}
 		layout.reportedByPeers[other] = append(layout.reportedByPeers[other], l)
 		if theirs := layout.links[other]; theirs != nil && !theirs[l.Hash] {
-			c.report("I12", e, other, "in epoch %d %s has a link from %s to %s that the other end has not", e.N, e.Node, l.From, l.To)
+			c.report("I12", e, other, "in epoch %d %s has a link from %s to %s that the other end does not have", e.N, e.Node, l.From, l.To)
 		}
 	}
 	for _, l := range layout.reportedByPeers[e.Node] {

@@ -162,7 +162,7 @@ func (c *recordChecker) checkOpen(e *Event) {
 	for n := range min(first, len(p.records)) {
 		if p.records[n].ackOpening == 0 {
 			number := e.Record - uint64(first-n)
-			c.run.report("I3", e.At, recordFilter(number), "%s reads %s on behind record %s, which is not acked", e.Node, e.Text, recordName(number))
+			c.run.report("I3", e.At, recordFilter(number), "%s resumes %s after record %s, which is not acked", e.Node, e.Text, recordName(number))
 			break
 		}
 	}

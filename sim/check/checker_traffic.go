@@ -34,7 +34,7 @@ func (c *trafficChecker) observe(e *Event) {
 		c.run.countCheckIf("I8", c.run.expect.Memory > 0)
 		if limit := c.run.expect.Memory; limit > 0 && e.N > limit {
 			// The filter selects the events that are shown as evidence: those of this kind on this node.
-			c.run.report("I8", e.At, nodeFilter(e), "%s holds %d bytes of records, %d is the most", e.Node, e.N, limit)
+			c.run.report("I8", e.At, nodeFilter(e), "%s holds %d bytes of records; the limit is %d", e.Node, e.N, limit)
 		}
 	case EventSent: // the records with sequence numbers in [e.N, e.M) were sent, of which e.Again were resends
 		// After a fault, the cluster has the time expect.Settle to get all records acked. Resends are normal during that time,

@@ -21,15 +21,15 @@ var propertySpecs = []struct{ code, unit, description string }{
 	{"I4", "send", "a link carries no more records than its receiver granted, and without gaps"},
 	// Once a link has been reopened, its receiver ignores the earlier openings. It also rejects the records that were read
 	// under an older claim than the newest one that it has seen.
-	{"I5", "link", "a receiver reads the newest generation of a link alone, and refuses records of older claims"},
+	{"I5", "link", "a receiver reads the newest generation of a link alone, and rejects records of older claims"},
 	{"I6", "ack", "a sender keeps a record until its receiver has acked it"},
 	// Credit never leaks, and a receiver never grants more than its limit.
 	{"I7", "grant", "no credit is lost, and none is granted beyond the limit"},
 	// The unacked records that a node's senders retain stay within the node's memory budget.
-	{"I8", "peak", "a node's windows hold no more bytes than it may use"},
-	{"I9", "attempt", "no record has more attempts than allowed, and only one that deserves it becomes a dead letter"},
+	{"I8", "peak", "a node buffers no more bytes than its memory limit"},
+	{"I9", "attempt", "no record has more attempts than allowed, and only one that keeps failing becomes a dead letter"},
 	// Each Raft term has at most one leader, and all nodes have the same state at the same log index.
-	{"I11", "state", "a term of a log has one leader, an index one state"},
+	{"I11", "state", "each term has one leader, and each log index has one state"},
 	// In each epoch, both ends of a link agree that the link exists.
 	{"I12", "layout", "both ends of a link follow the same layout of an epoch"},
 	{"I13", "record", "after the last fault all records are read and acked within a bounded time"},
@@ -45,7 +45,7 @@ var propertySpecs = []struct{ code, unit, description string }{
 	{"I20", "record", "a merge gets all parts of one fork, and in the order of the branches"},
 	{"I21", "edge", "a lossy edge counts each record that it drops"},
 	// At the end of a run no node retains any record, not even one that came from a tap that has died.
-	{"I22", "run", "in the end no node holds a record, not even one of a tap that has died"},
+	{"I22", "run", "in the end no node buffers a record, not even one of a tap that has died"},
 	{"I23", "letter", "a replay brings each dead letter to its role, and only once"},
 	// A second run does not read the records again that an earlier run has read.
 	{"I24", "read", "a later run reads no record of an earlier one"},
@@ -53,7 +53,7 @@ var propertySpecs = []struct{ code, unit, description string }{
 	{"I26", "state", "an ephemeral node never votes"},
 	{"F3", "outage", "links to a dead node end soon"},
 	// A poison record crashes only a few nodes.
-	{"F24", "death", "a record that crashes its node ends only a few nodes"},
+	{"F24", "death", "a record that crashes its node takes down only a few nodes"},
 	{"A6", "pause", "a paused role takes no records"},
 	// A role that requires a tag runs only on the nodes that have that tag.
 	{"A25", "record", "only nodes with a role's tag work for it"},

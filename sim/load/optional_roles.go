@@ -41,7 +41,7 @@ func (w *Workload) CheckOptional() error {
 	for merge, fork := range w.forkOf {
 		// w.minimalPipeline is the pipeline with all optional roles removed.
 		if w.minimalPipeline.Validate() != nil || w.minimalPipeline.ForkOf(merge) != fork {
-			return errors.New("a merge must keep two branches of its fork, and no edge may be there twice")
+			return errors.New("a merge must keep two branches of its fork, and no edge may be duplicated")
 		}
 	}
 	return nil

@@ -77,7 +77,7 @@ func (p *Pace) Break(delta int) { p.breakFaults.Add(int64(delta)) }
 // Broken reports whether the handlers must currently fail every record.
 func (p *Pace) Broken() bool { return p.breakFaults.Load() > 0 }
 
-var errBusy = errors.New("the scenario has it refused")
+var errBusy = errors.New("the scenario has it rejected")
 
 // beforeWork blocks while work is stalled. It then returns a retryable error if a fault from Refuse is active.
 func (p *Pace) beforeWork(ctx context.Context) error {

@@ -42,7 +42,7 @@ func (Bytes) Type() string { return "SIZE" }
 func (b *Bytes) Set(text string) error {
 	size, ok := Parse(text)
 	if !ok || size == 0 {
-		return errors.New("want a size, as 64MiB or 65536")
+		return errors.New("expected a size, such as 64MiB or 65536")
 	}
 	*b = size
 	return nil

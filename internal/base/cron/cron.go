@@ -40,7 +40,7 @@ func Parse(expr, zone string) (Schedule, error) {
 		return Schedule{}, err
 	}
 	if len(expr) > maxExprBytes {
-		return Schedule{}, fmt.Errorf("schedule has %d bytes, it can have %d", len(expr), maxExprBytes)
+		return Schedule{}, fmt.Errorf("schedule has %d bytes; the limit is %d", len(expr), maxExprBytes)
 	}
 	s := Schedule{zone: location}
 	if err := s.parseWords(strings.Fields(expr)); err != nil {
@@ -55,7 +55,7 @@ func LoadZone(name string) (*time.Location, error) {
 	zone, err := time.LoadLocation(name)
 	isPortableName, _ := regexp.MatchString(`^([A-Z][\w+-]*(/[A-Z][\w+-]*)*)?$`, name) // The pattern is valid, so there is no error.
 	if err != nil || !isPortableName || name == "Local" {
-		return nil, fmt.Errorf("zone %.64q is no time zone: write a name such as Europe/Berlin, America/New_York or UTC", name)
+		return nil, fmt.Errorf("zone %.64q is not a time zone: write a name such as Europe/Berlin, America/New_York or UTC", name)
 	}
 	return zone, nil
 }
@@ -65,7 +65,7 @@ func LoadZone(name string) (*time.Location, error) {
 func (s *Schedule) parseWords(words []string) error {
 	switch {
 	case len(words) > 0 && strings.Contains(words[0], "TZ="):
-		return errors.New("names a time zone: give that in the key zone")
+		return errors.New("names a time zone: use the zone setting instead")
 	case len(words) > 0 && words[0] == "@every":
 		s.interval, _ = time.ParseDuration(strings.Join(words[1:], " ")) // On error the result is 0, which is rejected below.
 		if s.interval <= 0 || s.interval > day || s.interval%time.Second != 0 {
@@ -80,7 +80,7 @@ func (s *Schedule) parseWords(words []string) error {
 	parsed, err := robfig.ParseStandard(strings.Join(words, " "))
 	if err != nil {
 		reason, _, _ := strings.Cut(err.Error(), ": strconv.")
-		return fmt.Errorf("is no cron line: %s", reason)
+		return fmt.Errorf("is not a valid cron expression: %s", reason)
 	}
 	s.spec = parsed.(*robfig.SpecSchedule) // Only @every gives another type.
 	if s.spec.Minute == 0 || s.spec.Hour == 0 || s.nextWallTime(time.Unix(0, 0).UTC()).IsZero() {

@@ -65,7 +65,7 @@ func TestWarnings(t *testing.T) {
 		"5,10-20/30 * * * *": "10-20/30 is beyond its range of minutes, so that means only 10",
 		"0 0 * * mon-wed/5":  "means only 1",
 		"50/15 * * * *":      "means only 50",
-		"*-5 * * * *":        "*-5 is no range, and means *",
+		"*-5 * * * *":        "*-5 is not a range, and means *",
 		"0 0 */2 * 1":        "runs on each day that fits either the day or the weekday, whereas crontab needs both",
 		"0 0 13 * */2":       "fits either",
 		"0 0 */2,4 * 7":      "fits either",

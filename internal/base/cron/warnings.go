@@ -49,7 +49,7 @@ func Warnings(expr string) (warnings []string) {
 func itemWarning(field int, item string) string {
 	_, step, hasStep := strings.Cut(item, "/")
 	if strings.HasPrefix(item, "*-") || strings.HasPrefix(item, "?-") {
-		return fmt.Sprintf(": %s is no range, and means *", item)
+		return fmt.Sprintf(": %s is not a range, and means *", item)
 	}
 	values := valueMask(field, item)
 	// Warn about a step that is so large that the item selects only one value, as in */90 for minutes.

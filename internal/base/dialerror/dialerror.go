@@ -15,16 +15,16 @@ func Cause(err error) string {
 		if dnsErr.IsNotFound {
 			return "no such host"
 		}
-		return "its name cannot be looked up"
+		return "its name cannot be resolved"
 	}
 	if netErr, ok := errors.AsType[net.Error](err); ok && netErr.Timeout() {
-		return "no answer in time"
+		return "no response in time"
 	}
 	if errno, ok := errors.AsType[syscall.Errno](err); ok {
 		return errno.Error()
 	}
 	if errors.Is(err, io.EOF) {
-		return "the connection was closed without an answer"
+		return "the connection was closed without a response"
 	}
 	return fmt.Sprint(err)
 }
@@ -35,7 +35,7 @@ func Explain(err error) error {
 	op, ok := errors.AsType[*net.OpError](err)
 	switch {
 	case ok && op.Op == "dial":
-		return fmt.Errorf("the server cannot be reached (%s): check the url, and that the server runs", Cause(op.Err))
+		return fmt.Errorf("the server cannot be reached (%s): check the url, and that the server is running", Cause(op.Err))
 	case ok && op.Op == "proxyconnect":
 		return fmt.Errorf("the proxy cannot be reached (%s): check HTTP_PROXY and HTTPS_PROXY", Cause(op.Err))
 	}

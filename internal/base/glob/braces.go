@@ -33,7 +33,7 @@ func ExpandBraces(pattern string) (words []string, err error) {
 			words = append(words, word)
 		}
 		if len(words)+len(stack)+len(alternatives) > maxWords {
-			return nil, fmt.Errorf("its braces make more than %d words: use a wildcard", maxWords)
+			return nil, fmt.Errorf("its braces expand to more than %d patterns: use a wildcard", maxWords)
 		}
 		for _, alternative := range slices.Backward(alternatives) {
 			stack = append(stack, before+alternative+after)

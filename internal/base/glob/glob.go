@@ -99,7 +99,7 @@ func compileSegment(seg string) (string, error) {
 		case c == '{', c == '}':
 			b.WriteByte('\\')
 		case bracketStart < 0 && c == '*' && strings.HasPrefix(rest, "*") && seg != "**":
-			return "", fmt.Errorf("%q: ** stands alone between slashes", seg)
+			return "", fmt.Errorf("%q: ** must stand alone between slashes", seg)
 		case bracketStart < 0 && c == '[':
 			if bracketStart = i + 1; strings.HasPrefix(rest, "!") || strings.HasPrefix(rest, "^") {
 				bracketStart++
@@ -121,7 +121,7 @@ func compileSegment(seg string) (string, error) {
 		b.WriteByte(seg[i])
 	}
 	if !doublestar.ValidatePattern(b.String()) {
-		return "", errors.New("a bracket is not closed, or a backslash is last")
+		return "", errors.New("a bracket is not closed, or the pattern ends with a backslash")
 	}
 	return mapInvalidBytes(b.String()), nil
 }

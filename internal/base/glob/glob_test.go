@@ -71,9 +71,9 @@ func TestQuotedPathMatchesOnlyItself(t *testing.T) {
 
 func TestValidateRejectsBadPatterns(t *testing.T) {
 	for pattern, want := range map[string]string{
-		"": "empty", "a[": "not closed", `a\`: "backslash", "{a,b**}": "stands alone", "[[:number:]]": "no class [:number:]",
+		"": "empty", "a[": "not closed", `a\`: "backslash", "{a,b**}": "must stand alone", "[[:number:]]": "no class [:number:]",
 		"[[=a=]]":                   "no class",
-		strings.Repeat("{a,b}", 40): "more than 10000 words", "{1..999999999999}": "more than 10000 words", strings.Repeat("{", 99): "64 braces",
+		strings.Repeat("{a,b}", 40): "more than 10000 patterns", "{1..999999999999}": "more than 10000 patterns", strings.Repeat("{", 99): "64 braces",
 	} {
 		if err := Validate(pattern); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%s: error %v, want %q", pattern, err, want)

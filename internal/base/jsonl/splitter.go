@@ -114,7 +114,7 @@ func (s *Splitter) Append(dst, chunk []byte) ([]byte, error) {
 // Finish ends the stream, and appends any remaining output to dst. It fails if a document is incomplete.
 func (s *Splitter) Finish(dst []byte) ([]byte, error) {
 	if len(s.closers) > 0 || s.state == inString || s.state == inEscape {
-		return dst, fmt.Errorf("ends within a JSON document, in line %d: it was cut short", s.line)
+		return dst, fmt.Errorf("ends within a JSON document, in line %d: it is truncated", s.line)
 	}
 	return s.Append(dst, []byte(" "))
 }
@@ -256,7 +256,7 @@ func isLiteralByte(c byte) bool {
 }
 
 func (s *Splitter) syntaxError(text []byte, offset int64) error {
-	return fmt.Errorf("is no valid JSON: line %d has an unexpected %.20q, at byte %d of the text", s.line, text, offset)
+	return fmt.Errorf("is not valid JSON: line %d has an unexpected %.20q, at byte %d of the text", s.line, text, offset)
 }
 
 // missingStepError returns the error for a value in which the next step selects nothing, or nil if the step is
@@ -265,7 +265,7 @@ func (s *Splitter) missingStepError(next pathStep) error {
 	if next.optional {
 		return nil
 	}
-	return fmt.Errorf("has no %s in line %d: correct the key json, or write %[1]s? to skip what lacks it", next.pathPrefix, s.line)
+	return fmt.Errorf("has no %s in line %d: correct the json setting, or write %[1]s? to skip documents without it", next.pathPrefix, s.line)
 }
 
 func (s *Splitter) lineTooLongError() error {

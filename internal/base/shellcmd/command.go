@@ -147,13 +147,13 @@ func classifyWords(all []shellWord) Command {
 	}
 	c.Name, c.args = path.Base(words[0].text), c.Words[len(all)-len(words)+1:]
 	mayExpand := slices.ContainsFunc(words[1:], func(w shellWord) bool { return w.mayExpand })
-	c.Why = "the table does not know " + c.Name
+	c.Why = "weir does not know " + c.Name
 	classify := classifierFor(c.Name)
 	switch i := slices.IndexFunc(c.args, dashCFlagPattern.MatchString); {
 	case inList(shellNames, c.Name) && i >= 0 && i+1 < len(c.args):
 		c = c.classifyShellScript(c.args[:i+1], c.args[i+1])
 		if c.Scope == Unknown && words[i+2].mayExpand {
-			c.markNonFilter("is in a text that the shell expands")
+			c.markNonFilter("is in a string that the shell expands")
 		}
 	case classify != nil && (isSystemProgram(words[0].text) || interpreterName(c.Name) != ""):
 		classify(&c)
@@ -166,7 +166,7 @@ func classifyWords(all []shellWord) Command {
 	// changes it to PerLine if the next command of the shell pipeline drops empty lines. The two checks below therefore
 	// treat it as PerLine, and clear the mark to prevent that change.
 	if !allFlagsKnown && (c.Scope != WholeInput || c.squeezesNewlines) {
-		c.markUncertain("follows a flag that the table does not know")
+		c.markUncertain("follows a flag that weir does not know")
 		c.squeezesNewlines = false
 	}
 	if (c.Scope == PerLine || c.squeezesNewlines) && mayExpand {
@@ -190,13 +190,13 @@ var harmlessShellFlags = regexp.MustCompile(`^(-[eux]+ )*-[eux]*c[eux]*$`)
 func (c Command) classifyShellScript(options []string, text string) Command {
 	file, _, err := parseShell(text)
 	if err != nil {
-		c.markUncertain("has a text that cannot be read")
+		c.markUncertain("has a command string that cannot be parsed")
 		return c
 	}
 	c.Stage = classifyList(file.Stmts)
 	c.script = text
 	if !harmlessShellFlags.MatchString(strings.Join(options, " ")) || strings.IndexAny(text, "-+") == 0 {
-		c.markUncertain("has a flag that the table does not know")
+		c.markUncertain("has a flag that weir does not know")
 		c.squeezesNewlines = false
 	}
 	return c

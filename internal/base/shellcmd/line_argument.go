@@ -84,7 +84,7 @@ type placeholderRewriter struct {
 func replacePlaceholders(script string) (string, error) {
 	file, _, err := parseShell(script)
 	if err != nil {
-		return "", fmt.Errorf("the shell cannot read it: %w", err)
+		return "", fmt.Errorf("the shell cannot parse it: %w", err)
 	}
 	r := placeholderRewriter{script: script, rewritten: make(map[syntax.Node]bool)}
 	syntax.Walk(file, r.visit)

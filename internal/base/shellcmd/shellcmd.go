@@ -74,13 +74,13 @@ func SplitStages(command string) ([]Stage, error) {
 	command = withXargsSkippingBlankInput(command)
 	file, isPOSIX, err := parseShell(command)
 	if err != nil {
-		return nil, fmt.Errorf("the shell cannot read it: %w", err)
+		return nil, fmt.Errorf("the shell cannot parse it: %w", err)
 	}
 	if !isPOSIX || len(file.Stmts) != 1 || hasHereDocument(file) || len(pipelineParts(file.Stmts[0])) == 1 {
 		// The text cannot be split, so classify all its statements together as one stage.
 		s := classifyList(file.Stmts)
 		if !isPOSIX && s.Scope == PerLine {
-			s = wholeInputStage(s.Name, "the text is not that of a POSIX shell")
+			s = wholeInputStage(s.Name, "the command is not in POSIX shell syntax")
 		}
 		s.Text = command
 		return []Stage{s}, nil

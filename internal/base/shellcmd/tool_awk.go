@@ -19,7 +19,7 @@ func classifyAwk(c *Command) {
 		return
 	}
 	if len(parsed.operands) == 0 || slices.ContainsFunc(parsed.flagValues("-W"), func(v string) bool { return v != "interactive" }) {
-		c.markUncertain("has no program among its words")
+		c.markUncertain("has no program among its arguments")
 		return
 	}
 	var files []string

@@ -116,5 +116,5 @@ func (q *LogQueue) reportDropped(dropped int) {
 	if q.JSON {
 		h = slog.NewJSONHandler(q.Out, nil)
 	}
-	slog.New(h).Warn("log lines were dropped, since nobody read them", "lines", dropped)
+	slog.New(h).Warn("log lines were dropped, because stderr was not being read", "lines", dropped)
 }

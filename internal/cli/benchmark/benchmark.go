@@ -136,8 +136,8 @@ func (r benchReport) write(w io.Writer, asJSON bool) error {
 		remark string
 	}{
 		{"weir", r.BytesPerSecond, fmt.Sprintf("%.2f µs of CPU a record", r.CPUMicros)},
-		{"raw QUIC", r.QUICBytesPerSecond, fmt.Sprintf("weir has %.2f of it", r.BytesPerSecond/r.QUICBytesPerSecond)},
-		{"raw TLS", r.TLSBytesPerSecond, fmt.Sprintf("weir has %.2f of it", r.BytesPerSecond/r.TLSBytesPerSecond)},
+		{"raw QUIC", r.QUICBytesPerSecond, fmt.Sprintf("weir reaches %.2f of this", r.BytesPerSecond/r.QUICBytesPerSecond)},
+		{"raw TLS", r.TLSBytesPerSecond, fmt.Sprintf("weir reaches %.2f of this", r.BytesPerSecond/r.TLSBytesPerSecond)},
 	} {
 		t.AddRow(row.name, fmt.Sprintf("%.1f", row.bytes/1e6), row.remark)
 	}

@@ -57,7 +57,7 @@ func Serve(ctx context.Context, stdin io.Reader, stdout io.Writer) error {
 	in, out := json.NewDecoder(stdin), json.NewEncoder(stdout)
 	var cfg childConfig
 	if err := in.Decode(&cfg); err != nil {
-		return exitcode.Errorf(exitcode.Usage, "bench-node is what bench starts: use weir bench")
+		return exitcode.Errorf(exitcode.Usage, "bench-node is an internal command: use weir bench")
 	}
 	// The parent may only want the sample data (the corpus) that record bodies are sliced from.
 	if cfg.Corpus {
@@ -240,4 +240,4 @@ func setCPUProfile(path string) error {
 }
 
 // errRequestTimeout reports that a request from the parent took too long.
-var errRequestTimeout = errors.New("not done in time: another process of the bench has ended, or the machine is too busy")
+var errRequestTimeout = errors.New("timed out: another benchmark process has exited, or the machine is too busy")

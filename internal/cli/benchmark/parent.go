@@ -134,7 +134,7 @@ func (g childGroup) measureRound(samples *roundSamples, sinkAddrs benchharness.R
 		return err
 	}
 	if records.Records == 0 {
-		return fmt.Errorf("no record went in %s: the machine is too busy to measure", recordsPhaseDuration)
+		return fmt.Errorf("no record arrived in %s: the machine is too busy to measure", recordsPhaseDuration)
 	}
 	tls, err := g.tap().roundTrip(benchharness.Request{Do: benchharness.OpTLS, Addr: sinkAddrs.TLS, For: tlsPhaseDuration})
 	if err != nil {

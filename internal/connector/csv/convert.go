@@ -15,9 +15,9 @@ const maxTrailingBlankBytes = 1 << 10
 
 // Append returns these errors for a row that it skips. The caller logs a warning and continues with the next row.
 var (
-	ErrNoValues       = errors.New("a CSV file has rows without any value: they are left out")
-	ErrRepeatedHeader = errors.New("a CSV file repeats the row of its names: that is left out")
-	ErrRagged         = errors.New("a row of CSV has another number of fields: it is left out")
+	ErrNoValues       = errors.New("skipping empty rows of a CSV file")
+	ErrRepeatedHeader = errors.New("skipping a repeated header row of a CSV file")
+	ErrRagged         = errors.New("skipping a CSV row with the wrong number of fields")
 )
 
 // Append converts the first CSV row of text to a JSON object and appends it to dst, unless the row is skipped. It is
@@ -130,7 +130,7 @@ func (f *FileFormat) appendNumber(dst, value []byte, name string) ([]byte, error
 		return dst, fmt.Errorf("has %.40q in the column %s: if the comma is its decimal mark, write %s", value, name, dialect)
 	}
 	return dst, fmt.Errorf(
-		"has %.40q in the column %s, which is not a number without units or separators of thousands: correct it, or take the column out of numbers",
+		"has %.40q in the column %s, which is not a number without units or thousands separators: correct it, or take the column out of numbers",
 		value, name)
 }
 
@@ -157,7 +157,7 @@ func (f *FileFormat) raggedRowError(line int) error {
 	case len(f.row.ends) > len(f.columns):
 		return fmt.Errorf("%s: put quotes around a field that has %q in it, or write %s to keep further fields", cause, f.sep, fill)
 	}
-	return fmt.Errorf("%s: write %s to leave out such rows, as of a footer, or %s to leave the missing fields empty", cause, skip, fill)
+	return fmt.Errorf("%s: write %s to skip such rows, for example a footer, or %s to leave the missing fields empty", cause, skip, fill)
 }
 
 // RowError reports an invalid CSV row or file. Reading it again would not help, so the exit code is 65.

@@ -115,7 +115,7 @@ var nonCSVSignatures = []struct {
 	{regexp.MustCompile(`^(504b0304|d0cf11e0)`), "a workbook or a ZIP archive, not CSV: save the sheet as CSV, or unpack the archive"},
 	{regexp.MustCompile(`^(1f8b|28b52ffd)`), "compressed data, not CSV: decompress it first"},
 	{regexp.MustCompile(`^(fffe0000|0000feff)`), "UTF-32: convert it first, as with iconv -f UTF-32 -t UTF-8"},
-	{regexp.MustCompile(`^5041523115`), "Parquet, not CSV: read it by a tap of files, without csv"},
+	{regexp.MustCompile(`^5041523115`), "Parquet, not CSV: read it with a tap of files, without csv"},
 }
 
 var (
@@ -152,7 +152,7 @@ func (f *FileFormat) detectEncoding(text []byte, dialect Dialect) (bomBytes int,
 	case charset != nil && name != "utf-8":
 		f.decoder = charset.NewDecoder()
 		if utf8.Valid(text) && utf8.RuneCount(text) < len(text) {
-			f.Doubts = append(f.Doubts, "it looks like UTF-8, and is read as "+name+": leave encoding out if its letters arrive garbled")
+			f.Doubts = append(f.Doubts, "it looks like UTF-8, and is read as "+name+": remove encoding if the text is garbled")
 		}
 	}
 	return 0, nil
@@ -177,7 +177,7 @@ func (f *FileFormat) detectFromSample(text []byte, atEOF bool, dialect Dialect) 
 	case sepDirective != nil:
 		separators, offset = cmp.Or(dialect.Sep, string(sepDirective[1])), offset+len(sepDirective[0])*f.unitBytes
 	case dialect.Sep == "" && allowTitles && jsonStart.Match(start):
-		return &RowError{Why: "is JSON, not CSV: leave csv out of its tap"}
+		return &RowError{Why: "is JSON, not CSV: remove csv from its tap"}
 	case dialect.Sep == "" && allowTitles && markupStart.Match(start):
 		return &RowError{Why: "is HTML or XML, not CSV: export the table as CSV"}
 	}
@@ -245,10 +245,10 @@ func (f *FileFormat) detectColumns(text []byte, rows []sampledRow, headerIndex i
 		f.Notes = append(f.Notes, fmt.Sprintf("fields are separated by %q", f.sep))
 	}
 	if f.trimsLeadingSpace {
-		f.Notes = append(f.Notes, "blanks behind a separator are left out")
+		f.Notes = append(f.Notes, "spaces after a separator are ignored")
 	}
 	if headerIndex > 0 {
-		f.Notes = append(f.Notes, fmt.Sprintf("the names are in line %d, and the lines above are left out (skip sets that)", linesAboveFirst+1))
+		f.Notes = append(f.Notes, fmt.Sprintf("the names are in line %d, and the lines above are skipped (set skip to override)", linesAboveFirst+1))
 	}
 	f.buildColumns(names, dialect)
 	f.sampledDataRows, f.maxFields = len(data), len(names)
@@ -268,7 +268,7 @@ func (f *FileFormat) detectColumns(text []byte, rows []sampledRow, headerIndex i
 	f.Sure = f.Sure && (f.Unclear == "" || len(rows) == maxSampleRows)
 	for _, name := range dialect.Numbers {
 		if !slices.ContainsFunc(f.columns, func(c column) bool { return c.name == name }) && len(data) > 0 {
-			return &RowError{Why: fmt.Sprintf("has no column %q, which numbers names: it has %.300s", name, strings.Join(names, ", "))}
+			return &RowError{Why: fmt.Sprintf("has no column %q, which is listed in numbers: it has %.300s", name, strings.Join(names, ", "))}
 		}
 	}
 	return nil
@@ -332,7 +332,7 @@ func badQuotesReason(err error, text []byte, dialect Dialect) string {
 func (f *FileFormat) badEncodingReason(dialect Dialect) string {
 	switch {
 	case f.unitBytes == 2:
-		return "has half a character of UTF-16: the file is damaged"
+		return "has an incomplete UTF-16 character: the file is damaged"
 	case f.decoder != nil:
 		return fmt.Sprintf("is not %s: set encoding to that of the file", dialect.Encoding)
 	}

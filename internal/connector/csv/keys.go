@@ -46,7 +46,7 @@ func readDialect(d *configkey.Decoder, n configkey.Node, key string) (*Dialect, 
 	var dialect Dialect
 	err := d.DecodeMapping(n, key, dialect.keys())
 	if err == nil && dialect.Decimal != "" && dialect.Numbers == nil {
-		err = d.Errorf(n, "csv has decimal, which goes with numbers: name the columns, as in numbers: [price]")
+		err = d.Errorf(n, "csv has decimal, which is valid only with numbers: name the columns, as in numbers: [price]")
 	}
 	return &dialect, err
 }

@@ -113,7 +113,7 @@ func (s *rowSyntax) isBlank(text []byte) bool {
 
 var (
 	errOpenQuote      = errors.New("has a field that begins with a quote and does not end with one")
-	errTextAfterQuote = errors.New("has text behind the closing quote of a field")
+	errTextAfterQuote = errors.New("has text after the closing quote of a field")
 )
 
 // splitRow parses the first row of text into dst and returns its size, or 0 if text holds only the start of the row. A

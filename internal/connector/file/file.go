@@ -34,7 +34,7 @@ func IsPerProcessStream(path string) bool {
 func pathType(suggestion string) configkey.Type[string] {
 	return configkey.Path.WithCheck(func(d *configkey.Decoder, n configkey.Node, path string) error {
 		if IsPerProcessStream(path) {
-			return d.Errorf(n, "file is %s, which each process has its own of: write %s", path, suggestion)
+			return d.Errorf(n, "file is %s, which is different in each process: write %s", path, suggestion)
 		}
 		return nil
 	})
@@ -46,7 +46,7 @@ func rejectPerProcessStream(givenPath, suggestion string) error {
 	path := givenPath
 	for range maxSymlinks {
 		if IsPerProcessStream(path) {
-			return &stream.ConfigError{Err: fmt.Errorf("%s leads to a stream, which each process has its own of: write %s", givenPath, suggestion)}
+			return &stream.ConfigError{Err: fmt.Errorf("%s leads to a stream, which is different in each process: write %s", givenPath, suggestion)}
 		}
 		target, err := os.Readlink(path)
 		if err != nil {

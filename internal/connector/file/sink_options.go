@@ -39,7 +39,7 @@ func CheckPartitionedOptions(d *configkey.Decoder, n configkey.Node, name string
 	keyNodes := configkey.KeyNodes(n)
 	switch csvKey := cmp.Or(keyNodes["csv"], keyNodes["header"]); {
 	case connector.IsParquet(name) && csvKey != nil:
-		return d.Errorf(csvKey, "sink has %s, and its name says Parquet: leave one out", csvKey.Value)
+		return d.Errorf(csvKey, "sink has %s, but its name ends with .parquet: remove one of them", csvKey.Value)
 	// Nothing more needs checking for a Parquet name. A name that is not fully known yet, for example because it has a
 	// variable without a value, cannot be checked.
 	case connector.IsParquet(name), d.IsUnresolved(name):

@@ -76,7 +76,7 @@ func stopAtEndIfRequested(tap stream.Tap, err error, env connector.TapEnv) (stre
 	case err != nil || !env.UntilEnd:
 		return tap, err
 	case env.DataDir == "":
-		return nil, &stream.ConfigError{Err: errors.New("until: end leaves what is open to the next run, so it needs --data-dir: " +
+		return nil, &stream.ConfigError{Err: errors.New("until: end leaves unfinished lines and windows to the next run, so it needs --data-dir: " +
 			"add that, or leave out follow and until")}
 	}
 	return read.StopAtEnd(tap), nil
@@ -86,14 +86,14 @@ func stopAtEndIfRequested(tap stream.Tap, err error, env connector.TapEnv) (stre
 func checkFollowOptions[S any](d *configkey.Decoder, n configkey.Node, _ S, o *connector.TapOptions) error {
 	switch keyNodes := configkey.KeyNodes(n); {
 	case o.Follow && o.CSV && !o.UntilEnd:
-		return d.Errorf(keyNodes["csv"], "tap has csv, which goes with follow only beside until: end: "+
-			"add that, or read a file that grows by {sh: 'tail -n +1 -f PATH', csv: true}")
+		return d.Errorf(keyNodes["csv"], "tap has csv, which can be combined with follow only if it also has until: end: "+
+			"add that, or read a file that grows with {sh: 'tail -n +1 -f PATH', csv: true}")
 	case o.Follow && o.Watch:
-		return d.Errorf(keyNodes["watch"], "tap has follow, for files that grow, and watch, for files that come complete: leave one out")
+		return d.Errorf(keyNodes["watch"], "tap has follow, for files that grow, and watch, for files that arrive complete: remove one of them")
 	case !o.Follow && keyNodes["from"] != nil:
-		return d.Errorf(keyNodes["from"], "tap has from, which says where a followed file begins: add follow: true, or leave it out")
+		return d.Errorf(keyNodes["from"], "tap has from, which sets where following starts: add follow: true, or leave it out")
 	case !o.Follow && o.UntilEnd:
-		return d.Errorf(keyNodes["until"], "tap has until, which says where a followed file ends: add follow: true, or leave it out")
+		return d.Errorf(keyNodes["until"], "tap has until, which sets where following stops: add follow: true, or leave it out")
 	}
 	return nil
 }

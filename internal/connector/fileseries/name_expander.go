@@ -174,7 +174,7 @@ func (n *NameExpander) ReadsJSON() bool { return n.readsJSON }
 // a dead letter, and gives the reason.
 func (n *NameExpander) Name(line []byte, now time.Time) (_ []byte, err error) {
 	if n.readsJSON && !looksLikeJSON(line) && !looksLikeJSON(jsonl.Trim(line)) {
-		return nil, errors.New("it is no JSON object, and the sink takes its name from a field: parse it first")
+		return nil, errors.New("it is not a JSON object, and the sink takes its name from a field: parse it first")
 	}
 	if n.timeField != nil {
 		if now, err = n.timeOf(line); err != nil {
@@ -241,7 +241,7 @@ func (n *NameExpander) timeOf(line []byte) (time.Time, error) {
 	n.valueBuf = fieldpath.AppendUnquoted(n.valueBuf[:0], found)
 	t, ok := parseTime(string(n.valueBuf), n.zone.locationOrUTC())
 	if !ok {
-		return t, fmt.Errorf("its field %s is %.40q, which is no time: write it as 2026-03-01T12:00:00Z, or in seconds since 1970", n.timeField, n.valueBuf)
+		return t, fmt.Errorf("its field %s is %.40q, which is not a time: write it as 2026-03-01T12:00:00Z, or in seconds since 1970", n.timeField, n.valueBuf)
 	}
 	return t, nil
 }

@@ -71,7 +71,7 @@ func CheckName(template string) error {
 				return fmt.Errorf("%.40s names no field: write a path, as in {json:user.id}", t)
 			}
 		default:
-			return fmt.Errorf("there is no %.40s: it can be {json:PATH}, %s or %s", t,
+			return fmt.Errorf("there is no %.40s: use {json:PATH}, %s or %s", t,
 				strings.Join(simplePlaceholders[:len(simplePlaceholders)-1], ", "), nodePlaceholder)
 		}
 	}

@@ -80,7 +80,7 @@ const maxTokenBytes = 4 << 10
 func checkToken(d *configkey.Decoder, n configkey.Node, token configkey.Secret) error {
 	text := string(token)
 	if !d.IsUnresolved(text) && (len(text) > maxTokenBytes || strings.TrimSpace(text) != text || !httpguts.ValidHeaderFieldValue(text)) {
-		return d.Errorf(n, "token must be one line of at most %d bytes, without blanks around it", maxTokenBytes)
+		return d.Errorf(n, "token must be one line of at most %d bytes, without spaces around it", maxTokenBytes)
 	}
 	return nil
 }
@@ -98,7 +98,7 @@ func checkAccess(d *configkey.Decoder, n configkey.Node, s *TapSettings) error {
 	warning := configkey.Error{Pos: d.Pos(n)}
 	switch {
 	case s.Token == "":
-		warning.Text = "whoever reaches " + s.Listen + " can write records: set token, as in token: '${TOKEN}'"
+		warning.Text = "anyone who can reach " + s.Listen + " can write records: set token, as in token: '${TOKEN}'"
 	case s.Cert == "":
 		warning.Text = "the token for " + s.Listen + " crosses the network unencrypted: set cert and key"
 	default:
@@ -150,7 +150,7 @@ func (e *Endpoint) keys() configkey.Set {
 		"header": configkey.NewType(configkey.MapOf(configkey.TextSchema), readHeader).Bind(&e.Header, configkey.ChangesResults,
 			"The headers of each request. A value may use ${NAME}."),
 		"timeout": configkey.Duration(maxRequestTimeout).Bind(&e.Timeout, configkey.TuningOnly, "How long a request may take (default: 30s)."),
-		"dead":    statusesType(&e.Retry).Bind(&e.Dead, configkey.TuningOnly, "The status codes that make the record a dead letter at once."),
+		"dead":    statusesType(&e.Retry).Bind(&e.Dead, configkey.TuningOnly, "The status codes that make the record a dead letter immediately."),
 		"retry":   statusesType(&e.Dead).Bind(&e.Retry, configkey.TuningOnly, "The status codes after which the record is retried without limit."),
 	}
 }
@@ -187,7 +187,7 @@ func readHeader(d *configkey.Decoder, n configkey.Node, _ string) (map[string]co
 	header := make(map[string]configkey.Secret)
 	err := d.ForEachPair(n, "header", func(name string, keyNode, v configkey.Node) error {
 		if !httpguts.ValidHeaderFieldName(name) {
-			return d.Errorf(keyNode, "%q is no name of a header", name)
+			return d.Errorf(keyNode, "%q is not a valid header name", name)
 		}
 		text, err := d.ExpandedText(v, name)
 		if err == nil && strings.ContainsAny(text, "\r\n") {
@@ -197,7 +197,7 @@ func readHeader(d *configkey.Decoder, n configkey.Node, _ string) (map[string]co
 		return err
 	})
 	if err == nil && len(header) > maxEndpointHeaders {
-		err = d.Errorf(n, "header has %d entries, it can have %d", len(header), maxEndpointHeaders)
+		err = d.Errorf(n, "header has %d entries; the limit is %d", len(header), maxEndpointHeaders)
 	}
 	return header, err
 }
@@ -210,7 +210,7 @@ func statusesType(other *[]int) configkey.Type[[]int] {
 		statuses, err := configkey.DecodeList(d, n, key, "[404, 409]", func(v configkey.Node) (int, error) {
 			status, err := d.Int(v, "a status of "+key, 300, 599)
 			if err == nil && slices.Contains(*other, status) {
-				err = d.Errorf(v, "%d is in dead and in retry: it can mean only one of them", status)
+				err = d.Errorf(v, "%d is in both dead and retry: remove it from one of them", status)
 			}
 			return status, err
 		})

@@ -116,12 +116,12 @@ func (t *httpTap) Partitions(context.Context) ([]string, error) {
 // Open starts listening.
 func (t *httpTap) Open(ctx context.Context, partition string, pos stream.Position) (stream.Reader, error) {
 	if len(pos) > 0 {
-		return nil, fmt.Errorf("open tap %s: requests cannot be read again from a mark", partition)
+		return nil, fmt.Errorf("open tap %s: requests cannot be read again from a checkpoint", partition)
 	}
 	ln, err := (&net.ListenConfig{}).Listen(ctx, "tcp", t.listen)
 	switch {
 	case errors.Is(err, syscall.EADDRINUSE):
-		return nil, &portInUseError{fmt.Errorf("tap http: %s is in use: stop who listens there, or choose another port", t.listen)}
+		return nil, &portInUseError{fmt.Errorf("tap http: %s is in use: stop the process that listens there, or choose another port", t.listen)}
 	case err != nil:
 		return nil, &stream.ConfigError{Err: fmt.Errorf("tap http: %w", err)}
 	}
@@ -129,7 +129,7 @@ func (t *httpTap) Open(ctx context.Context, partition string, pos stream.Positio
 	if t.cert.PrivateKey != nil {
 		scheme = "https://"
 	}
-	text.Logger(t.cfg).Info("requests are taken", "url", scheme+ln.Addr().String()+t.path)
+	text.Logger(t.cfg).Info("accepting requests", "url", scheme+ln.Addr().String()+t.path)
 	return t.serve(ln), nil
 }
 
@@ -290,18 +290,18 @@ func (r *tapReader) admit(req *http.Request) (status int, message string) {
 	defer r.mu.Unlock()
 	switch {
 	case !r.isHostAllowed(req.Host):
-		return http.StatusMisdirectedRequest, fmt.Sprintf("host %q is not this machine: ask for 127.0.0.1 or localhost, or have "+
+		return http.StatusMisdirectedRequest, fmt.Sprintf("host %q is not this machine: use 127.0.0.1 or localhost, or have "+
 			"the tap listen on an address that has that name", req.Host)
 	case req.URL.Path != r.path:
-		return http.StatusNotFound, "records are posted to " + r.path
+		return http.StatusNotFound, "records must be posted to " + r.path
 	case req.Method != http.MethodPost:
-		return http.StatusMethodNotAllowed, "records are posted"
+		return http.StatusMethodNotAllowed, "records must be sent with POST"
 	case !slices.Contains([]string{"", "identity", "gzip", "x-gzip"}, contentEncoding(req)):
 		return http.StatusUnsupportedMediaType, "the body is encoded as " + contentEncoding(req) + ": send it as it is, or as gzip"
 	case req.ContentLength > int64(r.maxRecordBytes)+1 && !strings.HasSuffix(contentEncoding(req), "gzip"):
 		return http.StatusRequestEntityTooLarge, r.tooLargeMessage()
 	case r.draining:
-		return http.StatusServiceUnavailable, "this node stops"
+		return http.StatusServiceUnavailable, "this node is shutting down"
 	case r.activeRequests >= maxActiveRequests:
 		return http.StatusTooManyRequests, "too many requests wait for their acks"
 	}
@@ -376,7 +376,7 @@ func (r *tapReader) handle(req *http.Request) (status int, message string) {
 	case <-r.stopped:
 	}
 	r.removeRequest(request.number)
-	return http.StatusServiceUnavailable, "this node stops, and the record was taken: it may or may not be acked"
+	return http.StatusServiceUnavailable, "this node is shutting down after accepting the record: it may or may not be acked"
 }
 
 // readBody reads a body into dst, and reserves its buffer from the memory that all bodies share. The caller must
@@ -396,16 +396,16 @@ func (r *tapReader) readBody(body io.Reader, dst *[]byte) (size, status int, mes
 			case len(buf) > r.maxRecordBytes+1 || len(buf) == r.maxRecordBytes+1 && !bytes.HasSuffix(buf, []byte("\n")):
 				return size, http.StatusRequestEntityTooLarge, r.tooLargeMessage()
 			case err == io.EOF && len(buf) == 0:
-				return size, http.StatusBadRequest, "the body is empty: an empty line is a newline"
+				return size, http.StatusBadRequest, "the body is empty: to send an empty line, send a newline"
 			case err == io.EOF:
 				*dst = bytes.TrimSuffix(buf, []byte("\n"))
 				return size, 0, ""
 			case errors.As(err, &timeout) && timeout.Timeout():
-				return size, http.StatusRequestTimeout, "the body did not come in time"
+				return size, http.StatusRequestTimeout, "the body did not arrive in time"
 			case errors.Is(err, gzip.ErrHeader), errors.Is(err, gzip.ErrChecksum), errors.As(err, new(flate.CorruptInputError)):
-				return size, http.StatusBadRequest, "the body is no gzip data, or damaged"
+				return size, http.StatusBadRequest, "the body is not valid gzip data"
 			case err != nil:
-				return size, http.StatusBadRequest, "the body was cut short"
+				return size, http.StatusBadRequest, "the body is truncated"
 			}
 		}
 		buf = append(make([]byte, 0, min(4*cap(buf), r.maxRecordBytes+2)), buf...)
@@ -437,13 +437,13 @@ func (r *tapReader) sendToNext(request *tapRequest) (status int, message string)
 		case r.handoff <- request:
 			return 0, ""
 		case <-time.After(handoffTimeout):
-			status, message = http.StatusTooManyRequests, "no record is taken now"
+			status, message = http.StatusTooManyRequests, "the pipeline is not accepting records right now"
 		case <-r.stopped:
 			draining = true
 		}
 	}
 	if draining {
-		status, message = http.StatusServiceUnavailable, "this node stops"
+		status, message = http.StatusServiceUnavailable, "this node is shutting down"
 	}
 	r.removeRequest(request.number)
 	return status, message

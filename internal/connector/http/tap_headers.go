@@ -25,7 +25,7 @@ func readHeaderNames(d *configkey.Decoder, n configkey.Node, key string) (string
 		name, _ := configkey.Scalar(v)
 		switch lower := strings.ToLower(name); {
 		case !httpguts.ValidHeaderFieldName(name):
-			return "", d.Errorf(v, "%q is no name of a header", name)
+			return "", d.Errorf(v, "%q is not a valid header name", name)
 		case strings.HasPrefix(lower, "weir-"), lower == "host", lower == "path":
 			return "", d.Errorf(v, "weir itself sets the header %s of a record, so a client may not", lower)
 		default:
@@ -33,7 +33,7 @@ func readHeaderNames(d *configkey.Decoder, n configkey.Node, key string) (string
 		}
 	})
 	if err == nil && len(names) > maxForwardedHeaders {
-		err = d.Errorf(n, "headers has %d names, it can have %d", len(names), maxForwardedHeaders)
+		err = d.Errorf(n, "headers has %d names; the limit is %d", len(names), maxForwardedHeaders)
 	}
 	return strings.Join(configkey.SortedUnique(names), " "), err
 }

@@ -130,7 +130,7 @@ func TestTapRejectsQuicklyUnderBackpressure(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newTapFixture(t, text.Config{})
 		startedAt := time.Now()
-		if got := <-w.post(t.Context(), strings.NewReader("x")); got != "429 no record is taken now" {
+		if got := <-w.post(t.Context(), strings.NewReader("x")); got != "429 the pipeline is not accepting records right now" {
 			t.Error(got)
 		}
 		if took := time.Since(startedAt); took >= 100*time.Millisecond {
@@ -165,24 +165,24 @@ func TestTapRejectsInvalidRequests(t *testing.T) {
 		return fmt.Sprintf("POST %s HTTP/1.1\r\nHost: localhost\r\n%sContent-Length: %d\r\n\r\n%s", path, header, len(body), body)
 	}
 	for _, tc := range []struct{ name, request, want string }{
-		{"other path", post("/other", "", "x"), "404 records are posted to /in"},
-		{"get", "GET /in HTTP/1.1\r\nHost: localhost\r\n\r\n", "405 records are posted"},
+		{"other path", post("/other", "", "x"), "404 records must be posted to /in"},
+		{"get", "GET /in HTTP/1.1\r\nHost: localhost\r\n\r\n", "405 records must be sent with POST"},
 		{"too large, and says so", post("/in", "", "123456789"), "413 the body is larger than 8 bytes: raise record-max"},
 		{"a newline more is none", post("/in", "", "12345678\n"), "200"},
 		{"too large in chunks", "POST /in HTTP/1.1\r\nHost: localhost\r\nTransfer-Encoding: chunked\r\n\r\na\r\n0123456789\r\n0\r\n\r\n", "413 the body is larger than 8 bytes: raise record-max"},
-		{"empty", post("/in", "", ""), "400 the body is empty: an empty line is a newline"},
+		{"empty", post("/in", "", ""), "400 the body is empty: to send an empty line, send a newline"},
 		{"an empty line", post("/in", "", "\n"), "200"},
 		{"NULs", post("/in", "", "\x00\x00"), "200"},
 		{"packed", post("/in", "Content-Encoding: gzip\r\n", taptest.Compress(t, ".gz", "12345678\n")), "200"},
 		{"packed, and too large", post("/in", "Content-Encoding: gzip\r\n", taptest.Compress(t, ".gz", strings.Repeat("x", 1<<20))), "413 the body is larger than 8 bytes: raise record-max"},
-		{"packed, and damaged", post("/in", "Content-Encoding: gzip\r\n", "12345678901"), "400 the body is no gzip data, or damaged"},
-		{"packed, and cut short", post("/in", "Content-Encoding: gzip\r\n", taptest.Compress(t, ".gz", "1234")[:15]), "400 the body was cut short"},
+		{"packed, and damaged", post("/in", "Content-Encoding: gzip\r\n", "12345678901"), "400 the body is not valid gzip data"},
+		{"packed, and cut short", post("/in", "Content-Encoding: gzip\r\n", taptest.Compress(t, ".gz", "1234")[:15]), "400 the body is truncated"},
 		{"packed otherwise", post("/in", "Content-Encoding: br\r\n", "x"), "415 the body is encoded as br: send it as it is, or as gzip"},
 		{"from a page of another site", post("/in", "Origin: http://evil.example\r\n", "x"), "403 cross-origin request detected"},
-		{"a name that was made to point here", strings.Replace(post("/in", "", "x"), "localhost", "evil.example:8080", 1), `421 host "evil.example:8080" is not this machine: ask for 127.0.0.1 or localhost`},
+		{"a name that was made to point here", strings.Replace(post("/in", "", "x"), "localhost", "evil.example:8080", 1), `421 host "evil.example:8080" is not this machine: use 127.0.0.1 or localhost`},
 		{"an address", strings.Replace(post("/in", "", "x"), "localhost", "[::1]:8080", 1), "200"},
-		{"less than it says, for ever", "POST /in HTTP/1.1\r\nHost: localhost\r\nContent-Length: 8\r\n\r\n123", "408 the body did not come in time"},
-		{"chunks that are none", "POST /in HTTP/1.1\r\nHost: localhost\r\nTransfer-Encoding: chunked\r\n\r\nzz\r\n", "400 the body was cut short"},
+		{"less than it says, for ever", "POST /in HTTP/1.1\r\nHost: localhost\r\nContent-Length: 8\r\n\r\n123", "408 the body did not arrive in time"},
+		{"chunks that are none", "POST /in HTTP/1.1\r\nHost: localhost\r\nTransfer-Encoding: chunked\r\n\r\nzz\r\n", "400 the body is truncated"},
 		{"a header without end", "POST /in HTTP/1.1\r\nHost: localhost\r\nX: " + strings.Repeat("x", 64<<10), "431"},
 		{"no HTTP", "hello\r\n\r\n", "400"},
 	} {
@@ -262,7 +262,7 @@ func TestTapDrains(t *testing.T) {
 		if _, _, err := w.r.Next(reading); !errors.Is(err, context.Canceled) {
 			t.Fatal(err)
 		}
-		if got := <-w.post(t.Context(), strings.NewReader("c")); got != "503 this node stops" {
+		if got := <-w.post(t.Context(), strings.NewReader("c")); got != "503 this node is shutting down" {
 			t.Errorf("while it drains: %s", got)
 		}
 		w.r.Done(m, nil)
@@ -272,7 +272,7 @@ func TestTapDrains(t *testing.T) {
 		if err := w.r.Close(); err != nil {
 			t.Error(err)
 		}
-		if got := <-neverAcked; got != "503 this node stops, and the record was taken: it may or may not be acked" {
+		if got := <-neverAcked; got != "503 this node is shutting down after accepting the record: it may or may not be acked" {
 			t.Errorf("never acked: %s", got)
 		}
 	})
@@ -291,7 +291,7 @@ func TestTapReportsListenErrors(t *testing.T) {
 		exit int
 		err  string
 	}{
-		{Listen{Listen: ":" + port}, 75, "tap http: 127.0.0.1:" + port + " is in use: stop who listens there, or choose another port"},
+		{Listen{Listen: ":" + port}, 75, "tap http: 127.0.0.1:" + port + " is in use: stop the process that listens there, or choose another port"},
 		{Listen{Listen: "192.0.2.1:80"}, 78, "tap http: listen tcp 192.0.2.1:80: bind: cannot assign requested address"},
 		{Listen{Listen: "8080"}, 1, `tap http: listen "8080": write it as 127.0.0.1:8080 or :8080`},
 		{Listen{Listen: ":0", Path: "in"}, 1, `tap http: path "in": write it as /in`},

@@ -71,7 +71,7 @@ func (s *TapSettings) keys() configkey.Set {
 			"How many jobs may be unfinished at once.").OnPresent(func() { s.hasMax = true }),
 		"bytes": configkey.Size(maxBacklogBytes).WithCheck(checkBytes).Bind(&s.Bytes, configkey.TuningOnly,
 			"The maximum total size of all unfinished jobs, as in 1GiB."),
-		"history": configkey.Count(maxHistory).Bind(&s.History, configkey.TuningOnly, "How many ended jobs the cluster keeps."),
+		"history": configkey.Count(maxHistory).Bind(&s.History, configkey.TuningOnly, "How many finished jobs the cluster keeps."),
 		"timeout": configkey.Duration(maxJobTimeout).Bind(&s.Timeout, configkey.TuningOnly, "How long a job may take, as in 5m."),
 		"partial": configkey.Flag.Bind(&s.Partial, configkey.TuningOnly, "Counts a job as done if it has any result, even if one of its branches failed."),
 	}.With(s.scheduleKeys())

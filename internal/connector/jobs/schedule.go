@@ -34,7 +34,7 @@ func finalizeSchedule(d *configkey.Decoder, n configkey.Node, s *TapSettings) er
 	}
 	for _, key := range []string{"zone", "document"} {
 		if node := configkey.ValueOf(n, key); node != nil {
-			return d.Errorf(node, "jobs has %s, which goes with schedule", key)
+			return d.Errorf(node, "jobs has %s, which is valid only with schedule", key)
 		}
 	}
 	return nil
@@ -53,7 +53,7 @@ func readDocument(d *configkey.Decoder, n configkey.Node, _ string) (string, err
 		return "", d.Errorf(n, "document must be a mapping or a JSON object, as in {report: daily}")
 	}
 	if doc.Len() > state.JobBytesMax {
-		return "", d.Errorf(n, "document has %d bytes, it can have %d", doc.Len(), state.JobBytesMax)
+		return "", d.Errorf(n, "document has %d bytes; the limit is %d", doc.Len(), state.JobBytesMax)
 	}
 	return doc.String(), nil
 }

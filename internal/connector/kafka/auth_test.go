@@ -41,7 +41,7 @@ func TestSASL(t *testing.T) {
 	for _, m := range mechanisms {
 		right, wrong := topic, topic
 		right.SASL, wrong.SASL = &SASL{m, "u", "hunter2"}, &SASL{m, "u", "hunter3"}
-		rejections.Go(func() { assertTapAndSinkRejected(t, wrong, "the broker refuses the login") })
+		rejections.Go(func() { assertTapAndSinkRejected(t, wrong, "the broker rejects the login") })
 		assertRoundTrip(t, right)
 	}
 }

@@ -17,10 +17,10 @@ import (
 )
 
 var (
-	errIncompleteResponse = errors.New("the broker's answer lacks what was asked for")
+	errIncompleteResponse = errors.New("the broker's response is incomplete")
 	// errClosedAfterHandshake means that a broker completed Kafka's protocol handshake, the ApiVersions request, and then
 	// closed the connection. Some brokers reject a login in this way.
-	errClosedAfterHandshake = errors.New("the broker hangs up after its greeting")
+	errClosedAfterHandshake = errors.New("the broker closed the connection after the handshake")
 )
 
 // classifyError returns a *stream.ConfigError if a retry cannot help. Otherwise it returns a transientError, whose text
@@ -77,13 +77,13 @@ func (f *clientFactory) explainError(err error) error {
 	case dnsErr != nil:
 		return fmt.Errorf("the host %s is not found: check brokers, and the advertised.listeners of the cluster", dnsErr.Name)
 	case op != nil && op.Op == "dial" && op.Addr != nil:
-		return fmt.Errorf("no broker can be reached at %s: check that it runs, and that the address is right", op.Addr)
+		return fmt.Errorf("no broker can be reached at %s: check that it is running, and that the address is right", op.Addr)
 	case code == kerr.SaslAuthenticationFailed, errors.Is(err, errClosedAfterHandshake) && f.usesSASL:
-		return errors.New("the broker refuses the login: check user, password and mechanism of sasl")
+		return errors.New("the broker rejects the login: check user, password and mechanism of sasl")
 	case errors.Is(err, errClosedAfterHandshake):
-		return errors.New("the broker hangs up on a client that does not log in: set sasl")
+		return errors.New("the broker requires authentication: set sasl")
 	case code == kerr.UnsupportedSaslMechanism, code == kerr.IllegalSaslState:
-		return errors.New("the broker does not offer this mechanism of sasl at this port")
+		return errors.New("the broker does not offer this SASL mechanism on this port")
 	case code == kerr.UnknownTopicOrPartition, code == kerr.UnknownTopicID:
 		return errors.New("the topic does not exist: create it first")
 	case code == kerr.TopicAuthorizationFailed:
@@ -95,11 +95,11 @@ func (f *clientFactory) explainError(err error) error {
 	case plaintext:
 		return errors.New("the broker does not speak TLS at this port")
 	case isTLSRejection(err):
-		return fmt.Errorf("the broker refuses the connection (%w): check cert and key of tls", err)
+		return fmt.Errorf("the broker rejects the connection (%w): check cert and key of tls", err)
 	case errors.Is(err, context.DeadlineExceeded), errors.Is(err, os.ErrDeadlineExceeded):
-		return errors.New("the broker does not answer")
+		return errors.New("the broker does not respond")
 	case isConnectionClosed(err):
-		return errors.New("the broker hangs up: it is starting or stopping, or tls does not fit its port")
+		return errors.New("the broker closed the connection: it is starting or stopping, or tls does not match its port")
 	}
 	return err
 }

@@ -111,7 +111,7 @@ func newClientFactory(t KafkaTopic) (*clientFactory, error) {
 	case s.Mechanism == "scram-sha-512":
 		f.options = append(f.options, kgo.SASL(scram.Auth{User: string(s.User), Pass: string(s.Password)}.AsSha512Mechanism()))
 	default:
-		return nil, f.configError(fmt.Errorf("%q is no mechanism of SASL", s.Mechanism))
+		return nil, f.configError(fmt.Errorf("%q is not a SASL mechanism", s.Mechanism))
 	}
 	return f, nil
 }

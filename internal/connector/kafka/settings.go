@@ -158,7 +158,7 @@ func (s *TapSettings) readTopics(d *configkey.Decoder, n configkey.Node, key str
 		entries = append(entries, entry)
 	}
 	if len(entries) == 0 || len(entries) > maxTopics {
-		return nil, d.Errorf(n, "topic has %d entries, it can have 1 to %d", len(entries), maxTopics)
+		return nil, d.Errorf(n, "topic has %d entries, but must have 1 to %d", len(entries), maxTopics)
 	}
 	if len(entries) == 1 && !isPattern(entries[0]) {
 		s.Topic = entries[0]
@@ -177,7 +177,7 @@ func (s *TapSettings) readFrom(d *configkey.Decoder, n configkey.Node, key strin
 	}
 	t, err := timeparse.Parse(text)
 	if err != nil {
-		return 0, d.Errorf(n, "from is %q: it can be earliest, latest or a time such as 2026-10-01T12:00:00Z", configkey.Truncate(text))
+		return 0, d.Errorf(n, "from is %q: it must be earliest, latest or a time such as 2026-10-01T12:00:00Z", configkey.Truncate(text))
 	}
 	return max(t.UnixMilli(), 0), nil
 }
@@ -224,7 +224,7 @@ func readBrokers(d *configkey.Decoder, n configkey.Node, _ string) (brokers []st
 			portNumber, portErr := strconv.ParseUint(port, 10, 16)
 			if !d.IsUnresolved(broker) && (err != nil || portErr != nil || portNumber == 0 || host == "" || strings.ContainsAny(host, "/@ ")) {
 				// The message does not quote the value, which may contain a password.
-				return nil, d.Errorf(v, "a broker must be HOST:PORT, without a scheme or a user: tls and sasl are keys of their own")
+				return nil, d.Errorf(v, "a broker must be HOST:PORT, without a scheme or a user: tls and sasl are separate settings")
 			}
 			brokers = append(brokers, broker)
 		}
@@ -233,7 +233,7 @@ func readBrokers(d *configkey.Decoder, n configkey.Node, _ string) (brokers []st
 		return nil, d.Errorf(n, "brokers is empty")
 	}
 	if len(brokers) > maxBootstrapBrokers {
-		return nil, d.Errorf(n, "brokers has %d entries, it can have %d", len(brokers), maxBootstrapBrokers)
+		return nil, d.Errorf(n, "brokers has %d entries; the limit is %d", len(brokers), maxBootstrapBrokers)
 	}
 	return brokers, nil
 }
@@ -297,7 +297,7 @@ func readMechanism(d *configkey.Decoder, n configkey.Node, key string) (string, 
 	text, err := d.ExpandedText(n, key)
 	mechanism := strings.ToLower(text)
 	if err == nil && !d.IsUnresolved(text) && !slices.Contains(saslMechanisms, mechanism) {
-		err = d.Errorf(n, "mechanism is %q: it can be %s", configkey.Truncate(text), configkey.JoinOr(saslMechanisms))
+		err = d.Errorf(n, "mechanism is %q: it must be %s", configkey.Truncate(text), configkey.JoinOr(saslMechanisms))
 	}
 	return mechanism, err
 }

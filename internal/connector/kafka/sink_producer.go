@@ -191,9 +191,9 @@ func (p *orderedProducer) explainRejection(m *outgoingMessage, err error) error 
 	case isTooLarge(err):
 		return fmt.Errorf("%s: a record of %d bytes is above the broker's limit: raise the topic's max.message.bytes", p.errorPrefix, len(m.key)+len(m.value))
 	case m.key == nil:
-		return fmt.Errorf("%s: the broker refuses the record, which has no key: a compacted topic needs one", p.errorPrefix)
+		return fmt.Errorf("%s: the broker rejects the record, which has no key: a compacted topic needs one", p.errorPrefix)
 	}
-	return fmt.Errorf("%s: the broker refuses the record: %w", p.errorPrefix, err)
+	return fmt.Errorf("%s: the broker rejects the record: %w", p.errorPrefix, err)
 }
 
 func (p *orderedProducer) closeClient() {

@@ -230,7 +230,7 @@ func (t tapWithHistory) Open(_ context.Context, partition string, after stream.P
 		r.pos, r.hasPosition = parsePosition(t.history)
 		r.pos.endsGeneration, r.pos.framing = false, t.currentFraming()
 	case !r.startMarkerReturned: // The position could not be parsed.
-		return nil, fmt.Errorf("%s: the position is that of another tap: %w", t.errorPrefix, stream.ErrReset)
+		return nil, fmt.Errorf("%s: the position belongs to another tap: %w", t.errorPrefix, stream.ErrReset)
 	case r.pos.endsGeneration, !t.canResumeFraming(r.pos.framing):
 		return nil, generationResetError(r.pos.offset)
 	}
@@ -337,8 +337,8 @@ func (t *Tap) setWaitReason(waitKey int32, reason error) {
 	after := len(t.waitReasons)
 	t.mu.Unlock()
 	if before == 0 && after > 0 {
-		t.cfg.Log.Warn("tap waits", "err", reason)
+		t.cfg.Log.Warn("tap is waiting", "err", reason)
 	} else if before > 0 && after == 0 {
-		t.cfg.Log.Info("tap no longer waits", "topic", t.topic)
+		t.cfg.Log.Info("tap has resumed", "topic", t.topic)
 	}
 }

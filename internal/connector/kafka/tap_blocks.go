@@ -71,7 +71,7 @@ func (t *Tap) detectCompaction(ctx context.Context) {
 		return kerr.ErrorForCode(resp.Resources[0].ErrorCode)
 	})
 	if err != nil {
-		t.cfg.Log.Info("the brokers do not say whether the topic is compacted: if it is, set records: line", "topic", t.topic, "err", err)
+		t.cfg.Log.Info("the brokers do not report whether the topic is compacted: if it is, set records: line", "topic", t.topic, "err", err)
 	}
 }
 

@@ -58,7 +58,7 @@ func (r *partitionReader) convertRecord(msg *kgo.Record) (stream.Out, error) {
 	case err == nil:
 		return out, nil
 	case !cfg.Trim:
-		return out, fmt.Errorf("it has %w; to read such records without what is too large, set oversize: trim", err)
+		return out, fmt.Errorf("it has %w; to read such records without the oversized parts, set oversize: trim", err)
 	case !r.warnedTrim:
 		r.warnedTrim = true
 		cfg.Log.Warn("a key or headers that are too large are left out", "topic", r.tap.topic, "partition", r.partition, "offset", msg.Offset, "err", err)

@@ -81,7 +81,7 @@ func (p *partitionPosition) belongsTo(topic *topicMetadata) bool {
 // is needed, because no record is delivered twice and the reader has already logged any problem.
 func generationResetError(offset int64) error {
 	if offset == offsetStart {
-		return connector.RoutineReset("the partition is read from its start")
+		return connector.RoutineReset("the partition is read from the beginning")
 	}
-	return connector.RoutineReset(fmt.Sprintf("the partition goes on at offset %d", offset))
+	return connector.RoutineReset(fmt.Sprintf("the partition resumes at offset %d", offset))
 }

@@ -272,7 +272,7 @@ func (r *partitionReader) verifyTopicID() bool {
 		r.pos.topicID = cmp.Or(r.pos.topicID, r.topicMeta.topicID())
 		return true
 	}
-	r.tap.cfg.Log.Warn("the topic was deleted and created again: it is read from its start", "topic", r.tap.topic, "partition", r.partition)
+	r.tap.cfg.Log.Warn("the topic was deleted and created again: it is read from the beginning", "topic", r.tap.topic, "partition", r.partition)
 	r.pos.rewind(offsetStart)
 	return false
 }
@@ -364,7 +364,7 @@ func (r *partitionReader) handleOutOfRange(ctx context.Context) error {
 	case err != nil:
 		return err
 	case r.pos.offset > end:
-		r.tap.cfg.Log.Warn("the partition ends before its position, so it was truncated or created again: it is read from its start",
+		r.tap.cfg.Log.Warn("the partition ends before its position, so it was truncated or created again: it is read from the beginning",
 			"topic", r.tap.topic, "partition", r.partition, "position", r.pos.offset, "end", end)
 		r.pos.rewind(offsetStart)
 	case r.pos.offset < r.endOffset:

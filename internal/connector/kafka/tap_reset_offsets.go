@@ -38,11 +38,11 @@ func (t *Tap) ClearState(ctx context.Context, report func(string)) error {
 		}
 		err = t.withSession(func(s *tapSession) error { return s.commitOffsets(ctx, cleared) })
 		if isGroupInUse(err) {
-			return t.configError(fmt.Errorf("the offsets of group %s cannot be forgotten, since other consumers are its members: "+
+			return t.configError(fmt.Errorf("the offsets of group %s cannot be reset, since other consumers are its members: "+
 				"give the tap a group of its own", t.cfg.Group))
 		}
 		if err == nil {
-			report(fmt.Sprintf("forgets the offsets of group %s in topic %s", t.cfg.Group, t.topic))
+			report(fmt.Sprintf("resets the offsets of group %s in topic %s", t.cfg.Group, t.topic))
 		}
 		return err
 	})
@@ -50,7 +50,7 @@ func (t *Tap) ClearState(ctx context.Context, report func(string)) error {
 
 // retryOffsetReset calls attempt until it succeeds, the brokers reject it, or offsetResetTimeout has passed.
 func (t *Tap) retryOffsetReset(ctx context.Context, attempt func(context.Context) error) error {
-	timeoutErr := exitcode.Errorf(exitcode.Busy, "%s: the offsets of group %s cannot be forgotten, since the brokers do not answer", t.errorPrefix, t.cfg.Group)
+	timeoutErr := exitcode.Errorf(exitcode.Busy, "%s: the offsets of group %s cannot be reset, since the brokers do not respond", t.errorPrefix, t.cfg.Group)
 	ctx, cancel := context.WithTimeoutCause(ctx, offsetResetTimeout, timeoutErr)
 	defer cancel()
 	// retryTransient shows the current error in status output, by partition number. waitKeyListing takes the place of that
@@ -92,7 +92,7 @@ func (t *Tap) checkDownstreamState() error {
 	// cfg.Counted names the downstream roles that count this tap's lines, or accumulate other state from them.
 	statefulRoles := t.cfg.Counted
 	if statefulRoles.Replaces != "" { // Replaces names a role whose partial result would overwrite a total in a table.
-		return t.configError(fmt.Errorf("group %s has offsets, but role %s lacks the lines before them, so upsert would replace its totals by a part: "+
+		return t.configError(fmt.Errorf("group %s has offsets, but role %s lacks the lines before them, so upsert would replace its totals with partial ones: "+
 			"use the data directory that has them, or start over with --from-start", t.cfg.Group, statefulRoles.Replaces))
 	}
 	if statefulRoles.Keeper != "" { // Keeper names a role with any kind of state.

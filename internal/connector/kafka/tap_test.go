@@ -315,7 +315,7 @@ func TestReaderSurvivesLeaderChangesAndOutages(t *testing.T) {
 	})
 	got := make(chan readResult)
 	go func() { got <- readAndAck(t, r, 1) }()
-	eventually(t, "the tap says why it waits", func() bool { return strings.Contains(tap.Waits(), "hangs up") })
+	eventually(t, "the tap says why it waits", func() bool { return strings.Contains(tap.Waits(), "closed the connection") })
 	down.Store(false)
 	eventually(t, "it no longer waits, though no record came", func() bool { return tap.Waits() == "" })
 	f.produceWords(0, "back")

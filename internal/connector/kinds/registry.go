@@ -136,7 +136,7 @@ func (reg registry[C, O, T, Env, Instance]) parse(d *configkey.Decoder, n config
 				return nil
 			}
 		}
-		return d.Errorf(n, "%s must say which, as in {file: PATH}, not %q", noun, name)
+		return d.Errorf(n, "%s must name its type, as in {file: PATH}, not %q", noun, name)
 	}
 	if err := d.DecodeMapping(n, noun, reg.keys(c).With(options), reservedKeys...); err != nil {
 		return err
@@ -149,7 +149,7 @@ func (reg registry[C, O, T, Env, Instance]) parse(d *configkey.Decoder, n config
 	for key := range configkey.Pairs(n) {
 		acceptingKinds := reg.names(func(i int) bool { return slices.Contains(reg[i].Options, key.Value) })
 		if acceptingKinds != nil && !slices.Contains(acceptingKinds, r.Name) && !slices.Contains(r.ignoredOptions, key.Value) {
-			return d.Errorf(key, "%s has %s, which goes with %s", noun, key.Value, configkey.JoinOr(acceptingKinds))
+			return d.Errorf(key, "%s has %s, which is valid only with %s", noun, key.Value, configkey.JoinOr(acceptingKinds))
 		}
 	}
 	if r.check == nil {
@@ -162,7 +162,7 @@ func (reg registry[C, O, T, Env, Instance]) parse(d *configkey.Decoder, n config
 func (reg registry[C, O, T, Env, Instance]) open(c *C, noun string, env Env) (none Instance, _ error) {
 	r := reg.find(c)
 	if r == nil {
-		return none, &stream.ConfigError{Err: fmt.Errorf("its %s is of no kind that this weir knows", noun)}
+		return none, &stream.ConfigError{Err: fmt.Errorf("its %s has a type that this version of weir does not support", noun)}
 	}
 	return r.open(c, env)
 }

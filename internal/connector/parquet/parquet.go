@@ -70,7 +70,7 @@ func readFooter[T fileFooter | format.FileMetaData](f io.ReaderAt, size int64) (
 	case string(trailer[4:]) == magicEncrypted:
 		return nil, 0, rejectionError("is an encrypted Parquet file: decrypt it first")
 	case string(trailer[4:]) != magic:
-		return nil, 0, rejectionError("lacks the footer of a Parquet file, so it was cut short or is still being written: read it when it is complete")
+		return nil, 0, rejectionError("lacks the footer of a Parquet file, so it is truncated or is still being written: read it when it is complete")
 	case start < int64(len(magic)):
 		return nil, 0, errors.New("its footer is longer than the file")
 	case length > maxFooterBytes:

@@ -28,7 +28,7 @@ const (
 	maxPageHeaderBytes = 16 << 20
 )
 
-var errCorruptPage = errors.New("a page does not fit its header")
+var errCorruptPage = errors.New("a page does not match its header")
 
 // chunkReader reads and decompresses the pages of a column chunk, which is the data of one column in one row group of a
 // Parquet file. It checks each size that the file claims before allocating memory for it.

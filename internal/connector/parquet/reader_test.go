@@ -34,7 +34,7 @@ func TestMergeableObjectsDisablePruning(t *testing.T) {
 func TestTruncatedFileIsRejected(t *testing.T) {
 	file := encodeFile(t, inferredEncoding(nestedRows...).NewRowBuffer(), nestedRows...)
 	for size := range len(file) {
-		if got, err := readLines(file[:size]); got != "" || stream.ExitCode(err) != 65 || !strings.Contains(err.Error(), "cut short") {
+		if got, err := readLines(file[:size]); got != "" || stream.ExitCode(err) != 65 || !strings.Contains(err.Error(), "is truncated") {
 			t.Fatalf("%d bytes: %q, %v", size, got, err)
 		}
 	}

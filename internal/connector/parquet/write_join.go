@@ -141,7 +141,7 @@ func copyRowGroups(w io.Writer, offset int64, merged *format.FileMetaData, files
 			return err
 		}
 		if merged.NumRows > 0 && !reflect.DeepEqual(meta.Schema, merged.Schema) {
-			return text.BadDataErrorf("the Parquet file has other columns than the new rows: set columns to those of the file, or put {n} in the name")
+			return text.BadDataErrorf("the Parquet file has different columns from the new rows: set columns to those of the file, or put {n} in the name")
 		}
 		merged.Schema = meta.Schema
 		merged.ColumnOrders = meta.ColumnOrders

@@ -10,7 +10,7 @@ import (
 	"weir/internal/connector"
 )
 
-var errNotRow = errors.New("the line is no JSON object with fields, which a row of Parquet must be: make one with parse or jq")
+var errNotRow = errors.New("the line is not a JSON object with fields, which a row of Parquet must be: make one with parse or jq")
 
 // rowBuffer collects the rows of one Parquet file in memory. In a single pass over each JSON line, it parses the line,
 // checks it against the schema, and appends its values to their columns. If the line turns out not to fit, the partial
@@ -181,7 +181,7 @@ func (b *rowBuffer) typeMismatchError(s *fieldSchema, value []byte) error {
 	if b.columnsDeclared {
 		return fmt.Errorf("%s is %.60s, which does not fit the type %s: convert it with jq, or change columns", s.displayPath, value, name)
 	}
-	return fmt.Errorf("%s is %.60s, but %s gave it the type %s: set the types by columns on the sink",
+	return fmt.Errorf("%s is %.60s, but %s gave it the type %s: set the types with columns on the sink",
 		s.displayPath, value, connector.InferredSchemaPhrase, name)
 }
 
@@ -263,6 +263,6 @@ func (b *rowBuffer) parseMemberName(s *fieldSchema, expected int) (int, error) {
 	case b.columnsDeclared || value[0] == 'n':
 		return -1, nil
 	}
-	return 0, fmt.Errorf("%s%.100s is not among the columns of %s: name all by columns on the sink",
+	return 0, fmt.Errorf("%s%.100s is not among the columns of %s: list them all under columns on the sink",
 		s.displayPath, fieldpath.JQSelector(string(name)), connector.InferredSchemaPhrase)
 }

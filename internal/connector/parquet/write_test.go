@@ -130,8 +130,8 @@ func TestRejectedLineIsRolledBack(t *testing.T) {
 		`{"n":1,"o":{"new":1}}`:          ".o.new is not among the columns",
 		`{"n":1,"n":2}`:                  ".n twice",
 		`{"s":1}`:                        "type text",
-		`{"n":1,}`:                       "no JSON object",
-		`{"n":1}{"n":2}`:                 "no JSON object",
+		`{"n":1,}`:                       "not a JSON object",
+		`{"n":1}{"n":2}`:                 "not a JSON object",
 	} {
 		if err := rows.Add([]byte(line)); err == nil || !strings.Contains(err.Error(), wantErr) {
 			t.Errorf("%s: got %v, want %s", line, err, wantErr)

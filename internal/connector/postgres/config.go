@@ -85,11 +85,11 @@ func validateTapSettings(d *configkey.Decoder, n configkey.Node, t *TapSettings)
 	case t.URL == "" || t.Table == "" && t.Query == "":
 		return d.Errorf(n, "postgres needs url, and table or query, as in {url: 'postgres://${USER}:${PASSWORD}@db.example/app', table: orders}")
 	case t.Table != "" && t.Query != "":
-		return d.Errorf(present["query"], "postgres has table and query: leave one out")
+		return d.Errorf(present["query"], "postgres has table and query: remove one of them")
 	case t.Query != "" && t.Cursor != nil:
-		return d.Errorf(present["cursor"], "postgres has cursor, which goes with table: make a view of the query, and name that as the table")
+		return d.Errorf(present["cursor"], "postgres has cursor, which is valid only with table: make a view of the query, and name that as the table")
 	case t.Query != "" && t.Poll > 0:
-		return d.Errorf(present["poll"], "postgres has poll, which goes with table: make a view of the query, and name that as the table")
+		return d.Errorf(present["poll"], "postgres has poll, which is valid only with table: make a view of the query, and name that as the table")
 	}
 	return nil
 }

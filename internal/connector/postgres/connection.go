@@ -20,7 +20,7 @@ import (
 func ParseURL(url, applicationName string) (*pgx.ConnConfig, error) {
 	cfg, err := pgx.ParseConfig(url)
 	if err != nil { // the driver's message may quote the URL, including its password
-		return nil, &stream.ConfigError{Err: errors.New("postgres: the URL cannot be read: write it as " +
+		return nil, &stream.ConfigError{Err: errors.New("postgres: the URL cannot be parsed: write it as " +
 			"postgres://USER:PASSWORD@HOST:PORT/DATABASE")}
 	}
 	// The driver's default is to cache prepared statements. That fails behind a connection pooler, which may give each
@@ -45,7 +45,7 @@ func describeConnectionError(err error) error {
 	if i := strings.LastIndex(cause, ": "); i >= 0 {
 		cause = cause[i+2:]
 	}
-	return fmt.Errorf("the server cannot be reached (%s): check the url, and that the server runs", cause)
+	return fmt.Errorf("the server cannot be reached (%s): check the url, and that the server is running", cause)
 }
 
 // codeProtocolViolation is the SQLSTATE that PgBouncer uses for all of its errors. Only the message distinguishes a

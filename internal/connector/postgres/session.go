@@ -82,7 +82,7 @@ func (s *session) runTxWithRetry(ctx context.Context, fn func(context.Context) e
 		case ctx.Err() != nil:
 			return context.Cause(ctx)
 		case err == nil && warned:
-			s.Log.Info("postgres is back", "tap", s.displayName)
+			s.Log.Info("postgres is reachable again", "tap", s.displayName)
 			return nil
 		case err == nil:
 			return nil
@@ -112,7 +112,7 @@ func (s *session) runTxWithTimeout(ctx context.Context, fn func(context.Context)
 	defer cancel()
 	err := s.runTx(ctx, fn)
 	if err != nil && ctx.Err() != nil {
-		err = fmt.Errorf("no answer for %v", s.txTimeout)
+		err = fmt.Errorf("no response for %v", s.txTimeout)
 		s.txTimeout = min(2*s.txTimeout, time.Hour)
 	}
 	return err
@@ -201,7 +201,7 @@ func (s *dataSource) Waits() string {
 	case s.lastError != "":
 		return s.lastError
 	case !s.requestStartedAt.IsZero() && elapsed > s.waitReportDelay:
-		return fmt.Sprintf("%s: the server has not finished its answer for %v", s.displayName, elapsed.Round(time.Second))
+		return fmt.Sprintf("%s: the server has not finished its response for %v", s.displayName, elapsed.Round(time.Second))
 	}
 	return s.openTxWaitReason
 }

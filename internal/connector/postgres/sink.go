@@ -89,7 +89,7 @@ func (s *sink) IsOpen() bool { return s.conn != nil }
 func (s *sink) Transact(ctx context.Context, useSavepoints bool, fn func(table.Transaction) error) error {
 	attemptCtx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
-	watchdog := time.AfterFunc(store.ResponseTimeout, func() { cancel(fmt.Errorf("no answer for %v", store.ResponseTimeout)) })
+	watchdog := time.AfterFunc(store.ResponseTimeout, func() { cancel(fmt.Errorf("no response for %v", store.ResponseTimeout)) })
 	defer watchdog.Stop()
 	err := s.ensureConnected(attemptCtx)
 	if err != nil {

@@ -105,8 +105,8 @@ func (s *sink) conflictClause(ctx context.Context, schema table.Schema, explainS
 		}
 	}
 	if !isBaseTable {
-		s.log.Warn("the sink cannot see a unique key: after a crash, rows may be there twice", "sink", s.displayName,
-			"remedy", "give the table behind it a unique key of "+schema.DescribeKey())
+		s.log.Warn("the sink cannot see a unique key: after a crash, rows may be duplicated", "sink", s.displayName,
+			"remedy", "give the underlying table a unique key of "+schema.DescribeKey())
 	}
 	return "", nil
 }
@@ -116,7 +116,7 @@ func (s *sink) conflictClause(ctx context.Context, schema table.Schema, explainS
 func (s *sink) warnOfUnfilledKeyColumns(schema table.Schema, key []string) {
 	for _, name := range key {
 		if !schema.FillsColumn(name) {
-			s.log.Warn("the unique key has a column that the sink does not fill: after a crash, rows may be there twice", "sink", s.displayName,
+			s.log.Warn("the unique key has a column that the sink does not fill: after a crash, rows may be duplicated", "sink", s.displayName,
 				"column", name, "remedy", "fill it from the line, with columns")
 		}
 	}

@@ -103,7 +103,7 @@ func TestSink(t *testing.T) {
 		rs := storetest.NumberedRecords(0, 1)
 		rs[0].Body = []byte(strings.Join(lines, "\n"))
 		err := open(t, server.URL(), "many").Write(t.Context(), rs, stream.Seen{})
-		if !stream.IsPoison(err) || !strings.HasPrefix(err.Error(), "line 2 of it: ") {
+		if !stream.IsPoison(err) || !strings.HasPrefix(err.Error(), "line 2 of the record: ") {
 			t.Errorf("error %v, want a Poison of line 2 and others", err)
 		}
 		slices.Sort(good)

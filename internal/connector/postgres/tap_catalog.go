@@ -161,7 +161,7 @@ func (info *tableInfo) chooseSortKey(cursor []string, columns []tableColumn, ind
 			i = slices.IndexFunc(columns, func(col tableColumn) bool { return col.name == strings.ToLower(name) })
 		}
 		if i < 0 {
-			return configErrorf("it has no column %s, which cursor names", name)
+			return configErrorf("it has no column %s, which is listed in cursor", name)
 		}
 		info.sortKey = append(info.sortKey, columns[i])
 	}

@@ -44,7 +44,7 @@ const queryPositionTag = 'q'
 
 func parseQueryPosition(encoded stream.Position) (pos queryPosition, err error) {
 	if _, err := binary.Decode(encoded, binary.LittleEndian, &pos); err != nil || pos.Version != queryPositionTag {
-		return pos, text.BadDataErrorf("the position of its earlier run is damaged, or of a later release")
+		return pos, text.BadDataErrorf("the position of its earlier run is damaged, or was written by a later release")
 	}
 	return pos, nil
 }

@@ -107,7 +107,7 @@ func (r *tableReader) checkTableAndWarn(ctx context.Context) error {
 		return err
 	}
 	if restartReason != "" {
-		r.Log.Warn("a table is read from its start", "tap", r.displayName, "why", restartReason)
+		r.Log.Warn("a table is read from the beginning", "tap", r.displayName, "why", restartReason)
 	}
 	if !r.warningsLogged {
 		r.warningsLogged = true

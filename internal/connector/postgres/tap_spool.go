@@ -138,7 +138,7 @@ type diskError struct{ error }
 func (diskError) ExitCode() int { return exitcode.Disk }
 
 func wrapDiskError(err error) error {
-	return diskError{fmt.Errorf("keep the rows on disk: %w", err)}
+	return diskError{fmt.Errorf("store the rows on disk: %w", err)}
 }
 
 // recordFramer groups the rows of a buffer into records: either one row each, or blocks of newline-separated rows.

@@ -65,10 +65,10 @@ func (ts *tableSession) checkTable(ctx context.Context, pos *tablePosition) (res
 	switch lastXmax := max(pos.lower.xmax, pos.upper.xmax); {
 	case lastXmax == 0: // pos has not started any round, so it fits every table
 	case pos.keyColumnsHash != ts.info.keyHash():
-		restartReason = "its cursor or its unique key has other columns than before"
+		restartReason = "its cursor or its unique key has different columns than before"
 	// identityHash is a hash of the table's OID and of the sort key's collations. It is 0 in positions of release 0.3.0.
 	case pos.identityHash != 0 && pos.identityHash != ts.info.identityHash:
-		restartReason = "it was replaced, or its cursor has another collation"
+		restartReason = "it was replaced, or its cursor has a different collation"
 	// The data files have changed. A TRUNCATE does that, but so does a rewrite that keeps the rows, so examine the rows.
 	case pos.filenodeHash != ts.filenodeHash && ts.info.isBaseTable:
 		if restartReason, err = ts.detectReplacedRows(ctx, *pos, lastXmax); err != nil {

@@ -144,7 +144,7 @@ func testLockedPartition(d *testDatabase) {
 	_, pos := d.openAndRead(Config{Table: "halves"}, nil, -1)
 	d.exec(`BEGIN`, `TRUNCATE front; INSERT INTO front VALUES (2)`)
 	tap := d.newTap(Config{Table: "halves"})
-	d.expectRows(d.readWhileBlocked(tap, d.openReader(tap, pos), -1, "has not finished its answer", func() {
+	d.expectRows(d.readWhileBlocked(tap, d.openReader(tap, pos), -1, "has not finished its response", func() {
 		d.exec(`DO $$ BEGIN WHILE NOT EXISTS (SELECT FROM pg_locks WHERE NOT granted) LOOP PERFORM pg_sleep(0.005); END LOOP; END $$`, `COMMIT`)
 	}), "2", "11")
 }
@@ -219,7 +219,7 @@ func testReaderSurvivesOutages(d *testDatabase) {
 	lines, _, err := d.readLines(r, 10)
 	d.must(err)
 	d.server.Freeze()
-	lines = append(lines, d.readWhileBlocked(tap, r, 500, "has not finished its answer", d.server.Thaw)...)
+	lines = append(lines, d.readWhileBlocked(tap, r, 500, "has not finished its response", d.server.Thaw)...)
 	d.exec(`SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE usename = 'reader'`)
 	d.must(d.conn.Close(d.Context()))
 	d.server.Kill()

@@ -66,7 +66,7 @@ func (t *programTap) Partitions(context.Context) ([]string, error) {
 // Open returns a reader. The program is not started until the first call to Next.
 func (t *programTap) Open(ctx context.Context, partition string, pos stream.Position) (stream.Reader, error) {
 	if len(pos) > 0 {
-		return nil, fmt.Errorf("open tap %s: what a program printed cannot be read again from a mark", partition)
+		return nil, fmt.Errorf("open tap %s: what a program printed cannot be read again from a checkpoint", partition)
 	}
 	src := &programSource{tap: t}
 	src.ctx, src.cancel = context.WithCancel(context.WithoutCancel(ctx)) // canceled by Close
@@ -122,7 +122,7 @@ func (s *programSource) Read(ctx context.Context, p []byte) (int, error) {
 		case !errors.Is(err, os.ErrDeadlineExceeded):
 			return 0, fmt.Errorf("read what %s prints: %w", s.tap.name, err)
 		case exited && pipes.Unread(s.stdout) == 0: // The timeout may have passed although bytes are still in the pipe, so check that too.
-			text.Logger(s.tap.cfg).Warn("a program has ended, and something it started holds its output and prints nothing: it is killed",
+			text.Logger(s.tap.cfg).Warn("a program has exited, but an idle child process still has its stdout open: killing the child",
 				"program", s.tap.name, "after", leftoverChildTimeout, "remedy", "have the program wait for it, or send its output elsewhere")
 			return 0, s.waitForExit(ctx, true)
 		}
@@ -198,7 +198,7 @@ func (s *programSource) waitForExit(ctx context.Context, heldOpen bool) (err err
 		return fmt.Errorf("its program failed soon after its start, in attempt %d of %[1]d: %v", s.earlyFailures, err)
 	}
 	s.restartDelay = min(max(2*s.restartDelay, minRestartDelay), maxRestartDelay)
-	text.Logger(s.tap.cfg).Warn("a program that is read has failed: it is started again", "program", s.tap.name, "after", s.restartDelay, "err", err)
+	text.Logger(s.tap.cfg).Warn("a tap's program has failed: restarting it", "program", s.tap.name, "after", s.restartDelay, "err", err)
 	return text.ErrNextFile
 }
 

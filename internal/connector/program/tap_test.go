@@ -50,7 +50,7 @@ func TestTapReadsOutputAndRestartsProgram(t *testing.T) {
 		{"no input", `cat; echo x`, `["x"]`, ""},
 		{"it closes its output, then fails", succeedOnRestart + `echo x; exec >&-; sleep 0.1; exit 3`, `["x"]`, "exit 3"},
 		{"it fails", succeedOnRestart + `printf 'a\nb'; echo wrong >&2; exit 3`, `["a" "b"]`, "wrong"},
-		{"it is killed", succeedOnRestart + `echo a; kill -9 $$`, `["a"]`, "killed"},
+		{"killing the child", succeedOnRestart + `echo a; kill -9 $$`, `["a"]`, "killed"},
 		{"it fails at each start", `echo a; exit 3`, `["a" "a"] error of exit code 1`, "exit 3"},
 		{"it leaves a daemon", `sleep 5 & echo a`, `["a"]`, ""},
 		{"not there", `no-such-program`, `[] error of exit code 78`, ""},

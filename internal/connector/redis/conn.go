@@ -28,7 +28,7 @@ type Conn struct {
 // NewConn parses a URL, and does not connect yet. A connection that does not respond within timeout is considered dead.
 // The error does not quote the URL, which may contain a password.
 func NewConn(address string, timeout time.Duration) (*Conn, error) {
-	errBadURL := errors.New("redis: the URL cannot be read: write it as redis://USER:PASSWORD@HOST:PORT/DB or unix:///PATH?db=DB")
+	errBadURL := errors.New("redis: the URL cannot be parsed: write it as redis://USER:PASSWORD@HOST:PORT/DB or unix:///PATH?db=DB")
 	u, err := url.Parse(address)
 	if err != nil {
 		return nil, errBadURL

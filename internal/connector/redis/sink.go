@@ -132,10 +132,10 @@ func (s *sink) Write(ctx context.Context, records []stream.Record, dedupUpdate s
 		return nil
 	// The writer key is missing, or holds another token of this sink. Redis has thus lost Writes, as it can in a crash.
 	case storedToken == "", writerID == s.writerID:
-		s.cfg.Log.Warn("redis lost what it had acknowledged: appendfsync always would keep it",
+		s.cfg.Log.Warn("redis lost acknowledged writes: set appendfsync always to prevent this",
 			"stream", s.cfg.Stream, "writes", s.writeCount, "kept", count)
 		s.ownsStream = false
-		return stream.Retry(0, fmt.Errorf("%s: it lost what it had acknowledged", s.displayName))
+		return stream.Retry(0, fmt.Errorf("%s: it lost acknowledged writes", s.displayName))
 	}
 	return stream.Retry(0, fmt.Errorf("%s: another sink writes to it now: give each node a stream of its own, with {node} "+
 		"in the name", s.displayName))
@@ -197,7 +197,7 @@ func (s *sink) ensureOwnership(ctx context.Context) error {
 func (s *sink) warnIfNotDurable(ctx context.Context) {
 	config, err := s.client.Do(ctx, s.client.B().ConfigGet().Parameter("appendonly").Parameter("appendfsync").Build()).AsStrMap()
 	if err == nil && (config["appendonly"] != "yes" || config["appendfsync"] != "always") {
-		s.cfg.Log.Warn("redis acks what a power cut may take away: only appendfsync always keeps it",
+		s.cfg.Log.Warn("redis may lose acknowledged writes in a power failure: set appendfsync always to prevent this",
 			"stream", s.cfg.Stream, "appendonly", config["appendonly"], "appendfsync", config["appendfsync"])
 	}
 }

@@ -201,7 +201,7 @@ func TestSinkMisconfigured(t *testing.T) {
 	if err := storetest.NewDedupSink(t, s).WriteNew(t.Context(), storetest.NumberedRecords(20, 30)); err != nil {
 		t.Error(err)
 	}
-	if got := sortedEntryBodies(t, c, "s"); !slices.Equal(got, storetest.NumberedBodies(20, 30)) || !strings.Contains(log.String(), "redis lost what it had acknowledged") {
+	if got := sortedEntryBodies(t, c, "s"); !slices.Equal(got, storetest.NumberedBodies(20, 30)) || !strings.Contains(log.String(), "redis lost acknowledged") {
 		t.Errorf("the stream has %q; log %s", got, &log)
 	}
 }

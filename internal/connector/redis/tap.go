@@ -107,7 +107,7 @@ func (t *redisTap) Open(_ context.Context, partition string, resumeAt stream.Pos
 			// ResetErrorf returns a stream.ErrReset, which starts a new generation.
 			return nil, text.ResetErrorf("open tap %s: %v", t.name, err)
 		case pos.settingsHash != r.pos.settingsHash:
-			return nil, text.ResetErrorf("%s: another field is the body now", t.name)
+			return nil, text.ResetErrorf("%s: the field setting has changed", t.name)
 		}
 		r.pos = pos
 	}
@@ -146,16 +146,16 @@ func (p entryPosition) appendTo(b []byte) []byte {
 
 func parseEntryPosition(b stream.Position) (p entryPosition, err error) {
 	if len(b) < 6 || b[0] != entryPositionVersion {
-		return p, fmt.Errorf("mark %x: of another tap or version", []byte(b))
+		return p, fmt.Errorf("checkpoint %x: written by a different tap or version", []byte(b))
 	}
 	p.settingsHash = binary.LittleEndian.Uint32(b[1:])
 	ordinal, n := binary.Uvarint(b[5:])
 	if n <= 0 {
-		return p, fmt.Errorf("mark %x: cut short or damaged", []byte(b))
+		return p, fmt.Errorf("checkpoint %x: truncated or damaged", []byte(b))
 	}
 	p.entryOrdinal, p.entryID = ordinal, string(b[5+n:])
 	if _, _, ok := parseEntryID(p.entryID); !ok {
-		return p, fmt.Errorf("mark %x: damaged", []byte(b))
+		return p, fmt.Errorf("checkpoint %x: damaged", []byte(b))
 	}
 	return p, nil
 }
@@ -202,7 +202,7 @@ func (r *entryReader) Next(ctx context.Context) (stream.Out, stream.Position, er
 		} else if r.retryDelay > 0 {
 			r.retryDelay = 0
 			r.tap.waitReason.Store("")
-			text.Logger(r.tap.cfg).Info("redis is back", "stream", r.tap.name)
+			text.Logger(r.tap.cfg).Info("redis is reachable again", "stream", r.tap.name)
 		}
 	}
 	entry := r.buffered[0]
@@ -285,9 +285,9 @@ func (r *entryReader) checkStream(ctx context.Context) error {
 	case r.pos.entryID == "":
 		r.pos.entryOrdinal = removed
 	case added < r.pos.entryOrdinal:
-		return text.ResetErrorf("%s was deleted: %d of its entries were read, and it had %d ever", r.tap.name, r.pos.entryOrdinal, added)
+		return text.ResetErrorf("%s was deleted: %d of its entries were read, but only %d were ever added", r.tap.name, r.pos.entryOrdinal, added)
 	case removed > r.pos.entryOrdinal:
-		text.Logger(r.tap.cfg).Warn("entries were taken out of a stream of redis before they were read",
+		text.Logger(r.tap.cfg).Warn("entries were removed from a Redis stream before they were read",
 			"stream", r.tap.name, "entries", removed-r.pos.entryOrdinal, "behind", r.pos.entryID)
 		r.pos.entryOrdinal = removed
 	}
@@ -313,9 +313,9 @@ func (r *entryReader) backOffOrFail(ctx context.Context, err error) error {
 	}
 	if r.retryDelay == 0 {
 		if _, ok := errors.AsType[*net.OpError](err); ok || errors.Is(err, io.EOF) {
-			err = fmt.Errorf("nobody answers: %w", err)
+			err = fmt.Errorf("the server is unreachable: %w", err)
 		}
-		text.Logger(r.tap.cfg).Warn("redis is away: it is waited for", "stream", r.tap.name, "err", err)
+		text.Logger(r.tap.cfg).Warn("redis is unreachable: waiting for it", "stream", r.tap.name, "err", err)
 	} else { // Only a repeated failure appears in the status, since a single broken connection is harmless.
 		r.tap.waitReason.Store(fmt.Sprintf("%s: %v", r.tap.name, err))
 	}
@@ -348,7 +348,7 @@ func (r *entryReader) buildBody(entry rueidis.XRangeSlice) error {
 	default:
 		for _, f := range entry.FieldValues {
 			if !utf8.ValidString(f.Field) || !utf8.ValidString(f.Value) {
-				return reject("field %q is no UTF-8, which JSON needs: choose the field that is the record with field", f.Field)
+				return reject("field %q is not UTF-8, which JSON needs: set field to read one field as the record", f.Field)
 			}
 		}
 		var b bytes.Buffer

@@ -155,7 +155,7 @@ func TestEntryBodies(t *testing.T) {
 		{"b", "b 2 a 1", "2"},
 		{"", "a 1 a 2", `error: STREAM, entry 1-1: it has field "a" twice`},
 		{"b", "a 1 a 2 b 3", "3"},
-		{"", "a \xff b 2", `error: STREAM, entry 1-1: field "a" is no UTF-8, which JSON needs: choose the field that is the record with field`},
+		{"", "a \xff b 2", `error: STREAM, entry 1-1: field "a" is not UTF-8, which JSON needs: set field to read one field as the record`},
 		{"a", "a \xff b 2", "\xff"},
 		{"c", "b 2 a 1", `error: STREAM, entry 1-1: it has no field "c"`},
 		{"", "a 123456789", "error: STREAM, entry 1-1: it has 9 bytes, more than 8: raise record-max"},
@@ -195,7 +195,7 @@ func TestTapDetectsTrimmedAndDeletedStream(t *testing.T) {
 		{"all trimmed", "XTRIM KEY MAXLEN 0;XADD KEY 11-1 id 11-1", "11-1", "entries=7", ""},
 		{"deleted", "DEL KEY", "", "", "was deleted: it was read up to entry 3-1, and its last is none now"},
 		{"deleted, with lower IDs", "DEL KEY;XADD KEY 1-1 id 1-1", "", "", "was deleted: it was read up to entry 3-1, and its last is 1-1 now"},
-		{"deleted, with higher IDs", "DEL KEY;XADD KEY 20-1 id 20-1", "", "", "was deleted: 3 of its entries were read, and it had 1 ever"},
+		{"deleted, with higher IDs", "DEL KEY;XADD KEY 20-1 id 20-1", "", "", "was deleted: 3 of its entries were read, but only 1 were ever added"},
 	} {
 		for _, live := range []bool{false, true} {
 			t.Run(fmt.Sprintf("%s/live=%v", tc.name, live), func(t *testing.T) {
@@ -232,7 +232,7 @@ func TestTapDetectsTrimmedAndDeletedStream(t *testing.T) {
 				case err != nil || body != tc.next:
 					t.Errorf("got %q, %v; want %s", body, err, tc.next)
 				}
-				if got := strings.Contains(log.String(), "were taken out"); got != (tc.warns != "") || !strings.Contains(log.String(), tc.warns) {
+				if got := strings.Contains(log.String(), "were removed from"); got != (tc.warns != "") || !strings.Contains(log.String(), tc.warns) {
 					t.Errorf("the log says %s", log.String())
 				}
 			})

@@ -35,9 +35,9 @@ const (
 // Errors of Bucket.Put.
 var (
 	// ErrKeyExists reports that an object with the key already exists.
-	ErrKeyExists = errors.New("the key is taken")
+	ErrKeyExists = errors.New("the key already exists")
 	// ErrObjectRejected is wrapped by the error for an object whose size or key the store does not accept.
-	ErrObjectRejected = errors.New("the store does not take the object")
+	ErrObjectRejected = errors.New("the store rejects the object")
 )
 
 // Bucket sends the requests of the S3 sinks. It attempts each request once, within a time limit, and leaves retries to
@@ -69,10 +69,10 @@ func (b Bucket) Put(ctx context.Context, u Upload) error {
 	}
 	switch {
 	case len(u.Key) > urltemplate.MaxS3KeyBytes:
-		return rejectionError{fmt.Sprintf("the key of %.80s… has %d bytes, and S3 takes at most %d", addr,
+		return rejectionError{fmt.Sprintf("the key of %.80s… has %d bytes, and S3 accepts at most %d", addr,
 			len(u.Key), urltemplate.MaxS3KeyBytes), ErrObjectRejected}
 	case size > urltemplate.MaxS3PutBytes:
-		return rejectionError{fmt.Sprintf("%s would have %d bytes, and S3 takes at most 5 GiB in one request", addr, size), ErrObjectRejected}
+		return rejectionError{fmt.Sprintf("%s would have %d bytes, and S3 accepts at most 5 GiB in one request", addr, size), ErrObjectRejected}
 	}
 	in := sdk.PutObjectInput{
 		Bucket: &b.Name, Key: &u.Key, Metadata: u.Meta, ContentType: nilIfEmpty(mime.TypeByExtension(path.Ext(u.Key))),
@@ -134,7 +134,7 @@ func (b Bucket) classifyUploadError(ctx context.Context, err error, key string, 
 		return rejectionError{fmt.Sprintf("%s would have %d bytes, which is above the store's limit", addr, size), ErrObjectRejected}
 	case response.code == "KeyTooLongError", response.code == "XMinioInvalidObjectName", response.code == "XMinioInvalidResourceName",
 		response.code == "XMinioObjectExistsAsDirectory", response.code == "XMinioParentIsObject":
-		return rejectionError{fmt.Sprintf("no object can be called %s (%s)", addr, response.code), ErrObjectRejected}
+		return rejectionError{fmt.Sprintf("invalid object name %s (%s)", addr, response.code), ErrObjectRejected}
 	case response.code == "BadDigest":
 		return stream.Retry(0, fmt.Errorf("%s was damaged on its way to the store", addr))
 	}

@@ -102,7 +102,7 @@ func TestUnreachableStore(t *testing.T) {
 	s := newMockStore(t, nil, "AWS_ENDPOINT_URL="+closed.URL)
 	closed.Close()
 	_, err := Bucket{Client: s.client, Name: "bucket"}.GetMetadata(t.Context(), "a")
-	if want := "the object store at " + closed.Listener.Addr().String() + " does not answer: connection refused"; IsPermanent(err) || fmt.Sprint(err) != want {
+	if want := "the object store at " + closed.Listener.Addr().String() + " does not respond: connection refused"; IsPermanent(err) || fmt.Sprint(err) != want {
 		t.Errorf("got %v, want %q", err, want)
 	}
 }

@@ -150,11 +150,11 @@ func validateKeyTemplate(key string) error {
 	// Check a sample key, in which times, numbers and JSON fields are filled in. Only per-record placeholders remain.
 	sample := strings.ReplaceAll(fileseries.SampleName(key, time.Time{}), "{node}", "n")
 	if len(sample) > urltemplate.MaxS3KeyBytes {
-		return fmt.Errorf("the key has %d bytes, and S3 takes at most %d", len(sample), urltemplate.MaxS3KeyBytes)
+		return fmt.Errorf("the key has %d bytes, and S3 accepts at most %d", len(sample), urltemplate.MaxS3KeyBytes)
 	}
 	for part := range strings.SplitSeq(sample, "/") {
 		if part == "" || part == "." || part == ".." {
-			return errors.New("the key has a part that is empty, . or .., which not all stores take")
+			return errors.New("the key has a part that is empty, . or .., which not all stores accept")
 		}
 	}
 	if !strings.Contains(sample, "{") {
@@ -167,7 +167,7 @@ func validateKeyTemplate(key string) error {
 		return fmt.Errorf("%w; the key can also have {json:PATH}, {date}, {year}, {month}, {day}, {hour}, {node} and {n}", err)
 	}
 	if numbered {
-		return errors.New("the key has {n}, which numbers objects of many records, and a placeholder of a single record: leave one out")
+		return errors.New("the key has {n}, which numbers objects of many records, and a placeholder of a single record: remove one of them")
 	}
 	return nil
 }
@@ -181,7 +181,7 @@ func validateSinkOptions(d *configkey.Decoder, n configkey.Node, s *SinkSettings
 		}
 	}
 	if o.Rotate.Size > urltemplate.MaxS3PutBytes {
-		return d.Errorf(present["rotate"], "the size in rotate is above 5GiB, the most that S3 takes in one request")
+		return d.Errorf(present["rotate"], "the size in rotate is above 5GiB, the most that S3 accepts in one request")
 	}
 	if !s.isNumbered() {
 		// Reject the options `time` and `zone` if the address has no placeholder for a time.

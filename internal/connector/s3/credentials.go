@@ -197,7 +197,7 @@ func (e credentialsError) Error() string {
 	} else if apiErr, ok := errors.AsType[smithy.APIError](e.cause); ok {
 		reason = fmt.Sprintf("%s (%s)", apiErr.ErrorMessage(), apiErr.ErrorCode())
 	} else if urlErr, ok := errors.AsType[*url.Error](e.cause); ok {
-		reason = fmt.Sprintf("%s does not answer: %v", urlErr.URL, rootCause(urlErr))
+		reason = fmt.Sprintf("%s does not respond: %v", urlErr.URL, rootCause(urlErr))
 	}
 	return fmt.Sprintf("profile %s gives no credentials: %.400s", profileName(), reason)
 }

@@ -87,7 +87,7 @@ func (c *Client) ExplainError(err error, addr Address) error {
 	case requestBuildError(err) != nil:
 		return permanentf(nil, "the AWS_* variables and files allow no request for %s: %v", addr, requestBuildError(err))
 	case status == 0: // there was no HTTP response
-		return errors.New(c.credentials.redact(fmt.Sprintf("the object store at %s does not answer: %v", host, cause)))
+		return errors.New(c.credentials.redact(fmt.Sprintf("the object store at %s does not respond: %v", host, cause)))
 	case code == "NoSuchBucket":
 		return permanentf(nil, "there is no bucket %s at %s", addr.Bucket, host)
 	case code == "NoSuchKey", code == "NotFound": // The response to HEAD has no body with an error code, so the SDK derives NotFound from the status.
@@ -95,15 +95,15 @@ func (c *Client) ExplainError(err error, addr Address) error {
 	case code == "InvalidAccessKeyId":
 		return permanentf(nil, "%s does not know the access key: check %s", host, c.credentials.describeSource("AWS_ACCESS_KEY_ID"))
 	case code == "SignatureDoesNotMatch":
-		return permanentf(nil, "%s refuses the secret key: check %s", host, c.credentials.describeSource("AWS_SECRET_ACCESS_KEY"))
+		return permanentf(nil, "%s rejects the secret key: check %s", host, c.credentials.describeSource("AWS_SECRET_ACCESS_KEY"))
 	// Discard the cached credentials. If fresh ones can be obtained, the error is transient.
 	case code == "ExpiredToken" && c.credentials.invalidateForRetry():
 	case code == "ExpiredToken", code == "InvalidToken", code == "InvalidTokenId":
-		return permanentf(nil, "%s refuses the session token, which is wrong or has expired: check %s", host, c.credentials.describeSource("AWS_SESSION_TOKEN"))
+		return permanentf(nil, "%s rejects the session token, which is wrong or has expired: check %s", host, c.credentials.describeSource("AWS_SESSION_TOKEN"))
 	case code == "PermanentRedirect", code == "AuthorizationHeaderMalformed":
 		return permanentf(nil, "%s does not serve bucket %s in region %s: check AWS_REGION and AWS_ENDPOINT_URL", host, addr.Bucket, c.regionOf(addr.Bucket))
 	case code == "RequestTimeTooSkewed":
-		return permanentf(nil, "%s refuses the time of the request: set the clock of this machine", host)
+		return permanentf(nil, "%s rejects the time of the request: set the clock of this machine", host)
 	case (code == "AccessDenied" || code == "Forbidden") && c.credentials.isAnonymous():
 		return permanentf(fs.ErrPermission, "access to %s is denied without credentials: set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or AWS_PROFILE", addr)
 	case code == "AccessDenied", code == "Forbidden":
@@ -114,7 +114,7 @@ func (c *Client) ExplainError(err error, addr Address) error {
 	case code == "RequestTimeout", code == "IncompleteBody", code == "OperationAborted", code == "ConditionalRequestConflict":
 	case code == "InternalError", code == "SlowDown":
 	default:
-		return permanentf(fs.ErrPermission, "%s refuses the request for %s: %.200s (%s)", host, addr, response.message, code)
+		return permanentf(fs.ErrPermission, "%s rejects the request for %s: %.200s (%s)", host, addr, response.message, code)
 	}
 	return errors.New(c.credentials.redact(fmt.Sprintf("the object store at %s fails: %.200s (%s)", host, response.message, response.code)))
 }

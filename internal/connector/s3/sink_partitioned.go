@@ -142,7 +142,7 @@ func (s *numberedObjectStore) Create(ctx context.Context, name string, number in
 			putConflicted = false
 			continue
 		case putConflicted: // The last upload failed because the key exists, yet the lookup finds no object.
-			return stream.Retry(0, fmt.Errorf("the store says that s3://%s/%s exists, and does not have it", s.bucket.Name, key))
+			return stream.Retry(0, fmt.Errorf("the store reports that s3://%s/%s exists, but cannot return it", s.bucket.Name, key))
 		}
 		switch err := s.bucket.Put(ctx, Upload{Key: key, Body: [][]byte{body}, Meta: map[string]string{tokenMetadataKey: token}}); {
 		case errors.Is(err, ErrObjectRejected):

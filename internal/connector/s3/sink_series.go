@@ -232,7 +232,7 @@ func (s *seriesSink) upload(ctx context.Context, o *pendingObject, dedupValue st
 			case existing != nil: // Another object has the key, so take the next number.
 				o.attemptedKey = ""
 			case keyReportedTaken: // The last PUT was rejected because the key exists, yet there is no such object.
-				return stream.Retry(0, fmt.Errorf("the store says that s3://%s/%s exists, and does not have it", s.bucket.Name, o.attemptedKey))
+				return stream.Retry(0, fmt.Errorf("the store reports that s3://%s/%s exists, but cannot return it", s.bucket.Name, o.attemptedKey))
 			}
 		}
 		if o.attemptedKey == "" {

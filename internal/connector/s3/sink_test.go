@@ -290,7 +290,7 @@ func TestSinkPermanentErrors(t *testing.T) {
 	defer missing.Close()
 	_, err := missing.Load(t.Context(), 1)
 	errs := map[string]error{"there is no bucket nothing": err}
-	for code, want := range map[string]string{"EntityTooLarge": "above the store's limit", "SignatureDoesNotMatch": "refuses the secret key"} {
+	for code, want := range map[string]string{"EntityTooLarge": "above the store's limit", "SignatureDoesNotMatch": "rejects the secret key"} {
 		b.onPut = func(string) (int, string, bool) { return 400, code, false }
 		_, errs[want] = writeAndFlush(t, openSink(t, SinkConfig{Address: "s3://bkt/{n}"}), "a", true)
 	}

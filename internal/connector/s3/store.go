@@ -66,7 +66,7 @@ func (s *Store) retry(ctx context.Context, addr Address, attempt func() error) e
 		}
 		if s.lastErr.Store(&explained); attempts == 2 {
 			if s.retryingCount.Add(1) == 1 {
-				s.log.Warn("the object store is away, retrying", "err", explained)
+				s.log.Warn("the object store is unreachable, retrying", "err", explained)
 			}
 			defer s.retryingCount.Add(-1)
 		}

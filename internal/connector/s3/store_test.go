@@ -123,12 +123,12 @@ func TestPermanentErrorMessages(t *testing.T) {
 	}{
 		{404, "NoSuchBucket", "", "there is no bucket bucket at 127.0.0.1:"},
 		{403, "InvalidAccessKeyId", "", "does not know the access key: check AWS_ACCESS_KEY_ID"},
-		{403, "SignatureDoesNotMatch", "", "refuses the secret key: check AWS_SECRET_ACCESS_KEY"},
+		{403, "SignatureDoesNotMatch", "", "rejects the secret key: check AWS_SECRET_ACCESS_KEY"},
 		{400, "ExpiredToken", "", "check AWS_SESSION_TOKEN"},
 		{403, "AccessDenied", "us-east-1", "access to s3://bucket/logs/ is denied"},
 		{301, "PermanentRedirect", "eu-west-1", "does not serve bucket bucket in region eu-west-1: check AWS_REGION and AWS_ENDPOINT_URL"},
 		{400, "AuthorizationHeaderMalformed", "", "in region us-east-1: check AWS_REGION"},
-		{400, "Odd", "", "refuses the request for s3://bucket/logs/: It has *** in it (Odd)"},
+		{400, "Odd", "", "rejects the request for s3://bucket/logs/: It has *** in it (Odd)"},
 	} {
 		s := newMockStore(t, func(w http.ResponseWriter, _ *http.Request) {
 			w.Header().Set("x-amz-bucket-region", tc.region)

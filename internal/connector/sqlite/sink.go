@@ -107,7 +107,7 @@ func (s *sink) checkFilesUnmoved() error {
 		return nil
 	}
 	_ = s.Close() // the next attempt recreates the missing files
-	return stream.Retry(0, fmt.Errorf("%s: the file was moved or removed while the sink had it open: it is made anew", s.displayName))
+	return stream.Retry(0, fmt.Errorf("%s: the file was moved or removed while the sink had it open: creating it again", s.displayName))
 }
 
 // ensureOpen opens the database unless it is already open, and creates any missing tables.
@@ -221,7 +221,7 @@ func (s *sink) classifyError(err error) error {
 	case code == sqlite3.SQLITE_CANTOPEN && s.db != nil: // The file was opened before, so disk space or descriptors have run out.
 		class = store.Transient
 	case code == sqlite3.SQLITE_FULL:
-		err = fmt.Errorf("%w: make room there, and the sink goes on", err)
+		err = fmt.Errorf("%w: free some disk space, and the sink continues", err)
 	case class == store.Permanent:
 		_ = s.Close() // the next attempt inspects the table again
 	}

@@ -48,7 +48,7 @@ var StdoutKind = connector.Sink[bool]{
 	Options: []string{"csv", "formulas", "header"},
 	Check: func(d *configkey.Decoder, n configkey.Node, _ bool, o *connector.SinkOptions) error {
 		if o.Header != "" && !o.CSV {
-			return d.Errorf(configkey.KeyNodes(n)["header"], "sink has header, which stdout takes only with csv: true")
+			return d.Errorf(configkey.KeyNodes(n)["header"], "sink has header, which stdout supports only with csv: true")
 		}
 		return o.CheckHeader(d, n)
 	},

@@ -23,7 +23,7 @@ const ResponseTimeout = 30 * time.Second
 // NetworkCause returns the underlying cause of a network error, without the operation and the address.
 func NetworkCause(err error) error {
 	if errors.Is(err, context.DeadlineExceeded) || errors.Is(err, os.ErrDeadlineExceeded) {
-		return errors.New("no answer in time")
+		return errors.New("no response in time")
 	}
 	if op, ok := errors.AsType[*net.OpError](err); ok {
 		return op.Err

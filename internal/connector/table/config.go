@@ -67,10 +67,10 @@ func decodeColumns(d *configkey.Decoder, n configkey.Node, _ string) (map[string
 		if suggestion := spellcheck.Nearest(kind, columnSourceKinds); suggestion != "" && suggestion != kind {
 			return d.Errorf(valueNode, "column %s is %q: did you mean %q?", name, configkey.Truncate(source), strings.Replace(source, kind, suggestion, 1))
 		}
-		return d.Errorf(valueNode, "column %s is %q: it can be body, header:NAME or json:FIELD", name, configkey.Truncate(source))
+		return d.Errorf(valueNode, "column %s is %q: it must be body, header:NAME or json:FIELD", name, configkey.Truncate(source))
 	})
 	if err == nil && (len(columns) == 0 || len(columns) > maxColumns) {
-		err = d.Errorf(n, "columns has %d columns, it can have 1 to %d", len(columns), maxColumns)
+		err = d.Errorf(n, "columns has %d columns, but must have 1 to %d", len(columns), maxColumns)
 	}
 	return columns, err
 }
@@ -83,7 +83,7 @@ func DecodeUpsert(d *configkey.Decoder, sinkNode configkey.Node, columns map[str
 		return nil, nil
 	}
 	if len(columns) == 0 {
-		return nil, d.Errorf(n, "upsert goes with columns, as in {columns: {id: json:id, name: json:name}, upsert: [id]}")
+		return nil, d.Errorf(n, "upsert requires columns, as in {columns: {id: json:id, name: json:name}, upsert: [id]}")
 	}
 	if _, isScalar := configkey.Scalar(n); isScalar {
 		n = configkey.AsList(n)

@@ -190,7 +190,7 @@ func isTextLine(r *Row) bool {
 
 // scanLine validates a line as a JSON object and loads it into the jq machine, if any column holds a JSON field.
 func (e *valueExtractor) scanLine(line []byte) error {
-	const notObjectFormat = "column %s needs a JSON object, and the line is none"
+	const notObjectFormat = "column %s needs a JSON object, but the line is not one"
 	if e.jqMachine == nil {
 		return nil
 	}

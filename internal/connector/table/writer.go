@@ -40,7 +40,7 @@ const (
 
 // errSplitBatch means that a Write of several records has bad lines. Write can report those only for a single record, so
 // this error makes the caller retry with fewer records, until the one with the bad lines is alone.
-var errSplitBatch = stream.Poison(errors.New("the table has refused lines of one of these records"))
+var errSplitBatch = stream.Poison(errors.New("the table has rejected lines of one of these records"))
 
 // errRollback aborts a transaction that only tested which rows the table accepts.
 var errRollback = stream.Poison(errors.New("the transaction was a trial"))
@@ -172,7 +172,7 @@ func (w *Writer) recordCommit(r *Row) {
 		return
 	}
 	if w.deferErr != nil {
-		w.log.Info("sink goes on")
+		w.log.Info("sink continues")
 	}
 	w.commitCount++
 	w.retryBudget.RecordSuccess()
@@ -329,12 +329,12 @@ func (w *Writer) markBadLine(id rowID, reason error) {
 // are written in the meantime, that proves that the database works. Once the retry budget is used up, deferRecords
 // returns an error that stops the run instead.
 func (w *Writer) deferRecords(records []stream.Record, cause error, startedAt time.Time) error {
-	err := errors.New(cause.Error() + "; no other row goes in, so the store may be at fault")
+	err := errors.New(cause.Error() + "; no other row can be written either, so the store may be at fault")
 	if fatal := w.retryBudget.RecordFailure(err); fatal != nil {
 		return fatal
 	}
 	if w.deferErr == nil {
-		w.log.Warn("sink waits", "err", err)
+		w.log.Warn("sink is waiting", "err", err)
 	}
 	delay := max(minDeferDelay, time.Since(startedAt))
 	w.deferredRecords = make(map[stream.ID]bool, len(records))

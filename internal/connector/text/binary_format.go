@@ -105,7 +105,7 @@ func (e *FormatError) Error() string {
 	if e.name == parquetFormat.name {
 		return unseekableParquetError(e.file).Error()
 	}
-	text := fmt.Sprintf("%s has %s data, and weir decompresses only gzip and zstd: read it by tap: {sh: '%s PATH'}, or set records: file",
+	text := fmt.Sprintf("%s has %s data, and weir decompresses only gzip and zstd: read it with tap: {sh: '%s PATH'}, or set records: file",
 		e.file, e.name, e.extractCommand)
 	if e.name == "zip" {
 		text += "; if it is a workbook, save the sheet as CSV"

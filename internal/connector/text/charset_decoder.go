@@ -161,11 +161,11 @@ func (d *charsetDecoder) decodePending() {
 	d.text = text
 	d.decodedBytes += n
 	if !d.utf8CheckDone && d.updateUTF8Check(raw) {
-		d.warn("the input looks like UTF-8, and is decoded as another encoding", "leave encoding out if its letters arrive garbled")
+		d.warn("the input looks like UTF-8, and is decoded as another encoding", "remove encoding if the text is garbled")
 	}
 	if !d.warnedOfInvalidBytes && d.charset.hasUndecodableBytes(text, raw) {
 		d.warnedOfInvalidBytes = true
-		d.warn("bytes that do not fit the encoding become U+FFFD", "correct the key encoding of the tap")
+		d.warn("bytes that do not fit the encoding become U+FFFD", "correct the encoding setting of the tap")
 	}
 	if d.src == nil {
 		d.consume(d.decodedBytes)

@@ -122,7 +122,7 @@ func (r *CSVReader) setFormat(f *csv.FileFormat) {
 	r.line = f.Line
 	// f.Notes describes what is unusual about the format.
 	if found := strings.Join(f.Notes, "; "); found != "" {
-		r.warn(1, "detected the form of a CSV file", "form", found)
+		r.warn(1, "detected the dialect of a CSV file", "form", found)
 	}
 	// f.Doubts describes the ambiguities that are too minor to reject the file.
 	for _, warning := range f.Doubts {

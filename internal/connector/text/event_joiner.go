@@ -174,7 +174,7 @@ func (j *EventJoiner) Next(dst, text []byte, ahead ConsumedAhead, state InputSta
 func (j *EventJoiner) DefectError(f EventDefect, file string, offset int64) error {
 	switch f {
 	case DefectWrongFormat:
-		return BadDataErrorf("%s: the line at byte %d is not in the format %s: correct the key format", file, offset, j.format)
+		return BadDataErrorf("%s: the line at byte %d is not in the format %s: correct the format setting", file, offset, j.format)
 	case DefectSplit:
 		remedy := "raise record-max"
 		if j.pattern != nil {

@@ -191,7 +191,7 @@ func (r *EventReader) tolerateDefect(defect EventDefect) bool {
 	if r.lastWarnedFile[defect] != name {
 		r.lastWarnedFile[defect] = name
 		if cause := r.joiner.DefectError(defect, name, offset); defect == DefectSplit {
-			Logger(r.cfg).Warn("an event is passed on in pieces", "err", cause)
+			Logger(r.cfg).Warn("an event was split into several records", "err", cause)
 		} else {
 			Logger(r.cfg).Warn("a line is passed on as the message of an event", "err", cause)
 		}

@@ -231,16 +231,16 @@ type DamagedError struct {
 func (e *DamagedError) Error() string {
 	switch {
 	case errors.Is(e.Err, io.ErrUnexpectedEOF):
-		return fmt.Sprintf("%s: the %s data ends in the middle, at byte %d: the file was cut short", e.File, e.Kind, e.Offset)
+		return fmt.Sprintf("%s: the %s data ends in the middle, at byte %d: the file is truncated", e.File, e.Kind, e.Offset)
 	// Both errors mean that the window is too large. A zstd frame may declare that its window is its entire content, and
 	// the library then returns ErrDecoderSizeExceeded.
 	case errors.Is(e.Err, zstd.ErrWindowSizeExceeded), errors.Is(e.Err, zstd.ErrDecoderSizeExceeded):
 		return fmt.Sprintf("%s: the frame at byte %d needs a window above %d MiB: compress it with --long=27 or less, "+
-			"or read it by tap: {sh: 'zstd -dc --long=31 PATH'}", e.File, e.Offset, maxZstdWindowBytes>>20)
+			"or read it with tap: {sh: 'zstd -dc --long=31 PATH'}", e.File, e.Offset, maxZstdWindowBytes>>20)
 	case errors.Is(e.Err, zstd.ErrUnknownDictionary):
-		return fmt.Sprintf("%s: the frame at byte %d needs a dictionary: read it by tap: {sh: 'zstd -dc -D DICTIONARY PATH'}", e.File, e.Offset)
+		return fmt.Sprintf("%s: the frame at byte %d needs a dictionary: read it with tap: {sh: 'zstd -dc -D DICTIONARY PATH'}", e.File, e.Offset)
 	}
-	return fmt.Sprintf("%s: this is no %s data, or damaged, at byte %d: %v", e.File, e.Kind, e.Offset, e.Err)
+	return fmt.Sprintf("%s: invalid or damaged %s data at byte %d: %v", e.File, e.Kind, e.Offset, e.Err)
 }
 
 func (e *DamagedError) Unwrap() error { return e.Err }

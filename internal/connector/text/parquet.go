@@ -44,9 +44,9 @@ func CheckParquet(c Config, name string, isParquet bool) error {
 	case isParquet && (c.CSV || c.Events != nil || c.JSONPath != ""):
 		return BadDataErrorf("%s is Parquet, whose rows become JSON by themselves: leave csv, json, format and multiline out", name)
 	case isParquet && c.Encoding != "":
-		return BadDataErrorf("%s is Parquet, whose text is always UTF-8: leave encoding out", name)
+		return BadDataErrorf("%s is Parquet, whose text is always UTF-8: remove encoding", name)
 	case !isParquet && len(c.Columns) > 0:
-		return BadDataErrorf("%s is no Parquet file, and its tap has columns: choose the fields with jq instead", name)
+		return BadDataErrorf("%s is not a Parquet file, and its tap has columns: choose the fields with jq instead", name)
 	}
 	return nil
 }

@@ -45,7 +45,7 @@ func (t *stdinTap) Open(_ context.Context, partition string, pos stream.Position
 		return nil, fmt.Errorf("open tap stdin: it has no partition %s", partition)
 	}
 	if len(pos) > 0 {
-		return nil, fmt.Errorf("open tap %s: standard input cannot be read again from a mark", partition)
+		return nil, fmt.Errorf("open tap %s: standard input cannot be read again from a checkpoint", partition)
 	}
 	if t.src != nil && t.src.readBytes > 0 {
 		return nil, errors.New("the tap has started again, but standard input cannot be read again: run the pipeline once more")

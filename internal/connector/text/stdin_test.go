@@ -191,7 +191,7 @@ func TestStdinRejectsPosition(t *testing.T) {
 		t.Fatal(err)
 	}
 	_, err = taptest.Open(t, tp, stream.Position{1})
-	if want := "open tap stdin: standard input cannot be read again from a mark"; taptest.ErrorMessage(err) != want {
+	if want := "open tap stdin: standard input cannot be read again from a checkpoint"; taptest.ErrorMessage(err) != want {
 		t.Errorf("error %q, want %q", taptest.ErrorMessage(err), want)
 	}
 }

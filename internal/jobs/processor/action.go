@@ -26,7 +26,7 @@ const forwardResultTimeout = 5 * time.Second
 // This API has its own terms: a step is the work of one processor on an action, and the fields Jobs and Job hold the
 // names of processors, not weir jobs. The names of the types action, Outcome and step are part of the OpenAPI document.
 type action struct {
-	ID       string          `json:"action_id,omitempty" doc:"what comes twice with one id is one action; default: a random id"`
+	ID       string          `json:"action_id,omitempty" doc:"requests with the same id create only one action; default: a random id"`
 	Jobs     []string        `json:"jobs" doc:"the names of processors, in their order"`
 	Data     json.RawMessage `json:"data"`
 	Timeout  float64         `json:"timeout,omitempty" doc:"in seconds; default: 300"`
@@ -35,7 +35,7 @@ type action struct {
 }
 
 type actionRequest struct {
-	Wait bool `query:"wait" doc:"answer when the action has ended"`
+	Wait bool `query:"wait" doc:"respond when the action has finished"`
 	Body action
 }
 
@@ -165,7 +165,7 @@ func (ps *Processors) forwardCompletion(ctx context.Context, r *struct{ Body ite
 	// AskOne is an RPC to that node, which deliverCompletion serves.
 	out, err := peers.AskOne[struct{}](ctx, ps.cfg.Peers, node, "processor/complete", r.Body)
 	if err != nil {
-		return nil, api.Unavailable.Errorf("node %s does not answer: try again", node)
+		return nil, api.Unavailable.Errorf("node %s does not respond: try again", node)
 	}
 	return api.Reply(out, nil)
 }

@@ -65,7 +65,7 @@ type activeCall struct {
 var (
 	errInvalidURL  = errors.New("its URL cannot be used")
 	errJobHasEnded = errors.New("the action has ended")
-	errUnreachable = errors.New("it does not answer GET /meta any more")
+	errUnreachable = errors.New("it no longer responds to GET /meta")
 )
 
 // Handler returns the handler for a role whose work is done by processors, the external HTTP workers that have
@@ -187,7 +187,7 @@ func (ps *Processors) postItem(ctx context.Context, p consensus.Processor, c *ac
 	respBody, err := io.ReadAll(io.LimitReader(resp.Body, maxResponseBytes+1))
 	switch {
 	case err != nil:
-		return nil, fmt.Errorf("read the answer: %w", err)
+		return nil, fmt.Errorf("read the response: %w", err)
 	case resp.StatusCode >= 300 && resp.StatusCode < 400:
 		return nil, stream.Poison(fmt.Errorf("%s: a redirect is not followed", resp.Status))
 	case resp.StatusCode == http.StatusAccepted:
@@ -205,10 +205,10 @@ func (ps *Processors) postItem(ctx context.Context, p consensus.Processor, c *ac
 		Data json.RawMessage `json:"data"`
 	}
 	if len(respBody) > maxResponseBytes {
-		return nil, stream.Poison(fmt.Errorf("the answer has more than %d bytes: keep the data in a store, and give its place", maxResponseBytes))
+		return nil, stream.Poison(fmt.Errorf("the response has more than %d bytes: keep the data in a store, and give its location", maxResponseBytes))
 	}
 	if err := json.Unmarshal(jsonl.Trim(respBody), &result); err != nil || result.Data == nil {
-		return nil, fmt.Errorf(`the answer is not {"data": …}: %.100q`, secrets.Redact(string(respBody)))
+		return nil, fmt.Errorf(`the response is not {"data": …}: %.100q`, secrets.Redact(string(respBody)))
 	}
 	return compactJSON(result.Data)
 }

@@ -53,10 +53,10 @@ func (ps *Processors) fetchMeta(ctx context.Context, url string) (m metaResponse
 	case err != nil:
 		return m, err
 	case len(b) > maxMetaBytes:
-		return m, fmt.Errorf("the answer has more than %d bytes", maxMetaBytes)
+		return m, fmt.Errorf("the response has more than %d bytes", maxMetaBytes)
 	}
 	if err := json.Unmarshal(b, &m); err != nil {
-		return m, fmt.Errorf(`the answer is not {"name": …, "id": …}: %w`, err)
+		return m, fmt.Errorf(`the response is not {"name": …, "id": …}: %w`, err)
 	}
 	return m, nil
 }
@@ -95,10 +95,10 @@ func (ps *Processors) checkHealth(ctx context.Context, p consensus.Processor) {
 		if p.AwayMS = now; !down {
 			p.AwayMS, p.SinceMS = 0, now
 		}
-		ps.cfg.Slog.Info("processor has gone or is back", "processor", p.Name, "id", p.ID, "away", down, "err", err)
+		ps.cfg.Slog.Info("processor availability changed", "processor", p.Name, "id", p.ID, "away", down, "err", err)
 		// Store the new times by registering p again. cfg.Log is the Raft log, not a logger.
 		if err := ps.cfg.Log.Propose(ctx, consensus.Register(p)); err != nil {
-			ps.cfg.Slog.Info("the log does not know that yet", "processor", p.Name, "err", err) // the next check proposes it again
+			ps.cfg.Slog.Info("cannot record the processor's availability yet", "processor", p.Name, "err", err) // the next check proposes it again
 		}
 	}
 	ps.mu.Lock()

@@ -181,7 +181,7 @@ func (ps *Processors) pruneStats(s *consensus.State) {
 func (ps *Processors) Routes(t *api.Table) {
 	api.Add(t, api.RightSubmit, "POST /register", "Register a processor", ps.register)
 	api.Add(t, api.RightSubmit, "POST /action", "Pass data through a list of processors, in order", ps.submitAction)
-	api.Add(t, api.RightSubmit, "POST /complete", "Complete a step that a processor answered with 202", ps.forwardCompletion)
+	api.Add(t, api.RightSubmit, "POST /complete", "Complete a step that a processor accepted with 202", ps.forwardCompletion)
 	api.Add(t, api.RightLook, "GET /meta", "List processors", ps.listProcessors)
 	api.Add(t, api.RightAdmin, "DELETE /v1/processors/{name}/{id}", "Unregister a processor", ps.unregister)
 }

@@ -36,7 +36,7 @@ const (
 type registration struct {
 	Name string   `json:"name"`
 	ID   string   `json:"id"`
-	URL  string   `json:"url" doc:"below which the processor answers GET /meta and POST /process"`
+	URL  string   `json:"url" doc:"the base URL at which the processor serves GET /meta and POST /process"`
 	_    struct{} `additionalProperties:"true"` // lets a processor send its entire /meta document
 }
 
@@ -70,10 +70,10 @@ func (ps *Processors) register(ctx context.Context, r *struct{ Body registration
 	m, err := ps.fetchMeta(ctx, in.URL)
 	switch {
 	case err != nil:
-		return nil, api.NoAnswer.Errorf("processor %s does not answer: %v", in.Name, err)
+		return nil, api.NoAnswer.Errorf("processor %s does not respond: %v", in.Name, err)
 	case m.Name != in.Name || m.ID != in.ID:
 		// 65 is the exit code for a command-line client (EX_DATAERR).
-		return nil, api.Errorf(http.StatusConflict, 65, "%s/meta says that it is %.64q with the id %.64q, not %q with the id %q",
+		return nil, api.Errorf(http.StatusConflict, 65, "%s/meta reports that it is %.64q with the id %.64q, not %q with the id %q",
 			in.URL, m.Name, m.ID, in.Name, in.ID)
 	}
 	p := consensus.Processor{Name: in.Name, ID: in.ID, URL: in.URL, Node: ps.cfg.Self, SinceMS: time.Now().UnixMilli()}

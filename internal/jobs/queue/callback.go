@@ -210,7 +210,7 @@ func (cs *Callbacks) deliver(ctx context.Context, host *callbackHost, p topology
 		case ctx.Err() != nil:
 			return ""
 		case attempt == maxCallbackAttempts:
-			cs.logger.Warn("a callback is given up", "pipeline", p.Name, "job", job.ID, "err", status)
+			cs.logger.Warn("giving up on a callback", "pipeline", p.Name, "job", job.ID, "err", status)
 			return fmt.Sprintf("given up after %d tries: %s", attempt, status)
 		}
 		_ = wait.Sleep(ctx, delay) // the next iteration checks ctx

@@ -48,7 +48,7 @@ func parseCursor(text string) (c pageCursor, err error) {
 	}
 	_, err = fmt.Sscanf(text, cursorFormat, &c.listed, &c.acceptedMS, &c.enqueueSeq, &c.jobNumber, &c.pipeline)
 	if err != nil || c.String() != text {
-		return pageCursor{}, api.Invalid.Errorf("%.80q is no cursor: pass the one that the previous page gave", text)
+		return pageCursor{}, api.Invalid.Errorf("%.80q is not a cursor: pass the one that the previous page gave", text)
 	}
 	return c, nil
 }

@@ -162,7 +162,7 @@ func (m *Manager) lookupOnLeader(ctx context.Context, name string) (pipeline str
 	case m.lookupSlots <- struct{}{}:
 		defer func() { <-m.lookupSlots }()
 	case <-time.After(lookupQueueTimeout):
-		return "", nil, api.Unavailable.Errorf("too many ask this node for jobs that it does not know: try again")
+		return "", nil, api.Unavailable.Errorf("this node has too many requests for unknown jobs: try again")
 	}
 	wantPipeline, id := splitJobName(name)
 	switch proposeErr := m.proposer.Propose(ctx, consensus.Probe(wantPipeline, id), func(s *consensus.State) bool {
@@ -232,7 +232,7 @@ func notVisibleError(id string) error {
 }
 
 func alreadyEndedError(id, state string) error {
-	return api.Conflict.Errorf("job %s has ended before: %s", id, state)
+	return api.Conflict.Errorf("job %s has already finished: %s", id, state)
 }
 
 func noSuchJobError(name string) error {
@@ -275,7 +275,7 @@ func (m *Manager) jobPipeline(s *consensus.State, name string) (p consensus.Pipe
 		return p, err
 	}
 	if p, _ = s.Pipeline(name); !jobs.HasJobTap(p.Pipeline) {
-		err = api.Misplaced.Errorf("pipeline %s takes no jobs: no role of it has tap: jobs", name)
+		err = api.Misplaced.Errorf("pipeline %s does not accept jobs: none of its roles has tap: jobs", name)
 	}
 	return p, err
 }

@@ -59,16 +59,16 @@ type listRequest struct {
 // submitRequest is the request to submit one job.
 type submitRequest struct {
 	Pipeline string          `path:"pipeline"`
-	ID       string          `query:"id" doc:"the name of the job: what is submitted twice with one name is one job; the default is random"`
+	ID       string          `query:"id" doc:"the name of the job: submitting the same name twice creates one job; the default is random"`
 	Timeout  api.Duration    `query:"timeout" doc:"how long the job may take, such as 90s; the pipeline has a default"`
 	Callback string          `query:"callback" doc:"a URL to which the job is posted when it has ended"`
-	Partial  bool            `query:"allow_partial" doc:"merges go on without a branch that failed, and the job is done with what is left"`
+	Partial  bool            `query:"allow_partial" doc:"merges continue without a branch that failed, and the job is done with what is left"`
 	Delay    api.Duration    `query:"delay" doc:"how long the job waits before it may start, such as 1h"`
 	At       time.Time       `query:"at" doc:"the time before which the job does not start, as in RFC 3339"`
 	Priority int             `query:"priority" doc:"from -1000 to 1000; a higher one starts first"`
-	Replace  bool            `query:"replace" doc:"takes the place of a waiting job with this id, or runs an ended one again"`
+	Replace  bool            `query:"replace" doc:"replaces a waiting job with this id, or runs a finished one again"`
 	RandomID bool            `query:"random_id" doc:"the id is not remembered after the job has left the history"`
-	Wait     api.Duration    `query:"wait" doc:"how long the answer may wait for the end of the job, such as 30s; at most 10m"`
+	Wait     api.Duration    `query:"wait" doc:"how long to wait for the job to finish, such as 30s; at most 10m"`
 	Body     json.RawMessage `doc:"the document: any JSON of up to 64 KiB"`
 }
 
@@ -113,7 +113,7 @@ func (m *Manager) handleSubmit(ctx context.Context, in *submitRequest) (*submitR
 // batchRequest is the request to submit several jobs.
 type batchRequest struct {
 	Pipeline string `path:"pipeline"`
-	Keep     bool   `query:"keep" doc:"this node keeps the results for 5 s, even if the history drops them, so that the caller can begin to wait"`
+	Keep     bool   `query:"keep" doc:"this node keeps the results for 5 s, even if the history drops them, so that the client can begin to wait"`
 	RandomID bool   `query:"random_id" doc:"the ids are not remembered after their jobs have left the history"`
 	Body     api.JobBatch
 }
@@ -170,7 +170,7 @@ func (m *Manager) bulkHandler(op bulkOp) func(context.Context, *bulkRequest, fun
 // getJobRequest identifies a job, and says how long to wait for it to end.
 type getJobRequest struct {
 	api.JobName
-	Wait api.Duration `query:"wait" doc:"how long the answer may wait for the end of the job, such as 30s; at most 10m"`
+	Wait api.Duration `query:"wait" doc:"how long to wait for the job to finish, such as 30s; at most 10m"`
 }
 
 // longPoll waits for a job to end, for at most the given time. Unlike Wait, it treats a timeout as success, and returns

@@ -151,7 +151,7 @@ func (m *Manager) newSubmission(id string, j api.Submit) (*submission, error) {
 		return nil, err
 	}
 	if !utf8.Valid(j.Doc) {
-		return nil, api.BadData.Errorf("the document is no JSON, since it is not UTF-8%s", jsonl.ErrorHint(j.Doc))
+		return nil, api.BadData.Errorf("the document is not JSON, since it is not UTF-8%s", jsonl.ErrorHint(j.Doc))
 	}
 	p, err := m.jobPipeline(m.log.State(), j.Pipeline)
 	if err != nil {

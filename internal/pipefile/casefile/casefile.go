@@ -63,7 +63,7 @@ var linesSchema = configkey.Schema{"type": "array", "items": configkey.TextSchem
 // effect of editing it. Here that is always configkey.TuningOnly: the pipeline's results and stored progress stay valid.
 func TestsKey(cases *[]Case) configkey.Key {
 	schema := configkey.ListOf(new(Case).keySet().Schema("name", "input", "expect"))
-	return configkey.NewType(schema, readCases).Bind(cases, configkey.TuningOnly, "The cases that weir test runs. They are no part of the running pipeline.")
+	return configkey.NewType(schema, readCases).Bind(cases, configkey.TuningOnly, "The cases that weir test runs. They are not part of the running pipeline.")
 }
 
 func readCases(d *configkey.Decoder, n configkey.Node, key string) ([]Case, error) {
@@ -98,9 +98,9 @@ func (c *Case) keySet() configkey.Set {
 	input := configkey.AnyOf(linesSchema, new(Input).keySet().Schema("file"))
 	expect := configkey.AnyOf(linesSchema, new(Expectation).keySet().Schema())
 	return configkey.Set{
-		"name":   configkey.Text.Bind(&c.Name, configkey.TuningOnly, "What the case shows."),
+		"name":   configkey.Text.Bind(&c.Name, configkey.TuningOnly, "The name of the test case."),
 		"input":  byRole(input, c.readInput, "The lines that a tap reads, or that any other role gets."),
-		"mock":   byRole(new(Mock).keySet().Schema(), c.readMock, "What stands in for an endpoint or a program."),
+		"mock":   byRole(new(Mock).keySet().Schema(), c.readMock, "A mock that replaces an endpoint or a program."),
 		"expect": byRole(expect, c.readExpectation, "The lines that a sink gets, or that ROLE or ROLE.PORT emits."),
 	}
 }
@@ -130,7 +130,7 @@ func (m *Mock) keySet() configkey.Set {
 	}
 	return configkey.Set{
 		"reply": configkey.NewType(configkey.TextSchema, readText).Bind(&m.Reply, configkey.TuningOnly,
-			"The answer to each line or request. An empty one emits nothing."),
+			"The response to each line or request. An empty one emits nothing."),
 		"status": intUpTo(maxMockStatus).Bind(&m.Status, configkey.TuningOnly, "The HTTP status of an endpoint, or the exit code of a program."),
 		"fail":   intUpTo(maxMockFailures).Bind(&m.Fail, configkey.TuningOnly, "How many calls fail for each record before it gets the reply."),
 	}
@@ -153,9 +153,9 @@ func (e *Expectation) keySet() configkey.Set {
 	return configkey.Set{
 		"file": configkey.NewType(configkey.TextSchema, readPath).Bind(&e.File, configkey.TuningOnly,
 			"The file that has the expected lines. weir test --update writes it."),
-		"count": count.Bind(&e.Count, configkey.TuningOnly, "How many lines there are."),
+		"count": count.Bind(&e.Count, configkey.TuningOnly, "The expected number of lines."),
 		"all": configkey.Text.WithCheck(checkCondition).Bind(&e.All, configkey.TuningOnly,
-			"A jq filter that holds for every line. There must be at least one."),
+			"A jq filter that must be true for every line. There must be at least one."),
 	}
 }
 

@@ -58,7 +58,7 @@ func (d *Dir) CommandChangeObstacle() string {
 	if reason == "" {
 		return ""
 	}
-	return "the positions of " + subcommandByTarget[earlier] + " cannot pass to another command, because " + reason +
+	return "the positions of " + subcommandByTarget[earlier] + " cannot be transferred to another command, because " + reason +
 		": finish with " + subcommandByTarget[earlier]
 }
 

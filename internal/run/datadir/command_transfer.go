@@ -38,7 +38,7 @@ func (d *Dir) TransferPositions(nodes []plan.LocalNode) error {
 	}
 	earlier := slices.DeleteFunc(d.NodeIDs(), func(id string) bool { return id == callerdir.NodeName })
 	if i := slices.IndexFunc(earlier, func(id string) bool { return isLocked(filepath.Join(d.Path, id, "lock")) }); i >= 0 {
-		return exitcode.Errorf(exitcode.Busy, "node %s still runs in data dir %s: stop it first", earlier[i], d.Path)
+		return exitcode.Errorf(exitcode.Busy, "node %s still runs in data directory %s: stop it first", earlier[i], d.Path)
 	}
 	positions, err := d.collectInCaller(earlier)
 	if err == nil && d.plan.RunMode().Place != plan.RemoteCluster {

@@ -45,7 +45,7 @@ type Dir struct {
 func New(path string, p *plan.Plan) (*Dir, error) {
 	for _, name := range []string{"node.json", "log.restore"} { // `weir cluster restore` leaves log.restore.
 		if _, err := os.Lstat(filepath.Join(path, name)); err == nil && path != "" {
-			return nil, exitcode.Errorf(exitcode.Config, "data dir %s belongs to weir start: go on with that command, or choose another directory", path)
+			return nil, exitcode.Errorf(exitcode.Config, "data directory %s belongs to weir start: use that command, or choose another directory", path)
 		}
 	}
 	return &Dir{Path: path, plan: p}, nil
@@ -74,7 +74,7 @@ func (d *Dir) Lock() error {
 	}
 	f.Close()
 	if errors.Is(err, syscall.EWOULDBLOCK) {
-		return exitcode.Errorf(exitcode.Busy, "data dir %s is in use by another run: wait for its end, or choose another directory", d.Path)
+		return exitcode.Errorf(exitcode.Busy, "data directory %s is in use by another run: wait for it to finish, or choose another directory", d.Path)
 	}
 	return exitcode.Errorf(exitcode.Disk, "--data-dir: lock %s: %w", f.Name(), err)
 }
@@ -115,5 +115,5 @@ func (d *Dir) CannotResumeError(reason string) error {
 	if !strings.Contains(reason, "--from-start") {
 		reason += "; run the earlier file, or start over with --from-start"
 	}
-	return exitcode.Errorf(exitcode.Config, "the run in %s cannot go on: %s", d.Path, reason)
+	return exitcode.Errorf(exitcode.Config, "the run in %s cannot resume: %s", d.Path, reason)
 }

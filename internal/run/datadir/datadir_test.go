@@ -45,7 +45,7 @@ roles:
 `
 )
 
-const repeatsCalls = "; --from-start repeats the calls of role work, for lack of remembered responses"
+const repeatsCalls = "; --from-start repeats the calls of role work, because no responses are stored"
 
 // runEnding is how the simulated earlier run ended.
 type runEnding int
@@ -84,11 +84,11 @@ func TestEditAfterRunIsAcceptedOrRejected(t *testing.T) {
 		{"new step after a kill on a cluster", plan.RemoteCluster, copyPipeline, killed, newStep, "", "role mark is new" + inFlight},
 		{
 			"aggregate after a kill", plan.SingleNode, sumPipeline, killed, []string{"lines: count", "n: count"}, "",
-			"role sum has another aggregate.into, and its state was made with the old one: undo that edit",
+			"role sum has a different aggregate.into, and its state was built with the old one: undo that edit",
 		},
 		{
 			"lines from an endless tap", plan.LocalProcesses, generatePipeline, stopped, []string{"{rate: 20}}", "{rate: 20}}, records: line"}, "",
-			"role in would have records: line instead of block, and begin its input again: write records: block there",
+			"role in would have records: line instead of block, and read its input again: write records: block there",
 		},
 		{"new sink", plan.SingleNode, copyPipeline, finished, newSink, "", ""},
 		{"new sink whose file exists", plan.SingleNode, copyPipeline, finished, newSink, "copy.txt", "role copy would replace FOLDER/copy.txt" + replaces},
@@ -138,7 +138,7 @@ func TestRemovedTapCannotReturn(t *testing.T) {
 	checkRejection(t, d, "role in lost its position when it was removed, "+
 		"so its input would be read again, and role out would have those lines twice: keep role in from that input, or start over with --from-start; "+
 		"--from-start cannot read the input that is missing (the input of the removed role other), so the new results lack its lines, "+
-		"and old output files are kept as NAME.1. It repeats the calls of role work, for lack of remembered responses")
+		"and old output files are kept as NAME.1. It repeats the calls of role work, because no responses are stored")
 }
 
 func TestOnlyDirOfStartIsRejected(t *testing.T) {
@@ -152,7 +152,7 @@ func TestOnlyDirOfStartIsRejected(t *testing.T) {
 				writeNodeFiles(t, path, owner)
 				var message string
 				if owner == plan.LongRunning {
-					message = "data dir " + path + " belongs to weir " + command + ": go on with that command, or choose another directory"
+					message = "data directory " + path + " belongs to weir " + command + ": use that command, or choose another directory"
 				}
 				_, err := New(path, planOf(t, path, copyPipeline, place))
 				checkError(t, err, exitcode.Config, message)

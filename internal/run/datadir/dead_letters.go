@@ -23,7 +23,7 @@ type DeadLetters struct {
 }
 
 // ErrNoDeadLetters is returned for a directory that has no dead letter database.
-var ErrNoDeadLetters = errors.New("no node has kept dead letters there")
+var ErrNoDeadLetters = errors.New("no node has stored dead letters there")
 
 // OpenDeadLetters opens the dead letter database in dir, and those in its immediate subdirectories.
 func OpenDeadLetters(dir string) (*DeadLetters, error) {
@@ -41,7 +41,7 @@ func openDeadLetterFiles(paths []string) (*DeadLetters, error) {
 		if err != nil {
 			dl.Close()
 			if errors.Is(err, dead.ErrInUse) {
-				return nil, exitcode.Errorf(exitcode.Busy, "--data-dir %s: its node runs: ask it, without --data-dir", filepath.Dir(path))
+				return nil, exitcode.Errorf(exitcode.Busy, "--data-dir %s: its node is running: omit --data-dir to query the node", filepath.Dir(path))
 			}
 			return nil, exitcode.Errorf(exitcode.Disk, "%s: %w", path, err)
 		}
@@ -140,7 +140,7 @@ func (dl *DeadLetters) resolvePrefix(prefix string) (id string, storeIndex int, 
 	case len(ids) == 0:
 		return "", 0, exitcode.Errorf(exitcode.Usage, "there is no dead letter %s", prefix)
 	case len(ids) > 1:
-		return "", 0, exitcode.Errorf(exitcode.Usage, "%s begins several dead letters: %s", prefix, strings.Join(ids[:min(len(ids), 4)], ", "))
+		return "", 0, exitcode.Errorf(exitcode.Usage, "the prefix %s matches several dead letters: %s", prefix, strings.Join(ids[:min(len(ids), 4)], ", "))
 	}
 	return ids[0], storeOf[ids[0]], nil
 }

@@ -73,7 +73,7 @@ func (d *Dir) BeginReset() (undo func(), _ error) {
 	}
 	for _, name := range d.NodeIDs() {
 		if isLocked(filepath.Join(d.Path, name, "lock")) {
-			return nil, exitcode.Errorf(exitcode.Busy, "node %s still runs in data dir %s: stop it first", name, d.Path)
+			return nil, exitcode.Errorf(exitcode.Busy, "node %s still runs in data directory %s: stop it first", name, d.Path)
 		}
 	}
 	path := filepath.Join(d.Path, resetMarkerFile)

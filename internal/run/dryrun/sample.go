@@ -77,7 +77,7 @@ func (s *tapSample) readSample(ctx context.Context, cfg Config) error {
 			// The input may never end if it is unbounded (Endless), or if the tap cannot resume it, as with a pipe. The optional
 			// method Idle returns why the tap has no input, such as a missing file.
 			if s.traits.Endless || !s.traits.Resumes {
-				s.stopReason = cmp.Or(callOptional(capabilities.Idle), fmt.Sprintf("no new input came for %v", timeout))
+				s.stopReason = cmp.Or(callOptional(capabilities.Idle), fmt.Sprintf("no new input arrived for %v", timeout))
 			}
 		}
 	}

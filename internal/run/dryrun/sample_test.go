@@ -82,9 +82,9 @@ func TestSampleStopConditions(t *testing.T) {
 		"a message is not":     {traits: bounded, words: "a b\nc\nd", want: `["a" "b\nc\nd"] that is all its input`},
 		"large records":        {traits: bounded, words: "abcdef ghijkl m", want: `["abcdef" "ghijkl"] that fills the --memory`},
 		"a slow query":         {traits: bounded, words: "1h a", want: `["a"] that is all its input`},
-		"an idle stream":       {traits: unbounded, words: "1h a", want: `[] no new input came for 10s`},
-		"a stream that pauses": {traits: unbounded, words: "9s a 1s b 3s c", want: `["a" "b"] no new input came for 2s`},
-		"a pipe that is open":  {words: "a 1h", want: `["a"] no new input came for 2s`},
+		"an idle stream":       {traits: unbounded, words: "1h a", want: `[] no new input arrived for 10s`},
+		"a stream that pauses": {traits: unbounded, words: "9s a 1s b 3s c", want: `["a" "b"] no new input arrived for 2s`},
+		"a pipe that is open":  {words: "a 1h", want: `["a"] no new input arrived for 2s`},
 		"a new generation":     {traits: unbounded, words: "a gap reset b c d", want: `["a" "b" "c"] that is the --limit`},
 		"a server is away":     {traits: bounded, words: "1h a", waits: "nobody answers", want: "nobody answers"},
 	} {

@@ -141,7 +141,7 @@ func (w *orderedWriter) bufferChunk(o *bufferedOutput, chunk []byte) error {
 		return fmt.Errorf("more than %v of output waits for a slow block: raise --memory", bytesize.Bytes(hardLimit))
 	}
 	if _, err := o.spillFile.Write(chunk); err != nil {
-		return fmt.Errorf("keep output until its turn: %w: set TMPDIR, or raise --memory", err)
+		return fmt.Errorf("buffer out-of-order output: %w: set TMPDIR, or raise --memory", err)
 	}
 	return nil
 }

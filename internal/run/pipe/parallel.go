@@ -105,7 +105,7 @@ func NewParallelStep(cfg Config) cmdchain.Step {
 			cfg.Log.Warn("a block has failed, perhaps since a value spans lines: the commands run once over the rest of the input, "+
 				"and only the errors that they repeat are real", "from_line", failed.firstLine)
 		}
-		cfg.Log.Info("the rest of the input cannot be cut into blocks: the commands run once over it")
+		cfg.Log.Info("the rest of the input cannot be split into blocks: the commands run once over it")
 		return r.runRemainderOnce(ctx, out)
 	}}
 }

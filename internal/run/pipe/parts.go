@@ -88,7 +88,7 @@ func parseStages(line CommandLine) (stages []Stage, err error) {
 			return nil, fmt.Errorf("command %d has --arg, so it runs once for each line: leave out its --whole or --each", n)
 		}
 		if slices.Contains(line.Whole, n) && slices.Contains(line.Each, n) {
-			return nil, fmt.Errorf("--whole %d and --each %[1]d: leave one of both out", n)
+			return nil, fmt.Errorf("--whole %d and --each %[1]d: remove one of them", n)
 		}
 	}
 	var parsed []shellcmd.Stage

@@ -19,7 +19,8 @@ import (
 // checkFromStart rejects the flags that conflict with --from-start.
 func (s *Session) checkFromStart() error {
 	if s.FromStart && s.ReplayDead {
-		return exitcode.Errorf(exitcode.Usage, "--from-start does not go with --replay-dead, since it reads the lines of the dead letters again: leave one out")
+		return exitcode.Errorf(exitcode.Usage,
+			"--from-start cannot be combined with --replay-dead, since it reads the lines of the dead letters again: remove one of them")
 	}
 	return nil
 }
@@ -45,7 +46,7 @@ func RejectionError(dataDir string, request plan.Request, verdict plan.Verdict) 
 	if request.FromStart {
 		return exitcode.Errorf(exitcode.Config, "nothing was changed: %s", verdict.Refusal)
 	}
-	return exitcode.Errorf(exitcode.Config, "the run in %s cannot go on: %s", dataDir, verdict.Refusal)
+	return exitcode.Errorf(exitcode.Config, "the run in %s cannot resume: %s", dataDir, verdict.Refusal)
 }
 
 // withStartOverCaveats completes an error that suggests --from-start. The roles and checks that suggest it cannot know
@@ -108,7 +109,7 @@ func (s *Session) startOver(verdict plan.Verdict) error {
 		return err
 	}
 	if result.Nodes > 0 { // the number of nodes whose positions and state were deleted
-		notify("the positions and the state in " + s.DataDir + " are forgotten")
+		notify(fmt.Sprintf("deleted the read positions and state in data directory %q", s.DataDir))
 	}
 	if result.Nodes > 0 && slices.ContainsFunc(s.Plan.Roles(), s.Plan.ReceivesJobs) {
 		notify("jobs that were still waiting there are dropped")
@@ -117,7 +118,7 @@ func (s *Session) startOver(verdict plan.Verdict) error {
 		notify(plan.DeadLetterNotice(result.Letters, result.KeptLetters))
 	}
 	if len(result.Others) > 0 { // Others lists the files that weir does not know.
-		notify("these files in " + s.DataDir + " stay, since no run has made them: " + connector.FormatNames(result.Others))
+		notify("these files in " + s.DataDir + " were kept, since weir did not create them: " + connector.FormatNames(result.Others))
 	}
 	// Tell the user about output that a reset cannot undo, such as rows in a table or messages in a topic.
 	for _, msg := range s.Plan.IrreversibleOutputs() {

@@ -49,7 +49,7 @@ func (s *Session) checkLimit() error {
 	case s.Limit == 0:
 		return nil
 	case s.ReplayDead:
-		return exitcode.Errorf(exitcode.Usage, "--limit does not go with --replay-dead: replay in a run of its own")
+		return exitcode.Errorf(exitcode.Usage, "--limit cannot be combined with --replay-dead: replay in a run of its own")
 	}
 	for _, name := range s.Plan.Roles() {
 		if reason := s.whyRoleCannotPause(name); reason != "" {
@@ -188,7 +188,7 @@ func (s *Session) reportLimit() (err error) {
 			continue
 		}
 		linesRead, oversizeLines := stop.Lines, stop.OversizeLines
-		reason := fmt.Sprintf("the next record of role %s has %d lines and cannot be cut", name, oversizeLines)
+		reason := fmt.Sprintf("the next record of role %s has %d lines and cannot be split", name, oversizeLines)
 		if s.limit.inFlight {
 			reason += ", since an earlier run has left it in flight"
 		}
@@ -205,7 +205,7 @@ func (s *Session) reportLimit() (err error) {
 	}
 	for _, name := range s.Plan.Roles() {
 		if s.Plan.IsTotaling(name) && s.limit.hasLimitedUpstream(s.Plan, name) && err == nil { // IsTotaling: the role computes one result from its entire input.
-			s.Verb.Notify("role " + s.Plan.File().DeclaredName(name) + " gives its result when all its input has been read")
+			s.Verb.Notify("role " + s.Plan.File().DeclaredName(name) + " emits its result when all its input has been read")
 		}
 	}
 	return err

@@ -52,11 +52,11 @@ func (s *Session) checkReplay() error {
 	switch {
 	case !s.ReplayDead:
 	case s.DataDir == "":
-		return exitcode.Errorf(exitcode.Usage, "--replay-dead needs --data-dir: that of the run that has left the dead letters")
+		return exitcode.Errorf(exitcode.Usage, "--replay-dead needs --data-dir: use the directory that has the dead letters")
 	case s.Job != nil: // The run has --submit.
-		return exitcode.Errorf(exitcode.Usage, "--replay-dead does not go with --submit: a job is done again by submitting it again")
+		return exitcode.Errorf(exitcode.Usage, "--replay-dead cannot be combined with --submit: to repeat a job, submit it again")
 	case err != nil:
-		return exitcode.Errorf(exitcode.Usage, "--replay-dead: %s is not the data dir of an earlier run", s.DataDir)
+		return exitcode.Errorf(exitcode.Usage, "--replay-dead: %s is not the data directory of an earlier run", s.DataDir)
 	}
 	return nil
 }
@@ -146,7 +146,7 @@ func replayAll(want int, request func() (api.Replayed, error)) (sum api.Replayed
 			deadline = time.Now().Add(ResumeTimeout)
 		case time.Now().After(deadline):
 			for _, id := range resp.Silent { // Silent lists the nodes that did not respond.
-				sum.Notes = append(sum.Notes, "node "+id+" did not answer, and may keep dead letters")
+				sum.Notes = append(sum.Notes, "node "+id+" did not respond, and may have dead letters")
 			}
 			return sum, nil
 		}
@@ -185,7 +185,7 @@ func (r *deadLetterReplay) finish(stats *RunStats, notify func(string)) error {
 	case r.err != nil:
 		return fmt.Errorf("replay the dead letters: %w", r.err)
 	case r.progress.Again > 0:
-		return exitcode.Errorf(exitcode.Data, "%s came of the replay: %s", api.Plural(r.progress.Again, "dead letter"), list)
+		return exitcode.Errorf(exitcode.Data, "%s resulted from the replay: %s", api.Plural(r.progress.Again, "dead letter"), list)
 	case remaining > 0:
 		return exitcode.Errorf(exitcode.Failed, "%s could not be replayed: %s", api.Plural(remaining, "dead letter"), list)
 	}

@@ -18,7 +18,7 @@ func TestReplayWaitsForLateNodes(t *testing.T) {
 	}{
 		"late":    {[]api.Replayed{{}, {Letters: 1, Again: 1}, silent, {Letters: 2}}, api.Replayed{Letters: 3, Again: 1}},
 		"refused": {[]api.Replayed{rejected, {Letters: 3}}, rejected},
-		"gone":    {[]api.Replayed{silent}, api.Replayed{Notes: []string{"node work-2 did not answer, and may keep dead letters"}}},
+		"gone":    {[]api.Replayed{silent}, api.Replayed{Notes: []string{"node work-2 did not respond, and may have dead letters"}}},
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			requests := 0

@@ -11,7 +11,7 @@ func (s *Session) checkResponseCache() error {
 		return exitcode.Wrap(exitcode.Config, err)
 	}
 	if len(s.Forget) > 0 && s.DataDir == "" {
-		return exitcode.Errorf(exitcode.Usage, "--forget needs the --data-dir that has the answers")
+		return exitcode.Errorf(exitcode.Usage, "--forget needs the --data-dir that has the responses")
 	}
 	return nil
 }
@@ -23,11 +23,11 @@ func (s *Session) updateResponseCache() error {
 		return err
 	}
 	for _, role := range s.Forget {
-		msg := "the answers of role " + role + " are forgotten"
+		msg := "deleted the stored responses of role " + role
 		// If an earlier run has used this data directory (Again), this run skips the input that was read then. Deleting the
 		// responses alone therefore repeats no call for those lines.
 		if s.Dir.Again {
-			msg += "; to ask again for the lines that were read, add --from-start"
+			msg += "; to repeat the calls for lines that were already read, add --from-start"
 		}
 		// s.Verb is the running subcommand, and its Notify prints a message for the user.
 		s.Verb.Notify(msg)

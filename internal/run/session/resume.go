@@ -44,7 +44,7 @@ func (s *Session) handleFailure(p api.Pipeline, quorum bool) error {
 	case s.prevFailure.version == 0 || p.Version != s.prevFailure.version:
 		return s.failureError(p)
 	case time.Since(s.Began) > ResumeTimeout: // Began is the start time of this run.
-		p.Reason += fmt.Sprintf("; the run in %s cannot go on: start over with --from-start", s.DataDir)
+		p.Reason += fmt.Sprintf("; the run in %s cannot resume: start over with --from-start", s.DataDir)
 		return &node.FailedError{Pipeline: p}
 	// The file cannot be applied yet, so wait for the next status. GoesOn becomes true once applying it would resume the
 	// pipeline instead of restarting it.
@@ -77,14 +77,14 @@ func (s *Session) applyFile(p api.Pipeline) (bool, error) {
 // reportResume tells the user that the run resumes, if the replaced pipeline p had failed.
 func (s *Session) reportResume(p api.Pipeline) {
 	if p.State == "failed" {
-		s.Verb.Notify("the run goes on where it had failed: " + p.Reason) // Verb is the subcommand that started the run, which prints the message
+		s.Verb.Notify("resuming the run where it failed: " + p.Reason) // Verb is the subcommand that started the run, which prints the message
 	}
 }
 
 // failureError returns the error for a failed pipeline. With a data directory, it adds that the next run can resume.
 func (s *Session) failureError(p api.Pipeline) error {
 	if s.DataDir != "" && p.ExitCode != exitcode.BrokenPipe && !strings.Contains(p.Reason, "--from-start") {
-		p.Reason += fmt.Sprintf("; when that is mended, the next run with --data-dir %s goes on", s.DataDir)
+		p.Reason += fmt.Sprintf("; when that is fixed, the next run with --data-dir %s resumes", s.DataDir)
 	}
 	return &node.FailedError{Pipeline: p}
 }
@@ -130,7 +130,7 @@ func (s *Session) applyEditInChildren(ctx context.Context, target run.LocalProce
 		hasRoles := func(n api.Node) bool { return len(n.Roles) > 0 && n.State != "left" }
 		switch p := runmonitor.PipelineOf(st, s.Name); {
 		case time.Since(start) > ResumeTimeout:
-			return s.Dir.CannotResumeError("its nodes do not take the changed file")
+			return s.Dir.CannotResumeError("its nodes did not accept the changed file")
 		// target.Seen.Missing is true while one of the node processes is not in the member list. Wait until all of them are
 		// listed, and none is listed with roles.
 		case s.isReadyToApply(st) && !target.Seen.Missing && !slices.ContainsFunc(st.Nodes, hasRoles):

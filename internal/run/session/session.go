@@ -222,7 +222,7 @@ func (s *Session) finishRun(out supervisor.Outcome) error {
 	// The run fails if the taps have skipped files that they could not read.
 	unreadErr := node.Unreadable(p)
 	if unreadErr != nil && s.DataDir != "" {
-		unreadErr = fmt.Errorf("%w, and the next run in %s reads what is mended", unreadErr, s.DataDir)
+		unreadErr = fmt.Errorf("%w, and the next run in %s reads the input that you fix", unreadErr, s.DataDir)
 	}
 	// A run without new input also counts as failed if all lines of the previous run failed and are still dead letters.
 	onlyOldDeadLetters := stats.LinesIn == 0 && stats.LinesOut == 0 && stats.DeadLetters > 0
@@ -231,7 +231,7 @@ func (s *Session) finishRun(out supervisor.Outcome) error {
 	s.outcome.AllFailed = s.Dir.AllFailed() && onlyOldDeadLetters || allLinesFailed(st, s.Name) || s.Plan.AllPathsPassThrough(p.FailingRoles)
 	var allFailedErr error
 	if s.Job == nil && s.outcome.AllFailed {
-		allFailedErr = exitcode.Errorf(exitcode.Data, "every line has failed: weir dead list --data-dir %s says why", s.DataDir)
+		allFailedErr = exitcode.Errorf(exitcode.Data, "every line has failed: weir dead list --data-dir %s shows why", s.DataDir)
 	}
 	var staleRowsErr error
 	if s.outcome.Complete {

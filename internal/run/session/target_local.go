@@ -128,7 +128,7 @@ func firstError(err error) error {
 func (s *Session) NotifyOnInterrupt(ctx context.Context) (stop func() bool) {
 	return context.AfterFunc(ctx, func() {
 		if !errors.Is(context.Cause(ctx), run.ErrTimedOut) {
-			s.Verb.Notify("interrupted: finishing what is in flight; interrupt again to stop at once") // Verb prints the subcommand's output.
+			s.Verb.Notify("interrupted: finishing what is in flight; interrupt again to stop immediately") // Verb prints the subcommand's output.
 		}
 	})
 }

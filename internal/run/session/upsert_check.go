@@ -38,7 +38,7 @@ func (s *Session) prepareUpsertCheck() error {
 		// only if MayLose is set, which means that this run's totals may lack a row that earlier totals had.
 		if statErr != nil && s.Dir.Again && inputs.MayLose {
 			// Verb is the running subcommand, which prints the warning.
-			s.Verb.Notify("warning: role " + name + " has upsert, and the earlier runs have not noted its rows, " +
+			s.Verb.Notify("warning: role " + name + " has upsert, and the earlier runs have not recorded its rows, " +
 				"so a row that this run lacks or counts in part goes unnoticed: to be sure, empty the table and use --from-start")
 		}
 		if err := os.MkdirAll(upsertcheck.Dir(s.DataDir), 0o700); err != nil {

@@ -89,7 +89,7 @@ func (w *Watchdog) diagnose(ctx context.Context) string {
 	var why api.Why
 	err := api.Do(ctx, "unix:"+s.Socket, api.Path("GET /v1/why?pipeline=%s", s.clusterPipelineName()), nil, &why)
 	if err != nil || len(why.Limits) == 0 {
-		return "its nodes are not ready, or do not answer"
+		return "its nodes are not ready, or do not respond"
 	}
 	// why.Limits lists the bottlenecks, one for each pipeline, and the request named only one pipeline.
 	return strings.TrimSpace(why.Limits[0].Text + " " + why.Limits[0].Advice)

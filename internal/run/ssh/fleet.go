@@ -248,7 +248,7 @@ func (f *Fleet) decPendingLocked() {
 func (f *Fleet) markEnded(ctx context.Context, h *remoteHost, reason error) {
 	if cause := context.Cause(ctx); cause != nil {
 		if cause == errFleetClosed && !h.admitted {
-			f.warn([]string{fmt.Sprintf("host %s took no part: %v", h.name, reason)})
+			f.warn([]string{fmt.Sprintf("host %s was not used: %v", h.name, reason)})
 		}
 		return
 	}

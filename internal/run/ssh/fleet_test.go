@@ -165,7 +165,7 @@ func TestFleetToleratesBrokenHosts(t *testing.T) {
 		"host full is left out: it cannot store this program in " + fx.dir + hostCacheDir(t, "full") + ": No space left on device",
 		"host noexec is left out: it does not allow programs in " + fx.dir + hostCacheDir(t, "noexec") + " (noexec)",
 		"host other is left out: it has another system or architecture, Plan9 mips, and",
-		"host silent took no part: ssh has not logged in yet",
+		"host silent was not used: ssh has not logged in yet",
 	}
 	if slices.Sort(fx.warnings); !slices.EqualFunc(fx.warnings, want, strings.HasPrefix) {
 		t.Errorf("it said:\n%s\nwant:\n%s", strings.Join(fx.warnings, "\n"), strings.Join(want, "\n"))

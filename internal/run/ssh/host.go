@@ -193,7 +193,7 @@ func (h *remoteHost) sendHeartbeats(ctx context.Context) error {
 		case err != nil && !errors.Is(err, errNoMessage) && ctx.Err() == nil:
 			return err
 		case expired && h.admitted:
-			return errors.New("its node no longer answers by UDP")
+			return errors.New("its node no longer responds over UDP")
 		case expired:
 			return errors.New("its node has not joined: check that UDP from there reaches this machine")
 		}

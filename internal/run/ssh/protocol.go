@@ -48,7 +48,7 @@ type hostMessage struct{ kind, text string }
 // decode checks that m has the given kind, and unmarshals its text as JSON.
 func (m hostMessage) decode(kind string, into any) error {
 	if m.kind != kind || json.Unmarshal([]byte(m.text), into) != nil {
-		return fmt.Errorf("it answers %.80q, which is no message of the kind %s", m.kind+" "+m.text, kind)
+		return fmt.Errorf("it sent %.80q, which is not a message of type %s", m.kind+" "+m.text, kind)
 	}
 	return nil
 }

@@ -48,7 +48,7 @@ func serve(ctx context.Context, stdin io.Reader, stdout io.Writer, idleTimeout t
 	go func() { readStdin(stdin, idleTimeout, setupLine, cancel) }() // exits when stdin is closed
 	conn, err := net.ListenUDP("udp", nil)
 	if err != nil {
-		return fmt.Errorf("it gives no UDP port: %w", err)
+		return fmt.Errorf("it cannot open a UDP port: %w", err)
 	}
 	defer conn.Close()
 	if err := awaitProbe(ctx, conn, stdout); err != nil {

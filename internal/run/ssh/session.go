@@ -108,7 +108,7 @@ func (s *sshSession) nextMessage(ctx context.Context, timeout time.Duration) (ho
 	case gotMessage:
 		reason = "its session has ended: " + reason
 	case reason == "":
-		reason = fmt.Sprintf("ssh has ended without a word (%v)", cmp.Or(s.waitErr, io.EOF))
+		reason = fmt.Sprintf("ssh exited without a message (%v)", cmp.Or(s.waitErr, io.EOF))
 	}
 	return hostMessage{}, errors.New(strings.TrimRight(reason, ". "))
 }

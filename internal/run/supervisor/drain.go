@@ -37,7 +37,7 @@ func (s *Supervisor) onSignal(ctx context.Context) {
 		return
 	}
 	if s.startDrain(ctx); s.drain.awaitingStatus {
-		s.Console.PrintLine("weir: interrupted: finishing what is in flight; interrupt again to stop at once")
+		s.Console.PrintLine("weir: interrupted: finishing what is in flight; interrupt again to stop immediately")
 	}
 }
 

@@ -133,7 +133,7 @@ func Run(cfg Config, signals <-chan os.Signal) Outcome {
 				s.startDrain(ctx)
 			}
 		case <-s.graceTimer:
-			s.Console.PrintLine("weir: some nodes did not end in time and were killed")
+			s.Console.PrintLine("weir: some nodes did not exit in time and were killed")
 			s.children.forEach((*nodeProcess).kill)
 		}
 	}
@@ -248,7 +248,7 @@ func (s *Supervisor) onStatus(st api.Status) ProcessInfo {
 	if c := s.leaderKiller.selectProcess(s.children, st.Leader, p.RecordsOut > 0); c != nil {
 		c.killed, s.leaderKiller, s.outcome.Kill = true, leaderKiller{}, LeaderKill{Node: c.ID, Term: st.Term, At: time.Now()}
 		c.kill()
-		s.Console.PrintLine(fmt.Sprintf("weir: killed %s, which leads (process %d)", c.ID, c.cmd.Process.Pid))
+		s.Console.PrintLine(fmt.Sprintf("weir: killed %s, the leader (process %d)", c.ID, c.cmd.Process.Pid))
 	}
 	missing := s.children.running(func(c *nodeProcess) bool {
 		return !slices.ContainsFunc(st.Nodes, func(n api.Node) bool { return n.ID == c.ID && n.PID == c.cmd.Process.Pid && n.State == "alive" })
@@ -289,7 +289,7 @@ func (s *Supervisor) onExit(proc *nodeProcess, err error) {
 		}
 		s.stop(exitcode.Errorf(code, "role %s has no node left: %s %s", proc.Role, proc.ID, summary))
 	case !proc.killed: // onStatus has already reported a node that it killed on purpose.
-		s.Console.PrintLine(fmt.Sprintf("weir: node %s %s; the run goes on without it", proc.ID, detail))
+		s.Console.PrintLine(fmt.Sprintf("weir: node %s %s; the run continues without it", proc.ID, detail))
 	}
 }
 

@@ -148,7 +148,7 @@ func describeMismatch(wantName string, want []string, out actualOutput) string {
 		for equalByValue(want[i], group[i]) {
 			i++
 		}
-		return fmt.Sprintf("has another order than %s, from line %d on (- expected, + got)%s%s",
+		return fmt.Sprintf("has a different order from %s, from line %d on (- expected, + got)%s%s",
 			wantName, i+1, formatLines("-", want[i:]), formatLines("+", group[i:]))
 	}
 	return ""
@@ -163,7 +163,7 @@ func mismatchHint(missing, extra []string) string {
 	case strings.HasSuffix(missing[0], "\r") && !strings.HasSuffix(extra[0], "\r"):
 		return "\nthe expected lines end with CRLF, and text is compared byte for byte: save them with LF"
 	case (strings.HasPrefix(missing[0], "\ufeff") || !isText(missing[0])) && isText(extra[0]):
-		return "\nthe expected lines are not plain UTF-8: save them so, uncompressed and without a byte order mark"
+		return "\nthe expected lines are not plain UTF-8: save them as UTF-8, uncompressed and without a byte order mark"
 	case jsonl.IsDocumentStart([]byte(missing[0])) && json.Valid([]byte(extra[0])):
 		return "\neach expected JSON value must be on one line, as jq -c writes it"
 	case len(missing) == 1 && len(extra) == 1:

@@ -130,11 +130,11 @@ var errMixedTypes = errors.New("a number is compared with text, null or another 
 // description of the failure.
 func checkAllFilter(ctx context.Context, filter string, records []string) string {
 	if len(records) == 0 {
-		return "has no records, so all shows nothing: write [] if that is meant"
+		return "has no records, so all checks nothing: write [] if that is intended"
 	}
 	program, err := jq.Compile(filter)
 	if err != nil {
-		return "has a wrong filter: " + err.Error()
+		return "has an invalid filter: " + err.Error()
 	}
 	evaluator := program.NewMachine(maxTextBytes)
 	var failed []string

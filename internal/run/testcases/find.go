@@ -55,7 +55,7 @@ func filesWithTests(dir string) (files []string, err error) {
 		}
 	}
 	if err == nil && len(files) == 0 {
-		err = errorAt(configkey.Pos{File: dir}, "this directory has no pipeline file with the key tests, and no NAME.test.yaml")
+		err = errorAt(configkey.Pos{File: dir}, "this directory has no pipeline file with a tests setting, and no NAME.test.yaml")
 	}
 	return files, err
 }

@@ -194,7 +194,7 @@ func (g *testGraph) checkMocks() error {
 		}
 		// A mock can replace an HTTP endpoint, a program, or a step that runs a user's Go function (Func).
 		if r.HTTP == nil && r.Sh == "" && len(r.Exec) == 0 && g.fullPlan.StepTraits(name).Func == "" {
-			return errorAt(pos, "role %s is no endpoint and no program, so it cannot have a mock: steps are real, and taps and sinks are replaced anyway", name)
+			return errorAt(pos, "role %s is neither an endpoint nor a program, so it cannot have a mock: steps are real, and taps and sinks are replaced anyway", name)
 		}
 		if problem := validateMockFailure(g.file.Roles[name], g.testCase.Mocks[name]); problem != "" {
 			return errorAt(pos, "the mock of %s %s", name, problem)

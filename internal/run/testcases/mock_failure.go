@@ -68,11 +68,11 @@ func validateMockFailure(r pipefile.Role, m Mock) string {
 	case r.Mode == topology.KindWhole:
 		return "cannot fail, since the role has mode: whole"
 	case r.HTTP != nil && m.Status != 0 && m.Status < http.StatusOK:
-		return fmt.Sprintf("has status: %d, but an endpoint answers with 200 to 599", m.Status)
+		return fmt.Sprintf("has status: %d, but an endpoint responds with 200 to 599", m.Status)
 	case r.HTTP == nil && m.Status > maxExitCode:
 		return fmt.Sprintf("has status: %d, but a program exits with at most %d", m.Status, maxExitCode)
 	case isRetry && m.Fail == 0:
-		return fmt.Sprintf("has status: %d, which is retried for ever: say how often it comes, as in fail: 2", m.Status)
+		return fmt.Sprintf("has status: %d, which is retried forever: set the number of failures, as in fail: 2", m.Status)
 	}
 	return ""
 }

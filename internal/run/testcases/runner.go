@@ -100,7 +100,7 @@ func (r *Runner) Check(path string, f *pipefile.File, c Case) error {
 func (r *Runner) Run(ctx context.Context, f *pipefile.File, c Case) Result {
 	start := time.Now()
 	res := Result{File: c.Pos.File, Name: c.Name}
-	ctx, cancel := context.WithTimeoutCause(ctx, r.Timeout, fmt.Errorf("the case has not ended within the --timeout of %v", r.Timeout))
+	ctx, cancel := context.WithTimeoutCause(ctx, r.Timeout, fmt.Errorf("the case did not finish within the --timeout of %v", r.Timeout))
 	defer cancel()
 	g, err := newTestGraph(f, c)
 	var outputs []actualOutput

@@ -152,7 +152,7 @@ type validatingSink struct {
 func (s validatingSink) Write(ctx context.Context, records []stream.Record, seen stream.Seen) error {
 	for i := range records {
 		if lines := s.rejectedLines(&records[i]); len(lines) > 0 {
-			return &stream.ConfigError{Err: fmt.Errorf("the sink refuses the line %#.80q: %w", lines[0].Body, lines[0].Err)}
+			return &stream.ConfigError{Err: fmt.Errorf("the sink rejects the line %#.80q: %w", lines[0].Body, lines[0].Err)}
 		}
 	}
 	return s.Sink.Write(ctx, records, seen)

@@ -96,7 +96,7 @@ func (g *testGraph) isWholeFileInput(in Input) bool {
 // parseCases parses the `tests` key of a YAML file. If onlyTests is set, the file must have that key, and its only
 // other keys may be those that start with "x-", which weir ignores.
 func parseCases(name string, source []byte, onlyTests bool) ([]Case, error) {
-	const missingKeyMsg = "the file needs the key tests, with a list of cases"
+	const missingKeyMsg = "the file needs a tests setting, with a list of cases"
 	all, err := configkey.Parse(name, source, func(d *configkey.Decoder, doc configkey.Node) (*[]Case, error) {
 		if onlyTests && (!configkey.IsMapping(doc) || configkey.ValueOf(doc, "tests") == nil) {
 			return nil, d.Errorf(doc, missingKeyMsg)
@@ -107,7 +107,7 @@ func parseCases(name string, source []byte, onlyTests bool) ([]Case, error) {
 			case key == "tests":
 				return casefile.TestsKey(all).Read(d, value, key)
 			case onlyTests && !strings.HasPrefix(key, "x-"):
-				return d.Errorf(keyNode, "a file of tests has no key %q: it has only tests", key)
+				return d.Errorf(keyNode, "a file of tests has no setting %q: it has only tests", key)
 			}
 			return nil
 		})
@@ -152,7 +152,7 @@ func openRegular(path string) (*os.File, error) {
 	case errors.Is(err, fs.ErrNotExist):
 		return nil, errNoFile
 	case err == nil && !info.Mode().IsRegular():
-		return nil, errors.New("it is no regular file")
+		return nil, errors.New("it is not a regular file")
 	}
 	f, err := os.Open(path)
 	return f, errors.Unwrap(err) // Unwrap removes the path from the error.

@@ -97,10 +97,10 @@ func TestCasesPassOrFail(t *testing.T) {
 		{"all of a missing field", "copy", `input: {in: ['{}']}, expect: {out: {all: 'def f: .ms; f < 9'}}`, "use tonumber"},
 		{"all of an optional field", "copy", `input: {in: ['{}', '{"ms":1}']}, expect: {out: {all: '.ms == null or .ms < 9'}}`, ""},
 		{"all of a large number", "copy", `input: {in: [9007199254740993]}, expect: {out: {all: '. == 9007199254740992'}}`, "in 1 of 1"},
-		{"order", "ordered", `input: {a: [1, 2, 3]}, expect: {out: [1, 3, 2]}`, "another order than the list, from line 2"},
+		{"order", "ordered", `input: {a: [1, 2, 3]}, expect: {out: [1, 3, 2]}`, "a different order from the list, from line 2"},
 		{"taps interleave", "ordered", `input: {a: [1, 2], b: [3, 4]}, expect: {out: [3, 1, 4, 2]}`, ""},
-		{"each tap has an order", "ordered", `input: {a: [1, 2], b: [3, 4]}, expect: {out: [1, 2, 4, 3]}`, "another order"},
-		{"order of a whole program", "sort", `input: {in: [a, b]}, expect: {out: [a, b]}`, "another order"},
+		{"each tap has an order", "ordered", `input: {a: [1, 2], b: [3, 4]}, expect: {out: [1, 2, 4, 3]}`, "a different order"},
+		{"order of a whole program", "sort", `input: {in: [a, b]}, expect: {out: [a, b]}`, "a different order"},
 		{"whole program", "sort", `input: {p: [a, b]}, expect: {out: [b, a], p: [b, a]}`, ""},
 		{"whole mock", "sort", `input: {in: [a, b]}, mock: {p: {reply: '$(x) %s'}}, expect: {out: ['$(x) %s']}`, ""},
 		{"roles and ports", "steps", `input: {in: ['{"n":1}', '{"n":10}', x], size: [2]},
@@ -126,7 +126,7 @@ func TestCasesPassOrFail(t *testing.T) {
 		{"mock of Go code", "go", `input: {in: [a]}, mock: {p: {reply: ''}}, expect: {out: []}`, ""},
 		{"CSV", "csv", `input: {in: ['a,b', 'x,y']}, expect: {out: ['{"a":"x","b":"y"}']}`, ""},
 		{"whole files", "files", `input: {in: ["a\nb\n", c]}, expect: {out: [c, "a\nb"], p: {count: 2}}`, ""},
-		{"lines of a whole file", "files", `input: {p: ["b\na\n"]}, expect: {out: {file: ab}}`, "another order"},
+		{"lines of a whole file", "files", `input: {p: ["b\na\n"]}, expect: {out: {file: ab}}`, "a different order"},
 		{"split", "split", `input: {in: [1, 2]}, expect: {out: [1, 2]}`, ""},
 		{"keyed and lossy edges", "edges", `input: {in: [a], p: [b]}, expect: {out: [a, b], some: [a]}`, ""},
 	} {
@@ -152,7 +152,7 @@ func TestInvalidCasesAreRejected(t *testing.T) {
 		{"copy", `input: {inn: [a]}, expect: {out: []}`, `2:21: the pipeline has no role "inn"`},
 		{"copy", `input: {in: [{"a": 1}]}, expect: {out: []}`, "2:26: YAML reads a line as a mapping"},
 		{"copy", `input: {in: {file: no}}, expect: {out: []}`, "2:21: cannot read no, the input of in: there is no such file"},
-		{"copy", `input: {in: {file: .}}, expect: {out: []}`, "no regular file"},
+		{"copy", `input: {in: {file: .}}, expect: {out: []}`, "not a regular file"},
 		{"copy", `input: {in: [a]}, expect: {out: {file: no}}`, "2:40: cannot read no, which out expects"},
 		{"copy", `input: {in: [a]}, expect: {out: {all: .a = 1}}`, "write =="},
 		{"copy", `input: {in: [a]}, expect: {out: {all: '.a >'}}`, "2:51: all: "},
@@ -160,7 +160,7 @@ func TestInvalidCasesAreRejected(t *testing.T) {
 		{"steps", `input: {sum: [1]}, expect: {big: []}`, "checks nothing"},
 		{"steps", `input: {in: [a]}, mock: {n: {reply: x}}, expect: {out: []}`, "cannot have a mock"},
 		{"servers", `input: {in: [a]}, expect: {out: []}`, "2:3: role geo is an endpoint"},
-		{"servers", `input: {in: [a]}, mock: {geo: {status: 429}}, expect: {out: []}`, "retried for ever"},
+		{"servers", `input: {in: [a]}, mock: {geo: {status: 429}}, expect: {out: []}`, "retried forever"},
 		{"env", `input: {in: [a]}, mock: {p: {status: 404}}, expect: {out: []}`, "exits with at most 255"},
 		{"merge", `input: {m: [a]}, expect: {out: []}`, "to its fork"},
 		{"merge", `input: {a: [1]}, expect: {a: [], out: []}`, "only some of its branches"},
@@ -177,7 +177,7 @@ func TestInvalidCasesAreRejected(t *testing.T) {
 func TestHangingCaseFails(t *testing.T) {
 	t.Chdir(t.TempDir())
 	got, err := runCase(t, Runner{Timeout: 300 * time.Millisecond}, "shell", `input: {in: [sleep 1000]}, expect: {out: []}`)
-	if !strings.Contains(got, "has not ended within") {
+	if !strings.Contains(got, "did not finish within") {
 		t.Errorf("got %q and error %v", got, err)
 	}
 }

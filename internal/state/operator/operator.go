@@ -100,7 +100,8 @@ type instance struct {
 }
 
 // errFormatMismatch rejects a store that holds the state of a step with different settings.
-var errFormatMismatch = errors.New("it holds the state of a step with other settings: run with the earlier file and variables, or start over with --from-start")
+var errFormatMismatch = errors.New("it holds the state of a step with different settings: " +
+	"run with the earlier file and variables, or start over with --from-start")
 
 // New opens an operator over a store, and returns the tap and the sink of its role. The tap has the same interface as that
 // of a whole-input role, stream.SpoolTap. The sink also implements state.StepSink: the caller must call its Run method in

@@ -183,7 +183,7 @@ func TestFailedLinesStayUntilAcked(t *testing.T) {
 		h.sink.LowWater(wire.LowWater{Next: 2})
 		synctest.Wait()
 		lines, err := h.sink.Failed(stream.ID{Seq: 2})
-		if err != nil || len(lines) != 1 || lines.Error() != "line 4 of it: it is bad" || h.countKeys(keyFailedLine) != 1 {
+		if err != nil || len(lines) != 1 || lines.Error() != "line 4 of the record: it is bad" || h.countKeys(keyFailedLine) != 1 {
 			h.Errorf("got %v, %v, and %d are stored; want only the second", lines, err, h.countKeys(keyFailedLine))
 		}
 	})

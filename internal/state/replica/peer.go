@@ -31,7 +31,7 @@ const (
 )
 
 var (
-	errWrongStore          = errors.New("it has another store than the log names")
+	errWrongStore          = errors.New("its store is not the one recorded in the log")
 	errOwnerOutdated       = errors.New("it has commits that this node has lost")
 	errFollowerDiskStalled = errors.New("its disk is full or hangs")
 )
@@ -107,7 +107,7 @@ func (p *peer) run(ctx context.Context) {
 		if ctx.Err() != nil {
 			return
 		}
-		p.replica.cfg.Log.Warn("a copy of state makes no progress", "peer", p.node, "err", err)
+		p.replica.cfg.Log.Warn("state replication is making no progress", "peer", p.node, "err", err)
 		p.replica.updateAndNotify(p.proposeDropLocked)
 	}
 }

@@ -204,7 +204,7 @@ func (h *Host) recordDiskError(err error) {
 	if err == nil || errors.Is(err, context.Canceled) {
 		return
 	}
-	h.cfg.Log.Error("this node can keep no state until it restarts", "err", err)
+	h.cfg.Log.Error("this node cannot store state until it restarts", "err", err)
 	h.updateAndNotify(func() { h.diskErr = err })
 }
 

@@ -54,7 +54,7 @@ func (h *Host) Serve(ctx context.Context, conn net.Conn) {
 	}
 	defer context.AfterFunc(ctx, func() { conn.Close() })()
 	if h.Waits() { // Waits reports whether writes to this node's disk are stalled, because it is full or hung.
-		h.cfg.Log.Debug("stream of a replica refused", "store", name, "err", replica.Reject(conn))
+		h.cfg.Log.Debug("stream of a replica rejected", "store", name, "err", replica.Reject(conn))
 		return
 	}
 	_ = conn.SetReadDeadline(time.Time{})

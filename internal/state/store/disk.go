@@ -116,7 +116,7 @@ func (d *guardedFS) wrapError(err error) error {
 	}
 	// MarkLocal tags the error as specific to this machine. After such an error, the pipeline keeps running if another
 	// node can do the work.
-	return health.MarkLocal(diskError{fmt.Errorf("keep state in %s: %w: check that disk, and start weir again", d.dir, err)})
+	return health.MarkLocal(diskError{fmt.Errorf("store state in %s: %w: check that disk, and start weir again", d.dir, err)})
 }
 
 // diskError gives an error the exit code for disk problems.
@@ -166,7 +166,7 @@ func (d *guardedFS) retryTransient(write func() error) error {
 	if !isTransient(err) {
 		return err
 	}
-	d.log.Warn("state cannot be written until there is room", "err", err)
+	d.log.Warn("state cannot be written until disk space is freed", "err", err)
 	if IsDiskFull(err) {
 		done()
 		done = d.monitor.trackFullDisk(err)
@@ -195,7 +195,7 @@ func isTransient(err error) bool {
 func (d *guardedFS) Infof(string, ...any) {}
 
 func (d *guardedFS) Errorf(format string, args ...any) {
-	d.log.Warn("the store of state reports an error", "err", fmt.Sprintf(format, args...))
+	d.log.Warn("the state store reports an error", "err", fmt.Sprintf(format, args...))
 }
 
 func (d *guardedFS) Fatalf(format string, args ...any) { d.failAndBlock(fmt.Errorf(format, args...)) }

@@ -21,7 +21,7 @@ const (
 // limit to their writes.
 const diskHangTimeout = 10 * time.Second
 
-var errDiskHung = errors.New("the disk does not answer")
+var errDiskHung = errors.New("the disk does not respond")
 
 // diskMonitor derives the disk's status from the file system calls that are currently blocked. The node uses the
 // status to hand its shards to other nodes while its disk is full or hung.

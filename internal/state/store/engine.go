@@ -90,7 +90,7 @@ func pebbleOptions(fs *guardedFS, temporary bool) *pebble.Options {
 					// The disk has failed for good. If this callback returned, Pebble would retry the operation in a tight loop.
 					fs.failAndBlock(err)
 				}
-				fs.log.Debug("the store of state retries", "err", err)
+				fs.log.Debug("the state store is retrying", "err", err)
 			},
 		},
 	}

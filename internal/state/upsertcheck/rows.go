@@ -227,8 +227,8 @@ func (s *rowLoggingSink) Write(ctx context.Context, records []stream.Record, see
 			s.keyBuf = s.keyOf(s.keyBuf[:0], line, records[i].Header)
 			key := sanitizeKey(s.keyBuf)
 			if s.protectedKeys.has(key) {
-				return &stream.ConfigError{Err: fmt.Errorf("role %s has not given all earlier lines again, so upsert would replace the total of %s "+
-					"by a part: give all input to a run with --from-start", s.partialTap, key)}
+				return &stream.ConfigError{Err: fmt.Errorf("role %s has not emitted all earlier lines again, so upsert would replace the total of %s "+
+					"with a partial one: give all input to a run with --from-start", s.partialTap, key)}
 			}
 			s.lineBuf = appendRow(s.lineBuf, records[i].ID.Source, key)
 		}

@@ -114,7 +114,7 @@ func TestFailedLineChangesNothing(t *testing.T) {
 		`{"k":[1],"v":[1e400]}`:                  "more than 400 digits",
 		`{"k":[1],"v":[1e-401]}`:                 "more than 400 digits",
 		`{"k":[1],"v":[1e99999999999999999999]}`: "more than 400 digits",
-		`{"k":[1]`:                               "no JSON",
+		`{"k":[1]`:                               "not JSON",
 		`{"k":1}`:                                "k: ",
 		`{"k":["` + long + `"]}`:                 "k: the key of the group is longer than 64 KiB",
 		`{"k":[1,"` + long + `"]}`:               "k: the key of the group is longer than 64 KiB",

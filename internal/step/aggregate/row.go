@@ -153,7 +153,7 @@ func (r *RowBuilder) Append(dst, groupKey []byte, window int64) ([]byte, error) 
 	}
 	dst = append(dst, '}')
 	if size := len(dst) - start; a.maxRowBytes > 0 && size > a.maxRowBytes {
-		return truncateRow(dst[:groupEnd], start, fmt.Sprintf("a row of %d bytes, and a record has at most %d: raise record-max", size, a.maxRowBytes))
+		return truncateRow(dst[:groupEnd], start, fmt.Sprintf("a row of %d bytes, but the limit for a record is %d: raise record-max", size, a.maxRowBytes))
 	}
 	return append(dst, '\n'), nil
 }

@@ -107,7 +107,7 @@ func newGrid(w *Window) (*Grid, error) {
 	}
 	zone, err := time.LoadLocation(w.Zone)
 	if err != nil || w.Zone == "Local" { // Nodes could disagree on what Local means.
-		return nil, &FieldError{Text: fmt.Sprintf("zone %q is no time zone: write a name such as Europe/Berlin, America/New_York or UTC", w.Zone)}
+		return nil, &FieldError{Text: fmt.Sprintf("zone %q is not a time zone: write a name such as Europe/Berlin, America/New_York or UTC", w.Zone)}
 	}
 	step := cmp.Or(w.Step, time.Duration(w.StepMonths)*maxMonthLength, w.Length())
 	g := &Grid{Panes: int64(w.Length() / step), paneLength: step.Microseconds(), gap: w.Gap.Microseconds(), zone: zone}

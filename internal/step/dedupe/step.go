@@ -94,9 +94,9 @@ func readSettings(d *configkey.Decoder, n configkey.Node, key string) (*Settings
 	case keyNodes["key"] == nil:
 		return nil, d.Errorf(n, "dedupe has no key: write key: .id, for example, or key: . for the whole line")
 	case keyNodes["within"] != nil && keyNodes["time"] == nil:
-		return nil, d.Errorf(keyNodes["within"], "dedupe has within, which goes by the time in each line: add time: .time, for example")
+		return nil, d.Errorf(keyNodes["within"], "dedupe has within, which uses the time in each line: add time: .time, for example")
 	case keyNodes["time"] != nil && keyNodes["within"] == nil:
-		return nil, d.Errorf(keyNodes["time"], "dedupe has time, which goes with within: add within: 1h, for example")
+		return nil, d.Errorf(keyNodes["time"], "dedupe has time, which is valid only with within: add within: 1h, for example")
 	}
 	return &s, nil
 }
@@ -152,7 +152,7 @@ func (s *dedupeStep) Read(ctx context.Context, doc *kind.Document) (lk lineKey, 
 func missingKeyError(text []byte) error {
 	what := "null"
 	if jq.KindOf(text) != jq.Null {
-		what = configkey.Truncate(string(text)) + ", which is wholly null or empty"
+		what = configkey.Truncate(string(text)) + ", which is entirely null or empty"
 	}
 	return fmt.Errorf("its key is %s: correct the filter of key, or add a constant, as in [.id, 0], if such lines repeat each other", what)
 }

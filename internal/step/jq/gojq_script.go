@@ -90,7 +90,7 @@ func (s *gojqScript) run(m *Machine, in Value, isSubexpr bool) (err error) {
 			err = cause.error
 			m.guard.err = err
 		default:
-			err = fmt.Errorf("the filter broke gojq: %s", toShortLine(fmt.Sprint(cause)))
+			err = fmt.Errorf("the filter crashed gojq: %s", toShortLine(fmt.Sprint(cause)))
 		}
 	}()
 	c := &m.codec                     // converts between JSON text and gojq's values; c.root is the decoded input

@@ -107,16 +107,16 @@ func (s *scanner) syntaxError(line []byte, i int) error {
 	case s.tooDeep:
 		return errTooDeep
 	case skipWhitespace(line, 0) == len(line):
-		return errors.New("no JSON: the line is empty")
+		return errors.New("not JSON: the line is empty")
 	case i >= len(line):
-		return fmt.Errorf("no JSON: the line ends too early, after column %d", utf8.RuneCount(line))
+		return fmt.Errorf("not JSON: the line ends too early, after column %d", utf8.RuneCount(line))
 	}
 	column := utf8.RuneCount(line[:i]) + 1
 	r, size := utf8.DecodeRune(line[i:])
 	if r == utf8.RuneError && size == 1 {
-		return fmt.Errorf("no JSON: byte 0x%02x at column %d is not UTF-8", line[i], column)
+		return fmt.Errorf("not JSON: byte 0x%02x at column %d is not UTF-8", line[i], column)
 	}
-	return fmt.Errorf("no JSON: unexpected %q at column %d", string(r), column)
+	return fmt.Errorf("not JSON: unexpected %q at column %d", string(r), column)
 }
 
 func (s *scanner) scanWhitespace(b []byte, i int) int {

@@ -34,7 +34,7 @@ var unavailableBuiltins = func() map[string]string {
 		"a filter sees one line at a time":                    "input inputs input_line_number",
 		"a filter does not read files":                        "modulemeta get_search_list",
 		"a filter has no standard error":                      "debug stderr",
-		"use error to refuse a line":                          "halt halt_error",
+		"use error to reject a line":                          "halt halt_error",
 		"nodes may differ in time zone; use gmtime, strftime": "localtime strflocaltime",
 	} {
 		for name := range strings.FieldsSeq(names) {
@@ -123,7 +123,7 @@ func checkFilter(text string, q *gojq.Query) (syntaxErr *SyntaxError) {
 		} else if takesRegex(f) {
 			pattern, _ := constantString(f.Args[0])
 			if _, err := regexp.Compile(pattern); err != nil {
-				message = "the pattern of " + f.Name + " is wrong: " + strings.TrimPrefix(err.Error(), "error parsing regexp: ")
+				message = "the pattern of " + f.Name + " is invalid: " + strings.TrimPrefix(err.Error(), "error parsing regexp: ")
 			} else if flag := unknownRegexFlag(f); flag != "" {
 				message = fmt.Sprintf("%s has no flag %q: there are g, i and m", f.Name, flag)
 			}

@@ -139,9 +139,9 @@ func SpanType(minSpan time.Duration) configkey.Type[time.Duration] {
 		}
 		switch {
 		case err != nil:
-			return 0, d.Errorf(n, "%s must be a time as 30s, 2m or 1d, not %q", key, text)
+			return 0, d.Errorf(n, "%s must be a duration such as 30s, 2m or 1d, not %q", key, text)
 		case span < minSpan || span > maxDays*day:
-			return 0, d.Errorf(n, "%s is %s, it can be %v to %dd", key, text, minSpan, maxDays)
+			return 0, d.Errorf(n, "%s is %s, but must be %v to %dd", key, text, minSpan, maxDays)
 		}
 		return span, nil
 	})

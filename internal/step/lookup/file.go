@@ -106,7 +106,7 @@ func (f *fileTable) Run(ctx context.Context) error {
 			lastWarning = ""
 		case err.Error() != lastWarning:
 			lastWarning = err.Error()
-			f.log.Warn("the file of a lookup cannot be read again, so its earlier rows stay", "err", err)
+			f.log.Warn("the file of a lookup cannot be reloaded, so its earlier rows remain in use", "err", err)
 		}
 	}
 	return nil

@@ -36,7 +36,7 @@ func newCombinedFormat(s Spec) (*combinedFormat, error) {
 	for _, name := range s.Numbers {
 		switch name {
 		case "time":
-			return nil, fmt.Errorf("numbers names %q, which is never a number in an access log", name)
+			return nil, fmt.Errorf("numbers lists %q, which is never a number in an access log", name)
 		case "status", "bytes", "rest":
 		default:
 			c.useFastPath = false

@@ -115,7 +115,7 @@ func cutPair(s []byte) (p logfmtPair, rest []byte, err error) {
 			return p, nil, fmt.Errorf("not logfmt: the value of %s has no closing quote", quoteExcerpt(p.key))
 		}
 		if len(rest) > 0 && !isBlank(rest[0]) {
-			return p, nil, fmt.Errorf("not logfmt: the value of %s goes on after its closing quote", quoteExcerpt(p.key))
+			return p, nil, fmt.Errorf("not logfmt: the value of %s continues after its closing quote", quoteExcerpt(p.key))
 		}
 	}
 	return p, rest, nil

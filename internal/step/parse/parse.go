@@ -53,9 +53,9 @@ func Compile(s Spec) (*Parser, error) {
 	case s.Sep != "" && !hasFields:
 		err = errors.New("sep needs fields, the names of what it separates")
 	case s.Zone != "" && s.Format != "syslog":
-		err = errors.New("zone goes with the format syslog: no other has times without a zone")
+		err = errors.New("zone is valid only with the format syslog: no other has times without a zone")
 	case len(s.Numbers) > 0 && s.Format == "json":
-		err = errors.New("numbers does not go with json, whose values have types: use tonumber in a jq step")
+		err = errors.New("numbers cannot be combined with json, whose values have types: use tonumber in a jq step")
 	case hasRegex:
 		f, err = newRegexFormat(s)
 	case hasFields:
@@ -71,7 +71,7 @@ func Compile(s Spec) (*Parser, error) {
 	case hasFormat:
 		err = fmt.Errorf("there is no format %q: use combined, logfmt, syslog, json, regex or fields", s.Format)
 	default:
-		err = errors.New("say how to parse a line: combined, logfmt, syslog, json, regex or fields")
+		err = errors.New("specify how to parse a line: combined, logfmt, syslog, json, regex or fields")
 	}
 	if err != nil {
 		return nil, err
@@ -151,7 +151,7 @@ type outputMember struct {
 func newMembers(names, numbers []string) ([]outputMember, error) {
 	for _, name := range numbers {
 		if !slices.Contains(names, name) {
-			return nil, fmt.Errorf("numbers names %q, which is none of the fields %s", name, strings.Join(names, ", "))
+			return nil, fmt.Errorf("numbers lists %q, which is not one of the fields %s", name, strings.Join(names, ", "))
 		}
 	}
 	members := make([]outputMember, len(names))

@@ -95,7 +95,7 @@ var parseCases = []struct {
 		{`n=3ms`, `the field n is "3ms", which is not a number`},
 		{`just some words`, "no key=value"},
 		{`a="b`, "no closing quote"},
-		{`a="b"c`, "goes on after"},
+		{`a="b"c`, "continues after"},
 		{`"user id"=7 ""="" "a=\"b"=c`, `{"user id":"7","":"","a=\"b":"c"}`},
 		{`a=1 =2`, `expected a key at "=2"`},
 		{`{"a":"b=c"}`, "expected a key"},
@@ -157,20 +157,20 @@ func TestAppendTimeConvertsEachMonth(t *testing.T) {
 
 func TestCompileRejectsInvalidSpecs(t *testing.T) {
 	for want, s := range map[string]Spec{
-		"say how":                 {},
-		`no format "xml"`:         {Format: "xml"},
-		"no time zone":            {Format: "syslog", Zone: "Local"},
-		"zone goes with":          {Format: "logfmt", Zone: "UTC"},
-		"only one of":             {Format: "logfmt", Regex: "a"},
-		"sep needs fields":        {Format: "logfmt", Sep: ","},
-		"no named group":          {Regex: `(\d+)`},
-		"missing closing )":       {Regex: `(?P<a>`},
-		`"a" twice`:               {Fields: []string{"a", "a"}},
-		"field 2 has no name":     {Fields: []string{"a", ""}},
-		"newline":                 {Fields: []string{"a"}, Sep: "\n"},
-		"none of the fields a, b": {Fields: []string{"a", "b"}, Numbers: []string{"c"}},
-		`numbers names "size"`:    {Format: "combined", Numbers: []string{"size"}},
-		"never a number":          {Format: "combined", Numbers: []string{"time"}},
+		"specify how":                {},
+		`no format "xml"`:            {Format: "xml"},
+		"no time zone":               {Format: "syslog", Zone: "Local"},
+		"zone is valid only with":    {Format: "logfmt", Zone: "UTC"},
+		"only one of":                {Format: "logfmt", Regex: "a"},
+		"sep needs fields":           {Format: "logfmt", Sep: ","},
+		"no named group":             {Regex: `(\d+)`},
+		"missing closing )":          {Regex: `(?P<a>`},
+		`"a" twice`:                  {Fields: []string{"a", "a"}},
+		"field 2 has no name":        {Fields: []string{"a", ""}},
+		"newline":                    {Fields: []string{"a"}, Sep: "\n"},
+		"not one of the fields a, b": {Fields: []string{"a", "b"}, Numbers: []string{"c"}},
+		`numbers lists "size"`:       {Format: "combined", Numbers: []string{"size"}},
+		"never a number":             {Format: "combined", Numbers: []string{"time"}},
 	} {
 		if _, err := Compile(s); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%+v: got %v, want %s", s, err, want)

@@ -24,7 +24,7 @@ type regexFormat struct {
 func newRegexFormat(s Spec) (*regexFormat, error) {
 	re, err := pattern.Compile(s.Regex)
 	if syntaxErr, ok := errors.AsType[*syntax.Error](err); ok {
-		return nil, fmt.Errorf("the regex has a mistake at %s: %s", quoteExcerpt([]byte(syntaxErr.Expr)), syntaxErr.Code)
+		return nil, fmt.Errorf("the regex is invalid at %s: %s", quoteExcerpt([]byte(syntaxErr.Expr)), syntaxErr.Code)
 	} else if err != nil {
 		return nil, err
 	}

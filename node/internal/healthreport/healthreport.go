@@ -48,16 +48,16 @@ func WithState(state api.SickState, n api.SickNode) api.SickNode {
 	if n.Times > 1 {
 		role += fmt.Sprintf(" (%d times)", n.Times)
 	}
-	pastAction := "was taken out of " + role
+	pastAction := "was ejected from " + role
 	if n.Cause == string(health.CauseSlow) {
 		pastAction = "got less work in role " + n.Role + " for a while"
 	}
 	var action string
 	switch state {
 	case api.SickMoving:
-		action = "is taken out of " + role + ", and its keys wait for the leader to move them"
+		action = "is ejected from " + role + ", and its keys wait for the leader to move them"
 	case api.SickOut:
-		action = "is taken out of " + role + ", and gets only probes"
+		action = "is ejected from " + role + ", and gets only probes"
 	case api.SickSlow:
 		action = "is slow in role " + n.Role + ", and gets less work"
 	case api.SickBack:

@@ -50,7 +50,7 @@ func (d *Detector) Observe(nodes []topology.NodeID, responses map[topology.NodeI
 	for _, id := range nodes {
 		resp, ok := responses[id]
 		if !ok {
-			return fmt.Sprintf("node %s does not answer", id)
+			return fmt.Sprintf("node %s does not respond", id)
 		}
 		if resp.Behind {
 			return fmt.Sprintf("node %s has not paused yet", id)
@@ -70,7 +70,7 @@ func (d *Detector) Observe(nodes []topology.NodeID, responses map[topology.NodeI
 	}
 	d.lastIdleRound = responses
 	if !maps.EqualFunc(previous, responses, func(a, b InFlightResponse) bool { return a.Progress == b.Progress }) {
-		return "the last records may be on their way"
+		return "the last records may still be in flight"
 	}
 	return ""
 }

@@ -8,7 +8,7 @@ import (
 
 func TestDetectorObserve(t *testing.T) {
 	type answers = map[topology.NodeID]InFlightResponse
-	const unsure = "the last records may be on their way"
+	const unsure = "the last records may still be in flight"
 	var detector Detector
 	for i, round := range []struct {
 		answers answers
@@ -17,8 +17,8 @@ func TestDetectorObserve(t *testing.T) {
 		{answers{"a": {}, "b": {Behind: true}}, "node b has not paused yet"},
 		{answers{"a": {Records: map[string]int{"in": 2, "out": 0}}, "b": {Records: map[string]int{"in": 1}}}, "records are in flight: 3 of in"},
 		{answers{"a": {}, "b": {}}, unsure},
-		{answers{"a": {}}, "node b does not answer"},
-		{answers{"a": {}}, "node b does not answer"},
+		{answers{"a": {}}, "node b does not respond"},
+		{answers{"a": {}}, "node b does not respond"},
 		{answers{"a": {}, "b": {}}, unsure},
 		{answers{"a": {}, "b": {Progress: 1}}, unsure},
 		{answers{"a": {}, "b": {Progress: 1}}, ""},

@@ -82,7 +82,7 @@ func (p pollResult) blockers(s *consensus.State, rot state.Rotation) (reasons []
 	for _, id := range p.live {
 		switch resp, ok := p.responses[id]; {
 		case !ok:
-			reasons = append(reasons, fmt.Sprintf("node %s does not answer", id))
+			reasons = append(reasons, fmt.Sprintf("node %s does not respond", id))
 		case resp.Trouble != "":
 			reasons = append(reasons, fmt.Sprintf("node %s: %s", id, resp.Trouble))
 		case rot.Phase == state.PhaseSpread && !slices.Contains(resp.Names, rot.To): // rot.To names the new secret
@@ -96,7 +96,7 @@ func (p pollResult) blockers(s *consensus.State, rot state.Rotation) (reasons []
 	// A node that is down may miss the new secret, and then cannot rejoin. That must not happen to so many voters that the
 	// quorum is lost.
 	if reasons == nil && votes <= len(s.Voters)/2 {
-		reasons = []string{"a majority of the voters does not answer"}
+		reasons = []string{"a majority of the voters does not respond"}
 	}
 	return reasons
 }

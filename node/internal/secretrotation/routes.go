@@ -108,7 +108,7 @@ func (r *Rotator) proposeRotation(ctx context.Context, secret []byte) error {
 	case rot.Phase == state.PhaseDrop: // nodes are still discarding the previous rotation's old secret
 		return api.Unavailable.Errorf("the last change of the secret is not done yet: try again")
 	case to == from:
-		return api.Conflict.Errorf("that is the secret which the cluster is giving up: choose a new one")
+		return api.Conflict.Errorf("the cluster is retiring that secret: choose a new one")
 	case slices.Contains(rot.Retired, secretFingerprint(secret)):
 		return api.Conflict.Errorf("the cluster has had that secret before: choose a new one")
 	}

@@ -118,7 +118,7 @@ func (s *Store) save(secrets [][]byte) error {
 	}
 	next.Names = next.Names[max(0, len(next.Names)-maxSecretNames):]
 	if err := s.writeFile(next); err != nil {
-		return fmt.Errorf("store the secret in the data dir: %w", err)
+		return fmt.Errorf("store the secret in the data directory: %w", err)
 	}
 	isKnown := func(secret []byte) bool {
 		return s.hasEverHad(secret) || slices.Contains(next.Names, secretName(secret))

@@ -23,15 +23,15 @@ function Page() {
     <header class="top">
       <h1>weir</h1>
       ${st && html`<p>${plural(st.nodes.filter((n) => n.state === "alive").length, "node")},
-        ${st.leader && st.quorum ? html` <b>${st.leader}</b> leads in term ${st.term}` : " no leader"},
+        ${st.leader && st.quorum ? html` <b>${st.leader}</b> leads` : " no leader"},
         ${` ${st.voters_there.length} of ${plural(st.voters.length, "voter")}`}</p>`}
       <${Token} />
     </header>
     <main>
       <${Said} />
-      ${silent.value && html`<p class="banner" role="alert"><b>This node does not answer.</b> The page asks again each second. (${silent.value})</p>`}
-      ${st && !st.quorum && html`<p class="banner" role="alert"><b>No quorum:</b> ${st.voters_there.length} of ${st.voters.length} voters are there.
-        Data flows on, but nothing can be changed until a majority is back.</p>`}
+      ${silent.value && html`<p class="banner" role="alert"><b>This node does not respond.</b> The page retries every second. (${silent.value})</p>`}
+      ${st && !st.quorum && html`<p class="banner" role="alert"><b>No quorum:</b> ${st.voters_there.length} of ${st.voters.length} voters are reachable.
+        Data still flows, but nothing can be changed until a majority is back.</p>`}
       ${st && html`<${Missing} /><${Pipelines} /><${Jobs} /><${Time} /><div class="columns"><${Nodes} /><${Events} /></div>`}
     </main>`;
 }
@@ -39,7 +39,7 @@ function Page() {
 function Pipelines() {
   const limits = useAnswer("v1/why", whyEveryMS)?.limits ?? [];
   const { pipelines } = status.value;
-  if (!pipelines.length) return html`<p>There is no pipeline yet: <code>weir apply FILE</code> makes one.</p>`;
+  if (!pipelines.length) return html`<p>There is no pipeline yet: <code>weir apply FILE</code> creates one.</p>`;
   return html`${pipelines.length > 1 && html`<section aria-label="All pipelines"><h2>All pipelines</h2><${Totals} pipelines=${pipelines} /></section>`}
     ${pipelines.map((p) => html`<${Pipeline} key=${p.name} pipeline=${p} limits=${limits.filter((l) => l.pipeline === p.name && l.cause !== "none")} />`)}`;
 }

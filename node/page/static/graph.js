@@ -7,6 +7,7 @@ import { isFar, lagOf } from "./lag.js";
 export const chosen = signal(""); // the role whose details are shown, as pipeline/role
 
 const pictures = signal({}); // by pipeline, version and width of the screen
+const verbose = new URLSearchParams(location.search).has("verbose"); // ?verbose adds the credit and compression of edges
 const asked = new Set();
 const small = matchMedia("(max-width: 800px)");
 const narrow = signal(small.matches);
@@ -46,10 +47,10 @@ function Line({ pipeline, line }) {
   const level = used < 0.5 ? "low" : used < 0.9 ? "middle" : "full";
   return html`<div class="edge" style=${at({ left: line.x, top: line.y })}>
     <span class="hidden">${line.from} to ${line.to}:</span>
-    <span class="rate">${count(rate((st) => find(st)?.records_total))}/s${edge.compression_ratio >= 1.05 &&
+    <span class="rate">${count(rate((st) => find(st)?.records_total))}/s${verbose && edge.compression_ratio >= 1.05 &&
       html` <span title="compression ratio"><span class="hidden">compressed </span>${edge.compression_ratio.toFixed(1)}:1</span>`}</span>
-    <span class="hidden">, credit used ${percent(used)}</span>
-    <span class="bar ${level}" title="${percent(used)} of the credit is used"><i style=${{ width: percent(used).replace(" ", "") }}></i></span>
+    ${verbose && html`<span class="hidden">, credit used ${percent(used)}</span>
+      <span class="bar ${level}" title="${percent(used)} of the credit is used"><i style=${{ width: percent(used).replace(" ", "") }}></i></span>`}
     ${(edge.redelivered_total > 0 || edge.dropped_total > 0) && html`<span class="odd">
       ${edge.redelivered_total > 0 && html`<span title="redelivered">↻ ${count(edge.redelivered_total)}<span class="hidden"> redelivered</span></span>`}
       ${edge.dropped_total > 0 && html`<span title="dropped">× ${count(edge.dropped_total)}<span class="hidden"> dropped</span></span>`}

@@ -21,7 +21,7 @@ export function Letters({ query }) {
     ${more > 0 && html`<p class="quiet">and ${exact(more)} more: <code>weir dead list</code></p>`}`;
 }
 
-const unanswered = (nodes) => `No answer from ${nodes.join(", ")}: dead letters that are kept there are left out.`;
+const unanswered = (nodes) => `No response from ${nodes.join(", ")}: dead letters stored there are not shown.`;
 
 // causeOf is a letter's reason without what differs from record to record: positions and quotations.
 const causeOf = (letter) => letter.reason.replace(/"(?:[^"\\]|\\.)*"/g, '"…"').replace(/\b(line|byte|column|offset|record) \d+/g, "$1 …");

@@ -12,8 +12,8 @@ export function Missing() {
   const say = (ids, one, many) => (ids.length === 1 ? `Node ${ids[0]} ${one}.` : `Nodes ${ids.join(", ")} ${many}.`);
   return html`
     ${dead.length > 0 && html`<p class="banner" role="alert"><b>${say(dead, "is dead", "are dead")}</b>
-      ${` Start ${dead[0]} again, or run `}<code>weir cluster evict ${dead[0]}</code> if it is gone for good.</p>`}
-    ${suspect.length > 0 && html`<p class="banner" role="alert"><b>${say(suspect, "does not answer", "do not answer")}</b> The figures may be old.</p>`}`;
+      ${` Start ${dead[0]} again, or run `}<code>weir cluster evict ${dead[0]}</code> if it is permanently gone.</p>`}
+    ${suspect.length > 0 && html`<p class="banner" role="alert"><b>${say(suspect, "does not respond", "do not respond")}</b> The numbers may be out of date.</p>`}`;
 }
 
 export function Nodes() {
@@ -21,7 +21,7 @@ export function Nodes() {
   return html`<section aria-label="Nodes">
     <h2>Nodes</h2>
     <div class="scroll" tabindex="0" role="region" aria-label="Table of nodes"><table>
-      <thead><tr><th>Node</th><th>State</th><th>Roles</th><th>Vote</th><th class="figure">Held</th><th class="figure">Memory</th>
+      <thead><tr><th>Node</th><th>State</th><th>Roles</th><th>Vote</th><th class="figure">Buffered</th><th class="figure">Memory</th>
         <th class="figure">CPU</th>${token.value && html`<td></td>`}</tr></thead>
       <tbody>${st.nodes.map((n) => html`<tr key=${n.id} class=${n.state}>
         <td><b>${n.id}</b></td>
@@ -29,11 +29,11 @@ export function Nodes() {
         <td class="roles">${n.roles.map((r) => r.split("/").at(-1)).join(", ")}</td>
         <td>${n.leader ? "leader" : n.vote_lost ? "lost" : n.voter ? "voter" : ""}</td>
         ${n.state === "dead" || n.state === "left" ? html`<td></td><td></td><td></td>` : html`
-          <td class="figure" title="of ${bytes(n.memory_bytes)}">${bytes(n.held_bytes)}</td>
+          <td class="figure" title="limit: ${bytes(n.memory_bytes)}">${bytes(n.held_bytes)}</td>
           <td class="figure">${bytes(n.rss_bytes)}</td>
           <td class="figure">${percent(rate((old) => old.nodes.find((o) => o.id === n.id)?.cpu_seconds))}</td>`}
         ${token.value && html`<td class="act">${n.state === "alive" && html`<${Act} route="v1/nodes/${encodeURIComponent(n.id)}/drain" label="Drain ${n.id}"
-          sure="Drain ${n.id}? Its process ends.">Drain<//>`}</td>`}
+          sure="Drain ${n.id}? Its process will exit.">Drain<//>`}</td>`}
       </tr>`)}</tbody>
     </table></div>
   </section>`;

@@ -30,7 +30,7 @@ export function Role({ pipeline, role }) {
           const edge = new URLSearchParams({ pipeline: e.pipeline, from: e.from, to: e.to });
           return html`<${Lines} key=${`${name} ${e.to}`} title="Records to ${e.to}" route=${`v1/peek?${edge}`} write=${record} />`;
         })}`
-      : html`<p class="quiet">With a token, this also shows dead letters, the log, and records that go by.</p>`}
+      : html`<p class="quiet">With a token, this also shows dead letters, the log, and a sample of the records.</p>`}
   </section>`;
 }
 

@@ -28,7 +28,7 @@ export function keep() {
 function markOf(event) {
   if (event.kind === "leader") return "election";
   if (event.kind === "node") return { joined: "join", started: "join", left: "leave", is: "death" }[event.text.split(" ")[0]];
-  if (event.kind === "pipeline") return /^is at version|^is new/.test(event.text) ? "plan" : /^is paused|^goes on/.test(event.text) ? "pause" : undefined;
+  if (event.kind === "pipeline") return /^is at version|^is new/.test(event.text) ? "apply" : /^is paused|^is resumed/.test(event.text) ? "pause" : undefined;
   return undefined;
 }
 
@@ -101,7 +101,7 @@ function Chart({ title, columns, write, steps }) {
 
 export function Time() {
   return html`<section class="time" aria-label="Time">
-    <${Chart} title="Records a second" write=${count} columns=${[{ name: "taps", column: 1, hue: "busy" }, { name: "sinks", column: 2, hue: "good" }]} />
-    <${Chart} title="Held until acked" write=${bytes} steps=${{ incrs: Array.from({ length: 40 }, (_, i) => 2 ** i) }} columns=${[{ name: "all nodes", column: 3, hue: "busy" }]} />
+    <${Chart} title="Records per second" write=${count} columns=${[{ name: "taps", column: 1, hue: "busy" }, { name: "sinks", column: 2, hue: "good" }]} />
+    <${Chart} title="Buffered until acked" write=${bytes} steps=${{ incrs: Array.from({ length: 40 }, (_, i) => 2 ** i) }} columns=${[{ name: "all nodes", column: 3, hue: "busy" }]} />
   </section>`;
 }

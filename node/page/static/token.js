@@ -25,7 +25,7 @@ function keep(value) {
 
 // Token asks for a token, or forgets it.
 export function Token() {
-  if (token.value) return html`<button onClick=${() => keep("")}>Forget token</button>`;
+  if (token.value) return html`<button onClick=${() => keep("")}>Remove token</button>`;
   const submit = (event) => {
     event.preventDefault();
     keep(new FormData(event.target).get("token").trim());
@@ -37,7 +37,7 @@ export function Token() {
       <input id="token" name="token" type="password" autocomplete="off" required />
       <button>Use</button>
       ${problem.value && html`<p role="alert"><span class="bad">${problem.value}</span></p>`}
-      <p>To pause, retry or replay, make a token in a terminal: <code>weir token create NAME --can admin</code></p>
+      <p>To pause, retry or replay, create a token in a terminal: <code>weir token create NAME --can admin</code></p>
     </form>
   </details>`;
 }

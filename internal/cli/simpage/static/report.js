@@ -72,12 +72,12 @@ function Report() {
       <section aria-label="Summary"><h2 class="headline">${run.headline}</h2><p>${run.about}</p>${checked.length > 0 && html`<${Totals} />`}
         ${run.outcome?.Findings?.map((f) => html`<${Finding} ...${f} />`)}
         ${run.notes?.length > 0 && html`<p class="why">${run.notes.map((note) => html`<span>${note}</span>`)}</p>`}
-        ${run.error && html`<h2 class="bad">The run broke</h2><pre tabindex="0">${run.error}</pre>`}
+        ${run.error && html`<h2 class="bad">The simulation failed</h2><pre tabindex="0">${run.error}</pre>`}
       </section>
       ${run.violations.length > 0 && html`<${Violation} />`}
       <${Axis}><${Charts} /><${Faults} /><${Leaders} /><${Lanes} /><//>
       <section class="properties" hidden=${checked.length === 0}><h2>Guarantees</h2><${Properties} name="Checked" list=${checked} />
-        ${others.length > 0 && html`<details><summary>${others.length} more had no occasion to be checked</summary>
+        ${others.length > 0 && html`<details><summary>${others.length} more did not apply to this run</summary>
           <${Properties} name="Not checked" list=${others} />
         </details>`}
       </section>

@@ -43,7 +43,7 @@ function Chart({ title, series, write, floor, ceiling = Infinity }) {
       ${series.map((s) => html`<p class="key ${s.hue}">${s.name} <${Reading} values=${s.values} write=${write} /></p>`)}
     </div>
     <div class="track"><${Area} series=${series} height=${height} />
-      <small>${write(top)}${floor && ", log scale"}${top < most && ", peaks cut"}</small>
+      <small>${write(top)}${floor && ", log scale"}${top < most && ", peaks clipped"}</small>
     </div>
   </div>`;
 }
@@ -55,7 +55,7 @@ export function Charts() {
       series=${[{ name: "acked", hue: "good", values: run.rate }]} />
     <${Chart} title="Latency, read to ack" write=${took} floor=${median(run.median) / 2}
       series=${[{ name: "slowest", hue: "blocked", values: run.slowest }, { name: "median", hue: "busy", values: run.median }]} />
-    <${Chart} title="Held memory" write=${bytes} series=${[{ name: "all nodes", hue: "busy", values: run.memory }]} />`;
+    <${Chart} title="Buffered records" write=${bytes} series=${[{ name: "all nodes", hue: "busy", values: run.memory }]} />`;
 }
 
 function Spans({ spans }) {
@@ -123,7 +123,7 @@ export function Lanes() {
   return html`<div class="group">
     <header><h3>${plural(lanes.length, "node")}</h3>
       ${lanes.length > lanesFull && html`<button class="link" onClick=${() => expand(!expanded)}>${expanded ? "Collapse" : "Expand all"}</button>`}
-      <p class="legend"><span class="key taken">records taken</span><span class="key">leads</span>
+      <p class="legend"><span class="key taken">records received</span><span class="key">leads</span>
         <span class="key blocked">fault</span><span class="key gone">down</span></p>
     </header>
     <div class="lanes">${rows}<${Path} path=${path} middles=${middles} /></div>

@@ -29,7 +29,7 @@ func warnIfContinued(cfg text.Config, objectStore *objectView, path string, read
 	case resumeOffset < readSize:
 		text.Logger(cfg).Warn("the last line of a file had no newline, and is longer now: it is read again", args...)
 	case cfg.Events != nil && objectStore == nil && splitsEvent(cfg, path, resumeOffset):
-		text.Logger(cfg).Warn("the last event of a file has got more lines since it was read: they come as another event", args...)
+		text.Logger(cfg).Warn("the last event of a file has gained more lines since it was read: they form a separate event", args...)
 	}
 }
 

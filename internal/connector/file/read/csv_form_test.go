@@ -189,7 +189,7 @@ func TestCSVWarningsAndErrors(t *testing.T) {
 		{"PK\x03\x04\x14\x00", "true", "", "save the sheet as CSV"},
 		{`{"a":1,"b":2}` + "\n", "true", "", "x.csv is JSON, not CSV"},
 		{"[\n  {\n    \"a\": 1\n  }\n]\n", "true", "", "x.csv is JSON, not CSV"},
-		{"\xff\xfea\x00\n\x00\x00\xd8\n\x00", "true", "", "line 2 has half a character"},
+		{"\xff\xfea\x00\n\x00\x00\xd8\n\x00", "true", "", "line 2 has an incomplete"},
 		{"a,b\n1,2\n", "{names: [a, b]}", `{"a":"1","b":"2"}`, ""},
 		{"a,b\n1,2\n", "{names: [x, y], skip: 1}", `{"x":"1","y":"2"}`, ""},
 		{"a,b\n1,2\nend\n", "{ragged: skip}", `{"a":"1","b":"2"}`, "line=3"},
@@ -198,7 +198,7 @@ func TestCSVWarningsAndErrors(t *testing.T) {
 		{"a;b\n1.234;x\n", "{numbers: [a], decimal: '.'}", `{"a":1.234,"b":"x"}`, "separated by"},
 		{"a;b\n1,5;x\n", "{numbers: [a]}", "", "write csv: {numbers: [a], decimal: ','}"},
 		{"a;b\n1,5;x\n1.234;y\n", "{numbers: [a], decimal: ','}", `{"a":1.5,"b":"x"}`, `line 3 has "1.234" in the column a, which is not a number`},
-		{"a,b\n1,2\n", "{numbers: [c]}", "", `has no column "c", which numbers names: it has a, b`},
+		{"a,b\n1,2\n", "{numbers: [c]}", "", `has no column "c", which is listed in numbers: it has a, b`},
 	} {
 		cfg, log := csvConfig(t, tc.set)
 		got, _, err := taptest.ReadCSV(t, taptest.Must(read.NewFileTap(taptest.WriteFile(t, t.TempDir(), "x.csv", tc.in), cfg)), nil)

@@ -34,10 +34,10 @@ func TestCSV(t *testing.T) {
 		{"characters that JSON escapes", "a\n\t\\é<\n", `{"a":"\u0009\\é<"}`, ""},
 		{"only names", "a,b\n", "", ""},
 		{"nothing", "", "", ""},
-		{"too few fields", "a,b\n1,2\n\"3\n\",4\n5\n", `{"a":"1","b":"2"} {"a":"3\n","b":"4"}`, "x.csv: the row at line 5 has 1 instead of 2 fields: write csv: {ragged: skip} to leave out such rows, as of a footer, " +
+		{"too few fields", "a,b\n1,2\n\"3\n\",4\n5\n", `{"a":"1","b":"2"} {"a":"3\n","b":"4"}`, "x.csv: the row at line 5 has 1 instead of 2 fields: write csv: {ragged: skip} to skip such rows, for example a footer, " +
 			"or csv: {ragged: fill} to leave the missing fields empty"},
 		{"a quote within a field", "a\n1\n5\" disk\n2\n", `{"a":"1"} {"a":"5\" disk"} {"a":"2"}`, ""},
-		{"text behind a quote", "a\n\"1\" x\n", "", "x.csv: the row at line 2 has text behind the closing quote of a field" + noQuotes},
+		{"text behind a quote", "a\n\"1\" x\n", "", "x.csv: the row at line 2 has text after the closing quote of a field" + noQuotes},
 		{"an open quote", "a\n1\n\"2\n3\n4", `{"a":"1"}`, "x.csv: the row at line 3 has a field that begins with a quote and does not end with one" + noQuotes},
 		{"an open quote of many lines", "a\n1\n\"2" + strings.Repeat("\nx", 99), `{"a":"1"}`, "x.csv: the row at line 3 is longer than 60 bytes: close its quotes, or raise record-max"},
 		{"a long row", "a\n" + strings.Repeat("\t", 20), "", "x.csv: the row at line 2 is longer than 60 bytes as JSON: raise record-max"},

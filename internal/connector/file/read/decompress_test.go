@@ -101,7 +101,7 @@ func TestDecompressionErrors(t *testing.T) {
 	lines := strings.Repeat("a line, and another\n", 1000)
 	gz, zst := taptest.Compress(t, ".gz", lines), taptest.Compress(t, ".zst", lines)
 	flip := func(s string, i int) string { return s[:i] + string(s[i]^1) + s[i+1:] }
-	const wide = " needs a window above 128 MiB: compress it with --long=27 or less, or read it by tap: {sh: 'zstd -dc --long=31 PATH'}"
+	const wide = " needs a window above 128 MiB: compress it with --long=27 or less, or read it with tap: {sh: 'zstd -dc --long=31 PATH'}"
 	fifo := filepath.Join(dir, "fifo.gz")
 	if err := syscall.Mkfifo(fifo, 0o600); err != nil {
 		t.Fatal(err)
@@ -111,26 +111,26 @@ func TestDecompressionErrors(t *testing.T) {
 		at                  stream.Position
 		err                 string // FILE stands for the path
 	}{
-		{"in the head", "head.gz", gz[:5], nil, "FILE: the gzip data ends in the middle, at byte 5: the file was cut short"},
-		{"in the head", "head.zst", zst[:3], nil, "FILE: the zstd data ends in the middle, at byte 3: the file was cut short"},
-		{"in the middle", "mid.gz", gz[:len(gz)/2], nil, fmt.Sprintf("FILE: the gzip data ends in the middle, at byte %d: the file was cut short", len(gz)/2)},
-		{"in the middle", "mid.zst", zst[:len(zst)/2], nil, fmt.Sprintf("FILE: the zstd data ends in the middle, at byte %d: the file was cut short", len(zst)/2)},
-		{"in the second", "second.gz", gz + gz[:len(gz)-1], nil, fmt.Sprintf("FILE: the gzip data ends in the middle, at byte %d: the file was cut short", 2*len(gz)-1)},
-		{"in the second", "second.zst", zst + zst[:len(zst)-1], nil, fmt.Sprintf("FILE: the zstd data ends in the middle, at byte %d: the file was cut short", 2*len(zst)-1)},
-		{"a damaged head", "magic.gz", flip(gz, 0), nil, "FILE: this is no gzip data, or damaged, at byte 0: gzip: invalid header"},
-		{"a few bytes", "short.gz", "a\x00c", nil, "FILE: this is no gzip data, or damaged, at byte 0: gzip: invalid header"},
-		{"a damaged head", "magic.zst", flip(zst, 0), nil, "FILE: this is no zstd data, or damaged, at byte 4: invalid input: magic number mismatch"},
-		{"flipped", "sum.gz", flip(gz, len(gz)-6), nil, fmt.Sprintf("FILE: this is no gzip data, or damaged, at byte %d: gzip: invalid checksum", len(gz))},
-		{"flipped", "sum.zst", flip(zst, len(zst)-2), nil, fmt.Sprintf("FILE: this is no zstd data, or damaged, at byte %d: CRC check failed", len(zst))},
-		{"behind zeros", "zeros.gz", gz + "\x00\x00" + gz, nil, fmt.Sprintf("FILE: this is no gzip data, or damaged, at byte %d: gzip: invalid header", len(gz)+3)},
+		{"in the head", "head.gz", gz[:5], nil, "FILE: the gzip data ends in the middle, at byte 5: the file is truncated"},
+		{"in the head", "head.zst", zst[:3], nil, "FILE: the zstd data ends in the middle, at byte 3: the file is truncated"},
+		{"in the middle", "mid.gz", gz[:len(gz)/2], nil, fmt.Sprintf("FILE: the gzip data ends in the middle, at byte %d: the file is truncated", len(gz)/2)},
+		{"in the middle", "mid.zst", zst[:len(zst)/2], nil, fmt.Sprintf("FILE: the zstd data ends in the middle, at byte %d: the file is truncated", len(zst)/2)},
+		{"in the second", "second.gz", gz + gz[:len(gz)-1], nil, fmt.Sprintf("FILE: the gzip data ends in the middle, at byte %d: the file is truncated", 2*len(gz)-1)},
+		{"in the second", "second.zst", zst + zst[:len(zst)-1], nil, fmt.Sprintf("FILE: the zstd data ends in the middle, at byte %d: the file is truncated", 2*len(zst)-1)},
+		{"a damaged head", "magic.gz", flip(gz, 0), nil, "FILE: invalid or damaged gzip data at byte 0: gzip: invalid header"},
+		{"a few bytes", "short.gz", "a\x00c", nil, "FILE: invalid or damaged gzip data at byte 0: gzip: invalid header"},
+		{"a damaged head", "magic.zst", flip(zst, 0), nil, "FILE: invalid or damaged zstd data at byte 4: invalid input: magic number mismatch"},
+		{"flipped", "sum.gz", flip(gz, len(gz)-6), nil, fmt.Sprintf("FILE: invalid or damaged gzip data at byte %d: gzip: invalid checksum", len(gz))},
+		{"flipped", "sum.zst", flip(zst, len(zst)-2), nil, fmt.Sprintf("FILE: invalid or damaged zstd data at byte %d: CRC check failed", len(zst))},
+		{"behind zeros", "zeros.gz", gz + "\x00\x00" + gz, nil, fmt.Sprintf("FILE: invalid or damaged gzip data at byte %d: gzip: invalid header", len(gz)+3)},
 		{"a window of 128 MiB", "long.zst", "\x28\xb5\x2f\xfd\x00\x88\x01\x00\x00", nil, ""},
 		{"a window of 256 MiB", "wide.zst", "\x28\xb5\x2f\xfd\x00\x90\x01\x00\x00", nil, "FILE: the frame at byte 6" + wide},
 		{"a segment of 256 MiB", "wide.zst", "\x28\xb5\x2f\xfd\xa0\x00\x00\x00\x10\x01\x00\x00", nil, "FILE: the frame at byte 9" + wide},
 		{"a dictionary", "d.zst", "\x28\xb5\x2f\xfd\x01\x00\x07\x01\x00\x00", nil,
-			"FILE: the frame at byte 7 needs a dictionary: read it by tap: {sh: 'zstd -dc -D DICTIONARY PATH'}"},
-		{"short for the mark", "short.gz", gz, positionAt(1 << 20), fmt.Sprintf("FILE has %d bytes, and 1048576 were read before: it is another file now", len(lines))},
-		{"bad before the mark", "bad.gz", gz[:len(gz)/2], positionAt(int64(len(lines)) - 5), fmt.Sprintf("read the input: FILE: the gzip data ends in the middle, at byte %d: the file was cut short", len(gz)/2)},
-		{"a pipe", "fifo.gz", "", nil, "read the input: FILE is no regular file: have it unpacked before it comes here, or read it by tap: {sh: 'cat PATH'}"},
+			"FILE: the frame at byte 7 needs a dictionary: read it with tap: {sh: 'zstd -dc -D DICTIONARY PATH'}"},
+		{"short for the mark", "short.gz", gz, positionAt(1 << 20), fmt.Sprintf("FILE has %d bytes, but 1048576 were read before: it was replaced", len(lines))},
+		{"bad before the mark", "bad.gz", gz[:len(gz)/2], positionAt(int64(len(lines)) - 5), fmt.Sprintf("read the input: FILE: the gzip data ends in the middle, at byte %d: the file is truncated", len(gz)/2)},
+		{"a pipe", "fifo.gz", "", nil, "read the input: FILE is not a regular file: decompress it first, or read it with tap: {sh: 'cat PATH'}"},
 	} {
 		path := filepath.Join(dir, tc.file)
 		if path == fifo {

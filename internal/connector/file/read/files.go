@@ -369,11 +369,11 @@ func (s *multiFileSource) findResumeFile(all []listedFile) error {
 		// ageCutoff is the newest ctime that was in that listing, so a file that is no newer is unchanged.
 		case f.ctime <= from.ageCutoff:
 		case f.name < from.name: // The file has changed, but it sorts before pos, and so counts as read.
-			return text.ResetErrorf("%s came or was changed after the files behind it were begun", f.path)
+			return text.ResetErrorf("%s was added or changed after later files were started", f.path)
 		// Only a generation's first position has head, a checksum of the file's start. At that position, possibly nothing is
 		// acked yet, but sinks may already have records from later files. A change to one of those is therefore unsafe too.
 		case from.head.end > 0 && f.name != from.name:
-			return text.ResetErrorf("%s came or was changed since the files were listed", f.path)
+			return text.ResetErrorf("%s was added or changed since the files were listed", f.path)
 		}
 		s.pos.ageCutoff = max(s.pos.ageCutoff, f.ctime)
 	}

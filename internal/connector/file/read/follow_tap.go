@@ -35,7 +35,7 @@ func NewFollowFileTap(path string, cfg text.Config, fromEnd bool) (stream.Tap, e
 		return nil, fmt.Errorf("tap follow %s: %w", path, err)
 	}
 	if text.CompressionByName(path) != "" {
-		return nil, fmt.Errorf("tap follow %s: a packed file does not grow", path)
+		return nil, fmt.Errorf("tap follow %s: a compressed file cannot be followed", path)
 	}
 	// The scope says whether all nodes of the role see the same file (cfg.Shared), and whether the input can be read
 	// again, which is always true of a file.

@@ -162,9 +162,9 @@ func (fl *follower) reportReadError(err error) {
 		fl.readErr = err
 		fl.idleReasons.Store(fl.path, fmt.Sprintf("it cannot read %s: %v", glob.EscapeInvalidUTF8(fl.path), unwrapPathError(err)))
 		if fl.untilEnd {
-			fl.log.Warn("an input cannot be read: it is left for a later run", "file", fl.path, "err", err)
+			fl.log.Warn("cannot read an input: skipping it until a later run", "file", fl.path, "err", err)
 		} else {
-			fl.log.Warn("a file that is followed cannot be read: it is waited for", "file", fl.path, "err", err)
+			fl.log.Warn("cannot read a followed file: waiting for it", "file", fl.path, "err", err)
 		}
 	}
 }
@@ -253,7 +253,7 @@ func (fl *follower) skipLeadingNULs(p []byte) int {
 func statRegular(path string) (os.FileInfo, error) {
 	info, err := os.Stat(path)
 	if err == nil && !info.Mode().IsRegular() {
-		err = fmt.Errorf("%s is no regular file: only those can be followed", path)
+		err = fmt.Errorf("%s is not a regular file: only those can be followed", path)
 	}
 	return info, err
 }
@@ -423,7 +423,7 @@ func (fl *follower) searchAndResume() error {
 		}
 		return cmp.Or(err, text.ErrRewind)
 	case fl.resetIfMissing:
-		return text.ResetErrorf("no file beside %s is the one of which %d bytes were read before", fl.path, fl.pos.offset)
+		return text.ResetErrorf("cannot find the rotated copy of %s, of which %d bytes were read", fl.path, fl.pos.offset)
 	case fl.mayBeRewriting(): // cp or rsync --inplace may be writing the old text back.
 		return errRetrySoon
 	}

@@ -145,7 +145,7 @@ func (fl *follower) handleLostText() {
 		}
 	}
 	if fl.resumeOffset > 0 {
-		fl.log.Info("a followed file was cut shorter: it continues at its end", "file", fl.path, "read", fl.readOffset, "size", fl.resumeOffset)
+		fl.log.Info("a followed file was truncated: continuing at its end", "file", fl.path, "read", fl.readOffset, "size", fl.resumeOffset)
 		return
 	}
 	fl.log.Warn("a followed file was truncated, replaced or removed, and no copy is beside it: its unread lines are lost, "+

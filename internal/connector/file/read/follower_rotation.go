@@ -175,7 +175,7 @@ func (fl *follower) openLogFile(path string, rotated bool) (*inputFile, error) {
 	if in.parquetReader() != nil {
 		format = "Parquet"
 	}
-	err = fmt.Errorf("%s is %s, so it cannot be followed: leave follow out, or read new files by a glob with watch: true", path, format)
+	err = fmt.Errorf("%s is %s, so it cannot be followed: remove follow, or read new files by a glob with watch: true", path, format)
 	return nil, &stream.ConfigError{Err: err}
 }
 

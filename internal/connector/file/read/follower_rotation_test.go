@@ -48,7 +48,7 @@ func TestFollowIdentifiesFilesByContent(t *testing.T) {
 		{"replaced by an editor", "write a.log a1/;" + up + "rename a.log a.log~;write a.log;look;append a.log a1/a2/", "a1 a2", ""},
 		{"replaced while down", "write a.log a1/;" + up + "crash;rename a.log a.log~;write a.log a1/a2/;start", "a1 a2", ""},
 		{"rewritten in place", "write a.log a1/a2/;" + up + "write a.log;wait;append a.log a1/;wait;append a.log a2/a3/", "a1 a2 a3", ""},
-		{"cut shorter", "write a.log a1/a2/a3/;" + up + "truncate a.log 6;settle;truncate a.log 3;settle;append a.log a4/", "a1 a2 a3 a4", ""},
+		{"truncated", "write a.log a1/a2/a3/;" + up + "truncate a.log 6;settle;truncate a.log 3;settle;append a.log a4/", "a1 a2 a3 a4", ""},
 		{"replaced by a shorter one", "write a.log a1/a2/;" + up + fmt.Sprintf(replace, "a1/") + "append a.log a3/", "a1 a2 a3", ""},
 		{"an older naming stays", "write a.log.1 a0/;write a.log a1/;" + up + "rename a.log a.log-20260101;write a.log;settle;append a.log a2/", "a1 a2", ""},
 		{"written long after its rotation", "write a.log a1/;" + up + "rename a.log a.log.1;write a.log;settle;append a.log.1 x/;append a.log a2/", "a1 a2", ""},

@@ -333,9 +333,9 @@ func TestFollowErrors(t *testing.T) {
 		cfg  text.Config
 		err  string
 	}{
-		{"x.gz", text.Config{}, "tap follow x.gz: a packed file does not grow"},
-		{dir, text.Config{}, dir + " is no regular file: only those can be followed"},
-		{os.DevNull, text.Config{}, os.DevNull + " is no regular file: only those can be followed"},
+		{"x.gz", text.Config{}, "tap follow x.gz: a compressed file cannot be followed"},
+		{dir, text.Config{}, dir + " is not a regular file: only those can be followed"},
+		{os.DevNull, text.Config{}, os.DevNull + " is not a regular file: only those can be followed"},
 	} {
 		tp, err := NewFollowTap(tc.path, tc.cfg)
 		if err == nil {

@@ -149,7 +149,7 @@ func (h readHistory) encode() []byte {
 	return b
 }
 
-var errBadHistory = errors.New("the list of files that were read is damaged, or of a newer weir")
+var errBadHistory = errors.New("the list of files that were read is damaged, or was written by a newer weir")
 
 // decodeHistory is the inverse of readHistory.encode. It also accepts a prefix, and then sets readHistory.lostEntries.
 func decodeHistory(b []byte) (readHistory, error) {

@@ -114,7 +114,7 @@ type truncatedHistoryError struct {
 
 func (e *truncatedHistoryError) Error() string {
 	return fmt.Sprintf("glob %s: the list of the files that were read is too long for the cluster, this node has no copy of it, and old files "+
-		"have come, gone or changed: of the %d files that last changed at %s or before, move away those that were read and touch the others",
+		"were added, removed or changed: of the %d files that last changed at %s or before, move away those that were read and touch the others",
 		e.partition, e.files, time.Unix(0, e.maxCtime).UTC().Format(time.RFC3339Nano))
 }
 

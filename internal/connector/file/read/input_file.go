@@ -146,7 +146,7 @@ func openUnchecked(objects *objectView, path string, cfg text.Config) (*inputFil
 	case info.IsDir():
 		err = fmt.Errorf("%s is a directory", f.Name())
 	case !in.isRegular && in.decoder != nil:
-		err = fmt.Errorf("%s is no regular file: have it unpacked before it comes here, or read it by tap: {sh: 'cat PATH'}", f.Name())
+		err = fmt.Errorf("%s is not a regular file: decompress it first, or read it with tap: {sh: 'cat PATH'}", f.Name())
 	case !in.isRegular:
 		pipes.Grow(f.(*os.File)) // Enlarge the pipe's buffer, which limits the size of a block of lines.
 	case in.decoder == nil:
@@ -193,7 +193,7 @@ func (in *inputFile) seekAndVerify(pos filePosition, textStart int64) error {
 		return nil
 	}
 	if !in.isRegular {
-		return text.ResetErrorf("%s is no regular file: what was read of it cannot be read again", in.Name())
+		return text.ResetErrorf("%s is not a regular file: what was read of it cannot be read again", in.Name())
 	}
 	if pos.head.end > pos.offset {
 		return in.seekAndVerifyInHead(pos, textStart)
@@ -251,7 +251,7 @@ func (in *inputFile) seekAndVerifyInHead(pos filePosition, textStart int64) erro
 
 // replacedError returns the stream.ErrReset for a file whose text differs from what was read before.
 func (in *inputFile) replacedError(pos filePosition) error {
-	return text.ResetErrorf("%s is another file than the one of which %d bytes were read before", in.Name(), pos.offset)
+	return text.ResetErrorf("%s was replaced after %d bytes of it were read", in.Name(), pos.offset)
 }
 
 // truncatedError returns the stream.ErrReset for a file that is shorter than what was read of it before.
@@ -259,7 +259,7 @@ func (in *inputFile) truncatedError(size, offset int64) error {
 	if in.decoder == nil {
 		size = in.size
 	}
-	return text.ResetErrorf("%s has %d bytes, and %d were read before: it is another file now", in.Name(), size, offset)
+	return text.ResetErrorf("%s has %d bytes, but %d were read before: it was replaced", in.Name(), size, offset)
 }
 
 // Read reads the decoded text, starting with any bytes that were peeked.

@@ -149,7 +149,7 @@ func (t *filesTap) statMatches(log *slog.Logger, l *fileListing, result globResu
 	}
 	// missingLiterals are paths that a pattern such as {a,b}.log names without a wildcard, and that do not exist.
 	if len(result.missingLiterals) > 0 && !t.cfg.Watch && l.noMatchErr == nil {
-		log.Warn("files that braces name are not there", "first", result.missingLiterals[0], "files", len(result.missingLiterals))
+		log.Warn("files listed in braces do not exist", "first", result.missingLiterals[0], "files", len(result.missingLiterals))
 	}
 	var outputs []os.FileInfo
 	for _, path := range t.cfg.Outputs {
@@ -172,7 +172,7 @@ func (t *filesTap) statMatches(log *slog.Logger, l *fileListing, result globResu
 		}
 		if err == nil {
 			if reason := t.skipReason(m, info, outputs); reason != "" {
-				log.Warn("a file that a pattern names is passed over", "file", m.path, "reason", reason)
+				log.Warn("skipping a file that matches the pattern", "file", m.path, "reason", reason)
 				continue
 			}
 		}
@@ -186,7 +186,7 @@ func (t *filesTap) statMatches(log *slog.Logger, l *fileListing, result globResu
 		files = append(files, f)
 	}
 	if len(files)+len(l.unreadable) == 0 && l.noMatchErr == nil {
-		l.noMatchErr = fmt.Errorf("glob %q %w that is to be read", t.partition, errNoMatch)
+		l.noMatchErr = fmt.Errorf("glob %q %w that can be read", t.partition, errNoMatch)
 	}
 	return files
 }
@@ -206,11 +206,11 @@ func (t *filesTap) skipReason(m globMatch, info os.FileInfo, outputs []os.FileIn
 		return "the pipeline writes it"
 	case mode.IsRegular():
 	case t.cfg.Watch, !m.isLiteral && mode&fs.ModeSocket != 0:
-		return "it is no regular file"
+		return "it is not a regular file"
 	case !m.isLiteral && mode.IsDir():
 		return "it is a directory: add /* to read its files"
 	case !m.isLiteral:
-		return "it is no regular file: name it without a pattern to have it read"
+		return "it is not a regular file: name it without a pattern to have it read"
 	}
 	return ""
 }

@@ -114,7 +114,7 @@ func (hm *historyMigration) entryToOffset(ctx context.Context, f listedFile, e h
 		stored.atPassEnd = prefix.lastLineEnd != prefix.end || hm.tap.cfg.Events != nil
 	// lookahead holds the characters that follow the part that was read, so the file was not read to its end.
 	case len(prefix.lookahead) > 0:
-		return fileOffset{}, unsafeEditError("the tap has got follow, and has read a part of %s as JSON that is not in lines", f.path)
+		return fileOffset{}, unsafeEditError("the tap now has follow, but has read a part of %s as JSON that is not in lines", f.path)
 	default:
 		stored.offset = in.size
 	}
@@ -241,7 +241,7 @@ func (hm *historyMigration) matchObjects(files []listedFile) (readHistory, error
 			// The object was read completely. The statHash of the new entry says so, and the entry needs no size or checksum.
 			history.files[f.pathHash] = f.newEntry(0, 0)
 		case objectEntry.size > 0 && objectEntry.ctime >= f.ctime:
-			return history, unsafeEditError("the tap divides its objects otherwise than before, and has read only a part of %s", f.object.Path)
+			return history, unsafeEditError("the tap divides its objects differently than before, and has read only a part of %s", f.object.Path)
 		}
 	}
 	return history, nil

@@ -123,7 +123,7 @@ func (pm positionMigrator) MergeHistories(ctx context.Context, dir string, ownPr
 // unsafeEditError returns the error for an edit after which it is impossible to tell which lines were read.
 func unsafeEditError(format, input string) error {
 	reason := fmt.Sprintf(format, input)
-	return &stream.ConfigError{Err: fmt.Errorf("%s, so lines would be read twice or never: take the edit back, or start over with --from-start", reason)}
+	return &stream.ConfigError{Err: fmt.Errorf("%s, so lines would be read twice or skipped: undo the edit, or start over with --from-start", reason)}
 }
 
 // addProgress collects the observations in one partition's progress, which must be later than all progress added so far.

@@ -131,7 +131,7 @@ func (t movedPassTap) translatePosition(ctx context.Context, position stream.Pos
 	withNewline.advance([]byte{'\n'})
 	hasSameText := t.cfg.Files || prefix.end.fullCRC == entry.crc || withNewline.fullCRC == entry.crc
 	if err != nil || filepath.Base(f.path) != filepath.Base(oldPath) || !hasSameText {
-		return pos, false, text.ResetErrorf("no file is the one that was read as %s", oldPath)
+		return pos, false, text.ResetErrorf("cannot find the file that was read as %s", oldPath)
 	}
 	pos.name = strings.Replace(pos.name, oldPath, f.path, 1)
 	// ageCutoff is the newest ctime that the pass listed, and later files count as new. Copies have later ctimes, so raise
@@ -184,7 +184,7 @@ func (p *pass) verifyBytesBefore(ctx context.Context, pos filePosition) error {
 	// partitionOffset is all that the generation has read. Without the current file's part, it must equal total, give or
 	// take the added newlines.
 	if difference := pos.partitionOffset - inCurrentFile - total; total > 0 && (difference < 0 || difference > maxAddedNewlines) {
-		return text.ResetErrorf("the files before %s are others than those that were read", pos.filePath())
+		return text.ResetErrorf("the files before %s differ from those that were read", pos.filePath())
 	}
 	return nil
 }

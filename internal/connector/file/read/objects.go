@@ -347,7 +347,7 @@ func (t objectsTap) matchPatterns(ctx context.Context, l *fileListing, warnOfMis
 		case !matched && l.noMatchErr == nil:
 			l.noMatchErr = &stream.ConfigError{Err: fmt.Errorf("%s matches no object", pattern)}
 		case matched && len(missing) > 0 && warnOfMissing && !t.cfg.Watch:
-			text.Logger(t.cfg).Warn("objects that braces name are not there", "first", missing[0], "objects", len(missing))
+			text.Logger(t.cfg).Warn("objects listed in braces do not exist", "first", missing[0], "objects", len(missing))
 		}
 	}
 	return all, nil

@@ -260,13 +260,13 @@ func (o *objectFile) wrapError(op string, err error) error {
 	case errors.Is(err, ErrReplaced):
 		err = text.ResetErrorf("it was replaced since it was listed")
 	case errors.Is(err, fs.ErrNotExist) && op == "read" && o.view.cfg.Watch:
-		err = text.ResetErrorf("it was removed, and its rest is lost")
+		err = text.ResetErrorf("it was removed, and its unread part is lost")
 	case errors.Is(err, fs.ErrNotExist) && op == "read":
 		err = errors.New("it was removed before all of it was read")
 	case errors.Is(err, fs.ErrPermission):
 		o.view.denied.Store(o.Path, deniedObject{o.Version, err, time.Now().Add(deniedRetryDelay)})
 		if op == "read" && o.view.cfg.Watch {
-			err = text.ResetErrorf("its rest is left for later: %v", err)
+			err = text.ResetErrorf("its unread part will be read later: %v", err)
 		}
 	}
 	return &fs.PathError{Op: op, Path: o.Path, Err: err}

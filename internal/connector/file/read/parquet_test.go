@@ -113,10 +113,10 @@ func TestParquetResumesWithoutEarlierGroups(t *testing.T) {
 func TestParquetRejections(t *testing.T) {
 	file, _ := newParquetTable(t)
 	for want, taps := range map[string]map[string]stream.RereadTap{
-		"cut short":          newParquetTaps(t, file[:len(file)-1], text.Config{}),
-		`has no column "x"`:  newParquetTaps(t, file, text.Config{Columns: []string{"x"}}),
-		"leave csv":          newParquetTaps(t, file, text.Config{CSV: true}),
-		"is no Parquet file": newParquetTaps(t, []byte("PAR1 is a gene\n"), text.Config{Columns: []string{"n"}}),
+		"truncated":             newParquetTaps(t, file[:len(file)-1], text.Config{}),
+		`has no column "x"`:     newParquetTaps(t, file, text.Config{Columns: []string{"x"}}),
+		"leave csv":             newParquetTaps(t, file, text.Config{CSV: true}),
+		"is not a Parquet file": newParquetTaps(t, []byte("PAR1 is a gene\n"), text.Config{Columns: []string{"n"}}),
 	} {
 		for name, first := range taps {
 			tap := first.Beyond(nil)

@@ -288,7 +288,7 @@ func (p *pass) resumeAt(ctx context.Context, from filePosition) error {
 	}
 	switch {
 	case progress.filesLeft >= 0 && progress.filesLeft != filesLeft, from.digests.remaining != p.digests.remaining:
-		return text.ResetErrorf("files behind %s were changed or removed since they were listed", from.filePath())
+		return text.ResetErrorf("files after %s were changed or removed since they were listed", from.filePath())
 	case from.offset == 0:
 		return nil
 	case current < 0:
@@ -308,7 +308,7 @@ func (p *pass) resumeAt(ctx context.Context, from filePosition) error {
 		}
 		start.fullCRC = prefix.end.fullCRC
 		if prefix.resumeOffset().offset != from.offset || progress.filesLeft == 0 && progress.fullCRC != start.fullCRC {
-			return text.ResetErrorf("%s is another file than the one of which %d bytes were read before", t.path, from.offset)
+			return text.ResetErrorf("%s was replaced after %d bytes of it were read", t.path, from.offset)
 		}
 	}
 	if current == 0 {
@@ -327,7 +327,7 @@ func (p *pass) startTask(i int) {
 	}
 	p.tap.setUnreadable(p.partition, t.path, nil)
 	if t.replaced {
-		text.Logger(p.tap.cfg).Warn("a file has another content than the one that was read: it is read from its start", "file", t.path)
+		text.Logger(p.tap.cfg).Warn("a file's content has changed since it was read: reading it from the beginning", "file", t.path)
 	}
 	p.tasks[i].started = true
 	if t.replaced && t.isNewInput {
@@ -396,7 +396,7 @@ func (p *pass) Ledger(ctx context.Context, position stream.Position, done bool) 
 	p.history.oldestUnreadCtime = p.oldestUnreadCtime(done)
 	updated := p.history.encode()
 	if err := p.tap.localHistory.save(p.partition, p.initialHistory, updated); err != nil {
-		text.Logger(p.tap.cfg).Warn("the list of the files that were read is not saved in the data directory: the cluster has what it has room for", "err", err)
+		text.Logger(p.tap.cfg).Warn("cannot save the list of read files in the data directory: the cluster stores as much of it as fits", "err", err)
 	}
 	return updated, nil
 }

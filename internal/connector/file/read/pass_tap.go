@@ -218,7 +218,7 @@ func (t incrementalTap) restartPass(ctx context.Context, p *pass, first filePosi
 		// files follow it, it must also be no newer than ageCutoff, the newest ctime that the earlier reader saw.
 		mayHaveGrown := f.name == first.name && first.head.end > 0 && (first.progress().filesLeft <= 0 || f.ctime <= first.ageCutoff)
 		if f.ctime > first.ageCutoff && !mayHaveGrown || !f.isRegular {
-			return nil, text.ResetErrorf("%s came or was changed since the files were listed", f.path)
+			return nil, text.ResetErrorf("%s was added or changed since the files were listed", f.path)
 		}
 		if mayHaveGrown {
 			if err := p.tasks[i].verifyHead(t.cfg, p.storeView, first); err != nil {
@@ -238,11 +238,11 @@ func (t incrementalTap) restartPass(ctx context.Context, p *pass, first filePosi
 	// of the text and the number of files left.
 	if got = t.withFileName(got); got.partitionOffset != first.partitionOffset ||
 		first.inode != 0 && got.inode != first.inode || got.filePath() != first.filePath() {
-		return nil, text.ResetErrorf("the files begin with another record than before")
+		return nil, text.ResetErrorf("the files begin with a different record than before")
 	}
 	// In an object store, the digests are hashes of the sets of finished and remaining objects.
 	if got.digests != first.digests {
-		return nil, text.ResetErrorf("objects came, went or were replaced since they were listed")
+		return nil, text.ResetErrorf("objects were added, removed or replaced since they were listed")
 	}
 	return t.newPassReader(p, filePosition{ruleHash: first.ruleHash})
 }

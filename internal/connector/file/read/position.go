@@ -137,7 +137,7 @@ func decodePosition(encoded stream.Position) (filePosition, error) {
 		d, encoded = objectDigests{binary.LittleEndian.Uint32(encoded[1:]), binary.LittleEndian.Uint32(encoded[5:])}, encoded[9:]
 	}
 	if len(encoded) < fixedBytes || encoded[0] != positionVersion {
-		return filePosition{}, fmt.Errorf("mark %x: of another tap or version", []byte(encoded))
+		return filePosition{}, fmt.Errorf("checkpoint %x: written by a different tap or version", []byte(encoded))
 	}
 	p := filePosition{
 		ruleHash:    binary.LittleEndian.Uint32(encoded[1:]),
@@ -155,7 +155,7 @@ func decodePosition(encoded stream.Position) (filePosition, error) {
 		v[i] = r.Uvarint()
 		// Short means that the input ended too early. All values but the last, the inode, must fit into an int64.
 		if r.Short || i < 4 && v[i] > 1<<62 {
-			return filePosition{}, fmt.Errorf("mark %x: cut short or damaged", []byte(encoded))
+			return filePosition{}, fmt.Errorf("checkpoint %x: truncated or damaged", []byte(encoded))
 		}
 	}
 	p.partitionOffset = int64(v[0])
@@ -190,7 +190,7 @@ func resumePosition(rule text.FramingRule, position stream.Position, settings ..
 	}
 	// FindByHash accepts the hash of rule itself, and of the few other rules that the tap can continue with.
 	if _, ok := rule.FindByHash(p.ruleHash, settings...); !ok {
-		return p, text.ResetErrorf("records are cut otherwise than before")
+		return p, text.ResetErrorf("the input is split into records differently than before")
 	}
 	return p, nil
 }

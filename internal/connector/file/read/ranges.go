@@ -90,7 +90,7 @@ func (t *rangesTap) Partitions(context.Context) ([]string, error) {
 	case err != nil:
 		return nil, fmt.Errorf("read the input: %w", err)
 	case !info.Mode().IsRegular():
-		return nil, &stream.ConfigError{Err: fmt.Errorf("%s is no regular file: nodes cannot share it", t.path)}
+		return nil, &stream.ConfigError{Err: fmt.Errorf("%s is not a regular file: nodes cannot share it", t.path)}
 	}
 	var names []string
 	for _, r := range splitIntoRanges(info.Size(), t.rangeBytes) {

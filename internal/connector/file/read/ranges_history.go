@@ -191,7 +191,7 @@ func (t incrementalRangesTap) skipOrVerify(ctx context.Context, src *rangeSource
 	}
 	prefix, err := scanPrefix(ctx, src.cfg, nil, t.path, src.lineStart, e.size)
 	if err != nil || !prefix.matches(e) {
-		text.Logger(t.cfg).Warn("a file has another content than the one that was read: it is read from its start", "file", t.path, "from", src.start)
+		text.Logger(t.cfg).Warn("a file's content has changed since it was read: reading it from the beginning", "file", t.path, "from", src.start)
 		return func(in *stream.Input) { in.Replaced++ }, err
 	}
 	warnIfContinued(src.cfg, nil, t.path, e.size, prefix.resumeOffset().offset) // warns if appended text continues the last line that was read

@@ -85,7 +85,7 @@ func TestWatchSkipsBadInput(t *testing.T) {
 		a, b, c, want string
 	}{
 		"long lines":      {lines, long + "\n1\n", "2\n" + long, "3\n" + long, "! 1 2 ! 3 !"},
-		"cut short":       {lines, "1", cut("2\nhalf"), "3\n", "1 2 ! 3"},
+		"truncated":       {lines, "1", cut("2\nhalf"), "3\n", "1 2 ! 3"},
 		"all are bad":     {lines, cut(""), "PK\x03\x04", "\xff\xfex\x00", "! ! !"},
 		"another format":  {lines, "PK\x03\x04", "", "1\n", "! 1"},
 		"half a document": {text.Config{JSON: true}, "[\n{},\n{}\n", "1\n", "2\n", "! 1 2"},

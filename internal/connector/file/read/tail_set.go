@@ -298,7 +298,7 @@ func (set *tailSet) reportUnreadable(unreadable map[string]error, noMatchErr err
 	for path, err := range unreadable {
 		logged[path] = true
 		if !set.loggedPaths[path] {
-			set.reader.log.Warn("a file that a pattern names is not followed", "file", path, "err", err)
+			set.reader.log.Warn("cannot follow a file that matches the pattern", "file", path, "err", err)
 		}
 		if err != errCompressed {
 			reason = max(reason, fmt.Sprintf("it cannot read %s: %v", glob.EscapeInvalidUTF8(path), err))

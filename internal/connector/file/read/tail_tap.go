@@ -85,7 +85,7 @@ func (t journaledFollowTap) Open(ctx context.Context, partition string, position
 	// This is the first start, since format 0 means that no offsets are stored. The current ends of the files must be stored
 	// before anything is read. The reset makes the node call Ledger, which returns them.
 	case t.fromEnd && t.loadOffsets(t.history).format == 0:
-		return nil, connector.RoutineReset("the ends of the followed files are noted first")
+		return nil, connector.RoutineReset("the ends of the followed files are recorded first")
 	}
 	return newTailReader(t), nil
 }
@@ -113,7 +113,7 @@ func (t journaledFollowTap) isLineGeneration(position stream.Position) bool {
 func (t journaledFollowTap) openReplayer(position stream.Position, positionAcked bool) (stream.Reader, error) {
 	r := t.recoverJournal(t.history, position, positionAcked)
 	if len(r.records) == 0 {
-		return nil, connector.RoutineReset("the records of followed files cannot be cut again as before")
+		return nil, connector.RoutineReset("the records of followed files cannot be split the same way again")
 	}
 	return r, nil
 }

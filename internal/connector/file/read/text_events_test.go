@@ -46,7 +46,7 @@ var conversions = []struct {
 	{text.Config{}, "(\n{\n}", `( { }`, ""},
 	{text.Config{JSONPath: ".R[]"}, `{"R":[1,{ }]}`, `1 {}`, ""},
 	{text.Config{JSONPath: ".[]"}, "", "", ""},
-	{text.Config{JSONPath: ".[]"}, `[1,2,{"a`, `1 2`, "cut short"},
+	{text.Config{JSONPath: ".[]"}, `[1,2,{"a`, `1 2`, "is truncated"},
 }
 
 // Files and pipes yield the same lines, whether they are compressed or not.

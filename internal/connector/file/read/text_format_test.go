@@ -17,7 +17,7 @@ import (
 func TestFormats(t *testing.T) {
 	dir := t.TempDir()
 	for _, tc := range []struct{ name, content, want string }{
-		{"a.xz", "\xfd7zXZ\x00\x00\x04", "has xz data, and weir decompresses only gzip and zstd: read it by tap: {sh: 'xz -dc PATH'}"},
+		{"a.xz", "\xfd7zXZ\x00\x00\x04", "has xz data, and weir decompresses only gzip and zstd: read it with tap: {sh: 'xz -dc PATH'}"},
 		{"a.bz2", "BZh91AY&SY\x01", "has bzip2 data"},
 		{"a.zip", "PK\x03\x04\x14", "has zip data"},
 		{"a", "\x04\x22\x4d\x18\x64", "has lz4 data"},

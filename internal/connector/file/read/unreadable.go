@@ -28,7 +28,7 @@ func checkReadable(f listedFile, info os.FileInfo, err error) error {
 	switch {
 	// If the file does not exist but f has a change time, that time is the one of a symbolic link at its path.
 	case errors.Is(err, fs.ErrNotExist) && f.ctime != 0:
-		return errors.New("it is a link to a file that is not there")
+		return errors.New("it is a link to a file that does not exist")
 	case err != nil:
 		return unwrapPathError(err)
 	case info.IsDir():
@@ -46,7 +46,7 @@ func checkReadable(f listedFile, info os.FileInfo, err error) error {
 }
 
 func (t *filesTap) warnUnreadable(path string, reason error) {
-	text.Logger(t.cfg).Warn("an input cannot be read: it is left for a later run", "file", path, "err", reason)
+	text.Logger(t.cfg).Warn("cannot read an input: skipping it until a later run", "file", path, "err", reason)
 }
 
 // Unreadable returns how many files and directories of a partition were skipped because they cannot be read, and

@@ -121,8 +121,8 @@ func TestWholeFileRejectsLargeAndIrregularFiles(t *testing.T) {
 	dir := t.TempDir()
 	large := taptest.WriteFile(t, dir, "large", "12345")
 	for path, want := range map[string]string{
-		large:       large + " has 5 bytes, and a record at most 4: raise record-max, to 64MiB at most",
-		"/dev/null": "/dev/null is no regular file: records: file needs one",
+		large:       large + " has 5 bytes, but the limit for a record is 4: raise record-max, to 64MiB at most",
+		"/dev/null": "/dev/null is not a regular file: records: file needs one",
 	} {
 		tap, err := NewFileTap(path, text.Config{Files: true, RecordMax: 4})
 		if err != nil {

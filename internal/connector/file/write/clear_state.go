@@ -41,7 +41,7 @@ import (
 // The reasons for renaming a file to a backup instead of deleting its text, as they are shown to the user.
 const (
 	reasonMixedOwnership  = "it may have lines that this pipeline has not written"
-	reasonNotReplayable   = "a tap cannot give its lines again"
+	reasonNotReplayable   = "a tap cannot read its lines again"
 	reasonInputMissing    = "some of its input may no longer exist"
 	reasonNoLongerAppends = "the sink no longer appends"
 )
@@ -366,7 +366,7 @@ func renameToBackup(path string, restoreBytes int64, reason string, report func(
 func truncateOwnText(path string, ownedFrom int64, report func(string)) error {
 	m := manifest{disk: osDisk{}} // only for its withFile helper
 	return m.withFile(path, func(f File, size int64) error {
-		report(fmt.Sprintf("cuts %s back to the %d bytes that weir has not written", path, min(ownedFrom, size)))
+		report(fmt.Sprintf("truncates %s to the %d bytes that weir has not written", path, min(ownedFrom, size)))
 		return errors.Join(f.Truncate(min(ownedFrom, size)), f.Sync())
 	})
 }

@@ -176,7 +176,7 @@ type DamagedError struct {
 }
 
 func (e *DamagedError) Error() string {
-	return fmt.Sprintf("%s cannot be gone on with: from byte %d on it is damaged (%v): move it away, or cut it there by "+
+	return fmt.Sprintf("%s cannot be appended to: it is damaged from byte %d (%v): move it away, or shorten it with "+
 		"truncate -s %d", e.Path, e.Offset, e.Err, e.Offset)
 }
 func (e *DamagedError) Unwrap() error { return e.Err }

@@ -167,13 +167,13 @@ func TestDamagedCompressedFileIsReported(t *testing.T) {
 	gz := string(newGzipCompressor().compress(nil, []byte("a\n")))
 	zst := string(compressorFor(".zst").compress(nil, []byte("a line\n")))
 	for _, tc := range []struct{ name, file, existing, want string }{
-		{"text", "out.gz", "hello, this is no gzip file", "PATH cannot be gone on with: from byte 0 on it is damaged (gzip: invalid header): move it away, or cut it there by truncate -s 0"},
-		{"text", "out.zst", "hello, this is no zstd file", "PATH cannot be gone on with: from byte 0 on it is damaged (invalid input: magic number mismatch): move it away, or cut it there by truncate -s 0"},
-		{"zeros", "out.gz", gz + strings.Repeat("\x00", 50), fmt.Sprintf("PATH cannot be gone on with: from byte %d on it is damaged (gzip: invalid header): move it away, or cut it there by truncate -s %[1]d", len(gz))},
-		{"a flipped bit", "out.gz", gz + gz[:len(gz)-5] + "\xff" + gz[len(gz)-4:], fmt.Sprintf("PATH cannot be gone on with: from byte %d on it is damaged (gzip: invalid checksum): move it away, or cut it there by truncate -s %[1]d", len(gz))},
-		{"a flipped bit", "out.zst", zst + zst[:len(zst)-6] + "\xff" + zst[len(zst)-5:], fmt.Sprintf("PATH cannot be gone on with: from byte %d on it is damaged (CRC check failed): move it away, or cut it there by truncate -s %[1]d", len(zst))},
-		{"one part, torn", "out.gz", gz[:len(gz)-1], "PATH cannot be gone on with: from byte 0 on it is damaged (it ends in its first part): move it away, or cut it there by truncate -s 0"},
-		{"a reserved block", "out.zst", "\x28\xb5\x2f\xfd\x20\x00\x07\x00\x00", "PATH cannot be gone on with: from byte 0 on it is damaged (invalid input: reserved block type encountered): move it away, or cut it there by truncate -s 0"},
+		{"text", "out.gz", "hello, this is no gzip file", "PATH cannot be appended to: it is damaged from byte 0 (gzip: invalid header): move it away, or shorten it with truncate -s 0"},
+		{"text", "out.zst", "hello, this is no zstd file", "PATH cannot be appended to: it is damaged from byte 0 (invalid input: magic number mismatch): move it away, or shorten it with truncate -s 0"},
+		{"zeros", "out.gz", gz + strings.Repeat("\x00", 50), fmt.Sprintf("PATH cannot be appended to: it is damaged from byte %d (gzip: invalid header): move it away, or shorten it with truncate -s %[1]d", len(gz))},
+		{"a flipped bit", "out.gz", gz + gz[:len(gz)-5] + "\xff" + gz[len(gz)-4:], fmt.Sprintf("PATH cannot be appended to: it is damaged from byte %d (gzip: invalid checksum): move it away, or shorten it with truncate -s %[1]d", len(gz))},
+		{"a flipped bit", "out.zst", zst + zst[:len(zst)-6] + "\xff" + zst[len(zst)-5:], fmt.Sprintf("PATH cannot be appended to: it is damaged from byte %d (CRC check failed): move it away, or shorten it with truncate -s %[1]d", len(zst))},
+		{"one part, torn", "out.gz", gz[:len(gz)-1], "PATH cannot be appended to: it is damaged from byte 0 (it ends in its first part): move it away, or shorten it with truncate -s 0"},
+		{"a reserved block", "out.zst", "\x28\xb5\x2f\xfd\x20\x00\x07\x00\x00", "PATH cannot be appended to: it is damaged from byte 0 (invalid input: reserved block type encountered): move it away, or shorten it with truncate -s 0"},
 	} {
 		path := filepath.Join(t.TempDir(), tc.file)
 		if err := os.WriteFile(path, []byte(tc.existing), 0o644); err != nil {

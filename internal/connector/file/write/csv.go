@@ -115,7 +115,7 @@ func isJSONObject(line []byte) bool { return len(line) > 0 && line[0] == '{' && 
 // were inferred, it rejects a line with an additional non-null field, because that value would be lost.
 func (e *csvEncoding) extractValues(values [][]byte, line []byte) error {
 	if !isJSONObject(line) {
-		return errors.New("it is no JSON object, so it cannot be a row of CSV: parse it first")
+		return errors.New("it is not a JSON object, so it cannot be a row of CSV: parse it first")
 	}
 	if e.columnNames == nil {
 		return errors.New("it has no fields that could be columns: name them in header")
@@ -125,7 +125,7 @@ func (e *csvEncoding) extractValues(values [][]byte, line []byte) error {
 		if i, ok := e.indexByName[string(name)]; ok {
 			values[i] = value
 		} else if !e.columnsDeclared && value[0] != 'n' { // Only null starts with n.
-			return fmt.Errorf("its field %.40q is no column, since the first rows lacked it: name all columns in header", name)
+			return fmt.Errorf("its field %.40q is not a column, since the first rows lacked it: name all columns in header", name)
 		}
 	}
 	// A declared column that matched no top-level field may be a path to a nested one, such as user.id.

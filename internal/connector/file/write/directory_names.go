@@ -37,7 +37,7 @@ func CheckFileName(template string) error {
 		case spellcheck.Nearest(placeholder, namePlaceholders) != "":
 			return fmt.Errorf("there is no {%s}: did you mean {%s}?", placeholder, spellcheck.Nearest(placeholder, namePlaceholders))
 		}
-		return fmt.Errorf("there is no {%s}: it can be {%s} or {header:NAME}", placeholder, strings.Join(namePlaceholders, "}, {"))
+		return fmt.Errorf("there is no {%s}: use {%s} or {header:NAME}", placeholder, strings.Join(namePlaceholders, "}, {"))
 	}, func(text string) { sampleName += text })
 	if err == nil && !filepath.IsLocal(sampleName) {
 		err = errors.New("it leads out of the directory")
@@ -101,7 +101,7 @@ func ExpandFileName(template string, r *stream.Record) (string, error) {
 		return "", fmt.Errorf("its file would be outside of the directory: %s is %q", template, name)
 	// The sink reserves tempFilePrefix for its own temporary files.
 	case strings.HasPrefix(filepath.Base(name), tempFilePrefix) || strings.ContainsRune(name, 0):
-		return "", fmt.Errorf("no file may be called so: %s is %q", template, name)
+		return "", fmt.Errorf("the file name is not allowed: %s is %q", template, name)
 	default:
 		return filepath.Clean(name), nil
 	}
@@ -133,7 +133,7 @@ func (d *CollisionDetector) Observe(dir, name string, id stream.ID) {
 	previous, found := d.idByNameHash[hash]
 	switch {
 	case found && previous != id:
-		d.log.Warn("records have the same name, and the last one that is written stays: name the files in another way",
+		d.log.Warn("records have the same name, so the last one overwrites the others: make the file names unique",
 			"directory", dir, "file", name)
 		d.idByNameHash = nil
 	case len(d.idByNameHash) < maxTrackedNames:

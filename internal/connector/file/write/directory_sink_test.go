@@ -97,11 +97,11 @@ func TestDirectoryRejectsInvalidNames(t *testing.T) {
 		{"{name}", "", `its file would have no name: {name} is ""`},
 		{"{name}", "x/", `its file would have no name: {name} is "x/"`},
 		{"{name}", "..", `its file would be outside of the directory: {name} is ".."`},
-		{"{name}", "x\x00", `no file may be called so: {name} is "x\x00"`},
-		{"{name}", ".weir-x", `no file may be called so: {name} is ".weir-x"`},
-		{"{name}", "there", "no file can be called DIR/there: file exists"},
-		{"{name}", "file/x", "no file can be called DIR/file/x: not a directory"},
-		{"{name}", strings.Repeat("x", 300), "no file can be called DIR/" + strings.Repeat("x", 300) + ": file name too long"},
+		{"{name}", "x\x00", `the file name is not allowed: {name} is "x\x00"`},
+		{"{name}", ".weir-x", `the file name is not allowed: {name} is ".weir-x"`},
+		{"{name}", "there", "invalid file name DIR/there: file exists"},
+		{"{name}", "file/x", "invalid file name DIR/file/x: not a directory"},
+		{"{name}", strings.Repeat("x", 300), "invalid file name DIR/" + strings.Repeat("x", 300) + ": file name too long"},
 		{"{key}", "x", "its file cannot be named {key}: it has no key"},
 		{"{header:user}", "x", "its file cannot be named {header:user}: it has no header user"},
 	} {
@@ -149,7 +149,7 @@ func TestOpenDirectoryFailsBelowRegularFile(t *testing.T) {
 		t.Fatal(err)
 	}
 	_, err := OpenDirectory(DirectoryConfig{Path: file + "/out", Name: "{name}"})
-	want := "write " + file + "/out: the directory cannot be made: not a directory"
+	want := "write " + file + "/out: the directory cannot be created: not a directory"
 	if err == nil || err.Error() != want || stream.ExitCode(err) != 74 {
 		t.Errorf("%v, exit code %d; want %s, 74", err, stream.ExitCode(err), want)
 	}

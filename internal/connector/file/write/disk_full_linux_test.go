@@ -30,7 +30,7 @@ func TestDirectoryDiskFull(t *testing.T) {
 	}
 	rs := []stream.Record{fileRecord(".", "a", strings.Repeat("x", 500<<10))}
 	err = s.Write(t.Context(), rs, stream.Seen{})
-	if _, retry := stream.RetryAfter(err); !retry || !strings.Contains(err.Error(), "make room there") {
+	if _, retry := stream.RetryAfter(err); !retry || !strings.Contains(err.Error(), "free some disk space") {
 		t.Errorf("%v, want a retry", err)
 	}
 	if left, _ := os.ReadDir(disk); len(left) != 1 {
@@ -64,7 +64,7 @@ func TestFileSinkRetriesOnFullDisk(t *testing.T) {
 	}
 	for range 3 {
 		err := s.Write(t.Context(), makeRecords(line), stream.Seen{Source: 1, Bytes: []byte("2")})
-		if _, ok := stream.RetryAfter(err); !ok || err.Error() != "write "+path+": no space left on device: make room there, and the sink goes on" {
+		if _, ok := stream.RetryAfter(err); !ok || err.Error() != "write "+path+": no space left on device: free some disk space, and the sink continues" {
 			t.Fatalf("error %v, want a Retry", err)
 		}
 		if got, _ := os.ReadFile(path); string(got) != "first\n" {

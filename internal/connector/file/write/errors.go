@@ -43,7 +43,7 @@ func ClassifyDiskError(path string, err error) error {
 	// the role.
 	diskErr.Err = health.MarkLocal(diskErr.Err)
 	if errors.Is(err, syscall.ENOSPC) || errors.Is(err, syscall.EDQUOT) {
-		diskErr.Err = fmt.Errorf("%w: make room there, and the sink goes on", diskErr.Err)
+		diskErr.Err = fmt.Errorf("%w: free some disk space, and the sink continues", diskErr.Err)
 		return stream.Retry(0, diskErr) // A delay of 0 lets the caller choose when to retry.
 	}
 	// Wrapping the cause in a ConfigError tells weir not to retry. The DiskError stays the outer error, so that the process

@@ -84,7 +84,7 @@ func (s *fileSink) recoverOffset(ctx context.Context) (int64, error) {
 	}
 	if lastEntry == nil { // There is no journal.
 		if length > 0 {
-			s.cfg.Log.Warn("what the output holds is not known: what comes again is there twice", "file", s.cfg.Path, "gone", s.journal.path)
+			s.cfg.Log.Warn("cannot tell which records the output contains: redelivered records will be duplicated", "file", s.cfg.Path, "gone", s.journal.path)
 		}
 		return s.findAppendOffset(ctx, false) // false: drop a partial last line
 	}
@@ -109,7 +109,7 @@ func (s *fileSink) recoverOffset(ctx context.Context) (int64, error) {
 		s.handleExternalChange(length, validSize)
 		return s.findAppendOffset(ctx, true)
 	default:
-		s.cfg.Log.Warn("cut off what was not acked: it comes again", "file", s.cfg.Path, "bytes", length-validSize)
+		s.cfg.Log.Warn("truncated unacked output, which will be redelivered", "file", s.cfg.Path, "bytes", length-validSize)
 	}
 	return validSize, nil
 }
@@ -153,7 +153,7 @@ func (s *fileSink) Intact() error {
 	}
 	sameBoot := s.cfg.bootID != "" && s.cfg.bootID == journalBootID // After a reboot, a power failure may have left text without its entry.
 	if length < validSize || length > validSize && sameBoot && (lastIsValid || length >= lastEntry.endOffset) {
-		return fmt.Errorf("it is not the %d bytes that were written", lastEntry.endOffset)
+		return fmt.Errorf("it does not match the %d bytes that were written", lastEntry.endOffset)
 	}
 	return nil
 }

@@ -27,17 +27,17 @@ func TestResumeAfterFileChanged(t *testing.T) {
 	}{
 		{"nothing", "a\nb\n", false, "a\nb\nnew\n", "ab", ""},
 		{"nothing, power cut", "a\nb\n", true, "a\nb\nnew\n", "ab", ""},
-		{"a torn write, power cut", "a\nb\nc", true, "a\nb\nnew\n", "ab", "cut off what was not acked: it comes again"},
-		{"a write that was not acked, power cut", "a\nb\nc\n", true, "a\nb\nnew\n", "ab", "cut off what was not acked: it comes again"},
-		{"bytes that never came, power cut", "a\n\x00\x00", true, "a\nnew\n", "a", "cut off what was not acked: it comes again"},
-		{"the last write is gone in part", "a\nb", false, "a\nnew\n", "a", "cut off what was not acked: it comes again"},
+		{"a torn write, power cut", "a\nb\nc", true, "a\nb\nnew\n", "ab", "truncated unacked output, which will be redelivered"},
+		{"a write that was not acked, power cut", "a\nb\nc\n", true, "a\nb\nnew\n", "ab", "truncated unacked output, which will be redelivered"},
+		{"bytes that never came, power cut", "a\n\x00\x00", true, "a\nnew\n", "a", "truncated unacked output, which will be redelivered"},
+		{"the last write is gone in part", "a\nb", false, "a\nnew\n", "a", "truncated unacked output, which will be redelivered"},
 		{"the last write is gone", "a\n", false, "a\nnew\n", "a", ""},
-		{"others wrote", "a\nb\ntheirs\n", false, "a\nb\ntheirs\nnew\n", "ab", "others have written to the output: it is kept"},
-		{"others wrote no end", "a\nb\ntheirs", false, "a\nb\ntheirs\nnew\n", "ab", "others have written to the output: it is kept"},
-		{"others wrote over the last", "a\nB\n", false, "a\nB\nnew\n", "a", "others have written to the output: it is kept"},
-		{"no journal", "a\nb\n", false, "a\nb\nnew\n", "", "what the output holds is not known"},
-		{"emptied", "", false, "new\n", "a", "the output is shorter than what was written: what is gone does not come again"},
-		{"emptied, power cut", "", true, "new\n", "a", "the output is shorter than what was written: what is gone does not come again"},
+		{"others wrote", "a\nb\ntheirs\n", false, "a\nb\ntheirs\nnew\n", "ab", "another process has written to the output: its data is kept"},
+		{"others wrote no end", "a\nb\ntheirs", false, "a\nb\ntheirs\nnew\n", "ab", "another process has written to the output: its data is kept"},
+		{"others wrote over the last", "a\nB\n", false, "a\nB\nnew\n", "a", "another process has written to the output: its data is kept"},
+		{"no journal", "a\nb\n", false, "a\nb\nnew\n", "", "cannot tell which records the output contains"},
+		{"emptied", "", false, "new\n", "a", "the output is shorter than what was written: the missing records will not be redelivered"},
+		{"emptied, power cut", "", true, "new\n", "a", "the output is shorter than what was written: the missing records will not be redelivered"},
 	} {
 		t.Run(tc.name, func(t *testing.T) {
 			path := filepath.Join(t.TempDir(), "out")
@@ -83,7 +83,7 @@ func TestFileChangedBetweenWrites(t *testing.T) {
 		{"cut", func(path string) error { return os.Truncate(path, 3) }, "a\nb\nc\nd\n", "the output is shorter"},
 		{"removed", os.Remove, "c\nd\n", "the output is shorter"},
 		{"moved", func(path string) error { return os.Rename(path, path+".1") }, "c\nd\n", "the output is shorter"},
-		{"written to", func(path string) error { return os.WriteFile(path, []byte("a\nb\ntheirs\n"), 0o644) }, "a\nb\ntheirs\nc\nd\n", "others have written"},
+		{"written to", func(path string) error { return os.WriteFile(path, []byte("a\nb\ntheirs\n"), 0o644) }, "a\nb\ntheirs\nc\nd\n", "another process has written"},
 	} {
 		t.Run(tc.name, func(t *testing.T) {
 			var log bytes.Buffer

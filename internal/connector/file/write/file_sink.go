@@ -209,12 +209,12 @@ func (s *fileSink) preservePreviousOutput() error {
 		if err := s.cfg.Disk.Rename(s.cfg.Path, name); err != nil {
 			return err
 		}
-		s.cfg.Log.Warn("the output is of another run: it is kept under another name", "file", s.cfg.Path, "kept", name)
+		s.cfg.Log.Warn("the output belongs to another run, so it was renamed", "file", s.cfg.Path, "kept", name)
 		_ = s.f.Close() // The content is already durable.
 		s.f = nil
 		return s.openAndLock()
 	}
-	return &stream.ConfigError{Err: fmt.Errorf("%s is of another run, and so are %[1]s.1 to %[1]s.%d: move them away", s.cfg.Path, maxPreservedOutputs)}
+	return &stream.ConfigError{Err: fmt.Errorf("%s belongs to another run, and so do %[1]s.1 to %[1]s.%d: move them away", s.cfg.Path, maxPreservedOutputs)}
 }
 
 // prepareForWrite calls Begin if nobody has, and adapts to changes that other processes have made to the file. It
@@ -256,9 +256,9 @@ func (s *fileSink) prepareForWrite(ctx context.Context) error {
 // text and nothing else. After an external change there is no such offset, unless the file is empty. The special value
 // mixedOwnership records that.
 func (s *fileSink) handleExternalChange(actualSize, expectedSize int64) {
-	msg := "others have written to the output: it is kept"
+	msg := "another process has written to the output: its data is kept"
 	if actualSize < expectedSize {
-		msg = "the output is shorter than what was written: what is gone does not come again"
+		msg = "the output is shorter than what was written: the missing records will not be redelivered"
 	}
 	if actualSize == 0 {
 		s.setOwnedFrom(0) // Everything from offset 0 on will be the sink's.
@@ -365,7 +365,7 @@ func (s *fileSink) checkJournalDamage() error {
 	if !s.journal.damaged {
 		return nil
 	}
-	return &stream.ConfigError{Err: fmt.Errorf("%s is damaged, so records that come again would be written twice: "+
+	return &stream.ConfigError{Err: fmt.Errorf("%s is damaged, so redelivered records would be written twice: "+
 		"start over with --from-start, or remove that file to continue at that risk", s.journal.path)}
 }
 
@@ -387,7 +387,7 @@ func (s *fileSink) Write(ctx context.Context, records []stream.Record, seen stre
 		if rollbackErr := s.rollBack(err); rollbackErr != nil {
 			// The output is now damaged. No other node can repair that, so MarkNonLocal makes the error stop the entire run instead
 			// of only ejecting this node.
-			s.fatalErr = health.MarkNonLocal(s.classifyError(fmt.Errorf("%v; what was written of it stays: %w", err, rollbackErr)))
+			s.fatalErr = health.MarkNonLocal(s.classifyError(fmt.Errorf("%v; the partial write could not be removed: %w", err, rollbackErr)))
 			return s.fatalErr
 		}
 		return s.classifyError(err)
@@ -429,7 +429,7 @@ func (s *fileSink) compactJournal() {
 	if err == nil {
 		return
 	}
-	s.cfg.Log.Warn("what the sink has seen grows", "file", s.cfg.Path, "err", err)
+	s.cfg.Log.Warn("the sink's deduplication state is growing", "file", s.cfg.Path, "err", err)
 	if _, ok := stream.RetryAfter(s.classifyError(err)); !ok {
 		s.fatalErr = s.classifyError(err)
 	}

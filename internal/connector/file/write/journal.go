@@ -329,7 +329,7 @@ func (j *journal) rewrite(bootID string, endOffset int64) error {
 	if err := j.disk.SyncDir(filepath.Dir(j.path)); err != nil {
 		// The rename may not be durable. A power failure could bring the old journal back, so nothing more may be acked. The
 		// caller would retry if it recognized the cause as a full disk, so format it with %v, which errors.Is cannot unwrap.
-		return fmt.Errorf("keep the name of %s: %v", j.path, err)
+		return fmt.Errorf("sync the directory of %s: %v", j.path, err)
 	}
 	return nil
 }

@@ -200,7 +200,7 @@ func (s *partitionedFileSink) applyStartPolicyTo(name string) (keepContent bool,
 	case m.Start == startRename:
 		for i := 1; ; i++ {
 			if backup := fmt.Sprintf("%s.%d", path, i); !m.disk.Exists(backup) {
-				s.cfg.Log.Warn("the output is of another run: it is kept under another name", "file", path, "kept", backup)
+				s.cfg.Log.Warn("the output belongs to another run, so it was renamed", "file", path, "kept", backup)
 				return false, m.disk.Rename(path, backup)
 			}
 		}
@@ -303,7 +303,7 @@ func (s *partitionedFileSink) prepareAppendFile(ctx context.Context, p *partitio
 func (s *partitionedFileSink) validateAndRepairFile(ctx context.Context, f File, name string) (int64, error) {
 	path := s.pathOf(name)
 	if s.cfg.CSV && !s.format.startsWithHeader(io.NewSectionReader(f, 0, math.MaxInt64)) {
-		return 0, &stream.ConfigError{Err: fmt.Errorf("%s has other columns than %.200s: move it away, or name its columns in header",
+		return 0, &stream.ConfigError{Err: fmt.Errorf("%s has different columns from %.200s: move it away, or name its columns in header",
 			path, bytes.TrimSpace(s.format.header))}
 	}
 	if s.manifest.Files[xxh3.HashString(name)] {

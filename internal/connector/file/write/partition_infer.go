@@ -134,7 +134,7 @@ func (s *partitionedSink) explainSampleMismatch(err error) error {
 	// There are still no columns. With the key "hive", a field that appears in a directory name, as in app=web, is left out of
 	// the files, and that applied to all fields.
 	case s.inferringColumns:
-		return errors.New("hive leaves its first rows no field for the files: add one, or leave hive out")
+		return errors.New("hive leaves its first rows no field for the files: add one, or remove hive")
 	}
 	return fmt.Errorf("its first rows have too many different fields: %w", err)
 }

@@ -115,7 +115,7 @@ func (m *manifest) load() error {
 		}
 		header, body, _ := bytes.Cut(data, newline)
 		if !bytes.Equal(header, manifestHeader(body)) || json.Unmarshal(body, &m.manifestState) != nil {
-			return &stream.ConfigError{Err: fmt.Errorf("%s is damaged, so records that come again would be written twice: "+
+			return &stream.ConfigError{Err: fmt.Errorf("%s is damaged, so redelivered records would be written twice: "+
 				"start over with --from-start, or remove that file to continue at that risk", m.path)}
 		}
 	}

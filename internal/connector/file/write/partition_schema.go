@@ -48,7 +48,7 @@ func (s *partitionedSink) existingSchema(ctx context.Context) (schema []byte, na
 		return err
 	})
 	if err != nil && name != "" && ctx.Err() == nil {
-		s.cfg.Log.Warn("the columns of an earlier file cannot be taken over, so new files may have others", "file", name, "err", err)
+		s.cfg.Log.Warn("the columns of an earlier file cannot be reused, so new files may have different ones", "file", name, "err", err)
 		return nil, "", nil
 	}
 	return schema, name, err
@@ -113,13 +113,13 @@ func (s *partitionedSink) checkSchema(ctx context.Context) error {
 			return err
 		}
 		if schema != nil && !bytes.Equal(schema, s.encoding.Schema()) {
-			s.cfg.Log.Warn("new files get other columns or types than those that are there, and readers expect one schema", "file", name,
+			s.cfg.Log.Warn("new files get different columns or types from the existing ones, but readers expect one schema", "file", name,
 				"remedy", s.adviceForNewSchema())
 		}
 	}
 	s.schemaChecked = true
 	if column != "" {
-		s.cfg.Log.Warn("a column is both in the files and in the names of their directories, which pyarrow and pandas refuse", "column", column,
+		s.cfg.Log.Warn("a column is both in the files and in the names of their directories, which pyarrow and pandas reject", "column", column,
 			"remedy", "set hive: true on the sink, with a new directory or --from-start")
 	}
 	hiddenKey := slices.IndexFunc(s.hiveLayout.Keys, func(key string) bool { return key[0] == '_' || key[0] == '.' })

@@ -103,7 +103,7 @@ func TestSchemaIsNotAdoptedFromUnsuitableFiles(t *testing.T) {
 		t.Fatal(err)
 	}
 	wantMessage(t, runOneBlock(t, "{json:k}.csv", "", connector.SinkOptions{CSV: true}, `{"k":1}`), "")
-	wantMessage(t, runOneBlock(t, "p-{n}.parquet", "", o, `{"k":1}`), "cannot be taken over")
+	wantMessage(t, runOneBlock(t, "p-{n}.parquet", "", o, `{"k":1}`), "cannot be reused")
 }
 
 func TestHiveLeavesColumnsOut(t *testing.T) {

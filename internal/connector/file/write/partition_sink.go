@@ -390,7 +390,7 @@ func (s *partitionedSink) newPartition(name string, now time.Time) *partition {
 		})
 	}
 	if len(s.partitions) == maxPartitions {
-		s.fatalErr = &stream.ConfigError{Err: fmt.Errorf("its lines go to more than %d partitions within %.0f minutes, such as %s: "+
+		s.fatalErr = &stream.ConfigError{Err: fmt.Errorf("its lines go to more than %d different names within %.0f minutes, such as %s: "+
 			"name them by a field with fewer values, or by a longer period", maxPartitions, partitionIdleTimeout.Minutes(), name)}
 		return nil
 	}

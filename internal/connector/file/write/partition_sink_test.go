@@ -206,7 +206,7 @@ func TestPartitionedSinkProtectsForeignFiles(t *testing.T) {
 	if err := runPartitioned(t, dir+"/a.gz", env, 0, `{"x":1}`); err != nil {
 		t.Fatal(err)
 	}
-	for _, want := range []string{"this sink has not written it", "has other columns than k"} {
+	for _, want := range []string{"this sink has not written it", "has different columns from k"} {
 		if err := runPartitioned(t, dir+"/{json:k}.gz", env, 0, `{"k":"a"}`); !strings.Contains(fmt.Sprint(err), want) {
 			t.Errorf("got %v, want %s", err, want)
 		}
@@ -238,7 +238,7 @@ func TestTooManyPartitions(t *testing.T) {
 		block = fmt.Appendf(block, "{\"k\":%d}\n", i)
 	}
 	dir := t.TempDir()
-	if err := runPartitioned(t, dir+"/{json:k}", connector.SinkEnv{}, 0, string(block)); !strings.Contains(fmt.Sprint(err), "more than 10000 partitions") {
+	if err := runPartitioned(t, dir+"/{json:k}", connector.SinkEnv{}, 0, string(block)); !strings.Contains(fmt.Sprint(err), "more than 10000 different names") {
 		t.Error(err)
 	}
 	checkOutputs(t, dir, nil)

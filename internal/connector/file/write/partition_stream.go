@@ -35,7 +35,7 @@ func CSVWriter(env connector.SinkEnv, out stream.Sink) stream.Sink {
 // cfg.Template, normally a template for file names, is that path.
 func openCSVStream(cfg PartitionedConfig) (stream.Sink, error) {
 	if !cfg.CSV {
-		return nil, &stream.ConfigError{Err: fmt.Errorf("%s is no regular file: choose another name", cfg.Template)}
+		return nil, &stream.ConfigError{Err: fmt.Errorf("%s is not a regular file: choose another name", cfg.Template)}
 	}
 	out, err := OpenFile(FileConfig{Path: cfg.Template})
 	if err != nil {

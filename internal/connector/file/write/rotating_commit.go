@@ -144,7 +144,7 @@ func (s *rotatingSink) rollBack(cause error) error {
 		err = errors.Join(s.current.journal.discardEntry(), s.removeUncommittedFiles())
 	}
 	if err != nil {
-		return fmt.Errorf("%v; what was written of it stays: %v", cause, err)
+		return fmt.Errorf("%v; the partial write could not be removed: %v", cause, err)
 	}
 	return cause
 }

@@ -306,7 +306,7 @@ func TestWriterReportsBrokenPipe(t *testing.T) {
 		for range 2 {
 			err := s.Write(t.Context(), makeRecords("a"), stream.Seen{})
 			var pipeErr *BrokenPipeError
-			if !errors.As(err, &pipeErr) || pipeErr.ExitCode() != 141 || err.Error() != "nobody reads stdout any more" {
+			if !errors.As(err, &pipeErr) || pipeErr.ExitCode() != 141 || err.Error() != "the reader of stdout has closed it" {
 				t.Errorf("%T: error %v", w, err)
 			}
 			if _, stops := errors.AsType[*stream.ConfigError](err); !stops {

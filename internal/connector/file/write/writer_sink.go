@@ -18,7 +18,7 @@ import (
 // only if it handles the signal. Use signal.Notify for that, not signal.Ignore, which child processes would inherit.
 type BrokenPipeError struct{ Name string }
 
-func (e *BrokenPipeError) Error() string { return "nobody reads " + e.Name + " any more" }
+func (e *BrokenPipeError) Error() string { return "the reader of " + e.Name + " has closed it" }
 
 // Unwrap returns a *stream.ConfigError. Although no setting is wrong, that is the type of error that stops the run without
 // retries or dead letters. No retry brings the reader back, and the record is not at fault.

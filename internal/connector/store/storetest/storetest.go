@@ -170,7 +170,7 @@ func Run(t *testing.T, st Store) {
 		block := NumberedRecords(310, 311)
 		block[0].Body = []byte("l1\n" + st.Bad + "\nl3\nl4\n" + st.Bad + "\n" + st.Bad)
 		err := sink.WriteNew(t.Context(), block)
-		if stream.ExitCode(err) != 65 || !strings.HasPrefix(err.Error(), "line 2 of it: ") {
+		if stream.ExitCode(err) != 65 || !strings.HasPrefix(err.Error(), "line 2 of the record: ") {
 			t.Errorf("error %v, want a Poison of line 2 and others", err)
 		}
 		want = append(want, "l1", "l3", "l4")
