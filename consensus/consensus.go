@@ -177,7 +177,7 @@ func New(c Config) (*Consensus, error) {
 	case c.Net == nil:
 		return nil, errors.New("consensus config: Net is missing")
 	case c.Bootstrap == (len(c.Seeds) > 0):
-		return nil, errors.New("consensus config: want either Bootstrap or Seeds")
+		return nil, errors.New("consensus config: expected either Bootstrap or Seeds")
 	}
 	c.Log = cmp.Or(c.Log, slog.New(slog.DiscardHandler))
 	if c.Slack == nil {
@@ -315,7 +315,7 @@ func (c *Consensus) startVoterWith(ctx context.Context, storage raftStorage, boo
 	c.mu.Lock()
 	c.voter = v
 	c.mu.Unlock()
-	c.log.Info("vote ready", "server", v.id)
+	c.log.Info("this node is ready to vote", "server", v.id)
 	return nil
 }
 
@@ -340,7 +340,7 @@ func (c *Consensus) handleStartRequest(ctx context.Context) raftResponse {
 // discardVoter stops raft and deletes its stored log, vote and server ID. The node continues as an observer.
 func (c *Consensus) discardVoter(reason string) error {
 	c.hooks.reportRareBranch("a vote is given up") // lets the simulator count this rare path
-	c.log.Info("vote given up", "server", c.currentVoter().id, "why", reason)
+	c.log.Info("this node is no longer a voter", "server", c.currentVoter().id, "why", reason)
 	if err := c.stopRaft(); err != nil {
 		return err
 	}
@@ -387,19 +387,19 @@ func (c *Consensus) maintainVoter(now time.Time) error {
 	// A recovery from quorum loss has started a new log, in which this server has no part.
 	case v.isSuperseded(s):
 		c.log.Warn("the cluster was recovered without this node's vote: the node follows the new log", "server", v.id, "voters", s.Voters)
-		return c.discardVoter("the log began anew")
+		return c.discardVoter("the cluster was recovered with a new log")
 	case slices.Contains(s.Servers, Server(v.id)):
 		v.wasVoter = true
 	// The State listed this server as a voter and no longer does. But a State that lags behind raft's log may predate the
 	// server's promotion. So believe the State only if it is ahead of that log, or if raft's own configuration agrees.
 	case v.wasVoter && (!v.inRaftConfig() || s.Index > v.raft.LastIndex()):
-		return c.discardVoter("the others took it")
+		return c.discardVoter("the other voters removed it")
 	// Keep the server while there is no leader. A candidate's log may hold an entry that promotes this server, and that has
 	// not arrived here. The candidate may then need this server's vote to win.
 	case !c.Quorum():
 	// The server was started for a promotion that has not happened.
 	case v.sinceLeaderContact(now) > unusedVoterTimeout && (!v.inRaftConfig() || s.Index > v.raft.LastIndex()):
-		return c.discardVoter("nobody asked for it again")
+		return c.discardVoter("the leader did not finish adding it")
 	}
 	if term := v.raft.CurrentTerm(); v.isRaftLeader() && s.Term < term && (term > v.leaderEntryTerm || now.Sub(v.leaderEntryAt) > leaderEntryRetryDelay) {
 		c.hooks.reportElected(v, term)

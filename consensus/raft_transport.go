@@ -268,7 +268,7 @@ func copyResponse[T any](out, got *T, err error) error {
 		return err
 	}
 	if got == nil {
-		return errors.New("the answer has the wrong type")
+		return errors.New("the response has the wrong type")
 	}
 	*out = *got
 	return nil
@@ -402,7 +402,7 @@ func (t *raftTransport) serve(req raftRequest) raftResponse {
 		req.Snapshot.Size = 0
 		rpc.Command, rpc.Reader = req.Snapshot, bytes.NewReader(nil)
 	default:
-		return raftResponse{Err: "unknown call: run a newer program"}
+		return raftResponse{Err: "unknown call: upgrade weir"}
 	}
 	if !heartbeat || !t.handleHeartbeat(rpc) {
 		select {

@@ -131,7 +131,7 @@ type Config struct {
 func (c Config) validate() error {
 	switch {
 	case c.Self.ID == "" || len(c.Self.ID) > maxIDBytes || strings.ContainsAny(string(c.Self.ID), "/@"):
-		return fmt.Errorf("Self.ID %q: want 1 to %d bytes without / and @", c.Self.ID, maxIDBytes)
+		return fmt.Errorf("Self.ID %q: expected 1 to %d bytes without / and @", c.Self.ID, maxIDBytes)
 	case c.Net == nil:
 		return errors.New("Net is missing")
 	case len(c.Secret) != secretBytes:
@@ -171,7 +171,7 @@ func New(c Config) (*Gossip, error) {
 	}
 	addr, err := netip.ParseAddrPort(c.Self.Addr)
 	if err != nil {
-		return nil, fmt.Errorf("gossip config: Self.Addr %q: want ip:port: %w", c.Self.Addr, err)
+		return nil, fmt.Errorf("gossip config: Self.Addr %q: expected ip:port: %w", c.Self.Addr, err)
 	}
 	oversized, err := encodeOverflowLists(c.Self)
 	if err != nil {
@@ -288,7 +288,7 @@ func (g *Gossip) rejoin(ctx context.Context, list *memberlist.Memberlist, resync
 	for _, target := range targets {
 		group.Go(func() { // Concurrently, because each stale address takes streamTimeout, and after a restart many may be stale.
 			if _, err := list.Join([]string{target}); err != nil {
-				g.log.Debug("gossip does not reach a node", "addr", target, "err", err)
+				g.log.Debug("gossip cannot reach a node", "addr", target, "err", err)
 			}
 		})
 	}

@@ -34,7 +34,7 @@ const (
 	featureVersionShift = 3
 )
 
-var errCorruptMeta = errors.New("what it says of itself is cut off or damaged")
+var errCorruptMeta = errors.New("its metadata is truncated or damaged")
 
 // memberMeta is the metadata that a member gossips about itself. Only the fields of Member that appear in the format above
 // are encoded.

@@ -30,7 +30,7 @@ func encodeOverflowLists(m Member) ([]byte, error) {
 	b = varint.AppendBytes(nil, memberlistName(m.ID, m.Boot))
 	b = appendStrings(appendStrings(b, m.Roles), m.Tags)
 	if len(b) > maxOverflowBytes {
-		return nil, fmt.Errorf("%d roles and %d tags need %d bytes of gossip, %d is the most: have fewer or shorten their names",
+		return nil, fmt.Errorf("%d roles and %d tags need %d bytes of gossip; the limit is %d: have fewer or shorten their names",
 			len(m.Roles), len(m.Tags), len(b), maxOverflowBytes)
 	}
 	return b, nil

@@ -164,10 +164,10 @@ func (c Config) validate() error {
 		// which emits its results. Or it has only Shard, the function that opens the role on a shard's key-value store.
 		isStateful := r.Handler == nil && (kinds == 2 || kinds == 0 && r.Shard != nil)
 		if kinds != 1 && !isStateful {
-			return fmt.Errorf("role %s: want exactly one of Handler, Tap and Sink, got %d", r.Name, kinds)
+			return fmt.Errorf("role %s: expected exactly one of Handler, Tap and Sink, got %d", r.Name, kinds)
 		}
 		if r.Rate.PerSecond != 0 && r.Handler == nil {
-			return fmt.Errorf("role %s: Rate goes with Handler", r.Name)
+			return fmt.Errorf("role %s: Rate requires Handler", r.Name)
 		}
 	}
 	if err := c.HTTP.Check(); err != nil {
@@ -190,17 +190,17 @@ func (c Config) validate() error {
 		}
 	}
 	if c.Zone != "" && topology.CheckName(strings.ReplaceAll(c.Zone, ".", "_")) != nil { // A zone may be a host name.
-		return &usageError{fmt.Sprintf("--zone: %.80q is no name: write at most 64 letters, digits, dots, _ and inner dashes", c.Zone)}
+		return &usageError{fmt.Sprintf("--zone: %.80q is not a valid name: write at most 64 letters, digits, dots, _ and inner dashes", c.Zone)}
 	}
 	switch {
 	case len(c.Tags) > topology.TagsMax:
 		return &usageError{fmt.Sprintf("--tag: there are %d, at most %d are allowed", len(c.Tags), topology.TagsMax)}
 	case c.Ephemeral && len(c.Join) == 0:
-		return &usageError{"--ephemeral needs --join: such a node never votes, so it cannot make a cluster"}
+		return &usageError{"--ephemeral needs --join: such a node never votes, so it cannot create a cluster"}
 	case c.Expect < 0 || c.Expect > maxExpectedNodes:
 		return &usageError{fmt.Sprintf("--expect %d: choose 1 to %d", c.Expect, maxExpectedNodes)}
 	case c.Expect > 1 && len(c.Join) == 0:
-		return &usageError{fmt.Sprintf("--expect %d needs --join, which says where the other nodes are", c.Expect)}
+		return &usageError{fmt.Sprintf("--expect %d needs --join, which lists the other nodes", c.Expect)}
 	case c.Secret == nil && len(c.Join) > 0:
 		return errors.New("config: Join needs the Secret of the cluster")
 	case c.Secret != nil && len(c.Secret) != secretBytes:

@@ -309,7 +309,7 @@ func (n *Node) Run(ctx context.Context) (err error) {
 	closeDir := sync.OnceValue(n.dir.close)
 	defer func() { err = errors.Join(err, closeDir()) }()
 	if n.cfg.DataDir == "" {
-		n.log.Info("nothing is kept for a restart: there is no --data-dir")
+		n.log.Info("nothing is stored for a restart: there is no --data-dir")
 	}
 	listeners, err := n.listenAPI()
 	if err != nil {

@@ -152,7 +152,7 @@ func (p *scenarioParser) parseStep(words []string) (err error) {
 		words = words[:n-2]
 	}
 	if len(words) == 0 {
-		return fmt.Errorf("the step does nothing: want one of %s", strings.Join(allVerbs, ", "))
+		return fmt.Errorf("the step does nothing: expected one of %s", strings.Join(allVerbs, ", "))
 	}
 	if st.action, err = p.parseAction(words[0], words[1:]); err != nil {
 		return err
@@ -161,7 +161,7 @@ func (p *scenarioParser) parseStep(words []string) (err error) {
 		return fmt.Errorf("the step is over before the voters are lost: it must last longer than %v", st.action.delay)
 	}
 	if (st.action.verb == verbRerun || st.action.verb == verbReplay || st.action.verb == verbRotate && st.action.victims == nil) && st.duration > 0 {
-		return fmt.Errorf("%s lasts as long as it takes: leave out \"for\"", st.action.verb)
+		return fmt.Errorf("%s has no fixed duration: leave out \"for\"", st.action.verb)
 	}
 	st.text = strings.Join(words, " ")
 	if st.duration > 0 {
@@ -210,7 +210,7 @@ func (p *scenarioParser) parseAction(verb string, words []string) (a stepAction,
 		}
 	case verbSlow:
 		if len(words) < 2 {
-			return a, errors.New("want: slow NODES 10x")
+			return a, errors.New("expected: slow NODES 10x")
 		}
 		last := len(words) - 1
 		digits, ok := strings.CutSuffix(words[last], "x")
@@ -270,7 +270,7 @@ func (p *scenarioParser) validateReplace(word string) (err error) {
 // parseAdd parses the arguments of "add COUNT ROLE".
 func (p *scenarioParser) parseAdd(a *stepAction, words []string) (err error) {
 	if len(words) != 2 {
-		return errors.New("want: add COUNT ROLE")
+		return errors.New("expected: add COUNT ROLE")
 	}
 	if a.count, err = parseInt(words[0], 1, maxNodes); err != nil {
 		return err
@@ -305,7 +305,7 @@ func (p *scenarioParser) parsePause(words []string) (roles []string, err error) 
 	case len(roles) > 0 && len(words) == 1:
 		return roles, nil
 	case len(words) > 1, word == leaderSynonym, p.checkTargetExists(stepTarget{selector: word}) == nil:
-		return nil, fmt.Errorf("pause %s: want one role, or none for the whole pipeline; use freeze to stop nodes", strings.Join(words, " "))
+		return nil, fmt.Errorf("pause %s: expected one role, or none for the whole pipeline; use freeze to stop nodes", strings.Join(words, " "))
 	}
 	return nil, unknownWordError("role", word, p.s.Graph.Roles()...)
 }
@@ -326,7 +326,7 @@ func (p *scenarioParser) parseNetworkFault(a *stepAction, words []string) (err e
 		words = words[:i]
 	}
 	if len(words) != 1 && len(words) != 3 {
-		return fmt.Errorf("%s: want an amount, and at most one more word with its value", a.verb)
+		return fmt.Errorf("%s: expected an amount, and at most one more word with its value", a.verb)
 	}
 	// Pad words, so that a missing option and its value read as "".
 	words = append(slices.Clone(words), "", "")
@@ -411,7 +411,7 @@ func (p *scenarioParser) parseGroups(words []string, sep string, minGroups int) 
 		return nil, errors.New("the step or one of its sides names no node")
 	}
 	if len(groups) < minGroups {
-		return nil, fmt.Errorf("want %d sides with %s between them", minGroups, sep)
+		return nil, fmt.Errorf("expected %d sides with %s between them", minGroups, sep)
 	}
 	return groups, p.checkDisjoint(groups)
 }

@@ -16,12 +16,12 @@ import (
 // parseLag parses the arguments of "lag NODES TIME".
 func (p *scenarioParser) parseLag(a *stepAction, words []string) (err error) {
 	if len(words) < 2 {
-		return errors.New("want: lag NODES 700ms")
+		return errors.New("expected: lag NODES 700ms")
 	}
 	last := len(words) - 1
 	a.delay, err = parseDuration(words[last])
 	if err != nil || a.delay == 0 || a.delay > maxLength { // maxLength is the longest that a scenario may run.
-		return fmt.Errorf("lag %s: want a time above 0s and up to %s", words[last], formatDuration(maxLength))
+		return fmt.Errorf("lag %s: expected a time above 0s and up to %s", words[last], formatDuration(maxLength))
 	}
 	a.groups, err = p.parseGroups(words[:last], "|", 1) // at least one group of nodes; "|" separates groups
 	return err
@@ -31,7 +31,7 @@ func (p *scenarioParser) parseLag(a *stepAction, words []string) (err error) {
 // of the scenario's normal rate of records, and that each of those records be acked within TIME.
 func (p *scenarioParser) parseExpect(a *stepAction, words []string) error {
 	if len(words) != 3 || words[1] != "within" {
-		return errors.New("want: expect 95% within 2s")
+		return errors.New("expected: expect 95% within 2s")
 	}
 	var percentErr, timeErr error
 	a.fraction, percentErr = parsePercent(words[0])

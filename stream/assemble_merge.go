@@ -18,7 +18,7 @@ import (
 const HeaderPartial = "weir-job-partial"
 
 // amplificationHint is the advice in the error for a record that has produced too much output.
-const amplificationHint = "make less of each record, or raise --memory"
+const amplificationHint = "produce less output per record, or raise --memory"
 
 // ticksPerTimeout is how often assembler.tick runs during a merge's timeout, which is how long a fork waits for its
 // parts. A fork thus waits at most an eighth longer than the timeout.
@@ -93,7 +93,7 @@ func (a *assembler) addToMerge(p *groupPart) {
 	}
 	// Limit the parts of one record. If the fork copied a block, the limit applies to each of the block's lines.
 	if limit := maxAmplifiedBytes(a.budget); group.bytes > limit && group.bytes/max(p.elems.findForkSize().lines, 1) > limit {
-		group.reject(fmt.Errorf("amplification: the parts of one record have more than %d bytes, a fourth of the memory: %s", limit, amplificationHint))
+		group.reject(fmt.Errorf("amplification: the parts of one record have more than %d bytes, a quarter of the memory: %s", limit, amplificationHint))
 	}
 	if group.isComplete() {
 		a.completeFork(group, nil)

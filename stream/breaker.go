@@ -168,7 +168,7 @@ func (ib *inletBreaker) succeedAndUnlock(r *Record, lines []byte, startedAt time
 	}
 	ib.inlet.mu.Unlock()
 	if shouldLog {
-		ib.inlet.cfg.Log.Info("role goes on", "role", ib.inlet.cfg.Role)
+		ib.inlet.cfg.Log.Info("role continues", "role", ib.inlet.cfg.Role)
 	}
 }
 

@@ -136,7 +136,7 @@ func (w *deadLetterWriter) writeOrStopRun(ctx context.Context, l *pendingDeadLet
 	case err == nil:
 		w.written.Add(1)
 	case ctx.Err() == nil:
-		l.tracker.stopRun(wire.Nack{Reason: fmt.Sprintf("role %s has no place for a dead letter: %v", w.cfg.Role, err)})
+		l.tracker.stopRun(wire.Nack{Reason: fmt.Sprintf("role %s cannot store a dead letter: %v", w.cfg.Role, err)})
 	}
 	return err
 }

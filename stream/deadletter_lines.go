@@ -53,7 +53,7 @@ func (lines FailedLines) Error() string {
 	if len(lines) == 0 {
 		return "no line has failed"
 	}
-	return fmt.Sprintf("line %d of it: %v", lines[0].Index+1, lines[0].Err)
+	return fmt.Sprintf("line %d of the record: %v", lines[0].Index+1, lines[0].Err)
 }
 
 // totalBytes returns the size of the lines, including their newlines.

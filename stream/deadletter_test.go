@@ -115,9 +115,9 @@ func TestDeadLetterOfSomeLines(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var store deadLetterStore
 		r, _ := runWithDeadLetters(t, 1, &store, Each(func(_ context.Context, rec Record, _ Emitter) error {
-			return PoisonLines(errors.New("line 3 of it: no JSON"), []byte("third\nninth"), "3,9")
+			return PoisonLines(errors.New("line 3 of the record: no JSON"), []byte("third\nninth"), "3,9")
 		}))
-		if got, want := store.all(), []string{"third\nninth/1: line 3 of it: no JSON"}; !slices.Equal(got, want) {
+		if got, want := store.all(), []string{"third\nninth/1: line 3 of the record: no JSON"}; !slices.Equal(got, want) {
 			t.Errorf("letters %q, want %q", got, want)
 		}
 		if l := store.stored[0].Record; l.Header[HeaderLine] != "3,9" {
@@ -201,7 +201,7 @@ func TestUnstorableDeadLetterStopsRun(t *testing.T) {
 			Handler: Each(func(context.Context, Record, Emitter) error { return Poison(errors.New("bad")) })})
 		r.link(tap, "tap", "map", in, "n1")
 		s, _ := r.source(tap, b, &numberedReader{n: 1})
-		if got, want := <-stopped, "role map has no place for a dead letter: no such table"; got != want {
+		if got, want := <-stopped, "role map cannot store a dead letter: no such table"; got != want {
 			t.Errorf("the run stops since %q, want %q", got, want)
 		}
 		if st := tap.Stats()[0]; st.Inflight != 1 || s.Stats().Acked != 0 {

@@ -57,7 +57,7 @@ func (o *Outlet) Peek(edge topology.Edge) (*Peek, error) {
 	return p, nil
 }
 
-var errTooManyPeeks = errors.Join(ErrBusy, errors.New("as many as may look at this edge already do"))
+var errTooManyPeeks = errors.Join(ErrBusy, errors.New("too many clients are already peeking at this edge"))
 
 // Take returns the records sampled since the last Take, and the number of records that were skipped.
 func (p *Peek) Take() (samples []Peeked, skipped uint64) {

@@ -30,7 +30,7 @@ const (
 
 // errNodeEjected closes the link to an ejected node, so that its records go to other nodes as they would after a crash.
 // No record is suspected of causing it.
-var errNodeEjected = errors.New("the node is taken out of its role")
+var errNodeEjected = errors.New("the node is ejected from its role")
 
 // edgeHealth tracks the health of the downstream nodes of one edge. Protected by Outlet.mu.
 type edgeHealth struct {

@@ -98,7 +98,7 @@ func (in *Inlet) abandonCall(ctx context.Context, b *Batch) {
 	in.dispatchCond.Signal()
 	in.mu.Unlock()
 	if stuck >= in.pool.maxLoops() && ctx.Err() == nil {
-		in.cfg.Log.Error("as many handlers hang as the role has", "role", in.cfg.Role, "handlers", stuck)
+		in.cfg.Log.Error("all handlers of the role are hung", "role", in.cfg.Role, "handlers", stuck)
 	}
 }
 

@@ -286,7 +286,7 @@ func (k *keyedIntake) backoffReason() string {
 	now := time.Now()
 	for i := range k.slots {
 		if queued := k.slots[i].records; len(queued) > 0 && queued[0].rec.Attempt > 1 && queued[0].notBefore.After(now) {
-			return "a record has failed, and those behind it wait for its next attempt"
+			return "a record has failed, and later records wait for its next attempt"
 		}
 	}
 	return ""

@@ -40,7 +40,7 @@ type Refused struct {
 	Text string
 }
 
-func (r *Refused) Error() string { return "link refused: " + r.Text }
+func (r *Refused) Error() string { return "link rejected: " + r.Text }
 
 // ErrDrained means that a link has closed after a drain, with all its records acked.
 var ErrDrained = errors.New("link drained")

@@ -22,7 +22,7 @@ const (
 
 // ErrSilent means that a link was closed because the receiver did not respond to anything written on it. The peer may
 // still be alive.
-var ErrSilent = errors.New("the link carries nothing")
+var ErrSilent = errors.New("the link is stalled")
 
 // silenceDetector counts the consecutive checks at which a frame was expected, but none had arrived. The caller
 // provides the clock.

@@ -135,7 +135,7 @@ type ackParent struct {
 // checkOutput returns an error if no link could carry the output, because it is too large or its port has no edge.
 func (o *Outlet) checkOutput(out *Out) error {
 	if len(out.Body) > max(o.cfg.RecordMax, o.cfg.BlockMax) {
-		return fmt.Errorf("a record of %d bytes: at most %d (key record-max)", len(out.Body), o.cfg.RecordMax)
+		return fmt.Errorf("a record of %d bytes: at most %d (the record-max setting)", len(out.Body), o.cfg.RecordMax)
 	}
 	if out.Key != nil || out.Header != nil {
 		r := wire.Record{Key: out.Key, Header: out.Header}

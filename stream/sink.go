@@ -162,7 +162,7 @@ func (h *SinkHandler) loadDedupSet(ctx context.Context, source uint64) error {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	if err := s.load(stored); err != nil {
-		return &badDataError{&ConfigError{fmt.Errorf("what the sink has seen cannot be read: %w", err)}}
+		return &badDataError{&ConfigError{fmt.Errorf("the sink's deduplication state cannot be read: %w", err)}}
 	}
 	return nil
 }
@@ -382,13 +382,13 @@ func (h *SinkHandler) retryWhileUnavailable(ctx context.Context, do func() error
 		if !ok || IsDeferred(err) {
 			if tries > 0 {
 				h.setWaitReason("")
-				h.cfg.Log.Info("sink goes on", "err", err)
+				h.cfg.Log.Info("sink continues", "err", err)
 			}
 			return err
 		}
 		if tries == 0 && ctx.Err() == nil {
 			h.cfg.Hooks.Sometimes("a sink waits for its store")
-			h.cfg.Log.Warn("sink waits", "err", err)
+			h.cfg.Log.Warn("sink is waiting", "err", err)
 		}
 		h.setWaitReason(err.Error())
 		h.writeTimer.recordRetry(err)

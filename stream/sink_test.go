@@ -251,7 +251,7 @@ func TestCorruptDedupStateStopsRun(t *testing.T) {
 	k.dedupState[1] = []byte{99}
 	err := NewSinkHandler(SinkHandlerConfig{Sink: k}).Handle(t.Context(), batchOf(1, 1, "0=a"))
 	if _, ok := errors.AsType[*ConfigError](err); !ok || ExitCode(err) != 65 ||
-		err.Error() != "what the sink has seen cannot be read: it was written by another version of weir" {
+		err.Error() != "the sink's deduplication state cannot be read: it was written by another version of weir" {
 		t.Errorf("code %d: %v", ExitCode(err), err)
 	}
 }

@@ -218,7 +218,7 @@ func (s *Source) lowWater() wire.LowWater {
 }
 
 // ErrFenced means that another node has a newer claim on the partition.
-var ErrFenced = errors.New("the partition is another's now")
+var ErrFenced = errors.New("the partition now belongs to another node")
 
 // fence implements ackOwner. It is called when a receiver has rejected a record because of a newer claim. It makes Run
 // return ErrFenced, and may be called from any goroutine, with any lock held.

@@ -233,7 +233,7 @@ func (chunk *workChunk) classifyFailure(err error) ([]wire.Record, error) {
 	}
 	switch {
 	case !in.deadLetters.hasDestination() && chunk.units == 1:
-		return nil, fmt.Errorf("line %s of it: %w", numbers, err)
+		return nil, fmt.Errorf("line %s of the record: %w", numbers, err)
 	case !in.deadLetters.hasDestination():
 		return nil, err
 	}

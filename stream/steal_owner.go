@@ -266,7 +266,7 @@ func (chunk *workChunk) setResult(outputs []wire.Record, calls uint64) {
 // outputTooLarge returns the error for a block whose outputs exceed maxBlockOutputBytes. If the role starts a program
 // for each block, splitting is disabled, and the block is retried in one call.
 func (ws *workStealer) outputTooLarge() error {
-	err := fmt.Errorf("the answers to a block have more than %d bytes", maxBlockOutputBytes)
+	err := fmt.Errorf("the responses to a block have more than %d bytes", maxBlockOutputBytes)
 	if !ws.inlet.cfg.Sharing.Blocks {
 		return err
 	}

@@ -44,11 +44,11 @@ type Reader interface {
 }
 
 // ErrReset means that the previously read input of a partition no longer exists.
-var ErrReset = errors.New("what was read before is not there any more")
+var ErrReset = errors.New("the input that was read before no longer exists")
 
 // ErrGone means that a record is no longer needed, although an earlier reader may have read it. The records after it
 // keep their sequence numbers, by which sinks recognize duplicates.
-var ErrGone = errors.New("nobody needs the record any more")
+var ErrGone = errors.New("the record is no longer needed")
 
 // SharedTap may be implemented by a Tap. Shared reports whether all nodes of the role see the same partitions. By
 // default, each node has its own partitions.

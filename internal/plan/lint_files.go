@@ -42,7 +42,7 @@ func (p *Plan) lintFiles(role string) (messages []string) {
 		report("writes a topic that a pattern of role %s matches, so its output would come back as input: narrow the pattern", tap)
 	}
 	if writer := p.lookupTableWriter(r); writer != "" {
-		report("looks up rows in a file that role %s writes: give each its own", writer)
+		report("looks up rows in a file that role %s writes: use a separate one for each", writer)
 	}
 	afterWholeInput := p.downstreamOfMode[topology.KindWhole][role]
 	// The rest checks RecordName, the name template of a sink that writes one file per record. Placeholders such as {name}
@@ -63,7 +63,7 @@ func (p *Plan) lintFiles(role string) (messages []string) {
 	case r.sinkTraits.Objects != "":
 		remedy = numberedObjectsRemedy + ", or set records: file at the tap"
 	case afterWholeInput:
-		remedy = "what mode: whole makes is none, so use {id}"
+		remedy = "the output of mode: whole is not a file, so use {id}"
 	case cannotUseWholeFiles:
 		remedy = "use {id}"
 	}

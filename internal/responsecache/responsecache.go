@@ -22,7 +22,7 @@ var SlowLineThreshold = time.Millisecond
 const MaxResponseBytes = 64 << 20
 
 // ErrTooLarge is returned for a response of more than MaxResponseBytes.
-var ErrTooLarge = errors.New("an answer of more than 64 MiB cannot be remembered")
+var ErrTooLarge = errors.New("a response of more than 64 MiB cannot be remembered")
 
 // Key is the cache key of a line: a hash of its content.
 type Key [16]byte

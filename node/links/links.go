@@ -211,7 +211,7 @@ func (op *Opener) reconnectLoop(ctx context.Context, o *stream.Outlet, l topolog
 func (op *Opener) connectAndServe(ctx context.Context, o *stream.Outlet, l topology.Link, drain <-chan struct{}) error {
 	s := op.cfg.State()
 	if _, ok := s.Node(l.To); !ok {
-		return errors.New("the peer is not in the roster")
+		return errors.New("the peer is not a cluster member")
 	}
 	isFirstRelease, err := op.FirstRelease(ctx, l.To)
 	if err != nil {
@@ -266,7 +266,7 @@ func (op *Opener) Beat(ctx context.Context, id topology.NodeID) {
 		delay := backoff.Next()
 		if err != nil && delay == minRetryDelay {
 			op.cfg.Hooks.Sometimes("a heartbeat finds a peer dead")
-			op.cfg.Log.Info("peer does not answer, its records go to other nodes", "peer", id, "err", err)
+			op.cfg.Log.Info("peer does not respond, its records go to other nodes", "peer", id, "err", err)
 		}
 		_ = wait.Sleep(ctx, delay) // The loop condition checks ctx.
 	}

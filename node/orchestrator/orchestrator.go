@@ -232,10 +232,10 @@ func (o *Orchestrator) reconcile(ctx context.Context, now time.Time) {
 		o.proposeRosterChange(ctx, consensus.Admit(toAdmit...), "admitted", nodeIDs(toAdmit))
 	}
 	if len(left) > 0 {
-		o.proposeRosterChange(ctx, consensus.Evict(true, left...), "evicted those that left", left) // true: the nodes left gracefully
+		o.proposeRosterChange(ctx, consensus.Evict(true, left...), "evicted nodes that left", left) // true: the nodes left gracefully
 	}
 	if dead := o.confirmDead(ctx, maybeDead, now); len(dead) > 0 {
-		o.proposeRosterChange(ctx, consensus.Evict(false, dead...), "evicted the dead", dead)
+		o.proposeRosterChange(ctx, consensus.Evict(false, dead...), "evicted dead nodes", dead)
 	}
 	o.expireEphemeralNodes(ctx, members, now)
 	o.raiseFeatureVersion(ctx, members)
@@ -262,7 +262,7 @@ func (o *Orchestrator) finishStabilityWait(now time.Time) bool {
 
 func (o *Orchestrator) proposeRosterChange(ctx context.Context, c consensus.Command, logMsg string, ids []topology.NodeID) {
 	if err := o.cfg.Ledger.Propose(ctx, c); err != nil {
-		o.cfg.Log.Info("roster not changed, trying again", "err", err)
+		o.cfg.Log.Info("membership not changed, trying again", "err", err)
 		return
 	}
 	o.cfg.Log.Info(logMsg, "nodes", ids, "epoch", o.cfg.Ledger.State().Epoch)

@@ -164,7 +164,7 @@ func (rr *roleRunner) reportTap(out *report.Role) {
 	out.Waits = cmp.Or(out.Waits, rr.claimRejection, rr.blockedReason)
 	// The node's lease on its claims expires when it cannot reach a leader, which may then give them to another node.
 	if rr.leaseExpired && !rr.paused {
-		out.Waits = cmp.Or(out.Waits, "no leader is heard, and another node may read its shared partitions by now")
+		out.Waits = cmp.Or(out.Waits, "no leader is reachable, and another node may read its shared partitions by now")
 	}
 	// retiredStats holds the totals of the partitions that the role no longer tracks.
 	out.Records += rr.retiredStats.Read

@@ -166,7 +166,7 @@ func (rn *Runner) awaitShardsMoved(ctx context.Context) {
 		}
 		// Slack extends the timeout if this process is being scheduled late.
 		if time.Since(progressAt) > shardMoveTimeout+rn.Slack() || wait.Sleep(ctx, drainPollInterval) != nil {
-			rn.Log.Warn("leave before other nodes have taken all state")
+			rn.Log.Warn("leaving before other nodes have taken over all state")
 			return
 		}
 	}

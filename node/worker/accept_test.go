@@ -181,7 +181,7 @@ func TestBodyBuildsTheRequest(t *testing.T) {
 		`{"id":7,"text":"a"}`:     `{"id":7,"text":"a","path":"/7","got":{"q":"a"}}`,
 		`{"id":7}`:                "400 Bad Request: q is missing",
 		`{"id":7,"text":"blank"}`: "the response claims to be JSON, but is blank",
-		`{"id":7,"text":"bomb"}`:  "answered more than 200 bytes",
+		`{"id":7,"text":"bomb"}`:  "returned more than 200 bytes",
 		`{"id":7,"text":0}`:       ": body: ",
 	} {
 		var em fakeEmitter

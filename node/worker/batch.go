@@ -120,7 +120,7 @@ func (h *batchingHandler) resolveBatch(ctx context.Context, process int, lines [
 }
 
 // errCountNotTrusted fails the lines of a batch whose responses may have shifted, so that they are sent again.
-var errCountNotTrusted = errors.New("another batch was answered with a wrong number of lines")
+var errCountNotTrusted = errors.New("another batch got a response with the wrong number of lines")
 
 // tryBatch sends one batch. It returns the lines whose failure may have been caused by another line of the batch. All
 // other lines are marked as done.
@@ -163,7 +163,7 @@ func (h *batchingHandler) tryBatch(ctx context.Context, process int, lines []*ba
 func (h *batchingHandler) warnOfSingleLines() {
 	if h.stderrLog != nil {
 		h.singleLinesWarning.Do(func() {
-			h.stderrLog.log.Warn("a batch was answered with a wrong number of lines, so each batch now has one line: fix the program, or use mode: frame")
+			h.stderrLog.log.Warn("a batch got a response with the wrong number of lines, so each batch now has one line: fix the program, or use mode: frame")
 		})
 	}
 }

@@ -77,7 +77,7 @@ func (h *httpHandler) sendBatch(ctx context.Context, _ int, lines []*batchLine) 
 	text := bytes.TrimSuffix(response, newline)
 	if n := bytes.Count(text, newline) + 1; len(response) > 0 && n != len(lines) {
 		h.limits.hadCountMismatch.Store(true)
-		err = fmt.Errorf("the endpoint answered a batch of %d with %d lines: it must answer each line with one", len(lines), n)
+		err = fmt.Errorf("the endpoint responded to a batch of %d with %d lines: it must return one line per input line", len(lines), n)
 	}
 	for _, l := range lines {
 		var body []byte
@@ -86,7 +86,7 @@ func (h *httpHandler) sendBatch(ctx context.Context, _ int, lines []*batchLine) 
 		case err != nil || len(response) == 0:
 			l.err = err
 		case len(body) > h.cfg.RecordMax:
-			l.err = singleRecordError(fmt.Sprintf("answered more than %d bytes for one record: raise record-max", h.cfg.RecordMax))
+			l.err = singleRecordError(fmt.Sprintf("returned more than %d bytes for one record: raise record-max", h.cfg.RecordMax))
 		default:
 			l.err = l.Emit(ctx, stream.Out{Body: body, Key: l.record.Key, Header: l.record.Header})
 		}

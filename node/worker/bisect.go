@@ -125,7 +125,7 @@ func (b *bisector) finish(ctx context.Context) error {
 		err = b.em.EmitBatch(ctx, b.deadLetters)
 	}
 	if errors.Is(err, stream.ErrNoEdge) { // port dead leads nowhere: it has no edge, and dead letters are not stored
-		return breaker.Mark(fmt.Errorf("line %s of it: %w", b.deadLetters[0].Header[stream.HeaderLine], b.firstErr), breaker.Final)
+		return breaker.Mark(fmt.Errorf("line %s of the record: %w", b.deadLetters[0].Header[stream.HeaderLine], b.firstErr), breaker.Final)
 	}
 	return err
 }

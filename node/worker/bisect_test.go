@@ -142,7 +142,7 @@ func TestBisectWithoutDeadLetterStoreFails(t *testing.T) {
 	p, ctx := newTestProgram(t, Config{Sh: `x=$(cat); case $x in *bad*) exit 65;; esac; echo "$x"`})
 	em := fakeEmitter{noDeadLetterStore: true}
 	err := p.handle(ctx, makeRecord("a\nb\nbad"), &em)
-	if got, want := errText(err), "line 3 of it: sh: exit 65"; got != want || stream.ExitCode(err) != 65 {
+	if got, want := errText(err), "line 3 of the record: sh: exit 65"; got != want || stream.ExitCode(err) != 65 {
 		t.Errorf("error %q with code %d, want %q", got, stream.ExitCode(err), want)
 	}
 }

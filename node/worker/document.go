@@ -70,7 +70,7 @@ func withDocuments(d *Document, role string, handle recordFunc) recordFunc {
 		// (stream.Noter), the metadata that tells the merge role what a branch has changed.
 		annotator, _ := em.(stream.Noter)
 		if _, feedsMerge := annotationCapacity(annotator); feedsMerge && len(docs) > 1 {
-			return stream.Poison(fmt.Errorf("role %s gave %d documents as one record, which the merge would make one of: %s",
+			return stream.Poison(fmt.Errorf("role %s emitted %d documents as one record, which the merge would combine into one: %s",
 				r.From, len(docs), splitDocumentsHint))
 		}
 		combined := &multiDocumentEmitter{Emitter: em}

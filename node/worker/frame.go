@@ -205,7 +205,7 @@ func (p *frameProtocol) handleResponse(ctx context.Context, resp *frameResponse)
 	i := slices.IndexFunc(p.inFlight, func(t task) bool { return t.id == resp.ID })
 	if i < 0 {
 		p.mu.Unlock()
-		return fmt.Errorf("no record with id %d waits for an answer", resp.ID)
+		return fmt.Errorf("no record with id %d waits for a response", resp.ID)
 	}
 	t := p.inFlight[i]
 	p.emitting = true
@@ -319,7 +319,7 @@ func truncateMessage(s string) string {
 // had a valid one, the program probably does not speak this protocol, which is a configuration error.
 func (p *frameProtocol) killForBadResponse(cause error) {
 	prefix := p.responseBuf[:min(len(p.responseBuf), 80)]
-	err := fmt.Errorf("%s printed a line that is no answer of mode: frame, and was killed: %w: %q", p.pool.name, cause, prefix)
+	err := fmt.Errorf("%s printed a line that is not a valid response in mode: frame, and was killed: %w: %q", p.pool.name, cause, prefix)
 	if !p.pool.hasResponded.Load() {
 		err = &stream.ConfigError{Err: err}
 	}
@@ -330,13 +330,13 @@ func (p *frameProtocol) onTimeout() error {
 	if len(p.inFlight) == 0 { // the response arrived at the last moment
 		return nil
 	}
-	return fmt.Errorf("%s: gave no sign of the record it has had longest for %v, with %d unanswered, and was killed: raise "+
+	return fmt.Errorf("%s: made no progress on its oldest record for %v, with %d unanswered, and was killed: raise "+
 		"deadline if it is slow", p.pool.name, p.pool.deadline, len(p.inFlight))
 }
 
 func (p *frameProtocol) checkCleanExit() error {
 	if n := len(p.inFlight); n > 0 {
-		return fmt.Errorf("%s: ended with %d of its records unanswered: in mode: frame it must read until its input ends", p.pool.name, n)
+		return fmt.Errorf("%s: exited with %d of its records unanswered: in mode: frame it must read until its input ends", p.pool.name, n)
 	}
 	return nil
 }

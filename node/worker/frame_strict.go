@@ -40,7 +40,7 @@ func checkStrictJSON(text []byte) error {
 			quoted := fieldpath.FirstValue(text[i:]) // the entire string, with its quotes
 			i += len(quoted) - 1
 			if !bytes.Equal(jsonl.FixUnicode(quoted), quoted) { // FixUnicode replaces unpaired surrogates
-				return errors.New("it has half of a surrogate pair, which is no UTF-8: such bytes go into body64")
+				return errors.New("it has half of a surrogate pair, which is not valid UTF-8: such bytes go into body64")
 			}
 			if !isKey {
 				continue
@@ -51,7 +51,7 @@ func checkStrictJSON(text []byte) error {
 			case depth == 1 && !slices.Contains(responseKeys, key):
 				return fmt.Errorf("unknown field %s", quoted)
 			case seenKeys[depth-1][key]:
-				return fmt.Errorf("the key %s is there twice", quoted)
+				return fmt.Errorf("the key %s is duplicated", quoted)
 			}
 			seenKeys[depth-1][key] = true
 		}

@@ -138,7 +138,7 @@ func TestFrameFailures(t *testing.T) {
 }
 
 // timeoutResult is the result of the one record that a program with a deadline of 2 s leaves unanswered.
-const timeoutResult = `!sh: gave no sign of the record it has had longest for 2s, with 1 unanswered, and was killed: raise deadline if it is slow `
+const timeoutResult = `!sh: made no progress on its oldest record for 2s, with 1 unanswered, and was killed: raise deadline if it is slow `
 
 // An invalid response kills the process, and its records carry the reason. Before the first valid response, it is a
 // configuration error.
@@ -147,7 +147,7 @@ func TestFrameErrors(t *testing.T) {
 	t.Parallel()
 	const ok = `read -r line; echo '{"id":1,"done":true}'; read -r line; `
 	no := func(why, text string) string {
-		return `!sh printed a line that is no answer of mode: frame, and was killed: ` + why + ": " + fmt.Sprintf("%q", text) + " "
+		return `!sh printed a line that is not a valid response in mode: frame, and was killed: ` + why + ": " + fmt.Sprintf("%q", text) + " "
 	}
 	for _, tc := range []struct {
 		name   string
@@ -159,9 +159,9 @@ func TestFrameErrors(t *testing.T) {
 		{"blank lines and a mark are skipped", ok + `printf '\r\n\357\273\277\nhello\n'; sleep 600`, false, no("invalid character 'h' looking for beginning of value", "hello")},
 		{"text for the first record", "read -r line; echo hello; sleep 600", true, no("invalid character 'h' looking for beginning of value", "hello") + "~"},
 		{"an echo", "cat", true, no(`unknown field "attempt"`, `{"id":1,"attempt":1,"body":"a"}`) + "~"},
-		{"an unknown id", ok + `echo '{"id":7,"done":true}'; sleep 600`, false, no("no record with id 7 waits for an answer", `{"id":7,"done":true}`)},
-		{"an id again", ok + `echo '{"id":1,"done":true}'; sleep 600`, false, no("no record with id 1 waits for an answer", `{"id":1,"done":true}`)},
-		{"no id", ok + `echo '{"done":true}'; sleep 600`, false, no("no record with id 0 waits for an answer", `{"done":true}`)},
+		{"an unknown id", ok + `echo '{"id":7,"done":true}'; sleep 600`, false, no("no record with id 7 waits for a response", `{"id":7,"done":true}`)},
+		{"an id again", ok + `echo '{"id":1,"done":true}'; sleep 600`, false, no("no record with id 1 waits for a response", `{"id":1,"done":true}`)},
+		{"no id", ok + `echo '{"done":true}'; sleep 600`, false, no("no record with id 0 waits for a response", `{"done":true}`)},
 		{"an unknown key", ok + `echo '{"id":2,"boby":"x"}'; sleep 600`, false, no(`unknown field "boby"`, `{"id":2,"boby":"x"}`)},
 		{"two values", ok + `echo '{"id":2}{"id":2}'; sleep 600`, false, no("there is more than one value in the line", `{"id":2}{"id":2}`)},
 		{"both bodies", ok + `echo '{"id":2,"body":"","body64":""}'; sleep 600`, false, no("it has body and body64", `{"id":2,"body":"","body64":""}`)},
@@ -174,8 +174,8 @@ func TestFrameErrors(t *testing.T) {
 		{"dies", ok + "echo oh >&2; exit 4", false, "!sh: exit 4: oh "},
 		{"asks for later", ok + "exit 75", false, "!sh: exit 75 "},
 		{"is killed", ok + "kill -SEGV $$", false, "!sh: killed by SIGSEGV "},
-		{"ends early", ok, false, "!sh: ended with 1 of its records unanswered: in mode: frame it must read until its input ends "},
-		{"closes its output", ok + "exec >&-; trap '' TERM; sleep 600; sleep 600", false, "!sh: closed its output, and was killed as it did not end "},
+		{"ends early", ok, false, "!sh: exited with 1 of its records unanswered: in mode: frame it must read until its input ends "},
+		{"closes its output", ok + "exec >&-; trap '' TERM; sleep 600; sleep 600", false, "!sh: closed its output, and was killed because it did not exit "},
 		{"closes its input", ok + "exec <&-; sleep 600", false, timeoutResult},
 		{"hangs, ignoring SIGTERM", ok + "trap '' TERM; sleep 600; sleep 600", false, timeoutResult},
 		{"leaves a daemon", ok + "sleep 600 & exit 3", false, "!sh: exit 3 "},

@@ -213,7 +213,7 @@ func (h *httpHandler) roundTrip(ctx context.Context, req *endpoint.Request) ([]b
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	// req.Moved counts the body bytes transferred in both directions. Cancel the request if it stops growing.
-	defer startWatchdog(h.cfg.Timeout, req.Moved.Load, func() { cancel(fmt.Errorf("no byte came or went for %v", h.cfg.Timeout)) })()
+	defer startWatchdog(h.cfg.Timeout, req.Moved.Load, func() { cancel(fmt.Errorf("no data was sent or received for %v", h.cfg.Timeout)) })()
 
 	r, id := req.Record, req.Record.ID
 	req.Header = map[string]string{
@@ -242,11 +242,11 @@ func (h *httpHandler) roundTrip(ctx context.Context, req *endpoint.Request) ([]b
 	case ctx.Err() != nil:
 		return nil, context.Cause(ctx)
 	case len(bytes.TrimSuffix(body, newline)) > limit:
-		return nil, fmt.Errorf("answered more than %d bytes for one record: raise record-max", limit)
+		return nil, fmt.Errorf("returned more than %d bytes for one record: raise record-max", limit)
 	case errors.Is(err, io.ErrUnexpectedEOF):
-		return nil, fmt.Errorf("the answer broke off after %d bytes", len(body))
+		return nil, fmt.Errorf("the response was truncated after %d bytes", len(body))
 	case err != nil:
-		return nil, fmt.Errorf("read the answer: %w", err)
+		return nil, fmt.Errorf("read the response: %w", err)
 	case endpoint.IsBlankJSON(resp, body):
 		return nil, errors.New("the response claims to be JSON, but is blank")
 	}

@@ -232,7 +232,7 @@ func TestHTTPURLPlaceholders(t *testing.T) {
 	if got, want := formatOutputs(&em), strconv.Quote("GET /u/a%2Fb 0\nGET /u/%2E%2E 0"); got != want || asked.Load() != 4 {
 		t.Errorf("emitted %s after %d requests, want %s after 4", got, asked.Load(), want)
 	}
-	if !stream.IsPoison(err) || !strings.HasPrefix(err.Error(), "line 3 of it: get "+url+": 404 Not Found") {
+	if !stream.IsPoison(err) || !strings.HasPrefix(err.Error(), "line 3 of the record: get "+url+": 404 Not Found") {
 		t.Errorf("error %v", err)
 	}
 }
@@ -282,8 +282,8 @@ func TestHTTPBadEndpoints(t *testing.T) {
 		_ = z.Close()
 		return b.String()
 	}
-	const late = "no byte came or went for 1s"
-	const large = "answered more than 1048576 bytes for one record: raise record-max"
+	const late = "no data was sent or received for 1s"
+	const large = "returned more than 1048576 bytes for one record: raise record-max"
 	for _, tc := range []struct {
 		name, response string
 		more           func(net.Conn)
@@ -293,14 +293,14 @@ func TestHTTPBadEndpoints(t *testing.T) {
 		{"hangs in the header", head, hang, "", late},
 		{"hangs in the body", head + "Content-Length: 5\r\n\r\nabc", hang, "", late},
 		{"is slow", head + "Content-Length: 10\r\n\r\n", drip, `"xxxxxxxxxx"`, ""},
-		{"hangs up", "", nil, "", "the connection was closed without an answer"},
-		{"promises more", head + "Content-Length: 5\r\n\r\nabc", nil, "", "the answer broke off after 3 bytes"},
+		{"hangs up", "", nil, "", "the connection was closed without a response"},
+		{"promises more", head + "Content-Length: 5\r\n\r\nabc", nil, "", "the response was truncated after 3 bytes"},
 		{"promises less", head + "Content-Length: 2\r\n\r\nabc", nil, `"ab"`, ""},
 		{"promises very much", head + "Content-Length: 1000000000000\r\n\r\nabc", flood("0123456789"), "", large},
 		{"two lengths", head + "Content-Length: 2\r\nContent-Length: 3\r\n\r\nabc", nil, "", "multiple Content-Length headers"},
-		{"breaks off a chunk", head + "Transfer-Encoding: chunked\r\n\r\n5\r\nabc", nil, "", "the answer broke off after 3 bytes"},
-		{"breaks off between chunks", head + "Transfer-Encoding: chunked\r\n\r\n3\r\nabc\r\n", nil, "", "the answer broke off after 3 bytes"},
-		{"a chunk that is none", head + "Transfer-Encoding: chunked\r\n\r\nzz\r\nabc\r\n", nil, "", "read the answer: invalid byte in chunk length"},
+		{"breaks off a chunk", head + "Transfer-Encoding: chunked\r\n\r\n5\r\nabc", nil, "", "the response was truncated after 3 bytes"},
+		{"breaks off between chunks", head + "Transfer-Encoding: chunked\r\n\r\n3\r\nabc\r\n", nil, "", "the response was truncated after 3 bytes"},
+		{"a chunk that is none", head + "Transfer-Encoding: chunked\r\n\r\nzz\r\nabc\r\n", nil, "", "read the response: invalid byte in chunk length"},
 		{"no HTTP", "hello\r\n\r\n", nil, "", "malformed HTTP response"},
 		{"a header without end", head, flood("X-Y: 0123456789\r\n"), "", "net/http: server response headers exceeded 65536 bytes; aborted"},
 		{"a body without end", head + "\r\n", flood("0123456789"), "", large},

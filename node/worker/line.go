@@ -68,11 +68,11 @@ func (h *lineHandler) silenceTimeout() time.Duration {
 // noResponseError explains why a program may have read its first line without printing anything for the given time.
 func (h *lineHandler) noResponseError(waited time.Duration) error {
 	if h.unbufferedCommand != "" {
-		return fmt.Errorf("%s has read a line and not answered it for %v: run %s, so that it holds no answer back; one that does "+
-			"not answer every line needs mode: each", h.name, waited, h.unbufferedCommand)
+		return fmt.Errorf("%s has read a line but not responded for %v: run %s, so that it does not buffer its output; one that does "+
+			"not respond to every line needs mode: each", h.name, waited, h.unbufferedCommand)
 	}
-	return fmt.Errorf("%s has read a line and not answered it for %v: let it flush each answer (as python3 -u does), or raise "+
-		"deadline if it is slow; one that does not answer every line needs mode: each", h.name, waited)
+	return fmt.Errorf("%s has read a line but not responded for %v: let it flush each response (as python3 -u does), or raise "+
+		"deadline if it is slow; one that does not respond to every line needs mode: each", h.name, waited)
 }
 
 // lineProtocol implements processProtocol for one process in mode line.
@@ -330,10 +330,10 @@ func (p *lineProtocol) readLine(br *bufio.Reader, r *pipereader.Reader, limit in
 func (p *lineProtocol) surplusError() error {
 	p.handler.hadCountMismatch.Store(true)
 	if p.handler.batched {
-		return fmt.Errorf("%s printed a line that nobody asked for: with batch it must read a count and then so many lines, and "+
-			"answer each of these with one", p.handler.name)
+		return fmt.Errorf("%s printed an unexpected line: with batch it must read a count and then that many lines, and "+
+			"print one line for each", p.handler.name)
 	}
-	return fmt.Errorf("%s printed a line that nobody asked for: in mode: line it must answer each line with one; mode: each "+
+	return fmt.Errorf("%s printed an unexpected line: in mode: line it must print one line per input line; mode: each "+
 		"lets it print any number", p.handler.name)
 }
 
@@ -410,8 +410,8 @@ func (p *lineProtocol) onTimeout() error {
 		if p.closingStdin || p.mayHaveSkippedLine() {
 			p.handler.hadCountMismatch.Store(true)
 		}
-		return fmt.Errorf("%s: gave no answer for %v, with %d of its lines unanswered, and was killed: in mode: line it must "+
-			"answer each; raise deadline if it is slow", p.handler.name, p.handler.deadline, waiting)
+		return fmt.Errorf("%s: did not respond for %v, with %d of its lines unanswered, and was killed: in mode: line it must "+
+			"respond to each; raise deadline if it is slow", p.handler.name, p.handler.deadline, waiting)
 	case !p.closingStdin && !p.hasKeyState && p.fullySent && p.silentFor >= p.handler.silenceTimeout() && p.mayHaveSkippedLine():
 		p.closingStdin = true
 		wait.Notify(p.wakeWriter)
@@ -456,13 +456,13 @@ func (p *lineProtocol) checkCleanExit() error {
 	waiting := p.linesSent - p.linesAnswered
 	switch {
 	case len(p.responseBuf) > 0 && !bytes.HasSuffix(p.responseBuf, newline):
-		return fmt.Errorf("%s: ended in the middle of an answer", p.handler.name)
+		return fmt.Errorf("%s: exited in the middle of a response", p.handler.name)
 	case waiting > 0 && p.closingStdin:
 		p.handler.hadCountMismatch.Store(true)
-		return fmt.Errorf("%s: left %d of its lines without an answer: in mode: line it must answer each line with one; mode: each "+
+		return fmt.Errorf("%s: left %d of its lines without a response: in mode: line it must print one line per input line; mode: each "+
 			"lets it print any number", p.handler.name, waiting)
 	case waiting > 0:
-		return fmt.Errorf("%s: ended with %d of its lines unanswered: in mode: line it must read until its input ends", p.handler.name, waiting)
+		return fmt.Errorf("%s: exited with %d of its lines unanswered: in mode: line it must read until its input ends", p.handler.name, waiting)
 	case p.closingStdin:
 		p.handler.silenceTimeoutNanos.Store(2 * int64(p.handler.silenceTimeout()))
 	}

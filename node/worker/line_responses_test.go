@@ -59,11 +59,11 @@ func TestLineExit65BlamesOnlyIsolatedLines(t *testing.T) {
 func TestLineMiscountFailsTaskAndIsolatesBadLine(t *testing.T) {
 	tier.Slow(t)
 	t.Parallel()
-	const odd = ": in mode: line it must answer each line with one"
+	const odd = ": in mode: line it must print one line per input line"
 	for _, tc := range []struct{ name, sh, why string }{
-		{"leaves one out", `while read x; do test "$x" = bad || echo "$x"; done`, "sh: left 1 of its lines without an answer" + odd},
-		{"leaves one out and fails in the end", `while read x; do test "$x" = bad || echo "$x"; done; exit 5`, "sh: left 1 of its lines without an answer" + odd},
-		{"prints two for one", `while read x; do test "$x" = bad && printf 'a\nb\n' || echo "$x"; done`, "sh printed a line that nobody asked for" + odd},
+		{"leaves one out", `while read x; do test "$x" = bad || echo "$x"; done`, "sh: left 1 of its lines without a response" + odd},
+		{"leaves one out and fails in the end", `while read x; do test "$x" = bad || echo "$x"; done; exit 5`, "sh: left 1 of its lines without a response" + odd},
+		{"prints two for one", `while read x; do test "$x" = bad && printf 'a\nb\n' || echo "$x"; done`, "sh printed an unexpected line" + odd},
 	} {
 		t.Run(tc.name, func(t *testing.T) {
 			t.Parallel()

@@ -122,7 +122,7 @@ func TestLinePrograms(t *testing.T) {
 func TestLineErrors(t *testing.T) {
 	tier.In(t, tier.E2E)
 	t.Parallel()
-	const asks = "sh printed a line that nobody asked for: in mode: line it must answer each line with one; mode: each lets it print any number"
+	const asks = "sh printed an unexpected line: in mode: line it must print one line per input line; mode: each lets it print any number"
 	for _, tc := range []struct {
 		name   string
 		sh     string
@@ -132,14 +132,14 @@ func TestLineErrors(t *testing.T) {
 	}{
 		{"dies", "read x; echo $x; read x; echo oh >&2; exit 4", []string{"a", "b", "c"}, false, `!sh: exit 4: oh !~!~`},
 		{"is killed", "kill -SEGV $$", []string{"a"}, false, "!sh: killed by SIGSEGV "},
-		{"ends early", "head -n 1", []string{"a", "b"}, false, `!sh: ended with 1 of its lines unanswered: in mode: line it must read until its input ends `},
-		{"ends in the middle of a line", "read x; printf half", []string{"a"}, false, "!sh: ended in the middle of an answer "},
-		{"ends in the middle of a block", "sed -u 2q", []string{"a\nb\nc"}, false, "!sh: ended with 1 of its lines unanswered: in mode: line it must read until its input ends "},
+		{"ends early", "head -n 1", []string{"a", "b"}, false, `!sh: exited with 1 of its lines unanswered: in mode: line it must read until its input ends `},
+		{"ends in the middle of a line", "read x; printf half", []string{"a"}, false, "!sh: exited in the middle of a response "},
+		{"ends in the middle of a block", "sed -u 2q", []string{"a\nb\nc"}, false, "!sh: exited with 1 of its lines unanswered: in mode: line it must read until its input ends "},
 		{"closes its output", "exec cat >&-", []string{"a"}, false, "!sh: exit 1: cat: standard output: Bad file descriptor "},
-		{"closes its output and lives", "exec >&-; trap '' TERM; sleep 600; sleep 600", []string{"a"}, false, "!sh: closed its output, and was killed as it did not end "},
+		{"closes its output and lives", "exec >&-; trap '' TERM; sleep 600; sleep 600", []string{"a"}, false, "!sh: closed its output, and was killed because it did not exit "},
 		{"not found", "no-such-program", []string{"a"}, true, "!sh: exit 127, program not found: "},
-		{"holds back", "sed s/a/b/", []string{"a", "b"}, true, "!sh has read a line and not answered it for 1s: run sed -u, so that it holds no answer back; one that does not answer every line needs mode: each !~"},
-		{"drops", "cat >/dev/null", []string{"a"}, true, "!sh has read a line and not answered it for 1s: let it flush each answer (as python3 -u does), or raise deadline if it is slow; one that does not answer every line needs mode: each "},
+		{"holds back", "sed s/a/b/", []string{"a", "b"}, true, "!sh has read a line but not responded for 1s: run sed -u, so that it does not buffer its output; one that does not respond to every line needs mode: each !~"},
+		{"drops", "cat >/dev/null", []string{"a"}, true, "!sh has read a line but not responded for 1s: let it flush each response (as python3 -u does), or raise deadline if it is slow; one that does not respond to every line needs mode: each "},
 		{"two for one", "sed -u p", []string{"a"}, true, "!" + asks + " "},
 		{"two for one, one after the other", `while read x; do echo "$x"; echo "$x"; done`, []string{"a"}, true, "!" + asks + " "},
 		{"a greeting after the first read", `read x; echo hello; echo "$x"; exec cat`, []string{"a"}, true, "!" + asks + " "},
@@ -203,8 +203,8 @@ func TestLineSlowPrograms(t *testing.T) {
 		{"works long on its first line", `work() { i=0; while [ $i -lt 300000 ]; do i=$((i+1)); done; }; read x; work; echo "$x"; work; exec cat`, -1, `"a""b""c"`},
 		{"never reads", "sleep 600", 200 * time.Millisecond, "!sh has not read a line for 200ms: raise deadline if it is slow to start "},
 		{"slow answers", `while read x; do sleep 0.75; echo "$x"; done`, 2 * time.Second, `"a""b""c"`},
-		{"answers one", `read x; echo "$x"; sleep 600`, time.Second, `!sh: gave no answer for 1s, with 2 of its lines unanswered, and was killed: in mode: line it must answer each; raise deadline if it is slow `},
-		{"answers two", `read x; echo "$x"; read x; echo "$x"; sleep 600`, time.Second, `!sh: gave no answer for 1s, with 1 of its lines unanswered, and was killed: in mode: line it must answer each; raise deadline if it is slow `},
+		{"answers one", `read x; echo "$x"; sleep 600`, time.Second, `!sh: did not respond for 1s, with 2 of its lines unanswered, and was killed: in mode: line it must respond to each; raise deadline if it is slow `},
+		{"answers two", `read x; echo "$x"; read x; echo "$x"; sleep 600`, time.Second, `!sh: did not respond for 1s, with 1 of its lines unanswered, and was killed: in mode: line it must respond to each; raise deadline if it is slow `},
 	} {
 		t.Run(tc.name, func(t *testing.T) {
 			t.Parallel()
@@ -374,7 +374,7 @@ func TestLineProgramThatNeverRespondsStopsRun(t *testing.T) {
 		if starts < 4 {
 			t.Errorf("only %d starts", starts)
 		}
-		if got, want := b.nacks[0].Error(), "sh: exit 1: no module; it was started again and again and never answered: try it by hand"; got != want {
+		if got, want := b.nacks[0].Error(), "sh: exit 1: no module; it was restarted repeatedly and never responded: try running it manually"; got != want {
 			t.Errorf("got %s, want %s", got, want)
 		}
 		return

@@ -47,7 +47,7 @@ func TestOutOfMemory(t *testing.T) {
 	node := exec.Command(os.Args[0], "-test.run", "^TestOutOfMemory$", "-test.v")
 	node.Env = append(os.Environ(), "WEIR_TEST_OOM="+group)
 	out, err := node.CombinedOutput()
-	if err != nil || !strings.Contains(string(out), "handled: sh: killed by SIGKILL, perhaps for want of memory") {
+	if err != nil || !strings.Contains(string(out), "handled: sh: killed by SIGKILL, perhaps for lack of memory") {
 		t.Errorf("the node: %v\n%s", err, out)
 	}
 }

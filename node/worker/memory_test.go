@@ -58,7 +58,7 @@ func TestEndlessResponseUsesBoundedMemory(t *testing.T) {
 		{"each", func() error { return each.handle(ctx, makeRecord("a"), discardEmitter{}) }, "printed more than 1048576 bytes for one record"},
 		{"line", func() error { return stays(line.processPool) }, "printed more than 1048576 bytes for one record"},
 		{"frame", func() error { return stays(frame) }, "is longer than 3211267 bytes"},
-		{"http", func() error { return post.handle(ctx, makeRecord("a"), discardEmitter{}) }, "answered more than 1048576 bytes for one record"},
+		{"http", func() error { return post.handle(ctx, makeRecord("a"), discardEmitter{}) }, "returned more than 1048576 bytes for one record"},
 		{"stderr", func() error { return stderr.handle(ctx, makeRecord("a"), &fakeEmitter{hasErrEdge: true}) }, ""},
 	} {
 		var before, after runtime.MemStats

@@ -173,7 +173,7 @@ func splitByBranch(parts []stream.Record, fork forkInfo, forkLines int) (branche
 // alignBranches returns the lines of each branch, such that equal indexes correspond to the same line of the fork's
 // block. It fails if the line counts do not match. fork may be nil.
 func (cfg MergeConfig) alignBranches(parts []stream.Record, fork forkInfo) ([]branchLines, error) {
-	const remedy = "must answer each line by one, or set records: line at the tap"
+	const remedy = "must emit one line per input line, or set records: line at the tap"
 	var forkLines, nonBlank int
 	if fork != nil {
 		forkLines, nonBlank = fork.ForkLines()

@@ -194,7 +194,7 @@ func TestMergeConflicts(t *testing.T) {
 // If the annotations do not fit, the merge fails instead of silently losing a change, and the suggested remedy works.
 func TestMergeRejectsAmbiguousChanges(t *testing.T) {
 	doc, a, b := wideObject(5000, 1, "0"), mergingRoles(wideObject(5000, 2, "1")), mergingRoles(wideObject(5000, 3, "1"))
-	if _, _, err := forkAndMerge(doc, nil, false, a, b); !strings.Contains(errText(err), "let the fork lead to the merge too") {
+	if _, _, err := forkAndMerge(doc, nil, false, a, b); !strings.Contains(errText(err), "add an edge from the fork to the merge") {
 		t.Errorf("error %q", errText(err))
 	}
 	want, _, _ := forkAndMerge(doc, nil, false, chain(a, b))
@@ -277,7 +277,7 @@ func TestMergeAfterReplacingPrograms(t *testing.T) {
 				t.Fatal(err)
 			}
 			got, _, err := forkAndMerge(doc, nil, false, tc.a, tc.b)
-			if rejected := strings.Contains(errText(err), "let the fork lead to the merge too"); rejected == decidable {
+			if rejected := strings.Contains(errText(err), "add an edge from the fork to the merge"); rejected == decidable {
 				t.Errorf("%s, %d bytes: the error is %q", name, len(doc), errText(err))
 			} else if rejected {
 				got, _, _ = forkAndMerge(doc, nil, false, tc.a, tc.b, chain())

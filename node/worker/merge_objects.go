@@ -192,8 +192,8 @@ func (om *objectMerge) changedValues(values []fieldValue) ([]fieldValue, error) 
 		isOriginal = func(c fieldValue) bool { return hasOldHash && c.valueHash() == oldHash }
 		// Of several values that may be changes, the last would win. That is safe only if a response certainly set it.
 		if candidates := slices.DeleteFunc(slices.Clone(values), isOriginal); valuesDiffer(candidates) && !candidates[len(candidates)-1].isFromResponse() {
-			return nil, fmt.Errorf("the branches gave several values of %s, and nothing tells whether that of role %s is a change: "+
-				"let the fork lead to the merge too", values[0].rawName, candidates[len(candidates)-1].branch.role)
+			return nil, fmt.Errorf("the branches gave several values of %s, and weir cannot tell whether that of role %s is a change: "+
+				"add an edge from the fork to the merge", values[0].rawName, candidates[len(candidates)-1].branch.role)
 		}
 	}
 	if changed := slices.DeleteFunc(slices.Clone(values), isOriginal); len(changed) > 0 {

@@ -36,7 +36,7 @@ func TestMerge(t *testing.T) {
 		{lines, []string{"{\"a\":1}\n{\"a\":2}", "{\"b\":1}\n{\"b\":2}"}, "{\"a\":1,\"b\":1}\n{\"a\":2,\"b\":2}"},
 		{lines, []string{"{}\n{}", "{}\nno"}, `line 2: role b gave no JSON object: "no"`},
 		{lines, []string{"{}\n{}", "{}"}, "role a gave 2 lines of a block and role b 1: " +
-			"they must answer each line by one, or set records: line at the tap"},
+			"they must emit one line per input line, or set records: line at the tap"},
 	} {
 		var parts []stream.Record
 		for i, body := range tc.parts {

@@ -116,7 +116,7 @@ func (p *pooledProcess) run(ctx context.Context, first task) error {
 	p.stderrTail.flush()
 	err := p.exitReason(ctx, procCtx, cmd.ProcessState)
 	if ctx.Err() == nil && p.provesProgramBroken() {
-		err = unusableOnNode(fmt.Errorf("%w; it was started again and again and never answered: try it by hand", err))
+		err = unusableOnNode(fmt.Errorf("%w; it was restarted repeatedly and never responded: try running it manually", err))
 	}
 	// If the program may have begun a record that has only one attempt, tell the sender not to run it on another node.
 	p.failInFlight(ctx, cmd.markIfStarted(err))
@@ -291,7 +291,7 @@ func (p *pooledProcess) onTimer() {
 		p.timer.Reset(p.timeout / ticksPerDeadline)
 	case p.cmd.hasExited(): // a descendant holds the pipes until the grace period ends
 	case p.inGracePeriod:
-		err = fmt.Errorf("%s: closed its output, and was killed as it did not end", p.pool.name)
+		err = fmt.Errorf("%s: closed its output, and was killed because it did not exit", p.pool.name)
 	case p.emitting:
 		p.startTimerLocked(p.pool.deadline)
 	default:

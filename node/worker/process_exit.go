@@ -46,7 +46,7 @@ func (e *ExitError) Error() string {
 		// weir also sends SIGKILL, for example at a deadline, but then reports that reason instead of this error. So the signal
 		// came from elsewhere, probably from the OOM killer.
 		if e.Signal == syscall.SIGKILL {
-			status += ", perhaps for want of memory"
+			status += ", perhaps for lack of memory"
 		}
 	case e.Code == exitNotFound:
 		status += ", program not found"
@@ -123,7 +123,7 @@ func (p *program) exitError(ps *os.ProcessState, tail *stderrTail) error {
 func (p *program) startError(err error) error {
 	switch {
 	case errors.Is(err, syscall.ENOEXEC):
-		return unusableOnNode(fmt.Errorf("run %s: %s is no program for this machine: has it a #! line?", p.name, p.path))
+		return unusableOnNode(fmt.Errorf("run %s: %s cannot be executed on this machine: check its #! line", p.name, p.path))
 	case errors.Is(err, fs.ErrNotExist):
 		// The executable existed when it was looked up, so the likely cause is a missing directory or interpreter.
 		return unusableOnNode(fmt.Errorf("run %s: %w: the program, the interpreter in its #! line or its "+

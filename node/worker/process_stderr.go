@@ -227,7 +227,7 @@ func (p *program) emitStderr(ctx context.Context, lines *stderrLines, r *stream.
 		}
 	}
 	if lines.dropped > 0 {
-		p.stderrLog.log.Warn("lines of stderr are missing at port err: they are more than record-max for one record", "lines", lines.dropped)
+		p.stderrLog.log.Warn("lines of stderr are missing at port err: they exceed record-max for one record", "lines", lines.dropped)
 		p.lostStderrLines.Add(uint64(lines.dropped))
 	}
 	return nil

@@ -74,7 +74,7 @@ const (
 	knownFlags = hasPort | hasKey | hasHeader
 )
 
-var errBadCachedResponse = &stream.ConfigError{Err: errors.New("a remembered answer is damaged, or of a later release: drop the role's answers with --forget")}
+var errBadCachedResponse = &stream.ConfigError{Err: errors.New("a stored response is damaged, or of a later release: drop the role's responses with --forget")}
 
 // encodeCachedResponse encodes the outputs that were produced for r.
 func encodeCachedResponse(outs []stream.Out, r *stream.Record) []byte {

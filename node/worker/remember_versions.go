@@ -95,7 +95,7 @@ func (t *versionTracker) current() (*roleVersion, error) {
 	case t.openCache == nil:
 		return nil, &stream.ConfigError{Err: errNoCache}
 	case t.unusedVersions >= maxUnusedVersions:
-		return nil, &stream.ConfigError{Err: fmt.Errorf("its file %s changes with each call, so no answer can be remembered: "+
+		return nil, &stream.ConfigError{Err: fmt.Errorf("its file %s changes with each call, so no response can be stored: "+
 			"if the program writes that file, leave its name out of the role", t.changedFile)}
 	case t.newestVersion == nil || t.newestVersion.cache == nil:
 		t.newVersionLocked()
@@ -137,7 +137,7 @@ func (t *versionTracker) checkFilesLocked(asOf time.Time) {
 	}
 	t.checkedAt = time.Now()
 	if file := t.newestVersion.Changed(); file != "" {
-		t.log.Warn("a file of the role has changed, so its lines are asked anew", "file", file)
+		t.log.Warn("a file of the role has changed, so its stored responses no longer apply", "file", file)
 		t.unusedVersions++
 		t.changedFile = file
 		t.newVersionLocked()

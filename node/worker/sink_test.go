@@ -46,7 +46,7 @@ func TestSinkProgram(t *testing.T) {
 		{"exit 65", "exit 65", sinkRecords("a"), "", 65, "sh: exit 65"},
 		{"exit 75", "exit 75", sinkRecords("a"), "", 75, "sh: exit 75"},
 		{"exit 127", "no-such-program-x", sinkRecords("a"), "", 78, "sh: exit 127, program not found: /bin/sh: 1: no-such-program-x: not found"},
-		{"killed", "kill -9 $$", sinkRecords("a"), "", 0, "sh: killed by SIGKILL, perhaps for want of memory"},
+		{"killed", "kill -9 $$", sinkRecords("a"), "", 0, "sh: killed by SIGKILL, perhaps for lack of memory"},
 		{"a daemon stays", "sleep 60 & cat >out", sinkRecords("a"), "a\n", 0, ""},
 	} {
 		t.Run(tc.name, func(t *testing.T) {

@@ -117,7 +117,7 @@ func (c Config) Validate() error {
 	case c.Line && c.Frame:
 		return errors.New("fields Line and Frame: only one of them may be set")
 	case (c.Line || c.Frame) && len(c.OK) > 0:
-		return errors.New("field OK: a program that stays is not judged by its exit code")
+		return errors.New("field OK: a long-running program does not ack by exit code")
 	case c.Batch != nil && (c.Batch.Lines < 1 || !c.Line && !c.Frame):
 		return errors.New("field Batch: it needs at least one line, and Line or Frame")
 	case (c.InputPath || c.OutputFiles) && (c.Line || c.Frame || c.Document != nil || c.Remember != nil):
@@ -129,7 +129,7 @@ func (c Config) Validate() error {
 	}
 	for _, code := range c.OK {
 		if code < 0 || code > maxExitCode {
-			return fmt.Errorf("OK: %d is no exit code: 0 to %d", code, maxExitCode)
+			return fmt.Errorf("OK: %d is not an exit code: 0 to %d", code, maxExitCode)
 		}
 	}
 	return nil

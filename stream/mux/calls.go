@@ -45,7 +45,7 @@ const LastingMax = (maxControlConns - longCallIndex) * maxStreams
 
 // ErrTooManyCalls is returned when LastingMax long-running calls to the peer are open, or not yet closed by the
 // peer.
-var ErrTooManyCalls = errors.New("too many lasting calls to one node: end some of them")
+var ErrTooManyCalls = errors.New("too many long-running requests to one node: stop some of them")
 
 // OpenLasting opens a KindCall stream for a long-running call, such as a watch that stays open for as long as a
 // user follows it. Otherwise it behaves like Open. A long-running call never makes another stream wait.

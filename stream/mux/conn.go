@@ -198,7 +198,7 @@ func (m *Mux) serveStream(ctx context.Context, s *peerStream) {
 	}
 	h := m.handlers[k]
 	if h == nil || k.class() != s.conn.key.class {
-		m.cfg.Log.Debug("stream refused", "peer", s.conn.peer.ID, "kind", byte(k), "class", s.conn.key.class.alpn())
+		m.cfg.Log.Debug("stream rejected", "peer", s.conn.peer.ID, "kind", byte(k), "class", s.conn.key.class.alpn())
 		s.resetWith(streamNoHandler)
 		return
 	}

@@ -153,7 +153,7 @@ func (m *Mux) monitorPeer(ctx context.Context, s *peerStream, idleUntil func() <
 		responded := wait.Poll(sender.peerResponded)
 		// Slack returns extra time to allow the peer while this process is being scheduled late, as on an overloaded machine.
 		if detector.check(time.Now(), responded, m.cfg.Slack()) || m.isDeathConfirmed(peer, detector.misses) {
-			return fmt.Errorf("%w: %d heartbeats without an answer", ErrDead, detector.misses)
+			return fmt.Errorf("%w: %d heartbeats without a response", ErrDead, detector.misses)
 		}
 		// In idle mode, stop the ticks once the peer has responded, and sleep until there is a reason to continue.
 		if idleEnded := idleUntil(); idleEnded != nil && responded {

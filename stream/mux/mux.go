@@ -93,9 +93,9 @@ func (c Config) Validate() error {
 	case c.Conn == nil:
 		return errors.New("mux: Conn is nil")
 	case len(c.Secret) != secretBytes:
-		return fmt.Errorf("mux: Secret has %d bytes, it must have %d", len(c.Secret), secretBytes)
+		return fmt.Errorf("mux: Secret has %d bytes, but must have %d", len(c.Secret), secretBytes)
 	case c.ID == "" || len(c.ID) > maxNodeIDBytes:
-		return fmt.Errorf("mux: ID has %d bytes, it must have 1 to %d", len(c.ID), maxNodeIDBytes)
+		return fmt.Errorf("mux: ID has %d bytes, but must have 1 to %d", len(c.ID), maxNodeIDBytes)
 	case c.Boot == 0:
 		return errors.New("mux: Boot is 0, starts are counted from 1")
 	}

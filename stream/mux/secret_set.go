@@ -38,7 +38,7 @@ func (m *Mux) SetSecrets(secrets [][]byte, retired []string) error {
 	set.clientConfig.Certificates = nil
 	for _, secret := range secrets {
 		if len(secret) != secretBytes {
-			return fmt.Errorf("mux: a secret has %d bytes, it must have %d", len(secret), secretBytes)
+			return fmt.Errorf("mux: a secret has %d bytes, but must have %d", len(secret), secretBytes)
 		}
 		k, err := deriveKeys(secret, m.cfg.ID)
 		if err != nil {

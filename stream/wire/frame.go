@@ -95,7 +95,7 @@ const (
 var (
 	ErrShort = errors.New("a frame ends early")
 	ErrLarge = errors.New("a frame is larger than its limit")
-	ErrBad   = errors.New("a frame makes no sense")
+	ErrBad   = errors.New("a frame is malformed")
 )
 
 // PutHeader writes a frame header into b, which must have at least HeaderBytes bytes.

@@ -77,7 +77,7 @@ func New(cfg Config) (*Client, error) {
 	}
 	cfg.Method = strings.ToUpper(cmp.Or(cfg.Method, http.MethodPost))
 	if strings.ContainsFunc(cfg.Method, func(c rune) bool { return c < 'A' || c > 'Z' }) {
-		return nil, &stream.ConfigError{Err: fmt.Errorf("http: %.20q is no method", cfg.Method)}
+		return nil, &stream.ConfigError{Err: fmt.Errorf("http: %.20q is not a method", cfg.Method)}
 	}
 	for name, value := range cfg.Header {
 		if u, err := url.Parse("//" + value); strings.EqualFold(name, "Host") && (err != nil || u.Host != value) {
@@ -155,7 +155,7 @@ type requestProgress struct {
 type progressKey struct{}
 
 var (
-	errNoResponse  = errors.New("the connection was closed without an answer")
+	errNoResponse  = errors.New("the connection was closed without a response")
 	errUnprocessed = errors.New("the server rejected the request without processing it")
 )
 

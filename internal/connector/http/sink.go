@@ -181,7 +181,7 @@ func mostSevere(results []error) error {
 
 // post sends one request. It is the sink's endpoint.Config.Post function.
 func (s *sink) post(ctx context.Context, q *endpoint.Request) ([]byte, error) {
-	ctx, cancel := context.WithTimeoutCause(ctx, s.cfg.Timeout, fmt.Errorf("no answer for %v", s.cfg.Timeout))
+	ctx, cancel := context.WithTimeoutCause(ctx, s.cfg.Timeout, fmt.Errorf("no response for %v", s.cfg.Timeout))
 	defer cancel()
 	q.ContentType = "application/octet-stream"
 	q.Header = map[string]string{"Idempotency-Key": store.HexID(q.Record.ID) + q.Part} // Part is the range of lines of a bisected block, or ""

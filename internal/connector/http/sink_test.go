@@ -185,12 +185,12 @@ func TestSinkClassifiesResponses(t *testing.T) {
 		"503":                  {status(503), 75, "503 Service Unavailable: why"},
 		"408":                  {status(408), 75, "408 Request Timeout: why"},
 		"400":                  {status(400), 65, "400 Bad Request: why"},
-		"404":                  {status(404), 75, "404 Not Found (is the url right?): why"},
-		"401":                  {status(401), 75, "401 Unauthorized (are its credentials right?): why"},
+		"404":                  {status(404), 75, "404 Not Found (check the url): why"},
+		"401":                  {status(401), 75, "401 Unauthorized (check the credentials): why"},
 		"422":                  {status(422), 65, "422 Unprocessable Entity: why"},
 		"a redirect":           {status(302, "Location", "/elsewhere?token=c4nary"), 78, "302 Found: a redirect is not followed: name the address that it leads to"},
-		"a hang":               {func(http.ResponseWriter, string) bool { time.Sleep(3 * time.Second); return false }, 75, "no answer for 300ms"},
-		"a connection cut":     {raw(""), 75, "the connection was closed without an answer"},
+		"a hang":               {func(http.ResponseWriter, string) bool { time.Sleep(3 * time.Second); return false }, 75, "no response for 300ms"},
+		"a connection cut":     {raw(""), 75, "the connection was closed without a response"},
 		"no HTTP":              {raw("SSH-2.0-x\r\n\r\n"), 75, `net/http: HTTP/1.x transport connection broken: malformed HTTP response "SSH-2.0-x"`},
 		"a negative length":    {raw("HTTP/1.1 200 OK\r\nContent-Length: -1\r\n\r\n"), 75, `net/http: HTTP/1.x transport connection broken: bad Content-Length "-1"`},
 		"a header of megabyte": {raw("HTTP/1.1 200 OK\r\nX: " + long + "\r\n\r\n"), 75, "net/http: HTTP/1.x transport connection broken: net/http: server response headers exceeded 65536 bytes; aborted"},
@@ -279,7 +279,7 @@ func TestSinkReportsConnectionErrors(t *testing.T) {
 	tls.StartTLS()
 	defer tls.Close()
 	for url, want := range map[string]string{
-		"http://" + unusedAddr: "the server cannot be reached (connection refused): check the url, and that the server runs",
+		"http://" + unusedAddr: "the server cannot be reached (connection refused): check the url, and that the server is running",
 		tls.URL:                "tls: failed to verify certificate: x509: certificate signed by unknown authority",
 	} {
 		err := openSink(t, SinkConfig{URL: url}).Write(t.Context(), storetest.NumberedRecords(0, 1), stream.Seen{})

@@ -11,7 +11,7 @@ import (
 )
 
 // errStreamClosed means that a request may or may not have taken effect. All requests are safe to repeat.
-var errStreamClosed = errors.New("the stream to the store of answers has ended")
+var errStreamClosed = errors.New("the stream to the response store has ended")
 
 // storeClient is the client end of a stream to the node that owns a store of cached responses or output journals. Log
 // and error messages call that the "store of answers". All roles on a node share the client. It multiplexes concurrent
@@ -48,7 +48,7 @@ func (s *Service) clientFor(location storeLocation) *storeClient {
 	s.clients[location] = c
 	s.spawnLocked(func() {
 		err := s.runClient(c, location)
-		s.cfg.Log.Debug("link to a store of answers ended", "peer", location.node, "err", err)
+		s.cfg.Log.Debug("link to a response store ended", "peer", location.node, "err", err)
 		s.mu.Lock()
 		defer s.mu.Unlock()
 		if s.clients[location] == c {
@@ -194,10 +194,10 @@ func (s *Service) warnWaiting() {
 	}
 	owner := cacheShard(s.cfg.Ledger.State()).Owner.Node // cfg.Ledger is the Raft log
 	if owner == "" {
-		s.cfg.Log.Warn("calls wait, since no node with the remembered answers can be reached")
+		s.cfg.Log.Warn("calls wait, since no node with the stored responses can be reached")
 		return
 	}
-	s.cfg.Log.Warn("calls wait for the node with the remembered answers: start it, or give them up with weir cluster evict", "peer", owner)
+	s.cfg.Log.Warn("calls wait for the node with the stored responses: start it, or discard them with weir cluster evict", "peer", owner)
 }
 
 // unlockKey releases the lock on a cache key. It notifies all connected stores, and only the one that granted the lock

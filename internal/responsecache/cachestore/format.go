@@ -40,7 +40,7 @@ func (p keyPrefix) key(rest []byte) []byte { return slices.Concat([]byte{byte(p)
 func checkFormat(s store.Store) error {
 	version, found, err := s.Get(prefixVersion.key(nil))
 	if found && string(version) != formatVersion {
-		return exitcode.Errorf(exitcode.Config, "the stored answers have format %.8q, which this release cannot read: upgrade weir", version)
+		return exitcode.Errorf(exitcode.Config, "the stored responses have format %.8q, which this release cannot read: upgrade weir", version)
 	}
 	return err
 }

@@ -40,7 +40,7 @@ func (s *Service) Serve(ctx context.Context, peer topology.NodeID, conn net.Conn
 		_ = s.cfg.Beat(ctx, peer) // Beat exchanges heartbeats, and returns when they stop for any reason
 	})
 	err := s.serveRequests(ctx, ses, bufio.NewReader(conn), cancel)
-	s.cfg.Log.Debug("stream of answers ended", "peer", peer, "err", err)
+	s.cfg.Log.Debug("stream of responses ended", "peer", peer, "err", err)
 }
 
 // serveRequests reads the stream's header, which selects the store, and then dispatches requests until a read fails.

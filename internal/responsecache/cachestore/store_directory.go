@@ -32,7 +32,7 @@ func DirPath(dataDir string) string {
 // that node dies.
 const lockFileName = "holder"
 
-var errNotOwner = errors.New("this node does not have the store of answers")
+var errNotOwner = errors.New("this node does not have the response store")
 
 // directoryStore is the store of cached responses and output journals in Config.Dir. Several nodes on one machine may
 // share the directory, so they elect an owner with flock(2). The owner opens the database and serves the others. If it
@@ -86,7 +86,7 @@ func (d *directoryStore) findOrBecomeOwnerLocked(create bool) topology.NodeID {
 		d.setDiskProblem(store.DiskFull)
 		return ""
 	case err != nil:
-		d.openErr = exitcode.Errorf(exitcode.Disk, "keep answers: %w", err)
+		d.openErr = exitcode.Errorf(exitcode.Disk, "store responses: %w", err)
 	}
 	d.lock = lock
 	return cfg.Self
@@ -156,7 +156,7 @@ func (d *directoryStore) openLocked() error {
 	// The database calls Troubled when a disk problem starts or ends.
 	db, kv, err := openStore(store.Config{Dir: s.cfg.Dir, NoSync: s.cfg.NoSync, Log: s.cfg.Log, Troubled: d.setDiskProblem})
 	if err != nil {
-		s.cfg.Log.Warn("answers cannot be kept", "err", err)
+		s.cfg.Log.Warn("cannot store responses", "err", err)
 		return err
 	}
 	d.db = db
@@ -223,10 +223,10 @@ func updateOffline(dir string, change func(store.Store, *store.Batch) error) err
 	}
 	lock, err := lockDir(dir, "")
 	if errors.Is(err, syscall.EWOULDBLOCK) {
-		return exitcode.Errorf(exitcode.Busy, "a node still uses the answers in %s: stop it first", dir)
+		return exitcode.Errorf(exitcode.Busy, "a node still uses the responses in %s: stop it first", dir)
 	}
 	if err != nil {
-		return exitcode.Errorf(exitcode.Disk, "open the stored answers: %w", err)
+		return exitcode.Errorf(exitcode.Disk, "open the stored responses: %w", err)
 	}
 	defer lock.Close()
 	db, kv, err := openStore(store.Config{Dir: dir})

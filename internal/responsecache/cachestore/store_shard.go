@@ -51,7 +51,7 @@ func (sh *shardStore) proposeCreation(ctx context.Context) {
 	cfg := &sh.service.cfg
 	if cfg.Ledger.State().Answers == nil && cfg.Upgraded() { // Upgraded: all nodes support the newest feature version
 		err := cfg.Ledger.Propose(ctx, consensus.KeepAnswers()) // the log entry that creates the cache's shard
-		cfg.Log.Debug("a shard for answers was proposed", "err", err)
+		cfg.Log.Debug("a shard for responses was proposed", "err", err)
 	}
 }
 
@@ -87,7 +87,7 @@ func (sh *shardStore) currentServer(ctx context.Context) (*storeServer, error) {
 		err := wait.For(srv.ctx, ownedStore.Done())
 		srv.cancel(errNotOwner)
 		if err != nil && s.ctx.Err() == nil && !wait.Poll(ownedStore.Done()) {
-			s.cfg.Log.Error("remembered answers cannot be used", "err", err)
+			s.cfg.Log.Error("stored responses cannot be used", "err", err)
 		}
 	})
 	sh.server = srv

@@ -66,7 +66,7 @@ type message struct {
 	value  []byte
 }
 
-var errMalformedMessage = errors.New("a message about answers is malformed")
+var errMalformedMessage = errors.New("a message about responses is malformed")
 
 func (m message) appendTo(b []byte) []byte {
 	start := len(b)

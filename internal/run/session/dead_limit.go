@@ -64,7 +64,7 @@ func (s *Session) translateDeadLimit(err error) error {
 	}
 	text := fmt.Sprintf("the run has more dead letters than --max-dead %d allows", *s.MaxDead)
 	if len(runmonitor.PipelineOf(s.outcome.Status, s.Name).Dead) > 0 {
-		text += ": weir dead list --data-dir " + s.DataDir + " says why"
+		text += ": weir dead list --data-dir " + s.DataDir + " shows why"
 	}
 	if s.DataDir != "" && !s.outcome.Complete {
 		text += "; the next run continues"

@@ -36,7 +36,7 @@ type FileSizeError struct {
 }
 
 func (e *FileSizeError) Error() string {
-	return fmt.Sprintf("%s has %d bytes, and a record at most %d: raise record-max, to 64MiB at most", e.File, e.Size, e.RecordMax)
+	return fmt.Sprintf("%s has %d bytes, but the limit for a record is %d: raise record-max, to 64MiB at most", e.File, e.Size, e.RecordMax)
 }
 
 // ExitCode returns EX_DATAERR from sysexits.h.
@@ -156,7 +156,7 @@ func (r *wholeFileReader) readBody(path string) (modTime time.Time, err error) {
 	case err != nil:
 		return modTime, fmt.Errorf("read the input: %w", err)
 	case !info.Mode().IsRegular():
-		return modTime, &stream.ConfigError{Err: fmt.Errorf("%s is no regular file: records: file needs one", path)}
+		return modTime, &stream.ConfigError{Err: fmt.Errorf("%s is not a regular file: records: file needs one", path)}
 	case info.Size() > int64(maxBytes):
 		return info.ModTime(), &FileSizeError{path, info.Size(), maxBytes}
 	}
@@ -169,7 +169,7 @@ func (r *wholeFileReader) readBody(path string) (modTime time.Time, err error) {
 	case r.storeView != nil && int64(n) > info.Size() && (err == nil || errors.Is(err, io.ErrUnexpectedEOF)):
 		return info.ModTime(), r.readBeyondListedSize(f)
 	case err == nil:
-		return modTime, fmt.Errorf("read the input: %s grows while it is read", path)
+		return modTime, fmt.Errorf("read the input: %s grew while it was being read", path)
 	case errors.Is(err, io.ErrUnexpectedEOF), errors.Is(err, io.EOF):
 		return info.ModTime(), nil
 	}

@@ -52,7 +52,7 @@ func OpenDirectory(cfg DirectoryConfig) (stream.Sink, error) {
 	}
 	cfg.Path = filepath.Clean(cfg.Path) // Write compares paths with it.
 	if err := os.MkdirAll(cfg.Path, 0o777); err != nil {
-		return nil, &DiskError{cfg.Path, fmt.Errorf("the directory cannot be made: %w", newDiskError(cfg.Path, err).Err)}
+		return nil, &DiskError{cfg.Path, fmt.Errorf("the directory cannot be created: %w", newDiskError(cfg.Path, err).Err)}
 	}
 	removeStaleTempFiles(cfg.Path)
 	return &directorySink{cfg: cfg, collisions: NewCollisionDetector(cfg.Log)}, nil
@@ -172,7 +172,7 @@ func classifyNameError(path string, err error) error {
 		syscall.ENAMETOOLONG, syscall.ENOTDIR, syscall.EISDIR, syscall.EEXIST, syscall.ENOTEMPTY, syscall.EINVAL, syscall.EILSEQ,
 	} {
 		if errors.Is(err, errno) {
-			return stream.Poison(fmt.Errorf("no file can be called %s: %w", path, errno))
+			return stream.Poison(fmt.Errorf("invalid file name %s: %w", path, errno))
 		}
 	}
 	return ClassifyDiskError(path, err)
