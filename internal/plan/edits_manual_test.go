@@ -18,15 +18,16 @@ var manualEditRows = []struct {
 	effect  configkey.EditEffect
 	outcome string
 }{
-	{configkey.TuningOnly, "It continues, since no result depends on the key. Roles with state have [rules for `nodes` and `copies`](#roles-and-edges)."},
+	{configkey.TuningOnly, "It continues, since no result depends on the setting. Roles with state have [rules for `nodes` and `copies`](#roles-and-edges)."},
 	{configkey.ChangesResults, "It continues, and the edit applies to new input."},
-	{configkey.ChangesLocation, "It continues. A tap reads what it has not read yet, and a sink writes new results to the new place. " +
-		"A tap's key cannot change while records are in flight."},
+	{configkey.ChangesLocation, "It continues. A tap reads what it has not read yet, and a sink writes new results to the new destination. " +
+		"A tap's setting cannot change while records are in flight."},
 	{configkey.ChangesRecordIDs, "It continues, unless records are in flight."},
-	{configkey.ChangesStartPosition, "It continues with a warning, since a tap that has a position ignores the key."},
-	{configkey.ResetsPosition, "It is refused if a role downstream would get the old input twice."},
-	{configkey.InvalidatesState, "It is refused while the role has state."},
-	{configkey.ChangesFormat, "It is refused if the sink has written to the same place. Numbered Parquet files may get other columns, and guessed ones may be named."},
+	{configkey.ChangesStartPosition, "It continues with a warning, since a tap that has a position ignores the setting."},
+	{configkey.ResetsPosition, "It is rejected if a role downstream would get the old input twice."},
+	{configkey.InvalidatesState, "It is rejected while the role has state."},
+	{configkey.ChangesFormat, "It is rejected if the sink has written to the same destination. " +
+		"Numbered Parquet files may get other columns, and inferred ones may be listed."},
 }
 
 // Every configuration key must declare the effect of editing it, and the manual must list it under that effect.

@@ -28,7 +28,7 @@ export function Events() {
   return html`<section aria-label="Events" class="events">
     <h2>Events</h2>
     <ol tabindex="0">${events.value.slice(0, shownMax).map((e) => html`<li key=${`${e.id} ${e.index} ${e.name} ${e.text}`}>
-      <time>${e.ms ? clock(e.ms) : "earlier"}</time> <b>${e.name}</b> ${e.text}
+      <time>${e.ms ? clock(e.ms) : "earlier"}</time> <b>${e.name || e.kind}</b> ${e.text}
     </li>`)}</ol>
   </section>`;
 }
