@@ -148,7 +148,7 @@ func TestCompare(t *testing.T) {
 		{"renamed aggregate", upsertPipeline, finished, renameCount, "role count was renamed to peruser", ""},
 		{"renamed and changed aggregate", upsertPipeline, finished, append(renameCount, "n: count", "n: sum(.x)"), "role peruser is new while role in continues", ""},
 		{"renamed aggregate whose sums are emitted", summing, finished, renameCount, "", "warning: role peruser starts with empty"},
-		{"removed aggregate whose sums wait", summing, stopped, []string{"-> count ", "", "  count:", "#"}, "role count has gone", ""},
+		{"removed aggregate whose sums wait", summing, stopped, []string{"-> count ", "", "  count:", "#"}, "role count was removed", ""},
 		{"upsert after a result", summing, finished, []string{"json:n}", "json:n}" + noUpsert}, "role count has not kept the lines of earlier runs", ""},
 		{"upsert before a result", summing, stopped, []string{"json:n}", "json:n}" + noUpsert}, "", "the new sink.sqlite.upsert"},
 
