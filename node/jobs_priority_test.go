@@ -238,7 +238,7 @@ func TestWhyExplainsJobBacklog(t *testing.T) {
 				t.Fatal(err)
 			}
 			got := why.Limits[0]
-			if got.Role != "w" || got.Cause != api.CauseFewHandlers || strings.Contains(got.Text, "Priority 0 starves") != starves {
+			if got.Role != "w" || got.Cause != api.CauseFewHandlers || strings.Contains(got.Text, "Priority 0 is starved") != starves {
 				t.Errorf("with priority %d: %+v", priority, got)
 			}
 		}

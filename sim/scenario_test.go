@@ -94,7 +94,7 @@ func TestScenarioErrors(t *testing.T) {
 		"mtu 100":                          "line 1: mtu 100: at least 576 bytes",
 		"bandwidth 5":                      "line 1: bandwidth 5: at least 10KiB a second",
 		"slow work-1 1x":                   `line 1: "1x" is not a factor above 1x and up to 1000x`,
-		"partition work-1 sink-1":          "line 1: want 2 sides with | between them",
+		"partition work-1 sink-1":          "line 1: expected 2 sides with | between them",
 		"partition work-1 | work":          "line 1: work-1 is on two sides at once",
 		"cut work-1 -> sink-1 -> source-1": "line 1: a cut has two sides",
 		"loss 5%\nat 10s loss 10% for 5s":  "line 2: loss 10% for 5s at 10s contradicts loss 5% of line 1",

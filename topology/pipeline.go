@@ -160,7 +160,7 @@ func (p Pipeline) validateRoles(problems *Problems) {
 		switch r.Send {
 		case "", SendCopy, SendSplit:
 		default:
-			problems.add(r.Name, "role %s sends by %q: it must be copy or split", r.Name, r.Send)
+			problems.add(r.Name, "role %s has send %q: it must be copy or split", r.Name, r.Send)
 		}
 		switch r.Records { // the role's framing
 		case "", "line", "block", "file":
@@ -178,7 +178,7 @@ func (p Pipeline) validateRoles(problems *Problems) {
 		// Only a tap can have partitions that all its nodes see (Shared), a timeout after which another node takes them over
 		// (Takeover), or input from `weir put` (Put).
 		if r.Kind != KindTap && (r.Shared || r.Takeover != 0 || r.Put) {
-			problems.add(r.Name, "role %s is not a tap: it cannot be shared, taken over or put to", r.Name)
+			problems.add(r.Name, "role %s is not a tap: it cannot be shared, taken over or used by weir put", r.Name)
 		}
 		if j := r.Jobs; j != nil && (r.Kind != KindTap || j.Max < 0 || j.History < 0 || j.Timeout < 0) {
 			problems.add(r.Name, "role %s takes jobs: it must be a tap, and no limit may be negative", r.Name)

@@ -187,9 +187,9 @@ func (p Pipeline) validateAssemblers(problems *Problems, index *Index) {
 	for _, a := range assemblers {
 		switch {
 		case a.Gather != GatherParts && a.Gather != GatherOrder:
-			problems.add(a.Name, "role %s gathers %q: it must be parts or order", a.Name, a.Gather)
+			problems.add(a.Name, "role %s has the invalid Gather value %q: it must be parts or order", a.Name, a.Gather)
 		case a.Kind == KindTap || a.Kind.Ends() && a.Gather == GatherParts: // a sink or whole-input role cannot merge
-			problems.add(a.Name, "role %s is a %s and cannot gather %s", a.Name, a.Kind, a.Gather)
+			problems.add(a.Name, "role %s is a %s and cannot have Gather set to %s", a.Name, a.Kind, a.Gather)
 		case a.Gather == GatherParts:
 			p.validateFork(problems, a)
 		}

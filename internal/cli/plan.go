@@ -89,7 +89,7 @@ func planAgainstDataDir(cmd *cobra.Command, path, dataDir string, variables map[
 	if err != nil {
 		return err
 	}
-	return printVerdict(cmd, f.Pipeline.Name, dataDir, request, verdict)
+	return printVerdict(cmd, f.Pipeline.Name, fmt.Sprintf("data directory %q", dataDir), request, verdict)
 }
 
 // printVerdict prints the verdict on a pipeline in the form of a cluster's plan, and returns an error for a rejection.

@@ -101,7 +101,7 @@ func (a *Admin) decideReset(ctx context.Context, s *consensus.State, in *forgetR
 	old, _ := s.Pipeline(in.Pipeline)
 	facts, isValid := storedFacts(old, in.Body.Basis)
 	if !isValid || facts.New.Pipeline != in.Pipeline {
-		return forgotten{}, api.BadConfig.Errorf("the basis is not a fingerprint of pipeline %s", in.Pipeline)
+		return forgotten{}, api.BadConfig.Errorf("the request field basis is not a fingerprint of pipeline %s", in.Pipeline)
 	}
 	facts.Request = plan.Request{FromStart: true, AllowDuplicates: in.Body.AllowDuplicates, AllowPartial: in.Body.AllowPartial}
 	var silent []topology.NodeID

@@ -39,7 +39,7 @@ func (a *Admin) Plan(ctx context.Context, r api.Revision) (api.Plan, error) {
 	}
 	// Basis is the pipeline's fingerprint: a summary of what its stored positions and state depend on.
 	if len(r.Pipeline.Basis) > topology.BasisBytesMax {
-		return api.Plan{}, api.BadConfig.Errorf("the basis has %d bytes; the limit is %d", len(r.Pipeline.Basis), topology.BasisBytesMax)
+		return api.Plan{}, api.BadConfig.Errorf("the pipeline's fingerprint has %d bytes; the limit is %d", len(r.Pipeline.Basis), topology.BasisBytesMax)
 	}
 	// A processor is an external HTTP worker that registers itself. A pipeline that uses processors runs on a single node,
 	// named in Home, and is created through a different API.

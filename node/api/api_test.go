@@ -140,7 +140,7 @@ func TestAtEndLimitsWaiters(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	if _, err := AtEnd(t.Context(), addr); err == nil || !strings.Contains(err.Error(), "16 others wait") {
+	if _, err := AtEnd(t.Context(), addr); err == nil || !strings.Contains(err.Error(), "16 other clients are already waiting") {
 		t.Errorf("one more: %v", err)
 	}
 }

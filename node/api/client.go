@@ -93,7 +93,7 @@ func Do(ctx context.Context, addr, route string, body, out any) error {
 	if body != nil {
 		b := new(bytes.Buffer)
 		if err := writeJSON(b, body); err != nil {
-			return fmt.Errorf("ask %s: %w", route, err)
+			return fmt.Errorf("request %s: %w", route, err)
 		}
 		reqBody = b
 	}

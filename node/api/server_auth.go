@@ -118,7 +118,7 @@ func (a *routeAuthorizer) serveAnonymous(w http.ResponseWriter, r *http.Request,
 	defer a.anonInFlight.Add(-1)
 	switch {
 	case a.right != RightLook:
-		a.reject(w, r, Unauthorized.Errorf("this needs a token: weir token create NAME --can %s creates one; "+
+		a.reject(w, r, Unauthorized.Errorf("this needs a token: create one with weir token create NAME --can %s; "+
 			"send it as Authorization: Bearer TOKEN, or give it to weir as %s", a.right, TokenEnv))
 	case r.Method != http.MethodGet && r.Method != http.MethodHead, r.ContentLength != 0:
 		a.reject(w, r, Unauthorized.Errorf("without a token this node accepts only a GET without a body"))
@@ -138,9 +138,9 @@ func (a *routeAuthorizer) serveAnonymous(w http.ResponseWriter, r *http.Request,
 func (a *routeAuthorizer) checkToken(secret, pipeline string) error {
 	switch t, known := a.tokenOf(secret); {
 	case !known:
-		return Unauthorized.Errorf("the token is wrong, or it was revoked: weir token create creates another")
+		return Unauthorized.Errorf("the token is wrong, or it was revoked: create another with weir token create")
 	case t.ExpiresMS != 0 && t.ExpiresMS <= time.Now().UnixMilli():
-		return Unauthorized.Errorf("token %s has expired: weir token create creates another", t.Name)
+		return Unauthorized.Errorf("token %s has expired: create another with weir token create", t.Name)
 	case !t.Can.Includes(a.right):
 		return Forbidden.Errorf("token %s can %s, and this needs a token with --can %s", t.Name, t.Can, a.right)
 	case t.Pipeline != "" && t.Pipeline != pipeline && a.right != RightLook:

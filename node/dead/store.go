@@ -412,7 +412,7 @@ func readLetter(tx *bbolt.Tx, id []byte) (l Letter, err error) {
 		err = json.Unmarshal(b, &l)
 	}
 	if err != nil {
-		return l, fmt.Errorf("%w: letter %.16s (%v)", ErrDamaged, id, err)
+		return l, fmt.Errorf("%w: dead letter %.16s (%v)", ErrDamaged, id, err)
 	}
 	return l, nil
 }

@@ -34,7 +34,7 @@ const (
 // selectionParams holds the HTTP parameters that select dead letters.
 type selectionParams struct {
 	api.Place          // the pipeline and role
-	IDs       []string `query:"id,explode" doc:"only the letters whose ids have this prefix; may be repeated"`
+	IDs       []string `query:"id,explode" doc:"only dead letters whose ids have this prefix; may be repeated"`
 }
 
 // toFilter converts the parameters to an api.Pick, the filter that selects dead letters by ID, or by pipeline and role.
@@ -62,8 +62,8 @@ func (ls *Letters) Routes(t *api.Table) {
 	api.AddStream(t, api.RightAdmin, "POST /v1/dead/replay", "Replay dead letters",
 		func(ctx context.Context, in *struct {
 			api.Place
-			IDs      []string `query:"id,explode" doc:"only the letters whose ids have this prefix; may be repeated"`
-			BeforeMS int64    `query:"before_ms" minimum:"0" doc:"without id: only the letters that are older than this time, in Unix milliseconds"`
+			IDs      []string `query:"id,explode" doc:"only dead letters whose ids have this prefix; may be repeated"`
+			BeforeMS int64    `query:"before_ms" minimum:"0" doc:"without id: only dead letters that are older than this time, in Unix milliseconds"`
 		}, send func(...api.Replayed) error) error {
 			return ls.replayBefore(ctx, selectionParams{in.Place, in.IDs}.toFilter(), in.BeforeMS, send)
 		})

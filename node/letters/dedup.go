@@ -278,7 +278,7 @@ func (ls *Letters) compareBeforeReplay(ctx context.Context, ids []string) (repla
 			return replaying, nil
 		}
 		if time.Since(start) >= replayCompareTimeout {
-			return nil, api.Unavailable.Errorf("node %s does not respond, and may replay the same letters: replay again when it is back, "+
+			return nil, api.Unavailable.Errorf("node %s does not respond, and may replay the same dead letters: replay again when it is back, "+
 				"or when the cluster has a leader and has declared it dead", slices.Min(slices.Collect(maps.Keys(unanswered))))
 		}
 		if err := wait.Sleep(ctx, compareRetryDelay); err != nil {

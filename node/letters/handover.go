@@ -37,7 +37,7 @@ const (
 var errNoSuccessor = errors.New("no other node with a data directory accepts them")
 
 // errStaleInventory means that an inventory predates its node's last handover, so deduplication must request it again.
-var errStaleInventory = errors.New("the node has handed letters over since it was asked")
+var errStaleInventory = errors.New("the node has handed over dead letters since the request")
 
 // handoverSeq is a sequence number that orders a node's inventories relative to the batches that it hands over.
 type handoverSeq struct {

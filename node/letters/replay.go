@@ -205,13 +205,13 @@ func (r *localReplay) checkReplayable(id string, maxRecordBytes int) bool {
 	switch {
 	case errors.Is(err, dead.ErrNone):
 	case err != nil:
-		r.warnf("letter %s: %v", id, err)
+		r.warnf("dead letter %s: %v", id, err)
 	case l.Port != "":
-		r.warnf("letter %s was emitted by role %s on port %s, which has no edge: there is no role to replay it into", id, l.Role, l.Port)
+		r.warnf("dead letter %s was emitted by role %s on port %s, which has no edge: there is no role to replay it into", id, l.Role, l.Port)
 	case c.Header[jobs.HeaderJob] != "": // Roles drop the records of a job that has finished.
-		r.warnf("letter %s belongs to a job: run weir jobs retry %s, and drop the letter", id, c.Header[jobs.HeaderJob])
+		r.warnf("dead letter %s belongs to a job: run weir jobs retry %s, and drop the dead letter", id, c.Header[jobs.HeaderJob])
 	case len(c.Body) > cmp.Or(max(maxRecordBytes, 0), stream.RecordBytesMax):
-		r.warnf("letter %s has %d bytes, more than a record of the pipeline may have: raise record-max", id, len(c.Body))
+		r.warnf("dead letter %s has %d bytes, more than a record of the pipeline may have: raise record-max", id, len(c.Body))
 	default:
 		return true
 	}

@@ -60,7 +60,7 @@ func Follow[T any](ctx context.Context, ps *Peers, rpcName string, request any, 
 		defer func() { <-ps.followSemaphore }()
 	default:
 		return api.Busy.Errorf(
-			"%d other clients are following logs or records through node %s: try again, or ask another node", maxFollowClients, ps.cfg.Self)
+			"%d other clients are following logs or records through node %s: try again, or use another node", maxFollowClients, ps.cfg.Self)
 	}
 	ctx, cancel := context.WithCancelCause(ctx)
 	f := followBuffer[T]{ready: make(chan struct{}, 1)}

@@ -164,7 +164,7 @@ func Unknown(err error) bool {
 func (ps *Peers) Ask(ctx context.Context, to topology.NodeID, name string, in any, each func(json.RawMessage) error) error {
 	b, err := json.Marshal(in)
 	if err != nil {
-		return fmt.Errorf("ask %s: %w", name, err)
+		return fmt.Errorf("request %s: %w", name, err)
 	}
 	c, err := ps.openStream(ctx, to, name)
 	if err != nil {
@@ -176,7 +176,7 @@ func (ps *Peers) Ask(ctx context.Context, to topology.NodeID, name string, in an
 		if ctx.Err() != nil {
 			err = context.Cause(ctx)
 		}
-		return fmt.Errorf("ask %s of %s: %w", name, to, err)
+		return fmt.Errorf("request %s to %s: %w", name, to, err)
 	}
 	if err := json.NewEncoder(c).Encode(callRequest{name, b}); err != nil {
 		return wrapErr(err)
@@ -209,7 +209,7 @@ func AskOne[Out any](ctx context.Context, ps *Peers, to topology.NodeID, name st
 		return json.Unmarshal(b, &out)
 	})
 	if err == nil && !responded {
-		err = fmt.Errorf("ask %s of %s: there is no response", name, to)
+		err = fmt.Errorf("request %s to %s: there is no response", name, to)
 	}
 	return out, err
 }

@@ -148,7 +148,7 @@ func (reg *injectionRegistry) reservePort(in *Injection, stop context.CancelFunc
 	reg.mu.Lock()
 	defer reg.mu.Unlock()
 	if reg.stopped {
-		return nil, api.Unavailable.Errorf("this node is about to leave: ask another")
+		return nil, api.Unavailable.Errorf("this node is about to leave: use another node")
 	}
 	role := cmp.Or(in.Tap, in.Role)
 	for i := range InjectionsMax {
@@ -173,7 +173,7 @@ func (reg *injectionRegistry) reservePort(in *Injection, stop context.CancelFunc
 		}, nil
 	}
 	return nil, api.Busy.Errorf(
-		"this node is already sending records to %s/%s for %d other clients: try again, or ask another node", in.Pipeline, role, InjectionsMax)
+		"this node is already sending records to %s/%s for %d other clients: try again, or use another node", in.Pipeline, role, InjectionsMax)
 }
 
 // edges returns the edges that the records take, with the injection's port.

@@ -27,7 +27,7 @@ func (t *redisTap) Lag(ctx context.Context, _ string, acked stream.Position) (st
 	select {
 	case result := <-resultCh:
 		if result.err != nil {
-			return stream.Lag{}, fmt.Errorf("ask %s: %w", t.name, result.err)
+			return stream.Lag{}, fmt.Errorf("query %s: %w", t.name, result.err)
 		}
 		pos, _ := parseEntryPosition(acked) // without a position, all entries count
 		return countEntriesAfter(pos, result.info), nil

@@ -45,7 +45,7 @@ func (d *Dir) TransferPositions(nodes []plan.LocalNode) error {
 		err = d.distributeFromCaller(positions, nodes)
 	}
 	if err != nil {
-		return exitcode.Errorf(exitcode.Disk, "cannot transfer the positions in %s: %w", d.Path, err)
+		return exitcode.Errorf(exitcode.Disk, "cannot transfer the positions in data directory %q: %w", d.Path, err)
 	}
 	return nil
 }

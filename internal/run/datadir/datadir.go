@@ -115,5 +115,5 @@ func (d *Dir) CannotResumeError(reason string) error {
 	if !strings.Contains(reason, "--from-start") {
 		reason += "; run the earlier file, or start over with --from-start"
 	}
-	return exitcode.Errorf(exitcode.Config, "the run in %s cannot resume: %s", d.Path, reason)
+	return exitcode.Errorf(exitcode.Config, "cannot resume from data directory %q: %s", d.Path, reason)
 }

@@ -83,7 +83,7 @@ func (d *Dir) CheckNodes(nodes []plan.LocalNode) error {
 }
 
 func (d *Dir) missingNodeError(node string) error {
-	return exitcode.Errorf(exitcode.Config, "the run in %s cannot resume: the data of node %s in %s is gone, and the other nodes need it: "+
+	return exitcode.Errorf(exitcode.Config, "cannot resume from data directory %q: the data of node %s in %s is gone, and the other nodes need it: "+
 		"put it back, or start over with --from-start", d.Path, node, filepath.Join(d.Path, node))
 }
 

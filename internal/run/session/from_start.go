@@ -46,7 +46,7 @@ func RejectionError(dataDir string, request plan.Request, verdict plan.Verdict) 
 	if request.FromStart {
 		return exitcode.Errorf(exitcode.Config, "nothing was changed: %s", verdict.Refusal)
 	}
-	return exitcode.Errorf(exitcode.Config, "the run in %s cannot resume: %s", dataDir, verdict.Refusal)
+	return exitcode.Errorf(exitcode.Config, "cannot resume from data directory %q: %s", dataDir, verdict.Refusal)
 }
 
 // withStartOverCaveats completes an error that suggests --from-start. The roles and checks that suggest it cannot know
@@ -118,7 +118,7 @@ func (s *Session) startOver(verdict plan.Verdict) error {
 		notify(plan.DeadLetterNotice(result.Letters, result.KeptLetters))
 	}
 	if len(result.Others) > 0 { // Others lists the files that weir does not know.
-		notify("these files in " + s.DataDir + " were kept, since weir did not create them: " + connector.FormatNames(result.Others))
+		notify("these files in data directory " + s.DataDir + " were kept, since weir did not create them: " + connector.FormatNames(result.Others))
 	}
 	// Tell the user about output that a reset cannot undo, such as rows in a table or messages in a topic.
 	for _, msg := range s.Plan.IrreversibleOutputs() {

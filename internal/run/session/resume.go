@@ -44,7 +44,7 @@ func (s *Session) handleFailure(p api.Pipeline, quorum bool) error {
 	case s.prevFailure.version == 0 || p.Version != s.prevFailure.version:
 		return s.failureError(p)
 	case time.Since(s.Began) > ResumeTimeout: // Began is the start time of this run.
-		p.Reason += fmt.Sprintf("; the run in %s cannot resume: start over with --from-start", s.DataDir)
+		p.Reason += fmt.Sprintf("; cannot resume from data directory %q: start over with --from-start", s.DataDir)
 		return &node.FailedError{Pipeline: p}
 	// The file cannot be applied yet, so wait for the next status. GoesOn becomes true once applying it would resume the
 	// pipeline instead of restarting it.

@@ -77,5 +77,5 @@ func schemaMismatchRemedy(sink *kinds.Sink) string {
 	case traits.Objects != "": // The sink writes to an object store.
 		return prefix + "run again with --replay-dead and a new prefix, since written objects keep their columns"
 	}
-	return prefix + "run --from-start, which deletes the output; or keep that, give the sink a new name, and replay the letters"
+	return prefix + "run --from-start, which deletes the output; or keep that, give the sink a new name, and replay the dead letters"
 }

@@ -222,7 +222,7 @@ func (s *Session) finishRun(out supervisor.Outcome) error {
 	// The run fails if the taps have skipped files that they could not read.
 	unreadErr := node.Unreadable(p)
 	if unreadErr != nil && s.DataDir != "" {
-		unreadErr = fmt.Errorf("%w, and the next run in %s reads the input that you fix", unreadErr, s.DataDir)
+		unreadErr = fmt.Errorf("%w, and the next run with --data-dir %s reads the input that you fix", unreadErr, s.DataDir)
 	}
 	// A run without new input also counts as failed if all lines of the previous run failed and are still dead letters.
 	onlyOldDeadLetters := stats.LinesIn == 0 && stats.LinesOut == 0 && stats.DeadLetters > 0

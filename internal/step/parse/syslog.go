@@ -37,7 +37,7 @@ func newSyslogFormat(s Spec) (*syslogFormat, error) {
 	// Look up the configured IANA time zone.
 	zone := timeparse.LookupRegion(cmp.Or(s.Zone, "UTC"))
 	if zone == nil {
-		return nil, fmt.Errorf("there is not a time zone %q: write it as Europe/Berlin", s.Zone)
+		return nil, fmt.Errorf("unknown time zone %q: write it as Europe/Berlin", s.Zone)
 	}
 	members, err := newMembers([]string{"host", "app", "pid", "msgid"}, s.Numbers) // s.Numbers names the members to output as numbers.
 	return &syslogFormat{members, zone}, err

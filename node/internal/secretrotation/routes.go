@@ -117,7 +117,7 @@ func (r *Rotator) proposeRotation(ctx context.Context, secret []byte) error {
 	// Reject the request if another rotation is still distributing its secret, and this node was started with only that
 	// secret. The node then lacks the secret that the cluster still uses, from which the new rotation would have to start.
 	if rot.Phase == state.PhaseSpread && from == rot.To {
-		return api.Conflict.Errorf("this node has only the secret of the change that is under way: ask another node")
+		return api.Conflict.Errorf("this node has only the secret of the change that is under way: use another node")
 	}
 	return proposal.New(r.cfg.Log, r.cfg.Gossip).Propose(ctx, state.Rotate(next), func(s *consensus.State) bool {
 		return s.Rotation.Step >= next.Step // Step grows with every phase of every rotation
