@@ -44,7 +44,7 @@ func TestIgnoredAmplificationErrorFailsRecord(t *testing.T) {
 		cl, out := newTaggingCluster(t, "tap -> a -> order -> sink", map[string]testRole{"a": {handler: careless}})
 		cl.startAll()
 		cl.waitForSource(cl.startSource(1, &numberedReader{n: 1}))
-		if len(out.all) > 0 || len(cl.dead.stored) != 1 || !strings.HasPrefix(cl.dead.stored[0].Reason, "amplification") {
+		if len(out.all) > 0 || len(cl.dead.stored) != 1 || !strings.HasPrefix(cl.dead.stored[0].Reason, "too much output") {
 			t.Errorf("%d rows, %d letters", len(out.all), len(cl.dead.stored))
 		}
 	})

@@ -93,7 +93,7 @@ func (a *assembler) addToMerge(p *groupPart) {
 	}
 	// Limit the parts of one record. If the fork copied a block, the limit applies to each of the block's lines.
 	if limit := maxAmplifiedBytes(a.budget); group.bytes > limit && group.bytes/max(p.elems.findForkSize().lines, 1) > limit {
-		group.reject(fmt.Errorf("amplification: the parts of one record have more than %d bytes, a quarter of the memory: %s", limit, amplificationHint))
+		group.reject(fmt.Errorf("too much output: the parts of one record have more than %d bytes, a quarter of the memory: %s", limit, amplificationHint))
 	}
 	if group.isComplete() {
 		a.completeFork(group, nil)

@@ -49,7 +49,7 @@ func TestMergeAmplification(t *testing.T) {
 		cl.start("merge1")
 		_, done := cl.rig.source(cl.tap, budget, &numberedReader{n: 3})
 		cl.waitForSource(done)
-		if len(out.all) != 0 || len(cl.dead.stored) != 3 || !strings.Contains(cl.dead.stored[0].Reason, "amplification") {
+		if len(out.all) != 0 || len(cl.dead.stored) != 3 || !strings.Contains(cl.dead.stored[0].Reason, "too much output") {
 			t.Errorf("%d rows and the letters %q, want 3 letters of amplification", len(out.all), cl.dead.all())
 		}
 	})

@@ -315,7 +315,7 @@ func (e *recordEmitter) deferOutput(o *Out) error {
 	}
 	e.deferredBytes += int64(len(o.Body) + records*queuedRecordOverhead)
 	if e.deferredBytes > limit && e.deferredBytes/e.inputLines() > limit {
-		e.nackErr = Poison(fmt.Errorf("amplification: the outputs of one line have more than %d bytes, a quarter of the memory, before a merge or an order: %s",
+		e.nackErr = Poison(fmt.Errorf("too much output: the outputs of one line have more than %d bytes, a quarter of the memory, before a merge or an order: %s",
 			limit, amplificationHint))
 		return e.nackErr // the input fails even if the handler ignores this error
 	}
