@@ -88,7 +88,7 @@ func previewReset(cmd *cobra.Command, addr string, f *pipefile.File, request pla
 	if err != nil {
 		return err
 	}
-	return printVerdict(cmd, f.Pipeline.Name, "the cluster", request, verdict)
+	return printVerdict(cmd, f.Pipeline.Name, "", request, verdict)
 }
 
 // decideReset returns the cluster's verdict on --from-start, or an error if a node cannot reset its tap or sink.

@@ -89,12 +89,16 @@ func planAgainstDataDir(cmd *cobra.Command, path, dataDir string, variables map[
 	if err != nil {
 		return err
 	}
-	return printVerdict(cmd, f.Pipeline.Name, fmt.Sprintf("data directory %q", dataDir), request, verdict)
+	return printVerdict(cmd, f.Pipeline.Name, dataDir, request, verdict)
 }
 
 // printVerdict prints the verdict on a pipeline in the form of a cluster's plan, and returns an error for a rejection.
-// location names the data directory or the cluster.
-func printVerdict(cmd *cobra.Command, pipeline, location string, request plan.Request, verdict plan.Verdict) (err error) {
+// dataDir is empty for a pipeline in the cluster.
+func printVerdict(cmd *cobra.Command, pipeline, dataDir string, request plan.Request, verdict plan.Verdict) (err error) {
+	location := "the cluster"
+	if dataDir != "" {
+		location = fmt.Sprintf("data directory %q", dataDir)
+	}
 	var text string
 	switch verdict.Action {
 	case plan.Continue:
@@ -102,7 +106,7 @@ func printVerdict(cmd *cobra.Command, pipeline, location string, request plan.Re
 	case plan.StartOver:
 		text = fmt.Sprintf("pipeline %s can start over in %s\n", pipeline, location)
 	case plan.Reject:
-		err = session.RejectionError(location, request, verdict)
+		err = session.RejectionError(dataDir, request, verdict)
 	}
 	for _, note := range verdict.Notes {
 		text += "  " + terminal.Sanitize(note) + "\n"

@@ -159,7 +159,7 @@ func TestCompileRejectsInvalidSpecs(t *testing.T) {
 	for want, s := range map[string]Spec{
 		"specify how":                {},
 		`no format "xml"`:            {Format: "xml"},
-		"unknown time zone":               {Format: "syslog", Zone: "Local"},
+		"unknown time zone":          {Format: "syslog", Zone: "Local"},
 		"zone is valid only with":    {Format: "logfmt", Zone: "UTC"},
 		"only one of":                {Format: "logfmt", Regex: "a"},
 		"sep needs fields":           {Format: "logfmt", Sep: ","},
