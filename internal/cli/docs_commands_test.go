@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"cmp"
 	"fmt"
 	"path/filepath"
 	"strings"
@@ -39,6 +40,11 @@ var commandDocPages = map[string]string{
 	"trigger":   "../tasks/schedule.md",
 	"up":        "pipeline.md#ways-to-run-a-file",
 	"why":       "../tasks/watch.md",
+
+	"cluster backup":  "../tasks/recover.md#back-up-and-restore",
+	"cluster evict":   "../tasks/recover.md#remove-or-replace-a-dead-node",
+	"cluster recover": "../tasks/recover.md#recover-from-a-lost-quorum",
+	"cluster restore": "../tasks/recover.md#back-up-and-restore",
 }
 
 // commandsIntro is the start of the command reference. Apostrophes stand for backticks, which a raw string cannot hold.
@@ -137,7 +143,7 @@ func writeCommandSection(page *strings.Builder, cmd *cobra.Command, shared *pfla
 	path := strings.Fields(cmd.CommandPath())
 	summary := cmd.Short
 	details := ""
-	if link := commandDocPages[path[1]]; link != "" {
+	if link := cmp.Or(commandDocPages[strings.Join(path[1:], " ")], commandDocPages[path[1]]); link != "" {
 		summary = fmt.Sprintf("[%s](%s)", cmd.Short, link)
 	} else if cmd.Long != "" {
 		details = "\n" + cmd.Long + "\n"

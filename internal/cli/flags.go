@@ -126,8 +126,15 @@ func (f optionalCountFlag) Set(text string) error {
 // logLevelFlag is the pflag.Value of --log-level.
 type logLevelFlag struct{ *slog.Level }
 
-func (l logLevelFlag) String() string { return strings.ToLower(l.Level.String()) }
-func (l logLevelFlag) Type() string   { return "LEVEL" }
+func (l logLevelFlag) Type() string { return "LEVEL" }
+
+// String returns "" for a level that turns the log off, so that the help shows no default.
+func (l logLevelFlag) String() string {
+	if *l.Level > slog.LevelError {
+		return ""
+	}
+	return strings.ToLower(l.Level.String())
+}
 
 func (l logLevelFlag) Set(text string) error {
 	if l.UnmarshalText([]byte(text)) != nil {

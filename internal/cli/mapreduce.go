@@ -107,7 +107,7 @@ the exit code is 1.`,
 	flags.StringVar(&cfg.Key, "key", "", "divide the lines among several reducers by `KEY`")
 	flags.StringVar(&cfg.Sep, "sep", "", "the separator of fields for --key field:N, a `TEXT` such as , or \\t (default: whitespace)")
 	flags.BoolVar(&cfg.Ordered, "ordered", false, "give the reducer the mapped lines in input order")
-	flags.IntVarP(&cfg.Workers, "workers", "j", cfg.Workers, "run `NUMBER` processes of each map concurrently, and with --key as many reducers")
+	flags.IntVarP(&cfg.Workers, "workers", "j", cfg.Workers, "run `NUMBER` processes of each map concurrently, and with --key as many reducers, up to 8")
 	flags.BoolVar(&cfg.AllowFailures, "allow-failures", false, "exit 0 even if lines have failed")
 	cfg.addRemoteFlags(flags)
 	cfg.addShipFlag(flags)

@@ -150,8 +150,8 @@ func (cfg *startConfig) addFlags(cmd *cobra.Command) {
 	flags.BoolVar(&cfg.Letters, "dead-letters", true, "")
 	flags.StringVar(&cfg.File, "file", "", "pipeline `FILE` that defines the roles; the cluster gets this pipeline if it "+
 		"has none of that name")
-	flags.StringSliceVar(&cfg.Roles, "role", nil, "serve `ROLE` of the pipeline of --file, or PIPELINE/ROLE; */ROLE is the role "+
-		"of that name of every pipeline, and so is ROLE with its program after --; with --file it may be repeated, or a list with commas")
+	flags.StringSliceVar(&cfg.Roles, "role", nil, "serve `ROLE` of the pipeline of --file, or PIPELINE/ROLE; use */ROLE, or give a program "+
+		"after --, to serve that role in every pipeline; with --file, repeat the flag or separate roles with commas")
 	flags.IntVar(&cfg.Capacity, "capacity", 0, "how many `RECORDS` each role processes concurrently, and how many processes a program "+
 		"after -- has (default: the file's setting, or one per CPU)")
 	flags.StringSliceVar(&cfg.Tags, "tag", nil, "this node has `TAG`, which a role may need; may be repeated, or a list with commas")
@@ -163,7 +163,7 @@ func (cfg *startConfig) addFlags(cmd *cobra.Command) {
 	flags.BoolVar(&cfg.AwaitApply, "await-apply", false, "stay up if a tap or a sink of --file cannot continue the pipeline, and run "+
 		"that role after weir apply")
 	flags.StringSliceVar(&cfg.Join, "join", nil, "join the cluster of the node at `HOST:PORT`; may be repeated, or a list with commas")
-	flags.IntVar(&cfg.Expect, "expect", 0, "form a cluster when this `NUMBER` of nodes with the flag see each other and none knows one; "+
+	flags.IntVar(&cfg.Expect, "expect", 0, "form a cluster when this `NUMBER` of nodes with the flag see each other, unless a cluster exists; "+
 		"it must be more than half of those that start together")
 	flags.StringVar(&cfg.Listen, "listen", ":7411", "`HOST:PORT` of the node's UDP socket")
 	flags.StringVar(&cfg.Advertise, "advertise", "", "`HOST[:PORT]` at which the others reach this node (default the address "+

@@ -27,7 +27,7 @@ var manualEditRows = []struct {
 	{configkey.ResetsPosition, "It is rejected if a role downstream would get the old input twice."},
 	{configkey.InvalidatesState, "It is rejected while the role has state."},
 	{configkey.ChangesFormat, "It is rejected if the sink has written to the same destination. " +
-		"Numbered Parquet files may get other columns, and inferred ones may be listed."},
+		"You can change the columns of numbered Parquet files, and declare the columns that weir had inferred."},
 }
 
 // Every configuration key must declare the effect of editing it, and the manual must list it under that effect.
@@ -45,7 +45,7 @@ func TestEditsInManual(t *testing.T) {
 		if parent := path[:max(strings.LastIndex(path, "."), 0)]; edits[parent] != effect && !strings.HasPrefix(path, "tests.") {
 			name := "`" + strings.NewReplacer("roles.*.", "", "*.", "").Replace(path) + "`"
 			if edits["roles.*."+path] != "" {
-				name += " of the file"
+				name += " (top level)"
 			}
 			listed[effect] = append(listed[effect], name)
 		}
