@@ -6,6 +6,7 @@ import (
 	"encoding/binary"
 	"net"
 	"net/netip"
+	"syscall"
 
 	"golang.org/x/net/ipv4"
 	"golang.org/x/sys/unix"
@@ -31,6 +32,7 @@ const (
 // that lacks its methods.
 type groConn struct {
 	*net.UDPConn
+	rawConn     syscall.RawConn
 	onRawPacket func(b []byte, from net.Addr) // must not retain b
 
 	// The following fields belong to the single reading goroutine.
@@ -59,7 +61,7 @@ func enableGRO(conn net.PacketConn, onRawPacket func(b []byte, from net.Addr)) n
 	if err != nil || sockoptErr != nil {
 		return conn
 	}
-	return &groConn{UDPConn: udp, onRawPacket: onRawPacket, buf: make([]byte, maxCoalescedBytes), control: make([]byte, maxControlBytes)}
+	return &groConn{UDPConn: udp, rawConn: sysConn, onRawPacket: onRawPacket, buf: make([]byte, maxCoalescedBytes), control: make([]byte, maxControlBytes)}
 }
 
 // ReadBatch fills at least one of msgs with a QUIC packet, and returns the number filled. quic-go calls it without
