@@ -96,6 +96,8 @@ type Config struct {
 	// Slack returns the extra time to add to timeouts while the machine is so overloaded that this process gets the CPU
 	// late. Nil means zero.
 	Slack func() time.Duration
+	// PeerSlack returns the extra time that an overloaded peer needs for its responses. Nil means zero.
+	PeerSlack func(topology.NodeID) time.Duration
 	// Others returns the live peers that have a Raft log. The node may open watch streams to them even if they are missing
 	// from its roster. May be nil.
 	Others func() []topology.NodeID
@@ -125,11 +127,12 @@ type Consensus struct {
 	log           *slog.Logger
 	hooks         *Hooks
 	untilTick     func(time.Duration) time.Duration
-	slack         func() time.Duration     // Config.Slack: extra time for timeouts while this machine is overloaded
-	livePeers     func() []topology.NodeID // Config.Others, may be nil
-	progressCount func() uint64            // Config.Progress, may be nil
-	clusterEnding func() bool              // Config.ClusterEnds, may be nil
-	isLeaving     func() bool              // Config.Leaving, may be nil
+	peerSlack     func(topology.NodeID) time.Duration // Config.PeerSlack
+	slack         func() time.Duration                // Config.Slack: extra time for timeouts while this machine is overloaded
+	livePeers     func() []topology.NodeID            // Config.Others, may be nil
+	progressCount func() uint64                       // Config.Progress, may be nil
+	clusterEnding func() bool                         // Config.ClusterEnds, may be nil
+	isLeaving     func() bool                         // Config.Leaving, may be nil
 
 	firstReleaseNodes func(context.Context, *State) []topology.NodeID // Config.FirstRelease, may be nil
 	// applyLock is held while entries are applied or the State is replaced. It is acquired before mu.
@@ -180,6 +183,9 @@ func New(c Config) (*Consensus, error) {
 		return nil, errors.New("consensus config: expected either Bootstrap or Seeds")
 	}
 	c.Log = cmp.Or(c.Log, slog.New(slog.DiscardHandler))
+	if c.PeerSlack == nil {
+		c.PeerSlack = func(topology.NodeID) time.Duration { return 0 }
+	}
 	if c.Slack == nil {
 		c.Slack = func() time.Duration { return 0 }
 	}
@@ -201,7 +207,8 @@ func New(c Config) (*Consensus, error) {
 	}
 	return &Consensus{
 		id: c.ID, bootstrap: c.Bootstrap, seeds: c.Seeds, net: c.Net, store: c.Store, stagedBackup: staged,
-		log: c.Log, hooks: c.Hooks, slack: c.Slack, livePeers: c.Others, firstReleaseNodes: c.FirstRelease, progressCount: c.Progress,
+		log: c.Log, hooks: c.Hooks, slack: c.Slack, peerSlack: c.PeerSlack,
+		livePeers: c.Others, firstReleaseNodes: c.FirstRelease, progressCount: c.Progress,
 		clusterEnding:    c.ClusterEnds,
 		isLeaving:        c.Leaving,
 		formation:        formation,
@@ -380,7 +387,7 @@ func (c *Consensus) maintainVoter(now time.Time) error {
 	if v == nil {
 		return nil
 	}
-	if err := errors.Join(v.setTimeouts(c.slack(), c.isRaftIdle()), v.tuneCompaction(s)); err != nil {
+	if err := errors.Join(v.setTimeouts(c.raftSlack(), c.isRaftIdle()), v.tuneCompaction(s)); err != nil {
 		return err
 	}
 	switch {

@@ -20,10 +20,11 @@ import (
 // testNetwork is an in-memory network. Its streams are reliable: as with QUIC, bytes that are written while a direction
 // is blocked arrive once it is unblocked.
 type testNetwork struct {
-	t        *testing.T
-	handlers sync.WaitGroup
-	slack    time.Duration // Config.Slack of members that are started
-	seeds    []string      // seeds of all nodes; if nil, the first node bootstraps the cluster
+	t           *testing.T
+	handlers    sync.WaitGroup
+	slack       time.Duration // Config.Slack of members that are started
+	leaderSlack time.Duration // the slack that the first node has reported to its peers
+	seeds       []string      // seeds of all nodes; if nil, the first node bootstraps the cluster
 
 	mu      sync.Mutex
 	members map[topology.NodeID]*testMember
@@ -59,6 +60,12 @@ func (f *testNetwork) start(i int) *testMember {
 	f.t.Helper()
 	m := &testMember{network: f, node: testNode(i)}
 	c := Config{ID: m.node.ID, Net: m, Bootstrap: i == 1, Slack: func() time.Duration { return f.slack }}
+	c.PeerSlack = func(id topology.NodeID) time.Duration {
+		if id == testNode(1).ID && i != 1 {
+			return f.leaderSlack
+		}
+		return 0
+	}
 	c.Leaving = m.leaving.Load
 	m.enableFaultInjection(&c)
 	if i > 1 {

@@ -78,7 +78,7 @@ func (v *voter) tuneCompaction(s *State) error {
 		return nil
 	}
 	conf.SnapshotThreshold, conf.TrailingLogs = next.threshold, next.trailing
-	if err := v.raft.ReloadConfig(conf); err != nil {
+	if err := v.reloadConfig(conf); err != nil {
 		return fmt.Errorf("set when raft makes snapshots: %w", err)
 	}
 	return nil

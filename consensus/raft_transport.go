@@ -88,7 +88,7 @@ type raftResponse struct {
 type raftTransport struct {
 	net          Net
 	id           raft.ServerID
-	extraTimeout func() time.Duration // returns the extra time to add to timeouts while this machine is overloaded
+	extraTimeout func() time.Duration // returns the extra time to add to timeouts while a voter is overloaded
 
 	// probation tracks a newly promoted voter. If that voter fails before its promotion has committed, the leader removes
 	// it again.

@@ -61,6 +61,7 @@ type voter struct {
 	stopOnce     sync.Once
 
 	timeout         time.Duration // raft's current heartbeat and election timeout
+	leaseSlack      time.Duration // by how much the leader's lease is extended
 	wasVoter        bool          // raft's configuration has listed this server as a voter, not only as a learner, at some point
 	leaderEntryAt   time.Time     // when proposeLeaderEntry was last called
 	leaderEntryTerm uint64        // the term of that entry
@@ -91,8 +92,7 @@ func (c *Consensus) newVoter(ctx context.Context, st raftStorage, bootstrap bool
 		return nil, fmt.Errorf("start raft as %s: %w", st.id, err)
 	}
 	bootstrap = initial != nil && !hasState
-	// c.slack is the extra time that timeouts need while this machine is overloaded.
-	conf, trans := raftConfig(st.id, c.log), newRaftTransport(ctx, c.net, st.id, c.slack)
+	conf, trans := raftConfig(st.id, c.log), newRaftTransport(ctx, c.net, st.id, c.raftSlack)
 	if bootstrap {
 		var servers raft.Configuration
 		for _, s := range initial {
@@ -147,12 +147,24 @@ func (v *voter) campaign() {
 	}
 }
 
-// setTimeouts adjusts raft's heartbeat and election timeouts.
+// raftSlack returns the extra time that raft's timeouts need, because this node or one that it waits for is overloaded.
+// A follower waits for the leader, and the leader for the other voters.
+func (c *Consensus) raftSlack() time.Duration {
+	s, slack := c.State(), c.slack()
+	for _, id := range s.Voters {
+		if s.Leader == c.id || s.Leader == id {
+			slack = max(slack, c.peerSlack(id))
+		}
+	}
+	return slack
+}
+
+// setTimeouts adjusts raft's heartbeat and election timeouts, and extends the leader's lease by overloadDelay.
 //
-// A follower extends them by overloadDelay, the extra time needed while this machine is overloaded. A leader uses them
-// only to derive its heartbeat rate, so it ignores overloadDelay. It extends them if idle is set, which means that the
-// log is not changing, in order to save CPU by sending almost no heartbeats.
+// A follower extends its timeouts by overloadDelay too. A leader uses them only to derive its heartbeat rate. It extends
+// them if idle is set, which means that the log is not changing, in order to save CPU by sending almost no heartbeats.
 func (v *voter) setTimeouts(overloadDelay time.Duration, idle bool) error {
+	v.extendLease(overloadDelay)
 	timeout := electionTimeout
 	if !v.isRaftLeader() {
 		timeout += overloadDelay.Truncate(timeoutGranularity)
@@ -164,7 +176,7 @@ func (v *voter) setTimeouts(overloadDelay time.Duration, idle bool) error {
 	}
 	conf := v.raft.ReloadableConfig()
 	conf.HeartbeatTimeout, conf.ElectionTimeout = timeout, timeout
-	if err := v.raft.ReloadConfig(conf); err != nil {
+	if err := v.reloadConfig(conf); err != nil {
 		return fmt.Errorf("set raft's timeouts to %v: %w", timeout, err)
 	}
 	if v.timeout == idleHeartbeatTimeout && v.isRaftLeader() {
@@ -175,8 +187,7 @@ func (v *voter) setTimeouts(overloadDelay time.Duration, idle bool) error {
 }
 
 // campaignForReelection starts an election immediately after this leader has stepped down because its process was
-// stalled. Raft makes a leader step down after electionTimeout without contact with a majority. Unlike a follower's
-// timeouts, that limit cannot be extended at run time on an overloaded machine. If another node has been elected in the
+// stalled for longer than its lease, since its followers may wait much longer. If another node has been elected in the
 // meantime, the term has changed and campaignForReelection does nothing.
 func (v *voter) campaignForReelection() {
 	if v.raft.CurrentTerm() == v.leaderEntryTerm && !v.isRaftLeader() && v.inRaftConfig() {

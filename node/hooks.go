@@ -1,12 +1,15 @@
 package node
 
 import (
+	"context"
 	"encoding/json"
 	"fmt"
+	"time"
 
 	"github.com/zeebo/xxh3"
 
 	"weir/consensus"
+	"weir/internal/base/wait"
 	"weir/stream"
 	"weir/topology"
 )
@@ -28,6 +31,9 @@ type Hooks struct {
 	// StateDisk, if set, injects disk faults into the store of the shards, and is called before each write to it. While it
 	// returns syscall.ENOSPC the disk is full, and while it returns syscall.EAGAIN the write hangs.
 	StateDisk func() error
+	// StallLeft, if set, returns how much longer the node's process gets no CPU. Simulated timers are never late, so the
+	// node waits this long when it measures its timer delay.
+	StallLeft func() time.Duration
 }
 
 // StateSeen is a summary of the consensus.State that one node has observed. The simulator compares those of different
@@ -67,6 +73,12 @@ func (h *Hooks) observeLayout(epoch uint64, l topology.Layout) {
 func (h *Hooks) observeDeadLetter(l stream.Letter) {
 	if h != nil {
 		h.Letter(l)
+	}
+}
+
+func (h *Hooks) awaitStallEnd(ctx context.Context) {
+	if h != nil && h.StallLeft != nil && h.StallLeft() > 0 {
+		_ = wait.Sleep(ctx, h.StallLeft()) // The caller checks ctx.
 	}
 }
 

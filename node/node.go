@@ -63,14 +63,15 @@ const maxIDBytes = 64
 // Node is one member of a weir cluster. Create it with [New], and start it with [Node.Run]. Its exported methods,
 // including those promoted from Admin, are safe for concurrent use.
 type Node struct {
-	cfg    Config
-	self   topology.Node
-	dir    *dataDir
-	conn   net.PacketConn
-	log    *slog.Logger
-	budget *stream.Budget // limits the memory used by unacked records
-	slack  timeoutSlack   // extends timeouts while the machine is overloaded
-	idle   idleTracker    // switches to idle mode, in which no heartbeats are sent, while the node holds no records
+	cfg       Config
+	self      topology.Node
+	dir       *dataDir
+	conn      net.PacketConn
+	log       *slog.Logger
+	budget    *stream.Budget // limits the memory used by unacked records
+	slack     timeoutSlack   // extends timeouts while the machine is overloaded
+	peerSlack peerSlackTable // extends the timeouts for peers that are overloaded
+	idle      idleTracker    // switches to idle mode, in which no heartbeats are sent, while the node holds no records
 
 	mux           *mux.Mux
 	gossip        *gossip.Gossip
@@ -173,6 +174,7 @@ func roleNames(roles []Role) (names []string) {
 // are passed as closures, which read the field of n only when they are called.
 func (n *Node) buildComponents() error {
 	var err error
+	n.slack.overloaded = make(chan struct{}, 1)
 	// The mux carries all traffic over the one UDP socket. Reached tells the simulator that a rarely taken code path has run.
 	// Slack, here and below, returns the extra time to add to timeouts while the machine is overloaded. Doubts reports whether
 	// a peer is suspected to have died, as a Raft leader that has gone silent is. The mux then gives up on it after fewer
@@ -181,7 +183,7 @@ func (n *Node) buildComponents() error {
 		Conn: n.conn, Secret: n.cfg.Secret, ID: n.self.ID, Boot: n.self.Boot, Key: n.dir.privateKey(), Log: n.log,
 		LogID: func() uint64 { return n.consensus.State().LogID },
 		Epoch: func() uint64 { return n.consensus.State().Epoch }, Reached: n.cfg.Hooks.rarePathHook(),
-		Slack: n.slack.extraWait, ResetSecret: n.dir.statelessResetSecret(), Doubts: n.isSuspectLeader,
+		Slack: n.slack.extraWait, PeerSlack: n.peerSlack.lookup, ResetSecret: n.dir.statelessResetSecret(), Doubts: n.isSuspectLeader,
 	})
 	if err != nil {
 		return err
@@ -192,7 +194,8 @@ func (n *Node) buildComponents() error {
 	// of gossip, so that they share wake-ups.
 	n.consensus, err = consensus.New(consensus.Config{
 		ID: n.self.ID, Bootstrap: len(n.cfg.Join) == 0, Seeds: n.cfg.Join, Net: consensusTransport{n}, Store: n.dir.raftStore, Log: n.log,
-		Hooks: n.cfg.Hooks.consensusHooks(), Slack: n.slack.extraWait, Others: n.membersWithRaftLog, FirstRelease: n.newFirstReleaseFinder(),
+		Hooks: n.cfg.Hooks.consensusHooks(), Slack: n.slack.extraWait, PeerSlack: n.peerSlack.lookup,
+		Others: n.membersWithRaftLog, FirstRelease: n.newFirstReleaseFinder(),
 		Progress: func() uint64 { return n.orchestrator.Steps() }, ClusterEnds: n.isClusterStopping,
 		Leaving:   func() bool { return n.cfg.Ephemeral || n.runner.Leaving() },
 		UntilTick: func(period time.Duration) time.Duration { return n.gossip.UntilTick(period) },
@@ -270,7 +273,7 @@ func (n *Node) buildComponents() error {
 		Self: n.self.ID, Voters: n.cfg.Voters, Members: n.gossip, Ledger: n.consensus, Electorate: n.consensus,
 		// Places returns the zone and machine of each node. Together is the number of nodes that are launched at the same time,
 		// which the leader adds to the roster all at once.
-		Reports: n.Reports, Places: n.voterLocations, Slack: n.slack.extraWait, Log: n.log,
+		Reports: n.Reports, Places: n.voterLocations, Slack: n.slack.extraWait, PeerSlack: n.peerSlack.lookup, Log: n.log,
 		Together: n.cfg.Together, MembersChanged: n.gossip.Changed,
 	})
 	return n.buildRotator()
@@ -323,7 +326,7 @@ func (n *Node) Run(ctx context.Context) (err error) {
 	defer stopNetwork()
 	netGroup, netCtx := errgroup.WithContext(netCtx)
 	netGroup.Go(func() error { return wrapComponentError("mux", n.mux.Run(netCtx)) })
-	netGroup.Go(func() error { return n.slack.run(netCtx, n.updateIdle, n.gossip.UntilTick) })
+	netGroup.Go(func() error { return n.slack.run(netCtx, n.cfg.Hooks, n.updateIdle, n.gossip.UntilTick) })
 	// Check that the node has the right secret, and that no other node uses its ID. checkIDAvailable covers a new node, by
 	// asking the --join addresses. checkForDuplicate probes the address that the roster has for this ID. The checks must
 	// finish before the node sends anything under an ID that may belong to another node.
@@ -339,6 +342,7 @@ func (n *Node) Run(ctx context.Context) (err error) {
 	raftGroup, raftCtx := errgroup.WithContext(raftCtx)
 	initial := n.consensus.State() // read before consensus runs and changes it
 	raftGroup.Go(func() error { return wrapComponentError("consensus", n.consensus.Run(raftCtx)) })
+	raftGroup.Go(func() error { return n.reportSlack(raftCtx) })
 	stopShards := n.startShardHost(raftCtx)
 	workCtx, stopWork := context.WithCancel(raftCtx)
 	defer stopWork()

@@ -2,6 +2,7 @@ package node
 
 import (
 	"context"
+	"runtime"
 	"sync/atomic"
 	"time"
 
@@ -23,6 +24,8 @@ const (
 	// stallsPerRoundTrip is how many stalls can delay one response: while the request is sent, while the peer handles it,
 	// while the response is sent, and while it is read.
 	stallsPerRoundTrip = 4
+	// maxSlack is the most that is added to a timeout.
+	maxSlack = stallsPerRoundTrip * (maxTimerDelay - normalTimerDelay)
 	// slackDecaySamples sets how fast a large delay is forgotten. Each sample reduces the recorded peak by 1/150, so that
 	// the peak falls to about a third in 15 s.
 	slackDecaySamples = 150
@@ -34,7 +37,8 @@ const (
 // late, especially if the peers share the machine. So the node measures how late its own timers fire, and waits
 // correspondingly longer for responses. A timeoutSlack is safe for concurrent use.
 type timeoutSlack struct {
-	peakDelay atomic.Int64 // the longest recent timer delay, decaying exponentially, in nanoseconds
+	peakDelay  atomic.Int64  // the longest recent timer delay, decaying exponentially, in nanoseconds
+	overloaded chan struct{} // signaled after each sample while the slack is positive
 }
 
 // addSample records how late a timer fired. Only run calls it.
@@ -53,11 +57,20 @@ func (s *timeoutSlack) extraWait() time.Duration {
 // The node also uses this loop to keep its idle mode up to date: after each sample, run calls updateIdle, which does that
 // and reports whether the node is idle. untilTick returns the time until the next multiple of period on gossip's timers.
 // Sleeping until then means that sampling causes no additional wake-ups.
-func (s *timeoutSlack) run(ctx context.Context, updateIdle func() bool, untilTick func(period time.Duration) time.Duration) error {
+func (s *timeoutSlack) run(ctx context.Context, hooks *Hooks, updateIdle func() bool, untilTick func(period time.Duration) time.Duration) error {
+	idle := false
 	for sleptAt, sleep := time.Now(), slackSampleInterval; wait.Sleep(ctx, sleep) == nil; sleptAt = time.Now() {
+		// A goroutine that a timer wakes runs next, whereas one that a packet wakes queues behind all others. Measure that too.
+		if !idle {
+			runtime.Gosched()
+		}
+		hooks.awaitStallEnd(ctx)
 		s.addSample(time.Since(sleptAt) - sleep)
+		if s.extraWait() > 0 {
+			wait.Notify(s.overloaded)
+		}
 		period := slackSampleInterval
-		if updateIdle() && time.Duration(s.peakDelay.Load()) < normalTimerDelay/2 {
+		if idle = updateIdle(); idle && time.Duration(s.peakDelay.Load()) < normalTimerDelay/2 {
 			period = idleSlackSampleInterval
 		}
 		sleep = untilTick(period)

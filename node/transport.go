@@ -78,6 +78,7 @@ func (n *Node) registerHandlers() {
 	maps.Copy(handlers, n.rotator.PeerHandlers())
 	handlers[haltRPCName] = peers.Once(n.runner.Halt)
 	handlers[jobCapacityCall] = peers.Once(n.runner.AnswerLoads)
+	handlers[slackReportCall] = peers.Once(n.peerSlack.handleReport)
 	handlers[lastBootCall] = peers.Once(n.handleLastBoot)
 	handlers[tapProgressCall] = peers.Once(n.runner.AnswerFlow)
 	handlers["ship/variables"] = peers.Once(n.shipping.handleVariables)

@@ -33,7 +33,7 @@ type silenceDetector struct {
 
 // check performs one check, and reports whether the link is silent. If the check itself is more than an interval late,
 // this process must have been suspended, and could not have received anything. That resets the count. slack extends the
-// timeout while this machine is overloaded.
+// timeout while either node is overloaded.
 func (d *silenceDetector) check(now time.Time, frameExpected, gotFrame bool, slack time.Duration) bool {
 	late := now.Sub(d.lastCheckAt) >= 2*keepaliveInterval
 	d.lastCheckAt = now
@@ -53,7 +53,7 @@ func (s *Sender) monitorLink(ctx context.Context, drain <-chan struct{}) error {
 		select {
 		case <-tick.C:
 			frameExpected, keepTicking := s.pollActivity()
-			if detector.check(time.Now(), frameExpected, s.gotFrame.Swap(false), s.outlet.cfg.Slack()) {
+			if detector.check(time.Now(), frameExpected, s.gotFrame.Swap(false), s.slack()) {
 				s.closedByMonitor = true
 				return ErrSilent
 			}
@@ -73,6 +73,14 @@ func (s *Sender) monitorLink(ctx context.Context, drain <-chan struct{}) error {
 			return context.Cause(ctx)
 		}
 	}
+}
+
+// slack returns the extra time to wait for a frame. A network connection also knows whether the peer is overloaded.
+func (s *Sender) slack() time.Duration {
+	if conn, ok := s.conn.(interface{ Slack() time.Duration }); ok {
+		return max(conn.Slack(), s.outlet.cfg.Slack())
+	}
+	return s.outlet.cfg.Slack()
 }
 
 // pollActivity reports whether a frame is expected, and whether monitorLink must keep checking. If not, monitorLink

@@ -96,7 +96,9 @@ type Config struct {
 	// Reports fetches the status reports of nodes. Nodes that do not respond are omitted.
 	Reports func(context.Context, []topology.NodeID) map[topology.NodeID]report.Node
 	Slack   func() time.Duration // extra time for each timeout while this machine is overloaded; may be nil
-	Log     *slog.Logger
+	// PeerSlack returns the extra time that an overloaded node needs for its responses. It may be nil.
+	PeerSlack func(topology.NodeID) time.Duration
+	Log       *slog.Logger
 	// Places returns the zone and machine of each node, over which voters and shard replicas are spread. If it is nil,
 	// all nodes are treated alike.
 	Places func() map[topology.NodeID]topology.Place
@@ -268,16 +270,24 @@ func (o *Orchestrator) proposeRosterChange(ctx context.Context, c consensus.Comm
 	o.cfg.Log.Info(logMsg, "nodes", ids, "epoch", o.cfg.Ledger.State().Epoch)
 }
 
+// slackFor returns the extra time to wait for a node, because it or this node is overloaded.
+func (o *Orchestrator) slackFor(id topology.NodeID) time.Duration {
+	if o.cfg.PeerSlack == nil {
+		return o.cfg.Slack()
+	}
+	return max(o.cfg.Slack(), o.cfg.PeerSlack(id))
+}
+
 // confirmDead probes the nodes in maybeDead concurrently, and returns those that do not respond. Nodes that have
 // responded within probeValidity are skipped.
 func (o *Orchestrator) confirmDead(ctx context.Context, maybeDead []topology.NodeID, now time.Time) (dead []topology.NodeID) {
-	ctx, cancel := context.WithTimeout(ctx, ProbeWait+o.cfg.Slack())
-	defer cancel()
 	var group sync.WaitGroup
 	var mu sync.Mutex
 	maybeDead = slices.DeleteFunc(slices.Clone(maybeDead), func(id topology.NodeID) bool { return now.Sub(o.probedAliveAt[id]) < probeValidity })
 	for _, id := range maybeDead {
-		group.Go(func() { // bounded by ProbeWait
+		group.Go(func() {
+			ctx, cancel := context.WithTimeout(ctx, ProbeWait+o.slackFor(id))
+			defer cancel()
 			err := o.cfg.Ledger.Probe(ctx, id)
 			mu.Lock()
 			defer mu.Unlock()
@@ -379,7 +389,7 @@ func (o *Orchestrator) classifyNodes(s *consensus.State, members map[topology.No
 		var respondedAt time.Time
 		respondedAt, raftStateLost[id] = o.cfg.Electorate.Answered(id)
 		raftStateLost[id] = raftStateLost[id] || s.GaveUp(id) // A voter that was declared lost counts too.
-		unresponsive[id] = id != o.cfg.Self && time.Since(respondedAt) > voterResponseTimeout+o.cfg.Slack()
+		unresponsive[id] = id != o.cfg.Self && time.Since(respondedAt) > voterResponseTimeout+o.slackFor(id)
 		if _, seen := members[id]; !seen && (now.Sub(respondedAt) < restartGrace || now.Sub(o.leaderSince) < restartGrace) {
 			alive[id] = true // When a cluster restarts, its nodes come back one by one.
 		}

@@ -19,7 +19,8 @@ import (
 // message on the control connection, a QUIC connection that carries no records, and the peer echoes it.
 //
 // Declaring a live peer dead is costly, because records are then redelivered. A node whose own process was paused has
-// missed the echoes through no fault of the peer, so it resets its count of misses.
+// missed the echoes through no fault of the peer, so it resets its count of misses. While either node is overloaded, more
+// misses are allowed (Config.Slack, Config.PeerSlack).
 //
 // When two nodes monitor each other, only the one with the lower ID sends heartbeats. Each heartbeat includes the
 // sequence number of the last echo that its sender received, which proves to the other node that both directions
@@ -151,8 +152,7 @@ func (m *Mux) monitorPeer(ctx context.Context, s *peerStream, idleUntil func() <
 			return nil
 		}
 		responded := wait.Poll(sender.peerResponded)
-		// Slack returns extra time to allow the peer while this process is being scheduled late, as on an overloaded machine.
-		if detector.check(time.Now(), responded, m.cfg.Slack()) || m.isDeathConfirmed(peer, detector.misses) {
+		if detector.check(time.Now(), responded, m.slackFor(peer)) || m.isDeathConfirmed(peer, detector.misses) {
 			return fmt.Errorf("%w: %d heartbeats without a response", ErrDead, detector.misses)
 		}
 		// In idle mode, stop the ticks once the peer has responded, and sleep until there is a reason to continue.
@@ -174,7 +174,7 @@ func (m *Mux) monitorPeer(ctx context.Context, s *peerStream, idleUntil func() <
 // isDeathConfirmed reports whether a peer can be declared dead early: there is other evidence that it has died, and it
 // has missed enough heartbeats to confirm that.
 func (m *Mux) isDeathConfirmed(peer topology.NodeID, misses int) bool {
-	return misses >= maxMissedIfLikelyDead+int(m.cfg.Slack()/heartbeatInterval) && m.cfg.Doubts != nil && m.cfg.Doubts(peer)
+	return misses >= maxMissedIfLikelyDead+int(m.slackFor(peer)/heartbeatInterval) && m.cfg.Doubts != nil && m.cfg.Doubts(peer)
 }
 
 // heartbeatSender sends a heartbeat on each tick, unless the peer's own heartbeats make that unnecessary, and

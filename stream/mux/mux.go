@@ -80,6 +80,8 @@ type Config struct {
 	Log   *slog.Logger  // nil discards the log
 	// Slack returns extra time to add to timeouts, because this process is itself being scheduled late. nil means none.
 	Slack func() time.Duration
+	// PeerSlack returns the extra time that an overloaded peer needs for its responses. nil means none.
+	PeerSlack func(topology.NodeID) time.Duration
 	// Doubts reports whether a peer is suspected to have died, on evidence other than heartbeats. Such a peer is declared
 	// dead after fewer missed heartbeats. nil means that there is never such evidence.
 	Doubts func(topology.NodeID) bool
@@ -283,7 +285,16 @@ func (m *Mux) Open(ctx context.Context, id topology.NodeID, addr string, k Kind)
 	if err != nil {
 		return nil, fmt.Errorf("open stream %d to %s: %w", k, describeNode(id, addr), err)
 	}
+	s.slack = func() time.Duration { return m.slackFor(s.conn.peer.ID) }
 	return s, nil
+}
+
+// slackFor returns the extra time to wait for a peer, because either node is overloaded.
+func (m *Mux) slackFor(id topology.NodeID) time.Duration {
+	if m.cfg.PeerSlack == nil {
+		return m.cfg.Slack()
+	}
+	return max(m.cfg.Slack(), m.cfg.PeerSlack(id))
 }
 
 // Resolve dials a seed address and returns the identity of the node there. That may be this node itself.

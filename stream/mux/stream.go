@@ -23,6 +23,7 @@ type peerStream struct {
 	*quic.Stream
 	conn          *peerConn
 	openedLocally bool
+	slack         func() time.Duration // set by Mux.Open; nil on other streams
 
 	activeWrites atomic.Int32 // number of Write calls in progress
 	closed       atomic.Bool
@@ -102,6 +103,14 @@ func (s *peerStream) markClosed() bool {
 
 // RoundTrip returns the minimum round-trip time that the connection has measured.
 func (s *peerStream) RoundTrip() time.Duration { return s.conn.quicConn.ConnectionStats().MinRTT }
+
+// Slack returns the extra time to wait for a response on a stream from Mux.Open, because either node is overloaded.
+func (s *peerStream) Slack() time.Duration {
+	if s.slack == nil {
+		return 0
+	}
+	return s.slack()
+}
 
 func (s *peerStream) LocalAddr() net.Addr  { return s.conn.quicConn.LocalAddr() }
 func (s *peerStream) RemoteAddr() net.Addr { return s.conn.quicConn.RemoteAddr() }
