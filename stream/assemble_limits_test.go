@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"net"
+	"reflect"
 	"slices"
 	"strings"
 	"sync/atomic"
@@ -305,4 +306,23 @@ func TestAmplificationLimitIsPerLine(t *testing.T) {
 			}
 		})
 	}
+}
+
+// The bookkeeping for a small record at a merge is much larger than the record, and must count toward the budget.
+func TestMergeCountsBookkeepingOfWaitingParts(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		cl, _ := newTaggingCluster(t, "tap -> a, b -> merge -> sink", map[string]testRole{"b": {handler: slowAt(0)}})
+		cl.startAll()
+		done := cl.startSource(1, &numberedReader{n: 1})
+		synctest.Wait()
+		counted := -int64(bufferSizeClasses[0])
+		for _, n := range cl.nodes {
+			counted += n.in.heldBuffers.receivedBytes.Load()
+		}
+		needed := reflect.TypeFor[assemblyGroup]().Size() + reflect.TypeFor[groupPart]().Size() + reflect.TypeFor[ackTracker]().Size()
+		if counted < int64(needed) {
+			t.Errorf("a waiting part needs %d bytes in addition to its buffer, but %d are counted", needed, counted)
+		}
+		cl.waitForSource(done)
+	})
 }

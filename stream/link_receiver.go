@@ -373,9 +373,9 @@ func (r *Receiver) writeAckLoop(ctx context.Context) error {
 	var frames []byte
 	tick := time.NewTicker(keepaliveInterval)
 	defer tick.Stop()
-	window := newReceiveWindow(r.inlet.cfg.Budget, time.Now())
-	defer window.close()
 	_, remote := r.conn.(networkConn)
+	window := newReceiveWindow(r.inlet.cfg.Budget, remote, time.Now())
+	defer window.close()
 	sendsWindows := r.version >= wire.VersionFar // the version that added WINDOW frames
 	for readAtLastTick, idle, overBudget := uint64(0), false, false; ; {
 		if idle {
@@ -403,15 +403,17 @@ func (r *Receiver) writeAckLoop(ctx context.Context) error {
 			idle = false
 			tick.Reset(keepaliveInterval)
 		}
-		if frames = frames[:0]; sendAck {
-			overBudget = r.inlet.refreshOverBudget()
-			frames = r.appendPendingFrames(r.appendHealthStats(frames), overBudget)
-		}
+		// WINDOW precedes ACK, so that the sender cannot spend new credit on a window that has shrunk.
+		frames = frames[:0]
 		if read := r.counter.n.Load(); sendsWindows && remote && (sendAck || read >= window.updateThreshold()) {
 			window.resize(readSample{time.Now(), read}, roundTripOf(r.conn), r.hasBacklog)
 			frames = window.appendUpdate(frames, read, r.inlet.downstreamRTT())
 		} else if sendsWindows && !remote {
 			frames = window.appendUpdate(frames, 0, r.inlet.downstreamRTT())
+		}
+		if sendAck {
+			overBudget = r.inlet.refreshOverBudget()
+			frames = r.appendPendingFrames(r.appendHealthStats(frames), overBudget)
 		}
 		if len(frames) == 0 {
 			continue

@@ -6,6 +6,7 @@ import (
 	"sync/atomic"
 
 	"weir/internal/base/wait"
+	"weir/stream/wire"
 )
 
 // MemoryDefault is the default size of a node's Budget, in bytes.
@@ -26,6 +27,8 @@ type Budget struct {
 	// windowBytes is the part of used that is reserved for receive windows. A link with a long round-trip time needs a
 	// large one, and the bytes in it occupy memory until they are read.
 	windowBytes atomic.Int64
+	// inboundLinks counts the links from other nodes, which divide a part of the budget among their base windows.
+	inboundLinks atomic.Int64
 	// stolenBytes is the size of the stolen tasks that this node runs, or forwards between their owner and a helper. It is
 	// not part of used.
 	stolenBytes atomic.Int64
@@ -124,7 +127,13 @@ func (b *Budget) cancelNotify(ready chan struct{}) {
 	b.waiters = slices.DeleteFunc(b.waiters, func(c chan struct{}) bool { return c == ready })
 }
 
-// reserveWindow reserves up to the given number of bytes for the receive window of a link with a long round-trip time,
+// baseWindow returns the receive window that each inbound link gets without a reservation. Base windows are not part of
+// used, because a link must be able to deliver the record that a full node is waiting for.
+func (b *Budget) baseWindow() int64 {
+	return min(max(b.limit/baseWindowDivisor/max(b.inboundLinks.Load(), 1), minReceiveWindow), wire.WindowBytes)
+}
+
+// reserveWindow reserves up to the given number of bytes for a link that needs more than its base window,
 // or releases them if the number is negative. It returns the actual change. All such windows together get at most half
 // of the budget. The rest remains for outputs, without which the node could not process what it receives.
 func (b *Budget) reserveWindow(bytes int64) int64 {

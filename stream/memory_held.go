@@ -24,6 +24,10 @@ const BugNoSpill Bug = "nothing spills"
 // and may be spilled. Smaller ones are not worth a write.
 const minHeldOutputBytes = 1 << 10
 
+// mergePartOverhead is the memory, in bytes, that a record needs in addition to its body while it waits at a merge: its
+// groupPart and ack tracker, and an assemblyGroup with its map entry.
+const mergePartOverhead = 768
+
 // heldBuffers is the set of buffers that an inlet or an outlet holds for records on their way to a merge or an ordered
 // role. An inlet adds buffers both in memory and on disk. An outlet adds only spilled ones, and charges all its buffers
 // itself. The set releases its buffers when the role stops. It is safe for concurrent use.
@@ -31,7 +35,7 @@ type heldBuffers struct {
 	budget *Budget
 	hooks  *Hooks
 	// receivedBytes is the total size of the received batches among the buffers, whether in memory or on disk. It includes
-	// an allowance for the bookkeeping of each record, queuedRecordOverhead.
+	// an allowance for the bookkeeping of each record, queuedRecordOverhead or mergePartOverhead.
 	receivedBytes atomic.Int64
 
 	mu             sync.Mutex
@@ -192,7 +196,11 @@ func (in *Inlet) holdReceived(rb *receivedBatch) {
 		}
 	}
 	if rb.buffer.held = held; held != nil {
-		held.receivedBytes = held.charged + int64(rb.remaining)*queuedRecordOverhead
+		overhead := int64(mergePartOverhead)
+		if in.cfg.Gather.Order {
+			overhead = queuedRecordOverhead
+		}
+		held.receivedBytes = held.charged + int64(rb.remaining)*overhead
 		in.heldBuffers.receivedBytes.Add(held.receivedBytes)
 	}
 }

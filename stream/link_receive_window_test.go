@@ -1,0 +1,63 @@
+package stream
+
+import (
+	"context"
+	"fmt"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"weir/stream/wire"
+	"weir/topology"
+)
+
+// However many links lead to a role that has stopped reading, the bytes that wait in the transport stay within the
+// node's budget. All records arrive when the role continues.
+func TestUnreadBytesOfAllLinksFitBudget(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r, budget, resume := newTestRig(t), NewBudget(1<<20), make(chan struct{})
+		unread := r.useWAN(time.Millisecond, 5)
+		const links, records = 12, 40
+		stall := Each(func(_ context.Context, rec Record, _ Emitter) error {
+			if rec.ID.Seq > 0 {
+				<-resume
+			}
+			return nil
+		})
+		in := r.inlet(InletConfig{Role: "sink", Handler: stall, Serial: true, Capacity: 2048, Budget: budget, Deadline: time.Hour})
+		var sources []chan error
+		for i := range links {
+			tapBudget := NewBudget(0)
+			tap := r.outlet("tap", tapBudget, "", "sink")
+			r.linkFrom(topology.NodeID(fmt.Sprint("tap", i)), tap, "tap", "sink", in, "n1")
+			_, done := r.source(tap, tapBudget, newSampleData(records, 32<<10, false))
+			sources = append(sources, done)
+		}
+		time.Sleep(time.Minute)
+		if n := unread.Load(); n == 0 || n > budget.Max() {
+			t.Errorf("%d bytes are unread, with a budget of %d", n, budget.Max())
+		}
+		close(resume)
+		for _, done := range sources {
+			if err := <-done; err != nil {
+				t.Error(err)
+			}
+		}
+		r.stop()
+		if n := budget.inboundLinks.Load(); n != 0 || !budget.Empty() {
+			t.Errorf("after all links have closed, the budget counts %d links and %d bytes", n, budget.Held())
+		}
+	})
+}
+
+// Idle links do not slow down a busy one on a LAN.
+func TestBusyLinkReservesFullWindow(t *testing.T) {
+	budget, now := NewBudget(0), time.Now()
+	budget.inboundLinks.Add(255)
+	window := newReceiveWindow(budget, true, now)
+	base := window.size()
+	window.resize(readSample{now.Add(minWindowSampleTime), 1 << 20}, 100*time.Microsecond, nil)
+	if base != 32<<10 || window.size() != wire.WindowBytes || budget.Held() != wire.WindowBytes-base {
+		t.Errorf("the window grew from %d to %d bytes, of which %d are reserved", base, window.size(), budget.Held())
+	}
+}
