@@ -102,6 +102,8 @@ type incarnation struct {
 	workFaults   map[string]*load.Pace // by role: the controls that stall, slow down or break its work
 	done         chan struct{}         // closed when the node's Run has returned
 	freezeCount  int                   // number of active freeze steps
+	suspendCount int                   // calls of suspend that resume has not undone
+	stallEndsAt  *atomic.Int64         // when the latest stall of a "starve" step ends, on the network's clock
 	forceStopped atomic.Bool           // the node was killed while it was draining
 
 	secretRejected atomic.Bool // the node has exited because it needs the cluster's new secret
@@ -230,6 +232,8 @@ func (c *simCluster) startNode(m *member) error {
 			return fmt.Errorf("start %s: %w", id, err)
 		}
 	}
+	stallEndsAt := new(atomic.Int64)
+	cfg.Hooks.StallLeft = func() time.Duration { return time.Duration(stallEndsAt.Load()) - c.net.Now() }
 	if c.injectBug != nil {
 		c.injectBug(m, &cfg)
 	}
@@ -238,7 +242,8 @@ func (c *simCluster) startNode(m *member) error {
 		return fmt.Errorf("start %s: %w", id, err)
 	}
 	ctx, stop := context.WithCancelCause(context.Background()) // canceled by close at the latest
-	inc := &incarnation{id: id, node: n, port: cfg.Conn.(*fault.Port), ctx: ctx, stop: stop, workFaults: workFaults, mount: mount, done: make(chan struct{})}
+	inc := &incarnation{id: id, node: n, port: cfg.Conn.(*fault.Port), ctx: ctx, stop: stop, workFaults: workFaults, mount: mount,
+		stallEndsAt: stallEndsAt, done: make(chan struct{})}
 	m.current, m.latest = inc, inc
 	// N is an event's numeric argument: here, which start of the member this is.
 	c.history.Add(check.Event{Kind: check.EventStarted, Node: id, N: uint64(m.startCount)})
@@ -320,13 +325,10 @@ func (c *simCluster) forceStop(m *member) {
 	_ = inc.port.Close()            // never fails; a draining node exits when it loses its socket
 }
 
-// freeze suspends a node's packets and work, until each call has been matched by a call to thaw.
+// freeze suspends a node and records that in the history, until each call has been matched by a call to thaw.
 func (c *simCluster) freeze(inc *incarnation) {
 	if inc.freezeCount++; inc.freezeCount == 1 {
-		inc.port.Freeze()
-		for _, faults := range inc.workFaults {
-			faults.Hold() // stalls the role's work until Release
-		}
+		inc.suspend()
 		c.history.Add(check.Event{Kind: check.EventFrozen, Node: inc.id})
 	}
 }
@@ -335,6 +337,23 @@ func (c *simCluster) freeze(inc *incarnation) {
 func (c *simCluster) thaw(inc *incarnation) {
 	if inc.freezeCount--; inc.freezeCount == 0 {
 		c.history.Add(check.Event{Kind: check.EventThawed, Node: inc.id})
+		inc.resume()
+	}
+}
+
+// suspend holds back a node's packets and work, until each call has been matched by a call to resume.
+func (inc *incarnation) suspend() {
+	if inc.suspendCount++; inc.suspendCount == 1 {
+		inc.port.Freeze()
+		for _, faults := range inc.workFaults {
+			faults.Hold() // stalls the role's work until Release
+		}
+	}
+}
+
+// resume undoes one call to suspend.
+func (inc *incarnation) resume() {
+	if inc.suspendCount--; inc.suspendCount == 0 {
 		for _, faults := range inc.workFaults {
 			faults.Release()
 		}

@@ -157,7 +157,7 @@ func (d *scenarioDriver) startStep(i int, st scenarioStep) error {
 				d.cluster.workload.Replace(role, m.name)
 			}
 		}
-	case verbFreeze, verbStall, verbSlow, verbBusy, verbFull, verbBreak, verbLag:
+	case verbFreeze, verbStarve, verbStall, verbSlow, verbBusy, verbFull, verbBreak, verbLag:
 		undo = d.degradeNodes(st, targets)
 	// Apply a version of the pipeline that lacks a role.
 	case verbOmit:
@@ -432,7 +432,7 @@ func formatChosenNodes(st scenarioStep, groups [][]*member) string {
 	return fmt.Sprintf(" (%s)", strings.Join(chosen, " | "))
 }
 
-// degradeNodes injects a fault that leaves the nodes running: it freezes them, fills or slows their disks, or makes
+// degradeNodes injects a fault that leaves the nodes running: it freezes or starves them, fills or slows their disks, or makes
 // their roles stall, slow down or fail.
 func (d *scenarioDriver) degradeNodes(st scenarioStep, members []*member) (undo func() error) {
 	targets := make([]*incarnation, len(members))
@@ -443,6 +443,8 @@ func (d *scenarioDriver) degradeNodes(st scenarioStep, members []*member) (undo 
 		case verbFreeze:
 			d.cluster.freeze(m.current)
 			continue
+		case verbStarve:
+			restores = append(restores, d.starve(m, st.action.delay))
 		case verbFull:
 			m.disk.Fill(1) // the argument 1 adds a disk-full fault and -1 removes one, since they may overlap
 		case verbLag:

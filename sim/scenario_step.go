@@ -25,6 +25,7 @@ const (
 	verbCrash     = "crash"     // crash NODES: kill, and lose all unsynced writes
 	verbMove      = "move"      // move NODES: restart at a different address
 	verbFreeze    = "freeze"    // freeze NODES: like SIGSTOP
+	verbStarve    = "starve"    // starve NODES 2s: the nodes hardly get the CPU, and stall for up to this long at a time
 	verbPause     = "pause"     // pause [ROLE]: like weir pause, for a role or the whole pipeline
 	verbOmit      = "omit"      // omit ROLE: like weir apply, with a graph that lacks this role, which must be between a fork and a merge
 	verbRecover   = "recover"   // recover NODE [behind 5s]: NODE is cut off for 5s, the other voters die, and weir cluster recover runs
@@ -56,7 +57,7 @@ const (
 var (
 	nodeRemovalVerbs = []string{verbKill, verbDrain, verbRestart, verbCrash, verbLose, verbMove, verbWipe, verbReinstall}
 	diskLossVerbs    = []string{verbWipe, verbReinstall}
-	degradationVerbs = []string{verbFreeze, verbStall, verbSlow, verbBusy, verbFull, verbBreak, verbLag}
+	degradationVerbs = []string{verbFreeze, verbStarve, verbStall, verbSlow, verbBusy, verbFull, verbBreak, verbLag}
 	networkVerbs     = []string{verbLoss, verbDuplicate, verbReorder, verbDelay, verbBandwidth, verbMTU}
 	otherVerbs       = []string{verbPause, verbOmit, verbRerun, verbRecover, verbReplay, verbRotate, verbReplace, verbExpect, verbAdd, verbPartition, verbCut}
 	allVerbs         = slices.Concat(nodeRemovalVerbs, degradationVerbs, otherVerbs, networkVerbs)
@@ -72,7 +73,7 @@ type stepAction struct {
 
 	fraction float64 // of packets; for expect, of the taps' input rate
 	burst    float64 // loss: packets that are lost together; 0 makes losses independent
-	// delay is the time argument of delay, reorder, lag, expect ("within") and recover ("behind"). Only the verb delay has
+	// delay is the time argument of delay, reorder, lag, starve, expect ("within") and recover ("behind"). Only the verb delay has
 	// a jitter.
 	delay, jitter time.Duration
 	bytes         int      // mtu: the packet size; bandwidth: bytes per second
@@ -219,8 +220,8 @@ func (p *scenarioParser) parseAction(verb string, words []string) (a stepAction,
 			return a, fmt.Errorf("%q is not a factor above 1x and up to %dx", words[last], maxSlowdown)
 		}
 		a.groups, err = p.parseGroups(words[:last], "|", 1)
-	case verbLag:
-		err = p.parseLag(&a, words)
+	case verbLag, verbStarve:
+		err = p.parseNodesAndTime(&a, words)
 	case verbExpect:
 		err = p.parseExpect(&a, words)
 	case verbAdd:

@@ -13,15 +13,15 @@ import (
 // steps that degrade machines: "lag" delays each sync of a disk, "break" makes a node fail every record, and "lose" powers
 // a machine off. It also supports the step "expect", which demands a minimum throughput in the meantime.
 
-// parseLag parses the arguments of "lag NODES TIME".
-func (p *scenarioParser) parseLag(a *stepAction, words []string) (err error) {
+// parseNodesAndTime parses the arguments of "lag NODES TIME" and "starve NODES TIME".
+func (p *scenarioParser) parseNodesAndTime(a *stepAction, words []string) (err error) {
 	if len(words) < 2 {
-		return errors.New("expected: lag NODES 700ms")
+		return fmt.Errorf("expected: %s NODES 700ms", a.verb)
 	}
 	last := len(words) - 1
 	a.delay, err = parseDuration(words[last])
 	if err != nil || a.delay == 0 || a.delay > maxLength { // maxLength is the longest that a scenario may run.
-		return fmt.Errorf("lag %s: expected a time above 0s and up to %s", words[last], formatDuration(maxLength))
+		return fmt.Errorf("%s %s: expected a time above 0s and up to %s", a.verb, words[last], formatDuration(maxLength))
 	}
 	a.groups, err = p.parseGroups(words[:last], "|", 1) // at least one group of nodes; "|" separates groups
 	return err

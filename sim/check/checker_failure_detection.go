@@ -3,6 +3,7 @@ package check
 import (
 	"maps"
 	"slices"
+	"strings"
 	"time"
 
 	"weir/topology"
@@ -15,6 +16,11 @@ const (
 	// maxHandshakeTime is the longest time until the first heartbeat of a new link is answered. The handshake timeout
 	// in stream/mux is this long, and a dead peer is detected only after the handshake.
 	maxHandshakeTime = 3 * time.Second
+	// maxStarvedDetectionDelay applies instead if a "starve" step affects either end of the link. Timeouts are then up
+	// to 3.6 s longer.
+	maxStarvedDetectionDelay = maxHandshakeTime + maxDetectionDelay + 4*time.Second
+	// starvationRecoveryTime is how long after such a step the timeouts are normal again.
+	starvationRecoveryTime = time.Minute
 )
 
 // detectionChecker checks failure detection in the history of a simulated run: senders must close their links to a dead or
@@ -38,6 +44,9 @@ type detectionChecker struct {
 	// for the others.
 	establishedChecks []nodeFailure
 	handshakeChecks   []nodeFailure
+	starvedChecks     []nodeFailure                     // for the links that have a starved end
+	starveSteps       map[topology.NodeID]int           // the number of active "starve" steps
+	recoveredAt       map[topology.NodeID]time.Duration // when the timeouts for a starved node are normal again
 }
 
 // nodeFailure is the moment from which senders should notice that a node is dead or frozen.
@@ -57,6 +66,7 @@ func newDetectionChecker(run *checkedRun) *detectionChecker {
 	return &detectionChecker{
 		run: run, openedAt: make(map[topology.NodeID]map[LifeID]time.Duration), down: make(map[topology.NodeID]bool),
 		failedAt: make(map[topology.NodeID]time.Duration), inFlight: make(map[LifeID]*inFlightRecords),
+		starveSteps: make(map[topology.NodeID]int), recoveredAt: make(map[topology.NodeID]time.Duration),
 	}
 }
 
@@ -73,6 +83,9 @@ func (c *detectionChecker) observe(e *Event) {
 		delete(c.down, e.Node)
 		ofNode := func(f nodeFailure) bool { return f.node == e.Node }
 		c.establishedChecks, c.handshakeChecks = slices.DeleteFunc(c.establishedChecks, ofNode), slices.DeleteFunc(c.handshakeChecks, ofNode)
+		c.starvedChecks = slices.DeleteFunc(c.starvedChecks, ofNode)
+	case EventFaultBegin, EventFaultEnd:
+		c.trackStarvation(e)
 	case EventStarted: // After a restart, forget the links that the node's previous process opened, since no event closes them.
 		delete(c.down, e.Node)
 		for _, links := range c.openedAt {
@@ -98,6 +111,22 @@ func (c *detectionChecker) observe(e *Event) {
 
 func (c *detectionChecker) scheduleCheck(f nodeFailure) {
 	c.establishedChecks, c.handshakeChecks = append(c.establishedChecks, f), append(c.handshakeChecks, f)
+	c.starvedChecks = append(c.starvedChecks, f)
+}
+
+func (c *detectionChecker) trackStarvation(e *Event) {
+	switch {
+	case !strings.HasPrefix(e.Text, "starve "):
+	case e.Kind == EventFaultBegin:
+		c.starveSteps[e.Node]++
+	default:
+		c.starveSteps[e.Node]--
+		c.recoveredAt[e.Node] = e.At + starvationRecoveryTime
+	}
+}
+
+func (c *detectionChecker) isStarved(id topology.NodeID, at time.Duration) bool {
+	return c.starveSteps[id] > 0 || at < c.recoveredAt[id]
 }
 
 // trackSent adds the sequence numbers [e.N, e.M) to those in flight on a link. If the link was empty, and its receiver has
@@ -119,7 +148,7 @@ func (c *detectionChecker) trackSent(e *Event) {
 	}
 }
 
-// checkDue checks the failures whose detection deadline has passed. In both loops, age is how long a link had been open at
+// checkDue checks the failures whose detection deadline has passed. In each loop, age is how long a link had been open at
 // the time of the failure.
 func (c *detectionChecker) checkDue(now time.Duration) {
 	for len(c.establishedChecks) > 0 && now > c.establishedChecks[0].at+maxDetectionDelay {
@@ -131,6 +160,10 @@ func (c *detectionChecker) checkDue(now time.Duration) {
 			func(age time.Duration) bool { return age >= 0 && age < maxHandshakeTime })
 		c.handshakeChecks = c.handshakeChecks[1:]
 	}
+	for len(c.starvedChecks) > 0 && now > c.starvedChecks[0].at+maxStarvedDetectionDelay {
+		c.checkLinksClosed(c.starvedChecks[0], maxStarvedDetectionDelay, func(age time.Duration) bool { return age >= 0 })
+		c.starvedChecks = c.starvedChecks[1:]
+	}
 }
 
 // checkLinksClosed is called once allowedDelay has passed since a failure, and reports each link to the failed node that
@@ -141,6 +174,9 @@ func (c *detectionChecker) checkLinksClosed(f nodeFailure, allowedDelay time.Dur
 		from := c.run.history.Life(id).Link.From
 		if c.down[from] || !ageMatches(f.at-opened) || f.link != 0 && f.link != id {
 			continue
+		}
+		if starved := c.isStarved(from, f.at) || c.isStarved(f.node, f.at); starved != (allowedDelay == maxStarvedDetectionDelay) {
+			continue // another check covers the link
 		}
 		if l := c.inFlight[id]; len(l.seqs) == 0 || l.nonEmptyAt > f.at {
 			continue
