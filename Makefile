@@ -79,7 +79,7 @@ bench-nexmark:
 	go build -C bench -o bin/ ./nexmark
 	PATH="$(CURDIR)/bench/bin:$$PATH" nexmark $(BENCH)
 
-# Ten million users through two endpoints and a merge into Postgres, on 23 nodes. BENCH is another number of users.
+# 500,000 users through two endpoints and a merge into Postgres, on 23 nodes. BENCH is another number of users.
 bench-users:
 	go build -o bench/bin/ ./cmd/weir
 	PATH="$(CURDIR)/bench/bin:$$PATH:/usr/sbin" $(if $(BENCH_POSTGRES),,pg_virtualenv -t -o fsync=on env BENCH_POSTGRES=postgres://localhost/postgres) bench/users.sh $(BENCH)

@@ -1,8 +1,9 @@
 #!/usr/bin/env bash
-# Looks up so many users (default: ten million) at two endpoints, merges the answers, and stores them in Postgres. It runs 23 nodes on
-# loopback, checks the table, and prints the time and the peak memory of each node. make bench-users runs it; it needs Linux, chrt, nginx and jq.
+# Looks up a number of users (default: 500,000) at two endpoints, merges the answers, and stores them in Postgres. It runs 23 nodes on
+# loopback, checks the table, and prints the time, the share of redelivered records, the Raft terms and the peak memory of each node.
+# make bench-users runs it; it needs Linux, chrt, nginx and jq.
 set -eu
-users=${1:-10000000}
+users=${1:-500000}
 port=${BENCH_PORT:-17400} # It uses this one for nginx, and the next for the first node.
 dir=$(mktemp -d)
 declare -A pids
@@ -65,6 +66,11 @@ right=$(psql -Atq "$BENCH_POSTGRES" -c "select count(*), count(distinct n) filte
   -c 'drop table weir_bench_users')
 [ "$right" = "$users|$users" ] || { echo "users.sh: of $users users, the table has rows|right users: $right" >&2; exit 1; }
 echo "$users users took $took s."
+# The share is relative to the users, although each user crosses five edges. Raft's first election is for term 2.
+weir status --json --addr "unix:$dir/store-1.sock" | jq -r --argjson users "$users" '
+  ([.edges[].redelivered_total] | add) as $redelivered |
+  "Redelivered: \($redelivered) records, \($redelivered / $users * 10000 | round / 100) % of the users.",
+  "Raft terms: \(.term - 1), ending with term \(.term)."'
 printf '| node | peak RSS |\n|---|---|\n'
 for name in "${!pids[@]}"; do
   awk -v name="$name" 'name != "nginx" && /^VmHWM/ { printf "| %s | %d MiB |\n", name, $2 / 1024 }' "/proc/${pids[$name]}/status"
