@@ -51,7 +51,7 @@ func (p *Plan) ProgramConfig(name string) worker.Config {
 	cfg.Tombstones = p.PassesTombstones(name)
 	cfg.RecordMax = p.file.Pipeline.RecordMax
 	cfg.BlockMax = p.largeBlockLimit(name)
-	cfg.Blocks = r.Accept != "" && slices.Contains(p.inputFramings(name), Blocks)
+	cfg.Blocks = (r.Accept != "" || cfg.Frame) && slices.Contains(p.inputFramings(name), Blocks)
 	return cfg
 }
 

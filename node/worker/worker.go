@@ -72,8 +72,8 @@ type Config struct {
 	// Accept, if not empty, is a jq filter for each response. The attempt fails if it gives false, null or no value. The
 	// filter sees text that is not JSON as a string, and a missing response as null.
 	Accept string
-	// Blocks tells Accept that the lines of a record are independent, so that an output with fewer lines lacks a response.
-	// Line implies it.
+	// Blocks means that the lines of a record are independent. For Accept, an output with fewer lines then lacks a response.
+	// With Frame, a failed record is retried line by line. Line implies both.
 	Blocks bool
 
 	// Deadline is how long the program may go without progress. With Line or Frame, progress means a response, and the
@@ -205,7 +205,7 @@ func New(cfg Config) (stream.Handler, error) {
 	case cfg.Line:
 		return newLineHandler(p, cfg), nil
 	case cfg.Frame:
-		return newFramePool(p), nil
+		return newFrameHandler(p, cfg), nil
 	case cfg.Document == nil:
 		return &eachHandler{stream.Each(withTombstoneBypass(cfg.Tombstones, newFileProgram(p, cfg).handle)), p, true}, nil
 	}

@@ -1,0 +1,97 @@
+package worker
+
+import (
+	"bytes"
+	"context"
+
+	"weir/internal/urltemplate"
+	"weir/stream"
+)
+
+// frameBlockHandler is the handler of a program in mode frame that receives blocks. One frame then carries many
+// independent lines, which is much faster than a frame for each. So that a bad line does not take the others with it, a
+// block that has failed permanently is sent again line by line, unless the program has already printed an output for it.
+type frameBlockHandler struct{ *processPool }
+
+// newFrameHandler returns the handler of mode frame for a role without documents, batches or a response cache.
+func newFrameHandler(p *program, cfg Config) stream.Handler {
+	if cfg.Blocks {
+		return frameBlockHandler{newFramePool(p)}
+	}
+	return newFramePool(p)
+}
+
+// Handle returns when every record has a response or was nacked.
+func (h frameBlockHandler) Handle(ctx context.Context, b *stream.Batch) error {
+	h.beingProbed.Store(b.Probe())
+	return h.handle(ctx, b.Records, b)
+}
+
+func (h frameBlockHandler) handle(ctx context.Context, records []stream.Record, b resultBatch) error {
+	results := make(blockResults, len(records))
+	for i := range results {
+		results[i].Emitter = b.To(i)
+	}
+	batchErr := h.processPool.handle(ctx, records, results)
+	for i, result := range results {
+		r, err := &records[i], result.err
+		if !result.hasOutput && h.isPermanentFailure(ctx, err, r.Attempt) && hasIndependentLines(r) {
+			err = h.handleLineByLine(ctx, r, b.To(i))
+		}
+		if err != nil {
+			b.Nack(i, err)
+		}
+	}
+	return batchErr
+}
+
+func hasIndependentLines(r *stream.Record) bool {
+	return !r.IsFile() && r.Parts == nil && bytes.Contains(r.Body, newline) && !urltemplate.IsMultilineDocument(r.Body)
+}
+
+// handleLineByLine sends each line of a block in a frame of its own, and makes dead letters of those that fail. Nothing
+// is emitted until every line is settled, because a retry that succeeds as one block would repeat those outputs.
+func (h frameBlockHandler) handleLineByLine(ctx context.Context, r *stream.Record, em stream.Emitter) error {
+	r.Calls.Discard() // The calls for the failed block count as repeated.
+	outputs := lineResult{stderrCollector: h.newStderrCollector()}
+	joiner := bisector{prog: h.program, record: r, em: &outputs, stderr: &outputs.stderr}
+	for text, number := r.Body, stream.FirstLine(ctx); text != nil; number++ {
+		line, result := *r, lineResult{stderrCollector: h.newStderrCollector()}
+		line.Body, text = splitAfterLines(text, 1)
+		if err := stream.Pace(ctx, 1); err != nil { // wait for the role's rate limit
+			return err
+		}
+		if result.err = h.handleOne(ctx, line, &result); result.err == nil {
+			joiner.passLines(ctx, line.Body)
+		}
+		if err := joiner.addLineResult(ctx, &line, number, &result, true); err != nil { // true: outputs are not joined
+			return err
+		}
+	}
+	joiner.em = em
+	if err := joiner.finish(ctx); err != nil {
+		return err
+	}
+	if err := outputs.emitTo(ctx, em); err != nil {
+		return err
+	}
+	return h.emitStderr(ctx, &outputs.stderr, r, em)
+}
+
+// blockResults is a resultBatch that passes outputs on, but holds errors back.
+type blockResults []blockResult
+
+func (rs blockResults) To(i int) stream.Emitter { return &rs[i] }
+
+func (rs blockResults) Nack(i int, err error) { rs[i].err = err }
+
+type blockResult struct {
+	stream.Emitter
+	hasOutput bool
+	err       error
+}
+
+func (r *blockResult) Emit(ctx context.Context, out stream.Out) error {
+	r.hasOutput = true
+	return r.Emitter.Emit(ctx, out)
+}

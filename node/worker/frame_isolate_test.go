@@ -1,0 +1,35 @@
+package worker
+
+import (
+	"testing"
+
+	"weir/stream"
+)
+
+func TestFailedFrameBlockIsRetriedLineByLine(t *testing.T) {
+	pool, ctx := startFrame(t, Config{Sh: frameScript(`case $line in
+		*partial*) echo '{"id":'$id',"body":"first"}'; echo '{"id":'$id',"error":"no","poison":true}';;
+		*poison*) echo '{"id":'$id',"error":"no","poison":true}';;
+		*fail*) echo '{"id":'$id',"error":"no"}';;
+		*) echo '{"id":'$id',"done":true,"body"'"${line#*\"body\"}";; esac`)})
+	for _, tc := range []struct {
+		body     string
+		attempt  int
+		want     string
+		isNacked bool
+	}{
+		{"a\npoison\nb", 1, `dead2:"poison""a""b"`, false},
+		{"a\nfail", 1, "", true},
+		{"a\nfail", stream.AttemptsDefault, `dead2:"fail""a"`, false},
+		{"a\npoison\nfail", 1, "", true}, // One line has attempts left, so the others must not be emitted yet.
+		{"a\npartial", 1, `"first"`, true},
+		{"[\n\"poison\"]", 1, "", true},
+	} {
+		records, b := makeRecords(tc.body), newFakeBatch(1)
+		records[0].Attempt = tc.attempt
+		err := frameBlockHandler{pool}.handle(ctx, records, b)
+		if got := formatOutputs(&b.emitters[0]); err != nil || got != tc.want || (b.nacks[0] != nil) != tc.isNacked {
+			t.Errorf("%+v: got %s, nack %v, error %v", tc, got, b.nacks[0], err)
+		}
+	}
+}
