@@ -7,7 +7,8 @@ import (
 
 // bulkHandler is implemented by a Handler that can work on all records of a batch concurrently, so that a large
 // batch takes no longer than a single record. Such a handler gets large ("bulk") batches once its records have
-// proved to be fast. Its method TakesGroups reports whether the handler accepts bulk batches.
+// proved to be fast. Its method TakesGroups reports whether the handler accepts bulk batches. A handler that does at
+// first may pause them later. The method is called with Inlet.mu held, and must not block.
 type bulkHandler interface{ TakesGroups() bool }
 
 const (
@@ -97,10 +98,15 @@ func (p *handlerPool) batchLimits(maxRecords int) (records, bytes int) {
 	} else if p.lastBatchTime == 0 {
 		n = 1 // no measurement yet
 	}
-	if p.bulk && p.consecutiveFast >= minFastRecordsForBulk {
+	if p.bulk && p.consecutiveFast >= minFastRecordsForBulk && !p.isBulkPaused() {
 		n = max(n, min(int(bulkBatchTarget/max(p.completionInterval, 1)), p.cfg.Capacity/4)) // the other three quarters keep the handler busy
 	}
 	return min(max(n, 1), records, maxBatchRecords, p.cfg.Capacity-p.busyRecords, maxRecords), bytes
+}
+
+func (p *handlerPool) isBulkPaused() bool {
+	h, ok := p.cfg.Handler.(bulkHandler)
+	return ok && !h.TakesGroups()
 }
 
 // recordServiceTime updates the estimate of the handler's time per record. handled excludes the records that the handler

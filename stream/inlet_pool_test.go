@@ -28,6 +28,17 @@ func TestOnlyFastRecordsGetBulkBatches(t *testing.T) {
 	}
 }
 
+type pausedBulkHandler struct{ Handler }
+
+func (pausedBulkHandler) TakesGroups() bool { return false }
+
+func TestHandlerCanPauseBulkBatches(t *testing.T) {
+	p := handlerPool{cfg: &InletConfig{Capacity: 1000, Handler: pausedBulkHandler{}}, bulk: true, consecutiveFast: minFastRecordsForBulk}
+	if got, _ := p.batchLimits(maxBatchRecords); got != 1 {
+		t.Errorf("got a batch of %d records, want 1", got)
+	}
+}
+
 func TestSlowProcessesQueueFewRecords(t *testing.T) {
 	in := NewInlet(InletConfig{Capacity: 512, HandlerLoops: 2, Procs: 2, Budget: NewBudget(0)})
 	for _, step := range []struct {

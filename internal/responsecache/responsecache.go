@@ -40,7 +40,28 @@ type Memory interface {
 	Store(ctx context.Context, key Key, response []byte) (stored []byte, err error)
 	// Release releases the key lock without storing a response. It does not block.
 	Release(key Key)
+	// RecallGroup is Recall for several keys in one round trip, except that it does not wait for locked keys. After an
+	// error, the caller holds no lock.
+	RecallGroup(ctx context.Context, keys []Key) ([]Lookup, error)
+	// StoreGroup is Store for one or more keys in one round trip. It replaces each response with the stored one.
+	StoreGroup(ctx context.Context, keys []Key, responses [][]byte) error
 }
+
+// Lookup is the result of Memory.RecallGroup for one key.
+type Lookup struct {
+	Status   LookupStatus
+	Response []byte // only for a Hit
+}
+
+// LookupStatus tells the caller of Memory.RecallGroup how to continue with a key.
+type LookupStatus int
+
+// The values of LookupStatus.
+const (
+	Busy LookupStatus = iota // The key was locked, possibly by an earlier key of the group. Recall waits for it.
+	Hit                      // The key has a response.
+	Miss                     // The caller has acquired the key's lock.
+)
 
 // Replacer is implemented by a Memory that can replace a cached response.
 type Replacer interface {

@@ -3,7 +3,6 @@ package worker
 import (
 	"bytes"
 	"context"
-	"errors"
 	"iter"
 	"log/slog"
 	"slices"
@@ -75,6 +74,8 @@ type cachingHandler struct {
 	// largeBlockLock is held while the lines of a large block are being started. Without it, all such blocks would
 	// advance together, and none would be acked.
 	largeBlockLock chan struct{}
+
+	groupState
 }
 
 // newProgramCachingHandler returns the handler of a program with Remember.
@@ -105,6 +106,8 @@ func newProgramCachingHandler(p *program, cfg Config) *cachingHandler {
 	h.cacheKeyFields = visibleFields{headers: !cfg.Line, key: cfg.Frame}
 	if h.versions != nil {
 		h.versions.pool = h.pool
+		h.allowsGroups = h.coalescer != nil || cfg.Frame && !h.batched && !cfg.Remember.Rated
+		h.slotsLock = make(chan struct{}, 1)
 	}
 	return h
 }
@@ -185,15 +188,21 @@ func (h *cachingHandler) Handle(ctx context.Context, b *stream.Batch) error {
 	}
 	var group sync.WaitGroup // its goroutines exit when their records are done, or when ctx is
 	byKeySlot := make(map[int][]int)
+	var grouped []int
 	for i := range b.Records {
 		if r := &b.Records[i]; h.mustRunInOrder(r) {
 			byKeySlot[r.KeySlot] = append(byKeySlot[r.KeySlot], i)
+		} else if h.allowsGroups && h.canJoinGroup(r) {
+			grouped = append(grouped, i)
 		} else {
 			group.Go(func() { work([]int{i}) })
 		}
 	}
 	for _, indexes := range byKeySlot {
 		group.Go(func() { work(indexes) })
+	}
+	if len(grouped) > 0 {
+		h.handleGroup(ctx, b.Records, grouped, b)
 	}
 	group.Wait()
 	return nil
@@ -208,8 +217,9 @@ type lineRequest struct {
 	version     *roleVersion // the role version whose cache was searched; nil if nothing is cached
 	releaseSlot func()       // releases the line's call slot; nil if it took none
 
-	key            responsecache.Key // set together with version
-	isEntireRecord bool              // the record has no other line or document
+	key            responsecache.Key      // set together with version
+	isEntireRecord bool                   // the record has no other line or document
+	recordCalls    *responsecache.Attempt // the call counter of the record, while record.Calls counts only this line
 }
 
 // handle processes one record and returns once its outputs are emitted. It iterates over the record's documents twice:
@@ -223,20 +233,36 @@ func (h *cachingHandler) handle(ctx context.Context, r stream.Record, em stream.
 		}
 		r.Body = jsonl.ToSingleLine(r.Body)
 	}
+	lines, err := h.splitDocuments(ctx, r)
+	if err != nil {
+		return err
+	}
+	if len(lines) == 1 {
+		lines[0].isEntireRecord = true
+		h.resolve(ctx, lines[0])
+	} else if err := h.resolveAll(ctx, slices.Values(lines), func(l *lineRequest) error { return l.err }); err != nil {
+		return err
+	}
+	return h.emitDocuments(ctx, r, lines, em)
+}
+
+// splitDocuments returns a request for each document of r, or one for r itself if the role does not take documents.
+func (h *cachingHandler) splitDocuments(ctx context.Context, r stream.Record) ([]*lineRequest, error) {
 	var lines []*lineRequest
 	collect := withDocuments(h.document, h.role, func(_ context.Context, r stream.Record, _ stream.Emitter) error {
 		lines = append(lines, &lineRequest{record: r})
 		return nil
 	})
 	if err := collect(ctx, r, new(responseCollector)); err != nil {
-		return err
+		return nil, err
 	}
+	return lines, nil
+}
+
+// emitDocuments emits the results of lines, which splitDocuments has returned for r.
+func (h *cachingHandler) emitDocuments(ctx context.Context, r stream.Record, lines []*lineRequest, em stream.Emitter) error {
 	if len(lines) == 1 {
-		lines[0].isEntireRecord = true
-		h.resolve(ctx, lines[0])
 		h.tagWithCacheEntry(lines[0], &r)
-	} else if err := h.resolveAll(ctx, slices.Values(lines), func(l *lineRequest) error { return l.err }); err != nil {
-		return err
 	}
 	return withDocuments(h.document, h.role, func(ctx context.Context, r stream.Record, em stream.Emitter) error {
 		l := lines[0]
@@ -287,29 +313,43 @@ func (h *cachingHandler) handleBlock(ctx context.Context, r *stream.Record, em s
 // concerns only one line, the later lines are still resolved, so that the record's next attempt finds them in the
 // cache.
 func (h *cachingHandler) resolveAll(ctx context.Context, lines iter.Seq[*lineRequest], consume func(*lineRequest) error) (err error) {
-	var pending []chan *lineRequest // each has capacity 1, so that its goroutine never blocks
+	var pending []chan []*lineRequest // each has capacity 1, so that its goroutine never blocks
+	var group []*lineRequest          // lines that are not started yet
+	unconsumed := 0
+	startGroup := func() {
+		started, done := group, make(chan []*lineRequest, 1)
+		pending, group = append(pending, done), nil
+		go func() {
+			h.resolveGroup(ctx, started)
+			done <- started
+		}()
+	}
 	consumeOldest := func() {
-		l := <-pending[0]
-		pending = pending[1:]
-		if err == nil {
-			err = consume(l)
+		for _, l := range <-pending[0] {
+			if unconsumed--; err == nil {
+				err = consume(l)
+			}
 		}
+		pending = pending[1:]
 	}
 	for l := range lines {
-		done := make(chan *lineRequest, 1)
-		pending = append(pending, done)
-		go func() {
-			h.resolve(ctx, l)
-			done <- l
-		}()
-		if len(pending) > 2*cap(h.callSlots) || h.mustRunInOrder(&l.record) {
+		group = append(group, l)
+		unconsumed++
+		if len(group) >= cap(h.callSlots)/2 || !h.TakesGroups() || !h.canJoinGroup(&l.record) { // Four groups are in flight.
+			startGroup()
+		}
+		if unconsumed > 2*cap(h.callSlots) || h.mustRunInOrder(&l.record) {
 			consumeOldest()
 		}
 		// An error concerns only one line if it has no exit code, or if it merely postpones that line to a later attempt.
 		isLineError := stream.ExitCode(err) == 0 || stream.IsDeferred(err)
 		if ctx.Err() != nil || err != nil && (!isLineError || h.mustRunInOrder(&l.record)) {
+			group = nil
 			break
 		}
+	}
+	if len(group) > 0 {
+		startGroup()
 	}
 	for len(pending) > 0 {
 		consumeOldest()
@@ -322,27 +362,35 @@ func (h *cachingHandler) resolveAll(ctx context.Context, lines iter.Seq[*lineReq
 
 // resolve obtains the result of a line, from the cache or by a call.
 func (h *cachingHandler) resolve(ctx context.Context, l *lineRequest) {
+	h.beginLine(l)
+	h.endLine(ctx, l, h.lookUpOrCall(ctx, l))
+}
+
+// beginLine prepares a line for its lookup. endLine must follow.
+//
+// For the role's statistics, record.Calls counts the pending calls: those whose responses are not stored yet, so that a
+// retry would repeat them. The line gets its own counter, and endLine moves what is still pending to the record's.
+func (h *cachingHandler) beginLine(l *lineRequest) {
 	l.stderrCollector = h.newStderrCollector()
-	// For the role's statistics, record.Calls counts the pending calls: those whose responses are not stored yet, so that a
-	// retry would repeat them. Give this line its own counter. Afterwards, Take empties that counter, and Add moves the
-	// calls that are still pending to the record's.
-	recordCalls := l.record.Calls
-	l.record.Calls = recordCalls.ForLine()
-	defer func() { recordCalls.Add(l.record.Calls.Take(responsecache.AllCalls)) }()
-	defer h.reportCall(ctx, l)
-	if h.versions == nil || breaker.IsCheck(ctx) {
-		l.err = h.callAndCheck(ctx, l)
-	} else {
-		l.err = h.lookUpOrCall(ctx, l)
-	}
+	l.recordCalls, l.record.Calls = l.record.Calls, l.record.Calls.ForLine()
+}
+
+// endLine completes a line, whose error is err.
+func (h *cachingHandler) endLine(ctx context.Context, l *lineRequest, err error) {
+	l.err = err
 	if l.releaseSlot != nil {
 		l.releaseSlot()
 	}
+	h.reportCall(ctx, l)
+	l.recordCalls.Add(l.record.Calls.Take(responsecache.AllCalls))
 }
 
 // lookUpOrCall serves a line from the cache, or makes the call and stores its response. A cache miss locks the key on
 // all nodes, so every path after it must call Store or Release.
 func (h *cachingHandler) lookUpOrCall(ctx context.Context, l *lineRequest) error {
+	if h.versions == nil || breaker.IsCheck(ctx) {
+		return h.callAndCheck(ctx, l)
+	}
 	v, err := h.versions.current()
 	if err != nil {
 		return err
@@ -352,17 +400,20 @@ func (h *cachingHandler) lookUpOrCall(ctx context.Context, l *lineRequest) error
 	if hit || err != nil {
 		return err
 	}
-	if err := h.callAndCheck(ctx, l); err != nil || h.causesDeadLetter(l.outs) || !h.versions.isStillCurrent(v) {
-		v.cache.Release(l.key)
-		return err
+	return h.callAndStore(ctx, l, rejected)
+}
+
+// callAndStore makes the call for a line whose lookup has missed, and stores the response in place of rejected, if any.
+func (h *cachingHandler) callAndStore(ctx context.Context, l *lineRequest, rejected []byte) error {
+	l.err = h.callWithSlot(ctx, l)
+	v, response := l.version, h.responseToStore(ctx, l)
+	if response == nil {
+		return l.err
 	}
 	if entersAsReplay(&l.record) {
 		h.replayed.add(&l.record, l.key)
 	}
-	stored, err := v.cache.Store(ctx, l.key, encodeCachedResponse(l.outs, &l.record))
-	if errors.Is(err, responsecache.ErrTooLarge) {
-		return stream.Poison(err)
-	}
+	stored, err := v.cache.Store(ctx, l.key, response)
 	if err != nil {
 		return err
 	}
@@ -372,6 +423,23 @@ func (h *cachingHandler) lookUpOrCall(ctx context.Context, l *lineRequest) error
 		return nil // The store has lost the lock, or runs release 0.5.0, which cannot replace a response.
 	}
 	return h.decodeInto(l, stored) // another node may have stored its response first
+}
+
+// responseToStore checks the result of a line's call, and returns its encoding. If the result must not be cached, it
+// releases the line's key and returns nil. It sets l.err if the response is unusable.
+func (h *cachingHandler) responseToStore(ctx context.Context, l *lineRequest) []byte {
+	if l.err == nil {
+		l.err = h.responses.checkOutputs(ctx, &l.record, l.outs)
+	}
+	if l.err == nil && !h.causesDeadLetter(l.outs) && h.versions.isStillCurrent(l.version) {
+		response := encodeCachedResponse(l.outs, &l.record)
+		if len(response) <= responsecache.MaxResponseBytes {
+			return response
+		}
+		l.err = stream.Poison(responsecache.ErrTooLarge)
+	}
+	l.version.cache.Release(l.key)
+	return nil
 }
 
 // lookUp puts the cached response for a line into l.outs, and reports whether there is a usable one. rejected is not nil
@@ -440,8 +508,15 @@ func (h *cachingHandler) callWithSlot(ctx context.Context, l *lineRequest) error
 	}
 	startedAt := time.Now()
 	err := h.call(ctx, l.record, l)
-	time.AfterFunc(time.Since(startedAt)/storeWaitDivisor, l.releaseSlot)
+	h.finishCall(startedAt, l.releaseSlot)
 	return err
+}
+
+// finishCall is called when a call has returned. It limits how long the call's slots wait for the store.
+func (h *cachingHandler) finishCall(startedAt time.Time, releaseSlots func()) {
+	took := time.Since(startedAt)
+	h.recordCallTime(took)
+	time.AfterFunc(took/storeWaitDivisor, releaseSlots)
 }
 
 // awaitCallAllowed blocks until a line that holds a slot may be sent: the rate limit allows it, and the cache is

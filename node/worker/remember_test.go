@@ -22,7 +22,8 @@ import (
 
 // mapCache is an in-memory implementation of responsecache.Memory.
 type mapCache struct {
-	beforeStore func() // if not nil, called before each Store
+	beforeStore               func() // if not nil, called before each Store
+	groupLookups, groupStores atomic.Int64
 
 	mu        sync.Mutex
 	responses map[responsecache.Key][]byte

@@ -108,21 +108,11 @@ func responseDigest(response []byte) []byte {
 // Store saves a response and unlocks its key. If the key already has a response that RecallOther has not rejected, Store
 // returns that one instead.
 func (c *roleCache) Store(ctx context.Context, key responsecache.Key, text []byte) ([]byte, error) {
-	if len(text) > responsecache.MaxResponseBytes {
-		c.Release(key)
-		return nil, responsecache.ErrTooLarge
-	}
-	request := c.newRequest(opStore, key)
-	request.value = text
-	reply, err := c.service.sendWithRetry(ctx, c.route, request)
-	switch {
-	case err != nil:
-		c.Release(key)
+	responses := [][]byte{text}
+	if err := c.StoreGroup(ctx, []responsecache.Key{key}, responses); err != nil {
 		return nil, err
-	case reply.op == opFound:
-		return reply.value, nil
 	}
-	return text, nil
+	return responses[0], nil
 }
 
 // Release unlocks a key without storing a response.

@@ -4,6 +4,7 @@ import (
 	"bufio"
 	"context"
 	"errors"
+	"slices"
 	"sync"
 	"time"
 
@@ -29,10 +30,13 @@ type storeClient struct {
 	calls  map[uint64]*pendingCall
 }
 
-// pendingCall is a request that is waiting for its reply.
+// pendingCall is one or more requests with consecutive IDs, whose caller waits for the reply to the last one.
 type pendingCall struct {
-	reply     chan message // capacity 1; nil once the caller has abandoned the call
-	lookupKey []byte       // for an opLookup, the key that a cache miss locks
+	requests []message
+	// replies is parallel to requests, with the zero message where no reply has arrived. It is nil once the caller has
+	// stopped waiting. Protected by storeClient.mu.
+	replies []message
+	done    chan struct{} // closed when the last request has its reply
 }
 
 // clientFor returns the client for a store, and creates one if necessary. A new client queues requests while it dials.
@@ -90,87 +94,107 @@ func (s *Service) runClient(c *storeClient, location storeLocation) error {
 	}
 }
 
-// deliverReply passes a reply to its caller. A cache miss grants a lock on the key, so if the caller has abandoned such
-// a lookup, deliverReply releases the lock in its place.
+// deliverReply passes a reply to its caller.
 func (c *storeClient) deliverReply(m message) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	call := c.calls[m.id]
 	delete(c.calls, m.id)
-	switch {
-	case call == nil:
-	case call.reply != nil:
-		call.reply <- m
-	case call.lookupKey != nil && m.op == opNotFound:
-		c.outgoing.send(message{op: opUnlock, key: call.lookupKey})
+	if call == nil {
+		return
+	}
+	i := int(m.id - call.requests[0].id)
+	if call.replies == nil {
+		c.discardReply(call.requests[i], m)
+		return
+	}
+	call.replies[i] = m
+	if i == len(call.requests)-1 {
+		close(call.done)
+	}
+}
+
+// discardReply disposes of a reply that no caller will see. A cache miss has granted a lock, which must be released.
+func (c *storeClient) discardReply(request, reply message) {
+	if request.op == opLookup && reply.op == opNotFound {
+		c.outgoing.send(message{op: opUnlock, key: request.key})
 	}
 }
 
 // rerouteCheckInterval is how often a waiting request checks whether its store has moved to another node.
 const rerouteCheckInterval = 100 * time.Millisecond
 
-// roundTrip sends a request and waits for its reply. It abandons the request when ctx is done, or when stillOwner
-// reports that the node at the other end no longer owns the store.
-func (c *storeClient) roundTrip(ctx context.Context, m message, stillOwner func() bool) (message, error) {
-	reply := make(chan message, 1)
-	call := &pendingCall{reply: reply}
-	if m.op == opLookup {
-		call.lookupKey = m.key
-	}
+// roundTrip sends requests, and returns their replies as soon as the last request has one. It abandons them all when ctx
+// is done, or when stillOwner reports that the node at the other end no longer owns the store.
+func (c *storeClient) roundTrip(ctx context.Context, requests []message, stillOwner func() bool) ([]message, error) {
+	call := &pendingCall{requests: slices.Clone(requests), replies: make([]message, len(requests)), done: make(chan struct{})}
 	c.mu.Lock()
-	c.lastID++
-	m.id = c.lastID
-	c.calls[m.id] = call
+	for i := range call.requests {
+		c.lastID++
+		call.requests[i].id = c.lastID
+		c.calls[c.lastID] = call
+	}
 	c.mu.Unlock()
-	c.outgoing.send(m)
+	c.outgoing.send(call.requests...)
 	ticker := time.NewTicker(rerouteCheckInterval)
 	defer ticker.Stop()
 	for {
 		select {
-		case r := <-reply:
-			return r, nil
+		case <-call.done:
 		case <-c.ctx.Done():
-			return message{}, errStreamClosed
+			return nil, errStreamClosed
 		case <-ticker.C:
 			if stillOwner() {
 				continue
 			}
 		case <-ctx.Done():
 		}
-		if c.abandon(call) {
-			return <-reply, nil
-		}
-		return message{}, errStreamClosed
+		return c.takeReplies(call)
 	}
 }
 
-// abandon stops waiting for a call. It returns true if the reply has already arrived.
-func (c *storeClient) abandon(call *pendingCall) bool {
+// takeReplies stops waiting for a call. It fails, and discards the other replies, if the last request has none.
+func (c *storeClient) takeReplies(call *pendingCall) ([]message, error) {
 	c.mu.Lock()
-	defer c.mu.Unlock()
-	replied := len(call.reply) > 0
-	call.reply = nil
-	return replied
+	replies := call.replies
+	call.replies = nil
+	c.mu.Unlock()
+	if replies[len(replies)-1].op != 0 {
+		return replies, nil
+	}
+	for i, reply := range replies {
+		c.discardReply(call.requests[i], reply)
+	}
+	return nil, errStreamClosed
 }
 
 // sendWithRetry sends a request to the store that locateStore returns, and retries until it has a reply or ctx is done.
 // It also waits while locateStore returns no store. A long wait for the response cache is logged as a warning.
 func (s *Service) sendWithRetry(ctx context.Context, locateStore func() storeLocation, m message) (message, error) {
+	replies, err := s.sendGroupWithRetry(ctx, locateStore, []message{m})
+	if err != nil {
+		return message{}, err
+	}
+	return replies[0], nil
+}
+
+// sendGroupWithRetry is sendWithRetry for one or more requests of the same kind. Only the last is sure to have a reply.
+func (s *Service) sendGroupWithRetry(ctx context.Context, locateStore func() storeLocation, requests []message) ([]message, error) {
 	backoff := wait.Backoff{Min: minRetryDelay, Max: maxRetryDelay}
 	for startedAt := time.Now(); ; {
-		if m.op.needsCache() && time.Since(startedAt) > waitWarningDelay {
+		if requests[0].op.needsCache() && time.Since(startedAt) > waitWarningDelay {
 			s.warnWaiting()
 		}
 		location := locateStore()
 		if location.node != "" {
-			reply, err := s.clientFor(location).roundTrip(ctx, m, func() bool { return locateStore() == location })
+			replies, err := s.clientFor(location).roundTrip(ctx, requests, func() bool { return locateStore() == location })
 			if err == nil {
-				return reply, nil
+				return replies, nil
 			}
 		}
 		err := wait.Sleep(ctx, backoff.Next())
 		if err != nil {
-			return message{}, err
+			return nil, err
 		}
 	}
 }

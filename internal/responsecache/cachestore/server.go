@@ -34,6 +34,7 @@ type storeServer struct {
 	ctx         context.Context // done at the store's first error, which is its cause
 	cancel      context.CancelCauseFunc
 	aliases     map[Namespace]Namespace // Catalog.Aliases; immutable, and nil for a shard
+	storedKeys  keyFilter
 
 	mu              sync.Mutex // protects the fields below
 	keyLocks        map[string]*keyLock
@@ -49,8 +50,10 @@ type storeServer struct {
 // request is a message together with the session that receives its reply.
 type request struct {
 	message
-	session  *session
-	replaces bool // an opStore overwrites the key's response, which its lookup has rejected
+	session *session
+	// overwrites is set for an opStore whose session has held the key's lock since a miss. No other response can have
+	// been stored meanwhile, so the key is not read again. A response that the lookup has rejected is thereby replaced.
+	overwrites bool
 }
 
 func (r request) reply(value []byte, found bool) {
@@ -64,10 +67,9 @@ func (r request) reply(value []byte, found bool) {
 
 // keyLock marks a cache key whose response is being computed or stored.
 type keyLock struct {
-	owner   *session // nil once the response has arrived and awaits its commit
-	waiters []request
-	// replaces is set if the owner has rejected the key's response, so that the owner's own is to overwrite it.
-	replaces bool
+	owner     *session // nil once the response has arrived and awaits its commit
+	waiters   []request
+	hasMissed bool // the lookup that acquired the lock has found no response, or a rejected one
 }
 
 // newStoreServer returns a server for st that stops when ctx is done.
@@ -100,7 +102,7 @@ func (s *storeServer) handle(r request) {
 		s.mu.Lock()
 		if r.op == opStore {
 			lock := s.ensureKeyLockLocked(string(r.key))
-			r.replaces = lock.replaces && lock.owner == r.session
+			r.overwrites = lock.hasMissed && lock.owner == r.session
 			lock.owner = nil // keep the key locked until the commit, even if the session ends
 			s.trackRoleLocked(r.message)
 		}
@@ -120,7 +122,8 @@ func (s *storeServer) ensureKeyLockLocked(key string) *keyLock {
 // handleLookup serves an opLookup. It locks the key before it reads, so that no response can be stored between a miss
 // and the lock.
 func (s *storeServer) handleLookup(r request) {
-	if !s.tryLockKey(r) {
+	lock := s.tryLockKey(r)
+	if lock == nil {
 		return
 	}
 	text, found, err := s.readResponse(r.message)
@@ -133,9 +136,7 @@ func (s *storeServer) handleLookup(r request) {
 		return
 	}
 	s.mu.Lock()
-	if lock := s.keyLocks[string(r.key)]; lock != nil && lock.owner == r.session {
-		lock.replaces = found
-	}
+	lock.hasMissed = true
 	stalled := !s.commitStartedAt.IsZero() && time.Since(s.commitStartedAt) > commitStallThreshold
 	if stalled {
 		s.delayedMisses = append(s.delayedMisses, r)
@@ -146,22 +147,23 @@ func (s *storeServer) handleLookup(r request) {
 	}
 }
 
-// tryLockKey reports whether the lookup has acquired the lock on its key. If the key is already locked, the lookup is
-// queued, and runs again when the lock is released.
-func (s *storeServer) tryLockKey(r request) bool {
+// tryLockKey acquires and returns the lock on the key of a lookup. If the key is already locked, it returns nil, and
+// queues the lookup to run again when the lock is released.
+func (s *storeServer) tryLockKey(r request) *keyLock {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if r.session.closed {
-		return false
+		return nil
 	}
 	s.trackRoleLocked(r.message)
 	lock := s.keyLocks[string(r.key)]
 	if lock != nil {
 		lock.waiters = append(lock.waiters, r)
-		return false
+		return nil
 	}
-	s.keyLocks[string(r.key)] = &keyLock{owner: r.session}
-	return true
+	lock = &keyLock{owner: r.session}
+	s.keyLocks[string(r.key)] = lock
+	return lock
 }
 
 // trackRoleLocked queues a write that records the role's use of its fingerprint, the digest at the start of the key.
@@ -178,6 +180,9 @@ func (s *storeServer) trackRoleLocked(m message) {
 }
 
 func (s *storeServer) readResponse(m message) (text []byte, found bool, err error) {
+	if s.storedKeys.excludes(s.store, m.key) {
+		return nil, false, nil
+	}
 	value, found, err := s.store.Get(prefixResponses.key(m.key))
 	if !found {
 		return nil, false, err

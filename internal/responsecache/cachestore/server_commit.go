@@ -77,7 +77,7 @@ func (s *storeServer) applyWrites(requests []request) error {
 			putRoleEntry(&b, r.message)
 		case opStore:
 			text, found := stored[string(r.key)]
-			if !found && !r.replaces {
+			if !found && !r.overwrites {
 				text, found, err = s.readResponse(r.message)
 			}
 			if found {
@@ -85,6 +85,7 @@ func (s *storeServer) applyWrites(requests []request) error {
 				break
 			}
 			stored[string(r.key)] = r.value
+			s.storedKeys.add(r.key)
 			b.Set(prefixResponses.key(r.key), encodeResponse(time.Now(), r.value))
 		case opDeleteRole:
 			if r.deletesRole() {

@@ -133,9 +133,11 @@ type sendQueue struct {
 
 func newSendQueue() *sendQueue { return &sendQueue{nonEmpty: make(chan struct{}, 1)} }
 
-func (q *sendQueue) send(m message) {
+func (q *sendQueue) send(messages ...message) {
 	q.mu.Lock()
-	q.queued = m.appendTo(q.queued)
+	for i := range messages {
+		q.queued = messages[i].appendTo(q.queued)
+	}
 	q.mu.Unlock()
 	wait.Notify(q.nonEmpty)
 }

@@ -1,0 +1,243 @@
+package worker
+
+// For a quick program, a round trip to the response cache costs more than the call. Its lines are therefore resolved in
+// groups:
+//
+//  1. One round trip looks up all lines. It skips locked keys, because two groups could otherwise wait for each other.
+//  2. The misses are called together.
+//  3. One round trip stores their responses.
+//  4. The lines that need more, such as those with a locked key or a rejected response, are resolved separately.
+//
+// Groups raise neither the number of call slots nor the role's capacity, which bound the calls that a crash repeats.
+
+import (
+	"bytes"
+	"context"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"weir/internal/base/wait"
+	"weir/internal/breaker"
+	"weir/internal/brokermsg"
+	"weir/internal/responsecache"
+	"weir/stream"
+)
+
+// These are the times per line up to which responses wait for each other before they are stored. A group then takes at
+// most about targetTaskDuration. It has a quarter of the role's capacity, which in mode line is 16 to 20 lines.
+const (
+	quickFrameThreshold = targetTaskDuration / WindowRecords
+	quickLineThreshold  = time.Millisecond
+)
+
+// groupState is the part of a cachingHandler that serves groups.
+type groupState struct {
+	allowsGroups bool // the role is a long-running program without batches or a rate limit
+	// nanosPerFrame is the smoothed time that a process in mode frame takes for a line, or 0 before the first call.
+	nanosPerFrame atomic.Int64
+	// slotsLock is held while a group acquires its call slots. Groups could otherwise deadlock with a part of them each.
+	slotsLock chan struct{}
+}
+
+// TakesGroups reports whether the handler may be given many records at a time. It does not block.
+func (h *cachingHandler) TakesGroups() bool {
+	isQuick, isMeasured := h.callSpeed()
+	return h.allowsGroups && (isQuick || !isMeasured)
+}
+
+// callSpeed reports whether recent calls were quick enough for groups, and whether there has been any call.
+func (h *cachingHandler) callSpeed() (isQuick, isMeasured bool) {
+	nanos, threshold := h.nanosPerFrame.Load(), quickFrameThreshold
+	if h.coalescer != nil {
+		nanos, threshold = h.coalescer.nanosPerLine.Load(), quickLineThreshold
+	}
+	return nanos > 0 && time.Duration(nanos) <= threshold, nanos > 0
+}
+
+// recordCallTime updates nanosPerFrame. The caller still holds its slots. took includes the time that the call was queued
+// after those that hold the other slots.
+func (h *cachingHandler) recordCallTime(took time.Duration) {
+	if !h.allowsGroups {
+		return
+	}
+	perLine := int64(took) / int64(max(1, len(h.callSlots)/h.pool.procs))
+	if previous := h.nanosPerFrame.Load(); previous > 0 {
+		perLine = previous + (perLine-previous)/8
+	}
+	h.nanosPerFrame.Store(perLine)
+}
+
+// canJoinGroup reports whether r is a single line that needs no special treatment.
+func (h *cachingHandler) canJoinGroup(r *stream.Record) bool {
+	return r.Attempt == 1 && r.KeySlot == 0 && r.Parts == nil && !r.IsFile() && !entersAsReplay(r) &&
+		!bytes.Contains(r.Body, newline) && !brokermsg.IsTombstone(r.Body, r.Header)
+}
+
+// handleGroup processes the records at the given indexes, for which canJoinGroup is true.
+func (h *cachingHandler) handleGroup(ctx context.Context, records []stream.Record, indexes []int, b resultBatch) {
+	linesOf, errs := make([][]*lineRequest, len(indexes)), make([]error, len(indexes))
+	group := make([]*lineRequest, 0, len(indexes))
+	for n, i := range indexes {
+		if linesOf[n], errs[n] = h.splitDocuments(ctx, records[i]); len(linesOf[n]) == 1 {
+			group = append(group, linesOf[n][0])
+		}
+	}
+	h.resolveGroup(ctx, group)
+	for n, i := range indexes {
+		if errs[n] == nil && len(linesOf[n]) == 1 {
+			errs[n] = h.emitDocuments(ctx, records[i], linesOf[n], b.To(i))
+		} else if errs[n] == nil {
+			errs[n] = h.handle(ctx, records[i], b.To(i))
+		}
+		if errs[n] != nil {
+			b.Nack(i, errs[n])
+		}
+	}
+}
+
+// resolveGroup obtains the results of any one line, or of several for which canJoinGroup is true.
+func (h *cachingHandler) resolveGroup(ctx context.Context, lines []*lineRequest) {
+	if len(lines) == 1 {
+		h.resolve(ctx, lines[0])
+		return
+	}
+	for _, l := range lines {
+		h.beginLine(l)
+	}
+	misses, others := h.lookUpGroup(ctx, lines)
+	isQuick, _ := h.callSpeed()
+	var group sync.WaitGroup
+	for _, l := range others {
+		group.Go(func() { h.endLine(ctx, l, h.lookUpOrCall(ctx, l)) })
+	}
+	if isQuick && len(misses) > 1 {
+		h.callGroup(ctx, misses)
+		h.storeGroup(ctx, misses)
+	} else { // The group may have been formed during a run of hits, and the program may be slow.
+		for _, l := range misses {
+			group.Go(func() { h.endLine(ctx, l, h.callAndStore(ctx, l, nil)) })
+		}
+	}
+	group.Wait()
+}
+
+// lookUpGroup completes the lines that have a usable response in the cache. The caller holds the key locks of misses.
+// others must be looked up separately, which also reports any error.
+func (h *cachingHandler) lookUpGroup(ctx context.Context, lines []*lineRequest) (misses, others []*lineRequest) {
+	v, err := h.versions.current()
+	if err != nil || breaker.IsCheck(ctx) {
+		return nil, lines
+	}
+	keys := make([]responsecache.Key, len(lines))
+	for i, l := range lines {
+		l.version, l.key = v, h.requestKey(ctx, l.record)
+		keys[i] = l.key
+	}
+	lookups, err := v.cache.RecallGroup(ctx, keys)
+	if err != nil {
+		return nil, lines
+	}
+	v.recordReply()
+	for i, l := range lines {
+		switch status := lookups[i].Status; {
+		case status == responsecache.Hit && h.decodeInto(l, lookups[i].Response) == nil && h.responses.checkOutputs(ctx, &l.record, l.outs) == nil:
+			h.calls.cacheHits.Add(1)
+			h.endLine(ctx, l, nil)
+		case status != responsecache.Miss:
+			l.outs, others = nil, append(others, l)
+		case l.record.Header[headerPath] != "" && h.cacheKeyFields.cacheKey(&l.record) != l.key: // Release 0.5.0 used another key.
+			v.cache.Release(l.key)
+			others = append(others, l)
+		default:
+			misses = append(misses, l)
+		}
+	}
+	return misses, others
+}
+
+// callGroup makes the calls for lines, and sets their outputs or errors.
+func (h *cachingHandler) callGroup(ctx context.Context, lines []*lineRequest) {
+	if h.coalescer != nil { // In mode line, the coalescer forms the tasks and retries the lines of a failed one.
+		var calls sync.WaitGroup
+		for _, l := range lines {
+			calls.Go(func() { l.err = h.callWithSlot(ctx, l) })
+		}
+		calls.Wait()
+		return
+	}
+	for chunk := range slices.Chunk(lines, cap(h.callSlots)) {
+		if err := h.callFrames(ctx, chunk); err != nil {
+			for _, l := range chunk {
+				l.err = err
+			}
+		}
+	}
+}
+
+// callFrames is callWithSlot for several lines in mode frame. Its error applies to all of them.
+func (h *cachingHandler) callFrames(ctx context.Context, lines taskLines) error {
+	records, calledAt := make([]stream.Record, len(lines)), time.Now()
+	release, err := h.acquireSlots(ctx, len(lines))
+	for i, l := range lines {
+		records[i], l.calledAt, l.releaseSlot = l.record, calledAt, release
+	}
+	if err == nil {
+		err = lines[0].awaitCallAllowed(ctx)
+	}
+	if err != nil {
+		release()
+		return err
+	}
+	startedAt := time.Now()
+	err = h.pool.handle(ctx, records, lines)
+	h.finishCall(startedAt, release)
+	return err
+}
+
+// acquireSlots acquires n call slots. The caller must call release at least once, even after an error.
+func (h *cachingHandler) acquireSlots(ctx context.Context, n int) (release func(), err error) {
+	acquired := 0
+	release = sync.OnceFunc(func() {
+		for range acquired {
+			<-h.callSlots
+		}
+	})
+	if err := wait.Acquire(ctx, h.slotsLock); err != nil {
+		return release, err
+	}
+	defer func() { <-h.slotsLock }()
+	for ; acquired < n; acquired++ {
+		if err := wait.Acquire(ctx, h.callSlots); err != nil {
+			return release, err
+		}
+	}
+	return release, nil
+}
+
+// storeGroup stores the good responses of lines that have had their calls, and completes all the lines.
+func (h *cachingHandler) storeGroup(ctx context.Context, lines []*lineRequest) {
+	v := lines[0].version
+	good, keys, responses := make([]*lineRequest, 0, len(lines)), make([]responsecache.Key, 0, len(lines)), make([][]byte, 0, len(lines))
+	for _, l := range lines {
+		if response := h.responseToStore(ctx, l); response != nil {
+			good, keys, responses = append(good, l), append(keys, l.key), append(responses, response)
+		}
+	}
+	if len(good) > 0 {
+		err := v.cache.StoreGroup(ctx, keys, responses)
+		if err == nil {
+			v.recordReply()
+		}
+		for i, l := range good {
+			if l.err = err; err == nil {
+				l.record.Calls.Take(responsecache.AllCalls) // no longer pending: a retry finds the cached response
+				l.err = h.decodeInto(l, responses[i])       // another node may have stored its response first
+			}
+		}
+	}
+	for _, l := range lines {
+		h.endLine(ctx, l, l.err)
+	}
+}

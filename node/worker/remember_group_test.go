@@ -1,0 +1,102 @@
+package worker
+
+import (
+	"context"
+	"fmt"
+	"strings"
+	"testing"
+	"time"
+
+	"weir/internal/responsecache"
+)
+
+func (m *mapCache) RecallGroup(_ context.Context, keys []responsecache.Key) ([]responsecache.Lookup, error) {
+	m.groupLookups.Add(1)
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	lookups := make([]responsecache.Lookup, len(keys))
+	for i, key := range keys {
+		if stored, found := m.responses[key]; found {
+			lookups[i] = responsecache.Lookup{Status: responsecache.Hit, Response: stored}
+		} else if m.keyLocks[key] == nil {
+			m.keyLocks[key], lookups[i].Status = make(chan struct{}), responsecache.Miss
+		}
+	}
+	return lookups, nil
+}
+
+func (m *mapCache) StoreGroup(ctx context.Context, keys []responsecache.Key, responses [][]byte) error {
+	m.groupStores.Add(1)
+	for i, key := range keys {
+		responses[i], _ = m.Store(ctx, key, responses[i])
+	}
+	return nil
+}
+
+// echoFrames is a program for mode frame that responds with the body of each request.
+var echoFrames = frameScript(`echo '{"id":'$id',"done":true,"body"'"${line#*\"body\"}"`)
+
+func (h *cachingHandler) setTimePerLine(d time.Duration) {
+	if h.nanosPerFrame.Store(int64(d)); h.coalescer != nil {
+		h.coalescer.nanosPerLine.Store(int64(d))
+	}
+}
+
+// The group has a hit, a cached response that accept rejects, a new one that it rejects, and the same line twice.
+func TestOnlyQuickResponsesAreStoredInGroups(t *testing.T) {
+	for _, cfg := range []Config{{Sh: echoFrames, Frame: true}, {Exec: []string{"cat"}, Line: true}} {
+		for perLine, wantStores := range map[time.Duration]int64{0: 0, time.Microsecond: 1, time.Second: 0} {
+			t.Run(fmt.Sprint("frame=", cfg.Frame, ",", perLine), func(t *testing.T) {
+				cfg.Procs, cfg.Remember, cfg.Accept = 1, fixedRemember(2), `. != "bad"`
+				handler, err := New(cfg)
+				cache := newMapCache()
+				h := runCachingHandler(t, handler, err, cache.open)
+				records := makeRecords("hit", "stale", "bad", "a", "b", "a")
+				for i, response := range []string{"\x00\x03old", "\x00\x03bad"} {
+					cache.responses[h.requestKey(t.Context(), records[i])] = []byte(response)
+				}
+				h.setTimePerLine(perLine)
+				b := newFakeBatch(len(records))
+				h.handleGroup(t.Context(), records, []int{0, 1, 2, 3, 4, 5}, b)
+				for i, want := range []string{`"old"`, `"stale"`, "", `"a"`, `"b"`, `"a"`} {
+					if got := formatOutputs(&b.emitters[i]); got != want || (b.nacks[i] != nil) != (want == "") {
+						t.Errorf("record %d gave %s and %v, want %s", i, got, b.nacks[i], want)
+					}
+				}
+				if got := h.Calls(); got.Made != 4 || got.Remembered != 2 {
+					t.Errorf("got %+v, want 4 made and 2 remembered", got)
+				}
+				if lookups, stores := cache.groupLookups.Load(), cache.groupStores.Load(); lookups != 1 || stores != wantStores {
+					t.Errorf("%d group lookups and %d group stores, want 1 and %d", lookups, stores, wantStores)
+				}
+				if len(cache.responses) != 4 || len(cache.keyLocks) > 0 || len(h.callSlots) > 0 {
+					t.Errorf("%d responses are cached, with %d locks and %d slots left", len(cache.responses), len(cache.keyLocks), len(h.callSlots))
+				}
+			})
+		}
+	}
+}
+
+func TestGroupsOfABlockKeepOrderAndBoundUnstoredCalls(t *testing.T) {
+	const calls = 8
+	handler, err := New(Config{Sh: echoFrames, Frame: true, Procs: 2, Remember: fixedRemember(calls)})
+	cache := newMapCache()
+	h := runCachingHandler(t, handler, err, cache.open)
+	h.setTimePerLine(time.Microsecond)
+	cache.beforeStore = func() {
+		h.setTimePerLine(time.Microsecond)
+		cache.mu.Lock()
+		defer cache.mu.Unlock()
+		if unstored := int(h.Calls().Made) - len(cache.responses); unstored > 2*calls+1 {
+			t.Errorf("a crash would repeat %d calls", unstored)
+		}
+	}
+	var lines []string
+	for i := range 203 {
+		lines = append(lines, fmt.Sprint(i))
+	}
+	got := handleAndSummarize(t, h, makeRecord(strings.Join(lines, "\n")))
+	if want := `"` + strings.Join(lines, `""`) + `"`; got != want || cache.groupStores.Load() == 0 {
+		t.Errorf("got %s after %d group stores", got, cache.groupStores.Load())
+	}
+}
