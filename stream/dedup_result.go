@@ -53,6 +53,9 @@ func (s *dedupSet) checkAndMark(id *ID, lineage wire.Lineage) lookupOutcome {
 	priorOutcome := lookupNew
 	if lineage.Origin != 0 { // 0 means that the record has no lineage
 		complete = g.completeResults(lineage.Way) // Way is the fork path
+		if lineage.Share == 0 && g.tryMarkSoleOutput(id, complete, lineage.Origin) {
+			return lookupNew
+		}
 		if priorOutcome = complete.find(id.Seq, lineage.Origin); priorOutcome == lookupDuplicate || priorOutcome == lookupPending {
 			return priorOutcome
 		}
@@ -74,6 +77,33 @@ func (s *dedupSet) checkAndMark(id *ID, lineage wire.Lineage) lookupOutcome {
 		s.markPending(g, complete, id.Seq, lineage.Origin)
 	}
 	return outcome
+}
+
+// tryMarkSoleOutput is the fast path of checkAndMark, for a new record that is an entire result and falls on the same
+// pages as the previous one. It reports false, and marks nothing, if any other case is possible.
+func (g *dedupGeneration) tryMarkSoleOutput(id *ID, complete *seqSet, origin uint32) bool {
+	set, resultPage := g.byRecentPath(id.Path), complete.dirtyPageLacking(id.Seq)
+	if set == nil || resultPage == nil || set.sibling != nil || complete.sibling != nil {
+		return false
+	}
+	page, offset := set.dirtyPageLacking(id.Seq), id.Seq%seqsPerPage
+	if page == nil {
+		return false
+	}
+	page.pending, page.bodyHashes[offset] = page.pending|1<<offset, uint32(id.Sum)
+	resultPage.pending, resultPage.bodyHashes[offset] = resultPage.pending|1<<offset, origin
+	return true
+}
+
+// dirtyPageLacking returns the set's last page if that is dirty and covers seq, but does not contain it. Otherwise it
+// returns nil.
+func (set *seqSet) dirtyPageLacking(seq uint64) *dedupPage {
+	if n := len(set.pages); n > 0 {
+		if p := set.pages[n-1]; p.dirty && seq-p.firstSeq < seqsPerPage && (p.committed|p.pending)>>(seq%seqsPerPage)&1 == 0 {
+			return p
+		}
+	}
+	return nil
 }
 
 // hasInputOf reports whether r is the output of an inserted step, for an input that the sink wrote before that step

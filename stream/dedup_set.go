@@ -165,10 +165,18 @@ func (s *dedupSet) add(id *ID) lookupOutcome {
 	return s.markPending(g, g.setFor(id.Path), id.Seq, uint32(id.Sum)) // Sum is the hash of the body
 }
 
+// byRecentPath returns the set for an ID path if it is in the cache, and otherwise nil.
+func (g *dedupGeneration) byRecentPath(path uint64) *seqSet {
+	if set := g.recent[path>>1&15]; set != nil && set.path == path { // the lowest bit is a flag, and not part of the hash
+		return set
+	}
+	return nil
+}
+
 // setFor returns the set for an ID path, and creates it if necessary.
 func (g *dedupGeneration) setFor(path uint64) *seqSet {
-	set := g.recent[path>>1&15] // the lowest bit is a flag, and not part of the hash
-	if set != nil && set.path == path {
+	set := g.byRecentPath(path)
+	if set != nil {
 		return set
 	}
 	if set = g.byPath[path]; set == nil {

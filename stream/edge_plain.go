@@ -118,7 +118,10 @@ func (p *plainEdge) pickSender(size int, exclude linkFilter) *Sender {
 	var best *Sender
 	bestIndex, hasOtherNode := 0, false
 	for k := range e.senders {
-		i := (p.nextIndex + k) % len(e.senders)
+		i := p.nextIndex + k
+		for i >= len(e.senders) { // A division would take longer than the rest of pickSender.
+			i -= len(e.senders)
+		}
 		s := e.senders[i]
 		// Work stealing avoids the link to a slow node for a limited time, if another node can take the record. maybeThrottled
 		// is a cheap first check: it is set when that time begins, and may still be set after it has ended.

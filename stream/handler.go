@@ -214,7 +214,8 @@ func (b *Batch) add(rec *wire.Record, t *ackTracker) {
 	b.Records = appendRecord(b.Records, rec, t)
 	b.trackers = append(b.trackers, t)
 	b.claims = append(b.claims, rec.Claim)
-	b.weights = append(b.weights, weightSplitter{parent: rec.Lineage})
+	b.weights = append(b.weights, weightSplitter{}) // filled in place, like the record
+	b.weights[i].parent = rec.Lineage
 	b.bytes += len(rec.Body)
 	if i == len(b.emitters) {
 		b.emitters = append(b.emitters, &recordEmitter{batch: b, index: i})
@@ -245,6 +246,9 @@ func (b *Batch) flushOutputs(ctx context.Context) error {
 	b.mu.Lock()
 	b.items = b.items[:0]
 	for _, e := range b.emitters[:len(b.Records)] {
+		if b.outlet == nil { // A sink has no outputs.
+			break
+		}
 		start := len(b.items)
 		switch {
 		case e.nackErr != nil && !isPartialFailure(e.nackErr): // in a partial failure, the good lines still have outputs

@@ -224,7 +224,8 @@ var ErrFenced = errors.New("the partition now belongs to another node")
 // return ErrFenced, and may be called from any goroutine, with any lock held.
 func (s *Source) fence() { wait.Notify(s.fenced) }
 
-// readLoop numbers and emits the records that the reader returns, until the input ends or the reading is stopped.
+// readLoop numbers and emits the records that the reader returns, until the input ends or the reading is stopped. It limits
+// the rate of a link of small records, so it avoids even the calls of errors.Is for a nil error.
 func (s *Source) readLoop(ctx, readCtx context.Context) (err error) {
 	if s.cfg.Quota != nil {
 		s.quota, err = s.cfg.Quota.Source(s.cfg.ID, s.cfg.Gen, s.cfg.Next)
@@ -243,7 +244,7 @@ func (s *Source) readLoop(ctx, readCtx context.Context) (err error) {
 	for used := sourceRecordsPerSlab; ; used++ {
 		var out Out
 		position, err := s.readNext(ctx, readCtx, &out)
-		if errors.Is(err, io.EOF) || errors.Is(err, errStopped) {
+		if err != nil && (errors.Is(err, io.EOF) || errors.Is(err, errStopped)) {
 			s.releaseUnusedTrackers(slab, used)
 			s.mu.Lock()
 			defer s.mu.Unlock()
@@ -252,7 +253,7 @@ func (s *Source) readLoop(ctx, readCtx context.Context) (err error) {
 		}
 		// With ErrGone, the reader skips a record, which still uses up its sequence number. ErrGap is a kind of ErrGone for a
 		// number that never had a record, and such a gap does not count as read.
-		skip := errors.Is(err, ErrGone)
+		skip := err != nil && errors.Is(err, ErrGone)
 		if err != nil && !skip {
 			if s.mustDrainBefore(err) {
 				return cmp.Or(s.waitForAcks(ctx, 0, sourceCounts{blocked: 1}), err)
@@ -328,9 +329,13 @@ func (s *Source) readNext(ctx, readCtx context.Context, out *Out) (position Posi
 	if readCtx.Err() != nil && ctx.Err() == nil {
 		return nil, errStopped
 	}
-	*out, position, err = s.nextWithinQuota(readCtx)
+	if s.quota == nil {
+		*out, position, err = s.cfg.Reader.Next(readCtx)
+	} else {
+		*out, position, err = s.nextWithinQuota(readCtx)
+	}
 	var skipErr error
-	if errors.Is(err, ErrGone) {
+	if err != nil && errors.Is(err, ErrGone) {
 		skipErr, err = err, nil
 	}
 	if err == nil && !s.firstReported && s.cfg.OnFirst != nil && len(position) <= maxPositionBytes {
@@ -346,7 +351,10 @@ func (s *Source) readNext(ctx, readCtx context.Context, out *Out) (position Posi
 	if err == nil && ctx.Err() != nil {
 		err = context.Cause(ctx) // the record gets no sequence number, and will be read again
 	}
-	return position, cmp.Or(err, skipErr)
+	if err != nil {
+		return position, err
+	}
+	return position, skipErr
 }
 
 // releaseUnusedTrackers releases the ack trackers of slab that no record will use.
@@ -369,7 +377,9 @@ func (s *Source) assignSeq(position Position, receipt uint64, out *Out, gap bool
 		s.bytes += out.countedBytes()
 	}
 	seq = s.window.push(position, receipt)
-	wait.Notify(s.highWaterChanged)
+	if s.cfg.OnHighWater != nil {
+		wait.Notify(s.highWaterChanged)
+	}
 	return seq, s.window.next - s.window.low
 }
 

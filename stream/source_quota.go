@@ -8,11 +8,8 @@ import (
 
 // nextWithinQuota reads the next record, and counts its lines against the tap's quota. The quota is the number of lines
 // that the flag --limit allows the tap to read in this run, over all its partitions. If the record does not fit,
-// nextWithinQuota returns errStopped, and the record gets no sequence number.
+// nextWithinQuota returns errStopped, and the record gets no sequence number. s.quota must not be nil.
 func (s *Source) nextWithinQuota(readCtx context.Context) (Out, Position, error) {
-	if s.quota == nil {
-		return s.cfg.Reader.Next(readCtx)
-	}
 	seq := s.window.next // no lock needed: only this goroutine changes it
 	// quota.Reading returns a context that tells the reader how many lines the record may have at most.
 	out, position, err := s.cfg.Reader.Next(s.quota.Reading(readCtx, seq))

@@ -48,6 +48,9 @@ const (
 
 // appendWithHeaderCount appends the number of a record's headers, followed by the lineage.
 func (l *Lineage) appendWithHeaderCount(b []byte, numHeaders int) []byte {
+	if numHeaders == 0 && l.Origin != 0 && l.Way == 0 && l.Share == 0 && !l.Redelivered && l.OutputsRedelivered == 0 { // the usual case
+		return binary.BigEndian.AppendUint32(append(b, hasOrigin), l.Origin)
+	}
 	count := uint64(numHeaders)
 	if l.Redelivered {
 		count |= isRedelivered
