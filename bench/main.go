@@ -51,6 +51,11 @@ func (b *benchRunner) runAll(ctx context.Context, scratch string) error {
 	if err := errors.Join(os.MkdirAll(b.workDir, 0o755), generateInputs(b.workDir, b.lines), os.Setenv("N", strconv.Itoa(b.lines))); err != nil {
 		return err
 	}
+	// Some jobs copy a file from $EXAMPLES. `make bench` runs this program in the root of the repository.
+	examples, err := filepath.Abs("examples")
+	if err = errors.Join(err, os.Setenv("EXAMPLES", examples)); err != nil {
+		return err
+	}
 	b.table = driver.NewTable(os.Stdout, "job", "tool", "wall", "CPU", "peak RSS", "weir's wall time, as a share of this", "target")
 	var errs []error
 	for _, j := range allJobs() {

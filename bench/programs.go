@@ -180,6 +180,7 @@ func userCodeAndDedupeJobs() (all []benchJob) {
 	for _, p := range programJobs {
 		all = append(all, p.toJob())
 	}
+	all = append(all, pythonFunctionJobs()...)
 	const score = "\n  score: {http: '${ENDPOINTS}/score', output: merge}"
 	return append(all,
 		endpointJob("endpoint: output merge", "in -> score -> out", score, 1.15, "score"),

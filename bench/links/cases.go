@@ -76,7 +76,8 @@ func allCases() []benchCase {
 		{name: "beside-16MiB-text", dataKind: dataText, recordBytes: 128, isLightLoad: true, bulkRecordBytes: 16 * MiB, tools: largeRecordTools[:2]},
 		{name: "beside-16MiB-random", dataKind: dataRandom, recordBytes: 128, isLightLoad: true, bulkRecordBytes: 16 * MiB, tools: largeRecordTools[:2]},
 		// The remaining cases emulate a network with a long delay, with packet loss as well, or with little bandwidth.
-		{name: "far-text", network: distantNetwork, dataKind: dataText, recordBytes: KiB, tools: wanTools, minBytesPerSecond: 40e6},
+		{name: "far-text", network: distantNetwork, dataKind: dataText, recordBytes: KiB, tools: append(slices.Clone(wanTools), weirPrevious),
+			minBytesPerSecond: 40e6},
 		{name: "far-random", network: distantNetwork, dataKind: dataRandom, recordBytes: KiB, tools: wanTools, minRatios: map[tool]float64{rawQUIC: 0.8}},
 		{name: "far-light", network: distantNetwork, dataKind: dataText, recordBytes: 128, isLightLoad: true, tools: []tool{weirAuto, grpcTLS}},
 		{name: "lossy-text", network: lossyNetwork, dataKind: dataText, recordBytes: KiB, tools: wanTools},

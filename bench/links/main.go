@@ -54,7 +54,7 @@ func main() {
 	seconds := flag.Float64("seconds", 1, "length of a run on loopback; a run on another path takes four times as long")
 	list := flag.Bool("list", false, "print the cases and their tools, and run nothing")
 	flag.StringVar(&b.weirPath, "weir", "weir", "the weir `program` to measure")
-	flag.StringVar(&b.previousWeirPath, "before", "", "an earlier weir `program`, to compare with on loopback")
+	flag.StringVar(&b.previousWeirPath, "before", "", "an earlier weir `program`, to compare with on loopback and in far-text")
 	flag.StringVar(&b.profileDir, "profile", "", "write a CPU profile of each run of weir's two processes to this `directory`")
 	driver.Main("links", func(ctx context.Context, scratch string) error {
 		if !(*seconds >= 0.01 && *seconds <= 600) {
