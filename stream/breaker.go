@@ -27,7 +27,7 @@ import (
 // not apply then: it would keep the records away long after the outage. Older senders ignore the code.
 const exitHeld = exitcode.Unreachable
 
-// errSkipped is the nack reason for a record that an open breaker has passed over.
+// errSkipped is the nack reason for a record that an open breaker has skipped.
 var errSkipped = breaker.Mark(Retry(breaker.SkipDelay, errors.New("the role's calls are failing")), breaker.Held)
 
 // inletBreaker connects a breaker to its inlet. Protected by Inlet.mu.
@@ -36,15 +36,14 @@ type inletBreaker struct {
 	inlet *Inlet
 	cfg   breaker.Config
 
-	lastErr   error       // of the latest failure
-	loggedAt  time.Time   // when the log last said that the role waits
-	awaitsLog bool        // the log has yet to say that the role continues
-	timer     *time.Timer // wakes the dispatcher when a probe is due or a pause ends
-	checking  bool        // a check of startCheck is in flight
-	lastGood  Record      // the latest call that succeeded, which a check repeats; empty if there is none
-	awaiting  int         // how many records are in awaitEvidence, and thus busy without a call
-	// hasDeadLines holds the blocks in handlers that have had a bad line, and whose success therefore shows nothing.
-	hasDeadLines map[breaker.ID]bool
+	lastErr   error                        // of the latest failure
+	loggedAt  time.Time                    // when the log last said that the role waits
+	awaitsLog bool                         // the log has yet to say that the role continues
+	timer     *time.Timer                  // wakes the dispatcher when a probe is due or a pause ends
+	checking  bool                         // a check of startCheck is in flight
+	lastGood  Record                       // the latest call that succeeded, which a check repeats; empty if there is none
+	awaiting  int                          // how many records are in awaitEvidence, and thus busy without a call
+	blocks    map[breaker.ID]blockFailures // for the unfinished blocks that have had a failed line
 	// checkSlot is a semaphore that admits one check for a block at a time. It needs no lock.
 	checkSlot chan struct{}
 }
@@ -71,8 +70,13 @@ func (ib *inletBreaker) isBypassed() bool {
 	return in.halt.isActive() || in.healthStatus() >= health.Suspect && in.intake == plainIntake{}
 }
 
-// takesOnlyProbes reports whether the next record must be offered to the breaker. ib may be nil.
-func (ib *inletBreaker) takesOnlyProbes() bool { return ib != nil && ib.IsOpen() && !ib.isBypassed() }
+// screensRecords reports whether the next record must be offered to the breaker. ib may be nil.
+func (ib *inletBreaker) screensRecords(now time.Time) bool {
+	return ib != nil && (ib.IsOpen() || ib.NeedsWitness(now)) && !ib.isBypassed()
+}
+
+// takesOnlyProbes reports whether records are waiting for an open breaker.
+func (ib *inletBreaker) takesOnlyProbes() bool { return ib.IsOpen() && !ib.isBypassed() }
 
 // blocksIntake reports whether the inlet must wait for a probe, or for the end of a pause. ib may be nil.
 func (ib *inletBreaker) blocksIntake() bool {
@@ -108,12 +112,16 @@ func (ib *inletBreaker) wakeDispatcher() {
 	}
 }
 
-// offerProbe marks a batch of one record as the probe, or as skipped.
-func (ib *inletBreaker) offerProbe(b *Batch, now time.Time) {
+// screenRecord lets the breaker mark a batch of one record as the probe, or as skipped.
+func (ib *inletBreaker) screenRecord(b *Batch, now time.Time) {
 	in, r := ib.inlet, &b.Records[0]
 	_, hasMore := in.queuedSince()
 	if in.assembly == nil && len(b.received) > 0 {
 		hasMore = hasMore || b.received[len(b.received)-1].decoder.Spent // The sender is waiting for credit.
+	}
+	if !ib.IsOpen() {
+		b.call.skipped = ib.Postpones(breakerID(r.ID), hasMore, now)
+		return
 	}
 	b.call.probe = ib.StartProbe(breakerID(r.ID), r.Attempt > 1, hasMore, now)
 	b.call.skipped = !b.call.probe
@@ -134,16 +142,21 @@ func (ib *inletBreaker) recordSuccesses(b *Batch) {
 	}
 	ib.inlet.mu.Lock()
 	var called *Record
+	now := time.Now()
 	for i := range b.Records {
 		r := &b.Records[i]
 		id := breakerID(r.ID)
+		block := ib.blocks[id]
 		if b.emitters[i].nackErr == nil {
-			ib.Forget(id)
-			if (r.Parts != nil || !jsonl.IsBlank(r.Body)) && !ib.hasDeadLines[id] { // A blank line may need no call.
+			ib.Forget(id, now)
+			delete(ib.blocks, id)
+			// A blank line may need no call, and a block with dead letters may have had no success.
+			if (r.Parts != nil || !jsonl.IsBlank(r.Body)) && block.lines == 0 {
 				called = r
 			}
+		} else if block.lines > 0 {
+			ib.blocks[id] = blockFailures{earlierLines: max(block.lines, block.earlierLines), abandonedAt: now}
 		}
-		delete(ib.hasDeadLines, id)
 	}
 	if called == nil || ib.cfg.Caches || b.call.replayed > 0 { // Outputs from a cache or the journal show nothing.
 		if called != nil && !ib.canCheck() { // A cached line has succeeded before, so a check can repeat it.
@@ -164,6 +177,9 @@ func (ib *inletBreaker) succeedAndUnlock(r *Record, lines []byte, startedAt time
 	shouldLog := ib.awaitsLog && !ib.IsOpen()
 	if wasOpen && !ib.IsOpen() {
 		ib.awaitsLog = false
+		if !ib.canCheck() && !ib.cfg.ServesJobs {
+			ib.ReserveWitness(time.Now())
+		}
 		ib.wakeDispatcher()
 	}
 	ib.inlet.mu.Unlock()
@@ -221,7 +237,7 @@ func (ib *inletBreaker) recordFailure(ctx context.Context, b *Batch, i int, err 
 	ib.wakeDispatcher()
 	in.mu.Unlock()
 	if shouldLog {
-		in.cfg.Log.Warn("role waits, since all its calls fail", "role", in.cfg.Role, "err", err)
+		in.cfg.Log.Warn("role is waiting, because all its calls are failing", "role", in.cfg.Role, "err", err)
 	}
 	if d.Action == breaker.Stop && in.healthStatus() >= health.Suspect { // Other nodes are making progress.
 		return breaker.Decision{Action: breaker.Hold, Delay: breaker.SkipDelay}
@@ -234,9 +250,9 @@ func (ib *inletBreaker) waitReason() string {
 	switch {
 	case ib == nil || ib.lastErr == nil:
 	case time.Now().Before(ib.PausedUntil()):
-		return fmt.Sprintf("the endpoint has asked for a pause, which ends in %v: %v", time.Until(ib.PausedUntil()).Round(time.Second), ib.lastErr)
+		return fmt.Sprintf("the endpoint has requested a pause, which ends in %v: %v", time.Until(ib.PausedUntil()).Round(time.Second), ib.lastErr)
 	case ib.takesOnlyProbes():
-		return fmt.Sprintf("all calls fail, so the records wait: %v", ib.lastErr)
+		return fmt.Sprintf("records are waiting, because all calls are failing: %v%s", ib.lastErr, ib.Advice())
 	}
 	return ""
 }

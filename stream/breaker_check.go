@@ -83,7 +83,7 @@ func (ib *inletBreaker) awaitEvidence(ctx context.Context, b *Batch) bool {
 	for deadline := time.Now().Add(maxEvidenceWait); ctx.Err() == nil && isLacking(); {
 		_, hasQueued := in.queuedSince()
 		expectsCall := in.pool.busyRecords > ib.awaiting || hasQueued && in.pool.hasSpareLoop() && in.pool.busyRecords < in.cfg.Capacity
-		if in.haltHoldsQueue() {
+		if in.haltHoldsQueue() || ib.ExpectsSkipped(time.Now()) { // One later check can serve the skipped records too.
 			return false
 		}
 		if !ib.checking && (!expectsCall || time.Now().After(deadline)) {
@@ -211,17 +211,29 @@ func (ib *inletBreaker) Called(r *Record, startedAt time.Time) {
 	}
 }
 
+// blockFailures counts the failed lines of a block, in its current call and in those that were abandoned.
+type blockFailures struct {
+	lines, earlierLines int
+	isProven            bool // the failed lines of the current call need no further evidence
+	abandonedAt         time.Time
+}
+
 // LineFailed reports a line that is about to become a dead letter, and returns an error if the block must be abandoned.
 func (ib *inletBreaker) LineFailed(ctx context.Context, block *Record, lineErr error) error {
 	class, _ := breaker.Classify(lineErr)
 	ib.inlet.mu.Lock()
-	if ib.hasDeadLines == nil || len(ib.hasDeadLines) == maxWindowRecords { // The block of a stolen task is never settled here.
-		ib.hasDeadLines = make(map[breaker.ID]bool)
+	if ib.blocks == nil || len(ib.blocks) == maxWindowRecords { // The block of a stolen task is never settled here.
+		ib.blocks = make(map[breaker.ID]blockFailures)
 	}
-	ib.hasDeadLines[breakerID(block.ID)] = true
+	failures := ib.blocks[breakerID(block.ID)]
+	failures.lines++
+	// A success lies between this call and an earlier one, in which as many lines have failed, or the entire block.
+	failures.isProven = !ib.canCheck() && (failures.lines <= failures.earlierLines && ib.SucceededSince(failures.abandonedAt) ||
+		failures.lines <= breaker.MaxUnprovenFailures && !ib.IsOpen() && ib.IsSuspect(breakerID(block.ID), class))
 	// Without checks, the bad lines of a block could not be told from an outage.
 	isExempt := ib.isExempt(block, class) || ib.cfg.NoChecks && (class <= breaker.Rejected || ib.IsSuspect(breakerID(block.ID), class))
-	needsEvidence := !isExempt && ib.FailLine(class, time.Now())
+	ib.blocks[breakerID(block.ID)] = failures
+	needsEvidence := !isExempt && !failures.isProven && ib.FailLine(class, time.Now())
 	ib.inlet.mu.Unlock()
 	if !needsEvidence {
 		return nil
@@ -237,7 +249,8 @@ func (ib *inletBreaker) Confirm(ctx context.Context, block *Record, lineErr erro
 	defer func() { <-ib.checkSlot }()
 	var c check
 	ib.inlet.mu.Lock()
-	needsEvidence := ib.LinesNeedEvidence(lastLineFailed && ib.canCheck())
+	isUnproven := !ib.cfg.NoChecks && ib.HasSucceeded() && !ib.MayBlameLines(1)
+	needsEvidence := !ib.blocks[breakerID(block.ID)].isProven && ib.LinesNeedEvidence(lastLineFailed && (ib.canCheck() || isUnproven))
 	if needsEvidence && !ib.IsOpen() { // An open breaker makes its checks after the probes.
 		c = ib.planCheck(block)
 	}

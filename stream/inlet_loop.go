@@ -171,8 +171,8 @@ func (in *Inlet) takeBatch(b *Batch) bool {
 	b.reset()
 	now := time.Now()
 	b.maxRecords, b.maxBytes = in.pool.batchLimits(min(in.rate.maxBatch(), in.stealer.maxBatchSize(), max(in.remainingCallQuota(), 1)))
-	probing := in.breaker.takesOnlyProbes()
-	if probing {
+	isScreened := in.breaker.screensRecords(now)
+	if isScreened {
 		b.maxRecords = 1
 	}
 	in.intake.fillBatch(b, now)
@@ -183,8 +183,8 @@ func (in *Inlet) takeBatch(b *Batch) bool {
 		in.pool.bytes += uint64(b.bytes)
 		in.pool.updateMeter(now) // report the role's utilization
 		in.beginCall(b)
-		if probing {
-			in.breaker.offerProbe(b, now)
+		if isScreened {
+			in.breaker.screenRecord(b, now)
 		}
 		if !b.call.halted && !b.call.skipped {
 			in.rate.consume(b, now)

@@ -15,7 +15,9 @@ type Failure struct {
 	CanCheck          bool // the caller has a successful call that it may repeat
 	// IsManyLines is set if blame would make dead letters of more than MaxIsolatedFailures lines, which were not tried alone.
 	IsManyLines bool
-	InFlight    int // how many other records are in calls
+	// HasTriedAllLines is set if a sink has bisected the entire block, whose failed lines now wait for a success.
+	HasTriedAllLines bool
+	InFlight         int // how many other records are in calls
 }
 
 // An Action says what happens to a failed record.
@@ -47,7 +49,7 @@ func (b *Breaker) Fail(f Failure, now time.Time) Decision {
 	if until := now.Add(pause); pause > 0 && until.After(b.pausedUntil) {
 		b.pausedUntil = until
 	}
-	if class == Final {
+	if b.advanceWitness(f.ID, now); class == Final {
 		delete(b.records, f.ID)
 		return Decision{}
 	}
@@ -58,8 +60,11 @@ func (b *Breaker) Fail(f Failure, now time.Time) Decision {
 		b.episode.failedProbes++
 		b.episode.probeFailed = true
 	}
-	if b.isOpen && (b.episode.isOutage || b.episode.failedProbes >= outageProbes) {
+	if b.isOpen && (b.episode.isOutage || b.episode.failedProbes >= outageProbes && len(b.streak) > MaxIsolatedFailures) {
 		b.episode.isOutage, b.excusedUntil = true, now
+	}
+	if class != Widespread { // Otherwise the block has the class of its lines.
+		b.lastClass = class
 	}
 	var d Decision
 	if class != Throttled {
@@ -79,6 +84,7 @@ func (b *Breaker) Fail(f Failure, now time.Time) Decision {
 // evidence is what is known about a record at one of its failures.
 type evidence struct {
 	recordHistory
+	isSuspect       bool // a call that started after the record's first failure has succeeded
 	hasFailedBefore bool // since the last outage
 	// isQuiet means that no further record has joined the streak since this one last failed, so waiting would show nothing.
 	isQuiet bool
@@ -88,19 +94,22 @@ type evidence struct {
 func (b *Breaker) decide(f Failure, class Class, now time.Time) (d Decision) {
 	ev := b.recordFailure(f, class, now)
 	isLast := f.Attempt >= f.Attempts || class == Rejected && (f.Attempt > 1 || ev.hasFailedBefore)
-	tolerance := b.tolerance
+	tolerance := b.streakLimit(now)
 	// If a few percent of the lines are bad, every block fails until its last attempt bisects it.
 	// Likewise, one bad line makes a program retry all records of its group.
 	if f.IsBlock && !f.IsManyLines && !isLast && (class == Failed || class == Denied) || f.IsGrouped && class == Transient && !b.cfg.IsEndpoint {
 		tolerance = maxTolerance
 	}
-	grace, isIsolated := b.isolatedGrace(class)
-	isIsolated = isIsolated && (!f.IsManyLines || b.cfg.ServesJobs)
-	needsEvidence := class.canBlame() && !isIsolated && (isLast || class == Unavailable)
+	waited := now.Sub(ev.firstFailedAt)
+	grace, isFew := b.isolatedGrace(class)
+	isFew = isFew && (!f.IsManyLines || b.cfg.ServesJobs)
+	isIsolated := isFew && (f.CanCheck || b.cfg.ServesJobs || len(b.streak) <= b.unprovenLimit() || b.wasOvertaken(ev.recordHistory))
+	needsEvidence := class.canBlame() && !isIsolated && (!isFew || waited >= fewFailuresGrace) && (isLast || class == Unavailable)
 	switch {
+	case f.HasTriedAllLines && b.witness.isChosen:
 	case class == Widespread:
 		b.open(now)
-	case ev.isSuspect:
+	case ev.isSuspect, ev.isPresumed:
 	// Only a failure without other calls in flight can stop the run, and calls that wait for a process may never cease.
 	case !b.stall.since.IsZero() && now.Sub(b.stall.since) >= StallLimit:
 		b.open(now)
@@ -108,10 +117,9 @@ func (b *Breaker) decide(f Failure, class Class, now time.Time) (d Decision) {
 	case len(b.streak) > max(tolerance, f.InFlight), needsEvidence && ev.hasFailedBefore && ev.isQuiet && f.InFlight == 0:
 		b.open(now)
 	}
-	waited := now.Sub(ev.firstFailedAt)
-	isProven := ev.isSuspect && !(ev.isPresumed && f.CanCheck) && waited >= b.suspectGrace(class) || isIsolated && ev.isQuiet && waited >= grace && b.mayBlameIsolated(f, now)
+	isProven := ev.isSuspect && waited >= b.suspectGrace(class) || isIsolated && ev.isQuiet && waited >= grace && b.mayBlameIsolated(f, now)
 	switch {
-	case b.isOpen && (f.IsProbe || f.StartedAt.After(b.episode.openedAt) || isLast || class > Denied):
+	case class == Widespread, b.isOpen && (f.IsProbe || f.StartedAt.After(b.episode.openedAt) || isLast || class > Denied):
 		d = Decision{Action: Hold, Delay: SkipDelay}
 	case class == Transient:
 	case ev.refunds > 0 || class == Unavailable && !ev.isSuspect || isLast && !isProven:
@@ -133,16 +141,13 @@ func (b *Breaker) decide(f Failure, class Class, now time.Time) (d Decision) {
 
 // recordFailure adds a record to the streak, unless it is a suspect or already there, and returns its updated history.
 func (b *Breaker) recordFailure(f Failure, class Class, now time.Time) evidence {
-	if class != Widespread { // Otherwise the block has the class of its lines.
-		b.lastClass = class
-	}
 	h, known := b.records[f.ID]
 	if h.onlySkipped && !h.failedAt.After(b.skipsVoidUntil) {
 		h, known = recordHistory{}, false
 	}
-	hasSucceededSince := known && b.HasSucceeded() && !b.lastSuccessStart.Before(h.failedAt)
-	isInStreak := known && !h.onlySkipped && !h.isSuspect && !hasSucceededSince
-	isExcused := known && !h.failedAt.After(b.excusedUntil)
+	hasSucceededSince := known && !h.onlySkipped && !b.lastSuccessStart.Before(h.firstFailedAt)
+	isInStreak := known && !h.onlySkipped && !h.isPresumed && !hasSucceededSince
+	isExcused := known && b.isExcused(h.failedAt)
 	ev := evidence{hasFailedBefore: known && !h.onlySkipped && !isExcused}
 	switch {
 	case isExcused:
@@ -151,18 +156,18 @@ func (b *Breaker) recordFailure(f Failure, class Class, now time.Time) evidence 
 		ev.hasFailedBefore, ev.refunds, ev.isQuiet = false, h.refunds, true
 	case known:
 		ev.recordHistory = h
-		ev.isSuspect = h.isSuspect || hasSucceededSince
-		ev.isPresumed = h.onlySkipped || h.isPresumed && !hasSucceededSince
+		ev.isSuspect, ev.isPresumed = hasSucceededSince, h.onlySkipped && !b.isOpen
 		ev.isQuiet = len(b.streak) == 0 || !b.streak[len(b.streak)-1].After(h.failedAt)
 	default: // Any earlier attempts were on other nodes. A Rejected record comes from there too soon to tell much.
 		ev.isQuiet = class != Rejected || len(b.streak) == 0
 	}
-	if !ev.isSuspect && !isInStreak && len(b.streak) < maxTrackedRecords {
+	if !ev.isSuspect && !ev.isPresumed && !isInStreak && len(b.streak) < maxTrackedRecords {
 		b.streak = append(b.streak, now)
 	}
 	if !ev.hasFailedBefore {
-		ev.firstFailedAt = now
+		ev.firstFailedAt, ev.firstStartedAt = now, f.StartedAt
 	}
+	ev.hasUntriedLines = b.cfg.IsSink && f.IsBlock && !f.HasTriedAllLines && class.canBlame()
 	ev.failedAt, ev.onlySkipped, ev.class = now, false, b.lastClass
 	return ev
 }

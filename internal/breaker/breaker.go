@@ -7,13 +7,13 @@
 package breaker
 
 import (
+	"math"
 	"slices"
 	"time"
 )
 
 const (
-	// MaxIsolatedFailures is how many records may fail in a row and still be blamed without any later success. It is
-	// therefore also the most dead letters that an outage can cause on one node, in a role that can make no checks.
+	// MaxIsolatedFailures is how many records may fail in a row before the service is suspected.
 	MaxIsolatedFailures = 8
 	// maxTolerance caps the streak at which the breaker opens. That length starts at MaxIsolatedFailures, and doubles after
 	// each false alarm. It starts over after toleranceResetSuccesses successes in a row.
@@ -26,11 +26,11 @@ const (
 	// The delay between two probes doubles from minProbeDelay to maxProbeDelay.
 	minProbeDelay = 100 * time.Millisecond
 	maxProbeDelay = 5 * time.Second
-	// Before each probe, skipGrowth times as many records are skipped as before the previous one. The first probe skips
-	// minSkip records, and none skips more than maxSkip, which is as many as a sender retains.
-	minSkip    = 16
-	skipGrowth = 4
-	maxSkip    = 4096
+	// The first probe skips minSkip records. Each of the next skipGrowths probes skips four times as many, which leads to
+	// maxSkip: as many as a sender retains.
+	minSkip     = 16
+	skipGrowths = 4
+	maxSkip     = minSkip << (2 * skipGrowths)
 	// probesBeforeCheck is how many probes must fail before a check is made although further records could be probed. By
 	// then the probes have reached maxSkip.
 	probesBeforeCheck = 5
@@ -110,7 +110,7 @@ type ID struct{ Source, Gen, Seq, Path uint64 }
 //     suspects: they have failed although the service works.
 //  2. A long streak opens the breaker. The role then makes one call at a time, a probe, and failures use no attempts.
 //  3. Probes skip more and more records, to get past a stretch of bad ones. If that does not help, the caller makes a
-//     check: it repeats a call that succeeded before.
+//     check: it repeats a call that succeeded before. A caller that must not do so saves a record instead (witness.go).
 //  4. Any success closes the breaker. If a check has failed in the meantime, there was an outage, and no record is a suspect
 //     because of it.
 //
@@ -122,6 +122,7 @@ type Breaker struct {
 	// Suspects are left out.
 	streak           []time.Time
 	lines            lineStreak
+	witness          witness
 	furthest         furthestOutcome
 	isReordered      bool      // records have been postponed, so calls no longer follow the order of the input
 	lastSuccessStart time.Time // the latest start of a call that succeeded; zero if none has
@@ -147,9 +148,9 @@ type episode struct {
 	probeFailed  bool // the latest probe has failed
 	failedProbes int
 	nextProbeAt  time.Time
-	skipLimit    int  // how many records to skip before the next probe
-	skipped      int  // how many of those have been skipped
-	probedRetry  bool // the last probe was a record that had used an attempt
+	searches     int  // failed probes that were chosen by their distance
+	skipped      int  // how many records have been skipped since the last probe
+	probedRetry  bool // the last probe was chosen because it had used an attempt
 	probedLast   bool // no record was waiting after the last probe
 	skipsPassed  int  // how many skipped records have succeeded in a row since the breaker closed
 }
@@ -157,10 +158,11 @@ type episode struct {
 // recordHistory is what a Breaker remembers about a record that has failed, or has been skipped.
 type recordHistory struct {
 	firstFailedAt, failedAt time.Time
-	onlySkipped             bool  // the record has had no call; failedAt is when it was skipped
-	class                   Class // A failure of another class has another cause, so it starts a new history.
-	isSuspect               bool
-	isPresumed              bool // The record is a suspect only because probes have skipped it.
+	firstStartedAt          time.Time // of the call that failed at firstFailedAt
+	hasUntriedLines         bool      // the record is a sink's block that has yet to be bisected
+	onlySkipped             bool      // the record has had no call; failedAt is when it was skipped
+	class                   Class     // A failure of another class has another cause, so it starts a new history.
+	isPresumed              bool      // The record was skipped before its latest failure, which is therefore not part of the streak.
 	attemptsUsed            int
 	refunds                 int // attempts that were used in an outage, and that further failures therefore get for free
 	holds                   int // failures that used no attempt
@@ -177,6 +179,14 @@ func (b *Breaker) IsOpen() bool { return b.isOpen }
 // HasSucceeded reports whether any call has succeeded.
 func (b *Breaker) HasSucceeded() bool { return !b.lastSuccessStart.IsZero() }
 
+// SucceededSince reports whether a call that started after a failure has succeeded, and no outage explains the failure.
+func (b *Breaker) SucceededSince(failedAt time.Time) bool {
+	return !b.isExcused(failedAt) && !b.lastSuccessStart.Before(failedAt)
+}
+
+// isExcused reports whether an outage has been established since a failure.
+func (b *Breaker) isExcused(failedAt time.Time) bool { return !failedAt.After(b.excusedUntil) }
+
 // PausedUntil returns the end of the latest pause that the service has asked for.
 func (b *Breaker) PausedUntil() time.Time { return b.pausedUntil }
 
@@ -191,17 +201,29 @@ func (b *Breaker) NextProbe() (at time.Time, ok bool) {
 func (b *Breaker) StartProbe(id ID, isRetry, hasMore bool, now time.Time) bool {
 	e := &b.episode
 	// Some services fail the first attempt of every record, so every other probe may be a retry.
-	if hasMore && e.skipped < e.skipLimit && (!isRetry || e.probedRetry) {
+	isEarly := hasMore && e.skipped < probeDistance(e.searches, len(b.records))
+	if isEarly && (!isRetry || e.probedRetry) {
 		e.skipped++
-		// The records between two probes are presumed to fail like them. Otherwise a stretch of bad records would come back
-		// unsuspected, when no good one is left to show that the service works.
+		// The records between two probes are presumed to fail like them. Otherwise a stretch of bad records would open
+		// the breaker again when it comes back.
 		if _, known := b.records[id]; !known {
 			b.remember(id, recordHistory{failedAt: now, onlySkipped: true, class: b.lastClass})
 		}
 		return false
 	}
-	e.probing, e.probeFailed, e.probedRetry, e.probedLast = true, false, isRetry, !hasMore
+	e.probing, e.probeFailed, e.probedRetry, e.probedLast = true, false, isEarly, !hasMore
 	return true
+}
+
+// probeDistance returns how many records to skip, after the given number of failed searches. Once the distance has
+// reached its limit, every other probe samples the records that are known to wait. Multiples of the golden ratio spread
+// these samples evenly, however few records there are.
+func probeDistance(searches, waiting int) int {
+	if searches <= skipGrowths || searches%2 == 0 {
+		return minSkip << (2 * min(searches, skipGrowths))
+	}
+	_, fraction := math.Modf(float64(searches/2) * math.Phi)
+	return int(fraction * float64(min(waiting, maxSkip)))
 }
 
 // WantsCheck reports whether a probe that has failed with the given class should be followed by a check. Probes with
@@ -224,14 +246,13 @@ func (b *Breaker) EndProbe(now time.Time) {
 	if e.probing = false; !e.probeFailed || !b.isOpen {
 		return
 	}
-	e.nextProbeAt = now.Add(doubled(minProbeDelay, e.failedProbes-1, maxProbeDelay))
-	switch {
-	case e.probedLast && e.skipped > 0 && e.skipped < 2*minSkip: // With so few records, each probe might be the same one.
-		e.skipLimit = e.failedProbes % e.skipped
-	case e.skipped == e.skipLimit && e.skipLimit < maxSkip:
-		e.skipLimit = min(max(e.skipLimit*skipGrowth, 1), maxSkip)
-	case e.probedLast || e.skipped == maxSkip: // The probes have reached the last record. Start over with other distances.
-		e.skipLimit = minSkip + e.failedProbes%minSkip
+	maxDelay := maxProbeDelay
+	if b.stopsEarly() { // The probes have little time to find a good record.
+		maxDelay = SkipDelay
+	}
+	e.nextProbeAt = now.Add(doubled(minProbeDelay, e.failedProbes-1, maxDelay))
+	if !e.probedRetry {
+		e.searches++
 	}
 	e.skipped = 0
 }
@@ -262,7 +283,8 @@ func (b *Breaker) Succeed(startedAt, now time.Time) {
 }
 
 // Forget drops the history of a record that has been handled.
-func (b *Breaker) Forget(id ID) {
+func (b *Breaker) Forget(id ID, now time.Time) {
+	b.advanceWitness(id, now)
 	h, known := b.records[id]
 	if !known {
 		return
@@ -284,7 +306,7 @@ func (b *Breaker) open(now time.Time) {
 		return
 	}
 	b.isOpen, b.isReordered = true, true
-	b.episode = episode{startedAt: now, openedAt: now, skipLimit: minSkip, probing: b.episode.probing}
+	b.episode = episode{startedAt: now, openedAt: now, probing: b.episode.probing}
 	if len(b.streak) > 0 {
 		b.episode.startedAt = b.streak[0]
 	}

@@ -6,10 +6,17 @@ import "time"
 // more than that, because there are no other records to fail. This file decides when such failures need further evidence.
 
 const (
-	// Where no check is possible, minSuspiciousStreak failures in a row are blamed only after uncheckedGrace, which should
-	// outlast the restart of a service. Two bad records may well be adjacent.
-	minSuspiciousStreak = 3
-	uncheckedGrace      = 30 * time.Second
+	// MaxUnprovenFailures is how many failures in a row are blamed if no check is possible and no other record is available.
+	// With 0, every bad record would stop an ordered role. Two bad records may well be adjacent.
+	MaxUnprovenFailures = 2
+	// overtakenGrace is how long further records must fail if the only evidence against them is a concurrent success. It
+	// should outlast the restart of a service.
+	overtakenGrace = 30 * time.Second
+	// fewFailuresGrace is how long a few unproven records fail before they open the breaker. In that time the suspects use
+	// up their attempts, which may unblock good records with the same keys.
+	fewFailuresGrace = 8 * time.Second
+	// smallInputRecords is the size of an input from which one check is a negligible cost.
+	smallInputRecords = 100
 )
 
 // furthestOutcome is the outcome of the record that is furthest along in the input, among those that have had a call.
@@ -33,19 +40,22 @@ func (b *Breaker) failsAmongSuccesses(id ID) bool {
 	next.Seq++
 	_, previousFailed := b.records[previous]
 	_, nextFailed := b.records[next]
-	return b.furthest.succeeded && !b.isReordered && !previousFailed && !nextFailed
+	return b.furthest.id.Seq < smallInputRecords && b.furthest.succeeded && !b.isReordered && !previousFailed && !nextFailed
 }
 
 // LacksEvidence reports whether the next failure of a record would be its last, although nothing shows that the service
 // works. The caller should then make a check first. A block is bisected instead, unless that has failed to settle it.
 func (b *Breaker) LacksEvidence(id ID, isLastAttempt, isBlock bool) bool {
 	h, known := b.records[id]
-	if !known || b.isOpen || h.onlySkipped || h.class > Unavailable || h.refunds > 0 || !h.failedAt.After(b.excusedUntil) || isBlock && h.holds == 0 {
+	if !known || b.isOpen || h.onlySkipped || h.class > Unavailable || h.refunds > 0 || b.isExcused(h.failedAt) || isBlock && h.holds == 0 {
 		return false
 	}
-	hasEvidence := h.isSuspect && !h.isPresumed || !b.lastSuccessStart.Before(h.failedAt)
+	hasEvidence := !b.lastSuccessStart.Before(h.firstFailedAt)
 	return (isLastAttempt || h.class == Rejected) && !hasEvidence && !b.failsAmongSuccesses(id)
 }
+
+// ExpectsSkipped reports whether the breaker has closed so recently that skipped records may still be on their way back.
+func (b *Breaker) ExpectsSkipped(now time.Time) bool { return now.Sub(b.episode.closedAt) < SkipDelay }
 
 // mayBlameIsolated reports whether one of a few failed records may be blamed although it is no suspect.
 func (b *Breaker) mayBlameIsolated(f Failure, now time.Time) bool {
@@ -55,7 +65,21 @@ func (b *Breaker) mayBlameIsolated(f Failure, now time.Time) bool {
 	case f.CanCheck:
 		return false
 	}
-	return !b.HasSucceeded() || len(b.streak) < minSuspiciousStreak || now.Sub(b.streak[0]) >= uncheckedGrace
+	return len(b.streak) <= b.unprovenLimit() || now.Sub(b.streak[0]) >= overtakenGrace
+}
+
+// unprovenLimit returns how many failures in a row may be blamed without any evidence. Before the first success the limit
+// is higher, so that a small input of bad records ends as dead letters.
+func (b *Breaker) unprovenLimit() int {
+	if b.HasSucceeded() {
+		return MaxUnprovenFailures
+	}
+	return MaxIsolatedFailures
+}
+
+// wasOvertaken reports whether the furthest record has succeeded, and so has a call that started during a record's first one.
+func (b *Breaker) wasOvertaken(h recordHistory) bool {
+	return b.furthest.succeeded && !b.isReordered && !b.lastSuccessStart.Before(h.firstStartedAt)
 }
 
 // RecordSucceeded records which record a successful call belonged to.

@@ -78,13 +78,18 @@ func (b *Breaker) FailLine(class Class, now time.Time) (needsEvidence bool) {
 	b.successesInRow = 0
 	b.lines.needsSuccess = b.lines.needsSuccess || class == Unavailable || class == Denied && !b.HasSucceeded()
 	b.lastClass = class
-	return b.isOpen || b.lines.count > b.tolerance
+	return b.isOpen || b.lines.count > b.streakLimit(now)
 }
 
 // LinesNeedEvidence reports whether the lines that have failed since the last success may become dead letters only after
 // another success. With evenIfFew, that holds for any number of them.
 func (b *Breaker) LinesNeedEvidence(evenIfFew bool) bool {
 	return b.lines.count > 0 && (evenIfFew || b.isOpen || b.lines.needsSuccess || max(b.lines.count, len(b.streak)) > MaxIsolatedFailures)
+}
+
+// MayBlameLines reports whether a block's n last failed lines may become dead letters, although no success has followed them.
+func (b *Breaker) MayBlameLines(n int) bool {
+	return !b.isOpen && !b.lines.needsSuccess && max(n, b.lines.count)+len(b.streak) <= b.unprovenLimit()
 }
 
 // PassCheck is called before Succeed for a check. If a block has asked for the check, the next one is due after twice as
@@ -101,5 +106,5 @@ func (b *Breaker) IsSuspect(id ID, class Class) bool {
 	if h.class != class || h.onlySkipped && !h.failedAt.After(b.skipsVoidUntil) {
 		return false
 	}
-	return known && h.failedAt.After(b.excusedUntil) && (h.isSuspect || !b.lastSuccessStart.Before(h.failedAt))
+	return known && (b.SucceededSince(h.failedAt) || b.SucceededSince(h.firstFailedAt))
 }

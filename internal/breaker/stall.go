@@ -44,10 +44,15 @@ type stallError struct{ error }
 // ExitCode returns EX_TEMPFAIL, because the next run may continue.
 func (stallError) ExitCode() int { return exitcode.Busy }
 
+// stopsEarly reports whether firstSuccessLimit applies.
+func (b *Breaker) stopsEarly() bool {
+	return b.cfg.Policy == StopWhenStalled && b.isOpen && !b.HasSucceeded() && b.lastClass <= Denied
+}
+
 // stopReason returns the reason why the run must stop at this failure, or nil.
 func (b *Breaker) stopReason(f Failure, class Class, pause time.Duration, now time.Time) error {
 	limit := StallLimit
-	if b.isOpen && !b.HasSucceeded() && class.canBlame() && class != Unavailable {
+	if b.stopsEarly() {
 		limit = firstSuccessLimit
 	}
 	switch {
@@ -59,17 +64,20 @@ func (b *Breaker) stopReason(f Failure, class Class, pause time.Duration, now ti
 	case f.InFlight > 0 && class != Throttled || now.Sub(b.stall.since) < limit+b.stall.longestPause:
 		return nil
 	}
-	advice := ""
+	return stallError{fmt.Errorf("all its calls have failed for %v (%s): run this again when that is fixed%s", limit, oneLine(f.Err), b.Advice())}
+}
+
+// Advice returns the end of a message about failing calls, which says how to get past the records if they are bad.
+func (b *Breaker) Advice() string {
 	switch {
-	case !class.canBlame():
+	case !b.lastClass.canBlame():
+		return ""
 	case b.cfg.IsEndpoint && b.lastClass == Failed: // A timeout, or a response that accept rejects, has no status to list.
-		advice = "; if the records are bad, list their status in dead or set attempts: 1, and if the calls are slow, raise timeout"
+		return "; if the records are bad, list their status in dead or set attempts: 1, and if the calls are slow, raise timeout"
 	case b.cfg.IsEndpoint:
-		advice = "; if the records are bad, list their status in dead"
-	default:
-		advice = "; if the records are bad, exit with code 65 for them or set attempts: 1, and if the calls are slow, raise deadline"
+		return "; if the records are bad, list their status in dead"
 	}
-	return stallError{fmt.Errorf("all its calls have failed for %v (%s): run this again when that is fixed%s", limit, oneLine(f.Err), advice)}
+	return "; if the records are bad, exit with code 65 for them or set attempts: 1, and if the calls are slow, raise deadline"
 }
 
 // oneLine joins the lines of an error, which may quote a program's stderr.

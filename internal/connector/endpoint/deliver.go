@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"sync"
+	"time"
 
 	"weir/internal/base/fieldpath"
 	"weir/internal/breaker"
@@ -20,6 +21,9 @@ const (
 	// maxFailuresInRow is how many requests may fail in a row before further lines of a batch or a block are not worth
 	// trying, unless the attempt is the last. Bisection takes at most 13 to find one bad line.
 	maxFailuresInRow = 32
+	// maxThrottledPartTries is how often a part is posted in a row if the endpoint limits the rate. The growing gaps between
+	// the tries add up to more than a minute.
+	maxThrottledPartTries = 32
 	// maxResultCacheBytes limits the results that a client caches for partly delivered blocks. Evicting them costs
 	// repeated requests.
 	maxResultCacheBytes = 32 << 20
@@ -41,7 +45,12 @@ var newline = []byte{'\n'}
 //
 // If the block must be retried, the results of its finished parts are cached, so that they are not posted again.
 func (c *Client) Deliver(ctx context.Context, r *stream.Record, onResponse func(response []byte) error) error {
-	d := deliveryAttempt{Client: c, record: r, onResponse: onResponse, isLastAttempt: r.Attempt >= c.cfg.Attempts}
+	return c.deliver(ctx, r, onResponse, nil)
+}
+
+// deliver implements Deliver. For a sink, sink takes the place of the breaker.Guard.
+func (c *Client) deliver(ctx context.Context, r *stream.Record, onResponse func([]byte) error, sink *sinkBlock) error {
+	d := deliveryAttempt{Client: c, record: r, onResponse: onResponse, sink: sink, isLastAttempt: r.Attempt >= c.cfg.Attempts}
 	if c.needsNoRequest(r) {
 		return nil
 	}
@@ -55,16 +64,11 @@ func (c *Client) Deliver(ctx context.Context, r *stream.Record, onResponse func(
 	d.lines, d.finished = bytes.Split(r.Body, newline), c.results.remove(r.ID)
 	d.journal = stream.PartsOf(ctx, r) // this record's entries in the output journal; nil if there is no journal
 	d.guard, _ = breaker.GuardOf[stream.Record](ctx)
-	if g, ok := d.guard.(*sinkGuard); ok {
-		g.delivery = &d
-	}
 	var err error
-	if c.url.HasFields() {
-		err = d.postEachLine(ctx)
-	} else {
-		err = d.postBlock(ctx)
-	}
-	if stream.IsPoison(err) {
+	if sink != nil {
+		sink.deliveryAttempt = &d
+		err = sink.deliver(ctx)
+	} else if err = d.postParts(ctx); stream.IsPoison(err) {
 		last := d.finished.byPart[partName(len(d.lines)-1, len(d.lines))]
 		err = cmp.Or(d.guard.Confirm(ctx, r, err, last.err != nil), breaker.Mark(err, breaker.Final))
 	}
@@ -142,6 +146,7 @@ type deliveryAttempt struct {
 
 	journal *stream.Parts // stores responses so that they survive a restart of this process
 	guard   breaker.Guard[stream.Record]
+	sink    *sinkBlock // nil in a role
 }
 
 // post sends one request. part identifies the range of lines in body, and is "" for the entire record. The role's rate
@@ -175,6 +180,12 @@ func (d *deliveryAttempt) post(ctx context.Context, body []byte, part string) ([
 	return response, nil
 }
 
+// isBrieflyThrottled reports whether a request has hit a rate limit that the requestGate will wait out.
+func isBrieflyThrottled(err error) bool {
+	class, pause := breaker.Classify(err)
+	return class == breaker.Throttled && pause <= maxGateWait
+}
+
 // partName identifies the lines of a block in the range [lo, hi).
 func partName(lo, hi int) string { return fmt.Sprintf("-%d-%d", lo, hi-1) }
 
@@ -194,8 +205,15 @@ func (d *deliveryAttempt) postPart(ctx context.Context, lo, hi int) ([]byte, err
 	if outs, found := d.journal.Find(lo, hi-lo); found && len(outs) == 1 {
 		return outs[0].Body, nil
 	}
-	body := bytes.Join(d.lines[lo:hi], newline)
+	if hi-lo > 1 && hi > len(d.lines)-d.finished.postedAhead {
+		return nil, errSplit
+	}
+	body, startedAt := bytes.Join(d.lines[lo:hi], newline), time.Now()
 	res.response, res.err = d.post(ctx, body, part)
+	// A retry of the block would post its failed lines again, and might never get past them within the rate limit.
+	for try := 1; try < maxThrottledPartTries && len(d.failedLines) > 0 && isBrieflyThrottled(res.err); try++ {
+		res.response, res.err = d.post(ctx, body, part)
+	}
 	class, _ := breaker.Classify(res.err)
 	wasSuspect := d.finished.suspects[part]
 	if res.err != nil && class <= breaker.Unavailable && hi-lo == 1 {
@@ -220,6 +238,13 @@ func (d *deliveryAttempt) postPart(ctx context.Context, lo, hi int) ([]byte, err
 	if res.err == nil && part != "" { // The inlet journals the result of a complete record.
 		d.journal.Add(lo, hi-lo, []stream.Out{{Body: res.response}})
 	}
+	switch {
+	case d.sink == nil || part == "":
+	case res.err == nil:
+		d.sink.recordSuccess(lo, hi, startedAt)
+	case res.isLine && (class <= breaker.Unavailable || stream.IsPoison(res.err)):
+		return nil, cmp.Or(d.sink.recordFailure(ctx, lo, res.err), res.err)
+	}
 	return res.response, res.err
 }
 
@@ -234,8 +259,11 @@ func (d *deliveryAttempt) markSuspects() {
 	d.failedLines = nil
 }
 
-// postBlock posts the whole block, and bisects it as far as needed for the endpoint to accept the parts.
-func (d *deliveryAttempt) postBlock(ctx context.Context) error {
+// postParts posts the whole block, and bisects it as far as needed for the endpoint to accept the parts.
+func (d *deliveryAttempt) postParts(ctx context.Context) error {
+	if d.url.HasFields() {
+		return d.postEachLine(ctx)
+	}
 	var rejected post.Refused
 	// Sift calls the function for a range of lines, at first for all of them. It bisects each range that is rejected, and
 	// collects the bad lines in rejected. Its arguments 0 and nil mean that the lines start the block and are untried.
@@ -290,17 +318,34 @@ type blockResults struct {
 	byPart   map[string]partResult
 	suspects map[string]bool // the single-line parts that have failed before a later one succeeded
 	bytes    int
+
+	// Only a sinkBlock sets the remaining fields.
+	failedAt      map[int]time.Time // by line, for the failures that an outage may have caused
+	acceptedBelow int               // the end of the furthest part that the bisection has delivered
+	postedAhead   int               // Each of this many last lines is posted alone, because some are already delivered.
 }
 
 func newBlockResults() *blockResults {
-	return &blockResults{byPart: make(map[string]partResult), suspects: make(map[string]bool)}
+	return &blockResults{byPart: make(map[string]partResult), suspects: make(map[string]bool), failedAt: make(map[int]time.Time)}
 }
 
-// add stores r if it is final and fits within maxResultCacheBytes.
+// size returns the memory that the results are charged in a resultCache.
+func (rs *blockResults) size() int { return rs.bytes + len(rs.failedAt)*resultOverheadBytes }
+
+// add stores r if it is final, unless its response does not fit within maxResultCacheBytes. A sink has no responses, and
+// relies on all its results, of which a block has at most two for each line.
 func (rs *blockResults) add(part string, r partResult) {
-	if size := len(r.response) + resultOverheadBytes; (r.err == nil || stream.IsPoison(r.err)) && rs.bytes+size <= maxResultCacheBytes {
+	if size := len(r.response) + resultOverheadBytes; (r.err == nil || stream.IsPoison(r.err)) && (len(r.response) == 0 || rs.bytes+size <= maxResultCacheBytes) {
 		rs.byPart[part] = r
 		rs.bytes += size
+	}
+}
+
+// remove deletes the result of a part that has failed.
+func (rs *blockResults) remove(part string) {
+	if _, cached := rs.byPart[part]; cached {
+		delete(rs.byPart, part)
+		rs.bytes -= resultOverheadBytes
 	}
 }
 
@@ -313,8 +358,7 @@ func (rs *blockResults) dropUnprovenFailures() {
 	}
 	for part, r := range rs.byPart {
 		if class, _ := breaker.Classify(r.err); r.err != nil && class != breaker.Final && (r.isLine || !anySucceeded) {
-			delete(rs.byPart, part)
-			rs.bytes -= resultOverheadBytes
+			rs.remove(part)
 		}
 	}
 }
@@ -335,19 +379,19 @@ func (c *resultCache) remove(id stream.ID) *blockResults {
 		return newBlockResults()
 	}
 	delete(c.byRecord, id)
-	c.bytes -= rs.bytes
+	c.bytes -= rs.size()
 	return rs
 }
 
 func (c *resultCache) put(id stream.ID, rs *blockResults) {
-	if rs.bytes == 0 {
+	if rs.size() == 0 {
 		return
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.byRecord == nil || c.bytes+rs.bytes > maxResultCacheBytes { // Evict all: some blocks were finished on other nodes.
+	if c.byRecord == nil || c.bytes+rs.size() > maxResultCacheBytes { // Evict all: some blocks were finished on other nodes.
 		c.byRecord, c.bytes = make(map[stream.ID]*blockResults), 0
 	}
 	c.byRecord[id] = rs
-	c.bytes += rs.bytes
+	c.bytes += rs.size()
 }

@@ -38,11 +38,14 @@ type service struct {
 	outage     outage
 	retryAfter string // the header of the responses during the outage
 
-	mu             sync.Mutex
-	served         map[int]int // how often each line was accepted
-	requests       int
-	rateLimited    int
+	mu          sync.Mutex
+	served      map[int]int // how often each line was accepted
+	requests    int
+	rateLimited int
+	// outageRequests excludes the remaining attempts of the bad lines that have failed before the outage, which retriesLeft
+	// counts. Those lines are expected to fail, so they cannot reveal the outage.
 	outageRequests int
+	retriesLeft    map[int]int
 	outageEnd      time.Time
 	window         map[int64]int // requests by second
 	busyUntil      time.Time
@@ -65,7 +68,11 @@ func (s *service) respond(lines []int) (status int, delay time.Duration) {
 		s.outageEnd = now.Add(s.outage.lasts)
 	}
 	if now.Before(s.outageEnd) {
-		s.outageRequests++
+		if len(lines) == 1 && s.retriesLeft[lines[0]] > 0 {
+			s.retriesLeft[lines[0]]--
+		} else {
+			s.outageRequests++
+		}
 		return s.outage.status, time.Millisecond
 	}
 	if s.window[now.Unix()]++; s.perSecond > 0 && s.window[now.Unix()] > s.perSecond {
@@ -74,6 +81,7 @@ func (s *service) respond(lines []int) (status int, delay time.Duration) {
 	}
 	for _, n := range lines {
 		if s.bad[n] != 0 {
+			s.retriesLeft[n] = 2
 			return s.bad[n], time.Millisecond
 		}
 	}
@@ -162,7 +170,9 @@ type client struct {
 	isSink         bool
 	isKeyed        bool
 	hasOneKey      bool // The role gets one record at a time, as an ordered role does.
-	attempts       int  // 0 means 3
+	keepsState     bool // The role makes no checks, like a long-running program with a key.
+	deadStatuses   []int
+	attempts       int // 0 means 3
 	batch          *worker.Batch
 }
 
@@ -174,13 +184,17 @@ var clients = []client{
 	{name: "sink", linesPerRecord: 1, isSink: true},
 	{name: "sink with blocks", linesPerRecord: 40, isSink: true},
 	{name: "role with one key", linesPerRecord: 1, isKeyed: true, hasOneKey: true},
+	{name: "keyed role with state", linesPerRecord: 1, isKeyed: true, keepsState: true},
+	{name: "keyed role with state and blocks", linesPerRecord: 40, isKeyed: true, keepsState: true},
 }
+
+func (c client) makesChecks() bool { return !c.isSink && !c.keepsState }
 
 func (c client) inletConfig(t *testing.T) stream.InletConfig {
 	const url = "http://127.0.0.1:1" // never dialed
 	cfg := stream.InletConfig{Role: "work", Capacity: rigCapacity, Backoff: stream.Backoff{}.OrDefault(), Serial: c.isSink, Attempts: cmp.Or(c.attempts, 3)}
 	if c.isSink {
-		sink, err := httpconnector.NewSink(httpconnector.SinkConfig{URL: url, Timeout: rigTimeout, Attempts: cfg.Attempts, StopsWhenStalled: true})
+		sink, err := httpconnector.NewSink(httpconnector.SinkConfig{URL: url, Dead: c.deadStatuses, Timeout: rigTimeout, Attempts: cfg.Attempts, StopsWhenStalled: true})
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -188,10 +202,11 @@ func (c client) inletConfig(t *testing.T) stream.InletConfig {
 		return cfg
 	}
 	var err error
-	if cfg.Handler, err = worker.HTTP(worker.HTTPConfig{URL: url, Timeout: rigTimeout, Capacity: rigCapacity, Batch: c.batch, Attempts: cfg.Attempts}); err != nil {
+	if cfg.Handler, err = worker.HTTP(worker.HTTPConfig{URL: url, Dead: c.deadStatuses, Timeout: rigTimeout, Capacity: rigCapacity, Batch: c.batch, Attempts: cfg.Attempts}); err != nil {
 		t.Fatal(err)
 	}
 	called, _ := breaker.ServiceOf(cfg.Handler)
+	called.KeepsState = c.keepsState
 	cfg.Breaker = &breaker.Config{Policy: breaker.StopWhenStalled, Service: called}
 	return cfg
 }
@@ -205,7 +220,7 @@ type runResult struct {
 
 // run sends a number of lines to the service. It must be called in a synctest bubble.
 func (c client) run(t *testing.T, s *service, lines int) runResult {
-	s.served, s.window = make(map[int]int), make(map[int64]int)
+	s.served, s.retriesLeft, s.window = make(map[int]int), make(map[int]int), make(map[int64]int)
 	ctx, stop := context.WithCancel(t.Context())
 	var group sync.WaitGroup
 	listener, server := pipeListener{ctx, make(chan net.Conn)}, &http.Server{Handler: s}

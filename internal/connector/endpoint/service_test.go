@@ -27,6 +27,9 @@ func generateService(seed uint64, c client) (s *service, lines int, description 
 		pick(random, 400, 401, 404, 422, 429, 500, 502, 503, 504, 529, hang)}
 	s.retryAfter = pick(random, "", "", "", "2.5")
 	badStatus := pick(random, 400, 404, 422, 500)
+	if c.keepsState && c.linesPerRecord > 1 { // A program can fail, hang or ask for a retry, so a block is split only on its last attempt.
+		badStatus, s.outage.status, s.retryAfter = 500, pick(random, 500, 503, hang), ""
+	}
 	if s.retryAfter != "" && badStatus == s.outage.status {
 		badStatus = 413
 	}
@@ -35,7 +38,7 @@ func generateService(seed uint64, c client) (s *service, lines int, description 
 	}
 	length := pick(random, 0, 20, 150)
 	first := pick(random, 0, 150, lines-length)
-	if c.isSink { // A sink repeats no request, so only later lines can show that the service works.
+	if !c.makesChecks() { // Only later lines can show that the service works.
 		first = min(first, 150)
 		s.outage.lasts *= time.Duration(random.IntN(2))
 	}
@@ -49,8 +52,11 @@ func generateService(seed uint64, c client) (s *service, lines int, description 
 	if s.outage.afterLines == 0 { // A run in which nothing has worked yet stops after 30 s.
 		s.outage.lasts = min(s.outage.lasts, 8*time.Second)
 	}
-	if seed%2 == 1 && !c.isSink { // Only a few good lines are left to fail, so it takes a check to see the outage.
+	if seed%2 == 1 && c.makesChecks() { // Only a few good lines are left to fail, so it takes a check to see the outage.
 		s.outage.afterLines = lines - len(s.bad) - 1 - int(seed/2%breaker.MaxIsolatedFailures)
+	}
+	if seed%2 == 1 && !c.makesChecks() { // The outage follows the stretch closely, or hits the last 3 to 8 lines.
+		s.outage.afterLines = pick(random, first+1+random.IntN(40), lines-len(s.bad)-3-random.IntN(6))
 	}
 	switch random.IntN(4) {
 	case 0:
@@ -91,19 +97,19 @@ func TestRecordsAreBlamedOnlyIfOthersSucceed(t *testing.T) {
 					if c.batch != nil {
 						maxOutageRequests *= 2
 					}
-					if s.outage.afterLines > 100 || s.bad[0] != 0 { // Bad lines from before the outage, and those skipped with them, still get their attempts.
-						maxOutageRequests += 2 * len(s.bad)
+					// Each line that the probes have skipped in a stretch gets one call. Only a check could see an outage among those.
+					if !c.makesChecks() && seed%2 == 1 && len(s.bad) > breaker.MaxIsolatedFailures {
+						maxOutageRequests += lines - s.outage.afterLines
 					}
-					// After an outage, or if all blocks are posted concurrently, a sink may have no good line left to compare a stretch with.
-					// It must then stop, and lose nothing.
-					if c.isSink && len(s.bad) > breaker.MaxIsolatedFailures && (s.outage.lasts > 0 || c.linesPerRecord > 1) && strings.Contains(res.stopped, "list their status in dead") {
-						res.stopped, liveBad = "", 0
+					// A program's block is split only once. If that happens in an outage, its good lines fail next to the bad one.
+					if c.keepsState && c.linesPerRecord > 1 && s.outage.lasts > 0 && len(res.dead) <= len(s.bad)+breaker.MaxUnprovenFailures {
+						deadGood -= len(res.dead) - len(s.bad)
 					}
 					maxRepeated := 16
-					if c.hasOneKey { // Each bad line needs a check.
+					if c.hasOneKey { // No record can overtake a bad one, so the evidence against each is a check.
 						maxRepeated += len(s.bad)
 					}
-					if res.stopped != "" || deadGood+liveBad > 0 || s.outageRequests > maxOutageRequests || repeated > maxRepeated || c.isSink && repeated > 0 {
+					if res.stopped != "" || deadGood+liveBad > 0 || s.outageRequests > maxOutageRequests || repeated > maxRepeated || !c.makesChecks() && repeated > 0 {
 						t.Error(report)
 					}
 				})
@@ -172,23 +178,64 @@ func TestRateAdaptsTo429(t *testing.T) {
 	}
 }
 
-// A sink cannot tell a stretch of bad lines at the end from an outage. It loses nothing, and its advice gets past them.
-func TestSinkHasAWayPastBadLines(t *testing.T) {
+// Without checks, bad lines at the end cannot be told from an outage. The run loses nothing, and its advice gets past them.
+func TestAdviceGetsPastBadLinesAtTheEnd(t *testing.T) {
 	tier.Slow(t)
-	for _, c := range []client{clients[4], clients[5]} {
-		for attempts, wantDead := range map[int]int{3: 0, 1: 20} {
+	for _, c := range []client{clients[4], clients[5], clients[7]} {
+		for _, tc := range []struct{ lines, bad, status int }{{20, 20, 500}, {43, 3, 500}, {43, 3, 400}, {43, 3, 404}, {43, 3, 502}} {
+			run := func(c client) (res runResult) {
+				s := &service{latency: time.Millisecond, outage: outage{tc.lines - tc.bad, 2 * time.Hour, tc.status}}
+				synctest.Test(t, func(t *testing.T) { res = c.run(t, s, tc.lines) })
+				return res
+			}
+			listed, single := c, c
+			listed.deadStatuses, single.attempts = []int{tc.status}, 1
+			remedies := map[string]client{"list their status in dead": listed}
+			if tc.status == 500 {
+				remedies["set attempts: 1"] = single
+			}
+			first := run(c)
+			for advice, edited := range remedies {
+				if next := run(edited); len(first.dead) > 0 || !strings.Contains(first.stopped, advice) || len(next.dead) != tc.bad || next.stopped != "" {
+					t.Errorf("%s, %+v: got %+v, and after %q %+v", c.name, tc, first, advice, next)
+				}
+			}
+		}
+	}
+}
+
+// Bad lines become dead letters without a check, even if few good lines follow them, or all are in one block.
+func TestStretchNeedsNoCheck(t *testing.T) {
+	tier.Slow(t)
+	for _, tc := range []struct {
+		client
+		lines, first, end int
+	}{{clients[4], 10, 3, 9}, {clients[4], 300, 50, 297}, {clients[5], 40, 0, 20}, {clients[5], 200, 25, 160}, {clients[7], 10, 3, 7}} {
+		for _, status := range []int{400, 500} {
 			synctest.Test(t, func(t *testing.T) {
 				s := &service{latency: time.Millisecond, bad: make(map[int]int)}
-				for n := range 20 {
-					s.bad[n] = 500
+				for n := tc.first; n < tc.end; n++ {
+					s.bad[n] = status
 				}
-				c.attempts = attempts
-				if res := c.run(t, s, 20); len(res.dead) != wantDead || strings.Contains(res.stopped, "set attempts: 1") != (wantDead == 0) {
-					t.Errorf("%s, %d attempts: %d dead letters, and %q", c.name, attempts, len(res.dead), res.stopped)
+				if res := tc.run(t, s, tc.lines); res.stopped != "" || len(res.dead) != len(s.bad) || len(s.served) != tc.lines-len(s.bad) {
+					t.Errorf("%s, %d lines, status %d: %d were served, and %d are dead letters: %s", tc.name, tc.lines, status, len(s.served), len(res.dead), res.stopped)
 				}
 			})
 		}
 	}
+}
+
+// Bisecting a block of bad lines takes more requests than the rate limit allows in a row.
+func TestBisectionOutlastsRateLimit(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := &service{latency: time.Millisecond, perSecond: 10, bad: make(map[int]int)}
+		for n := 1; n < 40; n++ {
+			s.bad[n] = 400
+		}
+		if res := clients[2].run(t, s, 40); len(res.dead) != len(s.bad) || res.took > time.Minute {
+			t.Errorf("%d dead letters after %v: %s", len(res.dead), res.took, res.stopped)
+		}
+	})
 }
 
 func TestSinkOutlastsShortOutageAtTheEnd(t *testing.T) {

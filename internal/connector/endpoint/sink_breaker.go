@@ -21,11 +21,12 @@ const maxThrottledTries = 4
 //
 // The methods are safe for concurrent use.
 type SinkBreaker struct {
-	mu       sync.Mutex // protects the fields below
-	breaker  *breaker.Breaker
-	inFlight int
-	lastErr  error // the text of the latest failure
-	isDown   bool  // The latest failure concerned the endpoint alone, so one record is as good a probe as any other.
+	mu           sync.Mutex // protects the fields below
+	breaker      *breaker.Breaker
+	inFlight     int
+	lastErr      error // the text of the latest failure
+	wasAbandoned bool  // The latest failure was that of a block whose bisection needs evidence.
+	isDown       bool  // The latest failure concerned the endpoint alone, so one record is as good a probe as any other.
 }
 
 // NewSinkBreaker returns a closed breaker.
@@ -44,9 +45,9 @@ func (s *SinkBreaker) IsOpen() bool {
 	return s.breaker.IsOpen()
 }
 
-// Deliver posts a record with c if the breaker allows it. Any error has the meaning that stream.Sink gives it. maySkip
-// says that a later record of the Write could be posted instead.
-func (s *SinkBreaker) Deliver(ctx context.Context, c *Client, r *stream.Record, maySkip bool) error {
+// Deliver posts a record with c if the breaker allows it. Any error has the meaning that stream.Sink gives it. hasMore
+// says that the Write has later records.
+func (s *SinkBreaker) Deliver(ctx context.Context, c *Client, r *stream.Record, hasMore bool) error {
 	if c.needsNoRequest(r) { // A record without a request does not show that the endpoint works.
 		return nil
 	}
@@ -54,15 +55,14 @@ func (s *SinkBreaker) Deliver(ctx context.Context, c *Client, r *stream.Record, 
 		ID: breakerID(r), StartedAt: time.Now(), Attempt: r.Attempt, Attempts: c.cfg.Attempts, IsBlock: !isOneRequest(c.url, r),
 	}
 	var err error
-	if f.IsProbe, err = s.admit(r, maySkip); err != nil {
+	if f.IsProbe, err = s.admit(r, hasMore, c.cfg.Ordered); err != nil {
 		return err
 	}
-	if f.IsBlock {
-		ctx = breaker.WithGuard[stream.Record](ctx, &sinkGuard{SinkBreaker: s})
-	}
 	for range maxThrottledTries {
-		f.Err = c.Deliver(ctx, r, func([]byte) error { return nil })
-		if class, pause := breaker.Classify(f.Err); class != breaker.Throttled || pause > maxGateWait {
+		block := &sinkBlock{shared: s}
+		f.Err = c.deliver(ctx, r, func([]byte) error { return nil }, block)
+		f.HasTriedAllLines = block.hasTriedAllLines
+		if !isBrieflyThrottled(f.Err) {
 			break
 		}
 	}
@@ -73,22 +73,34 @@ func (s *SinkBreaker) Deliver(ctx context.Context, c *Client, r *stream.Record, 
 	if f.IsProbe {
 		defer s.breaker.EndProbe(now)
 	}
-	switch class, _ := breaker.Classify(f.Err); {
+	class, _ := breaker.Classify(f.Err)
+	switch {
 	case f.Err == nil:
-		s.breaker.Forget(f.ID)
-		s.breaker.RecordSucceeded(f.ID)
-		s.breaker.Succeed(f.StartedAt, now)
+		s.breaker.Forget(f.ID, now)
+		s.succeed(f.StartedAt)
 		return nil
 	case ctx.Err() != nil, class == breaker.Held:
 		return f.Err
 	case isExempt(c, r, class):
 		return stream.Poison(f.Err)
 	}
-	f.InFlight, s.lastErr = s.inFlight, errors.New(f.Err.Error())
+	f.InFlight, s.wasAbandoned = s.inFlight, class == breaker.Widespread
 	err = sinkError(s.breaker.Fail(f, now), f.Err)
+	s.lastErr = errors.New(f.Err.Error() + s.breaker.Advice())
+	if f.IsBlock && !s.breaker.IsOpen() { // The block's lines will need evidence when it is bisected.
+		s.breaker.ReserveWitness(now)
+	}
 	_, isRetry := stream.RetryAfter(err)
 	s.isDown = isRetry && !stream.IsDeferred(err)
 	return err
+}
+
+// succeed records a successful request. The caller must hold s.mu.
+func (s *SinkBreaker) succeed(startedAt time.Time) {
+	wasOpen, now := s.breaker.IsOpen(), time.Now()
+	if s.breaker.Succeed(startedAt, now); wasOpen && !s.breaker.IsOpen() {
+		s.breaker.ReserveWitness(now)
+	}
 }
 
 func breakerID(r *stream.Record) breaker.ID {
@@ -102,19 +114,28 @@ func isExempt(c *Client, r *stream.Record, class breaker.Class) bool {
 }
 
 // admit returns an error if the record must not be posted now.
-func (s *SinkBreaker) admit(r *stream.Record, maySkip bool) (isProbe bool, err error) {
+func (s *SinkBreaker) admit(r *stream.Record, hasMore, isOrdered bool) (isProbe bool, err error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	var isSkipped bool
 	if isProbe = s.breaker.IsOpen(); isProbe {
 		if at, ok := s.breaker.NextProbe(); !ok || time.Now().Before(at) {
 			return false, stream.Retry(max(time.Until(at), 0), s.lastErr)
 		}
-		if !s.breaker.StartProbe(breakerID(r), r.Attempt > 1, maySkip && !s.isDown, time.Now()) {
-			return false, breaker.Mark(stream.Defer(breaker.SkipDelay, s.lastErr), breaker.Held)
-		}
+		isSkipped = !s.breaker.StartProbe(breakerID(r), r.Attempt > 1, hasMore && !isOrdered && !s.isDown, time.Now())
+	} else if !isOrdered {
+		isSkipped = s.breaker.Postpones(breakerID(r), hasMore, time.Now())
+	}
+	if isSkipped {
+		return false, s.skipError()
 	}
 	s.inFlight++
 	return isProbe, nil
+}
+
+// skipError returns the error for a record that must let others go first. The caller must hold s.mu.
+func (s *SinkBreaker) skipError() error {
+	return breaker.Mark(stream.Defer(breaker.SkipDelay, s.lastErr), breaker.Held)
 }
 
 // sinkError expresses the breaker's decision about a failure as an error for package stream.
@@ -139,66 +160,3 @@ type stopError struct{ error }
 
 func (e stopError) Unwrap() error { return e.error }
 func (stopError) ExitCode() int   { return exitcode.Busy }
-
-// sinkGuard is the breaker.Guard for one delivery of a block.
-type sinkGuard struct {
-	*SinkBreaker
-	delivery *deliveryAttempt
-	// isProven is set once there is evidence that this block has many bad lines. Finding more would take a part that has
-	// not been posted yet.
-	isProven     bool
-	lookingAhead bool
-}
-
-func (g *sinkGuard) Passed(*stream.Record, []byte) {
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	g.breaker.Succeed(time.Now(), time.Now())
-}
-
-func (*sinkGuard) Called(*stream.Record, time.Time) {}
-
-func (g *sinkGuard) LineFailed(ctx context.Context, block *stream.Record, lineErr error) error {
-	class, _ := breaker.Classify(lineErr)
-	g.mu.Lock()
-	g.isProven = g.isProven || isExempt(g.delivery.Client, block, class) || !g.breaker.IsOpen() && g.breaker.IsSuspect(breakerID(block), class)
-	needsEvidence := !g.isProven && !g.lookingAhead && g.breaker.FailLine(class, time.Now())
-	g.mu.Unlock()
-	if !needsEvidence {
-		return nil
-	}
-	if g.lookAhead(ctx); g.isProven {
-		return nil
-	}
-	return g.Confirm(ctx, block, lineErr, false)
-}
-
-func (g *sinkGuard) SuspectsOutage() bool { return g.IsOpen() }
-
-func (g *sinkGuard) Confirm(_ context.Context, _ *stream.Record, lineErr error, _ bool) error {
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	if g.isProven || !g.breaker.LinesNeedEvidence(false) {
-		return nil
-	}
-	return breaker.Mark(stream.Retry(0, errors.New(lineErr.Error())), breaker.Widespread)
-}
-
-// lookAhead posts ever smaller parts from the end of the block, until one succeeds. Bisection would post the same parts
-// later, and then finds their results in the cache.
-func (g *sinkGuard) lookAhead(ctx context.Context) {
-	d := g.delivery
-	g.lookingAhead = true
-	defer func() { g.lookingAhead = false }()
-	for lo, hi := len(d.lines)/2, len(d.lines); !d.cfg.Ordered; lo = (lo + hi) / 2 {
-		if d.url.HasFields() {
-			lo = hi - 1
-		}
-		requests := d.requestCount
-		_, err := d.postPart(ctx, lo, hi)
-		if !stream.IsPoison(err) || hi-lo == 1 {
-			g.isProven = g.isProven || err == nil && d.requestCount > requests
-			return
-		}
-	}
-}

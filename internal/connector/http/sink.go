@@ -42,6 +42,9 @@ const (
 	// maxConcurrentPosts is how many requests may be in flight. It is enough to hide the round-trip time, and few
 	// enough for a server with one thread per request.
 	maxConcurrentPosts = 16
+	// trailingPosts is how many records at the end of a Write wait for the others. If the input ends there, only their
+	// success can show that the endpoint still worked after the others had failed.
+	trailingPosts = 2
 	// maxDiscardBytes is how much of a response body is read so that its connection can be reused. If the body is longer,
 	// the connection is closed.
 	maxDiscardBytes = 64 << 10
@@ -125,7 +128,8 @@ func isRecordSpecific(err error) bool { return stream.IsPoison(err) || stream.Is
 func (s *sink) postAll(ctx context.Context, records []stream.Record) []error {
 	results := make([]error, len(records))
 	var stopPosting atomic.Bool // set when further requests would be useless or out of order
-	var g errgroup.Group        // Every request ends within its timeout.
+	var hasFailed atomic.Bool
+	var g errgroup.Group // Every request ends within its timeout.
 	g.SetLimit(maxConcurrentPosts)
 	if s.cfg.Ordered {
 		g.SetLimit(1)
@@ -142,14 +146,16 @@ func (s *sink) postAll(ctx context.Context, records []stream.Record) []error {
 			continue
 		}
 		results[i] = errNotTried
-		if s.breaker.IsOpen() {
-			_ = g.Wait() // An open breaker takes the records one at a time.
+		// An open breaker takes the records one at a time, and after a failure so do the trailing posts.
+		if left := len(records) - i; s.breaker.IsOpen() || left == trailingPosts || left < trailingPosts && hasFailed.Load() {
+			_ = g.Wait()
 		}
 		g.Go(func() error {
 			if stopPosting.Load() || ctx.Err() != nil {
 				return nil
 			}
-			results[i] = s.breaker.Deliver(ctx, s.client, &records[i], i < len(records)-1 && !s.cfg.Ordered)
+			results[i] = s.breaker.Deliver(ctx, s.client, &records[i], i < len(records)-1)
+			hasFailed.CompareAndSwap(false, results[i] != nil)
 			if results[i] != nil && (s.cfg.Ordered || !isRecordSpecific(results[i])) {
 				stopPosting.Store(true)
 			}
@@ -160,7 +166,7 @@ func (s *sink) postAll(ctx context.Context, records []stream.Record) []error {
 	return results
 }
 
-var errNotTried = errors.New("not tried, as others failed")
+var errNotTried = errors.New("not sent, because an earlier request failed")
 
 // mostSevere returns the most severe error. From most to least severe, the order is: configuration error, retry,
 // poison, deferral.
