@@ -97,8 +97,8 @@ type Config struct {
 	// data directory of another node. While no node has a data directory, the record waits. If DeadLetters is false, such a
 	// record fails its pipeline.
 	DeadLetters bool
-	// MaxDead implements --max-dead, and is nil for no limit. A role takes no more records once more than that many lines
-	// have become dead letters in it. The caller must stop the node when api.Pipeline.NewDeadLines exceeds the limit.
+	// MaxDead implements --max-dead, and is nil for no limit. Once more than that many lines have become dead letters
+	// on this node, further records that fail stay unacked. The caller must stop the node when api.Pipeline.NewDeadLines exceeds the limit.
 	MaxDead *uint64
 
 	// Caller is set only by "weir run --join --data-dir". That command submits its pipeline to a cluster through a temporary

@@ -59,6 +59,7 @@ type pendingDeadLetter struct {
 	seqPath sequencePath // the record's position at a downstream merge or ordered role, or nil
 	// redelivered means that a lost node may have sent the same dead letter through PortDead.
 	redelivered bool
+	isAdmitted  bool // InletConfig.AdmitDeadLetter has been called
 }
 
 // deadLetterWriter writes the dead letters of an inlet to their destination. At most maxPendingDeadLetters writes are in
@@ -78,18 +79,28 @@ func (w *deadLetterWriter) usesPort() bool {
 	return w.cfg.Outlet != nil && w.cfg.Outlet.hasOpenEdge(PortDead)
 }
 
-// reportIfDeadLetter calls OutletConfig.OnDeadLetter if item is a dead letter, and not just the tombstone for one.
+// reportIfDeadLetter calls OutletConfig.OnDeadLetter if item is a dead letter that the handler has emitted.
 func (o *Outlet) reportIfDeadLetter(item *outputItem) {
-	if o.cfg.OnDeadLetter != nil && item.port == PortDead && !item.pos.noOutput {
+	if o.cfg.OnDeadLetter != nil && item.port == PortDead && !item.pos.noOutput && item.pos.tombstoneKind != tombstoneDeadLetter {
 		o.cfg.OnDeadLetter(Out{Body: item.rec.Body, Header: item.rec.Header})
 	}
 }
 
+// admit reports whether a dead letter may be written. A record is left for the next run only if mayReject says that no
+// part of it has succeeded, because that run would repeat the part.
+func (w *deadLetterWriter) admit(l *pendingDeadLetter, mayReject bool) bool {
+	l.isAdmitted = l.isAdmitted || w.cfg.AdmitDeadLetter == nil || w.cfg.AdmitDeadLetter(l.Letter, mayReject)
+	return l.isAdmitted
+}
+
 // writeAsync copies rec, which derives from record i of b, and writes it as a dead letter in a new goroutine. It blocks
-// only while too many dead letters are pending.
-func (w *deadLetterWriter) writeAsync(ctx context.Context, b *Batch, i int, rec Record, err error) {
+// only while too many dead letters are pending. It reports false if the dead letter is not admitted.
+func (w *deadLetterWriter) writeAsync(ctx context.Context, b *Batch, i int, rec Record, err error) bool {
 	rec.Body, rec.Key, rec.Header = slices.Clone(rec.Body), slices.Clone(rec.Key), maps.Clone(rec.Header)
 	l := b.newDeadLetter(i, rec, err)
+	if !w.admit(l, rec.Port == "" && !isPartialFailure(err)) {
+		return false
+	}
 	// The dead letter takes the record's place in the sequence path, so that a downstream merge or ordered role does not
 	// wait for the record. If only some of its lines failed, the outputs of the other lines take that place instead.
 	if !isPartialFailure(err) {
@@ -103,7 +114,7 @@ func (w *deadLetterWriter) writeAsync(ctx context.Context, b *Batch, i int, rec 
 	}
 	atomic.AddInt32(&l.tracker.refs, 1)
 	if wait.Acquire(ctx, w.sem) != nil {
-		return // the record stays unacked, and is redelivered when its link closes
+		return true // the record stays unacked, and is redelivered when its link closes
 	}
 	w.wg.Go(func() { // exits when the dead letter is stored or ctx is done
 		defer w.releasePermit()
@@ -111,6 +122,7 @@ func (w *deadLetterWriter) writeAsync(ctx context.Context, b *Batch, i int, rec 
 			w.cfg.Budget.slabs.releaseOne(l.tracker) // Drop the reference added above. Dropping the last one acks the record.
 		}
 	})
+	return true
 }
 
 // newDeadLetter returns a dead letter, without a sequence path, for rec, which is record i or a part of it.
@@ -131,6 +143,7 @@ func (w *deadLetterWriter) releasePermit() { <-w.sem }
 
 // writeOrStopRun writes a dead letter. If that fails, it asks the record's sender to stop the run.
 func (w *deadLetterWriter) writeOrStopRun(ctx context.Context, l *pendingDeadLetter) error {
+	w.admit(l, false)
 	err := w.deliver(ctx, l)
 	switch {
 	case err == nil:

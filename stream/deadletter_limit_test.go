@@ -46,12 +46,12 @@ func TestStopIntake(t *testing.T) {
 	})
 }
 
-func TestStopIntakeLeavesFailedRetries(t *testing.T) {
+func TestOnlyAdmittedDeadLettersAreStored(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r, budget := newTestRig(t), NewBudget(0)
 		defer r.stop()
 		var in *Inlet
-		var stored atomic.Uint64
+		var offered, stored atomic.Uint64
 		tap := r.outlet("tap", budget, "", "call")
 		in = r.inlet(InletConfig{
 			Role: "call", Budget: budget, Capacity: 16,
@@ -59,11 +59,11 @@ func TestStopIntakeLeavesFailedRetries(t *testing.T) {
 				time.Sleep(time.Second + time.Duration(rec.ID.Seq)*time.Millisecond)
 				return errors.New("bad")
 			}),
-			Dead: func(context.Context, Letter) error {
+			AdmitDeadLetter: func(_ Letter, mayReject bool) bool {
 				in.StopIntake()
-				stored.Add(1)
-				return nil
+				return offered.Add(1) == 1 || !mayReject
 			},
+			Dead: func(context.Context, Letter) error { stored.Add(1); return nil },
 		})
 		r.link(tap, "tap", "call", in, "n0")
 		r.source(tap, budget, &numberedReader{n: 8})

@@ -115,7 +115,8 @@ func (b *Batch) PoisonLine(ctx context.Context, i int, l FailedLine) error {
 	rec.Header = make(map[string]string, len(rec.Header)+len(l.Header))
 	maps.Copy(rec.Header, b.Records[i].Header)
 	maps.Copy(rec.Header, l.Header)
-	switch entireRecord := rec.IsFile() || len(l.Body) == len(rec.Body); {
+	entireRecord := rec.IsFile() || len(l.Body) == len(rec.Body)
+	switch {
 	// defersOutputs means that a merge or an ordered role is downstream. That role waits for something to fill this record's
 	// position, so fail the record itself, and its dead letter will.
 	case entireRecord && b.defersOutputs:
@@ -127,8 +128,13 @@ func (b *Batch) PoisonLine(ctx context.Context, i int, l FailedLine) error {
 		rec.ID.Path, rec.ID.Sum = childIDPath(rec.ID.Path, lineDeadLetterSalt, l.Index, false), xxh3.Hash(l.Body)
 	}
 	rec.Body, rec.Key = bytes.Clone(l.Body), bytes.Clone(rec.Key)
+	letter := b.newDeadLetter(i, rec, l.Err)
+	if entireRecord && !b.inlet.deadLetters.admit(letter, !b.inlet.cfg.Serial) { // A sink may already count the record as stored.
+		e.nackErr = errHalted
+		return errHalted
+	}
 	e.failedLines++
-	b.bundle = append(b.bundle, lineDeadLetter{b.newDeadLetter(i, rec, l.Err), e})
+	b.bundle = append(b.bundle, lineDeadLetter{letter, e})
 	if b.bundleBytes += len(l.Body); len(b.bundle) < maxBundleDeadLetters && b.bundleBytes < maxBundleBytes {
 		return nil
 	}

@@ -147,18 +147,18 @@ func (in *Inlet) handleFailedRecord(ctx context.Context, b *Batch, i int, err er
 		n.Code, n.After = wire.CodeRetry, uint64(max(retry.after, 0)/time.Millisecond)
 	case (retry != nil || !errors.As(err, &poison)) && rec.Attempt < in.cfg.Attempts:
 		n.After = uint64(in.cfg.Backoff.Pause(rec.Attempt) / time.Millisecond)
-	// The run has too many dead letters, so the record is left for the next one. That is not done on a first attempt, where
-	// it would hold back the checkpoint behind records that are already written, nor if some of its lines have succeeded.
-	case in.halt.intakeStopped.Load() && rec.Attempt > 1 && !isPartialFailure(err):
-		n.Code = wire.CodeRetry
 	case in.deadLetters.hasDestination():
 		deadRecord := rec.joinParts()
 		if poison != nil && poison.lines != nil { // only some lines of the block are bad
 			deadRecord = poison.lines.extractFrom(deadRecord)
-		} else if e := b.emitters[i]; e.keyed && e.group == nil {
+		}
+		if !in.deadLetters.writeAsync(ctx, b, i, deadRecord, err) {
+			n.Code = wire.CodeRetry
+			break
+		}
+		if e := b.emitters[i]; e.keyed && e.group == nil && !isPartialFailure(err) {
 			in.addToDeadLetterHistory(rec, err)
 		}
-		in.deadLetters.writeAsync(ctx, b, i, deadRecord, err)
 		return true
 	case poison != nil:
 		n.Code, n.Reason = wire.CodeStop, fmt.Sprintf("role %s cannot handle %s: %v", in.cfg.Role, describeRecord(rec), err)

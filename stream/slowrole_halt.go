@@ -62,9 +62,8 @@ func (in *Inlet) Halt(mode Halt) {
 	in.dispatchCond.Signal()
 }
 
-// StopIntake makes the role take no further record for good, even if it is cheap. The role finishes the records that it
-// has taken, except that a retry which fails again stays unacked. It then counts as halted with HaltHolding. StopIntake
-// takes no lock, so any callback may call it.
+// StopIntake permanently stops the role from taking records, even if it is cheap. The role finishes the records that it
+// has taken, and then counts as halted with HaltHolding. StopIntake takes no lock, so any callback may call it.
 func (in *Inlet) StopIntake() { in.halt.intakeStopped.Store(true) }
 
 // reevaluateHalt updates the halt after the duration of the role's calls has been measured again, because a role that

@@ -1,21 +1,23 @@
 package runner
 
 import (
+	"context"
 	"math"
 	"slices"
 	"sync"
 	"sync/atomic"
 
+	"weir/consensus"
 	"weir/stream"
 )
 
 // With --max-dead, the command that runs a pipeline polls the sum of the roles' new dead letters, and drains the run
-// when that exceeds the limit. A quick role can fail thousands of lines between two polls, and a drain would have it work
-// off its entire queue. A role therefore also stops taking records as soon as its own count exceeds the limit. The
-// command is then certain to end the run, and the next run reads the queued records again.
+// when that exceeds the limit. A quick role can fail thousands of lines between two polls, so each node also counts the
+// dead letters of its roles. After the one that exceeds the limit, a record that fails stays unacked, and its role stops
+// taking records. The command is then certain to end the run, and the next run reads those records again.
 //
-// A role finishes the records that it has taken, and stores their dead letters, except those of retries. If it left a block
-// unacked instead, the next run would send the good lines of that block a second time.
+// A block that has good lines too is finished, with all its dead letters. If it stayed unacked, the next run would send
+// the good lines a second time.
 
 const (
 	// minDeadLimitBatch is the fewest records to which --max-dead limits a batch. Smaller batches would slow the run.
@@ -26,8 +28,9 @@ const (
 
 // deadLimit is a role's progress towards Config.MaxDead.
 type deadLimit struct {
-	lines    atomic.Uint64 // lines in the dead letters that are new, whether stored or sent through the port "dead"
-	stopOnce sync.Once
+	lines     atomic.Uint64 // lines in the dead letters that are new, whether stored or sent through the port "dead"
+	stopOnce  sync.Once
+	isStopped bool // set by stopOnce
 }
 
 // failedLinesOf returns the number of lines in a dead letter. A file counts as one.
@@ -38,18 +41,45 @@ func failedLinesOf(letter stream.Out) uint64 {
 	return stream.Lines(letter.Body)
 }
 
-// countTowardsDeadLimit counts a new dead letter, and stops the role if it exceeds the limit. A role whose records
-// cannot be read again keeps working, because they would be lost. Config.MaxDead must be set.
-func (rr *roleRunner) countTowardsDeadLimit(letter stream.Out) {
-	if rr.deadLimit.lines.Add(failedLinesOf(letter)) <= *rr.MaxDead {
-		return
+// countTowardsDeadLimit counts a new dead letter, unless mayReject is set and the node has already exceeded the limit.
+// Config.MaxDead must be set.
+func (rr *roleRunner) countTowardsDeadLimit(letter stream.Out, mayReject bool) (isCounted bool) {
+	lines := failedLinesOf(letter)
+	if total := rr.newDeadLines.Add(lines); total > *rr.MaxDead && rr.stopAtDeadLimit() && mayReject && total-lines > *rr.MaxDead {
+		return false
 	}
+	rr.deadLimit.lines.Add(lines)
+	return true
+}
+
+// stopAtDeadLimit stops the role's intake. It reports false if the role must keep working, because its records cannot be
+// read again.
+func (rr *roleRunner) stopAtDeadLimit() bool {
 	rr.deadLimit.stopOnce.Do(func() {
 		p, _ := rr.Consensus.State().Pipeline(rr.key.Pipeline)
-		if slices.Contains(rr.haltableRoles(p), rr.key.Role) {
+		if rr.deadLimit.isStopped = slices.Contains(rr.haltableRoles(p), rr.key.Role); rr.deadLimit.isStopped {
 			rr.inlet.StopIntake()
 		}
 	})
+	return rr.deadLimit.isStopped
+}
+
+// admitDeadLetter is the role's stream.InletConfig.AdmitDeadLetter. A dead letter that exists belongs to a record that an
+// earlier run has left unacked.
+func (rr *roleRunner) admitDeadLetter(l stream.Letter, mayReject bool) bool {
+	return rr.DeadExists(l) || rr.countTowardsDeadLimit(l.Record.Out, mayReject)
+}
+
+// shardDeadLetterFunc returns the function that stores the dead letters of a shard, which do not pass the inlet.
+func (rr *roleRunner) shardDeadLetterFunc(p consensus.Pipeline) func(context.Context, stream.Letter) error {
+	store := rr.countFailedLines(rr.deadLetterFunc(p))
+	if store == nil || rr.MaxDead == nil {
+		return store
+	}
+	return func(ctx context.Context, l stream.Letter) error {
+		rr.admitDeadLetter(l, false)
+		return store(ctx, l)
+	}
 }
 
 // deadPortCallback returns the role's stream.OutletConfig.OnDeadLetter.
@@ -57,15 +87,16 @@ func (rr *roleRunner) deadPortCallback() func(stream.Out) {
 	if rr.MaxDead == nil {
 		return nil
 	}
-	return rr.countTowardsDeadLimit
+	return func(letter stream.Out) { rr.countTowardsDeadLimit(letter, false) }
 }
 
-// applyDeadLimit keeps a role from running far ahead of the count, which grows only when a dead letter is written. A
-// built-in step also gets small batches, since it finishes a batch however many records fail.
+// applyDeadLimit connects an inlet to the limit. The lines of a block count only when they are written, so few such
+// writes may be pending. A built-in step also gets small batches, since it finishes all blocks of a batch.
 func (rr *roleRunner) applyDeadLimit(in *stream.InletConfig) {
 	if rr.MaxDead == nil {
 		return
 	}
+	in.AdmitDeadLetter = rr.admitDeadLetter
 	limit := int(min(*rr.MaxDead, math.MaxInt32))
 	in.PendingDeadLetters = 1 + limit/linesPerPendingWrite
 	if !in.Serial && in.Breaker == nil && in.BatchRecords == 0 {

@@ -283,11 +283,6 @@ func (rr *roleRunner) countFailedLines(store func(context.Context, stream.Letter
 		return nil
 	}
 	return func(ctx context.Context, l stream.Letter) error {
-		// Count before the write, during which a quick role would take many more records. A dead letter that exists belongs to
-		// a record that an earlier run has left unacked.
-		if rr.MaxDead != nil && !rr.DeadExists(l) {
-			rr.countTowardsDeadLimit(l.Record.Out)
-		}
 		// For a pipeline with a cron schedule, record in the Raft log that this run has had a dead letter.
 		if err := rr.recordRunHadDeadLetter(ctx); err != nil {
 			return err

@@ -114,6 +114,7 @@ const BugEpochGen stream.Bug = "epoch for generation"
 type nodeEnv struct {
 	Config
 	Jobs            jobs.WorkTracker // tracks the jobs that this node's roles are working on
+	newDeadLines    atomic.Uint64    // the lines of all roles that were offered to Config.MaxDead
 	checkpoints     *checkpointProposer
 	positionFile    *positionFile                     // nil if only the Raft log stores positions
 	group           sync.WaitGroup                    // goroutines of roles and their proposals

@@ -16,7 +16,7 @@ import (
 
 // This file implements --max-dead. When a status shows too many dead letters, the run drains as it does after Ctrl-C, so
 // the calls in flight are finished, and the next run resumes in the same way. Only the result differs, which is exit code
-// 65. Between two polls, each role enforces the limit for itself (node/runner/dead_limit.go).
+// 65. Between two polls, each node enforces the limit for itself (node/runner/dead_limit.go).
 
 // checkMaxDead rejects --max-dead for a run that could not honor it.
 func (s *Session) checkMaxDead() error {
