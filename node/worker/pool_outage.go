@@ -38,10 +38,15 @@ func wasNotSent(err error) bool {
 }
 
 // leavesRestartsToBreaker reports whether the role has a breaker, and the failures of a slot may be an outage. That
-// requires a program which has worked, and now works in no other slot. t is any recent task.
+// requires a program which works in no other slot, and which has either worked or has read several different records. A
+// resumed run may well start with nothing but bad ones. t is any recent task.
 func (pool *processPool) leavesRestartsToBreaker(slot *poolSlot, t *task) bool {
 	_, hasBreaker := breaker.GuardOf[stream.Record](t.callerCtx)
-	return (hasBreaker || breaker.IsCheck(t.callerCtx)) && pool.attempts > 1 && pool.hasResponded.Load() && pool.workingSibling(slot) == nil
+	mayWork := pool.attempts > 1
+	if !pool.hasResponded.Load() {
+		_, mayWork = slot.history()
+	}
+	return (hasBreaker || breaker.IsCheck(t.callerCtx)) && mayWork && pool.workingSibling(slot) == nil
 }
 
 // checkRestart returns the error with which t goes back to its caller, or nil if a process may be started for it.
@@ -52,7 +57,7 @@ func (pool *processPool) checkRestart(slot *poolSlot, t *task, crashes crashStre
 	if err := stream.Sleep(t.callerCtx, 0); err != nil && t.callerCtx.Err() == nil { // The role has halted.
 		return err
 	}
-	if pool.beingProbed.Load() || breaker.IsCheck(t.callerCtx) || !pool.leavesRestartsToBreaker(slot, t) {
+	if pool.attempts == 1 || pool.beingProbed.Load() || breaker.IsCheck(t.callerCtx) || !pool.leavesRestartsToBreaker(slot, t) {
 		return nil
 	}
 	cause := notSentError(crashes.lastErr.Error())
