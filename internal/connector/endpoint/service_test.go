@@ -101,9 +101,13 @@ func TestRecordsAreBlamedOnlyIfOthersSucceed(t *testing.T) {
 					if !c.makesChecks() && seed%2 == 1 && len(s.bad) > breaker.MaxIsolatedFailures {
 						maxOutageRequests += lines - s.outage.afterLines
 					}
+					// After an outage, each good line that is left may have the key of a bad one. The run must then stop, and lose nothing.
+					if c.keepsState && s.outage.lasts > 0 && liveBad > breaker.MaxUnprovenFailures && strings.Contains(res.stopped, "if the records are bad") {
+						res.stopped, deadGood, liveBad = "", len(res.dead)-(len(s.bad)-liveBad), 0
+					}
 					// A program's block is split only once. If that happens in an outage, its good lines fail next to the bad one.
-					if c.keepsState && c.linesPerRecord > 1 && s.outage.lasts > 0 && len(res.dead) <= len(s.bad)+breaker.MaxUnprovenFailures {
-						deadGood -= len(res.dead) - len(s.bad)
+					if c.keepsState && c.linesPerRecord > 1 && s.outage.lasts > 0 && deadGood <= breaker.MaxUnprovenFailures && len(res.dead) == len(s.bad)+deadGood {
+						deadGood = 0
 					}
 					maxRepeated := 16
 					if c.hasOneKey { // No record can overtake a bad one, so the evidence against each is a check.
