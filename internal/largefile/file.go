@@ -6,12 +6,10 @@ import (
 	"io"
 	"io/fs"
 	"os"
-	"path/filepath"
 	"sync"
 	"syscall"
 
 	"github.com/zeebo/xxh3"
-	"golang.org/x/sys/unix"
 
 	"weir/internal/fileref"
 )
@@ -32,6 +30,8 @@ type File struct {
 	// verifiedVersion is the state of the inode in which the content is known to be right.
 	verifiedVersion string
 	isDownload      bool // the file is a private copy in the scratch directory
+	isSymlinked     bool // a program opens the file by its path
+	isLeased        bool // only a lease keeps a program from writing the file
 }
 
 // Verify returns an error unless the file still has the content of its reference. It reads the file only if the inode
@@ -41,6 +41,11 @@ func (f *File) Verify(ctx context.Context) error {
 		return nil
 	}
 	info, err := f.Stat()
+	if err == nil && f.isSymlinked {
+		if atPath, err := os.Stat(f.Name()); err != nil || !os.SameFile(info, atPath) { // The program may have read another file.
+			return f.request.classify(ErrChanged)
+		}
+	}
 	if err != nil || versionOf(info) == f.verifiedVersion {
 		return err
 	}
@@ -97,23 +102,6 @@ func (f *File) linkOver(dst *os.File) bool {
 	got, want := inodeOf(info), inodeOf(wanted)
 	return got.Nlink == 2 && got.Uid == want.Uid && got.Gid == want.Gid &&
 		f.Chmod(wanted.Mode()) == nil && f.Sync() == nil && os.Rename(link, dst.Name()) == nil
-}
-
-// linkReadOnly creates a link at path through which a program cannot write the file, and reports whether it could. An input
-// gets a symbolic link, because a hard link would change its ctime, and so make it look new to its tap.
-func (f *File) linkReadOnly(path string) bool {
-	if f.request.ref.Kind != fileref.Output {
-		return filepath.IsAbs(f.Name()) && unix.Access(f.Name(), unix.W_OK) != nil && os.Symlink(f.Name(), path) == nil
-	}
-	if os.Geteuid() == 0 || os.Link(f.Name(), path) != nil { // No mode stops root.
-		return false
-	}
-	// A further link may be a sink's result, whose mode must stay.
-	if info, err := os.Lstat(path); err == nil && inodeOf(info).Nlink == 2 && f.Chmod(0o400) == nil {
-		return true
-	}
-	_ = os.Remove(path) // If this fails, so does the copy.
-	return false
 }
 
 func inodeOf(info fs.FileInfo) *syscall.Stat_t { return info.Sys().(*syscall.Stat_t) }

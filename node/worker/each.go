@@ -108,11 +108,17 @@ func (p *program) runInSlot(ctx context.Context, slot int, r *stream.Record, bod
 	// Count each line, or the file, as one call in the role's statistics. A run on a slice of the body is part of a
 	// bisection, so its calls count as repeats.
 	p.calls.addCalls(r, callsForBody(r, body), len(body) < len(r.Body))
+	stopGuard := out.files.guardInput(cmd, kill)
+	var cpu *cpuProgress
+	if p.hasDefaultDeadline && (r.IsFile() || out.files != nil) {
+		cpu = newCPUProgress(cmd.tree.Usage)
+	}
 	stop := cmd.startWatchdog(deadline, func() int64 {
-		return in.bytesConsumed() + out.bytesRead.Load() + tail.bytesRead.Load() + out.files.progress()
+		return in.bytesConsumed() + out.bytesRead.Load() + tail.bytesRead.Load() + out.files.progress() + cpu.sample()
 	}, kill)
 	err := p.wait(ctx, cmd)
 	stop()
+	stopGuard()
 	tail.flush()
 	if ctx.Err() != nil {
 		return fmt.Errorf("run %s: %w", p.name, context.Cause(ctx))

@@ -24,6 +24,8 @@ const (
 	maxOutputNameBytes = 1 << 10
 )
 
+var errIrregularOutput = errors.New("a link or a special file: leave only regular files and directories there")
+
 // outputEntry is a file in $WEIR_OUTPUT.
 type outputEntry struct {
 	name    string // relative path
@@ -69,7 +71,9 @@ func (run *fileRun) publish(ctx context.Context, em stream.Emitter, outputs []la
 // emitOutputDir emits each file in $WEIR_OUTPUT. It checks all of them first, so that a failure leaves nothing downstream.
 func (run *fileRun) emitOutputDir(ctx context.Context, em stream.Emitter) error {
 	entries, err := listOutputDir(run.outputDir, int64(run.prog.maxFileBytes()))
-	if err != nil {
+	if errors.Is(err, errIrregularOutput) && run.hasLinkedInput() { // mv or cp -a may have put the link there, so retry with a copy.
+		return fmt.Errorf("%s: %w", run.prog.name, err)
+	} else if err != nil {
 		return stream.Poison(fmt.Errorf("%s: %w", run.prog.name, err))
 	}
 	if len(entries) == 0 {
@@ -115,7 +119,7 @@ func listOutputDir(dir string, maxRecordBytes int64) (entries []outputEntry, err
 		case err != nil, d.IsDir():
 			return err
 		case !d.Type().IsRegular():
-			return fmt.Errorf("%q in $WEIR_OUTPUT is a link or a special file: leave only regular files and directories there", name)
+			return fmt.Errorf("%q in $WEIR_OUTPUT is %w", name, errIrregularOutput)
 		case len(name) > maxOutputNameBytes:
 			return fmt.Errorf("the path %.60q... in $WEIR_OUTPUT has more than %d bytes: choose a shorter one", name, maxOutputNameBytes)
 		case len(entries) == maxOutputFiles:

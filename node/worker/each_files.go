@@ -4,7 +4,6 @@ package worker
 // `output: files`. Package largefile provides the files.
 
 import (
-	"bytes"
 	"cmp"
 	"context"
 	"errors"
@@ -13,6 +12,7 @@ import (
 	"path"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"syscall"
 
 	"weir/internal/base/wait"
@@ -21,27 +21,32 @@ import (
 	"weir/stream"
 )
 
-const (
-	// backlogPerProcess is for how many runs of each process large outputs may wait until a downstream role reads them.
-	backlogPerProcess = 2
-	// defaultInputName names $WEIR_INPUT for a record without a usable name.
-	defaultInputName = "input"
-	// maxInputNameBytes is NAME_MAX of the common file systems.
-	maxInputNameBytes = 255
-)
+// backlogPerProcess is for how many runs of each process large outputs may wait until a downstream role reads them.
+const backlogPerProcess = 2
 
-// fileProgram is a program in mode each that has neither documents nor a response cache, and so can work on files of any
-// size.
+// fileProgram is a program in mode each that has no documents, and so can work on files of any size.
 type fileProgram struct {
 	*program
 	inputPath, outputFiles bool
 	stdoutLog              *rateLimitedLog // with outputFiles, stdout is logged like stderr
 	noOutputWarning        sync.Once
+	buffersOutput          bool // accept or remember needs stdout in memory
+	usesLinkSensitiveTool  bool
+	// failedOnLink is set if the latest failure was that of a run whose $WEIR_INPUT was a link.
+	failedOnLink atomic.Bool
+	linkWarning  sync.Once
 }
 
 func newFileProgram(p *program, cfg Config) *fileProgram {
-	return &fileProgram{program: p, inputPath: cfg.InputPath, outputFiles: cfg.OutputFiles, stdoutLog: &rateLimitedLog{log: p.stderrLog.log, isStdout: true}}
+	return &fileProgram{
+		program: p, inputPath: cfg.InputPath, outputFiles: cfg.OutputFiles, stdoutLog: &rateLimitedLog{log: p.stderrLog.log, isStdout: true},
+		buffersOutput: cfg.Accept != "" || cfg.Remember != nil, usesLinkSensitiveTool: cfg.InputPath && namesLinkSensitiveTool(p.argv),
+	}
 }
+
+// ConsumesFileRefs implements fileref.Consumer. Only mode each has no inner handler. The body of a reference has the file's
+// digest, so the cache key follows the content.
+func (h *cachingHandler) ConsumesFileRefs() bool { return h.inner == nil && h.document == nil }
 
 // fileRun holds the files for one record. One goroutine at a time uses it, except for its method progress.
 type fileRun struct {
@@ -83,18 +88,25 @@ func (p *fileProgram) handle(ctx context.Context, r stream.Record, em stream.Emi
 		return err
 	}
 	err := stream.Sleep(ctx, 0) // fails if the role has halted
+	if err == nil && p.inputPath {
+		err = run.placeInput(ctx)
+	}
 	if err == nil {
 		out.files = run
 		err = p.runProcess(ctx, &r, r.Body, p.deadline, out, &stderr)
 	}
 	<-p.processSlots
-	if run.input != nil { // A changed input explains any failure, and spoils any result.
-		err = cmp.Or(run.input.Verify(ctx), err)
+	if run.input != nil {
+		run.input.UnblockWriters()
+		err = cmp.Or(run.input.Verify(ctx), err) // A changed input explains any failure, and spoils any result.
 	}
 	if err == nil {
 		err = run.emitOutputs(ctx, out.buf, em)
 	}
 	if err != nil {
+		if run.input != nil && ctx.Err() == nil && stream.ExitCode(err) == 0 {
+			run.recordFailure(err)
+		}
 		return err
 	}
 	return p.emitStderr(ctx, &stderr, &r, em)
@@ -114,21 +126,7 @@ func (run *fileRun) prepareInput(ctx context.Context) (err error) {
 	if dir != "" && run.prog.outputFiles { // An earlier role has put the input into a subdirectory, where the outputs belong too.
 		r.Header[fileref.HeaderDir], r.Header[fileref.HeaderName] = path.Join(r.Header[fileref.HeaderDir], dir), name
 	}
-	if !run.prog.inputPath {
-		return nil
-	}
-	if name == "" || name == "." || name == ".." || len(name) > maxInputNameBytes || strings.ContainsRune(name, 0) {
-		name = defaultInputName
-	}
-	body := r.Body
-	if !r.IsFile() {
-		body = append(bytes.Clone(body), '\n')
-	}
-	if err := run.ensureWorkspace(ctx); err != nil {
-		return err
-	}
-	run.inputPath, err = run.workspace.PlaceInput(ctx, name, run.input, body)
-	return err
+	return nil
 }
 
 func (run *fileRun) ensureWorkspace(ctx context.Context) (err error) {
@@ -154,7 +152,7 @@ func (run *fileRun) attach(ctx context.Context, cmd *process, out *stdoutBuffer)
 	}
 	run.spilled, run.spillErr = largefile.Output{}, nil
 	if !run.prog.outputFiles {
-		if run.record.IsFile() && run.prog.checker == nil { // The filter accept needs the output in memory.
+		if run.record.IsFile() && !run.prog.buffersOutput {
 			out.limit = run.prog.maxFileBytes()
 			out.spill = func(content io.Reader) error { return run.spillStdout(ctx, content) }
 		}

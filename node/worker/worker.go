@@ -77,7 +77,8 @@ type Config struct {
 	Blocks bool
 
 	// Deadline is how long the program may go without progress. With Line or Frame, progress means a response, and the
-	// default is DeadlineDefault. In mode each, it means a byte read or printed, and the default is DeadlineEach.
+	// default is DeadlineDefault. In mode each, it means a byte read or printed, and the default is DeadlineEach. With that
+	// default, the CPU time of a program that works on a file is progress too.
 	Deadline time.Duration
 	// Attempts is how many times a record may fail before it becomes a dead letter. A block that fails on its last
 	// attempt is bisected to find the bad lines. Zero means stream.AttemptsDefault.
@@ -149,20 +150,21 @@ const terminationGrace = 2 * time.Second
 // each mode embeds it, and its own handle method implements mode each. The settings are immutable after newProgram, and
 // all other fields are safe for concurrent use.
 type program struct {
-	role          string
-	name          string // base name of argv[0], for error messages
-	path          string // absolute path of the executable
-	argv          []string
-	dir           string
-	env           []string // clipped to its length, so that append copies it
-	okExitCodes   [maxExitCode + 1]bool
-	maxOutput     int           // size limit of an output record in bytes, including the final newline
-	maxBlockBytes int           // Config.BlockMax
-	gracePeriod   time.Duration // terminationGrace, except in tests
-	deadline      time.Duration
-	attempts      int
-	stderrLog     *rateLimitedLog
-	processSlots  chan struct{} // semaphore with one slot for each concurrent process
+	role               string
+	name               string // base name of argv[0], for error messages
+	path               string // absolute path of the executable
+	argv               []string
+	dir                string
+	env                []string // clipped to its length, so that append copies it
+	okExitCodes        [maxExitCode + 1]bool
+	maxOutput          int           // size limit of an output record in bytes, including the final newline
+	maxBlockBytes      int           // Config.BlockMax
+	gracePeriod        time.Duration // terminationGrace, except in tests
+	deadline           time.Duration
+	hasDefaultDeadline bool // the role sets no deadline
+	attempts           int
+	stderrLog          *rateLimitedLog
+	processSlots       chan struct{} // semaphore with one slot for each concurrent process
 
 	checker *responseChecker // nil without Accept, and with Remember, whose handler checks the responses itself
 
@@ -193,7 +195,11 @@ func New(cfg Config) (stream.Handler, error) {
 	}
 	switch {
 	case cfg.Remember != nil:
-		return newProgramCachingHandler(p, cfg), nil
+		h := newProgramCachingHandler(p, cfg)
+		if h.ConsumesFileRefs() {
+			h.call = newFileProgram(p, cfg).handle
+		}
+		return h, nil
 	case cfg.Batch != nil:
 		return newProgramBatcher(p, cfg), nil
 	case cfg.Document != nil && (cfg.Line || cfg.Frame):
@@ -234,6 +240,7 @@ func newProgram(cfg Config) (*program, error) {
 	}
 	p := &program{role: cfg.Role, argv: cfg.Exec, dir: cfg.Dir, gracePeriod: terminationGrace, maxBlockBytes: cfg.BlockMax}
 	p.deadline, p.attempts = cmp.Or(cfg.Deadline, DeadlineEach), cmp.Or(cfg.Attempts, stream.AttemptsDefault)
+	p.hasDefaultDeadline = cfg.Deadline == 0
 	p.maxOutput = cmp.Or(cfg.RecordMax, stream.RecordBytesMax) + 1
 	if cfg.Deadline == 0 && (cfg.Line || cfg.Frame) {
 		p.deadline = DeadlineDefault

@@ -110,6 +110,18 @@ func (t *ProcessTree) Kill() {
 	}
 }
 
+// Usage returns the number of live processes in the tree, and the CPU time that they have used. On Linux, that includes the
+// children for which they have waited.
+func (t *ProcessTree) Usage() (processes int, cpuTime time.Duration) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	live := t.listProcesses()
+	for _, p := range live {
+		cpuTime += p.cpuTime
+	}
+	return len(live), cpuTime
+}
+
 // KillAllTrees kills the remaining processes of all trees. Call it when this process is about to exit. Otherwise the
 // cleanup shell kills them a moment after the exit.
 func KillAllTrees() {
@@ -121,6 +133,7 @@ func KillAllTrees() {
 // processInfo describes a live process that was found in a scan for the processes of one tree.
 type processInfo struct {
 	pid, parent, group int
+	cpuTime            time.Duration
 	hasMarker          bool // The process carries the marker of the tree that the scan is for.
 }
 

@@ -111,6 +111,7 @@ func (t *ProcessTree) inspectProcess(pid int) (p processInfo, ok bool) {
 	}
 	// Indexes of the fields after the command name, where 0 is the third field in proc_pid_stat(5).
 	const state, parent, group, numThreads, startTime, exitSignal = 0, 1, 2, 17, 19, 35
+	const userTime, systemTime, childUserTime, childSystemTime = 11, 12, 13, 14
 	stat, _ := os.ReadFile(fmt.Sprintf("/proc/%d/stat", pid))
 	fields := bytes.Fields(stat[bytes.LastIndexByte(stat, ')')+1:])
 	intField := func(i int) int64 { n, _ := strconv.ParseInt(string(fields[i]), 10, 64); return n }
@@ -119,6 +120,7 @@ func (t *ProcessTree) inspectProcess(pid int) (p processInfo, ok bool) {
 		return p, false
 	}
 	p.pid, p.parent, p.group = pid, int(intField(parent)), int(intField(group))
+	p.cpuTime = time.Duration(intField(userTime)+intField(systemTime)+intField(childUserTime)+intField(childSystemTime)) * clockTick
 	if p.hasMarker {
 		return p, true
 	}

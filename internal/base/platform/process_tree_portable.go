@@ -7,6 +7,7 @@ import (
 	"os/exec"
 	"strings"
 	"syscall"
+	"time"
 )
 
 // listMarkedScript prints the PIDs of the programs that this weir process has started, and of their descendants. Each
@@ -27,15 +28,19 @@ func canListProcesses() bool { return true }
 func (t *ProcessTree) candidates() (all []processInfo) {
 	ps := &exec.Cmd{Path: "/bin/ps", Args: []string{"ps", "axeww"}, Env: []string{"LC_ALL=C"}}
 	ps.SysProcAttr = &syscall.SysProcAttr{Setpgid: true} // In its own process group, ps is not killed by Ctrl-C.
-	for _, column := range []string{"pid", "ppid", "pgid", "state", "command"} {
+	for _, column := range []string{"pid", "ppid", "pgid", "state", "time", "command"} {
 		ps.Args = append(ps.Args, "-o", column+"=")
 	}
 	out, _ := ps.Output()
 	for line := range strings.Lines(string(out)) {
 		var p processInfo
-		var state, value string
-		if _, err := fmt.Sscan(line, &p.pid, &p.parent, &p.group, &state); err != nil || state[0] == 'Z' {
+		var state, cpuTime, value string
+		if _, err := fmt.Sscan(line, &p.pid, &p.parent, &p.group, &state, &cpuTime); err != nil || state[0] == 'Z' {
 			continue
+		}
+		for field := range strings.SplitSeq(cpuTime, ":") { // [hours:]minutes:seconds
+			part, _ := time.ParseDuration(field + "s")
+			p.cpuTime = 60*p.cpuTime + part
 		}
 		if _, rest, found := strings.Cut(line, " "+markerEnvVar+"="); found {
 			_, _ = fmt.Sscan(rest, &value) // On failure value stays empty, which is not a tree ID.

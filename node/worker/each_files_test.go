@@ -1,0 +1,54 @@
+package worker
+
+import (
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"weir/internal/tier"
+)
+
+func TestNamesLinkSensitiveTool(t *testing.T) {
+	for sh, want := range map[string]bool{
+		`tar cf - "$WEIR_INPUT"`: true, `n=$(/bin/stat -c %s "$WEIR_INPUT")`: true, `./start --file "$WEIR_INPUT" >a.tar`: false,
+	} {
+		if got := namesLinkSensitiveTool([]string{"/bin/sh", "-c", sh}); got != want {
+			t.Errorf("%s: got %v", sh, got)
+		}
+	}
+}
+
+func TestCPUProgressPostponesTheDeadline(t *testing.T) {
+	for name, tc := range map[string]struct {
+		cpuTime  func(elapsed time.Duration) time.Duration
+		idleFrom time.Duration
+	}{
+		"only timers":  {func(d time.Duration) time.Duration { return d / 1000 }, 0},
+		"hangs later":  {func(d time.Duration) time.Duration { return min(d, 2*time.Hour) }, 2 * time.Hour},
+		"endless loop": {func(d time.Duration) time.Duration { return d }, maxBusyTime},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			startedAt, stalled := time.Now(), make(chan struct{})
+			cpu := newCPUProgress(func() (int, time.Duration) { return 1, tc.cpuTime(time.Since(startedAt)) })
+			defer startWatchdog(DeadlineEach, cpu.sample, func() { close(stalled) })()
+			<-stalled
+			if got := time.Since(startedAt); (got - tc.idleFrom - DeadlineEach).Abs() > DeadlineEach/ticksPerDeadline {
+				t.Errorf("%s: killed after %v", name, got)
+			}
+		})
+	}
+}
+
+func TestBusyProgramOutlastsOnlyTheDefaultDeadline(t *testing.T) {
+	tier.In(t, tier.E2E)
+	for _, configured := range []time.Duration{0, time.Hour} {
+		// The child computes until it has used two seconds of CPU time.
+		p, ctx := newTestProgram(t, Config{Sh: "(ulimit -c 0; ulimit -t 2; while :; do :; done); true", Deadline: configured})
+		p.deadline = time.Second
+		err := p.handle(ctx, makeFileRecord("a", ""), &fakeEmitter{})
+		if configured == 0 && err != nil || configured != 0 && !strings.Contains(errText(err), "deadline") {
+			t.Errorf("deadline: %v: got %v", configured, err)
+		}
+	}
+}
