@@ -31,6 +31,11 @@ func (p *Plan) lintFiles(role string) (messages []string) {
 	if fileTap != "" && r.Mode == topology.KindLine {
 		report("has mode: line, and gets whole files from role %s: use mode: each", fileTap)
 	}
+	for _, e := range p.index.Out(role) {
+		if obstacle := p.outputFileObstacle(e); obstacle != "" {
+			report("has output: files, which cannot be combined with %s: remove one of them", obstacle)
+		}
+	}
 	// The trait Objects holds the patterns of the S3 objects that a tap reads, or the address to which a sink writes.
 	for _, sink := range p.objectSinksMatching(r.tapTraits.Objects) {
 		report("would read the objects that role %s writes: write them below another prefix, or narrow the pattern", sink)
@@ -74,6 +79,21 @@ func (p *Plan) lintFiles(role string) (messages []string) {
 		}
 	}
 	return messages
+}
+
+// outputFileObstacle names the setting that keeps an edge from carrying the large files of `output: files`, or returns "". With
+// each of these settings, a record may outlive the scratch file that it refers to.
+func (p *Plan) outputFileObstacle(e topology.Edge) string {
+	switch {
+	case !p.role(e.From).OutputFiles || e.Port != "":
+	case p.index.LossyOf(e) != "":
+		return fmt.Sprintf("lossy on the edge %s", e)
+	case p.role(e.To).Merge != nil:
+		return "merge in role " + e.To
+	case p.file.AsWritten(e.To).Order:
+		return "order: source in role " + e.To
+	}
+	return ""
 }
 
 // wholeFileTapOf returns the first role upstream of a role that emits each file as one record, or "" if there is none. That is

@@ -1,6 +1,7 @@
 package spec
 
 import (
+	"fmt"
 	"strings"
 	"testing"
 
@@ -34,6 +35,25 @@ func TestFileKeys(t *testing.T) {
 		// Release 0.5.0 ignores unknown JSON fields, but rejects unknown YAML.
 		if shipped, _ := f.EncodeSpec("b", nil); !strings.Contains(shipped, `input: path\noutput: files\n`) {
 			t.Errorf("%s is shipped as %s", role, shipped)
+		}
+	}
+}
+
+func TestOutputFilesRejectsEdgesThatOutliveThem(t *testing.T) {
+	for want, rest := range map[string]string{
+		"order: source in role c":  "c: {sh: x, order: source}}\ngraph: a -> b -> c -> d",
+		"merge in role c":          "c: {merge: array}}\ngraph: |\n  a -> b -> c -> d\n  a -> c",
+		"lossy on the edge b -> c": "c: {sink: discard}}\nedges: {b -> c: {lossy: oldest}}\ngraph: |\n  a -> b -> c\n  b -> d",
+	} {
+		for setting, isRejected := range map[string]bool{", output: files": true, "": false} {
+			text := "pipeline: p\nroles: {a: {tap: {file: in}, records: file}, b: {sh: x" + setting + "}, d: {sink: discard}, " + rest
+			f, err := pipefile.Parse("f.yaml", []byte(text), nil, plan.Resolve)
+			if err != nil {
+				t.Fatal(err)
+			}
+			if got := fmt.Sprint(plan.CheckFile(f)); strings.Contains(got, want) != isRejected {
+				t.Errorf("%s\nhas the problems %s", text, got)
+			}
 		}
 	}
 }
