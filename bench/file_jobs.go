@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"net"
 	"os"
+	"os/exec"
 	"path/filepath"
 )
 
@@ -36,12 +37,20 @@ func fileJobs() []benchJob {
 		{"parallel --sshlogin", "rsync", useLocalSSH + `parallel --will-cite --sshlogin 127.0.0.1 --controlmaster --workdir "$PWD/ssh/work" \
 			--transferfile {} --return copies/{/} --cleanup 'mkdir -p copies; cp {} copies/' ::: blobs/*`, 0.7},
 	}
+	if !canIsolateMounts() {
+		remote.name += ", with a shared disk"
+	}
 	return []benchJob{local, remote}
 }
 
+func canIsolateMounts() bool { return exec.Command("unshare", "--mount", "true").Run() == nil }
+
 // sshServerScript starts an sshd on the loopback port $port, which accepts only a new key. It also writes ssh/ssh, a client
 // for that server. As root, sshd needs the directory /run/sshd.
-const sshServerScript = `set -e; rm -rf ssh; mkdir -p ssh/work; cd ssh
+//
+// The server gets a mount namespace that hides the inputs from it, and its cache from the client. Otherwise weir would use the
+// files in place, and transfer nothing. HOME is replaced so that no login pays for the user's shell profile.
+const sshServerScript = `set -e; rm -rf ssh; mkdir -p blobs ssh/work ssh/empty ssh/cache ssh/private; cd ssh
 [ "$(id -u)" != 0 ] || mkdir -p /run/sshd
 ssh-keygen -q -t ed25519 -N '' -f key
 echo "[127.0.0.1]:$port $(cat key.pub)" >known_hosts
@@ -57,9 +66,11 @@ AuthorizedKeysFile "$PWD/key.pub"
 AuthenticationMethods publickey
 PidFile "$PWD/pid"
 StrictModes no
-SetEnv "XDG_CACHE_HOME=$PWD/cache"
+SetEnv "XDG_CACHE_HOME=$PWD/cache" "HOME=$PWD/work"
 END
-"$(command -v sshd)" -f "$PWD/sshd_config"
+set -- "$(command -v sshd)" -f "$PWD/sshd_config"
+$isolated && set -- unshare --mount sh -ec 'mount --bind empty ../blobs; mount --bind private cache; exec "$@"' sh "$@"
+"$@"
 ./ssh -o ConnectionAttempts=10 127.0.0.1 true`
 
 // startSSHServer runs sshServerScript in dir, on a free port.
@@ -73,7 +84,7 @@ func startSSHServer(_ context.Context, dir string) (stop func(), err error) {
 		_ = os.RemoveAll(filepath.Join(dir, "ssh"))   // The next start tries again.
 	}
 	closeErr := listener.Close()
-	_, err = runShell(dir, fmt.Sprintf("port=%d; %s", listener.Addr().(*net.TCPAddr).Port, sshServerScript))
+	_, err = runShell(dir, fmt.Sprintf("port=%d isolated=%t; %s", listener.Addr().(*net.TCPAddr).Port, canIsolateMounts(), sshServerScript))
 	if err = errors.Join(err, closeErr); err != nil {
 		stop()
 		return nil, err
