@@ -12,6 +12,7 @@ import (
 	"weir/internal/base/wait"
 	"weir/internal/fileref"
 	"weir/stream/wire"
+	"weir/topology"
 )
 
 // A file above record-max travels as a reference: a small record from which a handler fetches the content. This package
@@ -43,6 +44,16 @@ func (o *Out) countedBytes() uint64 {
 	return uint64(len(o.Body)) + 1
 }
 
+// checkFileRefSupport rejects a new link whose peer could not read the references that the edge may still have in flight.
+func (e *outboundEdge) checkFileRefSupport(peer topology.NodeID, version uint64) error {
+	e.outlet.mu.Lock()
+	defer e.outlet.mu.Unlock()
+	if e.health.carriesFileRefs && version < wire.VersionFileRefs {
+		return fmt.Errorf("node %s runs a release before 0.6.0, and this edge carries files above record-max: upgrade the node", peer)
+	}
+	return nil
+}
+
 // isolatesFileRef reports whether r is a reference that must start a batch of its own. Only a sink gets several, since it
 // writes them concurrently.
 func (b *Batch) isolatesFileRef(r *wire.Record) bool {
@@ -69,7 +80,7 @@ func firstFileRef(records []Record) *Record {
 // the ack of a reference any more: its file may be gone, and an upstream node sends the input again anyway.
 func (in *Inlet) callWithFileRefs(ctx context.Context, b *Batch, first *Record) error {
 	if !in.cfg.ConsumesFileRefs || b.Records[0].Parts != nil {
-		return Poison(fmt.Errorf("%s has %d bytes, more than record-max: only programs in mode: each without remember or documents, "+
+		return Poison(fmt.Errorf("%s has %d bytes, more than record-max: only programs in mode: each without documents, "+
 			"and sinks with a file or an object for each record, take such files", fileref.Describe(first.Header), first.countedBytes()))
 	}
 	if b.hasOrphanedFileRef() {
@@ -144,7 +155,7 @@ func (e *recordEmitter) RetainFiles(release func()) error {
 	b.outlet.mu.Unlock()
 	switch {
 	case outlivesFile:
-		return errors.New("such an output cannot go to a lossy edge, a merge or an ordered role")
+		return errors.New("such an output cannot go to a lossy edge, a merge or an ordered role: raise record-max, or store it with a directory sink")
 	case !b.captureOnly:
 		b.trackers[e.index].addCleanup(release)
 	case b.call.probe: // a breaker's check, whose outputs are discarded

@@ -132,6 +132,9 @@ func (o *Outlet) Serve(ctx context.Context, conn net.Conn, h Hello, drain <-chan
 	if !stop() || err != nil {
 		return errors.Join(context.Cause(ctx), err)
 	}
+	if err := e.checkFileRefSupport(h.Link.To, helloOK.Version); err != nil {
+		return err
+	}
 	s := &Sender{outlet: o, edge: e, peer: h.Link.To, conn: conn, hello: h, wakeWriter: make(chan struct{}, 1), wakeMonitor: make(chan struct{}, 1),
 		writer:      newFrameWriter(conn, helloOK.Version, h.FirstRelease, &o.cfg.Budget.codecs),
 		ejected:     make(chan struct{}, 1),

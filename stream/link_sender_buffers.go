@@ -80,8 +80,11 @@ func (s *Sender) appendRecord(r *wire.Record, parent ackParent, size int) {
 		r.Lineage.Redelivered, r.Lineage.OutputsRedelivered = false, 0
 	}
 	attempt := r.Attempt
-	if s.version < wire.VersionFileRefs && fileref.In(r.Header) { // The peer would take the reference for the file's content.
-		r.Attempt = exhaustedAttempt
+	if fileref.In(r.Header) {
+		s.edge.health.carriesFileRefs = true
+		if s.version < wire.VersionFileRefs { // The peer would take the reference for the file's content.
+			r.Attempt = exhaustedAttempt
+		}
 	}
 	bytes := s.pending.appendRecord(s.window.next, r)
 	r.Attempt = attempt
