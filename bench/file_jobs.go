@@ -32,10 +32,12 @@ func fileJobs() []benchJob {
 	const useLocalSSH = `PATH="$PWD/ssh:$PATH" `
 	remote := local
 	remote.name, remote.requiredProgram, remote.startServer = local.name+" over ssh", "sshd", startSSHServer
+	// parallel runs without --cleanup, which removes directories that its other jobs are about to use.
+	remote.beforeRun = "rm -rf ssh/work/*; " + local.beforeRun
 	remote.tools = []tool{
 		{"weir run --on", "weir", useLocalSSH + "weir run weir.yaml --on 127.0.0.1", 0},
 		{"parallel --sshlogin", "rsync", useLocalSSH + `parallel --will-cite --sshlogin 127.0.0.1 --controlmaster --workdir "$PWD/ssh/work" \
-			--transferfile {} --return copies/{/} --cleanup 'mkdir -p copies; cp {} copies/' ::: blobs/*`, 0.7},
+			--transferfile {} --return copies/{/} 'mkdir -p copies; cp {} copies/' ::: blobs/*`, 0.7},
 	}
 	if !canIsolateMounts() {
 		remote.name += ", with a shared disk"
