@@ -54,7 +54,7 @@ func TestFileRefReachesOnlyConsumers(t *testing.T) {
 					t.Fatal(err)
 				}
 				link.Max = version
-				r.group.Go(func() { _ = in.Serve(r.ctx, link, "n0") })
+				r.group.Go(func() { _ = in.Serve(r.ctx, link, "sender-to-"+peer) })
 				return closed
 			}
 			connect("n1", tc.version)
