@@ -40,7 +40,8 @@ type fileProgram struct {
 func newFileProgram(p *program, cfg Config) *fileProgram {
 	return &fileProgram{
 		program: p, inputPath: cfg.InputPath, outputFiles: cfg.OutputFiles, stdoutLog: &rateLimitedLog{log: p.stderrLog.log, isStdout: true},
-		buffersOutput: cfg.Accept != "" || cfg.Remember != nil, usesLinkSensitiveTool: cfg.InputPath && namesLinkSensitiveTool(p.argv),
+		buffersOutput:         cfg.Accept != "" || cfg.Remember != nil,
+		usesLinkSensitiveTool: cfg.InputPath && namesLinkSensitiveTool(append([]string{p.path}, p.argv...), p.dir),
 	}
 }
 

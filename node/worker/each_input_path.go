@@ -7,6 +7,7 @@ import (
 	"bytes"
 	"context"
 	"errors"
+	"os"
 	"path"
 	"slices"
 	"strings"
@@ -22,6 +23,8 @@ const (
 	defaultInputName = "input"
 	// maxInputNameBytes is NAME_MAX of the common file systems.
 	maxInputNameBytes = 255
+	// maxSearchedScriptBytes limits the files that are searched for linkSensitiveTools. A larger one is data.
+	maxSearchedScriptBytes = 1 << 20
 	// writerPollInterval is how long a process that opens a linked input for writing waits until it is noticed.
 	writerPollInterval = 50 * time.Millisecond
 	// maxKillWait limits the wait for killed processes, which may be stuck in disk I/O.
@@ -33,10 +36,37 @@ var errInputWriter = errors.New("killed because its read-only $WEIR_INPUT was op
 // linkSensitiveTools succeed on a symbolic link, but describe or archive the link itself, or change the original's metadata.
 var linkSensitiveTools = []string{"7z", "chmod", "chown", "cpio", "du", "file", "find", "ls", "rsync", "stat", "tar", "touch"}
 
-// namesLinkSensitiveTool reports whether any word of a command is one of linkSensitiveTools. A false match only costs a copy.
-func namesLinkSensitiveTool(argv []string) bool {
-	words := strings.FieldsFunc(strings.Join(argv, " "), func(r rune) bool { return strings.ContainsRune(" \t\n;|&(`'\"", r) })
-	return slices.ContainsFunc(words, func(word string) bool { return slices.Contains(linkSensitiveTools, path.Base(word)) })
+// namesLinkSensitiveTool reports whether a command, or a script that it names, mentions one of linkSensitiveTools. Relative
+// paths start at dir. A false match only costs a copy.
+func namesLinkSensitiveTool(command []string, dir string) bool {
+	isTool := func(word string) bool {
+		module, _, _ := strings.Cut(word, ".") // as in tarfile.open
+		return slices.Contains(linkSensitiveTools, path.Base(word)) || module == "tarfile" || strings.Contains(word, "lstat")
+	}
+	return slices.ContainsFunc(splitCodeWords(strings.Join(command, " ")), func(word string) bool {
+		script := word
+		if !path.IsAbs(script) {
+			script = path.Join(dir, script)
+		}
+		return isTool(word) || slices.ContainsFunc(splitCodeWords(readScriptCode(script)), isTool)
+	})
+}
+
+func splitCodeWords(code string) []string {
+	return strings.FieldsFunc(code, func(r rune) bool { return strings.ContainsRune(" \t\r\n,;|&()`'\"", r) })
+}
+
+// readScriptCode returns a text file without its comment lines, or "" for any other path.
+func readScriptCode(name string) string {
+	if info, err := os.Stat(name); err != nil || !info.Mode().IsRegular() || info.Size() == 0 || info.Size() > maxSearchedScriptBytes {
+		return ""
+	}
+	text, err := os.ReadFile(name)
+	if err != nil || bytes.IndexByte(text, 0) >= 0 {
+		return ""
+	}
+	isComment := func(line string) bool { return strings.HasPrefix(strings.TrimSpace(line), "#") }
+	return strings.Join(slices.DeleteFunc(strings.Split(string(text), "\n"), isComment), "\n")
 }
 
 // placeInput creates $WEIR_INPUT.
