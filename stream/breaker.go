@@ -56,7 +56,38 @@ func newInletBreaker(in *Inlet) *inletBreaker {
 	cfg := *in.cfg.Breaker
 	// A job that has finished must not run again, and a sink (Serial) must not store a record twice.
 	cfg.NoChecks = cfg.NoChecks || cfg.ServesJobs || in.cfg.Serial || in.cfg.Attempts == 1
-	return &inletBreaker{Breaker: breaker.New(cfg), inlet: in, cfg: cfg, checkSlot: make(chan struct{}, 1)}
+	ib := &inletBreaker{Breaker: breaker.New(cfg), inlet: in, cfg: cfg, checkSlot: make(chan struct{}, 1)}
+	for _, s := range cfg.EarlierSuspects {
+		ib.CarrySuspect(s)
+	}
+	return ib
+}
+
+// saveSuspects passes the suspects of a stopped role on to the next run. It acquires Inlet.mu. ib may be nil.
+func (ib *inletBreaker) saveSuspects() {
+	if ib == nil || ib.cfg.SaveSuspects == nil {
+		return
+	}
+	ib.inlet.mu.Lock()
+	suspects := ib.Suspects()
+	ib.inlet.mu.Unlock()
+	ib.cfg.SaveSuspects(suspects)
+}
+
+// recordBlame reports whether a blamed record has become a dead letter, or is left for the next run. It acquires Inlet.mu.
+// ib may be nil.
+func (ib *inletBreaker) recordBlame(r *Record, err error, isDeadLetter bool) {
+	if ib == nil {
+		return
+	}
+	class, _ := breaker.Classify(err)
+	ib.inlet.mu.Lock()
+	defer ib.inlet.mu.Unlock()
+	if isDeadLetter {
+		ib.DropSuspect(breakerID(r.ID))
+	} else {
+		ib.CarrySuspect(breaker.Suspect{ID: breakerID(r.ID), Class: class})
+	}
 }
 
 func breakerID(id ID) breaker.ID {
@@ -193,6 +224,10 @@ func (ib *inletBreaker) succeedAndUnlock(r *Record, lines []byte, startedAt time
 // has worked yet: no record is lost then, and the user learns of a mistake sooner.
 func (ib *inletBreaker) isExempt(r *Record, class breaker.Class) bool {
 	in := ib.inlet
+	// An earlier run has found the evidence. That does not tell which lines of a block are bad.
+	if ib.IsCarriedSuspect(breaker.Suspect{ID: breakerID(r.ID), Class: class}) && r.lineCount() <= 1 {
+		return true
+	}
 	isReplayed := r.From == ""
 	if class == breaker.Denied {
 		return isReplayed

@@ -246,6 +246,7 @@ func (in *Inlet) Run(ctx context.Context) error {
 	}
 	in.mu.Unlock()
 	in.wg.Wait()
+	in.breaker.saveSuspects()
 	in.releaseHeldBuffers()
 	return context.Cause(ctx)
 }

@@ -152,7 +152,9 @@ func (in *Inlet) handleFailedRecord(ctx context.Context, b *Batch, i int, err er
 		if poison != nil && poison.lines != nil { // only some lines of the block are bad
 			deadRecord = poison.lines.extractFrom(deadRecord)
 		}
-		if !in.deadLetters.writeAsync(ctx, b, i, deadRecord, err) {
+		isAdmitted := in.deadLetters.writeAsync(ctx, b, i, deadRecord, err)
+		in.breaker.recordBlame(rec, err, isAdmitted)
+		if !isAdmitted {
 			n.Code = wire.CodeRetry
 			break
 		}

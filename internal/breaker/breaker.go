@@ -74,6 +74,9 @@ type Config struct {
 	NoChecks bool
 	// ServesJobs is set if a client waits for each record, and can retry one that has failed.
 	ServesJobs bool
+	// EarlierSuspects are those of the previous run. SaveSuspects, if not nil, receives those of this run when the role stops.
+	EarlierSuspects []Suspect
+	SaveSuspects    func([]Suspect)
 }
 
 // Service describes what a handler calls.
@@ -123,6 +126,7 @@ type Breaker struct {
 	streak           []time.Time
 	lines            lineStreak
 	witness          witness
+	carried          map[ID]Class // the suspects that pass from run to run
 	furthest         furthestOutcome
 	isReordered      bool      // records have been postponed, so calls no longer follow the order of the input
 	lastSuccessStart time.Time // the latest start of a call that succeeded; zero if none has
@@ -170,7 +174,7 @@ type recordHistory struct {
 
 // New returns a closed Breaker.
 func New(cfg Config) *Breaker {
-	return &Breaker{cfg: cfg, records: make(map[ID]recordHistory), tolerance: MaxIsolatedFailures}
+	return &Breaker{carried: make(map[ID]Class), cfg: cfg, records: make(map[ID]recordHistory), tolerance: MaxIsolatedFailures}
 }
 
 // IsOpen reports whether calls are limited to probes.
@@ -285,6 +289,7 @@ func (b *Breaker) Succeed(startedAt, now time.Time) {
 // Forget drops the history of a record that has been handled.
 func (b *Breaker) Forget(id ID, now time.Time) {
 	b.advanceWitness(id, now)
+	b.DropSuspect(id)
 	h, known := b.records[id]
 	if !known {
 		return

@@ -166,6 +166,7 @@ func newRoleRunner(ctx context.Context, env *nodeEnv, s *consensus.State, p cons
 		RecordMax: max(cmp.Or(p.RecordMax, stream.RecordBytesMax), maxBlockBytes(cfg.Handler)),
 		Sharing:   cfg.Sharing, Linger: cfg.Linger, Breaker: breakerConfig(p, cfg), Log: env.Log, Hooks: env.Hooks,
 	}
+	rr.carrySuspects(in.Breaker)
 	if r.Kind.Ends() { // a sink, or a role that stores its input
 		in.Outlet = nil
 		in.Serial = true

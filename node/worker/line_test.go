@@ -374,7 +374,7 @@ func TestLineProgramThatNeverRespondsStopsRun(t *testing.T) {
 		if starts < 4 {
 			t.Errorf("only %d starts", starts)
 		}
-		if got, want := b.nacks[0].Error(), "sh: exit 1: no module; it was restarted repeatedly and never responded: try running it manually"; got != want {
+		if got, want := b.nacks[0].Error(), "sh: exit 1: no module; it was restarted repeatedly and never responded: try running it manually, or set attempts: 1 if the first records are bad"; got != want {
 			t.Errorf("got %s, want %s", got, want)
 		}
 		return

@@ -116,7 +116,7 @@ func (p *pooledProcess) run(ctx context.Context, first task) error {
 	p.stderrTail.flush()
 	err := p.exitReason(ctx, procCtx, cmd.ProcessState)
 	if ctx.Err() == nil && p.provesProgramBroken() {
-		err = unusableOnNode(fmt.Errorf("%w; it was restarted repeatedly and never responded: try running it manually", err))
+		err = unusableOnNode(fmt.Errorf("%w; it was restarted repeatedly and never responded: try running it manually, or set attempts: 1 if the first records are bad", err))
 	}
 	// If the program may have begun a record that has only one attempt, tell the sender not to run it on another node.
 	p.failInFlight(ctx, cmd.markIfStarted(err))
