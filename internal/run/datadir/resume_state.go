@@ -66,6 +66,8 @@ type resumeState struct {
 	// AllFailed is set if every line became a dead letter. While those dead letters remain, a run without new input does
 	// not count as a success.
 	AllFailed bool `json:"all_failed,omitempty"`
+	// PartlySucceeded is set if --max-dead has stopped the run after lines were written. Only bad lines may be left.
+	PartlySucceeded bool `json:"partly_succeeded,omitempty"`
 }
 
 // fileFingerprint holds the size and modification time of a file, which change when its content does.
@@ -193,14 +195,18 @@ func (d *Dir) BeginRun(verdict plan.Verdict) error {
 // AllFailed reports whether every line failed in the most recent run that had any input.
 func (d *Dir) AllFailed() bool { return d.previous.AllFailed }
 
+// PartlySucceeded reports whether this run continues one that --max-dead has stopped after lines were written.
+func (d *Dir) PartlySucceeded() bool { return d.previous.PartlySucceeded }
+
 // RunOutcome describes how a run ended.
 type RunOutcome struct {
 	Status   api.Status // the last status that included the pipeline
 	Complete bool       // all readable input is acked, although some of it may have failed
 	// Cut is set if the run was cut short: a second Ctrl-C killed the nodes before they had drained.
-	Cut       bool
-	Unstarted bool // the pipeline was never submitted to a cluster
-	AllFailed bool // the value that Dir.AllFailed will return in the next run
+	Cut         bool
+	Unstarted   bool // the pipeline was never submitted to a cluster
+	AllFailed   bool // the value that Dir.AllFailed will return in the next run
+	TooManyDead bool // the run has exceeded --max-dead
 }
 
 // EndRun saves the resume state of a run that ended with err. It returns the error that the subcommand should report.
@@ -239,6 +245,8 @@ func (d *Dir) EndRun(outcome RunOutcome, err error) error {
 	next.Used, next.Emitted = used, d.current.Emitted
 	if outcome.Complete {
 		next.Emitted = used
+	} else if outcome.TooManyDead {
+		next.PartlySucceeded = d.previous.PartlySucceeded || runmonitor.PipelineOf(outcome.Status, d.plan.Pipeline().Name).LinesOut > 0
 	}
 	if err == nil && d.duplicateRisk != "" && readInput {
 		err = exitcode.Errorf(exitcode.Config,
