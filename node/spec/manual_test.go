@@ -87,7 +87,7 @@ func TestKeysInManual(t *testing.T) {
 	}
 	marked := regexp.MustCompile(`(?s)<!-- keys -->.*?<!-- end -->`)
 	for page, rows := range pages {
-		table := "<!-- keys -->\n| key | of | meaning |\n|---|---|---|\n"
+		table := "<!-- keys -->\n| setting | for | meaning |\n|---|---|---|\n"
 		for _, r := range rows {
 			table += fmt.Sprintf("| `%s` | %s | %s |\n", r.key, r.appliesTo, r.meaning)
 		}
