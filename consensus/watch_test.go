@@ -154,7 +154,7 @@ func TestReadFrame(t *testing.T) {
 		{"nothing", "", "EOF"},
 		{"cut head", "\x00\x00", "unexpected EOF"},
 		{"cut body", good.String()[:10], "unexpected EOF"},
-		{"too long", "\xff\xff\xff\xff", "announces 4294967295 bytes; the limit is 100 "},
+		{"too long", "\xff\xff\xff\xff", "announces 4294967295 bytes; the limit is 100"},
 		{"no JSON", "\x00\x00\x00\x01{", "decode *consensus.proposeRequest"},
 	} {
 		err := readFrame(strings.NewReader(tt.in), 100, new(proposeRequest))

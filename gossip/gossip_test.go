@@ -161,7 +161,7 @@ func TestNewRejectsInvalidConfig(t *testing.T) {
 		{"Self.Addr", func(c *Config) { c.Self.Addr = "host:7411" }},
 		{"Net is missing", func(c *Config) { c.Net = nil }},
 		{"Secret has 3 bytes, want 32", func(c *Config) { c.Secret = []byte("abc") }},
-		{"1 roles and 0 tags need 262154 bytes of gossip; the limit is 262144 ", func(c *Config) {
+		{"1 roles and 0 tags need 262154 bytes of gossip; the limit is 262144", func(c *Config) {
 			c.Self.Roles = []string{strings.Repeat("r", maxOverflowBytes)}
 		}},
 	} {

@@ -95,7 +95,7 @@ func TestReplayDuringNetworkPartition(t *testing.T) {
 	withDeadLetterCluster(t, func(dc *deadLetterCluster) {
 		heal := dc.net.Impose(fault.Cut{}, fault.Scope{From: []string{dc.nodes["k1"].Addr()}, To: []string{dc.nodes["k2"].Addr()}, Both: true})
 		dc.putOnBothNodes()
-		if result := dc.replay(api.Pick{}); !result.Partial || !strings.Contains(result.Notes[0], "may replay the same letters") {
+		if result := dc.replay(api.Pick{}); !result.Partial || !strings.Contains(result.Notes[0], "may replay the same dead letters") {
 			dc.t.Errorf("replayed %+v", result)
 		}
 		heal()

@@ -29,7 +29,7 @@ func TestStartUsage(t *testing.T) {
 		{"--role a --role b -- cat", 2, "a program after -- needs exactly one --role, not 2"},
 		{"-- cat", 2, "a program after -- needs exactly one --role, not 0"},
 		{"--role a --file f -- cat", 2, "the role's program comes from --file or after --, not from both"},
-		{"cat", 2, `unexpected argument "cat" : the program of a role comes after --`},
+		{"cat", 2, `unexpected argument "cat": the program of a role comes after --`},
 		{"--role a/b/c! -- cat", 2, `--role: the name "c!" has '!' in it`},
 		{"--id a/b", 2, `--id: the name "a/b" has '/' in it`},
 		{"--capacity -1", 2, "--capacity -1: choose 1 to 4096"},

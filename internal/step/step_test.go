@@ -57,7 +57,7 @@ var stepCases = map[string]struct {
 	},
 	"blank lines and marks": {
 		Config{Settings: Settings{JQ: ".a"}}, newBlock("1", "\ufeff{\"a\":1}\r", "", " \t\r", "\ufeff", "x", "\ufeff\ufeff{\"a\":2}", ""),
-		bodiesByPort{"": {"1\n2"}}, []string{"x | line 5 of the input: no JSON…"},
+		bodiesByPort{"": {"1\n2"}}, []string{"x | line 5 of the input: not JSON…"},
 	},
 	"documents over several lines": {
 		Config{Settings: Settings{JQ: ".a + 1"}}, newBlock("1", "\ufeff{\r", ` "a": 1`, "}", "", "{", ` "a": "x"}`, `{"a":2}`),
@@ -85,14 +85,14 @@ var stepCases = map[string]struct {
 	"no number": {
 		Config{Settings: Settings{JQ: "."}}, newBlock("", "x", "1", "x"+strings.Repeat("ä", 30)), bodiesByPort{"": {"1"}},
 		[]string{
-			`x | the line "x": no JSON…`,
+			`x | the line "x": not JSON…`,
 			"x" + strings.Repeat("ä", 30) + ` | the line that begins "x` + strings.Repeat("ä", 19) + `": not JSON…`,
 		},
 	},
 	"route": {
 		Config{Settings: Settings{Routes: sizeRoutes}}, newBlock("1", `{"n": 10}`, `{"n": 11.0}`, `{"n":0}`, "{", `{ "n":1}`, "[]", `{"n":12}`),
 		bodiesByPort{"big": {"{\"n\": 10}\n{\"n\": 11.0}\n{\"n\":12}"}, "some": {`{ "n":1}`}, "": {`{"n":0}`}},
-		[]string{"[] | line 6 of the input: route big: …", "{ | line 4 of the input: no JSON…"},
+		[]string{"[] | line 6 of the input: route big: …", "{ | line 4 of the input: not JSON…"},
 	},
 	"route of all":     {Config{Settings: Settings{Routes: sizeRoutes[:1]}}, newBlock("", `{"n":0}`, `{"n":1}`), bodiesByPort{"big": nil, "": {"{\"n\":0}\n{\"n\":1}"}}, nil},
 	"route and a mark": {Config{Settings: Settings{Routes: sizeRoutes[:1]}}, newBlock("", "\ufeff{}", "{}"), bodiesByPort{"big": nil, "": {"{}\n{}"}}, nil},
@@ -102,7 +102,7 @@ var stepCases = map[string]struct {
 	},
 	"a file":          {Config{Settings: Settings{JQ: ".a[]"}}, fileRecord("f", "{\"a\": [\n1,\n2]}\n"), bodiesByPort{"": {"1\n2"}}, nil},
 	"a file, routed":  {Config{Settings: Settings{Routes: sizeRoutes[:1]}, OneToOne: true}, fileRecord("f", "{\n}\n"), bodiesByPort{"big": nil, "": {"{\n}\n"}}, nil},
-	"a file, no JSON": {Config{Settings: Settings{JQ: "."}}, fileRecord("f", "{\n"), bodiesByPort{"": nil}, []string{"{\n | file f: no JSON…"}},
+	"a file, no JSON": {Config{Settings: Settings{JQ: "."}}, fileRecord("f", "{\n"), bodiesByPort{"": nil}, []string{"{\n | file f: not JSON…"}},
 	"a file is not cut": {
 		Config{Settings: Settings{JQ: ".[]"}, RecordMax: 4}, fileRecord("f", "[12,34]"), bodiesByPort{"": nil}, []string{"[12,34] | file f: its output has 5 bytes…"},
 	},

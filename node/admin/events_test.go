@@ -38,7 +38,7 @@ func TestEventsBetween(t *testing.T) {
 			s.Term, s.Leader = 3, "n2"
 			s.Recent = []consensus.Election{{Term: 3, Leader: "n2", Reason: "n1 handed over"}}
 		}, []string{"leader n2 leads in term 3: n1 handed over"}},
-		{"voters", func(s *consensus.State, _ *consensus.Pipeline) { s.Voters = []topology.NodeID{"n1", "n2"} }, []string{"voters  vote: n1, n2"}},
+		{"voters", func(s *consensus.State, _ *consensus.Pipeline) { s.Voters = []topology.NodeID{"n1", "n2"} }, []string{"voters  are now: n1, n2"}},
 		{"one joins, one starts again, one is gone, one leaves", func(s *consensus.State, _ *consensus.Pipeline) {
 			s.Roster = []topology.Node{{ID: "n0", Addr: "x:0", Roles: []string{"in"}}, {ID: "n1", Boot: 2, Addr: "x:9"}}
 			s.Departed = []consensus.Departure{{ID: "n3", Boot: 4}}

@@ -37,7 +37,7 @@ func TestPythonFrameHelper(t *testing.T) {
 	long := `\"` + strings.Repeat("x", 9000) + `\"`
 	for _, tc := range []struct{ name, records, want string }{
 		{"values", `{"a": [1, "é"]}| 0 |false|null|`, `"{\"a\":[1,\"\\u00e9\"]}""0""false"`},
-		{"stray output", `1|"print"|2`, `"1""\"print\"""2"`},
+		{"printed text", `1|"print"|2`, `"1""\"print\"""2"`},
 		{"exception", `1|"raise"|2`, `"1"!python3: KeyError('k') at <string>:10 "2"`},
 		{"bad document", `"bad"|2`, `!python3: no ? "2"`},
 		{"two values", `1,2|3`, `!python3: not a JSON document: Extra data: line 1 column 2 (char 1) "3"`},
