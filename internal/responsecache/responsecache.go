@@ -40,6 +40,10 @@ type Memory interface {
 	Store(ctx context.Context, key Key, response []byte) (stored []byte, err error)
 	// Release releases the key lock without storing a response. It does not block.
 	Release(key Key)
+}
+
+// GroupMemory is implemented by a Memory that can serve many keys in one round trip.
+type GroupMemory interface {
 	// RecallGroup is Recall for several keys in one round trip, except that it does not wait for locked keys. After an
 	// error, the caller holds no lock.
 	RecallGroup(ctx context.Context, keys []Key) ([]Lookup, error)
@@ -47,13 +51,13 @@ type Memory interface {
 	StoreGroup(ctx context.Context, keys []Key, responses [][]byte) error
 }
 
-// Lookup is the result of Memory.RecallGroup for one key.
+// Lookup is the result of GroupMemory.RecallGroup for one key.
 type Lookup struct {
 	Status   LookupStatus
 	Response []byte // only for a Hit
 }
 
-// LookupStatus tells the caller of Memory.RecallGroup how to continue with a key.
+// LookupStatus tells the caller of GroupMemory.RecallGroup how to continue with a key.
 type LookupStatus int
 
 // The values of LookupStatus.

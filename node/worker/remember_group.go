@@ -130,12 +130,16 @@ func (h *cachingHandler) lookUpGroup(ctx context.Context, lines []*lineRequest) 
 	if err != nil || breaker.IsCheck(ctx) {
 		return nil, lines
 	}
+	cache, servesGroups := v.cache.(responsecache.GroupMemory)
+	if !servesGroups {
+		return nil, lines
+	}
 	keys := make([]responsecache.Key, len(lines))
 	for i, l := range lines {
 		l.version, l.key = v, h.requestKey(ctx, l.record)
 		keys[i] = l.key
 	}
-	lookups, err := v.cache.RecallGroup(ctx, keys)
+	lookups, err := cache.RecallGroup(ctx, keys)
 	if err != nil {
 		return nil, lines
 	}
@@ -226,7 +230,7 @@ func (h *cachingHandler) storeGroup(ctx context.Context, lines []*lineRequest) {
 		}
 	}
 	if len(good) > 0 {
-		err := v.cache.StoreGroup(ctx, keys, responses)
+		err := v.cache.(responsecache.GroupMemory).StoreGroup(ctx, keys, responses) // lookUpGroup has checked the type.
 		if err == nil {
 			v.recordReply()
 		}

@@ -10,7 +10,7 @@ import (
 	"weir/internal/responsecache"
 )
 
-// RecallGroup implements responsecache.Memory.
+// RecallGroup implements responsecache.GroupMemory.
 //
 // The server does not reply to a lookup while its key is locked. The group therefore ends with a lookup of a random key,
 // which is never locked. The server takes requests in order, so the lookups that have no reply by then are abandoned.
@@ -38,7 +38,7 @@ func (c *roleCache) RecallGroup(ctx context.Context, keys []responsecache.Key) (
 	return lookups, nil
 }
 
-// StoreGroup implements responsecache.Memory. The server commits and replies in order, so the last reply covers all.
+// StoreGroup implements responsecache.GroupMemory. The server commits and replies in order, so the last reply covers all.
 func (c *roleCache) StoreGroup(ctx context.Context, keys []responsecache.Key, responses [][]byte) (err error) {
 	defer func() {
 		if err != nil {

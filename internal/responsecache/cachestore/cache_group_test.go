@@ -8,7 +8,7 @@ import (
 
 func TestGroupSkipsLockedKeys(t *testing.T) {
 	runInVirtualTime(t, func(t *testing.T, c *testCluster) {
-		a, b := c.start("a").cache("model", 1), c.start("b").cache("model", 1)
+		a, b := c.start("a").cache("model", 1), c.start("b").cache("model", 1).(responsecache.GroupMemory)
 		storeResponse(t, a, 1, "one")
 		lookUp(t, a, 2)
 		lookups, err := b.RecallGroup(t.Context(), []responsecache.Key{{1}, {2}, {3}, {3}, {4}})
