@@ -31,7 +31,7 @@ func TestSlackExtendsElectionTimeout(t *testing.T) {
 				time.Sleep(1500 * time.Millisecond)
 				net.isolate(first, false)
 				if test.keepsTerm {
-					time.Sleep(test.recovery)
+					time.Sleep(test.recovery) // virtual time: the leader must not step down meanwhile
 					if !first.IsLeader() {
 						t.Error("the leader has stepped down")
 					}

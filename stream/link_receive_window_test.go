@@ -33,7 +33,7 @@ func TestUnreadBytesOfAllLinksFitBudget(t *testing.T) {
 			_, done := r.source(tap, tapBudget, newSampleData(records, 32<<10, false))
 			sources = append(sources, done)
 		}
-		time.Sleep(time.Minute)
+		time.Sleep(time.Minute) // virtual time: the senders fill their windows
 		if n := unread.Load(); n == 0 || n > budget.Max() {
 			t.Errorf("%d bytes are unread, with a budget of %d", n, budget.Max())
 		}
