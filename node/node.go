@@ -387,8 +387,11 @@ func (n *Node) Run(ctx context.Context) (err error) {
 	return errors.Join(err, netGroup.Wait())
 }
 
-// updateIdle samples whether the node holds any records, and reports whether it is in idle mode.
-func (n *Node) updateIdle() bool { return n.idle.update(time.Now(), !n.budget.Empty()) }
+// updateIdle samples whether the node holds any records, and reports whether it is idle and not the leader. At the
+// sampling interval of an idle node, a leader could miss a stall that is almost as long as its lease.
+func (n *Node) updateIdle() bool {
+	return n.idle.update(time.Now(), !n.budget.Empty()) && n.consensus.State().Leader != n.ID()
+}
 
 // startComponents starts in g everything that runs until ctx is done, except the roles and the API. initial is the
 // cluster state with which the node started.
