@@ -45,6 +45,8 @@ type lineHandler struct {
 	silenceTimeoutNanos atomic.Int64
 	startupNanos        atomic.Int64 // time from the start of the newest process to its first response
 
+	timing responseTiming
+
 	tombstones bool // Kafka tombstones (messages without a value) bypass the program
 }
 

@@ -45,6 +45,11 @@ func (p *lineProtocol) hasNoSurplus(br *bufio.Reader, r *pipereader.Reader) bool
 	if !platform.HasCheapProcessState && p.isWithinLockstepTask() {
 		return r.UnreadBytes() == 0
 	}
+	var latency time.Duration
+	isTimed := p.handler.runsInLockstep() && !p.handler.blocksOnStdin.Load()
+	if isTimed {
+		latency = time.Since(p.currentProgress().startedAt)
+	}
 	if !p.handler.hasResponded.Load() && p.printsAfterFirstResponse(r) {
 		return false
 	}
@@ -66,7 +71,7 @@ func (p *lineProtocol) hasNoSurplus(br *bufio.Reader, r *pipereader.Reader) bool
 		p.handler.blocksOnStdin.Store(true)
 		p.handler.isSequential.Store(platform.IsIdleOnStdin(p.cmd.Process.Pid))
 	}
-	return r.UnreadBytes() == 0
+	return r.UnreadBytes() == 0 && !(isTimed && p.printsLate(r, latency))
 }
 
 // printsAfterFirstResponse reports whether more output arrives within surplusWaitTimeout after the role's first response. It
