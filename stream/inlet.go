@@ -133,20 +133,22 @@ type Inlet struct {
 	// suspectsCond wakes handler loops that hold a record which is suspected of crashing nodes. Such a loop waits until the
 	// sender confirms that it knows the record has left the queue, so that another crash can be blamed on the record.
 	// Signaled when that confirmation arrives, a link closes, or closed is set.
-	suspectsCond      sync.Cond
-	queue             []*receivedBatch // received batches; normally at most one for each link
-	links             map[linkKey]*Receiver
-	linkGenerations   linkFences // the newest generation of each link, to reject older ones
-	claimFence        claimFence // rejects records from a tap whose claim was taken over
-	failures          failureCounts
-	deadHistory       deadLetterHistory
-	credit            creditPool
-	intake            intake // the strategy that moves records from queue into batches: plainIntake, &keyed or assembly
-	keyed             keyedIntake
-	assembly          *assemblyIntake // nil unless the role is a merge or is ordered
-	pool              handlerPool
-	rate              rateLimiter
-	breaker           *inletBreaker // nil if the role has none; the pointer is constant
+	suspectsCond    sync.Cond
+	queue           []*receivedBatch // received batches; normally at most one for each link
+	links           map[linkKey]*Receiver
+	linkGenerations linkFences // the newest generation of each link, to reject older ones
+	claimFence      claimFence // rejects records from a tap whose claim was taken over
+	failures        failureCounts
+	deadHistory     deadLetterHistory
+	credit          creditPool
+	intake          intake // the strategy that moves records from queue into batches: plainIntake, &keyed or assembly
+	keyed           keyedIntake
+	assembly        *assemblyIntake // nil unless the role is a merge or is ordered
+	pool            handlerPool
+	rate            rateLimiter
+	breaker         *inletBreaker // nil if the role has none; the pointer is constant
+	// relayedPause is the pause that other nodes of the role have announced. It needs no lock.
+	relayedPause      pauseEnd
 	stealer           workStealer
 	callCost          callCost // measures the calls, to detect a slow role
 	halt              haltState
@@ -236,6 +238,7 @@ func (in *Inlet) Run(ctx context.Context) error {
 		in.suspectsCond.Broadcast()
 	})
 	defer stop()
+	ctx = breaker.WithPauseRelay(ctx, pauseRelay{in})
 	if in.breaker != nil {
 		ctx = breaker.WithGuard[Record](ctx, in.breaker)
 	}

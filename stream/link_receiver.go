@@ -105,6 +105,7 @@ type Receiver struct {
 	version uint64 // negotiated protocol version
 
 	sentStats    sentHealthStats
+	pendingPause pauseEnd                 // to be sent in a PAUSE frame
 	healthStatus atomic.Uint32            // the sender's assessment of this node, such as healthy or ejected; a health.Standing
 	cancelled    atomic.Pointer[rangeSet] // records whose acks the sender no longer awaits; may be nil
 
@@ -228,6 +229,8 @@ func (r *Receiver) handleControlFrame(t wire.Type, body []byte) error {
 			return fmt.Errorf("standing: %w", err)
 		}
 		r.applyHealthStatus(s)
+	case t == wire.TypePause:
+		return r.inlet.receivePause(body)
 	case t == wire.TypeShare: // work stealing
 		return r.handleShareFrame(body)
 	case t == wire.TypeFlush:
@@ -413,7 +416,7 @@ func (r *Receiver) writeAckLoop(ctx context.Context) error {
 		}
 		if sendAck {
 			overBudget = r.inlet.refreshOverBudget()
-			frames = r.appendPendingFrames(r.appendHealthStats(frames), overBudget)
+			frames = r.appendPendingFrames(r.appendHealthStats(r.pendingPause.takeFrame(frames)), overBudget)
 		}
 		if len(frames) == 0 {
 			continue

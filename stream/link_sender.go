@@ -75,6 +75,8 @@ type Sender struct {
 	openedAt time.Time
 	window   sendWindow
 	pending  *batchBuffer // the batch that is being filled, or nil
+	// pendingPause is to be sent in a PAUSE frame.
+	pendingPause pauseEnd
 	// pendingLowWaters lists the generations of tap partitions whose low-water mark must be sent.
 	pendingLowWaters []generationID
 	// cancelDue is set if a CANCEL frame must be sent. That frame lists the ranges of records that the sender no longer
@@ -317,6 +319,7 @@ func (s *Sender) takePending(frames []byte) (*batchBuffer, topology.Compression,
 	s.outlet.mu.Lock()
 	defer s.outlet.mu.Unlock()
 	frames = s.health.appendStatusFrame(frames)
+	frames = s.pendingPause.takeFrame(frames)
 	for _, id := range s.pendingLowWaters {
 		if m := s.edge.lowWater.find(id); m != nil {
 			frames = m.Append(frames)

@@ -54,6 +54,10 @@ func (s *Sender) readAckLoop(r *bufio.Reader) error {
 				return fmt.Errorf("vitals: %w", err)
 			}
 			s.health.applyStats(stats)
+		case wire.TypePause:
+			if err := s.relayPause(body); err != nil {
+				return err
+			}
 		case wire.TypeShare: // work stealing
 			if err := s.balancer.handleShareFrame(body); err != nil {
 				return err

@@ -130,7 +130,7 @@ func TestThrottleFindsARateLimit(t *testing.T) {
 func TestThrottleAdapts(t *testing.T) {
 	const ms = time.Millisecond
 	random, bucket := rand.New(rand.NewPCG(1, 2)), tokenBucket(20, 5)
-	var busyUntil time.Duration
+	var busyUntil, queueEnd time.Duration
 	for name, tc := range map[string]struct {
 		count     int
 		serve     service
@@ -152,6 +152,12 @@ func TestThrottleAdapts(t *testing.T) {
 			busyUntil = max(busyUntil, at) + 400*ms
 			return Succeeded, busyUntil - at, 0
 		}, 250 * time.Second, 100},
+		"a queue that keeps abandoned requests": {600, func(at time.Duration) (Outcome, time.Duration, time.Duration) {
+			if queueEnd = max(queueEnd, at) + 400*ms; queueEnd > at+3*time.Second {
+				return TimedOut, 3 * time.Second, 0
+			}
+			return Succeeded, queueEnd - at, 0
+		}, 280 * time.Second, 100},
 	} {
 		st := sendAll(tc.count, 50, tc.serve)
 		if t.Logf("%s: %+v", name, st); st.took > tc.within || st.failed > tc.maxFailed || st.attemptsConsuming > st.failed/2 {

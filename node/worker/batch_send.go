@@ -12,6 +12,7 @@ import (
 	"sync"
 
 	"weir/internal/base/fieldpath"
+	"weir/internal/breaker"
 	"weir/stream"
 )
 
@@ -73,6 +74,7 @@ func (h *httpHandler) awaitsFirstResponse() bool { return false }
 
 // sendBatch posts the lines in one request. The response must have one line for each, or be empty.
 func (h *httpHandler) sendBatch(ctx context.Context, _ int, lines []*batchLine) {
+	ctx = breaker.WithPauseRelay(ctx, breaker.PauseRelayOf(lines[0].callerCtx))
 	response, err := h.client.DeliverBatch(ctx, h.joinRequest(lines), len(lines))
 	text := bytes.TrimSuffix(response, newline)
 	if n := bytes.Count(text, newline) + 1; len(response) > 0 && n != len(lines) {

@@ -4,8 +4,8 @@
 //
 // A link is one bidirectional stream, which the sender of the records opens:
 //
-//	sender   → HELLO, then any of BATCH, PART, LOW-WATER, TAKEN-ACK, CANCEL, FLUSH, SHARE, STANDING
-//	receiver → HELLO-OK or HELLO-ERR, then any of ACK, NACK, WINDOW, TRIAL, SHARE, VITALS
+//	sender   → HELLO, then any of BATCH, PART, LOW-WATER, TAKEN-ACK, CANCEL, FLUSH, SHARE, STANDING, PAUSE
+//	receiver → HELLO-OK or HELLO-ERR, then any of ACK, NACK, WINDOW, TRIAL, SHARE, VITALS, PAUSE
 //
 // BATCH and PART carry the records, and all others are control frames. SHARE coordinates work stealing, TRIAL announces
 // the isolation run of a suspect record, and VITALS and STANDING report the receiver's health.
@@ -62,6 +62,7 @@ const (
 	TypeVitals         Type = 0x84 // the receiver's health stats
 	TypeStanding       Type = 0x85 // the health status that the sender assigns to the receiver
 	TypeHighWater      Type = 0x86 // an upper bound on the numbers of the source records that a tap has sent from a partition
+	TypePause          Type = 0x87 // the endpoint of the receiving role has asked for a pause
 )
 
 // Skippable reports whether a reader that does not recognize the type may ignore the frame.

@@ -75,3 +75,15 @@ func ParseStanding(body []byte) (health.Standing, error) {
 	}
 	return s, d.finish()
 }
+
+// AppendPause appends a PAUSE frame, which says for how long the role's endpoint wants no requests.
+func AppendPause(b []byte, pause time.Duration) []byte {
+	return appendFrame(b, TypePause, func(b []byte) []byte { return binary.AppendUvarint(b, uint64(max(pause.Milliseconds(), 0))) })
+}
+
+// ParsePause decodes the body of a PAUSE frame.
+func ParsePause(body []byte) (time.Duration, error) {
+	d := decoder{buf: body}
+	pause := d.readMillis()
+	return pause, d.finish()
+}

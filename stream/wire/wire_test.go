@@ -209,6 +209,7 @@ func FuzzDecode(f *testing.F) {
 		_, _ = ParseTrial(body)
 		_, _ = ParseVitals(body)
 		_, _ = ParseStanding(body)
+		_, _ = ParsePause(body)
 		_, _ = ParseCancel(body)
 		var a Ack
 		if a.Parse(body) == nil {

@@ -68,5 +68,18 @@ func (p StatusPolicy) Classify(resp *http.Response, body []byte) error {
 	if class == breaker.Transient && (pause > 0 || status == http.StatusTooManyRequests) {
 		class = breaker.Throttled
 	}
+	if class != breaker.Final && (status == http.StatusServiceUnavailable || slices.Contains(outageStatuses, status)) {
+		err = overloadError{err}
+	}
 	return breaker.MarkWithPause(err, class, pause)
+}
+
+// An overloadError is a status that a service uses both for an outage and to shed excess requests.
+type overloadError struct{ error }
+
+func (e overloadError) Unwrap() error { return e.error }
+
+func isOverload(err error) bool {
+	_, ok := errors.AsType[overloadError](err)
+	return ok
 }
