@@ -4,6 +4,7 @@ import (
 	"sync"
 	"time"
 
+	"weir/internal/breaker"
 	"weir/stream"
 )
 
@@ -34,6 +35,8 @@ type conflictTracker struct {
 	firstConflicts map[idempotencyKey]time.Time
 	// realConflicts has the requests that got a 409 while no earlier try could have caused it. Protected by mu.
 	realConflicts map[idempotencyKey]bool
+	// conflictsInRow counts the additions to realConflicts since the last success. Protected by mu.
+	conflictsInRow int
 }
 
 // An idempotencyKey identifies a request across its retries.
@@ -69,6 +72,14 @@ func (t *conflictTracker) markSettled(key idempotencyKey) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	delete(t.firstConflicts, key)
+	t.conflictsInRow = 0
+}
+
+// rejectsNewRequests reports whether so many requests have had a real conflict that a 409 may be an outage.
+func (t *conflictTracker) rejectsNewRequests() bool {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return t.conflictsInRow > breaker.MaxIsolatedFailures
 }
 
 // isOwnConflict records a 409, and reports whether an earlier try of the request may have caused it. timeout is that of
@@ -80,6 +91,9 @@ func (t *conflictTracker) isOwnConflict(key idempotencyKey, timeout time.Duratio
 	if !unsettled {
 		if t.realConflicts == nil || len(t.realConflicts) == maxUnsettledRequests {
 			t.realConflicts = make(map[idempotencyKey]bool)
+		}
+		if !t.realConflicts[key] {
+			t.conflictsInRow++
 		}
 		t.realConflicts[key] = true
 		return false

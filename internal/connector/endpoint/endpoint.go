@@ -297,6 +297,7 @@ func (c *Client) ClassifyResponse(q *Request, resp *http.Response) error {
 	switch status := resp.StatusCode; {
 	case status >= 500 && status != http.StatusServiceUnavailable: // A gateway may have given up on a server that is still working.
 		c.conflicts.markUnsettled(q.idempotencyKey())
+	case c.conflicts.rejectsNewRequests() && breaker.IsCheck(resp.Request.Context()): // A 409 does not pass the check then.
 	case status == http.StatusConflict && !slices.Contains(c.cfg.Dead, status) && !slices.Contains(c.cfg.Retry, status) && c.isOwnConflict(q):
 		delay := max(post.RetryAfter(resp, time.Now()), conflictRetryDelay)
 		return breaker.Mark(stream.Defer(delay, errors.New(err.Error())), breaker.Held) // The wait is no outage.
