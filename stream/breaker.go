@@ -33,19 +33,20 @@ var errSkipped = breaker.Mark(Retry(breaker.SkipDelay, errors.New("the role's ca
 // inletBreaker connects a breaker to its inlet. Protected by Inlet.mu.
 type inletBreaker struct {
 	*breaker.Breaker
-	inlet *Inlet
-	cfg   breaker.Config
+	inlet     *Inlet
+	cfg       breaker.Config
+	stateFile *breaker.StateFile
 
 	lastErr   error                        // of the latest failure
 	loggedAt  time.Time                    // when the log last said that the role waits
 	awaitsLog bool                         // the log has yet to say that the role continues
 	timer     *time.Timer                  // wakes the dispatcher when a probe is due or a pause ends
-	checking  bool                         // a check of startCheck is in flight
+	checking  bool                         // a check is in flight
 	lastGood  Record                       // the latest call that succeeded, which a check repeats; empty if there is none
-	awaiting  int                          // how many records are in awaitEvidence, and thus busy without a call
-	blocks    map[breaker.ID]blockFailures // for the unfinished blocks that have had a failed line
-	// checkSlot is a semaphore that admits one check for a block at a time. It needs no lock.
-	checkSlot chan struct{}
+	awaiting  int                          // how many records wait for evidence, and are thus busy without a call
+	blocks    map[breaker.ID]blockFailures // for the unfinished blocks that have been split
+	// exitedKeySlot is the key slot of the latest failure, if that has ended a process which kept state. It is 0 otherwise.
+	exitedKeySlot int
 }
 
 // newInletBreaker returns nil if the role has no breaker.
@@ -56,22 +57,9 @@ func newInletBreaker(in *Inlet) *inletBreaker {
 	cfg := *in.cfg.Breaker
 	// A job that has finished must not run again, and a sink (Serial) must not store a record twice.
 	cfg.NoChecks = cfg.NoChecks || cfg.ServesJobs || in.cfg.Serial || in.cfg.Attempts == 1
-	ib := &inletBreaker{Breaker: breaker.New(cfg), inlet: in, cfg: cfg, checkSlot: make(chan struct{}, 1)}
-	for _, s := range cfg.EarlierSuspects {
-		ib.CarrySuspect(s)
-	}
+	ib := &inletBreaker{Breaker: breaker.New(cfg), inlet: in, cfg: cfg}
+	ib.stateFile = breaker.OpenStateFile(ib.Breaker, &in.mu, in.cfg.Log)
 	return ib
-}
-
-// saveSuspects passes the suspects of a stopped role on to the next run. It acquires Inlet.mu. ib may be nil.
-func (ib *inletBreaker) saveSuspects() {
-	if ib == nil || ib.cfg.SaveSuspects == nil {
-		return
-	}
-	ib.inlet.mu.Lock()
-	suspects := ib.Suspects()
-	ib.inlet.mu.Unlock()
-	ib.cfg.SaveSuspects(suspects)
 }
 
 // recordBlame reports whether a blamed record has become a dead letter, or is left for the next run. It acquires Inlet.mu.
@@ -186,7 +174,10 @@ func (ib *inletBreaker) recordSuccesses(b *Batch) {
 				called = r
 			}
 		} else if block.lines > 0 {
-			ib.blocks[id] = blockFailures{earlierLines: max(block.lines, block.earlierLines), abandonedAt: now}
+			ib.blocks[id] = blockFailures{earlierLines: max(block.lines, block.earlierLines), abandonedAt: now, wasRestarted: block.wasRestarted}
+		} else if block.hasPassed {
+			block.hasPassed = false
+			ib.blocks[id] = block
 		}
 	}
 	if called == nil || ib.cfg.Caches || b.call.replayed > 0 { // Outputs from a cache or the journal show nothing.
@@ -202,6 +193,7 @@ func (ib *inletBreaker) recordSuccesses(b *Batch) {
 // succeedAndUnlock reports a successful call for some lines of r, and releases Inlet.mu.
 func (ib *inletBreaker) succeedAndUnlock(r *Record, lines []byte, startedAt time.Time) {
 	wasOpen := ib.IsOpen()
+	ib.stateFile.SaveLater()
 	ib.Succeed(startedAt, time.Now())
 	ib.RecordSucceeded(breakerID(r.ID))
 	ib.rememberGoodCall(r, lines)
@@ -226,6 +218,10 @@ func (ib *inletBreaker) isExempt(r *Record, class breaker.Class) bool {
 	in := ib.inlet
 	// An earlier run has found the evidence. That does not tell which lines of a block are bad.
 	if ib.IsCarriedSuspect(breaker.Suspect{ID: breakerID(r.ID), Class: class}) && r.lineCount() <= 1 {
+		return true
+	}
+	// A program's response was unusable, but its state already includes the record, so a retry would count that twice.
+	if class == breaker.Rejected && ib.keepsStateFor(r) && !ib.cfg.IsEndpoint {
 		return true
 	}
 	isReplayed := r.From == ""
@@ -254,15 +250,17 @@ func (ib *inletBreaker) recordFailure(ctx context.Context, b *Batch, i int, err 
 		in.mu.Unlock()
 		return d
 	}
+	ib.observeExit(r, class, err)
 	d = ib.Fail(breaker.Failure{
 		ID: breakerID(r.ID), Err: err, StartedAt: b.startedAt, Attempt: r.Attempt, Attempts: in.cfg.Attempts,
 		IsBlock: r.lineCount() > 1, IsGrouped: b.Len() > 1, IsProbe: b.call.probe, InFlight: in.pool.busyRecords - b.Len(),
 		CanCheck: ib.canCheck(), IsManyLines: in.cfg.Serial && r.lineCount() > breaker.MaxIsolatedFailures, // A sink's program is not bisected.
 	}, now)
+	ib.stateFile.SaveLater()
 	if class != breaker.Final {
 		ib.lastErr = err
 	}
-	if b.call.probe && ib.WantsCheck(class) {
+	if b.call.probe && ib.WantsCheck(class, now) {
 		ib.startCheck(ctx, r)
 	}
 	shouldLog := b.call.probe && class != breaker.Final && now.Sub(ib.loggedAt) >= repeatedLogInterval

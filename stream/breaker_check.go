@@ -2,6 +2,7 @@ package stream
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"maps"
@@ -42,7 +43,7 @@ func (ib *inletBreaker) rememberGoodCall(r *Record, lines []byte) {
 		}
 	}
 	good := &ib.lastGood
-	if len(lines) > maxCheckBytes || r.isFileRef() || r.KeySlot != 0 && ib.cfg.KeepsState {
+	if len(lines) > maxCheckBytes || r.isFileRef() {
 		*good = Record{}
 		return
 	}
@@ -60,7 +61,21 @@ func copyForCheck(r *Record, body []byte) Record {
 }
 
 // canCheck reports whether there is a successful call to repeat. The caller must hold Inlet.mu.
-func (ib *inletBreaker) canCheck() bool { return len(ib.lastGood.Body) > 0 || ib.lastGood.Parts != nil }
+func (ib *inletBreaker) canCheck() bool {
+	return (len(ib.lastGood.Body) > 0 || ib.lastGood.Parts != nil) && (!ib.keepsStateFor(&ib.lastGood) || ib.exitedKeySlot != 0)
+}
+
+// keepsStateFor reports whether a second call for r would change the state of a running program.
+func (ib *inletBreaker) keepsStateFor(r *Record) bool { return ib.cfg.KeepsState && r.KeySlot != 0 }
+
+// observeExit records whether the failure of r has ended a process. The caller must hold Inlet.mu.
+func (ib *inletBreaker) observeExit(r *Record, class breaker.Class, err error) {
+	if breaker.HasExited(err) {
+		ib.exitedKeySlot = r.KeySlot
+	} else if class == breaker.Failed {
+		ib.exitedKeySlot = 0
+	}
+}
 
 // awaitEvidence delays the last call for a failed record until another call has succeeded, and makes a check if no other
 // is to be expected. It reports false if the record must go back without a call. It acquires Inlet.mu. ib may be nil.
@@ -72,8 +87,10 @@ func (ib *inletBreaker) awaitEvidence(ctx context.Context, b *Batch) bool {
 	in := ib.inlet
 	in.mu.Lock()
 	defer in.mu.Unlock()
+	// The bisection of a block finds its own evidence, but a program with state cannot have its failed lines tried again.
+	isBisected := r.lineCount() > 1 && !ib.keepsStateFor(r)
 	isLacking := func() bool {
-		return ib.canCheck() && !ib.isBypassed() && ib.LacksEvidence(breakerID(r.ID), r.Attempt >= in.cfg.Attempts, r.lineCount() > 1)
+		return ib.canCheck() && !ib.isBypassed() && ib.LacksEvidence(breakerID(r.ID), r.Attempt >= in.cfg.Attempts, isBisected)
 	}
 	if !isLacking() {
 		return true
@@ -91,11 +108,16 @@ func (ib *inletBreaker) awaitEvidence(ctx context.Context, b *Batch) bool {
 				return false
 			}
 		}
-		in.mu.Unlock()
-		_ = wait.Sleep(ctx, evidencePollInterval)
-		in.mu.Lock()
+		ib.pauseUnlocked(ctx)
 	}
 	return !ib.IsOpen() && !in.halt.isActive()
+}
+
+// pauseUnlocked releases Inlet.mu for evidencePollInterval, or until ctx is done.
+func (ib *inletBreaker) pauseUnlocked(ctx context.Context) {
+	ib.inlet.mu.Unlock()
+	_ = wait.Sleep(ctx, evidencePollInterval)
+	ib.inlet.mu.Lock()
 }
 
 // A check is a list of calls, of which one must succeed.
@@ -113,6 +135,7 @@ func (ib *inletBreaker) planCheck(failed *Record) (c check) {
 	case ib.canCheck():
 		if c.knownGood = true; good.KeySlot == 0 || ib.inlet.pool.busyRecords <= max(ib.awaiting, 1) { // Another call may have the same key.
 			add(good, good.Body)
+			c.calls[0].KeySlot = cmp.Or(ib.exitedKeySlot, good.KeySlot)
 		}
 	case failed.lineCount() > 1 && failed.KeySlot == 0:
 		lines := bytes.Split(failed.Body, newline)
@@ -136,9 +159,14 @@ func (ib *inletBreaker) startCheck(ctx context.Context, failed *Record) {
 		ib.runCheck(ctx, c)
 		ib.inlet.mu.Lock()
 		defer ib.inlet.mu.Unlock()
-		ib.checking = false
-		ib.wakeDispatcher()
+		ib.endCheck()
 	})
+}
+
+// endCheck allows the next check or probe. The caller must hold Inlet.mu.
+func (ib *inletBreaker) endCheck() {
+	ib.checking = false
+	ib.wakeDispatcher()
 }
 
 // runCheck makes the calls of a check until one succeeds, and reports the result to the breaker. It acquires Inlet.mu.
@@ -153,11 +181,17 @@ func (ib *inletBreaker) runCheck(ctx context.Context, c check) (passed bool) {
 		in.mu.Lock()
 		// A service that rejects the call as a duplicate works too. Status 409 is Held, and exit code 65 is Final.
 		if class, _ := breaker.Classify(err); err == nil || c.knownGood && (class == breaker.Held || class == breaker.Final && IsPoison(err)) {
+			if c.knownGood && !ib.AcceptsCheck(time.Now()) {
+				in.mu.Unlock()
+				return false
+			}
 			ib.PassCheck()
 			ib.succeedAndUnlock(&c.calls[i], c.calls[i].Body, startedAt)
 			return true
 		}
-		if c.knownGood && ctx.Err() == nil && !errors.Is(err, errHalted) {
+		if errors.Is(err, breaker.ErrHoldsState) {
+			ib.exitedKeySlot = 0
+		} else if c.knownGood && ctx.Err() == nil && !errors.Is(err, errHalted) {
 			ib.FailCheck(time.Now())
 			if c.calls[i].KeySlot != 0 {
 				in.health.recordFailedCheck()
@@ -188,82 +222,4 @@ func (in *Inlet) callAndDiscard(ctx context.Context, r Record) error {
 	}
 	_, err := b.capturedOutputs(true)
 	return err
-}
-
-// The remaining methods implement breaker.Guard, for handlers that find the bad lines of a block. They acquire Inlet.mu.
-
-// Passed reports that some lines of a block have just succeeded.
-func (ib *inletBreaker) Passed(block *Record, lines []byte) { ib.passLines(block, lines, time.Now()) }
-
-// passLines is like Passed, for a call that started at the given time. ib may be nil.
-func (ib *inletBreaker) passLines(block *Record, lines []byte, startedAt time.Time) {
-	if ib != nil && !ib.cfg.Caches && len(bytes.TrimSpace(lines)) > 0 {
-		ib.inlet.mu.Lock()
-		ib.succeedAndUnlock(block, lines, startedAt)
-	}
-}
-
-// Called reports a successful call of a handler that has a cache.
-func (ib *inletBreaker) Called(r *Record, startedAt time.Time) {
-	if r.Parts != nil || len(bytes.TrimSpace(r.Body)) > 0 {
-		ib.inlet.mu.Lock()
-		ib.succeedAndUnlock(r, r.Body, startedAt)
-	}
-}
-
-// blockFailures counts the failed lines of a block, in its current call and in those that were abandoned.
-type blockFailures struct {
-	lines, earlierLines int
-	isProven            bool // the failed lines of the current call need no further evidence
-	abandonedAt         time.Time
-}
-
-// LineFailed reports a line that is about to become a dead letter, and returns an error if the block must be abandoned.
-func (ib *inletBreaker) LineFailed(ctx context.Context, block *Record, lineErr error) error {
-	class, _ := breaker.Classify(lineErr)
-	ib.inlet.mu.Lock()
-	if ib.blocks == nil || len(ib.blocks) == maxWindowRecords { // The block of a stolen task is never settled here.
-		ib.blocks = make(map[breaker.ID]blockFailures)
-	}
-	failures := ib.blocks[breakerID(block.ID)]
-	failures.lines++
-	// A success lies between this call and an earlier one, in which as many lines have failed, or the entire block.
-	failures.isProven = !ib.canCheck() && (failures.lines <= failures.earlierLines && ib.SucceededSince(failures.abandonedAt) ||
-		failures.lines <= breaker.MaxUnprovenFailures && !ib.IsOpen() && ib.IsSuspect(breakerID(block.ID), class))
-	// Without checks, the bad lines of a block could not be told from an outage.
-	isExempt := ib.isExempt(block, class) || ib.cfg.NoChecks && (class <= breaker.Rejected || ib.IsSuspect(breakerID(block.ID), class))
-	ib.blocks[breakerID(block.ID)] = failures
-	needsEvidence := !isExempt && !failures.isProven && ib.FailLine(class, time.Now())
-	ib.inlet.mu.Unlock()
-	if !needsEvidence {
-		return nil
-	}
-	return ib.Confirm(ctx, block, lineErr, false)
-}
-
-// Confirm returns an error unless the lines that have failed may become dead letters.
-func (ib *inletBreaker) Confirm(ctx context.Context, block *Record, lineErr error, lastLineFailed bool) error {
-	if err := wait.Acquire(ctx, ib.checkSlot); err != nil {
-		return err
-	}
-	defer func() { <-ib.checkSlot }()
-	var c check
-	ib.inlet.mu.Lock()
-	isUnproven := !ib.cfg.NoChecks && ib.HasSucceeded() && !ib.MayBlameLines(1)
-	needsEvidence := !ib.blocks[breakerID(block.ID)].isProven && ib.LinesNeedEvidence(lastLineFailed && (ib.canCheck() || isUnproven))
-	if needsEvidence && !ib.IsOpen() { // An open breaker makes its checks after the probes.
-		c = ib.planCheck(block)
-	}
-	ib.inlet.mu.Unlock()
-	if !needsEvidence || ib.runCheck(ctx, c) {
-		return nil
-	}
-	return breaker.Mark(Retry(0, errors.New(lineErr.Error())), breaker.Widespread)
-}
-
-// SuspectsOutage reports whether the breaker is open.
-func (ib *inletBreaker) SuspectsOutage() bool {
-	ib.inlet.mu.Lock()
-	defer ib.inlet.mu.Unlock()
-	return ib.takesOnlyProbes()
 }

@@ -241,6 +241,7 @@ func (in *Inlet) Run(ctx context.Context) error {
 	ctx = breaker.WithPauseRelay(ctx, pauseRelay{in})
 	if in.breaker != nil {
 		ctx = breaker.WithGuard[Record](ctx, in.breaker)
+		defer in.breaker.stateFile.Close()
 	}
 	in.mu.Lock()
 	in.stealer.ctx = context.WithValue(ctx, inletContextKey{}, in)
@@ -249,7 +250,6 @@ func (in *Inlet) Run(ctx context.Context) error {
 	}
 	in.mu.Unlock()
 	in.wg.Wait()
-	in.breaker.saveSuspects()
 	in.releaseHeldBuffers()
 	return context.Cause(ctx)
 }

@@ -191,11 +191,11 @@ func (cb *chunkedBatch) runChunk(chunk *workChunk) {
 	err := callErr
 	switch {
 	case err == nil && !slices.ContainsFunc(outputs, isCapturedDeadLetter):
-		ws.inlet.breaker.passLines(block, chunk.body, startedAt)
+		ws.inlet.breaker.Passed(block, chunk.body, startedAt)
 	case err != nil && cb.ctx.Err() == nil:
 		if outputs, err = chunk.classifyFailure(err); err == nil {
 			guard, _ := breaker.GuardOf[Record](cb.ctx)
-			err = guard.LineFailed(cb.ctx, block, callErr)
+			err = guard.LineFailed(cb.ctx, block, chunk.body, callErr)
 		}
 	}
 	ws.inlet.mu.Lock()

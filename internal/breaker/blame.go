@@ -60,7 +60,7 @@ func (b *Breaker) Fail(f Failure, now time.Time) Decision {
 		b.episode.failedProbes++
 		b.episode.probeFailed = true
 	}
-	if b.isOpen && (b.episode.isOutage || b.episode.failedProbes >= outageProbes && len(b.streak) > MaxIsolatedFailures) {
+	if b.isOpen && (b.episode.isOutage || b.episode.failedProbes >= outageProbes && len(b.streak) > MaxIsolatedFailures && !b.episode.checkIgnored) {
 		b.episode.isOutage, b.excusedUntil = true, now
 	}
 	if class != Widespread { // Otherwise the block has the class of its lines.
@@ -103,7 +103,7 @@ func (b *Breaker) decide(f Failure, class Class, now time.Time) (d Decision) {
 	waited := now.Sub(ev.firstFailedAt)
 	grace, isFew := b.isolatedGrace(class)
 	isFew = isFew && (!f.IsManyLines || b.cfg.ServesJobs)
-	isIsolated := isFew && (f.CanCheck || b.cfg.ServesJobs || len(b.streak) <= b.unprovenLimit() || b.wasOvertaken(ev.recordHistory))
+	isIsolated := isFew && (f.CanCheck || b.cfg.ServesJobs || b.isWithinUnprovenLimit() || b.wasOvertaken(ev.recordHistory))
 	needsEvidence := class.canBlame() && !isIsolated && (!isFew || waited >= fewFailuresGrace) && (isLast || class == Unavailable)
 	switch {
 	case f.HasTriedAllLines && b.witness.isChosen:
@@ -113,11 +113,17 @@ func (b *Breaker) decide(f Failure, class Class, now time.Time) (d Decision) {
 	// Only a failure without other calls in flight can stop the run, and calls that wait for a process may never cease.
 	case !b.stall.since.IsZero() && now.Sub(b.stall.since) >= StallLimit:
 		b.open(now)
+	// The retries of a sink have no growing delay, so even a few records would keep the endpoint busy.
+	case b.cfg.IsSink && class == Transient && len(b.streak) > 1 && waited >= fewFailuresGrace:
+		b.open(now)
 	// Failures are often faster than successes, so the streak must also outnumber the calls that may yet succeed.
 	case len(b.streak) > max(tolerance, f.InFlight), needsEvidence && ev.hasFailedBefore && ev.isQuiet && f.InFlight == 0:
 		b.open(now)
 	}
-	isProven := ev.isSuspect && waited >= b.suspectGrace(class) || isIsolated && ev.isQuiet && waited >= grace && b.mayBlameIsolated(f, now)
+	// With Retry-After, each further call would pause the role again.
+	mayBeOverload := class == Unavailable && b.sawOverload && ev.lastAttemptHolds < unavailableRetries && !b.pausedUntil.After(now)
+	isProven := ev.isSuspect && waited >= b.suspectGrace(class) && !mayBeOverload ||
+		isIsolated && ev.isQuiet && waited >= grace && b.mayBlameIsolated(f, now)
 	switch {
 	case class == Widespread, b.isOpen && (f.IsProbe || f.StartedAt.After(b.episode.openedAt) || isLast || class > Denied):
 		d = Decision{Action: Hold, Delay: SkipDelay}
@@ -125,7 +131,9 @@ func (b *Breaker) decide(f Failure, class Class, now time.Time) (d Decision) {
 	case ev.refunds > 0 || class == Unavailable && !ev.isSuspect || isLast && !isProven:
 		d = Decision{Action: Hold, Delay: doubled(minHoldDelay, ev.holds, maxHoldDelay)}
 		ev.refunds = max(ev.refunds-1, 0)
-		ev.holds++
+		if ev.holds++; isLast {
+			ev.lastAttemptHolds++
+		}
 	case isLast:
 		delete(b.records, f.ID)
 		return Decision{Action: Blame}

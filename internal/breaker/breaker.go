@@ -44,6 +44,9 @@ const (
 	// SkipDelay is how long a record stays away if the open breaker has skipped it, or has seen it fail.
 	SkipDelay = time.Second
 
+	// unavailableRetries is how many further calls an Unavailable suspect gets after its attempts, once the service has
+	// failed a good record like that. An overloaded service does so at random.
+	unavailableRetries = 4
 	// deniedGrace is how long a Denied record must keep failing to be blamed without a later success.
 	deniedGrace = 8 * time.Second
 	// A sink's requests have an idempotency key and are cheap to repeat, so a Failed or Unavailable record is blamed only
@@ -74,9 +77,8 @@ type Config struct {
 	NoChecks bool
 	// ServesJobs is set if a client waits for each record, and can retry one that has failed.
 	ServesJobs bool
-	// EarlierSuspects are those of the previous run. SaveSuspects, if not nil, receives those of this run when the role stops.
-	EarlierSuspects []Suspect
-	SaveSuspects    func([]Suspect)
+	// StatePath is the path for OpenStateFile, or "".
+	StatePath string
 }
 
 // Service describes what a handler calls.
@@ -127,12 +129,16 @@ type Breaker struct {
 	lines            lineStreak
 	witness          witness
 	carried          map[ID]Class // the suspects that pass from run to run
+	startedInOutage  bool         // see savedState.InOutage
 	furthest         furthestOutcome
+	furthestSuccess  ID
 	isReordered      bool      // records have been postponed, so calls no longer follow the order of the input
 	lastSuccessStart time.Time // the latest start of a call that succeeded; zero if none has
 	successesInRow   int
-	lastClass        Class // of the latest failure of a record or a line
-	tolerance        int   // the longest streak that leaves the breaker closed
+	checkWaitedAt    time.Time // when a check last closed the breaker after the delay of trustsCheck
+	sawOverload      bool      // a record has succeeded after an Unavailable failure
+	lastClass        Class     // of the latest failure of a record or a line
+	tolerance        int       // the longest streak that leaves the breaker closed
 	pausedUntil      time.Time
 	stall            stallTimer
 
@@ -147,6 +153,8 @@ type episode struct {
 	startedAt          time.Time // the first failure of the streak that opened the breaker
 	openedAt, closedAt time.Time
 	isOutage           bool
+	checkIgnored       bool // a check has passed, but too early to close the breaker
+	checkFailed        bool
 
 	probing      bool // a probe is in flight
 	probeFailed  bool // the latest probe has failed
@@ -170,6 +178,7 @@ type recordHistory struct {
 	attemptsUsed            int
 	refunds                 int // attempts that were used in an outage, and that further failures therefore get for free
 	holds                   int // failures that used no attempt
+	lastAttemptHolds        int // those of them that were on the last attempt
 }
 
 // New returns a closed Breaker.
@@ -230,19 +239,6 @@ func probeDistance(searches, waiting int) int {
 	return int(fraction * float64(min(waiting, maxSkip)))
 }
 
-// WantsCheck reports whether a probe that has failed with the given class should be followed by a check. Probes with
-// other records come first, because a check repeats work.
-func (b *Breaker) WantsCheck(class Class) bool {
-	e := &b.episode
-	return b.isOpen && !b.cfg.NoChecks && class.canBlame() && (e.probedLast || e.failedProbes >= probesBeforeCheck)
-}
-
-// FailCheck records that a call which had succeeded before has failed, which establishes an outage.
-func (b *Breaker) FailCheck(now time.Time) {
-	b.open(now)
-	b.episode.isOutage, b.excusedUntil = true, now
-}
-
 // EndProbe allows the next probe. That is due immediately unless this one has failed: a probe that was served from a
 // cache, for example, shows nothing.
 func (b *Breaker) EndProbe(now time.Time) {
@@ -272,9 +268,7 @@ func (b *Breaker) Succeed(startedAt, now time.Time) {
 	}
 	// A slow call may complete long after the service has broken, so it is evidence only about earlier failures.
 	b.streak = slices.DeleteFunc(b.streak, func(failedAt time.Time) bool { return !failedAt.After(startedAt) })
-	if !b.lines.startedAt.After(startedAt) {
-		b.lines = lineStreak{}
-	}
+	b.lines.succeed(startedAt)
 	if !b.isOpen || len(b.streak) > b.tolerance {
 		return
 	}
@@ -295,6 +289,7 @@ func (b *Breaker) Forget(id ID, now time.Time) {
 		return
 	}
 	delete(b.records, id)
+	b.sawOverload = b.sawOverload || h.class == Unavailable && !h.onlySkipped
 	switch e := &b.episode; {
 	case b.isOpen || h.failedAt.Before(e.startedAt) || h.failedAt.After(e.closedAt):
 	case h.onlySkipped:

@@ -65,13 +65,21 @@ func (b *Breaker) mayBlameIsolated(f Failure, now time.Time) bool {
 	case f.CanCheck:
 		return false
 	}
-	return len(b.streak) <= b.unprovenLimit() || now.Sub(b.streak[0]) >= overtakenGrace
+	return b.isWithinUnprovenLimit() || now.Sub(b.streak[0]) >= overtakenGrace
+}
+
+// isWithinUnprovenLimit reports whether the records and lines that have failed since the last success are few enough.
+func (b *Breaker) isWithinUnprovenLimit() bool {
+	return len(b.streak)+b.lines.count <= b.unprovenLimit()
 }
 
 // unprovenLimit returns how many failures in a row may be blamed without any evidence. Before the first success the limit
 // is higher, so that a small input of bad records ends as dead letters.
 func (b *Breaker) unprovenLimit() int {
-	if b.HasSucceeded() {
+	switch {
+	case b.ResumesOutage():
+		return 0
+	case b.HasSucceeded():
 		return MaxUnprovenFailures
 	}
 	return MaxIsolatedFailures
@@ -83,4 +91,14 @@ func (b *Breaker) wasOvertaken(h recordHistory) bool {
 }
 
 // RecordSucceeded records which record a successful call belonged to.
-func (b *Breaker) RecordSucceeded(id ID) { b.furthest.observe(id, true) }
+func (b *Breaker) RecordSucceeded(id ID) {
+	b.furthest.observe(id, true)
+	if id.mayFollow(b.furthestSuccess) {
+		b.furthestSuccess = id
+	}
+}
+
+// mayFollow reports false if a record is known to precede another in the input.
+func (id ID) mayFollow(other ID) bool {
+	return id.Source != other.Source || id.Gen != other.Gen || id.Seq >= other.Seq
+}

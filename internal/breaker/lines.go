@@ -11,13 +11,13 @@ import (
 
 // A Guard gives a handler access to the breaker of its role. R is the type of a record.
 type Guard[R any] interface {
-	// Passed reports that a part of a block has just succeeded. It has no effect if the handler has a cache.
-	Passed(block *R, lines []byte)
+	// Passed reports a successful call for a part of a block. That is no evidence if the handler has a cache.
+	Passed(block *R, lines []byte, startedAt time.Time)
 	// Called reports a successful call of a handler that has a cache.
 	Called(r *R, startedAt time.Time)
 	// LineFailed reports that a line of a block is about to become a dead letter. It may call the handler for a check. If it
 	// returns an error, the handler must fail the block with that error.
-	LineFailed(ctx context.Context, block *R, lineErr error) error
+	LineFailed(ctx context.Context, block *R, line []byte, lineErr error) error
 	// Confirm is like LineFailed, and must be called before the block's dead letters are emitted. lineErr is the error of the
 	// last one. lastLineFailed says that no later line of the block has shown that the service works.
 	Confirm(ctx context.Context, block *R, lineErr error, lastLineFailed bool) error
@@ -42,28 +42,27 @@ func GuardOf[R any](ctx context.Context) (Guard[R], bool) {
 
 type noGuard[R any] struct{}
 
-func (noGuard[R]) Passed(*R, []byte)                              {}
-func (noGuard[R]) Called(*R, time.Time)                           {}
-func (noGuard[R]) LineFailed(context.Context, *R, error) error    { return nil }
-func (noGuard[R]) Confirm(context.Context, *R, error, bool) error { return nil }
-func (noGuard[R]) SuspectsOutage() bool                           { return false }
-
-type checkKey struct{}
-
-// WithCheck returns the context for a check: a call whose output is discarded, and that only shows whether the service
-// works.
-func WithCheck(ctx context.Context) context.Context {
-	return context.WithValue(context.WithValue(ctx, guardKey{}, nil), checkKey{}, true)
-}
-
-// IsCheck reports whether a handler was called for a check, which it must not serve from a cache.
-func IsCheck(ctx context.Context) bool { return ctx.Value(checkKey{}) != nil }
+func (noGuard[R]) Passed(*R, []byte, time.Time)                        {}
+func (noGuard[R]) Called(*R, time.Time)                                {}
+func (noGuard[R]) LineFailed(context.Context, *R, []byte, error) error { return nil }
+func (noGuard[R]) Confirm(context.Context, *R, error, bool) error      { return nil }
+func (noGuard[R]) SuspectsOutage() bool                                { return false }
 
 // lineStreak counts the lines of blocks that have failed since the last success.
 type lineStreak struct {
-	count        int
-	startedAt    time.Time
-	needsSuccess bool // the class of some failure does not allow blame without a later success
+	count             int
+	startedAt, lastAt time.Time
+	needsSuccess      bool // the class of some failure does not allow blame without a later success
+}
+
+// succeed removes the failures that precede the start of a successful call. Of any later ones, only the last is known.
+func (s *lineStreak) succeed(startedAt time.Time) {
+	switch {
+	case !s.lastAt.After(startedAt):
+		*s = lineStreak{}
+	case !s.startedAt.After(startedAt):
+		s.count, s.startedAt = 1, s.lastAt
+	}
 }
 
 // FailLine records that a line of a block has failed, and reports whether the block needs evidence that the service
@@ -75,7 +74,7 @@ func (b *Breaker) FailLine(class Class, now time.Time) (needsEvidence bool) {
 	if b.lines.count++; b.lines.count == 1 {
 		b.lines.startedAt = now
 	}
-	b.successesInRow = 0
+	b.successesInRow, b.lines.lastAt = 0, now
 	b.lines.needsSuccess = b.lines.needsSuccess || class == Unavailable || class == Denied && !b.HasSucceeded()
 	b.lastClass = class
 	return b.isOpen || b.lines.count > b.streakLimit(now)

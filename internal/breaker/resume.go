@@ -9,18 +9,35 @@ type Suspect struct {
 	Class Class
 }
 
-// Suspects returns the records to pass on to the next run, in any order.
-func (b *Breaker) Suspects() (suspects []Suspect) {
+// savedState is what a Breaker passes on to the next run.
+type savedState struct {
+	Suspects []Suspect // in any order
+	// InOutage is set if records were waiting for an open breaker. The next run blames none of them before a call succeeds.
+	InOutage bool
+}
+
+func (b *Breaker) snapshot() savedState {
+	state := savedState{InOutage: (b.isOpen || b.ResumesOutage()) && len(b.records) > 0}
 	for id, h := range b.records {
-		if !h.onlySkipped && b.SucceededSince(h.firstFailedAt) {
-			b.CarrySuspect(Suspect{id, h.class})
+		if _, isCarried := b.carried[id]; !isCarried && !h.onlySkipped && b.SucceededSince(h.firstFailedAt) {
+			state.Suspects = append(state.Suspects, Suspect{id, h.class})
 		}
 	}
 	for id, class := range b.carried {
-		suspects = append(suspects, Suspect{id, class})
+		state.Suspects = append(state.Suspects, Suspect{id, class})
 	}
-	return suspects
+	return state
 }
+
+func (b *Breaker) restore(state savedState) {
+	b.startedInOutage = state.InOutage
+	for _, s := range state.Suspects {
+		b.CarrySuspect(s)
+	}
+}
+
+// ResumesOutage reports whether the previous run has ended in an outage, and no call has succeeded since.
+func (b *Breaker) ResumesOutage() bool { return b.startedInOutage && !b.HasSucceeded() }
 
 // CarrySuspect adds a suspect of an earlier run, or a blamed record that this run leaves unfinished.
 func (b *Breaker) CarrySuspect(s Suspect) {

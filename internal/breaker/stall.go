@@ -74,8 +74,12 @@ func (b *Breaker) Advice() string {
 		return ""
 	case b.cfg.IsEndpoint && b.lastClass == Failed: // A timeout, or a response that accept rejects, has no status to list.
 		return "; if the records are bad, list their status in dead or set attempts: 1, and if the calls are slow, raise timeout"
+	case b.cfg.IsEndpoint && b.lastClass == Rejected: // A response that cannot be merged has no status to list either.
+		return "; if the records are bad, list their status in dead or set attempts: 1"
 	case b.cfg.IsEndpoint:
 		return "; if the records are bad, list their status in dead"
+	case b.cfg.KeepsState:
+		return "; if the records are bad, exit with code 65 for them (in mode frame, respond with poison) or set attempts: 1, and if the calls are slow, raise deadline"
 	}
 	return "; if the records are bad, exit with code 65 for them or set attempts: 1, and if the calls are slow, raise deadline"
 }

@@ -15,6 +15,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"weir/consensus"
+	"weir/internal/breaker"
 	"weir/internal/connector"
 	"weir/internal/largefile"
 	"weir/internal/sendsplit"
@@ -166,7 +167,9 @@ func newRoleRunner(ctx context.Context, env *nodeEnv, s *consensus.State, p cons
 		RecordMax: max(cmp.Or(p.RecordMax, stream.RecordBytesMax), maxBlockBytes(cfg.Handler)),
 		Sharing:   cfg.Sharing, Linger: cfg.Linger, Breaker: breakerConfig(p, cfg), Log: env.Log, Hooks: env.Hooks,
 	}
-	rr.carrySuspects(in.Breaker)
+	if in.Breaker != nil {
+		in.Breaker.StatePath = breaker.StatePath(env.DataDir, p.Name, r.Name)
+	}
 	if r.Kind.Ends() { // a sink, or a role that stores its input
 		in.Outlet = nil
 		in.Serial = true

@@ -10,6 +10,7 @@ import (
 	"weir/internal/base/bisect"
 	"weir/internal/base/jsonl"
 	"weir/internal/base/wait"
+	"weir/internal/breaker"
 	"weir/stream"
 )
 
@@ -93,7 +94,7 @@ func (h *batchingHandler) resolveBatch(ctx context.Context, process int, lines [
 	for _, l := range lines {
 		switch {
 		case l.isAbandoned():
-		case l.sendAlone:
+		case l.sendAlone, breaker.IsCheck(l.callerCtx):
 			h.tryBatch(ctx, process, []*batchLine{l})
 		default:
 			fresh = append(fresh, l)
@@ -304,7 +305,8 @@ func (h *batchingHandler) handleBlock(ctx context.Context, r *stream.Record, em 
 		}
 		for _, l := range queued {
 			if l.err == nil && l.sent { // A line from the journal does not show that the service works.
-				joiner.passLines(ctx, l.record.Body)
+				// Failed lines are dated by this loop too. The real start of the call would precede those that it has followed.
+				joiner.passLines(ctx, l.record.Body, time.Now())
 			}
 			if err := joiner.addLineResult(ctx, &l.record, l.number, &l.lineResult, h.frameMode); err != nil {
 				return err

@@ -175,11 +175,12 @@ func (b *bisector) tryChunk(ctx context.Context, chunk []byte, firstLine, lines 
 	if err := stream.Pace(ctx, lines); err != nil { // wait for the role's rate limit
 		return err
 	}
+	startedAt := time.Now()
 	err := b.prog.runProcess(ctx, b.record, chunk, deadline, b.stdout, b.stderr)
 	switch {
 	case err == nil:
 		b.anySucceeded = true
-		b.passLines(ctx, chunk)
+		b.passLines(ctx, chunk, startedAt)
 		return b.appendLargeOutput(ctx)
 	case !b.prog.isPermanentFailure(ctx, err, b.record.Attempt):
 		return err
@@ -198,9 +199,9 @@ func (b *bisector) tryChunk(ctx context.Context, chunk []byte, firstLine, lines 
 }
 
 // passLines reports to the role's breaker that the program has handled some lines of the block.
-func (b *bisector) passLines(ctx context.Context, lines []byte) {
+func (b *bisector) passLines(ctx context.Context, lines []byte, startedAt time.Time) {
 	guard, _ := breaker.GuardOf[stream.Record](ctx)
-	guard.Passed(b.record, lines)
+	guard.Passed(b.record, lines, startedAt)
 }
 
 // failLine stores a line as a dead letter. It returns an error if the block must be abandoned, because the role's breaker
@@ -213,7 +214,7 @@ func (b *bisector) failLine(ctx context.Context, text []byte, line int, lineErr 
 		defer func() { b.prog.processSlots <- struct{}{} }() // Every holder of a slot releases it once ctx is done.
 	}
 	guard, _ := breaker.GuardOf[stream.Record](ctx)
-	return guard.LineFailed(ctx, b.record, lineErr)
+	return guard.LineFailed(ctx, b.record, text, lineErr)
 }
 
 // confirmDeadLetters returns an error if the role's breaker does not allow the failed lines to become dead letters.

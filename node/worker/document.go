@@ -9,6 +9,7 @@ import (
 	"sync"
 
 	"weir/internal/base/jsonl"
+	"weir/internal/breaker"
 	"weir/stream"
 )
 
@@ -220,8 +221,8 @@ func (doc *documentMerger) Emit(ctx context.Context, o stream.Out) error {
 		return doc.emitAnnotated(ctx, o, &doc.merged)
 	}
 	texts, err := parseResponses(&stream.Record{From: doc.role, Out: o}, doc.responseField)
-	if err != nil {
-		return stream.Poison(err)
+	if err != nil { // The response may be a maintenance page, so the role's breaker decides.
+		return breaker.Mark(stream.Poison(err), breaker.Rejected)
 	}
 	var file []byte
 	for i, text := range texts {

@@ -3,6 +3,7 @@ package worker
 import (
 	"bytes"
 	"context"
+	"time"
 
 	"weir/internal/outputsplit"
 	"weir/stream"
@@ -57,10 +58,11 @@ func (h *lineHandler) handleLineByLine(ctx context.Context, r *stream.Record, em
 		if err := stream.Pace(ctx, 1); err != nil { // wait for the role's rate limit
 			return err
 		}
+		startedAt := time.Now()
 		err := responses.collect(ctx, h.processPool, line)
 		switch {
 		case err == nil:
-			joiner.passLines(ctx, line.Body)
+			joiner.passLines(ctx, line.Body, startedAt)
 			joiner.stdout.buf = responses.text
 			if err = joiner.appendOutput(ctx); err != nil {
 				return err

@@ -72,6 +72,10 @@ type processPool struct {
 	failedStarts  failedStarts
 	failovers     sync.WaitGroup // the goroutines that move failed tasks to other slots; Run waits for them
 
+	// mayStayBroken is set once a process was replaced for failing everything, until another recovers from a failure by itself.
+	// One record may be breaking each process that handles it, as with a failed assertion on a GPU.
+	mayStayBroken atomic.Bool
+
 	// beingProbed is set if the last batch was a probe: senders consider this node unhealthy and send it only
 	// occasional records. A process starts only for a record, so restarts are then rare and need no backoff.
 	beingProbed    atomic.Bool

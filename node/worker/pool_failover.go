@@ -15,6 +15,7 @@ import (
 	"errors"
 	"time"
 
+	"weir/internal/breaker"
 	"weir/stream"
 )
 
@@ -100,6 +101,9 @@ func (p *pooledProcess) failInFlight(ctx context.Context, err error) {
 	}
 	for _, f := range failed {
 		f.err, f.unreadErr = readErr, unreadErr
+		if f.hasKey() {
+			f.err = breaker.MarkExited(f.err)
+		}
 		p.settleFailure(ctx, f)
 	}
 }

@@ -2,6 +2,7 @@ package worker
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"os"
@@ -12,6 +13,7 @@ import (
 
 	"weir/internal/base/pipereader"
 	"weir/internal/base/wait"
+	"weir/internal/breaker"
 	"weir/node/pipes"
 	"weir/stream"
 )
@@ -141,14 +143,16 @@ func (p *pooledProcess) writeLoop(ctx context.Context, t task) {
 	p.pool.running.Store(p, nil)
 	defer p.pool.running.Delete(p)
 	w := p.newGreetingWriter(ctx)
+	if t.isKeyedCheck() {
+		if p.protocol.writeTask(ctx, w, t) {
+			p.killAfterCheck(ctx)
+		}
+		return
+	}
 	for p.protocol.writeTask(ctx, w, t) &&
 		p.waitUntil(ctx, func() bool { return p.inFlightBytes == 0 || !p.pool.lineMode && p.inFlightBytes < maxInFlightBytes }) {
-		select {
-		case t = <-p.pool.sharedTasks:
-		case t = <-p.slot.tasks:
-		case <-p.readerDone:
-			return
-		case <-ctx.Done():
+		var ok bool
+		if t, ok = p.nextTask(ctx); !ok {
 			return
 		}
 		// Replace this process if it is broken, or if the role's files have changed. A change counts only at the start of a
@@ -162,7 +166,31 @@ func (p *pooledProcess) writeLoop(ctx context.Context, t task) {
 			p.unsentTask = &t
 			return
 		}
+		if p.mayFailUnfairly(&t) {
+			p.unsentTask = &t
+			p.failsEverything.Store(true)
+			p.drainAndClose(ctx)
+			return
+		}
 		t = p.addTask(t)
+	}
+}
+
+// nextTask waits for a further task that this process may run. ok is false if the process exits or ctx is done.
+func (p *pooledProcess) nextTask(ctx context.Context) (t task, ok bool) {
+	for {
+		select {
+		case t = <-p.pool.sharedTasks:
+		case t = <-p.slot.tasks:
+		case <-p.readerDone:
+			return t, false
+		case <-ctx.Done():
+			return t, false
+		}
+		if !t.isKeyedCheck() {
+			return t, true
+		}
+		t.nack(breaker.ErrHoldsState)
 	}
 }
 
@@ -308,6 +336,8 @@ func (p *pooledProcess) exitReason(ctx, procCtx context.Context, ps *os.ProcessS
 	switch {
 	case ctx.Err() != nil:
 		return fmt.Errorf("run %s: %w", p.pool.name, context.Cause(ctx))
+	case errors.Is(context.Cause(procCtx), errCheckFinished):
+		return nil
 	case procCtx.Err() != nil:
 		return context.Cause(procCtx)
 	}

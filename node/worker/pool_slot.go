@@ -11,6 +11,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"weir/internal/breaker"
 	"weir/stream"
 )
 
@@ -181,7 +182,9 @@ func (p *pooledProcess) recordResponse(r *stream.Record, err error) {
 	}
 	if !p.hasSucceeded.Load() || p.failingSince.Load() != nil {
 		p.hasSucceeded.Store(true)
-		p.failingSince.Store(nil)
+		if p.failingSince.Swap(nil) != nil {
+			p.pool.mayStayBroken.Store(false)
+		}
 	}
 	if r.KeySlot != 0 {
 		p.holdsKeyState.Store(true)
@@ -195,9 +198,19 @@ func (p *pooledProcess) checkFailsEverything() bool {
 		_, hasStreak := p.slot.history()
 		if hasStreak && time.Since(*since) >= max(minFailingTime, time.Duration(p.greeting.durationNanos.Load())) {
 			p.failsEverything.Store(true)
+			p.pool.mayStayBroken.Store(true)
 		}
 	}
 	return p.failsEverything.Load()
+}
+
+// mayFailUnfairly reports whether t needs a new process, because a failure would make a dead letter or establish an outage,
+// and the previous record may have broken this one.
+func (p *pooledProcess) mayFailUnfairly(t *task) bool {
+	if !p.pool.mayStayBroken.Load() || p.failingSince.Load() == nil || p.holdsKeyState.Load() {
+		return false
+	}
+	return t.record().Attempt >= max(p.pool.attempts, 2) || breaker.IsCheck(t.callerCtx)
 }
 
 // failedStarts counts the processes of a pool that exited without reading. Those that ran concurrently count as one.

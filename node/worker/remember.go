@@ -296,7 +296,12 @@ func (h *cachingHandler) handleBlock(ctx context.Context, r *stream.Record, em s
 	// A bisector normally searches a failed block for its bad lines. Here it only joins the lines' outputs and collects
 	// their dead letters.
 	joiner := bisector{prog: h.program, record: r, em: em, stdout: new(stdoutBuffer), stderr: &stderrLines{limit: h.maxOutput}}
+	previousPassed := false
 	err := h.resolveAll(ctx, lines, func(l *lineRequest) error {
+		if l.err == nil && !previousPassed { // The breaker only needs to know where a series of failed lines ends.
+			joiner.passLines(ctx, l.record.Body, l.calledAt)
+		}
+		previousPassed = l.err == nil
 		// cacheKeyFields.key is set only in mode frame, where a line may have several outputs that are not joined.
 		return joiner.addLineResult(ctx, &l.record, l.number, &l.lineResult, h.cacheKeyFields.key)
 	})

@@ -222,12 +222,12 @@ func (d *deliveryAttempt) postPart(ctx context.Context, lo, hi int) ([]byte, err
 	switch {
 	case res.err == nil && part != "":
 		d.markSuspects()
-		d.guard.Passed(d.record, body)
+		d.guard.Passed(d.record, body, startedAt)
 	case res.err != nil && class <= breaker.Unavailable && d.isLastAttempt: // No retry will follow, so look for the bad lines.
 		res.err = breaker.Mark(stream.Poison(res.err), class)
 	}
 	if res.isLine = hi-lo == 1; res.isLine && stream.IsPoison(res.err) && !wasSuspect {
-		if err := d.guard.LineFailed(ctx, d.record, res.err); err != nil {
+		if err := d.guard.LineFailed(ctx, d.record, body, res.err); err != nil {
 			return nil, err
 		}
 	}

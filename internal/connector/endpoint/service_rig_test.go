@@ -8,6 +8,7 @@ import (
 	"io"
 	"net"
 	"net/http"
+	"slices"
 	"strconv"
 	"strings"
 	"sync"
@@ -16,6 +17,7 @@ import (
 
 	"weir/internal/base/wait"
 	"weir/internal/breaker"
+	"weir/internal/connector"
 	httpconnector "weir/internal/connector/http"
 	"weir/node/worker"
 	"weir/stream"
@@ -31,12 +33,15 @@ const (
 
 // A service is an HTTP endpoint whose behavior changes over time. Each line of a request is a number.
 type service struct {
-	latency    time.Duration
-	bad        map[int]int // the status for each bad line
-	perSecond  int         // the limit on requests in each second; 0 means none
-	isSerial   bool        // requests wait in a queue, and are served one at a time
-	outage     outage
-	retryAfter string // the header of the responses during the outage
+	latency     time.Duration
+	bad         map[int]int // the status for each bad line
+	perSecond   int         // the limit on requests in each second; 0 means none
+	isSerial    bool        // requests wait in a queue, and are served one at a time
+	limitStatus int         // for the requests above perSecond or workers; 0 means 429
+	workers     int         // the limit on concurrent requests; 0 means none
+	hasCache    bool        // a line that was served once succeeds even during the outage
+	outage      outage
+	retryAfter  string // the header of the responses during the outage
 
 	mu          sync.Mutex
 	served      map[int]int // how often each line was accepted
@@ -49,6 +54,7 @@ type service struct {
 	outageEnd      time.Time
 	window         map[int64]int // requests by second
 	busyUntil      time.Time
+	workEnds       []time.Time // of the requests that occupy workers
 }
 
 // An outage starts once a number of lines have been accepted.
@@ -67,7 +73,7 @@ func (s *service) respond(lines []int) (status int, delay time.Duration) {
 	if s.outageEnd.IsZero() && len(s.served) >= s.outage.afterLines {
 		s.outageEnd = now.Add(s.outage.lasts)
 	}
-	if now.Before(s.outageEnd) {
+	if now.Before(s.outageEnd) && !(s.hasCache && s.served[lines[0]] > 0) {
 		if len(lines) == 1 && s.retriesLeft[lines[0]] > 0 {
 			s.retriesLeft[lines[0]]--
 		} else {
@@ -75,9 +81,10 @@ func (s *service) respond(lines []int) (status int, delay time.Duration) {
 		}
 		return s.outage.status, time.Millisecond
 	}
-	if s.window[now.Unix()]++; s.perSecond > 0 && s.window[now.Unix()] > s.perSecond {
+	s.workEnds = slices.DeleteFunc(s.workEnds, func(end time.Time) bool { return !end.After(now) })
+	if s.window[now.Unix()]++; s.perSecond > 0 && s.window[now.Unix()] > s.perSecond || s.workers > 0 && len(s.workEnds) == s.workers {
 		s.rateLimited++
-		return http.StatusTooManyRequests, time.Millisecond
+		return cmp.Or(s.limitStatus, http.StatusTooManyRequests), time.Millisecond
 	}
 	for _, n := range lines {
 		if s.bad[n] != 0 {
@@ -94,6 +101,7 @@ func (s *service) respond(lines []int) (status int, delay time.Duration) {
 	for _, n := range lines {
 		s.served[n]++
 	}
+	s.workEnds = append(s.workEnds, now.Add(delay))
 	return http.StatusOK, delay
 }
 
@@ -170,8 +178,9 @@ type client struct {
 	isSink         bool
 	isKeyed        bool
 	hasOneKey      bool // The role gets one record at a time, as an ordered role does.
-	keepsState     bool // The role makes no checks, like a long-running program with a key.
+	keepsState     bool // The role makes no checks, like a keyed program in mode frame that reports errors and keeps running.
 	deadStatuses   []int
+	dataDir        string
 	attempts       int // 0 means 3
 	batch          *worker.Batch
 }
@@ -186,6 +195,8 @@ var clients = []client{
 	{name: "role with one key", linesPerRecord: 1, isKeyed: true, hasOneKey: true},
 	{name: "keyed role with state", linesPerRecord: 1, isKeyed: true, keepsState: true},
 	{name: "keyed role with state and blocks", linesPerRecord: 40, isKeyed: true, keepsState: true},
+	{name: "keyed role with blocks", linesPerRecord: 40, isKeyed: true},
+	{name: "role with one key and blocks", linesPerRecord: 40, isKeyed: true, hasOneKey: true},
 }
 
 func (c client) makesChecks() bool { return !c.isSink && !c.keepsState }
@@ -194,10 +205,13 @@ func (c client) inletConfig(t *testing.T) stream.InletConfig {
 	const url = "http://127.0.0.1:1" // never dialed
 	cfg := stream.InletConfig{Role: "work", Capacity: rigCapacity, Backoff: stream.Backoff{}.OrDefault(), Serial: c.isSink, Attempts: cmp.Or(c.attempts, 3)}
 	if c.isSink {
-		sink, err := httpconnector.NewSink(httpconnector.SinkConfig{URL: url, Dead: c.deadStatuses, Timeout: rigTimeout, Attempts: cfg.Attempts, StopsWhenStalled: true})
+		sink, err := httpconnector.NewSinkInEnv(
+			httpconnector.SinkConfig{URL: url, Dead: c.deadStatuses, Timeout: rigTimeout, Attempts: cfg.Attempts, StopsWhenStalled: true},
+			connector.Env{DataDir: c.dataDir})
 		if err != nil {
 			t.Fatal(err)
 		}
+		t.Cleanup(func() { _ = sink.Close() })
 		cfg.Handler = stream.NewSinkHandler(stream.SinkHandlerConfig{Sink: sink})
 		return cfg
 	}
@@ -207,7 +221,7 @@ func (c client) inletConfig(t *testing.T) stream.InletConfig {
 	}
 	called, _ := breaker.ServiceOf(cfg.Handler)
 	called.KeepsState = c.keepsState
-	cfg.Breaker = &breaker.Config{Policy: breaker.StopWhenStalled, Service: called}
+	cfg.Breaker = &breaker.Config{Policy: breaker.StopWhenStalled, Service: called, StatePath: breaker.StatePath(c.dataDir, "", "")}
 	return cfg
 }
 

@@ -188,7 +188,10 @@ func TestAdviceGetsPastBadLinesAtTheEnd(t *testing.T) {
 	for _, c := range []client{clients[4], clients[5], clients[7]} {
 		for _, tc := range []struct{ lines, bad, status int }{{20, 20, 500}, {43, 3, 500}, {43, 3, 400}, {43, 3, 404}, {43, 3, 502}} {
 			run := func(c client) (res runResult) {
-				s := &service{latency: time.Millisecond, outage: outage{tc.lines - tc.bad, 2 * time.Hour, tc.status}}
+				s := &service{latency: time.Millisecond, bad: make(map[int]int)}
+				for n := tc.lines - tc.bad; n < tc.lines; n++ {
+					s.bad[n] = tc.status
+				}
 				synctest.Test(t, func(t *testing.T) { res = c.run(t, s, tc.lines) })
 				return res
 			}

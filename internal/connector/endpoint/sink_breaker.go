@@ -3,6 +3,7 @@ package endpoint
 import (
 	"context"
 	"errors"
+	"log/slog"
 	"sync"
 	"time"
 
@@ -23,20 +24,26 @@ const maxThrottledTries = 4
 type SinkBreaker struct {
 	mu           sync.Mutex // protects the fields below
 	breaker      *breaker.Breaker
+	stateFile    *breaker.StateFile
 	inFlight     int
 	lastErr      error // the text of the latest failure
 	wasAbandoned bool  // The latest failure was that of a block whose bisection needs evidence.
 	isDown       bool  // The latest failure concerned the endpoint alone, so one record is as good a probe as any other.
 }
 
-// NewSinkBreaker returns a closed breaker.
-func NewSinkBreaker(stopsWhenStalled bool) *SinkBreaker {
-	cfg := breaker.Config{Service: breaker.Service{IsEndpoint: true}, IsSink: true, NoChecks: true}
+// NewSinkBreaker returns a closed breaker, which keeps its state between runs at statePath, unless that is "".
+func NewSinkBreaker(stopsWhenStalled bool, statePath string, log *slog.Logger) *SinkBreaker {
+	cfg := breaker.Config{Service: breaker.Service{IsEndpoint: true}, IsSink: true, NoChecks: true, StatePath: statePath}
 	if stopsWhenStalled {
 		cfg.Policy = breaker.StopWhenStalled
 	}
-	return &SinkBreaker{breaker: breaker.New(cfg)}
+	s := &SinkBreaker{breaker: breaker.New(cfg)}
+	s.stateFile = breaker.OpenStateFile(s.breaker, &s.mu, log)
+	return s
 }
+
+// Close saves the state for the next run.
+func (s *SinkBreaker) Close() { s.stateFile.Close() }
 
 // IsOpen reports whether Deliver should be called for one record at a time.
 func (s *SinkBreaker) IsOpen() bool {
@@ -68,6 +75,7 @@ func (s *SinkBreaker) Deliver(ctx context.Context, c *Client, r *stream.Record, 
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	defer s.stateFile.SaveLater()
 	s.inFlight--
 	now := time.Now()
 	if f.IsProbe {
@@ -83,6 +91,12 @@ func (s *SinkBreaker) Deliver(ctx context.Context, c *Client, r *stream.Record, 
 		return f.Err
 	case isExempt(c, r, class):
 		return stream.Poison(f.Err)
+	case !f.IsBlock && s.breaker.IsCarriedSuspect(breaker.Suspect{ID: f.ID, Class: class}): // An earlier run has found the evidence.
+		if r.Attempt < c.cfg.Attempts && class != breaker.Rejected {
+			return sinkError(breaker.Decision{Action: breaker.Count}, f.Err)
+		}
+		s.breaker.DropSuspect(f.ID)
+		return sinkError(breaker.Decision{Action: breaker.Blame}, f.Err)
 	}
 	f.InFlight, s.wasAbandoned = s.inFlight, class == breaker.Widespread
 	err = sinkError(s.breaker.Fail(f, now), f.Err)

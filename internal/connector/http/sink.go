@@ -12,6 +12,8 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"weir/internal/breaker"
+	"weir/internal/connector"
 	"weir/internal/connector/endpoint"
 	"weir/internal/connector/store"
 	"weir/internal/exitcode"
@@ -69,7 +71,10 @@ const (
 //
 // A response such as 400, 404 or 500, or no response at all, may be the fault of either the endpoint or the record. The
 // sink has a circuit breaker, which makes the record a dead letter only if the endpoint accepts others, or if few fail.
-func NewSink(cfg SinkConfig) (stream.Sink, error) {
+func NewSink(cfg SinkConfig) (stream.Sink, error) { return NewSinkInEnv(cfg, connector.Env{}) }
+
+// NewSinkInEnv is like NewSink. The sink's breaker keeps its state between runs in the data directory, if env has one.
+func NewSinkInEnv(cfg SinkConfig, env connector.Env) (stream.Sink, error) {
 	cfg.Timeout = cmp.Or(cfg.Timeout, store.ResponseTimeout)
 	s := &sink{cfg: cfg, outcomes: make(map[stream.ID]cachedOutcome)}
 	var err error
@@ -80,7 +85,7 @@ func NewSink(cfg SinkConfig) (stream.Sink, error) {
 	if err != nil {
 		return nil, err
 	}
-	s.breaker = endpoint.NewSinkBreaker(cfg.StopsWhenStalled)
+	s.breaker = endpoint.NewSinkBreaker(cfg.StopsWhenStalled, breaker.StatePath(env.DataDir, env.Pipeline, env.Role), env.Log)
 	return s, nil
 }
 
@@ -212,5 +217,6 @@ func (s *sink) post(ctx context.Context, q *endpoint.Request) ([]byte, error) {
 // Close closes the connections. There is nothing to flush, because records are acked only after their response.
 func (s *sink) Close() error {
 	s.client.Close()
+	s.breaker.Close()
 	return nil
 }

@@ -40,7 +40,7 @@ var (
 	// last, because it is what identifies a directory as that of a node.
 	nodeFilesToDelete = []string{
 		"log", "log.backlog-*", "state", "whole", "ledgers", "receipts", "high-water", "postgres", "uploads", "ship",
-		"output-names", "suspects-*.json", "suspects-*.json.new", limitBlocksFile, limitBlocksFile + ".new",
+		"output-names", "breaker-*.json", "breaker-*.json.new", limitBlocksFile, limitBlocksFile + ".new",
 		"secrets.json", "secrets.json.new", callerdir.PositionsDirName, "node.json.new", "node.json",
 	}
 	// topFilesToKeep lists the files of weir at the top level that survive a reset. Any other file that remains there is

@@ -189,14 +189,18 @@ func (d *Dir) BeginRun(verdict plan.Verdict) error {
 	// Keep only the roles that still exist in the new plan.
 	cur.Emitted = prev.retainedRoles(verdict.Basis, prev.Emitted)
 	d.previous, d.current, d.duplicateRisk = prev, cur, verdict.DuplicateRisk
+	d.suspects = d.prepareBreakerStates(prev.Open)
 	return d.saveResumeState(cur)
 }
 
 // AllFailed reports whether every line failed in the most recent run that had any input.
 func (d *Dir) AllFailed() bool { return d.previous.AllFailed }
 
-// PartlySucceeded reports whether this run continues one that --max-dead has stopped after lines were written.
-func (d *Dir) PartlySucceeded() bool { return d.previous.PartlySucceeded }
+// PartlySucceeded reports whether this run continues one that --max-dead has stopped after lines were written, or one
+// that had already found most of this run's failedLines to be bad, while other lines succeeded.
+func (d *Dir) PartlySucceeded(failedLines uint64) bool {
+	return d.previous.PartlySucceeded || uint64(d.suspects) > failedLines/2
+}
 
 // RunOutcome describes how a run ended.
 type RunOutcome struct {
