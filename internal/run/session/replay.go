@@ -8,6 +8,7 @@ import (
 	"os"
 	"slices"
 	"strconv"
+	"strings"
 	"time"
 
 	"weir/internal/base/wait"
@@ -129,7 +130,7 @@ func (r *deadLetterReplay) startOrPoll(socket string, nodesReady bool) bool {
 }
 
 // replayAll repeats a replay request until want dead letters are replayed. It stops earlier if a response has Notes, which
-// are messages that explain why some cannot be replayed.
+// are messages that explain why some cannot be replayed, unless a late node may be the reason.
 //
 // One request may not suffice, because it skips any node that responds late, or that is running but not yet a cluster
 // member. replayAll gives up on such a node after ResumeTimeout without progress, the time that a run allows for resuming.
@@ -140,7 +141,7 @@ func replayAll(want int, request func() (api.Replayed, error)) (sum api.Replayed
 		sum.Again += resp.Again // the dead letters that failed again
 		sum.Notes = resp.Notes
 		switch {
-		case err != nil, sum.Letters >= want, len(resp.Notes) > 0:
+		case err != nil, sum.Letters >= want, len(resp.Notes) > 0 && !slices.ContainsFunc(resp.Notes, reportsMissingParts):
 			return sum, err
 		case resp.Letters > 0:
 			deadline = time.Now().Add(ResumeTimeout)
@@ -151,6 +152,11 @@ func replayAll(want int, request func() (api.Replayed, error)) (sum api.Replayed
 			return sum, nil
 		}
 	}
+}
+
+// reportsMissingParts recognizes the message of package letters about a merge whose stored parts were not found.
+func reportsMissingParts(message string) bool {
+	return strings.Contains(message, "no node that responds")
 }
 
 // finish inspects the data directory after the last node has stopped, and adds the results to stats. It returns an

@@ -12,13 +12,16 @@ import (
 func TestReplayWaitsForLateNodes(t *testing.T) {
 	silent := api.Replayed{Silent: []string{"work-2"}}
 	rejected := api.Replayed{Notes: []string{"it is of a job"}}
+	incomplete := api.Replayed{Notes: []string{"p: 1 cannot be replayed, since no node that responds has the other parts"}}
 	for name, tt := range map[string]struct {
 		rounds []api.Replayed // successive responses; the last one repeats
 		want   api.Replayed
 	}{
-		"late":    {[]api.Replayed{{}, {Letters: 1, Again: 1}, silent, {Letters: 2}}, api.Replayed{Letters: 3, Again: 1}},
-		"refused": {[]api.Replayed{rejected, {Letters: 3}}, rejected},
-		"gone":    {[]api.Replayed{silent}, api.Replayed{Notes: []string{"node work-2 did not respond, and may have dead letters"}}},
+		"late":       {[]api.Replayed{{}, {Letters: 1, Again: 1}, silent, {Letters: 2}}, api.Replayed{Letters: 3, Again: 1}},
+		"refused":    {[]api.Replayed{rejected, {Letters: 3}}, rejected},
+		"late parts": {[]api.Replayed{incomplete, {Letters: 3}}, api.Replayed{Letters: 3}},
+		"lost parts": {[]api.Replayed{incomplete}, incomplete},
+		"gone":       {[]api.Replayed{silent}, api.Replayed{Notes: []string{"node work-2 did not respond, and may have dead letters"}}},
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			requests := 0
