@@ -95,6 +95,9 @@ func StdinStateOf(pid int, pipe *os.File) StdinState {
 }
 
 func stdinState(pid int, inode uint64) StdinState {
+	// A shell that is still running may have started only the first stages of its pipeline.
+	mainCall := blockedCallOf(pid, pid).number
+	mayStartChild := mainCall == threadRunning || mainCall == unix.SYS_CLONE
 	own := StdinIgnored
 	var children []int
 	for _, thread := range threadIDs(pid) {
@@ -110,7 +113,7 @@ func stdinState(pid int, inode uint64) StdinState {
 			leastReady = min(leastReady, stdinState(child, childInode))
 		}
 	}
-	if !isPassedOn {
+	if !isPassedOn || mayStartChild {
 		return own
 	}
 	return max(own, leastReady)
