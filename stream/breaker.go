@@ -195,7 +195,7 @@ func (ib *inletBreaker) succeedAndUnlock(r *Record, lines []byte, startedAt time
 	wasOpen := ib.IsOpen()
 	ib.stateFile.SaveLater()
 	ib.Succeed(startedAt, time.Now())
-	ib.RecordSucceeded(breakerID(r.ID))
+	ib.RecordSucceeded(breakerID(r.ID), time.Now())
 	ib.rememberGoodCall(r, lines)
 	shouldLog := ib.awaitsLog && !ib.IsOpen()
 	if wasOpen && !ib.IsOpen() {

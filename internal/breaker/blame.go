@@ -53,7 +53,7 @@ func (b *Breaker) Fail(f Failure, now time.Time) Decision {
 		delete(b.records, f.ID)
 		return Decision{}
 	}
-	b.furthest.observe(f.ID, false)
+	b.furthest.observe(f.ID, false, now)
 	b.isReordered = b.isReordered || !class.canBlame()
 	b.successesInRow, b.episode.skipsPassed = 0, 0
 	if f.IsProbe {

@@ -23,18 +23,22 @@ const (
 type furthestOutcome struct {
 	id        ID
 	succeeded bool
+	endedAt   time.Time
 }
 
 // observe records an outcome. Records of different sources have no order, so a new source takes over.
-func (o *furthestOutcome) observe(id ID, succeeded bool) {
+func (o *furthestOutcome) observe(id ID, succeeded bool, now time.Time) {
 	if id.Source != o.id.Source || id.Gen != o.id.Gen || id.Seq > o.id.Seq || id == o.id || id.Seq == o.id.Seq && !succeeded {
-		*o = furthestOutcome{id, succeeded}
+		*o = furthestOutcome{id, succeeded, now}
 	}
 }
 
 // failsAmongSuccesses reports whether a later record has succeeded, and the neighbors of this one have not failed. An outage
 // does not select records like that. In a small input, all calls may start before the first fails, so none makes a suspect.
 func (b *Breaker) failsAmongSuccesses(id ID) bool {
+	if b.records[id].firstStartedAt.After(b.furthest.endedAt) { // The record has waited for its key, perhaps into an outage.
+		return false
+	}
 	previous, next := id, id
 	previous.Seq--
 	next.Seq++
@@ -91,8 +95,8 @@ func (b *Breaker) wasOvertaken(h recordHistory) bool {
 }
 
 // RecordSucceeded records which record a successful call belonged to.
-func (b *Breaker) RecordSucceeded(id ID) {
-	b.furthest.observe(id, true)
+func (b *Breaker) RecordSucceeded(id ID, now time.Time) {
+	b.furthest.observe(id, true, now)
 	if id.mayFollow(b.furthestSuccess) {
 		b.furthestSuccess = id
 	}

@@ -37,6 +37,7 @@ type conflictTracker struct {
 	realConflicts map[idempotencyKey]bool
 	// conflictsInRow counts the additions to realConflicts since the last success. Protected by mu.
 	conflictsInRow int
+	lastConflictAt time.Time // of the last such addition; protected by mu
 }
 
 // An idempotencyKey identifies a request across its retries.
@@ -72,7 +73,15 @@ func (t *conflictTracker) markSettled(key idempotencyKey) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	delete(t.firstConflicts, key)
-	t.conflictsInRow = 0
+}
+
+// recordSuccess ends a series of conflicts, if the successful request has started after them.
+func (t *conflictTracker) recordSuccess(startedAt time.Time) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if !startedAt.Before(t.lastConflictAt) {
+		t.conflictsInRow = 0
+	}
 }
 
 // rejectsNewRequests reports whether so many requests have had a real conflict that a 409 may be an outage.
@@ -94,6 +103,7 @@ func (t *conflictTracker) isOwnConflict(key idempotencyKey, timeout time.Duratio
 		}
 		if !t.realConflicts[key] {
 			t.conflictsInRow++
+			t.lastConflictAt = time.Now()
 		}
 		t.realConflicts[key] = true
 		return false

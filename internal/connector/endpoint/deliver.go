@@ -177,6 +177,7 @@ func (d *deliveryAttempt) post(ctx context.Context, body []byte, part string) ([
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w", d.name, err)
 	}
+	d.conflicts.recordSuccess(admitted.startedAt)
 	return response, nil
 }
 

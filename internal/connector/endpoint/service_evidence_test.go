@@ -35,9 +35,10 @@ func TestOverloadCostsNoLine(t *testing.T) {
 	}
 }
 
+// The breaker waits in proportion to the records that its probes have passed, which may be far fewer than the input has.
 func TestCachedCheckDoesNotEndOutage(t *testing.T) {
 	tier.Slow(t)
-	for _, o := range []outage{{50, 3 * time.Minute, 502}, {50, 25 * time.Second, 500}, {50, 25 * time.Second, 400}} {
+	for _, o := range []outage{{50, 40 * time.Second, 502}, {50, 8 * time.Second, 500}, {50, 8 * time.Second, 400}} {
 		s := &service{latency: time.Millisecond, outage: o, hasCache: true}
 		if res := clients[0].runAlone(t, s, 500); len(s.served) != 500 {
 			t.Errorf("%+v: %d lines were served, and %d are dead letters %s", o, len(s.served), len(res.dead), res.stopped)
