@@ -1,6 +1,7 @@
 package api
 
 import (
+	"crypto/sha256"
 	"errors"
 	"fmt"
 	"net"
@@ -19,6 +20,8 @@ const (
 	// maxSocketPathBytes is the longest path of a Unix socket. The path must fit into sun_path with a terminating NUL;
 	// see unix(7).
 	maxSocketPathBytes = len(syscall.RawSockaddrUnix{}.Path) - 1
+	// socketHashBytes is the size of the hash in a shortened socket name. It has to tell apart only the sockets of one user.
+	socketHashBytes = 5
 	// staleSocketTimeout serves to tell whether a process listens on a socket, and is used in two ways. It is the timeout for
 	// connecting, which the kernel completes immediately for a local socket. It is also the age from which a socket that
 	// refuses connections may be deleted, since a process calls listen right after it creates a socket.
@@ -35,8 +38,19 @@ func Dir() string {
 	return filepath.Join(os.TempDir(), fmt.Sprintf("weir-%d", os.Getuid()))
 }
 
-// SocketOf returns the default socket path of the node with the given name.
-func SocketOf(node string) string { return filepath.Join(Dir(), node+".sock") }
+// SocketOf returns the default socket path of the node with the given name. If that path would be too long for a Unix
+// socket, a hash of the name replaces the end of the name.
+func SocketOf(node string) string {
+	dir := Dir()
+	path := filepath.Join(dir, node+".sock")
+	excess := len(path) - maxSocketPathBytes
+	if excess <= 0 {
+		return path
+	}
+	sum := sha256.Sum256([]byte(node))
+	hash := fmt.Sprintf("~%x", sum[:socketHashBytes])
+	return filepath.Join(dir, node[:max(len(node)-excess-len(hash), 0)]+hash+".sock")
+}
 
 // PID returns the ID of the process that listens on the Unix socket at addr, which is "unix:PATH".
 func PID(addr string) (int, error) {
@@ -101,7 +115,8 @@ func checkOrRemoveSocket(path string) bool {
 // socket.
 func Listen(path string) (net.Listener, error) {
 	if len(path) > maxSocketPathBytes {
-		return nil, fmt.Errorf("socket %s: the path has %d bytes, but the limit for a Unix socket is %d", path, len(path), maxSocketPathBytes)
+		return nil, fmt.Errorf("socket %s: the path has %d bytes, but the limit for a Unix socket is %d: "+
+			"set XDG_RUNTIME_DIR to a shorter directory, or name a shorter path with --socket", path, len(path), maxSocketPathBytes)
 	}
 	dir := filepath.Dir(path)
 	if err := os.MkdirAll(dir, 0o700); err != nil {
