@@ -191,10 +191,17 @@ func TestRepeatedCalls(t *testing.T) {
 					time.Sleep(20 * time.Second) // virtual time, in which another node takes over
 				}
 				openSink()
-				got, want := c.waitFor("the end", isFinished).Pipelines[0].Calls[0].Repeated, calls.repeated()
+				reported := c.waitFor("the end", isFinished).Pipelines[0].Calls[0]
+				got, want := reported.Repeated, calls.repeated()
 				t.Logf("%d calls were repeated, and %d reported", want, got)
 				if exact := tc.kill == "" || tc.kill == "sink"; got < want || exact && got != want {
 					t.Fail()
+				}
+				if got != want && !reported.RepeatedAtMost {
+					t.Error("the count is an upper bound, but is not marked as one")
+				}
+				if tc.kill+tc.drain == "" && reported.RepeatedAtMost {
+					t.Error("the count is marked as an upper bound, although no node was lost")
 				}
 			})
 		})

@@ -14,9 +14,17 @@ import (
 func formatCallStats(roles []api.RoleCalls) string {
 	var b strings.Builder
 	for _, c := range roles {
-		fmt.Fprintf(&b, "  calls  %s: %s made, %s repeated, %s remembered\n", c.Role, formatCount(c.Made), formatCount(c.Repeated), formatCount(c.Remembered))
+		fmt.Fprintf(&b, "  calls  %s: %s made, %s repeated, %s remembered\n", c.Role, formatCount(c.Made), formatRepeatedCalls(c), formatCount(c.Remembered))
 	}
 	return b.String()
+}
+
+// formatRepeatedCalls returns the number of a role's repeated calls, marked if it is only an upper bound.
+func formatRepeatedCalls(c api.RoleCalls) string {
+	if c.RepeatedAtMost {
+		return "at most " + formatCount(c.Repeated)
+	}
+	return formatCount(c.Repeated)
 }
 
 // writeWhatIfCallStats writes a table of call counts for "weir sim --what-if", which simulates the pipeline under
@@ -26,7 +34,7 @@ func writeWhatIfCallStats(b *strings.Builder, rows []whatIfRow) {
 	for _, row := range rows {
 		label := row.label()
 		for _, c := range row.Calls {
-			t.AddRow(label, c.Role, formatCount(c.Made), formatCount(c.Repeated), formatCount(c.Remembered))
+			t.AddRow(label, c.Role, formatCount(c.Made), formatRepeatedCalls(c), formatCount(c.Remembered))
 			label = "" // Name the failure only beside its first role.
 		}
 	}
@@ -38,7 +46,7 @@ func writeCallStats(b *strings.Builder, pipelines []api.Pipeline) {
 	t := terminal.NewTable("ROLE", ">CALLS", ">REPEATED", ">REMEMBERED")
 	for _, p := range pipelines {
 		for _, c := range p.Calls {
-			t.AddRow(p.Name+"/"+c.Role, formatCount(c.Made), formatCount(c.Repeated), formatCount(c.Remembered))
+			t.AddRow(p.Name+"/"+c.Role, formatCount(c.Made), formatRepeatedCalls(c), formatCount(c.Remembered))
 		}
 	}
 	writeTable(b, t)

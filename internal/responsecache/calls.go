@@ -11,6 +11,8 @@ type Calls struct {
 	Made uint64 `json:"made,omitempty"`
 	// Repeated counts the calls whose result was discarded, or which a failed node may have made too. Repeats explains both.
 	Repeated uint64 `json:"repeated,omitempty"`
+	// Discarded counts the calls in Repeated that are known exactly. The rest of Repeated is an upper bound.
+	Discarded uint64 `json:"discarded,omitempty"`
 	// Reused counts the calls in Repeated whose result a retry used after all. Subtract it to get the real repetitions.
 	Reused uint64 `json:"reused,omitempty"`
 	// Remembered counts the calls that were avoided, because the response cache or the output journal had the result.
@@ -19,7 +21,13 @@ type Calls struct {
 
 // Plus returns the sum of c and o.
 func (c Calls) Plus(o Calls) Calls {
-	return Calls{c.Made + o.Made, c.Repeated + o.Repeated, c.Reused + o.Reused, c.Remembered + o.Remembered}
+	return Calls{
+		Made:       c.Made + o.Made,
+		Repeated:   c.Repeated + o.Repeated,
+		Discarded:  c.Discarded + o.Discarded,
+		Reused:     c.Reused + o.Reused,
+		Remembered: c.Remembered + o.Remembered,
+	}
 }
 
 // Repeats counts the repeated calls of a role on one node, so that users can see what retries and failures have cost.
@@ -52,10 +60,11 @@ func (r *Repeats) Certain() uint64 {
 	return discarded - min(reused, discarded)
 }
 
-// Calls returns the counts as a Calls in which only Repeated and Reused are set.
+// Calls returns the counts as a Calls in which only Repeated, Discarded and Reused are set.
 func (r *Repeats) Calls() Calls {
 	reused := r.reused.Load()
-	return Calls{Repeated: r.discarded.Load() + r.redelivered.Load(), Reused: reused}
+	discarded := r.discarded.Load()
+	return Calls{Repeated: discarded + r.redelivered.Load(), Discarded: discarded, Reused: reused}
 }
 
 // AllCalls is the limit that makes Attempt.Take remove all pending calls.

@@ -38,7 +38,10 @@ func (survey Survey) roleCalls(p topology.Pipeline) (all []api.RoleCalls) {
 			// result is discarded or its record redelivered. Subtract sum.Reused, the discarded results that a retry could use after
 			// all. A restart resets a node's counters, so Reused may exceed Repeated.
 			repeated := min(sum.Repeated-min(sum.Reused, sum.Repeated), sum.Made)
-			all = append(all, api.RoleCalls{Role: name, Made: sum.Made, Repeated: repeated, Remembered: sum.Remembered})
+			all = append(all, api.RoleCalls{
+				Role: name, Made: sum.Made, Repeated: repeated, Remembered: sum.Remembered,
+				RepeatedAtMost: repeated > 0 && sum.Repeated > sum.Discarded,
+			})
 		}
 	}
 	return all

@@ -14,7 +14,7 @@ export function Totals({ pipelines }) {
     <${Total} name="Redelivered" figure=${exact(sum(edges, "redelivered_total"))} note="${plural(sum(pipelines, "duplicates"), "duplicate")} dropped" />
     ${dropped > 0 && html`<${Total} name="Dropped" figure=${exact(dropped)} bad note="by lossy edges" />`}
     ${pipelines.length === 1 && pipelines[0].calls?.map((c) => html`<${Total} key=${c.role} name="Calls of ${c.role}" figure=${exact(c.made)}
-      note="${exact(c.repeated)} repeated, ${exact(c.remembered)} remembered" />`)}
+      note="${c.repeated_at_most ? "at most " : ""}${exact(c.repeated)} repeated, ${exact(c.remembered)} remembered" />`)}
   </dl>`;
 }
 
