@@ -1,21 +1,49 @@
 package consensus
 
-import "slices"
+import (
+	"slices"
+
+	"weir/topology"
+)
 
 // maxRecentElections is the number of elections that a node retains for status output.
 const maxRecentElections = 64
 
 // recentElections computes State.Recent, the election history, for s, which follows prev. The history is not part of
 // the replicated log, so each node maintains its own. It prefers fromPeer, the history of the node that sent s, so that
-// an observer shows the same times as a voter. Otherwise a new election is recorded with the given reason and time.
+// an observer shows the same times as a voter, and a node that has just started learns of earlier elections. Otherwise a
+// new election is recorded with the given reason and time.
 func recentElections(s, prev *State, fromPeer []Election, reason string, nowMS int64) []Election {
-	if s.Elections == prev.Elections { // Elections counts the leaders so far, so there was no new election.
-		return prev.Recent
+	hasNewElection := s.Elections != prev.Elections // Elections counts the leaders so far.
+	recent := prev.Recent
+	if hasNewElection || len(fromPeer) > len(recent) {
+		fromPeer = slices.DeleteFunc(slices.Clone(fromPeer), func(x Election) bool { return x.Term > s.Term })
+		if n := len(fromPeer); n > 0 && fromPeer[n-1].Term == s.Term && n >= len(recent) {
+			recent = fromPeer
+		} else if hasNewElection {
+			recent = append(slices.Clone(recent), Election{Term: s.Term, Leader: s.Leader, CommittedMS: nowMS, Reason: reason})
+			recent = recent[max(0, len(recent)-maxRecentElections):]
+		}
 	}
-	fromPeer = slices.DeleteFunc(slices.Clone(fromPeer), func(x Election) bool { return x.Term > s.Term })
-	if n := len(fromPeer); n > 0 && fromPeer[n-1].Term == s.Term && n >= len(prev.Recent) {
-		return fromPeer
+	return markGoneLeaders(recent, s, prev)
+}
+
+// markGoneLeaders sets LeaderGone in the last election of each node that was evicted between prev and s without having
+// left. It does not modify recent, which published States share.
+func markGoneLeaders(recent []Election, s, prev *State) []Election {
+	if s.Epoch == prev.Epoch { // Every change of the roster starts a new epoch.
+		return recent
 	}
-	recent := append(slices.Clone(prev.Recent), Election{Term: s.Term, Leader: s.Leader, CommittedMS: nowMS, Reason: reason})
-	return recent[max(0, len(recent)-maxRecentElections):]
+	recent = slices.Clone(recent)
+	seen := make(map[topology.NodeID]bool)
+	for i, e := range slices.Backward(recent) {
+		node, wasListed := prev.Node(e.Leader)
+		_, isListed := s.Node(e.Leader)
+		hasLeft := s.HasLeft(node.ID, node.Boot) && !s.GaveUp(node.ID)
+		if isGone := wasListed && !isListed && !hasLeft; isGone && !seen[e.Leader] {
+			recent[i].LeaderGone = true
+		}
+		seen[e.Leader] = true
+	}
+	return recent
 }

@@ -131,6 +131,9 @@ type Election struct {
 	CommittedMS int64           `json:"committed_ms"` // Unix ms at which a voter applied the leader's first entry
 
 	Reason string `json:"reason,omitempty"` // why the previous leader stepped down, if it was unhealthy
+	// LeaderGone is set once this election's leader has been evicted without having left, which means that it died or was
+	// cut off. A node that joins later learns of the loss only from this field.
+	LeaderGone bool `json:"leader_gone,omitempty"`
 }
 
 // Server returns the Raft server ID of a voter.

@@ -16,8 +16,8 @@ func newEventsCommand() *cobra.Command {
 		Use:   "events",
 		Short: "Show what has changed in the cluster",
 		Long: `events prints changes in the cluster: nodes that joined, left, died or became unhealthy, elections and voters, pipeline
-states, and partition assignments. A node remembers the last 1,024 events that it saw itself. Older events have a -
-instead of a time.`,
+states, and partition assignments. A node remembers the last 1,024 events that it saw itself, and learns of earlier
+elections and lost leaders from its peers. Events from before it started have a - instead of a time.`,
 		Example: "  weir events --follow",
 		Args:    cobra.NoArgs,
 	}

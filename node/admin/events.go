@@ -77,13 +77,7 @@ func eventsBetween(old, cur *consensus.State) (events []api.Event) {
 	if r := cur.Rotation; r.Step != old.Rotation.Step { // a rotation of the cluster's secret has advanced
 		add("secret", "", "changes from that of cluster %s to that of cluster %s: %s", r.From, r.To, r.Phase)
 	}
-	if cur.Term > old.Term {
-		reason := ""
-		if n := len(cur.Recent); n > 0 && cur.Recent[n-1].Reason != "" { // Recent lists the latest elections
-			reason = ": " + cur.Recent[n-1].Reason
-		}
-		add("leader", string(cur.Leader), "leads in term %d%s", cur.Term, reason)
-	}
+	addElectionEvents(old, cur, add)
 	if !slices.Equal(old.Voters, cur.Voters) {
 		add("voters", "", "are now: %s", joinIDs(cur.Voters))
 	}
@@ -138,6 +132,35 @@ func eventsBetween(old, cur *consensus.State) (events []api.Event) {
 		add("processor", name, "is unavailable")
 	}
 	return events
+}
+
+// addElectionEvents calls add for each election that cur knows of and old does not. These are several if the node has
+// just joined or restarted. Such a node has not seen the earlier leaders disappear from the roster, so their loss is
+// reported here too.
+func addElectionEvents(old, cur *consensus.State, add func(kind, name, text string, args ...any)) {
+	previous := old.Leader
+	for i, e := range cur.Recent {
+		if i > 0 {
+			previous = cur.Recent[i-1].Leader
+		} else if e.Term <= old.Term {
+			previous = "" // old.Leader was elected later
+		}
+		if slices.ContainsFunc(old.Recent, func(known consensus.Election) bool { return known.Term == e.Term }) {
+			continue
+		}
+		detail := ""
+		if e.Reason != "" {
+			detail = ": " + e.Reason
+		} else if previous != "" && previous != e.Leader {
+			detail = ", in place of " + string(previous)
+		}
+		add("leader", string(e.Leader), "leads in term %d%s", e.Term, detail)
+		_, wasListed := old.Node(e.Leader)
+		_, isListed := cur.Node(e.Leader)
+		if rosterShowsLoss := wasListed && !isListed; e.LeaderGone && !rosterShowsLoss {
+			add("node", string(e.Leader), "is gone")
+		}
+	}
 }
 
 // processorsOnlyIn returns the names of the processors that are available in s but not in other. A processor is an HTTP

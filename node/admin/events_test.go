@@ -33,7 +33,17 @@ func TestEventsBetween(t *testing.T) {
 		want []string
 	}{
 		{"nothing", func(*consensus.State, *consensus.Pipeline) {}, nil},
-		{"a leader", func(s *consensus.State, _ *consensus.Pipeline) { s.Term, s.Leader = 3, "n2" }, []string{"leader n2 leads in term 3"}},
+		{"a leader", func(s *consensus.State, _ *consensus.Pipeline) {
+			s.Term, s.Leader = 3, "n2"
+			s.Recent = []consensus.Election{{Term: 3, Leader: "n2"}}
+		}, []string{"leader n2 leads in term 3, in place of n1"}},
+		{"the history of a peer, with two dead leaders of which one has returned", func(s *consensus.State, _ *consensus.Pipeline) {
+			s.Term, s.Leader = 4, "n2"
+			s.Recent = []consensus.Election{{Term: 2, Leader: "n1", LeaderGone: true}, {Term: 3, Leader: "n9", LeaderGone: true}, {Term: 4, Leader: "n2"}}
+		}, []string{
+			"leader n1 leads in term 2", "node n1 is gone", "leader n9 leads in term 3, in place of n1", "node n9 is gone",
+			"leader n2 leads in term 4, in place of n9",
+		}},
 		{"a handover", func(s *consensus.State, _ *consensus.Pipeline) {
 			s.Term, s.Leader = 3, "n2"
 			s.Recent = []consensus.Election{{Term: 3, Leader: "n2", Reason: "n1 handed over"}}
