@@ -2,6 +2,7 @@ package sim
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -66,7 +67,7 @@ func TestDefaultScenarioHolds(t *testing.T) {
 	t.Parallel()
 	r := Run(Config{Scenario: mustBuiltin(t, DefaultScenario), Seed: 1})
 	checkAllAcked(t, r)
-	if r.Nodes != 12 || r.LeaderChanges < 1 || r.Read < 55_000 {
+	if r.Nodes != 9 || r.LeaderChanges < 1 || r.Read < 55_000 {
 		t.Errorf("%d nodes, %d changes of leader, %d records", r.Nodes, r.LeaderChanges, r.Read)
 	}
 	tl := &r.Timeline
@@ -79,8 +80,15 @@ func TestDefaultScenarioHolds(t *testing.T) {
 	if got := strings.Join(begins, ", "); got != want {
 		t.Errorf("faults: %s\nwant: %s", got, want)
 	}
-	killed, next := tl.Faults[1].From, tl.Elections[1].At
-	if next-killed > 3*time.Second {
+	killed := tl.Faults[1].From
+	successor := slices.IndexFunc(tl.Elections, func(e Election) bool { return e.At > killed })
+	if successor < 1 {
+		t.Fatalf("the leader was killed at %v, and the elections are %+v", killed, tl.Elections)
+	}
+	if leader := tl.Elections[successor-1].Leader; check.RoleOf(leader) == noRoleName {
+		t.Errorf("the killed leader, %s, carries no records", leader)
+	}
+	if next := tl.Elections[successor].At; next-killed > 3*time.Second {
 		t.Errorf("the leader was killed at %v, the next one led at %v", killed, next)
 	}
 	for _, s := range tl.Samples { // a stalled sink stops the tap

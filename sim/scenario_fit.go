@@ -46,7 +46,7 @@ func Fit(text string, shape Shape) string {
 			continue
 		}
 		// An "omit" step removes a role from the graph.
-		if words[0] == "graph" || words[0] == "nodes" || slices.Contains(words, verbOmit) ||
+		if slices.Contains([]string{"graph", "nodes", "bare"}, words[0]) || slices.Contains(words, verbOmit) ||
 			words[0] == "role" && slices.ContainsFunc(words, isStructuralOption) {
 			continue // shape determines the graph, the nodes, and which roles merge, keep order or need their whole input
 		}
