@@ -69,9 +69,11 @@ func writeRunSummary(w io.Writer, stats session.RunStats, status api.Status, lea
 	b.WriteString(formatDeadLetterSummary(stats, command))
 	if leaderKill.Node != "" {
 		fmt.Fprintf(b, "  killed %s, the leader\n", leaderKill.Node)
+	} else if command.KillAfter > 0 {
+		b.WriteString("  killed no leader: the run ended first, or the leader was the only node of its role\n")
 	}
 	if stats.LeaderGapMS != nil {
-		fmt.Fprintf(b, "         the next leader committed after %s ms\n", formatCount(uint64(*stats.LeaderGapMS)))
+		fmt.Fprintf(b, "         the next leader, %s, committed after %s ms\n", stats.NextLeader, formatCount(uint64(*stats.LeaderGapMS)))
 	}
 	if stats.FirstRedeliveryMS != nil {
 		fmt.Fprintf(b, "         the first redelivered record was processed after %s ms\n", formatCount(uint64(*stats.FirstRedeliveryMS)))

@@ -74,7 +74,7 @@ var sampleKill = supervisor.LeaderKill{Node: "names-1", Term: 2, At: time.UnixMi
 func TestRunStatsFromStatus(t *testing.T) {
 	gap, first := int64(612), int64(1_050)
 	want := session.RunStats{
-		Pipeline: "gosrc", RecordsIn: 1_204, RecordsOut: 1_180, LinesIn: 2_853_112, LinesOut: 223_980,
+		NextLeader: "names-2", Pipeline: "gosrc", RecordsIn: 1_204, RecordsOut: 1_180, LinesIn: 2_853_112, LinesOut: 223_980,
 		Deliveries: 2_410, Redelivered: 4, Duplicates: 2, LeaderChanges: 2, LeaderGapMS: &gap, FirstRedeliveryMS: &first,
 		P99US: map[string]int64{"files -> code": 85_300, "code -> names": 840},
 	}

@@ -41,7 +41,7 @@ every node reads it.`,
 	}
 	r.addFlags(cmd)
 	cmd.Flags().DurationVar(&r.KillAfter, "kill-orchestrator", 0,
-		"kill -9 the leader's process this long `AFTER` the first record reached a sink")
+		"kill -9 the leader's process this long `AFTER` the first record reached a sink, or a role that waits for all input")
 	cmd.Flags().IntVar(&r.Voters, "voters", defaultVoters, "`NUMBER` of nodes that elect the leader, 1 to 5")
 	cmd.Flags().Int64Var(&r.Limit, "limit", 0, "read only the next `NUMBER` lines of each tap (default all); no environment variable sets this flag")
 	cmd.Flags().Lookup("limit").Annotations = map[string][]string{noEnvAnnotation: {"WEIR_LIMIT is meant for other commands"}}

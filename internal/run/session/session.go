@@ -12,7 +12,6 @@ import (
 	"errors"
 	"fmt"
 	"os"
-	"path/filepath"
 	"sync/atomic"
 	"time"
 
@@ -95,7 +94,7 @@ type Session struct {
 // pipeline file cannot run in that directory.
 func Open(cfg Config) (s *Session, err error) {
 	s = &Session{Config: cfg, nodeCount: len(cfg.Nodes)}
-	s.Socket = filepath.Join(api.Dir(), fmt.Sprintf("%s-%d.sock", cfg.Name, os.Getpid()))
+	s.Socket = api.SocketOf(fmt.Sprintf("%s-%d", cfg.Name, os.Getpid()))
 	if s.Dir, err = datadir.New(cfg.DataDir, cfg.Plan); err != nil {
 		return nil, err
 	}
@@ -184,7 +183,7 @@ func (s *Session) checkStatus(st api.Status, procs supervisor.ProcessInfo) error
 	}
 	s.recordStatus(st, p)
 	rejectErr := s.rejections.check(s.Plan, s.Nodes, st, now)
-	switch _, hasNewLeader := failoverDuration(st.Elections, procs.Kill); {
+	switch _, hasNewLeader := electionAfterKill(st.Elections, procs.Kill); {
 	case p.State == "failed":
 		return cmp.Or(s.handleFailure(p, st.Quorum), runmonitor.ErrKeepWatching)
 	case rejectErr != nil:

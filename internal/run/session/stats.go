@@ -43,21 +43,23 @@ type RunStats struct {
 	Nodes             int              `json:"nodes"`
 	AtLeast           bool             `json:"at_least,omitempty"` // the last request for the status failed, so the counts are lower bounds
 
+	// NextLeader is the node that was elected after --kill-orchestrator had killed the leader.
+	NextLeader string `json:"next_leader,omitempty"`
+
 	Replayed *ReplayStats    `json:"replayed,omitempty"`   // only with --replay-dead
 	Missing  []api.Missing   `json:"missing,omitempty"`    // keys, columns and fields that had no value in most lines, and may be misspelled
 	Sick     []api.SickNode  `json:"sick_nodes,omitempty"` // unhealthy nodes
 	Calls    []api.RoleCalls `json:"calls,omitempty"`      // call counts of the programs and endpoints that are slow or cached
 }
 
-// failoverDuration returns the milliseconds from the kill of the leader until its successor committed its first entry. ok is
-// false if that has not happened yet.
-func failoverDuration(elections []api.Election, kill supervisor.LeaderKill) (ms int64, ok bool) {
+// electionAfterKill returns the first election after the kill of the leader. ok is false if there has been none yet.
+func electionAfterKill(elections []api.Election, kill supervisor.LeaderKill) (next api.Election, ok bool) {
 	for _, e := range elections {
 		if e.Term > kill.Term && !kill.At.IsZero() {
-			return max(e.CommittedMS-kill.At.UnixMilli(), 0), true
+			return e, true
 		}
 	}
-	return 0, false
+	return api.Election{}, false
 }
 
 // countLeaderChanges counts the elections that a different node won than the one before. A leader that was merely slow
@@ -106,8 +108,9 @@ func StatsFromStatus(st api.Status, pipeline string, kill supervisor.LeaderKill)
 			firstRedeliveryMS = ms
 		}
 	}
-	if ms, ok := failoverDuration(st.Elections, kill); ok {
-		stats.LeaderGapMS = &ms
+	if next, ok := electionAfterKill(st.Elections, kill); ok {
+		gapMS := max(next.CommittedMS-kill.At.UnixMilli(), 0)
+		stats.NextLeader, stats.LeaderGapMS = next.Leader, &gapMS
 	}
 	if sinceKillMS := firstRedeliveryMS - kill.At.UnixMilli(); !kill.At.IsZero() && firstRedeliveryMS > 0 && sinceKillMS >= 0 {
 		stats.FirstRedeliveryMS = &sinceKillMS

@@ -1,7 +1,12 @@
 package supervisor
 
 import (
+	"slices"
 	"time"
+
+	"weir/internal/plan"
+	"weir/internal/runmonitor"
+	"weir/node/api"
 )
 
 // LeaderKill records which Raft leader was killed by --kill-orchestrator, in which term, and when. The zero value means
@@ -34,4 +39,14 @@ func (k *leaderKiller) selectProcess(procs processList, leader string, reachedSi
 		}
 	}
 	return nil
+}
+
+// hasReachedSink reports whether a record has arrived at a sink. A role that waits for its entire input counts as one,
+// because the sinks after it get nothing until the run is almost over.
+func hasReachedSink(p *plan.Plan, st api.Status) bool {
+	name := p.File().Pipeline.Name
+	return runmonitor.PipelineOf(st, name).RecordsOut > 0 || slices.ContainsFunc(st.Edges, func(e api.Edge) bool {
+		waitsForInput := p.Kind(e.To) == plan.KindWhole || p.Kind(e.To) == plan.KindTotal
+		return e.Pipeline == name && waitsForInput && e.RecordsTotal > 0
+	})
 }

@@ -24,7 +24,6 @@ import (
 	"weir/internal/connector/kinds"
 	"weir/internal/exitcode"
 	"weir/internal/plan"
-	"weir/internal/runmonitor"
 	"weir/node/api"
 )
 
@@ -193,6 +192,9 @@ func (s *Supervisor) startNode(n plan.LocalNode) {
 	}
 	s.children = append(s.children, proc)
 	s.wg.Go(wait)
+	if s.KillAfter > 0 { // The kill is a demonstration, which should show what it happens to.
+		s.Console.PrintLine(fmt.Sprintf("weir: started %s, role %s (process %d)", n.ID, cmp.Or(n.Role, "none"), proc.cmd.Process.Pid))
+	}
 }
 
 // onHello handles the startup message of a node. Once the first node has an address to join, onHello starts the other
@@ -244,8 +246,7 @@ func (s *Supervisor) Observe(ctx context.Context, st api.Status) (ProcessInfo, e
 // onStatus kills the Raft leader if Config.KillAfter says that it is time, and checks for processes that are missing
 // from st.
 func (s *Supervisor) onStatus(st api.Status) ProcessInfo {
-	p := runmonitor.PipelineOf(st, s.Plan.File().Pipeline.Name)
-	if c := s.leaderKiller.selectProcess(s.children, st.Leader, p.RecordsOut > 0); c != nil {
+	if c := s.leaderKiller.selectProcess(s.children, st.Leader, hasReachedSink(s.Plan, st)); c != nil {
 		c.killed, s.leaderKiller, s.outcome.Kill = true, leaderKiller{}, LeaderKill{Node: c.ID, Term: st.Term, At: time.Now()}
 		c.kill()
 		s.Console.PrintLine(fmt.Sprintf("weir: killed %s, the leader (process %d)", c.ID, c.cmd.Process.Pid))
