@@ -131,6 +131,60 @@ func TestStoredProgressChain(t *testing.T) {
 	}
 }
 
+// TestStoredFileBatch finishes a batch of six files above record-max, which travel by reference. The release had
+// finished the odd ones, and made a dead letter of the second.
+func TestStoredFileBatch(t *testing.T) {
+	tier.Slow(t)
+	t.Parallel()
+	for _, release := range releases[5:] {
+		t.Run(release, func(t *testing.T) {
+			t.Parallel()
+			s := unpackResultFixture(t, release+"-run-files")
+			if letters := listDeadLetters(s, "--data-dir", "d"); len(letters) != 1 || !strings.Contains(letters[0].Reason, "a bad file") {
+				t.Fatalf("the dead letters are %+v, want that of the bad file", letters)
+			}
+			s.wait(s.start(currentBinary, append(slices.Clone(runArgs), "--replay-dead")...))
+			for i := 1; i <= 6; i++ {
+				firstLine := byCurrent(i)
+				if i%2 == 1 {
+					firstLine = byRelease(i)
+				}
+				name := fmt.Sprintf("%d.txt", i)
+				if got, want := s.read("out/"+name), firstLine+s.read("in/"+name); got != want {
+					t.Errorf("out/%s has %d bytes and starts with %.12q, want %d and %.12q", name, len(got), got, len(want), want)
+				}
+			}
+			worked := strings.Fields(s.read("worked"))
+			slices.Sort(worked)
+			if want := []string{"2", "4", "6"}; !slices.Equal(worked, want) {
+				t.Errorf("role work was called for the files %v, want %v", worked, want)
+			}
+			if left := listDeadLetters(s, "--data-dir", "d"); len(left) > 0 {
+				t.Errorf("dead letters are left after the replay: %+v", left)
+			}
+		})
+	}
+}
+
+// TestStoredBreakerState finishes a run that was killed during an outage, after its first ten lines. Release 0.6.0 stored
+// the breaker's state in a file, which must not turn any line into a dead letter now that the outage is over.
+func TestStoredBreakerState(t *testing.T) {
+	tier.Slow(t)
+	t.Parallel()
+	const lines, linesBeforeOutage = 40, 10
+	s := unpackResultFixture(t, "0.6.0-run-breaker")
+	if s.read("d/run/breaker-p.work.json") == "" {
+		t.Fatal("the fixture lacks the breaker's state file")
+	}
+	s.wait(s.start(currentBinary, runArgs...))
+	checkEachLineOnce(t, s.read("out.txt"), lines, func(i int) string {
+		if i <= linesBeforeOutage {
+			return byRelease(i)
+		}
+		return byCurrent(i)
+	})
+}
+
 // unpackResultFixture unpacks a fixture of this file, and prepares it for the current program.
 func unpackResultFixture(t *testing.T, name string) *sandbox {
 	s := unpackWithReceipts(t, name)

@@ -18,6 +18,11 @@ if [ $# = 0 ]; then
 		set -- "$@" whole jobs ledger backup sums s3 kafka table query run-sums up-sums run-result up-result run-dedupe up-dedupe \
 			run-parts run-total start-total window schedule backlog
 		[ "$release" = 0.4.0 ] || set -- "$@" run-answers start-answers run-journal start-journal run-receipts run-chain
+		case $release in
+		0.4.0 | 0.5.0) ;;
+		*) set -- "$@" run-files ;;
+		esac
+		[ "$release" != 0.6.0 ] || set -- "$@" run-breaker # No other release stores the breaker's state.
 		;;
 	esac
 fi
@@ -425,6 +430,43 @@ for run; do
 		halt
 		has_chain # The sink rewrites its chain from time to time. If it has just done so, make this fixture again.
 		rm -r d/run/receipts d/answers
+		;;
+	run-files) # all files are above record-max; 1, 3 and 5 are finished, 2 is a dead letter, and 4 and 6 are unfinished
+		mkdir in
+		for n in 1 2 3 4 5 6; do yes "$n" | head -n 600000 >"in/$n.txt"; done
+		touch -d @1700000000 in/*
+		cat >p.yaml <<-'END'
+			pipeline: p
+			graph: in -> work -> out
+			roles:
+			  in: {tap: {glob: in/*.txt}, records: file}
+			  work: {exec: [sh, work.sh], input: path, procs: 4}
+			  out: {sink: {directory: out}}
+		END
+		cat >work.sh <<-'END'
+			n=$(head -n 1 "$WEIR_INPUT")
+			echo "$n" >>worked
+			case $n in 4 | 6) while test -e held; do sleep 1; done ;; esac
+			if test "$n" = 2 && test -e bad; then echo 'a bad file' >&2; exit 65; fi
+			echo "$n $(cat author)"
+			cat "$WEIR_INPUT"
+		END
+		echo release >author
+		touch bad held
+		"$weir" run /proc/self/cwd/p.yaml --data-dir d &
+		pid=$!
+		await ls out/1.txt out/3.txt out/5.txt
+		await sh -c "'$weir' dead list | grep -q p/work"
+		settle
+		;;
+	run-breaker) # from line 11 on all calls fail, and the breaker has stored that there is an outage
+		signed 40 'in -> work -> out' 'procs: 1' 'in: {tap: {file: in.txt}, records: line}' 'out: {sink: {file: out.txt}}'
+		sed -i '/>>worked/a test "$n" != 11 || test ! -e bad || touch closed; test ! -e closed || exit 1' work.sh
+		touch bad
+		begin run
+		await has_lines 10 out.txt
+		await sh -c 'grep -q . d/*/breaker-p.work.json'
+		settle
 		;;
 	*)
 		echo "make.sh: there is no run $run" >&2
