@@ -26,9 +26,9 @@ test:
 race:
 	CGO_ENABLED=1 go test -race -cpu 1 -timeout 40m ./...
 
+# The static checks of the gate.
 lint:
-	go vet ./...
-	test -z "$$(gofmt -l .)"
+	.ci/run lint
 
 gate:
 	.ci/tier gate -timeout 40m

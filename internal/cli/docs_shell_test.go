@@ -44,7 +44,14 @@ var introPages = []string{"README.md", "docs/learn/tutorial.md"}
 // maxReadmeBlockTime is the longest that a new user should wait for the output of one sh block of the README.
 const maxReadmeBlockTime = 30 * time.Second
 
+// killJobsCommands maps each shell that the README supports to a command that kills the shell's background jobs.
+var killJobsCommands = map[string]string{
+	"bash": `kill -9 $(jobs -pr)`,
+	"zsh":  `kill -9 ${${jobstates##*:}%=*}`,
+}
+
 // TestIntroPagesShell runs all sh blocks of each of introPages in one bash, and compares their output with the page.
+// It runs those of the README in zsh too.
 func TestIntroPagesShell(t *testing.T) {
 	tier.In(t, tier.Gate, tier.Figures)
 	parallelUnlessMeasuring(t)
@@ -58,8 +65,32 @@ func TestIntroPagesShell(t *testing.T) {
 			for i := range snippets {
 				snippets[i].maxTime = maxReadmeBlockTime
 			}
+			t.Run(name+" in zsh", func(t *testing.T) { runInOneShell(t, "zsh", snippets) })
 		}
-		t.Run(name, func(t *testing.T) { runInOneShell(t, snippets) })
+		t.Run(name, func(t *testing.T) { runInOneShell(t, "bash", snippets) })
+	}
+}
+
+// TestReadmeEndsWithoutNodes runs the README's blocks with a weir that always fails. As in an interactive shell, the
+// commands after a failed one still run. No loop may wait forever, and the user must see the nodes' error.
+func TestReadmeEndsWithoutNodes(t *testing.T) {
+	tier.In(t, tier.Gate)
+	parallelUnlessMeasuring(t)
+	script := "weir() { echo \"weir $1 has failed\" >&2; return 1; }\n"
+	for _, s := range parseSnippets(readDocPages(t)["README.md"]) {
+		script += s.script
+	}
+	for shell := range killJobsCommands {
+		t.Run(shell, func(t *testing.T) {
+			tier.Need(t, shell, "timeout")
+			parallelUnlessMeasuring(t)
+			cmd := exec.Command("timeout", "2m", shell, "-c", script+"echo the end")
+			cmd.Env = append(os.Environ(), "TMPDIR="+t.TempDir())
+			out, err := cmd.Output()
+			if err != nil || !strings.Contains(string(out), "weir start has failed") || !strings.HasSuffix(string(out), "the end\n") {
+				t.Errorf("the blocks must show the error of the nodes, and end: %v\n%s", err, out)
+			}
+		})
 	}
 }
 
@@ -75,7 +106,7 @@ func TestDocsShell(t *testing.T) {
 			for _, recipe := range strings.Split(page, "\n## ") {
 				if title, _, _ := strings.Cut(recipe, "\n"); len(parseSnippets(recipe)) > 0 {
 					t.Run(name+"/"+title, func(t *testing.T) {
-						runInOneShell(t, append(parseSnippets(recipe), snippet{script: "weir test *.yaml\n"}))
+						runInOneShell(t, "bash", append(parseSnippets(recipe), snippet{script: "weir test *.yaml\n"}))
 					})
 				}
 			}
@@ -96,13 +127,13 @@ func runInSeparateShells(t *testing.T, snippets []snippet) {
 }
 
 // runInOneShell runs all snippets in one shell. They must stop every process that they start.
-func runInOneShell(t *testing.T, snippets []snippet) {
-	tier.Need(t, "bash")
+func runInOneShell(t *testing.T, shell string, snippets []snippet) {
+	tier.Need(t, shell)
 	env := newDocsEnv(t, snippets)
 	tag := rand.Text()
 	awaitTaggedOnCleanup(t, tag)
 	env.env = append(env.env, processTagEnv+"="+tag, "TMPDIR="+t.TempDir())
-	env.runSnippets(t, "bash", `[ $? = 0 ] || kill -9 $(jobs -pr)`, snippets)
+	env.runSnippets(t, shell, "[ $? = 0 ] || "+killJobsCommands[shell], snippets)
 }
 
 // A docsEnv provides what the documentation assumes that its reader has: a directory with the examples, the tools, a

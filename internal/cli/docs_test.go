@@ -16,7 +16,8 @@ import (
 // repoRoot is the path of the repository's root, relative to this package.
 var repoRoot = filepath.Join("..", "..")
 
-// readDocPages returns the text of the README and of every page under docs, keyed by its path from repoRoot.
+// readDocPages returns the text of the README, the contributors' guide, the list of examples and every page under docs,
+// keyed by its path from repoRoot.
 func readDocPages(t *testing.T) map[string]string {
 	t.Helper()
 	var paths []string
@@ -29,8 +30,11 @@ func readDocPages(t *testing.T) map[string]string {
 	if err != nil {
 		t.Fatal(err)
 	}
+	for _, name := range []string{"README.md", "CONTRIBUTING.md", "examples/README.md"} {
+		paths = append(paths, filepath.Join(repoRoot, name))
+	}
 	texts := make(map[string]string)
-	for _, path := range append(paths, filepath.Join(repoRoot, "README.md")) {
+	for _, path := range paths {
 		text, err := os.ReadFile(path)
 		if err != nil {
 			t.Fatal(err)
@@ -283,5 +287,19 @@ func TestDocsPicture(t *testing.T) {
 	}
 	if want := f.Pipeline.Graph.SVG(f.Pipeline.Name); string(got) != want {
 		t.Errorf("draw it again: weir graph examples/stores/weir.yaml --format svg >docs/learn/stores.svg")
+	}
+}
+
+// TestExamplesAreListed checks that examples/README.md has a row for each example.
+func TestExamplesAreListed(t *testing.T) {
+	page := readDocPages(t)[filepath.Join("examples", "README.md")]
+	entries, err := os.ReadDir(filepath.Join(repoRoot, "examples"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, entry := range entries {
+		if entry.IsDir() && !strings.Contains(page, "\n| ["+entry.Name()+"]") {
+			t.Errorf("examples/README.md has no row for %s", entry.Name())
+		}
 	}
 }
