@@ -2,6 +2,10 @@ package shellcmd
 
 // This file turns a command such as gzip {} into a script that runs it on one line of input. The line never becomes part of
 // the script's text. The script reads it into a variable, and each {} is replaced by a quoted reference to that variable.
+//
+// That keeps the line from this shell, but not from a program that runs one of its arguments as code, as flock -c, ssh and awk
+// do. Nothing says which programs those are, so the rule concerns the argument: it may have a {} only if the rest of it has no
+// syntax. The exceptions are the shell's own commands, whose treatment of the argument is known.
 
 import (
 	"errors"
@@ -17,21 +21,26 @@ import (
 const (
 	// readLinePrelude sets $1 to the line. The exported variable also reaches functions and inner shells.
 	readLinePrelude = `IFS= read -r WEIR_ARG; export WEIR_ARG; set -- "$WEIR_ARG"; `
-	lineReference   = `${WEIR_ARG}`
+	// lineReference fails in an inner shell that has not inherited the variable, as after sudo or ssh.
+	lineReference = `${WEIR_ARG?}`
+	// codeSyntax has the characters that separate or quote the words of a script.
+	codeSyntax = " \t\n;|<>()'\"`"
 )
 
 var (
 	// placeholderOrEscape matches {}, and any escaped character, so that the brace in \{} starts no placeholder.
 	placeholderOrEscape = regexp.MustCompile(`(?s)\\.|\{\}`)
-	// parallelPlaceholder matches the other placeholders of GNU parallel for parts of a path.
-	parallelPlaceholder = regexp.MustCompile(`\{(\.|/|//|/\.)\}`)
+	// parallelPlaceholder matches the other placeholders of GNU parallel, such as {.}, {#}, {1} and {= perl =}, but not ${1}.
+	parallelPlaceholder = regexp.MustCompile(`(?s)(?:^|[^$\\])(\{(?:-?\d*[./#%+]+|-?1|-?\d*=.*?=)\})`)
+	// columnPlaceholder matches those for further columns. In quotes, such text is more likely part of a regular expression.
+	columnPlaceholder = regexp.MustCompile(`(?:^|[^$\\])(\{-?[1-9]\d*\})`)
 )
 
 // ScriptForLine returns a script for sh -c that reads one line from stdin, and runs command with that line in place of each
 // {}. If the command mentions the line nowhere, the line is its last argument.
 func ScriptForLine(command string) (string, error) {
-	if other := parallelPlaceholder.FindString(command); other != "" {
-		return "", fmt.Errorf(`%s is not supported: write "${1%%.*}" for the line without its extension, or "${1##*/}" for its base name`, other)
+	if err := rejectPlaceholder(parallelPlaceholder, command); err != nil {
+		return "", err
 	}
 	script, err := replacePlaceholders(command)
 	if err != nil {
@@ -46,6 +55,16 @@ func ScriptForLine(command string) (string, error) {
 		return "", errors.New("the line cannot be added to it: write {} where the line belongs")
 	}
 	return readLinePrelude + script, nil
+}
+
+// rejectPlaceholder returns an error if text has a placeholder that is the first group of pattern.
+func rejectPlaceholder(pattern *regexp.Regexp, text string) error {
+	match := pattern.FindStringSubmatch(text)
+	if match == nil {
+		return nil
+	}
+	return fmt.Errorf(`%s is not supported: write {} for the line, "${1%%.*}" for it without its extension, "${1##*/}" for its base name, `+
+		`or $WEIR_SLOT for the number of the process; for literal braces, write \{ and \} outside quotes`, match[1])
 }
 
 func usesArguments(file *syntax.File) (found bool) {
@@ -122,7 +141,7 @@ func (r *placeholderRewriter) visit(n syntax.Node) bool {
 	}
 	switch n := n.(type) {
 	case *syntax.CallExpr:
-		r.err = r.rewriteInnerScript(n)
+		r.err = r.visitCall(n)
 	case *syntax.Redirect:
 		if n.Hdoc != nil && r.hasPlaceholder(n.Hdoc) {
 			r.err = errors.New("{} does not work in a here-document: write $1 there")
@@ -136,28 +155,53 @@ func (r *placeholderRewriter) visit(n syntax.Node) bool {
 	case *syntax.SglQuoted:
 		r.replace(n, strings.ReplaceAll(r.textOf(n), "{}", `'"`+lineReference+`"'`))
 	case *syntax.Lit:
+		r.err = rejectPlaceholder(columnPlaceholder, r.textOf(n))
 		r.replaceUnescaped(n, `"`+lineReference+`"`)
 	}
 	return true
 }
 
-// rewriteInnerScript handles a call such as sh -c 'gzip {}'. The inner shell must expand the variable itself, or it would
-// parse the line as code.
-func (r *placeholderRewriter) rewriteInnerScript(call *syntax.CallExpr) error {
-	callsShell := false
+// visitCall rejects the arguments in which the line might run as code, and rewrites the script of sh -c. That inner shell must
+// expand the variable itself.
+func (r *placeholderRewriter) visitCall(call *syntax.CallExpr) error {
+	scriptIndex := indexOfShellScript(call.Args)
 	for i := 1; i < len(call.Args); i++ {
-		previous, arg := call.Args[i-1].Lit(), call.Args[i]
-		callsShell = callsShell || inList(shellNames, path.Base(previous))
-		isScript := callsShell && dashCFlagPattern.MatchString(previous)
+		program, arg := call.Args[0].Lit(), call.Args[i]
 		switch word := unquoteWord(arg); {
-		case !r.hasPlaceholder(arg):
-		case call.Args[0].Lit() == "eval", isScript && word.mayExpand:
-			return errors.New(`a shell would run the line as code: write '"$WEIR_ARG"' in place of {}`)
-		case isScript:
+		case i == scriptIndex && !word.mayExpand && strings.Contains(word.text, "{"):
 			script, err := replacePlaceholders(word.text)
+			if err != nil {
+				return err
+			}
 			r.replace(arg, "'"+strings.ReplaceAll(script, "'", `'\''`)+"'")
-			return err
+		case !r.hasPlaceholder(arg), inList("echo printf", program):
+		case program == "eval", i == scriptIndex:
+			return errors.New(`a shell would run the line as code: write '"$WEIR_ARG"' in place of {}`)
+		case strings.ContainsAny(word.text, codeSyntax):
+			return fmt.Errorf(`%.60s may be a script, in which the line would run as code: read the environment variable WEIR_ARG `+
+				`in a script, or write $1 within double quotes if this is plain text`, r.textOf(arg))
 		}
 	}
 	return nil
+}
+
+// indexOfShellScript returns the index of the script in a command that runs sh -c, or -1. The script is the first word after
+// the shell's options.
+func indexOfShellScript(args []*syntax.Word) int {
+	shell := slices.IndexFunc(args, func(arg *syntax.Word) bool { return inList(shellNames, path.Base(arg.Lit())) })
+	hasDashC := false
+	for i := shell + 1; shell >= 0 && i < len(args); i++ {
+		option := args[i].Lit()
+		if strings.IndexAny(option, "-+") != 0 {
+			if hasDashC {
+				return i
+			}
+			break
+		}
+		hasDashC = hasDashC || dashCFlagPattern.MatchString(option)
+		if !strings.HasPrefix(option, "--") && strings.ContainsAny(option, "oO") { // takes a value, as in -o pipefail
+			i++
+		}
+	}
+	return -1
 }
