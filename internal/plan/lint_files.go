@@ -81,6 +81,30 @@ func (p *Plan) lintFiles(role string) (messages []string) {
 	return messages
 }
 
+// fileVariablePattern matches the names of the variables that `input: path` and `output: files` set.
+var fileVariablePattern = regexp.MustCompile(`\bWEIR_(INPUT|OUTPUT)\b`)
+
+// lintFileVariables warns about each of those variables that a role's command mentions, although nothing sets it.
+func (r *roleInfo) lintFileVariables() (messages []string) {
+	tap, sink := r.tapTraits.Program, r.sinkTraits.Program
+	command := strings.Join(slices.Concat(r.Exec, tap.Exec, sink.Exec, []string{r.Sh, tap.Sh, sink.Sh}), " ")
+	for _, name := range configkey.SortedUnique(fileVariablePattern.FindAllString(command, -1)) {
+		setting, hasSetting := "input: path", r.InputPath
+		if name == "WEIR_OUTPUT" {
+			setting, hasSetting = "output: files", r.OutputFiles
+		}
+		if _, isInEnv := r.Env[name]; hasSetting || isInEnv {
+			continue
+		}
+		remedy := "add " + setting
+		if tap.IsSet() || sink.IsSet() {
+			remedy = "move the command to a role of its own, with " + setting
+		}
+		messages = append(messages, fmt.Sprintf("uses $%s, which will be empty: %s", name, remedy))
+	}
+	return messages
+}
+
 // outputFileObstacle names the setting that keeps an edge from carrying the large files of `output: files`, or returns "". With
 // each of these settings, a record may outlive the scratch file that it refers to.
 func (p *Plan) outputFileObstacle(e topology.Edge) string {
