@@ -56,7 +56,7 @@ func journalKey(r *Record, salt uint64) responsecache.Record {
 	}
 	for name, value := range r.Header {
 		// Skip the headers with timestamps or with the location of a file, which differ in each run.
-		if !strings.HasPrefix(name, brokermsg.HeaderJobStepPrefix) && name != fileref.Header {
+		if !strings.HasPrefix(name, brokermsg.HeaderJobStepPrefix) && name != fileref.Header && name != fileref.HeaderAttributes {
 			sum += xxh3.HashStringSeed(value, xxh3.HashString(name))
 		}
 	}

@@ -19,6 +19,9 @@ const (
 	HeaderName = "name" // the record's own name, relative to HeaderDir
 )
 
+// HeaderModTime holds the modification time of the file at HeaderPath, in RFC 3339.
+const HeaderModTime = "mtime"
+
 // digestDigits is the length of a digest: 128 bits in hexadecimal.
 const digestDigits = 32
 

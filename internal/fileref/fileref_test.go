@@ -1,9 +1,11 @@
 package fileref
 
 import (
+	"io/fs"
 	"path/filepath"
 	"strings"
 	"testing"
+	"time"
 )
 
 var testDigest = strings.Repeat("0a", 16)
@@ -32,6 +34,27 @@ func FuzzOf(f *testing.F) {
 		again, _ := Of(map[string]string{Header: ref.String()})
 		if ok && (again != ref || ref.Size < 0 || filepath.Base(ref.Digest) != ref.Digest) {
 			t.Errorf("%q gives %+v, and then %+v", text, ref, again)
+		}
+	})
+}
+
+func TestAttributesBelongToOneBody(t *testing.T) {
+	modTime := time.Unix(-86400, 999)
+	header := map[string]string{HeaderAttributes: EncodeAttributes(Attributes{fs.ModeSetuid | 0o750, modTime}, []byte("a"))}
+	if got, ok := AttributesOf(header, []byte("a")); !ok || got.Perm != 0o750 || !got.ModTime.Equal(modTime) {
+		t.Errorf("got %v, %t, want mode 750 and %v", got, ok, modTime)
+	}
+	if got, ok := AttributesOf(header, []byte("b")); ok {
+		t.Errorf("other content has the attributes %v", got)
+	}
+}
+
+// FuzzAttributesOf checks that no header yields more than permission bits.
+func FuzzAttributesOf(f *testing.F) {
+	f.Add("40006755 1 2 0")
+	f.Fuzz(func(t *testing.T, text string) {
+		if a, _ := AttributesOf(map[string]string{HeaderAttributes: text}, nil); a.Perm != a.Perm.Perm() {
+			t.Errorf("%q gives the mode %v", text, a.Perm)
 		}
 	})
 }

@@ -3,7 +3,9 @@ package largefile
 import (
 	"cmp"
 	"context"
+	"crypto/rand"
 	"os"
+	"path/filepath"
 	"syscall"
 	"time"
 
@@ -95,7 +97,7 @@ func (s *Scope) fetch(ctx context.Context, header map[string]string) (*File, err
 	if scratch.FreeBytes() < r.ref.Size { // Filling the disk would also fail the work in progress.
 		return nil, &os.PathError{Op: "download to", Path: scratch.Dir, Err: syscall.ENOSPC}
 	}
-	dst, err := os.CreateTemp(scratch.Dir, "download-")
+	dst, err := createFile(filepath.Join(scratch.Dir, "download-"+rand.Text()))
 	if err != nil {
 		return nil, err
 	}

@@ -1,6 +1,7 @@
 package largefile
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"io"
@@ -30,22 +31,15 @@ type File struct {
 	// verifiedVersion is the state of the inode in which the content is known to be right.
 	verifiedVersion string
 	isDownload      bool // the file is a private copy in the scratch directory
-	isSymlinked     bool // a program opens the file by its path
-	isLeased        bool // only a lease keeps a program from writing the file
 }
 
-// Verify returns an error unless the file still has the content of its reference. It reads the file only if the inode
-// shows a modification. Call it after the content has been used.
-func (f *File) Verify(ctx context.Context) error {
+// verify returns an error unless the file still has the content of its reference. It reads the file only if the inode
+// shows a modification. Call it after the content has been read.
+func (f *File) verify(ctx context.Context) error {
 	if f.isDownload {
 		return nil
 	}
 	info, err := f.Stat()
-	if err == nil && f.isSymlinked {
-		if atPath, err := os.Stat(f.Name()); err != nil || !os.SameFile(info, atPath) { // The program may have read another file.
-			return f.request.classify(ErrChanged)
-		}
-	}
 	if err != nil || versionOf(info) == f.verifiedVersion {
 		return err
 	}
@@ -59,6 +53,33 @@ func (f *File) Verify(ctx context.Context) error {
 	}
 	f.verifiedVersion = versionOf(info)
 	return nil
+}
+
+// NewReader returns a reader that yields only verified bytes, and fails once the file has changed.
+func (f *File) NewReader(ctx context.Context) io.Reader {
+	return &verifyingReader{ctx: ctx, file: f}
+}
+
+type verifyingReader struct {
+	ctx    context.Context
+	file   *File
+	offset int64
+}
+
+func (r *verifyingReader) Read(p []byte) (int, error) {
+	left := r.file.request.ref.Size - r.offset
+	if left == 0 {
+		return 0, io.EOF
+	}
+	n, err := r.file.ReadAt(p[:min(int64(len(p)), left)], r.offset)
+	if err == io.EOF {
+		err = r.file.request.classify(ErrChanged)
+	}
+	if err = cmp.Or(err, r.file.verify(r.ctx)); err != nil {
+		return 0, err
+	}
+	r.offset += int64(n)
+	return n, nil
 }
 
 // Close closes the file, and deletes it if it was downloaded.
@@ -83,7 +104,7 @@ func (f *File) copyTo(ctx context.Context, w io.Writer) error {
 	case err != nil:
 		return err
 	}
-	return f.Verify(ctx)
+	return f.verify(ctx)
 }
 
 // linkOver durably replaces dst with a hard link to a program's output, and reports whether it could. The output gets only
@@ -96,7 +117,7 @@ func (f *File) linkOver(dst *os.File) bool {
 	}
 	defer os.Remove(link) // fails after the rename
 	info, err := os.Lstat(link)
-	if err != nil || versionOf(info) != f.verifiedVersion {
+	if err != nil || versionOf(info) != f.request.ref.Version { // Another output with the same digest has another time.
 		return false
 	}
 	got, want := inodeOf(info), inodeOf(wanted)
@@ -109,6 +130,11 @@ func inodeOf(info fs.FileInfo) *syscall.Stat_t { return info.Sys().(*syscall.Sta
 // versionOf identifies an inode and its last modification. It omits the ctime, which a hard link changes.
 func versionOf(info fs.FileInfo) string {
 	return fmt.Sprintf("%x-%x-%x-%x", inodeOf(info).Dev, inodeOf(info).Ino, info.Size(), info.ModTime().UnixNano())
+}
+
+// createFile creates a file with the permissions that the umask allows, like a file that a program creates.
+func createFile(path string) (*os.File, error) {
+	return os.OpenFile(path, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o666)
 }
 
 // openRegular opens a file for reading. It does not open anything else, because a named pipe would block.

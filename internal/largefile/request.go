@@ -39,6 +39,8 @@ type request struct {
 	key  []byte          // an encoded fileKey
 	name string          // for messages
 	node topology.NodeID // serves the file; set by locate
+	// receivedDigest is the digest of a complete download. Unlike ref.Digest, it is that of the content for an object too.
+	receivedDigest string
 }
 
 func (s *Scope) newRequest(header map[string]string) *request {
@@ -103,7 +105,7 @@ func (r *request) locate(ctx context.Context) (*File, error) {
 		return nil, f.Close()
 	}
 	local := &File{File: f, request: r, verifiedVersion: r.ref.Version}
-	if err := local.Verify(ctx); err != nil {
+	if err := local.verify(ctx); err != nil {
 		f.Close()
 		return nil, err
 	}
@@ -150,6 +152,7 @@ func (r *request) download(ctx context.Context, w io.Writer) error {
 		case isComplete && r.ref.Kind != fileref.Object && formatDigest(dst.hasher.Sum128()) != r.ref.Digest:
 			return r.classify(ErrChanged)
 		case isComplete:
+			r.receivedDigest = formatDigest(dst.hasher.Sum128())
 			return buffered.Flush()
 		case errors.Is(err, ship.ErrRejected):
 			return r.classify(err)

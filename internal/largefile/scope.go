@@ -20,7 +20,8 @@ import (
 	"weir/topology"
 )
 
-// Scope holds the scratch files of one running role. Its methods may be called concurrently.
+// Scope holds the scratch files of one running role, and knows which files its programs are working on.
+// Its methods may be called concurrently.
 type Scope struct {
 	service  *Service
 	pipeline string // without the number of its pass, which differs between a run and its replay
@@ -36,6 +37,7 @@ type Scope struct {
 	workspaces map[*Workspace]bool  // those whose outputs await their acks
 	backlog    map[*Workspace]bool  // those of which no role has requested a file yet
 	prefetches map[string]*prefetch // by prefetchKey
+	running    map[*runningFile]bool
 }
 
 // NewScope returns the scope for a role of a pipeline. It does no I/O.
@@ -43,6 +45,7 @@ func (s *Service) NewScope(pipeline string) *Scope {
 	return &Scope{
 		service: s, pipeline: topology.FirstPass(pipeline), scratchLock: make(chan struct{}, 1), backlogShrank: make(chan struct{}, 1),
 		workspaces: make(map[*Workspace]bool), backlog: make(map[*Workspace]bool), prefetches: make(map[string]*prefetch),
+		running: make(map[*runningFile]bool),
 	}
 }
 

@@ -59,30 +59,6 @@ func (s *Scope) NewWorkspace(ctx context.Context) (w *Workspace, err error) {
 	return w, nil
 }
 
-// inputDir is apart from the outputs, so that the input can have any name.
-func (w *Workspace) inputDir() string { return filepath.Join(w.dir, "in") }
-
-// PlaceInput creates a read-only file with the content of f, or with body if f is nil, and returns its path. The caller must
-// watch f for blocked writers during its use, and verify it afterwards. preferCopy avoids a link if the disk has space.
-func (w *Workspace) PlaceInput(ctx context.Context, name string, f *File, body []byte, preferCopy bool) (string, error) {
-	path := filepath.Join(w.inputDir(), name)
-	err := os.Mkdir(w.inputDir(), 0o700)
-	switch {
-	case err != nil:
-	case f == nil:
-		err = os.WriteFile(path, body, 0o400)
-	case f.isDownload:
-		err = cmp.Or(f.Chmod(0o400), os.Rename(f.Name(), path))
-	case (!preferCopy || w.scratch.FreeBytes() < f.request.ref.Size) && f.linkReadOnly(path):
-	default:
-		var dst *os.File
-		if dst, err = os.OpenFile(path, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o400); err == nil {
-			err = cmp.Or(f.copyTo(ctx, dst), dst.Close())
-		}
-	}
-	return path, w.scope.scratchError(err)
-}
-
 // NewOutputDir returns an empty directory, which replaces any earlier one.
 func (w *Workspace) NewOutputDir() (string, error) {
 	dir := filepath.Join(w.dir, "out")

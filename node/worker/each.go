@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"weir/internal/base/wait"
+	"weir/internal/largefile"
 	"weir/node/pipes"
 	"weir/stream"
 )
@@ -82,6 +83,7 @@ func (p *program) runInSlot(ctx context.Context, slot int, r *stream.Record, bod
 	tail := p.stderrTails.Get().(*stderrTail)
 	defer p.stderrTails.Put(tail)
 	tail.prepare(p.stderrLog, stderr.add)
+	tail.file = fileNameOf(r)
 
 	// The enlargement of pipe buffers is limited across processes. The lease is the permission for this one.
 	out.lease = pipes.Take()
@@ -108,17 +110,18 @@ func (p *program) runInSlot(ctx context.Context, slot int, r *stream.Record, bod
 	// Count each line, or the file, as one call in the role's statistics. A run on a slice of the body is part of a
 	// bisection, so its calls count as repeats.
 	p.calls.addCalls(r, callsForBody(r, body), len(body) < len(r.Body))
-	stopGuard := out.files.guardInput(cmd, kill)
+	if tail.file != "" {
+		defer largefile.ScopeOf(ctx).MarkRunning(tail.file)()
+	}
 	var cpu *cpuProgress
 	if p.hasDefaultDeadline && (r.IsFile() || out.files != nil) {
 		cpu = newCPUProgress(cmd.tree.Usage)
 	}
 	stop := cmd.startWatchdog(deadline, func() int64 {
-		return in.bytesConsumed() + out.bytesRead.Load() + tail.bytesRead.Load() + out.files.progress() + cpu.sample()
+		return in.bytesConsumed() + out.bytesRead.Load() + tail.bytesRead.Load() + out.files.progress(cmd) + cpu.sample()
 	}, kill)
 	err := p.wait(ctx, cmd)
 	stop()
-	stopGuard()
 	tail.flush()
 	if ctx.Err() != nil {
 		return fmt.Errorf("run %s: %w", p.name, context.Cause(ctx))

@@ -24,20 +24,25 @@ const (
 	maxOutputNameBytes = 1 << 10
 )
 
-var errIrregularOutput = errors.New("a link or a special file: leave only regular files and directories there")
-
 // outputEntry is a file in $WEIR_OUTPUT.
 type outputEntry struct {
-	name    string // relative path
-	isLarge bool   // above record-max
+	name       string // relative path
+	isLarge    bool   // above record-max
+	attributes fileref.Attributes
 }
 
 // emitOutputs emits what a successful process has produced.
 func (run *fileRun) emitOutputs(ctx context.Context, stdout []byte, em stream.Emitter) error {
 	r := run.record
-	switch {
-	case run.outputDir != "":
+	if run.outputDir != "" {
 		return run.emitOutputDir(ctx, em)
+	}
+	if len(stdout) == 0 {
+		if err := run.checkForDiscardedWork(ctx); err != nil {
+			return err
+		}
+	}
+	switch {
 	case !r.IsFile():
 		return run.prog.emitLines(ctx, stdout, r, em)
 	case run.spilled.Path == "":
@@ -71,12 +76,13 @@ func (run *fileRun) publish(ctx context.Context, em stream.Emitter, outputs []la
 // emitOutputDir emits each file in $WEIR_OUTPUT. It checks all of them first, so that a failure leaves nothing downstream.
 func (run *fileRun) emitOutputDir(ctx context.Context, em stream.Emitter) error {
 	entries, err := listOutputDir(run.outputDir, int64(run.prog.maxFileBytes()))
-	if errors.Is(err, errIrregularOutput) && run.hasLinkedInput() { // mv or cp -a may have put the link there, so retry with a copy.
-		return fmt.Errorf("%s: %w", run.prog.name, err)
-	} else if err != nil {
+	if err != nil {
 		return stream.Poison(fmt.Errorf("%s: %w", run.prog.name, err))
 	}
 	if len(entries) == 0 {
+		if err := run.checkForDiscardedWork(ctx); err != nil {
+			return err
+		}
 		run.prog.noOutputWarning.Do(func() {
 			run.prog.stderrLog.log.Warn("a program with output: files has succeeded without any output: write its results into $WEIR_OUTPUT",
 				"input", cmp.Or(fileref.Describe(run.record.Header), "a line"))
@@ -102,6 +108,7 @@ func (run *fileRun) emitOutputDir(ctx context.Context, em stream.Emitter) error 
 		} else if out.Body, err = os.ReadFile(filepath.Join(run.outputDir, e.name)); err != nil {
 			return err
 		}
+		out.Header[fileref.HeaderAttributes] = fileref.EncodeAttributes(e.attributes, out.Body)
 		if err := em.Emit(ctx, out); err != nil {
 			return err
 		}
@@ -119,7 +126,7 @@ func listOutputDir(dir string, maxRecordBytes int64) (entries []outputEntry, err
 		case err != nil, d.IsDir():
 			return err
 		case !d.Type().IsRegular():
-			return fmt.Errorf("%q in $WEIR_OUTPUT is %w", name, errIrregularOutput)
+			return fmt.Errorf("%q in $WEIR_OUTPUT is a link or a special file: leave only regular files and directories there", name)
 		case len(name) > maxOutputNameBytes:
 			return fmt.Errorf("the path %.60q... in $WEIR_OUTPUT has more than %d bytes: choose a shorter one", name, maxOutputNameBytes)
 		case len(entries) == maxOutputFiles:
@@ -132,7 +139,7 @@ func listOutputDir(dir string, maxRecordBytes int64) (entries []outputEntry, err
 		defer f.Close()
 		info, err := f.Stat()
 		if err == nil {
-			entries = append(entries, outputEntry{name, info.Size() > maxRecordBytes})
+			entries = append(entries, outputEntry{name, info.Size() > maxRecordBytes, fileref.Attributes{Perm: info.Mode().Perm(), ModTime: info.ModTime()}})
 		}
 		return err
 	})

@@ -12,8 +12,8 @@ import (
 	"path"
 	"strings"
 	"sync"
-	"sync/atomic"
 	"syscall"
+	"time"
 
 	"weir/internal/base/wait"
 	"weir/internal/fileref"
@@ -31,17 +31,12 @@ type fileProgram struct {
 	stdoutLog              *rateLimitedLog // with outputFiles, stdout is logged like stderr
 	noOutputWarning        sync.Once
 	buffersOutput          bool // accept or remember needs stdout in memory
-	usesLinkSensitiveTool  bool
-	// failedOnLink is set if the latest failure was that of a run whose $WEIR_INPUT was a link.
-	failedOnLink atomic.Bool
-	linkWarning  sync.Once
 }
 
 func newFileProgram(p *program, cfg Config) *fileProgram {
 	return &fileProgram{
 		program: p, inputPath: cfg.InputPath, outputFiles: cfg.OutputFiles, stdoutLog: &rateLimitedLog{log: p.stderrLog.log, isStdout: true},
-		buffersOutput:         cfg.Accept != "" || cfg.Remember != nil,
-		usesLinkSensitiveTool: cfg.InputPath && namesLinkSensitiveTool(append([]string{p.path}, p.argv...), p.dir),
+		buffersOutput: cfg.Accept != "" || cfg.Remember != nil,
 	}
 }
 
@@ -56,9 +51,12 @@ type fileRun struct {
 	record    *stream.Record
 	workspace *largefile.Workspace // nil until it is needed
 
-	input     *largefile.File // nil unless the record is a reference
-	inputPath string          // $WEIR_INPUT, or ""
-	outputDir string          // $WEIR_OUTPUT, or ""
+	refHeader       map[string]string // the record's original headers, if it is a reference
+	inputAttributes fileref.Attributes
+	input           *largefile.File      // the content of a reference, until it has been copied
+	inputCopy       *largefile.InputCopy // $WEIR_INPUT, or nil
+	stdinFeed       *stdinFeed           // nil unless input goes to stdin
+	outputDir       string               // $WEIR_OUTPUT, or ""
 
 	stdoutTail stderrTail       // with outputDir
 	spilled    largefile.Output // stdout, if that has exceeded record-max
@@ -89,45 +87,53 @@ func (p *fileProgram) handle(ctx context.Context, r stream.Record, em stream.Emi
 		return err
 	}
 	err := stream.Sleep(ctx, 0) // fails if the role has halted
-	if err == nil && p.inputPath {
-		err = run.placeInput(ctx)
-	}
 	if err == nil {
 		out.files = run
 		err = p.runProcess(ctx, &r, r.Body, p.deadline, out, &stderr)
 	}
 	<-p.processSlots
-	if run.input != nil {
-		run.input.UnblockWriters()
-		err = cmp.Or(run.input.Verify(ctx), err) // A changed input explains any failure, and spoils any result.
-	}
 	if err == nil {
 		err = run.emitOutputs(ctx, out.buf, em)
 	}
 	if err != nil {
-		if run.input != nil && ctx.Err() == nil && stream.ExitCode(err) == 0 {
-			run.recordFailure(err)
-		}
 		return err
 	}
 	return p.emitStderr(ctx, &stderr, &r, em)
 }
 
-// prepareInput gets the record's content, and removes the reference from the headers, which outputs inherit.
-func (run *fileRun) prepareInput(ctx context.Context) (err error) {
+// prepareInput gets the record's content. Outputs inherit the record's headers, so it removes those that describe the content.
+func (run *fileRun) prepareInput(ctx context.Context) error {
 	r := run.record
 	if fileref.In(r.Header) {
-		if run.input, err = run.scope.Open(ctx, r.Header); err != nil {
-			return err
-		}
+		run.refHeader = r.Header
+	}
+	var ok bool
+	if run.inputAttributes, ok = fileref.AttributesOf(r.Header, r.Body); !ok {
+		run.inputAttributes.ModTime, _ = time.Parse(time.RFC3339Nano, r.Header[fileref.HeaderModTime]) // Lines have no time.
 	}
 	r.Header = maps.Clone(r.Header)
 	delete(r.Header, fileref.Header)
+	delete(r.Header, fileref.HeaderAttributes)
 	dir, name := path.Split(r.Header[fileref.HeaderName])
 	if dir != "" && run.prog.outputFiles { // An earlier role has put the input into a subdirectory, where the outputs belong too.
 		r.Header[fileref.HeaderDir], r.Header[fileref.HeaderName] = path.Join(r.Header[fileref.HeaderDir], dir), name
 	}
-	return nil
+	return run.openInput(ctx)
+}
+
+// openInput fetches the content of a reference, unless it is open already.
+func (run *fileRun) openInput(ctx context.Context) (err error) {
+	if run.refHeader != nil && run.input == nil {
+		run.input, err = run.scope.Open(ctx, run.refHeader)
+	}
+	return err
+}
+
+func (run *fileRun) closeInput() {
+	if run.input != nil {
+		run.input.Close()
+		run.input = nil
+	}
 }
 
 func (run *fileRun) ensureWorkspace(ctx context.Context) (err error) {
@@ -142,12 +148,14 @@ func (run *fileRun) attach(ctx context.Context, cmd *process, out *stdoutBuffer)
 	switch {
 	case run == nil:
 		return nil
-	case run.inputPath != "":
-		cmd.Stdin, cmd.Env = nil, append(cmd.Env, "WEIR_INPUT="+run.inputPath)
+	case run.prog.inputPath:
+		if err := run.placeInput(ctx); err != nil {
+			return err
+		}
+		cmd.Stdin, cmd.Env = nil, append(cmd.Env, "WEIR_INPUT="+run.inputCopy.Path)
 		cmd.mayHaveStartedWork = run.prog.attempts == 1
 	case run.input != nil:
-		cmd.Stdin = run.input.File
-		if _, err := run.input.Seek(0, io.SeekStart); err != nil {
+		if err := run.feedStdin(ctx, cmd, out.lease); err != nil {
 			return err
 		}
 	}
@@ -164,8 +172,17 @@ func (run *fileRun) attach(ctx context.Context, cmd *process, out *stdoutBuffer)
 	}
 	run.outputDir, err = run.workspace.NewOutputDir()
 	run.stdoutTail.prepare(run.prog.stdoutLog, func([]byte) {})
+	run.stdoutTail.file = fileNameOf(run.record)
 	cmd.Stdout, cmd.Env = &run.stdoutTail, append(cmd.Env, "WEIR_OUTPUT="+run.outputDir)
 	return cmp.Or(err, run.workspace.CheckSpace(false))
+}
+
+// fileNameOf names the file of a record in the log and the status. It returns "" for a record of lines.
+func fileNameOf(r *stream.Record) string {
+	if !r.IsFile() {
+		return ""
+	}
+	return fileref.Describe(r.Header)
 }
 
 // maxFileBytes returns the size of the largest file that fits into a record.
@@ -179,12 +196,12 @@ func (run *fileRun) spillStdout(ctx context.Context, content io.Reader) error {
 }
 
 // progress returns a number that changes while the process reads its stdin or writes output files. run may be nil.
-func (run *fileRun) progress() (sum int64) {
+func (run *fileRun) progress(cmd *process) (sum int64) {
 	if run == nil {
 		return 0
 	}
-	if run.input != nil {
-		sum, _ = run.input.Seek(0, io.SeekCurrent) // The process shares the offset.
+	if run.stdinFeed != nil {
+		sum = cmd.watchedStdin.written.Load() - int64(cmd.watchedStdin.unreadBytes())
 	}
 	if run.outputDir != "" {
 		sum += run.stdoutTail.bytesRead.Load() + outputDirProgress(run.outputDir)
@@ -192,25 +209,23 @@ func (run *fileRun) progress() (sum int64) {
 	return sum
 }
 
-// finish is called when the process has exited. It returns an error if the scratch disk has failed, whatever the exit
-// code says. run may be nil.
+// finish is called when the process has exited. It returns an error if the input or the scratch disk has failed, whatever
+// the exit code says. run may be nil.
 func (run *fileRun) finish(cmd *process, stderr *stderrTail) error {
 	if run == nil {
 		return nil
 	}
-	if run.outputDir == "" {
-		return run.spillErr
-	}
 	run.stdoutTail.flush()
+	if err := run.stdinFeed.check(cmd); err != nil || run.outputDir == "" {
+		return cmp.Or(err, run.spillErr)
+	}
 	// Many tools delete their partial output, so the disk has space again.
 	reportsFullDisk := strings.Contains(strings.ToLower(stderr.excerpt()), syscall.ENOSPC.Error())
 	return run.workspace.CheckSpace(reportsFullDisk && !cmd.ProcessState.Success() && cmd.ProcessState.ExitCode() != exitDataErr)
 }
 
 func (run *fileRun) close() {
-	if run.input != nil {
-		run.input.Close()
-	}
+	run.closeInput()
 	if run.workspace != nil {
 		run.workspace.Close()
 	}

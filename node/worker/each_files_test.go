@@ -1,8 +1,6 @@
 package worker
 
 import (
-	"os"
-	"path/filepath"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -10,23 +8,6 @@ import (
 
 	"weir/internal/tier"
 )
-
-func TestNamesLinkSensitiveTool(t *testing.T) {
-	dir := t.TempDir()
-	for name, text := range map[string]string{"a.sh": "tar cf - $1", "a.py": "os.lstat(p)", "comment.sh": "# Copy a file\ncat", "binary": "\x00 tar"} {
-		if err := os.WriteFile(filepath.Join(dir, name), []byte(text), 0o600); err != nil {
-			t.Fatal(err)
-		}
-	}
-	for sh, want := range map[string]bool{
-		"./a.sh": true, "python3 a.py": true, "./comment.sh": false, "./binary": false,
-		`tar cf - "$WEIR_INPUT"`: true, `n=$(/bin/stat -c %s "$WEIR_INPUT")`: true, `./start --file "$WEIR_INPUT" >a.tar`: false,
-	} {
-		if got := namesLinkSensitiveTool([]string{"/bin/sh", "-c", sh}, dir); got != want {
-			t.Errorf("%s: got %v", sh, got)
-		}
-	}
-}
 
 func TestCPUProgressPostponesTheDeadline(t *testing.T) {
 	for name, tc := range map[string]struct {

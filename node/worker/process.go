@@ -31,8 +31,10 @@ type process struct {
 	slot            int  // the value of WEIR_SLOT
 	hasSlot         bool // the caller has chosen slot; otherwise start does
 	isPooled        bool // a processPool runs the process
-	// watchedStdin measures how much input the process has read. It is nil unless the process is pooled, or the role allows
-	// only one attempt per record. Such a record may go to another node only if the program has certainly not begun it.
+	// needsWatchedStdin is set if stdin is a large file, which may end early because it has changed.
+	needsWatchedStdin bool
+	// watchedStdin measures how much input the process has read. It is nil unless the process is pooled or needs it, or the role
+	// allows only one attempt per record. Such a record may go to another node only if the program has certainly not begun it.
 	watchedStdin   *watchedPipe
 	stdinBytesRead int64 // set by wait, if there is a watchedStdin
 	// mayHaveStartedWork means that the process may have begun such a record, which no node may then rerun.

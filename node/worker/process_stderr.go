@@ -37,9 +37,10 @@ const (
 // role's output port named "err". It also retains the last bytes, for the error message in case the process fails. It
 // is reused for one process after another.
 type stderrTail struct {
-	buf       []byte // the most recent bytes, at most tailBufferBytes
-	lineStart int    // offset in buf of the unfinished line
-	log       *rateLimitedLog
+	buf       []byte            // the most recent bytes, at most tailBufferBytes
+	lineStart int               // offset in buf of the unfinished line
+	log       *rateLimitedLog   // nil if onLine does the logging
+	file      string            // the file that the process works on, which each logged line names; may be ""
 	onLine    func(line []byte) // must not retain line
 
 	bytesRead atomic.Int64    // from the current process
@@ -50,6 +51,7 @@ type stderrTail struct {
 // prepare resets the tail for a new process.
 func (t *stderrTail) prepare(log *rateLimitedLog, onLine func(line []byte)) {
 	t.buf, t.lineStart, t.log, t.onLine, t.conn = t.buf[:0], 0, log, onLine, nil
+	t.file = ""
 	t.bytesRead.Store(0)
 }
 
@@ -159,7 +161,9 @@ func (t *stderrTail) Write(p []byte) (int, error) {
 
 // reportLine logs a line and passes it to onLine.
 func (t *stderrTail) reportLine(line []byte) {
-	t.log.logLine(line)
+	if t.log != nil {
+		t.log.logLine(line, t.file)
+	}
 	t.onLine(line)
 }
 
@@ -245,8 +249,8 @@ type rateLimitedLog struct {
 	dropped     int        // bytes dropped and not yet reported
 }
 
-// logLine logs line, or counts it as dropped.
-func (l *rateLimitedLog) logLine(line []byte) {
+// logLine logs line, or counts it as dropped. file is the one that the program works on, or "".
+func (l *rateLimitedLog) logLine(line []byte, file string) {
 	allowed, dropped := l.reserve(len(line), time.Now())
 	name, log := "stderr", l.log.Warn
 	if l.isStdout {
@@ -258,7 +262,11 @@ func (l *rateLimitedLog) logLine(line []byte) {
 	if dropped > 0 {
 		l.log.Warn(name+" was too much for the log", "dropped_bytes", dropped)
 	}
-	if allowed && len(line) > 0 {
+	switch {
+	case !allowed || len(line) == 0:
+	case file != "":
+		log(name, "file", file, "line", string(bytes.TrimRight(line, "\r")))
+	default:
 		log(name, "line", string(bytes.TrimRight(line, "\r")))
 	}
 }

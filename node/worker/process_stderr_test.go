@@ -121,7 +121,7 @@ func TestLogRateLimit(t *testing.T) {
 		} {
 			time.Sleep(step.wait)
 			log.Reset()
-			l.logLine(step.line)
+			l.logLine(step.line, "")
 			if log.String() != step.want {
 				t.Errorf("%.20q logged %.100q, want %.100q", step.line, log.String(), step.want)
 			}

@@ -26,11 +26,11 @@ type watchedPipe struct {
 	done     chan struct{} // closed when the writing goroutine exits
 }
 
-// startWithWatchedStdin starts a process that receives records. If the process is pooled or records have a single
-// attempt, it connects stdin through a watchedPipe.
+// startWithWatchedStdin starts a process that receives records. If the process is pooled or needs it, or records
+// have a single attempt, it connects stdin through a watchedPipe.
 func (p *program) startWithWatchedStdin(cmd *process) error {
 	in, ok := cmd.Stdin.(io.WriterTo)
-	if _, isFile := cmd.Stdin.(*os.File); !ok || isFile || p.attempts > 1 && !cmd.isPooled {
+	if isWatched := cmd.isPooled || cmd.needsWatchedStdin || p.attempts <= 1; !ok || !isWatched {
 		return p.start(cmd)
 	}
 	r, w, err := pipereader.StdinPipe()

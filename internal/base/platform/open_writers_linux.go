@@ -2,11 +2,7 @@
 
 package platform
 
-import (
-	"os"
-
-	"golang.org/x/sys/unix"
-)
+import "golang.org/x/sys/unix"
 
 // IsOpenForWriting reports whether a process on this machine has a file open for writing. It finds out by requesting a
 // read lease, which the kernel denies for such a file (see fcntl(2)). It returns false if it cannot tell, for example
@@ -28,26 +24,6 @@ func IsOpenForWriting(path string) bool {
 	}
 	return err == unix.EAGAIN
 }
-
-// BlockWriters takes a read lease on f, and reports whether it could. A process that opens the file for writing then waits
-// until UnblockWriters, or for the kernel's lease-break-time of 45 s.
-func BlockWriters(f *os.File) bool {
-	var fs unix.Statfs_t
-	if unix.Fstatfs(int(f.Fd()), &fs) != nil || isNetworkFS(uint32(fs.Type)) { // A server may recall its lease at any time.
-		return false
-	}
-	_, err := unix.FcntlInt(f.Fd(), unix.F_SETLEASE, unix.F_RDLCK)
-	return err == nil
-}
-
-// HasBlockedWriter reports whether a process has tried to open f for writing since BlockWriters succeeded.
-func HasBlockedWriter(f *os.File) bool {
-	lease, err := unix.FcntlInt(f.Fd(), unix.F_GETLEASE, 0)
-	return err != nil || lease != unix.F_RDLCK
-}
-
-// UnblockWriters releases the lease on f, if there is one.
-func UnblockWriters(f *os.File) { _, _ = unix.FcntlInt(f.Fd(), unix.F_SETLEASE, unix.F_UNLCK) }
 
 // isNetworkFS reports whether a file system type is NFS or SMB. These deny any lease that their server has not granted,
 // even if the file has no writer, so a denial proves nothing there.

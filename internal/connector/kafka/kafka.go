@@ -62,7 +62,7 @@ func isControlHeader(name string) bool {
 	// record that is an entire file, and HeaderAt gives the file name and line number at which a record starts. "weir-job"
 	// names the record's job, and "weir-unended" marks a record that has no final newline.
 	case brokermsg.HeaderValue, brokermsg.HeaderSingle, brokermsg.HeaderMessages, stream.HeaderRecord, stream.HeaderAt, fileref.Header,
-		"weir-job", "weir-unended":
+		fileref.HeaderAttributes, "weir-job", "weir-unended":
 		return true
 	}
 	return brokermsg.IsOriginHeader(name) // headers that say where the record came from, such as the name of its file

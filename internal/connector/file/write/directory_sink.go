@@ -140,12 +140,14 @@ func writeViaTempFile(ctx context.Context, tempDir, path string, r *stream.Recor
 	// Lock the file until it is closed, so that other sinks do not remove it as stale. Locking fails if another sink is
 	// already removing it. That error can be ignored, because the rename below then fails too, and the write is retried.
 	_ = (osFile{File: f}).Lock()
+	setModTime := applyAttributes(f, r)
 	if scope := largefile.ScopeOf(ctx); scope != nil && fileref.In(r.Header) {
 		err = scope.SaveAs(ctx, r.Header, f)
 	} else {
 		_, err = f.Write(r.Body)
 	}
 	if err == nil {
+		setModTime()
 		err = f.Sync()
 	}
 	if err != nil {
@@ -187,7 +189,7 @@ func removeStaleTempFiles(dir string) {
 			continue
 		}
 		path := filepath.Join(dir, e.Name())
-		f, err := os.OpenFile(path, os.O_RDWR, 0)
+		f, err := openForLocking(path)
 		if err != nil {
 			continue
 		}
