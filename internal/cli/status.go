@@ -226,6 +226,9 @@ func writePipelines(b *strings.Builder, pipelines []api.Pipeline) {
 			in, out := formatAmounts(p)
 			fmt.Fprintf(b, "%s: %s, %s\n", p.Name, in, out)
 		}
+		if p.LongestFile != nil {
+			fmt.Fprintf(b, "%s: %s\n", p.Name, terminal.Sanitize(p.LongestFile.Text))
+		}
 		for _, w := range p.Watermarks {
 			fmt.Fprintf(b, "%s: %s\n", p.Name, terminal.Sanitize(w.Text))
 		}

@@ -185,6 +185,8 @@ type Pipeline struct {
 
 	ReadsFiles bool `json:"reads_files,omitempty" doc:"all taps have records: file, so its records are files"`
 
+	LongestFile *RunningFile `json:"longest_file,omitempty" doc:"the file that has been running longest; absent if no program works on a file"`
+
 	// NewDeadLines counts the lines in the dead letters that the run has added to the store or sent through a port "dead".
 	// Only a run with --max-dead counts them.
 	NewDeadLines uint64 `json:"new_dead_lines,omitempty"`

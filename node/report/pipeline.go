@@ -36,6 +36,7 @@ func (v Survey) Pipeline(s *consensus.State, p consensus.Pipeline, unreachable [
 		Sick: v.unhealthyNodes(s, p), FailingRoles: v.failingRoles(p.Name),
 	}
 	out.ReadsFiles = readsOnlyFiles(p.Pipeline)
+	out.LongestFile = v.longestRunningFile(p.Name)
 	out.Schedule = Schedule(p)
 	out.Watermarks = v.roleWatermarks(p)
 	out.Calls = v.roleCalls(p.Pipeline)

@@ -102,6 +102,10 @@ type Role struct {
 
 	Hung time.Duration `json:"hung,omitempty"` // sink: duration of the current write, once that reaches 1 s
 
+	// LongestFile is the file on which one of its programs has been working longest, and LongestFileTime for how long.
+	LongestFile     string        `json:"longest_file,omitempty"`
+	LongestFileTime time.Duration `json:"longest_file_time,omitempty"`
+
 	Blocks Blocks `json:"blocks,omitzero"` // tap: how much it has read, for estimating how far the unacked blocks have got
 
 	Watermark *api.Watermark `json:"watermark,omitempty"` // for a role with windows; the fields Watermark.Role and Watermark.Text are left empty

@@ -83,6 +83,7 @@ func (rr *roleRunner) report() report.Role {
 	if h, ok := rr.cfg.Handler.(stream.StderrCounter); ok {
 		out.ErrLost = h.ErrLost() // not an error, but the number of stderr lines that could not be emitted
 	}
+	out.LongestFile, out.LongestFileTime = rr.fileScope.LongestRunning()
 	out.Calls = callStats(rr.cfg.Handler)
 	if c, ok := rr.cfg.Handler.(fieldpath.MissingCounter); ok {
 		out.Fields = c.Missing() // field paths that lines have lacked

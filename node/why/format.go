@@ -48,6 +48,14 @@ func (p *pipelineLoad) withSlowJQHint(diagnosis api.Limit) api.Limit {
 	return diagnosis
 }
 
+// withLongestFile extends a diagnosis with the file that has been running longest. file is nil if there is none.
+func withLongestFile(diagnosis api.Limit, file *api.RunningFile) api.Limit {
+	if file != nil {
+		diagnosis.Text += " " + strings.ToUpper(file.Text[:1]) + file.Text[1:] + "."
+	}
+	return diagnosis
+}
+
 // describeKeepingUp returns the text for a pipeline without a bottleneck. It mentions any records that nevertheless do
 // not reach their destination.
 func (p *pipelineLoad) describeKeepingUp() string {

@@ -85,7 +85,7 @@ func Explain(s *consensus.State, samples map[topology.NodeID]Sample, pipelineNam
 		// Find the bottleneck, and then amend the diagnosis with other causes: jq filters that weir could not compile and has to
 		// interpret, voters with slow disks, taps that lag, and waiting jobs.
 		diagnosis := withLags(attributeToSlowVoters(load.withSlowJQHint(load.findBottleneck(status)), s, p, samples), status)
-		diagnosis = withBacklog(diagnosis, p.Jobs)
+		diagnosis = withLongestFile(withBacklog(diagnosis, p.Jobs), status.LongestFile)
 		diagnosis.Pipeline = p.Name
 		out.Limits = append(out.Limits, diagnosis)
 		// List the bottleneck first, and then the other roles from the busiest down.
