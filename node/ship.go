@@ -166,7 +166,7 @@ func (sh *shipManager) prepareRole(ctx context.Context, p topology.Pipeline, r t
 	if err != nil {
 		return nil, nil, err
 	}
-	env := assemble.Env{Node: sh.self.ID, Log: sh.warnings.loggerFor(sh.Node, p)}
+	env := assemble.Env{Node: sh.self.ID, Log: sh.warnings.loggerFor(sh.Node, p, false)}
 	// A pipeline without an Owner is long-running, unlike one that a command has started. Its roles may therefore store data
 	// in the node's data directory, and an update may replace their programs. WholeRun makes a whole-input role run the
 	// latest version of its program.

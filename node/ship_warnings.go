@@ -23,6 +23,10 @@ const (
 	maxWarningBytes = 1 << 20
 	// warningsTimeout is how long a node may take to send its warnings. After a timeout, the next poll returns them.
 	warningsTimeout = 2 * time.Second
+	// maxWarningWait is how long a logger that waits for space in a buffer does so, before it takes the Owner to be gone.
+	maxWarningWait = time.Minute
+	// warningWaitInterval is how often that logger checks the buffer.
+	warningWaitInterval = 20 * time.Millisecond
 )
 
 // warningStore holds the warning buffers of one node. The zero value is ready to use, and is safe for concurrent use.
@@ -74,8 +78,8 @@ type warningsResponse struct {
 
 // loggerFor returns the logger for the shipped roles of p. If p has an Owner that polls for warnings, the logger also
 // copies them to the pipeline's buffer. As a side effect, loggerFor discards the buffers of pipelines that no longer
-// exist.
-func (w *warningStore) loggerFor(n *Node, p topology.Pipeline) *slog.Logger {
+// exist. With waitsForSpace, the logger blocks while the buffer is full.
+func (w *warningStore) loggerFor(n *Node, p topology.Pipeline, waitsForSpace bool) *slog.Logger {
 	if p.Owner == "" {
 		return n.log
 	}
@@ -92,7 +96,7 @@ func (w *warningStore) loggerFor(n *Node, p topology.Pipeline) *slog.Logger {
 	if w.buffers[p.Name] == nil {
 		w.buffers[p.Name] = new(warningBuffer)
 	}
-	return slog.New(slog.NewMultiHandler(n.log.Handler(), warningHandler{buffer: w.buffers[p.Name]}))
+	return slog.New(slog.NewMultiHandler(n.log.Handler(), warningHandler{buffer: w.buffers[p.Name], waitsForSpace: waitsForSpace}))
 }
 
 // bufferOf returns the buffer of a pipeline, or nil if it has none.
@@ -114,13 +118,20 @@ func (w *warningStore) rpcHandler(self topology.NodeID) peers.Answer {
 	})
 }
 
-// add appends a line, or counts it as dropped if the buffer is full.
-func (b *warningBuffer) add(line warningLine) {
+// add appends a line. If the buffer is full, it waits for space until maxWait has passed or ctx is done, and then counts the
+// line as dropped. After a drop, no line waits until the Owner polls again.
+func (b *warningBuffer) add(ctx context.Context, line warningLine, maxWait time.Duration) {
+	deadline := time.Now().Add(maxWait)
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	if b.bytes+line.memorySize() > maxWarningBytes {
-		b.dropped++
-		return
+	for b.bytes+line.memorySize() > maxWarningBytes {
+		if b.dropped > 0 || ctx.Err() != nil || !time.Now().Before(deadline) {
+			b.dropped++
+			return
+		}
+		b.mu.Unlock()
+		time.Sleep(warningWaitInterval)
+		b.mu.Lock()
 	}
 	b.lines, b.bytes = append(b.lines, line), b.bytes+line.memorySize()
 }
@@ -170,25 +181,31 @@ func (n *Node) LogWarnings(ctx context.Context, pipeline string, nodes []topolog
 
 // warningHandler is a slog.Handler that appends records of level Warn and above to a warningBuffer.
 type warningHandler struct {
-	buffer *warningBuffer
-	attrs  []slog.Attr // accumulated by WithAttrs
+	buffer        *warningBuffer
+	waitsForSpace bool
+	attrs         []slog.Attr // accumulated by WithAttrs
 }
 
 func (warningHandler) Enabled(_ context.Context, level slog.Level) bool {
 	return level >= slog.LevelWarn
 }
 
-func (h warningHandler) Handle(_ context.Context, r slog.Record) error {
+func (h warningHandler) Handle(ctx context.Context, r slog.Record) error {
 	line := warningLine{Time: r.Time, Level: r.Level, Message: r.Message}
 	for _, a := range slices.AppendSeq(slices.Clone(h.attrs), r.Attrs) {
 		line.Attrs = append(line.Attrs, [2]string{a.Key, a.Value.Resolve().String()})
 	}
-	h.buffer.add(line)
+	var maxWait time.Duration
+	if h.waitsForSpace {
+		maxWait = maxWarningWait
+	}
+	h.buffer.add(ctx, line, maxWait)
 	return nil
 }
 
 func (h warningHandler) WithAttrs(attrs []slog.Attr) slog.Handler {
-	return warningHandler{h.buffer, slices.Concat(h.attrs, attrs)}
+	h.attrs = slices.Concat(h.attrs, attrs)
+	return h
 }
 
 func (h warningHandler) WithGroup(string) slog.Handler { return h }

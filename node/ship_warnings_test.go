@@ -5,6 +5,8 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"testing/synctest"
+	"time"
 )
 
 func TestWarningBufferRetainsLinesUntilAcked(t *testing.T) {
@@ -35,4 +37,30 @@ func TestWarningBufferRetainsLinesUntilAcked(t *testing.T) {
 	expect(4, 4)
 	log.Warn(long)
 	expect(4, 5, long)
+}
+
+func TestWaitingLoggerDropsNothingWhileTheOwnerPolls(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var b warningBuffer
+		const lines = 5
+		logAll := func() {
+			for range lines {
+				slog.New(warningHandler{buffer: &b, waitsForSpace: true}).With("role", "r").Warn(strings.Repeat("x", maxWarningBytes/2))
+			}
+		}
+		go logAll()
+		received, next := 0, 0
+		for range 2 * lines {
+			time.Sleep(maxWarningWait / 4) // virtual time
+			response := b.readFrom(next)
+			received, next = received+len(response.Lines), response.Next
+		}
+		if received != lines {
+			t.Errorf("the owner has received %d lines, want %d", received, lines)
+		}
+		startedAt := time.Now()
+		if logAll(); time.Since(startedAt) > maxWarningWait+warningWaitInterval {
+			t.Errorf("without an owner, the logger has waited for %v, want %v", time.Since(startedAt), maxWarningWait)
+		}
+	})
 }

@@ -135,6 +135,9 @@ by relative paths are sent along. Commands that run once stay on this machine.`,
 		// selects the normal handling of signals, and there is nothing to clean up before a forced exit.
 		ctx, stop := drainOnSignal(cmd.Context(), false, func() {})
 		defer stop()
+		// As in a shell, the commands wait for a slow reader of stderr. That must not keep a signal from ending the run.
+		stderrQueue.NeverDrop.Store(true)
+		defer context.AfterFunc(ctx, func() { stderrQueue.NeverDrop.Store(false) })()
 		return cfg.withCluster(ctx, cmd.ErrOrStderr(), func(c *run.Cluster) error { return runPipe(ctx, cmd.ErrOrStderr(), cfg, c, parts) })
 	})
 	return cmd

@@ -33,6 +33,7 @@ type Command struct {
 func (c Command) NewStep(cfg worker.Config) (Step, error) {
 	// cfg normally describes the program of a role. Sh is its shell command, and Role is the name that appears in messages.
 	cfg.Sh, cfg.OK, cfg.Role = c.Text, c.OK, cmp.Or(c.Name, "command")
+	cfg.LogAllStderr = true
 	step, err := newCommandStep(cfg)
 	if c.Argv != nil {
 		cfg.Sh, cfg.Exec = "", c.Argv
@@ -76,6 +77,8 @@ type PipeSpec struct {
 	// middle of a value.
 	Spans bool `json:"spans,omitempty"`
 	Procs int  `json:"procs,omitempty"` // blocks that each node runs concurrently; 0 means one per CPU
+	// PollsStderr is set if the caller fetches the commands' stderr from the nodes, which then wait for it instead of dropping lines.
+	PollsStderr bool `json:"polls_stderr,omitempty"`
 }
 
 // pipeSpecPrefix starts every encoded PipeSpec. The spec of a role from a pipeline file never starts with it.

@@ -1,6 +1,7 @@
 package worker
 
 import (
+	"bytes"
 	"context"
 	"fmt"
 	"io"
@@ -51,7 +52,11 @@ func (p *program) runOnce(ctx context.Context, stdin io.Reader, stdout io.Writer
 	defer p.stderrTails.Put(tail)
 	cmd := p.newProcess(ctx)
 	cmd.Stdin, cmd.Stdout, cmd.Stderr = stdin, stdout, tail
-	tail.prepare(p.stderrLog, func([]byte) {})
+	if p.logsAllStderr {
+		tail.prepare(nil, func(line []byte) { p.logStderrLine(ctx, line) })
+	} else {
+		tail.prepare(p.stderrLog, func([]byte) {})
+	}
 	if err := p.start(cmd); err != nil {
 		return err
 	}
@@ -60,6 +65,10 @@ func (p *program) runOnce(ctx context.Context, stdin io.Reader, stdout io.Writer
 		if readRemaining() {
 			cmd.tree.Kill()
 		}
+	}
+	if p.logsAllStderr { // wait would close stderr after the grace period, although a slow log has not taken all lines yet.
+		platform.AwaitExit(cmd.Process.Pid)
+		tail.readPending()
 	}
 	_ = p.wait(ctx, cmd) // ProcessState has the same information
 	tail.flush()
@@ -70,6 +79,13 @@ func (p *program) runOnce(ctx context.Context, stdin io.Reader, stdout io.Writer
 		return p.exitError(cmd.ProcessState, tail)
 	}
 	return nil
+}
+
+// logStderrLine logs a line without a rate limit. The log's handler may block until ctx is done.
+func (p *program) logStderrLine(ctx context.Context, line []byte) {
+	if len(line) > 0 {
+		p.stderrLog.log.WarnContext(ctx, "stderr", "line", string(bytes.TrimRight(line, "\r")))
+	}
 }
 
 // Feed writes body to a program's input pipe, with fewer wakeups than a plain Write.

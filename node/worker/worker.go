@@ -100,6 +100,8 @@ type Config struct {
 	Pipeline, Role, Node string // passed to the program in its environment; Role is also logged
 
 	Log *slog.Logger // nil discards the log
+	// LogAllStderr lifts the rate limit on the stderr of a program that Prints or Reads runs. The program then waits for Log.
+	LogAllStderr bool
 }
 
 // Validate returns an error that names the first invalid field, or nil.
@@ -164,6 +166,7 @@ type program struct {
 	hasDefaultDeadline bool // the role sets no deadline
 	attempts           int
 	stderrLog          *rateLimitedLog
+	logsAllStderr      bool          // Config.LogAllStderr
 	processSlots       chan struct{} // semaphore with one slot for each concurrent process
 
 	checker *responseChecker // nil without Accept, and with Remember, whose handler checks the responses itself
@@ -267,6 +270,7 @@ func newProgram(cfg Config) (*program, error) {
 		p.okExitCodes[code] = true
 	}
 	p.stderrLog = &rateLimitedLog{log: cmp.Or(cfg.Log, slog.New(slog.DiscardHandler)).With("role", cfg.Role)}
+	p.logsAllStderr = cfg.LogAllStderr
 	p.processSlots = make(chan struct{}, cmp.Or(cfg.Procs, platform.AvailableCPUs()))
 	p.stdoutBuffers.New = func() any { return new(stdoutBuffer) }
 	p.stderrTails.New = func() any { return new(stderrTail) }

@@ -6,6 +6,7 @@ import (
 	"io"
 	"log/slog"
 	"sync"
+	"sync/atomic"
 	"time"
 )
 
@@ -28,6 +29,8 @@ const (
 type LogQueue struct {
 	Out  io.Writer
 	JSON bool // whether the warning about dropped lines is formatted as JSON
+	// NeverDrop makes Write wait for a stalled reader too. It may be changed at any time.
+	NeverDrop atomic.Bool
 
 	mu             sync.Mutex    // protects the fields below
 	pending        [][]byte      // queued messages, oldest first
@@ -44,6 +47,8 @@ func (q *LogQueue) Write(p []byte) (int, error) {
 	for q.pendingBytes > 0 && q.pendingBytes+len(p) > maxQueueBytes {
 		if remaining := stallTimeout - time.Since(q.writeStartedAt); remaining > 0 {
 			q.waitForWrite(nil, remaining)
+		} else if q.NeverDrop.Load() {
+			q.waitForWrite(nil, stallTimeout)
 		} else {
 			q.droppedLines += bytes.Count(q.pop(), []byte{'\n'})
 		}

@@ -49,6 +49,19 @@ func TestLogQueueLosesNothingForSlowReader(t *testing.T) {
 	})
 }
 
+func TestLogQueueWaitsForStalledReaderIfItMustNotDrop(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r := &slowWriter{delay: time.Minute}
+		q := &LogQueue{Out: r}
+		q.NeverDrop.Store(true)
+		overflowQueue(q)
+		q.Flush(t.Context(), time.Hour)
+		if got := strings.Join(r.got, ""); got != "0123456789" {
+			t.Errorf("the reader has %s", got)
+		}
+	})
+}
+
 func TestLogQueueDropsOldestLinesForStalledReader(t *testing.T) {
 	for asJSON, notice := range map[bool]string{false: "lines=5", true: `"lines":5}`} {
 		synctest.Test(t, func(t *testing.T) {
