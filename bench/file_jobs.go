@@ -26,7 +26,7 @@ func fileJobs() []benchJob {
 			weirRunTool,
 			{"parallel", "parallel", "parallel --will-cite cp {} copies/ ::: blobs/*", 1},
 			// Unlike cp, weir has made each result durable when it ends.
-			{"parallel, and sync", "parallel", "parallel --will-cite cp {} copies/ ::: blobs/* && sync copies/*", 0},
+			{"parallel, and sync", "parallel", "parallel --will-cite cp {} copies/ ::: blobs/* && sync copies/*", 1.2},
 		},
 	}
 	const useLocalSSH = `PATH="$PWD/ssh:$PATH" `
