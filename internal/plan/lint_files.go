@@ -84,7 +84,7 @@ func (p *Plan) lintFiles(role string) (messages []string) {
 // fileVariablePattern matches the names of the variables that `input: path` and `output: files` set.
 var fileVariablePattern = regexp.MustCompile(`\bWEIR_(INPUT|OUTPUT)\b`)
 
-// lintFileVariables warns about each of those variables that a role's command mentions, although nothing sets it.
+// lintFileVariables warns about each of those variables that a role's command mentions, although its setting is missing.
 func (r *roleInfo) lintFileVariables() (messages []string) {
 	tap, sink := r.tapTraits.Program, r.sinkTraits.Program
 	command := strings.Join(slices.Concat(r.Exec, tap.Exec, sink.Exec, []string{r.Sh, tap.Sh, sink.Sh}), " ")
@@ -93,7 +93,7 @@ func (r *roleInfo) lintFileVariables() (messages []string) {
 		if name == "WEIR_OUTPUT" {
 			setting, hasSetting = "output: files", r.OutputFiles
 		}
-		if _, isInEnv := r.Env[name]; hasSetting || isInEnv {
+		if hasSetting {
 			continue
 		}
 		remedy := "add " + setting

@@ -14,7 +14,7 @@ func TestLintFindsFileVariablesWithoutTheirSettings(t *testing.T) {
 		{`sh: 'cp "$WEIR_INPUT" "$WEIR_OUTPUT"', input: path, output: files`, sink, ""},
 		{`sh: 'cp "$WEIR_INPUT" "$WEIR_OUTPUT"', output: files`, sink, "role work uses $WEIR_INPUT, which will be empty: add input: path"},
 		{`exec: [bash, -c, 'cp "$WEIR_INPUT" "$WEIR_OUTPUT"'], input: path`, sink, "role work uses $WEIR_OUTPUT, which will be empty: add output: files"},
-		{`sh: 'cat "$WEIR_INPUT" "$WEIR_OUTPUT_DIR"', env: {WEIR_INPUT: a}`, sink, ""},
+		{`sh: 'cat "$WEIR_OUTPUT_DIR"'`, sink, ""},
 		{`sh: cat`, `sink: {sh: 'cat "$WEIR_INPUT"'}`,
 			"role out uses $WEIR_INPUT, which will be empty: move the command to a role of its own, with input: path"},
 	} {
