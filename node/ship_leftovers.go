@@ -7,7 +7,6 @@ package node
 import (
 	"context"
 	"io/fs"
-	"log/slog"
 	"maps"
 	"os"
 	"slices"
@@ -38,7 +37,7 @@ func (sh *shipManager) watchWorkDir(pipeline, dir string, remove func()) func() 
 		}
 		log := sh.log
 		if buffer := sh.warnings.bufferOf(pipeline); buffer != nil {
-			log = slog.New(slog.NewMultiHandler(log.Handler(), warningHandler{buffer: buffer}))
+			log = buffer.logger(log)
 		}
 		log.Warn("a program wrote files into its working directory, which this node deletes", "pipeline", pipeline,
 			"files", len(written), "first", slices.Min(slices.Collect(maps.Keys(written))),

@@ -23,9 +23,9 @@ const (
 	maxWarningBytes = 1 << 20
 	// warningsTimeout is how long a node may take to send its warnings. After a timeout, the next poll returns them.
 	warningsTimeout = 2 * time.Second
-	// maxWarningWait is how long a logger that waits for space in a buffer does so, before it takes the Owner to be gone.
+	// maxWarningWait is how long a writer waits for space in a lossless buffer, before it takes the Owner to be gone.
 	maxWarningWait = time.Minute
-	// warningWaitInterval is how often that logger checks the buffer.
+	// warningWaitInterval is how often that writer checks the buffer.
 	warningWaitInterval = 20 * time.Millisecond
 )
 
@@ -39,6 +39,10 @@ type warningStore struct {
 
 // warningBuffer holds the lines of one pipeline that its Owner has not acknowledged yet.
 type warningBuffer struct {
+	// isLossless is set for `weir pipe`. A writer then waits for space, and the node's log gets only the lines that are dropped
+	// nevertheless. The Owner therefore polls ssh hosts too, whose log may be cut off at the end of the session.
+	isLossless bool
+
 	mu       sync.Mutex
 	firstSeq int // sequence number of lines[0]
 	lines    []warningLine
@@ -78,8 +82,8 @@ type warningsResponse struct {
 
 // loggerFor returns the logger for the shipped roles of p. If p has an Owner that polls for warnings, the logger also
 // copies them to the pipeline's buffer. As a side effect, loggerFor discards the buffers of pipelines that no longer
-// exist. With waitsForSpace, the logger blocks while the buffer is full.
-func (w *warningStore) loggerFor(n *Node, p topology.Pipeline, waitsForSpace bool) *slog.Logger {
+// exist. For isLossless, see warningBuffer.
+func (w *warningStore) loggerFor(n *Node, p topology.Pipeline, isLossless bool) *slog.Logger {
 	if p.Owner == "" {
 		return n.log
 	}
@@ -94,9 +98,17 @@ func (w *warningStore) loggerFor(n *Node, p topology.Pipeline, waitsForSpace boo
 		w.buffers = make(map[string]*warningBuffer)
 	}
 	if w.buffers[p.Name] == nil {
-		w.buffers[p.Name] = new(warningBuffer)
+		w.buffers[p.Name] = &warningBuffer{isLossless: isLossless}
 	}
-	return slog.New(slog.NewMultiHandler(n.log.Handler(), warningHandler{buffer: w.buffers[p.Name], waitsForSpace: waitsForSpace}))
+	return w.buffers[p.Name].logger(n.log)
+}
+
+// logger returns a logger that writes to the buffer, and to the node's log as isLossless describes.
+func (b *warningBuffer) logger(nodeLog *slog.Logger) *slog.Logger {
+	if b.isLossless {
+		return slog.New(warningHandler{buffer: b, overflow: nodeLog.Handler()})
+	}
+	return slog.New(slog.NewMultiHandler(nodeLog.Handler(), warningHandler{buffer: b}))
 }
 
 // bufferOf returns the buffer of a pipeline, or nil if it has none.
@@ -118,22 +130,24 @@ func (w *warningStore) rpcHandler(self topology.NodeID) peers.Answer {
 	})
 }
 
-// add appends a line. If the buffer is full, it waits for space until maxWait has passed or ctx is done, and then counts the
-// line as dropped. After a drop, no line waits until the Owner polls again.
-func (b *warningBuffer) add(ctx context.Context, line warningLine, maxWait time.Duration) {
-	deadline := time.Now().Add(maxWait)
+// add appends a line, or counts it as dropped if the buffer is full. A lossless buffer first waits for space, until
+// maxWarningWait has passed or ctx is done. After a drop, no line waits until the Owner polls again.
+func (b *warningBuffer) add(ctx context.Context, line warningLine) (added bool) {
+	startedAt := time.Now()
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	for b.bytes+line.memorySize() > maxWarningBytes {
-		if b.dropped > 0 || ctx.Err() != nil || !time.Now().Before(deadline) {
+		mayWait := b.isLossless && b.dropped == 0 && ctx.Err() == nil && time.Since(startedAt) < maxWarningWait
+		if !mayWait {
 			b.dropped++
-			return
+			return false
 		}
 		b.mu.Unlock()
 		time.Sleep(warningWaitInterval)
 		b.mu.Lock()
 	}
 	b.lines, b.bytes = append(b.lines, line), b.bytes+line.memorySize()
+	return true
 }
 
 // readFrom discards the lines before seq, and returns the rest. If lines were dropped, it adds one that reports how
@@ -181,9 +195,9 @@ func (n *Node) LogWarnings(ctx context.Context, pipeline string, nodes []topolog
 
 // warningHandler is a slog.Handler that appends records of level Warn and above to a warningBuffer.
 type warningHandler struct {
-	buffer        *warningBuffer
-	waitsForSpace bool
-	attrs         []slog.Attr // accumulated by WithAttrs
+	buffer   *warningBuffer
+	overflow slog.Handler // gets the records that the buffer drops; may be nil
+	attrs    []slog.Attr  // accumulated by WithAttrs
 }
 
 func (warningHandler) Enabled(_ context.Context, level slog.Level) bool {
@@ -195,12 +209,10 @@ func (h warningHandler) Handle(ctx context.Context, r slog.Record) error {
 	for _, a := range slices.AppendSeq(slices.Clone(h.attrs), r.Attrs) {
 		line.Attrs = append(line.Attrs, [2]string{a.Key, a.Value.Resolve().String()})
 	}
-	var maxWait time.Duration
-	if h.waitsForSpace {
-		maxWait = maxWarningWait
+	if h.buffer.add(ctx, line) || h.overflow == nil {
+		return nil
 	}
-	h.buffer.add(ctx, line, maxWait)
-	return nil
+	return h.overflow.WithAttrs(h.attrs).Handle(ctx, r)
 }
 
 func (h warningHandler) WithAttrs(attrs []slog.Attr) slog.Handler {

@@ -39,13 +39,15 @@ func TestWarningBufferRetainsLinesUntilAcked(t *testing.T) {
 	expect(4, 5, long)
 }
 
-func TestWaitingLoggerDropsNothingWhileTheOwnerPolls(t *testing.T) {
+func TestLosslessBufferDropsNothingWhileTheOwnerPolls(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		var b warningBuffer
+		b := warningBuffer{isLossless: true}
+		var nodeLog strings.Builder
+		log := b.logger(slog.New(slog.NewTextHandler(&nodeLog, nil))).With("role", "r")
 		const lines = 5
 		logAll := func() {
 			for range lines {
-				slog.New(warningHandler{buffer: &b, waitsForSpace: true}).With("role", "r").Warn(strings.Repeat("x", maxWarningBytes/2))
+				log.Warn(strings.Repeat("x", maxWarningBytes/2))
 			}
 		}
 		go logAll()
@@ -61,6 +63,9 @@ func TestWaitingLoggerDropsNothingWhileTheOwnerPolls(t *testing.T) {
 		startedAt := time.Now()
 		if logAll(); time.Since(startedAt) > maxWarningWait+warningWaitInterval {
 			t.Errorf("without an owner, the logger has waited for %v, want %v", time.Since(startedAt), maxWarningWait)
+		}
+		if got := strings.Count(nodeLog.String(), "role=r"); got != lines-1 {
+			t.Errorf("the node's log has %d lines, want the %d that did not fit", got, lines-1)
 		}
 	})
 }

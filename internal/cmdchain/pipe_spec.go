@@ -77,8 +77,6 @@ type PipeSpec struct {
 	// middle of a value.
 	Spans bool `json:"spans,omitempty"`
 	Procs int  `json:"procs,omitempty"` // blocks that each node runs concurrently; 0 means one per CPU
-	// PollsStderr is set if the caller fetches the commands' stderr from the nodes, which then wait for it instead of dropping lines.
-	PollsStderr bool `json:"polls_stderr,omitempty"`
 }
 
 // pipeSpecPrefix starts every encoded PipeSpec. The spec of a role from a pipeline file never starts with it.

@@ -73,6 +73,8 @@ type Cluster struct {
 	Seeds  []string
 	Secret []byte
 	Hosts  *ssh.Fleet // the hosts started for --on; nil when joining an existing cluster
+	// PollsHosts is set if the roles keep their warnings out of the hosts' logs, as those of `weir pipe` do.
+	PollsHosts bool
 	// Say is a callback that prints a notice for the user. The run continues afterwards.
 	Say func(msg string)
 
@@ -363,10 +365,10 @@ func (r *clusterRun) checkWorkDirs(ctx context.Context) {
 }
 
 // logWarnings fetches and logs the warnings that the nodes have newly recorded for this run, such as the stderr of its
-// programs. Only the final call waits for nodes that may be dead. It does nothing if the nodes are ssh hosts, because
-// their whole log arrives through ssh.
+// programs. Only the final call waits for nodes that may be dead. Without PollsHosts, it does nothing if the nodes are
+// ssh hosts, because their whole log arrives through ssh.
 func (r *clusterRun) logWarnings(ctx context.Context, final bool) {
-	if r.Hosts != nil || r.pipeline.Owner == "" {
+	if r.Hosts != nil && !r.PollsHosts || r.pipeline.Owner == "" {
 		return
 	}
 	var ids []topology.NodeID

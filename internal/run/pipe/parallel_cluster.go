@@ -61,6 +61,7 @@ func (r *parallelRun) runOnCluster(ctx context.Context, w *orderedWriter) error 
 	cluster, prepared := r.cfg.deployment.cluster, r.cfg.deployment.pipeline
 	// A Spread is a limit on the block size. The run keeps adjusting it, so that all workers of the cluster get blocks.
 	cluster.Spreads = []*tap.Spread{r.blockSizeCap}
+	cluster.PollsHosts = true
 	p := topology.Pipeline{Name: prepared.Name, Bundle: prepared.Bundle, Graph: prepared.Graph, RecordMax: max(r.cfg.RecordMax, stream.RecordBytesMax)}
 	p.Roles = []topology.Role{
 		// The middle role is declared as a handler written in Go, because that handler is what starts the commands.

@@ -151,7 +151,6 @@ func (p Part) NewStep(cfg Config, cluster *run.Cluster, nodeProcs int, patterns 
 	// An unknown program may be slow on each line, so let weir divide its blocks into smaller ones.
 	cfg.Divides = p.Stages[0].Scope == shellcmd.Unknown && !cfg.LineArgument
 	pipeSpec := cmdchain.PipeSpec{Spans: cfg.Spans, Procs: nodeProcs}
-	pipeSpec.PollsStderr = cluster != nil && cluster.Hosts == nil // The log of an ssh host arrives through ssh.
 	for _, st := range p.Stages {
 		// Piped means that a | follows the stage within its command, so a shell would ignore its exit code.
 		pipeSpec.Commands = append(pipeSpec.Commands, cmdchain.Command{
