@@ -5,6 +5,8 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"testing/synctest"
+	"time"
 )
 
 func TestWarningBufferRetainsLinesUntilAcked(t *testing.T) {
@@ -35,4 +37,35 @@ func TestWarningBufferRetainsLinesUntilAcked(t *testing.T) {
 	expect(4, 4)
 	log.Warn(long)
 	expect(4, 5, long)
+}
+
+func TestLosslessBufferDropsNothingWhileTheOwnerPolls(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		b := warningBuffer{isLossless: true}
+		var nodeLog strings.Builder
+		log := b.logger(slog.New(slog.NewTextHandler(&nodeLog, nil))).With("role", "r")
+		const lines = 5
+		logAll := func() {
+			for range lines {
+				log.Warn(strings.Repeat("x", maxWarningBytes/2))
+			}
+		}
+		go logAll()
+		received, next := 0, 0
+		for range 2 * lines {
+			time.Sleep(maxWarningWait / 4) // virtual time
+			response := b.readFrom(next)
+			received, next = received+len(response.Lines), response.Next
+		}
+		if received != lines {
+			t.Errorf("the owner has received %d lines, want %d", received, lines)
+		}
+		startedAt := time.Now()
+		if logAll(); time.Since(startedAt) > maxWarningWait+warningWaitInterval {
+			t.Errorf("without an owner, the logger has waited for %v, want %v", time.Since(startedAt), maxWarningWait)
+		}
+		if got := strings.Count(nodeLog.String(), "role=r"); got != lines-1 {
+			t.Errorf("the node's log has %d lines, want the %d that did not fit", got, lines-1)
+		}
+	})
 }
