@@ -275,6 +275,10 @@ func (n *Node) buildComponents() error {
 		// which the leader adds to the roster all at once.
 		Reports: n.Reports, Places: n.voterLocations, Slack: n.slack.extraWait, PeerSlack: n.peerSlack.lookup, Log: n.log,
 		Together: n.cfg.Together, MembersChanged: n.gossip.Changed,
+		Audit: func(ctx context.Context, pipeline string) (bool, string) {
+			result := n.Audit(ctx, pipeline)
+			return result.Pending, result.Failure
+		},
 	})
 	return n.buildRotator()
 }

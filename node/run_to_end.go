@@ -77,7 +77,7 @@ func RunToEnd(ctx context.Context, n runnable, pipeline string, interval time.Du
 		return min(max(sinceLogChange/pollBackoffDivisor, minPollInterval), interval)
 	}
 	if n, ok := n.(*Node); ok {
-		source.Changed = n.consensus.Changed
+		source.Changed, source.Audit = n.consensus.Changed, n.Audit
 	}
 	p, err := runmonitor.Watch(ctx, source, pipeline, onStatus)
 	switch {

@@ -248,6 +248,7 @@ func (c *contractClient) checkPipelineRoutes() {
 	c.expect("POST /v1/pipelines/p/quiesce?wait=1m", "", 200, `"idle":true`)
 	c.expect("POST /v1/pipelines/p/resume", "", 204, "")
 	c.expect("POST /v1/pipelines/p/quiesce", "", 409, "is not paused")
+	c.expect("POST /v1/pipelines/p/audit", "", 200, `^\{\}`)
 
 	again, _ := http.NewRequestWithContext(c.t.Context(), http.MethodGet, c.url+"/v1/events", nil)
 	again.Header.Set("Last-Event-ID", paused)

@@ -74,6 +74,11 @@ type Replacer interface {
 	RecallOther(ctx context.Context, key Key, rejected []byte) (response []byte, found bool, err error)
 }
 
+// Deleter is implemented by a Memory that can delete a cached response.
+type Deleter interface {
+	Delete(ctx context.Context, key Key) error
+}
+
 // Record identifies a record in a Journal. Source, Gen and Seq are the partition, generation and sequence number of its
 // root. Path is a hash of how it was derived from that root, and Sum is the hash of its body.
 type Record struct{ Source, Gen, Seq, Path, Sum uint64 }

@@ -293,6 +293,7 @@ func (r *clusterRun) monitor(ctx, nodeCtx context.Context) error {
 		},
 		Ready: true, // The node is already up, so the first poll needs no delay.
 		Ended: nodeCtx.Done(),
+		Audit: r.node.Audit,
 		// Drain is called after an interrupt. It starts to drain the pipeline, or returns false to abort the run.
 		Drain: func() bool {
 			r.stopCause = context.Cause(ctx)

@@ -58,8 +58,25 @@ func (t *LocalProcesses) run(ctx context.Context, cfg Config) error {
 	t.Watch = func(ctx context.Context, sup *supervisor.Supervisor) error {
 		return watchPipeline(ctx, t.statusSource(sup), cfg.pipeline().Name, cfg.Look)
 	}
+	if job := t.Task; job != nil { // The run ends with the job, and not with the watch.
+		t.Task = func(ctx context.Context) error {
+			if err := job(ctx); err != nil {
+				return err
+			}
+			return runmonitor.StatusSource{Audit: t.audit}.AwaitAudit(ctx, cfg.pipeline().Name)
+		}
+	}
 	t.Outcome = supervisor.Run(t.Config, t.Signals)
 	return t.Outcome.Err
+}
+
+// audit implements runmonitor.StatusSource.Audit, through the first node. A failed request is repeated, like one for the
+// status, since the supervisor restarts that node or ends the run.
+func (t *LocalProcesses) audit(ctx context.Context, pipeline string) (result api.Audit) {
+	if api.Do(ctx, "unix:"+t.Socket, api.Path("POST /v1/pipelines/%s/audit", pipeline), nil, &result) != nil {
+		return api.Audit{Pending: true}
+	}
+	return result
 }
 
 // sendInterrupt passes SIGTERM to the supervisor, which treats it like Ctrl-C. It does not block.
@@ -104,5 +121,5 @@ func (t *LocalProcesses) statusSource(sup *supervisor.Supervisor) runmonitor.Sta
 		return st, err
 	}
 	// Ready means that the first poll needs no delay. Pause returns the delay before the next poll, which status has chosen.
-	return runmonitor.StatusSource{Status: status, Ready: true, Pause: func(time.Duration) time.Duration { return pollDelay }}
+	return runmonitor.StatusSource{Status: status, Ready: true, Audit: t.audit, Pause: func(time.Duration) time.Duration { return pollDelay }}
 }

@@ -8,8 +8,12 @@ import (
 	"errors"
 	"time"
 
+	"weir/internal/exitcode"
 	"weir/node/api"
 )
+
+// auditRetryDelay is the pause before a pending audit is requested again. It matters only if the request fails immediately.
+const auditRetryDelay = 10 * time.Millisecond
 
 // pollDelayAfterChange is the delay between a change in the Raft log and the next poll. It gives the roles time to
 // react to the change.
@@ -48,6 +52,8 @@ type StatusSource struct {
 	// Drain is called when the context of Watch is canceled. It stops the taps, and reports whether Watch should continue
 	// until the records in flight are finished.
 	Drain func() bool
+	// Audit makes one request to count the responses of the pipeline's programs in mode line.
+	Audit func(ctx context.Context, pipeline string) api.Audit
 }
 
 // Watch polls src until the named pipeline has finished or failed, and returns the pipeline's final status. If the
@@ -82,13 +88,40 @@ func Watch(ctx context.Context, src StatusSource, pipeline string, onStatus Stat
 		switch p := PipelineOf(st, pipeline); {
 		case errors.Is(err, ErrKeepWatching):
 		case errors.Is(err, ErrDone):
-			return api.Pipeline{}, nil
+			return api.Pipeline{}, src.AwaitAudit(ctx, pipeline)
 		case err != nil:
 			return api.Pipeline{}, err
+		case p.State == "finished":
+			if err := src.AwaitAudit(ctx, pipeline); err != nil {
+				return api.Pipeline{}, err
+			}
+			return p, nil
 		case IsTerminal(p):
 			return p, nil
 		}
 	}
+}
+
+// AwaitAudit is the last step of a successful run. It returns an error if a program in mode line has printed more lines
+// than it read, so that the output is suspect.
+func (src StatusSource) AwaitAudit(ctx context.Context, pipeline string) error {
+	for src.Audit != nil {
+		switch result := src.Audit(ctx, pipeline); {
+		case result.Pending: // After a failure too, the other processes must finish deleting their stored responses.
+		case result.Failure != "":
+			return exitcode.Errorf(exitcode.Config, "%s", result.Failure)
+		default:
+			return nil
+		}
+		select {
+		case <-src.Ended:
+			return ErrStoppedEarly
+		case <-ctx.Done():
+			return context.Cause(ctx)
+		case <-time.After(auditRetryDelay):
+		}
+	}
+	return nil
 }
 
 func (src StatusSource) nextChange() <-chan struct{} {

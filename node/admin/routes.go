@@ -84,6 +84,7 @@ func (a *Admin) addPipelineRoutes(t *api.Table) {
 			return nil, a.Pause(ctx, in.target(), true) // true pauses
 		})
 	api.Add(t, api.RightAdmin, "POST /v1/pipelines/{pipeline}/quiesce", "Wait until a paused pipeline or role has nothing in flight", a.serveQuiesce)
+	api.Add(t, api.RightAdmin, "POST /v1/pipelines/{pipeline}/audit", "End the processes in mode line, and count their responses", a.serveAudit)
 	api.Add(t, api.RightAdmin, "POST /v1/pipelines/{pipeline}/resume", "Resume a pipeline or a role",
 		func(ctx context.Context, in *targetParams) (*struct{}, error) {
 			return nil, a.Pause(ctx, in.target(), false) // false resumes

@@ -99,6 +99,8 @@ type Config struct {
 	// PeerSlack returns the extra time that an overloaded node needs for its responses. It may be nil.
 	PeerSlack func(topology.NodeID) time.Duration
 	Log       *slog.Logger
+	// Audit counts the responses of a pipeline's programs in mode line, at the end of a scheduled run. It may be nil.
+	Audit func(ctx context.Context, pipeline string) (isPending bool, failure string)
 	// Places returns the zone and machine of each node, over which voters and shard replicas are spread. If it is nil,
 	// all nodes are treated alike.
 	Places func() map[topology.NodeID]topology.Place

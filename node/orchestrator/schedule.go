@@ -8,6 +8,7 @@ import (
 	"weir/consensus"
 	"weir/consensus/state"
 	"weir/internal/base/cron"
+	"weir/internal/exitcode"
 	"weir/node/report"
 	"weir/topology"
 )
@@ -97,6 +98,14 @@ func (o *Orchestrator) finishRun(ctx context.Context, name string) {
 		// A run fails if its output is incomplete, because files were unreadable or lines became dead letters. RunLacks returns
 		// the reason and the exit code for that, or zero values if the output is complete.
 		failure := reports.RunLacks(s, p)
+		if o.cfg.Audit != nil {
+			switch isPending, reason := o.cfg.Audit(ctx, name); {
+			case isPending: // The next poll finds the run finished again.
+				return
+			case reason != "":
+				failure = consensus.Failure{Reason: reason, ExitCode: exitcode.Config}
+			}
+		}
 		c := state.EndRun(p, time.Now().UnixMilli(), failure.Reason)
 		c.Run.ExitCode = failure.ExitCode
 		o.proposeRunChange(ctx, c)

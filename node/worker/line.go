@@ -45,15 +45,13 @@ type lineHandler struct {
 	silenceTimeoutNanos atomic.Int64
 	startupNanos        atomic.Int64 // time from the start of the newest process to its first response
 
-	timing responseTiming
-
 	tombstones bool // Kafka tombstones (messages without a value) bypass the program
 }
 
 func newLineHandler(p *program, cfg Config) *lineHandler {
 	h := &lineHandler{processPool: newProcessPool(p), firstResponseLimit: firstResponseTimeout,
 		idleTimeout: idleWaitTimeout, unbufferedCommand: shellcmd.UnbufferedHint(cfg.Exec, cfg.Sh)}
-	h.lineMode = true
+	h.lineMode, h.audit = true, new(lineAudit)
 	h.tombstones = cfg.Tombstones
 	h.silenceTimeoutNanos.Store(int64(minSilenceTimeout))
 	h.pairsResponses = cfg.Remember != nil || cfg.Document != nil && cfg.Document.Merge
@@ -86,6 +84,7 @@ func (h *lineHandler) noResponseError(waited time.Duration) error {
 //   - No record of a task is complete until there are exactly as many responses as lines. To be sure that no surplus
 //     response follows, the reader waits until the process is asleep, in the kernel's sense.
 //   - If the role pairs responses with records, that check follows every record (line_lockstep.go).
+//   - A surplus that those checks miss is left over at the end of the output (line_audit.go).
 type lineProtocol struct {
 	*pooledProcess
 	handler    *lineHandler
@@ -102,7 +101,9 @@ type lineProtocol struct {
 	neverSleeps   bool   // the process keeps running after its last response, so do not wait for it to sleep
 	tasksEnded    uint64 // number of tasks whose last response has arrived
 
-	linesCounted int // lines of all records that have their response; owned by readResponses
+	linesCounted int              // lines of all records that have their response; owned by readResponses
+	stored       *storedResponses // owned by readResponses
+	counted      chan struct{}    // closed when the output has ended, and any surplus has been handled
 
 	// The fields below are protected by pooledProcess.mu.
 	linesSent             int
@@ -115,6 +116,7 @@ type lineProtocol struct {
 	answeredAtLastTimeout int           // linesAnswered at the last call of onTimeout
 	silentFor             time.Duration // time without a response, summed over timeouts
 	hadUnreadInput        bool          // part of the first line was unread at the last timeout
+	exitTimer             *time.Timer   // nil until an audit closes stdin
 	wasIdle               bool          // at the last timeout, the process had read its first line and could only be waiting for the next
 }
 
@@ -219,6 +221,8 @@ func (p *lineProtocol) scheduleCheckLocked() {
 func (p *lineProtocol) readResponses(ctx context.Context, r *pipereader.Reader) {
 	p.watcher = platform.NewIdleWatcher(p.cmd.Process.Pid)
 	defer p.watcher.Close()
+	p.beginCount()
+	defer p.endCount()
 	var paced io.Reader = &bulkResponseReader{Reader: r, progress: p.currentProgress}
 	if p.handler.runsInLockstep() {
 		paced = lockstepReader{Reader: r, awaitsResponse: p.awaitsResponse}
@@ -226,7 +230,7 @@ func (p *lineProtocol) readResponses(ctx context.Context, r *pipereader.Reader) 
 	br := bufio.NewReaderSize(paced, initialBufferBytes)
 	for {
 		p.responseBuf = p.responseBuf[:0]
-		if !p.readLine(br, r, p.handler.maxOutput) {
+		if !p.readLine(ctx, br, r, p.handler.maxOutput) {
 			return
 		}
 		p.mu.Lock()
@@ -236,7 +240,7 @@ func (p *lineProtocol) readResponses(ctx context.Context, r *pipereader.Reader) 
 		rec := &t.records[index]
 		limit := p.handler.maxResponseSize(rec)
 		for range bytes.Count(rec.Body, newline) {
-			if !p.readLine(br, r, min(len(p.responseBuf)+p.handler.maxOutput, limit)) {
+			if !p.readLine(ctx, br, r, min(len(p.responseBuf)+p.handler.maxOutput, limit)) {
 				return
 			}
 		}
@@ -262,6 +266,7 @@ func (p *lineProtocol) emitResponse(ctx context.Context, t task, index int) {
 	rec := &t.records[index]
 	out := stream.Out{Body: p.responseBuf[:len(p.responseBuf)-1], Key: rec.Key, Header: rec.Header}
 	t.hasOutput = false // nothing has been emitted for this record
+	p.stored.add(ctx, rec)
 	withheld, rejection := p.screen(ctx, t, index, out.Body)
 	var err error
 	switch {
@@ -287,13 +292,13 @@ func (p *lineProtocol) emitResponse(ctx context.Context, t task, index int) {
 
 // readLine appends one response line to responseBuf, which may grow to limit bytes. r is the reader underneath br. It
 // returns false at the end of the output, or after killing the process for a surplus or oversized line.
-func (p *lineProtocol) readLine(br *bufio.Reader, r *pipereader.Reader, limit int) bool {
+func (p *lineProtocol) readLine(ctx context.Context, br *bufio.Reader, r *pipereader.Reader, limit int) bool {
 	if _, err := br.Peek(1); err != nil {
 		return false
 	}
 	if !p.awaitsResponse() {
 		// An unsolicited line stops the role: the earlier responses may have been misaligned, and were already accepted.
-		p.kill(&stream.ConfigError{Err: p.surplusError()})
+		p.killForSurplus(ctx, true)
 		return false
 	}
 	for {
@@ -315,12 +320,8 @@ func (p *lineProtocol) readLine(br *bufio.Reader, r *pipereader.Reader, limit in
 				}
 				return true
 			}
-			err := p.surplusError()
 			// If this is the program's first record, its configuration must be wrong. Otherwise one bad line may be the cause.
-			if !p.handler.hasResponded.Load() && p.recordsDone == 0 {
-				err = &stream.ConfigError{Err: err}
-			}
-			p.kill(err)
+			p.killForSurplus(ctx, !p.handler.hasResponded.Load() && p.recordsDone == 0)
 			return false
 		case err != bufio.ErrBufferFull:
 			return false
@@ -328,15 +329,33 @@ func (p *lineProtocol) readLine(br *bufio.Reader, r *pipereader.Reader, limit in
 	}
 }
 
-// surplusError marks the program as having miscounted, and returns the error for a line that responds to nothing.
-func (p *lineProtocol) surplusError() error {
+// killForSurplus kills a process that has printed a line that responds to nothing. That fails the current task, or stops
+// the role if stopsRole is set or the role pairs responses with records.
+func (p *lineProtocol) killForSurplus(ctx context.Context, stopsRole bool) {
 	p.handler.hadCountMismatch.Store(true)
-	if p.handler.batched {
-		return fmt.Errorf("%s printed an unexpected line: with batch it must read a count and then that many lines, and "+
-			"print one line for each", p.handler.name)
+	if p.handler.pairsResponses {
+		p.failRunForSurplus(ctx)
+		return
 	}
-	return fmt.Errorf("%s printed an unexpected line: in mode: line it must print one line per input line; mode: each "+
-		"lets it print any number", p.handler.name)
+	rule := "in mode: line it must print one line per input line; mode: each lets it print any number"
+	if p.handler.batched {
+		rule = "with batch it must read a count and then that many lines, and print one line for each"
+	}
+	err := fmt.Errorf("%s printed an unexpected line: %s", p.handler.name, rule)
+	if p.isIdle() { // There may be no further record to carry the error.
+		p.pool.log.Warn("the output may have a line that is no response, and lack the last response", "err", err)
+	}
+	if stopsRole {
+		err = &stream.ConfigError{Err: err}
+	}
+	p.kill(err)
+}
+
+// isIdle reports whether the process has no task.
+func (p *lineProtocol) isIdle() bool {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return len(p.inFlight) == 0
 }
 
 // awaitsResponse reports whether any line is waiting for its response.

@@ -14,7 +14,7 @@ import (
 // line, and responses are matched to lines only by their order. A program that has printed two lines for one input
 // appears to be done while it is still working on its last line, and all later responses would be attributed to the
 // wrong lines. A task, the group of records that a process is given at one time, therefore completes only when the
-// process has nothing more to print.
+// process seems to have nothing more to print. That is an early warning, and line_audit.go has the final count.
 
 const (
 	// surplusWaitTimeout is how long we watch for a second line after a role's first response. A prompt or a duplicate
@@ -45,11 +45,6 @@ func (p *lineProtocol) hasNoSurplus(br *bufio.Reader, r *pipereader.Reader) bool
 	if !platform.HasCheapProcessState && p.isWithinLockstepTask() {
 		return r.UnreadBytes() == 0
 	}
-	var latency time.Duration
-	isTimed := p.handler.runsInLockstep() && !p.handler.blocksOnStdin.Load()
-	if isTimed {
-		latency = time.Since(p.currentProgress().startedAt)
-	}
 	if !p.handler.hasResponded.Load() && p.printsAfterFirstResponse(r) {
 		return false
 	}
@@ -71,7 +66,7 @@ func (p *lineProtocol) hasNoSurplus(br *bufio.Reader, r *pipereader.Reader) bool
 		p.handler.blocksOnStdin.Store(true)
 		p.handler.isSequential.Store(platform.IsIdleOnStdin(p.cmd.Process.Pid))
 	}
-	return r.UnreadBytes() == 0 && !(isTimed && p.printsLate(r, latency))
+	return r.UnreadBytes() == 0
 }
 
 // printsAfterFirstResponse reports whether more output arrives within surplusWaitTimeout after the role's first response. It

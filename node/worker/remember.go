@@ -75,6 +75,9 @@ type cachingHandler struct {
 	// advance together, and none would be acked.
 	largeBlockLock chan struct{}
 
+	// storing is held for reading while a response is checked and stored, and for writing while responses are discarded.
+	storing sync.RWMutex
+
 	groupState
 }
 
@@ -106,6 +109,9 @@ func newProgramCachingHandler(p *program, cfg Config) *cachingHandler {
 	h.cacheKeyFields = visibleFields{headers: !cfg.Line, key: cfg.Frame}
 	if h.versions != nil {
 		h.versions.pool = h.pool
+		if p.audit != nil {
+			p.audit.trackResponses = h.trackResponses
+		}
 		h.allowsGroups = h.coalescer != nil || cfg.Frame && !h.batched && !cfg.Remember.Rated
 		h.slotsLock = make(chan struct{}, 1)
 	}
@@ -411,6 +417,8 @@ func (h *cachingHandler) lookUpOrCall(ctx context.Context, l *lineRequest) error
 // callAndStore makes the call for a line whose lookup has missed, and stores the response in place of rejected, if any.
 func (h *cachingHandler) callAndStore(ctx context.Context, l *lineRequest, rejected []byte) error {
 	l.err = h.callWithSlot(ctx, l)
+	h.storing.RLock()
+	defer h.storing.RUnlock()
 	v, response := l.version, h.responseToStore(ctx, l)
 	if response == nil {
 		return l.err
@@ -436,7 +444,8 @@ func (h *cachingHandler) responseToStore(ctx context.Context, l *lineRequest) []
 	if l.err == nil {
 		l.err = h.responses.checkOutputs(ctx, &l.record, l.outs)
 	}
-	if l.err == nil && !h.causesDeadLetter(l.outs) && h.versions.isStillCurrent(l.version) {
+	isUsable := l.err == nil && !h.causesDeadLetter(l.outs)
+	if isUsable && h.audit.err() == nil && h.versions.isStillCurrent(l.version) {
 		response := encodeCachedResponse(l.outs, &l.record)
 		if len(response) <= responsecache.MaxResponseBytes {
 			return response

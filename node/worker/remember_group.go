@@ -222,6 +222,8 @@ func (h *cachingHandler) acquireSlots(ctx context.Context, n int) (release func(
 
 // storeGroup stores the good responses of lines that have had their calls, and completes all the lines.
 func (h *cachingHandler) storeGroup(ctx context.Context, lines []*lineRequest) {
+	h.storing.RLock()
+	defer h.storing.RUnlock()
 	v := lines[0].version
 	good, keys, responses := make([]*lineRequest, 0, len(lines)), make([]responsecache.Key, 0, len(lines)), make([][]byte, 0, len(lines))
 	for _, l := range lines {

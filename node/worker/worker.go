@@ -168,6 +168,8 @@ type program struct {
 
 	checker *responseChecker // nil without Accept, and with Remember, whose handler checks the responses itself
 
+	audit *lineAudit // nil except in mode line
+
 	slotNumbers slotNumbers // the values of WEIR_SLOT that are in use, except in a processPool
 	// hadCountMismatch is set once the program or endpoint has responded to some lines with more or fewer lines. Equal
 	// counts then no longer prove that each response belongs to its line.

@@ -115,6 +115,12 @@ func (c *roleCache) Store(ctx context.Context, key responsecache.Key, text []byt
 	return responses[0], nil
 }
 
+// Delete deletes the response for key, if there is one. It implements responsecache.Deleter.
+func (c *roleCache) Delete(ctx context.Context, key responsecache.Key) error {
+	_, err := c.service.sendWithRetry(ctx, c.route, message{op: opDeleteRole, key: slices.Concat(c.fingerprint[:], key[:])})
+	return err
+}
+
 // Release unlocks a key without storing a response.
 func (c *roleCache) Release(key responsecache.Key) {
 	c.service.unlockKey(c.newRequest(opUnlock, key).key)

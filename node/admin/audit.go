@@ -1,0 +1,67 @@
+package admin
+
+import (
+	"cmp"
+	"context"
+	"slices"
+	"sync"
+	"time"
+
+	"weir/gossip"
+	"weir/node/api"
+	"weir/node/peers"
+	"weir/topology"
+)
+
+const (
+	// auditWait is how long a node waits for its programs to exit before it reports the audit as pending. It is short,
+	// because the orchestrator waits as long.
+	auditWait = 100 * time.Millisecond
+	// auditRPCTimeout is how long a node may take to respond.
+	auditRPCTimeout = time.Second
+)
+
+// Audit closes the stdin of a pipeline's programs in mode line on all live nodes, and counts their responses. Call it when
+// a run has no records left, and repeat the call while the result is pending. A later record starts a new process.
+func (a *Admin) Audit(ctx context.Context, pipeline string) (sum api.Audit) {
+	s := a.cfg.Consensus.State()
+	p, _ := s.Pipeline(pipeline)
+	ctx, cancel := context.WithTimeout(ctx, auditRPCTimeout+a.cfg.Slack())
+	defer cancel()
+	members := a.cfg.Gossip.Members()
+	results := make([]api.Audit, len(members))
+	var group sync.WaitGroup
+	for i, m := range members {
+		n, _ := s.Node(m.ID)
+		runsLineProgram := func(r topology.Role) bool { return r.Kind == topology.KindLine && p.ServedBy(n, r.Name) }
+		if m.State != gossip.StateAlive || !slices.ContainsFunc(p.Roles, runsLineProgram) {
+			continue
+		}
+		group.Go(func() { // bounded by the timeout
+			result, err := peers.AskOne[api.Audit](ctx, a.cfg.Peers, m.ID, "audit", api.Place{Pipeline: pipeline})
+			result.Pending = result.Pending || err != nil && !peers.Unknown(err) // Releases before 0.7.0 have no audit.
+			results[i] = result
+		})
+	}
+	group.Wait()
+	for _, result := range results {
+		sum.Pending, sum.Failure = sum.Pending || result.Pending, cmp.Or(sum.Failure, result.Failure)
+	}
+	return sum
+}
+
+// handleAudit handles a peer's "audit" request.
+func (a *Admin) handleAudit(ctx context.Context, target api.Place) (api.Audit, error) {
+	ctx, cancel := context.WithTimeout(ctx, auditWait)
+	defer cancel()
+	return a.cfg.Runner.Audit(ctx, target.Pipeline), nil
+}
+
+// auditParams holds the parameters of POST /v1/pipelines/{pipeline}/audit.
+type auditParams struct {
+	Pipeline string `path:"pipeline"`
+}
+
+func (a *Admin) serveAudit(ctx context.Context, in *auditParams) (*api.Answer[api.Audit], error) {
+	return api.Reply(a.Audit(ctx, in.Pipeline), nil)
+}

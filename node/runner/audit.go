@@ -1,0 +1,39 @@
+package runner
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+
+	"weir/node/api"
+)
+
+// auditor is a handler that can end its processes, to check that they have printed one response for each line.
+type auditor interface{ Audit(context.Context) error }
+
+// Audit audits the roles of a pipeline on this node, and waits for the result until ctx is done.
+func (rn *Runner) Audit(ctx context.Context, pipeline string) (result api.Audit) {
+	for _, rr := range rn.allRoles() {
+		h, ok := rr.cfg.Handler.(auditor)
+		if !ok || rr.key.Pipeline != pipeline {
+			continue
+		}
+		switch err := h.Audit(ctx); {
+		case err == nil:
+		case errors.Is(err, context.Cause(ctx)):
+			result.Pending = true
+		default:
+			result.Failure = cmp.Or(result.Failure, fmt.Sprintf("role %s: %v", rr.key.Role, err))
+		}
+	}
+	return result
+}
+
+// Audit forwards to the running handler.
+func (sw *swappableHandler) Audit(ctx context.Context) error {
+	if h, ok := sw.oldestHandler().Handler.(auditor); ok {
+		return h.Audit(ctx)
+	}
+	return nil
+}

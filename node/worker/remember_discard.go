@@ -1,0 +1,70 @@
+package worker
+
+import (
+	"context"
+	"errors"
+	"time"
+
+	"golang.org/x/sync/errgroup"
+
+	"weir/internal/responsecache"
+	"weir/stream"
+)
+
+const (
+	// maxTrackedResponses limits the keys that are listed for one process, which then take 16 MiB.
+	maxTrackedResponses = 1 << 20
+	// maxConcurrentDeletes is large, because concurrent deletions share one commit.
+	maxConcurrentDeletes = 1024
+	// deleteTimeout is how long the deletion of one response may take. It allows for the store to move to another node.
+	deleteTimeout = 10 * time.Second
+)
+
+// storedResponses lists the cache keys of the lines that one process in mode line has responded to, so that its responses
+// can be deleted if it fails the audit (line_audit.go). Only the goroutine that reads the process's output uses it. A
+// nil *storedResponses lists nothing.
+type storedResponses struct {
+	handler *cachingHandler
+	cache   responsecache.Deleter
+	keys    []responsecache.Key
+}
+
+// trackResponses returns the list for a new process, which runs the newest version of the role's files.
+func (h *cachingHandler) trackResponses() *storedResponses {
+	h.versions.mu.Lock()
+	defer h.versions.mu.Unlock()
+	if v := h.versions.newestVersion; v != nil {
+		if cache, ok := v.cache.(responsecache.Deleter); ok {
+			return &storedResponses{handler: h, cache: cache}
+		}
+	}
+	return nil
+}
+
+func (s *storedResponses) add(ctx context.Context, r *stream.Record) {
+	if s != nil && len(s.keys) < maxTrackedResponses {
+		s.keys = append(s.keys, s.handler.requestKey(ctx, *r))
+	}
+}
+
+// discard deletes the listed responses, even if ctx is done.
+func (s *storedResponses) discard(ctx context.Context) error {
+	if s == nil {
+		return nil
+	}
+	if len(s.keys) == maxTrackedResponses {
+		return errors.New("there are too many")
+	}
+	s.handler.storing.Lock()
+	defer s.handler.storing.Unlock()
+	group, ctx := errgroup.WithContext(context.WithoutCancel(ctx))
+	group.SetLimit(maxConcurrentDeletes)
+	for _, key := range s.keys {
+		group.Go(func() error {
+			ctx, cancel := context.WithTimeout(ctx, deleteTimeout)
+			defer cancel()
+			return s.cache.Delete(ctx, key)
+		})
+	}
+	return group.Wait()
+}
