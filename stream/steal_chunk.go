@@ -14,6 +14,7 @@ import (
 	"weir/internal/base/wait"
 	"weir/internal/breaker"
 	"weir/internal/chunksize"
+	"weir/internal/deadreason"
 	"weir/stream/wire"
 )
 
@@ -237,11 +238,10 @@ func (chunk *workChunk) classifyFailure(err error) ([]wire.Record, error) {
 	case !in.deadLetters.hasDestination():
 		return nil, err
 	}
-	reason := err.Error()
 	header := make(map[string]string)
 	maps.Copy(header, block.Header)
 	header[HeaderLine] = numbers
-	header[HeaderReason] = reason[:min(len(reason), maxReasonBytes)]
+	header[HeaderReason] = deadreason.Shorten(err.Error(), maxReasonBytes)
 	header[HeaderRole] = in.cfg.Role
 	header[HeaderAttempts] = strconv.Itoa(block.Attempt)
 	outputs := []wire.Record{packOutput(0, Out{Port: PortDead, Body: chunk.body, Key: block.Key, Header: header}, nil)} // 0: an output of the first input

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"io"
 	"maps"
+	"math"
 	"os/signal"
 	"slices"
 	"strconv"
@@ -15,6 +16,7 @@ import (
 
 	"weir/internal/base/terminal"
 	"weir/internal/callerdir"
+	"weir/internal/deadreason"
 	"weir/internal/exitcode"
 	"weir/internal/fileref"
 	"weir/internal/run/datadir"
@@ -27,7 +29,7 @@ const (
 	defaultDeadLetterLimit = 50
 	// maxListLimit is the largest number of dead letters or jobs that a node returns in one list.
 	maxListLimit = 1000
-	// maxReasonWidth is how many characters of a failure reason a table row shows.
+	// maxReasonWidth is how many characters of a job's failure reason a table row shows.
 	maxReasonWidth = 60
 	// minShortIDLen is how many characters of a dead letter's ID a table row shows, unless more are needed to be unique.
 	minShortIDLen = 8
@@ -76,7 +78,7 @@ func newDeadListCommand() *cobra.Command {
 		if err != nil {
 			return err
 		}
-		if err := client.printResponse(list, formatDeadLetterList(list)); err != nil {
+		if err := client.printResponse(list, formatDeadLetterList(list, terminal.IsInteractive(cmd.OutOrStdout()))); err != nil {
 			return err
 		}
 		return unresponsiveNodesError(list.Silent, "are not in the list")
@@ -266,13 +268,17 @@ func formatUnresponsiveNodes(nodes []string) string {
 
 func formatDeadLetterCount(n int) string { return formatPlural(uint64(n), "dead letter") }
 
-// formatDeadLetterList formats list as a table.
-func formatDeadLetterList(list api.Letters) string {
+// formatDeadLetterList formats list as a table. Each reason starts with its cause, and is truncated only for a terminal.
+func formatDeadLetterList(list api.Letters, forTerminal bool) string {
+	reasonWidth := math.MaxInt
+	if forTerminal {
+		reasonWidth = maxCauseWidth
+	}
 	t := terminal.NewTable("ID", "TIME", "ROLE", ">TRIES", ">BYTES", "STORED ON", "REASON") // ">" right-aligns a column.
 	for _, l := range list.Letters {
 		// l.Of() names the role that the dead letter belongs to, as PIPELINE/ROLE. l.Keeper is the node that stores it.
 		t.AddRow(uniqueIDPrefix(l.ID, list.Letters), formatUnixMilli(l.TimeMS), l.Of(), strconv.Itoa(l.Attempts), formatCount(uint64(l.Bytes)),
-			formatStoringNode(l.Keeper), formatFilePrefix(l)+truncateToLine(l.Reason, maxReasonWidth))
+			formatStoringNode(l.Keeper), formatFilePrefix(l)+truncateToLine(deadreason.Split(l.Reason).String(), reasonWidth))
 	}
 	noun := "dead letters"
 	if len(list.Silent) > 0 {

@@ -16,7 +16,7 @@ func TestDeadLetterListReportsOmissions(t *testing.T) {
 		"and 999 more: --limit shows them\n":            {Letters: one, More: 999},
 		"and 1,000 more: --limit goes up to 1,000;":     {Letters: one, More: 1000},
 	} {
-		if got := formatDeadLetterList(list); !strings.Contains(got, want) {
+		if got := formatDeadLetterList(list, true); !strings.Contains(got, want) {
 			t.Errorf("got %q, want %q", got, want)
 		}
 	}

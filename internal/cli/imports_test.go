@@ -119,7 +119,7 @@ const leafPackages = `
 internal/badinput, internal/benchharness, internal/breaker, internal/brokermsg, internal/callerdir, internal/chunksize
 internal/configkey, internal/connector/fileseries, internal/exitcode, internal/fieldprune, internal/fileref, internal/health
 internal/idlereason, internal/linelimit, internal/outputsplit, internal/responsecache, internal/secretfile
-internal/urltemplate
+internal/deadreason, internal/urltemplate
 `
 
 // matchesPackage reports whether list includes pkg. The entry DIR/* matches all packages below DIR.

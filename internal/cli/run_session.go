@@ -53,9 +53,10 @@ type pipelineRunner struct {
 
 	plan.Request // --from-start and its confirmations
 
-	ReplayDead bool       // --replay-dead: also replay the dead letters of earlier runs
-	Limit      int64      // lines to read from each tap; 0 means all
-	MaxDead    *uint64    // nil without --max-dead
+	ReplayDead bool    // --replay-dead: also replay the dead letters of earlier runs
+	Limit      int64   // lines to read from each tap; 0 means all
+	MaxDead    *uint64 // nil without --max-dead
+	FailOnDead bool
 	Forget     []string   // the roles whose cached responses are deleted first
 	Keep       []string   // the roles whose cached responses outlive their last edit
 	Funcs      node.Funcs // the roles that are implemented as Go functions
@@ -86,6 +87,7 @@ func (r *pipelineRunner) addFlags(cmd *cobra.Command) {
 	flags.StringVar(&r.Submit, "submit", "", "run a job with the document `JSON`, print its result, and exit when no job is left")
 	flags.BoolVar(&r.ReplayDead, "replay-dead", false, "also replay the dead letters that earlier runs have left in --data-dir")
 	flags.Var(optionalCountFlag{&r.MaxDead}, "max-dead", "stop, and exit 65, when more than `NUMBER` lines have become dead letters in this run")
+	flags.BoolVar(&r.FailOnDead, "fail-on-dead", false, "finish the run, and then exit 65 if it has made a dead letter")
 	addFromStartFlags(flags, &r.Request)
 	addForgetFlag(flags, &r.Forget)
 	addKeepFlag(flags, &r.Keep)
@@ -170,7 +172,7 @@ func (r *pipelineRunner) withSession(cfg session.Config, fn func(*session.Sessio
 	// session calls.
 	cfg.DataDir, cfg.ReplayDead, cfg.Watchdog, cfg.Verb, cfg.FindSecret = r.DataDir, r.ReplayDead, &r.watchdog, r, r.clusterSecret
 	cfg.Request, cfg.Forget, cfg.Keep = r.Request, r.Forget, r.Keep
-	cfg.Limit, cfg.MaxDead = r.Limit, r.MaxDead
+	cfg.Limit, cfg.MaxDead, cfg.FailOnDead = r.Limit, r.MaxDead, r.FailOnDead
 	s, err := session.Open(cfg)
 	if err != nil {
 		return err

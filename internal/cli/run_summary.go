@@ -16,6 +16,12 @@ import (
 	"weir/node/api"
 )
 
+// The summary shows maxSummaryCauses causes of dead letters, and maxCauseWidth characters of each.
+const (
+	maxSummaryCauses = 3
+	maxCauseWidth    = 160
+)
+
 // allTapsEmitFiles reports whether every tap of f emits each file as one record.
 func allTapsEmitFiles(f *pipefile.File) bool {
 	for _, r := range f.Roles {
@@ -160,9 +166,35 @@ func formatDeadLetterSummary(stats session.RunStats, command *pipelineRunner) (t
 	}
 	if stats.DeadLetters > 0 {
 		text += fmt.Sprintf("  kept   %s: weir dead list --data-dir %s\n", formatDeadLetterCount(stats.DeadLetters), command.DataDir)
+		if s := command.watchdog.Session(); s != nil {
+			text += formatCauses(s.CountCauses())
+		}
 		text += formatReplayAdvice(stats.DeadLetters, command.unreplayableCount(stats))
 	}
+	if stats.FailedLines > 0 && !command.FailOnDead {
+		text += "         with --fail-on-dead, a run that makes dead letters exits 65\n"
+	}
 	return text
+}
+
+// formatCauses returns the lines of the summary that count the dead letters by their most common causes.
+func formatCauses(counts []session.CauseCount) string {
+	t, others := terminal.NewTable(">letters", "role", "cause"), 0
+	for i, c := range counts {
+		if i < maxSummaryCauses {
+			t.AddRow(formatCount(uint64(c.Letters)), c.Role, truncateToLine(c.Cause, maxCauseWidth))
+		} else {
+			others += c.Letters
+		}
+	}
+	if others > 0 {
+		t.AddRow(formatCount(uint64(others)), "", formatPlural(uint64(len(counts)-maxSummaryCauses), "other cause"))
+	}
+	b := new(strings.Builder)
+	if !t.IsEmpty() {
+		t.Render(b, "         ")
+	}
+	return b.String()
 }
 
 // unreplayableCount counts the dead letters that cannot be replayed. Such a record has failed on one branch of a fork,

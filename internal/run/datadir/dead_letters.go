@@ -81,18 +81,26 @@ func (dl *DeadLetters) IDs(f dead.Filter) (map[string]int, error) {
 	return storeOf, nil
 }
 
-// All returns the dead letters that match f, each only once. It clears their text fields Reason and Stderr, which can be
-// long.
-func (dl *DeadLetters) All(f dead.Filter) (all []dead.Letter, _ error) {
+// Each calls visit once for each dead letter that matches f.
+func (dl *DeadLetters) Each(f dead.Filter, visit func(dead.Letter)) error {
 	storeOf, err := dl.IDs(f)
 	for i, store := range dl.stores {
 		err = errors.Join(err, store.Each(f, func(l dead.Letter) {
 			if firstStore, selected := storeOf[l.ID]; selected && firstStore == i {
-				l.Reason, l.Stderr = "", ""
-				all = append(all, l)
+				visit(l)
 			}
 		}))
 	}
+	return err
+}
+
+// All returns the dead letters that match f, each only once. It clears their text fields Reason and Stderr, which can be
+// long.
+func (dl *DeadLetters) All(f dead.Filter) (all []dead.Letter, _ error) {
+	err := dl.Each(f, func(l dead.Letter) {
+		l.Reason, l.Stderr = "", ""
+		all = append(all, l)
+	})
 	return all, err
 }
 

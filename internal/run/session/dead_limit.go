@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 
 	"weir/internal/exitcode"
 	"weir/internal/plan"
@@ -14,9 +15,42 @@ import (
 	"weir/topology"
 )
 
-// This file implements --max-dead. When a status shows too many dead letters, the run drains as it does after Ctrl-C, so
-// the calls in flight are finished, and the next run resumes in the same way. Only the result differs, which is exit code
-// 65. Between two polls, each node enforces the limit for itself (node/runner/dead_limit.go).
+// This file implements --fail-on-dead and --max-dead. When a status shows too many dead letters for the latter, the run
+// drains as it does after Ctrl-C, so the calls in flight are finished, and the next run resumes in the same way. Only the
+// result differs, which is exit code 65. Between two polls, each node enforces the limit for itself
+// (node/runner/dead_limit.go).
+
+// checkFailOnDead returns the error of --fail-on-dead if the run that has ended with st has made a dead letter.
+func (s *Session) checkFailOnDead(st api.Status) error {
+	// The counters of a node that has died may be incomplete, so the stored dead letters are counted too.
+	stored := s.countStoredDeadLetters()
+	madeAny := s.jobMadeDead || madeDeadLetters(st, s.Name) || stored > s.prevDeadLetters
+	if !s.FailOnDead || !madeAny {
+		return nil
+	}
+	text := "the run has made dead letters, and --fail-on-dead is set"
+	if stored > 0 {
+		text += ": weir dead list --data-dir " + s.DataDir + " shows why"
+	}
+	return exitcode.Errorf(exitcode.Data, "%s", text)
+}
+
+// madeDeadLetters reports whether the roles of a pipeline have stored a dead letter, or sent one through a port "dead".
+func madeDeadLetters(st api.Status, pipeline string) bool {
+	return runmonitor.PipelineOf(st, pipeline).FailedLines > 0 || slices.ContainsFunc(st.Edges, func(e api.Edge) bool {
+		return e.Pipeline == pipeline && strings.HasSuffix(e.From, "."+topology.PortDead) && e.RecordsTotal > 0
+	})
+}
+
+// countStoredDeadLetters returns the number of dead letters in the data directory, or 0 without --fail-on-dead.
+func (s *Session) countStoredDeadLetters() (total int) {
+	if s.FailOnDead {
+		for _, c := range s.CountCauses() {
+			total += c.Letters
+		}
+	}
+	return total
+}
 
 // checkMaxDead rejects --max-dead for a run that could not honor it.
 func (s *Session) checkMaxDead() error {
@@ -46,13 +80,14 @@ func (s *Session) observeDeadLetters(st api.Status) (exceeded bool) {
 
 // jobWithFinalCount returns s.Job for `weir up`, which ends with the job and so would not poll its last dead letters.
 func (s *Session) jobWithFinalCount() func(context.Context) error {
-	if s.Job == nil || s.MaxDead == nil {
+	if s.Job == nil || s.MaxDead == nil && !s.FailOnDead {
 		return s.Job
 	}
 	return func(ctx context.Context) error {
 		jobErr := s.Job(ctx)
 		st, err := api.Get(ctx, "unix:"+s.Socket)
 		s.observeDeadLetters(st)
+		s.jobMadeDead = madeDeadLetters(st, s.Name)
 		return cmp.Or(jobErr, err)
 	}
 }

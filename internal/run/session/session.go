@@ -53,6 +53,7 @@ type Config struct {
 	ReplayDead bool
 	Limit      int64     // number of lines to read from each tap; 0 means all input
 	MaxDead    *uint64   // most lines that may become dead letters in this run; nil means no limit
+	FailOnDead bool      // a run that has made a dead letter ends with exit code 65
 	Forget     []string  // roles whose cached responses are deleted
 	Keep       []string  // roles whose cached responses outlive their last edit
 	Watchdog   *Watchdog // stops the run when it times out
@@ -80,6 +81,9 @@ type Session struct {
 	prevFailure previousFailure    // a pipeline failure that an earlier run has left in the data directory
 	limit       limitState         // the progress towards --limit
 	tooManyDead atomic.Bool        // a status has exceeded --max-dead
+
+	prevDeadLetters int  // how many dead letters the data directory had before the run; only set with --fail-on-dead
+	jobMadeDead     bool // the status at the end of the job of `weir up --submit` showed a dead letter
 
 	prevOutputs outputSnapshots     // the output files before the run, to warn later about those that it did not overwrite
 	prevRowKeys map[string][]string // by sink, the keys of the rows that were upserted before --from-start
@@ -144,6 +148,7 @@ func Open(cfg Config) (s *Session, err error) {
 	}
 	s.Plan = s.Dir.Plan()
 	s.prevOutputs = s.snapshotOutputs()
+	s.prevDeadLetters = s.countStoredDeadLetters()
 	// A run on a cluster counts as not started until its pipeline is applied there.
 	s.outcome.Unstarted = s.Plan.RunMode().Place == plan.RemoteCluster
 	return s, nil
@@ -239,7 +244,7 @@ func (s *Session) finishRun(out supervisor.Outcome) error {
 		s.warnStaleOutputs(s.prevOutputs)
 		staleRowsErr = s.checkStaleRows(st)
 	}
-	return cmp.Or(out.Err, s.checkSchemaMismatches(p), replayErr, unreadErr, allFailedErr, staleRowsErr, s.reportLimit())
+	return cmp.Or(out.Err, s.checkSchemaMismatches(p), replayErr, unreadErr, allFailedErr, staleRowsErr, s.reportLimit(), s.checkFailOnDead(st))
 }
 
 // finalStats returns the statistics of a run that has ended.

@@ -1,0 +1,42 @@
+package deadreason
+
+import (
+	"strings"
+	"testing"
+	"unicode/utf8"
+)
+
+const traceback = "python3: exit 1: Traceback (most recent call last):\n  File \"w.py\", line 3\nValueError: no such user\n"
+
+func TestCauseComesFirst(t *testing.T) {
+	longTraceback := strings.Replace(traceback, "\n", strings.Repeat("\n  File é", 500), 1)
+	for reason, want := range map[string]string{
+		traceback:                    "ValueError: no such user (python3: exit 1)",
+		Shorten(longTraceback, 1024): "ValueError: no such user (python3: exit 1)",
+		"sh: exit 3":                 "sh: exit 3",
+		"sh: exit 1: 10%\r90%\rfull": "full (sh: exit 1)",
+		"sh: killed by SIGSEGV: a":   "a (sh: killed by SIGSEGV)",
+		"line 7 of in.csv: bad":      "line 7 of in.csv: bad",
+
+		`post http://h:80: 422 Unprocessable Entity: {"e": "no"}`: `{"e": "no"} (post http://h:80: 422 Unprocessable Entity)`,
+		`the line "a: \"b": db: not a date: x (SQLSTATE 22007)`:   `not a date: x (SQLSTATE 22007) (db; the line "a: \"b")`,
+	} {
+		if got := Split(reason).String(); got != want {
+			t.Errorf("%.80q:\ngot  %q\nwant %q", reason, got, want)
+		}
+	}
+}
+
+func FuzzReason(f *testing.F) {
+	f.Add(traceback, uint8(0))
+	f.Add(strings.Repeat("é", 40), uint8(1))
+	f.Fuzz(func(t *testing.T, reason string, extra uint8) {
+		limit := 16 + int(extra)
+		if short := Shorten(reason, limit); len(short) > limit || utf8.ValidString(reason) && !utf8.ValidString(short) {
+			t.Errorf("Shorten(%q, %d) = %q", reason, limit, short)
+		}
+		if cause := Split(reason).Cause; strings.Contains(cause, "\n") || !strings.Contains(reason, cause) {
+			t.Errorf("the cause of %q is %q", reason, cause)
+		}
+	})
+}
