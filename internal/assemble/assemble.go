@@ -88,6 +88,7 @@ func BuildRole(p *plan.Plan, role string, env Env) (runner.Role, error) {
 		Patience: limits.Patience, Pauses: limits.Pauses, Rate: limits.Rate, Gather: limits.Gather, Sharing: limits.Sharing,
 		Linger: limits.Linger, Remembers: p.CachesResponses(name), OnOutage: p.OutagePolicy(),
 	}}
+	b.result.NonIdempotent = r.NonIdempotent()
 	b.result.Version = versionFunc(p, name) // Version returns a hash of everything that determines the role's outputs.
 	b.result.Inspect = b.inspect
 	if err := b.build(); err != nil {
@@ -109,7 +110,9 @@ func (b *roleBuilder) build() (err error) {
 	case plan.KindSink:
 		b.result.Sink, err = b.openSink()
 	case plan.KindEndpoint:
-		b.result.Handler, err = worker.HTTP(p.EndpointConfig(b.name))
+		cfg := p.EndpointConfig(b.name)
+		cfg.Log = b.Log
+		b.result.Handler, err = worker.HTTP(cfg)
 	case plan.KindMerge:
 		b.result.Handler = worker.Merge(p.MergeConfig(b.name))
 	case plan.KindProgram:

@@ -21,6 +21,9 @@ func versionFunc(p *plan.Plan, name string) func() [16]byte {
 	}
 	return func() [16]byte {
 		r, sum := p.File().Roles[name], sha256.New()
+		if r.NonIdempotent() { // Not even an edit of the role may repeat a call.
+			return [16]byte(sum.Sum(nil))
+		}
 		document, _ := json.Marshal(r.Document) // cannot fail for these settings
 		// Hash the role's fingerprint, its settings for JSON documents, and r.OK, the exit codes that count as success.
 		fmt.Fprintln(sum, p.File().RoleFingerprint(name).Digest, string(document), r.OK)

@@ -285,7 +285,7 @@ func buildMapReducePipeline(cfg mapReduceConfig) (*pipefile.File, error) {
 	var edges []topology.Edge
 	for i, command := range cfg.Maps {
 		name := fmt.Sprintf("map-%d", i+1)
-		f.Roles[name] = pipefile.Role{Sh: command, Procs: cfg.procs}
+		f.Roles[name] = pipefile.Role{Sh: command, Procs: cfg.procs, Idempotent: new(true)}
 		f.Roles[deadLetterRole] = pipefile.Role{Sink: &kinds.Sink{Discard: true}}
 		edges = append(edges, topology.Edge{From: last, To: name}, topology.Edge{From: name, Port: topology.PortDead, To: deadLetterRole})
 		last = name

@@ -109,6 +109,8 @@ type Role struct {
 
 	Speculate bool `json:",omitempty"` // an idle node may repeat work that a slow node has started
 
+	Idempotent *bool `json:",omitempty"` // whether a successful call may be repeated; nil means that it may, with a warning
+
 	Copies  int  `json:",omitempty"` // number of nodes that hold the role's state; 0 means two if several nodes serve it
 	Local   bool `json:"-"`          // all nodes are in one process, so a replica would protect nothing; not settable in YAML
 	Expires bool `json:",omitempty"` // the input is unbounded, so a dedupe's keys may expire while lines arrive; set by plan.Resolve

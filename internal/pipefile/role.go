@@ -80,6 +80,8 @@ func (r *Role) keySet() configkey.Set {
 			"Stores responses, so that each line costs one call: true, or a time to live such as 24h."),
 		"speculate": configkey.Flag.Bind(&r.Speculate, configkey.TuningOnly,
 			"An idle node may repeat work that a slow one has started. The first result is used."),
+		"idempotent": configkey.NewType(configkey.Schema{"type": "boolean"}, readOptionalBool).Bind(&r.Idempotent, configkey.TuningOnly,
+			"With false, a call that has succeeded is repeated only if a node or a connection was lost (default: true)."),
 
 		"nodes": configkey.Count(maxNodes).Bind(&r.Nodes, configkey.TuningOnly, "How many nodes weir up starts for the role (default: 1)."),
 		"copies": configkey.Count(MaxCopies).Bind(&r.Copies, configkey.TuningOnly,
@@ -102,6 +104,14 @@ func (r *Role) keySet() configkey.Set {
 			"How long the nodes of a shared tap wait for one that does not respond (default: 10s), or never."),
 	}.With(r.stepKeys()).With(r.mergeAndOrderKeys()).With(r.documentKeys()).With(r.callFilterKeys())
 }
+
+func readOptionalBool(d *configkey.Decoder, n configkey.Node, key string) (*bool, error) {
+	value, err := configkey.Bool.Read(d, n, key)
+	return &value, err
+}
+
+// NonIdempotent reports whether the role has `idempotent: false`.
+func (r Role) NonIdempotent() bool { return r.Idempotent != nil && !*r.Idempotent }
 
 // readRole parses and validates the role called name from the mapping n. Errors about the entire role point at
 // nameNode.
@@ -179,7 +189,7 @@ var restrictedKeys = []struct{ keys, allowedWith []string }{
 	{[]string{"order"}, []string{"exec", "sh", "http", "sink", anyBuiltInStep}},
 	{[]string{"deadline"}, []string{"exec", "sh", "sink", anyBuiltInStep}},
 	{[]string{"rate"}, []string{"exec", "sh", "http", anyBuiltInStep}},
-	{[]string{"output", "under", "requires", "speculate", "batch", "remember", "accept"}, []string{"exec", "sh", "http"}},
+	{[]string{"output", "under", "requires", "speculate", "idempotent", "batch", "remember", "accept"}, []string{"exec", "sh", "http"}},
 	{[]string{"body"}, []string{"http"}},
 	{[]string{"attempts", "backoff"}, []string{"exec", "sh", "http", "go", "sink"}},
 	{[]string{"origin", "shared", "takeover"}, []string{"tap"}},

@@ -111,7 +111,7 @@ func (f *File) toShippedSpec(name string) shippedSpec {
 	s.Role.Body, s.Role.Accept = "", ""
 	var lines []string
 	for key, value := range configkey.Pairs(f.sources[f.DeclaredName(name)].node) {
-		if slices.Contains(keysShippedAsText, key.Value) || r.usesFileKey(key.Value) {
+		if slices.Contains(keysShippedAsText, key.Value) || r.usesFileKey(key.Value) || key.Value == "idempotent" && r.NonIdempotent() {
 			lines = append(lines, key.Value+": "+toFlowYAML(key.Value, value)+"\n")
 		}
 	}
@@ -218,6 +218,9 @@ func (s shippedSpec) toRole(name, dir string, values map[string]string) (Role, e
 func stubRole(role topology.Role, writesVerbatim bool) Role {
 	r := Role{Records: role.Records, Nodes: role.Nodes}
 	r.Deadline, _ = time.ParseDuration(role.Settings["deadline"]) // 0 if there is none
+	if role.Settings["idempotent"] == "false" {
+		r.Idempotent = new(false)
+	}
 	switch role.Kind {
 	case topology.KindTap:
 		r.Tap = new(kinds.Tap)

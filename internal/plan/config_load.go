@@ -68,10 +68,15 @@ func (p *Plan) baseLoadLimits(name string) LoadLimits {
 			l.HandlerLoops = l.Procs // A process handles one batch at a time.
 		// In `mode: frame`, a long-running program exchanges records together with their metadata.
 		case topology.KindFrame:
-			defaultCapacity *= worker.WindowRecords // how many records a process may read ahead of its responses
+			if !r.NonIdempotent() {
+				defaultCapacity *= worker.WindowRecords // how many records a process may read ahead of its responses
+			}
 		}
 		l.Capacity = cmp.Or(r.Capacity, defaultCapacity)
 		l.Sharing.Blocks = p.canSplitBlocks(name)
+	}
+	if r.NonIdempotent() { // A lost helper's chunk would be run again.
+		l.Sharing = stream.Sharing{}
 	}
 	if r.Batch != nil {
 		l.adjustForBatches(r)

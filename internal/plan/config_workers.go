@@ -46,6 +46,7 @@ func (p *Plan) ProgramConfig(name string) worker.Config {
 	cfg.Document = r.Document
 	cfg.InputPath, cfg.OutputFiles = r.InputPath, r.OutputFiles
 	cfg.Batch = r.Batch
+	cfg.NonIdempotent, cfg.WarnsOfReruns, cfg.SplitsOutput = r.NonIdempotent(), r.warnsOfReruns(), p.splitsOutput(name)
 	cfg.Remember = p.responseCacheConfig(name)
 	cfg.Procs = p.processCount(r)
 	cfg.Tombstones = p.PassesTombstones(name)
@@ -63,6 +64,7 @@ func (p *Plan) EndpointConfig(name string) worker.HTTPConfig {
 		URL: string(r.HTTP.URL), Header: r.HTTP.Headers(), Method: r.HTTP.Method, Timeout: r.HTTP.Timeout, Dead: r.HTTP.Dead, Retry: r.HTTP.Retry,
 		Role: name, Document: r.Document, Batch: r.Batch, Attempts: r.Attempts, Capacity: r.Requests(), Body: r.Body, Accept: r.Accept,
 		Tombstones: p.PassesTombstones(name), RecordMax: p.file.Pipeline.RecordMax, Remember: p.responseCacheConfig(name),
+		NonIdempotent: r.NonIdempotent(), WarnsOfReruns: r.warnsOfReruns(),
 	}
 }
 

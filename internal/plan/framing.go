@@ -73,6 +73,8 @@ func (p *Plan) inputFramings(name string) (framings []string) {
 				framings = append(framings, e.Port)
 			case from.OutputFiles:
 				framings = append(framings, Files)
+			case p.splitsOutput(e.From):
+				framings = append(framings, Lines)
 			case p.isRecordSource(e.From) || from.Records == Lines:
 				framings = append(framings, from.Records)
 			case !seen[e.From]:
@@ -128,9 +130,12 @@ func (p *Plan) preferredFraming(name string) framing {
 	return chosen
 }
 
-// downstreamLinesReason explains why a merge, an ordered role or a window downstream needs one record per line from a
-// role. It returns "" if none does.
+// downstreamLinesReason explains why a role downstream, such as a merge, an ordered role or a window, needs one record
+// per line from a role. It returns "" if none does.
 func (p *Plan) downstreamLinesReason(name string) string {
+	if to := p.splitsLinesFor[name]; to != "" {
+		return "role " + to + " has idempotent: false"
+	}
 	if p.feedsMerge[name] {
 		return "a merge downstream, or a role with a document, needs a record for each line"
 	}

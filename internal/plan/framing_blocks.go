@@ -70,6 +70,9 @@ func (p *Plan) canSplitBlocks(name string) bool {
 	if r.Mode != topology.KindEach || r.Document != nil || r.InputPath || r.OutputFiles || !slices.Equal(p.inputFramings(name), []string{Blocks}) {
 		return false
 	}
+	if p.splitsOutput(name) { // The outputs of the invocations would be joined again.
+		return false
+	}
 	commands := shellcmd.Commands(r.Exec, r.Sh)
 	// Across is set if a command's output for one line may depend on other lines, as with sort. Doubt is set if weir only
 	// assumes so, because it cannot prove otherwise.

@@ -36,6 +36,8 @@ type graphFacts struct {
 	// linesNeededFor has the roles that must emit one record per line, instead of blocks, because of one of those forks.
 	// The value is that fork.
 	linesNeededFor map[string]rejoin
+	// splitsLinesFor has the roles that must emit one record per line for a role with `idempotent: false`, which is the value.
+	splitsLinesFor map[string]string
 }
 
 // A sinkFile is the path of a file that a sink role writes, or a typical example of such a path.
@@ -83,6 +85,7 @@ func (p *Plan) computeGraphFacts() {
 		facts.downstreamOfMode[mode] = index.Downstream(nil, roles...) // nil: no role stops the search
 	}
 	p.findRejoins()
+	p.findLineSplitters()
 	// Upstream returns the roles that reach the given ones. It does not search past a role that satisfies its first argument.
 	facts.feedsMerge = index.Upstream(p.isRecordSource, mergeOrDocumentRoles...)
 	feedsMergeOrOrder := index.Upstream(p.isRecordSource, mergeOrOrderRoles...)

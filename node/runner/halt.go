@@ -201,8 +201,8 @@ func (rr *roleRunner) configureSlowCalls() {
 	quota, handler := rr.cfg.CallQuota, rr.cfg.Handler
 	// WatchCalls makes the inlet time the handler's calls. It obeys halt requests and uses the journal only while they are
 	// slow. The second argument treats them as slow regardless of their duration. That applies to a role with a response
-	// cache, and to one whose number of calls is limited by the flag --limit.
-	rr.inlet.WatchCalls(journal, rr.cfg.Remembers || quota != nil)
+	// cache, to one that is not idempotent, and to one whose number of calls is limited by the flag --limit.
+	rr.inlet.WatchCalls(journal, rr.cfg.Remembers || rr.cfg.NonIdempotent || quota != nil)
 	if quota != nil {
 		rr.inlet.LimitCalls(func() int64 {
 			// Calls that are known for certain to repeat earlier ones do not count against the quota.

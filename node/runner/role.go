@@ -60,6 +60,8 @@ type Role struct {
 	Inspect func(context.Context, []consensus.Claim) connector.Inspection
 	// Remembers means that the role has the setting `remember`, so its Handler needs a response cache. It is set by weir.
 	Remembers bool
+	// NonIdempotent means that the role has `idempotent: false`, so it has an output journal even if it is quick. It is set by weir.
+	NonIdempotent bool
 	// Version returns a hash of everything that determines the Handler's outputs, so that stored outputs are reused only by
 	// an identical Handler. It is non-nil only if calls may be expensive. Such a role has an output journal, and when its
 	// node leaves, it finishes only the calls that it has started. Version is set by weir.

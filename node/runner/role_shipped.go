@@ -194,7 +194,7 @@ func sameInletConfig(a, b Role) bool {
 	return b.Handler != nil && a.Capacity == b.Capacity && a.HandlerLoops == b.HandlerLoops && a.Procs == b.Procs &&
 		a.Attempts == b.Attempts && a.Backoff == b.Backoff && a.Deadline == b.Deadline && a.Rate == b.Rate && a.Sharing == b.Sharing &&
 		callsSameKindOfService(a.Handler, b.Handler) && consumesFileRefs(a.Handler) == consumesFileRefs(b.Handler) &&
-		maxBlockBytes(a.Handler) == maxBlockBytes(b.Handler) && reflect.DeepEqual(a.Gather, b.Gather)
+		maxBlockBytes(a.Handler) == maxBlockBytes(b.Handler) && reflect.DeepEqual(a.Gather, b.Gather) && a.NonIdempotent == b.NonIdempotent
 }
 
 // retainShipment keeps the files of a shipment until the role exits or replaced is closed.

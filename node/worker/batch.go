@@ -153,7 +153,9 @@ func (h *batchingHandler) tryBatch(ctx context.Context, process int, lines []*ba
 			l.journal.Add(l.number, 1, l.outs) // journal this one line's outputs, so that a redelivery needs no call
 		}
 		l.needsBisect = len(lines) > 1 && ctx.Err() == nil && isBatchWideError(l.err)
-		if !l.needsBisect {
+		if l.needsBisect {
+			h.warnOfRerun(ctx)
+		} else {
 			close(l.done)
 		}
 	}

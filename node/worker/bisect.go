@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"weir/internal/breaker"
+	"weir/internal/deadreason"
 	"weir/stream"
 )
 
@@ -67,6 +68,10 @@ type bisector struct {
 // run bisects the record, which has the given number of lines and has failed with blockErr. As soon as it has no more
 // processes to run, it calls releaseSlot, which frees the caller's slot in the semaphore for concurrent processes.
 func (b *bisector) run(ctx context.Context, blockErr error, lines int, releaseSlot func()) error {
+	if b.prog.nonIdempotent { // The record is one message, and not a block.
+		releaseSlot()
+		return blockErr
+	}
 	*b.stderr = stderrLines{limit: b.stderr.limit} // discard the block's stderr, which the chunks will print again
 	// The record may itself be a chunk of a larger block, so its lines are numbered from stream.FirstLine.
 	b.holdsSlot = true
@@ -284,10 +289,9 @@ func (b *bisector) addDeadLetter(text []byte, line int, lineErr error) {
 		return
 	}
 	b.firstErr = cmp.Or(b.firstErr, lineErr)
-	reason := lineErr.Error()
 	header := make(map[string]string)
 	maps.Copy(header, b.record.Header)
-	header[stream.HeaderLine], header[stream.HeaderReason] = strconv.Itoa(line), reason[:min(len(reason), maxReasonBytes)]
+	header[stream.HeaderLine], header[stream.HeaderReason] = strconv.Itoa(line), deadreason.Shorten(lineErr.Error(), maxReasonBytes)
 	header[stream.HeaderRole], header[stream.HeaderAttempts] = b.prog.role, strconv.Itoa(b.record.Attempt)
 	b.deadLetters = append(b.deadLetters, stream.Out{Body: slices.Clip(text), Key: b.record.Key, Header: header, Port: stream.PortDead})
 }

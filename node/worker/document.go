@@ -24,7 +24,13 @@ type Document struct {
 	// object, whose fields are added to the document.
 	Under    string   `json:",omitempty"`
 	Requires []string `json:",omitempty"` // fields that an object must have to be sent to the program
+
+	onePerRecord bool // a record with several objects is bad
 }
+
+// portDrop marks the empty output by which a program in mode frame drops a document, instead of leaving it unchanged. No
+// role can have a port of that name. It is part of the format of cached responses.
+const portDrop = "(drop)"
 
 // recordFunc processes one record and emits its outputs.
 type recordFunc func(context.Context, stream.Record, stream.Emitter) error
@@ -128,6 +134,9 @@ func appendDocuments(docs []*documentMerger, r *stream.Record, d *Document, role
 		if err != nil {
 			return docs, err
 		}
+		if d.onePerRecord && len(texts) > 1 {
+			return docs, errSeveralCalls
+		}
 		for _, text := range texts {
 			doc := &documentMerger{text: text}
 			doc.fields.addMembers(text)
@@ -214,6 +223,10 @@ func (e *multiDocumentEmitter) flush(ctx context.Context) error {
 // Emit merges an output of the program into the document. Each JSON value in the output is a separate response, and
 // produces one merged document.
 func (doc *documentMerger) Emit(ctx context.Context, o stream.Out) error {
+	if o.Port == portDrop {
+		doc.awaitsResponse = false
+		return nil
+	}
 	// Fast path: the output is exactly one JSON object, whose fields are added to a copy of the document.
 	if doc.merged.copyFrom(&doc.fields); doc.responseField == "" && doc.merged.tryAddMembers(o.Body) {
 		doc.mergedText = doc.merged.appendEncoded(doc.mergedText[:0])

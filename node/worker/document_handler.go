@@ -74,11 +74,11 @@ func (h *documentHandler) Handle(ctx context.Context, b *stream.Batch) error {
 	return nil
 }
 
-// mustSendAlone reports whether a document must not share a group. That holds after a recent failure, and for a
-// document that was in a failed group. It holds permanently once the program has printed too many or too few responses:
-// the program might omit one and add another, which the count for a group would not reveal.
+// mustSendAlone reports whether a document must not share a group. That holds in a role that is not idempotent, after a
+// recent failure, and for a document that was in a failed group. It holds permanently once the program has printed too
+// many or too few responses: the program might omit one and add another, which the count for a group would not reveal.
 func (h *documentHandler) mustSendAlone(r *stream.Record) bool {
-	return h.hadCountMismatch.Load() || h.sendAloneRemaining.Load() > 0 || h.calls.wasInFailedGroup(r.ID)
+	return h.nonIdempotent || h.hadCountMismatch.Load() || h.sendAloneRemaining.Load() > 0 || h.calls.wasInFailedGroup(r.ID)
 }
 
 // isGroupFull reports whether a group with this many documents should be sent without adding another. It applies to
@@ -115,6 +115,7 @@ func (h *documentHandler) sendLineGroup(ctx context.Context, g *recordGroup) err
 		h.calls.markGroupFailed(g.records[i].ID)
 		if _, isFatal := errors.AsType[*stream.ConfigError](result.err); !isFatal {
 			result.err = retryErr
+			h.warnOfRerun(ctx)
 		}
 	}
 	return nil

@@ -31,6 +31,9 @@ func newFramePool(p *program) *processPool {
 	// A task is a group of consecutive records that is sent to one process. WindowRecords is how many records a process may
 	// read ahead of its responses, and one task may take a quarter of that.
 	pool.maxTaskRecords = WindowRecords / 4
+	if p.nonIdempotent {
+		pool.maxTaskRecords = 1
+	}
 	pool.newProtocol = func(proc *pooledProcess) processProtocol { return &frameProtocol{pooledProcess: proc} }
 	return pool
 }
@@ -74,7 +77,7 @@ type frameProtocol struct {
 }
 
 // writeTask writes one request for each of t.records[t.next:t.end], and reports whether the write succeeded.
-func (p *frameProtocol) writeTask(_ context.Context, w io.Writer, t task) bool {
+func (p *frameProtocol) writeTask(ctx context.Context, w io.Writer, t task) bool {
 	p.requestBuf.Reset()
 	enc := json.NewEncoder(&p.requestBuf)
 	enc.SetEscapeHTML(false)
@@ -107,6 +110,9 @@ func (p *frameProtocol) writeTask(_ context.Context, w io.Writer, t task) bool {
 	_, err := w.Write(p.requestBuf.Bytes())
 	if p.requestBuf.Cap() > maxRetainedBufferBytes {
 		p.requestBuf = bytes.Buffer{}
+	}
+	if err == nil && p.pool.nonIdempotent { // A crash would repeat all records that the process has read.
+		return p.waitUntil(ctx, func() bool { return p.inFlightBytes == 0 })
 	}
 	return err == nil // the process's exit will explain the error better
 }
@@ -270,6 +276,8 @@ func (p *frameProtocol) emitOutput(ctx context.Context, t *task, resp *frameResp
 	r := t.record()
 	out := stream.Out{Body: resp.Body64, Key: r.Key, Header: r.Header, Port: resp.Port}
 	switch {
+	case resp.Drop && p.pool.emitsDrops:
+		out.Port = portDrop
 	case resp.Body != nil:
 		out.Body = []byte(*resp.Body)
 	case resp.Body64 == nil:

@@ -36,6 +36,9 @@ func (h frameBlockHandler) handle(ctx context.Context, records []stream.Record, 
 	batchErr := h.processPool.handle(ctx, records, results)
 	for i, result := range results {
 		r, err := &records[i], result.err
+		if err != nil && hasIndependentLines(r) {
+			h.warnOfRerun(ctx)
+		}
 		if !result.hasOutput && h.isPermanentFailure(ctx, err, r.Attempt) && hasIndependentLines(r) {
 			err = h.handleLineByLine(ctx, r, b.To(i))
 		}

@@ -11,7 +11,7 @@ import (
 
 const misbehavingFunction = `import os, sys, time
 print("a greeting")
-from weir_frames import BadDocument, serve
+from weir_frames import DROP, BadDocument, serve
 def handle(doc):
     if doc == "print":
         print('{"id":1,"done":true}', end="")
@@ -23,7 +23,7 @@ def handle(doc):
     if doc == "nan": return float("nan")
     if doc == "long": return "x" * 9000
     if doc == "slow": return time.sleep(0.1)
-    return doc
+    return DROP if doc in ("drop", {"is": "spam"}) else None if doc == {"is": "same"} else doc
 serve(handle)`
 
 func TestPythonFrameHelper(t *testing.T) {
@@ -37,6 +37,8 @@ func TestPythonFrameHelper(t *testing.T) {
 	long := `\"` + strings.Repeat("x", 9000) + `\"`
 	for _, tc := range []struct{ name, records, want string }{
 		{"values", `{"a": [1, "é"]}| 0 |false|null|`, `"{\"a\":[1,\"\\u00e9\"]}""0""false"`},
+		{"dropped documents", "\"drop\"|1\n\"drop\"\n2", `"1\n2"`},
+		{"byte order marks", "\ufeff1|\ufeff2\n3|\ufeff[\n4]", `"1""2\n3""[4]"`},
 		{"printed text", `1|"print"|2`, `"1""\"print\"""2"`},
 		{"exception", `1|"raise"|2`, `"1"!python3: KeyError('k') at <string>:10 "2"`},
 		{"bad document", `"bad"|2`, `!python3: no ? "2"`},
@@ -57,6 +59,14 @@ func TestPythonFrameHelper(t *testing.T) {
 		if got := b.summary(); got != tc.want {
 			t.Errorf("%s:\ngot  %.200s\nwant %.200s", tc.name, got, tc.want)
 		}
+	}
+	pool.emitsDrops = true
+	merged := new(fakeEmitter)
+	if err := withDocuments(&Document{Merge: true}, "r", pool.handleOne)(ctx, makeRecord(`{"is":"spam"}`+"\n"+`{"is":"same"}`), merged); err != nil {
+		t.Fatal(err)
+	}
+	if got, want := formatOutputs(merged), `"{\"is\":\"same\"}"`; got != want {
+		t.Errorf("under output: merge, got %s, want %s", got, want)
 	}
 	if err := pool.handleOne(ctx, makeRecord(`"nan"`), new(fakeEmitter)); !strings.Contains(errText(err), "not JSON compliant") {
 		t.Errorf("a result that JSON cannot represent gave the error %v", err)

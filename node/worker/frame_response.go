@@ -24,6 +24,7 @@ type frameResponse struct {
 	Header map[string]string `json:"header"` // headers of the output; default to the record's
 	Port   string            `json:"port"`
 	Done   bool              `json:"done"`
+	Drop   bool              `json:"drop"`   // with Done: under output: merge, do not pass the document on unchanged
 	Error  *string           `json:"error"`  // fails the record, and completes it like Done
 	Retry  bool              `json:"retry"`  // with Error: retry later, without counting an attempt
 	Poison bool              `json:"poison"` // with Error: make the record a dead letter immediately
@@ -93,6 +94,8 @@ func decodeFrameResponse(text []byte) (*frameResponse, error) {
 		return nil, errors.New("it has retry or poison and no error")
 	case resp.Error != nil && (resp.Body != nil || resp.Body64 != nil):
 		return nil, errors.New("it has a body and an error")
+	case resp.Drop && (!resp.Done || resp.Body != nil || resp.Body64 != nil || resp.Error != nil):
+		return nil, errors.New("it has drop, which needs done, and neither a body nor an error")
 	case resp.Retry && resp.Poison:
 		return nil, errors.New("it has retry and poison")
 	}

@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"log/slog"
 	"slices"
 	"strconv"
 	"strings"
@@ -45,6 +46,9 @@ type HTTPConfig struct {
 	// Otherwise a request holds one record.
 	Batch    *Batch
 	Remember *Remember // configures the response cache; nil disables it
+
+	NonIdempotent, WarnsOfReruns bool         // as in Config
+	Log                          *slog.Logger // receives that warning; nil discards it
 
 	// Attempts is the number of tries per record. Some failures may be the fault of either the endpoint or the record. On the
 	// last try, the record is blamed for them. Zero means stream.AttemptsDefault.
@@ -85,8 +89,15 @@ func HTTP(cfg HTTPConfig) (stream.Handler, error) {
 		}
 		cfg.Document = cmp.Or(cfg.Document, new(Document))
 	}
+	if cfg.NonIdempotent {
+		cfg.Document = cfg.Document.forNonIdempotentRole()
+	}
 	h := &httpHandler{cfg: cfg, readsJSON: strings.Contains(cfg.URL, "{json:")}
 	h.limits = &program{role: cfg.Role, name: cfg.Role, maxOutput: cfg.RecordMax + 1, attempts: cfg.Attempts}
+	h.limits.nonIdempotent = cfg.NonIdempotent
+	if cfg.WarnsOfReruns && cfg.Log != nil {
+		h.limits.rerunLog = cfg.Log.With("role", cfg.Role)
+	}
 	for name, value := range cfg.Header {
 		h.readsJSON = h.readsJSON || strings.EqualFold(name, "Content-Type") && strings.Contains(value, "json")
 	}
@@ -171,9 +182,13 @@ func (h *httpHandler) handle(ctx context.Context, r stream.Record, em stream.Emi
 // countRequest updates the role's counts of calls made and calls repeated. The client may resend a failed block in halves
 // to find the line at fault, and those requests count as repeats. With placeholders in the URL, a request for part of a
 // block is no repeat, because each line is a call of its own.
-func (h *httpHandler) countRequest(req *endpoint.Request) {
+func (h *httpHandler) countRequest(ctx context.Context, req *endpoint.Request) {
 	// req.Part is the range of lines that the request covers, or "" for the entire record.
-	h.limits.calls.addCalls(req.Record, 1, req.Part != "" && !strings.Contains(h.cfg.URL, "{json:"))
+	isRepeat := req.Part != "" && !strings.Contains(h.cfg.URL, "{json:")
+	h.limits.calls.addCalls(req.Record, 1, isRepeat)
+	if isRepeat {
+		h.limits.warnOfRerun(ctx)
+	}
 }
 
 // post makes one call, and returns the response if it is good.
@@ -222,7 +237,7 @@ func (h *httpHandler) roundTrip(ctx context.Context, req *endpoint.Request) ([]b
 	}
 	resp, connected, err := h.client.Do(ctx, req)
 	if connected && h.cfg.Batch == nil { // with a Batch, batchingHandler counts lines instead
-		h.countRequest(req)
+		h.countRequest(ctx, req)
 	}
 	if err != nil {
 		// A connection failure is not the record's fault, so request a retry. The delay 0 lets the upstream sender choose one. An

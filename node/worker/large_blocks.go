@@ -63,9 +63,14 @@ func emitSplit(ctx context.Context, out stream.Out, limit int, em stream.Emitter
 	return em.Emit(ctx, out)
 }
 
-// splitOffRecord splits text after as many complete lines as fit into one record. head has no final newline. It is nil
-// if the first line is too long.
+// splitOffRecord splits text after as many complete lines as fit into one record, or after the first if the role splits
+// its output. head has no final newline. It is nil if the first line is too long.
 func (p *program) splitOffRecord(text []byte) (head, rest []byte) {
+	if p.splitsOutput {
+		if head, rest, _ = bytes.Cut(text, newline); len(head) < p.maxOutput {
+			return head, rest
+		}
+	}
 	if body := bytes.TrimSuffix(text, newline); len(body) < p.maxOutput {
 		return body, nil
 	}

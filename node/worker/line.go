@@ -53,6 +53,9 @@ func newLineHandler(p *program, cfg Config) *lineHandler {
 		idleTimeout: idleWaitTimeout, unbufferedCommand: shellcmd.UnbufferedHint(cfg.Exec, cfg.Sh)}
 	h.lineMode, h.audit = true, new(lineAudit)
 	h.tombstones = cfg.Tombstones
+	if p.nonIdempotent { // A failure repeats the entire task.
+		h.maxTaskRecords = 1
+	}
 	h.silenceTimeoutNanos.Store(int64(minSilenceTimeout))
 	h.pairsResponses = cfg.Remember != nil || cfg.Document != nil && cfg.Document.Merge
 	h.newProtocol = func(proc *pooledProcess) processProtocol { return &lineProtocol{pooledProcess: proc, handler: h} }
@@ -116,8 +119,8 @@ type lineProtocol struct {
 	answeredAtLastTimeout int           // linesAnswered at the last call of onTimeout
 	silentFor             time.Duration // time without a response, summed over timeouts
 	hadUnreadInput        bool          // part of the first line was unread at the last timeout
-	exitTimer             *time.Timer   // nil until an audit closes stdin
 	wasIdle               bool          // at the last timeout, the process had read its first line and could only be waiting for the next
+	exitTimer             *time.Timer   // nil until an audit closes stdin
 }
 
 // heldResponse is a response that may become several output records. It is held until its task completes, because a
@@ -223,6 +226,7 @@ func (p *lineProtocol) readResponses(ctx context.Context, r *pipereader.Reader) 
 	defer p.watcher.Close()
 	p.beginCount()
 	defer p.endCount()
+	defer p.warnIfTaskIsRerun(ctx)
 	var paced io.Reader = &bulkResponseReader{Reader: r, progress: p.currentProgress}
 	if p.handler.runsInLockstep() {
 		paced = lockstepReader{Reader: r, awaitsResponse: p.awaitsResponse}
@@ -258,6 +262,16 @@ func (p *lineProtocol) readResponses(ctx context.Context, r *pipereader.Reader) 
 		if cap(p.responseBuf) > maxRetainedBufferBytes {
 			p.responseBuf = nil
 		}
+	}
+}
+
+// warnIfTaskIsRerun is called at the end of the output, when an unfinished task fails together with its good lines.
+func (p *lineProtocol) warnIfTaskIsRerun(ctx context.Context) {
+	p.mu.Lock()
+	hasSeveralLines := len(p.inFlight) > 0 && (p.recordsDone > 0 || p.linesSent-p.linesCounted > 1)
+	p.mu.Unlock()
+	if hasSeveralLines && p.handler.hasResponded.Load() && p.handler.audit.err() == nil {
+		p.pool.warnOfRerun(ctx)
 	}
 }
 

@@ -20,6 +20,9 @@ func (h *lineHandler) Handle(ctx context.Context, b *stream.Batch) error {
 // so a single bad line fails its entire block. A block that arrives alone, and is being retried or has only one
 // attempt, therefore goes to handleLineByLine, which can isolate the bad lines.
 func (h *lineHandler) handle(ctx context.Context, records []stream.Record, b resultBatch) error {
+	if h.nonIdempotent {
+		return h.handleSingleLines(ctx, records, b)
+	}
 	r := &records[0]
 	if len(records) > 1 || r.Attempt == 1 && h.attempts > 1 || bytes.IndexByte(r.Body, '\n') < 0 {
 		return h.processPool.handle(ctx, records, b)
@@ -28,6 +31,22 @@ func (h *lineHandler) handle(ctx context.Context, records []stream.Record, b res
 		b.Nack(0, err)
 	}
 	return nil
+}
+
+// handleSingleLines is handle for a role that is not idempotent. Records with several lines become dead letters unsent.
+func (h *lineHandler) handleSingleLines(ctx context.Context, records []stream.Record, b resultBatch) error {
+	singles := subBatch{parent: b}
+	for i, r := range records {
+		if bytes.Contains(r.Body, newline) {
+			b.Nack(i, stream.Poison(errSeveralCalls))
+		} else {
+			singles.records, singles.indexes = append(singles.records, r), append(singles.indexes, i)
+		}
+	}
+	if len(singles.records) == 0 {
+		return nil
+	}
+	return h.processPool.handle(ctx, singles.records, singles)
 }
 
 // handleLineByLine first tries the entire block. If that fails permanently, it sends the lines to the program one at a

@@ -6,6 +6,7 @@ package worker
 
 import (
 	"context"
+	"errors"
 	"slices"
 	"sync"
 	"time"
@@ -105,6 +106,9 @@ func (p *program) runProcess(ctx context.Context, r *stream.Record, body []byte,
 		err := p.runInSlot(ctx, slot, r, body, deadline, out, stderr)
 		if ctx.Err() == nil {
 			p.slotNumbers.recordOutcome(slot, r.ID, err)
+		}
+		if _, stopsRun := errors.AsType[*stream.ConfigError](err); err != nil && !stopsRun && callsForBody(r, body) > 1 {
+			p.warnOfRerun(ctx)
 		}
 		return err
 	}

@@ -94,7 +94,7 @@ func newProgramCachingHandler(p *program, cfg Config) *cachingHandler {
 		h.pool = b.target.(*processPool)
 	case cfg.Line:
 		h.pool = newLineHandler(p, cfg).processPool
-		if !cfg.Remember.Rated && p.attempts > 1 && h.versions != nil {
+		if !cfg.Remember.Rated && !p.nonIdempotent && p.attempts > 1 && h.versions != nil {
 			h.coalescer = &lineCoalescer{pool: h.pool, waiting: make(chan waitingLine)}
 		}
 		h.inner, h.call = h.pool, h.pool.handleOne
@@ -389,6 +389,9 @@ func (h *cachingHandler) beginLine(l *lineRequest) {
 // endLine completes a line, whose error is err.
 func (h *cachingHandler) endLine(ctx context.Context, l *lineRequest, err error) {
 	l.err = err
+	if h.document == nil || !h.document.Merge { // Only a merge has a document to drop.
+		l.outs = slices.DeleteFunc(l.outs, func(o stream.Out) bool { return o.Port == portDrop })
+	}
 	if l.releaseSlot != nil {
 		l.releaseSlot()
 	}
@@ -512,6 +515,7 @@ func (h *cachingHandler) callWithSlot(ctx context.Context, l *lineRequest) error
 		}
 		l.lineResult = lineResult{stderrCollector: h.newStderrCollector()}
 		l.record.Calls.Discard() // count the calls of the failed attempt as repeated
+		h.warnOfRerun(ctx)
 	}
 	if err := wait.Acquire(ctx, h.callSlots); err != nil {
 		return err

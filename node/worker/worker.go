@@ -84,6 +84,12 @@ type Config struct {
 	// attempt is bisected to find the bad lines. Zero means stream.AttemptsDefault.
 	Attempts int
 
+	// NonIdempotent means that no record may be run again because of another. A process then has one record at a time, and
+	// a failed record is not bisected. It excludes Batch. WarnsOfReruns logs a warning when that first happens without it.
+	NonIdempotent, WarnsOfReruns bool
+	// SplitsOutput makes a record of each line that a program in mode each prints.
+	SplitsOutput bool
+
 	Procs     int   // number of concurrent processes; 0 means one per CPU
 	OK        []int // exit codes besides 0 that ack the record; not allowed with Line or Frame
 	RecordMax int   // bytes that a program may print for one record; 0 means stream.RecordBytesMax
@@ -121,6 +127,8 @@ func (c Config) Validate() error {
 		return errors.New("field OK: a long-running program does not ack by exit code")
 	case c.Batch != nil && (c.Batch.Lines < 1 || !c.Line && !c.Frame):
 		return errors.New("field Batch: it needs at least one line, and Line or Frame")
+	case c.Batch != nil && c.NonIdempotent:
+		return errors.New("fields Batch and NonIdempotent: only one of them may be set")
 	case (c.InputPath || c.OutputFiles) && (c.Line || c.Frame || c.Document != nil || c.Remember != nil):
 		return errors.New("fields InputPath and OutputFiles: they cannot be combined with Line, Frame, Document or Remember")
 	case c.Deadline < 0:
@@ -170,6 +178,12 @@ type program struct {
 
 	audit *lineAudit // nil except in mode line
 
+	nonIdempotent, splitsOutput bool         // as in Config
+	rerunLog                    *slog.Logger // nil unless Config.WarnsOfReruns is set
+	rerunWarning                sync.Once
+	// emitsDrops is set if the field drop of a frame may have an effect: responses are merged now, or cached for later.
+	emitsDrops bool
+
 	slotNumbers slotNumbers // the values of WEIR_SLOT that are in use, except in a processPool
 	// hadCountMismatch is set once the program or endpoint has responded to some lines with more or fewer lines. Equal
 	// counts then no longer prove that each response belongs to its line.
@@ -194,6 +208,9 @@ func New(cfg Config) (stream.Handler, error) {
 	p, err := newProgram(cfg)
 	if err != nil {
 		return nil, err
+	}
+	if cfg.NonIdempotent {
+		cfg.Document = cfg.Document.forNonIdempotentRole()
 	}
 	switch {
 	case cfg.Remember != nil:
@@ -269,6 +286,11 @@ func newProgram(cfg Config) (*program, error) {
 		p.okExitCodes[code] = true
 	}
 	p.stderrLog = &rateLimitedLog{log: cmp.Or(cfg.Log, slog.New(slog.DiscardHandler)).With("role", cfg.Role)}
+	if cfg.WarnsOfReruns {
+		p.rerunLog = p.stderrLog.log
+	}
+	p.nonIdempotent, p.splitsOutput = cfg.NonIdempotent, cfg.SplitsOutput
+	p.emitsDrops = cfg.Remember != nil || cfg.Document != nil && cfg.Document.Merge
 	p.processSlots = make(chan struct{}, cmp.Or(cfg.Procs, platform.AvailableCPUs()))
 	p.stdoutBuffers.New = func() any { return new(stdoutBuffer) }
 	p.stderrTails.New = func() any { return new(stderrTail) }
