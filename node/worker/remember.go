@@ -75,6 +75,9 @@ type cachingHandler struct {
 	// advance together, and none would be acked.
 	largeBlockLock chan struct{}
 
+	// storing is held for reading while a response is checked and stored, and for writing while responses are discarded.
+	storing sync.RWMutex
+
 	groupState
 }
 
@@ -91,7 +94,7 @@ func newProgramCachingHandler(p *program, cfg Config) *cachingHandler {
 		h.pool = b.target.(*processPool)
 	case cfg.Line:
 		h.pool = newLineHandler(p, cfg).processPool
-		if !cfg.Remember.Rated && p.attempts > 1 && h.versions != nil {
+		if !cfg.Remember.Rated && !p.nonIdempotent && p.attempts > 1 && h.versions != nil {
 			h.coalescer = &lineCoalescer{pool: h.pool, waiting: make(chan waitingLine)}
 		}
 		h.inner, h.call = h.pool, h.pool.handleOne
@@ -106,6 +109,9 @@ func newProgramCachingHandler(p *program, cfg Config) *cachingHandler {
 	h.cacheKeyFields = visibleFields{headers: !cfg.Line, key: cfg.Frame}
 	if h.versions != nil {
 		h.versions.pool = h.pool
+		if p.audit != nil {
+			p.audit.trackResponses = h.trackResponses
+		}
 		h.allowsGroups = h.coalescer != nil || cfg.Frame && !h.batched && !cfg.Remember.Rated
 		h.slotsLock = make(chan struct{}, 1)
 	}
@@ -383,6 +389,9 @@ func (h *cachingHandler) beginLine(l *lineRequest) {
 // endLine completes a line, whose error is err.
 func (h *cachingHandler) endLine(ctx context.Context, l *lineRequest, err error) {
 	l.err = err
+	if h.document == nil || !h.document.Merge { // Only a merge has a document to drop.
+		l.outs = slices.DeleteFunc(l.outs, func(o stream.Out) bool { return o.Port == portDrop })
+	}
 	if l.releaseSlot != nil {
 		l.releaseSlot()
 	}
@@ -411,6 +420,8 @@ func (h *cachingHandler) lookUpOrCall(ctx context.Context, l *lineRequest) error
 // callAndStore makes the call for a line whose lookup has missed, and stores the response in place of rejected, if any.
 func (h *cachingHandler) callAndStore(ctx context.Context, l *lineRequest, rejected []byte) error {
 	l.err = h.callWithSlot(ctx, l)
+	h.storing.RLock()
+	defer h.storing.RUnlock()
 	v, response := l.version, h.responseToStore(ctx, l)
 	if response == nil {
 		return l.err
@@ -436,7 +447,8 @@ func (h *cachingHandler) responseToStore(ctx context.Context, l *lineRequest) []
 	if l.err == nil {
 		l.err = h.responses.checkOutputs(ctx, &l.record, l.outs)
 	}
-	if l.err == nil && !h.causesDeadLetter(l.outs) && h.versions.isStillCurrent(l.version) {
+	isUsable := l.err == nil && !h.causesDeadLetter(l.outs)
+	if isUsable && h.audit.err() == nil && h.versions.isStillCurrent(l.version) {
 		response := encodeCachedResponse(l.outs, &l.record)
 		if len(response) <= responsecache.MaxResponseBytes {
 			return response
@@ -503,6 +515,7 @@ func (h *cachingHandler) callWithSlot(ctx context.Context, l *lineRequest) error
 		}
 		l.lineResult = lineResult{stderrCollector: h.newStderrCollector()}
 		l.record.Calls.Discard() // count the calls of the failed attempt as repeated
+		h.warnOfRerun(ctx)
 	}
 	if err := wait.Acquire(ctx, h.callSlots); err != nil {
 		return err
