@@ -102,6 +102,11 @@ func Watch(ctx context.Context, src StatusSource, pipeline string, onStatus Stat
 	}
 }
 
+// An AuditError says why responses may have gone to the wrong records.
+type AuditError string
+
+func (e AuditError) Error() string { return string(e) }
+
 // AwaitAudit is the last step of a successful run. It returns an error if a program in mode line has printed more lines
 // than it read, so that the output is suspect.
 func (src StatusSource) AwaitAudit(ctx context.Context, pipeline string) error {
@@ -109,7 +114,7 @@ func (src StatusSource) AwaitAudit(ctx context.Context, pipeline string) error {
 		switch result := src.Audit(ctx, pipeline); {
 		case result.Pending: // After a failure too, the other processes must finish deleting their stored responses.
 		case result.Failure != "":
-			return exitcode.Errorf(exitcode.Config, "%s", result.Failure)
+			return exitcode.Wrap(exitcode.Config, AuditError(result.Failure))
 		default:
 			return nil
 		}

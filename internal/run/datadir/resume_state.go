@@ -66,6 +66,9 @@ type resumeState struct {
 	// AllFailed is set if every line became a dead letter. While those dead letters remain, a run without new input does
 	// not count as a success.
 	AllFailed bool `json:"all_failed,omitempty"`
+	// AuditFailed is set if the count of responses at the end of a run has shown that its output is suspect. No later run
+	// counts as a success until --from-start.
+	AuditFailed bool `json:"audit_failed,omitempty"`
 	// PartlySucceeded is set if --max-dead has stopped the run after lines were written. Only bad lines may be left.
 	PartlySucceeded bool `json:"partly_succeeded,omitempty"`
 }
@@ -185,7 +188,7 @@ func (d *Dir) BeginRun(verdict plan.Verdict) error {
 	// If the previous run is unfinished, keep splitting the input into the same records, so that their IDs stay the same.
 	d.plan = d.planWithPreviousFraming(prev)
 	cur := initialResumeState(d.plan)
-	cur.Basis = &verdict.Basis
+	cur.Basis, cur.AuditFailed = &verdict.Basis, prev.AuditFailed
 	// Keep only the roles that still exist in the new plan.
 	cur.Emitted = prev.retainedRoles(verdict.Basis, prev.Emitted)
 	d.previous, d.current, d.duplicateRisk = prev, cur, verdict.DuplicateRisk
@@ -251,6 +254,11 @@ func (d *Dir) EndRun(outcome RunOutcome, err error) error {
 		next.Emitted = used
 	} else if outcome.TooManyDead {
 		next.PartlySucceeded = d.previous.PartlySucceeded || runmonitor.PipelineOf(outcome.Status, d.plan.Pipeline().Name).LinesOut > 0
+	}
+	_, auditFailed := errors.AsType[runmonitor.AuditError](err)
+	if next.AuditFailed = auditFailed || d.previous.AuditFailed; next.AuditFailed && err == nil {
+		err = exitcode.Errorf(exitcode.Config, "the output of an earlier run is suspect, because a program in mode: line printed "+
+			"more lines than it read: start over with --from-start")
 	}
 	if err == nil && d.duplicateRisk != "" && readInput {
 		err = exitcode.Errorf(exitcode.Config,
