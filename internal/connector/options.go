@@ -5,6 +5,7 @@ import (
 	"strings"
 	"time"
 
+	"weir/internal/base/glob"
 	"weir/internal/configkey"
 	"weir/internal/connector/csv"
 	"weir/internal/connector/fileseries"
@@ -24,6 +25,7 @@ type TapOptions struct {
 	JSON              string       // the jq path given by the key "json"
 	Columns           []string     // the Parquet columns to read; nil means all
 	Hive              bool         // Add the key=value directories of a file's path to its rows, as columns.
+	Exclude           []string     // the patterns of the paths that a glob leaves out
 }
 
 // Keys declares the options, and binds them to the fields of o. Each declaration starts with the type of the value. For
@@ -47,7 +49,23 @@ func (o *TapOptions) Keys() configkey.Set {
 			"A jq path. The tap reads JSON in any layout, and makes a line of each value at that path, as in '.Records[]'."),
 		"columns": configkey.FieldNames.Bind(&o.Columns, configkey.ChangesRecordIDs, "The columns to read from a Parquet file, in this order (default: all)."),
 		"hive":    configkey.Bool.Bind(&o.Hive, configkey.ResetsPosition, "Adds a field to each row for each key=value directory in the path of its file."),
+		"exclude": configkey.NewType(configkey.TextOrListSchema, readExclude).Bind(&o.Exclude, configkey.ChangesResults,
+			"The patterns of the files and directories that a glob or directory tap leaves out, as in ['*.tmp', drafts]."),
 	}.With(text.EventKeys(&o.Events))
+}
+
+// readExclude parses the value of the key "exclude", which is a pattern or a list of them.
+func readExclude(d *configkey.Decoder, n configkey.Node, key string) ([]string, error) {
+	return configkey.DecodeList(d, configkey.AsList(n), key, "['*.tmp']", func(v configkey.Node) (string, error) {
+		pattern, err := d.ExpandedText(v, key)
+		if err != nil {
+			return "", err
+		}
+		if err := glob.Validate(pattern); err != nil && !d.IsUnresolved(pattern) {
+			return "", d.Errorf(v, "exclude: %v", err)
+		}
+		return pattern, nil
+	})
 }
 
 // TextOptions returns the given option names, followed by those that every text tap accepts.

@@ -2,6 +2,7 @@ package connector
 
 import (
 	"context"
+	"slices"
 
 	"weir/internal/base/glob"
 	"weir/internal/connector/fileseries"
@@ -45,6 +46,7 @@ type TapTraits struct {
 	Jobs    *topology.Jobs // the limits on jobs, if the tap reads the jobs in the Raft log
 	File    string         // the local file that the tap reads
 	Globs   []string       // the patterns of the local files that the tap reads
+	Exclude []string       // the patterns of the files and directories that Globs leave out
 	Objects []string       // the patterns of the objects that the tap reads
 
 	Schedule topology.Schedule // the times at which a job is submitted automatically
@@ -55,6 +57,19 @@ type TapTraits struct {
 
 	// Size returns how many bytes the tap has to read, or 0 if that is unknown. Size may be nil.
 	Size func() int64
+}
+
+// FileMatcher returns a function that reports whether the tap reads the local file at a path, by name or through a glob.
+func (t TapTraits) FileMatcher() func(path string) bool {
+	var words []string
+	for _, pattern := range t.Globs {
+		expanded, _ := glob.ExpandBraces(pattern) // The pattern has been validated.
+		words = append(words, expanded...)
+	}
+	excluded := glob.NewSubtrees(t.Exclude)
+	return func(path string) bool {
+		return t.File == path || slices.ContainsFunc(words, func(word string) bool { return glob.Match(word, path) }) && !excluded.Contains(path)
+	}
 }
 
 // SinkTraits are the static properties of a sink, which follow from its settings alone.

@@ -12,6 +12,7 @@ import (
 	"slices"
 	"strings"
 
+	"weir/internal/base/glob"
 	"weir/internal/base/shellcmd"
 	"weir/internal/configkey"
 	"weir/topology"
@@ -288,7 +289,11 @@ func (p *Plan) lintInput(name string) (messages []string) {
 			break
 		}
 	}
+	excluded := glob.NewSubtrees(r.tapTraits.Exclude)
 	for _, sink := range p.fileSinksMatching(r.tapTraits.Globs) {
+		if excluded.Contains(p.role(sink).sinkTraits.Sample) {
+			continue
+		}
 		warn("has a glob that matches the file of role %s, so that a run reads the result of the last one: write that to another directory", sink)
 	}
 	return messages

@@ -5,10 +5,8 @@ import (
 	"slices"
 	"strings"
 
-	"weir/internal/base/glob"
 	"weir/internal/connector"
 	"weir/internal/connector/kinds"
-	"weir/internal/pipefile"
 )
 
 // IrreversibleOutputs describes the output that --from-start cannot undo. That flag discards a pipeline's progress and
@@ -102,8 +100,5 @@ func (p *Plan) MultiFileSnapshotSinks() []string {
 
 // ReadsFile reports whether any tap reads the local file at path, either by name or through a glob.
 func (p *Plan) ReadsFile(path string) bool {
-	return slices.ContainsFunc(p.names, func(name string) bool {
-		t := p.role(name).tapTraits
-		return t.File == path || slices.ContainsFunc(pipefile.ExpandBraces(t.Globs), func(pattern string) bool { return glob.Match(pattern, path) })
-	})
+	return slices.ContainsFunc(p.names, func(name string) bool { return p.role(name).tapTraits.FileMatcher()(path) })
 }

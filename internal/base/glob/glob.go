@@ -69,14 +69,20 @@ func LiteralPrefix(word string) (text string, isLiteral bool) {
 
 // Match reports whether a word matches a path. Hidden names get no special treatment, and no file is accessed.
 func Match(word, path string) bool {
+	compiled, ok := compileWord(word)
+	return ok && doublestar.MatchUnvalidated(compiled, mapInvalidBytes(path))
+}
+
+// compileWord translates a word into the syntax of package doublestar.
+func compileWord(word string) (compiled string, ok bool) {
 	segs := strings.Split(word, "/")
 	for i, seg := range segs {
 		var err error
 		if segs[i], err = compileSegment(seg); err != nil {
-			return false
+			return "", false
 		}
 	}
-	return doublestar.MatchUnvalidated(strings.Join(segs, "/"), mapInvalidBytes(path))
+	return strings.Join(segs, "/"), true
 }
 
 // posixClasses lists the members of the character classes in the POSIX locale.

@@ -4,11 +4,13 @@ import (
 	"errors"
 	"os"
 	"path/filepath"
+	"strings"
 
 	"weir/internal/base/glob"
 	"weir/internal/configkey"
 	"weir/internal/connector"
 	"weir/internal/connector/file/read"
+	"weir/internal/connector/text"
 	"weir/stream"
 )
 
@@ -56,10 +58,14 @@ func newGlobKind(name, doc string, patterns configkey.Type[[]string]) connector.
 		Name:    name,
 		Doc:     doc,
 		Type:    patterns,
-		Options: connector.TextOptions("watch", "follow", "from", "until", "columns", "hive"),
-		Check:   checkFollowOptions[[]string],
-		Traits:  func(patterns []string, o connector.TapOptions) connector.TapTraits { return tapTraits("", patterns, o) },
+		Options: connector.TextOptions("watch", "follow", "from", "until", "columns", "hive", "exclude"),
+		Check: func(d *configkey.Decoder, n configkey.Node, patterns []string, o *connector.TapOptions) error {
+			o.Exclude = resolveExclude(o.Exclude, patterns, d.Dir)
+			return checkFollowOptions(d, n, patterns, o)
+		},
+		Traits: func(patterns []string, o connector.TapOptions) connector.TapTraits { return tapTraits("", patterns, o) },
 		Open: func(patterns []string, env connector.TapEnv) (stream.Tap, error) {
+			env.Text = text.WithExclude(env.Text, env.Exclude)
 			if env.Follow {
 				tap, err := read.NewFollowGlobTap(patterns, env.Text, env.FromEnd)
 				return stopAtEndIfRequested(tap, err, env)
@@ -67,6 +73,27 @@ func newGlobKind(name, doc string, patterns configkey.Type[[]string]) connector.
 			return read.NewGlobTap(patterns, env.Text)
 		},
 	}
+}
+
+// resolveExclude makes the patterns of the key `exclude` absolute. A relative pattern matches at any depth below the
+// directory in which the wildcards of one of the tap's globs start. If it has several segments, it also matches from dir,
+// the directory of the pipeline file, as a glob does.
+func resolveExclude(exclude, globs []string, dir string) (resolved []string) {
+	for _, pattern := range exclude {
+		if pattern = strings.TrimRight(pattern, "/"); filepath.IsAbs(pattern) {
+			resolved = append(resolved, filepath.Clean(pattern))
+			continue
+		}
+		if strings.Contains(pattern, "/") && !strings.HasPrefix(pattern, "**/") {
+			resolved = append(resolved, filepath.Join(glob.Quote(dir), pattern))
+		}
+		for _, g := range globs {
+			if glob.Validate(g) == nil && filepath.IsLocal(pattern) {
+				resolved = append(resolved, filepath.Join(glob.Quote(read.PatternBaseDir(g)), "**", pattern))
+			}
+		}
+	}
+	return configkey.SortedUnique(resolved)
 }
 
 // stopAtEndIfRequested takes the result of opening a tap that has `follow: true`. With `until: end`, it makes the tap
@@ -115,8 +142,8 @@ func tapTraits(path string, patterns []string, o connector.TapOptions) connector
 	return connector.TapTraits{
 		Endless: unbounded, Suspends: o.UntilEnd, Resumes: true, Rereadable: !unbounded, StableIDs: true, Ordered: !o.Watch && !interleavesFiles,
 		Sharable: true, Origin: true, WholeFiles: !o.Follow, Follows: o.Follow, Journals: interleavesFiles || o.UntilEnd || o.Follow && o.Events != nil,
-		File: path, Globs: patterns, SkipsOld: o.FromEnd,
-		Size: func() int64 { return read.InputSize(path, patterns) },
+		File: path, Globs: patterns, Exclude: o.Exclude, SkipsOld: o.FromEnd,
+		Size: func() int64 { return read.InputSize(path, patterns, o.Exclude) },
 	}
 }
 
@@ -147,11 +174,11 @@ func decodeGlobs(d *configkey.Decoder, n configkey.Node, _ string) ([]string, er
 // path of the pipeline file's directory. They are also escaped in a variable's value, if the literal value names an
 // existing file or directory.
 func decodePattern(d *configkey.Decoder, n configkey.Node) (string, error) {
-	text, err := d.Text(n, "glob")
+	written, err := d.Text(n, "glob")
 	if err != nil {
 		return "", err
 	}
-	pattern, err := d.ExpandFunc(n, text, func(before, value, _ string) string {
+	pattern, err := d.ExpandFunc(n, written, func(before, value, _ string) string {
 		if quoted := glob.Quote(value); quoted != value {
 			path, _ := glob.LiteralPrefix(before)
 			if _, err := os.Lstat(d.ResolvePath(path + value)); err == nil {

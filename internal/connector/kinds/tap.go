@@ -45,6 +45,7 @@ type Tap struct {
 	JSON     string                `json:",omitempty"` // for text: parse JSON, and emit the values at this path
 	Columns  []string              `json:",omitempty"` // for Parquet: read only these columns
 	Hive     bool                  `json:",omitempty"` // for File, Glob or S3: add key=value directories as columns
+	Exclude  []string              `json:",omitempty"` // for Glob: leave out the paths that match, and those below them
 
 	Other settingsByKind `json:",omitempty"` // a kind without a field of its own; only a pipeline file can set it
 }
@@ -53,6 +54,7 @@ func (t *Tap) options() connector.TapOptions {
 	return connector.TapOptions{
 		Follow: t.Follow, FromEnd: t.FromEnd, UntilEnd: t.UntilEnd, Watch: t.Watch,
 		CSV: t.CSV, Dialect: t.Dialect, Events: t.Events, Encoding: t.Encoding, JSON: t.JSON, Columns: t.Columns, Hive: t.Hive,
+		Exclude: t.Exclude,
 	}
 }
 
@@ -85,6 +87,7 @@ func TapType() configkey.Type[*Tap] {
 		t.JSON = o.JSON
 		t.Columns = o.Columns
 		t.Hive = o.Hive
+		t.Exclude = o.Exclude
 		if err == nil {
 			err = o.CheckText(d, n) // rejects options that ask for conflicting interpretations of the input
 		}

@@ -53,6 +53,9 @@ func ReadAll(r stream.Reader) (bodies [][]byte, positions []stream.Position, err
 		if errors.Is(err, io.EOF) {
 			return bodies, positions, nil
 		}
+		if errors.Is(err, stream.ErrGap) {
+			continue
+		}
 		if err != nil {
 			return bodies, positions, err
 		}

@@ -22,6 +22,7 @@ import (
 	"regexp"
 	"sync"
 
+	"weir/internal/base/glob"
 	"weir/internal/base/jsonl"
 	"weir/internal/connector/csv"
 	"weir/internal/fieldprune"
@@ -117,6 +118,7 @@ type Config struct {
 	readColumns   fieldprune.Columns // the Parquet columns that later steps read
 	warned        *sync.Map          // the warnings that were already logged, so that they are not repeated
 	hive          *hivePartitioning  // adds the columns that a file's path gives as key=value directories
+	exclude       glob.Subtrees      // the paths that globs leave out
 }
 
 // Validate returns an error that names the first invalid field.

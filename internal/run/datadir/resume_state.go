@@ -299,10 +299,11 @@ func inputPaths(f *pipefile.File) (paths []string) {
 		if t.File != "" {
 			paths = append(paths, t.File)
 		}
+		excluded := glob.NewSubtrees(t.Exclude)
 		for _, pattern := range t.Globs {
 			matches, _ := glob.Find(pattern) // The tap reports the problem.
 			for _, m := range matches {
-				paths = append(paths, m.Paths...)
+				paths = append(paths, slices.DeleteFunc(m.Paths, excluded.Contains)...)
 			}
 		}
 	}

@@ -67,6 +67,7 @@ type filesTap struct {
 	listings     listingCache      // the most recent listing of the files
 	lastPolls    pollCache         // what each partition looked like when it was last checked for new files
 	localHistory localHistoryStore // complete copies of the partitions' read histories
+	passLists    passListStore     // the files of each partition's current generation
 	inputStats                     // counts of files, and the unreadable ones, for "weir status"
 	idleReasons                    // why the tap is producing no records, for "weir status"
 
@@ -505,9 +506,7 @@ func (s *multiFileSource) Consume(p []byte) stream.Position {
 	if s.posIndex == s.readIndex {
 		pos.rowGroup = s.file.rowGroupFor(pos.offset)
 	}
-	if s.storeView != nil {
-		// Store one hash of the objects that are already read and one of the rest, from which a reader that resumes here can
-		// tell whether they have changed.
+	if s.pass != nil {
 		pos.digests = s.pass.digestsAt(pos.name)
 	}
 	s.encodedPos = pos.appendTo(s.encodedPos[:0])

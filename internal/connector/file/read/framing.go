@@ -3,6 +3,7 @@ package read
 import (
 	"os"
 
+	"weir/internal/base/glob"
 	"weir/internal/connector/text"
 )
 
@@ -78,13 +79,16 @@ func (s *multiFileSource) unreadBytes(limit int64) (size int64) {
 // InputSize returns the total size in bytes of the files that patterns match, or of the file at path if there are no
 // patterns. It returns 0 if the size of the text is unknown, as for compressed files. Only the first file is opened to
 // check for Parquet.
-func InputSize(path string, patterns []string) (total int64) {
+func InputSize(path string, patterns, exclude []string) (total int64) {
 	paths := []string{path}
 	if len(patterns) > 0 {
 		result, _ := expandGlobs(patterns) // The tap reports the error.
 		paths = nil
+		excluded := glob.NewSubtrees(exclude)
 		for _, m := range result.all {
-			paths = append(paths, m.path)
+			if !excluded.Contains(m.path) {
+				paths = append(paths, m.path)
+			}
 		}
 	}
 	for _, path := range paths {

@@ -39,7 +39,7 @@ func NewGlobTap(patterns []string, cfg text.Config) (stream.Tap, error) {
 		if err := glob.Validate(p); err != nil {
 			return nil, fmt.Errorf("tap glob %q: %w", p, err)
 		}
-		baseDirs = append(baseDirs, patternBaseDir(p))
+		baseDirs = append(baseDirs, PatternBaseDir(p))
 	}
 	name := braceUnescaper.Replace(strings.Join(patterns, " "))
 	if len(name) > maxPartitionNameBytes {

@@ -94,7 +94,7 @@ func (t journaledFollowTap) globLag(ctx context.Context, offsets offsetStore, is
 	for path, entry := range offsets.entries {
 		from, err := decodeFileOffset(entry)
 		// Skip the files that the tap has finished with, which have retiredAt set, and the entry that lists the followed paths.
-		if err == nil && from.retiredAt == 0 && path != keyFileList {
+		if err == nil && from.retiredAt == 0 && path != keyFileList && !text.IsExcluded(t.cfg, path) {
 			knownInodes[from.inode] = true
 			add(path, from.filePosition)
 		}

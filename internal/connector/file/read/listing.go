@@ -61,11 +61,12 @@ type fileListing struct {
 	noMatchErr error
 	// unreadable maps each file that cannot be opened, and each directory that cannot be listed, to the reason.
 	unreadable map[string]error
+	// excluded holds the path hashes of the matches that the key "exclude" leaves out.
+	excluded []uint64
 	// inaccessibleDirs counts, up to 255, the paths in unreadable for which a directory is the cause.
 	//
-	// The tap normally skips files with an old ctime, because it has seen them before. But when a directory becomes
-	// accessible, its files appear for the first time with old ctimes. To detect that, the tap stores this count in its
-	// positions. If the count has dropped since, it does not skip files because of their ctime.
+	// When a directory becomes accessible, its files appear for the first time with old ctimes. Positions store this count,
+	// because in those of releases up to 0.6.0 nothing else reveals that.
 	inaccessibleDirs uint8
 	// seq numbers the tap's listings in the order in which they were started.
 	seq uint64
@@ -145,7 +146,9 @@ func (t *filesTap) findFiles(log *slog.Logger, l *fileListing) (files []listedFi
 func (t *filesTap) statMatches(log *slog.Logger, l *fileListing, result globResult) (files []listedFile) {
 	l.noMatchErr = result.noMatchErr
 	for _, e := range result.unlistableDirs {
-		l.addUnreadable(e.Path, fmt.Errorf("the directory cannot be listed: %w", e.Err), true)
+		if !text.IsExcluded(t.cfg, e.Path) {
+			l.addUnreadable(e.Path, fmt.Errorf("the directory cannot be listed: %w", e.Err), true)
+		}
 	}
 	// missingLiterals are paths that a pattern such as {a,b}.log names without a wildcard, and that do not exist.
 	if len(result.missingLiterals) > 0 && !t.cfg.Watch && l.noMatchErr == nil {
@@ -161,6 +164,10 @@ func (t *filesTap) statMatches(log *slog.Logger, l *fileListing, result globResu
 	// cfg.Series holds the templates for their names.
 	isRotatedOutput := fileseries.Matcher(t.cfg.Series...)
 	for _, m := range result.all {
+		if text.IsExcluded(t.cfg, m.path) {
+			l.excluded = append(l.excluded, hashPath(m.path))
+			continue
+		}
 		if isRotatedOutput(m.path) { // There may be thousands, and more at each poll, so none is logged.
 			continue
 		}
@@ -187,6 +194,9 @@ func (t *filesTap) statMatches(log *slog.Logger, l *fileListing, result globResu
 	}
 	if len(files)+len(l.unreadable) == 0 && l.noMatchErr == nil {
 		l.noMatchErr = fmt.Errorf("glob %q %w that can be read", t.partition, errNoMatch)
+		if len(l.excluded) > 0 {
+			l.noMatchErr = fmt.Errorf("glob %q %w that exclude does not leave out", t.partition, errNoMatch)
+		}
 	}
 	return files
 }

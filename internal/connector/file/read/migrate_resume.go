@@ -133,7 +133,9 @@ func (t movedPassTap) translatePosition(ctx context.Context, position stream.Pos
 	if err != nil || filepath.Base(f.path) != filepath.Base(oldPath) || !hasSameText {
 		return pos, false, text.ResetErrorf("cannot find the file that was read as %s", oldPath)
 	}
-	pos.name = strings.Replace(pos.name, oldPath, f.path, 1)
+	if f.path != oldPath {
+		pos.name, pos.digests = strings.Replace(pos.name, oldPath, f.path, 1), fileDigests{} // The digests cover the old paths.
+	}
 	// ageCutoff is the newest ctime that the pass listed, and later files count as new. Copies have later ctimes, so raise
 	// it to include them.
 	if copied = f.ctime > pos.ageCutoff; copied {

@@ -32,7 +32,9 @@ type pass struct {
 	storeView      *objectView // set if the "files" are objects in a store such as S3; nil for local files
 	partition      string
 	listing        *fileListing
-	initialHistory []byte // the encoded history that the pass started with
+	files          []listedFile // the partition's files, in the order of reading
+	list           *passList    // the files of the generation that the pass resumes; nil if it is new, or this node lacks the list
+	initialHistory []byte       // the encoded history that the pass started with
 	// filesWithLostEntries are files that were read, but whose entries were cut from initialHistory to fit the Raft log.
 	filesWithLostEntries []listedFile
 	oldEntries           map[uint64]historyEntry // entries of initialHistory, by path hash
@@ -47,24 +49,21 @@ type pass struct {
 	catalog   catalog // loaded by the first call of isNewInput
 	rotations rotationFinder
 
-	// The remaining fields matter only for an object store, where a new object may look as old as one that was read. To
-	// detect that, each position has two digests, which are sums of the hashes of fingerprints. One covers the objects that
-	// are finished, and the other those that remain.
-	//
-	// digests holds the two digests for the most recent position.
-	digests       objectDigests
+	// digests holds the digests for the most recent position.
+	digests       fileDigests
 	digestedTasks int // number of tasks before that position, which digests no longer counts as remaining
 	// metadataChanged lists the files that have a new fingerprint but the same text as before, such as an object that was
-	// uploaded again. They get no task. An object moves from here to digests.finished once the position has passed it.
+	// uploaded again. They get no task. A file moves from here to digests.finished once the position has passed it.
 	metadataChanged []listedFile
 }
 
-// fileTask is a file that a pass reads.
+// fileTask is a file that a pass reads. The zero value is a gap, which only uses up a sequence number.
 type fileTask struct {
 	listedFile
 	from       checksummedOffset // where reading starts
 	replaced   bool              // the file has other content than its history entry records
 	isNewInput bool              // the file is replaced, but repeats no lines
+	skipped    bool              // the file could not be opened
 	started    bool              // the file has been opened and counted
 	// jsonUnsplit turns off the conversion of JSON input to one document per line. It is set if a release before 0.4.0, which
 	// lacked that conversion, began to read this file, because the position then refers to the unconverted text.
@@ -94,18 +93,6 @@ func (p *filePosition) progress() passProgress {
 	return passProgress{uint32(p.inode >> 32), int(p.inode&(1<<filesLeftBits-1)) - 1, uint8(p.inode >> filesLeftBits)}
 }
 
-// clearUntrustedCutoff returns pos, the position of an earlier reader, with its ageCutoff cleared if that is unreliable.
-//
-// A file normally counts as read if its name sorts before the position and its ctime is not after the cutoff. That can
-// also be true of unread files: those in a directory that the earlier reader could not access, and new objects with old
-// times. Without the cutoff, no file counts as read because of its age. Some files are then read twice, but none is lost.
-func (p *pass) clearUntrustedCutoff(pos filePosition) filePosition {
-	if p.listing.inaccessibleDirs < pos.progress().inaccessibleDirs || p.storeView != nil && !p.matchesFinishedDigest(pos) {
-		pos.ageCutoff = 0
-	}
-	return pos
-}
-
 // newPass lists a partition, and returns a pass without tasks and the files that the encoded history does not cover. It
 // reads no file. With fresh, it does not reuse a recent listing. currentName is the file name in the position of an
 // earlier reader of this generation, or "".
@@ -123,7 +110,7 @@ func (t *filesTap) newPass(partition string, encoded []byte, fresh bool, current
 	view := t.newObjectView(files)
 	files = inReadOrder(files, currentName)
 	t.updateCounts(partition, func(in *stream.Input) { in.Files = len(files) })
-	p := &pass{tap: t, storeView: view, partition: partition, listing: l, initialHistory: encoded, oldEntries: old.files}
+	p := &pass{tap: t, storeView: view, partition: partition, listing: l, files: files, initialHistory: encoded, oldEntries: old.files}
 	p.history.files = make(map[uint64]historyEntry, len(files))
 	p.history.departed = old.departed // the entries of files that are no longer at their paths
 	if old.lostEntries != nil {
@@ -207,16 +194,16 @@ func (p *pass) planTasks(ctx context.Context, candidates []listedFile, from *fil
 		// On a fresh start, take each file that is ready. A watched file is not ready while it is still being written.
 		case from == nil:
 			include = p.tap.isReady(f)
-		// The file sorts before the position. If it is old enough, the earlier reader has finished it. Otherwise it is deferred.
+		// The file sorts before the position. If the earlier reader has listed it, it is finished. Otherwise it is deferred.
 		case f.name < from.name && !fromStart:
-			if f.ctime <= from.ageCutoff {
+			if p.wasListed(f, *from) {
 				p.alreadyRead = append(p.alreadyRead, f)
 				continue
 			}
 		default:
-			// Take the earlier reader's current file, and the files that are old enough for it to have listed them. If its position
-			// has no passProgress, also take any other file that is ready.
-			include = f.name == from.name || f.ctime <= from.ageCutoff || from.progress().filesLeft < 0 && p.tap.isReady(f)
+			// Take the earlier reader's current file, and the files that it has listed. If its position has no passProgress, also
+			// take any other file that is ready.
+			include = f.name == from.name || p.wasListed(f, *from) || from.progress().filesLeft < 0 && p.tap.isReady(f)
 		}
 		if !include {
 			oldestDeferred = min(oldestDeferred, f.ctime)
@@ -231,12 +218,7 @@ func (p *pass) planTasks(ctx context.Context, candidates []listedFile, from *fil
 	if from != nil {
 		p.ageCutoff = max(p.ageCutoff, from.ageCutoff)
 	}
-	if p.storeView != nil {
-		p.digests.finished = fingerprintDigest(p.alreadyRead...)
-		for _, t := range p.tasks {
-			p.digests.remaining += fingerprintDigest(t.listedFile)
-		}
-	}
+	p.initDigests()
 	return nil
 }
 
@@ -277,6 +259,10 @@ func (p *pass) addTask(ctx context.Context, f listedFile) error {
 // of the earlier reader, because sinks would drop them as duplicates.
 func (p *pass) resumeAt(ctx context.Context, from filePosition) error {
 	progress := from.progress()
+	if p.tap.cfg.Files && p.list != nil && progress.filesLeft >= 0 {
+		p.insertGaps(progress.filesLeft)
+		return nil
+	}
 	filesLeft := 0
 	current := -1
 	for i, t := range p.tasks {
@@ -287,7 +273,7 @@ func (p *pass) resumeAt(ctx context.Context, from filePosition) error {
 		}
 	}
 	switch {
-	case progress.filesLeft >= 0 && progress.filesLeft != filesLeft, from.digests.remaining != p.digests.remaining:
+	case progress.filesLeft >= 0 && progress.filesLeft != filesLeft, p.storeView != nil && from.digests.remaining != p.digests.remaining:
 		return text.ResetErrorf("files after %s were changed or removed since they were listed", from.filePath())
 	case from.offset == 0:
 		return nil
@@ -298,7 +284,7 @@ func (p *pass) resumeAt(ctx context.Context, from filePosition) error {
 	start := checksummedOffset{from.offset, from.trailingSum, progress.fullCRC, from.eventOverlap}
 	// The current file may have changed since the earlier reader listed it. If it has grown, the records of all later files
 	// would get other numbers, so it must be the last file. The text that was already read must also be the same.
-	if t.isRegular && (progress.filesLeft < 0 || t.ctime > from.ageCutoff) {
+	if t.isRegular && (progress.filesLeft < 0 || !p.wasListed(t.listedFile, from)) {
 		if progress.filesLeft > 0 {
 			return text.ResetErrorf("%s was changed since the files were listed", t.path)
 		}
@@ -367,6 +353,7 @@ func (p *pass) isWatchedFileRemoved(i int, err error) bool {
 		return false
 	}
 	text.Logger(p.tap.cfg).Warn("a file was removed before it was read", "file", p.tasks[i].path)
+	p.markSkippedInList(i)
 	return true
 }
 

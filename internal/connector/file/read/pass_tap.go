@@ -94,9 +94,7 @@ func (t *filesTap) Ledger(ctx context.Context, partition string, history []byte,
 	if err != nil {
 		return nil, err
 	}
-	// ageCutoff is the newest ctime among the generation's files. A file counts as read if it is no newer than that, and
-	// its name sorts before the position's. clearUntrustedCutoff clears a cutoff that cannot be trusted.
-	from = p.clearUntrustedCutoff(from)
+	from = p.verifyPosition(from)
 	// A position that a pass has written includes a progress: a checksum of all text before it, and the number of files left
 	// to read. In a position from a reader that keeps no read history, filesLeft is negative.
 	isPartlyRead := from.offset > 0 && from.progress().filesLeft >= 0
@@ -109,7 +107,7 @@ func (t *filesTap) Ledger(ctx context.Context, partition string, history []byte,
 	}
 	for _, f := range candidates {
 		switch {
-		case f.name < from.name && f.ctime <= from.ageCutoff:
+		case f.name < from.name && p.wasListed(f, from):
 			p.alreadyRead = append(p.alreadyRead, f)
 		case f.name == from.name && from.offset > 0 && f.isRegular && !isPartlyRead:
 			// The position is within this file, but lacks a progress, so the file's entry must be computed from its text.
@@ -194,10 +192,11 @@ func (t incrementalTap) openPass(ctx context.Context, partition string, position
 		if err = errors.Join(err, p.planTasks(ctx, candidates, nil, false)); err != nil {
 			return nil, err
 		}
+		p.saveList()
 		// Start at the beginning. ruleHash identifies the settings by which the text is split into records.
 		return t.newPassReader(p, filePosition{ruleHash: from.ruleHash})
 	}
-	resumeFrom := p.clearUntrustedCutoff(t.withFileName(from))
+	resumeFrom := p.verifyPosition(t.withFileName(from))
 	if err := p.planTasks(ctx, candidates, &resumeFrom, fromStart); err != nil {
 		return nil, err
 	}
@@ -207,17 +206,23 @@ func (t incrementalTap) openPass(ctx context.Context, partition string, position
 	if err := p.resumeAt(ctx, resumeFrom); err != nil {
 		return nil, err
 	}
+	p.saveList()
 	return t.newPassReader(p, from)
 }
 
 // restartPass returns a reader of the entire pass. first is the position after the first record of an earlier reader.
 // If the files are no longer those that it saw, the error is a stream.ErrReset, which starts a new generation.
 func (t incrementalTap) restartPass(ctx context.Context, p *pass, first filePosition) (stream.Reader, error) {
+	if t.cfg.Files && p.list != nil && p.list.length == first.progress().filesLeft+1 {
+		p.insertGaps(p.list.length)
+		return t.newPassReader(p, filePosition{ruleHash: first.ruleHash, name: first.name}) // The first file may be a gap now.
+	}
 	for i, f := range p.tasks {
 		// The first file may have grown, provided that the position has a checksum of its start (head) to verify it with. If other
-		// files follow it, it must also be no newer than ageCutoff, the newest ctime that the earlier reader saw.
-		mayHaveGrown := f.name == first.name && first.head.end > 0 && (first.progress().filesLeft <= 0 || f.ctime <= first.ageCutoff)
-		if f.ctime > first.ageCutoff && !mayHaveGrown || !f.isRegular {
+		// files follow it, it must be unchanged too.
+		unchanged := p.wasListed(f.listedFile, first)
+		mayHaveGrown := f.name == first.name && first.head.end > 0 && (first.progress().filesLeft <= 0 || unchanged)
+		if !unchanged && !mayHaveGrown || !f.isRegular {
 			return nil, text.ResetErrorf("%s was added or changed since the files were listed", f.path)
 		}
 		if mayHaveGrown {
@@ -241,9 +246,10 @@ func (t incrementalTap) restartPass(ctx context.Context, p *pass, first filePosi
 		return nil, text.ResetErrorf("the files begin with a different record than before")
 	}
 	// In an object store, the digests are hashes of the sets of finished and remaining objects.
-	if got.digests != first.digests {
+	if p.storeView != nil && got.digests != first.digests {
 		return nil, text.ResetErrorf("objects were added, removed or replaced since they were listed")
 	}
+	p.saveList()
 	return t.newPassReader(p, filePosition{ruleHash: first.ruleHash})
 }
 

@@ -46,9 +46,8 @@ type filePosition struct {
 	// name identifies the current file if there are several. A trailing zero byte means "just after that file".
 	name string
 
-	// digests holds two hashes of object metadata, one over the objects already read and one over those still to read. With
-	// them, a reader that resumes can verify that it sees the same objects. Only a pass over an object store sets them.
-	digests objectDigests
+	// digests lets a pass that resumes verify that it sees the same files or objects as the earlier reader.
+	digests fileDigests
 	// eventOverlap is for container logs, in which the lines of stdout and stderr are interleaved. A multi-line event of
 	// stdout may then end after an event of stderr has begun, or vice versa. offset stops at the start of the unfinished
 	// event, so some lines after it have already been emitted. eventOverlap has one byte count for stdout and one for
@@ -101,7 +100,7 @@ func (p *filePosition) appendTo(b []byte) []byte {
 	if p.eventOverlap != (text.ConsumedAhead{}) {
 		b = appendEventOverlap(append(b, tagEventOverlap), p.eventOverlap)
 	}
-	if p.digests != (objectDigests{}) {
+	if p.digests != (fileDigests{}) {
 		b = binary.LittleEndian.AppendUint32(append(b, tagDigests), p.digests.finished)
 		b = binary.LittleEndian.AppendUint32(b, p.digests.remaining)
 	}
@@ -132,9 +131,9 @@ func decodePosition(encoded stream.Position) (filePosition, error) {
 		overlap = decodeEventOverlap(encoded[1:])
 		encoded = encoded[9:]
 	}
-	var d objectDigests
+	var d fileDigests
 	if len(encoded) > 1+2*4 && encoded[0] == tagDigests {
-		d, encoded = objectDigests{binary.LittleEndian.Uint32(encoded[1:]), binary.LittleEndian.Uint32(encoded[5:])}, encoded[9:]
+		d, encoded = fileDigests{binary.LittleEndian.Uint32(encoded[1:]), binary.LittleEndian.Uint32(encoded[5:])}, encoded[9:]
 	}
 	if len(encoded) < fixedBytes || encoded[0] != positionVersion {
 		return filePosition{}, fmt.Errorf("checkpoint %x: written by a different tap or version", []byte(encoded))

@@ -118,6 +118,7 @@ func newTailSet(r *tailReader, offsets offsetStore) *tailSet {
 		case err != nil, key == keyFileList:
 		case from.retiredAt != 0:
 			set.retired[from.id()] = from
+		case text.IsExcluded(r.tap.cfg, key): // The offset stays in the store, in case the file is included again.
 		default:
 			// A tail that resumes from a stored offset must first search for its file, which may have been renamed. Reserve the
 			// file meanwhile, so that no other tail reads it.

@@ -112,6 +112,7 @@ func (p *pass) skipOnOpenError(i int, err error) bool {
 	}
 	p.tap.warnUnreadable(p.tasks[i].path, pathErr.Err)
 	p.tap.setUnreadable(p.partition, p.tasks[i].path, pathErr.Err)
+	p.markSkippedInList(i)
 	return true
 }
 
@@ -143,15 +144,18 @@ func (s *multiFileSource) SkipFile() stream.Position {
 }
 
 // retainUnlistedEntries keeps the history entries of files that may still exist although the listing could not see
-// them. Without their entries, those files would be read again once they become accessible. unmatched holds, by path
+// them, or has excluded them. Without their entries, those files would be read again once they are listed. unmatched holds, by path
 // hash, the entries that belong to no listed file.
 func (p *pass) retainUnlistedEntries(unmatched map[uint64]historyEntry) {
-	unreadable := make(map[uint64]bool)
+	unlisted := make(map[uint64]bool)
 	for path := range p.listing.unreadable {
-		unreadable[hashPath(path)] = true
+		unlisted[hashPath(path)] = true
+	}
+	for _, key := range p.listing.excluded {
+		unlisted[key] = true
 	}
 	for key, e := range unmatched {
-		if _, has := p.history.files[key]; !has && (p.listing.inaccessibleDirs > 0 || unreadable[key]) {
+		if _, has := p.history.files[key]; !has && (p.listing.inaccessibleDirs > 0 || unlisted[key]) {
 			p.history.files[key] = e
 		}
 	}

@@ -49,7 +49,7 @@ func (e *FileSizeError) ExitCode() int { return 65 }
 type wholeFileReader struct {
 	tap *filesTap
 	// names lists the remaining files in the order in which they are read. A name is the file's path, preceded by a sort key
-	// if the patterns require another order than that of the paths.
+	// if the patterns require another order than that of the paths. It is "" for a gap.
 	names []string
 	// pass tracks this scan for the read history, and is nil if the tap keeps none. pass.tasks has an entry for each file
 	// of the scan, so its last len(names) entries correspond to names.
@@ -60,9 +60,8 @@ type wholeFileReader struct {
 	storeView  *objectView // access to the object store; nil for local files
 }
 
-// Next returns the next file as a record. The body and the position are valid until the next call. A tap that watches
-// for new files skips a large one that cannot become a reference, and
-// returns stream.ErrGap with a position but no record in its place.
+// Next returns the next file as a record. The body and the position are valid until the next call. In place of a file
+// that it skips, Next returns stream.ErrGap with a position, so that the later files keep their sequence numbers.
 func (r *wholeFileReader) Next(ctx context.Context) (stream.Out, stream.Position, error) {
 	if ctx.Err() != nil {
 		return stream.Out{}, nil, context.Cause(ctx)
@@ -70,7 +69,10 @@ func (r *wholeFileReader) Next(ctx context.Context) (stream.Out, stream.Position
 	if len(r.names) == 0 {
 		return stream.Out{}, nil, io.EOF
 	}
-	name, path := r.names[0], pathFromName(r.names[0])
+	path := pathFromName(r.names[0])
+	if path == "" {
+		return stream.Out{}, r.advance(), stream.ErrGap
+	}
 	if r.storeView != nil {
 		// Start downloading the objects that follow this one.
 		r.storeView.startPrefetches(r.pass.tasks[len(r.pass.tasks)-len(r.names)+1:])
@@ -95,15 +97,12 @@ func (r *wholeFileReader) Next(ctx context.Context) (stream.Out, stream.Position
 	if r.pass != nil {
 		i := len(r.pass.tasks) - len(r.names)
 		if r.pass.skipOnOpenError(i, err) {
-			r.names = r.names[1:]
-			return r.Next(ctx)
+			return stream.Out{}, r.advance(), stream.ErrGap
 		}
 		if err == nil {
 			r.pass.startTask(i)
 			catalogEntry{Path: r.pass.tasks[i].path, To: textID{size, crc}}.appendToCatalog(r.tap.cfg.LedgerDir)
 			r.pass.finishTask(i, size, crc)
-			// The position's inode field is otherwise unused here, so it stores how far the pass has got.
-			r.pos.inode = passProgress{filesLeft: len(r.names) - 1, inaccessibleDirs: r.pass.listing.inaccessibleDirs}.pack()
 		}
 	}
 	if err != nil {
@@ -122,6 +121,17 @@ func (r *wholeFileReader) Next(ctx context.Context) (stream.Out, stream.Position
 			out.Header[key] = value
 		}
 	}
+	if skipped {
+		return stream.Out{}, r.advance(), stream.ErrGap
+	}
+	return out, r.advance(), nil
+}
+
+// advance moves past the current file or gap, and returns the position after it.
+func (r *wholeFileReader) advance() stream.Position {
+	if r.names[0] != "" {
+		r.pos.name = r.names[0] + "\x00"
+	}
 	r.names = r.names[1:]
 	r.pos.head = headChecksum{}
 	if r.pos.partitionOffset == 0 {
@@ -131,17 +141,13 @@ func (r *wholeFileReader) Next(ctx context.Context) (stream.Out, stream.Position
 		r.pos.head.end = 1
 	}
 	r.pos.partitionOffset++ // Count files rather than bytes, since files may be empty.
-	r.pos.name = name + "\x00"
-	if r.storeView != nil {
-		// An object's time does not show whether it is new. The position therefore also holds hashes of the objects that have
-		// been read and of those that remain, from which a later reader can tell whether they have changed.
+	if r.pass != nil {
+		// The position's inode field is otherwise unused here, so it stores how far the pass has got.
+		r.pos.inode = passProgress{filesLeft: len(r.names), inaccessibleDirs: r.pass.listing.inaccessibleDirs}.pack()
 		r.pos.digests = r.pass.digestsAt(r.pos.name)
 	}
 	r.encodedPos = r.pos.appendTo(r.encodedPos[:0])
-	if skipped {
-		return stream.Out{}, r.encodedPos, stream.ErrGap
-	}
-	return out, r.encodedPos, nil
+	return r.encodedPos
 }
 
 // readBody reads an entire file into r.body, and returns its modification time.
@@ -189,8 +195,8 @@ func (t *filesTap) relativeDir(path string) string {
 	return dir
 }
 
-// patternBaseDir returns the directory in which the wildcards or braces of a pattern start.
-func patternBaseDir(pattern string) string {
+// PatternBaseDir returns the directory in which the wildcards or braces of a pattern start.
+func PatternBaseDir(pattern string) string {
 	alternatives, _ := glob.ExpandBraces(pattern) // The pattern has been validated.
 	common, _ := glob.LiteralPrefix(alternatives[0])
 	for _, alternative := range alternatives[1:] {

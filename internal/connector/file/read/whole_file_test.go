@@ -154,7 +154,7 @@ func TestRelativeDir(t *testing.T) {
 	} {
 		tap := new(filesTap)
 		for pattern := range strings.FieldsSeq(tc.patterns) {
-			tap.baseDirs = append(tap.baseDirs, patternBaseDir(pattern))
+			tap.baseDirs = append(tap.baseDirs, PatternBaseDir(pattern))
 		}
 		if got := tap.relativeDir(tc.path); got != tc.want {
 			t.Errorf("%s of %s is in %q, want %q", tc.path, tc.patterns, got, tc.want)

@@ -1,0 +1,249 @@
+package read
+
+// After a crash, the read history lacks the files that the interrupted generation has finished, and the position names
+// only the last of them. Neither the name nor the age of a file shows that it is one of the others, because a folder that
+// is moved into the input brings old files with any names. So a file counts as finished only on this evidence:
+//
+//  1. The node that starts a pass stores its passList. The listed files before the position are finished.
+//  2. A node without that list compares the old files before the position with the digest in the position. If they
+//     differ, none of them counts as finished. Some may then be read twice, but none is lost.
+
+import (
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+	"sync"
+
+	"weir/internal/base/atomicfile"
+	"weir/internal/connector/text"
+)
+
+// passList holds the files that one generation of a partition reads. It is encoded as little-endian uint64 values: the
+// cutoff, and then the hashes. A hash that is repeated marks a file that the reader has skipped.
+type passList struct {
+	ageCutoff int64          // equals that in the generation's positions
+	length    int            // number of files, including the skipped ones
+	indexes   map[uint64]int // the order of reading, by the hash of each fingerprint; lacks the skipped files
+}
+
+// decodePassList returns nil if b has no header. A truncated list only has fewer files.
+func decodePassList(b []byte) *passList {
+	if len(b) < 8 {
+		return nil
+	}
+	l := &passList{ageCutoff: int64(binary.LittleEndian.Uint64(b)), indexes: make(map[uint64]int, len(b)/8)}
+	for b = b[8:]; len(b) >= 8; b = b[8:] {
+		hash := binary.LittleEndian.Uint64(b)
+		if _, isRepeated := l.indexes[hash]; isRepeated {
+			delete(l.indexes, hash)
+		} else {
+			l.indexes[hash] = l.length
+			l.length++
+		}
+	}
+	return l
+}
+
+// passListStore holds the encoded list of the last pass of each partition, in memory and in the tap's LedgerDir. The files
+// are not synced, because the digest in a position stands in for a list that a power failure has lost.
+type passListStore struct{ byPartition sync.Map }
+
+func (p *pass) listPath() string {
+	return filepath.Join(p.tap.cfg.LedgerDir, fmt.Sprintf("%016x.pass", hashPath(p.partition)))
+}
+
+// keepsList reports whether the pass has a list and a digest of its own. A position verifies the text of a single file, and
+// the digests of objects leave no doubt either.
+func (p *pass) keepsList() bool {
+	return p.storeView == nil && (p.tap.patterns != nil || p.tap.cfg.Files)
+}
+
+// loadList sets p.list if this node has the list of the generation of pos.
+func (p *pass) loadList(pos filePosition) {
+	stored, _ := p.tap.passLists.byPartition.Load(p.partition)
+	b, _ := stored.([]byte)
+	if b == nil && p.tap.cfg.LedgerDir != "" {
+		b, _ = os.ReadFile(p.listPath()) // An unreadable list counts as missing.
+	}
+	if l := decodePassList(b); l != nil && l.ageCutoff == pos.ageCutoff && pos.progress().filesLeft < l.length {
+		p.list = l
+		p.tap.passLists.byPartition.Store(p.partition, b)
+	}
+}
+
+// saveList stores the list of a pass whose tasks are planned, unless the stored one still applies.
+func (p *pass) saveList() {
+	if !p.keepsList() || p.list != nil && p.list.ageCutoff == p.ageCutoff {
+		return
+	}
+	b := binary.LittleEndian.AppendUint64(nil, uint64(p.ageCutoff))
+	for _, f := range p.alreadyRead {
+		b = binary.LittleEndian.AppendUint64(b, f.hash())
+	}
+	for _, t := range p.tasks {
+		b = binary.LittleEndian.AppendUint64(b, t.hash())
+	}
+	p.tap.passLists.byPartition.Store(p.partition, b)
+	if dir := p.tap.cfg.LedgerDir; dir != "" {
+		p.discardListOnError(errors.Join(os.MkdirAll(dir, 0o700), atomicfile.Replace(p.listPath(), b, false)))
+	}
+}
+
+// markSkippedInList records that the reader passes the file of task i without reading it.
+func (p *pass) markSkippedInList(i int) {
+	stored, hasList := p.tap.passLists.byPartition.Load(p.partition)
+	if !hasList || p.tasks[i].skipped {
+		return
+	}
+	p.tasks[i].skipped = true
+	mark := binary.LittleEndian.AppendUint64(nil, p.tasks[i].hash())
+	p.tap.passLists.byPartition.Store(p.partition, append(stored.([]byte), mark...))
+	if p.tap.cfg.LedgerDir == "" {
+		return
+	}
+	if file, err := os.OpenFile(p.listPath(), os.O_WRONLY|os.O_APPEND, 0); err == nil {
+		p.discardListOnError(atomicfile.WriteAndClose(file, mark, false))
+	} else if !errors.Is(err, os.ErrNotExist) {
+		p.discardListOnError(err)
+	}
+}
+
+// discardListOnError removes the stored list if a write has failed, because it is out of date then.
+func (p *pass) discardListOnError(err error) {
+	if err != nil {
+		text.Logger(p.tap.cfg).Warn("cannot save the list of files to read: after a crash, some may be read twice",
+			"err", errors.Join(err, os.RemoveAll(p.listPath())))
+	}
+}
+
+// wasListed reports whether the generation of pos includes f, and f has not changed since. pos must come from
+// verifyPosition.
+func (p *pass) wasListed(f listedFile, pos filePosition) bool {
+	if p.list == nil {
+		return f.ctime <= pos.ageCutoff
+	}
+	_, listed := p.list.indexes[f.hash()]
+	return listed
+}
+
+// verifyPosition loads the list of the generation that an earlier reader has left at pos, and returns pos. Without a list,
+// it clears the position's ageCutoff, unless the old files before the position are verifiably those that were read.
+func (p *pass) verifyPosition(pos filePosition) filePosition {
+	if p.keepsList() {
+		p.loadList(pos)
+	}
+	if p.list != nil {
+		return pos
+	}
+	old := slices.DeleteFunc(slices.Clone(p.candidates), func(f listedFile) bool { return f.name >= pos.name || f.ctime > pos.ageCutoff })
+	var verified bool
+	switch digest := fingerprintDigest(old...); {
+	case len(old) == 0:
+		verified = true
+	case p.storeView != nil:
+		verified = digest == pos.digests.finished
+	case pos.digests != (fileDigests{}):
+		// If the earlier reader has stopped cleanly, its own files are in the history now.
+		verified = digest+localDigestSeed == pos.digests.finished || digest == pos.digests.remaining
+	default:
+		verified = p.fitsPositionWithoutDigest(old, pos)
+	}
+	if !verified {
+		pos.ageCutoff = 0
+	}
+	return pos
+}
+
+// fitsPositionWithoutDigest reports whether old, the files before pos that the history lacks, agree with the little that
+// a release up to 0.6.0 has recorded: how much the generation has read, and which directories it could not list.
+func (p *pass) fitsPositionWithoutDigest(old []listedFile, pos filePosition) bool {
+	amountRead := pos.partitionOffset - pos.offset // files if each is a record, and otherwise bytes
+	if p.listing.inaccessibleDirs < pos.progress().inaccessibleDirs || amountRead <= 0 || p.tap.cfg.Files && int64(len(old)) > amountRead {
+		return false
+	}
+	var amountBefore, filesBefore int64
+	var last listedFile
+	for _, f := range p.files {
+		if f.name < pos.name && f.ctime <= pos.ageCutoff {
+			amountBefore, filesBefore, last = amountBefore+f.size, filesBefore+1, f
+		}
+	}
+	// If the history lacks the last finished file too, the reader was killed before it could record any.
+	if last.path == old[len(old)-1].path {
+		return true
+	}
+	// After a clean stop, the history lacks only what a reader before that one has finished, so the amounts must add up.
+	if p.tap.cfg.Files {
+		return filesBefore == amountRead
+	}
+	return amountBefore <= amountRead && amountRead <= amountBefore+filesBefore // Each file may have gained a final newline.
+}
+
+// insertGaps gives a pass over whole files an empty task for each of the last n files of its list that has changed or
+// disappeared. The other files thus keep their sequence numbers.
+func (p *pass) insertGaps(n int) {
+	tasks, first := make([]fileTask, n), p.list.length-n
+	for _, t := range p.tasks {
+		if i, listed := p.list.indexes[t.hash()]; listed && i >= first {
+			tasks[i-first] = t
+		}
+	}
+	p.tasks, p.ageCutoff = tasks, p.list.ageCutoff
+}
+
+// fileDigests holds sums of the hashes of fingerprints. Each position of a pass over several files has them.
+type fileDigests struct {
+	// finished covers the files before the position that this generation has read, except those that were already in the
+	// read history when the reader started. For local files, it includes localDigestSeed.
+	finished uint32
+	// remaining covers the object that the position is in, and all later ones that the pass reads. For local files, it
+	// instead covers the finished files that remain outside the history if the reader stops cleanly: pass.alreadyRead.
+	remaining uint32
+}
+
+// localDigestSeed distinguishes the digest of no files from the absence of a digest, in the positions of older releases.
+const localDigestSeed = 1
+
+func fingerprintDigest(files ...listedFile) (sum uint32) {
+	for _, f := range files {
+		sum += uint32(f.hash())
+	}
+	return sum
+}
+
+// initDigests computes the digests at the start of the planned tasks.
+func (p *pass) initDigests() {
+	p.digests.finished = fingerprintDigest(p.alreadyRead...)
+	if p.storeView == nil {
+		p.digests = fileDigests{p.digests.finished + localDigestSeed, p.digests.finished}
+		return
+	}
+	for _, t := range p.tasks {
+		p.digests.remaining += fingerprintDigest(t.listedFile)
+	}
+}
+
+// digestsAt returns the digests for a position with the given file name. It updates them incrementally, so name must
+// never decrease between calls.
+func (p *pass) digestsAt(name string) fileDigests {
+	if p.storeView == nil && !p.keepsList() {
+		return fileDigests{}
+	}
+	// A file that was written again with the same content needs no reading, and counts as finished.
+	for ; len(p.metadataChanged) > 0 && p.metadataChanged[0].name < name; p.metadataChanged = p.metadataChanged[1:] {
+		p.digests.finished += fingerprintDigest(p.metadataChanged[0])
+	}
+	for ; p.digestedTasks < len(p.tasks) && p.tasks[p.digestedTasks].name < name; p.digestedTasks++ {
+		t := p.tasks[p.digestedTasks]
+		if p.storeView != nil {
+			p.digests.remaining -= fingerprintDigest(t.listedFile)
+		}
+		if t.result != nil { // The file was read to its end.
+			p.digests.finished += fingerprintDigest(t.listedFile)
+		}
+	}
+	return p.digests
+}
