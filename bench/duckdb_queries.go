@@ -47,7 +47,7 @@ func allJobs() []benchJob {
 	for _, q := range queryJobs {
 		all = append(all, q.toJob())
 	}
-	return slices.Concat(all, generalJobs, userCodeAndDedupeJobs(), fileJobs())
+	return slices.Concat(all, generalJobs, userCodeAndDedupeJobs(), fileJobs(), []benchJob{unchangedFilesJob()})
 }
 
 const (

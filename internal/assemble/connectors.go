@@ -13,6 +13,7 @@ import (
 
 	"weir/internal/base/glob"
 	"weir/internal/connector"
+	"weir/internal/connector/filetable"
 	"weir/internal/connector/kinds"
 	"weir/internal/connector/text"
 	"weir/internal/fieldprune"
@@ -102,13 +103,26 @@ func (b *roleBuilder) textConfig(tapConfig plan.TapConfig) text.Config {
 	for _, other := range f.Roles {
 		cfg.Outputs = append(cfg.Outputs, outputPaths(other)...)
 	}
-	return cfg
+	return text.WithFileTracking(cfg, text.FileTracking{
+		Table: b.fileTable(), Tap: b.name, SkipsFinished: cfg.Files && b.plan.FilesAreIndependent(b.name),
+		OutputPatterns: b.plan.DirectoryOutputPatterns(), IsComplete: b.runDir() != "",
+	})
+}
+
+// fileTable returns the pipeline's table of files, or nil without a data directory. The nodes of a run share one table.
+func (b *roleBuilder) fileTable() *filetable.Table {
+	dir, f := cmp.Or(b.runDir(), b.DataDir), b.plan.File()
+	if dir == "" {
+		return nil
+	}
+	return filetable.New(dir, f.Pipeline.Name, f.Dir)
 }
 
 // openSink opens the role's sink with the configuration from the plan.
 func (b *roleBuilder) openSink() (stream.Sink, error) {
 	env := b.plan.SinkConfig(b.name)
 	env.Env = b.connectorEnv()
+	env.FileTable, env.FileTaps = b.fileTable(), b.plan.FileTaps()
 	env.Stdout = cmp.Or[io.Writer](b.Stdout, os.Stdout)
 	sink, err := kinds.OpenSink(b.plan.File().Roles[b.name].Sink, env)
 	if err != nil {

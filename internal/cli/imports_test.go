@@ -41,7 +41,7 @@ node/post                          <- stream
 node/pipes                         <-
 internal/callfilter                <- stream, internal/step/jq
 node/worker                        <- internal/largefile, stream, node/post, node/pipes, internal/callfilter, internal/connector/endpoint
-internal/connector                 <- topology, stream, internal/connector/text, internal/connector/csv
+internal/connector                 <- topology, stream, internal/connector/text, internal/connector/csv, internal/connector/filetable
 internal/connector/*               <- internal/largefile, topology, stream, stream/wire, internal/connector, internal/connector/*, internal/step/*, node/post, node/pipes, node/worker, internal/jobs, consensus/state
 internal/pipefile/casefile         <- internal/step/jq
 internal/pipefile                  <- topology, internal/pipefile/casefile, internal/connector, internal/connector/*, internal/step, internal/step/jq, internal/step/kind, internal/step/window, node/worker
@@ -87,8 +87,8 @@ node                               <- all of the above
 internal/run/ssh                   <- topology, node
 internal/run/supervisor            <- internal/responsecache/cachestore, node, node/api, internal/plan, internal/connector/kinds, internal/runmonitor
 internal/run                       <- topology, node, node/api, node/report, node/spec, node/tap, internal/plan, internal/assemble, internal/connector/kinds, internal/runmonitor, internal/run/ssh, internal/run/supervisor
-internal/run/datadir               <- internal/assemble, internal/positionfile, internal/responsecache/cachestore, topology, consensus, internal/state/upsertcheck, node, node/api, node/dead, internal/pipefile, internal/plan, internal/connector, internal/connector/kinds, internal/runmonitor
-internal/run/session               <- internal/responsecache/cachestore, topology, node, node/api, node/dead, node/letters, internal/pipefile, internal/plan, internal/assemble, stream, internal/state/upsertcheck, internal/connector, internal/connector/kinds, internal/runmonitor, internal/run, internal/run/datadir, internal/run/supervisor
+internal/run/datadir               <- internal/connector/filetable, internal/assemble, internal/positionfile, internal/responsecache/cachestore, topology, consensus, internal/state/upsertcheck, node, node/api, node/dead, internal/pipefile, internal/plan, internal/connector, internal/connector/kinds, internal/runmonitor
+internal/run/session               <- internal/connector/filetable, internal/responsecache/cachestore, topology, node, node/api, node/dead, node/letters, internal/pipefile, internal/plan, internal/assemble, stream, internal/state/upsertcheck, internal/connector, internal/connector/kinds, internal/runmonitor, internal/run, internal/run/datadir, internal/run/supervisor
 internal/run/testcases             <- internal/largefile, topology, stream, node, node/api, node/job, node/spec, node/worker, internal/callfilter, internal/connector/*, internal/step, internal/step/jq, internal/pipefile/casefile, internal/run, internal/pipefile, internal/plan, internal/assemble
 internal/run/dryrun                <- internal/largefile, topology, stream, node, node/api, node/spec, internal/connector, internal/connector/kinds, internal/run, internal/pipefile, internal/plan, internal/assemble
 internal/run/pipe                  <- topology, stream, node, node/spec, internal/run, internal/cmdchain, node/pipes, node/sink, node/tap, node/worker, internal/connector/text
@@ -154,7 +154,7 @@ const moduleRules = `
 github.com/hashicorp/memberlist    <- gossip
 github.com/hashicorp/raft          <- consensus
 github.com/hashicorp/go-hclog      <- consensus
-go.etcd.io/bbolt                   <- consensus, node/dead
+go.etcd.io/bbolt                   <- consensus, node/dead, internal/connector/filetable
 github.com/cockroachdb/pebble      <- internal/state/store
 github.com/quic-go/quic-go         <- stream/mux, node/bench, bench/links
 github.com/klauspost/compress      <- stream, internal/connector/*, bench/links
@@ -169,7 +169,7 @@ github.com/itchyny/timefmt-go      <- internal/step/jq
 github.com/robfig/cron             <- internal/base/cron
 mvdan.cc/sh                        <- internal/base/shellcmd
 github.com/bmatcuk/doublestar      <- internal/base/glob
-golang.org/x/text                  <- internal/configkey, internal/connector/csv, internal/connector/text
+golang.org/x/text                  <- internal/configkey, internal/connector/csv, internal/connector/text, internal/connector/filetable
 github.com/spf13/cobra             <- internal/cli
 github.com/spf13/pflag             <- internal/cli
 github.com/minio/minio-go          <- node/servertest, node/servertest/s3cat

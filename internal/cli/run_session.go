@@ -53,6 +53,8 @@ type pipelineRunner struct {
 
 	plan.Request // --from-start and its confirmations
 
+	RedoMissing bool // --redo-missing: also process the files whose outputs have gone missing
+
 	ReplayDead bool       // --replay-dead: also replay the dead letters of earlier runs
 	Limit      int64      // lines to read from each tap; 0 means all
 	MaxDead    *uint64    // nil without --max-dead
@@ -85,6 +87,7 @@ func (r *pipelineRunner) addFlags(cmd *cobra.Command) {
 	flags.BoolVar(&r.JSON, "json", false, "print the statistics as one JSON object, the last line of stdout")
 	flags.StringVar(&r.Submit, "submit", "", "run a job with the document `JSON`, print its result, and exit when no job is left")
 	flags.BoolVar(&r.ReplayDead, "replay-dead", false, "also replay the dead letters that earlier runs have left in --data-dir")
+	flags.BoolVar(&r.RedoMissing, "redo-missing", false, "also process the files whose outputs have gone missing since an earlier run in --data-dir")
 	flags.Var(optionalCountFlag{&r.MaxDead}, "max-dead", "stop, and exit 65, when more than `NUMBER` lines have become dead letters in this run")
 	addFromStartFlags(flags, &r.Request)
 	addForgetFlag(flags, &r.Forget)
@@ -171,6 +174,7 @@ func (r *pipelineRunner) withSession(cfg session.Config, fn func(*session.Sessio
 	cfg.DataDir, cfg.ReplayDead, cfg.Watchdog, cfg.Verb, cfg.FindSecret = r.DataDir, r.ReplayDead, &r.watchdog, r, r.clusterSecret
 	cfg.Request, cfg.Forget, cfg.Keep = r.Request, r.Forget, r.Keep
 	cfg.Limit, cfg.MaxDead = r.Limit, r.MaxDead
+	cfg.RedoMissing = r.RedoMissing
 	s, err := session.Open(cfg)
 	if err != nil {
 		return err

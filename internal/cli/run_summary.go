@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"weir/internal/base/terminal"
+	"weir/internal/connector"
 	"weir/internal/connector/kinds"
 	"weir/internal/pipefile"
 	"weir/internal/plan"
@@ -44,7 +45,7 @@ func writeRunSummary(w io.Writer, stats session.RunStats, status api.Status, lea
 	fmt.Fprintf(b, "%s %s after %.1f s on %s\n", stats.Pipeline, stats.State, stats.Seconds, formatRunLocation(stats.Nodes, command.onCluster))
 	if stats.RecordsIn == 0 && stats.State == "finished" && command.resumed {
 		b.WriteString("  read   0 lines: all of it was read by an earlier run")
-		if !command.ReplayDead && stats.DeadLetters == 0 { // --from-start would also delete the dead letters.
+		if !command.ReplayDead && stats.DeadLetters == 0 && len(stats.MissingOutputs) == 0 { // --from-start would also delete the dead letters.
 			b.WriteString("; --from-start reads it again")
 		}
 		b.WriteByte('\n')
@@ -54,6 +55,7 @@ func writeRunSummary(w io.Writer, stats session.RunStats, status api.Status, lea
 	if command.resumed && stats.Files != (api.Files{}) {
 		fmt.Fprintf(b, "  files  %s\n", formatFileCounts(stats))
 	}
+	b.WriteString(formatMissingOutputs(stats.MissingOutputs))
 	fmt.Fprintf(b, "  wrote  %s%s", atLeast, amount(stats.LinesOut, stats.RecordsOut))
 	// Duplicates counts the redelivered records that sinks dropped, and Deduped the lines that dedupe steps dropped. If a
 	// dedupe step has dropped lines, "0 duplicates dropped" would look wrong to the user, so it is omitted.
@@ -121,6 +123,23 @@ func formatFileCounts(stats session.RunStats) string {
 		}
 	}
 	return strings.Join(parts, "; ")
+}
+
+// formatMissingOutputs returns the lines of the summary about outputs that no longer exist.
+func formatMissingOutputs(locations []string) string {
+	if len(locations) == 0 {
+		return ""
+	}
+	cwd, _ := os.Getwd() // Without it, the paths stay absolute.
+	names := make([]string, len(locations))
+	for i, location := range locations {
+		names[i] = location
+		if rel, err := filepath.Rel(cwd, location); err == nil && filepath.IsLocal(rel) {
+			names[i] = rel
+		}
+	}
+	return fmt.Sprintf("  missing %s of earlier runs: %s\n         to make %s again, add --redo-missing\n",
+		formatPlural(uint64(len(names)), "output"), terminal.Sanitize(connector.FormatNames(names)), []string{"it", "them"}[min(len(names), 2)-1])
 }
 
 // writeOutputPaths prints the output path of each sink that writes files.

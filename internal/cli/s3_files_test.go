@@ -24,7 +24,8 @@ roles:
   packed: {sink: {s3: 's3://bucket/packed/{dir}/{name}.gz'}}
 `
 
-// TestS3FilesAboveRecordMax copies objects that need no reference, one request, and several parts.
+// TestS3FilesAboveRecordMax copies objects that need no reference, one request, and several parts. It also
+// redoes an object that has gone missing.
 func TestS3FilesAboveRecordMax(t *testing.T) {
 	tier.In(t, tier.E2E)
 	r := newConnectorRig(t, "unused")
@@ -35,11 +36,16 @@ func TestS3FilesAboveRecordMax(t *testing.T) {
 	r.must(err)
 	objects := map[string]string{"in/small": "a", "in/sub/medium": string(random[:5000]), "in/parts": string(random)}
 	putObjects(t, server, objects)
-	for _, want := range []string{"read   3 ", "read   0 "} {
-		if output, code := r.runWeir("run", "weir.yaml", "--data-dir", "d"); code != 0 || !strings.Contains(output, want) {
+	run := func(want string, flags ...string) {
+		if output, code := r.runWeir(append([]string{"run", "weir.yaml", "--data-dir", "d"}, flags...)...); code != 0 || !strings.Contains(output, want) {
 			t.Fatalf("exit code %d, want 0 and %q:\n%s", code, want, output)
 		}
 	}
+	run("read   3 ")
+	run("read   0 ")
+	r.must(server.S3().RemoveObject(t.Context(), "bucket", "plain/sub/medium", minio.RemoveObjectOptions{}))
+	run("missing 1 output of earlier runs: s3://bucket/plain/sub/medium\n")
+	run("read   1 ", "--redo-missing")
 	open := func(key string) io.Reader {
 		object, err := server.S3().GetObject(t.Context(), "bucket", key, minio.GetObjectOptions{})
 		r.must(err)

@@ -31,7 +31,7 @@ var (
 	// "make coverage".
 	gateScripts = []string{
 		"bench", "edit-from-start-once", "edit-remedies-flight", "edit-start", "edit-totals", "files_large", "http", "join", "judge", "lake", "merge_replay",
-		"remember", "run_dry", "slow_lines", "test", "verbs",
+		"remember", "run_dry", "slow_lines", "test", "verbs", "files_table",
 	}
 )
 

@@ -24,8 +24,8 @@ import (
 var (
 	situationSeed    = flag.Uint64("situation-seed", tier.Size(24, uint64(time.Now().Unix())), "the first seed of TestSituations")
 	situationCount   = flag.Uint64("situation-draws", 0, "how many situations of each kind TestSituations draws (default: a few, or 1000 in a soak)")
-	situationKind    = flag.String("situation-kind", "", "faults, edits or remedies: TestSituations draws only that kind (default: all)")
-	situationEarlier = flag.String("situation-earlier", "", "the absolute path of an earlier release, which begins the edited pipelines that it can run")
+	situationKind    = flag.String("situation-kind", "", "faults, edits, remedies or files: TestSituations draws only that kind (default: all)")
+	situationEarlier = flag.String("situation-earlier", "", "the absolute path of an earlier release, which begins the pipelines of edits and files that it can run")
 	situationWeir    = flag.String("situation-weir", "", "the absolute path of the weir that TestSituations tests (default: that of this tree)")
 )
 
@@ -69,7 +69,7 @@ func TestSituations(t *testing.T) {
 	if *situationWeir == "" && tier.Running == tier.Soak {
 		binary = buildWeir(t)
 	}
-	if !slices.Contains([]string{"", "faults", "edits", "remedies"}, *situationKind) {
+	if !slices.Contains([]string{"", "faults", "edits", "remedies", "files"}, *situationKind) {
 		t.Fatalf("there is no kind of situation %q", *situationKind)
 	}
 	isSelected := func(kind string) bool { return *situationKind == "" || *situationKind == kind }
@@ -81,6 +81,9 @@ func TestSituations(t *testing.T) {
 	}
 	if isSelected("remedies") {
 		runRemedyScenarios(t, binary, cmp.Or(*situationCount, tier.Size[uint64](12, 1000)))
+	}
+	if isSelected("files") {
+		runFileScenarios(t, binary, cmp.Or(*situationCount, tier.Size[uint64](12, 1000)))
 	}
 }
 

@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"weir/internal/configkey"
+	"weir/internal/connector/filetable"
 	"weir/internal/connector/text"
 	"weir/stream"
 )
@@ -107,6 +108,10 @@ type SinkEnv struct {
 	SinkOptions
 	Stdout io.Writer
 	Feed   UpstreamTaps // describes the upstream taps, which feed this sink
+
+	// FileTable records the outputs of a sink that names them. If it is nil, the sink keeps a table in memory.
+	FileTable *filetable.Table
+	FileTaps  []string // the taps that have rows in FileTable
 
 	Keep     bool          // Keep the output file of an earlier run: rename it instead of replacing it.
 	Endless  bool          // The pipeline has an unbounded tap.

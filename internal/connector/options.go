@@ -50,7 +50,7 @@ func (o *TapOptions) Keys() configkey.Set {
 		"columns": configkey.FieldNames.Bind(&o.Columns, configkey.ChangesRecordIDs, "The columns to read from a Parquet file, in this order (default: all)."),
 		"hive":    configkey.Bool.Bind(&o.Hive, configkey.ResetsPosition, "Adds a field to each row for each key=value directory in the path of its file."),
 		"exclude": configkey.NewType(configkey.TextOrListSchema, readExclude).Bind(&o.Exclude, configkey.ChangesResults,
-			"The patterns of the files and directories that a glob or directory tap leaves out, as in ['*.tmp', drafts]."),
+			"The patterns of the files and directories that a glob or directory tap leaves out, as in '*.tmp'."),
 	}.With(text.EventKeys(&o.Events))
 }
 

@@ -34,6 +34,7 @@ import (
 	"github.com/twmb/franz-go/pkg/sasl/scram"
 
 	"weir/internal/brokermsg"
+	"weir/internal/connector/filetable"
 	"weir/internal/fileref"
 	"weir/stream"
 )
@@ -65,7 +66,8 @@ func isControlHeader(name string) bool {
 		"weir-job", "weir-unended":
 		return true
 	}
-	return brokermsg.IsOriginHeader(name) // headers that say where the record came from, such as the name of its file
+	// The remaining ones say where the record came from, such as the name and the version of its file.
+	return brokermsg.IsOriginHeader(name) || name == filetable.HeaderVersion
 }
 
 // clientFactory holds the connection settings of a topic, and creates franz-go clients from them. The tap and the sink

@@ -123,7 +123,7 @@ func OpenSink(s *Sink, env connector.SinkEnv) (stream.Sink, error) {
 	env.SinkOptions = s.options()
 	sink, err := Sinks.open(s, "sink", env)
 	if naming, ok := sink.(write.NamingSink); ok && err == nil {
-		return write.GuardNames(naming, SinkTraits(s).RecordName, env)
+		return write.ClaimNames(naming, SinkTraits(s).RecordName, env)
 	}
 	return sink, err
 }

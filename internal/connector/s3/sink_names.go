@@ -10,6 +10,9 @@ import (
 
 var _ write.NamingSink = (*recordObjectSink)(nil)
 
+// OutputRoot returns the address of the bucket.
+func (s *recordObjectSink) OutputRoot() string { return "s3://" + s.bucket.Name + "/" }
+
 // OutputName returns the key of a record's object.
 func (s *recordObjectSink) OutputName(r *stream.Record) (string, error) {
 	prefix, name, err := recordObjectKey(s.nameExpander, r, time.Now())

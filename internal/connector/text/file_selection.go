@@ -1,6 +1,9 @@
 package text
 
-import "weir/internal/base/glob"
+import (
+	"weir/internal/base/glob"
+	"weir/internal/connector/filetable"
+)
 
 // WithExclude returns a copy of c whose globs leave out the paths that patterns match, and all paths below those.
 func WithExclude(c Config, patterns []string) Config {
@@ -10,3 +13,25 @@ func WithExclude(c Config, patterns []string) Config {
 
 // IsExcluded reports whether WithExclude has left out a path.
 func IsExcluded(c Config, path string) bool { return c.exclude.Contains(path) }
+
+// FileTracking tells a tap of files what its pipeline has done with them.
+type FileTracking struct {
+	Table *filetable.Table // nil without a data directory
+	Tap   string           // the role under which Table has the tap's rows
+	// SkipsFinished lets the tap skip a file after its checkpoint if Table has it as done. Otherwise the roles downstream
+	// need all those files again, to restore their state or their order.
+	SkipsFinished bool
+	// OutputPatterns has a glob for the names that each directory sink can produce.
+	OutputPatterns []string
+	// IsComplete is set if the pipeline's taps and sinks use this Table on all nodes.
+	IsComplete bool
+}
+
+// WithFileTracking returns a copy of c with the given tracking.
+func WithFileTracking(c Config, tracking FileTracking) Config {
+	c.tracking = tracking
+	return c
+}
+
+// TrackingOf returns the value of WithFileTracking, or the zero value.
+func TrackingOf(c Config) FileTracking { return c.tracking }

@@ -119,6 +119,7 @@ type Config struct {
 	warned        *sync.Map          // the warnings that were already logged, so that they are not repeated
 	hive          *hivePartitioning  // adds the columns that a file's path gives as key=value directories
 	exclude       glob.Subtrees      // the paths that globs leave out
+	tracking      FileTracking
 }
 
 // Validate returns an error that names the first invalid field.

@@ -11,6 +11,7 @@ import (
 	"weir/internal/base/atomicfile"
 	"weir/internal/base/glob"
 	"weir/internal/callerdir"
+	"weir/internal/connector/filetable"
 	"weir/internal/exitcode"
 	"weir/internal/responsecache/cachestore"
 	"weir/internal/state/upsertcheck"
@@ -45,7 +46,7 @@ var (
 	}
 	// topFilesToKeep lists the files of weir at the top level that survive a reset. Any other file that remains there is
 	// reported to the user as unknown.
-	topFilesToKeep = []string{"secret", "pipeline.json", resetMarkerFile, keptLettersFile, cachestore.DirName}
+	topFilesToKeep = []string{"secret", "pipeline.json", resetMarkerFile, keptLettersFile, cachestore.DirName, filetable.DirName}
 )
 
 // ResetPending reports whether an earlier run stopped in the middle of --from-start.
@@ -119,12 +120,15 @@ func (d *Dir) FinishReset(keepDeadLetters bool) (res ResetResult, err error) {
 	}
 	// The output journal shares a directory with the response cache. Delete the journal, but keep the cache.
 	err = errors.Join(err, cachestore.DeleteJournal(cachestore.DirPath(d.Path)))
+	if !keepDeadLetters { // If input is gone, its results cannot be made again, so their names stay protected.
+		err = errors.Join(err, filetable.ReleaseNames(d.Path))
+	}
 	for _, name := range nodes {
 		dir := filepath.Join(d.Path, name)
 		if !res.KeptLetters {
 			err = errors.Join(err, removeMatching(dir, []string{deadLettersFile, dead.FilesDir}))
 		}
-		// If input is gone, its results cannot be made again, so their names stay protected.
+		// Release 0.6.0 kept the names in "output-names".
 		obsolete := slices.DeleteFunc(slices.Clone(nodeFilesToDelete), func(name string) bool { return keepDeadLetters && name == "output-names" })
 		err = errors.Join(err, removeMatching(dir, obsolete), removeMatching(dir, []string{"lock"}))
 		if os.Remove(dir) != nil { // The directory is not empty, so report what remains in it.

@@ -112,7 +112,7 @@ func (s resumeState) changedFile(p *plan.Plan, cur resumeState) (changed, added 
 		if path != old {
 			now.WrittenNS = before.WrittenNS // A copy of the folder has new modification times.
 		}
-		if now != before && !(now.Bytes > before.Bytes && isAppendSafe(p.File(), path)) {
+		if now != before && !isIndependentFile(p, path) && !(now.Bytes > before.Bytes && isAppendSafe(p.File(), path)) {
 			return path, ""
 		}
 	}
@@ -122,6 +122,15 @@ func (s resumeState) changedFile(p *plan.Plan, cur resumeState) (changed, added 
 		return "", slices.Min(slices.Collect(maps.Values(paths)))
 	}
 	return "", ""
+}
+
+// isIndependentFile reports whether only taps with `records: file` read the file at path, and no result depends on several
+// files. Such a tap keeps the IDs of its other files when one is changed or removed.
+func isIndependentFile(p *plan.Plan, path string) bool {
+	fileTaps := p.FileTaps()
+	return len(fileTaps) > 0 && !slices.ContainsFunc(p.Roles(), func(name string) bool {
+		return kinds.TapTraits(p.File().Roles[name].Tap).FileMatcher()(path) && !(slices.Contains(fileTaps, name) && p.FilesAreIndependent(name))
+	})
 }
 
 // isAppendSafe reports whether the records of the input file at path keep their IDs when lines are appended to it. That

@@ -69,7 +69,7 @@ func newDeadLetterReplay(dir, pipeline string, nodes []plan.LocalNode) (r *deadL
 		return slices.ContainsFunc(nodes, func(n plan.LocalNode) bool { return n.ID == id })
 	}
 	r = &deadLetterReplay{dir: dir, pipeline: pipeline, pipelineInCluster: pipeline}
-	err = r.withDeadLetters(func(store *datadir.DeadLetters) error {
+	err = withDeadLetters(r.dir, func(store *datadir.DeadLetters) error {
 		if r.toReplay, err = store.IDs(dead.Filter{Name: pipeline}); err != nil {
 			return err
 		}
@@ -84,8 +84,8 @@ func newDeadLetterReplay(dir, pipeline string, nodes []plan.LocalNode) (r *deadL
 }
 
 // withDeadLetters calls f with the dead letters of the data directory, unless no node has a dead letter database.
-func (r *deadLetterReplay) withDeadLetters(f func(*datadir.DeadLetters) error) error {
-	store, err := datadir.OpenDeadLetters(r.dir)
+func withDeadLetters(dir string, f func(*datadir.DeadLetters) error) error {
+	store, err := datadir.OpenDeadLetters(dir)
 	if errors.Is(err, datadir.ErrNoDeadLetters) {
 		return nil
 	} else if err != nil {
@@ -169,7 +169,7 @@ func (r *deadLetterReplay) finish(stats *RunStats, notify func(string)) error {
 		<-r.done
 	}
 	remaining := 0
-	err := r.withDeadLetters(func(store *datadir.DeadLetters) error {
+	err := withDeadLetters(r.dir, func(store *datadir.DeadLetters) error {
 		storedIDs, err := store.IDs(dead.Filter{Name: r.pipeline})
 		for id := range storedIDs {
 			if _, old := r.toReplay[id]; old {

@@ -45,17 +45,18 @@ type Reporter interface {
 type Config struct {
 	plan.Request // --from-start and its confirmations
 
-	Plan       *plan.Plan
-	Name       string           // the pipeline's name in the file; on a cluster, the plan uses a different one
-	Nodes      []plan.LocalNode // the processes of `weir up`, or the single node of `weir run`
-	Began      time.Time        // start time of the run
-	DataDir    string           // if "", nothing is persisted
-	ReplayDead bool
-	Limit      int64     // number of lines to read from each tap; 0 means all input
-	MaxDead    *uint64   // most lines that may become dead letters in this run; nil means no limit
-	Forget     []string  // roles whose cached responses are deleted
-	Keep       []string  // roles whose cached responses outlive their last edit
-	Watchdog   *Watchdog // stops the run when it times out
+	Plan        *plan.Plan
+	Name        string           // the pipeline's name in the file; on a cluster, the plan uses a different one
+	Nodes       []plan.LocalNode // the processes of `weir up`, or the single node of `weir run`
+	Began       time.Time        // start time of the run
+	DataDir     string           // if "", nothing is persisted
+	ReplayDead  bool
+	RedoMissing bool      // --redo-missing
+	Limit       int64     // number of lines to read from each tap; 0 means all input
+	MaxDead     *uint64   // most lines that may become dead letters in this run; nil means no limit
+	Forget      []string  // roles whose cached responses are deleted
+	Keep        []string  // roles whose cached responses outlive their last edit
+	Watchdog    *Watchdog // stops the run when it times out
 	// Verb prints the output of the subcommand ("verb") that the session runs for.
 	Verb Reporter
 
@@ -99,7 +100,7 @@ func Open(cfg Config) (s *Session, err error) {
 	if s.Dir, err = datadir.New(cfg.DataDir, cfg.Plan); err != nil {
 		return nil, err
 	}
-	if err := cmp.Or(s.checkLimit(), s.checkMaxDead(), s.checkReplay(), s.checkResponseCache(), s.checkFromStart()); err != nil {
+	if err := cmp.Or(s.checkLimit(), s.checkMaxDead(), s.checkReplay(), s.checkRedoMissing(), s.checkResponseCache(), s.checkFromStart()); err != nil {
 		return nil, err
 	}
 	cfg.Watchdog.session.Store(s)
@@ -116,6 +117,12 @@ func Open(cfg Config) (s *Session, err error) {
 	}
 	if err == nil {
 		err = s.withStartOverCaveats(cmp.Or(s.Dir.CheckShardStores(cfg.Nodes), s.Dir.CheckNodes(cfg.Nodes)))
+	}
+	if err == nil && cfg.RedoMissing {
+		err = s.markMissingForRedo()
+	}
+	if err == nil && cfg.ReplayDead {
+		err = s.dropSupersededLetters()
 	}
 	if err == nil && cfg.ReplayDead {
 		s.replay, err = newDeadLetterReplay(cfg.DataDir, cfg.Name, cfg.Nodes)
@@ -215,6 +222,7 @@ func (s *Session) finishRun(out supervisor.Outcome) error {
 	s.outcome.TooManyDead = s.observeDeadLetters(s.outcome.Status)
 	st, stats := s.outcome.Status, s.finalStats(out)
 	replayErr := s.replay.finish(&stats, s.Verb.Notify)
+	s.addMissingOutputs(&stats)
 	if err := s.Verb.Summary(stats, st, out.Kill); err != nil {
 		return err
 	}

@@ -47,6 +47,9 @@ type RunStats struct {
 	Missing  []api.Missing   `json:"missing,omitempty"`    // keys, columns and fields that had no value in most lines, and may be misspelled
 	Sick     []api.SickNode  `json:"sick_nodes,omitempty"` // unhealthy nodes
 	Calls    []api.RoleCalls `json:"calls,omitempty"`      // call counts of the programs and endpoints that are slow or cached
+
+	// MissingOutputs lists the files and objects that the pipeline has made of its present input files, and that no longer exist.
+	MissingOutputs []string `json:"missing_outputs,omitempty"`
 }
 
 // failoverDuration returns the milliseconds from the kill of the leader until its successor committed its first entry. ok is

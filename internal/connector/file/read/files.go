@@ -68,6 +68,7 @@ type filesTap struct {
 	lastPolls    pollCache         // what each partition looked like when it was last checked for new files
 	localHistory localHistoryStore // complete copies of the partitions' read histories
 	passLists    passListStore     // the files of each partition's current generation
+	versions     versionMemory     // only with `records: file`
 	inputStats                     // counts of files, and the unreadable ones, for "weir status"
 	idleReasons                    // why the tap is producing no records, for "weir status"
 

@@ -70,7 +70,7 @@ func (p *pass) retainMovedEntries(m entryMatcher) {
 // returns nil if there is nothing to add. It is called before a generation of the partition starts, with the encoded
 // histories of all partitions.
 func (t *filesTap) Inherit(partition string, histories map[string][]byte) []byte {
-	if !t.isPartitioned() || t.objects != nil || len(histories) == 0 { // t.objects is set if the tap reads an object store instead of local files.
+	if !t.isPartitioned() || t.objects != nil || t.cfg.Files || len(histories) == 0 { // Objects and whole files are known only by their paths.
 		return nil
 	}
 	// Find the files that the partition's own history does not cover. false lets newPass reuse a recent directory listing.

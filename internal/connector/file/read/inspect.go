@@ -205,7 +205,8 @@ func (in *inputInspection) matchPrefixes(ctx context.Context, f listedFile) {
 	mayBeCopy := f.object == nil && (!in.unchanged[f.statHash] || len(in.baseDirs) > 1)
 	candidates := slices.DeleteFunc(slices.Collect(maps.Keys(in.unmatched)), func(old departedFile) bool {
 		isSameFile := old.pathHash == uint32(f.pathHash) || old.inodeHash != 0 && old.inodeHash == identity.inodeHash
-		wasReadSeparately := in.catalog.byPath[uint32(f.pathHash)].To == old.textID() && old.pathHash != uint32(f.pathHash)
+		wasReadSeparately := in.catalog.byPath[uint32(f.pathHash)].To == old.textID() && old.pathHash != uint32(f.pathHash) &&
+			!(in.tap.cfg.Files && isSameFile) // A whole file is read again after a rename.
 		return wasReadSeparately || !mayBeCopy && !isSameFile && old.size != f.size && old.pathHash != identity.logPathHash
 	})
 	if len(candidates) == 0 {

@@ -55,7 +55,7 @@ func (t incrementalTap) Lag(_ context.Context, partition string, acked stream.Po
 		//   - The history lacks the path, but has the file under another one, or may have lost its entry.
 		//   - This generation, which reads files in the order of their names, has passed it. That excludes a file with a ctime
 		//     after ageCutoff, which arrived too late for this generation and is left for the next.
-		case entry.statHash == f.statHash, !known && (history.mayHaveLostEntry(f) || f.inode != 0 && readStatHashes[f.statHash]),
+		case entry.statHash == f.statHash, !known && (history.mayHaveLostEntry(f) || f.inode != 0 && !t.cfg.Files && readStatHashes[f.statHash]),
 			f.name < ackedPos.name && f.ctime <= ackedPos.ageCutoff:
 			remaining = 0
 		case f.name == ackedPos.name:

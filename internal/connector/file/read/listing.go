@@ -138,6 +138,9 @@ func (t *filesTap) findFiles(log *slog.Logger, l *fileListing) (files []listedFi
 	if err != nil {
 		return nil, err
 	}
+	if result.all, err = t.withoutSinkOutputs(log, result.all); err != nil {
+		return nil, err
+	}
 	return t.statMatches(log, l, result), nil
 }
 

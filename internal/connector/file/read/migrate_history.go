@@ -9,6 +9,7 @@ import (
 
 	"weir/internal/connector"
 	"weir/internal/connector/file/logrotate"
+	"weir/internal/connector/filetable"
 	"weir/stream"
 )
 
@@ -204,6 +205,10 @@ func (hm *historyMigration) matchFiles(ctx context.Context, files []listedFile, 
 		return history, nil, err
 	}
 	hm.inferDirMoves(files)
+	if hm.tap.cfg.Files {
+		history, err := hm.matchWholeFiles(ctx, files)
+		return history, nil, err
+	}
 	offsets := make(map[string]fileOffset)
 	byPath, nameMatchOnly := make(map[uint64]historyEntry), make(map[uint64]bool)
 	for _, f := range files {
@@ -248,6 +253,35 @@ func (hm *historyMigration) matchFiles(ctx context.Context, files []listedFile, 
 	hm.matchExactCopies(ctx, files, history, offsets)
 	history.departed = hm.departedToKeep()
 	return history, offsets, err
+}
+
+// matchWholeFiles is matchFiles for `records: file`, where only its path and a move of its directory identify a file. The
+// rows of moved files get their new paths.
+func (hm *historyMigration) matchWholeFiles(ctx context.Context, files []listedFile) (readHistory, error) {
+	history, newPaths := readHistory{files: make(map[uint64]historyEntry)}, make(map[string]string)
+	for _, f := range files {
+		observations := hm.takeProgress(f.path)
+		obs, matches, err := hm.chooseObservation(ctx, f, observations)
+		if err != nil {
+			return history, err
+		}
+		hm.recordReplacedFiles(f, observations, obs, matches)
+		if obs.followerOffset != nil || !matches && obs.pathHash != f.pathHash {
+			continue
+		}
+		for _, m := range hm.moves {
+			if rest, below := strings.CutPrefix(f.path, m.to); below && isMissing(m.from+rest) {
+				newPaths[m.from+rest] = f.path
+			}
+		}
+		obs.pathHash = f.pathHash
+		history.files[f.pathHash] = obs.historyEntry
+	}
+	history.departed = hm.departedToKeep()
+	if table, role := hm.tap.table(); table != nil && len(newPaths) > 0 {
+		return history, table.Update(func(tx *filetable.Tx) { tx.MoveInputs(role, newPaths) })
+	}
+	return history, nil
 }
 
 // maxComparedObservations is how many observations are compared with one file, since each comparison may read the file.

@@ -57,7 +57,11 @@ func dirAndAncestors(dir string) (all []string) {
 func (hm *historyMigration) previousPathHash(m dirMove, path string) (pathHash uint64, wasRead bool) {
 	rest, below := strings.CutPrefix(path, m.to)
 	pathHash = hashPath(m.from + rest)
-	return pathHash, below && !hm.listedPaths[pathHash] && hm.byPathHash[pathHash] != nil && mayHaveMoved(hm.pipelineDir, m.from+rest, path)
+	if !below || hm.listedPaths[pathHash] || hm.byPathHash[pathHash] == nil {
+		return pathHash, false
+	}
+	// Whole files are not matched by inode or text, so only a move can explain them, even within the pipeline's directory.
+	return pathHash, mayHaveMoved(hm.pipelineDir, m.from+rest, path) || hm.tap.cfg.Files && isMissing(m.from+rest)
 }
 
 // maxSearchedBaseDirs limits the search for moved files to this many of the most recent base directories. A base

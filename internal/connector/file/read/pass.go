@@ -7,6 +7,7 @@ import (
 	"math"
 	"slices"
 
+	"weir/internal/connector/filetable"
 	"weir/internal/connector/text"
 	"weir/stream"
 )
@@ -45,6 +46,11 @@ type pass struct {
 	// ageCutoff is a ctime that separates this generation's files from the next one's: every file that is left for the
 	// next generation has a later ctime. Positions store it.
 	ageCutoff int64
+
+	// With `records: file`, rows holds what the file table had about each file when the pass was planned, by path.
+	rows      map[string]tableRow
+	rowWriter *rowWriter
+	isResumed bool // an earlier reader has started the generation
 
 	catalog   catalog // loaded by the first call of isNewInput
 	rotations rotationFinder
@@ -110,7 +116,8 @@ func (t *filesTap) newPass(partition string, encoded []byte, fresh bool, current
 	view := t.newObjectView(files)
 	files = inReadOrder(files, currentName)
 	t.updateCounts(partition, func(in *stream.Input) { in.Files = len(files) })
-	p := &pass{tap: t, storeView: view, partition: partition, listing: l, files: files, initialHistory: encoded, oldEntries: old.files}
+	p := &pass{tap: t, storeView: view, partition: partition, listing: l, files: files, initialHistory: encoded, oldEntries: old.files,
+		rowWriter: t.newRowWriter()}
 	p.history.files = make(map[uint64]historyEntry, len(files))
 	p.history.departed = old.departed // the entries of files that are no longer at their paths
 	if old.lostEntries != nil {
@@ -122,6 +129,9 @@ func (t *filesTap) newPass(partition string, encoded []byte, fresh bool, current
 			old.files[f.pathHash] = f.newEntry(0, 0) // A placeholder, which matchEntries replaces for a local file.
 		}
 	}
+	if err := p.loadRows(old); err != nil {
+		return nil, nil, err
+	}
 	for _, f := range files {
 		if e, known := old.files[f.pathHash]; known {
 			// An object's statHash covers its version and size. If only the time differs, the same content was uploaded again. Store
@@ -132,7 +142,7 @@ func (t *filesTap) newPass(partition string, encoded []byte, fresh bool, current
 			}
 			p.history.files[f.pathHash] = e
 		}
-		if !f.isRegular || !old.covers(f.fileFingerprint) {
+		if !f.isRegular || !old.covers(f.fileFingerprint) || p.rows[f.path].overridesHistory {
 			p.candidates = append(p.candidates, f)
 		}
 	}
@@ -225,8 +235,8 @@ func (p *pass) planTasks(ctx context.Context, candidates []listedFile, from *fil
 // addTask adds a task for the part of f that the history does not cover, if there is any.
 func (p *pass) addTask(ctx context.Context, f listedFile) error {
 	e, known := p.history.files[f.pathHash]
-	if !known || !f.isRegular {
-		p.tasks = append(p.tasks, fileTask{listedFile: f})
+	if row := p.rows[f.path]; !known || !f.isRegular || row.overridesHistory {
+		p.tasks = append(p.tasks, fileTask{listedFile: f, replaced: known && f.isRegular && e.statHash != f.statHash && row.Status != filetable.Redo})
 		return nil
 	}
 	prefix, err := scanRecordedPrefix(ctx, p.tap.cfg, p.storeView, f.path, e)
@@ -380,6 +390,9 @@ func (p *pass) Ledger(ctx context.Context, position stream.Position, done bool) 
 			return nil, err
 		}
 	}
+	if err := p.rowWriter.commit(); err != nil {
+		return nil, err
+	}
 	p.history.oldestUnreadCtime = p.oldestUnreadCtime(done)
 	updated := p.history.encode()
 	if err := p.tap.localHistory.save(p.partition, p.initialHistory, updated); err != nil {
@@ -409,7 +422,7 @@ func (p *pass) oldestUnreadCtime(done bool) (ctime int64) {
 
 // recordFileAsRead checksums all of f and adds it to the history, unless it has changed since it was listed.
 func (p *pass) recordFileAsRead(ctx context.Context, f listedFile) error {
-	if !f.isRegular {
+	if !f.isRegular || p.finishByRow(f) {
 		return nil
 	}
 	if f.object != nil { // A checksum would need a download, so a new version is read from its start.

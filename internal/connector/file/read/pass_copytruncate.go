@@ -27,8 +27,8 @@ func (t incrementalTap) newPassAfterRotation(ctx context.Context, partition, cur
 		// The argument true forces a fresh listing instead of a cached one.
 		p, candidates, err := t.newPass(partition, t.history, true, currentName)
 		// There is no need to wait if the tap reads a single file instead of patterns, or reads an object store. Nor is there if
-		// it watches for new files, since it then reads only files that have stopped changing.
-		if err != nil || t.patterns == nil || t.objects != nil || t.cfg.Watch || time.Since(startedAt) > copyTruncateTimeout {
+		// it watches for new files, since it then reads only files that have stopped changing. Whole files are not logs.
+		if err != nil || t.patterns == nil || t.objects != nil || t.cfg.Watch || t.cfg.Files || time.Since(startedAt) > copyTruncateTimeout {
 			return p, candidates, err
 		}
 		hasCopyInProgress := func(files []listedFile) bool {

@@ -83,12 +83,12 @@ func (p *pass) matchRotatedFiles(ctx context.Context) error {
 	if len(m.unmatched) == 0 {
 		return nil
 	}
-	candidates = m.matchRenames(candidates)
-	if p.tap.isPartitioned() {
-		p.retainMovedEntries(m) // Keep the entries whose files now belong to another partition.
-	}
-	// A tap that makes one record of each file treats a copy as new input.
+	// A tap that makes one record of each file treats each new path as new input, since its output may be named after it.
 	if !m.cfg.Files {
+		candidates = m.matchRenames(candidates)
+		if p.tap.isPartitioned() {
+			p.retainMovedEntries(m) // Keep the entries whose files now belong to another partition.
+		}
 		m.matchCopies(ctx, candidates)
 	}
 	// Keep the entries of files that may still exist, although the directory listing could not see them.

@@ -189,6 +189,9 @@ func (t incrementalTap) openPass(ctx context.Context, partition string, position
 		if (len(t.history) == 0 || t.isPartitioned()) && !t.cfg.Watch {
 			_, _, err = t.listPartition(partition, false, true) // true makes a pattern without a match an error.
 		}
+		if len(t.history) == 0 && err == nil {
+			err = p.forgetRows()
+		}
 		if err = errors.Join(err, p.planTasks(ctx, candidates, nil, false)); err != nil {
 			return nil, err
 		}
@@ -196,6 +199,7 @@ func (t incrementalTap) openPass(ctx context.Context, partition string, position
 		// Start at the beginning. ruleHash identifies the settings by which the text is split into records.
 		return t.newPassReader(p, filePosition{ruleHash: from.ruleHash})
 	}
+	p.isResumed = true
 	resumeFrom := p.verifyPosition(t.withFileName(from))
 	if err := p.planTasks(ctx, candidates, &resumeFrom, fromStart); err != nil {
 		return nil, err
@@ -258,7 +262,7 @@ func (t incrementalTap) restartPass(ctx context.Context, p *pass, first filePosi
 func (t incrementalTap) firstRecordEnd(ctx context.Context, p *pass, first filePosition, minBytes int64) (filePosition, error) {
 	passCopy := *p // The copy gets its own tap, so that the status does not count its files a second time.
 	passCopy.tap, passCopy.tasks = &filesTap{cfg: t.cfg, patterns: t.patterns}, slices.Clone(p.tasks)
-	passCopy.tap.cfg.Log = nil
+	passCopy.tap.cfg.Log, passCopy.rowWriter = nil, nil
 	r, err := t.newPassReader(&passCopy, filePosition{ruleHash: first.ruleHash})
 	if err != nil {
 		return filePosition{}, err
@@ -298,7 +302,7 @@ func (t incrementalTap) newPassReader(p *pass, from filePosition) (r stream.Read
 	from.ageCutoff = p.ageCutoff
 	view := p.storeView // presents the objects of an object store as files; nil for local files
 	if t.cfg.Files {
-		r = &wholeFileReader{tap: t.filesTap, names: names, pos: from, pass: p, storeView: view}
+		r = &wholeFileReader{tap: t.filesTap, names: names, pos: from, pass: p, storeView: view, stopRowWriter: p.rowWriter.start()}
 	} else {
 		r, err = t.newTextReader(&multiFileSource{paths: paths, names: names, pass: p, storeView: view}, from)
 	}

@@ -66,6 +66,9 @@ func (r *fakeRunner) run(records int, killed bool) (lines []string) {
 			var at stream.Position
 			if out, at, err = in.Next(ctx); err == nil {
 				lines, r.position = append(lines, strings.Split(string(out.Body), "\n")...), bytes.Clone(at)
+				in.Done(at, nil)
+			} else if errors.Is(err, stream.ErrGap) {
+				r.position, err = bytes.Clone(at), nil
 			}
 		}
 		done := err == io.EOF

@@ -287,7 +287,12 @@ func (t journaledFollowTap) followableFiles(result globResult) ([]listedFile, ma
 		result.all = slices.DeleteFunc(result.all, func(m globMatch) bool { return strings.HasPrefix(m.path, journalDir+"/") })
 	}
 	l := &fileListing{unreadable: make(map[string]error)}
-	return t.globLister.statMatches(slog.New(slog.DiscardHandler), l, result), l.unreadable
+	log := slog.New(slog.DiscardHandler)
+	var err error
+	if result.all, err = t.globLister.withoutSinkOutputs(log, result.all); err != nil {
+		return nil, map[string]error{t.path: err}
+	}
+	return t.globLister.statMatches(log, l, result), l.unreadable
 }
 
 // reportUnreadable logs once for each path why it is not read, and shows one of the reasons in the status.

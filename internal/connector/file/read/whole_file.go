@@ -12,9 +12,10 @@ import (
 
 	"weir/internal/badinput"
 	"weir/internal/base/glob"
+	"weir/internal/connector/filetable"
 	"weir/internal/connector/text"
-	"weir/internal/exitcode"
 	"weir/internal/fileref"
+	"weir/internal/largefile"
 	"weir/stream"
 )
 
@@ -53,11 +54,12 @@ type wholeFileReader struct {
 	names []string
 	// pass tracks this scan for the read history, and is nil if the tap keeps none. pass.tasks has an entry for each file
 	// of the scan, so its last len(names) entries correspond to names.
-	pass       *pass
-	pos        filePosition // just after the last record
-	encodedPos []byte       // reused buffer for the encoded pos
-	body       []byte
-	storeView  *objectView // access to the object store; nil for local files
+	pass          *pass
+	pos           filePosition // just after the last record
+	encodedPos    []byte       // reused buffer for the encoded pos
+	body          []byte
+	storeView     *objectView  // access to the object store; nil for local files
+	stopRowWriter func() error // set if pass is
 }
 
 // Next returns the next file as a record. The body and the position are valid until the next call. In place of a file
@@ -69,62 +71,80 @@ func (r *wholeFileReader) Next(ctx context.Context) (stream.Out, stream.Position
 	if len(r.names) == 0 {
 		return stream.Out{}, nil, io.EOF
 	}
-	path := pathFromName(r.names[0])
-	if path == "" {
-		return stream.Out{}, r.advance(), stream.ErrGap
-	}
-	if r.storeView != nil {
-		// Start downloading the objects that follow this one.
-		r.storeView.startPrefetches(r.pass.tasks[len(r.pass.tasks)-len(r.names)+1:])
-	}
-	modTime, err := r.readBody(path)
-	var ref fileref.Ref
-	var size int64
-	var crc uint32
-	sizeErr, tooLarge := errors.AsType[*FileSizeError](err)
-	if tooLarge {
-		ref, crc, err = r.referTo(ctx, path, sizeErr)
-		size = ref.Size
-	} else {
-		size, crc = int64(len(r.body)), crc32.Checksum(r.body, castagnoliTable())
-	}
-	skipped := tooLarge && stream.ExitCode(err) == exitcode.Data && r.tap.cfg.Watch
-	if skipped {
-		badinput.Report(ctx, err)
-		r.body = r.body[:0]
-		err = nil
-	}
-	if r.pass != nil {
-		i := len(r.pass.tasks) - len(r.names)
-		if r.pass.skipOnOpenError(i, err) {
-			return stream.Out{}, r.advance(), stream.ErrGap
-		}
-		if err == nil {
-			r.pass.startTask(i)
-			catalogEntry{Path: r.pass.tasks[i].path, To: textID{size, crc}}.appendToCatalog(r.tap.cfg.LedgerDir)
-			r.pass.finishTask(i, size, crc)
-		}
-	}
-	if err != nil {
+	out, err := r.readNextFile(ctx)
+	if err != nil && err != stream.ErrGap {
 		return stream.Out{}, nil, err
 	}
-	out := stream.Out{Body: r.body, Header: map[string]string{
+	return out, r.advance(), err
+}
+
+// readNextFile returns the record of the current file, or stream.ErrGap if that file is not to be sent.
+func (r *wholeFileReader) readNextFile(ctx context.Context) (stream.Out, error) {
+	p, path := r.pass, pathFromName(r.names[0])
+	if p == nil {
+		out, _, err := r.readRecord(ctx, path)
+		out.Header[filetable.HeaderVersion] = r.tap.nextVersion(path, filetable.Version{}, out.Body).String()
+		return out, err
+	}
+	i, old := len(p.tasks)-len(r.names), p.rows[path]
+	isSkippable := old.Status == filetable.Done && text.TrackingOf(r.tap.cfg).SkipsFinished
+	switch {
+	// In a resumed generation, an ack receipt or a sink may know the file's ID. The next generation redoes it with a new one.
+	case path == "", old.Status == filetable.Redo && p.isResumed:
+		return stream.Out{}, stream.ErrGap
+	case r.storeView != nil:
+		r.storeView.startPrefetches(p.tasks[i+1:])
+	case isSkippable && old.Fingerprint == p.tasks[i].hash():
+		p.finishTask(i, old.Size, old.CRC)
+		return stream.Out{}, stream.ErrGap
+	}
+	out, content, err := r.readRecord(ctx, path)
+	_, isTooLarge := errors.AsType[*FileSizeError](err)
+	_, needsUpgrade := errors.AsType[*largefile.OlderNodeError](err)
+	isBadInput := (isTooLarge || needsUpgrade) && r.tap.cfg.Watch
+	switch {
+	case isBadInput:
+		badinput.Report(ctx, err)
+	case p.skipOnOpenError(i, err):
+		return stream.Out{}, stream.ErrGap
+	case err != nil:
+		return out, err
+	}
+	p.finishTask(i, content.Size, content.Checksum)
+	row := filetable.Input{Version: r.tap.nextVersion(path, old.Version, out.Body), Status: filetable.Done, Fingerprint: p.tasks[i].hash(),
+		Size: content.Size, CRC: content.Checksum}
+	if isBadInput || isSkippable && row.Digest == old.Digest || row.Digest == old.writtenDigest {
+		p.rowWriter.put(path, row)
+		return stream.Out{}, stream.ErrGap
+	}
+	p.startTask(i)
+	catalogEntry{Path: path, To: content}.appendToCatalog(r.tap.cfg.LedgerDir)
+	p.rowWriter.markSent(r.pos.partitionOffset+1, path, row)
+	out.Header[filetable.HeaderVersion] = row.Version.String()
+	return out, nil
+}
+
+// readRecord reads a file, and also returns its size and checksum for the read history. The record has headers even if
+// there is an error.
+func (r *wholeFileReader) readRecord(ctx context.Context, path string) (stream.Out, textID, error) {
+	modTime, err := r.readBody(path)
+	out := stream.Out{Header: map[string]string{
 		stream.HeaderRecord: stream.RecordFile, text.HeaderPath: path, headerName: filepath.Base(path), headerDir: r.tap.relativeDir(path),
 		headerMtime: modTime.UTC().Format(time.RFC3339Nano),
 	}}
-	if tooLarge {
-		out.Body, out.Header[fileref.Header] = ref.Body(), ref.String()
-	}
 	// Add the configured headers that say where the record came from.
 	for key, value := range text.OriginHeader(r.tap.cfg.Origin, path, 0) {
 		if key != text.HeaderPath && key != text.HeaderLine {
 			out.Header[key] = value
 		}
 	}
-	if skipped {
-		return stream.Out{}, r.advance(), stream.ErrGap
+	if sizeErr, tooLarge := errors.AsType[*FileSizeError](err); tooLarge {
+		ref, crc, err := r.referTo(ctx, path, sizeErr)
+		out.Body, out.Header[fileref.Header] = ref.Body(), ref.String()
+		return out, textID{ref.Size, crc}, err
 	}
-	return out, r.advance(), nil
+	out.Body = r.body
+	return out, textID{int64(len(r.body)), crc32.Checksum(r.body, castagnoliTable())}, err
 }
 
 // advance moves past the current file or gap, and returns the position after it.
@@ -208,11 +228,20 @@ func PatternBaseDir(pattern string) string {
 	return filepath.Dir(common + "x")
 }
 
-// Done does nothing, since the position alone is enough to resume.
-func (r *wholeFileReader) Done(stream.Position, error) {}
+// Done marks the file before position as done in the table.
+func (r *wholeFileReader) Done(position stream.Position, _ error) {
+	if pos, err := decodePosition(position); err == nil && r.pass != nil {
+		r.pass.rowWriter.markAcked(pos.partitionOffset)
+	}
+}
 
-// Close does nothing, since no file is open between records.
-func (r *wholeFileReader) Close() error { return nil }
+// Close stores the remaining rows. No file is open between records.
+func (r *wholeFileReader) Close() error {
+	if r.pass == nil {
+		return nil
+	}
+	return r.stopRowWriter()
+}
 
 // readBeyondListedSize appends the rest of an object that is longer than its listing says to r.body.
 func (r *wholeFileReader) readBeyondListedSize(f text.InputFile) error {

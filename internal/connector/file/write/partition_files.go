@@ -56,6 +56,8 @@ type partitionedFileSink struct {
 	lock              File          // the lock file; nil when closed
 	warnedSlowCopy    bool          // the warning about slowCopyWarnBytes has been logged
 	workerCompressors []*compressor // one for each goroutine of appendInParallel
+	// spellings holds the names in use, by their filetable.FoldName. It is nil unless the disk ignores letter case.
+	spellings map[string]string
 }
 
 // OpenPartitioned returns a partitioned sink for local files, and locks the template's files until Close. Its Flush
@@ -226,6 +228,9 @@ func (s *partitionedFileSink) markWritten(name string) {
 func (s *partitionedFileSink) stage(ctx context.Context, partitions []*partition) error {
 	m, now := &s.manifest, time.Now()
 	if err := m.disk.MkdirAll(s.dir); err != nil {
+		return err
+	}
+	if err := s.checkNamesDiffer(partitions); err != nil {
 		return err
 	}
 	// Compacting the list of written files drops those that do not exist, so it must wait while some are still under

@@ -1,0 +1,181 @@
+package session
+
+// This file applies the pipeline's table of files before and after a run, while no node uses it.
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"syscall"
+
+	"weir/internal/base/glob"
+	"weir/internal/connector"
+	"weir/internal/connector/filetable"
+	"weir/internal/connector/kinds"
+	"weir/internal/exitcode"
+	"weir/internal/fileref"
+	"weir/internal/run/datadir"
+	"weir/node/api"
+	"weir/node/dead"
+)
+
+func (s *Session) fileTable() *filetable.Table {
+	return filetable.New(s.DataDir, s.Name, s.Plan.File().Dir)
+}
+
+// namingSinksOf returns the sinks downstream of a tap that store each record as a file or an object.
+func (s *Session) namingSinksOf(tap string) []string {
+	downstream := s.Plan.Downstream(tap)
+	return slices.DeleteFunc(s.Plan.Roles(), func(name string) bool {
+		return !downstream[name] || kinds.SinkTraits(s.Plan.File().Roles[name].Sink).RecordName == ""
+	})
+}
+
+// checkRedoMissing rejects --redo-missing if it cannot work, or would duplicate other results.
+func (s *Session) checkRedoMissing() error {
+	if !s.RedoMissing {
+		return nil
+	}
+	taps := slices.DeleteFunc(s.Plan.FileTaps(), func(tap string) bool { return len(s.namingSinksOf(tap)) == 0 })
+	switch {
+	case s.DataDir == "":
+		return exitcode.Errorf(exitcode.Usage, "--redo-missing needs --data-dir: use the directory of the earlier runs")
+	case len(taps) == 0:
+		return exitcode.Errorf(exitcode.Usage, "--redo-missing needs a tap with records: file, and a sink that writes a file or an object for each record")
+	}
+	for _, tap := range taps {
+		if role := s.Plan.RoleHarmedByRepeats(tap); role != "" && !s.AllowDuplicates && !s.FromStart {
+			return exitcode.Errorf(exitcode.Config, "--redo-missing would also send those files to role %s a second time: "+
+				"add --allow-duplicates to accept that", role)
+		}
+	}
+	return nil
+}
+
+// missingOutput is an output that no longer exists, although tap still has the input from which it was made.
+type missingOutput struct {
+	filetable.Output
+	tap string
+}
+
+func (s *Session) findMissingOutputs() (missing []missingOutput, _ error) {
+	for _, tap := range s.Plan.FileTaps() {
+		reads := kinds.TapTraits(s.Plan.File().Roles[tap].Tap).FileMatcher()
+		for _, sink := range s.namingSinksOf(tap) {
+			isAbsent, err := s.absenceTest(sink)
+			if err != nil {
+				return nil, fmt.Errorf("list the output of role %s: %w", sink, err)
+			}
+			err = s.fileTable().View(func(tx *filetable.Tx) {
+				for _, out := range tx.AllOutputs(func(out filetable.Output) bool { return out.IsFromFile && isAbsent(out.Location) }) {
+					row := tx.Input(tap, out.Source)
+					isCurrent := row.Status == 0 || row.Status == filetable.Done && row.Digest == out.Digest
+					// An object is not looked up, so only its row shows that it belongs to the tap.
+					hasInput := reads(out.Source) && !isAbsentFile(out.Source) || !filepath.IsAbs(out.Source) && row.Status != 0
+					if isCurrent && hasInput {
+						missing = append(missing, missingOutput{out, tap})
+					}
+				}
+			})
+			if err != nil {
+				return nil, err
+			}
+		}
+	}
+	return missing, nil
+}
+
+// absenceTest returns a function that reports whether a location belongs to a sink, and has no file or object.
+func (s *Session) absenceTest(role string) (func(location string) bool, error) {
+	sink := kinds.SinkTraits(s.Plan.File().Roles[role].Sink)
+	if sink.Stored == nil {
+		dirs := glob.NewSubtrees([]string{globPattern(filepath.Clean(sink.Directory), "{node}")})
+		return func(path string) bool { return isAbsentFile(path) && dirs.Contains(path) }, nil
+	}
+	prefix, _, _ := strings.Cut(sink.Objects, "{")
+	objects, err := sink.Stored(context.Background())
+	return func(address string) bool {
+		// Without {dir}, the listing omits the outputs that a program has put into subdirectories.
+		isListable := strings.Contains(sink.Objects, "{dir}") || strings.Count(address, "/") == strings.Count(sink.Objects, "/")
+		return strings.HasPrefix(address, prefix) && isListable && objects[address] == ""
+	}, err
+}
+
+func isAbsentFile(path string) bool {
+	_, err := os.Lstat(path)
+	return errors.Is(err, fs.ErrNotExist) || errors.Is(err, syscall.ENOTDIR)
+}
+
+// addMissingOutputs sets stats.MissingOutputs if the run has finished.
+func (s *Session) addMissingOutputs(stats *RunStats) {
+	if s.DataDir == "" || !s.Dir.Again || stats.State != "finished" {
+		return
+	}
+	missing, err := s.findMissingOutputs()
+	if err != nil {
+		s.Verb.Notify("warning: cannot check for missing outputs: " + err.Error())
+	}
+	for _, out := range missing {
+		stats.MissingOutputs = append(stats.MissingOutputs, out.Location)
+	}
+	slices.Sort(stats.MissingOutputs)
+	stats.MissingOutputs = slices.Compact(stats.MissingOutputs)
+}
+
+// markMissingForRedo implements --redo-missing. The marks are durable, so any later run completes one that is interrupted.
+func (s *Session) markMissingForRedo() error {
+	missing, err := s.findMissingOutputs()
+	if err == nil && len(missing) > 0 {
+		err = s.fileTable().Update(func(tx *filetable.Tx) {
+			for _, out := range missing {
+				row := tx.Input(out.tap, out.Source)
+				row.Status, row.Version = filetable.Redo, out.Version
+				tx.PutInput(out.tap, out.Source, row)
+				tx.DeleteOutput(out.Location) // The program may choose another name this time.
+			}
+		})
+	}
+	if err != nil {
+		return exitcode.Errorf(exitcode.Failed, "--redo-missing: %w", err)
+	}
+	return nil
+}
+
+// dropSupersededLetters drops the dead letters of files of which a tap has finished a newer version since, if their replay
+// could replace the newer result. A table with upsert could not tell the two apart.
+func (s *Session) dropSupersededLetters() error {
+	taps := slices.DeleteFunc(s.Plan.FileTaps(), func(tap string) bool { return !s.Plan.ReplacesResults(tap) })
+	if len(taps) == 0 {
+		return nil
+	}
+	return withDeadLetters(s.DataDir, func(store *datadir.DeadLetters) error {
+		letters, err := store.All(dead.Filter{Name: s.Name})
+		if err != nil {
+			return err
+		}
+		var ids, paths []string
+		err = s.fileTable().View(func(tx *filetable.Tx) {
+			for _, l := range letters {
+				path, version := l.Header[fileref.HeaderPath], filetable.VersionOf(l.Header)
+				if version.Digest != 0 && slices.ContainsFunc(taps, func(tap string) bool {
+					row := tx.Input(tap, path)
+					return s.Plan.Downstream(tap)[l.Role] && row.Status == filetable.Done && row.Supersedes(version)
+				}) {
+					ids, paths = append(ids, l.ID), append(paths, path)
+				}
+			}
+		})
+		if err != nil || len(ids) == 0 {
+			return err
+		}
+		s.notifyRelative(fmt.Sprintf("dropping %s of an older version of %s, since a newer one has been processed",
+			api.Plural(len(ids), "dead letter"), connector.FormatNames(paths)))
+		_, err = store.Drop(api.Pick{Name: s.Name, IDs: ids})
+		return err
+	})
+}
