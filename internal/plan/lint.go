@@ -291,8 +291,7 @@ func (p *Plan) lintInput(name string) (messages []string) {
 	}
 	excluded := glob.NewSubtrees(r.tapTraits.Exclude)
 	for _, sink := range p.fileSinksMatching(r.tapTraits.Globs) {
-		// With a data directory, the file table tells the outputs of a directory sink from the input.
-		if s := p.role(sink).sinkTraits; excluded.Contains(s.Sample) || s.Directory != "" && p.runMode.DataDir {
+		if excluded.Contains(p.role(sink).sinkTraits.Sample) {
 			continue
 		}
 		warn("has a glob that matches the file of role %s, so that a run reads the result of the last one: write that to another directory", sink)
