@@ -115,7 +115,7 @@ func (s resumeState) changedFile(p *plan.Plan, cur resumeState) (changed, added 
 		if path != old {
 			now.WrittenNS = before.WrittenNS // A copy of the folder has new modification times.
 		}
-		if now != before && !(now.Bytes > before.Bytes && isAppendSafe(p.File(), path)) {
+		if now != before && !isIndependentFile(p, path) && !(now.Bytes > before.Bytes && isAppendSafe(p.File(), path)) {
 			return path, ""
 		}
 	}
@@ -125,6 +125,15 @@ func (s resumeState) changedFile(p *plan.Plan, cur resumeState) (changed, added 
 		return "", slices.Min(slices.Collect(maps.Values(paths)))
 	}
 	return "", ""
+}
+
+// isIndependentFile reports whether only taps with `records: file` read the file at path, and no result depends on several
+// files. Such a tap keeps the IDs of its other files when one is changed or removed.
+func isIndependentFile(p *plan.Plan, path string) bool {
+	fileTaps := p.FileTaps()
+	return len(fileTaps) > 0 && !slices.ContainsFunc(p.Roles(), func(name string) bool {
+		return kinds.TapTraits(p.File().Roles[name].Tap).FileMatcher()(path) && !(slices.Contains(fileTaps, name) && p.FilesAreIndependent(name))
+	})
 }
 
 // isAppendSafe reports whether the records of the input file at path keep their IDs when lines are appended to it. That
@@ -307,10 +316,11 @@ func inputPaths(f *pipefile.File) (paths []string) {
 		if t.File != "" {
 			paths = append(paths, t.File)
 		}
+		excluded := glob.NewSubtrees(t.Exclude)
 		for _, pattern := range t.Globs {
 			matches, _ := glob.Find(pattern) // The tap reports the problem.
 			for _, m := range matches {
-				paths = append(paths, m.Paths...)
+				paths = append(paths, slices.DeleteFunc(m.Paths, excluded.Contains)...)
 			}
 		}
 	}

@@ -94,9 +94,7 @@ func (t *filesTap) Ledger(ctx context.Context, partition string, history []byte,
 	if err != nil {
 		return nil, err
 	}
-	// ageCutoff is the newest ctime among the generation's files. A file counts as read if it is no newer than that, and
-	// its name sorts before the position's. clearUntrustedCutoff clears a cutoff that cannot be trusted.
-	from = p.clearUntrustedCutoff(from)
+	from = p.verifyPosition(from)
 	// A position that a pass has written includes a progress: a checksum of all text before it, and the number of files left
 	// to read. In a position from a reader that keeps no read history, filesLeft is negative.
 	isPartlyRead := from.offset > 0 && from.progress().filesLeft >= 0
@@ -109,7 +107,7 @@ func (t *filesTap) Ledger(ctx context.Context, partition string, history []byte,
 	}
 	for _, f := range candidates {
 		switch {
-		case f.name < from.name && f.ctime <= from.ageCutoff:
+		case f.name < from.name && p.wasListed(f, from):
 			p.alreadyRead = append(p.alreadyRead, f)
 		case f.name == from.name && from.offset > 0 && f.isRegular && !isPartlyRead:
 			// The position is within this file, but lacks a progress, so the file's entry must be computed from its text.
@@ -191,13 +189,18 @@ func (t incrementalTap) openPass(ctx context.Context, partition string, position
 		if (len(t.history) == 0 || t.isPartitioned()) && !t.cfg.Watch {
 			_, _, err = t.listPartition(partition, false, true) // true makes a pattern without a match an error.
 		}
+		if len(t.history) == 0 && err == nil {
+			err = p.forgetRows()
+		}
 		if err = errors.Join(err, p.planTasks(ctx, candidates, nil, false)); err != nil {
 			return nil, err
 		}
+		p.saveList()
 		// Start at the beginning. ruleHash identifies the settings by which the text is split into records.
 		return t.newPassReader(p, filePosition{ruleHash: from.ruleHash})
 	}
-	resumeFrom := p.clearUntrustedCutoff(t.withFileName(from))
+	p.isResumed = true
+	resumeFrom := p.verifyPosition(t.withFileName(from))
 	if err := p.planTasks(ctx, candidates, &resumeFrom, fromStart); err != nil {
 		return nil, err
 	}
@@ -207,17 +210,23 @@ func (t incrementalTap) openPass(ctx context.Context, partition string, position
 	if err := p.resumeAt(ctx, resumeFrom); err != nil {
 		return nil, err
 	}
+	p.saveList()
 	return t.newPassReader(p, from)
 }
 
 // restartPass returns a reader of the entire pass. first is the position after the first record of an earlier reader.
 // If the files are no longer those that it saw, the error is a stream.ErrReset, which starts a new generation.
 func (t incrementalTap) restartPass(ctx context.Context, p *pass, first filePosition) (stream.Reader, error) {
+	if t.cfg.Files && p.list != nil && p.list.length == first.progress().filesLeft+1 {
+		p.insertGaps(p.list.length)
+		return t.newPassReader(p, filePosition{ruleHash: first.ruleHash, name: first.name}) // The first file may be a gap now.
+	}
 	for i, f := range p.tasks {
 		// The first file may have grown, provided that the position has a checksum of its start (head) to verify it with. If other
-		// files follow it, it must also be no newer than ageCutoff, the newest ctime that the earlier reader saw.
-		mayHaveGrown := f.name == first.name && first.head.end > 0 && (first.progress().filesLeft <= 0 || f.ctime <= first.ageCutoff)
-		if f.ctime > first.ageCutoff && !mayHaveGrown || !f.isRegular {
+		// files follow it, it must be unchanged too.
+		unchanged := p.wasListed(f.listedFile, first)
+		mayHaveGrown := f.name == first.name && first.head.end > 0 && (first.progress().filesLeft <= 0 || unchanged)
+		if !unchanged && !mayHaveGrown || !f.isRegular {
 			return nil, text.ResetErrorf("%s was added or changed since the files were listed", f.path)
 		}
 		if mayHaveGrown {
@@ -241,9 +250,10 @@ func (t incrementalTap) restartPass(ctx context.Context, p *pass, first filePosi
 		return nil, text.ResetErrorf("the files begin with a different record than before")
 	}
 	// In an object store, the digests are hashes of the sets of finished and remaining objects.
-	if got.digests != first.digests {
+	if p.storeView != nil && got.digests != first.digests {
 		return nil, text.ResetErrorf("objects were added, removed or replaced since they were listed")
 	}
+	p.saveList()
 	return t.newPassReader(p, filePosition{ruleHash: first.ruleHash})
 }
 
@@ -252,7 +262,7 @@ func (t incrementalTap) restartPass(ctx context.Context, p *pass, first filePosi
 func (t incrementalTap) firstRecordEnd(ctx context.Context, p *pass, first filePosition, minBytes int64) (filePosition, error) {
 	passCopy := *p // The copy gets its own tap, so that the status does not count its files a second time.
 	passCopy.tap, passCopy.tasks = &filesTap{cfg: t.cfg, patterns: t.patterns}, slices.Clone(p.tasks)
-	passCopy.tap.cfg.Log = nil
+	passCopy.tap.cfg.Log, passCopy.rowWriter = nil, nil
 	r, err := t.newPassReader(&passCopy, filePosition{ruleHash: first.ruleHash})
 	if err != nil {
 		return filePosition{}, err
@@ -292,7 +302,7 @@ func (t incrementalTap) newPassReader(p *pass, from filePosition) (r stream.Read
 	from.ageCutoff = p.ageCutoff
 	view := p.storeView // presents the objects of an object store as files; nil for local files
 	if t.cfg.Files {
-		r = &wholeFileReader{tap: t.filesTap, names: names, pos: from, pass: p, storeView: view}
+		r = &wholeFileReader{tap: t.filesTap, names: names, pos: from, pass: p, storeView: view, stopRowWriter: p.rowWriter.start()}
 	} else {
 		r, err = t.newTextReader(&multiFileSource{paths: paths, names: names, pass: p, storeView: view}, from)
 	}
