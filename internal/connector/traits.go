@@ -78,8 +78,10 @@ type SinkTraits struct {
 	Stores    StorageUnit   // what the sink turns a record into
 	HoldsAcks bool          // The sink buffers records, and acks them long after it receives them.
 	Upserts   bool          // A later line replaces an earlier one, so the sink needs its input in order.
-	ByLine    bool          // The sink routes or encodes each line, so its output differs from its input bytes.
-	ReadsJSON bool          // The sink parses each line as JSON in order to route or encode it.
+	// Columns maps each column of a table to its source, such as "json:qty".
+	Columns   map[string]string
+	ByLine    bool // The sink routes or encodes each line, so its output differs from its input bytes.
+	ReadsJSON bool // The sink parses each line as JSON in order to route or encode it.
 
 	Stdout  bool    // The sink writes to the command's standard output.
 	Posts   bool    // The sink sends one request per record, even if the record is a block.

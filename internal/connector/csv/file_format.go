@@ -95,6 +95,14 @@ func Detect(text []byte, dialect Dialect, maxRecordBytes int, atEOF, mayBlock, l
 // NumColumns returns the number of columns in the file.
 func (f *FileFormat) NumColumns() int { return len(f.columns) }
 
+// ColumnNames returns the names under which the columns appear in a row's JSON.
+func (f *FileFormat) ColumnNames() (names []string) {
+	for _, c := range f.columns {
+		names = append(names, c.name)
+	}
+	return names
+}
+
 // ReadFormat detects the format of a file. in must read the file from its start.
 func ReadFormat(in io.Reader, dialect Dialect, maxRecordBytes int, legacy bool) (*FileFormat, error) {
 	var text bytes.Buffer

@@ -155,7 +155,7 @@ var SinkKind = connector.Sink[*SinkSettings]{
 	Traits: func(s *SinkSettings, _ connector.SinkOptions) connector.SinkTraits {
 		// A redelivered record is never stored twice, because the table has a unique index: on the record ID and line number, or
 		// on the Upsert columns.
-		return connector.SinkTraits{Repeats: connector.DuplicatesNever, Stores: connector.StoresRows, Upserts: len(s.Upsert) > 0}
+		return connector.SinkTraits{Repeats: connector.DuplicatesNever, Stores: connector.StoresRows, Upserts: len(s.Upsert) > 0, Columns: s.Columns}
 	},
 	Open: func(s *SinkSettings, env connector.SinkEnv) (stream.Sink, error) {
 		cfg := table.NewConfig(s.Table, s.Columns, s.Upsert, env)

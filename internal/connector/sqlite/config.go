@@ -44,7 +44,7 @@ var SinkKind = connector.Sink[*SinkSettings]{
 		// A redelivered line is never stored twice, because the table has a unique index: on the Upsert columns, or else on
 		// the record's ID and the line's index. Shown is how a run's summary names the destination.
 		return connector.SinkTraits{Repeats: connector.DuplicatesNever, Stores: connector.StoresRows,
-			Upserts: len(s.Upsert) > 0, Database: s.File, Shown: s.File}
+			Upserts: len(s.Upsert) > 0, Columns: s.Columns, Database: s.File, Shown: s.File}
 	},
 	Open: func(s *SinkSettings, env connector.SinkEnv) (stream.Sink, error) {
 		cfg := table.NewConfig(s.Table, s.Columns, s.Upsert, env)

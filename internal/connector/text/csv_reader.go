@@ -224,6 +224,9 @@ func (r *CSVReader) detectFormat(ctx context.Context) error {
 		if f.Unclear != "" {
 			return &csv.RowError{Why: f.Unclear}
 		}
+		if err := checkUpsertedFields(r.cfg, r.path, f.ColumnNames()); err != nil {
+			return err
+		}
 		r.setFormat(f)
 		return nil
 	}

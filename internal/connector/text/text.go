@@ -113,13 +113,14 @@ type Config struct {
 	// The remaining fields are not part of the public API. Connectors set them through functions of this package.
 	//
 	// rowGroupRange restricts a Parquet file to the row groups that start in this byte range.
-	rowGroupRange [2]int64
-	pruning       pruneConfig        // says which fields of the lines may be dropped because no later step reads them
-	readColumns   fieldprune.Columns // the Parquet columns that later steps read
-	warned        *sync.Map          // the warnings that were already logged, so that they are not repeated
-	hive          *hivePartitioning  // adds the columns that a file's path gives as key=value directories
-	exclude       glob.Subtrees      // the paths that globs leave out
-	tracking      FileTracking
+	rowGroupRange  [2]int64
+	pruning        pruneConfig        // says which fields of the lines may be dropped because no later step reads them
+	readColumns    fieldprune.Columns // the Parquet columns that later steps read
+	warned         *sync.Map          // the warnings that were already logged, so that they are not repeated
+	hive           *hivePartitioning  // adds the columns that a file's path gives as key=value directories
+	exclude        glob.Subtrees      // the paths that globs leave out
+	tracking       FileTracking
+	upsertedFields []UpsertedField
 }
 
 // Validate returns an error that names the first invalid field.
