@@ -8,7 +8,7 @@ pipeline: top
 graph: files -> code -> names -> count -> out
 record-max: 4MiB # one line has 1.4 MB
 roles:
-  files: {tap: {glob: '${src}/**/*.go'}}
+  files: {tap: {glob: '${src}/**/*.go', exclude: testdata}}
   code:  {exec: [sed, 's,//.*,,'], env: {LC_ALL: C}, nodes: 2} # strips comments
   names: {exec: [grep, -aoE, '[[:alpha:]_][[:alnum:]_]{15,}'], env: {LC_ALL: C}, nodes: 2}
   count: {sh: "sort | uniq -c | sort -rn | awk 'NR <= 5 { print $1, $2 }'", env: {LC_ALL: C}, mode: whole}
