@@ -23,269 +23,224 @@ import (
 //
 // Node health sees each failure as the handler has reported it, so a node that fails while its peers succeed is still ejected.
 
-// exitHeld, as the exit code of a nack with CodeRetry, says that a breaker has chosen the delay. The shared backoff does
-// not apply then: it would keep the records away long after the outage. Older senders ignore the code.
-const exitHeld = exitcode.Unreachable
+// As the exit code of a nack with CodeRetry, exitHeld and exitHeldTried say that a breaker has chosen the delay. The shared
+// backoff does not apply then: it would keep the records away long after the outage. exitHeldTried adds that nothing of
+// the record is left to try. Older senders ignore a code that they do not know.
+const (
+	exitHeld      = exitcode.Unreachable
+	exitHeldTried = exitHeld + 1
+)
 
 // errSkipped is the nack reason for a record that an open breaker has skipped.
-var errSkipped = breaker.Mark(Retry(breaker.SkipDelay, errors.New("the role's calls are failing")), breaker.Held)
+var errSkipped = decidedError(errors.New("the role's calls are failing"), breaker.Decision{Action: breaker.Hold, Delay: breaker.WaitDelay})
 
-// inletBreaker connects a breaker to its inlet. Protected by Inlet.mu.
-type inletBreaker struct {
-	*breaker.Breaker
-	inlet     *Inlet
-	cfg       breaker.Config
-	stateFile *breaker.StateFile
-
-	lastErr   error                        // of the latest failure
-	loggedAt  time.Time                    // when the log last said that the role waits
-	awaitsLog bool                         // the log has yet to say that the role continues
-	timer     *time.Timer                  // wakes the dispatcher when a probe is due or a pause ends
-	checking  bool                         // a check is in flight
-	lastGood  Record                       // the latest call that succeeded, which a check repeats; empty if there is none
-	awaiting  int                          // how many records wait for evidence, and are thus busy without a call
-	blocks    map[breaker.ID]blockFailures // for the unfinished blocks that have been split
-	// exitedKeySlot is the key slot of the latest failure, if that has ended a process which kept state. It is 0 otherwise.
-	exitedKeySlot int
+// decidedError returns the error that carries a decision to Hold or Stop through a handler, which takes it for a Retry.
+func decidedError(cause error, d breaker.Decision) error {
+	return breaker.MarkDecided(Retry(d.Delay, errors.New(cause.Error())), d)
 }
 
-// newInletBreaker returns nil if the role has no breaker.
-func newInletBreaker(in *Inlet) *inletBreaker {
-	if in.cfg.Breaker == nil {
-		return nil
-	}
-	cfg := *in.cfg.Breaker
-	// A job that has finished must not run again, and a sink (Serial) must not store a record twice.
-	cfg.NoChecks = cfg.NoChecks || cfg.ServesJobs || in.cfg.Serial || in.cfg.Attempts == 1
-	ib := &inletBreaker{Breaker: breaker.New(cfg), inlet: in, cfg: cfg}
-	ib.stateFile = breaker.OpenStateFile(ib.Breaker, &in.mu, in.cfg.Log)
-	return ib
-}
-
-// recordBlame reports whether a blamed record has become a dead letter, or is left for the next run. It acquires Inlet.mu.
-// ib may be nil.
-func (ib *inletBreaker) recordBlame(r *Record, err error, isDeadLetter bool) {
-	if ib == nil {
-		return
-	}
-	class, _ := breaker.Classify(err)
-	ib.inlet.mu.Lock()
-	defer ib.inlet.mu.Unlock()
-	if isDeadLetter {
-		ib.DropSuspect(breakerID(r.ID))
-	} else {
-		ib.CarrySuspect(breaker.Suspect{ID: breakerID(r.ID), Class: class})
-	}
+// outageState is what an inlet needs besides its breaker, to wait and to say why. Protected by Inlet.mu.
+type outageState struct {
+	lastErr   error       // of the latest failure
+	loggedAt  time.Time   // when the log last said that the role waits
+	awaitsLog bool        // the log has yet to say that the role continues
+	timer     *time.Timer // wakes the dispatcher when a probe is due or a pause ends
+	isPolling bool        // pollInputEnd is scheduled
 }
 
 func breakerID(id ID) breaker.ID {
 	return breaker.ID{Source: id.Source, Gen: id.Gen, Seq: id.Seq, Path: id.Path}
 }
 
-// isBypassed reports whether records must leave the queue regardless of the breaker, because other nodes should get them.
-// The senders of an unhealthy node space out its probes themselves.
-func (ib *inletBreaker) isBypassed() bool {
-	in := ib.inlet
+// bypassesBreaker reports whether records must leave the queue regardless of the breaker, because other nodes should get
+// them. The senders of an unhealthy node space out its probes themselves. The caller must hold in.mu.
+func (in *Inlet) bypassesBreaker() bool {
 	return in.halt.isActive() || in.healthStatus() >= health.Suspect && in.intake == plainIntake{}
 }
 
-// screensRecords reports whether the next record must be offered to the breaker. ib may be nil.
-func (ib *inletBreaker) screensRecords(now time.Time) bool {
-	return ib != nil && (ib.IsOpen() || ib.NeedsWitness(now)) && !ib.isBypassed()
+// takesOnlyProbes reports whether records are waiting for an open breaker. The caller must hold in.mu.
+func (in *Inlet) takesOnlyProbes() bool {
+	return in.breaker != nil && in.breaker.IsOpen() && !in.bypassesBreaker()
 }
 
-// takesOnlyProbes reports whether records are waiting for an open breaker.
-func (ib *inletBreaker) takesOnlyProbes() bool { return ib.IsOpen() && !ib.isBypassed() }
-
-// blocksIntake reports whether the inlet must wait for a probe, or for the end of a pause. ib may be nil.
-func (ib *inletBreaker) blocksIntake() bool {
-	if ib == nil || !ib.IsOpen() && ib.PausedUntil().IsZero() || ib.isBypassed() {
+// awaitsBreaker reports whether the inlet must wait for a probe, or for the end of a pause. The caller must hold in.mu.
+func (in *Inlet) awaitsBreaker() bool {
+	if in.breaker == nil || !in.breaker.IsOpen() && in.breaker.PausedUntil().IsZero() || in.bypassesBreaker() {
 		return false
 	}
-	at, ok := ib.nextCall()
+	at, ok := in.nextCallTime()
 	return !ok || time.Now().Before(at)
 }
 
-// nextCall returns the earliest time for the next call. ok is false if another call must finish first.
-func (ib *inletBreaker) nextCall() (at time.Time, ok bool) {
-	if !ib.IsOpen() {
-		return ib.PausedUntil(), true
+// nextCallTime returns the earliest time at which the breaker allows a call. ok is false if a probe must finish first.
+func (in *Inlet) nextCallTime() (at time.Time, ok bool) {
+	pausedUntil := in.breaker.PausedUntil()
+	if !in.breaker.IsOpen() {
+		return pausedUntil, true
 	}
-	if at, ok = ib.NextProbe(); at.Before(ib.PausedUntil()) {
-		at = ib.PausedUntil()
+	if at, ok = in.breaker.NextProbe(); at.Before(pausedUntil) {
+		at = pausedUntil
 	}
-	return at, ok && !ib.checking
+	return at, ok
 }
 
-// wakeDispatcher makes the dispatcher look at the queue as soon as the breaker allows a call.
-func (ib *inletBreaker) wakeDispatcher() {
-	in := ib.inlet
-	at, _ := ib.nextCall()
+// wakeForNextCall makes the dispatcher look at the queue as soon as the breaker allows a call. The caller must hold in.mu.
+func (in *Inlet) wakeForNextCall() {
+	at, _ := in.nextCallTime()
 	switch delay := time.Until(at); {
 	case delay <= 0:
 		in.dispatchCond.Signal()
-	case ib.timer == nil:
-		ib.timer = in.afterFuncLocked(delay, in.dispatchCond.Signal)
+	case in.outage.timer == nil:
+		in.outage.timer = in.afterFuncLocked(delay, in.dispatchCond.Signal)
 	default:
-		ib.timer.Reset(delay)
+		in.outage.timer.Reset(delay)
 	}
 }
 
-// screenRecord lets the breaker mark a batch of one record as the probe, or as skipped.
-func (ib *inletBreaker) screenRecord(b *Batch, now time.Time) {
-	in, r := ib.inlet, &b.Records[0]
+// offerAsProbe lets the breaker mark a batch of one record as the probe, or as skipped. The caller must hold in.mu.
+func (in *Inlet) offerAsProbe(b *Batch) {
+	r := &b.Records[0]
 	_, hasMore := in.queuedSince()
 	if in.assembly == nil && len(b.received) > 0 {
 		hasMore = hasMore || b.received[len(b.received)-1].decoder.Spent // The sender is waiting for credit.
 	}
-	if !ib.IsOpen() {
-		b.call.skipped = ib.Postpones(breakerID(r.ID), hasMore, now)
-		return
-	}
-	b.call.probe = ib.StartProbe(breakerID(r.ID), r.Attempt > 1, hasMore, now)
-	b.call.skipped = !b.call.probe
+	choice := in.breaker.Offer(breaker.Candidate{
+		ID: breakerID(r.ID), Lines: int(r.lineCount()), IsRetry: r.Attempt > 1, IsKeyed: r.KeySlot != 0, HasMore: hasMore,
+	})
+	b.call.skipped, b.call.probe, b.call.probesLine = choice == breaker.Skip, choice != breaker.Skip, choice == breaker.ProbeLine
 }
 
-// endProbe allows the next probe, if b was one. ib may be nil.
-func (ib *inletBreaker) endProbe(b *Batch) {
-	if ib != nil && b.call.probe {
-		ib.EndProbe(time.Now())
-		ib.wakeDispatcher()
+// endProbe allows the next probe, if b was one. The caller must hold in.mu.
+func (in *Inlet) endProbe(b *Batch) {
+	if b.call.probe {
+		in.breaker.EndProbe(time.Now())
+		in.wakeForNextCall()
 	}
 }
 
-// recordSuccesses reports the records of a batch that were handled. It acquires Inlet.mu. ib may be nil.
-func (ib *inletBreaker) recordSuccesses(b *Batch) {
-	if ib == nil {
+// reportHandled tells the breaker which records of a batch were handled. It acquires in.mu.
+func (in *Inlet) reportHandled(b *Batch) {
+	if in.breaker == nil {
 		return
 	}
-	ib.inlet.mu.Lock()
 	var called *Record
-	now := time.Now()
+	in.mu.Lock()
 	for i := range b.Records {
+		// A blank line may need no call, and a block with dead letters has reported its own successes.
 		r := &b.Records[i]
-		id := breakerID(r.ID)
-		block := ib.blocks[id]
-		if b.emitters[i].nackErr == nil {
-			ib.Forget(id, now)
-			delete(ib.blocks, id)
-			// A blank line may need no call, and a block with dead letters may have had no success.
-			if (r.Parts != nil || !jsonl.IsBlank(r.Body)) && block.lines == 0 {
-				called = r
-			}
-		} else if block.lines > 0 {
-			ib.blocks[id] = blockFailures{earlierLines: max(block.lines, block.earlierLines), abandonedAt: now, wasRestarted: block.wasRestarted}
-		} else if block.hasPassed {
-			block.hasPassed = false
-			ib.blocks[id] = block
+		if b.emitters[i].nackErr == nil && in.breaker.Finish(breakerID(r.ID)) && (r.Parts != nil || !jsonl.IsBlank(r.Body)) {
+			called = r
 		}
 	}
-	if called == nil || ib.cfg.Caches || b.call.replayed > 0 { // Outputs from a cache or the journal show nothing.
-		if called != nil && !ib.canCheck() { // A cached line has succeeded before, so a check can repeat it.
-			ib.rememberGoodCall(called, called.Body)
-		}
-		ib.inlet.mu.Unlock()
+	if called == nil || in.cfg.Breaker.Caches || b.call.replayed == b.Len() { // Outputs from a cache or the journal had no call.
+		in.mu.Unlock()
 		return
 	}
-	ib.succeedAndUnlock(called, called.Body, b.startedAt)
+	in.reportSuccessAndUnlock(called)
 }
 
-// succeedAndUnlock reports a successful call for some lines of r, and releases Inlet.mu.
-func (ib *inletBreaker) succeedAndUnlock(r *Record, lines []byte, startedAt time.Time) {
-	wasOpen := ib.IsOpen()
-	ib.stateFile.SaveLater()
-	ib.Succeed(startedAt, time.Now())
-	ib.RecordSucceeded(breakerID(r.ID), time.Now())
-	ib.rememberGoodCall(r, lines)
-	shouldLog := ib.awaitsLog && !ib.IsOpen()
-	if wasOpen && !ib.IsOpen() {
-		ib.awaitsLog = false
-		if !ib.canCheck() && !ib.cfg.ServesJobs {
-			ib.ReserveWitness(time.Now())
-		}
-		ib.wakeDispatcher()
+// reportSuccessAndUnlock tells the breaker of a successful call for r, and releases in.mu.
+func (in *Inlet) reportSuccessAndUnlock(r *Record) {
+	wasOpen, shouldLog := in.breaker.IsOpen(), in.outage.awaitsLog
+	in.outage.awaitsLog = false
+	if in.breaker.Succeed(breakerID(r.ID)); wasOpen {
+		in.wakeForNextCall()
 	}
-	ib.inlet.mu.Unlock()
-	if shouldLog {
-		ib.inlet.cfg.Log.Info("role continues", "role", ib.inlet.cfg.Role)
-	}
-}
-
-// isExempt reports whether a failure counts against its record without any evidence. That is so if the user allows only one
-// attempt, or if the record has been a dead letter before. It is also so if the failure would stop a run in which nothing
-// has worked yet: no record is lost then, and the user learns of a mistake sooner.
-func (ib *inletBreaker) isExempt(r *Record, class breaker.Class) bool {
-	in := ib.inlet
-	// An earlier run has found the evidence. That does not tell which lines of a block are bad.
-	if ib.IsCarriedSuspect(breaker.Suspect{ID: breakerID(r.ID), Class: class}) && r.lineCount() <= 1 {
-		return true
-	}
-	// A program's response was unusable, but its state already includes the record, so a retry would count that twice.
-	if class == breaker.Rejected && ib.keepsStateFor(r) && !ib.cfg.IsEndpoint {
-		return true
-	}
-	isReplayed := r.From == ""
-	if class == breaker.Denied {
-		return isReplayed
-	}
-	return (class == breaker.Failed || class == breaker.Rejected) &&
-		(in.cfg.Attempts == 1 || isReplayed || !in.deadLetters.hasDestination() && !ib.HasSucceeded())
-}
-
-// recordFailure reports that record i of b has failed, and returns the breaker's decision. It acquires Inlet.mu. ib may
-// be nil.
-func (ib *inletBreaker) recordFailure(ctx context.Context, b *Batch, i int, err error) (d breaker.Decision) {
-	class, _ := breaker.Classify(err)
-	if class == breaker.Held { // The record was skipped, or a sink has a breaker of its own.
-		after, _ := RetryAfter(err)
-		return breaker.Decision{Action: breaker.Hold, Delay: after}
-	}
-	// Any record of a batch may have made the others fail. Each is retried alone, and that result counts.
-	if ib == nil || ctx.Err() != nil || errors.Is(err, errHalted) || class == breaker.Failed && b.Len() > 1 {
-		return d
-	}
-	in, r, now := ib.inlet, &b.Records[i], time.Now()
-	in.mu.Lock()
-	if ib.isExempt(r, class) {
-		in.mu.Unlock()
-		return d
-	}
-	ib.observeExit(r, class, err)
-	d = ib.Fail(breaker.Failure{
-		ID: breakerID(r.ID), Err: err, StartedAt: b.startedAt, Attempt: r.Attempt, Attempts: in.cfg.Attempts,
-		IsBlock: r.lineCount() > 1, IsGrouped: b.Len() > 1, IsProbe: b.call.probe, InFlight: in.pool.busyRecords - b.Len(),
-		CanCheck: ib.canCheck(), IsManyLines: in.cfg.Serial && r.lineCount() > breaker.MaxIsolatedFailures, // A sink's program is not bisected.
-	}, now)
-	ib.stateFile.SaveLater()
-	if class != breaker.Final {
-		ib.lastErr = err
-	}
-	if b.call.probe && ib.WantsCheck(class, now) {
-		ib.startCheck(ctx, r)
-	}
-	shouldLog := b.call.probe && class != breaker.Final && now.Sub(ib.loggedAt) >= repeatedLogInterval
-	if shouldLog {
-		ib.loggedAt, ib.awaitsLog = now, true
-	}
-	ib.wakeDispatcher()
 	in.mu.Unlock()
 	if shouldLog {
-		in.cfg.Log.Warn("role is waiting, because all its calls are failing", "role", in.cfg.Role, "err", err)
+		in.cfg.Log.Info("role continues", "role", in.cfg.Role)
+	}
+}
+
+// reportDeadLetter tells the breaker that a record is finished. It acquires in.mu.
+func (in *Inlet) reportDeadLetter(r *Record) {
+	if in.breaker != nil {
+		in.mu.Lock()
+		defer in.mu.Unlock()
+		in.breaker.Drop(breakerID(r.ID))
+	}
+}
+
+// decideFailure returns the breaker's decision about record i of b, which has failed with err. It acquires in.mu.
+func (in *Inlet) decideFailure(ctx context.Context, b *Batch, i int, err error) breaker.Decision {
+	if d, isDecided := breaker.DecisionOf(err); isDecided || in.breaker == nil || ctx.Err() != nil || errors.Is(err, errHalted) {
+		return d
+	}
+	r := &b.Records[i]
+	// The response was unusable, but the program's state already includes the record, so a retry would count it twice.
+	if in.cfg.Breaker.KeepsState && r.KeySlot != 0 && IsPoison(err) {
+		return breaker.Decision{}
+	}
+	f := in.newFailure(r, err)
+	f.CanSplit, f.StartedAt = f.CanSplit || b.Len() > 1, b.startedAt
+	return in.reportFailure(f, b.Len())
+}
+
+// newFailure describes a failed call for r. A handler that can split a block has done so by the end of the last attempt.
+func (in *Inlet) newFailure(r *Record, err error) breaker.Failure {
+	class, _ := breaker.Classify(err)
+	isLast := r.Attempt >= in.cfg.Attempts
+	isSinkProgram := in.cfg.Serial && !in.cfg.Breaker.IsEndpoint // It gets a block as it is.
+	return breaker.Failure{
+		ID: breakerID(r.ID), Err: err, StartedAt: time.Now(), IsLastAttempt: isLast, IsReplay: r.From == "",
+		CanSplit: r.lineCount() > 1 && !isSinkProgram && (!isLast || class == breaker.Unavailable),
+		Describe: func() string { return describeRecord(r) },
+	}
+}
+
+// reportFailure passes the failure of a call with that many records to the breaker, and returns its decision. It acquires
+// in.mu.
+func (in *Inlet) reportFailure(f breaker.Failure, records int) breaker.Decision {
+	now := time.Now()
+	in.mu.Lock()
+	f.InFlight = in.pool.busyRecords - records
+	d := in.breaker.Fail(f, now)
+	if d.Action == breaker.Hold || in.breaker.PausedUntil().After(now) {
+		in.outage.lastErr = f.Err
+	}
+	_, isBetweenProbes := in.breaker.NextProbe()
+	shouldLog := d.Action == breaker.Hold && !isBetweenProbes && now.Sub(in.outage.loggedAt) >= repeatedLogInterval
+	if shouldLog {
+		in.outage.loggedAt, in.outage.awaitsLog = now, true
+	}
+	if !in.outage.isPolling {
+		in.pollInputEnd()
+	}
+	in.wakeForNextCall()
+	in.mu.Unlock()
+	if shouldLog {
+		in.cfg.Log.Warn("role is waiting, because all its calls are failing", "role", in.cfg.Role, "err", f.Err)
 	}
 	if d.Action == breaker.Stop && in.healthStatus() >= health.Suspect { // Other nodes are making progress.
-		return breaker.Decision{Action: breaker.Hold, Delay: breaker.SkipDelay}
+		d = breaker.Decision{Action: breaker.Hold, Delay: breaker.WaitDelay}
 	}
+	retryAfter, _ := RetryAfter(f.Err)
+	d.Delay = max(d.Delay, retryAfter)
 	return d
 }
 
-// waitReason returns why the breaker keeps records waiting, or "". ib may be nil.
-func (ib *inletBreaker) waitReason() string {
-	switch {
-	case ib == nil || ib.lastErr == nil:
-	case time.Now().Before(ib.PausedUntil()):
-		return fmt.Sprintf("the endpoint has requested a pause, which ends in %v: %v", time.Until(ib.PausedUntil()).Round(time.Second), ib.lastErr)
-	case ib.takesOnlyProbes():
-		return fmt.Sprintf("records are waiting, because all calls are failing: %v%s", ib.lastErr, ib.Advice())
+// heldExitCode returns the exit code for the nack of a record that waits. It acquires in.mu.
+func (in *Inlet) heldExitCode(r *Record) uint64 {
+	in.mu.Lock()
+	defer in.mu.Unlock()
+	if in.breaker != nil && in.breaker.IsTried(breakerID(r.ID), int(r.lineCount())) {
+		return exitHeldTried
+	}
+	return exitHeld
+}
+
+// outageReason returns why the breaker keeps records waiting, or "". The caller must hold in.mu.
+func (in *Inlet) outageReason() string {
+	switch err := in.outage.lastErr; {
+	case err == nil:
+	case time.Now().Before(in.breaker.PausedUntil()):
+		return fmt.Sprintf("the endpoint has requested a pause, which ends in %v: %v", time.Until(in.breaker.PausedUntil()).Round(time.Second), err)
+	case in.takesOnlyProbes():
+		reason := fmt.Sprintf("records are waiting, because all calls are failing: %v", err)
+		if class, _ := breaker.Classify(err); class == breaker.Failed {
+			reason += "; " + in.cfg.Breaker.Advice(class)
+		}
+		return reason
 	}
 	return ""
 }

@@ -3,74 +3,68 @@ package stream
 import (
 	"context"
 	"errors"
+	"io"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
 
+	"weir/internal/base/wait"
 	"weir/internal/breaker"
 )
 
-func TestWhichSuccessesAreEvidence(t *testing.T) {
-	line := Out{Body: []byte("a")}
-	for name, tc := range map[string]struct {
-		record               Record
-		service              breaker.Service
-		isJournaled, isSink  bool
-		isEvidence, canCheck bool
-	}{
-		"a call":            {record: Record{Out: line}, isEvidence: true, canCheck: true},
-		"a blank line":      {record: Record{Out: Out{Body: []byte(" ")}}},
-		"a cache hit":       {record: Record{Out: line}, service: breaker.Service{Caches: true}, canCheck: true},
-		"a journal hit":     {record: Record{Out: line}, isJournaled: true, canCheck: true},
-		"a merge":           {record: Record{Parts: []Record{{Out: line}}}, isEvidence: true, canCheck: true},
-		"a key":             {record: Record{Out: line, KeySlot: 1}, isEvidence: true, canCheck: true},
-		"a key, with state": {record: Record{Out: line, KeySlot: 1}, service: breaker.Service{KeepsState: true}, isEvidence: true},
-		"a sink":            {record: Record{Out: line}, isSink: true, isEvidence: true},
-	} {
-		ib := NewInlet(InletConfig{Budget: NewBudget(0), Serial: tc.isSink, Breaker: &breaker.Config{Service: tc.service}}).breaker
-		b := &Batch{Records: []Record{tc.record}, emitters: []*recordEmitter{{}}, startedAt: time.Now()}
-		if tc.isJournaled {
-			b.call.replayed = 1
-		}
-		ib.recordSuccesses(b)
-		if canCheck := len(ib.planCheck(&tc.record).calls) > 0; ib.HasSucceeded() != tc.isEvidence || canCheck != tc.canCheck {
-			t.Errorf("%s: is evidence: %v, can be checked: %v", name, ib.HasSucceeded(), canCheck)
-		}
-	}
+// gappedReader returns ten records, waits for gap, and returns ten more.
+type gappedReader struct {
+	numberedReader
+	gap  time.Duration
+	read int
 }
 
-// A bad record costs its three attempts, and one check if no later record shows that the service works.
-func TestCheckIsMadeOnlyWithoutLaterSuccess(t *testing.T) {
-	for _, tc := range []struct {
-		badSeq     uint64
-		checkErr   error
-		wantChecks int32
-	}{{2, nil, 0}, {4, nil, 1}, {4, Poison(errors.New("a duplicate")), 1}} {
+func (r *gappedReader) Next(ctx context.Context) (Out, Position, error) {
+	if r.read++; r.read == 11 && wait.Sleep(ctx, r.gap) != nil {
+		return Out{}, nil, io.EOF
+	}
+	return r.numberedReader.Next(ctx)
+}
+
+// An empty queue is not the end of the input. The records wait for as long as a tap or a role upstream has more to come.
+func TestRecordsUseTheirAttemptsOnlyAtTheEndOfTheInput(t *testing.T) {
+	for name, tc := range map[string]struct {
+		tapGap, roleDelay time.Duration
+		policy            breaker.Policy
+		wantDead          int32
+	}{
+		"a slow tap":           {time.Minute, 0, breaker.StopWhenStalled, 20},
+		"a slow upstream role": {0, time.Minute, breaker.StopWhenStalled, 20},
+		"no batch run":         {time.Minute, 0, breaker.Wait, 0},
+	} {
 		synctest.Test(t, func(t *testing.T) {
 			r, budget := newTestRig(t), NewBudget(0)
 			defer r.stop()
-			var calls, checks, dead atomic.Int32
-			tap := r.outlet("tap", budget, "", "call")
-			in := r.inlet(InletConfig{
-				Role: "call", Budget: budget, Capacity: 16, Breaker: new(breaker.Config),
-				Handler: Each(func(ctx context.Context, rec Record, _ Emitter) error {
-					if breaker.IsCheck(ctx) {
-						checks.Add(1)
-						return tc.checkErr
+			var dead atomic.Int32
+			tap, passed := r.outlet("tap", budget, "", "pass"), r.outlet("pass", budget, "", "call")
+			pass := r.inlet(InletConfig{
+				Role: "pass", Budget: budget, Outlet: passed, Attempts: 1, // One attempt gives each record a call of its own.
+				Handler: Each(func(ctx context.Context, rec Record, em Emitter) error {
+					if rec.ID.Seq == 15 {
+						time.Sleep(tc.roleDelay)
 					}
-					calls.Add(1)
-					if time.Sleep(time.Second); rec.ID.Seq == tc.badSeq {
-						return errors.New("bad")
-					}
-					return nil
+					return em.Emit(ctx, rec.Out)
 				}),
-				Dead: func(context.Context, Letter) error { dead.Add(1); return nil },
 			})
-			r.link(tap, "tap", "call", in, "n0")
-			r.source(tap, budget, &numberedReader{n: 5})
-			if time.Sleep(time.Minute); calls.Load() != 7 || checks.Load() != tc.wantChecks || dead.Load() != 1 { // virtual time
-				t.Errorf("%+v: %d calls, %d checks, %d dead letters", tc, calls.Load(), checks.Load(), dead.Load())
+			call := r.inlet(InletConfig{
+				Role: "call", Budget: budget, Backoff: Backoff{}.OrDefault(),
+				Breaker: &breaker.Config{Policy: tc.policy, Limits: breaker.Limits{Timeout: time.Hour}},
+				Handler: Each(func(context.Context, Record, Emitter) error { return errors.New("bad") }),
+				Dead:    func(context.Context, Letter) error { dead.Add(1); return nil },
+			})
+			r.link(tap, "tap", "pass", pass, "n0")
+			r.link(passed, "pass", "call", call, "n0")
+			r.source(tap, budget, &gappedReader{numberedReader: numberedReader{n: 20}, gap: tc.tapGap})
+			time.Sleep(59 * time.Second) // virtual time
+			early := dead.Load()
+			if time.Sleep(time.Minute); early != 0 || dead.Load() != tc.wantDead {
+				t.Errorf("%s: got %d dead letters before the input ended and %d after, want 0 and %d", name, early, dead.Load(), tc.wantDead)
 			}
 		})
 	}

@@ -41,6 +41,7 @@ type deliveryFailure struct {
 	usedAttempt    bool   // the failure counted as one of the record's attempts
 	localErrors    int    // how often the record has hit a local error on this node
 	nextIsLast     bool   // the next attempt is the record's last
+	isTried        bool   // a breaker has found nothing of the record left to try
 
 	deferredBackoff time.Duration // backoff that the record has skipped so far, and must still wait
 }
@@ -55,6 +56,7 @@ func (h *linkHealth) recordFailure(n wire.Nack, prev *deliveryFailure) *delivery
 	// A probe is a single record that tests an unhealthy node.
 	isProbe := !h.probeSentAt.IsZero() && n.Seq == h.probeSeq
 	f := &deliveryFailure{prev: prev, node: h.nodeHealth, nodeSuccesses: h.Passed, implicatesNode: isProbe || h.Passed == 0}
+	f.isTried = prev.isTriedRecord() || isHeld(n) && n.Exit == exitHeldTried
 	if prev != nil {
 		f.deferredBackoff = prev.deferredBackoff
 	}

@@ -120,16 +120,6 @@ func (h *healthTracker) recordCall(b *Batch) {
 	}
 }
 
-// recordFailedCheck extends the streak by a call that had succeeded before, and has now failed. While the breaker holds a
-// key's record, no other record of that key can fail, so a broken owner of few keys would otherwise never be ejected.
-func (h *healthTracker) recordFailedCheck() {
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	if h.stats.Streak > 0 {
-		h.stats.Streak++
-	}
-}
-
 // updateMovingRate adds one observation to an exponential moving average of a rate.
 func updateMovingRate(rate, weight float64, hit bool) float64 {
 	switch {

@@ -146,7 +146,8 @@ type Inlet struct {
 	assembly        *assemblyIntake // nil unless the role is a merge or is ordered
 	pool            handlerPool
 	rate            rateLimiter
-	breaker         *inletBreaker // nil if the role has none; the pointer is constant
+	breaker         *breaker.Breaker // nil if the role has none; the pointer is constant
+	outage          outageState
 	// relayedPause is the pause that other nodes of the role have announced. It needs no lock.
 	relayedPause      pauseEnd
 	stealer           workStealer
@@ -198,7 +199,9 @@ func NewInlet(cfg InletConfig) *Inlet {
 	in.claimFence = claimFence{cfg: &in.cfg, newest: make(map[uint64]uint64)}
 	in.keyed = keyedIntake{cfg: &in.cfg, links: in.links, afterFunc: in.afterFuncLocked, wake: func() { in.workCond.Signal(); in.dispatchCond.Signal() }}
 	in.stealer.inlet = in
-	in.breaker = newInletBreaker(in)
+	if cfg.Breaker != nil {
+		in.breaker = breaker.New(*cfg.Breaker, cfg.Attempts)
+	}
 	in.rate = rateLimiter{afterFunc: in.afterFuncLocked, wake: in.dispatchCond.Signal}
 	in.pool = handlerPool{cfg: &in.cfg, meter: &utilizationMeter{updatedAt: time.Now()}}
 	if h, ok := cfg.Handler.(bulkHandler); ok {
@@ -240,8 +243,7 @@ func (in *Inlet) Run(ctx context.Context) error {
 	defer stop()
 	ctx = breaker.WithPauseRelay(ctx, pauseRelay{in})
 	if in.breaker != nil {
-		ctx = breaker.WithGuard[Record](ctx, in.breaker)
-		defer in.breaker.stateFile.Close()
+		ctx = breaker.WithGuard[Record](ctx, inletGuard{in})
 	}
 	in.mu.Lock()
 	in.stealer.ctx = context.WithValue(ctx, inletContextKey{}, in)
@@ -452,7 +454,7 @@ func (in *Inlet) Stats() InletStats {
 	return InletStats{
 		Handled: in.pool.handled + in.callCost.replayedRecords, Dead: in.deadLetters.written.Load(), DeadWaiting: len(in.deadLetters.sem),
 		Stuck: in.pool.stuck, Hangs: in.pool.stuck >= in.pool.maxLoops(), Bytes: in.pool.bytes, Hung: stats.Hung,
-		Waits: cmp.Or(in.breaker.waitReason(), in.retryStatus.currentReason(), in.keyed.backoffReason()), Rests: in.rate.throttled && len(in.queue) > 0,
+		Waits: cmp.Or(in.outageReason(), in.retryStatus.currentReason(), in.keyed.backoffReason()), Rests: in.rate.throttled && len(in.queue) > 0,
 	}
 }
 

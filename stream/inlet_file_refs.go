@@ -158,7 +158,7 @@ func (e *recordEmitter) RetainFiles(release func()) error {
 		return errors.New("such an output cannot go to a lossy edge, a merge or an ordered role: raise record-max, or store it with a directory sink")
 	case !b.captureOnly:
 		b.trackers[e.index].addCleanup(release)
-	case b.call.probe: // a breaker's check, whose outputs are discarded
+	case b.call.probe: // a breaker's probe with one line of a block, whose outputs are discarded
 		release()
 	default: // Work for another node is never acked here.
 		return errCapturedFailure

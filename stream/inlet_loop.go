@@ -56,7 +56,7 @@ func (in *Inlet) dispatchOnce(ctx context.Context) {
 //   - A handler that accepts records ahead of time already has enough.
 //   - A sink is waiting for a larger batch.
 func (in *Inlet) isIntakeBlocked() bool {
-	return in.remainingCallQuota() <= 0 || in.paused || in.haltHoldsQueue() || in.rate.throttled || in.breaker.blocksIntake() ||
+	return in.remainingCallQuota() <= 0 || in.paused || in.haltHoldsQueue() || in.rate.throttled || in.awaitsBreaker() ||
 		in.mustPauseForLargeOutputs() || in.keyed.isolation.batch != nil || in.stealer.isSaturated() || in.linger.active
 }
 
@@ -107,7 +107,7 @@ func (in *Inlet) handlerLoop(ctx context.Context) {
 			in.finishBatch(ctx, b, errHalted, 0)
 			continue
 		}
-		if b.call.skipped = b.call.skipped || !in.breaker.awaitEvidence(ctx, b); b.call.skipped {
+		if b.call.skipped {
 			in.finishBatch(ctx, b, errSkipped, 0)
 			continue
 		}
@@ -117,6 +117,10 @@ func (in *Inlet) handlerLoop(ctx context.Context) {
 			continue
 		}
 		b.startedAt = time.Now()
+		if err := in.probeBlock(ctx, b); err != nil {
+			in.finishBatch(ctx, b, err, 0)
+			continue
+		}
 		err, ok := in.runCall(ctx, b)
 		if stuck = !ok; stuck {
 			in.finishAbandonedCall(b)
@@ -171,8 +175,8 @@ func (in *Inlet) takeBatch(b *Batch) bool {
 	b.reset()
 	now := time.Now()
 	b.maxRecords, b.maxBytes = in.pool.batchLimits(min(in.rate.maxBatch(), in.stealer.maxBatchSize(), max(in.remainingCallQuota(), 1)))
-	isScreened := in.breaker.screensRecords(now)
-	if isScreened {
+	takesProbe := in.takesOnlyProbes()
+	if takesProbe {
 		b.maxRecords = 1
 	}
 	in.intake.fillBatch(b, now)
@@ -183,10 +187,10 @@ func (in *Inlet) takeBatch(b *Batch) bool {
 		in.pool.bytes += uint64(b.bytes)
 		in.pool.updateMeter(now) // report the role's utilization
 		in.beginCall(b)
-		if isScreened {
-			in.breaker.screenRecord(b, now)
+		if takesProbe {
+			in.offerAsProbe(b)
 		}
-		if !b.call.halted && !b.call.skipped {
+		if !b.call.halted && !b.call.skipped && !b.call.probesLine {
 			in.rate.consume(b, now)
 		}
 		in.stealer.onBatchTaken(b, now)
@@ -303,7 +307,7 @@ func (in *Inlet) finishBatch(ctx context.Context, b *Batch, err error, took time
 func (in *Inlet) releaseBatch(b *Batch) {
 	in.pool.busyRecords -= len(b.Records)
 	in.keyed.releaseLanes(b)
-	in.breaker.endProbe(b)
+	in.endProbe(b)
 	if in.keyed.isolation.batch == b {
 		in.keyed.isolation.finish()
 		in.dispatchCond.Signal()

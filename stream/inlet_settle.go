@@ -50,7 +50,7 @@ func (in *Inlet) settleBatch(ctx context.Context, b *Batch) (handled int, retryE
 	if ctx.Err() == nil && !b.heldFinalFailure {
 		in.health.recordCall(b)
 	}
-	in.breaker.recordSuccesses(b)
+	in.reportHandled(b)
 	acks := ackBatch{slabs: &in.cfg.Budget.slabs}
 	for i, t := range b.trackers {
 		reason := b.emitters[i].nackErr
@@ -125,7 +125,7 @@ func (in *Inlet) handleFailedRecord(ctx context.Context, b *Batch, i int, err er
 	var configErr *ConfigError
 	var retry *retryError
 	var poison *poisonError // the data is bad, so a retry cannot help
-	decision := in.breaker.recordFailure(ctx, b, i, err)
+	decision := in.decideFailure(ctx, b, i, err)
 	switch {
 	case ctx.Err() != nil: // the record is redelivered when its link closes
 		return false
@@ -140,9 +140,9 @@ func (in *Inlet) handleFailedRecord(ctx context.Context, b *Batch, i int, err er
 	case decision.Action == breaker.Stop:
 		n.Code, n.Exit, n.Reason = wire.CodeStop, uint64(ExitCode(decision.Reason)), fmt.Sprintf("role %s: %v", in.cfg.Role, decision.Reason)
 	case decision.Action == breaker.Hold:
-		n.Code, n.Exit, n.After = wire.CodeRetry, exitHeld, uint64(decision.Delay/time.Millisecond)
-	case decision.Action == breaker.Count:
-		n.After = uint64(cmp.Or(decision.Delay, in.cfg.Backoff.Pause(rec.Attempt)) / time.Millisecond)
+		n.Code, n.Exit, n.After = wire.CodeRetry, in.heldExitCode(rec), uint64(decision.Delay/time.Millisecond)
+	case decision.Action == breaker.UseAttempt:
+		n.After = uint64(in.cfg.Backoff.Pause(rec.Attempt) / time.Millisecond)
 	case errors.As(err, &retry) && !(retry.usesAttempt && rec.Attempt < in.cfg.Attempts):
 		n.Code, n.After = wire.CodeRetry, uint64(max(retry.after, 0)/time.Millisecond)
 	case (retry != nil || !errors.As(err, &poison)) && rec.Attempt < in.cfg.Attempts:
@@ -152,12 +152,11 @@ func (in *Inlet) handleFailedRecord(ctx context.Context, b *Batch, i int, err er
 		if poison != nil && poison.lines != nil { // only some lines of the block are bad
 			deadRecord = poison.lines.extractFrom(deadRecord)
 		}
-		isAdmitted := in.deadLetters.writeAsync(ctx, b, i, deadRecord, err)
-		in.breaker.recordBlame(rec, err, isAdmitted)
-		if !isAdmitted {
+		if !in.deadLetters.writeAsync(ctx, b, i, deadRecord, err) {
 			n.Code = wire.CodeRetry
 			break
 		}
+		in.reportDeadLetter(rec)
 		if e := b.emitters[i]; e.keyed && e.group == nil && !isPartialFailure(err) {
 			in.addToDeadLetterHistory(rec, err)
 		}

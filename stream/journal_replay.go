@@ -30,6 +30,7 @@ import (
 type callState struct {
 	halted        bool                  // the role has halted, so the records go back to their senders
 	probe         bool                  // the call tests whether an open breaker can close
+	probesLine    bool                  // the probe is a single line of the record
 	skipped       bool                  // an open breaker has passed over the record, which goes back to its sender
 	journal       responsecache.Journal // nil if the batch does not use the journal
 	entries       []journalEntry        // one for each record, if journal is set

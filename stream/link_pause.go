@@ -15,7 +15,7 @@ import (
 // only a hint: a node that misses it gets a Retry-After of its own.
 
 // maxRelayedPause limits how long one node can pause the others, whose endpoints may be different servers.
-const maxRelayedPause = breaker.StallLimit
+const maxRelayedPause = breaker.DefaultTimeout
 
 // A pauseEnd is the end of a pause. It is safe for concurrent use.
 type pauseEnd struct{ at atomic.Pointer[time.Time] }

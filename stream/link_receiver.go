@@ -104,10 +104,12 @@ type Receiver struct {
 
 	version uint64 // negotiated protocol version
 
-	sentStats    sentHealthStats
-	pendingPause pauseEnd                 // to be sent in a PAUSE frame
-	healthStatus atomic.Uint32            // the sender's assessment of this node, such as healthy or ejected; a health.Standing
-	cancelled    atomic.Pointer[rangeSet] // records whose acks the sender no longer awaits; may be nil
+	sentStats     sentHealthStats
+	pendingPause  pauseEnd                 // to be sent in a PAUSE frame
+	asksInputEnd  atomic.Bool              // an INPUT-END frame is to be sent
+	hasInputEnded bool                     // the sender's latest response to that frame; protected by Inlet.mu
+	healthStatus  atomic.Uint32            // the sender's assessment of this node, such as healthy or ejected; a health.Standing
+	cancelled     atomic.Pointer[rangeSet] // records whose acks the sender no longer awaits; may be nil
 
 	// The following fields are protected by inlet.mu.
 	nextSeq        uint64 // link sequence number of the next record to read
@@ -231,6 +233,8 @@ func (r *Receiver) handleControlFrame(t wire.Type, body []byte) error {
 		r.applyHealthStatus(s)
 	case t == wire.TypePause:
 		return r.inlet.receivePause(body)
+	case t == wire.TypeInputEnd:
+		return r.receiveInputEnd(body)
 	case t == wire.TypeShare: // work stealing
 		return r.handleShareFrame(body)
 	case t == wire.TypeFlush:
@@ -416,6 +420,7 @@ func (r *Receiver) writeAckLoop(ctx context.Context) error {
 		}
 		if sendAck {
 			overBudget = r.inlet.refreshOverBudget()
+			frames = r.appendInputEndRequest(frames)
 			frames = r.appendPendingFrames(r.appendHealthStats(r.pendingPause.takeFrame(frames)), overBudget)
 		}
 		if len(frames) == 0 {

@@ -77,6 +77,7 @@ type Sender struct {
 	pending  *batchBuffer // the batch that is being filled, or nil
 	// pendingPause is to be sent in a PAUSE frame.
 	pendingPause pauseEnd
+	inputEnd     inputEndResponse
 	// pendingLowWaters lists the generations of tap partitions whose low-water mark must be sent.
 	pendingLowWaters []generationID
 	// cancelDue is set if a CANCEL frame must be sent. That frame lists the ranges of records that the sender no longer
@@ -320,6 +321,7 @@ func (s *Sender) takePending(frames []byte) (*batchBuffer, topology.Compression,
 	defer s.outlet.mu.Unlock()
 	frames = s.health.appendStatusFrame(frames)
 	frames = s.pendingPause.takeFrame(frames)
+	frames = s.appendInputEnd(frames)
 	for _, id := range s.pendingLowWaters {
 		if m := s.edge.lowWater.find(id); m != nil {
 			frames = m.Append(frames)

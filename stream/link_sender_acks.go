@@ -58,6 +58,8 @@ func (s *Sender) readAckLoop(r *bufio.Reader) error {
 			if err := s.relayPause(body); err != nil {
 				return err
 			}
+		case wire.TypeInputEnd:
+			s.handleInputEndRequest()
 		case wire.TypeShare: // work stealing
 			if err := s.balancer.handleShareFrame(body); err != nil {
 				return err

@@ -30,7 +30,9 @@ func nackDelay(n wire.Nack) time.Duration {
 }
 
 // isHeld reports whether a breaker has chosen the delay of a nack.
-func isHeld(n wire.Nack) bool { return n.Code == wire.CodeRetry && n.Exit == exitHeld && n.After > 0 }
+func isHeld(n wire.Nack) bool {
+	return n.Code == wire.CodeRetry && (n.Exit == exitHeld || n.Exit == exitHeldTried) && n.After > 0
+}
 
 // sharedBackoff is the exponential backoff that all records of an edge share after Retry errors. It doubles at most once
 // per elapsed delay, and not once per record, because many simultaneous rejections usually have one cause. The caller

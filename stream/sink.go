@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"weir/internal/base/wait"
+	"weir/internal/breaker"
 	"weir/internal/health"
 	"weir/stream/wire"
 )
@@ -230,7 +231,8 @@ func (h *SinkHandler) writeRecords(ctx context.Context, b *Batch, indices []int)
 				h.countPartialWrite(&b.Records[toWrite[0]], Lines(poison.lines.body), len(poison.lines.body)+1)
 			}
 			if b.hasKeyed && h.keyOrderErr == nil && !IsPoison(err) {
-				h.keyOrderErr = Retry(0, err) // the later records fail without being tried, and a Retry error uses up none of their attempts
+				// The later records fail without being tried, and a Retry error uses up none of their attempts.
+				h.keyOrderErr = breaker.Mark(Retry(0, err), breaker.Neutral)
 			}
 			for _, i := range toWrite {
 				b.Nack(i, err)
@@ -357,7 +359,7 @@ func (h *SinkHandler) writeWithRetry(ctx context.Context, records []Record, seen
 	ctx = h.writeTimer.ctx
 	err := context.Cause(ctx)
 	if !errors.Is(err, health.ErrAbandoned) {
-		err = h.retryWhileUnavailable(ctx, func() error { return h.cfg.Sink.Write(ctx, records, seen) })
+		err = h.retryWhileUnavailable(ctx, func() error { return checkSinkTimeout(ctx, records, h.cfg.Sink.Write(ctx, records, seen)) })
 		h.writeTimer.finish(err == nil)
 	}
 	if err != nil && errors.Is(context.Cause(ctx), health.ErrAbandoned) {

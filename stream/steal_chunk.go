@@ -11,6 +11,7 @@ import (
 	"strconv"
 	"time"
 
+	"weir/internal/base/jsonl"
 	"weir/internal/base/wait"
 	"weir/internal/breaker"
 	"weir/internal/chunksize"
@@ -153,12 +154,8 @@ func (cb *chunkedBatch) waitForChunks(ctx context.Context) error {
 		}
 		ws.startLocalChunks()
 		finished := cb.localChunks == 0 && (cb.err != nil || cb.isComplete())
-		err, lastLineFailed := cb.err, slices.ContainsFunc(cb.chunks[len(cb.chunks)-1].outputs, isCapturedDeadLetter)
+		err := cb.err
 		ws.inlet.mu.Unlock()
-		if finished && err == nil && cb.deadChunkErr != nil {
-			guard, _ := breaker.GuardOf[Record](ctx)
-			return guard.Confirm(ctx, &cb.batch.Records[0], cb.deadChunkErr, lastLineFailed)
-		}
 		if finished {
 			return err
 		}
@@ -186,23 +183,22 @@ func (cb *chunkedBatch) failChunk(chunk *workChunk, err error) {
 // runChunk processes a chunk on this node.
 func (cb *chunkedBatch) runChunk(chunk *workChunk) {
 	ws := cb.stealer
-	block, startedAt := &cb.batch.Records[0], time.Now()
+	block := &cb.batch.Records[0]
+	guard, hasBreaker := breaker.GuardOf[Record](cb.ctx)
 	outputs, calls, callErr := ws.runCaptured(context.WithValue(cb.ctx, firstLineContextKey{}, chunk.firstLine), cb.batch.receiver, chunk.inputRecords())
 	err := callErr
 	switch {
 	case err == nil && !slices.ContainsFunc(outputs, isCapturedDeadLetter):
-		ws.inlet.breaker.Passed(block, chunk.body, startedAt)
+		if hasBreaker && !ws.inlet.cfg.Breaker.Caches && !jsonl.IsBlank(chunk.body) {
+			guard.Succeeded(block)
+		}
 	case err != nil && cb.ctx.Err() == nil:
 		if outputs, err = chunk.classifyFailure(err); err == nil {
-			guard, _ := breaker.GuardOf[Record](cb.ctx)
-			err = guard.LineFailed(cb.ctx, block, chunk.body, callErr)
+			err = guard.LineFailed(block, chunk.firstLine+1, chunk.body, callErr)
 		}
 	}
 	ws.inlet.mu.Lock()
 	defer ws.inlet.mu.Unlock()
-	if err == nil && callErr != nil {
-		cb.deadChunkErr = callErr
-	}
 	if err == nil {
 		chunk.setResult(outputs, calls)
 	} else {

@@ -72,7 +72,6 @@ type chunkedBatch struct {
 	runsInParallel bool            // the block has taken long enough to use several processes
 	localChunks    int             // chunks that are running on this node
 	err            error           // the error with which the block has failed
-	deadChunkErr   error           // the error of the last chunk that became a dead letter
 	failedChunk    *workChunk      // the chunk that caused err; nil if err has another cause
 }
 

@@ -86,7 +86,7 @@ func BuildRole(p *plan.Plan, role string, env Env) (runner.Role, error) {
 		// Patience is the drain timeout, and Pauses is the total retry delay of a record. Gather configures a merge or an
 		// ordered role, and Sharing configures work stealing.
 		Patience: limits.Patience, Pauses: limits.Pauses, Rate: limits.Rate, Gather: limits.Gather, Sharing: limits.Sharing,
-		Linger: limits.Linger, Remembers: p.CachesResponses(name), OnOutage: p.OutagePolicy(),
+		Linger: limits.Linger, Remembers: p.CachesResponses(name), OnOutage: p.OutagePolicy(), Outage: r.Outage,
 	}}
 	b.result.Version = versionFunc(p, name) // Version returns a hash of everything that determines the role's outputs.
 	b.result.Inspect = b.inspect

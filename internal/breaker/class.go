@@ -7,37 +7,25 @@ import (
 	"weir/internal/exitcode"
 )
 
-// A Class says what a failed call reveals about its record and about the service.
+// A Class is the row of rule 1 to which a failure belongs.
 type Class int
 
 const (
-	// Failed may be the fault of either side, as with status 500, a timeout or exit code 1. The record gets all its attempts.
+	// Failed may be the fault of the record or of the service, as with exit code 1 or status 400. It uses an attempt.
 	Failed Class = iota
-	// Rejected is usually the fault of the record, as with status 400. Two calls are enough to blame the record.
-	Rejected
-	// Denied usually concerns the URL or the client, as with status 401 or 404.
-	Denied
-	// Unavailable almost always concerns the service, as with status 502. Only a later success can put the blame on the record.
+	// Unavailable concerns the service, as with exit code 75 or status 503. It uses no attempt.
 	Unavailable
-	// Transient asks for a later retry, as with status 503 or exit code 75. The record is never blamed.
-	Transient
-	// Throttled is a Transient failure that a Throttle deals with, so it does not open the breaker.
-	Throttled
-	// Widespread means that so many lines of a block have failed in a row that the service is suspected.
-	Widespread
-	// Held is a failure for which a breaker has already chosen the delay of the retry.
-	Held
-	// Final needs no evidence: it is an explicit result such as exit code 65, or the record has already been blamed.
-	Final
+	// Bad concerns the record, as with exit code 65. It makes a dead letter immediately.
+	Bad
+	// Neutral is no result of a call, as for a record that was never sent. The breaker ignores it.
+	Neutral
 )
-
-// canBlame reports whether failures of this class can end in a dead letter.
-func (c Class) canBlame() bool { return c <= Unavailable || c == Widespread }
 
 type markedError struct {
 	error
-	class Class
-	pause time.Duration
+	class    Class
+	pause    time.Duration
+	decision *Decision // nil unless the failure has been reported to the breaker
 }
 
 func (e *markedError) Unwrap() error { return e.error }
@@ -47,7 +35,20 @@ func Mark(err error, class Class) error { return &markedError{error: err, class:
 
 // MarkWithPause is like Mark, for a service that has asked for no further calls during pause.
 func MarkWithPause(err error, class Class, pause time.Duration) error {
-	return &markedError{err, class, pause}
+	return &markedError{error: err, class: class, pause: pause}
+}
+
+// MarkDecided attaches what must happen to the record of an error. The inlet applies d, and does not report the error.
+func MarkDecided(err error, d Decision) error {
+	return &markedError{error: err, class: Neutral, decision: &d}
+}
+
+// DecisionOf returns the decision that the outermost mark of an error has, if any.
+func DecisionOf(err error) (d Decision, ok bool) {
+	if e, isMarked := errors.AsType[*markedError](err); isMarked && e.decision != nil {
+		return *e.decision, true
+	}
+	return d, false
 }
 
 // Classify returns the class of an error, and the pause that the service has asked for. The outermost mark or exit code
@@ -60,9 +61,11 @@ func Classify(err error) (class Class, pause time.Duration) {
 		case interface{ ExitCode() int }:
 			switch e.ExitCode() {
 			case exitcode.Busy:
-				return Transient, 0
-			case exitcode.Data, exitcode.Config:
-				return Final, 0
+				return Unavailable, 0
+			case exitcode.Data:
+				return Bad, 0
+			case exitcode.Config:
+				return Neutral, 0
 			}
 		}
 	}

@@ -113,8 +113,6 @@ type SinkEnv struct {
 	Ordered  bool          // The role has the setting "order: source".
 	Attempts int           // the maximum number of attempts per record; at least 1
 	Deadline time.Duration // the time limit for the program, if the sink writes to one; 0 means the default
-
-	StopsWhenStalled bool // set in a batch run, which does not wait for an outage indefinitely
 }
 
 // UpstreamTaps describes where the taps that feed a sink start when weir has no stored positions for them.

@@ -25,6 +25,7 @@ import (
 	"time"
 
 	"weir/internal/base/shellcmd"
+	"weir/internal/breaker"
 	"weir/internal/configkey"
 	"weir/internal/connector/http"
 	"weir/internal/connector/kinds"
@@ -106,6 +107,8 @@ type Role struct {
 
 	InputPath   bool `json:",omitempty"` // the program gets its record as the file $WEIR_INPUT, instead of on stdin
 	OutputFiles bool `json:",omitempty"` // the program's outputs are the files that it leaves in $WEIR_OUTPUT
+
+	Outage breaker.Limits `json:",omitzero"` // when the circuit breaker opens, and when a batch run stops
 
 	Speculate bool `json:",omitempty"` // an idle node may repeat work that a slow node has started
 

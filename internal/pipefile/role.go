@@ -91,6 +91,7 @@ func (r *Role) keySet() configkey.Set {
 			"How many times a record may fail before it becomes a dead letter (default: 3)."),
 		"backoff": configkey.NewType(text, readBackoff).Bind(&r.Backoff, configkey.TuningOnly,
 			"The initial and maximum delay between attempts, as in 1s..10m."),
+		"outage": outageType.Bind(&r.Outage, configkey.TuningOnly, "When records wait instead of using their attempts, or off."),
 		"send": configkey.OneOf(topology.SendCopy, topology.SendSplit).Bind(&r.Send, configkey.ChangesRecordIDs,
 			"Whether a record goes to all roles downstream or to one of them (default: copy)."),
 
@@ -147,7 +148,7 @@ func checkKindSpecificKeys(d *configkey.Decoder, subject string, r Role, keyNode
 	if n := keyNodes["deadline"]; n != nil && r.Sink != nil && !r.sinkTraits().Program.IsSet() {
 		return d.Errorf(n, "%s has deadline, which is valid only with exec or sh: its sink runs no program", subject)
 	}
-	return checkModeKeys(d, subject, r.Mode, keyNodes)
+	return cmp.Or(checkModeKeys(d, subject, r.Mode, keyNodes), checkOutageKey(d, subject, r, keyNodes))
 }
 
 // checkModeKeys verifies that the keys of a program are allowed in its mode.
@@ -182,6 +183,7 @@ var restrictedKeys = []struct{ keys, allowedWith []string }{
 	{[]string{"output", "under", "requires", "speculate", "batch", "remember", "accept"}, []string{"exec", "sh", "http"}},
 	{[]string{"body"}, []string{"http"}},
 	{[]string{"attempts", "backoff"}, []string{"exec", "sh", "http", "go", "sink"}},
+	{[]string{"outage"}, []string{"exec", "sh", "http", "sink"}},
 	{[]string{"origin", "shared", "takeover"}, []string{"tap"}},
 	{[]string{"send"}, []string{"exec", "sh", "http", "tap", "merge", anyBuiltInStep}},
 }

@@ -7,7 +7,6 @@ import (
 	"cmp"
 	"slices"
 
-	"weir/internal/breaker"
 	"weir/internal/connector"
 	"weir/internal/connector/text"
 	"weir/internal/pipefile"
@@ -108,12 +107,11 @@ func (p *Plan) NumberedObjectOutputs() (addresses []string) {
 func (p *Plan) SinkConfig(name string) connector.SinkEnv {
 	r := p.role(name)
 	return connector.SinkEnv{
-		Feed:             p.upstreamTaps(name), // where the upstream taps start in a second run
-		Keep:             p.runMode.Keep,       // Rename the file of an earlier run instead of replacing it.
-		Endless:          p.Endless(),
-		StopsWhenStalled: p.OutagePolicy() != breaker.Wait,
-		Ordered:          r.Order,
-		Attempts:         cmp.Or(r.Attempts, stream.AttemptsDefault),
-		Deadline:         r.Deadline,
+		Feed:     p.upstreamTaps(name), // where the upstream taps start in a second run
+		Keep:     p.runMode.Keep,       // Rename the file of an earlier run instead of replacing it.
+		Endless:  p.Endless(),
+		Ordered:  r.Order,
+		Attempts: cmp.Or(r.Attempts, stream.AttemptsDefault),
+		Deadline: r.Deadline,
 	}
 }

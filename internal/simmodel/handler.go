@@ -81,12 +81,6 @@ func (h *instrumentedHandler) CalledService() (breaker.Service, bool) {
 }
 
 func (h *instrumentedHandler) Handle(ctx context.Context, b *stream.Batch) error {
-	if breaker.IsCheck(ctx) { // A check only tests the scenario's fault, and is not part of the history.
-		if h.faults.Broken() {
-			return errInjectedFailure
-		}
-		return nil
-	}
 	// Run the batch under the faults that the scenario currently injects into this role.
 	return h.faults.Work(ctx, func() error {
 		// For the report, count each line as a first call, a repeated call, or a hit in the response cache.

@@ -32,6 +32,8 @@ type Role struct {
 	// OnOutage says what a Handler that calls a program or an endpoint does while all its calls fail. By default it waits.
 	// OnOutage is set by the assembler.
 	OnOutage breaker.Policy
+	// Outage holds the key `outage`, which says when the circuit breaker opens and when a batch run stops. It is set by weir.
+	Outage breaker.Limits
 	// Pauses is the total retry delay: the time that a record may spend waiting between attempts, across all roles. It
 	// matters for a Tap that cannot reread its input, whose unacked records would be lost. When its node drains, such a Tap
 	// waits this much longer for acks.

@@ -1,14 +1,12 @@
 package runner
 
 import (
-	"weir/consensus"
 	"weir/internal/breaker"
-	"weir/internal/jobs"
 	"weir/stream"
 )
 
 // breakerConfig returns the configuration of a role's circuit breaker, or nil if the role calls no program or endpoint.
-func breakerConfig(p consensus.Pipeline, cfg Role) *breaker.Config {
+func breakerConfig(cfg Role) *breaker.Config {
 	service, ok := breaker.ServiceOf(cfg.Handler)
 	if !ok {
 		service, ok = breaker.ServiceOf(cfg.Sink)
@@ -16,7 +14,7 @@ func breakerConfig(p consensus.Pipeline, cfg Role) *breaker.Config {
 	if !ok || cfg.OnOutage == breaker.Ignore {
 		return nil
 	}
-	return &breaker.Config{Policy: cfg.OnOutage, Service: service, ServesJobs: jobs.HasJobTap(p.Pipeline)}
+	return &breaker.Config{Policy: cfg.OnOutage, Limits: cfg.Outage, Service: service}
 }
 
 // callsSameKindOfService reports whether two handlers can use the same breaker.

@@ -15,7 +15,6 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"weir/consensus"
-	"weir/internal/breaker"
 	"weir/internal/connector"
 	"weir/internal/largefile"
 	"weir/internal/sendsplit"
@@ -165,10 +164,7 @@ func newRoleRunner(ctx context.Context, env *nodeEnv, s *consensus.State, p cons
 		Outlet: rr.outlet, Attempts: cfg.Attempts, Backoff: cfg.Backoff.OrDefault(), Deadline: cfg.Deadline, Claim: env.claimNumber, Gather: cfg.Gather,
 		Dead: rr.countFailedLines(env.deadLetterFunc(p)), Budget: env.Budget,
 		RecordMax: max(cmp.Or(p.RecordMax, stream.RecordBytesMax), maxBlockBytes(cfg.Handler)),
-		Sharing:   cfg.Sharing, Linger: cfg.Linger, Breaker: breakerConfig(p, cfg), Log: env.Log, Hooks: env.Hooks,
-	}
-	if in.Breaker != nil {
-		in.Breaker.StatePath = breaker.StatePath(env.DataDir, p.Name, r.Name)
+		Sharing:   cfg.Sharing, Linger: cfg.Linger, Breaker: breakerConfig(cfg), Log: env.Log, Hooks: env.Hooks,
 	}
 	if r.Kind.Ends() { // a sink, or a role that stores its input
 		in.Outlet = nil

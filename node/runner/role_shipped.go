@@ -192,7 +192,7 @@ func (rr *roleRunner) tryHotSwap(sh *shipment, p consensus.Pipeline, r topology.
 // sameInletConfig reports whether two roles with handlers can use the same inlet.
 func sameInletConfig(a, b Role) bool {
 	return b.Handler != nil && a.Capacity == b.Capacity && a.HandlerLoops == b.HandlerLoops && a.Procs == b.Procs &&
-		a.Attempts == b.Attempts && a.Backoff == b.Backoff && a.Deadline == b.Deadline && a.Rate == b.Rate && a.Sharing == b.Sharing &&
+		a.Attempts == b.Attempts && a.Backoff == b.Backoff && a.Outage == b.Outage && a.Deadline == b.Deadline && a.Rate == b.Rate && a.Sharing == b.Sharing &&
 		callsSameKindOfService(a.Handler, b.Handler) && consumesFileRefs(a.Handler) == consumesFileRefs(b.Handler) &&
 		maxBlockBytes(a.Handler) == maxBlockBytes(b.Handler) && reflect.DeepEqual(a.Gather, b.Gather)
 }

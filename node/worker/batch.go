@@ -10,7 +10,6 @@ import (
 	"weir/internal/base/bisect"
 	"weir/internal/base/jsonl"
 	"weir/internal/base/wait"
-	"weir/internal/breaker"
 	"weir/stream"
 )
 
@@ -94,7 +93,7 @@ func (h *batchingHandler) resolveBatch(ctx context.Context, process int, lines [
 	for _, l := range lines {
 		switch {
 		case l.isAbandoned():
-		case l.sendAlone, breaker.IsCheck(l.callerCtx):
+		case l.sendAlone:
 			h.tryBatch(ctx, process, []*batchLine{l})
 		default:
 			fresh = append(fresh, l)
@@ -300,13 +299,9 @@ func (h *batchingHandler) handleBlock(ctx context.Context, r *stream.Record, em 
 		if err := retrier.awaitWithRetries(ctx, queued); err != nil {
 			return err
 		}
-		if err := retrier.confirmFailures(ctx, queued); err != nil {
-			return err
-		}
 		for _, l := range queued {
 			if l.err == nil && l.sent { // A line from the journal does not show that the service works.
-				// Failed lines are dated by this loop too. The real start of the call would precede those that it has followed.
-				joiner.passLines(ctx, l.record.Body, time.Now())
+				joiner.passLines(ctx, l.record.Body)
 			}
 			if err := joiner.addLineResult(ctx, &l.record, l.number, &l.lineResult, h.frameMode); err != nil {
 				return err

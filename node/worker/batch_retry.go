@@ -5,7 +5,6 @@ import (
 	"time"
 
 	"weir/internal/base/wait"
-	"weir/internal/breaker"
 	"weir/stream"
 )
 
@@ -63,42 +62,6 @@ func (lr *lineRetrier) awaitWithRetries(ctx context.Context, lines []*batchLine)
 			return err
 		}
 		lr.queue.add(pending)
-	}
-}
-
-// confirmFailures resends the lines that are about to become dead letters, if there are many, until none of them
-// succeeds any more. The role's breaker learns of them only afterwards, and would blame them for an outage that has ended
-// in the meantime.
-func (lr *lineRetrier) confirmFailures(ctx context.Context, lines []*batchLine) error {
-	if _, hasBreaker := breaker.GuardOf[stream.Record](ctx); !hasBreaker || lr.attempts == 1 {
-		return nil
-	}
-	isUnconfirmed := func(l *batchLine) bool {
-		class, _ := breaker.Classify(l.err)
-		return class != breaker.Final && lr.isPermanentFailure(ctx, l.err, l.record.Attempt)
-	}
-	for previous := len(lines) + 1; ; {
-		failed := 0
-		for _, l := range lines {
-			if isUnconfirmed(l) {
-				failed++
-			}
-		}
-		if failed <= breaker.MaxIsolatedFailures || failed == previous {
-			return nil
-		}
-		previous = failed
-		if err := stream.Pace(ctx, failed); err != nil {
-			return err
-		}
-		resent := replaceLines(ctx, lines, isUnconfirmed)
-		for _, l := range resent {
-			l.sendAlone = true
-		}
-		lr.queue.add(resent)
-		if err := lr.awaitWithRetries(ctx, lines); err != nil {
-			return err
-		}
 	}
 }
 

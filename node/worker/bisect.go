@@ -12,6 +12,7 @@ import (
 	"strings"
 	"time"
 
+	"weir/internal/base/jsonl"
 	"weir/internal/breaker"
 	"weir/stream"
 )
@@ -55,13 +56,11 @@ type bisector struct {
 	stdout *stdoutBuffer // output of the current chunk
 	stderr *stderrLines
 
-	failedChunks      int // excludes exit code 65 (bad data) and excess output, which do not suggest a broken program
-	anySucceeded      bool
-	pendingOutput     []byte       // output of successful chunks that is not yet emitted, newline-terminated
-	deadLetters       []stream.Out // their bodies are slices of the record's body
-	firstErr, lastErr error        // the errors of the first and the last dead letter
-	lastLineFailed    bool         // the record's last line is a dead letter
-	holdsSlot         bool         // the bisector occupies one of the program's processSlots
+	failedChunks  int // excludes exit code 65 (bad data) and excess output, which do not suggest a broken program
+	anySucceeded  bool
+	pendingOutput []byte       // output of successful chunks that is not yet emitted, newline-terminated
+	deadLetters   []stream.Out // their bodies are slices of the record's body
+	firstErr      error        // the error of the first dead letter
 }
 
 // run bisects the record, which has the given number of lines and has failed with blockErr. As soon as it has no more
@@ -69,7 +68,6 @@ type bisector struct {
 func (b *bisector) run(ctx context.Context, blockErr error, lines int, releaseSlot func()) error {
 	*b.stderr = stderrLines{limit: b.stderr.limit} // discard the block's stderr, which the chunks will print again
 	// The record may itself be a chunk of a larger block, so its lines are numbered from stream.FirstLine.
-	b.holdsSlot = true
 	err := b.splitAndTry(ctx, b.record.Body, stream.FirstLine(ctx), lines, b.prog.deadline)
 	releaseSlot()
 	allFailed := err == nil && !b.anySucceeded && b.failedChunks > 0
@@ -89,10 +87,7 @@ func (b *bisector) run(ctx context.Context, blockErr error, lines int, releaseSl
 // block above the size limit of a record (maxOutput) could be neither emitted on port dead nor replayed, so it is split,
 // and emitted as several dead letters.
 func (b *bisector) deadLetterBlock(ctx context.Context, blockErr error) error {
-	if err := b.confirmDeadLetters(ctx); err != nil {
-		return err
-	}
-	blockErr = breaker.Mark(blockErr, breaker.Final)
+	blockErr = breaker.Mark(blockErr, breaker.Bad)
 	if len(b.record.Body) < b.prog.maxOutput {
 		return blockErr
 	}
@@ -117,15 +112,12 @@ func (b *bisector) deadLetterBlock(ctx context.Context, blockErr error) error {
 
 // finish emits the remaining output, and then the dead letters.
 func (b *bisector) finish(ctx context.Context) error {
-	if err := b.confirmDeadLetters(ctx); err != nil {
-		return err
-	}
 	err := b.flush(ctx)
 	if err == nil && len(b.deadLetters) > 0 {
 		err = b.em.EmitBatch(ctx, b.deadLetters)
 	}
 	if errors.Is(err, stream.ErrNoEdge) { // port dead leads nowhere: it has no edge, and dead letters are not stored
-		return breaker.Mark(fmt.Errorf("line %s of the record: %w", b.deadLetters[0].Header[stream.HeaderLine], b.firstErr), breaker.Final)
+		return breaker.Mark(fmt.Errorf("line %s of the record: %w", b.deadLetters[0].Header[stream.HeaderLine], b.firstErr), breaker.Bad)
 	}
 	return err
 }
@@ -175,12 +167,11 @@ func (b *bisector) tryChunk(ctx context.Context, chunk []byte, firstLine, lines 
 	if err := stream.Pace(ctx, lines); err != nil { // wait for the role's rate limit
 		return err
 	}
-	startedAt := time.Now()
 	err := b.prog.runProcess(ctx, b.record, chunk, deadline, b.stdout, b.stderr)
 	switch {
 	case err == nil:
 		b.anySucceeded = true
-		b.passLines(ctx, chunk, startedAt)
+		b.passLines(ctx, chunk)
 		return b.appendLargeOutput(ctx)
 	case !b.prog.isPermanentFailure(ctx, err, b.record.Attempt):
 		return err
@@ -199,31 +190,17 @@ func (b *bisector) tryChunk(ctx context.Context, chunk []byte, firstLine, lines 
 }
 
 // passLines reports to the role's breaker that the program has handled some lines of the block.
-func (b *bisector) passLines(ctx context.Context, lines []byte, startedAt time.Time) {
-	guard, _ := breaker.GuardOf[stream.Record](ctx)
-	guard.Passed(b.record, lines, startedAt)
+func (b *bisector) passLines(ctx context.Context, lines []byte) {
+	if guard, _ := breaker.GuardOf[stream.Record](ctx); !jsonl.IsBlank(lines) {
+		guard.Succeeded(b.record)
+	}
 }
 
-// failLine stores a line as a dead letter. It returns an error if the block must be abandoned, because the role's breaker
-// suspects an outage.
+// failLine stores a line as a dead letter. It returns an error if the block must wait, because the role's breaker is open.
 func (b *bisector) failLine(ctx context.Context, text []byte, line int, lineErr error) error {
 	b.addDeadLetter(text, line, lineErr)
-	b.lastLineFailed = bytes.Equal(text, b.record.Body[bytes.LastIndexByte(b.record.Body, '\n')+1:])
-	if b.holdsSlot { // The breaker may need a process for a check.
-		<-b.prog.processSlots
-		defer func() { b.prog.processSlots <- struct{}{} }() // Every holder of a slot releases it once ctx is done.
-	}
 	guard, _ := breaker.GuardOf[stream.Record](ctx)
-	return guard.LineFailed(ctx, b.record, text, lineErr)
-}
-
-// confirmDeadLetters returns an error if the role's breaker does not allow the failed lines to become dead letters.
-func (b *bisector) confirmDeadLetters(ctx context.Context) error {
-	if b.lastErr == nil {
-		return nil
-	}
-	guard, _ := breaker.GuardOf[stream.Record](ctx)
-	return guard.Confirm(ctx, b.record, b.lastErr, b.lastLineFailed)
+	return guard.LineFailed(b.record, line, text, lineErr)
 }
 
 // appendOutput appends the current chunk's output to the pending output. It flushes first if the two would not fit into
@@ -274,7 +251,6 @@ func (b *bisector) flush(ctx context.Context) error {
 
 // addDeadLetter stores a line on which the program fails. finish later emits it on port dead.
 func (b *bisector) addDeadLetter(text []byte, line int, lineErr error) {
-	b.lastErr = lineErr
 	if n := len(b.deadLetters); n > maxSeparateDeadLetters && len(b.deadLetters[n-1].Body)+1+len(text) < b.prog.maxOutput {
 		last := &b.deadLetters[n-1]
 		if numbers := last.Header[stream.HeaderLine]; !strings.HasSuffix(numbers, ",...") {

@@ -221,8 +221,8 @@ func (doc *documentMerger) Emit(ctx context.Context, o stream.Out) error {
 		return doc.emitAnnotated(ctx, o, &doc.merged)
 	}
 	texts, err := parseResponses(&stream.Record{From: doc.role, Out: o}, doc.responseField)
-	if err != nil { // The response may be a maintenance page, so the role's breaker decides.
-		return breaker.Mark(stream.Poison(err), breaker.Rejected)
+	if err != nil { // The response may be a maintenance page, so the record gets its attempts.
+		return breaker.Mark(stream.Poison(err), breaker.Failed)
 	}
 	var file []byte
 	for i, text := range texts {

@@ -3,7 +3,6 @@ package worker
 import (
 	"bytes"
 	"context"
-	"time"
 
 	"weir/internal/urltemplate"
 	"weir/stream"
@@ -62,9 +61,8 @@ func (h frameBlockHandler) handleLineByLine(ctx context.Context, r *stream.Recor
 		if err := stream.Pace(ctx, 1); err != nil { // wait for the role's rate limit
 			return err
 		}
-		startedAt := time.Now()
 		if result.err = h.handleOne(ctx, line, &result); result.err == nil {
-			joiner.passLines(ctx, line.Body, startedAt)
+			joiner.passLines(ctx, line.Body)
 		}
 		if err := joiner.addLineResult(ctx, &line, number, &result, true); err != nil { // true: outputs are not joined
 			return err

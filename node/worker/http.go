@@ -62,13 +62,12 @@ type HTTPConfig struct {
 //   - A 2xx status acks it.
 //   - An unreachable endpoint, or a response that asks for a later retry (see endpoint.Client.ClassifyResponse), is a
 //     stream.Retry, which blames no record.
-//   - A status such as 404, which usually concerns the URL or the client, is a failed attempt.
-//   - Any other 4xx status is a stream.Poison.
-//   - A redirect, which would lose the body, and an untrusted certificate are a *stream.ConfigError.
-//   - Everything else is a failed attempt: another status, a timeout, a truncated or oversized response, a blank one
-//     that claims to be JSON, or one that Accept rejects.
+//   - A status in HTTPConfig.Dead is a stream.Poison.
+//   - An untrusted certificate is a *stream.ConfigError.
+//   - Everything else is a failed attempt: another status, a redirect that is not followed, a timeout, a truncated or
+//     oversized response, a blank one that claims to be JSON, or one that Accept rejects.
 //
-// The role's circuit breaker keeps records from being blamed while the endpoint fails all of them.
+// The role's circuit breaker keeps records from using their attempts while the endpoint fails all of them.
 //
 // Errors never contain a header, or the URL's user, password, path or query.
 func HTTP(cfg HTTPConfig) (stream.Handler, error) {

@@ -3,7 +3,6 @@ package worker
 import (
 	"bytes"
 	"context"
-	"time"
 
 	"weir/internal/outputsplit"
 	"weir/stream"
@@ -58,11 +57,10 @@ func (h *lineHandler) handleLineByLine(ctx context.Context, r *stream.Record, em
 		if err := stream.Pace(ctx, 1); err != nil { // wait for the role's rate limit
 			return err
 		}
-		startedAt := time.Now()
 		err := responses.collect(ctx, h.processPool, line)
 		switch {
 		case err == nil:
-			joiner.passLines(ctx, line.Body, startedAt)
+			joiner.passLines(ctx, line.Body)
 			joiner.stdout.buf = responses.text
 			if err = joiner.appendOutput(ctx); err != nil {
 				return err

@@ -99,11 +99,11 @@ func (p *pooledProcess) failInFlight(ctx context.Context, err error) {
 	if _, hasStreak := p.slot.history(); hasStreak && recordsRead > 0 && stream.ExitCode(err) == 0 {
 		unreadErr = stream.Doubt(0, err)
 	}
+	if recordsRead > 0 { // Otherwise the program is unavailable.
+		unreadErr = breaker.Mark(unreadErr, breaker.Neutral)
+	}
 	for _, f := range failed {
 		f.err, f.unreadErr = readErr, unreadErr
-		if f.hasKey() {
-			f.err = breaker.MarkExited(f.err)
-		}
 		p.settleFailure(ctx, f)
 	}
 }

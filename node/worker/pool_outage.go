@@ -11,6 +11,9 @@ import (
 	"weir/stream"
 )
 
+// maxCrashesInRow is how many processes of a slot may crash on groups of records before the records are sent alone.
+const maxCrashesInRow = 8
+
 // crashStreak describes the processes of one slot that have crashed since the slot's last success.
 type crashStreak struct {
 	count   int
@@ -46,7 +49,7 @@ func (pool *processPool) leavesRestartsToBreaker(slot *poolSlot, t *task) bool {
 	if !pool.hasResponded.Load() {
 		_, mayWork = slot.history()
 	}
-	return (hasBreaker || breaker.IsCheck(t.callerCtx)) && mayWork && pool.workingSibling(slot) == nil
+	return hasBreaker && mayWork && pool.workingSibling(slot) == nil
 }
 
 // checkRestart returns the error with which t goes back to its caller, or nil if a process may be started for it.
@@ -57,18 +60,16 @@ func (pool *processPool) checkRestart(slot *poolSlot, t *task, crashes crashStre
 	if err := stream.Sleep(t.callerCtx, 0); err != nil && t.callerCtx.Err() == nil { // The role has halted.
 		return err
 	}
-	if pool.attempts == 1 || pool.beingProbed.Load() || breaker.IsCheck(t.callerCtx) || !pool.leavesRestartsToBreaker(slot, t) {
+	if pool.attempts == 1 || pool.beingProbed.Load() || !pool.leavesRestartsToBreaker(slot, t) {
 		return nil
 	}
 	cause := notSentError(crashes.lastErr.Error())
 	switch guard, _ := breaker.GuardOf[stream.Record](t.callerCtx); {
-	case guard.SuspectsOutage():
-		return breaker.Mark(stream.Retry(breaker.SkipDelay, cause), breaker.Held)
-	case crashes.count <= breaker.MaxIsolatedFailures:
-	case !crashes.mayBeRecord:
-		return breaker.Mark(stream.Retry(0, cause), breaker.Widespread) // opens the breaker
-	case t.record().Attempt == 1: // Doubt has each record come back alone, so that the breaker sees each further crash.
-		return stream.Doubt(0, cause)
+	case guard.IsOpen():
+		return breaker.MarkDecided(stream.Retry(breaker.WaitDelay, cause), breaker.Decision{Action: breaker.Hold, Delay: breaker.WaitDelay})
+	case crashes.count > maxCrashesInRow && crashes.mayBeRecord && t.record().Attempt == 1:
+		// Doubt has each record come back alone, so that the breaker counts each further crash.
+		return breaker.Mark(stream.Doubt(0, cause), breaker.Neutral)
 	}
 	return nil
 }

@@ -13,7 +13,7 @@ type fixedGuard struct {
 	isOpen bool
 }
 
-func (g fixedGuard) SuspectsOutage() bool { return g.isOpen }
+func (g fixedGuard) IsOpen() bool { return g.isOpen }
 
 func TestCrashingPoolReturnsItsRecords(t *testing.T) {
 	for _, tc := range []struct {
@@ -22,10 +22,10 @@ func TestCrashingPoolReturnsItsRecords(t *testing.T) {
 		class                                breaker.Class
 	}{
 		{crashes: 8, attempt: 1, wasRead: true},
-		{crashes: 9, attempt: 1, wasRead: true, isReturned: true, class: breaker.Transient},
+		{crashes: 9, attempt: 1, wasRead: true, isReturned: true, class: breaker.Neutral},
 		{crashes: 9, attempt: 2, wasRead: true},
-		{crashes: 9, attempt: 2, isReturned: true, class: breaker.Widespread},
-		{crashes: 1, attempt: 2, isOpen: true, isReturned: true, class: breaker.Held},
+		{crashes: 9, attempt: 2},
+		{crashes: 1, attempt: 2, isOpen: true, isReturned: true, class: breaker.Neutral},
 		{crashes: 9, attempt: 1, isOpen: true, isProbe: true},
 	} {
 		pool := &processPool{program: &program{attempts: 3}, slots: []*poolSlot{{}}}

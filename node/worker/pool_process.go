@@ -13,7 +13,6 @@ import (
 
 	"weir/internal/base/pipereader"
 	"weir/internal/base/wait"
-	"weir/internal/breaker"
 	"weir/node/pipes"
 	"weir/stream"
 )
@@ -143,12 +142,6 @@ func (p *pooledProcess) writeLoop(ctx context.Context, t task) {
 	p.pool.running.Store(p, nil)
 	defer p.pool.running.Delete(p)
 	w := p.newGreetingWriter(ctx)
-	if t.isKeyedCheck() {
-		if p.protocol.writeTask(ctx, w, t) {
-			p.killAfterCheck(ctx)
-		}
-		return
-	}
 	for p.protocol.writeTask(ctx, w, t) &&
 		p.waitUntil(ctx, func() bool { return p.inFlightBytes == 0 || !p.pool.lineMode && p.inFlightBytes < maxInFlightBytes }) {
 		var ok bool
@@ -178,20 +171,15 @@ func (p *pooledProcess) writeLoop(ctx context.Context, t task) {
 
 // nextTask waits for a further task that this process may run. ok is false if the process exits or ctx is done.
 func (p *pooledProcess) nextTask(ctx context.Context) (t task, ok bool) {
-	for {
-		select {
-		case t = <-p.pool.sharedTasks:
-		case t = <-p.slot.tasks:
-		case <-p.readerDone:
-			return t, false
-		case <-ctx.Done():
-			return t, false
-		}
-		if !t.isKeyedCheck() {
-			return t, true
-		}
-		t.nack(breaker.ErrHoldsState)
+	select {
+	case t = <-p.pool.sharedTasks:
+	case t = <-p.slot.tasks:
+	case <-p.readerDone:
+		return t, false
+	case <-ctx.Done():
+		return t, false
 	}
+	return t, true
 }
 
 // drainAndClose waits for the outstanding responses, and then gives the process the grace period to exit at the end of
@@ -336,8 +324,6 @@ func (p *pooledProcess) exitReason(ctx, procCtx context.Context, ps *os.ProcessS
 	switch {
 	case ctx.Err() != nil:
 		return fmt.Errorf("run %s: %w", p.pool.name, context.Cause(ctx))
-	case errors.Is(context.Cause(procCtx), errCheckFinished):
-		return nil
 	case procCtx.Err() != nil:
 		return context.Cause(procCtx)
 	}

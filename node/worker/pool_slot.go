@@ -11,7 +11,6 @@ import (
 	"sync/atomic"
 	"time"
 
-	"weir/internal/breaker"
 	"weir/stream"
 )
 
@@ -204,13 +203,13 @@ func (p *pooledProcess) checkFailsEverything() bool {
 	return p.failsEverything.Load()
 }
 
-// mayFailUnfairly reports whether t needs a new process, because a failure would make a dead letter or establish an outage,
+// mayFailUnfairly reports whether t needs a new process, because a failure would make a dead letter or keep the breaker open,
 // and the previous record may have broken this one.
 func (p *pooledProcess) mayFailUnfairly(t *task) bool {
 	if !p.pool.mayStayBroken.Load() || p.failingSince.Load() == nil || p.holdsKeyState.Load() {
 		return false
 	}
-	return t.record().Attempt >= max(p.pool.attempts, 2) || breaker.IsCheck(t.callerCtx)
+	return t.record().Attempt >= max(p.pool.attempts, 2) || p.pool.beingProbed.Load()
 }
 
 // failedStarts counts the processes of a pool that exited without reading. Those that ran concurrently count as one.

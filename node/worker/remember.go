@@ -11,7 +11,6 @@ import (
 
 	"weir/internal/base/jsonl"
 	"weir/internal/base/wait"
-	"weir/internal/breaker"
 	"weir/internal/connector/endpoint"
 	"weir/internal/responsecache"
 	"weir/internal/urltemplate"
@@ -296,12 +295,13 @@ func (h *cachingHandler) handleBlock(ctx context.Context, r *stream.Record, em s
 	// A bisector normally searches a failed block for its bad lines. Here it only joins the lines' outputs and collects
 	// their dead letters.
 	joiner := bisector{prog: h.program, record: r, em: em, stdout: new(stdoutBuffer), stderr: &stderrLines{limit: h.maxOutput}}
-	previousPassed := false
+	followsFailure := false
 	err := h.resolveAll(ctx, lines, func(l *lineRequest) error {
-		if l.err == nil && !previousPassed { // The breaker only needs to know where a series of failed lines ends.
-			joiner.passLines(ctx, l.record.Body, l.calledAt)
+		// The breaker learns of failed lines only here, so it must learn again of a call that has succeeded between them.
+		if followsFailure = followsFailure || l.err != nil; followsFailure && l.err == nil && !l.calledAt.IsZero() {
+			joiner.passLines(ctx, l.record.Body)
+			followsFailure = false
 		}
-		previousPassed = l.err == nil
 		// cacheKeyFields.key is set only in mode frame, where a line may have several outputs that are not joined.
 		return joiner.addLineResult(ctx, &l.record, l.number, &l.lineResult, h.cacheKeyFields.key)
 	})
@@ -393,7 +393,7 @@ func (h *cachingHandler) endLine(ctx context.Context, l *lineRequest, err error)
 // lookUpOrCall serves a line from the cache, or makes the call and stores its response. A cache miss locks the key on
 // all nodes, so every path after it must call Store or Release.
 func (h *cachingHandler) lookUpOrCall(ctx context.Context, l *lineRequest) error {
-	if h.versions == nil || breaker.IsCheck(ctx) {
+	if h.versions == nil {
 		return h.callAndCheck(ctx, l)
 	}
 	v, err := h.versions.current()

@@ -19,7 +19,6 @@ import (
 	"time"
 
 	"weir/internal/base/wait"
-	"weir/internal/breaker"
 	"weir/internal/brokermsg"
 	"weir/internal/responsecache"
 	"weir/stream"
@@ -127,7 +126,7 @@ func (h *cachingHandler) resolveGroup(ctx context.Context, lines []*lineRequest)
 // others must be looked up separately, which also reports any error.
 func (h *cachingHandler) lookUpGroup(ctx context.Context, lines []*lineRequest) (misses, others []*lineRequest) {
 	v, err := h.versions.current()
-	if err != nil || breaker.IsCheck(ctx) {
+	if err != nil {
 		return nil, lines
 	}
 	cache, servesGroups := v.cache.(responsecache.GroupMemory)

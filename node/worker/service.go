@@ -3,6 +3,7 @@ package worker
 import (
 	"context"
 
+	"weir/internal/base/jsonl"
 	"weir/internal/breaker"
 	"weir/stream"
 )
@@ -18,8 +19,9 @@ func (*processPool) CalledService() (breaker.Service, bool) {
 }
 
 // CalledService describes an endpoint.
-func (*httpHandler) CalledService() (breaker.Service, bool) {
-	return breaker.Service{IsEndpoint: true}, true
+func (h *httpHandler) CalledService() (breaker.Service, bool) {
+	// With batches or a response cache, the client never gets a block.
+	return breaker.Service{IsEndpoint: true, ProbesBlocks: h.cfg.Batch == nil && h.cfg.Remember == nil}, true
 }
 
 // CalledService describes the target of the batches.
@@ -34,8 +36,8 @@ func (h *cachingHandler) CalledService() (breaker.Service, bool) {
 
 // reportCall tells the role's breaker if a line has had a successful call. A cache hit does not show that the service works.
 func (h *cachingHandler) reportCall(ctx context.Context, l *lineRequest) {
-	if l.err == nil && !l.calledAt.IsZero() && !h.causesDeadLetter(l.outs) {
+	if l.err == nil && !l.calledAt.IsZero() && !h.causesDeadLetter(l.outs) && !jsonl.IsBlank(l.record.Body) {
 		guard, _ := breaker.GuardOf[stream.Record](ctx)
-		guard.Called(&l.record, l.calledAt)
+		guard.Succeeded(&l.record)
 	}
 }

@@ -70,7 +70,7 @@ func (b *brokenNodeTracker) observe(e *Event) {
 	case e.Kind == EventFailed: // a handler has failed a record because its node is broken
 		if !slices.Contains(b.failedRecords[e.Node], e.Record) {
 			b.failedRecords[e.Node] = append(b.failedRecords[e.Node], e.Record)
-		} else if len(b.failedRecords[e.Node]) > 2*breaker.MaxIsolatedFailures { // Twice, because the node may serve two roles.
+		} else if len(b.failedRecords[e.Node]) > 2*breaker.DefaultAfter { // Twice, because the node may serve two roles.
 			b.evidentOutages[e] = true
 		}
 		for _, links := range []map[LifeID]topology.Link{b.senderLinks, b.receiverLinks} {

@@ -35,12 +35,6 @@ type roleHandler struct {
 func (*roleHandler) CalledService() (breaker.Service, bool) { return breaker.Service{}, true }
 
 func (h *roleHandler) Handle(ctx context.Context, b *stream.Batch) error {
-	if breaker.IsCheck(ctx) { // A check has no effect, so it is not part of the history.
-		if h.faults.Broken() {
-			return errBrokenNode
-		}
-		return nil
-	}
 	err := h.faults.Work(ctx, func() error { return stream.Each(h.handleRecord).Handle(ctx, b) })
 	if ctx.Err() != nil { // the deadline has passed, or the node is stopping
 		h.reportCanceled(b)

@@ -4,8 +4,8 @@
 //
 // A link is one bidirectional stream, which the sender of the records opens:
 //
-//	sender   → HELLO, then any of BATCH, PART, LOW-WATER, TAKEN-ACK, CANCEL, FLUSH, SHARE, STANDING, PAUSE
-//	receiver → HELLO-OK or HELLO-ERR, then any of ACK, NACK, WINDOW, TRIAL, SHARE, VITALS, PAUSE
+//	sender   → HELLO, then any of BATCH, PART, LOW-WATER, TAKEN-ACK, CANCEL, FLUSH, SHARE, STANDING, PAUSE, INPUT-END
+//	receiver → HELLO-OK or HELLO-ERR, then any of ACK, NACK, WINDOW, TRIAL, SHARE, VITALS, PAUSE, INPUT-END
 //
 // BATCH and PART carry the records, and all others are control frames. SHARE coordinates work stealing, TRIAL announces
 // the isolation run of a suspect record, and VITALS and STANDING report the receiver's health.
@@ -63,6 +63,7 @@ const (
 	TypeStanding       Type = 0x85 // the health status that the sender assigns to the receiver
 	TypeHighWater      Type = 0x86 // an upper bound on the numbers of the source records that a tap has sent from a partition
 	TypePause          Type = 0x87 // the endpoint of the receiving role has asked for a pause
+	TypeInputEnd       Type = 0x89 // the receiver asks, or the sender says, whether untried records remain
 )
 
 // Skippable reports whether a reader that does not recognize the type may ignore the frame.

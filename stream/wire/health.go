@@ -87,3 +87,21 @@ func ParsePause(body []byte) (time.Duration, error) {
 	pause := d.readMillis()
 	return pause, d.finish()
 }
+
+// AppendInputEnd appends an INPUT-END frame. A receiver sends it as a request, in which hasEnded is false. The sender's
+// response says whether its input has ended and all its records have been tried.
+func AppendInputEnd(b []byte, hasEnded bool) []byte {
+	body := byte(0)
+	if hasEnded {
+		body = 1
+	}
+	return appendFrame(b, TypeInputEnd, func(b []byte) []byte { return append(b, body) })
+}
+
+// ParseInputEnd decodes the body of an INPUT-END frame.
+func ParseInputEnd(body []byte) (hasEnded bool, err error) {
+	if len(body) != 1 || body[0] > 1 {
+		return false, ErrBad
+	}
+	return body[0] == 1, nil
+}

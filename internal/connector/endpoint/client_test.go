@@ -7,6 +7,7 @@ import (
 	"io"
 	"net/http"
 	"net/http/httptest"
+	"net/url"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -19,14 +20,14 @@ import (
 func TestStatusClasses(t *testing.T) {
 	policy := StatusPolicy{Dead: []int{410}, Retry: []int{409}}
 	for status, want := range map[int][2]breaker.Class{ // without and with Retry-After
-		400: {breaker.Rejected, breaker.Unavailable},
-		403: {breaker.Denied, breaker.Unavailable},
-		409: {breaker.Transient, breaker.Throttled},
-		410: {breaker.Final, breaker.Final},
-		429: {breaker.Throttled, breaker.Throttled},
+		400: {breaker.Failed, breaker.Unavailable},
+		403: {breaker.Failed, breaker.Unavailable},
+		409: {breaker.Unavailable, breaker.Unavailable},
+		410: {breaker.Bad, breaker.Bad},
+		429: {breaker.Unavailable, breaker.Unavailable},
 		500: {breaker.Failed, breaker.Unavailable},
 		502: {breaker.Unavailable, breaker.Unavailable},
-		503: {breaker.Transient, breaker.Throttled},
+		503: {breaker.Unavailable, breaker.Unavailable},
 		529: {breaker.Unavailable, breaker.Unavailable},
 	} {
 		for i, header := range []http.Header{nil, {"Retry-After": {"1"}}} {
@@ -34,6 +35,20 @@ func TestStatusClasses(t *testing.T) {
 			if class != want[i] || pause != time.Duration(i)*time.Second {
 				t.Errorf("%d with %v: class %d and a pause of %v, want class %d", status, header, class, pause, want[i])
 			}
+		}
+	}
+}
+
+func TestRedirectNeverLeavesHTTPS(t *testing.T) {
+	for _, tc := range []struct{ from, to, want string }{
+		{"https://a.example/", "http://a.example/", "it leaves https"},
+		{"http://a.example/", "https://A.example/", ""},
+		{"https://a.example/", "https://a.example:443/b", ""},
+		{"https://a.example/", "https://b.a.example/", "it leads to another host"},
+	} {
+		target, _ := url.Parse(tc.to)
+		if got := redirectObstacle(httptest.NewRequest(http.MethodGet, tc.from, nil), target); got != tc.want {
+			t.Errorf("from %s to %s: got %q, want %q", tc.from, tc.to, got, tc.want)
 		}
 	}
 }

@@ -4,7 +4,6 @@ import (
 	"sync"
 	"time"
 
-	"weir/internal/breaker"
 	"weir/stream"
 )
 
@@ -35,9 +34,6 @@ type conflictTracker struct {
 	firstConflicts map[idempotencyKey]time.Time
 	// realConflicts has the requests that got a 409 while no earlier try could have caused it. Protected by mu.
 	realConflicts map[idempotencyKey]bool
-	// conflictsInRow counts the additions to realConflicts since the last success. Protected by mu.
-	conflictsInRow int
-	lastConflictAt time.Time // of the last such addition; protected by mu
 }
 
 // An idempotencyKey identifies a request across its retries.
@@ -75,22 +71,6 @@ func (t *conflictTracker) markSettled(key idempotencyKey) {
 	delete(t.firstConflicts, key)
 }
 
-// recordSuccess ends a series of conflicts, if the successful request has started after them.
-func (t *conflictTracker) recordSuccess(startedAt time.Time) {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	if !startedAt.Before(t.lastConflictAt) {
-		t.conflictsInRow = 0
-	}
-}
-
-// rejectsNewRequests reports whether so many requests have had a real conflict that a 409 may be an outage.
-func (t *conflictTracker) rejectsNewRequests() bool {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	return t.conflictsInRow > breaker.MaxIsolatedFailures
-}
-
 // isOwnConflict records a 409, and reports whether an earlier try of the request may have caused it. timeout is that of
 // one request.
 func (t *conflictTracker) isOwnConflict(key idempotencyKey, timeout time.Duration) bool {
@@ -100,10 +80,6 @@ func (t *conflictTracker) isOwnConflict(key idempotencyKey, timeout time.Duratio
 	if !unsettled {
 		if t.realConflicts == nil || len(t.realConflicts) == maxUnsettledRequests {
 			t.realConflicts = make(map[idempotencyKey]bool)
-		}
-		if !t.realConflicts[key] {
-			t.conflictsInRow++
-			t.lastConflictAt = time.Now()
 		}
 		t.realConflicts[key] = true
 		return false

@@ -6,8 +6,8 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"sync"
-	"time"
 
 	"weir/internal/base/fieldpath"
 	"weir/internal/breaker"
@@ -18,8 +18,8 @@ import (
 )
 
 const (
-	// maxFailuresInRow is how many requests may fail in a row before further lines of a batch or a block are not worth
-	// trying, unless the attempt is the last. Bisection takes at most 13 to find one bad line.
+	// maxFailuresInRow is how many requests may fail in a row before a batch is not worth bisecting, unless the attempt is the
+	// last. Bisection takes at most 13 to find one bad line.
 	maxFailuresInRow = 32
 	// maxThrottledPartTries is how often a part is posted in a row if the endpoint limits the rate. The growing gaps between
 	// the tries add up to more than a minute.
@@ -40,18 +40,13 @@ var newline = []byte{'\n'}
 // are posted separately, down to the lines that are rejected on their own, and those are returned as a
 // stream.PoisonLines error. If the URL has placeholders for record fields, each line is a separate request.
 //
-// A failure may be the fault of the endpoint instead. Each rejected line is therefore reported to the breaker.Guard in ctx,
-// which has the entire block retried if it suspects an outage.
+// A failure may be the fault of the endpoint instead. Each line that fails by itself is therefore reported to the
+// breaker.Guard in ctx, which has the entire block wait if the breaker is open.
 //
 // If the block must be retried, the results of its finished parts are cached, so that they are not posted again.
 func (c *Client) Deliver(ctx context.Context, r *stream.Record, onResponse func(response []byte) error) error {
-	return c.deliver(ctx, r, onResponse, nil)
-}
-
-// deliver implements Deliver. For a sink, sink takes the place of the breaker.Guard.
-func (c *Client) deliver(ctx context.Context, r *stream.Record, onResponse func([]byte) error, sink *sinkBlock) error {
-	d := deliveryAttempt{Client: c, record: r, onResponse: onResponse, sink: sink, isLastAttempt: r.Attempt >= c.cfg.Attempts}
-	if c.needsNoRequest(r) {
+	d := deliveryAttempt{Client: c, record: r, onResponse: onResponse, isLastAttempt: r.Attempt >= c.cfg.Attempts}
+	if c.NeedsNoRequest(r) {
 		return nil
 	}
 	if isOneRequest(c.url, r) {
@@ -64,23 +59,19 @@ func (c *Client) deliver(ctx context.Context, r *stream.Record, onResponse func(
 	d.lines, d.finished = bytes.Split(r.Body, newline), c.results.remove(r.ID)
 	d.journal = stream.PartsOf(ctx, r) // this record's entries in the output journal; nil if there is no journal
 	d.guard, _ = breaker.GuardOf[stream.Record](ctx)
-	var err error
-	if sink != nil {
-		sink.deliveryAttempt = &d
-		err = sink.deliver(ctx)
-	} else if err = d.postParts(ctx); stream.IsPoison(err) {
-		last := d.finished.byPart[partName(len(d.lines)-1, len(d.lines))]
-		err = cmp.Or(d.guard.Confirm(ctx, r, err, last.err != nil), breaker.Mark(err, breaker.Final))
+	err := d.guard.ProbeBlock(ctx, r, func(line int, _ []byte) error { return d.postAhead(ctx, line-1) })
+	if err == nil {
+		err = d.postParts(ctx)
 	}
 	if err != nil && !stream.IsPoison(err) {
-		d.finished.dropUnprovenFailures()
+		d.finished.dropFailures()
 		c.results.put(r.ID, d.finished)
 	}
 	return err
 }
 
-// needsNoRequest reports whether a record is a blank line, which has no fields for the URL.
-func (c *Client) needsNoRequest(r *stream.Record) bool {
+// NeedsNoRequest reports whether a record is a blank line, which has no fields for the URL.
+func (c *Client) NeedsNoRequest(r *stream.Record) bool {
 	return c.url.HasFields() && !r.IsFile() && fieldpath.IsBlank(r.Body)
 }
 
@@ -115,7 +106,7 @@ func (c *Client) DeliverBatch(ctx context.Context, r *stream.Record, lines int) 
 	d := deliveryAttempt{Client: c, record: r}
 	response, err := d.post(ctx, r.Body, "")
 	class, _ := breaker.Classify(err)
-	if err != nil && lines > 1 && class <= breaker.Unavailable && r.Attempt < c.cfg.Attempts && c.gate.failuresInRow() > maxFailuresInRow {
+	if err != nil && lines > 1 && class == breaker.Failed && r.Attempt < c.cfg.Attempts && c.gate.failuresInRow() > maxFailuresInRow {
 		err = outageError(err.Error())
 	}
 	return response, err
@@ -142,11 +133,10 @@ type deliveryAttempt struct {
 	lines         [][]byte
 	finished      *blockResults // the parts that need not be posted again
 	requestCount  int
-	failedLines   []string // the single-line parts that have failed since the last success
+	hasFailedLine bool
 
 	journal *stream.Parts // stores responses so that they survive a restart of this process
 	guard   breaker.Guard[stream.Record]
-	sink    *sinkBlock // nil in a role
 }
 
 // post sends one request. part identifies the range of lines in body, and is "" for the entire record. The role's rate
@@ -165,11 +155,12 @@ func (d *deliveryAttempt) post(ctx context.Context, body []byte, part string) ([
 	if err != nil {
 		return nil, err
 	}
-	isRetry := admitted.hasFailed || d.record.Attempt > 1 && d.requestCount == 1
+	isRetry := admitted.previous.needsNewConnection || d.record.Attempt > 1 && d.requestCount == 1
 	response, err := d.cfg.Post(ctx, &Request{Record: d.record, Part: part, body: body, url: u, isRetry: isRetry})
 	if err != nil && ctx.Err() != nil {
 		err = context.Cause(ctx)
 	}
+	err = admitted.limitPause(err)
 	// With a single attempt, a request that the endpoint may have processed is not sent again.
 	if wasQueued := d.gate.finish(admitted, err, d.cfg.Timeout); wasQueued && d.cfg.Attempts > 1 {
 		err = stream.Retry(0, fmt.Errorf("%w, so fewer requests are sent at a time than capacity allows", err))
@@ -177,87 +168,96 @@ func (d *deliveryAttempt) post(ctx context.Context, body []byte, part string) ([
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w", d.name, err)
 	}
-	d.conflicts.recordSuccess(admitted.startedAt)
 	return response, nil
 }
 
-// isBrieflyThrottled reports whether a request has hit a rate limit that the requestGate will wait out.
+// isBrieflyThrottled reports whether a request has hit a rate limit that the client will wait out before its next request.
 func isBrieflyThrottled(err error) bool {
-	class, pause := breaker.Classify(err)
-	return class == breaker.Throttled && pause <= maxGateWait
+	retryAfter, _ := stream.RetryAfter(err)
+	_, pause := breaker.Classify(err)
+	return isRateLimit(err) && retryAfter == pause && pause <= maxGateWait
 }
 
 // partName identifies the lines of a block in the range [lo, hi).
 func partName(lo, hi int) string { return fmt.Sprintf("-%d-%d", lo, hi-1) }
 
-// postPart posts the lines in the range [lo, hi), unless the cache or the journal already has their result.
-func (d *deliveryAttempt) postPart(ctx context.Context, lo, hi int) ([]byte, error) {
-	part := partName(lo, hi)
-	if hi-lo == len(d.lines) {
-		part = ""
+// errSplit makes a bisection split a part without posting it.
+var errSplit = stream.Poison(errors.New("a line of this part has already been accepted"))
+
+// postAhead posts a line out of order, as the probe of an open breaker, and keeps its response for the block's retry.
+func (d *deliveryAttempt) postAhead(ctx context.Context, index int) error {
+	res, isKnown := d.knownResult(index, index+1)
+	if !isKnown {
+		res = d.postNewPart(ctx, index, index+1)
 	}
-	res, cached := d.finished.byPart[part]
-	if cached {
+	if res.err == nil {
+		d.finished.postedAhead = append(d.finished.postedAhead, index)
+	}
+	return res.err
+}
+
+// partKey returns the Request.Part for the lines in the range [lo, hi).
+func (d *deliveryAttempt) partKey(lo, hi int) string {
+	if hi-lo == len(d.lines) {
+		return ""
+	}
+	return partName(lo, hi)
+}
+
+// knownResult returns the result of the lines in the range [lo, hi), if the cache or the journal has one.
+func (d *deliveryAttempt) knownResult(lo, hi int) (res partResult, isKnown bool) {
+	if res, isKnown = d.finished.byPart[d.partKey(lo, hi)]; isKnown {
 		if res.countedAsRepeated {
 			d.record.Calls.Reuse() // Correct the call statistics: this request is not repeated after all.
 		}
-		return res.response, res.err
+		return res, true
 	}
 	if outs, found := d.journal.Find(lo, hi-lo); found && len(outs) == 1 {
-		return outs[0].Body, nil
+		return partResult{response: outs[0].Body}, true
 	}
-	if hi-lo > 1 && hi > len(d.lines)-d.finished.postedAhead {
+	return res, false
+}
+
+// postPart returns the response to the lines in the range [lo, hi), which it posts unless their result is known. A
+// stream.Poison error means that the range must be split, or that its only line is a dead letter.
+func (d *deliveryAttempt) postPart(ctx context.Context, lo, hi int) ([]byte, error) {
+	if res, isKnown := d.knownResult(lo, hi); isKnown {
+		return res.response, res.err
+	}
+	if slices.ContainsFunc(d.finished.postedAhead, func(index int) bool { return lo <= index && index < hi }) {
 		return nil, errSplit
 	}
-	body, startedAt := bytes.Join(d.lines[lo:hi], newline), time.Now()
+	res := d.postNewPart(ctx, lo, hi)
+	if class, _ := breaker.Classify(res.err); res.err != nil && res.isLine && (class == breaker.Failed || class == breaker.Bad) {
+		d.hasFailedLine = true
+		return nil, cmp.Or(d.guard.LineFailed(d.record, lo+1, d.lines[lo], res.err), res.err)
+	}
+	return res.response, res.err
+}
+
+// postNewPart posts the lines in the range [lo, hi), and stores the result.
+func (d *deliveryAttempt) postNewPart(ctx context.Context, lo, hi int) partResult {
+	part, body := d.partKey(lo, hi), bytes.Join(d.lines[lo:hi], newline)
+	res := partResult{isLine: hi-lo == 1}
 	res.response, res.err = d.post(ctx, body, part)
 	// A retry of the block would post its failed lines again, and might never get past them within the rate limit.
-	for try := 1; try < maxThrottledPartTries && len(d.failedLines) > 0 && isBrieflyThrottled(res.err); try++ {
+	for try := 1; try < maxThrottledPartTries && d.hasFailedLine && isBrieflyThrottled(res.err); try++ {
 		res.response, res.err = d.post(ctx, body, part)
 	}
-	class, _ := breaker.Classify(res.err)
-	wasSuspect := d.finished.suspects[part]
-	if res.err != nil && class <= breaker.Unavailable && hi-lo == 1 {
-		d.failedLines = append(d.failedLines, part)
-	}
-	switch {
-	case res.err == nil && part != "":
-		d.markSuspects()
-		d.guard.Passed(d.record, body, startedAt)
-	case res.err != nil && class <= breaker.Unavailable && d.isLastAttempt: // No retry will follow, so look for the bad lines.
+	// Several lines with a status such as 413 may pass in smaller parts, so they are split without waiting for the last attempt.
+	isFinal := d.isLastAttempt || !res.isLine && statusOf(res.err)/100 == 4
+	switch class, _ := breaker.Classify(res.err); {
+	case res.err == nil && part != "": // The inlet reports and journals the result of a complete record.
+		d.guard.Succeeded(d.record)
+		d.journal.Add(lo, hi-lo, []stream.Out{{Body: res.response}})
+	case res.err != nil && class == breaker.Failed && isFinal && ctx.Err() == nil:
 		res.err = breaker.Mark(stream.Poison(res.err), class)
-	}
-	if res.isLine = hi-lo == 1; res.isLine && stream.IsPoison(res.err) && !wasSuspect {
-		if err := d.guard.LineFailed(ctx, d.record, body, res.err); err != nil {
-			return nil, err
-		}
 	}
 	// The role's statistics (record.Calls) count the calls that are made more than once. Without a journal, this response
 	// survives only in this client's cache, so a retry of the block will count the request as repeated.
 	res.countedAsRepeated = d.url.HasFields() && res.err == nil && d.journal == nil && !d.record.Calls.Redelivered()
 	d.finished.add(part, res)
-	if res.err == nil && part != "" { // The inlet journals the result of a complete record.
-		d.journal.Add(lo, hi-lo, []stream.Out{{Body: res.response}})
-	}
-	switch {
-	case d.sink == nil || part == "":
-	case res.err == nil:
-		d.sink.recordSuccess(lo, hi, startedAt)
-	case res.isLine && (class <= breaker.Unavailable || stream.IsPoison(res.err)):
-		return nil, cmp.Or(d.sink.recordFailure(ctx, lo, res.err), res.err)
-	}
-	return res.response, res.err
-}
-
-// markSuspects records that a request has succeeded after the failed lines, unless these are so many that they suggest an
-// outage. On the block's last attempt the good lines are cached, and can no longer give that evidence.
-func (d *deliveryAttempt) markSuspects() {
-	if len(d.failedLines) <= breaker.MaxIsolatedFailures {
-		for _, part := range d.failedLines {
-			d.finished.suspects[part] = true
-		}
-	}
-	d.failedLines = nil
+	return res
 }
 
 // postParts posts the whole block, and bisects it as far as needed for the endpoint to accept the parts.
@@ -295,7 +295,7 @@ func (d *deliveryAttempt) postEachLine(ctx context.Context) error {
 			}
 			return d.onResponse(response)
 		})
-		affectsAll := stream.ExitCode(err) != 0 && !stream.IsDeferred(err) || d.gate.failuresInRow() > maxFailuresInRow
+		affectsAll := stream.ExitCode(err) != 0 && !stream.IsDeferred(err)
 		if err != nil && (d.cfg.Ordered || ctx.Err() != nil || affectsAll) {
 			return err
 		}
@@ -316,22 +316,12 @@ type partResult struct {
 
 // blockResults holds the final results of a block's parts: successes and permanent rejections.
 type blockResults struct {
-	byPart   map[string]partResult
-	suspects map[string]bool // the single-line parts that have failed before a later one succeeded
-	bytes    int
-
-	// Only a sinkBlock sets the remaining fields.
-	failedAt      map[int]time.Time // by line, for the failures that an outage may have caused
-	acceptedBelow int               // the end of the furthest part that the bisection has delivered
-	postedAhead   int               // Each of this many last lines is posted alone, because some are already delivered.
+	byPart      map[string]partResult
+	bytes       int
+	postedAhead []int // the indices of the lines that have succeeded as probes, so that no larger part may include them
 }
 
-func newBlockResults() *blockResults {
-	return &blockResults{byPart: make(map[string]partResult), suspects: make(map[string]bool), failedAt: make(map[int]time.Time)}
-}
-
-// size returns the memory that the results are charged in a resultCache.
-func (rs *blockResults) size() int { return rs.bytes + len(rs.failedAt)*resultOverheadBytes }
+func newBlockResults() *blockResults { return &blockResults{byPart: make(map[string]partResult)} }
 
 // add stores r if it is final, unless its response does not fit within maxResultCacheBytes. A sink has no responses, and
 // relies on all its results, of which a block has at most two for each line.
@@ -350,15 +340,15 @@ func (rs *blockResults) remove(part string) {
 	}
 }
 
-// dropUnprovenFailures prepares the results for a retry of the block, by removing the failures that an outage may have
+// dropFailures prepares the results for a retry of the block, by removing the failures that an outage may have
 // caused. Once a part has succeeded, the failures of larger parts remain, because posting those again would repeat it.
-func (rs *blockResults) dropUnprovenFailures() {
+func (rs *blockResults) dropFailures() {
 	anySucceeded := false
 	for _, r := range rs.byPart {
 		anySucceeded = anySucceeded || r.err == nil
 	}
 	for part, r := range rs.byPart {
-		if class, _ := breaker.Classify(r.err); r.err != nil && class != breaker.Final && (r.isLine || !anySucceeded) {
+		if class, _ := breaker.Classify(r.err); r.err != nil && class != breaker.Bad && (r.isLine || !anySucceeded) {
 			rs.remove(part)
 		}
 	}
@@ -380,19 +370,19 @@ func (c *resultCache) remove(id stream.ID) *blockResults {
 		return newBlockResults()
 	}
 	delete(c.byRecord, id)
-	c.bytes -= rs.size()
+	c.bytes -= rs.bytes
 	return rs
 }
 
 func (c *resultCache) put(id stream.ID, rs *blockResults) {
-	if rs.size() == 0 {
+	if rs.bytes == 0 {
 		return
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.byRecord == nil || c.bytes+rs.size() > maxResultCacheBytes { // Evict all: some blocks were finished on other nodes.
+	if c.byRecord == nil || c.bytes+rs.bytes > maxResultCacheBytes { // Evict all: some blocks were finished on other nodes.
 		c.byRecord, c.bytes = make(map[stream.ID]*blockResults), 0
 	}
 	c.byRecord[id] = rs
-	c.bytes += rs.size()
+	c.bytes += rs.bytes
 }

@@ -3,8 +3,8 @@
 // the endpoint can take.
 //
 // Client.Deliver passes a record, or a range of its lines, to the caller's function Config.Post. That function sends it
-// with Client.Do, and turns a failed response into an error with Client.ClassifyResponse. The breaker of the role or of the sink
-// then decides whose fault the error is.
+// with Client.Do, and turns a failed response into an error with Client.ClassifyResponse. The role's breaker then decides
+// whether the error uses an attempt.
 //
 // The package never sleeps to retry a failure: a record that must be retried goes back to package stream. It starts no
 // goroutines.
@@ -86,7 +86,7 @@ func New(cfg Config) (*Client, error) {
 	}
 	c := &Client{cfg: cfg, url: t, name: strings.ToLower(cfg.Method) + " " + t.Origin(), pooled: NewTransport(cfg.Timeout)}
 	c.gate.setUp(cfg.Conns)
-	c.statusPolicy = StatusPolicy{cfg.Dead, cfg.Retry, urltemplate.CollectSecrets(cfg.URL, slices.Collect(maps.Values(cfg.Header))...), cfg.Attempts == 1}
+	c.statusPolicy = StatusPolicy{cfg.Dead, cfg.Retry, urltemplate.CollectSecrets(cfg.URL, slices.Collect(maps.Values(cfg.Header))...)}
 	c.pooled.MaxConnsPerHost, c.pooled.MaxIdleConns, c.pooled.MaxIdleConnsPerHost = cfg.Conns, cfg.Conns, cfg.Conns
 	c.pooled.Proxy = proxyWithoutResend
 	c.unpooled = NewTransport(cfg.Timeout)
@@ -190,13 +190,13 @@ func proxyWithoutResend(req *http.Request) (*url.URL, error) {
 	return http.ProxyFromEnvironment(req)
 }
 
-// Do sends a request, and decompresses the body of its response. If it fails, connected reports whether the endpoint may
+// send sends a request, and decompresses the body of its response. If it fails, connected reports whether the endpoint may
 // have processed the request.
 //
 // Servers close connections. A request is therefore sent once more on a new one if an HTTP/2 server has not processed it,
 // or if it gets no response on a reused HTTP/1 connection. A record that has failed before gets a new connection right
 // away, because the pooled ones may be dead.
-func (c *Client) Do(ctx context.Context, q *Request) (resp *http.Response, connected bool, err error) {
+func (c *Client) send(ctx context.Context, q *Request) (resp *http.Response, connected bool, err error) {
 	transport, progress := c.pooled, new(requestProgress)
 	if q.isRetry {
 		transport = c.unpooled
@@ -297,10 +297,10 @@ func (c *Client) ClassifyResponse(q *Request, resp *http.Response) error {
 	switch status := resp.StatusCode; {
 	case status >= 500 && status != http.StatusServiceUnavailable: // A gateway may have given up on a server that is still working.
 		c.conflicts.markUnsettled(q.idempotencyKey())
-	case c.conflicts.rejectsNewRequests() && breaker.IsCheck(resp.Request.Context()): // A 409 does not pass the check then.
 	case status == http.StatusConflict && !slices.Contains(c.cfg.Dead, status) && !slices.Contains(c.cfg.Retry, status) && c.isOwnConflict(q):
 		delay := max(post.RetryAfter(resp, time.Now()), conflictRetryDelay)
-		return breaker.Mark(stream.Defer(delay, errors.New(err.Error())), breaker.Held) // The wait is no outage.
+		// The wait is no outage.
+		return breaker.MarkDecided(stream.Defer(delay, errors.New(err.Error())), breaker.Decision{Action: breaker.Hold, Delay: delay})
 	}
 	return err
 }

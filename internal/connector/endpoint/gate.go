@@ -24,6 +24,10 @@ const (
 
 var errRelayedPause = errors.New("another node of the role has received Retry-After")
 
+// ErrBreakerOpen returns a record whose request was not sent, because the role's breaker has opened.
+var ErrBreakerOpen = breaker.MarkDecided(stream.Retry(breaker.WaitDelay, errors.New("not sent, because other requests are failing")),
+	breaker.Decision{Action: breaker.Hold, Delay: breaker.WaitDelay})
+
 // A requestGate makes the requests of a Client wait for a breaker.Throttle. It is safe for concurrent use.
 type requestGate struct {
 	head     chan struct{} // a semaphore for the request that is next in line, so that the others need not poll
@@ -31,14 +35,18 @@ type requestGate struct {
 	// hasAnnounced is set if the other nodes have been told of a pause since the last success. A node whose own endpoint is
 	// down must not keep pausing them.
 	hasAnnounced atomic.Bool
-	// failsGoodRequests is set once the retry of a failed request has succeeded. Until then, a repeated 502 suggests a bad record.
-	failsGoodRequests atomic.Bool
 
 	mu       sync.Mutex // protects the fields below
 	throttle *breaker.Throttle
 	pauseErr error                        // the response that asked for the latest pause
 	failures int                          // requests that have failed since the last success
-	failed   map[requestKey]breaker.Class // requests whose last try was Failed or Unavailable
+	failed   map[requestKey]failedRequest // requests that have failed, and not succeeded since
+}
+
+// A failedRequest is what a requestGate remembers about a request that has failed.
+type failedRequest struct {
+	needsNewConnection bool // its last try got no status, or that of a server error
+	hasPausedRole      bool // a response to it had Retry-After
 }
 
 // A requestKey identifies a record, or a part of one, across retries.
@@ -52,9 +60,8 @@ type admittedRequest struct {
 	breaker.Request
 	key       requestKey
 	startedAt time.Time
-	// hasFailed and wasUnavailable give the class of the previous try.
-	hasFailed, wasUnavailable bool
-	relay                     breaker.PauseRelay
+	previous  failedRequest
+	relay     breaker.PauseRelay
 }
 
 // setUp prepares the gate for up to capacity concurrent requests. 0 means any number.
@@ -63,11 +70,14 @@ func (g *requestGate) setUp(capacity int) {
 		capacity = math.MaxInt32
 	}
 	g.head, g.finished = make(chan struct{}, 1), make(chan struct{}, 1)
-	g.throttle, g.failed = breaker.NewThrottle(capacity), make(map[requestKey]breaker.Class)
+	g.throttle, g.failed = breaker.NewThrottle(capacity), make(map[requestKey]failedRequest)
 }
 
-// admit blocks until a request may be sent. It fails if the role halts, or if the endpoint has asked for a long pause.
+// admit blocks until a request may be sent. It fails if the role halts, if its breaker opens in the meantime, or if the
+// endpoint has asked for a long pause.
 func (g *requestGate) admit(ctx context.Context, key requestKey) (admittedRequest, error) {
+	guard, _ := breaker.GuardOf[stream.Record](ctx)
+	wasOpen := guard.IsOpen()
 	if err := wait.Acquire(ctx, g.head); err != nil {
 		return admittedRequest{}, err
 	}
@@ -76,6 +86,9 @@ func (g *requestGate) admit(ctx context.Context, key requestKey) (admittedReques
 	for {
 		if err := stream.Sleep(ctx, 0); err != nil { // A sleep of zero length fails if ctx is done or the role has halted.
 			return admittedRequest{}, err
+		}
+		if !wasOpen && guard.IsOpen() {
+			return admittedRequest{}, ErrBreakerOpen
 		}
 		relayedUntil := relay.PausedUntil()
 		g.mu.Lock()
@@ -86,13 +99,13 @@ func (g *requestGate) admit(ctx context.Context, key requestKey) (admittedReques
 		}
 		r, delay, ok := g.throttle.Start(now)
 		pause, pauseErr := g.throttle.PausedUntil().Sub(now), g.pauseErr
-		lastClass, hasFailed := g.failed[key]
+		previous := g.failed[key]
 		g.mu.Unlock()
 		switch {
 		case ok:
-			return admittedRequest{r, key, now, hasFailed && lastClass == breaker.Failed, lastClass == breaker.Unavailable, relay}, nil
+			return admittedRequest{r, key, now, previous, relay}, nil
 		case pause > maxGateWait:
-			return admittedRequest{}, breaker.MarkWithPause(stream.Retry(pause, pauseErr), breaker.Throttled, pause)
+			return admittedRequest{}, breaker.MarkWithPause(stream.Retry(pause, pauseErr), breaker.Neutral, pause)
 		case delay == 0 || delay > maxGateWait:
 			delay = maxGateWait
 		}
@@ -106,6 +119,15 @@ func (g *requestGate) admit(ctx context.Context, key requestKey) (admittedReques
 	}
 }
 
+// limitPause returns err without its pause if the request has paused the role before. The endpoint may be limiting this one
+// record, such as the messages to one recipient, so from then on only the record waits.
+func (r admittedRequest) limitPause(err error) error {
+	if class, pause := breaker.Classify(err); pause > 0 && r.previous.hasPausedRole {
+		return breaker.Mark(err, class)
+	}
+	return err
+}
+
 // finish records the result of a request, and reports whether the request has timed out in the endpoint's queue.
 func (g *requestGate) finish(r admittedRequest, err error, timeout time.Duration) (wasQueued bool) {
 	defer wait.Notify(g.finished)
@@ -115,9 +137,9 @@ func (g *requestGate) finish(r admittedRequest, err error, timeout time.Duration
 	case err == nil:
 		outcome = breaker.Succeeded
 		g.hasAnnounced.Store(false)
-	case class == breaker.Throttled || pause > 0:
+	case isRateLimit(err) || pause > 0:
 		outcome = breaker.RateLimited
-	case isOverload(err) && (!r.wasUnavailable || g.failsGoodRequests.Load()):
+	case isOverload(err):
 		outcome = breaker.Overloaded
 	case class == breaker.Failed && timeout > 0 && now.Sub(r.startedAt) >= timeout:
 		outcome = breaker.TimedOut
@@ -133,14 +155,11 @@ func (g *requestGate) finish(r admittedRequest, err error, timeout time.Duration
 	if pause > 0 {
 		g.pauseErr = errors.New(err.Error())
 	}
-	if err == nil && g.failed[r.key] == breaker.Unavailable {
-		g.failsGoodRequests.Store(true)
-	}
-	if delete(g.failed, r.key); err != nil && (class == breaker.Failed || class == breaker.Unavailable) {
+	if delete(g.failed, r.key); err != nil && class != breaker.Bad {
 		if len(g.failed) == maxFailedRequests {
 			clear(g.failed)
 		}
-		g.failed[r.key] = class
+		g.failed[r.key] = failedRequest{class == breaker.Failed && statusOf(err)/100 != 4, r.previous.hasPausedRole || pause > 0}
 	}
 	return g.throttle.Finish(r.Request, outcome, pause, now)
 }

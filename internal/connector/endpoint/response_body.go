@@ -13,24 +13,33 @@ import (
 	"io"
 	"mime"
 	"net/http"
+	"slices"
 	"strings"
 
 	"github.com/klauspost/compress/zstd"
 
 	"weir/internal/base/jsonl"
-	"weir/stream"
 )
 
 // maxZstdWindowBytes limits the history that one zstd response can make its decoder keep. HTTP allows 8 MiB (RFC 9659),
 // and the highest levels of some libraries use more.
 const maxZstdWindowBytes = 32 << 20
 
+// contentCodings are the values of Content-Encoding that transform a body: those of IANA's registry, and the unregistered
+// compressions that servers offer. Any other value, such as "UTF-8" or "none", is a mistaken label, which browsers ignore too.
+var contentCodings = []string{
+	"aes128gcm", "br", "compress", "dcb", "dcz", "deflate", "exi", "gzip", "pack200-gzip", "x-compress", "x-gzip", "zstd",
+	"bzip2", "lz4", "lzma", "snappy", "xz",
+}
+
 // decodeBody makes resp.Body undo the response's Content-Encoding. net/http does that only for gzip, and only if the
 // request has no Accept-Encoding of its own. The caller must limit how much it reads, because a small body can expand
 // without bound.
 func decodeBody(resp *http.Response) {
-	encoding := strings.ToLower(strings.Join(resp.Header.Values("Content-Encoding"), ", "))
-	if encoding != "" && encoding != "identity" {
+	labels := strings.ToLower(strings.Join(resp.Header.Values("Content-Encoding"), ","))
+	codings := strings.FieldsFunc(labels, func(c rune) bool { return c == ',' || c == ' ' || c == '\t' })
+	codings = slices.DeleteFunc(codings, func(coding string) bool { return !slices.Contains(contentCodings, coding) })
+	if encoding := strings.Join(codings, ", "); encoding != "" {
 		resp.Body = &decodingReader{encoded: resp.Body, encoding: encoding}
 	}
 }
@@ -82,9 +91,7 @@ func newDecoder(body *bufio.Reader, encoding string) (io.ReadCloser, error) {
 		}
 		return decoder.IOReadCloser(), nil
 	}
-	// Every other response would fail too, and each may cost money, so stop the run.
-	return nil, &stream.ConfigError{Err: fmt.Errorf("weir cannot decode the Content-Encoding %.40q: "+
-		"name only gzip, deflate or zstd in the header Accept-Encoding", encoding)}
+	return nil, fmt.Errorf("weir cannot decode the Content-Encoding %.40q: name only gzip, deflate or zstd in the header Accept-Encoding", encoding)
 }
 
 // IsBlankJSON reports whether a successful response claims to be JSON, but its body is blank. Some services send the

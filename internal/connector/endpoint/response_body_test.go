@@ -14,7 +14,6 @@ import (
 	"github.com/klauspost/compress/zstd"
 
 	"weir/internal/base/jsonl"
-	"weir/internal/exitcode"
 	"weir/stream"
 )
 
@@ -49,8 +48,13 @@ func TestDecodeBody(t *testing.T) {
 			t.Errorf("%s: an empty body gave %q, %v", name, got, err)
 		}
 	}
-	if _, err := readDecoded("br", []byte("x")); stream.ExitCode(err) != exitcode.Config {
-		t.Errorf("an unknown encoding gave %v", err)
+	if _, err := readDecoded("br", []byte("x")); err == nil || stream.ExitCode(err) != 0 {
+		t.Errorf("an unsupported compression gave %v, want a failed attempt", err)
+	}
+	for _, label := range []string{"UTF-8", "none", "identity", "binary, utf-8"} {
+		if got, err := readDecoded(label, []byte("x")); string(got) != "x" || err != nil {
+			t.Errorf("the label %s gave %q, %v", label, got, err)
+		}
 	}
 }
 

@@ -13,11 +13,11 @@ import (
 	"strings"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"weir/internal/base/wait"
 	"weir/internal/breaker"
-	"weir/internal/connector"
 	httpconnector "weir/internal/connector/http"
 	"weir/node/worker"
 	"weir/stream"
@@ -27,8 +27,6 @@ import (
 const (
 	rigCapacity = 16
 	rigTimeout  = 3 * time.Second
-	// hang, in place of a status, means that the service never responds.
-	hang = -1
 )
 
 // A service is an HTTP endpoint whose behavior changes over time. Each line of a request is a number.
@@ -36,10 +34,8 @@ type service struct {
 	latency     time.Duration
 	bad         map[int]int // the status for each bad line
 	perSecond   int         // the limit on requests in each second; 0 means none
-	isSerial    bool        // requests wait in a queue, and are served one at a time
 	limitStatus int         // for the requests above perSecond or workers; 0 means 429
 	workers     int         // the limit on concurrent requests; 0 means none
-	hasCache    bool        // a line that was served once succeeds even during the outage
 	outage      outage
 	retryAfter  string // the header of the responses during the outage
 
@@ -47,14 +43,17 @@ type service struct {
 	served      map[int]int // how often each line was accepted
 	requests    int
 	rateLimited int
-	// outageRequests excludes the remaining attempts of the bad lines that have failed before the outage, which retriesLeft
-	// counts. Those lines are expected to fail, so they cannot reveal the outage.
-	outageRequests int
-	retriesLeft    map[int]int
-	outageEnd      time.Time
-	window         map[int64]int // requests by second
-	busyUntil      time.Time
-	workEnds       []time.Time // of the requests that occupy workers
+	calls       []*call // in the order of their starts
+	outageEnd   time.Time
+	window      map[int64]int // requests by second
+	workEnds    []time.Time   // of the requests that occupy workers
+}
+
+// A call is a request that the service has received.
+type call struct {
+	lines              []int
+	status             int
+	startedAt, endedAt time.Time
 }
 
 // An outage starts once a number of lines have been accepted.
@@ -73,12 +72,7 @@ func (s *service) respond(lines []int) (status int, delay time.Duration) {
 	if s.outageEnd.IsZero() && len(s.served) >= s.outage.afterLines {
 		s.outageEnd = now.Add(s.outage.lasts)
 	}
-	if now.Before(s.outageEnd) && !(s.hasCache && s.served[lines[0]] > 0) {
-		if len(lines) == 1 && s.retriesLeft[lines[0]] > 0 {
-			s.retriesLeft[lines[0]]--
-		} else {
-			s.outageRequests++
-		}
+	if now.Before(s.outageEnd) {
 		return s.outage.status, time.Millisecond
 	}
 	s.workEnds = slices.DeleteFunc(s.workEnds, func(end time.Time) bool { return !end.After(now) })
@@ -88,16 +82,10 @@ func (s *service) respond(lines []int) (status int, delay time.Duration) {
 	}
 	for _, n := range lines {
 		if s.bad[n] != 0 {
-			s.retriesLeft[n] = 2
 			return s.bad[n], time.Millisecond
 		}
 	}
-	if delay = s.latency; s.isSerial {
-		if delay += max(s.busyUntil.Sub(now), 0); delay >= rigTimeout {
-			return hang, 0
-		}
-		s.busyUntil = now.Add(delay)
-	}
+	delay = s.latency
 	for _, n := range lines {
 		s.served[n]++
 	}
@@ -108,9 +96,10 @@ func (s *service) respond(lines []int) (status int, delay time.Duration) {
 func (s *service) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	body, _ := io.ReadAll(r.Body)
 	status, delay := s.respond(numbersOf(body))
-	if status == hang {
-		delay = time.Hour
-	}
+	s.mu.Lock()
+	delay += time.Duration(len(s.calls)) // No two calls end at the same instant, so that their order is defined.
+	s.calls = append(s.calls, &call{numbersOf(body), status, time.Now(), time.Now().Add(delay)})
+	s.mu.Unlock()
 	if wait.Sleep(r.Context(), delay) != nil {
 		return
 	}
@@ -178,9 +167,8 @@ type client struct {
 	isSink         bool
 	isKeyed        bool
 	hasOneKey      bool // The role gets one record at a time, as an ordered role does.
-	keepsState     bool // The role makes no checks, like a keyed program in mode frame that reports errors and keeps running.
 	deadStatuses   []int
-	dataDir        string
+	limits         breaker.Limits
 	attempts       int // 0 means 3
 	batch          *worker.Batch
 }
@@ -193,48 +181,53 @@ var clients = []client{
 	{name: "sink", linesPerRecord: 1, isSink: true},
 	{name: "sink with blocks", linesPerRecord: 40, isSink: true},
 	{name: "role with one key", linesPerRecord: 1, isKeyed: true, hasOneKey: true},
-	{name: "keyed role with state", linesPerRecord: 1, isKeyed: true, keepsState: true},
-	{name: "keyed role with state and blocks", linesPerRecord: 40, isKeyed: true, keepsState: true},
 	{name: "keyed role with blocks", linesPerRecord: 40, isKeyed: true},
 	{name: "role with one key and blocks", linesPerRecord: 40, isKeyed: true, hasOneKey: true},
 }
-
-func (c client) makesChecks() bool { return !c.isSink && !c.keepsState }
 
 func (c client) inletConfig(t *testing.T) stream.InletConfig {
 	const url = "http://127.0.0.1:1" // never dialed
 	cfg := stream.InletConfig{Role: "work", Capacity: rigCapacity, Backoff: stream.Backoff{}.OrDefault(), Serial: c.isSink, Attempts: cmp.Or(c.attempts, 3)}
 	if c.isSink {
-		sink, err := httpconnector.NewSinkInEnv(
-			httpconnector.SinkConfig{URL: url, Dead: c.deadStatuses, Timeout: rigTimeout, Attempts: cfg.Attempts, StopsWhenStalled: true},
-			connector.Env{DataDir: c.dataDir})
+		sink, err := httpconnector.NewSink(httpconnector.SinkConfig{URL: url, Dead: c.deadStatuses, Timeout: rigTimeout, Attempts: cfg.Attempts})
 		if err != nil {
 			t.Fatal(err)
 		}
 		t.Cleanup(func() { _ = sink.Close() })
 		cfg.Handler = stream.NewSinkHandler(stream.SinkHandlerConfig{Sink: sink})
+		cfg.Breaker = c.breakerFor(sink)
 		return cfg
 	}
 	var err error
 	if cfg.Handler, err = worker.HTTP(worker.HTTPConfig{URL: url, Dead: c.deadStatuses, Timeout: rigTimeout, Capacity: rigCapacity, Batch: c.batch, Attempts: cfg.Attempts}); err != nil {
 		t.Fatal(err)
 	}
-	called, _ := breaker.ServiceOf(cfg.Handler)
-	called.KeepsState = c.keepsState
-	cfg.Breaker = &breaker.Config{Policy: breaker.StopWhenStalled, Service: called, StatePath: breaker.StatePath(c.dataDir, "", "")}
+	cfg.Breaker = c.breakerFor(cfg.Handler)
 	return cfg
+}
+
+func (c client) breakerFor(caller any) *breaker.Config {
+	called, _ := breaker.ServiceOf(caller)
+	return &breaker.Config{Policy: breaker.StopWhenStalled, Limits: c.limits, Service: called}
 }
 
 // runResult is the outcome of a run against a service.
 type runResult struct {
 	took    time.Duration
+	endedAt time.Time
 	dead    map[int]bool
 	stopped string // why the run stopped early
 }
 
+// runAlone is like run, and creates its own synctest bubble.
+func (c client) runAlone(t *testing.T, s *service, lines int) (res runResult) {
+	synctest.Test(t, func(t *testing.T) { res = c.run(t, s, lines) })
+	return res
+}
+
 // run sends a number of lines to the service. It must be called in a synctest bubble.
 func (c client) run(t *testing.T, s *service, lines int) runResult {
-	s.served, s.retriesLeft, s.window = make(map[int]int), make(map[int]int), make(map[int64]int)
+	s.served, s.window = make(map[int]int), make(map[int64]int)
 	ctx, stop := context.WithCancel(t.Context())
 	var group sync.WaitGroup
 	listener, server := pipeListener{ctx, make(chan net.Conn)}, &http.Server{Handler: s}
@@ -296,7 +289,7 @@ func (c client) run(t *testing.T, s *service, lines int) runResult {
 	case <-time.After(time.Hour):
 		res.stopped = "it hangs"
 	}
-	res.took = time.Since(began)
+	res.took, res.endedAt = time.Since(began), time.Now()
 	stop()
 	outlet.Close()
 	group.Wait()

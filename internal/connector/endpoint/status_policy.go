@@ -2,6 +2,7 @@ package endpoint
 
 import (
 	"errors"
+	"fmt"
 	"net/http"
 	"slices"
 	"strings"
@@ -28,58 +29,63 @@ type StatusPolicy struct {
 	// default meaning of a status.
 	Dead, Retry []int
 	Secrets     urltemplate.Secrets // removed from error messages
-	// SingleAttempt is set for attempts: 1. No check can then show that a rejection with Retry-After is no outage.
-	SingleAttempt bool
 }
 
-// Classify returns nil for a 2xx response. Otherwise it returns an error, with secrets redacted, whose type says whether
-// to retry the record, make it a dead letter, or stop the run. The error also has a breaker.Class, and
-// carries the response's Retry-After.
+// Classify returns nil for a 2xx response. Otherwise it returns an error, with secrets redacted, that has the breaker.Class
+// of the status and the response's Retry-After. A Bad status is a stream.Poison, and an Unavailable one a stream.Retry.
 func (p StatusPolicy) Classify(resp *http.Response, body []byte) error {
-	if resp.StatusCode/100 == 2 {
+	status, pause := resp.StatusCode, post.RetryAfter(resp, time.Now())
+	if status/100 == 2 {
 		return nil
 	}
 	text := p.Secrets.Redact(string(body[:min(len(body), maxErrorBodyBytes)]))
 	text = text[:min(len(text), post.AnswerShown)] // Keep only as many bytes as an error message shows.
-	redacted := &http.Response{StatusCode: resp.StatusCode, Status: p.Secrets.Redact(resp.Status), Header: resp.Header}
-	message := redacted.Status
+	redacted := &http.Response{StatusCode: status, Status: p.Secrets.Redact(resp.Status), Header: resp.Header}
+	plain := redacted.Status
 	if words := strings.Fields(strings.ToValidUTF8(text, "?")); len(words) > 0 {
-		message += ": " + strings.Join(words, " ")
+		plain += ": " + strings.Join(words, " ")
 	}
-	status, pause := resp.StatusCode, post.RetryAfter(resp, time.Now())
-	// Outcome applies the defaults: a retry for statuses such as 429 and 503, and a dead letter for most other 4xx.
-	err := post.Outcome(redacted, []byte(text), time.Now())
-	class, _ := breaker.Classify(err)
+	outcome := post.Outcome(redacted, []byte(text), time.Now()) // Its message has a hint for a status such as 401.
+	_, asksForRetry := stream.RetryAfter(outcome)
+	var err error
 	switch {
 	case slices.Contains(p.Dead, status):
-		err, class = stream.Poison(errors.New(message)), breaker.Final
+		return breaker.MarkWithPause(stream.Poison(errors.New(plain)), breaker.Bad, pause)
 	case slices.Contains(p.Retry, status):
-		err, class = stream.Defer(pause, errors.New(message)), breaker.Transient // Only this record waits; the others proceed.
-	case status < 400:
-	case post.IsRefusal(status) && pause == 0: // A status such as 401 or 404 usually concerns the URL or the client.
-		err, class = errors.New(err.Error()), breaker.Denied
-	case p.SingleAttempt && stream.IsPoison(err):
-		class = breaker.Rejected
-	case (class != breaker.Transient || post.IsRefusal(status)) && pause > 0, slices.Contains(outageStatuses, status):
-		err, class = errors.New(err.Error()), breaker.Unavailable
-	case stream.IsPoison(err):
-		class = breaker.Rejected
+		err = stream.Defer(pause, errors.New(plain)) // Only this record waits; the others proceed.
+	case status/100 == 3:
+		return fmt.Errorf("%s: %s", redacted.Status, p.Secrets.Redact(describeRedirect(resp)))
+	case asksForRetry && !post.IsRefusal(status), pause > 0, slices.Contains(outageStatuses, status):
+		err = stream.Retry(pause, errors.New(outcome.Error()))
+	default:
+		err = errors.New(outcome.Error())
 	}
-	if class == breaker.Transient && (pause > 0 || status == http.StatusTooManyRequests) {
-		class = breaker.Throttled
-	}
-	if class != breaker.Final && (status == http.StatusServiceUnavailable || slices.Contains(outageStatuses, status)) {
-		err = overloadError{err}
-	}
-	return breaker.MarkWithPause(err, class, pause)
+	class, _ := breaker.Classify(err)
+	return breaker.MarkWithPause(statusError{err, status}, class, pause)
 }
 
-// An overloadError is a status that a service uses both for an outage and to shed excess requests.
-type overloadError struct{ error }
+// A statusError is the failure of a request that has got a response.
+type statusError struct {
+	error
+	status int
+}
 
-func (e overloadError) Unwrap() error { return e.error }
+func (e statusError) Unwrap() error { return e.error }
 
+// statusOf returns the status of the response that has caused err, or 0.
+func statusOf(err error) int {
+	e, _ := errors.AsType[statusError](err)
+	return e.status
+}
+
+// isOverload reports whether err has a status that a service uses both for an outage and to shed excess requests.
 func isOverload(err error) bool {
-	_, ok := errors.AsType[overloadError](err)
-	return ok
+	status := statusOf(err)
+	return status == http.StatusServiceUnavailable || slices.Contains(outageStatuses, status)
+}
+
+// isRateLimit reports whether the endpoint has rejected a request because it gets too many.
+func isRateLimit(err error) bool {
+	retryAfter, _ := stream.RetryAfter(err)
+	return retryAfter > 0 && statusOf(err) != 0 || statusOf(err) == http.StatusTooManyRequests
 }

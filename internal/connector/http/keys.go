@@ -166,10 +166,10 @@ var SinkKind = connector.Sink[*Endpoint]{
 	// Posts means that the sink sends one request per record, even if the record is a block.
 	Traits: func(*Endpoint, connector.SinkOptions) connector.SinkTraits { return connector.SinkTraits{Posts: true} },
 	Open: func(e *Endpoint, env connector.SinkEnv) (stream.Sink, error) {
-		return NewSinkInEnv(SinkConfig{
+		return NewSink(SinkConfig{
 			URL: string(e.URL), Header: e.Headers(), Timeout: e.Timeout, Method: e.Method, Dead: e.Dead, Retry: e.Retry,
-			Ordered: env.Ordered, Attempts: env.Attempts, StopsWhenStalled: env.StopsWhenStalled,
-		}, env.Env)
+			Ordered: env.Ordered, Attempts: env.Attempts,
+		})
 	},
 }
 

@@ -13,7 +13,6 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"weir/internal/breaker"
-	"weir/internal/connector"
 	"weir/internal/connector/endpoint"
 	"weir/internal/connector/store"
 	"weir/internal/exitcode"
@@ -33,10 +32,13 @@ type SinkConfig struct {
 	// Dead lists the statuses that make a dead letter, and Retry those that cause a later retry. Both override the
 	// default meaning of a status.
 	Dead, Retry []int
-	// Attempts is the role's number of attempts. If a failure may be the fault of either the endpoint or the record, the
-	// record gets all its attempts before it is blamed, that is, held to be at fault. With 0, it can be blamed at any attempt.
+	// Attempts is the role's number of attempts. A failure that may be the fault of either the endpoint or the record makes a
+	// dead letter only at the last one. With 0, every attempt counts as the last.
 	Attempts int
-	// StopsWhenStalled stops the run once all requests have failed for 5 minutes, or for 30 s if none has ever succeeded.
+	// StopsWhenStalled gives the sink's role the circuit breaker of a batch run, which stops the run if all requests keep
+	// failing.
+	//
+	// Deprecated: weir sets the OnOutage of the role instead.
 	StopsWhenStalled bool
 }
 
@@ -44,9 +46,6 @@ const (
 	// maxConcurrentPosts is how many requests may be in flight. It is enough to hide the round-trip time, and few
 	// enough for a server with one thread per request.
 	maxConcurrentPosts = 16
-	// trailingPosts is how many records at the end of a Write wait for the others. If the input ends there, only their
-	// success can show that the endpoint still worked after the others had failed.
-	trailingPosts = 2
 	// maxDiscardBytes is how much of a response body is read so that its connection can be reused. If the body is longer,
 	// the connection is closed.
 	maxDiscardBytes = 64 << 10
@@ -63,18 +62,15 @@ const (
 //
 // A 2xx response acks the record. Whether the record is durable by then is up to the endpoint. The sink retries if it
 // cannot connect, or if the response calls for a retry (see post.Outcome), and it honors Retry-After.
-// A redirect, which would lose the body, and an untrusted certificate are a *stream.ConfigError.
+// An untrusted certificate is a *stream.ConfigError.
 // Errors never show a header, or the user, password, path or query of the URL.
 //
 // A block that is rejected or too large (413) is bisected, down to single lines. Only the lines that are rejected on
 // their own become dead letters. The idempotency key of a part ends with its range of lines, as in -0-499.
 //
-// A response such as 400, 404 or 500, or no response at all, may be the fault of either the endpoint or the record. The
-// sink has a circuit breaker, which makes the record a dead letter only if the endpoint accepts others, or if few fail.
-func NewSink(cfg SinkConfig) (stream.Sink, error) { return NewSinkInEnv(cfg, connector.Env{}) }
-
-// NewSinkInEnv is like NewSink. The sink's breaker keeps its state between runs in the data directory, if env has one.
-func NewSinkInEnv(cfg SinkConfig, env connector.Env) (stream.Sink, error) {
+// A response such as 400, 404 or 500, a redirect that is not followed, or no response at all uses one of the record's
+// attempts, unless the circuit breaker of the sink's role is open.
+func NewSink(cfg SinkConfig) (stream.Sink, error) {
 	cfg.Timeout = cmp.Or(cfg.Timeout, store.ResponseTimeout)
 	s := &sink{cfg: cfg, outcomes: make(map[stream.ID]cachedOutcome)}
 	var err error
@@ -85,7 +81,6 @@ func NewSinkInEnv(cfg SinkConfig, env connector.Env) (stream.Sink, error) {
 	if err != nil {
 		return nil, err
 	}
-	s.breaker = endpoint.NewSinkBreaker(cfg.StopsWhenStalled, breaker.StatePath(env.DataDir, env.Pipeline, env.Role), env.Log)
 	return s, nil
 }
 
@@ -93,8 +88,12 @@ type sink struct {
 	store.NoDedup // The sink stores no dedup set, and relies on the idempotency key instead.
 	cfg           SinkConfig
 	client        *endpoint.Client
-	breaker       *endpoint.SinkBreaker
 	outcomes      map[stream.ID]cachedOutcome // for the records of failed Writes
+}
+
+// CalledService gives the sink's role a breaker. The sink reports each request itself, because a Write has thousands.
+func (s *sink) CalledService() (breaker.Service, bool) {
+	return breaker.Service{IsEndpoint: true, Caches: true, ProbesBlocks: true, IsBatch: s.cfg.StopsWhenStalled}, true
 }
 
 // A cachedOutcome is the result of posting one record in a Write that failed.
@@ -132,9 +131,10 @@ func isRecordSpecific(err error) bool { return stream.IsPoison(err) || stream.Is
 // that the record was accepted.
 func (s *sink) postAll(ctx context.Context, records []stream.Record) []error {
 	results := make([]error, len(records))
+	guard, _ := breaker.GuardOf[stream.Record](ctx)
+	isProbe := guard.IsOpen() && len(records) == 1
 	var stopPosting atomic.Bool // set when further requests would be useless or out of order
-	var hasFailed atomic.Bool
-	var g errgroup.Group // Every request ends within its timeout.
+	var g errgroup.Group        // Every request ends within its timeout.
 	g.SetLimit(maxConcurrentPosts)
 	if s.cfg.Ordered {
 		g.SetLimit(1)
@@ -151,16 +151,11 @@ func (s *sink) postAll(ctx context.Context, records []stream.Record) []error {
 			continue
 		}
 		results[i] = errNotTried
-		// An open breaker takes the records one at a time, and after a failure so do the trailing posts.
-		if left := len(records) - i; s.breaker.IsOpen() || left == trailingPosts || left < trailingPosts && hasFailed.Load() {
-			_ = g.Wait()
-		}
 		g.Go(func() error {
 			if stopPosting.Load() || ctx.Err() != nil {
 				return nil
 			}
-			results[i] = s.breaker.Deliver(ctx, s.client, &records[i], i < len(records)-1)
-			hasFailed.CompareAndSwap(false, results[i] != nil)
+			results[i] = s.deliver(ctx, &records[i], isProbe)
 			if results[i] != nil && (s.cfg.Ordered || !isRecordSpecific(results[i])) {
 				stopPosting.Store(true)
 			}
@@ -169,6 +164,42 @@ func (s *sink) postAll(ctx context.Context, records []stream.Record) []error {
 	}
 	_ = g.Wait() // The errors are in results.
 	return results
+}
+
+// deliver posts a record, unless the role's breaker is open and the record is not its probe. It reports the result to the
+// breaker, and returns it with the meaning that stream.Sink gives to errors.
+func (s *sink) deliver(ctx context.Context, r *stream.Record, isProbe bool) error {
+	guard, hasBreaker := breaker.GuardOf[stream.Record](ctx)
+	if s.client.NeedsNoRequest(r) {
+		return nil
+	}
+	err := endpoint.ErrBreakerOpen
+	if isProbe || !guard.IsOpen() {
+		err = s.client.Deliver(ctx, r, func([]byte) error { return nil })
+	}
+	if err == nil {
+		guard.Succeeded(r)
+		return nil
+	}
+	if ctx.Err() != nil || stream.IsPoison(err) || stream.ExitCode(err) == exitcode.Config {
+		return err
+	}
+	d, isDecided := breaker.DecisionOf(err)
+	if !isDecided {
+		d = guard.Failed(r, err)
+	}
+	retryAfter, isRetry := stream.RetryAfter(err)
+	switch {
+	case isRetry && !hasBreaker: // The entire Write is retried.
+		return err
+	case isRetry || d.Action == breaker.Hold || d.Action == breaker.Stop:
+		err = stream.Defer(retryAfter, err)
+	case d.Action == breaker.UseAttempt || !hasBreaker && r.Attempt < s.cfg.Attempts:
+		err = stream.Doubt(0, err)
+	default:
+		err = stream.Poison(err)
+	}
+	return breaker.MarkDecided(err, d)
 }
 
 var errNotTried = errors.New("not sent, because an earlier request failed")
@@ -217,6 +248,5 @@ func (s *sink) post(ctx context.Context, q *endpoint.Request) ([]byte, error) {
 // Close closes the connections. There is nothing to flush, because records are acked only after their response.
 func (s *sink) Close() error {
 	s.client.Close()
-	s.breaker.Close()
 	return nil
 }

@@ -38,8 +38,6 @@ type Dir struct {
 	// earlier run, but may also be a live stream that delivers only new lines. EndRun therefore reports the risk only if
 	// the input has ended, which shows that it was no live stream.
 	duplicateRisk string
-	// suspects counts the unfinished records that the previous run has found to be bad.
-	suspects int
 }
 
 // New returns the data directory at path for a run of p, without modifying it. It rejects the directory of a long-running

@@ -66,7 +66,7 @@ type resumeState struct {
 	// AllFailed is set if every line became a dead letter. While those dead letters remain, a run without new input does
 	// not count as a success.
 	AllFailed bool `json:"all_failed,omitempty"`
-	// PartlySucceeded is set if --max-dead has stopped the run after lines were written. Only bad lines may be left.
+	// PartlySucceeded is set if the run was stopped after lines were written. Bad lines finish last, so only those may be left.
 	PartlySucceeded bool `json:"partly_succeeded,omitempty"`
 }
 
@@ -189,28 +189,23 @@ func (d *Dir) BeginRun(verdict plan.Verdict) error {
 	// Keep only the roles that still exist in the new plan.
 	cur.Emitted = prev.retainedRoles(verdict.Basis, prev.Emitted)
 	d.previous, d.current, d.duplicateRisk = prev, cur, verdict.DuplicateRisk
-	d.suspects = d.prepareBreakerStates(prev.Open)
 	return d.saveResumeState(cur)
 }
 
 // AllFailed reports whether every line failed in the most recent run that had any input.
 func (d *Dir) AllFailed() bool { return d.previous.AllFailed }
 
-// PartlySucceeded reports whether this run continues one that --max-dead has stopped after lines were written, or one
-// that had already found most of this run's failedLines to be bad, while other lines succeeded.
-func (d *Dir) PartlySucceeded(failedLines uint64) bool {
-	return d.previous.PartlySucceeded || uint64(d.suspects) > failedLines/2
-}
+// PartlySucceeded reports whether this run continues one that was stopped after lines were written.
+func (d *Dir) PartlySucceeded() bool { return d.previous.PartlySucceeded }
 
 // RunOutcome describes how a run ended.
 type RunOutcome struct {
 	Status   api.Status // the last status that included the pipeline
 	Complete bool       // all readable input is acked, although some of it may have failed
 	// Cut is set if the run was cut short: a second Ctrl-C killed the nodes before they had drained.
-	Cut         bool
-	Unstarted   bool // the pipeline was never submitted to a cluster
-	AllFailed   bool // the value that Dir.AllFailed will return in the next run
-	TooManyDead bool // the run has exceeded --max-dead
+	Cut       bool
+	Unstarted bool // the pipeline was never submitted to a cluster
+	AllFailed bool // the value that Dir.AllFailed will return in the next run
 }
 
 // EndRun saves the resume state of a run that ended with err. It returns the error that the subcommand should report.
@@ -249,7 +244,7 @@ func (d *Dir) EndRun(outcome RunOutcome, err error) error {
 	next.Used, next.Emitted = used, d.current.Emitted
 	if outcome.Complete {
 		next.Emitted = used
-	} else if outcome.TooManyDead {
+	} else {
 		next.PartlySucceeded = d.previous.PartlySucceeded || runmonitor.PipelineOf(outcome.Status, d.plan.Pipeline().Name).LinesOut > 0
 	}
 	if err == nil && d.duplicateRisk != "" && readInput {

@@ -212,7 +212,7 @@ func (s *Session) finishRun(out supervisor.Outcome) error {
 	}
 	// Cut means that a second Ctrl-C killed the nodes before they had drained.
 	s.outcome.Cut, s.outcome.Complete = out.Cut, out.Err == nil && !s.limit.reached
-	s.outcome.TooManyDead = s.observeDeadLetters(s.outcome.Status)
+	s.observeDeadLetters(s.outcome.Status)
 	st, stats := s.outcome.Status, s.finalStats(out)
 	replayErr := s.replay.finish(&stats, s.Verb.Notify)
 	if err := s.Verb.Summary(stats, st, out.Kill); err != nil {
@@ -229,7 +229,7 @@ func (s *Session) finishRun(out supervisor.Outcome) error {
 	// The number of failed lines may be lower than the number read, because blank lines are skipped, and a filter or an
 	// aggregate may be upstream. So also check whether every path to a sink passes through a failing role.
 	allFailedNow := allLinesFailed(st, s.Name) || s.Plan.AllPathsPassThrough(p.FailingRoles)
-	s.outcome.AllFailed = s.Dir.AllFailed() && onlyOldDeadLetters || allFailedNow && !s.Dir.PartlySucceeded(p.FailedLines)
+	s.outcome.AllFailed = s.Dir.AllFailed() && onlyOldDeadLetters || allFailedNow && !s.Dir.PartlySucceeded()
 	var allFailedErr error
 	if s.Job == nil && s.outcome.AllFailed {
 		allFailedErr = exitcode.Errorf(exitcode.Data, "every line has failed: weir dead list --data-dir %s shows why", s.DataDir)

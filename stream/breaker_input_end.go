@@ -1,0 +1,131 @@
+package stream
+
+import (
+	"fmt"
+	"slices"
+	"time"
+
+	"weir/internal/base/wait"
+	"weir/internal/breaker"
+	"weir/stream/wire"
+)
+
+// Records that wait for an open breaker use their attempts once the input has ended and all of them have been tried. An
+// inlet cannot see that by itself: an empty queue may only mean that an upstream role is slow. It therefore asks:
+//
+//  1. While its breaker is open in a batch run, the inlet keeps sending INPUT-END frames to its senders.
+//  2. A sender responds with an INPUT-END frame that says whether it has no untried record and expects no new one. A tap
+//     knows that. Any other role uses the latest responses of its own senders, and asks them again.
+//  3. The inlet adds what it knows of the keyed records that wait in its own queues.
+//
+// Healthy pipelines send no such frames. Older nodes never respond, so their records wait until the run times out.
+
+// inputEndPollInterval is how often an inlet asks. The response takes one interval for each upstream role.
+const inputEndPollInterval = 100 * time.Millisecond
+
+// pollInputEnd updates the breaker, and repeats itself for as long as the breaker needs that. The caller must hold in.mu.
+func (in *Inlet) pollInputEnd() {
+	if in.outage.isPolling = in.breaker.WatchesInput() && !in.closed; in.outage.isPolling {
+		in.breaker.SetAllTried(in.askInputEnd())
+		in.wakeForNextCall()
+		in.afterFuncLocked(inputEndPollInterval, in.pollInputEnd)
+	}
+}
+
+// askInputEnd reports whether the role has no untried record and will get none, according to the latest responses of its
+// senders. It requests new ones. The caller must hold in.mu.
+func (in *Inlet) askInputEnd() (isAllTried bool) {
+	isAllTried = true
+	for _, r := range in.links {
+		isAllTried = isAllTried && r.hasInputEnded
+		r.asksInputEnd.Store(true)
+		wait.Notify(r.wakeWriter)
+	}
+	if !isAllTried || in.intake == (plainIntake{}) {
+		return isAllTried
+	}
+	isUntried := func(qr queuedRecord) bool {
+		id := breaker.ID{Source: qr.rec.Source, Gen: qr.rec.Gen, Seq: qr.rec.Seq, Path: qr.rec.Path}
+		lines := (&Out{Body: qr.rec.Body, Header: qr.rec.Header}).lineCount()
+		return sequencePath(qr.rec.Trail).tombstoneKind() == 0 && (in.breaker == nil || !in.breaker.IsTried(id, int(lines)))
+	}
+	for i := range in.keyed.slots {
+		if slices.ContainsFunc(in.keyed.slots[i].records, isUntried) {
+			return false
+		}
+	}
+	return len(in.queue) == 0 && in.pool.busyRecords == 0
+}
+
+// appendInputEndRequest appends an INPUT-END frame if the inlet has asked.
+func (r *Receiver) appendInputEndRequest(frames []byte) []byte {
+	if r.asksInputEnd.Swap(false) {
+		return wire.AppendInputEnd(frames, false)
+	}
+	return frames
+}
+
+// receiveInputEnd stores the response of the link's sender.
+func (r *Receiver) receiveInputEnd(body []byte) error {
+	hasEnded, err := wire.ParseInputEnd(body)
+	if err != nil {
+		return fmt.Errorf("input-end: %w", err)
+	}
+	r.inlet.mu.Lock()
+	defer r.inlet.mu.Unlock()
+	r.hasInputEnded = hasEnded
+	return nil
+}
+
+// inputEndResponse is the INPUT-END frame that a sender owes. Protected by Outlet.mu.
+type inputEndResponse struct{ isDue, expectsNoRecord bool }
+
+// handleInputEndRequest schedules the response to an INPUT-END frame.
+func (s *Sender) handleInputEndRequest() {
+	o, isUpstreamTried := s.outlet, true
+	if in := o.inlet.Load(); in != nil {
+		in.mu.Lock()
+		isUpstreamTried = in.askInputEnd()
+		in.mu.Unlock()
+	}
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	s.inputEnd = inputEndResponse{isDue: true, expectsNoRecord: isUpstreamTried && o.sources.ended == o.sources.running}
+	wait.Notify(s.wakeWriter)
+}
+
+// appendInputEnd appends the response, if one is due. The caller must hold Outlet.mu.
+func (s *Sender) appendInputEnd(frames []byte) []byte {
+	if !s.inputEnd.isDue {
+		return frames
+	}
+	s.inputEnd.isDue = false
+	return wire.AppendInputEnd(frames, s.inputEnd.expectsNoRecord && !s.hasUntriedRecord())
+}
+
+// hasUntriedRecord reports whether the link's edge has an untried record that the receiver cannot see. A keyed record stays
+// with its receiver, whereas any other may return to any link.
+func (s *Sender) hasUntriedRecord() bool {
+	e := s.edge
+	if e.keyed != nil {
+		return s.pending != nil || e.requeuedCount() > 0
+	}
+	isUntried := func(u unassignedRecord) bool { return !u.failure.isTriedRecord() }
+	for _, queue := range [...][]unassignedRecord{e.plain.unassigned, e.plain.nacked, e.plain.retries} {
+		if slices.ContainsFunc(queue, isUntried) {
+			return true
+		}
+	}
+	for _, link := range e.senders {
+		for seq := link.window.next; seq > link.window.base; seq-- {
+			if entry := link.window.entryAt(seq - 1); entry.tracker != nil && !entry.handled && !entry.failure.isTriedRecord() {
+				return true
+			}
+		}
+	}
+	return e.quarantine.queuedCount() > 0
+}
+
+// isTriedRecord reports whether a breaker has said that nothing is left to try of the record whose latest failure is f,
+// which may be nil.
+func (f *deliveryFailure) isTriedRecord() bool { return f != nil && f.isTried }
