@@ -98,15 +98,11 @@ func (in *Inlet) wakeForNextCall() {
 }
 
 // offerAsProbe lets the breaker mark a batch of one record as the probe, or as skipped. The caller must hold in.mu.
-func (in *Inlet) offerAsProbe(b *Batch) {
+func (in *Inlet) offerAsProbe(b *Batch, now time.Time) {
 	r := &b.Records[0]
-	_, hasMore := in.queuedSince()
-	if in.assembly == nil && len(b.received) > 0 {
-		hasMore = hasMore || b.received[len(b.received)-1].decoder.Spent // The sender is waiting for credit.
-	}
 	choice := in.breaker.Offer(breaker.Candidate{
-		ID: breakerID(r.ID), Lines: int(r.lineCount()), IsRetry: r.Attempt > 1, IsKeyed: r.KeySlot != 0, HasMore: hasMore,
-	})
+		ID: breakerID(r.ID), Lines: int(r.lineCount()), IsRetry: r.Attempt > 1, IsKeyed: r.KeySlot != 0,
+	}, now)
 	b.call.skipped, b.call.probe, b.call.probesLine = choice == breaker.Skip, choice != breaker.Skip, choice == breaker.ProbeLine
 }
 
@@ -179,21 +175,26 @@ func (in *Inlet) decideFailure(ctx context.Context, b *Batch, i int, err error) 
 // newFailure describes a failed call for r. A handler that can split a block has done so by the end of the last attempt.
 func (in *Inlet) newFailure(r *Record, err error) breaker.Failure {
 	class, _ := breaker.Classify(err)
-	isLast := r.Attempt >= in.cfg.Attempts
-	isSinkProgram := in.cfg.Serial && !in.cfg.Breaker.IsEndpoint // It gets a block as it is.
+	isBlock, isLast := r.lineCount() > 1, r.Attempt >= in.cfg.Attempts
 	return breaker.Failure{
 		ID: breakerID(r.ID), Err: err, StartedAt: time.Now(), IsLastAttempt: isLast, IsReplay: r.From == "",
-		CanSplit: r.lineCount() > 1 && !isSinkProgram && (!isLast || class == breaker.Unavailable),
+		IsBlock: isBlock, CanSplit: isBlock && !in.isSinkProgram() && (!isLast || class == breaker.Unavailable),
 		Describe: func() string { return describeRecord(r) },
 	}
 }
+
+// isSinkProgram reports whether a role with a breaker is a sink that runs a program. That makes one call at a time, and
+// splits no block.
+func (in *Inlet) isSinkProgram() bool { return in.cfg.Serial && !in.cfg.Breaker.IsEndpoint }
 
 // reportFailure passes the failure of a call with that many records to the breaker, and returns its decision. It acquires
 // in.mu.
 func (in *Inlet) reportFailure(f breaker.Failure, records int) breaker.Decision {
 	now := time.Now()
 	in.mu.Lock()
-	f.InFlight = in.pool.busyRecords - records
+	if !in.isSinkProgram() {
+		f.InFlight = in.pool.busyRecords - records
+	}
 	d := in.breaker.Fail(f, now)
 	if d.Action == breaker.Hold || in.breaker.PausedUntil().After(now) {
 		in.outage.lastErr = f.Err

@@ -32,8 +32,8 @@ func (g inletGuard) Failed(r *Record, err error) breaker.Decision {
 func (g inletGuard) LineFailed(block *Record, line int, text []byte, lineErr error) error {
 	// The block's attempts are decided when its handler returns, so the line counts as being on its last.
 	d := g.inlet.reportFailure(breaker.Failure{
-		ID: breakerID(block.ID), Line: line, Err: lineErr, StartedAt: time.Now(), IsLastAttempt: true, IsReplay: block.From == "",
-		Describe: func() string { return "the line " + quoteExcerpt(text) },
+		ID: breakerID(block.ID), Line: line, Err: lineErr, StartedAt: time.Now(), IsBlock: true, IsLastAttempt: true,
+		IsReplay: block.From == "", Describe: func() string { return "the line " + quoteExcerpt(text) },
 	}, 1)
 	if d.Action == breaker.Proceed {
 		return nil
@@ -105,20 +105,4 @@ func (in *Inlet) probeBlock(ctx context.Context, b *Batch) error {
 		}
 		return err
 	})
-}
-
-// checkSinkTimeout tells the breaker, if there is one, that a sink's program is unavailable. The sink retries such a write
-// in place, so its inlet would never see the failure. checkSinkTimeout returns writeErr, unless the run must stop.
-func checkSinkTimeout(ctx context.Context, records []Record, writeErr error) error {
-	if _, isRetry := RetryAfter(writeErr); !isRetry || IsDeferred(writeErr) {
-		return writeErr
-	}
-	guard, _ := breaker.GuardOf[Record](ctx)
-	if g, ok := guard.(inletGuard); ok {
-		// A sink makes one call at a time, so none of the records that it holds is in another.
-		if d := g.inlet.reportFailure(g.inlet.newFailure(&records[0], writeErr), maxSinkWriteRecords); d.Action == breaker.Stop {
-			return breaker.MarkDecided(errors.New(writeErr.Error()), d)
-		}
-	}
-	return writeErr
 }

@@ -188,7 +188,7 @@ func (in *Inlet) takeBatch(b *Batch) bool {
 		in.pool.updateMeter(now) // report the role's utilization
 		in.beginCall(b)
 		if takesProbe {
-			in.offerAsProbe(b)
+			in.offerAsProbe(b, now)
 		}
 		if !b.call.halted && !b.call.skipped && !b.call.probesLine {
 			in.rate.consume(b, now)

@@ -359,7 +359,7 @@ func (h *SinkHandler) writeWithRetry(ctx context.Context, records []Record, seen
 	ctx = h.writeTimer.ctx
 	err := context.Cause(ctx)
 	if !errors.Is(err, health.ErrAbandoned) {
-		err = h.retryWhileUnavailable(ctx, func() error { return checkSinkTimeout(ctx, records, h.cfg.Sink.Write(ctx, records, seen)) })
+		err = h.retryWhileUnavailable(ctx, func() error { return h.cfg.Sink.Write(ctx, records, seen) })
 		h.writeTimer.finish(err == nil)
 	}
 	if err != nil && errors.Is(context.Cause(ctx), health.ErrAbandoned) {

@@ -37,6 +37,8 @@ type Breaker struct {
 	cfg       Config
 	maxStreak int
 	records   map[ID]*history // the unfinished records that have failed, or were skipped
+	// leadingBlocks are the blocks that have failed, and that no later record has overtaken with a success since.
+	leadingBlocks map[ID]bool
 
 	streak       int // first failures since the last success
 	hasSucceeded bool
@@ -52,6 +54,10 @@ type history struct {
 	isTried   bool // that failure concerned nothing that could still be split
 	isExempt  bool // the record was skipped, and cannot open the breaker
 
+	// isOvertaken is set for a block if a later record has succeeded since it first failed. Good blocks finish long before a
+	// failed one is split, so a stretch of bad lines within the input would otherwise be left over as its tail.
+	isOvertaken bool
+
 	// The remaining fields are set once a handler has tried single lines of the record. Lines are numbered from 1.
 	triedLines   map[int]bool // the lines that have failed, or have been a probe
 	lastInOrder  int          // the furthest line that the handler has reached by itself
@@ -60,7 +66,7 @@ type history struct {
 
 // New returns a closed Breaker for a role with that many attempts.
 func New(cfg Config, attempts int) *Breaker {
-	return &Breaker{cfg: cfg, maxStreak: cfg.Limits.maxStreak(attempts), records: make(map[ID]*history)}
+	return &Breaker{cfg: cfg, maxStreak: cfg.Limits.maxStreak(attempts), records: make(map[ID]*history), leadingBlocks: make(map[ID]bool)}
 }
 
 // IsOpen reports whether calls are limited to probes.
@@ -75,7 +81,7 @@ func (b *Breaker) isBatch() bool { return b.cfg.Policy == StopWhenStalled || b.c
 func (b *Breaker) WatchesInput() bool { return b.isBatch() && b.streak > b.maxStreak }
 
 // SetAllTried records whether the input has ended, and every remaining record has been tried.
-func (b *Breaker) SetAllTried(isAllTried bool) { b.isAllTried = isAllTried && b.WatchesInput() }
+func (b *Breaker) SetAllTried(isAllTried bool) { b.isAllTried = isAllTried }
 
 // A Failure describes a failed call.
 type Failure struct {
@@ -84,6 +90,7 @@ type Failure struct {
 	Err  error
 	// CanSplit is set if the call had several lines or records, which will be tried separately if it keeps failing.
 	CanSplit      bool
+	IsBlock       bool // the record has several lines
 	IsLastAttempt bool
 	IsReplay      bool // the record has been a dead letter, so this is not its first failure
 	StartedAt     time.Time
@@ -128,6 +135,9 @@ func (b *Breaker) Fail(f Failure, now time.Time) Decision {
 	if class == Bad {
 		h.hasDeadLines = true
 		return Decision{}
+	}
+	if class == Failed && f.IsBlock && !h.isOvertaken {
+		b.leadingBlocks[f.ID] = true
 	}
 	if isFirst && !h.isExempt && !f.IsReplay {
 		b.streak++
@@ -179,7 +189,13 @@ func (b *Breaker) Succeed(id ID) {
 			b.historyOf(skipped).isExempt = true
 		}
 	}
-	b.streak, b.hasSucceeded, b.isAllTried, b.stall = 0, true, false, stallTimer{}
+	for block := range b.leadingBlocks {
+		if block.precedes(id) {
+			b.records[block].isOvertaken = true
+			delete(b.leadingBlocks, block)
+		}
+	}
+	b.streak, b.hasSucceeded, b.stall = 0, true, stallTimer{}
 	b.search = search{isProbing: b.search.isProbing, probe: b.search.probe}
 }
 
@@ -199,6 +215,7 @@ func (b *Breaker) Finish(id ID) (isClean bool) {
 // Drop drops the history of a record that has become a dead letter.
 func (b *Breaker) Drop(id ID) {
 	delete(b.records, id)
+	delete(b.leadingBlocks, id)
 	delete(b.search.skipped, id)
 }
 
@@ -211,6 +228,7 @@ func (b *Breaker) historyOf(id ID) *history {
 	if len(b.records) == maxTrackedRecords {
 		for other := range b.records {
 			delete(b.records, other)
+			delete(b.leadingBlocks, other)
 			break
 		}
 	}

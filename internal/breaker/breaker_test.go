@@ -35,8 +35,10 @@ func newOpenBreaker(t *testing.T) *testBreaker {
 
 // nextProbe offers the first n records in order, again and again, and returns the one that is taken.
 func (b *testBreaker) nextProbe(n int) (seq int) {
-	for b.Offer(Candidate{ID: seqID(seq), Lines: 1, HasMore: seq < n-1}) == Skip {
-		seq = (seq + 1) % n
+	for b.Offer(Candidate{ID: seqID(seq), Lines: 1}, b.now) == Skip {
+		if seq = (seq + 1) % n; seq == 0 {
+			b.now = b.now.Add(WaitDelay)
+		}
 	}
 	return seq
 }

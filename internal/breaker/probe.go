@@ -11,6 +11,8 @@ import (
 //  1. Whenever a probe is due, the caller offers the waiting records one by one, and returns the skipped ones to their queue.
 //  2. The first probe skips minSkip untried lines, and each further one four times as many, up to maxSkip.
 //  3. From then on, every other probe samples the lines in between.
+//  4. If there are too few lines, the skipped ones return after WaitDelay. That starts a new pass over the queue, which
+//     takes the last of them.
 
 const (
 	// The delay between two probes doubles from minProbeDelay to maxProbeDelay.
@@ -20,8 +22,6 @@ const (
 	minSkip     = 16
 	skipGrowths = 4
 	maxSkip     = minSkip << (2 * skipGrowths)
-	// maxOffers limits the records that one probe passes over, because skipped ones may return before the queue is empty.
-	maxOffers = 2 * maxSkip
 	// retryProbeInterval is how often a probe may be a record that has used an attempt. Some services fail the first attempt
 	// of every record.
 	retryProbeInterval = 4
@@ -36,9 +36,9 @@ type search struct {
 	reach        int // the most untried lines that one pass over the queue has seen
 
 	// These fields describe the choice of the next probe, or the probe in flight.
-	offers    int
-	passed    int // untried lines that were skipped in the current pass over the queue
-	shortfall int // by how many lines the distance was reduced, because the queue had no more
+	passStartedAt time.Time // zero until a record is offered
+	passed        int       // untried lines that were skipped in the current pass over the queue
+	shortfall     int       // by how many lines the distance was reduced, because the queue had no more
 
 	isProbing, probesLine, isRetry, hasFailed bool
 	probe                                     ID
@@ -60,13 +60,26 @@ func (s *search) remainingDistance() int {
 	return max(distance-s.shortfall-s.passed, 0)
 }
 
+// advancePass starts a new pass over the queue if one is due. It reports whether a pass has ended without an untried line.
+func (s *search) advancePass(now time.Time) (isAllTried bool) {
+	if s.passStartedAt.IsZero() {
+		s.passStartedAt = now
+	}
+	if now.Sub(s.passStartedAt) < WaitDelay {
+		return false
+	}
+	isAllTried = s.passed == 0
+	s.shortfall += s.remainingDistance() + 1
+	s.passStartedAt, s.passed = now, 0
+	return isAllTried
+}
+
 // A Candidate is a waiting record that could be the next probe.
 type Candidate struct {
 	ID      ID
 	Lines   int
 	IsRetry bool // the record has used an attempt
 	IsKeyed bool // its lines must be called in order
-	HasMore bool // other records are waiting
 }
 
 // A Choice is the result of Breaker.Offer.
@@ -88,13 +101,12 @@ func (b *Breaker) NextProbe() (at time.Time, ok bool) {
 
 // Offer offers a record as the probe that is due. Unless the result is Skip, the caller must make the call and then call
 // EndProbe.
-func (b *Breaker) Offer(c Candidate) Choice {
+func (b *Breaker) Offer(c Candidate, now time.Time) Choice {
 	s, untried := &b.search, b.untriedLines(c.ID, c.Lines)
-	s.offers++
+	isAllTried := s.advancePass(now)
 	s.reach = max(s.reach, s.passed+untried)
 	s.isRetry = untried == 0 && c.IsRetry && s.failedProbes%retryProbeInterval == retryProbeInterval-1
-	isLastChance := !c.HasMore && (untried > 0 || s.passed == 0) || s.offers > maxOffers
-	if untried > s.remainingDistance() || s.isRetry || isLastChance {
+	if untried > s.remainingDistance() || s.isRetry || isAllTried {
 		h := b.records[c.ID]
 		s.isProbing, s.probe, s.probeLines = true, c.ID, c.Lines
 		if h == nil || h.triedLines == nil || untried == 0 {
@@ -109,9 +121,6 @@ func (b *Breaker) Offer(c Candidate) Choice {
 	if untried > 0 {
 		s.recordSkip(c.ID)
 		s.passed += untried
-	} else if !c.HasMore { // The queue ends with a tried record, so the next pass takes the last untried one.
-		s.shortfall += s.remainingDistance() + 1
-		s.passed = 0
 	}
 	return Skip
 }
@@ -123,8 +132,11 @@ func (s *search) recordSkip(id ID) {
 	s.skipped[id] = true
 }
 
-// IsTried reports whether nothing is left to try of a waiting record with that many lines.
-func (b *Breaker) IsTried(id ID, lines int) bool { return b.untriedLines(id, lines) == 0 }
+// IsTried reports whether a waiting record with that many lines has been tried, in the sense of rule 4.
+func (b *Breaker) IsTried(id ID, lines int) bool {
+	h := b.records[id]
+	return h != nil && h.isOvertaken || b.untriedLines(id, lines) == 0
+}
 
 func (b *Breaker) untriedLines(id ID, lines int) int {
 	h := b.records[id]
@@ -172,7 +184,7 @@ func (b *Breaker) EndProbe(now time.Time) {
 		if s.failedProbes++; !s.isRetry {
 			s.distantTries++
 		}
-		s.passed, s.shortfall = 0, 0
+		s.passStartedAt, s.passed, s.shortfall = time.Time{}, 0, 0
 	}
-	s.offers, s.isProbing, s.probesLine, s.hasFailed = 0, false, false, false
+	s.isProbing, s.probesLine, s.hasFailed = false, false, false
 }

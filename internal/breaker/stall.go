@@ -34,21 +34,26 @@ func (s *stallTimer) record(startedAt time.Time, pause time.Duration, now time.T
 	}
 }
 
+type stallError struct{ error }
+
+// ExitCode returns EX_TEMPFAIL, because the next run may continue.
+func (stallError) ExitCode() int { return exitcode.Busy }
+
 // checkTimeout applies rule 5 to the failure of a record that would wait. It returns why the run must stop, or nil.
 func (b *Breaker) checkTimeout(f Failure, class Class, pause time.Duration, now time.Time) error {
 	if !b.isBatch() || b.cfg.Limits.IsOff {
 		return nil
 	}
 	if pause > maxPause {
-		return exitcode.Errorf(exitcode.Busy, "its endpoint asks for a pause of %v (%s): run this again after that",
-			pause.Round(time.Second), oneLine(f.Err))
+		return stallError{fmt.Errorf("its endpoint asks for a pause of %v (%s): run this again after that",
+			pause.Round(time.Second), oneLine(f.Err))}
 	}
 	timeout := b.cfg.Limits.timeout(b.hasSucceeded)
 	if b.stall.isOverdue = now.Sub(b.stall.since) >= timeout; !b.stall.isOverdue || f.InFlight > 0 {
 		return nil
 	}
-	return exitcode.Errorf(exitcode.Busy, "all its calls have failed for %v, the last for %s (%s): fix the service and run this again; %s",
-		timeout, f.Describe(), oneLine(f.Err), b.cfg.Advice(class))
+	return stallError{fmt.Errorf("all its calls have failed for %v, the last for %s (%s): fix the service and run this again; %s",
+		timeout, f.Describe(), oneLine(f.Err), b.cfg.Advice(class))}
 }
 
 // Advice says how to get past records that wait after a failure of that class, although the service works.

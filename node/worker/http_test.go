@@ -133,8 +133,8 @@ func TestHTTPStatus(t *testing.T) {
 	})
 	h, ctx := startHTTP(t, HTTPConfig{URL: url + "/?token=secret"})
 	for status, want := range map[int]int{
-		200: 0, 204: 0, 307: 78, 301: 78, 304: 78, 400: 65, 413: 65, 422: 65, 401: 1, 403: 1, 404: 1, 408: 75, 425: 75, 429: 75, 503: 75,
-		500: 1, 502: 1, 504: 1,
+		200: 0, 204: 0, 307: 1, 301: 1, 304: 1, 400: 1, 413: 1, 422: 1, 401: 1, 403: 1, 404: 1, 408: 75, 425: 75, 429: 75, 503: 75,
+		500: 1, 502: 75, 504: 1,
 	} {
 		var em fakeEmitter
 		err := h.handle(ctx, makeRecord(fmt.Sprint(status)), &em)
@@ -155,7 +155,7 @@ func TestHTTPStatus(t *testing.T) {
 // When a block is rejected, every line that the endpoint accepts by itself is processed. The others form the dead
 // letter.
 func TestHTTPBlock(t *testing.T) {
-	for name, tc := range map[string]struct{ status, attempt int }{"refused": {422, 1}, "a fault at the last attempt": {500, 3}, "too large": {413, 1}} {
+	for name, tc := range map[string]struct{ status, attempt int }{"refused": {422, 3}, "a fault at the last attempt": {500, 3}, "too large": {413, 1}} {
 		url := startServer(t, func(w http.ResponseWriter, r *http.Request) {
 			body, _ := io.ReadAll(r.Body)
 			if tc.status == 413 && len(body) > 20 || tc.status != 413 && bytes.Contains(body, []byte("bad")) {

@@ -2,6 +2,7 @@ package worker
 
 import (
 	"context"
+	"errors"
 
 	"weir/internal/base/jsonl"
 	"weir/internal/breaker"
@@ -40,4 +41,17 @@ func (h *cachingHandler) reportCall(ctx context.Context, l *lineRequest) {
 		guard, _ := breaker.GuardOf[stream.Record](ctx)
 		guard.Succeeded(&l.record)
 	}
+}
+
+// checkSinkTimeout tells the role's breaker if a sink's program is unavailable. Such a write is retried in place, so the
+// inlet never sees its failure. checkSinkTimeout returns writeErr, unless the run must stop.
+func checkSinkTimeout(ctx context.Context, r *stream.Record, writeErr error) error {
+	if _, isRetry := stream.RetryAfter(writeErr); !isRetry {
+		return writeErr
+	}
+	guard, _ := breaker.GuardOf[stream.Record](ctx)
+	if d := guard.Failed(r, writeErr); d.Action == breaker.Stop {
+		return breaker.MarkDecided(errors.New(writeErr.Error()), d)
+	}
+	return writeErr
 }

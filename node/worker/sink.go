@@ -59,7 +59,7 @@ func (s *programSink) Write(ctx context.Context, records []stream.Record, _ stre
 			n++
 		}
 		if err := s.writeGroup(ctx, records[:n]); err != nil {
-			return err
+			return checkSinkTimeout(ctx, &records[0], err)
 		}
 		records = records[n:]
 	}

@@ -22,16 +22,17 @@ func TestConflictAfterOwnRetryIsNoAttempt(t *testing.T) {
 		classify := func(c *Client, q *Request, status int) error {
 			return c.ClassifyResponse(q, &http.Response{StatusCode: status, Body: io.NopCloser(strings.NewReader(""))})
 		}
+		usesAttempt := func(err error) bool { return err != nil && stream.ExitCode(err) == 0 }
 		newClient := func(dead ...int) *Client {
 			c, _ := New(Config{URL: "http://127.0.0.1", Timeout: time.Minute, Dead: dead})
 			return c
 		}
 		first, repeated := &Request{Record: &stream.Record{Attempt: 1}}, &Request{Record: &stream.Record{Attempt: 1, Repeated: true}}
 		c := newClient()
-		if err := classify(c, first, http.StatusConflict); !stream.IsPoison(err) {
+		if err := classify(c, first, http.StatusConflict); !usesAttempt(err) {
 			t.Errorf("a first try gave %v", err)
 		}
-		if err := classify(c, &Request{Record: &stream.Record{Attempt: 2}}, http.StatusConflict); !stream.IsPoison(err) {
+		if err := classify(c, &Request{Record: &stream.Record{Attempt: 2}}, http.StatusConflict); !usesAttempt(err) {
 			t.Errorf("the retry of a real conflict gave %v", err)
 		}
 		_ = classify(c, first, http.StatusGatewayTimeout)
@@ -39,7 +40,7 @@ func TestConflictAfterOwnRetryIsNoAttempt(t *testing.T) {
 			t.Errorf("a retry gave %v", err)
 		}
 		time.Sleep(conflictWaitTimeouts * time.Minute) // virtual time, to the end of the wait for a conflict
-		if err := classify(c, repeated, http.StatusConflict); !stream.IsPoison(err) {
+		if err := classify(c, repeated, http.StatusConflict); !usesAttempt(err) {
 			t.Errorf("a lasting conflict gave %v", err)
 		}
 		if err := classify(newClient(), repeated, http.StatusConflict); !stream.IsDeferred(err) {

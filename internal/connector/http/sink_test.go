@@ -184,11 +184,11 @@ func TestSinkClassifiesResponses(t *testing.T) {
 		"429":                  {status(429, "Retry-After", "7"), 75, "429 Too Many Requests: why"},
 		"503":                  {status(503), 75, "503 Service Unavailable: why"},
 		"408":                  {status(408), 75, "408 Request Timeout: why"},
-		"400":                  {status(400), 65, "400 Bad Request: why"},
+		"400":                  {status(400), 75, "400 Bad Request: why"},
 		"404":                  {status(404), 75, "404 Not Found (check the url): why"},
 		"401":                  {status(401), 75, "401 Unauthorized (check the credentials): why"},
-		"422":                  {status(422), 65, "422 Unprocessable Entity: why"},
-		"a redirect":           {status(302, "Location", "/elsewhere?token=c4nary"), 78, "302 Found: a redirect is not followed: name the address that it leads to"},
+		"422":                  {status(422), 75, "422 Unprocessable Entity: why"},
+		"a redirect":           {status(302, "Location", "/elsewhere?token=c4nary"), 75, "302 Found: the redirect to URL/elsewhere is not followed, because only GET and HEAD follow redirects"},
 		"a hang":               {func(http.ResponseWriter, string) bool { time.Sleep(3 * time.Second); return false }, 75, "no response for 300ms"},
 		"a connection cut":     {raw(""), 75, "the connection was closed without a response"},
 		"no HTTP":              {raw("SSH-2.0-x\r\n\r\n"), 75, `net/http: HTTP/1.x transport connection broken: malformed HTTP response "SSH-2.0-x"`},
@@ -204,11 +204,11 @@ func TestSinkClassifiesResponses(t *testing.T) {
 				timeout = 300 * time.Millisecond
 			}
 			url := strings.Replace(server.URL, "http://", "http://u:c4nary@", 1)
-			err := openSink(t, SinkConfig{URL: url + "/in?key=c4nary", Timeout: timeout}).Write(t.Context(), storetest.NumberedRecords(0, 1), stream.Seen{})
+			err := openSink(t, SinkConfig{URL: url + "/in?key=c4nary", Timeout: timeout, Attempts: 3}).Write(t.Context(), storetest.NumberedRecords(0, 1), stream.Seen{})
 			if stream.ExitCode(err) != tc.exit {
 				t.Fatalf("error %v (%d), want %d", err, stream.ExitCode(err), tc.exit)
 			}
-			if want := "post " + server.URL + ": " + tc.text; err != nil && err.Error() != want {
+			if want := "post " + server.URL + ": " + strings.Replace(tc.text, "URL", server.URL, 1); err != nil && err.Error() != want {
 				t.Errorf("error %v, want %s", err, want)
 			}
 		})
@@ -371,7 +371,7 @@ func TestSinkKeepsOrder(t *testing.T) {
 		}
 		got = append(got, body[0])
 	}))
-	s, err := NewSink(SinkConfig{URL: server.URL, Ordered: true})
+	s, err := NewSink(SinkConfig{URL: server.URL, Ordered: true, Attempts: 3})
 	if err != nil {
 		t.Fatal(err)
 	}
