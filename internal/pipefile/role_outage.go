@@ -26,7 +26,7 @@ var outageLimitsType = configkey.Object[breaker.Limits]{
 	},
 }.Type()
 
-var outageType = configkey.NewType(configkey.AnyOf(configkey.Schema{"enum": []any{"off", false}}, outageLimitsType.Schema), readOutage)
+var outageType = configkey.NewType(configkey.AnyOf(configkey.Schema{"enum": []string{"off"}}, outageLimitsType.Schema), readOutage)
 
 // readOutage parses the key `outage`, which is off or a mapping. Tools that follow YAML 1.1 rewrite off as false.
 func readOutage(d *configkey.Decoder, n configkey.Node, key string) (breaker.Limits, error) {

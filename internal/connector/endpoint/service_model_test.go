@@ -22,8 +22,8 @@ const (
 	modelAttempts   = 3
 	modelAfter      = 8
 	modelMinBackoff = 100 * time.Millisecond
-	// modelRule4Delay is how long the news that everything has been tried may take: one more pass over the waiting records.
-	modelRule4Delay = 5 * time.Second
+	// modelDelay is how long rules 4 and 5 may take to apply: the time for one more probe.
+	modelDelay = 5 * time.Second
 	// deadStatus is listed under `dead`.
 	deadStatus = 418
 )
@@ -71,7 +71,8 @@ type model struct {
 	leastAttempts, mostAttempts map[int]int
 	lastStatus                  map[int]int
 	allTriedAt, failingSince    time.Time
-	probe                       *call // the latest call that started while the breaker was open
+	overdueAt                   time.Time // when a record that waits first failed after the timeout
+	probe                       *call     // the latest call that started while the breaker was open
 }
 
 func (m *model) mayBeOpen() bool { return m.longStreak > modelAfter }
@@ -106,12 +107,12 @@ func (m *model) start(c *call, isExact bool) {
 }
 
 // end applies the result of a call.
-func (m *model) end(c *call) {
+func (m *model) end(c *call, isExact bool) {
 	if c.status == 200 {
 		for n := range m.lines {
 			m.mayBeSkipped[n] = m.mayBeSkipped[n] || m.mayBeOpen() && !m.called[n]
 		}
-		m.longStreak, m.shortStreak, m.failingSince, m.probe = 0, 0, time.Time{}, nil
+		m.longStreak, m.shortStreak, m.failingSince, m.overdueAt, m.probe = 0, 0, time.Time{}, time.Time{}, nil
 	} else if m.failingSince.IsZero() && c.status != deadStatus {
 		m.failingSince = c.endedAt
 	}
@@ -126,6 +127,10 @@ func (m *model) end(c *call) {
 	}
 	if n := c.lines[0]; len(c.lines) == 1 && !m.finished[n] {
 		m.fail(n, c.status)
+	}
+	waits := isUnavailable(c.status) || isExact && m.isOpen() && c.status != deadStatus
+	if waits && m.overdueAt.IsZero() && c.endedAt.Sub(m.failingSince) >= m.timeout() {
+		m.overdueAt = c.endedAt
 	}
 	if len(m.called) == m.lines && m.allTriedAt.IsZero() {
 		m.allTriedAt = c.endedAt
@@ -167,18 +172,19 @@ func (m *model) checkOutcome(res runResult, isExact bool) {
 			isServiceUnavailable = isServiceUnavailable || isUnavailable(status)
 		}
 	}
+	if !m.overdueAt.IsZero() && res.endedAt.Sub(m.overdueAt) > modelDelay {
+		m.t.Errorf("rule 5: the run continues for %v after its timeout", res.endedAt.Sub(m.overdueAt))
+	}
 	if res.stopped == "" {
 		if waiting > 0 {
 			m.t.Errorf("the run has finished without %d lines", waiting)
 		}
 		return
 	}
-	// Unavailable records may be in the edge's backoff when the time is up.
-	if failedFor := res.endedAt.Sub(m.failingSince); !strings.HasSuffix(res.stopped, "(exit 75)") ||
-		failedFor < m.timeout() || failedFor > m.timeout()+35*time.Second {
+	if failedFor := res.endedAt.Sub(m.failingSince); !strings.HasSuffix(res.stopped, "(exit 75)") || failedFor < m.timeout() {
 		m.t.Errorf("rule 5: after failures for %v: %s", failedFor, res.stopped)
 	}
-	if isExact && !isServiceUnavailable && !m.allTriedAt.IsZero() && res.endedAt.Sub(m.allTriedAt) > modelRule4Delay {
+	if isExact && !isServiceUnavailable && !m.allTriedAt.IsZero() && res.endedAt.Sub(m.allTriedAt) > modelDelay {
 		m.t.Errorf("rule 4: the run stops %v after every line was tried", res.endedAt.Sub(m.allTriedAt))
 	}
 }
@@ -197,7 +203,7 @@ func checkRules(t *testing.T, c client, calls []*call, lines int, res runResult)
 			m.start(calls[0], isExact)
 		}
 		if !ended.endedAt.After(res.endedAt) {
-			m.end(ended)
+			m.end(ended, isExact)
 		}
 	}
 	m.checkOutcome(res, isExact)
