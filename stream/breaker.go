@@ -199,8 +199,7 @@ func (in *Inlet) reportFailure(f breaker.Failure, records int) breaker.Decision 
 	if d.Action == breaker.Hold || in.breaker.PausedUntil().After(now) {
 		in.outage.lastErr = f.Err
 	}
-	_, isBetweenProbes := in.breaker.NextProbe()
-	shouldLog := d.Action == breaker.Hold && !isBetweenProbes && now.Sub(in.outage.loggedAt) >= repeatedLogInterval
+	shouldLog := d.Action == breaker.Hold && in.breaker.IsProbe(f.ID) && now.Sub(in.outage.loggedAt) >= repeatedLogInterval
 	if shouldLog {
 		in.outage.loggedAt, in.outage.awaitsLog = now, true
 	}

@@ -72,10 +72,10 @@ func (g inletGuard) ProbeBlock(ctx context.Context, block *Record, call func(lin
 	}
 }
 
-func (g inletGuard) IsOpen() bool {
+func (g inletGuard) HoldsBack(r *Record) bool {
 	g.inlet.mu.Lock()
 	defer g.inlet.mu.Unlock()
-	return g.inlet.takesOnlyProbes()
+	return g.inlet.takesOnlyProbes() && !g.inlet.breaker.IsProbe(breakerID(r.ID))
 }
 
 // probeBlock makes the probe with a single line of b's block, if the breaker wants one and the handler leaves that to the

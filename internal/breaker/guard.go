@@ -7,7 +7,8 @@ import "context"
 type Guard[R any] interface {
 	// Succeeded reports a successful call for a record, or for some of its lines.
 	Succeeded(r *R)
-	// Failed reports the failure of one record of a sink's write. The sink must pass the decision on with MarkDecided.
+	// Failed reports a failed call for a record. A handler that then fails the record passes the decision on with MarkDecided,
+	// or else the inlet reports the failure again.
 	Failed(r *R, err error) Decision
 	// LineFailed reports that a line of a block has failed by itself. If it returns an error, the line must not become a dead
 	// letter, and the handler must fail the block with that error.
@@ -15,8 +16,8 @@ type Guard[R any] interface {
 	// ProbeBlock returns nil unless the breaker wants a single line of the block as its probe. It then passes that line to
 	// call, which must report a success itself, and returns the error with which the handler must fail the block.
 	ProbeBlock(ctx context.Context, block *R, call func(line int, text []byte) error) error
-	// IsOpen reports whether calls are limited to probes.
-	IsOpen() bool
+	// HoldsBack reports whether a call for r must not start, because the breaker is open and r is not its probe.
+	HoldsBack(r *R) bool
 }
 
 type guardKey struct{}
@@ -40,4 +41,4 @@ func (noGuard[R]) Succeeded(*R)                                                 
 func (noGuard[R]) Failed(*R, error) Decision                                     { return Decision{} }
 func (noGuard[R]) LineFailed(*R, int, []byte, error) error                       { return nil }
 func (noGuard[R]) ProbeBlock(context.Context, *R, func(int, []byte) error) error { return nil }
-func (noGuard[R]) IsOpen() bool                                                  { return false }
+func (noGuard[R]) HoldsBack(*R) bool                                             { return false }

@@ -94,6 +94,9 @@ const (
 	ProbeLine
 )
 
+// IsProbe reports whether a record is the probe in flight.
+func (b *Breaker) IsProbe(id ID) bool { return b.search.isProbe(id) }
+
 // NextProbe returns when an open breaker allows its next probe. ok is false while a probe is in flight.
 func (b *Breaker) NextProbe() (at time.Time, ok bool) {
 	return b.search.nextProbeAt, !b.search.isProbing

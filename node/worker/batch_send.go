@@ -74,7 +74,8 @@ func (h *httpHandler) awaitsFirstResponse() bool { return false }
 
 // sendBatch posts the lines in one request. The response must have one line for each, or be empty.
 func (h *httpHandler) sendBatch(ctx context.Context, _ int, lines []*batchLine) {
-	ctx = breaker.WithPauseRelay(ctx, breaker.PauseRelayOf(lines[0].callerCtx))
+	guard, _ := breaker.GuardOf[stream.Record](lines[0].callerCtx)
+	ctx = breaker.WithPauseRelay(breaker.WithGuard(ctx, guard), breaker.PauseRelayOf(lines[0].callerCtx))
 	response, err := h.client.DeliverBatch(ctx, h.joinRequest(lines), len(lines))
 	text := bytes.TrimSuffix(response, newline)
 	if n := bytes.Count(text, newline) + 1; len(response) > 0 && n != len(lines) {

@@ -52,7 +52,7 @@ func startBatcher(t *testing.T, target string, cfg Config) *batchingHandler {
 	}
 	h, err := New(cfg)
 	if target == "http" {
-		h, err = HTTP(HTTPConfig{URL: startServer(t, serveBatchRequest), Batch: cfg.Batch})
+		h, err = HTTP(HTTPConfig{URL: startServer(t, serveBatchRequest), Dead: []int{http.StatusBadRequest}, Batch: cfg.Batch})
 	}
 	if err != nil {
 		t.Fatal(err)

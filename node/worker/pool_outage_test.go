@@ -13,7 +13,7 @@ type fixedGuard struct {
 	isOpen bool
 }
 
-func (g fixedGuard) IsOpen() bool { return g.isOpen }
+func (g fixedGuard) HoldsBack(*stream.Record) bool { return g.isOpen }
 
 func TestCrashingPoolReturnsItsRecords(t *testing.T) {
 	for _, tc := range []struct {

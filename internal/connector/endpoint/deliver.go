@@ -151,7 +151,7 @@ func (d *deliveryAttempt) post(ctx context.Context, body []byte, part string) ([
 			return nil, err
 		}
 	}
-	admitted, err := d.gate.admit(ctx, requestKey{d.record.ID, part})
+	admitted, err := d.gate.admit(ctx, d.record, part)
 	if err != nil {
 		return nil, err
 	}
@@ -242,6 +242,9 @@ func (d *deliveryAttempt) postNewPart(ctx context.Context, lo, hi int) partResul
 	res.response, res.err = d.post(ctx, body, part)
 	// A retry of the block would post its failed lines again, and might never get past them within the rate limit.
 	for try := 1; try < maxThrottledPartTries && d.hasFailedLine && isBrieflyThrottled(res.err); try++ {
+		if d.guard.Failed(d.record, res.err).Action != breaker.Proceed {
+			break
+		}
 		res.response, res.err = d.post(ctx, body, part)
 	}
 	// Several lines with a status such as 413 may pass in smaller parts, so they are split without waiting for the last attempt.

@@ -24,8 +24,8 @@ const (
 
 var errRelayedPause = errors.New("another node of the role has received Retry-After")
 
-// ErrBreakerOpen returns a record whose request was not sent, because the role's breaker has opened.
-var ErrBreakerOpen = breaker.MarkDecided(stream.Retry(breaker.WaitDelay, errors.New("not sent, because other requests are failing")),
+// errBreakerOpen returns a record whose request was not sent, because the role's breaker has opened.
+var errBreakerOpen = breaker.MarkDecided(stream.Retry(breaker.WaitDelay, errors.New("not sent, because other requests are failing")),
 	breaker.Decision{Action: breaker.Hold, Delay: breaker.WaitDelay})
 
 // A requestGate makes the requests of a Client wait for a breaker.Throttle. It is safe for concurrent use.
@@ -45,7 +45,7 @@ type requestGate struct {
 
 // A failedRequest is what a requestGate remembers about a request that has failed.
 type failedRequest struct {
-	needsNewConnection bool // its last try got no status, or that of a server error
+	needsNewConnection bool // its last try has used an attempt, and had no 4xx status
 	hasPausedRole      bool // a response to it had Retry-After
 }
 
@@ -73,11 +73,11 @@ func (g *requestGate) setUp(capacity int) {
 	g.throttle, g.failed = breaker.NewThrottle(capacity), make(map[requestKey]failedRequest)
 }
 
-// admit blocks until a request may be sent. It fails if the role halts, if its breaker opens in the meantime, or if the
+// admit blocks until a request may be sent. It fails if the role halts, if its breaker holds the record back, or if the
 // endpoint has asked for a long pause.
-func (g *requestGate) admit(ctx context.Context, key requestKey) (admittedRequest, error) {
+func (g *requestGate) admit(ctx context.Context, record *stream.Record, part string) (admittedRequest, error) {
+	key := requestKey{record.ID, part}
 	guard, _ := breaker.GuardOf[stream.Record](ctx)
-	wasOpen := guard.IsOpen()
 	if err := wait.Acquire(ctx, g.head); err != nil {
 		return admittedRequest{}, err
 	}
@@ -87,8 +87,8 @@ func (g *requestGate) admit(ctx context.Context, key requestKey) (admittedReques
 		if err := stream.Sleep(ctx, 0); err != nil { // A sleep of zero length fails if ctx is done or the role has halted.
 			return admittedRequest{}, err
 		}
-		if !wasOpen && guard.IsOpen() {
-			return admittedRequest{}, ErrBreakerOpen
+		if guard.HoldsBack(record) {
+			return admittedRequest{}, errBreakerOpen
 		}
 		relayedUntil := relay.PausedUntil()
 		g.mu.Lock()

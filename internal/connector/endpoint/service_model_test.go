@@ -22,8 +22,8 @@ const (
 	modelAttempts   = 3
 	modelAfter      = 8
 	modelMinBackoff = 100 * time.Millisecond
-	// modelDelay is how long rules 4 and 5 may take to apply: the time for one more probe.
-	modelDelay = 5 * time.Second
+	// modelDelay is how long rules 4 and 5 may take to apply: the time for one more probe, which may wait 5 s for the throttle.
+	modelDelay = 10 * time.Second
 	// deadStatus is listed under `dead`.
 	deadStatus = 418
 )

@@ -6,6 +6,7 @@ import (
 	"context"
 	"fmt"
 	"io"
+	"math/rand/v2"
 	"net"
 	"net/http"
 	"slices"
@@ -43,6 +44,7 @@ type service struct {
 	served      map[int]int // how often each line was accepted
 	requests    int
 	rateLimited int
+	jitter      *rand.Rand
 	calls       []*call // in the order of their starts
 	outageEnd   time.Time
 	window      map[int64]int // requests by second
@@ -97,7 +99,7 @@ func (s *service) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	body, _ := io.ReadAll(r.Body)
 	status, delay := s.respond(numbersOf(body))
 	s.mu.Lock()
-	delay += time.Duration(len(s.calls)) // No two calls end at the same instant, so that their order is defined.
+	delay += time.Duration(s.jitter.Int64N(int64(time.Millisecond / 2))) // Calls that ended at the same instant would have no defined order.
 	s.calls = append(s.calls, &call{numbersOf(body), status, time.Now(), time.Now().Add(delay)})
 	s.mu.Unlock()
 	if wait.Sleep(r.Context(), delay) != nil {
@@ -228,6 +230,7 @@ func (c client) runAlone(t *testing.T, s *service, lines int) (res runResult) {
 // run sends a number of lines to the service. It must be called in a synctest bubble.
 func (c client) run(t *testing.T, s *service, lines int) runResult {
 	s.served, s.window = make(map[int]int), make(map[int64]int)
+	s.jitter = rand.New(rand.NewPCG(1, uint64(lines)))
 	ctx, stop := context.WithCancel(t.Context())
 	var group sync.WaitGroup
 	listener, server := pipeListener{ctx, make(chan net.Conn)}, &http.Server{Handler: s}

@@ -131,8 +131,6 @@ func isRecordSpecific(err error) bool { return stream.IsPoison(err) || stream.Is
 // that the record was accepted.
 func (s *sink) postAll(ctx context.Context, records []stream.Record) []error {
 	results := make([]error, len(records))
-	guard, _ := breaker.GuardOf[stream.Record](ctx)
-	isProbe := guard.IsOpen() && len(records) == 1
 	var stopPosting atomic.Bool // set when further requests would be useless or out of order
 	var g errgroup.Group        // Every request ends within its timeout.
 	g.SetLimit(maxConcurrentPosts)
@@ -155,7 +153,7 @@ func (s *sink) postAll(ctx context.Context, records []stream.Record) []error {
 			if stopPosting.Load() || ctx.Err() != nil {
 				return nil
 			}
-			results[i] = s.deliver(ctx, &records[i], isProbe)
+			results[i] = s.deliver(ctx, &records[i])
 			if results[i] != nil && (s.cfg.Ordered || !isRecordSpecific(results[i])) {
 				stopPosting.Store(true)
 			}
@@ -166,17 +164,14 @@ func (s *sink) postAll(ctx context.Context, records []stream.Record) []error {
 	return results
 }
 
-// deliver posts a record, unless the role's breaker is open and the record is not its probe. It reports the result to the
-// breaker, and returns it with the meaning that stream.Sink gives to errors.
-func (s *sink) deliver(ctx context.Context, r *stream.Record, isProbe bool) error {
+// deliver posts a record, reports the result to the role's breaker, and returns it with the meaning that stream.Sink gives
+// to errors.
+func (s *sink) deliver(ctx context.Context, r *stream.Record) error {
 	guard, hasBreaker := breaker.GuardOf[stream.Record](ctx)
 	if s.client.NeedsNoRequest(r) {
 		return nil
 	}
-	err := endpoint.ErrBreakerOpen
-	if isProbe || !guard.IsOpen() {
-		err = s.client.Deliver(ctx, r, func([]byte) error { return nil })
-	}
+	err := s.client.Deliver(ctx, r, func([]byte) error { return nil })
 	if err == nil {
 		guard.Succeeded(r)
 		return nil
