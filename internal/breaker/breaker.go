@@ -39,6 +39,9 @@ type Breaker struct {
 	records   map[ID]*history // the unfinished records that have failed, or were skipped
 	// leadingBlocks are the blocks that have failed, and that no later record has overtaken with a success since.
 	leadingBlocks map[ID]bool
+	// skippedBelow makes the records before it exempt too. A successful probe has passed them, but another node may have had them
+	// at the time.
+	skippedBelow ID
 
 	streak       int // first failures since the last success
 	hasSucceeded bool
@@ -139,7 +142,7 @@ func (b *Breaker) Fail(f Failure, now time.Time) Decision {
 	if class == Failed && f.IsBlock && !h.isOvertaken {
 		b.leadingBlocks[f.ID] = true
 	}
-	if isFirst && !h.isExempt && !f.IsReplay {
+	if isFirst && !h.isExempt && !f.ID.precedes(b.skippedBelow) && !f.IsReplay {
 		b.streak++
 	}
 	b.search.recordFailure(f.ID)
@@ -188,6 +191,9 @@ func (b *Breaker) Succeed(id ID) {
 		for skipped := range b.search.skipped {
 			b.historyOf(skipped).isExempt = true
 		}
+		if !id.precedes(b.skippedBelow) {
+			b.skippedBelow = id
+		}
 	}
 	for block := range b.leadingBlocks {
 		if block.precedes(id) {
@@ -208,6 +214,9 @@ func (b *Breaker) Finish(id ID) (isClean bool) {
 		for other, history := range b.records {
 			history.isExempt = history.isExempt && other.precedes(id)
 		}
+	}
+	if id.precedes(b.skippedBelow) && (h == nil || h.isExempt && !h.hasDeadLines) {
+		b.skippedBelow = id
 	}
 	return h == nil || !h.hasDeadLines
 }

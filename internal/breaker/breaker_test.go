@@ -68,6 +68,20 @@ func TestProbesFindGoodRecord(t *testing.T) {
 	}
 }
 
+func TestRecordsThatAnotherNodeHasSkippedAreExempt(t *testing.T) {
+	b := newOpenBreaker(t)
+	for seq := 1000; b.Offer(Candidate{ID: seqID(seq), Lines: 1}, b.now) == Skip; {
+		seq++
+	}
+	b.Succeed(seqID(1000 + minSkip))
+	b.EndProbe(b.now)
+	for seq := 100; seq < 200; seq++ {
+		if b.fail(seq) != UseAttempt {
+			t.Fatalf("record %d has opened the breaker", seq)
+		}
+	}
+}
+
 func TestWhichSkippedRecordsCanOpenTheBreaker(t *testing.T) {
 	const firstSkipped, lastSkipped = DefaultAfter + 1, DefaultAfter + minSkip
 	for name, tc := range map[string]struct {

@@ -49,7 +49,9 @@ func (b *Breaker) checkTimeout(f Failure, class Class, pause time.Duration, now 
 			pause.Round(time.Second), oneLine(f.Err))}
 	}
 	timeout := b.cfg.Limits.timeout(b.hasSucceeded)
-	if b.stall.isOverdue = now.Sub(b.stall.since) >= timeout; !b.stall.isOverdue || f.InFlight > 0 {
+	b.stall.isOverdue = now.Sub(b.stall.since) >= timeout
+	maySucceed := f.InFlight > 0 && pause == 0 // After a pause, the other records would only wait for its end.
+	if !b.stall.isOverdue || maySucceed {
 		return nil
 	}
 	return stallError{fmt.Errorf("all its calls have failed for %v, the last for %s (%s): fix the service and run this again; %s",
