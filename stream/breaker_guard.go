@@ -25,7 +25,7 @@ func (g inletGuard) Succeeded(r *Record) {
 	g.inlet.reportSuccessAndUnlock(r)
 }
 
-func (g inletGuard) Failed(r *Record, err error) breaker.Decision {
+func (g inletGuard) CallFailed(r *Record, err error) breaker.Decision {
 	return g.inlet.reportFailure(g.inlet.newFailure(r, err), 1)
 }
 

@@ -7,9 +7,9 @@ import "context"
 type Guard[R any] interface {
 	// Succeeded reports a successful call for a record, or for some of its lines.
 	Succeeded(r *R)
-	// Failed reports a failed call for a record. A handler that then fails the record passes the decision on with MarkDecided,
+	// CallFailed reports a failed call for a record. A handler that then fails the record passes the decision on with MarkDecided,
 	// or else the inlet reports the failure again.
-	Failed(r *R, err error) Decision
+	CallFailed(r *R, err error) Decision
 	// LineFailed reports that a line of a block has failed by itself. If it returns an error, the line must not become a dead
 	// letter, and the handler must fail the block with that error.
 	LineFailed(block *R, line int, text []byte, lineErr error) error
@@ -38,7 +38,7 @@ func GuardOf[R any](ctx context.Context) (Guard[R], bool) {
 type noGuard[R any] struct{}
 
 func (noGuard[R]) Succeeded(*R)                                                  {}
-func (noGuard[R]) Failed(*R, error) Decision                                     { return Decision{} }
+func (noGuard[R]) CallFailed(*R, error) Decision                                 { return Decision{} }
 func (noGuard[R]) LineFailed(*R, int, []byte, error) error                       { return nil }
 func (noGuard[R]) ProbeBlock(context.Context, *R, func(int, []byte) error) error { return nil }
 func (noGuard[R]) HoldsBack(*R) bool                                             { return false }

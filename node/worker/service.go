@@ -50,7 +50,7 @@ func checkSinkTimeout(ctx context.Context, r *stream.Record, writeErr error) err
 		return writeErr
 	}
 	guard, _ := breaker.GuardOf[stream.Record](ctx)
-	if d := guard.Failed(r, writeErr); d.Action == breaker.Stop {
+	if d := guard.CallFailed(r, writeErr); d.Action == breaker.Stop {
 		return breaker.MarkDecided(errors.New(writeErr.Error()), d)
 	}
 	return writeErr

@@ -210,6 +210,7 @@ func FuzzDecode(f *testing.F) {
 		_, _ = ParseVitals(body)
 		_, _ = ParseStanding(body)
 		_, _ = ParsePause(body)
+		_, _ = ParseInputEnd(body)
 		_, _ = ParseCancel(body)
 		var a Ack
 		if a.Parse(body) == nil {

@@ -242,7 +242,7 @@ func (d *deliveryAttempt) postNewPart(ctx context.Context, lo, hi int) partResul
 	res.response, res.err = d.post(ctx, body, part)
 	// A retry of the block would post its failed lines again, and might never get past them within the rate limit.
 	for try := 1; try < maxThrottledPartTries && d.hasFailedLine && isBrieflyThrottled(res.err); try++ {
-		if d.guard.Failed(d.record, res.err).Action != breaker.Proceed {
+		if d.guard.CallFailed(d.record, res.err).Action != breaker.Proceed {
 			break
 		}
 		res.response, res.err = d.post(ctx, body, part)

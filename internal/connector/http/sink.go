@@ -181,7 +181,7 @@ func (s *sink) deliver(ctx context.Context, r *stream.Record) error {
 	}
 	d, isDecided := breaker.DecisionOf(err)
 	if !isDecided {
-		d = guard.Failed(r, err)
+		d = guard.CallFailed(r, err)
 	}
 	retryAfter, isRetry := stream.RetryAfter(err)
 	switch {

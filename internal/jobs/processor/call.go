@@ -87,7 +87,7 @@ func (ps *Processors) Handler(p topology.Pipeline, r topology.Role) stream.Handl
 	})}
 }
 
-// processorHandler is a handler whose role has a breaker, which tells bad records from a processor that fails all of them.
+// processorHandler is a handler whose role has a breaker, which keeps records waiting while the processor fails all of them.
 type processorHandler struct{ stream.Handler }
 
 // CalledService implements breaker.Caller.
