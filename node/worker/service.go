@@ -2,7 +2,9 @@ package worker
 
 import (
 	"context"
+	"errors"
 
+	"weir/internal/base/jsonl"
 	"weir/internal/breaker"
 	"weir/stream"
 )
@@ -18,8 +20,9 @@ func (*processPool) CalledService() (breaker.Service, bool) {
 }
 
 // CalledService describes an endpoint.
-func (*httpHandler) CalledService() (breaker.Service, bool) {
-	return breaker.Service{IsEndpoint: true}, true
+func (h *httpHandler) CalledService() (breaker.Service, bool) {
+	// With batches or a response cache, the client never gets a block.
+	return breaker.Service{IsEndpoint: true, ProbesBlocks: h.cfg.Batch == nil && h.cfg.Remember == nil}, true
 }
 
 // CalledService describes the target of the batches.
@@ -34,8 +37,21 @@ func (h *cachingHandler) CalledService() (breaker.Service, bool) {
 
 // reportCall tells the role's breaker if a line has had a successful call. A cache hit does not show that the service works.
 func (h *cachingHandler) reportCall(ctx context.Context, l *lineRequest) {
-	if l.err == nil && !l.calledAt.IsZero() && !h.causesDeadLetter(l.outs) {
+	if l.err == nil && !l.calledAt.IsZero() && !h.causesDeadLetter(l.outs) && !jsonl.IsBlank(l.record.Body) {
 		guard, _ := breaker.GuardOf[stream.Record](ctx)
-		guard.Called(&l.record, l.calledAt)
+		guard.Succeeded(&l.record)
 	}
+}
+
+// checkSinkTimeout tells the role's breaker if a sink's program is unavailable. Such a write is retried in place, so the
+// inlet never sees its failure. checkSinkTimeout returns writeErr, unless the run must stop.
+func checkSinkTimeout(ctx context.Context, r *stream.Record, writeErr error) error {
+	if _, isRetry := stream.RetryAfter(writeErr); !isRetry {
+		return writeErr
+	}
+	guard, _ := breaker.GuardOf[stream.Record](ctx)
+	if d := guard.CallFailed(r, writeErr); d.Action == breaker.Stop {
+		return breaker.MarkDecided(errors.New(writeErr.Error()), d)
+	}
+	return writeErr
 }
