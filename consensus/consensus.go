@@ -149,6 +149,8 @@ type Consensus struct {
 	restoring      atomic.Bool  // true while Restore runs
 	incomingStates atomic.Int32 // number of States that are being received
 
+	warnFixedTimeouts sync.Once // logs that raft's timeouts cannot be changed
+
 	lastSave  saveTracker     // describes the State that was last written to the store
 	formation *formationState // this node's part in the protocol by which new nodes agree on a cluster's first voters
 
@@ -387,7 +389,8 @@ func (c *Consensus) maintainVoter(now time.Time) error {
 	if v == nil {
 		return nil
 	}
-	if err := errors.Join(v.setTimeouts(c.raftSlack(), c.isRaftIdle()), v.tuneCompaction(s)); err != nil {
+	v.setTimeouts(c.isOverloaded(), c.isRaftIdle())
+	if err := v.tuneCompaction(s); err != nil {
 		return err
 	}
 	switch {
@@ -481,20 +484,23 @@ func (c *Consensus) Server() Server {
 // Quorum reports whether the cluster is known to have had a leader within the last few seconds.
 func (c *Consensus) Quorum() bool {
 	age := c.Age()
-	return age >= 0 && age < quorumTimeout+c.slack()
+	return age >= 0 && (age < quorumTimeout || age < quorumTimeout+overloadedTimeouts.silence && c.isOverloaded())
 }
 
 // Age returns the time since the last contact with a leader, or -1 if there was none. For an observer, that is the last
-// contact of the voter that it watches, directly or through other observers.
+// contact of the voter that it watches, directly or through other observers. A leader counts as in contact until
+// its lease ends.
 func (c *Consensus) Age() time.Duration {
 	c.mu.Lock()
-	v, contact := c.voter, c.lastLeaderContact
+	v, s, contact := c.voter, c.state, c.lastLeaderContact
 	c.mu.Unlock()
 	if v != nil {
-		if c.IsLeader() {
-			return 0
+		last := v.raft.LastContact()
+		// Raft counts its own step-down as a contact, so rely on the lease until another leader has appeared.
+		if leader := v.leaderID(); s.Leader == c.id && (leader == v.id || leader == "" && len(s.Servers) > 1) {
+			last = v.leaseEnd(s, time.Now())
 		}
-		if last := v.raft.LastContact(); last.After(contact) {
+		if last.After(contact) {
 			contact = last
 		}
 	}

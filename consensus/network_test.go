@@ -39,13 +39,15 @@ type direction [2]topology.NodeID
 // testMember is a node on a testNetwork. It also serves as the node's Net.
 type testMember struct {
 	*Consensus
-	network   *testNetwork
-	node      topology.Node
-	ctx       context.Context
-	stop      func() error
-	diskDelay atomic.Int64 // duration of a write, in nanoseconds
-	stuck     atomic.Bool  // its orchestrator makes no progress
-	leaving   atomic.Bool
+	network     *testNetwork
+	node        topology.Node
+	ctx         context.Context
+	stop        func() error
+	diskDelay   atomic.Int64           // duration of a write, in nanoseconds
+	ownSlack    atomic.Int64           // added to testNetwork.slack, in nanoseconds
+	beforeWrite atomic.Pointer[func()] // if set, called before each write to the log
+	stuck       atomic.Bool            // its orchestrator makes no progress
+	leaving     atomic.Bool
 }
 
 func newTestNetwork(t *testing.T) *testNetwork {
@@ -59,7 +61,7 @@ func newTestNetwork(t *testing.T) *testNetwork {
 func (f *testNetwork) start(i int) *testMember {
 	f.t.Helper()
 	m := &testMember{network: f, node: testNode(i)}
-	c := Config{ID: m.node.ID, Net: m, Bootstrap: i == 1, Slack: func() time.Duration { return f.slack }}
+	c := Config{ID: m.node.ID, Net: m, Bootstrap: i == 1, Slack: func() time.Duration { return f.slack + time.Duration(m.ownSlack.Load()) }}
 	c.PeerSlack = func(id topology.NodeID) time.Duration {
 		if id == testNode(1).ID && i != 1 {
 			return f.leaderSlack

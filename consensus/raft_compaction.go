@@ -77,8 +77,7 @@ func (v *voter) tuneCompaction(s *State) error {
 	if next == (compactionPolicy{conf.SnapshotThreshold, conf.TrailingLogs}) {
 		return nil
 	}
-	conf.SnapshotThreshold, conf.TrailingLogs = next.threshold, next.trailing
-	if err := v.reloadConfig(conf); err != nil {
+	if err := v.setCompaction(next); err != nil {
 		return fmt.Errorf("set when raft makes snapshots: %w", err)
 	}
 	return nil

@@ -172,7 +172,9 @@ func TestConcurrentSnapshotAndEntries(t *testing.T) {
 		finish := f.beginInstall(1, 100)
 		go f.install(1, 101)
 		synctest.Wait()
-		voters := raft.EncodeConfiguration(raft.Configuration{Servers: []raft.Server{{ID: "n3/new", Address: "n3/new"}}})
+		voters := raft.EncodeConfiguration(raft.Configuration{Servers: []raft.Server{
+			{ID: f.id, Address: raft.ServerAddress(f.id)}, {ID: "n3/new", Address: "n3/new"},
+		}})
 		go f.call(raftRequest{Append: &raft.AppendEntriesRequest{
 			RPCHeader: leaderHeader, Term: 1, PrevLogEntry: 100, PrevLogTerm: 1,
 			Entries: []*raft.Log{{Index: 101, Term: 1, Type: raft.LogNoop}, {Index: 102, Term: 1, Type: raft.LogConfiguration, Data: voters}},

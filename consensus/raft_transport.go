@@ -37,6 +37,7 @@ var (
 	errUnknownServer = errors.New("this node does not have that vote")
 	errNotRunning    = errors.New("raft does not run on this node at the moment")
 	errBeingRemoved  = errors.New("this node is losing that vote")
+	errAlsoCandidate = errors.New("this node is a candidate too")
 )
 
 // raftRequest is the wire format of an RPC between raft servers. Exactly one of the pointers, Start, TestDisk or
@@ -93,6 +94,8 @@ type raftTransport struct {
 	// probation tracks a newly promoted voter. If that voter fails before its promotion has committed, the leader removes
 	// it again.
 	probation voterProbation
+	preVotes  sync.Map                  // by raft.ServerID: the latest *raft.RequestPreVoteRequest to it, while that awaits its response
+	lease     atomic.Int64              // the leader's current lease, as a time.Duration
 	raft      atomic.Pointer[raft.Raft] // the raft instance that uses this transport; nil until it has started
 
 	// idleEnded is signaled when RPC activity ends idle mode. It has capacity 1.
@@ -110,6 +113,7 @@ type raftTransport struct {
 	busyUntil        time.Time // idle mode is not allowed before this time
 	heartbeatHandler func(raft.RPC)
 	lastResponses    map[raft.ServerID]responseInfo
+	leaseEnds        map[raft.ServerID]time.Time     // until when each follower has confirmed this server as its leader
 	followerMeters   map[raft.ServerID]*latencyMeter // write latency of each follower
 	pooledStreams    map[raft.ServerID][]net.Conn
 	openStreams      map[net.Conn]struct{}
@@ -131,7 +135,7 @@ var (
 
 func newRaftTransport(ctx context.Context, n Net, id raft.ServerID, extraTimeout func() time.Duration) *raftTransport {
 	ctx, cancel := context.WithCancel(context.WithoutCancel(ctx)) // A leader that is shutting down still has to transfer leadership.
-	return &raftTransport{
+	t := &raftTransport{
 		net: n, id: id, extraTimeout: extraTimeout, idleEnded: make(chan struct{}, 1),
 		incoming: make(chan raft.RPC), done: ctx.Done(), cancel: cancel,
 		withTimeout: func(timeout time.Duration) (context.Context, context.CancelFunc) {
@@ -141,7 +145,10 @@ func newRaftTransport(ctx context.Context, n Net, id raft.ServerID, extraTimeout
 		openStreams:    make(map[net.Conn]struct{}),
 		lastResponses:  make(map[raft.ServerID]responseInfo),
 		followerMeters: make(map[raft.ServerID]*latencyMeter),
+		leaseEnds:      make(map[raft.ServerID]time.Time),
 	}
+	t.lease.Store(int64(normalTimeouts.silence))
+	return t
 }
 
 // Close aborts all RPCs, and waits for the heartbeats that are being handled. Raft calls it too.
@@ -202,6 +209,7 @@ func (t *raftTransport) sendAppend(id raft.ServerID, in *raft.AppendEntriesReque
 		meter.startWrite()
 		defer meter.finishWrite()
 	}
+	sentAt, lease := time.Now(), time.Duration(t.lease.Load())
 	r, err := raftResponse{}, errUnknownServer
 	// A timeout of 0 means that the server has failed its probation, and is not called.
 	if timeout = t.probation.appendTimeoutFor(id, in, timeout, t.extraTimeout()); timeout > 0 {
@@ -209,6 +217,8 @@ func (t *raftTransport) sendAppend(id raft.ServerID, in *raft.AppendEntriesReque
 	}
 	if err != nil {
 		t.markBusy(idleDelay) // Leave idle mode: raft backs off after a failed append, so only heartbeats keep up contact.
+	} else if r.Append != nil && r.Append.Term == in.Term {
+		t.renewLease(id, sentAt, lease)
 	}
 	if err != nil && t.probation.ackOnBehalf(id, in) {
 		r.Append, err = &raft.AppendEntriesResponse{Term: in.Term, Success: true}, nil
@@ -224,8 +234,23 @@ func (t *raftTransport) RequestVote(id raft.ServerID, _ raft.ServerAddress, in *
 func (t *raftTransport) RequestPreVote(
 	id raft.ServerID, _ raft.ServerAddress, in *raft.RequestPreVoteRequest, out *raft.RequestPreVoteResponse,
 ) error {
+	t.preVotes.Store(id, in)
+	defer t.preVotes.CompareAndDelete(id, in)
 	r, err := t.call(id, rpcTimeout+t.extraTimeout(), raftRequest{PreVote: in}, nil)
 	return copyResponse(out, r.PreVote, err)
+}
+
+// winsPreVoteTie reports whether theirs has crossed an equally good request from this server, and this server has the
+// lower ID. If both were granted, both servers would vote for themselves. That is common after a stall, during which one
+// request waits while the other becomes due.
+func (t *raftTransport) winsPreVoteTie(theirs *raft.RequestPreVoteRequest) bool {
+	rival := raft.ServerID(theirs.ID)
+	pending, _ := t.preVotes.Load(rival)
+	ours, crossed := pending.(*raft.RequestPreVoteRequest)
+	if !crossed || t.id > rival {
+		return false
+	}
+	return ours.Term == theirs.Term && ours.LastLogTerm == theirs.LastLogTerm && ours.LastLogIndex == theirs.LastLogIndex
 }
 
 func (t *raftTransport) TimeoutNow(id raft.ServerID, _ raft.ServerAddress, in *raft.TimeoutNowRequest, out *raft.TimeoutNowResponse) error {

@@ -22,8 +22,6 @@ const (
 	// leader commits 0.64 s after the old one dies on average, and after 0.70 s at most. With half the value, leaders
 	// change too often on a busy machine. With raft's default of 1 s, failover takes 2.3 s.
 	electionTimeout = 300 * time.Millisecond
-	// timeoutGranularity is the smallest step by which raft's timeouts are adjusted at run time.
-	timeoutGranularity = 100 * time.Millisecond
 	// logCacheEntries is the number of entries cached in memory, since raft reads each new entry several times.
 	logCacheEntries = 2 * maxAppendEntries
 	// maxAppendEntries is the maximum number of entries in one AppendEntries RPC. That many entries of the maximum size
@@ -60,11 +58,12 @@ type voter struct {
 	stopped      chan struct{} // closed when raft has shut down
 	stopOnce     sync.Once
 
-	timeout         time.Duration // raft's current heartbeat and election timeout
-	leaseSlack      time.Duration // by how much the leader's lease is extended
-	wasVoter        bool          // raft's configuration has listed this server as a voter, not only as a learner, at some point
-	leaderEntryAt   time.Time     // when proposeLeaderEntry was last called
-	leaderEntryTerm uint64        // the term of that entry
+	internals *raftInternals // nil if the library lacks them, in which case the timeouts stay normal
+	level     timeoutLevel
+
+	wasVoter        bool      // raft's configuration has listed this server as a voter, not only as a learner, at some point
+	leaderEntryAt   time.Time // when proposeLeaderEntry was last called
+	leaderEntryTerm uint64    // the term of that entry
 }
 
 // newVoter starts raft. The first of these cases that applies determines its log:
@@ -112,8 +111,13 @@ func (c *Consensus) newVoter(ctx context.Context, st raftStorage, bootstrap bool
 	v := &voter{
 		stopped: make(chan struct{}),
 		id:      st.id, raft: r, fsm: f, logs: st.logs, snaps: st.snaps, transport: trans, appendLock: make(chanMutex, 1),
-		startedAt: time.Now(), timeout: electionTimeout, writeLatency: logs.meter,
+		startedAt: time.Now(), internals: findRaftInternals(r), level: normalTimeouts, writeLatency: logs.meter,
 		compaction: compactionPolicy{conf.SnapshotThreshold, conf.TrailingLogs},
+	}
+	if v.internals == nil {
+		c.warnFixedTimeouts.Do(func() {
+			c.log.Warn("this version of hashicorp/raft does not let weir extend its timeouts, so an overload may change the leader")
+		})
 	}
 	v.wasVoter = hasState && v.inRaftConfig()
 	if (bootstrap || v.wasVoter) && len(r.GetConfiguration().Configuration().Servers) == 1 { // There is no other voter to wait for.
@@ -145,45 +149,6 @@ func (v *voter) campaign() {
 	case v.transport.incoming <- raft.RPC{Command: v.transport.timeoutNowRequest(), RespChan: make(chan raft.RPCResponse, 1)}: // the response is ignored
 	case <-v.transport.done:
 	}
-}
-
-// raftSlack returns the extra time that raft's timeouts need, because this node or one that it waits for is overloaded.
-// A follower waits for the leader, and the leader for the other voters.
-func (c *Consensus) raftSlack() time.Duration {
-	s, slack := c.State(), c.slack()
-	for _, id := range s.Voters {
-		if s.Leader == c.id || s.Leader == id {
-			slack = max(slack, c.peerSlack(id))
-		}
-	}
-	return slack
-}
-
-// setTimeouts adjusts raft's heartbeat and election timeouts, and extends the leader's lease by overloadDelay.
-//
-// A follower extends its timeouts by overloadDelay too. A leader uses them only to derive its heartbeat rate. It extends
-// them if idle is set, which means that the log is not changing, in order to save CPU by sending almost no heartbeats.
-func (v *voter) setTimeouts(overloadDelay time.Duration, idle bool) error {
-	v.extendLease(overloadDelay)
-	timeout := electionTimeout
-	if !v.isRaftLeader() {
-		timeout += overloadDelay.Truncate(timeoutGranularity)
-	} else if idle {
-		timeout = idleHeartbeatTimeout
-	}
-	if timeout == v.timeout {
-		return nil
-	}
-	conf := v.raft.ReloadableConfig()
-	conf.HeartbeatTimeout, conf.ElectionTimeout = timeout, timeout
-	if err := v.reloadConfig(conf); err != nil {
-		return fmt.Errorf("set raft's timeouts to %v: %w", timeout, err)
-	}
-	if v.timeout == idleHeartbeatTimeout && v.isRaftLeader() {
-		v.raft.VerifyLeader() // Cuts the long pause between idle heartbeats short. The result is not needed.
-	}
-	v.timeout = timeout
-	return nil
 }
 
 // campaignForReelection starts an election immediately after this leader has stepped down because its process was
@@ -262,7 +227,7 @@ func (s *Store) raftStorage(id raft.ServerID, latest *savedSnapshot) raftStorage
 func (v *voter) tryTransferLeadership() {
 	if v.raft.State() == raft.Leader {
 		// Reset the timeouts to normal (not overloaded, not idle), because raft waits one election timeout for the new leader.
-		_ = v.setTimeouts(0, false)
+		v.setTimeouts(false, false)
 		v.raft.LeadershipTransfer().Error() // If this fails, the others hold a normal election.
 	}
 }
@@ -281,11 +246,20 @@ func (v *voter) close() error {
 // leader has committed an entry in its term.
 func (v *voter) isRaftLeader() bool { return v.raft.State() == raft.Leader }
 
+// leaderID returns the leader that raft currently knows, which may be this server, or "".
+func (v *voter) leaderID() raft.ServerID {
+	_, id := v.raft.LeaderWithID()
+	return id
+}
+
 // serve handles an RPC from another voter. RPCs that modify the log are serialized, because they are adjusted to the
 // current log before raft sees them. Heartbeats and vote requests do not wait.
 func (v *voter) serve(req raftRequest) raftResponse {
+	if req.PreVote != nil && v.transport.winsPreVoteTie(req.PreVote) {
+		return raftResponse{Err: errAlsoCandidate.Error()}
+	}
 	if req.Snapshot == nil && (req.Append == nil || isHeartbeat(req.Append)) {
-		return v.transport.serve(v.relaxLogCheck(v.skipMembershipCheck(req)))
+		return v.transport.serve(v.skipMembershipCheck(req))
 	}
 	defer v.appendLock.acquire()() // The RPC that holds the lock returns when the transport closes.
 	if req.Snapshot != nil {
@@ -316,24 +290,26 @@ func (v *voter) serveSnapshot(req raftRequest) raftResponse {
 	return v.transport.serve(req)
 }
 
-// serveAppend passes an AppendEntries RPC to raft. If the entries remove this node from the voters, they are stored, but
-// the leader gets an error instead of an ack.
-//
-// The reason is that the leader writes the removal before it switches to the new configuration (appendConfigurationEntry
-// in hashicorp/raft). It could therefore count this node's ack, and commit the removal although less than a majority of
-// the remaining voters have it. relaxLogCheck is safe only if that cannot happen.
+// serveAppend passes an AppendEntries RPC to raft, unless it would remove this server prematurely.
 func (v *voter) serveAppend(req raftRequest) raftResponse {
 	a := req.Append
+	if hasUncommittedRemoval(a, v.id) {
+		return raftResponse{Err: errBeingRemoved.Error()}
+	}
 	// Limit the commit index to the last entry of this RPC. Otherwise raft would also commit any later entries in the local
 	// log, which may come from a deposed leader.
 	a.LeaderCommitIndex = min(a.LeaderCommitIndex, a.PrevLogEntry+uint64(len(a.Entries)))
 	skipCompacted(a, v.snaps.latestIndex())
-	wasVoter := len(a.Entries) > 0 && v.inRaftConfig()
-	resp := v.transport.serve(req)
-	if wasVoter && !v.inRaftConfig() {
-		return raftResponse{Err: errBeingRemoved.Error()}
-	}
-	return resp
+	return v.transport.serve(req)
+}
+
+// hasUncommittedRemoval reports whether a request carries an uncommitted configuration that lacks the server id. A server
+// that stored it could neither campaign nor vote for the others, whose logs may be shorter. See DESIGN.md.
+func hasUncommittedRemoval(a *raft.AppendEntriesRequest, id raft.ServerID) bool {
+	return slices.ContainsFunc(a.Entries, func(l *raft.Log) bool {
+		return l.Type == raft.LogConfiguration && l.Index > a.LeaderCommitIndex &&
+			!slices.ContainsFunc(raft.DecodeConfiguration(l.Data).Servers, func(s raft.Server) bool { return s.ID == id })
+	})
 }
 
 // skipCompacted removes the entries that this voter's snapshot covers from a request, along with the consistency check
@@ -349,9 +325,8 @@ func skipCompacted(a *raft.AppendEntriesRequest, snapIndex uint64) {
 // skipMembershipCheck rewrites a vote request so that raft does not check whether the candidate is a member.
 //
 // hashicorp/raft denies its vote to a candidate that is not in its own latest configuration (see its requestVote).
-// After a leader dies, the survivors may have different configurations, and could then never elect a new leader. The
-// candidate's configuration decides which votes count, so a voter need not check its own (Ongaro, "Consensus: Bridging
-// Theory and Practice", 2014, section 4.1). Pre-vote keeps a removed server from disrupting a leader (section 4.2.3).
+// After a leader dies, the survivors may have different configurations, and could then never elect a new leader.
+// DESIGN.md explains why the check is not needed.
 func (v *voter) skipMembershipCheck(req raftRequest) raftRequest {
 	switch {
 	case req.Vote != nil:
@@ -367,51 +342,6 @@ func (v *voter) skipMembershipCheck(req raftRequest) raftRequest {
 		}
 	}
 	return req
-}
-
-// relaxLogCheck rewrites a vote request so that the candidate's log appears as long as this node's, if the candidate
-// lacks only the entry that removed this node from the voters, and later ones.
-//
-// A leader also sends that entry to the node being removed. If the leader dies before any other node has it, the others
-// may need this node's vote, but their logs are shorter. This node cannot campaign itself, because its own log says
-// that it is not a voter. No leader could ever be elected. DESIGN.md explains why granting the vote is safe.
-func (v *voter) relaxLogCheck(req raftRequest) raftRequest {
-	switch {
-	case req.Vote != nil:
-		req.Vote.LastLogIndex = v.relaxedIndex(req.Vote.LastLogTerm, req.Vote.LastLogIndex)
-	case req.PreVote != nil:
-		req.PreVote.LastLogIndex = v.relaxedIndex(req.PreVote.LastLogTerm, req.PreVote.LastLogIndex)
-	}
-	return req
-}
-
-// relaxedIndex returns the last index that raft is to see for a candidate whose log ends at term and index. It returns
-// this node's own last index if all of these conditions hold, and otherwise index:
-//
-//   - The entry after index removed this node from the voters.
-//   - No later entry made it a voter again.
-//   - All of this node's entries from index on belong to term.
-func (v *voter) relaxedIndex(term, index uint64) uint64 {
-	last, err := v.logs.LastIndex()
-	if err != nil {
-		return index
-	}
-	for i := index; i <= last; i++ {
-		var l raft.Log
-		if err := v.logs.GetLog(i, &l); err != nil || l.Term != term {
-			return index
-		}
-		switch {
-		case i == index:
-		case l.Type == raft.LogConfiguration:
-			if configHasVoter(raft.DecodeConfiguration(l.Data), v.id) {
-				return index
-			}
-		case i == index+1:
-			return index
-		}
-	}
-	return max(index, last)
 }
 
 // inRaftConfig reports whether this server is a voter in raft's latest configuration, committed or not.

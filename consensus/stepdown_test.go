@@ -16,6 +16,9 @@ import (
 func (m *testMember) enableFaultInjection(c *Config) {
 	c.Hooks = &Hooks{Elected: func(uint64) {}, Reached: func(string) {}}
 	c.Hooks.Disk = func() {
+		if hook := m.beforeWrite.Load(); hook != nil {
+			(*hook)()
+		}
 		for start := time.Now(); time.Since(start) < time.Duration(m.diskDelay.Load()); {
 			time.Sleep(100 * time.Millisecond)
 		}

@@ -96,9 +96,7 @@ func (c *Consensus) addVoters(ctx context.Context, nodes []topology.NodeID, prev
 
 // promote turns a learner that has caught up into a voter, and returns the new ConfigIndex.
 //
-// A promotion that makes the number of voters even raises the quorum. The server is then on probation until the change
-// has committed: should it fail, the leader acks entries on its behalf to keep the quorum, and then removes it again.
-// That is safe, because any majority of the new voters is, even without this server, a majority of the old ones.
+// A promotion that makes the number of voters even raises the quorum, so the server is put on probation (voterProbation).
 //
 // The raft library can miss the new voter's first ack, and heartbeats do not repeat it. If the change takes long, promote
 // therefore appends an empty entry (a Barrier), whose ack commits the change too.

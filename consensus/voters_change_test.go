@@ -75,7 +75,7 @@ func TestElectionWithDivergentConfigurations(t *testing.T) {
 
 // sendRemovalEntry sends a voter the entry that removes it, and returns the response. RemoveServer cannot be used,
 // because raft does not always send that entry to the server being removed.
-func sendRemovalEntry(t *testing.T, leader, removed *testMember) raftResponse {
+func sendRemovalEntry(t *testing.T, leader, removed *testMember, committed bool) raftResponse {
 	t.Helper()
 	lead, id := leader.currentVoter(), removed.currentVoter().id
 	f := lead.raft.GetConfiguration()
@@ -86,88 +86,68 @@ func sendRemovalEntry(t *testing.T, leader, removed *testMember) raftResponse {
 	last, term := lead.raft.LastIndex(), lead.raft.CurrentTerm()
 	return removed.dispatchRequest(removed.ctx, leader.node.ID, raftRequest{To: id, Append: &raft.AppendEntriesRequest{
 		RPCHeader: raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax, ID: []byte(lead.id), Addr: []byte(lead.id)},
-		Term:      term, PrevLogEntry: last, PrevLogTerm: term,
+		Term:      term, PrevLogEntry: last, PrevLogTerm: term, LeaderCommitIndex: last + uint64(boolToInt(committed)),
 		Entries: []*raft.Log{{Index: last + 1, Term: term, Type: raft.LogConfiguration,
 			Data: raft.EncodeConfiguration(raft.Configuration{Servers: rest})}},
 	}})
 }
 
-// The leader removes a voter, and dies when only that voter has the entry. The others need its vote to elect a leader.
+// The leader removes a voter, and dies when it has sent the entry only to that voter. The others need its vote.
 func TestRemovedVoterStillHelpsElectLeader(t *testing.T) {
-	withTestNetwork(t, func(t *testing.T, net *testNetwork) {
-		ms := net.startCluster(4, 4)
-		lead, gone := ms[0], ms[1]
-		if out := sendRemovalEntry(t, lead, gone); gone.currentVoter().inRaftConfig() {
-			t.Fatalf("it still has its vote, and says %+v", out)
-		}
-		net.kill(lead)
-		next := awaitLeader(t, 3*time.Second, ms[2:]...)
-		if err := next.Propose(next.ctx, Create(topology.Pipeline{Name: "p"})); err != nil {
-			t.Fatal(err)
-		}
-		if !gone.currentVoter().inRaftConfig() || !next.State().Votes(gone.node.ID) {
-			t.Errorf("it has no vote, of %v", next.State().Voters)
-		}
-	})
+	for _, voters := range []int{3, 4} {
+		withTestNetwork(t, func(t *testing.T, net *testNetwork) {
+			ms := net.startCluster(voters, voters)
+			lead, gone := ms[0], ms[1]
+			sendRemovalEntry(t, lead, gone, false)
+			net.kill(lead)
+			next := awaitLeader(t, 3*time.Second, ms[1:]...)
+			mustPropose(t, next, Create(topology.Pipeline{Name: "p"}))
+			if !gone.currentVoter().inRaftConfig() || !next.State().Votes(gone.node.ID) {
+				t.Errorf("it has no vote, of %v", next.State().Voters)
+			}
+		})
+	}
 }
 
-// A voter does not ack the entry that removes it, because the leader might count that ack (see voter.serveAppend).
-func TestVoterDoesNotAckOwnRemoval(t *testing.T) {
+// A server that is added again must get past the entry that once removed it.
+func TestVoterStoresOnlyCommittedRemoval(t *testing.T) {
 	withTestNetwork(t, func(t *testing.T, net *testNetwork) {
 		ms := net.startCluster(3, 3)
 		gone := ms[1]
-		for _, m := range []*testMember{ms[0], ms[2]} {
-			net.blockDirection(gone, m, true)
-		}
-		if out := sendRemovalEntry(t, ms[0], gone); out.Err == "" || gone.currentVoter().inRaftConfig() {
-			t.Errorf("it says %+v, and has a vote: %v", out.Append, gone.currentVoter().inRaftConfig())
-		}
-		if out := sendRemovalEntry(t, ms[0], gone); out.Err != "" || !out.Append.Success { // The removed node is no longer a voter, so it acks.
-			t.Errorf("asked again: %s, %+v", out.Err, out.Append)
+		server := gone.currentVoter()
+		for _, committed := range []bool{false, true} {
+			out := sendRemovalEntry(t, ms[0], gone, committed)
+			if acked := out.Append != nil && out.Append.Success; acked != committed || server.inRaftConfig() == committed {
+				t.Errorf("the removal is committed: %t; got %+v, and the server is a voter: %t", committed, out, server.inRaftConfig())
+			}
 		}
 	})
 }
 
-// The log check is relaxed only for the entry that removed the voter, and for later entries of the same term.
-func TestRelaxedIndex(t *testing.T) {
-	const term = 3
-	entry := func(term uint64, voters ...raft.ServerID) raft.Log {
-		if voters == nil {
-			return raft.Log{Term: term, Type: raft.LogCommand}
-		}
-		var c raft.Configuration
-		for _, id := range voters {
-			c.Servers = append(c.Servers, raft.Server{ID: id, Address: raft.ServerAddress(id)})
-		}
-		return raft.Log{Term: term, Type: raft.LogConfiguration, Data: raft.EncodeConfiguration(c)}
-	}
-	for _, c := range []struct {
-		what string
-		log  []raft.Log
-		want uint64 // for a candidate whose last index is 2
-	}{
-		{"its vote taken", []raft.Log{entry(term), entry(term), entry(term, "b")}, 3},
-		{"its vote taken, and more", []raft.Log{entry(term), entry(term), entry(term, "b"), entry(term), entry(term, "b", "c")}, 5},
-		{"its vote taken, and given again", []raft.Log{entry(term), entry(term), entry(term, "b"), entry(term, "a", "b")}, 2},
-		{"another's vote taken", []raft.Log{entry(term), entry(term), entry(term, "a")}, 2},
-		{"a command, then its vote taken", []raft.Log{entry(term), entry(term), entry(term), entry(term, "b")}, 2},
-		{"its vote taken in a later term", []raft.Log{entry(term), entry(term), entry(term+1, "b")}, 2},
-		{"its vote taken after an earlier term", []raft.Log{entry(term - 1), entry(term - 1), entry(term, "b")}, 2},
-		{"nothing more", []raft.Log{entry(term), entry(term)}, 2},
-		{"less", []raft.Log{entry(term)}, 2},
-	} {
-		logs := raft.NewInmemStore()
-		for i, l := range c.log {
-			l.Index = uint64(i + 1)
-			if err := logs.StoreLog(&l); err != nil {
-				t.Fatal(err)
+// One of three voters is down. The leader dies for good while it replaces that voter, which then returns. If the leader
+// had begun by removing it, the other voter would now need the leader's vote.
+func TestReplacedVoterReturnsAfterLeaderDies(t *testing.T) {
+	withTestNetwork(t, func(t *testing.T, net *testNetwork) {
+		ms := net.startCluster(4, 3)
+		lead, other, away, added := ms[0], ms[1], ms[2], ms[3]
+		net.isolate(away, true)
+		addLearner(t, lead, added)
+		// The leader dies once the other voter has received the first change of the voters.
+		writes := 0
+		onWrite := func() {
+			if writes++; writes == 2 { // The first entry lists the learner again.
+				net.isolate(lead, true)
 			}
 		}
-		v := &voter{id: "a", logs: logs}
-		if got := v.relaxedIndex(term, 2); got != c.want {
-			t.Errorf("%s: %d, want %d", c.what, got, c.want)
+		other.beforeWrite.Store(&onWrite)
+		if _, err := lead.AddVoters(lead.ctx, []topology.NodeID{added.node.ID}, lead.State().ConfigIndex); err == nil {
+			t.Fatal("the leader has finished the change")
 		}
-	}
+		other.beforeWrite.Store(nil)
+		net.isolate(away, false)
+		net.kill(lead)
+		awaitLeader(t, 5*time.Second, other, away, added)
+	})
 }
 
 // A node that dies before it has caught up is not promoted, so the quorum is unaffected.

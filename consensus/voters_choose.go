@@ -77,7 +77,8 @@ type nodeLiveness struct{ alive, left, storeLost, unresponsive map[topology.Node
 // nextVoterChange returns one step towards the desired set of voters. Given the desired number of voters, rankNodes
 // returns the candidates, best first.
 func nextVoterChange(s *State, self topology.NodeID, liveness nodeLiveness, target int, rankNodes func(size int) []topology.NodeID) Change {
-	if i := slices.IndexFunc(s.Voters, func(id topology.NodeID) bool { return liveness.storeLost[id] }); i >= 0 {
+	// The leader never removes itself. If it was declared lost, it is not in the roster, and is replaced below.
+	if i := slices.IndexFunc(s.Voters, func(id topology.NodeID) bool { return id != self && liveness.storeLost[id] }); i >= 0 {
 		return Change{Remove: s.Voters[i]}
 	}
 	stayingVoters := 0

@@ -25,8 +25,7 @@ const promotionHeartbeatTimeout = electionTimeout / 2
 //  3. Once the promotion and a later entry have committed, the voter passes, unless entries were acked on its behalf.
 //     In that case the leader removes it before making any other change.
 //
-// The false acks are safe because the previous number of voters is odd. Any majority of the new configuration, minus
-// the new voter, is then still a majority of the old one, and that majority really has the entries. See also DESIGN.md.
+// DESIGN.md explains why the false acks are safe, and model/raft.pml checks that.
 type voterProbation struct {
 	mu        sync.Mutex
 	promoting []raft.ServerID // the servers that the leader is about to promote, which get the shorter heartbeat timeout

@@ -12,7 +12,7 @@ import (
 // View is a snapshot of what one node knows about its cluster locally. Unlike Status, it requires no calls to other
 // nodes.
 type View struct {
-	// Leads is true if this node is the Raft leader of Term.
+	// Leads is true if this node is the Raft leader of Term, and a majority of the voters has responded to it recently.
 	Leads  bool
 	Leader topology.NodeID // the leader of Term according to the Raft log; it may have died since
 	Term   uint64
@@ -36,7 +36,7 @@ type View struct {
 func (n *Node) View() View {
 	s := n.consensus.State()
 	v := View{
-		Leads: n.consensus.IsLeader(), Leader: s.Leader, Term: s.Term, Epoch: s.Epoch, Rotation: string(s.Rotation.Phase),
+		Leads: n.consensus.ConfirmedLeader(), Leader: s.Leader, Term: s.Term, Epoch: s.Epoch, Rotation: string(s.Rotation.Phase),
 		Quorum: n.consensus.Quorum(), Voters: slices.Clone(s.Voters), Stands: n.consensus.HasVote(), Held: n.budget.Held(),
 	}
 	for _, r := range s.Roster {

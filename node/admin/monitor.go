@@ -115,7 +115,12 @@ func (m *monitor) clusterStatus(ctx context.Context) (api.Status, error) {
 	st := survey.Status(s, m.cfg.Self.ID, m.cfg.Gossip.Members(), m.cfg.Consensus.Quorum())
 	st.Cluster, st.Rules = m.cfg.clusterName(), s.Rules                                  // Rules is the feature version
 	addLocationsAndRisks(&st, s, gossip.Places(m.cfg.Gossip.Members(), m.cfg.Simulated)) // Places: each node's machine and zone
+	// The quorum may be that of a successor which s does not show yet, as after this node was frozen.
+	if st.Quorum && s.Leader == m.cfg.Self.ID && !m.cfg.Consensus.ConfirmedLeader() {
+		st.Leader = ""
+	}
 	for i, n := range st.Nodes {
+		st.Nodes[i].Leader = n.ID == st.Leader
 		if id := topology.NodeID(n.ID); survey.Answered[id] {
 			st.Nodes[i].StateHash = survey.Last[id].Hash
 		}
@@ -252,7 +257,7 @@ type metricsParams struct {
 func (m *monitor) serveMetrics(ctx context.Context, in *metricsParams) ([]byte, error) {
 	self, raft, all := m.cfg.Self.ID, m.cfg.Consensus, in.Nodes == "all"
 	out := metrics.Scrape{
-		Version: m.cfg.Version, State: raft.State(), Leads: raft.IsLeader(), Quorum: raft.Quorum(), Members: m.cfg.Gossip.Members(),
+		Version: m.cfg.Version, State: raft.State(), Leads: raft.ConfirmedLeader(), Quorum: raft.Quorum(), Members: m.cfg.Gossip.Members(),
 		Reports: map[topology.NodeID]report.Node{self: m.reportFor(reportRequest{Lag: true})},
 	}
 	if s := out.State; all || len(s.Roster) <= maxFullScrapeNodes || s.Votes(self) { // Votes reports whether a node is a voter.
