@@ -143,6 +143,7 @@ func Chaos(level Level, seed uint64, nodes int) (string, error) {
 		if c.hasDisks && !strings.Contains(adminSteps, verbReplay) {
 			b.WriteString(generateReinstall(seed, chaosLength, "voter", "leader", "worker"))
 		}
+		b.WriteString(generateStalls(seed))
 	}
 	return b.String(), nil
 }

@@ -57,6 +57,18 @@ func generateReinstall(seed uint64, length time.Duration, nodes ...string) strin
 	return fmt.Sprintf("at %v reinstall random %s for %v\n", at, randomChoice(r, nodes...), randomMillis(r, 200, 4000))
 }
 
+// generateStalls makes a voter stall again and again, as on a busy machine. The stalls are short enough that the voters
+// must still elect a leader.
+func generateStalls(seed uint64) string {
+	r, chosen := churnRand(seed, verbStarve)
+	if !chosen {
+		return ""
+	}
+	longestStall := randomMillis(r, 500, int(maxToleratedStall.Milliseconds()))
+	return fmt.Sprintf("every %v from %v until %v starve random voter %v for %v\n",
+		randomMillis(r, 5000, 9000), chaosWarmup, chaosLength-chaosCooldown, longestStall, randomMillis(r, 1000, 4000))
+}
+
 // generateStateChurn returns the events for a stateful pipeline, on a cluster in which every node serves every role.
 func generateStateChurn(seed uint64, nodes int) string {
 	// The reinstalled node is the owner of a shard, the backup of a shard, or the leader.

@@ -45,6 +45,7 @@ type scenarioDriver struct {
 
 	timeline *Timeline        // the chart in the simulation's report, with a bar for each step
 	schedule *scheduleChecker // nil if the pipeline has no cron schedule
+	leaders  *leaderChecker
 }
 
 // timedTask is a function that the driver calls at a given time.
@@ -175,6 +176,7 @@ func (d *scenarioDriver) startStep(i int, st scenarioStep) error {
 	default:
 		undo = d.startNetworkFault(st, groups)
 	}
+	d.leaders.observeStep(st.action, groups, d.cluster.members, d.net.Now(), end)
 	faultIndex := d.addToTimeline(st, formatChosenNodes(st, groups), undo == nil)
 	if undo != nil {
 		d.runAt(end, func() error {

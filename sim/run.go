@@ -70,6 +70,8 @@ type Result struct {
 	Timeline      Timeline
 	History       *check.History
 	Err           error // a panic, a deadlock, or a node that stopped unexpectedly
+
+	longestLeaderless time.Duration // for tests: the longest time for which a connected majority had no leader
 }
 
 // Held reports whether the run completed and all guarantees held.
@@ -175,7 +177,7 @@ func (r *simRun) run() error {
 	}
 	d := &scenarioDriver{
 		scenario: s, cluster: c, net: net, timeline: &r.result.Timeline, requests: make(map[string]*pendingRequest), omitted: make(map[string]bool),
-		schedule: schedule,
+		schedule: schedule, leaders: newLeaderChecker(),
 	}
 	ctx, cancel := context.WithCancel(context.Background())
 	var netGroup sync.WaitGroup
@@ -188,6 +190,7 @@ func (r *simRun) run() error {
 	} else {
 		err = r.executeSynthetic(ctx, d)
 	}
+	d.leaders.finish(r.result)
 	cancel()
 	netGroup.Wait()
 	if !r.cfg.Realtime {
@@ -237,7 +240,8 @@ func (d *scenarioDriver) sampleProgress(acked func() uint64) error {
 	now := d.net.Now()
 	sample := Sample{At: now, Acked: acked()}
 	var views []node.View
-	for _, m := range d.cluster.runningMembers() {
+	running := d.cluster.runningMembers()
+	for _, m := range running {
 		v := m.current.node.View()
 		views = append(views, v)
 		sample.Held += v.Held              // bytes of unacked records
@@ -247,6 +251,7 @@ func (d *scenarioDriver) sampleProgress(acked func() uint64) error {
 		}
 	}
 	d.schedule.observe(views, d.maybePaused) // Let the checker of the cron schedule see the nodes, and whether the pipeline may be paused.
+	d.leaders.observe(now, running, views)
 	t.Samples = append(t.Samples, sample)
 	t.End = now
 	if !d.finished {

@@ -21,7 +21,7 @@ import (
 	"weir/node/api"
 )
 
-var leaderSeeds = flag.Uint64("leader-seeds", tier.Size[uint64](3, 100), "how many seeds TestFlowSurvivesTheLeader and TestRollingRestartWithACrash run")
+var leaderSeeds = flag.Uint64("leader-seeds", tier.Size[uint64](3, 100), "how many seeds each test of the loss of the leader runs")
 
 // forLeaderSeeds runs measure once for each seed, fails the seeds whose result exceeds limit, and logs the worst
 // result.

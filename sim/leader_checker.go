@@ -1,0 +1,136 @@
+package sim
+
+import (
+	"fmt"
+	"slices"
+	"time"
+
+	"weir/node"
+	"weir/sim/check"
+	"weir/topology"
+)
+
+const (
+	// maxLeaderlessTime is how long a connected majority of the voters may be without a leader.
+	maxLeaderlessTime = 10 * time.Second
+	// maxStarvedLeaderlessTime applies instead if several voters are starved at the same time. Each of the round trips of
+	// an election may then take as long as two stalls.
+	maxStarvedLeaderlessTime = 20 * time.Second
+	// A voter still counts towards that majority under faults up to these limits.
+	maxToleratedStall = 1500 * time.Millisecond
+	maxToleratedLoss  = 0.1 // fraction of packets
+	maxToleratedDelay = 50 * time.Millisecond
+)
+
+// leaderChecker checks that a connected majority of the voters has a leader within maxLeaderlessTime. It samples the
+// nodes during the run, because the history does not say which nodes a network fault hits, or when a leader steps down.
+type leaderChecker struct {
+	property   check.Property
+	violations []check.Violation
+	excusedTo  map[*member]time.Duration // until when a fault keeps each node from counting towards the majority
+	starvedTo  map[*member]time.Duration // when each node's latest "starve" step ends
+	lastHeldAt time.Duration             // the latest sample with a leader, or without a connected majority
+	limit      time.Duration             // how long after that sample there must be a leader
+	longestGap time.Duration             // the longest time that has been observed without a leader
+}
+
+func newLeaderChecker() *leaderChecker {
+	return &leaderChecker{
+		property:  check.Property{Rule: "I30", Unit: "sample", Promise: "a connected majority of the voters has a leader within 10 s, or 20 s if several are starved"},
+		excusedTo: make(map[*member]time.Duration), starvedTo: make(map[*member]time.Duration), limit: maxLeaderlessTime,
+	}
+}
+
+// observeStep records a step that lasts from now to end. groups holds its targets, and all holds every member.
+func (c *leaderChecker) observeStep(a stepAction, groups [][]*member, all []*member, now, end time.Duration) {
+	// The nodes of the largest side of a network fault can still reach each other.
+	hit := all
+	if len(groups) > 0 {
+		sides := slices.SortedStableFunc(slices.Values(groups), func(a, b []*member) int { return len(a) - len(b) })
+		hit = slices.Concat(sides[:max(1, len(sides)-1)]...)
+	}
+	if a.verb == verbRecover {
+		hit = all
+	}
+	for _, m := range hit {
+		overlapsStarvation := a.verb == verbStarve && now < c.starvedTo[m] // Together, two steps may stall a node for good.
+		if overlapsStarvation || hindersElection(a) {
+			c.excusedTo[m] = max(c.excusedTo[m], end)
+		}
+		if a.verb == verbStarve {
+			c.starvedTo[m] = max(c.starvedTo[m], end)
+		}
+	}
+}
+
+// hindersElection reports whether a step may keep the running nodes that it hits from taking part in an election.
+func hindersElection(a stepAction) bool {
+	switch a.verb {
+	case verbStarve:
+		return a.delay > maxToleratedStall
+	case verbLoss:
+		return a.fraction > maxToleratedLoss || a.burst > 0
+	case verbDelay, verbReorder:
+		return a.delay+a.jitter > maxToleratedDelay
+	case verbFreeze, verbLag, verbPartition, verbCut, verbBandwidth, verbMTU, verbRecover:
+		return true
+	}
+	return false
+}
+
+// observe takes a sample. views holds the View of each of the running members.
+func (c *leaderChecker) observe(now time.Duration, running []*member, views []node.View) {
+	hasLeader := slices.ContainsFunc(views, func(v node.View) bool { return v.Leads })
+	hasMajority := c.hasConnectedMajority(now, running, views)
+	if hasMajority {
+		c.property.Checks++
+	}
+	if hasLeader || !hasMajority {
+		c.lastHeldAt, c.limit = now, maxLeaderlessTime
+	}
+	starved := 0
+	for i, m := range running {
+		if views[i].Stands && now < c.starvedTo[m] {
+			starved++
+		}
+	}
+	if starved > 1 {
+		c.limit = maxStarvedLeaderlessTime
+	}
+	c.longestGap = max(c.longestGap, now-c.lastHeldAt)
+	if now-c.lastHeldAt < c.limit {
+		return
+	}
+	if c.property.Violations++; c.violations == nil {
+		text := fmt.Sprintf("a majority of the voters is connected, and has had no leader since %v", c.lastHeldAt)
+		c.violations = append(c.violations, check.Violation{Rule: c.property.Rule, At: now, Text: text})
+	}
+	c.lastHeldAt = now
+}
+
+// hasConnectedMajority reports whether the nodes that run Raft and are not excused include a majority of the voters. If
+// they disagree about who the voters are, that must hold for each of their lists.
+func (c *leaderChecker) hasConnectedMajority(now time.Duration, running []*member, views []node.View) bool {
+	connected := make(map[topology.NodeID]bool)
+	var lists [][]topology.NodeID
+	for i, m := range running {
+		if views[i].Stands && len(views[i].Voters) > 0 && now >= c.excusedTo[m] {
+			connected[m.current.id] = true
+			lists = append(lists, views[i].Voters)
+		}
+	}
+	for _, voters := range lists {
+		missing := slices.DeleteFunc(slices.Clone(voters), func(id topology.NodeID) bool { return connected[id] })
+		if 2*len(missing) >= len(voters) {
+			return false
+		}
+	}
+	return len(lists) > 0
+}
+
+// finish adds the checker's findings to a result.
+func (c *leaderChecker) finish(res *Result) {
+	res.Violations = append(res.Violations, c.violations...)
+	res.Properties = append(res.Properties, c.property)
+	res.longestLeaderless = c.longestGap
+}

@@ -1,0 +1,44 @@
+package sim
+
+import (
+	"math/rand/v2"
+	"testing"
+	"time"
+
+	"weir/internal/tier"
+	"weir/sim/fault"
+)
+
+// TestReplacementVoterDies kills one of three voters, and then kills its replacement at a random moment of the change.
+// The other two must go on committing. The slow network makes each step of the change last long enough to be hit.
+func TestReplacementVoterDies(t *testing.T) {
+	tier.In(t, tier.Default, tier.Soak)
+	tier.Slow(t)
+	forLeaderSeeds(t, "time without a commit", maxLeaderlessTime, func(t *testing.T, r *rand.Rand) (took time.Duration) {
+		withCluster(t, "tap -> sink", func(c *testCluster) {
+			for _, id := range []string{"n1", "n2", "n3"} {
+				c.start(id)
+			}
+			c.waitFor("n1", "three voters", hasVoters(3))
+			replacement := c.start("n4")
+			c.net.Impose(fault.Delay{Base: 20 * time.Millisecond}, fault.Scope{})
+			c.kill("n3")
+			for start := time.Now(); !replacement.View().Stands; time.Sleep(5 * time.Millisecond) {
+				if time.Since(start) > time.Minute {
+					c.t.Fatal("n4 is not asked to become a voter")
+				}
+			}
+			time.Sleep(randomDuration(r, 400*time.Millisecond))
+			c.kill("n4")
+			killedAt := time.Now()
+			time.Sleep(2 * time.Second) // Let the leader finish or abandon the change.
+			for took = time.Since(killedAt); took <= maxLeaderlessTime; took = time.Since(killedAt) {
+				if c.nodes["n1"].Pause(c.t.Context(), "p", true) == nil {
+					break
+				}
+				time.Sleep(100 * time.Millisecond)
+			}
+		})
+		return took
+	})
+}
