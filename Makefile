@@ -1,7 +1,7 @@
 # What is typed often. Nothing here is needed to build: CGO_ENABLED=0 go install ./cmd/weir
 # docs/tasks/testing.md explains the tiers of tests.
 
-.PHONY: build dist test race lint gate e2e soak figures bench bench-queues bench-links bench-sick bench-nexmark bench-users page-lib ci ci-full coverage
+.PHONY: build dist test race lint gate e2e soak figures bench bench-queues bench-links bench-sick bench-nexmark bench-users page-lib model-check ci ci-full coverage
 
 # As in the README's commands, so that all share one build.
 export CGO_ENABLED ?= 0
@@ -90,6 +90,10 @@ bench/bin/nats-server:
 # The libraries of the page, fetched again from npm; node/page/lib.sh has their versions.
 page-lib:
 	node/page/lib.sh
+
+# Checks the model of Raft with weir's adjustments, which consensus/DESIGN.md describes. It needs spin and gcc.
+model-check:
+	consensus/model/check.sh
 
 ci:
 	.ci/run
