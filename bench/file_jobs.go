@@ -24,7 +24,7 @@ func fileJobs() []benchJob {
 		afterRun:  "cksum copies/* >out; rm -r copies",
 		tools: []tool{
 			weirRunTool,
-			{"parallel", "parallel", "parallel --will-cite cp {} copies/ ::: blobs/*", 1},
+			{"parallel", "parallel", "parallel --will-cite cp {} copies/ ::: blobs/*", 0},
 			// Unlike cp, weir has made each result durable when it ends.
 			{"parallel, and sync", "parallel", "parallel --will-cite cp {} copies/ ::: blobs/* && sync copies/*", 1.2},
 		},
