@@ -390,6 +390,7 @@ func (c *Consensus) maintainVoter(now time.Time) error {
 		return nil
 	}
 	v.setTimeouts(c.isOverloaded(), c.isRaftIdle())
+	v.forgetSilentLeader(now)
 	if err := v.tuneCompaction(s); err != nil {
 		return err
 	}

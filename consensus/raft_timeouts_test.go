@@ -128,6 +128,29 @@ func TestCrossedPreVotes(t *testing.T) {
 	}
 }
 
+// A voter with a short log campaigns, and hears from the winner of that term, which then dies. Only the third voter can win.
+func TestCandidateForgetsADeadLeader(t *testing.T) {
+	withTestNetwork(t, func(t *testing.T, net *testNetwork) {
+		ms := net.startCluster(3, 3)
+		lead, stale, other := ms[0], ms[1], ms[2]
+		header, term := lead.currentVoter().transport.timeoutNowRequest().RPCHeader, lead.State().Term
+		net.isolate(stale, true)
+		mustPropose(t, lead, Create(tapAndSink))
+		time.Sleep(5 * time.Millisecond) // virtual time: the other voter stores the entry
+		net.kill(lead)
+		stale.currentVoter().campaign()
+		synctest.Wait()
+		heartbeat := &raft.AppendEntriesRequest{RPCHeader: header, Term: term + 1}
+		stale.dispatchRequest(stale.ctx, lead.node.ID, raftRequest{To: stale.currentVoter().id, Append: heartbeat})
+		if v := stale.currentVoter(); v.raft.State() != raft.Candidate || v.leaderID() == "" {
+			t.Fatalf("the voter is a %v with the leader %q, want a candidate with a leader", v.raft.State(), v.leaderID())
+		}
+		net.blockDirection(stale, other, false)
+		net.blockDirection(other, stale, false)
+		awaitLeader(t, 5*time.Second, other)
+	})
+}
+
 func TestCompactionSettingsLeaveTheLease(t *testing.T) {
 	withTestNetwork(t, func(t *testing.T, net *testNetwork) {
 		net.slack = time.Second

@@ -160,6 +160,15 @@ func (v *voter) campaignForReelection() {
 	}
 }
 
+// forgetSilentLeader makes a candidate forget a leader that it no longer hears from. After campaign, raft stays a candidate
+// when a rival wins the same term, but records that leader. Only a follower ever clears that record, so if the leader
+// died, this server would reject all other candidates forever. A TimeoutNow RPC clears it too.
+func (v *voter) forgetSilentLeader(now time.Time) {
+	if v.raft.State() == raft.Candidate && v.leaderID() != "" && v.sinceLeaderContact(now) > v.level.silence {
+		v.campaign()
+	}
+}
+
 // raftStorage bundles the stores of a raft server with the server ID that they belong to.
 type raftStorage struct {
 	id     raft.ServerID
