@@ -132,7 +132,8 @@ func TestStoredProgressChain(t *testing.T) {
 }
 
 // TestStoredFileBatch finishes a batch of six files above record-max, which travel by reference. The release had
-// finished the odd ones, and made a dead letter of the second.
+// finished the odd ones, and made a dead letter of the second. Its tap position contains a digest of the files' inodes,
+// which unpacking changes. So the batch is read again, as the release itself does with this fixture.
 func TestStoredFileBatch(t *testing.T) {
 	tier.Slow(t)
 	t.Parallel()
@@ -145,18 +146,15 @@ func TestStoredFileBatch(t *testing.T) {
 			}
 			s.wait(s.start(currentBinary, append(slices.Clone(runArgs), "--replay-dead")...))
 			for i := 1; i <= 6; i++ {
-				firstLine := byCurrent(i)
-				if i%2 == 1 {
-					firstLine = byRelease(i)
-				}
 				name := fmt.Sprintf("%d.txt", i)
-				if got, want := s.read("out/"+name), firstLine+s.read("in/"+name); got != want {
+				if got, want := s.read("out/"+name), byCurrent(i)+s.read("in/"+name); got != want {
 					t.Errorf("out/%s has %d bytes and starts with %.12q, want %d and %.12q", name, len(got), got, len(want), want)
 				}
 			}
 			worked := strings.Fields(s.read("worked"))
 			slices.Sort(worked)
-			if want := []string{"2", "4", "6"}; !slices.Equal(worked, want) {
+			// The second file is processed as input, and as a dead letter that refers to the stored file.
+			if want := []string{"1", "2", "2", "3", "4", "5", "6"}; !slices.Equal(worked, want) {
 				t.Errorf("role work was called for the files %v, want %v", worked, want)
 			}
 			if left := listDeadLetters(s, "--data-dir", "d"); len(left) > 0 {
