@@ -229,8 +229,7 @@ func TestDocsOpeningMatching(t *testing.T) {
 
 // TestDocsLinks checks that the files and headings that the documentation links to exist.
 func TestDocsLinks(t *testing.T) {
-	all := readDocPages(t)
-	for name, page := range all {
+	for name, page := range readDocPages(t) {
 		for _, m := range regexp.MustCompile(`\]\(([^)#:]*)(#[^)]*)?\)`).FindAllStringSubmatch(page, -1) {
 			path := filepath.Join(filepath.Dir(name), m[1])
 			if m[1] == "" {
@@ -240,7 +239,11 @@ func TestDocsLinks(t *testing.T) {
 				t.Errorf("%s: %v", name, err)
 			}
 			heading := strings.ReplaceAll(strings.TrimPrefix(m[2], "#"), "-", ":?[ -]") // An anchor omits the colon of "mode: each".
-			if !regexp.MustCompile(`(?im)^#+ `+heading).MatchString(all[path]) && heading != "" {
+			if heading == "" {
+				continue
+			}
+			target, err := os.ReadFile(filepath.Join(repoRoot, path))
+			if err != nil || !regexp.MustCompile(`(?im)^#+ `+heading).Match(target) {
 				t.Errorf("%s: %s has no heading %s", name, path, m[2])
 			}
 		}
