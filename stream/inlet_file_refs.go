@@ -28,8 +28,6 @@ const (
 	exhaustedAttempt = 1 << 20
 )
 
-func (o *Out) isFileRef() bool { return fileref.In(o.Header) }
-
 // refersToOutputFile reports whether the record refers to a file that is deleted once the record is acked.
 func (o *Out) refersToOutputFile() bool {
 	ref, _ := fileref.Of(o.Header)

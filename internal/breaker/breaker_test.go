@@ -23,8 +23,10 @@ func (b *testBreaker) fail(seq int) Action {
 func newOpenBreaker(t *testing.T) *testBreaker {
 	b := &testBreaker{New(Config{Policy: StopWhenStalled}, 3), time.Unix(1, 0)}
 	for seq := range DefaultAfter {
-		if b.fail(seq) != UseAttempt || b.fail(seq) != UseAttempt {
-			t.Fatalf("record %d has opened the breaker", seq)
+		for range 2 {
+			if b.fail(seq) != UseAttempt {
+				t.Fatalf("record %d has opened the breaker", seq)
+			}
 		}
 	}
 	if b.fail(DefaultAfter) != Hold || !b.IsOpen() {
