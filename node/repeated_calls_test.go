@@ -200,8 +200,8 @@ func TestRepeatedCalls(t *testing.T) {
 				if got != want && !reported.RepeatedAtMost {
 					t.Error("the count is an upper bound, but is not marked as one")
 				}
-				if tc.kill+tc.drain == "" && reported.RepeatedAtMost {
-					t.Error("the count is marked as an upper bound, although no node was lost")
+				if tc.kill+tc.drain == "" && !tc.partial && reported.RepeatedAtMost {
+					t.Error("the count is marked as an upper bound, although no record was delivered again")
 				}
 			})
 		})

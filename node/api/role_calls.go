@@ -9,6 +9,6 @@ type RoleCalls struct {
 	Repeated uint64 `json:"repeated" doc:"calls beyond the first for the same input; an upper bound after the loss of a node"`
 	// Remembered counts the cache hits.
 	Remembered uint64 `json:"remembered" doc:"calls that were not made, since their responses were stored"`
-	// RepeatedAtMost is set if Repeated includes calls that a lost node may or may not have made.
-	RepeatedAtMost bool `json:"repeated_at_most,omitempty" doc:"repeated is an upper bound, since a node was lost"`
+	// RepeatedAtMost is set if Repeated includes redelivered records, for which an earlier call may or may not have been made.
+	RepeatedAtMost bool `json:"repeated_at_most,omitempty" doc:"repeated is an upper bound, since records were redelivered"`
 }
