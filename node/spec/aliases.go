@@ -29,7 +29,8 @@ import (
 // docs/reference/connectors describes.
 type (
 	// Tap configures where records come from: one of File, Glob, Stdin, Generate, HTTP, Redis, S3, Kafka, Postgres,
-	// Exec, Sh, Put (records from "weir put") and Jobs. Follow, FromEnd, UntilEnd and Watch control how files are read.
+	// Exec, Sh, Put (records from "weir put") and Jobs. Follow, FromEnd, UntilEnd and Watch control how files are read,
+	// and Exclude lists the patterns of the files that a glob skips.
 	//
 	// Several fields control how input is converted to lines. CSV parses rows in a Dialect, Events joins log lines into
 	// multi-line events, JSON emits the values at a path, and Columns selects columns of a Parquet file. Encoding is the
