@@ -137,7 +137,8 @@ func TestWatchedFilesAreReadOnce(t *testing.T) {
 // a file that it has read was deleted. No line may be read again.
 func TestOldPositionOfAGlobIsNotUsed(t *testing.T) {
 	tier.Slow(t)
-	withGlobPipeline(t, tap.Config{}, func(f *globPipeline) {
+	// As on any node with a data directory, the tap stores its list of files, which shows which of them were read.
+	withGlobPipeline(t, tap.Config{LedgerDir: t.TempDir()}, func(f *globPipeline) {
 		voters := []string{"n1", "n2", "n3"}
 		for _, id := range voters {
 			f.start(id)
