@@ -43,7 +43,7 @@ import (
 //   - Outputs and Series keep the Glob tap from reading the pipeline's own output. Outputs lists plain paths, and Series
 //     lists the name templates of sinks that rotate their files, such as out-{n}.jsonl.
 //   - LedgerDir is the directory in which a tap stores its list of the files that it has read, if that list is too long for
-//     the cluster's Raft log.
+//     the cluster's Raft log, and the list of those that it is reading. Without it, a crash may repeat some files.
 //   - Attempts is how many times in a row the program of a Program tap may fail soon after its start.
 //   - Log may be nil, which discards the log.
 type Config = text.Config
