@@ -32,9 +32,9 @@ type InputCopy struct {
 // inputDir is apart from the outputs, so that the input can have any name.
 func (w *Workspace) inputDir() string { return filepath.Join(w.dir, "in") }
 
-// PlaceInput creates a copy of f, or of body if f is nil, which replaces any earlier one. Afterwards f can only be closed.
+// CopyInput creates a copy of f, or of body if f is nil, which replaces any earlier one. Afterwards f can only be closed.
 // Zero attributes leave the copy with those of a new file.
-func (w *Workspace) PlaceInput(ctx context.Context, name string, f *File, body []byte, attributes fileref.Attributes) (*InputCopy, error) {
+func (w *Workspace) CopyInput(ctx context.Context, name string, f *File, body []byte, attributes fileref.Attributes) (*InputCopy, error) {
 	c := &InputCopy{Path: filepath.Join(w.inputDir(), name), body: body}
 	w.scratch.Remove(w.inputDir())
 	err := os.Mkdir(w.inputDir(), 0o700)

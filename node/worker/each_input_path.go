@@ -43,7 +43,7 @@ func (run *fileRun) placeInput(ctx context.Context) (err error) {
 		return err
 	}
 	defer run.closeInput()
-	run.inputCopy, err = run.workspace.PlaceInput(ctx, name, run.input, body, run.inputAttributes)
+	run.inputCopy, err = run.workspace.CopyInput(ctx, name, run.input, body, run.inputAttributes)
 	return err
 }
 
