@@ -34,7 +34,7 @@ func TestSlackExtendsElectionTimeout(t *testing.T) {
 				time.Sleep(idleTickInterval) // virtual time: all voters adjust their timeouts
 				term := first.State().Term
 				net.isolate(first, true)
-				time.Sleep(1500 * time.Millisecond)
+				time.Sleep(1500 * time.Millisecond) // virtual time: the leader is cut off for this long
 				net.isolate(first, false)
 				if test.keepsTerm {
 					time.Sleep(test.recovery) // virtual time: the leader must not step down meanwhile
@@ -183,7 +183,7 @@ func TestThawedLeaderAwaitsAMajority(t *testing.T) {
 		if !lead.IsLeader() || lead.ConfirmedLeader() {
 			t.Errorf("beside its successor, IsLeader is %t and ConfirmedLeader %t; want true and false", lead.IsLeader(), lead.ConfirmedLeader())
 		}
-		time.Sleep(quorumTimeout + overloadedTimeouts.silence)
+		time.Sleep(quorumTimeout + overloadedTimeouts.silence) // virtual time: its last contact expires
 		if lead.Quorum() {
 			t.Errorf("it reports a quorum, and a contact %v ago", lead.Age())
 		}

@@ -45,7 +45,7 @@ func (p StatusPolicy) Classify(resp *http.Response, body []byte) error {
 	if words := strings.Fields(strings.ToValidUTF8(text, "?")); len(words) > 0 {
 		plain += ": " + strings.Join(words, " ")
 	}
-	outcome := post.Outcome(redacted, []byte(text), time.Now()) // Its message has a hint for a status such as 401.
+	outcome := post.Outcome(redacted, []byte(text), time.Now()) // Outcome adds a hint for a status such as 401.
 	_, asksForRetry := stream.RetryAfter(outcome)
 	var err error
 	switch {
