@@ -14,7 +14,7 @@ import (
 	"time"
 
 	"weir/bench/internal/driver"
-	"weir/internal/benchharness"
+	"weir/internal/cli/benchharness"
 )
 
 // resourceUsage is what one benchmarked command and its child processes consumed. Work that a separate server does for

@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"weir/internal/base/wait"
-	"weir/internal/health"
+	"weir/internal/failure/health"
 )
 
 // Idle mode reduces the CPU cost of a cluster whose log is not changing. Every message wakes threads at both ends, so

@@ -12,7 +12,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"weir/internal/base/wait"
-	"weir/internal/health"
+	"weir/internal/failure/health"
 	"weir/topology"
 )
 

@@ -11,7 +11,7 @@ import (
 
 	"weir/consensus/state"
 	"weir/internal/base/wait"
-	"weir/internal/health"
+	"weir/internal/failure/health"
 	"weir/topology"
 )
 

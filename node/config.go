@@ -8,7 +8,7 @@ import (
 	"strings"
 	"time"
 
-	"weir/internal/callerdir"
+	"weir/internal/cluster/callerdir"
 	"weir/node/admin"
 	"weir/node/api"
 	"weir/node/runner"

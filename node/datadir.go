@@ -20,7 +20,7 @@ import (
 	"weir/consensus"
 	"weir/internal/base/atomicfile"
 	"weir/internal/base/wait"
-	"weir/internal/callerdir"
+	"weir/internal/cluster/callerdir"
 	"weir/node/dead"
 	"weir/node/internal/secretrotation"
 	"weir/topology"

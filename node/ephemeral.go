@@ -7,7 +7,7 @@ import (
 	"weir/consensus"
 	"weir/gossip"
 	"weir/internal/base/wait"
-	"weir/internal/exitcode"
+	"weir/internal/failure/exitcode"
 )
 
 // checkEphemeralSupport returns an error, which stops the node, if this node is ephemeral and a voter runs a release

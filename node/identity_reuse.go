@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"weir/consensus"
-	"weir/internal/exitcode"
+	"weir/internal/failure/exitcode"
 	"weir/stream/mux"
 	"weir/topology"
 )

@@ -11,7 +11,7 @@ import (
 	"weir/consensus"
 	"weir/gossip"
 	"weir/internal/base/wait"
-	"weir/internal/exitcode"
+	"weir/internal/failure/exitcode"
 	"weir/stream/mux"
 	"weir/topology"
 )

@@ -3,7 +3,7 @@ package node
 import (
 	"os"
 
-	"weir/internal/callerdir"
+	"weir/internal/cluster/callerdir"
 )
 
 // positionsDir returns the directory whose positions file the node proposes before its roles start. That is its data

@@ -17,7 +17,7 @@ import (
 
 	"weir/internal/connector"
 	"weir/internal/connector/parquet"
-	"weir/internal/fieldprune"
+	"weir/internal/record/fieldprune"
 	"weir/internal/run"
 	"weir/internal/tier"
 	"weir/node"

@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"weir/consensus"
-	"weir/internal/runmonitor"
+	"weir/internal/cluster/runmonitor"
 	"weir/node/api"
 )
 

@@ -16,7 +16,7 @@ import (
 
 	"weir/consensus"
 	"weir/internal/base/wait"
-	"weir/internal/exitcode"
+	"weir/internal/failure/exitcode"
 	"weir/internal/state/store"
 	"weir/internal/tier"
 	"weir/node/api"

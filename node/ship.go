@@ -13,11 +13,11 @@ import (
 
 	"weir/internal/assemble"
 	"weir/internal/base/wait"
-	"weir/internal/cmdchain"
-	"weir/internal/largefile"
 	"weir/internal/pipefile"
 	"weir/internal/plan"
 	"weir/internal/ship"
+	"weir/internal/ship/largefile"
+	"weir/internal/worker/cmdchain"
 	"weir/node/api"
 	"weir/node/peers"
 	"weir/node/runner"

@@ -5,8 +5,8 @@ import (
 	"context"
 
 	"weir/internal/base/platform"
-	"weir/internal/cmdchain"
 	"weir/internal/pipefile"
+	"weir/internal/worker/cmdchain"
 	"weir/node/runner"
 	"weir/node/worker"
 	"weir/topology"

@@ -7,9 +7,9 @@ import (
 	"time"
 
 	"weir/internal/base/jsonl"
-	"weir/internal/breaker"
-	"weir/internal/exitcode"
-	"weir/internal/health"
+	"weir/internal/failure/breaker"
+	"weir/internal/failure/exitcode"
+	"weir/internal/failure/health"
 )
 
 // A role that calls a program or an endpoint has a circuit breaker, so that an outage does not turn its records into dead

@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"weir/internal/base/jsonl"
-	"weir/internal/breaker"
+	"weir/internal/failure/breaker"
 	"weir/stream/wire"
 )
 

@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"weir/internal/base/wait"
-	"weir/internal/breaker"
+	"weir/internal/failure/breaker"
 )
 
 // gappedReader returns ten records, waits for gap, and returns ten more.

@@ -1,7 +1,7 @@
 package stream
 
 import (
-	"weir/internal/brokermsg"
+	"weir/internal/record/brokermsg"
 	"weir/stream/wire"
 )
 

@@ -7,7 +7,7 @@ import (
 	"slices"
 	"time"
 
-	"weir/internal/health"
+	"weir/internal/failure/health"
 	"weir/topology"
 )
 

@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"weir/internal/base/wait"
-	"weir/internal/health"
+	"weir/internal/failure/health"
 )
 
 // A node may break just before it runs the last attempt of a record, when no sender knows of the problem yet. The

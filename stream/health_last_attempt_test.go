@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"weir/internal/base/wait"
-	"weir/internal/health"
+	"weir/internal/failure/health"
 )
 
 // flakyRecord is the number of the record that fails twice on healthy nodes.

@@ -4,7 +4,7 @@ import (
 	"time"
 
 	"weir/internal/base/wait"
-	"weir/internal/health"
+	"weir/internal/failure/health"
 	"weir/stream/wire"
 )
 

@@ -4,7 +4,7 @@ import (
 	"slices"
 	"time"
 
-	"weir/internal/health"
+	"weir/internal/failure/health"
 	"weir/stream/wire"
 )
 

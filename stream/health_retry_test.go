@@ -7,7 +7,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"weir/internal/health"
+	"weir/internal/failure/health"
 )
 
 func TestStartedRecordWithOneAttemptRunsOnce(t *testing.T) {

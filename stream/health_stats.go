@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"weir/internal/base/wait"
-	"weir/internal/health"
+	"weir/internal/failure/health"
 	"weir/stream/wire"
 	"weir/topology"
 )

@@ -12,7 +12,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"weir/internal/breaker"
+	"weir/internal/failure/breaker"
 	"weir/internal/responsecache"
 	"weir/stream/wire"
 	"weir/topology"

@@ -10,14 +10,14 @@ import (
 	"time"
 
 	"weir/internal/base/wait"
-	"weir/internal/fileref"
+	"weir/internal/record/fileref"
 	"weir/stream/wire"
 	"weir/topology"
 )
 
 // A file above record-max travels as a reference: a small record from which a handler fetches the content. This package
 // never touches such a file. It keeps references from the handlers that would mistake them for content, and tells a
-// handler when the files that it has emitted may be deleted. internal/largefile/DESIGN.md has the entire design.
+// handler when the files that it has emitted may be deleted. internal/ship/largefile/DESIGN.md has the entire design.
 
 const (
 	// maxFileRefsPerWrite limits the references in a sink's batch. None is acked before the largest is stored.

@@ -8,7 +8,7 @@ import (
 	"testing"
 	"testing/synctest"
 
-	"weir/internal/fileref"
+	"weir/internal/record/fileref"
 	"weir/stream/wire"
 	"weir/topology"
 )

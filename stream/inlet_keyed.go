@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"weir/internal/base/wait"
-	"weir/internal/health"
+	"weir/internal/failure/health"
 	"weir/stream/wire"
 	"weir/topology"
 )

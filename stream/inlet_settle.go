@@ -8,8 +8,8 @@ import (
 	"fmt"
 	"time"
 
-	"weir/internal/breaker"
-	"weir/internal/health"
+	"weir/internal/failure/breaker"
+	"weir/internal/failure/health"
 	"weir/stream/wire"
 )
 

@@ -8,8 +8,8 @@ import (
 
 	"github.com/zeebo/xxh3"
 
-	"weir/internal/brokermsg"
-	"weir/internal/fileref"
+	"weir/internal/record/brokermsg"
+	"weir/internal/record/fileref"
 	"weir/internal/responsecache"
 	"weir/stream/wire"
 )

@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"weir/internal/base/wait"
-	"weir/internal/breaker"
+	"weir/internal/failure/breaker"
 	"weir/stream/wire"
 )
 

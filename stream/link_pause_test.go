@@ -6,7 +6,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"weir/internal/breaker"
+	"weir/internal/failure/breaker"
 	"weir/topology"
 )
 

@@ -2,7 +2,7 @@ package stream
 
 import (
 	"weir/internal/base/wait"
-	"weir/internal/fileref"
+	"weir/internal/record/fileref"
 	"weir/stream/wire"
 )
 

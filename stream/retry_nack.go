@@ -4,7 +4,7 @@ import (
 	"fmt"
 	"time"
 
-	"weir/internal/health"
+	"weir/internal/failure/health"
 	"weir/stream/wire"
 )
 

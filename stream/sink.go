@@ -10,8 +10,8 @@ import (
 	"time"
 
 	"weir/internal/base/wait"
-	"weir/internal/breaker"
-	"weir/internal/health"
+	"weir/internal/failure/breaker"
+	"weir/internal/failure/health"
 	"weir/stream/wire"
 )
 

@@ -6,7 +6,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"weir/internal/health"
+	"weir/internal/failure/health"
 )
 
 const (

@@ -14,7 +14,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"weir/internal/base/wait"
-	"weir/internal/linelimit"
+	"weir/internal/record/linelimit"
 	"weir/stream/wire"
 )
 

@@ -3,7 +3,7 @@ package stream
 import (
 	"context"
 
-	"weir/internal/linelimit"
+	"weir/internal/record/linelimit"
 )
 
 // nextWithinQuota reads the next record, and counts its lines against the tap's quota. The quota is the number of lines

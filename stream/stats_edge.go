@@ -4,7 +4,7 @@ import (
 	"cmp"
 	"time"
 
-	"weir/internal/health"
+	"weir/internal/failure/health"
 	"weir/topology"
 )
 

@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"weir/internal/base/wait"
-	"weir/internal/chunksize"
+	"weir/internal/worker/chunksize"
 	"weir/stream/wire"
 )
 

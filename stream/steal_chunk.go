@@ -13,9 +13,9 @@ import (
 
 	"weir/internal/base/jsonl"
 	"weir/internal/base/wait"
-	"weir/internal/breaker"
-	"weir/internal/chunksize"
-	"weir/internal/deadreason"
+	"weir/internal/failure/breaker"
+	"weir/internal/failure/deadreason"
+	"weir/internal/worker/chunksize"
 	"weir/stream/wire"
 )
 

@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"weir/internal/base/wait"
-	"weir/internal/outputsplit"
+	"weir/internal/record/outputsplit"
 	"weir/stream/wire"
 )
 

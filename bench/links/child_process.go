@@ -13,7 +13,7 @@ import (
 	"syscall"
 	"time"
 
-	"weir/internal/benchharness"
+	"weir/internal/cli/benchharness"
 )
 
 // childConfig is the first message to a child process. The embedded ChildConfig is understood by the subcommand

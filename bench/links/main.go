@@ -24,7 +24,7 @@ import (
 	"time"
 
 	"weir/bench/internal/driver"
-	"weir/internal/benchharness"
+	"weir/internal/cli/benchharness"
 )
 
 // benchRunner holds the flags of one invocation of the benchmark. A case is one workload on one network. A tool is one

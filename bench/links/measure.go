@@ -12,7 +12,7 @@ import (
 	"strings"
 	"time"
 
-	"weir/internal/benchharness"
+	"weir/internal/cli/benchharness"
 )
 
 const (

@@ -12,7 +12,7 @@ import (
 	"strings"
 	"time"
 
-	"weir/internal/benchharness"
+	"weir/internal/cli/benchharness"
 )
 
 // networkProfile describes the network between the benchmark's sender and receiver. Any profile other than loopback is

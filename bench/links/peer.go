@@ -15,7 +15,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"weir/internal/benchharness"
+	"weir/internal/cli/benchharness"
 )
 
 // receiveIdleTimeout is how long a receiver waits for another record before it considers the remaining ones lost.

@@ -24,7 +24,7 @@ import (
 	"github.com/klauspost/compress/s2"
 	"github.com/klauspost/compress/zstd"
 
-	"weir/internal/benchharness"
+	"weir/internal/cli/benchharness"
 )
 
 // The benchmark's processes share two files in the scratch directory: the corpus, which is the data that record bodies

@@ -6,7 +6,7 @@ import (
 	"fmt"
 
 	"weir/bench/internal/driver"
-	"weir/internal/benchharness"
+	"weir/internal/cli/benchharness"
 )
 
 var tableColumns = []string{"case", "tool", "records/s", "MB/s (least to most)", "CPU per record", "latency: p50, p99", "weir auto / this", "target"}

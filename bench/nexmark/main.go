@@ -16,7 +16,7 @@ import (
 	"time"
 
 	"weir/bench/internal/driver"
-	"weir/internal/benchharness"
+	"weir/internal/cli/benchharness"
 )
 
 // targetMeanRatio is the highest acceptable geometric mean of the ratios of weir's wall time to DuckDB's.

@@ -16,7 +16,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kfake"
 	"github.com/twmb/franz-go/pkg/kgo"
 
-	"weir/internal/exitcode"
+	"weir/internal/failure/exitcode"
 )
 
 const (

@@ -13,7 +13,7 @@ import (
 	"slices"
 
 	"weir/bench/internal/driver"
-	"weir/internal/benchharness"
+	"weir/internal/cli/benchharness"
 )
 
 // options holds the command-line flags. Their help texts in main explain each field.

@@ -5,7 +5,7 @@ import (
 	"maps"
 	"slices"
 
-	"weir/internal/sendsplit"
+	"weir/internal/record/sendsplit"
 	"weir/topology"
 )
 

@@ -12,7 +12,7 @@ import (
 	"strings"
 
 	"weir/internal/base/platform"
-	"weir/internal/exitcode"
+	"weir/internal/failure/exitcode"
 	"weir/internal/plan"
 	"weir/node/runner"
 	"weir/node/tap"

@@ -16,9 +16,9 @@ import (
 	"weir/internal/connector/filetable"
 	"weir/internal/connector/kinds"
 	"weir/internal/connector/text"
-	"weir/internal/fieldprune"
 	"weir/internal/pipefile"
 	"weir/internal/plan"
+	"weir/internal/record/fieldprune"
 	"weir/stream"
 )
 

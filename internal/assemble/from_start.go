@@ -10,7 +10,7 @@ import (
 	"weir/internal/connector"
 	"weir/internal/connector/file/read"
 	"weir/internal/connector/kinds"
-	"weir/internal/exitcode"
+	"weir/internal/failure/exitcode"
 	"weir/internal/plan"
 	"weir/node/runner"
 	"weir/stream"

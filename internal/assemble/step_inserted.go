@@ -10,8 +10,8 @@ import (
 	"path/filepath"
 	"time"
 
-	"weir/internal/brokermsg"
 	"weir/internal/plan"
+	"weir/internal/record/brokermsg"
 	"weir/stream"
 )
 

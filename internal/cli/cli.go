@@ -15,7 +15,7 @@
 //
 // Most files are named after the subcommand that they implement. Pipelines are run by internal/run and its subpackages,
 // and the processes of "weir bench" by internal/cli/benchmark. internal/base/terminal renders tables and progress
-// lines, and internal/exitcode defines the exit codes.
+// lines, and internal/failure/exitcode defines the exit codes.
 package cli
 
 import (
@@ -33,7 +33,7 @@ import (
 	"weir/internal/base/gctune"
 	"weir/internal/base/platform"
 	"weir/internal/base/terminal"
-	"weir/internal/exitcode"
+	"weir/internal/failure/exitcode"
 	"weir/node"
 )
 

@@ -11,7 +11,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"weir/internal/base/atomicfile"
-	"weir/internal/exitcode"
+	"weir/internal/failure/exitcode"
 	"weir/node/admin"
 	"weir/node/api"
 )

@@ -18,8 +18,8 @@ import (
 
 	"weir/internal/base/atomicfile"
 	"weir/internal/base/wait"
-	"weir/internal/exitcode"
-	"weir/internal/secretfile"
+	"weir/internal/cluster/secretfile"
+	"weir/internal/failure/exitcode"
 	"weir/node"
 	"weir/node/api"
 )

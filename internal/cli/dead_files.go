@@ -4,8 +4,8 @@ import (
 	"path"
 
 	"weir/internal/base/terminal"
-	"weir/internal/exitcode"
-	"weir/internal/fileref"
+	"weir/internal/failure/exitcode"
+	"weir/internal/record/fileref"
 	"weir/node/dead"
 )
 

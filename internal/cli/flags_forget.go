@@ -10,7 +10,7 @@ import (
 	"github.com/spf13/pflag"
 
 	"weir/internal/base/terminal"
-	"weir/internal/exitcode"
+	"weir/internal/failure/exitcode"
 	"weir/internal/pipefile"
 	"weir/internal/plan"
 	"weir/node/api"

@@ -11,7 +11,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"weir/internal/exitcode"
+	"weir/internal/failure/exitcode"
 	"weir/internal/plan"
 	"weir/node/api"
 	"weir/topology"

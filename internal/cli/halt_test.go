@@ -20,7 +20,7 @@ import (
 	"testing"
 	"time"
 
-	"weir/internal/exitcode"
+	"weir/internal/failure/exitcode"
 	"weir/internal/tier"
 )
 

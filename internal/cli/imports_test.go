@@ -27,10 +27,10 @@ stream/wire                        <-
 stream/mux                         <- topology
 stream                             <- topology, stream/wire
 gossip                             <- topology
-internal/sendsplit                 <- topology
-consensus/state                    <- topology, internal/sendsplit
+internal/record/sendsplit                 <- topology
+consensus/state                    <- topology, internal/record/sendsplit
 consensus                          <- topology, consensus/state
-internal/positionfile              <- consensus
+internal/cluster/positionfile              <- consensus
 internal/base/*                    <-
 internal/state                     <- stream, stream/wire
 internal/state/*                   <- stream, stream/wire, internal/state, internal/state/store
@@ -39,19 +39,19 @@ internal/responsecache/cachestore  <- topology, stream, consensus, internal/stat
 internal/step, internal/step/*     <- topology, stream, internal/step/*, internal/state, internal/state/operator, internal/state/store, internal/connector/*
 node/post                          <- stream
 node/pipes                         <-
-internal/callfilter                <- stream, internal/step/jq
-node/worker                        <- internal/largefile, stream, node/post, node/pipes, internal/callfilter, internal/connector/endpoint
+internal/worker/callfilter                <- stream, internal/step/jq
+node/worker                        <- internal/ship/largefile, stream, node/post, node/pipes, internal/worker/callfilter, internal/connector/endpoint
 internal/connector                 <- topology, stream, internal/connector/text, internal/connector/csv, internal/connector/filetable
-internal/connector/*               <- internal/largefile, topology, stream, stream/wire, internal/connector, internal/connector/*, internal/step/*, node/post, node/pipes, node/worker, internal/jobs, consensus/state
+internal/connector/*               <- internal/ship/largefile, topology, stream, stream/wire, internal/connector, internal/connector/*, internal/step/*, node/post, node/pipes, node/worker, internal/jobs, consensus/state
 internal/pipefile/casefile         <- internal/step/jq
 internal/pipefile                  <- topology, internal/pipefile/casefile, internal/connector, internal/connector/*, internal/step, internal/step/jq, internal/step/kind, internal/step/window, node/worker
 internal/plan                      <- topology, stream, internal/pipefile, internal/connector, internal/connector/*, internal/step, internal/step/window, node/worker
 node/spec                          <- topology, internal/pipefile, internal/plan, internal/connector, internal/connector/*, internal/step, internal/step/*, node/worker
 node/tap, node/sink                <- stream, internal/connector/*, node/spec
 node/bench                         <- stream
-internal/cmdchain                  <- stream, node/pipes, node/tap, node/worker
+internal/worker/cmdchain                  <- stream, node/pipes, node/tap, node/worker
 internal/ship                      <- topology, stream/mux
-internal/largefile                 <- topology, stream, internal/ship
+internal/ship/largefile                 <- topology, stream, internal/ship
 node/servertest                    <- internal/tier
 node/servertest/kfake              <-
 node/servertest/s3cat              <-
@@ -62,7 +62,7 @@ internal/jobs/admit                <- topology, stream
 internal/jobs                      <- internal/jobs/admit, topology, stream, consensus, consensus/state
 node/job                           <- internal/jobs
 node/api                           <- topology, internal/jobs, node/dead
-internal/runmonitor                <- node/api
+internal/cluster/runmonitor                <- node/api
 node/page                          <- topology
 node/internal/healthreport         <- node/api
 node/internal/quiesce              <- topology
@@ -74,24 +74,24 @@ node/peers                         <- topology, consensus, stream/mux, node/api
 node/orchestrator                  <- topology, gossip, consensus, node/report, consensus/state, internal/jobs
 node/names                         <- topology, consensus, node/api, node/spec
 node/links                         <- topology, stream, stream/mux, gossip, consensus
-node/runner                        <- internal/largefile, internal/positionfile, internal/responsecache/cachestore, internal/sendsplit, node/internal/quiesce, internal/jobs/admit, node/internal/healthreport, topology, stream, stream/mux, stream/wire, consensus, consensus/state, node/api, node/report, node/worker, node/links, internal/jobs, internal/connector, internal/state, internal/state/shardhost, internal/state/store, internal/step
-internal/proposal                  <- gossip, consensus, node/api
-node/internal/secretrotation       <- topology, gossip, consensus, consensus/state, stream/mux, node/api, node/peers, internal/proposal
-internal/jobs/processor            <- internal/proposal, topology, stream, consensus, node/api, internal/jobs, node/peers, internal/connector/endpoint
+node/runner                        <- internal/ship/largefile, internal/cluster/positionfile, internal/responsecache/cachestore, internal/record/sendsplit, node/internal/quiesce, internal/jobs/admit, node/internal/healthreport, topology, stream, stream/mux, stream/wire, consensus, consensus/state, node/api, node/report, node/worker, node/links, internal/jobs, internal/connector, internal/state, internal/state/shardhost, internal/state/store, internal/step
+internal/cluster/proposal                  <- gossip, consensus, node/api
+node/internal/secretrotation       <- topology, gossip, consensus, consensus/state, stream/mux, node/api, node/peers, internal/cluster/proposal
+internal/jobs/processor            <- internal/cluster/proposal, topology, stream, consensus, node/api, internal/jobs, node/peers, internal/connector/endpoint
 node/processor                     <- internal/jobs/processor
-internal/jobs/queue                <- topology, gossip, consensus, node/api, internal/jobs, node/names, node/peers, internal/jobs/processor, internal/proposal, internal/connector/endpoint, consensus/state, node/orchestrator, node/report
-node/letters                       <- internal/largefile, internal/step, topology, stream, consensus, node/api, node/dead, internal/jobs, node/names, node/peers, node/runner
-node/admin                         <- internal/connector, internal/pipefile, internal/plan, node/internal/quiesce, node/internal/healthreport, internal/jobs/queue, internal/proposal, topology, stream, gossip, consensus, consensus/state, node/api, internal/jobs, node/letters, node/names, node/orchestrator, node/peers, node/report, node/runner, node/tap, node/host, node/why, node/metrics, internal/step
+internal/jobs/queue                <- topology, gossip, consensus, node/api, internal/jobs, node/names, node/peers, internal/jobs/processor, internal/cluster/proposal, internal/connector/endpoint, consensus/state, node/orchestrator, node/report
+node/letters                       <- internal/ship/largefile, internal/step, topology, stream, consensus, node/api, node/dead, internal/jobs, node/names, node/peers, node/runner
+node/admin                         <- internal/connector, internal/pipefile, internal/plan, node/internal/quiesce, node/internal/healthreport, internal/jobs/queue, internal/cluster/proposal, topology, stream, gossip, consensus, consensus/state, node/api, internal/jobs, node/letters, node/names, node/orchestrator, node/peers, node/report, node/runner, node/tap, node/host, node/why, node/metrics, internal/step
 internal/assemble                  <- topology, stream, consensus, internal/pipefile, internal/plan, internal/connector, internal/connector/*, internal/state/*, internal/step, internal/step/window, internal/jobs, node/runner, node/sink, node/tap, node/whole, node/worker
 node                               <- all of the above
 internal/run/ssh                   <- topology, node
-internal/run/supervisor            <- internal/responsecache/cachestore, node, node/api, internal/plan, internal/connector/kinds, internal/runmonitor
-internal/run                       <- topology, node, node/api, node/report, node/spec, node/tap, internal/plan, internal/assemble, internal/connector/kinds, internal/runmonitor, internal/run/ssh, internal/run/supervisor
-internal/run/datadir               <- internal/connector/filetable, internal/assemble, internal/positionfile, internal/responsecache/cachestore, topology, consensus, internal/state/upsertcheck, node, node/api, node/dead, internal/pipefile, internal/plan, internal/connector, internal/connector/kinds, internal/runmonitor
-internal/run/session               <- internal/connector/filetable, internal/responsecache/cachestore, topology, node, node/api, node/dead, node/letters, internal/pipefile, internal/plan, internal/assemble, stream, internal/state/upsertcheck, internal/connector, internal/connector/kinds, internal/runmonitor, internal/run, internal/run/datadir, internal/run/supervisor
-internal/run/testcases             <- internal/largefile, topology, stream, node, node/api, node/job, node/spec, node/worker, internal/callfilter, internal/connector/*, internal/step, internal/step/jq, internal/pipefile/casefile, internal/run, internal/pipefile, internal/plan, internal/assemble
-internal/run/dryrun                <- internal/largefile, topology, stream, node, node/api, node/spec, internal/connector, internal/connector/kinds, internal/run, internal/pipefile, internal/plan, internal/assemble
-internal/run/pipe                  <- topology, stream, node, node/spec, internal/run, internal/cmdchain, node/pipes, node/sink, node/tap, node/worker, internal/connector/text
+internal/run/supervisor            <- internal/responsecache/cachestore, node, node/api, internal/plan, internal/connector/kinds, internal/cluster/runmonitor
+internal/run                       <- topology, node, node/api, node/report, node/spec, node/tap, internal/plan, internal/assemble, internal/connector/kinds, internal/cluster/runmonitor, internal/run/ssh, internal/run/supervisor
+internal/run/datadir               <- internal/connector/filetable, internal/assemble, internal/cluster/positionfile, internal/responsecache/cachestore, topology, consensus, internal/state/upsertcheck, node, node/api, node/dead, internal/pipefile, internal/plan, internal/connector, internal/connector/kinds, internal/cluster/runmonitor
+internal/run/session               <- internal/connector/filetable, internal/responsecache/cachestore, topology, node, node/api, node/dead, node/letters, internal/pipefile, internal/plan, internal/assemble, stream, internal/state/upsertcheck, internal/connector, internal/connector/kinds, internal/cluster/runmonitor, internal/run, internal/run/datadir, internal/run/supervisor
+internal/run/testcases             <- internal/ship/largefile, topology, stream, node, node/api, node/job, node/spec, node/worker, internal/worker/callfilter, internal/connector/*, internal/step, internal/step/jq, internal/pipefile/casefile, internal/run, internal/pipefile, internal/plan, internal/assemble
+internal/run/dryrun                <- internal/ship/largefile, topology, stream, node, node/api, node/spec, internal/connector, internal/connector/kinds, internal/run, internal/pipefile, internal/plan, internal/assemble
+internal/run/pipe                  <- topology, stream, node, node/spec, internal/run, internal/worker/cmdchain, node/pipes, node/sink, node/tap, node/worker, internal/connector/text
 mapreduce                          <- topology, stream, node, node/sink, node/tap, internal/run
 sim/draw                           <-
 sim/fault                          <- stream, node/sink, sim/draw
@@ -101,7 +101,7 @@ internal/simmodel                  <- topology, stream, node, node/api, node/spe
 sim                                <- internal/simmodel, internal/connector/kinds, consensus, topology, stream, node, node/api, node/links, node/runner, node/spec, sim/draw, sim/fault, sim/check, sim/load, internal/plan
 internal/cli/simpage               <- internal/simmodel, node/api, node/page, sim, sim/check
 internal/cli/benchmark             <- topology, node, node/api, node/bench
-internal/cli                       <- topology, internal/simmodel, internal/cli/*, internal/run, internal/run/*, internal/runmonitor, internal/cmdchain, internal/ship, internal/pipefile/casefile, internal/connector, internal/connector/kinds, node, node/*, sim, sim/check, internal/pipefile, internal/plan, internal/assemble
+internal/cli                       <- topology, internal/simmodel, internal/cli/*, internal/run, internal/run/*, internal/cluster/runmonitor, internal/worker/cmdchain, internal/ship, internal/pipefile/casefile, internal/connector, internal/connector/kinds, node, node/*, sim, sim/check, internal/pipefile, internal/plan, internal/assemble
 cmd/weir, cmd/node                 <- internal/cli
 internal/compat                    <-
 .                                  <- topology, stream, node, node/spec, internal/cli, internal/run, internal/pipefile, internal/plan, internal/assemble
@@ -116,10 +116,10 @@ packaging                          <-
 // leafPackages may be imported by every package outside internal/base, and import only each other and internal/base.
 // Unlike internal/base, they know about weir.
 const leafPackages = `
-internal/badinput, internal/benchharness, internal/breaker, internal/brokermsg, internal/callerdir, internal/chunksize
-internal/configkey, internal/connector/fileseries, internal/exitcode, internal/fieldprune, internal/fileref, internal/health
-internal/idlereason, internal/linelimit, internal/outputsplit, internal/responsecache, internal/secretfile
-internal/deadreason, internal/urltemplate
+internal/connector/badinput, internal/cli/benchharness, internal/failure/breaker, internal/record/brokermsg, internal/cluster/callerdir, internal/worker/chunksize
+internal/pipefile/configkey, internal/connector/fileseries, internal/failure/exitcode, internal/record/fieldprune, internal/record/fileref, internal/failure/health
+internal/failure/idlereason, internal/record/linelimit, internal/record/outputsplit, internal/responsecache, internal/cluster/secretfile
+internal/failure/deadreason, internal/worker/urltemplate
 `
 
 // matchesPackage reports whether list includes pkg. The entry DIR/* matches all packages below DIR.
@@ -161,15 +161,15 @@ github.com/klauspost/compress      <- stream, internal/connector/*, bench/links
 github.com/parquet-go/parquet-go   <- internal/connector/parquet
 github.com/andybalholm/brotli      <- internal/connector/parquet
 github.com/pierrec/lz4             <- internal/connector/parquet
-github.com/goccy/go-yaml           <- internal/configkey
-go.yaml.in/yaml                    <- internal/configkey
+github.com/goccy/go-yaml           <- internal/pipefile/configkey
+go.yaml.in/yaml                    <- internal/pipefile/configkey
 github.com/DataDog/sketches-go     <- internal/step/aggregate
 github.com/itchyny/gojq            <- internal/step/jq
 github.com/itchyny/timefmt-go      <- internal/step/jq
 github.com/robfig/cron             <- internal/base/cron
 mvdan.cc/sh                        <- internal/base/shellcmd
 github.com/bmatcuk/doublestar      <- internal/base/glob
-golang.org/x/text                  <- internal/configkey, internal/connector/csv, internal/connector/text, internal/connector/filetable
+golang.org/x/text                  <- internal/pipefile/configkey, internal/connector/csv, internal/connector/text, internal/connector/filetable
 github.com/spf13/cobra             <- internal/cli
 github.com/spf13/pflag             <- internal/cli
 github.com/minio/minio-go          <- node/servertest, node/servertest/s3cat
@@ -180,8 +180,8 @@ github.com/jackc/pgx               <- internal/connector/postgres, bench/queues
 github.com/redis/rueidis           <- internal/connector/redis, node/servertest
 modernc.org/sqlite                 <- internal/connector/sqlite
 github.com/google/btree            <- consensus/state
-github.com/zeebo/xxh3              <- internal/largefile, consensus/state, stream, stream/wire, internal/assemble, node, node/runner, node/worker, internal/connector/*, internal/run/ssh, internal/state/upsertcheck, internal/step, internal/step/dedupe
-github.com/tidwall/gjson           <- stream, internal/urltemplate, internal/base/jsonl
+github.com/zeebo/xxh3              <- internal/ship/largefile, consensus/state, stream, stream/wire, internal/assemble, node, node/runner, node/worker, internal/connector/*, internal/run/ssh, internal/state/upsertcheck, internal/step, internal/step/dedupe
+github.com/tidwall/gjson           <- stream, internal/worker/urltemplate, internal/base/jsonl
 github.com/danielgtaylor/huma      <- node/api
 github.com/prometheus              <- node/metrics, node/host, internal/base/platform
 golang.org/x/net                   <- stream/mux, internal/connector/http

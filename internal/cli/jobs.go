@@ -13,7 +13,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"weir/internal/base/terminal"
-	"weir/internal/exitcode"
+	"weir/internal/failure/exitcode"
 	"weir/node/api"
 )
 

@@ -17,7 +17,7 @@ import (
 	"time"
 
 	"weir/internal/base/platform"
-	"weir/internal/exitcode"
+	"weir/internal/failure/exitcode"
 	"weir/internal/tier"
 	"weir/node/api"
 )

@@ -20,7 +20,7 @@ import (
 	"weir/internal/base/shellcmd"
 	"weir/internal/base/terminal"
 	"weir/internal/connector/kinds"
-	"weir/internal/exitcode"
+	"weir/internal/failure/exitcode"
 	"weir/internal/pipefile"
 	"weir/internal/plan"
 	"weir/internal/run"

@@ -10,7 +10,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"weir/internal/base/platform"
-	"weir/internal/exitcode"
+	"weir/internal/failure/exitcode"
 )
 
 // runAsPID1 acts as a minimal init when weir is process 1 of a container. It runs this program again as a child,

@@ -19,10 +19,10 @@ import (
 	"weir/internal/base/platform"
 	"weir/internal/base/shellcmd"
 	"weir/internal/base/terminal"
-	"weir/internal/cmdchain"
-	"weir/internal/exitcode"
+	"weir/internal/failure/exitcode"
 	"weir/internal/run"
 	"weir/internal/run/pipe"
+	"weir/internal/worker/cmdchain"
 	"weir/topology"
 )
 

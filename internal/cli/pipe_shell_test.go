@@ -15,7 +15,7 @@ import (
 	"time"
 
 	"weir/internal/base/shellcmd"
-	"weir/internal/exitcode"
+	"weir/internal/failure/exitcode"
 	"weir/internal/tier"
 )
 

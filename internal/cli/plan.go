@@ -9,7 +9,7 @@ import (
 
 	"weir/internal/assemble"
 	"weir/internal/base/terminal"
-	"weir/internal/exitcode"
+	"weir/internal/failure/exitcode"
 	"weir/internal/pipefile"
 	"weir/internal/plan"
 	"weir/internal/run/datadir"

@@ -8,9 +8,9 @@ import (
 	"unicode/utf8"
 
 	"weir/internal/base/terminal"
+	"weir/internal/cluster/runmonitor"
 	"weir/internal/pipefile"
 	"weir/internal/run"
-	"weir/internal/runmonitor"
 	"weir/node/api"
 	"weir/node/tap"
 )

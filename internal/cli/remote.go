@@ -15,7 +15,7 @@ import (
 
 	"weir/internal/base/bytesize"
 	"weir/internal/base/terminal"
-	"weir/internal/exitcode"
+	"weir/internal/failure/exitcode"
 	"weir/internal/run"
 	"weir/internal/run/ssh"
 	"weir/internal/run/supervisor"

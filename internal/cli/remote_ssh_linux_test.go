@@ -10,7 +10,7 @@ import (
 	"testing"
 	"time"
 
-	"weir/internal/exitcode"
+	"weir/internal/failure/exitcode"
 	"weir/internal/run/ssh"
 	"weir/internal/tier"
 )

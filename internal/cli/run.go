@@ -10,8 +10,8 @@ import (
 	"github.com/spf13/cobra"
 
 	"weir/internal/assemble"
-	"weir/internal/callerdir"
-	"weir/internal/exitcode"
+	"weir/internal/cluster/callerdir"
+	"weir/internal/failure/exitcode"
 	"weir/internal/pipefile"
 	"weir/internal/plan"
 	"weir/internal/run"

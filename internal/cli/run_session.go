@@ -21,7 +21,7 @@ import (
 	"weir/internal/base/terminal"
 	"weir/internal/base/wait"
 	"weir/internal/connector/kinds"
-	"weir/internal/exitcode"
+	"weir/internal/failure/exitcode"
 	"weir/internal/pipefile"
 	"weir/internal/plan"
 	"weir/internal/run"

@@ -7,7 +7,7 @@ import (
 	"strings"
 
 	"weir/internal/base/wait"
-	"weir/internal/exitcode"
+	"weir/internal/failure/exitcode"
 	"weir/internal/run"
 	"weir/node/api"
 )

@@ -7,7 +7,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"weir/internal/exitcode"
+	"weir/internal/failure/exitcode"
 	"weir/node"
 	"weir/node/api"
 )

@@ -15,9 +15,9 @@ import (
 	"golang.org/x/sys/unix"
 
 	"weir/internal/base/atomicfile"
-	"weir/internal/exitcode"
+	"weir/internal/cluster/secretfile"
+	"weir/internal/failure/exitcode"
 	"weir/internal/run/supervisor"
-	"weir/internal/secretfile"
 )
 
 const (

@@ -15,7 +15,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"weir/internal/base/terminal"
-	"weir/internal/exitcode"
+	"weir/internal/failure/exitcode"
 	"weir/internal/pipefile"
 	"weir/internal/plan"
 	"weir/node"

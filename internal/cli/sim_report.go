@@ -10,7 +10,7 @@ import (
 
 	"weir/internal/base/terminal"
 	"weir/internal/cli/simpage"
-	"weir/internal/exitcode"
+	"weir/internal/failure/exitcode"
 	"weir/internal/simmodel"
 	"weir/sim"
 	"weir/sim/check"

@@ -16,7 +16,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"weir/internal/cli/simpage"
-	"weir/internal/exitcode"
+	"weir/internal/failure/exitcode"
 	"weir/sim"
 	"weir/sim/check"
 )

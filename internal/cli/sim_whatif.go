@@ -17,7 +17,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"weir/internal/base/terminal"
-	"weir/internal/exitcode"
+	"weir/internal/failure/exitcode"
 	"weir/internal/simmodel"
 	"weir/node/api"
 	"weir/sim"

@@ -14,7 +14,7 @@ import (
 	"testing"
 	"time"
 
-	"weir/internal/exitcode"
+	"weir/internal/failure/exitcode"
 	"weir/node/servertest"
 )
 

@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"weir/internal/connector"
-	"weir/internal/exitcode"
+	"weir/internal/failure/exitcode"
 )
 
 // This file executes a fault scenario of TestSituations, and defines what each of its runs is allowed to do.

@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"weir/internal/connector"
-	"weir/internal/exitcode"
+	"weir/internal/failure/exitcode"
 )
 
 // runWithLimits sometimes adds runs with --limit to a fault scenario of TestSituations, and kills some of them. It has

@@ -12,7 +12,7 @@ import (
 	"strings"
 	"testing"
 
-	"weir/internal/exitcode"
+	"weir/internal/failure/exitcode"
 )
 
 // This file has the "remedies" kind of TestSituations. A pipeline with a paid program runs every night. Between the

@@ -19,7 +19,7 @@ import (
 	"weir/internal/assemble"
 	"weir/internal/base/bytesize"
 	"weir/internal/base/platform"
-	"weir/internal/exitcode"
+	"weir/internal/failure/exitcode"
 	"weir/internal/pipefile"
 	"weir/internal/plan"
 	"weir/internal/run/supervisor"

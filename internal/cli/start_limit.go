@@ -4,9 +4,9 @@ import (
 	"path/filepath"
 
 	"weir/internal/connector/kinds"
-	"weir/internal/linelimit"
 	"weir/internal/pipefile"
 	"weir/internal/plan"
+	"weir/internal/record/linelimit"
 )
 
 // openTapQuota returns the quota of --limit for a role in a child of "weir up", or nil if it needs none. Each tap has a process

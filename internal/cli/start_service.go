@@ -12,7 +12,7 @@ import (
 	"time"
 
 	"weir/internal/base/wait"
-	"weir/internal/exitcode"
+	"weir/internal/failure/exitcode"
 	"weir/internal/run"
 	"weir/node"
 	"weir/node/api"

@@ -18,7 +18,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"weir/internal/exitcode"
+	"weir/internal/failure/exitcode"
 	"weir/internal/tier"
 )
 

@@ -20,7 +20,7 @@ import (
 
 	"weir/internal/base/jsonl"
 	"weir/internal/base/terminal"
-	"weir/internal/exitcode"
+	"weir/internal/failure/exitcode"
 	"weir/node/api"
 )
 

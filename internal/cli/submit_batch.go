@@ -10,7 +10,7 @@ import (
 
 	"weir/internal/base/jsonl"
 	"weir/internal/base/wait"
-	"weir/internal/exitcode"
+	"weir/internal/failure/exitcode"
 	"weir/node/api"
 )
 

@@ -17,7 +17,7 @@ import (
 
 	"github.com/spf13/pflag"
 
-	"weir/internal/exitcode"
+	"weir/internal/failure/exitcode"
 	"weir/internal/run/supervisor"
 	"weir/node/api"
 )

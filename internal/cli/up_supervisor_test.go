@@ -17,7 +17,7 @@ import (
 	"time"
 
 	"weir/internal/base/terminal"
-	"weir/internal/exitcode"
+	"weir/internal/failure/exitcode"
 	"weir/internal/pipefile"
 	"weir/internal/plan"
 	"weir/internal/run"

@@ -11,7 +11,7 @@ import (
 	"testing"
 	"time"
 
-	"weir/internal/exitcode"
+	"weir/internal/failure/exitcode"
 	"weir/internal/tier"
 	"weir/node/api"
 	"weir/node/servertest"

@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"weir/internal/base/terminal"
-	"weir/internal/exitcode"
+	"weir/internal/failure/exitcode"
 	"weir/node/api"
 )
 

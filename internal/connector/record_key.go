@@ -3,7 +3,7 @@ package connector
 import (
 	"strings"
 
-	"weir/internal/configkey"
+	"weir/internal/pipefile/configkey"
 	"weir/topology"
 )
 

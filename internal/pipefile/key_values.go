@@ -8,7 +8,7 @@ import (
 	"strings"
 	"sync"
 
-	"weir/internal/configkey"
+	"weir/internal/pipefile/configkey"
 )
 
 // A KeyValue is one configuration key that a role sets.

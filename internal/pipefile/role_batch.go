@@ -4,7 +4,7 @@ import (
 	"cmp"
 	"time"
 
-	"weir/internal/configkey"
+	"weir/internal/pipefile/configkey"
 	"weir/node/worker"
 )
 

@@ -4,7 +4,7 @@ import (
 	"net/http"
 	"strings"
 
-	"weir/internal/configkey"
+	"weir/internal/pipefile/configkey"
 	"weir/internal/step/jq"
 	"weir/internal/step/kind"
 )

@@ -7,7 +7,7 @@ import (
 	"slices"
 	"strings"
 
-	"weir/internal/configkey"
+	"weir/internal/pipefile/configkey"
 )
 
 // maxEnvBytes limits the total size of the names and values under a role's key "env". It is half of the Linux limit for a

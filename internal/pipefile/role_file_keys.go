@@ -1,7 +1,7 @@
 package pipefile
 
 import (
-	"weir/internal/configkey"
+	"weir/internal/pipefile/configkey"
 	"weir/topology"
 )
 

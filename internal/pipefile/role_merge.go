@@ -7,7 +7,7 @@ package pipefile
 import (
 	"time"
 
-	"weir/internal/configkey"
+	"weir/internal/pipefile/configkey"
 	"weir/topology"
 )
 

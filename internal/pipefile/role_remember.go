@@ -13,7 +13,7 @@ import (
 	"strings"
 	"time"
 
-	"weir/internal/configkey"
+	"weir/internal/pipefile/configkey"
 	"weir/internal/responsecache"
 	"weir/topology"
 )

@@ -13,7 +13,7 @@ import (
 	"strings"
 
 	"weir/internal/base/shellcmd"
-	"weir/internal/configkey"
+	"weir/internal/pipefile/configkey"
 	"weir/internal/responsecache"
 )
 

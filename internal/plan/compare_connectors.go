@@ -17,7 +17,7 @@ import (
 	"slices"
 	"strings"
 
-	"weir/internal/configkey"
+	"weir/internal/pipefile/configkey"
 	"weir/internal/step/window"
 	"weir/topology"
 )

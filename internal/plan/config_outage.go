@@ -3,7 +3,7 @@ package plan
 import (
 	"slices"
 
-	"weir/internal/breaker"
+	"weir/internal/failure/breaker"
 )
 
 // OutagePolicy returns what a program, an endpoint or an HTTP sink does while all its calls fail.

@@ -3,7 +3,7 @@ package plan
 import (
 	"testing"
 
-	"weir/internal/breaker"
+	"weir/internal/failure/breaker"
 	"weir/internal/pipefile"
 )
 

@@ -12,9 +12,9 @@ import (
 	"slices"
 	"strings"
 
-	"weir/internal/configkey"
 	"weir/internal/connector/kinds"
 	"weir/internal/pipefile"
+	"weir/internal/pipefile/configkey"
 	"weir/internal/step"
 	"weir/internal/step/window"
 	"weir/topology"

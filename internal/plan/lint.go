@@ -14,7 +14,7 @@ import (
 
 	"weir/internal/base/glob"
 	"weir/internal/base/shellcmd"
-	"weir/internal/configkey"
+	"weir/internal/pipefile/configkey"
 	"weir/topology"
 )
 

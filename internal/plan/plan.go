@@ -23,7 +23,7 @@
 // settings of taps and sinks, and which weir apply can change while nodes run:
 //
 //   - topology validates the graph, and derives links, the forks of merges, and the sequence paths that restore order.
-//   - internal/sendsplit decides how record IDs stay the same on redelivery after a role with "send: split", which sends
+//   - internal/record/sendsplit decides how record IDs stay the same on redelivery after a role with "send: split", which sends
 //     each record on only one of its edges.
 //   - consensus/state decides which edges must drain after an edit, and which roles a job or a restore from a backup
 //     affects.

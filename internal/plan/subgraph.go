@@ -6,7 +6,7 @@ package plan
 import (
 	"slices"
 
-	"weir/internal/configkey"
+	"weir/internal/pipefile/configkey"
 	"weir/topology"
 )
 

@@ -7,9 +7,9 @@ import (
 	"strings"
 	"time"
 
-	"weir/internal/exitcode"
-	"weir/internal/idlereason"
-	"weir/internal/runmonitor"
+	"weir/internal/cluster/runmonitor"
+	"weir/internal/failure/exitcode"
+	"weir/internal/failure/idlereason"
 	"weir/node/api"
 	"weir/topology"
 )

@@ -4,7 +4,7 @@ import (
 	"testing"
 	"time"
 
-	"weir/internal/idlereason"
+	"weir/internal/failure/idlereason"
 	"weir/node/api"
 	"weir/topology"
 )

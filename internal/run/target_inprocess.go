@@ -9,7 +9,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
-	"weir/internal/runmonitor"
+	"weir/internal/cluster/runmonitor"
 	"weir/node"
 	"weir/node/api"
 	"weir/topology"

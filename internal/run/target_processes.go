@@ -7,8 +7,8 @@ import (
 	"syscall"
 	"time"
 
+	"weir/internal/cluster/runmonitor"
 	"weir/internal/run/supervisor"
-	"weir/internal/runmonitor"
 	"weir/node/api"
 )
 

@@ -12,7 +12,7 @@ import (
 	"time"
 
 	"weir/internal/base/wait"
-	"weir/internal/breaker"
+	"weir/internal/failure/breaker"
 	"weir/sim/check"
 	"weir/stream"
 )

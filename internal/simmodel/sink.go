@@ -12,7 +12,7 @@ import (
 	"weir/internal/base/wait"
 	"weir/internal/connector"
 	"weir/internal/connector/kinds"
-	"weir/internal/health"
+	"weir/internal/failure/health"
 	"weir/node/spec"
 	"weir/sim/check"
 	"weir/stream"

@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"weir/internal/base/gctune"
-	"weir/internal/configkey"
+	"weir/internal/pipefile/configkey"
 	"weir/internal/step/aggregate"
 	"weir/internal/step/jq"
 	"weir/internal/step/kind"

@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"weir/internal/base/fieldpath"
-	"weir/internal/brokermsg"
+	"weir/internal/record/brokermsg"
 	"weir/internal/state"
 	"weir/internal/state/operator"
 	"weir/internal/step/aggregate"

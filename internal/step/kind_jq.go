@@ -4,7 +4,7 @@ import (
 	"bytes"
 	"context"
 
-	"weir/internal/configkey"
+	"weir/internal/pipefile/configkey"
 	"weir/internal/step/jq"
 	"weir/internal/step/kind"
 )

@@ -12,7 +12,7 @@ import (
 	"unicode/utf8"
 
 	"weir/internal/base/jsonl"
-	"weir/internal/configkey"
+	"weir/internal/pipefile/configkey"
 	"weir/internal/step/jq"
 	"weir/internal/step/kind"
 	"weir/internal/step/parse"

@@ -5,7 +5,7 @@ import (
 	"fmt"
 	"strings"
 
-	"weir/internal/configkey"
+	"weir/internal/pipefile/configkey"
 	"weir/internal/step/jq"
 	"weir/internal/step/kind"
 	"weir/topology"

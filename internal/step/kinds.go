@@ -3,7 +3,7 @@ package step
 import (
 	"encoding/json"
 
-	"weir/internal/configkey"
+	"weir/internal/pipefile/configkey"
 	"weir/internal/state/operator"
 	"weir/internal/step/aggregate"
 	"weir/internal/step/dedupe"

@@ -5,7 +5,7 @@ import (
 	"strconv"
 	"strings"
 
-	"weir/internal/fieldprune"
+	"weir/internal/record/fieldprune"
 )
 
 // This file encodes and decodes stream.HeaderAt, the header that maps the lines of a record to their line numbers in

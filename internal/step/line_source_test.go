@@ -5,7 +5,7 @@ import (
 	"testing"
 	"time"
 
-	"weir/internal/brokermsg"
+	"weir/internal/record/brokermsg"
 	"weir/internal/step/aggregate"
 	"weir/internal/step/jq"
 	"weir/internal/step/parse"

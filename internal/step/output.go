@@ -7,7 +7,7 @@ import (
 	"maps"
 	"slices"
 
-	"weir/internal/brokermsg"
+	"weir/internal/record/brokermsg"
 	"weir/stream"
 )
 

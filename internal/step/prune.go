@@ -10,7 +10,7 @@ import (
 	"maps"
 	"strings"
 
-	"weir/internal/fieldprune"
+	"weir/internal/record/fieldprune"
 	"weir/internal/step/jq"
 	"weir/stream"
 )

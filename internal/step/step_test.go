@@ -11,7 +11,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"weir/internal/brokermsg"
+	"weir/internal/record/brokermsg"
 	"weir/internal/step/aggregate"
 	"weir/internal/step/parse"
 	"weir/stream"

@@ -11,8 +11,8 @@ import (
 
 	"weir/internal/base/fieldpath"
 	"weir/internal/base/jsonl"
-	"weir/internal/brokermsg"
-	"weir/internal/fieldprune"
+	"weir/internal/record/brokermsg"
+	"weir/internal/record/fieldprune"
 	"weir/internal/step/jq"
 	"weir/stream"
 )

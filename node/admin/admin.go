@@ -15,9 +15,9 @@ import (
 
 	"weir/consensus"
 	"weir/gossip"
+	"weir/internal/cluster/proposal"
 	"weir/internal/jobs"
 	"weir/internal/jobs/queue"
-	"weir/internal/proposal"
 	"weir/node/api"
 	"weir/node/letters"
 	"weir/node/peers"

@@ -18,7 +18,7 @@ import (
 	"weir/gossip"
 	"weir/internal/base/atomicfile"
 	"weir/internal/base/glob"
-	"weir/internal/proposal"
+	"weir/internal/cluster/proposal"
 	"weir/node/api"
 	"weir/topology"
 )

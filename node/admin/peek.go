@@ -6,7 +6,7 @@ import (
 	"fmt"
 	"time"
 
-	"weir/internal/fieldprune"
+	"weir/internal/record/fieldprune"
 	"weir/node/api"
 	"weir/node/names"
 	"weir/node/peers"

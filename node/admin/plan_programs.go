@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"weir/consensus"
-	"weir/internal/idlereason"
+	"weir/internal/failure/idlereason"
 	"weir/node/api"
 	"weir/node/peers"
 	"weir/node/report"

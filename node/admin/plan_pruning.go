@@ -5,7 +5,7 @@ import (
 	"slices"
 	"time"
 
-	"weir/internal/fieldprune"
+	"weir/internal/record/fieldprune"
 	"weir/node/api"
 	"weir/topology"
 )

@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"weir/consensus"
-	"weir/internal/proposal"
+	"weir/internal/cluster/proposal"
 	"weir/node/api"
 	"weir/node/names"
 	"weir/topology"

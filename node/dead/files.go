@@ -4,7 +4,7 @@ import (
 	"os"
 	"path/filepath"
 
-	"weir/internal/fileref"
+	"weir/internal/record/fileref"
 )
 
 // FilesDir names the directory, beside a store's file, for the program outputs that its dead letters refer to. Such an output

@@ -22,7 +22,7 @@ import (
 	bbolterrors "go.etcd.io/bbolt/errors"
 
 	"weir/internal/base/atomicfile"
-	"weir/internal/fileref"
+	"weir/internal/record/fileref"
 )
 
 const (

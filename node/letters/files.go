@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"weir/internal/base/atomicfile"
-	"weir/internal/fileref"
+	"weir/internal/record/fileref"
 	"weir/node/dead"
 	"weir/stream"
 )

@@ -26,7 +26,7 @@ import (
 	"weir/consensus"
 	"weir/internal/base/groupcommit"
 	"weir/internal/base/wait"
-	"weir/internal/largefile"
+	"weir/internal/ship/largefile"
 	"weir/node/dead"
 	"weir/node/peers"
 	"weir/node/runner"

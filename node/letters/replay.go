@@ -15,8 +15,8 @@ import (
 	"time"
 
 	"weir/internal/base/wait"
-	"weir/internal/brokermsg"
 	"weir/internal/jobs"
+	"weir/internal/record/brokermsg"
 	"weir/internal/step"
 	"weir/node/api"
 	"weir/node/dead"

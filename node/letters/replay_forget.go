@@ -4,7 +4,7 @@ import (
 	"context"
 	"strings"
 
-	"weir/internal/brokermsg"
+	"weir/internal/record/brokermsg"
 	"weir/internal/responsecache"
 	"weir/stream"
 )

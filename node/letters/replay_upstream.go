@@ -6,7 +6,7 @@ package letters
 import (
 	"maps"
 
-	"weir/internal/brokermsg"
+	"weir/internal/record/brokermsg"
 	"weir/internal/responsecache"
 	"weir/node/dead"
 	"weir/node/runner"

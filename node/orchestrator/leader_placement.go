@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"weir/consensus"
-	"weir/internal/health"
+	"weir/internal/failure/health"
 	"weir/topology"
 )
 

@@ -9,7 +9,7 @@ import (
 
 	"weir/consensus"
 	"weir/gossip"
-	"weir/internal/idlereason"
+	"weir/internal/failure/idlereason"
 	"weir/topology"
 )
 

@@ -8,7 +8,7 @@ import (
 	"weir/consensus"
 	"weir/consensus/state"
 	"weir/internal/base/cron"
-	"weir/internal/exitcode"
+	"weir/internal/failure/exitcode"
 	"weir/node/report"
 	"weir/topology"
 )

@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"weir/consensus"
-	"weir/internal/health"
+	"weir/internal/failure/health"
 	"weir/node/api"
 	"weir/node/internal/healthreport"
 	"weir/topology"

@@ -7,7 +7,7 @@ import (
 
 	"weir/consensus"
 	"weir/consensus/state"
-	"weir/internal/health"
+	"weir/internal/failure/health"
 	"weir/stream"
 	"weir/topology"
 )

@@ -2,7 +2,7 @@ package report
 
 import (
 	"weir/consensus"
-	"weir/internal/idlereason"
+	"weir/internal/failure/idlereason"
 )
 
 // Refused returns the roles that node n is expected to run but cannot, as a map from "pipeline/role" to the reason. A

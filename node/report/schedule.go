@@ -8,7 +8,7 @@ import (
 
 	"weir/consensus"
 	"weir/consensus/state"
-	"weir/internal/exitcode"
+	"weir/internal/failure/exitcode"
 	"weir/node/api"
 	"weir/topology"
 )

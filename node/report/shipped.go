@@ -6,7 +6,7 @@ import (
 	"strings"
 
 	"weir/consensus"
-	"weir/internal/idlereason"
+	"weir/internal/failure/idlereason"
 	"weir/topology"
 )
 

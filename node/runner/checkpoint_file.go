@@ -15,8 +15,8 @@ import (
 	"weir/consensus"
 	"weir/internal/base/atomicfile"
 	"weir/internal/base/wait"
-	"weir/internal/exitcode"
-	"weir/internal/positionfile"
+	"weir/internal/cluster/positionfile"
+	"weir/internal/failure/exitcode"
 	"weir/topology"
 )
 

@@ -4,7 +4,7 @@ import (
 	"context"
 
 	"weir/internal/base/wait"
-	"weir/internal/health"
+	"weir/internal/failure/health"
 	"weir/node/api"
 	"weir/node/internal/healthreport"
 	"weir/topology"

@@ -8,7 +8,7 @@ import (
 	"weir/consensus"
 	"weir/internal/base/wait"
 	"weir/internal/connector"
-	"weir/internal/health"
+	"weir/internal/failure/health"
 	"weir/stream"
 )
 

@@ -4,7 +4,7 @@ import (
 	"testing"
 
 	"weir/consensus"
-	"weir/internal/idlereason"
+	"weir/internal/failure/idlereason"
 	"weir/topology"
 )
 

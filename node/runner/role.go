@@ -5,10 +5,10 @@ import (
 	"time"
 
 	"weir/consensus"
-	"weir/internal/breaker"
 	"weir/internal/connector"
-	"weir/internal/fieldprune"
-	"weir/internal/linelimit"
+	"weir/internal/failure/breaker"
+	"weir/internal/record/fieldprune"
+	"weir/internal/record/linelimit"
 	"weir/internal/state/shardhost"
 	"weir/stream"
 	"weir/topology"

@@ -1,7 +1,7 @@
 package runner
 
 import (
-	"weir/internal/breaker"
+	"weir/internal/failure/breaker"
 	"weir/stream"
 )
 

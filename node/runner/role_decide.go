@@ -6,7 +6,7 @@ import (
 	"slices"
 
 	"weir/consensus"
-	"weir/internal/idlereason"
+	"weir/internal/failure/idlereason"
 	"weir/internal/state/shardhost"
 	"weir/topology"
 )

@@ -3,8 +3,8 @@ package runner
 import (
 	"context"
 
-	"weir/internal/fileref"
-	"weir/internal/largefile"
+	"weir/internal/record/fileref"
+	"weir/internal/ship/largefile"
 	"weir/stream"
 )
 

@@ -5,7 +5,7 @@ import (
 	"sync"
 
 	"weir/internal/base/fieldpath"
-	"weir/internal/breaker"
+	"weir/internal/failure/breaker"
 	"weir/internal/responsecache"
 	"weir/stream"
 )

@@ -16,8 +16,8 @@ import (
 
 	"weir/consensus"
 	"weir/internal/connector"
-	"weir/internal/largefile"
-	"weir/internal/sendsplit"
+	"weir/internal/record/sendsplit"
+	"weir/internal/ship/largefile"
 	"weir/internal/state"
 	"weir/stream"
 	"weir/topology"

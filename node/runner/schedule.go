@@ -7,7 +7,7 @@ import (
 
 	"weir/consensus"
 	"weir/consensus/state"
-	"weir/internal/exitcode"
+	"weir/internal/failure/exitcode"
 	"weir/node/report"
 	"weir/topology"
 )

@@ -4,8 +4,8 @@ import (
 	"context"
 
 	"weir/consensus"
-	"weir/internal/badinput"
 	"weir/internal/connector"
+	"weir/internal/connector/badinput"
 	"weir/stream"
 	"weir/stream/wire"
 	"weir/topology"

@@ -5,7 +5,7 @@ import (
 	"testing"
 
 	"weir/consensus"
-	"weir/internal/exitcode"
+	"weir/internal/failure/exitcode"
 	"weir/stream"
 	"weir/topology"
 )

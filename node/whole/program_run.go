@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"weir/internal/base/wait"
-	"weir/internal/exitcode"
+	"weir/internal/failure/exitcode"
 	"weir/node/pipes"
 	"weir/node/sink"
 	"weir/stream"

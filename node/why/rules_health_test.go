@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"weir/consensus"
-	"weir/internal/health"
+	"weir/internal/failure/health"
 	"weir/node/api"
 	"weir/node/report"
 	"weir/stream"

@@ -6,7 +6,7 @@ import (
 	"strings"
 
 	"weir/consensus"
-	"weir/internal/health"
+	"weir/internal/failure/health"
 	"weir/node/api"
 	"weir/topology"
 )

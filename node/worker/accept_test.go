@@ -12,7 +12,7 @@ import (
 	"testing"
 	"time"
 
-	"weir/internal/brokermsg"
+	"weir/internal/record/brokermsg"
 	"weir/internal/responsecache"
 	"weir/internal/tier"
 	"weir/stream"

@@ -12,7 +12,7 @@ import (
 	"sync"
 
 	"weir/internal/base/fieldpath"
-	"weir/internal/breaker"
+	"weir/internal/failure/breaker"
 	"weir/stream"
 )
 

@@ -13,8 +13,8 @@ import (
 	"time"
 
 	"weir/internal/base/jsonl"
-	"weir/internal/breaker"
-	"weir/internal/deadreason"
+	"weir/internal/failure/breaker"
+	"weir/internal/failure/deadreason"
 	"weir/stream"
 )
 

@@ -9,7 +9,7 @@ import (
 	"sync"
 
 	"weir/internal/base/jsonl"
-	"weir/internal/breaker"
+	"weir/internal/failure/breaker"
 	"weir/stream"
 )
 

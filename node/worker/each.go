@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"weir/internal/base/wait"
-	"weir/internal/largefile"
+	"weir/internal/ship/largefile"
 	"weir/node/pipes"
 	"weir/stream"
 )

@@ -11,8 +11,8 @@ import (
 	"path/filepath"
 	"strings"
 
-	"weir/internal/fileref"
-	"weir/internal/largefile"
+	"weir/internal/record/fileref"
+	"weir/internal/ship/largefile"
 	"weir/stream"
 )
 

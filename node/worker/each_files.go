@@ -16,8 +16,8 @@ import (
 	"time"
 
 	"weir/internal/base/wait"
-	"weir/internal/fileref"
-	"weir/internal/largefile"
+	"weir/internal/record/fileref"
+	"weir/internal/ship/largefile"
 	"weir/stream"
 )
 

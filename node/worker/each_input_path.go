@@ -11,7 +11,7 @@ import (
 	"path"
 	"strings"
 
-	"weir/internal/fileref"
+	"weir/internal/record/fileref"
 	"weir/node/pipes"
 	"weir/stream"
 )

@@ -16,7 +16,7 @@ import (
 
 	"weir/internal/base/jsonl"
 	"weir/internal/base/pipereader"
-	"weir/internal/brokermsg"
+	"weir/internal/record/brokermsg"
 	"weir/stream"
 )
 

@@ -4,7 +4,7 @@ import (
 	"bytes"
 	"context"
 
-	"weir/internal/urltemplate"
+	"weir/internal/worker/urltemplate"
 	"weir/stream"
 )
 

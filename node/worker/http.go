@@ -15,8 +15,8 @@ import (
 
 	"weir/internal/base/fieldpath"
 	"weir/internal/base/jsonl"
-	"weir/internal/callfilter"
 	"weir/internal/connector/endpoint"
+	"weir/internal/worker/callfilter"
 	"weir/stream"
 )
 

@@ -4,7 +4,7 @@ import (
 	"bytes"
 	"context"
 
-	"weir/internal/outputsplit"
+	"weir/internal/record/outputsplit"
 	"weir/stream"
 )
 

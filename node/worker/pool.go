@@ -14,7 +14,7 @@ import (
 
 	"weir/internal/base/pipereader"
 	"weir/internal/base/wait"
-	"weir/internal/health"
+	"weir/internal/failure/health"
 	"weir/node/pipes"
 	"weir/stream"
 )

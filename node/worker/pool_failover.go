@@ -15,7 +15,7 @@ import (
 	"errors"
 	"time"
 
-	"weir/internal/breaker"
+	"weir/internal/failure/breaker"
 	"weir/stream"
 )
 

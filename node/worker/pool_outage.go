@@ -7,7 +7,7 @@ package worker
 import (
 	"errors"
 
-	"weir/internal/breaker"
+	"weir/internal/failure/breaker"
 	"weir/stream"
 )
 

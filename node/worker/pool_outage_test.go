@@ -4,7 +4,7 @@ import (
 	"errors"
 	"testing"
 
-	"weir/internal/breaker"
+	"weir/internal/failure/breaker"
 	"weir/stream"
 )
 

@@ -10,7 +10,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"weir/internal/health"
+	"weir/internal/failure/health"
 	"weir/stream"
 )
 

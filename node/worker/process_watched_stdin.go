@@ -9,7 +9,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"weir/internal/base/pipereader"
-	"weir/internal/health"
+	"weir/internal/failure/health"
 	"weir/node/pipes"
 )
 

@@ -5,7 +5,7 @@ import (
 	"strings"
 	"testing"
 
-	"weir/internal/health"
+	"weir/internal/failure/health"
 	"weir/stream"
 )
 

@@ -13,7 +13,7 @@ import (
 	"weir/internal/base/wait"
 	"weir/internal/connector/endpoint"
 	"weir/internal/responsecache"
-	"weir/internal/urltemplate"
+	"weir/internal/worker/urltemplate"
 	"weir/stream"
 )
 

@@ -19,7 +19,7 @@ import (
 	"time"
 
 	"weir/internal/base/wait"
-	"weir/internal/brokermsg"
+	"weir/internal/record/brokermsg"
 	"weir/internal/responsecache"
 	"weir/stream"
 )

@@ -13,7 +13,7 @@ import (
 	"sync"
 
 	"weir/internal/base/jsonl"
-	"weir/internal/brokermsg"
+	"weir/internal/record/brokermsg"
 	"weir/internal/responsecache"
 	"weir/stream"
 )

@@ -11,8 +11,8 @@ import (
 
 	"weir/internal/base/jsonl"
 	"weir/internal/base/varint"
-	"weir/internal/callfilter"
 	"weir/internal/responsecache"
+	"weir/internal/worker/callfilter"
 	"weir/stream"
 )
 

@@ -5,7 +5,7 @@ import (
 	"errors"
 
 	"weir/internal/base/jsonl"
-	"weir/internal/breaker"
+	"weir/internal/failure/breaker"
 	"weir/stream"
 )
 

@@ -7,7 +7,7 @@ import (
 	"context"
 	"slices"
 
-	"weir/internal/brokermsg"
+	"weir/internal/record/brokermsg"
 	"weir/stream"
 )
 

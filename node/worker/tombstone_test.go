@@ -3,7 +3,7 @@ package worker
 import (
 	"testing"
 
-	"weir/internal/brokermsg"
+	"weir/internal/record/brokermsg"
 )
 
 func TestTombstonesBypassPrograms(t *testing.T) {

@@ -5,8 +5,8 @@ import (
 	"slices"
 	"strings"
 
-	"weir/internal/breaker"
-	"weir/internal/health"
+	"weir/internal/failure/breaker"
+	"weir/internal/failure/health"
 	"weir/topology"
 )
 

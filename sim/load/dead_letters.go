@@ -8,7 +8,7 @@ import (
 	"path/filepath"
 	"strconv"
 
-	"weir/internal/brokermsg"
+	"weir/internal/record/brokermsg"
 	"weir/node/dead"
 	"weir/sim/check"
 	"weir/sim/draw"

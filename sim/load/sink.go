@@ -9,7 +9,7 @@ import (
 	"slices"
 
 	"weir/internal/base/wait"
-	"weir/internal/health"
+	"weir/internal/failure/health"
 	"weir/node/sink"
 	"weir/sim/check"
 	"weir/sim/draw"

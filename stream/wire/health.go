@@ -5,7 +5,7 @@ import (
 	"math"
 	"time"
 
-	"weir/internal/health"
+	"weir/internal/failure/health"
 )
 
 // rateScale is the fixed-point scale of the failure rates in a VITALS frame, which are encoded in thousandths.

@@ -19,8 +19,8 @@ import (
 
 	"weir/internal/base/bytesize"
 	"weir/internal/base/terminal"
-	"weir/internal/benchharness"
-	"weir/internal/exitcode"
+	"weir/internal/cli/benchharness"
+	"weir/internal/failure/exitcode"
 )
 
 // Defaults and limits of a Config.

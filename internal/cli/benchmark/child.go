@@ -17,8 +17,8 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"weir/internal/base/platform"
-	"weir/internal/benchharness"
-	"weir/internal/exitcode"
+	"weir/internal/cli/benchharness"
+	"weir/internal/failure/exitcode"
 	"weir/node"
 	"weir/node/api"
 	"weir/node/bench"

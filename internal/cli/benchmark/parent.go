@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"weir/internal/base/platform"
-	"weir/internal/benchharness"
+	"weir/internal/cli/benchharness"
 )
 
 // childGroup is the benchmark's child processes in pipeline order: the tap (source) first, and the sink last. Each

@@ -13,7 +13,7 @@ import (
 	"testing"
 	"time"
 
-	"weir/internal/breaker"
+	"weir/internal/failure/breaker"
 	"weir/stream"
 )
 

@@ -10,9 +10,9 @@ import (
 	"sync"
 
 	"weir/internal/base/fieldpath"
-	"weir/internal/breaker"
 	"weir/internal/connector"
-	"weir/internal/urltemplate"
+	"weir/internal/failure/breaker"
+	"weir/internal/worker/urltemplate"
 	"weir/node/post"
 	"weir/stream"
 )

@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"weir/internal/base/wait"
-	"weir/internal/breaker"
+	"weir/internal/failure/breaker"
 	"weir/stream"
 )
 

@@ -18,8 +18,8 @@ import (
 	"time"
 
 	"weir/internal/base/wait"
-	"weir/internal/breaker"
 	httpconnector "weir/internal/connector/http"
+	"weir/internal/failure/breaker"
 	"weir/node/worker"
 	"weir/stream"
 	"weir/topology"

@@ -7,7 +7,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"weir/internal/breaker"
+	"weir/internal/failure/breaker"
 	"weir/internal/tier"
 )
 

@@ -9,7 +9,7 @@ import (
 	"slices"
 	"strings"
 
-	"weir/internal/configkey"
+	"weir/internal/pipefile/configkey"
 	"weir/stream"
 )
 

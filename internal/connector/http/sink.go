@@ -12,10 +12,10 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
-	"weir/internal/breaker"
 	"weir/internal/connector/endpoint"
 	"weir/internal/connector/store"
-	"weir/internal/exitcode"
+	"weir/internal/failure/breaker"
+	"weir/internal/failure/exitcode"
 	"weir/stream"
 )
 

@@ -33,9 +33,9 @@ import (
 	"github.com/twmb/franz-go/pkg/sasl/plain"
 	"github.com/twmb/franz-go/pkg/sasl/scram"
 
-	"weir/internal/brokermsg"
 	"weir/internal/connector/filetable"
-	"weir/internal/fileref"
+	"weir/internal/record/brokermsg"
+	"weir/internal/record/fileref"
 	"weir/stream"
 )
 

@@ -13,8 +13,8 @@ import (
 
 	"weir/internal/base/fieldpath"
 	"weir/internal/base/jsonl"
-	"weir/internal/brokermsg"
 	"weir/internal/connector/store"
+	"weir/internal/record/brokermsg"
 	"weir/stream"
 )
 

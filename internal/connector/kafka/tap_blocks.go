@@ -24,8 +24,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"weir/internal/brokermsg"
-	"weir/internal/linelimit"
+	"weir/internal/record/brokermsg"
+	"weir/internal/record/linelimit"
 	"weir/stream"
 )
 

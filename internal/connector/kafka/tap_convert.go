@@ -7,7 +7,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kgo"
 
-	"weir/internal/brokermsg"
+	"weir/internal/record/brokermsg"
 	"weir/stream"
 	"weir/stream/wire"
 )

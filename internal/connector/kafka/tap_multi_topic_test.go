@@ -9,8 +9,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"weir/internal/brokermsg"
 	"weir/internal/connector"
+	"weir/internal/record/brokermsg"
 	"weir/stream"
 )
 

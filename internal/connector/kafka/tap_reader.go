@@ -12,11 +12,11 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 
-	"weir/internal/badinput"
 	"weir/internal/base/jsonl"
 	"weir/internal/base/wait"
-	"weir/internal/brokermsg"
+	"weir/internal/connector/badinput"
 	"weir/internal/connector/text"
+	"weir/internal/record/brokermsg"
 	"weir/stream"
 )
 

@@ -10,7 +10,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"weir/internal/badinput"
+	"weir/internal/connector/badinput"
 	"weir/stream"
 )
 

@@ -14,7 +14,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kerr"
 
-	"weir/internal/exitcode"
+	"weir/internal/failure/exitcode"
 )
 
 // offsetResetTimeout is how long the tap tries to reach the brokers to clear the offsets of one topic. It is short,

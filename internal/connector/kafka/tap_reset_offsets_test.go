@@ -4,7 +4,7 @@ import (
 	"testing"
 
 	"weir/internal/connector"
-	"weir/internal/exitcode"
+	"weir/internal/failure/exitcode"
 )
 
 func TestGroupOffsetsWithoutDownstreamState(t *testing.T) {

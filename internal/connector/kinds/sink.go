@@ -2,7 +2,6 @@ package kinds
 
 import (
 	"weir/internal/base/cron"
-	"weir/internal/configkey"
 	"weir/internal/connector"
 	"weir/internal/connector/file/write"
 	"weir/internal/connector/fileseries"
@@ -12,6 +11,7 @@ import (
 	"weir/internal/connector/redis"
 	"weir/internal/connector/s3"
 	"weir/internal/connector/sqlite"
+	"weir/internal/pipefile/configkey"
 	"weir/stream"
 )
 

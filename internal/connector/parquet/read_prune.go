@@ -4,7 +4,7 @@ import (
 	"math"
 	"slices"
 
-	"weir/internal/fieldprune"
+	"weir/internal/record/fieldprune"
 )
 
 // minUnprunedRows is how many rows at the start of a file are exempt from pruning. The Reader converts the rows of a Parquet

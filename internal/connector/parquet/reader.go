@@ -7,7 +7,7 @@ import (
 	"sort"
 
 	"weir/internal/base/hivepath"
-	"weir/internal/fieldprune"
+	"weir/internal/record/fieldprune"
 )
 
 // readAheadBudgetBytes is roughly how much of a row group is read ahead, over all of its columns. If a row group is

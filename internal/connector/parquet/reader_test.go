@@ -6,7 +6,7 @@ import (
 	"strings"
 	"testing"
 
-	"weir/internal/fieldprune"
+	"weir/internal/record/fieldprune"
 	"weir/stream"
 )
 

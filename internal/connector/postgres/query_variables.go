@@ -8,7 +8,7 @@ import (
 	"regexp"
 	"strings"
 
-	"weir/internal/configkey"
+	"weir/internal/pipefile/configkey"
 )
 
 var (

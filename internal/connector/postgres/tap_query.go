@@ -13,7 +13,7 @@ import (
 	"sync/atomic"
 
 	"weir/internal/connector/text"
-	"weir/internal/linelimit"
+	"weir/internal/record/linelimit"
 	"weir/stream"
 )
 

@@ -10,7 +10,7 @@ import (
 
 	"weir/internal/base/spillbuffer"
 	"weir/internal/connector/text"
-	"weir/internal/exitcode"
+	"weir/internal/failure/exitcode"
 )
 
 const (

@@ -8,9 +8,9 @@ import (
 	"sync/atomic"
 	"time"
 
-	"weir/internal/badinput"
 	"weir/internal/connector"
-	"weir/internal/linelimit"
+	"weir/internal/connector/badinput"
+	"weir/internal/record/linelimit"
 	"weir/stream"
 )
 

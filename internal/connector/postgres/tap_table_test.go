@@ -7,7 +7,7 @@ import (
 	"strings"
 	"time"
 
-	"weir/internal/badinput"
+	"weir/internal/connector/badinput"
 	"weir/stream"
 )
 

@@ -18,7 +18,7 @@ import (
 
 	"github.com/redis/rueidis"
 
-	"weir/internal/badinput"
+	"weir/internal/connector/badinput"
 	"weir/internal/connector/text"
 	"weir/stream"
 )

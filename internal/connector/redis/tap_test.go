@@ -14,7 +14,7 @@ import (
 
 	"github.com/redis/rueidis"
 
-	"weir/internal/badinput"
+	"weir/internal/connector/badinput"
 	"weir/internal/connector/taptest"
 	"weir/internal/connector/text"
 	"weir/internal/tier"

@@ -17,8 +17,8 @@ import (
 
 	"weir/internal/base/wait"
 	"weir/internal/connector/file/write"
-	"weir/internal/fileref"
-	"weir/internal/largefile"
+	"weir/internal/record/fileref"
+	"weir/internal/ship/largefile"
 	"weir/stream"
 )
 

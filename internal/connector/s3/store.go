@@ -12,7 +12,7 @@ import (
 
 	"weir/internal/base/wait"
 	"weir/internal/connector/file/read"
-	"weir/internal/urltemplate"
+	"weir/internal/worker/urltemplate"
 )
 
 const (

@@ -17,7 +17,7 @@ import (
 
 	"weir/internal/connector/store"
 	"weir/internal/connector/table"
-	"weir/internal/health"
+	"weir/internal/failure/health"
 	"weir/stream"
 )
 

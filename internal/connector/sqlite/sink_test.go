@@ -13,7 +13,7 @@ import (
 
 	"weir/internal/connector/store/storetest"
 	"weir/internal/connector/table"
-	"weir/internal/health"
+	"weir/internal/failure/health"
 	"weir/internal/tier"
 	"weir/stream"
 )

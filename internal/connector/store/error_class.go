@@ -6,7 +6,7 @@ import (
 	"fmt"
 	"time"
 
-	"weir/internal/health"
+	"weir/internal/failure/health"
 	"weir/stream"
 )
 

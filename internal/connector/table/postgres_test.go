@@ -12,7 +12,7 @@ import (
 
 	"weir/internal/connector/postgres"
 	"weir/internal/connector/store/storetest"
-	"weir/internal/exitcode"
+	"weir/internal/failure/exitcode"
 	"weir/internal/tier"
 	"weir/node/servertest"
 	"weir/node/sink"

@@ -11,7 +11,7 @@ import (
 
 	"weir/internal/connector/store/storetest"
 	"weir/internal/connector/table"
-	"weir/internal/exitcode"
+	"weir/internal/failure/exitcode"
 	"weir/internal/tier"
 	"weir/node/sink"
 	"weir/stream"

@@ -13,7 +13,7 @@ import (
 
 	"weir/internal/base/hivepath"
 	"weir/internal/connector/csv"
-	"weir/internal/fieldprune"
+	"weir/internal/record/fieldprune"
 	"weir/stream"
 )
 

@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"weir/internal/base/jsonl"
-	"weir/internal/configkey"
+	"weir/internal/pipefile/configkey"
 )
 
 const (

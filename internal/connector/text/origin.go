@@ -5,7 +5,7 @@ import (
 	"strconv"
 	"strings"
 
-	"weir/internal/brokermsg"
+	"weir/internal/record/brokermsg"
 )
 
 // Origin configures the headers that tell where a record came from. Host and Path apply only to taps that read text,

@@ -4,7 +4,7 @@ import (
 	"bytes"
 	"io"
 
-	"weir/internal/fieldprune"
+	"weir/internal/record/fieldprune"
 )
 
 // This file holds what every text tap must know about Parquet: how to recognize it, and which settings apply to it.

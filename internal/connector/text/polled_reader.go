@@ -6,7 +6,7 @@ import (
 	"errors"
 	"time"
 
-	"weir/internal/linelimit"
+	"weir/internal/record/linelimit"
 	"weir/stream"
 )
 

@@ -4,7 +4,7 @@ import (
 	"maps"
 	"sync"
 
-	"weir/internal/fieldprune"
+	"weir/internal/record/fieldprune"
 	"weir/stream"
 )
 

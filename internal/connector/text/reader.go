@@ -10,8 +10,8 @@ import (
 
 	"weir/internal/base/jsonl"
 	"weir/internal/base/wait"
-	"weir/internal/fieldprune"
-	"weir/internal/linelimit"
+	"weir/internal/record/fieldprune"
+	"weir/internal/record/linelimit"
 	"weir/stream"
 )
 

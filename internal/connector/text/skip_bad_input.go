@@ -5,7 +5,7 @@ import (
 	"cmp"
 	"context"
 
-	"weir/internal/badinput"
+	"weir/internal/connector/badinput"
 	"weir/internal/connector/csv"
 	"weir/stream"
 )

@@ -25,7 +25,7 @@ import (
 	"weir/internal/base/glob"
 	"weir/internal/base/jsonl"
 	"weir/internal/connector/csv"
-	"weir/internal/fieldprune"
+	"weir/internal/record/fieldprune"
 	"weir/stream"
 )
 

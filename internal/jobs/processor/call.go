@@ -17,10 +17,10 @@ import (
 	"weir/consensus"
 	"weir/internal/base/jsonl"
 	"weir/internal/base/wait"
-	"weir/internal/breaker"
 	"weir/internal/connector/endpoint"
+	"weir/internal/failure/breaker"
 	"weir/internal/jobs"
-	"weir/internal/urltemplate"
+	"weir/internal/worker/urltemplate"
 	"weir/stream"
 	"weir/topology"
 )

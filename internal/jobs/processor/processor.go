@@ -26,7 +26,7 @@ import (
 	"time"
 
 	"weir/consensus"
-	"weir/internal/proposal"
+	"weir/internal/cluster/proposal"
 	"weir/node/api"
 	"weir/node/peers"
 	"weir/topology"

@@ -17,9 +17,9 @@ import (
 
 	"weir/consensus"
 	"weir/internal/base/wait"
+	"weir/internal/cluster/proposal"
 	"weir/internal/connector/endpoint"
 	"weir/internal/jobs/processor"
-	"weir/internal/proposal"
 	"weir/topology"
 )
 

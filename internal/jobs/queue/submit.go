@@ -18,7 +18,7 @@ import (
 	"weir/gossip"
 	"weir/internal/base/jsonl"
 	"weir/internal/base/wait"
-	"weir/internal/proposal"
+	"weir/internal/cluster/proposal"
 	"weir/node/api"
 	"weir/node/orchestrator"
 )

@@ -6,7 +6,7 @@ import (
 	"math"
 	"strings"
 
-	"weir/internal/configkey"
+	"weir/internal/pipefile/configkey"
 	"weir/internal/step/jq"
 )
 

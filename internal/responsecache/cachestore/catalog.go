@@ -9,7 +9,7 @@ import (
 	"path/filepath"
 
 	"weir/internal/base/atomicfile"
-	"weir/internal/exitcode"
+	"weir/internal/failure/exitcode"
 	"weir/internal/responsecache"
 )
 

@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"weir/internal/base/varint"
-	"weir/internal/exitcode"
+	"weir/internal/failure/exitcode"
 	"weir/internal/responsecache"
 	"weir/internal/state/store"
 )

@@ -17,7 +17,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 
 	"weir/consensus"
-	"weir/internal/exitcode"
+	"weir/internal/failure/exitcode"
 	"weir/internal/responsecache"
 	"weir/internal/state/store"
 	"weir/stream"

@@ -11,7 +11,7 @@ import (
 	"sync/atomic"
 	"syscall"
 
-	"weir/internal/exitcode"
+	"weir/internal/failure/exitcode"
 	"weir/internal/state/store"
 	"weir/topology"
 )

@@ -9,8 +9,8 @@ import (
 	"path/filepath"
 
 	"weir/internal/base/atomicfile"
-	"weir/internal/callerdir"
-	"weir/internal/exitcode"
+	"weir/internal/cluster/callerdir"
+	"weir/internal/failure/exitcode"
 	"weir/topology"
 )
 

@@ -10,7 +10,7 @@ import (
 	"strings"
 
 	"weir/internal/base/glob"
-	"weir/internal/callerdir"
+	"weir/internal/cluster/callerdir"
 	"weir/internal/connector/kinds"
 	"weir/internal/plan"
 )

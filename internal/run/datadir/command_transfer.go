@@ -20,10 +20,10 @@ import (
 	"weir/consensus"
 	"weir/internal/base/atomicfile"
 	"weir/internal/base/glob"
-	"weir/internal/callerdir"
-	"weir/internal/exitcode"
+	"weir/internal/cluster/callerdir"
+	"weir/internal/cluster/positionfile"
+	"weir/internal/failure/exitcode"
 	"weir/internal/plan"
-	"weir/internal/positionfile"
 	"weir/node/dead"
 )
 

@@ -12,7 +12,7 @@ import (
 	"strings"
 	"syscall"
 
-	"weir/internal/exitcode"
+	"weir/internal/failure/exitcode"
 	"weir/internal/plan"
 )
 

@@ -9,7 +9,7 @@ import (
 	"strings"
 
 	"weir/internal/base/glob"
-	"weir/internal/exitcode"
+	"weir/internal/failure/exitcode"
 	"weir/node/api"
 	"weir/node/dead"
 )

@@ -14,8 +14,8 @@ import (
 
 	"weir/consensus"
 	"weir/internal/base/glob"
-	"weir/internal/callerdir"
-	"weir/internal/exitcode"
+	"weir/internal/cluster/callerdir"
+	"weir/internal/failure/exitcode"
 	"weir/internal/plan"
 	"weir/node"
 	"weir/topology"

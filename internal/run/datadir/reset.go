@@ -10,9 +10,9 @@ import (
 
 	"weir/internal/base/atomicfile"
 	"weir/internal/base/glob"
-	"weir/internal/callerdir"
+	"weir/internal/cluster/callerdir"
 	"weir/internal/connector/filetable"
-	"weir/internal/exitcode"
+	"weir/internal/failure/exitcode"
 	"weir/internal/responsecache/cachestore"
 	"weir/internal/state/upsertcheck"
 	"weir/node/dead"

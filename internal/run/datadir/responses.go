@@ -11,7 +11,7 @@ import (
 	"slices"
 
 	"weir/internal/connector"
-	"weir/internal/exitcode"
+	"weir/internal/failure/exitcode"
 	"weir/internal/pipefile"
 	"weir/internal/plan"
 	"weir/internal/responsecache"

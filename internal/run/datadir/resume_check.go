@@ -19,10 +19,10 @@ import (
 	"path/filepath"
 	"slices"
 
-	"weir/internal/exitcode"
+	"weir/internal/cluster/runmonitor"
+	"weir/internal/failure/exitcode"
 	"weir/internal/pipefile"
 	"weir/internal/plan"
-	"weir/internal/runmonitor"
 	"weir/node/api"
 )
 

@@ -17,11 +17,11 @@ import (
 	"weir/consensus"
 	"weir/internal/assemble"
 	"weir/internal/base/glob"
-	"weir/internal/callerdir"
+	"weir/internal/cluster/callerdir"
+	"weir/internal/cluster/positionfile"
 	"weir/internal/connector"
 	"weir/internal/connector/kinds"
 	"weir/internal/plan"
-	"weir/internal/positionfile"
 )
 
 // inspectionTimeout limits the inspection of one role, which may read changed files or wait for an object store. Input

@@ -4,7 +4,7 @@ import (
 	"maps"
 	"slices"
 
-	"weir/internal/runmonitor"
+	"weir/internal/cluster/runmonitor"
 	"weir/node/api"
 )
 

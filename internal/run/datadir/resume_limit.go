@@ -3,7 +3,7 @@ package datadir
 import (
 	"path/filepath"
 
-	"weir/internal/linelimit"
+	"weir/internal/record/linelimit"
 	"weir/node/api"
 )
 

@@ -12,11 +12,11 @@ import (
 	"weir/internal/assemble"
 	"weir/internal/base/atomicfile"
 	"weir/internal/base/glob"
+	"weir/internal/cluster/runmonitor"
 	"weir/internal/connector/kinds"
-	"weir/internal/exitcode"
+	"weir/internal/failure/exitcode"
 	"weir/internal/pipefile"
 	"weir/internal/plan"
-	"weir/internal/runmonitor"
 	"weir/node"
 	"weir/node/api"
 )

@@ -13,7 +13,7 @@ import (
 
 	"weir/internal/base/atomicfile"
 	"weir/internal/base/glob"
-	"weir/internal/exitcode"
+	"weir/internal/failure/exitcode"
 	"weir/internal/plan"
 )
 

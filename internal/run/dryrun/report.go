@@ -11,8 +11,8 @@ import (
 	"sync/atomic"
 
 	"weir/internal/base/terminal"
-	"weir/internal/fileref"
 	"weir/internal/plan"
+	"weir/internal/record/fileref"
 	"weir/node"
 	"weir/stream"
 	"weir/topology"

@@ -12,11 +12,11 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
-	"weir/internal/badinput"
 	"weir/internal/base/wait"
 	"weir/internal/connector"
-	"weir/internal/exitcode"
-	"weir/internal/largefile"
+	"weir/internal/connector/badinput"
+	"weir/internal/failure/exitcode"
+	"weir/internal/ship/largefile"
 	"weir/stream"
 )
 

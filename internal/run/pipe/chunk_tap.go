@@ -5,7 +5,7 @@ import (
 	"errors"
 	"os"
 
-	"weir/internal/cmdchain"
+	"weir/internal/worker/cmdchain"
 
 	"weir/node/sink"
 	"weir/node/tap"

@@ -8,8 +8,8 @@ import (
 	"errors"
 	"fmt"
 
-	"weir/internal/cmdchain"
-	"weir/internal/exitcode"
+	"weir/internal/failure/exitcode"
+	"weir/internal/worker/cmdchain"
 	"weir/node/tap"
 )
 

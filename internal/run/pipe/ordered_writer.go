@@ -9,7 +9,7 @@ import (
 
 	"weir/internal/base/bytesize"
 	"weir/internal/base/spillbuffer"
-	"weir/internal/cmdchain"
+	"weir/internal/worker/cmdchain"
 	"weir/stream"
 )
 

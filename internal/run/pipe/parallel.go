@@ -14,8 +14,8 @@ import (
 	"sync/atomic"
 
 	"weir/internal/base/wait"
-	"weir/internal/cmdchain"
 	"weir/internal/connector/text"
+	"weir/internal/worker/cmdchain"
 	"weir/node/tap"
 	"weir/stream"
 )

@@ -9,9 +9,9 @@ import (
 	"time"
 
 	"weir/internal/base/wait"
-	"weir/internal/chunksize"
-	"weir/internal/cmdchain"
 	"weir/internal/connector/text"
+	"weir/internal/worker/chunksize"
+	"weir/internal/worker/cmdchain"
 	"weir/node/tap"
 	"weir/stream"
 )

@@ -7,8 +7,8 @@ import (
 	"slices"
 
 	"weir/internal/base/shellcmd"
-	"weir/internal/cmdchain"
 	"weir/internal/run"
+	"weir/internal/worker/cmdchain"
 	"weir/node/worker"
 )
 

@@ -5,7 +5,7 @@ import (
 	"maps"
 	"slices"
 
-	"weir/internal/deadreason"
+	"weir/internal/failure/deadreason"
 	"weir/internal/run/datadir"
 	"weir/node/dead"
 )

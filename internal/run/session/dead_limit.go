@@ -8,9 +8,9 @@ import (
 	"slices"
 	"strings"
 
-	"weir/internal/exitcode"
+	"weir/internal/cluster/runmonitor"
+	"weir/internal/failure/exitcode"
 	"weir/internal/plan"
-	"weir/internal/runmonitor"
 	"weir/node/api"
 	"weir/topology"
 )

@@ -4,7 +4,7 @@ import (
 	"errors"
 	"testing"
 
-	"weir/internal/exitcode"
+	"weir/internal/failure/exitcode"
 	"weir/node/api"
 )
 

@@ -9,9 +9,9 @@ import (
 	"strings"
 
 	"weir/internal/assemble"
-	"weir/internal/callerdir"
+	"weir/internal/cluster/callerdir"
 	"weir/internal/connector"
-	"weir/internal/exitcode"
+	"weir/internal/failure/exitcode"
 	"weir/internal/plan"
 	"weir/internal/run/datadir"
 )

@@ -9,9 +9,9 @@ import (
 	"slices"
 
 	"weir/internal/connector/kinds"
-	"weir/internal/exitcode"
-	"weir/internal/linelimit"
+	"weir/internal/failure/exitcode"
 	"weir/internal/plan"
+	"weir/internal/record/linelimit"
 	"weir/node"
 	"weir/node/api"
 )

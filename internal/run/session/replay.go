@@ -12,7 +12,7 @@ import (
 	"time"
 
 	"weir/internal/base/wait"
-	"weir/internal/exitcode"
+	"weir/internal/failure/exitcode"
 	"weir/internal/plan"
 	"weir/internal/run"
 	"weir/internal/run/datadir"

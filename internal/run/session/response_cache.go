@@ -1,7 +1,7 @@
 package session
 
 import (
-	"weir/internal/exitcode"
+	"weir/internal/failure/exitcode"
 )
 
 // checkResponseCache rejects a run that needs the response cache but has no data directory to hold it. The cache stores

@@ -8,10 +8,10 @@ import (
 	"strings"
 	"time"
 
-	"weir/internal/exitcode"
+	"weir/internal/cluster/runmonitor"
+	"weir/internal/failure/exitcode"
 	"weir/internal/pipefile"
 	"weir/internal/run"
-	"weir/internal/runmonitor"
 	"weir/node"
 	"weir/node/api"
 )

@@ -4,8 +4,8 @@ import (
 	"slices"
 	"time"
 
-	"weir/internal/exitcode"
-	"weir/internal/idlereason"
+	"weir/internal/failure/exitcode"
+	"weir/internal/failure/idlereason"
 	"weir/internal/plan"
 	"weir/internal/run/datadir"
 	"weir/node/api"

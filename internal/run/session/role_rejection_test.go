@@ -4,7 +4,7 @@ import (
 	"testing"
 	"time"
 
-	"weir/internal/idlereason"
+	"weir/internal/failure/idlereason"
 	"weir/internal/pipefile"
 	"weir/internal/plan"
 	"weir/node/api"

@@ -7,7 +7,7 @@ import (
 
 	"weir/internal/connector"
 	"weir/internal/connector/kinds"
-	"weir/internal/exitcode"
+	"weir/internal/failure/exitcode"
 	"weir/internal/run/datadir"
 	"weir/node/api"
 )

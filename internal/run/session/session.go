@@ -15,13 +15,13 @@ import (
 	"sync/atomic"
 	"time"
 
-	"weir/internal/callerdir"
+	"weir/internal/cluster/callerdir"
+	"weir/internal/cluster/runmonitor"
 	"weir/internal/connector/kinds"
-	"weir/internal/exitcode"
+	"weir/internal/failure/exitcode"
 	"weir/internal/plan"
 	"weir/internal/run/datadir"
 	"weir/internal/run/supervisor"
-	"weir/internal/runmonitor"
 	"weir/node"
 	"weir/node/api"
 )

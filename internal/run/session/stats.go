@@ -4,8 +4,8 @@ import (
 	"slices"
 	"strings"
 
+	"weir/internal/cluster/runmonitor"
 	"weir/internal/run/supervisor"
-	"weir/internal/runmonitor"
 	"weir/node/api"
 	"weir/topology"
 )

@@ -7,10 +7,10 @@ import (
 	"slices"
 	"time"
 
+	"weir/internal/cluster/runmonitor"
 	"weir/internal/responsecache/cachestore"
 	"weir/internal/run"
 	"weir/internal/run/supervisor"
-	"weir/internal/runmonitor"
 	"weir/node"
 	"weir/node/api"
 )

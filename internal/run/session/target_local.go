@@ -12,13 +12,13 @@ import (
 	"time"
 
 	"weir/internal/base/platform"
-	"weir/internal/exitcode"
+	"weir/internal/cluster/runmonitor"
+	"weir/internal/failure/exitcode"
 	"weir/internal/plan"
 	"weir/internal/responsecache/cachestore"
 	"weir/internal/run"
 	"weir/internal/run/datadir"
 	"weir/internal/run/supervisor"
-	"weir/internal/runmonitor"
 	"weir/node"
 	"weir/node/api"
 )

@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"weir/internal/base/wait"
-	"weir/internal/exitcode"
+	"weir/internal/failure/exitcode"
 	"weir/internal/run"
 	"weir/internal/run/supervisor"
 	"weir/node/api"

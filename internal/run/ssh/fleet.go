@@ -35,7 +35,7 @@ import (
 
 	"golang.org/x/sync/semaphore"
 
-	"weir/internal/exitcode"
+	"weir/internal/failure/exitcode"
 	"weir/node"
 	"weir/topology"
 )

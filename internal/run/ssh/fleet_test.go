@@ -17,7 +17,7 @@ import (
 	"testing"
 	"time"
 
-	"weir/internal/exitcode"
+	"weir/internal/failure/exitcode"
 	"weir/internal/tier"
 	"weir/topology"
 )

@@ -14,7 +14,7 @@ import (
 
 	"weir/internal/base/platform"
 	"weir/internal/base/terminal"
-	"weir/internal/exitcode"
+	"weir/internal/failure/exitcode"
 	"weir/internal/plan"
 )
 

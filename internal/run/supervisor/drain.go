@@ -4,8 +4,8 @@ import (
 	"context"
 	"slices"
 
-	"weir/internal/exitcode"
-	"weir/internal/runmonitor"
+	"weir/internal/cluster/runmonitor"
+	"weir/internal/failure/exitcode"
 	"weir/node"
 	"weir/node/api"
 )

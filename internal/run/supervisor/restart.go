@@ -6,7 +6,7 @@ import (
 	"path/filepath"
 	"syscall"
 
-	"weir/internal/exitcode"
+	"weir/internal/failure/exitcode"
 	"weir/internal/plan"
 	"weir/internal/responsecache/cachestore"
 )

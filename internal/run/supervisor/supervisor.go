@@ -22,7 +22,7 @@ import (
 
 	"weir/internal/base/terminal"
 	"weir/internal/connector/kinds"
-	"weir/internal/exitcode"
+	"weir/internal/failure/exitcode"
 	"weir/internal/plan"
 	"weir/node/api"
 )

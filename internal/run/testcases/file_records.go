@@ -6,8 +6,8 @@ import (
 	"maps"
 	"strings"
 
-	"weir/internal/fileref"
-	"weir/internal/largefile"
+	"weir/internal/record/fileref"
+	"weir/internal/ship/largefile"
 	"weir/stream"
 )
 

@@ -10,7 +10,7 @@ import (
 	"slices"
 	"strings"
 
-	"weir/internal/configkey"
+	"weir/internal/pipefile/configkey"
 )
 
 // yamlExtensions lists the extensions of pipeline files and test files.

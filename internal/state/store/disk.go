@@ -14,8 +14,8 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"weir/internal/base/wait"
-	"weir/internal/exitcode"
-	"weir/internal/health"
+	"weir/internal/failure/exitcode"
+	"weir/internal/failure/health"
 )
 
 const (

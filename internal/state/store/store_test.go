@@ -20,7 +20,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
 
-	"weir/internal/health"
+	"weir/internal/failure/health"
 )
 
 func must[T any](v T, err error) T {

@@ -17,7 +17,7 @@ package upsertcheck
 import (
 	"path/filepath"
 
-	"weir/internal/exitcode"
+	"weir/internal/failure/exitcode"
 )
 
 // DirName is the name of this package's directory within the data directory of a run.

@@ -6,7 +6,7 @@ import (
 	"slices"
 	"strconv"
 
-	"weir/internal/exitcode"
+	"weir/internal/failure/exitcode"
 )
 
 // maxArrayBytes limits the JSON size of the array that the aggregate functions `collect` and `top` produce, because a

@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"weir/internal/base/gctune"
-	"weir/internal/configkey"
+	"weir/internal/pipefile/configkey"
 	"weir/internal/state/operator"
 	"weir/internal/step/aggregate"
 	"weir/internal/step/jq"

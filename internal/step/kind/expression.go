@@ -12,7 +12,7 @@ import (
 	"strings"
 	"unicode/utf8"
 
-	"weir/internal/configkey"
+	"weir/internal/pipefile/configkey"
 	"weir/internal/step/jq"
 )
 

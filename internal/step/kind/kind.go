@@ -17,7 +17,7 @@ import (
 	"strings"
 	"time"
 
-	"weir/internal/configkey"
+	"weir/internal/pipefile/configkey"
 	"weir/internal/state/operator"
 	"weir/internal/step/jq"
 )

@@ -4,7 +4,7 @@ import (
 	"context"
 	"fmt"
 
-	"weir/internal/configkey"
+	"weir/internal/pipefile/configkey"
 	"weir/internal/step/jq"
 	"weir/stream"
 )

@@ -8,7 +8,7 @@ import (
 	"strconv"
 	"strings"
 
-	"weir/internal/brokermsg"
+	"weir/internal/record/brokermsg"
 	"weir/stream"
 )
 

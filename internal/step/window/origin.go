@@ -8,7 +8,7 @@ import (
 	"strings"
 	"time"
 
-	"weir/internal/brokermsg"
+	"weir/internal/record/brokermsg"
 	"weir/internal/step/eventclock"
 	"weir/stream"
 )

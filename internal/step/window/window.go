@@ -23,7 +23,7 @@ import (
 	"time"
 
 	"weir/internal/base/wait"
-	"weir/internal/brokermsg"
+	"weir/internal/record/brokermsg"
 	"weir/internal/step/aggregate"
 	"weir/internal/step/eventclock"
 	"weir/internal/step/jq"

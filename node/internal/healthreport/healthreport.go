@@ -11,7 +11,7 @@ import (
 	"strings"
 	"unicode"
 
-	"weir/internal/health"
+	"weir/internal/failure/health"
 	"weir/node/api"
 )
 

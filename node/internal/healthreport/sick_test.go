@@ -6,7 +6,7 @@ import (
 	"unicode"
 	"unicode/utf8"
 
-	"weir/internal/health"
+	"weir/internal/failure/health"
 )
 
 // FuzzEvidence checks that any stderr becomes one short, printable line.

@@ -9,8 +9,8 @@ import (
 	"weir/consensus"
 	"weir/consensus/state"
 	"weir/gossip"
-	"weir/internal/proposal"
-	"weir/internal/secretfile"
+	"weir/internal/cluster/proposal"
+	"weir/internal/cluster/secretfile"
 	"weir/node/api"
 	"weir/stream/mux"
 )

@@ -11,7 +11,7 @@ import (
 	"slices"
 
 	"weir/internal/base/atomicfile"
-	"weir/internal/secretfile"
+	"weir/internal/cluster/secretfile"
 	"weir/stream/mux"
 )
 

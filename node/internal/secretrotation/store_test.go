@@ -8,7 +8,7 @@ import (
 	"slices"
 	"testing"
 
-	"weir/internal/secretfile"
+	"weir/internal/cluster/secretfile"
 )
 
 // A node that restarts with an unchanged command line has the same secrets as before.

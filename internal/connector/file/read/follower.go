@@ -15,8 +15,8 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"weir/internal/badinput"
 	"weir/internal/base/glob"
+	"weir/internal/connector/badinput"
 	"weir/internal/connector/file/logrotate"
 	"weir/internal/connector/text"
 	"weir/stream"

@@ -13,7 +13,7 @@ import (
 	"weir/internal/connector/parquet"
 	"weir/internal/connector/taptest"
 	"weir/internal/connector/text"
-	pruning "weir/internal/fieldprune"
+	pruning "weir/internal/record/fieldprune"
 )
 
 func unprunedRow(n int) string {

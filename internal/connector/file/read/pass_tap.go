@@ -9,7 +9,7 @@ import (
 
 	"weir/internal/base/platform"
 	"weir/internal/connector/text"
-	"weir/internal/linelimit"
+	"weir/internal/record/linelimit"
 	"weir/stream"
 )
 

@@ -15,7 +15,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"weir/internal/badinput"
+	"weir/internal/connector/badinput"
 	"weir/internal/connector/taptest"
 	"weir/internal/connector/text"
 	"weir/internal/tier"

@@ -11,7 +11,7 @@ import (
 	"slices"
 	"time"
 
-	"weir/internal/badinput"
+	"weir/internal/connector/badinput"
 	"weir/internal/connector/file/logrotate"
 	"weir/internal/connector/text"
 	"weir/stream"

@@ -12,10 +12,10 @@ import (
 	"sync"
 	"time"
 
-	"weir/internal/badinput"
-	"weir/internal/brokermsg"
+	"weir/internal/connector/badinput"
 	"weir/internal/connector/file/logrotate"
 	"weir/internal/connector/text"
+	"weir/internal/record/brokermsg"
 	"weir/stream"
 )
 

@@ -8,8 +8,8 @@ import (
 	"time"
 
 	"weir/internal/base/varint"
-	"weir/internal/brokermsg"
 	"weir/internal/connector/text"
+	"weir/internal/record/brokermsg"
 )
 
 // A followed glob is a tap that tails all files that match a pattern. A windowed aggregate downstream closes a time

@@ -10,12 +10,12 @@ import (
 	"strings"
 	"time"
 
-	"weir/internal/badinput"
 	"weir/internal/base/glob"
+	"weir/internal/connector/badinput"
 	"weir/internal/connector/filetable"
 	"weir/internal/connector/text"
-	"weir/internal/fileref"
-	"weir/internal/largefile"
+	"weir/internal/record/fileref"
+	"weir/internal/ship/largefile"
 	"weir/stream"
 )
 

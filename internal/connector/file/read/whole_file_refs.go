@@ -15,9 +15,9 @@ import (
 	"time"
 
 	"weir/internal/base/glob"
-	"weir/internal/exitcode"
-	"weir/internal/fileref"
-	"weir/internal/largefile"
+	"weir/internal/failure/exitcode"
+	"weir/internal/record/fileref"
+	"weir/internal/ship/largefile"
 )
 
 // objectReadTimeout limits a read for another node, which the store would retry throughout an outage. That node has given up

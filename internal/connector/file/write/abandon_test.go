@@ -7,7 +7,7 @@ import (
 	"syscall"
 	"testing"
 
-	"weir/internal/health"
+	"weir/internal/failure/health"
 	"weir/stream"
 )
 

@@ -9,7 +9,7 @@ import (
 	"os"
 	"time"
 
-	"weir/internal/fileref"
+	"weir/internal/record/fileref"
 	"weir/stream"
 )
 

@@ -17,8 +17,8 @@ import (
 
 	"weir/internal/base/atomicfile"
 	"weir/internal/connector/store"
-	"weir/internal/fileref"
-	"weir/internal/largefile"
+	"weir/internal/record/fileref"
+	"weir/internal/ship/largefile"
 	"weir/stream"
 )
 

@@ -6,7 +6,7 @@ import (
 	"io/fs"
 	"syscall"
 
-	"weir/internal/health"
+	"weir/internal/failure/health"
 	"weir/stream"
 )
 

@@ -15,7 +15,7 @@ import (
 
 	"weir/internal/base/platform"
 	"weir/internal/connector"
-	"weir/internal/health"
+	"weir/internal/failure/health"
 	"weir/stream"
 )
 

@@ -24,11 +24,11 @@ import (
 
 	"github.com/zeebo/xxh3"
 
-	"weir/internal/brokermsg"
 	"weir/internal/connector"
 	"weir/internal/connector/filetable"
 	"weir/internal/connector/store"
-	"weir/internal/fileref"
+	"weir/internal/record/brokermsg"
+	"weir/internal/record/fileref"
 	"weir/stream"
 )
 

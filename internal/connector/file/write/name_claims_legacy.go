@@ -15,7 +15,7 @@ import (
 	"github.com/zeebo/xxh3"
 
 	"weir/internal/connector"
-	"weir/internal/fileref"
+	"weir/internal/record/fileref"
 )
 
 // legacyOwner holds two hashes of an input's path: relative to the tap's pattern, and relative to the pipeline file. The

@@ -11,10 +11,10 @@ import (
 
 	"github.com/zeebo/xxh3"
 
-	"weir/internal/brokermsg"
 	"weir/internal/connector"
 	"weir/internal/connector/filetable"
 	"weir/internal/connector/taptest"
+	"weir/internal/record/brokermsg"
 	"weir/stream"
 )
 

@@ -5,7 +5,7 @@ import (
 	"strings"
 	"time"
 
-	"weir/internal/exitcode"
+	"weir/internal/failure/exitcode"
 )
 
 const (

@@ -9,7 +9,7 @@ import (
 	"syscall"
 	"time"
 
-	"weir/internal/fileref"
+	"weir/internal/record/fileref"
 )
 
 const (

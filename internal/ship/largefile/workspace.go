@@ -14,7 +14,7 @@ import (
 	"time"
 
 	"weir/internal/base/wait"
-	"weir/internal/fileref"
+	"weir/internal/record/fileref"
 	"weir/internal/ship"
 	"weir/stream"
 )

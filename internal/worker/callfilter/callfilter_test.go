@@ -5,7 +5,7 @@ import (
 	"strings"
 	"testing"
 
-	"weir/internal/urltemplate"
+	"weir/internal/worker/urltemplate"
 	"weir/stream"
 )
 

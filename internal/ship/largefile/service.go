@@ -17,7 +17,7 @@ import (
 	"sync"
 	"syscall"
 
-	"weir/internal/fileref"
+	"weir/internal/record/fileref"
 	"weir/internal/ship"
 	"weir/topology"
 )

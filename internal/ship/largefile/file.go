@@ -12,7 +12,7 @@ import (
 
 	"github.com/zeebo/xxh3"
 
-	"weir/internal/fileref"
+	"weir/internal/record/fileref"
 )
 
 const (

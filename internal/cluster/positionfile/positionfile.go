@@ -9,7 +9,7 @@ import (
 	"os"
 
 	"weir/consensus"
-	"weir/internal/exitcode"
+	"weir/internal/failure/exitcode"
 )
 
 // formatVersion is the version of the file format.

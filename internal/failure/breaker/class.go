@@ -4,7 +4,7 @@ import (
 	"errors"
 	"time"
 
-	"weir/internal/exitcode"
+	"weir/internal/failure/exitcode"
 )
 
 // A Class is the row of rule 1 to which a failure belongs.

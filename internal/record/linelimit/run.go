@@ -11,7 +11,7 @@ import (
 	"sync"
 
 	"weir/internal/base/atomicfile"
-	"weir/internal/exitcode"
+	"weir/internal/failure/exitcode"
 )
 
 // CapLogName is the name of the cap log in a data directory.

@@ -14,7 +14,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"weir/internal/fileref"
+	"weir/internal/record/fileref"
 	"weir/internal/ship"
 	"weir/stream"
 	"weir/topology"

@@ -11,7 +11,7 @@ import (
 
 	"weir/internal/base/jsonl"
 	"weir/internal/step/jq"
-	"weir/internal/urltemplate"
+	"weir/internal/worker/urltemplate"
 )
 
 const (

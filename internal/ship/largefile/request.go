@@ -15,7 +15,7 @@ import (
 	"github.com/zeebo/xxh3"
 
 	"weir/internal/base/wait"
-	"weir/internal/fileref"
+	"weir/internal/record/fileref"
 	"weir/internal/ship"
 	"weir/stream"
 	"weir/topology"

@@ -3,7 +3,7 @@ package largefile
 import (
 	"context"
 
-	"weir/internal/fileref"
+	"weir/internal/record/fileref"
 )
 
 // Programs can reach these methods of release 0.6.0 through runner.Config.Files, so they stay.

@@ -14,7 +14,7 @@ import (
 	"syscall"
 	"time"
 
-	"weir/internal/fileref"
+	"weir/internal/record/fileref"
 )
 
 // ownerReadWrite are the permission bits that every copy has.
