@@ -1,6 +1,7 @@
 package sim
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -46,6 +47,7 @@ type scenarioDriver struct {
 	timeline *Timeline        // the chart in the simulation's report, with a bar for each step
 	schedule *scheduleChecker // nil if the pipeline has no cron schedule
 	leaders  *leaderChecker
+	joins    joinChecker
 }
 
 // timedTask is a function that the driver calls at a given time.
@@ -130,6 +132,7 @@ func (d *scenarioDriver) startStep(i int, st scenarioStep) error {
 		return nil
 	}
 	if st.action.verb == verbRerun {
+		d.joins.observeStep(st.action, d.net.Now(), d.scenario.Length)
 		d.startRerun(i, st)
 		return nil
 	}
@@ -152,6 +155,8 @@ func (d *scenarioDriver) startStep(i int, st scenarioStep) error {
 		undo = func() error { return nil }
 	case verbAdd:
 		d.addNodes(st)
+	case verbNAT, verbFirewall:
+		undo = d.startGateways(st, targets)
 	case verbReplace: // the taps find a different input at their next start
 		for _, m := range targets {
 			for _, role := range m.roles {
@@ -177,6 +182,7 @@ func (d *scenarioDriver) startStep(i int, st scenarioStep) error {
 		undo = d.startNetworkFault(st, groups)
 	}
 	d.leaders.observeStep(st.action, groups, d.cluster.members, d.net.Now(), end)
+	d.joins.observeStep(st.action, d.net.Now(), cmp.Or(end, d.scenario.Length)) // end is 0 if nodes stay down
 	faultIndex := d.addToTimeline(st, formatChosenNodes(st, groups), undo == nil)
 	if undo != nil {
 		d.runAt(end, func() error {
@@ -269,6 +275,9 @@ func (d *scenarioDriver) addNodes(st scenarioStep) {
 		name := nodeName(st.action.role, n+i+1)
 		m := d.cluster.addMember(name, d.scenario.rolesOf(name))
 		m.ephemeral = d.scenario.isEphemeral(name)
+		if st.action.gateway != "" {
+			d.addGateway(st.action.gateway, m) // The gateway is no fault and is never removed, so all guarantees must hold with it.
+		}
 		at := d.net.Now() + time.Duration(i)*maxStartInterval/time.Duration(st.action.count)
 		d.runAt(at, func() error { return d.cluster.startNode(m) })
 	}

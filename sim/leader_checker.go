@@ -72,7 +72,7 @@ func hindersElection(a stepAction) bool {
 		return a.fraction > maxToleratedLoss || a.burst > 0
 	case verbDelay, verbReorder:
 		return a.delay+a.jitter > maxToleratedDelay
-	case verbFreeze, verbLag, verbPartition, verbCut, verbBandwidth, verbMTU, verbRecover:
+	case verbFreeze, verbLag, verbPartition, verbCut, verbBandwidth, verbMTU, verbRecover, verbNAT, verbFirewall:
 		return true
 	}
 	return false

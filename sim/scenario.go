@@ -80,6 +80,9 @@ import (
 //	at 10s lose leader for 30s                        a power cut for all nodes on the leader's machine
 //	at 10s wipe random owner for 2s                   node and disk are lost for good; a fresh node joins after 2 s
 //	at 10s reinstall random voter for 2s              the same, but the fresh node has the old name; needs "disks"
+//	at 10s firewall sink-1 for 30s                    the node receives only replies to its own packets
+//	at 10s nat random worker for 30s                  the same, and its peers see translated addresses, which expire
+//	at 10s add 2 work behind nat                      two more nodes join, each behind a NAT that stays for good
 //	at 25s expect 95% within 2s for 15s               in these 15 s, 95% of the rate must be read, and acked within 2 s
 //	loss 5%                                           5% packet loss; a step without a time lasts from start to end
 //

@@ -43,7 +43,9 @@ const (
 	verbWipe      = "wipe"      // wipe NODES: lose nodes and disks for good; fresh nodes join after "for"
 	verbReinstall = "reinstall" // reinstall NODES: like wipe, but the fresh nodes have the old names
 	verbExpect    = "expect"    // expect 95% within 2s: the taps must read 95% of their normal rate, each record acked within 2s
-	verbAdd       = "add"       // add COUNT ROLE: start more nodes; ROLE is "bare" for nodes without a role
+	verbAdd       = "add"       // add COUNT ROLE [behind nat|firewall]: start more nodes; the ROLE "bare" means none
+	verbFirewall  = "firewall"  // firewall NODES: each node receives only replies to its own packets
+	verbNAT       = "nat"       // nat NODES: like firewall, and peers see translated addresses, which expire
 	verbPartition = "partition" // partition NODES | NODES: drop all packets between the groups
 	verbCut       = "cut"       // cut NODES -> NODES: drop packets in this direction, or in both with <->
 	verbLoss      = "loss"      // loss 5% [bursts 20] [on NODES [-> NODES]]: drop packets at random, optionally many in a row
@@ -60,7 +62,7 @@ var (
 	degradationVerbs = []string{verbFreeze, verbStarve, verbStall, verbSlow, verbBusy, verbFull, verbBreak, verbLag}
 	networkVerbs     = []string{verbLoss, verbDuplicate, verbReorder, verbDelay, verbBandwidth, verbMTU}
 	otherVerbs       = []string{verbPause, verbOmit, verbRerun, verbRecover, verbReplay, verbRotate, verbReplace, verbExpect, verbAdd, verbPartition, verbCut}
-	allVerbs         = slices.Concat(nodeRemovalVerbs, degradationVerbs, otherVerbs, networkVerbs)
+	allVerbs         = slices.Concat(nodeRemovalVerbs, degradationVerbs, otherVerbs, gatewayVerbs, networkVerbs)
 )
 
 // stepAction is the verb of a step with its parsed arguments. The verb determines which fields are set. A verb at the
@@ -81,6 +83,7 @@ type stepAction struct {
 	factor        float64  // slow: how many times longer the work takes
 	count         int      // add: the number of new nodes
 	role          string   // add: their role
+	gateway       string   // add: one of gatewayVerbs if the nodes are behind such a gateway for good
 	roles         []string // pause and omit: the affected roles; empty means the whole pipeline
 }
 
@@ -200,7 +203,8 @@ func (p *scenarioParser) appendSteps(st scenarioStep, every, until time.Duration
 func (p *scenarioParser) parseAction(verb string, words []string) (a stepAction, err error) {
 	a.verb = verb
 	switch verb {
-	case verbKill, verbDrain, verbRestart, verbCrash, verbLose, verbMove, verbFreeze, verbStall, verbBusy, verbFull, verbBreak:
+	case verbKill, verbDrain, verbRestart, verbCrash, verbLose, verbMove, verbFreeze, verbStall, verbBusy, verbFull, verbBreak,
+		verbNAT, verbFirewall:
 		a.groups, err = p.parseGroups(words, "|", 1)
 	case verbWipe, verbReinstall:
 		err = p.parseWipe(&a, words)
@@ -268,10 +272,16 @@ func (p *scenarioParser) validateReplace(word string) (err error) {
 	return err
 }
 
-// parseAdd parses the arguments of "add COUNT ROLE".
+// parseAdd parses the arguments of "add COUNT ROLE [behind nat|firewall]".
 func (p *scenarioParser) parseAdd(a *stepAction, words []string) (err error) {
+	if len(words) == 4 && words[2] == "behind" {
+		a.gateway, words = words[3], words[:2]
+		if !slices.Contains(gatewayVerbs, a.gateway) {
+			return unknownWordError("gateway", a.gateway, gatewayVerbs...)
+		}
+	}
 	if len(words) != 2 {
-		return errors.New("expected: add COUNT ROLE")
+		return errors.New("expected: add COUNT ROLE [behind nat|firewall]")
 	}
 	if a.count, err = parseInt(words[0], 1, maxNodes); err != nil {
 		return err

@@ -78,7 +78,7 @@ func TestScenarioErrors(t *testing.T) {
 		"at 5s kill nobody-at-all":         "line 1: unknown node nobody-at-all: there are source-1, work-1, work-2, work-3, work-4, work-5, work-6, sink-1, sink-2, bare-1, bare-2, bare-3, source, work, sink, all, rest, worker, tap, sink, bare, leader, follower, voter",
 		"at 5s kill random":                "line 1: random needs a role or a class of nodes after it",
 		"at 5s kill":                       "line 1: the step or one of its sides names no node",
-		"at 5s":                            "line 1: the step does nothing: expected one of kill, drain, restart, crash, lose, move, wipe, reinstall, freeze, starve, stall, slow, busy, full, break, lag, pause, omit, rerun, recover, replay, rotate, replace, expect, add, partition, cut, loss, duplicate, reorder, delay, bandwidth, mtu",
+		"at 5s":                            "line 1: the step does nothing: expected one of kill, drain, restart, crash, lose, move, wipe, reinstall, freeze, starve, stall, slow, busy, full, break, lag, pause, omit, rerun, recover, replay, rotate, replace, expect, add, partition, cut, nat, firewall, loss, duplicate, reorder, delay, bandwidth, mtu",
 		"at soon kill leader":              `line 1: "soon" is not a duration, such as 90s or 20ms`,
 		"at 61s kill leader":               "line 1: 1m1s is after the scenario's end, length 1m0s",
 		"every 1ms restart work-1":         "line 1: every 1ms: at least 10ms",
@@ -141,11 +141,11 @@ func TestScenarioErrors(t *testing.T) {
 		"at 5s pause random worker for 3s":                "line 1: pause random worker: expected one role, or none for the whole pipeline; use freeze to stop nodes",
 		"at 5s pause sink for 5s\nat 9s pause":            "line 2: pause at 9s contradicts pause sink for 5s of line 1",
 		"at 5s pause worker\nat 9s pause work":            "line 2: pause work at 9s contradicts pause worker of line 1",
-		"at 5s add work":                                  "line 1: expected: add COUNT ROLE",
+		"at 5s add work":                                  "line 1: expected: add COUNT ROLE [behind nat|firewall]",
 		"# " + strings.Repeat("x", maxScenarioBytes):      fmt.Sprintf("the text has %d bytes, at most %d", maxScenarioBytes+2, maxScenarioBytes),
 		"length 24h\nevery 10ms from 1s restart work-1":   "line 2: more than 10000 steps",
 		"every 5s kill work-1 for 10s":                    "line 1: kill work-1 for 10s at 10s: work-1 has been down since 5s (line 1)",
-		"at 5s add 3 work\nat 9s kill work-9 for 1s\n??":  "line 3: unknown word ??: there are kill, drain, restart, crash, lose, move, wipe, reinstall, freeze, starve, stall, slow, busy, full, break, lag, pause, omit, rerun, recover, replay, rotate, replace, expect, add, partition, cut, loss, duplicate, reorder, delay, bandwidth, mtu, about, graph, role, node, nodes, machines, bare, rate, length, size, keys, lossy, memory, disks, schedule, ephemeral",
+		"at 5s add 3 work\nat 9s kill work-9 for 1s\n??":  "line 3: unknown word ??: there are kill, drain, restart, crash, lose, move, wipe, reinstall, freeze, starve, stall, slow, busy, full, break, lag, pause, omit, rerun, recover, replay, rotate, replace, expect, add, partition, cut, nat, firewall, loss, duplicate, reorder, delay, bandwidth, mtu, about, graph, role, node, nodes, machines, bare, rate, length, size, keys, lossy, memory, disks, schedule, ephemeral",
 	} {
 		_, err := ParseScenario("t", text, Shape{})
 		var scenarioErr *ScenarioError

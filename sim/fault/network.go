@@ -48,6 +48,9 @@ type Network struct {
 	freeList []*packet      // packets to be reused
 	sent     uint64         // number of packets sent
 	decision packetDecision // scratch space for send; a local variable would escape to the heap
+
+	gateways     map[string][]*gateway             // by port name: its firewalls and NATs, oldest first
+	privateAddrs map[netip.AddrPort]netip.AddrPort // by each public address that a NAT has assigned
 }
 
 // Packets returns the number of packets sent so far.
@@ -73,6 +76,9 @@ type packet struct {
 	from, to *Port
 	seq      uint64 // its number among the packets between these two ports
 	data     []byte
+
+	source      *net.UDPAddr   // the sender's address, after any NAT
+	destination netip.AddrPort // the address to which the packet was sent, which may be that of a NAT
 }
 
 // NewNetwork returns a network without faults, whose clock starts now.
@@ -80,6 +86,7 @@ func NewNetwork(seed uint64) *Network {
 	return &Network{
 		seed: seed, start: time.Now(), wake: make(chan struct{}, 1),
 		ports: make(map[netip.AddrPort]*Port), paths: make(map[portPair]*pathState),
+		gateways: make(map[string][]*gateway), privateAddrs: make(map[netip.AddrPort]netip.AddrPort),
 		nextDue: math.MaxInt64,
 	}
 }
@@ -121,11 +128,12 @@ func (n *Network) deliverDue() time.Duration {
 }
 
 // deliverPacket puts a packet into the receive buffer of its destination. It drops the packet if the buffer is full,
-// or if the port is dead, which means that it was closed, its node crashed, or another port replaced it. The caller must
-// hold n.mu.
+// if a firewall rejects it, or if the port is dead, which means that it was closed, its node crashed, or another port
+// replaced it. The caller must hold n.mu.
 func (n *Network) deliverPacket(p *packet) {
 	to := n.ports[p.to.addrPort] // a restarted node may have bound the address since the packet was sent
-	if to.dead || to.inboxBytes+len(p.data) > receiveBufferBytes {
+	isFull := to.inboxBytes+len(p.data) > receiveBufferBytes
+	if to.dead || isFull || !n.admits(to, p) {
 		n.freeList = append(n.freeList, p)
 		return
 	}
@@ -140,7 +148,8 @@ func (n *Network) deliverPacket(p *packet) {
 // send applies the active faults to a packet, and queues it unless it is dropped. The caller must hold n.mu.
 func (n *Network) send(from *Port, b []byte, addr netip.AddrPort) {
 	n.sent++
-	to := n.ports[addr]
+	source := n.trackOutgoing(from, addr)
+	to := n.portAt(addr)
 	if to == nil {
 		return
 	}
@@ -167,7 +176,9 @@ func (n *Network) send(from *Port, b []byte, addr netip.AddrPort) {
 		path.lastDue = due
 	}
 	for i := range d.copies {
-		n.enqueue(n.newPacket(due+time.Duration(i)*duplicateDelay, from, to, seq, b))
+		p := n.newPacket(due+time.Duration(i)*duplicateDelay, from, to, seq, b)
+		p.source, p.destination = source, addr
+		n.enqueue(p)
 	}
 }
 

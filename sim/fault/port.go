@@ -96,7 +96,7 @@ func (p *Port) dequeue(b []byte) (size int, from *net.UDPAddr, deadline time.Tim
 	}
 	p.inboxBytes -= len(pkt.data)
 	p.network.freeList = append(p.network.freeList, pkt) // The network reuses pkt, but not before the lock is released.
-	return copy(b, pkt.data), pkt.from.addr, p.deadline
+	return copy(b, pkt.data), pkt.source, p.deadline
 }
 
 // Close makes ReadFrom and WriteTo fail.
