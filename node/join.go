@@ -40,8 +40,9 @@ const (
 	udpProbeTimeout = 3300 * time.Millisecond
 )
 
-// reasonNoCluster is the diagnosis for a seed that responds but has provided no Raft log.
-const reasonNoCluster = "it belongs to no cluster yet: unless the nodes have --expect, run weir cluster init on one of them"
+// errSeedHasNoCluster is the diagnosis for a seed that responds but has provided no Raft log.
+var errSeedHasNoCluster = errors.New(
+	"it belongs to no cluster yet: unless the nodes have --expect, run weir cluster init on one of them")
 
 // JoinError reports why a node found no cluster within Config.JoinWait.
 type JoinError struct{ reason string }
@@ -78,9 +79,9 @@ func (n *Node) monitorJoin(ctx context.Context) error {
 	// cfg.Together is the number of nodes that were launched together with this one, including itself, or 0 if unknown.
 	joined := n.cfg.Together > 0 && n.waitJoined(ctx, groupStartLogTimeout)
 	for ; !joined; joined = joined || n.waitJoined(ctx, seedProbeInterval) {
-		reason := n.probeSeeds(ctx)
+		reason, causes := n.probeSeeds(ctx)
 		logTimeout := time.Duration(0)
-		if strings.Contains(reason, reasonNoCluster) {
+		if errors.Is(causes, errSeedHasNoCluster) {
 			logTimeout = raftLogTimeout
 		}
 		joined = n.waitJoined(ctx, logTimeout)
@@ -89,7 +90,7 @@ func (n *Node) monitorJoin(ctx context.Context) error {
 			return nil
 		case joined, n.consensus.Receiving(): // the cluster's state has arrived, or is being transferred
 			continue
-		case n.cfg.JoinWait > 0 && time.Since(startedAt) < n.cfg.JoinWait && !n.isSecretRejected(reason):
+		case n.cfg.JoinWait > 0 && time.Since(startedAt) < n.cfg.JoinWait && !n.isSecretRejected(causes):
 			continue
 		case n.cfg.JoinWait > 0:
 			return &JoinError{cmp.Or(reason, fmt.Sprintf("%d nodes have not formed a cluster", n.cfg.Expect))}
@@ -106,8 +107,8 @@ func (n *Node) monitorJoin(ctx context.Context) error {
 }
 
 // isSecretRejected reports whether the only seed uses another cluster secret, in which case waiting cannot help.
-func (n *Node) isSecretRejected(reason string) bool {
-	return len(n.cfg.Join) == 1 && strings.Contains(reason, mux.ErrOtherCluster.Error())
+func (n *Node) isSecretRejected(causes error) bool {
+	return len(n.cfg.Join) == 1 && errors.Is(causes, mux.ErrOtherCluster)
 }
 
 // warnWhileLeaderless logs which voters are missing until this node has contact with a leader. It logs first after
@@ -141,11 +142,11 @@ func (n *Node) waitJoined(ctx context.Context, timeout time.Duration) bool {
 
 // probeSeeds probes all seeds concurrently. It returns a message that lists each distinct reason once, with the seeds
 // that it applies to.
-func (n *Node) probeSeeds(ctx context.Context) string {
-	reasons := make([]string, len(n.cfg.Join))
+func (n *Node) probeSeeds(ctx context.Context) (summary string, causes error) {
+	reasons, errs := make([]string, len(n.cfg.Join)), make([]error, len(n.cfg.Join))
 	var group sync.WaitGroup
 	for i, seed := range n.cfg.Join {
-		group.Go(func() { reasons[i] = n.probeSeed(ctx, seed) }) // bounded by the dial timeout
+		group.Go(func() { reasons[i], errs[i] = n.probeSeed(ctx, seed) }) // bounded by the dial timeout
 	}
 	group.Wait()
 	var parts []string
@@ -161,12 +162,12 @@ func (n *Node) probeSeeds(ctx context.Context) string {
 		}
 		parts = append(parts, strings.Join(seeds, ", ")+": "+reason)
 	}
-	return strings.Join(parts, "; ")
+	return strings.Join(parts, "; "), errors.Join(errs...)
 }
 
 // probeSeed returns the reason why seed has not brought this node into a cluster. It returns "" if there is nothing to
 // report, as when one of several seeds is this node itself.
-func (n *Node) probeSeed(ctx context.Context, seed string) string {
+func (n *Node) probeSeed(ctx context.Context, seed string) (reason string, cause error) {
 	udpResult := make(chan error, 1)
 	probeCtx, stopUDPProbe := context.WithCancel(ctx)
 	defer stopUDPProbe()
@@ -185,20 +186,21 @@ func (n *Node) probeSeed(ctx context.Context, seed string) string {
 	udpErr := <-udpResult
 	switch {
 	case err == nil && n.cfg.takesPartInBootstrap():
-		return "" // runBootstrap reports what is missing
+		return "", nil // runBootstrap reports what is missing
 	case err == nil && peer.ID == n.self.ID && len(n.cfg.Join) > 1:
-		return "" // all nodes are started with the same list of seeds
+		return "", nil // all nodes are started with the same list of seeds
 	case err == nil && peer.ID == n.self.ID:
-		return "that is this node itself, which belongs to no cluster: join another, or run weir cluster init"
+		return "that is this node itself, which belongs to no cluster: join another, or run weir cluster init", nil
 	case err == nil:
-		return reasonNoCluster
+		return errSeedHasNoCluster.Error(), errSeedHasNoCluster
 	case errors.Is(err, mux.ErrNoAnswer) && udpErr != nil:
 		err = udpErr
 	case errors.Is(err, mux.ErrNoAnswer) && links.TooNarrow(seed): // the kernel knows that the path's MTU is too small for QUIC
 		// PathHint returns advice on raising the MTU.
-		return links.PathHint(seed)
+		return links.PathHint(seed), err
 	}
-	return explainDialError(err)
+	// mux.Resolve prefixes its errors with the seed, which the caller already names.
+	return strings.TrimPrefix(explainDialError(err), "resolve "+seed+": "), err
 }
 
 // explainDialError turns a network error into a sentence that tells the user what to check.
@@ -215,10 +217,6 @@ func explainDialError(err error) string {
 		return "this machine's own firewall forbids UDP to it: allow it there"
 	case errors.Is(err, mux.ErrNoAnswer):
 		return "no answer: is a node running there, is the address right, and its UDP port open in every firewall between?"
-	}
-	// mux.Resolve prefixes its errors with "resolve SEED". Remove that, because the caller already names the seed.
-	if inner := errors.Unwrap(err); inner != nil && strings.HasPrefix(err.Error(), "resolve ") {
-		err = inner
 	}
 	return err.Error()
 }

@@ -133,7 +133,7 @@ func TestJoinFailuresAreExplained(t *testing.T) {
 			if want := "why=\"" + tt.seed + tt.want; !strings.Contains(line, want) {
 				t.Errorf("%s waits with\n%s want %s", n.ID(), line, want)
 			}
-			if again := n.probeSeeds(t.Context()); !strings.Contains(line, "why="+strconv.Quote(again)) {
+			if again, _ := n.probeSeeds(t.Context()); !strings.Contains(line, "why="+strconv.Quote(again)) {
 				t.Errorf("the next round finds %q, which would be logged as news after\n%s", again, line)
 			}
 		})

@@ -3,6 +3,7 @@ package state
 import (
 	"slices"
 
+	"weir/internal/failure/reasoncode"
 	"weir/topology"
 )
 
@@ -34,8 +35,9 @@ func preserveFraming(old Pipeline, next topology.Pipeline, isRunning, resumes bo
 		case r.AnyRecords && prev.Records != "file":
 			r.Records = prev.Records
 		case partlyRead:
-			return nil, unsafeErrorf("pipeline %s: role %s would have records: %s instead of %s, and read its input again: "+
-				"write records: %[4]s there, or start over with --from-start", next.Name, r.Name, r.Records, prev.Records)
+			return nil, reasoncode.Wrap(reasoncode.NeedsFromStart,
+				unsafeErrorf("pipeline %s: role %s would have records: %s instead of %s, and read its input again: "+
+					"write records: %[4]s there, or start over with --from-start", next.Name, r.Name, r.Records, prev.Records))
 		default:
 			return nil, unsafeErrorf("pipeline %s: role %s cannot have records: %s instead of %s while it runs, since records in flight would get other IDs: "+
 				"write records: %[4]s there, or %[5]s", next.Name, r.Name, r.Records, prev.Records, restartHint)

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strings"
 
+	"weir/internal/failure/reasoncode"
 	"weir/topology"
 )
 
@@ -70,8 +71,9 @@ func (s *State) Revise(p topology.Pipeline) (Pipeline, error) {
 	}
 	for _, role := range old.Unfinished() { // whole-input roles that have not emitted all their results
 		if r, _ := p.Role(role); r.Kind != topology.KindWhole {
-			return Pipeline{}, unsafeErrorf("pipeline %s: role %s cannot be removed before its program has run over all lines, or these would be lost: "+
-				"wait until the role is done, or start over with --from-start", p.Name, role)
+			return Pipeline{}, reasoncode.Wrap(reasoncode.NeedsFromStart,
+				unsafeErrorf("pipeline %s: role %s cannot be removed before its program has run over all lines, or these would be lost: "+
+					"wait until the role is done, or start over with --from-start", p.Name, role))
 		}
 	}
 	if !mayHaveRecords {

@@ -1,10 +1,10 @@
 package state
 
 import (
-	"fmt"
 	"maps"
 	"slices"
 
+	"weir/internal/failure/reasoncode"
 	"weir/internal/record/sendsplit"
 	"weir/topology"
 )
@@ -96,11 +96,13 @@ func (p Pipeline) MayServe(role topology.Role, id topology.NodeID) error {
 	case p.runsOn(role, id) || len(nodes) < limit:
 		return nil
 	case len(p.ShardsOf(role.Name)) > 0:
-		return fmt.Errorf("this node owns no shard of role %s, and stands by", role.Name)
+		return reasoncode.Errorf(reasoncode.Standby, "this node owns no shard of role %s, and stands by", role.Name)
 	case role.Kind == topology.KindWhole:
-		return fmt.Errorf("role %s has the %d nodes that it began with", role.Name, role.Nodes)
+		return reasoncode.Errorf(reasoncode.FixedNodeSet,
+			"role %s has the %d nodes that it began with", role.Name, role.Nodes)
 	}
-	return fmt.Errorf("role %s keeps an order, so it has one node, which is %s: this node takes over when that one is gone",
+	return reasoncode.Errorf(reasoncode.Standby,
+		"role %s keeps an order, so it has one node, which is %s: this node takes over when that one is gone",
 		role.Name, nodes[0].ID)
 }
 

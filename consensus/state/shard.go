@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strconv"
 
+	"weir/internal/failure/reasoncode"
 	"weir/topology"
 )
 
@@ -257,8 +258,9 @@ func shardClaims(cmd Command) (claims []Claim) {
 func (p Pipeline) checkShardCounts() error {
 	for _, r := range p.Roles {
 		if n := len(p.ShardsOf(r.Name)); n > 0 && r.Kind == topology.KindWhole && n != shardCount(r) {
-			return unsafeErrorf("pipeline %s: the state of role %s is divided for nodes: %d: keep that number, or start over with --from-start",
-				p.Name, r.Name, n)
+			return reasoncode.Wrap(reasoncode.NeedsFromStart,
+				unsafeErrorf("pipeline %s: the state of role %s is divided for nodes: %d: keep that number, or start over with --from-start",
+					p.Name, r.Name, n))
 		}
 	}
 	return nil

@@ -2,11 +2,11 @@ package cli
 
 import (
 	"slices"
-	"strings"
 
 	"github.com/spf13/cobra"
 
 	"weir/internal/failure/exitcode"
+	"weir/internal/failure/reasoncode"
 	"weir/internal/pipefile"
 	"weir/internal/plan"
 	"weir/internal/run/session"
@@ -53,7 +53,9 @@ uploaded to those nodes. Apply again to roll out a changed script; no record is 
 			}
 			// plan.Lacks has a message for each thing that the nodes are missing. Drop those about the shipped files, because
 			// uploadBundle has already reported on them.
-			plan.Lacks = slices.DeleteFunc(plan.Lacks, files.IsUnavailableMessage)
+			plan.Lacks = slices.DeleteFunc(plan.Lacks, func(message string) bool {
+				return reasoncode.OfIdleRole(plan.LackCodes[message], message) == reasoncode.FilesUnavailable
+			})
 		}
 		if err := clearResponseCaches(cmd, addr, f, forget); err != nil {
 			return api.Plan{}, err
@@ -117,7 +119,7 @@ func setUpRevisionCommand(cmd *cobra.Command, request *plan.Request,
 		// stores it, and compares later edits with it.
 		rev.Pipeline.Basis = plan.EncodedFingerprint(f)
 		response, sendErr := send(cmd, client.addr, f, rev, files)
-		if sendErr != nil && strings.Contains(sendErr.Error(), "basis: unexpected property") { // The node's release stores no fingerprints.
+		if reasoncode.RejectsField(sendErr, "basis") { // The node's release stores no fingerprints.
 			if usesResponseCache(f) {
 				return exitcode.Errorf(exitcode.Config, "the node runs a release that does not support remember: upgrade all nodes first")
 			}
@@ -125,19 +127,19 @@ func setUpRevisionCommand(cmd *cobra.Command, request *plan.Request,
 			response, sendErr = send(cmd, client.addr, f, rev, files)
 		}
 		// The node's release does not store the settings of roles, such as "attempts". Each node then uses its own file.
-		if sendErr != nil && strings.Contains(sendErr.Error(), "settings: unexpected property") {
+		if reasoncode.RejectsField(sendErr, "settings") {
 			for i := range rev.Pipeline.Roles {
 				rev.Pipeline.Roles[i].Settings = nil
 			}
 			response, sendErr = send(cmd, client.addr, f, rev, files)
 		}
-		if sendErr != nil && strings.Contains(sendErr.Error(), "compress: unexpected property") {
+		if reasoncode.RejectsField(sendErr, "compress") {
 			return exitcode.Errorf(exitcode.Failed, "the node runs a release that does not support compress: upgrade all nodes first")
 		}
-		if sendErr != nil && strings.Contains(sendErr.Error(), "schedule: unexpected property") {
+		if reasoncode.RejectsField(sendErr, "schedule") {
 			return exitcode.Errorf(exitcode.Failed, "the node runs a release that does not support schedule: upgrade all nodes first")
 		}
-		if sendErr != nil && *shipFiles && strings.Contains(sendErr.Error(), ": unexpected property") {
+		if *shipFiles && reasoncode.RejectsField(sendErr, "") {
 			return exitcode.Errorf(exitcode.Failed, "the node runs a release that does not support --ship: upgrade all nodes first")
 		}
 		// A plan from the cluster always names its pipeline. If no plan has arrived, there is nothing to print.

@@ -6,12 +6,12 @@ import (
 	"fmt"
 	"net/http"
 	"slices"
-	"strings"
 
 	"github.com/spf13/cobra"
 
 	"weir/internal/base/terminal"
 	"weir/internal/failure/exitcode"
+	"weir/internal/failure/reasoncode"
 	"weir/internal/pipefile"
 	"weir/internal/plan"
 	"weir/internal/run/session"
@@ -97,7 +97,7 @@ func decideReset(ctx context.Context, nodeAddr string, p *plan.Plan, request pla
 	response, err := postReset(ctx, nodeAddr, p, resetBody{Check: true, Programs: session.NewRevision(p.File()).Programs,
 		Basis: string(basis), AllowDuplicates: request.AllowDuplicates, AllowPartial: request.AllowPartial})
 	switch {
-	case err != nil && strings.Contains(err.Error(), ": unexpected property"):
+	case reasoncode.RejectsField(err, ""):
 		return plan.Verdict{}, exitcode.Errorf(exitcode.Failed, "the node runs a release that cannot check what --from-start would lose: upgrade all nodes first")
 	case err != nil:
 		return plan.Verdict{}, explainUnknownRoute(err, "start over") // A 404 means that the node's release is too old for this operation.

@@ -29,11 +29,6 @@ type SeriesEncoding interface {
 	HasColumn(column string) bool
 }
 
-// InferredSchemaPhrase is a marker in error messages. If a line does not fit columns that were inferred rather than
-// declared, the Encoding must include this phrase in its error, as in "the first rows gave it the type ...". weir searches
-// the reasons of dead letters for the phrase, to recognize those that have this cause.
-const InferredSchemaPhrase = "the first rows"
-
 // A RowBuffer collects the rows of one file in memory.
 type RowBuffer interface {
 	// Add copies a line, which must not be blank. If the line does not fit the columns, Add adds nothing and returns

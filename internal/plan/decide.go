@@ -7,7 +7,6 @@ import (
 	"cmp"
 	"maps"
 	"slices"
-	"strings"
 
 	"weir/internal/connector"
 )
@@ -59,11 +58,14 @@ type Verdict struct {
 	// KeepOutput lists the sinks whose files StartOver must rename, because it may be unable to write them again. If there
 	// are any, the dead letters must be kept too.
 	KeepOutput []string
+
+	// suggestsStartOver is set if a note names --from-start as a remedy.
+	suggestsStartOver bool
 }
 
 // MentionsStartOver reports whether the verdict starts over or suggests that. Only then does it depend on missing input.
 func (v Verdict) MentionsStartOver() bool {
-	return v.Action != Continue || slices.ContainsFunc(v.Notes, func(note string) bool { return strings.Contains(note, "--from-start") })
+	return v.Action != Continue || v.suggestsStartOver
 }
 
 // Decide returns the verdict on a run. Wherever it suggests --from-start, it adds what the verdict on that would be. It
@@ -91,7 +93,8 @@ func Decide(f Facts) Verdict {
 	if rejection != "" {
 		return Verdict{Action: Reject, Refusal: rejection}
 	}
-	if v.Notes = append(v.Notes, warnings...); v.MentionsStartOver() {
+	v.Notes, v.suggestsStartOver = append(v.Notes, warnings...), len(edits.Notes)+len(warnings) > 0
+	if v.suggestsStartOver {
 		v.Notes = append(v.Notes, f.StartOverCaveats()...)
 	}
 	v.Notes = append(v.Notes, f.Responses.Notes()...)

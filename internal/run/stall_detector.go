@@ -9,7 +9,7 @@ import (
 
 	"weir/internal/cluster/runmonitor"
 	"weir/internal/failure/exitcode"
-	"weir/internal/failure/idlereason"
+	"weir/internal/failure/reasoncode"
 	"weir/node/api"
 	"weir/topology"
 )
@@ -108,7 +108,7 @@ func unstartableRoleReason(p topology.Pipeline, st api.Status) string {
 			nodes = slices.DeleteFunc(slices.Clone(st.Nodes), func(n api.Node) bool { return n.ID != cmp.Or(string(p.Owner), p.Name) })
 		}
 		// NotRunning gives, for each role, the reason why the node does not run it.
-		if len(nodes) > 0 && !slices.ContainsFunc(nodes, func(n api.Node) bool { return !idlereason.IsPermanent(n.NotRunning[key]) }) {
+		if len(nodes) > 0 && !slices.ContainsFunc(nodes, func(n api.Node) bool { return !reasoncode.IsPermanent(n.NotRunningCode(key)) }) {
 			return "no node can start role " + r.Name + ": on " + nodes[0].ID + ": " + strings.TrimPrefix(nodes[0].NotRunning[key], "role "+r.Name+": ")
 		}
 	}
@@ -137,9 +137,8 @@ func lostInputReason(p topology.Pipeline, st api.Status) string {
 			numClaims++
 			hasBackup := slices.ContainsFunc(shards, func(sh api.Shard) bool { return sh.Partition == t.Partition && !hasDeparted(sh.Backup) })
 			// A finished partition normally no longer needs its node. But the node may have reported the partition as done, and died
-			// before that was committed to the Raft log. Whole-input roles downstream then keep waiting for it, which the status
-			// shows only in the text of the pipeline's Reason.
-			isAwaitedDownstream := strings.Contains(current.Reason, t.Partition+" of role "+t.Role+" waits for node ")
+			// before that was committed to the Raft log. Whole-input roles downstream then keep waiting for it.
+			isAwaitedDownstream := slices.Contains(current.Stranded, t.Role+"/"+t.Partition)
 			if hasDeparted(t.Node) && !hasBackup && (!t.Done || isAwaitedDownstream) {
 				return "node " + t.Node + " is gone, and no other node has a copy of its input of role " + r.Name
 			}

@@ -4,7 +4,7 @@ import (
 	"testing"
 	"time"
 
-	"weir/internal/failure/idlereason"
+	"weir/internal/failure/reasoncode"
 	"weir/node/api"
 	"weir/topology"
 )
@@ -41,8 +41,11 @@ func TestRunFailsWhenLastInputCopyIsLost(t *testing.T) {
 
 func TestRunFailsOnlyOnPermanentStartError(t *testing.T) {
 	p := topology.Pipeline{Name: "p", Roles: []topology.Role{{Name: "reduce", Kind: topology.KindWhole, Nodes: 1, Spec: "x"}}}
-	for reason, want := range map[string]bool{idlereason.AwaitingFiles: false, idlereason.AwaitingPlacement: false, idlereason.NeedsUpgrade: true, "there is no python3": true} {
-		n := api.Node{ID: "a", State: "alive", Tags: []string{topology.TagExec}, NotRunning: map[string]string{"p/reduce": reason}}
+	for reason, want := range map[reasoncode.Code]bool{
+		reasoncode.AwaitingFiles: false, reasoncode.AwaitingPlacement: false, reasoncode.NeedsUpgrade: true, reasoncode.Other: true,
+	} {
+		n := api.Node{ID: "a", State: "alive", Tags: []string{topology.TagExec},
+			NotRunning: map[string]string{"p/reduce": "any text"}, NotRunningCodes: map[string]reasoncode.Code{"p/reduce": reason}}
 		st := api.Status{Quorum: true, Nodes: []api.Node{n}}
 		d, now := new(stallDetector), time.Now()
 		_ = d.check(p, st, now)

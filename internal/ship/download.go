@@ -11,11 +11,11 @@ import (
 	"math"
 	"math/rand/v2"
 	"slices"
-	"strings"
 	"sync"
 	"time"
 
 	"weir/internal/base/wait"
+	"weir/internal/failure/reasoncode"
 	"weir/topology"
 )
 
@@ -97,21 +97,17 @@ func (d *bundleDownload) downloadMissing(ctx context.Context) error {
 			fewestMissingBytes, progressAt = missing, time.Now()
 			backoff.Reset()
 		case time.Since(progressAt) >= d.cfg.Patience && d.lastPeerErr != nil:
-			return fmt.Errorf("no node sends the shipped files %.12s: %v", d.hash, d.lastPeerErr)
+			return reasoncode.Errorf(reasoncode.FilesUnavailable,
+				"no node sends the shipped files %.12s: %v", d.hash, d.lastPeerErr)
 		case time.Since(progressAt) >= d.cfg.Patience:
-			return fmt.Errorf("no node that is alive has the shipped files %.12s: start one that had them, or ship them again", d.hash)
+			return reasoncode.Errorf(reasoncode.FilesUnavailable,
+				"no node that is alive has the shipped files %.12s: start one that had them, or ship them again", d.hash)
 		}
 		if err := wait.Sleep(ctx, backoff.Next()); err != nil {
 			return err
 		}
 	}
 	return d.cache.storeManifest(ctx, d.lease.manifest, false) // false: no fsync, since a lost manifest can be downloaded again
-}
-
-// IsUnavailableMessage reports whether text contains the error message of a node that could not get this bundle
-// from any peer.
-func (b *Bundle) IsUnavailableMessage(text string) bool {
-	return strings.Contains(text, fmt.Sprintf("the shipped files %.12s: ", b.Hash))
 }
 
 // missingBytes returns the number of bytes that remain to be downloaded, or math.MaxInt64 while the manifest is

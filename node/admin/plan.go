@@ -7,13 +7,13 @@ import (
 	"fmt"
 	"maps"
 	"slices"
-	"strings"
 	"time"
 
 	"weir/consensus"
 	"weir/consensus/state"
 	"weir/internal/base/cron"
 	"weir/internal/cluster/proposal"
+	"weir/internal/failure/reasoncode"
 	"weir/internal/pipefile"
 	"weir/internal/step"
 	"weir/node/api"
@@ -74,12 +74,12 @@ func (a *Admin) Plan(ctx context.Context, r api.Revision) (api.Plan, error) {
 	if err = cmp.Or(err, s.CheckRules(r.Pipeline), checkStatefulSteps(old, r.Pipeline, s.Roster)); err != nil {
 		plan.Next, plan.Refused = old.Version+1, err.Error()
 		_, plan.Unsafe = errors.AsType[state.UnsafeError](err)
-		plan.NeedsFromStart = strings.Contains(plan.Refused, "--from-start")
+		plan.NeedsFromStart = reasoncode.Of(err) == reasoncode.NeedsFromStart
 		return plan, nil
 	}
 	// Compute the differences again, because Revise may keep a role's old framing in place of the new one.
 	plan.Next, plan.Changes = next.Version, diffPipelines(old, next.Pipeline)
-	plan.Lacks = append(plan.Lacks, a.nodeProblems(ctx, s, r, a.monitor.pollNodes(ctx, s))...)
+	plan.Lacks, plan.LackCodes = a.nodeProblems(ctx, s, r, a.monitor.pollNodes(ctx, s))
 	return plan, ctx.Err()
 }
 
@@ -95,8 +95,9 @@ func checkStatefulSteps(old consensus.Pipeline, p topology.Pipeline, roster []to
 		case k.Keeps == "" || prev.Settings[k.Name] == r.Settings[k.Name] || !served || old.Failed != nil:
 		case pipefile.HaveCompatibleState(prev, r):
 		case prev.Kind == topology.KindWhole: // A whole-input role keeps its state when its nodes stop, so stopping them would not help.
-			return state.UnsafeError(fmt.Sprintf("pipeline %s: the %s of role %s cannot change while it has its %s: discard them with --from-start",
-				p.Name, k.Name, r.Name, k.Keeps))
+			return reasoncode.Wrap(reasoncode.NeedsFromStart,
+				state.UnsafeError(fmt.Sprintf("pipeline %s: the %s of role %s cannot change while it has its %s: discard them with --from-start",
+					p.Name, k.Name, r.Name, k.Keeps)))
 		default:
 			return state.UnsafeError(fmt.Sprintf("pipeline %s: the %s of role %s cannot change while it runs, since it would mix old and new %s: "+
 				"stop its nodes, apply, and start them again", p.Name, k.Name, r.Name, k.Keeps))
@@ -132,11 +133,14 @@ func (a *Admin) Apply(ctx context.Context, r api.Revision) (api.Plan, error) {
 		p, _ := s.Pipeline(r.Pipeline.Name)
 		return p.Version >= plan.Next && (plan.Version < plan.Next || p.Basis == r.Pipeline.Basis)
 	})
-	isRoleChange := func(change string) bool { return strings.HasPrefix(change, "~ role") }
+	isChanged := func(role topology.Role) bool {
+		prev, known := old.Role(role.Name)
+		return known && len(diffRole(prev, role)) > 0
+	}
 	// Nodes pick up changed settings and shipped roles by themselves, so check again what they are still missing. Owner is
 	// empty for a long-running pipeline, as opposed to one that lasts only as long as a CLI command.
-	if err == nil && (plan.Version > 0 && slices.ContainsFunc(plan.Changes, isRoleChange) || r.Pipeline.Ships() && r.Pipeline.Owner == "") {
-		plan.Lacks = append([]string{}, a.problemsAfterApply(ctx, r)...)
+	if err == nil && (slices.ContainsFunc(r.Pipeline.Roles, isChanged) || r.Pipeline.Ships() && r.Pipeline.Owner == "") {
+		plan.Lacks, plan.LackCodes = a.problemsAfterApply(ctx, r)
 	}
 	return plan, err
 }
@@ -147,14 +151,17 @@ const convergeTimeout, convergePollInterval = 2 * time.Second, 50 * time.Millise
 
 // problemsAfterApply waits until the nodes have adopted an applied revision, and returns the problems that remain. Most
 // nodes adopt new settings without a restart.
-func (a *Admin) problemsAfterApply(ctx context.Context, r api.Revision) []string {
+func (a *Admin) problemsAfterApply(ctx context.Context, r api.Revision) ([]string, map[string]reasoncode.Code) {
 	s := a.cfg.Consensus.State()
 	for start := time.Now(); ; time.Sleep(convergePollInterval) {
 		survey := a.monitor.pollNodes(ctx, s)
 		lagging := slices.ContainsFunc(s.Roster, func(n topology.Node) bool {
 			last := survey.Last[n.ID]
 			// A node lags if it has not adopted the current epoch, or if a role is still waiting for its shipped files.
-			return survey.Answered[n.ID] && (last.Epoch < s.Epoch || slices.Contains(slices.Collect(maps.Values(last.Idle)), report.Arriving))
+			awaitsFiles := slices.ContainsFunc(slices.Collect(maps.Keys(last.Idle)), func(name string) bool {
+				return last.IdleCode(name) == reasoncode.AwaitingFiles
+			})
+			return survey.Answered[n.ID] && (last.Epoch < s.Epoch || awaitsFiles)
 		})
 		if !lagging || ctx.Err() != nil || time.Since(start) > convergeTimeout {
 			// Read the state again, because the nodes' reports may refer to claims that were committed in the meantime.
@@ -189,8 +196,11 @@ func editChangesProgramHash(prev, r topology.Role) bool {
 }
 
 // nodeProblems describes what keeps the nodes from running a revision, such as a missing tag, a different program, or a
-// role that no node serves. The result becomes the Lacks field of the plan.
-func (a *Admin) nodeProblems(ctx context.Context, s *consensus.State, r api.Revision, survey report.Survey) (list []string) {
+// role that no node serves. The results become the fields Lacks and LackCodes of the plan.
+func (a *Admin) nodeProblems(ctx context.Context, s *consensus.State, r api.Revision, survey report.Survey) (
+	list []string, codes map[string]reasoncode.Code,
+) {
+	list, codes = []string{}, make(map[string]reasoncode.Code)
 	p, reports := r.Pipeline, survey.Last
 	stored, _ := s.Pipeline(p.Name)
 	for _, role := range p.Roles {
@@ -200,6 +210,7 @@ func (a *Admin) nodeProblems(ctx context.Context, s *consensus.State, r api.Revi
 			if isShippedTo(n, role) {
 				if reason := startFailure(stored, p, role, n.ID, reports[n.ID]); reason != "" {
 					list = append(list, fmt.Sprintf("%s: role %s does not run: %s", n.ID, role.Name, reason))
+					codes[list[len(list)-1]] = reports[n.ID].IdleCode(p.Name + "/" + role.Name)
 				}
 				continue
 			}
@@ -229,5 +240,5 @@ func (a *Admin) nodeProblems(ctx context.Context, s *consensus.State, r api.Revi
 	for _, role := range report.Unserved(s, p) {
 		list = append(list, fmt.Sprintf("no node serves %s yet", role))
 	}
-	return list
+	return list, codes
 }

@@ -25,6 +25,34 @@ func kindName(r topology.Role) string {
 	return string(r.Kind)
 }
 
+// diffRole describes the differences between two versions of a role.
+func diffRole(prev, r topology.Role) (list []string) {
+	add := func(format string, args ...any) { list = append(list, fmt.Sprintf(format, args...)) }
+	for _, field := range []struct{ name, from, to string }{
+		{"kind", kindName(prev), kindName(r)},
+		{"records", cmp.Or(prev.Records, "default"), cmp.Or(r.Records, "default")},                                 // the framing
+		{"send", string(cmp.Or(prev.Send, topology.SendCopy)), string(cmp.Or(r.Send, topology.SendCopy))},          // how outputs are distributed over the outgoing edges
+		{"gathers", cmp.Or(string(prev.Gather), "nothing"), cmp.Or(string(r.Gather), "nothing")},                   // whether the role is a merge or an ordered role
+		{"needs", cmp.Or(strings.Join(prev.Needs, " "), "nothing"), cmp.Or(strings.Join(r.Needs, " "), "nothing")}, // the tags that a node must have
+		{"nodes", strconv.Itoa(prev.Nodes), strconv.Itoa(r.Nodes)},
+		{"command", cmp.Or(prev.Sh, "none"), cmp.Or(r.Sh, "none")},
+		{"shared", strconv.FormatBool(prev.Shared), strconv.FormatBool(r.Shared)}, // all nodes see the same partitions
+		{"origin", strconv.FormatBool(prev.Origin), strconv.FormatBool(r.Origin)}, // records name their source host and path
+		{"csv", strconv.FormatBool(prev.CSV), strconv.FormatBool(r.CSV)},          // the lines from `weir put` are CSV rows
+		{"takeover", formatTakeover(prev.Takeover), formatTakeover(r.Takeover)},
+	} {
+		if field.from != field.to {
+			add("~ role %s: %s %s -> %s", r.Name, field.name, field.from, field.to)
+		}
+	}
+	list = append(list, diffSettings(prev, r)...)
+	// The spec is the role's definition as it is shipped to nodes.
+	if change := diffSpec(prev, r); change != "" {
+		add("~ role %s: %s", r.Name, change)
+	}
+	return list
+}
+
 // diffPipelines describes the differences from old to p for the output of `weir apply`, one per line. A line starts
 // with "+" for an addition, "-" for a removal, and "~" for a change.
 func diffPipelines(old consensus.Pipeline, p topology.Pipeline) []string {
@@ -36,28 +64,7 @@ func diffPipelines(old consensus.Pipeline, p topology.Pipeline) []string {
 			add("+ role %s (%s)", r.Name, kindName(r))
 			continue
 		}
-		for _, field := range []struct{ name, from, to string }{
-			{"kind", kindName(prev), kindName(r)},
-			{"records", cmp.Or(prev.Records, "default"), cmp.Or(r.Records, "default")},                                 // the framing
-			{"send", string(cmp.Or(prev.Send, topology.SendCopy)), string(cmp.Or(r.Send, topology.SendCopy))},          // how outputs are distributed over the outgoing edges
-			{"gathers", cmp.Or(string(prev.Gather), "nothing"), cmp.Or(string(r.Gather), "nothing")},                   // whether the role is a merge or an ordered role
-			{"needs", cmp.Or(strings.Join(prev.Needs, " "), "nothing"), cmp.Or(strings.Join(r.Needs, " "), "nothing")}, // the tags that a node must have
-			{"nodes", strconv.Itoa(prev.Nodes), strconv.Itoa(r.Nodes)},
-			{"command", cmp.Or(prev.Sh, "none"), cmp.Or(r.Sh, "none")},
-			{"shared", strconv.FormatBool(prev.Shared), strconv.FormatBool(r.Shared)}, // all nodes see the same partitions
-			{"origin", strconv.FormatBool(prev.Origin), strconv.FormatBool(r.Origin)}, // records name their source host and path
-			{"csv", strconv.FormatBool(prev.CSV), strconv.FormatBool(r.CSV)},          // the lines from `weir put` are CSV rows
-			{"takeover", formatTakeover(prev.Takeover), formatTakeover(r.Takeover)},
-		} {
-			if field.from != field.to {
-				add("~ role %s: %s %s -> %s", r.Name, field.name, field.from, field.to)
-			}
-		}
-		list = append(list, diffSettings(prev, r)...)
-		// The spec is the role's definition as it is shipped to nodes.
-		if change := diffSpec(prev, r); change != "" {
-			add("~ role %s: %s", r.Name, change)
-		}
+		list = append(list, diffRole(prev, r)...)
 	}
 	list = append(list, diffEdges(old.Index(), old.Graph, p)...)
 	for _, r := range old.Roles {

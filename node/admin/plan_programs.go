@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"weir/consensus"
-	"weir/internal/failure/idlereason"
+	"weir/internal/failure/reasoncode"
 	"weir/node/api"
 	"weir/node/peers"
 	"weir/node/report"
@@ -71,13 +71,13 @@ func isShippedTo(n topology.Node, r topology.Role) bool {
 // returns "" if the node runs the role or is expected to. stored is the pipeline in the log, and p is its new version.
 func startFailure(stored consensus.Pipeline, p topology.Pipeline, r topology.Role, id topology.NodeID, last report.Node) string {
 	prev, _ := stored.Role(r.Name)
-	reason := last.Idle[p.Name+"/"+r.Name] // why the role does not run there
+	name := p.Name + "/" + r.Name
 	// Ignore a temporary reason, and one that concerns the previous definition or files. Also ignore a node that is not
 	// meant to run the role. MayServe returns an error if the role is limited to some number of nodes and has them all.
-	if !idlereason.IsPermanent(reason) || prev.Spec != r.Spec || stored.Bundle != p.Bundle || stored.MayServe(r, id) != nil {
+	if !reasoncode.IsPermanent(last.IdleCode(name)) || prev.Spec != r.Spec || stored.Bundle != p.Bundle || stored.MayServe(r, id) != nil {
 		return ""
 	}
-	return reason
+	return last.Idle[name]
 }
 
 // diffSpec describes how the shipped Spec of a role has changed, or returns "" if there is nothing to add to the plan.

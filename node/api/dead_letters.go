@@ -45,4 +45,6 @@ type Replayed struct {
 	Notes   []string `json:"notes,omitempty"`   // why some were not replayed
 	Silent  []string `json:"silent,omitempty"`  // nodes that did not respond
 	Partial bool     `json:"partial,omitempty"` // a node stopped or failed during the replay; Notes names it
+	// MissingParts means that some records of a merge were not replayed, because no node provided their other parts.
+	MissingParts bool `json:"missing_parts,omitempty"`
 }

@@ -3,6 +3,7 @@ package api
 import (
 	"strings"
 
+	"weir/internal/failure/reasoncode"
 	"weir/topology"
 )
 
@@ -39,6 +40,8 @@ type Plan struct {
 
 	// Unsafe reports that the revision is rejected because records or state would not survive the edit.
 	Unsafe bool `json:"unsafe,omitempty"`
+	// LackCodes classifies those messages of Lacks that say why a shipped role does not run.
+	LackCodes map[string]reasoncode.Code `json:"lack_codes,omitempty"`
 	// NeedsFromStart reports that the revision is rejected because the result would be wrong if the pipeline continued
 	// from its current progress.
 	NeedsFromStart bool `json:"needs_from_start,omitempty"`

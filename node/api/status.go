@@ -12,7 +12,11 @@
 // periodically.
 package api
 
-import "context"
+import (
+	"context"
+
+	"weir/internal/failure/reasoncode"
+)
 
 // Source provides the status that the API serves. A node implements it.
 type Source interface {
@@ -73,11 +77,18 @@ type Node struct {
 	MemoryBytes int64    `json:"memory_bytes"` // the limit on HeldBytes
 
 	NotRunning map[string]string `json:"not_running,omitempty"` // "pipeline/role" -> why that assigned role does not run here
+	// NotRunningCodes classifies each entry of NotRunning, unless the node runs release 0.6.0 or older.
+	NotRunningCodes map[string]reasoncode.Code `json:"not_running_codes,omitempty"`
 	// StateHash is equal on all nodes that have the same replicated state. It is empty if the node did not respond, or
 	// runs an older release.
 	StateHash string `json:"state_hash,omitempty"`
 	Machine   string `json:"machine,omitempty"` // host name and IP address, as far as they are known
 	Zone      string `json:"zone,omitempty"`
+}
+
+// NotRunningCode classifies the reason why "pipeline/role" does not run on the node. It returns "" if there is none.
+func (n Node) NotRunningCode(name string) reasoncode.Code {
+	return reasoncode.OfIdleRole(n.NotRunningCodes[name], n.NotRunning[name])
 }
 
 // Role is the status of one role on one node. Totals count from the start of the role on that node. Together, the busy,
@@ -159,6 +170,10 @@ type Pipeline struct {
 	State    string   `json:"state"`            // waiting, running, scheduled (between runs), paused, ending, finished or failed
 	Reason   string   `json:"reason,omitempty"` // why it is waiting or has failed, or a remark on how it is running
 	ExitCode int      `json:"exit_code,omitempty"`
+	// Retrying is set while a role waits to repeat a failed operation.
+	Retrying bool `json:"retrying,omitempty"`
+	// Stranded lists the partitions, as "role/partition", that wait for a node which has left the roster.
+	Stranded []string `json:"stranded,omitempty"`
 	// GoesOn is set after a failure if `weir apply` would resume the pipeline, and not start it over.
 	GoesOn     bool     `json:"goes_on,omitempty"`
 	Paused     []string `json:"paused,omitempty"` // targets for `weir resume`: the pipeline, or pipeline/role

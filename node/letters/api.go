@@ -271,6 +271,7 @@ func (ls *Letters) replayBefore(ctx context.Context, p api.Pick, beforeMS int64,
 			out.Letters, out.Again, out.Of = out.Letters+r.Letters, out.Again+r.Again, out.Of+r.Of
 			// Notes says why some were not replayed. Partial is set if a node stopped or failed during the replay.
 			out.Notes, out.Partial = append(out.Notes, r.Notes...), out.Partial || r.Partial
+			out.MissingParts = out.MissingParts || r.MissingParts
 		}
 		return out
 	}

@@ -6,7 +6,7 @@ import (
 	"slices"
 
 	"weir/internal/base/wait"
-	"weir/node/api"
+	"weir/internal/failure/reasoncode"
 	"weir/node/dead"
 	"weir/node/peers"
 	"weir/topology"
@@ -24,7 +24,8 @@ const (
 )
 
 // errNoStorageNode means that no node can store a dead letter.
-var errNoStorageNode = errors.New("no node has a data directory: start one of this cluster with --data-dir")
+var errNoStorageNode = reasoncode.Errorf(reasoncode.NoStorageNode,
+	"no node has a data directory: start one of this cluster with --data-dir")
 
 // pendingWrite is a dead letter that is waiting to be stored.
 type pendingWrite struct {
@@ -128,7 +129,7 @@ func (ls *Letters) storeAnywhere(ctx context.Context, letters []wireLetter) (ids
 			ls.mu.Unlock()
 			return ids, nil
 		}
-		if apiErr, ok := errors.AsType[*api.Error](peerErr); !ok || apiErr.Text != errNoStorageNode.Error() {
+		if reasoncode.Of(peerErr) != reasoncode.NoStorageNode {
 			err = peerErr // more informative than the fact that a node has no disk
 		}
 	}

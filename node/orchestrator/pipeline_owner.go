@@ -9,7 +9,7 @@ import (
 
 	"weir/consensus"
 	"weir/gossip"
-	"weir/internal/failure/idlereason"
+	"weir/internal/failure/reasoncode"
 	"weir/topology"
 )
 
@@ -111,9 +111,9 @@ func (o *Orchestrator) unstartableReason(ctx context.Context, s *consensus.State
 		}
 		reports := o.cfg.Reports(ctx, ids)
 		// Idle maps "pipeline/role" to the reason why that role is not running on the node.
-		idleReason := func(id topology.NodeID) string { return reports[id].Idle[p.Name+"/"+r.Name] }
-		if !slices.ContainsFunc(ids, func(id topology.NodeID) bool { return !idlereason.IsPermanent(idleReason(id)) }) {
-			return fmt.Sprintf("no node can start role %s: on %s: %s", r.Name, ids[0], idleReason(ids[0]))
+		name := p.Name + "/" + r.Name
+		if !slices.ContainsFunc(ids, func(id topology.NodeID) bool { return !reasoncode.IsPermanent(reports[id].IdleCode(name)) }) {
+			return fmt.Sprintf("no node can start role %s: on %s: %s", r.Name, ids[0], reports[ids[0]].Idle[name])
 		}
 	}
 	return ""

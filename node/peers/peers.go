@@ -25,11 +25,11 @@ import (
 	"net"
 	"net/http"
 	"slices"
-	"strings"
 	"sync"
 	"time"
 
 	"weir/consensus"
+	"weir/internal/failure/reasoncode"
 	"weir/node/api"
 	"weir/stream/mux"
 	"weir/topology"
@@ -59,6 +59,7 @@ type callRequest struct {
 type callResponse struct {
 	Out   json.RawMessage `json:"out,omitempty"`
 	Error *api.Error      `json:"error,omitempty"` // set only in the last response
+	Code  reasoncode.Code `json:"code,omitempty"`  // classifies Error
 }
 
 // Config holds the parts of a node that Peers uses.
@@ -131,7 +132,7 @@ func (ps *Peers) Handle(handlers map[string]Answer) func(context.Context, mux.Pe
 					return send(callResponse{Out: b})
 				})
 			} else { // the caller runs a newer release
-				err = api.Errorf(http.StatusNotFound, 1, "node %s %s %.40q", ps.cfg.Self, unknownCallText, req.Name) // 1 is the exit code for a CLI client
+				err = reasoncode.Errorf(reasoncode.UnknownCall, "node %s knows no call %.40q", ps.cfg.Self, req.Name)
 			}
 		default:
 			err = tooManyCallsError(ps.cfg.Self)
@@ -143,20 +144,14 @@ func (ps *Peers) Handle(handlers map[string]Answer) func(context.Context, mux.Pe
 		if !ok {
 			failure = &api.Error{Exit: 1, Text: err.Error()}
 		}
-		if err := send(callResponse{Error: failure}); err != nil {
+		if err := send(callResponse{Error: failure, Code: reasoncode.Of(err)}); err != nil {
 			ps.cfg.Log.Debug("response not sent", "peer", p.ID, "call", req.Name, "err", err)
 		}
 	}
 }
 
-// unknownCallText is the part of the error message by which nodes of every release report a call that has no handler.
-const unknownCallText = "knows no call"
-
 // Unknown reports whether err says that the call is unknown to the peer, because the peer runs an older release.
-func Unknown(err error) bool {
-	apiErr, ok := errors.AsType[*api.Error](err)
-	return ok && strings.Contains(apiErr.Text, unknownCallText)
-}
+func Unknown(err error) bool { return reasoncode.Of(err) == reasoncode.UnknownCall }
 
 // Ask makes the named call to a node, which may be this one, and passes every response to each. An *api.Error means
 // that the node rejected the call or that its handler failed. After any other error, the call may or may not have
@@ -193,6 +188,9 @@ func (ps *Peers) Ask(ctx context.Context, to topology.NodeID, name string, in an
 			return wrapErr(err)
 		case resp.Error != nil:
 			resp.Error.Status = http.StatusBadGateway
+			if code := reasoncode.OfPeerError(resp.Code, resp.Error.Text); code != reasoncode.Other {
+				return reasoncode.Wrap(code, resp.Error)
+			}
 			return resp.Error
 		}
 		if err := each(resp.Out); err != nil {

@@ -137,3 +137,19 @@ func describeUnread(s *consensus.State, p consensus.Pipeline) (reasons []string)
 	}
 	return append(reasons, describeOfflineShards(s, p)...)
 }
+
+// strandedPartitions lists the unfinished partitions and shards that wait for a node outside the roster.
+func strandedPartitions(s *consensus.State, p consensus.Pipeline) (names []string) {
+	for _, c := range p.Claims {
+		_, inRoster := s.Node(c.Holder)
+		if holderLeft := c.Holder != "" && !inRoster; holderLeft && !c.Done && len(p.ShardsOf(c.Role)) == 0 {
+			names = append(names, c.Role+"/"+c.Partition)
+		}
+	}
+	for _, sh := range p.Shards {
+		if AwaitedFor(p, sh, s.Roster) != "" {
+			names = append(names, sh.Role+"/"+sh.Partition())
+		}
+	}
+	return names
+}

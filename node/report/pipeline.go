@@ -61,6 +61,7 @@ func (v Survey) Pipeline(s *consensus.State, p consensus.Pipeline, unreachable [
 			continue
 		}
 		if inRoster {
+			out.Retrying = out.Retrying || r.Waits != ""
 			harmlessWaits = append(harmlessWaits, prefixWithNode(id, r.LossyLinks)...) // problems with the links of lossy edges
 		}
 		switch {
@@ -103,7 +104,7 @@ func (v Survey) Pipeline(s *consensus.State, p consensus.Pipeline, unreachable [
 	case p.BetweenRuns():
 		out.State, out.Reason = "scheduled", v.describeNotRunning(s, needed)
 	case reason != "":
-		out.State, out.Reason = "waiting", reason
+		out.State, out.Reason, out.Stranded = "waiting", reason, strandedPartitions(s, p)
 	default:
 		// Explain what a running pipeline is doing. Among other things, a whole-input role may be collecting its input, and a
 		// sink may be buffering records for an upload.

@@ -2,7 +2,7 @@ package report
 
 import (
 	"weir/consensus"
-	"weir/internal/failure/idlereason"
+	"weir/internal/failure/reasoncode"
 )
 
 // Refused returns the roles that node n is expected to run but cannot, as a map from "pipeline/role" to the reason. A
@@ -23,7 +23,7 @@ func Refused(s *consensus.State, n Node) map[string]string {
 			// Lacks returns a missing tag, or "". The tags matter because a shipped role is sent to nodes without them too.
 			assigned := entry.Serves(p.Name, r.Name) || r.Lacks(entry) == ""
 			// n.Idle says why a role is not running. Count only the reasons for which somebody has to fix this node.
-			if assigned && idlereason.IsNodeFault(n.Idle[name]) {
+			if assigned && reasoncode.IsNodeFault(n.IdleCode(name)) {
 				reasons[name] = n.Idle[name]
 			}
 		}

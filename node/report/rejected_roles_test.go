@@ -7,7 +7,6 @@ import (
 
 	"weir/consensus"
 	"weir/gossip"
-	"weir/internal/failure/idlereason"
 	"weir/topology"
 )
 
@@ -21,7 +20,7 @@ func TestRefusedListsOnlyAssignedRoles(t *testing.T) {
 	}}
 	const reason = "a fault"
 	n := Node{ID: "a", Idle: map[string]string{
-		"p/given": reason, "p/shipped": reason, "p/unplaced": idlereason.AwaitingPlacement, "p/other": reason, "run/shipped": reason, "failed/given": reason,
+		"p/given": reason, "p/shipped": reason, "p/unplaced": "it waits for the leader to place its state", "p/other": reason, "run/shipped": reason, "failed/given": reason,
 	}}
 	got, want := slices.Sorted(maps.Keys(Refused(s, n))), []string{"p/given", "p/shipped"}
 	if !slices.Equal(got, want) {

@@ -16,6 +16,7 @@ import (
 
 	"weir/consensus"
 	"weir/internal/base/fieldpath"
+	"weir/internal/failure/reasoncode"
 	"weir/internal/responsecache"
 	"weir/node/api"
 	"weir/node/internal/healthreport"
@@ -53,7 +54,26 @@ type Node struct {
 	Idle     map[string]string `json:"idle,omitempty"`     // "pipeline/role" -> why that assigned role does not run
 	Dead     map[string]int    `json:"dead,omitempty"`     // "pipeline/role" -> number of dead letters stored here
 
+	// IdleCodes classifies each entry of Idle. IdleRuns has the number of the scheduled run, if any, for which the role
+	// failed to start. Nodes up to release 0.6.0 send neither.
+	IdleCodes map[string]reasoncode.Code `json:"idle_codes,omitempty"`
+	IdleRuns  map[string]uint64          `json:"idle_runs,omitempty"`
+
 	Paths map[topology.NodeID]Path `json:"paths,omitempty"` // network stats for each peer that it has links to
+}
+
+// IdleCode classifies the reason why "pipeline/role" does not run on the node. It returns "" if there is none.
+func (n Node) IdleCode(name string) reasoncode.Code {
+	return reasoncode.OfIdleRole(n.IdleCodes[name], n.Idle[name])
+}
+
+// failedToStart reports whether the node could not start "pipeline/role" for the given scheduled run.
+func (n Node) failedToStart(name string, run uint64) bool {
+	failedRun := n.IdleRuns[name]
+	if n.IdleCodes[name] == "" {
+		failedRun = reasoncode.FailedRun(n.Idle[name])
+	}
+	return failedRun != 0 && failedRun == run
 }
 
 // Path holds the stats of the network path between two nodes, such as round-trip time and packet loss.

@@ -69,8 +69,9 @@ func (v Survey) Unstartable(s *consensus.State, p consensus.Pipeline) string {
 	for _, r := range p.Roles {
 		reason, hasFallback := "", false
 		for _, n := range s.Roster {
-			switch cause, failed := strings.CutPrefix(v.Last[n.ID].Idle[p.Name+"/"+r.Name], CannotStart(p)+": "); {
-			case failed:
+			switch last, name := v.Last[n.ID], p.Name+"/"+r.Name; {
+			case last.failedToStart(name, p.Runs.Newest().Number):
+				cause := strings.TrimPrefix(last.Idle[name], CannotStart(p)+": ")
 				reason = fmt.Sprintf("role %s cannot start on %s: %s", r.Name, n.ID, strings.TrimPrefix(cause, "role "+r.Name+": "))
 			case p.ServedBy(n, r.Name):
 				hasFallback = r.Shared || r.Kind != topology.KindTap

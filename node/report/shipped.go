@@ -6,14 +6,14 @@ import (
 	"strings"
 
 	"weir/consensus"
-	"weir/internal/failure/idlereason"
+	"weir/internal/failure/reasoncode"
 	"weir/topology"
 )
 
 // Arriving means that the files of a shipped role have not reached a node yet. It is one of the reasons in Node.Idle,
 // the map in which a node reports why its roles are not running. A shipped role is one whose definition the cluster
 // distributes, in the field Spec, so that nodes can run it without a pipeline file of their own.
-const Arriving = idlereason.AwaitingFiles
+const Arriving = "its files are on their way"
 
 // describeStartFailures describes the nodes that cannot start a role which is shipped to them, and why. It returns ""
 // if there are none. A Survey is the result of polling all nodes, and its field Last holds the latest report of each.
@@ -23,7 +23,8 @@ func (v Survey) describeStartFailures(s *consensus.State, p consensus.Pipeline) 
 		for _, n := range s.Roster {
 			// Some roles run on only a fixed number of nodes. MayServe returns an error for all other nodes, which are not expected
 			// to run the role.
-			if reason := v.Last[n.ID].Idle[p.Name+"/"+r.Name]; r.Spec != "" && idlereason.IsPermanent(reason) && p.MayServe(r, n.ID) == nil {
+			last, name := v.Last[n.ID], p.Name+"/"+r.Name
+			if reason := last.Idle[name]; r.Spec != "" && reasoncode.IsPermanent(last.IdleCode(name)) && p.MayServe(r, n.ID) == nil {
 				reasons = append(reasons, fmt.Sprintf("role %s does not run on %s: %s", r.Name, n.ID, reason))
 			}
 		}

@@ -102,7 +102,8 @@ func (v Survey) nodeStatus(s *consensus.State, self topology.NodeID, memberList 
 			ID: string(id), Addr: node.Addr, Roles: v.rolesOfNode(s, node), Tags: node.Tags, State: "alive",
 			Voter: s.Votes(id), Leader: s.Leader == id,
 			// last.Held is the memory of unacked records, and last.Idle says why assigned roles are not running.
-			PID: last.PID, CPUSeconds: last.CPU, RSSBytes: last.RSS, HeldBytes: last.Held, MemoryBytes: last.Memory, NotRunning: last.Idle,
+			PID: last.PID, CPUSeconds: last.CPU, RSSBytes: last.RSS, HeldBytes: last.Held, MemoryBytes: last.Memory,
+			NotRunning: last.Idle, NotRunningCodes: last.IdleCodes,
 		}
 		if m, ok := members[id]; ok && id != self {
 			out.State = string(m.State)

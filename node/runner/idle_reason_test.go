@@ -4,11 +4,11 @@ import (
 	"testing"
 
 	"weir/consensus"
-	"weir/internal/failure/idlereason"
+	"weir/internal/failure/reasoncode"
 	"weir/topology"
 )
 
-// Package idlereason classifies reasons by their text, so it must agree with the errors that produce that text.
+// Older nodes classify a reason by its text, so the text must agree with the code.
 func TestIdleReasonsAreClassifiedCorrectly(t *testing.T) {
 	whole := topology.Role{Name: "r", Kind: topology.KindWhole, Nodes: 1}
 	ordered := topology.Role{Name: "r", Gather: topology.GatherOrder}
@@ -27,9 +27,12 @@ func TestIdleReasonsAreClassifiedCorrectly(t *testing.T) {
 		{errOldRelease, true, false},
 		{errStorageMismatch, true, true},
 	} {
-		why := c.why.Error()
-		if idlereason.IsPermanent(why) != c.final || idlereason.IsNodeFault(why) != c.rejection {
-			t.Errorf("%s: final %t, a refusal %t; want %t, %t", why, idlereason.IsPermanent(why), idlereason.IsNodeFault(why), c.final, c.rejection)
+		why := reasoncode.Of(c.why)
+		if decoded := reasoncode.OfIdleRole("", c.why.Error()); decoded != why {
+			t.Errorf("%v: its text means %q, want %q", c.why, decoded, why)
+		}
+		if reasoncode.IsPermanent(why) != c.final || reasoncode.IsNodeFault(why) != c.rejection {
+			t.Errorf("%s: final %t, a refusal %t; want %t, %t", why, reasoncode.IsPermanent(why), reasoncode.IsNodeFault(why), c.final, c.rejection)
 		}
 	}
 }

@@ -3,11 +3,13 @@ package runner
 import (
 	"cmp"
 	"context"
+	"errors"
 	"maps"
 	"slices"
 	"time"
 
 	"weir/internal/base/fieldpath"
+	"weir/internal/failure/reasoncode"
 	"weir/node/api"
 	"weir/node/internal/healthreport"
 	"weir/node/report"
@@ -21,8 +23,8 @@ import (
 // its running taps: the records of weir put, or replayed dead letters. No node serves the tap that weir put writes to,
 // so that tap is reported by the nodes that have run an injection for it.
 func (rn *Runner) Report(r *report.Node) {
-	// r.Idle maps each role that this node serves but is not running to the reason.
-	r.Epoch, r.Draining, r.Idle = rn.reconciledEpoch.Load(), rn.draining.Load(), rn.idleReasonsByName()
+	r.Epoch, r.Draining = rn.reconciledEpoch.Load(), rn.draining.Load()
+	rn.reportIdleRoles(r)
 	r.SickDisk = rn.diskProblem() // why this node's disk cannot store state, if it cannot
 	// Programs maps each role to a hash of its program.
 	r.Programs = make(map[string]string)
@@ -41,6 +43,20 @@ func (rn *Runner) Report(r *report.Node) {
 		}
 	}
 	r.Roles = append(r.Roles, rn.injections.report()...)
+}
+
+// reportIdleRoles adds the reason for each role that this node serves but is not running.
+func (rn *Runner) reportIdleRoles(r *report.Node) {
+	rn.mu.Lock()
+	defer rn.mu.Unlock()
+	r.Idle, r.IdleCodes, r.IdleRuns = make(map[string]string), make(map[string]reasoncode.Code), make(map[string]uint64)
+	for key, reason := range rn.idleReasons {
+		name := key.Pipeline + "/" + key.Role
+		r.Idle[name], r.IdleCodes[name] = reason.Error(), reasoncode.Of(reason)
+		if failed, ok := errors.AsType[*runStartError](reason); ok {
+			r.IdleRuns[name] = failed.run
+		}
+	}
 }
 
 // successReporter is a handler that knows whether it has processed any line without an error.

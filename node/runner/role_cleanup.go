@@ -48,7 +48,7 @@ func (rn *Runner) cleanUpRemoved(s *consensus.State) {
 		_, has := p.Whole().Role(key.Role)
 		return !has
 	}
-	maps.DeleteFunc(rn.idleReasons, func(key Key, _ string) bool { return removed(key) })
+	maps.DeleteFunc(rn.idleReasons, func(key Key, _ error) bool { return removed(key) })
 	// checkedVersions holds, for each role, the last version of its pipeline in which this node could build it.
 	maps.DeleteFunc(rn.checkedVersions, func(key Key, _ uint64) bool { return removed(key) })
 }

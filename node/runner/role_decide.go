@@ -6,7 +6,7 @@ import (
 	"slices"
 
 	"weir/consensus"
-	"weir/internal/failure/idlereason"
+	"weir/internal/failure/reasoncode"
 	"weir/internal/state/shardhost"
 	"weir/topology"
 )
@@ -85,8 +85,9 @@ const (
 
 // These errors explain why a role with shards is not running.
 var (
-	errShardsUnplaced  = errors.New(idlereason.AwaitingPlacement)
-	errOldRelease      = errors.New(idlereason.NeedsUpgrade)
+	errShardsUnplaced = reasoncode.Errorf(reasoncode.AwaitingPlacement, "it waits for the leader to place its state")
+	errOldRelease     = reasoncode.Errorf(reasoncode.NeedsUpgrade,
+		"it keeps state, which needs all nodes to run release 0.4.0 or later: upgrade the others")
 	errStorageMismatch = errors.New("it was started with a different kind of state: start this node with the earlier file, or start over with --from-start")
 )
 

@@ -1,10 +1,10 @@
 package runner
 
 import (
-	"fmt"
 	"slices"
 
 	"weir/consensus"
+	"weir/internal/failure/reasoncode"
 	"weir/topology"
 )
 
@@ -22,5 +22,6 @@ func checkEphemeralMayClaim(s *consensus.State, p consensus.Pipeline, r topology
 	if len(persistent) < max(r.Nodes, 1) { // r.Nodes is the number of nodes that the role needs
 		return nil
 	}
-	return fmt.Errorf("this node is ephemeral, so it leaves the state of role %s to %s, and stands by", r.Name, persistent[0].ID)
+	return reasoncode.Errorf(reasoncode.Standby,
+		"this node is ephemeral, so it leaves the state of role %s to %s, and stands by", r.Name, persistent[0].ID)
 }

@@ -4,7 +4,7 @@ import (
 	"testing"
 
 	"weir/consensus"
-	"weir/internal/failure/idlereason"
+	"weir/internal/failure/reasoncode"
 	"weir/topology"
 )
 
@@ -26,7 +26,7 @@ func TestEphemeralNodeDefersToPersistentNodes(t *testing.T) {
 		r := topology.Role{Name: "sort", Kind: c.kind, Nodes: 1}
 		p := consensus.Pipeline{Pipeline: topology.Pipeline{Name: "p", Roles: []topology.Role{r}}, Claims: []consensus.Claim{{Role: "sort", Holder: c.holder}}}
 		err := checkEphemeralMayClaim(&consensus.State{Roster: []topology.Node{c.self, c.other}}, p, r, c.self)
-		if (err != nil) != c.yields || err != nil && idlereason.IsPermanent(err.Error()) {
+		if (err != nil) != c.yields || err != nil && reasoncode.IsPermanent(reasoncode.Of(err)) {
 			t.Errorf("%s: got %v, want it to yield: %v", name, err, c.yields)
 		}
 	}

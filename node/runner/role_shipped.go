@@ -14,6 +14,7 @@ import (
 
 	"weir/consensus"
 	"weir/internal/base/wait"
+	"weir/internal/failure/reasoncode"
 	"weir/node/report"
 	"weir/topology"
 )
@@ -32,7 +33,7 @@ const minFetchRetryDelay, maxFetchRetryDelay = 500 * time.Millisecond, 10 * time
 type Maker = func(topology.Pipeline, topology.Role) (Role, error)
 
 var (
-	errStillFetching   = errors.New(report.Arriving) // Arriving is the status text for a role whose files are being fetched.
+	errStillFetching   = reasoncode.Errorf(reasoncode.AwaitingFiles, report.Arriving)
 	errProgramReplaced = errors.New("the pipeline has a different program for it")
 )
 

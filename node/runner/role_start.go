@@ -168,13 +168,13 @@ func (rn *Runner) launchRole(ctx context.Context, built Role, sh *shipment, s *c
 func (rn *Runner) setIdleReason(ctx context.Context, key Key, reason error, harmless bool) {
 	rn.mu.Lock()
 	logged := rn.idleReasons[key]
-	rn.idleReasons[key] = reason.Error()
+	rn.idleReasons[key] = reason
 	rn.mu.Unlock()
 	level := slog.LevelError
 	if harmless {
 		level = slog.LevelInfo
 	}
-	if logged != reason.Error() {
+	if logged == nil || logged.Error() != reason.Error() {
 		rn.Log.Log(ctx, level, "role does not run", "pipeline", key.Pipeline, "role", key.Role, "err", reason)
 	}
 }

@@ -148,7 +148,7 @@ type Runner struct {
 	// roles includes stopped roles, whose stats are reported until their pipeline is removed.
 	roles        map[Key]*roleRunner
 	rolesChanged chan struct{}             // closed and replaced when a role starts
-	idleReasons  map[Key]string            // why a role that this node serves is not running
+	idleReasons  map[Key]error             // why a role that this node serves is not running
 	settings     map[Key]settingsSnapshots // for the roles that take their settings from the cluster's copy of the pipeline
 	// shardOffers has the roles whose shards this node can host, each with the pipeline version that was checked.
 	shardOffers map[Key]uint64
@@ -181,7 +181,7 @@ func New(cfg Config) *Runner {
 	env.checkpoints.positionFile = env.positionFile
 	return &Runner{
 		nodeEnv: env, injections: newInjectionRegistry(env), links: cfg.Links.NewSet(),
-		drainRequests: make(chan Key), roles: make(map[Key]*roleRunner), rolesChanged: make(chan struct{}), idleReasons: make(map[Key]string),
+		drainRequests: make(chan Key), roles: make(map[Key]*roleRunner), rolesChanged: make(chan struct{}), idleReasons: make(map[Key]error),
 		settings: make(map[Key]settingsSnapshots), shipments: make(map[Key]*shipment), startFailed: make(map[Key]bool), backoffs: make(map[Key]ejectionBackoff),
 		shardOffers: make(map[Key]uint64), offersChanged: make(chan struct{}, 1), checkedVersions: make(map[Key]uint64),
 		lastState: jobs.StripJobs(cfg.Consensus.State()),
@@ -303,17 +303,6 @@ func (rn *Runner) openLink(l topology.Link) bool {
 	}
 	rn.links.Open(rr.ctx, rr.outlet, l)
 	return true
-}
-
-// idleReasonsByName returns a copy of idleReasons, keyed by "pipeline/role".
-func (rn *Runner) idleReasonsByName() map[string]string {
-	rn.mu.Lock()
-	defer rn.mu.Unlock()
-	reasons := make(map[string]string, len(rn.idleReasons))
-	for key, text := range rn.idleReasons {
-		reasons[key.Pipeline+"/"+key.Role] = text
-	}
-	return reasons
 }
 
 // claimNumber returns the number of the newest claim (fencing token) on a source, or 0 if there is none.

@@ -32,9 +32,21 @@ func (rn *Runner) mustWaitForRun(s *consensus.State, p consensus.Pipeline, r top
 	return len(p.Runs.Last) == 0 || r.Kind == topology.KindTap && (p.BetweenRuns() || !isStateCurrent(s, rn.Self))
 }
 
+// runStartError means that a role could not be created for a scheduled run. The leader learns of it from this node's
+// report, and ends the run if no other node can start the role either.
+type runStartError struct {
+	error
+	run uint64
+}
+
+func (e *runStartError) Unwrap() error { return e.error }
+
+func newRunStartError(p consensus.Pipeline, cause error) error {
+	return &runStartError{fmt.Errorf("%s: %w", report.CannotStart(p), cause), p.Runs.Newest().Number}
+}
+
 // buildRole creates a role with factory, and attaches its response cache. In a pipeline with scheduled runs, an error
-// gets the prefix that report.CannotStart returns. The leader finds that prefix in this node's status report, and ends
-// the run if no other node can start the role either.
+// becomes a runStartError.
 func (rn *Runner) buildRole(factory Maker, p consensus.Pipeline, r topology.Role) (Role, error) {
 	cfg, err := factory(p.Whole(), r) // Whole returns the pipeline including the removed roles that are still draining.
 	if err == nil {
@@ -43,9 +55,9 @@ func (rn *Runner) buildRole(factory Maker, p consensus.Pipeline, r topology.Role
 	switch {
 	case !p.Schedule.Reads(), errors.Is(err, errStillFetching): // errStillFetching only means that the role's shipped files have not arrived yet.
 	case err != nil:
-		err = fmt.Errorf("%s: %w", report.CannotStart(p), err)
+		err = newRunStartError(p, err)
 	case r.Kind == topology.KindWhole && !rn.Self.Disk: // a whole-input role on a node without a data directory
-		err = fmt.Errorf("%s: it keeps its input from run to run, so its node needs --data-dir", report.CannotStart(p))
+		err = newRunStartError(p, errors.New("it keeps its input from run to run, so its node needs --data-dir"))
 	}
 	return cfg, err
 }

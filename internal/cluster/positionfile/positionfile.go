@@ -10,6 +10,7 @@ import (
 
 	"weir/consensus"
 	"weir/internal/failure/exitcode"
+	"weir/internal/failure/reasoncode"
 )
 
 // formatVersion is the version of the file format.
@@ -33,7 +34,8 @@ func Read(path string) (p Positions, _ error) {
 		err = json.Unmarshal(text, &p)
 	}
 	if err != nil {
-		return p, exitcode.Errorf(exitcode.Disk, "read %s: %w: put it back, or start over with --from-start", path, err)
+		return p, reasoncode.Wrap(reasoncode.NeedsFromStart,
+			exitcode.Errorf(exitcode.Disk, "read %s: %w: put it back, or start over with --from-start", path, err))
 	}
 	if p.Version > formatVersion {
 		return p, exitcode.Errorf(exitcode.Config, "%s was written by a newer weir", path)

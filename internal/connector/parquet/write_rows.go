@@ -7,7 +7,7 @@ import (
 
 	"weir/internal/base/fieldpath"
 	"weir/internal/base/jsonl"
-	"weir/internal/connector"
+	"weir/internal/failure/reasoncode"
 )
 
 var errNotRow = errors.New("the line is not a JSON object with fields, which a row of Parquet must be: make one with parse or jq")
@@ -181,8 +181,9 @@ func (b *rowBuffer) typeMismatchError(s *fieldSchema, value []byte) error {
 	if b.columnsDeclared {
 		return fmt.Errorf("%s is %.60s, which does not fit the type %s: convert it with jq, or change columns", s.displayPath, value, name)
 	}
-	return fmt.Errorf("%s is %.60s, but %s gave it the type %s: set the types with columns on the sink",
-		s.displayPath, value, connector.InferredSchemaPhrase, name)
+	return reasoncode.Errorf(reasoncode.InferredSchema,
+		"%s is %.60s, but %s gave it the type %s: set the types with columns on the sink",
+		s.displayPath, value, reasoncode.InferredSchemaPhrase, name)
 }
 
 // parseList consumes a JSON array whose opening bracket has been read.
@@ -263,6 +264,7 @@ func (b *rowBuffer) parseMemberName(s *fieldSchema, expected int) (int, error) {
 	case b.columnsDeclared || value[0] == 'n':
 		return -1, nil
 	}
-	return 0, fmt.Errorf("%s%.100s is not among the columns of %s: list them all under columns on the sink",
-		s.displayPath, fieldpath.JQSelector(string(name)), connector.InferredSchemaPhrase)
+	return 0, reasoncode.Errorf(reasoncode.InferredSchema,
+		"%s%.100s is not among the columns of %s: list them all under columns on the sink",
+		s.displayPath, fieldpath.JQSelector(string(name)), reasoncode.InferredSchemaPhrase)
 }

@@ -23,6 +23,7 @@ import (
 	"weir/internal/cluster/callerdir"
 	"weir/internal/cluster/positionfile"
 	"weir/internal/failure/exitcode"
+	"weir/internal/failure/reasoncode"
 	"weir/internal/plan"
 	"weir/node/dead"
 )
@@ -101,7 +102,8 @@ func (d *Dir) storedPositions() (positionfile.Positions, error) {
 			return all, err
 		}
 		if pending.Version == 0 && id != callerdir.NodeName && d.loadClusterState(id) == nil {
-			return all, errors.New("the log of node " + id + " is unreadable: put it back, or start over with --from-start")
+			return all, reasoncode.Errorf(reasoncode.NeedsFromStart,
+				"the log of node "+id+" is unreadable: put it back, or start over with --from-start")
 		}
 		all.Claims = append(slices.DeleteFunc(all.Claims, func(c consensus.Claim) bool {
 			return slices.ContainsFunc(pending.Claims, func(p consensus.Claim) bool { return p.Role == c.Role })

@@ -9,10 +9,10 @@ import (
 	"io"
 	"os"
 	"path/filepath"
-	"strings"
 	"syscall"
 
 	"weir/internal/failure/exitcode"
+	"weir/internal/failure/reasoncode"
 	"weir/internal/plan"
 )
 
@@ -110,10 +110,11 @@ func (d *Dir) ApplyIfChanged(apply func() error) error {
 }
 
 // CannotResumeError returns the error for a pipeline file that cannot resume the run in this directory. It appends the
-// standard remedy, unless reason already mentions --from-start.
-func (d *Dir) CannotResumeError(reason string) error {
-	if !strings.Contains(reason, "--from-start") {
+// standard remedy, unless reason already names one.
+func (d *Dir) CannotResumeError(reason string, hasRemedy bool) error {
+	if !hasRemedy {
 		reason += "; run the earlier file, or start over with --from-start"
 	}
-	return exitcode.Errorf(exitcode.Config, "cannot resume from data directory %q: %s", d.Path, reason)
+	return reasoncode.Wrap(reasoncode.NeedsFromStart,
+		exitcode.Errorf(exitcode.Config, "cannot resume from data directory %q: %s", d.Path, reason))
 }

@@ -16,6 +16,7 @@ import (
 	"weir/internal/base/glob"
 	"weir/internal/cluster/callerdir"
 	"weir/internal/failure/exitcode"
+	"weir/internal/failure/reasoncode"
 	"weir/internal/plan"
 	"weir/node"
 	"weir/topology"
@@ -83,8 +84,9 @@ func (d *Dir) CheckNodes(nodes []plan.LocalNode) error {
 }
 
 func (d *Dir) missingNodeError(node string) error {
-	return exitcode.Errorf(exitcode.Config, "cannot resume from data directory %q: the data of node %s in %s is gone, and the other nodes need it: "+
-		"put it back, or start over with --from-start", d.Path, node, filepath.Join(d.Path, node))
+	return reasoncode.Wrap(reasoncode.NeedsFromStart,
+		exitcode.Errorf(exitcode.Config, "cannot resume from data directory %q: the data of node %s in %s is gone, and the other nodes need it: "+
+			"put it back, or start over with --from-start", d.Path, node, filepath.Join(d.Path, node)))
 }
 
 // newestClusterState returns the most recent replicated state that any node has, which is empty if there is none.

@@ -14,7 +14,6 @@ import (
 	"io/fs"
 	"log/slog"
 	"os"
-	"strings"
 	"time"
 
 	"golang.org/x/sync/errgroup"
@@ -160,8 +159,7 @@ func runToEnd(ctx context.Context, n *node.Node, p topology.Pipeline, report *Re
 	defer abort(nil)
 	progressAt := time.Now()
 	onStatus := func(st api.Status) error {
-		// The status shows that a role is retrying only in the wording of its Reason.
-		retrying := len(st.Pipelines) > 0 && strings.Contains(st.Pipelines[0].Reason, " tries again: ")
+		retrying := len(st.Pipelines) > 0 && st.Pipelines[0].Retrying
 		if report.progressed.Swap(false) || !retrying {
 			progressAt = time.Now()
 		} else if time.Since(progressAt) > retryTimeout {

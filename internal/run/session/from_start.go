@@ -12,6 +12,7 @@ import (
 	"weir/internal/cluster/callerdir"
 	"weir/internal/connector"
 	"weir/internal/failure/exitcode"
+	"weir/internal/failure/reasoncode"
 	"weir/internal/plan"
 	"weir/internal/run/datadir"
 )
@@ -50,9 +51,9 @@ func RejectionError(dataDir string, request plan.Request, verdict plan.Verdict) 
 }
 
 // withStartOverCaveats completes an error that suggests --from-start. The roles and checks that suggest it cannot know
-// what it would do to the rest of the pipeline. Their errors arrive as text, through the Raft log or from other processes.
+// what it would do to the rest of the pipeline.
 func (s *Session) withStartOverCaveats(err error) error {
-	if err == nil || !strings.Contains(err.Error(), "--from-start") {
+	if reasoncode.Of(err) != reasoncode.NeedsFromStart {
 		return err
 	}
 	if caveats := s.Dir.StartOverCaveats(s.responses.Facts); len(caveats) > 0 {

@@ -8,7 +8,6 @@ import (
 	"os"
 	"slices"
 	"strconv"
-	"strings"
 	"time"
 
 	"weir/internal/base/wait"
@@ -139,9 +138,9 @@ func replayAll(want int, request func() (api.Replayed, error)) (sum api.Replayed
 		resp, err := request()
 		sum.Letters += resp.Letters
 		sum.Again += resp.Again // the dead letters that failed again
-		sum.Notes = resp.Notes
+		sum.Notes, sum.MissingParts = resp.Notes, resp.MissingParts
 		switch {
-		case err != nil, sum.Letters >= want, len(resp.Notes) > 0 && !slices.ContainsFunc(resp.Notes, reportsMissingParts):
+		case err != nil, sum.Letters >= want, len(resp.Notes) > 0 && !resp.MissingParts:
 			return sum, err
 		case resp.Letters > 0:
 			deadline = time.Now().Add(ResumeTimeout)
@@ -152,11 +151,6 @@ func replayAll(want int, request func() (api.Replayed, error)) (sum api.Replayed
 			return sum, nil
 		}
 	}
-}
-
-// reportsMissingParts recognizes the message of package letters about a merge whose stored parts were not found.
-func reportsMissingParts(message string) bool {
-	return strings.Contains(message, "no node that responds")
 }
 
 // finish inspects the data directory after the last node has stopped, and adds the results to stats. It returns an

@@ -12,7 +12,7 @@ import (
 func TestReplayWaitsForLateNodes(t *testing.T) {
 	silent := api.Replayed{Silent: []string{"work-2"}}
 	rejected := api.Replayed{Notes: []string{"it is of a job"}}
-	incomplete := api.Replayed{Notes: []string{"p: 1 cannot be replayed, since no node that responds has the other parts"}}
+	incomplete := api.Replayed{MissingParts: true, Notes: []string{"p: 1 cannot be replayed"}}
 	for name, tt := range map[string]struct {
 		rounds []api.Replayed // successive responses; the last one repeats
 		want   api.Replayed

@@ -5,11 +5,11 @@ import (
 	"context"
 	"fmt"
 	"slices"
-	"strings"
 	"time"
 
 	"weir/internal/cluster/runmonitor"
 	"weir/internal/failure/exitcode"
+	"weir/internal/failure/reasoncode"
 	"weir/internal/pipefile"
 	"weir/internal/run"
 	"weir/node"
@@ -69,7 +69,7 @@ func (s *Session) applyFile(p api.Pipeline) (bool, error) {
 	var change api.Plan
 	// The first request only previews the change. Its response says why the cluster would reject it, if it would.
 	if api.Do(ctx, addr, api.Path("POST /v1/pipelines/%s/plan", p.Name), rev, &change) == nil && change.Refused != "" {
-		return false, s.Dir.CannotResumeError(change.Refused)
+		return false, s.Dir.CannotResumeError(change.Refused, change.NeedsFromStart)
 	}
 	return api.Do(ctx, addr, api.Path("PUT /v1/pipelines/%s", p.Name), rev, &change) == nil, nil
 }
@@ -83,7 +83,7 @@ func (s *Session) reportResume(p api.Pipeline) {
 
 // failureError returns the error for a failed pipeline. With a data directory, it adds that the next run can resume.
 func (s *Session) failureError(p api.Pipeline) error {
-	if s.DataDir != "" && p.ExitCode != exitcode.BrokenPipe && !strings.Contains(p.Reason, "--from-start") {
+	if s.DataDir != "" && p.ExitCode != exitcode.BrokenPipe && reasoncode.OfStoredFailure(p.Reason) != reasoncode.NeedsFromStart {
 		p.Reason += fmt.Sprintf("; when that is fixed, the next run with --data-dir %s resumes", s.DataDir)
 	}
 	return &node.FailedError{Pipeline: p}
@@ -108,7 +108,7 @@ func (s *Session) applyEditInProcess(ctx context.Context, nodeCfg node.Config) e
 		rev.Version = p.Version
 		switch change, err := n.Apply(ctx, rev); {
 		case change.Refused != "":
-			return s.Dir.CannotResumeError(change.Refused)
+			return s.Dir.CannotResumeError(change.Refused, change.NeedsFromStart)
 		case err != nil:
 			return err
 		}
@@ -130,7 +130,7 @@ func (s *Session) applyEditInChildren(ctx context.Context, target run.LocalProce
 		hasRoles := func(n api.Node) bool { return len(n.Roles) > 0 && n.State != "left" }
 		switch p := runmonitor.PipelineOf(st, s.Name); {
 		case time.Since(start) > ResumeTimeout:
-			return s.Dir.CannotResumeError("its nodes did not accept the changed file")
+			return s.Dir.CannotResumeError("its nodes did not accept the changed file", false)
 		// target.Seen.Missing is true while one of the node processes is not in the member list. Wait until all of them are
 		// listed, and none is listed with roles.
 		case s.isReadyToApply(st) && !target.Seen.Missing && !slices.ContainsFunc(st.Nodes, hasRoles):

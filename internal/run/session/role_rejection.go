@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"weir/internal/failure/exitcode"
-	"weir/internal/failure/idlereason"
+	"weir/internal/failure/reasoncode"
 	"weir/internal/plan"
 	"weir/internal/run/datadir"
 	"weir/node/api"
@@ -47,9 +47,9 @@ func findRejectedRole(p *plan.Plan, startedNodes []plan.LocalNode, nodeStatuses 
 			// Under `weir run`, a single node with the fixed ID RunNodeID serves every role. Otherwise each node serves one.
 			serves := p.RunMode().Place == plan.SingleNode && n.ID == datadir.RunNodeID || slices.Contains(startedNodes, plan.LocalNode{ID: n.ID, Role: name})
 			// NotRunning gives, for each role, the reason why the node does not run it.
-			reason := n.NotRunning[p.File().Pipeline.Name+"/"+name]
-			if serves && idlereason.IsPermanent(reason) {
-				reasons = append(reasons, reason)
+			key := p.File().Pipeline.Name + "/" + name
+			if serves && reasoncode.IsPermanent(n.NotRunningCode(key)) {
+				reasons = append(reasons, n.NotRunning[key])
 			}
 		}
 		if len(reasons) >= max(p.File().Roles[name].Nodes, 1) { // Nodes is the number of nodes that the run starts for the role.

@@ -4,7 +4,7 @@ import (
 	"testing"
 	"time"
 
-	"weir/internal/failure/idlereason"
+	"weir/internal/failure/reasoncode"
 	"weir/internal/pipefile"
 	"weir/internal/plan"
 	"weir/node/api"
@@ -22,7 +22,8 @@ func TestOnlyLastingRejectionFailsRun(t *testing.T) {
 	}
 	rejected, running := rejectedBy("b-1", true), api.Status{Quorum: true}
 	other := api.Status{Quorum: true, Nodes: []api.Node{{ID: "a-1", NotRunning: map[string]string{"p/a": "it needs lines"}}}}
-	waiting := api.Status{Quorum: true, Nodes: []api.Node{{ID: "b-1", NotRunning: map[string]string{"p/b": idlereason.AwaitingPlacement}}}}
+	waiting := api.Status{Quorum: true, Nodes: []api.Node{{ID: "b-1", NotRunning: map[string]string{"p/b": "any text"},
+		NotRunningCodes: map[string]reasoncode.Code{"p/b": reasoncode.AwaitingPlacement}}}}
 	const noShard = "this node owns no shard of role b, and stands by"
 	unowned := api.Status{Quorum: true, Nodes: []api.Node{{ID: "b-1", NotRunning: map[string]string{"p/b": noShard}}}}
 	for _, tt := range []struct {

@@ -5,9 +5,9 @@ import (
 	"fmt"
 	"strings"
 
-	"weir/internal/connector"
 	"weir/internal/connector/kinds"
 	"weir/internal/failure/exitcode"
+	"weir/internal/failure/reasoncode"
 	"weir/internal/run/datadir"
 	"weir/node/api"
 )
@@ -28,7 +28,7 @@ func (s *Session) checkSchemaMismatches(p api.Pipeline) error {
 		}
 		if count > 0 {
 			// Shorten the reason: keep it up to the first colon after the phrase that marks a schema mismatch.
-			beforePhrase, _, _ := strings.Cut(reason, connector.InferredSchemaPhrase)
+			beforePhrase, _, _ := strings.Cut(reason, reasoncode.InferredSchemaPhrase)
 			fromPhrase, _, _ := strings.Cut(reason[len(beforePhrase):], ": ")
 			return exitcode.Errorf(exitcode.Data, "role %s has %s that did not fit the columns which weir guessed (%s%s): %s",
 				d.Role, api.Plural(count, "dead letter"), beforePhrase, fromPhrase, schemaMismatchRemedy(sink))
@@ -50,7 +50,7 @@ func (s *Session) countSchemaMismatches(role string) (count int, reason string, 
 	all, err := store.List(api.Pick{Name: s.Name + "/" + role})
 	keptAt := s.Dir.LettersKeptAt() // Older dead letters belong to the output that --from-start has replaced.
 	for _, l := range all.Letters {
-		if l.TimeMS >= keptAt.UnixMilli() && strings.Contains(l.Reason, connector.InferredSchemaPhrase) {
+		if l.TimeMS >= keptAt.UnixMilli() && reasoncode.OfDeadLetter(l.Reason) == reasoncode.InferredSchema {
 			count++
 			reason = l.Reason
 		}

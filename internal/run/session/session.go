@@ -19,6 +19,7 @@ import (
 	"weir/internal/cluster/runmonitor"
 	"weir/internal/connector/kinds"
 	"weir/internal/failure/exitcode"
+	"weir/internal/failure/reasoncode"
 	"weir/internal/plan"
 	"weir/internal/run/datadir"
 	"weir/internal/run/supervisor"
@@ -165,7 +166,12 @@ func Open(cfg Config) (s *Session, err error) {
 func (s *Session) Close(err error) error {
 	defer s.Dir.Unlock()
 	s.Dir.RecordShardStores()
-	err = s.withStartOverCaveats(s.translateDeadLimit(s.saveResumeState(err)))
+	err = s.translateDeadLimit(s.saveResumeState(err))
+	// A role's error has lost its code on the way through the Raft log.
+	if err != nil && reasoncode.OfStoredFailure(err.Error()) == reasoncode.NeedsFromStart {
+		err = reasoncode.Wrap(reasoncode.NeedsFromStart, err)
+	}
+	err = s.withStartOverCaveats(err)
 	return cmp.Or(err, s.responses.EndRun(s.outcome.Complete, s.Verb.Notify))
 }
 

@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"encoding/json"
 	"errors"
-	"fmt"
 	"regexp"
 	"slices"
 	"strings"
@@ -14,6 +13,7 @@ import (
 	"weir/internal/base/fieldpath"
 	"weir/internal/base/jsonl"
 	"weir/internal/connector"
+	"weir/internal/failure/reasoncode"
 )
 
 // csvEncoding converts JSON objects into CSV rows (RFC 4180), each followed by a newline. It is the connector.Encoding
@@ -125,7 +125,8 @@ func (e *csvEncoding) extractValues(values [][]byte, line []byte) error {
 		if i, ok := e.indexByName[string(name)]; ok {
 			values[i] = value
 		} else if !e.columnsDeclared && value[0] != 'n' { // Only null starts with n.
-			return fmt.Errorf("its field %.40q is not a column, since the first rows lacked it: name all columns in header", name)
+			return reasoncode.Errorf(reasoncode.InferredSchema,
+				"its field %.40q is not a column, since %s lacked it: name all columns in header", name, reasoncode.InferredSchemaPhrase)
 		}
 	}
 	// A declared column that matched no top-level field may be a path to a nested one, such as user.id.

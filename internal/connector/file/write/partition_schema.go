@@ -26,6 +26,7 @@ import (
 
 	"weir/internal/connector"
 	"weir/internal/connector/fileseries"
+	"weir/internal/failure/reasoncode"
 	"weir/stream"
 )
 
@@ -83,10 +84,9 @@ func (s *partitionedSink) adviceForNewSchema() string {
 // files, declaring the columns is not enough, because the existing files keep the old ones.
 func (s *partitionedSink) withSchemaAdvice(err error) error {
 	// The advice does not apply to a sink without a target, nor to one that writes a single file. The latter has a template
-	// without placeholders, which equals its own constant prefix. An error about inferred columns is recognized by a fixed
-	// phrase in its text.
+	// without placeholders, which equals its own constant prefix.
 	if s.target == nil || (fileseries.Series{Name: s.cfg.Template}).Prefix() == s.cfg.Template ||
-		!strings.Contains(err.Error(), connector.InferredSchemaPhrase) {
+		reasoncode.Of(err) != reasoncode.InferredSchema {
 		return err
 	}
 	if s.adoptedSchemaFrom != "" {
