@@ -49,19 +49,6 @@ func (ai *assemblyIntake) admitRecord(rb *receivedBatch, _ *Batch) bool {
 	return true
 }
 
-// retryRecord arranges for record i of b, which has failed, to be retried on this node. n describes the failure.
-func (ai *assemblyIntake) retryRecord(b *Batch, i int, n wire.Nack) {
-	retry := ai.inlet.keyed.prepareRetry(b, i, n)
-	// Detach the record from its link, so that it is not dropped if that link closes. The records that are queued after it would
-	// not be dropped either.
-	retry.receiver = nil
-	// If the record is merged from a group of parts, their bodies must stay in memory for the next attempt.
-	if retry.group = b.emitters[i].group; retry.group != nil {
-		retry.group.retainBuffers()
-	}
-	b.retries = append(b.retries, retry)
-}
-
 // canDeliverNow reports whether r may go directly into the batch that is being filled. It may if no other record of its
 // slot is ahead of it, and it does not need a batch of its own.
 func (ai *assemblyIntake) canDeliverNow(r *wire.Record) bool {
@@ -101,7 +88,7 @@ func (ai *assemblyIntake) requestTick() {
 	in.afterFuncLocked(max(ai.Timeout/ticksPerTimeout, time.Millisecond), func() {
 		switch ai.tickScheduled = false; {
 		case in.closed:
-		case in.paused || in.halt.requested != HaltNone || in.keyed.isAssembledQueueFull() ||
+		case in.pause.isOn || in.halt.requested != HaltNone || in.keyed.isAssembledQueueFull() ||
 			len(in.queue) > 0 && time.Since(in.queue[0].receivedAt) > maxDispatchDelay:
 			ai.requestTick()
 		default:

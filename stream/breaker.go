@@ -39,179 +39,195 @@ func decidedError(cause error, d breaker.Decision) error {
 	return breaker.MarkDecided(Retry(d.Delay, errors.New(cause.Error())), d)
 }
 
-// outageState is what an inlet needs besides its breaker, to wait and to say why. Protected by Inlet.mu.
-type outageState struct {
-	lastErr   error       // of the latest failure
-	loggedAt  time.Time   // when the log last said that the role waits
-	awaitsLog bool        // the log has yet to say that the role continues
-	timer     *time.Timer // wakes the dispatcher when a probe is due or a pause ends
-	isPolling bool        // pollInputEnd is scheduled
+// breakerRule is the admissionRule that applies a role's breaker. Protected by Inlet.mu.
+type breakerRule struct {
+	cfg     *InletConfig
+	lock    *dispatchLock
+	health  *healthTracker
+	input   breakerInput
+	circuit *breaker.Breaker // nil if the role has no breaker; the pointer is constant
+
+	lastErr   error     // of the latest failure
+	loggedAt  time.Time // when the log last said that the role waits
+	awaitsLog bool      // the log has yet to say that the role continues
+	timer     wakeTimer // fires when a probe is due or a pause ends
+	isPolling bool      // pollInputEnd is scheduled
+	isStopped bool      // the role has stopped, so polling ends
+}
+
+// breakerInput has the two questions that a breakerRule asks about the role's input, with Inlet.mu held.
+type breakerInput struct {
+	state      func() intakeState
+	isAllTried func() bool // the role has no untried record, and will get none
 }
 
 func breakerID(id ID) breaker.ID {
 	return breaker.ID{Source: id.Source, Gen: id.Gen, Seq: id.Seq, Path: id.Path}
 }
 
-// bypassesBreaker reports whether records must leave the queue regardless of the breaker, because other nodes should get
-// them. The senders of an unhealthy node space out its probes themselves. The caller must hold in.mu.
-func (in *Inlet) bypassesBreaker() bool {
-	return in.halt.isActive() || in.healthStatus() >= health.Suspect && in.intake == plainIntake{}
+// isBypassed reports whether records must leave the queue regardless of the breaker, because other nodes should get
+// them. The senders of an unhealthy node space out its probes themselves.
+func (br *breakerRule) isBypassed(s intakeState) bool {
+	return s.isHalted || br.health.status() >= health.Suspect && s.canReturn
 }
 
-// takesOnlyProbes reports whether records are waiting for an open breaker. The caller must hold in.mu.
-func (in *Inlet) takesOnlyProbes() bool {
-	return in.breaker != nil && in.breaker.IsOpen() && !in.bypassesBreaker()
+// takesOnlyProbes reports whether records are waiting for an open breaker.
+func (br *breakerRule) takesOnlyProbes(s intakeState) bool {
+	return br.circuit != nil && br.circuit.IsOpen() && !br.isBypassed(s)
 }
 
-// awaitsBreaker reports whether the inlet must wait for a probe, or for the end of a pause. The caller must hold in.mu.
-func (in *Inlet) awaitsBreaker() bool {
-	if in.breaker == nil || !in.breaker.IsOpen() && in.breaker.PausedUntil().IsZero() || in.bypassesBreaker() {
-		return false
+// allowance is 0 until a probe is due or a pause has ended, and then 1 for a probe.
+func (br *breakerRule) allowance(s intakeState) int {
+	isInactive := br.circuit == nil || !br.circuit.IsOpen() && br.circuit.PausedUntil().IsZero()
+	if isInactive || br.isBypassed(s) {
+		return unlimitedRecords
 	}
-	at, ok := in.nextCallTime()
-	return !ok || time.Now().Before(at)
+	switch at, ok := br.nextCallTime(); {
+	case !ok || time.Now().Before(at):
+		return 0
+	case br.circuit.IsOpen():
+		return 1
+	}
+	return unlimitedRecords
 }
 
 // nextCallTime returns the earliest time at which the breaker allows a call. ok is false if a probe must finish first.
-func (in *Inlet) nextCallTime() (at time.Time, ok bool) {
-	pausedUntil := in.breaker.PausedUntil()
-	if !in.breaker.IsOpen() {
+func (br *breakerRule) nextCallTime() (at time.Time, ok bool) {
+	pausedUntil := br.circuit.PausedUntil()
+	if !br.circuit.IsOpen() {
 		return pausedUntil, true
 	}
-	if at, ok = in.breaker.NextProbe(); at.Before(pausedUntil) {
+	if at, ok = br.circuit.NextProbe(); at.Before(pausedUntil) {
 		at = pausedUntil
 	}
 	return at, ok
 }
 
-// wakeForNextCall makes the dispatcher look at the queue as soon as the breaker allows a call. The caller must hold in.mu.
-func (in *Inlet) wakeForNextCall() {
-	at, _ := in.nextCallTime()
-	switch delay := time.Until(at); {
-	case delay <= 0:
-		in.dispatchCond.Signal()
-	case in.outage.timer == nil:
-		in.outage.timer = in.afterFuncLocked(delay, in.dispatchCond.Signal)
-	default:
-		in.outage.timer.Reset(delay)
-	}
+// wakeForNextCall makes the dispatcher look at the queue as soon as the breaker allows a call.
+func (br *breakerRule) wakeForNextCall() {
+	at, _ := br.nextCallTime()
+	br.timer.wakeAt(br.lock, at)
 }
 
-// offerAsProbe lets the breaker mark a batch of one record as the probe, or as skipped. The caller must hold in.mu.
-func (in *Inlet) offerAsProbe(b *Batch, now time.Time) {
+// onCallStart lets an open breaker mark a batch of one record as the probe, or as skipped.
+func (br *breakerRule) onCallStart(b *Batch, s intakeState, now time.Time) {
+	if !br.takesOnlyProbes(s) {
+		return
+	}
 	r := &b.Records[0]
-	choice := in.breaker.Offer(breaker.Candidate{
+	choice := br.circuit.Offer(breaker.Candidate{
 		ID: breakerID(r.ID), Lines: int(r.lineCount()), IsRetry: r.Attempt > 1, IsKeyed: r.KeySlot != 0,
 	}, now)
 	b.call.skipped, b.call.probe, b.call.probesLine = choice == breaker.Skip, choice != breaker.Skip, choice == breaker.ProbeLine
 }
 
-// endProbe allows the next probe, if b was one. The caller must hold in.mu.
-func (in *Inlet) endProbe(b *Batch) {
+// endProbe allows the next probe, if b was one.
+func (br *breakerRule) endProbe(b *Batch) {
 	if b.call.probe {
-		in.breaker.EndProbe(time.Now())
-		in.wakeForNextCall()
+		br.circuit.EndProbe(time.Now())
+		br.wakeForNextCall()
 	}
 }
 
-// reportHandled tells the breaker which records of a batch were handled. It acquires in.mu.
-func (in *Inlet) reportHandled(b *Batch) {
-	if in.breaker == nil {
+// reportHandled tells the breaker which records of a batch were handled. It acquires Inlet.mu.
+func (br *breakerRule) reportHandled(b *Batch) {
+	if br.circuit == nil {
 		return
 	}
 	var called *Record
-	in.mu.Lock()
+	br.lock.mu.Lock()
 	for i := range b.Records {
 		// A blank line may need no call, and a block with dead letters has reported its own successes.
 		r := &b.Records[i]
-		if b.emitters[i].nackErr == nil && in.breaker.Finish(breakerID(r.ID)) && (r.Parts != nil || !jsonl.IsBlank(r.Body)) {
+		if b.emitters[i].nackErr == nil && br.circuit.Finish(breakerID(r.ID)) && (r.Parts != nil || !jsonl.IsBlank(r.Body)) {
 			called = r
 		}
 	}
-	if called == nil || in.cfg.Breaker.Caches || b.call.replayed == b.Len() { // Outputs from a cache or the journal had no call.
-		in.mu.Unlock()
+	if called == nil || br.cfg.Breaker.Caches || b.call.replayed == b.Len() { // Outputs from a cache or the journal had no call.
+		br.lock.mu.Unlock()
 		return
 	}
-	in.reportSuccessAndUnlock(called)
+	br.reportSuccessAndUnlock(called)
 }
 
-// reportSuccessAndUnlock tells the breaker of a successful call for r, and releases in.mu.
-func (in *Inlet) reportSuccessAndUnlock(r *Record) {
-	wasOpen, shouldLog := in.breaker.IsOpen(), in.outage.awaitsLog
-	in.outage.awaitsLog = false
-	if in.breaker.Succeed(breakerID(r.ID)); wasOpen {
-		in.wakeForNextCall()
+// reportSuccessAndUnlock tells the breaker of a successful call for r, and releases Inlet.mu.
+func (br *breakerRule) reportSuccessAndUnlock(r *Record) {
+	wasOpen, shouldLog := br.circuit.IsOpen(), br.awaitsLog
+	br.awaitsLog = false
+	if br.circuit.Succeed(breakerID(r.ID)); wasOpen {
+		br.wakeForNextCall()
 	}
-	in.mu.Unlock()
+	br.lock.mu.Unlock()
 	if shouldLog {
-		in.cfg.Log.Info("role continues", "role", in.cfg.Role)
+		br.cfg.Log.Info("role continues", "role", br.cfg.Role)
 	}
 }
 
-// reportDeadLetter tells the breaker that a record is finished. It acquires in.mu.
-func (in *Inlet) reportDeadLetter(r *Record) {
-	if in.breaker != nil {
-		in.mu.Lock()
-		defer in.mu.Unlock()
-		in.breaker.Drop(breakerID(r.ID))
+// reportDeadLetter tells the breaker that a record is finished. It acquires Inlet.mu.
+func (br *breakerRule) reportDeadLetter(r *Record) {
+	if br.circuit != nil {
+		br.lock.mu.Lock()
+		defer br.lock.mu.Unlock()
+		br.circuit.Drop(breakerID(r.ID))
 	}
 }
 
-// decideFailure returns the breaker's decision about record i of b, which has failed with err. It acquires in.mu.
-func (in *Inlet) decideFailure(ctx context.Context, b *Batch, i int, err error) breaker.Decision {
-	if d, isDecided := breaker.DecisionOf(err); isDecided || in.breaker == nil || ctx.Err() != nil || errors.Is(err, errHalted) {
+// reportFailedRecord reports that record i of b has failed with err, and returns the breaker's decision. It acquires
+// Inlet.mu.
+func (br *breakerRule) reportFailedRecord(ctx context.Context, b *Batch, i int, err error) breaker.Decision {
+	if d, isDecided := breaker.DecisionOf(err); isDecided || br.circuit == nil || ctx.Err() != nil || errors.Is(err, errHalted) {
 		return d
 	}
 	r := &b.Records[i]
 	// The response was unusable, but the program's state already includes the record, so a retry would count it twice.
-	if in.cfg.Breaker.KeepsState && r.KeySlot != 0 && IsPoison(err) {
+	if br.cfg.Breaker.KeepsState && r.KeySlot != 0 && IsPoison(err) {
 		return breaker.Decision{}
 	}
-	f := in.newFailure(r, err)
+	f := br.newFailure(r, err)
 	f.CanSplit, f.StartedAt = f.CanSplit || b.Len() > 1, b.startedAt
-	return in.reportFailure(f, b.Len())
+	return br.reportFailure(f, b.Len())
 }
 
 // newFailure describes a failed call for r. A handler that can split a block has done so by the end of the last attempt.
-func (in *Inlet) newFailure(r *Record, err error) breaker.Failure {
+func (br *breakerRule) newFailure(r *Record, err error) breaker.Failure {
 	class, _ := breaker.Classify(err)
-	isBlock, isLast := r.lineCount() > 1, r.Attempt >= in.cfg.Attempts
+	isBlock, isLast := r.lineCount() > 1, r.Attempt >= br.cfg.Attempts
 	return breaker.Failure{
 		ID: breakerID(r.ID), Err: err, StartedAt: time.Now(), IsLastAttempt: isLast, IsReplay: r.From == "",
-		IsBlock: isBlock, CanSplit: isBlock && !in.isSinkProgram() && (!isLast || class == breaker.Unavailable),
+		IsBlock: isBlock, CanSplit: isBlock && !br.isSinkProgram() && (!isLast || class == breaker.Unavailable),
 		Describe: func() string { return describeRecord(r) },
 	}
 }
 
 // isSinkProgram reports whether a role with a breaker is a sink that runs a program. That makes one call at a time, and
 // splits no block.
-func (in *Inlet) isSinkProgram() bool { return in.cfg.Serial && !in.cfg.Breaker.IsEndpoint }
+func (br *breakerRule) isSinkProgram() bool { return br.cfg.Serial && !br.cfg.Breaker.IsEndpoint }
 
 // reportFailure passes the failure of a call with that many records to the breaker, and returns its decision. It acquires
-// in.mu.
-func (in *Inlet) reportFailure(f breaker.Failure, records int) breaker.Decision {
+// Inlet.mu.
+func (br *breakerRule) reportFailure(f breaker.Failure, records int) breaker.Decision {
 	now := time.Now()
-	in.mu.Lock()
-	if !in.isSinkProgram() {
-		f.InFlight = in.pool.busyRecords - records
+	br.lock.mu.Lock()
+	if !br.isSinkProgram() {
+		f.InFlight = br.input.state().busyRecords - records
 	}
-	d := in.breaker.Fail(f, now)
-	if d.Action == breaker.Hold || in.breaker.PausedUntil().After(now) {
-		in.outage.lastErr = f.Err
+	d := br.circuit.Fail(f, now)
+	if d.Action == breaker.Hold || br.circuit.PausedUntil().After(now) {
+		br.lastErr = f.Err
 	}
-	shouldLog := d.Action == breaker.Hold && in.breaker.IsProbe(f.ID) && now.Sub(in.outage.loggedAt) >= repeatedLogInterval
+	shouldLog := d.Action == breaker.Hold && br.circuit.IsProbe(f.ID) && now.Sub(br.loggedAt) >= repeatedLogInterval
 	if shouldLog {
-		in.outage.loggedAt, in.outage.awaitsLog = now, true
+		br.loggedAt, br.awaitsLog = now, true
 	}
-	if !in.outage.isPolling {
-		in.pollInputEnd()
+	if !br.isPolling {
+		br.pollInputEnd()
 	}
-	in.wakeForNextCall()
-	in.mu.Unlock()
+	br.wakeForNextCall()
+	br.lock.mu.Unlock()
 	if shouldLog {
-		in.cfg.Log.Warn("role is waiting, because all its calls are failing", "role", in.cfg.Role, "err", f.Err)
+		br.cfg.Log.Warn("role is waiting, because all its calls are failing", "role", br.cfg.Role, "err", f.Err)
 	}
-	if d.Action == breaker.Stop && in.healthStatus() >= health.Suspect { // Other nodes are making progress.
+	if d.Action == breaker.Stop && br.health.status() >= health.Suspect { // Other nodes are making progress.
 		d = breaker.Decision{Action: breaker.Hold, Delay: breaker.WaitDelay}
 	}
 	retryAfter, _ := RetryAfter(f.Err)
@@ -219,26 +235,23 @@ func (in *Inlet) reportFailure(f breaker.Failure, records int) breaker.Decision 
 	return d
 }
 
-// heldExitCode returns the exit code for the nack of a record that waits. It acquires in.mu.
-func (in *Inlet) heldExitCode(r *Record) uint64 {
-	in.mu.Lock()
-	defer in.mu.Unlock()
-	if in.breaker != nil && in.breaker.IsTried(breakerID(r.ID), int(r.lineCount())) {
-		return exitHeldTried
-	}
-	return exitHeld
+// isTried reports whether nothing of a record is left to try. It acquires Inlet.mu.
+func (br *breakerRule) isTried(r *Record) bool {
+	br.lock.mu.Lock()
+	defer br.lock.mu.Unlock()
+	return br.circuit != nil && br.circuit.IsTried(breakerID(r.ID), int(r.lineCount()))
 }
 
-// outageReason returns why the breaker keeps records waiting, or "". The caller must hold in.mu.
-func (in *Inlet) outageReason() string {
-	switch err := in.outage.lastErr; {
+// outageReason returns why the breaker keeps records waiting, or "".
+func (br *breakerRule) outageReason() string {
+	switch err := br.lastErr; {
 	case err == nil:
-	case time.Now().Before(in.breaker.PausedUntil()):
-		return fmt.Sprintf("the endpoint has requested a pause, which ends in %v: %v", time.Until(in.breaker.PausedUntil()).Round(time.Second), err)
-	case in.takesOnlyProbes():
+	case time.Now().Before(br.circuit.PausedUntil()):
+		return fmt.Sprintf("the endpoint has requested a pause, which ends in %v: %v", time.Until(br.circuit.PausedUntil()).Round(time.Second), err)
+	case br.takesOnlyProbes(br.input.state()):
 		reason := fmt.Sprintf("records are waiting, because all calls are failing: %v", err)
 		if class, _ := breaker.Classify(err); class == breaker.Failed {
-			reason += "; " + in.cfg.Breaker.Advice(class)
+			reason += "; " + br.cfg.Breaker.Advice(class)
 		}
 		return reason
 	}

@@ -14,24 +14,23 @@ import (
 // errLineProbed is the nack reason for a block of which one line was the breaker's probe.
 var errLineProbed = errors.New("a line of the block has been tried alone")
 
-// inletGuard implements breaker.Guard for the handler of an inlet that has a breaker. Its methods acquire Inlet.mu.
-type inletGuard struct{ inlet *Inlet }
+// The exported methods of breakerRule implement breaker.Guard for the role's handler. They acquire Inlet.mu.
 
-func (g inletGuard) Succeeded(r *Record) {
-	g.inlet.mu.Lock()
-	if g.inlet.cfg.Serial && r.lineCount() <= 1 { // A sink's batch may last long after this record is complete.
-		g.inlet.breaker.Finish(breakerID(r.ID))
+func (br *breakerRule) Succeeded(r *Record) {
+	br.lock.mu.Lock()
+	if br.cfg.Serial && r.lineCount() <= 1 { // A sink's batch may last long after this record is complete.
+		br.circuit.Finish(breakerID(r.ID))
 	}
-	g.inlet.reportSuccessAndUnlock(r)
+	br.reportSuccessAndUnlock(r)
 }
 
-func (g inletGuard) CallFailed(r *Record, err error) breaker.Decision {
-	return g.inlet.reportFailure(g.inlet.newFailure(r, err), 1)
+func (br *breakerRule) CallFailed(r *Record, err error) breaker.Decision {
+	return br.reportFailure(br.newFailure(r, err), 1)
 }
 
-func (g inletGuard) LineFailed(block *Record, line int, text []byte, lineErr error) error {
+func (br *breakerRule) LineFailed(block *Record, line int, text []byte, lineErr error) error {
 	// The block's attempts are decided when its handler returns, so the line counts as being on its last.
-	d := g.inlet.reportFailure(breaker.Failure{
+	d := br.reportFailure(breaker.Failure{
 		ID: breakerID(block.ID), Line: line, Err: lineErr, StartedAt: time.Now(), IsBlock: true, IsLastAttempt: true,
 		IsReplay: block.From == "", Describe: func() string { return "the line " + quoteExcerpt(text) },
 	}, 1)
@@ -41,12 +40,12 @@ func (g inletGuard) LineFailed(block *Record, line int, text []byte, lineErr err
 	return decidedError(lineErr, d)
 }
 
-func (g inletGuard) ProbeBlock(ctx context.Context, block *Record, call func(line int, text []byte) error) (blockErr error) {
+func (br *breakerRule) ProbeBlock(ctx context.Context, block *Record, call func(line int, text []byte) error) (blockErr error) {
 	var lines [][]byte
 	for {
-		g.inlet.mu.Lock()
-		line, ok := g.inlet.breaker.NextProbeLine(breakerID(block.ID))
-		g.inlet.mu.Unlock()
+		br.lock.mu.Lock()
+		line, ok := br.circuit.NextProbeLine(breakerID(block.ID))
+		br.lock.mu.Unlock()
 		if !ok {
 			return blockErr
 		}
@@ -65,17 +64,17 @@ func (g inletGuard) ProbeBlock(ctx context.Context, block *Record, call func(lin
 			return err
 		}
 		if err != nil {
-			if err := g.LineFailed(block, line, lines[line-1], err); err != nil {
+			if err := br.LineFailed(block, line, lines[line-1], err); err != nil {
 				return err
 			}
 		}
 	}
 }
 
-func (g inletGuard) HoldsBack(r *Record) bool {
-	g.inlet.mu.Lock()
-	defer g.inlet.mu.Unlock()
-	return g.inlet.takesOnlyProbes() && !g.inlet.breaker.IsProbe(breakerID(r.ID))
+func (br *breakerRule) HoldsBack(r *Record) bool {
+	br.lock.mu.Lock()
+	defer br.lock.mu.Unlock()
+	return br.takesOnlyProbes(br.input.state()) && !br.circuit.IsProbe(breakerID(r.ID))
 }
 
 // probeBlock makes the probe with a single line of b's block, if the breaker wants one and the handler leaves that to the
@@ -83,26 +82,32 @@ func (g inletGuard) HoldsBack(r *Record) bool {
 //
 // The line's outputs are discarded. Such a handler runs the good lines of a failed block again in any case, unless it has
 // stored their responses.
-func (in *Inlet) probeBlock(ctx context.Context, b *Batch) error {
-	if !b.call.probesLine || in.cfg.Breaker.ProbesBlocks {
+func (br *breakerRule) probeBlock(ctx context.Context, b *Batch) error {
+	if !b.call.probesLine || br.cfg.Breaker.ProbesBlocks {
 		return nil
 	}
-	guard, block := inletGuard{in}, &b.Records[0]
-	return guard.ProbeBlock(ctx, block, func(line int, text []byte) error {
-		tracker := &ackTracker{slab: &trackerSlab{owner: new(Receiver)}} // a dummy, because nothing is acked
-		single := in.newStandaloneBatch([]wire.Record{{Body: text}}, []*ackTracker{tracker}, true)
-		single.captureOnly, single.call.probe = true, true
-		defer single.closeEmitters(nil)
-		r := &single.Records[0]
-		*r = *block
-		r.Body, r.ID.Sum = text, block.ID.Sum+uint64(line) // the ID that handlers give to this line
-		err := single.callHandler(ctx)
-		if err == nil {
-			_, err = single.capturedOutputs(true)
-		}
-		if err == nil && !in.cfg.Breaker.Caches {
-			guard.Succeeded(block)
+	block := &b.Records[0]
+	return br.ProbeBlock(ctx, block, func(line int, text []byte) error {
+		err := b.callWithLine(ctx, line, text)
+		if err == nil && !br.cfg.Breaker.Caches {
+			br.Succeeded(block)
 		}
 		return err
 	})
+}
+
+// callWithLine calls the handler with one line of the batch's only record, and discards the outputs.
+func (b *Batch) callWithLine(ctx context.Context, line int, text []byte) error {
+	tracker := &ackTracker{slab: &trackerSlab{owner: new(Receiver)}} // a dummy, because nothing is acked
+	single := b.inlet.newStandaloneBatch([]wire.Record{{Body: text}}, []*ackTracker{tracker}, true)
+	single.captureOnly, single.call.probe = true, true
+	defer single.closeEmitters(nil)
+	r := &single.Records[0]
+	*r = b.Records[0]
+	r.Body, r.ID.Sum = text, r.ID.Sum+uint64(line) // the ID that handlers give to this line
+	err := single.callHandler(ctx)
+	if err == nil {
+		_, err = single.capturedOutputs(true)
+	}
+	return err
 }

@@ -23,12 +23,13 @@ import (
 // inputEndPollInterval is how often an inlet asks. The response takes one interval for each upstream role.
 const inputEndPollInterval = 100 * time.Millisecond
 
-// pollInputEnd updates the breaker, and repeats itself for as long as the breaker needs that. The caller must hold in.mu.
-func (in *Inlet) pollInputEnd() {
-	if in.outage.isPolling = in.breaker.WatchesInput() && !in.closed; in.outage.isPolling {
-		in.breaker.SetAllTried(in.askInputEnd())
-		in.wakeForNextCall()
-		in.afterFuncLocked(inputEndPollInterval, in.pollInputEnd)
+// pollInputEnd updates the breaker, and repeats itself for as long as the breaker needs that.
+func (br *breakerRule) pollInputEnd() {
+	br.isPolling = br.circuit.WatchesInput() && !br.isStopped
+	if br.isPolling {
+		br.circuit.SetAllTried(br.input.isAllTried())
+		br.wakeForNextCall()
+		br.lock.afterFuncLocked(inputEndPollInterval, br.pollInputEnd)
 	}
 }
 
@@ -47,7 +48,7 @@ func (in *Inlet) askInputEnd() (isAllTried bool) {
 	isUntried := func(qr queuedRecord) bool {
 		id := breaker.ID{Source: qr.rec.Source, Gen: qr.rec.Gen, Seq: qr.rec.Seq, Path: qr.rec.Path}
 		lines := (&Out{Body: qr.rec.Body, Header: qr.rec.Header}).lineCount()
-		return sequencePath(qr.rec.Trail).tombstoneKind() == 0 && (in.breaker == nil || !in.breaker.IsTried(id, int(lines)))
+		return sequencePath(qr.rec.Trail).tombstoneKind() == 0 && (in.breaker.circuit == nil || !in.breaker.circuit.IsTried(id, int(lines)))
 	}
 	for i := range in.keyed.slots {
 		if slices.ContainsFunc(in.keyed.slots[i].records, isUntried) {

@@ -64,7 +64,6 @@ type Batch struct {
 
 	inlet       *Inlet
 	outlet      *Outlet // nil for a sink
-	intake      intake  // the inlet's strategy for filling the batch and retrying its records
 	runsAlone   bool    // holds one record that must run alone, usually because it failed before
 	hasSuspects bool    // all records are suspected of crashing nodes, and came on one link
 	hasKeyed    bool    // some record came on a keyed edge

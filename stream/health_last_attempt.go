@@ -34,7 +34,7 @@ const (
 // goroutine is detached from that pool, so that another can replace it. holdFinalFailure then returns true, and the
 // goroutine must exit after this batch.
 func (in *Inlet) holdFinalFailure(ctx context.Context, b *Batch, err error) (detached bool) {
-	if !in.nodeMayBeAtFault(b) || ctx.Err() != nil {
+	if !in.health.nodeMayBeAtFault(b, &in.cfg) || ctx.Err() != nil {
 		return false
 	}
 	failure := b.finalAttemptError(err)
@@ -44,7 +44,7 @@ func (in *Inlet) holdFinalFailure(ctx context.Context, b *Batch, err error) (det
 	}
 	// Count the failed call in the node's health statistics now, because the senders decide on the basis of these.
 	in.health.recordCall(b)
-	if in.awaitRefundDecision(ctx, b, receiver) {
+	if in.health.awaitRefundDecision(ctx, b, receiver.isClosed) {
 		// Sometimes reports to the simulator that a rare branch was reached.
 		in.cfg.Hooks.Sometimes("a last attempt on a sick node is refunded")
 		b.mu.Lock()
@@ -64,12 +64,12 @@ func (in *Inlet) holdFinalFailure(ctx context.Context, b *Batch, err error) (det
 //
 // Other records must also be able to provide evidence in the meantime. On a keyed edge, they cannot if the role is a
 // sink, which writes such records in order, or if the node owns only a few keys.
-func (in *Inlet) nodeMayBeAtFault(b *Batch) bool {
+func (h *healthTracker) nodeMayBeAtFault(b *Batch, cfg *InletConfig) bool {
 	attempt := b.Records[0].Attempt
-	if attempt == 1 || attempt != in.cfg.Attempts || b.Len() > 1 || in.healthStatus() == health.Unrated { // Unrated: there is no peer to move the work to
+	if attempt == 1 || attempt != cfg.Attempts || b.Len() > 1 || h.status() == health.Unrated { // Unrated: there is no peer to move the work to
 		return false
 	}
-	return !b.hasKeyed || !in.cfg.Serial && in.health.hasManyKeys() // Serial is set for a sink
+	return !b.hasKeyed || !cfg.Serial && h.hasManyKeys() // Serial is set for a sink
 }
 
 // finalAttemptError returns the error of the batch's only record if that error uses up an attempt, and nil otherwise.
@@ -109,7 +109,7 @@ func (in *Inlet) detachFromPool(receiver *Receiver) bool {
 
 // awaitRefundDecision waits for evidence about the failure that has just occurred. It reports whether the node is at
 // fault, so that the attempt must be refunded.
-func (in *Inlet) awaitRefundDecision(ctx context.Context, b *Batch, receiver *Receiver) bool {
+func (h *healthTracker) awaitRefundDecision(ctx context.Context, b *Batch, isLinkClosed func() bool) bool {
 	failedAt := time.Now()
 	deadline := failedAt.Add(failureHoldTimeout)
 	// If the role's other nodes fail too, the records are probably bad, and holding each of them would only delay its dead
@@ -118,28 +118,28 @@ func (in *Inlet) awaitRefundDecision(ctx context.Context, b *Batch, receiver *Re
 	//
 	// A short streak on a keyed edge still gets the full timeout. The senders may already have decided to eject the node,
 	// and their decision may not have arrived yet.
-	if stats, streakStartedAt := in.health.snapshot(); in.healthStatus() == health.FailingLikePeers && !(b.hasKeyed && stats.Streak < 2*health.MinFailedKeys) {
+	if stats, streakStartedAt := h.snapshot(); h.status() == health.FailingLikePeers && !(b.hasKeyed && stats.Streak < 2*health.MinFailedKeys) {
 		deadline = streakStartedAt.Add(failureHoldTimeout)
 	}
 	// wasBroken is set if the node was suspect, and had failed enough keys to be ejected (FailsKeys). Such a node
 	// may recover before it is ejected, and must still refund the last attempts that failed in the meantime.
 	wasBroken := false
 	for {
-		status := in.healthStatus()
-		if stats, _ := in.health.snapshot(); b.hasKeyed && status == health.Suspect && stats.FailsKeys() {
+		status := h.status()
+		if stats, _ := h.snapshot(); b.hasKeyed && status == health.Suspect && stats.FailsKeys() {
 			wasBroken = true
 		}
 		switch {
-		case status == health.Ejected || in.isLinkClosed(receiver): // a sender closes a keyed link when it ejects the node
+		case status == health.Ejected || isLinkClosed(): // a sender closes a keyed link when it ejects the node
 			return true
 		case status == health.Unrated:
 			return false
-		case in.health.succeededAfter(failedAt):
+		case h.succeededAfter(failedAt):
 			return wasBroken
 		case time.Now().Before(deadline):
 		case !b.hasKeyed: // timed out: refund only on a suspect node, because the retry will then go to a healthier one
 			return status == health.Suspect
-		case !in.shouldDelayLastAttempt(): // timed out, but a keyed record keeps waiting as long as the node may still be ejected
+		case !h.shouldDelayLastAttempt(): // timed out, but a keyed record keeps waiting as long as the node may still be ejected
 			return false
 		}
 		if wait.Sleep(ctx, failureHoldPollInterval) != nil {
@@ -148,8 +148,9 @@ func (in *Inlet) awaitRefundDecision(ctx context.Context, b *Batch, receiver *Re
 	}
 }
 
-func (in *Inlet) isLinkClosed(receiver *Receiver) bool {
-	in.mu.Lock()
-	defer in.mu.Unlock()
-	return receiver.closed
+// isClosed acquires Inlet.mu.
+func (r *Receiver) isClosed() bool {
+	r.inlet.mu.Lock()
+	defer r.inlet.mu.Unlock()
+	return r.closed
 }

@@ -58,10 +58,10 @@ func TestLastAttemptOfKeyWaitsForHealthStatus(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				in := new(Inlet)
-				in.worstStatus.Store(uint32(c.standing))
-				in.health.stats, in.health.streakStartedAt = c.vitals, time.Now().Add(-c.age)
-				if got := in.shouldDelayLastAttempt(); got != c.want {
+				h := new(healthTracker)
+				h.worstStatus.Store(uint32(c.standing))
+				h.stats, h.streakStartedAt = c.vitals, time.Now().Add(-c.age)
+				if got := h.shouldDelayLastAttempt(); got != c.want {
 					t.Errorf("awaitsVerdict() = %t, want %t", got, c.want)
 				}
 			})
@@ -74,13 +74,13 @@ func TestLastAttemptOfKeyWaitsForHealthStatus(t *testing.T) {
 func TestShortStreakOfKeysHoldsEachFailure(t *testing.T) {
 	for streak, want := range map[uint64]bool{health.MinFailedKeys: true, 2 * health.MinFailedKeys: false} {
 		synctest.Test(t, func(t *testing.T) {
-			in := new(Inlet)
-			in.worstStatus.Store(uint32(health.FailingLikePeers))
-			in.health.stats = health.Vitals{Passed: 9, Streak: streak}
-			in.health.streakStartedAt = time.Now().Add(-failureHoldTimeout)
-			verdict := time.AfterFunc(failureHoldTimeout/2, func() { in.worstStatus.Store(uint32(health.Ejected)) })
+			h := new(healthTracker)
+			h.worstStatus.Store(uint32(health.FailingLikePeers))
+			h.stats = health.Vitals{Passed: 9, Streak: streak}
+			h.streakStartedAt = time.Now().Add(-failureHoldTimeout)
+			verdict := time.AfterFunc(failureHoldTimeout/2, func() { h.worstStatus.Store(uint32(health.Ejected)) })
 			defer verdict.Stop()
-			if got := in.awaitRefundDecision(t.Context(), &Batch{hasKeyed: true}, new(Receiver)); got != want {
+			if got := h.awaitRefundDecision(t.Context(), &Batch{hasKeyed: true}, func() bool { return false }); got != want {
 				t.Errorf("after a streak of %d, the record keeps its attempt: %t, want %t", streak, got, want)
 			}
 		})
@@ -92,16 +92,16 @@ func TestShortStreakOfKeysHoldsEachFailure(t *testing.T) {
 func TestOwnerThatRecoversRefundsAHeldFailure(t *testing.T) {
 	for streak, want := range map[uint64]bool{health.MinFailedKeys: true, health.MinFailedKeys - 1: false} {
 		synctest.Test(t, func(t *testing.T) {
-			in := new(Inlet)
-			in.worstStatus.Store(uint32(health.Suspect))
-			in.health.stats = health.Vitals{Passed: 9, Streak: streak}
+			h := new(healthTracker)
+			h.worstStatus.Store(uint32(health.Suspect))
+			h.stats = health.Vitals{Passed: 9, Streak: streak}
 			time.AfterFunc(failureHoldTimeout/2, func() {
-				in.health.mu.Lock()
-				defer in.health.mu.Unlock()
-				in.health.stats.Streak, in.health.lastSuccessStartedAt = 0, time.Now()
-				in.worstStatus.Store(uint32(health.Healthy))
+				h.mu.Lock()
+				defer h.mu.Unlock()
+				h.stats.Streak, h.lastSuccessStartedAt = 0, time.Now()
+				h.worstStatus.Store(uint32(health.Healthy))
 			})
-			if got := in.awaitRefundDecision(t.Context(), &Batch{hasKeyed: true}, new(Receiver)); got != want {
+			if got := h.awaitRefundDecision(t.Context(), &Batch{hasKeyed: true}, func() bool { return false }); got != want {
 				t.Errorf("after a streak of %d, the record keeps its attempt: %t, want %t", streak, got, want)
 			}
 		})
@@ -126,27 +126,6 @@ func TestFirstLinkOfABrokenOwnerAwaitsItsPeers(t *testing.T) {
 			t.Errorf("%d dead letters of 50, though no peer has come", len(letters))
 		}
 	})
-}
-
-// An owner may have too few keys for the senders to decide. The records that follow its dead letters must then add to
-// the evidence.
-func TestStreakGrowsBeyondNumberOfKeys(t *testing.T) {
-	for keys, want := range map[int]uint64{1: 1, 2: 3 * 2, 3: 3 * 3} {
-		in := &Inlet{cfg: InletConfig{Attempts: 2}}
-		in.health.stats.Passed, in.health.manyKeysUntil = 9, 40
-		for range 3 {
-			for attempt := 1; attempt <= 2; attempt++ {
-				for slot := range keys {
-					b := &Batch{inlet: in, hasKeyed: true, Records: []Record{{Attempt: attempt}}}
-					b.emitters = []*recordEmitter{{batch: b, slot: uint8(slot), nackErr: errNoModel}}
-					in.health.recordCall(b)
-				}
-			}
-		}
-		if got := in.health.stats.Streak; got != want {
-			t.Errorf("three bad records of each of %d keys make a streak of %d, want %d", keys, got, want)
-		}
-	}
 }
 
 // A program fails the last attempt of a block line by line, so its handler returns no error.
@@ -198,5 +177,27 @@ func TestHeldFailureEndsOnAnIdleNode(t *testing.T) {
 				}
 			})
 		})
+	}
+}
+
+// An owner may have too few keys for the senders to decide. The records that follow its dead letters must then add to
+// the evidence.
+func TestStreakGrowsBeyondNumberOfKeys(t *testing.T) {
+	for keys, want := range map[int]uint64{1: 1, 2: 3 * 2, 3: 3 * 3} {
+		in := &Inlet{cfg: InletConfig{Attempts: 2}}
+		in.failures.lock = &in.dispatchLock
+		in.health.stats.Passed, in.health.manyKeysUntil = 9, 40
+		for range 3 {
+			for attempt := 1; attempt <= 2; attempt++ {
+				for slot := range keys {
+					b := &Batch{inlet: in, hasKeyed: true, Records: []Record{{Attempt: attempt}}}
+					b.emitters = []*recordEmitter{{batch: b, slot: uint8(slot), nackErr: errNoModel}}
+					in.health.recordCall(b)
+				}
+			}
+		}
+		if got := in.health.stats.Streak; got != want {
+			t.Errorf("three bad records of each of %d keys make a streak of %d, want %d", keys, got, want)
+		}
 	}
 }

@@ -7,6 +7,7 @@ import (
 	"strconv"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"weir/internal/base/wait"
@@ -43,6 +44,9 @@ const (
 // healthTracker maintains the health stats of an inlet's handler. A streak is a run of consecutive failed calls.
 // healthTracker is safe for concurrent use.
 type healthTracker struct {
+	sink        *SinkHandler  // nil unless the role is a sink
+	worstStatus atomic.Uint32 // the result of status
+
 	mu sync.Mutex
 	// stats has the counters. Passed and Failed count successful and failed calls, and Streak is the length of the current
 	// streak. Later is set if the last failure asked for a later retry, which does not count against the record's attempts.
@@ -86,7 +90,7 @@ func (h *healthTracker) recordCall(b *Batch) {
 	h.stats.BlameRate = updateMovingRate(h.stats.BlameRate, weight, failure != nil && !h.stats.Later)
 	// Senders excuse a node's failures if its peers fail as often. An ejected node is known to be broken, so its failures
 	// must not excuse a peer, and it reports rates of zero.
-	if b.inlet.healthStatus() == health.Ejected {
+	if h.status() == health.Ejected {
 		h.stats.Rate = 0
 		h.stats.BlameRate = 0
 	}
@@ -217,22 +221,22 @@ func (h *healthTracker) hasManyKeys() bool {
 	return h.stats.Passed < h.manyKeysUntil
 }
 
-// healthStats returns the health stats of the role on this node, and whether its sink is in a write.
-func (in *Inlet) healthStats() (stats health.Vitals, writing bool) {
-	stats, _ = in.health.snapshot()
-	if sink, ok := in.cfg.Handler.(*SinkHandler); ok {
-		writing = sink.writeTimer.fillStats(&stats)
+// report returns the health stats of the role on this node, and whether its sink is in a write.
+func (h *healthTracker) report() (stats health.Vitals, writing bool) {
+	stats, _ = h.snapshot()
+	if h.sink != nil {
+		writing = h.sink.writeTimer.fillStats(&stats)
 	}
 	return stats, writing
 }
 
-// healthStatus returns the worst health status that any sender has assigned to this node.
-func (in *Inlet) healthStatus() health.Standing { return health.Standing(in.worstStatus.Load()) }
+// status returns the worst health status that any sender has assigned to this node.
+func (h *healthTracker) status() health.Standing { return health.Standing(h.worstStatus.Load()) }
 
 // Probe reports whether the batch is a probe: a test of a node that the senders consider unhealthy, or of a role whose
 // calls have all been failing. Probes are spaced out, so the handler does not need to back off.
 func (b *Batch) Probe() bool {
-	return b.inlet != nil && b.inlet.healthStatus() >= health.Suspect || cmp.Or(b.fullBatch, b).call.probe
+	return b.inlet != nil && b.inlet.health.status() >= health.Suspect || cmp.Or(b.fullBatch, b).call.probe
 }
 
 // applyHealthStatus applies the status from a STANDING frame.
@@ -241,9 +245,9 @@ func (r *Receiver) applyHealthStatus(s health.Standing) {
 	r.healthStatus.Store(uint32(s))
 	wait.Notify(r.wakeWriter)
 	in.mu.Lock()
-	in.updateHealthStatus()
+	in.health.updateStatus(in.links)
 	if s == health.Ejected {
-		clear(in.failures)
+		clear(in.failures.counts)
 	}
 	in.dispatchCond.Signal() // The breaker of an unhealthy node no longer blocks the queue.
 	in.mu.Unlock()
@@ -258,21 +262,21 @@ func (r *Receiver) abandonWriteIfEjected() {
 	}
 }
 
-// updateHealthStatus recomputes the worst status over all links. The caller must hold in.mu.
-func (in *Inlet) updateHealthStatus() {
+// updateStatus recomputes the worst status over all links. The caller must hold Inlet.mu.
+func (h *healthTracker) updateStatus(links map[linkKey]*Receiver) {
 	worst := uint32(health.Unrated)
-	for _, r := range in.links {
+	for _, r := range links {
 		worst = max(worst, r.healthStatus.Load())
 	}
-	in.worstStatus.Store(worst)
+	h.worstStatus.Store(worst)
 }
 
 // shouldDelayLastAttempt reports whether the last attempt of a keyed record must wait, because this node may be at
 // fault.
-func (in *Inlet) shouldDelayLastAttempt() bool {
-	stats, streakStartedAt := in.health.snapshot()
+func (h *healthTracker) shouldDelayLastAttempt() bool {
+	stats, streakStartedAt := h.snapshot()
 	age := time.Since(streakStartedAt)
-	switch in.healthStatus() {
+	switch h.status() {
 	case health.Healthy, health.Suspect:
 		// FailsKeys means that enough keys have failed for the node to be ejected.
 		return stats.Streak > 0 && age < minLastAttemptGrace || stats.FailsKeys() && age < maxLastAttemptGrace
@@ -292,7 +296,7 @@ type sentHealthStats struct {
 
 // appendHealthStats appends a VITALS frame if a report is due.
 func (r *Receiver) appendHealthStats(frames []byte) []byte {
-	stats, _ := r.inlet.healthStats()
+	stats, _ := r.inlet.health.report()
 	if !r.hasStatsUpdate(stats) {
 		return frames
 	}
@@ -316,6 +320,6 @@ func (r *Receiver) hasStatsUpdate(stats health.Vitals) bool {
 // hasPendingHealthReport reports whether the ack writer must keep its ticker running for health reports. A sender that
 // considers the node unhealthy must learn of its recovery, even if the successful records arrive on another link.
 func (r *Receiver) hasPendingHealthReport() bool {
-	stats, writing := r.inlet.healthStats()
+	stats, writing := r.inlet.health.report()
 	return writing || r.hasStatsUpdate(stats) || r.healthStatus.Load() >= uint32(health.FailingLikePeers)
 }

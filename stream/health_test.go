@@ -133,7 +133,7 @@ func TestIdleSenderLearnsOfARecovery(t *testing.T) {
 			hr.linkOf("n1", idle, hr.edge, in, healthNodeID(i))
 		}
 		time.Sleep(80 * time.Second)
-		if got := hr.inlets[0].healthStatus(); got != health.Healthy {
+		if got := hr.inlets[0].health.status(); got != health.Healthy {
 			t.Errorf("the standing is %d, a minute after the node was mended", got)
 		}
 	})

@@ -7,155 +7,67 @@ import (
 	"fmt"
 	"log/slog"
 	"math/rand/v2"
-	"slices"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	"weir/internal/failure/breaker"
-	"weir/internal/responsecache"
 	"weir/stream/wire"
 	"weir/topology"
 )
-
-// CapacityDefault is the default number of records that a role processes concurrently.
-const CapacityDefault = 50
-
-const (
-	// maxBatchRecords is the maximum number of records in one call of a handler.
-	maxBatchRecords = 256
-	// maxSinkWriteRecords and maxSinkWriteBytes limit one Write of a sink. They are large enough to amortize its fsync.
-	maxSinkWriteRecords = 4096
-	maxSinkWriteBytes   = 4 << 20
-	// maxDispatchDelay is how long queued records may wait before they are given to another handler loop, one of the
-	// goroutines that call the role's handler. It is long for a handler that takes microseconds, and imperceptible to a person.
-	maxDispatchDelay = time.Millisecond
-)
-
-// InletConfig configures an Inlet. Handler and Budget are required.
-type InletConfig struct {
-	Role      string
-	Handler   Handler
-	Capacity  int     // records in handlers at a time; 0 means CapacityDefault
-	Outlet    *Outlet // nil for a sink
-	Budget    *Budget // the node's memory limit for records
-	RecordMax int     // maximum body size in bytes; 0 means RecordBytesMax
-	// HandlerLoops is the number of concurrent Handle calls. 0 means up to Capacity. If it is set, each batch is sized
-	// to take about 200 ms (targetFixedLoopBatchTime). With one loop, outputs are sent in the order of their inputs,
-	// except for records that are retried.
-	HandlerLoops int
-	// Procs is the number of processes that work on the records, if each of them takes several records at a time. 0
-	// means that each handler loop does the work itself. The inlet uses it to measure utilization (Times), and to size
-	// credit and work stealing.
-	Procs int
-	// Serial gives the handler one batch at a time, which has records of one source and is as large as possible. It is
-	// meant for sinks.
-	Serial bool
-	// Linger is how long a Serial handler waits, from the start of one batch, for the next batch to grow. It applies
-	// only at thousands of records per second. Use it for a sink whose acks no client awaits individually.
-	Linger time.Duration
-	// BatchRecords and BatchBytes lower the limits on the size of a batch. 0 means the default. No record is acked
-	// before the outputs of its entire batch have been sent.
-	BatchRecords, BatchBytes int
-	// PendingDeadLetters limits the concurrent writes of dead letters, each for one record or batch. 0 means the default.
-	PendingDeadLetters int
-	// AdmitDeadLetter, if not nil, is called once for each dead letter before it is written. If mayReject is set, it may
-	// report false. The record then stays unacked, and the function must have called StopIntake.
-	AdmitDeadLetter func(l Letter, mayReject bool) bool
-	// Gather configures an assembling role: a merge or an ordered role, which waits for records that belong
-	// together. It is nil for other roles.
-	Gather *Gather
-	// Sharing configures work stealing. It applies while Inlet.Share has enabled work stealing, and only if there is
-	// no Deadline.
-	Sharing Sharing
-	// ConsumesFileRefs says that Handler can fetch the files above RecordMax that records refer to, as only weir's own
-	// handlers can. Otherwise such records become dead letters. Deadline and Sharing do not apply to them.
-	ConsumesFileRefs bool
-	// PrefetchFile is called repeatedly with the headers of the next queued reference, while Handler works on another one.
-	// It must not block, and may be nil.
-	PrefetchFile func(header map[string]string)
-	// OnLowWater is called with each new low-water mark. It must not block.
-	OnLowWater func(wire.LowWater)
-	// OnFlush is set for a [BufferedSink]. It is called when an upstream role is waiting for the acks of the records
-	// handled so far. It must not block.
-	OnFlush func()
-	// Attempts is how often a record may fail before it becomes a dead letter. 0 means AttemptsDefault.
-	Attempts int
-	Backoff  Backoff // delay between attempts; the zero value means none
-	// Breaker configures the circuit breaker of a role that calls a program or an endpoint. If it is nil, each failure
-	// counts against its record.
-	Breaker *breaker.Config
-	// Deadline is how long a handler may go without progress. 0 means forever. Progress is an emitted or acked output,
-	// a nacked record, or a call of Batch.Progress. When the deadline passes, the handler's context is cancelled, and
-	// the records that it has not handled fail.
-	Deadline time.Duration
-	// Dead stores a dead letter. It keeps trying until ctx is done, and returns nil once the dead letter is durable.
-	// Any other error stops the run. It may be called concurrently. If Dead is nil, a record that cannot be handled
-	// stops the run, unless an edge starts at the role's PortDead.
-	Dead func(context.Context, Letter) error
-	// Claim returns the newest known claim (the fencing token for reading a partition) of a source, or 0 if none is
-	// known. Records that come directly from a tap with a lower claim are rejected. Claim is called with a lock held,
-	// and must not block. It may be nil.
-	Claim func(source uint64) uint64
-	Log   *slog.Logger // nil discards the log
-	Hooks *Hooks       // nil except in the simulator
-
-	dropAcks bool // test hook: send only credit, and no acks
-}
-
-// singleAttempt reports whether each record gets only one attempt. Such records run in batches of their own, so that
-// none can fail because of another.
-func (c *InletConfig) singleAttempt() bool { return c.Attempts == 1 && !c.Serial }
 
 // Inlet is the receiving side of one role on one node. It owns all links that lead to the role, and the handler loops
 // that process their records:
 //
 //  1. Serve runs a Receiver for each link, which reads batches into the inlet's queue.
-//  2. Run starts handler loops as needed. Each takes records from the queue, calls the Handler, and sends the outputs
-//     to the role's Outlet (inlet_loop.go).
+//  2. Run starts handler loops as needed. Each takes records from the queue when the admission rules allow it
+//     (admission.go), calls the Handler (call.go), and sends the outputs to the role's Outlet.
 //  3. A record is acked to its sender when all its outputs are acked. A failed record is retried, or becomes a dead
-//     letter (inlet_settle.go).
+//     letter (retry_decide.go).
 //
 // Serve may be called concurrently.
 type Inlet struct {
-	cfg              InletConfig
-	deadLetters      deadLetterWriter
-	heldBuffers      heldBuffers // memory of the batches that wait in an assembling role, and of outputs whose sending was postponed
-	outletOverBudget atomic.Bool // the outlet was over budget when the last ACK was sent
-	health           healthTracker
-	worstStatus      atomic.Uint32 // the worst assessment of this node by any sender, such as suspect or ejected; a health.Standing
+	cfg         InletConfig
+	deadLetters deadLetterWriter
+	heldBuffers heldBuffers // memory of the batches that wait in an assembling role, and of outputs whose sending was postponed
+	health      healthTracker
+	// fullCall is the handler with all its wrappers, and directCall with only the innermost ones (call.go).
+	fullCall, directCall callFunc
 	// incarnation is a random ID that distinguishes this inlet from every other, on any node.
 	incarnation uint64
 
-	mu           sync.Mutex
+	dispatchLock           // has mu, which protects the fields below
 	workCond     sync.Cond // wakes handler loops: the queue grew, capacity was freed, or closed
-	dispatchCond sync.Cond // wakes Run: another handler loop may be needed, or closed
 	// suspectsCond wakes handler loops that hold a record which is suspected of crashing nodes. Such a loop waits until the
 	// sender confirms that it knows the record has left the queue, so that another crash can be blamed on the record.
 	// Signaled when that confirmation arrives, a link closes, or closed is set.
 	suspectsCond    sync.Cond
-	queue           []*receivedBatch // received batches; normally at most one for each link
+	queue           receivedQueue
 	links           map[linkKey]*Receiver
 	linkGenerations linkFences // the newest generation of each link, to reject older ones
 	claimFence      claimFence // rejects records from a tap whose claim was taken over
-	failures        failureCounts
-	deadHistory     deadLetterHistory
+	failures        failureHistory
 	credit          creditPool
 	intake          intake // the strategy that moves records from queue into batches: plainIntake, &keyed or assembly
 	keyed           keyedIntake
 	assembly        *assemblyIntake // nil unless the role is a merge or is ordered
 	pool            handlerPool
-	rate            rateLimiter
-	breaker         *breaker.Breaker // nil if the role has none; the pointer is constant
-	outage          outageState
+
+	admission admissionRules // decides whether a call may start
+	pause     pauseRule
+	halt      haltRule
+	quota     callQuota
+	memory    memoryRule
+	breaker   breakerRule
+	rate      rateLimiter
+
 	// relayedPause is the pause that other nodes of the role have announced. It needs no lock.
 	relayedPause      pauseEnd
 	stealer           workStealer
 	callCost          callCost // measures the calls, to detect a slow role
-	halt              haltState
+	journal           outputJournal
+	sinkSeqs          highestSeqs
 	linger            lingerState // delays a sink's next batch so that it can grow
 	dispatcherPolling bool        // Run is polling the queue, so it needs no signal
-	paused            bool        // handler loops take no records
 	closed            bool
 	retryStatus       retryStatus
 	marks             lowWaterMarks
@@ -163,10 +75,7 @@ type Inlet struct {
 
 	flushPending bool // a request to flush a buffered sink is postponed until the handlers are idle
 
-	repeats responsecache.Repeats // counts the expensive calls that redeliveries made a slow role repeat; needs no lock
-	// sinkHighWaters holds the high-water mark of each source: the first sequence number that its tap has not sent yet. It
-	// is used only if the role has no outlet, and has its own lock.
-	sinkHighWaters highWaters
+	repeats repeatTracker // needs no lock
 }
 
 // linkKey identifies a link across all its generations, that is, across reconnects.
@@ -192,17 +101,13 @@ func NewInlet(cfg InletConfig) *Inlet {
 		marks:           make(lowWaterMarks),
 		credit:          newCreditPool(cfg.Capacity),
 		intake:          plainIntake{},
+		sinkSeqs:        make(highestSeqs),
 		incarnation:     rand.Uint64()>>2 | 1<<62, // fixed top bits give every incarnation the same encoded length
 	}
 	in.deadLetters = deadLetterWriter{cfg: &in.cfg, wg: &in.wg, sem: make(chan struct{}, min(cmp.Or(cfg.PendingDeadLetters, maxPendingDeadLetters), maxPendingDeadLetters))}
 	in.heldBuffers.budget, in.heldBuffers.hooks = cfg.Budget, cfg.Hooks
 	in.claimFence = claimFence{cfg: &in.cfg, newest: make(map[uint64]uint64)}
-	in.keyed = keyedIntake{cfg: &in.cfg, links: in.links, afterFunc: in.afterFuncLocked, wake: func() { in.workCond.Signal(); in.dispatchCond.Signal() }}
 	in.stealer.inlet = in
-	if cfg.Breaker != nil {
-		in.breaker = breaker.New(*cfg.Breaker, cfg.Attempts)
-	}
-	in.rate = rateLimiter{afterFunc: in.afterFuncLocked, wake: in.dispatchCond.Signal}
 	in.pool = handlerPool{cfg: &in.cfg, meter: &utilizationMeter{updatedAt: time.Now()}}
 	if h, ok := cfg.Handler.(bulkHandler); ok {
 		in.pool.bulk = h.TakesGroups() // the handler works on all records of a batch concurrently
@@ -217,6 +122,8 @@ func NewInlet(cfg InletConfig) *Inlet {
 	if cfg.Outlet != nil {
 		in.pool.meter = cfg.Outlet.meter
 	}
+	in.connectParts()
+	in.composeCalls()
 	in.pool.meter.handlers = min(cmp.Or(cfg.Procs, in.pool.maxLoops()), cfg.Capacity)
 	if !cfg.Serial {
 		in.stealer.adjustMinCredit()
@@ -229,26 +136,55 @@ func NewInlet(cfg InletConfig) *Inlet {
 	return in
 }
 
+// connectParts gives the parts of the inlet what they need of it and of each other.
+func (in *Inlet) connectParts() {
+	lock := &in.dispatchLock
+	wakeLoop := func() {
+		in.workCond.Signal()
+		lock.wake() // If no handler loop is idle, the dispatcher starts one.
+	}
+	in.keyed = keyedIntake{cfg: &in.cfg, links: in.links, lock: lock, wake: wakeLoop}
+	in.linger = lingerState{delay: in.cfg.Linger, lock: lock, onEnd: wakeLoop}
+	in.failures = failureHistory{lock: lock}
+	in.health.sink, _ = in.cfg.Handler.(*SinkHandler)
+	in.repeats = repeatTracker{cost: &in.callCost, outlet: in.cfg.Outlet, highWaters: new(highWaters)}
+	if in.cfg.Outlet != nil {
+		in.repeats.highWaters = &in.cfg.Outlet.highWaters
+	}
+	in.memory = memoryRule{cfg: &in.cfg, lock: lock, pool: &in.pool, heldBuffers: &in.heldBuffers}
+	in.rate = rateLimiter{lock: lock}
+	in.callCost = callCost{rate: &in.rate.Rate, meter: in.pool.meter}
+	in.halt = haltRule{lock: lock, isSlow: in.callCost.isSlow, onHalt: in.stealer.wakeChunkOwners}
+	in.journal = outputJournal{lock: lock, cost: &in.callCost, rate: &in.rate, halt: &in.halt}
+	in.breaker = breakerRule{cfg: &in.cfg, lock: lock, health: &in.health, input: breakerInput{in.intakeState, in.askInputEnd}}
+	if in.cfg.Breaker != nil {
+		in.breaker.circuit = breaker.New(*in.cfg.Breaker, in.cfg.Attempts)
+	}
+	// The rate limit follows the halt and the breaker, because a batch that they turn away costs no tokens.
+	in.admission = admissionRules{&in.pause, &in.halt, &in.quota, &in.memory, &in.breaker, &in.rate}
+}
+
 // Run handles records until ctx is done. It returns when all handlers have returned, except those that missed their
 // deadline.
 func (in *Inlet) Run(ctx context.Context) error {
 	stop := context.AfterFunc(ctx, func() {
 		in.mu.Lock()
 		defer in.mu.Unlock()
-		in.closed = true
+		in.closed, in.breaker.isStopped = true, true
 		in.workCond.Broadcast()
 		in.dispatchCond.Broadcast()
 		in.suspectsCond.Broadcast()
 	})
 	defer stop()
 	ctx = breaker.WithPauseRelay(ctx, pauseRelay{in})
-	if in.breaker != nil {
-		ctx = breaker.WithGuard[Record](ctx, inletGuard{in})
+	ctx = context.WithValue(context.WithValue(ctx, rateContextKey{}, &in.rate), haltContextKey{}, &in.halt)
+	if in.cfg.Breaker != nil {
+		ctx = breaker.WithGuard[Record](ctx, &in.breaker)
 	}
 	in.mu.Lock()
-	in.stealer.ctx = context.WithValue(ctx, inletContextKey{}, in)
+	in.stealer.ctx = ctx
 	for !in.closed {
-		in.dispatchOnce(in.stealer.ctx)
+		in.dispatchOnce(ctx)
 	}
 	in.mu.Unlock()
 	in.wg.Wait()
@@ -325,22 +261,12 @@ func (in *Inlet) removeLinkLocked(r *Receiver) {
 	in.credit.removeLink(r.takenBelow, r.creditLimit)
 	in.keyed.dropLink(r)
 	r.setCancelled(rangeSet{{Hi: r.nextSeq}}) // all records received so far are orphans now
-	in.dropQueued(r)
+	in.queue.dropLink(r, in.cfg.Budget)
 	in.stealer.cancelLinkTasks(r)
 	if in.links[r.key] == r {
 		delete(in.links, r.key)
 	}
-	in.updateHealthStatus()
-}
-
-// dropQueued drops the records of a link that no handler has taken. The caller must hold in.mu.
-func (in *Inlet) dropQueued(r *Receiver) {
-	in.queue = slices.DeleteFunc(in.queue, func(rb *receivedBatch) bool {
-		if rb.receiver == r {
-			rb.release(in.cfg.Budget)
-		}
-		return rb.receiver == r
-	})
+	in.health.updateStatus(in.links)
 }
 
 func (in *Inlet) removeLink(r *Receiver) {
@@ -353,7 +279,7 @@ func (in *Inlet) removeLink(r *Receiver) {
 // removed.
 func (in *Inlet) enqueue(rb *receivedBatch) bool {
 	if in.assembly != nil {
-		in.holdReceived(rb) // charges the batch to the memory budget, or moves it to disk
+		in.heldBuffers.holdReceived(rb, in.cfg.Gather.Order) // charges the batch to the memory budget, or moves it to disk
 	}
 	in.mu.Lock()
 	defer in.mu.Unlock()
@@ -383,7 +309,7 @@ func (in *Inlet) enqueue(rb *receivedBatch) bool {
 func (in *Inlet) Fed(self topology.NodeID) bool {
 	in.mu.Lock()
 	defer in.mu.Unlock()
-	if in.paused && in.pool.busyRecords == 0 {
+	if in.pause.isOn && in.pool.busyRecords == 0 {
 		return false
 	}
 	for key := range in.links {
@@ -392,15 +318,6 @@ func (in *Inlet) Fed(self topology.NodeID) bool {
 		}
 	}
 	return false
-}
-
-// Pause stops the handler loops from taking records, or lets them resume. Paused loops finish their current batches,
-// and the links then fill up until the senders block.
-func (in *Inlet) Pause(on bool) {
-	in.mu.Lock()
-	defer in.mu.Unlock()
-	in.paused = on
-	in.dispatchCond.Signal() // Run wakes the handler loops
 }
 
 // handleLowWater records a low-water mark, the sequence number below which all records of a source are acked. It
@@ -428,7 +345,7 @@ func (in *Inlet) handleLowWater(m wire.LowWater) {
 // Times returns how long the role's handlers have been busy, blocked and idle.
 func (in *Inlet) Times() Times {
 	t := in.pool.meter.snapshot()
-	t.Paced = in.throttledTime() * time.Duration(t.Handlers) // time spent waiting for the rate limit
+	t.Paced = in.rate.totalThrottledTime() * time.Duration(t.Handlers) // time spent waiting for the rate limit
 	return t
 }
 
@@ -448,24 +365,12 @@ type InletStats struct {
 
 // Stats returns the inlet's current statistics.
 func (in *Inlet) Stats() InletStats {
-	stats, _ := in.healthStats()
+	stats, _ := in.health.report()
 	in.mu.Lock()
 	defer in.mu.Unlock()
 	return InletStats{
-		Handled: in.pool.handled + in.callCost.replayedRecords, Dead: in.deadLetters.written.Load(), DeadWaiting: len(in.deadLetters.sem),
+		Handled: in.pool.handled + in.journal.replayedRecords, Dead: in.deadLetters.written.Load(), DeadWaiting: len(in.deadLetters.sem),
 		Stuck: in.pool.stuck, Hangs: in.pool.stuck >= in.pool.maxLoops(), Bytes: in.pool.bytes, Hung: stats.Hung,
-		Waits: cmp.Or(in.outageReason(), in.retryStatus.currentReason(), in.keyed.backoffReason()), Rests: in.rate.throttled && len(in.queue) > 0,
+		Waits: cmp.Or(in.breaker.outageReason(), in.retryStatus.currentReason(), in.keyed.backoffReason()), Rests: in.rate.throttled && len(in.queue) > 0,
 	}
-}
-
-// afterFunc is like time.AfterFunc, but runs the function with Inlet.mu held.
-type afterFunc func(time.Duration, func()) *time.Timer
-
-// afterFuncLocked is the inlet's afterFunc. f must not block.
-func (in *Inlet) afterFuncLocked(d time.Duration, f func()) *time.Timer {
-	return time.AfterFunc(d, func() {
-		in.mu.Lock()
-		defer in.mu.Unlock()
-		f()
-	})
 }

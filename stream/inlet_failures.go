@@ -86,27 +86,33 @@ func (h *deadLetterHistory) raiseAttempt(r *wire.Record) {
 // ID, its attempt number and the reason are used. If the record arrives again on a keyed edge, it remains a dead letter
 // and no handler receives it. Call Remember with the oldest dead letter first.
 func (in *Inlet) Remember(l Letter) {
-	in.addToDeadLetterHistory(&l.Record, errors.New(l.Reason))
+	in.failures.addDeadLetter(&l.Record, errors.New(l.Reason))
 }
 
-// addToDeadLetterHistory adds a record to the inlet's dead letter history. It acquires in.mu.
-func (in *Inlet) addToDeadLetterHistory(rec *Record, reason error) {
-	in.mu.Lock()
-	defer in.mu.Unlock()
-	in.deadHistory.add(rec.ID, rec.Attempt, reason)
+// failureHistory is what an inlet remembers of the records that have failed there. Protected by Inlet.mu, which its
+// methods acquire.
+type failureHistory struct {
+	lock   *dispatchLock
+	counts failureCounts
+	dead   deadLetterHistory
 }
 
-// priorDeadLetterReason returns the reason why a keyed record became a dead letter at this inlet, or nil if it did not.
-func (in *Inlet) priorDeadLetterReason(id ID) error {
-	in.mu.Lock()
-	defer in.mu.Unlock()
+func (h *failureHistory) addFailedAttempt(rec *Record) {
+	h.lock.mu.Lock()
+	defer h.lock.mu.Unlock()
+	h.counts.add(rec.ID, rec.Attempt)
+}
+
+func (h *failureHistory) addDeadLetter(rec *Record, reason error) {
+	h.lock.mu.Lock()
+	defer h.lock.mu.Unlock()
+	h.dead.add(rec.ID, rec.Attempt, reason)
+}
+
+// deadLetterReason returns the reason why a keyed record became a dead letter at this inlet, or nil if it did not.
+func (h *failureHistory) deadLetterReason(id ID) error {
+	h.lock.mu.Lock()
+	defer h.lock.mu.Unlock()
 	id.Sum = 0
-	return in.deadHistory.reasons[id]
-}
-
-// recordFailure adds a failed attempt to the inlet's failure counts. It acquires in.mu.
-func (in *Inlet) recordFailure(id ID, attempt int) {
-	in.mu.Lock()
-	defer in.mu.Unlock()
-	in.failures.add(id, attempt)
+	return h.dead.reasons[id]
 }

@@ -51,7 +51,7 @@ func TestDeadLetterHistoryEvictsOldest(t *testing.T) {
 		in.recordFailure(ID{Source: 1, Seq: seq}, 1)
 	}
 	for seq := range uint64(maxTrackedDeadLetters + 1) {
-		if known := in.priorDeadLetterReason(ID{Seq: seq}) != nil; known != (seq > 0) {
+		if known := in.failures.deadLetterReason(ID{Seq: seq}) != nil; known != (seq > 0) {
 			t.Fatalf("letter %d: known is %v", seq, known)
 		}
 	}

@@ -16,7 +16,7 @@ import (
 // An inlet that is neither a merge nor ordered starts with plainIntake. Because an edge can get a key at any time, the
 // inlet switches permanently to keyedIntake when the first keyed record arrives.
 //
-// The caller must hold Inlet.mu, except for retryRecord.
+// The caller must hold Inlet.mu.
 type intake interface {
 	// fillBatch fills an empty batch from the inlet's queue, and from the records that wait in the intake.
 	fillBatch(b *Batch, now time.Time)
@@ -24,11 +24,9 @@ type intake interface {
 	// record for another batch. rb is a frame of records as it arrived on a link, whereas b is the batch for the handler.
 	// The record is already decoded in rb.rec.
 	admitRecord(rb *receivedBatch, b *Batch) bool
-	// retryRecord arranges another attempt for record i of b, which the handler has nacked.
-	retryRecord(b *Batch, i int, n wire.Nack)
 }
 
-// plainIntake takes records in the order of their arrival. It returns a nacked record to its sender.
+// plainIntake takes records in the order of their arrival.
 type plainIntake struct{}
 
 func (plainIntake) fillBatch(b *Batch, now time.Time) { b.inlet.fillFromQueue(b, now) }
@@ -39,11 +37,6 @@ func (plainIntake) admitRecord(rb *receivedBatch, b *Batch) bool {
 		return b.inlet.keyed.admitRecord(rb, b)
 	}
 	return b.tryAddNext(rb)
-}
-
-func (plainIntake) retryRecord(b *Batch, i int, n wire.Nack) {
-	receiver, _ := b.trackers[i].inboundLink()
-	receiver.nack(n)
 }
 
 // hasCapacity reports whether the batch is below its size limits.

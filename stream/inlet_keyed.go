@@ -28,10 +28,10 @@ const (
 // the batches that its handlers process. Handlers have at most one record of each lane, except in a sink. Merges and
 // ordered roles also use the slot queues, for the records that they have assembled. Protected by Inlet.mu.
 type keyedIntake struct {
-	cfg       *InletConfig
-	links     map[linkKey]*Receiver // shared with the inlet
-	afterFunc afterFunc             // starts a timer
-	wake      func()                // called when a slot becomes ready
+	cfg   *InletConfig
+	links map[linkKey]*Receiver // shared with the inlet
+	lock  *dispatchLock
+	wake  func() // called when a slot becomes ready
 
 	slots          [topology.Slots]slotQueue
 	ready          []uint8         // slots that have a runnable record, in FIFO order and without duplicates
@@ -100,16 +100,7 @@ func (k *keyedIntake) admitRecord(rb *receivedBatch, b *Batch) bool {
 // mustDelayLastAttempt reports whether a record must wait before its last attempt, because this node may have been at
 // fault for the earlier failures.
 func (k *keyedIntake) mustDelayLastAttempt(r *wire.Record, in *Inlet) bool {
-	return r.Attempt > 1 && r.Attempt == uint64(k.cfg.Attempts) && in.shouldDelayLastAttempt()
-}
-
-// retryRecord retries a keyed record on this node. It returns any other record to its sender.
-func (k *keyedIntake) retryRecord(b *Batch, i int, n wire.Nack) {
-	if b.emitters[i].keyed {
-		b.retries = append(b.retries, k.prepareRetry(b, i, n))
-	} else {
-		plainIntake{}.retryRecord(b, i, n)
-	}
+	return r.Attempt > 1 && r.Attempt == uint64(k.cfg.Attempts) && in.health.shouldDelayLastAttempt()
 }
 
 // enqueue appends a record to the queue of its slot.
@@ -170,7 +161,7 @@ func (k *keyedIntake) fillFromReady(b *Batch) {
 		}
 		// An earlier delivery of the record may have become a dead letter since this copy was queued. If so, raise its
 		// attempt number, so that it gets a batch of its own, in which it is recognized.
-		b.inlet.deadHistory.raiseAttempt(&qr.rec)
+		b.inlet.failures.dead.raiseAttempt(&qr.rec)
 		// A suspect, a record that may have crashed a node, runs alone, until such runs have taken maxIsolationTime in total.
 		suspect := qr.rec.Suspect && k.isolation.totalTime < maxIsolationTime
 		// A record also gets a batch of its own if it is a retry, has only one attempt, or is a merge that has failed.
@@ -202,7 +193,7 @@ func (k *keyedIntake) scheduleSlot(slot uint8) {
 	i, due := queue.nextRunnable()
 	if !due.IsZero() && !due.Equal(queue.timerAt) {
 		queue.timerAt = due
-		k.afterFunc(time.Until(due), func() { k.scheduleSlot(slot) })
+		k.lock.afterFuncLocked(time.Until(due), func() { k.scheduleSlot(slot) })
 	}
 	if i < 0 {
 		return
@@ -264,7 +255,7 @@ func (k *keyedIntake) prepareRetry(b *Batch, i int, n wire.Nack) queuedRecord {
 	switch {
 	case n.Code == wire.CodeStop: // an error local to this node; the sender decides whether the run stops
 		qr.notBefore = now.Add(nackDelay(n))
-	case n.Code == wire.CodeRetry && b.inlet.healthStatus() == health.Ejected: // a retry that uses no attempt, on a node that is known to be unhealthy
+	case n.Code == wire.CodeRetry && b.inlet.health.status() == health.Ejected: // a retry that uses no attempt, on a node that is known to be unhealthy
 		qr.notBefore = now.Add(ejectedRetryDelay)
 	case isHeld(n):
 		qr.notBefore = now.Add(nackDelay(n))
@@ -277,6 +268,13 @@ func (k *keyedIntake) prepareRetry(b *Batch, i int, n wire.Nack) queuedRecord {
 		if n.After > 0 { // the nack asks for a delay
 			qr.notBefore = now.Add(nackDelay(n))
 		}
+	}
+	// In a merge or an ordered role, the record must outlive its link, as those that are queued after it do.
+	if k.cfg.Gather != nil {
+		qr.receiver, qr.group = nil, e.group
+	}
+	if qr.group != nil { // The parts of a merged record must stay in memory for the next attempt.
+		qr.group.retainBuffers()
 	}
 	return qr
 }

@@ -29,7 +29,7 @@ func (in *Inlet) dispatchOnce(ctx context.Context) {
 		return
 	}
 	delay := maxDispatchDelay - time.Since(since)
-	if delay <= 0 || in.needsAnotherLoop() {
+	if delay <= 0 || in.pool.justifiesLoop(in.queue.records()+len(in.keyed.ready)) {
 		delay = maxDispatchDelay
 		if in.pool.idle > 0 {
 			in.workCond.Signal()
@@ -45,19 +45,21 @@ func (in *Inlet) dispatchOnce(ctx context.Context) {
 	timer.Stop()
 }
 
+// intakeState returns what the admission rules need to know. The caller must hold in.mu.
+func (in *Inlet) intakeState() intakeState {
+	_, isPlain := in.intake.(plainIntake)
+	return intakeState{busyRecords: in.pool.busyRecords, isSink: in.cfg.Serial, canReturn: isPlain, isHalted: in.halt.isActive()}
+}
+
 // isIntakeBlocked reports whether anything keeps the inlet from taking records. The conditions, in order, are:
 //
-//   - The limit that LimitCalls has set on the records in handlers is reached.
-//   - The role is paused, or halted.
-//   - The rate limit is exhausted.
-//   - The breaker allows no call at the moment.
-//   - There is too little memory for large outputs.
+//   - An admission rule allows no call.
 //   - A record that is suspected of crashing nodes is being handled alone.
 //   - A handler that accepts records ahead of time already has enough.
 //   - A sink is waiting for a larger batch.
 func (in *Inlet) isIntakeBlocked() bool {
-	return in.remainingCallQuota() <= 0 || in.paused || in.haltHoldsQueue() || in.rate.throttled || in.awaitsBreaker() ||
-		in.mustPauseForLargeOutputs() || in.keyed.isolation.batch != nil || in.stealer.isSaturated() || in.linger.active
+	return in.admission.allowance(in.intakeState()) == 0 ||
+		in.keyed.isolation.batch != nil || in.stealer.isSaturated() || in.linger.active
 }
 
 // queuedSince reports whether there are records to take, and since when they have been waiting.
@@ -69,15 +71,6 @@ func (in *Inlet) queuedSince() (since time.Time, hasQueued bool) {
 		return in.queue[0].receivedAt, true
 	}
 	return since, false
-}
-
-// needsAnotherLoop reports whether enough records are queued to justify another handler loop.
-func (in *Inlet) needsAnotherLoop() bool {
-	queued := len(in.keyed.ready)
-	for _, rb := range in.queue {
-		queued += rb.remaining
-	}
-	return in.pool.justifiesLoop(queued)
 }
 
 // handlerLoop repeatedly takes a batch, passes it to the handler, and acks or retries its records.
@@ -117,12 +110,13 @@ func (in *Inlet) handlerLoop(ctx context.Context) {
 			continue
 		}
 		b.startedAt = time.Now()
-		if err := in.probeBlock(ctx, b); err != nil {
+		if err := in.breaker.probeBlock(ctx, b); err != nil {
 			in.finishBatch(ctx, b, err, 0)
 			continue
 		}
-		err, ok := in.runCall(ctx, b)
-		if stuck = !ok; stuck {
+		err := in.fullCall(ctx, b)
+		if err == errCallAbandoned {
+			stuck = true
 			in.finishAbandonedCall(b)
 			return
 		}
@@ -158,10 +152,11 @@ func (in *Inlet) takeBatch(b *Batch) bool {
 	defer in.mu.Unlock()
 	for !in.closed {
 		_, hasQueued := in.queuedSince()
-		if !in.isIntakeBlocked() && hasQueued && (in.pool.busyRecords < in.cfg.Capacity || in.cfg.Serial) { // Serial is set for a sink
+		isBlocked := in.isIntakeBlocked()
+		if !isBlocked && hasQueued && (in.pool.busyRecords < in.cfg.Capacity || in.cfg.Serial) { // Serial is set for a sink
 			break
 		}
-		if !in.isIntakeBlocked() && !hasQueued && in.pool.busyRecords == 0 {
+		if !isBlocked && !hasQueued && in.pool.busyRecords == 0 {
 			in.growCreditIfIdle()
 		}
 		if in.pool.removeSurplusLoop(len(b.emitters)) {
@@ -174,30 +169,27 @@ func (in *Inlet) takeBatch(b *Batch) bool {
 	}
 	b.reset()
 	now := time.Now()
-	b.maxRecords, b.maxBytes = in.pool.batchLimits(min(in.rate.maxBatch(), in.stealer.maxBatchSize(), max(in.remainingCallQuota(), 1)))
-	takesProbe := in.takesOnlyProbes()
-	if takesProbe {
-		b.maxRecords = 1
-	}
+	state := in.intakeState()
+	b.maxRecords, b.maxBytes = in.pool.batchLimits(in.stealer.maxBatchSize())
+	b.maxRecords = min(b.maxRecords, max(in.admission.allowance(state), 1))
 	in.intake.fillBatch(b, now)
-	b.intake = in.intake
 	if len(b.Records) > 0 {
 		in.pool.idle--
 		in.pool.busyRecords += len(b.Records)
 		in.pool.bytes += uint64(b.bytes)
 		in.pool.updateMeter(now) // report the role's utilization
-		in.beginCall(b)
-		if takesProbe {
-			in.offerAsProbe(b, now)
-		}
-		if !b.call.halted && !b.call.skipped && !b.call.probesLine {
-			in.rate.consume(b, now)
+		b.call = callState{}
+		in.admission.onCallStart(b, state, now)
+		in.journal.attach(b)
+		in.repeats.trackCalls(b) // counts the calls that a redelivery repeats
+		if in.cfg.Serial {
+			in.sinkSeqs.add(b)
 		}
 		in.stealer.onBatchTaken(b, now)
-		in.startLinger(b, now) // a busy sink delays its next batch, so that it can grow
+		in.linger.onWrite(b, in.queue, len(in.keyed.ready) > 0, now) // a busy sink delays its next batch, so that it can grow
 	}
 	switch {
-	case !in.needsAnotherLoop():
+	case !in.pool.justifiesLoop(in.queue.records() + len(in.keyed.ready)):
 	case in.pool.idle > 0:
 		in.workCond.Signal()
 	default:
@@ -227,8 +219,8 @@ func (in *Inlet) fillFromReceived(rb *receivedBatch, b *Batch, now time.Time) bo
 			break
 		}
 		// Correct the record's attempt number if its sender has missed a failure, or if it is already known as a dead letter.
-		in.failures.raiseAttempt(&rb.rec)
-		in.deadHistory.raiseAttempt(&rb.rec)
+		in.failures.counts.raiseAttempt(&rb.rec)
+		in.failures.dead.raiseAttempt(&rb.rec)
 		// Reject a record from a tap whose claim another node has taken over.
 		if rb.rec.Claim != 0 && !in.claimFence.isCurrent(rb) {
 			in.claimFence.rejectRecord(rb)
@@ -278,7 +270,8 @@ func (in *Inlet) finishBatch(ctx context.Context, b *Batch, err error, took time
 	in.mu.Lock()
 	in.pool.idle++
 	if handled == b.Len() {
-		in.recordCallCost(b, lines, callTime)
+		in.callCost.recordCall(b, lines, callTime, in.pool.busyRecords)
+		in.halt.reevaluate()
 	}
 	// Count only the records that reached the handler, and not those whose outputs were replayed from the output journal.
 	// Those would make later batches too large. Likewise callTime excludes the journal lookups, which would keep batches too
@@ -307,7 +300,7 @@ func (in *Inlet) finishBatch(ctx context.Context, b *Batch, err error, took time
 func (in *Inlet) releaseBatch(b *Batch) {
 	in.pool.busyRecords -= len(b.Records)
 	in.keyed.releaseLanes(b)
-	in.endProbe(b)
+	in.breaker.endProbe(b)
 	if in.keyed.isolation.batch == b {
 		in.keyed.isolation.finish()
 		in.dispatchCond.Signal()

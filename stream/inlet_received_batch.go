@@ -1,6 +1,7 @@
 package stream
 
 import (
+	"slices"
 	"sync/atomic"
 	"time"
 
@@ -47,4 +48,35 @@ func (rb *receivedBatch) release(budget *Budget) {
 	if rb.refs.Add(-1) == 0 {
 		budget.buffers.put(rb.buffer)
 	}
+}
+
+// receivedQueue has the batches that wait for an inlet's handler, normally at most one for each link. Protected by Inlet.mu.
+type receivedQueue []*receivedBatch
+
+func (q receivedQueue) records() (n int) {
+	for _, rb := range q {
+		n += rb.remaining
+	}
+	return n
+}
+
+// dropLink drops the records of a link that no handler has taken.
+func (q *receivedQueue) dropLink(r *Receiver, budget *Budget) {
+	*q = slices.DeleteFunc(*q, func(rb *receivedBatch) bool {
+		if rb.receiver == r {
+			rb.release(budget)
+		}
+		return rb.receiver == r
+	})
+}
+
+// needsMoreLargeRecords reports whether the queue has only large records, and less than one full Write of them.
+func (q receivedQueue) needsMoreLargeRecords() bool {
+	bytes := 0
+	for _, rb := range q {
+		if bytes += cap(rb.buffer.data); bytes >= maxSinkWriteBytes || len(rb.buffer.data) < rb.decoder.Count*largeRecordBytes {
+			return false
+		}
+	}
+	return true
 }

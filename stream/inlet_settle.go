@@ -8,8 +8,6 @@ import (
 	"fmt"
 	"time"
 
-	"weir/internal/failure/breaker"
-	"weir/internal/failure/health"
 	"weir/stream/wire"
 )
 
@@ -33,11 +31,11 @@ var errPoisonRecord = errors.New("every node that worked on it alone died")
 func (b *Batch) rejectionReason() error {
 	switch {
 	case b.Records[0].Attempt > b.inlet.cfg.Attempts: // a known dead letter, or a record that crashes nodes
-		return cmp.Or(b.inlet.priorDeadLetterReason(b.Records[0].ID), errPoisonRecord)
+		return cmp.Or(b.inlet.failures.deadLetterReason(b.Records[0].ID), errPoisonRecord)
 	case b.emitters[0].group != nil: // a merged record, which the merge may have rejected
 		return b.emitters[0].group.rejectErr
 	case b.Records[0].Attempt > 1:
-		return b.inlet.priorDeadLetterReason(b.Records[0].ID)
+		return b.inlet.failures.deadLetterReason(b.Records[0].ID)
 	}
 	return nil
 }
@@ -50,7 +48,7 @@ func (in *Inlet) settleBatch(ctx context.Context, b *Batch) (handled int, retryE
 	if ctx.Err() == nil && !b.heldFinalFailure {
 		in.health.recordCall(b)
 	}
-	in.reportHandled(b)
+	in.breaker.reportHandled(b)
 	acks := ackBatch{slabs: &in.cfg.Budget.slabs}
 	for i, t := range b.trackers {
 		reason := b.emitters[i].nackErr
@@ -113,94 +111,87 @@ func (s *retryStatus) currentReason() string {
 	return s.reason.Error()
 }
 
-// handleFailedRecord classifies the error of record i, and either retries the record, stops the run, or creates a dead
-// letter. It reports true for a dead letter. In that case the record is acked once the dead letter is stored and all
-// its outputs are acked.
+// handleFailedRecord carries out what decideNextStep decides for record i. It reports true for a dead letter. In that
+// case the record is acked once the dead letter is stored and all its outputs are acked.
 func (in *Inlet) handleFailedRecord(ctx context.Context, b *Batch, i int, err error) (deadLettered bool) {
 	rec, t := &b.Records[i], b.trackers[i]
-	_, seq := t.inboundLink()
-	// By default, the nack counts as a failed attempt (CodeAttempt). CodeRetry uses no attempt, and CodeStop stops
-	// the run. After is the retry delay in milliseconds.
-	n := wire.Nack{Seq: seq, Code: wire.CodeAttempt, Exit: uint64(ExitCode(err)), Reason: err.Error()}
-	var configErr *ConfigError
-	var retry *retryError
-	var poison *poisonError // the data is bad, so a retry cannot help
-	decision := in.decideFailure(ctx, b, i, err)
-	switch {
-	case ctx.Err() != nil: // the record is redelivered when its link closes
+	decision := in.breaker.reportFailedRecord(ctx, b, i, err)
+	if ctx.Err() != nil { // the record is redelivered when its link closes
 		return false
-	// The configuration error may affect only this node, and the record has not run yet, so another node can try.
-	case errors.As(err, &configErr) && health.IsLocal(err) && !health.IsWorkStarted(err):
-		in.reportLocalError(b, i, n)
-		return false
-	case configErr != nil && !(health.IsWorkStarted(err) && in.hasPossiblyHealthyPeer()):
+	}
+	step := decideNextStep(failureFacts{
+		err: err, attempt: rec.Attempt, maxAttempts: in.cfg.Attempts, sharedCall: b.Len() > 1,
+		keepsOrder: b.emitters[i].keyed || in.assembly != nil, hasDeadLetters: in.deadLetters.hasDestination(),
+		node: in.health.status(), breaker: decision,
+	})
+	receiver, seq := t.inboundLink()
+	// CodeRetry uses no attempt, which is right for actionWait.
+	n := wire.Nack{Seq: seq, Code: wire.CodeRetry, Exit: uint64(ExitCode(err)), Reason: err.Error(), After: uint64(step.delay.Milliseconds())}
+	switch step.action {
+	case actionRetry, actionSplit:
+		n.Code, n.After = wire.CodeAttempt, uint64(in.cfg.Backoff.Pause(rec.Attempt).Milliseconds())
+		in.failures.addFailedAttempt(rec)
+	case actionHold:
+		n.Exit = exitHeld
+		if in.breaker.isTried(rec) {
+			n.Exit = exitHeldTried
+		}
+	case actionDeadLetter:
+		if in.writeDeadLetter(ctx, b, i, err) {
+			return true
+		}
+	case actionTryOtherNodes: // With After set, the sender tries other nodes before it stops the run.
 		n.Code, n.Reason = wire.CodeStop, fmt.Sprintf("role %s: %v", in.cfg.Role, err)
-	case in.healthStatus() == health.Ejected && in.cfg.Attempts > 1 && !IsPoison(err): // the node is known to be unhealthy, so do not blame the record
-		n.Code = wire.CodeRetry
-	case decision.Action == breaker.Stop:
-		n.Code, n.Exit, n.Reason = wire.CodeStop, uint64(ExitCode(decision.Reason)), fmt.Sprintf("role %s: %v", in.cfg.Role, decision.Reason)
-	case decision.Action == breaker.Hold:
-		n.Code, n.Exit, n.After = wire.CodeRetry, in.heldExitCode(rec), uint64(decision.Delay/time.Millisecond)
-	case decision.Action == breaker.UseAttempt:
-		n.After = uint64(in.cfg.Backoff.Pause(rec.Attempt) / time.Millisecond)
-	case errors.As(err, &retry) && !(retry.usesAttempt && rec.Attempt < in.cfg.Attempts):
-		n.Code, n.After = wire.CodeRetry, uint64(max(retry.after, 0)/time.Millisecond)
-	case (retry != nil || !errors.As(err, &poison)) && rec.Attempt < in.cfg.Attempts:
-		n.After = uint64(in.cfg.Backoff.Pause(rec.Attempt) / time.Millisecond)
-	case in.deadLetters.hasDestination():
-		deadRecord := rec.joinParts()
-		if poison != nil && poison.lines != nil { // only some lines of the block are bad
-			deadRecord = poison.lines.extractFrom(deadRecord)
-		}
-		if !in.deadLetters.writeAsync(ctx, b, i, deadRecord, err) {
-			n.Code = wire.CodeRetry
-			break
-		}
-		in.reportDeadLetter(rec)
-		if e := b.emitters[i]; e.keyed && e.group == nil && !isPartialFailure(err) {
-			in.addToDeadLetterHistory(rec, err)
-		}
-		return true
-	case poison != nil:
-		n.Code, n.Reason = wire.CodeStop, fmt.Sprintf("role %s cannot handle %s: %v", in.cfg.Role, describeRecord(rec), err)
-		if poison.lines != nil { // quote the line, because the block's position in the input is unknown
-			line, _, _ := bytes.Cut(poison.lines.body, []byte{'\n'})
-			n.Reason += fmt.Sprintf(" (the line %s)", quoteExcerpt(line))
-		}
-	default:
-		n.Code, n.Reason = wire.CodeStop, fmt.Sprintf("role %s failed %d times on %s: %v", in.cfg.Role, in.cfg.Attempts, describeRecord(rec), err)
+	case actionStop:
+		t.stopRun(wire.Nack{Exit: uint64(ExitCode(step.stopErr)), Reason: fmt.Sprintf("role %s: %v", in.cfg.Role, step.stopErr)})
+		return false
+	case actionStopAtRecord:
+		t.stopRun(wire.Nack{Exit: n.Exit, Reason: describeFinalFailure(&in.cfg, rec, err)})
+		return false
 	}
-	if n.Code == wire.CodeAttempt {
-		in.recordFailure(rec.ID, rec.Attempt)
-	}
+	rec.Calls.Discard() // The next attempt repeats the calls of this one, so report them as wasted.
 	if n.Code == wire.CodeStop {
 		t.stopRun(n)
 	} else {
-		rec.Calls.Discard() // Calls counts this attempt's calls to a program or an endpoint. A retry will repeat them, so report them as wasted.
 		n.OutputsSent = b.sentOutputs(i)
-		b.intake.retryRecord(b, i, n) // The intake, which moves queued records into batches, retries the record here or nacks it.
+	}
+	if step.staysHere {
+		b.retries = append(b.retries, in.keyed.prepareRetry(b, i, n))
+	} else if n.Code != wire.CodeStop {
+		receiver.nack(n)
 	}
 	return false
 }
 
-// hasPossiblyHealthyPeer reports whether the role has other nodes that are not known to fail in the same way. A node's
-// health is rated by comparison with its peers, so the status Unrated means that there is no peer to move the work to.
-func (in *Inlet) hasPossiblyHealthyPeer() bool {
-	s := in.healthStatus()
-	return s != health.Unrated && s != health.FailingLikePeers
+// writeDeadLetter starts to write record i as a dead letter. It reports false if the dead letter is not admitted.
+func (in *Inlet) writeDeadLetter(ctx context.Context, b *Batch, i int, err error) bool {
+	rec := &b.Records[i]
+	deadRecord := rec.joinParts()
+	if poison, ok := errors.AsType[*poisonError](err); ok && poison.lines != nil { // only some lines of the block are bad
+		deadRecord = poison.lines.extractFrom(deadRecord)
+	}
+	if !in.deadLetters.writeAsync(ctx, b, i, deadRecord, err) {
+		return false
+	}
+	in.breaker.reportDeadLetter(rec)
+	if e := b.emitters[i]; e.keyed && e.group == nil && !isPartialFailure(err) {
+		in.failures.addDeadLetter(rec, err)
+	}
+	return true
 }
 
-// reportLocalError reports an error that may affect only this node, and lets the sender decide whether the run stops. A
-// keyed record keeps its position in the meantime, and is retried here.
-func (in *Inlet) reportLocalError(b *Batch, i int, n wire.Nack) {
-	n.Reason = fmt.Sprintf("role %s: %s", in.cfg.Role, n.Reason)
-	n.After = uint64(localErrorRetryDelay.Milliseconds())
-	b.Records[i].Calls.Discard() // report this attempt's calls to a program or an endpoint as wasted
-	b.trackers[i].stopRun(n)     // Despite its name, stopRun only asks the sender to stop. With After set, the sender tries other nodes first.
-	if b.emitters[i].keyed || in.assembly != nil {
-		n.Code = wire.CodeStop
-		b.intake.retryRecord(b, i, n)
+// describeFinalFailure returns the message with which a record stops the run.
+func describeFinalFailure(cfg *InletConfig, rec *Record, err error) string {
+	poison, ok := errors.AsType[*poisonError](err)
+	if !ok {
+		return fmt.Sprintf("role %s failed %d times on %s: %v", cfg.Role, cfg.Attempts, describeRecord(rec), err)
 	}
+	message := fmt.Sprintf("role %s cannot handle %s: %v", cfg.Role, describeRecord(rec), err)
+	if poison.lines != nil { // quote the line, because the block's position in the input is unknown
+		line, _, _ := bytes.Cut(poison.lines.body, newline)
+		message += fmt.Sprintf(" (the line %s)", quoteExcerpt(line))
+	}
+	return message
 }
 
 // describeRecord identifies a record in an error message, so that a user can find it.
@@ -224,4 +215,39 @@ func quoteExcerpt(body []byte) string {
 		return fmt.Sprintf("which begins %q", line)
 	}
 	return fmt.Sprintf("%q", line)
+}
+
+// abandonCall fails the batch of a handler that missed its deadline. An inlet runs a limited number of handler loops,
+// which are goroutines that call the handler for one batch after another. The stuck goroutine stops counting as one, so
+// that the inlet can start a replacement.
+func (in *Inlet) abandonCall(ctx context.Context, b *Batch, reason error) {
+	defer in.wg.Done() // on behalf of the stuck goroutine, so that Inlet.Run can return without waiting for it
+	// Sometimes reports to the simulator that a rare branch was reached.
+	in.cfg.Hooks.Sometimes("a handler misses its deadline")
+	b.closeEmitters(reason)
+	in.settleBatch(ctx, b) // nacks the records, or makes them dead letters
+	in.mu.Lock()
+	in.pool.loops--
+	in.pool.stuck++
+	in.releaseBatch(b)
+	stuck := in.pool.stuck
+	in.dispatchCond.Signal()
+	in.mu.Unlock()
+	if stuck >= in.pool.maxLoops() && ctx.Err() == nil {
+		in.cfg.Log.Error("all handlers of the role are hung", "role", in.cfg.Role, "handlers", stuck)
+	}
+}
+
+// finishAbandonedCall releases the resources of an abandoned call whose handler has finally returned. The goroutine
+// exits afterward.
+func (in *Inlet) finishAbandonedCall(b *Batch) {
+	b.releaseBuffers()
+	in.mu.Lock()
+	defer in.mu.Unlock()
+	if in.pool.stuck--; in.pool.stuck == 0 {
+		// Record buffers can be spilled to disk. If the inlet has closed, it has kept that disk space only because a stuck handler
+		// might still read from it.
+		in.heldBuffers.freeDisk()
+	}
+	in.dispatchCond.Signal()
 }

@@ -22,6 +22,7 @@ const haltedEmitTimeout = 200 * time.Millisecond
 // journalingEmitter is an Emitter that retains a copy of each output of a record for the output journal.
 type journalingEmitter struct {
 	*recordEmitter
+	halt *haltRule
 
 	mu        sync.Mutex
 	outputs   []wire.Record
@@ -30,21 +31,30 @@ type journalingEmitter struct {
 	halted    bool // a halt has kept an output from being sent, so no later one may be sent
 }
 
-// callHandlerJournaled calls the handler for the records that were not replayed from the journal, and adds their
-// outputs to it.
-func (b *Batch) callHandlerJournaled(ctx context.Context) error {
-	in, call := b.inlet, &b.call
-	view := &Batch{inlet: in, outlet: b.outlet, fullBatch: b}
+// withStorage wraps next, so that the outputs of a batch that uses the journal are stored there.
+func (oj *outputJournal) withStorage(next callFunc) callFunc {
+	return func(ctx context.Context, b *Batch) error {
+		if b.call.journal == nil {
+			return next(ctx, b)
+		}
+		return oj.callAndStore(ctx, b, next)
+	}
+}
+
+// callAndStore calls next for the records that were not replayed from the journal, and adds their outputs to it.
+func (oj *outputJournal) callAndStore(ctx context.Context, b *Batch, next callFunc) error {
+	call := &b.call
+	view := &Batch{inlet: b.inlet, outlet: b.outlet, fullBatch: b}
 	for i, e := range b.emitters[:b.Len()] {
 		if !call.entries[i].replayed { // entries has the result of the journal lookup for each record
 			view.Records = append(view.Records, b.Records[i])
 			view.emitters = append(view.emitters, e)
-			view.journaling = append(view.journaling, &journalingEmitter{recordEmitter: e})
+			view.journaling = append(view.journaling, &journalingEmitter{recordEmitter: e, halt: oj.halt})
 		}
 	}
-	in.addJournalingBatches(1)
-	defer in.addJournalingBatches(-1)
-	if err := in.cfg.Handler.Handle(context.WithValue(ctx, journalContextKey{}, call.journal), view); err != nil {
+	oj.activeBatches.Add(1)
+	defer oj.activeBatches.Add(-1)
+	if err := next(context.WithValue(ctx, journalContextKey{}, Parts{owner: oj, journal: call.journal}), view); err != nil {
 		return err
 	}
 	if ctx.Err() != nil { // the handler may have ignored the cancellation, so its outputs are unreliable
@@ -62,14 +72,6 @@ func (b *Batch) callHandlerJournaled(ctx context.Context) error {
 		j.mu.Unlock()
 	}
 	return nil
-}
-
-// addJournalingBatches adjusts by n the number of batches that a handler is working on and whose outputs will go to the
-// journal. A halt waits for those batches.
-func (in *Inlet) addJournalingBatches(n int) {
-	in.mu.Lock()
-	defer in.mu.Unlock()
-	in.callCost.journalingBatches += n
 }
 
 // discardOutputs keeps the record's outputs out of the journal. It returns the record's index in the underlying batch.
@@ -95,7 +97,7 @@ func (j *journalingEmitter) emitAndRetain(ctx context.Context, annotation sequen
 		ctx, cancel := context.WithCancelCause(ctx)
 		defer cancel(nil)
 		// If the role halts, give emit haltedEmitTimeout more before cancelling it.
-		defer context.AfterFunc(j.batch.inlet.haltContext(), func() { time.AfterFunc(haltedEmitTimeout, func() { cancel(errHalted) }) })()
+		defer context.AfterFunc(j.halt.haltContext(), func() { time.AfterFunc(haltedEmitTimeout, func() { cancel(errHalted) }) })()
 		err = emit(ctx)
 		halted = err != nil && errors.Is(context.Cause(ctx), errHalted)
 	}
@@ -132,8 +134,7 @@ func (j *journalingEmitter) EmitBatch(ctx context.Context, outs []Out) error {
 
 // Offer is a non-blocking Emit, which returns ErrBusy instead of waiting for credit.
 func (j *journalingEmitter) Offer(o Out) error {
-	// Offer has no context, so use that of Inlet.Run, which the inlet's work stealer stores.
-	return j.emitAndRetain(j.batch.inlet.stealer.ctx, nil, []Out{o}, func(context.Context) error { return j.recordEmitter.Offer(o) })
+	return j.emitAndRetain(context.Background(), nil, []Out{o}, func(context.Context) error { return j.recordEmitter.Offer(o) })
 }
 
 // EmitNoted is like Emit, and attaches the annotation note to o. The annotation is dropped, from the output and from its

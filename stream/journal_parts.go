@@ -11,7 +11,7 @@ import (
 // outputs, which the inlet journals under a key without this salt.
 const partsKeySalt = 1 << 32
 
-// journalContextKey is the context key under which a handler's context carries the output journal.
+// journalContextKey is the context key under which a handler's context carries a Parts without a record.
 type journalContextKey struct{}
 
 // Parts journals the partial results of one record. It is unrelated to the parts of a merge. The output journal
@@ -21,7 +21,7 @@ type journalContextKey struct{}
 //
 // A nil *Parts is valid, and neither finds nor stores anything. Add may be called concurrently.
 type Parts struct {
-	inlet   *Inlet
+	owner   *outputJournal
 	journal responsecache.Journal
 	key     responsecache.Record // identifies the record in the journal
 	// unsavedCalls counts the calls for the record whose results are not stored yet. If the record is retried, they are reported
@@ -33,13 +33,13 @@ type Parts struct {
 // PartsOf returns the Parts for a record, or nil if the role is not using a journal at the moment. ctx must be the
 // handler's context.
 func PartsOf(ctx context.Context, r *Record) *Parts {
-	journal, _ := ctx.Value(journalContextKey{}).(responsecache.Journal)
-	in, _ := ctx.Value(inletContextKey{}).(*Inlet)
-	if journal == nil || in == nil {
+	blank, ok := ctx.Value(journalContextKey{}).(Parts)
+	if !ok {
 		return nil
 	}
-	p := &Parts{inlet: in, journal: journal, key: journalKey(r, partsKeySalt), unsavedCalls: r.Calls, chunks: make(map[[2]int][]byte)}
-	for _, chunk := range journal.Find(ctx, p.key) {
+	p := new(blank)
+	p.key, p.unsavedCalls, p.chunks = journalKey(r, partsKeySalt), r.Calls, make(map[[2]int][]byte)
+	for _, chunk := range p.journal.Find(ctx, p.key) {
 		p.chunks[[2]int{chunk.First, chunk.Lines}] = chunk.Outputs
 	}
 	return p
@@ -58,14 +58,14 @@ func (p *Parts) Find(first, lines int) (outs []Out, ok bool) {
 	for i := range outputs {
 		outs = append(outs, unpackOutput(&outputs[i]))
 	}
-	p.inlet.mu.Lock()
-	defer p.inlet.mu.Unlock()
-	p.inlet.recordJournalHit(lines)
+	p.owner.lock.mu.Lock()
+	defer p.owner.lock.mu.Unlock()
+	p.owner.recordHit(lines)
 	// The role's rate limit is a token bucket. If it limits lines, tokens were already taken for all lines of the record, so
 	// refund those of the lines that need no call. Otherwise there is nothing to refund, because the handler takes a token for a
 	// further call only when it makes that call.
-	if p.inlet.rate.Lines {
-		p.inlet.refundTokens(lines)
+	if p.owner.rate.Lines {
+		p.owner.rate.refund(lines)
 	}
 	return outs, true
 }

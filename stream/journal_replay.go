@@ -4,6 +4,7 @@ import (
 	"context"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"time"
 
 	"github.com/zeebo/xxh3"
@@ -18,27 +19,53 @@ import (
 // of the input, until the tap's checkpoint has passed that record. If the record is delivered again, the inlet emits
 // the stored outputs instead of calling the handler. This file calls that a replay; it is unrelated to dead letters.
 //
-//  1. Inlet.beginCall decides whether a batch uses the journal.
-//  2. Inlet.replayFromJournal emits the outputs of the records that the journal has.
-//  3. Batch.callHandlerJournaled calls the handler for the others, and stores their outputs (journal_emitter.go).
+//  1. outputJournal.attach decides whether a batch uses the journal.
+//  2. outputJournal.withReplay emits the outputs of the records that the journal has.
+//  3. outputJournal.withStorage calls the handler for the others, and stores their outputs (journal_emitter.go).
 //
 // For a block that is processed in chunks of lines, the journal stores each chunk separately, as a responsecache.Piece.
 // Replayed outputs get the same IDs as the originals, so sinks drop them as duplicates.
 
-// callState is the state of one batch of a slow role while it is handled: whether the role has halted, and what the
-// output journal has for its records.
-type callState struct {
-	halted        bool                  // the role has halted, so the records go back to their senders
-	probe         bool                  // the call tests whether an open breaker can close
-	probesLine    bool                  // the probe is a single line of the record
-	skipped       bool                  // an open breaker has passed over the record, which goes back to its sender
-	journal       responsecache.Journal // nil if the batch does not use the journal
-	entries       []journalEntry        // one for each record, if journal is set
-	replayed      int                   // records that need no call
-	replayedLines int
-	// lookupTime is the time spent on the journal. It is not counted as a cost of the role, because a slow journal
-	// would otherwise keep a cheap role classified as slow.
-	lookupTime time.Duration
+// outputJournal wraps the calls of a role, to replay and to store their outputs. Protected by Inlet.mu.
+type outputJournal struct {
+	lock *dispatchLock
+	cost *callCost
+	rate *rateLimiter
+	halt *haltRule
+
+	store           responsecache.Journal // nil if the role has no output journal
+	savedCalls      uint64                // calls that the journal has made unnecessary; counts lines if the rate limit does
+	replayedRecords uint64                // records that were replayed entirely from the journal
+
+	activeBatches atomic.Int32 // batches in the handler whose outputs will be stored, for which a halt waits; needs no lock
+}
+
+// attach makes a batch use the journal if the role is slow and all records come from taps with checkpoints. An entry is
+// deleted when the checkpoint passes its record, so that of any other tap, whose claim is 0, would stay forever.
+func (oj *outputJournal) attach(b *Batch) {
+	if oj.store != nil && !b.call.halted && oj.cost.isSlow() && !slices.Contains(b.claims, 0) {
+		b.call.journal = oj.store
+	}
+}
+
+// recordHit records that the journal has supplied the outputs for some lines in place of one call. The lines count as a
+// slow call, of four times the threshold. Otherwise the role would look cheap and stop consulting the journal.
+func (oj *outputJournal) recordHit(lines int) {
+	oj.cost.addSample(lines, 4*oj.cost.slowThreshold()*time.Duration(lines))
+	if !oj.rate.Lines {
+		lines = 1
+	}
+	oj.savedCalls += uint64(lines)
+}
+
+// withReplay wraps next, which is called only if the journal lacks some of a batch's records.
+func (oj *outputJournal) withReplay(next callFunc) callFunc {
+	return func(ctx context.Context, b *Batch) error {
+		if b.call.journal != nil && oj.replay(ctx, b) {
+			return nil
+		}
+		return next(ctx, b)
+	}
 }
 
 // journalEntry is the result of looking up one record in the journal.
@@ -64,13 +91,10 @@ func journalKey(r *Record, salt uint64) responsecache.Record {
 	return responsecache.Record{Source: r.ID.Source, Gen: r.ID.Gen, Seq: r.ID.Seq, Path: r.ID.Path, Sum: sum}
 }
 
-// replayFromJournal emits the stored outputs of each record that the journal has in full, and refunds its rate limit
+// replay emits the stored outputs of each record that the journal has in full, and refunds its rate limit
 // tokens. It reports whether that covered all records of the batch.
-func (in *Inlet) replayFromJournal(ctx context.Context, b *Batch) bool {
+func (oj *outputJournal) replay(ctx context.Context, b *Batch) bool {
 	c := &b.call
-	if c.journal == nil {
-		return false
-	}
 	defer func() { c.lookupTime = time.Since(b.startedAt) }()
 	c.entries = make([]journalEntry, b.Len())
 	for i, e := range b.emitters[:b.Len()] {
@@ -99,11 +123,11 @@ func (in *Inlet) replayFromJournal(ctx context.Context, b *Batch) bool {
 		entry.replayed = true
 		c.replayed++
 		c.replayedLines += lines
-		in.mu.Lock()
-		in.recordJournalHit(lines)
-		in.callCost.replayedRecords++
-		in.refundTokens(lines)
-		in.mu.Unlock()
+		oj.lock.mu.Lock()
+		oj.recordHit(lines)
+		oj.replayedRecords++
+		oj.rate.refund(lines)
+		oj.lock.mu.Unlock()
 	}
 	return c.replayed == b.Len()
 }

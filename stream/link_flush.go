@@ -153,7 +153,7 @@ func (o *Outlet) addSourceCounts(delta sourceCounts) {
 func (in *Inlet) handleFlush() {
 	in.mu.Lock()
 	_, hasQueued := in.queuedSince()
-	postpone := in.assembly != nil && (hasQueued && !in.paused || in.pool.busyRecords > 0)
+	postpone := in.assembly != nil && (hasQueued && !in.pause.isOn || in.pool.busyRecords > 0)
 	in.flushPending = postpone
 	in.mu.Unlock()
 	if postpone {
@@ -177,14 +177,6 @@ func (in *Inlet) announceDownstreamRTT() {
 	for _, r := range in.links {
 		wait.Notify(r.wakeWriter)
 	}
-}
-
-// downstreamRTT returns the longest round-trip time from this role to a sink.
-func (in *Inlet) downstreamRTT() time.Duration {
-	if in.cfg.OnFlush != nil { // OnFlush is set only if the role itself withholds acks
-		return bufferedSinkRTT
-	}
-	return in.cfg.Outlet.downstreamRTT()
 }
 
 // FlushBuffer asks the role's [BufferedSink], if it has one, to store its buffered records.

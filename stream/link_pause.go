@@ -74,12 +74,12 @@ func (s *Sender) relayPause(body []byte) error {
 	return nil
 }
 
-// receivePause applies the body of a PAUSE frame that a sender has passed on.
-func (in *Inlet) receivePause(body []byte) error {
+// receiveFrame applies the body of a PAUSE frame that a sender has passed on.
+func (p *pauseEnd) receiveFrame(body []byte) error {
 	pause, err := wire.ParsePause(body)
 	if err != nil {
 		return fmt.Errorf("pause: %w", err)
 	}
-	in.relayedPause.extend(time.Now().Add(min(pause, maxRelayedPause)))
+	p.extend(time.Now().Add(min(pause, maxRelayedPause)))
 	return nil
 }

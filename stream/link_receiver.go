@@ -146,7 +146,7 @@ func (r *Receiver) run(ctx context.Context) error {
 		Attempts: uint64(r.inlet.cfg.Attempts), Incarnation: r.inlet.incarnation, LowWater: r.inlet.marks.latest()}
 	r.inlet.mu.Unlock()
 	// Also send the known high-water marks, which say how far each tap has read. A restarted sender has lost them.
-	if _, err := r.conn.Write(r.inlet.highWaters().appendAll(ok.Append(nil))); err != nil {
+	if _, err := r.conn.Write(r.inlet.repeats.highWaters.appendAll(ok.Append(nil))); err != nil {
 		return fmt.Errorf("answer hello: %w", err)
 	}
 	if err := r.conn.SetDeadline(time.Time{}); err != nil {
@@ -218,7 +218,7 @@ func (r *Receiver) handleControlFrame(t wire.Type, body []byte) error {
 		m.Position = slices.Clone(m.Position)
 		r.inlet.handleLowWater(m)
 	case t == wire.TypeHighWater:
-		return r.inlet.receiveHighWater(body)
+		return r.inlet.repeats.receiveHighWater(body)
 	case t == wire.TypeTakenAck: // the sender confirms that it knows which records were taken
 		c, err := wire.ParseTakenAck(body)
 		if err != nil {
@@ -232,7 +232,7 @@ func (r *Receiver) handleControlFrame(t wire.Type, body []byte) error {
 		}
 		r.applyHealthStatus(s)
 	case t == wire.TypePause:
-		return r.inlet.receivePause(body)
+		return r.inlet.relayedPause.receiveFrame(body)
 	case t == wire.TypeInputEnd:
 		return r.receiveInputEnd(body)
 	case t == wire.TypeShare: // work stealing
@@ -274,7 +274,7 @@ func (r *Receiver) canReadBatch() bool {
 	in.mu.Lock()
 	defer in.mu.Unlock()
 	// A role with Serial set is a sink. While it lingers, it delays its next Write to collect a larger batch.
-	hasCapacity := r.bufferedBytes == 0 || in.cfg.Serial && (r.bufferedBytes < sinkReadAheadBytes || in.linger.active || needsMoreLargeRecords(in.queue)) ||
+	hasCapacity := r.bufferedBytes == 0 || in.cfg.Serial && (r.bufferedBytes < sinkReadAheadBytes || in.linger.active || in.queue.needsMoreLargeRecords()) ||
 		in.stealer.shouldReadAhead() || r.shouldFillBatch()
 	return hasCapacity && in.keyed.canReadLink(r)
 }
@@ -287,17 +287,6 @@ func (r *Receiver) shouldFillBatch() bool {
 	isFast := in.pool.serviceTime > 0 && in.pool.serviceTime < responsecache.SlowLineThreshold
 	// A role with fixed numbers of handler loops and processes passes records to its programs in batches.
 	return isFast && in.cfg.HandlerLoops > 0 && in.cfg.Procs > 0 && r.nextSeq-r.takenBelow < maxBatchRecords && r.bufferedBytes < sinkReadAheadBytes
-}
-
-// needsMoreLargeRecords reports whether the queue has only large records, and less than one full Write of them.
-func needsMoreLargeRecords(queue []*receivedBatch) bool {
-	bytes := 0
-	for _, rb := range queue {
-		if bytes += cap(rb.buffer.data); bytes >= maxSinkWriteBytes || len(rb.buffer.data) < rb.decoder.Count*largeRecordBytes {
-			return false
-		}
-	}
-	return true
 }
 
 // handleBatch validates a BATCH frame against the link's credit, and adds it to the inlet's queue.
@@ -414,12 +403,12 @@ func (r *Receiver) writeAckLoop(ctx context.Context) error {
 		frames = frames[:0]
 		if read := r.counter.n.Load(); sendsWindows && remote && (sendAck || read >= window.updateThreshold()) {
 			window.resize(readSample{time.Now(), read}, roundTripOf(r.conn), r.hasBacklog)
-			frames = window.appendUpdate(frames, read, r.inlet.downstreamRTT())
+			frames = window.appendUpdate(frames, read, r.inlet.cfg.downstreamRTT())
 		} else if sendsWindows && !remote {
-			frames = window.appendUpdate(frames, 0, r.inlet.downstreamRTT())
+			frames = window.appendUpdate(frames, 0, r.inlet.cfg.downstreamRTT())
 		}
 		if sendAck {
-			overBudget = r.inlet.refreshOverBudget()
+			overBudget = r.inlet.memory.refreshOverBudget()
 			frames = r.appendInputEndRequest(frames)
 			frames = r.appendPendingFrames(r.appendHealthStats(r.pendingPause.takeFrame(frames)), overBudget)
 		}

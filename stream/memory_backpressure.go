@@ -53,28 +53,3 @@ func (o *Outlet) downstreamOverBudgetLocked() bool {
 	}
 	return false
 }
-
-// refreshOverBudget reports whether the records that wait for other records exceed the memory budget, at this inlet, at
-// the role's outlet, or further downstream. It also stores the outlet's state for mustPauseForLargeOutputs, and ends
-// such a pause when the outlet is within budget again.
-func (in *Inlet) refreshOverBudget() bool {
-	outletOver := in.cfg.Outlet.isOverBudget()
-	if in.outletOverBudget.Swap(outletOver) && !outletOver {
-		in.mu.Lock()
-		defer in.mu.Unlock()
-		in.dispatchCond.Signal() // wakes the goroutine that gives queued records to the handlers
-	}
-	// heldBuffers has the received records that wait at this inlet. Their threshold is the budget, but at least two of a
-	// sink's largest writes, because a sink normally has that much queued. The same threshold is used for every kind of
-	// role.
-	return outletOver || in.heldBuffers.receivedBytes.Load() > max(in.cfg.Budget.limit, 2*maxSinkWriteBytes)
-}
-
-// mustPauseForLargeOutputs reports whether a role whose outputs are much larger than its inputs must stop taking
-// records, because the outputs would only add to an exceeded budget. This cannot deadlock, because the role takes the
-// next batch once all its handlers are idle. The caller must hold in.mu.
-func (in *Inlet) mustPauseForLargeOutputs() bool {
-	// in.pool runs the handlers, and busyRecords counts the records in them. The role handles at most Capacity records
-	// concurrently. Its outputs are large if that many records would produce more than half of the budget.
-	return in.pool.busyRecords > 0 && in.pool.outputBytesPerRecord > in.cfg.Budget.limit/int64(2*in.cfg.Capacity) && in.outletOverBudget.Load()
-}

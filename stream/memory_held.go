@@ -182,14 +182,14 @@ func (held *heldBuffer) dropPages() {
 }
 
 // holdReceived charges a batch that a merge or an ordered role has received, and spills it if necessary. No record of
-// it may have been decoded yet. The caller must not hold in.mu.
-func (in *Inlet) holdReceived(rb *receivedBatch) {
+// it may have been decoded yet. The caller must not hold Inlet.mu.
+func (h *heldBuffers) holdReceived(rb *receivedBatch, isOrdered bool) {
 	var batch wire.Batch
-	mapped, held := in.heldBuffers.holdOrSpill(rb.buffer.data, func(mapped []byte) {
+	mapped, held := h.holdOrSpill(rb.buffer.data, func(mapped []byte) {
 		batch, _ = wire.ParseBatch(mapped[wire.HeaderBytes:]) // cannot fail: the receiver has parsed the same bytes
 	})
 	if mapped != nil {
-		in.cfg.Budget.buffers.put(rb.buffer)
+		h.budget.buffers.put(rb.buffer)
 		rb.buffer, rb.decoder = &batchBuffer{data: mapped}, batch
 		if rb.receiver.firstRelease {
 			rb.decoder.FromFirstRelease() // the sender runs weir's first version, 0.1.0, whose batch format differs
@@ -197,11 +197,11 @@ func (in *Inlet) holdReceived(rb *receivedBatch) {
 	}
 	if rb.buffer.held = held; held != nil {
 		overhead := int64(mergePartOverhead)
-		if in.cfg.Gather.Order {
+		if isOrdered {
 			overhead = queuedRecordOverhead
 		}
 		held.receivedBytes = held.charged + int64(rb.remaining)*overhead
-		in.heldBuffers.receivedBytes.Add(held.receivedBytes)
+		h.receivedBytes.Add(held.receivedBytes)
 	}
 }
 

@@ -29,7 +29,7 @@ func (o *Outlet) Quiesce() (records int) {
 // Quiesce asks it to store its buffer.
 func (in *Inlet) Quiesce() (records int) {
 	in.mu.Lock()
-	records, paused := in.pool.busyRecords, in.paused
+	records, paused := in.pool.busyRecords, in.pause.isOn
 	in.mu.Unlock()
 	if paused && records == 0 && in.cfg.OnFlush != nil {
 		in.cfg.OnFlush()

@@ -20,6 +20,10 @@ const (
 
 // lingerState tracks the delay before a sink's next Write. Protected by Inlet.mu.
 type lingerState struct {
+	delay time.Duration // InletConfig.Linger
+	lock  *dispatchLock
+	onEnd func() // called when the delay has passed
+
 	active      bool      // the next Write is being delayed
 	lastWriteAt time.Time // when the last Write started
 	timer       *time.Timer
@@ -27,31 +31,26 @@ type lingerState struct {
 	bytes       int // capacity of the buffers in the inlet's queue
 }
 
-// startLinger is called with the records b that are about to go to the sink's Write. If the flow is fast, it starts
-// the delay for the next Write. The caller must hold in.mu.
-func (in *Inlet) startLinger(b *Batch, now time.Time) {
-	if in.cfg.Linger == 0 {
+// onWrite is called with the records b that are about to go to the sink's Write. If the flow is fast, it starts the delay
+// for the next Write. There is no delay if keyed records, which wait outside of queue, are ready for the sink.
+func (l *lingerState) onWrite(b *Batch, queue receivedQueue, hasKeyedReady bool, now time.Time) {
+	if l.delay == 0 {
 		return
 	}
-	l := &in.linger
 	isFast := b.Len() >= minLingerRecords && now.Sub(l.lastWriteAt) <= time.Duration(b.Len())*maxLingerRecordGap
-	// The records of a keyed edge do not wait in in.queue, but in a queue for each slot. There is no delay if any of those
-	// are ready for the sink.
-	*l = lingerState{active: isFast && len(in.keyed.ready) == 0, lastWriteAt: now, timer: l.timer}
-	for _, rb := range in.queue {
+	l.active, l.lastWriteAt = isFast && !hasKeyedReady, now
+	l.records, l.bytes = 0, 0
+	for _, rb := range queue {
 		l.addQueued(rb)
 	}
 	switch {
 	case !l.active:
 	case l.timer != nil:
-		l.timer.Reset(in.cfg.Linger)
+		l.timer.Reset(l.delay)
 	default:
-		l.timer = in.afterFuncLocked(in.cfg.Linger, func() {
+		l.timer = l.lock.afterFuncLocked(l.delay, func() {
 			l.active = false
-			// Wake an idle goroutine of the inlet to call the sink. In case there is none, also wake Inlet.Run, which
-			// starts one.
-			in.workCond.Signal()
-			in.dispatchCond.Signal()
+			l.onEnd()
 		})
 	}
 }

@@ -1,21 +1,22 @@
 package stream
 
-// trackHighestSeqs is called with each batch that is about to go to a sink. For each generation of a source, it records
-// the highest sequence number that the sink has been given. Inlet.Ahead needs these numbers after a run has been halted,
-// so they are stored with the inlet's state for halting. The caller must hold in.mu.
-func (in *Inlet) trackHighestSeqs(b *Batch) {
-	haltState := &in.halt
-	if haltState.highestSeqs == nil || len(haltState.highestSeqs) >= maxTrackedSources { // start afresh at the limit, to bound the map's size
-		haltState.highestSeqs = make(map[generationID]uint64)
+// highestSeqs has the highest sequence number that a sink has been given in each generation of a source. Protected by
+// Inlet.mu.
+type highestSeqs map[generationID]uint64
+
+// add is called with each batch that is about to go to the sink.
+func (h highestSeqs) add(b *Batch) {
+	if len(h) >= maxTrackedSources { // start afresh at the limit, to bound the map's size
+		clear(h)
 	}
 	for i := 0; i < b.Len(); {
 		first := &b.Records[i].ID
 		gen := generationID{first.Source, first.Gen}
-		seq := haltState.highestSeqs[gen]
+		seq := h[gen]
 		for ; i < b.Len() && b.Records[i].ID.Gen == first.Gen; i++ {
 			seq = max(seq, b.Records[i].ID.Seq)
 		}
-		haltState.highestSeqs[gen] = seq
+		h[gen] = seq
 	}
 }
 
@@ -28,7 +29,7 @@ func (in *Inlet) Ahead() bool {
 	if in.assembly != nil { // a merge or an ordered role tracks its own marks
 		marks = in.assembly.lowWater
 	}
-	for gen, seq := range in.halt.highestSeqs {
+	for gen, seq := range in.sinkSeqs {
 		if seq >= marks.firstUnacked(gen) {
 			return true
 		}

@@ -28,18 +28,15 @@ const (
 
 // callCost measures the time per line that a role's handler takes. Protected by Inlet.mu.
 type callCost struct {
-	enabled          bool                  // WatchCalls was called; constant once the inlet runs
-	alwaysSlow       bool                  // treat the role as slow regardless of measurements
-	remainingRecords func() int64          // how many more records may be passed to the handler; nil if unlimited
-	journal          responsecache.Journal // nil if the role has no output journal
-	totalTime        time.Duration         // time that the handler took for the last totalLines lines
-	totalLines       int
-	longestCall      time.Duration // longest time for one batch
-	lookupTime       time.Duration // smoothed journal lookup time per line; see maxSlowThresholdFactor
+	rate  *Rate // the role's current limit
+	meter *utilizationMeter
 
-	journalingBatches int    // batches that a handler is processing now, and whose outputs will go to the journal
-	savedCalls        uint64 // calls that the journal has made unnecessary; counts lines if the rate limit does
-	replayedRecords   uint64 // records that were replayed entirely from the journal
+	enabled     bool          // WatchCalls was called; constant once the inlet runs
+	alwaysSlow  bool          // treat the role as slow regardless of measurements
+	totalTime   time.Duration // time that the handler took for the last totalLines lines
+	totalLines  int
+	longestCall time.Duration // longest time for one batch
+	lookupTime  time.Duration // smoothed journal lookup time per line; see maxSlowThresholdFactor
 
 	lastBlockedTime time.Duration // the role's total time blocked on credit or memory, at the last check
 	blockedAt       time.Time     // time of the last check that saw that total grow
@@ -54,26 +51,8 @@ func (in *Inlet) WatchCalls(j responsecache.Journal, always bool) {
 	if !in.callCost.enabled { // write it only once, because it is read without the lock
 		in.callCost.enabled = true
 	}
-	in.callCost.journal = j
+	in.journal.store = j
 	in.callCost.alwaysSlow = always
-}
-
-// LimitCalls caps the number of calls that the role makes. remaining returns how many more records may get a call, and
-// the inlet never lets its handlers have more records than that at a time. remaining is called with the inlet's lock
-// held.
-func (in *Inlet) LimitCalls(remaining func() int64) {
-	in.mu.Lock()
-	defer in.mu.Unlock()
-	in.callCost.remainingRecords = remaining
-}
-
-// remainingCallQuota returns how many more records the inlet may take under LimitCalls. Records that are already in a
-// handler count against the limit, because each may still need a call. The caller must hold in.mu.
-func (in *Inlet) remainingCallQuota() int {
-	if in.callCost.remainingRecords == nil || in.halt.isActive() { // during a halt, the records that the inlet takes get no call
-		return maxBatchRecords
-	}
-	return int(min(in.callCost.remainingRecords()-int64(in.pool.busyRecords), maxBatchRecords))
 }
 
 // Recalled returns the number of journal hits, which are calls that the output journal has saved. It is unrelated to
@@ -81,21 +60,20 @@ func (in *Inlet) remainingCallQuota() int {
 func (in *Inlet) Recalled() uint64 {
 	in.mu.Lock()
 	defer in.mu.Unlock()
-	return in.callCost.savedCalls
+	return in.journal.savedCalls
 }
 
 // LongestCall returns the longest time that the handler has taken for a batch, and whether the role counts as slow.
 func (in *Inlet) LongestCall() (took time.Duration, slow bool) {
 	in.mu.Lock()
 	defer in.mu.Unlock()
-	return in.callCost.longestCall, in.isSlow()
+	return in.callCost.longestCall, in.callCost.isSlow()
 }
 
 // isSlow reports whether the role counts as slow, which requires that WatchCalls was called. Such a role always counts
-// as slow if it has a rate limit, or has not been measured yet. The caller must hold in.mu.
-func (in *Inlet) isSlow() bool {
-	c := &in.callCost
-	return c.enabled && (c.alwaysSlow || in.rate.PerSecond > 0 || c.totalTime >= time.Duration(c.totalLines)*c.slowThreshold())
+// as slow if it has a rate limit, or has not been measured yet.
+func (c *callCost) isSlow() bool {
+	return c.enabled && (c.alwaysSlow || c.rate.PerSecond > 0 || c.totalTime >= time.Duration(c.totalLines)*c.slowThreshold())
 }
 
 // slowThreshold returns the time per line at which a role becomes slow.
@@ -125,12 +103,11 @@ func (b *Batch) linesSentToHandler(took time.Duration) (lines int) {
 	return lines - b.call.replayedLines
 }
 
-// recordCallCost records that the handler processed the given number of lines of b in the given time. The caller must
-// hold in.mu.
-func (in *Inlet) recordCallCost(b *Batch, lines int, took time.Duration) {
-	c := &in.callCost
+// recordCall records that the handler processed the given number of lines of b in the given time, while it had
+// busyRecords records in all.
+func (c *callCost) recordCall(b *Batch, lines int, took time.Duration, busyRecords int) {
 	// Ignore a long call if it may have waited for downstream credit, which says nothing about the handler's own cost.
-	if !c.enabled || lines == 0 || took >= responsecache.SlowLineThreshold && in.mayHaveBlockedOnCredit(b) {
+	if !c.enabled || lines == 0 || took >= responsecache.SlowLineThreshold && c.mayHaveBlockedOnCredit(b) {
 		return
 	}
 	c.longestCall = max(c.longestCall, took)
@@ -138,39 +115,26 @@ func (in *Inlet) recordCallCost(b *Batch, lines int, took time.Duration) {
 		// Update a moving average, in which the new sample has the weight 1/256.
 		c.lookupTime += (min(b.call.lookupTime/time.Duration(lines), maxSlowThresholdFactor*responsecache.SlowLineThreshold) - c.lookupTime) / 256
 	}
-	// If more records are in the handler than can run concurrently, exclude the time that they spend queued. The work
-	// stealer knows how many calls the handler runs concurrently, and each is assumed to have as many records as b.
-	if maxConcurrent := min(in.stealer.concurrency(), maxMeasuredConcurrency) * b.Len(); in.pool.busyRecords > maxConcurrent {
-		took = took * time.Duration(maxConcurrent) / time.Duration(in.pool.busyRecords)
+	// If more records are in the handler than can run concurrently, exclude the time that they spend queued. Each
+	// concurrent call is assumed to have as many records as b.
+	if maxConcurrent := min(c.meter.handlers, maxMeasuredConcurrency) * b.Len(); busyRecords > maxConcurrent {
+		took = took * time.Duration(maxConcurrent) / time.Duration(busyRecords)
 	}
 	c.addSample(lines, took)
-	in.reevaluateHalt()
 }
 
 // mayHaveBlockedOnCredit reports whether the duration of a call may include a wait for downstream credit. A record's
 // last output is sent only after the handler returns, so that is possible only if a record had several outputs or wrote
 // to stderr. It is never possible upstream of a merge or an ordered role, where all outputs are sent after the handler
 // returns (b.defersOutputs).
-func (in *Inlet) mayHaveBlockedOnCredit(b *Batch) bool {
+func (c *callCost) mayHaveBlockedOnCredit(b *Batch) bool {
 	// ordinal is the index of a record's latest regular output, from 0, and stderrCount is the number of its stderr lines.
 	if b.defersOutputs || !slices.ContainsFunc(b.emitters[:b.Len()], func(e *recordEmitter) bool { return e.ordinal+e.stderrCount > 0 }) {
 		return false
 	}
-	c := &in.callCost
-	if blocked := in.pool.meter.snapshot().Blocked; blocked != c.lastBlockedTime {
+	if blocked := c.meter.snapshot().Blocked; blocked != c.lastBlockedTime {
 		c.lastBlockedTime = blocked
 		c.blockedAt = time.Now()
 	}
 	return c.blockedAt.After(b.startedAt)
-}
-
-// recordJournalHit records that the journal has supplied the outputs for some lines in place of one call. The lines
-// count as a slow call, of four times the threshold. Otherwise the role would look cheap and stop consulting the journal.
-// The caller must hold in.mu.
-func (in *Inlet) recordJournalHit(lines int) {
-	in.callCost.addSample(lines, 4*in.callCost.slowThreshold()*time.Duration(lines))
-	if !in.rate.Lines {
-		lines = 1
-	}
-	in.callCost.savedCalls += uint64(lines)
 }

@@ -18,15 +18,23 @@ import "weir/internal/responsecache"
 // in its Count field.
 const taskEndPeerLost = 1
 
+// repeatTracker finds and counts the repeated calls of a role on one node. It is safe for concurrent use.
+type repeatTracker struct {
+	responsecache.Repeats
+	cost       *callCost
+	outlet     *Outlet     // nil for a sink
+	highWaters *highWaters // shared with the outlet, if there is one
+}
+
 // Repeats returns the counter of the role's repeated calls on this node. Its methods take no lock.
-func (in *Inlet) Repeats() *responsecache.Repeats { return &in.repeats }
+func (in *Inlet) Repeats() *responsecache.Repeats { return &in.repeats.Repeats }
 
 // trackCalls gives each record of a batch a counter for its calls, Record.Calls, and decides whether the record counts as
 // redelivered. Unless the inlet measures the role's calls, which Inlet.WatchCalls enables, it only updates the high-water
 // marks.
-func (in *Inlet) trackCalls(b *Batch) {
-	in.highWaters().advanceToBatch(b)
-	if !in.callCost.enabled {
+func (t *repeatTracker) trackCalls(b *Batch) {
+	t.highWaters.advanceToBatch(b)
+	if !t.cost.enabled {
 		return
 	}
 	var gen generationID
@@ -37,12 +45,12 @@ func (in *Inlet) trackCalls(b *Batch) {
 		// below sentBelow.
 		if id := (generationID{r.ID.Source, r.ID.Gen}); id != gen || b.claims[i] != claim {
 			gen, claim = id, b.claims[i]
-			sentBelow = in.highWaters().sentBeforeClaim(gen, claim)
+			sentBelow = t.highWaters.sentBeforeClaim(gen, claim)
 		}
 		lineage := &b.weights[i].parent // the lineage of the input record, which its outputs inherit
 		// hasSuspects means that the records were on a node that died, and may have crashed it.
 		lineage.Redelivered = lineage.Redelivered || b.hasSuspects || r.ID.Seq < sentBelow
-		e.calls.Reset(&in.repeats, lineage.Redelivered)
+		e.calls.Reset(&t.Repeats, lineage.Redelivered)
 		r.Calls = &e.calls
 	}
 }

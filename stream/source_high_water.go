@@ -131,24 +131,16 @@ func (h *highWaters) appendFrames(frames []byte, ids []generationID) []byte {
 
 func (h *highWaters) appendAll(frames []byte) []byte { return h.appendFrames(frames, h.generations()) }
 
-// highWaters returns the marks of the role, which its inlet and its outlet share.
-func (in *Inlet) highWaters() *highWaters {
-	if in.cfg.Outlet != nil {
-		return &in.cfg.Outlet.highWaters
-	}
-	return &in.sinkHighWaters
-}
-
 // receiveHighWater handles a HIGH-WATER frame from upstream.
-func (in *Inlet) receiveHighWater(body []byte) error {
+func (t *repeatTracker) receiveHighWater(body []byte) error {
 	m, err := wire.ParseLowWater(body)
 	switch {
 	case err != nil:
 		return fmt.Errorf("high-water: %w", err)
-	case in.cfg.Outlet != nil:
-		in.cfg.Outlet.sendHighWater(m)
+	case t.outlet != nil:
+		t.outlet.sendHighWater(m)
 	default:
-		in.sinkHighWaters.advance(m)
+		t.highWaters.advance(m)
 	}
 	return nil
 }

@@ -11,14 +11,14 @@ import (
 
 // A role knows of every record that it has handled, although the lost source has published no mark for the last ones.
 func TestHighWaterCoversHandledRecords(t *testing.T) {
-	in := new(Inlet)
-	in.highWaters().advance(wire.LowWater{Source: 1, Claim: 7, Next: 2})
-	in.trackCalls(&Batch{
+	tracker := &repeatTracker{cost: new(callCost), highWaters: new(highWaters)}
+	tracker.highWaters.advance(wire.LowWater{Source: 1, Claim: 7, Next: 2})
+	tracker.trackCalls(&Batch{
 		Records: []Record{{ID: ID{Source: 1, Seq: 9}}, {ID: ID{Source: 1, Seq: 4}}, {ID: ID{Source: 2, Seq: 3}}, {ID: ID{Source: 3, Seq: 5}}},
 		claims:  []uint64{7, 7, 7, 0},
 	})
 	for source, want := range map[uint64]uint64{1: 10, 2: 4, 3: 0} {
-		if got := in.highWaters().sentBeforeClaim(generationID{source: source}, 8); got != want {
+		if got := tracker.highWaters.sentBeforeClaim(generationID{source: source}, 8); got != want {
 			t.Errorf("source %d: the mark is %d, want %d", source, got, want)
 		}
 	}

@@ -261,7 +261,7 @@ func (ws *workStealer) offerWork(r *Receiver, since, now time.Time) {
 			kinds |= cb.offerKind(now)
 		}
 	}
-	if kinds != 0 && !ws.inlet.paused {
+	if kinds != 0 && !ws.inlet.pause.isOn {
 		// Report the backlog: Count carries the kinds of work, and Width the number of handlers.
 		r.sendShare(wire.Share{Kind: wire.ShareBehind, Count: kinds, Width: uint64(ws.concurrency())})
 	}
@@ -275,7 +275,7 @@ func (ws *workStealer) shouldReadAhead() bool {
 	if ws.stolenChunks > 0 {
 		return true
 	}
-	if !ws.enabled || in.paused || len(in.queue) == 0 || time.Since(in.queue[0].receivedAt) < backlogThreshold {
+	if !ws.enabled || in.pause.isOn || len(in.queue) == 0 || time.Since(in.queue[0].receivedAt) < backlogThreshold {
 		return false
 	}
 	bytes := 0
@@ -341,7 +341,7 @@ func (ws *workStealer) reportIdle(handlerReturned bool) {
 	if ws.handlerHasSpareCapacity() {
 		free = 1
 	}
-	idle := free > 0 && len(in.queue) == 0 && !in.paused && !in.rate.throttled
+	idle := free > 0 && len(in.queue) == 0 && !in.pause.isOn && !in.rate.throttled
 	ws.responsePending = false
 	for _, r := range in.links {
 		if r.steal.recalled && handlerReturned {
@@ -397,10 +397,10 @@ func (r *Receiver) handleShareFrame(body []byte) error {
 func (ws *workStealer) returnQueued(r *Receiver) {
 	in := ws.inlet
 	count := r.nextSeq - r.takenBelow // records that were read from the link, but that no handler has taken
-	if count == 0 || in.paused || in.pool.busyRecords == 0 || ws.handlerHasSpareCapacity() && !in.isIntakeBlocked() {
+	if count == 0 || in.pause.isOn || in.pool.busyRecords == 0 || ws.handlerHasSpareCapacity() && !in.isIntakeBlocked() {
 		return
 	}
-	in.dropQueued(r)
+	in.queue.dropLink(r, in.cfg.Budget)
 	r.sendShare(wire.Share{Kind: wire.ShareReturned, ID: r.takenBelow, Count: count}) // ID is the first returned record
 	r.steal.recalled = true
 	ws.responsePending = true

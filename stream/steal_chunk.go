@@ -53,7 +53,7 @@ func (ws *workStealer) canSplitBlocks() bool {
 	// Splitting needs one output line for each input line (Sharing.Lines), or a program that is started for each block
 	// and treats its lines independently (Sharing.Blocks). A sink (Serial), a merge or an ordered role never splits.
 	splittable := cfg.Sharing.Lines && !cfg.singleAttempt() || cfg.Sharing.Blocks && !ws.splitDisabled
-	return splittable && !cfg.Serial && ws.inlet.assembly == nil && (ws.enabled || ws.concurrency() > 1 || ws.inlet.callCost.journal != nil && ws.inlet.isSlow())
+	return splittable && !cfg.Serial && ws.inlet.assembly == nil && (ws.enabled || ws.concurrency() > 1 || ws.inlet.journal.store != nil && ws.inlet.callCost.isSlow())
 }
 
 // shouldSplit reports whether a batch that consists of one block with the given number of lines is processed in chunks.
@@ -128,8 +128,8 @@ func (cb *chunkedBatch) applyJournaled(journaled []journalChunk) {
 		chunk.runningNodes--
 		chunk.fromJournal = true
 		chunk.setResult(stored.outputs, 0) // 0: it took no calls
-		in.recordJournalHit(stored.lines)
-		in.refundTokens(stored.lines) // these lines do not count against the rate limit
+		in.journal.recordHit(stored.lines)
+		in.rate.refund(stored.lines) // these lines do not count against the rate limit
 	}
 }
 
@@ -259,5 +259,12 @@ type stderrError interface {
 func (ws *workStealer) recordBlockTime(b *Batch, lines int) {
 	if ws.inlet.cfg.Sharing.Blocks && b.Len() == 1 {
 		ws.sizer.Observe(lines, time.Since(b.startedAt))
+	}
+}
+
+// wakeChunkOwners wakes the handler loops that wait for the chunks of a split block, so that they notice a halt.
+func (ws *workStealer) wakeChunkOwners() {
+	for _, cb := range ws.batches {
+		wait.Notify(cb.chunkReturned)
 	}
 }

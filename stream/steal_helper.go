@@ -67,7 +67,7 @@ func (ws *workStealer) startRemoteExecution(r *Receiver, m wire.Share) error {
 	}
 	in, response := ws.inlet, wire.Share{Kind: wire.ShareOver, ID: m.ID} // ShareOver rejects the task
 	// The role must be running, and have work stealing enabled. The zero Sharing disables it.
-	canHelp := ws.ctx != nil && !in.paused && !in.halt.isActive() && in.cfg.Sharing != Sharing{} && in.cfg.Outlet != nil
+	canHelp := ws.ctx != nil && !in.pause.isOn && !in.halt.isActive() && in.cfg.Sharing != Sharing{} && in.cfg.Outlet != nil
 	atCapacity := ws.remoteExecutions >= ws.concurrency() || in.pool.busyRecords+len(records) > in.cfg.Capacity
 	if !canHelp || len(records) == 0 || atCapacity || !in.cfg.Budget.reserveForStolenTask(int64(len(m.Data))) {
 		r.sendShare(response)
@@ -123,7 +123,7 @@ func (ws *workStealer) runCaptured(ctx context.Context, r *Receiver, records []w
 	b := ws.inlet.newStandaloneBatch(records, slices.Repeat(dummyTrackers, len(records)), true)
 	b.captureOnly = true
 	defer b.closeEmitters(nil)
-	ws.inlet.trackCalls(b)
+	ws.inlet.repeats.trackCalls(b)
 	// Only for a chunk of this node's own block does ctx carry the number of the chunk's first line.
 	isOwnChunk := ctx.Value(firstLineContextKey{}) != nil
 	countCallsIfUnneeded := func() {
@@ -151,8 +151,7 @@ func (ws *workStealer) runCaptured(ctx context.Context, r *Receiver, records []w
 // newStandaloneBatch builds a batch outside of the goroutines that normally take records from the queue. If
 // deferOutputs is set, the batch holds back all outputs until the handler has returned.
 func (in *Inlet) newStandaloneBatch(records []wire.Record, trackers []*ackTracker, deferOutputs bool) *Batch {
-	// plainIntake is the default policy for taking and retrying records, which ignores their keys.
-	b := &Batch{inlet: in, outlet: in.cfg.Outlet, intake: plainIntake{}, defersOutputs: deferOutputs, startedAt: time.Now()}
+	b := &Batch{inlet: in, outlet: in.cfg.Outlet, defersOutputs: deferOutputs, startedAt: time.Now()}
 	for i := range records {
 		b.add(&records[i], trackers[i])
 		b.Records[i].ID.Sum = xxh3.Hash(records[i].Body)

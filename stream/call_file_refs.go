@@ -74,34 +74,51 @@ func firstFileRef(records []Record) *Record {
 	return nil
 }
 
-// callWithFileRefs calls the handler for a batch that contains the reference first. The call is cancelled if nobody awaits
+// fileRefCalls makes the calls for batches that contain references.
+type fileRefCalls struct {
+	cfg      *InletConfig
+	prefetch func() // called repeatedly during a call
+	call     callFunc
+}
+
+// divertFrom wraps next, which then gets only the batches without references.
+func (f fileRefCalls) divertFrom(next callFunc) callFunc {
+	return func(ctx context.Context, b *Batch) error {
+		if first := firstFileRef(b.Records); first != nil {
+			return f.run(ctx, b, first)
+		}
+		return next(ctx, b)
+	}
+}
+
+// run calls the handler for a batch that contains the reference first. The call is cancelled if nobody awaits
 // the ack of a reference any more: its file may be gone, and an upstream node sends the input again anyway.
-func (in *Inlet) callWithFileRefs(ctx context.Context, b *Batch, first *Record) error {
-	if !in.cfg.ConsumesFileRefs || b.Records[0].Parts != nil {
+func (f fileRefCalls) run(ctx context.Context, b *Batch, first *Record) error {
+	if !f.cfg.ConsumesFileRefs || b.Records[0].Parts != nil {
 		return Poison(fmt.Errorf("%s has %d bytes, more than record-max: only programs in mode: each without documents, "+
 			"and sinks with a file or an object for each record, take such files", fileref.Describe(first.Header), first.countedBytes()))
 	}
-	if b.hasOrphanedFileRef() {
+	if f.hasOrphan(b) {
 		return errHalted // like a halt, this uses no attempt, and says nothing about the role or the node
 	}
 	ctx, cancel := context.WithCancelCause(ctx)
 	var watcher sync.WaitGroup
 	watcher.Go(func() { // exits on cancel
 		for ctx.Err() == nil {
-			in.prefetchNextFile()
-			if wait.Sleep(ctx, fileRefPollInterval) == nil && b.hasOrphanedFileRef() {
+			f.prefetch()
+			if wait.Sleep(ctx, fileRefPollInterval) == nil && f.hasOrphan(b) {
 				cancel(errHalted)
 			}
 		}
 	})
-	if sink, ok := in.cfg.Handler.(*SinkHandler); ok {
+	if sink, ok := f.cfg.Handler.(*SinkHandler); ok {
 		sink.writeTimer.copiesFiles.Store(true)
 		defer sink.writeTimer.copiesFiles.Store(false)
 	}
-	err := b.callHandler(ctx)
+	err := f.call(ctx, b)
 	cancel(nil)
 	watcher.Wait()
-	if b.hasOrphanedFileRef() {
+	if f.hasOrphan(b) {
 		for i := range b.Records {
 			b.Nack(i, errHalted)
 		}
@@ -109,11 +126,11 @@ func (in *Inlet) callWithFileRefs(ctx context.Context, b *Batch, first *Record) 
 	return err
 }
 
-// hasOrphanedFileRef reports whether nobody awaits the ack of one of the batch's references. The records of an ordered
+// hasOrphan reports whether nobody awaits the ack of one of the batch's references. The records of an ordered
 // role are exempt, because they outlive their links.
-func (b *Batch) hasOrphanedFileRef() bool {
+func (f fileRefCalls) hasOrphan(b *Batch) bool {
 	for i, t := range b.trackers {
-		if b.inlet.assembly == nil && fileref.In(b.Records[i].Header) && t.isOrphan() {
+		if f.cfg.Gather == nil && fileref.In(b.Records[i].Header) && t.isOrphan() {
 			return true
 		}
 	}

@@ -36,18 +36,32 @@ type haltError struct{}
 func (haltError) Error() string     { return "the role has halted" }
 func (haltError) Is(err error) bool { return err == context.Canceled }
 
-// haltState is the state of an inlet's halt. Protected by Inlet.mu.
-type haltState struct {
-	requested   Halt
-	ctx         context.Context // done while the role starts no calls
-	cancel      context.CancelFunc
-	highestSeqs map[generationID]uint64 // in a sink: the highest sequence number received from each source, to tell whether it is ahead of the checkpoint
+// haltRule is the admissionRule that implements a halt. Protected by Inlet.mu.
+type haltRule struct {
+	lock   *dispatchLock
+	isSlow func() bool
+	onHalt func() // called when the role stops starting calls
+
+	requested Halt
+	ctx       context.Context // done while the role starts no calls
+	cancel    context.CancelFunc
 
 	intakeStopped atomic.Bool // StopIntake was called; needs no lock
 }
 
+// allowance lets a halted role take records only in order to return them.
+func (h *haltRule) allowance(s intakeState) int {
+	holdsQueue := s.isHalted && (h.requested == HaltHolding || !s.canReturn)
+	if holdsQueue || h.intakeStopped.Load() {
+		return 0
+	}
+	return unlimitedRecords
+}
+
+func (*haltRule) onCallStart(b *Batch, s intakeState, _ time.Time) { b.call.halted = s.isHalted }
+
 // isActive reports whether the role has stopped starting calls.
-func (h *haltState) isActive() bool { return h.requested != HaltNone && h.ctx.Err() != nil }
+func (h *haltRule) isActive() bool { return h.requested != HaltNone && h.ctx.Err() != nil }
 
 // Halt halts the role if it is slow. HaltNone resumes it. In a merge, any other mode also suspends the timeout for
 // missing parts, even if the role is cheap.
@@ -58,7 +72,7 @@ func (in *Inlet) Halt(mode Halt) {
 		return
 	}
 	in.halt.requested = mode
-	in.updateHaltContext()
+	in.halt.updateContext()
 	in.dispatchCond.Signal()
 }
 
@@ -66,55 +80,48 @@ func (in *Inlet) Halt(mode Halt) {
 // has taken, and then counts as halted with HaltHolding. StopIntake takes no lock, so any callback may call it.
 func (in *Inlet) StopIntake() { in.halt.intakeStopped.Store(true) }
 
-// reevaluateHalt updates the halt after the duration of the role's calls has been measured again, because a role that
-// had no measurement before may have turned out to be cheap. The caller must hold in.mu.
-func (in *Inlet) reevaluateHalt() {
-	if in.halt.requested != HaltNone {
-		in.updateHaltContext()
-		in.dispatchCond.Signal()
+// reevaluate updates the halt after the duration of the role's calls has been measured again, because a role that had no
+// measurement before may have turned out to be cheap.
+func (h *haltRule) reevaluate() {
+	if h.requested != HaltNone {
+		h.updateContext()
+		h.lock.wake()
 	}
 }
 
-// updateHaltContext cancels or replaces in.halt.ctx, so that it is done exactly while a halt is requested and the role
-// is slow. The caller must hold in.mu.
-func (in *Inlet) updateHaltContext() {
-	h := &in.halt
-	shouldHalt := h.requested != HaltNone && in.isSlow()
+// updateContext cancels or replaces h.ctx, so that it is done exactly while a halt is requested and the role is slow.
+func (h *haltRule) updateContext() {
+	shouldHalt := h.requested != HaltNone && h.isSlow()
 	if h.ctx == nil || !shouldHalt && h.ctx.Err() != nil {
 		h.ctx, h.cancel = context.WithCancel(context.Background())
 	}
 	if shouldHalt && h.ctx.Err() == nil {
 		h.cancel()
-		for _, chunked := range in.stealer.batches { // the batches whose blocks were split into chunks for work stealing
-			wait.Notify(chunked.chunkReturned) // a handler that waits for the chunks of a split block must notice the halt
-		}
+		h.onHalt()
 	}
 }
 
-// haltHoldsQueue reports whether a halt is leaving records in the queue. The caller must hold in.mu.
-func (in *Inlet) haltHoldsQueue() bool {
-	// Only a role with plain input (not keyed, merged or ordered) can return records.
-	return in.halt.intakeStopped.Load() || in.halt.isActive() && (in.halt.requested == HaltHolding || in.intake != plainIntake{})
+// haltContext returns a context that is done while the role starts no calls. It acquires Inlet.mu.
+func (h *haltRule) haltContext() context.Context {
+	h.lock.mu.Lock()
+	defer h.lock.mu.Unlock()
+	h.updateContext()
+	return h.ctx
 }
 
-// haltContext returns a context that is done while the role starts no calls.
-func (in *Inlet) haltContext() context.Context {
-	in.mu.Lock()
-	defer in.mu.Unlock()
-	in.updateHaltContext()
-	return in.halt.ctx
-}
+// haltContextKey is the context key under which a handler's context carries its haltRule.
+type haltContextKey struct{}
 
 // Sleep waits for d on behalf of a handler that is about to make another call. ctx must be the handler's context. Sleep
 // returns an error if ctx is done or the role has halted. The handler must then start no further call, and must return
 // that error.
 func Sleep(ctx context.Context, d time.Duration) error {
-	in, ok := ctx.Value(inletContextKey{}).(*Inlet)
+	h, ok := ctx.Value(haltContextKey{}).(*haltRule)
 	if !ok {
 		_ = wait.Sleep(ctx, d)
 		return context.Cause(ctx)
 	}
-	haltCtx := in.haltContext()
+	haltCtx := h.haltContext()
 	if d > 0 {
 		timer := time.NewTimer(d)
 		defer timer.Stop()
@@ -158,7 +165,7 @@ func (in *Inlet) HaltStatus(ctx context.Context) HaltStatus {
 	meter.mu.Lock()
 	// The role is busy if a handler is working on a batch whose outputs go to the output journal, or on a task stolen from
 	// another node. It is also busy if more handler goroutines (loops) are active than are blocked waiting for credit.
-	st := HaltStatus{Works: in.callCost.journalingBatches+in.stealer.remoteExecutions > 0 || in.pool.loops-in.pool.idle > meter.blocked}
+	st := HaltStatus{Works: int(in.journal.activeBatches.Load())+in.stealer.remoteExecutions > 0 || in.pool.loops-in.pool.idle > meter.blocked}
 	meter.mu.Unlock()
 	stopped := in.halt.intakeStopped.Load()
 	// A record is acked only when its dead letters are stored. Those for PortDead may be waiting for a halted role instead.
@@ -166,11 +173,11 @@ func (in *Inlet) HaltStatus(ctx context.Context) HaltStatus {
 	// Report a halt only if the role has received records: some are queued, or a handler has had some.
 	if _, hasQueued := in.queuedSince(); stopped || in.halt.isActive() && (hasQueued || in.pool.bytes > 0) {
 		st.Halt = HaltReturning
-		if in.haltHoldsQueue() {
+		if in.halt.allowance(in.intakeState()) == 0 {
 			st.Halt = HaltHolding
 		}
 	}
-	journal := in.callCost.journal
+	journal := in.journal.store
 	in.mu.Unlock()
 	if journal != nil && st.Halt != HaltNone && !st.Works {
 		st.Works = journal.Flush(ctx) != nil

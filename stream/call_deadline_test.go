@@ -164,14 +164,14 @@ func TestProgressExtendsDeadline(t *testing.T) {
 // suspended too.
 func TestSuspendedProcessMissesNoDeadline(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		v := &watchdog{inlet: &Inlet{cfg: InletConfig{Deadline: time.Minute}}, batch: new(Batch), interval: time.Second, timer: time.NewTimer(time.Hour)}
+		v := &watchdog{deadline: time.Minute, batch: new(Batch), interval: time.Second, timer: time.NewTimer(time.Hour)}
 		defer v.timer.Stop()
 		for range 59 {
 			time.Sleep(time.Hour)
-			v.checkProgress(t.Context())
+			v.checkProgress()
 			v.timer.Stop()
 		}
-		if v.expired {
+		if v.stop() {
 			t.Error("the handler was given up after 59 looks, of 60")
 		}
 	})

@@ -20,12 +20,11 @@ type Rate struct {
 	Paced     bool // taking a record costs no token, because the handler calls Pace before each request instead
 }
 
-// rateLimiter is a token bucket. Its balance can become negative, because a block of lines is taken as a unit. The
-// inlet is then throttled until the balance has recovered, and a timer ends the throttling. Protected by Inlet.mu.
+// rateLimiter is an admissionRule with a token bucket. Its balance can become negative, because a block of lines is taken
+// as a unit. The inlet is then throttled until a timer finds that the balance has recovered. Protected by Inlet.mu.
 type rateLimiter struct {
 	Rate
-	afterFunc     afterFunc // like time.AfterFunc, but the function runs with Inlet.mu held
-	wake          func()    // called when a token is available again
+	lock          *dispatchLock
 	tokens        float64
 	refilledAt    time.Time // when tokens was last updated
 	throttled     bool      // less than one token is available
@@ -33,10 +32,12 @@ type rateLimiter struct {
 	throttledTime time.Duration // total time with less than one token, up to refilledAt
 }
 
-// maxBatch returns how many records the next batch may have.
-func (l *rateLimiter) maxBatch() int {
-	if l.PerSecond == 0 || l.Paced {
-		return maxBatchRecords
+func (l *rateLimiter) allowance(s intakeState) int {
+	switch {
+	case l.throttled:
+		return 0
+	case l.PerSecond == 0 || l.Paced || s.isSink:
+		return unlimitedRecords
 	}
 	return max(int(l.tokens), 1)
 }
@@ -60,11 +61,11 @@ func (l *rateLimiter) timeUntilToken() time.Duration {
 	return time.Duration((1-l.tokens)/l.PerSecond*float64(time.Second)) + 1 // rounded up, because a timer of 0 would spin
 }
 
-// throttledTime returns the total time during which the rate limit has allowed no record.
-func (in *Inlet) throttledTime() time.Duration {
-	in.mu.Lock()
-	defer in.mu.Unlock()
-	return in.rate.throttledTime + min(time.Since(in.rate.refilledAt), in.rate.timeUntilToken())
+// totalThrottledTime returns the time during which the rate limit has allowed no record. It acquires Inlet.mu.
+func (l *rateLimiter) totalThrottledTime() time.Duration {
+	l.lock.mu.Lock()
+	defer l.lock.mu.Unlock()
+	return l.throttledTime + min(time.Since(l.refilledAt), l.timeUntilToken())
 }
 
 // SetRate sets the rate limit for the records that are taken from now on.
@@ -86,9 +87,10 @@ func (in *Inlet) SetRate(r Rate) {
 	in.rate.updateThrottle()
 }
 
-// consume takes the tokens for the records of a batch.
-func (l *rateLimiter) consume(b *Batch, now time.Time) {
-	if l.PerSecond == 0 || l.Paced {
+// onCallStart takes the tokens for the records of a batch.
+func (l *rateLimiter) onCallStart(b *Batch, _ intakeState, now time.Time) {
+	isFree := b.call.halted || b.call.skipped || b.call.probesLine // A probe with one line calls Pace.
+	if l.PerSecond == 0 || l.Paced || isFree {
 		return
 	}
 	l.refill(now)
@@ -102,21 +104,21 @@ func (l *rateLimiter) consume(b *Batch, now time.Time) {
 	l.updateThrottle()
 }
 
-// inletContextKey is the context key under which a handler's context carries its Inlet.
-type inletContextKey struct{}
+// rateContextKey is the context key under which a handler's context carries its rateLimiter.
+type rateContextKey struct{}
 
 // Pace waits for rate limit tokens. A handler calls it before work that was not paid for when its records were taken,
 // such as a repeated request, or a request for some of a block's lines. lines is the number of lines in that request.
 // ctx must be the handler's context. Without a rate limit, Pace does not block. It returns an error if the role has
 // halted.
 func Pace(ctx context.Context, lines int) error {
-	in, ok := ctx.Value(inletContextKey{}).(*Inlet)
+	l, ok := ctx.Value(rateContextKey{}).(*rateLimiter)
 	if !ok {
 		return nil
 	}
-	in.mu.Lock()
-	delay := in.rate.reserve(lines)
-	in.mu.Unlock()
+	l.lock.mu.Lock()
+	delay := l.reserve(lines)
+	l.lock.mu.Unlock()
 	return Sleep(ctx, delay) // Sleep ends early, with an error, if the role halts
 }
 
@@ -142,9 +144,9 @@ func (l *rateLimiter) updateThrottle() {
 	l.throttled = delay > 0
 	switch {
 	case delay == 0:
-		l.wake()
+		l.lock.wake()
 	case l.timer == nil:
-		l.timer = l.afterFunc(delay, func() {
+		l.timer = l.lock.afterFuncLocked(delay, func() {
 			l.refill(time.Now())
 			l.updateThrottle()
 		})
@@ -153,16 +155,15 @@ func (l *rateLimiter) updateThrottle() {
 	}
 }
 
-// refundTokens puts the tokens for a record with the given number of lines back into the bucket, because those lines
-// needed no call after all. The caller must hold in.mu.
-func (in *Inlet) refundTokens(lines int) {
-	limiter := &in.rate
-	if limiter.PerSecond == 0 {
+// refund puts the tokens for a record with the given number of lines back into the bucket, because those lines
+// needed no call after all.
+func (l *rateLimiter) refund(lines int) {
+	if l.PerSecond == 0 {
 		return
 	}
-	if !limiter.Lines {
+	if !l.Lines {
 		lines = 1
 	}
-	limiter.tokens += float64(lines)
-	limiter.updateThrottle()
+	l.tokens += float64(lines)
+	l.updateThrottle()
 }

@@ -1,0 +1,46 @@
+package stream
+
+import (
+	"sync/atomic"
+	"time"
+)
+
+// memoryRule is the admissionRule that stops a role whose outputs are much larger than its inputs, while these would only
+// add to an exceeded budget. It cannot deadlock, because the role takes the next batch once all its handlers are idle.
+type memoryRule struct {
+	cfg         *InletConfig
+	lock        *dispatchLock
+	pool        *handlerPool
+	heldBuffers *heldBuffers
+
+	outletOverBudget atomic.Bool // the outlet was over budget when the last ACK was sent
+}
+
+func (m *memoryRule) allowance(s intakeState) int {
+	if s.busyRecords == 0 || !m.outletOverBudget.Load() {
+		return unlimitedRecords
+	}
+	// Outputs are large if those of Capacity records would take more than half of the budget.
+	if m.pool.outputBytesPerRecord > m.cfg.Budget.limit/int64(2*m.cfg.Capacity) {
+		return 0
+	}
+	return unlimitedRecords
+}
+
+func (*memoryRule) onCallStart(*Batch, intakeState, time.Time) {}
+
+// refreshOverBudget reports whether the records that wait for other records exceed the memory budget, at this inlet, at
+// the role's outlet, or further downstream. It also stores the outlet's state for allowance, and wakes the
+// dispatcher when the outlet is within budget again.
+func (m *memoryRule) refreshOverBudget() bool {
+	outletOver := m.cfg.Outlet.isOverBudget()
+	if m.outletOverBudget.Swap(outletOver) && !outletOver {
+		m.lock.mu.Lock()
+		defer m.lock.mu.Unlock()
+		m.lock.wake()
+	}
+	// heldBuffers has the received records that wait at this inlet. Their threshold is the budget, but at least two of a
+	// sink's largest writes, because a sink normally has that much queued. The same threshold is used for every kind of
+	// role.
+	return outletOver || m.heldBuffers.receivedBytes.Load() > max(m.cfg.Budget.limit, 2*maxSinkWriteBytes)
+}
