@@ -15,6 +15,7 @@ import (
 	"weir/internal/record/brokermsg"
 	"weir/internal/responsecache"
 	"weir/internal/tier"
+	"weir/internal/worker/remember"
 	"weir/stream"
 )
 
@@ -146,7 +147,7 @@ func TestIndentedCachedResponseIsOneLine(t *testing.T) {
 	h := runCachingHandler(t, handler, err, cache.open)
 	handleAndSummarize(t, h, r)
 	for key := range maps.Keys(cache.responses) {
-		cache.responses[key] = encodeCachedResponse([]stream.Out{{Body: []byte("[\n  1\n]")}}, &r)
+		cache.responses[key] = remember.EncodeResponse([]stream.Out{{Body: []byte("[\n  1\n]")}}, &r)
 	}
 	if got := handleAndSummarize(t, h, r); got != `"[1]"` {
 		t.Errorf("got %s", got)

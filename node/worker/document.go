@@ -3,13 +3,13 @@ package worker
 import (
 	"bytes"
 	"context"
-	"encoding/json"
 	"fmt"
 	"maps"
 	"sync"
 
 	"weir/internal/base/jsonl"
 	"weir/internal/failure/breaker"
+	"weir/internal/worker/docmerge"
 	"weir/stream"
 )
 
@@ -76,9 +76,9 @@ func withDocuments(d *Document, role string, handle recordFunc) recordFunc {
 		// from each branch. The emitter shows whether this role is in such a branch: only there does it accept annotations
 		// (stream.Noter), the metadata that tells the merge role what a branch has changed.
 		annotator, _ := em.(stream.Noter)
-		if _, feedsMerge := annotationCapacity(annotator); feedsMerge && len(docs) > 1 {
+		if _, feedsMerge := docmerge.AnnotationCapacity(annotator); feedsMerge && len(docs) > 1 {
 			return stream.Poison(fmt.Errorf("role %s emitted %d documents as one record, which the merge would combine into one: %s",
-				r.From, len(docs), splitDocumentsHint))
+				r.From, len(docs), docmerge.SplitDocumentsHint))
 		}
 		combined := &multiDocumentEmitter{Emitter: em}
 		for _, doc := range docs {
@@ -93,14 +93,11 @@ func withDocuments(d *Document, role string, handle recordFunc) recordFunc {
 	}
 }
 
-// splitDocumentsHint tells the user how to turn the documents of one record into separate records.
-const splitDocumentsHint = "put a step {jq: .} before the fork, which makes a record of each"
-
 // documentMerger holds one JSON object of a record. It is also an emitter that merges each response of the program into
 // that object, and forwards the result.
 type documentMerger struct {
 	text   []byte
-	fields jsonObject
+	fields docmerge.Object
 
 	// The fields from here to awaitsResponse are set by emitterForResponses.
 	stream.Emitter
@@ -109,8 +106,8 @@ type documentMerger struct {
 	input               stream.Out // the document as the program receives it
 	awaitsResponse      bool       // Document.Merge is set, and nothing has been emitted yet
 
-	merged     jsonObject // the document merged with the latest response
-	mergedText []byte     // merged, encoded as one line
+	merged     docmerge.Object // the document merged with the latest response
+	mergedText []byte          // merged, encoded as one line
 }
 
 // documentPool reuses documentMergers, because allocating their buffers would cost more than the rest of their
@@ -127,10 +124,10 @@ func appendDocuments(docs []*documentMerger, r *stream.Record, d *Document, role
 	before := len(docs)
 	doc := documentPool.Get().(*documentMerger)
 	// Fast path: the body is exactly one JSON object, which is validated and split into fields in one pass.
-	if doc.text = r.Body; doc.fields.tryAddMembers(r.Body) {
+	if doc.text = r.Body; doc.fields.TryAddMembers(r.Body) {
 		docs = append(docs, doc)
 	} else {
-		texts, err := parseObjects(r)
+		texts, err := docmerge.ParseObjects(r)
 		if err != nil {
 			return docs, err
 		}
@@ -139,13 +136,13 @@ func appendDocuments(docs []*documentMerger, r *stream.Record, d *Document, role
 		}
 		for _, text := range texts {
 			doc := &documentMerger{text: text}
-			doc.fields.addMembers(text)
+			doc.fields.AddMembers(text)
 			docs = append(docs, doc)
 		}
 	}
 	for _, doc := range docs[before:] {
 		for _, name := range d.Requires {
-			if doc.fields.indexOf(name) < 0 {
+			if doc.fields.IndexOf(name) < 0 {
 				return docs[:before], fmt.Errorf("the document has no %q, which role %s requires", name, role)
 			}
 		}
@@ -159,9 +156,9 @@ func releaseDocuments(docs []*documentMerger) {
 		if len(doc.text) > maxPooledDocumentBytes || cap(doc.mergedText) > maxPooledDocumentBytes {
 			continue
 		}
-		*doc = documentMerger{fields: jsonObject{members: doc.fields.members[:0]},
-			merged:     jsonObject{members: doc.merged.members[:0]},
-			mergedText: doc.mergedText}
+		doc.fields.Reset()
+		doc.merged.Reset()
+		*doc = documentMerger{fields: doc.fields, merged: doc.merged, mergedText: doc.mergedText}
 		documentPool.Put(doc)
 	}
 }
@@ -228,8 +225,8 @@ func (doc *documentMerger) Emit(ctx context.Context, o stream.Out) error {
 		return nil
 	}
 	// Fast path: the output is exactly one JSON object, whose fields are added to a copy of the document.
-	if doc.merged.copyFrom(&doc.fields); doc.responseField == "" && doc.merged.tryAddMembers(o.Body) {
-		doc.mergedText = doc.merged.appendEncoded(doc.mergedText[:0])
+	if doc.merged.CopyFrom(&doc.fields); doc.responseField == "" && doc.merged.TryAddMembers(o.Body) {
+		doc.mergedText = doc.merged.AppendEncoded(doc.mergedText[:0])
 		o.Body = doc.mergedText
 		return doc.emitAnnotated(ctx, o, &doc.merged)
 	}
@@ -239,13 +236,12 @@ func (doc *documentMerger) Emit(ctx context.Context, o stream.Out) error {
 	}
 	var file []byte
 	for i, text := range texts {
-		if doc.merged.copyFrom(&doc.fields); doc.responseField == "" {
-			doc.merged.addMembers(text)
+		if doc.merged.CopyFrom(&doc.fields); doc.responseField == "" {
+			doc.merged.AddMembers(text)
 		} else {
-			name, _ := json.Marshal(doc.responseField)                                // encoding a string cannot fail
-			doc.merged.put(jsonMember{doc.responseField, string(name), string(text)}) // decoded name, raw name, raw value
+			doc.merged.SetField(doc.responseField, text)
 		}
-		doc.mergedText = doc.merged.appendEncoded(doc.mergedText[:0])
+		doc.mergedText = doc.merged.AppendEncoded(doc.mergedText[:0])
 		o.Body = doc.mergedText
 		if len(texts) > 1 && o.Header[stream.HeaderRecord] == stream.RecordFile { // the results for a file remain one file
 			if file = append(append(file, o.Body...), '\n'); i < len(texts)-1 {
@@ -264,25 +260,21 @@ func (doc *documentMerger) Emit(ctx context.Context, o stream.Out) error {
 // must be objects otherwise.
 func parseResponses(output *stream.Record, responseField string) ([][]byte, error) {
 	if responseField != "" {
-		return parseValues(output)
+		return docmerge.ParseValues(output)
 	}
-	return parseObjects(output)
+	return docmerge.ParseObjects(output)
 }
 
 // emitAnnotated emits the resulting document. Between a fork and its merge role, it attaches an annotation: a few bytes
 // of record metadata that tell the merge role which fields have changed.
-func (doc *documentMerger) emitAnnotated(ctx context.Context, o stream.Out, fields *jsonObject) error {
+func (doc *documentMerger) emitAnnotated(ctx context.Context, o stream.Out, fields *docmerge.Object) error {
 	doc.awaitsResponse = false
 	annotator, _ := doc.Emitter.(stream.Noter)
-	capacity, feedsMerge := annotationCapacity(annotator)
+	capacity, feedsMerge := docmerge.AnnotationCapacity(annotator)
 	if !feedsMerge {
 		return doc.Emitter.Emit(ctx, o)
 	}
-	c := diffMembers(doc.fields.members, fields.members)
-	// The merge role never sees the document as it was at the fork. With the body hashes, it checks that each role's input
-	// was the previous role's output. With the field hashes, it recognizes the values that the fields had originally.
-	c.baseBodyHash, c.newBodyHash, c.baseFieldHashes = hashBody(doc.original), hashBody(o.Body), hashFields(doc.fields.members, capacity)
-	return annotator.EmitNoted(ctx, o, c.encodeAnnotation(capacity))
+	return annotator.EmitNoted(ctx, o, docmerge.AnnotateChanges(&doc.fields, fields, doc.original, o.Body, capacity))
 }
 
 // EmitBatch forwards the program's stderr lines. These follow its responses, so the document is finished first.

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"weir/internal/tier"
+	"weir/internal/worker/docmerge"
 	"weir/stream"
 )
 
@@ -77,7 +78,10 @@ func TestCostGrowsLinearly(t *testing.T) {
 		},
 		"lines of a merge": func(n int) func() {
 			parts := []stream.Record{makeRecord(lines(n)), makeRecord(lines(n))}
-			return func() { _, _, err := MergeConfig{Object: true, Lines: true}.merge(parts, nil); must(err) }
+			return func() {
+				_, _, err := docmerge.Combine(docmerge.Config{Object: true, Lines: true}, parts, nil)
+				must(err)
+			}
 		},
 		"outputs of a document": func(n int) func() {
 			return handles(withDocuments(&Document{Merge: true}, "role", func(ctx context.Context, _ stream.Record, em stream.Emitter) error {

@@ -3,6 +3,7 @@ package worker
 import (
 	"cmp"
 	"context"
+	"encoding/json"
 	"fmt"
 	"maps"
 	"math/rand/v2"
@@ -10,6 +11,7 @@ import (
 	"strings"
 	"testing"
 
+	"weir/internal/worker/docmerge"
 	"weir/stream"
 )
 
@@ -31,7 +33,7 @@ func (n *fakeNoter) NoteRoom() (int, bool) {
 	if n.doc == nil {
 		return 0, false
 	}
-	return maxAnnotationBytes - len(slices.Concat(n.doc.annotations...)), true
+	return docmerge.MaxAnnotationBytes - len(slices.Concat(n.doc.annotations...)), true
 }
 
 func (n *fakeNoter) EmitNoted(_ context.Context, o stream.Out, note []byte) error {
@@ -95,7 +97,7 @@ func forkAndMerge(body string, outer *forkedDocument, conflict bool, branches ..
 		}
 		n.parts, parts = append(n.parts, d), append(parts, stream.Record{From: string(rune('a' + i)), Out: stream.Out{Body: []byte(d.body)}})
 	}
-	out, note, err := MergeConfig{Object: true, Conflict: conflict}.merge(parts, n)
+	out, note, err := docmerge.Combine(docmerge.Config{Object: true, Conflict: conflict}, parts, n)
 	return string(out.Body), note, err
 }
 
@@ -162,14 +164,13 @@ func TestMergeKeepsEachChange(t *testing.T) {
 }
 
 func parseFields(t *testing.T, body string) map[string]string {
-	r := makeRecord(body)
-	o, err := parseMergeInput(&r)
-	if err != nil {
+	var members map[string]json.RawMessage
+	if err := json.Unmarshal([]byte(body), &members); err != nil {
 		t.Fatal(err)
 	}
 	fields := make(map[string]string)
-	for _, m := range o.members {
-		fields[m.key] = m.value
+	for name, value := range members {
+		fields[name] = string(value)
 	}
 	return fields
 }
@@ -250,9 +251,10 @@ func TestMergeAgainstAModel(t *testing.T) {
 func TestMergeAfterReplacingPrograms(t *testing.T) {
 	sets := func(name, value string) branchStep {
 		return func(d *forkedDocument) error {
-			o, _ := parseMergeInput(new(makeRecord(d.body)))
-			o.put(jsonMember{name, `"` + name + `"`, value})
-			return replacingRole(string(o.encode()))(d)
+			var o docmerge.Object
+			o.AddMembers([]byte(d.body))
+			o.SetField(name, []byte(value))
+			return replacingRole(string(o.Encode()))(d)
 		}
 	}
 	cat, one, two := replacingRole(""), mergingRoles(`{"x":1}`), mergingRoles(`{"y":2}`)

@@ -13,6 +13,7 @@ import (
 	"weir/internal/base/wait"
 	"weir/internal/connector/endpoint"
 	"weir/internal/responsecache"
+	"weir/internal/worker/remember"
 	"weir/internal/worker/urltemplate"
 	"weir/stream"
 )
@@ -50,21 +51,22 @@ const storeWaitDivisor = 16
 type cachingHandler struct {
 	*program // for an endpoint, holds only the names, limits and call counts
 
-	inner          stream.Handler  // gets no document or tombstone settings, because cachingHandler applies those itself
-	call           recordFunc      // sends one line to inner
-	pool           *processPool    // nil unless inner is a long-running program
-	document       *Document       // the settings of a role that treats records as JSON documents; may be nil
-	tombstones     bool            // Kafka tombstones (messages without a value) are emitted unchanged
-	cacheKeyFields visibleFields   // which parts of a record go into the cache key
-	batched        bool            // the role sends lines to its program or endpoint in batches
-	coalescer      *lineCoalescer  // groups waiting lines into one write to the program; nil if each is sent alone
-	versions       *versionTracker // tracks edits of the role's files, each of which starts a new version; nil if nothing is cached
+	inner          stream.Handler           // gets no document or tombstone settings, because cachingHandler applies those itself
+	call           recordFunc               // sends one line to inner
+	pool           *processPool             // nil unless inner is a long-running program
+	document       *Document                // the settings of a role that treats records as JSON documents; may be nil
+	tombstones     bool                     // Kafka tombstones (messages without a value) are emitted unchanged
+	cacheKeyFields remember.VisibleFields   // which parts of a record go into the cache key
+	projectDir     string                   // cache keys have the paths of input files relative to this directory
+	batched        bool                     // the role sends lines to its program or endpoint in batches
+	coalescer      *lineCoalescer           // groups waiting lines into one write to the program; nil if each is sent alone
+	versions       *remember.VersionTracker // tracks edits of the role's files, each of which starts a new version; nil if nothing is cached
 
 	// responses checks new and cached responses against the key accept. inner does not, so a rejection fails only its own
 	// line, also in a shared task. May be nil.
 	responses    *responseChecker
-	flattensJSON bool         // an endpoint's cached responses may be indented, if release 0.5.0 stored them
-	replayed     replayedKeys // the lines that a replay of dead letters has requested again
+	flattensJSON bool                  // an endpoint's cached responses may be indented, if release 0.5.0 stored them
+	replayed     remember.ReplayedKeys // the lines that a replay of dead letters has requested again
 
 	// requestContent reduces a line to what an endpoint receives of it. It is nil for programs and batches.
 	requestContent func(ctx context.Context, line []byte) []byte
@@ -105,9 +107,11 @@ func newProgramCachingHandler(p *program, cfg Config) *cachingHandler {
 	}
 	h.batched = cfg.Batch != nil
 	// In mode line the program receives no headers, and only in mode frame does it receive the record's key.
-	h.cacheKeyFields = visibleFields{headers: !cfg.Line, key: cfg.Frame}
+	h.cacheKeyFields = remember.VisibleFields{Headers: !cfg.Line, Key: cfg.Frame}
 	if h.versions != nil {
-		h.versions.pool = h.pool
+		if h.pool != nil {
+			h.versions.Pool = &remember.ProcessVersions{Responded: &h.pool.respondedProcesses, MarkOutdated: func() { h.pool.filesVersion.Add(1) }}
+		}
 		if p.audit != nil {
 			p.audit.trackResponses = h.trackResponses
 		}
@@ -124,7 +128,7 @@ func (h *httpHandler) newCachingHandler() *cachingHandler {
 	c.inner, c.call = h, h.handle
 	c.flattensJSON = true
 	c.batched = h.cfg.Batch != nil
-	c.cacheKeyFields = visibleFields{headers: !c.batched}
+	c.cacheKeyFields = remember.VisibleFields{Headers: !c.batched}
 	if c.batched {
 		b := h.newBatcher()
 		b.document, b.tombstones = nil, false
@@ -139,13 +143,14 @@ func newCachingHandler(p *program, cfg Remember, d *Document, log *slog.Logger) 
 	h := &cachingHandler{program: p, document: d, callSlots: make(chan struct{}, max(cfg.Calls, 1)), largeBlockLock: make(chan struct{}, 1)}
 	h.responses, p.checker = p.checker, nil
 	if cfg.Decide != nil {
-		h.versions = &versionTracker{cfg: cfg, log: log}
+		h.versions = &remember.VersionTracker{Fingerprint: cfg.Decide, MaxAge: cfg.MaxAge, Log: log}
+		h.projectDir = cfg.ProjectDir
 	}
 	return h
 }
 
 // Remember connects the handler to its response cache. The node calls it before each start of the role.
-func (h *cachingHandler) Remember(open responsecache.Opener) { h.versions.reset(open) }
+func (h *cachingHandler) Remember(open responsecache.Opener) { h.versions.Reset(open) }
 
 // Run runs the inner handler's processes or connections until ctx is done.
 func (h *cachingHandler) Run(ctx context.Context) error {
@@ -217,10 +222,10 @@ func (h *cachingHandler) Handle(ctx context.Context, b *stream.Batch) error {
 type lineRequest struct {
 	lineResult
 	record      stream.Record
-	calledAt    time.Time    // when the line began to wait for its call; zero after a cache hit
-	number      int          // line number within its block, starting at 1
-	version     *roleVersion // the role version whose cache was searched; nil if nothing is cached
-	releaseSlot func()       // releases the line's call slot; nil if it took none
+	calledAt    time.Time         // when the line began to wait for its call; zero after a cache hit
+	number      int               // line number within its block, starting at 1
+	version     *remember.Version // the role version whose cache was searched; nil if nothing is cached
+	releaseSlot func()            // releases the line's call slot; nil if it took none
 
 	key            responsecache.Key      // set together with version
 	isEntireRecord bool                   // the record has no other line or document
@@ -233,7 +238,7 @@ func (h *cachingHandler) handle(ctx context.Context, r stream.Record, em stream.
 	if h.document == nil && !r.IsFile() && bytes.Contains(r.Body, newline) {
 		// A record that is one multi-line JSON document stays in one piece, except in mode line and with batches, which
 		// always receive separate lines.
-		if !h.cacheKeyFields.headers || h.batched || !urltemplate.IsMultilineDocument(r.Body) {
+		if !h.cacheKeyFields.Headers || h.batched || !urltemplate.IsMultilineDocument(r.Body) {
 			return h.handleBlock(ctx, &r, em)
 		}
 		r.Body = jsonl.ToSingleLine(r.Body)
@@ -309,7 +314,7 @@ func (h *cachingHandler) handleBlock(ctx context.Context, r *stream.Record, em s
 			followsFailure = false
 		}
 		// cacheKeyFields.key is set only in mode frame, where a line may have several outputs that are not joined.
-		return joiner.addLineResult(ctx, &l.record, l.number, &l.lineResult, h.cacheKeyFields.key)
+		return joiner.addLineResult(ctx, &l.record, l.number, &l.lineResult, h.cacheKeyFields.Key)
 	})
 	if err == nil {
 		err = joiner.finish(ctx)
@@ -405,7 +410,7 @@ func (h *cachingHandler) lookUpOrCall(ctx context.Context, l *lineRequest) error
 	if h.versions == nil {
 		return h.callAndCheck(ctx, l)
 	}
-	v, err := h.versions.current()
+	v, err := h.versions.Current()
 	if err != nil {
 		return err
 	}
@@ -426,14 +431,14 @@ func (h *cachingHandler) callAndStore(ctx context.Context, l *lineRequest, rejec
 	if response == nil {
 		return l.err
 	}
-	if entersAsReplay(&l.record) {
-		h.replayed.add(&l.record, l.key)
+	if remember.EntersAsReplay(&l.record) {
+		h.replayed.Add(&l.record, l.key)
 	}
-	stored, err := v.cache.Store(ctx, l.key, response)
+	stored, err := v.Cache.Store(ctx, l.key, response)
 	if err != nil {
 		return err
 	}
-	v.recordReply()
+	v.RecordReply()
 	l.record.Calls.Take(responsecache.AllCalls) // no longer pending: a retry finds the cached response
 	if rejected != nil && bytes.Equal(stored, rejected) {
 		return nil // The store has lost the lock, or runs release 0.5.0, which cannot replace a response.
@@ -448,14 +453,14 @@ func (h *cachingHandler) responseToStore(ctx context.Context, l *lineRequest) []
 		l.err = h.responses.checkOutputs(ctx, &l.record, l.outs)
 	}
 	isUsable := l.err == nil && !h.causesDeadLetter(l.outs)
-	if isUsable && h.audit.err() == nil && h.versions.isStillCurrent(l.version) {
-		response := encodeCachedResponse(l.outs, &l.record)
+	if isUsable && h.audit.err() == nil && h.versions.IsStillCurrent(l.version) {
+		response := remember.EncodeResponse(l.outs, &l.record)
 		if len(response) <= responsecache.MaxResponseBytes {
 			return response
 		}
 		l.err = stream.Poison(responsecache.ErrTooLarge)
 	}
-	l.version.cache.Release(l.key)
+	l.version.Cache.Release(l.key)
 	return nil
 }
 
@@ -463,9 +468,9 @@ func (h *cachingHandler) responseToStore(ctx context.Context, l *lineRequest) []
 // if the cache has a response that the caller must replace.
 func (h *cachingHandler) lookUp(ctx context.Context, l *lineRequest) (hit bool, rejected []byte, err error) {
 	stored, found, err := h.recall(ctx, l)
-	replacer, canReplace := l.version.cache.(responsecache.Replacer)
+	replacer, canReplace := l.version.Cache.(responsecache.Replacer)
 	for ; err == nil; stored, found, err = replacer.RecallOther(ctx, l.key, rejected) {
-		l.version.recordReply()
+		l.version.RecordReply()
 		if !found {
 			return false, rejected, nil
 		}
@@ -487,7 +492,7 @@ func (h *cachingHandler) lookUp(ctx context.Context, l *lineRequest) (hit bool, 
 
 // decodeInto sets the outputs of a line to a cached response.
 func (h *cachingHandler) decodeInto(l *lineRequest, stored []byte) (err error) {
-	l.outs, err = decodeCachedResponse(stored, &l.record)
+	l.outs, err = remember.DecodeResponse(stored, &l.record)
 	if h.flattensJSON && !l.record.IsFile() {
 		for i := range l.outs {
 			l.outs[i].Body = endpoint.FlattenJSON(l.outs[i].Body, true) // true: the request was one line
@@ -546,7 +551,7 @@ func (l *lineRequest) awaitCallAllowed(ctx context.Context) error {
 	if err := stream.Pace(ctx, 1); err != nil { // wait for the role's rate limit
 		return err
 	}
-	return l.version.awaitCache(ctx)
+	return l.version.AwaitCache(ctx)
 }
 
 // causesDeadLetter reports whether outs will make their line a dead letter. Such a response is not cached, so that a

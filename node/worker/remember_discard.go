@@ -31,10 +31,8 @@ type storedResponses struct {
 
 // trackResponses returns the list for a new process, which runs the newest version of the role's files.
 func (h *cachingHandler) trackResponses() *storedResponses {
-	h.versions.mu.Lock()
-	defer h.versions.mu.Unlock()
-	if v := h.versions.newestVersion; v != nil {
-		if cache, ok := v.cache.(responsecache.Deleter); ok {
+	if v := h.versions.Newest(); v != nil {
+		if cache, ok := v.Cache.(responsecache.Deleter); ok {
 			return &storedResponses{handler: h, cache: cache}
 		}
 	}

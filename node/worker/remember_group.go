@@ -1,15 +1,5 @@
 package worker
 
-// For a quick program, a round trip to the response cache costs more than the call. Its lines are therefore resolved in
-// groups:
-//
-//  1. One round trip looks up all lines. It skips locked keys, because two groups could otherwise wait for each other.
-//  2. The misses are called together.
-//  3. One round trip stores their responses.
-//  4. The lines that need more, such as those with a locked key or a rejected response, are resolved separately.
-//
-// Groups raise neither the number of call slots nor the role's capacity, which bound the calls that a crash repeats.
-
 import (
 	"bytes"
 	"context"
@@ -21,6 +11,7 @@ import (
 	"weir/internal/base/wait"
 	"weir/internal/record/brokermsg"
 	"weir/internal/responsecache"
+	"weir/internal/worker/remember"
 	"weir/stream"
 )
 
@@ -70,7 +61,7 @@ func (h *cachingHandler) recordCallTime(took time.Duration) {
 
 // canJoinGroup reports whether r is a single line that needs no special treatment.
 func (h *cachingHandler) canJoinGroup(r *stream.Record) bool {
-	return r.Attempt == 1 && r.KeySlot == 0 && r.Parts == nil && !r.IsFile() && !entersAsReplay(r) &&
+	return r.Attempt == 1 && r.KeySlot == 0 && r.Parts == nil && !r.IsFile() && !remember.EntersAsReplay(r) &&
 		!bytes.Contains(r.Body, newline) && !brokermsg.IsTombstone(r.Body, r.Header)
 }
 
@@ -125,11 +116,11 @@ func (h *cachingHandler) resolveGroup(ctx context.Context, lines []*lineRequest)
 // lookUpGroup completes the lines that have a usable response in the cache. The caller holds the key locks of misses.
 // others must be looked up separately, which also reports any error.
 func (h *cachingHandler) lookUpGroup(ctx context.Context, lines []*lineRequest) (misses, others []*lineRequest) {
-	v, err := h.versions.current()
+	v, err := h.versions.Current()
 	if err != nil {
 		return nil, lines
 	}
-	cache, servesGroups := v.cache.(responsecache.GroupMemory)
+	cache, servesGroups := v.Cache.(responsecache.GroupMemory)
 	if !servesGroups {
 		return nil, lines
 	}
@@ -142,7 +133,7 @@ func (h *cachingHandler) lookUpGroup(ctx context.Context, lines []*lineRequest) 
 	if err != nil {
 		return nil, lines
 	}
-	v.recordReply()
+	v.RecordReply()
 	for i, l := range lines {
 		switch status := lookups[i].Status; {
 		case status == responsecache.Hit && h.decodeInto(l, lookups[i].Response) == nil && h.responses.checkOutputs(ctx, &l.record, l.outs) == nil:
@@ -150,8 +141,8 @@ func (h *cachingHandler) lookUpGroup(ctx context.Context, lines []*lineRequest) 
 			h.endLine(ctx, l, nil)
 		case status != responsecache.Miss:
 			l.outs, others = nil, append(others, l)
-		case l.record.Header[headerPath] != "" && h.cacheKeyFields.cacheKey(&l.record) != l.key: // Release 0.5.0 used another key.
-			v.cache.Release(l.key)
+		case l.record.Header[headerPath] != "" && h.cacheKeyFields.CacheKey(&l.record) != l.key: // Release 0.5.0 used another key.
+			v.Cache.Release(l.key)
 			others = append(others, l)
 		default:
 			misses = append(misses, l)
@@ -231,9 +222,9 @@ func (h *cachingHandler) storeGroup(ctx context.Context, lines []*lineRequest) {
 		}
 	}
 	if len(good) > 0 {
-		err := v.cache.(responsecache.GroupMemory).StoreGroup(ctx, keys, responses) // lookUpGroup has checked the type.
+		err := v.Cache.(responsecache.GroupMemory).StoreGroup(ctx, keys, responses) // lookUpGroup has checked the type.
 		if err == nil {
-			v.recordReply()
+			v.RecordReply()
 		}
 		for i, l := range good {
 			if l.err = err; err == nil {

@@ -1,69 +1,27 @@
 package worker
 
-// This file keeps a bad response from staying in the response cache once it has caused a dead letter.
-//
-//   - A replay that enters at the caching role calls again, and replaces the cached response.
-//   - With output: merge, a header lets package letters restore the role's input from a dead letter of the next role.
-//     Such a replay enters at the caching role too.
-//   - Any other dead letter lacks the role's input. Each output therefore has a header that names its cache entry. If
-//     the replayed record fails again, package letters deletes that entry, so the line is requested again when it is next read.
-
 import (
 	"maps"
-	"sync"
 
 	"weir/internal/base/jsonl"
 	"weir/internal/record/brokermsg"
 	"weir/internal/responsecache"
+	"weir/internal/worker/docmerge"
+	"weir/internal/worker/remember"
 	"weir/stream"
 )
 
 const (
-	// maxReplayedKeys limits replayedKeys, which is cleared when it is full. A key that is lost costs one more call.
-	maxReplayedKeys = 1 << 16
 	// A record with maxTaggedHeaders headers, or maxTaggedHeaderBytes in them, gets no header for its cache entry. Both are
 	// half the limits of a stream.Out, so that this optional header cannot displace those of later roles.
 	maxTaggedHeaders     = 16
 	maxTaggedHeaderBytes = 2 << 10
 )
 
-// entersAsReplay reports whether r is a dead letter that is being replayed into this role. Its descendants have the
-// same header, but come from a role.
-func entersAsReplay(r *stream.Record) bool {
-	return r.From == "" && r.Header[brokermsg.HeaderDeadLetterID] != ""
-}
-
-// replayedKeys is the set of cache keys that have had their call in a replay, so that equal dead letters share one. The
-// zero value is ready to use, and safe for concurrent use.
-type replayedKeys struct {
-	mu   sync.Mutex
-	keys map[replayedKey]bool // protected by mu
-}
-
-type replayedKey struct {
-	generation uint64 // identifies the replay
-	key        responsecache.Key
-}
-
-func (s *replayedKeys) add(r *stream.Record, key responsecache.Key) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if s.keys == nil || len(s.keys) == maxReplayedKeys {
-		s.keys = make(map[replayedKey]bool)
-	}
-	s.keys[replayedKey{r.ID.Gen, key}] = true
-}
-
-func (s *replayedKeys) contains(r *stream.Record, key responsecache.Key) bool {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	return s.keys[replayedKey{r.ID.Gen, key}]
-}
-
 // mustCallForReplay reports whether a replay needs a new response in place of the cached one in l.outs. In a record of
 // several lines or documents, most cached responses belong to those that have not failed, and remain in use.
 func (h *cachingHandler) mustCallForReplay(l *lineRequest) bool {
-	return entersAsReplay(&l.record) && (l.isEntireRecord || h.causesDeadLetter(l.outs)) && !h.replayed.contains(&l.record, l.key)
+	return remember.EntersAsReplay(&l.record) && (l.isEntireRecord || h.causesDeadLetter(l.outs)) && !h.replayed.Contains(&l.record, l.key)
 }
 
 // tagWithCacheEntry adds the header that names l's cache entry to its outputs. r gets the header too, because output:
@@ -79,9 +37,9 @@ func (h *cachingHandler) tagWithCacheEntry(l *lineRequest, r *stream.Record) {
 	}
 	// If a line has several outputs, a second call would duplicate those that have not failed.
 	if h.document != nil && h.document.Merge && len(l.outs) == 1 && jsonl.Valid(l.outs[0].Body) {
-		var input jsonObject
-		input.addMembers(l.record.Body)
-		l.outs[0].Header = withOptionalHeader(l.outs[0].Header, name+responsecache.InputMarkerSuffix, responsecache.InputMarker(input.encode()))
+		var input docmerge.Object
+		input.AddMembers(l.record.Body)
+		l.outs[0].Header = withOptionalHeader(l.outs[0].Header, name+responsecache.InputMarkerSuffix, responsecache.InputMarker(input.Encode()))
 	}
 }
 

@@ -32,12 +32,12 @@ func (h *cachingHandler) requestKey(ctx context.Context, r stream.Record) respon
 	for i := range r.Parts {
 		r.Parts[i].Header = h.withRelativePath(r.Parts[i].Header)
 	}
-	return h.cacheKeyFields.cacheKey(&r)
+	return h.cacheKeyFields.CacheKey(&r)
 }
 
 // withRelativePath returns header with a path that stays the same when the project's folder moves.
 func (h *cachingHandler) withRelativePath(header map[string]string) map[string]string {
-	folder := h.versions.cfg.ProjectDir
+	folder := h.projectDir
 	if path, inFolder := strings.CutPrefix(header[headerPath], folder+"/"); inFolder && folder != "" {
 		header = maps.Clone(header)
 		header[headerPath] = path
@@ -74,11 +74,11 @@ func (h *httpHandler) requestContentFunc() func(context.Context, []byte) []byte 
 
 // recall looks up l.key, as Memory.Recall does. If only the key of release 0.5.0 has a response, that key becomes l.key.
 func (h *cachingHandler) recall(ctx context.Context, l *lineRequest) (stored []byte, found bool, err error) {
-	cache := l.version.cache
+	cache := l.version.Cache
 	if stored, found, err = cache.Recall(ctx, l.key); found || err != nil {
 		return stored, found, err
 	}
-	lineKey := h.cacheKeyFields.cacheKey(&l.record)
+	lineKey := h.cacheKeyFields.CacheKey(&l.record)
 	if lineKey == l.key {
 		return nil, false, nil
 	}

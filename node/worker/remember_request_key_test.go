@@ -7,6 +7,7 @@ import (
 	"sync/atomic"
 	"testing"
 
+	"weir/internal/worker/remember"
 	"weir/stream"
 )
 
@@ -42,7 +43,7 @@ func TestEqualRequestsShareOneCall(t *testing.T) {
 
 func TestResponseUnderLineKeyStaysValid(t *testing.T) {
 	cache, r := newMapCache(), makeRecord(`{"user":1}`)
-	cache.responses[visibleFields{headers: true}.cacheKey(&r)] = encodeCachedResponse([]stream.Out{{Body: []byte("old")}}, &r)
+	cache.responses[remember.VisibleFields{Headers: true}.CacheKey(&r)] = remember.EncodeResponse([]stream.Out{{Body: []byte("old")}}, &r)
 	h := newCountingEndpoint(t, HTTPConfig{URL: "/{json:user}", Method: "GET"}, cache)
 	handleAndSummarize(t, h, r)
 	if calls := h.Calls(); calls.Made != 0 || calls.Remembered != 1 || len(cache.keyLocks) > 0 {
@@ -52,7 +53,7 @@ func TestResponseUnderLineKeyStaysValid(t *testing.T) {
 
 func TestRequestKeyIgnoresProjectDir(t *testing.T) {
 	keyOf := func(dir, name string) [16]byte {
-		h := cachingHandler{cacheKeyFields: visibleFields{headers: true}, versions: &versionTracker{cfg: Remember{ProjectDir: dir}}}
+		h := cachingHandler{cacheKeyFields: remember.VisibleFields{Headers: true}, projectDir: dir}
 		return h.requestKey(t.Context(), stream.Record{Out: stream.Out{Header: map[string]string{headerPath: dir + name}}})
 	}
 	if key := keyOf("/old", "/a"); key != keyOf("/new", "/a") || key == keyOf("/old", "/b") {

@@ -17,6 +17,7 @@ import (
 
 	"weir/internal/base/wait"
 	"weir/internal/responsecache"
+	"weir/internal/worker/remember"
 	"weir/stream"
 )
 
@@ -371,7 +372,7 @@ func TestAProgramThatWritesItsOwnFileIsStopped(t *testing.T) {
 	remember, open, _ := rememberByScript(filepath.Join(dir, "calls"))
 	handler, err := New(Config{Sh: `echo >>calls`, Dir: dir, Remember: remember})
 	h := runCachingHandler(t, handler, err, open)
-	for range maxUnusedVersions + 1 {
+	for range remember.MaxUnusedVersions + 1 {
 		err = h.handle(t.Context(), makeRecord("a"), new(fakeEmitter))
 	}
 	if stream.ExitCode(err) != 78 || !strings.Contains(err.Error(), "calls changes with each call") {
@@ -384,24 +385,24 @@ func TestCacheKeys(t *testing.T) {
 		return &stream.Record{Out: stream.Out{Body: []byte("a"), Key: []byte(key), Header: map[string]string{name: value}}}
 	}
 	plain := makeRecord("a")
-	each, frame := visibleFields{headers: true}, visibleFields{headers: true, key: true}
-	if got := fmt.Sprintf("%x", each.cacheKey(&plain)); got != "16b7de529da4f96b7610c3a1a2b6fe66" {
+	each, frame := remember.VisibleFields{Headers: true}, remember.VisibleFields{Headers: true, Key: true}
+	if got := fmt.Sprintf("%x", each.CacheKey(&plain)); got != "16b7de529da4f96b7610c3a1a2b6fe66" {
 		t.Errorf("the key is %s: another one than in the last release loses all answers", got)
 	}
 	for _, c := range []struct {
-		sees visibleFields
+		sees remember.VisibleFields
 		r    *stream.Record
 		same bool
 	}{
 		{each, with("k", "weir-job", "7"), true},
 		{each, with("", "mtime", "now"), true},
 		{each, with("", "path", "a.txt"), false},
-		{visibleFields{}, with("k", "path", "a.txt"), true},
-		{visibleFields{}, with("", stream.HeaderRecord, stream.RecordFile), false},
+		{remember.VisibleFields{}, with("k", "path", "a.txt"), true},
+		{remember.VisibleFields{}, with("", stream.HeaderRecord, stream.RecordFile), false},
 		{frame, with("k", "weir-job", "7"), false},
 		{frame, &stream.Record{Out: plain.Out, Parts: []stream.Record{plain}}, false},
 	} {
-		if same := c.sees.cacheKey(c.r) == c.sees.cacheKey(&plain); same != c.same {
+		if same := c.sees.CacheKey(c.r) == c.sees.CacheKey(&plain); same != c.same {
 			t.Errorf("with %+v, %+v has the key of the plain line: %v, want %v", c.sees, c.r, same, c.same)
 		}
 	}
@@ -410,7 +411,7 @@ func TestCacheKeys(t *testing.T) {
 func TestCachedResponseTakesHeadersOfNewRecord(t *testing.T) {
 	first := &stream.Record{Out: stream.Out{Key: []byte("k1"), Header: map[string]string{"weir-job": "1", "gone": "x"}}}
 	next := &stream.Record{Out: stream.Out{Key: []byte("k2"), Header: map[string]string{"weir-job": "2", "gone": "x"}}}
-	stored := encodeCachedResponse([]stream.Out{
+	stored := remember.EncodeResponse([]stream.Out{
 		{Body: []byte("a"), Key: first.Key, Header: first.Header},
 		{Body: []byte("b"), Key: []byte("own"), Header: map[string]string{"weir-job": "1", "new": "y"}, Port: "p"},
 	}, first)
@@ -421,7 +422,7 @@ func TestCachedResponseTakesHeadersOfNewRecord(t *testing.T) {
 		{Body: []byte("a"), Key: next.Key, Header: next.Header},
 		{Body: []byte("b"), Key: []byte("own"), Header: map[string]string{"weir-job": "2", "new": "y"}, Port: "p"},
 	}
-	if got, err := decodeCachedResponse(stored, next); err != nil || !reflect.DeepEqual(got, want) {
+	if got, err := remember.DecodeResponse(stored, next); err != nil || !reflect.DeepEqual(got, want) {
 		t.Errorf("got %q, %v; want %q", got, err, want)
 	}
 }
@@ -430,11 +431,11 @@ func FuzzDecodeAnswer(f *testing.F) {
 	f.Add([]byte("\x00\x01a\a\x01b\x01p\x03own\x01\x04gone\x00\x01\x03new\x01y"))
 	r := &stream.Record{Out: stream.Out{Key: []byte("k"), Header: map[string]string{"gone": "x"}}}
 	f.Fuzz(func(t *testing.T, stored []byte) {
-		outs, err := decodeCachedResponse(stored, r)
+		outs, err := remember.DecodeResponse(stored, r)
 		if err != nil {
 			return
 		}
-		again, err := decodeCachedResponse(encodeCachedResponse(outs, r), r)
+		again, err := remember.DecodeResponse(remember.EncodeResponse(outs, r), r)
 		if err != nil || fmt.Sprintf("%q", again) != fmt.Sprintf("%q", outs) {
 			t.Errorf("got %q, %v; want %q", again, err, outs)
 		}

@@ -1,4 +1,4 @@
-package worker
+package docmerge
 
 // This file tracks what each branch of a fork has changed in a JSON document. A merge does not receive the original
 // document, so it needs this information to distinguish a changed field from one that was merely passed through. The
@@ -66,7 +66,7 @@ func diffMembers(before, after []jsonMember) changeSet {
 // record's first annotation gets field hashes. capacity is the number of bytes that are left for annotations, so it is
 // below the maximum for all later ones, and their result is nil.
 func hashFields(document []jsonMember, capacity int) (hashes []uint32) {
-	if capacity < maxAnnotationBytes || len(document) > maxHashedFields {
+	if capacity < MaxAnnotationBytes || len(document) > maxHashedFields {
 		return nil
 	}
 	hashes = make([]uint32, len(document))
@@ -119,9 +119,9 @@ const (
 	// minAnnotationBytes is the size of the smallest annotation, one element of a sequence path. Each annotation leaves
 	// that much space free, so that a later one can at least record that it did not fit.
 	minAnnotationBytes = 7
-	// maxAnnotationBytes is the space that package stream allows for all annotations of a record. maxHashedFields is
+	// MaxAnnotationBytes is the space that package stream allows for all annotations of a record. maxHashedFields is
 	// how many field hashes one annotation may hold, which take less than half of that space.
-	maxAnnotationBytes, maxHashedFields = 560, 64
+	MaxAnnotationBytes, maxHashedFields = 560, 64
 )
 
 // encodeAnnotation serializes as much of the change set as fits into capacity bytes. Old values may use only half of
@@ -147,7 +147,7 @@ func (c *changeSet) encodeAnnotation(capacity int) []byte {
 	}
 	rangesEnd := len(b)
 	// The appended 0 is the number of field hashes, which is overwritten if they are included.
-	if b = append(b, 0); capacity >= maxAnnotationBytes && len(b)+4*len(c.baseFieldHashes)+minAnnotationBytes <= capacity {
+	if b = append(b, 0); capacity >= MaxAnnotationBytes && len(b)+4*len(c.baseFieldHashes)+minAnnotationBytes <= capacity {
 		b[rangesEnd] = byte(len(c.baseFieldHashes))
 		for _, hash := range c.baseFieldHashes {
 			b = binary.BigEndian.AppendUint32(b, hash)
@@ -308,3 +308,12 @@ func appendCanonical(dst, value []byte, depth int) []byte {
 
 // stringEscaper escapes only backslashes and quotes, so a JSON string without escapes is already canonical.
 var stringEscaper = strings.NewReplacer(`\`, `\\`, `"`, `\"`)
+
+// AnnotateChanges returns an annotation of at most capacity bytes that describes how a role has changed a document.
+func AnnotateChanges(before, after *Object, beforeText, afterText []byte, capacity int) []byte {
+	c := diffMembers(before.members, after.members)
+	// The merge role never sees the document as it was at the fork. With the body hashes, it checks that each role's input
+	// was the previous role's output. With the field hashes, it recognizes the values that the fields had originally.
+	c.baseBodyHash, c.newBodyHash, c.baseFieldHashes = hashBody(beforeText), hashBody(afterText), hashFields(before.members, capacity)
+	return c.encodeAnnotation(capacity)
+}

@@ -1,6 +1,7 @@
-package worker
+package docmerge
 
 import (
+	"encoding/json"
 	"fmt"
 	"maps"
 	"slices"
@@ -17,8 +18,8 @@ type jsonMember struct {
 	rawName, value string // raw JSON text, with quotes and escapes
 }
 
-// jsonObject holds members in the order in which their names first appeared. For duplicate names, the last value wins.
-type jsonObject struct {
+// Object holds members in the order in which their names first appeared. For duplicate names, the last value wins.
+type Object struct {
 	members []jsonMember
 	index   map[string]int // maps a key to its position in members; nil while there are at most maxLinearSearchMembers
 }
@@ -26,8 +27,8 @@ type jsonObject struct {
 // maxLinearSearchMembers is the number of members up to which a linear search is faster than building a map.
 const maxLinearSearchMembers = 32
 
-// parseValues splits a record's body into its JSON values.
-func parseValues(r *stream.Record) ([][]byte, error) {
+// ParseValues splits a record's body into its JSON values.
+func ParseValues(r *stream.Record) ([][]byte, error) {
 	texts, ok := jsonl.Values(r.Body)
 	if !ok {
 		return nil, notJSONError(r, "value")
@@ -35,8 +36,8 @@ func parseValues(r *stream.Record) ([][]byte, error) {
 	return texts, nil
 }
 
-// parseObjects is like parseValues, but requires every value to be an object.
-func parseObjects(r *stream.Record) ([][]byte, error) {
+// ParseObjects is like ParseValues, but requires every value to be an object.
+func ParseObjects(r *stream.Record) ([][]byte, error) {
 	texts, ok := jsonl.Values(r.Body)
 	if !ok || slices.ContainsFunc(texts, func(text []byte) bool { return text[0] != '{' }) {
 		return nil, notJSONError(r, "object")
@@ -51,39 +52,39 @@ func notJSONError(r *stream.Record, expected string) error {
 
 // parseMergeInput parses one input of a merge role, and returns the members of all JSON objects in it. If two objects
 // have different values for the same member, they are evidently separate documents in one record, and that is an error.
-func parseMergeInput(r *stream.Record) (jsonObject, error) {
-	var o jsonObject
-	if o.tryAddMembers(r.Body) {
+func parseMergeInput(r *stream.Record) (Object, error) {
+	var o Object
+	if o.TryAddMembers(r.Body) {
 		return o, nil
 	}
-	o = jsonObject{}
-	texts, err := parseObjects(r)
+	o = Object{}
+	texts, err := ParseObjects(r)
 	if err == nil && len(texts) == 0 {
 		err = notJSONError(r, "object")
 	}
 	for _, text := range texts {
 		earlierMembers := slices.Clone(o.members)
-		o.addMembers(text)
+		o.AddMembers(text)
 		for i, m := range earlierMembers {
 			if canonicalJSON(m.value) != canonicalJSON(o.members[i].value) {
 				return o, fmt.Errorf("role %s gave %d documents as one record, with several values of %s: use merge: array, or %s",
-					r.From, len(texts), m.rawName, splitDocumentsHint)
+					r.From, len(texts), m.rawName, SplitDocumentsHint)
 			}
 		}
 	}
 	return o, err
 }
 
-// addMembers adds the members of text, which must be a valid JSON object.
-func (o *jsonObject) addMembers(text []byte) { o.scan(text, func([]byte) bool { return true }) }
+// AddMembers adds the members of text, which must be a valid JSON object.
+func (o *Object) AddMembers(text []byte) { o.scan(text, func([]byte) bool { return true }) }
 
-// tryAddMembers adds the members of text if it is exactly one JSON object, without surrounding white space. Otherwise
+// TryAddMembers adds the members of text if it is exactly one JSON object, without surrounding white space. Otherwise
 // it returns false, and leaves o in an undefined state.
-func (o *jsonObject) tryAddMembers(text []byte) bool { return o.scan(text, jsonl.Valid) }
+func (o *Object) TryAddMembers(text []byte) bool { return o.scan(text, jsonl.Valid) }
 
 // scan adds the members of text, and reports whether text is exactly one valid JSON object. It checks simple values
 // itself, in the same pass. It passes arrays, nested objects and strings with escapes to isValid.
-func (o *jsonObject) scan(text []byte, isValid func([]byte) bool) bool {
+func (o *Object) scan(text []byte, isValid func([]byte) bool) bool {
 	if len(text) < 2 || text[0] != '{' {
 		return false
 	}
@@ -137,8 +138,8 @@ func (o *jsonObject) scan(text []byte, isValid func([]byte) bool) bool {
 // initialMemberCapacity is the capacity with which an object's members are first allocated.
 const initialMemberCapacity = 12
 
-// indexOf returns the index of the member with the given key, or -1.
-func (o *jsonObject) indexOf(key string) int {
+// IndexOf returns the index of the member with the given key, or -1.
+func (o *Object) IndexOf(key string) int {
 	if o.index == nil {
 		for i := range o.members {
 			if o.members[i].key == key {
@@ -152,8 +153,8 @@ func (o *jsonObject) indexOf(key string) int {
 }
 
 // put adds a member, or replaces the one with the same key, and returns its index.
-func (o *jsonObject) put(m jsonMember) int {
-	if i := o.indexOf(m.key); i >= 0 {
+func (o *Object) put(m jsonMember) int {
+	if i := o.IndexOf(m.key); i >= 0 {
 		o.members[i] = m
 		return i
 	}
@@ -170,22 +171,22 @@ func (o *jsonObject) put(m jsonMember) int {
 	return len(o.members) - 1
 }
 
-// copyFrom replaces the contents of o with a copy of other.
-func (o *jsonObject) copyFrom(other *jsonObject) {
+// CopyFrom replaces the contents of o with a copy of other.
+func (o *Object) CopyFrom(other *Object) {
 	o.members, o.index = append(o.members[:0], other.members...), maps.Clone(other.index)
 }
 
-// encode returns the object as one line of JSON.
-func (o *jsonObject) encode() []byte {
+// Encode returns the object as one line of JSON.
+func (o *Object) Encode() []byte {
 	size := 2
 	for i := range o.members {
 		size += len(o.members[i].rawName) + len(o.members[i].value) + 2
 	}
-	return o.appendEncoded(make([]byte, 0, size))
+	return o.AppendEncoded(make([]byte, 0, size))
 }
 
-// appendEncoded is like encode, but uses the buffer out, which must be empty.
-func (o *jsonObject) appendEncoded(out []byte) []byte {
+// AppendEncoded is like encode, but uses the buffer out, which must be empty.
+func (o *Object) AppendEncoded(out []byte) []byte {
 	out = append(out, '{')
 	for i := range o.members {
 		if i > 0 {
@@ -194,4 +195,16 @@ func (o *jsonObject) appendEncoded(out []byte) []byte {
 		out = append(append(append(out, o.members[i].rawName...), ':'), o.members[i].value...)
 	}
 	return jsonl.ToSingleLine(append(out, '}'))
+}
+
+// SplitDocumentsHint tells the user how to turn the documents of one record into separate records.
+const SplitDocumentsHint = "put a step {jq: .} before the fork, which makes a record of each"
+
+// Reset empties the object, and keeps its buffer.
+func (o *Object) Reset() { *o = Object{members: o.members[:0]} }
+
+// SetField adds or replaces a member, whose value is JSON text.
+func (o *Object) SetField(name string, value []byte) {
+	rawName, _ := json.Marshal(name) // encoding a string cannot fail
+	o.put(jsonMember{name, string(rawName), string(value)})
 }

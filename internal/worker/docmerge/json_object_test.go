@@ -1,10 +1,9 @@
-package worker
+package docmerge
 
 import (
 	"bytes"
 	"encoding/json"
 	"maps"
-	"reflect"
 	"slices"
 	"strconv"
 	"strings"
@@ -21,28 +20,26 @@ func addObjectSeeds(f *testing.F) {
 		`{}`, `{ }`, `{} `, `{}}`, `{"a":1}`, `{ "a" : [1, {"b": "}"}] ,"a":2.50}`, `{"\u0061":1,"a":"\n\ud83d\ude00\ud83d"}`, `{"a":1,}`, `{,"a":1}`,
 		`{"a":01}`, `{"a":1.}`, `{"a":truex}`, `{"a":[1,]}`, `{"a" 1}`, `{1:1}`, `{"a":}`, `{"a":"`, "{\"a\":\"\xff\"}", "{\"a\":\"\t\"}", "{\"a\":1\x00}",
 		`{"z":{"b":1.0,"a":[null,"\"\\"],"b":1e2}}`, `{"a":1}{"a":1}`, `[1]`, "{" + wide.String() + `"":0}`,
-		`{"id":7,"body":"a\"\u00e9","done":true}`, `{"id":7,"id":8}`, `{"id":0,"id":8}`, `{"id":7,"body":"\ud83d"}`, `{"id":7,"body":null}`, `{"id":7e0}`,
-		`{"id":7,"done":false,"done":true}`, `{"id":7,"Done":true}`, `{"id":-7}`, `{"id":7,"body":"a","body":"b"}`,
 	} {
 		f.Add([]byte(text))
 	}
 }
 
-// FuzzObject checks that jsonObject accepts exactly the objects that encoding/json accepts, and finds the same members.
+// FuzzObject checks that Object accepts exactly the objects that encoding/json accepts, and finds the same members.
 func FuzzObject(f *testing.F) {
 	addObjectSeeds(f)
 	f.Fuzz(func(t *testing.T, text []byte) {
-		var o jsonObject
+		var o Object
 		var want map[string]json.RawMessage
 		valid := bytes.HasPrefix(text, []byte("{")) && bytes.HasSuffix(text, []byte("}")) && utf8.Valid(text) && json.Unmarshal(text, &want) == nil
-		if got := o.tryAddMembers(text); got != valid {
+		if got := o.TryAddMembers(text); got != valid {
 			t.Fatalf("%q is read: %t, want %t", text, got, valid)
 		}
 		if !valid {
 			return
 		}
 		for key, value := range want {
-			if at := o.indexOf(key); len(o.members) != len(want) || at < 0 || o.members[at].value != string(value) {
+			if at := o.IndexOf(key); len(o.members) != len(want) || at < 0 || o.members[at].value != string(value) {
 				t.Fatalf("%q has the members %q, want %q", text, o.members, want)
 			}
 		}
@@ -83,15 +80,4 @@ func writeReferenceCanonical(b *strings.Builder, value any) {
 	default:
 		b.WriteString("null")
 	}
-}
-
-func FuzzUsualAnswer(f *testing.F) {
-	addObjectSeeds(f)
-	f.Fuzz(func(t *testing.T, text []byte) {
-		if got := parseSimpleResponse(text); got != nil {
-			if want, err := decodeFrameResponse(text); !reflect.DeepEqual(got, want) {
-				t.Errorf("%q: got %+v, want %+v and the error %v", text, got, want, err)
-			}
-		}
-	})
 }

@@ -1,4 +1,6 @@
-package worker
+// Package remember defines what a role with `remember` stores, and when that applies: the cache key of a line, the
+// encoding of its response, and the versions of the role's files. Package worker makes the calls.
+package remember
 
 import (
 	"context"
@@ -21,28 +23,28 @@ const (
 	// cacheLivenessPeriod is how long a reply from the cache counts as proof that it is reachable. A role with 1,000
 	// calls per second gets replies more often than that, and never needs a test lookup.
 	cacheLivenessPeriod = 10 * time.Millisecond
-	// maxUnusedVersions is how many times in a row a role's files may change before a single response has been cached for
+	// MaxUnusedVersions is how many times in a row a role's files may change before a single response has been cached for
 	// them. No person edits that often, so the program itself must be writing them.
-	maxUnusedVersions = 8
+	MaxUnusedVersions = 8
 )
 
 var errNoCache = errors.New("it has remember, which needs a node with --data-dir")
 
-// roleVersion is the state of a role's files, such as its script, between two edits.
-type roleVersion struct {
+// Version is the state of a role's files, such as its script, between two edits.
+type Version struct {
 	// Decider is the fingerprint of the files. Its Digest is their hash, and its Changed returns a file that was edited since.
 	responsecache.Decider
-	cache       responsecache.Memory      // the cached responses that these files produced
+	Cache       responsecache.Memory      // the cached responses that these files produced
 	lastReplyAt atomic.Pointer[time.Time] // when the cache last replied
 }
 
-// recordReply records that the cache has just replied.
-func (v *roleVersion) recordReply() { v.lastReplyAt.Store(new(time.Now())) }
+// RecordReply records that the cache has just replied.
+func (v *Version) RecordReply() { v.lastReplyAt.Store(new(time.Now())) }
 
-// awaitCache blocks until the cache has replied within cacheLivenessPeriod. It precedes an expensive call of the program
+// AwaitCache blocks until the cache has replied within cacheLivenessPeriod. It precedes an expensive call of the program
 // or endpoint, for which a line may have queued a long time. If the cache became unreachable meanwhile, the response
 // could not be stored, and the call would be paid for twice.
-func (v *roleVersion) awaitCache(ctx context.Context) error {
+func (v *Version) AwaitCache(ctx context.Context) error {
 	if time.Since(*v.lastReplyAt.Load()) < cacheLivenessPeriod {
 		return nil
 	}
@@ -50,36 +52,37 @@ func (v *roleVersion) awaitCache(ctx context.Context) error {
 	_, _ = rand.Read(randomKey[:]) // never fails
 	// Test the cache by looking up a key with Recall. A miss locks the key until Release, so that no other node makes the
 	// same call. Use a random key, so as not to wait for such a lock.
-	if _, _, err := v.cache.Recall(ctx, randomKey); err != nil {
+	if _, _, err := v.Cache.Recall(ctx, randomKey); err != nil {
 		return err
 	}
-	v.cache.Release(randomKey)
-	v.recordReply()
+	v.Cache.Release(randomKey)
+	v.RecordReply()
 	return nil
 }
 
-// versionTracker follows the edits of a role's files, so that a response is never cached under the fingerprint of files
+// VersionTracker follows the edits of a role's files, so that a response is never cached under the fingerprint of files
 // that did not produce it.
 //
 // A process reads its files when it starts. In `mode: each`, an edit therefore takes effect with the next call. For a
 // long-running program, it takes effect once a new process has responded, and all older processes are then replaced.
 // The methods are safe for concurrent use.
-type versionTracker struct {
-	cfg  Remember // the role's settings for the response cache
-	log  *slog.Logger
-	pool *processPool // nil if every call reads the files again
+type VersionTracker struct {
+	Fingerprint func() responsecache.Decider // computes the fingerprint of the files
+	MaxAge      time.Duration                // age at which a cached response expires; 0 means never
+	Log         *slog.Logger
+	Pool        *ProcessVersions // nil if every call reads the files again
 
 	mu               sync.Mutex // protects the fields below; held while files are read, since calls must wait for that
 	openCache        responsecache.Opener
-	newestVersion    *roleVersion // nil until the first line
-	checkedAt        time.Time    // when the last check of the files started
-	respondedAtCheck uint64       // how many of the pool's processes had responded at that check
-	unusedVersions   int          // consecutive versions under which nothing was stored
-	changedFile      string       // the file whose change started the newest version
+	newestVersion    *Version  // nil until the first line
+	checkedAt        time.Time // when the last check of the files started
+	respondedAtCheck uint64    // how many of the pool's processes had responded at that check
+	unusedVersions   int       // consecutive versions under which nothing was stored
+	changedFile      string    // the file whose change started the newest version
 }
 
-// reset prepares the tracker for a start of the role, with the function that opens its cache.
-func (t *versionTracker) reset(openCache responsecache.Opener) {
+// Reset prepares the tracker for a start of the role, with the function that opens its cache.
+func (t *VersionTracker) Reset(openCache responsecache.Opener) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.openCache = openCache
@@ -87,29 +90,29 @@ func (t *versionTracker) reset(openCache responsecache.Opener) {
 	t.unusedVersions = 0
 }
 
-// current returns the version to use for the next line.
-func (t *versionTracker) current() (*roleVersion, error) {
+// Current returns the version to use for the next line.
+func (t *VersionTracker) Current() (*Version, error) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	switch {
 	case t.openCache == nil:
 		return nil, &stream.ConfigError{Err: errNoCache}
-	case t.unusedVersions >= maxUnusedVersions:
+	case t.unusedVersions >= MaxUnusedVersions:
 		return nil, &stream.ConfigError{Err: fmt.Errorf("its file %s changes with each call, so no response can be stored: "+
 			"if the program writes that file, leave its name out of the role", t.changedFile)}
-	case t.newestVersion == nil || t.newestVersion.cache == nil:
+	case t.newestVersion == nil || t.newestVersion.Cache == nil:
 		t.newVersionLocked()
 	default:
 		t.checkFilesLocked(time.Now().Add(-fileCheckInterval))
 	}
-	if t.newestVersion.cache == nil { // all nodes with a data directory have left since the role started
+	if t.newestVersion.Cache == nil { // all nodes with a data directory have left since the role started
 		return nil, stream.Retry(0, errNoCache)
 	}
 	return t.newestVersion, nil
 }
 
-// isStillCurrent reports whether a call that has just returned was served by the files of version v.
-func (t *versionTracker) isStillCurrent(v *roleVersion) bool {
+// IsStillCurrent reports whether a call that has just returned was served by the files of version v.
+func (t *VersionTracker) IsStillCurrent(v *Version) bool {
 	endedAt := time.Now()
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -125,9 +128,9 @@ func (t *versionTracker) isStillCurrent(v *roleVersion) bool {
 
 // checkFilesLocked starts a new version if the files have changed. It skips the check if there was one after asOf or,
 // for a long-running program, if no new process has responded since the last one.
-func (t *versionTracker) checkFilesLocked(asOf time.Time) {
-	if t.pool != nil {
-		processes := t.pool.respondedProcesses.Load()
+func (t *VersionTracker) checkFilesLocked(asOf time.Time) {
+	if t.Pool != nil {
+		processes := t.Pool.Responded.Load()
 		if processes == t.respondedAtCheck {
 			return
 		}
@@ -137,7 +140,7 @@ func (t *versionTracker) checkFilesLocked(asOf time.Time) {
 	}
 	t.checkedAt = time.Now()
 	if file := t.newestVersion.Changed(); file != "" {
-		t.log.Warn("a file of the role has changed, so its stored responses no longer apply", "file", file)
+		t.Log.Warn("a file of the role has changed, so its stored responses no longer apply", "file", file)
 		t.unusedVersions++
 		t.changedFile = file
 		t.newVersionLocked()
@@ -145,11 +148,24 @@ func (t *versionTracker) checkFilesLocked(asOf time.Time) {
 }
 
 // newVersionLocked fingerprints the files, opens the matching cache, and marks all running processes as outdated.
-func (t *versionTracker) newVersionLocked() {
+func (t *VersionTracker) newVersionLocked() {
 	t.checkedAt = time.Now()
-	fingerprint := t.cfg.Decide() // Decide computes the fingerprint of the files.
-	t.newestVersion = &roleVersion{Decider: fingerprint, cache: t.openCache(fingerprint.Digest, t.cfg.MaxAge)}
-	if t.pool != nil {
-		t.pool.filesVersion.Add(1)
+	fingerprint := t.Fingerprint()
+	t.newestVersion = &Version{Decider: fingerprint, Cache: t.openCache(fingerprint.Digest, t.MaxAge)}
+	if t.Pool != nil {
+		t.Pool.MarkOutdated()
 	}
+}
+
+// ProcessVersions connects a VersionTracker to the processes of a long-running program.
+type ProcessVersions struct {
+	Responded    *atomic.Uint64 // counts the processes that have responded
+	MarkOutdated func()         // makes the pool replace all running processes
+}
+
+// Newest returns the latest version without checking the files, or nil before the first line.
+func (t *VersionTracker) Newest() *Version {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return t.newestVersion
 }

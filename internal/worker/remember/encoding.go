@@ -1,4 +1,4 @@
-package worker
+package remember
 
 // This file defines the cache keys and the values of the response cache, which a role with the setting `remember` uses
 // to avoid repeating a call for the same line. Both are persistent, and must stay compatible across releases. The code
@@ -18,13 +18,13 @@ import (
 	"weir/stream"
 )
 
-// visibleFields specifies whether a program or an endpoint receives a record's headers and the record's own key, besides
+// VisibleFields specifies whether a program or an endpoint receives a record's headers and the record's own key, besides
 // its body. Only what it receives can affect the response, so only that goes into the cache key.
-type visibleFields struct{ headers, key bool }
+type VisibleFields struct{ Headers, Key bool }
 
-// cacheKey hashes everything in a record that may affect its response. Input is untrusted, so the hash must be
+// CacheKey hashes everything in a record that may affect its response. Input is untrusted, so the hash must be
 // collision-resistant.
-func (v visibleFields) cacheKey(r *stream.Record) responsecache.Key {
+func (v VisibleFields) CacheKey(r *stream.Record) responsecache.Key {
 	content := v.appendContent(make([]byte, 0, len(r.Body)+16), &r.Out)
 	for i := range r.Parts { // the inputs of a merge role, each with the role that produced it
 		content = v.appendContent(varint.AppendBytes(content, r.Parts[i].From), &r.Parts[i].Out)
@@ -35,15 +35,15 @@ func (v visibleFields) cacheKey(r *stream.Record) responsecache.Key {
 
 // appendContent appends what the program or endpoint sees of a record. A stream.Out holds a record's body, key and
 // headers, for inputs as well as outputs.
-func (v visibleFields) appendContent(b []byte, o *stream.Out) []byte {
+func (v VisibleFields) appendContent(b []byte, o *stream.Out) []byte {
 	b = varint.AppendBytes(b, o.Body)
-	if v.key {
+	if v.Key {
 		b = varint.AppendBytes(b, o.Key)
 	}
 	header := maps.Clone(o.Header)
 	maps.DeleteFunc(header, func(name, _ string) bool {
 		// The header stream.HeaderRecord says whether the record is a file or text, and is always included.
-		return name != stream.HeaderRecord && (!v.headers || isDeliveryHeader(name))
+		return name != stream.HeaderRecord && (!v.Headers || isDeliveryHeader(name))
 	})
 	return appendHeader(b, header)
 }
@@ -76,8 +76,8 @@ const (
 
 var errBadCachedResponse = &stream.ConfigError{Err: errors.New("a stored response is damaged, or of a later release: drop the role's responses with --forget")}
 
-// encodeCachedResponse encodes the outputs that were produced for r.
-func encodeCachedResponse(outs []stream.Out, r *stream.Record) []byte {
+// EncodeResponse encodes the outputs that were produced for r.
+func EncodeResponse(outs []stream.Out, r *stream.Record) []byte {
 	b := []byte{}
 	for _, o := range outs {
 		start := len(b)
@@ -112,9 +112,9 @@ func diffHeaders(before, after map[string]string) (removed, set map[string]strin
 	return removed, set
 }
 
-// decodeCachedResponse returns the outputs of a cached response, which inherit their key and headers from r. They share
+// DecodeResponse returns the outputs of a cached response, which inherit their key and headers from r. They share
 // memory with stored and with r.
-func decodeCachedResponse(stored []byte, r *stream.Record) (outs []stream.Out, err error) {
+func DecodeResponse(stored []byte, r *stream.Record) (outs []stream.Out, err error) {
 	in := varint.Reader{Rest: stored}
 	for len(in.Rest) > 0 {
 		flags := in.Uvarint()
