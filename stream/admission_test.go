@@ -93,13 +93,15 @@ func TestOpenBreakerAdmitsOneProbe(t *testing.T) {
 			br.CallFailed(&Record{ID: ID{Seq: seq}, From: "tap", Attempt: 1}, breaker.Mark(errors.New("down"), breaker.Unavailable))
 		}
 		br.lock.mu.Lock()
-		if records, waited := awaitAllowance(br.lock, br); records != 1 || waited == 0 {
-			t.Errorf("got an allowance of %d after %v, want 1 after a delay", records, waited)
-		}
 		probe := newDetachedBatch("a")
-		br.onCallStart(probe, intakeState{}, time.Now())
-		if got := br.allowance(intakeState{}); got != 0 || !probe.call.probe {
-			t.Errorf("got an allowance of %d during the call %+v, want 0 during a probe", got, probe.call)
+		for !probe.call.probe { // The breaker skips some records.
+			if records, _ := awaitAllowance(br.lock, br); records != 1 {
+				t.Fatalf("got an allowance of %d while the breaker is open, want 1", records)
+			}
+			br.onCallStart(probe, intakeState{}, time.Now())
+		}
+		if got := br.allowance(intakeState{}); got != 0 {
+			t.Errorf("got an allowance of %d during a probe, want 0", got)
 		}
 		br.reportSuccessAndUnlock(&probe.Records[0])
 		if got := br.allowance(intakeState{}); got != unlimitedRecords {

@@ -4,6 +4,7 @@ import (
 	"math"
 	"time"
 
+	"weir/stream/internal/seqpath"
 	"weir/stream/wire"
 )
 
@@ -58,7 +59,7 @@ type assemblerOutput interface {
 // assembler holds the records of an inlet that wait for other records. It implements both kinds of assembling roles: a
 // merge waits for all parts of a fork (assemble_merge.go), and an ordered role waits for all earlier records of the tap
 // (assemble_order.go). Records that belong together form an assemblyGroup, which is complete when their sequence paths
-// have no gap (assemble_path.go).
+// have no gap (package seqpath).
 //
 // Waiting records consume neither credit nor space in their sender's window. Otherwise they could block the very
 // records that they wait for, which may have to arrive on the same link.
@@ -120,7 +121,7 @@ func (a *assembler) add(rb *receivedBatch) {
 	}
 	rb.refs.Add(1)
 	if a.Order {
-		p.elems = sequencePath(p.rec.Trail).elements() // Trail is the sequence path
+		p.elems = seqpath.Path(p.rec.Trail).Elements() // Trail is the sequence path
 		a.addToOrder(p)
 		return
 	}

@@ -4,44 +4,46 @@ import (
 	"bytes"
 	"slices"
 	"testing"
+
+	"weir/stream/internal/seqpath"
 )
 
 // forkCopyPath returns the sequence path of copy n of a fork with two branches.
-func forkCopyPath(parent sequencePath, n int) sequencePath {
-	return parent.withKind(0).appendFork(7).appendDigest(1).appendDigest(2).appendIndex(n, n == 1)
+func forkCopyPath(parent seqpath.Path, n int) seqpath.Path {
+	return parent.WithKind(0).AppendFork(7).AppendDigest(1).AppendDigest(2).AppendIndex(n, n == 1)
 }
 
 func TestAnnotationsEndAtTheirMerge(t *testing.T) {
 	outer, inner := []byte("outer.."), bytes.Repeat([]byte{0xff, 1}, 7)
-	noted := forkCopyPath(sequencePath{0}, 0).appendIndex(0, true).appendAnnotation(outer)
-	within := forkCopyPath(noted.withKind(0).appendIndex(0, true), 1)
-	before, _, _, _ := within.withKind(0).appendIndex(0, true).appendAnnotation(inner).splitAtLastFork()
+	noted := forkCopyPath(seqpath.Path{0}, 0).AppendIndex(0, true).AppendAnnotation(outer)
+	within := forkCopyPath(noted.WithKind(0).AppendIndex(0, true), 1)
+	before, _, _, _ := within.WithKind(0).AppendIndex(0, true).AppendAnnotation(inner).SplitAtLastFork()
 	for name, tc := range map[string]struct {
-		of     sequencePath
+		of     seqpath.Path
 		want   [][]byte
 		direct bool
 	}{
-		"from the fork":            {forkCopyPath(sequencePath{0}, 1), nil, true},
-		"by a role without a note": {forkCopyPath(sequencePath{0}, 1).appendIndex(0, true), nil, false},
+		"from the fork":            {forkCopyPath(seqpath.Path{0}, 1), nil, true},
+		"by a role without a note": {forkCopyPath(seqpath.Path{0}, 1).AppendIndex(0, true), nil, false},
 		"by a role with one":       {noted, [][]byte{outer}, true},
-		"by two":                   {noted.withKind(0).appendDigest(^uint64(0)).appendIndex(1, true).appendAnnotation(inner), [][]byte{outer, inner}, true},
-		"within another fork":      {within.withKind(0).appendIndex(0, true).appendIndex(0, true).appendAnnotation(inner), [][]byte{inner}, false},
+		"by two":                   {noted.WithKind(0).AppendDigest(^uint64(0)).AppendIndex(1, true).AppendAnnotation(inner), [][]byte{outer, inner}, true},
+		"within another fork":      {within.WithKind(0).AppendIndex(0, true).AppendIndex(0, true).AppendAnnotation(inner), [][]byte{inner}, false},
 		"behind its merge":         {before, [][]byte{outer}, true},
 	} {
-		if got, direct := tc.of.annotations(); !slices.EqualFunc(got, tc.want, bytes.Equal) || direct != tc.direct {
+		if got, direct := tc.of.Annotations(); !slices.EqualFunc(got, tc.want, bytes.Equal) || direct != tc.direct {
 			t.Errorf("%s: notes %q, direct %t; want %q, %t", name, got, direct, tc.want, tc.direct)
 		}
 	}
 }
 
 func TestAnnotationSizeIsBounded(t *testing.T) {
-	if _, awaited := rootSequencePath.annotationCapacity(); awaited {
+	if _, awaited := seqpath.Root.AnnotationCapacity(); awaited {
 		t.Error("a record that no fork has sent may have a note")
 	}
-	bare := forkCopyPath(sequencePath{0}, 0)
-	room, _ := bare.annotationCapacity()
-	full := bare.withKind(0).appendAnnotation(make([]byte, room))
-	if left, awaited := forkCopyPath(full, 0).annotationCapacity(); left != 0 || !awaited || len(full)-len(bare) != maxAnnotationPathBytes {
+	bare := forkCopyPath(seqpath.Path{0}, 0)
+	room, _ := bare.AnnotationCapacity()
+	full := bare.WithKind(0).AppendAnnotation(make([]byte, room))
+	if left, awaited := forkCopyPath(full, 0).AnnotationCapacity(); left != 0 || !awaited || len(full)-len(bare) != seqpath.MaxAnnotationPathBytes {
 		t.Errorf("a note of %d bytes takes %d, and leaves room for %d", room, len(full)-len(bare), left)
 	}
 }
@@ -55,10 +57,10 @@ func TestAnnotatedPartsCompleteGroup(t *testing.T) {
 		note   string
 		whole  bool
 	}{{0, "a", false}, {0, "b", false}, {1, "a long note", true}} {
-		of := forkCopyPath(sequencePath{0}, tc.branch).appendIndex(0, true).appendAnnotation([]byte(tc.note))
+		of := forkCopyPath(seqpath.Path{0}, tc.branch).AppendIndex(0, true).AppendAnnotation([]byte(tc.note))
 		p := groupPart{}
 		p.rec.Trail = of
-		_, _, p.elems, _ = of.splitAtLastFork()
+		_, _, p.elems, _ = of.SplitAtLastFork()
 		if g.add(&p); g.isComplete() != tc.whole || len(g.parts) != tc.branch+1 {
 			t.Fatalf("after part %d the group has %d, and whole is %t", i, len(g.parts), g.isComplete())
 		}

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"weir/internal/base/wait"
+	"weir/stream/internal/seqpath"
 	"weir/stream/wire"
 )
 
@@ -105,19 +106,19 @@ func (s *Sender) isGroupAcked(entry *windowEntry) bool {
 func (e *outboundEdge) sendDoneTombstone(entry *windowEntry, seq uint64) {
 	var r wire.Record
 	// Send no tombstone for a record that is itself a done tombstone. The kind of a tombstone is stored in its sequence path,
-	// Trail. Each fork adds tombstoneForkLevel to the kind, and the matching merge subtracts it, so only the remainder counts.
-	if entry.buffer.decodeRecord(seq, &r); sequencePath(r.Trail).tombstoneKind()%tombstoneForkLevel == tombstoneDone {
+	// Trail. Each fork adds seqpath.TombstoneForkLevel to the kind, and the matching merge subtracts it, so only the remainder counts.
+	if entry.buffer.decodeRecord(seq, &r); seqpath.Path(r.Trail).TombstoneKind()%seqpath.TombstoneForkLevel == seqpath.TombstoneDone {
 		return // otherwise done tombstones would multiply while the downstream role does not ack them
 	}
 	e.outlet.cfg.Hooks.Sometimes("a sender says that a group is done with")
 	r.Key, r.Header, r.At, r.Body, r.Attempt, r.Suspect = nil, nil, "", nil, 1, false // a tombstone has no payload
-	kind := byte(tombstoneDone)
+	kind := byte(seqpath.TombstoneDone)
 	// If only a role after the merge has acked, the tombstone is meant for that role. Mark it as coming from before the fork,
 	// so that the merge passes it on.
 	if g := entry.ackGroup; g != nil && g.isFork && !g.acked {
-		kind += tombstoneForkLevel
+		kind += seqpath.TombstoneForkLevel
 	}
-	r.Trail = sequencePath(r.Trail).withKind(kind)
+	r.Trail = seqpath.Path(r.Trail).WithKind(kind)
 	e.trackNewRecord(&r, entry.tracker)
 	// Queue the tombstone like any record that is not assigned to a link yet.
 	u := e.outlet.newUnassigned(&r, ackParent{tracker: entry.tracker})
@@ -149,7 +150,7 @@ func (se *sequencedEdges) sendDoneToOtherEdges(siblings *siblingSet, entry *wind
 	var r wire.Record
 	entry.buffer.decodeRecord(seq, &r)
 	item := outputItem{ackParent: ackParent{tracker: entry.tracker},
-		pos: outputPosition{parentPath: siblings.parentPath, noOutput: true, tombstoneKind: tombstoneDone, last: true}}
+		pos: outputPosition{parentPath: siblings.parentPath, noOutput: true, tombstoneKind: seqpath.TombstoneDone, last: true}}
 	item.rec = wire.Record{Source: r.Source, Gen: r.Gen, Claim: r.Claim, Seq: r.Seq, Path: r.Path, Attempt: 1}
 	tombstones := slices.DeleteFunc(se.buildCopies(&item), func(c edgeCopy) bool {
 		// An edge without links is still reachable if the role has `send: split`, because bestSender may then choose a link of

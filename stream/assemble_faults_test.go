@@ -11,6 +11,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"weir/stream/internal/seqpath"
 	"weir/topology"
 )
 
@@ -37,7 +38,7 @@ func TestUnwrittenBufferOfMovedRecordsIsFreed(t *testing.T) {
 		s1, s2 := mk("m1"), mk("m2")
 		o.addSender(s1, 3)
 		sl := b.slabs.get(1, &assemblyGroup{slabs: &b.slabs}, 0)
-		it := outputItem{ackParent: ackParent{tracker: &sl.trackers[0]}, pos: outputPosition{parentPath: rootSequencePath, last: true}}
+		it := outputItem{ackParent: ackParent{tracker: &sl.trackers[0]}, pos: outputPosition{parentPath: seqpath.Root, last: true}}
 		it.rec.Body, it.rec.Attempt, it.rec.Path = []byte("x"), 1, 7
 		if err := o.emit(context.Background(), []outputItem{it}); err != nil {
 			t.Fatal(err)

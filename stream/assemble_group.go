@@ -6,6 +6,7 @@ import (
 	"sync"
 	"sync/atomic"
 
+	"weir/stream/internal/seqpath"
 	"weir/stream/wire"
 )
 
@@ -60,23 +61,23 @@ func (g *assemblyGroup) reset() {
 // record arrived.
 type groupPart struct {
 	rec      wire.Record
-	elems    pathElements   // the elements of the record's sequence path (rec.Trail), by which parts are sorted
-	tracker  *ackTracker    // a reference count; releasing its last reference acks the record
-	received *receivedBatch // the batch in which the record arrived on its link
+	elems    seqpath.Elements // the elements of the record's sequence path (rec.Trail), by which parts are sorted
+	tracker  *ackTracker      // a reference count; releasing its last reference acks the record
+	received *receivedBatch   // the batch in which the record arrived on its link
 }
 
 // conflictsWith reports whether two parts cannot be in the same group, because they have the same position or come from
 // different attempts.
 func (p *groupPart) conflictsWith(other *groupPart) bool {
-	_, relation := p.elems.compare(other.elems)
-	return relation == pathsConflict
+	_, relation := p.elems.Compare(other.elems)
+	return relation == seqpath.Conflict
 }
 
 // conflictRange finds the position of p. The parts in g.parts[from:to] conflict with p. If there are none, from equals
 // to and is the insertion index.
 func (g *assemblyGroup) conflictRange(p *groupPart) (from, to int) {
 	from = sort.Search(len(g.parts), func(i int) bool {
-		before, _ := g.parts[i].elems.compare(p.elems)
+		before, _ := g.parts[i].elems.Compare(p.elems)
 		return !before
 	})
 	to = from
@@ -130,7 +131,7 @@ func (g *assemblyGroup) replaceRange(p *groupPart, from, to int) {
 // adjustTotals updates the group's counters for a part that is added (sign 1) or removed (sign -1).
 func (g *assemblyGroup) adjustTotals(p *groupPart, sign int) {
 	g.bytes += sign * (len(p.rec.Body) + queuedRecordOverhead)
-	if sequencePath(p.rec.Trail).tombstoneKind() != 0 { // Trail is the sequence path, and kind 0 an ordinary record
+	if seqpath.Path(p.rec.Trail).TombstoneKind() != 0 { // Trail is the sequence path, and kind 0 an ordinary record
 		g.tombstones += sign
 	}
 }
@@ -141,12 +142,12 @@ func (g *assemblyGroup) gapBefore(i int) int {
 	switch {
 	case len(g.parts) == 0:
 	case i == 0:
-		contiguous = g.parts[0].elems.isFirst()
+		contiguous = g.parts[0].elems.IsFirst()
 	case i == len(g.parts):
-		contiguous = g.parts[i-1].elems.isLast()
+		contiguous = g.parts[i-1].elems.IsLast()
 	default:
-		_, relation := g.parts[i-1].elems.compare(g.parts[i].elems)
-		contiguous = relation == pathsAdjacent
+		_, relation := g.parts[i-1].elems.Compare(g.parts[i].elems)
+		contiguous = relation == seqpath.Adjacent
 	}
 	if contiguous {
 		return 0

@@ -4,6 +4,7 @@ import (
 	"maps"
 	"time"
 
+	"weir/stream/internal/seqpath"
 	"weir/stream/wire"
 )
 
@@ -57,7 +58,7 @@ func (ai *assemblyIntake) canDeliverNow(r *wire.Record) bool {
 	// is retried, gets only one attempt, or is suspected of crashing a node. A tombstone, which has a nonzero kind in its
 	// sequence path (Trail), is never passed to a handler.
 	return b != nil && !b.runsAlone && len(queue.records) == 0 && queue.busyLanes == 0 && r.Attempt == 1 &&
-		!ai.inlet.cfg.singleAttempt() && sequencePath(r.Trail).tombstoneKind() == 0 &&
+		!ai.inlet.cfg.singleAttempt() && seqpath.Path(r.Trail).TombstoneKind() == 0 &&
 		!r.Suspect && b.hasCapacity() && !b.isFromOtherSource(r) && !b.isolatesFileRef(r)
 }
 

@@ -12,6 +12,8 @@ import (
 	"testing/synctest"
 	"time"
 
+	"weir/stream/internal/linkio"
+	"weir/stream/internal/seqpath"
 	"weir/stream/wire"
 	"weir/topology"
 )
@@ -138,7 +140,7 @@ func TestRingsAreBounded(t *testing.T) {
 		cl.startAll()
 		defer cl.rig.stop()
 		for gen := range uint64(5) {
-			cl.injectRecord(wire.Record{Source: 1, Gen: gen, Seq: maxTotalRingSize - 1, Attempt: 1, Trail: rootSequencePath})
+			cl.injectRecord(wire.Record{Source: 1, Gen: gen, Seq: maxTotalRingSize - 1, Attempt: 1, Trail: seqpath.Root})
 		}
 		places := 0
 		for _, q := range cl.nodes["order1"].in.assembly.cursors {
@@ -155,8 +157,8 @@ func FuzzForgedTrails(f *testing.F) {
 	graphs := []string{"tap -> a -> order -> sink", "tap -> order -> sink", "tap -> merge, a; a -> merge -> order -> sink",
 		"tap -> f -> a, b -> merge -> order -> sink"}
 	for graph := range graphs {
-		for _, t := range []sequencePath{{pathOrderedFlag}, slices.Clip(sequencePath{pathOrderedFlag}.appendFork(1))} {
-			f.Add(uint8(graph), true, uint8(1), []byte(t.appendIndex(0, false)), []byte(t.appendIndex(1, true)), []byte{})
+		for _, t := range []seqpath.Path{{seqpath.OrderedFlag}, slices.Clip(seqpath.Path{seqpath.OrderedFlag}.AppendFork(1))} {
+			f.Add(uint8(graph), true, uint8(1), []byte(t.AppendIndex(0, false)), []byte(t.AppendIndex(1, true)), []byte{})
 		}
 	}
 	f.Add(uint8(0), false, uint8(1), make([]byte, 2<<10), []byte{}, []byte{}) // one more element makes the path too long
@@ -180,7 +182,7 @@ func TestCancelledBatchIsFreed(t *testing.T) {
 	o.Revise([]topology.Edge{{From: "a", To: "b"}}, "")
 	conn, _ := net.Pipe()
 	conn.Close()
-	s := &Sender{outlet: o, edge: o.edges[0], conn: conn, writer: &frameWriter{conn: conn}}
+	s := &Sender{outlet: o, edge: o.edges[0], conn: conn, writer: linkio.NewFrameWriter(conn, wire.VersionLineage, false, nil)}
 	s.balancer = linkBalancer{sender: s, edgeState: &s.edge.balancer}
 	s.edge.health.addLink(s)
 	s.appendRecord(&wire.Record{Attempt: 1}, ackParent{tracker: new(ackTracker)}, 0)

@@ -9,6 +9,7 @@ import (
 
 	"github.com/zeebo/xxh3"
 
+	"weir/stream/internal/seqpath"
 	"weir/stream/wire"
 )
 
@@ -35,18 +36,18 @@ const ticksPerTimeout = 8
 // A branch without output sends a tombstone, so a fork is complete when its parts and tombstones leave no gap. The
 // sequence path also holds a number, the tombstone's kind, which is 0 for an ordinary record. There are three kinds:
 //
-//   - tombstoneNoOutput: a role produced no output.
-//   - tombstoneDeadLetter: the record became a dead letter.
-//   - tombstoneDone, a "done tombstone": the other records of the group are already acked, so there is no point in waiting.
+//   - seqpath.TombstoneNoOutput: a role produced no output.
+//   - seqpath.TombstoneDeadLetter: the record became a dead letter.
+//   - seqpath.TombstoneDone, a "done tombstone": the other records of the group are already acked, so there is no point in waiting.
 //
-// When a tombstone is itself forked, tombstoneForkLevel is added to its kind, and the matching merge subtracts it again.
-// A kind above tombstoneForkLevel thus shows that the tombstone arose before the fork, and not in one of its branches.
+// When a tombstone is itself forked, seqpath.TombstoneForkLevel is added to its kind, and the matching merge subtracts it again.
+// A kind above seqpath.TombstoneForkLevel thus shows that the tombstone arose before the fork, and not in one of its branches.
 func (a *assembler) addToMerge(p *groupPart) {
-	prefix, forkID, elems, wasForked := sequencePath(p.rec.Trail).splitAtLastFork()
+	prefix, forkID, elems, wasForked := seqpath.Path(p.rec.Trail).SplitAtLastFork()
 	p.elems = elems
 	// A done tombstone that arose before this fork is meant for an assembling role after the merge.
-	if kind := sequencePath(p.rec.Trail).tombstoneKind(); wasForked && kind > tombstoneForkLevel && kind%tombstoneForkLevel == tombstoneDone {
-		a.forwardDoneTombstone(p, prefix.withKind(kind-tombstoneForkLevel), forkID)
+	if kind := seqpath.Path(p.rec.Trail).TombstoneKind(); wasForked && kind > seqpath.TombstoneForkLevel && kind%seqpath.TombstoneForkLevel == seqpath.TombstoneDone {
+		a.forwardDoneTombstone(p, prefix.WithKind(kind-seqpath.TombstoneForkLevel), forkID)
 		return
 	}
 	gen := generationID{p.rec.Source, p.rec.Gen}
@@ -73,12 +74,12 @@ func (a *assembler) addToMerge(p *groupPart) {
 			Source: p.rec.Source, Gen: p.rec.Gen, Claim: p.rec.Claim, Seq: p.rec.Seq, Path: forkID,
 			Attempt: 1, Keyed: true, Slot: p.rec.Slot, // Path is a hash in the record's ID, and is unrelated to the sequence path.
 		}
-		if len(prefix) > 1 || prefix.isOrdered() { // another assembling role waits beyond this fork
-			group.merged.Trail = prefix.withKind(0) // kind 0 is an ordinary record
+		if len(prefix) > 1 || prefix.IsOrdered() { // another assembling role waits beyond this fork
+			group.merged.Trail = prefix.WithKind(0) // kind 0 is an ordinary record
 		}
 		a.out.requestTick()
 	}
-	if sequencePath(p.rec.Trail).tombstoneKind() == tombstoneDone {
+	if seqpath.Path(p.rec.Trail).TombstoneKind() == seqpath.TombstoneDone {
 		// Sometimes reports to the simulator that a rare branch was reached.
 		a.hooks.Sometimes("a merge hears that a fork is done with")
 		group.ackWithoutDelivery()
@@ -92,7 +93,7 @@ func (a *assembler) addToMerge(p *groupPart) {
 		group.merged.Attempt = max(group.merged.Attempt, p.rec.Attempt)
 	}
 	// Limit the parts of one record. If the fork copied a block, the limit applies to each of the block's lines.
-	if limit := maxAmplifiedBytes(a.budget); group.bytes > limit && group.bytes/max(p.elems.findForkSize().lines, 1) > limit {
+	if limit := maxAmplifiedBytes(a.budget); group.bytes > limit && group.bytes/max(p.elems.FindForkSize().Lines, 1) > limit {
 		group.reject(fmt.Errorf("too much output: the parts of one record have more than %d bytes, a quarter of the memory: %s", limit, amplificationHint))
 	}
 	if group.isComplete() {
@@ -102,8 +103,8 @@ func (a *assembler) addToMerge(p *groupPart) {
 
 // forwardDoneTombstone forwards a done tombstone that is addressed to an assembling role further downstream. The fork
 // is still merged here, because other roles may need the result.
-func (a *assembler) forwardDoneTombstone(p *groupPart, seqPath sequencePath, forkID uint64) {
-	if p.elems.isFirst() { // The fork has copied the tombstone to every branch, so forward only the first copy.
+func (a *assembler) forwardDoneTombstone(p *groupPart, seqPath seqpath.Path, forkID uint64) {
+	if p.elems.IsFirst() { // The fork has copied the tombstone to every branch, so forward only the first copy.
 		p.rec.Path, p.rec.Trail = forkID, seqPath
 		a.deliverPart(p)
 		return
@@ -115,19 +116,19 @@ func (a *assembler) forwardDoneTombstone(p *groupPart, seqPath sequencePath, for
 // forkGroupKey returns the key of a fork's group. If a nondeterministic role upstream is retried, two attempts may yield
 // forks with the same ID, but with a different body or a different prefix of the sequence path. The key includes both, so
 // that the parts of such forks are not mixed.
-func forkGroupKey(forkID uint64, prefix sequencePath, elems pathElements) uint64 {
+func forkGroupKey(forkID uint64, prefix seqpath.Path, elems seqpath.Elements) uint64 {
 	if len(elems) > 0 {
-		bodyHash, _ := elems.next() // a hash of the body that the fork copied
+		bodyHash, _ := elems.Next() // a hash of the body that the fork copied
 		forkID ^= bodyHash
 	}
 	if len(prefix) <= 1 {
 		return forkID
 	}
-	return xxh3.HashSeed(prefix.elements(), forkID)
+	return xxh3.HashSeed(prefix.Elements(), forkID)
 }
 
 // handleLatePart handles a part that arrives after its fork has been delivered.
-func (a *assembler) handleLatePart(group *assemblyGroup, p *groupPart, prefix sequencePath) {
+func (a *assembler) handleLatePart(group *assemblyGroup, p *groupPart, prefix seqpath.Path) {
 	if group.timedOut && group.storedForkName != "" { // the fork's earlier parts were stored for a replay, so store this one too
 		a.partStore.storeLatePart(p)
 	}
@@ -138,9 +139,9 @@ func (a *assembler) handleLatePart(group *assemblyGroup, p *groupPart, prefix se
 	//   - This part is a done tombstone. The merged record may then be waiting there for records that are already acked.
 	//   - The merged record is already acked, which has made the group reusable. Redelivered records may be waiting there
 	//     for it.
-	if group.merged.Trail != nil && (sequencePath(p.rec.Trail).tombstoneKind() == tombstoneDone || group.reusable.Load()) {
+	if group.merged.Trail != nil && (seqpath.Path(p.rec.Trail).TombstoneKind() == seqpath.TombstoneDone || group.reusable.Load()) {
 		r := group.merged
-		r.Trail = prefix.withKind(tombstoneDone)
+		r.Trail = prefix.WithKind(seqpath.TombstoneDone)
 		a.out.queueForHandler(queuedRecord{rec: r, tracker: p.tracker})
 		return
 	}
@@ -158,7 +159,7 @@ func (a *assembler) completeFork(group *assemblyGroup, missing []string) {
 		// complete the merge later. They are stored under forkName, which is "" if no dead letter will refer to them.
 		fragments, forkName := a.partStore.collectFragments(group)
 		tombstone := a.resolveMissingBranches(group, missing)
-		if forkName != "" && (tombstone == tombstoneDeadLetter || group.rejectErr != nil) {
+		if forkName != "" && (tombstone == seqpath.TombstoneDeadLetter || group.rejectErr != nil) {
 			group.storedForkName = forkName
 			a.partStore.storeAsync(fragments, group.parts)
 		}
@@ -169,7 +170,7 @@ func (a *assembler) completeFork(group *assemblyGroup, missing []string) {
 				group.ackAllParts()
 				return
 			}
-			group.merged.Trail = sequencePath(group.merged.Trail).withKind(tombstone)
+			group.merged.Trail = seqpath.Path(group.merged.Trail).WithKind(tombstone)
 		}
 	}
 	group.unacked.Store(1)
@@ -189,7 +190,7 @@ func (a *assembler) resolveMissingBranches(group *assemblyGroup, missing []strin
 	group.dataParts = nil
 	for i := range group.parts {
 		p := &group.parts[i]
-		if kind := sequencePath(p.rec.Trail).tombstoneKind(); kind == 0 {
+		if kind := seqpath.Path(p.rec.Trail).TombstoneKind(); kind == 0 {
 			group.dataParts = append(group.dataParts, *p)
 		} else {
 			// The body of a tombstone names the role that produced no output.
@@ -197,9 +198,9 @@ func (a *assembler) resolveMissingBranches(group *assemblyGroup, missing []strin
 			p.release()
 		}
 	}
-	if tombstone >= tombstoneForkLevel { // the tombstone originated upstream of the fork
+	if tombstone >= seqpath.TombstoneForkLevel { // the tombstone originated upstream of the fork
 		group.merged.Body = []byte(missing[len(missing)-1])
-		return tombstone - tombstoneForkLevel
+		return tombstone - seqpath.TombstoneForkLevel
 	}
 	// A tombstone with placeholderBody only fills a gap in the sequence, and names no role.
 	missing = slices.DeleteFunc(missing, func(role string) bool { return role == placeholderBody })
@@ -207,9 +208,9 @@ func (a *assembler) resolveMissingBranches(group *assemblyGroup, missing []strin
 	// Return 0 if the fork is already rejected, or if it has data and may be merged. Missing branches are tolerated if the
 	// merge accepts any subset of them (a.Any), or if one became a dead letter and the record has HeaderPartial.
 	case group.rejectErr != nil,
-		len(group.dataParts) > 0 && (len(missing) == 0 || a.Any || tombstone == tombstoneDeadLetter && group.dataParts[0].rec.Header[HeaderPartial] != ""):
+		len(group.dataParts) > 0 && (len(missing) == 0 || a.Any || tombstone == seqpath.TombstoneDeadLetter && group.dataParts[0].rec.Header[HeaderPartial] != ""):
 		return 0
-	case a.Any, tombstone == tombstoneDeadLetter: // nothing to merge, or the record already has its dead letter
+	case a.Any, tombstone == seqpath.TombstoneDeadLetter: // nothing to merge, or the record already has its dead letter
 		return tombstone
 	}
 	slices.Sort(missing)

@@ -3,6 +3,7 @@ package stream
 import (
 	"math/bits"
 
+	"weir/stream/internal/seqpath"
 	"weir/stream/wire"
 )
 
@@ -66,7 +67,7 @@ func (a *assembler) tryDeliverDirect(rb *receivedBatch) bool {
 	}
 	cursor := a.cursorFor(r)
 	// Trail is the sequence path. The fast path takes only the sole descendant of the next source record.
-	if r.Seq != cursor.nextSeq || r.Trail == nil || !sequencePath(r.Trail).elements().isOnlyDescendant() || a.groups[cursor.groupIDFor(r.Seq)] != nil ||
+	if r.Seq != cursor.nextSeq || r.Trail == nil || !seqpath.Path(r.Trail).Elements().IsOnlyDescendant() || a.groups[cursor.groupIDFor(r.Seq)] != nil ||
 		cursor.ringCount > 0 && a.ringEntry(cursor, r.Seq).tracker != nil {
 		return false
 	}
@@ -94,14 +95,14 @@ func (a *assembler) addToOrder(p *groupPart) {
 		return
 	// This source record's turn has passed, so p is a redelivery. It need not wait for others if its sequence path (elems)
 	// shows that it is the only descendant, or if the source record is already acked.
-	case group == nil && p.rec.Seq < cursor.nextSeq && (p.elems.isOnlyDescendant() || p.rec.Seq < a.lowWater.firstUnacked(cursor.generationID)):
+	case group == nil && p.rec.Seq < cursor.nextSeq && (p.elems.IsOnlyDescendant() || p.rec.Seq < a.lowWater.firstUnacked(cursor.generationID)):
 		a.deliverPart(p) // A sink will drop the duplicate.
 		return
 	}
 	// A tombstone of this kind says that the descendants of this source record were acked before, so no more will arrive.
-	isDoneTombstone := sequencePath(p.rec.Trail).tombstoneKind() == tombstoneDone
+	isDoneTombstone := seqpath.Path(p.rec.Trail).TombstoneKind() == seqpath.TombstoneDone
 	if entry := a.ringEntry(cursor, p.rec.Seq); entry != nil && group == nil {
-		if entry.tracker == nil && !isDoneTombstone && p.elems.isOnlyDescendant() {
+		if entry.tracker == nil && !isDoneTombstone && p.elems.IsOnlyDescendant() {
 			*entry = *p
 			cursor.ringCount++
 			a.deliverReady(cursor)

@@ -6,6 +6,7 @@ import (
 
 	"github.com/zeebo/xxh3"
 
+	"weir/stream/internal/seqpath"
 	"weir/topology"
 )
 
@@ -21,8 +22,8 @@ import (
 //
 // Exactly one output of a parent has last set. siblings is non-nil if the parent has several outputs.
 type outputPosition struct {
-	parentPath    sequencePath // nil if the parent has no sequence path
-	annotation    sequencePath // extra data from the handler for the merge; it travels inside the path, so it is encoded as path elements
+	parentPath    seqpath.Path // nil if the parent has no sequence path
+	annotation    seqpath.Path // extra data from the handler for the merge; it travels inside the path, so it is encoded as path elements
 	isRoot        bool         // the output is a source record, and has no parent
 	noOutput      bool         // there is no output, so only tombstones are sent
 	tombstoneKind byte         // the kind of tombstone that each edge group gets if it does not get the output
@@ -37,7 +38,7 @@ type siblingSet struct {
 	ports      []string             // the ports of the outputs
 	digest     uint64               // hash of all outputs, in order
 	ackGroups  map[string]*ackGroup // the outputs that are acked together, keyed by the names of the assembling roles that wait for them
-	parentPath sequencePath         // set only if the outputs go to several edge groups, and an assembling role waits for the parent
+	parentPath seqpath.Path         // set only if the outputs go to several edge groups, and an assembling role waits for the parent
 	// One assembling role may ack its outputs while another still holds a sibling. The parent then stays unacked, so
 	// upstream nodes cannot learn that the first role is done with it. This node therefore sends that role a tombstone that
 	// says so, after a delay and then repeatedly. doneSentAt is when it last did, or else when the first delay began.
@@ -64,9 +65,9 @@ type pathBuilder struct {
 	parentAwaited bool // a downstream role waits for the parent's descendants
 	tombstoneKind byte // 0 if the copies are records
 	copies        int
-	size          forkSize // line counts of a block that is forked
-	bodyHash      uint64   // distinguishes attempts that produced different outputs
-	branchHash    uint64   // hash of the roles that get copies; distinguishes versions of the graph
+	size          seqpath.ForkSize // line counts of a block that is forked
+	bodyHash      uint64           // distinguishes attempts that produced different outputs
+	branchHash    uint64           // hash of the roles that get copies; distinguishes versions of the graph
 }
 
 func newPathBuilder(item *outputItem, copies []edgeCopy, isTombstone bool, hooks *Hooks) pathBuilder {
@@ -76,11 +77,11 @@ func newPathBuilder(item *outputItem, copies []edgeCopy, isTombstone bool, hooks
 		if pb.tombstoneKind = item.pos.tombstoneKind; pb.sequencing.Fork {
 			// The kind also counts the forks that a tombstone has passed: each fork adds this constant, and its merge subtracts it.
 			// The merge thus sees that the tombstone arose before the fork, and not in one of its branches.
-			pb.tombstoneKind += tombstoneForkLevel
+			pb.tombstoneKind += seqpath.TombstoneForkLevel
 		}
 	}
 	if pb.sequencing.Fork && !isTombstone && item.rec.Header[HeaderRecord] != RecordFile { // a file is not counted in lines
-		pb.size = forkSizeOf(item.rec.Body)
+		pb.size = seqpath.ForkSizeOf(item.rec.Body)
 	}
 	if len(copies) > 1 && !item.pos.isRoot { // a source record is the same on every attempt
 		pb.bodyHash = xxh3.Hash(item.rec.Body)
@@ -102,29 +103,29 @@ func newPathBuilder(item *outputItem, copies []edgeCopy, isTombstone bool, hooks
 //	fork ID, and digest of the body           if the copies will be merged
 //	number of lines                           if the copies will be merged, and the output is a block
 //	digest of the branches, index of the copy if there are several copies
-func (pb *pathBuilder) appendPath(p sequencePath, item *outputItem, i int) sequencePath {
+func (pb *pathBuilder) appendPath(p seqpath.Path, item *outputItem, i int) seqpath.Path {
 	pos, start := &item.pos, len(p)
 	p = append(p, pb.tombstoneKind)
 	if pb.parentAwaited {
 		p = append(p, pos.parentPath[1:]...)
-		p[start] |= pos.parentPath[0] & pathOrderedFlag // inherit the flag that says that an ordered role waits
+		p[start] |= pos.parentPath[0] & seqpath.OrderedFlag // inherit the flag that says that an ordered role waits
 		if pos.index > 0 || !pos.last {
-			p = p.appendDigest(pos.siblings.digest)
+			p = p.AppendDigest(pos.siblings.digest)
 		}
 		if !pos.isRoot {
-			p = append(p.appendIndex(pos.index, pos.last), pos.annotation...)
+			p = append(p.AppendIndex(pos.index, pos.last), pos.annotation...)
 		}
 	}
 	if pb.sequencing.Fork {
 		// The fork's ID is rec.Path, the part of the record's ID that tells outputs apart. Despite its name, that is a hash
 		// and not a sequence path.
-		p = p.appendFork(item.rec.Path).appendDigest(pb.bodyHash)
+		p = p.AppendFork(item.rec.Path).AppendDigest(pb.bodyHash)
 	}
-	if pb.size.lines > 0 && len(p)-start <= maxPathBytesForForkSize { // The line counts are optional, and a long path has no space for them.
-		p = p.appendForkSize(pb.size)
+	if pb.size.Lines > 0 && len(p)-start <= seqpath.MaxPathBytesForForkSize { // The line counts are optional, and a long path has no space for them.
+		p = p.AppendForkSize(pb.size)
 	}
 	if pb.copies > 1 {
-		p = p.appendDigest(pb.branchHash^pb.bodyHash).appendIndex(i, i == pb.copies-1)
+		p = p.AppendDigest(pb.branchHash^pb.bodyHash).AppendIndex(i, i == pb.copies-1)
 	}
 	return p
 }

@@ -7,14 +7,15 @@ import (
 	"pgregory.net/rapid"
 
 	"weir/internal/tier"
+	"weir/stream/internal/seqpath"
 )
 
 // randomOutputs gives each of the records up to three outputs, or a tombstone, and returns their sequence paths.
-func randomOutputs(t *rapid.T, in []sequencePath) (out []sequencePath) {
+func randomOutputs(t *rapid.T, in []seqpath.Path) (out []seqpath.Path) {
 	for _, parent := range in {
 		n := rapid.IntRange(1, 3).Draw(t, "outputs")
 		for i := range n {
-			out = append(out, slices.Clone(parent).appendIndex(i, i == n-1))
+			out = append(out, slices.Clone(parent).AppendIndex(i, i == n-1))
 		}
 	}
 	return out
@@ -25,7 +26,7 @@ func randomOutputs(t *rapid.T, in []sequencePath) (out []sequencePath) {
 func TestGroupIsCompleteExactlyWithAllParts(t *testing.T) {
 	tier.In(t, tier.Default, tier.Soak)
 	rapid.Check(t, func(t *rapid.T) {
-		made := []sequencePath{{0}}
+		made := []seqpath.Path{{0}}
 		for range rapid.IntRange(1, 3).Draw(t, "hops") {
 			made = randomOutputs(t, made)
 		}
@@ -34,16 +35,16 @@ func TestGroupIsCompleteExactlyWithAllParts(t *testing.T) {
 			if g.isComplete() {
 				t.Fatalf("whole with %d of %d parts", i, len(made))
 			}
-			g.add(&groupPart{elems: made[at].elements()})
+			g.add(&groupPart{elems: made[at].Elements()})
 			if rapid.Bool().Draw(t, "twice") {
-				g.add(&groupPart{elems: made[at].elements()})
+				g.add(&groupPart{elems: made[at].Elements()})
 			}
 		}
 		if !g.isComplete() {
 			t.Fatalf("not whole with all of %v", made)
 		}
 		for i, p := range g.parts {
-			if !slices.Equal(p.elems, made[i].elements()) {
+			if !slices.Equal(p.elems, made[i].Elements()) {
 				t.Fatalf("part %d is %v, not %v", i, p.elems, made[i])
 			}
 		}
@@ -67,23 +68,11 @@ func TestLaterAttemptReplacesEarlierParts(t *testing.T) {
 		for range 2 {
 			n := rapid.IntRange(1, 4).Draw(t, "outputs")
 			for i := range n {
-				g.add(&groupPart{elems: sequencePath{0}.appendIndex(0, true).appendIndex(i, i == n-1).elements()})
+				g.add(&groupPart{elems: seqpath.Path{0}.AppendIndex(0, true).AppendIndex(i, i == n-1).Elements()})
 			}
 			if !g.isComplete() || len(g.parts) != n {
 				t.Fatalf("%d parts of %d, whole: %v", len(g.parts), n, g.isComplete())
 			}
 		}
 	})
-}
-
-func TestSplitAtLastFork(t *testing.T) {
-	outer := sequencePath{0}.appendIndex(4, false)
-	fork := slices.Clone(outer).appendFork(7).appendIndex(1, true).appendIndex(0, true)
-	before, id, since, ok := fork.splitAtLastFork()
-	if !ok || id != 7 || !slices.Equal(before, outer) || !slices.Equal(since, sequencePath{0}.appendIndex(1, true).appendIndex(0, true).elements()) {
-		t.Errorf("cut %v into %v, %d, %v, %v", fork, before, id, since, ok)
-	}
-	if _, _, _, ok := outer.splitAtLastFork(); ok {
-		t.Errorf("%v has a fork", outer)
-	}
 }

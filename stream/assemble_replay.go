@@ -3,7 +3,6 @@ package stream
 import (
 	"cmp"
 	"context"
-	"encoding/binary"
 	"fmt"
 	"maps"
 	"slices"
@@ -12,6 +11,8 @@ import (
 	"github.com/zeebo/xxh3"
 
 	"weir/internal/base/wait"
+	"weir/stream/internal/idpath"
+	"weir/stream/internal/seqpath"
 	"weir/stream/wire"
 )
 
@@ -34,40 +35,14 @@ import (
 // letters, so its link names no upstream role.
 const headerFrom = "weir-from"
 
-// fromOutermostFork returns the path from its outermost fork on, or nil if it has no fork. The earlier elements are
-// dropped because a replay is a source of its own, and has no position in the order of the original source.
-func (p sequencePath) fromOutermostFork() sequencePath {
-	for rest := p.elements(); len(rest) > 0; _, rest = rest.next() {
-		if rest[0] == elemFork && len(rest) > 8 { // a fork element is one marker byte and an 8-byte ID
-			return append(sequencePath{p.tombstoneKind()}, rest...)
-		}
-	}
-	return nil
-}
-
-// withoutForkIDs returns the elements of the path without its fork IDs, and the number of forks.
-func (p sequencePath) withoutForkIDs() (elems pathElements, forks int) {
-	for rest := p.elements(); len(rest) > 0; {
-		if rest[0] == elemFork && len(rest) > 8 {
-			rest = rest[9:]
-			forks++
-			continue
-		}
-		var elem uint64
-		elem, rest = rest.next()
-		elems = binary.AppendUvarint(elems, elem)
-	}
-	return elems, forks
-}
-
 // forkName returns a name that is the same for all fragments of one fork. p must come from fromOutermostFork.
 // The name covers the fork's ID and the digests after it. A digest is an element that holds a hash instead of a position,
 // and distinguishes different attempts, or different sets of branches, of the same fork.
-func forkName(id ID, p sequencePath) string {
-	rest := p.elements()[9:]
+func forkName(id ID, p seqpath.Path) string {
+	rest := p.Elements()[9:]
 	for len(rest) > 0 {
-		elem, after := rest.next()
-		if !isDigest(elem) {
+		elem, after := rest.Next()
+		if !seqpath.IsDigest(elem) {
 			break
 		}
 		rest = after
@@ -77,8 +52,8 @@ func forkName(id ID, p sequencePath) string {
 
 // setForkPosition sets the dead letter's fork name (Fork) and sequence path (Trail) from p, if the record is
 // within a fork.
-func (l *Letter) setForkPosition(p sequencePath) {
-	l.Trail = p.fromOutermostFork()
+func (l *Letter) setForkPosition(p seqpath.Path) {
+	l.Trail = p.FromOutermostFork()
 	if l.Trail != nil {
 		l.Fork = forkName(l.Record.ID, l.Trail)
 	}
@@ -86,7 +61,7 @@ func (l *Letter) setForkPosition(p sequencePath) {
 
 // Forks returns the number of nested forks that contain the dead letter.
 func (l Letter) Forks() int {
-	_, forks := sequencePath(l.Trail).withoutForkIDs()
+	_, forks := seqpath.Path(l.Trail).WithoutForkIDs()
 	return forks
 }
 
@@ -97,7 +72,7 @@ func CompleteFork(fragments []Letter) (indices []int) {
 	var group assemblyGroup
 	for i := range fragments {
 		if len(fragments[i].Trail) > 0 {
-			elems, _ := sequencePath(fragments[i].Trail).withoutForkIDs()
+			elems, _ := seqpath.Path(fragments[i].Trail).WithoutForkIDs()
 			group.add(&groupPart{rec: wire.Record{Seq: uint64(i)}, elems: elems}) // Seq carries the fragment's index
 		}
 	}
@@ -164,7 +139,7 @@ func (ps *forkPartStore) collectFragments(group *assemblyGroup) (fragments []Let
 	}
 	var failedRoles []string
 	for i := range group.parts {
-		if r := &group.parts[i].rec; sequencePath(r.Trail).tombstoneKind() == tombstoneDeadLetter {
+		if r := &group.parts[i].rec; seqpath.Path(r.Trail).TombstoneKind() == seqpath.TombstoneDeadLetter {
 			failedRoles = append(failedRoles, string(r.Body)) // a tombstone's body names the role that failed
 		}
 	}
@@ -198,9 +173,9 @@ func (ps *forkPartStore) toFragment(p *groupPart) (_ Letter, needed bool) {
 	l := Letter{Pipeline: receiver.hello.Pipeline, Role: ps.inlet.cfg.Role, Record: r, Part: true}
 	l.setForkPosition(p.rec.Trail)
 	// A replay must fill every position, so it needs ordinary records, and also the tombstones that stand for a branch
-	// without output. A tombstone's kind grows by tombstoneForkLevel at each fork that it passes, so taking it modulo that
+	// without output. A tombstone's kind grows by seqpath.TombstoneForkLevel at each fork that it passes, so taking it modulo that
 	// constant gives the original kind.
-	return l, sequencePath(p.rec.Trail).tombstoneKind()%tombstoneForkLevel <= tombstoneNoOutput
+	return l, seqpath.Path(p.rec.Trail).TombstoneKind()%seqpath.TombstoneForkLevel <= seqpath.TombstoneNoOutput
 }
 
 // storeAsync stores fragments in a new goroutine. It delays the acks of parts until all fragments are stored.
@@ -250,7 +225,7 @@ func (o *Outlet) emitReplayedFork(ctx context.Context, root *outputItem) error {
 	forkAcks := &ackGroup{isFork: true}
 	for i, l := range o.cfg.Pieces() { // Pieces returns the fragments of the fork
 		item := *root
-		item.rec.Path = childIDPath(root.rec.Path, 0, i, true) // derive the fragment's ID from that of root and from i
+		item.rec.Path = idpath.Child(root.rec.Path, 0, i, true) // derive the fragment's ID from that of root and from i
 		item.rec.Key, item.rec.Header, item.rec.Body = l.Record.Key, l.Record.Header, l.Record.Body
 		if l.Part {
 			item.rec.Header = l.Record.headerWithFrom()

@@ -3,32 +3,34 @@ package stream
 import (
 	"slices"
 	"testing"
+
+	"weir/stream/internal/seqpath"
 )
 
 // branchPath returns the sequence path of copy i of n, for a fork within the path t.
-func branchPath(t sequencePath, fork uint64, i, n int) sequencePath {
-	return slices.Clone(t).appendFork(fork).appendDigest(1<<40).appendDigest(2<<40).appendIndex(i, i == n-1)
+func branchPath(t seqpath.Path, fork uint64, i, n int) seqpath.Path {
+	return slices.Clone(t).AppendFork(fork).AppendDigest(1<<40).AppendDigest(2<<40).AppendIndex(i, i == n-1)
 }
 
 func TestCompleteFork(t *testing.T) {
-	a, b := branchPath(sequencePath{0}, 7, 0, 2), branchPath(sequencePath{0}, 7, 1, 2)
-	fromA := slices.Clone(a).appendIndex(0, true)
-	firstOfA := slices.Clone(a).appendDigest(3<<40).appendIndex(0, false)
-	fromB := slices.Clone(b).appendIndex(0, true)
+	a, b := branchPath(seqpath.Path{0}, 7, 0, 2), branchPath(seqpath.Path{0}, 7, 1, 2)
+	fromA := slices.Clone(a).AppendIndex(0, true)
+	firstOfA := slices.Clone(a).AppendDigest(3<<40).AppendIndex(0, false)
+	fromB := slices.Clone(b).AppendIndex(0, true)
 	innerC, innerD := branchPath(fromB, 9, 0, 2), branchPath(fromB, 9, 1, 2)
 	for _, c := range []struct {
 		name  string
-		paths []sequencePath
+		paths []seqpath.Path
 		want  []int
 	}{
-		{"a letter and a part", []sequencePath{b, fromA}, []int{1, 0}},
-		{"two letters", []sequencePath{a, b}, []int{0, 1}},
-		{"a letter alone", []sequencePath{b}, nil},
-		{"one of two outputs", []sequencePath{b, firstOfA}, nil},
-		{"a letter without a place", []sequencePath{nil, fromA, fromB}, []int{1, 2}},
-		{"a later attempt has succeeded", []sequencePath{a, b, fromA}, []int{2, 1}},
-		{"an inner fork", []sequencePath{fromA, innerC, innerD}, []int{0, 1, 2}},
-		{"half of an inner fork", []sequencePath{fromA, innerD}, nil},
+		{"a letter and a part", []seqpath.Path{b, fromA}, []int{1, 0}},
+		{"two letters", []seqpath.Path{a, b}, []int{0, 1}},
+		{"a letter alone", []seqpath.Path{b}, nil},
+		{"one of two outputs", []seqpath.Path{b, firstOfA}, nil},
+		{"a letter without a place", []seqpath.Path{nil, fromA, fromB}, []int{1, 2}},
+		{"a later attempt has succeeded", []seqpath.Path{a, b, fromA}, []int{2, 1}},
+		{"an inner fork", []seqpath.Path{fromA, innerC, innerD}, []int{0, 1, 2}},
+		{"half of an inner fork", []seqpath.Path{fromA, innerD}, nil},
 	} {
 		var pieces []Letter
 		for _, trail := range c.paths {
@@ -41,7 +43,7 @@ func TestCompleteFork(t *testing.T) {
 }
 
 func FuzzCompleteFork(f *testing.F) {
-	f.Add([]byte(branchPath(rootSequencePath, 7, 0, 2)), []byte(branchPath(rootSequencePath, 7, 1, 2)))
+	f.Add([]byte(branchPath(seqpath.Root, 7, 0, 2)), []byte(branchPath(seqpath.Root, 7, 1, 2)))
 	f.Fuzz(func(t *testing.T, a, b []byte) {
 		pieces := make([]Letter, 2)
 		pieces[0].setForkPosition(a)

@@ -12,6 +12,7 @@ import (
 	"testing"
 	"time"
 
+	"weir/stream/internal/seqpath"
 	"weir/stream/wire"
 	"weir/topology"
 )
@@ -82,7 +83,7 @@ func (s *assemblerScript) requestTick() { s.tickRequested = s.assembler.Timeout 
 func (s *assemblerScript) queueForHandler(w queuedRecord) {
 	s.delivered = append(s.delivered, w)
 	what := string(w.rec.Body)
-	switch kind := sequencePath(w.rec.Trail).tombstoneKind(); {
+	switch kind := seqpath.Path(w.rec.Trail).TombstoneKind(); {
 	case kind != 0:
 		what = "tombstone " + scriptTombstones[kind]
 	case w.group != nil && w.group.rejectErr != nil:
@@ -96,7 +97,7 @@ func (s *assemblerScript) queueForHandler(w queuedRecord) {
 	s.out = append(s.out, fmt.Sprintf("root %d: %s", w.rec.Seq, what))
 }
 
-var scriptTombstones = []string{tombstoneNoOutput: "nothing", tombstoneDeadLetter: "letter", tombstoneDone: "done"}
+var scriptTombstones = []string{seqpath.TombstoneNoOutput: "nothing", seqpath.TombstoneDeadLetter: "letter", seqpath.TombstoneDone: "done"}
 
 // run executes the commands of one paragraph, and returns their output.
 func (s *assemblerScript) run(commands string) string {
@@ -175,21 +176,21 @@ func (s *assemblerScript) open(from string) {
 }
 
 func (s *assemblerScript) add(r *Receiver, root uint64, steps []string, body string) {
-	t := sequencePath{0}
+	t := seqpath.Path{0}
 	if s.assembler.Order {
-		t = sequencePath{pathOrderedFlag}
+		t = seqpath.Path{seqpath.OrderedFlag}
 	}
 	for _, step := range steps {
 		n, of, counts := strings.Cut(step, "/")
 		switch hash, isHash := strings.CutPrefix(step, "hash="); {
 		case counts:
-			t = t.appendIndex(int(s.number(n))-1, n == of)
+			t = t.AppendIndex(int(s.number(n))-1, n == of)
 		case isHash:
-			t = t.appendDigest(s.number(hash) << 40)
+			t = t.AppendDigest(s.number(hash) << 40)
 		case step == "fork":
-			t = t.appendFork(7).appendDigest(0) // as if all forks had the same body
+			t = t.AppendFork(7).AppendDigest(0) // as if all forks had the same body
 		case slices.Contains(scriptTombstones, step):
-			t = t.withKind(byte(slices.Index(scriptTombstones, step)))
+			t = t.WithKind(byte(slices.Index(scriptTombstones, step)))
 		default:
 			s.t.Fatalf("unknown step %q", step)
 		}

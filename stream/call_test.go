@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"slices"
+	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -67,7 +68,7 @@ func TestFileRefCallsTakeOnlyReferences(t *testing.T) {
 	if err := call(t.Context(), b); err != errPassedOn {
 		t.Errorf("a line: got %v, want %v", err, errPassedOn)
 	}
-	b.Records[0].Header = map[string]string{HeaderRecord: RecordFile, fileref.Header: "reference"}
+	b.Records[0].Header = map[string]string{HeaderRecord: RecordFile, fileref.Header: "output 5 " + strings.Repeat("0", 32) + " node version"}
 	if err := call(t.Context(), b); !IsPoison(err) {
 		t.Errorf("a reference that the handler cannot fetch: got %v, want Poison", err)
 	}

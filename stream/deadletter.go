@@ -14,6 +14,8 @@ import (
 	"github.com/zeebo/xxh3"
 
 	"weir/internal/base/wait"
+	"weir/stream/internal/idpath"
+	"weir/stream/internal/seqpath"
 	"weir/stream/wire"
 )
 
@@ -56,7 +58,7 @@ type pendingDeadLetter struct {
 	Letter
 	claim   uint64       // the fencing token under which the tap read the record
 	tracker *ackTracker  // counts the failed record's unacked outputs, of which the dead letter is one
-	seqPath sequencePath // the record's position at a downstream merge or ordered role, or nil
+	seqPath seqpath.Path // the record's position at a downstream merge or ordered role, or nil
 	// redelivered means that a lost node may have sent the same dead letter through PortDead.
 	redelivered bool
 	isAdmitted  bool // InletConfig.AdmitDeadLetter has been called
@@ -81,7 +83,7 @@ func (w *deadLetterWriter) usesPort() bool {
 
 // reportIfDeadLetter calls OutletConfig.OnDeadLetter if item is a dead letter that the handler has emitted.
 func (o *Outlet) reportIfDeadLetter(item *outputItem) {
-	if o.cfg.OnDeadLetter != nil && item.port == PortDead && !item.pos.noOutput && item.pos.tombstoneKind != tombstoneDeadLetter {
+	if o.cfg.OnDeadLetter != nil && item.port == PortDead && !item.pos.noOutput && item.pos.tombstoneKind != seqpath.TombstoneDeadLetter {
 		o.cfg.OnDeadLetter(Out{Body: item.rec.Body, Header: item.rec.Header})
 	}
 }
@@ -161,7 +163,7 @@ func (w *deadLetterWriter) writeUnrouted(ctx context.Context, b *Batch, i int) {
 		rec := b.Records[i]
 		// ID.Path is a hash that tells apart the descendants of one source record. The argument false means that this is not
 		// the input's last output. Sum is the hash of the body.
-		rec.ID.Path = childIDPath(rec.ID.Path, b.outlet.roleHash, deadLetterOrdinal-1-k, false)
+		rec.ID.Path = idpath.Child(rec.ID.Path, b.outlet.roleHash, deadLetterOrdinal-1-k, false)
 		rec.ID.Sum = xxh3.Hash(o.Body)
 		rec.Out = o
 		reason := cmp.Or(o.Header[HeaderReason], fmt.Sprintf("no edge starts at port %s of role %s", o.Port, w.cfg.Role))
@@ -181,10 +183,10 @@ func (w *deadLetterWriter) deliver(ctx context.Context, l *pendingDeadLetter) er
 	id := &l.Record.ID
 	item := outputItem{port: PortDead, ackParent: ackParent{tracker: l.tracker}, rec: wire.Record{
 		Source: id.Source, Gen: id.Gen, Claim: l.claim, Seq: id.Seq,
-		Path:    childIDPath(id.Path, o.roleHash, deadLetterOrdinal, true), // true: the record's last output
+		Path:    idpath.Child(id.Path, o.roleHash, deadLetterOrdinal, true), // true: the record's last output
 		Attempt: 1, Lineage: wire.Lineage{Redelivered: l.redelivered},
 	}}
-	item.pos = outputPosition{parentPath: l.seqPath, tombstoneKind: tombstoneDeadLetter, last: true}
+	item.pos = outputPosition{parentPath: l.seqPath, tombstoneKind: seqpath.TombstoneDeadLetter, last: true}
 	if o.hasOpenEdge(PortDead) && len(l.Record.Body) <= o.cfg.RecordMax { // RecordMax is the largest body, in bytes
 		item := item
 		item.rec.Key, item.rec.Body, item.rec.Header = l.Record.Key, l.Record.Body, l.buildHeader()

@@ -15,6 +15,8 @@ import (
 	"github.com/zeebo/xxh3"
 
 	"weir/internal/base/wait"
+	"weir/stream/internal/idpath"
+	"weir/stream/internal/seqpath"
 )
 
 // A handler or sink can turn single lines of a block into dead letters, while the other lines proceed. A block may have
@@ -125,7 +127,7 @@ func (b *Batch) PoisonLine(ctx context.Context, i int, l FailedLine) error {
 	case !entireRecord:
 		// Derive an ID for the line as if it were output number l.Index of the record; false means that it is not the last
 		// output. Path identifies a record among the descendants of its source record, and Sum is the hash of the body.
-		rec.ID.Path, rec.ID.Sum = childIDPath(rec.ID.Path, lineDeadLetterSalt, l.Index, false), xxh3.Hash(l.Body)
+		rec.ID.Path, rec.ID.Sum = idpath.Child(rec.ID.Path, lineDeadLetterSalt, l.Index, false), xxh3.Hash(l.Body)
 	}
 	rec.Body, rec.Key = bytes.Clone(l.Body), bytes.Clone(rec.Key)
 	letter := b.newDeadLetter(i, rec, l.Err)
@@ -231,6 +233,6 @@ func (w *deadLetterWriter) releaseBundle(bundle []lineDeadLetter) {
 func (e *recordEmitter) markTombstoneIfAllFailed(items []outputItem) {
 	// hasPendingOutput is false if the record has no output.
 	if e.failedLines > 0 && !e.hasPendingOutput && len(items) > 0 && uint64(e.failedLines) == e.batch.Records[e.index].lineCount() {
-		items[len(items)-1].pos.tombstoneKind = tombstoneDeadLetter
+		items[len(items)-1].pos.tombstoneKind = seqpath.TombstoneDeadLetter
 	}
 }

@@ -6,6 +6,7 @@ import (
 	"maps"
 	"slices"
 
+	"weir/stream/internal/seqpath"
 	"weir/stream/wire"
 	"weir/topology"
 )
@@ -92,7 +93,7 @@ func (p *Peek) sample(r *wire.Record) {
 	}
 	if !p.forwardsToHook {
 		p.samples = append(p.samples, peeked)
-	} else if sequencePath(r.Trail).tombstoneKind() == 0 { // skip tombstones, which the sequence path (Trail) marks
+	} else if seqpath.Path(r.Trail).TombstoneKind() == 0 { // skip tombstones, which the sequence path (Trail) marks
 		peeked.Body = bytes.Clone(r.Body)
 		p.outlet.cfg.Hooks.Emitted(p.edge.spec, peeked)
 	}

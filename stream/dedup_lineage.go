@@ -141,7 +141,7 @@ func mergedLineage(parts []groupPart) (l wire.Lineage) {
 func forkPathHashOf(edge topology.Edge, all []topology.Edge, send topology.Send) uint32 {
 	for _, other := range all {
 		if other.Port == edge.Port && other.To != edge.To && send != topology.SendSplit { // under SendSplit, a record takes only one edge
-			return uint32(hashString(edge.From + "\x00" + edge.To))
+			return uint32(xxh3.HashString(edge.From + "\x00" + edge.To))
 		}
 	}
 	return 0

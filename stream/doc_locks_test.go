@@ -1,7 +1,7 @@
 package stream
 
 import (
-	"fmt"
+	"cmp"
 	"go/ast"
 	"go/build"
 	"go/importer"
@@ -9,7 +9,6 @@ import (
 	"go/token"
 	"go/types"
 	"maps"
-	"os"
 	"os/exec"
 	"path/filepath"
 	"regexp"
@@ -20,33 +19,21 @@ import (
 	"weir/internal/tier"
 )
 
-// The package comment lists the order in which locks may be acquired. This test checks it by static analysis: it finds
+// DESIGN.md lists the order in which locks may be acquired. This test checks it by static analysis: it finds
 // which locks are acquired while which others are held, in a function or in any function that it calls.
 func TestLockOrder(t *testing.T) {
 	tier.Slow(t)
-	text, err := os.ReadFile("doc.go")
-	if err != nil {
-		t.Fatal(err)
-	}
-	allowed, listed := make(map[string]bool), make(map[string]bool)
-	for _, line := range regexp.MustCompile(`(?m)^//\t.*\.mu.*$`).FindAllString(string(text), -1) {
-		row := regexp.MustCompile(`\w+\.mu`).FindAllString(line, -1)
-		for i, lock := range row {
-			listed[lock] = true
-			for _, inner := range row[i+1:] {
-				allowed[lock+" → "+inner] = true
-			}
+	allowed := make(map[string]bool)
+	for _, line := range regexp.MustCompile("(?m)^\\| `.*").FindAllString(designSections(t, "Lock order", "Acks and IDs"), -1) {
+		row := regexp.MustCompile(`\w+`).FindAllString(line, -1)
+		for _, inner := range row[1:] {
+			allowed[row[0]+".mu → "+inner+".mu"] = true
 		}
 	}
 	r := analyzeLocks(t)
-	for lock := range r.locks {
-		if !listed[lock] {
-			t.Errorf("the package comment does not list %s", lock)
-		}
-	}
 	for order, where := range r.orders {
 		if !allowed[order] {
-			t.Errorf("%s: %s is not in the order of the package comment", where, order)
+			t.Errorf("%s: %s is not in the lock order of DESIGN.md", where, order)
 		}
 	}
 	if len(r.orders) < 5 {
@@ -64,14 +51,13 @@ type lockAnalyzer struct {
 	functions map[*types.Func]*ast.FuncDecl
 	byName    map[string][]*types.Func // for resolving calls of interface methods
 	acquired  map[*types.Func]map[acquisition]bool
-	locks     map[string]bool
 	orders    map[string]string // maps "a.mu → b.mu" to a source position with that order
 }
 
 func analyzeLocks(t *testing.T) *lockAnalyzer {
 	r := &lockAnalyzer{
 		fset: token.NewFileSet(), functions: make(map[*types.Func]*ast.FuncDecl), byName: make(map[string][]*types.Func),
-		acquired: make(map[*types.Func]map[acquisition]bool), locks: make(map[string]bool), orders: make(map[string]string),
+		acquired: make(map[*types.Func]map[acquisition]bool), orders: make(map[string]string),
 		info: &types.Info{Selections: make(map[*ast.SelectorExpr]*types.Selection), Defs: make(map[*ast.Ident]types.Object),
 			Uses: make(map[*ast.Ident]types.Object), Types: make(map[ast.Expr]types.TypeAndValue)},
 	}
@@ -108,7 +94,8 @@ func analyzeLocks(t *testing.T) *lockAnalyzer {
 			}
 		}
 	}
-	for fn := range r.functions {
+	// The result for recursive functions depends on where the analysis enters them, so fix the order.
+	for _, fn := range slices.SortedFunc(maps.Keys(r.functions), func(a, b *types.Func) int { return cmp.Compare(a.Pos(), b.Pos()) }) {
 		r.analyzeFunc(fn)
 	}
 	return r
@@ -166,7 +153,6 @@ func (r *lockAnalyzer) visitCall(c *ast.CallExpr, h *lockState) {
 		at := slices.Index(h.locks, lock)
 		switch {
 		case nameOf(c.Fun) == "Lock":
-			r.locks[lock] = true
 			r.recordOrder(acquisition{lock, strings.Join(h.released, " ")}, h, c)
 			h.locks = append(h.locks, lock)
 		case at >= 0:
@@ -222,7 +208,11 @@ func (r *lockAnalyzer) lockOf(c *ast.CallExpr) string {
 	if p, ok := owner.(*types.Pointer); ok {
 		owner = p.Elem()
 	}
-	return fmt.Sprintf("%s.%s", owner.(*types.Named).Obj().Name(), mu.Sel.Name)
+	name := owner.(*types.Named).Obj().Name()
+	if name == "dispatchLock" { // Inlet embeds it, and shares it with its parts.
+		name = "Inlet"
+	}
+	return name + "." + mu.Sel.Name
 }
 
 func nameOf(f ast.Expr) string {

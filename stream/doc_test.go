@@ -10,12 +10,23 @@ import (
 	"testing"
 )
 
-// The package comment traces the path of a record. Every Type.method that it mentions must exist.
-func TestPackageCommentNamesExist(t *testing.T) {
-	text, err := os.ReadFile("doc.go")
+// designSections returns the part of DESIGN.md from one heading up to another.
+func designSections(t *testing.T, first, next string) string {
+	text, err := os.ReadFile("DESIGN.md")
 	if err != nil {
 		t.Fatal(err)
 	}
+	_, rest, _ := strings.Cut(string(text), "## "+first)
+	sections, _, ok := strings.Cut(rest, "## "+next)
+	if !ok {
+		t.Fatalf("DESIGN.md has no section %q before %q", first, next)
+	}
+	return sections
+}
+
+// DESIGN.md traces the path of a record. Every Type.method and every file that it mentions there must exist.
+func TestDesignNamesExist(t *testing.T) {
+	text := designSections(t, "The path of a record", "Lock order")
 	files, err := os.ReadDir(".")
 	if err != nil {
 		t.Fatal(err)
@@ -53,18 +64,15 @@ func TestPackageCommentNamesExist(t *testing.T) {
 			return true
 		})
 	}
-	named := regexp.MustCompile(`\b[A-Za-z]+\.[A-Za-z]+\b`).FindAllString(string(text), -1)
+	named := regexp.MustCompile(`\b[A-Za-z_]+\.[A-Za-z]+\b`).FindAllString(text, -1)
 	found := 0
 	for _, name := range named {
-		if strings.HasSuffix(name, ".mu") {
-			continue
-		}
 		found++
 		if !declared[name] {
-			t.Errorf("the package comment names %s, which is not there", name)
+			t.Errorf("DESIGN.md names %s, which is not there", name)
 		}
 	}
 	if found < 15 {
-		t.Errorf("the package comment names %d methods; the path of a record has more", found)
+		t.Errorf("DESIGN.md names %d methods; the path of a record has more", found)
 	}
 }

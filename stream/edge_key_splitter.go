@@ -11,6 +11,8 @@ import (
 	"github.com/zeebo/xxh3"
 
 	"weir/internal/base/fieldpath"
+	"weir/stream/internal/idpath"
+	"weir/stream/internal/seqpath"
 	"weir/stream/wire"
 	"weir/topology"
 )
@@ -93,7 +95,7 @@ func (ks *keySplitter) splitAtSlotChanges(r *wire.Record) {
 	// path therefore includes a digest of the body. The digest also covers the slots, because another release of weir may
 	// compute other slots for the same lines.
 	digest := xxh3.HashSeed(r.Body, xxh3.Hash(ks.lineSlots))
-	basePath := slices.Clip(slices.Clip(sequencePath(r.Trail)).appendDigest(digest)) // clipped, so that each append copies it
+	basePath := slices.Clip(slices.Clip(seqpath.Path(r.Trail)).AppendDigest(digest)) // clipped, so that each append copies it
 	for i, slot := range ks.lineSlots {
 		line, after, more := bytes.Cut(rest, newline)
 		end := len(r.Body) - len(rest) + len(line)
@@ -105,8 +107,8 @@ func (ks *keySplitter) splitAtSlotChanges(r *wire.Record) {
 		// Derive the part's ID path from its index. Adding topology.Slots keeps it distinct from the ID paths that splitBySlot
 		// derives from slot numbers. The lowest bit of an ID path marks a handler's last output for an input. If r has that bit,
 		// only its last part inherits it.
-		part.Path = childIDPath(r.Path, 0, topology.Slots+len(ks.parts), !more && r.Path&1 == 1)
-		part.Trail = basePath.appendIndex(len(ks.parts), !more)
+		part.Path = idpath.Child(r.Path, 0, topology.Slots+len(ks.parts), !more && r.Path&1 == 1)
+		part.Trail = basePath.AppendIndex(len(ks.parts), !more)
 		ks.parts, start = append(ks.parts, part), end+1
 	}
 }
@@ -135,7 +137,7 @@ func (ks *keySplitter) splitBySlot(r *wire.Record, bytesPerSlot *[topology.Slots
 		}
 		part := *r
 		part.Keyed, part.Slot, part.Body = true, uint8(slot), body[:len(body)-1]
-		part.Path = partIDPath(r.Path, part.Slot, len(ks.parts) == slots-1)
+		part.Path = idpath.Part(r.Path, part.Slot, len(ks.parts) == slots-1)
 		ks.parts = append(ks.parts, part)
 	}
 }
@@ -219,7 +221,7 @@ func assemblySlot(k *topology.Key, r *wire.Record) uint8 {
 	if k.Kind == topology.KeyAll { // the key of an ordered role
 		return 0
 	}
-	_, forkID, _, ok := sequencePath(r.Trail).splitAtLastFork()
+	_, forkID, _, ok := seqpath.Path(r.Trail).SplitAtLastFork()
 	if !ok { // the record has not passed through a fork
 		forkID = r.Path
 	}

@@ -4,6 +4,7 @@ import (
 	"context"
 	"slices"
 
+	"weir/stream/internal/seqpath"
 	"weir/stream/wire"
 )
 
@@ -49,13 +50,13 @@ func (o *Outlet) feedsAssembler() bool { return o != nil && o.edgeGroups.Load().
 type sequencedEdges struct {
 	outlet  *Outlet
 	copies  []edgeCopy   // the copies of the current output
-	pathBuf sequencePath // backing array for their sequence paths
+	pathBuf seqpath.Path // backing array for their sequence paths
 }
 
 // edgeCopy is the copy of an output for one edge.
 type edgeCopy struct {
 	edge          *outboundEdge
-	seqPath       sequencePath
+	seqPath       seqpath.Path
 	tombstoneBody []byte    // nil unless the copy is a tombstone
 	ackGroup      *ackGroup // shared by the outputs that the assembling role will ack together
 }
@@ -129,8 +130,8 @@ func (se *sequencedEdges) buildCopies(item *outputItem) []edgeCopy {
 	// parent's sequence path, from which that tombstone is built.
 	//
 	// This is unnecessary if the parent is its source record's only descendant, or if the item is itself a done tombstone. A
-	// tombstone's kind grows by tombstoneForkLevel at each fork that it passes, so the modulo gives the original kind.
-	if pos := &item.pos; groups > 1 && !pos.parentPath.elements().isOnlyDescendant() && pos.tombstoneKind%tombstoneForkLevel != tombstoneDone {
+	// tombstone's kind grows by seqpath.TombstoneForkLevel at each fork that it passes, so the modulo gives the original kind.
+	if pos := &item.pos; groups > 1 && !pos.parentPath.Elements().IsOnlyDescendant() && pos.tombstoneKind%seqpath.TombstoneForkLevel != seqpath.TombstoneDone {
 		if pos.siblings == nil {
 			pos.siblings = newSiblingSet()
 		}

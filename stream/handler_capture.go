@@ -8,6 +8,7 @@ import (
 	"maps"
 	"slices"
 
+	"weir/stream/internal/seqpath"
 	"weir/stream/wire"
 )
 
@@ -24,7 +25,7 @@ import (
 //	Body   the port name, followed by the output's body
 //
 // An annotation is a short byte string that a handler attaches to an output for a downstream merge. It travels inside
-// the output's sequence path, and therefore has the type sequencePath.
+// the output's sequence path, and therefore has the type seqpath.Path.
 func (b *Batch) capturedOutputs(allowDeadLetters bool) (outputs []wire.Record, err error) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -45,7 +46,7 @@ func (b *Batch) capturedOutputs(allowDeadLetters bool) (outputs []wire.Record, e
 }
 
 // packOutput returns the captured form of an output of input i. It copies the body and the key, but not the headers.
-func packOutput(i int, o Out, annotation sequencePath) wire.Record {
+func packOutput(i int, o Out, annotation seqpath.Path) wire.Record {
 	return wire.Record{
 		Seq: uint64(i), Path: uint64(len(o.Port)), Attempt: 1, Trail: annotation,
 		Key: bytes.Clone(o.Key), Body: append([]byte(o.Port), o.Body...), Header: o.Header,
@@ -62,7 +63,7 @@ func (e *recordEmitter) emitCaptured(ctx context.Context, r *wire.Record) error 
 		return err
 	}
 	if e.annotations == nil {
-		e.annotations = make(map[int]sequencePath)
+		e.annotations = make(map[int]seqpath.Path)
 	}
 	e.annotations[e.ordinal] = r.Trail // ordinal is the index of this output among those of its input
 	return nil
@@ -91,7 +92,7 @@ func decodeOutputs(data []byte) ([]wire.Record, bool) {
 }
 
 // cloneOutput returns the captured form of an output, with input index 0. Unlike packOutput, it also copies the headers.
-func cloneOutput(o *Out, annotation sequencePath) wire.Record {
+func cloneOutput(o *Out, annotation seqpath.Path) wire.Record {
 	r := packOutput(0, *o, annotation)
 	r.Header = maps.Clone(r.Header)
 	return r

@@ -9,6 +9,8 @@ import (
 	"sync/atomic"
 
 	"weir/internal/responsecache"
+	"weir/stream/internal/idpath"
+	"weir/stream/internal/seqpath"
 	"weir/stream/wire"
 )
 
@@ -40,13 +42,13 @@ type recordEmitter struct {
 	lane             uint8          // hash bucket of the key within the slot
 	group            *assemblyGroup // if the input is the result of a merge, the parts that it was joined from; otherwise nil
 
-	seqPath        sequencePath // of the input
+	seqPath        seqpath.Path // of the input
 	deferred       []Out        // the outputs before pendingOutput, if a merge or an ordered role is downstream
 	deferredBytes  int64
 	inputLineCount int64 // cache for inputLines; 0 until it is computed
 	// annotations holds, by ordinal, extra bytes that the handler has attached to an output for the downstream merge. They
 	// travel with the output's sequence path, and so have its type.
-	annotations map[int]sequencePath
+	annotations map[int]seqpath.Path
 
 	// unrouted holds outputs for ports without an edge. They become dead letters once the input has been handled.
 	unrouted      []Out
@@ -70,7 +72,7 @@ func (e *recordEmitter) newItem(o *Out, ordinal int, last bool) outputItem {
 	return e.withLineage(outputItem{
 		rec: wire.Record{
 			Source: id.Source, Gen: id.Gen, Claim: e.batch.claims[e.index], Seq: id.Seq,
-			Path:    childIDPath(id.Path, e.batch.outlet.roleHash, ordinal, last),
+			Path:    idpath.Child(id.Path, e.batch.outlet.roleHash, ordinal, last),
 			Attempt: 1, Key: o.Key, Body: o.Body, Header: e.outputHeader(o),
 		},
 		port:      o.Port,
@@ -372,7 +374,7 @@ func (e *recordEmitter) appendDeferredItems(items []outputItem) []outputItem {
 			item = e.newItem(&e.deferred[i], i-e.stderrCount, i == last)
 		}
 		if isSequenced(&e.deferred[i]) {
-			item.pos = outputPosition{parentPath: e.seqPath, annotation: e.annotations[i], tombstoneKind: tombstoneNoOutput,
+			item.pos = outputPosition{parentPath: e.seqPath, annotation: e.annotations[i], tombstoneKind: seqpath.TombstoneNoOutput,
 				index: n, last: n == total-1, siblings: siblings}
 			if siblings != nil {
 				siblings.add(&item)
@@ -383,7 +385,7 @@ func (e *recordEmitter) appendDeferredItems(items []outputItem) []outputItem {
 	}
 	if total == 0 && e.seqPath != nil && !e.batch.outlet.cfg.Hooks.Has(BugNoVoid) { // BugNoVoid is the simulator's bug of omitting the tombstone
 		item := e.newItem(&Out{}, 0, true)
-		item.pos = outputPosition{parentPath: e.seqPath, noOutput: true, tombstoneKind: tombstoneNoOutput, last: true}
+		item.pos = outputPosition{parentPath: e.seqPath, noOutput: true, tombstoneKind: seqpath.TombstoneNoOutput, last: true}
 		items = append(items, item)
 	}
 	return items

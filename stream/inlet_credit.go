@@ -1,6 +1,10 @@
 package stream
 
-import "time"
+import (
+	"time"
+
+	"weir/stream/internal/linkio"
+)
 
 // Limits on credit, which is counted in records.
 const (
@@ -114,7 +118,7 @@ func (in *Inlet) growCreditIfIdle() {
 		r.creditSpent = false
 		// Grant no more than the handler goroutines (in.pool) can process in maxCreditDuration. Also grant no more than the link
 		// needs, which is the LAN limit scaled for the link's round-trip time.
-		if !in.credit.grow(min(in.pool.usefulCredit(), uint64(maxLANCredit*distanceFactor(roundTripOf(r.conn))))) {
+		if !in.credit.grow(min(in.pool.usefulCredit(), uint64(maxLANCredit*distanceFactor(linkio.RoundTripOf(r.conn))))) {
 			return
 		}
 		// Sometimes reports to the simulator that a rare branch was reached.

@@ -48,7 +48,7 @@ func TestDeadLetterHistoryEvictsOldest(t *testing.T) {
 	in := NewInlet(InletConfig{Budget: NewBudget(0)})
 	for seq := range uint64(maxTrackedDeadLetters + 1) {
 		in.Remember(Letter{Record: Record{ID: ID{Seq: seq, Sum: 7}}, Reason: "bad"})
-		in.recordFailure(ID{Source: 1, Seq: seq}, 1)
+		in.failures.counts.add(ID{Source: 1, Seq: seq}, 1)
 	}
 	for seq := range uint64(maxTrackedDeadLetters + 1) {
 		if known := in.failures.deadLetterReason(ID{Seq: seq}) != nil; known != (seq > 0) {

@@ -3,6 +3,7 @@ package stream
 import (
 	"maps"
 
+	"weir/stream/internal/idpath"
 	"weir/stream/wire"
 )
 
@@ -55,9 +56,9 @@ type claimFence struct {
 func (c *claimFence) isCurrent(rb *receivedBatch) bool {
 	rec := &rb.rec
 	// A record comes directly from a tap if its Path, a hash of the roles that have produced it, equals tapIDPath. On a keyed
-	// edge, it may also be the lines of a tap's block that fall into one slot, whose Path partIDPath computes. The lowest bit
+	// edge, it may also be the lines of a tap's block that fall into one slot, whose Path idpath.Part computes. The lowest bit
 	// of that Path marks the block's last slot, and is ignored here.
-	if rec.Path != rb.receiver.tapIDPath && !(rec.Keyed && rec.Path|1 == partIDPath(rb.receiver.tapIDPath, rec.Slot, true)) {
+	if rec.Path != rb.receiver.tapIDPath && !(rec.Keyed && rec.Path|1 == idpath.Part(rb.receiver.tapIDPath, rec.Slot, true)) {
 		return true // The first role after the tap has already checked the claim.
 	}
 	cached := &rb.receiver.claimCache[rec.Source%uint64(len(rb.receiver.claimCache))]

@@ -6,6 +6,7 @@ import (
 
 	"weir/internal/base/wait"
 	"weir/internal/failure/health"
+	"weir/stream/internal/seqpath"
 	"weir/stream/wire"
 	"weir/topology"
 )
@@ -76,7 +77,7 @@ func (k *keyedIntake) fillBatch(b *Batch, now time.Time) {
 func (k *keyedIntake) admitRecord(rb *receivedBatch, b *Batch) bool {
 	r := &rb.rec
 	switch queue := &k.slots[r.Slot]; {
-	case !r.Keyed || sequencePath(r.Trail).tombstoneKind() != 0: // the sequence path (Trail) marks tombstones
+	case !r.Keyed || seqpath.Path(r.Trail).TombstoneKind() != 0: // the sequence path (Trail) marks tombstones
 		return b.tryAddNext(rb)
 	case k.mustDelayLastAttempt(r, b.inlet): // it failed on this node before, on another link
 		k.enqueue(newQueuedRecord(rb.receiver, *r, rb.take()))
@@ -170,7 +171,7 @@ func (k *keyedIntake) fillFromReady(b *Batch) {
 			return
 		}
 		b.runsAlone, b.hasSuspects = singleOnly, suspect
-		if b.addQueued(&qr); sequencePath(qr.rec.Trail).tombstoneKind() == 0 {
+		if b.addQueued(&qr); seqpath.Path(qr.rec.Trail).TombstoneKind() == 0 {
 			k.markBusy(&qr.rec, b)
 		}
 		queue.removeAt(i)
@@ -311,7 +312,7 @@ func (b *Batch) addQueued(qr *queuedRecord) {
 	if qr.received != nil {
 		b.received = append(b.received, qr.received)
 	}
-	if sequencePath(qr.rec.Trail).tombstoneKind() != 0 {
+	if seqpath.Path(qr.rec.Trail).TombstoneKind() != 0 {
 		b.tombstones = append(b.tombstones, tombstoneRecord{qr.rec, qr.tracker})
 		return
 	}

@@ -9,6 +9,8 @@ import (
 	"github.com/zeebo/xxh3"
 
 	"weir/internal/base/wait"
+	"weir/stream/internal/idpath"
+	"weir/stream/internal/seqpath"
 )
 
 // The handler loops of an inlet are the goroutines that run its handler. Each one repeats takeBatch → Handler.Handle →
@@ -324,10 +326,10 @@ func (in *Inlet) forwardTombstones(ctx context.Context, b *Batch) {
 		tomb := &b.tombstones[i]
 		if o := b.outlet; o.feedsAssembler() {
 			item := outputItem{rec: tomb.rec, ackParent: ackParent{tracker: tomb.tracker}}
-			item.rec.Path = childIDPath(tomb.rec.Path, o.roleHash, 0, true) // derive the ID, as the input's only output
+			item.rec.Path = idpath.Child(tomb.rec.Path, o.roleHash, 0, true) // derive the ID, as the input's only output
 			item.rec.Keyed, item.rec.Slot, item.rec.Lane, item.rec.Attempt = false, 0, 0, 1
 			// The tombstone keeps its kind and its sequence path (Trail).
-			item.pos = outputPosition{parentPath: tomb.rec.Trail, noOutput: true, tombstoneKind: sequencePath(tomb.rec.Trail).tombstoneKind(), last: true}
+			item.pos = outputPosition{parentPath: tomb.rec.Trail, noOutput: true, tombstoneKind: seqpath.Path(tomb.rec.Trail).TombstoneKind(), last: true}
 			if err := o.emit(ctx, []outputItem{item}); err != nil {
 				return // the role is stopping, and the senders still have the tombstones
 			}

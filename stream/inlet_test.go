@@ -13,6 +13,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"weir/stream/internal/linkio"
 	"weir/stream/wire"
 	"weir/topology"
 )
@@ -116,7 +117,7 @@ func TestCorruptFirstBatch(t *testing.T) {
 		})
 		hello := wire.Hello{Min: wire.Version, Max: wire.Version, Pipeline: "p", From: "tap", To: "sink", Boot: 1, Generation: 1}
 		_, _ = theirs.Write(hello.Append(nil))
-		_, _, _ = readFrame(bufio.NewReader(theirs), nil, 0)
+		_, _, _ = linkio.ReadFrame(bufio.NewReader(theirs), nil, 0)
 		r.group.Go(func() { _, _ = io.Copy(io.Discard, theirs) })
 		c := &batchBuffer{data: make([]byte, wire.BatchPrefix)}
 		c.appendRecord(0, &wire.Record{Seq: 1, Attempt: 1, Body: []byte("xyz")})

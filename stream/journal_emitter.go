@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"weir/internal/responsecache"
+	"weir/stream/internal/seqpath"
 	"weir/stream/wire"
 )
 
@@ -88,7 +89,7 @@ func (j *journalingEmitter) discardOutputs() int {
 //
 // annotation is usually nil. It is a short byte string that the handler attaches to an output for a downstream merge to
 // read. Annotations travel as extra elements of the output's sequence path, and are passed here in that encoding.
-func (j *journalingEmitter) emitAndRetain(ctx context.Context, annotation sequencePath, outs []Out, emit func(context.Context) error) error {
+func (j *journalingEmitter) emitAndRetain(ctx context.Context, annotation seqpath.Path, outs []Out, emit func(context.Context) error) error {
 	j.mu.Lock()
 	halted := j.halted
 	j.mu.Unlock()
@@ -140,10 +141,10 @@ func (j *journalingEmitter) Offer(o Out) error {
 // EmitNoted is like Emit, and attaches the annotation note to o. The annotation is dropped, from the output and from its
 // journaled copy alike, if there is no merge downstream or if it is too large.
 func (j *journalingEmitter) EmitNoted(ctx context.Context, o Out, note []byte) error {
-	var annotation sequencePath
+	var annotation seqpath.Path
 	// NoteRoom returns the size limit of an annotation (a "note" in the public API), and whether a merge is downstream.
 	if maxBytes, hasMerge := j.NoteRoom(); hasMerge && len(note) <= maxBytes {
-		annotation = annotation.appendAnnotation(note)
+		annotation = annotation.AppendAnnotation(note)
 	}
 	return j.emitAndRetain(ctx, annotation, []Out{o}, func(ctx context.Context) error { return j.recordEmitter.EmitNoted(ctx, o, note) })
 }

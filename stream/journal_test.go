@@ -15,6 +15,7 @@ import (
 
 	"weir/internal/responsecache"
 	"weir/internal/tier"
+	"weir/stream/internal/seqpath"
 	"weir/stream/wire"
 )
 
@@ -209,7 +210,7 @@ func TestHaltRepeatsNoCall(t *testing.T) {
 
 func FuzzDecodeOutputs(f *testing.F) {
 	f.Add(encodeOutputs(nil))
-	f.Add(encodeOutputs([]wire.Record{cloneOutput(&Out{Port: "p", Body: []byte("b"), Header: map[string]string{"h": "v"}}, sequencePath(nil).appendAnnotation([]byte("n")))}))
+	f.Add(encodeOutputs([]wire.Record{cloneOutput(&Out{Port: "p", Body: []byte("b"), Header: map[string]string{"h": "v"}}, seqpath.Path(nil).AppendAnnotation([]byte("n")))}))
 	f.Fuzz(func(t *testing.T, data []byte) {
 		outputs, ok := decodeOutputs(data)
 		for i := 0; ok && i < len(outputs); i++ {

@@ -1,10 +1,10 @@
 package stream
 
 import (
-	"net"
 	"time"
 
 	"weir/internal/base/wait"
+	"weir/stream/internal/linkio"
 	"weir/stream/wire"
 	"weir/topology"
 )
@@ -12,11 +12,9 @@ import (
 // The default limits on a link's unacked records, and on the bytes that its sender retains, suit a LAN. Over a long
 // distance they would cap the throughput at one window per round trip. They are therefore multiplied by a distance
 // factor, which grows with the round-trip time (RTT). A link also limits the bytes that its receiver has not read yet,
-// but that limit adapts to the measured throughput instead (link_receive_window.go).
+// but that limit adapts to the measured throughput instead (linkio.ReceiveWindow).
 
 const (
-	// lanRoundTrip is the longest RTT at which the default limits keep a link saturated.
-	lanRoundTrip = 2 * time.Millisecond
 	// maxDistanceFactor caps the distance factor. It is reached at an RTT of 62 ms, and allows 131,072 records in
 	// flight.
 	maxDistanceFactor = 32
@@ -26,29 +24,14 @@ const (
 	memoryLimitedReportDuration = 2 * time.Second
 )
 
-// networkConn is implemented by connections that cross a network, as opposed to links within one node.
-type networkConn interface {
-	// RoundTrip returns the minimum measured RTT. Using the minimum keeps queues and a busy machine from counting as
-	// distance.
-	RoundTrip() time.Duration
-}
-
-// roundTripOf returns the RTT of conn, or 0 for a link within one node.
-func roundTripOf(conn net.Conn) time.Duration {
-	if remote, ok := conn.(networkConn); ok {
-		return remote.RoundTrip()
-	}
-	return 0
-}
-
 // distanceFactor returns the factor by which the limits of a link with the given RTT are multiplied.
 func distanceFactor(rtt time.Duration) int {
-	return 1 + int(min(rtt/lanRoundTrip, maxDistanceFactor-1))
+	return 1 + int(min(rtt/linkio.LANRoundTrip, maxDistanceFactor-1))
 }
 
 // linkDistance is what a sender knows about the route from its link to the sinks. Protected by Outlet.mu.
 type linkDistance struct {
-	rtt             time.Duration // the link's RTT plus the longest downstream RTT, rounded down to a multiple of lanRoundTrip
+	rtt             time.Duration // the link's RTT plus the longest downstream RTT, rounded down to a multiple of linkio.LANRoundTrip
 	peerLowOnMemory bool          // as last reported by the receiver
 	memoryLimitedAt time.Time     // when the link last waited for memory although acks arrived promptly
 }
@@ -58,7 +41,7 @@ type linkDistance struct {
 // a BufferedSink, which collects records and delays their acks until it flushes.
 func (s *Sender) recordMemoryShortage() {
 	d := &s.distance
-	if d.rtt > 0 && !s.feedsBufferedSink() && s.window.records > 0 && time.Since(s.window.entryAt(s.window.base).buffer.sentAt) < 2*(d.rtt+lanRoundTrip) {
+	if d.rtt > 0 && !s.feedsBufferedSink() && s.window.records > 0 && time.Since(s.window.entryAt(s.window.base).buffer.sentAt) < 2*(d.rtt+linkio.LANRoundTrip) {
 		d.memoryLimitedAt = time.Now()
 	}
 }
@@ -67,7 +50,7 @@ func (s *Sender) recordMemoryShortage() {
 // the RTT from the receiver to the sinks, and w.Short is set if the receiver is short of memory. A record is acked only
 // after it has reached the sinks, so the send window must cover the RTT of the entire downstream route.
 func (s *Sender) updateDistance(w wire.Window) {
-	rtt := (roundTripOf(s.conn) + w.Ahead).Truncate(lanRoundTrip)
+	rtt := (linkio.RoundTripOf(s.conn) + w.Ahead).Truncate(linkio.LANRoundTrip)
 	if rtt == s.distance.rtt && w.Short == s.distance.peerLowOnMemory { // no lock needed: only this goroutine writes them
 		return
 	}

@@ -19,6 +19,7 @@ import (
 	"github.com/zeebo/xxh3"
 
 	"weir/internal/tier"
+	"weir/stream/internal/linkio"
 	"weir/stream/wire"
 	"weir/topology"
 )
@@ -183,9 +184,9 @@ func TestLastCompressedPartOfAnySize(t *testing.T) {
 	b, text := NewBudget(0), newSampleData(0, 0, true).data
 	for _, with := range []wire.Codec{wire.CodecS2, wire.CodecZstd} {
 		for _, last := range []int{1, 2, 15, 255, 256, 1024, 1025, 64 << 10, wire.PartBytes - 1, wire.PartBytes} {
-			c, body := b.codecs.get(), text[:wire.PartBytes+last]
-			frames := bytes.Clone(c.compress(with, body[:wire.PartBytes], len(body)))
-			frames = append(frames, c.compress(with, body[wire.PartBytes:], len(body))...)
+			c, body := b.codecs.Get(), text[:wire.PartBytes+last]
+			frames := bytes.Clone(c.Compress(with, body[:wire.PartBytes], len(body)))
+			frames = append(frames, c.Compress(with, body[wire.PartBytes:], len(body))...)
 			got, err := readCompressedBatch(bufio.NewReader(bytes.NewReader(frames)), b, RecordBytesMax)
 			if err != nil || !bytes.Equal(got.data[wire.HeaderBytes:], body) {
 				t.Errorf("codec %d, a last part of %d bytes: other bytes came, or %v", with, last, err)
@@ -197,7 +198,7 @@ func TestLastCompressedPartOfAnySize(t *testing.T) {
 // A compressed batch that declares a wrong size is rejected, without allocating that size.
 func TestCompressedBatchWithWrongSizeIsRejected(t *testing.T) {
 	part := func(with wire.Codec, has, claims int) []byte {
-		return bytes.Clone(new(codecPool).get().compress(with, make([]byte, has), claims))
+		return bytes.Clone(new(linkio.CodecPool).Get().Compress(with, make([]byte, has), claims))
 	}
 	withData := func(with wire.Codec, data ...byte) []byte {
 		b := append(make([]byte, wire.PartPrefix), data...)

@@ -9,6 +9,7 @@ import (
 	"testing"
 	"testing/synctest"
 
+	"weir/stream/internal/linkio"
 	"weir/stream/wire"
 	"weir/topology"
 )
@@ -17,26 +18,26 @@ import (
 // any frame that was written later.
 func TestCompressesAheadInOrder(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		const batches, size = maxQueuedParts + 3, 64 << 10
+		const batches, size = linkio.MaxQueuedParts + 3, 64 << 10
 		b, text := NewBudget(0), newSampleData(0, 0, true).data
 		near, far := net.Pipe()
 		defer far.Close()
-		f := newFrameWriter(wanConn{Conn: near}, wire.VersionLineage, false, &b.codecs)
-		go func() { _ = f.run(t.Context()) }() // exits when the test ends, like the next goroutine
+		f := linkio.NewFrameWriter(wanConn{Conn: near}, wire.VersionLineage, false, &b.codecs)
+		go func() { _ = f.Run(t.Context()) }() // exits when the test ends, like the next goroutine
 		taken := make(chan error, batches)
 		go func() {
 			defer near.Close()
 			frame := make([]byte, wire.HeaderBytes+size)
 			for i := range batches {
 				copy(frame[wire.HeaderBytes:], text[i*size:])
-				_, err := f.writeBatch(t.Context(), frame, topology.CompressS2)
+				_, err := f.WriteBatch(t.Context(), frame, topology.CompressS2)
 				taken <- err
 			}
-			_ = f.write(t.Context(), wire.AppendFlush(nil))
+			_ = f.Write(t.Context(), wire.AppendFlush(nil))
 		}()
 		synctest.Wait()
-		if len(taken) != maxQueuedParts+1 {
-			t.Errorf("%d batches are compressed before the first is read, want %d", len(taken), maxQueuedParts+1)
+		if len(taken) != linkio.MaxQueuedParts+1 {
+			t.Errorf("%d batches are compressed before the first is read, want %d", len(taken), linkio.MaxQueuedParts+1)
 		}
 		r := bufio.NewReader(far)
 		for i := range batches {
@@ -68,7 +69,7 @@ func TestFailedPartClosesLink(t *testing.T) {
 		r, b := newTestRig(t), NewBudget(0)
 		defer r.stop()
 		tap := r.outlet("tap", b, "", "sink")
-		r.source(tap, b, newSampleData(1, 2*minAutoCompressBytes, true))
+		r.source(tap, b, newSampleData(1, 2*linkio.MinAutoCompressBytes, true))
 		near, far := net.Pipe()
 		go func() { // exits when Serve closes the pipe
 			_, _ = Accept(far)

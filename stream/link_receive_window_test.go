@@ -7,6 +7,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"weir/stream/internal/linkio"
 	"weir/stream/wire"
 	"weir/topology"
 )
@@ -54,10 +55,10 @@ func TestUnreadBytesOfAllLinksFitBudget(t *testing.T) {
 func TestBusyLinkReservesFullWindow(t *testing.T) {
 	budget, now := NewBudget(0), time.Now()
 	budget.inboundLinks.Add(255)
-	window := newReceiveWindow(budget, true, now)
-	base := window.size()
-	window.resize(readSample{now.Add(minWindowSampleTime), 1 << 20}, 100*time.Microsecond, nil)
-	if base != 32<<10 || window.size() != wire.WindowBytes || budget.Held() != wire.WindowBytes-base {
-		t.Errorf("the window grew from %d to %d bytes, of which %d are reserved", base, window.size(), budget.Held())
+	window := linkio.NewReceiveWindow(windowMemory{budget}, true, now)
+	base := window.Size()
+	window.Resize(linkio.ReadSample{TakenAt: now.Add(linkio.MinWindowSampleTime), Read: 1 << 20}, 100*time.Microsecond, nil)
+	if base != 32<<10 || window.Size() != wire.WindowBytes || budget.Held() != wire.WindowBytes-base {
+		t.Errorf("the window grew from %d to %d bytes, of which %d are reserved", base, window.Size(), budget.Held())
 	}
 }

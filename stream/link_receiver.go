@@ -17,6 +17,8 @@ import (
 
 	"weir/internal/base/wait"
 	"weir/internal/responsecache"
+	"weir/stream/internal/idpath"
+	"weir/stream/internal/linkio"
 	"weir/stream/wire"
 	"weir/topology"
 )
@@ -38,7 +40,7 @@ type Incoming struct {
 	FirstRelease bool // set by the caller if the sender runs release 0.1.0
 
 	conn    net.Conn
-	counter *countingReader
+	counter *linkio.CountingReader
 	reader  *bufio.Reader // reads from counter
 }
 
@@ -48,9 +50,9 @@ func Accept(conn net.Conn) (*Incoming, error) {
 	if err := conn.SetDeadline(time.Now().Add(helloTimeout)); err != nil {
 		return nil, err
 	}
-	counter := &countingReader{Reader: conn, thresholdReached: make(chan struct{}, 1)}
+	counter := &linkio.CountingReader{Reader: conn, ThresholdReached: make(chan struct{}, 1)}
 	r := bufio.NewReaderSize(counter, dataReadBufferBytes)
-	t, body, err := readFrame(r, nil, 0)
+	t, body, err := linkio.ReadFrame(r, nil, 0)
 	if err != nil {
 		return nil, fmt.Errorf("wait for hello: %w", err)
 	}
@@ -61,7 +63,7 @@ func Accept(conn net.Conn) (*Incoming, error) {
 	if err != nil {
 		return nil, fmt.Errorf("hello: %w", err)
 	}
-	counter.n.Store(uint64(r.Buffered())) // the receive window counts from the end of the HELLO frame
+	counter.Count.Store(uint64(r.Buffered())) // the receive window counts from the end of the HELLO frame
 	l := &Incoming{Hello: h, conn: conn, counter: counter, reader: r}
 	// Reject a sender without a common protocol version. wire.VersionFileRefs is the newest version.
 	if h.Min > wire.VersionFileRefs || h.Max < wire.Version {
@@ -92,7 +94,7 @@ func (l *Incoming) Edge() topology.Edge {
 type Receiver struct {
 	inlet         *Inlet
 	conn          net.Conn
-	counter       *countingReader
+	counter       *linkio.CountingReader
 	reader        *bufio.Reader // reads from counter
 	hello         wire.Hello
 	key           linkKey
@@ -134,7 +136,7 @@ type Receiver struct {
 func newReceiver(in *Inlet, l *Incoming, from topology.NodeID, stop context.CancelCauseFunc) *Receiver {
 	return &Receiver{
 		inlet: in, conn: l.conn, counter: l.counter, reader: l.reader, hello: l.Hello, key: linkKey{l.Edge(), from}, stop: stop,
-		tapIDPath: rootIDPath(l.Pipeline, l.From), firstRelease: l.FirstRelease, version: min(l.Max, wire.VersionFileRefs),
+		tapIDPath: idpath.Root(l.Pipeline, l.From), firstRelease: l.FirstRelease, version: min(l.Max, wire.VersionFileRefs),
 		capacityFreed: make(chan struct{}, 1), wakeWriter: make(chan struct{}, 1),
 	}
 }
@@ -174,7 +176,7 @@ func (r *Receiver) fail(err error) { r.stop(err) }
 func (r *Receiver) readLoop(ctx context.Context) error {
 	budget := r.inlet.cfg.Budget
 	for {
-		t, n, err := peekHeader(r.reader, r.inlet.cfg.RecordMax)
+		t, n, err := linkio.PeekHeader(r.reader, r.inlet.cfg.RecordMax)
 		if err != nil {
 			return fmt.Errorf("read link: %w", err)
 		}
@@ -205,6 +207,16 @@ func (r *Receiver) readLoop(ctx context.Context) error {
 			return err
 		}
 	}
+}
+
+// readCompressedBatch reads the PART frames of one batch into a buffer of the budget.
+func readCompressedBatch(r *bufio.Reader, budget *Budget, maxRecordBytes int) (buf *batchBuffer, err error) {
+	err = budget.codecs.ReadBatch(r, maxRecordBytes, func(size int) []byte {
+		buf = budget.buffers.get(size)
+		buf.data = buf.data[:size]
+		return buf.data
+	})
+	return buf, err
 }
 
 // handleControlFrame processes any frame that is not a batch of records.
@@ -369,29 +381,29 @@ func (r *Receiver) writeAckLoop(ctx context.Context) error {
 	var frames []byte
 	tick := time.NewTicker(keepaliveInterval)
 	defer tick.Stop()
-	_, remote := r.conn.(networkConn)
-	window := newReceiveWindow(r.inlet.cfg.Budget, remote, time.Now())
-	defer window.close()
+	_, remote := r.conn.(linkio.NetworkConn)
+	window := linkio.NewReceiveWindow(windowMemory{r.inlet.cfg.Budget}, remote, time.Now())
+	defer window.Close()
 	sendsWindows := r.version >= wire.VersionFar // the version that added WINDOW frames
 	for readAtLastTick, idle, overBudget := uint64(0), false, false; ; {
 		if idle {
-			r.counter.setThreshold(readAtLastTick + 1)
+			r.counter.SetThreshold(readAtLastTick + 1)
 		} else if sendsWindows && remote {
-			r.counter.setThreshold(window.updateThreshold())
+			r.counter.SetThreshold(window.UpdateThreshold())
 		} else {
-			r.counter.setThreshold(math.MaxUint64)
+			r.counter.SetThreshold(math.MaxUint64)
 		}
 		sendAck := true
 		select {
 		case <-r.wakeWriter:
-		case <-r.counter.thresholdReached:
+		case <-r.counter.ThresholdReached:
 			sendAck = false
 		case <-tick.C: // an unchanged ACK shows that this node is alive, or has memory again
-			if idle = !r.isActive(readAtLastTick) && !overBudget && !window.isEnlarged() && !r.hasPendingHealthReport(); idle {
+			if idle = !r.isActive(readAtLastTick) && !overBudget && !window.IsEnlarged() && !r.hasPendingHealthReport(); idle {
 				tick.Stop()
 				continue
 			}
-			readAtLastTick = r.counter.n.Load()
+			readAtLastTick = r.counter.Count.Load()
 		case <-ctx.Done():
 			return context.Cause(ctx)
 		}
@@ -401,11 +413,11 @@ func (r *Receiver) writeAckLoop(ctx context.Context) error {
 		}
 		// WINDOW precedes ACK, so that the sender cannot spend new credit on a window that has shrunk.
 		frames = frames[:0]
-		if read := r.counter.n.Load(); sendsWindows && remote && (sendAck || read >= window.updateThreshold()) {
-			window.resize(readSample{time.Now(), read}, roundTripOf(r.conn), r.hasBacklog)
-			frames = window.appendUpdate(frames, read, r.inlet.cfg.downstreamRTT())
+		if read := r.counter.Count.Load(); sendsWindows && remote && (sendAck || read >= window.UpdateThreshold()) {
+			window.Resize(linkio.ReadSample{TakenAt: time.Now(), Read: read}, linkio.RoundTripOf(r.conn), r.hasBacklog)
+			frames = window.AppendUpdate(frames, read, r.inlet.cfg.downstreamRTT())
 		} else if sendsWindows && !remote {
-			frames = window.appendUpdate(frames, 0, r.inlet.cfg.downstreamRTT())
+			frames = window.AppendUpdate(frames, 0, r.inlet.cfg.downstreamRTT())
 		}
 		if sendAck {
 			overBudget = r.inlet.memory.refreshOverBudget()
@@ -449,7 +461,7 @@ func (r *Receiver) appendPendingFrames(b []byte, overBudget bool) []byte {
 
 // isActive reports whether bytes have arrived since the count was lastRead, or the link has a backlog.
 func (r *Receiver) isActive(lastRead uint64) bool {
-	return r.counter.n.Load() != lastRead || r.hasBacklog()
+	return r.counter.Count.Load() != lastRead || r.hasBacklog()
 }
 
 // hasBacklog reports whether received records are waiting for a handler.

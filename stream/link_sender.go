@@ -15,6 +15,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"weir/internal/base/wait"
+	"weir/stream/internal/linkio"
 	"weir/stream/wire"
 	"weir/topology"
 )
@@ -66,7 +67,7 @@ type Sender struct {
 	capacity    uint64 // the most records that the peer's handlers can process concurrently
 	version     uint64 // the negotiated version of the link protocol
 	conn        net.Conn
-	writer      *frameWriter
+	writer      *linkio.FrameWriter
 	hello       Hello         // what this sender sent in the handshake
 	wakeWriter  chan struct{} // signaled when there is something to write, or a drain may be complete
 	wakeMonitor chan struct{} // signaled when monitorLink must restart its ticker
@@ -139,7 +140,7 @@ func (o *Outlet) Serve(ctx context.Context, conn net.Conn, h Hello, drain <-chan
 		return err
 	}
 	s := &Sender{outlet: o, edge: e, peer: h.Link.To, conn: conn, hello: h, wakeWriter: make(chan struct{}, 1), wakeMonitor: make(chan struct{}, 1),
-		writer:      newFrameWriter(conn, helloOK.Version, h.FirstRelease, &o.cfg.Budget.codecs),
+		writer:      linkio.NewFrameWriter(conn, helloOK.Version, h.FirstRelease, &o.cfg.Budget.codecs),
 		ejected:     make(chan struct{}, 1),
 		incarnation: helloOK.Incarnation, capacity: helloOK.Capacity, creditLimit: helloOK.Limit, version: helloOK.Version}
 	o.addSender(s, max(helloOK.Attempts, 1))
@@ -161,9 +162,9 @@ func (o *Outlet) Serve(ctx context.Context, conn net.Conn, h Hello, drain <-chan
 	})
 	// On a link that crosses a network, the receiver also limits the bytes in flight. The frame writer then queues what it
 	// is given, and this goroutine sends it as the receiver allows.
-	if s.writer.flowControlled {
+	if s.writer.FlowControlled {
 		g.Go(func() error { // exits on ctx or interruptIO
-			err := s.writer.run(ctx)
+			err := s.writer.Run(ctx)
 			_ = wait.Sleep(ctx, finalAckTimeout)
 			return err
 		})
@@ -200,7 +201,7 @@ func (o *Outlet) handshake(conn net.Conn, r *bufio.Reader, h Hello) (ok wire.Hel
 	if _, err := conn.Write(hello.Append(nil)); err != nil {
 		return ok, fmt.Errorf("send hello: %w", err)
 	}
-	t, body, err := readFrame(r, nil, o.cfg.RecordMax)
+	t, body, err := linkio.ReadFrame(r, nil, o.cfg.RecordMax)
 	if err != nil {
 		return ok, fmt.Errorf("wait for hello-ok: %w", err)
 	}
@@ -284,7 +285,7 @@ func (s *Sender) writeLoop(ctx context.Context) error {
 		var compression topology.Compression
 		buf, compression, frames = s.takePending(frames[:0])
 		if len(frames) > 0 {
-			if err := s.writer.write(ctx, frames); err != nil {
+			if err := s.writer.Write(ctx, frames); err != nil {
 				if buf != nil {
 					s.finishWrite(buf, 0) // 0 bytes written; frees the buffer if all its records were cancelled
 				}
@@ -293,7 +294,7 @@ func (s *Sender) writeLoop(ctx context.Context) error {
 		}
 		if buf != nil {
 			first, n := buf.seqs[0], uint64(len(buf.seqs))
-			written, err := s.writer.writeBatch(ctx, buf.data, compression)
+			written, err := s.writer.WriteBatch(ctx, buf.data, compression)
 			s.finishWrite(buf, written)
 			if err != nil {
 				return fmt.Errorf("write batch: %w", err)
@@ -306,7 +307,7 @@ func (s *Sender) writeLoop(ctx context.Context) error {
 		}
 		if s.isDrained() {
 			// Wait until the frame writer has sent everything that it has queued.
-			return cmp.Or(s.writer.waitForQueuedParts(ctx, 0), ErrDrained)
+			return cmp.Or(s.writer.WaitForQueuedParts(ctx, 0), ErrDrained)
 		}
 		if err := wait.For(ctx, s.wakeWriter); err != nil {
 			return err

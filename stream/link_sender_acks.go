@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"weir/internal/base/wait"
+	"weir/stream/internal/linkio"
 	"weir/stream/wire"
 )
 
@@ -17,7 +18,7 @@ func (s *Sender) readAckLoop(r *bufio.Reader) error {
 	var ack wire.Ack
 	var trackers []*ackTracker // reused for every ACK frame
 	for {
-		t, body, err := readFrame(r, buf, 0)
+		t, body, err := linkio.ReadFrame(r, buf, 0)
 		if err != nil {
 			return fmt.Errorf("read acks: %w", err)
 		}
@@ -36,7 +37,7 @@ func (s *Sender) readAckLoop(r *bufio.Reader) error {
 			if err != nil {
 				return fmt.Errorf("window: %w", err)
 			}
-			s.writer.updateWindow(w)
+			s.writer.UpdateWindow(w)
 			s.updateDistance(w) // A longer round trip needs more unacked records in flight, so resize the send window.
 		case wire.TypeHighWater: // the high-water mark, which says how far a tap has read; it is encoded like a low-water mark
 			m, err := wire.ParseLowWater(body)

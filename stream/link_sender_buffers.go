@@ -3,6 +3,7 @@ package stream
 import (
 	"weir/internal/base/wait"
 	"weir/internal/record/fileref"
+	"weir/stream/internal/linkio"
 	"weir/stream/wire"
 )
 
@@ -133,7 +134,7 @@ func (s *Sender) finishWrite(buf *batchBuffer, written int) {
 	s.outlet.mu.Lock()
 	defer s.outlet.mu.Unlock()
 	buf.writing = false
-	if _, remote := s.conn.(networkConn); remote && written > 0 {
+	if _, remote := s.conn.(linkio.NetworkConn); remote && written > 0 {
 		s.edge.batchBytes, s.edge.wireBytes = s.edge.batchBytes+uint64(len(buf.data)), s.edge.wireBytes+uint64(written)
 	}
 	if spilled != nil {

@@ -6,6 +6,7 @@ import (
 	"sync/atomic"
 
 	"weir/internal/base/wait"
+	"weir/stream/internal/linkio"
 	"weir/stream/wire"
 )
 
@@ -35,7 +36,7 @@ type Budget struct {
 
 	buffers bufferPool
 	slabs   slabPool // arrays of ack trackers
-	codecs  codecPool
+	codecs  linkio.CodecPool
 	spill   spillStore // holds the buffers that were moved to disk
 
 	mu         sync.Mutex
@@ -127,16 +128,28 @@ func (b *Budget) cancelNotify(ready chan struct{}) {
 	b.waiters = slices.DeleteFunc(b.waiters, func(c chan struct{}) bool { return c == ready })
 }
 
-// baseWindow returns the receive window that each inbound link gets without a reservation. Base windows are not part of
+const (
+	// minReceiveWindow is the smallest window, in bytes. A larger frame passes through it while it is being read.
+	minReceiveWindow = 16 << 10
+	// baseWindowDivisor limits the base windows of all inbound links together to an eighth of the memory budget.
+	baseWindowDivisor = 8
+)
+
+// windowMemory is a Budget as the receive windows of its node's links use it.
+type windowMemory struct{ *Budget }
+
+func (b windowMemory) AddLinks(n int64) { b.inboundLinks.Add(n) }
+
+// BaseWindow returns the receive window that each inbound link gets without a reservation. Base windows are not part of
 // used, because a link must be able to deliver the record that a full node is waiting for.
-func (b *Budget) baseWindow() int64 {
+func (b windowMemory) BaseWindow() int64 {
 	return min(max(b.limit/baseWindowDivisor/max(b.inboundLinks.Load(), 1), minReceiveWindow), wire.WindowBytes)
 }
 
-// reserveWindow reserves up to the given number of bytes for a link that needs more than its base window,
+// Reserve reserves up to the given number of bytes for a link that needs more than its base window,
 // or releases them if the number is negative. It returns the actual change. All such windows together get at most half
 // of the budget. The rest remains for outputs, without which the node could not process what it receives.
-func (b *Budget) reserveWindow(bytes int64) int64 {
+func (b windowMemory) Reserve(bytes int64) int64 {
 	if bytes > 0 {
 		b.mu.Lock()
 		bytes = max(0, min(bytes, b.limit/2-b.windowBytes.Load(), b.limit-b.used.Load()))

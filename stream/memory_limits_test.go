@@ -19,6 +19,7 @@ import (
 	"time"
 
 	"weir/internal/tier"
+	"weir/stream/internal/linkio"
 	"weir/stream/wire"
 	"weir/topology"
 )
@@ -303,7 +304,7 @@ func TestHostileSender(t *testing.T) {
 				if _, err := theirs.Write(hello.Append(nil)); err != nil {
 					t.Fatal(err)
 				}
-				if typ, _, err := readFrame(bufio.NewReader(theirs), nil, 0); typ != wire.TypeHelloOK || err != nil {
+				if typ, _, err := linkio.ReadFrame(bufio.NewReader(theirs), nil, 0); typ != wire.TypeHelloOK || err != nil {
 					t.Fatalf("answer %v %v", typ, err)
 				}
 				r.group.Go(func() { _, _ = io.Copy(io.Discard, theirs) }) // discard the acks

@@ -11,6 +11,7 @@ import (
 
 	"weir/internal/base/wait"
 	"weir/internal/failure/health"
+	"weir/stream/internal/idpath"
 	"weir/stream/wire"
 	"weir/topology"
 )
@@ -108,7 +109,7 @@ func NewOutlet(cfg OutletConfig) *Outlet {
 	if cfg.Slack == nil {
 		cfg.Slack = func() time.Duration { return 0 }
 	}
-	o := &Outlet{cfg: cfg, knownMarks: make(lowWaterMarks), roleHash: roleHash(cfg.Pipeline, cmp.Or(cfg.Twin, cfg.Role)),
+	o := &Outlet{cfg: cfg, knownMarks: make(lowWaterMarks), roleHash: idpath.RoleHash(cfg.Pipeline, cmp.Or(cfg.Twin, cfg.Role)),
 		meter: &utilizationMeter{updatedAt: time.Now()}}
 	o.held.budget, o.held.hooks = cfg.Budget, cfg.Hooks
 	o.sequenced.outlet, o.timer.onFire = o, o.onTimer

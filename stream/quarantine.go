@@ -5,6 +5,7 @@ import (
 	"slices"
 	"time"
 
+	"weir/stream/internal/seqpath"
 	"weir/stream/wire"
 	"weir/topology"
 )
@@ -132,7 +133,7 @@ func (q *quarantine) queuedCount() int { return len(q.readyToSend) + len(q.pendi
 // suspects, which may wait a long time for a free node.
 func (q *quarantine) blocksOrderedRole() bool {
 	// Trail encodes the record's position for downstream merges and ordered roles.
-	return len(q.readyToSend) > 0 && q.readyToSend[0].crashes.state == stateSuspect && sequencePath(q.readyToSend[0].rec.Trail).isOrdered()
+	return len(q.readyToSend) > 0 && q.readyToSend[0].crashes.state == stateSuspect && seqpath.Path(q.readyToSend[0].rec.Trail).IsOrdered()
 }
 
 // recordSent updates the counts after a record has been appended to the link s. It does nothing unless the record is a

@@ -10,6 +10,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"weir/stream/internal/linkio"
 	"weir/stream/wire"
 	"weir/topology"
 )
@@ -34,7 +35,7 @@ func newScriptedSender(t *testing.T, r *testRig, in *Inlet, from topology.NodeID
 	s.sendFrame(hello.Append(nil))
 	r.group.Go(func() {
 		for br := bufio.NewReader(theirs); ; {
-			typ, body, err := readFrame(br, nil, 0)
+			typ, body, err := linkio.ReadFrame(br, nil, 0)
 			if err != nil {
 				return
 			}

@@ -4,7 +4,10 @@ import (
 	"bytes"
 	"time"
 
+	"github.com/zeebo/xxh3"
+
 	"weir/internal/responsecache"
+	"weir/topology"
 )
 
 // ID identifies a record, and is comparable. IDs are deterministic: every attempt in which a handler produces the same
@@ -100,3 +103,10 @@ const (
 
 // Lines returns the number of lines in a record's body. A block has no final newline.
 func Lines(body []byte) uint64 { return uint64(bytes.Count(body, []byte{'\n'})) + 1 }
+
+// SourceID returns the ID of the source that reads the given partition of a tap. When a pipeline is run again, the
+// cluster knows the new run under a name with a suffix, such as "etl~2". topology.FirstPass returns the name without that
+// suffix, so that records have the same IDs in every run.
+func SourceID(pipeline, role, partition string) uint64 {
+	return xxh3.HashString(topology.FirstPass(pipeline) + "\x00" + role + "\x00" + partition)
+}

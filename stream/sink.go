@@ -12,6 +12,7 @@ import (
 	"weir/internal/base/wait"
 	"weir/internal/failure/breaker"
 	"weir/internal/failure/health"
+	"weir/stream/internal/dedup"
 	"weir/stream/wire"
 )
 
@@ -72,7 +73,7 @@ type SinkHandlerConfig struct {
 }
 
 // SinkHandler is the Handler that writes the records of an inlet to a Sink, each exactly once. It drops records that
-// the sink has already written (dedup_set.go). If the sink stores its dedup set, that includes records from before a
+// the sink has already written (package dedup). If the sink stores its dedup set, that includes records from before a
 // restart. While a Write is being retried, all later ones wait.
 //
 // The inlet must be configured with Serial set, so that it passes one batch at a time. Its OnLowWater callback must be
@@ -91,10 +92,10 @@ type SinkHandler struct {
 	keyOrderErr error    // set once a Write of keyed records has failed; the rest of the batch then fails too, to keep the order of each key
 
 	mu             sync.Mutex
-	sources        map[uint64]*dedupSet // at most maxTrackedSources
-	batchCount     uint64               // batches received
-	pages          pagePool             // memory for the IDs in the dedup sets of all sources
-	afterLossyEdge bool                 // records may arrive after the tap has counted them as acked; see TakeLate
+	sources        map[uint64]*dedup.Set // at most maxTrackedSources
+	batchCount     uint64                // batches received
+	pages          dedup.PagePool        // memory for the IDs in the dedup sets of all sources
+	afterLossyEdge bool                  // records may arrive after the tap has counted them as acked; see TakeLate
 	stats          SinkStats
 	bytesWritten   uint64
 	durableTotals  sinkTotals // for a BufferedSink: how much of the written data is durable
@@ -104,7 +105,7 @@ type SinkHandler struct {
 // NewSinkHandler returns a handler that writes to cfg.Sink.
 func NewSinkHandler(cfg SinkHandlerConfig) *SinkHandler {
 	cfg.Log = cmp.Or(cfg.Log, slog.New(slog.DiscardHandler))
-	h := &SinkHandler{cfg: cfg, sources: make(map[uint64]*dedupSet)}
+	h := &SinkHandler{cfg: cfg, sources: make(map[uint64]*dedup.Set)}
 	h.step, _ = cfg.Sink.(stepSink)
 	if sink, ok := cfg.Sink.(BufferedSink); ok {
 		h.buffer = &sinkBuffer{sink: sink, changed: make(chan struct{}, 1)}
@@ -145,8 +146,8 @@ func (h *SinkHandler) loadDedupSet(ctx context.Context, source uint64) error {
 	h.mu.Lock()
 	s := h.dedupSetFor(source)
 	h.batchCount++
-	s.lastUsed = h.batchCount
-	loaded := s.loaded
+	s.LastUsed = h.batchCount
+	loaded := s.Loaded
 	h.mu.Unlock()
 	if loaded {
 		return nil
@@ -162,7 +163,7 @@ func (h *SinkHandler) loadDedupSet(ctx context.Context, source uint64) error {
 	}
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	if err := s.load(stored); err != nil {
+	if err := s.Load(stored); err != nil {
 		return &badDataError{&ConfigError{fmt.Errorf("the sink's deduplication state cannot be read: %w", err)}}
 	}
 	return nil
@@ -178,7 +179,7 @@ func (e *badDataError) ExitCode() int { return 65 }
 
 // dedupSetFor returns the dedup set of a source. If there are too many sources, it evicts the least recently used one,
 // which is loaded again on demand if the sink stores it. The caller must hold h.mu.
-func (h *SinkHandler) dedupSetFor(source uint64) *dedupSet {
+func (h *SinkHandler) dedupSetFor(source uint64) *dedup.Set {
 	s := h.sources[source]
 	if s != nil {
 		return s
@@ -186,13 +187,13 @@ func (h *SinkHandler) dedupSetFor(source uint64) *dedupSet {
 	if len(h.sources) == maxTrackedSources {
 		oldestSource, oldestUse := uint64(0), ^uint64(0)
 		for id, other := range h.sources {
-			if other.lastUsed < oldestUse {
-				oldestSource, oldestUse = id, other.lastUsed
+			if other.LastUsed < oldestUse {
+				oldestSource, oldestUse = id, other.LastUsed
 			}
 		}
 		delete(h.sources, oldestSource)
 	}
-	s = &dedupSet{pool: &h.pages}
+	s = &dedup.Set{Pool: &h.pages}
 	h.sources[source] = s
 	return s
 }
@@ -253,21 +254,21 @@ func (h *SinkHandler) deduplicate(b *Batch, indices []int) (toWrite, copies []in
 	toWrite = indices[:0]
 	h.conflicts = 0
 	for _, i := range indices {
-		if r := &b.Records[i]; r.Header != nil && s.hasInputOf(r) {
+		id, header := (*dedup.ID)(&b.Records[i].ID), b.Records[i].Header
+		if header != nil && s.HasInputOf(id, header) {
 			h.stats.Duplicates++
 			continue
 		}
-		id := &b.Records[i].ID
-		switch outcome := s.checkAndMark(id, b.lineage(i)); {
+		switch outcome := s.CheckAndMark(id, b.lineage(i)); {
 		// After a lossy edge, an ID below the low-water mark has been evicted, and may or may not have been written.
-		case outcome == lookupDuplicate && h.afterLossyEdge && id.Seq < s.lastGen.lowWater:
+		case outcome == dedup.Duplicate && h.afterLossyEdge && s.IsBelowLowWater(id):
 			toWrite = append(toWrite, i)
-		case outcome == lookupDuplicate:
+		case outcome == dedup.Duplicate:
 			h.stats.Duplicates++
 			h.cfg.Hooks.Sometimes("a sink drops what it had")
-		case outcome == lookupPending:
+		case outcome == dedup.Pending:
 			copies = append(copies, i)
-		case outcome == lookupConflict:
+		case outcome == dedup.Conflict:
 			h.conflicts++
 			fallthrough
 		default:
@@ -275,7 +276,7 @@ func (h *SinkHandler) deduplicate(b *Batch, indices []int) (toWrite, copies []in
 		}
 	}
 	if len(toWrite) > 0 {
-		h.encodeBuf, seen.Whole = s.encode(h.encodeBuf[:0])
+		h.encodeBuf, seen.Whole = s.Encode(h.encodeBuf[:0])
 		seen.Bytes = h.encodeBuf
 	}
 	return toWrite, copies, seen
@@ -314,7 +315,7 @@ func (h *SinkHandler) commitWritten(b *Batch, indices []int) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	s := h.dedupSetFor(b.Records[0].ID.Source)
-	s.commit()
+	s.Commit()
 	if h.conflicts > 0 {
 		h.cfg.Hooks.Sometimes("an output comes again with another body")
 	}
@@ -322,7 +323,7 @@ func (h *SinkHandler) commitWritten(b *Batch, indices []int) {
 	h.stats.Records += uint64(len(indices))
 	h.stats.Lines += lines
 	h.bytesWritten += bytes
-	h.traceDedupSize(s.lastGen, b.Records[0].ID.Source)
+	h.traceDedupSize(s, b.Records[0].ID.Source)
 }
 
 // countPartialWrite counts the part of a record that the sink has written, given the number and size of its rejected
@@ -339,7 +340,7 @@ func (h *SinkHandler) countPartialWrite(r *Record, rejectedLines uint64, rejecte
 func (h *SinkHandler) rollback(source uint64) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	h.dedupSetFor(source).rollback()
+	h.dedupSetFor(source).Rollback()
 }
 
 // writeWithRetry calls the sink's Write until it succeeds, or fails because of a record.
@@ -419,18 +420,16 @@ func (h *SinkHandler) ForgetBelow(m wire.LowWater) {
 		return
 	}
 	if !h.afterLossyEdge {
-		h.dedupSetFor(m.Source).forgetBelow(m.Gen, m.Next)
+		h.dedupSetFor(m.Source).ForgetBelow(m.Gen, m.Next)
 		return
 	}
-	h.dedupSetFor(m.Source).generationFor(m.Gen).deferredLowWater = m.Next
-	if h.pages.allocated < maxLossyDedupPages {
+	h.dedupSetFor(m.Source).DeferLowWater(m.Gen, m.Next)
+	if h.pages.Allocated < maxLossyDedupPages {
 		return
 	}
-	h.pages.allocated = 0
+	h.pages.Allocated = 0
 	for _, s := range h.sources {
-		for _, g := range s.generations {
-			s.forgetBelow(g.gen, g.deferredLowWater)
-		}
+		s.ApplyDeferredLowWaters()
 	}
 }
 
@@ -462,7 +461,7 @@ func (h *SinkHandler) Stats() SinkStats {
 		st.Records, st.Lines = h.durableTotals.records, h.durableTotals.lines
 	}
 	for _, s := range h.sources {
-		st.Held += s.idCount()
+		st.Held += s.IDCount()
 	}
 	return st
 }
@@ -478,12 +477,12 @@ func (h *SinkHandler) BytesWritten() uint64 {
 	return h.bytesWritten
 }
 
-// traceDedupSize reports the size of a generation's dedup set to the simulator. The caller must hold h.mu.
-func (h *SinkHandler) traceDedupSize(g *dedupGeneration, source uint64) {
+// traceDedupSize reports the size of a dedup set to the simulator. The caller must hold h.mu.
+func (h *SinkHandler) traceDedupSize(s *dedup.Set, source uint64) {
 	if hooks := h.cfg.Hooks; hooks != nil {
-		count, end := g.largestSet()
+		gen, count, end := s.LargestSet()
 		// Event has generic fields. Here, Lo is the source, and Held is a number of source records in the set, all of which have
 		// sequence numbers below Hi.
-		hooks.Watch(Event{Kind: EventSeen, Hello: Hello{Generation: g.gen}, Lo: source, Hi: end, Held: int64(count)})
+		hooks.Watch(Event{Kind: EventSeen, Hello: Hello{Generation: gen}, Lo: source, Hi: end, Held: int64(count)})
 	}
 }

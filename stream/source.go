@@ -15,6 +15,8 @@ import (
 
 	"weir/internal/base/wait"
 	"weir/internal/record/linelimit"
+	"weir/stream/internal/idpath"
+	"weir/stream/internal/seqpath"
 	"weir/stream/wire"
 )
 
@@ -236,7 +238,7 @@ func (s *Source) readLoop(ctx, readCtx context.Context) (err error) {
 	}
 	s.cfg.Outlet.meter.addSources(1, 1) // one more source, which is busy reading
 	defer s.cfg.Outlet.meter.addSources(-1, -1)
-	path := rootIDPath(s.cfg.Outlet.cfg.Pipeline, s.cfg.Outlet.cfg.Role) // the part of the ID that all records of this tap share
+	path := idpath.Root(s.cfg.Outlet.cfg.Pipeline, s.cfg.Outlet.cfg.Role) // the part of the ID that all records of this tap share
 	items := []outputItem{{rec: wire.Record{Source: s.cfg.ID, Gen: s.cfg.Gen, Claim: s.cfg.Claim, Path: path, Attempt: 1}}}
 	item := &items[0] // reused for every record
 	var slab *trackerSlab
@@ -302,7 +304,7 @@ func (s *Source) readLoop(ctx, readCtx context.Context) (err error) {
 		item.rec.Lineage = wire.Lineage{Origin: originHash(sum), Redelivered: seq < s.cfg.HighWater}
 		item.port, item.tracker, item.pos = out.Port, &slab.trackers[used], outputPosition{}
 		if sequenced {
-			item.pos = outputPosition{parentPath: rootSequencePath, isRoot: true, noOutput: skip, tombstoneKind: tombstoneNoOutput, last: true}
+			item.pos = outputPosition{parentPath: seqpath.Root, isRoot: true, noOutput: skip, tombstoneKind: seqpath.TombstoneNoOutput, last: true}
 		}
 		if sequenced || !skip {
 			if err := s.cfg.Outlet.emit(ctx, items); err != nil {

@@ -3,6 +3,7 @@ package stream
 import (
 	"slices"
 
+	"weir/stream/internal/dedup"
 	"weir/stream/wire"
 )
 
@@ -10,9 +11,9 @@ const (
 	// maxTrackedSources limits the number of sources whose low-water marks are remembered.
 	maxTrackedSources = 4096
 	// maxMarksPerSource limits the generations of one source whose marks are remembered. A new link receives all of these
-	// marks, and each takes one of the maxGenerations places that a sink's dedup set has for the source. The limit leaves
+	// marks, and each takes one of the dedup.MaxGenerations places that a sink's dedup set has for the source. The limit leaves
 	// half of them free, so that old marks do not evict a generation whose records are still arriving.
-	maxMarksPerSource = maxGenerations / 2
+	maxMarksPerSource = dedup.MaxGenerations / 2
 )
 
 // generationID identifies a generation of a source, which is one numbering of a tap partition's records. Generations

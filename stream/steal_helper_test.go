@@ -6,6 +6,7 @@ import (
 	"reflect"
 	"testing"
 
+	"weir/stream/internal/seqpath"
 	"weir/stream/wire"
 	"weir/topology"
 )
@@ -23,7 +24,7 @@ func newTwoRecordTask(t *testing.T, h Handler) (*Inlet, *Batch) {
 		Role: "f", Handler: h, Budget: budget, Outlet: NewOutlet(OutletConfig{Role: "f", Edges: edges, Budget: budget}),
 		Dead: func(context.Context, Letter) error { t.Error("a helper has kept a letter"); return nil },
 	})
-	forked := append([]byte{0, elemFork}, make([]byte, 9)...)
+	forked := append([]byte{0, seqpath.ElemFork}, make([]byte, 9)...)
 	records := []wire.Record{{Attempt: 1, Body: []byte("a\nb"), At: "7", Trail: forked}, {Attempt: 1, Body: []byte("c"), At: "9", Trail: forked}}
 	input := &ackTracker{slab: &trackerSlab{owner: new(Receiver)}}
 	return in, in.newStandaloneBatch(records, []*ackTracker{input, input}, true)

@@ -25,12 +25,13 @@ internal/tier                      <-
 topology                           <-
 stream/wire                        <-
 stream/mux                         <- topology
-stream                             <- topology, stream/wire
+stream/internal/*                  <- topology, stream/wire
+stream                             <- topology, stream/wire, stream/internal/*
 gossip                             <- topology
-internal/record/sendsplit                 <- topology
+internal/record/sendsplit          <- topology
 consensus/state                    <- topology, internal/record/sendsplit
 consensus                          <- topology, consensus/state
-internal/cluster/positionfile              <- consensus
+internal/cluster/positionfile      <- consensus
 internal/base/*                    <-
 internal/state                     <- stream, stream/wire
 internal/state/*                   <- stream, stream/wire, internal/state, internal/state/store
@@ -39,8 +40,10 @@ internal/responsecache/cachestore  <- topology, stream, consensus, internal/stat
 internal/step, internal/step/*     <- topology, stream, internal/step/*, internal/state, internal/state/operator, internal/state/store, internal/connector/*
 node/post                          <- stream
 node/pipes                         <-
-internal/worker/callfilter                <- stream, internal/step/jq
-node/worker                        <- internal/ship/largefile, stream, node/post, node/pipes, internal/worker/callfilter, internal/connector/endpoint
+internal/worker/callfilter         <- stream, internal/step/jq
+internal/worker/docmerge           <- stream
+internal/worker/remember           <- stream
+node/worker                        <- internal/worker/docmerge, internal/worker/remember, internal/ship/largefile, stream, node/post, node/pipes, internal/worker/callfilter, internal/connector/endpoint
 internal/connector                 <- topology, stream, internal/connector/text, internal/connector/csv, internal/connector/filetable
 internal/connector/*               <- internal/ship/largefile, topology, stream, stream/wire, internal/connector, internal/connector/*, internal/step/*, node/post, node/pipes, node/worker, internal/jobs, consensus/state
 internal/pipefile/casefile         <- internal/step/jq
@@ -49,9 +52,9 @@ internal/plan                      <- topology, stream, internal/pipefile, inter
 node/spec                          <- topology, internal/pipefile, internal/plan, internal/connector, internal/connector/*, internal/step, internal/step/*, node/worker
 node/tap, node/sink                <- stream, internal/connector/*, node/spec
 node/bench                         <- stream
-internal/worker/cmdchain                  <- stream, node/pipes, node/tap, node/worker
+internal/worker/cmdchain           <- stream, node/pipes, node/tap, node/worker
 internal/ship                      <- topology, stream/mux
-internal/ship/largefile                 <- topology, stream, internal/ship
+internal/ship/largefile            <- topology, stream, internal/ship
 node/servertest                    <- internal/tier
 node/servertest/kfake              <-
 node/servertest/s3cat              <-
@@ -62,7 +65,7 @@ internal/jobs/admit                <- topology, stream
 internal/jobs                      <- internal/jobs/admit, topology, stream, consensus, consensus/state
 node/job                           <- internal/jobs
 node/api                           <- topology, internal/jobs, node/dead
-internal/cluster/runmonitor                <- node/api
+internal/cluster/runmonitor        <- node/api
 node/page                          <- topology
 node/internal/healthreport         <- node/api
 node/internal/quiesce              <- topology
@@ -75,7 +78,7 @@ node/orchestrator                  <- topology, gossip, consensus, node/report, 
 node/names                         <- topology, consensus, node/api, node/spec
 node/links                         <- topology, stream, stream/mux, gossip, consensus
 node/runner                        <- internal/ship/largefile, internal/cluster/positionfile, internal/responsecache/cachestore, internal/record/sendsplit, node/internal/quiesce, internal/jobs/admit, node/internal/healthreport, topology, stream, stream/mux, stream/wire, consensus, consensus/state, node/api, node/report, node/worker, node/links, internal/jobs, internal/connector, internal/state, internal/state/shardhost, internal/state/store, internal/step
-internal/cluster/proposal                  <- gossip, consensus, node/api
+internal/cluster/proposal          <- gossip, consensus, node/api
 node/internal/secretrotation       <- topology, gossip, consensus, consensus/state, stream/mux, node/api, node/peers, internal/cluster/proposal
 internal/jobs/processor            <- internal/cluster/proposal, topology, stream, consensus, node/api, internal/jobs, node/peers, internal/connector/endpoint
 node/processor                     <- internal/jobs/processor
@@ -157,7 +160,7 @@ github.com/hashicorp/go-hclog      <- consensus
 go.etcd.io/bbolt                   <- consensus, node/dead, internal/connector/filetable
 github.com/cockroachdb/pebble      <- internal/state/store
 github.com/quic-go/quic-go         <- stream/mux, node/bench, bench/links
-github.com/klauspost/compress      <- stream, internal/connector/*, bench/links
+github.com/klauspost/compress      <- stream/internal/linkio, internal/connector/*, bench/links
 github.com/parquet-go/parquet-go   <- internal/connector/parquet
 github.com/andybalholm/brotli      <- internal/connector/parquet
 github.com/pierrec/lz4             <- internal/connector/parquet
@@ -180,7 +183,7 @@ github.com/jackc/pgx               <- internal/connector/postgres, bench/queues
 github.com/redis/rueidis           <- internal/connector/redis, node/servertest
 modernc.org/sqlite                 <- internal/connector/sqlite
 github.com/google/btree            <- consensus/state
-github.com/zeebo/xxh3              <- internal/ship/largefile, consensus/state, stream, stream/wire, internal/assemble, node, node/runner, node/worker, internal/connector/*, internal/run/ssh, internal/state/upsertcheck, internal/step, internal/step/dedupe
+github.com/zeebo/xxh3              <- stream/internal/idpath, internal/worker/docmerge, internal/ship/largefile, consensus/state, stream, stream/wire, internal/assemble, node, node/runner, node/worker, internal/connector/*, internal/run/ssh, internal/state/upsertcheck, internal/step, internal/step/dedupe
 github.com/tidwall/gjson           <- stream, internal/worker/urltemplate, internal/base/jsonl
 github.com/danielgtaylor/huma      <- node/api
 github.com/prometheus              <- node/metrics, node/host, internal/base/platform

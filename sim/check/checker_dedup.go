@@ -2,7 +2,7 @@ package check
 
 import "sort"
 
-// dedupPageSize is the number of records that a sink evicts from its dedup set at a time (stream/dedup_set.go).
+// dedupPageSize is the number of records that a sink evicts from its dedup set at a time (stream/internal/dedup).
 const dedupPageSize = 64
 
 // dedupChecker checks that the dedup set of a sink stays bounded. In order to drop duplicates, a sink remembers the

@@ -83,7 +83,7 @@ func (d dedupMetadata) encodeEntries(writes []pendingWrite, filter func(seen []b
 	return base64.RawURLEncoding.EncodeToString(b), complete
 }
 
-// These constants belong to the encoding of stream.Seen, which stream/dedup_set.go describes. That encoding is part of
+// These constants belong to the encoding of stream.Seen, which stream/internal/dedup describes. That encoding is part of
 // stored objects, so it does not change. An update starts with a version byte and a 4-byte length.
 //
 // Each page covers 64 sequence numbers of one ID path. The ID path is the 8-byte hash in a record's ID that tells the

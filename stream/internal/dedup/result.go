@@ -1,4 +1,4 @@
-package stream
+package dedup
 
 import (
 	"weir/internal/record/brokermsg"
@@ -41,28 +41,28 @@ type pendingWeight struct {
 	weight uint64
 }
 
-// checkAndMark looks up a record, and marks it as pending unless the sink has either the record itself or a complete
-// result for its source record. It returns lookupConflict if the sink has some outputs of a different attempt, whose
+// CheckAndMark looks up a record, and marks it as pending unless the sink has either the record itself or a complete
+// result for its source record. It returns Conflict if the sink has some outputs of a different attempt, whose
 // lines this record may repeat.
-func (s *dedupSet) checkAndMark(id *ID, lineage wire.Lineage) lookupOutcome {
+func (s *Set) CheckAndMark(id *ID, lineage wire.Lineage) Outcome {
 	g := s.generationFor(id.Gen)
 	if id.Seq < g.lowWater {
-		return lookupDuplicate
+		return Duplicate
 	}
 	var complete *seqSet
-	priorOutcome := lookupNew
+	priorOutcome := New
 	if lineage.Origin != 0 { // 0 means that the record has no lineage
 		complete = g.completeResults(lineage.Way) // Way is the fork path
 		if lineage.Share == 0 && g.tryMarkSoleOutput(id, complete, lineage.Origin) {
-			return lookupNew
+			return New
 		}
-		if priorOutcome = complete.find(id.Seq, lineage.Origin); priorOutcome == lookupDuplicate || priorOutcome == lookupPending {
+		if priorOutcome = complete.find(id.Seq, lineage.Origin); priorOutcome == Duplicate || priorOutcome == Pending {
 			return priorOutcome
 		}
 	}
 	set := g.setFor(id.Path)
 	outcome := s.markPending(g, set, id.Seq, uint32(id.Sum))
-	if outcome == lookupDuplicate || outcome == lookupPending {
+	if outcome == Duplicate || outcome == Pending {
 		return outcome
 	}
 	// Look for two further signs that the sink has outputs of a different attempt:
@@ -70,8 +70,8 @@ func (s *dedupSet) checkAndMark(id *ID, lineage wire.Lineage) lookupOutcome {
 	//   - The sibling set has the sequence number. The flag in an ordinary ID path marks a handler's last output, so the
 	//     output at this position was the last in one attempt, but not in the other.
 	//   - The record is a sole output, but the sink already has a partial result.
-	if priorOutcome == lookupConflict || set.sibling.containsSeq(id.Seq) || complete != nil && lineage.Share == 0 && complete.sibling.containsSeq(id.Seq) {
-		outcome = lookupConflict
+	if priorOutcome == Conflict || set.sibling.containsSeq(id.Seq) || complete != nil && lineage.Share == 0 && complete.sibling.containsSeq(id.Seq) {
+		outcome = Conflict
 	}
 	if complete != nil && (lineage.Share == 0 || s.addPartialResult(g, complete, id.Seq, lineage)) {
 		s.markPending(g, complete, id.Seq, lineage.Origin)
@@ -79,7 +79,7 @@ func (s *dedupSet) checkAndMark(id *ID, lineage wire.Lineage) lookupOutcome {
 	return outcome
 }
 
-// tryMarkSoleOutput is the fast path of checkAndMark, for a new record that is an entire result and falls on the same
+// tryMarkSoleOutput is the fast path of CheckAndMark, for a new record that is an entire result and falls on the same
 // pages as the previous one. It reports false, and marks nothing, if any other case is possible.
 func (g *dedupGeneration) tryMarkSoleOutput(id *ID, complete *seqSet, origin uint32) bool {
 	set, resultPage := g.byRecentPath(id.Path), complete.dirtyPageLacking(id.Seq)
@@ -106,15 +106,15 @@ func (set *seqSet) dirtyPageLacking(seq uint64) *dedupPage {
 	return nil
 }
 
-// hasInputOf reports whether r is the output of an inserted step, for an input that the sink wrote before that step
+// HasInputOf reports whether a record is the output of an inserted step, for an input that the sink wrote before that step
 // existed.
-func (s *dedupSet) hasInputOf(r *Record) bool {
-	path, sum, ok := brokermsg.ParseInputID(r.Header[brokermsg.HeaderInputID])
+func (s *Set) HasInputOf(id *ID, header map[string]string) bool {
+	path, sum, ok := brokermsg.ParseInputID(header[brokermsg.HeaderInputID])
 	if !ok {
 		return false
 	}
-	set := s.generationFor(r.ID.Gen).byPath[path]
-	return set != nil && set.find(r.ID.Seq, uint32(sum)) == lookupDuplicate
+	set := s.generationFor(id.Gen).byPath[path]
+	return set != nil && set.find(id.Seq, uint32(sum)) == Duplicate
 }
 
 // completeResults returns the set of source records for which the sink has a complete result on the given fork path.
@@ -128,7 +128,7 @@ func (g *dedupGeneration) completeResults(forkPath uint32) *seqSet {
 // addPartialResult adds a record's weight to the sum of its result, and reports whether the result is now complete. The
 // sums are not persisted. After a restart, the missing records of a partial result may never arrive, so a stored sum
 // might never be completed.
-func (s *dedupSet) addPartialResult(g *dedupGeneration, complete *seqSet, seq uint64, lineage wire.Lineage) bool {
+func (s *Set) addPartialResult(g *dedupGeneration, complete *seqSet, seq uint64, lineage wire.Lineage) bool {
 	partial := g.setFor(complete.path ^ 1)
 	s.markPending(g, partial, seq, lineage.Origin)
 	p := s.pageFor(partial, seq)

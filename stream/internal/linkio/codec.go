@@ -1,4 +1,4 @@
-package stream
+package linkio
 
 import (
 	"bufio"
@@ -12,30 +12,30 @@ import (
 	"weir/stream/wire"
 )
 
-// partCodec compresses and decompresses batches for links that cross a network. A batch is split into sections of
+// PartCodec compresses and decompresses batches for links that cross a network. A batch is split into sections of
 // wire.PartBytes bytes, called parts. Each is compressed independently, with S2 or zstd, and sent as a PART frame. These
-// parts have nothing to do with those that a merge joins. A link holds a partCodec only while it writes or reads a batch.
-type partCodec struct {
+// parts have nothing to do with those that a merge joins. A link holds a PartCodec only while it writes or reads a batch.
+type PartCodec struct {
 	buf  []byte // space for one PART frame
-	pool *codecPool
+	pool *CodecPool
 }
 
-// codecPool pools the partCodecs of a node. The large zstd encoders and decoders are taken from their pools for only one
+// CodecPool pools the partCodecs of a node. The large zstd encoders and decoders are taken from their pools for only one
 // part at a time, so that a blocked link holds none.
-type codecPool struct{ partCodecs, encoders, decoders sync.Pool }
+type CodecPool struct{ partCodecs, encoders, decoders sync.Pool }
 
-func (p *codecPool) get() *partCodec {
-	if c, _ := p.partCodecs.Get().(*partCodec); c != nil {
+func (p *CodecPool) Get() *PartCodec {
+	if c, _ := p.partCodecs.Get().(*PartCodec); c != nil {
 		return c
 	}
-	return &partCodec{buf: make([]byte, wire.PartFrameMax), pool: p}
+	return &PartCodec{buf: make([]byte, wire.PartFrameMax), pool: p}
 }
 
-func (p *codecPool) put(c *partCodec) { p.partCodecs.Put(c) }
+func (p *CodecPool) put(c *PartCodec) { p.partCodecs.Put(c) }
 
-// compress returns the PART frame for src, which is a section of a batch body of batchBytes bytes. The frame is valid
+// Compress returns the PART frame for src, which is a section of a batch body of batchBytes bytes. The frame is valid
 // until the next call.
-func (c *partCodec) compress(algorithm wire.Codec, src []byte, batchBytes int) []byte {
+func (c *PartCodec) Compress(algorithm wire.Codec, src []byte, batchBytes int) []byte {
 	var frame []byte
 	if algorithm == wire.CodecS2 {
 		frame = c.buf[:wire.PartPrefix+len(s2.Encode(c.buf[wire.PartPrefix:], src))]
@@ -54,7 +54,7 @@ func (c *partCodec) compress(algorithm wire.Codec, src []byte, batchBytes int) [
 
 // decompress fills dst from a part, which must decompress to exactly len(dst) bytes. The compressed data states its own
 // size, but that comes from the peer, so decompress never allocates based on it.
-func (c *partCodec) decompress(dst []byte, p wire.Part) error {
+func (c *PartCodec) decompress(dst []byte, p wire.Part) error {
 	var n int
 	var err error
 	if p.Codec == wire.CodecS2 {
@@ -79,31 +79,30 @@ func (c *partCodec) decompress(dst []byte, p wire.Part) error {
 	return nil
 }
 
-// readCompressedBatch reads all PART frames of one batch. It returns a buffer with the same layout as if an
+// ReadBatch reads all PART frames of one batch. It calls allocate once, and fills the result with the same layout as if an
 // uncompressed BATCH frame had been read.
-func readCompressedBatch(r *bufio.Reader, budget *Budget, maxRecordBytes int) (*batchBuffer, error) {
-	codec := budget.codecs.get()
-	defer budget.codecs.put(codec)
-	var buf *batchBuffer
-	for offset := wire.HeaderBytes; buf == nil || offset < len(buf.data); offset += wire.PartBytes {
-		t, body, err := readFrame(r, codec.buf, 0) // 0: no record size limit is needed, as PART frames have a fixed maximum
+func (p *CodecPool) ReadBatch(r *bufio.Reader, maxRecordBytes int, allocate func(size int) []byte) error {
+	codec := p.Get()
+	defer p.put(codec)
+	var batch []byte
+	for offset := wire.HeaderBytes; batch == nil || offset < len(batch); offset += wire.PartBytes {
+		t, body, err := ReadFrame(r, codec.buf, 0) // 0: no record size limit is needed, as PART frames have a fixed maximum
 		if err != nil {
-			return nil, err
+			return err
 		}
-		p, err := wire.ParsePart(body, maxRecordBytes)
-		if t != wire.TypePart || buf != nil && wire.HeaderBytes+p.BatchBytes != len(buf.data) {
+		part, err := wire.ParsePart(body, maxRecordBytes)
+		if t != wire.TypePart || batch != nil && wire.HeaderBytes+part.BatchBytes != len(batch) {
 			err = fmt.Errorf("a frame of type %d is no part of the batch before it: %w", t, wire.ErrBad)
 		}
 		if err != nil {
-			return nil, err
+			return err
 		}
-		if buf == nil {
-			buf = budget.buffers.get(wire.HeaderBytes + p.BatchBytes)
-			buf.data = buf.data[:wire.HeaderBytes+p.BatchBytes]
+		if batch == nil {
+			batch = allocate(wire.HeaderBytes + part.BatchBytes)
 		}
-		if err := codec.decompress(buf.data[offset:min(offset+wire.PartBytes, len(buf.data))], p); err != nil {
-			return nil, err
+		if err := codec.decompress(batch[offset:min(offset+wire.PartBytes, len(batch))], part); err != nil {
+			return err
 		}
 	}
-	return buf, nil
+	return nil
 }

@@ -1,4 +1,4 @@
-package stream
+package linkio
 
 import (
 	"context"
@@ -20,34 +20,34 @@ const (
 	minTimedWriteBytes = 8 << 10
 	// speedAveragingWindow is roughly how much time spent writing the speed estimate covers.
 	speedAveragingWindow = 200 * time.Millisecond
-	// maxQueuedParts is how many parts may be unwritten while the next one is being compressed. In this file, a part is a
+	// MaxQueuedParts is how many parts may be unwritten while the next one is being compressed. In this file, a part is a
 	// section of a batch that is compressed on its own. Each occupies a buffer until it is written, and a higher limit was
 	// no faster in benchmarks.
-	maxQueuedParts = 1
+	MaxQueuedParts = 1
 )
 
-// frameWriter writes the frames of a link to its connection. On a network link, it also measures the speed of the
+// FrameWriter writes the frames of a link to its connection. On a network link, it also measures the speed of the
 // connection, compresses batches, and stays within the receiver's window, which here is a flow control limit in bytes.
 //
-// Each link has one goroutine that produces its frames and calls the frameWriter, called the link's writer below. A
+// Each link has one goroutine that produces its frames and calls the FrameWriter, called the link's writer below. A
 // write to QUIC returns only after its bytes have been encrypted and sent. To overlap that with compression, a second
 // goroutine, in the method run, writes one compressed part while the link's writer compresses the next. Only run and
-// updateWindow may be called from a goroutine other than the link's writer.
-type frameWriter struct {
+// UpdateWindow may be called from a goroutine other than the link's writer.
+type FrameWriter struct {
 	conn         net.Conn
-	codecs       *codecPool
+	codecs       *CodecPool
 	firstRelease bool // the receiver runs weir 0.1.0, which needs an older batch format
 	omitLineage  bool // the receiver's protocol version has no lineage fields in records
-	// flowControlled is set if the link crosses a network, and the receiver's protocol version is at least
+	// FlowControlled is set if the link crosses a network, and the receiver's protocol version is at least
 	// wire.VersionFar. That version added WINDOW frames for flow control, and PART frames for compression. Otherwise frames
 	// are written directly.
-	flowControlled bool
+	FlowControlled bool
 
 	writeLimit   atomic.Uint64 // the total number of bytes that may be written
-	limitChanged chan struct{} // signaled by updateWindow
+	limitChanged chan struct{} // signaled by UpdateWindow
 
 	compression      compressionPolicy
-	partQueue        chan queuedPart // has capacity for maxQueuedParts, plus the one compressed meanwhile
+	partQueue        chan queuedPart // has capacity for MaxQueuedParts, plus the one compressed meanwhile
 	unwrittenParts   atomic.Int32    // parts that run has not finished writing
 	partWritten      chan struct{}   // signaled when unwrittenParts decreases
 	nanosPerByteBits atomic.Uint64   // the result of nanosPerByte, as math.Float64bits
@@ -62,34 +62,34 @@ type frameWriter struct {
 // the buffer of the compressor that produced it, which returns to its pool after the write.
 type queuedPart struct {
 	frame      []byte
-	compressor *partCodec
+	compressor *PartCodec
 }
 
-func newFrameWriter(conn net.Conn, version uint64, firstRelease bool, codecs *codecPool) *frameWriter {
-	_, remote := conn.(networkConn)
-	fw := &frameWriter{
+func NewFrameWriter(conn net.Conn, version uint64, firstRelease bool, codecs *CodecPool) *FrameWriter {
+	_, remote := conn.(NetworkConn)
+	fw := &FrameWriter{
 		conn: conn, codecs: codecs, firstRelease: firstRelease,
-		omitLineage: version < wire.VersionLineage, flowControlled: remote && version >= wire.VersionFar,
-		limitChanged: make(chan struct{}, 1), partQueue: make(chan queuedPart, maxQueuedParts+1), partWritten: make(chan struct{}, 1),
+		omitLineage: version < wire.VersionLineage, FlowControlled: remote && version >= wire.VersionFar,
+		limitChanged: make(chan struct{}, 1), partQueue: make(chan queuedPart, MaxQueuedParts+1), partWritten: make(chan struct{}, 1),
 	}
 	fw.writeLimit.Store(wire.WindowBytes)           // the initial window
 	fw.recordWriteTime(1<<15, 100*time.Microsecond) // assume a LAN until the first writes are measured
 	return fw
 }
 
-// updateWindow applies the receiver's latest WINDOW frame.
-func (fw *frameWriter) updateWindow(window wire.Window) {
+// UpdateWindow applies the receiver's latest WINDOW frame.
+func (fw *FrameWriter) UpdateWindow(window wire.Window) {
 	fw.writeLimit.Store(window.Read + window.Size) // the bytes that the receiver has read, plus its window
 	wait.Notify(fw.limitChanged)
 }
 
-// write writes all of p, after any queued parts.
-func (fw *frameWriter) write(ctx context.Context, p []byte) error {
-	if !fw.flowControlled {
+// Write writes all of p, after any queued parts.
+func (fw *FrameWriter) Write(ctx context.Context, p []byte) error {
+	if !fw.FlowControlled {
 		_, err := fw.conn.Write(p)
 		return err
 	}
-	if err := fw.waitForQueuedParts(ctx, 0); err != nil {
+	if err := fw.WaitForQueuedParts(ctx, 0); err != nil {
 		return err
 	}
 	return fw.writeWithinWindow(ctx, p)
@@ -97,7 +97,7 @@ func (fw *frameWriter) write(ctx context.Context, p []byte) error {
 
 // writeWithinWindow writes p, and blocks whenever the receiver's window is full. That wait is excluded from the speed
 // estimate, so that a slow role does not look like a slow network.
-func (fw *frameWriter) writeWithinWindow(ctx context.Context, p []byte) error {
+func (fw *FrameWriter) writeWithinWindow(ctx context.Context, p []byte) error {
 	for len(p) > 0 {
 		limit := fw.writeLimit.Load()
 		if limit <= fw.written {
@@ -120,7 +120,7 @@ func (fw *frameWriter) writeWithinWindow(ctx context.Context, p []byte) error {
 }
 
 // recordWriteTime adds a write to the speed estimate, in which older writes decay exponentially.
-func (fw *frameWriter) recordWriteTime(bytes int, took time.Duration) {
+func (fw *FrameWriter) recordWriteTime(bytes int, took time.Duration) {
 	if fw.timedDuration > speedAveragingWindow {
 		fw.timedBytes, fw.timedDuration = fw.timedBytes/2, fw.timedDuration/2
 	}
@@ -129,13 +129,13 @@ func (fw *frameWriter) recordWriteTime(bytes int, took time.Duration) {
 }
 
 // nanosPerByte returns the estimated time that the connection needs to send one byte.
-func (fw *frameWriter) nanosPerByte() float64 {
+func (fw *FrameWriter) nanosPerByte() float64 {
 	return math.Float64frombits(fw.nanosPerByteBits.Load())
 }
 
-// writeBatch writes a BATCH frame in a format that the receiver supports, compressed if worthwhile. It returns the size
+// WriteBatch writes a BATCH frame in a format that the receiver supports, compressed if worthwhile. It returns the size
 // on the wire. It does not retain frame.
-func (fw *frameWriter) writeBatch(ctx context.Context, frame []byte, mode topology.Compression) (written int, err error) {
+func (fw *FrameWriter) WriteBatch(ctx context.Context, frame []byte, mode topology.Compression) (written int, err error) {
 	switch {
 	case fw.firstRelease:
 		frame, err = wire.ForFirstRelease(frame)
@@ -145,39 +145,39 @@ func (fw *frameWriter) writeBatch(ctx context.Context, frame []byte, mode topolo
 	if err != nil {
 		return 0, err
 	}
-	if fw.flowControlled {
+	if fw.FlowControlled {
 		if codec := fw.compression.chooseCodec(mode, len(frame), fw.nanosPerByte()); codec != 0 {
 			written, err = fw.writeCompressed(ctx, frame, codec)
 			fw.compression.recordResult(codec, len(frame), written, fw.nanosPerByte())
 			return written, err
 		}
 	}
-	return len(frame), fw.write(ctx, frame)
+	return len(frame), fw.Write(ctx, frame)
 }
 
 // writeCompressed compresses a batch part by part, and queues the parts for run. If the first part does not compress
 // well, it writes the batch uncompressed instead.
-func (fw *frameWriter) writeCompressed(ctx context.Context, frame []byte, codec wire.Codec) (written int, err error) {
+func (fw *FrameWriter) writeCompressed(ctx context.Context, frame []byte, codec wire.Codec) (written int, err error) {
 	body := frame[wire.HeaderBytes:]
 	for chunk := range slices.Chunk(body, wire.PartBytes) {
-		if err := fw.waitForQueuedParts(ctx, maxQueuedParts); err != nil {
+		if err := fw.WaitForQueuedParts(ctx, MaxQueuedParts); err != nil {
 			return written, err
 		}
-		compressor := fw.codecs.get()
-		part := compressor.compress(codec, chunk, len(body))
+		compressor := fw.codecs.Get()
+		part := compressor.Compress(codec, chunk, len(body))
 		if written == 0 && !isWorthCompressing(len(chunk), len(part)) {
 			fw.codecs.put(compressor)
-			return len(frame), fw.write(ctx, frame)
+			return len(frame), fw.Write(ctx, frame)
 		}
 		fw.unwrittenParts.Add(1)
-		fw.partQueue <- queuedPart{part, compressor} // cannot block after waitForQueuedParts
+		fw.partQueue <- queuedPart{part, compressor} // cannot block after WaitForQueuedParts
 		written += len(part)
 	}
 	return written, nil
 }
 
-// waitForQueuedParts blocks until at most limit parts are unwritten.
-func (fw *frameWriter) waitForQueuedParts(ctx context.Context, limit int) error {
+// WaitForQueuedParts blocks until at most limit parts are unwritten.
+func (fw *FrameWriter) WaitForQueuedParts(ctx context.Context, limit int) error {
 	for int(fw.unwrittenParts.Load()) > limit {
 		if err := wait.For(ctx, fw.partWritten); err != nil {
 			return err
@@ -186,9 +186,9 @@ func (fw *frameWriter) waitForQueuedParts(ctx context.Context, limit int) error 
 	return nil
 }
 
-// run writes queued parts until ctx is done or a write fails. When it returns, the caller must cancel the context of
+// Run writes queued parts until ctx is done or a write fails. When it returns, the caller must cancel the context of
 // the link's writer.
-func (fw *frameWriter) run(ctx context.Context) error {
+func (fw *FrameWriter) Run(ctx context.Context) error {
 	for {
 		select {
 		case p := <-fw.partQueue:

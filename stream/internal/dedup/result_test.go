@@ -1,4 +1,4 @@
-package stream
+package dedup
 
 import (
 	"math/rand/v2"
@@ -12,21 +12,21 @@ func TestSoleOutputFastPathChangesNoOutcome(t *testing.T) {
 	for seed := range uint64(200) {
 		rng := rand.New(rand.NewPCG(seed, 0))
 		rarely := func() uint64 { return rng.Uint64N(60) / 59 }
-		var fast, slow dedupSet
+		var fast, slow Set
 		for step := range uint64(300) {
 			id := ID{Seq: step/2 + rng.Uint64N(6), Path: 5 ^ rarely() ^ rarely()<<1, Sum: 7 + rarely()}
 			lineage := wire.Lineage{Origin: uint32(1 + rarely()), Way: uint32(rarely()), Share: rarely()}
 			clear(slow.generationFor(0).recent[:])
-			if got, want := fast.checkAndMark(&id, lineage), slow.checkAndMark(&id, lineage); got != want {
+			if got, want := fast.CheckAndMark(&id, lineage), slow.CheckAndMark(&id, lineage); got != want {
 				t.Fatalf("seed %d, step %d: got outcome %d, want %d", seed, step, got, want)
 			}
 			switch rng.IntN(20) {
 			case 0:
-				fast.commit()
-				slow.commit()
+				fast.Commit()
+				slow.Commit()
 			case 1:
-				fast.rollback()
-				slow.rollback()
+				fast.Rollback()
+				slow.Rollback()
 			}
 		}
 	}

@@ -1,4 +1,4 @@
-package stream
+package linkio
 
 import (
 	"bufio"
@@ -10,10 +10,10 @@ import (
 	"weir/stream/wire"
 )
 
-// readFrame reads one frame of the link protocol, and returns its type and body. It uses buf for the body if buf is
+// ReadFrame reads one frame of the link protocol, and returns its type and body. It uses buf for the body if buf is
 // large enough. maxRecordBytes is the record size limit, from which the limit for a BATCH frame is derived.
-func readFrame(r *bufio.Reader, buf []byte, maxRecordBytes int) (wire.Type, []byte, error) {
-	t, n, err := peekHeader(r, maxRecordBytes)
+func ReadFrame(r *bufio.Reader, buf []byte, maxRecordBytes int) (wire.Type, []byte, error) {
+	t, n, err := PeekHeader(r, maxRecordBytes)
 	if err != nil {
 		return 0, nil, err
 	}
@@ -27,9 +27,9 @@ func readFrame(r *bufio.Reader, buf []byte, maxRecordBytes int) (wire.Type, []by
 	return t, body, nil
 }
 
-// peekHeader returns the type and body length of the next frame without consuming it. It returns io.EOF only if the
+// PeekHeader returns the type and body length of the next frame without consuming it. It returns io.EOF only if the
 // stream ends between frames.
-func peekHeader(r *bufio.Reader, maxRecordBytes int) (t wire.Type, n int, err error) {
+func PeekHeader(r *bufio.Reader, maxRecordBytes int) (t wire.Type, n int, err error) {
 	header, err := r.Peek(wire.HeaderBytes)
 	if len(header) > 0 && errors.Is(err, io.EOF) {
 		err = io.ErrUnexpectedEOF

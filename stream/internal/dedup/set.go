@@ -1,15 +1,13 @@
-package stream
+// Package dedup implements the set of record IDs with which a sink drops duplicates. It performs no I/O.
+package dedup
 
 import (
 	"cmp"
-	"encoding/binary"
-	"errors"
-	"fmt"
 	"math/bits"
 	"slices"
 )
 
-// dedupSet is the set of record IDs that a sink has written for one source. The sink uses it to drop duplicates, which
+// Set is the set of record IDs that a sink has written for one source. The sink uses it to drop duplicates, which
 // at-least-once delivery produces after a crash.
 //
 // A record ID consists of the generation and sequence number of its source record, a hash of its body, and an ID path.
@@ -25,20 +23,20 @@ import (
 // Updates are transactional. The IDs of a Write in progress are pending, until commit keeps them or rollback removes
 // them. The sink stores the encoded set together with its records, and load restores it after a restart. The caller
 // provides locking.
-type dedupSet struct {
-	generations    []*dedupGeneration // in order of first use; at most maxGenerations
+type Set struct {
+	generations    []*dedupGeneration // in order of first use; at most MaxGenerations
 	lastGen        *dedupGeneration   // generation of the previous record
 	dirty          []pageRef          // pages that have pending IDs
 	pendingWeights []pendingWeight    // lineage weights that pending records have added, for a rollback
-	pool           *pagePool          // if nil, pages are not reused
+	Pool           *PagePool          // if nil, pages are not reused
 
-	loaded        bool   // the sink's stored state has been loaded
-	lastUsed      uint64 // SinkHandler.batchCount at the last use, for LRU eviction
+	Loaded        bool   // the sink's stored state has been loaded
+	LastUsed      uint64 // when the owner last used the set, on its own clock, for LRU eviction
 	deltaBytes    int    // bytes encoded since the last snapshot
 	snapshotBytes int    // size of the last snapshot
 }
 
-// dedupGeneration is the part of a dedupSet for one generation, which is one numbering of the source's records.
+// dedupGeneration is the part of a Set for one generation, which is one numbering of the source's records.
 // It has one seqSet for each ID path. The lowest bit of an ID path is a flag, which is set if the record was the last
 // output that a handler emitted for its input.
 type dedupGeneration struct {
@@ -66,7 +64,7 @@ type dedupPage struct {
 	firstSeq   uint64 // a multiple of seqsPerPage
 	committed  uint64 // one bit for each sequence number
 	pending    uint64 // likewise
-	dirty      bool   // the page is in dedupSet.dirty
+	dirty      bool   // the page is in Set.dirty
 	bodyHashes [seqsPerPage]uint32
 	alternates []alternateBody // at most maxAlternatesPerPage
 
@@ -80,17 +78,17 @@ type alternateBody struct {
 	bodyHash uint32
 }
 
-// pagePool holds up to maxPooledPages free pages for reuse. Its methods accept a nil receiver.
-type pagePool struct {
+// PagePool holds up to maxPooledPages free pages for reuse. Its methods accept a nil receiver.
+type PagePool struct {
 	free []*dedupPage
-	// allocated counts the pages handed out. When it reaches a limit, a sink downstream of a lossy edge applies
+	// Allocated counts the pages handed out. When it reaches a limit, a sink downstream of a lossy edge applies
 	// deferredLowWater, and resets the count.
-	allocated int
+	Allocated int
 }
 
-func (pp *pagePool) get() *dedupPage {
+func (pp *PagePool) get() *dedupPage {
 	if pp != nil {
-		pp.allocated++
+		pp.Allocated++
 	}
 	if pp == nil || len(pp.free) == 0 {
 		return new(dedupPage)
@@ -102,7 +100,7 @@ func (pp *pagePool) get() *dedupPage {
 	return p
 }
 
-func (pp *pagePool) put(p *dedupPage) {
+func (pp *PagePool) put(p *dedupPage) {
 	if pp != nil && len(pp.free) < maxPooledPages {
 		pp.free = append(pp.free, p)
 	}
@@ -122,31 +120,31 @@ const (
 	// maxAlternatesPerPage limits the alternate bodies that one page remembers. Any further one is written as often as
 	// it arrives.
 	maxAlternatesPerPage = 64
-	// maxGenerations is the number of generations of a source that a sink distinguishes. Records of an old generation
+	// MaxGenerations is the number of generations of a source that a sink distinguishes. Records of an old generation
 	// may still be in flight while a tap restarts, which takes about a second.
-	maxGenerations = 8
+	MaxGenerations = 8
 	// maxPooledPages limits the free pages that a sink retains, to 1 MiB.
 	maxPooledPages = 4096
 )
 
-// lookupOutcome is what a dedupSet knows about a record.
-type lookupOutcome uint8
+// Outcome is what a Set knows about a record.
+type Outcome uint8
 
 const (
-	lookupNew       lookupOutcome = iota // the record has not been written
-	lookupDuplicate                      // the record has been written, or is below the low-water mark
-	lookupPending                        // the same record is already in the current Write
-	lookupConflict                       // the record is new, but the sink has another body for its ID, or other outputs for its source record
+	New       Outcome = iota // the record has not been written
+	Duplicate                // the record has been written, or is below the low-water mark
+	Pending                  // the same record is already in the current Write
+	Conflict                 // the record is new, but the sink has another body for its ID, or other outputs for its source record
 )
 
 // generationFor returns the state of a generation. If it must create one, it may evict the oldest.
-func (s *dedupSet) generationFor(gen uint64) *dedupGeneration {
+func (s *Set) generationFor(gen uint64) *dedupGeneration {
 	if s.lastGen != nil && s.lastGen.gen == gen {
 		return s.lastGen
 	}
 	i := slices.IndexFunc(s.generations, func(g *dedupGeneration) bool { return g.gen == gen })
 	if i < 0 {
-		if i = len(s.generations); i == maxGenerations {
+		if i = len(s.generations); i == MaxGenerations {
 			i--
 			s.generations = slices.Delete(s.generations, 0, 1)
 		}
@@ -157,10 +155,10 @@ func (s *dedupSet) generationFor(gen uint64) *dedupGeneration {
 }
 
 // add looks up an ID, and marks it as pending if it is new.
-func (s *dedupSet) add(id *ID) lookupOutcome {
+func (s *Set) add(id *ID) Outcome {
 	g := s.generationFor(id.Gen)
 	if id.Seq < g.lowWater {
-		return lookupDuplicate
+		return Duplicate
 	}
 	return s.markPending(g, g.setFor(id.Path), id.Seq, uint32(id.Sum)) // Sum is the hash of the body
 }
@@ -190,14 +188,14 @@ func (g *dedupGeneration) setFor(path uint64) *seqSet {
 }
 
 // markPending looks up a sequence number and a body hash in a set, and marks them as pending if they are new.
-func (s *dedupSet) markPending(g *dedupGeneration, set *seqSet, seq uint64, bodyHash uint32) lookupOutcome {
+func (s *Set) markPending(g *dedupGeneration, set *seqSet, seq uint64, bodyHash uint32) Outcome {
 	p := s.pageFor(set, seq)
 	outcome, offset := p.find(seq, bodyHash), seq-p.firstSeq
 	switch {
-	case outcome == lookupNew:
+	case outcome == New:
 		p.pending |= 1 << offset
 		p.bodyHashes[offset] = bodyHash
-	case outcome != lookupConflict:
+	case outcome != Conflict:
 		return outcome
 	case len(p.alternates) < maxAlternatesPerPage:
 		p.alternates = append(p.alternates, alternateBody{uint8(offset), true, bodyHash})
@@ -210,10 +208,10 @@ func (s *dedupSet) markPending(g *dedupGeneration, set *seqSet, seq uint64, body
 }
 
 // pageFor returns the page for a sequence number, and creates it if necessary.
-func (s *dedupSet) pageFor(set *seqSet, seq uint64) *dedupPage {
+func (s *Set) pageFor(set *seqSet, seq uint64) *dedupPage {
 	i, found := set.search(seq)
 	if !found {
-		p := s.pool.get()
+		p := s.Pool.get()
 		p.firstSeq = seq &^ (seqsPerPage - 1)
 		set.pages = slices.Insert(set.pages, i, p)
 	}
@@ -233,41 +231,41 @@ func (set *seqSet) search(seq uint64) (i int, found bool) {
 }
 
 // find looks up a sequence number and a body hash, without changing the set.
-func (set *seqSet) find(seq uint64, bodyHash uint32) lookupOutcome {
+func (set *seqSet) find(seq uint64, bodyHash uint32) Outcome {
 	if i, found := set.search(seq); found {
 		return set.pages[i].find(seq, bodyHash)
 	}
-	return lookupNew
+	return New
 }
 
 // containsSeq reports whether the set has seq with any body hash. The receiver may be nil.
-func (set *seqSet) containsSeq(seq uint64) bool { return set != nil && set.find(seq, 0) != lookupNew }
+func (set *seqSet) containsSeq(seq uint64) bool { return set != nil && set.find(seq, 0) != New }
 
-func (p *dedupPage) find(seq uint64, bodyHash uint32) lookupOutcome {
+func (p *dedupPage) find(seq uint64, bodyHash uint32) Outcome {
 	offset := seq - p.firstSeq
 	bit := uint64(1) << offset
 	switch {
 	case (p.committed|p.pending)&bit == 0:
-		return lookupNew
+		return New
 	case p.bodyHashes[offset] == bodyHash && p.committed&bit != 0:
-		return lookupDuplicate
+		return Duplicate
 	case p.bodyHashes[offset] == bodyHash:
-		return lookupPending
+		return Pending
 	}
 	for _, alt := range p.alternates {
 		switch {
 		case uint64(alt.offset) != offset || alt.bodyHash != bodyHash:
 		case alt.pending:
-			return lookupPending
+			return Pending
 		default:
-			return lookupDuplicate
+			return Duplicate
 		}
 	}
-	return lookupConflict
+	return Conflict
 }
 
-// commit marks all pending IDs as written.
-func (s *dedupSet) commit() {
+// Commit marks all pending IDs as written.
+func (s *Set) Commit() {
 	for _, ref := range s.dirty {
 		ref.page.committed, ref.page.pending, ref.page.dirty = ref.page.committed|ref.page.pending, 0, false
 		for i := range ref.page.alternates {
@@ -278,8 +276,8 @@ func (s *dedupSet) commit() {
 	s.pendingWeights = s.pendingWeights[:0]
 }
 
-// rollback removes all pending IDs.
-func (s *dedupSet) rollback() {
+// Rollback removes all pending IDs.
+func (s *Set) Rollback() {
 	for _, ref := range s.dirty {
 		ref.page.pending, ref.page.dirty = 0, false
 		ref.page.alternates = slices.DeleteFunc(ref.page.alternates, func(alt alternateBody) bool { return alt.pending })
@@ -291,9 +289,9 @@ func (s *dedupSet) rollback() {
 	s.pendingWeights = s.pendingWeights[:0]
 }
 
-// forgetBelow raises the low-water mark of a generation, and evicts the pages below it. That may include pending IDs,
+// ForgetBelow raises the low-water mark of a generation, and evicts the pages below it. That may include pending IDs,
 // which is safe because their source records are acked.
-func (s *dedupSet) forgetBelow(gen, lowWater uint64) {
+func (s *Set) ForgetBelow(gen, lowWater uint64) {
 	g := s.generationFor(gen)
 	if lowWater <= g.lowWater {
 		return
@@ -305,7 +303,7 @@ func (s *dedupSet) forgetBelow(gen, lowWater uint64) {
 		n := 0
 		for n < len(set.pages) && set.pages[n].firstSeq+seqsPerPage <= lowWater {
 			if !set.pages[n].dirty {
-				s.pool.put(set.pages[n])
+				s.Pool.put(set.pages[n])
 			}
 			n++
 		}
@@ -318,8 +316,25 @@ func (s *dedupSet) forgetBelow(gen, lowWater uint64) {
 	}
 }
 
-// idCount returns the number of record IDs that are stored above the low-water marks.
-func (s *dedupSet) idCount() (n int) {
+// IsBelowLowWater reports whether the set has forgotten an ID's sequence number.
+func (s *Set) IsBelowLowWater(id *ID) bool {
+	return id.Seq < s.generationFor(id.Gen).lowWater
+}
+
+// DeferLowWater stores a low-water mark for ApplyDeferredLowWaters.
+func (s *Set) DeferLowWater(gen, lowWater uint64) {
+	s.generationFor(gen).deferredLowWater = lowWater
+}
+
+// ApplyDeferredLowWaters calls ForgetBelow with the stored mark of each generation.
+func (s *Set) ApplyDeferredLowWaters() {
+	for _, g := range s.generations {
+		s.ForgetBelow(g.gen, g.deferredLowWater)
+	}
+}
+
+// IDCount returns the number of record IDs that are stored above the low-water marks.
+func (s *Set) IDCount() (n int) {
 	for _, g := range s.generations {
 		for _, set := range g.byPath {
 			if set.path>>32 == resultPathPrefix { // these reserved paths track complete results, not records
@@ -336,10 +351,10 @@ func (s *dedupSet) idCount() (n int) {
 	return n
 }
 
-// largestSet returns the number of sequence numbers in the generation's largest seqSet, for the simulator's checks. end
-// is greater than every committed sequence number.
-func (g *dedupGeneration) largestSet() (count int, end uint64) {
-	for _, set := range g.byPath {
+// LargestSet returns the generation of the previous record, and the size of its largest seqSet, for the simulator's
+// checks. end is greater than every committed sequence number.
+func (s *Set) LargestSet() (gen uint64, count int, end uint64) {
+	for _, set := range s.lastGen.byPath {
 		n := 0
 		for _, p := range set.pages {
 			n += bits.OnesCount64(p.committed)
@@ -347,7 +362,7 @@ func (g *dedupGeneration) largestSet() (count int, end uint64) {
 		}
 		count = max(count, n)
 	}
-	return count, end
+	return s.lastGen.gen, count, end
 }
 
 // clearBelowLowWater returns mask, a bitmap of page p, with the bits below the low-water mark cleared.
@@ -358,172 +373,5 @@ func (g *dedupGeneration) clearBelowLowWater(p *dedupPage, mask uint64) uint64 {
 	return mask
 }
 
-// A sink stores its dedup set as a concatenation of segments, each of which is a snapshot or a delta:
-//
-//	segment:    version (1 byte), length of the rest (4), then any number of generations
-//	generation: generation (8), low-water mark (varint), number of pages (varint), then the pages
-//	page:       ID path (8), distance in pages from the low-water mark (varint), bitmap (8),
-//	            then a body hash (4) for each bit that is set
-//
-// Each alternate body is encoded as an additional page. Fixed-width integers are big endian.
-const (
-	dedupFormatVersion = 1
-	dedupHeaderBytes   = 1 + 4
-)
-
-// encode appends one segment. Normally that is a delta with the pending IDs. Once the deltas since the last snapshot
-// are larger than that snapshot, encode appends a new snapshot of the entire set.
-func (s *dedupSet) encode(b []byte) (_ []byte, isSnapshot bool) {
-	start := len(b)
-	b = append(b, dedupFormatVersion, 0, 0, 0, 0)
-	if isSnapshot = s.deltaBytes > s.snapshotBytes; isSnapshot {
-		b = s.encodeSnapshot(b)
-		s.snapshotBytes, s.deltaBytes = len(b)-start, 0
-	} else {
-		for refs := s.dirty; len(refs) > 0; {
-			g := refs[0].gen
-			n := slices.IndexFunc(refs, func(ref pageRef) bool { return ref.gen != g })
-			if n < 0 {
-				n = len(refs)
-			}
-			b = g.encode(b, refs[:n], false) // a delta, not a snapshot
-			refs = refs[n:]
-		}
-		s.deltaBytes += len(b) - start
-	}
-	binary.BigEndian.PutUint32(b[start+1:], uint32(len(b)-start-dedupHeaderBytes))
-	return b, isSnapshot
-}
-
-func (s *dedupSet) encodeSnapshot(b []byte) []byte {
-	var refs []pageRef
-	for _, g := range s.generations {
-		refs = refs[:0]
-		for _, set := range g.byPath {
-			for _, p := range set.pages {
-				refs = append(refs, pageRef{g, set, p})
-			}
-		}
-		b = g.encode(b, refs, true)
-	}
-	return b
-}
-
-// encode appends the given pages of a generation. For a snapshot it includes all IDs above the low-water mark, and
-// otherwise only the pending ones.
-func (g *dedupGeneration) encode(b []byte, refs []pageRef, snapshot bool) []byte {
-	pages := len(refs)
-	for _, ref := range refs {
-		for _, alt := range ref.page.alternates {
-			if g.shouldEncode(ref.page, alt, snapshot) {
-				pages++
-			}
-		}
-	}
-	b = binary.BigEndian.AppendUint64(b, g.gen)
-	b = binary.AppendUvarint(b, g.lowWater)
-	b = binary.AppendUvarint(b, uint64(pages))
-	for _, ref := range refs {
-		mask := ref.page.pending
-		if snapshot {
-			mask |= ref.page.committed
-		}
-		mask = g.clearBelowLowWater(ref.page, mask)
-		b = g.encodePageHeader(b, ref, mask)
-		for ; mask != 0; mask &= mask - 1 {
-			b = binary.BigEndian.AppendUint32(b, ref.page.bodyHashes[bits.TrailingZeros64(mask)])
-		}
-		for _, alt := range ref.page.alternates {
-			if g.shouldEncode(ref.page, alt, snapshot) {
-				b = g.encodePageHeader(b, ref, 1<<alt.offset)
-				b = binary.BigEndian.AppendUint32(b, alt.bodyHash)
-			}
-		}
-	}
-	return b
-}
-
-// shouldEncode reports whether an alternate body belongs in the segment that is being encoded.
-func (g *dedupGeneration) shouldEncode(p *dedupPage, alt alternateBody, snapshot bool) bool {
-	return (snapshot || alt.pending) && g.clearBelowLowWater(p, 1<<alt.offset) != 0
-}
-
-func (g *dedupGeneration) encodePageHeader(b []byte, ref pageRef, mask uint64) []byte {
-	b = binary.BigEndian.AppendUint64(b, ref.set.path)
-	b = binary.AppendUvarint(b, (ref.page.firstSeq-g.lowWater&^(seqsPerPage-1))/seqsPerPage)
-	return binary.BigEndian.AppendUint64(b, mask)
-}
-
-// Errors from loading a stored dedup set.
-var (
-	errDedupVersion = errors.New("it was written by another version of weir")
-	errDedupCorrupt = errors.New("it is damaged")
-)
-
-// load adds the stored segments in b to the set. The set may already have generations, because a low-water mark can
-// arrive before load is called. Those are newer than the stored ones, so load moves them to the end of s.generations,
-// where they are evicted last.
-func (s *dedupSet) load(b []byte) error {
-	existing := s.generations
-	s.generations, s.lastGen = nil, nil
-	for len(b) > 0 {
-		if b[0] != dedupFormatVersion {
-			return errDedupVersion
-		}
-		if len(b) < dedupHeaderBytes || uint64(len(b)-dedupHeaderBytes) < uint64(binary.BigEndian.Uint32(b[1:])) {
-			return errDedupCorrupt
-		}
-		segment := b[dedupHeaderBytes : dedupHeaderBytes+int(binary.BigEndian.Uint32(b[1:]))]
-		b = b[dedupHeaderBytes+len(segment):]
-		for len(segment) > 0 {
-			var err error
-			if segment, err = s.loadGeneration(segment); err != nil {
-				return fmt.Errorf("%w, %d bytes before its end", err, len(b)+len(segment))
-			}
-			s.commit()
-		}
-	}
-	for _, g := range existing {
-		s.forgetBelow(g.gen, g.lowWater)
-		s.generationFor(g.gen).deferredLowWater = g.deferredLowWater
-	}
-	s.loaded = true
-	return nil
-}
-
-// loadGeneration decodes one generation from the start of b, and returns the remaining bytes.
-func (s *dedupSet) loadGeneration(b []byte) ([]byte, error) {
-	if len(b) < 8 {
-		return b, errDedupCorrupt
-	}
-	gen := binary.BigEndian.Uint64(b)
-	low, n := binary.Uvarint(b[8:])
-	pages, m := binary.Uvarint(b[8+max(n, 0):])
-	if n <= 0 || m <= 0 {
-		return b, errDedupCorrupt
-	}
-	b = b[8+n+m:]
-	s.forgetBelow(gen, low)
-	for range pages {
-		if len(b) < 8 {
-			return b, errDedupCorrupt
-		}
-		path := binary.BigEndian.Uint64(b)
-		pageOffset, n := binary.Uvarint(b[8:])
-		if n <= 0 || pageOffset > ^uint64(0)/seqsPerPage || len(b) < 8+n+8 {
-			return b, errDedupCorrupt
-		}
-		first := low&^(seqsPerPage-1) + pageOffset*seqsPerPage
-		mask := binary.BigEndian.Uint64(b[8+n:])
-		b = b[8+n+8:]
-		if first < low&^(seqsPerPage-1) || len(b) < 4*bits.OnesCount64(mask) {
-			return b, errDedupCorrupt
-		}
-		for ; mask != 0; mask &= mask - 1 {
-			seq := first + uint64(bits.TrailingZeros64(mask))
-			s.add(&ID{Gen: gen, Seq: seq, Path: path, Sum: uint64(binary.BigEndian.Uint32(b))})
-			b = b[4:]
-		}
-	}
-	return b, nil
-}
+// ID has the fields of stream.ID, which documents them, and converts to it.
+type ID struct{ Source, Gen, Seq, Path, Sum uint64 }

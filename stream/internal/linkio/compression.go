@@ -1,4 +1,4 @@
-package stream
+package linkio
 
 import (
 	"weir/stream/wire"
@@ -6,11 +6,11 @@ import (
 )
 
 const (
-	// minCompressBytes is the size of the smallest batch that is ever compressed. minAutoCompressBytes is the smallest in
+	// minCompressBytes is the size of the smallest batch that is ever compressed. MinAutoCompressBytes is the smallest in
 	// automatic mode (`compress: auto`, the default), in which a link compresses only if that saves time. Batches are small when
 	// the link keeps up with its records, and compression would then only delay them.
 	minCompressBytes     = 256
-	minAutoCompressBytes = 32 << 10
+	MinAutoCompressBytes = 32 << 10
 	// minZstdNanosPerByte selects the codec in automatic mode. A link that needs at least this long to send a byte, which
 	// equals 25 MB/s or less, uses zstd, and a faster one uses s2. Compared with s2, zstd saves about another tenth of a
 	// batch's original size. At 25 MB/s, sending that tenth takes as long as running zstd.
@@ -42,7 +42,7 @@ func (c *compressionPolicy) chooseCodec(mode topology.Compression, bytes int, na
 		return wire.CodecS2
 	case mode == topology.CompressZstd:
 		return wire.CodecZstd
-	case bytes < minAutoCompressBytes:
+	case bytes < MinAutoCompressBytes:
 		return 0
 	case c.batchesToSkip > 0:
 		c.batchesToSkip--
