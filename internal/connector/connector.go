@@ -2,7 +2,7 @@
 // either holds one connector, with its configuration keys, its tap and its sink, or is shared by several connectors:
 // text, csv, table and endpoint. Package kinds has the registry of all kinds.
 //
-// Code outside the connectors inspects the traits of a tap or sink, and never switches on its kind. docs/design.md
+// Code outside the connectors inspects the traits of a tap or sink, and never switches on its kind. docs/design
 // explains how to add a connector.
 package connector
 

@@ -101,8 +101,8 @@ func (v *Vitals) FailsKeys() bool {
 type NodeState struct {
 	Vitals
 	Name     string
-	Standing Standing
-	Probes   int // probes sent to it during its current streak
+	Standing Standing // the node's health status
+	Probes   int      // probes sent to it during its current streak
 	// Rescued counts the records that failed on this node during its streak, each in a call of its own, and then succeeded
 	// on another node.
 	Rescued int
@@ -152,7 +152,7 @@ type EdgeTraits struct {
 
 // Evaluation is the result of Evaluate. Cause and Evidence are set only for Ejected.
 type Evaluation struct {
-	Standing Standing
+	Standing Standing // the node's health status
 	Cause    Cause
 	Evidence string
 }

@@ -6,7 +6,7 @@
 //
 // One commit stores the step's state, its output, and the IDs of the input records, by which redeliveries are recognized.
 //
-// Code outside the steps depends only on a step's Traits, never on its kind. docs/design.md explains how to add a step.
+// Code outside the steps depends only on a step's Traits, never on its kind. See docs/design/add-a-step.md.
 package kind
 
 import (
