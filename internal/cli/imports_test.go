@@ -121,7 +121,7 @@ packaging                          <-
 const leafPackages = `
 internal/connector/badinput, internal/cli/benchharness, internal/failure/breaker, internal/record/brokermsg, internal/cluster/callerdir, internal/worker/chunksize
 internal/pipefile/configkey, internal/connector/fileseries, internal/failure/exitcode, internal/record/fieldprune, internal/record/fileref, internal/failure/health
-internal/failure/idlereason, internal/record/linelimit, internal/record/outputsplit, internal/responsecache, internal/cluster/secretfile
+internal/failure/reasoncode, internal/record/linelimit, internal/record/outputsplit, internal/responsecache, internal/cluster/secretfile
 internal/failure/deadreason, internal/worker/urltemplate
 `
 

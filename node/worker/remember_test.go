@@ -369,8 +369,8 @@ func TestResponseIsNotCachedUnderEditedScript(t *testing.T) {
 
 func TestAProgramThatWritesItsOwnFileIsStopped(t *testing.T) {
 	dir := t.TempDir()
-	remember, open, _ := rememberByScript(filepath.Join(dir, "calls"))
-	handler, err := New(Config{Sh: `echo >>calls`, Dir: dir, Remember: remember})
+	settings, open, _ := rememberByScript(filepath.Join(dir, "calls"))
+	handler, err := New(Config{Sh: `echo >>calls`, Dir: dir, Remember: settings})
 	h := runCachingHandler(t, handler, err, open)
 	for range remember.MaxUnusedVersions + 1 {
 		err = h.handle(t.Context(), makeRecord("a"), new(fakeEmitter))
