@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"net"
+	"net/netip"
 	"sync/atomic"
 	"time"
 
@@ -43,6 +44,7 @@ type peerConn struct {
 	quicConn   *quic.Conn
 	key        connKey // the peer's ID, the class, and the index within that class
 	peer       Peer
+	tunneled   bool   // its packets travel through a tunnel, and not directly over UDP
 	outbound   bool   // dialed by this node
 	dialSeq    uint64 // numbers the dialing node's attempts; of two duplicate connections, the later one is kept
 	logID      uint64 // ID of the peer's Raft log
@@ -54,6 +56,7 @@ type peerConn struct {
 	lastStreamClosed chan struct{} // signaled when the last open stream closes
 	// peerHeartbeat is signaled when a heartbeat from the peer confirms that our replies to its heartbeats arrive.
 	peerHeartbeat    chan struct{}
+	heartbeatAt      atomic.Int64 // when a heartbeat last proved that both directions work, in Unix nanoseconds
 	initiatedStreams atomic.Int32 // open streams that this node initiated
 	activeStreams    atomic.Int32 // streams from either side that this node has not closed
 	openCalls        atomic.Int32 // open RPC streams; counted and limited only on the control connection with index 0
@@ -61,11 +64,17 @@ type peerConn struct {
 
 // priority returns the attributes that decide which of two connections with the same key is kept.
 func (c *peerConn) priority() connPriority {
-	return connPriority{boot: c.peer.Boot, outbound: c.outbound, dialSeq: c.dialSeq}
+	return connPriority{boot: c.peer.Boot, outbound: c.outbound, dialSeq: c.dialSeq, tunneled: c.tunneled}
 }
 
 // isClosed reports whether either side has closed the connection.
 func (c *peerConn) isClosed() bool { return c.quicConn.Context().Err() != nil }
+
+func (c *peerConn) isOpenAndDirect() bool { return !c.tunneled && !c.isClosed() }
+
+// remoteAddr returns the peer's current address on a direct connection. QUIC changes it only after the peer has
+// responded at the new address (RFC 9000, section 9).
+func (c *peerConn) remoteAddr() netip.AddrPort { return udpAddrPort(c.quicConn.RemoteAddr()) }
 
 func (c *peerConn) close(code quic.ApplicationErrorCode, reason string) {
 	_ = c.quicConn.CloseWithError(code, reason)
@@ -160,12 +169,29 @@ func (m *Mux) closeWhenUnused(ctx context.Context, c *peerConn) {
 	}
 }
 
+// sourcePinner is a socket that can send to a peer from the local address that the peer has dialed.
+type sourcePinner interface {
+	pinSource(remote netip.AddrPort, local netip.Addr)
+	unpinSource(remote netip.AddrPort)
+}
+
 // serveConn accepts streams until the connection is closed or ctx is done. It then closes the connection and
 // removes it from the table.
 func (m *Mux) serveConn(ctx context.Context, c *peerConn) {
 	log := m.cfg.Log.With("peer", c.peer.ID, "addr", c.peer.Addr, "class", c.key.class.alpn(), "index", c.key.index)
 	log.Debug("connection up", "boot", c.peer.Boot, "epoch", c.peer.Epoch, "dialled", c.outbound)
 	ctx, cancel := context.WithCancelCause(ctx)
+	if socket, ok := m.transport.Conn.(sourcePinner); ok && !c.tunneled {
+		remote := c.remoteAddr()
+		if !c.outbound {
+			socket.pinSource(remote, udpAddrPort(c.quicConn.LocalAddr()).Addr())
+		}
+		defer func() {
+			if addr, isConnected := m.conns.observedAddr(c.peer.ID); !isConnected || addr != remote {
+				socket.unpinSource(remote)
+			}
+		}()
+	}
 	defer m.conns.remove(c)
 	m.group.Go(func() { m.closeWhenUnused(ctx, c) }) // stopped by cancel
 	for {

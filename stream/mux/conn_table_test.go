@@ -53,13 +53,13 @@ func TestResolveDuplicate(t *testing.T) {
 		old, new connPriority
 		want     duplicateOutcome
 	}{
-		{"a later start", true, connPriority{1, true, 9}, connPriority{2, false, 1}, closeOld},
-		{"an earlier start", false, connPriority{2, true, 1}, connPriority{1, false, 9}, rejectNew},
-		{"the lower dialled, that is we", true, connPriority{1, false, 1}, connPriority{1, true, 1}, drainOld},
-		{"the lower dialled, that is the peer", false, connPriority{1, true, 1}, connPriority{1, false, 1}, drainOld},
-		{"the higher dialled", true, connPriority{1, true, 1}, connPriority{1, false, 1}, drainNew},
-		{"a later dial of one side", true, connPriority{1, false, 1}, connPriority{1, false, 2}, drainOld},
-		{"an earlier dial of one side", true, connPriority{1, false, 2}, connPriority{1, false, 1}, drainNew},
+		{"a later start", true, connPriority{1, false, true, 9}, connPriority{2, false, false, 1}, closeOld},
+		{"an earlier start", false, connPriority{2, false, true, 1}, connPriority{1, false, false, 9}, rejectNew},
+		{"the lower dialled, that is we", true, connPriority{1, false, false, 1}, connPriority{1, false, true, 1}, drainOld},
+		{"the lower dialled, that is the peer", false, connPriority{1, false, true, 1}, connPriority{1, false, false, 1}, drainOld},
+		{"the higher dialled", true, connPriority{1, false, true, 1}, connPriority{1, false, false, 1}, drainNew},
+		{"a later dial of one side", true, connPriority{1, false, false, 1}, connPriority{1, false, false, 2}, drainOld},
+		{"an earlier dial of one side", true, connPriority{1, false, false, 2}, connPriority{1, false, false, 1}, drainNew},
 	} {
 		if got := resolveDuplicate(test.lower, test.old, test.new); got != test.want {
 			t.Errorf("%s: outcome %d, want %d", test.name, got, test.want)

@@ -115,9 +115,15 @@ func (m *Mux) connect(ctx context.Context, target dialTarget) (*peerConn, error)
 // dial establishes and registers a connection. It returns the connection that is then current for the target, which
 // is a different one if the new connection lost against a duplicate.
 func (m *Mux) dial(ctx context.Context, target dialTarget) (*peerConn, error) {
-	addrs, err := resolveAddresses(ctx, target.addr)
-	if err != nil {
-		return nil, err
+	if target.addr == "" {
+		target.addr = m.cfg.Directory.Addr(target.id)
+	}
+	var addrs []*net.UDPAddr
+	if target.addr != "" || target.id == "" { // A known node may be reachable without an address.
+		var err error
+		if addrs, err = resolveAddresses(ctx, target.addr); err != nil {
+			return nil, err
+		}
 	}
 	c, err := m.dialAny(ctx, target, addrs)
 	if err != nil && ctx.Err() != nil {
@@ -126,21 +132,26 @@ func (m *Mux) dial(ctx context.Context, target dialTarget) (*peerConn, error) {
 	if err != nil {
 		return nil, err
 	}
-	if current := m.conns.find(dialTarget{id: c.peer.ID, class: target.class, index: target.index}); current != nil {
+	target.id = c.peer.ID
+	if current := m.conns.find(target); current != nil {
 		return current, nil
 	}
 	return c, nil
 }
 
 // dialQUIC performs the QUIC handshake with one address.
-func (m *Mux) dialQUIC(ctx context.Context, target dialTarget, addr *net.UDPAddr) (*quic.Conn, error) {
+func (m *Mux) dialQUIC(ctx context.Context, target dialTarget, addr net.Addr) (*quic.Conn, error) {
 	secrets := m.secrets.Load()
 	conf := secrets.clientConfig.Clone()
 	conf.NextProtos = append([]string{target.class.alpn()}, conf.NextProtos...)
 	// Slack is extra time for timeouts while this machine is overloaded.
 	ctx, cancel := context.WithTimeout(ctx, handshakeTimeout+m.cfg.Slack())
 	defer cancel()
-	q, err := m.transport.Dial(ctx, addr, conf, m.quicConfigFor(addr))
+	transport := m.transport
+	if isTunneled(addr) {
+		transport = m.tunnelTransport
+	}
+	q, err := transport.Dial(ctx, addr, conf, m.quicConfigFor(addr))
 	if err == nil {
 		return q, nil
 	}
@@ -218,7 +229,9 @@ func (m *Mux) sendHello(ctx context.Context, q *quic.Conn, target dialTarget) (*
 	if err := validateHello(local, remote, certID); err != nil {
 		return nil, err
 	}
-	return newPeerConn(q, remote, target.class, local.dialSeq, target.addr), nil
+	c := newPeerConn(q, remote, target.class, local.dialSeq)
+	c.outbound, c.dialedAddr = true, target.addr
+	return c, nil
 }
 
 // acceptLoop accepts connections until ctx is done, when it returns nil, or until the socket fails.
@@ -305,7 +318,7 @@ func (m *Mux) respondToHello(ctx context.Context, q *quic.Conn) error {
 	if state.NegotiatedProtocol == classControl.alpn() {
 		class = classControl
 	}
-	c := newPeerConn(q, remote, class, remote.dialSeq, "") // no dialed address, because the peer dialed
+	c := newPeerConn(q, remote, class, remote.dialSeq)
 	// Register before responding, so that both ends know the connection by the time the dialer has the response.
 	if err := m.register(ctx, c); err != nil {
 		return err
@@ -318,18 +331,20 @@ func (m *Mux) respondToHello(ctx context.Context, q *quic.Conn) error {
 	return nil
 }
 
-// newPeerConn creates a connection from the peer's HELLO. dialedAddr is empty if the peer dialed.
-func newPeerConn(q *quic.Conn, remote helloMsg, class connClass, dialSeq uint64, dialedAddr string) *peerConn {
+// newPeerConn creates a connection from the peer's HELLO.
+func newPeerConn(q *quic.Conn, remote helloMsg, class connClass, dialSeq uint64) *peerConn {
 	c := &peerConn{
 		logID:            remote.logID,
 		quicConn:         q,
 		key:              connKey{remote.nodeID, class, remote.connIndex},
-		peer:             Peer{ID: remote.nodeID, Boot: remote.boot, Addr: q.RemoteAddr().String(), Epoch: remote.epoch},
-		outbound:         dialedAddr != "",
+		peer:             Peer{ID: remote.nodeID, Boot: remote.boot, Epoch: remote.epoch},
+		tunneled:         isTunneled(q.RemoteAddr()),
 		dialSeq:          dialSeq,
-		dialedAddr:       dialedAddr,
 		peerHeartbeat:    make(chan struct{}, 1),
 		lastStreamClosed: make(chan struct{}, 1),
+	}
+	if !c.tunneled {
+		c.peer.Addr = q.RemoteAddr().String()
 	}
 	c.secretID.Store(&remote.clusterID) // The HELLO's cluster ID is derived from the peer's secret, and so identifies that secret.
 	return c
@@ -356,6 +371,9 @@ func (m *Mux) register(ctx context.Context, c *peerConn) error {
 	if duplicate != nil {
 		m.reportRareBranch("two nodes dial each other at once")
 		m.group.Go(func() { duplicate.drain(ctx) }) // exits when the connection closes or ctx is done
+	}
+	if !c.tunneled {
+		m.router.RetryDirect(c.peer.ID)
 	}
 	m.group.Go(func() { m.serveConn(ctx, c) }) // exits when the connection closes
 	return nil

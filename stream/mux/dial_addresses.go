@@ -64,59 +64,59 @@ func orderAddresses(ips []netip.Addr, port uint16) (addrs []*net.UDPAddr) {
 
 // handshakeResult is the outcome of the QUIC handshake with one address.
 type handshakeResult struct {
-	addr     *net.UDPAddr
+	addr     net.Addr
 	quicConn *quic.Conn
 	err      error
 }
 
-// dialAny connects to the first address at which the target node responds. A host name may resolve to several
-// addresses, of which some are unreachable or belong to other nodes. As in Happy Eyeballs (RFC 8305), dialAny
-// starts the next attempt when one fails or after nextAddressDelay, and leaves the earlier attempts running.
+// dialAny connects by the first path on which the target node responds. pathSelector supplies the paths, which include
+// addrs. Some may be unreachable or lead to other nodes. As in Happy Eyeballs (RFC 8305), dialAny starts the next
+// attempt when one fails or after nextAddressDelay, and leaves the earlier attempts running.
 func (m *Mux) dialAny(ctx context.Context, target dialTarget, addrs []*net.UDPAddr) (*peerConn, error) {
 	handshakeCtx, cancel := context.WithCancel(ctx)
-	results := make(chan handshakeResult, len(addrs)) // each attempt sends exactly once
-	started := 0
-	startNext := func() {
-		addr := addrs[started]
-		started++
-		m.group.Go(func() { // exits when the handshake ends, after at most handshakeTimeout
-			q, err := m.dialQUIC(handshakeCtx, target, addr)
-			results <- handshakeResult{addr, q, err}
-		})
-	}
-	attemptErrs := make([]error, 0, len(addrs)) // one entry per result received, with nil for a success
+	results := make(chan handshakeResult) // each attempt sends exactly once, and every result is received
+	running := 0
 	defer func() {
 		cancel()
-		for range started - len(attemptErrs) { // close the connections of attempts that finish too late
+		for range running { // close the connections of attempts that finish too late
 			if result := <-results; result.quicConn != nil {
 				// codeRetired is the QUIC error code for a connection that is no longer needed.
 				_ = result.quicConn.CloseWithError(codeRetired, "another address of the name answered first")
 			}
 		}
 	}()
-	for startNext(); len(attemptErrs) < len(addrs); {
-		var next <-chan time.Time
-		if started < len(addrs) {
-			next = time.After(nextAddressDelay)
+	paths := pathSelector{m: m, target: target, given: addrs, startedAt: time.Now()}
+	var failures []error
+	for ctx.Err() == nil {
+		delay := pathPollInterval
+		if addr := paths.next(); addr != nil {
+			running, delay = running+1, nextAddressDelay
+			m.group.Go(func() { // exits when the handshake ends, after at most handshakeTimeout
+				q, err := m.dialQUIC(handshakeCtx, target, addr)
+				results <- handshakeResult{addr, q, err}
+			})
+		} else if running == 0 && !paths.expectsRoute() {
+			break
 		}
 		select {
-		case <-next:
-			startNext()
+		case <-ctx.Done():
+		case <-time.After(delay):
 		case result := <-results:
+			running--
 			c, err := m.completeDial(ctx, result, target) // exchanges weir's own greeting with the peer, and registers the connection
-			if err != nil && len(addrs) > 1 {
+			if err == nil || target.id != "" && rejectsAnyPath(err) {
+				return c, err
+			}
+			if len(addrs) > 1 {
 				err = fmt.Errorf("%s: %w", result.addr, err)
 			}
-			attemptErrs = append(attemptErrs, err)
-			if err == nil {
-				return c, nil
-			}
-			if started < len(addrs) {
-				startNext()
-			}
+			failures = append(failures, err)
 		}
 	}
-	return nil, mostInformativeError(attemptErrs)
+	if len(failures) == 0 {
+		return nil, ErrNoAnswer
+	}
+	return nil, mostInformativeError(failures)
 }
 
 // mostInformativeError selects the failure to report. An error response from a node ranks above a timeout. Having dialed

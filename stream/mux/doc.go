@@ -21,6 +21,9 @@
 // on a connection. Two nodes may have several connections of a class, which are numbered, so the table of connections
 // is keyed by node ID, class and that number (conn_table.go).
 //
+// Callers address nodes by ID, and the Mux chooses the path (dial_paths.go). Where UDP does not connect two nodes, a second
+// quic.Transport sends their packets through a relay or an ssh session (relay.go). DESIGN.md has the reasons.
+//
 // The cluster secret can be rotated while connections are open. secret_set.go covers new connections, and
 // secret_proof.go covers those that are already open.
 //
@@ -31,9 +34,10 @@
 //
 // Mux.Run waits for all of these goroutines:
 //
-//   - the accept loop, the packet reader and the packet handler;
+//   - the two accept loops, the packet reader and the packet handler;
 //   - one per connection, which accepts its streams;
 //   - one per accepted stream, which runs the handler;
+//   - those of the tunnels and routes;
 //   - one per dial, and one per draining connection.
 //
 // Mux.Beat, which exchanges heartbeats with a node, starts two goroutines of its own and waits for them. The goroutines

@@ -6,6 +6,7 @@ import (
 	"encoding/binary"
 	"net"
 	"net/netip"
+	"sync"
 	"syscall"
 
 	"golang.org/x/net/ipv4"
@@ -34,6 +35,7 @@ type groConn struct {
 	*net.UDPConn
 	rawConn     syscall.RawConn
 	onRawPacket func(b []byte, from net.Addr) // must not retain b
+	sources     sync.Map                      // remote netip.AddrPort -> control message that selects the source address
 
 	// The following fields belong to the single reading goroutine.
 	buf          []byte

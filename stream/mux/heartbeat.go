@@ -262,6 +262,7 @@ func (h *heartbeatSender) readEchoes(lastEchoed *atomic.Uint64) error {
 			return err
 		}
 		lastEchoed.Store(msg.seq())
+		h.stream.conn.heartbeatAt.Store(time.Now().UnixNano())
 		wait.Notify(h.peerResponded)
 	}
 }
@@ -294,7 +295,12 @@ func echoHeartbeats(_ context.Context, _ Peer, c net.Conn) {
 		}
 		if isRemote && msg.lastEchoed() > last {
 			last = msg.lastEchoed()
+			s.conn.heartbeatAt.Store(time.Now().UnixNano())
 			wait.Notify(s.conn.peerHeartbeat)
 		}
 	}
+}
+
+func (c *peerConn) hasRecentHeartbeat() bool {
+	return time.Since(time.Unix(0, c.heartbeatAt.Load())) < maxMissedHeartbeats*heartbeatInterval
 }

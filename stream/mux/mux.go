@@ -19,6 +19,7 @@ import (
 
 	"github.com/quic-go/quic-go"
 
+	"weir/stream/mux/internal/tunnel"
 	"weir/topology"
 )
 
@@ -55,7 +56,7 @@ const maxNodeIDBytes = 64
 type Peer struct {
 	ID    topology.NodeID
 	Boot  uint64 // incarnation number, which increases with each start
-	Addr  string // the UDP address from which it connected
+	Addr  string // the UDP address from which it connected; "" if it came through a tunnel
 	Epoch uint64 // epoch of its copy of the cluster state when it connected
 }
 
@@ -87,6 +88,9 @@ type Config struct {
 	Doubts func(topology.NodeID) bool
 	// Reached is the simulator's coverage hook, and is called when a rare branch is taken. It may be nil.
 	Reached func(branch string)
+	// Directory describes the cluster. If it is nil, the Mux looks for no relays.
+	Directory Directory
+	NoRelay   bool // forward no packets for other nodes
 }
 
 // Validate returns an error that names the first invalid field.
@@ -119,12 +123,16 @@ type Mux struct {
 	secretRetired chan struct{} // signaled when a peer reports that the cluster has replaced our secret and no longer accepts it
 	superseded    chan struct{} // signaled when a newer incarnation of this node is known to be running
 	transport     *quic.Transport
+	// tunnelTransport has the connections to peers that UDP does not reach. Its packets travel through router.
+	tunnelTransport *quic.Transport
+	router          *tunnel.Router
 
 	// The handlers are immutable once Run is called.
 	handlers      map[Kind]streamHandler
 	packetHandler func(b []byte, from net.Addr)
 
 	conns       *connTable
+	external    externalPeers
 	packetQueue chan rawPacket             // raw packets that wait for packetHandler
 	tasks       chan func(context.Context) // functions for Run to start in group
 	stopping    chan struct{}              // closed when Run starts to shut down
@@ -153,6 +161,9 @@ func New(cfg Config) (*Mux, error) {
 	}
 	if cfg.Slack == nil {
 		cfg.Slack = func() time.Duration { return 0 }
+	}
+	if cfg.Directory == nil {
+		cfg.Directory = emptyDirectory{}
 	}
 	cfg.Log = cmp.Or(cfg.Log, slog.New(slog.DiscardHandler))
 	if cfg.ResetSecret == nil {
@@ -191,6 +202,7 @@ func New(cfg Config) (*Mux, error) {
 		ConnContext:         m.admitHandshake,
 		Tracer:              dropCounter{&m.droppedPackets}, // counts the packets that quic-go drops because a queue is full
 	}
+	m.initTunnels(&keys.resetKey)
 	return m, nil
 }
 
@@ -227,16 +239,22 @@ func (m *Mux) Run(ctx context.Context) error {
 		close(m.stopping)
 		return errors.Join(fmt.Errorf("listen on %s: %w", m.cfg.Conn.LocalAddr(), err), m.cfg.Conn.Close())
 	}
+	tunnelListener, err := m.tunnelTransport.Listen(server, conf)
+	if err != nil {
+		close(m.stopping)
+		return errors.Join(fmt.Errorf("listen on tunnels: %w", err), m.transport.Close(), m.cfg.Conn.Close())
+	}
 	m.logSmallSocketBuffer()
 	var socketErr error // written before cancel, read after group.Wait
 	m.group.Go(func() {
 		socketErr = m.acceptLoop(ctx, ln)
 		cancel(socketErr)
 	})
+	m.group.Go(func() { _ = m.acceptLoop(ctx, tunnelListener) }) // has no socket that could fail
 	m.group.Go(func() { m.readPackets(ctx) })
 	m.group.Go(func() { m.dispatchPackets(ctx) })
 	m.runTasks(ctx)
-	return errors.Join(socketErr, ln.Close(), m.transport.Close(), m.cfg.Conn.Close())
+	return errors.Join(socketErr, tunnelListener.Close(), m.tunnelTransport.Close(), ln.Close(), m.transport.Close(), m.cfg.Conn.Close())
 }
 
 // runTasks starts a goroutine for each submitted task until ctx is done. It then rejects new tasks and connections,
@@ -251,6 +269,7 @@ func (m *Mux) runTasks(ctx context.Context) {
 	}
 	close(m.stopping)
 	m.conns.close()
+	m.router.Close()
 	m.group.Wait()
 }
 
@@ -267,7 +286,8 @@ func (m *Mux) submitTask(ctx context.Context, f func(context.Context)) error {
 	}
 }
 
-// Open opens a stream to the node id, over an existing connection or over one that it dials to addr. Open has
+// Open opens a stream to the node id, over an existing connection or over a new one. addr is the address that the
+// node advertises, and one of several paths that a dial tries (pathSelector). Open has
 // already written the kind byte when it returns. The peer may still reject the stream, in which case the first Read
 // fails. An empty id accepts whichever node of the cluster is at addr, which is useful for seed addresses. This
 // node's own ID yields an in-memory pipe.
@@ -332,14 +352,23 @@ type Path struct {
 	RTT  time.Duration `json:"rtt"`  // smoothed (RFC 9002, section 5.3)
 	Sent uint64        `json:"sent"` // packets
 	Lost uint64        `json:"lost"`
+	// Relay and Missing are as in Route.
+	Relay   topology.NodeID `json:"relay,omitempty"`
+	Missing bool            `json:"missing,omitempty"`
 }
 
-// Paths returns the network statistics for each peer to which this node has a data connection.
+// Paths returns the network statistics for each peer to which this node has a data connection, or no direct path.
 func (m *Mux) Paths() map[topology.NodeID]Path {
 	paths := make(map[topology.NodeID]Path)
 	for _, c := range m.conns.dataConns() {
 		sum, stats := paths[c.peer.ID], c.quicConn.ConnectionStats()
-		paths[c.peer.ID] = Path{max(sum.RTT, stats.SmoothedRTT), sum.Sent + stats.PacketsSent, sum.Lost + stats.PacketsLost}
+		paths[c.peer.ID] = Path{RTT: max(sum.RTT, stats.SmoothedRTT), Sent: sum.Sent + stats.PacketsSent, Lost: sum.Lost + stats.PacketsLost}
+	}
+	for peer, route := range m.Routes() {
+		if path := paths[peer]; route.Relay != "" || route.Missing {
+			path.RTT, path.Relay, path.Missing = max(path.RTT, route.RTT), route.Relay, route.Missing
+			paths[peer] = path
+		}
 	}
 	return paths
 }

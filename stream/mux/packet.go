@@ -11,6 +11,8 @@ import (
 	"github.com/quic-go/quic-go/qlog"
 	"github.com/quic-go/quic-go/qlogwriter"
 	"golang.org/x/sys/unix"
+
+	"weir/topology"
 )
 
 // Raw packets are plain UDP datagrams that share the socket with QUIC. Gossip uses them. Each starts with a two-byte
@@ -59,6 +61,27 @@ func (m *Mux) Send(b []byte, addr string) error {
 	return nil
 }
 
+// SendTo is like Send, for the node id that advertises addr. If that address is not known to lead to the node, the packet
+// takes the path of the node's connections instead.
+func (m *Mux) SendTo(b []byte, id topology.NodeID, addr string) error {
+	observed, isConnected := m.conns.observedAddr(id)
+	route := m.router.Route(id)
+	advertisedWorks := isConnected && observed.String() == addr && !isIndirect(id, route)
+	switch {
+	case advertisedWorks, len(b) > maxPacketPayload:
+	case route.Hop != "":
+		m.router.SendRaw(id, b)
+		return nil
+	case isConnected:
+		// The route's tunnel will keep a connection open, and with it the mapping of the peer's NAT. Until then the packet goes
+		// to both addresses, because the connection may be to an incarnation that has died.
+		m.router.Request(id)
+		_ = m.Send(b, addr) // There may be no route to a private address.
+		addr = observed.String()
+	}
+	return m.Send(b, addr)
+}
+
 // Dropped returns the number of packets that this node has dropped because a queue was full.
 func (m *Mux) Dropped() uint64 { return m.droppedPackets.Load() }
 
@@ -91,8 +114,12 @@ func (m *Mux) enqueuePacket(b []byte, from net.Addr) {
 		m.foreignPackets.Add(1)
 		return
 	}
+	m.enqueuePayload(b[packetHeaderBytes:], from)
+}
+
+func (m *Mux) enqueuePayload(payload []byte, from net.Addr) {
 	select {
-	case m.packetQueue <- rawPacket{append([]byte(nil), b[packetHeaderBytes:]...), from}:
+	case m.packetQueue <- rawPacket{append([]byte(nil), payload...), from}:
 	default:
 		m.droppedPackets.Add(1)
 	}

@@ -7,6 +7,7 @@ import (
 
 	"github.com/quic-go/quic-go"
 
+	"weir/stream/mux/internal/tunnel"
 	"weir/topology"
 )
 
@@ -41,6 +42,10 @@ const (
 // kill the connection.
 const quicPacketBytes = 1200
 
+// tunneledPacketBytes is the size of a QUIC packet in a tunnel, which has no MTU. The pacer of quic-go assumes this
+// initial size, and with a larger one it busy-waits.
+const tunneledPacketBytes = 1280
+
 func quicConfig() *quic.Config {
 	return &quic.Config{
 		HandshakeIdleTimeout:           handshakeTimeout,
@@ -63,6 +68,9 @@ func quicConfig() *quic.Config {
 func (m *Mux) quicConfigFor(addr net.Addr) *quic.Config {
 	c := quicConfig()
 	c.DisablePathMTUDiscovery = m.smallPacketsOnly.Load() || !isLoopback(addr)
+	if isTunneled(addr) {
+		c.InitialPacketSize = tunneledPacketBytes
+	}
 	// Slack is extra time that is allowed while this process is starved of CPU.
 	c.HandshakeIdleTimeout += m.cfg.Slack()
 	return c
@@ -81,6 +89,11 @@ func (m *Mux) Narrow(id topology.NodeID, addr string) {
 		// codeRetired is the QUIC error code for a connection that is replaced or no longer needed.
 		c.close(codeRetired, "large packets are lost")
 	}
+}
+
+func isTunneled(addr net.Addr) bool {
+	_, ok := addr.(tunnel.Addr)
+	return ok
 }
 
 func isLoopback(addr net.Addr) bool {

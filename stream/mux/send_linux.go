@@ -16,7 +16,10 @@ import (
 // heartbeats could wait behind data for seconds. Datagrams need no lock, because the kernel sends each one atomically.
 func (c *groConn) WriteMsgUDP(b, oob []byte, addr *net.UDPAddr) (n, oobn int, err error) {
 	sent := false
-	_ = c.rawConn.Control(func(fd uintptr) { sent = trySend(int(fd), b, oob, addr) })
+	_ = c.rawConn.Control(func(fd uintptr) {
+		var control [maxControlBytes]byte
+		sent = trySend(int(fd), b, c.withPinnedSource(control[:], oob, addr), addr)
+	})
 	if sent {
 		return len(b), len(oob), nil
 	}
