@@ -4,22 +4,33 @@ import (
 	"crypto/aes"
 	"crypto/cipher"
 	"crypto/hkdf"
+	"crypto/rand"
 	"crypto/sha256"
 	"encoding/binary"
 	"errors"
 	"fmt"
+
+	"golang.org/x/crypto/chacha20poly1305"
 )
 
 const (
 	// secretBytes is the length of a cluster secret.
 	secretBytes = 32
-	// cipherOverheadBytes is what encryption adds to a packet: a version byte, the nonce and the authentication tag.
-	cipherOverheadBytes = 1 + 12 + 16
+	// cipherOverheadBytes is the most that encryption adds to a packet: a version byte, the nonce and the authentication tag.
+	cipherOverheadBytes = 1 + chacha20poly1305.NonceSizeX + chacha20poly1305.Overhead
 	// maxPacketBytes is the maximum size of an encrypted gossip packet. The multiplexer that shares the UDP port with QUIC
 	// adds two bytes. That makes 1200, the size of QUIC's initial packets, which every network path must carry.
 	maxPacketBytes = 1198
+)
 
-	cipherVersion = 1
+// cipherVersion is the first byte of a packet, and names its cipher. Both ciphers use random nonces.
+type cipherVersion byte
+
+const (
+	// cipherAESGCM is AES-256-GCM, the only cipher of releases before 0.7.0. Its 96-bit nonces limit a key to 2^32 packets.
+	cipherAESGCM cipherVersion = 1
+	// cipherXChaCha is XChaCha20-Poly1305, whose 192-bit nonces impose no practical limit.
+	cipherXChaCha cipherVersion = 2
 )
 
 // These are message types of hashicorp/memberlist, the gossip library (see its net.go). The first byte of a message is
@@ -35,11 +46,11 @@ var (
 	errCompressed = errors.New("the message is compressed, and weir never compresses gossip")
 )
 
-// packetCipher encrypts and authenticates gossip packets with AES-256-GCM, under a key derived from the cluster secret.
+// packetCipher encrypts and authenticates gossip packets under keys that are derived from the cluster secret.
 // Packets from another cluster therefore fail to decrypt. weir does not use memberlist's built-in encryption, because it
 // must inspect the plaintext in order to reject compressed messages. The gossip that memberlist exchanges over streams
 // instead of packets needs no such encryption, because those streams run inside mutual TLS.
-type packetCipher struct{ aead cipher.AEAD }
+type packetCipher map[cipherVersion]cipher.AEAD
 
 func newPacketCipher(secret []byte) (packetCipher, error) {
 	key, err := hkdf.Key(sha256.New, secret, nil, "weir gossip 1", 32)
@@ -50,11 +61,32 @@ func newPacketCipher(secret []byte) (packetCipher, error) {
 	if err != nil {
 		return packetCipher{}, fmt.Errorf("gossip cipher: %w", err)
 	}
-	aead, err := cipher.NewGCMWithRandomNonce(block)
+	gcm, err := cipher.NewGCMWithRandomNonce(block)
 	if err != nil {
 		return packetCipher{}, fmt.Errorf("gossip cipher: %w", err)
 	}
-	return packetCipher{aead}, nil
+	if key, err = hkdf.Key(sha256.New, secret, nil, "weir gossip 2", chacha20poly1305.KeySize); err != nil {
+		return packetCipher{}, fmt.Errorf("derive the gossip key: %w", err)
+	}
+	xchacha, err := chacha20poly1305.NewX(key)
+	if err != nil {
+		return packetCipher{}, fmt.Errorf("gossip cipher: %w", err)
+	}
+	return packetCipher{cipherAESGCM: gcm, cipherXChaCha: xchacha}, nil
+}
+
+// cipherFor returns the best cipher that the member with the given memberlist name is known to support.
+func (g *Gossip) cipherFor(name string) cipherVersion {
+	g.mu.Lock()
+	m := g.members[nodeIDFromName(name)]
+	g.mu.Unlock()
+	var major, minor int
+	_, _ = fmt.Sscanf(m.Version, "%d.%d", &major, &minor) // An unknown release counts as 0.0.
+	supportsXChaCha := major > 0 || minor >= 7
+	if supportsXChaCha && name == memberlistName(m.ID, m.Boot) { // Another incarnation may run another release.
+		return cipherXChaCha
+	}
+	return cipherAESGCM
 }
 
 // keyring holds a cipher for each secret that the node accepts, oldest first. There are several while the secret is
@@ -86,19 +118,26 @@ func (g *Gossip) SetSecrets(secrets [][]byte) (err error) {
 }
 
 // encrypt returns the encrypted packet in a new slice.
-func (c packetCipher) encrypt(b []byte) []byte {
-	out := make([]byte, 1, len(b)+cipherOverheadBytes)
-	out[0] = cipherVersion
-	return c.aead.Seal(out, nil, b, out[:1])
+func (c packetCipher) encrypt(b []byte, version cipherVersion) []byte {
+	aead := c[version]
+	out := make([]byte, 1+aead.NonceSize(), len(b)+cipherOverheadBytes) // GCM has size 0, and adds its own nonce.
+	out[0] = byte(version)
+	_, _ = rand.Read(out[1:]) // never fails
+	return aead.Seal(out, out[1:], b, out[:1])
 }
 
 // decrypt returns the plaintext in a new slice. It rejects compressed messages, because a short one can expand to many
 // times its size.
 func (c packetCipher) decrypt(b []byte) ([]byte, error) {
-	if len(b) < cipherOverheadBytes || b[0] != cipherVersion {
+	if len(b) == 0 {
 		return nil, errDecrypt
 	}
-	plain, err := c.aead.Open(nil, nil, b[1:], b[:1])
+	aead := c[cipherVersion(b[0])]
+	if aead == nil || len(b) < 1+aead.NonceSize()+aead.Overhead() {
+		return nil, errDecrypt
+	}
+	nonceEnd := 1 + aead.NonceSize()
+	plain, err := aead.Open(nil, b[1:nonceEnd], b[nonceEnd:], b[:1])
 	if err != nil {
 		return nil, errDecrypt
 	}

@@ -205,6 +205,7 @@ func (g *Gossip) Run(ctx context.Context) error {
 	defer g.transport.close()
 	defer context.AfterFunc(ctx, g.transport.closeStreams)()
 	g.transport.setDialContext(ctx)
+	g.transport.cipherFor = g.cipherFor
 	list, err := memberlist.Create(g.memberlistConfig())
 	if err != nil {
 		return fmt.Errorf("gossip as %s: %w", g.self.ID, err)

@@ -6,11 +6,14 @@ import (
 	"fmt"
 	"net"
 	"net/netip"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
 
 	"github.com/hashicorp/memberlist"
+
+	"weir/topology"
 )
 
 const (
@@ -29,6 +32,12 @@ const (
 
 var errStreamTooLong = fmt.Errorf("the stream has more than %d bytes", maxStreamBytes)
 
+// nodeSender is a Net that finds a node by its ID. An address may not suffice: containers on different hosts share
+// addresses, and a node behind a NAT advertises one that others cannot reach.
+type nodeSender interface {
+	SendTo(b []byte, id topology.NodeID, addr string) error
+}
+
 // memberlistTransport implements the transport of hashicorp/memberlist on top of a Net, the node's network endpoint, so
 // that gossip shares the node's UDP port and QUIC connections. It encrypts packets, and bounds the resources that peers
 // can consume.
@@ -41,11 +50,13 @@ type memberlistTransport struct {
 	inboundSem chan struct{} // semaphore that limits inbound streams to maxInboundStreams
 	done       chan struct{} // closed by close
 
+	// cipherFor selects the cipher for the member with a given name. It is set before memberlist starts.
+	cipherFor func(name string) cipherVersion
 	// dialContext supplies a context for each dial, since memberlist passes none. It is set before memberlist starts.
 	dialContext func(time.Duration) (context.Context, context.CancelFunc)
 
 	mu          sync.Mutex
-	openStreams map[*limitedStream]struct{}
+	openStreams []*limitedStream
 	closed      bool
 }
 
@@ -54,11 +65,11 @@ var _ memberlist.NodeAwareTransport = (*memberlistTransport)(nil)
 func newTransport(n Net, cipher packetCipher, self netip.AddrPort) *memberlistTransport {
 	t := &memberlistTransport{
 		net: n, self: self,
-		packets:     make(chan *memberlist.Packet, maxQueuedPackets),
-		streams:     make(chan net.Conn),
-		inboundSem:  make(chan struct{}, maxInboundStreams),
-		done:        make(chan struct{}),
-		openStreams: make(map[*limitedStream]struct{}),
+		cipherFor:  func(string) cipherVersion { return cipherAESGCM },
+		packets:    make(chan *memberlist.Packet, maxQueuedPackets),
+		streams:    make(chan net.Conn),
+		inboundSem: make(chan struct{}, maxInboundStreams),
+		done:       make(chan struct{}),
 	}
 	t.keyring.Store(&keyring{cipher})
 	return t
@@ -82,9 +93,9 @@ func (t *memberlistTransport) closeStreams() {
 	t.mu.Lock()
 	t.closed = true
 	open := t.openStreams
-	t.openStreams = make(map[*limitedStream]struct{})
+	t.openStreams = nil
 	t.mu.Unlock()
-	for s := range open {
+	for _, s := range open {
 		s.Conn.Close()
 	}
 }
@@ -133,7 +144,7 @@ func (t *memberlistTransport) handleStream(c net.Conn) {
 func (t *memberlistTransport) trackStream(c net.Conn) *limitedStream {
 	s := &limitedStream{Conn: c, remaining: maxStreamBytes, transport: t, closed: make(chan struct{})}
 	t.mu.Lock()
-	t.openStreams[s] = struct{}{}
+	t.openStreams = append(t.openStreams, s)
 	closed := t.closed
 	t.mu.Unlock()
 	if closed {
@@ -148,16 +159,23 @@ func (t *memberlistTransport) FinalAdvertiseAddr(string, int) (net.IP, int, erro
 }
 
 func (t *memberlistTransport) WriteToAddress(b []byte, a memberlist.Address) (time.Time, error) {
-	return t.WriteTo(b, a.Addr)
+	// While the cluster's secret is being rotated, the keyring has a key for both the old and the new secret. Encrypt with
+	// the old one, which comes first, because some nodes may not have the new one yet.
+	packet := (*t.keyring.Load())[0].encrypt(b, t.cipherFor(a.Name))
+	var err error
+	if byID, ok := t.net.(nodeSender); ok && a.Name != "" {
+		err = byID.SendTo(packet, nodeIDFromName(a.Name), a.Addr)
+	} else {
+		err = t.net.Send(packet, a.Addr)
+	}
+	if err != nil {
+		return time.Time{}, fmt.Errorf("send gossip to %s: %w", a.Addr, err)
+	}
+	return time.Now(), nil
 }
 
 func (t *memberlistTransport) WriteTo(b []byte, addr string) (time.Time, error) {
-	// While the cluster's secret is being rotated, the keyring has a key for both the old and the new secret. Encrypt with
-	// the old one, which comes first, because some nodes may not have the new one yet.
-	if err := t.net.Send((*t.keyring.Load())[0].encrypt(b), addr); err != nil {
-		return time.Time{}, fmt.Errorf("send gossip to %s: %w", addr, err)
-	}
-	return time.Now(), nil
+	return t.WriteToAddress(b, memberlist.Address{Addr: addr})
 }
 
 func (t *memberlistTransport) DialTimeout(addr string, d time.Duration) (net.Conn, error) {
@@ -212,7 +230,7 @@ func (s *limitedStream) Close() error {
 	err := s.Conn.Close()
 	s.closeOnce.Do(func() {
 		s.transport.mu.Lock()
-		delete(s.transport.openStreams, s)
+		s.transport.openStreams = slices.DeleteFunc(s.transport.openStreams, func(other *limitedStream) bool { return other == s })
 		s.transport.mu.Unlock()
 		close(s.closed)
 	})
