@@ -93,6 +93,9 @@ type Config struct {
 	// requires Join.
 	Ephemeral bool
 
+	// NoRelay keeps the node from forwarding packets between nodes that have no direct path. It may still use relays.
+	NoRelay bool
+
 	// DeadLetters enables dead letters. A record that a role of this node cannot handle is then stored in DataDir, or in the
 	// data directory of another node. While no node has a data directory, the record waits. If DeadLetters is false, such a
 	// record fails its pipeline.

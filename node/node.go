@@ -45,6 +45,7 @@ import (
 	"weir/internal/state/shardhost"
 	"weir/node/admin"
 	"weir/node/api"
+	"weir/node/internal/netpaths"
 	"weir/node/internal/secretrotation"
 	"weir/node/letters"
 	"weir/node/links"
@@ -72,6 +73,9 @@ type Node struct {
 	slack     timeoutSlack   // extends timeouts while the machine is overloaded
 	peerSlack peerSlackTable // extends the timeouts for peers that are overloaded
 	idle      idleTracker    // switches to idle mode, in which no heartbeats are sent, while the node holds no records
+
+	pathNotices netpaths.NoticeTable   // on a voter, which nodes lack direct paths
+	currentAddr atomic.Pointer[string] // self.Addr, until the machine gets another address
 
 	mux           *mux.Mux
 	gossip        *gossip.Gossip
@@ -132,6 +136,7 @@ func New(cfg Config) (*Node, error) {
 	if cfg.Ephemeral {
 		n.self.Tags = append(slices.Clone(n.self.Tags), topology.TagEphemeral)
 	}
+	n.currentAddr.Store(new(n.self.Addr))
 	n.log = cfg.Log.With("node", dir.ID)
 	// Records that wait at a merge or an ordered role go to the data directory if they exceed the memory budget.
 	n.budget.SpillTo(cfg.DataDir, n.log)
@@ -184,6 +189,7 @@ func (n *Node) buildComponents() error {
 		LogID: func() uint64 { return n.consensus.State().LogID },
 		Epoch: func() uint64 { return n.consensus.State().Epoch }, Reached: n.cfg.Hooks.rarePathHook(),
 		Slack: n.slack.extraWait, PeerSlack: n.peerSlack.lookup, ResetSecret: n.dir.statelessResetSecret(), Doubts: n.isSuspectLeader,
+		Directory: muxDirectory{n}, NoRelay: n.cfg.NoRelay,
 	})
 	if err != nil {
 		return err
@@ -274,7 +280,7 @@ func (n *Node) buildComponents() error {
 		// Places returns the zone and machine of each node. Together is the number of nodes that are launched at the same time,
 		// which the leader adds to the roster all at once.
 		Reports: n.Reports, Places: n.voterLocations, Slack: n.slack.extraWait, PeerSlack: n.peerSlack.lookup, Log: n.log,
-		Together: n.cfg.Together, MembersChanged: n.gossip.Changed,
+		Together: n.cfg.Together, MembersChanged: n.gossip.Changed, IndirectPeers: n.pathNotices.Indirect,
 		Audit: func(ctx context.Context, pipeline string) (bool, string) {
 			result := n.Audit(ctx, pipeline)
 			return result.Pending, result.Failure
@@ -411,6 +417,7 @@ func (n *Node) startComponents(ctx context.Context, g *errgroup.Group, initial *
 	g.Go(func() error { return n.watchForRetiredSecret(ctx) })
 	g.Go(func() error { return n.checkEphemeralSupport(ctx) })
 	g.Go(func() error { return n.watchForReplacement(ctx) })
+	g.Go(func() error { n.watchPaths(ctx); return nil })
 	g.Go(func() error { n.rotator.Run(ctx); return nil })
 	g.Go(func() error { n.dir.watchForRemoval(ctx, n.log); return nil })
 	g.Go(func() error { return wrapComponentError("events", n.WatchEvents(ctx, initial)) })
@@ -433,6 +440,10 @@ func wrapComponentError(component string, err error) error {
 func (n *Node) buildAPIRoutes(ctx context.Context) *api.Table {
 	t := api.NewTable(ctx, api.Config{Version: Version, Source: n, TokenOf: n.TokenOf, Log: n.log})
 	n.Routes(t) // the admin routes
+	api.Add(t, api.RightLook, "GET /v1/network", "Show how the nodes reach each other",
+		func(ctx context.Context, _ *struct{}) (*api.Answer[api.Network], error) {
+			return api.Reply(n.Network(ctx))
+		})
 	n.processors.Routes(t)
 	n.rotator.RegisterRoutes(t)
 	n.shipping.registerRoutes(t)

@@ -79,6 +79,8 @@ func (n *Node) registerHandlers() {
 	handlers[haltRPCName] = peers.Once(n.runner.Halt)
 	handlers[jobCapacityCall] = peers.Once(n.runner.AnswerLoads)
 	handlers[slackReportCall] = peers.Once(n.peerSlack.handleReport)
+	handlers[networkReportCall] = peers.Once(n.handleNetworkReport)
+	handlers[pathNoticeCall] = peers.Once(n.handlePathNotice)
 	handlers[lastBootCall] = peers.Once(n.handleLastBoot)
 	handlers[tapProgressCall] = peers.Once(n.runner.AnswerFlow)
 	handlers["ship/variables"] = peers.Once(n.shipping.handleVariables)

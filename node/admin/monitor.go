@@ -115,6 +115,7 @@ func (m *monitor) clusterStatus(ctx context.Context) (api.Status, error) {
 	st := survey.Status(s, m.cfg.Self.ID, m.cfg.Gossip.Members(), m.cfg.Consensus.Quorum())
 	st.Cluster, st.Rules = m.cfg.clusterName(), s.Rules                                  // Rules is the feature version
 	addLocationsAndRisks(&st, s, gossip.Places(m.cfg.Gossip.Members(), m.cfg.Simulated)) // Places: each node's machine and zone
+	st.Risks = append(st.Risks, voterPathRisks(s.Voters, survey)...)
 	// The quorum may be that of a successor which s does not show yet, as after this node was frozen.
 	if st.Quorum && s.Leader == m.cfg.Self.ID && !m.cfg.Consensus.ConfirmedLeader() {
 		st.Leader = ""

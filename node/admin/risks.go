@@ -1,11 +1,13 @@
 package admin
 
 import (
+	"cmp"
 	"maps"
 	"slices"
 
 	"weir/consensus"
 	"weir/node/api"
+	"weir/node/report"
 	"weir/topology"
 )
 
@@ -78,4 +80,19 @@ func stoppedRoles(s *consensus.State, nodes []topology.Node, wouldFail func(topo
 		}
 	}
 	return roles
+}
+
+// voterPathRisks returns a risk for each pair of responsive voters that has no direct network path.
+func voterPathRisks(voters []topology.NodeID, survey report.Survey) (risks []api.Risk) {
+	voters = slices.DeleteFunc(slices.Sorted(slices.Values(voters)), func(id topology.NodeID) bool { return !survey.Answered[id] })
+	for i, a := range voters {
+		for _, b := range voters[i+1:] {
+			toB, toA := survey.Last[a].Paths[b], survey.Last[b].Paths[a]
+			isMissing := toB.Missing && toA.Missing // One end alone may be looking for an earlier incarnation.
+			if relay := cmp.Or(toB.Relay, toA.Relay); relay != "" || isMissing {
+				risks = append(risks, api.Risk{Voters: []string{string(a), string(b)}, Relay: string(relay)})
+			}
+		}
+	}
+	return risks
 }

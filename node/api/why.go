@@ -60,7 +60,8 @@ const (
 	CauseQuarantine  Cause = "quarantine" // records that were on a crashed node are being retried one at a time
 	CauseBranch      Cause = "branch"     // a merge or an ordered role waits for slow records upstream
 	CauseNetworkLoss Cause = "network-loss"
-	CauseLink        Cause = "link" // records wait for the round trip of a link
+	CauseRelay       Cause = "relay" // records wait for a node that forwards their packets
+	CauseLink        Cause = "link"  // records wait for the round trip of a link
 	CauseCPU         Cause = "cpu"
 	CauseBehind      Cause = "behind" // a tap lags or jobs are waiting, although no role is a bottleneck
 )

@@ -1,6 +1,7 @@
 package links
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -22,6 +23,9 @@ const (
 	// maxFailureGap is the longest time between two errors that count as the same outage. It exceeds one attempt to open the
 	// link plus the backoff before that attempt.
 	maxFailureGap = 3 * maxRetryDelay
+	// minMissingPathAge is how long a peer must have been without a path to count as unreachable. Gossip reports a peer
+	// that has died sooner.
+	minMissingPathAge = 5 * time.Second
 	// maxReportedLinks limits the failing links that status lists for a role, because a person reads the list.
 	maxReportedLinks = 3
 )
@@ -90,10 +94,11 @@ func (op *Opener) clearFailure(l topology.Link) {
 }
 
 // Troubles returns messages for weir status about the links of a role that do not work although gossip considers their
-// peers alive. edges has the stats of the role's edges. Links of lossy edges are listed separately, because the role does
-// not wait for them. Troubles also forgets the failures of links that work again.
+// peers alive. edges has the stats of the role's edges. Links of lossy edges, and those to ejected nodes, are listed
+// separately, because the role does not wait for them. Troubles also forgets the failures of links that work again.
 func (op *Opener) Troubles(pipeline, role string, edges []stream.EdgeStats) (lossless, lossy []string) {
 	now := time.Now()
+	p, _ := op.cfg.State().Pipeline(pipeline)
 	alive := make(map[topology.NodeID]bool)
 	for _, m := range op.cfg.Members() {
 		alive[m.ID] = m.State == gossip.StateAlive
@@ -105,7 +110,8 @@ func (op *Opener) Troubles(pipeline, role string, edges []stream.EdgeStats) (los
 		// Carrying lists the peers to which the edge has a working link.
 		works := func(st stream.EdgeStats) bool { return st.Edge == l.Edge && slices.Contains(st.Carrying, l.To) }
 		list := &lossless
-		if slices.ContainsFunc(edges, func(st stream.EdgeStats) bool { return st.Edge == l.Edge && st.Lossy }) {
+		_, isEjected := p.Ejection(l.Edge.To, l.To)
+		if isEjected || slices.ContainsFunc(edges, func(st stream.EdgeStats) bool { return st.Edge == l.Edge && st.Lossy }) {
 			list = &lossy
 		}
 		switch {
@@ -120,15 +126,40 @@ func (op *Opener) Troubles(pipeline, role string, edges []stream.EdgeStats) (los
 	return lossless[:min(len(lossless), maxReportedLinks)], lossy[:min(len(lossy), maxReportedLinks)]
 }
 
-// explainFailure describes why a link to a live peer does not work. A timeout most likely means that the network path
-// drops large packets, since the small heartbeats get through.
+// Unreachable returns the peers that are alive, but that this node reaches neither directly nor through a relay.
+func (op *Opener) Unreachable() map[topology.NodeID]bool {
+	if op.cfg.Mux == nil {
+		return nil
+	}
+	unreachable := make(map[topology.NodeID]bool)
+	for id, route := range op.cfg.Mux.Routes() {
+		isAlive := func(m gossip.Member) bool { return m.ID == id && m.State == gossip.StateAlive }
+		if route.Missing && route.Age >= minMissingPathAge && slices.ContainsFunc(op.cfg.Members(), isAlive) {
+			unreachable[id] = true
+		}
+	}
+	return unreachable
+}
+
+// explainFailure describes why a link to a live peer does not work. It blames the MTU for a timeout only on evidence:
+// the kernel knows that it is too small, or heartbeats, which are small, pass on the same path.
 func (op *Opener) explainFailure(to topology.NodeID, err error) string {
 	timeouts := []error{stream.ErrSilent, mux.ErrNoAnswer, os.ErrDeadlineExceeded, context.DeadlineExceeded}
 	if !slices.ContainsFunc(timeouts, func(timeout error) bool { return errors.Is(err, timeout) }) {
 		return err.Error()
 	}
-	addr := op.cfg.AddrOf(to)
-	return fmt.Sprintf("small packets get through to %s: %s", to, PathHint(addr))
+	route, isKnown := op.cfg.Mux.Routes()[to]
+	switch addr := cmp.Or(route.Addr, op.cfg.AddrOf(to)); {
+	case route.Relay != "":
+		return fmt.Sprintf("%s does not respond through the relay %s: see weir status network", to, route.Relay)
+	case route.Heartbeats:
+		return fmt.Sprintf("small packets get through to %s: %s", to, PathHint(addr))
+	case TooNarrow(addr):
+		return PathHint(addr)
+	case route.Missing || !isKnown:
+		return fmt.Sprintf("there is no network path to %s at %s: see weir status network", to, addr)
+	}
+	return fmt.Sprintf("%s does not respond: see weir status network", to)
 }
 
 // PathHint returns advice about the MTU of the path to an address: the packet size that QUIC needs, and the path's

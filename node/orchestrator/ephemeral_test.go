@@ -36,6 +36,7 @@ func TestEphemeralNodesAreDeclaredLost(t *testing.T) {
 		time.Sleep(ephemeralTimeout / 2)
 		b.expect(t, "dead [b dies returns]")
 
+		b.setResponsive("returns", true)
 		b.setMembers(spotMember("leaves", gossip.StateLeft), spotMember("returns", gossip.StateAlive))
 		time.Sleep(ephemeralTimeout * 3 / 4)
 		b.expect(t, "left [leaves]", "admit [returns]", "fail p", "give up [dies]")

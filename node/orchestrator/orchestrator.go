@@ -5,6 +5,7 @@
 // the nodes report, and proposes commands to reconcile the two. It:
 //
 //   - keeps the roster, the log's list of nodes, in step with gossip, and chooses the voters (this file);
+//   - prefers voters that reach each other directly, and readmits only nodes that it can reach (paths.go);
 //   - decides whether a voter that has stopped keeps its vote (voters_stopped.go);
 //   - hands the leadership to another voter if the leader's own failure would also stop the flow of records, which is
 //     called leader placement (leader_placement.go);
@@ -109,6 +110,8 @@ type Config struct {
 	// which returns a channel that is closed on the next membership change.
 	Together       int
 	MembersChanged func() <-chan struct{}
+	// IndirectPeers returns, by node, the peers to which it has no direct network path. It may be nil.
+	IndirectPeers func(now time.Time) map[topology.NodeID][]topology.NodeID
 }
 
 // Orchestrator runs on every node, but acts only while its node is the leader. Everything durable is in the replicated
@@ -134,6 +137,7 @@ type Orchestrator struct {
 	stableWaitSince  time.Time // when the wait for stable membership started
 	prevEpoch        uint64    // State.Epoch in the previous round
 
+	evicted    map[topology.NodeID]evictedNode   // the nodes that must respond to a probe before they are readmitted
 	ephemerals map[topology.NodeID]ephemeralNode // what the leader knows of each ephemeral node, to decide when it is lost
 
 	// Leader placement does nothing before nextPlacementAt. Both fields are kept across terms, so that they limit the
@@ -154,6 +158,9 @@ func New(cfg Config) *Orchestrator {
 	}
 	if cfg.Places == nil {
 		cfg.Places = func() map[topology.NodeID]topology.Place { return nil }
+	}
+	if cfg.IndirectPeers == nil {
+		cfg.IndirectPeers = func(time.Time) map[topology.NodeID][]topology.NodeID { return nil }
 	}
 	cfg.Voters = cmp.Or(cfg.Voters, defaultVoters)
 	o := &Orchestrator{cfg: cfg, startedAt: time.Now(), placementBackoff: wait.Backoff{Min: minPlacementBackoff, Max: maxPlacementBackoff}}
@@ -215,6 +222,7 @@ func (o *Orchestrator) reconcile(ctx context.Context, now time.Time) {
 		o.probedAliveAt = make(map[topology.NodeID]time.Time)
 		o.promotionFailedAt = make(map[topology.NodeID]time.Time)
 		o.problemSince, o.offerWaitSince = nil, nil
+		o.evicted = make(map[topology.NodeID]evictedNode)
 		o.ephemerals = make(map[topology.NodeID]ephemeralNode)
 		// Restart the delay after which an unreachable node's partitions are reassigned. This leader does not know when that
 		// node stopped reading.
@@ -227,6 +235,7 @@ func (o *Orchestrator) reconcile(ctx context.Context, now time.Time) {
 	// A node is admitted once it appears unchanged in both members and the baseline, which is normally the members of the
 	// previous round. While a launch group is starting, admissionBaseline holds all its nodes back until the last appears.
 	toAdmit := nodesToAdmit(s, members, o.admissionBaseline(members, now), o.cfg.Self)
+	toAdmit = o.withoutUnreachable(ctx, toAdmit, members, now)
 	if len(toAdmit) > 0 || o.prevMembers != nil && (s.Epoch != o.prevEpoch || !maps.EqualFunc(members, o.prevMembers, sameMember)) {
 		o.membersChangedAt = now
 	}
@@ -240,6 +249,7 @@ func (o *Orchestrator) reconcile(ctx context.Context, now time.Time) {
 	}
 	if dead := o.confirmDead(ctx, maybeDead, now); len(dead) > 0 {
 		o.proposeRosterChange(ctx, consensus.Evict(false, dead...), "evicted dead nodes", dead)
+		o.recordEvictions(s, dead)
 	}
 	o.expireEphemeralNodes(ctx, members, now)
 	o.raiseFeatureVersion(ctx, members)
@@ -348,6 +358,7 @@ func (o *Orchestrator) nextVoterChange(s *consensus.State, members map[topology.
 // chooseVoters selects the voters, and spreads them over zones and machines. Nodes that were launched as a group belong
 // to a single run on one machine, so there is no point in spreading them.
 func (o *Orchestrator) chooseVoters(s *consensus.State, alive, toRemove, raftStateLost, unresponsive map[topology.NodeID]bool, target int) consensus.Change {
+	alive = o.directlyConnected(s, alive, target)
 	if o.cfg.Together > 0 {
 		return consensus.ChooseVoters(s, o.cfg.Self, alive, toRemove, raftStateLost, unresponsive, target)
 	}

@@ -242,6 +242,19 @@ func TestRosterFollowsMembers(t *testing.T) {
 	})
 }
 
+func TestEvictedNodeMustRespondToReturn(t *testing.T) {
+	withFakeCluster(t, func(t *testing.T, b *fakeCluster) {
+		for _, state := range []gossip.State{gossip.StateAlive, gossip.StateDead, gossip.StateAlive} {
+			b.setMembers(liveMember("a"), withState(liveMember("b"), state))
+			time.Sleep(10 * time.Second)
+		}
+		b.expect(t, "admit [a]", "admit [b]", "dead [b]")
+		b.setResponsive("b", true)
+		time.Sleep(2 * readmissionProbeInterval)
+		b.expect(t, "admit [b]")
+	})
+}
+
 func TestVotersChangeOnceMembershipIsStable(t *testing.T) {
 	withFakeCluster(t, func(t *testing.T, b *fakeCluster) {
 		p := consensus.Pipeline{Pipeline: topology.Pipeline{Name: "p", Roles: []topology.Role{{Name: "tap", Kind: topology.KindTap}}}}

@@ -91,6 +91,7 @@ func pinRoutes(routes map[topology.Edge]topology.Route, s *consensus.State, p co
 func (rn *Runner) reviewEjections(ctx context.Context, s *consensus.State) (pollAgain bool) {
 	maps.DeleteFunc(rn.backoffs, func(_ Key, b ejectionBackoff) bool { return time.Since(b.retryAt) > backoffResetDelay })
 	upgraded := hasSlots(s) && rn.allUpgraded(s)
+	unreachable := rn.Links.Unreachable()
 	var due []consensus.Command
 	for _, p := range s.Pipelines {
 		if p.Failed != nil {
@@ -101,8 +102,15 @@ func (rn *Runner) reviewEjections(ctx context.Context, s *consensus.State) (poll
 			key := Key{p.Name, r.Name}
 			keyed := r.Gather != "" || slices.ContainsFunc(full.Keys, func(k topology.EdgeKey) bool { return k.To == r.Name })
 			e, ejected := p.Ejection(r.Name, rn.Self.ID)
+			missing := rn.missingPathsOf(p, r.Name, unreachable)
+			if !ejected {
+				due = append(due, rn.pathEjections(s, key, missing)...)
+			}
 			switch {
-			case ejected && rn.canRejoin(key, e.Index):
+			case ejected && missing.cutOffFrom != "":
+				rn.stopCutOffRole(key, missing.cutOffFrom)
+				pollAgain = true
+			case ejected && !missing.lacksKeyedPath && rn.canRejoin(key, e.Index):
 				due = append(due, consensus.Reinstate(p.Name, e))
 			// Check again later if this node must stay ejected for now, or if some node does not count as upgraded. In the latter
 			// case, gossip may just not have reported a new node's release yet.

@@ -15,7 +15,7 @@ import (
 // A sink that fails on this node can withdraw, which leaves its role to other nodes, so that one bad machine does not
 // fail the pipeline. The node ejects itself from the role through the Raft log, and retries after a backoff.
 //
-// withdrawal is the cause with which a role's context is canceled when the role withdraws. It embeds the sink's error.
+// withdrawal is the cause with which a role's context is canceled when the role withdraws. It embeds the reason.
 // Only the goroutine of Runner.Run uses backoffExtended and expired.
 type withdrawal struct {
 	error
@@ -63,8 +63,8 @@ func (rr *roleRunner) tryWithdraw(err error) {
 }
 
 // enforceWithdrawalBackoff returns an error while a role that has withdrawn may not start again. The first call after a
-// withdrawal extends the role's backoff. Once that has passed, or the node is no longer ejected, it marks the withdrawal as
-// expired. rr may be nil.
+// withdrawal extends the role's backoff. Once that has passed and the next roles are reachable, or the node is no longer
+// ejected, it marks the withdrawal as expired. rr may be nil.
 func (rn *Runner) enforceWithdrawalBackoff(rr *roleRunner) error {
 	w := rr.activeWithdrawal()
 	if w == nil {
@@ -78,7 +78,8 @@ func (rn *Runner) enforceWithdrawalBackoff(rr *roleRunner) error {
 	}
 	// Read the latest state, because the one that the caller is acting on may be from before the ejection.
 	p, _ := rn.Consensus.State().Pipeline(rr.key.Pipeline)
-	if _, ejected := p.Ejection(rr.key.Role, rn.Self.ID); ejected && time.Now().Before(backoff.retryAt) {
+	mustWait := time.Now().Before(backoff.retryAt) || rn.missingPathsOf(p, rr.key.Role, rn.Links.Unreachable()).cutOffFrom != ""
+	if _, ejected := p.Ejection(rr.key.Role, rn.Self.ID); ejected && mustWait {
 		return w
 	}
 	w.expired = true

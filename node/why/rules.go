@@ -388,7 +388,7 @@ func blameProgram(r *roleLoad) *api.Limit {
 
 // checkPacketLoss detects network problems on an edge into the role.
 func checkPacketLoss(r *roleLoad) *api.Limit {
-	const advice = "Check the network between these machines, and its MTU."
+	const advice = "Check the network between these machines: see weir status network."
 	for _, e := range r.in {
 		for _, sender := range e.from.instances {
 			// Links has a message for each of the node's links that carries no records.
@@ -396,8 +396,8 @@ func checkPacketLoss(r *roleLoad) *api.Limit {
 				return e.blame(api.CauseNetworkLoss, advice, "On %s, %s.", sender.nodeID(), problem)
 			}
 			if path := sender.networkStats(r); path.Lost >= minSignificant && float64(path.Lost) >= minPacketLoss*float64(path.Sent) {
-				return e.blame(api.CauseNetworkLoss, advice, "The network loses %s of the packets of %s.",
-					api.Percent(float64(path.Lost)/float64(max(path.Sent, path.Lost))), sender.nodeID())
+				return cmp.Or(checkRelay(r), e.blame(api.CauseNetworkLoss, advice, "The network loses %s of the packets of %s.",
+					api.Percent(float64(path.Lost)/float64(max(path.Sent, path.Lost))), sender.nodeID()))
 			}
 		}
 	}
@@ -466,7 +466,8 @@ func checkSlowLink(r *roleLoad) *api.Limit {
 	if !ok || r.blocked() >= minBlocked {
 		return nil
 	}
-	return cmp.Or(checkCPU(r), checkCPU(e.from), e.blame(api.CauseLink, "Send blocks of lines, or start more nodes: the limit applies to each link.",
+	return cmp.Or(checkRelay(r), checkCPU(r), checkCPU(e.from), e.blame(api.CauseLink,
+		"Send blocks of lines, or start more nodes: the limit applies to each link.",
 		"Its records are on their way, or wait for their acks: %d are in flight, and a round trip takes %s.",
 		e.InflightRecords, formatDuration(e.from.busiestInstance().networkStats(r).RTT)))
 }
