@@ -154,9 +154,15 @@ var sshCases = map[string]func(l *sshLab){
 		l.killNode("a")
 		l.expectExit(cmd, stderr, exitcode.Unreachable, "no host of --on is left: host a is lost")
 	},
-	"hosts do not work": func(l *sshLab) {
+	"hosts have only ssh": func(l *sshLab) {
 		l.sh(`ip netns exec $NET-c nft 'add table inet t; add chain inet t in { type filter hook input priority 0; }; add rule inet t in meta l4proto udp drop'`)
-		l.expectOutput(`seq 3 | weir pipe --each 1 --on user@a,down,c 'sed "s/$/ ${HOME##*/}/"'`, "1 a\n2 a\n3 a\n", "host down ", "Connection refused", "host c ")
+		l.expectOutput(`seq 2 | weir pipe --each 1 --on c 'sed "s/$/ ${HOME##*/}/"'`, "1 c\n2 c\n")
+		l.sh(`ip -n $NET-caller route add prohibit 10.77.0.2; ip -n $NET-b route add prohibit 10.77.0.9`)
+		// The shuffle needs a path between the two hosts.
+		l.expectOutput(`seq 100000 | weir mapreduce --on behind,c --key line --map cat --reduce cat | sort -u | wc -l`, "100000\n")
+	},
+	"hosts do not work": func(l *sshLab) {
+		l.expectOutput(`seq 3 | weir pipe --each 1 --on user@a,down 'sed "s/$/ ${HOME##*/}/"'`, "1 a\n2 a\n3 a\n", "host down ", "Connection refused")
 		l.expectOutput(`seq 100 | weir mapreduce --on a -j 2 --key line --reduce 'wc -l; echo ${HOME##*/}'`, "100\na\n")
 	},
 	"the caller has an address for each host": func(l *sshLab) {

@@ -11,13 +11,14 @@
 //	the binary           ──>     sh stores it, and execs it to run this package's function Serve
 //	                     <──     "port": its UDP port, and the address at which it accepted ssh
 //	test UDP packets     ──>     (sent outside ssh, to find an address that works)
-//	                     <──     "heard": which packet arrived, and from which address
+//	                     <──     "heard": which packet arrived, if any, and from which address
 //	setup, with secret   ──>     the node joins the hub
 //	a newline every 2 s  ──>     the node and its programs exit if these heartbeats stop
 //	                     <──     "log": a line of the node's log; "fail": why the session ends
+//	"data"               <─>     packets between the hub and the node, where UDP does not connect them
 //
-// Records never pass through ssh. A Fleet has one goroutine for the hub and one for each host, in addition to those of
-// os/exec. Close waits for all of them.
+// The hub relays between nodes that have no direct path. A Fleet has one goroutine for the hub and three for each host,
+// in addition to those of os/exec. Close waits for all of them.
 package ssh
 
 import (
@@ -96,7 +97,7 @@ type Fleet struct {
 // errFleetClosed is the cause with which Close cancels the hosts.
 var errFleetClosed = errors.New("the run has ended")
 
-// Start logs in to all hosts, and returns as soon as the first one is reachable over UDP. The nodes of all hosts join
+// Start logs in to all hosts, and returns as soon as the first one is ready to start its node. The nodes of all hosts join
 // later. An error explains why no host works. Canceling ctx aborts only this call: once Start has succeeded, the nodes
 // run until Close.
 func Start(ctx context.Context, cfg Config) (*Fleet, error) {
@@ -198,16 +199,12 @@ func (f *Fleet) loginLimiter(server string) *semaphore.Weighted {
 	return f.logins[server]
 }
 
-// ensureHub starts the hub when the first host is reachable. The hub advertises the local address from which this
+// ensureHub starts the hub when the first host is ready. The hub advertises the local address from which this
 // machine reaches that host.
 func (f *Fleet) ensureHub(ctx context.Context, host netip.AddrPort) error {
 	f.hubOnce.Do(func() {
 		defer close(f.hubStarted)
-		var localIP netip.Addr
-		if localIP, f.hubErr = sourceAddrFor(host); f.hubErr != nil {
-			return
-		}
-		f.hubAddr = netip.AddrPortFrom(localIP, localPort(f.conn))
+		f.hubAddr = netip.AddrPortFrom(sourceAddrFor(host), localPort(f.conn))
 		f.hub, f.hubErr = node.New(node.Config{ID: hubID, Conn: f.conn, Advertise: f.hubAddr.String(), Secret: f.cfg.Secret, Voters: 1})
 		if f.hubErr != nil {
 			return

@@ -5,8 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"net"
-	"net/netip"
 	"os"
 	"path/filepath"
 	"slices"
@@ -215,17 +213,6 @@ func TestNodeExitsWithoutHeartbeats(t *testing.T) {
 	defer open.Close()
 	if err := serve(t.Context(), stdin, io.Discard, time.Millisecond); err == nil || !strings.Contains(err.Error(), "has not heard") {
 		t.Error(err)
-	}
-}
-
-func TestRoutedConnTranslatesHubAddress(t *testing.T) {
-	c := redirectingConn{hub: netip.MustParseAddrPort("192.0.2.1:10"), reachableAddr: netip.MustParseAddrPort("198.51.100.1:20")}
-	for to, want := range map[string]string{
-		"192.0.2.1:10": "198.51.100.1:20", "[::ffff:192.0.2.1]:10": "198.51.100.1:20", "192.0.2.1:11": "198.51.100.1:11", "192.0.2.2:10": "192.0.2.2:10",
-	} {
-		if got := c.destinationFor(net.UDPAddrFromAddrPort(netip.MustParseAddrPort(to))).String(); got != want {
-			t.Errorf("%s goes to %s, want %s", to, got, want)
-		}
 	}
 }
 

@@ -10,6 +10,7 @@ import (
 	"math/rand/v2"
 	"net/netip"
 	"slices"
+	"sync"
 	"time"
 
 	"weir/internal/base/wait"
@@ -29,12 +30,14 @@ const (
 	loginBackoffStep = 300 * time.Millisecond
 	// A host has probeTimeout to receive one of the UDP probes, which are sent every probeInterval. After
 	// probeFallbackDelay, probes also go to the addresses that the host's name resolves to.
-	probeTimeout       = 5 * time.Second
+	probeTimeout       = time.Second
 	probeInterval      = 50 * time.Millisecond
 	probeFallbackDelay = 300 * time.Millisecond
 	// absenceTimeout is how long a host's node may be missing from the cluster, at startup or later. It is several times
 	// what a busy machine needs to join.
 	absenceTimeout = 15 * time.Second
+	// minSuspension is the delay of a timer from which on this machine counts as having been suspended.
+	minSuspension = 5 * time.Second
 	// joinPollInterval is how often the roster is checked while a host's node has not joined yet. Afterwards, the check
 	// runs only every heartbeatInterval.
 	joinPollInterval = 20 * time.Millisecond
@@ -55,9 +58,9 @@ type remoteHost struct {
 // run starts a node on the host, and keeps it alive until ctx is canceled or the node is lost:
 //
 //  1. Log in, and upload the weir binary if the host has not cached it.
-//  2. Find an address at which the host receives UDP packets from this machine.
+//  2. Look for an address at which the host receives UDP packets from this machine.
 //  3. Send the node its configuration, with which it joins the hub.
-//  4. Send heartbeats.
+//  4. Send heartbeats, and serve the tunnel.
 //
 // The returned error says why the node stopped or never started.
 func (h *remoteHost) run(ctx context.Context) error {
@@ -81,7 +84,10 @@ func (h *remoteHost) run(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	// The first host that is reachable starts the hub, which advertises the local address that leads to this host.
+	if !probeAck.To.IsValid() { // The hub needs the tunnel, but other hosts may reach the announced address.
+		probeAck.To = netip.AddrPortFrom(cmp.Or(announced.Addr, loopback), announced.Port)
+	}
+	// The first host starts the hub, which advertises the local address that leads to this host.
 	if err := h.fleet.ensureHub(ctx, probeAck.To); err != nil {
 		return err
 	}
@@ -89,16 +95,23 @@ func (h *remoteHost) run(ctx context.Context) error {
 	// The node advertises the address at which the probe arrived (To). It reaches the hub via the probe's source address
 	// (From).
 	s := nodeSetup{
-		ID: h.id, Secret: cfg.Secret, Addr: probeAck.To, Hub: h.fleet.hubAddr, Via: probeAck.From,
+		ID: h.id, Secret: cfg.Secret, Addr: probeAck.To, Hub: cmp.Or(probeAck.From, h.fleet.hubAddr),
 		Memory: cfg.Memory, LogLevel: cfg.LogLevel,
 	}
 	// If the host is this machine, other hosts could not reach its node at a loopback address. The node then advertises the
 	// hub's IP address, with its own port.
 	if probeAck.To.Addr().IsLoopback() {
-		s.Addr, s.Via = netip.AddrPortFrom(s.Hub.Addr(), announced.Port), s.Hub
+		s.Addr, s.Hub = netip.AddrPortFrom(h.fleet.hubAddr.Addr(), announced.Port), h.fleet.hubAddr
 	}
 	_ = json.NewEncoder(h.session.stdin).Encode(s) // If this fails, the next read reports why.
-	return h.sendHeartbeats(ctx)
+	var writers sync.WaitGroup
+	defer writers.Wait()
+	defer h.session.cancel() // closes stdin, which ends blocked writes
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	writers.Go(func() { h.fleet.hub.ServeTunnel(ctx, h.id, "", h.session.tunnel) })
+	writers.Go(func() { h.sendHeartbeats(ctx) })
+	return h.watchNode(ctx)
 }
 
 // login opens the ssh session, runs the install script, and returns the host's first message. It retries while the
@@ -142,7 +155,7 @@ func (h *remoteHost) awaitMessage(ctx context.Context, timeout time.Duration, ti
 // probeUDP sends packets from the hub's port until the host confirms over ssh that it has received one. The probes also
 // open the return path through a NAT or a stateful firewall. The first address tried is the one at which the host
 // accepted the ssh connection. For a host behind a NAT that address is private, so probeUDP then also tries the host
-// name from the ssh configuration.
+// name from the ssh configuration. If no probe arrives, the result is the zero value.
 func (h *remoteHost) probeUDP(ctx context.Context, announced portMessage) (probeAck probeAckMessage, err error) {
 	var addrs []netip.Addr
 	if announced.Addr.IsValid() {
@@ -171,31 +184,46 @@ func (h *remoteHost) probeUDP(ctx context.Context, announced portMessage) (probe
 			return probeAck, err
 		}
 	}
-	if len(addrs) == 0 {
-		return probeAck, errors.New("its address is unknown, so UDP cannot reach it")
-	}
-	return probeAck, fmt.Errorf("UDP from this machine does not reach it at %s: open the firewalls between them",
-		netip.AddrPortFrom(addrs[0], announced.Port))
+	return probeAck, nil
 }
 
-// sendHeartbeats writes a newline to the host periodically, because the node there exits when these stop. It continues
-// for as long as the node is in the roster, or may still join.
-func (h *remoteHost) sendHeartbeats(ctx context.Context) error {
-	for seenAt, interval := time.Now(), joinPollInterval; ; {
+// sendHeartbeats writes a newline to the host periodically until ctx is done, because the node there exits without them.
+func (h *remoteHost) sendHeartbeats(ctx context.Context) {
+	for wait.Sleep(ctx, heartbeatInterval) == nil {
+		_, _ = io.WriteString(h.session.stdin, "\n") // If this fails, the next read reports why.
+	}
+}
+
+// watchNode blocks for as long as the host's node is in the roster or may still join, and returns why it is gone.
+func (h *remoteHost) watchNode(ctx context.Context) error {
+	var suspendedFor time.Duration
+	var resumedAt time.Time
+	for seenAt, checkedAt, interval := time.Now(), time.Now(), joinPollInterval; ; {
 		if slices.Contains(h.fleet.hub.View().Roster, h.id) {
 			if seenAt, interval = time.Now(), heartbeatInterval; !h.admitted {
 				h.fleet.markJoined(h)
 			}
 		}
-		_, _ = io.WriteString(h.session.stdin, "\n") // If this fails, the next read reports why.
 		_, err := h.session.nextMessage(ctx, interval)
-		switch expired := ctx.Err() != nil || time.Since(seenAt) > absenceTimeout; {
-		case err != nil && !errors.Is(err, errNoMessage) && ctx.Err() == nil:
-			return err
-		case expired && h.admitted:
-			return errors.New("its node no longer responds over UDP")
-		case expired:
-			return errors.New("its node has not joined: check that UDP from there reaches this machine")
+		now := time.Now()
+		// Round(0) selects the wall clock, because the monotonic one stands still while a machine sleeps.
+		if gap := now.Round(0).Sub(checkedAt); gap > interval+minSuspension {
+			suspendedFor, resumedAt, seenAt = gap, now, now
 		}
+		checkedAt = now
+		sessionEnded := err != nil && !errors.Is(err, errNoMessage) && ctx.Err() == nil
+		switch {
+		case sessionEnded:
+		case ctx.Err() == nil && now.Sub(seenAt) <= absenceTimeout:
+			continue
+		case h.admitted:
+			err = errors.New("its node no longer responds")
+		default:
+			err = errors.New("its node has not joined")
+		}
+		if now.Sub(resumedAt) < 2*absenceTimeout {
+			return fmt.Errorf("this run was suspended for about %v, and %w", suspendedFor.Round(time.Second), err)
+		}
+		return err
 	}
 }

@@ -14,12 +14,14 @@ import (
 // the local process and such a host, which runs over the stdin and stdout of ssh. Both ends are the same binary, so the
 // protocol has no version.
 //
-// Nodes communicate over UDP, so a session first tests whether UDP packets reach the host:
+// Nodes prefer UDP, so a session first tests whether UDP packets reach the host:
 //
 //  1. The host announces a port, in a portMessage.
 //  2. The local process sends test packets, called probes, to that port.
 //  3. The host reports the first probe that arrives, in a probeAckMessage.
-//  4. The local process sends a nodeSetup, and the host starts its node.
+//  4. The local process sends a nodeSetup, and the host starts its node. It does so even if no probe has arrived.
+//
+// From then on, the session also carries a tunnel for packets (stream.go).
 
 // messagePrefix starts each message from a host, and distinguishes it from the output of the login shell. The rest of
 // the line is the message kind, a space, and the text.
@@ -69,8 +71,7 @@ type nodeSetup struct {
 	ID       topology.NodeID
 	Secret   []byte
 	Addr     netip.AddrPort // the address that the new node advertises
-	Hub      netip.AddrPort // the address that the hub advertises
-	Via      netip.AddrPort // the address at which the host actually reaches the hub: the source address of the probe
+	Hub      netip.AddrPort // the address at which the host reaches the hub, if UDP works
 	Memory   int64          // memory budget of the node, in bytes
 	LogLevel slog.Level
 }

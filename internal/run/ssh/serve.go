@@ -1,7 +1,6 @@
 package ssh
 
 import (
-	"bufio"
 	"context"
 	"crypto/rand"
 	"encoding/json"
@@ -13,6 +12,7 @@ import (
 	"net/netip"
 	"os"
 	"strings"
+	"sync"
 	"time"
 
 	"weir/internal/base/terminal"
@@ -22,8 +22,8 @@ import (
 // Serve is the remote side of the flag --on, which runs a pipeline's programs on other hosts through ssh. Serve runs on
 // such a host, with its stdin and stdout connected to ssh, and proceeds in three steps:
 //
-//  1. It waits for a probe, which here is a UDP packet by which the user's machine tests that it can reach this host.
-//  2. It reads its configuration from the first line of stdin.
+//  1. It listens for a probe, which here is a UDP packet by which the user's machine tests that it can reach this host.
+//  2. It reads its configuration from the first line of stdin, whether a probe has arrived or not.
 //  3. It runs a node that joins the cluster of the user's machine and executes the programs.
 //
 // Serve returns when stdin is closed, the heartbeats on stdin stop, or ctx is canceled.
@@ -44,33 +44,27 @@ func Serve(ctx context.Context, stdin io.Reader, stdout io.Writer) error {
 func serve(ctx context.Context, stdin io.Reader, stdout io.Writer, idleTimeout time.Duration) error {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
-	setupLine := make(chan []byte, 1)                                // buffered for the only line that is sent
-	go func() { readStdin(stdin, idleTimeout, setupLine, cancel) }() // exits when stdin is closed
+	setupLine := make(chan []byte, 1) // buffered for the only line that is sent
+	tunnelIn, tunnelData := io.Pipe()
+	defer tunnelIn.Close()
+	go func() { readStdin(stdin, idleTimeout, setupLine, tunnelData, cancel) }() // exits when stdin is closed
 	conn, err := net.ListenUDP("udp", nil)
 	if err != nil {
 		return fmt.Errorf("it cannot open a UDP port: %w", err)
 	}
 	defer conn.Close()
-	if err := awaitProbe(ctx, conn, stdout); err != nil {
+	s, err := awaitSetup(ctx, conn, setupLine, stdout)
+	if err != nil {
 		return err
-	}
-	var s nodeSetup
-	select {
-	case line := <-setupLine:
-		if json.Unmarshal(line, &s) != nil {
-			return errors.New("its stdin has no setup")
-		}
-	case <-ctx.Done():
-		return context.Cause(ctx)
 	}
 	// Send each log line to the user's machine, through a queue.
 	log := &terminal.LogQueue{Out: &terminal.LineWriter{BytesMax: maxLineBytes, Each: func(line string) { sendMessage(stdout, kindLog, line) }}}
 	defer log.Flush(context.WithoutCancel(ctx), nodeStopTimeout)
 	n, err := node.New(node.Config{
 		ID: s.ID, Secret: s.Secret, AllowExec: true, Voters: 1, Memory: s.Memory,
-		// s.Hub is the address that the node on the user's machine advertises. Behind a NAT, this host may have to use another
-		// one, s.Via. The connection therefore redirects packets for s.Hub to s.Via.
-		Conn: newRedirectingConn(conn, s.Hub, s.Via), Advertise: s.Addr.String(), Join: []string{s.Hub.String()},
+		// Together marks a node whose ID a command has assigned, which spares it a check for duplicates over UDP.
+		Together: 1,
+		Conn:     conn, Advertise: s.Addr.String(), Join: []string{s.Hub.String()},
 		// The user's machine gives up on a node that has not joined within absenceTimeout. Keep trying for longer than that,
 		// so that the user sees that machine's report of the failure first.
 		JoinWait: 2 * absenceTimeout,
@@ -81,6 +75,8 @@ func serve(ctx context.Context, stdin io.Reader, stdout io.Writer, idleTimeout t
 	}
 	nodeCtx, kill := context.WithCancelCause(context.WithoutCancel(ctx))
 	defer kill(nil)
+	// Stopped by kill, or by process exit if a write to stdout is blocked.
+	go n.ServeTunnel(nodeCtx, hubID, s.Hub.String(), &tunnelStream{PipeReader: tunnelIn, out: stdout})
 	runErr := make(chan error, 1)            // buffered, because serve may have returned
 	go func() { runErr <- n.Run(nodeCtx) }() // stopped by kill, or by process exit
 	select {
@@ -96,40 +92,57 @@ func serve(ctx context.Context, stdin io.Reader, stdout io.Writer, idleTimeout t
 	return context.Cause(ctx)
 }
 
-// readStdin sends the first line of stdin to setupLine, and treats all further lines as heartbeats. It calls cancel when
-// stdin is closed, or when no line has arrived for idleTimeout.
-func readStdin(stdin io.Reader, idleTimeout time.Duration, setupLine chan<- []byte, cancel func(error)) {
+// readStdin sends the first line of stdin to setupLine, and treats all further lines as heartbeats. The bytes of the
+// tunnel go to tunnelData. readStdin calls cancel when stdin is closed, or when no line has arrived for idleTimeout.
+func readStdin(stdin io.Reader, idleTimeout time.Duration, setupLine chan<- []byte, tunnelData io.Writer, cancel func(error)) {
 	watchdog := time.AfterFunc(idleTimeout, func() { cancel(fmt.Errorf("its node has not heard from this machine for %v", idleTimeout)) })
 	defer watchdog.Stop()
-	for in := bufio.NewScanner(stdin); in.Scan(); setupLine = nil {
-		if watchdog.Reset(idleTimeout); setupLine != nil {
-			setupLine <- []byte(in.Text())
+	onLine := func(line string) {
+		watchdog.Reset(idleTimeout)
+		if setupLine != nil {
+			setupLine <- []byte(line)
+			setupLine = nil
 		}
 	}
+	_, _ = io.Copy(&sessionSplitter{onLine: onLine, data: tunnelData}, stdin) // An error ends the session too.
 	cancel(errors.New("its ssh session has ended"))
+}
+
+// awaitSetup returns the node's configuration, and listens for a probe until that has arrived.
+func awaitSetup(ctx context.Context, conn *net.UDPConn, setupLine <-chan []byte, stdout io.Writer) (s nodeSetup, err error) {
+	var listener sync.WaitGroup
+	listener.Go(func() { awaitProbe(conn, stdout) })
+	select {
+	case line := <-setupLine:
+		if json.Unmarshal(line, &s) != nil {
+			err = errors.New("its stdin has no setup")
+		}
+	case <-ctx.Done():
+		err = context.Cause(ctx)
+	}
+	_ = conn.SetReadDeadline(time.Now()) // ends awaitProbe
+	listener.Wait()
+	return s, errors.Join(err, conn.SetReadDeadline(time.Time{}))
 }
 
 // awaitProbe announces this host's UDP port and a random token on stdout, and waits for a probe. A probe consists of
 // that token and the address to which it was sent. awaitProbe reports the probe's source and destination on stdout.
-func awaitProbe(ctx context.Context, conn *net.UDPConn, stdout io.Writer) error {
+func awaitProbe(conn *net.UDPConn, stdout io.Writer) {
 	announced := portMessage{Port: localPort(conn), Token: rand.Text()}
 	if fields := strings.Fields(os.Getenv("SSH_CONNECTION")); len(fields) == 4 { // client address and port, then server address and port
 		addr, _ := netip.ParseAddr(fields[2]) // On an error, the address stays unknown.
 		announced.Addr = addr.Unmap()
 	}
 	sendJSON(stdout, kindPort, announced)
-	defer context.AfterFunc(ctx, func() { conn.Close() })()
 	for buf := make([]byte, 256); ; {
 		n, from, err := conn.ReadFromUDPAddrPort(buf)
-		if ctx.Err() != nil {
-			return context.Cause(ctx)
-		} else if err != nil {
-			return err
+		if err != nil {
+			return
 		}
 		text, hasToken := strings.CutPrefix(string(buf[:n]), announced.Token)
 		if to, err := netip.ParseAddrPort(text); hasToken && err == nil {
 			sendJSON(stdout, kindProbeAck, probeAckMessage{From: unmapAddrPort(from), To: to})
-			return nil
+			return
 		}
 	}
 }

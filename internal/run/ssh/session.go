@@ -38,8 +38,9 @@ var errNoMessage = errors.New("no message")
 // failure.
 type sshSession struct {
 	stdin      io.WriteCloser
+	tunnel     *tunnelStream
 	messages   chan hostMessage
-	log        func(line string) // receives the text of the host's log messages
+	log        *terminal.LogQueue // for the host's log messages; a blocked terminal must not block the tunnel
 	cancel     func()
 	gotMessage atomic.Bool   // the host has sent at least one message
 	exited     chan struct{} // closed when ssh has exited; the fields below are final from then on
@@ -56,14 +57,16 @@ type sshSession struct {
 // dies.
 func startSession(ctx context.Context, host string, options []string, log func(string)) (*sshSession, error) {
 	ctx, cancel := context.WithCancel(ctx)
-	s := &sshSession{messages: make(chan hostMessage, maxQueuedMessages), log: log, cancel: cancel, exited: make(chan struct{})}
+	s := &sshSession{messages: make(chan hostMessage, maxQueuedMessages), cancel: cancel, exited: make(chan struct{})}
+	s.log = &terminal.LogQueue{Out: &terminal.LineWriter{BytesMax: maxLineBytes, Each: log}}
 	// ssh stays in the terminal's process group, so that it can prompt for a password. Ctrl-C therefore reaches it too, and
 	// it must ignore the SIGINT: if ssh exited, the remote node would stop before it has drained. The remote command is just
 	// "sh", which every login shell understands.
 	args := slices.Concat([]string{"-c", `trap '' INT; exec ssh "$@"`, "ssh"}, options, []string{"--", host, "sh"})
 	cmd := exec.CommandContext(ctx, "/bin/sh", args...)
+	tunnelIn, tunnelData := io.Pipe()
+	cmd.Stdout = &sessionSplitter{onLine: s.handleStdout, data: tunnelData}
 	// A LineWriter calls its function Each once per line.
-	cmd.Stdout = &terminal.LineWriter{BytesMax: maxLineBytes, Each: s.handleStdout}
 	cmd.Stderr = &terminal.LineWriter{BytesMax: maxLineBytes, Each: s.handleStderr}
 	cmd.WaitDelay = sshExitTimeout
 	cmd.Cancel = func() error {
@@ -80,6 +83,7 @@ func startSession(ctx context.Context, host string, options []string, log func(s
 		cancel()
 		return nil, fmt.Errorf("start ssh: %w", err)
 	}
+	s.tunnel = &tunnelStream{PipeReader: tunnelIn, out: s.stdin}
 	go func() { // exits when ssh does, which cancel brings about
 		defer close(s.exited)
 		s.waitErr = platform.Wait(cmd)
@@ -116,7 +120,9 @@ func (s *sshSession) nextMessage(ctx context.Context, timeout time.Duration) (ho
 // close ends the session, and waits for ssh to exit.
 func (s *sshSession) close() {
 	s.cancel()
+	s.tunnel.Close()
 	<-s.exited
+	s.log.Flush(context.Background(), nodeStopTimeout)
 }
 
 // handleStdout processes one line from the host. Lines without messagePrefix come from the login shell and are ignored.
@@ -128,7 +134,7 @@ func (s *sshSession) handleStdout(line string) {
 	s.gotMessage.Store(true)
 	switch kind, text, _ := strings.Cut(line, " "); kind {
 	case kindLog:
-		s.log(text)
+		fmt.Fprintln(s.log, text)
 	case kindFail:
 		s.failure = text
 	default:
