@@ -8,7 +8,7 @@ import (
 )
 
 // tool names one of the transports that the benchmark compares. weir takes part several times: with each of the
-// compression settings auto, off, s2 and zstd, and as an earlier release (weirPrevious).
+// compression settings auto, off, s2 and zstd, as an earlier release (weirPrevious), and on indirect paths.
 type tool string
 
 const (
@@ -17,6 +17,8 @@ const (
 	weirS2       tool = "weir s2"
 	weirZstd     tool = "weir zstd"
 	weirPrevious tool = "weir before"
+	weirRelayed  tool = "weir relayed"
+	weirSSH      tool = "weir ssh"
 	natsPlain    tool = "NATS plain"
 	natsTLS      tool = "NATS TLS"
 	jetStream    tool = "JetStream"
@@ -45,6 +47,7 @@ type benchCase struct {
 	tools           []tool
 
 	minRatios         map[tool]float64 // targets for the throughput of weirAuto, as multiples of other tools' throughput
+	minShares         map[tool]float64 // targets for other tools, as fractions of the throughput of weirAuto
 	minBytesPerSecond float64          // target for the throughput of weirAuto; 0 for none
 }
 
@@ -54,6 +57,9 @@ func allCases() []benchCase {
 		allTools           = []tool{weirAuto, weirOff, weirPrevious, natsPlain, natsTLS, jetStream, grpcTLS, rawQUIC}
 		largeRecordTools   = []tool{weirAuto, weirOff, grpcTLS}
 		wanTools           = []tool{weirAuto, weirOff, grpcTLS, rawQUIC}
+		pathTools          = []tool{weirAuto, weirPrevious, weirRelayed, weirSSH}
+		directTargets      = map[tool]float64{weirPrevious: 0.95}
+		indirectTargets    = map[tool]float64{weirRelayed: 0.4, weirSSH: 0.25}
 		smallRecordTargets = map[tool]float64{natsPlain: 1.5}
 		textTargets        = map[tool]float64{natsPlain: 1, grpcTLS: 1.2, rawQUIC: 0.9}
 	)
@@ -75,6 +81,11 @@ func allCases() []benchCase {
 		// only weirAuto and weirOff, the first two elements of largeRecordTools.
 		{name: "beside-16MiB-text", dataKind: dataText, recordBytes: 128, isLightLoad: true, bulkRecordBytes: 16 * MiB, tools: largeRecordTools[:2]},
 		{name: "beside-16MiB-random", dataKind: dataRandom, recordBytes: 128, isLightLoad: true, bulkRecordBytes: 16 * MiB, tools: largeRecordTools[:2]},
+		// The cases named "paths-..." compare a direct link with one through a relay, and with one through ssh.
+		{name: "paths-text", network: vpnNetwork, dataKind: dataText, recordBytes: KiB, tools: pathTools,
+			minRatios: directTargets, minShares: indirectTargets},
+		{name: "paths-random", network: vpnNetwork, dataKind: dataRandom, recordBytes: KiB, tools: pathTools,
+			minRatios: directTargets, minShares: indirectTargets},
 		// The remaining cases emulate a network with a long delay, with packet loss as well, or with little bandwidth.
 		{name: "far-text", network: distantNetwork, dataKind: dataText, recordBytes: KiB, tools: append(slices.Clone(wanTools), weirPrevious),
 			minBytesPerSecond: 40e6},

@@ -54,7 +54,7 @@ func main() {
 	seconds := flag.Float64("seconds", 1, "length of a run on loopback; a run on another path takes four times as long")
 	list := flag.Bool("list", false, "print the cases and their tools, and run nothing")
 	flag.StringVar(&b.weirPath, "weir", "weir", "the weir `program` to measure")
-	flag.StringVar(&b.previousWeirPath, "before", "", "an earlier weir `program`, to compare with on loopback and in far-text")
+	flag.StringVar(&b.previousWeirPath, "before", "", "an earlier weir `program`, to compare with on loopback, in far-text and in the paths cases")
 	flag.StringVar(&b.profileDir, "profile", "", "write a CPU profile of each run of weir's two processes to this `directory`")
 	driver.Main("links", func(ctx context.Context, scratch string) error {
 		if !(*seconds >= 0.01 && *seconds <= 600) {
@@ -108,6 +108,12 @@ func (b benchRunner) runCases(ctx context.Context, cases []benchCase) error {
 		fmt.Printf("NATS is not run, because %s is not on PATH.\n", natsServerProgram)
 		for i := range cases {
 			cases[i].tools = slices.DeleteFunc(cases[i].tools, tool.isNATS)
+		}
+	}
+	if _, err := exec.LookPath(sshdProgram); err != nil {
+		fmt.Printf("Links through ssh are not run, because there is no %s.\n", sshdProgram)
+		for i := range cases {
+			cases[i].tools = slices.DeleteFunc(cases[i].tools, func(t tool) bool { return t == weirSSH })
 		}
 	}
 	if needsNamespaces := func(c benchCase) bool { return c.network != loopback }; os.Geteuid() != 0 && slices.ContainsFunc(cases, needsNamespaces) {

@@ -109,6 +109,10 @@ func (tp *toolProcesses) start(ctx context.Context, b benchRunner, cfg childConf
 		program, startOrder = b.weirPath, []int{0, 1}
 		// The cluster secret is random. The tool's name, such as "weir zstd", ends with its compression setting.
 		cfg.Secret, cfg.Compress = []byte(rand.Text() + rand.Text())[:32], strings.TrimPrefix(string(tp.tool), "weir ")
+		if tp.tool == weirRelayed || tp.tool == weirSSH {
+			cfg.Compress = ""
+			return tp.startIndirect(ctx, b, cfg, endpoints)
+		}
 		if tp.tool == weirPrevious {
 			program, cfg.Compress = b.previousWeirPath, ""
 		}

@@ -16,17 +16,19 @@ import (
 )
 
 // networkProfile describes the network between the benchmark's sender and receiver. Any profile other than loopback is
-// emulated with two Linux network namespaces and traffic control. A profile has a delay or a bandwidth limit, not both.
+// emulated with two Linux network namespaces and traffic control. A profile has a delay, a bandwidth limit or an MTU.
 type networkProfile struct {
 	delay         time.Duration // in each direction
 	lossRate      float64       // fraction of packets dropped, in each direction
 	bitsPerSecond float64
+	mtu           int // in bytes
 }
 
 var (
 	loopback       = networkProfile{}
 	distantNetwork = networkProfile{delay: 25 * time.Millisecond}
 	lossyNetwork   = networkProfile{delay: 25 * time.Millisecond, lossRate: 0.001}
+	vpnNetwork     = networkProfile{mtu: 1280}
 	slowNetwork    = networkProfile{bitsPerSecond: 100e6}
 )
 
@@ -66,7 +68,12 @@ func (p networkProfile) setUp(ctx context.Context) (e networkEndpoints, err erro
 	if err := runCommands(fmt.Sprintf("ip -n %s link add near type veth peer name far netns %s", senderNS, receiverNS)); err != nil {
 		return e, err
 	}
-	err = e.runOnBothEnds("tc -n NAMESPACE qdisc add dev DEVICE root " + qdisc)
+	if p.mtu > 0 {
+		err = errors.Join(e.runOnBothEnds(fmt.Sprintf("ip -n NAMESPACE link set DEVICE mtu %d", p.mtu)),
+			runCommands(fmt.Sprintf("ip -n %s address add %s/32 dev lo", senderNS, unroutedHost)))
+	} else {
+		err = e.runOnBothEnds("tc -n NAMESPACE qdisc add dev DEVICE root " + qdisc)
+	}
 	switch {
 	case err != nil && p.delay > 0: // The kernel has no netem.
 		err = e.startRelay(ctx, p)

@@ -64,6 +64,9 @@ func (c benchCase) printRows(table driver.Table, results map[tool][]runResult) {
 			target = driver.FormatMinTarget(median.bytesPerSecond/1e6, c.minBytesPerSecond/1e6, " MB/s")
 		case len(autoResults) > 0 && c.isLightLoad:
 			ratio = fmt.Sprintf("%.2f of its p50", medianResult(autoResults).p50/median.p50)
+		case len(autoResults) > 0 && c.minShares[t] > 0:
+			share := median.bytesPerSecond / medianResult(autoResults).bytesPerSecond
+			ratio, target = fmt.Sprintf("1 / %.2f", share), "1 / "+driver.FormatMinTarget(share, c.minShares[t], "")
 		case len(autoResults) > 0:
 			relativeRate := medianResult(autoResults).bytesPerSecond / median.bytesPerSecond
 			ratio, target = fmt.Sprintf("%.2f", relativeRate), driver.FormatMinTarget(relativeRate, c.minRatios[t], "")

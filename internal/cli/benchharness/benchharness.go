@@ -38,7 +38,15 @@ type ChildConfig struct {
 	// Corpus makes the child print that sample data, the corpus, and exit instead of running a node. Other tools can then be
 	// benchmarked with the same data.
 	Corpus bool
+	// Tunnel connects the relay and the sink where UDP does not. It is nil on all other children.
+	Tunnel *Tunnel `json:",omitempty"`
 }
+
+// RelayIndex is the ChildConfig.Index of a node without a role, which only relays packets.
+const RelayIndex = -1
+
+// Tunnel names the pipes from which a child reads, and to which it writes, the packets of a tunnel.
+type Tunnel struct{ In, Out string }
 
 // Operations, the values of Request.Do.
 const (
@@ -79,6 +87,7 @@ var ErrChildExited = errors.New("a process ended early")
 // Child is the parent's end of the protocol. Closing Stdin makes the child exit.
 type Child struct {
 	Stdin     io.WriteCloser
+	Stdout    io.Reader // only for a child that does not speak the protocol
 	responses *json.Decoder
 }
 
@@ -86,7 +95,7 @@ type Child struct {
 func (c *Child) Attach(cmd *exec.Cmd) error {
 	stdin, inErr := cmd.StdinPipe()
 	stdout, outErr := cmd.StdoutPipe()
-	*c = Child{stdin, json.NewDecoder(stdout)}
+	*c = Child{stdin, stdout, json.NewDecoder(stdout)}
 	return cmp.Or(inErr, outErr)
 }
 

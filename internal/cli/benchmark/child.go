@@ -45,6 +45,8 @@ func (cfg childConfig) roleName() string {
 	switch cfg.Index {
 	case 0:
 		return "tap"
+	case benchharness.RelayIndex:
+		return "relay"
 	case cfg.Hops:
 		return "sink"
 	}
@@ -102,6 +104,9 @@ func (cfg childConfig) runNode(ctx context.Context, in *json.Decoder, out *json.
 	g, ctx := errgroup.WithContext(ctx)
 	g.Go(func() error { return n.Run(ctx) })
 	g.Go(func() error { return raw.Run(ctx) })
+	if cfg.Tunnel != nil {
+		g.Go(func() error { return cfg.serveTunnel(ctx, n) })
+	}
 	err = out.Encode(benchharness.Response{Addr: n.Addr(), QUIC: raw.QUIC(), TLS: raw.TLS()})
 	for err == nil {
 		var req benchharness.Request
@@ -114,6 +119,29 @@ func (cfg childConfig) runNode(ctx context.Context, in *json.Decoder, out *json.
 		err = nil
 	}
 	return errors.Join(err, g.Wait())
+}
+
+// serveTunnel connects the relay and the sink through the pipes of cfg.Tunnel, until ctx is done.
+func (cfg childConfig) serveTunnel(ctx context.Context, n *node.Node) error {
+	in, err := os.Open(cfg.Tunnel.In)
+	if err != nil {
+		return err
+	}
+	defer in.Close()
+	out, err := os.OpenFile(cfg.Tunnel.Out, os.O_WRONLY, 0)
+	if err != nil {
+		return err
+	}
+	context.AfterFunc(ctx, func() { out.Close() })
+	peer, seedAddr := topology.NodeID("relay"), cfg.Join
+	if cfg.Index == benchharness.RelayIndex {
+		peer, seedAddr = "sink", ""
+	}
+	n.ServeTunnel(ctx, peer, seedAddr, struct {
+		io.ReadCloser
+		io.Writer
+	}{in, out})
+	return nil
 }
 
 // nodeConfig returns the configuration of the child's node. The first node is the only voter, and defines the pipeline.
@@ -132,6 +160,8 @@ func (cfg childConfig) nodeConfig(roles tapsAndSink) node.Config {
 		Pipelines: []topology.Pipeline{buildPipeline(cfg)}, Voters: 1, HTTP: api.TCP{Addr: cfg.HTTP},
 	}
 	switch {
+	case cfg.Index == benchharness.RelayIndex:
+		c.Roles = nil
 	case roles.bulkTap != nil:
 		c.Roles = append(c.Roles, node.Role{Name: "bulktap", Tap: roles.bulkTap})
 	case cfg.Bulk > 0 && cfg.Index == cfg.Hops:
