@@ -242,6 +242,7 @@ func (c *contractClient) checkPipelineRoutes() {
 	c.expect("POST /v1/pipelines/q/files", "no bundle", 422, "node n1")
 	c.expect("POST /v1/pipelines/p/records", strings.Repeat(strings.Repeat("x", 999)+"\n", 2000), 200, `"lines":2000`)
 	c.expect("GET /v1/peek?from=clock&to=out", "", 200, `"body":`)
+	c.expect("GET /v1/network", "", 200, `"paths":`)
 	c.expect("POST /v1/pipelines/p/pause", "", 204, "")
 	c.pollFor("GET /v1/why?pipeline=p", `"cause":"paused"`)
 	paused := c.expect("GET /v1/events", "", 200, `id: (\d+)\ndata: .*"is paused"`)

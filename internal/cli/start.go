@@ -52,6 +52,7 @@ type startConfig struct {
 	Tags       []string
 	Zone       string
 	Ephemeral  bool
+	Relay      bool
 	AllowExec  bool
 	AwaitApply bool // if the file is incompatible with the cluster's pipeline, keep running and wait for "weir apply"
 	Join       []string
@@ -158,6 +159,7 @@ func (cfg *startConfig) addFlags(cmd *cobra.Command) {
 	flags.StringVar(&cfg.Zone, "zone", "", "`NAME` of the rack or data center of this node; voters are spread over zones, then over machines")
 	flags.BoolVar(&cfg.Ephemeral, "ephemeral", false, "this node may disappear permanently: it never votes, holds no state that another node "+
 		"could hold, and is removed a minute after it has gone")
+	flags.BoolVar(&cfg.Relay, "relay", true, "forward packets between nodes that have no direct path; --relay=false opts out")
 	flags.BoolVar(&cfg.AllowExec, "allow-exec", false, "run the programs that --join and apply --ship send: any command, from anybody who knows "+
 		"the cluster's secret")
 	flags.BoolVar(&cfg.AwaitApply, "await-apply", false, "stay up if a tap or a sink of --file cannot continue the pipeline, and run "+
@@ -325,6 +327,7 @@ func buildNode(
 		Tags:      cfg.Tags,
 		Zone:      cfg.Zone,
 		Ephemeral: cfg.Ephemeral,
+		NoRelay:   !cfg.Relay,
 		AllowExec: cfg.AllowExec,
 		Memory:    int64(cfg.Memory),
 		ShipCache: int64(cfg.ShipCache),

@@ -67,7 +67,7 @@ address of a node as --addr.` + "\n" + statusHelp,
 		Example: "  weir status --watch\n  weir status nodes\n  weir status --json | jq .pipelines",
 		Args:    cobra.NoArgs,
 	}
-	cmd.AddCommand(newStatusNodesCommand(), newStatusLeaderCommand())
+	cmd.AddCommand(newStatusNodesCommand(), newStatusLeaderCommand(), newStatusNetworkCommand())
 	cfg.setUpCommand(cmd)
 	return cmd
 }

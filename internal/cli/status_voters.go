@@ -20,6 +20,10 @@ func writeStepDownReason(b *strings.Builder, elections []api.Election) {
 // stop a role or break the quorum.
 func writeFailureRisks(b *strings.Builder, risks []api.Risk) {
 	for _, r := range risks {
+		if len(r.Voters) > 0 {
+			writeVoterPathRisk(b, r)
+			continue
+		}
 		domain := "machine " + r.Machine
 		if r.Zone != "" {
 			domain = "zone " + r.Zone
