@@ -27,20 +27,6 @@ func formatRepeatedCalls(c api.RoleCalls) string {
 	return formatCount(c.Repeated)
 }
 
-// writeWhatIfCallStats writes a table of call counts for "weir sim --what-if", which simulates the pipeline under
-// various failures. Each of rows is the result for one failure.
-func writeWhatIfCallStats(b *strings.Builder, rows []whatIfRow) {
-	t := terminal.NewTable("WHAT IF", "ROLE", ">CALLS", ">REPEATED", ">REMEMBERED") // ">" right-aligns a column.
-	for _, row := range rows {
-		label := row.label()
-		for _, c := range row.Calls {
-			t.AddRow(label, c.Role, formatCount(c.Made), formatRepeatedCalls(c), formatCount(c.Remembered))
-			label = "" // Name the failure only beside its first role.
-		}
-	}
-	writeTable(b, t)
-}
-
 // writeCallStats writes the table of call counts for "weir status".
 func writeCallStats(b *strings.Builder, pipelines []api.Pipeline) {
 	t := terminal.NewTable("ROLE", ">CALLS", ">REPEATED", ">REMEMBERED")

@@ -3,15 +3,21 @@
 package cli
 
 import (
+	"bytes"
 	"fmt"
+	"os"
 	"path/filepath"
 	"testing"
+	"time"
 
 	"github.com/chromedp/chromedp"
 
+	"weir/internal/cli/simpage"
 	"weir/internal/simmodel"
 	"weir/internal/tier"
 	"weir/sim"
+	"weir/sim/check"
+	"weir/topology"
 )
 
 // TestPageOfSimulation checks that the HTML page of a simulated run loads no resources, zooms all rows together, and
@@ -20,7 +26,13 @@ func TestPageOfSimulation(t *testing.T) {
 	tier.In(t, tier.E2E)
 	urlOf := func(res *sim.Result) string {
 		path := filepath.Join(t.TempDir(), "run.html")
-		reportRuns(t, simConfig{HTML: path}, res)
+		var html bytes.Buffer
+		if err := simpage.Write(&html, simpage.Run{Scenario: hostileMarkup, About: hostileMarkup, Result: res}); err != nil {
+			t.Fatal(err)
+		}
+		if err := os.WriteFile(path, html.Bytes(), 0o600); err != nil {
+			t.Fatal(err)
+		}
 		return "file://" + path
 	}
 	s, err := sim.ParseScenario("short", "nodes 6\nrate 100\nlength 10s\nat 5s kill leader for 2s\n", sim.Shape{})
@@ -74,4 +86,20 @@ func TestPageOfSimulation(t *testing.T) {
 	page.waitForText(".verdict", "allowed")
 	page.waitForText(".banner", "3 lines lost: role in reads stdin")
 	page.waitForText(".banner code", hostileMarkup)
+}
+
+const hostileMarkup = `</script></title><!--<img src=x>`
+
+// newViolatedRun returns a run of 300 nodes with a violation at a merge. The offending record contains HTML markup.
+func newViolatedRun(seed uint64) *sim.Result {
+	h := new(check.History)
+	for n := range 300 {
+		h.Add(check.Event{Kind: check.EventStarted, Node: topology.NodeID(fmt.Sprint("work-", n+1))})
+	}
+	h.Add(check.Event{At: time.Second, Kind: check.EventRead, Node: "work-1", Record: 7})
+	h.Add(check.Event{At: 2 * time.Second, Kind: check.EventParts, Node: "work-200", Record: 7, Text: hostileMarkup})
+	h.Add(check.Event{At: 8 * time.Second, Kind: check.EventOver})
+	res := &sim.Result{Seed: seed, History: h, Timeline: sim.Timeline{End: 8 * time.Second}}
+	res.Violations, res.Properties = check.Verify(h, check.Expect{})
+	return res
 }

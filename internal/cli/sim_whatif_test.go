@@ -28,35 +28,12 @@ roles:
   out:  {sink: %s}
 `
 
-// TestWhatIfReportsViolation checks that a violation fails the command, is saved, and is printed with a command that
-// reruns the same roles.
-func TestWhatIfReportsViolation(t *testing.T) {
-	t.Chdir(t.TempDir())
-	t.Setenv("TMPDIR", t.TempDir())
-	for role, wants := range map[string][]string{
-		"in":   {"at 5s kill node-1 for 5s\n", "again: weir sim p.yaml --scenario failure.txt --seed 1\n"},
-		"work": {"not used: the tests' input into work", "again: weir sim p.yaml --seed 1 --nodes 3 --what-if\n"},
-	} {
-		text := fmt.Sprintf(whatIfPipeline+"tests: [{name: t, input: {%s: [a]}, expect: {out: [a]}}]", "stdin", "stdout", role)
-		if err := os.WriteFile("p.yaml", []byte(text), 0o600); err != nil {
-			t.Fatal(err)
-		}
-		cfg := simConfig{File: "p.yaml", WhatIf: true, Nodes: 3}
-		failures, err := enumerateFailures(cfg)
-		if err != nil {
-			t.Fatal(err)
-		}
-		var out strings.Builder
-		if reportWhatIf(cfg, failures, []whatIfRow{newWhatIfRow(&failures[0], newViolatedRun(1))}, &out, io.Discard) == nil {
-			t.Error("the command succeeds")
-		}
-		t.Log(out.String())
-		for _, want := range append(wants, "VIOLATED: see below", "I20", "history of seed 1: ") {
-			if !strings.Contains(out.String(), want) {
-				t.Errorf("the report lacks %q", want)
-			}
-		}
-	}
+// whatIfRow is a part of one failure in the output of --what-if --json.
+type whatIfRow struct {
+	Failure        string
+	Killed         []string
+	PauseSeconds   *float64 `json:"pause_seconds"`
+	Lost, Repeated uint64
 }
 
 // TestWhatIfMatchesRealProcesses injects some of the failures of --what-if into real processes, and compares their cost
@@ -115,7 +92,7 @@ func (w *whatIfCluster) simulate() []whatIfRow {
 	out, err := exec.Command("weir", "sim", w.path("weir.yaml"), "--what-if", "--scenario", w.path("nodes.txt"), "--json").CombinedOutput()
 	tier.AtMost(w.t, "--what-if on three nodes", time.Since(start), 20*time.Second)
 	out = bytes.TrimSpace(out)
-	var sum whatIfSummary
+	var sum struct{ Failures []whatIfRow }
 	if err != nil || json.Unmarshal(out[bytes.LastIndexByte(out, '\n')+1:], &sum) != nil {
 		w.t.Fatalf("%v\n%s", err, out)
 	}

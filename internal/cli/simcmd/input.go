@@ -1,4 +1,4 @@
-package cli
+package simcmd
 
 import (
 	"context"
@@ -15,16 +15,16 @@ import (
 	"weir/internal/pipefile"
 	"weir/internal/run/testcases"
 	"weir/internal/simmodel"
+	"weir/node/api"
 	"weir/node/spec"
 	"weir/sim"
 )
 
-// addSimInputFlags adds the flags that supply the input of a simulated pipeline file.
-func addSimInputFlags(cmd *cobra.Command, cfg *simConfig) {
+// addInputFlags adds the flags that supply the input of a simulated pipeline file.
+func addInputFlags(cmd *cobra.Command, cfg *config) {
 	flags := cmd.Flags()
 	flags.StringArrayVar(&cfg.Inputs, "input", nil, "give `[TAP=]FILE` to all taps or to one, repeated as needed (default the input of the tests)")
 	flags.BoolVar(&cfg.Programs, "programs", false, "run the real programs too, with their side effects")
-	cfg.Set = addSetFlag(flags)
 }
 
 // shapeFromFile returns the sim.Shape for a pipeline file: the graph and roles that the simulator runs.
@@ -32,7 +32,7 @@ func addSimInputFlags(cmd *cobra.Command, cfg *simConfig) {
 // If there is sample input, from --input or from the file's tests, the real steps run on it, and their output is compared
 // with that of a run without faults. Without sample input, the roles are normally stand-ins that pass on generated
 // records. A caller that needs the behavior of the file's own taps and sinks even then sets cfg.AnyInput.
-func shapeFromFile(cfg simConfig, f *spec.File) (sim.Shape, error) {
+func shapeFromFile(cfg config, f *spec.File) (sim.Shape, error) {
 	opt := simmodel.Options{Programs: cfg.Programs, Funcs: cfg.Funcs}
 	tests, err := testcases.Load(cfg.File, (*pipefile.File)(f))
 	if err != nil {
@@ -64,7 +64,7 @@ func shapeFromFile(cfg simConfig, f *spec.File) (sim.Shape, error) {
 
 // statefulShape implements the flag --stateful, which simulates a generated pipeline instead of the user's. The pipeline
 // has roles with state, such as aggregates, and seed determines both it and its input.
-func statefulShape(cfg simConfig, seed uint64) (sim.Shape, error) {
+func statefulShape(cfg config, seed uint64) (sim.Shape, error) {
 	if cfg.File != "" || len(cfg.inputArgs()) > 0 {
 		return sim.Shape{}, exitcode.Errorf(exitcode.Usage, "--stateful generates its own pipeline and input: leave it out to simulate yours")
 	}
@@ -102,7 +102,7 @@ func parseInputFlags(f *spec.File, inputs []string) (map[string][]simmodel.Sampl
 // addOutcome adds the result of one run to the summary of all runs, each of which has its own seed. The run has executed
 // the file's real steps, and res.Outcome compares their output with that of the reference run, which has no faults. All
 // counts are in lines. Each of the Findings explains one cause of differences, and those with the same cause are merged.
-func (s *simSummary) addOutcome(res *sim.Result) {
+func (s *summary) addOutcome(res *sim.Result) {
 	s.Compared += res.Outcome.Compared           // output of the reference run
 	s.Unused = max(s.Unused, res.Outcome.Unused) // sample input that the run was too short to read
 	s.Changed += res.Outcome.Changed             // present, but with different content
@@ -122,16 +122,16 @@ func (s *simSummary) addOutcome(res *sim.Result) {
 // writeComparison writes how the output of the sinks compares with that of a run without faults. It also stores the worst
 // verdict of any run in s.Outcome: a guarantee was violated, the output differed only in allowed ways, or it was exact. It
 // returns how many seeds led to that verdict.
-func (s *simSummary) writeComparison(w io.Writer) (seeds int) {
+func (s *summary) writeComparison(w io.Writer) (seeds int) {
 	fmt.Fprintf(w, "%s lines read, %s acked, %s dead letters; %s of leader\n",
-		formatCount(s.RecordsRead), formatCount(s.RecordsAcked), formatCount(s.DeadLetters), formatPlural(uint64(s.LeaderChanges), "change"))
+		api.Count(s.RecordsRead), api.Count(s.RecordsAcked), api.Count(s.DeadLetters), api.Plural(s.LeaderChanges, "change"))
 	fmt.Fprintf(w, "against the %s lines of an undisturbed run: %s lost, %s repeated, %s changed, %s waiting\n",
-		formatCount(s.Compared), formatCount(s.Lost), formatCount(s.Duplicates), formatCount(s.Changed), formatCount(s.Waiting))
+		api.Count(s.Compared), api.Count(s.Lost), api.Count(s.Duplicates), api.Count(s.Changed), api.Count(s.Waiting))
 	if s.Compared == 0 && len(s.FailedSeeds) == 0 {
 		fmt.Fprintln(w, "warning: no line of this input reaches a sink, so the run shows little")
 	}
 	if s.Unused > 0 {
-		fmt.Fprintf(w, "warning: the run has not reached the last %s lines of the sample: raise the scenario's rate or length\n", formatCount(s.Unused))
+		fmt.Fprintf(w, "warning: the run has not reached the last %s lines of the sample: raise the scenario's rate or length\n", api.Count(s.Unused))
 	}
 	for _, f := range s.Findings {
 		fmt.Fprintf(w, "  %v\n", f)
@@ -148,9 +148,9 @@ func (s *simSummary) writeComparison(w io.Writer) (seeds int) {
 	return s.Seeds
 }
 
-// inputArgs converts the flags of addSimInputFlags back into arguments, for the command that reproduces a run. It omits
+// inputArgs converts the flags of addInputFlags back into arguments, for the command that reproduces a run. It omits
 // the values of --set, which may be secret.
-func (cfg simConfig) inputArgs() (args []string) {
+func (cfg config) inputArgs() (args []string) {
 	for _, input := range cfg.Inputs {
 		args = append(args, "--input", input)
 	}

@@ -1,4 +1,4 @@
-package cli
+package simcmd
 
 import (
 	"errors"
@@ -9,16 +9,22 @@ import (
 	"time"
 
 	"weir/internal/base/terminal"
+	"weir/internal/plan"
 	"weir/internal/simmodel"
 	"weir/sim"
 	"weir/sim/check"
 )
 
+var testShared = Shared{
+	NewLogHandler:  func(io.Writer, slog.Level) slog.Handler { return slog.DiscardHandler },
+	ReportProblems: func(io.Writer, []plan.Problem) error { return nil },
+}
+
 // TestSimReportExplainsDuplicates checks that the report says when a duplicate is a violation, since not every one is.
 func TestSimReportExplainsDuplicates(t *testing.T) {
 	for _, duplicates := range []uint64{0, 181} {
 		b := new(strings.Builder)
-		r := &simReporter{cfg: simConfig{Seeds: seedRange{1, 1}}, w: b, console: terminal.NewConsole(b)}
+		r := &reporter{cfg: config{Seeds: seedRange{1, 1}}, w: b, console: terminal.NewConsole(b)}
 		r.recordResult(sim.Scenario{}, &sim.Result{Seed: 1, Tally: check.Tally{Duplicates: duplicates}})
 		if err := r.writeFinalReport(); err != nil {
 			t.Fatal(err)
@@ -42,7 +48,7 @@ func TestSimReportStartsWithResult(t *testing.T) {
 	} {
 		t.Setenv("TMPDIR", t.TempDir())
 		out := new(strings.Builder)
-		r := &simReporter{cfg: simConfig{Seeds: seedRange{1, uint64(len(runs))}}, w: out, console: terminal.NewConsole(io.Discard)}
+		r := &reporter{cfg: config{Seeds: seedRange{1, uint64(len(runs))}}, w: out, console: terminal.NewConsole(io.Discard)}
 		for _, res := range runs {
 			if err := r.addSeed(sim.Scenario{}, func() *sim.Result { return res }); err != nil {
 				t.Fatal(err)
@@ -59,13 +65,15 @@ func TestSimReportStartsWithResult(t *testing.T) {
 // runs each of them to completion.
 func TestSimListsOnlyScenariosThatRun(t *testing.T) {
 	list := new(strings.Builder)
-	execute(nil, []string{"sim", "--list"}, list, t.Output())
+	if err := listScenarios(list); err != nil {
+		t.Fatal(err)
+	}
 	rows := strings.Split(strings.TrimSpace(list.String()), "\n")[1:]
 	if len(rows) != len(scenarioNames()) {
 		t.Errorf("%d scenarios are listed, want %d", len(rows), len(scenarioNames()))
 	}
 	for _, row := range rows {
-		if _, err := loadScenario(simConfig{Scenario: strings.Fields(row)[0]}, 1, sim.Shape{}); err != nil {
+		if _, err := loadScenario(config{Scenario: strings.Fields(row)[0]}, 1, sim.Shape{}); err != nil {
 			t.Error(err)
 		}
 	}
@@ -78,7 +86,7 @@ func TestSimShowsProgressOnlyOnTerminal(t *testing.T) {
 	}
 	for _, live := range []bool{false, true} {
 		stderr := new(strings.Builder)
-		r := &simReporter{cfg: simConfig{LogLevel: slog.LevelError + 1}, console: &terminal.Console{Out: stderr, Live: live}}
+		r := &reporter{cfg: config{Shared: testShared}, console: &terminal.Console{Out: stderr, Live: live}}
 		r.runSeed(s, 7)
 		got := stderr.String()
 		if shownAndErased := strings.HasPrefix(got, "seed 7: ") && strings.HasSuffix(got, "\r\x1b[K"); live && !shownAndErased || !live && got != "" {

@@ -1,4 +1,4 @@
-package cli
+package simcmd
 
 import (
 	"bufio"
@@ -21,15 +21,15 @@ import (
 	"weir/sim/check"
 )
 
-// addSimOutputFlags adds the flags with which "weir sim" saves a run as an HTML page or as an event history.
-func addSimOutputFlags(cmd *cobra.Command, cfg *simConfig) {
+// addOutputFlags adds the flags with which "weir sim" saves a run as an HTML page or as an event history.
+func addOutputFlags(cmd *cobra.Command, cfg *config) {
 	cmd.Flags().StringVar(&cfg.HTML, "html", "", "write the run to `FILE` as a self-contained web page")
 	cmd.Flags().StringVar(&cfg.History, "history", "", "write the run's events to `FILE` as JSON Lines, compressed if it ends in .gz")
 }
 
-// checkSimOutputPaths rejects an output path that could not be written or would overwrite an input. It is called before
+// checkOutputPaths rejects an output path that could not be written or would overwrite an input. It is called before
 // the simulation, which may take a long time.
-func checkSimOutputPaths(cfg simConfig) error {
+func checkOutputPaths(cfg config) error {
 	inputs := []string{cfg.File, cfg.Scenario}
 	// An input is a path, or has the form TAP=PATH.
 	for _, input := range cfg.Inputs {
@@ -87,7 +87,7 @@ type savedRunFiles struct {
 //
 // Every violating run is saved, because runs are not fully reproducible, and the same seed may pass the next time. Such
 // a run goes to a temporary directory if those paths were not given, are taken or cannot be written.
-func (r *simReporter) saveRun(s sim.Scenario, res *sim.Result) {
+func (r *reporter) saveRun(s sim.Scenario, res *sim.Result) {
 	if errors.Is(res.Err, sim.ErrUndisturbed) { // The pipeline fails even without faults.
 		return
 	}

@@ -1,6 +1,6 @@
 //go:build linux && !portable
 
-package cli
+package simcmd
 
 import (
 	"runtime"

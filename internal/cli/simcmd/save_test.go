@@ -1,10 +1,9 @@
-package cli
+package simcmd
 
 import (
 	"bytes"
 	"compress/gzip"
 	"errors"
-	"fmt"
 	"io"
 	"os"
 	"path/filepath"
@@ -15,17 +14,13 @@ import (
 	"weir/internal/base/terminal"
 	"weir/sim"
 	"weir/sim/check"
-	"weir/topology"
 )
 
 const hostileMarkup = `</script></title><!--<img src=x>`
 
-// newViolatedRun returns a run of 300 nodes with a violation at a merge. The offending record contains HTML markup.
+// newViolatedRun returns a run with a violation at a merge. The offending record contains HTML markup.
 func newViolatedRun(seed uint64) *sim.Result {
 	h := new(check.History)
-	for n := range 300 {
-		h.Add(check.Event{Kind: check.EventStarted, Node: topology.NodeID(fmt.Sprint("work-", n+1))})
-	}
 	h.Add(check.Event{At: time.Second, Kind: check.EventRead, Node: "work-1", Record: 7})
 	h.Add(check.Event{At: 2 * time.Second, Kind: check.EventParts, Node: "work-200", Record: 7, Text: hostileMarkup})
 	h.Add(check.Event{At: 8 * time.Second, Kind: check.EventOver})
@@ -34,10 +29,10 @@ func newViolatedRun(seed uint64) *sim.Result {
 	return res
 }
 
-// reportRuns passes runs to a new simReporter. Any rerun of a failed seed succeeds.
-func reportRuns(t *testing.T, cfg simConfig, runs ...*sim.Result) *simReporter {
+// reportRuns passes runs to a new reporter. Any rerun of a failed seed succeeds.
+func reportRuns(t *testing.T, cfg config, runs ...*sim.Result) *reporter {
 	t.Helper()
-	r := &simReporter{cfg: cfg, w: io.Discard, console: terminal.NewConsole(io.Discard)}
+	r := &reporter{cfg: cfg, w: io.Discard, console: terminal.NewConsole(io.Discard)}
 	t.Cleanup(func() { _ = os.RemoveAll(r.files.tempDir) })
 	for _, next := range runs {
 		err := r.addSeed(sim.Scenario{Name: hostileMarkup, About: hostileMarkup}, func() *sim.Result {
@@ -65,7 +60,7 @@ func TestSimSavesEachViolation(t *testing.T) {
 		}
 	}
 	dir := t.TempDir()
-	r := reportRuns(t, simConfig{HTML: filepath.Join(dir, "run.html")},
+	r := reportRuns(t, config{HTML: filepath.Join(dir, "run.html")},
 		&sim.Result{Seed: 1}, newViolatedRun(2), newViolatedRun(3), &sim.Result{Seed: 4, Err: errors.New("stuck")}, &sim.Result{Seed: 5})
 	checkFile(dir, "run.html", `"seed":"2"`)
 	checkFile(r.files.tempDir, "seed-2.jsonl", violation)
@@ -73,12 +68,12 @@ func TestSimSavesEachViolation(t *testing.T) {
 	checkFile(r.files.tempDir, "seed-3.html", `"seed":"3"`)
 	checkFile(r.files.tempDir, "seed-4.jsonl.gz", `"kind":"error","text":"stuck"`)
 
-	r = reportRuns(t, simConfig{History: filepath.Join(dir, "gone", "run.jsonl")}, newViolatedRun(1))
+	r = reportRuns(t, config{History: filepath.Join(dir, "gone", "run.jsonl")}, newViolatedRun(1))
 	checkFile(r.files.tempDir, "seed-1.jsonl", violation)
 	if err := r.files.finalError(nil); err == nil {
 		t.Error("a file that cannot be written is not reported")
 	}
-	if r = reportRuns(t, simConfig{}, new(sim.Result)); r.files.tempDir != "" {
+	if r = reportRuns(t, config{}, new(sim.Result)); r.files.tempDir != "" {
 		t.Error("a run that held was saved")
 	}
 }

@@ -1,7 +1,8 @@
-package cli
+package simcmd
 
 import (
 	"cmp"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
@@ -12,28 +13,29 @@ import (
 	"weir/internal/cli/simpage"
 	"weir/internal/failure/exitcode"
 	"weir/internal/simmodel"
+	"weir/node/api"
 	"weir/sim"
 	"weir/sim/check"
 )
 
-// A simReporter produces the output of "weir sim". It accumulates the results of all seeds, explains each violated
+// A reporter produces the output of "weir sim". It accumulates the results of all seeds, explains each violated
 // guarantee as it is found, and ends with a summary.
 //
 // A simulation either gives the roles synthetic work and counts records, or runs the real roles of a pipeline file and
 // compares their output with that of a reference run without faults.
-type simReporter struct {
-	cfg       simConfig
+type reporter struct {
+	cfg       config
 	w         io.Writer
 	console   *terminal.Console // shows progress on stderr
 	realRoles bool              // the roles run the code that the pipeline file specifies, instead of synthetic work
 
-	summary  simSummary
+	summary  summary
 	coverage []map[string]uint64 // for each run, how often it took each rare code path
 	files    savedRunFiles
 }
 
-// simSummary holds the totals over all seeds, and is what --json prints. The JSON field names are stable.
-type simSummary struct {
+// summary holds the totals over all seeds, and is what --json prints. The JSON field names are stable.
+type summary struct {
 	Verdict        string   `json:"verdict"` // "held" or "violated"
 	Scenario       string   `json:"scenario"`
 	Seed           uint64   `json:"seed"` // the first seed that failed, or else the first seed
@@ -68,7 +70,7 @@ type simSummary struct {
 
 // addSeed calls run for one seed, and records and reports the result. A seed does not control Go's scheduler, so a
 // failure may be intermittent. For the first few seeds that fail, addSeed therefore repeats the run and counts the failures.
-func (r *simReporter) addSeed(s sim.Scenario, run func() *sim.Result) error {
+func (r *reporter) addSeed(s sim.Scenario, run func() *sim.Result) error {
 	res := run()
 	// ErrUndisturbed means that the reference run, which has no faults, has itself failed.
 	if errors.Is(res.Err, sim.ErrUndisturbed) {
@@ -101,7 +103,7 @@ func (r *simReporter) addSeed(s sim.Scenario, run func() *sim.Result) error {
 }
 
 // recordResult adds the result of one run to the summary.
-func (r *simReporter) recordResult(s sim.Scenario, res *sim.Result) {
+func (r *reporter) recordResult(s sim.Scenario, res *sim.Result) {
 	if r.summary.Seeds == 0 {
 		r.summary.Scenario, r.summary.Seed, r.summary.Nodes = s.Name, res.Seed, res.Nodes
 	}
@@ -140,7 +142,7 @@ func (r *simReporter) recordResult(s sim.Scenario, res *sim.Result) {
 }
 
 // writeTimeline prints the result of one run in a sentence, and plots the run along its time axis.
-func (r *simReporter) writeTimeline(s sim.Scenario, res *sim.Result) error {
+func (r *reporter) writeTimeline(s sim.Scenario, res *sim.Result) error {
 	fmt.Fprintf(r.w, "%s\n\n%s: %s\n%d nodes, seed %d\n\n", simpage.Headline(res), s.Name, s.About, res.Nodes, res.Seed)
 	columns := 100
 	if terminal.IsInteractive(r.w) {
@@ -155,7 +157,7 @@ func (r *simReporter) writeTimeline(s sim.Scenario, res *sim.Result) error {
 
 // reportViolation prints the guarantees that a failed seed violated, and the command that reproduces the run. failRate
 // is a text such as "3 of 5", or "" if the seed was not rerun.
-func (r *simReporter) reportViolation(res *sim.Result, failRate string) error {
+func (r *reporter) reportViolation(res *sim.Result, failRate string) error {
 	r.console.SetProgress("")
 	b := new(strings.Builder)
 	fmt.Fprintf(b, "VIOLATED by seed %d", res.Seed)
@@ -183,7 +185,7 @@ func (r *simReporter) reportViolation(res *sim.Result, failRate string) error {
 }
 
 // reproCommand returns the command line that runs seed again.
-func (r *simReporter) reproCommand(seed uint64) string {
+func (r *reporter) reproCommand(seed uint64) string {
 	args := []string{"weir sim"}
 	if r.cfg.File != "" {
 		args = append(append(args, r.cfg.File), r.cfg.inputArgs()...)
@@ -211,7 +213,7 @@ func (r *simReporter) reproCommand(seed uint64) string {
 }
 
 // writeFinalReport prints the summary of all seeds. It returns an error if any of them violated a guarantee.
-func (r *simReporter) writeFinalReport() error {
+func (r *reporter) writeFinalReport() error {
 	r.console.SetProgress("")
 	s := &r.summary
 	seedsWithVerdict := s.Seeds
@@ -238,7 +240,7 @@ func (r *simReporter) writeFinalReport() error {
 	speed := s.VirtualSeconds / max(s.RealSeconds, time.Millisecond.Seconds())
 	fmt.Fprintf(b, "%s: %d of %d seeds, %.1f s in %.1f s (%.0fx)\n", cmp.Or(s.Outcome, s.Verdict), seedsWithVerdict, s.Seeds, s.VirtualSeconds, s.RealSeconds, speed)
 	if r.cfg.JSON {
-		if err := writeJSON(b, s, false); err != nil {
+		if err := writeJSON(b, s); err != nil {
 			return fmt.Errorf("encode the statistics: %w", err)
 		}
 	}
@@ -252,7 +254,7 @@ func (r *simReporter) writeFinalReport() error {
 }
 
 // headline returns the result of a range of seeds as one plain sentence.
-func (s *simSummary) headline() string {
+func (s *summary) headline() string {
 	switch {
 	case len(s.FailedSeeds) > 0:
 		return fmt.Sprintf("A guarantee was violated in %d of %d runs.", len(s.FailedSeeds), s.Seeds)
@@ -263,16 +265,16 @@ func (s *simSummary) headline() string {
 }
 
 // writeRecordCounts writes what became of the records in a simulation with synthetic work.
-func (s *simSummary) writeRecordCounts(b *strings.Builder) {
-	duplicates := formatCount(s.Duplicates) + " written twice"
+func (s *summary) writeRecordCounts(b *strings.Builder) {
+	duplicates := api.Count(s.Duplicates) + " written twice"
 	if s.Duplicates > 0 {
 		duplicates += " (by two sinks, or after a tap read them again: both are allowed)"
 	}
 	fmt.Fprintf(b, "%s records read, %s acked, %s lost, %s, %s dead letters; %s of leader\n",
-		formatCount(s.RecordsRead), formatCount(s.RecordsAcked), formatCount(s.Lost), duplicates,
-		formatCount(s.DeadLetters), formatPlural(uint64(s.LeaderChanges), "change"))
+		api.Count(s.RecordsRead), api.Count(s.RecordsAcked), api.Count(s.Lost), duplicates,
+		api.Count(s.DeadLetters), api.Plural(s.LeaderChanges, "change"))
 	if s.Runs > 0 {
-		fmt.Fprintf(b, "the schedule started %s\n", formatPlural(uint64(s.Runs), "run"))
+		fmt.Fprintf(b, "the schedule started %s\n", api.Plural(s.Runs, "run"))
 	}
 	if len(s.NeverReached) > 0 && s.Seeds > 1 {
 		fmt.Fprintf(b, "rare branches never taken: %s\n", strings.Join(s.NeverReached, ", "))
@@ -281,7 +283,7 @@ func (s *simSummary) writeRecordCounts(b *strings.Builder) {
 
 // compareRuns implements --check, which runs one seed twice. It fails if either run violated a guarantee, or if the
 // runs differ in something that the seed should determine. Differences caused by Go's scheduler are only reported.
-func (r *simReporter) compareRuns(a, b *sim.Result) error {
+func (r *reporter) compareRuns(a, b *sim.Result) error {
 	if errors.Is(a.Err, sim.ErrUndisturbed) {
 		return a.Err
 	}
@@ -300,4 +302,11 @@ func (r *simReporter) compareRuns(a, b *sim.Result) error {
 		return exitcode.Wrap(exitcode.Failed, nil)
 	}
 	return nil
+}
+
+// writeJSON writes v as one line.
+func writeJSON(w io.Writer, v any) error {
+	enc := json.NewEncoder(w)
+	enc.SetEscapeHTML(false)
+	return enc.Encode(v)
 }

@@ -1,4 +1,4 @@
-package cli
+package simcmd
 
 import (
 	"cmp"
@@ -49,7 +49,7 @@ type whatIfRow struct {
 }
 
 // addWhatIfFlag adds --what-if. It must be called after the flags that conflict with it have been added.
-func addWhatIfFlag(cmd *cobra.Command, cfg *simConfig) {
+func addWhatIfFlag(cmd *cobra.Command, cfg *config) {
 	cmd.Flags().BoolVar(&cfg.WhatIf, "what-if", false, "try each single failure on FILE's pipeline, and print what it costs")
 	for _, other := range []string{"chaos", "seeds", "check", "list", "html", "history"} {
 		cmd.MarkFlagsMutuallyExclusive("what-if", other)
@@ -59,7 +59,7 @@ func addWhatIfFlag(cmd *cobra.Command, cfg *simConfig) {
 // runWhatIf implements "weir sim FILE --what-if". It simulates each single failure that the pipeline can suffer, such
 // as the loss of one node, in a separate run. It then prints what each one costs: how long the pipeline pauses, which
 // lines are repeated or lost, and what would prevent that.
-func runWhatIf(cfg simConfig, stdout, stderr io.Writer) error {
+func runWhatIf(cfg config, stdout, stderr io.Writer) error {
 	failures, err := enumerateFailures(cfg)
 	if err != nil {
 		return err
@@ -76,7 +76,7 @@ func runWhatIf(cfg simConfig, stdout, stderr io.Writer) error {
 }
 
 // reportWhatIf prints the table of costs, and then explains and saves each run that violated a guarantee.
-func reportWhatIf(cfg simConfig, failures []sim.Failure, rows []whatIfRow, stdout, stderr io.Writer) error {
+func reportWhatIf(cfg config, failures []sim.Failure, rows []whatIfRow, stdout, stderr io.Writer) error {
 	for _, row := range rows {
 		// ErrUndisturbed means that the pipeline has ended with an error even in the reference run, so there is nothing to
 		// compare with.
@@ -92,7 +92,7 @@ func reportWhatIf(cfg simConfig, failures []sim.Failure, rows []whatIfRow, stdou
 		if row.violatingRun == nil {
 			continue
 		}
-		r := &simReporter{cfg: cfg, w: b, console: terminal.NewConsole(stderr)}
+		r := &reporter{cfg: cfg, w: b, console: terminal.NewConsole(stderr)}
 		// A failure embeds its scenario, whose field Real is the user's pipeline. Describe lists which of its roles run their
 		// real code, and which are replaced with models. The report shows that list.
 		r.summary.Model = failures[i].Real.Describe()
@@ -111,7 +111,7 @@ func reportWhatIf(cfg simConfig, failures []sim.Failure, rows []whatIfRow, stdou
 		result = cmp.Or(r.reportViolation(row.violatingRun, ""), r.files.finalError(result), exitcode.Wrap(exitcode.Failed, nil))
 	}
 	if cfg.JSON {
-		if err := writeJSON(b, whatIfSummary{rows}, false); err != nil {
+		if err := writeJSON(b, whatIfSummary{rows}); err != nil {
 			return fmt.Errorf("encode the table: %w", err)
 		}
 	}
@@ -143,7 +143,7 @@ func whatIfHeadline(rows []whatIfRow) string {
 
 // enumerateFailures loads the pipeline file and the optional scenario that describes its nodes, and returns the
 // failures to simulate.
-func enumerateFailures(cfg simConfig) ([]sim.Failure, error) {
+func enumerateFailures(cfg config) ([]sim.Failure, error) {
 	if cfg.File == "" {
 		return nil, exitcode.Errorf(exitcode.Usage, "--what-if needs a pipeline file, as in: weir sim weir.yaml --what-if")
 	}
@@ -170,12 +170,12 @@ func enumerateFailures(cfg simConfig) ([]sim.Failure, error) {
 }
 
 // simulateFailures simulates the failures concurrently, and returns a row for each.
-func simulateFailures(cfg simConfig, failures []sim.Failure, stderr io.Writer) []whatIfRow {
+func simulateFailures(cfg config, failures []sim.Failure, stderr io.Writer) []whatIfRow {
 	debug.SetGCPercent(simGCPercent)
 	useHugePages()
 	console := terminal.NewConsole(stderr)
 	defer console.SetProgress("")
-	log := slog.New(newLogHandler(stderr, cfg.LogLevel))
+	log := slog.New(cfg.NewLogHandler(stderr, cfg.LogLevel))
 	rows := make([]whatIfRow, len(failures))
 	semaphore := make(chan struct{}, min(runtime.GOMAXPROCS(0), maxConcurrentWhatIfs))
 	var runs sync.WaitGroup
@@ -283,7 +283,7 @@ func (r *whatIfRow) formatRepeated() string {
 	if r.Repeated == 0 && r.MayRepeat {
 		return "possible"
 	}
-	return formatCount(r.Repeated)
+	return api.Count(r.Repeated)
 }
 
 // causesLoss reports whether the setting that f describes can lose data, or has lost lines in this run.
@@ -307,7 +307,23 @@ func describeLoss(f simmodel.Finding, p *simmodel.Pipeline) string {
 		what = "unacked lines of "
 	}
 	if f.Lost > 0 {
-		return fmt.Sprintf("%s%s (%s)", what, f.Role, formatCount(f.Lost))
+		return fmt.Sprintf("%s%s (%s)", what, f.Role, api.Count(f.Lost))
 	}
 	return what + f.Role
+}
+
+// writeWhatIfCallStats writes the calls that expensive roles have made under each failure, if there are such roles.
+func writeWhatIfCallStats(b *strings.Builder, rows []whatIfRow) {
+	t := terminal.NewTable("WHAT IF", "ROLE", ">CALLS", ">REPEATED", ">REMEMBERED") // ">" right-aligns a column.
+	for _, row := range rows {
+		label := row.label()
+		for _, c := range row.Calls {
+			t.AddRow(label, c.Role, api.Count(c.Made), api.Count(c.Repeated), api.Count(c.Remembered))
+			label = "" // Name the failure only beside its first role.
+		}
+	}
+	if !t.IsEmpty() {
+		b.WriteByte('\n')
+		t.Render(b, "")
+	}
 }

@@ -1,4 +1,4 @@
-package cli
+package simcmd
 
 import (
 	"fmt"
@@ -10,14 +10,13 @@ import (
 
 // runSeed runs a scenario once for "weir sim". A simulation can take minutes, so if stderr is a terminal, a status line
 // there shows the progress until the run ends.
-func (r *simReporter) runSeed(s sim.Scenario, seed uint64) *sim.Result {
-	// r.con is the console, which manages stderr, and r.con.Out is stderr itself.
-	cfg := sim.Config{Scenario: s, Seed: seed, Realtime: r.cfg.Realtime, Log: slog.New(newLogHandler(r.console.Out, r.cfg.LogLevel))}
+func (r *reporter) runSeed(s sim.Scenario, seed uint64) *sim.Result {
+	cfg := sim.Config{Scenario: s, Seed: seed, Realtime: r.cfg.Realtime, Log: slog.New(r.cfg.NewLogHandler(r.console.Out, r.cfg.LogLevel))}
 	if !r.console.Live { // Live is set only if the console can display a status line.
 		return sim.Run(cfg)
 	}
 	start := time.Now()
-	cfg.Log = slog.New(newLogHandler(r.console, r.cfg.LogLevel)) // the console prints log lines above the status line
+	cfg.Log = slog.New(r.cfg.NewLogHandler(r.console, r.cfg.LogLevel)) // the console prints log lines above the status line
 	cfg.Progress = func(simulated time.Duration, isReference bool) {
 		r.console.SetProgress(fmt.Sprintf("%s: %s, %.0f s elapsed", r.seedLabel(seed),
 			formatSimPhase(simulated, s.Length, isReference), time.Since(start).Seconds()))
@@ -28,7 +27,7 @@ func (r *simReporter) runSeed(s sim.Scenario, seed uint64) *sim.Result {
 
 // seedLabel returns the start of the status line. It names the current seed and, for a range of seeds, counts those
 // that have finished.
-func (r *simReporter) seedLabel(seed uint64) string {
+func (r *reporter) seedLabel(seed uint64) string {
 	if r.cfg.Seeds.first == r.cfg.Seeds.last {
 		return fmt.Sprintf("seed %d", seed)
 	}

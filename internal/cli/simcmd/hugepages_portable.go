@@ -1,6 +1,6 @@
 //go:build !linux || portable
 
-package cli
+package simcmd
 
 // useHugePages does nothing, because only Linux lets a process request transparent huge pages.
 func useHugePages() {}
