@@ -26,6 +26,8 @@ type View struct {
 	Rotation string // the phase of the last rotation of the cluster's secret; "" if there has been none
 	// Held is the size, in bytes, of the unacked records on this node.
 	Held int64
+	// DeadLettersWait is true while a role on this node has dead letters that no node can store.
+	DeadLettersWait bool
 
 	Shards []consensus.Shard // which nodes own and back up each shard, for all pipelines
 
@@ -44,6 +46,9 @@ func (n *Node) View() View {
 	}
 	v.Schedules = make(map[string]api.Schedule)
 	for _, p := range s.Pipelines {
+		for _, r := range p.Roles {
+			v.DeadLettersWait = v.DeadLettersWait || n.deadLetters.WaitsOf(p.Name, r.Name) != ""
+		}
 		v.Shards = append(v.Shards, p.Shards...)
 		if schedule := report.Schedule(p); schedule != nil {
 			v.Schedules[p.Name] = *schedule

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"sync"
 	"time"
@@ -125,6 +126,10 @@ func (r *simRun) pollUntilEnded(ctx context.Context, d *scenarioDriver) error {
 	r.real.endState.Rewound = d.rolledBackShardChange
 	// In a split brain, old voters have returned after a recovery. Record that only if the pipeline has failed.
 	r.real.endState.Split = p.State == "failed" && c.hadSplitBrain()
+	r.real.endState.StateUnusable = p.State == "failed" && c.hasUnusableState()
+	r.real.endState.DeadLettersWait = slices.ContainsFunc(c.runningMembers(), func(m *member) bool {
+		return m.current.node.View().DeadLettersWait
+	})
 	if p.State != "finished" {
 		r.real.endState.Stuck = cmp.Or(p.Reason, "its records do not move")
 	}

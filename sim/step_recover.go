@@ -6,6 +6,7 @@ import (
 	"slices"
 	"sync/atomic"
 
+	"weir/consensus"
 	"weir/node"
 	"weir/node/api"
 	"weir/sim/check"
@@ -106,6 +107,15 @@ func (c *simCluster) missesShardChange(survivor *member) bool {
 		return epoch
 	}
 	return slices.ContainsFunc(c.members, func(m *member) bool { return m.latest != nil && newestEpoch(m) > newestEpoch(survivor) })
+}
+
+// branchOutdatedState identifies the rare branch in which a node fails a pipeline because of an outdated replica.
+const branchOutdatedState = "a recovered log names outdated state"
+
+// hasUnusableState reports whether a shard has lost its last replica, or a node has found a replica to be outdated.
+func (c *simCluster) hasUnusableState() bool {
+	isLost := func(sh consensus.Shard) bool { return sh.Lost }
+	return slices.ContainsFunc(c.shards(), isLost) || c.history.Reached()[branchOutdatedState] > 0
 }
 
 // recoveryIndexGap separates the indexes of the original log from those of a recovered one. A recovery skips at least

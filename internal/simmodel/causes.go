@@ -213,7 +213,7 @@ func (r *Run) stallCauses(end FinalState) (all []*differenceCause) {
 		all = append(all, &differenceCause{Finding: Finding{Text: "a majority of the voters is gone", Remedy: "run weir cluster recover, or have more voters"}})
 	case end.Leaderless:
 		all = append(all, &differenceCause{Finding: Finding{Text: "a majority of the voters has lost its votes", Remedy: dataDirRemedy}})
-	case !durable && strings.Contains(end.Stuck, "dead letter"):
+	case !durable && end.DeadLettersWait:
 		all = append(all, &differenceCause{Finding: Finding{Text: "dead letters wait for a node with a data directory", Remedy: dataDirRemedy}})
 	}
 	for _, c := range all {

@@ -90,6 +90,9 @@ type FinalState struct {
 	Shards     []consensus.Shard
 	Rewound    bool // "weir cluster recover" has rolled the Raft log back to before a change of a shard
 	Split      bool // split brain: voters have returned after a recovery, and extended their old log
+
+	StateUnusable   bool // the pipeline has failed, and the only replica of some state is outdated or lost
+	DeadLettersWait bool // a running node has dead letters that no node can store
 }
 
 // An Evaluation is the complete result of Run.Judge.
@@ -168,6 +171,7 @@ func (r *Run) Judge(end FinalState) Evaluation {
 	eval.Tally.Duplicates = eval.Repeated
 	for _, in := range r.inputs {
 		eval.Tally.Read += uint64(in.next * in.blockLines) // records read, times lines per record
+		eval.Tally.Abandoned += in.abandonedLines()
 		// Unused tells users how much of their sample input was not read. It is left at 0 with the option Exact, which only the
 		// simulator's generated pipelines set.
 		if !r.pipeline.opt.Exact {

@@ -3,7 +3,6 @@ package simmodel
 import (
 	"context"
 	"slices"
-	"strings"
 
 	"weir/consensus"
 	"weir/internal/plan"
@@ -132,11 +131,10 @@ func (r *Run) stateLossCause(role string) (c *differenceCause) {
 func (r *Run) outdatedStateCause() *differenceCause {
 	finding := Finding{Text: "a recovery has lost the last move of a role's state", Remedy: "recover on the node with the newest log", Loses: true}
 	// Suppose that the recovery has lost the log entry that moved a shard, so that the log names the previous owner again.
-	// That node's replica is either outdated or, if the move was complete, deleted. Each case has its own message.
-	outdated := strings.Contains(r.endState.Stuck, "outdated copy of its state") || strings.Contains(r.endState.Stuck, "the last copy of its state is lost")
+	// That node's replica is either outdated or, if the move was complete, deleted.
 	switch {
-	case r.endState.Rewound && outdated: // the recovery has rolled the log back to before a change of a shard
-	case r.endState.Split && outdated: // split brain: voters have returned after the recovery, and extended their old log
+	case r.endState.Rewound && r.endState.StateUnusable: // the recovery has rolled the log back to before a change of a shard
+	case r.endState.Split && r.endState.StateUnusable: // split brain: voters have returned after the recovery, and extended their old log
 		finding.Text = "after a recovery, the old log and the new one have both moved a role's state"
 		finding.Remedy = "start the lost voters only where they reach the recovered node"
 	default:

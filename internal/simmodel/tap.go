@@ -111,6 +111,19 @@ func (in *inputPartition) firstLine(record int) uint64 {
 	return uint64(in.number-1)<<check.RecordBits | uint64(record*in.blockLines)
 }
 
+// abandonedLines counts the unacked lines that the tap could not read again after a restart.
+func (in *inputPartition) abandonedLines() (lines uint64) {
+	if in.recovery != noRecovery || in.openCount < 2 {
+		return 0
+	}
+	for _, isAcked := range in.acked[:in.next] {
+		if !isAcked {
+			lines += uint64(in.blockLines)
+		}
+	}
+	return lines
+}
+
 // record returns the content of the nth record.
 func (in *inputPartition) record(n int) stream.Out {
 	if in.blockLines == 1 {

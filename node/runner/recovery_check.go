@@ -62,6 +62,7 @@ func (rn *Runner) proposeCorrections(ctx context.Context, oldState *consensus.St
 		}
 		for _, c := range corrections {
 			if c.failedPipeline != nil {
+				rn.Hooks.Sometimes("a recovered log names outdated state")
 				rn.stopPipeline(c.failedPipeline.Whole(), errOutdatedReplica) // Whole is the definition including draining roles.
 				rn.checkpoints.dropPipeline(c.failedPipeline.Name)
 			}

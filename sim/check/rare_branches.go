@@ -45,6 +45,7 @@ var rareBranches = []string{
 	"a record waits for another one of its slot",
 	"a record waits until its slot has moved",
 	"a record without a link waits for one",
+	"a recovered log names outdated state",
 	"a sender drops an orphan",
 	"a sender says that a group is done with",         // a tombstone says that the related records are already acked
 	"a shared partition is not read without a leader", // "shared": any node of the tap could read it

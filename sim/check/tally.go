@@ -8,6 +8,9 @@ type Tally struct {
 	Lost        uint64 // acked records with an output that is neither in a sink's file nor a dead letter
 	Duplicates  uint64 // extra copies in the files of sinks
 	Letters     uint64 // distinct dead letters, including those that were later replayed
+	// Abandoned counts the unacked records that a restarted tap could not read again, because its input was live or had
+	// been replaced.
+	Abandoned uint64
 }
 
 // Count tallies the records of a history. outcomes has an entry for each tap, which says what sinks the tap's records
@@ -19,8 +22,9 @@ type Tally struct {
 // At the end of a run, the simulator adds an EventStored for each output that it finds in the sinks' files, and then an
 // EventOver. It usually also scans the dead letter stores, and adds an EventKept for each dead letter that is there.
 func Count(h *History, outcomes map[string]Outcome) (t Tally) {
-	tapOf := make(map[uint64]string)    // by record
-	stored := make(map[uint64][]uint64) // by record: the Leaf of each of its stored outputs and dead letters
+	stored := make(map[uint64][]uint64)    // by record: the Leaf of each of its stored outputs and dead letters
+	partitionOf := make(map[uint64]string) // by record
+	openedAt := make(map[string]uint64)    // by partition: the record at which its last opening has started
 	acked := make(map[uint64]bool)
 	deadLetters := make(map[recordLeaf]bool) // true if the dead letter is still stored
 	// A whole-input role also reports reads and acks, but those are of its program's output, not of source records.
@@ -32,7 +36,9 @@ func Count(h *History, outcomes map[string]Outcome) (t Tally) {
 	for e := range h.runEvents {
 		switch {
 		case e.Kind == EventRead && fromTap(e): // Text is the name of the partition, from which TapOf extracts the tap
-			tapOf[e.Record] = TapOf(e.Text)
+			partitionOf[e.Record] = e.Text
+		case e.Kind == EventOpened:
+			openedAt[e.Text] = e.Record
 		case e.Kind == EventAcked && fromTap(e):
 			acked[e.Record] = true
 		case e.Kind == EventStored && slices.Contains(stored[e.Record], e.Leaf): // the sinks' files have a second copy of this output
@@ -57,10 +63,15 @@ func Count(h *History, outcomes map[string]Outcome) (t Tally) {
 	}
 	t.Letters = uint64(len(deadLetters))
 	for record := range acked {
-		if o := outcomes[tapOf[record]]; o.Missing(record, stored[record]) != "" { // a required output is absent
+		if o := outcomes[TapOf(partitionOf[record])]; o.Missing(record, stored[record]) != "" { // a required output is absent
 			t.Lost++
 		}
 	}
-	t.Read, t.Acked = uint64(len(tapOf)), uint64(len(acked))
+	for record, partition := range partitionOf {
+		if !acked[record] && record < openedAt[partition] { // An input that replaces another has higher record numbers.
+			t.Abandoned++
+		}
+	}
+	t.Read, t.Acked = uint64(len(partitionOf)), uint64(len(acked))
 	return t
 }
