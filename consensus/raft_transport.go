@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io"
 	"net"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -116,7 +117,7 @@ type raftTransport struct {
 	leaseEnds        map[raft.ServerID]time.Time     // until when each follower has confirmed this server as its leader
 	followerMeters   map[raft.ServerID]*latencyMeter // write latency of each follower
 	pooledStreams    map[raft.ServerID][]net.Conn
-	openStreams      map[net.Conn]struct{}
+	openStreams      []net.Conn
 	closed           bool
 }
 
@@ -142,7 +143,6 @@ func newRaftTransport(ctx context.Context, n Net, id raft.ServerID, extraTimeout
 			return context.WithTimeout(ctx, timeout)
 		},
 		pooledStreams:  make(map[raft.ServerID][]net.Conn),
-		openStreams:    make(map[net.Conn]struct{}),
 		lastResponses:  make(map[raft.ServerID]responseInfo),
 		followerMeters: make(map[raft.ServerID]*latencyMeter),
 		leaseEnds:      make(map[raft.ServerID]time.Time),
@@ -159,7 +159,7 @@ func (t *raftTransport) Close() error {
 	t.openStreams, t.pooledStreams = nil, nil
 	t.mu.Unlock()
 	t.cancel()
-	for c := range open {
+	for _, c := range open {
 		c.Close()
 	}
 	t.heartbeats.Wait()
@@ -358,7 +358,7 @@ func (t *raftTransport) acquireStream(id raft.ServerID, timeout time.Duration) (
 		c.Close()
 		return nil, errClosed
 	}
-	t.openStreams[c] = struct{}{}
+	t.openStreams = append(t.openStreams, c)
 	return c, nil
 }
 
@@ -377,7 +377,7 @@ func (t *raftTransport) releaseStream(id raft.ServerID, c net.Conn, info respons
 		t.mu.Unlock()
 		return
 	}
-	delete(t.openStreams, c)
+	t.openStreams = slices.DeleteFunc(t.openStreams, func(open net.Conn) bool { return open == c })
 	t.mu.Unlock()
 	c.Close()
 }
@@ -397,7 +397,7 @@ func (t *raftTransport) discardStreams(id raft.ServerID, c net.Conn) {
 		t.pooledStreams[id] = nil
 	}
 	for _, c := range failed {
-		delete(t.openStreams, c)
+		t.openStreams = slices.DeleteFunc(t.openStreams, func(open net.Conn) bool { return open == c })
 	}
 	t.mu.Unlock()
 	for _, c := range failed {

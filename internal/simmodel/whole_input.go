@@ -31,7 +31,6 @@ func (ri *roleInstance) Adapt(cfg *whole.Config) {
 	// "work-1.3". NameOf reduces that to "work-1", which is the same in all runs.
 	nodeOrShard := check.NameOf(topology.NodeID(cfg.Node))
 	cfg.Print = func(ctx context.Context, stdin io.Reader, stdout io.Writer) error {
-		// Read all the input first. stdin is a real pipe, and virtual time cannot advance until it has been drained.
 		text, err := io.ReadAll(stdin)
 		if err != nil {
 			return err

@@ -112,9 +112,9 @@ func (r *wholeRole) runOnce(ctx context.Context, n int) (err error) {
 
 // programRun is one execution of the role's program.
 type programRun struct {
-	earlierInputs int         // how many earlier inputs are fed before this one; 0 unless each result must cover all input so far
-	input         inputReader // positioned after the data that has been fed so far
-	stdin         *os.File    // a pipe rather than the input file, because sort takes twice as long on a file
+	earlierInputs int            // how many earlier inputs are fed before this one; 0 unless each result must cover all input so far
+	input         inputReader    // positioned after the data that has been fed so far
+	stdin         io.WriteCloser // a pipe rather than the input file, because sort takes twice as long on a file
 	result        *resultWriter
 	kill          context.CancelFunc
 	exited        chan error // receives the program's error
@@ -131,11 +131,10 @@ func (r *wholeRole) startProgram(ctx context.Context, n int) (*programRun, error
 		_ = input.Close()                                 // The input was never read.
 		return nil, sink.DiskFailed(r.resultPath(n), err) // The error is retryable if the disk is full, and otherwise fatal.
 	}
-	stdinReader, stdinWriter, err := os.Pipe()
+	stdinReader, stdinWriter, err := r.newStdinPipe()
 	if err != nil {
 		return nil, stream.Retry(0, errors.Join(err, input.Close(), file.Close()))
 	}
-	pipes.Grow(stdinWriter) // Enlarge the pipe's kernel buffer, for throughput.
 	// exited is buffered, since finish may be called long after the program has exited.
 	p := &programRun{earlierInputs: r.earlierInputCount(n), input: input, stdin: stdinWriter, exited: make(chan error, 1)}
 	p.result = &resultWriter{role: r, path: r.resultPath(n), file: file}
@@ -148,10 +147,25 @@ func (r *wholeRole) startProgram(ctx context.Context, n int) (*programRun, error
 	return p, nil
 }
 
+// newStdinPipe returns a pipe to the program. A Go function gets one in memory, since a simulation cannot schedule a
+// goroutine that waits for the kernel. An external program gets two *os.File.
+func (r *wholeRole) newStdinPipe() (io.ReadCloser, io.WriteCloser, error) {
+	if r.cfg.Print != nil {
+		reader, writer := io.Pipe()
+		return reader, writer, nil
+	}
+	reader, writer, err := os.Pipe()
+	if err != nil {
+		return nil, nil, err
+	}
+	pipes.Grow(writer) // Enlarge the pipe's kernel buffer, for throughput.
+	return reader, writer, nil
+}
+
 // feed copies the input that has been written since the last call to the program's stdin.
 func (p *programRun) feed() error {
 	_, err := io.Copy(p.stdin, p.input)
-	if errors.Is(err, syscall.EPIPE) {
+	if errors.Is(err, syscall.EPIPE) || errors.Is(err, io.ErrClosedPipe) {
 		return nil // The program does not want more input.
 	}
 	return err

@@ -54,8 +54,9 @@ func (w writerFunc) Write(p []byte) (int, error) {
 }
 
 // runProgram runs the program to its end, and writes its output to the result file. The program's stdout is a pipe
-// rather than the file itself, because many programs ignore a failed write and still exit with 0.
-func (w *resultWriter) runProgram(ctx context.Context, stdin *os.File) error {
+// rather than the file itself, because many programs ignore a failed write and still exit with 0. stdin comes from
+// newStdinPipe.
+func (w *resultWriter) runProgram(ctx context.Context, stdin io.Reader) error {
 	// A role may have a Go function, cfg.Print, that prints the output in place of an external program. The function runs
 	// in this process, and so needs no pipe.
 	if run := w.role.cfg.Print; run != nil {
@@ -77,7 +78,7 @@ func (w *resultWriter) runProgram(ctx context.Context, stdin *os.File) error {
 		_ = stdoutReader.Close() // Further writes to the pipe fail.
 		copyDone <- err
 	}()
-	err = w.role.cfg.Run(ctx, stdin, stdoutWriter)
+	err = w.role.cfg.Run(ctx, stdin.(*os.File), stdoutWriter)
 	_ = stdoutWriter.Close() // The program may have closed it already.
 	// A background process of the program may keep the pipe open, so that EOF never comes. A deadline in the past makes
 	// copyFromPipe stop waiting for it.
