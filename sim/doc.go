@@ -12,7 +12,7 @@
 //
 // A seed determines the cluster's secret, the records, the faults, and what happens to the k-th packet from node a to
 // node b. It does not control Go's scheduler, so two runs with one seed have the same faults at the same times, but not
-// the same order of events.
+// the same order of events. The exception is weir-sim, whose edited runtime replays a run exactly (internal/exactbuild).
 //
 // The simulator opens no sockets. Its only files are the nodes' data directories, which are in a temporary directory.
 //

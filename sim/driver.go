@@ -119,7 +119,7 @@ func (d *scenarioDriver) queueScenario() {
 
 // startStep starts st, which is step i of the scenario, and queues the task that undoes it.
 func (d *scenarioDriver) startStep(i int, st scenarioStep) error {
-	groups := d.resolveGroups(i, st)
+	groups := d.resolveGroups(st)
 	var targets []*member
 	if len(groups) > 0 {
 		targets = groups[0]
@@ -133,7 +133,7 @@ func (d *scenarioDriver) startStep(i int, st scenarioStep) error {
 	}
 	if st.action.verb == verbRerun {
 		d.joins.observeStep(st.action, d.net.Now(), d.scenario.Length)
-		d.startRerun(i, st)
+		d.startRerun(st)
 		return nil
 	}
 	end := d.scenario.Length
@@ -177,7 +177,7 @@ func (d *scenarioDriver) startStep(i int, st scenarioStep) error {
 		d.startRotation(i, st)
 	// Replay the dead letters.
 	case verbReplay:
-		d.startReplay(i)
+		d.startReplay(i, st)
 	default:
 		undo = d.startNetworkFault(st, groups)
 	}
@@ -330,10 +330,10 @@ func (d *scenarioDriver) startNetworkFault(st scenarioStep, groups [][]*member) 
 	}
 }
 
-// resolveGroups returns the members that step i targets, with one list for each group of targets. A member that several
+// resolveGroups returns the members that a step targets, with one list for each group of targets. A member that several
 // groups select goes only into the first. The target "rest" is the exception: it adds all unselected members to each
 // group that has it.
-func (d *scenarioDriver) resolveGroups(i int, st scenarioStep) (groups [][]*member) {
+func (d *scenarioDriver) resolveGroups(st scenarioStep) (groups [][]*member) {
 	var restGroups []int // indexes of the groups with the target "rest": all members that no target selects
 	selected := make(map[*member]bool)
 	for k, g := range st.action.groups {
@@ -343,7 +343,7 @@ func (d *scenarioDriver) resolveGroups(i int, st scenarioStep) (groups [][]*memb
 				restGroups = append(restGroups, k)
 				continue
 			}
-			for _, m := range d.resolveTarget(st, t, draw.Mix(draw.Mix(d.cluster.seed, uint64(i)), uint64(j))) {
+			for _, m := range d.resolveTarget(st, t, draw.Mix(draw.Mix(st.randomBits(d.cluster.seed), uint64(k)), uint64(j))) {
 				if !selected[m] {
 					selected[m] = true
 					group = append(group, m)

@@ -17,15 +17,17 @@ import (
 	"weir/stream"
 )
 
-// plantedBugs tests the simulator itself: a checker that finds nothing proves little unless it is known to find bugs.
-// Each entry plants a bug in the nodes, and has a scenario that triggers it and the code of the property that must
-// catch it.
-var plantedBugs = []struct {
+type plantedBug struct {
 	name     string
 	rule     string
 	scenario string
 	plant    func(*member, *node.Config)
-}{
+}
+
+// plantedBugs tests the simulator itself: a checker that finds nothing proves little unless it is known to find bugs.
+// Each entry plants a bug in the nodes, and has a scenario that triggers it and the code of the property that must
+// catch it.
+var plantedBugs = []plantedBug{
 	{"acked before written", "I1", "", wrapSinks(func(s fileSink) stream.Sink { return &earlyAckSink{fileSink: s} })},
 	{"a sink forgets at its restart", "I2", "disks\nevery 2s from 2s cut sink -> work for 1s\nevery 2s from 2500ms restart sink",
 		wrapSinks(func(s fileSink) stream.Sink { return noDedupSink{s} })},

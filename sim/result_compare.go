@@ -1,13 +1,20 @@
 package sim
 
-import "fmt"
+import (
+	"cmp"
+	"fmt"
+	"iter"
+
+	"weir/internal/simmodel/exact"
+	"weir/sim/check"
+)
 
 // This file compares two runs of the same seed, to show how far a run is reproducible. All functions are pure.
 
 // Difference describes the first differences between two runs of the same scenario and seed. An empty string means that
 // there is none. deterministic covers what the seed determines: the schedule of faults, and whether the guarantees
-// held. incidental covers what depends on Go's scheduler: which nodes a fault hit, the elections, and the flow of
-// records.
+// held. incidental covers what depends on Go's scheduler: which nodes a fault hit, the elections, and the events
+// of the history. In weir-sim, the seed determines those too.
 func Difference(a, b *Result) (deterministic, incidental string) {
 	// Held reports whether weir's guarantees held: the run completed, and no checker found a violation.
 	if a.Held() != b.Held() {
@@ -31,7 +38,35 @@ func Difference(a, b *Result) (deterministic, incidental string) {
 	if incidental == "" {
 		incidental = progressDifference(&a.Timeline, &b.Timeline)
 	}
-	return deterministic, incidental
+	events := historyDifference(cmp.Or(a.History, new(check.History)), cmp.Or(b.History, new(check.History)))
+	if exact.Enabled {
+		return cmp.Or(events, deterministic, incidental), ""
+	}
+	return deterministic, cmp.Or(incidental, events)
+}
+
+// historyDifference describes the first event in which two histories differ.
+func historyDifference(a, b *check.History) string {
+	nextA, stopA := iter.Pull(a.Entries)
+	defer stopA()
+	nextB, stopB := iter.Pull(b.Entries)
+	defer stopB()
+	describe := func(e check.Entry, exists bool) string {
+		if !exists {
+			return "none"
+		}
+		return fmt.Sprintf("%s %s at %v s", e.Node, e.Text, e.Seconds)
+	}
+	for n := 1; ; n++ {
+		x, hasX := nextA()
+		y, hasY := nextB()
+		switch {
+		case !hasX && !hasY:
+			return ""
+		case x != y:
+			return fmt.Sprintf("event %d: %s, then %s", n, describe(x, hasX), describe(y, hasY))
+		}
+	}
 }
 
 // progressDifference describes the first difference in the elections, or else in the numbers of acked records.

@@ -11,9 +11,11 @@ import (
 	"time"
 
 	"weir/internal/simmodel"
+	"weir/internal/simmodel/exact"
 	"weir/node"
 	"weir/node/api"
 	"weir/sim/check"
+	"weir/sim/draw"
 	"weir/sim/fault"
 	"weir/sim/load"
 )
@@ -44,6 +46,10 @@ type Config struct {
 	Seed     uint64
 	Realtime bool         // run on the real clock instead of in virtual time
 	Log      *slog.Logger // receives the nodes' logs; nil discards them
+
+	// SchedulerSeed selects one of the interleavings of goroutines that are possible with Seed. It has an effect only in
+	// weir-sim, the program that "make sim-exact" builds.
+	SchedulerSeed uint64
 
 	// Progress, if set, is called a few times per second of real time with the simulated time so far. It is never called
 	// after Run has returned. A scenario that runs the real roles of a user's pipeline file starts with a reference run
@@ -114,6 +120,7 @@ type simRun struct {
 
 // runWithWatchdog performs the run in virtual time. Meanwhile it checks, in real time, that virtual time advances.
 func (r *simRun) runWithWatchdog() {
+	exact.Seed(draw.Mix(r.cfg.Seed, r.cfg.SchedulerSeed))
 	done := make(chan error, 1)
 	go func() { done <- runInVirtualTime(r.run) }() // joined below, unless virtual time stalls
 	ticker := time.NewTicker(stallTimeout)

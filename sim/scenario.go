@@ -10,6 +10,7 @@ import (
 
 	"weir/internal/base/cron"
 	"weir/internal/simmodel"
+	"weir/sim/draw"
 	"weir/sim/load"
 	"weir/topology"
 )
@@ -112,6 +113,7 @@ type Scenario struct {
 	// synthetic: the simulator generates the records, and models the roles.
 	Real *simmodel.Pipeline
 
+	text         string         // what was parsed
 	steps        []scenarioStep // sorted by start time
 	placement    []nodeSpec     // the roles of each node; nil if each node has at most one role, and is named after that role
 	replacements []nodeSpec     // the fresh nodes that "wipe" steps have started in place of destroyed ones; grows during a run
@@ -126,6 +128,12 @@ type scenarioStep struct {
 	text     string        // how the step appears in the report of a run
 	line     int
 	action   stepAction
+}
+
+// randomBits returns the source of the step's random choices. It depends on the step's time and text, and not on its
+// position, so that removing one step does not change the choices of the others.
+func (st *scenarioStep) randomBits(seed uint64) uint64 {
+	return draw.Mix(draw.Mix(seed, uint64(st.at)), draw.Hash(st.text))
 }
 
 // Defaults of a scenario.
@@ -196,7 +204,7 @@ func ParseScenario(name, text string, shape Shape) (Scenario, error) {
 // parseScenario implements ParseScenario. With shareRoles, the nodes share the roles even if there are enough of them
 // for each to have a single role.
 func parseScenario(name, text string, shape Shape, shareRoles bool) (Scenario, error) {
-	p := scenarioParser{shareRoles: shareRoles, s: Scenario{Name: name, Rate: defaultRate, Length: defaultLength}, bare: -1, nodes: shape.Nodes}
+	p := scenarioParser{shareRoles: shareRoles, s: Scenario{Name: name, text: text, Rate: defaultRate, Length: defaultLength}, bare: -1, nodes: shape.Nodes}
 	if shape.Real != nil {
 		p.s.Real = shape.Real
 		p.s.Rate = shape.Real.Rate()

@@ -9,7 +9,6 @@ import (
 
 	"weir/node/api"
 	"weir/sim/check"
-	"weir/sim/draw"
 	"weir/sim/load"
 )
 
@@ -34,13 +33,13 @@ func (p *scenarioParser) validateReplay(words []string) error {
 // scans the dead-letter stores three times. The first scan precedes the request's event in the history, and the checkers
 // require a replay of all that it finds. The other scans follow that event and the response. For the dead letters that
 // only they find, a replay is allowed but not required.
-func (d *scenarioDriver) startReplay(i int) {
+func (d *scenarioDriver) startReplay(i int, st scenarioStep) {
 	running, h := d.cluster.runningMembers(), d.cluster.history
 	if len(running) == 0 {
 		return
 	}
-	// Pick one of the simulated machines, which this package calls members, by a hash (draw.Mix) of the seed and the step.
-	machine := running[draw.Mix(d.cluster.seed, uint64(i))%uint64(len(running))]
+	// Pick one of the simulated machines, which this package calls members, by a hash of the seed and the step.
+	machine := running[st.randomBits(d.cluster.seed)%uint64(len(running))]
 	process := machine.current // the node process that runs on the machine
 	d.cluster.scanDeadLetters()
 	h.Add(check.Event{Kind: check.EventReplayAsked, Node: process.id, N: uint64(i)})

@@ -7,7 +7,6 @@ import (
 	"time"
 
 	"weir/sim/check"
-	"weir/sim/draw"
 )
 
 // shutdownTimeout is how long the nodes of a finished pipeline run may take to stop. "weir up" kills them after that.
@@ -30,11 +29,11 @@ func (s *Scenario) hasRerun() bool {
 	return slices.ContainsFunc(s.steps, func(st scenarioStep) bool { return st.action.verb == verbRerun })
 }
 
-// startRerun executes step i of the scenario, a "rerun" step. That simulates a user who runs a finished pipeline again
+// startRerun executes a "rerun" step. That simulates a user who runs a finished pipeline again
 // over input that has grown. startRerun ends the input of the current run, and waits until all records are acked. It
 // then waits for check.DeliveryMax, the longest time that a message takes to cross a link, so that none is still on
 // its way. Then it calls restartPipeline.
-func (d *scenarioDriver) startRerun(i int, st scenarioStep) {
+func (d *scenarioDriver) startRerun(st scenarioStep) {
 	if d.rerunPending {
 		// Skip this step, and say why in the timeline, the list of steps in the simulator's report. The last argument marks a
 		// step that has no duration.
@@ -53,9 +52,8 @@ func (d *scenarioDriver) startRerun(i int, st scenarioStep) {
 		switch {
 		case d.finished:
 		case now-lastBusyAt > check.DeliveryMax:
-			// The nodes either shut down gracefully or are killed. To make that choice reproducible, draw.Mix hashes the seed with
-			// the step's index.
-			d.restartPipeline(timelineRow, draw.Mix(d.cluster.seed, uint64(i))%2 == 0)
+			// The nodes either shut down gracefully or are killed.
+			d.restartPipeline(timelineRow, st.randomBits(d.cluster.seed)%2 == 0)
 		default:
 			d.runAt(now+settlePollInterval, poll)
 		}

@@ -33,7 +33,7 @@ func (p *scenarioParser) parseRotate(a *stepAction, words []string) (err error) 
 // most messages are sent in the first milliseconds.
 func (d *scenarioDriver) startRotation(i int, st scenarioStep) {
 	c := d.cluster
-	stepHash := draw.Mix(draw.Mix(c.seed, draw.Hash(verbRotate)), uint64(i)) // a hash of the seed and the step, so that the run is reproducible
+	stepHash := st.randomBits(c.seed)
 	secret, isFirstRotation := secretFromSeed(stepHash), c.targetSecret == nil
 	c.targetSecret = secret
 	d.submitCommand(verbRotate, adminCommand{call: func(n *node.Node) error {

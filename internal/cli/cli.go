@@ -14,8 +14,8 @@
 //	weir bench                 measure throughput, compared with raw QUIC and TLS
 //
 // Most files are named after the subcommand that they implement. Pipelines are run by internal/run and its subpackages,
-// and the processes of "weir bench" by internal/cli/benchmark. internal/base/terminal renders tables and progress
-// lines, and internal/failure/exitcode defines the exit codes.
+// simulations by internal/cli/simcmd, and the processes of "weir bench" by internal/cli/benchmark. internal/base/terminal
+// renders tables and progress lines, and internal/failure/exitcode defines the exit codes.
 package cli
 
 import (
@@ -67,8 +67,12 @@ func MainWith(funcs node.Funcs) {
 
 // execute runs the command line args, prints any error to stderr, and returns the exit code. Unlike Main, it takes its
 // arguments and streams as parameters, so that tests can call it.
-func execute(funcs node.Funcs, args []string, stdout, stderr io.Writer) (code int) {
-	root := newRootCommand(funcs)
+func execute(funcs node.Funcs, args []string, stdout, stderr io.Writer) int {
+	return executeCommand(newRootCommand(funcs), args, stdout, stderr)
+}
+
+// executeCommand is execute for the given root command.
+func executeCommand(root *cobra.Command, args []string, stdout, stderr io.Writer) (code int) {
 	// Wrap the streams, so that control characters do not reach a terminal. Depending on the command line, wrapStderr also
 	// converts each line to JSON, or passes it through stderrQueue, a buffer that keeps a slow reader of stderr from
 	// blocking the process.

@@ -41,7 +41,7 @@ func wrapStderr(root *cobra.Command, args []string, stderr io.Writer) io.Writer 
 	// On a terminal, stderr has a filter that replaces control characters. terminal.Unwrap removes that filter, and
 	// WrapIfTerminal adds it. Use the queue only if the writer underneath is the real stderr. "weir sim" does without it,
 	// because the queue's timers would interfere with the simulator's virtual time.
-	if terminal.Unwrap(stderr) == stderrQueue.Out && cmd.Name() != "sim" {
+	if terminal.Unwrap(stderr) == stderrQueue.Out && !isSimCommand(cmd) {
 		stderrQueue.JSON = *format == "json"
 		stderr = terminal.WrapIfTerminal(stderrQueue)
 	}

@@ -1,6 +1,10 @@
 package cli
 
 import (
+	"errors"
+	"os"
+	"strings"
+
 	"github.com/spf13/cobra"
 
 	"weir/internal/cli/simcmd"
@@ -19,4 +23,21 @@ func newSimCommand(funcs node.Funcs) *cobra.Command {
 	cmd.ValidArgsFunction = completeFile
 	cmd.RunE = wrapRunE(cmd.RunE)
 	return cmd
+}
+
+// exactSimName is the program whose only command is "weir sim".
+const exactSimName = "weir-sim"
+
+func isSimCommand(cmd *cobra.Command) bool { return cmd.Name() == "sim" || cmd.Name() == exactSimName }
+
+// SimMain runs the command line of weir-sim, and exits.
+func SimMain() {
+	cmd := newSimCommand(nil)
+	cmd.Use, cmd.Example = exactSimName+" [FILE]", strings.ReplaceAll(cmd.Example, "weir sim", exactSimName)
+	cmd.SilenceErrors, cmd.SilenceUsage, cmd.CompletionOptions.DisableDefaultCmd = true, true, true
+	cmd.PreRunE = func(cmd *cobra.Command, args []string) error {
+		return errors.Join(setFlagsFromEnv(cmd.Flags(), os.LookupEnv), rejectEmptyValues(cmd.Flags(), args))
+	}
+	cmd.SetFlagErrorFunc(func(_ *cobra.Command, err error) error { return explainFlagError("--%s %s", err) })
+	os.Exit(executeCommand(cmd, os.Args[1:], os.Stdout, os.Stderr))
 }

@@ -59,6 +59,17 @@ func (h *instrumentedHandler) cacheResponseLocked(key deliveryKey) {
 	}
 }
 
+// ProgramRoles returns the roles that run the user's own code because Options.Programs is set.
+func (p *Pipeline) ProgramRoles() (names []string) {
+	for _, name := range p.declaredRoles() {
+		isRealFunc := p.implOf(name) == implRealStep && p.plan.StepTraits(name).Func != ""
+		if p.implOf(name) == implRealProgram || isRealFunc {
+			names = append(names, name)
+		}
+	}
+	return names
+}
+
 // callCountsLocked returns the counts of all expensive roles, in the order of the graph. The caller must hold r.mu.
 func (r *Run) callCountsLocked() (all []api.RoleCalls) {
 	for _, role := range r.pipeline.plan.Roles() {

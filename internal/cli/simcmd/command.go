@@ -20,6 +20,8 @@ import (
 	"weir/internal/failure/exitcode"
 	"weir/internal/pipefile"
 	"weir/internal/plan"
+	"weir/internal/simmodel/exact"
+	"weir/internal/simmodel/shrink"
 	"weir/node"
 	"weir/node/spec"
 	"weir/sim"
@@ -66,9 +68,12 @@ type config struct {
 	Stateful bool // generate a random stateful pipeline from each seed
 	WhatIf   bool // simulate each single failure, and print its cost
 	Check    bool // run the seed twice, and compare the runs
+	Shrink   bool // reduce a failing scenario to the faults that matter
 	Realtime bool
 	Print    bool // print the scenario instead of running it
 	JSON     bool
+
+	SchedulerSeeds seedRange // the interleavings to run for a seed; only weir-sim can choose them
 
 	HTML, History string    // files to write; empty means none
 	Inputs        []string  // files of sample input for the taps, each in the form [TAP=]FILE
@@ -76,6 +81,9 @@ type config struct {
 	Programs      bool      // also run the pipeline's real programs
 	Problems      io.Writer // receives the pipeline file's lint problems; nil discards them
 }
+
+// runCount returns how many runs the ranges of seeds ask for.
+func (cfg config) runCount() uint64 { return cfg.Seeds.count() * cfg.SchedulerSeeds.count() }
 
 // New returns "weir sim", the front end of package sim. A simulation runs real nodes in virtual time, injects
 // faults, and checks weir's guarantees. It has three inputs:
@@ -88,7 +96,7 @@ type config struct {
 func New(shared *Shared) *cobra.Command {
 	shared.LogLevel = slog.LevelError + 1 // The nodes' log is off by default.
 	cfg := config{Seeds: seedRange{1, 1}}
-	var seed uint64
+	var seed, schedulerSeed uint64
 	var list bool
 	cmd := &cobra.Command{
 		Use:   "sim [FILE]",
@@ -99,7 +107,8 @@ no record was lost and that the other guarantees held. It exits 1 if one was vio
 With FILE it runs that pipeline's steps on the input of its tests, or on --input, and compares the sinks with those of
 an undisturbed run. Taps and sinks are modelled. Without input, all work is synthetic. The seed determines the load,
 the faults and the fate of each packet, but not Go's scheduler, so a failing seed is run again and reported as
-"fails k of K". A scenario has one step per line, such as "at 20s kill leader for 5s"; --print shows it.`,
+"fails k of K". In weir-sim, which "make sim-exact" builds, a seed replays exactly.
+A scenario has one step per line, such as "at 20s kill leader for 5s"; --print shows it.`,
 		Example: "  weir sim\n  weir sim --list\n  weir sim examples/gosrc/weir.yaml --chaos medium --seeds 1..20",
 		Args:    cobra.MaximumNArgs(1),
 	}
@@ -109,6 +118,9 @@ the faults and the fate of each packet, but not Go's scheduler, so a failing see
 	flags.BoolVar(&cfg.Stateful, "stateful", false, "generate a pipeline of real windows, dedupe and aggregates from the seed")
 	flags.Uint64Var(&seed, "seed", 1, "the `NUMBER` that seeds all random choices")
 	flags.Var(&cfg.Seeds, "seeds", "run all seeds of the range `A..B`")
+	flags.Uint64Var(&schedulerSeed, "scheduler-seed", 0, "in weir-sim, the `NUMBER` that selects another interleaving of the same seed")
+	flags.Var(&cfg.SchedulerSeeds, "scheduler-seeds", "in weir-sim, run one seed with all scheduler seeds of the range `A..B`")
+	flags.BoolVar(&cfg.Shrink, "shrink", false, "print a scenario with the fewest faults that violate the same guarantee")
 	flags.IntVar(&cfg.Nodes, "nodes", 0, "`NUMBER` of nodes (default the scenario's)")
 	flags.BoolVar(&list, "list", false, "list the built-in scenarios")
 	flags.BoolVar(&cfg.Print, "print", false, "print the scenario's text and do not run it")
@@ -122,6 +134,12 @@ the faults and the fate of each packet, but not Go's scheduler, so a failing see
 	cmd.MarkFlagsMutuallyExclusive("stateful", "what-if")
 	cmd.MarkFlagsMutuallyExclusive("seed", "seeds")
 	cmd.MarkFlagsMutuallyExclusive("check", "seeds")
+	for _, other := range []string{"scheduler-seed", "seeds", "check", "what-if"} {
+		cmd.MarkFlagsMutuallyExclusive("scheduler-seeds", other)
+	}
+	for _, other := range []string{"seeds", "scheduler-seeds", "check", "what-if", "list", "print", "json", "html", "history"} {
+		cmd.MarkFlagsMutuallyExclusive("shrink", other)
+	}
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		if list {
 			return listScenarios(cmd.OutOrStdout())
@@ -137,6 +155,12 @@ the faults and the fate of each packet, but not Go's scheduler, so a failing see
 		}
 		if flags.Changed("seed") {
 			cfg.Seeds = seedRange{seed, seed}
+		}
+		if flags.Changed("scheduler-seed") {
+			cfg.SchedulerSeeds = seedRange{schedulerSeed, schedulerSeed}
+		}
+		if err := checkExactFlags(cfg); err != nil {
+			return err
 		}
 		if cfg.WhatIf {
 			return runWhatIf(cfg, cmd.OutOrStdout(), cmd.ErrOrStderr())
@@ -154,7 +178,7 @@ func FlagCompletions() map[string][]string {
 	}
 }
 
-// runSimulation runs the scenario once for each seed, in sequence, and prints the report.
+// runSimulation runs the scenario once for each seed or scheduler seed, in sequence, and prints the report.
 func runSimulation(cfg config, stdout, stderr io.Writer) error {
 	shape, err := clusterShape(cfg)
 	if err != nil {
@@ -181,34 +205,61 @@ func runSimulation(cfg config, stdout, stderr io.Writer) error {
 	// numbered records. shape.About describes that for the user, and the report shows it.
 	report := &reporter{cfg: cfg, w: stdout, console: terminal.NewConsole(stderr), realRoles: shape.Real != nil}
 	report.summary.Model = shape.About
-	for seed := cfg.Seeds.first; ; seed++ {
-		s, err := loadScenario(cfg, seed, shape)
-		if err != nil {
-			return err
+	report.schedulerSeed = cfg.SchedulerSeeds.first
+	seed := cfg.Seeds.first
+	s, err := loadScenario(cfg, seed, shape)
+	if err != nil {
+		return err
+	}
+	switch {
+	case cfg.Shrink:
+		announceCalls(stderr, &s, shrink.Attempts+maxShrinkRuns)
+		return report.shrinkScenario(s, shape, func(s sim.Scenario) *sim.Result { return report.runSeed(s, seed) })
+	case cfg.Check:
+		announceCalls(stderr, &s, 2)
+		return report.runTwice(s, seed)
+	}
+	announceCalls(stderr, &s, cfg.runCount())
+	return report.runAll(shape)
+}
+
+// runTwice implements --check.
+func (r *reporter) runTwice(s sim.Scenario, seed uint64) error {
+	first := r.runSeed(s, seed)
+	r.saveRun(s, first)
+	if exact.IsBusy() {
+		return errStuck
+	}
+	second := r.runSeed(s, seed)
+	if first.Held() { // A violation is always saved, even if only the second run has one.
+		r.saveRun(s, second)
+	}
+	return r.files.finalError(r.compareRuns(first, second)) // an error in saving a run takes precedence
+}
+
+// runAll runs the range of seeds or scheduler seeds, and prints the summary. shape is that of the first seed.
+func (r *reporter) runAll(shape sim.Shape) (err error) {
+	for i := range r.cfg.runCount() {
+		if exact.IsBusy() {
+			return errStuck
 		}
-		run := func() *sim.Result { return report.runSeed(s, seed) }
-		if cfg.Check {
-			first, second := run(), run()
-			report.saveRun(s, first)
-			// Held is true if the run violated no guarantee. A violation is always saved, so if the first run has none, give the
-			// second one a chance to be saved too.
-			if first.Held() {
-				report.saveRun(s, second)
-			}
-			return report.files.finalError(report.compareRuns(first, second)) // an error in saving a run takes precedence
-		}
-		if err := report.addSeed(s, run); err != nil {
-			return err
-		}
-		if seed == cfg.Seeds.last {
-			return report.files.finalError(report.writeFinalReport())
-		}
-		if cfg.Stateful {
-			if shape, err = statefulShape(cfg, seed+1); err != nil {
+		// At most one of the two ranges has several seeds.
+		seed := r.cfg.Seeds.first + i%r.cfg.Seeds.count()
+		r.schedulerSeed = r.cfg.SchedulerSeeds.first + i%r.cfg.SchedulerSeeds.count()
+		if r.cfg.Stateful && seed != r.cfg.Seeds.first {
+			if shape, err = statefulShape(r.cfg, seed); err != nil {
 				return err
 			}
 		}
+		s, err := loadScenario(r.cfg, seed, shape)
+		if err != nil {
+			return err
+		}
+		if err := r.addSeed(s, func() *sim.Result { return r.runSeed(s, seed) }); err != nil {
+			return err
+		}
 	}
+	return r.files.finalError(r.writeFinalReport())
 }
 
 // clusterShape returns the shape to simulate for the first seed. It comes from --stateful or from the pipeline file.
@@ -315,6 +366,8 @@ func (r *seedRange) String() string {
 	}
 	return fmt.Sprintf("%d..%d", r.first, r.last)
 }
+
+func (r *seedRange) count() uint64 { return r.last - r.first + 1 }
 
 func (r *seedRange) Type() string { return "A..B" }
 

@@ -62,6 +62,18 @@ func shapeFromFile(cfg config, f *spec.File) (sim.Shape, error) {
 	return sim.RealShape(p), nil
 }
 
+// announceCalls tells a user of --programs about how many calls the given number of runs will make, together with the
+// reference run. The calls may cost money, and their number does not depend on the size of the sample.
+func announceCalls(stderr io.Writer, s *sim.Scenario, runs uint64) {
+	if s.Real == nil || len(s.Real.ProgramRoles()) == 0 {
+		return
+	}
+	lines := uint64(float64(s.Rate) * s.Length.Seconds())
+	fmt.Fprintf(stderr, "weir: --programs will make about %s for each of these roles, at one call a line: %s. "+
+		"The sample is repeated to fill %s in each of %s; a scenario with a lower rate or length makes fewer.\n",
+		api.Plural(lines*(runs+1), "call"), strings.Join(s.Real.ProgramRoles(), ", "), api.Plural(lines, "line"), api.Plural(runs+1, "run"))
+}
+
 // statefulShape implements the flag --stateful, which simulates a generated pipeline instead of the user's. The pipeline
 // has roles with state, such as aggregates, and seed determines both it and its input.
 func statefulShape(cfg config, seed uint64) (sim.Shape, error) {
@@ -125,6 +137,7 @@ func (s *summary) addOutcome(res *sim.Result) {
 func (s *summary) writeComparison(w io.Writer) (seeds int) {
 	fmt.Fprintf(w, "%s lines read, %s acked, %s dead letters; %s of leader\n",
 		api.Count(s.RecordsRead), api.Count(s.RecordsAcked), api.Count(s.DeadLetters), api.Plural(s.LeaderChanges, "change"))
+	s.writeUnacked(w)
 	fmt.Fprintf(w, "against the %s lines of an undisturbed run: %s lost, %s repeated, %s changed, %s waiting\n",
 		api.Count(s.Compared), api.Count(s.Lost), api.Count(s.Duplicates), api.Count(s.Changed), api.Count(s.Waiting))
 	if s.Compared == 0 && len(s.FailedSeeds) == 0 {

@@ -5,6 +5,7 @@ import (
 	"log/slog"
 	"time"
 
+	"weir/internal/simmodel/exact"
 	"weir/sim"
 )
 
@@ -12,7 +13,10 @@ import (
 // there shows the progress until the run ends.
 func (r *reporter) runSeed(s sim.Scenario, seed uint64) *sim.Result {
 	cfg := sim.Config{Scenario: s, Seed: seed, Realtime: r.cfg.Realtime, Log: slog.New(r.cfg.NewLogHandler(r.console.Out, r.cfg.LogLevel))}
-	if !r.console.Live { // Live is set only if the console can display a status line.
+	cfg.SchedulerSeed = r.schedulerSeed
+	// The log would share the console's lock with the progress, which runs in real time and would disturb an exact replay.
+	wouldDisturb := exact.Enabled && r.cfg.LogLevel <= slog.LevelError
+	if !r.console.Live || wouldDisturb { // Live is set only if the console can display a status line.
 		return sim.Run(cfg)
 	}
 	start := time.Now()
@@ -29,7 +33,7 @@ func (r *reporter) runSeed(s sim.Scenario, seed uint64) *sim.Result {
 // that have finished.
 func (r *reporter) seedLabel(seed uint64) string {
 	if r.cfg.Seeds.first == r.cfg.Seeds.last {
-		return fmt.Sprintf("seed %d", seed)
+		return r.runName(seed)
 	}
 	// summary.Seeds is the number of seeds that have finished.
 	return fmt.Sprintf("seed %d of %s (%d run, %d failed)", seed, r.cfg.Seeds.String(), r.summary.Seeds, len(r.summary.FailedSeeds))

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"os"
 	"strings"
 	"time"
 
@@ -13,6 +14,7 @@ import (
 	"weir/internal/cli/simpage"
 	"weir/internal/failure/exitcode"
 	"weir/internal/simmodel"
+	"weir/internal/simmodel/exact"
 	"weir/node/api"
 	"weir/sim"
 	"weir/sim/check"
@@ -28,6 +30,8 @@ type reporter struct {
 	w         io.Writer
 	console   *terminal.Console // shows progress on stderr
 	realRoles bool              // the roles run the code that the pipeline file specifies, instead of synthetic work
+
+	schedulerSeed uint64 // of the current run
 
 	summary  summary
 	coverage []map[string]uint64 // for each run, how often it took each rare code path
@@ -58,6 +62,13 @@ type summary struct {
 	Runs  int      `json:"runs,omitempty"`  // pipeline runs that a cron schedule started within the simulation
 	Model []string `json:"model,omitempty"` // lines of text that say which roles ran their real code, and which were simulated
 
+	// Abandoned counts the unacked records that a restarted tap could not read again.
+	Abandoned uint64 `json:"records_abandoned,omitempty"`
+
+	// Only weir-sim reports its build, and the digest of each run's history.
+	buildInfo
+	Digests []string `json:"digests,omitempty"`
+
 	// The remaining fields are set only if the roles were real. All counts are then in lines.
 	Outcome      string             `json:"outcome,omitempty"`       // "exact", "allowed" or "violated"
 	AllowedSeeds []uint64           `json:"allowed_seeds,omitempty"` // seeds whose output differed, but only as the pipeline's settings allow
@@ -68,8 +79,8 @@ type summary struct {
 	Findings     []simmodel.Finding `json:"findings,omitempty"`      // the causes of the differences, with remedies
 }
 
-// addSeed calls run for one seed, and records and reports the result. A seed does not control Go's scheduler, so a
-// failure may be intermittent. For the first few seeds that fail, addSeed therefore repeats the run and counts the failures.
+// addSeed calls run for one seed, and records and reports the result. Except in weir-sim, a seed does not control Go's
+// scheduler, so a failure may be intermittent. addSeed then repeats the first few seeds that fail, and counts the failures.
 func (r *reporter) addSeed(s sim.Scenario, run func() *sim.Result) error {
 	res := run()
 	// ErrUndisturbed means that the reference run, which has no faults, has itself failed.
@@ -77,17 +88,18 @@ func (r *reporter) addSeed(s sim.Scenario, run func() *sim.Result) error {
 		return res.Err
 	}
 	r.recordResult(s, res)
-	if r.cfg.Seeds.first == r.cfg.Seeds.last {
+	if r.cfg.runCount() == 1 {
 		if err := r.writeTimeline(s, res); err != nil {
 			return err
 		}
 	}
+	r.reportDigest(res)
 	r.saveRun(s, res)
 	if res.Held() { // All guarantees held.
 		return nil
 	}
 	failRate := ""
-	if len(r.summary.FailedSeeds) <= maxRerunSeeds {
+	if !exact.Enabled && len(r.summary.FailedSeeds) <= maxRerunSeeds {
 		failed := 1
 		for range failedSeedReruns {
 			if !run().Held() {
@@ -114,6 +126,7 @@ func (r *reporter) recordResult(s sim.Scenario, res *sim.Result) {
 	r.summary.DeadLetters += res.Letters
 	r.summary.RecordsRead += res.Read
 	r.summary.RecordsAcked += res.Acked
+	r.summary.Abandoned += res.Abandoned
 	r.summary.LeaderChanges += res.LeaderChanges
 	r.summary.VirtualSeconds += res.Virtual.Seconds()
 	r.summary.RealSeconds += res.Real.Seconds()
@@ -160,7 +173,7 @@ func (r *reporter) writeTimeline(s sim.Scenario, res *sim.Result) error {
 func (r *reporter) reportViolation(res *sim.Result, failRate string) error {
 	r.console.SetProgress("")
 	b := new(strings.Builder)
-	fmt.Fprintf(b, "VIOLATED by seed %d", res.Seed)
+	fmt.Fprintf(b, "VIOLATED by %s", r.runName(res.Seed))
 	if failRate != "" {
 		fmt.Fprintf(b, ", which fails %s", failRate)
 	}
@@ -187,6 +200,9 @@ func (r *reporter) reportViolation(res *sim.Result, failRate string) error {
 // reproCommand returns the command line that runs seed again.
 func (r *reporter) reproCommand(seed uint64) string {
 	args := []string{"weir sim"}
+	if exact.Enabled {
+		args[0] = os.Args[0]
+	}
 	if r.cfg.File != "" {
 		args = append(append(args, r.cfg.File), r.cfg.inputArgs()...)
 	}
@@ -200,6 +216,9 @@ func (r *reporter) reproCommand(seed uint64) string {
 		args = append(args, "--scenario", r.cfg.Scenario)
 	}
 	args = append(args, fmt.Sprintf("--seed %d", seed))
+	if exact.Enabled && r.schedulerSeed > 0 {
+		args = append(args, fmt.Sprintf("--scheduler-seed %d", r.schedulerSeed))
+	}
 	if r.cfg.Nodes > 0 {
 		args = append(args, fmt.Sprintf("--nodes %d", r.cfg.Nodes))
 	}
@@ -237,6 +256,7 @@ func (r *reporter) writeFinalReport() error {
 	} else {
 		s.writeRecordCounts(b)
 	}
+	s.buildInfo = writeBuildInfo(b, "")
 	speed := s.VirtualSeconds / max(s.RealSeconds, time.Millisecond.Seconds())
 	fmt.Fprintf(b, "%s: %d of %d seeds, %.1f s in %.1f s (%.0fx)\n", cmp.Or(s.Outcome, s.Verdict), seedsWithVerdict, s.Seeds, s.VirtualSeconds, s.RealSeconds, speed)
 	if r.cfg.JSON {
@@ -273,6 +293,7 @@ func (s *summary) writeRecordCounts(b *strings.Builder) {
 	fmt.Fprintf(b, "%s records read, %s acked, %s lost, %s, %s dead letters; %s of leader\n",
 		api.Count(s.RecordsRead), api.Count(s.RecordsAcked), api.Count(s.Lost), duplicates,
 		api.Count(s.DeadLetters), api.Plural(s.LeaderChanges, "change"))
+	s.writeUnacked(b)
 	if s.Runs > 0 {
 		fmt.Fprintf(b, "the schedule started %s\n", api.Plural(s.Runs, "run"))
 	}
@@ -281,7 +302,18 @@ func (s *summary) writeRecordCounts(b *strings.Builder) {
 	}
 }
 
-// compareRuns implements --check, which runs one seed twice. It fails if either run violated a guarantee, or if the
+// writeUnacked accounts for the difference between the records that were read and those that were acked.
+func (s *summary) writeUnacked(w io.Writer) {
+	if s.Abandoned > 0 {
+		fmt.Fprintf(w, "  %s not acked: in flight when a tap restarted that could not read them again (live or replaced input)\n",
+			api.Count(s.Abandoned))
+	}
+	if accounted := s.RecordsAcked + s.Abandoned; s.RecordsRead > accounted {
+		fmt.Fprintf(w, "  %s not acked: still waiting when the run ended\n", api.Count(s.RecordsRead-accounted))
+	}
+}
+
+// compareRuns reports on the two runs of --check. It fails if either run violated a guarantee, or if the
 // runs differ in something that the seed should determine. Differences caused by Go's scheduler are only reported.
 func (r *reporter) compareRuns(a, b *sim.Result) error {
 	if errors.Is(a.Err, sim.ErrUndisturbed) {
@@ -289,6 +321,12 @@ func (r *reporter) compareRuns(a, b *sim.Result) error {
 	}
 	seededDiff, schedulerDiff := sim.Difference(a, b)
 	text := "the same faults, the same result\n"
+	if exact.Enabled {
+		text = "the same history, the same result\n"
+		r.reportDigest(a)
+		r.reportDigest(b)
+		writeBuildInfo(r.w, "")
+	}
 	if seededDiff != "" {
 		text = "DIFFERENT: " + seededDiff + "\n"
 	}

@@ -97,3 +97,26 @@ func TestSimShowsProgressOnlyOnTerminal(t *testing.T) {
 		t.Errorf("got %q, want %q", got, want)
 	}
 }
+
+func TestReportAccountsForUnackedRecords(t *testing.T) {
+	const replacement = 1 << check.RecordBits
+	h := new(check.History)
+	add := func(kind check.EventKind, records ...uint64) {
+		for _, n := range records {
+			h.Add(check.Event{Kind: kind, Text: "source/1", Record: n})
+		}
+	}
+	add(check.EventRead, 0, 1, 2)
+	add(check.EventAcked, 0)
+	add(check.EventOpened, replacement)
+	add(check.EventRead, replacement)
+	var r reporter
+	r.recordResult(sim.Scenario{}, &sim.Result{Tally: check.Count(h, map[string]check.Outcome{"source": {}})})
+	b := new(strings.Builder)
+	r.summary.writeRecordCounts(b)
+	for _, want := range []string{"4 records read, 1 acked", " 2 not acked: in flight when a tap restarted", " 1 not acked: still waiting"} {
+		if !strings.Contains(b.String(), want) {
+			t.Errorf("%q lacks %q", b, want)
+		}
+	}
+}

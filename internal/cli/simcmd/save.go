@@ -17,6 +17,7 @@ import (
 
 	"weir/internal/cli/simpage"
 	"weir/internal/failure/exitcode"
+	"weir/internal/simmodel/exact"
 	"weir/sim"
 	"weir/sim/check"
 )
@@ -100,6 +101,11 @@ func (r *reporter) saveRun(s sim.Scenario, res *sim.Result) {
 	r.files.sawRun = true
 	r.files.sawViolation = r.files.sawViolation || !res.Held()
 	page := simpage.Run{Scenario: s.Name, About: s.About, Command: r.reproCommand(res.Seed), Notes: r.summary.Model, Placement: s.Placement(), Result: res}
+	if exact.Enabled && (r.cfg.HTML != "" || !res.Held()) {
+		note := new(strings.Builder)
+		writeBuildInfo(note, "digest "+historyDigest(res)+"; ")
+		page.Notes = append(slices.Clone(page.Notes), strings.TrimSpace(note.String()))
+	}
 	for _, file := range []struct {
 		label, path, ext string
 		write            func(io.Writer) error
@@ -110,12 +116,12 @@ func (r *reporter) saveRun(s sim.Scenario, res *sim.Result) {
 		path := file.path
 		saved := useFlagPaths && path != "" && r.files.recordOutcome(saveFile(path, file.write))
 		if !saved && !res.Held() && r.files.ensureTempDir() {
-			path = filepath.Join(r.files.tempDir, fmt.Sprintf("seed-%d%s", res.Seed, file.ext))
+			path = filepath.Join(r.files.tempDir, strings.ReplaceAll(r.runName(res.Seed), " ", "-")+file.ext)
 			saved = r.files.recordOutcome(saveFile(path, file.write))
 		}
 		if saved {
 			r.console.SetProgress("") // Clear the progress line on the console.
-			fmt.Fprintf(r.w, "%s of seed %d: %s\n", file.label, res.Seed, path)
+			fmt.Fprintf(r.w, "%s of %s: %s\n", file.label, r.runName(res.Seed), path)
 		}
 	}
 }

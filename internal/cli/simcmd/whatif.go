@@ -19,6 +19,7 @@ import (
 	"weir/internal/base/terminal"
 	"weir/internal/failure/exitcode"
 	"weir/internal/simmodel"
+	"weir/internal/simmodel/exact"
 	"weir/node/api"
 	"weir/sim"
 	"weir/topology"
@@ -30,6 +31,7 @@ const maxConcurrentWhatIfs = 4
 // whatIfSummary is what --what-if --json prints. The JSON field names are stable.
 type whatIfSummary struct {
 	Failures []whatIfRow `json:"failures"`
+	buildInfo
 }
 
 // A whatIfRow holds the cost of one simulated failure, such as the loss of a node. The cost is measured against the
@@ -40,9 +42,10 @@ type whatIfRow struct {
 	Outcome         string             `json:"outcome"`       // "exact", "allowed" if the pipeline's settings permit the differences, or "violated"
 	PauseSeconds    *float64           `json:"pause_seconds"` // how long the taps stalled; null if the pipeline did not finish
 	simmodel.Counts                    // how many output lines were repeated, lost, delayed or changed
-	MayRepeat       bool               `json:"may_repeat"`      // duplicates are possible, even if this run had none
-	Findings        []simmodel.Finding `json:"findings"`        // the settings that cause repeats or loss, with remedies
-	Calls           []api.RoleCalls    `json:"calls,omitempty"` // how often slow roles called their programs or endpoints, and how many calls were repeats
+	MayRepeat       bool               `json:"may_repeat"`       // duplicates are possible, even if this run had none
+	Findings        []simmodel.Finding `json:"findings"`         // the settings that cause repeats or loss, with remedies
+	Calls           []api.RoleCalls    `json:"calls,omitempty"`  // how often slow roles called their programs or endpoints, and how many calls were repeats
+	Digest          string             `json:"digest,omitempty"` // of the history; only in weir-sim
 
 	referenceLines uint64      // how many lines the reference run wrote
 	violatingRun   *sim.Result // the run's result if it violated a guarantee or was aborted; otherwise nil
@@ -72,7 +75,12 @@ func runWhatIf(cfg config, stdout, stderr io.Writer) error {
 		_, err := io.WriteString(stdout, b.String())
 		return err
 	}
-	return reportWhatIf(cfg, failures, simulateFailures(cfg, failures, stderr), stdout, stderr)
+	announceCalls(stderr, &failures[0].Scenario, uint64(len(failures)))
+	rows := simulateFailures(cfg, failures, stderr)
+	if exact.IsBusy() {
+		return errStuck
+	}
+	return reportWhatIf(cfg, failures, rows, stdout, stderr)
 }
 
 // reportWhatIf prints the table of costs, and then explains and saves each run that violated a guarantee.
@@ -87,12 +95,18 @@ func reportWhatIf(cfg config, failures []sim.Failure, rows []whatIfRow, stdout, 
 	b := new(strings.Builder)
 	fmt.Fprintf(b, "%s\n\n", whatIfHeadline(rows))
 	writeWhatIfTable(b, &failures[0].Scenario, rows)
+	for _, row := range rows {
+		if row.Digest != "" {
+			fmt.Fprintf(b, "digest if %s: %s\n", row.label(), row.Digest)
+		}
+	}
+	build := writeBuildInfo(b, "")
 	var result error
 	for i, row := range rows {
 		if row.violatingRun == nil {
 			continue
 		}
-		r := &reporter{cfg: cfg, w: b, console: terminal.NewConsole(stderr)}
+		r := &reporter{cfg: cfg, w: b, console: terminal.NewConsole(stderr), schedulerSeed: cfg.SchedulerSeeds.first}
 		// A failure embeds its scenario, whose field Real is the user's pipeline. Describe lists which of its roles run their
 		// real code, and which are replaced with models. The report shows that list.
 		r.summary.Model = failures[i].Real.Describe()
@@ -111,7 +125,7 @@ func reportWhatIf(cfg config, failures []sim.Failure, rows []whatIfRow, stdout, 
 		result = cmp.Or(r.reportViolation(row.violatingRun, ""), r.files.finalError(result), exitcode.Wrap(exitcode.Failed, nil))
 	}
 	if cfg.JSON {
-		if err := writeJSON(b, whatIfSummary{rows}); err != nil {
+		if err := writeJSON(b, whatIfSummary{rows, build}); err != nil {
 			return fmt.Errorf("encode the table: %w", err)
 		}
 	}
@@ -177,17 +191,19 @@ func simulateFailures(cfg config, failures []sim.Failure, stderr io.Writer) []wh
 	defer console.SetProgress("")
 	log := slog.New(cfg.NewLogHandler(stderr, cfg.LogLevel))
 	rows := make([]whatIfRow, len(failures))
-	semaphore := make(chan struct{}, min(runtime.GOMAXPROCS(0), maxConcurrentWhatIfs))
+	semaphore := make(chan struct{}, min(runtime.GOMAXPROCS(0), maxConcurrentWhatIfs)) // weir-sim has one processor
 	var runs sync.WaitGroup
 	var referenceFailed atomic.Bool // The pipeline fails even without faults.
 	for i, f := range failures {
 		semaphore <- struct{}{}
-		if referenceFailed.Load() {
+		if referenceFailed.Load() || exact.IsBusy() {
 			break
 		}
 		console.SetProgress(fmt.Sprintf("failure %d of %d: %s", i+1, len(failures), f.About)) // About is the failure's description.
 		runs.Go(func() {
-			res := sim.Run(sim.Config{Scenario: f.Scenario, Seed: cfg.Seeds.first, Realtime: cfg.Realtime, Log: log})
+			res := sim.Run(sim.Config{
+				Scenario: f.Scenario, Seed: cfg.Seeds.first, SchedulerSeed: cfg.SchedulerSeeds.first, Realtime: cfg.Realtime, Log: log,
+			})
 			rows[i] = newWhatIfRow(&f, res)
 			if errors.Is(res.Err, sim.ErrUndisturbed) {
 				referenceFailed.Store(true)
@@ -213,6 +229,9 @@ func newWhatIfRow(f *sim.Failure, res *sim.Result) whatIfRow {
 	}
 	if res.Err == nil && cost.Stuck == "" { // Stuck is the reason why the pipeline has not finished.
 		row.PauseSeconds = new(cost.Pause.Round(100 * time.Millisecond).Seconds())
+	}
+	if exact.Enabled {
+		row.Digest = historyDigest(res)
 	}
 	if !res.Held() { // A guarantee was violated, or the run was aborted.
 		row.violatingRun = res

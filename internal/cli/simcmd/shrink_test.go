@@ -1,0 +1,42 @@
+package simcmd
+
+import (
+	"slices"
+	"strings"
+	"testing"
+
+	"weir/internal/base/terminal"
+	"weir/sim"
+	"weir/sim/check"
+)
+
+func TestShrinkKeepsTheSameGuarantee(t *testing.T) {
+	const text = "# an old header\nlength 9s\nloss 1%\nevery 2s restart random worker\nat 5s stall sink for 1s # a comment\n"
+	s, err := sim.ParseScenario("test", text, sim.Shape{})
+	if err != nil {
+		t.Fatal(err)
+	}
+	var stdout, stderr strings.Builder
+	r := &reporter{cfg: config{Chaos: "high"}, w: &stdout, console: terminal.NewConsole(&stderr)}
+	err = r.shrinkScenario(s, sim.Shape{}, func(sim.Scenario) *sim.Result { return new(sim.Result) })
+	if err != nil || stdout.Len() > 0 || !strings.HasPrefix(stderr.String(), "nothing to shrink") {
+		t.Errorf("a scenario that holds: %v, stdout %q, stderr %q", err, &stdout, &stderr)
+	}
+
+	const restart, stall = "at 4s restart random worker\n", "at 5s stall sink for 1s\n"
+	err = r.shrinkScenario(s, sim.Shape{}, func(s sim.Scenario) *sim.Result {
+		v := check.Violation{Rule: "I2", Text: "another violation"}
+		if _, faults := s.Split(); slices.Contains(faults, restart) && slices.Contains(faults, stall) {
+			v = check.Violation{Rule: "I1", Text: "lost\nrecord"}
+		}
+		return &sim.Result{Seed: 7, Violations: []check.Violation{v}}
+	})
+	const start = "# I1 at 0s: lost\n# shrunk from 6 faults to 2 in "
+	const end = "# again: weir sim --scenario FILE --seed 7\nlength 9s\n" + restart + stall
+	if got := stdout.String(); err == nil || !strings.HasPrefix(got, start) || !strings.HasSuffix(got, end) {
+		t.Errorf("got %v and\n%s\nwant an error and\n%s...\n%s", err, got, start, end)
+	}
+	if !strings.Contains(stderr.String(), "with 2 faults, the violation is still there\n") {
+		t.Errorf("no progress in %q", &stderr)
+	}
+}
