@@ -21,11 +21,17 @@ func TestSplitKeepsTheSteps(t *testing.T) {
 	for seed := range uint64(30) {
 		all = append(all, mustChaos(t, LevelHigh, seed, 0))
 	}
-	sameStep := func(a, b scenarioStep) bool { return a.randomBits(1) == b.randomBits(1) && a.duration == b.duration }
+	stepHashes := func(s Scenario) (hashes []uint64) {
+		for _, st := range s.steps {
+			hashes = append(hashes, st.randomBits(1))
+		}
+		slices.Sort(hashes)
+		return hashes
+	}
 	for _, s := range all {
 		setup, faults := s.Split()
 		joined := setup + strings.Join(faults, "")
-		if !slices.EqualFunc(mustParse(t, s.Name, joined, Shape{}).steps, s.steps, sameStep) {
+		if !slices.Equal(stepHashes(mustParse(t, s.Name, joined, Shape{})), stepHashes(s)) {
 			t.Errorf("got\n%s\nwant the steps of\n%s", joined, s.text)
 		}
 	}

@@ -40,6 +40,22 @@ func TestSeeds(t *testing.T) {
 	}
 }
 
+// TestShrunkScenarios runs what --shrink has left of failing seeds. Each file says what went wrong.
+func TestShrunkScenarios(t *testing.T) {
+	tier.In(t, tier.E2E, tier.Soak)
+	for file, seed := range map[string]uint64{
+		"first-record-held-back.txt": 1,
+	} {
+		t.Run(file, func(t *testing.T) {
+			text, err := os.ReadFile(filepath.Join("testdata", "shrunk", file))
+			if err != nil {
+				t.Fatal(err)
+			}
+			checkHeld(t, Run(Config{Scenario: mustParse(t, file, string(text), Shape{}), Seed: seed}))
+		})
+	}
+}
+
 // Keys that share a slot catch up after many faults. See also stream.TestKeysOfASlotDoNotTakeTurns.
 func TestKeysCatchUp(t *testing.T) {
 	tier.In(t, tier.Soak)

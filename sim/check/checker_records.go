@@ -59,6 +59,9 @@ type recordState struct {
 	gens        []uint64
 	readOpening uint64 // the last opening that read it, or 0
 	ackOpening  uint64 // the last opening that received its ack, or 0
+	// released is set once the record is known to have passed its tap. A tap holds back the first record of a generation,
+	// and reads no further, until the log has accepted that record as the identity of the input.
+	released bool
 }
 
 // storedCopy is one occurrence of a record in a sink's file.
@@ -88,6 +91,8 @@ func (c *recordChecker) observe(e *Event) {
 		p, _ := c.lookup(e)
 		p.readAll = p.readAll || e.N == p.openCount
 	case EventHandled: // a handler of role Text has received the record
+		_, rec := c.lookup(e)
+		rec.released = true
 		c.run.countCheckIf("I20", c.run.expect.Merges[e.Text])
 		c.run.countCheckIf("A25", c.run.expect.Tagged[e.Text] > 0)
 		// The first numTagged nodes of the role have the tag that it requires. 0 means that it requires none.
@@ -122,17 +127,24 @@ func (c *recordChecker) observe(e *Event) {
 }
 
 // checkRead records the generation that read a record. Sinks deduplicate only within a generation, so a tap with a
-// read history (Expect.Ledgers) must not read a record again in another one.
+// read history (Expect.Ledgers) must not read a record again in another one, unless it has never released it.
 func (c *recordChecker) checkRead(e *Event) {
 	c.run.countCheckIf("I24", c.run.expect.Ledgers && !c.hadRecovery)
 	p, rec := c.lookup(e)
 	rec.readOpening, p.lastReadAt = max(rec.readOpening, e.N), e.At
+	if n := e.Record & (1<<RecordBits - 1); n > 0 && p.lastOpen != nil && e.Record != p.lastOpen.Record {
+		rec.released, p.records[n-1].released = true, true
+	}
 	gen := c.gens[nodePartition{e.Node, e.Text}]
 	if slices.Contains(rec.gens, gen) {
 		return
 	}
 	// x.Whole marks the whole-input roles, whose results are exempt.
 	if x := &c.run.expect; x.Ledgers && len(rec.gens) > 0 && !c.hadRecovery && !x.Whole[TapOf(e.Text)] {
+		if !rec.released {
+			rec.gens = []uint64{gen} // The earlier generation has sent nothing, so it excuses no duplicate either.
+			return
+		}
 		c.run.report("I24", e.At, recordFilter(e.Record), "%s reads record %s again, in another generation", e.Node, recordName(e.Record))
 	}
 	rec.gens = append(rec.gens, gen)
@@ -185,6 +197,7 @@ func (c *recordChecker) lookup(e *Event) (*partitionState, *recordState) {
 // checkWrite checks that a written output or a dead letter stems from a record that was read, by a path of the graph.
 func (c *recordChecker) checkWrite(e *Event) {
 	p, rec := c.lookup(e)
+	rec.released = true
 	if slices.Contains(rec.leaves, e.Leaf) {
 		return // a repeated write is fine; checkStoredCopy looks for duplicates in the file
 	}

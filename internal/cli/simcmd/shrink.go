@@ -14,7 +14,7 @@ import (
 )
 
 const (
-	// maxShrinkRuns limits the candidates that --shrink runs. Forty faults with a cause of three take about 50.
+	// maxShrinkRuns limits the candidates that --shrink runs. Each takes a few seconds.
 	maxShrinkRuns = 200
 	// ruleAborted stands for the guarantee of a run that has ended with an error, such as a deadlock.
 	ruleAborted = "aborted"

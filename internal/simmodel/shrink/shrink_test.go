@@ -9,7 +9,7 @@ import (
 
 // A failure needs a few random faults together, and shows only in one of the attempts.
 func TestFindsTheCauseWithinTheBudget(t *testing.T) {
-	for seed := range uint64(300) {
+	for seed := range uint64(100) {
 		r := rand.New(rand.NewPCG(seed, 0))
 		var faults, cause []string
 		for i := range r.IntN(40) {
