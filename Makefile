@@ -1,7 +1,7 @@
 # What is typed often. Nothing here is needed to build: CGO_ENABLED=0 go install ./cmd/weir
 # docs/tasks/testing.md explains the tiers of tests.
 
-.PHONY: build dist test race lint gate e2e soak figures bench bench-queues bench-links bench-sick bench-nexmark bench-users page-lib model-check ci ci-full coverage
+.PHONY: build sim-exact dist test race lint gate e2e soak figures bench bench-queues bench-links bench-sick bench-nexmark bench-users page-lib model-check ci ci-full coverage
 
 # As in the README's commands, so that all share one build.
 export CGO_ENABLED ?= 0
@@ -14,6 +14,10 @@ export PATH := $(PATH):$(or $(XDG_CACHE_HOME),$(HOME)/.cache)/weir/minio/bin:$(o
 
 build:
 	go build -o weir ./cmd/weir
+
+# ./weir-sim, the simulator in which a seed replays exactly. Its Go runtime is edited, so the first build compiles everything again.
+sim-exact:
+	go run ./sim/internal/exactbuild
 
 # Archives, Debian packages, an OCI image and checksums in dist/, for Linux and macOS on amd64 and arm64. TARGETS selects, such as TARGETS=linux/amd64.
 dist:

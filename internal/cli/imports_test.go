@@ -101,11 +101,14 @@ sim/fault                          <- stream, node/sink, sim/draw
 sim/check                          <- topology
 sim/load                           <- topology, stream, node, node/dead, node/sink, node/whole, sim/draw, sim/fault, sim/check
 internal/simmodel                  <- topology, stream, node, node/api, node/spec, node/whole, internal/connector, internal/connector/kinds, internal/run/testcases, consensus, stream/wire, internal/state, internal/state/shardhost, internal/state/operator, internal/state/store, sim/fault, sim/check, sim/load, internal/pipefile, internal/plan, internal/assemble
-sim                                <- internal/simmodel, internal/connector/kinds, consensus, topology, stream, node, node/api, node/links, node/runner, node/spec, sim/draw, sim/fault, sim/check, sim/load, internal/plan
+internal/simmodel/*                <-
+sim/internal/exactbuild            <-
+sim                                <- internal/simmodel, internal/simmodel/exact, internal/connector/kinds, consensus, topology, stream, node, node/api, node/links, node/runner, node/spec, sim/draw, sim/fault, sim/check, sim/load, internal/plan
 internal/cli/simpage               <- internal/simmodel, node/api, node/page, sim, sim/check
+internal/cli/simcmd                <- topology, node, node/api, node/spec, sim, sim/check, internal/simmodel, internal/simmodel/*, internal/cli/simpage, internal/pipefile, internal/plan, internal/run/testcases
 internal/cli/benchmark             <- topology, node, node/api, node/bench
-internal/cli                       <- topology, internal/simmodel, internal/cli/*, internal/run, internal/run/*, internal/cluster/runmonitor, internal/worker/cmdchain, internal/ship, internal/pipefile/casefile, internal/connector, internal/connector/kinds, node, node/*, sim, sim/check, internal/pipefile, internal/plan, internal/assemble
-cmd/weir, cmd/node                 <- internal/cli
+internal/cli                       <- topology, internal/cli/*, internal/run, internal/run/*, internal/cluster/runmonitor, internal/worker/cmdchain, internal/ship, internal/pipefile/casefile, internal/connector, internal/connector/kinds, node, node/*, internal/pipefile, internal/plan, internal/assemble
+cmd/weir, cmd/node, cmd/weir-sim   <- internal/cli
 internal/compat                    <-
 .                                  <- topology, stream, node, node/spec, internal/cli, internal/run, internal/pipefile, internal/plan, internal/assemble
 examples/library                   <-
@@ -173,7 +176,7 @@ github.com/robfig/cron             <- internal/base/cron
 mvdan.cc/sh                        <- internal/base/shellcmd
 github.com/bmatcuk/doublestar      <- internal/base/glob
 golang.org/x/text                  <- internal/pipefile/configkey, internal/connector/csv, internal/connector/text, internal/connector/filetable
-github.com/spf13/cobra             <- internal/cli
+github.com/spf13/cobra             <- internal/cli, internal/cli/simcmd
 github.com/spf13/pflag             <- internal/cli
 github.com/minio/minio-go          <- node/servertest, node/servertest/s3cat
 github.com/aws/aws-sdk-go-v2       <- internal/connector/s3
