@@ -24,7 +24,8 @@ const importRules = `
 internal/tier                      <-
 topology                           <-
 stream/wire                        <-
-stream/mux                         <- topology
+stream/mux/internal/tunnel         <- topology
+stream/mux                         <- topology, stream/mux/internal/tunnel
 stream/internal/*                  <- topology, stream/wire
 stream                             <- topology, stream/wire, stream/internal/*
 gossip                             <- topology
@@ -68,13 +69,14 @@ node/api                           <- topology, internal/jobs, node/dead
 internal/cluster/runmonitor        <- node/api
 node/page                          <- topology
 node/internal/healthreport         <- node/api
+node/internal/netpaths             <- topology, consensus, stream/mux, node/api
 node/internal/quiesce              <- topology
 node/report                        <- node/internal/healthreport, topology, stream, stream/mux, gossip, consensus, consensus/state, node/api
 node/host                          <- node/api
 node/why                           <- topology, stream, consensus, node/api, node/report
 node/metrics                       <- node/internal/healthreport, node/api, topology, stream, gossip, consensus, node/report
 node/peers                         <- topology, consensus, stream/mux, node/api
-node/orchestrator                  <- topology, gossip, consensus, node/report, consensus/state, internal/jobs
+node/orchestrator                  <- node/internal/netpaths, topology, gossip, consensus, node/report, consensus/state, internal/jobs
 node/names                         <- topology, consensus, node/api, node/spec
 node/links                         <- topology, stream, stream/mux, gossip, consensus
 node/runner                        <- internal/ship/largefile, internal/cluster/positionfile, internal/responsecache/cachestore, internal/record/sendsplit, node/internal/quiesce, internal/jobs/admit, node/internal/healthreport, topology, stream, stream/mux, stream/wire, consensus, consensus/state, node/api, node/report, node/worker, node/links, internal/jobs, internal/connector, internal/state, internal/state/shardhost, internal/state/store, internal/step
@@ -196,6 +198,7 @@ golang.org/x/sync                  <- *
 golang.org/x/sys                   <- *
 github.com/goreleaser/nfpm         <- packaging
 github.com/google/go-containerregistry <- packaging
+golang.org/x/crypto/chacha20poly1305 <- gossip
 golang.org/x/crypto/x509roots      <- packaging
 github.com/hibiken/asynq           <- bench/queues
 github.com/riverqueue              <- bench/queues
