@@ -46,13 +46,7 @@ func (c *Consensus) Backup(ctx context.Context) (backup []byte, stale bool, err 
 //
 // The State is fetched from the leader. If no leader responds, this node's own State is used and stale is true.
 func (c *Consensus) StreamBackup(ctx context.Context) (write func(io.Writer) error, stale bool) {
-	s := c.State()
-	if !c.IsLeader() {
-		resp, err := c.queryLeader(ctx, s, queryState)
-		if stale = err != nil || resp.State == nil; !stale {
-			s = resp.State
-		}
-	}
+	s, stale := c.LeaderState(ctx)
 	return func(w io.Writer) error {
 		encoded, err := state.Encode(s.Lasting()) // Lasting returns the part that does not depend on the current nodes.
 		if err != nil {
@@ -60,6 +54,19 @@ func (c *Consensus) StreamBackup(ctx context.Context) (write func(io.Writer) err
 		}
 		return encoded.Stream(w)
 	}, stale
+}
+
+// LeaderState returns the leader's State, which has the newest checkpoints. If no leader responds, it returns this node's
+// own, and stale is true.
+func (c *Consensus) LeaderState(ctx context.Context) (s *State, stale bool) {
+	s = c.State()
+	if !c.IsLeader() {
+		resp, err := c.queryLeader(ctx, s, queryState)
+		if stale = err != nil || resp.State == nil; !stale {
+			s = resp.State
+		}
+	}
+	return s, stale
 }
 
 // ReadBackup decodes the output of Backup. The warnings tell the user about anything that will not simply resume

@@ -87,12 +87,14 @@ const (
 // Config configures the local node.
 type Config struct {
 	ID        topology.NodeID
-	Bootstrap bool     // create a single-node cluster
-	Seeds     []string // host:port of nodes to fetch the log from while no others are known
-	Net       Net
-	Store     *Store // persists the node's state across restarts; nil keeps everything in memory
-	Log       *slog.Logger
-	Hooks     *Hooks // set by the simulator; may be nil
+	Bootstrap bool // create a single-node cluster
+	// AwaitsRestore suppresses Bootstrap, because a call of Restore is going to create the cluster.
+	AwaitsRestore bool
+	Seeds         []string // host:port of nodes to fetch the log from while no others are known
+	Net           Net
+	Store         *Store // persists the node's state across restarts; nil keeps everything in memory
+	Log           *slog.Logger
+	Hooks         *Hooks // set by the simulator; may be nil
 	// Slack returns the extra time to add to timeouts while the machine is so overloaded that this process gets the CPU
 	// late. Nil means zero.
 	Slack func() time.Duration
@@ -208,7 +210,7 @@ func New(c Config) (*Consensus, error) {
 		return nil, err
 	}
 	return &Consensus{
-		id: c.ID, bootstrap: c.Bootstrap, seeds: c.Seeds, net: c.Net, store: c.Store, stagedBackup: staged,
+		id: c.ID, bootstrap: c.Bootstrap && !c.AwaitsRestore, seeds: c.Seeds, net: c.Net, store: c.Store, stagedBackup: staged,
 		log: c.Log, hooks: c.Hooks, slack: c.Slack, peerSlack: c.PeerSlack,
 		livePeers: c.Others, firstReleaseNodes: c.FirstRelease, progressCount: c.Progress,
 		clusterEnding:    c.ClusterEnds,

@@ -14,9 +14,10 @@ import (
 // This file defines which part of a State goes into a backup of the cluster, and how a cluster of new nodes continues
 // from it.
 //
-// A backup has the pipelines, their positions and their jobs. It lacks everything that is stored on the nodes
+// A plain backup has the pipelines, their positions and their jobs. It lacks everything that is stored on the nodes
 // themselves, notably the state of whole-input roles (`mode: whole`), which store their input before they emit results.
 // A restore must therefore decide for each pipeline whether it can resume, must start over, or has to fail.
+// A full backup comes with the content of all shards, so each pipeline resumes.
 
 // Vacant is a value for Claim.Heir, which names the node that is to take over a claim. It marks a restored claim that any
 // node may take over, and that none has yet. It is not a valid node name.
@@ -40,6 +41,37 @@ func (s *State) Empty() bool { return len(s.Pipelines)+len(s.Tokens)+len(s.Proce
 // old one. Otherwise a sink that has written records of the old generation after the backup was taken would drop new
 // records with the same sequence numbers as duplicates.
 func Restored(backup *State, generationOffset uint64) (s *State, warnings []string) {
+	return restored(backup, generationOffset, false)
+}
+
+// RestoredInFull is Restored for a full backup. The shards remain, and have one replica each: the one that adopt returns,
+// together with the shard's new Born index. adopt is called for each shard that has content.
+func RestoredInFull(backup *State, generationOffset uint64, adopt func(pipeline string, sh Shard) (Replica, uint64)) (*State, []string) {
+	s, warnings := restored(backup, generationOffset, true)
+	s.Answers = backup.Answers
+	for _, old := range s.Sharded() {
+		p := s.mutableShardedPipeline(old.Name)
+		p.Hosts, p.Shards, p.Claims = nil, slices.Clone(p.Shards), slices.Clone(p.Claims)
+		for i, sh := range p.Shards {
+			next := Shard{Role: sh.Role, Number: sh.Number, Born: sh.Born, Lost: sh.Lost}
+			if sh.HasContent() {
+				next.Owner, next.Born = adopt(p.Name, sh)
+			}
+			p.Shards[i] = next
+			// The shard's output keeps its generation for now. As after any recovery, the role changes it by itself.
+			if j, claimed := p.findClaim(sh.Role, sh.Partition()); claimed {
+				c := &p.Claims[j]
+				c.Holder, c.Boot, c.Before = next.Owner.Node, 0, 0
+			}
+		}
+	}
+	return s, warnings
+}
+
+// HasContent reports whether some node has a store for the shard.
+func (sh Shard) HasContent() bool { return sh.Owner.Store != 0 && !sh.Lost }
+
+func restored(backup *State, generationOffset uint64, isFull bool) (s *State, warnings []string) {
 	s = backup.Lasting()
 	// Use the lowest feature version (Rules) that the backup needs, starting from the baseline, RulesNow. The versions
 	// between the baseline and featureBacklog add only node ejections and shards. Ejections are not restored, and if there are
@@ -57,11 +89,13 @@ func Restored(backup *State, generationOffset uint64) (s *State, warnings []stri
 		p.Leaving, p.Keepers, p.Claims = Leaving{}, nil, pruneClaims(p.Pipeline, p.Claims)
 		p.Ejected, p.Hosts = nil, nil
 		p.Retired = p.Retired.forRestore(generationOffset) // Retired holds the positions of partitions whose input has disappeared.
-		if p.Bundle != "" {
+		if p.Bundle != "" && !isFull {
 			warn("its shipped files are not in the backup: run weir apply --ship again")
 		}
-		if warning := p.dropRoleState(); warning != "" {
-			warn("%s", warning)
+		if !isFull {
+			if warning := p.dropRoleState(); warning != "" {
+				warn("%s", warning)
+			}
 		}
 		if len(p.Shards) > 0 {
 			s.Rules = max(s.Rules, featureShards)

@@ -18,8 +18,11 @@ import (
 	"weir/gossip"
 	"weir/internal/base/atomicfile"
 	"weir/internal/base/glob"
+	"weir/internal/cluster/backupfile"
 	"weir/internal/cluster/proposal"
+	"weir/internal/failure/exitcode"
 	"weir/node/api"
+	"weir/node/internal/fullbackup"
 	"weir/topology"
 )
 
@@ -32,10 +35,16 @@ const restoreTimeout = 15 * time.Second
 // one.
 func (a *Admin) addBackupRoutes(t *api.Table) {
 	type restoreRequest struct{ api.Feed } // api.Feed is a streamed request body
+	type omissionsRequest struct {
+		Full bool `query:"full" doc:"for a full backup"`
+	}
 	api.AddBackup(t, a.checkBackup, a.writeBackup)
 	api.Add(t, api.RightAdmin, "GET /v1/cluster/backup/omissions", "List the state that a backup does not contain",
 		// api.Answer is a response body, and api.Reply builds one.
-		func(ctx context.Context, _ *struct{}) (*api.Answer[[]string], error) {
+		func(ctx context.Context, in *omissionsRequest) (*api.Answer[[]string], error) {
+			if in.Full {
+				return api.Reply(a.fullBackupOmissions(), nil)
+			}
 			st, err := a.Status(ctx)
 			return api.Reply(backupOmissions(a.cfg.Consensus.State(), st), err)
 		})
@@ -91,12 +100,31 @@ func backupOmissions(s *consensus.State, st api.Status) []string {
 		switch {
 		case p.Removed:
 		case p.Owner != "": // a CLI command owns the pipeline, which ends with that command
-			sentences = append(sentences, fmt.Sprintf("pipeline %s: the backup does not contain it, since it belongs to a running command", p.Name))
+			sentences = append(sentences, commandOmission(p))
 		case len(missing) > 0:
-			sentences = append(sentences, fmt.Sprintf("pipeline %s: the backup does not contain %s", p.Name, strings.Join(missing, ", ")))
+			sentences = append(sentences, fmt.Sprintf("pipeline %s: the backup does not contain %s: use --full",
+				p.Name, strings.Join(missing, ", ")))
 		}
 	}
 	return sentences
+}
+
+// fullBackupOmissions returns one sentence for each thing that even a full backup may lack.
+func (a *Admin) fullBackupOmissions() []string {
+	sentences := []string{}
+	for _, p := range a.cfg.Consensus.State().Pipelines {
+		if p.Owner != "" && !p.Removed {
+			sentences = append(sentences, commandOmission(p))
+		}
+	}
+	for _, id := range a.cfg.Letters.Absent("") {
+		sentences = append(sentences, fmt.Sprintf("node %s is down, so the backup lacks any dead letters that it has not announced", id))
+	}
+	return sentences
+}
+
+func commandOmission(p consensus.Pipeline) string {
+	return fmt.Sprintf("pipeline %s: the backup does not contain it, since it belongs to a running command", p.Name)
 }
 
 // statefulStepSuffix returns the name of the role's stateful built-in step, as in " (dedupe)", or "" if it has none.
@@ -148,19 +176,42 @@ func RestoreDir(dir string, b api.Backup) (api.Restored, error) {
 	if err != nil {
 		return r, err
 	}
-	const backupFile = "log" + consensus.StagedSuffix
-	for _, pattern := range []string{"node.json", "log", backupFile, "*/node.json"} { // `weir up` has one subdirectory per node
-		if len(glob.FindIn(dir, pattern)) > 0 {
-			return r, api.Conflict.Errorf("data directory %s is not changed: it already has state, so choose an empty directory", dir)
-		}
-	}
-	if err = os.MkdirAll(dir, 0o700); err == nil {
-		err = atomicfile.Write(filepath.Join(dir, backupFile), b.State)
+	return r, stageBackup(dir, stagedStateName, bytes.NewReader(b.State))
+}
+
+// RestoreDirInFull is RestoreDir for a full backup.
+func RestoreDirInFull(dir string, backup *io.SectionReader) (r api.Restored, err error) {
+	if _, err = backupfile.Verify(io.NewSectionReader(backup, 0, backup.Size())); err == nil {
+		_, r, err = fullbackup.ReadState(backup)
 	}
 	if err != nil {
-		return r, api.Errorf(http.StatusInternalServerError, 74, "%v", err) // exit code 74 is EX_IOERR
+		return r, err
 	}
-	return r, nil
+	return r, stageBackup(dir, backupfile.StagedName, backup)
+}
+
+// stagedStateName is the name, in a data directory, of a plain backup that the node restores when it starts.
+const stagedStateName = "log" + consensus.StagedSuffix
+
+// stageBackup writes the named file into a data directory that has no state.
+func stageBackup(dir, name string, content io.Reader) error {
+	// `weir up` has one subdirectory per node.
+	for _, pattern := range []string{"node.json", "log", stagedStateName, backupfile.StagedName, "*/node.json"} {
+		if len(glob.FindIn(dir, pattern)) > 0 {
+			return api.Conflict.Errorf("data directory %s is not changed: it already has state, so choose an empty directory", dir)
+		}
+	}
+	err := os.MkdirAll(dir, 0o700)
+	if err == nil {
+		err = atomicfile.WriteFunc(filepath.Join(dir, name), func(w io.Writer) error {
+			_, err := io.Copy(w, content)
+			return err
+		})
+	}
+	if err != nil {
+		return api.Errorf(http.StatusInternalServerError, exitcode.Disk, "%v", err)
+	}
+	return nil
 }
 
 // decodeBackup decodes the state in a backup. It returns the initial State of the restored cluster and a summary for

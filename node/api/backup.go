@@ -28,8 +28,9 @@ type Backup struct {
 
 // Restored summarizes a cluster that was restored from a Backup.
 type Restored struct {
-	Pipelines int `json:"pipelines"`
-	Tokens    int `json:"tokens"`
+	Pipelines int   `json:"pipelines"`
+	Tokens    int   `json:"tokens"`
+	TakenMS   int64 `json:"taken_ms,omitempty" doc:"when a full backup was taken, in Unix milliseconds"`
 	// Notes are warnings about what does not resume by itself after the restore.
 	Notes []string `json:"notes,omitempty" doc:"what does not resume automatically, and what to do about it"`
 }

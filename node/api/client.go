@@ -176,6 +176,10 @@ func sendRequest(ctx context.Context, addr, route string, body io.Reader) (*http
 	if err != nil {
 		return nil, fmt.Errorf("address %s: %w", addr, err)
 	}
+	if strings.HasPrefix(route, fullBackupRoute) {
+		tr.ResponseHeaderTimeout = maxSettleTimeout + backupStallTimeout
+		req.Header.Set("TE", "trailers")
+	}
 	if secret := strings.TrimSpace(os.Getenv(TokenEnv)); secret != "" && !strings.HasPrefix(addr, "unix:") {
 		req.Header.Set("Authorization", "Bearer "+secret)
 	}

@@ -341,10 +341,12 @@ func (reg *injectionRegistry) syncLoop(linksCtx, syncCtx context.Context, in *In
 		if !in.updateEdges(s, p, reg.canEject(s)) {
 			return api.Unavailable.Errorf("%v: send them again", errUndeliverable)
 		}
-		in.source.Pause(p.Paused || slices.Contains(p.PausedRoles, in.Tap))
+		held, holdsChanged := reg.holds.watch(Key{in.Pipeline, in.Tap})
+		in.source.Pause(held || p.Paused || slices.Contains(p.PausedRoles, in.Tap))
 		linkSet.Want(linksCtx, in.outlet, reg.wantedLinks(s, p, in)) // opens and closes links to match
 		select {
 		case <-changed:
+		case <-holdsChanged:
 		case <-syncCtx.Done():
 			return nil
 		}

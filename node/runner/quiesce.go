@@ -53,7 +53,7 @@ func (rr *roleRunner) unackedRecords() (records int) {
 	for _, p := range rr.partitions {
 		switch {
 		case p.run == nil || p.run.source == nil: // The partition is not being read.
-		case rr.paused:
+		case rr.paused || rr.holds.has(rr.key):
 			records += p.run.source.InFlight()
 		// Pausing a pipeline pauses only its taps. A source that still runs belongs to a role with state, and reads that role's
 		// stored output. InFlight never returns 0 for a running source, so use its counters.

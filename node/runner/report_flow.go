@@ -17,8 +17,11 @@ func (rn *Runner) AnswerFlow(_ context.Context, pipeline string) (flow state.Flo
 		// next is the ID of the source's next record, and acked is its low-water mark. blocked means that the source's outlet
 		// is waiting for credit or memory.
 		next, acked, blocked := source.Head()
-		if acked < next.Seq {
-			flow.Heads = append(flow.Heads, state.SourceProgress{Role: role, Source: next.Source, Gen: next.Gen, Acked: acked, Next: next.Seq, Blocked: blocked})
+		held := rn.holds.has(Key{pipeline, role}) // A held source is silent, but must not count as idle.
+		if acked < next.Seq || held {
+			flow.Heads = append(flow.Heads, state.SourceProgress{
+				Role: role, Source: next.Source, Gen: next.Gen, Acked: acked, Next: next.Seq, Blocked: blocked || held,
+			})
 		}
 	}
 	for source, tapName := range rn.injections.sourcesOfPutCommands(pipeline) {

@@ -260,12 +260,15 @@ func (rr *roleRunner) setPaused(paused bool) {
 	rr.syncSourcePauseLocked()
 }
 
-// syncSourcePauseLocked pauses the role's sources if the role is paused or its lease has expired, and otherwise
-// resumes them.
+func (rr *roleRunner) mustPauseSourcesLocked() bool {
+	return rr.paused || rr.leaseExpired || rr.holds.has(rr.key)
+}
+
+// syncSourcePauseLocked pauses or resumes the role's sources.
 func (rr *roleRunner) syncSourcePauseLocked() {
 	for _, p := range rr.partitions {
 		if p.run != nil && p.run.source != nil {
-			p.run.source.Pause(rr.paused || rr.leaseExpired)
+			p.run.source.Pause(rr.mustPauseSourcesLocked())
 		}
 	}
 }

@@ -116,6 +116,7 @@ type nodeEnv struct {
 	Jobs            jobs.WorkTracker // tracks the jobs that this node's roles are working on
 	newDeadLines    atomic.Uint64    // the lines of all roles that were offered to Config.MaxDead
 	checkpoints     *checkpointProposer
+	holds           holdSet
 	positionFile    *positionFile                     // nil if only the Raft log stores positions
 	group           sync.WaitGroup                    // goroutines of roles and their proposals
 	claimNumbers    atomic.Pointer[map[uint64]uint64] // the current claim number of each partition, by source ID

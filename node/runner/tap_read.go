@@ -154,7 +154,7 @@ func (t *tapRunner) readPartition(run *partitionRun) error {
 	source := stream.NewSource(cfg)
 	role.mu.Lock()
 	// The lease expires while no leader is reachable, because another node may then have taken over the partition.
-	source.Pause(role.paused || role.leaseExpired)
+	source.Pause(role.mustPauseSourcesLocked())
 	run.source = source
 	role.mu.Unlock()
 	// Through this context, the reader counts and logs the malformed input that it skips.

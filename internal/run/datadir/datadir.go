@@ -11,6 +11,7 @@ import (
 	"path/filepath"
 	"syscall"
 
+	"weir/internal/cluster/backupfile"
 	"weir/internal/failure/exitcode"
 	"weir/internal/failure/reasoncode"
 	"weir/internal/plan"
@@ -43,7 +44,7 @@ type Dir struct {
 // New returns the data directory at path for a run of p, without modifying it. It rejects the directory of a long-running
 // node, whose state belongs to a cluster.
 func New(path string, p *plan.Plan) (*Dir, error) {
-	for _, name := range []string{"node.json", "log.restore"} { // `weir cluster restore` leaves log.restore.
+	for _, name := range []string{"node.json", "log.restore", backupfile.StagedName} { // `weir cluster restore` leaves the last two.
 		if _, err := os.Lstat(filepath.Join(path, name)); err == nil && path != "" {
 			return nil, exitcode.Errorf(exitcode.Config, "data directory %s belongs to weir start: use that command, or choose another directory", path)
 		}

@@ -58,7 +58,13 @@ type Config struct {
 // that are no longer needed, and tracks the health of the disk. It is safe for concurrent use.
 type Host struct {
 	cfg Config
-	db  *store.DB // nil until a store is needed; used only by Run
+	// lifetime is canceled with the context of Run. That ends the writes which wait for a full or hung disk.
+	lifetime context.Context
+	stop     context.CancelFunc
+
+	// dbMu is held while Run reconciles, and throughout an Import. It must be acquired before mu.
+	dbMu store.ChanMutex
+	db   *store.DB // nil until a store is needed
 
 	mu         sync.Mutex
 	replicas   map[string]*hostedReplica // by store name
@@ -69,23 +75,34 @@ type Host struct {
 
 // New creates a host. It accesses no files before Run.
 func New(cfg Config) *Host {
-	return &Host{cfg: cfg, replicas: make(map[string]*hostedReplica), changed: make(chan struct{})}
+	lifetime, stop := context.WithCancel(context.Background())
+	return &Host{
+		cfg: cfg, dbMu: store.NewChanMutex(), lifetime: lifetime, stop: stop,
+		replicas: make(map[string]*hostedReplica), changed: make(chan struct{}),
+	}
 }
 
 // Run keeps the replicas in line with the Raft log until ctx is done. All roles must have stopped by then. While
 // the disk is full or hung, Run may block on it and miss states of the log. That is harmless, because a replica
 // needs only the latest one.
 func (h *Host) Run(ctx context.Context) error {
+	context.AfterFunc(ctx, h.stop)
+	h.dbMu.Lock()
 	if _, err := os.Stat(h.cfg.Dir); err == nil { // An existing directory may hold obsolete stores.
-		h.recordDiskError(h.openDB(ctx))
+		h.recordDiskError(h.openDB())
 	}
+	h.dbMu.Unlock()
 	_ = wait.Until(ctx, h.cfg.Ledger.Changed, func() bool { // Cancellation is the normal way to stop.
+		h.dbMu.Lock()
+		defer h.dbMu.Unlock()
 		h.reconcile(ctx, h.cfg.Ledger.State())
 		return false
 	})
 	for name := range h.snapshotReplicas() {
 		h.stopReplica(name)
 	}
+	h.dbMu.Lock()
+	defer h.dbMu.Unlock()
 	if h.db == nil {
 		return nil
 	}
@@ -125,11 +142,11 @@ func (h *Host) Changed() <-chan struct{} {
 }
 
 // openDB opens the node's database, unless it is already open.
-func (h *Host) openDB(ctx context.Context) (err error) {
+func (h *Host) openDB() (err error) {
 	if h.db == nil {
 		h.db, err = store.OpenDB(store.Config{
-			// Writes wait for a full or hung disk until ctx is done. The DB calls Troubled with each change of the disk's status.
-			Dir: h.cfg.Dir, NoSync: h.cfg.NoSync, Log: h.cfg.Log, Until: ctx.Done(), Troubled: h.setDiskStatus, Fault: h.cfg.Fault,
+			// The DB calls Troubled with each change of the disk's status.
+			Dir: h.cfg.Dir, NoSync: h.cfg.NoSync, Log: h.cfg.Log, Until: h.lifetime.Done(), Troubled: h.setDiskStatus, Fault: h.cfg.Fault,
 		})
 	}
 	return err

@@ -57,7 +57,7 @@ func (h *Host) startReplica(ctx context.Context, pipeline string, sh consensus.S
 	name := storeName(pipeline, sh)
 	hr := &hostedReplica{host: h, pipeline: pipeline}
 	hr.ctx, hr.cancel = context.WithCancelCause(ctx)
-	err := hr.openStore(ctx, name)
+	err := hr.openStore(name)
 	hr.updateGroup(sh)
 	hr.running.Go(func() { // exits on stopReplica
 		if err == nil {
@@ -83,9 +83,9 @@ func (h *Host) stopReplica(name string) {
 }
 
 // openStore opens or creates the shard's store, and creates the replica over it.
-func (hr *hostedReplica) openStore(ctx context.Context, name string) error {
+func (hr *hostedReplica) openStore(name string) error {
 	h := hr.host
-	if err := h.openDB(ctx); err != nil {
+	if err := h.openDB(); err != nil {
 		return err
 	}
 	local, err := h.db.Store(name)

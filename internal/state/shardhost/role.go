@@ -55,6 +55,9 @@ type Role struct {
 
 	// mu protects the fields below. Begin holds it while it publishes the instances, so that they miss no concurrent call of
 	// LowWater or TakeLate.
+	// handleMu is shared by the calls of Handle, and held exclusively by HasStoredFrom.
+	handleMu sync.RWMutex
+
 	mu              sync.Mutex
 	pendingLowWater map[[2]uint64]wire.LowWater // low-water marks received before Begin returned, by source and generation
 	acceptLate      bool                        // the last value passed to TakeLate
@@ -143,6 +146,8 @@ func (r *Role) Run(ctx context.Context) error {
 // Handle dispatches each record to the sink of its shard. The shards write concurrently, so their waits for disks and
 // backups overlap.
 func (r *Role) Handle(ctx context.Context, b *stream.Batch) error {
+	r.handleMu.RLock()
+	defer r.handleMu.RUnlock()
 	instances := r.Instances()
 	if len(r.shardIndex) == 1 {
 		return instances[0].Handler.Handle(ctx, b)

@@ -1,0 +1,84 @@
+// Package fullbackup saves and restores everything that only a cluster has: its replicated state, shards, response
+// cache, dead letters and shipped files.
+//
+// The node that receives the request is the coordinator. It opens one stream to each node, the participants, and then:
+//
+//  1. It has them hold the taps, and later the outputs of stateful roles, until no record is in flight (settle.go).
+//  2. It reads the leader's state, and has the owner of each shard take a snapshot, which copies nothing.
+//  3. It releases the holds, and streams the snapshots into the file.
+//
+// The invariant is that each snapshot contains exactly the records before the saved checkpoints. Holds and snapshots
+// end with their stream, so nothing remains of a backup whose client or coordinator has died. See also DESIGN.md.
+package fullbackup
+
+import (
+	"context"
+	"fmt"
+	"log/slog"
+	"net"
+	"slices"
+
+	"weir/consensus"
+	"weir/gossip"
+	"weir/internal/ship"
+	"weir/internal/state/shardhost"
+	"weir/node/api"
+	"weir/node/dead"
+	"weir/node/letters"
+	"weir/node/runner"
+	"weir/topology"
+)
+
+// Config holds the parts of a node that a Service uses.
+type Config struct {
+	Self        topology.NodeID
+	DataDir     string // "" if the node has none
+	ClusterName func() string
+	Consensus   *consensus.Consensus
+	Members     func() []gossip.Member
+	Runner      *runner.Runner
+	Shards      *shardhost.Host
+	Letters     *letters.Letters
+	DeadStore   *dead.Store // nil without a data directory
+	Bundles     *ship.Store
+	Dial        func(context.Context, topology.NodeID) (net.Conn, error) // opens a stream to a node's Service.Serve
+	Log         *slog.Logger
+}
+
+// Service is a node's part in full backups and their restore. It is safe for concurrent use.
+type Service struct {
+	cfg         Config
+	restoreSlot chan struct{} // a semaphore that admits one restore at a time
+}
+
+// New returns the Service of a node.
+func New(cfg Config) *Service { return &Service{cfg, make(chan struct{}, 1)} }
+
+// RegisterRoutes adds the HTTP routes for a full backup and its restore.
+func (s *Service) RegisterRoutes(t *api.Table) {
+	type restoreRequest struct{ api.Feed }
+	api.AddFullBackup(t, s.backUp)
+	api.AddStream(t, api.RightAdmin, "POST /v1/cluster/restore/full", "Create a cluster from a full backup",
+		func(ctx context.Context, in *restoreRequest, send func(...api.Restored) error) error {
+			defer context.AfterFunc(ctx, in.Stop)()
+			return s.restoreUpload(ctx, in, send)
+		})
+}
+
+// liveMembers returns the nodes that gossip considers alive.
+func (s *Service) liveMembers() []gossip.Member {
+	return slices.DeleteFunc(slices.Clone(s.cfg.Members()), func(m gossip.Member) bool { return m.State != gossip.StateAlive })
+}
+
+// shardName returns the name of a shard's section.
+func shardName(pipeline string, sh consensus.Shard) string {
+	return fmt.Sprintf("%s/%s/%d", pipeline, sh.Role, sh.Number)
+}
+
+// describeShard returns what messages call the content of a shard.
+func describeShard(pipeline string, sh consensus.Shard) string {
+	if pipeline == consensus.AnswersName {
+		return "the responses that remember has stored"
+	}
+	return "the state of role " + pipeline + "/" + sh.Role
+}

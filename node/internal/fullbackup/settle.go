@@ -1,0 +1,117 @@
+package fullbackup
+
+import (
+	"fmt"
+	"slices"
+
+	"weir/consensus"
+	"weir/node/api"
+	"weir/node/runner"
+	"weir/stream"
+	"weir/stream/wire"
+	"weir/topology"
+)
+
+// This file decides what a backup holds next, and whether a cluster state can be saved. It is pure.
+
+// roleLabel returns what messages and reports call a role.
+func roleLabel(key runner.Key) string {
+	if key.Role == "" {
+		return "a replay of pipeline " + key.Pipeline
+	}
+	return "role " + key.Pipeline + "/" + key.Role
+}
+
+// nextHolds returns the sources to hold next: those whose upstream sources are all held, and have nothing in flight.
+//
+// The output of a stateful role must be held because a window also closes by the clock. It cannot be held any sooner,
+// because the role may ack its input only after its output has been acked.
+func nextHolds(pipelines []consensus.Pipeline, held map[runner.Key]bool, inFlight map[string]int) (next []runner.Key) {
+	for _, p := range pipelines {
+		keyOf := func(role string) runner.Key { return runner.Key{Pipeline: p.Name, Role: role} }
+		isSettled := func(role string) bool { return held[keyOf(role)] && inFlight[roleLabel(keyOf(role))] == 0 }
+		isActiveSource := func(role string) bool {
+			r, _ := p.Role(role)
+			return r.Kind.Reads() && !isSettled(role)
+		}
+		if !held[keyOf("")] {
+			next = append(next, keyOf(""))
+		}
+		for _, r := range p.Roles {
+			if !r.Kind.Reads() || held[keyOf(r.Name)] {
+				continue
+			}
+			if r.Kind == topology.KindTap || isSettled("") && !slices.ContainsFunc(p.Upstream(r.Name), isActiveSource) {
+				next = append(next, keyOf(r.Name))
+			}
+		}
+	}
+	return next
+}
+
+// savedState returns the part of s that a full backup contains.
+func savedState(s *consensus.State) *consensus.State {
+	saved := s.Lasting()
+	saved.Answers = s.Answers
+	return saved
+}
+
+// checkSavable returns an error if some state of s is out of a backup's reach.
+func checkSavable(s *consensus.State) error {
+	for _, p := range savedState(s).Sharded() {
+		if p.Ends() {
+			return api.NotYet.Errorf("pipeline %s is still draining what an edit has removed: try again afterwards", p.Name)
+		}
+		for _, r := range p.Roles {
+			if r.Kind == topology.KindWhole && p.Spooled(r.Name) {
+				return api.Conflict.Errorf("role %s/%s keeps its state in local files, not in shards: back up without --full", p.Name, r.Name)
+			}
+		}
+		for _, sh := range p.Shards {
+			if _, inRoster := s.Node(sh.Owner.Node); sh.HasContent() && !inRoster {
+				return api.NotYet.Errorf("node %s has %s, and is down: start it", sh.Owner.Node, describeShard(p.Name, sh))
+			}
+		}
+	}
+	return nil
+}
+
+// checkJobsEnded returns an error if a job's record is acked, and so may be part of some state, while the job is still
+// open. A restore would run that job again.
+func checkJobsEnded(s *consensus.State) error {
+	for _, p := range s.Pipelines {
+		if p.Jobs == nil || len(p.Shards) == 0 {
+			continue
+		}
+		for _, c := range p.Claims {
+			isAcked := func(job *consensus.Job) bool { return job.Number <= p.Jobs.Base()+c.Next }
+			if r, _ := p.Role(c.Role); r.Jobs != nil && slices.ContainsFunc(p.Jobs.Open, isAcked) {
+				return fmt.Errorf("role %s/%s has jobs whose end is not recorded yet", p.Name, c.Role)
+			}
+		}
+	}
+	return nil
+}
+
+// shardsOwnedBy returns the shards of which a node must take snapshots.
+func shardsOwnedBy(s *consensus.State, id topology.NodeID) (shards []shardRequest) {
+	for _, p := range s.Sharded() {
+		for _, sh := range p.Shards {
+			if sh.HasContent() && sh.Owner.Node == id {
+				shards = append(shards, shardRequest{p.Name, sh, upstreamCheckpoints(p, sh.Role)})
+			}
+		}
+	}
+	return shards
+}
+
+// upstreamCheckpoints returns the checkpoints from which the taps upstream of a role would resume.
+func upstreamCheckpoints(p consensus.Pipeline, role string) (marks []wire.LowWater) {
+	upstream := p.Upstream(role)
+	for _, c := range p.Claims {
+		if r, _ := p.Role(c.Role); r.Kind == topology.KindTap && !c.Done && slices.Contains(upstream, c.Role) {
+			marks = append(marks, wire.LowWater{Source: stream.SourceID(p.Name, c.Role, c.Partition), Gen: c.Gen, Next: c.Next})
+		}
+	}
+	return marks
+}
