@@ -35,6 +35,7 @@ come from each node's own copy of the file. Finally, apply lists what the nodes 
 With --from-start, apply first removes the pipeline. It deletes positions, state, dead letters and the offsets of a
 Kafka group, drops waiting jobs, and has the nodes replace the files that the pipeline has written. If input is
 missing, the old files and the dead letters are kept. It exits 78 if a table would get duplicates or partial totals.
+Open windows whose input cannot be read again are emitted first. Nodes adopt edited built-in steps without a restart.
 
 With --ship, every node with --allow-exec serves the programs, built-in steps, endpoints and merges, and needs no
 copy of the file. Programs that the file names by a relative path, and those listed under files, are

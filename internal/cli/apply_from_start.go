@@ -1,11 +1,13 @@
 package cli
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"fmt"
 	"net/http"
 	"slices"
+	"strings"
 
 	"github.com/spf13/cobra"
 
@@ -22,7 +24,7 @@ import (
 // apply can then create the pipeline anew:
 //
 //  1. Check, without changing anything, that the nodes are able to reset their taps and sinks, and get the verdict.
-//  2. Remove the pipeline, abandoning its records in flight.
+//  2. Emit the open windows whose input cannot be read again. Then remove the pipeline, abandoning its records in flight.
 //  3. Have the nodes discard the output files and read offsets of those taps and sinks.
 //  4. Drop the dead letters, if the input that caused them will be read again.
 func resetPipeline(cmd *cobra.Command, addr string, f *pipefile.File, request plan.Request) error {
@@ -43,7 +45,14 @@ func resetPipeline(cmd *cobra.Command, addr string, f *pipefile.File, request pl
 	for _, note := range verdict.Notes {
 		report(note)
 	}
-	// Step 2: remove the pipeline.
+	// Step 2: flush and remove the pipeline.
+	if len(verdict.Flush) > 0 {
+		route := api.Path("POST /v1/pipelines/%s/flush?roles=%s", name, strings.Join(verdict.Flush, ","))
+		_, err := lastStreamedValue[api.Quiescence](ctx, nodeAddr, route, nil)
+		if err = cmp.Or(context.Cause(ctx), session.CheckFlush(verdict, err, "fix that", report)); err != nil {
+			return err
+		}
+	}
 	st, err := api.Get(ctx, nodeAddr)
 	if err == nil && findPipeline(st, name).State != "" { // An empty state means that the pipeline does not exist.
 		_, err = removePipeline(cmd, nodeAddr, api.Remove{Name: name, Abandon: true})
@@ -104,7 +113,9 @@ func decideReset(ctx context.Context, nodeAddr string, p *plan.Plan, request pla
 	case response.Refused != "":
 		return plan.Verdict{Action: plan.Reject, Refusal: response.Refused}, nil
 	}
-	return plan.Verdict{Action: plan.StartOver, Notes: response.Said, KeepOutput: response.Keep}, nil
+	return plan.Verdict{
+		Action: plan.StartOver, Notes: response.Said, KeepOutput: response.Keep, Flush: response.Flush, MustFlush: response.MustFlush,
+	}, nil
 }
 
 // resetBody and resetResponse are the messages of the API's operation "forget". node/admin documents their fields.
@@ -119,8 +130,9 @@ type (
 		Keep            []string          `json:"keep,omitempty"`
 	}
 	resetResponse struct {
-		Said, Keep []string
-		Refused    string
+		Said, Keep, Flush []string
+		MustFlush         bool `json:"must_flush"`
+		Refused           string
 	}
 )
 

@@ -108,7 +108,8 @@ func addFromStartFlags(flags *pflag.FlagSet, request *plan.Request) {
 	}
 	add(&request.FromStart, "from-start", "delete positions, state and dead letters, and replace the files that the pipeline has written")
 	add(&request.AllowDuplicates, "allow-duplicates", "read input again although a table without upsert already has its rows")
-	add(&request.AllowPartial, "allow-partial", "let --from-start replace the totals in a table although some of their input is missing")
+	add(&request.AllowPartial, "allow-partial",
+		"let --from-start replace the totals in a table although input is missing, and drop open windows that it cannot emit")
 }
 
 // runWithTimeout records the pipeline file and cmd's output streams, and calls fn under the watchdog of --timeout.
@@ -176,7 +177,7 @@ func (r *pipelineRunner) withSession(cfg session.Config, fn func(*session.Sessio
 	cfg.DataDir, cfg.ReplayDead, cfg.Watchdog, cfg.Verb, cfg.FindSecret = r.DataDir, r.ReplayDead, &r.watchdog, r, r.clusterSecret
 	cfg.Request, cfg.Forget, cfg.Keep = r.Request, r.Forget, r.Keep
 	cfg.Limit, cfg.MaxDead, cfg.FailOnDead = r.Limit, r.MaxDead, r.FailOnDead
-	cfg.RedoMissing = r.RedoMissing
+	cfg.RedoMissing, cfg.Funcs = r.RedoMissing, r.Funcs
 	s, err := session.Open(cfg)
 	if err != nil {
 		return err

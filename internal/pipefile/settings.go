@@ -99,8 +99,8 @@ func FromCommand(pipeline, role string, argv []string, procs int) *File {
 //   - A program is written for one response protocol. If f is a pipeline file, Adopt therefore fails when logged differs
 //     in any of the keys "mode", "batch", "input", "output", "under" and "ok". A File from FromCommand adopts these too.
 //   - A step adopts the filters of logged, but evaluates their variables with the values of f.
-//   - An aggregate must equal that of logged except for the keys "late" and "idle", because its nodes add up each
-//     other's partial sums.
+//   - A step with state adopts only the settings of the same kind of step. The cluster accepts an edit that the state would
+//     not survive only together with --from-start.
 func (f *File) Adopt(logged topology.Pipeline, name string) (*File, error) {
 	local := f.Roles[name]
 	clusterRole, _ := logged.Role(name)
@@ -150,8 +150,8 @@ func (f *File) Adopt(logged topology.Pipeline, name string) (*File, error) {
 	return &next, nil
 }
 
-// checkStepsCompatible returns an error if only one of the two roles is a built-in step, or if they are steps whose
-// state is incompatible.
+// checkStepsCompatible returns an error if only one of the two roles is a built-in step, or if they are different kinds of
+// step, of which one has state.
 func checkStepsCompatible(localRole, clusterRole topology.Role) error {
 	switch localStep, clusterStep := step.KindOfRole(localRole).Name, step.KindOfRole(clusterRole).Name; {
 	case localStep == "" && clusterStep != "":
@@ -162,7 +162,8 @@ func checkStepsCompatible(localRole, clusterRole topology.Role) error {
 	}
 	for _, k := range slices.Backward(step.Kinds) {
 		// Keeps describes the state that a kind of step keeps. It is "" for a stateless step, whose settings may differ.
-		if k.Keeps != "" && localRole.Settings[k.Name] != clusterRole.Settings[k.Name] && !HaveCompatibleState(localRole, clusterRole) {
+		isSameKind := localRole.Settings[k.Name] != "" && clusterRole.Settings[k.Name] != "" && localRole.Kind == clusterRole.Kind
+		if k.Keeps != "" && localRole.Settings[k.Name] != clusterRole.Settings[k.Name] && !isSameKind {
 			return fmt.Errorf("its file has a different %s from the cluster's pipeline: start it with the pipeline's file", k.Name)
 		}
 	}

@@ -3,6 +3,7 @@ package plan
 // This file has the rules of Decide for input that is read again, by --from-start or because a file was replaced:
 //
 //   - Output that cannot be made again is kept, and a total in a table is not replaced by that of a part of the input.
+//   - Open windows whose input cannot be read again are emitted first.
 //   - A table without upsert does not get the same lines twice.
 //   - Calls that will be repeated are announced.
 
@@ -18,9 +19,10 @@ import (
 
 // startOverEffects describes what --from-start would do. Each message is a sentence that names the flag.
 type startOverEffects struct {
-	rejections []string
-	losses     []string // missing input and repeated calls
-	keepOutput []string // names of sinks
+	rejections     []string
+	losses         []string // missing input and repeated calls
+	keepOutput     []string // names of sinks
+	flush, windows []string // the roles to flush, and the windows among them
 }
 
 func (f Facts) decideStartOver() Verdict {
@@ -28,7 +30,10 @@ func (f Facts) decideStartOver() Verdict {
 	if len(effects.rejections) > 0 {
 		return Verdict{Action: Reject, Refusal: JoinCaveats(f.StartOverCaveats())}
 	}
-	return Verdict{Action: StartOver, Notes: append(effects.losses, f.Responses.Notes()...), Basis: f.New, KeepOutput: effects.keepOutput}
+	return Verdict{
+		Action: StartOver, Notes: append(effects.losses, f.Responses.Notes()...), Basis: f.New, KeepOutput: effects.keepOutput,
+		Flush: effects.flush, MustFlush: len(effects.windows) > 0 && !f.AllowPartial,
+	}
 }
 
 // StartOverCaveats returns what a user must know before following the advice to use --from-start.
@@ -43,6 +48,10 @@ func (f Facts) startOverEffects() (effects startOverEffects) {
 		effects.losses = append(effects.losses, "--from-start cannot read the input that is missing ("+connector.FormatNames(missing)+
 			"), so the new results lack its lines, and old output files are kept as NAME.1")
 	}
+	if effects.flush, effects.windows = f.rolesToFlush(d); len(effects.windows) > 0 {
+		effects.losses = append(effects.losses, "--from-start first emits the open windows of role "+
+			strings.Join(effects.windows, " and role ")+", because their input cannot be read again")
+	}
 	if callers := slices.DeleteFunc(slices.Clone(d.names), func(name string) bool { return !f.repeatsCalls(name) }); len(callers) > 0 {
 		effects.losses = append(effects.losses, "--from-start repeats the calls of role "+strings.Join(callers, " and role ")+", because no responses are stored")
 	}
@@ -53,7 +62,8 @@ func (f Facts) startOverEffects() (effects startOverEffects) {
 		}
 		upstream, table := d.upstream(name, neverStop), f.Inspections[name]
 		input := f.inputOfOutput(d, name)
-		if len(input.missing)+len(input.unverified) > 0 {
+		getsFlushedRows := slices.ContainsFunc(effects.windows, func(role string) bool { return slices.Contains(upstream, role) })
+		if getsFlushedRows || len(input.missing)+len(input.unverified) > 0 {
 			effects.keepOutput = append(effects.keepOutput, name)
 		}
 		hasTotals := r.Writes == WriteIdempotent && slices.ContainsFunc(upstream, func(role string) bool {
@@ -67,6 +77,9 @@ func (f Facts) startOverEffects() (effects startOverEffects) {
 			} else {
 				effects.losses = append(effects.losses, "warning: --from-start keeps no copy of the files that role "+name+" replaces in its directory")
 			}
+		case getsFlushedRows && hasTotals && table.Table != "" && !f.AllowPartial:
+			effects.rejections = append(effects.rejections, "--from-start would replace the totals in "+describeTable(table)+
+				" with totals of only part of the input, if more lines arrive for those windows: confirm with --allow-partial")
 		case !table.HasRows:
 		case r.Writes == WriteAppend && input.isRepeated && !f.AllowDuplicates:
 			effects.rejections = append(effects.rejections, "--from-start would duplicate rows in "+describeTable(table)+": "+
@@ -84,6 +97,29 @@ func (f Facts) startOverEffects() (effects startOverEffects) {
 		}
 	}
 	return effects
+}
+
+// rolesToFlush returns the stored roles that may hold lines which no tap delivers again. The roles that wait for the end
+// of their input are not among them, because a total of some of the input would be wrong.
+func (f Facts) rolesToFlush(d *planDiff) (roles, windows []string) {
+	isUnrepeatable := func(name string) bool {
+		tap := f.Old.Roles[name]
+		suspends := tap.Feed != nil && tap.Feed.Suspends // With `until: end`, the end of the input closes no window.
+		return tap.Transient || len(f.Inspections[name].Missing) > 0 && !suspends
+	}
+	for _, name := range slices.Sorted(maps.Keys(f.Old.Roles)) {
+		keeps := f.Old.Roles[name].Keeps
+		if !d.hasProgress(name) || !slices.Contains([]Retention{RetainRunningState, RetainDedupeKeys, RetainPeriod}, keeps) {
+			continue
+		}
+		if slices.ContainsFunc(reachable(name, func(role string) []string { return f.Old.Roles[role].From }, neverStop), isUnrepeatable) {
+			roles = append(roles, name)
+			if keeps == RetainRunningState {
+				windows = append(windows, name)
+			}
+		}
+	}
+	return roles, windows
 }
 
 // readsFiles reports whether a tap reads files or objects, as opposed to the messages or rows of a server.

@@ -58,6 +58,9 @@ type forgotten struct {
 
 	Refused string   `json:"refused,omitempty" doc:"with basis: why the pipeline must not start over, and what to do"`
 	Keep    []string `json:"keep,omitempty" doc:"with basis: the sinks whose files may not be made again"`
+
+	Flush     []string `json:"flush,omitempty" doc:"with basis: the roles that must first emit what they hold"`
+	MustFlush bool     `json:"must_flush,omitempty" doc:"with basis: the pipeline must not start over if they cannot"`
 }
 
 // resetRoles makes the nodes that serve the given taps and sinks delete their files and offsets. It goes through those
@@ -109,7 +112,10 @@ func (a *Admin) decideReset(ctx context.Context, s *consensus.State, in *forgetR
 		return forgotten{}, api.Conflict.Errorf("node %s cannot check what --from-start would lose: upgrade it if it runs an older release, and try again", silent[0])
 	}
 	verdict := plan.Decide(facts)
-	return forgotten{Said: append([]string{}, verdict.Notes...), Refused: verdict.Refusal, Keep: verdict.KeepOutput}, nil
+	return forgotten{
+		Said: append([]string{}, verdict.Notes...), Refused: verdict.Refusal, Keep: verdict.KeepOutput,
+		Flush: verdict.Flush, MustFlush: verdict.MustFlush,
+	}, nil
 }
 
 // checkSamePrograms returns an error if a node's program hash for a tap or sink differs from the one in the request. A

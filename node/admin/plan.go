@@ -135,7 +135,7 @@ func (a *Admin) Apply(ctx context.Context, r api.Revision) (api.Plan, error) {
 	})
 	isChanged := func(role topology.Role) bool {
 		prev, known := old.Role(role.Name)
-		return known && len(diffRole(prev, role)) > 0
+		return known && len(diffRole(prev, role)) > 0 || !known && editChangesProgramHash(prev, role)
 	}
 	// Nodes pick up changed settings and shipped roles by themselves, so check again what they are still missing. Owner is
 	// empty for a long-running pipeline, as opposed to one that lasts only as long as a CLI command.
@@ -184,6 +184,9 @@ func checkCron(s topology.Schedule) (err error) {
 // new settings.
 func editChangesProgramHash(prev, r topology.Role) bool {
 	k := step.KindOfRole(r)
+	if prev.Name == "" { // The role is new, or the pipeline is starting over.
+		return k.Name != "" && !k.UserCode
+	}
 	// A built-in step that takes its input in order, such as a window or a dedupe, emits results while the input arrives.
 	// It is stored as a whole-input role, but unlike the others it adopts new settings while it runs.
 	isStreamingStep := r.Gather == topology.GatherOrder && k.Name != ""

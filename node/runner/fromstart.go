@@ -68,3 +68,23 @@ func (rn *Runner) hasPipeline(pipeline string) bool {
 		}
 	})
 }
+
+// EndInput tells a role with state that its input has ended, so that it emits what it holds. It returns how many of the
+// role's partitions on this node have had their entire output acked, and a counter that changes with each ack.
+func EndInput(rn *Runner, key Key) (finished int, progress uint64) {
+	rr := rn.findRole(key)
+	if rr == nil || rr.state == nil || rr.ctx.Err() != nil || !isClosed(rr.ready) {
+		return 0, 0
+	}
+	progress = rr.finishedRecords()
+	rr.mu.Lock()
+	defer rr.mu.Unlock()
+	for _, p := range rr.partitions {
+		if p.done && !rr.hasPendingOutput(p.name) {
+			finished++
+		} else if p.run != nil && p.run.source != nil {
+			rr.state.Tap(p.name).End()
+		}
+	}
+	return finished, progress
+}

@@ -2,6 +2,7 @@ package datadir
 
 import (
 	"bytes"
+	"cmp"
 	"encoding/hex"
 	"encoding/json"
 	"errors"
@@ -167,4 +168,9 @@ func isLocked(path string) bool {
 	}
 	defer f.Close() // Closing releases the lock.
 	return errors.Is(syscall.Flock(int(f.Fd()), syscall.LOCK_EX|syscall.LOCK_NB), syscall.EWOULDBLOCK)
+}
+
+// StoredPipeline returns the pipeline as the nodes of the last run have stored it. They must have stopped.
+func (d *Dir) StoredPipeline() (_ consensus.Pipeline, found bool) {
+	return d.newestClusterState(d.loadClusterState).Pipeline(cmp.Or(d.PreviousPipelineName(), d.plan.File().Pipeline.Name))
 }

@@ -68,7 +68,8 @@ func (s *Session) withStartOverCaveats(err error) error {
 // startOver implements --from-start, which discards the results of earlier runs. It also completes a reset in the middle
 // of which an earlier run was killed. The data directory must be locked.
 //
-// The steps that are most likely to fail come first, so that a failure usually destroys nothing:
+// Open windows whose input cannot be read again are emitted beforehand. After that, the steps that are most likely to fail
+// come first, so that a failure usually destroys nothing:
 //
 //  1. Open the external state, which taps and sinks store outside the data directory. It consists of committed offsets and
 //     output files. The files are locked.
@@ -82,6 +83,12 @@ func (s *Session) startOver(verdict plan.Verdict) error {
 		s.Verb.Notify("the last run was stopped in the middle of --from-start, so this one starts over")
 	}
 	ctx, notify := context.Background(), s.notifyRelative
+	if len(verdict.Flush) > 0 && !s.Dir.ResetPending() {
+		err := CheckFlush(verdict, s.flushState(ctx, verdict.Flush), "first run the earlier file with --from-start", notify)
+		if err != nil {
+			return err
+		}
+	}
 	external, err := assemble.OpenExternalState(s.Plan, s.nodeIDsForRole)
 	if err != nil {
 		return err

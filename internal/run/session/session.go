@@ -25,6 +25,7 @@ import (
 	"weir/internal/run/supervisor"
 	"weir/node"
 	"weir/node/api"
+	"weir/stream"
 )
 
 // failoverTimeout is how long a finished run waits for a new leader after --kill-orchestrator, so that it can report
@@ -51,13 +52,14 @@ type Config struct {
 	Began       time.Time        // start time of the run
 	DataDir     string           // if "", nothing is persisted
 	ReplayDead  bool
-	RedoMissing bool      // --redo-missing
-	Limit       int64     // number of lines to read from each tap; 0 means all input
-	MaxDead     *uint64   // most lines that may become dead letters in this run; nil means no limit
-	FailOnDead  bool      // a run that has made a dead letter ends with exit code 65
-	Forget      []string  // roles whose cached responses are deleted
-	Keep        []string  // roles whose cached responses outlive their last edit
-	Watchdog    *Watchdog // stops the run when it times out
+	RedoMissing bool                      // --redo-missing
+	Limit       int64                     // number of lines to read from each tap; 0 means all input
+	MaxDead     *uint64                   // most lines that may become dead letters in this run; nil means no limit
+	FailOnDead  bool                      // a run that has made a dead letter ends with exit code 65
+	Forget      []string                  // roles whose cached responses are deleted
+	Keep        []string                  // roles whose cached responses outlive their last edit
+	Funcs       map[string]stream.Handler // the code of the roles with the key go
+	Watchdog    *Watchdog                 // stops the run when it times out
 	// Verb prints the output of the subcommand ("verb") that the session runs for.
 	Verb Reporter
 
