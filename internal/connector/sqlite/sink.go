@@ -119,6 +119,7 @@ func (s *sink) ensureOpen(ctx context.Context) error {
 		return store.Permanent.Wrap(fmt.Errorf("%s: the directory %s does not exist: make it first", s.displayName, filepath.Dir(s.path)))
 	}
 	pragmas := []string{fmt.Sprintf("busy_timeout(%d)", busyTimeoutMillis), fmt.Sprintf("cache_size(-%d)", pageCacheKiB), "synchronous(EXTRA)"}
+	pragmas = append(pragmas, "fullfsync(1)") // On macOS, a plain fsync leaves the commit in the disk's cache.
 	q := url.Values{"_pragma": pragmas, "_txlock": {"immediate"}}
 	db, err := sql.Open("sqlite", (&url.URL{Scheme: "file", Path: s.path, RawQuery: q.Encode()}).String())
 	if err != nil {

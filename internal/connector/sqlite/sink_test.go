@@ -236,3 +236,14 @@ func TestCorruptDatabaseStopsRun(t *testing.T) {
 		t.Errorf("stops %v, local %v: %v", stops, health.IsLocal(err), err)
 	}
 }
+
+func TestSinkAsksForFullSync(t *testing.T) {
+	s := openSQLite(t, filepath.Join(t.TempDir(), "x.db"), "t").(*sink)
+	if err := s.ensureOpen(t.Context()); err != nil {
+		t.Fatal(err)
+	}
+	var on bool
+	if err := s.db.QueryRow("PRAGMA fullfsync").Scan(&on); err != nil || !on {
+		t.Errorf("fullfsync is %t (%v), want true", on, err)
+	}
+}
