@@ -39,9 +39,7 @@ func (p *Plan) TapConfig(name, framing string) TapConfig {
 		Numbered: p.EmitsLineNumbers(name), JSON: p.FeedsJSONReader(name), SkipBlank: p.SkipsBlankLines(name),
 	}
 	cfg.Workers, cfg.BlockMax = p.blockSizing(name)
-	if cfg.CSV {
-		cfg = text.WithUpsertedFields(cfg, p.upsertedFields(name))
-	}
+	cfg = text.WithUpsertedFields(cfg, p.upsertedFields(name))
 	for _, other := range p.names {
 		if s := p.role(other).sinkTraits; ignoresSinkFiles(r.tapTraits, s) {
 			cfg.Series = append(cfg.Series, s.File) // file name templates that the tap's globs must skip

@@ -13,6 +13,7 @@ import (
 	"strings"
 
 	"weir/internal/connector/kinds"
+	"weir/internal/connector/text"
 	"weir/internal/pipefile"
 	"weir/internal/pipefile/configkey"
 	"weir/internal/step"
@@ -81,6 +82,8 @@ type StoredRole struct {
 	Inputs []string `json:"inputs,omitempty"`
 	// Transient is true for a tap that cannot deliver its input again.
 	Transient bool `json:"transient,omitempty"`
+	// Upserted lists the fields that the CSV header of "weir put" must have. Any node may receive that input.
+	Upserted []text.UpsertedField `json:"upserted,omitempty"`
 
 	// Feed is a tap's event-time description: how event time advances in its input. An aggregate over unbounded input reads
 	// it from here, because the pipeline file on the aggregate's node may not contain that tap.
@@ -189,6 +192,9 @@ func (p *Plan) storedRole(name string) StoredRole {
 	p.addEdgeInfo(name, &stored)
 	if r.kind == KindTap {
 		stored.Feed = new(p.TapFeed(name))
+		if r.tapTraits.Unserved && r.Tap.CSV {
+			stored.Upserted = p.upsertedFields(name)
+		}
 	}
 	switch {
 	case r.kind.HasState():

@@ -11,6 +11,8 @@ import (
 	"sync"
 	"time"
 
+	"weir/internal/connector/text"
+	"weir/internal/plan"
 	"weir/node/api"
 	"weir/node/names"
 	"weir/node/runner"
@@ -119,6 +121,8 @@ func (a *Admin) findPutTap(name string) (*runner.Injection, tap.Config, error) {
 			return nil, cfg, api.Errorf(http.StatusConflict, 78, "role %s has settings of csv that this node cannot read: %v", r.Name, err)
 		}
 	}
+	fingerprint, _ := plan.ParseFingerprint(p.Basis) // Without one, no field is required.
+	cfg = text.WithUpsertedFields(cfg, fingerprint.Roles[r.Name].Upserted)
 	if r.Origin {
 		cfg.Origin = new(tap.Origin)
 	}

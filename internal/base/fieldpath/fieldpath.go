@@ -188,3 +188,8 @@ func parseJQSegment(text string, inBracket bool) (segment, rest string, ok bool)
 	_, err := strconv.Atoi(string(name))
 	return string(name), text[i:], i > 0 && (!inBracket || err == nil)
 }
+
+// Within reports whether the path may select the top-level member name, or something inside it.
+func (p Path) Within(name string) bool {
+	return strings.HasPrefix(p.text+".", name+".") || len(p.jqSegments) > 0 && p.jqSegments[0] == name
+}

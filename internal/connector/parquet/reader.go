@@ -7,6 +7,7 @@ import (
 	"sort"
 
 	"weir/internal/base/hivepath"
+	"weir/internal/connector/text"
 	"weir/internal/record/fieldprune"
 )
 
@@ -28,6 +29,8 @@ type Input struct {
 	// Hive holds the columns that the file's path defines in the style of Apache Hive, with directories such as year=2024.
 	// They are added to each row, unless the file has columns of the same names.
 	Hive []hivepath.Column
+	// Text has the fields that an upsert stores, and that the file must therefore have.
+	Text text.Config
 }
 
 // A RowPosition is a position in the output of a Reader: the number of rows before it, and the total bytes of their
@@ -159,10 +162,14 @@ func (r *Reader) readMetadata() error {
 	}
 	root.addPathColumns(r.in.Hive)
 	r.root, err = root.selectFields(r.in.Columns)
-	if err == nil {
-		r.planPruning() // sets fullRoot and prunedRoot
+	if err != nil {
+		return err
 	}
-	return err
+	if why := text.MissingUpsertedField(r.in.Text, "schema", r.root.describeColumns()); why != "" && rows > 0 {
+		return rejectionError(why)
+	}
+	r.planPruning() // sets fullRoot and prunedRoot
+	return nil
 }
 
 // appendNextRow appends the next row to r.lines.

@@ -66,7 +66,7 @@ var TapKind = connector.Tap[*TapSettings]{
 	},
 	Open: func(s *TapSettings, env connector.TapEnv) (stream.Tap, error) {
 		cfg := Config{
-			URL: string(s.URL), Table: s.Table, Cursor: s.Cursor, Poll: s.Poll, Query: s.Query,
+			URL: string(s.URL), Table: s.Table, Cursor: s.Cursor, Poll: s.Poll, Query: s.Query, text: env.Text,
 			Block: env.Text.Block, BlockBytes: env.Text.BlockBytes, RecordMax: env.Text.RecordMax, Dir: env.DataDir, Log: env.Log,
 		}
 		if env.Counted.ForEver {

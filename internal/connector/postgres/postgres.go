@@ -21,6 +21,7 @@ import (
 
 	"github.com/jackc/pgx/v5/pgconn"
 
+	"weir/internal/connector/text"
 	"weir/stream"
 )
 
@@ -36,6 +37,8 @@ type Config struct {
 	Query  string
 	// TotalRole names a downstream role that adds each run's rows to those of earlier runs, or is "". See checkRowCount.
 	TotalRole string
+	// text has the fields that an upsert stores, and that the rows must therefore have.
+	text text.Config
 
 	Block      bool   // each record is a block of several rows, instead of a single row
 	BlockBytes int    // target size of a block; 0 means that blocks grow as more input is read

@@ -38,7 +38,8 @@ func TestAgainstServer(t *testing.T) {
 		{"late commits", testLateCommits}, {"second runs", testRerunsReadOnlyNewRows}, {"lag", testLag}, {"crashes", testReplayAfterCrash},
 		{"corrections", testReplayPicksUpCorrections}, {"large rows", testOversizedRowIsSkipped}, {"operators", testOperatorsOutsideSearchPath}, {"risks", testOrderingWarnings},
 		{"variables", testQueryVariables}, {"copies", testTapToSinkRoundTrip}, {"nulls", testSinkStoresJSONNull}, {"swaps", testReplacedTableIsReported}, {"acked blocks", testAckedBlocksAreNotRefreshed},
-		{"changed ties", testChangedTiesCauseReset}, {"locked partition", testLockedPartition}, {"totals", testTotalsGetEachRowOnce}, {"outages", testReaderSurvivesOutages},
+		{"changed ties", testChangedTiesCauseReset}, {"locked partition", testLockedPartition}, {"totals", testTotalsGetEachRowOnce},
+		{"upserted fields", testMissingUpsertedFieldIsRejected}, {"outages", testReaderSurvivesOutages},
 	} {
 		t.Run(test.name, func(t *testing.T) { test.run(connectAsOwner(t, server)) })
 	}

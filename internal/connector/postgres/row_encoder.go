@@ -9,6 +9,8 @@ import (
 	"slices"
 
 	"github.com/jackc/pgx/v5/pgtype"
+
+	"weir/internal/connector/text"
 )
 
 // jsonFormat selects how the text that Postgres prints for a value is converted to JSON.
@@ -77,6 +79,9 @@ func (s *session) newRowEncoder(ctx context.Context, sql string) (e rowEncoder, 
 			return nil, configErrorf("it has two columns named %s: rename one with AS", f.Name)
 		}
 		e = append(e, resultColumn{f.Name, f.DataTypeOID, jsonFormatOf(f.DataTypeOID), append(appendJSONString([]byte{','}, []byte(f.Name)), ':')})
+	}
+	if why := text.MissingUpsertedField(s.text, "schema", e.describeColumns()); why != "" {
+		return nil, text.BadDataErrorf("it %s", why)
 	}
 	e[0].jsonPrefix[0] = '{'
 	return e, nil
@@ -169,4 +174,15 @@ func appendJSONString(b, v []byte) []byte {
 		}
 	}
 	return append(append(b, v[uncopiedStart:]...), '"')
+}
+
+func (e rowEncoder) describeColumns() []text.SchemaColumn {
+	columns := make([]text.SchemaColumn, len(e))
+	for i, c := range e {
+		columns[i].Name = c.name
+		if c.format != formatJSON && c.format != formatViaToJSON {
+			columns[i].Sample = ""
+		}
+	}
+	return columns
 }

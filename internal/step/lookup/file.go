@@ -181,6 +181,9 @@ func (f *fileTable) load(ctx context.Context, previous os.FileInfo) error {
 func (f *fileTable) readRows(ctx context.Context) (Rows, error) {
 	// Read blocks of JSON lines, to which the tap also converts CSV.
 	cfg := text.Config{Block: true, CSV: f.spec.CSV, Dialect: f.spec.Dialect, JSON: !f.spec.CSV, RecordMax: f.maxRecordBytes, Log: f.log}
+	if f.spec.upserted != nil {
+		cfg = text.WithUpsertedFields(cfg, *f.spec.upserted)
+	}
 	tap, err := read.NewFileTap(f.path, cfg)
 	if err != nil {
 		return Rows{}, err

@@ -16,6 +16,7 @@ import (
 	"weir/internal/connector/csv"
 	"weir/internal/connector/postgres"
 	"weir/internal/connector/sqlite"
+	"weir/internal/connector/text"
 	"weir/internal/step/jq"
 )
 
@@ -34,6 +35,14 @@ type Spec struct {
 	// Refresh is the interval at which a file is reloaded if it has changed, or at which the cached rows of a database are
 	// dropped. 0 means never.
 	Refresh time.Duration `json:",omitempty"`
+
+	upserted *[]text.UpsertedField // a pointer, so that Specs stay comparable
+}
+
+// WithUpsertedFields returns a copy of s that rejects a file whose header or schema lacks one of the fields.
+func WithUpsertedFields(s Spec, fields []text.UpsertedField) *Spec {
+	s.upserted = &fields
+	return &s
 }
 
 // Path returns the local file that holds the table, resolving a relative path against dir. It returns "" if the table
