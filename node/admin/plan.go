@@ -135,7 +135,7 @@ func (a *Admin) Apply(ctx context.Context, r api.Revision) (api.Plan, error) {
 	})
 	isChanged := func(role topology.Role) bool {
 		prev, known := old.Role(role.Name)
-		return known && len(diffRole(prev, role)) > 0 || !known && editChangesProgramHash(prev, role)
+		return known && len(diffRole(prev, role)) > 0
 	}
 	// Nodes pick up changed settings and shipped roles by themselves, so check again what they are still missing. Owner is
 	// empty for a long-running pipeline, as opposed to one that lasts only as long as a CLI command.
@@ -184,9 +184,6 @@ func checkCron(s topology.Schedule) (err error) {
 // new settings.
 func editChangesProgramHash(prev, r topology.Role) bool {
 	k := step.KindOfRole(r)
-	if prev.Name == "" { // The role is new, or the pipeline is starting over.
-		return k.Name != "" && !k.UserCode
-	}
 	// A built-in step that takes its input in order, such as a window or a dedupe, emits results while the input arrives.
 	// It is stored as a whole-input role, but unlike the others it adopts new settings while it runs.
 	isStreamingStep := r.Gather == topology.GatherOrder && k.Name != ""
@@ -226,7 +223,13 @@ func (a *Admin) nodeProblems(ctx context.Context, s *consensus.State, r api.Revi
 			}
 			// The report has the hash of each role's program, and the reason why a role does not run (Idle).
 			programs, idle := reports[n.ID].Programs, reports[n.ID].Idle[p.Name+"/"+role.Name]
-			got := cmp.Or(programs[p.Name+"/"+role.Name], programs[role.Name])
+			got := programs[p.Name+"/"+role.Name]
+			// A built-in step takes its settings from the cluster when it starts, so the node's own file does not matter.
+			if k := step.KindOfRole(role); k.Name == "" || k.UserCode {
+				got = cmp.Or(got, programs[role.Name])
+			} else if prev.Name == "" { // What still runs belongs to a removed pipeline.
+				got = ""
+			}
 			switch want := r.Programs[role.Name]; {
 			case got == runner.ProgramBehind: // sent in place of the hash by a node that runs outdated settings
 				list = append(list, fmt.Sprintf("%s: role %s runs with the settings of an earlier version: start the node again", n.ID, role.Name))
