@@ -51,6 +51,9 @@ func RestoredInFull(backup *State, generationOffset uint64, adopt func(pipeline 
 	s.Answers = backup.Answers
 	for _, old := range s.Sharded() {
 		p := s.mutableShardedPipeline(old.Name)
+		if p.Schedule.Reads() { // A role with spool files holds nothing, and may start the next run on any node.
+			p.forgetOutputs(func(c Claim) bool { return old.isWholeRoleOutput(c) && old.Spooled(c.Role) })
+		}
 		p.Hosts, p.Shards, p.Claims = nil, slices.Clone(p.Shards), slices.Clone(p.Claims)
 		for i, sh := range p.Shards {
 			next := Shard{Role: sh.Role, Number: sh.Number, Born: sh.Born, Lost: sh.Lost}
@@ -137,10 +140,7 @@ func (p *Pipeline) dropRoleState() (warning string) {
 		p.Opened, p.Retired = nil, Retired{}
 		p.Claims = slices.DeleteFunc(p.Claims, func(c Claim) bool { r, _ := p.Role(c.Role); return r.Jobs == nil })
 	case p.Schedule.Reads(): // between scheduled runs: forget the spool files and the output of the whole-input roles
-		for _, c := range p.Claims {
-			p.Opened = slices.DeleteFunc(slices.Clone(p.Opened), func(o Opening) bool { return o.File == spoolFileHash(c) })
-		}
-		p.Claims = slices.DeleteFunc(p.Claims, p.isWholeRoleOutput)
+		p.forgetOutputs(p.isWholeRoleOutput)
 	}
 	// Keep the shards of a role that still has claims, which means that its run has finished. They get a store that no node
 	// has, so that further input cannot be processed against an empty state.
@@ -153,6 +153,26 @@ func (p *Pipeline) dropRoleState() (warning string) {
 		return fmt.Sprintf("the state of role %s is not in the backup: for further input, use weir apply --from-start", p.Shards[0].Role)
 	}
 	return warning
+}
+
+// forgetOutputs removes the matching claims on the output of whole-input roles, together with their spool files.
+func (p *Pipeline) forgetOutputs(matches func(Claim) bool) {
+	for _, c := range p.Claims {
+		p.Opened = slices.DeleteFunc(slices.Clone(p.Opened), func(o Opening) bool { return matches(c) && o.File == spoolFileHash(c) })
+	}
+	p.Claims = slices.DeleteFunc(slices.Clone(p.Claims), matches)
+}
+
+// NeedsSpool reports whether a role has spool files with input that it still needs, which no backup contains.
+func (p Pipeline) NeedsSpool(role string) bool {
+	if r, _ := p.Role(role); r.Kind != topology.KindWhole || !p.Spooled(role) {
+		return false
+	}
+	upstream := p.Upstream(role)
+	p.Claims = slices.DeleteFunc(slices.Clone(p.Claims), func(c Claim) bool { // Keep those of the role and of its taps.
+		return c.Role != role && (p.isWholeRoleOutput(c) || !slices.Contains(upstream, c.Role))
+	})
+	return p.roleWithPendingInput() != "" || p.roleWithRetainedState() != ""
 }
 
 // spoolFileHash returns the hash by which Pipeline.Opened would list the spool files of the node that holds a claim. A

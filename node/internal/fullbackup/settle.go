@@ -63,8 +63,9 @@ func checkSavable(s *consensus.State) error {
 			return api.NotYet.Errorf("pipeline %s is still draining what an edit has removed: try again afterwards", p.Name)
 		}
 		for _, r := range p.Roles {
-			if r.Kind == topology.KindWhole && p.Spooled(r.Name) {
-				return api.Conflict.Errorf("role %s/%s keeps its state in local files, not in shards: back up without --full", p.Name, r.Name)
+			if p.NeedsSpool(r.Name) {
+				return api.NotYet.Errorf("role %s/%s keeps its state in local files, which a backup cannot read: "+
+					"back up when it holds no input, or set copies: 2 on it and start it over", p.Name, r.Name)
 			}
 		}
 		for _, sh := range p.Shards {
