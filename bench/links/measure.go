@@ -9,6 +9,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"time"
 
@@ -185,8 +186,9 @@ func (tp *toolProcesses) totalCPUTime() (sum time.Duration, err error) {
 	return sum, nil
 }
 
+// stop ends clients before their servers, because the session of an sshd lives as long as its client.
 func (tp *toolProcesses) stop() {
-	for _, p := range tp.all {
+	for _, p := range slices.Backward(tp.all) {
 		p.stop()
 	}
 }
