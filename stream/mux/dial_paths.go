@@ -49,7 +49,10 @@ func (s *pathSelector) next() net.Addr {
 	route := s.m.router.Route(id)
 	mayTunnel := id != "" && !s.target.directOnly && !s.triedTunnel
 	tunnelAddr := tunnel.Addr{Node: id, Bulk: s.target.class == classData}
-	if mayTunnel && len(s.tried) == 0 && isIndirect(id, route) {
+	// A route is also indirect for a moment while the peer is dialing this node.
+	_, isConnected := s.m.conns.observedAddr(id)
+	needsTunnel := isIndirect(id, route) && !isConnected && time.Since(route.Since) >= tunnelDelay
+	if mayTunnel && needsTunnel && len(s.tried) == 0 {
 		s.triedTunnel = true
 		return tunnelAddr
 	}

@@ -33,7 +33,7 @@ type tunnel struct {
 	urgent, data frameQueue
 	window       sendWindow
 	received     uint64 // total size of the data frames read
-	ackDue       bool   // received has grown since the last ack
+	reported     uint64 // received, as of the last ack
 }
 
 func newTunnel(neighbor topology.NodeID) *tunnel {
@@ -122,14 +122,19 @@ func (t *tunnel) nextBatch() *batch {
 		b = t.data.pop()
 		t.window.recordSent(len(b.bytes), time.Now())
 	}
-	if t.ackDue {
+	if t.isAckDueLocked() {
 		if b == nil {
 			b = batchPool.Get().(*batch)
 		}
 		ack := frame{kind: kindAck, payload: numberPayload(t.received)}
-		b.bytes, t.ackDue = ack.appendTo(b.bytes), false
+		b.bytes, t.reported = ack.appendTo(b.bytes), t.received
 	}
 	return b
+}
+
+func (t *tunnel) isAckDueLocked() bool {
+	unacked := t.received - t.reported
+	return unacked >= ackThresholdBytes || unacked > 0 && t.reported < ackThresholdBytes
 }
 
 func (t *tunnel) readLoop(r io.Reader, handle func(*tunnel, *frame)) error {
@@ -168,8 +173,7 @@ func (t *tunnel) recordRead(dataBytes, acked uint64) {
 	defer t.mu.Unlock()
 	t.window.recordAck(acked, time.Now())
 	t.received += dataBytes
-	t.ackDue = t.ackDue || dataBytes > 0
-	if t.ackDue || t.data.bytes > 0 {
+	if t.isAckDueLocked() || t.data.bytes > 0 {
 		wait.Notify(t.writeDue)
 	}
 }

@@ -6,6 +6,9 @@ const (
 	// minWindowBytes takes an eighth of a second at 1 Mbit/s. maxWindowBytes fills 1 Gbit/s at a round trip of 60 ms.
 	minWindowBytes = 16 << 10
 	maxWindowBytes = 8 << 20
+	// ackThresholdBytes is how much data the receiver reads before it acks. The small packets of the reverse direction
+	// thus cause few acks. Up to this total, every read is acked, so that small writes can measure the round trip.
+	ackThresholdBytes = minWindowBytes / 2
 	// targetQueueDelay is how long data may wait in the buffers below a tunnel, in addition to one round trip.
 	targetQueueDelay = 50 * time.Millisecond
 )
@@ -37,7 +40,8 @@ func (w *sendWindow) isOpen() bool { return w.sent-w.acked < uint64(w.size()) }
 
 func (w *sendWindow) recordSent(bytes int, now time.Time) {
 	w.sent += uint64(bytes)
-	if w.timedAt.IsZero() {
+	isAckedPromptly := bytes >= ackThresholdBytes || w.sent <= ackThresholdBytes
+	if w.timedAt.IsZero() && isAckedPromptly {
 		w.timedOffset, w.timedAt = w.sent, now
 	}
 }
