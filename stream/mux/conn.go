@@ -53,6 +53,8 @@ type peerConn struct {
 	// secretID identifies the latest cluster secret that the peer has proved it holds. Secrets can be rotated.
 	secretID atomic.Pointer[[clusterIDBytes]byte]
 
+	checkedAddr atomic.Pointer[netip.AddrPort] // remoteAddr, as closeConnsLeftBehind last saw it
+
 	lastStreamClosed chan struct{} // signaled when the last open stream closes
 	// peerHeartbeat is signaled when a heartbeat from the peer confirms that our replies to its heartbeats arrive.
 	peerHeartbeat    chan struct{}
@@ -202,6 +204,7 @@ func (m *Mux) serveConn(ctx context.Context, c *peerConn) {
 			c.close(codeShutdown, "the node stops") // if it is already closed, the earlier code stands
 			return
 		}
+		m.closeConnsLeftBehind(c.peer.ID)
 		s := newPeerStream(c, q, false)
 		m.group.Go(func() { m.serveStream(ctx, s) }) // the handler returns when ctx or the stream ends
 	}

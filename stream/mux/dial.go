@@ -346,6 +346,7 @@ func newPeerConn(q *quic.Conn, remote helloMsg, class connClass, dialSeq uint64)
 	if !c.tunneled {
 		c.peer.Addr = q.RemoteAddr().String()
 	}
+	c.checkedAddr.Store(new(c.remoteAddr()))
 	c.secretID.Store(&remote.clusterID) // The HELLO's cluster ID is derived from the peer's secret, and so identifies that secret.
 	return c
 }

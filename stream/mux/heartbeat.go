@@ -151,6 +151,7 @@ func (m *Mux) monitorPeer(ctx context.Context, s *peerStream, idleUntil func() <
 		case <-ctx.Done():
 			return nil
 		}
+		m.closeConnsLeftBehind(peer)
 		responded := wait.Poll(sender.peerResponded)
 		if detector.check(time.Now(), responded, m.slackFor(peer)) || m.isDeathConfirmed(peer, detector.misses) {
 			return fmt.Errorf("%w: %d heartbeats without a response", ErrDead, detector.misses)

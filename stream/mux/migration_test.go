@@ -1,0 +1,33 @@
+package mux
+
+import (
+	"net"
+	"sync"
+	"testing"
+	"testing/synctest"
+	"time"
+)
+
+// b has dialed the control connection, and a the data connection. Then b's NAT gives it another address.
+func TestPeerMovesToAnotherAddress(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		network := newMemNetwork()
+		socket := network.listen(addrOfB)
+		a, b := startNode(t, network.listen(addrOfA), "a"), startNode(t, socket, "b", serveEcho(KindLink))
+		ctx := timeoutCtx(t, 10*time.Second)
+		var beats sync.WaitGroup
+		defer beats.Wait()
+		beats.Go(func() { _ = b.Beat(ctx, "a", addrOfA) })
+		time.Sleep(time.Second)
+		beats.Go(func() { _ = a.Beat(ctx, "b", addrOfNobody) })
+		openEchoLink(t, a, addrOfNobody)
+		synctest.Wait()
+		network.mu.Lock()
+		socket.addr = &net.UDPAddr{IP: socket.addr.IP, Port: 2}
+		delete(network.sockets, addrOfB)
+		network.sockets[socket.addr.String()] = socket
+		network.mu.Unlock()
+		time.Sleep(time.Second)
+		openEchoLink(t, a, addrOfNobody)
+	})
+}
