@@ -28,9 +28,10 @@ type deadLetterCluster struct {
 func withDeadLetterCluster(t *testing.T, f func(dc *deadLetterCluster)) {
 	withCluster(t, "a -> work -> b", func(t *testing.T, c *testCluster) {
 		dc := &deadLetterCluster{c, newCountingSink(), map[string]string{"k1": t.TempDir(), "k2": t.TempDir()}, map[string]*Node{}, map[string]func(){}}
-		c.addNode(Role{Name: "a", Tap: numberedTap{0}})
-		c.addNode(Role{Name: "b", Sink: dc.got})
-		c.addNode(Role{Name: "work", Handler: rejectEverySeventh(new(atomic.Bool))})
+		noRelay := func(cfg *Config) { cfg.NoRelay = true } // so that a test can separate k1 from k2
+		c.addNode(Role{Name: "a", Tap: numberedTap{0}}, noRelay)
+		c.addNode(Role{Name: "b", Sink: dc.got}, noRelay)
+		c.addNode(Role{Name: "work", Handler: rejectEverySeventh(new(atomic.Bool))}, noRelay)
 		dc.start("k1")
 		dc.start("k2")
 		f(dc)

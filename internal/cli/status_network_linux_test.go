@@ -17,7 +17,7 @@ for m in a b; do
 	}'
 	ip -n $NET-$m link set wire mtu 1280
 done
-cd "$LAB/caller"; (umask 077; ../weir cluster secret >key); seq 20000 >in.txt
+cd "$LAB/caller"; (umask 077; ../weir cluster secret >key); seq 20000 >in.txt; chown 64123 key in.txt
 `
 
 const relayedPipeline = `
@@ -40,13 +40,13 @@ func TestNodesBehindNATs(t *testing.T) {
 	l.write("weir.yaml", relayedPipeline)
 	l.sh(natScript)
 	command := func(machine, line string) *exec.Cmd {
-		cmd := l.rootCommand(machine, "sh", "-c", line)
+		cmd := l.rootCommand(machine, "setpriv", "--reuid=64123", "--regid=64123", "--clear-groups", "sh", "-c", line)
 		cmd.Dir = l.path("caller")
 		return cmd
 	}
 	const join = " --join 10.77.0.3:7411 --file weir.yaml --role "
 	for machine, flags := range map[string]string{"a": join + "in", "b": join + "out", "c": ""} {
-		node := command(machine, "exec weir start --secret-file key --socket "+machine+".sock --id "+machine+flags+" 2>"+machine+".log")
+		node := command(machine, "exec weir start --secret-file key --id "+machine+flags+" 2>"+machine+".log")
 		if err := node.Start(); err != nil {
 			t.Fatal(err)
 		}
@@ -66,9 +66,9 @@ func TestNodesBehindNATs(t *testing.T) {
 	}
 	const compare = "sort -n out.txt | cmp - in.txt && echo same"
 	expect(compare, "same")
-	expect("weir status network --addr ./c.sock", `(?s)records +relayed by c .* direct .*a and b: let UDP.*c has relayed`)
-	expect("weir status --addr ./c.sock", "voters a and b reach each other only through c")
+	expect("weir status network", `(?s)records +relayed by c .* direct .*a and b: let UDP.*c has relayed`)
+	expect("weir status", "voters a and b reach each other only through c")
 	l.sh(`ip -n $NET-b addr del 10.77.0.2/24 dev wire; ip -n $NET-b addr add 10.77.0.22/24 dev wire; seq 20001 20100 >>"$LAB/caller/in.txt"`)
 	expect(compare, "same")
-	expect("weir status network --json --addr ./c.sock", `"peer_addr": "10.77.0.22:7411"`)
+	expect("weir status network --json", `"peer_addr": "10.77.0.22:7411"`)
 }
