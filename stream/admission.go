@@ -10,8 +10,11 @@ import (
 // call starts only if all rules allow it. Records that wait stay in the queue and with their senders, as if the handlers
 // were busy. Inlet.connectParts lists the rules.
 //
-// A rule owns its state, and knows the inlet only through intakeState and dispatchLock. The rules share the inlet's
-// mutex, because asking them and taking the records must be one atomic step.
+// The rules admit the records of this node's queue. Work stealing only moves the parts of calls that some node has
+// admitted already, so it does not ask them.
+//
+// A rule owns its state, and has no pointer to the inlet. The rules share the inlet's mutex, because asking them and
+// taking the records must be one atomic step.
 
 // An admissionRule is one reason why a call may have to wait. Its methods run with Inlet.mu held, and must not block.
 type admissionRule interface {
@@ -71,13 +74,11 @@ func (l *dispatchLock) afterFuncLocked(d time.Duration, f func()) *time.Timer {
 // A wakeTimer wakes a dispatcher at a time that may change. The zero value is ready for use. Protected by Inlet.mu.
 type wakeTimer struct{ timer *time.Timer }
 
+// wakeAt uses the timer even if at has passed, because the caller may be the dispatcher, which is not waiting yet.
 func (t *wakeTimer) wakeAt(lock *dispatchLock, at time.Time) {
-	switch delay := time.Until(at); {
-	case delay <= 0:
-		lock.wake()
-	case t.timer == nil:
+	if delay := time.Until(at); t.timer == nil {
 		t.timer = lock.afterFuncLocked(delay, lock.wake)
-	default:
+	} else {
 		t.timer.Reset(delay)
 	}
 }

@@ -5,8 +5,8 @@ import (
 	"time"
 )
 
-// memoryRule is the admissionRule that stops a role whose outputs are much larger than its inputs, while these would only
-// add to an exceeded budget. It cannot deadlock, because the role takes the next batch once all its handlers are idle.
+// memoryRule is the admissionRule that stops a role whose outputs are much larger than its inputs, while more outputs would
+// only add to an exceeded budget. It cannot deadlock, because the role takes the next batch once all its handlers are idle.
 type memoryRule struct {
 	cfg         *InletConfig
 	lock        *dispatchLock

@@ -35,7 +35,7 @@ import (
 // letters, so its link names no upstream role.
 const headerFrom = "weir-from"
 
-// forkName returns a name that is the same for all fragments of one fork. p must come from fromOutermostFork.
+// forkName returns a name that is the same for all fragments of one fork. p must come from FromOutermostFork.
 // The name covers the fork's ID and the digests after it. A digest is an element that holds a hash instead of a position,
 // and distinguishes different attempts, or different sets of branches, of the same fork.
 func forkName(id ID, p seqpath.Path) string {

@@ -105,8 +105,11 @@ func (br *breakerRule) nextCallTime() (at time.Time, ok bool) {
 
 // wakeForNextCall makes the dispatcher look at the queue as soon as the breaker allows a call.
 func (br *breakerRule) wakeForNextCall() {
-	at, _ := br.nextCallTime()
-	br.timer.wakeAt(br.lock, at)
+	if at, _ := br.nextCallTime(); time.Until(at) > 0 {
+		br.timer.wakeAt(br.lock, at)
+	} else {
+		br.lock.wake()
+	}
 }
 
 // onCallStart lets an open breaker mark a batch of one record as the probe, or as skipped.

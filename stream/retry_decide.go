@@ -14,16 +14,17 @@ import (
 // The handler classifies its error:
 //
 //   - A plain error uses one of the record's attempts. After the last one, the record becomes a dead letter.
-//   - Retry and Defer say that the record is not at fault, so it waits without using an attempt.
+//   - Retry and Defer say that the record is not at fault, so it waits without using an attempt. Only the breaker limits
+//     that wait. The two differ only in a sink, where Retry makes all records wait.
 //   - Doubt uses attempts like a plain error, but waits instead of using the last one.
-//   - Poison says that the record is bad, so it becomes a dead letter immediately. If the handler returns it for a batch of
+//   - Poison says that the record is bad, so it gets no further attempt. If the handler returns it for a batch of
 //     several records, nobody knows which one is bad, and each arrives here with a plain error.
 //   - A ConfigError says that the role cannot work, so the run stops, unless only this node may be affected.
 //
 // Three mechanisms add facts:
 //
-//   - Node health compares this node with its peers. On an ejected node, no failure uses an attempt. If the node turns
-//     out to be unhealthy just after a last attempt, that attempt's error arrives here wrapped in Retry.
+//   - Node health compares this node with its peers. On an ejected node, a failure that may be retried uses no attempt.
+//     If the node turns out to be unhealthy just after a last attempt, that attempt's error arrives here wrapped in Retry.
 //   - The breaker watches all calls of a program or an endpoint. It holds records during an outage, and stops the run if
 //     the outage lasts too long.
 //   - The quarantine finds records that crash nodes. Such a record gets no call, and arrives here with a Poison error.
@@ -86,13 +87,15 @@ func decideNextStep(f failureFacts) nextStep {
 	hasAttemptsLeft, hasStarted := f.attempt < f.maxAttempts, health.IsWorkStarted(f.err)
 	// A node is rated by comparison with its peers, so an Unrated one has no peer to move the work to.
 	peerMayWork := f.node != health.Unrated && f.node != health.FailingLikePeers
+	// A ConfigError in the middle of a call may be this node's alone. The call may have had effects, so it uses an attempt.
+	countsAsPlain := hasStarted && peerMayWork
 	// A role with a single attempt must not repeat a call, not even one that an unhealthy node has made.
 	isNodeAtFault := f.node == health.Ejected && f.maxAttempts > 1 && !IsPoison(f.err)
 
 	switch {
 	case isConfigError && !hasStarted && health.IsLocal(f.err): // for example, this node lacks the program
 		return again(actionTryOtherNodes, localErrorRetryDelay)
-	case isConfigError && !(hasStarted && peerMayWork): // Otherwise the call may have had effects, so it counts as a plain error.
+	case isConfigError && !countsAsPlain:
 		return nextStep{action: actionStop, stopErr: f.err}
 	case isNodeAtFault:
 		return again(actionWait, 0)
@@ -100,7 +103,7 @@ func decideNextStep(f failureFacts) nextStep {
 		return nextStep{action: actionStop, stopErr: f.breaker.Reason}
 	case f.breaker.Action == breaker.Hold:
 		return again(actionHold, f.breaker.Delay)
-	case f.breaker.Action == breaker.UseAttempt:
+	case f.breaker.Action == breaker.UseAttempt: // never after the last attempt
 		return useAttempt
 	case isTransient && retry.usesAttempt && hasAttemptsLeft: // Doubt
 		return useAttempt
@@ -109,7 +112,7 @@ func decideNextStep(f failureFacts) nextStep {
 	case hasAttemptsLeft && !IsPoison(f.err):
 		return useAttempt
 	case f.hasDeadLetters:
-		return again(actionDeadLetter, 0)
+		return again(actionDeadLetter, 0) // The record is retried if its dead letter cannot be stored.
 	}
 	return nextStep{action: actionStopAtRecord}
 }

@@ -94,7 +94,7 @@ type workChunk struct {
 // never given to other nodes. Records that are suspected of crashing nodes are not split either.
 func (ws *workStealer) runStealable(ctx context.Context, b *Batch) error {
 	in, first := ws.inlet, &b.Records[0]
-	if b.receiver == nil || b.hasSuspects || b.outlet == nil {
+	if b.receiver == nil || b.hasSuspects || b.outlet == nil { // Without a link, there is no sender to find a helper.
 		return b.callHandler(ctx)
 	}
 	b.timedUnits = b.workUnits() // the records or lines over which the call's duration is averaged

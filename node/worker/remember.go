@@ -313,7 +313,7 @@ func (h *cachingHandler) handleBlock(ctx context.Context, r *stream.Record, em s
 			joiner.passLines(ctx, l.record.Body)
 			followsFailure = false
 		}
-		// cacheKeyFields.key is set only in mode frame, where a line may have several outputs that are not joined.
+		// cacheKeyFields.Key is set only in mode frame, where a line may have several outputs that are not joined.
 		return joiner.addLineResult(ctx, &l.record, l.number, &l.lineResult, h.cacheKeyFields.Key)
 	})
 	if err == nil {

@@ -1,5 +1,15 @@
 package worker
 
+// For a quick program, a round trip to the response cache costs more than the call. Its lines are therefore resolved in
+// groups:
+//
+//  1. One round trip looks up all lines. It skips locked keys, because two groups could otherwise wait for each other.
+//  2. The misses are called together.
+//  3. One round trip stores their responses.
+//  4. The lines that need more, such as those with a locked key or a rejected response, are resolved separately.
+//
+// Groups raise neither the number of call slots nor the role's capacity, which bound the calls that a crash repeats.
+
 import (
 	"bytes"
 	"context"

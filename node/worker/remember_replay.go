@@ -1,5 +1,13 @@
 package worker
 
+// This file keeps a bad response from staying in the response cache once it has caused a dead letter.
+//
+//   - A replay that enters at the caching role calls again, and replaces the cached response.
+//   - With output: merge, a header lets package letters restore the role's input from a dead letter of the next role.
+//     Such a replay enters at the caching role too.
+//   - Any other dead letter lacks the role's input. Each output therefore has a header that names its cache entry. If
+//     the replayed record fails again, package letters deletes that entry, so the line is requested again when it is next read.
+
 import (
 	"maps"
 

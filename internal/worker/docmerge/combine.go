@@ -13,18 +13,13 @@ import (
 	"weir/stream"
 )
 
-// Config configures the built-in merge. A fork sends a record down several branches, and the merge combines their
-// results, called parts, into one record again. The zero value concatenates the parts as text.
+// Config has the fields of worker.MergeConfig, which describes them.
 type Config struct {
-	Object   bool   // the parts are JSON objects, whose members are combined into one object
-	Conflict bool   // with Object: fail if two parts change a member to different values; if false, the later part wins
-	Array    bool   // the parts are JSON values, which become the elements of an array
-	Sep      string // separator between texts
-	Lines    bool   // merge line by line: the parts are blocks, and line i of the result combines line i of every part
-
-	RecordMax int // with Lines: a larger result is split into records of this many bytes; 0 means stream.RecordBytesMax
-
-	Tombstones bool // if one part is a Kafka tombstone (a message without a value), it is the result
+	Object, Conflict, Array bool
+	Sep                     string
+	Lines                   bool
+	RecordMax               int
+	Tombstones              bool
 }
 
 var lineEnd = []byte{'\n'}

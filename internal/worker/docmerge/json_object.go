@@ -185,7 +185,7 @@ func (o *Object) Encode() []byte {
 	return o.AppendEncoded(make([]byte, 0, size))
 }
 
-// AppendEncoded is like encode, but uses the buffer out, which must be empty.
+// AppendEncoded is like Encode, but uses the buffer out, which must be empty.
 func (o *Object) AppendEncoded(out []byte) []byte {
 	out = append(out, '{')
 	for i := range o.members {

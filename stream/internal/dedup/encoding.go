@@ -22,7 +22,7 @@ const (
 )
 
 // Encode appends one segment. Normally that is a delta with the pending IDs. Once the deltas since the last snapshot
-// are larger than that snapshot, encode appends a new snapshot of the entire set.
+// are larger than that snapshot, Encode appends a new snapshot of the entire set.
 func (s *Set) Encode(b []byte) (_ []byte, isSnapshot bool) {
 	start := len(b)
 	b = append(b, dedupFormatVersion, 0, 0, 0, 0)
@@ -59,7 +59,7 @@ func (s *Set) encodeSnapshot(b []byte) []byte {
 	return b
 }
 
-// Encode appends the given pages of a generation. For a snapshot it includes all IDs above the low-water mark, and
+// encode appends the given pages of a generation. For a snapshot it includes all IDs above the low-water mark, and
 // otherwise only the pending ones.
 func (g *dedupGeneration) encode(b []byte, refs []pageRef, snapshot bool) []byte {
 	pages := len(refs)
@@ -111,7 +111,7 @@ var (
 )
 
 // Load adds the stored segments in b to the set. The set may already have generations, because a low-water mark can
-// arrive before load is called. Those are newer than the stored ones, so load moves them to the end of s.generations,
+// arrive before Load is called. Those are newer than the stored ones, so Load moves them to the end of s.generations,
 // where they are evicted last.
 func (s *Set) Load(b []byte) error {
 	existing := s.generations

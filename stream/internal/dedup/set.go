@@ -20,8 +20,8 @@ import (
 // The set also tracks results. The result of a source record is all of its descendants that reach the sink. Each carries
 // a lineage weight, and the result is complete when the weights add up. Results are stored under reserved ID paths.
 //
-// Updates are transactional. The IDs of a Write in progress are pending, until commit keeps them or rollback removes
-// them. The sink stores the encoded set together with its records, and load restores it after a restart. The caller
+// Updates are transactional. The IDs of a Write in progress are pending, until Commit keeps them or Rollback removes
+// them. The sink stores the encoded set together with its records, and Load restores it after a restart. The caller
 // provides locking.
 type Set struct {
 	generations    []*dedupGeneration // in order of first use; at most MaxGenerations

@@ -31,7 +31,7 @@ const (
 //
 // Each link has one goroutine that produces its frames and calls the FrameWriter, called the link's writer below. A
 // write to QUIC returns only after its bytes have been encrypted and sent. To overlap that with compression, a second
-// goroutine, in the method run, writes one compressed part while the link's writer compresses the next. Only run and
+// goroutine, in the method Run, writes one compressed part while the link's writer compresses the next. Only Run and
 // UpdateWindow may be called from a goroutine other than the link's writer.
 type FrameWriter struct {
 	conn         net.Conn
@@ -48,11 +48,11 @@ type FrameWriter struct {
 
 	compression      compressionPolicy
 	partQueue        chan queuedPart // has capacity for MaxQueuedParts, plus the one compressed meanwhile
-	unwrittenParts   atomic.Int32    // parts that run has not finished writing
+	unwrittenParts   atomic.Int32    // parts that Run has not finished writing
 	partWritten      chan struct{}   // signaled when unwrittenParts decreases
 	nanosPerByteBits atomic.Uint64   // the result of nanosPerByte, as math.Float64bits
 
-	// The following fields belong to run while unwrittenParts is positive, and to the link's writer otherwise.
+	// The following fields belong to Run while unwrittenParts is positive, and to the link's writer otherwise.
 	written       uint64        // total bytes, for comparison with writeLimit
 	timedBytes    float64       // bytes of the recent writes that the speed estimate covers
 	timedDuration time.Duration // time that those writes took
@@ -155,7 +155,7 @@ func (fw *FrameWriter) WriteBatch(ctx context.Context, frame []byte, mode topolo
 	return len(frame), fw.Write(ctx, frame)
 }
 
-// writeCompressed compresses a batch part by part, and queues the parts for run. If the first part does not compress
+// writeCompressed compresses a batch part by part, and queues the parts for Run. If the first part does not compress
 // well, it writes the batch uncompressed instead.
 func (fw *FrameWriter) writeCompressed(ctx context.Context, frame []byte, codec wire.Codec) (written int, err error) {
 	body := frame[wire.HeaderBytes:]

@@ -44,7 +44,7 @@ type ReceiveWindow struct {
 	reserved    int64       // bytes beyond the base window
 	lowOnMemory bool        // the budget keeps the window smaller than the link needs
 
-	// rttStart and shrinkStart are the samples at the start of the two periods that resize measures: the current round
+	// rttStart and shrinkStart are the samples at the start of the two periods that Resize measures: the current round
 	// trip, and the current windowShrinkInterval.
 	rttStart, shrinkStart ReadSample
 	peakWantedSize        int64 // the largest size that was needed since shrinkStart
@@ -111,7 +111,7 @@ func (rw *ReceiveWindow) Resize(sample ReadSample, rtt time.Duration, isStalled 
 }
 
 // IsEnlarged reports whether the window is above its base size, or is flagged as low on memory. In both cases
-// resize must still be called while the link is idle, so that the window returns to its default state.
+// Resize must still be called while the link is idle, so that the window returns to its default state.
 func (rw *ReceiveWindow) IsEnlarged() bool { return rw.reserved > 0 || rw.lowOnMemory }
 
 // UpdateThreshold returns the total number of bytes read at which a WINDOW frame must be sent immediately, and not just
