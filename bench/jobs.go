@@ -20,6 +20,10 @@ type benchJob struct {
 	// DuckDB's, over the jobs that compare the two.
 	excludeFromMean bool
 
+	// startInput names an input of one line. If it is set, each command first runs with that name in $INPUT, and the cost of
+	// that run is subtracted.
+	startInput string
+
 	// startServer starts a server that the job needs. It is nil for most jobs.
 	startServer func(ctx context.Context, dir string) (stop func(), err error)
 }

@@ -69,6 +69,9 @@ func (b *benchRunner) runAll(ctx context.Context, scratch string) error {
 			continue
 		}
 		b.printRows(j, usages)
+		if j.startInput != "" && len(usages) == 2 {
+			b.printClusterCost(j, medianUsage(usages[0]), medianUsage(usages[1]))
+		}
 	}
 	if b.duckDBSummary.taskCount > 0 {
 		fmt.Printf("\n%s\n", &b.duckDBSummary)
@@ -153,12 +156,20 @@ func (j benchJob) run(ctx context.Context, dir string, runs int) ([][]resourceUs
 // runOnce measures one run of a tool. Every job leaves its result in the file "out". runOnce returns a digest of that
 // file, a hash and a line count, by which the results of the tools are compared.
 func (j benchJob) runOnce(dir string, t tool) (usage resourceUsage, d resultDigest, err error) {
-	if _, err := runShell(dir, "rm -f out out.* .out.*; sync\n"+j.beforeRun); err != nil {
+	const removeResult = "rm -f out out.* .out.*; "
+	var start resourceUsage
+	if j.startInput != "" {
+		if start, err = runShell(dir, removeResult+"INPUT="+j.startInput+"; "+t.command); err != nil {
+			return usage, d, err
+		}
+	}
+	if _, err := runShell(dir, removeResult+"sync\n"+j.beforeRun); err != nil {
 		return usage, d, err
 	}
 	if usage, err = runShell(dir, t.command); err != nil {
 		return usage, d, err
 	}
+	usage.wall, usage.cpu, usage.udpSends = usage.wall-start.wall, usage.cpu-start.cpu, usage.udpSends-start.udpSends
 	if _, err := runShell(dir, j.afterRun); err != nil {
 		return usage, d, err
 	}

@@ -22,13 +22,14 @@ import (
 type resourceUsage struct {
 	wall, cpu time.Duration
 	peakRSS   int64 // in bytes, of the largest process
+	udpSends  int64
 }
 
 // runShell runs a shell command in dir, and measures it.
 func runShell(dir, command string) (resourceUsage, error) {
 	cmd := exec.Command("sh", "-ec", command)
 	cmd.Dir = dir
-	startedAt := time.Now()
+	sendsBefore, startedAt := countUDPSends(), time.Now()
 	output, err := cmd.CombinedOutput()
 	wall := time.Since(startedAt)
 	if err != nil {
@@ -39,15 +40,16 @@ func runShell(dir, command string) (resourceUsage, error) {
 	if runtime.GOOS == "linux" { // getrusage(2) reports KiB on Linux.
 		rss <<= 10
 	}
-	return resourceUsage{wall, state.UserTime() + state.SystemTime(), rss}, nil
+	return resourceUsage{wall, state.UserTime() + state.SystemTime(), rss, countUDPSends() - sendsBefore}, nil
 }
 
 // medianUsage returns the median of each metric, taken independently.
 func medianUsage(usages []resourceUsage) resourceUsage {
 	return resourceUsage{
-		wall:    benchharness.Median(usages, func(u resourceUsage) time.Duration { return u.wall }),
-		cpu:     benchharness.Median(usages, func(u resourceUsage) time.Duration { return u.cpu }),
-		peakRSS: benchharness.Median(usages, func(u resourceUsage) int64 { return u.peakRSS }),
+		wall:     benchharness.Median(usages, func(u resourceUsage) time.Duration { return u.wall }),
+		cpu:      benchharness.Median(usages, func(u resourceUsage) time.Duration { return u.cpu }),
+		peakRSS:  benchharness.Median(usages, func(u resourceUsage) int64 { return u.peakRSS }),
+		udpSends: benchharness.Median(usages, func(u resourceUsage) int64 { return u.udpSends }),
 	}
 }
 
@@ -70,6 +72,7 @@ func digestFile(path string, asJSON bool) (d resultDigest, err error) {
 	}
 	defer f.Close()
 	lines := bufio.NewScanner(f)
+	lines.Buffer(nil, 4<<20)
 	for lines.Scan() {
 		line := lines.Bytes()
 		if d.lines++; asJSON {

@@ -15,12 +15,13 @@ import (
 // nginxConfig makes nginx stand in for two HTTP services that the benchmark pipelines call, /score and /place. It serves
 // a fixed response for each, from a single process and with keep-alive connections.
 const nginxConfig = `daemon off; master_process off; pid nginx.pid; error_log stderr;
-events { worker_connections 1000; }
+worker_rlimit_nofile 4096;
+events { worker_connections 4000; multi_accept on; }
 http {
 	access_log off; keepalive_requests 100000000; default_type application/json;
 	client_body_temp_path nginx; proxy_temp_path nginx; fastcgi_temp_path nginx; uwsgi_temp_path nginx; scgi_temp_path nginx;
 	server {
-		listen %s;
+		listen %s backlog=2000;
 		location /score { return 200 '{"score":17,"tier":"gold"}'; }
 		location /place { return 200 '{"city":"Porto"}'; }
 	}

@@ -181,6 +181,7 @@ func userCodeAndDedupeJobs() (all []benchJob) {
 		all = append(all, p.toJob())
 	}
 	all = append(all, pythonFunctionJobs()...)
+	all = append(all, clusterJobs()...)
 	const score = "\n  score: {http: '${ENDPOINTS}/score', output: merge}"
 	return append(all,
 		endpointJob("endpoint: output merge", "in -> score -> out", score, 1.15, "score"),
