@@ -160,6 +160,9 @@ type HaltStatus struct {
 // HaltStatus returns the progress of the halt. Once no handler is busy, it blocks until the output journal is flushed
 // or ctx is done.
 func (in *Inlet) HaltStatus(ctx context.Context) HaltStatus {
+	if in.cfg.Outlet != nil {
+		in.cfg.Outlet.flushMarks() // The sinks need current marks for Inlet.Ahead.
+	}
 	in.mu.Lock()
 	meter := in.pool.meter
 	meter.mu.Lock()

@@ -77,6 +77,8 @@ type outboundEdge struct {
 
 	blockedTotal time.Duration // total time with blockedEmitters above 0, excluding the current period
 	blockedSince time.Time     // start of the current period
+
+	marksDueAt time.Time // when all links must write their queued marks; zero if none is waiting
 }
 
 func newOutboundEdge(o *Outlet, edge topology.Edge) *outboundEdge {

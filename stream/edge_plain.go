@@ -16,11 +16,12 @@ const maxFailedNackedSends = 16
 // plainEdge decides which link gets a record on an edge without a key, where any downstream node may receive any
 // record. Keyed and lossy edges have their own implementations of the same interface, edgeKind.
 //
-// plainEdge sends each record to the least loaded link, which is the one with the fewest records that no handler has
-// taken yet. While unassigned is not empty, the edge accepts no new records. Protected by Outlet.mu.
+// plainEdge sends each record, or each stickyRun, to the least loaded link: the one with the fewest records that no
+// handler has taken yet. While unassigned is not empty, the edge accepts no new records. Protected by Outlet.mu.
 type plainEdge struct {
 	edge         *outboundEdge
-	nextIndex    int     // round-robin position among equally loaded links
+	nextIndex    int // round-robin position among equally loaded links
+	run          stickyRun
 	chosenSender *Sender // the link that canAccept found for sendAccepted
 
 	unassigned []unassignedRecord // records whose link has closed, or that have had no link yet
@@ -76,7 +77,7 @@ func (p *plainEdge) bestSender(size int) *Sender {
 			len(candidate.plain.unassigned) > 0 || candidate.requeuedCount() > 0 && candidate.plain.isOverloaded(size) {
 			continue
 		}
-		if s := candidate.plain.pickSender(size, linkFilter{}); s != nil && (best == nil || s.untakenCount() < best.untakenCount()) {
+		if s := candidate.plain.senderForNewRecord(size); s != nil && (best == nil || s.untakenCount() < best.untakenCount()) {
 			best = s
 		}
 	}

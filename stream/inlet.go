@@ -32,6 +32,7 @@ type Inlet struct {
 	health      healthTracker
 	// fullCall is the handler with all its wrappers, and directCall with only the innermost ones (call.go).
 	fullCall, directCall callFunc
+	writeDelay           writeDelay
 	// incarnation is a random ID that distinguishes this inlet from every other, on any node.
 	incarnation uint64
 

@@ -180,6 +180,7 @@ func (in *Inlet) takeBatch(b *Batch) bool {
 		in.pool.busyRecords += len(b.Records)
 		in.pool.bytes += uint64(b.bytes)
 		in.pool.updateMeter(now) // report the role's utilization
+		in.writeDelay.update(&in.pool, in.stealer.enabled)
 		b.call = callState{}
 		in.admission.onCallStart(b, state, now)
 		in.journal.attach(b)
@@ -253,6 +254,9 @@ func (in *Inlet) fillFromReceived(rb *receivedBatch, b *Batch, now time.Time) bo
 	if rb.remaining == 0 {
 		r.creditSpent = r.creditSpent || taken > 0 && rb.decoder.Spent // Spent: the batch used up the sender's credit
 		in.queue = append(in.queue[:0], in.queue[1:]...)
+		if rb.decoder.Spent && len(in.queue) == 0 {
+			wait.Notify(r.urgentWrite)
+		}
 		r.bufferedBytes -= cap(rb.buffer.data)
 		rb.buffer.held.dropPages() // if the buffer is spilled to disk, free its resident pages
 		rb.release(in.cfg.Budget)  // the buffer may be reused from here on
@@ -308,6 +312,7 @@ func (in *Inlet) releaseBatch(b *Batch) {
 		in.dispatchCond.Signal()
 	}
 	in.pool.updateMeter(time.Now())
+	in.writeDelay.update(&in.pool, in.stealer.enabled)
 	in.stealer.reportIdle(true) // true: a handler has returned
 	in.workCond.Signal()
 }

@@ -101,6 +101,7 @@ type Receiver struct {
 	tapIDPath     uint64        // ID.Path, the hash of a record's derivation, for records that come directly from a tap
 	capacityFreed chan struct{} // signaled when readLoop may be able to read another batch
 	wakeWriter    chan struct{} // signaled when writeAckLoop has something to send
+	urgentWrite   chan struct{} // signaled to end a writeDelay
 	stop          context.CancelCauseFunc
 	firstRelease  bool // the sender runs release 0.1.0
 
@@ -137,7 +138,7 @@ func newReceiver(in *Inlet, l *Incoming, from topology.NodeID, stop context.Canc
 	return &Receiver{
 		inlet: in, conn: l.conn, counter: l.counter, reader: l.reader, hello: l.Hello, key: linkKey{l.Edge(), from}, stop: stop,
 		tapIDPath: idpath.Root(l.Pipeline, l.From), firstRelease: l.FirstRelease, version: min(l.Max, wire.VersionFileRefs),
-		capacityFreed: make(chan struct{}, 1), wakeWriter: make(chan struct{}, 1),
+		capacityFreed: make(chan struct{}, 1), wakeWriter: make(chan struct{}, 1), urgentWrite: make(chan struct{}, 1),
 	}
 }
 
@@ -198,6 +199,9 @@ func (r *Receiver) readLoop(ctx context.Context) error {
 		case err != nil:
 			err = fmt.Errorf("read frame of %d bytes: %w", n, err)
 		case isBatch:
+			if len(buf.data) >= largeBatchBytes {
+				wait.Notify(r.urgentWrite)
+			}
 			err = r.handleBatch(buf)
 		default:
 			err = r.handleControlFrame(t, buf.data[wire.HeaderBytes:])
@@ -368,6 +372,7 @@ func (r *Receiver) nack(n wire.Nack) {
 	r.mu.Lock()
 	r.nacks = append(r.nacks, n)
 	r.mu.Unlock()
+	wait.Notify(r.urgentWrite)
 	wait.Notify(r.wakeWriter)
 }
 
@@ -396,6 +401,7 @@ func (r *Receiver) writeAckLoop(ctx context.Context) error {
 		sendAck := true
 		select {
 		case <-r.wakeWriter:
+			r.inlet.writeDelay.wait(ctx, r.urgentWrite, r.wakeWriter)
 		case <-r.counter.ThresholdReached:
 			sendAck = false
 		case <-tick.C: // an unchanged ACK shows that this node is alive, or has memory again

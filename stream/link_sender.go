@@ -70,6 +70,7 @@ type Sender struct {
 	writer      *linkio.FrameWriter
 	hello       Hello         // what this sender sent in the handshake
 	wakeWriter  chan struct{} // signaled when there is something to write, or a drain may be complete
+	urgentWrite chan struct{} // signaled to end a writeDelay
 	wakeMonitor chan struct{} // signaled when monitorLink must restart its ticker
 	ejected     chan struct{} // signaled when monitorLink must close the link to an unhealthy peer
 
@@ -141,6 +142,7 @@ func (o *Outlet) Serve(ctx context.Context, conn net.Conn, h Hello, drain <-chan
 	}
 	s := &Sender{outlet: o, edge: e, peer: h.Link.To, conn: conn, hello: h, wakeWriter: make(chan struct{}, 1), wakeMonitor: make(chan struct{}, 1),
 		writer:      linkio.NewFrameWriter(conn, helloOK.Version, h.FirstRelease, &o.cfg.Budget.codecs),
+		urgentWrite: make(chan struct{}, 1),
 		ejected:     make(chan struct{}, 1),
 		incarnation: helloOK.Incarnation, capacity: helloOK.Capacity, creditLimit: helloOK.Limit, version: helloOK.Version}
 	o.addSender(s, max(helloOK.Attempts, 1))
@@ -254,6 +256,7 @@ func (o *Outlet) removeSender(s *Sender, peerMayBeDead bool) {
 	e := s.edge
 	e.senders = slices.DeleteFunc(e.senders, func(other *Sender) bool { return other == s })
 	e.quarantine.linksChangedAt = time.Now()
+	e.plain.run.link = nil
 	s.balancer.cancelTasks()
 	// What becomes of the unacked records depends on the kind of edge, such as keyed or lossy. If the outlet is closed
 	// too, free the buffers that it has kept for its remaining links.
@@ -265,19 +268,18 @@ func (o *Outlet) removeSender(s *Sender, peerMayBeDead bool) {
 	e.resume()
 }
 
-// queueLowWater makes the writer send the low-water mark m, or a later mark of the same generation.
+// queueLowWater adds to the link's next write the low-water mark m, or a later mark of the same generation.
 func (s *Sender) queueLowWater(m wire.LowWater) {
 	if id := (generationID{m.Source, m.Gen}); !slices.Contains(s.pendingLowWaters, id) {
 		s.pendingLowWaters = append(s.pendingLowWaters, id)
 	}
-	wait.Notify(s.wakeWriter)
 }
 
 // untakenCount returns the number of the link's records that no handler has taken yet.
 func (s *Sender) untakenCount() uint64 { return s.window.next - s.takenBelow }
 
 // writeLoop writes batches and control frames until the link fails or is drained. It writes whatever is pending, and
-// never waits for a batch to fill.
+// waits for more only during a writeDelay.
 func (s *Sender) writeLoop(ctx context.Context) error {
 	var frames []byte
 	for {
@@ -311,6 +313,9 @@ func (s *Sender) writeLoop(ctx context.Context) error {
 		}
 		if err := wait.For(ctx, s.wakeWriter); err != nil {
 			return err
+		}
+		if in := s.outlet.inlet.Load(); in != nil {
+			in.writeDelay.wait(ctx, s.urgentWrite, s.wakeWriter)
 		}
 	}
 }

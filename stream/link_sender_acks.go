@@ -112,6 +112,7 @@ func (s *Sender) handleAck(ack *wire.Ack, trackers []*ackTracker) ([]*ackTracker
 		s.scansSinceAck = 0 // The link is making progress, so restart the periodic checks that look for stuck records.
 		s.edge.acks += uint64(len(trackers) - before)
 	}
+	s.edge.plain.run.recordAcks(s.edge.acks, now)
 	s.edge.resume() // send queued records, and wake blocked emitters
 	// Wake the writer if it may have something to do:
 	//

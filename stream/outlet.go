@@ -255,6 +255,7 @@ func (o *Outlet) isSplit() bool { return o.sendMode == topology.SendSplit }
 func (o *Outlet) waitForCapacity(ctx context.Context, size int, releaseSeq uint64) error {
 	ready := make(chan struct{}, 1)
 	o.waiters = append(o.waiters, ready)
+	o.endWriteDelays()
 	o.lowOnMemory = !o.hasMemoryFor(newBufferBytes(size))
 	// A BufferedSink downstream identifies itself by advertising this very long round-trip time. Ask it to flush if only
 	// its acks can unblock this emitter.

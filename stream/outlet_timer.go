@@ -70,6 +70,7 @@ func (o *Outlet) onTimer() {
 	}
 	for _, e := range o.edges {
 		e.health.evaluateNodes(now)
+		e.flushDueMarks(now)
 		e.plain.releaseDueRetries(now)
 		e.resume() // assign queued records to links
 	}

@@ -156,6 +156,7 @@ func (o *Outlet) sendHighWater(m wire.LowWater) {
 		for _, s := range e.senders {
 			s.queueHighWater(generationID{m.Source, m.Gen})
 		}
+		e.scheduleMarks(false)
 	}
 }
 
@@ -164,7 +165,6 @@ func (o *Outlet) sendHighWater(m wire.LowWater) {
 func (s *Sender) queueHighWater(id generationID) {
 	if s.version >= wire.VersionRepeats && !slices.Contains(s.pendingHighWaters, id) { // the version that added HIGH-WATER frames
 		s.pendingHighWaters = append(s.pendingHighWaters, id)
-		wait.Notify(s.wakeWriter)
 	}
 }
 

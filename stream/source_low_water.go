@@ -106,6 +106,7 @@ func (o *Outlet) SendLowWater(m wire.LowWater) {
 			for _, s := range e.senders {
 				s.queueLowWater(m)
 			}
+			e.scheduleMarks(true)
 		}
 	}
 }

@@ -416,5 +416,8 @@ func (r *Receiver) sendShare(m wire.Share) {
 	r.mu.Lock()
 	r.pendingFrames = m.Append(r.pendingFrames)
 	r.mu.Unlock()
+	if m.Kind != wire.ShareSpeed && m.Kind != wire.ShareBehind {
+		wait.Notify(r.urgentWrite)
+	}
 	wait.Notify(r.wakeWriter)
 }

@@ -97,6 +97,9 @@ type linkBalancer struct {
 // queueMessage queues a SHARE message for the link's writer.
 func (b *linkBalancer) queueMessage(m wire.Share) {
 	b.pendingFrames = m.Append(b.pendingFrames)
+	if m.Kind != wire.ShareAsk {
+		wait.Notify(b.sender.urgentWrite)
+	}
 	wait.Notify(b.sender.wakeWriter)
 }
 

@@ -151,13 +151,16 @@ func scaleUp(d time.Duration, a, b uint64) time.Duration {
 	return time.Duration(min(float64(d)*max(1, float64(a)/float64(max(b, 1))), float64(24*time.Hour)))
 }
 
-// LatestMean returns the time per record in the latest sample, or 0 if there is none.
-func (s *SpeedTracker) LatestMean() time.Duration {
+// Latest returns the latest sample, or the zero value if there is none.
+func (s *SpeedTracker) Latest() SpeedSample {
 	if s.count == 0 {
-		return 0
+		return SpeedSample{}
 	}
-	return s.recent[len(s.recent)-1].Mean
+	return s.recent[len(s.recent)-1]
 }
+
+// LatestMean returns the time per record in the latest sample, or 0 if there is none.
+func (s *SpeedTracker) LatestMean() time.Duration { return s.Latest().Mean }
 
 // IsLagging reports whether the node appears to be slow. That is enough evidence for scheduling, but not for a report
 // to the user.
