@@ -19,11 +19,14 @@ import (
 // size, the setting `record-max`. maxBlockBytes is the limit for large blocks, or 0 if they are not allowed.
 //
 // Both values are zero in a cluster, where no node knows how many others will join, or whether they accept large blocks.
+// Under weir up, blocks are never large, and are planned only for programs that start once for each block.
 // Otherwise, whether large blocks are allowed depends only on the graph, and never on the machine. A resumed run can
 // therefore continue with the large blocks that it started with, even with less memory or more cores.
 func (p *Plan) blockSizing(name string) (workers, maxBlockBytes int) {
 	// runMode.Memory is set only if all nodes are in this process. Records is the framing of the role's output.
-	if p.runMode.Memory == 0 || p.role(name).Tap == nil || p.role(name).Records != Blocks {
+	isOneProcess := p.runMode.Memory != 0
+	knowsWorkers := isOneProcess || p.runMode.Place == LocalProcesses && p.role(name).readsFiles()
+	if !knowsWorkers || p.role(name).Tap == nil || p.role(name).Records != Blocks {
 		return 0, 0
 	}
 	index, allowLarge := p.index, true
@@ -44,12 +47,18 @@ func (p *Plan) blockSizing(name string) (workers, maxBlockBytes int) {
 		if r.HTTP != nil {
 			concurrency = cmp.Or(r.Capacity, stream.CapacityDefault) // Capacity is the number of records in flight.
 		}
+		if !isOneProcess {
+			concurrency *= max(r.Nodes, 1)
+		}
 		workers = max(workers, concurrency, r.Nodes*r.Procs)
 		rateLimited = rateLimited || r.Rate > 0
 		// A merge or an ordered role limits how much output one record may have, which a large block could exceed.
 		allowLarge = allowLarge && r.assemblyMode() == ""
 	}
-	if allowLarge {
+	if !allowLarge && !isOneProcess {
+		return 0, 0
+	}
+	if allowLarge && isOneProcess {
 		// The tap's share of the memory is one part in len(p.roles)+1. It must hold one block for each worker, plus one that
 		// waits for a worker or an ack.
 		blockBytes := p.runMode.Memory / int64((len(p.roles)+1)*(workers+1))
