@@ -13,7 +13,7 @@ import (
 )
 
 const (
-	// MaxPollInterval is the longest time between two polls of the cluster's status. It is short enough to keep a progress
+	// MaxPollInterval is the longest time between two polls of a small cluster's status. It is short enough to keep a progress
 	// display moving, and to notice a change of leader promptly.
 	MaxPollInterval = 150 * time.Millisecond
 	// pollAgeDivisor ties the poll interval to the age of a run, so that the end of a short run is noticed after at most
@@ -22,6 +22,9 @@ const (
 	// minPollPerNode is the shortest poll interval, per node. Responding to a poll costs a node about a tenth of this in
 	// CPU time.
 	minPollPerNode = 4 * time.Millisecond
+	// steadyPollPerNode lengthens that interval for more nodes, up to a second. All nodes share this machine, so polling would
+	// otherwise take a growing share of it.
+	steadyPollPerNode = 30 * time.Millisecond
 	// During the first startupPeriod of a run, a poll is abandoned after startupPollTimeout. A node that has restarted from
 	// its data directory may at first query the others at their addresses from the earlier run, where nobody responds.
 	startupPeriod      = 500 * time.Millisecond
@@ -94,10 +97,11 @@ func (t *LocalProcesses) sendInterrupt() {
 // itself, because the first child may be unresponsive.
 func (t *LocalProcesses) statusSource(sup *supervisor.Supervisor) runmonitor.StatusSource {
 	start, finished := time.Now(), false
+	longestDelay := min(max(time.Duration(len(t.Nodes))*steadyPollPerNode, MaxPollInterval), time.Second)
 	var pollDelay time.Duration
 	status := func(ctx context.Context) (api.Status, error) {
 		age := time.Since(start)
-		pollDelay = min(max(age/pollAgeDivisor, time.Duration(len(t.Nodes))*minPollPerNode), MaxPollInterval)
+		pollDelay = min(max(age/pollAgeDivisor, time.Duration(len(t.Nodes))*minPollPerNode), longestDelay)
 		pollCtx, cancel := ctx, func() {}
 		if age < startupPeriod {
 			pollCtx, cancel = context.WithTimeout(ctx, startupPollTimeout)

@@ -66,3 +66,11 @@ var AddSpareProcs = sync.OnceFunc(func() {
 		runtime.GOMAXPROCS(runtime.GOMAXPROCS(0) + spareProcs)
 	}
 })
+
+// ShareCPUs lowers GOMAXPROCS, unless the user has set it, for one of several processes that divide the same work on this
+// machine. With a P for every core, each would keep waking threads that find no core free. It must precede AddSpareProcs.
+func ShareCPUs(processes int) {
+	if os.Getenv("GOMAXPROCS") == "" && processes > 1 {
+		runtime.GOMAXPROCS((AvailableCPUs() + processes - 1) / processes)
+	}
+}
