@@ -101,6 +101,9 @@ func newProgramCachingHandler(p *program, cfg Config) *cachingHandler {
 		h.inner, h.call = h.pool, h.pool.handleOne
 	case cfg.Frame:
 		h.pool = newFramePool(p)
+		if !p.nonIdempotent { // Only quick lines come in groups, so their frames can share one write.
+			h.pool.maxTaskRecords = WindowRecords
+		}
 		h.inner, h.call = h.pool, h.pool.handleOne
 	default:
 		h.call = p.handle
