@@ -45,6 +45,7 @@ import (
 	"weir/internal/state/shardhost"
 	"weir/node/admin"
 	"weir/node/api"
+	"weir/node/internal/fullbackup"
 	"weir/node/internal/netpaths"
 	"weir/node/internal/secretrotation"
 	"weir/node/letters"
@@ -86,6 +87,7 @@ type Node struct {
 	runner        *runner.Runner
 	deadLetters   *letters.Letters
 	shipping      *shipManager
+	backups       *fullbackup.Service
 
 	rotator    *secretrotation.Rotator
 	processors *processor.Processors // HTTP workers that have registered themselves
@@ -201,7 +203,7 @@ func (n *Node) buildComponents() error {
 	n.consensus, err = consensus.New(consensus.Config{
 		ID: n.self.ID, Bootstrap: len(n.cfg.Join) == 0, Seeds: n.cfg.Join, Net: consensusTransport{n}, Store: n.dir.raftStore, Log: n.log,
 		Hooks: n.cfg.Hooks.consensusHooks(), Slack: n.slack.extraWait, PeerSlack: n.peerSlack.lookup,
-		Others: n.membersWithRaftLog, FirstRelease: n.newFirstReleaseFinder(),
+		Others: n.membersWithRaftLog, FirstRelease: n.newFirstReleaseFinder(), AwaitsRestore: fullbackup.IsStaged(n.cfg.DataDir),
 		Progress: func() uint64 { return n.orchestrator.Steps() }, ClusterEnds: n.isClusterStopping,
 		Leaving:   func() bool { return n.cfg.Ephemeral || n.runner.Leaving() },
 		UntilTick: func(period time.Duration) time.Duration { return n.gossip.UntilTick(period) },
@@ -286,6 +288,7 @@ func (n *Node) buildComponents() error {
 			return result.Pending, result.Failure
 		},
 	})
+	n.backups = n.newBackupService()
 	return n.buildRotator()
 }
 
@@ -411,7 +414,6 @@ func (n *Node) startComponents(ctx context.Context, g *errgroup.Group, initial *
 	g.Go(func() error { return wrapComponentError("orchestrator", n.orchestrator.Run(ctx)) })
 	g.Go(func() error { return wrapComponentError("announce", n.announceToGossip(ctx)) })
 	g.Go(func() error { return wrapComponentError("admission", n.notifyAdmitted(ctx)) })
-	g.Go(func() error { return wrapComponentError("join", n.monitorJoin(ctx)) })
 	g.Go(func() error { return n.watchForDuplicate(ctx) })
 	g.Go(func() error { return n.watchForNewerBoot(ctx) })
 	g.Go(func() error { return n.watchForRetiredSecret(ctx) })
@@ -424,7 +426,13 @@ func (n *Node) startComponents(ctx context.Context, g *errgroup.Group, initial *
 	g.Go(func() error { return wrapComponentError("callbacks", n.CallBack(ctx)) }) // posts finished jobs to their callback URLs
 	g.Go(func() error { return wrapComponentError("letters", n.deadLetters.Run(ctx, n.consensus.Changed)) })
 	g.Go(func() error { return wrapComponentError("files", n.shipping.pinBundles(ctx)) })
-	g.Go(func() error { return wrapComponentError("create", n.createPipelines(ctx)) })
+	g.Go(func() error { // A backup in the data directory comes first, because it needs an empty cluster.
+		if err := n.backups.RestoreStaged(ctx); err != nil {
+			return wrapComponentError("restore", err)
+		}
+		g.Go(func() error { return wrapComponentError("join", n.monitorJoin(ctx)) })
+		return wrapComponentError("create", n.createPipelines(ctx))
+	})
 	g.Go(func() error { return wrapComponentError("processors", n.processors.Run(ctx)) })
 }
 
@@ -447,6 +455,7 @@ func (n *Node) buildAPIRoutes(ctx context.Context) *api.Table {
 	n.processors.Routes(t)
 	n.rotator.RegisterRoutes(t)
 	n.shipping.registerRoutes(t)
+	n.backups.RegisterRoutes(t)
 	for _, pattern := range []string{"GET /{$}", "GET /page/"} {
 		// Plain registers an ordinary http.Handler, which the OpenAPI document does not list. These routes serve the web UI.
 		t.Plain(pattern, page.Handler(n.pipelineGraph))

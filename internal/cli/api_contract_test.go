@@ -235,6 +235,8 @@ func (c *contractClient) checkPipelineRoutes() {
 	revision, _ := json.Marshal(api.Revision{Pipeline: f.Pipeline})
 	c.expect("POST /v1/pipelines/q/plan", string(revision), 200, `"next":1`)
 	c.expect("PUT /v1/pipelines/q", string(revision), 200, `"next":1`)
+	c.expect("POST /v1/pipelines/q/flush", "", 200, `"idle":true`)
+	c.expect("POST /v1/pipelines/q/resume", "", 204, "")
 	c.expect("DELETE /v1/pipelines/q", "", 200, `"name":"q"`)
 	c.expect("POST /v1/pipelines/q/forget", `{"roles":["out"],"check":true}`, 200, `"said":\[\]`)
 	c.expect("DELETE /v1/pipelines/q/answers?role=model", "", 200, `\{\}`)
@@ -278,6 +280,8 @@ func (c *contractClient) checkNodeRoutes() {
 	c.expect("GET /v1/cluster/backup/omissions", "", 200, `^\[`)
 	// The next routes are meant for a cluster in need of repair, and mostly fail here. The scripts in testdata/script cover
 	// their success.
+	c.expect("POST /v1/cluster/backup/full", "", 200, "^weir full backup 1")
+	c.expect("POST /v1/cluster/restore/full", "{}", 422, "is truncated or damaged")
 	c.expect("POST /v1/cluster/restore", "{}", 422, "is not a file of weir cluster backup")
 	c.expect("POST /v1/cluster", "", 409, "detail")
 	c.expect("GET /v1/cluster/rotation", "", 200, "phase")

@@ -49,7 +49,7 @@ internal/connector                 <- topology, stream, internal/connector/text,
 internal/connector/*               <- internal/ship/largefile, topology, stream, stream/wire, internal/connector, internal/connector/*, internal/step/*, node/post, node/pipes, node/worker, internal/jobs, consensus/state
 internal/pipefile/casefile         <- internal/step/jq
 internal/pipefile                  <- topology, internal/pipefile/casefile, internal/connector, internal/connector/*, internal/step, internal/step/jq, internal/step/kind, internal/step/window, node/worker
-internal/plan                      <- topology, stream, internal/pipefile, internal/connector, internal/connector/*, internal/step, internal/step/window, node/worker
+internal/plan                      <- internal/step/lookup, topology, stream, internal/pipefile, internal/connector, internal/connector/*, internal/step, internal/step/window, node/worker
 node/spec                          <- topology, internal/pipefile, internal/plan, internal/connector, internal/connector/*, internal/step, internal/step/*, node/worker
 node/tap, node/sink                <- stream, internal/connector/*, node/spec
 node/bench                         <- stream
@@ -86,14 +86,15 @@ internal/jobs/processor            <- internal/cluster/proposal, topology, strea
 node/processor                     <- internal/jobs/processor
 internal/jobs/queue                <- topology, gossip, consensus, node/api, internal/jobs, node/names, node/peers, internal/jobs/processor, internal/cluster/proposal, internal/connector/endpoint, consensus/state, node/orchestrator, node/report
 node/letters                       <- internal/ship/largefile, internal/step, topology, stream, consensus, node/api, node/dead, internal/jobs, node/names, node/peers, node/runner
-node/admin                         <- internal/connector, internal/pipefile, internal/plan, node/internal/quiesce, node/internal/healthreport, internal/jobs/queue, internal/cluster/proposal, topology, stream, gossip, consensus, consensus/state, node/api, internal/jobs, node/letters, node/names, node/orchestrator, node/peers, node/report, node/runner, node/tap, node/host, node/why, node/metrics, internal/step
+node/internal/fullbackup           <- topology, stream, stream/wire, gossip, consensus, consensus/state, node/api, node/dead, node/letters, node/runner, node/internal/quiesce, internal/cluster/proposal, internal/ship, internal/state/*
+node/admin                         <- node/internal/fullbackup, internal/connector/text, internal/connector, internal/pipefile, internal/plan, node/internal/quiesce, node/internal/healthreport, internal/jobs/queue, internal/cluster/proposal, topology, stream, gossip, consensus, consensus/state, node/api, internal/jobs, node/letters, node/names, node/orchestrator, node/peers, node/report, node/runner, node/tap, node/host, node/why, node/metrics, internal/step
 internal/assemble                  <- topology, stream, consensus, internal/pipefile, internal/plan, internal/connector, internal/connector/*, internal/state/*, internal/step, internal/step/window, internal/jobs, node/runner, node/sink, node/tap, node/whole, node/worker
 node                               <- all of the above
 internal/run/ssh                   <- topology, node
 internal/run/supervisor            <- internal/responsecache/cachestore, node, node/api, internal/plan, internal/connector/kinds, internal/cluster/runmonitor
 internal/run                       <- topology, node, node/api, node/report, node/spec, node/tap, internal/plan, internal/assemble, internal/connector/kinds, internal/cluster/runmonitor, internal/run/ssh, internal/run/supervisor
 internal/run/datadir               <- internal/connector/filetable, internal/assemble, internal/cluster/positionfile, internal/responsecache/cachestore, topology, consensus, internal/state/upsertcheck, node, node/api, node/dead, internal/pipefile, internal/plan, internal/connector, internal/connector/kinds, internal/cluster/runmonitor
-internal/run/session               <- internal/connector/filetable, internal/responsecache/cachestore, topology, node, node/api, node/dead, node/letters, internal/pipefile, internal/plan, internal/assemble, stream, internal/state/upsertcheck, internal/connector, internal/connector/kinds, internal/cluster/runmonitor, internal/run, internal/run/datadir, internal/run/supervisor
+internal/run/session               <- node/admin, internal/connector/filetable, internal/responsecache/cachestore, topology, node, node/api, node/dead, node/letters, internal/pipefile, internal/plan, internal/assemble, stream, internal/state/upsertcheck, internal/connector, internal/connector/kinds, internal/cluster/runmonitor, internal/run, internal/run/datadir, internal/run/supervisor
 internal/run/testcases             <- internal/ship/largefile, topology, stream, node, node/api, node/job, node/spec, node/worker, internal/worker/callfilter, internal/connector/*, internal/step, internal/step/jq, internal/pipefile/casefile, internal/run, internal/pipefile, internal/plan, internal/assemble
 internal/run/dryrun                <- internal/ship/largefile, topology, stream, node, node/api, node/spec, internal/connector, internal/connector/kinds, internal/run, internal/pipefile, internal/plan, internal/assemble
 internal/run/pipe                  <- topology, stream, node, node/spec, internal/run, internal/worker/cmdchain, node/pipes, node/sink, node/tap, node/worker, internal/connector/text
@@ -126,7 +127,7 @@ packaging                          <-
 const leafPackages = `
 internal/connector/badinput, internal/cli/benchharness, internal/failure/breaker, internal/record/brokermsg, internal/cluster/callerdir, internal/worker/chunksize
 internal/pipefile/configkey, internal/connector/fileseries, internal/failure/exitcode, internal/record/fieldprune, internal/record/fileref, internal/failure/health
-internal/failure/reasoncode, internal/record/linelimit, internal/record/outputsplit, internal/responsecache, internal/cluster/secretfile
+internal/cluster/backupfile, internal/failure/reasoncode, internal/record/linelimit, internal/record/outputsplit, internal/responsecache, internal/cluster/secretfile
 internal/failure/deadreason, internal/worker/urltemplate
 `
 
@@ -165,7 +166,7 @@ github.com/hashicorp/go-hclog      <- consensus
 go.etcd.io/bbolt                   <- consensus, node/dead, internal/connector/filetable
 github.com/cockroachdb/pebble      <- internal/state/store
 github.com/quic-go/quic-go         <- stream/mux, node/bench, bench/links
-github.com/klauspost/compress      <- stream/internal/linkio, internal/connector/*, bench/links
+github.com/klauspost/compress      <- internal/cluster/backupfile, stream/internal/linkio, internal/connector/*, bench/links
 github.com/parquet-go/parquet-go   <- internal/connector/parquet
 github.com/andybalholm/brotli      <- internal/connector/parquet
 github.com/pierrec/lz4             <- internal/connector/parquet

@@ -78,6 +78,7 @@ func (a *Admin) addPipelineRoutes(t *api.Table) {
 	api.Add(t, api.RightAdmin, "DELETE /v1/pipelines/{pipeline}", "Remove a pipeline", asHandler(a.Remove))
 	// resetRoles makes the pipeline's sinks delete their files, and its taps their consumer group offsets.
 	api.Add(t, api.RightAdmin, "POST /v1/pipelines/{pipeline}/forget", "Remove the files and the group offsets of a removed pipeline", a.resetRoles)
+	api.AddStream(t, api.RightAdmin, "POST /v1/pipelines/{pipeline}/flush", "Pause a pipeline, and emit its open windows", a.serveFlush)
 	api.Add(t, api.RightAdmin, "DELETE /v1/pipelines/{pipeline}/answers", "Delete the stored responses of a role", a.clearResponseCache)
 	api.Add(t, api.RightAdmin, "POST /v1/pipelines/{pipeline}/pause", "Pause a pipeline or a role",
 		func(ctx context.Context, in *targetParams) (*struct{}, error) {
