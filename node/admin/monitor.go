@@ -17,6 +17,7 @@ import (
 	"weir/gossip"
 	"weir/internal/base/platform"
 	"weir/internal/base/wait"
+	"weir/internal/simmodel/exact"
 	"weir/node/api"
 	"weir/node/host"
 	"weir/node/metrics"
@@ -99,10 +100,13 @@ func (m *monitor) localReport() report.Node {
 	// Hash identify its copy of the replicated state. Heard is the time since its last contact with a leader, and Recovers
 	// is set while it runs a recovery. Dead counts its dead letters, and Paths has the network stats for each peer.
 	r := report.Node{
-		ID: m.cfg.Self.ID, Boot: m.cfg.Self.Boot, PID: os.Getpid(), CPU: platform.CPUTime().Seconds(), RSS: platform.ResidentBytes(),
+		ID: m.cfg.Self.ID, Boot: m.cfg.Self.Boot,
 		Held: m.cfg.Budget.Held(), Memory: m.cfg.Budget.Max(),
 		Server: raft.Server(), Index: raft.State().Index, Heard: raft.Age(), Quorum: raft.Quorum(), Recovers: m.recovering.Load(),
 		Dead: m.cfg.Letters.Counts(), Paths: m.cfg.Paths(), Hash: raft.State().Hash(), LogWrite: raft.WriteTime(),
+	}
+	if !exact.Enabled { // In weir-sim, these figures would make the sizes of packets differ between runs.
+		r.PID, r.CPU, r.RSS = os.Getpid(), platform.CPUTime().Seconds(), platform.ResidentBytes()
 	}
 	m.cfg.Runner.Report(&r)
 	return r
