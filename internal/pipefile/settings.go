@@ -99,9 +99,21 @@ func FromCommand(pipeline, role string, argv []string, procs int) *File {
 //   - A program is written for one response protocol. If f is a pipeline file, Adopt therefore fails when logged differs
 //     in any of the keys "mode", "batch", "input", "output", "under" and "ok". A File from FromCommand adopts these too.
 //   - A step adopts the filters of logged, but evaluates their variables with the values of f.
-//   - A step with state adopts only the settings of the same kind of step. The cluster accepts an edit that the state would
-//     not survive only together with --from-start.
+//   - An aggregate must equal that of logged except for the keys "late" and "idle", because its nodes add up each
+//     other's partial sums.
 func (f *File) Adopt(logged topology.Pipeline, name string) (*File, error) {
+	return f.adopt(logged, name, HaveCompatibleState)
+}
+
+// AdoptOnNode is like File.Adopt, but a step with state adopts any settings of the same kind of step. That is safe on a
+// node, because the cluster accepts an edit that the state would not survive only together with --from-start.
+func AdoptOnNode(f *File, logged topology.Pipeline, name string) (*File, error) {
+	return f.adopt(logged, name, func(a, b topology.Role) bool {
+		return a.Kind == b.Kind && a.Gather == b.Gather && step.KindOfRole(a).Name == step.KindOfRole(b).Name
+	})
+}
+
+func (f *File) adopt(logged topology.Pipeline, name string, areCompatible func(a, b topology.Role) bool) (*File, error) {
 	local := f.Roles[name]
 	clusterRole, _ := logged.Role(name)
 	localRole, inFile := f.Pipeline.Role(name)
@@ -114,7 +126,7 @@ func (f *File) Adopt(logged topology.Pipeline, name string) (*File, error) {
 		(local.Sink != nil) != (clusterRole.Kind == topology.KindSink) {
 		return nil, fmt.Errorf("this node has a different kind of role from the cluster's %s", clusterRole.Kind)
 	}
-	if err := checkStepsCompatible(localRole, clusterRole); err != nil {
+	if err := checkStepsCompatible(localRole, clusterRole, areCompatible); err != nil {
 		return nil, err
 	}
 	if clusterRole.Settings == nil && clusterRole.Kind == topology.KindWhole {
@@ -150,9 +162,9 @@ func (f *File) Adopt(logged topology.Pipeline, name string) (*File, error) {
 	return &next, nil
 }
 
-// checkStepsCompatible returns an error if only one of the two roles is a built-in step, or if they are different kinds of
-// step, of which one has state.
-func checkStepsCompatible(localRole, clusterRole topology.Role) error {
+// checkStepsCompatible returns an error if only one of the two roles is a built-in step, or if they are steps with
+// state that differ in a way which areCompatible rejects.
+func checkStepsCompatible(localRole, clusterRole topology.Role, areCompatible func(a, b topology.Role) bool) error {
 	switch localStep, clusterStep := step.KindOfRole(localRole).Name, step.KindOfRole(clusterRole).Name; {
 	case localStep == "" && clusterStep != "":
 		return fmt.Errorf("the cluster's role is the built-in step %s: start this node with the pipeline's file", clusterStep)
@@ -162,8 +174,7 @@ func checkStepsCompatible(localRole, clusterRole topology.Role) error {
 	}
 	for _, k := range slices.Backward(step.Kinds) {
 		// Keeps describes the state that a kind of step keeps. It is "" for a stateless step, whose settings may differ.
-		isSameKind := localRole.Settings[k.Name] != "" && clusterRole.Settings[k.Name] != "" && localRole.Kind == clusterRole.Kind
-		if k.Keeps != "" && localRole.Settings[k.Name] != clusterRole.Settings[k.Name] && !isSameKind {
+		if k.Keeps != "" && localRole.Settings[k.Name] != clusterRole.Settings[k.Name] && !areCompatible(localRole, clusterRole) {
 			return fmt.Errorf("its file has a different %s from the cluster's pipeline: start it with the pipeline's file", k.Name)
 		}
 	}

@@ -141,7 +141,7 @@ func Ship(f *pipefile.File) error {
 // Adopt returns a plan in which the named role uses the settings of logged, the pipeline in the Raft log, instead of
 // those of the local file. It returns p itself if the role needs no change.
 func (p *Plan) Adopt(logged topology.Pipeline, name string) (*Plan, error) {
-	f, err := p.file.Adopt(logged, name)
+	f, err := pipefile.AdoptOnNode(p.file, logged, name)
 	switch {
 	case err != nil:
 		return nil, err

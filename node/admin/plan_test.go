@@ -88,7 +88,8 @@ func TestNodeProblems(t *testing.T) {
 		"n1: role b needs gpu, which the node does not have: start it with --tag gpu",
 		"no node serves role c yet",
 	}
-	if diff := cmp.Diff(want, new(Admin).nodeProblems(t.Context(), s, r, report.Survey{Last: reports})); diff != "" {
+	problems, _ := new(Admin).nodeProblems(t.Context(), s, r, report.Survey{Last: reports})
+	if diff := cmp.Diff(want, problems); diff != "" {
 		t.Errorf("lacks (-want +got):\n%s", diff)
 	}
 }

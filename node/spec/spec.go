@@ -122,6 +122,9 @@ func (f *File) OnOneNode(cpus int) { plan.AdaptToSingleNode(f.internalFile(), cp
 // such as the key "mode", because a program is written for one such protocol.
 func (f *File) Adopt(p topology.Pipeline, role string) (*File, error) {
 	local := f.newPlan()
+	if _, err := local.File().Adopt(p, role); err != nil { // Unlike a node, the caller may have state of its own step.
+		return nil, err
+	}
 	adopted, err := local.Adopt(p, role)
 	switch {
 	case err != nil:
