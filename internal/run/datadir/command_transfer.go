@@ -103,7 +103,7 @@ func (d *Dir) storedPositions() (positionfile.Positions, error) {
 		}
 		if pending.Version == 0 && id != callerdir.NodeName && d.loadClusterState(id) == nil {
 			return all, reasoncode.Errorf(reasoncode.NeedsFromStart,
-				"the log of node "+id+" is unreadable: put it back, or start over with --from-start")
+				"the log of node %s is unreadable: put it back, or start over with --from-start", id)
 		}
 		all.Claims = append(slices.DeleteFunc(all.Claims, func(c consensus.Claim) bool {
 			return slices.ContainsFunc(pending.Claims, func(p consensus.Claim) bool { return p.Role == c.Role })
