@@ -144,6 +144,7 @@ func Chaos(level Level, seed uint64, nodes int) (string, error) {
 			b.WriteString(generateReinstall(seed, chaosLength, "voter", "leader", "worker"))
 		}
 		b.WriteString(generateStalls(seed))
+		b.WriteString(generateGateways(seed, chaosLength, "work", "worker", "sink", "tap", "voter"))
 	}
 	return b.String(), nil
 }

@@ -69,10 +69,29 @@ func generateStalls(seed uint64) string {
 		randomMillis(r, 5000, 9000), chaosWarmup, chaosLength-chaosCooldown, longestStall, randomMillis(r, 1000, 4000))
 }
 
+// generateGateways puts one node of the given classes behind a NAT for a while, and one behind a firewall. Unless
+// newcomer is empty, a node of that role also joins from behind a gateway that stays.
+func generateGateways(seed uint64, length time.Duration, newcomer string, classes ...string) (text string) {
+	r, chosen := churnRand(seed, verbNAT)
+	if !chosen {
+		return ""
+	}
+	for _, verb := range gatewayVerbs {
+		at, duration := randomFaultTime(r, length), randomMillis(r, 2000, int(length.Milliseconds()))
+		text += fmt.Sprintf("at %v %s random %s for %v\n", at, verb, randomChoice(r, classes...), duration)
+	}
+	if newcomer != "" {
+		at := randomMillis(r, 1000, int(length.Milliseconds())/2)
+		text += fmt.Sprintf("at %v add 1 %s behind %s\n", at, newcomer, randomChoice(r, gatewayVerbs...))
+	}
+	return text
+}
+
 // generateStateChurn returns the events for a stateful pipeline, on a cluster in which every node serves every role.
 func generateStateChurn(seed uint64, nodes int) string {
 	// The reinstalled node is the owner of a shard, the backup of a shard, or the leader.
 	text := generateReinstall(seed, statefulLength, classOwner, classBackup, "leader") + generateOwnerDiskFault(seed) + generateStateRecovery(seed)
+	text += generateGateways(seed, statefulLength, "", classOwner, classBackup, "leader")
 	if nodes > 1 {
 		// Make the last node, such as node-3, ephemeral.
 		text += generateEphemeral(seed, nodeName(sharedNodePrefix, nodes), statefulLength)
