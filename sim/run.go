@@ -6,6 +6,8 @@ import (
 	"fmt"
 	"log/slog"
 	"os"
+	"path/filepath"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -38,6 +40,9 @@ const (
 	// clockPublishInterval is how often, in virtual time, a run publishes its clock to the watchdog that enforces
 	// stallTimeout. It is small, because one virtual second can take minutes while hundreds of nodes are joining.
 	clockPublishInterval = 10 * time.Millisecond
+	// dataRootLength is the length to which the path above the data directories is padded. Nodes send each other errors that
+	// name files, so the length of a temporary name would otherwise change the sizes of packets, and with them the run.
+	dataRootLength = 128
 )
 
 // Config configures one simulated run. Only Scenario is required.
@@ -180,7 +185,10 @@ func (r *simRun) run() error {
 			return fmt.Errorf("make disks: %w", err)
 		}
 		defer os.RemoveAll(dir) // all nodes have exited by then
-		c.dataRoot = dir
+		c.dataRoot = filepath.Join(dir, strings.Repeat("d", max(dataRootLength-len(dir)-1, 1)))
+		if err := os.Mkdir(c.dataRoot, 0o700); err != nil {
+			return fmt.Errorf("make disks: %w", err)
+		}
 	}
 	d := &scenarioDriver{
 		scenario: s, cluster: c, net: net, timeline: &r.result.Timeline, requests: make(map[string]*pendingRequest), omitted: make(map[string]bool),

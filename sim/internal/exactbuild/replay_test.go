@@ -69,8 +69,8 @@ func (w weirSim) testReplays(t *testing.T) {
 		args  string // ends with the flag that takes the seed
 		seeds int
 	}{
-		{"--chaos high --seed", tier.Size(1, 8)},
-		{"--stateful --chaos high --seed", tier.Size(2, 8)},
+		{"--chaos high --seed", tier.Size(1, 4)},
+		{"--stateful --chaos high --seed", tier.Size(2, 12)},
 		{"testdata/pipeline.yaml --nodes 3 --chaos medium --seed", tier.Size(1, 4)},
 		{"--stateful --chaos low --scheduler-seed", 2},
 	} {
