@@ -70,9 +70,13 @@ func generateStalls(seed uint64) string {
 }
 
 // generateGateways puts one node of the given classes behind a NAT for a while, and one behind a firewall. Unless
-// newcomer is empty, a node of that role also joins from behind a gateway that stays.
+// newcomer is empty, a node of that role also joins from behind a gateway that stays. Half of the scenarios without
+// gateways have no relays either, so that their cuts last.
 func generateGateways(seed uint64, length time.Duration, newcomer string, classes ...string) (text string) {
 	r, chosen := churnRand(seed, verbNAT)
+	if !chosen && r.IntN(2) == 0 {
+		return "relay off\n"
+	}
 	if !chosen {
 		return ""
 	}

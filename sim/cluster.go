@@ -56,6 +56,7 @@ type simCluster struct {
 	pipeline     topology.Pipeline
 	dataRoot     string // parent of the nodes' data directories; empty if they have none
 	machines     int    // number of machines that the nodes share; 0 if each has its own
+	noRelay      bool
 	portsUsed    uint16 // ports assigned so far to nodes that share machines
 
 	members   []*member // in the order of the scenario
@@ -114,7 +115,7 @@ func newSimCluster(s *Scenario, cfg Config, net *fault.Network, work *load.Workl
 	seed := cfg.Seed
 	c := &simCluster{seed: seed, net: net, workload: work, history: h, log: cfg.Log, injectBug: cfg.injectBug, pipeline: work.Pipeline()}
 	c.secret = secretFromSeed(seed)
-	c.machines = s.Machines
+	c.machines, c.noRelay = s.Machines, s.noRelay
 	for _, name := range s.allNames() {
 		m := c.addMember(name, s.rolesOf(name))
 		m.ephemeral = s.isEphemeral(name)
@@ -182,7 +183,7 @@ func (c *simCluster) startNode(m *member) error {
 	}
 	cfg := node.Config{
 		ID: id, Secret: m.secret, Log: c.log, Pipelines: []topology.Pipeline{c.pipeline},
-		Memory: c.workload.Memory(), DeadLetters: true, Ephemeral: m.ephemeral,
+		Memory: c.workload.Memory(), DeadLetters: true, Ephemeral: m.ephemeral, NoRelay: c.noRelay,
 		Conn: c.net.Listen(m.name, m.addr), Hooks: c.workload.Hooks(id),
 	}
 	if m != c.bootstrap || m.startCount > 1 {

@@ -397,5 +397,5 @@ func (h unconfirmedHandler) Handle(ctx context.Context, b *stream.Batch) error {
 // plantedScenario returns a short scenario on nine nodes, extended by the given lines.
 func plantedScenario(t *testing.T, lines string) Scenario {
 	t.Helper()
-	return mustParse(t, "planted", "length 6s\nrate 200\n"+lines, Shape{Nodes: 9})
+	return mustParse(t, "planted", "length 6s\nrate 200\nrelay off\n"+lines, Shape{Nodes: 9})
 }

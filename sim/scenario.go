@@ -47,6 +47,7 @@ import (
 //	machines 3                                        each role's nodes are spread over three machines; nodes without a
 //	                                                  role are all on the first machine
 //	ephemeral work                                    these nodes have --ephemeral, except one that creates the cluster
+//	relay off                                         all nodes have --relay=false, so that nothing bypasses a cut
 //	rate 1000                                         records per second, of all taps together
 //	length 60s                                        then the taps stop, and all records must be acked; with mode whole
 //	                                                  they stop at half time, and the program runs in the second half
@@ -119,6 +120,7 @@ type Scenario struct {
 	replacements []nodeSpec     // the fresh nodes that "wipe" steps have started in place of destroyed ones; grows during a run
 
 	ephemeral []string // the nodes, roles and classes that "ephemeral" statements bar from becoming voters
+	noRelay   bool     // all nodes have --relay=false
 }
 
 // scenarioStep is an action that starts at a given time of the run.
@@ -283,7 +285,7 @@ func (p *scenarioParser) parse(text string, shape Shape) error {
 // setupKeywords are the first words of the statements that are not steps.
 var setupKeywords = []string{
 	"about", "graph", "role", "node", "nodes", "machines", "bare", "rate", "length", "size", "keys", "lossy", "memory", "disks", keywordSchedule,
-	keywordEphemeral,
+	keywordEphemeral, "relay",
 }
 
 // parseStatement parses a statement about the cluster or its load. It defers the statements that name nodes.
@@ -308,6 +310,11 @@ func (p *scenarioParser) parseStatement(words []string, shape Shape) (err error)
 		if shape.Nodes == 0 {
 			p.nodes, err = parseInt(rest, 1, maxNodes)
 		}
+	case "relay":
+		if rest != "off" {
+			return errors.New("expected: relay off")
+		}
+		p.s.noRelay = true
 	case "machines":
 		p.s.Machines, err = parseInt(rest, 1, maxNodes)
 	case keywordSchedule:

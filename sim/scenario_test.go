@@ -145,7 +145,7 @@ func TestScenarioErrors(t *testing.T) {
 		"# " + strings.Repeat("x", maxScenarioBytes):      fmt.Sprintf("the text has %d bytes, at most %d", maxScenarioBytes+2, maxScenarioBytes),
 		"length 24h\nevery 10ms from 1s restart work-1":   "line 2: more than 10000 steps",
 		"every 5s kill work-1 for 10s":                    "line 1: kill work-1 for 10s at 10s: work-1 has been down since 5s (line 1)",
-		"at 5s add 3 work\nat 9s kill work-9 for 1s\n??":  "line 3: unknown word ??: there are kill, drain, restart, crash, lose, move, wipe, reinstall, freeze, starve, stall, slow, busy, full, break, lag, pause, omit, rerun, recover, replay, rotate, replace, expect, add, partition, cut, nat, firewall, loss, duplicate, reorder, delay, bandwidth, mtu, about, graph, role, node, nodes, machines, bare, rate, length, size, keys, lossy, memory, disks, schedule, ephemeral",
+		"at 5s add 3 work\nat 9s kill work-9 for 1s\n??":  "line 3: unknown word ??: there are kill, drain, restart, crash, lose, move, wipe, reinstall, freeze, starve, stall, slow, busy, full, break, lag, pause, omit, rerun, recover, replay, rotate, replace, expect, add, partition, cut, nat, firewall, loss, duplicate, reorder, delay, bandwidth, mtu, about, graph, role, node, nodes, machines, bare, rate, length, size, keys, lossy, memory, disks, schedule, ephemeral, relay",
 	} {
 		_, err := ParseScenario("t", text, Shape{})
 		var scenarioErr *ScenarioError
