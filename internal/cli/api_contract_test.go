@@ -158,6 +158,8 @@ func TestContract(t *testing.T) {
 		}
 	}
 	c.checkRouteDocs()
+	// A full backup comes first, because later checks leave a job in flight for good.
+	c.expect("POST /v1/cluster/backup/full", "", 200, "^weir full backup 1")
 	c.checkJobRoutes()
 	c.checkBulkJobRoutes()
 	c.checkProcessorRoutes()
@@ -280,7 +282,6 @@ func (c *contractClient) checkNodeRoutes() {
 	c.expect("GET /v1/cluster/backup/omissions", "", 200, `^\[`)
 	// The next routes are meant for a cluster in need of repair, and mostly fail here. The scripts in testdata/script cover
 	// their success.
-	c.expect("POST /v1/cluster/backup/full", "", 200, "^weir full backup 1")
 	c.expect("POST /v1/cluster/restore/full", "{}", 422, "is truncated or damaged")
 	c.expect("POST /v1/cluster/restore", "{}", 422, "is not a file of weir cluster backup")
 	c.expect("POST /v1/cluster", "", 409, "detail")

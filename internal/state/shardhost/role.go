@@ -53,11 +53,11 @@ type Role struct {
 	progressPoller *progressPoller             // polls how far upstream nodes have got, which steps with time windows need
 	instances      atomic.Pointer[[]*Instance] // parallel to shards; nil until Begin has returned
 
-	// mu protects the fields below. Begin holds it while it publishes the instances, so that they miss no concurrent call of
-	// LowWater or TakeLate.
 	// handleMu is shared by the calls of Handle, and held exclusively by HasStoredFrom.
 	handleMu sync.RWMutex
 
+	// mu protects the fields below. Begin holds it while it publishes the instances, so that they miss no concurrent call of
+	// LowWater or TakeLate.
 	mu              sync.Mutex
 	pendingLowWater map[[2]uint64]wire.LowWater // low-water marks received before Begin returned, by source and generation
 	acceptLate      bool                        // the last value passed to TakeLate
