@@ -141,6 +141,9 @@ func (m *Mux) dial(ctx context.Context, target dialTarget) (*peerConn, error) {
 
 // dialQUIC performs the QUIC handshake with one address.
 func (m *Mux) dialQUIC(ctx context.Context, target dialTarget, addr net.Addr) (*quic.Conn, error) {
+	if err := m.knownWrongNode(target.id, addr); err != nil {
+		return nil, err
+	}
 	secrets := m.secrets.Load()
 	conf := secrets.clientConfig.Clone()
 	conf.NextProtos = append([]string{target.class.alpn()}, conf.NextProtos...)
@@ -200,7 +203,9 @@ func (m *Mux) sendHello(ctx context.Context, q *quic.Conn, target dialTarget) (*
 		return nil, err
 	// Another node than the expected one has responded. That may even be this node, if it has the address of a dead one.
 	case target.id != "" && certID != target.id:
-		return nil, fmt.Errorf("%w: %s", ErrNotPeer, certID)
+		err := fmt.Errorf("%w: %s", ErrNotPeer, certID)
+		m.wrongNodes.add(target.id, q.RemoteAddr(), err)
+		return nil, err
 	case certID == m.cfg.ID && m.isOwnCertificate(cert):
 		return nil, errDialedSelf
 	}

@@ -37,6 +37,7 @@ type pathSelector struct {
 
 	tried       []netip.AddrPort
 	triedTunnel bool
+	canSearch   bool
 	searching   bool
 }
 
@@ -62,7 +63,8 @@ func (s *pathSelector) next() net.Addr {
 	if !mayTunnel || s.m.conns.find(s.target) != nil {
 		return nil
 	}
-	if !s.searching && s.m.maySearchFor(id) {
+	s.canSearch = s.canSearch || s.m.maySearchFor(id)
+	if s.canSearch && !s.searching && time.Since(s.startedAt) >= nextAddressDelay {
 		s.searching = true
 		s.m.router.Request(id)
 	}
@@ -98,7 +100,7 @@ func (s *pathSelector) nextDirect() *net.UDPAddr {
 
 // expectsRoute reports whether a dial with no attempt in progress should wait for the search.
 func (s *pathSelector) expectsRoute() bool {
-	return s.searching && !s.triedTunnel && time.Since(s.startedAt) < routeWait+s.m.cfg.Slack()
+	return s.canSearch && !s.triedTunnel && time.Since(s.startedAt) < routeWait+s.m.cfg.Slack()
 }
 
 // rejectsAnyPath reports whether err is a rejection that the wanted node would repeat on any other path.

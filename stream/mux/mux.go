@@ -133,6 +133,7 @@ type Mux struct {
 
 	conns       *connTable
 	external    externalPeers
+	wrongNodes  wrongNodeCache
 	packetQueue chan rawPacket             // raw packets that wait for packetHandler
 	tasks       chan func(context.Context) // functions for Run to start in group
 	stopping    chan struct{}              // closed when Run starts to shut down

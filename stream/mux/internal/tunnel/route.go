@@ -15,9 +15,11 @@ const (
 	// searchRoundInterval is how long a search tries the same relays. After fastSearchPeriod, it is also the time
 	// between pings.
 	searchRoundInterval = time.Second
-	fastSearchPeriod    = 3 * time.Second
+	fastSearchPeriod    = 2 * pingInterval
 	// searchTimeout is how long a search continues after the route was last requested. It exceeds a link's backoff.
 	searchTimeout = 10 * time.Second
+	// relaySearchTimeout is for how much of that time relays are pinged. Most searches are for a node that has died.
+	relaySearchTimeout = 2 * searchRoundInterval
 	// The delay between two attempts to find a better route grows from minImproveDelay to maxImproveDelay.
 	minImproveDelay = 2 * time.Second
 	maxImproveDelay = 30 * time.Second
@@ -107,7 +109,8 @@ func (rt *route) step(now time.Time, leader topology.NodeID, slack time.Duration
 	unusedFor := now.Sub(rt.usedAt)
 	switch {
 	case !rt.works():
-		s := routeStep{expired: unusedFor >= searchTimeout, hop: rt.hop, tryDirect: true, tryRelays: true, sleep: pingInterval}
+		s := routeStep{expired: unusedFor >= searchTimeout, hop: rt.hop, tryDirect: true, sleep: pingInterval}
+		s.tryRelays = unusedFor < relaySearchTimeout
 		if now.Sub(rt.searchSince) >= fastSearchPeriod {
 			s.sleep = searchRoundInterval
 		}
