@@ -91,7 +91,10 @@ func fakeNodeMain(args []string) int {
 		return 99
 	}
 	if l != nil {
-		if err := api.Serve(ctx, l, api.NewTable(ctx, api.Config{Source: &fakeStatusSource{cfg: cfg, id: *id}})); err != nil {
+		routes := api.NewTable(ctx, api.Config{Source: &fakeStatusSource{cfg: cfg, id: *id}})
+		api.Add(routes, api.RightAdmin, "POST /v1/pipelines/p/audit", "Pass the audit that ends a run",
+			func(context.Context, *struct{}) (*api.Answer[api.Audit], error) { return api.Reply(api.Audit{}, nil) })
+		if err := api.Serve(ctx, l, routes); err != nil {
 			return 96
 		}
 		return 0
