@@ -18,6 +18,8 @@ const (
 	// routeWait is how long after its start a dial whose direct attempts have all failed still waits for a route. The
 	// search goes on afterwards, for the benefit of the caller's next attempt.
 	routeWait = time.Second
+	// loopbackHeadStart is the additional head start of a direct path between two sockets on loopback.
+	loopbackHeadStart = 2 * time.Second
 )
 
 // pathSelector chooses the paths that one dial tries, in this order:
@@ -64,7 +66,7 @@ func (s *pathSelector) next() net.Addr {
 		return nil
 	}
 	s.canSearch = s.canSearch || s.m.maySearchFor(id)
-	if s.canSearch && !s.searching && time.Since(s.startedAt) >= nextAddressDelay {
+	if s.canSearch && !s.searching && time.Since(s.startedAt) >= nextAddressDelay+s.extraHeadStart() {
 		s.searching = true
 		s.m.router.Request(id)
 	}
@@ -73,11 +75,22 @@ func (s *pathSelector) next() net.Addr {
 	if !isIndirect(id, route) {
 		delay = handshakeTimeout - tunnelDelay
 	}
-	if route.Hop == "" || time.Since(s.startedAt) < delay+s.m.cfg.Slack() {
+	if route.Hop == "" || time.Since(s.startedAt) < delay+max(s.extraHeadStart(), s.m.cfg.Slack()) {
 		return nil
 	}
 	s.triedTunnel = true
 	return tunnelAddr
+}
+
+// extraHeadStart is how much longer the direct paths get where a lack of CPU time explains a slow handshake. A search would
+// add to that overload with its own handshakes, and a connection that starts in a tunnel stays in one.
+func (s *pathSelector) extraHeadStart() time.Duration {
+	extra := s.m.slackFor(s.target.id)
+	usesLoopback := len(s.given) > 0 && isLoopback(s.given[0]) && isLoopback(s.m.cfg.Conn.LocalAddr())
+	if usesLoopback && len(s.m.external.peers()) == 0 { // Beyond an ssh session, loopback is that of another machine.
+		extra += loopbackHeadStart
+	}
+	return min(extra, handshakeTimeout-tunnelDelay) // The search must start before the dial fails.
 }
 
 func (s *pathSelector) nextDirect() *net.UDPAddr {

@@ -68,6 +68,36 @@ func TestEitherEndDials(t *testing.T) {
 	}
 }
 
+func TestSlowHandshakeStartsNoSearch(t *testing.T) {
+	for name, c := range map[string]struct {
+		addrOfA, addrOfB string
+		slack            time.Duration
+	}{
+		"on loopback": {"127.0.0.1:1", "127.0.0.1:2", 0},
+		"overloaded":  {addrOfA, addrOfB, 2 * time.Second},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			network, startedAt := newMemNetwork(), time.Now()
+			var toRelay atomic.Int32
+			network.setDropFilter(func(_, to string, _ []byte) bool {
+				if to == addrOfRelay {
+					toRelay.Add(1)
+				}
+				return time.Since(startedAt) < time.Second
+			})
+			a := startNode(t, network.listen(c.addrOfA), "a", func(cfg *Config) {
+				cfg.Directory, cfg.Slack = relayDirectory{}, func() time.Duration { return c.slack }
+			})
+			startNode(t, network.listen(c.addrOfB), "b", serveEcho(KindLink))
+			startNode(t, network.listen(addrOfRelay), "relay")
+			openEchoLink(t, a, c.addrOfB)
+			if n := toRelay.Load(); n > 0 {
+				t.Errorf("%s: %d packets went to the relay, want none", name, n)
+			}
+		})
+	}
+}
+
 func TestRelayedStreamMovesToDirectPath(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		network, a, _, relay := startRelayCluster(t)
