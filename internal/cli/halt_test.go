@@ -183,7 +183,13 @@ func (r *meteredRun) start(t *testing.T, rate string, args ...string) (*exec.Cmd
 	if err := cmd.Start(); err != nil {
 		t.Fatal(err)
 	}
-	t.Cleanup(func() { _ = cmd.Process.Kill(); _ = cmd.Wait() }) // The process has usually exited already.
+	t.Cleanup(func() {
+		_ = cmd.Process.Kill() // The process has usually exited already.
+		_ = cmd.Wait()
+		if t.Failed() {
+			t.Logf("weir %s:\n%s", strings.Join(args, " "), stderr)
+		}
+	})
 	return cmd, stderr
 }
 
@@ -274,6 +280,11 @@ func (r *meteredRun) checkExactlyOnce(t *testing.T) {
 	r.withLock(func() {
 		if r.count != r.wantCalls || len(r.responses) != r.wantCalls {
 			t.Errorf("got %d answers to %d lines, want one to each of %d", r.count, len(r.responses), r.wantCalls)
+		}
+		for call, count := range r.responses {
+			if count > 1 {
+				t.Errorf("got %d responses to %s, want 1", count, call)
+			}
 		}
 	})
 	if rows := r.countRows(); rows != meteredLines {

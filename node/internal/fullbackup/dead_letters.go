@@ -35,7 +35,7 @@ func exportLetters(store *dead.Store, ids []string, add addSection) error {
 	size := 0
 	for i, id := range ids {
 		letter, content, err := store.Get(id)
-		if errors.Is(err, dead.ErrNone) { // Its record would be neither here nor in the snapshots.
+		if errors.Is(err, dead.ErrNone) { // The record would be neither here nor in the snapshots.
 			return errors.New("dead letters were replayed, dropped or moved during the backup: try again")
 		}
 		if err == nil {
