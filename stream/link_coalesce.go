@@ -44,6 +44,8 @@ func (d *writeDelay) update(p *handlerPool, hasPeers bool) {
 	}
 }
 
+func (d *writeDelay) isActive() bool { return d.nanos.Load() > 0 }
+
 // wait blocks a link's writer for the delay, or until urgent is signaled. It then clears wake, because the next write covers
 // all that has signaled it.
 func (d *writeDelay) wait(ctx context.Context, urgent, wake chan struct{}) {

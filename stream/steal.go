@@ -247,7 +247,12 @@ func (ws *workStealer) adjustInputLimit(wantsInput bool) {
 // less frequent as the wait grows.
 func (ws *workStealer) offerWork(r *Receiver, since, now time.Time) {
 	age := now.Sub(since)
-	if age < backlogThreshold || now.Sub(r.steal.offeredAt) < min(max(age/8, backlogThreshold), keepaliveInterval) {
+	interval := min(max(age/8, backlogThreshold), keepaliveInterval)
+	// Under a steady overload, every link always has queued records. An offer of those stays valid for two keepalive intervals.
+	if len(ws.batches) == 0 && ws.inlet.writeDelay.isActive() {
+		interval = keepaliveInterval
+	}
+	if age < backlogThreshold || now.Sub(r.steal.offeredAt) < interval {
 		return
 	}
 	r.steal.offeredAt = now
