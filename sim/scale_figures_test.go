@@ -36,7 +36,7 @@ func measureSendRates(ports map[string]*countingPort, period time.Duration) send
 		p.packets.Store(0)
 		p.bytes.Store(0)
 	}
-	time.Sleep(period)
+	time.Sleep(period) // virtual time
 	rates := sendRates{packets: map[string]float64{}, bytes: map[string]float64{}}
 	for id, p := range ports {
 		rates.packets[id] = float64(p.packets.Load()) / period.Seconds()
@@ -84,7 +84,7 @@ func TestFigureClusterSize(t *testing.T) {
 				tc.t.Logf("figure: %d idle nodes, %s", size, measureSendRates(ports, 20*time.Second).describe(workers))
 
 				close(begin)
-				time.Sleep(2 * time.Second)
+				time.Sleep(2 * time.Second) // until the flow is steady
 				const period = 2 * time.Second
 				before := sink.distinctCount()
 				busy := measureSendRates(ports, period)

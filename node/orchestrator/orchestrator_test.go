@@ -250,7 +250,7 @@ func TestEvictedNodeMustRespondToReturn(t *testing.T) {
 		}
 		b.expect(t, "admit [a]", "admit [b]", "dead [b]")
 		b.setResponsive("b", true)
-		time.Sleep(2 * readmissionProbeInterval)
+		time.Sleep(2 * readmissionProbeInterval) // virtual time
 		b.expect(t, "admit [b]")
 	})
 }

@@ -33,11 +33,11 @@ func TestGatewayAdmitsOnlyReplies(t *testing.T) {
 			expect("a reply to the node's own address", peer, inside.addr, !isNAT)
 			expect("a stranger's packet", stranger, public, false)
 
-			time.Sleep(flowTimeout - time.Second)
+			time.Sleep(flowTimeout - time.Second) // virtual time
 			sourceSeen(inside, peer, peer.addr)
-			time.Sleep(flowTimeout - time.Second)
+			time.Sleep(flowTimeout - time.Second) // virtual time
 			expect("a reply on a flow that was kept alive", peer, public, true)
-			time.Sleep(time.Second)
+			time.Sleep(time.Second) // virtual time
 			expect("a late reply", peer, public, false)
 
 			renewed := sourceSeen(inside, peer, peer.addr)
