@@ -425,8 +425,12 @@ func (cfg *startConfig) buildRole(f *pipefile.File, name string, env assemble.En
 		// Place says where the roles run, and Machine describes this machine's resources.
 		mode := plan.RunMode{Place: plan.LocalProcesses, Machine: assemble.ThisMachine(), DataDir: cfg.DataDir != ""}
 		p := plan.New(f, mode)
-		if kind := p.Kind(nameInFile); kind == plan.KindProgram || kind == plan.KindEndpoint {
-			platform.ShareCPUs(f.Roles[nameInFile].Nodes)
+		kind, nodes := p.Kind(nameInFile), f.Roles[nameInFile].Nodes
+		if kind == plan.KindEndpoint && nodes > platform.AvailableCPUs() {
+			platform.UseCoarseTimers()
+		}
+		if kind == plan.KindProgram || kind == plan.KindEndpoint {
+			platform.ShareCPUs(nodes)
 		}
 		role, err := assemble.BuildRole(p, name, env)
 		if err == nil {
