@@ -80,6 +80,10 @@ func (f Facts) startOverEffects() (effects startOverEffects) {
 		case getsFlushedRows && hasTotals && table.Table != "" && !f.AllowPartial:
 			effects.rejections = append(effects.rejections, "--from-start would replace the totals in "+describeTable(table)+
 				" with totals of only part of the input, if more lines arrive for those windows: confirm with --allow-partial")
+		case getsFlushedRows && r.Writes == WriteAppend && table.Table != "" && input.isRepeated && !f.AllowDuplicates:
+			effects.rejections = append(effects.rejections, "--from-start would duplicate rows in "+describeTable(table)+
+				", even if it is empty, because the input that remains may also be in those windows: "+
+				"restore the missing input, or confirm with --allow-duplicates")
 		case !table.HasRows:
 		case r.Writes == WriteAppend && input.isRepeated && !f.AllowDuplicates:
 			effects.rejections = append(effects.rejections, "--from-start would duplicate rows in "+describeTable(table)+": "+
@@ -103,9 +107,7 @@ func (f Facts) startOverEffects() (effects startOverEffects) {
 // of their input are not among them, because a total of some of the input would be wrong.
 func (f Facts) rolesToFlush(d *planDiff) (roles, windows []string) {
 	isUnrepeatable := func(name string) bool {
-		tap := f.Old.Roles[name]
-		suspends := tap.Feed != nil && tap.Feed.Suspends // With `until: end`, the end of the input closes no window.
-		return tap.Transient || len(f.Inspections[name].Missing) > 0 && !suspends
+		return f.Old.Roles[name].Transient || len(f.Inspections[name].Missing) > 0
 	}
 	for _, name := range slices.Sorted(maps.Keys(f.Old.Roles)) {
 		keeps := f.Old.Roles[name].Keeps

@@ -74,7 +74,7 @@ func (op *windowOperator) processLine(ctx context.Context, w *worker, line []byt
 func (op *windowOperator) Advance(ctx context.Context, tx *operator.Tx) (more bool, err error) {
 	// If an upstream role is a windowed aggregate too, it annotates the positions of its output with its own watermark (see
 	// rowBatcher.Annotate). Each low-water mark carries such a position. Stamps collects these annotations, by source.
-	input := window.AdvanceInput{Now: time.Now(), Ended: tx.InputEnded(), Stamps: make(map[uint64][]byte)}
+	input := window.AdvanceInput{Now: time.Now(), Ended: tx.InputEnded(), IsLastRun: tx.IsLastRun(), Stamps: make(map[uint64][]byte)}
 	for _, m := range tx.LowWaterMarks() {
 		input.Stamps[m.Source] = operator.AnnotationOf(m.Position)
 	}

@@ -80,6 +80,9 @@ func EndInput(rn *Runner, key Key) (finished int, progress uint64) {
 	rr.mu.Lock()
 	defer rr.mu.Unlock()
 	for _, p := range rr.partitions {
+		if tap, ok := rr.state.Tap(p.name).(interface{ MarkLastRun() }); ok {
+			tap.MarkLastRun()
+		}
 		if p.done && !rr.hasPendingOutput(p.name) {
 			finished++
 		} else if p.run != nil && p.run.source != nil {

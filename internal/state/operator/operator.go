@@ -90,6 +90,7 @@ type instance struct {
 	mu         sync.Mutex
 	writeCount uint64 // counts Write calls, so that a signal of the end of the input is ignored if a Write followed it
 	inputEnded bool   // all input has arrived
+	isLastRun  bool   // the state is about to be deleted, so nothing may be left for a later run
 	// inputReopened means that records have arrived although the input had ended. It stays set until the tap is told to
 	// start reading the outbox again.
 	inputReopened   bool
@@ -152,7 +153,7 @@ func (inst *instance) withOperatorLock(ctx context.Context, work func(context.Co
 // The caller must hold operatorLock.
 func (inst *instance) advanceIfNeeded(ctx context.Context) error {
 	inst.mu.Lock()
-	more, ended := inst.needsAdvance, inst.inputEnded
+	more, ended, isLastRun := inst.needsAdvance, inst.inputEnded, inst.isLastRun
 	var marks []wire.LowWater
 	for _, m := range inst.pendingLowWater {
 		marks = append(marks, m)
@@ -162,7 +163,7 @@ func (inst *instance) advanceIfNeeded(ctx context.Context) error {
 	inst.mu.Unlock()
 	for ; more; marks = nil {
 		err := inst.runTx(ctx, func(tx *Tx) (err error) {
-			tx.inputEnded = ended
+			tx.inputEnded, tx.isLastRun = ended, isLastRun
 			tx.lowWater = marks
 			// Records below a low-water mark are acked, so their failed lines no longer need to be stored.
 			inst.failedLines.deleteAcked(&tx.batch, marks)
@@ -173,7 +174,10 @@ func (inst *instance) advanceIfNeeded(ctx context.Context) error {
 			return err
 		}
 	}
-	inst.outbox.setComplete(ended) // Once the input has ended, no more output follows.
+	inst.mu.Lock()
+	defer inst.mu.Unlock()
+	// Once the input has ended, no more output follows, unless MarkLastRun was called during the loop.
+	inst.outbox.setComplete(ended && isLastRun == inst.isLastRun)
 	return nil
 }
 

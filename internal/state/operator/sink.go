@@ -131,13 +131,19 @@ func (s *operatorSink) afterWrite() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.writeCount++
+	s.isLastRun = false
 	if s.inputEnded {
-		s.inputEnded = false
-		s.inputReopened = true
-		s.outbox.setComplete(false)
-		wait.Notify(s.lateRecords)
+		s.reopenInputLocked()
 	}
 	s.requestAdvanceLocked()
+}
+
+// reopenInputLocked makes the runner read the outbox again, until the input ends once more.
+func (inst *instance) reopenInputLocked() {
+	inst.inputEnded = false
+	inst.inputReopened = true
+	inst.outbox.setComplete(false)
+	wait.Notify(inst.lateRecords)
 }
 
 // Failed returns the lines of a written record that must become dead letters.

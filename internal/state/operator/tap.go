@@ -59,6 +59,17 @@ func (t *outboxTap) Ending() func() {
 	}
 }
 
+// MarkLastRun makes the next end of the input also emit what the operator has kept for a later run, such as the open windows
+// of a tap with `until: end`. Further input cancels that.
+func (t *outboxTap) MarkLastRun() {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if !t.isLastRun {
+		t.isLastRun = true
+		t.reopenInputLocked()
+	}
+}
+
 // Late returns a channel that is signaled when records arrive after the end of the input.
 func (t *outboxTap) Late() <-chan struct{} { return t.lateRecords }
 

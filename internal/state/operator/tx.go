@@ -42,6 +42,7 @@ type Tx struct {
 	failedLineCount uint64          // how many failed lines were stored
 	droppedLines    uint64          // the sum of the calls to CountDropped
 	inputEnded      bool            // returned by InputEnded
+	isLastRun       bool            // returned by IsLastRun
 	lowWater        []wire.LowWater // returned by LowWaterMarks
 }
 
@@ -83,6 +84,9 @@ func (tx *Tx) At(i int) string {
 // InputEnded reports, during Advance, whether all input has arrived. More input may still follow later, from a second
 // run or from replayed dead letters.
 func (tx *Tx) InputEnded() bool { return tx.inputEnded }
+
+// IsLastRun reports, during Advance, whether the state will be deleted after the end of the input.
+func (tx *Tx) IsLastRun() bool { return tx.isLastRun }
 
 // LowWaterMarks returns, during Advance, the latest low-water mark of each source that has sent one since the previous
 // Advance. All records of a source below its mark are acked.

@@ -28,8 +28,9 @@ type Output interface {
 
 // AdvanceInput describes what has happened since the last call of Advance.
 type AdvanceInput struct {
-	Now   time.Time
-	Ended bool // all input has arrived
+	Now       time.Time
+	Ended     bool // all input has arrived
+	IsLastRun bool // no later run continues the input, even if that suspends
 	// Stamps holds the newest watermark of each upstream windowed role, as that role has passed it to Output.Annotate. The
 	// map's key is the ID of the source that reads that role's output.
 	Stamps map[uint64][]byte
@@ -91,7 +92,7 @@ func (w *Windows) Advance(st Store, input AdvanceInput, output Output) (more boo
 	}
 	limit := w.state.Closed
 	// At the final end of the input, all windows close. They stay open if the input merely suspends until a later run.
-	ended := input.Ended && !upstream.Suspends
+	ended := input.Ended && (!upstream.Suspends || input.IsLastRun)
 	if ended {
 		limit = posInfinity
 		scan = originScan{}
