@@ -89,3 +89,32 @@ func TestPromiseSurvivesRestart(t *testing.T) {
 		}
 	})
 }
+
+// The initial voters receive the State of an earlier cluster before their first election. If they went on to elect a
+// leader, they would report a quorum for a State that can never change.
+func TestInitialVotersYieldToExistingLog(t *testing.T) {
+	withTestNetwork(t, func(t *testing.T, net *testNetwork) {
+		earlier := net.startCluster(1, 1)[0]
+		s := earlier.State()
+		if err := earlier.stop(); err != nil {
+			t.Fatal(err)
+		}
+		net.seeds = []string{testNode(2).Addr, testNode(3).Addr, testNode(4).Addr}
+		members := []*testMember{net.start(2), net.start(3), net.start(4)}
+		for _, m := range members {
+			m.Form(m.ctx, 3, 3, net.seeds)
+		}
+		for _, m := range members {
+			awaitState(t, m, time.Second, "running raft", func(*State) bool { return m.HasVote() })
+			if err := m.applyFrame(&watchFrame{LogID: s.LogID, Index: s.Index, State: s}, time.Now()); err != nil {
+				t.Fatal(err)
+			}
+		}
+		time.Sleep(time.Minute) // virtual time
+		for _, m := range members {
+			if m.HasVote() || m.Quorum() {
+				t.Errorf("%s has a vote: %v, and a quorum: %v, want neither", m.node.ID, m.HasVote(), m.Quorum())
+			}
+		}
+	})
+}

@@ -403,6 +403,11 @@ func (c *Consensus) maintainVoter(now time.Time) error {
 		return c.discardVoter("the cluster was recovered with a new log")
 	case slices.Contains(s.Servers, Server(v.id)):
 		v.wasVoter = true
+		v.isInitial = v.isInitial && s.LogID == 0
+	// A log lists its initial voters from its first entry on. Unless they have removed this one since, the State is from
+	// another log, which a watch has delivered before the first election.
+	case v.isInitial && s.LogID != 0:
+		return c.discardVoter("it has joined an existing cluster")
 	// The State listed this server as a voter and no longer does. But a State that lags behind raft's log may predate the
 	// server's promotion. So believe the State only if it is ahead of that log, or if raft's own configuration agrees.
 	case v.wasVoter && (!v.inRaftConfig() || s.Index > v.raft.LastIndex()):

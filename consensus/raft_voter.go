@@ -61,6 +61,7 @@ type voter struct {
 	internals *raftInternals // nil if the library lacks them, in which case the timeouts stay normal
 	level     timeoutLevel
 
+	isInitial       bool      // this server has just started the log of a new cluster, as one of its initial voters
 	wasVoter        bool      // raft's configuration has listed this server as a voter, not only as a learner, at some point
 	leaderEntryAt   time.Time // when proposeLeaderEntry was last called
 	leaderEntryTerm uint64    // the term of that entry
@@ -78,6 +79,7 @@ func (c *Consensus) newVoter(ctx context.Context, st raftStorage, bootstrap bool
 	if !slices.Contains(initial, Server(st.id)) {
 		initial = nil
 	}
+	isInitial := initial != nil
 	if initial == nil && bootstrap {
 		initial = []Server{Server(st.id)}
 	}
@@ -119,6 +121,7 @@ func (c *Consensus) newVoter(ctx context.Context, st raftStorage, bootstrap bool
 			c.log.Warn("this version of hashicorp/raft does not let weir extend its timeouts, so an overload may change the leader")
 		})
 	}
+	v.isInitial = isInitial && bootstrap
 	v.wasVoter = hasState && v.inRaftConfig()
 	if (bootstrap || v.wasVoter) && len(r.GetConfiguration().Configuration().Servers) == 1 { // There is no other voter to wait for.
 		v.campaign()
