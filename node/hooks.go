@@ -98,13 +98,18 @@ func (h *Hooks) streamHooks() *stream.Hooks {
 	return &h.Hooks
 }
 
-func (h *Hooks) consensusHooks() *consensus.Hooks {
+func (h *Hooks) consensusHooks(currentState func() *consensus.State) *consensus.Hooks {
 	if h == nil {
 		return nil
 	}
+	// Terms are unique only within one log. The state shows whether the election is in one that a recovery has started.
+	elected := func(term uint64) {
+		h.observeState(currentState())
+		h.Elected(term)
+	}
 	// The hook Reached, from stream.Hooks, is called with the name of a rare code path when that is taken. ForgetVotes
 	// implements BugTwoLeaders, by letting a voter vote twice in one term.
-	return &consensus.Hooks{Elected: h.Elected, Reached: h.Reached, ForgetVotes: h.Bug == BugTwoLeaders, Wraps: h.Log}
+	return &consensus.Hooks{Elected: elected, Reached: h.Reached, ForgetVotes: h.Bug == BugTwoLeaders, Wraps: h.Log}
 }
 
 // rarePathHook returns the hook Reached for the QUIC transport, which calls it when it takes a rare code path.

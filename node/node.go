@@ -202,7 +202,8 @@ func (n *Node) buildComponents() error {
 	// of gossip, so that they share wake-ups.
 	n.consensus, err = consensus.New(consensus.Config{
 		ID: n.self.ID, Bootstrap: len(n.cfg.Join) == 0, Seeds: n.cfg.Join, Net: consensusTransport{n}, Store: n.dir.raftStore, Log: n.log,
-		Hooks: n.cfg.Hooks.consensusHooks(), Slack: n.slack.extraWait, PeerSlack: n.peerSlack.lookup,
+		Hooks: n.cfg.Hooks.consensusHooks(func() *consensus.State { return n.consensus.State() }),
+		Slack: n.slack.extraWait, PeerSlack: n.peerSlack.lookup,
 		Others: n.membersWithRaftLog, FirstRelease: n.newFirstReleaseFinder(), AwaitsRestore: fullbackup.IsStaged(n.cfg.DataDir),
 		Progress: func() uint64 { return n.orchestrator.Steps() }, ClusterEnds: n.isClusterStopping,
 		Leaving:   func() bool { return n.cfg.Ephemeral || n.runner.Leaving() },

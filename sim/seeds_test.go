@@ -43,15 +43,23 @@ func TestSeeds(t *testing.T) {
 // TestShrunkScenarios runs what --shrink has left of failing seeds. Each file says what went wrong.
 func TestShrunkScenarios(t *testing.T) {
 	tier.In(t, tier.E2E, tier.Soak)
-	for file, seed := range map[string]uint64{
-		"first-record-held-back.txt": 1,
+	for file, c := range map[string]struct {
+		seed       uint64
+		isStateful bool // the seed also generates the pipeline
+	}{
+		"first-record-held-back.txt": {1, false},
+		"recovery-interrupted.txt":   {8700370, true},
 	} {
 		t.Run(file, func(t *testing.T) {
 			text, err := os.ReadFile(filepath.Join("testdata", "shrunk", file))
+			var shape Shape
+			if err == nil && c.isStateful {
+				shape, err = StatefulShape(t.Context(), c.seed)
+			}
 			if err != nil {
 				t.Fatal(err)
 			}
-			checkHeld(t, Run(Config{Scenario: mustParse(t, file, string(text), Shape{}), Seed: seed}))
+			checkHeld(t, Run(Config{Scenario: mustParse(t, file, string(text), shape), Seed: c.seed}))
 		})
 	}
 }

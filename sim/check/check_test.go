@@ -225,7 +225,7 @@ func TestCheckersReportExactViolations(t *testing.T) {
 
 		{"one leader in each term", []any{elected(workNode, 1), elected(sinkNode, 2), elected(sinkNode, 2)}, nil},
 		{"two leaders in a term", []any{elected(workNode, 2), elected(sinkNode, 2)}, []string{"I11"}},
-		{"one of them in a new log", []any{elected(workNode, 2), node(EventRecovered, workNode), time.Second, elected(sinkNode, 2)}, nil},
+		{"one of them in a new log", []any{elected(workNode, 2), state(workNode, 1<<logIndexBits, 1, 8), time.Second, elected(sinkNode, 2)}, nil},
 		{"one state for each index", []any{state(workNode, 5, 1, 8), state(sinkNode, 6, 2, 8), state(sinkNode, 5, 1, 8)}, nil},
 		{"two states of one index", []any{state(workNode, 5, 1, 8), state(sinkNode, 5, 2, 8)}, []string{"I11"}},
 		{"another log", []any{state(workNode, 5, 1, 8), state(sinkNode, 5, 1, 9)}, []string{"I14"}},

@@ -58,10 +58,6 @@ func (c *consensusChecker) observe(e *Event) {
 	switch e.Kind {
 	case EventElected, EventLayout:
 		c.pending = append(c.pending, e)
-	// A node that performs a recovery elects itself in the new log. If it is killed before it reports a state of that log,
-	// the checker would attribute the election to the old log. Such an election is therefore not checked.
-	case EventRecovered:
-		c.pending = slices.DeleteFunc(c.pending, func(p *Event) bool { return p.Kind == EventElected && p.Node == e.Node })
 	case EventState:
 		c.logOfNode[e.Node] = e.State.Index >> logIndexBits
 		c.checkState(e)
