@@ -84,7 +84,7 @@ func (in *Inlet) handlerLoop(ctx context.Context) {
 		}
 	}()
 	b := &Batch{inlet: in, outlet: in.cfg.Outlet}
-	for in.takeBatch(b) {
+	for in.takeBatch(ctx, b) {
 		in.forwardTombstones(ctx, b)
 		if b.Len() == 0 {
 			b.releaseBuffers()
@@ -149,7 +149,7 @@ func (in *Inlet) handlerLoop(ctx context.Context) {
 
 // takeBatch waits for records, and fills b with as many as one call of the handler should get. It reports false if the
 // calling loop must exit.
-func (in *Inlet) takeBatch(b *Batch) bool {
+func (in *Inlet) takeBatch(ctx context.Context, b *Batch) bool {
 	in.mu.Lock()
 	defer in.mu.Unlock()
 	for !in.closed {
@@ -166,7 +166,8 @@ func (in *Inlet) takeBatch(b *Batch) bool {
 		}
 		in.workCond.Wait()
 	}
-	if in.closed {
+	// closed is set a moment after ctx is done. A batch taken in between would overtake the one that ctx has interrupted.
+	if in.closed || ctx.Err() != nil {
 		return false
 	}
 	b.reset()

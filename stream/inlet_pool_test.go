@@ -75,7 +75,7 @@ func TestSurplusLoopExitsInsteadOfWaiting(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) { // here, any wait is reported as a deadlock
 		in := NewInlet(InletConfig{Capacity: 1000, Budget: NewBudget(0)})
 		in.pool.bulk, in.pool.loops, in.pool.idle = true, 100, 100
-		if in.takeBatch(&Batch{emitters: make([]*recordEmitter, 2)}) || in.pool.loops != 99 {
+		if in.takeBatch(t.Context(), &Batch{emitters: make([]*recordEmitter, 2)}) || in.pool.loops != 99 {
 			t.Errorf("%d of 100 loops are left", in.pool.loops)
 		}
 	})

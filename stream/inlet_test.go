@@ -73,6 +73,31 @@ func TestOneLoopKeepsOrder(t *testing.T) {
 	})
 }
 
+// A stop interrupts the current call. A further call would let a sink write later records before the interrupted ones.
+func TestStoppedInletStartsNoCall(t *testing.T) {
+	for range 20 { // The handler loop races with the goroutine that closes the inlet.
+		synctest.Test(t, func(t *testing.T) {
+			r := newTestRig(t)
+			b := NewBudget(0)
+			tap := r.outlet("tap", b, "", "sink")
+			in := r.inlet(InletConfig{Role: "sink", Budget: b, Serial: true,
+				Handler: Each(func(ctx context.Context, rec Record, _ Emitter) error {
+					if rec.ID.Seq > 0 {
+						t.Errorf("record %d was handled after the stop had interrupted record 0", rec.ID.Seq)
+						return nil
+					}
+					time.Sleep(time.Second) // In this virtual time, the next record is queued.
+					r.cancel()
+					return ctx.Err()
+				})})
+			r.link(tap, "tap", "sink", in, "n1")
+			_, done := r.source(tap, b, &trickleReader{n: 2, interval: 100 * time.Millisecond})
+			<-done
+			r.stop()
+		})
+	}
+}
+
 // If records usually take microseconds, a single slow record must not block all later ones.
 func TestSlowRecordDoesNotBlockOthers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
