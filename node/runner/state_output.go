@@ -185,6 +185,11 @@ func (rr *roleRunner) loadMark(partition string) (mark wire.LowWater, recoveryIn
 // to save the position at which the role resumes as the new mark, and reports whether it has done so.
 func (t *tapRunner) resumeFromSavedMark(run *partitionRun) (isMarkCurrent bool, err error) {
 	mark, recoveryIndex := t.role.loadMark(run.part.name)
+	// A leaderless run has its claim from the node's saved copy of the log, which may lack the start of the mark's generation.
+	// Under that claim, the output would get other IDs than before, and the log would ignore its checkpoints.
+	if run.leaderless && mark.Gen != 0 && mark.Gen != run.claim.Gen {
+		return false, errPositionUnconfirmed
+	}
 	// A recovery since the mark was saved has rolled the log back to another generation. Propose the mark's generation, so
 	// that its results are not delivered twice.
 	if mark.Next > 0 && mark.Gen != run.claim.Gen && recoveryIndex < t.role.Consensus.State().Began {

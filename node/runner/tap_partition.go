@@ -121,16 +121,29 @@ func reopenAndVerify(ctx context.Context, tap stream.Tap, name string, firstReco
 	if err != nil {
 		return nil, err
 	}
-	// Opening at a position makes the tap verify that the position belongs to the current input.
-	check, err := tap.Open(ctx, name, firstRecordEnd)
-	if err == nil {
-		err = check.Close()
-	}
-	if err != nil {
+	if err := verifyPosition(ctx, tap, name, firstRecordEnd); err != nil {
 		_ = r.Close() // Nothing was read.
 		return nil, err
 	}
 	return r, nil
+}
+
+// verifyAndReopen is reopenAndVerify for the output of a role with state. Such a tap counts all output before its newest
+// reader as read, so the reader that stays must be opened last.
+func verifyAndReopen(ctx context.Context, tap stream.Tap, name string, firstRecordEnd stream.Position) (stream.Reader, error) {
+	if err := verifyPosition(ctx, tap, name, firstRecordEnd); err != nil {
+		return nil, err
+	}
+	return tap.Open(ctx, name, nil)
+}
+
+// verifyPosition opens a partition at a position, which makes the tap verify that the position belongs to the current input.
+func verifyPosition(ctx context.Context, tap stream.Tap, name string, position stream.Position) error {
+	r, err := tap.Open(ctx, name, position)
+	if err != nil {
+		return err
+	}
+	return r.Close()
 }
 
 // mustReadToEndAgain reports whether the log gave this node a newer claim before it received the checkpoint that marks

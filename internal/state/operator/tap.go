@@ -30,7 +30,6 @@ func (t *outboxTap) Open(_ context.Context, _ string, pos stream.Position) (stre
 	if !t.outbox.seek(n) {
 		return nil, ErrDamaged
 	}
-	t.outbox.setAcked(n)
 	// The new reader will also read the output of any records that arrived after the end of the input, so those no longer
 	// count as unfinished work. Cut clears the flag that says that they do, inputReopened.
 	t.Cut()
