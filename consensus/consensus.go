@@ -137,6 +137,8 @@ type Consensus struct {
 	isLeaving     func() bool                         // Config.Leaving, may be nil
 
 	firstReleaseNodes func(context.Context, *State) []topology.NodeID // Config.FirstRelease, may be nil
+	// electionWon wakes stepDownLoop, since an election changes the State only once its winner can commit.
+	electionWon chan struct{}
 	// applyLock is held while entries are applied or the State is replaced. It is acquired before mu.
 	applyLock chanMutex
 
@@ -231,6 +233,7 @@ func New(c Config) (*Consensus, error) {
 		lastSave:         saveTracker{index: state.Index, logID: state.LogID, hadLargeBacklog: hasLargeBacklog(state)},
 		changed:          make(chan struct{}),
 		moved:            make(chan struct{}),
+		electionWon:      make(chan struct{}, 1),
 	}, nil
 }
 
@@ -425,6 +428,7 @@ func (c *Consensus) maintainVoter(now time.Time) error {
 			c.hooks.reportRareBranch("a leader proposes its first entry again")
 		}
 		v.leaderEntryAt, v.leaderEntryTerm = now, term
+		wait.Notify(c.electionWon)
 		return c.proposeLeaderEntry(v)
 	}
 	return nil

@@ -48,14 +48,13 @@ type stepDownNotice struct {
 // before it has acted, since that may be exactly what hangs.
 func (c *Consensus) stepDownLoop(ctx context.Context) {
 	backoff := wait.Backoff{Min: minStepDownBackoff, Max: maxStepDownBackoff}
-	leadsOthers := func() bool { return c.IsLeader() && len(c.State().Voters) > 1 }
-	for wait.Until(ctx, c.Changed, leadsOthers) == nil && ctx.Err() == nil {
+	for c.awaitLeadingOthers(ctx) == nil {
 		var lastProgress uint64
 		// stalled is how long the orchestrator has made no progress. It adds up the intended sleep times of the loop below instead
 		// of reading the clock, so that a process that was suspended does not count as stalled.
 		var stalled time.Duration
 		// v is this node's running Raft instance.
-		for v := c.currentVoter(); v != nil && leadsOthers(); v = c.currentVoter() {
+		for v := c.currentVoter(); c.leadsOthers(v); v = c.currentVoter() {
 			if next, reason := c.collectLeaderStats(v, stalled).ChooseSuccessor(); next != "" {
 				c.stepDown(v, raft.ServerID(next), reason)
 				_ = wait.Sleep(ctx, backoff.Next()) // The outer loop checks ctx.
@@ -65,8 +64,9 @@ func (c *Consensus) stepDownLoop(ctx context.Context) {
 			if wait.Sleep(ctx, interval) != nil {
 				return
 			}
-			// progressCount returns a counter that grows as long as the orchestrator is working. It is optional.
-			if c.progressCount == nil {
+			// progressCount returns a counter that grows as long as the orchestrator is working. It is optional. The orchestrator
+			// starts only after the leader's first commit.
+			if c.progressCount == nil || !c.IsLeader() {
 				continue
 			}
 			stalled += interval
@@ -75,6 +75,24 @@ func (c *Consensus) stepDownLoop(ctx context.Context) {
 			}
 		}
 	}
+}
+
+// leadsOthers reports whether v, which may be nil, is raft's leader among several voters. It need not have committed an
+// entry, because its very first write may hang.
+func (c *Consensus) leadsOthers(v *voter) bool {
+	return v != nil && v.isRaftLeader() && len(c.State().Voters) > 1
+}
+
+// awaitLeadingOthers blocks until leadsOthers is true or ctx is done.
+func (c *Consensus) awaitLeadingOthers(ctx context.Context) error {
+	for changed := c.Changed(); ctx.Err() == nil && !c.leadsOthers(c.currentVoter()); changed = c.Changed() {
+		select {
+		case <-changed:
+		case <-c.electionWon:
+		case <-ctx.Done():
+		}
+	}
+	return ctx.Err()
 }
 
 // collectLeaderStats collects the measurements for the decision to step down. stalled is the time since the
@@ -156,7 +174,9 @@ func (c *Consensus) stepDown(v *voter, next raft.ServerID, reason string) {
 // serveStepDownRequest handles, on a follower, a leader's request to test the disk or its notice that it is stepping
 // down.
 func (c *Consensus) serveStepDownRequest(from topology.NodeID, req raftRequest) raftResponse {
-	if c.State().Leader != from {
+	v := c.currentVoter()
+	isRaftLeader := v != nil && nodeOfServer(v.leaderID()) == from // The State names a leader only after its first commit.
+	if c.State().Leader != from && !isRaftLeader {
 		return raftResponse{Err: fmt.Sprintf("%s does not lead as far as this node knows", from)}
 	}
 	if !req.TestDisk {

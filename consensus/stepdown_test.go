@@ -76,6 +76,21 @@ func TestUnhealthyLeaderStepsDown(t *testing.T) {
 	}
 }
 
+// The winner of an election sends heartbeats even while the write of its first entry hangs.
+func TestLeaderStepsDownBeforeFirstCommit(t *testing.T) {
+	withTestNetwork(t, func(t *testing.T, net *testNetwork) {
+		ms := net.startCluster(3, 3)
+		defer clearDiskDelays(ms)
+		hung, term := ms[2], ms[0].State().Term
+		hung.diskDelay.Store(int64(time.Hour))
+		hung.currentVoter().campaign()
+		s := awaitState(t, ms[0], 10*time.Second, "with a new leader", func(s *State) bool { return s.Term > term })
+		if s.Leader == hung.node.ID || s.Term < term+2 {
+			t.Errorf("%s leads in term %d, want a successor of %s after term %d", s.Leader, s.Term, hung.node.ID, term+1)
+		}
+	})
+}
+
 // clearDiskDelays lets all pending proposals finish. Raft never responds to one that it commits while it shuts down.
 func clearDiskDelays(ms []*testMember) {
 	for _, m := range ms {
