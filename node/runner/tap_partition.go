@@ -112,10 +112,17 @@ type partitionRun struct {
 
 // reopenAndVerify opens a partition at its start. firstRecordEnd is the position after its first record, from an earlier
 // read. If the tap rejects that position, the input has been replaced, and an error is returned.
-func reopenAndVerify(ctx context.Context, tap stream.Tap, name string, firstRecordEnd stream.Position) (stream.Reader, error) {
+func (t *tapRunner) reopenAndVerify(ctx context.Context, tap stream.Tap, name string, firstRecordEnd stream.Position) (stream.Reader, error) {
 	// A tap that implements Comparer has the method Again, which does both: it verifies the input, and reopens it at its start.
-	if t := connector.TapCapabilitiesOf(tap).Comparer; t != nil {
-		return t.Again(ctx, name, firstRecordEnd)
+	if comparer := connector.TapCapabilitiesOf(tap).Comparer; comparer != nil {
+		return comparer.Again(ctx, name, firstRecordEnd)
+	}
+	// A role with state counts all output before its newest reader as read, so the reader that stays must be opened last.
+	if t.role.state != nil {
+		if err := verifyPosition(ctx, tap, name, firstRecordEnd); err != nil {
+			return nil, err
+		}
+		return tap.Open(ctx, name, nil)
 	}
 	r, err := tap.Open(ctx, name, nil) // Open before checking, to detect an input that is replaced in between.
 	if err != nil {
@@ -126,15 +133,6 @@ func reopenAndVerify(ctx context.Context, tap stream.Tap, name string, firstReco
 		return nil, err
 	}
 	return r, nil
-}
-
-// verifyAndReopen is reopenAndVerify for the output of a role with state. Such a tap counts all output before its newest
-// reader as read, so the reader that stays must be opened last.
-func verifyAndReopen(ctx context.Context, tap stream.Tap, name string, firstRecordEnd stream.Position) (stream.Reader, error) {
-	if err := verifyPosition(ctx, tap, name, firstRecordEnd); err != nil {
-		return nil, err
-	}
-	return tap.Open(ctx, name, nil)
 }
 
 // verifyPosition opens a partition at a position, which makes the tap verify that the position belongs to the current input.

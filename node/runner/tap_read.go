@@ -183,11 +183,7 @@ func (t *tapRunner) openReader(run *partitionRun, tap stream.Tap, cfg *stream.So
 	// If nothing is acked yet, the position is the end of the first record. Start at the beginning, after checking that the
 	// first record still ends there.
 	if cfg.Next == 0 && cfg.Position != nil {
-		reopen := reopenAndVerify
-		if t.role.state != nil {
-			reopen = verifyAndReopen
-		}
-		cfg.Reader, err = reopen(cfg.Quota.Opening(run.ctx), tap, run.part.localName, cfg.Position)
+		cfg.Reader, err = t.reopenAndVerify(cfg.Quota.Opening(run.ctx), tap, run.part.localName, cfg.Position)
 		return err
 	}
 	if !t.role.caps.ReadsOnce && cfg.Next == 0 {
