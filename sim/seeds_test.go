@@ -47,8 +47,12 @@ func TestShrunkScenarios(t *testing.T) {
 		seed       uint64
 		isStateful bool // the seed also generates the pipeline
 	}{
-		"first-record-held-back.txt": {1, false},
-		"recovery-interrupted.txt":   {8700370, true},
+		"first-record-held-back.txt":           {1, false},
+		"recovery-interrupted.txt":             {8700370, true},
+		"recovery-before-first-checkpoint.txt": {8800017, true},
+		"shard-moves-during-retry.txt":         {8800023, true},
+		"restart-after-new-generation.txt":     {8800032, true},
+		"first-write-of-leader-hangs.txt":      {8800168, true},
 	} {
 		t.Run(file, func(t *testing.T) {
 			text, err := os.ReadFile(filepath.Join("testdata", "shrunk", file))
