@@ -382,7 +382,7 @@ func (h *cachingHandler) resolveAll(ctx context.Context, lines iter.Seq[*lineReq
 // resolve obtains the result of a line, from the cache or by a call.
 func (h *cachingHandler) resolve(ctx context.Context, l *lineRequest) {
 	h.beginLine(l)
-	h.endLine(ctx, l, h.lookUpOrCall(ctx, l))
+	h.endLine(l, h.lookUpOrCall(ctx, l))
 }
 
 // beginLine prepares a line for its lookup. endLine must follow.
@@ -395,7 +395,7 @@ func (h *cachingHandler) beginLine(l *lineRequest) {
 }
 
 // endLine completes a line, whose error is err.
-func (h *cachingHandler) endLine(ctx context.Context, l *lineRequest, err error) {
+func (h *cachingHandler) endLine(l *lineRequest, err error) {
 	l.err = err
 	if h.document == nil || !h.document.Merge { // Only a merge has a document to drop.
 		l.outs = slices.DeleteFunc(l.outs, func(o stream.Out) bool { return o.Port == portDrop })
@@ -403,7 +403,6 @@ func (h *cachingHandler) endLine(ctx context.Context, l *lineRequest, err error)
 	if l.releaseSlot != nil {
 		l.releaseSlot()
 	}
-	h.reportCall(ctx, l)
 	l.recordCalls.Add(l.record.Calls.Take(responsecache.AllCalls))
 }
 
@@ -452,9 +451,7 @@ func (h *cachingHandler) callAndStore(ctx context.Context, l *lineRequest, rejec
 // responseToStore checks the result of a line's call, and returns its encoding. If the result must not be cached, it
 // releases the line's key and returns nil. It sets l.err if the response is unusable.
 func (h *cachingHandler) responseToStore(ctx context.Context, l *lineRequest) []byte {
-	if l.err == nil {
-		l.err = h.responses.checkOutputs(ctx, &l.record, l.outs)
-	}
+	h.checkAndReportCall(ctx, l)
 	isUsable := l.err == nil && !h.causesDeadLetter(l.outs)
 	if isUsable && h.audit.err() == nil && h.versions.IsStillCurrent(l.version) {
 		response := remember.EncodeResponse(l.outs, &l.record)
@@ -506,10 +503,9 @@ func (h *cachingHandler) decodeInto(l *lineRequest, stored []byte) (err error) {
 
 // callAndCheck makes the call for a line, and fails if the key accept rejects the response.
 func (h *cachingHandler) callAndCheck(ctx context.Context, l *lineRequest) error {
-	if err := h.callWithSlot(ctx, l); err != nil {
-		return err
-	}
-	return h.responses.checkOutputs(ctx, &l.record, l.outs)
+	l.err = h.callWithSlot(ctx, l)
+	h.checkAndReportCall(ctx, l)
+	return l.err
 }
 
 // callWithSlot makes the call for a line, once a call slot is free and the rate limit allows it.

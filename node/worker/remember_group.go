@@ -110,14 +110,14 @@ func (h *cachingHandler) resolveGroup(ctx context.Context, lines []*lineRequest)
 	isQuick, _ := h.callSpeed()
 	var group sync.WaitGroup
 	for _, l := range others {
-		group.Go(func() { h.endLine(ctx, l, h.lookUpOrCall(ctx, l)) })
+		group.Go(func() { h.endLine(l, h.lookUpOrCall(ctx, l)) })
 	}
 	if isQuick && len(misses) > 1 {
 		h.callGroup(ctx, misses)
 		h.storeGroup(ctx, misses)
 	} else { // The group may have been formed during a run of hits, and the program may be slow.
 		for _, l := range misses {
-			group.Go(func() { h.endLine(ctx, l, h.callAndStore(ctx, l, nil)) })
+			group.Go(func() { h.endLine(l, h.callAndStore(ctx, l, nil)) })
 		}
 	}
 	group.Wait()
@@ -148,7 +148,7 @@ func (h *cachingHandler) lookUpGroup(ctx context.Context, lines []*lineRequest) 
 		switch status := lookups[i].Status; {
 		case status == responsecache.Hit && h.decodeInto(l, lookups[i].Response) == nil && h.responses.checkOutputs(ctx, &l.record, l.outs) == nil:
 			h.calls.cacheHits.Add(1)
-			h.endLine(ctx, l, nil)
+			h.endLine(l, nil)
 		case status != responsecache.Miss:
 			l.outs, others = nil, append(others, l)
 		case l.record.Header[headerPath] != "" && h.cacheKeyFields.CacheKey(&l.record) != l.key: // Release 0.5.0 used another key.
@@ -244,6 +244,6 @@ func (h *cachingHandler) storeGroup(ctx context.Context, lines []*lineRequest) {
 		}
 	}
 	for _, l := range lines {
-		h.endLine(ctx, l, l.err)
+		h.endLine(l, l.err)
 	}
 }

@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"weir/internal/base/wait"
+	"weir/internal/failure/breaker"
 	"weir/internal/responsecache"
 	"weir/internal/worker/remember"
 	"weir/stream"
@@ -242,6 +243,30 @@ func TestSlowStoreDelaysOutputsButNotCalls(t *testing.T) {
 		lines.Go(func() { _ = h.handle(t.Context(), makeRecord(line), em) })
 	}
 	lines.Wait()
+}
+
+// successCounter is a breaker.Guard that counts the successful calls.
+type successCounter struct {
+	fixedGuard
+	successes int
+}
+
+func (c *successCounter) Succeeded(*stream.Record) { c.successes++ }
+
+// A success that waited for a slow store would close a breaker that later calls have opened.
+func TestSuccessIsReportedBeforeItIsStored(t *testing.T) {
+	memory, guard, beforeStore := newMapCache(), new(successCounter), 0
+	memory.beforeStore = func() { beforeStore = guard.successes }
+	handler, err := HTTP(HTTPConfig{URL: startCountingServer(t), Capacity: 1, Remember: fixedRemember(1)})
+	h := runCachingHandler(t, handler, err, memory.open)
+	for range 2 { // The second is a cache hit.
+		if err := h.handle(breaker.WithGuard[stream.Record](t.Context(), guard), makeRecord("a"), new(fakeEmitter)); err != nil {
+			t.Fatal(err)
+		}
+	}
+	if beforeStore != 1 || guard.successes != 1 {
+		t.Errorf("got %d successes before the store and %d in all, want 1 and 1", beforeStore, guard.successes)
+	}
 }
 
 // A crash would repeat every call whose response is not stored yet.

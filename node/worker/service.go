@@ -35,9 +35,13 @@ func (h *cachingHandler) CalledService() (breaker.Service, bool) {
 	return s, true
 }
 
-// reportCall tells the role's breaker if a line has had a successful call. A cache hit does not show that the service works.
-func (h *cachingHandler) reportCall(ctx context.Context, l *lineRequest) {
-	if l.err == nil && !l.calledAt.IsZero() && !h.causesDeadLetter(l.outs) && !jsonl.IsBlank(l.record.Body) {
+// checkAndReportCall sets l.err if the key accept rejects the response to a line's call, and tells the role's breaker of a
+// success. It must precede the storing of the response, during which later calls may fail and open the breaker.
+func (h *cachingHandler) checkAndReportCall(ctx context.Context, l *lineRequest) {
+	if l.err == nil {
+		l.err = h.responses.checkOutputs(ctx, &l.record, l.outs)
+	}
+	if l.err == nil && !h.causesDeadLetter(l.outs) && !jsonl.IsBlank(l.record.Body) {
 		guard, _ := breaker.GuardOf[stream.Record](ctx)
 		guard.Succeeded(&l.record)
 	}
