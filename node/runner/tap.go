@@ -42,7 +42,8 @@ var (
 	errClaimLost   = errors.New("the partition belongs to another node")
 	errRestartRead = errors.New("the partition begins again")
 	// errPositionUnconfirmed ends a read that started without a leader, and found that its position does not match the
-	// input. The input may have been replaced, or this node's copy of the position may be out of date. Only a leader can tell.
+	// input, or the generation that a role has saved with its state. The input may have been replaced, or this node's copy of
+	// the position may be out of date. Only a leader can tell.
 	errPositionUnconfirmed = errors.New("the position waits for a leader")
 )
 
