@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"io"
+	"slices"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
@@ -65,6 +66,38 @@ func TestRecordsUseTheirAttemptsOnlyAtTheEndOfTheInput(t *testing.T) {
 			early := dead.Load()
 			if time.Sleep(time.Minute); early != 0 || dead.Load() != tc.wantDead {
 				t.Errorf("%s: got %d dead letters before the input ended and %d after, want 0 and %d", name, early, dead.Load(), tc.wantDead)
+			}
+		})
+	}
+}
+
+// Bad records that fail in groups return only after their backoff, when the good ones have finished. They are not the tail of the
+// input, so they must become dead letters long before rule 5 stops the run.
+func TestStretchOfBadRecordsInGroupsFinishes(t *testing.T) {
+	const records, badRecords = 1000, 200
+	for firstBad := uint64(400); firstBad < 420; firstBad++ {
+		synctest.Test(t, func(t *testing.T) {
+			r, budget := newTestRig(t), NewBudget(0)
+			defer r.stop()
+			var dead atomic.Int32
+			isBad := func(rec Record) bool { return rec.ID.Seq >= firstBad && rec.ID.Seq < firstBad+badRecords }
+			tap := r.outlet("tap", budget, "", "call")
+			call := r.inlet(InletConfig{
+				Role: "call", Budget: budget, Backoff: Backoff{}.OrDefault(), HandlerLoops: 2, Procs: 2,
+				Breaker: &breaker.Config{Policy: breaker.StopWhenStalled},
+				Handler: handlerFunc(func(_ context.Context, b *Batch) error {
+					if time.Sleep(100 * time.Microsecond); slices.ContainsFunc(b.Records, isBad) {
+						return errors.New("bad")
+					}
+					return nil
+				}),
+				Dead: func(context.Context, Letter) error { dead.Add(1); return nil },
+			})
+			r.link(tap, "tap", "call", call, "n0")
+			r.source(tap, budget, &numberedReader{n: records})
+			time.Sleep(time.Minute) // virtual time
+			if got := dead.Load(); got != badRecords {
+				t.Errorf("bad records from %d: got %d dead letters, want %d", firstBad, got, badRecords)
 			}
 		})
 	}
