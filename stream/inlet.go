@@ -52,6 +52,7 @@ type Inlet struct {
 	keyed           keyedIntake
 	assembly        *assemblyIntake // nil unless the role is a merge or is ordered
 	pool            handlerPool
+	exclusive       exclusiveRun // keeps all other records away from one that may crash the node
 
 	admission admissionRules // decides whether a call may start
 	pause     pauseRule
@@ -146,6 +147,7 @@ func (in *Inlet) connectParts() {
 	}
 	in.keyed = keyedIntake{cfg: &in.cfg, links: in.links, lock: lock, wake: wakeLoop}
 	in.linger = lingerState{delay: in.cfg.Linger, lock: lock, onEnd: wakeLoop}
+	in.exclusive = exclusiveRun{lock: lock, onEnd: wakeLoop}
 	in.failures = failureHistory{lock: lock}
 	in.health.sink, _ = in.cfg.Handler.(*SinkHandler)
 	in.repeats = repeatTracker{cost: &in.callCost, outlet: in.cfg.Outlet, highWaters: new(highWaters)}
@@ -262,7 +264,8 @@ func (in *Inlet) removeLinkLocked(r *Receiver) {
 	in.credit.removeLink(r.takenBelow, r.creditLimit)
 	in.keyed.dropLink(r)
 	r.setCancelled(rangeSet{{Hi: r.nextSeq}}) // all records received so far are orphans now
-	in.queue.dropLink(r, in.cfg.Budget)
+	in.dropQueuedRecords(r)
+	in.exclusive.onLinkClosed(r)
 	in.stealer.cancelLinkTasks(r)
 	if in.links[r.key] == r {
 		delete(in.links, r.key)

@@ -61,7 +61,7 @@ func (in *Inlet) intakeState() intakeState {
 //   - A sink is waiting for a larger batch.
 func (in *Inlet) isIntakeBlocked() bool {
 	return in.admission.allowance(in.intakeState()) == 0 ||
-		in.keyed.isolation.batch != nil || in.stealer.isSaturated() || in.linger.active
+		in.keyed.isolation.batch != nil || in.exclusive.isActive() || in.stealer.isSaturated() || in.linger.active
 }
 
 // queuedSince reports whether there are records to take, and since when they have been waiting.
@@ -69,10 +69,19 @@ func (in *Inlet) queuedSince() (since time.Time, hasQueued bool) {
 	switch {
 	case len(in.keyed.ready) > 0:
 		return in.keyed.readySince, true
+	case in.pool.busyRecords > 0 && in.queue.isHeadExclusive(): // the record waits until all calls have returned
 	case len(in.queue) > 0:
 		return in.queue[0].receivedAt, true
 	}
 	return since, false
+}
+
+// dropQueuedRecords drops the records of a link that no handler has taken. The caller must hold in.mu.
+func (in *Inlet) dropQueuedRecords(r *Receiver) {
+	if in.queue.isHeadExclusive() { // Other links' records may have been waiting only for that one.
+		in.dispatchCond.Signal()
+	}
+	in.queue.dropLink(r, in.cfg.Budget)
 }
 
 // handlerLoop repeatedly takes a batch, passes it to the handler, and acks or retries its records.
@@ -222,6 +231,11 @@ func (in *Inlet) fillFromReceived(rb *receivedBatch, b *Batch, now time.Time) bo
 			rb.remaining = 0
 			break
 		}
+		isExclusive := rb.isNextExclusive()
+		if isExclusive && in.pool.busyRecords+b.Len() > 0 {
+			more = false
+			break
+		}
 		// Correct the record's attempt number if its sender has missed a failure, or if it is already known as a dead letter.
 		in.failures.counts.raiseAttempt(&rb.rec)
 		in.failures.dead.raiseAttempt(&rb.rec)
@@ -232,6 +246,11 @@ func (in *Inlet) fillFromReceived(rb *receivedBatch, b *Batch, now time.Time) bo
 			break
 		}
 		taken++
+		if isExclusive && b.Len() > 0 {
+			in.exclusive.start(b)
+			more = false
+			break
+		}
 	}
 	r := rb.receiver
 	if taken > 0 {
@@ -308,6 +327,7 @@ func (in *Inlet) releaseBatch(b *Batch) {
 	in.pool.busyRecords -= len(b.Records)
 	in.keyed.releaseLanes(b)
 	in.breaker.endProbe(b)
+	in.exclusive.onBatchReleased(b)
 	if in.keyed.isolation.batch == b {
 		in.keyed.isolation.finish()
 		in.dispatchCond.Signal()

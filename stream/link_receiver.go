@@ -125,6 +125,7 @@ type Receiver struct {
 	closed         bool
 	claimCache     claimCache // tap partitions whose fencing token was found current since the last batch
 	steal          linkStealState
+	exclusiveSeq   *uint64 // the latest record for which the sender has requested an exclusive run, or nil
 
 	mu            sync.Mutex // protects the fields below, which the ack writer sends next
 	creditUpdate  wire.Ack   // only Taken and Limit are set
@@ -132,6 +133,8 @@ type Receiver struct {
 	ackedSeqs     rangeSet
 	nacks         []wire.Nack
 	pendingFrames []byte // encoded frames for crash isolation (TRIAL) and work stealing (SHARE)
+	// framesAfterAcks are encoded frames that the sender must not read before the pending acks and nacks.
+	framesAfterAcks []byte
 }
 
 func newReceiver(in *Inlet, l *Incoming, from topology.NodeID, stop context.CancelCauseFunc) *Receiver {
@@ -241,6 +244,8 @@ func (r *Receiver) handleControlFrame(t wire.Type, body []byte) error {
 			return fmt.Errorf("taken-ack: %w", err)
 		}
 		return r.handleTakenAck(c.Below)
+	case t == wire.TypeTrial:
+		return r.handleTrialFrame(body)
 	case t == wire.TypeStanding: // the sender's assessment of this node's health
 		s, err := wire.ParseStanding(body)
 		if err != nil {
@@ -284,14 +289,14 @@ func (r *Receiver) waitUntilReadable(ctx context.Context) error {
 
 // canReadBatch reports whether the link may read its next batch. It normally may once all records of the previous batch
 // are taken. A sink also reads ahead while little is queued, so that everything that arrives during one Write goes into
-// the next. Work stealing and fast programs read ahead too.
+// the next. Work stealing, fast programs and the end of an exclusive run read ahead too.
 func (r *Receiver) canReadBatch() bool {
 	in := r.inlet
 	in.mu.Lock()
 	defer in.mu.Unlock()
 	// A role with Serial set is a sink. While it lingers, it delays its next Write to collect a larger batch.
 	hasCapacity := r.bufferedBytes == 0 || in.cfg.Serial && (r.bufferedBytes < sinkReadAheadBytes || in.linger.active || in.queue.needsMoreLargeRecords()) ||
-		in.stealer.shouldReadAhead() || r.shouldFillBatch()
+		in.stealer.shouldReadAhead() || r.shouldFillBatch() || in.exclusive.awaitsConfirmation(r)
 	return hasCapacity && in.keyed.canReadLink(r)
 }
 
@@ -462,6 +467,8 @@ func (r *Receiver) appendPendingFrames(b []byte, overBudget bool) []byte {
 		handled, acked = handled[n:], acked[m:]
 	}
 	r.nacks, r.handledSeqs, r.ackedSeqs = r.nacks[:0], r.handledSeqs[:0], r.ackedSeqs[:0]
+	b = append(b, r.framesAfterAcks...)
+	r.framesAfterAcks = nil
 	return b
 }
 

@@ -347,6 +347,8 @@ func (s *Sender) takePending(frames []byte) (*batchBuffer, topology.Compression,
 		s.suspects.confirmedBelow = s.takenBelow
 		frames = wire.TakenAck{Below: s.takenBelow}.Append(frames)
 	}
+	frames = append(frames, s.suspects.trialFrames...)
+	s.suspects.trialFrames = nil
 	if s.feedsBufferedSink() && s.shouldSendFlush() {
 		frames = wire.AppendFlush(frames)
 	}

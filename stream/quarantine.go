@@ -19,7 +19,8 @@ import (
 //     result, is an ordinary record again.
 //  3. A suspect whose node dies again is isolated, which means that it is sent only to a node without other suspects.
 //  4. Once a record has been the only suspect on as many lost nodes as the role allows attempts, it is pending. A pending
-//     suspect is not sent anywhere until it is clear whether those nodes died, or were only unreachable.
+//     suspect is not sent anywhere until it is clear whether those nodes died, or were only unreachable. On the last of
+//     those nodes, it must have been the only record of any sender (quarantine_exclusive.go).
 //  5. If they died, the record is poison. The next receiver turns it into a dead letter without calling the handler.
 //
 // A record is "taken" when it leaves the receiver's queue for a handler, and the receiver reports that to the sender.
@@ -124,6 +125,7 @@ type linkSuspects struct {
 	appendedBelow  uint64 // link sequence number after the last suspect that was queued for sending
 	writtenBelow   uint64 // link sequence number after the last suspect that was written to the stream
 	confirmedBelow uint64 // link sequence number in the last TAKEN-ACK sent
+	trialFrames    []byte // encoded TRIAL frames that are yet to be written
 }
 
 // queuedCount returns the number of suspects that are on no link.
@@ -146,7 +148,15 @@ func (q *quarantine) recordSent(s *Sender, crashes *crashHistory) {
 	s.suspects.count++
 	s.suspects.hasIsolated = crashes.state == stateIsolated
 	s.suspects.appendedBelow = s.window.next
+	if s.suspects.hasIsolated && q.isOneCrashFromLimit(crashes) {
+		s.sendTrialFrame(wire.Trial{Seq: s.window.next - 1})
+	}
 	q.inflight++
+}
+
+// isOneCrashFromLimit reports whether one more death would make a record poison.
+func (q *quarantine) isOneCrashFromLimit(crashes *crashHistory) bool {
+	return uint64(len(crashes.deaths))+1 == q.maxAttempts
 }
 
 // recordHandled updates the counts after a record on the link s was handled or came back. It does nothing unless the
@@ -204,10 +214,12 @@ func (c *closedLinkClassifier) classify(entry *windowEntry, seq uint64) *crashHi
 		crashes.isQuarantined() && seq >= c.sender.suspects.confirmedBelow:
 		return crashes
 	case crashes.isQuarantined():
-		crashes.state = stateIsolated
-		if c.singleSuspect {
+		// The last death counts only in an exclusive run, and only an isolated suspect gets one.
+		mayCount := crashes.state == stateIsolated || !c.sender.edge.quarantine.isOneCrashFromLimit(crashes)
+		if c.singleSuspect && mayCount {
 			crashes.recordDeath(c.sender)
 		}
+		crashes.state = stateIsolated
 		return crashes
 	// The remaining cases are for a record that was no suspect. A non-nil history means that it was exposed before. A record
 	// of a keyed edge skips stateSuspect: it is exposed by the first death, and isolated by the second.

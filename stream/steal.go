@@ -405,7 +405,7 @@ func (ws *workStealer) returnQueued(r *Receiver) {
 	if count == 0 || in.pause.isOn || in.pool.busyRecords == 0 || ws.handlerHasSpareCapacity() && !in.isIntakeBlocked() {
 		return
 	}
-	in.queue.dropLink(r, in.cfg.Budget)
+	in.dropQueuedRecords(r)
 	r.sendShare(wire.Share{Kind: wire.ShareReturned, ID: r.takenBelow, Count: count}) // ID is the first returned record
 	r.steal.recalled = true
 	ws.responsePending = true

@@ -4,7 +4,7 @@
 //
 // A link is one bidirectional stream, which the sender of the records opens:
 //
-//	sender   → HELLO, then any of BATCH, PART, LOW-WATER, TAKEN-ACK, CANCEL, FLUSH, SHARE, STANDING, PAUSE, INPUT-END
+//	sender   → HELLO, then any of BATCH, PART, LOW-WATER, TAKEN-ACK, TRIAL, CANCEL, FLUSH, SHARE, STANDING, PAUSE, INPUT-END
 //	receiver → HELLO-OK or HELLO-ERR, then any of ACK, NACK, WINDOW, TRIAL, SHARE, VITALS, PAUSE, INPUT-END
 //
 // BATCH and PART carry the records, and all others are control frames. SHARE coordinates work stealing, TRIAL announces
@@ -311,7 +311,10 @@ func ParseTakenAck(body []byte) (TakenAck, error) {
 
 // Trial marks the start or the end of an isolation run, in which a record that may have crashed a node is handled
 // alone. A merge or an ordered role sends it when it passes such a record to its handler, and again when the handler
-// returns. Only these roles need it: they hold records back, so the sender cannot otherwise know when one is handled.
+// returns. These roles hold records back, so the sender cannot otherwise know when one is handled.
+//
+// On other edges, the sender starts the exchange: it requests that a record be handled alone. The receiver reports the end,
+// and the sender confirms that by repeating the frame.
 type Trial struct {
 	Seq  uint64 // link sequence number of the record
 	Over bool   // the handler has returned
