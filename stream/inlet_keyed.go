@@ -40,6 +40,9 @@ type keyedIntake struct {
 	backoff        sharedBackoff   // for records whose handler returned Retry, a transient error
 	assembledBytes int             // size of the queued records from a merge or an ordered role, which belong to no link
 	isolation      isolationRunner // isolates records that are suspected of crashing nodes; used only by a merge or an ordered role
+
+	// isHeadExclusive is set if the latest batch stopped before a ready record that needs an exclusive run.
+	isHeadExclusive bool
 }
 
 // queuedRecord is a record that waits in the queue of its slot.
@@ -69,7 +72,9 @@ func (qr *queuedRecord) size() int {
 // fillBatch fills b first from the slot queues, and then with newly received records, which pass through admitRecord.
 func (k *keyedIntake) fillBatch(b *Batch, now time.Time) {
 	k.fillFromReady(b)
-	b.inlet.fillFromQueue(b, now)
+	if !k.isHeadExclusive && !b.inlet.exclusive.isActive() {
+		b.inlet.fillFromQueue(b, now)
+	}
 }
 
 // admitRecord adds the next record of the received frame rb to b, or queues it in its slot. It reports false if it
@@ -149,6 +154,7 @@ func (k *keyedIntake) accountQueued(qr *queuedRecord, sign int) {
 
 // fillFromReady moves runnable records from the ready slots into b.
 func (k *keyedIntake) fillFromReady(b *Batch) {
+	k.isHeadExclusive = false
 	for len(k.ready) > 0 && b.hasCapacity() && !b.runsAlone {
 		slot := k.ready[0]
 		queue := &k.slots[slot]
@@ -160,6 +166,11 @@ func (k *keyedIntake) fillFromReady(b *Batch) {
 			k.scheduleSlot(slot)
 			continue
 		}
+		isExclusive := qr.receiver != nil && qr.receiver.isExclusive(qr.tracker.seq)
+		if isExclusive && b.inlet.pool.busyRecords+b.Len() > 0 {
+			k.isHeadExclusive = true
+			return
+		}
 		// An earlier delivery of the record may have become a dead letter since this copy was queued. If so, raise its
 		// attempt number, so that it gets a batch of its own, in which it is recognized.
 		b.inlet.failures.dead.raiseAttempt(&qr.rec)
@@ -170,9 +181,12 @@ func (k *keyedIntake) fillFromReady(b *Batch) {
 		if len(b.Records) > 0 && (singleOnly || b.isFromOtherSource(&qr.rec)) {
 			return
 		}
-		b.runsAlone, b.hasSuspects = singleOnly, suspect
+		b.runsAlone, b.hasSuspects = singleOnly, suspect || isExclusive
 		if b.addQueued(&qr); seqpath.Path(qr.rec.Trail).TombstoneKind() == 0 {
 			k.markBusy(&qr.rec, b)
+			if isExclusive {
+				b.inlet.exclusive.start(b)
+			}
 		}
 		queue.removeAt(i)
 		k.accountQueued(&qr, -1)

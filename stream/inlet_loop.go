@@ -11,6 +11,7 @@ import (
 	"weir/internal/base/wait"
 	"weir/stream/internal/idpath"
 	"weir/stream/internal/seqpath"
+	"weir/stream/wire"
 )
 
 // The handler loops of an inlet are the goroutines that run its handler. Each one repeats takeBatch → Handler.Handle →
@@ -67,9 +68,10 @@ func (in *Inlet) isIntakeBlocked() bool {
 // queuedSince reports whether there are records to take, and since when they have been waiting.
 func (in *Inlet) queuedSince() (since time.Time, hasQueued bool) {
 	switch {
+	case in.pool.busyRecords > 0 && in.keyed.isHeadExclusive: // the record waits until all calls have returned
 	case len(in.keyed.ready) > 0:
 		return in.keyed.readySince, true
-	case in.pool.busyRecords > 0 && in.queue.isHeadExclusive(): // the record waits until all calls have returned
+	case in.pool.busyRecords > 0 && in.queue.isHeadExclusive(): // likewise
 	case len(in.queue) > 0:
 		return in.queue[0].receivedAt, true
 	}
@@ -250,6 +252,9 @@ func (in *Inlet) fillFromReceived(rb *receivedBatch, b *Batch, now time.Time) bo
 			in.exclusive.start(b)
 			more = false
 			break
+		}
+		if isExclusive { // The record waits in its slot's queue, or needs no call.
+			rb.receiver.sendTrialFrame(wire.Trial{Seq: *rb.receiver.exclusiveSeq, Over: true})
 		}
 	}
 	r := rb.receiver

@@ -289,15 +289,15 @@ func (r *Receiver) waitUntilReadable(ctx context.Context) error {
 
 // canReadBatch reports whether the link may read its next batch. It normally may once all records of the previous batch
 // are taken. A sink also reads ahead while little is queued, so that everything that arrives during one Write goes into
-// the next. Work stealing, fast programs and the end of an exclusive run read ahead too.
+// the next. Work stealing and fast programs read ahead too, and so does an exclusive run that awaits a frame.
 func (r *Receiver) canReadBatch() bool {
 	in := r.inlet
 	in.mu.Lock()
 	defer in.mu.Unlock()
 	// A role with Serial set is a sink. While it lingers, it delays its next Write to collect a larger batch.
 	hasCapacity := r.bufferedBytes == 0 || in.cfg.Serial && (r.bufferedBytes < sinkReadAheadBytes || in.linger.active || in.queue.needsMoreLargeRecords()) ||
-		in.stealer.shouldReadAhead() || r.shouldFillBatch() || in.exclusive.awaitsConfirmation(r)
-	return hasCapacity && in.keyed.canReadLink(r)
+		in.stealer.shouldReadAhead() || r.shouldFillBatch()
+	return hasCapacity && in.keyed.canReadLink(r) || in.exclusive.awaitsConfirmation(r)
 }
 
 // shouldFillBatch reports whether the role runs fast programs, and fewer records are queued than fit into one of their

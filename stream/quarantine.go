@@ -57,7 +57,8 @@ type crashHistory struct {
 	deaths            []nodeDeath // nodes that died with this record as their only suspect; one per incarnation
 	stabilityDeadline time.Time   // for a pending suspect: when it stops waiting for stable links
 	// isolation is used instead of state on an edge to a merge or an ordered role, where state stays stateExposed. A sender
-	// cannot hold back a record for which such a role waits, so there the receiver runs each suspect alone.
+	// cannot hold back a record for which such a role waits, so there the receiver runs each suspect alone. On other edges,
+	// it only records whether the latest exclusive run has ended.
 	isolation isolationState
 }
 
@@ -149,6 +150,7 @@ func (q *quarantine) recordSent(s *Sender, crashes *crashHistory) {
 	s.suspects.hasIsolated = crashes.state == stateIsolated
 	s.suspects.appendedBelow = s.window.next
 	if s.suspects.hasIsolated && q.isOneCrashFromLimit(crashes) {
+		crashes.isolation.survived = false
 		s.sendTrialFrame(wire.Trial{Seq: s.window.next - 1})
 	}
 	q.inflight++
@@ -215,7 +217,8 @@ func (c *closedLinkClassifier) classify(entry *windowEntry, seq uint64) *crashHi
 		return crashes
 	case crashes.isQuarantined():
 		// The last death counts only in an exclusive run, and only an isolated suspect gets one.
-		mayCount := crashes.state == stateIsolated || !c.sender.edge.quarantine.isOneCrashFromLimit(crashes)
+		ranAlone := crashes.state == stateIsolated && !crashes.isolation.survived
+		mayCount := ranAlone || !c.sender.edge.quarantine.isOneCrashFromLimit(crashes)
 		if c.singleSuspect && mayCount {
 			crashes.recordDeath(c.sender)
 		}
@@ -357,10 +360,11 @@ func (in *Inlet) waitForTakenAck(b *Batch) bool {
 	defer timeout.Stop()
 	in.mu.Lock()
 	defer in.mu.Unlock()
-	for r.confirmedBelow <= last.seq && !r.closed && !in.closed {
+	isConfirmed := func() bool { return r.confirmedBelow > last.seq && !in.exclusive.awaitsConfirmation(r) }
+	for !isConfirmed() && !r.closed && !in.closed {
 		in.suspectsCond.Wait()
 	}
-	if r.confirmedBelow > last.seq {
+	if isConfirmed() {
 		return true
 	}
 	in.cfg.Hooks.Sometimes("a link ends before its suspect is cleared")

@@ -107,6 +107,8 @@ func TestExclusiveRunSharesNodeWithNoRecord(t *testing.T) {
 				close(release)
 				synctest.Wait()
 				one.sendTakenAck(1)
+				h.want("the sender may not know of the start", "a")
+				one.sendFrame(wire.Trial{}.Append(nil))
 				time.Sleep(time.Second)
 				h.want("the sender may not know the result", "a B")
 				end(one)

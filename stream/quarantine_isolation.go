@@ -76,8 +76,8 @@ func (c *closedLinkClassifier) classifyForAssemblingRole(crashes *crashHistory, 
 	return crashes
 }
 
-// handleTrialFrame applies a TRIAL frame, which announces the start or the end of an isolation run. It confirms a frame that
-// announces the end of an exclusive run.
+// handleTrialFrame applies a TRIAL frame, which announces the start or the end of an isolation run. It also applies and confirms
+// those of an exclusive run.
 func (s *Sender) handleTrialFrame(body []byte) error {
 	t, err := wire.ParseTrial(body)
 	if err != nil {
@@ -85,9 +85,8 @@ func (s *Sender) handleTrialFrame(body []byte) error {
 	}
 	s.outlet.mu.Lock()
 	defer s.outlet.mu.Unlock()
-	if k := s.edge.keyed; t.Over && (k == nil || !k.key.Gathers()) { // the edge leads to no merge or ordered role
+	if k := s.edge.keyed; k == nil || !k.key.Gathers() { // the edge leads to no merge or ordered role
 		s.sendTrialFrame(t)
-		return nil
 	}
 	if t.Seq < s.window.base || t.Seq >= s.window.next {
 		return nil

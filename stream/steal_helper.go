@@ -69,7 +69,7 @@ func (ws *workStealer) startRemoteExecution(r *Receiver, m wire.Share) error {
 	// The role must be running, and have work stealing enabled. The zero Sharing disables it.
 	canHelp := ws.ctx != nil && !in.pause.isOn && !in.halt.isActive() && in.cfg.Sharing != Sharing{} && in.cfg.Outlet != nil
 	atCapacity := ws.remoteExecutions >= ws.concurrency() || in.pool.busyRecords+len(records) > in.cfg.Capacity
-	isReserved := in.exclusive.isActive() || in.queue.isHeadExclusive() // for a record that may crash the node
+	isReserved := in.exclusive.isActive() || in.queue.isHeadExclusive() || in.keyed.isHeadExclusive // for a record that may crash the node
 	if !canHelp || isReserved || len(records) == 0 || atCapacity || !in.cfg.Budget.reserveForStolenTask(int64(len(m.Data))) {
 		r.sendShare(response)
 		return nil

@@ -313,8 +313,8 @@ func ParseTakenAck(body []byte) (TakenAck, error) {
 // alone. A merge or an ordered role sends it when it passes such a record to its handler, and again when the handler
 // returns. These roles hold records back, so the sender cannot otherwise know when one is handled.
 //
-// On other edges, the sender starts the exchange: it requests that a record be handled alone. The receiver reports the end,
-// and the sender confirms that by repeating the frame.
+// On other edges, the sender starts the exchange: it requests that a record be handled alone. The receiver reports the start
+// and the end, and the sender confirms each by repeating the frame.
 type Trial struct {
 	Seq  uint64 // link sequence number of the record
 	Over bool   // the handler has returned
