@@ -24,6 +24,9 @@ const (
 	// as halted, or a link as silent.
 	minWriteDelay = 500 * time.Microsecond
 	maxWriteDelay = 50 * time.Millisecond
+	// maxDelayedCallTime is the duration of a call from which nothing is delayed. Such calls cause few packets, and work stealing
+	// needs several prompt exchanges to keep their nodes busy.
+	maxDelayedCallTime = time.Second
 	// largeBatchBytes is the size from which a batch ends the receiver's delay, since its sender may soon need a WINDOW frame.
 	largeBatchBytes = minReceiveWindow / 2
 )
@@ -33,9 +36,10 @@ type writeDelay struct{ nanos atomic.Int64 }
 
 // update is called with Inlet.mu held whenever a call starts or ends.
 func (d *writeDelay) update(p *handlerPool, hasPeers bool) {
-	delay := min(min(p.serviceTime, p.lastBatchTime)/writeDelayDivisor, maxWriteDelay)
+	callTime := min(p.serviceTime, p.lastBatchTime)
+	delay := min(callTime/writeDelayDivisor, maxWriteDelay)
 	servesJobs := p.cfg.Outlet != nil && p.cfg.Outlet.cfg.Stamp != nil // A client waits for each job.
-	isWorthwhile := hasPeers && p.loops-p.idle >= minCallsForWriteDelay && delay >= minWriteDelay
+	isWorthwhile := hasPeers && p.loops-p.idle >= minCallsForWriteDelay && delay >= minWriteDelay && callTime < maxDelayedCallTime
 	if servesJobs || !isWorthwhile {
 		delay = 0
 	}
