@@ -53,6 +53,8 @@ func TestShrunkScenarios(t *testing.T) {
 		"shard-moves-during-retry.txt":         {8800023, true},
 		"restart-after-new-generation.txt":     {8800032, true},
 		"first-write-of-leader-hangs.txt":      {8800168, true},
+		"poison-of-other-tap.txt":              {1, false},
+		"poison-during-keyed-retry.txt":        {1, false},
 	} {
 		t.Run(file, func(t *testing.T) {
 			text, err := os.ReadFile(filepath.Join("testdata", "shrunk", file))

@@ -59,7 +59,7 @@ func (c *attemptChecker) observe(e *Event) {
 		// A record may crash limit+2 nodes, because its first two crashes need not count as attempts. The first only makes
 		// it a suspect, and at the second the node may have held other suspects too. Crash counts start over when a partition
 		// is opened, so a copy of the record that the node received before that is ignored.
-		if c.crashedNode = e.Node; c.busyFaults > 0 || c.receivedAt(e) < c.openedAt[e.Record>>RecordBits] {
+		if c.crashedNode = e.Node; c.busyFaults > 0 || c.lastReceipt(e).At < c.openedAt[e.Record>>RecordBits] {
 			return
 		}
 		c.run.checkCounts["F24"]++
@@ -98,18 +98,18 @@ func (c *attemptChecker) upstreamCopies(crash *Event) (n uint64) {
 	return max(n, 1)
 }
 
-// receivedAt returns when the crashed node last received the record that crashed it.
-func (c *attemptChecker) receivedAt(crash *Event) (at time.Duration) {
-	at = crash.At
+// lastReceipt returns the event in which the crashed node last received the record that crashed it, or else the crash itself.
+func (c *attemptChecker) lastReceipt(crash *Event) *Event {
+	receipt := crash
 	for _, e := range c.run.history.All {
 		if e.At > crash.At {
 			break
 		}
 		if e.Kind == EventHandled && e.Record == crash.Record && e.Node == crash.Node {
-			at = e.At
+			receipt = e
 		}
 	}
-	return at
+	return receipt
 }
 
 // checkDeadLetter checks that the record of an EventLetter deserved to become a dead letter, and that it had all its
@@ -166,18 +166,20 @@ func (c *attemptChecker) inheritsDeadLetter(deadLetter *Event) bool {
 //   - failures that the workload planned;
 //   - failures on a broken node, but only if no other node could take the record, and the outage was not yet evident;
 //   - attempts that a fault made too slow;
-//   - links that closed while they carried the record, except the first, which only makes the record a suspect.
+//   - links that closed while they carried the record, except the first, which only makes the record a suspect. None
+//     counts if another record of the role has caused the last loss, because the record must then have run alone.
 func (c *attemptChecker) justifiedAttempts(deadLetter *Event, fate Fate) uint64 {
 	var handledBy topology.NodeID // the node that currently has the record
 	failed, timedOut, linksLost := 0, 0, 0
 	var handledAt time.Duration
+	crashedByOther := false // another record has crashed the node during the record's latest call
 	for _, e := range c.run.history.All {
 		if e.At > deadLetter.At {
 			break
 		}
 		switch {
 		case e.Kind == EventHandled && e.Record == deadLetter.Record && e.Text == deadLetter.Text:
-			handledBy, handledAt = e.Node, e.At
+			handledBy, handledAt, crashedByOther = e.Node, e.At, false
 			if e.N <= uint64(fate.Fails) { // the workload plans the first fate.Fails attempts to fail
 				failed++
 			}
@@ -187,12 +189,17 @@ func (c *attemptChecker) justifiedAttempts(deadLetter *Event, fate Fate) uint64 
 			}
 		case e.Kind == EventLate && e.Record == deadLetter.Record && e.Text == deadLetter.Text: // the handler was canceled
 			timedOut++
+		case e.Kind == EventCrashed && e.Node == handledBy && e.Record != deadLetter.Record:
+			crashedByOther = c.lastReceipt(e).Text == deadLetter.Text
 		case e.Kind == EventLinkClose && handledBy != "" && e.At >= handledAt:
 			if l := c.run.history.Life(e.Life).Link; l.To == handledBy && l.Edge.To == deadLetter.Text {
 				linksLost++
 				handledBy = ""
 			}
 		}
+	}
+	if crashedByOther {
+		linksLost = 0
 	}
 	return uint64(failed + timedOut + max(linksLost-1, 0))
 }
