@@ -201,3 +201,28 @@ func TestStreakGrowsBeyondNumberOfKeys(t *testing.T) {
 		}
 	}
 }
+
+// Calls that began before a node broke may finish during its streak, and show only then that it owns many keys. Each failed
+// key must still count exactly once.
+func TestStreakSurvivesLateSuccesses(t *testing.T) {
+	for lateAfter := range 2 * health.MinFailedKeys {
+		in := &Inlet{cfg: InletConfig{Attempts: 3}}
+		in.failures.lock = &in.dispatchLock
+		call := func(slot, attempt int, err error) {
+			b := &Batch{inlet: in, hasKeyed: true, Records: []Record{{Attempt: attempt}}}
+			b.emitters = []*recordEmitter{{batch: b, slot: uint8(slot), nackErr: err}}
+			in.health.recordCall(b)
+		}
+		call(0, 1, nil)
+		for i := range 3 * health.MinFailedKeys {
+			call(i%health.MinFailedKeys, 1+i/health.MinFailedKeys, errNoModel)
+			if i == lateAfter {
+				call(1, 1, nil)
+				call(2, 1, nil)
+			}
+		}
+		if got := in.health.stats.Streak; got != health.MinFailedKeys {
+			t.Errorf("with successes after failure %d, the streak is %d, want %d", lateAfter, got, health.MinFailedKeys)
+		}
+	}
+}

@@ -53,6 +53,7 @@ type healthTracker struct {
 	stats                health.Vitals
 	streakStartedAt      time.Time
 	lastSuccessStartedAt time.Time // start of the most recently started call that succeeded
+	isFailing            bool      // a call has failed since the last streak ended, even if it has not counted yet
 
 	// On a keyed edge, the retries of a few bad records must not look like a broken node. A slot therefore extends the
 	// streak only once (slotCounted), and only if one of its records had its first attempt during the streak
@@ -103,11 +104,15 @@ func (h *healthTracker) recordCall(b *Batch) {
 		if !b.hasKeyed || !b.startedAt.Before(h.streakStartedAt) { // an earlier call may have started before the node broke
 			h.stats.Streak = 0
 			h.stats.Reason = ""
+			h.isFailing = false
 		}
 		return
 	}
 	if h.stats.Streak == 0 {
 		h.streakStartedAt = time.Now()
+	}
+	if !h.isFailing {
+		h.isFailing = true
 		clear(h.sawFirstAttempt[:])
 		clear(h.slotCounted[:])
 	}
@@ -166,18 +171,23 @@ func (e *recordEmitter) handlerFailure() error {
 // countNewSlot reports whether a failed keyed batch extends the streak. It does if it has a slot that has not counted
 // yet, which is then marked as counted.
 func (h *healthTracker) countNewSlot(b *Batch) (found bool) {
-	// An ordered role has a single slot, and another node may own too few slots for a decision. In those cases each
-	// record counts, the first time that it fails in a batch of its own.
+	// Slots are tracked under both ways of counting, because a late success can switch between them during a streak.
+	for i, e := range b.emitters[:len(b.Records)] {
+		h.sawFirstAttempt[e.slot] = h.sawFirstAttempt[e.slot] || b.Records[i].Attempt == 1
+	}
 	gather := b.inlet.cfg.Gather // the configuration of a merge or an ordered role, or nil
 	ordered := gather != nil && gather.Order
 	// Counting by slot does not work for an ordered role, which has a single slot, or on a node that owns too few slots. In
 	// those cases each record counts, the first time that it fails in a batch of its own. That is its second attempt, if
 	// it gets more than one.
 	if ordered || h.stats.Passed >= h.manyKeysUntil && !h.stats.Later {
-		return h.stats.Later || b.Records[0].Attempt == min(2, b.inlet.cfg.Attempts)
+		found = h.stats.Later || b.Records[0].Attempt == min(2, b.inlet.cfg.Attempts)
+		if found {
+			h.slotCounted[b.emitters[0].slot] = true
+		}
+		return found
 	}
 	for i, e := range b.emitters[:len(b.Records)] {
-		h.sawFirstAttempt[e.slot] = h.sawFirstAttempt[e.slot] || b.Records[i].Attempt == 1
 		if !found && h.sawFirstAttempt[e.slot] && !h.slotCounted[e.slot] {
 			h.slotCounted[e.slot] = true
 			found = true
