@@ -143,9 +143,9 @@ func (c *simCluster) hadSplitBrain() bool {
 	recovered, lastOldIndex := false, uint64(0)
 	for _, e := range c.history.All {
 		switch {
-		case e.Kind == check.EventRecovered:
+		case e.Kind == check.EventRecovered, e.Kind == check.EventState && e.State.Index >= recoveryIndexGap:
 			recovered = true
-		case e.Kind != check.EventState || e.State.Index >= recoveryIndexGap || e.State.Index <= lastOldIndex: // not a new entry of the original log
+		case e.Kind != check.EventState || e.State.Index <= lastOldIndex: // not a new entry of the original log
 		case recovered:
 			return true
 		default:

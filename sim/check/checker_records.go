@@ -85,6 +85,8 @@ func (c *recordChecker) observe(e *Event) {
 		p.readAll = false
 	case EventRecovered:
 		c.hadRecovery = true
+	case EventState: // A node that is stopped during its recovery reports none, but starts the new log when it returns.
+		c.hadRecovery = c.hadRecovery || e.State.Index>>logIndexBits > 0
 	case EventSource: // a source starts generation N
 		c.gens[nodePartition{e.Node, e.Text}] = e.N
 	case EventReadAll:
