@@ -61,6 +61,9 @@ const CreditMax = 4096
 // packets.
 const maxHighLatencyCredit = 32 * CreditMax
 
+// guaranteedLinkCredit is the credit that a link may get even if other links hold the maximum.
+const guaranteedLinkCredit = 64
+
 // DeliveryMax is the longest time that a frame may take from one end of a link to the other when there are no faults.
 const DeliveryMax = time.Second
 
@@ -169,6 +172,7 @@ func (c *linkChecker) checkDequeued(e *Event, l *linkState) {
 	}
 	role := c.creditOf(e)
 	role.unused += e.M - e.N - (l.granted - l.dequeued)
+	exceedsGuarantee := e.M > l.granted && e.M-e.N > guaranteedLinkCredit
 	l.dequeued, l.granted = e.N, e.M
 	// The minimum is twice the number of records that the role's handlers can process concurrently.
 	minCredit := min(2*uint64(c.run.expect.Capacity[c.run.history.Life(e.Life).Link.Edge.To]), CreditMax)
@@ -177,7 +181,7 @@ func (c *linkChecker) checkDequeued(e *Event, l *linkState) {
 	case e.N == 0, l.receiverEnded: // the link has carried nothing yet, or is closed
 	case role.unused < minCredit:
 		c.report("I7", e, "the receiver of %s lets %d records be sent over all its links: it has place for %d", role.unused, minCredit)
-	case role.unused > maxCredit:
+	case role.unused > maxCredit && exceedsGuarantee:
 		c.report("I7", e, "the receiver of %s lets %d records be sent over all its links: %d are the most", role.unused, maxCredit)
 	}
 }

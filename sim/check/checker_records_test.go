@@ -15,6 +15,7 @@ func TestOnlyAnUnsentFirstRecordMayBeReread(t *testing.T) {
 		want           []string
 	}{
 		"held back":      {},
+		"recovered log":  {between: []any{handled, Event{Kind: EventState, Node: workNode, State: &StateSeen{Index: 1 << logIndexBits}}}},
 		"handled":        {between: []any{handled}, want: []string{"I24"}},
 		"written":        {between: []any{written(0, fullPath)}, want: []string{"I24"}},
 		"read beyond":    {between: []any{read(1)}, want: []string{"I24"}},
