@@ -178,6 +178,10 @@ func (m *Mux) isDeathConfirmed(peer topology.NodeID, misses int) bool {
 	return misses >= maxMissedIfLikelyDead+int(m.slackFor(peer)/heartbeatInterval) && m.cfg.Doubts != nil && m.cfg.Doubts(peer)
 }
 
+// errConnReplaced moves heartbeats to the connection on which new streams are opened. A replaced connection may take
+// another path, such as a relay, and would then hide a failure of the current one.
+var errConnReplaced = errors.New("another connection has replaced that of the heartbeats")
+
 // heartbeatSender sends a heartbeat on each tick, unless the peer's own heartbeats make that unnecessary, and
 // signals each response. If its stream fails, it continues on a new one, because a connection can be replaced while
 // the peer is alive.
@@ -216,8 +220,8 @@ func (h *heartbeatSender) run(ctx context.Context) {
 }
 
 // sendLoop sends a heartbeat on every tick, even if the previous one has not been echoed, because a new packet gets
-// through sooner than QUIC retransmits a lost one. It closes the stream and returns when the stream fails or ctx is
-// done.
+// through sooner than QUIC retransmits a lost one. It closes the stream and returns when the stream fails, its connection
+// is replaced, or ctx is done.
 func (h *heartbeatSender) sendLoop(ctx context.Context) error {
 	stop := context.AfterFunc(ctx, h.stream.Reset)
 	defer stop()
@@ -240,6 +244,10 @@ func (h *heartbeatSender) sendLoop(ctx context.Context) error {
 			return err
 		case <-ctx.Done():
 			return nil
+		}
+		if h.m.conns.isReplaced(h.stream.conn) {
+			wait.Notify(h.sendDue) // this tick's heartbeat goes on the next stream
+			return errConnReplaced
 		}
 		if gotPeerHeartbeat && peerSendsHeartbeats {
 			gotPeerHeartbeat = false

@@ -31,3 +31,28 @@ func TestPeerMovesToAnotherAddress(t *testing.T) {
 		openEchoLink(t, a, addrOfNobody)
 	})
 }
+
+// A replaced connection may take another path, such as a relay. Heartbeats on it would hide a failure of the current one.
+func TestHeartbeatsMoveToCurrentConnection(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		network := newMemNetwork()
+		a := startNode(t, network.listen(addrOfA), "a")
+		startNode(t, network.listen(addrOfB), "b")
+		ctx := timeoutCtx(t, 10*time.Second)
+		beatErr := make(chan error, 1)
+		go func() { beatErr <- a.Beat(ctx, "b", addrOfB) }()
+		time.Sleep(time.Second)
+		a.conns.markDraining(a.conns.find(dialTarget{id: "b", class: classControl}))
+		s, err := a.openRemote(ctx, "b", addrOfB, KindBeat)
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer s.Close()
+		if time.Sleep(time.Second); !s.conn.hasRecentHeartbeat() {
+			t.Error("the current connection has had no heartbeat")
+		}
+		if err := <-beatErr; err != nil {
+			t.Errorf("Beat returned %v, want nil", err)
+		}
+	})
+}
