@@ -421,6 +421,7 @@ func (n *Node) startComponents(ctx context.Context, g *errgroup.Group, initial *
 	g.Go(func() error { return n.checkEphemeralSupport(ctx) })
 	g.Go(func() error { return n.watchForReplacement(ctx) })
 	g.Go(func() error { n.watchPaths(ctx); return nil })
+	g.Go(func() error { n.watchVoterConnections(ctx); return nil })
 	g.Go(func() error { n.rotator.Run(ctx); return nil })
 	g.Go(func() error { n.dir.watchForRemoval(ctx, n.log); return nil })
 	g.Go(func() error { return wrapComponentError("events", n.WatchEvents(ctx, initial)) })

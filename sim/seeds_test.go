@@ -55,6 +55,8 @@ func TestShrunkScenarios(t *testing.T) {
 		"first-write-of-leader-hangs.txt":      {8800168, true},
 		"poison-of-other-tap.txt":              {1, false},
 		"poison-during-keyed-retry.txt":        {1, false},
+		"late-success-in-streak.txt":           {8900257, false},
+		"one-way-voter-connection.txt":         {8900774, true},
 	} {
 		t.Run(file, func(t *testing.T) {
 			text, err := os.ReadFile(filepath.Join("testdata", "shrunk", file))
