@@ -37,11 +37,13 @@ type Breaker struct {
 	cfg       Config
 	maxStreak int
 	records   map[ID]*history // the unfinished records that have failed, or were skipped
-	// leading has the failed blocks and the records of failed groups that no later record has overtaken with a success since.
-	leading map[ID]bool
+	// leadingBlocks are the blocks that have failed, and that no later record has overtaken with a success since.
+	leadingBlocks map[ID]bool
 	// skippedBelow makes the records before it exempt too. A successful probe has passed them, but another node may have had them
 	// at the time.
 	skippedBelow ID
+	// furthestSuccess has, by ID.Source, the last record in input order that has succeeded.
+	furthestSuccess map[uint64]ID
 
 	streak       int // first failures since the last success
 	hasSucceeded bool
@@ -57,9 +59,12 @@ type history struct {
 	isTried   bool // that failure concerned nothing that could still be split
 	isExempt  bool // the record was skipped, and cannot open the breaker
 
-	// isOvertaken is set for a block, or a record of a group, if a later record has succeeded since it first failed. Good
-	// records finish long before a failed call is split, so a bad stretch within the input would otherwise be left over as its tail.
+	// isOvertaken is set for a block if a later record has succeeded since it first failed. Good blocks finish long before a
+	// failed one is split, so a stretch of bad lines within the input would otherwise be left over as its tail.
 	isOvertaken bool
+	// hasSharedFailure is set for a single record that has failed in a group, or was returned because another has crashed its
+	// program. Such records would be left over in the same way.
+	hasSharedFailure bool
 
 	// The remaining fields are set once a handler has tried single lines of the record. Lines are numbered from 1.
 	triedLines   map[int]bool // the lines that have failed, or have been a probe
@@ -69,7 +74,10 @@ type history struct {
 
 // New returns a closed Breaker for a role with that many attempts.
 func New(cfg Config, attempts int) *Breaker {
-	return &Breaker{cfg: cfg, maxStreak: cfg.Limits.maxStreak(attempts), records: make(map[ID]*history), leading: make(map[ID]bool)}
+	return &Breaker{
+		cfg: cfg, maxStreak: cfg.Limits.maxStreak(attempts),
+		records: make(map[ID]*history), leadingBlocks: make(map[ID]bool), furthestSuccess: make(map[uint64]ID),
+	}
 }
 
 // IsOpen reports whether calls are limited to probes.
@@ -128,6 +136,9 @@ func (b *Breaker) Fail(f Failure, now time.Time) Decision {
 	if until := now.Add(pause); pause > 0 && until.After(b.pausedUntil) {
 		b.pausedUntil = until
 	}
+	if isShared := class == Neutral || class == Failed && f.CanSplit; isShared && !f.IsBlock {
+		b.historyOf(f.ID).hasSharedFailure = true
+	}
 	if class == Neutral || class == Bad && f.Line == 0 {
 		return Decision{}
 	}
@@ -139,8 +150,8 @@ func (b *Breaker) Fail(f Failure, now time.Time) Decision {
 		h.hasDeadLines = true
 		return Decision{}
 	}
-	if class == Failed && (f.IsBlock || f.CanSplit) && !h.isOvertaken {
-		b.leading[f.ID] = true
+	if class == Failed && f.IsBlock && !h.isOvertaken {
+		b.leadingBlocks[f.ID] = true
 	}
 	if isFirst && !h.isExempt && !f.ID.precedes(b.skippedBelow) && !f.IsReplay {
 		b.streak++
@@ -195,11 +206,17 @@ func (b *Breaker) Succeed(id ID) {
 			b.skippedBelow = id
 		}
 	}
-	for failed := range b.leading {
-		if failed.precedes(id) {
-			b.records[failed].isOvertaken = true
-			delete(b.leading, failed)
+	for block := range b.leadingBlocks {
+		if block.precedes(id) {
+			b.records[block].isOvertaken = true
+			delete(b.leadingBlocks, block)
 		}
+	}
+	if len(b.furthestSuccess) == maxTrackedRecords { // Most of these sources have ended.
+		clear(b.furthestSuccess)
+	}
+	if !id.precedes(b.furthestSuccess[id.Source]) {
+		b.furthestSuccess[id.Source] = id
 	}
 	b.streak, b.hasSucceeded, b.stall = 0, true, stallTimer{}
 	b.search = search{isProbing: b.search.isProbing, probe: b.search.probe}
@@ -224,7 +241,7 @@ func (b *Breaker) Finish(id ID) (isClean bool) {
 // Drop drops the history of a record that has become a dead letter.
 func (b *Breaker) Drop(id ID) {
 	delete(b.records, id)
-	delete(b.leading, id)
+	delete(b.leadingBlocks, id)
 	delete(b.search.skipped, id)
 }
 
@@ -237,7 +254,7 @@ func (b *Breaker) historyOf(id ID) *history {
 	if len(b.records) == maxTrackedRecords {
 		for other := range b.records {
 			delete(b.records, other)
-			delete(b.leading, other)
+			delete(b.leadingBlocks, other)
 			break
 		}
 	}

@@ -17,7 +17,7 @@ const (
 	Unavailable
 	// Bad concerns the record, as with exit code 65. It makes a dead letter immediately.
 	Bad
-	// Neutral is no result of a call, as for a record that was never sent. The breaker ignores it.
+	// Neutral is no result of a call, as for a record that was never sent. It cannot open the breaker.
 	Neutral
 )
 

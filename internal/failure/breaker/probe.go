@@ -138,6 +138,9 @@ func (s *search) recordSkip(id ID) {
 // IsTried reports whether a waiting record with that many lines has been tried, in the sense of rule 4.
 func (b *Breaker) IsTried(id ID, lines int) bool {
 	h := b.records[id]
+	if h != nil && h.hasSharedFailure && id.precedes(b.furthestSuccess[id.Source]) {
+		return true
+	}
 	return h != nil && h.isOvertaken || b.untriedLines(id, lines) == 0
 }
 
