@@ -86,7 +86,8 @@ func TestStretchOfBadRecordsInGroupsFinishes(t *testing.T) {
 				Role: "call", Budget: budget, Backoff: Backoff{}.OrDefault(), HandlerLoops: 2, Procs: 2,
 				Breaker: &breaker.Config{Policy: breaker.StopWhenStalled},
 				Handler: handlerFunc(func(_ context.Context, b *Batch) error {
-					if time.Sleep(100 * time.Microsecond); slices.ContainsFunc(b.Records, isBad) {
+					time.Sleep(100 * time.Microsecond) // virtual time: short calls make the inlet form groups
+					if slices.ContainsFunc(b.Records, isBad) {
 						return errors.New("bad")
 					}
 					return nil

@@ -43,10 +43,10 @@ func deadLettersOfCrashingNode(t *testing.T, attempts int, senders []string) (ro
 		crashed := make(chan struct{}, len(senders))
 		handler := Each(func(ctx context.Context, rec Record, _ Emitter) error {
 			if rec.From == "good" {
-				time.Sleep(time.Second)
+				time.Sleep(time.Second) // virtual time: the good call outlasts the fatal one
 				return ctx.Err()
 			}
-			time.Sleep(100 * time.Millisecond)
+			time.Sleep(100 * time.Millisecond) // virtual time: all senders connect before the crash
 			crashed <- struct{}{}
 			<-ctx.Done()
 			return ctx.Err()
@@ -56,7 +56,7 @@ func deadLettersOfCrashingNode(t *testing.T, attempts int, senders []string) (ro
 		var links []*testLink
 		for i, role := range senders {
 			links = append(links, r.linkFrom(topology.NodeID(role), taps[i], role, "map", in, "n9"))
-			time.Sleep(10 * time.Millisecond)
+			time.Sleep(10 * time.Millisecond) // virtual time: fixes the order of arrival
 		}
 		select {
 		case <-crashed:
@@ -85,7 +85,7 @@ func TestExclusiveRunSharesNodeWithNoRecord(t *testing.T) {
 	for name, end := range map[string]func(*scriptedSender){
 		"confirmed": func(s *scriptedSender) { s.sendFrame(wire.Trial{Over: true}.Append(nil)) },
 		"closed":    (*scriptedSender).close,
-		"silent":    func(*scriptedSender) { time.Sleep(takenAckTimeout); synctest.Wait() },
+		"silent":    func(*scriptedSender) { time.Sleep(takenAckTimeout); synctest.Wait() }, // virtual time: the timeout expires
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
@@ -99,7 +99,7 @@ func TestExclusiveRunSharesNodeWithNoRecord(t *testing.T) {
 				one.sendFrame(wire.Trial{}.Append(nil))
 				one.sendRecords("B")
 				two.sendRecords("c")
-				time.Sleep(time.Second)
+				time.Sleep(time.Second) // virtual time: any allowed call would start
 				synctest.Wait()
 				if h.want("an earlier call is running", "a"); one.ack.Taken != 0 {
 					t.Errorf("%d records are reported as taken, want none", one.ack.Taken)
@@ -109,7 +109,7 @@ func TestExclusiveRunSharesNodeWithNoRecord(t *testing.T) {
 				one.sendTakenAck(1)
 				h.want("the sender may not know of the start", "a")
 				one.sendFrame(wire.Trial{}.Append(nil))
-				time.Sleep(time.Second)
+				time.Sleep(time.Second) // virtual time: less than takenAckTimeout
 				h.want("the sender may not know the result", "a B")
 				end(one)
 				h.want("the run has ended", "a B c")
@@ -125,6 +125,7 @@ func TestExclusiveRunIsConfirmedAfterUnreadBatches(t *testing.T) {
 		r, budget := newTestRig(t), NewBudget(0)
 		defer r.stop()
 		tap := r.outlet("tap", budget, "", "map")
+		// Each call takes virtual time, so that unread batches accumulate.
 		slow := Each(func(context.Context, Record, Emitter) error { time.Sleep(time.Millisecond); return nil })
 		r.link(tap, "tap", "map", r.inlet(InletConfig{Role: "map", Handler: slow, Budget: budget}), "n1")
 		synctest.Wait()

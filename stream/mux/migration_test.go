@@ -41,14 +41,15 @@ func TestHeartbeatsMoveToCurrentConnection(t *testing.T) {
 		ctx := timeoutCtx(t, 10*time.Second)
 		beatErr := make(chan error, 1)
 		go func() { beatErr <- a.Beat(ctx, "b", addrOfB) }()
-		time.Sleep(time.Second)
+		time.Sleep(time.Second) // virtual time: heartbeats start on the first connection
 		a.conns.markDraining(a.conns.find(dialTarget{id: "b", class: classControl}))
 		s, err := a.openRemote(ctx, "b", addrOfB, KindBeat)
 		if err != nil {
 			t.Fatal(err)
 		}
 		defer s.Close()
-		if time.Sleep(time.Second); !s.conn.hasRecentHeartbeat() {
+		time.Sleep(time.Second) // virtual time: several heartbeats are due
+		if !s.conn.hasRecentHeartbeat() {
 			t.Error("the current connection has had no heartbeat")
 		}
 		if err := <-beatErr; err != nil {
