@@ -117,7 +117,9 @@ func TestVoterStoresOnlyCommittedRemoval(t *testing.T) {
 		server := gone.currentVoter()
 		for _, committed := range []bool{false, true} {
 			out := sendRemovalEntry(t, ms[0], gone, committed)
-			if acked := out.Append != nil && out.Append.Success; acked != committed || server.inRaftConfig() == committed {
+			// A server stops when it applies its own removal, which may be before it has responded.
+			accepted := out.Append != nil && out.Append.Success || out.Err == errClosed.Error()
+			if accepted != committed || server.inRaftConfig() == committed {
 				t.Errorf("the removal is committed: %t; got %+v, and the server is a voter: %t", committed, out, server.inRaftConfig())
 			}
 		}
