@@ -4,6 +4,7 @@ package simcmd
 
 import (
 	"cmp"
+	"context"
 	"errors"
 	"fmt"
 	"io"
@@ -165,7 +166,7 @@ A scenario has one step per line, such as "at 20s kill leader for 5s"; --print s
 		if cfg.WhatIf {
 			return runWhatIf(cfg, cmd.OutOrStdout(), cmd.ErrOrStderr())
 		}
-		return runSimulation(cfg, cmd.OutOrStdout(), cmd.ErrOrStderr())
+		return runSimulation(cmd.Context(), cfg, cmd.OutOrStdout(), cmd.ErrOrStderr())
 	}
 	return cmd
 }
@@ -179,7 +180,7 @@ func FlagCompletions() map[string][]string {
 }
 
 // runSimulation runs the scenario once for each seed or scheduler seed, in sequence, and prints the report.
-func runSimulation(cfg config, stdout, stderr io.Writer) error {
+func runSimulation(ctx context.Context, cfg config, stdout, stderr io.Writer) error {
 	shape, err := clusterShape(cfg)
 	if err != nil {
 		return err
@@ -214,7 +215,7 @@ func runSimulation(cfg config, stdout, stderr io.Writer) error {
 	switch {
 	case cfg.Shrink:
 		announceCalls(stderr, &s, shrink.Attempts+maxShrinkRuns)
-		return report.shrinkScenario(s, shape, func(s sim.Scenario) *sim.Result { return report.runSeed(s, seed) })
+		return report.shrinkScenario(ctx, s, shape, func(s sim.Scenario) *sim.Result { return report.runSeed(s, seed) })
 	case cfg.Check:
 		announceCalls(stderr, &s, 2)
 		return report.runTwice(s, seed)

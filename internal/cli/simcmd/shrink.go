@@ -1,10 +1,13 @@
 package simcmd
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"io"
+	"os/signal"
 	"strings"
+	"syscall"
 
 	"weir/internal/failure/exitcode"
 	"weir/internal/simmodel/exact"
@@ -22,7 +25,7 @@ const (
 
 // shrinkScenario implements --shrink. It prints the shortest scenario that it finds to violate the same guarantee as s,
 // and shows its progress on stderr. run simulates a scenario with r.schedulerSeed.
-func (r *reporter) shrinkScenario(s sim.Scenario, shape sim.Shape, run func(sim.Scenario) *sim.Result) error {
+func (r *reporter) shrinkScenario(ctx context.Context, s sim.Scenario, shape sim.Shape, run func(sim.Scenario) *sim.Result) error {
 	failed, err := r.reproduce(s, run)
 	if failed == nil {
 		return err
@@ -33,15 +36,23 @@ func (r *reporter) shrinkScenario(s sim.Scenario, shape sim.Shape, run func(sim.
 	}
 	setup, faults := s.Split()
 	fmt.Fprintf(r.console, "shrinking %s: %s\n", api.Plural(len(faults), "fault"), describeFailure(failed, rule))
+	// The first signal ends the search after the current run. A second one ends the process.
+	ctx, stop := signal.NotifyContext(ctx, syscall.SIGINT, syscall.SIGTERM)
+	defer stop()
+	context.AfterFunc(ctx, stop)
+	mustStop := func() bool { return ctx.Err() != nil || exact.IsBusy() }
 	runs := 0
 	shrunk := shrink.Faults(faults, maxShrinkRuns, func(candidate []string, attempt int) bool {
-		runs++
 		shorter, err := sim.ParseScenario(s.Name, setup+strings.Join(candidate, ""), shape)
-		if err != nil || exact.IsBusy() { // A remaining step may name a node that a removed step has added.
+		if err != nil || mustStop() { // A remaining step may name a node that a removed step has added.
 			return false
 		}
 		r.schedulerSeed = failedSchedulerSeed + uint64(attempt)
 		res, outcome := run(shorter), "gone"
+		if ctx.Err() != nil { // The signal may also have reached the programs of this run.
+			return false
+		}
+		runs++
 		fails := describeFailure(res, rule) != ""
 		if fails {
 			failed, failedSchedulerSeed, outcome = res, r.schedulerSeed, "still there"
@@ -53,14 +64,17 @@ func (r *reporter) shrinkScenario(s sim.Scenario, shape sim.Shape, run func(sim.
 	r.schedulerSeed, r.cfg.Chaos, r.cfg.Scenario = failedSchedulerSeed, "", "FILE"
 	b := new(strings.Builder)
 	fmt.Fprintf(b, "# %s\n# shrunk from %s to %d in %s\n", describeFailure(failed, rule),
-		api.Plural(len(faults), "fault"), len(shrunk.Faults), api.Plural(shrunk.Runs, "run"))
-	if !shrunk.Minimal || exact.IsBusy() {
+		api.Plural(len(faults), "fault"), len(shrunk.Faults), api.Plural(runs, "run"))
+	if !shrunk.Minimal || mustStop() {
 		b.WriteString("# the search is incomplete: shrink this file to continue\n")
 	}
 	fmt.Fprintf(b, "# again: %s\n", r.reproCommand(failed.Seed))
 	writeBuildInfo(b, "# digest "+historyDigest(failed)+"; ")
 	if _, err := io.WriteString(r.w, b.String()+setup+strings.Join(shrunk.Faults, "")); err != nil {
 		return fmt.Errorf("write the scenario: %w", err)
+	}
+	if ctx.Err() != nil {
+		return exitcode.Wrap(exitcode.Interrupted, nil)
 	}
 	return exitcode.Wrap(exitcode.Failed, nil)
 }
