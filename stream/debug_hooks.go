@@ -37,7 +37,7 @@ type EventKind uint8
 const (
 	_             EventKind = iota
 	EventOpen               // sender: the link has opened, and may send records below Hi
-	EventClose              // sender: the link has closed, and its unacked records go elsewhere
+	EventClose              // sender: the link has closed, and its unacked records go elsewhere; Lo is 1 if the peer is ejected
 	EventSent               // sender: [Lo, Hi) are being written; the node holds Held bytes
 	EventGrant              // sender: new credit; handlers took the records below Lo, and those below Hi may be sent
 	EventFreed              // sender: [Lo, Hi) are acked, and no longer retained
@@ -106,6 +106,15 @@ func (s *Sender) traceEvent(kind EventKind, lo, hi uint64) {
 	if h := s.outlet.cfg.Hooks; h != nil {
 		h.Watch(Event{Kind: kind, Hello: s.hello, Lo: lo, Hi: hi})
 	}
+}
+
+// traceClose reports that the link has closed, and whether an ejection was the reason.
+func (s *Sender) traceClose() {
+	var ejected uint64
+	if s.closedByEjection {
+		ejected = 1
+	}
+	s.traceEvent(EventClose, ejected, 0)
 }
 
 // traceSent reports a batch that is about to be written. The caller must hold Outlet.mu.

@@ -109,6 +109,7 @@ type Sender struct {
 
 	// These record who closed the link. In both cases the peer is presumed alive. They are set before Serve returns.
 	closedByPeer, closedByMonitor bool
+	closedByEjection              bool // the monitor's reason was errNodeEjected
 }
 
 // Hello identifies a link to its receiver. Boot and Generation order the successive links of one sender, so that a
@@ -252,7 +253,7 @@ func (o *Outlet) addSender(s *Sender, attempts uint64) {
 func (o *Outlet) removeSender(s *Sender, peerMayBeDead bool) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	s.traceEvent(EventClose, 0, 0)
+	s.traceClose()
 	e := s.edge
 	e.senders = slices.DeleteFunc(e.senders, func(other *Sender) bool { return other == s })
 	e.quarantine.linksChangedAt = time.Now()

@@ -64,7 +64,7 @@ func (s *Sender) monitorLink(ctx context.Context, drain <-chan struct{}) error {
 			detector.lastCheckAt = time.Now()
 			tick.Reset(keepaliveInterval)
 		case <-s.ejected:
-			s.closedByMonitor = true
+			s.closedByMonitor, s.closedByEjection = true, true
 			return errNodeEjected
 		case <-drain:
 			s.startDrain()

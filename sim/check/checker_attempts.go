@@ -59,7 +59,10 @@ func (c *attemptChecker) observe(e *Event) {
 		// A record may crash limit+2 nodes, because its first two crashes need not count as attempts. The first only makes
 		// it a suspect, and at the second the node may have held other suspects too. Crash counts start over when a partition
 		// is opened, so a copy of the record that the node received before that is ignored.
-		if c.crashedNode = e.Node; c.busyFaults > 0 || c.lastReceipt(e).At < c.openedAt[e.Record>>RecordBits] {
+		c.crashedNode = e.Node
+		receipt := c.lastReceipt(e)
+		isAbandonedCopy := receipt.At < c.openedAt[e.Record>>RecordBits] || c.wasLeftOnEjectedNode(receipt)
+		if c.busyFaults > 0 || isAbandonedCopy {
 			return
 		}
 		c.run.checkCounts["F24"]++
@@ -110,6 +113,33 @@ func (c *attemptChecker) lastReceipt(crash *Event) *Event {
 		}
 	}
 	return receipt
+}
+
+// wasLeftOnEjectedNode reports whether the link that delivered a record was closed because its receiver was ejected. The
+// sender then resends the record without waiting for the call in progress, and never learns how that call ends.
+func (c *attemptChecker) wasLeftOnEjectedNode(receipt *Event) bool {
+	hadRecord := make(map[topology.NodeID]bool)
+	latestLink := make(map[topology.NodeID]LifeID) // by sender, as of the receipt
+	for _, e := range c.run.history.All {
+		if e.At > receipt.At {
+			break
+		}
+		switch {
+		case (e.Kind == EventRead || e.Kind == EventHandled) && e.Record == receipt.Record:
+			hadRecord[e.Node] = true
+		case e.Kind == EventLinkAccept && e.Node == receipt.Node:
+			if l := c.run.history.Life(e.Life).Link; l.Edge.To == receipt.Text {
+				latestLink[l.From] = e.Life
+			}
+		}
+	}
+	for _, e := range c.run.history.All {
+		isEjection := e.Kind == EventLinkClose && e.N == 1
+		if isEjection && hadRecord[e.Node] && latestLink[e.Node] == e.Life {
+			return true
+		}
+	}
+	return false
 }
 
 // checkDeadLetter checks that the record of an EventLetter deserved to become a dead letter, and that it had all its

@@ -64,6 +64,20 @@ func TestAttemptAndDeadLetterViolations(t *testing.T) {
 	}
 	linked := func(l LifeID) Event { return Event{Kind: EventLinkOpen, Node: tapNode, Life: l} }
 	accepted, closed := Event{Kind: EventLinkAccept, Node: workNode, Life: toWork}, Event{Kind: EventLinkClose, Node: tapNode, Life: toWork}
+	ejected := Event{Kind: EventLinkClose, Node: tapNode, Life: toWork, N: 1}
+	reopened, otherSender := s.h.Life(toWork), s.h.Life(toWork)
+	reopened.Generation++
+	otherSender.Link.From = "source-2"
+	fromOther := s.h.LifeID(otherSender)
+	// crashesAfter has record 3 crash its node on a link that ends with the event end, and then n more times on the next link.
+	crashesAfter := func(end Event, n int) []any {
+		return []any{
+			read(3), Event{Kind: EventLinkAccept, Node: workNode, Life: end.Life}, handled(3, 1), end, crashed(3), time.Millisecond,
+			Event{Kind: EventLinkEnd, Node: workNode, Life: end.Life},
+			Event{Kind: EventLinkAccept, Node: workNode, Life: s.h.LifeID(reopened)},
+			slices.Repeat([]any{handled(3, 1), crashed(3)}, n), letter(3, 4), acked(3),
+		}
+	}
 	deadLettered := []any{linked(toWork), breaks(workNode), time.Minute}
 	for n := range uint64(3) {
 		deadLettered = append(deadLettered, handled(0, n+1), Event{Kind: EventFailed, Node: workNode, Text: "work", N: n + 1})
@@ -98,6 +112,11 @@ func TestAttemptAndDeadLetterViolations(t *testing.T) {
 		{"a fourth attempt", []any{read(3), handled(3, 4), letter(3, 4), acked(3)}, []string{"I9"}},
 		{"a killer ends five nodes", []any{read(3), crashed(3), crashed(3), crashed(3), crashed(3), crashed(3), letter(3, 4), acked(3)}, nil},
 		{"a killer ends six nodes", []any{read(3), crashed(3), crashed(3), crashed(3), crashed(3), crashed(3), crashed(3), letter(3, 4), acked(3)}, []string{"F24"}},
+		{"six crashes, one after an ejection", crashesAfter(ejected, 5), nil},
+		{"seven crashes, one after an ejection", crashesAfter(ejected, 6), []string{"F24"}},
+		{"six crashes, one after another kind of close", crashesAfter(closed, 5), []string{"F24"}},
+		{"six crashes, one after an ejection by another sender",
+			crashesAfter(Event{Kind: EventLinkClose, Node: "source-2", Life: fromOther, N: 1}, 5), []string{"F24"}},
 		{"a killer ends six nodes, another tap reads on", []any{
 			read(3), crashed(3), crashed(3), crashed(3), Event{Kind: EventOpened, Node: tapNode, Text: testPartition, N: 2}, read(3), crashed(3), crashed(3), crashed(3), letter(3, 4), acked(3),
 		}, nil},
@@ -136,6 +155,8 @@ func TestAttemptAndDeadLetterViolations(t *testing.T) {
 			s.newLink(1)
 			s.h.LifeID(Life{topology.Link{Edge: topology.Edge{From: "source", To: "work"}, From: tapNode, To: workNode}, 1, 1})
 			s.h.LifeID(peer)
+			s.h.LifeID(otherSender)
+			s.h.LifeID(reopened)
 			s.add(time.Second, startupEvents(), test.steps)
 			var got []string
 			for _, v := range Check(&s.h, expectedWithFates()) {

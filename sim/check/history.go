@@ -35,7 +35,7 @@ const (
 	// Events about links, reported by the sender. Life identifies the link incarnation. Each incarnation numbers its
 	// records in sequence. The credit limit is the first sequence number that may not be sent yet.
 	EventLinkOpen  // the receiver accepted the link; M = credit limit
-	EventLinkClose // the link closed, and its unacked records go to other links
+	EventLinkClose // the link closed, and its unacked records go to other links; N is 1 if the receiver was ejected
 	EventSent      // sequence numbers [N, M) were sent; Again = how many of these are resends
 	EventGranted   // the receiver has dequeued the records below N; M = new credit limit
 	EventDropped   // the lossy edge Text dropped N records
