@@ -1,6 +1,7 @@
 package check
 
 import (
+	"cmp"
 	"maps"
 	"strings"
 	"time"
@@ -57,12 +58,9 @@ func (c *attemptChecker) observe(e *Event) {
 		c.replayed[e.Record] = true
 	case EventCrashed:
 		// A record may crash limit+2 nodes, because its first two crashes need not count as attempts. The first only makes
-		// it a suspect, and at the second the node may have held other suspects too. Crash counts start over when a partition
-		// is opened, so a copy of the record that the node received before that is ignored.
+		// it a suspect, and at the second the node may have held other suspects too.
 		c.crashedNode = e.Node
-		receipt := c.lastReceipt(e)
-		isAbandonedCopy := receipt.At < c.openedAt[e.Record>>RecordBits] || c.wasLeftOnEjectedNode(receipt)
-		if c.busyFaults > 0 || isAbandonedCopy {
+		if c.busyFaults > 0 || c.mayBeAbandonedCopy(c.lastReceipt(e)) {
 			return
 		}
 		c.run.checkCounts["F24"]++
@@ -115,31 +113,56 @@ func (c *attemptChecker) lastReceipt(crash *Event) *Event {
 	return receipt
 }
 
-// wasLeftOnEjectedNode reports whether the link that delivered a record was closed because its receiver was ejected. The
-// sender then resends the record without waiting for the call in progress, and never learns how that call ends.
-func (c *attemptChecker) wasLeftOnEjectedNode(receipt *Event) bool {
-	hadRecord := make(map[topology.NodeID]bool)
-	latestLink := make(map[topology.NodeID]LifeID) // by sender, as of the receipt
-	for _, e := range c.run.history.All {
-		if e.At > receipt.At {
-			break
-		}
-		switch {
-		case (e.Kind == EventRead || e.Kind == EventHandled) && e.Record == receipt.Record:
-			hadRecord[e.Node] = true
-		case e.Kind == EventLinkAccept && e.Node == receipt.Node:
-			if l := c.run.history.Life(e.Life).Link; l.Edge.To == receipt.Text {
-				latestLink[l.From] = e.Life
-			}
+// mayBeAbandonedCopy reports whether a handler may have received a copy of a record for which no sender waits any more. No
+// quarantine learns of a crash by such a copy. There are two causes:
+//
+//   - The node already had the copy, perhaps in its queue, when a new reader opened the partition.
+//   - The sender has closed the link to eject the node, and resends the record without waiting for the call.
+//
+// The copy is lost in the crash, so it excuses no crash of the node's next process.
+func (c *attemptChecker) mayBeAbandonedCopy(receipt *Event) bool {
+	openedAt := c.openedAt[receipt.Record>>RecordBits]
+	links := c.possibleLinks(receipt)
+	for _, usableAt := range links {
+		if usableAt < openedAt {
+			return true
 		}
 	}
 	for _, e := range c.run.history.All {
 		isEjection := e.Kind == EventLinkClose && e.N == 1
-		if isEjection && hadRecord[e.Node] && latestLink[e.Node] == e.Life {
+		if _, isPossible := links[e.Life]; isEjection && isPossible {
 			return true
 		}
 	}
-	return false
+	return receipt.At < openedAt
+}
+
+// possibleLinks returns the links that may have delivered a record to a handler, each with the earliest time of that delivery.
+func (c *attemptChecker) possibleLinks(receipt *Event) map[LifeID]time.Duration {
+	firstHad := make(map[topology.NodeID]*Event) // by node: its first event about the record
+	accepted := make(map[topology.NodeID]*Event) // by sender: its latest link to the handler's process
+	for _, e := range c.run.history.All {
+		if e == receipt {
+			break
+		}
+		switch {
+		case (e.Kind == EventRead || e.Kind == EventHandled) && e.Record == receipt.Record:
+			firstHad[e.Node] = cmp.Or(firstHad[e.Node], e)
+		case e.Kind == EventStarted && e.Node == receipt.Node:
+			clear(accepted)
+		case e.Kind == EventLinkAccept && e.Node == receipt.Node:
+			if l := c.run.history.Life(e.Life).Link; l.Edge.To == receipt.Text {
+				accepted[l.From] = e
+			}
+		}
+	}
+	links := make(map[LifeID]time.Duration)
+	for sender, accept := range accepted {
+		if had := firstHad[sender]; had != nil {
+			links[accept.Life] = max(accept.At, had.At)
+		}
+	}
+	return links
 }
 
 // checkDeadLetter checks that the record of an EventLetter deserved to become a dead letter, and that it had all its

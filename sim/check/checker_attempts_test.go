@@ -78,6 +78,13 @@ func TestAttemptAndDeadLetterViolations(t *testing.T) {
 			slices.Repeat([]any{handled(3, 1), crashed(3)}, n), letter(3, 4), acked(3),
 		}
 	}
+	// crashesOfNewReader has record 3 crash its node n times after its partition is opened again.
+	crashesOfNewReader := func(before []any, n int) []any {
+		return []any{
+			before, time.Millisecond, Event{Kind: EventOpened, Node: tapNode, Text: testPartition, N: 2}, read(3),
+			slices.Repeat([]any{handled(3, 1), crashed(3)}, n), letter(3, 4), acked(3),
+		}
+	}
 	deadLettered := []any{linked(toWork), breaks(workNode), time.Minute}
 	for n := range uint64(3) {
 		deadLettered = append(deadLettered, handled(0, n+1), Event{Kind: EventFailed, Node: workNode, Text: "work", N: n + 1})
@@ -112,6 +119,10 @@ func TestAttemptAndDeadLetterViolations(t *testing.T) {
 		{"a fourth attempt", []any{read(3), handled(3, 4), letter(3, 4), acked(3)}, []string{"I9"}},
 		{"a killer ends five nodes", []any{read(3), crashed(3), crashed(3), crashed(3), crashed(3), crashed(3), letter(3, 4), acked(3)}, nil},
 		{"a killer ends six nodes", []any{read(3), crashed(3), crashed(3), crashed(3), crashed(3), crashed(3), crashed(3), letter(3, 4), acked(3)}, []string{"F24"}},
+		{"six crashes, one by a queued copy", crashesOfNewReader([]any{accepted, read(3)}, 6), nil},
+		{"seven crashes, one by a queued copy", crashesOfNewReader([]any{accepted, read(3)}, 7), []string{"F24"}},
+		{"six crashes, and the earlier reader had no link", crashesOfNewReader([]any{read(3)}, 6), []string{"F24"}},
+		{"six crashes, and the earlier reader had no copy", crashesOfNewReader([]any{accepted}, 6), []string{"F24"}},
 		{"six crashes, one after an ejection", crashesAfter(ejected, 5), nil},
 		{"seven crashes, one after an ejection", crashesAfter(ejected, 6), []string{"F24"}},
 		{"six crashes, one after another kind of close", crashesAfter(closed, 5), []string{"F24"}},
