@@ -57,6 +57,9 @@ func TestShrunkScenarios(t *testing.T) {
 		"poison-during-keyed-retry.txt":        {1, false},
 		"late-success-in-streak.txt":           {8900257, false},
 		"one-way-voter-connection.txt":         {8900774, true},
+		"loss-during-path-probe.txt":           {1, false},
+		"recovery-without-response.txt":        {8900387, false},
+		"credit-beyond-maximum.txt":            {8900745, false},
 	} {
 		t.Run(file, func(t *testing.T) {
 			text, err := os.ReadFile(filepath.Join("testdata", "shrunk", file))
