@@ -2,11 +2,13 @@ package simcmd
 
 import (
 	"context"
+	"errors"
 	"slices"
 	"strings"
 	"testing"
 
 	"weir/internal/base/terminal"
+	"weir/internal/failure/exitcode"
 	"weir/sim"
 	"weir/sim/check"
 )
@@ -64,7 +66,10 @@ func TestInterruptedShrinkPrintsItsBestScenario(t *testing.T) {
 		return &sim.Result{Violations: []check.Violation{{Rule: "I1"}}}
 	})
 	const want = "# shrunk from 4 faults to 2 in 2 runs\n# the search is incomplete"
-	if err == nil || !strings.Contains(stdout.String(), want) {
-		t.Errorf("got %v and\n%s\nwant an error and\n%s", err, &stdout, want)
+	if !strings.Contains(stdout.String(), want) {
+		t.Errorf("got\n%s\nwant\n%s", &stdout, want)
+	}
+	if exit, ok := errors.AsType[*exitcode.Error](err); !ok || exit.Code != exitcode.Interrupted {
+		t.Errorf("got %v, want exit code %d", err, exitcode.Interrupted)
 	}
 }
