@@ -247,6 +247,7 @@ func (h *httpHandler) roundTrip(ctx context.Context, req *endpoint.Request) ([]b
 		return nil, err
 	}
 	defer resp.Body.Close()
+	req.ResponseType = resp.Header.Get("Content-Type")
 	if err := h.client.ClassifyResponse(req, resp); err != nil {
 		return nil, err
 	}

@@ -119,6 +119,8 @@ type Request struct {
 	// Config.Post sets the next two fields. Config.Header overrides ContentType, and Header overrides Config.Header.
 	ContentType string
 	Header      map[string]string
+	// ResponseType is the Content-Type of the response. Config.Post sets it.
+	ResponseType string
 
 	body    []byte
 	url     *url.URL
