@@ -232,7 +232,7 @@ func (w *deadLetterWriter) releaseBundle(bundle []lineDeadLetter) {
 // which is the last of items, as standing for a dead letter, so that a downstream merge does not create a second one.
 func (e *recordEmitter) markTombstoneIfAllFailed(items []outputItem) {
 	// hasPendingOutput is false if the record has no output.
-	if e.failedLines > 0 && !e.hasPendingOutput && len(items) > 0 && uint64(e.failedLines) == e.batch.Records[e.index].lineCount() {
+	if e.failedLines > 0 && !e.hasPendingOutput && len(items) > 0 && uint64(e.failedLines) >= e.batch.Records[e.index].lineCount() {
 		items[len(items)-1].pos.tombstoneKind = seqpath.TombstoneDeadLetter
 	}
 }

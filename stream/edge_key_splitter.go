@@ -3,7 +3,6 @@ package stream
 import (
 	"bytes"
 	"encoding/binary"
-	"encoding/json"
 	"fmt"
 	"slices"
 	"sync"
@@ -11,6 +10,7 @@ import (
 	"github.com/zeebo/xxh3"
 
 	"weir/internal/base/fieldpath"
+	"weir/internal/record/document"
 	"weir/stream/internal/idpath"
 	"weir/stream/internal/seqpath"
 	"weir/stream/wire"
@@ -56,7 +56,7 @@ func (ks *keySplitter) split(k *topology.Key, r *wire.Record) []wire.Record {
 		ks.parts[0].Slot = assemblySlot(k, r)
 		return ks.parts
 	}
-	if !hasKeyPerLine(k, r.Body) {
+	if !hasKeyPerLine(k, r) {
 		ks.parts[0].Slot, ks.parts[0].Lane = ks.slotAndLane(k, r, r.Body)
 		return ks.parts
 	}
@@ -142,14 +142,9 @@ func (ks *keySplitter) splitBySlot(r *wire.Record, bytesPerSlot *[topology.Slots
 	}
 }
 
-// hasKeyPerLine reports whether body has several lines, each with its own key. A single JSON value that spans several
-// lines has only one key.
-func hasKeyPerLine(k *topology.Key, body []byte) bool {
-	if !k.OfLines() { // the key belongs to the entire record
-		return false
-	}
-	first, _, more := bytes.Cut(body, newline)
-	return more && (k.Kind != topology.KeyJSON || json.Valid(fieldpath.TrimLine(first)) || !json.Valid(fieldpath.TrimLine(body)))
+// hasKeyPerLine reports whether r has several lines, each with its own key. A document has only one key.
+func hasKeyPerLine(k *topology.Key, r *wire.Record) bool {
+	return k.OfLines() && bytes.Contains(r.Body, newline) && !document.IsMarked(r.Body, r.Header)
 }
 
 // slotAndLane returns the slot for the key of a line, and the lane, which is a finer hash bucket within the slot.

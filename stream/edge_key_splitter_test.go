@@ -7,6 +7,7 @@ import (
 
 	"pgregory.net/rapid"
 
+	"weir/internal/record/document"
 	"weir/internal/tier"
 	"weir/stream/wire"
 	"weir/topology"
@@ -103,6 +104,7 @@ func TestSingleKeyRecordIsNotSplit(t *testing.T) {
 		{"header:x", "a\nb\nc", false},
 		{"json:id", "{\n\"id\": 1\n}", false},
 		{"json:id", "\ufeff{\r\n\"id\": 1\r\n}\r", false},
+		{"field:1", "{\n\"id\": 1\n}", false},
 		{"field:1", "a 1\na 2\na 3", false},
 		{"field:1", "a\nb\nc", true},
 	} {
@@ -111,7 +113,7 @@ func TestSingleKeyRecordIsNotSplit(t *testing.T) {
 			t.Fatal(err)
 		}
 		k.Whole = c.file
-		r := wire.Record{Path: 7, Body: []byte(c.body)}
+		r := wire.Record{Path: 7, Body: []byte(c.body), Header: document.Mark([]byte(c.body), nil, "")}
 		parts := new(keySplitter).split(&k, &r)
 		if len(parts) != 1 || parts[0].Path != 7 || !slices.Equal(parts[0].Body, r.Body) {
 			t.Errorf("%q with key %s leaves as %d records", c.body, c.key, len(parts))

@@ -9,6 +9,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"weir/internal/record/document"
 	"weir/stream/wire"
 )
 
@@ -204,6 +205,9 @@ func appendRecord(records []Record, rec *wire.Record, t *ackTracker) []Record {
 	if r.Body, r.Key = rec.Body, rec.Key; rec.Header != nil {
 		r.Header = rec.Header
 	}
+	if receiver.version < wire.VersionDocuments {
+		r.Header = r.markedHeader()
+	}
 	return records
 }
 
@@ -211,6 +215,9 @@ func appendRecord(records []Record, rec *wire.Record, t *ackTracker) []Record {
 func (b *Batch) add(rec *wire.Record, t *ackTracker) {
 	i := len(b.Records)
 	b.Records = appendRecord(b.Records, rec, t)
+	if r := &b.Records[i]; r.Header != nil && b.inlet.cfg.Sharing.Lines { // The role has asked for lines.
+		r.Header = document.Unmark(r.Header)
+	}
 	b.trackers = append(b.trackers, t)
 	b.claims = append(b.claims, rec.Claim)
 	b.weights = append(b.weights, weightSplitter{}) // filled in place, like the record

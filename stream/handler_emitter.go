@@ -101,13 +101,13 @@ func lastOutputIndex(outs []Out) int {
 // outputHeader returns the headers for an output, as rewritten by the callback OutletConfig.Stamp. If the new
 // headers would exceed the size limit, it returns the original ones.
 func (e *recordEmitter) outputHeader(o *Out) map[string]string {
-	stamp := e.batch.outlet.cfg.Stamp
+	header, stamp := o.markedHeader(), e.batch.outlet.cfg.Stamp
 	if stamp == nil {
-		return o.Header
+		return header
 	}
-	r := wire.Record{Key: o.Key, Header: stamp(&e.batch.Records[e.index], o.Header, e.batch.startedAt)}
+	r := wire.Record{Key: o.Key, Header: stamp(&e.batch.Records[e.index], header, e.batch.startedAt)}
 	if r.Check() != nil {
-		return o.Header
+		return header
 	}
 	return r.Header
 }
@@ -141,6 +141,9 @@ func (e *recordEmitter) checkOutput(o *Out) error {
 	}
 	if e.batch.outlet == nil {
 		return ErrNoEdge
+	}
+	if o.Header != nil { // The headers must leave space for the mark that newItem adds.
+		o = &Out{Body: o.Body, Key: o.Key, Header: o.markedHeader(), Port: o.Port}
 	}
 	return e.batch.outlet.checkOutput(o)
 }

@@ -10,6 +10,7 @@ import (
 	"github.com/zeebo/xxh3"
 
 	"weir/internal/record/brokermsg"
+	"weir/internal/record/document"
 	"weir/internal/record/fileref"
 	"weir/internal/responsecache"
 	"weir/stream/wire"
@@ -84,7 +85,8 @@ func journalKey(r *Record, salt uint64) responsecache.Record {
 	}
 	for name, value := range r.Header {
 		// Skip the headers with timestamps or with the location of a file, which differ in each run.
-		if !strings.HasPrefix(name, brokermsg.HeaderJobStepPrefix) && name != fileref.Header && name != fileref.HeaderAttributes {
+		variesByRun := strings.HasPrefix(name, brokermsg.HeaderJobStepPrefix) || name == fileref.Header || name == fileref.HeaderAttributes
+		if !variesByRun && name != document.Header { // Releases up to 0.7.0 journaled documents without their mark.
 			sum += xxh3.HashStringSeed(value, xxh3.HashString(name))
 		}
 	}

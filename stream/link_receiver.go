@@ -65,9 +65,9 @@ func Accept(conn net.Conn) (*Incoming, error) {
 	}
 	counter.Count.Store(uint64(r.Buffered())) // the receive window counts from the end of the HELLO frame
 	l := &Incoming{Hello: h, conn: conn, counter: counter, reader: r}
-	// Reject a sender without a common protocol version. wire.VersionFileRefs is the newest version.
-	if h.Min > wire.VersionFileRefs || h.Max < wire.Version {
-		text := fmt.Sprintf("this node speaks versions %d to %d of the link protocol, not %d to %d", wire.Version, wire.VersionFileRefs, h.Min, h.Max)
+	// Reject a sender without a common protocol version. wire.VersionDocuments is the newest version.
+	if h.Min > wire.VersionDocuments || h.Max < wire.Version {
+		text := fmt.Sprintf("this node speaks versions %d to %d of the link protocol, not %d to %d", wire.Version, wire.VersionDocuments, h.Min, h.Max)
 		return nil, errors.Join(&Refused{wire.CodeVersion, text}, l.Refuse(wire.CodeVersion, text))
 	}
 	return l, nil
@@ -140,7 +140,7 @@ type Receiver struct {
 func newReceiver(in *Inlet, l *Incoming, from topology.NodeID, stop context.CancelCauseFunc) *Receiver {
 	return &Receiver{
 		inlet: in, conn: l.conn, counter: l.counter, reader: l.reader, hello: l.Hello, key: linkKey{l.Edge(), from}, stop: stop,
-		tapIDPath: idpath.Root(l.Pipeline, l.From), firstRelease: l.FirstRelease, version: min(l.Max, wire.VersionFileRefs),
+		tapIDPath: idpath.Root(l.Pipeline, l.From), firstRelease: l.FirstRelease, version: min(l.Max, wire.VersionDocuments),
 		capacityFreed: make(chan struct{}, 1), wakeWriter: make(chan struct{}, 1), urgentWrite: make(chan struct{}, 1),
 	}
 }

@@ -6,6 +6,7 @@ import (
 
 	"github.com/zeebo/xxh3"
 
+	"weir/internal/record/document"
 	"weir/internal/responsecache"
 	"weir/topology"
 )
@@ -39,9 +40,24 @@ const (
 // IsFile reports whether the body is an entire file.
 func (o *Out) IsFile() bool { return o.Header != nil && o.Header[HeaderRecord] == RecordFile }
 
-// lineCount returns the number of lines in the body. A file counts as one line.
-func (o *Out) lineCount() uint64 {
+// IsDocument reports whether the body has several lines that belong together, such as indented JSON or an HTML page.
+func (o *Out) IsDocument() bool { return document.IsMarked(o.Body, o.Header) }
+
+// IsIndivisible reports whether the body is a file or a document, and so must not be split into lines.
+func (o *Out) IsIndivisible() bool { return o.IsFile() || o.IsDocument() }
+
+// markedHeader returns the record's headers, with a mark if it is a JSON document, and without one that it has inherited
+// from another body.
+func (o *Out) markedHeader() map[string]string {
 	if o.IsFile() {
+		return o.Header
+	}
+	return document.Mark(o.Body, o.Header, "")
+}
+
+// lineCount returns the number of lines in the body. A file or a document counts as one line.
+func (o *Out) lineCount() uint64 {
+	if o.IsIndivisible() {
 		return 1
 	}
 	return Lines(o.Body)

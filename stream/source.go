@@ -58,6 +58,9 @@ type SourceConfig struct {
 	// Quota limits the lines that the tap may read in this run. nil means no limit. The caller must end the reading
 	// when the quota is used up.
 	Quota *linelimit.TapQuota
+	// ReadsLines says that Reader joins independent lines into blocks. Otherwise each record is a message, and one that
+	// consists of a single JSON value is a document.
+	ReadsLines bool
 
 	// OnHighWater is called with an upper bound of the high-water mark, the first sequence number that the source has not
 	// sent. The source stays below that bound until the next call. If OnHighWater is nil, the mark is not sent downstream
@@ -332,7 +335,7 @@ func (s *Source) readNext(ctx, readCtx context.Context, out *Out) (position Posi
 		return nil, errStopped
 	}
 	if s.quota == nil {
-		*out, position, err = s.cfg.Reader.Next(readCtx)
+		*out, position, err = s.nextMarked(readCtx)
 	} else {
 		*out, position, err = s.nextWithinQuota(readCtx)
 	}
@@ -357,6 +360,15 @@ func (s *Source) readNext(ctx, readCtx context.Context, out *Out) (position Posi
 		return position, err
 	}
 	return position, skipErr
+}
+
+// nextMarked returns the reader's next record, which it marks if it is a JSON document.
+func (s *Source) nextMarked(readCtx context.Context) (out Out, position Position, err error) {
+	out, position, err = s.cfg.Reader.Next(readCtx)
+	if !s.cfg.ReadsLines {
+		out.Header = out.markedHeader()
+	}
+	return out, position, err
 }
 
 // releaseUnusedTrackers releases the ack trackers of slab that no record will use.

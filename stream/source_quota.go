@@ -12,7 +12,7 @@ import (
 func (s *Source) nextWithinQuota(readCtx context.Context) (Out, Position, error) {
 	seq := s.window.next // no lock needed: only this goroutine changes it
 	// quota.Reading returns a context that tells the reader how many lines the record may have at most.
-	out, position, err := s.cfg.Reader.Next(s.quota.Reading(readCtx, seq))
+	out, position, err := s.nextMarked(s.quota.Reading(readCtx, seq))
 	switch {
 	// The reader found bad input (exit code 65), but only beyond the limit. Ignore the error: Take below finds the quota
 	// used up and stops the reading, and the next run gets the error when it reads that input.

@@ -8,6 +8,7 @@ import (
 	"slices"
 
 	"weir/internal/record/brokermsg"
+	"weir/internal/record/document"
 	"weir/stream"
 )
 
@@ -170,6 +171,7 @@ func (w *worker) firstRecordEnd(text []byte) int {
 	switch {
 	// The record is an entire file, and the step is one that only forwards its input (Passes). The file is never split.
 	case w.isWholeFile && w.cfg.traits.Passes:
+	case document.IsMarked(text, w.record.Header): // The step forwards a document.
 	// With OneToOne, each output line is a record of its own. That does not apply to an aggregate's partial results.
 	case w.cfg.OneToOne && w.combiner == nil:
 		end = bytes.IndexByte(text, '\n')

@@ -178,10 +178,11 @@ func (w *worker) processLines(ctx context.Context) error {
 	if w.record.Header[brokermsg.HeaderValue] != "" && w.cfg.traits.ReadsJSON {
 		body = brokermsg.FlattenDocuments(body)
 	}
+	isOneLine := w.isWholeFile || !w.parsesText() && w.record.IsDocument()
 	unmodified := bytes.Equal(body, w.record.Body) // constant time if both are the same slice
 	for w.lineIndex, w.lineOffset = 0, 0; w.lineOffset <= len(body); w.lineIndex++ {
 		line := body[w.lineOffset:]
-		if end := bytes.IndexByte(line, '\n'); end >= 0 && !w.isWholeFile {
+		if end := bytes.IndexByte(line, '\n'); end >= 0 && !isOneLine {
 			line = line[:end]
 		}
 		w.lineUnmodified = unmodified
@@ -193,19 +194,22 @@ func (w *worker) processLines(ctx context.Context) error {
 	return nil
 }
 
-// splitDocuments returns the JSON documents of a record that starts with a multi-line document, as an HTTP request or
-// the output of a program may. It returns nil if the record should be read line by line.
+// parsesText reports whether the step parses lines of plain text into JSON. Such a step reads even a document by lines.
+func (w *worker) parsesText() bool { return w.cfg.traits.MakesJSON && !w.cfg.traits.ReadsJSON }
+
+// splitDocuments returns the JSON values of a record that is a document, or a series of indented values such as jq
+// prints. It returns nil for any other text.
 func (w *worker) splitDocuments() [][]byte {
 	// Do not look for multi-line documents in these cases:
 	//
 	//   - The step parses lines of plain text into JSON.
 	//   - The record is a file, which is never split.
 	//   - The step is a Go function, and the record has line numbers, which shows that a tap has read it as lines.
-	if w.cfg.traits.MakesJSON && !w.cfg.traits.ReadsJSON || w.isWholeFile || w.cfg.Func != nil && w.numbering.first > 0 {
+	if w.parsesText() || w.isWholeFile || w.cfg.Func != nil && w.numbering.first > 0 {
 		return nil
 	}
 	first, _, more := bytes.Cut(jsonl.Trim(w.record.Body), newline)
-	if !more || !jsonl.IsDocumentStart(first) {
+	if !more || !jsonl.IsDocumentStart(first) && !w.record.IsDocument() {
 		return nil
 	}
 	docs, _ := jsonl.Values(w.record.Body)

@@ -33,9 +33,9 @@ type deadLimit struct {
 	isStopped bool // set by stopOnce
 }
 
-// failedLinesOf returns the number of lines in a dead letter. A file counts as one.
+// failedLinesOf returns the number of lines in a dead letter. A file or a document counts as one.
 func failedLinesOf(letter stream.Out) uint64 {
-	if letter.IsFile() {
+	if letter.IsIndivisible() {
 		return 1
 	}
 	return stream.Lines(letter.Body)

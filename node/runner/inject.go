@@ -292,6 +292,7 @@ func (rn *Runner) Inject(ctx context.Context, in *Injection) error {
 		Fail: func(reason string, exit int) { cancel(&pipelineFailure{reason, exit}) },
 	})
 	cfg := stream.SourceConfig{ID: in.ID.Source, Gen: in.ID.Gen, Partition: in.Port, Reader: in.Reader, Outlet: outlet, Budget: reg.Budget}
+	cfg.ReadsLines = !in.isReplayInto(p.Name) // Releases up to 0.7.0 stored dead letters without the mark of a document.
 	if in.isReplayInto(p.Name) {
 		cfg.Claim = replayClaim
 	}

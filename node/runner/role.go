@@ -101,6 +101,8 @@ type Role struct {
 	// Cut builds the role's Tap and Sink for a framing. Its argument is the value of the pipeline file's key `records`:
 	// "line" or "block". Cut is nil if the role has only one way to split its input into records. Only one goroutine calls it.
 	Cut func(records string) (stream.Tap, stream.Sink, error)
+
+	readsLines bool // see stream.SourceConfig.ReadsLines; set by applyFraming
 	// Shard opens a stateful role on one shard, a key-value store that may be replicated. If Shard is set, Tap and Sink are
 	// optional. They are used only if the role started without shards, or runs alongside nodes of older releases. Shard is
 	// set by weir.
@@ -111,6 +113,7 @@ type Role struct {
 // pipeline file. If the log says lines, a merge downstream may depend on getting one line per record. Also, the stored
 // positions are valid only for the framing with which they were made.
 func (cfg *Role) applyFraming(r topology.Role) (err error) {
+	cfg.readsLines = r.Kind == topology.KindTap && r.Records == "block"
 	// r.Records is the framing in the log. A tap that cannot reread its input is never switched to blocks.
 	if cfg.Cut != nil && (r.Records == "line" || r.Records == "block" && !connector.TapCapabilitiesOf(cfg.Tap).ReadsOnce) {
 		cfg.Tap, cfg.Sink, err = cfg.Cut(r.Records)

@@ -47,7 +47,7 @@ func (c *responseChecker) check(ctx context.Context, r *stream.Record, request, 
 	if c == nil {
 		return nil
 	}
-	if r.IsFile() || r.Parts != nil {
+	if r.IsIndivisible() || r.Parts != nil {
 		return c.accept.Check(ctx, response)
 	}
 	lines := 0

@@ -10,6 +10,7 @@ import (
 	"weir/internal/base/bisect"
 	"weir/internal/base/jsonl"
 	"weir/internal/base/wait"
+	"weir/internal/record/document"
 	"weir/stream"
 )
 
@@ -225,7 +226,14 @@ func (h *batchingHandler) handleLines(ctx context.Context, records []stream.Reco
 // so that they can share batches: first to queue them all, and then to emit their responses.
 func (h *batchingHandler) handle(ctx context.Context, r stream.Record, em stream.Emitter) error {
 	if h.document == nil && !r.IsFile() && bytes.Contains(r.Body, newline) {
-		return h.handleBlock(ctx, &r, em)
+		switch pool, isProgram := h.target.(*processPool); {
+		case !r.IsDocument(), isProgram && pool.lineMode:
+			return h.handleBlock(ctx, &r, em)
+		case !isProgram: // An endpoint gets one line for each record.
+			if r.Body = document.Compact(r.Body); bytes.Contains(r.Body, newline) {
+				return stream.Poison(errors.New("an HTML or XML document does not fit on one line of a batch: remove batch"))
+			}
+		}
 	}
 	if h.readsJSON && h.document == nil && jsonl.IsBlank(r.Body) {
 		return nil
@@ -327,6 +335,12 @@ func (b *bisector) addLineResult(ctx context.Context, line *stream.Record, numbe
 		b.stderr.add(bytes.TrimSuffix(stderrLine, newline))
 	}
 	if emitSeparately || result.err != nil || len(result.outs) == 0 {
+		return result.emitTo(ctx, b.em)
+	}
+	if len(result.outs) > 1 || result.outs[0].IsDocument() { // These must remain records of their own.
+		if err := b.flush(ctx); err != nil {
+			return err
+		}
 		return result.emitTo(ctx, b.em)
 	}
 	b.stdout.buf = append(result.outs[0].Body, '\n')

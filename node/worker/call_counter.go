@@ -40,9 +40,9 @@ func (c *callCounter) addCalls(r *stream.Record, calls uint64, isRepeat bool) {
 }
 
 // callsForBody returns the number of calls that body takes, which is r's body or a slice of it. Each line counts as one
-// call, and so does a file.
+// call, and so does a file or a document.
 func callsForBody(r *stream.Record, body []byte) uint64 {
-	if r.IsFile() {
+	if r.IsIndivisible() {
 		return 1
 	}
 	return stream.Lines(body)

@@ -37,7 +37,7 @@ func (p *program) handle(ctx context.Context, r stream.Record, em stream.Emitter
 	defer p.recycle(out)
 	stderr := stderrLines{limit: p.maxPrintedBytes(&r)}
 	err := p.runProcess(ctx, &r, r.Body, p.deadline, out, &stderr)
-	if lines := bytes.Count(r.Body, newline) + 1; lines > 1 && !r.IsFile() && p.isPermanentFailure(ctx, err, r.Attempt) {
+	if lines := bytes.Count(r.Body, newline) + 1; lines > 1 && !r.IsIndivisible() && p.isPermanentFailure(ctx, err, r.Attempt) {
 		b := bisector{prog: p, record: &r, em: em, stdout: out, stderr: &stderr}
 		err = b.run(ctx, err, lines, releaseSlot)
 	} else {

@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"context"
 
-	"weir/internal/worker/urltemplate"
 	"weir/stream"
 )
 
@@ -49,7 +48,7 @@ func (h frameBlockHandler) handle(ctx context.Context, records []stream.Record, 
 }
 
 func hasIndependentLines(r *stream.Record) bool {
-	return !r.IsFile() && r.Parts == nil && bytes.Contains(r.Body, newline) && !urltemplate.IsMultilineDocument(r.Body)
+	return !r.IsIndivisible() && r.Parts == nil && bytes.Contains(r.Body, newline)
 }
 
 // handleLineByLine sends each line of a block in a frame of its own, and makes dead letters of those that fail. Nothing

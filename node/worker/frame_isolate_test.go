@@ -3,6 +3,7 @@ package worker
 import (
 	"testing"
 
+	"weir/internal/record/document"
 	"weir/stream"
 )
 
@@ -26,7 +27,7 @@ func TestFailedFrameBlockIsRetriedLineByLine(t *testing.T) {
 		{"[\n\"poison\"]", 1, "", true},
 	} {
 		records, b := makeRecords(tc.body), newFakeBatch(1)
-		records[0].Attempt = tc.attempt
+		records[0].Attempt, records[0].Header = tc.attempt, document.Mark(records[0].Body, nil, "")
 		err := frameBlockHandler{pool}.handle(ctx, records, b)
 		if got := formatOutputs(&b.emitters[0]); err != nil || got != tc.want || (b.nacks[0] != nil) != tc.isNacked {
 			t.Errorf("%+v: got %s, nack %v, error %v", tc, got, b.nacks[0], err)

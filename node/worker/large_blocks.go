@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 
+	"weir/internal/record/document"
 	"weir/stream"
 )
 
@@ -46,9 +47,12 @@ func (p *program) maxResponseSize(r *stream.Record) int {
 }
 
 // emitSplit emits an output as records of complete lines and at most limit bytes. A longer line is passed on as it is,
-// for the emitter to reject. Files are never split.
+// for the emitter to reject. Files and documents are never split.
 func emitSplit(ctx context.Context, out stream.Out, limit int, em stream.Emitter) error {
-	for len(out.Body) > limit && !out.IsFile() {
+	if len(out.Body) <= limit || out.IsFile() || isDocumentOutput(out.Body, out.Header) {
+		return em.Emit(ctx, out)
+	}
+	for len(out.Body) > limit {
 		end := bytes.LastIndexByte(out.Body[:limit+1], '\n')
 		if end < 0 {
 			break
@@ -61,6 +65,11 @@ func emitSplit(ctx context.Context, out stream.Out, limit int, em stream.Emitter
 		out.Body = out.Body[end+1:]
 	}
 	return em.Emit(ctx, out)
+}
+
+// isDocumentOutput reports whether the emitter will find an output to be a document.
+func isDocumentOutput(body []byte, header map[string]string) bool {
+	return document.IsMarked(body, document.Mark(body, header, ""))
 }
 
 // splitOffRecord splits text after as many complete lines as fit into one record, or after the first if the role splits
@@ -94,6 +103,9 @@ func (p *program) allLinesFit(text []byte) bool {
 
 // emitLines emits the text that was printed for r, in as few records as possible.
 func (p *program) emitLines(ctx context.Context, text []byte, r *stream.Record, em stream.Emitter) error {
+	if p.splitsOutput && isDocumentOutput(text, r.Header) {
+		return em.Emit(ctx, stream.Out{Body: bytes.TrimSuffix(text, newline), Key: r.Key, Header: r.Header})
+	}
 	for len(text) > 0 {
 		var head []byte
 		if head, text = p.splitOffRecord(text); head == nil {

@@ -9,12 +9,11 @@ import (
 	"sync"
 	"time"
 
-	"weir/internal/base/jsonl"
 	"weir/internal/base/wait"
 	"weir/internal/connector/endpoint"
+	"weir/internal/record/document"
 	"weir/internal/responsecache"
 	"weir/internal/worker/remember"
-	"weir/internal/worker/urltemplate"
 	"weir/stream"
 )
 
@@ -239,12 +238,10 @@ type lineRequest struct {
 // first to resolve them all concurrently, and then to emit their responses.
 func (h *cachingHandler) handle(ctx context.Context, r stream.Record, em stream.Emitter) error {
 	if h.document == nil && !r.IsFile() && bytes.Contains(r.Body, newline) {
-		// A record that is one multi-line JSON document stays in one piece, except in mode line and with batches, which
-		// always receive separate lines.
-		if !h.cacheKeyFields.Headers || h.batched || !urltemplate.IsMultilineDocument(r.Body) {
+		if !r.IsDocument() || h.pool != nil && h.pool.lineMode {
 			return h.handleBlock(ctx, &r, em)
 		}
-		r.Body = jsonl.ToSingleLine(r.Body)
+		r.Body = document.Compact(r.Body) // The cache key does not depend on the indentation.
 	}
 	lines, err := h.splitDocuments(ctx, r)
 	if err != nil {

@@ -37,6 +37,8 @@ const (
 	VersionRepeats = 4
 	// VersionFileRefs changes no frame. It says that the node recognizes records that refer to files.
 	VersionFileRefs = 5
+	// VersionDocuments changes no frame. It says that the node marks documents. A receiver marks those of an older sender.
+	VersionDocuments = 6
 )
 
 // Type is the first byte of a frame.

@@ -12,6 +12,7 @@ import (
 	"weir/internal/base/fieldpath"
 	"weir/internal/connector"
 	"weir/internal/failure/breaker"
+	"weir/internal/record/document"
 	"weir/internal/worker/urltemplate"
 	"weir/node/post"
 	"weir/stream"
@@ -45,16 +46,21 @@ var newline = []byte{'\n'}
 //
 // If the block must be retried, the results of its finished parts are cached, so that they are not posted again.
 func (c *Client) Deliver(ctx context.Context, r *stream.Record, onResponse func(response []byte) error) error {
+	return c.DeliverTyped(ctx, r, func(response []byte, _ string) error { return onResponse(response) })
+}
+
+// DeliverTyped is like Deliver, and also passes the Content-Type of each response.
+func (c *Client) DeliverTyped(ctx context.Context, r *stream.Record, onResponse func(response []byte, contentType string) error) error {
 	d := deliveryAttempt{Client: c, record: r, onResponse: onResponse, isLastAttempt: r.Attempt >= c.cfg.Attempts}
 	if c.NeedsNoRequest(r) {
 		return nil
 	}
-	if isOneRequest(c.url, r) {
+	if isOneRequest(r) {
 		response, err := d.post(ctx, r.Body, "")
 		if err != nil {
 			return err
 		}
-		return onResponse(response)
+		return onResponse(response.body, response.contentType)
 	}
 	d.lines, d.finished = bytes.Split(r.Body, newline), c.results.remove(r.ID)
 	d.journal = stream.PartsOf(ctx, r) // this record's entries in the output journal; nil if there is no journal
@@ -76,8 +82,8 @@ func (c *Client) NeedsNoRequest(r *stream.Record) bool {
 }
 
 // isOneRequest reports whether a record must be sent as a single request, because it cannot be split into lines.
-func isOneRequest(url *urltemplate.Template, r *stream.Record) bool {
-	return r.IsFile() || !bytes.Contains(r.Body, newline) || url.HasFields() && urltemplate.IsMultilineDocument(r.Body)
+func isOneRequest(r *stream.Record) bool {
+	return r.IsIndivisible() || !bytes.Contains(r.Body, newline)
 }
 
 // RejectFunc returns the validation that needs no request: it rejects lines that lack a field used in the URL.
@@ -93,7 +99,7 @@ func RejectFunc(url string) connector.RejectFunc {
 			}
 			return err
 		}
-		if isOneRequest(t, r) {
+		if isOneRequest(r) {
 			return connector.RejectWholeRecord(func(r *stream.Record) error { return check(r.Body) })(r)
 		}
 		return connector.RejectLines(r, check)
@@ -109,7 +115,7 @@ func (c *Client) DeliverBatch(ctx context.Context, r *stream.Record, lines int) 
 	if err != nil && lines > 1 && class == breaker.Failed && r.Attempt < c.cfg.Attempts && c.gate.failuresInRow() > maxFailuresInRow {
 		err = outageError(err.Error())
 	}
-	return response, err
+	return response.body, err
 }
 
 // An outageError is the failure of a batch at an endpoint that has failed many requests in a row. Each line uses an attempt,
@@ -128,7 +134,7 @@ func IsOutage(err error) bool {
 type deliveryAttempt struct {
 	*Client
 	record        *stream.Record
-	onResponse    func([]byte) error
+	onResponse    func(response []byte, contentType string) error
 	isLastAttempt bool
 	lines         [][]byte
 	finished      *blockResults // the parts that need not be posted again
@@ -141,22 +147,23 @@ type deliveryAttempt struct {
 
 // post sends one request. part identifies the range of lines in body, and is "" for the entire record. The role's rate
 // limit has already charged the record for its first request; later ones wait for the limiter.
-func (d *deliveryAttempt) post(ctx context.Context, body []byte, part string) ([]byte, error) {
+func (d *deliveryAttempt) post(ctx context.Context, body []byte, part string) (typedResponse, error) {
 	u, err := d.url.Expand(body)
 	if err != nil {
-		return nil, stream.Poison(err)
+		return typedResponse{}, stream.Poison(err)
 	}
 	if d.requestCount++; d.requestCount > 1 {
 		if err := stream.Pace(ctx, 1); err != nil { // Wait until the rate limit allows one more request.
-			return nil, err
+			return typedResponse{}, err
 		}
 	}
 	admitted, err := d.gate.admit(ctx, d.record, part)
 	if err != nil {
-		return nil, err
+		return typedResponse{}, err
 	}
 	isRetry := admitted.previous.needsNewConnection || d.record.Attempt > 1 && d.requestCount == 1
-	response, err := d.cfg.Post(ctx, &Request{Record: d.record, Part: part, body: body, url: u, isRetry: isRetry})
+	req := &Request{Record: d.record, Part: part, body: body, url: u, isRetry: isRetry}
+	response, err := d.cfg.Post(ctx, req)
 	if err != nil && ctx.Err() != nil {
 		err = context.Cause(ctx)
 	}
@@ -166,9 +173,9 @@ func (d *deliveryAttempt) post(ctx context.Context, body []byte, part string) ([
 		err = stream.Retry(0, fmt.Errorf("%w, so fewer requests are sent at a time than capacity allows", err))
 	}
 	if err != nil {
-		return nil, fmt.Errorf("%s: %w", d.name, err)
+		return typedResponse{}, fmt.Errorf("%s: %w", d.name, err)
 	}
-	return response, nil
+	return typedResponse{response, req.ResponseType}, nil
 }
 
 // isBrieflyThrottled reports whether a request has hit a rate limit that the client will wait out before its next request.
@@ -213,24 +220,24 @@ func (d *deliveryAttempt) knownResult(lo, hi int) (res partResult, isKnown bool)
 		return res, true
 	}
 	if outs, found := d.journal.Find(lo, hi-lo); found && len(outs) == 1 {
-		return partResult{response: outs[0].Body}, true
+		return partResult{response: typedResponse{outs[0].Body, document.ContentType(outs[0].Header)}}, true
 	}
 	return res, false
 }
 
 // postPart returns the response to the lines in the range [lo, hi), which it posts unless their result is known. A
 // stream.Poison error means that the range must be split, or that its only line is a dead letter.
-func (d *deliveryAttempt) postPart(ctx context.Context, lo, hi int) ([]byte, error) {
+func (d *deliveryAttempt) postPart(ctx context.Context, lo, hi int) (typedResponse, error) {
 	if res, isKnown := d.knownResult(lo, hi); isKnown {
 		return res.response, res.err
 	}
 	if slices.ContainsFunc(d.finished.postedAhead, func(index int) bool { return lo <= index && index < hi }) {
-		return nil, errSplit
+		return typedResponse{}, errSplit
 	}
 	res := d.postNewPart(ctx, lo, hi)
 	if class, _ := breaker.Classify(res.err); res.err != nil && res.isLine && (class == breaker.Failed || class == breaker.Bad) {
 		d.hasFailedLine = true
-		return nil, cmp.Or(d.guard.LineFailed(d.record, lo+1, d.lines[lo], res.err), res.err)
+		return typedResponse{}, cmp.Or(d.guard.LineFailed(d.record, lo+1, d.lines[lo], res.err), res.err)
 	}
 	return res.response, res.err
 }
@@ -252,7 +259,7 @@ func (d *deliveryAttempt) postNewPart(ctx context.Context, lo, hi int) partResul
 	switch class, _ := breaker.Classify(res.err); {
 	case res.err == nil && part != "": // The inlet reports and journals the result of a complete record.
 		d.guard.Succeeded(d.record)
-		d.journal.Add(lo, hi-lo, []stream.Out{{Body: res.response}})
+		d.journal.Add(lo, hi-lo, []stream.Out{{Body: res.response.body, Header: res.response.journalHeader()}})
 	case res.err != nil && class == breaker.Failed && isFinal && ctx.Err() == nil:
 		res.err = breaker.Mark(stream.Poison(res.err), class)
 	}
@@ -276,7 +283,7 @@ func (d *deliveryAttempt) postParts(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
-		return d.onResponse(response)
+		return d.onResponse(response.body, response.contentType)
 	})
 	return cmp.Or(err, rejected.Err())
 }
@@ -296,7 +303,7 @@ func (d *deliveryAttempt) postEachLine(ctx context.Context) error {
 			if err != nil || retryErr != nil {
 				return err
 			}
-			return d.onResponse(response)
+			return d.onResponse(response.body, response.contentType)
 		})
 		affectsAll := stream.ExitCode(err) != 0 && !stream.IsDeferred(err)
 		if err != nil && (d.cfg.Ordered || ctx.Err() != nil || affectsAll) {
@@ -307,9 +314,20 @@ func (d *deliveryAttempt) postEachLine(ctx context.Context) error {
 	return cmp.Or(retryErr, rejected.Err())
 }
 
+// A typedResponse is the body of a successful response, and its Content-Type.
+type typedResponse struct {
+	body        []byte
+	contentType string
+}
+
+// journalHeader returns the headers with which the response is journaled. A media type has at most 255 bytes (RFC 6838).
+func (r typedResponse) journalHeader() map[string]string {
+	return map[string]string{"Content-Type": r.contentType[:min(len(r.contentType), 255)]}
+}
+
 // A partResult is the outcome of one request.
 type partResult struct {
-	response []byte
+	response typedResponse
 	err      error
 	isLine   bool // the request had a single line
 	// countedAsRepeated is set if a retry of the block counts this request as a repeated call in the role's statistics,
@@ -329,7 +347,7 @@ func newBlockResults() *blockResults { return &blockResults{byPart: make(map[str
 // add stores r if it is final, unless its response does not fit within maxResultCacheBytes. A sink has no responses, and
 // relies on all its results, of which a block has at most two for each line.
 func (rs *blockResults) add(part string, r partResult) {
-	if size := len(r.response) + resultOverheadBytes; (r.err == nil || stream.IsPoison(r.err)) && (len(r.response) == 0 || rs.bytes+size <= maxResultCacheBytes) {
+	if size := len(r.response.body) + resultOverheadBytes; (r.err == nil || stream.IsPoison(r.err)) && (len(r.response.body) == 0 || rs.bytes+size <= maxResultCacheBytes) {
 		rs.byPart[part] = r
 		rs.bytes += size
 	}

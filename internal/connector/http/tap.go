@@ -27,6 +27,7 @@ import (
 
 	"weir/internal/base/serverauth"
 	"weir/internal/connector/text"
+	"weir/internal/record/document"
 	"weir/stream"
 )
 
@@ -361,6 +362,7 @@ func (r *tapReader) handle(req *http.Request) (status int, message string) {
 	}
 	size, status, message := r.readBody(body, &request.body)
 	if status == 0 {
+		request.header = document.Mark(request.body, request.header, req.Header.Get("Content-Type"))
 		status, message = r.sendToNext(request)
 	}
 	r.mu.Lock()

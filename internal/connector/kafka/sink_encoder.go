@@ -3,7 +3,6 @@ package kafka
 import (
 	"bytes"
 	"encoding/hex"
-	"encoding/json"
 	"log/slog"
 	"maps"
 	"slices"
@@ -54,25 +53,24 @@ type messageEncoder struct {
 }
 
 // isSingleMessage reports whether a record becomes one message, instead of one message per line. That is the case for
-// a file, for a single line, and for a multi-line value that a tap read from a broker.
+// a file, a document, a single line, and a multi-line value that a tap read from a broker.
 //
 // There is one exception. The value may have started as a single item, either a line with a final newline or one JSON
 // document. If a program has since turned it into several items, the record is split into lines.
 func isSingleMessage(r *stream.Record) bool {
-	if r.IsFile() || bytes.IndexByte(r.Body, '\n') < 0 {
+	if r.IsIndivisible() || bytes.IndexByte(r.Body, '\n') < 0 {
 		return true
 	}
 	// The tap describes the original value in two headers. HeaderValue says whether it had several lines, ended in a
 	// newline, or was null. HeaderSingle is present if it was a single item.
 	valueForm := r.Header[brokermsg.HeaderValue]
 	return (valueForm == brokermsg.ValueMultiline || valueForm == brokermsg.ValueFinalNewline) &&
-		(r.Header[brokermsg.HeaderSingle] == "" || isSingleLineOrDocument(r.Body))
+		(r.Header[brokermsg.HeaderSingle] == "" || isSingleLineOrDocument(&r.Out))
 }
 
-// isSingleLineOrDocument reports whether text is one line or one JSON document.
-func isSingleLineOrDocument(text []byte) bool {
-	text = jsonl.Trim(text)
-	return bytes.IndexByte(text, '\n') < 0 || json.Valid(text)
+// isSingleLineOrDocument reports whether a record is a document, or one line with any white space around it.
+func isSingleLineOrDocument(o *stream.Out) bool {
+	return o.IsDocument() || bytes.IndexByte(jsonl.Trim(o.Body), '\n') < 0
 }
 
 // encode converts records into messages, which are valid until the next call. Each message carries the headers of its

@@ -3,11 +3,14 @@ package kafka
 import (
 	"bytes"
 	"fmt"
+	"slices"
 	"strconv"
+	"strings"
 
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"weir/internal/record/brokermsg"
+	"weir/internal/record/document"
 	"weir/stream"
 	"weir/stream/wire"
 )
@@ -45,7 +48,7 @@ func (r *partitionReader) convertRecord(msg *kgo.Record) (stream.Out, error) {
 	}
 	// cfg.Origin asks for headers that say where each record came from.
 	if valueForm != "" || len(msg.Headers) > 0 || cfg.Files || cfg.Origin || cfg.Meta {
-		out.Header = r.resetHeaders(msg, valueForm)
+		out.Header = r.resetHeaders(msg, out.Body, valueForm)
 		for _, h := range msg.Headers {
 			r.copyHeader(h)
 		}
@@ -66,16 +69,21 @@ func (r *partitionReader) convertRecord(msg *kgo.Record) (stream.Out, error) {
 	return r.trimOversized(msg, out, valueForm), nil
 }
 
-// resetHeaders clears the reader's header map, and sets the headers that the tap itself generates for msg.
-func (r *partitionReader) resetHeaders(msg *kgo.Record, valueForm string) map[string]string {
+// resetHeaders clears the reader's header map, and sets the headers that the tap itself generates for msg. body is
+// that of its record.
+func (r *partitionReader) resetHeaders(msg *kgo.Record, body []byte, valueForm string) map[string]string {
 	clear(r.header)
 	if valueForm != "" {
 		r.header[brokermsg.HeaderValue] = valueForm
+		r.header = document.Mark(body, r.header, "")
 	}
 	// HeaderSingle marks a value that is one item although it has newlines: a line with its final newline, or a multi-line
 	// JSON document. If a program turns that item into several, a sink such as Kafka writes each as a message of its own.
-	if valueForm != "" && valueForm != brokermsg.ValueNull && isSingleLineOrDocument(msg.Value) {
+	if valueForm != "" && valueForm != brokermsg.ValueNull && isSingleLineOrDocument(&stream.Out{Body: body, Header: r.header}) {
 		r.header[brokermsg.HeaderSingle] = "true"
+	}
+	if valueForm != "" { // HTML and XML get no HeaderSingle, so they remain one message even after a program has edited them.
+		r.header = document.Mark(body, r.header, contentTypeOf(msg))
 	}
 	if r.tap.cfg.Files {
 		r.header[stream.HeaderRecord] = stream.RecordFile
@@ -94,6 +102,16 @@ func (r *partitionReader) resetHeaders(msg *kgo.Record, valueForm string) map[st
 	return r.header
 }
 
+// contentTypeOf returns the last Content-Type header of a message, or "".
+func contentTypeOf(msg *kgo.Record) string {
+	for _, h := range slices.Backward(msg.Headers) {
+		if strings.EqualFold(h.Key, "Content-Type") {
+			return string(h.Value)
+		}
+	}
+	return ""
+}
+
 // copyHeader copies a header of the Kafka message, unless weir uses that name for a header of its own. If a name occurs
 // twice, the later value wins, as with lastHeader in the Java client.
 func (r *partitionReader) copyHeader(h kgo.RecordHeader) {
@@ -108,7 +126,7 @@ func (r *partitionReader) trimOversized(msg *kgo.Record, out stream.Out, valueFo
 	if (&wire.Record{Key: out.Key}).Check() != nil {
 		out.Key = nil
 	}
-	out.Header = r.resetHeaders(msg, valueForm)
+	out.Header = r.resetHeaders(msg, out.Body, valueForm)
 	for _, h := range msg.Headers {
 		if r.copyHeader(h); (&wire.Record{Header: out.Header}).Check() != nil {
 			delete(out.Header, h.Key)

@@ -11,6 +11,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"weir/internal/connector/badinput"
+	"weir/internal/record/document"
 	"weir/stream"
 )
 
@@ -37,7 +38,17 @@ func TestMessageCountForTransformedValue(t *testing.T) {
 	}{{"[1,2]\n", "1\n2", 2}, {"[1,\n2]", "1\n2", 2}, {"[1,\n2]", "[2,\n3]", 1}, {"a\nb\n", "A\nB", 1}} {
 		out := must((&partitionReader{tap: &Tap{cfg: TapConfig{RecordMax: 99}}, header: make(map[string]string)}).convertRecord(kgo.StringRecord(c.value)))
 		out.Body = []byte(c.output)
+		out.Header = document.Mark(out.Body, out.Header, "") // as the program's emitter does
 		equal(t, fmt.Sprint(c), len(new(messageEncoder).encode([]stream.Record{{Out: out}})), c.messages)
+	}
+}
+
+func TestMessageWithXMLTypeIsDocument(t *testing.T) {
+	reader := partitionReader{tap: &Tap{cfg: TapConfig{RecordMax: 99}}, header: make(map[string]string)}
+	for _, contentType := range []string{"text/xml", "text/plain"} {
+		msg := kgo.Record{Value: []byte("<a>\n</a>\n"), Headers: []kgo.RecordHeader{{Key: "content-type", Value: []byte(contentType)}}}
+		out := must(reader.convertRecord(&msg))
+		equal(t, contentType, out.IsDocument(), contentType == "text/xml")
 	}
 }
 

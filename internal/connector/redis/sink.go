@@ -143,10 +143,10 @@ func (s *sink) Write(ctx context.Context, records []stream.Record, dedupUpdate s
 
 // appendHeaderArgs appends a record's headers to the script arguments, as field names and values. args must end with the
 // record's ID and body. To tell the script how many header arguments follow, their count is added to the end of the ID
-// string. A negative count means that the record is an entire file, and must not be split into lines.
+// string. A negative count means that the record is a file or a document, and must not be split into lines.
 func appendHeaderArgs(args []string, r *stream.Record) []string {
 	argCount := 2 * len(r.Header)
-	if r.IsFile() {
+	if r.IsIndivisible() {
 		argCount = -argCount
 	}
 	args[len(args)-2] += strconv.Itoa(argCount)

@@ -2,7 +2,7 @@
 -- KEYS: the stream, its writer key, and the dedup set of the source.
 -- ARGV: the expected writer token, the next token, the stream's MAXLEN, 'append' or 'replace', and the dedup set update.
 -- Then, for each record: its ID (80 hex digits) and its body. A number n after the ID means that |n| more arguments
--- follow, which are field names and values. If n is negative, the body is a file, and is not split into lines.
+-- follow, which are field names and values. If n is negative, the body is a file or a document, and is not split into lines.
 -- Returns the stored writer token. Any token but the requested next one means that the Write was not applied.
 local last = redis.call('GET', KEYS[2]) or ''
 if last ~= ARGV[1] then

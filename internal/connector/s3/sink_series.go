@@ -39,12 +39,13 @@ type seriesSink struct {
 	format    write.Format      // compression and header line
 	dedup     dedupMetadata     // stores the dedup set in the metadata of the objects
 
-	unencodedText []byte           // text that is not in any object yet
-	inputOffset   int64            // input offset at the end of unencodedText
-	current       pendingObject    // object that is being filled
-	sealed        []*pendingObject // complete objects that await upload, oldest first
-	pendingWrites []pendingWrite   // Writes that are not completely uploaded, oldest first
-	firstWriteAt  time.Time        // when pendingWrites became non-empty
+	unencodedText []byte              // text that is not in any object yet
+	documents     write.DocumentSpans // within unencodedText
+	inputOffset   int64               // input offset at the end of unencodedText
+	current       pendingObject       // object that is being filled
+	sealed        []*pendingObject    // complete objects that await upload, oldest first
+	pendingWrites []pendingWrite      // Writes that are not completely uploaded, oldest first
+	firstWriteAt  time.Time           // when pendingWrites became non-empty
 
 	recovered     bool  // recoverFromBucket has succeeded
 	highestNumber int64 // highest number that is known to be in use
@@ -135,6 +136,7 @@ func (s *seriesSink) Write(_ context.Context, records []stream.Record, dedupUpda
 			before := len(s.unencodedText)
 			s.unencodedText = write.AppendText(s.unencodedText, r)
 			s.inputOffset += int64(len(s.unencodedText) - before)
+			s.documents.Append(len(s.unencodedText)-before, r.IsDocument())
 		}
 	}
 	dedupUpdate.Bytes = slices.Clone(dedupUpdate.Bytes)
@@ -153,13 +155,13 @@ func (s *seriesSink) encodeIntoObjects() {
 	for len(s.unencodedText) > 0 {
 		var chunk []byte
 		// Take as many complete lines as fit. An empty object gets the header, and at least one line.
-		chunk, s.unencodedText = s.format.FitLines(s.unencodedText, s.keySeries.Size-s.current.size, s.current.size == 0)
+		chunk, s.unencodedText = s.format.FitLines(s.unencodedText, s.documents, s.keySeries.Size-s.current.size, s.current.size == 0)
 		s.current.appendChunk(chunk)
 		if len(s.unencodedText) > 0 {
 			s.sealCurrent()
 		}
 	}
-	s.unencodedText = nil
+	s.unencodedText, s.documents = nil, write.DocumentSpans{}
 	if cap(buf) <= write.MaxRetainedBufferBytes {
 		s.unencodedText = buf[:0]
 	}
@@ -265,7 +267,7 @@ func (s *seriesSink) skipUsedNumbers(ctx context.Context) error {
 
 // Close discards all buffered data. None of it has been acked.
 func (s *seriesSink) Close() error {
-	s.unencodedText = nil
+	s.unencodedText, s.documents = nil, write.DocumentSpans{}
 	s.current = pendingObject{}
 	s.sealed = nil
 	s.pendingWrites = nil

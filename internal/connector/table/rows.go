@@ -13,7 +13,7 @@ import (
 )
 
 // Row is one line of a record, on its way into a table. A block (a record of several lines) yields one row for each
-// line, and those rows share the record's ID. A record that holds an entire file is a single row.
+// line, and those rows share the record's ID. A file or a document is a single row.
 type Row struct {
 	ID   []byte // ID of the record, as encoded by store.AppendID
 	Line int32  // index of the line in the record, from 0
@@ -26,9 +26,10 @@ type Row struct {
 // sink keeps this row as an example of one that the table accepts. The row's Line is not computed, and is left at 0.
 func lastNonBlankRow(records []stream.Record) *Row {
 	for i := len(records) - 1; i >= 0; i-- {
+		isOneRow := records[i].IsIndivisible()
 		for rest := records[i].Body; len(rest) > 0; {
 			start := 0
-			if !records[i].IsFile() {
+			if !isOneRow {
 				start = bytes.LastIndexByte(rest, '\n') + 1
 			}
 			if !fieldpath.IsBlank(rest[start:]) {
@@ -55,10 +56,11 @@ func forEachRowBatch(records []stream.Record, write func([]Row) error) error {
 	for i := range records {
 		id := store.AppendID(make([]byte, 0, store.IDBytes), records[i].ID)
 		line := int32(0) // cannot overflow, since a record has at most 64 MiB
+		isOneRow := records[i].IsIndivisible()
 		for rest, more := records[i].Body, true; more; line++ {
 			body := rest
 			more = false
-			if !records[i].IsFile() {
+			if !isOneRow {
 				body, rest, more = bytes.Cut(rest, newline)
 			}
 			batch = append(batch, Row{id, line, body, records[i].Header})
@@ -129,7 +131,7 @@ type Transaction struct {
 }
 
 // isBlock reports whether a record yields more than one row.
-func isBlock(r *stream.Record) bool { return !r.IsFile() && bytes.Contains(r.Body, newline) }
+func isBlock(r *stream.Record) bool { return !r.IsIndivisible() && bytes.Contains(r.Body, newline) }
 
 // rejectedLines maps each error message to the indexes of the lines of a block that the table rejected with it. It is
 // stored as JSON in weir_seen, the table in which the sink keeps its dedup set.

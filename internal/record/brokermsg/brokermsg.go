@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"weir/internal/base/jsonl"
+	"weir/internal/record/document"
 )
 
 const (
@@ -51,10 +52,11 @@ const HeaderResponsePrefix = "weir-response-"
 // through that role.
 const HeaderJobStepPrefix = "weir-job-step-"
 
-// IsOriginHeader reports whether a header only tells later steps where a record came from. Such a header is not part of
-// the message.
+// IsOriginHeader reports whether a header only tells later steps where a record came from, or that it is a document.
+// Such a header is not part of the message.
 func IsOriginHeader(name string) bool {
-	return name == HeaderFile || name == HeaderFiles || name == HeaderSource || name == HeaderWindow || strings.HasPrefix(name, HeaderResponsePrefix)
+	return name == HeaderFile || name == HeaderFiles || name == HeaderSource || name == HeaderWindow ||
+		name == document.Header || strings.HasPrefix(name, HeaderResponsePrefix)
 }
 
 // The values of HeaderValue.

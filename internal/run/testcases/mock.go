@@ -129,7 +129,7 @@ func (m mockHandler) handle(ctx context.Context, r stream.Record, em stream.Emit
 		if m.flattensJSON {
 			reply = endpoint.FlattenJSON(reply, true) // true: the reply is to one line
 		}
-		if m.repliesPerLine {
+		if m.repliesPerLine && !r.IsDocument() {
 			requests = bytes.Split(r.Body, newline)
 		}
 	}

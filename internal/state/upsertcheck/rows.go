@@ -220,7 +220,11 @@ func (s *rowLoggingSink) Write(ctx context.Context, records []stream.Record, see
 	}
 	s.lineBuf = s.lineBuf[:0]
 	for i := range records {
-		for line := range bytes.SplitSeq(records[i].Body, []byte{'\n'}) {
+		rows := bytes.SplitSeq(records[i].Body, []byte{'\n'})
+		if records[i].IsDocument() {
+			rows = slices.Values([][]byte{records[i].Body})
+		}
+		for line := range rows {
 			if fieldpath.IsBlank(line) {
 				continue
 			}

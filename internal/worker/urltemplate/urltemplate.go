@@ -4,7 +4,6 @@
 package urltemplate
 
 import (
-	"bytes"
 	"cmp"
 	"errors"
 	"fmt"
@@ -162,10 +161,3 @@ func (f *sentinelFiller) fill(text string) string {
 
 // escape percent-encodes every character that has a special meaning anywhere in a URL.
 func escape(s string) string { return strings.ReplaceAll(url.QueryEscape(s), "+", "%20") }
-
-// IsMultilineDocument reports whether a text of several lines is a single JSON value. Callers use it to decide whether to
-// call Expand once for the entire text, or once for each line.
-func IsMultilineDocument(text []byte) bool {
-	first, _, _ := bytes.Cut(text, []byte{'\n'})
-	return !gjson.ValidBytes(fieldpath.TrimLine(first)) && gjson.ValidBytes(fieldpath.TrimLine(text))
-}

@@ -54,16 +54,18 @@ func maxTextSize(records []stream.Record) (n int) {
 	return n
 }
 
-// joinLines returns prefix followed by the records as lines of text. The result is valid until the next call.
-func (s *fileSink) joinLines(prefix []byte, records []stream.Record) []byte {
+// joinLines returns prefix followed by the records as lines of text, which is valid until the next call.
+func (s *fileSink) joinLines(prefix []byte, records []stream.Record) (text []byte, documents DocumentSpans) {
 	if max(cap(s.buf), cap(s.compressed)) > maxRetainedTextBytes {
 		s.buf, s.compressed = nil, nil
 	}
 	s.buf = append(slices.Grow(s.buf[:0], len(prefix)+maxTextSize(records)), prefix...)
 	for i := range records {
+		before := len(s.buf)
 		s.buf = AppendText(s.buf, &records[i])
+		documents.Append(len(s.buf)-before, records[i].IsDocument())
 	}
-	return s.buf
+	return s.buf, documents
 }
 
 // encodeRecords returns the bytes to append to the file for the records: with the header if the file has no text yet,
@@ -74,7 +76,7 @@ func (s *fileSink) encodeRecords(records []stream.Record) []byte {
 	if s.size <= s.sizeWithoutText {
 		header = s.header
 	}
-	text := s.joinLines(header, records)
+	text, _ := s.joinLines(header, records)
 	if s.compressor == nil {
 		return text
 	}
@@ -94,8 +96,8 @@ func (f Format) TextCapacity(fileBytes int64) int64 {
 
 // FitLines encodes as many complete lines of text as fit into limit bytes of the file, and returns them along with the
 // remaining text. If isNewFile is set, the result starts with the header and has at least one line, even if that
-// exceeds the limit.
-func (f Format) FitLines(text []byte, limit int64, isNewFile bool) (encoded, rest []byte) {
+// exceeds the limit. A document counts as one line.
+func (f Format) FitLines(text []byte, documents DocumentSpans, limit int64, isNewFile bool) (encoded, rest []byte) {
 	var header []byte
 	if isNewFile {
 		header = f.header
@@ -105,13 +107,13 @@ func (f Format) FitLines(text []byte, limit int64, isNewFile bool) (encoded, res
 	for ; len(text) > 0; header, isNewFile = nil, false {
 		n := len(text)
 		if capacity := f.TextCapacity(limit-int64(len(encoded))) - int64(len(header)); int64(n) > capacity {
-			n = f.lastLineEnd(text[:max(capacity, 0)])
+			n = documents.around(text, f.lastLineEnd(text[:max(capacity, 0)])).start
 		}
 		if n == 0 && !isNewFile {
 			break
 		}
 		if n == 0 {
-			n = f.firstLineEnd(text)
+			n = documents.around(text, f.firstLineEnd(text)).end
 		}
 		lines := text[:n]
 		if header != nil {

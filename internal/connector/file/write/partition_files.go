@@ -347,11 +347,11 @@ func (s *partitionedFileSink) appendInParallel(partitions []*partition) ([][][]b
 // appendToExistingFile appends as many lines as fit to p.appendFile, and returns the rest as the contents of new files.
 func (s *partitionedFileSink) appendToExistingFile(p *partition, format Format) (bodies [][]byte, _ error) {
 	if p.appendFile == "" || s.immutableFiles {
-		return s.splitIntoFiles(format, p.encoded), nil
+		return s.splitIntoFiles(format, p.encoded, p.documents), nil
 	}
 	err := s.manifest.withFile(s.pathOf(p.appendFile), func(f File, size int64) error {
-		tail, rest := format.FitLines(p.encoded[0], s.maxOutputBytes-size, size == 0)
-		bodies = s.splitIntoFiles(format, [][]byte{rest})
+		tail, rest := format.FitLines(p.encoded[0], p.documents, s.maxOutputBytes-size, size == 0)
+		bodies = s.splitIntoFiles(format, [][]byte{rest}, p.documents)
 		_, err := f.WriteAt(tail, size)
 		return err
 	})

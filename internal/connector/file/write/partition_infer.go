@@ -65,7 +65,7 @@ func (s *partitionedSink) newValidator(r *stream.Record) connector.RowBuffer {
 	if len(s.sample.lines) > 0 {
 		lines = append(lines, s.sample.lines[0])
 	}
-	for line := range bytes.SplitSeq(r.Body, newline) {
+	for _, line := range linesOf(r, true) { // true: columns are read from JSON
 		if !jsonl.IsBlank(line) {
 			lines = append(lines, line)
 		}

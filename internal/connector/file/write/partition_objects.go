@@ -66,7 +66,7 @@ func (s *partitionedObjectSink) stage(ctx context.Context, partitions []*partiti
 	m.Number = max(m.Number, last)
 	s.bodies = nil
 	for _, p := range partitions {
-		for _, body := range s.splitIntoFiles(s.format, p.encoded) {
+		for _, body := range s.splitIntoFiles(s.format, p.encoded, p.documents) {
 			m.Number++
 			object := stagedFile{Name: p.name, Number: m.Number, Token: rand.Text()}
 			if m.path == "" { // There is no data directory.

@@ -11,7 +11,6 @@ package write
 //     its lines into chunks instead, and concatenate the encoded chunks.
 
 import (
-	"bytes"
 	"sync"
 	"time"
 
@@ -26,7 +25,7 @@ import (
 const (
 	// minParallelBytes is the smallest batch that is worth starting goroutines for.
 	minParallelBytes = 64 << 10
-	// maxRoutedLines is how many lines addRoutedLines processes at a time. Their routedLine structs take 6 MB.
+	// maxRoutedLines is how many lines addRoutedLines processes at a time. Their routedLine structs take 7 MB.
 	maxRoutedLines = 1 << 16
 	// maxWorkers limits the goroutines of one sink, because each needs several megabytes for compression.
 	maxWorkers = 4
@@ -34,7 +33,7 @@ const (
 
 // routedLine is a line on its way to its partition.
 type routedLine struct {
-	body                   []byte     // the original line
+	body, text             []byte     // the original line, and the form in which linesOf passes it on
 	row                    []byte     // the line as it is written; with the option `hive`, it lacks the fields that are in the file's path
 	recordIndex, lineIndex int32      // the record's index in the batch, and the line's index in the record
 	next                   int32      // 1-based index of the next line of the same partition; 0 for none
@@ -58,9 +57,9 @@ func (s *partitionedSink) addInParallel(records []stream.Record, now time.Time) 
 	for i := range records {
 		s.rejectedLines[records[i].ID] = nil // Every record of the batch needs an entry, even if none of its lines is rejected.
 		index := int32(0)
-		for line := range bytes.SplitSeq(records[i].Body, newline) {
+		for line, text := range linesOf(&records[i], true) { // true: only sinks that read JSON work in parallel
 			if !jsonl.IsBlank(line) {
-				s.routedLines = append(s.routedLines, routedLine{body: line, row: line, recordIndex: int32(i), lineIndex: index})
+				s.routedLines = append(s.routedLines, routedLine{body: line, text: text, row: text, recordIndex: int32(i), lineIndex: index})
 			}
 			if len(s.routedLines) == maxRoutedLines {
 				s.addRoutedLines(records, now)
@@ -181,7 +180,7 @@ func (s *partitionedSink) groupByPartition(lines []routedLine, now time.Time) (p
 				subset[i].partition = subset[0].partition
 				continue
 			}
-			name, row, err := s.routeLine(s.workerExpanders[worker], subset[i].body, now)
+			name, row, err := s.routeLine(s.workerExpanders[worker], subset[i].text, now)
 			if err == nil {
 				subset[i].row = row
 				subset[i].partition = s.partitions[string(name)]
@@ -195,7 +194,7 @@ func (s *partitionedSink) groupByPartition(lines []routedLine, now time.Time) (p
 		// many partitions, creating one for an earlier line of this loop deletes the idle ones.
 		if p == nil || p.firstLine == 0 && now.Sub(p.lastUsedAt) > partitionIdleTimeout {
 			var name []byte
-			name, l.row, l.err = s.routeLine(s.nameExpander, l.body, now)
+			name, l.row, l.err = s.routeLine(s.nameExpander, l.text, now)
 			if l.err != nil {
 				continue
 			}

@@ -6,6 +6,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"iter"
 	"log/slog"
 	"maps"
 	"math"
@@ -20,6 +21,7 @@ import (
 	"weir/internal/base/platform"
 	"weir/internal/connector"
 	"weir/internal/connector/fileseries"
+	"weir/internal/record/document"
 	"weir/stream"
 )
 
@@ -123,6 +125,7 @@ type partition struct {
 	lastUsedAt time.Time
 	buffers    []connector.RowBuffer // more than one only for Parquet, where each buffer becomes a file
 	encoded    [][]byte              // the results of finishing the buffers
+	documents  DocumentSpans         // within encoded, if that is plain text
 
 	isDirty bool // the partition is in partitionedSink.dirty
 	// During a parallel Write, the partition's lines form a linked list in partitionedSink.routedLines. firstLine and
@@ -278,17 +281,13 @@ func (s *partitionedSink) periodEnd(now time.Time) time.Time {
 // which no name could be computed, or that add rejected.
 func (s *partitionedSink) forEachRow(r *stream.Record, now time.Time, add func(name, row []byte) error) (failed stream.FailedLines) {
 	readsJSON := s.encoding != nil || s.readsFields()
-	body := r.Body
-	if r.IsFile() {
-		body = bytes.TrimSuffix(body, newline)
-	}
 	index := -1
-	for line := range bytes.SplitSeq(body, newline) {
+	for line, text := range linesOf(r, readsJSON) {
 		index++
 		if readsJSON && jsonl.IsBlank(line) {
 			continue
 		}
-		name, row, err := s.routeLine(s.nameExpander, line, now)
+		name, row, err := s.routeLine(s.nameExpander, text, now)
 		if err == nil {
 			err = add(name, row)
 		}
@@ -297,6 +296,29 @@ func (s *partitionedSink) forEachRow(r *stream.Record, now time.Time, add func(n
 		}
 	}
 	return failed
+}
+
+// linesOf yields each line of a record twice: as it arrived, for a dead letter, and as the text to store. A document is
+// one line. The two differ only for indented JSON, which a sink that reads JSON stores on a single line.
+func linesOf(r *stream.Record, readsJSON bool) iter.Seq2[[]byte, []byte] {
+	return func(yield func(line, text []byte) bool) {
+		body := r.Body
+		if r.IsDocument() {
+			if readsJSON {
+				body = document.Compact(body)
+			}
+			yield(r.Body, body)
+			return
+		}
+		if r.IsFile() {
+			body = bytes.TrimSuffix(body, newline)
+		}
+		for line := range bytes.SplitSeq(body, newline) {
+			if !yield(line, line) {
+				return
+			}
+		}
+	}
 }
 
 // Refused returns the rejected lines of r, which become dead letters. It implements connector.LineRejecter. It is also
@@ -325,6 +347,9 @@ func (s *partitionedSink) addLine(name, line []byte, now time.Time) error {
 	}
 	addedBytes, err := s.addToPartition(p, line)
 	s.bufferedBytes += addedBytes
+	if s.encoding == nil {
+		p.documents.Append(addedBytes, bytes.Contains(line, newline))
+	}
 	s.markDirty(p, now)
 	return err
 }
@@ -468,13 +493,13 @@ func (s *partitionedSink) encodeBuffers() error {
 
 // splitIntoFiles turns the encoded data of a partition into the contents of new files or objects, each within the
 // size limit.
-func (s *partitionedSink) splitIntoFiles(format Format, data [][]byte) (bodies [][]byte) {
+func (s *partitionedSink) splitIntoFiles(format Format, data [][]byte, documents DocumentSpans) (bodies [][]byte) {
 	if s.cfg.Encoding != nil { // Each Parquet buffer is already a complete file.
 		return data
 	}
 	for text := data[0]; len(text) > 0; {
 		var body []byte
-		body, text = format.FitLines(text, s.maxOutputBytes, true) // true: a new file, which gets the header
+		body, text = format.FitLines(text, documents, s.maxOutputBytes, true) // true: a new file, which gets the header
 		bodies = append(bodies, body)
 	}
 	return bodies
@@ -488,7 +513,7 @@ func (s *partitionedSink) resetBuffers() {
 			s.spareBuffers[p] = p.encoded[0]
 		}
 		p.buffers = nil
-		p.encoded = nil
+		p.encoded, p.documents = nil, DocumentSpans{}
 		p.isDirty = false
 	}
 	clear(s.workerChunks[:])

@@ -23,23 +23,24 @@ import (
 //
 // After a crash, recoverFiles rolls back a Write that was not committed, and publishes one that was.
 
-// writeAcrossFiles writes text that may not fit into the current file, using the three steps above.
+// writeAcrossFiles writes records that may not fit into the current file, using the three steps above.
 //
 // weir abandons a Write if it ejects this node as unhealthy, and reroutes the Write's records to other nodes. A Write
 // that is abandoned before its commit is not committed.
-func (s *rotatingSink) writeAcrossFiles(ctx context.Context, text []byte, dedupUpdate stream.Seen, now time.Time) error {
+func (s *rotatingSink) writeAcrossFiles(ctx context.Context, records []stream.Record, dedupUpdate stream.Seen, now time.Time) error {
 	current, j := s.current, s.current.journal
 	// writtenFiles is a list of the files that the sink has created. Compacting it drops the names that do not exist on
 	// disk, so that must happen now, while no file is staged under a hidden name.
 	if err := s.writtenFiles.compactIfDue(); err != nil {
 		return err
 	}
+	text, documents := current.joinLines(nil, records)
 	var appended []byte
 	if current.f != nil {
 		if err := current.prepareForWrite(ctx); err != nil {
 			return err
 		}
-		appended, text = current.FitLines(text, s.maxFileBytes-current.size, false) // false: not a new file, so no header
+		appended, text = current.FitLines(text, documents, s.maxFileBytes-current.size, false) // false: not a new file, so no header
 	}
 	// Recovery keeps the appended lines only if the file has as many bytes as the journal's last entry states. This entry
 	// deliberately states one byte more than is written, so after a crash before the commit, the lines are truncated.
@@ -52,7 +53,7 @@ func (s *rotatingSink) writeAcrossFiles(ctx context.Context, text []byte, dedupU
 	}
 	for err == nil && len(text) > 0 {
 		var data []byte
-		data, text = current.FitLines(text, s.maxFileBytes, true) // true: a new file, which gets the header
+		data, text = current.FitLines(text, documents, s.maxFileBytes, true) // true: a new file, which gets the header
 		size = int64(len(data))
 		err = s.stageFile(&state, data, now)
 	}

@@ -206,7 +206,7 @@ func (s *rotatingSink) Write(ctx context.Context, records []stream.Record, seen 
 	if s.current.f != nil && int64(maxTextSize(records)) <= s.current.TextCapacity(s.maxFileBytes-s.current.size) {
 		return s.current.Write(ctx, records, seen)
 	}
-	return s.handleError(s.writeAcrossFiles(ctx, s.current.joinLines(nil, records), seen, now))
+	return s.handleError(s.writeAcrossFiles(ctx, records, seen, now))
 }
 
 // selectCurrentFile finalizes the current file if its period has ended or another process has moved it away. If the
