@@ -2,6 +2,7 @@
 package dialerror
 
 import (
+	"crypto/x509"
 	"errors"
 	"fmt"
 	"io"
@@ -26,7 +27,16 @@ func Cause(err error) string {
 	if errors.Is(err, io.EOF) {
 		return "the connection was closed without a response"
 	}
-	return fmt.Sprint(err)
+	return fmt.Sprint(AdviseOnTrust(err))
+}
+
+// AdviseOnTrust adds the remedy to the error for a certificate of an unknown authority, for a client that uses the
+// system's trust store. It returns any other error unchanged.
+func AdviseOnTrust(err error) error {
+	if _, ok := errors.AsType[x509.UnknownAuthorityError](err); ok {
+		return fmt.Errorf("%w: set SSL_CERT_FILE to the authority's certificate (on macOS, add that to the keychain)", err)
+	}
+	return err
 }
 
 // Explain replaces the error from a failed dial, to a server or to a proxy, with a message that includes what to check.

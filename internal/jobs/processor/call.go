@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"weir/consensus"
+	"weir/internal/base/dialerror"
 	"weir/internal/base/jsonl"
 	"weir/internal/base/wait"
 	"weir/internal/connector/endpoint"
@@ -181,7 +182,7 @@ func (ps *Processors) postItem(ctx context.Context, p consensus.Processor, c *ac
 		return nil, stream.Retry(dialRetryDelay, dial) // the processor never received the record
 	}
 	if err != nil {
-		return nil, secrets.RedactError(err)
+		return nil, secrets.RedactError(dialerror.AdviseOnTrust(errors.Unwrap(err))) // Unwrap drops the URL.
 	}
 	defer resp.Body.Close()
 	respBody, err := io.ReadAll(io.LimitReader(resp.Body, maxResponseBytes+1))

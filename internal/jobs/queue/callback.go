@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"weir/consensus"
+	"weir/internal/base/dialerror"
 	"weir/internal/base/wait"
 	"weir/internal/cluster/proposal"
 	"weir/internal/connector/endpoint"
@@ -240,7 +241,7 @@ func postOnce(ctx context.Context, client *http.Client, url string, body []byte)
 		if urlErr, ok := errors.AsType[*neturl.Error](err); ok {
 			err = urlErr.Err // omit the URL, which may contain a password
 		}
-		return truncateOutcome(err.Error()), false
+		return truncateOutcome(dialerror.AdviseOnTrust(err).Error()), false
 	}
 	defer resp.Body.Close()
 	_, _ = io.CopyN(io.Discard, resp.Body, 64<<10) // drain the body, so that the connection can be reused
