@@ -46,7 +46,8 @@ A pipeline with tap: jobs runs until Ctrl-C. With --submit it runs a job, prints
 With --limit, each tap reads only its next lines, and the next run with that --data-dir continues there.
 
 With --dry, run prints the first records on each edge. It opens no sink and stores nothing, but programs and endpoints
-have their side effects. If a record fails it exits 65, or 0 with --data-dir, although it never opens that directory.
+are called, unless they have idempotent: false. If a record fails it exits 65, or 0 with --data-dir, although it never
+opens that directory.
 
 With --join, only taps, sinks and Go roles run here. All other roles run on the nodes of a cluster that were started
 with --allow-exec, and their programs and files are sent there. --data-dir stays on this machine, so the run

@@ -107,7 +107,7 @@ func addFromStartFlags(flags *pflag.FlagSet, request *plan.Request) {
 		flags.Lookup(name).Annotations = map[string][]string{noEnvAnnotation: {"a variable would make every run destroy the last one"}}
 	}
 	add(&request.FromStart, "from-start", "delete positions, state and dead letters, and replace the files that the pipeline has written")
-	add(&request.AllowDuplicates, "allow-duplicates", "read input again although a table without upsert already has its rows")
+	add(&request.AllowDuplicates, "allow-duplicates", "read input again although that may duplicate table rows or side effects")
 	add(&request.AllowPartial, "allow-partial",
 		"let --from-start replace the totals in a table although input is missing, and drop open windows that it cannot emit")
 }

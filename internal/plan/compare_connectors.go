@@ -78,7 +78,7 @@ func (d *planDiff) checkRereads(tap string) string {
 		previousSink := d.previousWriter(name)
 		// hasStored means that the role is a sink that would add the lines to an output that already has them.
 		hasStored := previousSink != "" && (r.Writes == WriteAppend || r.Writes == WriteOwnedFile && d.inBothPlans(previousSink) && previousSink == name)
-		if hasCounted || hasStored {
+		if hasCounted || hasStored || d.mayHaveHadSideEffects(name) {
 			return fmt.Sprintf("%s, so its input would be read again, and role %s would have those lines twice: %s", edit, d.newPlan.declaredName(name), remedy)
 		}
 	}

@@ -4,7 +4,8 @@ package plan
 //
 //   - Output that cannot be made again is kept, and a total in a table is not replaced by that of a part of the input.
 //   - Open windows whose input cannot be read again are emitted first.
-//   - A table without upsert does not get the same lines twice.
+//   - A table without upsert does not get the same lines twice. Neither does a role with `idempotent: false`, unless the
+//     user starts over.
 //   - Calls that will be repeated are announced.
 
 import (
@@ -52,8 +53,12 @@ func (f Facts) startOverEffects() (effects startOverEffects) {
 		effects.losses = append(effects.losses, "--from-start first emits the open windows of role "+
 			strings.Join(effects.windows, " and role ")+", because their input cannot be read again")
 	}
-	if callers := slices.DeleteFunc(slices.Clone(d.names), func(name string) bool { return !f.repeatsCalls(name) }); len(callers) > 0 {
-		effects.losses = append(effects.losses, "--from-start repeats the calls of role "+strings.Join(callers, " and role ")+", because no responses are stored")
+	if callers := slices.DeleteFunc(slices.Clone(d.names), func(name string) bool { return !f.repeatsCalls(d, name) }); len(callers) > 0 {
+		reason := ", because no responses are stored"
+		if slices.ContainsFunc(callers, func(name string) bool { return f.New.Roles[name].Remembers }) {
+			reason = " for which no stored response applies"
+		}
+		effects.losses = append(effects.losses, "--from-start repeats the calls of role "+strings.Join(callers, " and role ")+reason)
 	}
 	for _, name := range d.names {
 		r := f.New.Roles[name]
@@ -130,14 +135,23 @@ func (f Facts) readsFiles(tap string) bool {
 }
 
 // repeatsCalls reports whether a role would call its program or endpoint for lines that are read again.
-func (f Facts) repeatsCalls(name string) bool {
+func (f Facts) repeatsCalls(d *planDiff, name string) bool {
+	return d.mayHaveCalled(name) && (!f.New.Roles[name].Remembers || f.Responses.RepeatsCalls(name))
+}
+
+// mayHaveHadSideEffects reports whether a role has `idempotent: false`, and may have made calls in earlier runs.
+func (d *planDiff) mayHaveHadSideEffects(name string) bool {
+	return d.newPlan.Roles[name].NonIdempotent && d.mayHaveCalled(name)
+}
+
+// mayHaveCalled reports whether a role may have called its program or endpoint in earlier runs.
+func (d *planDiff) mayHaveCalled(name string) bool {
 	makesCalls := func(r StoredRole) bool { return r.Kind == KindProgram || r.Kind == KindEndpoint }
-	mayHaveCalled := f.Old.Roles == nil
-	for oldName, oldRole := range f.Old.Roles { // A role that has left the plan may have been renamed to this one.
-		mayHaveCalled = mayHaveCalled || makesCalls(oldRole) && (oldName == name || !makesCalls(f.New.Roles[oldName]))
+	mayHaveCalled := d.oldPlan.Roles == nil
+	for oldName, oldRole := range d.oldPlan.Roles { // A role that has left the plan may have been renamed to this one.
+		mayHaveCalled = mayHaveCalled || makesCalls(oldRole) && (oldName == name || !makesCalls(d.newPlan.Roles[oldName]))
 	}
-	r := f.New.Roles[name]
-	return makesCalls(r) && mayHaveCalled && len(f.Progress.Used) > 0 && (!r.Remembers || f.Responses.RepeatsCalls(name))
+	return makesCalls(d.newPlan.Roles[name]) && mayHaveCalled && len(d.progress.Used) > 0
 }
 
 // earlierInput describes whether some taps can deliver their input again.
@@ -199,7 +213,8 @@ func (f Facts) inputOf(d *planDiff, roles []string) (input earlierInput) {
 	return input
 }
 
-// checkReplacedFiles rejects a run that would read a replaced file into a table that may already have some of its lines.
+// checkReplacedFiles rejects a run that would read a replaced file into a table that may already have some of its lines,
+// or into a role whose calls for them must not be repeated.
 func (f Facts) checkReplacedFiles() (rejection string, warnings []string) {
 	d := f.diff()
 	for _, tap := range d.names {
@@ -207,7 +222,12 @@ func (f Facts) checkReplacedFiles() (rejection string, warnings []string) {
 		if files == "" || f.AllowDuplicates {
 			continue
 		}
-		for _, sink := range reachable(tap, d.successors, d.isCompleteDedupe) {
+		downstream := reachable(tap, d.successors, d.isCompleteDedupe)
+		if i := slices.IndexFunc(downstream, d.mayHaveHadSideEffects); i >= 0 {
+			return fmt.Sprintf("role %s would read the replaced %s again, and may repeat calls of role %s, which has idempotent: false: "+
+				"remove the lines that have had their call, and confirm with --allow-duplicates", tap, files, downstream[i]), nil
+		}
+		for _, sink := range downstream {
 			switch table := f.Inspections[sink]; {
 			case table.Table == "" || f.New.Roles[sink].Writes != WriteAppend:
 			case table.HasRows:
@@ -237,12 +257,13 @@ func describeTable(table connector.Inspection) string {
 	return table.Table
 }
 
-// AccumulatesInTable reports whether a table gets rows without upsert, or totals. Only then does the verdict on a run that
-// continues depend on replaced files.
-func (p *Plan) AccumulatesInTable() bool {
+// IsHarmedByRereads reports whether a table gets rows without upsert or totals, or a role has `idempotent: false`. Only
+// then does the verdict on a run that continues depend on replaced files.
+func (p *Plan) IsHarmedByRereads() bool {
 	return slices.ContainsFunc(p.names, func(name string) bool {
 		s := p.role(name).sinkTraits
-		return s.Stores == connector.StoresRows && !s.Upserts || p.Kind(name).HasState() && p.reachesUpsert(name)
+		accumulatesInTable := s.Stores == connector.StoresRows && !s.Upserts || p.Kind(name).HasState() && p.reachesUpsert(name)
+		return accumulatesInTable || p.role(name).NonIdempotent()
 	})
 }
 

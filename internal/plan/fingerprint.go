@@ -43,6 +43,8 @@ type StoredRole struct {
 	Scripts map[string]string `json:"scripts,omitempty"`
 	// Remembers is true for a role with a response cache.
 	Remembers bool `json:"remembers,omitempty"`
+	// NonIdempotent is true for a role with `idempotent: false`.
+	NonIdempotent bool `json:"non_idempotent,omitempty"`
 	// From lists the roles that have an edge to this one, sorted.
 	From []string `json:"from,omitempty"`
 	// Edges is a digest of the edges on which the IDs of the role's records depend.
@@ -155,6 +157,7 @@ func (p *Plan) storedRole(name string) StoredRole {
 	r := p.role(name)
 	stored := StoredRole{Kind: r.kind, Keys: make(map[string]string), Records: r.Records, AnyRecords: r.AnyRecords, Keeps: p.retention(name)}
 	stored.Remembers, stored.Transient = r.wantsResponseCache(), r.hasTransientInput()
+	stored.NonIdempotent = r.NonIdempotent()
 	stored.Scripts = p.file.ScriptDigests(name)
 	for script, digest := range stored.Scripts {
 		stored.Scripts[script] = shortDigest(digest)

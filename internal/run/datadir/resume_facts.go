@@ -96,9 +96,9 @@ func isNonEmptyFile(path string) bool {
 	return err == nil && info.Mode().IsRegular() && info.Size() > 0
 }
 
-// hasRereadFiles reports whether a table may get the lines of a replaced file again.
+// hasRereadFiles reports whether a replaced file will be read again, if that could do harm.
 func (d *Dir) hasRereadFiles(facts plan.Facts, prev resumeState) bool {
-	if len(prev.Used) == 0 || !d.plan.AccumulatesInTable() {
+	if len(prev.Used) == 0 || !d.plan.IsHarmedByRereads() {
 		return false
 	}
 	inspections := slices.Collect(maps.Values(d.inspectRoles(facts, prev, true)))

@@ -2,7 +2,8 @@
 // records what passes each edge.
 //
 // The node never gets a real tap, so no record is acked to a tap, and no position is stored or committed. No sink is
-// opened, and the node keeps its files in a temporary directory. Steps, programs and endpoints do run for real.
+// opened, and the node keeps its files in a temporary directory. Steps, programs and endpoints do run for real,
+// except those with `idempotent: false`.
 package dryrun
 
 import (
@@ -28,6 +29,7 @@ import (
 	"weir/internal/ship/largefile"
 	"weir/node"
 	"weir/node/api"
+	"weir/stream"
 	"weir/topology"
 )
 
@@ -123,10 +125,21 @@ func buildDryRoles(p *plan.Plan, env assemble.Env) (roles []node.Role, _ error) 
 		if p.Kind(name) == plan.KindSink {
 			role.Sink = kinds.WithFileRefsOf(p.File().Roles[name].Sink, role.Sink)
 		}
+		if role.NonIdempotent {
+			role.Handler, role.Rate = discardHandler{}, stream.Rate{}
+		}
 		roles = append(roles, role)
 	}
 	return roles, nil
 }
+
+// discardHandler replaces a role that a dry run must not call. It emits nothing, because any output would be a guess.
+type discardHandler struct{}
+
+func (discardHandler) Handle(context.Context, *stream.Batch) error { return nil }
+
+// ConsumesFileRefs implements fileref.Consumer.
+func (discardHandler) ConsumesFileRefs() bool { return true }
 
 // sampleTaps reads a sample from all taps concurrently, and replaces each tap in roles with its sample.
 func sampleTaps(ctx context.Context, f *pipefile.File, roles []node.Role, cfg Config) (samples []*tapSample, _ error) {

@@ -75,7 +75,8 @@ func (r *Report) FailedRoles() []string {
 	return slices.DeleteFunc(r.plan.Roles(), func(role string) bool { return r.deadLetters[role].count == 0 })
 }
 
-// String formats the report: first the taps, then the edges as the file declares them, then the dead letters.
+// String formats the report: first the taps, then the edges as the file declares them, then the skipped roles and the
+// dead letters.
 func (r *Report) String() string {
 	var b strings.Builder
 	for _, s := range r.tapSamples {
@@ -90,6 +91,11 @@ func (r *Report) String() string {
 			e.From = r.plan.StateOwner(e.From)
 		}
 		fmt.Fprintf(&b, "%s: %s", declared, r.edges[e])
+	}
+	for _, role := range r.plan.Roles() {
+		if r.plan.File().Roles[role].NonIdempotent() {
+			fmt.Fprintf(&b, "%s was not called, because it has idempotent: false\n", role)
+		}
 	}
 	for _, role := range r.FailedRoles() {
 		fmt.Fprintf(&b, "%s has failed on %s", role, r.deadLetters[role])
