@@ -26,13 +26,17 @@ func (o *Outlet) Quiesce() (records int) {
 }
 
 // Quiesce returns the number of records that are in handlers. If the role is a paused [BufferedSink] and has none,
-// Quiesce asks it to store its buffer.
+// Quiesce asks it to store its buffer. After StopIntake, the request also goes to the sinks downstream.
 func (in *Inlet) Quiesce() (records int) {
 	in.mu.Lock()
 	records, paused := in.pool.busyRecords, in.pause.isOn
 	in.mu.Unlock()
-	if paused && records == 0 && in.cfg.OnFlush != nil {
-		in.cfg.OnFlush()
+	switch {
+	case records > 0:
+	case in.halt.intakeStopped.Load():
+		in.handleFlush()
+	case paused:
+		in.FlushBuffer()
 	}
 	return records
 }

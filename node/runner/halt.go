@@ -35,6 +35,7 @@ type haltState struct {
 	// node does not wait for them.
 	blocked     atomic.Bool
 	callTimeout atomic.Int64 // how long a drain waits for the calls in flight, in nanoseconds
+	restartOnce sync.Once    // starts the drain before a restart
 
 	mu          sync.Mutex
 	resumeTimer *time.Timer // resumes the role; nil until the first halt request; protected by mu
@@ -192,9 +193,10 @@ func (rr *roleRunner) configureSlowCalls() {
 	}
 	var journal responsecache.Journal
 	// rr.Answers is the store for both output journals and response caches. A role with a response cache (cfg.Remembers)
-	// needs no journal. Computing the fingerprint reads the role's files, so first test with a zero fingerprint whether a
-	// journal is available at all.
-	if !rr.cfg.Remembers && rr.Answers != nil && rr.Answers.Journal(rr.key.Pipeline, rr.key.Role, [16]byte{}) != nil {
+	// needs no journal, unless its calls must not be repeated even after an edit. Computing the fingerprint reads the role's
+	// files, so first test with a zero fingerprint whether a journal is available at all.
+	needsJournal := !rr.cfg.Remembers || rr.cfg.NonIdempotent
+	if needsJournal && rr.Answers != nil && rr.Answers.Journal(rr.key.Pipeline, rr.key.Role, [16]byte{}) != nil {
 		journal = rr.Answers.Journal(rr.key.Pipeline, rr.key.Role, rr.slowCalls.fingerprint())
 	}
 	rr.slowCalls.hasJournal = journal != nil

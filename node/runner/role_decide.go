@@ -22,6 +22,7 @@ type roleChanges struct {
 	undeliverable    bool  // the role has records that the new pipeline version cannot deliver
 	programSwitchErr error // why the role cannot switch to a newly shipped program without a restart; nil if it need not restart
 	settingsChanged  bool  // the role's settings have changed in a way that requires a restart
+	hasSideEffects   bool  // the role, or one downstream, has `idempotent: false`
 }
 
 // roleAction is what the runner does with a running role. The string values are only labels.
@@ -32,6 +33,7 @@ const (
 	stopRole           roleAction = "yields"
 	restartQuietly     roleAction = "renews" // a routine restart
 	restartWithWarning roleAction = "restarts"
+	restartAfterDrain  roleAction = "drains"
 )
 
 // decideRoleAction returns what to do with a running role, and the cause with which to cancel it, if any.
@@ -45,10 +47,12 @@ func decideRoleAction(c roleChanges) (roleAction, error) {
 		return restartWithWarning, errUndeliverable
 	case c.rejection != nil:
 		return stopRole, c.rejection
-	case c.programSwitchErr != nil, c.settingsChanged:
-		return restartWithWarning, cmp.Or(c.programSwitchErr, errSettingsChanged)
+	case c.programSwitchErr == nil && !c.settingsChanged:
+		return keepRunning, nil
+	case c.hasSideEffects:
+		return restartAfterDrain, cmp.Or(c.programSwitchErr, errSettingsChanged)
 	}
-	return keepRunning, nil
+	return restartWithWarning, cmp.Or(c.programSwitchErr, errSettingsChanged)
 }
 
 // errUndeliverable reports records that can never be delivered. When an edit removes an edge, the leader waits until

@@ -21,6 +21,7 @@ func TestDecideRoleAction(t *testing.T) {
 		"others were first":           {roleChanges{rejection: taken}, stopRole, taken},
 		"it has missed a version":     {roleChanges{undeliverable: true}, restartWithWarning, errUndeliverable},
 		"its pipeline was made again": {roleChanges{undeliverable: true, rejection: taken}, restartWithWarning, errUndeliverable},
+		"calls have side effects":     {roleChanges{settingsChanged: true, hasSideEffects: true}, restartAfterDrain, errSettingsChanged},
 		"another program is shipped":  {roleChanges{programSwitchErr: errProgramReplaced}, restartWithWarning, errProgramReplaced},
 		"it has other settings":       {roleChanges{settingsChanged: true}, restartWithWarning, errSettingsChanged},
 	} {

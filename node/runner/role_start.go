@@ -26,11 +26,14 @@ func (rn *Runner) reconcileRole(ctx context.Context, s *consensus.State, p conse
 	running, sh := rn.findRole(key), rn.ensureShipment(ctx, p, r)
 	if running != nil && running.ctx.Err() == nil {
 		action, cause := decideRoleAction(rn.updateRunningRole(running, sh, s, p, r))
-		if action == restartWithWarning {
-			rn.Log.Warn("restarting the role, as after a crash", "pipeline", p.Name, "role", r.Name, "why", cause)
-		}
-		if action == keepRunning {
+		switch action {
+		case keepRunning:
 			return
+		case restartAfterDrain:
+			running.halt.restartOnce.Do(func() { rn.group.Go(func() { rn.drainAndRestart(running, cause) }) })
+			return
+		case restartWithWarning:
+			rn.Log.Warn("restarting the role, as after a crash", "pipeline", p.Name, "role", r.Name, "why", cause)
 		}
 		running.cancel(cause)
 		if action == stopRole {
@@ -74,6 +77,9 @@ func (rn *Runner) updateRunningRole(rr *roleRunner, sh *shipment, s *consensus.S
 	}
 	c.programSwitchErr = rn.switchProgram(rr, sh, p, r)
 	c.settingsChanged = c.programSwitchErr == nil && !rn.draining.Load() && (sh == nil && rn.needsNewSettings(rr, p, r) || rn.startupDepsChanged(rr, p, r))
+	if c.programSwitchErr != nil || c.settingsChanged {
+		c.hasSideEffects = rr.cfg.NonIdempotent || reachesNonIdempotentRole(p.Whole(), r.Name)
+	}
 	return c
 }
 
