@@ -69,6 +69,9 @@ func (oj *outputJournal) callAndStore(ctx context.Context, b *Batch, next callFu
 			// For the role's statistics, j.calls counts the calls to a program or an endpoint that would be repeated if the record
 			// were redelivered now. With the outputs in the journal, none would be, so reset the count: Take subtracts from it.
 			j.calls.Take(responsecache.AllCalls)
+			if j.halted { // The record goes back to its sender, and will be replayed from the journal.
+				j.calls.SetUnrepeatable(false)
+			}
 		}
 		j.mu.Unlock()
 	}

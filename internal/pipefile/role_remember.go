@@ -15,6 +15,7 @@ import (
 
 	"weir/internal/pipefile/configkey"
 	"weir/internal/responsecache"
+	"weir/internal/worker/urltemplate"
 	"weir/topology"
 )
 
@@ -55,14 +56,8 @@ func checkRememberKey(d *configkey.Decoder, subject string, r Role, keyNodes map
 	return nil
 }
 
-var (
-	// credentialNamePattern matches the names of headers, query parameters and variables that only authenticate the
-	// caller. It does not match MAX_TOKENS or author.
-	credentialNamePattern = regexp.MustCompile(`(?i)(token|secret|passw(or)?d|authorization|cookie|credentials?|signature|apikey|` +
-		`(^|[^a-z])(key|key.id|auth|sig|pass)|(?-i:[a-z]Key))$`)
-	// interpreterPattern matches the programs whose first argument is a script.
-	interpreterPattern = regexp.MustCompile(`^((ba|da|z)?sh|python[0-9.]*|node|deno|bun|ruby|perl|php|lua|Rscript|julia)$`)
-)
+// interpreterPattern matches the programs whose first argument is a script.
+var interpreterPattern = regexp.MustCompile(`^((ba|da|z)?sh|python[0-9.]*|node|deno|bun|ruby|perl|php|lua|Rscript|julia)$`)
 
 // RoleFingerprint returns the fingerprint of a program or an endpoint, as a Decider. Its Digest is a hash of everything
 // that currently determines the role's responses. Its Changed function returns the name of one of the program's files
@@ -100,7 +95,7 @@ func (f *File) responseSettings(role string) (settings []responseSetting) {
 	add("its mode", "%q ", f.Roles[role].Mode)
 	add("its command", "%q %q\n", r.Exec, r.Sh)
 	for _, name := range slices.Sorted(maps.Keys(r.Env)) {
-		if !credentialNamePattern.MatchString(name) {
+		if !urltemplate.IsCredentialName(name) {
 			add("env "+name, "env %q %q\n", name, string(r.Env[name]))
 		}
 	}
@@ -108,7 +103,7 @@ func (f *File) responseSettings(role string) (settings []responseSetting) {
 		add("its method", "%q ", strings.ToUpper(cmp.Or(e.Method, http.MethodPost)))
 		add("its URL", "%q\n", stripURLCredentials(string(e.URL)))
 		for _, name := range slices.Sorted(maps.Keys(e.Header)) {
-			if !credentialNamePattern.MatchString(name) {
+			if !urltemplate.IsCredentialName(name) {
 				add("header "+strings.ToLower(name), "header %q %q\n", strings.ToLower(name), string(e.Header[name]))
 			}
 		}
@@ -141,6 +136,15 @@ func (f *File) fingerprint(role string, files []string) responsecache.Decider {
 	}}
 }
 
+// UsesCredentialVariable reports whether the settings of a role have a variable such as ${API_KEY}.
+func (f *File) UsesCredentialVariable(role string) bool {
+	variables := f.sources[f.DeclaredName(role)].variables
+	if f.shippedFrom != nil {
+		variables = f.shippedFrom.Variables
+	}
+	return slices.ContainsFunc(variables, urltemplate.IsCredentialName)
+}
+
 // BodyWithoutCredentials returns the key body of a role, with a placeholder for each variable that is a credential.
 func (f *File) BodyWithoutCredentials(role string) string { return f.withoutCredentials(role).Body }
 
@@ -154,7 +158,7 @@ func (f *File) withoutCredentials(role string) Role {
 		spec, values = new(f.toShippedSpec(role)), f.Variables(role)
 	}
 	for name := range values {
-		if credentialNamePattern.MatchString(name) {
+		if urltemplate.IsCredentialName(name) {
 			values[name] = "0" // the placeholder
 		}
 	}
@@ -172,10 +176,7 @@ func stripURLCredentials(url string) string {
 	scheme, rest, _ := strings.Cut(url, "://")
 	host, path, _ := strings.Cut(rest, "/")
 	host = host[strings.LastIndexByte(host, '@')+1:]
-	parameters := slices.DeleteFunc(strings.Split(query, "&"), func(parameter string) bool {
-		name, value, _ := strings.Cut(parameter, "=")
-		return credentialNamePattern.MatchString(name) && !strings.Contains(value, "{json:")
-	})
+	parameters := slices.DeleteFunc(strings.Split(query, "&"), urltemplate.IsCredentialParameter)
 	return scheme + "://" + host + "/" + path + "?" + strings.Join(parameters, "&")
 }
 

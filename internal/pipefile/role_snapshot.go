@@ -15,6 +15,7 @@ import (
 	"weir/internal/base/shellcmd"
 	"weir/internal/pipefile/configkey"
 	"weir/internal/responsecache"
+	"weir/internal/worker/urltemplate"
 )
 
 var (
@@ -200,7 +201,7 @@ func isByproduct(path string) bool {
 
 // namesCredential reports whether a flag or variable holds a credential, or the path of one.
 func namesCredential(name string) bool {
-	return credentialNamePattern.MatchString(pathSuffixPattern.ReplaceAllString(name, ""))
+	return urltemplate.IsCredentialName(pathSuffixPattern.ReplaceAllString(name, ""))
 }
 
 // resolvePath returns the absolute path that a word names for a command that runs in dir.

@@ -64,7 +64,7 @@ func (p *Plan) EndpointConfig(name string) worker.HTTPConfig {
 		URL: string(r.HTTP.URL), Header: r.HTTP.Headers(), Method: r.HTTP.Method, Timeout: r.HTTP.Timeout, Dead: r.HTTP.Dead, Retry: r.HTTP.Retry,
 		Role: name, Document: r.Document, Batch: r.Batch, Attempts: r.Attempts, Capacity: r.Requests(), Body: r.Body, Accept: r.Accept,
 		Tombstones: p.PassesTombstones(name), RecordMax: p.file.Pipeline.RecordMax, Remember: p.responseCacheConfig(name),
-		NonIdempotent: r.NonIdempotent(), WarnsOfReruns: r.warnsOfReruns(),
+		NonIdempotent: r.NonIdempotent(), WarnsOfReruns: r.warnsOfReruns(), SendsCredential: p.file.UsesCredentialVariable(name),
 	}
 }
 

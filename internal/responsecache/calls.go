@@ -78,12 +78,17 @@ type Attempt struct {
 	repeats     *Repeats
 	redelivered bool
 	pending     atomic.Uint64
+
+	record                    *Attempt // set by ForLine
+	unrepeatable, uncacheable atomic.Bool
 }
 
 // Reset starts a new attempt, which counts its repeated calls in repeats.
 func (a *Attempt) Reset(repeats *Repeats, redelivered bool) {
 	a.repeats, a.redelivered = repeats, redelivered
 	a.pending.Store(0)
+	a.unrepeatable.Store(false)
+	a.uncacheable.Store(false)
 }
 
 // ForLine returns a new Attempt with the same settings and no pending calls, to track one line of a block separately.
@@ -91,8 +96,29 @@ func (a *Attempt) ForLine() *Attempt {
 	if a == nil {
 		return nil
 	}
-	return &Attempt{repeats: a.repeats, redelivered: a.redelivered}
+	return &Attempt{repeats: a.repeats, redelivered: a.redelivered, record: a}
 }
+
+// SetUnrepeatable records whether a retry of the record would repeat a side effect. A role with `idempotent: false` sets
+// it as soon as its call has been carried out. The inlet then makes any failure of the attempt a dead letter.
+func (a *Attempt) SetUnrepeatable(unrepeatable bool) {
+	for ; a != nil; a = a.record {
+		a.unrepeatable.Store(unrepeatable)
+	}
+}
+
+// IsUnrepeatable returns what SetUnrepeatable has recorded.
+func (a *Attempt) IsUnrepeatable() bool { return a != nil && a.unrepeatable.Load() }
+
+// MarkUncacheable keeps the response to a line out of the response cache.
+func (a *Attempt) MarkUncacheable() {
+	if a != nil {
+		a.uncacheable.Store(true)
+	}
+}
+
+// IsUncacheable reports whether MarkUncacheable was called.
+func (a *Attempt) IsUncacheable() bool { return a != nil && a.uncacheable.Load() }
 
 // Redelivered reports whether a lost node may have made the record's calls.
 func (a *Attempt) Redelivered() bool { return a != nil && a.redelivered }

@@ -159,6 +159,9 @@ func isBatchWideError(err error) bool {
 	if _, perLine := errors.AsType[singleRecordError](err); perLine || err == nil || endpoint.IsOutage(err) {
 		return false
 	}
+	if errors.Is(err, endpoint.ErrSeeOther) { // The halves of the batch must not be sent again.
+		return false
+	}
 	// stream.ExitCode returns 0 only for an unclassified error. Only those and poison errors blame the input.
 	return stream.ExitCode(err) == 0 || stream.IsPoison(err)
 }

@@ -6,6 +6,7 @@ import (
 	"cmp"
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"io"
 	"maps"
@@ -220,6 +221,9 @@ func (p *frameProtocol) handleResponse(ctx context.Context, resp *frameResponse)
 	if isFinal {
 		p.pool.hasResponded.Store(true)
 	}
+	if resp.Done && resp.Error == nil {
+		p.pool.markCarriedOut(t.record())
+	}
 	var stderr stderrLines
 	if isFinal && i == 0 { // stderr lines are attributed to the oldest unanswered record
 		stderr = p.takeStderr()
@@ -323,11 +327,13 @@ func truncateMessage(s string) string {
 	return strings.ToValidUTF8(s[:maxErrorTextBytes], "") + "…"
 }
 
+var errBadFrame = errors.New("printed a line that is not a valid response in mode: frame")
+
 // killForBadResponse kills the process because it printed a line that is not a valid response. If the role has never
 // had a valid one, the program probably does not speak this protocol, which is a configuration error.
 func (p *frameProtocol) killForBadResponse(cause error) {
 	prefix := p.responseBuf[:min(len(p.responseBuf), 80)]
-	err := fmt.Errorf("%s printed a line that is not a valid response in mode: frame, and was killed: %w: %q", p.pool.name, cause, prefix)
+	err := fmt.Errorf("%s %w, and was killed: %w: %q", p.pool.name, errBadFrame, cause, prefix)
 	if !p.pool.hasResponded.Load() {
 		err = &stream.ConfigError{Err: err}
 	}

@@ -11,6 +11,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"sync"
 	"time"
 
 	"weir/internal/base/fieldpath"
@@ -48,7 +49,9 @@ type HTTPConfig struct {
 	Remember *Remember // configures the response cache; nil disables it
 
 	NonIdempotent, WarnsOfReruns bool         // as in Config
-	Log                          *slog.Logger // receives that warning; nil discards it
+	Log                          *slog.Logger // receives warnings; nil discards them
+	// SendsCredential declares a credential that the names in URL and Header do not reveal. Status 401 then uses no attempt.
+	SendsCredential bool
 
 	// Attempts is the number of tries per record. Some failures may be the fault of either the endpoint or the record. On the
 	// last try, the record is blamed for them. Zero means stream.AttemptsDefault.
@@ -66,7 +69,7 @@ type HTTPConfig struct {
 //   - A 2xx status acks it.
 //   - An unreachable endpoint, or a response that asks for a later retry (see endpoint.Client.ClassifyResponse), is a
 //     stream.Retry, which blames no record.
-//   - A status in HTTPConfig.Dead is a stream.Poison.
+//   - A status in HTTPConfig.Dead is a stream.Poison, and so is 303 after any method but GET and HEAD.
 //   - An untrusted certificate is a *stream.ConfigError.
 //   - Everything else is a failed attempt: another status, a redirect that is not followed, a timeout, a truncated or
 //     oversized response, a blank one that claims to be JSON, or one that Accept rejects.
@@ -79,6 +82,7 @@ func HTTP(cfg HTTPConfig) (stream.Handler, error) {
 	cfg.RecordMax = cmp.Or(cfg.RecordMax, stream.RecordBytesMax)
 	cfg.Attempts = cmp.Or(cfg.Attempts, stream.AttemptsDefault)
 	cfg.Capacity = cmp.Or(cfg.Capacity, stream.CapacityDefault)
+	cfg.Log = cmp.Or(cfg.Log, slog.New(slog.DiscardHandler))
 	if cfg.Batch != nil && (cfg.Batch.Lines < 1 || strings.Contains(cfg.URL, "{json:")) {
 		return nil, errors.New("worker: field Batch: it needs at least one line, and a URL without fields")
 	}
@@ -94,7 +98,7 @@ func HTTP(cfg HTTPConfig) (stream.Handler, error) {
 	h := &httpHandler{cfg: cfg, readsJSON: strings.Contains(cfg.URL, "{json:")}
 	h.limits = &program{role: cfg.Role, name: cfg.Role, maxOutput: cfg.RecordMax + 1, attempts: cfg.Attempts}
 	h.limits.nonIdempotent = cfg.NonIdempotent
-	if cfg.WarnsOfReruns && cfg.Log != nil {
+	if cfg.WarnsOfReruns {
 		h.limits.rerunLog = cfg.Log.With("role", cfg.Role)
 	}
 	for name, value := range cfg.Header {
@@ -104,6 +108,7 @@ func HTTP(cfg HTTPConfig) (stream.Handler, error) {
 	h.client, err = endpoint.New(endpoint.Config{
 		URL: cfg.URL, Method: cfg.Method, Header: cfg.Header, Dead: cfg.Dead, Retry: cfg.Retry, Timeout: cfg.Timeout,
 		Attempts: cfg.Attempts, Conns: cfg.Capacity, Post: h.post,
+		NonIdempotent: cfg.NonIdempotent, SendsCredential: cfg.SendsCredential,
 	})
 	if err != nil {
 		return nil, err
@@ -126,7 +131,7 @@ func HTTP(cfg HTTPConfig) (stream.Handler, error) {
 	return h, nil
 }
 
-// httpHandler is the handler that posts records to an endpoint. Its fields are immutable after construction.
+// httpHandler is the handler that posts records to an endpoint. Its settings are immutable after construction.
 type httpHandler struct {
 	stream.Handler
 	cfg       HTTPConfig
@@ -135,6 +140,8 @@ type httpHandler struct {
 	readsJSON bool     // the URL template or the endpoint parses records as JSON
 
 	body *callfilter.Body // builds the requests; nil if records are sent as they are
+
+	redirectWarning sync.Once
 }
 
 // Run blocks until ctx is done, and then closes the connections.
@@ -152,6 +159,9 @@ func (h *httpHandler) handle(ctx context.Context, r stream.Record, em stream.Emi
 			return nil
 		}
 		r.Body = fieldpath.TrimLine(r.Body) // remove a byte order mark and a trailing CR
+	}
+	if h.cfg.NonIdempotent && h.client.NeedsSeveralRequests(&r) {
+		return stream.Poison(errSeveralCalls)
 	}
 	var text []byte
 	hasText := false
@@ -250,6 +260,13 @@ func (h *httpHandler) roundTrip(ctx context.Context, req *endpoint.Request) ([]b
 	req.ResponseType = resp.Header.Get("Content-Type")
 	if err := h.client.ClassifyResponse(req, resp); err != nil {
 		return nil, err
+	}
+	if req.TemporaryTarget != "" && h.cfg.Remember != nil {
+		r.Calls.MarkUncacheable()
+		h.redirectWarning.Do(func() {
+			h.cfg.Log.Warn("responses that come through a temporary redirect are passed on, but not remembered: "+
+				"if it leads to a login page, renew the credential", "role", h.cfg.Role, "target", req.TemporaryTarget)
+		})
 	}
 	limit := h.maxResponseSize(r)
 	body, err := io.ReadAll(io.LimitReader(resp.Body, int64(limit)+2)) // +2: a final newline, and one byte to detect excess

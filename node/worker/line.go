@@ -280,6 +280,7 @@ func (p *lineProtocol) emitResponse(ctx context.Context, t task, index int) {
 	rec := &t.records[index]
 	out := stream.Out{Body: p.responseBuf[:len(p.responseBuf)-1], Key: rec.Key, Header: rec.Header}
 	t.hasOutput = false // nothing has been emitted for this record
+	p.pool.markCarriedOut(rec)
 	p.stored.add(ctx, rec)
 	withheld, rejection := p.screen(ctx, t, index, out.Body)
 	var err error

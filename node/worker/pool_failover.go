@@ -67,6 +67,9 @@ func (p *pooledProcess) failInFlight(ctx context.Context, err error) {
 		line.countUnfinishedTask(&unanswered[0]) // adds the lines that the process had started to the role's call statistics
 	}
 	p.mu.Unlock()
+	if len(unanswered) > 0 && p.hasCarriedOut(&unanswered[0], err) {
+		p.pool.markCarriedOut(unanswered[0].record())
+	}
 	if _, isConfigErr := errors.AsType[*stream.ConfigError](err); isConfigErr || ctx.Err() != nil || len(unanswered) == 0 {
 		for _, t := range unanswered {
 			t.nack(err)
@@ -106,6 +109,13 @@ func (p *pooledProcess) failInFlight(ctx context.Context, err error) {
 		f.err, f.unreadErr = readErr, unreadErr
 		p.settleFailure(ctx, f)
 	}
+}
+
+// hasCarriedOut reports whether a process that has ended with err has read the first record of t, and has then exited with
+// code 0 or printed a response that weir could not use.
+func (p *pooledProcess) hasCarriedOut(t *task, err error) bool {
+	hasResponded := p.pool.lineMode && t.hasOutput || errors.Is(err, errBadFrame) || errors.Is(err, errOutputTooLarge)
+	return t.stdinOffset < p.cmd.stdinBytesRead && (hasResponded || p.pool.exitedOK(p.cmd.ProcessState))
 }
 
 // isBlamableAlone reports whether exit code 65 (bad data) can be attributed to r, the only unanswered record that the
@@ -160,7 +170,7 @@ func (p *pooledProcess) canSpareRecords(f *failedTask) bool {
 func (p *pooledProcess) isToBlame(f *failedTask) bool {
 	hasSucceeded, hasStreak := p.slot.history()
 	switch {
-	case f.hasOutput, f.hasKey() && p.hasSucceeded.Load():
+	case f.hasOutput, f.record().Calls.IsUnrepeatable(), f.hasKey() && p.hasSucceeded.Load():
 		return false
 	case !f.wasRead():
 		return !p.hasSucceeded.Load()

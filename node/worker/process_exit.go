@@ -66,9 +66,9 @@ func (p *program) classifyExit(ps *os.ProcessState, waitErr error, out *stdoutBu
 	if out.overflowed {
 		return p.outputLimitError()
 	}
-	if code := ps.ExitCode(); code < 0 || !p.okExitCodes[code] {
+	if !p.exitedOK(ps) {
 		err := p.exitError(ps, tail)
-		if code == exitDataErr {
+		if ps.ExitCode() == exitDataErr {
 			err = stream.Poison(err)
 		}
 		return err
@@ -79,6 +79,11 @@ func (p *program) classifyExit(ps *os.ProcessState, waitErr error, out *stdoutBu
 			"elsewhere", p.name, p.gracePeriod)
 	}
 	return p.pipeError(waitErr)
+}
+
+// exitedOK reports whether a process has exited with code 0, or one under the key ok. ps may be nil.
+func (p *program) exitedOK(ps *os.ProcessState) bool {
+	return ps.ExitCode() >= 0 && p.okExitCodes[ps.ExitCode()]
 }
 
 // pipeError takes the result of exec.Cmd.Wait, and returns an error only if reading or writing one of the pipes failed.

@@ -114,7 +114,8 @@ func (p *program) runProcess(ctx context.Context, r *stream.Record, body []byte,
 	}
 	slot, earlierStderr := p.slotNumbers.acquire(), *stderr
 	err := runAndRelease(slot)
-	if err == nil || stream.ExitCode(err) != 0 || p.attempts == 1 || !p.slotNumbers.isBroken(slot) {
+	mayRerun := stream.ExitCode(err) == 0 && p.attempts > 1 && !r.Calls.IsUnrepeatable()
+	if err == nil || !mayRerun || !p.slotNumbers.isBroken(slot) {
 		return err
 	}
 	if stream.Pace(ctx, int(callsForBody(r, body))) != nil { // wait for the role's rate limit; fails if the role has halted

@@ -21,6 +21,7 @@ func TestStatusClasses(t *testing.T) {
 	policy := StatusPolicy{Dead: []int{410}, Retry: []int{409}}
 	for status, want := range map[int][2]breaker.Class{ // without and with Retry-After
 		400: {breaker.Failed, breaker.Unavailable},
+		401: {breaker.Failed, breaker.Unavailable},
 		403: {breaker.Failed, breaker.Unavailable},
 		409: {breaker.Unavailable, breaker.Unavailable},
 		410: {breaker.Bad, breaker.Bad},
@@ -35,6 +36,31 @@ func TestStatusClasses(t *testing.T) {
 			if class != want[i] || pause != time.Duration(i)*time.Second {
 				t.Errorf("%d with %v: class %d and a pause of %v, want class %d", status, header, class, pause, want[i])
 			}
+		}
+	}
+}
+
+func TestRejectedCredentialIsAnOutage(t *testing.T) {
+	bearer := map[string]string{"Authorization": "Bearer t"}
+	for _, tc := range []struct {
+		cfg  Config
+		want breaker.Class
+	}{
+		{Config{URL: "http://a.example/", Header: bearer}, breaker.Unavailable},
+		{Config{URL: "http://a.example/", Header: map[string]string{"X-Api-Key": "k"}}, breaker.Unavailable},
+		{Config{URL: "http://user:password@a.example/"}, breaker.Unavailable},
+		{Config{URL: "http://a.example/?q=1&api_key=k"}, breaker.Unavailable},
+		{Config{URL: "http://a.example/", SendsCredential: true}, breaker.Unavailable},
+		{Config{URL: "http://a.example/?token={json:token}", Header: map[string]string{"Accept": "*/*"}}, breaker.Failed},
+		{Config{URL: "http://a.example/", Header: bearer, Dead: []int{401}}, breaker.Bad},
+	} {
+		c, err := New(tc.cfg)
+		if err != nil {
+			t.Fatal(err)
+		}
+		err = c.statusPolicy.Classify(&http.Response{StatusCode: http.StatusUnauthorized}, nil)
+		if class, _ := breaker.Classify(err); class != tc.want {
+			t.Errorf("%+v: got %q of class %d, want class %d", tc.cfg, err, class, tc.want)
 		}
 	}
 }

@@ -51,6 +51,9 @@ type Config struct {
 	Attempts int
 	Conns    int  // the maximum number of concurrent requests
 	Ordered  bool // The lines of a block must be delivered in order.
+	// NonIdempotent gives each record a single request, which is not repeated after a 2xx or 3xx response.
+	NonIdempotent   bool
+	SendsCredential bool // Requests have a credential, even if no name in URL or Header shows that.
 	// Post sends one request by calling Client.Do, and returns the body of a 2xx response.
 	Post func(context.Context, *Request) ([]byte, error)
 }
@@ -86,7 +89,10 @@ func New(cfg Config) (*Client, error) {
 	}
 	c := &Client{cfg: cfg, url: t, name: strings.ToLower(cfg.Method) + " " + t.Origin(), pooled: NewTransport(cfg.Timeout)}
 	c.gate.setUp(cfg.Conns)
-	c.statusPolicy = StatusPolicy{cfg.Dead, cfg.Retry, urltemplate.CollectSecrets(cfg.URL, slices.Collect(maps.Values(cfg.Header))...)}
+	c.statusPolicy = StatusPolicy{
+		Dead: cfg.Dead, Retry: cfg.Retry, SendsCredential: cfg.SendsCredential || urltemplate.HasCredential(cfg.URL, cfg.Header),
+		Secrets: urltemplate.CollectSecrets(cfg.URL, slices.Collect(maps.Values(cfg.Header))...),
+	}
 	c.pooled.MaxConnsPerHost, c.pooled.MaxIdleConns, c.pooled.MaxIdleConnsPerHost = cfg.Conns, cfg.Conns, cfg.Conns
 	c.pooled.Proxy = proxyWithoutResend
 	c.unpooled = NewTransport(cfg.Timeout)
@@ -121,6 +127,8 @@ type Request struct {
 	Header      map[string]string
 	// ResponseType is the Content-Type of the response. Config.Post sets it.
 	ResponseType string
+	// TemporaryTarget is where a temporary redirect has led, without secrets, or "". Client.Do sets it.
+	TemporaryTarget string
 
 	body    []byte
 	url     *url.URL
@@ -226,7 +234,7 @@ func (c *Client) send(ctx context.Context, q *Request) (resp *http.Response, con
 	}
 	if cert, ok := errors.AsType[*tls.CertificateVerificationError](err); ok {
 		// The cause may be this machine's trust store, so mark the error as local: another node may still succeed.
-		return nil, false, &stream.ConfigError{Err: health.MarkLocal(cert)}
+		return nil, false, &stream.ConfigError{Err: health.MarkLocal(dialerror.AdviseOnTrust(cert))}
 	}
 	switch {
 	case ctx.Err() != nil:
@@ -284,7 +292,7 @@ func (c *Client) newHTTPRequest(ctx context.Context, q *Request, progress *reque
 // hasBody reports whether the record is sent as the body of its request.
 func (c *Client) hasBody() bool {
 	m := c.cfg.Method
-	return m != http.MethodGet && m != http.MethodHead && (m != http.MethodDelete || !c.url.HasFields())
+	return !onlyReads(m) && (m != http.MethodDelete || !c.url.HasFields())
 }
 
 // ClassifyResponse returns nil for a 2xx response to q. For any other, it reads the start of the body and returns the

@@ -2,6 +2,7 @@ package endpoint
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"net/http"
@@ -19,6 +20,11 @@ var redirectStatuses = []int{
 	http.StatusMovedPermanently, http.StatusFound, http.StatusSeeOther, http.StatusTemporaryRedirect, http.StatusPermanentRedirect,
 }
 
+// ErrSeeOther is the failure of a request other than GET or HEAD that gets status 303. None of its lines may be sent again.
+var ErrSeeOther = errors.New("the service may have carried out the request")
+
+func onlyReads(method string) bool { return method == http.MethodGet || method == http.MethodHead }
+
 // Do sends a request, and decompresses the body of its response. If it fails, connected reports whether the endpoint may
 // have processed the request.
 //
@@ -29,14 +35,23 @@ func (c *Client) Do(ctx context.Context, q *Request) (resp *http.Response, conne
 		if resp, connected, err = c.send(ctx, q); err != nil {
 			return nil, connected, err
 		}
+		status := resp.StatusCode
+		isCarriedOut := status/100 == 2 || status/100 == 3 && !slices.Contains(c.cfg.Retry, status)
+		if isCarriedOut && c.cfg.NonIdempotent {
+			q.Record.Calls.SetUnrepeatable(true)
+		}
 		target := c.followableTarget(resp)
 		if target == nil || redirects == maxRedirects {
 			return resp, true, nil
 		}
 		_, _ = io.CopyN(io.Discard, resp.Body, maxErrorBodyBytes) // lets the connection be reused
 		_ = resp.Body.Close()
-		if err := stream.Pace(ctx, 1); err != nil { // The next request waits for the role's rate limit.
+		// The next request waits for the role's rate limit. A halt must not interrupt a call that cannot be repeated.
+		if err := stream.Pace(ctx, 1); err != nil && !c.cfg.NonIdempotent {
 			return nil, true, err
+		}
+		if status != http.StatusMovedPermanently && status != http.StatusPermanentRedirect {
+			q.TemporaryTarget = c.Secrets().Redact(describeTarget(target))
 		}
 		target.User, q.url = q.url.User, target
 	}
@@ -61,7 +76,7 @@ func redirectObstacle(req *http.Request, target *url.URL) string {
 	from := req.URL
 	isUpgrade := from.Scheme == "http" && target.Scheme == "https"
 	switch {
-	case req.Method != http.MethodGet && req.Method != http.MethodHead:
+	case !onlyReads(req.Method):
 		return "only GET and HEAD follow redirects"
 	case !strings.EqualFold(target.Hostname(), from.Hostname()):
 		return "it leads to another host"
@@ -83,8 +98,7 @@ func portOf(u *url.URL) string {
 	return "80"
 }
 
-// describeRedirect says where a response with a 3xx status leads, and why it was not followed. It leaves out the target's
-// user and query, which may hold credentials.
+// describeRedirect says where a response with a 3xx status leads, and why it was not followed.
 func describeRedirect(resp *http.Response) string {
 	target, err := resp.Location()
 	if err != nil || resp.Request == nil {
@@ -98,6 +112,18 @@ func describeRedirect(resp *http.Response) string {
 	default:
 		obstacle = "its status is no redirect"
 	}
-	shown := url.URL{Scheme: target.Scheme, Host: target.Host, Path: target.Path}
-	return fmt.Sprintf("the redirect to %.200s is not followed, because %s", shown.String(), obstacle)
+	return fmt.Sprintf("the redirect to %s is not followed, because %s", describeTarget(target), obstacle)
+}
+
+// rejectLines gives each line in the range [lo, hi) the error of their common request, so that none is posted again.
+func (d *deliveryAttempt) rejectLines(lo, hi int, err error) {
+	for index := lo; index < hi; index++ {
+		d.finished.add(d.partKey(index, index+1), partResult{err: err, isLine: true})
+		d.finished.postedAhead = append(d.finished.postedAhead, index)
+	}
+}
+
+// describeTarget leaves out the user and the query of a redirect's target, which may hold credentials.
+func describeTarget(target *url.URL) string {
+	return fmt.Sprintf("%.200s", &url.URL{Scheme: target.Scheme, Host: target.Host, Path: target.Path})
 }

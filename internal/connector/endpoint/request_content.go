@@ -1,5 +1,17 @@
 package endpoint
 
+import (
+	"bytes"
+
+	"weir/internal/base/jsonl"
+	"weir/stream"
+)
+
+// NeedsSeveralRequests reports whether a record has several lines, each of which fills in the URL's fields.
+func (c *Client) NeedsSeveralRequests(r *stream.Record) bool {
+	return c.url.HasFields() && !r.IsFile() && bytes.Contains(jsonl.Trim(r.Body), newline) && !jsonl.Valid(r.Body)
+}
+
 // RequestContent describes what the request for a line contains of it: the values of the URL's fields, and whether the
 // method sends a body.
 func (c *Client) RequestContent(line []byte) (urlFields [][]byte, sendsBody bool, err error) {

@@ -29,6 +29,8 @@ type StatusPolicy struct {
 	// default meaning of a status.
 	Dead, Retry []int
 	Secrets     urltemplate.Secrets // removed from error messages
+	// SendsCredential makes status 401 an outage, because the credential is the same for every record.
+	SendsCredential bool
 }
 
 // Classify returns nil for a 2xx response. Otherwise it returns an error, with secrets redacted, that has the breaker.Class
@@ -47,12 +49,17 @@ func (p StatusPolicy) Classify(resp *http.Response, body []byte) error {
 	}
 	outcome := post.Outcome(redacted, []byte(text), time.Now()) // Outcome adds a hint for a status such as 401.
 	_, asksForRetry := stream.RetryAfter(outcome)
+	mayBeCarriedOut := status == http.StatusSeeOther && !onlyReads(resp.Request.Method)
 	var err error
 	switch {
+	case mayBeCarriedOut && !slices.Contains(p.Retry, status):
+		return stream.Poison(fmt.Errorf("%s: %w; %s", redacted.Status, ErrSeeOther, p.Secrets.Redact(describeRedirect(resp))))
 	case slices.Contains(p.Dead, status):
 		return breaker.MarkWithPause(stream.Poison(errors.New(plain)), breaker.Bad, pause)
 	case slices.Contains(p.Retry, status):
 		err = stream.Defer(pause, errors.New(plain)) // Only this record waits; the others proceed.
+	case status == http.StatusUnauthorized && p.SendsCredential:
+		err = stream.Retry(pause, errors.New("the credential was rejected: "+plain))
 	case status/100 == 3:
 		return fmt.Errorf("%s: %s", redacted.Status, p.Secrets.Redact(describeRedirect(resp)))
 	case asksForRetry && !post.IsRefusal(status), pause > 0, slices.Contains(outageStatuses, status):

@@ -9,11 +9,13 @@ import (
 	"fmt"
 	"net/http"
 	"slices"
+	"strings"
 	"sync"
 	"time"
 
 	"weir/internal/connector/endpoint"
 	"weir/internal/pipefile"
+	"weir/internal/worker/urltemplate"
 	"weir/stream"
 	"weir/topology"
 )
@@ -38,8 +40,10 @@ func mockError(r pipefile.Role, m Mock) error {
 	}
 	status := cmp.Or(m.Status, http.StatusInternalServerError)
 	resp := &http.Response{StatusCode: status, Status: fmt.Sprint(status, " ", http.StatusText(status))}
+	resp.Request = &http.Request{Method: strings.ToUpper(r.HTTP.Method)}
+	hasCredential := urltemplate.HasCredential(string(r.HTTP.URL), r.HTTP.Headers())
 	// The role's settings list the statuses that make a record a dead letter (Dead), and those that cause a retry (Retry).
-	err := endpoint.StatusPolicy{Dead: r.HTTP.Dead, Retry: r.HTTP.Retry}.Classify(resp, nil)
+	err := endpoint.StatusPolicy{Dead: r.HTTP.Dead, Retry: r.HTTP.Retry, SendsCredential: hasCredential}.Classify(resp, nil)
 	if _, isRetry := stream.RetryAfter(err); isRetry {
 		return stream.Retry(time.Millisecond, errors.New(resp.Status))
 	}
