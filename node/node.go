@@ -568,4 +568,4 @@ func (n *Node) createPipelines(ctx context.Context) error {
 }
 
 // Version is the release of this program, as announced through gossip.
-const Version = "0.7.0"
+const Version = "0.8.0"

@@ -1,7 +1,11 @@
 package compat
 
 import (
+	"encoding/json"
 	"fmt"
+	"net"
+	"net/http"
+	"net/http/httptest"
 	"os"
 	"slices"
 	"strconv"
@@ -48,6 +52,81 @@ func TestStoredResponseCache(t *testing.T) {
 				s.checkCalls(lines + 1)
 			})
 		}
+	}
+}
+
+// TestStoredEndpointResponses starts over with one more document. The release has stored the responses to requests
+// that it built with `body`, so only the new document may get a response from the current server.
+func TestStoredEndpointResponses(t *testing.T) {
+	tier.Slow(t)
+	t.Parallel()
+	const lines, endpointAddr = 20, "127.0.7.1:17480" // The address is fixed, because the keys of the responses cover it.
+	for _, release := range releases[6:] {
+		t.Run(release, func(t *testing.T) {
+			s := unpackResultFixture(t, release+"-run-endpoint")
+			listener, err := net.Listen("tcp", endpointAddr)
+			must(t, err)
+			server := &httptest.Server{Listener: listener, Config: &http.Server{Handler: http.HandlerFunc(respondAsCurrent)}}
+			server.Start()
+			defer server.Close()
+			s.write("in.txt", s.read("in.txt")+fmt.Sprintf("{\"i\":%d}\n", lines+1))
+			s.wait(s.start(currentBinary, append(slices.Clone(runArgs), "--from-start")...))
+			checkEachLineOnce(t, s.read("out.txt"), lines+1, byReleaseExcept(lines+1))
+		})
+	}
+}
+
+func respondAsCurrent(w http.ResponseWriter, r *http.Request) {
+	var request struct{ Number int }
+	if err := json.NewDecoder(r.Body).Decode(&request); err != nil {
+		http.Error(w, err.Error(), http.StatusBadRequest)
+		return
+	}
+	fmt.Fprintf(w, `{"text":"%d current"}`, request.Number)
+}
+
+// TestStoredFullBackup restores a full backup, and appends the release's input a second time, plus one new line. The output
+// of role work shows the restored position and responses. That of a dedupe shows its keys, and the dead letter.
+func TestStoredFullBackup(t *testing.T) {
+	tier.Slow(t)
+	t.Parallel()
+	const lines = 20
+	for _, release := range releases[6:] {
+		t.Run(release, func(t *testing.T) {
+			t.Parallel()
+			s := unpackResultFixture(t, release+"-full-backup")
+			before := s.read("out.txt")
+			s.run(currentBinary, "cluster", "restore", "backup", "--data-dir", "d")
+			s.write("in.txt", strings.Repeat(s.read("in.txt"), 2)+fmt.Sprintln(lines+1))
+			p := s.start(currentBinary, slices.Concat(startArgs, []string{"--role", "step", "--role", "check", "--role", "unique"})...)
+			s.await("the last line", func() bool { return strings.Contains(s.read("out.txt"), byCurrent(lines+1)) })
+			s.run(currentBinary, "dead", "replay", "--all", "p")
+			s.stop(p)
+			checkEachLineOnce(t, strings.TrimPrefix(s.read("out.txt"), before), lines+1, byReleaseExcept(lines+1))
+			s.checkCalls(lines + 1)
+			checkEachLineOnce(t, s.read("unique.txt"), lines+1, func(i int) string { return fmt.Sprintln(i) })
+		})
+	}
+}
+
+// TestStoredSideEffects resumes a run with `idempotent: false`, in which all calls but the first had finished, and no
+// output had reached the sink. Even an edit of the program must not repeat those calls.
+func TestStoredSideEffects(t *testing.T) {
+	tier.Slow(t)
+	t.Parallel()
+	const lines = 20
+	for _, release := range releases[6:] {
+		t.Run(release, func(t *testing.T) {
+			t.Parallel()
+			s := unpackResultFixture(t, release+"-run-side-effects")
+			if out := s.read("out.txt"); out != "" {
+				t.Fatalf("the fixture's sink has %q, want nothing", out)
+			}
+			s.write("work.sh", s.read("work.sh")+"# edited\n")
+			s.wait(s.start(currentBinary, runArgs...))
+			checkEachLineOnce(t, s.read("out.txt"), lines, byReleaseExcept(1))
+			s.checkCalls(1)
+		})
 	}
 }
 
@@ -132,30 +211,36 @@ func TestStoredProgressChain(t *testing.T) {
 }
 
 // TestStoredFileBatch finishes a batch of six files above record-max, which travel by reference. The release had
-// finished the odd ones, and made a dead letter of the second. Its tap position contains a digest of the files' inodes,
-// which unpacking changes. So the batch is read again, as the release itself does with this fixture.
+// finished the odd ones, and made a dead letter of the second. The output of the third is then deleted.
 func TestStoredFileBatch(t *testing.T) {
 	tier.Slow(t)
 	t.Parallel()
 	for _, release := range releases[5:] {
 		t.Run(release, func(t *testing.T) {
 			t.Parallel()
+			wantCalls := []string{"2", "3", "4", "6"}
+			// Release 0.6.0 has no file table. Its tap position contains a digest of the files' inodes, which unpacking changes, so
+			// the batch is read again. The second file is processed both as input and as a dead letter.
+			if release == "0.6.0" {
+				wantCalls = []string{"1", "2", "2", "3", "4", "5", "6"}
+			}
 			s := unpackResultFixture(t, release+"-run-files")
 			if letters := listDeadLetters(s, "--data-dir", "d"); len(letters) != 1 || !strings.Contains(letters[0].Reason, "a bad file") {
 				t.Fatalf("the dead letters are %+v, want that of the bad file", letters)
 			}
-			s.wait(s.start(currentBinary, append(slices.Clone(runArgs), "--replay-dead")...))
+			must(t, os.Remove(s.path("out/3.txt")))
+			s.wait(s.start(currentBinary, append(slices.Clone(runArgs), "--replay-dead", "--redo-missing")...))
 			for i := 1; i <= 6; i++ {
-				name := fmt.Sprintf("%d.txt", i)
-				if got, want := s.read("out/"+name), byCurrent(i)+s.read("in/"+name); got != want {
+				name, firstLine := fmt.Sprintf("%d.txt", i), byRelease(i)
+				if slices.Contains(wantCalls, strconv.Itoa(i)) {
+					firstLine = byCurrent(i)
+				}
+				if got, want := s.read("out/"+name), firstLine+s.read("in/"+name); got != want {
 					t.Errorf("out/%s has %d bytes and starts with %.12q, want %d and %.12q", name, len(got), got, len(want), want)
 				}
 			}
-			worked := strings.Fields(s.read("worked"))
-			slices.Sort(worked)
-			// The second file is processed as input, and as a dead letter that refers to the stored file.
-			if want := []string{"1", "2", "2", "3", "4", "5", "6"}; !slices.Equal(worked, want) {
-				t.Errorf("role work was called for the files %v, want %v", worked, want)
+			if worked := slices.Sorted(strings.FieldsSeq(s.read("worked"))); !slices.Equal(worked, wantCalls) {
+				t.Errorf("role work was called for the files %v, want %v", worked, wantCalls)
 			}
 			if left := listDeadLetters(s, "--data-dir", "d"); len(left) > 0 {
 				t.Errorf("dead letters are left after the replay: %+v", left)

@@ -1,7 +1,7 @@
 #!/bin/sh
 # make.sh RELEASE PROGRAM [RUN...] has the program of a release begin some runs, kills each half way, and packs what it left as
 # RELEASE-RUN.tar.gz beside this script. It needs Linux, GNU tar, curl and sqlite3. Nothing that the program wrote is edited.
-# The runs with a server also need Go, minio, kcat and Debian's pg_virtualenv.
+# The runs with a server also need Go, python3, minio, kcat and Debian's pg_virtualenv.
 #
 # The log names inputs and outputs by their absolute paths. So the pipeline file is given as /proc/self/cwd/p.yaml, which is the
 # same path in every directory. With a data directory a partition has the name of its node, not of the host.
@@ -20,9 +20,9 @@ if [ $# = 0 ]; then
 		[ "$release" = 0.4.0 ] || set -- "$@" run-answers start-answers run-journal start-journal run-receipts run-chain
 		case $release in
 		0.4.0 | 0.5.0) ;;
-		*) set -- "$@" run-files ;;
+		0.6.0) set -- "$@" run-files run-breaker ;; # No other release stores the breaker's state.
+		*) set -- "$@" run-files run-side-effects run-endpoint full-backup ;;
 		esac
-		[ "$release" != 0.6.0 ] || set -- "$@" run-breaker # No other release stores the breaker's state.
 		;;
 	esac
 fi
@@ -467,6 +467,54 @@ for run; do
 		await has_lines 10 out.txt
 		await sh -c 'grep -q . d/*/breaker-p.work.json'
 		settle
+		;;
+	run-side-effects) # the call for line 1 is in progress, and the outputs of all other calls wait at the gate
+		signed 20 'in -> work -> gate -> out' 'idempotent: false, procs: 2, capacity: 64' 'in: {tap: {file: in.txt}}' \
+			'out: {sink: {file: out.txt}}' "gate: {sh: 'while test -e closed; do sleep 1; done; cat', capacity: 64}"
+		touch held closed
+		begin run
+		await has_lines 20 worked
+		settle
+		;;
+	run-endpoint) # the run has finished, and remembers the responses to requests from a body template; the URL is part of their keys
+		seq 20 | sed 's/.*/{"i":&,"unsent":"text"}/' >in.txt
+		cat >p.yaml <<-'END'
+			pipeline: p
+			graph: in -> work -> text -> out
+			roles:
+			  in: {tap: {file: in.txt}}
+			  work: {http: 'http://127.0.7.1:17480/', body: '{number: .i}', accept: '.text != null', output: merge, remember: true}
+			  text: {jq: .text, raw: true}
+			  out: {sink: {file: out.txt}}
+		END
+		python3 - <<-'END' &
+			import http.server, json
+			class Handler(http.server.BaseHTTPRequestHandler):
+			    def do_POST(self):
+			        request = json.loads(self.rfile.read(int(self.headers["Content-Length"])))
+			        self.send_response(200)
+			        self.end_headers()
+			        self.wfile.write(b'{"text":"%d release"}' % request["number"])
+			http.server.HTTPServer(("127.0.7.1", 17480), Handler).serve_forever()
+		END
+		pid=$!
+		await curl http://127.0.7.1:17480/
+		touch -d @1700000000 in.txt
+		"$weir" run /proc/self/cwd/p.yaml --data-dir d
+		kill "$pid"
+		pid=
+		;;
+	full-backup) # a backup has the position, the responses of work, the keys of step and a dead letter; the data directory is lost
+		signed 20 'in -> work -> out; in -> step -> check -> unique' 'mode: line, remember: true' \
+			'in: {tap: {file: in.txt, follow: true}, records: line}' 'step: {dedupe: {key: .}}' 'out: {sink: {file: out.txt}}' \
+			"check: {sh: 'if test -e bad; then grep -vx 7 || exit 65; else cat; fi'}" 'unique: {sink: {file: unique.txt}}'
+		touch bad
+		start --role step --role check --role unique
+		await has_lines 20 out.txt
+		await has_lines 19 unique.txt
+		"$weir" cluster backup backup --full
+		halt
+		rm -r d
 		;;
 	*)
 		echo "make.sh: there is no run $run" >&2
