@@ -53,6 +53,8 @@ type RunStats struct {
 
 	// MissingOutputs lists the files and objects that the pipeline has made of its present input files, and that no longer exist.
 	MissingOutputs []string `json:"missing_outputs,omitempty"`
+	// StaleOutputs lists the files and objects that only an earlier version of their input has made.
+	StaleOutputs []string `json:"stale_outputs,omitempty"`
 }
 
 // electionAfterKill returns the first election after the kill of the leader. ok is false if there has been none yet.
