@@ -123,6 +123,9 @@ func (p *program) runInSlot(ctx context.Context, slot int, r *stream.Record, bod
 	err := p.wait(ctx, cmd)
 	stop()
 	tail.flush()
+	if p.exitedOK(cmd.ProcessState) || out.overflowed {
+		p.markCarriedOut(r)
+	}
 	if ctx.Err() != nil {
 		return fmt.Errorf("run %s: %w", p.name, context.Cause(ctx))
 	}

@@ -287,6 +287,9 @@ func (h *cachingHandler) emitDocuments(ctx context.Context, r stream.Record, lin
 // handleBlock resolves each line of a block. Lines that fail permanently go to port dead as dead letters. Any other
 // failure fails the entire block.
 func (h *cachingHandler) handleBlock(ctx context.Context, r *stream.Record, em stream.Emitter) error {
+	if h.nonIdempotent {
+		return stream.Poison(errSeveralCalls)
+	}
 	lines := func(yield func(*lineRequest) bool) {
 		if stream.Lines(r.Body) > uint64(cap(h.callSlots)) && !h.mustRunInOrder(r) {
 			if wait.Acquire(ctx, h.largeBlockLock) != nil {
@@ -449,7 +452,7 @@ func (h *cachingHandler) callAndStore(ctx context.Context, l *lineRequest, rejec
 // releases the line's key and returns nil. It sets l.err if the response is unusable.
 func (h *cachingHandler) responseToStore(ctx context.Context, l *lineRequest) []byte {
 	h.checkAndReportCall(ctx, l)
-	isUsable := l.err == nil && !h.causesDeadLetter(l.outs)
+	isUsable := l.err == nil && !h.causesDeadLetter(l.outs) && !l.record.Calls.IsUncacheable()
 	if isUsable && h.audit.err() == nil && h.versions.IsStillCurrent(l.version) {
 		response := remember.EncodeResponse(l.outs, &l.record)
 		if len(response) <= responsecache.MaxResponseBytes {

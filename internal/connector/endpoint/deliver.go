@@ -55,7 +55,7 @@ func (c *Client) DeliverTyped(ctx context.Context, r *stream.Record, onResponse 
 	if c.NeedsNoRequest(r) {
 		return nil
 	}
-	if isOneRequest(r) {
+	if isOneRequest(r) || c.cfg.NonIdempotent {
 		response, err := d.post(ctx, r.Body, "")
 		if err != nil {
 			return err
@@ -257,6 +257,8 @@ func (d *deliveryAttempt) postNewPart(ctx context.Context, lo, hi int) partResul
 	// Several lines with a status such as 413 may pass in smaller parts, so they are split without waiting for the last attempt.
 	isFinal := d.isLastAttempt || !res.isLine && statusOf(res.err)/100 == 4
 	switch class, _ := breaker.Classify(res.err); {
+	case errors.Is(res.err, ErrSeeOther):
+		d.rejectLines(lo, hi, res.err)
 	case res.err == nil && part != "": // The inlet reports and journals the result of a complete record.
 		d.guard.Succeeded(d.record)
 		d.journal.Add(lo, hi-lo, []stream.Out{{Body: res.response.body, Header: res.response.journalHeader()}})
@@ -339,7 +341,7 @@ type partResult struct {
 type blockResults struct {
 	byPart      map[string]partResult
 	bytes       int
-	postedAhead []int // the indices of the lines that have succeeded as probes, so that no larger part may include them
+	postedAhead []int // the indices of the lines that were successful probes or got a 303, which no larger part may include
 }
 
 func newBlockResults() *blockResults { return &blockResults{byPart: make(map[string]partResult)} }
