@@ -370,7 +370,7 @@ func (c *Consensus) stopRaft() error {
 	if v == nil {
 		return nil
 	}
-	contact := v.raft.LastContact()
+	contact := v.lastContact()
 	if v.isRaftLeader() {
 		contact = time.Now()
 	}
@@ -507,7 +507,7 @@ func (c *Consensus) Age() time.Duration {
 	v, s, contact := c.voter, c.state, c.lastLeaderContact
 	c.mu.Unlock()
 	if v != nil {
-		last := v.raft.LastContact()
+		last := v.lastContact()
 		// Raft counts its own step-down as a contact, so rely on the lease until another leader has appeared.
 		if leader := v.leaderID(); s.Leader == c.id && (leader == v.id || leader == "" && len(s.Servers) > 1) {
 			last = v.leaseEnd(s, time.Now())

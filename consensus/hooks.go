@@ -83,7 +83,7 @@ type voteForgettingStore struct{ raft.StableStore }
 
 // GetUint64 returns 0 when the raft library looks up the term of its last vote, so that it believes it has not voted yet.
 func (f voteForgettingStore) GetUint64(key []byte) (uint64, error) {
-	if string(key) == "LastVoteTerm" {
+	if string(key) == keyVoteTerm {
 		return 0, nil
 	}
 	return f.StableStore.GetUint64(key)

@@ -102,23 +102,21 @@ type raftTransport struct {
 	// idleEnded is signaled when RPC activity ends idle mode. It has capacity 1.
 	idleEnded chan struct{}
 
-	incoming   chan raft.RPC   // RPCs for the local raft server
-	done       <-chan struct{} // closed by Close
-	cancel     context.CancelFunc
-	heartbeats sync.WaitGroup // heartbeats that raft is handling
+	incoming chan raft.RPC   // RPCs for the local raft server
+	done     <-chan struct{} // closed by Close
+	cancel   context.CancelFunc
 
 	// withTimeout returns a context for opening a stream, since raft passes none. Close cancels it.
 	withTimeout func(time.Duration) (context.Context, context.CancelFunc)
 
-	mu               sync.Mutex
-	busyUntil        time.Time // idle mode is not allowed before this time
-	heartbeatHandler func(raft.RPC)
-	lastResponses    map[raft.ServerID]responseInfo
-	leaseEnds        map[raft.ServerID]time.Time     // until when each follower has confirmed this server as its leader
-	followerMeters   map[raft.ServerID]*latencyMeter // write latency of each follower
-	pooledStreams    map[raft.ServerID][]net.Conn
-	openStreams      []net.Conn
-	closed           bool
+	mu             sync.Mutex
+	busyUntil      time.Time // idle mode is not allowed before this time
+	lastResponses  map[raft.ServerID]responseInfo
+	leaseEnds      map[raft.ServerID]time.Time     // until when each follower has confirmed this server as its leader
+	followerMeters map[raft.ServerID]*latencyMeter // write latency of each follower
+	pooledStreams  map[raft.ServerID][]net.Conn
+	openStreams    []net.Conn
+	closed         bool
 }
 
 // responseInfo describes the last response from a server.
@@ -151,7 +149,7 @@ func newRaftTransport(ctx context.Context, n Net, id raft.ServerID, extraTimeout
 	return t
 }
 
-// Close aborts all RPCs, and waits for the heartbeats that are being handled. Raft calls it too.
+// Close aborts all RPCs. Raft calls it too.
 func (t *raftTransport) Close() error {
 	t.mu.Lock()
 	t.closed = true
@@ -162,7 +160,6 @@ func (t *raftTransport) Close() error {
 	for _, c := range open {
 		c.Close()
 	}
-	t.heartbeats.Wait()
 	return nil
 }
 
@@ -172,11 +169,8 @@ func (t *raftTransport) LocalAddr() raft.ServerAddress { return raft.ServerAddre
 func (t *raftTransport) EncodePeer(_ raft.ServerID, a raft.ServerAddress) []byte { return []byte(a) }
 func (t *raftTransport) DecodePeer(b []byte) raft.ServerAddress                  { return raft.ServerAddress(b) }
 
-func (t *raftTransport) SetHeartbeatHandler(f func(raft.RPC)) {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	t.heartbeatHandler = f
-}
+// SetHeartbeatHandler ignores the library's fast path for heartbeats, which is unsafe (see raft_heartbeat.go).
+func (t *raftTransport) SetHeartbeatHandler(func(raft.RPC)) {}
 
 // AppendEntriesPipeline is not supported. Entries are few and small, so one RPC at a time is fast enough.
 func (t *raftTransport) AppendEntriesPipeline(raft.ServerID, raft.ServerAddress) (raft.AppendPipeline, error) {
@@ -189,6 +183,10 @@ func (t *raftTransport) AppendEntriesPipeline(raft.ServerID, raft.ServerAddress)
 func (t *raftTransport) AppendEntries(
 	id raft.ServerID, _ raft.ServerAddress, in *raft.AppendEntriesRequest, out *raft.AppendEntriesResponse,
 ) error {
+	// Raft may have read these entries while a later leader was replacing them, so that they are a mixture of two logs.
+	if r := t.raft.Load(); r != nil && r.CurrentTerm() != in.Term {
+		return raft.ErrLeadershipLost
+	}
 	err := t.sendAppend(id, in, out)
 	if err != nil && !isHeartbeat(in) {
 		t.awaitVoterReturn(id, in.Term)
@@ -409,13 +407,9 @@ func (t *raftTransport) discardStreams(id raft.ServerID, c net.Conn) {
 func (t *raftTransport) serve(req raftRequest) raftResponse {
 	reply := make(chan raft.RPCResponse, 1)
 	rpc := raft.RPC{RespChan: reply}
-	heartbeat := false
 	switch {
-	case req.To != t.id:
-		return raftResponse{Err: errUnknownServer.Error()}
 	case req.Append != nil:
 		rpc.Command = req.Append
-		heartbeat = isHeartbeat(req.Append)
 	case req.Vote != nil:
 		rpc.Command = req.Vote
 	case req.PreVote != nil:
@@ -429,36 +423,22 @@ func (t *raftTransport) serve(req raftRequest) raftResponse {
 	default:
 		return raftResponse{Err: "unknown call: upgrade weir"}
 	}
-	if !heartbeat || !t.handleHeartbeat(rpc) {
-		select {
-		case t.incoming <- rpc:
-		case <-t.done:
-			return raftResponse{Err: errClosed.Error()}
-		}
+	select {
+	case t.incoming <- rpc:
+		return t.awaitResponse(reply)
+	case <-t.done:
+		return raftResponse{Err: errClosed.Error()}
 	}
+}
+
+// awaitResponse waits for the response to an RPC that the local raft server has taken.
+func (t *raftTransport) awaitResponse(reply <-chan raft.RPCResponse) raftResponse {
 	select {
 	case r := <-reply:
 		return toWireResponse(r)
 	case <-t.done:
 		return raftResponse{Err: errClosed.Error()}
 	}
-}
-
-// handleHeartbeat runs raft's heartbeat fast path on the calling goroutine, and reports whether it could. Raft's
-// Shutdown does not wait for that handler, and the handler panics if the store is closed under it. Close therefore
-// waits for it.
-func (t *raftTransport) handleHeartbeat(rpc raft.RPC) bool {
-	t.mu.Lock()
-	handler := t.heartbeatHandler
-	if handler == nil || t.closed {
-		t.mu.Unlock()
-		return false
-	}
-	t.heartbeats.Add(1)
-	t.mu.Unlock()
-	defer t.heartbeats.Done()
-	handler(rpc)
-	return true
 }
 
 // validate returns an error for a malformed request that would make raft panic.

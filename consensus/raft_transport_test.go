@@ -122,24 +122,3 @@ func (p *pipeNet) Open(context.Context, topology.NodeID, string, Stream) (net.Co
 	p.served <- theirs
 	return ours, nil
 }
-
-// Raft handles a heartbeat on the caller's goroutine, and panics if it cannot store its term. The store must therefore
-// stay open until the handler has returned.
-func TestCloseWaitsForHeartbeats(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		tr := newRaftTransport(t.Context(), new(pipeNet), "n1/a", func() time.Duration { return 0 })
-		beats, stored, closed := 0, make(chan struct{}), make(chan error, 1)
-		tr.SetHeartbeatHandler(func(raft.RPC) { beats++; <-stored })
-		beat := raftRequest{To: "n1/a", Append: &raft.AppendEntriesRequest{Term: 3}}
-		go tr.serve(beat) // returns on Close
-		synctest.Wait()
-		go func() { closed <- tr.Close() }()
-		if synctest.Wait(); len(closed) > 0 {
-			t.Error("Close has returned while raft handles a heartbeat")
-		}
-		close(stored)
-		if <-closed; tr.serve(beat).Err != errClosed.Error() || beats != 1 {
-			t.Errorf("raft got %d heartbeats, want only the one before Close", beats)
-		}
-	})
-}

@@ -10,6 +10,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -48,6 +49,8 @@ type voter struct {
 	transport  *raftTransport
 	appendLock chanMutex // held while an incoming RPC modifies the log
 	startedAt  time.Time
+
+	missedHeartbeat atomic.Pointer[leaderContact] // the last one that was acked while raft was busy; never nil
 
 	// compaction holds the initial settings for when raft takes a snapshot and how much of the log it then retains. The
 	// settings in effect are derived from these, because a snapshot costs more when many jobs are waiting.
@@ -116,6 +119,7 @@ func (c *Consensus) newVoter(ctx context.Context, st raftStorage, bootstrap bool
 		startedAt: time.Now(), internals: findRaftInternals(r), level: normalTimeouts, writeLatency: logs.meter,
 		compaction: compactionPolicy{conf.SnapshotThreshold, conf.TrailingLogs},
 	}
+	v.missedHeartbeat.Store(new(leaderContact))
 	if v.internals == nil {
 		c.warnFixedTimeouts.Do(func() {
 			c.log.Warn("this version of hashicorp/raft does not let weir extend its timeouts, so an overload may change the leader")
@@ -232,7 +236,7 @@ func (c *Consensus) openRaftStorage() (raftStorage, error) {
 // raftStorage returns the storage for a raft server that is backed by s. latest may be nil.
 func (s *Store) raftStorage(id raft.ServerID, latest *savedSnapshot) raftStorage {
 	logs, _ := raft.NewLogCache(logCacheEntries, s) // fails only for an invalid size
-	return raftStorage{id, logs, s, newSnapshotStore(s, logs, latest)}
+	return raftStorage{id, logs, &atomicVoteStore{Store: s}, newSnapshotStore(s, logs, latest)}
 }
 
 // tryTransferLeadership hands leadership to another voter, if this one is the leader and another can take over.
@@ -254,23 +258,19 @@ func (v *voter) close() error {
 	return nil
 }
 
-// isRaftLeader reports whether raft is in the leader state. Unlike Consensus.IsLeader, it does not also require that the
-// leader has committed an entry in its term.
-func (v *voter) isRaftLeader() bool { return v.raft.State() == raft.Leader }
-
-// leaderID returns the leader that raft currently knows, which may be this server, or "".
-func (v *voter) leaderID() raft.ServerID {
-	_, id := v.raft.LeaderWithID()
-	return id
-}
-
 // serve handles an RPC from another voter. RPCs that modify the log are serialized, because they are adjusted to the
 // current log before raft sees them. Heartbeats and vote requests do not wait.
 func (v *voter) serve(req raftRequest) raftResponse {
+	if req.To != v.id {
+		return raftResponse{Err: errUnknownServer.Error()}
+	}
 	if req.PreVote != nil && v.transport.winsPreVoteTie(req.PreVote) {
 		return raftResponse{Err: errAlsoCandidate.Error()}
 	}
-	if req.Snapshot == nil && (req.Append == nil || isHeartbeat(req.Append)) {
+	if req.Append != nil && isHeartbeat(req.Append) {
+		return v.serveHeartbeat(req.Append)
+	}
+	if req.Snapshot == nil && req.Append == nil {
 		return v.transport.serve(v.skipMembershipCheck(req))
 	}
 	defer v.appendLock.acquire()() // The RPC that holds the lock returns when the transport closes.
@@ -368,7 +368,7 @@ func configHasVoter(c raft.Configuration, id raft.ServerID) bool {
 
 // sinceLeaderContact returns the time since a leader last contacted this server, or else since raft started.
 func (v *voter) sinceLeaderContact(now time.Time) time.Duration {
-	if last := v.raft.LastContact(); last.After(v.startedAt) {
+	if last := v.lastContact(); last.After(v.startedAt) {
 		return now.Sub(last)
 	}
 	return now.Sub(v.startedAt)

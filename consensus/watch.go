@@ -317,7 +317,7 @@ func (c *Consensus) watchPeer(ctx context.Context, p watchTarget) time.Duration 
 func (c *Consensus) isReplicating() bool {
 	v := c.currentVoter()
 	// c.slack() extends each timeout while this machine is overloaded.
-	return v != nil && (v.isRaftLeader() || time.Since(v.raft.LastContact()) < replicationTimeout+c.slack())
+	return v != nil && (v.isRaftLeader() || time.Since(v.lastContact()) < replicationTimeout+c.slack())
 }
 
 // leaderToWatch returns the leader if this node is a raft follower that should also watch it, and "" otherwise. A
@@ -330,8 +330,7 @@ func (c *Consensus) leaderToWatch() topology.NodeID {
 	if v == nil || v.isRaftLeader() || c.WriteTime() < health.SlowWriteThreshold && !v.catchUp.inProgress() {
 		return ""
 	}
-	_, leader := v.raft.LeaderWithID()
-	return nodeOfServer(leader)
+	return nodeOfServer(v.leaderID())
 }
 
 // watchCandidates returns the nodes to try, in order: the voters, a few non-voters, and the seeds. The node that was
