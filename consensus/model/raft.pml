@@ -21,6 +21,11 @@
  *   FORGET_FALSE_ACK      An ack on behalf of a new voter does not force the next change to be its removal.
  *   OVERLAP_CHANGES       A leader starts a change before the previous one has committed.
  *   CHANGE_BEFORE_COMMIT  A leader starts a change before it has committed an entry of its own term.
+ *   FAST_PATH             A heartbeat is handled beside the library's main loop, as with SetHeartbeatHandler.
+ *   TORN_VOTE             A vote's term and candidate are stored one after the other, as without atomicVoteStore.
+ *
+ * LATE_VOTES adds heartbeats, votes that arrive late, and repeated requests for a vote. These steps multiply the states, so
+ * only the searches with few changes use them. FAST_PATH and TORN_VOTE need them.
  *
  * ENTRIES_ONLY checks only committedEntriesKept, so that a search gets past its counterexamples to the other properties.
  */
@@ -66,11 +71,13 @@ typedef Server {
 	/* These fields survive a crash. */
 	byte term;
 	bool voted; /* in this term */
+	byte votedFor; /* with LATE_VOTES: the set of the stored candidate */
 	byte log[LOG_SIZE];
 	byte last; /* the index of the last entry */
 
 	byte role;
 	byte votes;          /* candidate: the servers whose votes have arrived */
+	byte inFlight;       /* candidate, with LATE_VOTES: the servers whose granted votes have not arrived */
 	byte match[SERVERS]; /* leader: the highest index that each voter has acked */
 	byte commitIndex;    /* leader */
 	byte counted;        /* leader: the voters whose acks count; lags behind the log until switchVoters */
@@ -162,6 +169,7 @@ inline checkElectable() {
 /* becomeFollower discards all that a crash would. */
 inline becomeFollower(s) {
 	server[s].votes = 0;
+	server[s].inFlight = 0;
 	server[s].commitIndex = 0;
 	server[s].counted = 0;
 	server[s].probation = 0;
@@ -175,7 +183,18 @@ inline becomeFollower(s) {
 inline enterTerm(s, newTerm) {
 	becomeFollower(s);
 	server[s].voted = server[s].voted && server[s].term == newTerm;
+#ifndef TORN_VOTE
+	/* Only a torn vote lets the candidate of an earlier term matter. Forget it, so that fewer states differ. */
+	server[s].votedFor = server[s].votedFor * server[s].voted;
+#endif
 	server[s].term = newTerm
+}
+
+inline storeVote(voter) {
+#ifdef LATE_VOTES
+	server[voter].votedFor = ONLY(me);
+#endif
+	server[voter].voted = true
 }
 
 /* advanceCommit commits the entries of the leader's term that a majority has acked, with all earlier ones. */
@@ -234,6 +253,7 @@ inline countVote(voter) {
 		wonTerms = wonTerms | ONLY(server[me].term);
 		server[me].role = LEADER;
 		server[me].votes = 0;
+		server[me].inFlight = 0;
 		server[me].counted = VOTERS(me);
 		appendEntry(VOTERS(me))
 	:: else
@@ -245,19 +265,58 @@ inline campaign(newTerm) {
 	server[me].role != LEADER && server[me].term < newTerm && newTerm <= TERMS && HAS(VOTERS(me), me) ->
 	enterTerm(me, newTerm);
 	server[me].role = CANDIDATE;
-	server[me].voted = true;
+	storeVote(me);
 	countVote(me)
 }
 
+#define GETS_VOTE(peer) (server[me].role == CANDIDATE && ASKS(peer) && GRANTS(peer, me) && \
+	(server[peer].term < server[me].term || server[peer].term == server[me].term && !server[peer].voted))
+
 /* requestVote is a request that is granted. */
 inline requestVote(peer, responseArrives) {
-	server[me].role == CANDIDATE && ASKS(peer) && GRANTS(peer, me) &&
-	(server[peer].term < server[me].term || server[peer].term == server[me].term && !server[peer].voted) ->
+	GETS_VOTE(peer) ->
 	enterTerm(peer, server[me].term);
-	server[peer].voted = true;
+	storeVote(peer);
 	if
 	:: responseArrives -> countVote(peer)
 	:: else
+#ifdef LATE_VOTES
+		-> server[me].inFlight = server[me].inFlight | ONLY(peer)
+#endif
+	fi
+}
+
+/* lateVote is the arrival of a vote that was granted in an earlier step. */
+inline lateVote(peer) {
+	HAS(server[me].inFlight, peer) ->
+	countVote(peer)
+}
+
+/* The library grants a request that matches its stored vote, without comparing logs. */
+inline repeatedVote(peer) {
+	server[me].role == CANDIDATE && ASKS(peer) && server[peer].term == server[me].term &&
+	server[peer].voted && HAS(server[peer].votedFor, me) ->
+	countVote(peer)
+}
+
+/* tornVote is a request whose receiver crashes after it has stored the vote's term, which leaves the previous candidate. */
+inline tornVote(peer) {
+	GETS_VOTE(peer) ->
+	enterTerm(peer, server[me].term);
+	server[peer].voted = true
+}
+
+/* heartbeat is one that the library handles. A heartbeat that weir acks for a busy server (voter.serveHeartbeat) changes
+ * nothing on either side, so it is a step that is not taken. */
+inline heartbeat(peer) {
+	server[me].role == LEADER && server[peer].term < server[me].term ->
+	if
+#ifdef FAST_PATH
+	:: server[peer].role == CANDIDATE -> /* Its main loop keeps waiting for the votes of the old term. */
+		server[peer].term = server[me].term;
+		server[peer].voted = false
+#endif
+	:: else -> enterTerm(peer, server[me].term)
 	fi
 }
 
@@ -363,7 +422,23 @@ inline crash() {
 	becomeFollower(me)
 }
 
+#ifdef TORN_VOTE
+#define TORN_STEP(peer) :: d_step { tornVote(peer) }
+#else
+#define TORN_STEP(peer)
+#endif
+#ifdef LATE_VOTES
+#define LATE_STEPS(peer) \
+	:: d_step { heartbeat(peer) } \
+	:: d_step { lateVote(peer) } \
+	:: d_step { repeatedVote(peer) }
+#else
+#define LATE_STEPS(peer)
+#endif
+
 #define STEPS_WITH(peer) \
+	TORN_STEP(peer) \
+	LATE_STEPS(peer) \
 	:: d_step { requestVote(peer, true) } \
 	:: d_step { requestVote(peer, false) } \
 	:: d_step { replicate(peer, true) } \
