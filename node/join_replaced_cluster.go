@@ -52,7 +52,7 @@ func (n *Node) watchForReplacement(ctx context.Context) error {
 				if n.cfg.Ephemeral && n.cfg.DataDir == "" {
 					return exitcode.Errorf(exitcode.Busy, "node %s cannot continue: %v", n.self.ID, reason)
 				}
-			} else if allVotersWiped(s, n.gossip.Members()) {
+			} else if wiped := wipedVoters(s, n.gossip.Members()); len(wiped) > 0 && len(wiped) == len(s.Voters) {
 				reason = errAllVotersWiped
 			}
 		}
@@ -115,24 +115,25 @@ func (n *Node) findOtherCluster(ctx context.Context, s *consensus.State) string 
 		})
 	}
 	queries.Wait()
+	for _, id := range wipedVoters(s, n.gossip.Members()) {
+		delete(liveVoters, id)
+	}
 	if 2*len(liveVoters) > len(s.Voters) {
 		return ""
 	}
 	return otherAddr
 }
 
-// allVotersWiped reports whether all voters have lost their Raft data. A node that restarts with an empty disk can copy
+// wipedVoters returns the live voters that have lost their Raft data. A node that restarts with an empty disk can copy
 // the replicated state from a surviving node, but does not take part in Raft. The state then still lists it as a voter,
-// while its gossip (m.Voter) says that it is none. allVotersWiped checks that every listed voter is alive and in this
-// condition.
-func allVotersWiped(s *consensus.State, members []gossip.Member) bool {
-	wiped := 0
+// while its gossip (m.Voter) says that it is none.
+func wipedVoters(s *consensus.State, members []gossip.Member) (wiped []topology.NodeID) {
 	for _, m := range members {
 		if s.Votes(m.ID) && m.State == gossip.StateAlive && m.LogID == s.LogID && !m.Voter {
-			wiped++
+			wiped = append(wiped, m.ID)
 		}
 	}
-	return wiped > 0 && wiped == len(s.Voters)
+	return wiped
 }
 
 // shouldIgnoreLogOf reports whether this node, while it belongs to no cluster, must not join the one that m belongs to.
