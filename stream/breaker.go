@@ -197,7 +197,7 @@ func (br *breakerRule) newFailure(r *Record, err error) breaker.Failure {
 	isBlock, isLast := r.lineCount() > 1, r.Attempt >= br.cfg.Attempts
 	return breaker.Failure{
 		ID: breakerID(r.ID), Err: err, StartedAt: time.Now(), IsLastAttempt: isLast, IsReplay: r.From == "",
-		IsBlock: isBlock, CanSplit: isBlock && !br.isSinkProgram() && (!isLast || class == breaker.Unavailable),
+		CanSplit: isBlock && !br.isSinkProgram() && (!isLast || class == breaker.Unavailable),
 		Describe: func() string { return describeRecord(r) },
 	}
 }

@@ -31,7 +31,7 @@ func (br *breakerRule) CallFailed(r *Record, err error) breaker.Decision {
 func (br *breakerRule) LineFailed(block *Record, line int, text []byte, lineErr error) error {
 	// The block's attempts are decided when its handler returns, so the line counts as being on its last.
 	d := br.reportFailure(breaker.Failure{
-		ID: breakerID(block.ID), Line: line, Err: lineErr, StartedAt: time.Now(), IsBlock: true, IsLastAttempt: true,
+		ID: breakerID(block.ID), Line: line, Err: lineErr, StartedAt: time.Now(), IsLastAttempt: true,
 		IsReplay: block.From == "", Describe: func() string { return "the line " + quoteExcerpt(text) },
 	}, 1)
 	if d.Action == breaker.Proceed {

@@ -52,6 +52,7 @@ func generateService(seed uint64, c client) (s *service, lines int, description 
 		s.bad[n] = badStatus
 	}
 	s.perSecond = pick(random, 0, 0, 0, 50)
+	s.badBlockDelay = pick(random, 0, time.Second)
 	return s, lines, fmt.Sprintf("%d lines, %d bad with status %d, of them %d from %d, outage %+v, latency %v, %d a second",
 		lines, len(s.bad), badStatus, length, first, s.outage, s.latency, s.perSecond)
 }
@@ -59,8 +60,11 @@ func generateService(seed uint64, c client) (s *service, lines int, description 
 // A model follows the rules through the calls of one run. It cannot see which records the breaker has skipped, so it keeps
 // two streaks: one that counts every first failure, and one without the records that may have been skipped.
 type model struct {
-	t     *testing.T
-	lines int
+	t                     *testing.T
+	lines, linesPerRecord int
+
+	failedRecords   map[int]bool // alone or with others
+	furthestSuccess int          // the last record of which any line has succeeded
 
 	longStreak, shortStreak int
 	mayBeSkipped            map[int]bool
@@ -120,6 +124,9 @@ func (m *model) end(c *call, isExact bool) {
 		m.lastStatus[n], m.succeeded[n] = c.status, c.status == 200
 		if c.status != 200 {
 			delete(m.succeeded, n)
+			m.failedRecords[n/m.linesPerRecord] = true
+		} else {
+			m.furthestSuccess = max(m.furthestSuccess, n/m.linesPerRecord)
 		}
 		if c.status == 200 || len(c.lines) == 1 {
 			m.called[n], m.finished[n] = true, c.status == 200 || c.status == deadStatus
@@ -132,9 +139,19 @@ func (m *model) end(c *call, isExact bool) {
 	if waits && m.overdueAt.IsZero() && c.endedAt.Sub(m.failingSince) >= m.timeout() {
 		m.overdueAt = c.endedAt
 	}
-	if len(m.called) == m.lines && m.allTriedAt.IsZero() {
+	if m.allTriedAt.IsZero() && m.isAllTried() {
 		m.allTriedAt = c.endedAt
 	}
+}
+
+// isAllTried reports whether each line has had its own call, or is in a failed record that precedes a successful one.
+func (m *model) isAllTried() bool {
+	for n := range m.lines {
+		if record := n / m.linesPerRecord; !m.called[n] && !(m.failedRecords[record] && record < m.furthestSuccess) {
+			return false
+		}
+	}
+	return true
 }
 
 // fail applies rules 1 to 3 to the failure of a single line.
@@ -184,7 +201,7 @@ func (m *model) checkOutcome(res runResult, isExact bool) {
 	if failedFor := res.endedAt.Sub(m.failingSince); !strings.HasSuffix(res.stopped, "(exit 75)") || failedFor < m.timeout() {
 		m.t.Errorf("rule 5: after failures for %v: %s", failedFor, res.stopped)
 	}
-	if isExact && !isServiceUnavailable && !m.allTriedAt.IsZero() && res.endedAt.Sub(m.allTriedAt) > modelDelay {
+	if !isServiceUnavailable && !m.allTriedAt.IsZero() && res.endedAt.Sub(m.allTriedAt) > modelDelay {
 		m.t.Errorf("rule 4: the run stops %v after every line was tried", res.endedAt.Sub(m.allTriedAt))
 	}
 }
@@ -194,6 +211,7 @@ func checkRules(t *testing.T, c client, calls []*call, lines int, res runResult)
 	m := &model{
 		t: t, lines: lines, mayBeSkipped: map[int]bool{}, called: map[int]bool{}, failed: map[int]bool{}, finished: map[int]bool{},
 		succeeded: map[int]bool{}, leastAttempts: map[int]int{}, mostAttempts: map[int]int{}, lastStatus: map[int]int{},
+		linesPerRecord: c.linesPerRecord, failedRecords: map[int]bool{},
 	}
 	isExact := c.linesPerRecord == 1 && c.batch == nil
 	ends := slices.SortedFunc(slices.Values(calls), func(a, b *call) int { return a.endedAt.Compare(b.endedAt) })
@@ -221,6 +239,21 @@ func TestFailuresFollowTheRules(t *testing.T) {
 					t.Logf("%s: %d calls, %d dead letters, and after %v: %s", description, len(s.calls), len(res.dead), res.took, cmp.Or(res.stopped, "finished"))
 				}
 			})
+		}
+	}
+}
+
+func TestStretchPassesHoweverSlowlyItFails(t *testing.T) {
+	const lines, firstBad, badLines = 400, 80, 240
+	c := client{linesPerRecord: rigBlockLines}
+	for _, delay := range []time.Duration{0, time.Second} {
+		s := &service{latency: 30 * time.Millisecond, badBlockDelay: delay, bad: make(map[int]int)}
+		for n := range badLines {
+			s.bad[firstBad+n] = 500
+		}
+		res := c.runAlone(t, s, lines)
+		if checkRules(t, c, s.calls, lines, res); res.stopped != "" || len(res.dead) != badLines {
+			t.Errorf("with a delay of %v: %d dead letters, want %d: %s", delay, len(res.dead), badLines, res.stopped)
 		}
 	}
 }

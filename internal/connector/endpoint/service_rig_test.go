@@ -26,8 +26,9 @@ import (
 )
 
 const (
-	rigCapacity = 16
-	rigTimeout  = 3 * time.Second
+	rigCapacity   = 16
+	rigBlockLines = 40
+	rigTimeout    = 3 * time.Second
 )
 
 // A service is an HTTP endpoint whose behavior changes over time. Each line of a request is a number.
@@ -39,6 +40,8 @@ type service struct {
 	workers     int         // the limit on concurrent requests; 0 means none
 	outage      outage
 	retryAfter  string // the header of the responses during the outage
+
+	badBlockDelay time.Duration // how much longer a complete block takes to fail, so that later ones may succeed first
 
 	mu          sync.Mutex
 	served      map[int]int // how often each line was accepted
@@ -84,7 +87,10 @@ func (s *service) respond(lines []int) (status int, delay time.Duration) {
 	}
 	for _, n := range lines {
 		if s.bad[n] != 0 {
-			return s.bad[n], time.Millisecond
+			if len(lines) == rigBlockLines {
+				delay = s.badBlockDelay
+			}
+			return s.bad[n], delay + time.Millisecond
 		}
 	}
 	delay = s.latency
@@ -178,13 +184,13 @@ type client struct {
 var clients = []client{
 	{name: "role", linesPerRecord: 1},
 	{name: "keyed role", linesPerRecord: 1, isKeyed: true},
-	{name: "role with blocks", linesPerRecord: 40},
+	{name: "role with blocks", linesPerRecord: rigBlockLines},
 	{name: "role with batches", linesPerRecord: 1, batch: &worker.Batch{Lines: 4, Wait: 10 * time.Millisecond}},
 	{name: "sink", linesPerRecord: 1, isSink: true},
-	{name: "sink with blocks", linesPerRecord: 40, isSink: true},
+	{name: "sink with blocks", linesPerRecord: rigBlockLines, isSink: true},
 	{name: "role with one key", linesPerRecord: 1, isKeyed: true, hasOneKey: true},
-	{name: "keyed role with blocks", linesPerRecord: 40, isKeyed: true},
-	{name: "role with one key and blocks", linesPerRecord: 40, isKeyed: true, hasOneKey: true},
+	{name: "keyed role with blocks", linesPerRecord: rigBlockLines, isKeyed: true},
+	{name: "role with one key and blocks", linesPerRecord: rigBlockLines, isKeyed: true, hasOneKey: true},
 }
 
 func (c client) inletConfig(t *testing.T) stream.InletConfig {

@@ -31,14 +31,13 @@ func (id ID) precedes(other ID) bool {
 //  3. While it is open, the role makes one call at a time, a probe, and failures use no attempts. Probes skip ahead
 //     (probe.go). Any success closes the breaker. The skipped records cannot open it again until an earlier one of them
 //     has succeeded.
-//  4. Once every remaining record of a batch run has been tried, those records use their attempts.
+//  4. Once every remaining record of a batch run has been tried, those records use their attempts. A record that has
+//     failed, alone or with others, has been tried once any later record has succeeded.
 //  5. A batch run stops if its records wait, and all calls have failed for Limits.Timeout (stall.go).
 type Breaker struct {
 	cfg       Config
 	maxStreak int
 	records   map[ID]*history // the unfinished records that have failed, or were skipped
-	// leadingBlocks are the blocks that have failed, and that no later record has overtaken with a success since.
-	leadingBlocks map[ID]bool
 	// skippedBelow makes the records before it exempt too. A successful probe has passed them, but another node may have had them
 	// at the time.
 	skippedBelow ID
@@ -59,12 +58,9 @@ type history struct {
 	isTried   bool // that failure concerned nothing that could still be split
 	isExempt  bool // the record was skipped, and cannot open the breaker
 
-	// isOvertaken is set for a block if a later record has succeeded since it first failed. Good blocks finish long before a
-	// failed one is split, so a stretch of bad lines within the input would otherwise be left over as its tail.
-	isOvertaken bool
-	// hasSharedFailure is set for a single record that has failed in a group, or was returned because another has crashed its
-	// program. Such records would be left over in the same way.
-	hasSharedFailure bool
+	// hasAnyFailure also covers a failure of one of the record's lines or of its group, and a crash of its program that
+	// another record has caused.
+	hasAnyFailure bool
 
 	// The remaining fields are set once a handler has tried single lines of the record. Lines are numbered from 1.
 	triedLines   map[int]bool // the lines that have failed, or have been a probe
@@ -76,7 +72,7 @@ type history struct {
 func New(cfg Config, attempts int) *Breaker {
 	return &Breaker{
 		cfg: cfg, maxStreak: cfg.Limits.maxStreak(attempts),
-		records: make(map[ID]*history), leadingBlocks: make(map[ID]bool), furthestSuccess: make(map[uint64]ID),
+		records: make(map[ID]*history), furthestSuccess: make(map[uint64]ID),
 	}
 }
 
@@ -101,7 +97,6 @@ type Failure struct {
 	Err  error
 	// CanSplit is set if the call had several lines or records, which will be tried separately if it keeps failing.
 	CanSplit      bool
-	IsBlock       bool // the record has several lines
 	IsLastAttempt bool
 	IsReplay      bool // the record has been a dead letter, so this is not its first failure
 	StartedAt     time.Time
@@ -136,22 +131,17 @@ func (b *Breaker) Fail(f Failure, now time.Time) Decision {
 	if until := now.Add(pause); pause > 0 && until.After(b.pausedUntil) {
 		b.pausedUntil = until
 	}
-	if isShared := class == Neutral || class == Failed && f.CanSplit; isShared && !f.IsBlock {
-		b.historyOf(f.ID).hasSharedFailure = true
-	}
+	h := b.historyOf(f.ID)
+	h.hasAnyFailure = true
 	if class == Neutral || class == Bad && f.Line == 0 {
 		return Decision{}
 	}
 	// One bad line fails its entire block, and one bad record its group. Such a failure only leads to their being split.
 	counts := !f.CanSplit || class == Unavailable
-	h := b.historyOf(f.ID)
 	isFirst := counts && h.recordFailure(f)
 	if class == Bad {
 		h.hasDeadLines = true
 		return Decision{}
-	}
-	if class == Failed && f.IsBlock && !h.isOvertaken {
-		b.leadingBlocks[f.ID] = true
 	}
 	if isFirst && !h.isExempt && !f.ID.precedes(b.skippedBelow) && !f.IsReplay {
 		b.streak++
@@ -206,12 +196,6 @@ func (b *Breaker) Succeed(id ID) {
 			b.skippedBelow = id
 		}
 	}
-	for block := range b.leadingBlocks {
-		if block.precedes(id) {
-			b.records[block].isOvertaken = true
-			delete(b.leadingBlocks, block)
-		}
-	}
 	if len(b.furthestSuccess) == maxTrackedRecords { // Most of these sources have ended.
 		clear(b.furthestSuccess)
 	}
@@ -241,7 +225,6 @@ func (b *Breaker) Finish(id ID) (isClean bool) {
 // Drop drops the history of a record that has become a dead letter.
 func (b *Breaker) Drop(id ID) {
 	delete(b.records, id)
-	delete(b.leadingBlocks, id)
 	delete(b.search.skipped, id)
 }
 
@@ -254,7 +237,6 @@ func (b *Breaker) historyOf(id ID) *history {
 	if len(b.records) == maxTrackedRecords {
 		for other := range b.records {
 			delete(b.records, other)
-			delete(b.leadingBlocks, other)
 			break
 		}
 	}

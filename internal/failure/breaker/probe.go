@@ -138,10 +138,10 @@ func (s *search) recordSkip(id ID) {
 // IsTried reports whether a waiting record with that many lines has been tried, in the sense of rule 4.
 func (b *Breaker) IsTried(id ID, lines int) bool {
 	h := b.records[id]
-	if h != nil && h.hasSharedFailure && id.precedes(b.furthestSuccess[id.Source]) {
+	if h != nil && h.hasAnyFailure && id.precedes(b.furthestSuccess[id.Source]) {
 		return true
 	}
-	return h != nil && h.isOvertaken || b.untriedLines(id, lines) == 0
+	return b.untriedLines(id, lines) == 0
 }
 
 func (b *Breaker) untriedLines(id ID, lines int) int {
