@@ -18,6 +18,7 @@ import (
 	"weir/internal/base/jsonl"
 	"weir/internal/base/pipereader"
 	"weir/internal/record/brokermsg"
+	"weir/internal/record/document"
 	"weir/stream"
 )
 
@@ -297,6 +298,7 @@ func (p *frameProtocol) emitOutput(ctx context.Context, t *task, resp *frameResp
 				out.Header[name] = value
 			}
 		}
+		out.Header = document.Mark(out.Body, out.Header, document.ContentType(resp.Header))
 	}
 	return emitSplit(ctx, out, p.pool.maxOutput-1, t.results.To(t.next)) // maxOutput includes a final newline
 }

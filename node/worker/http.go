@@ -17,6 +17,7 @@ import (
 	"weir/internal/base/fieldpath"
 	"weir/internal/base/jsonl"
 	"weir/internal/connector/endpoint"
+	"weir/internal/record/document"
 	"weir/internal/worker/callfilter"
 	"weir/stream"
 )
@@ -152,7 +153,7 @@ func (h *httpHandler) Run(ctx context.Context) error {
 }
 
 // handle posts one record. The client may send a block in several chunks, whose responses are joined into one output,
-// or into several if they exceed the record limit.
+// or into several if they exceed the record limit. A document is an output of its own.
 func (h *httpHandler) handle(ctx context.Context, r stream.Record, em stream.Emitter) error {
 	if h.readsJSON && !r.IsFile() {
 		if jsonl.IsBlank(r.Body) {
@@ -163,29 +164,31 @@ func (h *httpHandler) handle(ctx context.Context, r stream.Record, em stream.Emi
 	if h.cfg.NonIdempotent && h.client.NeedsSeveralRequests(&r) {
 		return stream.Poison(errSeveralCalls)
 	}
-	var text []byte
-	hasText := false
-	err := h.client.Deliver(ctx, &r, func(response []byte) error {
-		if len(response) == 0 && !r.IsFile() {
-			return nil
-		}
+	var pending *stream.Out // the responses that are not emitted yet
+	err := h.client.DeliverTyped(ctx, &r, func(response []byte, contentType string) error {
+		next := stream.Out{Body: slices.Clip(response), Key: r.Key, Header: r.Header}
 		if !r.IsFile() {
-			response = bytes.TrimSuffix(response, newline)
+			if len(response) == 0 {
+				return nil
+			}
+			next.Body = slices.Clip(bytes.TrimSuffix(response, newline))
+			next.Header = document.Mark(next.Body, r.Header, contentType)
 		}
-		if hasText && len(text)+1+len(response) <= h.cfg.RecordMax {
-			text = append(append(text, '\n'), response...)
+		canJoin := pending != nil && !pending.IsDocument() && !next.IsDocument()
+		if canJoin && len(pending.Body)+1+len(next.Body) <= h.cfg.RecordMax {
+			pending.Body = append(append(pending.Body, '\n'), next.Body...)
 			return nil
 		}
-		previous, hadText := text, hasText
-		if text, hasText = slices.Clip(response), true; !hadText {
+		previous := pending
+		if pending = &next; previous == nil {
 			return nil
 		}
-		return em.Emit(ctx, stream.Out{Body: previous, Key: r.Key, Header: r.Header})
+		return em.Emit(ctx, *previous)
 	})
-	if !hasText || err != nil && !stream.IsPoison(err) {
+	if pending == nil || err != nil && !stream.IsPoison(err) {
 		return err
 	}
-	return cmp.Or(em.Emit(ctx, stream.Out{Body: text, Key: r.Key, Header: r.Header}), err)
+	return cmp.Or(em.Emit(ctx, *pending), err)
 }
 
 // countRequest updates the role's counts of calls made and calls repeated. The client may resend a failed block in halves

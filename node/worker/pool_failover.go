@@ -120,7 +120,9 @@ func (p *pooledProcess) hasCarriedOut(t *task, err error) bool {
 
 // isBlamableAlone reports whether exit code 65 (bad data) can be attributed to r, the only unanswered record that the
 // process has read. A block on its first attempt does not qualify: it is retried first, and then sent line by line.
-func isBlamableAlone(r *stream.Record) bool { return r.Attempt > 1 || !bytes.Contains(r.Body, newline) }
+func isBlamableAlone(r *stream.Record) bool {
+	return r.Attempt > 1 || !bytes.Contains(r.Body, newline) || r.IsDocument()
+}
 
 // settleFailure nacks the records of a failed task, or moves them to another process. It does not block.
 func (p *pooledProcess) settleFailure(ctx context.Context, f failedTask) {

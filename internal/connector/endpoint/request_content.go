@@ -9,7 +9,7 @@ import (
 
 // NeedsSeveralRequests reports whether a record has several lines, each of which fills in the URL's fields.
 func (c *Client) NeedsSeveralRequests(r *stream.Record) bool {
-	return c.url.HasFields() && !r.IsFile() && bytes.Contains(jsonl.Trim(r.Body), newline) && !jsonl.Valid(r.Body)
+	return c.url.HasFields() && !r.IsIndivisible() && bytes.Contains(jsonl.Trim(r.Body), newline)
 }
 
 // RequestContent describes what the request for a line contains of it: the values of the URL's fields, and whether the

@@ -184,3 +184,17 @@ func TestBisectionOutlastsRateLimit(t *testing.T) {
 		}
 	})
 }
+
+func TestNothingIsSentAgainAfterSeeOther(t *testing.T) {
+	const lines = 90
+	for _, c := range clients {
+		s := &service{outage: outage{lasts: time.Hour, status: 303}}
+		res, sent := c.runAlone(t, s, lines), 0
+		for _, call := range s.calls {
+			sent += len(call.lines)
+		}
+		if sent != lines || len(res.dead) != lines {
+			t.Errorf("%s: %d lines were sent and %d are dead letters, want %d of each: %s", c.name, sent, len(res.dead), lines, res.stopped)
+		}
+	}
+}

@@ -59,7 +59,7 @@ func (p StatusPolicy) Classify(resp *http.Response, body []byte) error {
 	case slices.Contains(p.Retry, status):
 		err = stream.Defer(pause, errors.New(plain)) // Only this record waits; the others proceed.
 	case status == http.StatusUnauthorized && p.SendsCredential:
-		err = stream.Retry(pause, errors.New("the credential was rejected: "+plain))
+		err = stream.Retry(pause, errors.New(plain+" (the credential was rejected)"))
 	case status/100 == 3:
 		return fmt.Errorf("%s: %s", redacted.Status, p.Secrets.Redact(describeRedirect(resp)))
 	case asksForRetry && !post.IsRefusal(status), pause > 0, slices.Contains(outageStatuses, status):

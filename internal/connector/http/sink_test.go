@@ -186,7 +186,7 @@ func TestSinkClassifiesResponses(t *testing.T) {
 		"408":                  {status(408), 75, "408 Request Timeout: why"},
 		"400":                  {status(400), 75, "400 Bad Request: why"},
 		"404":                  {status(404), 75, "404 Not Found (check the url): why"},
-		"401":                  {status(401), 75, "401 Unauthorized (check the credentials): why"},
+		"401":                  {status(401), 75, "401 Unauthorized: why (the credential was rejected)"},
 		"422":                  {status(422), 75, "422 Unprocessable Entity: why"},
 		"a redirect":           {status(302, "Location", "/elsewhere?token=c4nary"), 75, "302 Found: the redirect to URL/elsewhere is not followed, because only GET and HEAD follow redirects"},
 		"a hang":               {func(http.ResponseWriter, string) bool { time.Sleep(3 * time.Second); return false }, 75, "no response for 300ms"},
