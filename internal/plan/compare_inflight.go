@@ -27,8 +27,11 @@ func (d *planDiff) checkRecordIDs(dest string) string {
 	//   - dest is new, so it has none of the records yet.
 	//   - dest is a dedupe that still has the keys of all earlier lines, and so drops a repeated line whatever its ID.
 	//   - dest is a sink for which a repeated line is harmless, or that now writes to a different output.
-	if !slices.Contains(d.progress.InFlight, previousDest) || !d.inBothPlans(dest) && previousDest == dest || d.isCompleteDedupe(dest) ||
-		newRole.Kind == KindSink && (newRole.Writes == WriteIdempotent || newRole.Output != d.oldPlan.Roles[previousDest].Output) {
+	isSafe := !slices.Contains(d.progress.InFlight, previousDest) || !d.inBothPlans(dest) && previousDest == dest || d.isCompleteDedupe(dest) ||
+		newRole.Kind == KindSink && (newRole.Writes == WriteIdempotent || newRole.Output != d.oldPlan.Roles[previousDest].Output)
+	// The output journal of a role with side effects also recognizes records by their IDs.
+	mayRepeatCalls := len(d.progress.InFlight) > 0 && d.mayHaveHadSideEffects(dest)
+	if isSafe && !mayRepeatCalls {
 		return ""
 	}
 	// Keeps is the kind of state that a role retains, or "" if it has none. A role with state emits records with new IDs,
