@@ -3,7 +3,9 @@ package node
 import (
 	"context"
 	"net"
+	"path/filepath"
 
+	"weir/internal/connector/kinds"
 	"weir/node/internal/fullbackup"
 	"weir/stream/mux"
 	"weir/topology"
@@ -11,9 +13,14 @@ import (
 
 // newBackupService creates the component for full backups, and registers it for the streams of other nodes.
 func (n *Node) newBackupService() *fullbackup.Service {
+	tableDir := n.cfg.DataDir
+	if n.cfg.AnswersDir != "" { // The nodes of a run share the table of files, which is beside their response cache.
+		tableDir = filepath.Dir(n.cfg.AnswersDir)
+	}
 	service := fullbackup.New(fullbackup.Config{
 		Self: n.self.ID, DataDir: n.cfg.DataDir, ClusterName: n.mux.ClusterID, Consensus: n.consensus, Members: n.gossip.Members,
 		Runner: n.runner, Shards: n.shards, Letters: n.deadLetters, DeadStore: n.dir.deadLetters, Bundles: n.shipping.store, Log: n.log,
+		NodeDirs: kinds.NodeDirs(), TableDir: tableDir, Hooks: n.cfg.Hooks.streamHooks(),
 		Dial: func(ctx context.Context, id topology.NodeID) (net.Conn, error) {
 			return n.mux.Open(ctx, id, n.peerAddr(id), mux.KindBackup)
 		},

@@ -69,6 +69,11 @@ type State struct {
 	// affect how commands are applied, so it does no harm if an older release drops it when it decodes a State.
 	Gaps []Gap `json:"gaps,omitempty"`
 
+	// RestoredOn is the node that has restored a full backup, if it holds files from it for the taps and sinks of other
+	// nodes. They belong to the pipelines that were created up to the index RestoredUpTo. Older releases may drop both fields.
+	RestoredOn   topology.NodeID `json:"restored_on,omitempty"`
+	RestoredUpTo uint64          `json:"restored_up_to,omitempty"`
+
 	// Rules is the cluster's feature version, which determines how entries are applied. It is raised to RulesNow as soon as
 	// all nodes support that version. It is raised further only when a newer feature is used.
 	Rules int `json:"rules,omitempty"`

@@ -85,7 +85,7 @@ func (b *roleBuilder) textConfig(tapConfig plan.TapConfig) text.Config {
 		cfg = text.WithReadColumns(cfg, fieldprune.Columns{Gate: b.result.Pruning, Fields: tapConfig.Columns.Fields, Merges: tapConfig.Columns.Merges})
 	}
 	if b.DataDir != "" {
-		cfg.LedgerDir = filepath.Join(b.DataDir, "ledgers", f.Pipeline.Name, b.name) // the directory of the read history
+		cfg.LedgerDir = filepath.Join(b.DataDir, connector.ReadHistories.Name, f.Pipeline.Name, b.name)
 	}
 	if cfg.Block {
 		cfg.Spread = b.Spread // limits the size of blocks, so that the input can be distributed over a cluster

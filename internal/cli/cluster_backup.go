@@ -29,10 +29,13 @@ func newClusterBackupCommand() *cobra.Command {
 processors. Run it on any node, also while records flow. Over TCP it needs a token with admin permission. FILE is
 replaced atomically and has mode 0600; - writes to stdout. It has a format version and a checksum.
 
-Use --full to add the state of dedupe, windows, aggregates and mode: whole, stored responses, dead letters and
-shipped files. The taps then pause until no record is in flight, and resume before the data is copied. If records
-do not settle within --timeout, or a node with state is down, backup exits 75 and names the role. Without --full,
-it warns about what it omits. No backup contains the secret, pipeline files, the input of taps or the files of sinks.`,
+Use --full to add the state of dedupe, windows, aggregates and mode: whole, stored responses, dead letters, the lists
+of files that were read and written, and shipped files. Each pipeline with state then pauses in turn, until none of
+its records is in flight. Other pipelines keep running. If a pipeline's records do not settle within --timeout, or a
+node with state is down, backup exits 75 and names the role.
+
+Without --full, backup warns about what it omits. No backup contains the secret, pipeline files, the input of taps or
+the files of sinks.`,
 		Example: "  weir cluster backup weir.backup --full\n  weir cluster backup - | gzip >weir.backup.gz",
 		Args:    argsBetween(1, 1, "a file, not %d arguments"),
 	}

@@ -140,6 +140,8 @@ type ReaderCapabilities struct {
 	// Interim returns a snapshot of the read history that covers only acked input, or nil. It is called at each checkpoint,
 	// and the snapshot is stored in the Raft log.
 	Interim func() []byte
+	// ExpediteInterim makes the next Interim return the changes that the reader would otherwise delay to save traffic.
+	ExpediteInterim func()
 }
 
 // FileCounter may be implemented by the reader of a [stream.RereadTap].
@@ -161,6 +163,9 @@ func ReaderCapabilitiesOf(r stream.Reader) ReaderCapabilities {
 	}
 	if i, ok := r.(interface{ Interim() []byte }); ok {
 		caps.Interim = i.Interim
+	}
+	if e, ok := r.(interface{ ExpediteInterim() }); ok {
+		caps.ExpediteInterim = e.ExpediteInterim
 	}
 	return caps
 }

@@ -118,7 +118,7 @@ func (a *Admin) fullBackupOmissions() []string {
 		}
 	}
 	for _, id := range a.cfg.Letters.Absent("") {
-		sentences = append(sentences, fmt.Sprintf("node %s is down, so the backup lacks any dead letters that it has not announced", id))
+		sentences = append(sentences, fmt.Sprintf("node %s is down, so the backup lacks its lists of files, and any dead letters that it has not announced", id))
 	}
 	return sentences
 }
@@ -160,7 +160,8 @@ func (a *Admin) restoreBackup(ctx context.Context, body *api.Feed, keepAlive fun
 	defer cancel()
 	switch err = a.cfg.Consensus.Restore(ctx, s, a.livePeerAddrs()...); {
 	case errors.Is(err, consensus.ErrNotEmpty), errors.Is(err, consensus.ErrInitialised):
-		return r, api.Conflict.Errorf("cluster %s is not changed: %v", a.cfg.clusterName(), err)
+		return r, api.Conflict.Errorf("cluster %s is not changed: %v%s", a.cfg.clusterName(), err,
+			fullbackup.OldNodesHint(a.cfg.Consensus, a.cfg.Gossip.Members()))
 	case errors.Is(err, consensus.ErrNoLeader):
 		return r, a.proposer.Explain(err)
 	case err == nil:

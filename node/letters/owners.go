@@ -129,7 +129,7 @@ func (ls *Letters) Absent(name string) []topology.NodeID {
 // announces nothing. The caller must hold ls.uncompared.lock.
 func (ls *Letters) announce(ctx context.Context, rosterChanged bool) {
 	self, _ := ls.State().Node(ls.Self)
-	if slices.Contains(self.Tags, topology.TagCaller) {
+	if ls.OwnPipeline != "" || slices.Contains(self.Tags, topology.TagCaller) { // An evicted node has no tags in the roster.
 		return
 	}
 	roles := slices.Sorted(maps.Keys(ls.Store.Counts()))

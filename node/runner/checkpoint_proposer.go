@@ -38,6 +38,7 @@ type checkpointProposer struct {
 
 	mu        sync.Mutex
 	pending   map[checkpointKey]consensus.Checkpoint // not yet in the log; protected by mu
+	proposing []consensus.Checkpoint                 // taken from pending, and on their way to the log; protected by mu
 	committed map[checkpointKey]consensus.Checkpoint // the last ones that the log accepted; protected by mu
 }
 
@@ -93,6 +94,9 @@ func (p *checkpointProposer) requeue(batch []consensus.Checkpoint) {
 	for _, cp := range batch {
 		key := checkpointKey{cp.Pipeline, cp.Role, cp.Partition}
 		if newer, ok := p.pending[key]; !ok || newer.Claim == cp.Claim && newer.Gen == cp.Gen {
+			if len(newer.Ledger) > 0 {
+				cp.Ledger = newer.Ledger
+			}
 			p.pending[key] = p.mergeWithPendingLocked(cp)
 		}
 	}
@@ -132,6 +136,7 @@ func (p *checkpointProposer) proposePending(ctx context.Context) {
 	}
 	p.mu.Lock()
 	all := slices.Collect(maps.Values(p.pending))
+	p.proposing = all
 	clear(p.pending)
 	p.mu.Unlock()
 	for _, batch := range splitIntoBatches(all) {
@@ -146,6 +151,17 @@ func (p *checkpointProposer) proposePending(ctx context.Context) {
 		}
 		p.mu.Unlock()
 	}
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.proposing = nil
+}
+
+// hasUncommitted reports whether a role has queued a checkpoint that the log has not accepted yet.
+func (p *checkpointProposer) hasUncommitted(key Key) bool {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	all := slices.AppendSeq(slices.Clip(p.proposing), maps.Values(p.pending))
+	return slices.ContainsFunc(all, func(cp consensus.Checkpoint) bool { return key == Key{cp.Pipeline, cp.Role} })
 }
 
 // splitIntoBatches groups checkpoints so that each batch fits into one Raft command.

@@ -69,13 +69,31 @@ func (h Holder) Hold(keys []Key) (release func()) {
 	return sync.OnceFunc(func() { change(-1) })
 }
 
+// BeforeConnectorStarts sets a function that must succeed before a tap or sink runs. Call it before Runner.Run.
+func (h Holder) BeforeConnectorStarts(prepare func(context.Context, Key) error) {
+	h.Runner.prepareConnector = prepare
+}
+
+// QueueHistories adds the current read histories of a pipeline's taps to the pending checkpoints.
+func (h Holder) QueueHistories(pipeline string) {
+	for _, rr := range h.Runner.allRoles() {
+		rr.mu.Lock()
+		for _, p := range rr.partitions {
+			if rr.key.Pipeline == pipeline && p.run != nil && p.run.source != nil {
+				p.run.checkpoints.queueDelayedHistory()
+			}
+		}
+		rr.mu.Unlock()
+	}
+}
+
 // CommitCheckpoints makes one attempt to propose the pending checkpoints. It returns the held roles that have acks which
 // the Raft log still lacks.
 func (h Holder) CommitCheckpoints(ctx context.Context) (behind []Key) {
 	rn := h.Runner
 	rn.checkpoints.flush(ctx)
 	for _, rr := range rn.allRoles() {
-		if rn.holds.has(rr.key) && rr.queueMissingCheckpoints() {
+		if rn.holds.has(rr.key) && (rr.queueMissingCheckpoints() || rn.checkpoints.hasUncommitted(rr.key)) {
 			behind = append(behind, rr.key)
 		}
 	}

@@ -1,6 +1,10 @@
 package runner
 
-import "weir/node/internal/quiesce"
+import (
+	"weir/node/internal/quiesce"
+	"weir/stream"
+	"weir/topology"
+)
 
 // Quiesce reports how many records of a paused pipeline or role are still in flight on this node, and asks sinks that
 // buffer records to flush them. After a pause, the admin API calls it on all nodes, repeatedly, until none is in flight.
@@ -12,15 +16,28 @@ func (rn *Runner) Quiesce(req quiesce.InFlightRequest) quiesce.InFlightResponse 
 		if req.Covers(rr.key.Pipeline, rr.key.Role) && !isClosed(rr.exited) {
 			resp.Records[rr.key.Role] = rr.flushAndCountInFlight(req.Role == "") // Without a role, the entire pipeline is paused.
 			resp.Progress += rr.finishedRecords()                                // lets the caller detect any activity between two calls
+			if resp.Records[rr.key.Role] > 0 && rr.outlet != nil {
+				resp.BusyEdges = append(resp.BusyEdges, busyEdges(rr.outlet)...)
+			}
 		}
 	}
 	// An injection feeds records into the pipeline in place of a tap: those from `weir put`, or replayed dead letters.
 	for _, injection := range rn.injections.started() {
 		if req.Covers(injection.Pipeline, injection.Tap) {
 			resp.Records[injection.Tap] += max(injection.outlet.Quiesce(), injection.source.InFlight())
+			resp.BusyEdges = append(resp.BusyEdges, busyEdges(injection.outlet)...)
 		}
 	}
 	return resp
+}
+
+func busyEdges(outlet *stream.Outlet) (edges []topology.Edge) {
+	for _, e := range outlet.Stats() {
+		if e.Inflight > 0 || e.Links == 0 && !e.Lossy {
+			edges = append(edges, e.Edge)
+		}
+	}
+	return edges
 }
 
 // flushAndCountInFlight returns how many records the role has in flight, and asks buffering sinks to flush.

@@ -303,7 +303,11 @@ func (rr *roleRunner) run() {
 	}
 	defer rr.cancel(nil)
 	// If earlier runs saved their taps' positions in a file, wait until the Raft log has those positions.
-	if err := rr.positionFile.restore(rr.ctx); err != nil {
+	err := rr.positionFile.restore(rr.ctx)
+	if isConnector := rr.cfg.Handler == nil && rr.state == nil; err == nil && isConnector && rr.prepareConnector != nil {
+		err = rr.prepareConnector(rr.ctx, rr.key)
+	}
+	if err != nil {
 		rr.failOnError(rr.ctx, err)
 		<-rr.ctx.Done()
 	}
@@ -318,7 +322,7 @@ func (rr *roleRunner) run() {
 			return err
 		})
 	}
-	err := group.Wait()
+	err = group.Wait()
 	if rr.input != nil {
 		err = errors.Join(err, rr.input.Close())
 	}

@@ -113,16 +113,17 @@ const BugEpochGen stream.Bug = "epoch for generation"
 // temporary source of records: those that a user sends with the command "weir put", or replayed dead letters.
 type nodeEnv struct {
 	Config
-	Jobs            jobs.WorkTracker // tracks the jobs that this node's roles are working on
-	newDeadLines    atomic.Uint64    // the lines of all roles that were offered to Config.MaxDead
-	checkpoints     *checkpointProposer
-	holds           holdSet
-	positionFile    *positionFile                     // nil if only the Raft log stores positions
-	group           sync.WaitGroup                    // goroutines of roles and their proposals
-	claimNumbers    atomic.Pointer[map[uint64]uint64] // the current claim number of each partition, by source ID
-	ejectionEnabled atomic.Bool                       // whether, in the last state, slots may move away from an unhealthy node
-	findings        chan healthFinding                // changes in how this node rates the health of downstream nodes, queued for reporting
-	reconcileDue    chan struct{}                     // wakes Runner.Run for a change that is not in the cluster state
+	Jobs             jobs.WorkTracker // tracks the jobs that this node's roles are working on
+	newDeadLines     atomic.Uint64    // the lines of all roles that were offered to Config.MaxDead
+	checkpoints      *checkpointProposer
+	holds            holdSet
+	prepareConnector func(context.Context, Key) error  // see Holder.BeforeConnectorStarts; may be nil
+	positionFile     *positionFile                     // nil if only the Raft log stores positions
+	group            sync.WaitGroup                    // goroutines of roles and their proposals
+	claimNumbers     atomic.Pointer[map[uint64]uint64] // the current claim number of each partition, by source ID
+	ejectionEnabled  atomic.Bool                       // whether, in the last state, slots may move away from an unhealthy node
+	findings         chan healthFinding                // changes in how this node rates the health of downstream nodes, queued for reporting
+	reconcileDue     chan struct{}                     // wakes Runner.Run for a change that is not in the cluster state
 }
 
 // Runner makes the roles and links of one node match the cluster state, the result of the Raft log. It runs the roles

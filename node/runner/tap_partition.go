@@ -93,13 +93,14 @@ func (p *tapPartition) stats() stream.SourceStats {
 
 // partitionRun is one attempt to read a partition under one claim.
 type partitionRun struct {
-	part       *tapPartition
-	claim      consensus.Claim // Number is 0 if the tap makes no claims
-	ctx        context.Context // canceled with errClaimLost if the claim is lost
-	cancel     context.CancelCauseFunc
-	source     *stream.Source // nil until the partition is open; protected by roleRunner.mu
-	leaderless bool           // no leader has confirmed the claim, so its position may be old
-	readerLost bool           // the previous reader may have crashed with records in flight
+	part        *tapPartition
+	claim       consensus.Claim // Number is 0 if the tap makes no claims
+	ctx         context.Context // canceled with errClaimLost if the claim is lost
+	cancel      context.CancelCauseFunc
+	source      *stream.Source  // nil until the partition is open; protected by roleRunner.mu
+	checkpoints *runCheckpoints // set together with source
+	leaderless  bool            // no leader has confirmed the claim, so its position may be old
+	readerLost  bool            // the previous reader may have crashed with records in flight
 
 	// The reading goroutine sets the remaining fields.
 	isPrevious bool          // the generation was started before an edit of the tap

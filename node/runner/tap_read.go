@@ -83,22 +83,17 @@ func (t *tapRunner) readPartition(run *partitionRun) error {
 		defer cfg.Quota.AfterSpent(role.stopReading)() // stop when the quota of --limit is used up
 	}
 	var readerCaps connector.ReaderCapabilities // set once the partition is open
+	checkpoints := &runCheckpoints{proposer: role.checkpoints, last: newCheckpoint(role.key, c, run.acked.Next, run.acked.Position)}
 	// role.caps holds the tap's optional capabilities. A tap with ReadsOnce cannot read a record again, and so has no
 	// checkpoints.
 	if !role.caps.ReadsOnce {
 		cfg.OnLowWater = func(mark wire.LowWater) {
 			run.part.lowWater, run.acked = mark, mark
 			run.part.lag.recordAck(run.source.Progress())
-			checkpoint := newCheckpoint(role.key, c, mark.Next, mark.Position)
 			if readerCaps.Acks != nil {
 				readerCaps.Acks.Acked(mark.Position)
 			}
-			// Some readers supply an interim read history at each checkpoint, which covers the input that is acked so far.
-			if readerCaps.Interim != nil {
-				history := readerCaps.Interim()
-				checkpoint.Ledger = history[:min(len(history), consensus.LedgerBytesMax)]
-			}
-			role.checkpoints.add(checkpoint)
+			checkpoints.advance(mark)
 		}
 	}
 	// If the user has edited the tap, a generation that began before the edit may have to be finished under the old
@@ -145,6 +140,7 @@ func (t *tapRunner) readPartition(run *partitionRun) error {
 	}
 	run.part.lag.recordAck(run.acked)
 	readerCaps = connector.ReaderCapabilitiesOf(cfg.Reader)
+	checkpoints.reader = readerCaps
 	if rereadGuard != nil {
 		rereadGuard.Reader = cfg.Reader
 		cfg.Reader = rereadGuard
@@ -155,7 +151,7 @@ func (t *tapRunner) readPartition(run *partitionRun) error {
 	role.mu.Lock()
 	// The lease expires while no leader is reachable, because another node may then have taken over the partition.
 	source.Pause(role.mustPauseSourcesLocked())
-	run.source = source
+	run.source, run.checkpoints = source, checkpoints
 	role.mu.Unlock()
 	// Through this context, the reader counts and logs the malformed input that it skips.
 	readCtx := run.part.skipped.NewContext(role.readCtx, role.Log.With("pipeline", role.key.Pipeline, "role", role.key.Role))

@@ -23,6 +23,7 @@ const (
 	KindDeadLetters Kind = "dead-letters" // a batch of dead letters
 	KindDeadFile    Kind = "dead-file"    // a file that later dead letters refer to, named by its digest
 	KindBundle      Kind = "bundle"       // shipped files, named by their hash
+	KindNodeFile    Kind = "node-file"    // a file of a tap or sink, named "pipeline/role/node/directory/path"
 )
 
 // Section is the header of one part of a backup.

@@ -6,7 +6,6 @@ package filetable
 
 import (
 	"cmp"
-	"encoding/binary"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -218,10 +217,7 @@ func (tx *Tx) evictOldest(b bucket) {
 		key    string
 	}
 	var rows []row
-	tx.each(b, func(key, value []byte) {
-		readAt, _ := binary.Uvarint(value)
-		rows = append(rows, row{readAt, string(key)})
-	})
+	tx.each(b, func(key, value []byte) { rows = append(rows, row{readAtOf(value), string(key)}) })
 	slices.SortFunc(rows, func(a, b row) int { return cmp.Compare(a.readAt, b.readAt) })
 	for _, r := range rows[:len(rows)/4] {
 		tx.remove(b, []byte(r.key))

@@ -3,6 +3,7 @@
 package kinds
 
 import (
+	"weir/internal/connector"
 	"weir/internal/connector/file"
 	"weir/internal/connector/generate"
 	"weir/internal/connector/http"
@@ -21,36 +22,38 @@ import (
 // The settings of a tap are parsed into the struct Tap, in which each of these kinds has a field. The function in each
 // row returns a pointer to that field. A new kind needs no field: pass nil instead of a function, and its settings go to
 // the general-purpose field Tap.Other.
+//
+// Each row also declares what the kind keeps in its node's data directory, even if that is nothing.
 var Taps = tapRegistry{
-	NewTapRow(file.TapKind, func(t *Tap) *string { return &t.File }),
-	NewTapRow(file.GlobTapKind, func(t *Tap) *[]string { return &t.Glob }),
-	NewTapRow(file.DirectoryTapKind, func(t *Tap) *[]string { return &t.Glob }), // stores its patterns in the same field as the glob tap
-	NewTapRow(stdio.StdinKind, func(t *Tap) *bool { return &t.Stdin }),
-	NewTapRow(generate.TapKind, func(t *Tap) **generate.TapSettings { return &t.Generate }),
-	NewTapRow(http.TapKind, func(t *Tap) **http.TapSettings { return &t.HTTP }),
-	NewTapRow(redis.TapKind, func(t *Tap) **redis.TapSettings { return &t.Redis }),
-	NewTapRow(s3.TapKind, func(t *Tap) **s3.TapSettings { return &t.S3 }),
-	NewTapRow(kafka.TapKind, func(t *Tap) **kafka.TapSettings { return &t.Kafka }),
-	NewTapRow(postgres.TapKind, func(t *Tap) **postgres.TapSettings { return &t.Postgres }),
-	NewTapRow(program.ExecTapKind, func(t *Tap) *[]string { return &t.Exec }),
-	NewTapRow(program.ShTapKind, func(t *Tap) *string { return &t.Sh }),
-	NewTapRow(stdio.PutKind, func(t *Tap) *bool { return &t.Put }), // the lines that "weir put" sends
-	NewTapRow(jobs.TapKind, func(t *Tap) **jobs.TapSettings { return &t.Jobs }),
+	NewTapRow(file.TapKind, func(t *Tap) *string { return &t.File }).keeps(fileTapDirs...),
+	NewTapRow(file.GlobTapKind, func(t *Tap) *[]string { return &t.Glob }).keeps(fileTapDirs...),
+	NewTapRow(file.DirectoryTapKind, func(t *Tap) *[]string { return &t.Glob }).keeps(fileTapDirs...), // stores its patterns in the same field as the glob tap
+	NewTapRow(stdio.StdinKind, func(t *Tap) *bool { return &t.Stdin }).keeps(),
+	NewTapRow(generate.TapKind, func(t *Tap) **generate.TapSettings { return &t.Generate }).keeps(),
+	NewTapRow(http.TapKind, func(t *Tap) **http.TapSettings { return &t.HTTP }).keeps(),
+	NewTapRow(redis.TapKind, func(t *Tap) **redis.TapSettings { return &t.Redis }).keeps(),
+	NewTapRow(s3.TapKind, func(t *Tap) **s3.TapSettings { return &t.S3 }).keeps(fileTapDirs...),
+	NewTapRow(kafka.TapKind, func(t *Tap) **kafka.TapSettings { return &t.Kafka }).keeps(),
+	NewTapRow(postgres.TapKind, func(t *Tap) **postgres.TapSettings { return &t.Postgres }).keeps(connector.PostgresJournals),
+	NewTapRow(program.ExecTapKind, func(t *Tap) *[]string { return &t.Exec }).keeps(),
+	NewTapRow(program.ShTapKind, func(t *Tap) *string { return &t.Sh }).keeps(),
+	NewTapRow(stdio.PutKind, func(t *Tap) *bool { return &t.Put }).keeps(), // the lines that "weir put" sends
+	NewTapRow(jobs.TapKind, func(t *Tap) **jobs.TapSettings { return &t.Jobs }).keeps(),
 }
 
 // Sinks registers every kind of sink, in the same manner as Taps.
 var Sinks = sinkRegistry{
-	NewSinkRow(file.SinkKind, func(s *Sink) *string { return &s.File }),
-	NewSinkRow(file.DirectorySinkKind, func(s *Sink) *string { return &s.Directory }),
-	NewSinkRow(stdio.StdoutKind, func(s *Sink) *bool { return &s.Stdout }),
-	NewSinkRow(stdio.DiscardKind, func(s *Sink) *bool { return &s.Discard }),
-	NewSinkRow(jobs.SinkKind, func(s *Sink) *bool { return &s.Result }), // stores the result of a job
-	NewSinkRow(postgres.SinkKind, func(s *Sink) **postgres.SinkSettings { return &s.Postgres }),
-	NewSinkRow(sqlite.SinkKind, func(s *Sink) **sqlite.SinkSettings { return &s.SQLite }),
-	NewSinkRow(redis.SinkKind, func(s *Sink) **redis.SinkSettings { return &s.Redis }),
-	NewSinkRow(s3.SinkKind, func(s *Sink) **s3.SinkSettings { return &s.S3 }),
-	NewSinkRow(kafka.SinkKind, func(s *Sink) **kafka.SinkSettings { return &s.Kafka }),
-	NewSinkRow(http.SinkKind, func(s *Sink) **http.Endpoint { return &s.HTTP }),
-	NewSinkRow(program.ExecSinkKind, func(s *Sink) *[]string { return &s.Exec }),
-	NewSinkRow(program.ShSinkKind, func(s *Sink) *string { return &s.Sh }),
+	NewSinkRow(file.SinkKind, func(s *Sink) *string { return &s.File }).keeps(),
+	NewSinkRow(file.DirectorySinkKind, func(s *Sink) *string { return &s.Directory }).keeps(namingSinkDirs...),
+	NewSinkRow(stdio.StdoutKind, func(s *Sink) *bool { return &s.Stdout }).keeps(),
+	NewSinkRow(stdio.DiscardKind, func(s *Sink) *bool { return &s.Discard }).keeps(),
+	NewSinkRow(jobs.SinkKind, func(s *Sink) *bool { return &s.Result }).keeps(), // stores the result of a job
+	NewSinkRow(postgres.SinkKind, func(s *Sink) **postgres.SinkSettings { return &s.Postgres }).keeps(),
+	NewSinkRow(sqlite.SinkKind, func(s *Sink) **sqlite.SinkSettings { return &s.SQLite }).keeps(),
+	NewSinkRow(redis.SinkKind, func(s *Sink) **redis.SinkSettings { return &s.Redis }).keeps(),
+	NewSinkRow(s3.SinkKind, func(s *Sink) **s3.SinkSettings { return &s.S3 }).keeps(objectSinkDirs...),
+	NewSinkRow(kafka.SinkKind, func(s *Sink) **kafka.SinkSettings { return &s.Kafka }).keeps(),
+	NewSinkRow(http.SinkKind, func(s *Sink) **http.Endpoint { return &s.HTTP }).keeps(),
+	NewSinkRow(program.ExecSinkKind, func(s *Sink) *[]string { return &s.Exec }).keeps(),
+	NewSinkRow(program.ShSinkKind, func(s *Sink) *string { return &s.Sh }).keeps(),
 }

@@ -73,7 +73,7 @@ var TapKind = connector.Tap[*TapSettings]{
 			cfg.TotalRole = strings.TrimSuffix(env.Counted.By, "-total") // the name of an aggregate as the user wrote it
 		}
 		if env.DataDir != "" {
-			cfg.JournalDir = filepath.Join(env.DataDir, "postgres", env.Pipeline, env.Role)
+			cfg.JournalDir = filepath.Join(env.DataDir, connector.PostgresJournals.Name, env.Pipeline, env.Role)
 		}
 		return NewTap(cfg)
 	},

@@ -33,21 +33,24 @@ const (
 // attempt is one try to take the snapshots of a backup. Its streams stay open until they are exported.
 type attempt struct {
 	*Service
-	saved   *consensus.State
-	takenAt time.Time
-	nodes   []topology.NodeID
-	conns   []net.Conn // parallel to nodes
+	part                         // the current one
+	saved       *consensus.State // what belongs to the current part, and in the end the entire backup
+	takenAt     time.Time
+	nodes       []topology.NodeID
+	conns       []net.Conn // parallel to nodes
+	copiesFiles map[topology.NodeID]bool
 }
 
-// backUp writes a full backup to w. Nothing is written unless the snapshots succeed within timeout.
+// backUp writes a full backup to w. Nothing is written unless all snapshots succeed. timeout limits the pause of each
+// pipeline, and the time for further attempts.
 func (s *Service) backUp(ctx context.Context, timeout time.Duration, w io.Writer) error {
 	if s.cfg.Consensus.State().LogID == 0 {
 		return api.Conflict.Errorf(proposal.NoClusterMessage)
 	}
 	for deadline := time.Now().Add(timeout); ; {
-		a := &attempt{Service: s}
+		a := &attempt{Service: s, takenAt: time.Now(), copiesFiles: make(map[topology.NodeID]bool)}
 		attemptCtx, closeStreams := context.WithCancel(ctx)
-		err := a.takeSnapshots(attemptCtx, deadline)
+		err := a.takeSnapshots(attemptCtx, time.Until(deadline))
 		if err == nil {
 			defer closeStreams()
 			return backupfile.Write(w, func(w io.Writer) error { return a.writeSections(ctx, w) })
@@ -62,12 +65,28 @@ func (s *Service) backUp(ctx context.Context, timeout time.Duration, w io.Writer
 	}
 }
 
-// takeSnapshots holds the taps for as long as it runs. Another attempt may help unless the error is an *api.Error.
-func (a *attempt) takeSnapshots(ctx context.Context, deadline time.Time) error {
+// takeSnapshots saves all parts. Another attempt may help unless the error is an *api.Error.
+func (a *attempt) takeSnapshots(ctx context.Context, maxPause time.Duration) error {
+	var pipelines []consensus.Pipeline
+	for isLast := false; !isLast; isLast = a.held == "" {
+		if err := a.snapshotNextPart(ctx, namesOf(pipelines), time.Now().Add(maxPause)); err != nil {
+			return err
+		}
+		pipelines = append(pipelines, a.saved.Pipelines...)
+	}
+	slices.SortFunc(pipelines, func(p, q consensus.Pipeline) int { return cmp.Compare(p.Name, q.Name) })
+	a.saved.Pipelines = pipelines
+	return nil
+}
+
+// snapshotNextPart holds the part's taps for as long as it runs. earlier lists the pipelines that are already saved.
+func (a *attempt) snapshotNextPart(ctx context.Context, earlier []string, deadline time.Time) error {
 	before, err := a.leaderState(ctx)
 	if err != nil {
 		return err
 	}
+	a.part = nextPart(before, earlier)
+	a.saved = a.selectFrom(before)
 	if err := a.connect(ctx, before); err != nil {
 		return err
 	}
@@ -79,8 +98,20 @@ func (a *attempt) takeSnapshots(ctx context.Context, deadline time.Time) error {
 	if err != nil {
 		return err
 	}
-	a.saved, a.takenAt = savedState(settled), time.Now()
-	_, err = a.callAll(func(id topology.NodeID) request { return request{Op: opSnapshot, Shards: shardsOwnedBy(a.saved, id)} })
+	a.saved = a.selectFrom(settled)
+	// The dead letters are listed last, so that they include those of all input that the state or the files count as done.
+	_, err = a.callAll(func(id topology.NodeID) request {
+		if !a.copiesFiles[id] {
+			return request{Op: opSettle}
+		}
+		return request{Op: opCopyFiles, Pipelines: namesOf(a.saved.Pipelines)}
+	})
+	if err != nil {
+		return err
+	}
+	_, err = a.callAll(func(id topology.NodeID) request {
+		return request{Op: opSnapshot, Shards: shardsOwnedBy(a.saved, id), Letters: letterSelection{a.held, a.earlier}}
+	})
 	if err = cmp.Or(err, checkJobsEnded(a.saved)); err != nil {
 		return err
 	}
@@ -95,8 +126,17 @@ func (a *attempt) takeSnapshots(ctx context.Context, deadline time.Time) error {
 	if _, err := a.callAll(func(topology.NodeID) request { return request{Op: opRelease} }); err != nil {
 		return err
 	}
-	a.cfg.Log.Info("the snapshots for a full backup are taken", "paused", time.Since(heldAt).Round(time.Millisecond))
+	if a.held != "" {
+		a.cfg.Log.Info("the snapshots for a full backup are taken", "pipeline", a.held, "paused", time.Since(heldAt).Round(time.Millisecond))
+	}
 	return nil
+}
+
+func namesOf(pipelines []consensus.Pipeline) (names []string) {
+	for _, p := range pipelines {
+		names = append(names, p.Name)
+	}
+	return names
 }
 
 func (a *attempt) leaderState(ctx context.Context) (*consensus.State, error) {
@@ -110,13 +150,17 @@ func (a *attempt) leaderState(ctx context.Context) (*consensus.State, error) {
 // connect opens a stream to each node that may have records, including draining nodes, which have left the roster. The
 // streams close when ctx is done.
 func (a *attempt) connect(ctx context.Context, s *consensus.State) error {
-	a.saved = savedState(s)
+	add := func(id topology.NodeID, tags []string) { // The node of a command has only that command's pipeline.
+		if !slices.Contains(a.nodes, id) && !slices.Contains(tags, topology.TagCaller) {
+			a.nodes = append(a.nodes, id)
+		}
+	}
 	for _, n := range s.Roster {
-		a.nodes = append(a.nodes, n.ID)
+		add(n.ID, n.Tags)
 	}
 	for _, m := range a.liveMembers() {
-		if m.Rules >= s.Rules && !slices.Contains(a.nodes, m.ID) { // A node with an older feature version cannot join.
-			a.nodes = append(a.nodes, m.ID)
+		if m.Rules >= s.Rules { // A node with an older feature version cannot join.
+			add(m.ID, m.Tags)
 		}
 	}
 	for _, id := range a.cfg.Letters.Absent("") {
@@ -124,7 +168,7 @@ func (a *attempt) connect(ctx context.Context, s *consensus.State) error {
 			return api.NotYet.Errorf("node %s has dead letters, and is down: start it, or give them up with weir cluster evict", id)
 		}
 	}
-	for _, id := range a.nodes {
+	for _, id := range a.nodes[len(a.conns):] {
 		conn, err := a.cfg.Dial(ctx, id)
 		if err != nil {
 			return fmt.Errorf("%s does not respond", a.describeNode(id))
@@ -133,20 +177,27 @@ func (a *attempt) connect(ctx context.Context, s *consensus.State) error {
 		a.conns = append(a.conns, conn)
 	}
 	// An empty request finds an unresponsive node before any tap is held.
-	if _, err := a.callAll(func(topology.NodeID) request { return request{Op: opSettle} }); err != nil {
+	responses, err := a.callAll(func(topology.NodeID) request { return request{Op: opSettle} })
+	if err != nil {
 		return fmt.Errorf("%w, or runs a release without full backups", err)
+	}
+	for i, resp := range responses {
+		a.copiesFiles[a.nodes[i]] = resp.CopiesFiles
 	}
 	return nil
 }
 
-// settle holds all sources, from the taps downstream, and waits until no record is in flight.
+// settle holds the sources of a pipeline with shards, from the taps downstream, and waits until no record is in flight.
+// Other pipelines only commit their checkpoints: they have no state that could be ahead of those.
 func (a *attempt) settle(ctx context.Context, deadline time.Time) error {
+	req := request{Op: opSettle, Pipelines: namesOf(a.saved.Pipelines)}
+	if a.held == "" {
+		_, err := a.callAll(func(topology.NodeID) request { return req })
+		return err
+	}
 	var detector quiesce.Detector
 	held := make(map[runner.Key]bool)
-	req := request{Op: opSettle, Hold: nextHolds(a.saved.Pipelines, held, nil)}
-	for _, p := range a.saved.Pipelines {
-		req.Pipelines = append(req.Pipelines, p.Name)
-	}
+	req.Hold = nextHolds(a.saved.Pipelines, held, nil)
 	for {
 		responses, err := a.callAll(func(topology.NodeID) request { return req })
 		if err != nil {
@@ -156,7 +207,9 @@ func (a *attempt) settle(ctx context.Context, deadline time.Time) error {
 			held[key] = true
 		}
 		byNode, byRole := make(map[topology.NodeID]quiesce.InFlightResponse), make(map[string]int)
+		var busy []topology.Edge
 		for i, resp := range responses {
+			busy = append(busy, resp.InFlight.BusyEdges...)
 			byNode[a.nodes[i]] = resp.InFlight
 			for label, n := range resp.InFlight.Records {
 				byRole[label] += n
@@ -169,21 +222,9 @@ func (a *attempt) settle(ctx context.Context, deadline time.Time) error {
 		case inFlight == "":
 			return nil
 		case time.Now().After(deadline) || wait.Sleep(ctx, settlePollInterval) != nil:
-			return errors.New(inFlight + pausedRoleHint(a.saved))
+			return errors.New(inFlight + waitingRolesHint(a.saved.Pipelines[0], busy))
 		}
 	}
-}
-
-// pausedRoleHint names a paused role at which records would wait forever, or returns "".
-func pausedRoleHint(s *consensus.State) string {
-	for _, p := range s.Pipelines {
-		for _, r := range p.Roles {
-			if r.Kind != topology.KindTap && p.Pauses(r) {
-				return fmt.Sprintf("; role %s/%s is paused", p.Name, r.Name)
-			}
-		}
-	}
-	return ""
 }
 
 // callAll sends a request to all participants concurrently, and returns their responses in the order of a.nodes.
@@ -199,20 +240,9 @@ func (a *attempt) callAll(requestFor func(topology.NodeID) request) ([]response,
 	return responses, group.Wait()
 }
 
-// call sends a request to participant i. For an export, it copies the sections to w.
-func (a *attempt) call(i int, req request, w io.Writer) (resp response, err error) {
-	in := timeoutReader{a.conns[i], holdTimeout}
-	_ = in.conn.SetWriteDeadline(time.Now().Add(holdTimeout)) // If the stream is closed, the write fails too.
-	err = writeMessage(in.conn, req)
-	if err == nil && w != nil {
-		in.timeout = exportStallTimeout
-		err = backupfile.ReadSections(in, func(s backupfile.Section, content io.Reader) error {
-			return backupfile.WriteSection(w, s, copyFrom(content))
-		})
-	}
-	if err == nil {
-		err = readMessage(in, &resp)
-	}
+// call sends a request to participant i. For an export, it passes each section to visit.
+func (a *attempt) call(i int, req request, visit func(backupfile.Section, io.Reader) error) (response, error) {
+	resp, err := roundTrip(a.conns[i], req, visit)
 	switch {
 	case err != nil:
 		return resp, fmt.Errorf("%s does not respond (%w)", a.describeNode(a.nodes[i]), err)
@@ -242,9 +272,12 @@ func (a *attempt) writeSections(ctx context.Context, w io.Writer) error {
 	if err != nil {
 		return err
 	}
+	copySection := func(s backupfile.Section, content io.Reader) error {
+		return backupfile.WriteSection(w, s, copyFrom(content))
+	}
 	for _, op := range []operation{opExportLetters, opExportShards} {
 		for i := range a.nodes {
-			if _, err := a.call(i, request{Op: op}, w); err != nil {
+			if _, err := a.call(i, request{Op: op}, copySection); err != nil {
 				return api.NotYet.Errorf("no backup was made: %v", err)
 			}
 		}

@@ -11,6 +11,7 @@ import (
 
 	"weir/internal/cluster/backupfile"
 	"weir/internal/state/store"
+	"weir/node/dead"
 	"weir/node/internal/quiesce"
 	"weir/node/runner"
 )
@@ -22,6 +23,7 @@ type participant struct {
 	releases  []func()                   // end the holds
 	snapshots map[string]*store.Snapshot // by shardName
 	letterIDs []string
+	files     fileSpool
 }
 
 // Serve handles the stream from a coordinator.
@@ -32,6 +34,7 @@ func (s *Service) Serve(ctx context.Context, conn net.Conn) {
 	defer context.AfterFunc(s.cfg.Shards.Lifetime(), func() { conn.Close() })() // An open snapshot would keep the node from stopping.
 	defer func() {
 		p.release()
+		p.files.close()
 		for _, snapshot := range p.snapshots {
 			snapshot.Close()
 		}
@@ -43,6 +46,8 @@ func (s *Service) Serve(ctx context.Context, conn net.Conn) {
 		}
 		if req.Op == opRelease {
 			in.timeout = 0 // Other nodes may export for any time before this one.
+		} else if req.Op == opSettle {
+			in.timeout = holdTimeout
 		}
 		resp, err := p.handle(ctx, req, conn)
 		if err != nil {
@@ -59,15 +64,19 @@ func (p *participant) handle(ctx context.Context, req request, w io.Writer) (res
 	defer cancel()
 	switch req.Op {
 	case opSettle:
-		resp.InFlight = p.settle(ctx, req)
+		resp.InFlight, resp.CopiesFiles = p.settle(ctx, req), true
+	case opCopyFiles:
+		err = p.copyNodeFiles(ctx, req.Pipelines)
 	case opSnapshot:
-		err = p.takeSnapshots(ctx, req.Shards)
+		err = p.takeSnapshots(ctx, req.Shards, req.Letters)
 	case opRelease:
 		p.release()
 	case opExportLetters:
 		err = export(w, func(add addSection) error { return exportLetters(p.cfg.DeadStore, p.letterIDs, add) })
 	case opExportShards:
-		err = export(w, p.exportShards)
+		err = export(w, func(add addSection) error { return cmp.Or(p.exportShards(add), p.files.export(add)) })
+	case opExportRestored:
+		err = export(w, func(add addSection) error { return p.exportRestored(req.Role, req.Node, add) })
 	default:
 		err = fmt.Errorf("its release lacks the operation %.40q: upgrade it", req.Op)
 	}
@@ -81,7 +90,9 @@ func (p *participant) settle(ctx context.Context, req request) quiesce.InFlightR
 	all := quiesce.InFlightResponse{Records: make(map[string]int)}
 	for _, pipeline := range req.Pipelines {
 		resp := p.cfg.Runner.Quiesce(quiesce.InFlightRequest{Pipeline: pipeline})
+		p.holder.QueueHistories(pipeline)
 		all.Progress += resp.Progress
+		all.BusyEdges = append(all.BusyEdges, resp.BusyEdges...)
 		for role, n := range resp.Records {
 			all.Records[roleLabel(runner.Key{Pipeline: pipeline, Role: role})] = n
 		}
@@ -98,23 +109,28 @@ func (p *participant) release() {
 	}
 }
 
-func (p *participant) takeSnapshots(ctx context.Context, shards []shardRequest) (err error) {
+func (p *participant) takeSnapshots(ctx context.Context, shards []shardRequest, letters letterSelection) error {
 	for _, req := range shards {
 		snapshot, err := p.cfg.Shards.Snapshot(ctx, req.Pipeline, req.Shard)
 		if err != nil {
 			return fmt.Errorf("cannot read %s: %w", describeShard(req.Pipeline, req.Shard), err)
 		}
 		p.snapshots[shardName(req.Pipeline, req.Shard)] = snapshot
+		p.cfg.Hooks.Sometimes("a backup has the snapshot of a shard")
 		// The check comes second, so that it also finds a record that was stored just before the snapshot.
 		key := runner.Key{Pipeline: req.Pipeline, Role: req.Shard.Role}
 		if err := p.holder.CheckNotAhead(ctx, key, req.Checkpoints); err != nil {
 			return fmt.Errorf("%s: %w", roleLabel(key), err)
 		}
 	}
-	if p.cfg.DeadStore != nil && p.cfg.Letters.OwnPipeline == "" { // The dead letters of a command belong to its user.
-		p.letterIDs, err = p.cfg.DeadStore.IDs()
+	if p.cfg.DeadStore == nil || p.cfg.Letters.OwnPipeline != "" { // The dead letters of a command belong to its user.
+		return nil
 	}
-	return err
+	return p.cfg.DeadStore.Each(dead.Filter{Name: letters.Only, Parts: true}, func(l dead.Letter) {
+		if !slices.Contains(letters.Except, l.Pipeline) {
+			p.letterIDs = append(p.letterIDs, l.ID)
+		}
+	})
 }
 
 // addSection writes one section of an export.

@@ -12,6 +12,7 @@ import (
 	"weir/node/internal/quiesce"
 	"weir/node/runner"
 	"weir/stream/wire"
+	"weir/topology"
 )
 
 const (
@@ -31,18 +32,29 @@ const (
 type operation string
 
 const (
-	opSettle        operation = "settle"   // add holds, commit the checkpoints, and report what is in flight
-	opSnapshot      operation = "snapshot" // take snapshots, and list the dead letters
-	opRelease       operation = "release"  // end all holds
-	opExportLetters operation = "letters"  // send the listed dead letters as sections, and then the response
-	opExportShards  operation = "shards"   // the same for the snapshots
+	opSettle         operation = "settle"   // add holds, commit the checkpoints, and report what is in flight
+	opCopyFiles      operation = "copy"     // copy the files of taps and sinks
+	opSnapshot       operation = "snapshot" // take snapshots, and list the dead letters
+	opRelease        operation = "release"  // end all holds
+	opExportLetters  operation = "letters"  // send the listed dead letters as sections, and then the response
+	opExportShards   operation = "shards"   // the same for the snapshots and the copied files
+	opExportRestored operation = "restored" // the same for the files that a restore has left for a role
 )
 
 type request struct {
 	Op        operation
-	Hold      []runner.Key   // for opSettle
-	Pipelines []string       // for opSettle
-	Shards    []shardRequest // for opSnapshot
+	Hold      []runner.Key    // for opSettle
+	Pipelines []string        // for opSettle and opCopyFiles
+	Shards    []shardRequest  // for opSnapshot
+	Letters   letterSelection // for opSnapshot
+	Role      runner.Key      // for opExportRestored
+	Node      topology.NodeID // for opExportRestored: the node that is to run Role
+}
+
+// letterSelection selects dead letters by their pipeline. The zero value selects all.
+type letterSelection struct {
+	Only   string
+	Except []string
 }
 
 // shardRequest names a shard, with the checkpoints of the unfinished partitions whose records may reach it.
@@ -55,6 +67,23 @@ type shardRequest struct {
 type response struct {
 	InFlight quiesce.InFlightResponse // by the labels of roleLabel
 	Error    string
+	// CopiesFiles means that the participant knows opCopyFiles, which release 0.7.0 does not.
+	CopiesFiles bool
+}
+
+// roundTrip sends a request and returns the response. For an export, it passes each section to visit.
+func roundTrip(conn net.Conn, req request, visit func(backupfile.Section, io.Reader) error) (resp response, err error) {
+	in := timeoutReader{conn, holdTimeout}
+	_ = conn.SetWriteDeadline(time.Now().Add(holdTimeout)) // If the stream is closed, the write fails too.
+	err = writeMessage(conn, req)
+	if err == nil && visit != nil {
+		in.timeout = exportStallTimeout
+		err = backupfile.ReadSections(in, visit)
+	}
+	if err == nil {
+		err = readMessage(in, &resp)
+	}
+	return resp, err
 }
 
 func writeMessage(w io.Writer, message any) error {

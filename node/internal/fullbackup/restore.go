@@ -13,13 +13,16 @@ import (
 	"net/http"
 	"os"
 	"path/filepath"
+	"syscall"
 	"time"
 
 	"weir/consensus"
 	"weir/consensus/state"
+	"weir/gossip"
 	"weir/internal/base/atomicfile"
 	"weir/internal/base/wait"
 	"weir/internal/cluster/backupfile"
+	"weir/internal/connector"
 	"weir/internal/failure/exitcode"
 	"weir/internal/state/shardhost"
 	"weir/internal/state/store"
@@ -42,8 +45,8 @@ const (
 
 // restoreUpload restores the backup in a request's body, which it first verifies and spools to the data directory.
 func (s *Service) restoreUpload(ctx context.Context, body io.Reader, send func(...api.Restored) error) error {
+	defer io.Copy(io.Discard, body) // A client that is still sending would see a broken connection instead of an error.
 	if s.cfg.DataDir == "" {
-		_, _ = io.Copy(io.Discard, body) // A client that is still sending would see a broken connection instead of the error.
 		return api.Conflict.Errorf("node %s has no data directory: restore a full backup on a node with --data-dir", s.cfg.Self)
 	}
 	spool, err := os.CreateTemp(s.cfg.DataDir, ".restore-")
@@ -103,13 +106,35 @@ func (s *Service) explain(err error) error {
 	case errors.Is(err, backupfile.ErrDamaged), errors.Is(err, backupfile.ErrNewer):
 		return api.BadData.Errorf("the file %v: nothing is changed", err)
 	case errors.Is(err, consensus.ErrNotEmpty), errors.Is(err, consensus.ErrInitialised):
-		return api.Conflict.Errorf("cluster %s is not changed: %v", s.cfg.ClusterName(), err)
+		return api.Conflict.Errorf("cluster %s is not changed: %v%s", s.cfg.ClusterName(), err, OldNodesHint(s.cfg.Consensus, s.cfg.Members()))
 	case errors.Is(err, consensus.ErrNoLeader):
 		return api.Unavailable.Errorf("%v: try again", err)
+	case store.IsDiskFull(err):
+		return api.Errorf(http.StatusInternalServerError, exitcode.Disk,
+			"the disk of node %s is full (%v): free some space, and restore again", s.cfg.Self, err)
 	case isFileErr:
 		return api.Errorf(http.StatusInternalServerError, exitcode.Disk, "node %s: %v", s.cfg.Self, err)
 	}
 	return err
+}
+
+// OldNodesHint continues the message that a cluster is not empty. Without a quorum, its state may be that of the lost
+// cluster, which new nodes take from any old one that still runs.
+func OldNodesHint(c *consensus.Consensus, members []gossip.Member) string {
+	var old []string
+	for _, m := range members {
+		if n, inRoster := c.State().Node(m.ID); inRoster && n.Boot == m.Boot && m.State == gossip.StateAlive {
+			old = append(old, string(m.ID))
+		}
+	}
+	const remedy = "start all nodes again with empty data directories"
+	switch {
+	case c.Quorum():
+		return ""
+	case len(old) == 0:
+		return ", but no quorum: to replace it, " + remedy
+	}
+	return ", but no quorum: to replace it, stop its old nodes (" + connector.FormatNames(old) + "), and then " + remedy
 }
 
 // restore creates the cluster from a verified file, and then calls confirm.
@@ -127,7 +152,9 @@ func (s *Service) restore(ctx context.Context, f io.ReaderAt, checksum []byte, c
 	switch current := s.cfg.Consensus.State(); {
 	case current.Empty():
 		l := &loader{Service: s, saved: saved, born: max(saved.Index, current.Index), storeIDs: make(map[string]uint64)}
-		err = l.run(ctx, f, func() error { return atomicfile.Write(marker, checksum) })
+		err = s.failOnFullDisk(ctx, func(ctx context.Context) error {
+			return l.run(ctx, f, func() error { return atomicfile.Write(marker, checksum) })
+		})
 	case !bytes.Equal(unconfirmed, checksum) || current.Began <= saved.Index:
 		err = consensus.ErrNotEmpty
 	default:
@@ -141,6 +168,26 @@ func (s *Service) restore(ctx context.Context, f io.ReaderAt, checksum []byte, c
 	}
 	s.cfg.Log.Info("the cluster was restored from a backup", "pipelines", summary.Pipelines)
 	return os.Remove(marker)
+}
+
+// failOnFullDisk returns the result of load, or an error as soon as the shard store finds its disk full. The store waits for
+// space even after a cancellation, so load may return only when there is some, or when the node stops.
+func (s *Service) failOnFullDisk(ctx context.Context, load func(context.Context) error) error {
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	result := make(chan error, 1)
+	go func() { result <- load(ctx) }()
+	for {
+		changed := s.cfg.Shards.Changed()
+		if s.cfg.Shards.Trouble() == store.DiskFull {
+			return fmt.Errorf("write to %s: %w", s.cfg.DataDir, syscall.ENOSPC)
+		}
+		select {
+		case err := <-result:
+			return err
+		case <-changed:
+		}
+	}
 }
 
 // ReadState returns the replicated state in a verified file, and a summary for the user.
@@ -168,10 +215,11 @@ type loader struct {
 	*Service
 	saved *consensus.State
 	// born replaces Shard.Born, so that the restored stores do not get the names of stores that the cluster already has.
-	born     uint64
-	shards   *shardhost.Import
-	storeIDs map[string]uint64 // by shardName
-	unpins   []func()          // one for each bundle
+	born         uint64
+	shards       *shardhost.Import
+	storeIDs     map[string]uint64 // by shardName
+	unpins       []func()          // one for each bundle
+	hasNodeFiles bool
 }
 
 func (l *loader) run(ctx context.Context, f io.ReaderAt, beforeCommit func() error) error {
@@ -186,6 +234,12 @@ func (l *loader) run(ctx context.Context, f io.ReaderAt, beforeCommit func() err
 	}
 	l.shards = l.cfg.Shards.BeginImport()
 	defer l.shards.End()
+	if ctx.Err() != nil { // Another restore may have succeeded while this one waited for the disk.
+		return ctx.Err()
+	}
+	if err := os.RemoveAll(filepath.Join(l.cfg.DataDir, restoredDirName)); err != nil {
+		return err
+	}
 	err := backupfile.Read(io.NewSectionReader(f, 0, math.MaxInt64), func(s backupfile.Section, r io.Reader) error {
 		return cmp.Or(l.loadSection(ctx, s, r), ctx.Err())
 	})
@@ -201,10 +255,13 @@ func (l *loader) run(ctx context.Context, f io.ReaderAt, beforeCommit func() err
 		return consensus.Replica{Node: l.cfg.Self, Store: id}, l.born
 	})
 	if err == nil {
-		err = cmp.Or(l.shards.Commit(ctx), beforeCommit())
+		err = cmp.Or(l.shards.Commit(ctx), beforeCommit(), ctx.Err())
 	}
 	if err != nil {
 		return err
+	}
+	if l.hasNodeFiles {
+		next.RestoredOn, next.RestoredUpTo = l.cfg.Self, l.born
 	}
 	// The import must last until this node's state lists the shards, even if the client disconnects.
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), commitTimeout+consensus.StoreTime(next))
@@ -220,6 +277,9 @@ func (l *loader) loadSection(ctx context.Context, s backupfile.Section, r io.Rea
 		return importLetters(l.cfg.DeadStore, r)
 	case backupfile.KindDeadFile:
 		return importLetterFile(l.cfg.DeadStore, s.Name, r)
+	case backupfile.KindNodeFile:
+		l.hasNodeFiles = true
+		return l.storeFile(restoredDirName, s.Name, r)
 	case backupfile.KindBundle:
 		_, unpin, err := l.cfg.Bundles.Import(ctx, r)
 		if err == nil {

@@ -1,11 +1,14 @@
 // Package fullbackup saves and restores everything that only a cluster has: its replicated state, shards, response
-// cache, dead letters and shipped files.
+// cache, dead letters, shipped files, and the files that taps and sinks keep on their nodes.
 //
-// The node that receives the request is the coordinator. It opens one stream to each node, the participants, and then:
+// The node that receives the request is the coordinator. It opens one stream to each node, the participants, and saves
+// the cluster in parts: each pipeline with shards, and then all the rest. For each part:
 //
 //  1. It has them hold the taps, and later the outputs of stateful roles, until no record is in flight (settle.go).
-//  2. It reads the leader's state, and has the owner of each shard take a snapshot, which copies nothing.
-//  3. It releases the holds, and streams the snapshots into the file.
+//     The last part holds nothing.
+//  2. It reads the leader's state, has each node copy the files of its taps and sinks (node_files.go), and has the owner of
+//     each shard take a snapshot, which copies nothing.
+//  3. It releases the holds. After the last part, it streams the snapshots into the file.
 //
 // The invariant is that each snapshot contains exactly the records before the saved checkpoints. Holds and snapshots
 // end with their stream, so nothing remains of a backup whose client or coordinator has died. See also DESIGN.md.
@@ -20,12 +23,14 @@ import (
 
 	"weir/consensus"
 	"weir/gossip"
+	"weir/internal/connector"
 	"weir/internal/ship"
 	"weir/internal/state/shardhost"
 	"weir/node/api"
 	"weir/node/dead"
 	"weir/node/letters"
 	"weir/node/runner"
+	"weir/stream"
 	"weir/topology"
 )
 
@@ -33,6 +38,8 @@ import (
 type Config struct {
 	Self        topology.NodeID
 	DataDir     string // "" if the node has none
+	TableDir    string // the data directory that has the tables of files
+	NodeDirs    []connector.NodeDir
 	ClusterName func() string
 	Consensus   *consensus.Consensus
 	Members     func() []gossip.Member
@@ -42,6 +49,7 @@ type Config struct {
 	DeadStore   *dead.Store // nil without a data directory
 	Bundles     *ship.Store
 	Dial        func(context.Context, topology.NodeID) (net.Conn, error) // opens a stream to a node's Service.Serve
+	Hooks       *stream.Hooks                                            // may be nil
 	Log         *slog.Logger
 }
 
@@ -49,10 +57,15 @@ type Config struct {
 type Service struct {
 	cfg         Config
 	restoreSlot chan struct{} // a semaphore that admits one restore at a time
+	fetchSlot   chan struct{} // the same for fetchRestoredFiles
 }
 
 // New returns the Service of a node.
-func New(cfg Config) *Service { return &Service{cfg, make(chan struct{}, 1)} }
+func New(cfg Config) *Service {
+	s := &Service{cfg, make(chan struct{}, 1), make(chan struct{}, 1)}
+	runner.Holder{Runner: cfg.Runner}.BeforeConnectorStarts(s.fetchRestoredFiles)
+	return s
+}
 
 // RegisterRoutes adds the HTTP routes for a full backup and its restore.
 func (s *Service) RegisterRoutes(t *api.Table) {

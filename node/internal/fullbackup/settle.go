@@ -56,6 +56,47 @@ func savedState(s *consensus.State) *consensus.State {
 	return saved
 }
 
+// part is what a backup saves at one moment: one pipeline with shards, or everything that the earlier parts lack.
+type part struct {
+	held    string   // the pipeline with shards; "" in the last part
+	earlier []string // the pipelines of the earlier parts
+}
+
+func nextPart(s *consensus.State, earlier []string) part {
+	for _, p := range s.Lasting().Pipelines {
+		if len(p.Shards) > 0 && !slices.Contains(earlier, p.Name) {
+			return part{p.Name, earlier}
+		}
+	}
+	return part{"", earlier}
+}
+
+// selectFrom returns what the part saves of s.
+func (pt part) selectFrom(s *consensus.State) *consensus.State {
+	saved := savedState(s)
+	saved.Pipelines = slices.DeleteFunc(saved.Pipelines, func(p consensus.Pipeline) bool {
+		return pt.held != "" && p.Name != pt.held || slices.Contains(pt.earlier, p.Name)
+	})
+	if pt.held != "" {
+		saved.Answers = nil
+	}
+	return saved
+}
+
+// waitingRolesHint names the roles at which the records in flight have stopped, given the edges that they are on.
+func waitingRolesHint(p consensus.Pipeline, busy []topology.Edge) (hint string) {
+	for _, r := range p.Roles {
+		receives := slices.ContainsFunc(busy, func(e topology.Edge) bool { return e.To == r.Name })
+		sends := slices.ContainsFunc(busy, func(e topology.Edge) bool { return e.From == r.Name })
+		if r.Kind != topology.KindTap && p.Pauses(r) {
+			hint += fmt.Sprintf("; role %s/%s is paused", p.Name, r.Name)
+		} else if receives && !sends {
+			hint += fmt.Sprintf("; they wait at role %s/%s", p.Name, r.Name)
+		}
+	}
+	return hint
+}
+
 // checkSavable returns an error if some state of s is out of a backup's reach.
 func checkSavable(s *consensus.State) error {
 	for _, p := range savedState(s).Sharded() {
@@ -66,6 +107,14 @@ func checkSavable(s *consensus.State) error {
 			if p.NeedsSpool(r.Name) {
 				return api.NotYet.Errorf("role %s/%s keeps its state in local files, which a backup cannot read: "+
 					"back up when it holds no input, or set copies: 2 on it and start it over", p.Name, r.Name)
+			}
+		}
+		for _, c := range p.Claims {
+			// The log's copy of such a history may be older than the shards.
+			hasLocalHistory := len(c.Ledger) > 0 && !c.Shared && !c.Done && c.Holder != "" && !s.HasLeft(c.Holder, c.Boot)
+			if _, inRoster := s.Node(c.Holder); hasLocalHistory && !inRoster && len(p.Shards) > 0 {
+				return api.NotYet.Errorf("node %s has the read history of role %s/%s, and is down: "+
+					"start it, or give it up with weir cluster evict", c.Holder, p.Name, c.Role)
 			}
 		}
 		for _, sh := range p.Shards {

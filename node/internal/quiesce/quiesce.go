@@ -32,6 +32,8 @@ type InFlightResponse struct {
 	// Records has the number of records in flight for each role. Dead letters that are being replayed are under the key "".
 	Records  map[string]int `json:"records"`
 	Progress uint64         `json:"progress"` // A counter that changes whenever a record is handled or acked.
+	// BusyEdges lists the edges on which those records wait for an ack or for a link.
+	BusyEdges []topology.Edge
 }
 
 // Detector decides from successive rounds of responses when a pipeline is quiescent. Nodes respond at different

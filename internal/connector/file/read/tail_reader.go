@@ -325,6 +325,13 @@ func (r *tailReader) Interim() []byte {
 	return history
 }
 
+// ExpediteInterim makes any unsaved offsets due now.
+func (r *tailReader) ExpediteInterim() {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.nextSaveAt = time.Time{}
+}
+
 // Ledger returns the acked offsets as the read history. It implements stream.LedgerReader.
 func (r *tailReader) Ledger(context.Context, stream.Position, bool) ([]byte, error) {
 	return r.ackedOffsets().encode(), nil

@@ -28,7 +28,7 @@ func loadLegacyOwners(env connector.SinkEnv) (map[uint64]legacyOwner, error) {
 	if env.DataDir == "" {
 		return nil, nil
 	}
-	path := filepath.Join(env.DataDir, "output-names", env.Pipeline, env.Role)
+	path := filepath.Join(env.DataDir, connector.LegacyOutputNames.Name, env.Pipeline, env.Role)
 	entries, err := os.ReadFile(path)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return nil, newDiskError(path, err)
