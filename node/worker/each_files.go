@@ -13,7 +13,6 @@ import (
 	"strings"
 	"sync"
 	"syscall"
-	"time"
 
 	"weir/internal/base/wait"
 	"weir/internal/record/fileref"
@@ -107,10 +106,7 @@ func (run *fileRun) prepareInput(ctx context.Context) error {
 	if fileref.In(r.Header) {
 		run.refHeader = r.Header
 	}
-	var ok bool
-	if run.inputAttributes, ok = fileref.AttributesOf(r.Header, r.Body); !ok {
-		run.inputAttributes.ModTime, _ = time.Parse(time.RFC3339Nano, r.Header[fileref.HeaderModTime]) // Lines have no time.
-	}
+	run.inputAttributes = fileref.InputAttributesOf(r.Header, r.Body)
 	r.Header = maps.Clone(r.Header)
 	delete(r.Header, fileref.Header)
 	delete(r.Header, fileref.HeaderAttributes)

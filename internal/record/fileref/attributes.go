@@ -38,3 +38,23 @@ func AttributesOf(header map[string]string, body []byte) (a Attributes, ok bool)
 	}
 	return Attributes{fs.FileMode(perm).Perm(), time.Unix(seconds, nanoseconds)}, true
 }
+
+// inputPermFormat is the value of HeaderAttributes in a tap's record. Only a program's copy gets those bits, so AttributesOf
+// does not accept it.
+const inputPermFormat = "input %o"
+
+// EncodeInputPerm returns the value of HeaderAttributes for a tap's local file.
+func EncodeInputPerm(mode fs.FileMode) string {
+	return fmt.Sprintf(inputPermFormat, uint32(mode.Perm()))
+}
+
+// InputAttributesOf returns the attributes for a program's copy of a record. Those that are unknown, as for lines, are zero.
+func InputAttributesOf(header map[string]string, body []byte) Attributes {
+	if a, isOutput := AttributesOf(header, body); isOutput {
+		return a
+	}
+	var perm uint32
+	_, _ = fmt.Sscanf(header[HeaderAttributes], inputPermFormat, &perm)
+	modTime, _ := time.Parse(time.RFC3339Nano, header[HeaderModTime])
+	return Attributes{fs.FileMode(perm).Perm(), modTime}
+}

@@ -53,7 +53,7 @@ func TestAttributesBelongToOneBody(t *testing.T) {
 func FuzzAttributesOf(f *testing.F) {
 	f.Add("40006755 1 2 0")
 	f.Fuzz(func(t *testing.T, text string) {
-		if a, _ := AttributesOf(map[string]string{HeaderAttributes: text}, nil); a.Perm != a.Perm.Perm() {
+		if a := InputAttributesOf(map[string]string{HeaderAttributes: text}, nil); a.Perm != a.Perm.Perm() {
 			t.Errorf("%q gives the mode %v", text, a.Perm)
 		}
 	})

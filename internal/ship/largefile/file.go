@@ -7,11 +7,13 @@ import (
 	"io"
 	"io/fs"
 	"os"
+	"path/filepath"
 	"sync"
 	"syscall"
 
 	"github.com/zeebo/xxh3"
 
+	"weir/internal/base/platform"
 	"weir/internal/record/fileref"
 )
 
@@ -110,6 +112,9 @@ func (f *File) copyTo(ctx context.Context, w io.Writer) error {
 // linkOver durably replaces dst with a hard link to a program's output, and reports whether it could. The output gets only
 // one such link, so that no two results share an inode.
 func (f *File) linkOver(dst *os.File) bool {
+	if platform.DefaultACL(filepath.Dir(dst.Name())) != "" || platform.DefaultACL(filepath.Dir(f.Name())) != "" {
+		return false // A link would keep the ACL of its origin, instead of inheriting that of dst.
+	}
 	wanted, err := dst.Stat()
 	link := dst.Name() + ".link"
 	if err != nil || f.request.ref.Kind != fileref.Output || os.Link(f.Name(), link) != nil {

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"hash/crc32"
 	"io"
+	"io/fs"
 	"path/filepath"
 	"strings"
 	"time"
@@ -127,11 +128,16 @@ func (r *wholeFileReader) readNextFile(ctx context.Context) (stream.Out, error) 
 // readRecord reads a file, and also returns its size and checksum for the read history. The record has headers even if
 // there is an error.
 func (r *wholeFileReader) readRecord(ctx context.Context, path string) (stream.Out, textID, error) {
-	modTime, err := r.readBody(path)
+	info, err := r.readBody(path)
 	out := stream.Out{Header: map[string]string{
 		stream.HeaderRecord: stream.RecordFile, text.HeaderPath: path, headerName: filepath.Base(path), headerDir: r.tap.relativeDir(path),
-		headerMtime: modTime.UTC().Format(time.RFC3339Nano),
 	}}
+	if info != nil {
+		out.Header[headerMtime] = info.ModTime().UTC().Format(time.RFC3339Nano)
+		if r.storeView == nil { // An object has no permission bits.
+			out.Header[fileref.HeaderAttributes] = fileref.EncodeInputPerm(info.Mode())
+		}
+	}
 	// Add the configured headers that say where the record came from.
 	for key, value := range text.OriginHeader(r.tap.cfg.Origin, path, 0) {
 		if key != text.HeaderPath && key != text.HeaderLine {
@@ -170,21 +176,21 @@ func (r *wholeFileReader) advance() stream.Position {
 	return r.encodedPos
 }
 
-// readBody reads an entire file into r.body, and returns its modification time.
-func (r *wholeFileReader) readBody(path string) (modTime time.Time, err error) {
+// readBody reads an entire file into r.body, and returns its metadata.
+func (r *wholeFileReader) readBody(path string) (fs.FileInfo, error) {
 	f, err := openUndecoded(r.storeView, path)
 	if err != nil {
-		return modTime, fmt.Errorf("read the input: %w", err)
+		return nil, fmt.Errorf("read the input: %w", err)
 	}
 	defer f.Close() // The file is only read.
 	info, err := f.Stat()
 	switch maxBytes := text.MaxRecordBytes(r.tap.cfg); {
 	case err != nil:
-		return modTime, fmt.Errorf("read the input: %w", err)
+		return nil, fmt.Errorf("read the input: %w", err)
 	case !info.Mode().IsRegular():
-		return modTime, &stream.ConfigError{Err: fmt.Errorf("%s is not a regular file: records: file needs one", path)}
+		return nil, &stream.ConfigError{Err: fmt.Errorf("%s is not a regular file: records: file needs one", path)}
 	case info.Size() > int64(maxBytes):
-		return info.ModTime(), &FileSizeError{path, info.Size(), maxBytes}
+		return info, &FileSizeError{path, info.Size(), maxBytes}
 	}
 	if size := int(info.Size()) + 1; cap(r.body) < size { // The extra byte reveals a file that is growing.
 		r.body = make([]byte, size)
@@ -193,13 +199,13 @@ func (r *wholeFileReader) readBody(path string) (modTime time.Time, err error) {
 	r.body = r.body[:n]
 	switch {
 	case r.storeView != nil && int64(n) > info.Size() && (err == nil || errors.Is(err, io.ErrUnexpectedEOF)):
-		return info.ModTime(), r.readBeyondListedSize(f)
+		return info, r.readBeyondListedSize(f)
 	case err == nil:
-		return modTime, fmt.Errorf("read the input: %s grew while it was being read", path)
+		return nil, fmt.Errorf("read the input: %s grew while it was being read", path)
 	case errors.Is(err, io.ErrUnexpectedEOF), errors.Is(err, io.EOF):
-		return info.ModTime(), nil
+		return info, nil
 	}
-	return modTime, fmt.Errorf("read the input: %w", err)
+	return nil, fmt.Errorf("read the input: %w", err)
 }
 
 // relativeDir returns the directory of a file, relative to the directory in which the wildcards of its pattern start.

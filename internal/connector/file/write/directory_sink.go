@@ -2,7 +2,6 @@ package write
 
 import (
 	"context"
-	"crypto/rand"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -16,6 +15,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"weir/internal/base/atomicfile"
+	"weir/internal/base/platform"
 	"weir/internal/connector/store"
 	"weir/internal/record/fileref"
 	"weir/internal/ship/largefile"
@@ -64,9 +64,9 @@ type directorySink struct {
 	cfg        DirectoryConfig
 	collisions CollisionDetector
 
-	// otherFileSystemDirs has an entry for each subdirectory that turned out to be on another file system. The value is a
-	// func() that removes the stale temporary files of that subdirectory on its first call.
-	otherFileSystemDirs sync.Map
+	// ownTempDirs has an entry for each directory that needs temporary files of its own; see writeFile. The value is a
+	// func() that removes the stale temporary files of that directory on its first call.
+	ownTempDirs sync.Map
 }
 
 // ConsumesFileRefs implements fileref.Consumer.
@@ -110,8 +110,8 @@ func (s *directorySink) Write(ctx context.Context, records []stream.Record, _ st
 }
 
 // writeFile atomically creates or replaces one file. The temporary file normally goes into the sink's top directory, so
-// that a single scan finds all leftovers. A rename cannot cross file systems, though, so for a path on another file
-// system the temporary file goes into the path's own directory.
+// that a single scan finds all leftovers. But a rename cannot cross file systems, and a file inherits a default ACL only
+// where it is created. In those cases, the temporary file goes into the path's own directory.
 func (s *directorySink) writeFile(ctx context.Context, path string, r *stream.Record) error {
 	dir := filepath.Dir(path)
 	if dir != s.cfg.Path {
@@ -119,20 +119,20 @@ func (s *directorySink) writeFile(ctx context.Context, path string, r *stream.Re
 			return classifyNameError(path, err)
 		}
 	}
-	cleanOnce, onOtherFileSystem := s.otherFileSystemDirs.Load(dir)
-	if !onOtherFileSystem {
+	_, hasOwnTempFiles := s.ownTempDirs.Load(dir)
+	if !hasOwnTempFiles && (dir == s.cfg.Path || platform.DefaultACL(dir) == platform.DefaultACL(s.cfg.Path)) {
 		if err := writeViaTempFile(ctx, s.cfg.Path, path, r); !errors.Is(err, syscall.EXDEV) {
 			return err
 		}
-		cleanOnce, _ = s.otherFileSystemDirs.LoadOrStore(dir, sync.OnceFunc(func() { removeStaleTempFiles(dir) }))
 	}
+	cleanOnce, _ := s.ownTempDirs.LoadOrStore(dir, sync.OnceFunc(func() { removeStaleTempFiles(dir) }))
 	cleanOnce.(func())()
 	return writeViaTempFile(ctx, dir, path, r)
 }
 
 // writeViaTempFile writes the content of r to a temporary file in tempDir, syncs it, and renames it to path.
 func writeViaTempFile(ctx context.Context, tempDir, path string, r *stream.Record) error {
-	f, err := os.OpenFile(filepath.Join(tempDir, tempFilePrefix+rand.Text()), os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o666)
+	f, setModTime, err := createTempFile(tempDir, r)
 	if err != nil {
 		return ClassifyDiskError(path, err)
 	}
@@ -140,7 +140,6 @@ func writeViaTempFile(ctx context.Context, tempDir, path string, r *stream.Recor
 	// Lock the file until it is closed, so that other sinks do not remove it as stale. Locking fails if another sink is
 	// already removing it. That error can be ignored, because the rename below then fails too, and the write is retried.
 	_ = (osFile{File: f}).Lock()
-	setModTime := applyAttributes(f, r)
 	if scope := largefile.ScopeOf(ctx); scope != nil && fileref.In(r.Header) {
 		err = scope.SaveAs(ctx, r.Header, f)
 	} else {

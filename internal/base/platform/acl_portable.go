@@ -1,0 +1,6 @@
+//go:build !linux || portable
+
+package platform
+
+// DefaultACL returns "", because only Linux shows POSIX access control lists as extended attributes.
+func DefaultACL(string) string { return "" }
