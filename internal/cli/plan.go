@@ -85,6 +85,7 @@ func planAgainstDataDir(cmd *cobra.Command, path, dataDir string, variables map[
 	if err := checkKeepFlag(f, keep, nil); err != nil {
 		return err
 	}
+	request.IsPreview = true
 	verdict, err := datadir.PreviewResume(dataDir, f, assemble.ThisMachine(), request, keep)
 	if err != nil {
 		return err

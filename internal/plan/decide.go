@@ -16,6 +16,7 @@ type Request struct {
 	FromStart       bool // discard all progress, and read all input again
 	AllowDuplicates bool // a table without upsert may get lines that it already has
 	AllowPartial    bool // totals in a table may be replaced by those of a part of the input
+	IsPreview       bool // the verdict is for weir plan
 }
 
 // Facts is everything that a Verdict depends on.
@@ -63,7 +64,7 @@ type Verdict struct {
 	Flush     []string
 	MustFlush bool
 
-	// suggestsStartOver is set if a note names --from-start as a remedy.
+	// suggestsStartOver is set if a note of a preview names --from-start as a remedy.
 	suggestsStartOver bool
 }
 
@@ -72,8 +73,8 @@ func (v Verdict) MentionsStartOver() bool {
 	return v.Action != Continue || v.suggestsStartOver
 }
 
-// Decide returns the verdict on a run. Wherever it suggests --from-start, it adds what the verdict on that would be. It
-// performs no I/O.
+// Decide returns the verdict on a run. Where a rejection or a preview suggests --from-start, it adds what the verdict on
+// that would be. It performs no I/O.
 func Decide(f Facts) Verdict {
 	if f.Responses == nil {
 		f.Responses = f.responsesFromEdits()
@@ -97,7 +98,7 @@ func Decide(f Facts) Verdict {
 	if rejection != "" {
 		return Verdict{Action: Reject, Refusal: rejection}
 	}
-	v.Notes, v.suggestsStartOver = append(v.Notes, warnings...), len(edits.Notes)+len(warnings) > 0
+	v.Notes, v.suggestsStartOver = append(v.Notes, warnings...), f.IsPreview && len(edits.Notes)+len(warnings) > 0
 	if v.suggestsStartOver {
 		v.Notes = append(v.Notes, f.StartOverCaveats()...)
 	}

@@ -34,6 +34,11 @@ import (
 //
 // An invalid revision is an error.
 func (a *Admin) Plan(ctx context.Context, r api.Revision) (api.Plan, error) {
+	return a.planRevision(ctx, r, true)
+}
+
+// planRevision implements Plan. Only a preview forecasts what --from-start would do to a pipeline that can continue.
+func (a *Admin) planRevision(ctx context.Context, r api.Revision, isPreview bool) (api.Plan, error) {
 	if err := cmp.Or(r.Pipeline.Validate(), checkCron(r.Pipeline.Schedule)); err != nil {
 		return api.Plan{}, api.BadConfig.Errorf("%s", err.Error())
 	}
@@ -57,7 +62,7 @@ func (a *Admin) Plan(ctx context.Context, r api.Revision) (api.Plan, error) {
 	var shardNotes []string
 	r.Pipeline, shardNotes = capShardCounts(s, r.Pipeline) // A role that continues with its state keeps its number of shards.
 	plan := api.Plan{Pipeline: r.Pipeline.Name, Version: old.Version, Changes: diffPipelines(old, r.Pipeline), Lacks: []string{}}
-	result := a.decideEdit(ctx, s, old, r.Pipeline) // checks whether the stored positions and state remain valid
+	result := a.decideEdit(ctx, s, old, r.Pipeline, isPreview) // checks whether the stored positions and state remain valid
 	if result.Refusal != "" {
 		plan.Next, plan.Refused = old.Version+1, "pipeline "+old.Name+" cannot resume: "+result.Refusal
 		plan.Unsafe = true
@@ -109,7 +114,7 @@ func checkStatefulSteps(old consensus.Pipeline, p topology.Pipeline, roster []to
 // Apply creates or changes a pipeline as the revision describes. The client has called Plan first, and r.Version is the
 // version that it saw then. Apply fails if the pipeline has changed since.
 func (a *Admin) Apply(ctx context.Context, r api.Revision) (api.Plan, error) {
-	plan, err := a.Plan(ctx, r)
+	plan, err := a.planRevision(ctx, r, false)
 	switch {
 	case err != nil:
 		return plan, err

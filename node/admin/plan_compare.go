@@ -40,8 +40,9 @@ func editFacts(s *consensus.State, old consensus.Pipeline, p topology.Pipeline) 
 }
 
 // decideEdit returns the verdict on continuing the pipeline old with the edited definition p.
-func (a *Admin) decideEdit(ctx context.Context, s *consensus.State, old consensus.Pipeline, p topology.Pipeline) plan.Verdict {
+func (a *Admin) decideEdit(ctx context.Context, s *consensus.State, old consensus.Pipeline, p topology.Pipeline, isPreview bool) plan.Verdict {
 	facts := editFacts(s, old, p)
+	facts.IsPreview = isPreview
 	if plan.Decide(facts).MentionsStartOver() {
 		// The inspections only add to the advice here, so an unreachable node must not hold up the edit.
 		ctx, cancel := context.WithTimeout(ctx, convergeTimeout)
