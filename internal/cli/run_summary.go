@@ -61,7 +61,7 @@ func writeRunSummary(w io.Writer, stats session.RunStats, status api.Status, lea
 	if command.resumed && stats.Files != (api.Files{}) {
 		fmt.Fprintf(b, "  files  %s\n", formatFileCounts(stats))
 	}
-	b.WriteString(formatMissingOutputs(stats.MissingOutputs))
+	b.WriteString(formatOutputProblems(stats))
 	fmt.Fprintf(b, "  wrote  %s%s", atLeast, amount(stats.LinesOut, stats.RecordsOut))
 	// Duplicates counts the redelivered records that sinks dropped, and Deduped the lines that dedupe steps dropped. If a
 	// dedupe step has dropped lines, "0 duplicates dropped" would look wrong to the user, so it is omitted.
@@ -133,11 +133,21 @@ func formatFileCounts(stats session.RunStats) string {
 	return strings.Join(parts, "; ")
 }
 
-// formatMissingOutputs returns the lines of the summary about outputs that no longer exist.
-func formatMissingOutputs(locations []string) string {
-	if len(locations) == 0 {
-		return ""
+// formatOutputProblems returns the lines of the summary about outputs that no longer exist, or are out of date.
+func formatOutputProblems(stats session.RunStats) (text string) {
+	if n := len(stats.MissingOutputs); n > 0 {
+		text = fmt.Sprintf("  missing %s of earlier runs: %s\n         to make %s again, add --redo-missing\n",
+			formatPlural(uint64(n), "output"), formatLocations(stats.MissingOutputs), []string{"it", "them"}[min(n, 2)-1])
 	}
+	if n := len(stats.StaleOutputs); n > 0 {
+		text += fmt.Sprintf("  stale  %s that only an earlier version of the input has made: %s\n",
+			formatPlural(uint64(n), "output"), formatLocations(stats.StaleOutputs))
+	}
+	return text
+}
+
+// formatLocations lists paths relative to the current directory, and the addresses of objects.
+func formatLocations(locations []string) string {
 	cwd, _ := os.Getwd() // Without it, the paths stay absolute.
 	names := make([]string, len(locations))
 	for i, location := range locations {
@@ -146,8 +156,7 @@ func formatMissingOutputs(locations []string) string {
 			names[i] = rel
 		}
 	}
-	return fmt.Sprintf("  missing %s of earlier runs: %s\n         to make %s again, add --redo-missing\n",
-		formatPlural(uint64(len(names)), "output"), terminal.Sanitize(connector.FormatNames(names)), []string{"it", "them"}[min(len(names), 2)-1])
+	return terminal.Sanitize(connector.FormatNames(names))
 }
 
 // writeOutputPaths prints the output path of each sink that writes files.

@@ -11,10 +11,14 @@ import (
 	"weir/internal/base/atomicfile"
 	"weir/internal/base/glob"
 	"weir/internal/cluster/callerdir"
+	"weir/internal/connector"
 	"weir/internal/connector/filetable"
+	"weir/internal/connector/kinds"
 	"weir/internal/failure/exitcode"
+	"weir/internal/record/brokermsg"
 	"weir/internal/responsecache/cachestore"
 	"weir/internal/state/upsertcheck"
+	"weir/node/api"
 	"weir/node/dead"
 )
 
@@ -25,8 +29,8 @@ const resetMarkerFile = "from-start"
 // resetMarkerText is the content of the marker. It distinguishes the marker from a user's file with the same name.
 const resetMarkerText = "weir is starting over. The next run completes that.\n"
 
-// keptLettersFile holds the time of a reset that has kept dead letters, whose input may be gone. Later resets no longer
-// know of that input, and must keep the dead letters too.
+// keptLettersFile holds the time of the last reset that has kept all dead letters, because their input may be gone. Later
+// resets no longer know of that input, and must keep the dead letters from before that time.
 const keptLettersFile = "weir-kept-letters"
 
 // deadLettersFile is the dead letter database in each node's directory.
@@ -37,11 +41,11 @@ var (
 	// topFilesToDelete holds the glob patterns of what a reset deletes at the top level of the data directory.
 	topFilesToDelete = []string{"unfinished.json", "unfinished.json.new", storesFile, storesFile + ".new",
 		upsertcheck.DirName, limitBlocksFile, limitBlocksFile + ".new"}
-	// nodeFilesToDelete holds the glob patterns of what a reset deletes in each node's subdirectory. node.json comes
-	// last, because it is what identifies a directory as that of a node.
+	// nodeFilesToDelete holds the glob patterns of what a reset deletes in each node's subdirectory, besides the directories
+	// of taps and sinks. node.json comes last, because it is what identifies a directory as that of a node.
 	nodeFilesToDelete = []string{
-		"log", "log.backlog-*", "state", "whole", "ledgers", "receipts", "high-water", "postgres", "uploads", "ship",
-		"output-names", "breaker-*.json", "breaker-*.json.new", limitBlocksFile, limitBlocksFile + ".new",
+		"log", "log.backlog-*", "state", "whole", "receipts", "high-water", "ship",
+		"breaker-*.json", "breaker-*.json.new", limitBlocksFile, limitBlocksFile + ".new",
 		"secrets.json", "secrets.json.new", callerdir.PositionsDirName, "node.json.new", "node.json",
 	}
 	// topFilesToKeep lists the files of weir at the top level that survive a reset. Any other file that remains there is
@@ -89,27 +93,21 @@ func (d *Dir) BeginReset() (undo func(), _ error) {
 
 // ResetResult describes what FinishReset did.
 type ResetResult struct {
-	Nodes       int  // number of nodes whose positions and state were deleted
-	Letters     int  // number of dead letters that the nodes had
-	KeptLetters bool // the dead letters were not deleted
+	Nodes                       int // number of nodes whose positions and state were deleted
+	DroppedLetters, KeptLetters int // numbers of dead letters
 	// Others lists the paths of unknown files, which were kept because no run created them.
 	Others []string
 }
 
 // FinishReset deletes everything that earlier runs have stored, and then the marker that BeginReset wrote. If
-// keepDeadLetters is set, or was set in an earlier reset, the dead letters are kept.
+// keepDeadLetters is set, the dead letters are kept, also in later resets.
 func (d *Dir) FinishReset(keepDeadLetters bool) (res ResetResult, err error) {
 	if d.Path == "" {
 		return res, nil
 	}
 	nodes := d.NodeIDs()
-	res.Letters = d.countDeadLetters(nodes)
 	res.Nodes = len(nodes)
-	marker := filepath.Join(d.Path, keptLettersFile)
-	res.KeptLetters = keepDeadLetters || res.Letters > 0 && isNonEmptyFile(marker)
-	if !res.KeptLetters || res.Letters == 0 {
-		_ = os.Remove(marker) // If the marker stays, a later reset only keeps more than it has to.
-	} else if err := atomicfile.Replace(marker, time.Now().AppendFormat(nil, time.RFC3339Nano), true); err != nil {
+	if res.DroppedLetters, res.KeptLetters, err = d.resetDeadLetters(nodes, keepDeadLetters); err != nil {
 		return res, exitcode.Errorf(exitcode.Disk, "--from-start: %w", err)
 	}
 	// d.Again is true if an earlier run has used the directory.
@@ -125,16 +123,19 @@ func (d *Dir) FinishReset(keepDeadLetters bool) (res ResetResult, err error) {
 	}
 	for _, name := range nodes {
 		dir := filepath.Join(d.Path, name)
-		if !res.KeptLetters {
+		if !keepDeadLetters && res.KeptLetters == 0 {
 			err = errors.Join(err, removeMatching(dir, []string{deadLettersFile, dead.FilesDir}))
 		}
-		// Release 0.6.0 kept the names in "output-names".
-		obsolete := slices.DeleteFunc(slices.Clone(nodeFilesToDelete), func(name string) bool { return keepDeadLetters && name == "output-names" })
-		err = errors.Join(err, removeMatching(dir, obsolete), removeMatching(dir, []string{"lock"}))
+		for _, connectorDir := range kinds.NodeDirs() {
+			if !keepDeadLetters || connectorDir != connector.LegacyOutputNames {
+				err = errors.Join(err, os.RemoveAll(filepath.Join(dir, connectorDir.Name)))
+			}
+		}
+		err = errors.Join(err, removeMatching(dir, nodeFilesToDelete), removeMatching(dir, []string{"lock"}))
 		if os.Remove(dir) != nil { // The directory is not empty, so report what remains in it.
 			res.Others = append(res.Others, slices.DeleteFunc(glob.FindIn(dir, "*"),
 				func(path string) bool {
-					return slices.Contains([]string{deadLettersFile, dead.FilesDir, "output-names"}, filepath.Base(path))
+					return slices.Contains([]string{deadLettersFile, dead.FilesDir, connector.LegacyOutputNames.Name}, filepath.Base(path))
 				})...)
 		}
 	}
@@ -153,20 +154,56 @@ func (d *Dir) FinishReset(keepDeadLetters bool) (res ResetResult, err error) {
 	return res, nil
 }
 
-// LettersKeptAt returns the time of the last reset if that has kept dead letters, and otherwise the zero time.
+// resetDeadLetters drops the dead letters whose input is read again, and updates keptLettersFile. If it keeps none, it leaves
+// the stores for the caller to delete. A damaged store counts as empty.
+func (d *Dir) resetDeadLetters(nodes []string, keepAll bool) (dropped, kept int, _ error) {
+	store, err := d.openDeadLettersOf(nodes)
+	if err != nil {
+		return 0, 0, nil
+	}
+	defer store.Close()
+	letters, _ := store.All(dead.Filter{})
+	keptAt, newest := d.LettersKeptAt(), time.Now()
+	var obsolete []string
+	for _, l := range letters {
+		// A kept dead letter that has failed again in a replay has a new time.
+		mayBeOlder := l.TimeMS <= keptAt.UnixMilli() || l.Header[brokermsg.HeaderDeadLetterID] != ""
+		if isKept := keepAll || !keptAt.IsZero() && mayBeOlder; !isKept {
+			obsolete = append(obsolete, l.ID)
+		}
+		if l.TimeMS >= newest.UnixMilli() { // The clock of its node is ahead.
+			newest = time.UnixMilli(l.TimeMS + 1)
+		}
+	}
+	switch marker := filepath.Join(d.Path, keptLettersFile); {
+	case len(obsolete) == len(letters):
+		_ = os.Remove(marker) // If the marker stays, a later reset only keeps more than it has to.
+	case keepAll:
+		err = atomicfile.Replace(marker, newest.AppendFormat(nil, time.RFC3339Nano), true)
+	case len(obsolete) > 0:
+		_, err = store.Drop(api.Pick{IDs: obsolete})
+	}
+	return len(obsolete), len(letters) - len(obsolete), err
+}
+
+// LettersKeptAt returns the time in keptLettersFile, or the zero time.
 func (d *Dir) LettersKeptAt() (at time.Time) {
 	text, _ := os.ReadFile(filepath.Join(d.Path, keptLettersFile)) // The file usually does not exist.
 	_ = at.UnmarshalText(text)
 	return at
 }
 
-// countDeadLetters returns the number of dead letters of the given nodes. It returns 0 if a store is damaged.
-func (d *Dir) countDeadLetters(nodes []string) int {
+func (d *Dir) openDeadLettersOf(nodes []string) (*DeadLetters, error) {
 	var paths []string
 	for _, name := range nodes {
 		paths = append(paths, glob.FindIn(filepath.Join(d.Path, name), deadLettersFile)...)
 	}
-	letters, err := openDeadLetterFiles(paths)
+	return openDeadLetterFiles(paths)
+}
+
+// countDeadLetters returns the number of dead letters of the given nodes. It returns 0 if a store is damaged.
+func (d *Dir) countDeadLetters(nodes []string) int {
+	letters, err := d.openDeadLettersOf(nodes)
 	if err != nil {
 		return 0
 	}

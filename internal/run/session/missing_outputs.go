@@ -18,6 +18,7 @@ import (
 	"weir/internal/connector/filetable"
 	"weir/internal/connector/kinds"
 	"weir/internal/failure/exitcode"
+	"weir/internal/pipefile/configkey"
 	"weir/internal/record/fileref"
 	"weir/internal/run/datadir"
 	"weir/node/api"
@@ -63,17 +64,24 @@ type missingOutput struct {
 	tap string
 }
 
-func (s *Session) findMissingOutputs() (missing []missingOutput, _ error) {
+// checkOutputs returns the missing outputs, and the locations of those that only an earlier version of their input has made.
+func (s *Session) checkOutputs() (missing []missingOutput, stale []string, _ error) {
 	for _, tap := range s.Plan.FileTaps() {
 		reads := kinds.TapTraits(s.Plan.File().Roles[tap].Tap).FileMatcher()
 		for _, sink := range s.namingSinksOf(tap) {
-			isAbsent, err := s.absenceTest(sink)
+			belongs, isAbsent, err := s.outputTests(sink)
 			if err != nil {
-				return nil, fmt.Errorf("list the output of role %s: %w", sink, err)
+				return nil, nil, fmt.Errorf("list the output of role %s: %w", sink, err)
 			}
 			err = s.fileTable().View(func(tx *filetable.Tx) {
-				for _, out := range tx.AllOutputs(func(out filetable.Output) bool { return out.IsFromFile && isAbsent(out.Location) }) {
+				for _, out := range tx.AllOutputs(func(out filetable.Output) bool { return out.IsFromFile && belongs(out.Location) }) {
 					row := tx.Input(tap, out.Source)
+					if !isAbsent(out.Location) {
+						if isSuperseded(tx, tap, out.Source, out.Version) && out.Location != out.Source {
+							stale = append(stale, out.Location)
+						}
+						continue
+					}
 					isCurrent := row.Status == 0 || row.Status == filetable.Done && row.Digest == out.Digest
 					// An object is not looked up, so only its row shows that it belongs to the tap.
 					hasInput := reads(out.Source) && !isAbsentFile(out.Source) || !filepath.IsAbs(out.Source) && row.Status != 0
@@ -83,27 +91,38 @@ func (s *Session) findMissingOutputs() (missing []missingOutput, _ error) {
 				}
 			})
 			if err != nil {
-				return nil, err
+				return nil, nil, err
 			}
 		}
 	}
-	return missing, nil
+	return missing, stale, nil
 }
 
-// absenceTest returns a function that reports whether a location belongs to a sink, and has no file or object.
-func (s *Session) absenceTest(role string) (func(location string) bool, error) {
+// isSuperseded reports whether a tap has finished a later version of a file. An output that has replaced its own input is
+// no such version.
+func isSuperseded(tx *filetable.Tx, tap, path string, version filetable.Version) bool {
+	row := tx.Input(tap, path)
+	if version.Digest == 0 || row.Status != filetable.Done || !row.Supersedes(version) {
+		return false
+	}
+	inPlace, _ := tx.Output(path)
+	return inPlace.ContentDigest != row.Digest
+}
+
+// outputTests returns functions that report whether a location belongs to a sink, and whether it has no file or object.
+func (s *Session) outputTests(role string) (belongs, isAbsent func(location string) bool, _ error) {
 	sink := kinds.SinkTraits(s.Plan.File().Roles[role].Sink)
 	if sink.Stored == nil {
-		dirs := glob.NewSubtrees([]string{globPattern(filepath.Clean(sink.Directory), "{node}")})
-		return func(path string) bool { return isAbsentFile(path) && dirs.Contains(path) }, nil
+		return glob.NewSubtrees([]string{globPattern(filepath.Clean(sink.Directory), "{node}")}).Contains, isAbsentFile, nil
 	}
 	prefix, _, _ := strings.Cut(sink.Objects, "{")
-	objects, err := sink.Stored(context.Background())
-	return func(address string) bool {
+	belongs = func(address string) bool {
 		// Without {dir}, the listing omits the outputs that a program has put into subdirectories.
 		isListable := strings.Contains(sink.Objects, "{dir}") || strings.Count(address, "/") == strings.Count(sink.Objects, "/")
-		return strings.HasPrefix(address, prefix) && isListable && objects[address] == ""
-	}, err
+		return strings.HasPrefix(address, prefix) && isListable
+	}
+	objects, err := sink.Stored(context.Background())
+	return belongs, func(address string) bool { return objects[address] == "" }, err
 }
 
 func isAbsentFile(path string) bool {
@@ -111,25 +130,37 @@ func isAbsentFile(path string) bool {
 	return errors.Is(err, fs.ErrNotExist) || errors.Is(err, syscall.ENOTDIR)
 }
 
-// addMissingOutputs sets stats.MissingOutputs if the run has finished.
+// addMissingOutputs drops the dead letters that the run has superseded. It also adds the missing and the stale
+// outputs to stats, unless the run has stopped before the end of its input.
 func (s *Session) addMissingOutputs(stats *RunStats) {
-	if s.DataDir == "" || !s.Dir.Again || stats.State != "finished" {
+	if s.DataDir == "" {
 		return
 	}
-	missing, err := s.findMissingOutputs()
+	dropped, err := s.dropLettersOfOlderVersions(false)
+	if err != nil {
+		s.Verb.Notify("warning: cannot drop the dead letters of older versions of files: " + err.Error())
+	}
+	stats.DeadLetters = max(0, stats.DeadLetters-dropped)
+	if isComplete := s.Dir.Again && stats.State == "finished"; !isComplete && !s.Plan.Endless() {
+		return
+	}
+	missing, stale, err := s.checkOutputs()
 	if err != nil {
 		s.Verb.Notify("warning: cannot check for missing outputs: " + err.Error())
+	}
+	stats.StaleOutputs = configkey.SortedUnique(stale)
+	if stats.State != "finished" { // A sink may have claimed a name, and not written it yet.
+		return
 	}
 	for _, out := range missing {
 		stats.MissingOutputs = append(stats.MissingOutputs, out.Location)
 	}
-	slices.Sort(stats.MissingOutputs)
-	stats.MissingOutputs = slices.Compact(stats.MissingOutputs)
+	stats.MissingOutputs = configkey.SortedUnique(stats.MissingOutputs)
 }
 
 // markMissingForRedo implements --redo-missing. The marks are durable, so any later run completes one that is interrupted.
 func (s *Session) markMissingForRedo() error {
-	missing, err := s.findMissingOutputs()
+	missing, _, err := s.checkOutputs()
 	if err == nil && len(missing) > 0 {
 		err = s.fileTable().Update(func(tx *filetable.Tx) {
 			for _, out := range missing {
@@ -146,25 +177,36 @@ func (s *Session) markMissingForRedo() error {
 	return nil
 }
 
-// dropSupersededLetters drops the dead letters of files of which a tap has finished a newer version since, if their replay
-// could replace the newer result. A table with upsert could not tell the two apart.
+// dropSupersededLetters prepares a replay.
 func (s *Session) dropSupersededLetters() error {
-	taps := slices.DeleteFunc(s.Plan.FileTaps(), func(tap string) bool { return !s.Plan.ReplacesResults(tap) })
+	_, err := s.dropLettersOfOlderVersions(true)
+	return err
+}
+
+// dropLettersOfOlderVersions drops the dead letters of files whose newer version has succeeded. Before a replay, it is enough that
+// the newer version may have some result which the replay would replace: a table with upsert could not tell the two apart.
+func (s *Session) dropLettersOfOlderVersions(beforeReplay bool) (dropped int, err error) {
+	taps := s.Plan.FileTaps()
 	if len(taps) == 0 {
-		return nil
+		return 0, nil
 	}
-	return withDeadLetters(s.DataDir, func(store *datadir.DeadLetters) error {
+	err = withDeadLetters(s.DataDir, func(store *datadir.DeadLetters) error {
 		letters, err := store.All(dead.Filter{Name: s.Name})
 		if err != nil {
 			return err
+		}
+		failedDigests := make(map[string][]uint64) // by path
+		for _, l := range letters {
+			path := l.Header[fileref.HeaderPath]
+			failedDigests[path] = append(failedDigests[path], filetable.VersionOf(l.Header).Digest)
 		}
 		var ids, paths []string
 		err = s.fileTable().View(func(tx *filetable.Tx) {
 			for _, l := range letters {
 				path, version := l.Header[fileref.HeaderPath], filetable.VersionOf(l.Header)
-				if version.Digest != 0 && slices.ContainsFunc(taps, func(tap string) bool {
-					row := tx.Input(tap, path)
-					return s.Plan.Downstream(tap)[l.Role] && row.Status == filetable.Done && row.Supersedes(version)
+				if slices.ContainsFunc(taps, func(tap string) bool {
+					hasResult := !slices.Contains(failedDigests[path], tx.Input(tap, path).Digest) || beforeReplay && s.Plan.ReplacesResults(tap)
+					return hasResult && isSuperseded(tx, tap, path, version) && s.Plan.Downstream(tap)[l.Role]
 				}) {
 					ids, paths = append(ids, l.ID), append(paths, path)
 				}
@@ -174,8 +216,10 @@ func (s *Session) dropSupersededLetters() error {
 			return err
 		}
 		s.notifyRelative(fmt.Sprintf("dropping %s of an older version of %s, since a newer one has been processed",
-			api.Plural(len(ids), "dead letter"), connector.FormatNames(paths)))
-		_, err = store.Drop(api.Pick{Name: s.Name, IDs: ids})
+			api.Plural(len(ids), "dead letter"), connector.FormatNames(configkey.SortedUnique(paths))))
+		result, err := store.Drop(api.Pick{Name: s.Name, IDs: ids})
+		dropped = result.Letters
 		return err
 	})
+	return dropped, err
 }

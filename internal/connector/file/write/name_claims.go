@@ -198,7 +198,7 @@ func (s *claimingSink) claim(ctx context.Context, tx *filetable.Tx, c nameClaim)
 			return nil // Spare the commit.
 		}
 	case s.HasOutput(ctx, c.name) || s.isUnacked(tx, previous.Source):
-		return collisionError(c, previous.Source)
+		return s.collisionError(c, previous.Source)
 	}
 	if previous.IsFromFile && previous.Source != c.Source && isGone(previous.Source) {
 		for _, tap := range s.env.FileTaps {
@@ -218,9 +218,22 @@ func (s *claimingSink) warnReplaced(c nameClaim) {
 	})
 }
 
-func collisionError(c nameClaim, owner string) error {
-	return fmt.Errorf("the result of %s would replace %s, which is the result of %s: "+
-		"use both {dir} and {name} in the sink's name, or move that result away", c.Source, c.name, owner)
+func (s *claimingSink) collisionError(c nameClaim, owner string) error {
+	hasFullName := strings.Contains(s.template, "{dir}") && strings.Contains(s.template, "{name}")
+	isNamedByProgram := c.record.Header[fileref.HeaderName] != filepath.Base(c.Source)
+	var remedy string
+	switch {
+	case hasFullName && filepath.Base(owner) == filepath.Base(c.Source):
+		remedy = "read both inputs with one pattern, so that their {dir} differs"
+	case hasFullName:
+		remedy = "let the program put $WEIR_HEADER_NAME into the names of its outputs, and run with --from-start"
+	case isNamedByProgram:
+		remedy = "use both {dir} and {name} in the sink's name, and $WEIR_HEADER_NAME in the names of the program's outputs"
+	default:
+		remedy = "use both {dir} and {name} in the sink's name"
+	}
+	return fmt.Errorf("the result of %s would replace %s, which is the result of %s: %s, or move that result away",
+		c.Source, c.name, owner, remedy)
 }
 
 // isUnacked reports whether an input is still in progress, so that another node may be about to write its output.

@@ -51,7 +51,7 @@ func (s *claimingSink) checkLegacyOwner(ctx context.Context, c nameClaim) error 
 	case previous.inPattern == owner.inPattern:
 		s.warnReplaced(c)
 	default:
-		return collisionError(c, "another input")
+		return s.collisionError(c, "another input")
 	}
 	return nil
 }
