@@ -189,8 +189,7 @@ func newRoleRunner(ctx context.Context, env *nodeEnv, s *consensus.State, p cons
 // preserves the order within each key: such a record must not succeed after later records with the same key.
 func (rr *roleRunner) loadDeadLetters(p consensus.Pipeline) {
 	keyed := slices.ContainsFunc(p.Keys, func(k topology.EdgeKey) bool { return k.Edge.To == rr.key.Role })
-	mustStayDead := keyed || rr.cfg.NonIdempotent // A call with a side effect must not be repeated either.
-	if !mustStayDead || rr.cfg.Gather != nil || rr.DeadBefore == nil {
+	if !keyed || rr.cfg.Gather != nil || rr.DeadBefore == nil {
 		return
 	}
 	// DeadBefore returns the role's dead letters from before the restart.
