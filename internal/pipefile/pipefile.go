@@ -13,7 +13,6 @@ package pipefile
 
 import (
 	"encoding/hex"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"hash/fnv"
@@ -25,6 +24,7 @@ import (
 	"time"
 
 	"weir/internal/base/shellcmd"
+	"weir/internal/base/stablejson"
 	"weir/internal/connector/http"
 	"weir/internal/connector/kinds"
 	"weir/internal/failure/breaker"
@@ -240,7 +240,7 @@ func (f *File) ProgramHash(role string) string {
 		}
 	}
 	r.fillModeDefaults()
-	text, _ := json.Marshal(struct { // cannot fail for these field types
+	text, _ := stablejson.Marshal(struct { // cannot fail for these field types
 		Exec   []string         `json:",omitempty"`
 		Sh     string           `json:",omitempty"`
 		Docs   *worker.Document `json:",omitempty"`

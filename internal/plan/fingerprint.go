@@ -12,6 +12,7 @@ import (
 	"slices"
 	"strings"
 
+	"weir/internal/base/stablejson"
 	"weir/internal/connector/kinds"
 	"weir/internal/connector/text"
 	"weir/internal/pipefile"
@@ -288,7 +289,7 @@ func (p *Plan) stateDigest(name string) string {
 	case p.Kind(name) == KindOperator:
 		return shortDigest(step.StateFormat(settings))
 	}
-	text, _ := json.Marshal(settings) // cannot fail for step settings
+	text, _ := stablejson.Marshal(settings) // cannot fail for step settings
 	return shortDigest(string(text))
 }
 

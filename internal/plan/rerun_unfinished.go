@@ -9,10 +9,11 @@ package plan
 
 import (
 	"crypto/sha256"
-	"encoding/json"
 	"fmt"
 	"maps"
 	"slices"
+
+	"weir/internal/base/stablejson"
 )
 
 // ResumeHashes returns the hashes that a data directory stores to detect edits between an interrupted run and its
@@ -60,7 +61,7 @@ func (p *Plan) upstreamHash(dest string) string {
 }
 
 func hashJSON(values []any) string {
-	text, _ := json.Marshal(values) // cannot fail for role settings
+	text, _ := stablejson.Marshal(values) // cannot fail for role settings
 	return fmt.Sprintf("%x", sha256.Sum256(text))
 }
 

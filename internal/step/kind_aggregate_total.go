@@ -7,6 +7,7 @@ import (
 	"hash/fnv"
 	"io"
 
+	"weir/internal/base/stablejson"
 	"weir/internal/step/aggregate"
 	"weir/stream"
 )
@@ -34,7 +35,7 @@ func NewTotal(s *Settings, recordMax int) (Total, error) {
 		return Total{}, err
 	}
 	a.SetMaxRowBytes(cmp.Or(recordMax, stream.RecordBytesMax))
-	format, _ := json.Marshal(s.Aggregate) // A Spec always encodes successfully.
+	format, _ := stablejson.Marshal(s.Aggregate) // A Spec always encodes successfully.
 	reduceWindows := func(ctx context.Context, partials io.Reader, rows io.Writer, dir string, emitted *EmittedWindows) error {
 		groupHash := fnv.New64a()
 		return a.ReduceWindows(ctx, partials, rows, dir, func(group []byte, start, end int64) {

@@ -1,8 +1,7 @@
 package step
 
 import (
-	"encoding/json"
-
+	"weir/internal/base/stablejson"
 	"weir/internal/pipefile/configkey"
 	"weir/internal/state/operator"
 	"weir/internal/step/aggregate"
@@ -186,6 +185,6 @@ func FieldsRead(s *Settings) jq.FieldUsage {
 // StateFormat returns a string that identifies the settings on which the stored state of a stateful step depends. The
 // store rejects state that was written under a different format.
 func StateFormat(s *Settings) string {
-	format, _ := json.Marshal(kindOf(s).stateSettings(*s)) // Settings always encodes successfully.
+	format, _ := stablejson.Marshal(kindOf(s).stateSettings(*s)) // Settings always encodes successfully.
 	return string(format)
 }

@@ -5,13 +5,13 @@ package kind
 // positions back to the text as written. Its only external input is the environment.
 
 import (
-	"encoding/json"
 	"errors"
 	"fmt"
 	"regexp"
 	"strings"
 	"unicode/utf8"
 
+	"weir/internal/base/stablejson"
 	"weir/internal/pipefile/configkey"
 	"weir/internal/step/jq"
 )
@@ -108,7 +108,7 @@ var jqLiteral = regexp.MustCompile(`^(-?(0|[1-9][0-9]*)(\.[0-9]+)?([eE][-+]?[0-9
 
 // escapeForJQ encodes the value of a variable so that jq treats it as data, never as code, in the given context.
 func escapeForJQ(context jqContext, value string) string {
-	quoted, _ := json.Marshal(value) // a string always encodes successfully
+	quoted, _ := stablejson.Marshal(value) // a string always encodes successfully
 	switch context {
 	case inString:
 		return string(quoted[1 : len(quoted)-1])
