@@ -23,7 +23,7 @@ type TapOptions struct {
 	Events            *text.Events // how log lines are joined into multi-line events; nil without the keys "format" and "multiline"
 	Encoding          string       // "" means that bytes are not converted
 	JSON              string       // the jq path given by the key "json"
-	Columns           []string     // the Parquet columns to read; nil means all
+	Columns           []string     // the Parquet or CSV columns to read; nil means all
 	Hive              bool         // Add the key=value directories of a file's path to its rows, as columns.
 	Exclude           []string     // the patterns of the paths that a glob leaves out
 }
@@ -47,7 +47,7 @@ func (o *TapOptions) Keys() configkey.Set {
 			"The encoding of text without a byte order mark, as in gbk or utf-16le. The tap converts it to UTF-8."),
 		"json": text.JSONPathType.Bind(&o.JSON, configkey.ChangesRecordIDs,
 			"A jq path. The tap reads JSON in any layout, and makes a line of each value at that path, as in '.Records[]'."),
-		"columns": configkey.FieldNames.Bind(&o.Columns, configkey.ChangesRecordIDs, "The columns to read from a Parquet file, in this order (default: all)."),
+		"columns": configkey.FieldNames.Bind(&o.Columns, configkey.ChangesRecordIDs, "The columns to read from CSV or Parquet, in this order (default: all)."),
 		"hive":    configkey.Bool.Bind(&o.Hive, configkey.ResetsPosition, "Adds a field to each row for each key=value directory in the path of its file."),
 		"exclude": configkey.NewType(configkey.TextOrListSchema, readExclude).Bind(&o.Exclude, configkey.ChangesResults,
 			"The patterns of the files and directories that a glob or directory tap leaves out, as in '*.tmp'."),
@@ -88,9 +88,9 @@ func (o *TapOptions) CheckText(d *configkey.Decoder, n configkey.Node) error {
 	keyNodes := configkey.KeyNodes(n)
 	formatKeys := slices.DeleteFunc(TextOptions(), func(key string) bool { return keyNodes[key] == nil || key == "encoding" })
 	switch {
-	case o.Columns != nil && len(formatKeys) > 0:
-		return d.Errorf(keyNodes["columns"], "tap has columns, which is for Parquet, and %s, which is for text: remove one of them", formatKeys[0])
-	case o.Columns != nil && o.Follow:
+	case o.expectsParquet() && len(formatKeys) > 0:
+		return d.Errorf(keyNodes["columns"], "tap has columns, which is for Parquet or csv, and %s, which is for text: remove one of them", formatKeys[0])
+	case o.expectsParquet() && o.Follow:
 		return d.Errorf(keyNodes["columns"], "tap has columns and follow, but a Parquet file does not grow: read new files by glob and watch")
 	case len(formatKeys) > 1 && formatKeys[0] != "format":
 		return d.Errorf(keyNodes[formatKeys[1]], "tap has %s and %s, which are two ways to read text: remove one of them", formatKeys[0], formatKeys[1])
@@ -100,14 +100,17 @@ func (o *TapOptions) CheckText(d *configkey.Decoder, n configkey.Node) error {
 	return nil
 }
 
+// expectsParquet reports whether the options are valid only for Parquet files.
+func (o *TapOptions) expectsParquet() bool { return o.Columns != nil && !o.CSV }
+
 // checkEncoding rejects options that cannot be combined with the key "encoding".
 func (o *TapOptions) checkEncoding(d *configkey.Decoder, n configkey.Node) error {
 	if o.Encoding == "" {
 		return nil
 	}
 	switch node := configkey.KeyNodes(n)["encoding"]; {
-	case o.Columns != nil:
-		return d.Errorf(node, "tap has columns, which is for Parquet, and encoding, which is for text: remove one of them")
+	case o.expectsParquet():
+		return d.Errorf(node, "tap has columns, which is for Parquet or csv, and encoding, which is for text: remove one of them")
 	case o.Hive && !o.CSV && o.JSON == "":
 		return d.Errorf(node, "tap has encoding and hive, which can be combined only with csv or json: for JSON Lines, add json: '.'")
 	case o.Dialect != nil && o.Dialect.Encoding != "":

@@ -2,6 +2,7 @@ package plan
 
 import (
 	"cmp"
+	"encoding/json"
 	"fmt"
 	"strings"
 	"text/tabwriter"
@@ -41,6 +42,11 @@ func (p *Plan) Explain() string {
 		// choice only if it emits lines, because otherwise it just keeps the framing of its input.
 		if r.Emits == Lines || r.Emits != "" && r.Kind != KindStep {
 			fmt.Fprintf(&reasons, "Role %s emits %s, since %s.\n", name, recordLabels[r.Emits], r.EmitsWhy)
+		}
+		if columns := p.sufficientColumns(name); columns != nil {
+			list, _ := json.Marshal(columns) // Strings always encode, and the result is valid YAML.
+			fmt.Fprintf(&reasons, "Role %s converts all columns, since weir prunes them only under weir run without --data-dir. "+
+				"To save time, add columns: %s to its tap.\n", name, list)
 		}
 		if r.State != StorageNone {
 			fmt.Fprintf(&reasons, "Role %s keeps its state in %s, since %s.\n", name, r.State, r.StateWhy)

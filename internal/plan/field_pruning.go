@@ -6,6 +6,7 @@ package plan
 import (
 	"slices"
 
+	"weir/internal/connector"
 	"weir/internal/step"
 	"weir/topology"
 )
@@ -78,6 +79,24 @@ func (p *Plan) parquetPruningChain(name string) PruningChain {
 	if !p.mayPrune(from) || from.Origin || from.Shared || from.Block > 0 {
 		return PruningChain{}
 	}
+	return p.columnChain(name)
+}
+
+// sufficientColumns returns the only columns that later steps read from a tap of CSV or Parquet, if the user must list
+// them because the tap cannot prune. Otherwise it returns nil.
+func (p *Plan) sufficientColumns(name string) []string {
+	r := p.role(name)
+	if !r.readsFiles() || r.Tap.Columns != nil || p.mayPrune(r) {
+		return nil
+	}
+	if !r.Tap.CSV && !connector.IsParquet(r.Tap.File) && !slices.ContainsFunc(r.Tap.Glob, connector.IsParquet) {
+		return nil
+	}
+	return slices.Compact(slices.Sorted(slices.Values(p.columnChain(name).Fields)))
+}
+
+// columnChain returns the chain that starts at a tap whose rows are JSON objects.
+func (p *Plan) columnChain(name string) PruningChain {
 	c := PruningChain{pruningRole: name}
 	for name = p.nextChainStep(name); name != ""; name = p.nextChainStep(name) {
 		reads := step.FieldsRead(p.role(name).Step)

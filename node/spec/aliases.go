@@ -33,7 +33,7 @@ type (
 	// and Exclude lists the patterns of the files that a glob skips.
 	//
 	// Several fields control how input is converted to lines. CSV parses rows in a Dialect, Events joins log lines into
-	// multi-line events, JSON emits the values at a path, and Columns selects columns of a Parquet file. Encoding is the
+	// multi-line events, JSON emits the values at a path, and Columns selects columns of CSV or Parquet. Encoding is the
 	// character encoding, and Hive adds columns from Hive-style directory names. Other holds the settings of a connector
 	// that has no field of its own, and only a pipeline file can set it.
 	Tap = kinds.Tap

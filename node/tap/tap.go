@@ -30,7 +30,7 @@ import (
 //   - Spread, if set, reduces the block size further, so that all workers of a cluster get blocks.
 //   - Files makes each file one record.
 //   - RecordMax is the maximum size of a record in bytes. 0 means stream.RecordBytesMax.
-//   - CSV converts rows to JSON objects, with the settings in Dialect. Columns selects the Parquet columns to read.
+//   - CSV converts rows to JSON objects, with the settings in Dialect. Columns selects the CSV or Parquet columns to read.
 //   - JSON converts JSON documents to lines, and JSONPath selects the values that become lines. Events converts each
 //     log event that may span several lines, such as a stack trace, to one line.
 //   - Encoding is the character encoding of text that has no byte order mark.

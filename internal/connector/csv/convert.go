@@ -75,32 +75,43 @@ func (f *FileFormat) Append(dst, text []byte, line int, atEOF, atSizeLimit bool)
 
 // appendObject appends the given number of fields of f.row to body as a JSON object.
 func (f *FileFormat) appendObject(dst []byte, numFields int) (_ []byte, err error) {
-	dst = append(dst, '{')
-	for i, start := 0, len(dst); i < numFields; i++ {
+	start := len(dst)
+	for i := range numFields {
 		c := column{unnamed: true} // A column without a name in the header is omitted when its value is empty.
 		if i < len(f.columns) {
 			c = f.columns[i]
 		} else {
 			c.key = fmt.Appendf(nil, `"column_%d":`, i+1)
 		}
-		value, ok := f.decodeField(&f.decoded, f.row.field(i))
-		if !ok {
-			return dst, errors.New(f.badEncodingReason(f.dialect))
+		if f.selected == nil {
+			dst, err = f.appendMember(dst, c, f.row.field(i))
+		} else if c.member != nil {
+			c.member.text, err = f.appendMember(c.member.text[:0], c, f.row.field(i))
 		}
-		if c.unnamed && len(value) == 0 {
-			continue
-		}
-		if len(dst) > start {
-			dst = append(dst, ',')
-		}
-		if dst = append(dst, c.key...); !c.numeric {
-			dst = appendJSONString(dst, value)
-		} else if dst, err = f.appendNumber(dst, value, c.name); err != nil {
+		if err != nil {
 			return dst, err
 		}
 	}
-	dst = append(dst, '}')
-	return dst, nil
+	if dst = f.joinSelected(dst); len(dst) == start {
+		return append(dst, "{}"...), nil
+	}
+	dst[start] = '{' // Overwrite the first comma.
+	return append(dst, '}'), nil
+}
+
+// appendMember appends a comma, the key of a column, and the value of its raw field.
+func (f *FileFormat) appendMember(dst []byte, c column, field []byte) ([]byte, error) {
+	value, ok := f.decodeField(&f.decoded, field)
+	if !ok {
+		return dst, errors.New(f.badEncodingReason(f.dialect))
+	}
+	if c.unnamed && len(value) == 0 {
+		return dst, nil
+	}
+	if dst = append(append(dst, ','), c.key...); c.numeric {
+		return f.appendNumber(dst, value, c.name)
+	}
+	return appendJSONString(dst, value), nil
 }
 
 // thousandsPattern matches a number such as 1.234. Spreadsheets write the integer 1234 that way in the locales in which

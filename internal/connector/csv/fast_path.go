@@ -94,6 +94,11 @@ func (f *FileFormat) AppendPlain(dst, text []byte, pruned bool) (_ []byte, n, om
 		}
 		valueBytes += len(value)
 		c := &f.fastPathColumns[i]
+		if c.member != nil {
+			c.member.text = c.member.text[:0]
+		} else if f.selected != nil {
+			continue
+		}
 		if c.unnamed && len(value) == 0 { // The header gave this column no name, so its empty values are left out.
 			continue
 		}
@@ -106,6 +111,10 @@ func (f *FileFormat) AppendPlain(dst, text []byte, pruned bool) (_ []byte, n, om
 			value = f.decoded
 		}
 		switch omit := pruned && c.prunable; {
+		case c.member != nil:
+			if c.member.text = append(append(c.member.text, c.prefix...), value...); !c.numeric {
+				c.member.text = append(c.member.text, '"')
+			}
 		case omit && c.numeric:
 			omitted += len(c.prefix) + len(value)
 		case omit:
@@ -116,6 +125,7 @@ func (f *FileFormat) AppendPlain(dst, text []byte, pruned bool) (_ []byte, n, om
 			dst = append(appendShort(appendShort(dst, c.prefix), value), '"')
 		}
 	}
+	dst = f.joinSelected(dst)
 	// Leave the row to the general path if it has no values, if all its columns were omitted, if it is not valid UTF-8,
 	// or if it repeats the file's header row.
 	if valueBytes == 0 || len(dst) == prevLen || scannedBits&highBits != 0 && !utf8.Valid(text[:n]) ||

@@ -47,6 +47,8 @@ type FileFormat struct {
 
 	// fastPathColumns serves the fast conversion of simple rows to JSON. It is nil if the file's format rules that out.
 	fastPathColumns []fastPathColumn
+	// selected has the members of each row, in order. It is nil if a row has all columns.
+	selected []*selectedMember
 
 	row     rawRow // the row that is being converted to JSON
 	decoded []byte // scratch space for decoding its fields
@@ -57,6 +59,7 @@ type column struct {
 	key     []byte // the name as a JSON key, including the colon
 	unnamed bool   // The header gave no name, so empty values are omitted.
 	numeric bool
+	member  *selectedMember // receives the value, if SelectColumns has selected the column
 }
 
 // minSampleBytes is how much of a file is used to detect its format. The sample grows if it contains no data row.
@@ -97,6 +100,12 @@ func (f *FileFormat) NumColumns() int { return len(f.columns) }
 
 // ColumnNames returns the names under which the columns appear in a row's JSON.
 func (f *FileFormat) ColumnNames() (names []string) {
+	for _, member := range f.selected {
+		names = append(names, member.name)
+	}
+	if names != nil {
+		return names
+	}
 	for _, c := range f.columns {
 		names = append(names, c.name)
 	}

@@ -43,7 +43,7 @@ type Tap struct {
 	Events   *text.Events          `json:",omitempty"` // for text: join log lines into events, as JSON objects
 	Encoding string                `json:",omitempty"` // for text: convert from this encoding to UTF-8
 	JSON     string                `json:",omitempty"` // for text: parse JSON, and emit the values at this path
-	Columns  []string              `json:",omitempty"` // for Parquet: read only these columns
+	Columns  []string              `json:",omitempty"` // for Parquet or CSV: read only these columns
 	Hive     bool                  `json:",omitempty"` // for File, Glob or S3: add key=value directories as columns
 	Exclude  []string              `json:",omitempty"` // for Glob: leave out the paths that match, and those below them
 
@@ -90,6 +90,9 @@ func TapType() configkey.Type[*Tap] {
 		t.Exclude = o.Exclude
 		if err == nil {
 			err = o.CheckText(d, n) // rejects options that ask for conflicting interpretations of the input
+		}
+		if err == nil && o.Columns != nil && !o.CSV && !TapTraits(&t).WholeFiles {
+			err = d.Errorf(configkey.KeyNodes(n)["columns"], "tap has columns, which needs csv on a tap that does not read files")
 		}
 		return &t, err
 	})

@@ -29,7 +29,7 @@ func newTapKind[S any](name, doc string, value configkey.Type[S], toProgram func
 		Name:    name,
 		Doc:     doc + " The tap reads the lines that it prints.",
 		Type:    value,
-		Options: connector.TextOptions(),
+		Options: connector.TextOptions("columns"),
 		Traits: func(s S, _ connector.TapOptions) connector.TapTraits {
 			// Ordered means that the lines have a defined order. Trickles means that they arrive slowly, about one at a time.
 			return connector.TapTraits{Ordered: true, Trickles: true, Program: toProgram(s)}

@@ -15,9 +15,9 @@ import (
 var StdinKind = connector.Tap[bool]{
 	Name:    "stdin",
 	Doc:     "Reads standard input.",
-	Type:    configkey.Flag,          // The only value that the key "stdin" accepts is true.
-	Bare:    connector.NoSettings,    // The value may be left out, as in "tap: stdin".
-	Options: connector.TextOptions(), // the other keys that may appear next to "stdin"
+	Type:    configkey.Flag,                   // The only value that the key "stdin" accepts is true.
+	Bare:    connector.NoSettings,             // The value may be left out, as in "tap: stdin".
+	Options: connector.TextOptions("columns"), // the other keys that may appear next to "stdin"
 	Traits: func(bool, connector.TapOptions) connector.TapTraits {
 		return connector.TapTraits{Stdin: true, Ordered: true}
 	},

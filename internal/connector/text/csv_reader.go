@@ -97,6 +97,9 @@ func (r *CSVReader) Resume(path string, offset int64) error {
 	}
 	defer in.Close() // The file is only read.
 	f, err := csv.ReadFormat(in, Dialect(r.cfg), MaxRecordBytes(r.cfg), r.legacyParsing)
+	if err == nil {
+		err = f.SelectColumns(r.cfg.Columns, HiveColumns(r.cfg, path))
+	}
 	if err != nil {
 		return r.withFileName(err)
 	}
@@ -117,7 +120,9 @@ func (r *CSVReader) setFormat(f *csv.FileFormat) {
 	// A pruned row retains the fields that later steps read, and the start of the row, which error messages quote.
 	f.SetRequiredColumns(r.cfg.pruning.fields, fieldprune.ExcerptBytes)
 	r.format = f
-	r.hiveColumns = HiveColumns(r.cfg, r.path)
+	if r.cfg.Columns == nil { // Otherwise f adds those that are selected.
+		r.hiveColumns = HiveColumns(r.cfg, r.path)
+	}
 	r.preambleBytes = f.Size
 	r.line = f.Line
 	// f.Notes describes what is unusual about the format.
@@ -223,6 +228,9 @@ func (r *CSVReader) detectFormat(ctx context.Context) error {
 		// f.Unclear is empty unless the file is too ambiguous to be read without a further setting, and then says why.
 		if f.Unclear != "" {
 			return &csv.RowError{Why: f.Unclear}
+		}
+		if err := f.SelectColumns(r.cfg.Columns, HiveColumns(r.cfg, r.path)); err != nil {
+			return err
 		}
 		if err := checkUpsertedFields(r.cfg, r.path, f.ColumnNames()); err != nil {
 			return err

@@ -80,7 +80,7 @@ type Config struct {
 	// Events turns each event of a log, which is one or more lines such as a stack trace, into a line of JSON. If it is nil,
 	// lines are left unchanged.
 	Events *Events
-	// Columns means that the input is Parquet, and names the columns to read. If it is nil, all columns are read.
+	// Columns names the columns to read from Parquet or CSV. If it is nil, all columns are read.
 	Columns []string
 	// Raw makes a tap that reads a single file treat compressed data and archives as plain bytes, and split them at newlines,
 	// instead of rejecting them. It cannot be combined with Shared.

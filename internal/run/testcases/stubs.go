@@ -34,10 +34,10 @@ import (
 	"weir/topology"
 )
 
-// ColumnsFor returns the columns that tap t selects from the sample input at path. Only Parquet has columns to select.
+// ColumnsFor returns the columns that tap t selects from the sample input at path. Only Parquet and CSV have columns.
 // A sample in any other format already contains the rows as the tap would emit them.
 func ColumnsFor(t *kinds.Tap, path string) []string {
-	if read.IsParquet(path) {
+	if t.CSV || read.IsParquet(path) {
 		return t.Columns
 	}
 	return nil
