@@ -47,7 +47,7 @@ func allJobs() []benchJob {
 	for _, q := range queryJobs {
 		all = append(all, q.toJob())
 	}
-	return slices.Concat(all, generalJobs, userCodeAndDedupeJobs(), fileJobs(), []benchJob{unchangedFilesJob()})
+	return slices.Concat(all, dataDirJobs(), generalJobs, userCodeAndDedupeJobs(), fileJobs(), []benchJob{unchangedFilesJob()})
 }
 
 const (
@@ -109,7 +109,7 @@ var queryJobs = []queryJob{{
 	step: `{jq: 'del(.ts, .user) | .bytes += 40 | .method |= ascii_downcase'}`,
 	sql:  `select id, lower(method) as method, url, status, bytes + 40 as bytes, ms from 'in.jsonl'`,
 }, {
-	name: "three of 60 members", tap: "{file: wide.jsonl}",
+	name: "three of 64 members", tap: "{file: wide.jsonl}",
 	step: `{jq: 'select(.c40 < 5000) | {c1, c58}'}`,
 	sql:  `select c1, c58 from 'wide.jsonl' where c40 < 5000`,
 }, {
@@ -125,11 +125,11 @@ var queryJobs = []queryJob{{
 	step: "{aggregate: {by: {url: .url}, into: {hits: count, total: sum(.n | tonumber)}}}",
 	sql:  "select url, count(*) as hits, sum(n)::bigint as total from 'in.csv' group by url",
 }, {
-	name: "CSV: two of 60 columns", tap: "{file: wide.csv, csv: true}", maxRatio: 1.2,
+	name: "CSV: two of 64 columns", tap: "{file: wide.csv, csv: true, columns: [c1, c40]}", maxRatio: 1.2,
 	step: "{aggregate: {by: {c1: .c1}, into: {hits: count, total: sum(.c40 | tonumber)}}}",
 	sql:  "select c1, count(*) as hits, sum(c40)::bigint as total from 'wide.csv' group by c1",
 }, {
-	name: "Parquet: count and sum", tap: "{file: in.parquet}", step: sumPerURLStep,
+	name: "Parquet: count and sum", tap: "{file: in.parquet, columns: [url, bytes]}", step: sumPerURLStep,
 	setup: parquetSetupCommand,
 	sql:   sumPerURLSQL + "'in.parquet' group by url",
 }, {

@@ -11,7 +11,7 @@ import (
 // wideColumns is the number of fields in a line of the benchmark inputs wide.jsonl and wide.csv. These files measure how
 // cheaply weir, and the tools that it is compared with, skip fields that a query does not need. They have fewer lines
 // than the other input files, so that all are about the same size.
-const wideColumns = 60
+const wideColumns = 64
 
 // orderTags are the values from which an order's tags are chosen.
 var orderTags = []string{"new", "gift", "sale", "bulk", "express", "return", "b2b", "app"}

@@ -22,7 +22,7 @@ type webRequest struct {
 
 // generateInputs creates in dir the input files of the benchmarks. It writes the same requests as JSON lines, as an
 // access log and as CSV. It also derives two other kinds of data from them: orders, which are JSON objects with nested
-// arrays, and "wide" lines, which have 60 fields each. Files that already exist are reused.
+// arrays, and "wide" lines, which have 64 fields each. Files that already exist are reused.
 func generateInputs(dir string, numLines int) error {
 	return errors.Join(
 		writeInputFile(filepath.Join(dir, "in.jsonl"), "", numLines, func(w io.Writer, r webRequest) {

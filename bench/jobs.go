@@ -37,8 +37,9 @@ type tool struct {
 	target float64
 }
 
-// weirRunTool runs the job's weir.yaml in one process, and has no target for its wall time.
-var weirRunTool = tool{"weir run", "weir", "weir run weir.yaml", 0}
+// weirRunTool runs the job's weir.yaml in one process, with a data directory as the manual recommends. The directory is
+// removed before each run, along with the result. The tool has no target for its wall time.
+var weirRunTool = tool{"weir run", "weir", "weir run weir.yaml --data-dir out.state", 0}
 
 // pipelineFiles returns a value for benchJob.files that holds a weir.yaml with the given graph and roles.
 func pipelineFiles(graph, roles string) map[string]string {
@@ -165,7 +166,7 @@ var generalJobs = []benchJob{{
   in:    {tap: {file: in.jsonl}}
   short: {jq: '`+jqFilter+`'}
   out:   {sink: {file: out}}`),
-	tools: []tool{{"weir up", "weir", "weir up weir.yaml", 0}, {weirRunTool.name, "weir", weirRunTool.command, 3}},
+	tools: []tool{{"weir up", "weir", "weir up weir.yaml --data-dir out.state", 0}, {weirRunTool.name, "weir", weirRunTool.command, 3}},
 }, {
 	name: "JSON to CSV",
 	files: pipelineFiles("in -> flat -> out", `

@@ -156,7 +156,7 @@ func (j benchJob) run(ctx context.Context, dir string, runs int) ([][]resourceUs
 // runOnce measures one run of a tool. Every job leaves its result in the file "out". runOnce returns a digest of that
 // file, a hash and a line count, by which the results of the tools are compared.
 func (j benchJob) runOnce(dir string, t tool) (usage resourceUsage, d resultDigest, err error) {
-	const removeResult = "rm -f out out.* .out.*; "
+	const removeResult = "rm -rf out out.* .out.*; "
 	var start resourceUsage
 	if j.startInput != "" {
 		if start, err = runShell(dir, removeResult+"INPUT="+j.startInput+"; "+t.command); err != nil {
