@@ -7,6 +7,7 @@ package main
 import (
 	"encoding/json"
 	"fmt"
+	"go/version"
 	"os"
 	"os/exec"
 	"path"
@@ -21,17 +22,21 @@ func main() {
 	}
 }
 
-// supportedGo is the release for which the edits are written. Other releases work if all edits fit.
-const supportedGo = "go1.26"
+const (
+	// supportedGo is the release for which the edits are written.
+	supportedGo = "go1.26"
+	// fallbackToolchain is a patch release that the edits are known to fit.
+	fallbackToolchain = supportedGo + ".8"
+)
 
 // build compiles the main package pkg with the edited sources, and writes the program to output.
 func build(pkg, output string) error {
-	goroot, version, err := findToolchain()
+	goroot, release, err := findToolchain()
 	if err != nil {
 		return err
 	}
 	unfit := func(reason any) error {
-		return fmt.Errorf("the edits for %s do not fit %s (%v): set GOTOOLCHAIN=%[1]s.0", supportedGo, version, reason)
+		return fmt.Errorf("the edits for %s do not fit %s (%v): set GOTOOLCHAIN=%s", supportedGo, release, reason, fallbackToolchain)
 	}
 	files, err := editSources(os.DirFS(filepath.Join(goroot, "src")))
 	if err != nil {
@@ -59,14 +64,25 @@ func build(pkg, output string) error {
 	return cmd.Run()
 }
 
-// findToolchain returns the directory and the version of the Go that builds this module.
-func findToolchain() (goroot, version string, err error) {
-	out, err := exec.Command("go", "env", "GOROOT", "GOVERSION").Output()
+// findToolchain returns the directory and the version of the installed Go, if that is a release of supportedGo. Otherwise
+// it has the go command download fallbackToolchain.
+func findToolchain() (goroot, release string, err error) {
+	if goroot, release, err = queryToolchain(); err != nil || version.Lang(release) == supportedGo {
+		return goroot, release, err
+	}
+	return queryToolchain("GOTOOLCHAIN="+fallbackToolchain, "GOROOT=")
+}
+
+// queryToolchain returns the directory and the version of the Go that builds this module, given additional variables.
+func queryToolchain(env ...string) (goroot, release string, err error) {
+	cmd := exec.Command("go", "env", "GOROOT", "GOVERSION")
+	cmd.Env, cmd.Stderr = append(os.Environ(), env...), os.Stderr
+	out, err := cmd.Output()
 	if err != nil {
 		return "", "", fmt.Errorf("go env: %w", err)
 	}
-	goroot, version, _ = strings.Cut(strings.TrimSpace(string(out)), "\n")
-	return goroot, version, nil
+	goroot, release, _ = strings.Cut(strings.TrimSpace(string(out)), "\n")
+	return goroot, release, nil
 }
 
 // writeOverlay fills dir with the edited files, their list overlay.json, and goroot, a link to the toolchain. Go accepts

@@ -23,7 +23,7 @@ func must(t *testing.T, err error) {
 // supportedToolchain returns GOROOT. It skips the test on a Go release for which the edits are not written.
 func supportedToolchain(t *testing.T) string {
 	t.Helper()
-	goroot, installed, err := findToolchain()
+	goroot, installed, err := queryToolchain()
 	must(t, err)
 	if version.Lang(installed) != supportedGo {
 		t.Skipf("the edits are for %s, not %s", supportedGo, installed)
