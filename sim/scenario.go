@@ -434,7 +434,14 @@ func (p *scenarioParser) assignNodeCounts() {
 		p.s.Bare = min(defaultBareNodes, unassigned)
 	}
 	unassigned -= p.s.Bare
-	if unsizedRoles == 0 {
+	if unsizedRoles == 0 && p.bare == 0 {
+		// Every node must have a role, so the surplus goes to the first worker, or else to the last role.
+		i := slices.IndexFunc(p.s.Roles, func(r load.Role) bool { return r.Kind == topology.KindGo })
+		if i < 0 {
+			i = len(p.s.Roles) - 1
+		}
+		p.s.Roles[i].Nodes += unassigned
+	} else if unsizedRoles == 0 {
 		p.s.Bare += unassigned
 	}
 	for i := range p.s.Roles {

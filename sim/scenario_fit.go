@@ -1,6 +1,7 @@
 package sim
 
 import (
+	"fmt"
 	"slices"
 	"strings"
 
@@ -43,6 +44,10 @@ func Fit(text string, shape Shape) string {
 		words := strings.Fields(line)
 		if len(words) == 0 || words[0] == "about" {
 			b.WriteString(line)
+			continue
+		}
+		if len(words) > 1 && words[0] == "bare" && words[1] == "0" { // The scenario wants a leader that carries records.
+			b.WriteString(line + nodesForFailover(shape))
 			continue
 		}
 		// An "omit" step removes a role from the graph.
@@ -89,6 +94,18 @@ func Fit(text string, shape Shape) string {
 		return adaptToRealRoles(b.String(), shape.Real)
 	}
 	return b.String()
+}
+
+// nodesForFailover returns a "nodes" statement if the roles of shape have too few nodes to replace a leader, or else "".
+func nodesForFailover(shape Shape) string {
+	nodes := 0
+	for _, r := range shape.Roles {
+		nodes += max(r.Nodes, 1)
+	}
+	if shape.Nodes > 0 || nodes >= defaultFailureNodes {
+		return ""
+	}
+	return fmt.Sprintf("nodes %d\n", defaultFailureNodes)
 }
 
 // isStructuralOption reports whether an option of a "role" statement makes the role wait for several records. With "mode"

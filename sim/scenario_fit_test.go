@@ -99,3 +99,20 @@ at 9s restart random worker
 		t.Error("the text for its own graph was changed")
 	}
 }
+
+func TestTourLeaderHasRoleInAnyGraph(t *testing.T) {
+	tour, _ := FindBuiltin(DefaultScenario)
+	for _, graph := range []string{"in -> out", "in -> work -> out"} {
+		for _, nodes := range []int{0, 7} {
+			shape := shapeForGraph(t, graph)
+			shape.Nodes = nodes
+			for i := range shape.Roles {
+				shape.Roles[i].Nodes = 1
+			}
+			s := mustParse(t, "tour", Fit(tour, shape), shape)
+			if s.Bare > 0 || len(s.allNames()) < 3 {
+				t.Errorf("%s with --nodes %d: got %v, want at least three nodes, all with a role", graph, nodes, s.allNames())
+			}
+		}
+	}
+}
