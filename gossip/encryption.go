@@ -3,6 +3,7 @@ package gossip
 import (
 	"crypto/aes"
 	"crypto/cipher"
+	"crypto/fips140"
 	"crypto/hkdf"
 	"crypto/rand"
 	"crypto/sha256"
@@ -11,6 +12,8 @@ import (
 	"fmt"
 
 	"golang.org/x/crypto/chacha20poly1305"
+
+	"weir/internal/failure/exitcode"
 )
 
 const (
@@ -53,6 +56,10 @@ var (
 type packetCipher map[cipherVersion]cipher.AEAD
 
 func newPacketCipher(secret []byte) (packetCipher, error) {
+	if fips140.Enforced() {
+		return nil, exitcode.Errorf(exitcode.Config,
+			"GODEBUG=fips140=only forbids XChaCha20-Poly1305, which encrypts gossip: run weir with GODEBUG=fips140=on, if your policy allows that")
+	}
 	key, err := hkdf.Key(sha256.New, secret, nil, "weir gossip 1", 32)
 	if err != nil {
 		return packetCipher{}, fmt.Errorf("derive the gossip key: %w", err)
