@@ -14,7 +14,9 @@ func TestPlaces(t *testing.T) {
 		simulated           bool
 	}{
 		{"clones", "a@10.0.0.1 a@10.0.0.2", "a/10.0.0.1 a/10.0.0.2", false},
-		{"containers at one address", "a@10.0.0.1 b@10.0.0.1", "a/10.0.0.1 a/10.0.0.1", false},
+		{"containers at one address", "a@203.0.113.1 b@203.0.113.1", "a/203.0.113.1 a/203.0.113.1", false},
+		{"containers at one private address", "@10.0.0.1 @10.0.0.1", "10.0.0.1 10.0.0.1", false},
+		{"two homes", "a@192.168.1.2 b@192.168.1.2", "a/192.168.1.2 b/192.168.1.2", false},
 		{"joined over loopback", "a@127.0.0.1 a@10.0.0.1", "a/10.0.0.1 a/10.0.0.1", false},
 		{"only loopback", "a@127.0.0.1 a@127.0.0.2 b@127.0.0.1", "a a b", false},
 		{"older releases", "@10.0.0.1 a@10.0.0.1 @10.0.0.2", "a/10.0.0.1 a/10.0.0.1 10.0.0.2", false},

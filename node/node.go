@@ -268,7 +268,7 @@ func (n *Node) buildComponents() error {
 	n.Admin = admin.New(admin.Config{
 		// ClusterNow returns the cluster's current name, and Logbook buffers recent log lines for weir logs.
 		Self: n.self, ClusterNow: n.mux.ClusterID, Consensus: n.consensus, Gossip: n.gossip, Peers: n.peers, Runner: n.runner, Letters: n.deadLetters,
-		Budget: n.budget, Logbook: n.cfg.Logbook, Leave: n.requestLeave, Log: n.log,
+		Budget: n.budget, Logbook: n.cfg.Logbook, Leave: n.requestLeave, Log: n.log, NoRelay: n.cfg.NoRelay,
 		Version: Version, DataDir: n.cfg.DataDir, Simulated: n.isSimulated(), Paths: n.mux.Paths, Slack: n.slack.extraWait,
 		// Expects is true if the node was started with --expect N, to create a cluster once N nodes are present. Supervised is true
 		// if weir run or weir up started the node. Those commands manage the secret, so they can be recognized by FixedSecret.

@@ -2,6 +2,7 @@ package node
 
 import (
 	"net"
+	"net/netip"
 	"os"
 	"slices"
 
@@ -21,11 +22,22 @@ func (n *Node) hostName() string {
 	if n.cfg.Hooks != nil {
 		return n.cfg.Hooks.Machine
 	}
-	if n.isSimulated() {
+	if n.isSimulated() || isForwardedPrivateAddr(n.self.Addr) {
 		return ""
 	}
 	name, _ := os.Hostname() // without a name, machines are told apart by address
 	return name
+}
+
+// isForwardedPrivateAddr reports whether addr is a private address that no local interface has. A container with a
+// published port advertises such an address, and its host name is not that of its machine.
+func isForwardedPrivateAddr(addr string) bool {
+	parsed, _ := netip.ParseAddrPort(addr) // The zero value is not private.
+	local, _ := net.InterfaceAddrs()       // Without them, the address alone identifies the machine.
+	return parsed.Addr().IsPrivate() && !slices.ContainsFunc(local, func(a net.Addr) bool {
+		network, ok := a.(*net.IPNet)
+		return ok && network.IP.Equal(parsed.Addr().AsSlice())
+	})
 }
 
 // voterLocations returns the failure domains (zone and machine) of each node, across which the orchestrator spreads

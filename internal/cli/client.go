@@ -30,25 +30,37 @@ func addAddrFlag(flags *pflag.FlagSet, addr *string) {
 // resolveNodeAddr returns the address of the node that should receive a request. That is addr if it is set. Otherwise
 // it is any of the nodes that the current Unix user runs on this machine, provided that they all belong to one cluster.
 func resolveNodeAddr(ctx context.Context, addr string) (string, error) {
+	addr, _, err := resolveLocalCluster(ctx, addr)
+	return addr, err
+}
+
+// resolveLocalCluster is like resolveNodeAddr. If the local nodes share a secret but have different Raft logs, it also
+// returns a line for the user that says so.
+func resolveLocalCluster(ctx context.Context, addr string) (_, warning string, _ error) {
 	if addr != "" {
-		return addr, nil
+		return addr, "", nil
 	}
 	paths, err := api.Sockets() // the Unix sockets of the user's running nodes
 	if len(paths) < 2 || err != nil {
-		return soleNodeAddr(paths, err)
+		addr, err = soleNodeAddr(paths, err)
+		return addr, "", err
 	}
-	cluster := ""
+	var chosen api.Status
 	for _, path := range paths {
 		st, err := api.Get(ctx, "unix:"+path)
 		switch {
 		case err != nil: // The node is starting or stopping, so skip it.
-		case cluster == "":
-			addr, cluster = "unix:"+path, st.Cluster
-		case st.Cluster != cluster:
-			return soleNodeAddr(paths, nil)
+		case chosen.Cluster == "":
+			addr, chosen = "unix:"+path, st
+		case st.Cluster != chosen.Cluster:
+			addr, err = soleNodeAddr(paths, nil)
+			return addr, "", err
+		case st.LogID != chosen.LogID && min(st.LogID, chosen.LogID) > 0:
+			warning = "warning: your nodes on this machine are in two clusters with one secret; --addr unix:" + path + " shows the other. " +
+				"To unite them, restart the nodes of one with --join, and without their data directories\n"
 		}
 	}
-	return cmp.Or(addr, "unix:"+paths[0]), nil
+	return cmp.Or(addr, "unix:"+paths[0]), warning, nil
 }
 
 // soleNodeAddr returns the address of the user's only node on this machine. socketPaths lists the Unix sockets of the

@@ -16,6 +16,7 @@ import (
 
 	"weir/internal/base/terminal"
 	"weir/node/api"
+	"weir/topology"
 )
 
 // statusHelp explains the columns of "weir status".
@@ -105,7 +106,11 @@ func (cfg *statusConfig) setUpCommand(cmd *cobra.Command) {
 
 // fetchAndFormat fetches the status from a node and formats it as the flags specify.
 func (cfg *statusConfig) fetchAndFormat(ctx context.Context) (string, error) {
-	st, err := fetchStatus(ctx, cfg.Addr)
+	addr, warning, err := resolveLocalCluster(ctx, cfg.Addr)
+	if err != nil {
+		return "", err
+	}
+	st, err := api.Get(ctx, addr)
 	if err != nil {
 		return "", err
 	}
@@ -119,9 +124,10 @@ func (cfg *statusConfig) fetchAndFormat(ctx context.Context) (string, error) {
 		err = writeJSON(b, value, !cfg.Watch) // indented, unless --watch needs each status on one line
 	case cfg.Nodes:
 		cfg.writeNodes(b, st)
-		return strings.TrimPrefix(b.String(), "\n"), nil
+		return strings.TrimPrefix(b.String(), "\n") + warning, nil
 	default:
 		err = cfg.writeStatus(b, st)
+		b.WriteString(warning)
 	}
 	return b.String(), err
 }
@@ -353,19 +359,31 @@ func writeEdges(b *strings.Builder, edges []api.Edge, verbose bool) {
 	}
 }
 
-// writeSlotOwners writes how the slots (hash buckets) of a keyed edge are distributed over the nodes. It writes nothing
-// for an edge without a key.
+// writeSlotOwners writes which nodes receive the records of a keyed edge, and how many slots (hash buckets) each has. It
+// writes nothing for an edge without a key.
 func writeSlotOwners(b *strings.Builder, e api.Edge) {
 	if e.Key == "" {
 		return
 	}
-	var owners []string
+	var nodes, shares []string
 	for _, node := range slices.Sorted(maps.Keys(e.Slots)) {
-		owners = append(owners, fmt.Sprintf("%s %d", cmp.Or(node, "no node"), e.Slots[node]))
+		if node != "" {
+			nodes, shares = append(nodes, node), append(shares, fmt.Sprintf("%s has %d", node, e.Slots[node]))
+		}
 	}
-	fmt.Fprintf(b, "%s/%s -> %s: by %s, slots: %s", e.Pipeline, e.From, e.To, e.Key, strings.Join(owners, ", "))
+	fmt.Fprintf(b, "%s/%s -> %s: ", e.Pipeline, e.From, e.To)
+	switch kind := topology.KeyKind(e.Key); {
+	case nodes == nil:
+		b.WriteString("no node runs role " + e.To)
+	case kind == topology.KeyFork: // The user has not written this key, nor the next.
+		b.WriteString("merged on " + strings.Join(nodes, ", "))
+	case kind == topology.KeyAll:
+		b.WriteString("put in order on " + strings.Join(nodes, ", "))
+	default:
+		fmt.Fprintf(b, "by %s, hashed into %d slots: %s", e.Key, topology.Slots, strings.Join(shares, ", "))
+	}
 	if e.WaitingSlots > 0 {
-		fmt.Fprintf(b, "; %d wait for their node", e.WaitingSlots)
+		b.WriteString("; some records wait for their node")
 	}
 	if e.NoKeyLines > 0 {
 		fmt.Fprintf(b, "; no key: %s lines", formatCount(e.NoKeyLines))

@@ -224,3 +224,17 @@ func TestLeadershipWithoutAQuorum(t *testing.T) {
 		}
 	}
 }
+
+func TestSlotOwnersInUsersTerms(t *testing.T) {
+	for want, e := range map[string]api.Edge{
+		"no node runs role b":                       {Key: "fork", Slots: map[string]int{"": 256}},
+		"merged on x, y":                            {Key: "fork", Slots: map[string]int{"x": 100, "y": 156}},
+		"by line, hashed into 256 slots: x has 256": {Key: "line", Slots: map[string]int{"x": 256}},
+	} {
+		var b strings.Builder
+		e.Pipeline, e.From, e.To = "p", "a", "b"
+		if writeSlotOwners(&b, e); b.String() != "p/a -> b: "+want+"\n" {
+			t.Errorf("got %q, want %q", &b, want)
+		}
+	}
+}

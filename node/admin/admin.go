@@ -33,6 +33,7 @@ type Config struct {
 	Cluster   string // name of the cluster
 	Version   string // version of the weir binary
 	DataDir   string // empty if the node has no data directory
+	NoRelay   bool   // the node forwards no packets for other nodes
 	Simulated bool   // the node runs in a simulation, so the host's CPU stats do not describe it
 	// Expects is set if the node was started with --expect N. Such a node waits until N nodes are present, and then creates a
 	// cluster with them.

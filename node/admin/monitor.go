@@ -104,6 +104,7 @@ func (m *monitor) localReport() report.Node {
 		Held: m.cfg.Budget.Held(), Memory: m.cfg.Budget.Max(),
 		Server: raft.Server(), Index: raft.State().Index, Heard: raft.Age(), Quorum: raft.Quorum(), Recovers: m.recovering.Load(),
 		Dead: m.cfg.Letters.Counts(), Paths: m.cfg.Paths(), Hash: raft.State().Hash(), LogWrite: raft.WriteTime(),
+		NoRelay: m.cfg.NoRelay,
 	}
 	if !exact.Enabled { // In weir-sim, these figures would make the sizes of packets differ between runs.
 		r.PID, r.CPU, r.RSS = os.Getpid(), platform.CPUTime().Seconds(), platform.ResidentBytes()
@@ -117,8 +118,9 @@ func (m *monitor) clusterStatus(ctx context.Context) (api.Status, error) {
 	s := m.cfg.Consensus.State()
 	survey := m.mergeHistory(s, m.fetchReports(ctx, allNodes(s), reportRequest{Lag: true}))
 	st := survey.Status(s, m.cfg.Self.ID, m.cfg.Gossip.Members(), m.cfg.Consensus.Quorum())
-	st.Cluster, st.Rules = m.cfg.clusterName(), s.Rules                                  // Rules is the feature version
-	addLocationsAndRisks(&st, s, gossip.Places(m.cfg.Gossip.Members(), m.cfg.Simulated)) // Places: each node's machine and zone
+	st.Cluster, st.Rules = m.cfg.clusterName(), s.Rules                                               // Rules is the feature version
+	addLocationsAndRisks(&st, s, gossip.Places(m.cfg.Gossip.Members(), m.cfg.Simulated), survey.Last) // Places: each node's machine and zone
+	st.LogID = s.LogID
 	st.Risks = append(st.Risks, voterPathRisks(s.Voters, survey)...)
 	// The quorum may be that of a successor which s does not show yet, as after this node was frozen.
 	if st.Quorum && s.Leader == m.cfg.Self.ID && !m.cfg.Consensus.ConfirmedLeader() {

@@ -18,7 +18,7 @@ import (
 //
 // A command such as `weir run --join` adds a temporary node to the cluster, which has the tag topology.TagCaller. Such a
 // node is no risk and is ignored, because its pipeline is meant to end when the command does.
-func addLocationsAndRisks(st *api.Status, s *consensus.State, locations map[topology.NodeID]topology.Place) {
+func addLocationsAndRisks(st *api.Status, s *consensus.State, locations map[topology.NodeID]topology.Place, paths pathTable) {
 	var live []topology.Node
 	zones := make(map[string]bool)
 	machines := make(map[string]bool)
@@ -35,7 +35,7 @@ func addLocationsAndRisks(st *api.Status, s *consensus.State, locations map[topo
 	}
 	addIfRisky := func(risk api.Risk, wouldFail func(topology.NodeID) bool) {
 		risk.Quorum = losesQuorum(st, wouldFail)
-		risk.Roles = stoppedRoles(s, live, wouldFail)
+		risk.Roles = stoppedRoles(s, live, paths, wouldFail)
 		if risk.Quorum || len(risk.Roles) > 0 {
 			st.Risks = append(st.Risks, risk)
 		}
@@ -66,20 +66,45 @@ func losesQuorum(st *api.Status, wouldFail func(topology.NodeID) bool) bool {
 	return len(st.VotersThere) >= majority && len(remaining) < majority
 }
 
-// stoppedRoles returns the roles, as "pipeline/role", that would stop because wouldFail selects all nodes that serve them.
-// It leaves out a tap with r.Put set. Such a tap gets its records from the command `weir put`, and any node can accept
-// them.
-func stoppedRoles(s *consensus.State, nodes []topology.Node, wouldFail func(topology.NodeID) bool) (roles []string) {
+// stoppedRoles returns the roles, as "pipeline/role", that would stop without the nodes that wouldFail selects. Those are
+// all nodes of the role, or all relays that can connect it to an upstream role. A tap with r.Put set is left out, since
+// any node can accept its records from `weir put`.
+func stoppedRoles(s *consensus.State, nodes []topology.Node, paths pathTable, wouldFail func(topology.NodeID) bool) (roles []string) {
+	survivors := slices.DeleteFunc(slices.Clone(nodes), func(n topology.Node) bool { return wouldFail(n.ID) })
 	for _, p := range s.Pipelines {
+		serving := func(among []topology.Node, role string) []topology.Node {
+			return slices.DeleteFunc(slices.Clone(among), func(n topology.Node) bool { return !p.ServedBy(n, role) })
+		}
+		losesLastRelay := func(e topology.Edge) bool {
+			from, to := serving(survivors, e.From), serving(survivors, e.To)
+			return !paths.connectsAny(from, to, survivors) && paths.connectsAny(from, to, nodes)
+		}
 		for _, r := range p.Roles {
-			serves := func(n topology.Node) bool { return p.ServedBy(n, r.Name) }
-			survives := func(n topology.Node) bool { return serves(n) && !wouldFail(n.ID) }
-			if !r.Put && slices.ContainsFunc(nodes, serves) && !slices.ContainsFunc(nodes, survives) {
+			losesLastNode := len(serving(survivors, r.Name)) == 0 && len(serving(nodes, r.Name)) > 0
+			if !r.Put && losesLastNode || slices.ContainsFunc(p.Graph.In(r.Name), losesLastRelay) {
 				roles = append(roles, p.Name+"/"+r.Name)
 			}
 		}
 	}
 	return roles
+}
+
+// A pathTable holds the reports of the nodes, for the network paths in them.
+type pathTable map[topology.NodeID]report.Node
+
+// isDirect reports whether two nodes reach each other without a relay, as far as either knows.
+func (t pathTable) isDirect(a, b topology.NodeID) bool {
+	toB, toA := t[a].Paths[b], t[b].Paths[a]
+	return cmp.Or(toB.Relay, toA.Relay) == "" && !toB.Missing && !toA.Missing
+}
+
+// connectsAny reports whether a node of from reaches a node of to, directly or through one of relays.
+func (t pathTable) connectsAny(from, to, relays []topology.Node) bool {
+	reachesAny := func(a topology.Node, peers []topology.Node) bool {
+		return slices.ContainsFunc(peers, func(b topology.Node) bool { return t.isDirect(a.ID, b.ID) })
+	}
+	canRelay := func(n topology.Node) bool { return !t[n.ID].NoRelay && reachesAny(n, from) && reachesAny(n, to) }
+	return slices.ContainsFunc(from, func(n topology.Node) bool { return reachesAny(n, to) }) || slices.ContainsFunc(relays, canRelay)
 }
 
 // voterPathRisks returns a risk for each pair of responsive voters that has no direct network path.

@@ -7,6 +7,7 @@ import (
 
 	"weir/consensus"
 	"weir/node/api"
+	"weir/node/report"
 	"weir/topology"
 )
 
@@ -40,8 +41,31 @@ func TestSinglePointsOfFailure(t *testing.T) {
 			}
 			st.Nodes = append(st.Nodes, n)
 		}
-		if addLocationsAndRisks(&st, s, locations); !reflect.DeepEqual(st.Risks, c.want) {
+		if addLocationsAndRisks(&st, s, locations, nil); !reflect.DeepEqual(st.Risks, c.want) {
 			t.Errorf("%s: %+v, want %+v", c.name, st.Risks, c.want)
+		}
+	}
+}
+
+// Nodes a and b reach each other only through hub. The test loses hub, and varies what the node spare can do.
+func TestOnlyRelayIsRisk(t *testing.T) {
+	nodes := []topology.Node{{ID: "a", Roles: []string{"p/in"}}, {ID: "b", Roles: []string{"p/out"}}, {ID: "hub"}, {ID: "spare"}}
+	s := &consensus.State{Pipelines: []consensus.Pipeline{{Pipeline: topology.Pipeline{
+		Name: "p", Roles: []topology.Role{{Name: "in"}, {Name: "out"}}, Graph: topology.Graph{Edges: []topology.Edge{{From: "in", To: "out"}}},
+	}}}}
+	relayedToB := report.Node{Paths: map[topology.NodeID]report.Path{"b": {Relay: "hub"}}}
+	for _, c := range []struct {
+		name  string
+		spare report.Node
+		want  []string
+	}{
+		{"can relay too", report.Node{}, nil},
+		{"has opted out", report.Node{NoRelay: true}, []string{"p/out"}},
+		{"needs the relay itself", relayedToB, []string{"p/out"}},
+	} {
+		got := stoppedRoles(s, nodes, pathTable{"a": relayedToB, "spare": c.spare}, func(id topology.NodeID) bool { return id == "hub" })
+		if !reflect.DeepEqual(got, c.want) {
+			t.Errorf("spare %s: got %v, want %v", c.name, got, c.want)
 		}
 	}
 }

@@ -59,7 +59,8 @@ type Node struct {
 	IdleCodes map[string]reasoncode.Code `json:"idle_codes,omitempty"`
 	IdleRuns  map[string]uint64          `json:"idle_runs,omitempty"`
 
-	Paths map[topology.NodeID]Path `json:"paths,omitempty"` // network stats for each peer that it has links to
+	Paths   map[topology.NodeID]Path `json:"paths,omitempty"`    // network stats for each peer that it has links to
+	NoRelay bool                     `json:"no_relay,omitempty"` // the node forwards no packets for other nodes
 }
 
 // IdleCode classifies the reason why "pipeline/role" does not run on the node. It returns "" if there is none.
