@@ -31,6 +31,8 @@ const (
 	maxListLimit = 1000
 	// maxReasonWidth is how many characters of a job's failure reason a table row shows.
 	maxReasonWidth = 60
+	// maxExcerptWidth is how many characters of a dead letter's record a table row shows.
+	maxExcerptWidth = 40
 	// minShortIDLen is how many characters of a dead letter's ID a table row shows, unless more are needed to be unique.
 	minShortIDLen = 8
 )
@@ -274,11 +276,12 @@ func formatDeadLetterList(list api.Letters, forTerminal bool) string {
 	if forTerminal {
 		reasonWidth = maxCauseWidth
 	}
-	t := terminal.NewTable("ID", "TIME", "ROLE", ">TRIES", ">BYTES", "STORED ON", "REASON") // ">" right-aligns a column.
+	t := terminal.NewTable("ID", "TIME", "ROLE", ">TRIES", ">BYTES", "STORED ON", "RECORD", "REASON") // ">" right-aligns a column.
 	for _, l := range list.Letters {
 		// l.Of() names the role that the dead letter belongs to, as PIPELINE/ROLE. l.Keeper is the node that stores it.
 		t.AddRow(uniqueIDPrefix(l.ID, list.Letters), formatUnixMilli(l.TimeMS), l.Of(), strconv.Itoa(l.Attempts), formatCount(uint64(l.Bytes)),
-			formatStoringNode(l.Keeper), formatFilePrefix(l)+truncateToLine(deadreason.Split(l.Reason).String(), reasonWidth))
+			formatStoringNode(l.Keeper), cmp.Or(truncateToLine(l.Excerpt, maxExcerptWidth), "-"),
+			formatFilePrefix(l)+truncateToLine(deadreason.Split(l.Reason).String(), reasonWidth))
 	}
 	noun := "dead letters"
 	if len(list.Silent) > 0 {

@@ -45,7 +45,8 @@ type Letter struct {
 	Record   string            `json:"record"`           // the record's ID
 	Key      string            `json:"key,omitempty"`
 	Header   map[string]string `json:"header,omitempty"`
-	Bytes    int               `json:"bytes"` // size of the record's body
+	Bytes    int               `json:"bytes"`             // size of the record's body
+	Excerpt  string            `json:"excerpt,omitempty"` // the start of the body; set only in lists
 
 	// Fork is the name of the fork, for a record that failed between a fork and its merge.
 	Fork string `json:"fork,omitempty"`

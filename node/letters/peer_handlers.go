@@ -59,6 +59,7 @@ func (ls *Letters) handleList(ctx context.Context, f dead.Filter) (resp listResp
 	resp.Letters, resp.More, err = ls.Store.List(f)
 	for i := range resp.Letters {
 		resp.Letters[i].Keeper = string(ls.Self) // the node that stores it
+		resp.Letters[i].Excerpt = ls.Store.Excerpt(resp.Letters[i].ID)
 	}
 	return resp, err
 }

@@ -132,6 +132,9 @@ func (dl *DeadLetters) List(filter api.Pick) (api.Letters, error) {
 	if excess := len(out.Letters) - filter.Limit; filter.Limit > 0 && excess > 0 {
 		out.Letters, out.More = out.Letters[:filter.Limit], out.More+excess
 	}
+	for i, l := range out.Letters {
+		out.Letters[i].Excerpt = dl.stores[storeOf[l.ID]].Excerpt(l.ID)
+	}
 	return out, nil
 }
 
