@@ -87,7 +87,7 @@ func NewTable(ctx context.Context, deps Config) *Table {
 // decodeBody decodes a JSON request body, which may start with a byte order mark.
 func decodeBody(body []byte, v any) error {
 	if err := json.Unmarshal(jsonl.Trim(body), v); err != nil {
-		return fmt.Errorf("%w%s", err, jsonl.ErrorHint(body))
+		return fmt.Errorf("%w%s", jsonl.DescribeDecodeError(err), jsonl.ErrorHint(body))
 	}
 	return nil
 }

@@ -5,7 +5,6 @@ import (
 	"encoding/json"
 	"errors"
 	"strconv"
-	"strings"
 	"unicode/utf8"
 
 	"weir/internal/base/fieldpath"
@@ -74,7 +73,7 @@ func decodeFrameResponse(text []byte) (*frameResponse, error) {
 	dec := json.NewDecoder(bytes.NewReader(text))
 	dec.DisallowUnknownFields()
 	if err := dec.Decode(&resp); err != nil {
-		return nil, errors.New(strings.TrimPrefix(err.Error(), "json: "))
+		return nil, jsonl.DescribeDecodeError(err)
 	}
 	// encoding/json tolerates duplicate keys, keys in the wrong case and unpaired surrogates, so check for those separately. The
 	// check needs an object, whereas Decode also accepts the text "null".

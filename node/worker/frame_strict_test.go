@@ -22,8 +22,9 @@ func TestFrameResponsesAreExactOrRejected(t *testing.T) {
 		{`{"id":1,"body":"a","header":{"a":"1","a":"2"}}`, "", `the key "a" is duplicated`},
 		{`{"id":1,"body":"a","header":{"id":"1","A":"2","a":"}{"}}`, "a", ""},
 		{`{"id":9007199254740993,"body":"a"}`, "a", ""},
-		{`{"id":1.5}`, "", "cannot unmarshal number 1.5"},
-		{`{"id":18446744073709551616}`, "", "cannot unmarshal number 18446744073709551616"},
+		{`{"id":1.5}`, "", "id has a JSON number 1.5 where an integer"},
+		{`{"id":1,"body":{}}`, "", "body has a JSON object where a string is expected"},
+		{`{"id":18446744073709551616}`, "", "id has a JSON number 18446744073709551616"},
 	} {
 		a, err := parseFrameResponse([]byte(tc.text))
 		if !strings.Contains(errText(err), tc.err) || (err == nil) != (tc.err == "") {
