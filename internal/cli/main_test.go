@@ -87,6 +87,7 @@ func TestMain(m *testing.M) {
 type testSuite struct{ *testing.M }
 
 func (m testSuite) Run() int {
+	tier.UseShortTempDir()
 	dir, err := os.MkdirTemp("", "weir-run") // Socket paths must be short.
 	if err != nil {
 		panic(err)

@@ -21,7 +21,10 @@ import (
 	"weir/internal/tier"
 )
 
-func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
+func TestMain(m *testing.M) {
+	tier.UseShortTempDir()
+	goleak.VerifyTestMain(m)
+}
 
 // fixedSource is a Source that always returns the same result.
 type fixedSource struct {

@@ -77,8 +77,8 @@ func TestFrameExamples(t *testing.T) {
 
 // The test covers the request that a program reads, and every field of a response.
 func TestFrameEnvelope(t *testing.T) {
-	s, ctx := startFrame(t, Config{Sh: `read -r line; printf '{"id":1,"body64":"%s"}\n{"id":1,"done":true}\n' $(printf %s "$line" | base64 -w0); ` +
-		`read -r line; printf '{"id":2,"body64":"%s"}\n' $(printf %s "$line" | base64 -w0); ` +
+	s, ctx := startFrame(t, Config{Sh: `read -r line; printf '{"id":1,"body64":"%s"}\n{"id":1,"done":true}\n' $(printf %s "$line" | base64 | tr -d '\n'); ` +
+		`read -r line; printf '{"id":2,"body64":"%s"}\n' $(printf %s "$line" | base64 | tr -d '\n'); ` +
 		`echo '{"id":2,"body":"","key":"k2","header":{"h":"2"},"port":"p"}'; echo '{"id":2}'; echo '{"id":2,"body":"x","done":true}'; cat >/dev/null`})
 	rs := makeRecords("a\n\"b\u2028<", "\xff\x00")
 	rs[1].Attempt, rs[1].Key, rs[1].Header = 2, []byte("k"), map[string]string{"h": "1", "path": "\xff"}
@@ -104,7 +104,7 @@ x k  map[h:1 path:\xff]
 
 // A program that merges receives parts instead of a body.
 func TestFrameParts(t *testing.T) {
-	s, ctx := startFrame(t, Config{Sh: `read -r line; printf '{"id":1,"body64":"%s","done":true}\n' $(printf %s "$line" | base64 -w0); cat >/dev/null`})
+	s, ctx := startFrame(t, Config{Sh: `read -r line; printf '{"id":1,"body64":"%s","done":true}\n' $(printf %s "$line" | base64 | tr -d '\n'); cat >/dev/null`})
 	part := func(role, body string) stream.Record {
 		return stream.Record{From: role, Out: stream.Out{Body: []byte(body)}}
 	}
