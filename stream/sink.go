@@ -332,7 +332,10 @@ func (h *SinkHandler) countPartialWrite(r *Record, rejectedLines uint64, rejecte
 	total := r.lineCount()
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	h.stats.Lines += total - min(rejectedLines, total)
+	if total > rejectedLines {
+		h.stats.Records++
+		h.stats.Lines += total - rejectedLines
+	}
 	h.bytesWritten += uint64(max(len(r.Body)+1-rejectedBytes, 0))
 }
 

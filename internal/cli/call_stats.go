@@ -15,6 +15,9 @@ func formatCallStats(roles []api.RoleCalls) string {
 	var b strings.Builder
 	for _, c := range roles {
 		fmt.Fprintf(&b, "  calls  %s: %s made, %s repeated, %s remembered\n", c.Role, formatCount(c.Made), formatRepeatedCalls(c), formatCount(c.Remembered))
+		if c.RepeatedAtMost {
+			b.WriteString("         records were sent again: a lost node's last calls are not in the first count, and all its unfinished lines are in the second\n")
+		}
 	}
 	return b.String()
 }

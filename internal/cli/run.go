@@ -108,7 +108,7 @@ func isRegularFile(w io.Writer) bool {
 func (r *pipelineRunner) run(ctx context.Context, remote remoteFlags) error {
 	startedAt := time.Now()
 	// The pipeline file may be a Unix pipe. r.Set has the variables from --set, and r.con is the console for messages.
-	f, err := loadPipelineFromPath(r.File, r.Set, r.con.Out)
+	f, err := loadPipelineFromPath(r.File, r.Set, &r.notices)
 	if err != nil {
 		return err
 	}
@@ -132,7 +132,7 @@ func (r *pipelineRunner) run(ctx context.Context, remote remoteFlags) error {
 		}
 	}
 	cfg := session.Config{Plan: plan.New(f, mode), Name: f.Pipeline.Name, Nodes: []plan.LocalNode{local}, Began: startedAt}
-	if err := reportProblems(r.con.Out, cfg.Plan.ResumeProblems()); err != nil {
+	if err := reportProblems(&r.notices, cfg.Plan.ResumeProblems()); err != nil {
 		return err
 	}
 	return r.withSession(cfg, func(s *session.Session) error {

@@ -70,6 +70,7 @@ type pipelineRunner struct {
 
 	stdout   io.Writer
 	con      *terminal.Console // the console, which displays messages and the progress line; con.Out is stderr
+	notices  noticeWriter      // writes to con, unless the run is to be silent
 	watchdog session.Watchdog  // enforces --timeout, and holds the open session
 	meter    progressMeter     // computes the progress line
 }
@@ -118,7 +119,12 @@ func (r *pipelineRunner) runWithTimeout(cmd *cobra.Command, file string, fn func
 		return err
 	}
 	r.File, r.stdout, r.con = file, cmd.OutOrStdout(), terminal.NewConsole(cmd.ErrOrStderr())
-	return r.watchdog.Guard(cmd.Context(), fn, r.exitOnTimeout)
+	r.notices = noticeWriter{out: r.con, isHolding: r.LogLevel >= slog.LevelError}
+	err := r.watchdog.Guard(cmd.Context(), fn, r.exitOnTimeout)
+	if err != nil {
+		r.notices.release()
+	}
+	return err
 }
 
 func checkTimeout(timeout time.Duration) error {
@@ -139,6 +145,7 @@ func (r *pipelineRunner) exitOnTimeout(ctx context.Context, err error, elapsed t
 			r.con.SetProgress("")
 			defer r.cleanUpForExit()
 		}
+		r.notices.release()
 		printFailure(r.con.Out, exitcode.TimedOut, terminal.Sanitize(err.Error()))
 		if s != nil && r.JSON {
 			ctx, cancel := context.WithTimeout(ctx, timeoutReportGrace/2)
@@ -255,6 +262,7 @@ func (r *pipelineRunner) runSubmittedJob(ctx context.Context) error {
 func (r *pipelineRunner) printJobResult(job api.Job) error {
 	r.con.SetProgress("")
 	if job.Partial {
+		r.notices.release()
 		r.Notify(formatPartialResult(job))
 	}
 	_, err := fmt.Fprintf(r.stdout, "%s\n", job.Result)
@@ -262,7 +270,7 @@ func (r *pipelineRunner) printJobResult(job api.Job) error {
 }
 
 // Notify prints a message above the progress line.
-func (r *pipelineRunner) Notify(msg string) { r.con.PrintLine("weir: " + msg) }
+func (r *pipelineRunner) Notify(msg string) { fmt.Fprintln(&r.notices, "weir: "+msg) }
 
 // Progress updates the progress display from a new status.
 func (r *pipelineRunner) Progress(st api.Status, p api.Pipeline, nodes int, elapsed time.Duration) {
@@ -278,6 +286,9 @@ func (r *pipelineRunner) Progress(st api.Status, p api.Pipeline, nodes int, elap
 // --kill-orchestrator has killed, if any.
 func (r *pipelineRunner) Summary(stats session.RunStats, st api.Status, kill supervisor.LeaderKill) error {
 	r.con.SetProgress("")
+	if hasIncompleteResult(stats) {
+		r.notices.release()
+	}
 	switch s := r.watchdog.Session(); {
 	case r.JSON:
 		if err := json.NewEncoder(r.stdout).Encode(stats); err != nil {
@@ -286,12 +297,12 @@ func (r *pipelineRunner) Summary(stats session.RunStats, st api.Status, kill sup
 	case r.Submit != "", stats.State != "finished" && stats.LinesOut == 0: // The result or the error is all that matters.
 	case r.quiet && stats.DeadLetters == 0 && stats.Replayed == nil:
 	default:
-		writeRunSummary(r.con.Out, stats, st, kill, r)
-		writePendingWork(r.con.Out, s.Plan, findPipeline(st, stats.Pipeline))
-		writeOutputPaths(r.con.Out, s.Plan.File(), s.Nodes)
+		writeRunSummary(&r.notices, stats, st, kill, r)
+		writePendingWork(&r.notices, s.Plan, findPipeline(st, stats.Pipeline))
+		writeOutputPaths(&r.notices, s.Plan.File(), s.Nodes)
 	}
-	warnUnhealthyNodes(r.con.Out, stats.Sick)
-	warnMissingFields(r.con.Out, stats.Missing)
+	warnUnhealthyNodes(&r.notices, stats.Sick)
+	warnMissingFields(&r.notices, stats.Missing)
 	writeNondeterminismWarning(r.con.Out, "weir: warning: ", stats.Nondeterministic)
 	writeSkippedInput(r.con.Out, "weir: warning: ", findPipeline(st, stats.Pipeline))
 	return nil

@@ -32,6 +32,7 @@ var (
 	gateScripts = []string{
 		"bench", "edit-from-start-once", "edit-remedies-flight", "edit-start", "edit-totals", "files_large", "http", "join", "judge", "lake", "merge_replay",
 		"fail_on_dead", "files_table", "idempotent", "line_audit", "remember", "run_dry", "slow_lines", "test", "verbs",
+		"csv_columns", "quiet",
 	}
 )
 

@@ -66,7 +66,7 @@ func (r *pipelineRunner) up(ctx context.Context) error {
 	case isReadOnce(r.File): // for example, a Unix pipe or /dev/stdin
 		return exitcode.Errorf(exitcode.Usage, "%s can be read only once, but each node reads the pipeline file: write it to a file", r.File)
 	}
-	f, err := loadForRun(r.File, r.Set, r.con.Out) // r.Set holds the variables given with --set
+	f, err := loadForRun(r.File, r.Set, &r.notices) // r.Set holds the variables given with --set
 	if err != nil {
 		return err
 	}

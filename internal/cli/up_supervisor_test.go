@@ -70,6 +70,7 @@ func newFakeUpRun(t *testing.T, killAfter time.Duration, script fakeNodeConfig) 
 	r := up.runner
 	r.File, r.Voters, r.KillAfter, r.JSON = "p.yaml", 3, killAfter, true
 	r.stdout, r.con = &up.stdout, terminal.NewConsole(stderr)
+	r.notices.out = r.con
 	up.Config = r.supervisorConfig(exe)
 	return up, stderr
 }
