@@ -71,6 +71,14 @@ func TestIntroPagesShell(t *testing.T) {
 	}
 }
 
+func TestReadmeShowsItsPipelineFile(t *testing.T) {
+	file, err := os.ReadFile(filepath.Join(repoRoot, "examples/gosrc/top.yaml"))
+	_, settings, found := strings.Cut(string(file), "\npipeline:")
+	if !found || !strings.Contains(readDocPages(t)["README.md"], "pipeline:"+settings+"```") {
+		t.Errorf("the README does not show the settings of top.yaml (%v):%s", err, settings)
+	}
+}
+
 // TestReadmeEndsWithoutNodes runs the README's blocks with a weir that always fails. As in an interactive shell, the
 // commands after a failed one still run. No loop may wait forever, and the user must see the nodes' error.
 func TestReadmeEndsWithoutNodes(t *testing.T) {
@@ -227,8 +235,7 @@ func (e docsEnv) runSnippets(t *testing.T, shell, atExit string, snippets []snip
 // Spaces are written as \x20, because outputMatches lets a literal space match any number of spaces.
 var varyingOutputs = []*regexp.Regexp{
 	regexp.MustCompile(`\x20[\x20▁-█▲─]*[▁-█▲─]`),
-	regexp.MustCompile(`square\x20+(leads|votes)`),
-	regexp.MustCompile(`leader:\x20worker-\d`),
+	regexp.MustCompile(`square-\d+`),
 	regexp.MustCompile(`\x20[0-4]\x20calls\x20repeated`),
 }
 
@@ -254,8 +261,8 @@ func TestDocsOutputMatching(t *testing.T) {
 		{"a.c\n", "abc\n", false},
 		{"a\n", "", false},
 		{"a, 2 calls repeated\n", "a, 5 calls repeated\n", false},
-		{"new leader: worker-3\n", "new leader: worker-2\n", true},
-		{"new leader: worker-3\n", "new leader: \n", false},
+		{"square-7413 leads\n", "square-20002 leads\n", true},
+		{"square-7413 leads\n", " leads\n", false},
 		{"a  ▁█ ▂\n", "a ▃▃\n", true},
 		{"a  ▁█ ▂\n", "a\n", false},
 	} {

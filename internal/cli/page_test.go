@@ -160,7 +160,7 @@ func TestPageActionsWithToken(t *testing.T) {
 	page.waitForText("header .state", "running")
 
 	c.kill(c.nodes[1:]...)
-	page.waitForText(".banner", "Data still flows")
+	page.waitForText(".banner", "with a standby pause")
 	page.evaluate(`window.confirm = () => true; ""`)
 	page.click("[aria-label='Drain n1']", "Drain")
 	page.waitForText(".said", "--force")

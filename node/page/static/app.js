@@ -31,7 +31,7 @@ function Page() {
       <${Said} />
       ${silent.value && html`<p class="banner" role="alert"><b>This node does not respond.</b> The page retries every second. (${silent.value})</p>`}
       ${st && !st.quorum && html`<p class="banner" role="alert"><b>No quorum:</b> ${st.voters_there.length} of ${st.voters.length} voters are reachable.
-        Data still flows, but nothing can be changed until a majority is back.</p>`}
+        Shared taps with a standby pause, and nothing can be changed until a majority is back.</p>`}
       ${st && html`<${Missing} /><${Pipelines} /><${Jobs} /><${Time} /><div class="columns"><${Nodes} /><${Events} /></div>`}
     </main>`;
 }
