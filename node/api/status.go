@@ -86,6 +86,8 @@ type Node struct {
 	StateHash string `json:"state_hash,omitempty"`
 	Machine   string `json:"machine,omitempty"` // host name and IP address, as far as they are known
 	Zone      string `json:"zone,omitempty"`
+	// ClockOffsetMS is how far the node's clock is ahead of the cluster's median. It is set only beyond a minute.
+	ClockOffsetMS int64 `json:"clock_offset_ms,omitempty"`
 }
 
 // NotRunningCode classifies the reason why "pipeline/role" does not run on the node. It returns "" if there is none.

@@ -44,6 +44,7 @@ type Node struct {
 	Heard    time.Duration `json:"heard"`              // time since its last contact with a leader; negative if there was none
 	Quorum   bool          `json:"quorum,omitempty"`   // the node was in contact with a leader within the last seconds
 	Recovers bool          `json:"recovers,omitempty"` // the node is running a recovery from the loss of the quorum
+	ClockMS  int64         `json:"clock_ms,omitempty"` // its time, in Unix milliseconds; releases before 0.8.0 send none
 
 	LogWrite time.Duration `json:"log_write,omitempty"` // how long a voter takes to write a Raft entry to disk
 	SickDisk api.SickDisk  `json:"sick_disk,omitzero"`  // set if its disk is unhealthy, so that roles may not store their state there
