@@ -50,9 +50,12 @@ func warnUnhealthyNodes(w io.Writer, nodes []api.SickNode) {
 	}
 }
 
-// writeSkippedInput writes a line for each tap role of p that has skipped bad input, totaled over its partitions. It
-// relies on p.Taps being sorted by role.
+// writeSkippedInput writes a line for each tap role of p that has skipped bad input, totaled over its partitions, and
+// for each status with which it has rejected requests. It relies on p.Taps being sorted by role.
 func writeSkippedInput(w io.Writer, prefix string, p api.Pipeline) {
+	for _, r := range p.RejectedRequests {
+		fmt.Fprintf(w, "%s%s/%s: %s\n", prefix, p.Name, r.Role, terminal.Sanitize(r.Text))
+	}
 	var total api.Tap
 	for i, t := range p.Taps {
 		total.SetAside += t.SetAside // SetAside is the number of malformed items that the tap has skipped.

@@ -20,7 +20,7 @@ func (r *Role) callFilterKeys() configkey.Set {
 
 // checkCallFilter rejects a filter that asks where its input came from, which only steps can tell.
 func checkCallFilter(d *configkey.Decoder, n configkey.Node, text string) error {
-	if program, err := jq.Compile(text); err == nil && program.SourceUsage() != (jq.SourceUsage{}) {
+	if program, err := jq.Compile(text); err == nil && (program.SourceUsage().Meta || program.SourceUsage().Filename) {
 		return d.Errorf(n, "body and accept cannot use $meta or input_filename: put the value into the document in a jq step upstream")
 	}
 	return nil

@@ -92,7 +92,7 @@ func (p *Plan) Lint() (problems []Problem) {
 			add(SeverityError, "%s", text)
 		}
 		for _, text := range slices.Concat(p.lintCrossLineCommands(name), r.lintProgram(), p.lintInput(name),
-			p.lintDedupe(name), r.lintIdleTimeout(), p.lintStateBypass(name),
+			p.lintDedupe(name), r.lintIdleTimeout(), p.lintStateBypass(name), p.lintHeaderCase(name),
 			r.lintFileVariables(), r.lintURL(), p.lintWildcardInPath(name), p.lintInferredColumns(name)) {
 			add(SeverityWarning, "%s", text)
 		}

@@ -202,6 +202,8 @@ type Pipeline struct {
 	Taps         []Tap         `json:"taps"`
 	Missing      []Missing     `json:"missing,omitempty"` // fields that most lines lack
 
+	RejectedRequests []RejectedRequests `json:"rejected_requests,omitempty" doc:"requests that HTTP taps have rejected since they started"`
+
 	ReadsFiles bool `json:"reads_files,omitempty" doc:"all taps have records: file, so its records are files"`
 
 	LongestFile *RunningFile `json:"longest_file,omitempty" doc:"the file that has been running longest; absent if no program works on a file"`
@@ -301,3 +303,11 @@ func (f Files) Plus(o Files) Files {
 
 // Read returns the number of files that were read, completely or in part.
 func (f Files) Read() int { return f.New + f.Resumed + f.Replaced }
+
+// RejectedRequests counts the requests that an HTTP tap has rejected with one status.
+type RejectedRequests struct {
+	Role     string `json:"role"`
+	Status   int    `json:"status"`
+	Requests uint64 `json:"requests"`
+	Text     string `json:"text" doc:"the status and the count in words"`
+}

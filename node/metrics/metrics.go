@@ -107,6 +107,7 @@ var (
 	tapLag       = newDesc("tap_lag", "Input that is not acked yet; absent while it cannot be measured.", "node", "pipeline", "role", "unit")
 	tapInput     = newDesc("tap_input", "All input, the acked part included, if it has an end.", "node", "pipeline", "role", "unit")
 	lagFiles     = newDesc("tap_lag_files", "Files or objects that are not acked to their end.", "node", "pipeline", "role")
+	rejected     = newDesc("tap_rejected_total", "Requests that an HTTP tap has rejected.", "node", "pipeline", "role", "status")
 	lagAge       = newDesc("tap_lag_age_seconds", "Time since the lag was measured.", "node", "pipeline", "role")
 	tapFarBehind = newDesc("tap_behind", "1 if the tap is far behind its input.", "node", "pipeline", "role")
 )
@@ -214,6 +215,9 @@ func (out sampleWriter) writeNode(s *consensus.State, n report.Node) {
 	for _, r := range roles {
 		out.writeRole(id, r)
 		out.writeTapLag(id, r)
+		for status, n := range r.RejectedRequests {
+			out.counter(rejected, float64(n), id, r.Pipeline, r.Role, strconv.Itoa(status))
+		}
 		for _, e := range r.Edges {
 			unhealthy[r.Pipeline] = healthreport.Merge(unhealthy[r.Pipeline], e.Sick)
 		}

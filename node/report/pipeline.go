@@ -37,6 +37,7 @@ func (v Survey) Pipeline(s *consensus.State, p consensus.Pipeline, unreachable [
 	}
 	out.ReadsFiles = readsOnlyFiles(p.Pipeline)
 	out.LongestFile = v.longestRunningFile(p.Name)
+	out.RejectedRequests = v.rejectedRequests(p.Name)
 	out.Schedule = Schedule(p)
 	out.Watermarks = v.roleWatermarks(p)
 	out.Calls = v.roleCalls(p.Pipeline)

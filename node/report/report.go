@@ -124,6 +124,9 @@ type Role struct {
 
 	Hung time.Duration `json:"hung,omitempty"` // sink: duration of the current write, once that reaches 1 s
 
+	// RejectedRequests counts the requests that an HTTP tap has rejected, by status.
+	RejectedRequests map[int]uint64 `json:"rejected_requests,omitempty"`
+
 	// LongestFile is the file on which one of its programs has been working longest, and LongestFileTime for how long.
 	LongestFile     string        `json:"longest_file,omitempty"`
 	LongestFileTime time.Duration `json:"longest_file_time,omitempty"`

@@ -123,6 +123,9 @@ func (rr *roleRunner) report() report.Role {
 	if rr.caps.Idle != nil {
 		out.Idle = rr.caps.Idle()
 	}
+	if server, ok := rr.cfg.Tap.(interface{ RejectedRequests() map[int]uint64 }); ok {
+		out.RejectedRequests = server.RejectedRequests()
+	}
 	if rr.caps.Waits != nil {
 		out.Waits = cmp.Or(out.Waits, rr.caps.Waits())
 	}

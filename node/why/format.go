@@ -58,8 +58,11 @@ func withLongestFile(diagnosis api.Limit, file *api.RunningFile) api.Limit {
 
 // describeKeepingUp returns the text for a pipeline without a bottleneck. It mentions any records that nevertheless do
 // not reach their destination.
-func (p *pipelineLoad) describeKeepingUp() string {
+func (p *pipelineLoad) describeKeepingUp(status api.Pipeline) string {
 	rate, caveats := p.inputRate()
+	if len(status.RejectedRequests) > 0 {
+		return fmt.Sprintf("nothing limits it at the moment (%s).%s", formatRate(rate), caveats)
+	}
 	return fmt.Sprintf("nothing limits it: it keeps up with its input (%s).%s", formatRate(rate), caveats)
 }
 

@@ -106,7 +106,7 @@ func (p *pipelineLoad) findBottleneck(status api.Pipeline) api.Limit {
 		}
 	}
 	return *cmp.Or(p.checkStalled(status), p.checkIdleTap(), p.checkTapLag(status), p.checkJobBacklog(),
-		&api.Limit{Cause: api.CauseNone, Text: p.describeKeepingUp()})
+		&api.Limit{Cause: api.CauseNone, Text: p.describeKeepingUp(status)})
 }
 
 // checkStalled detects a pipeline that is stalled for a reason that no rule has identified. Either its status is

@@ -86,6 +86,9 @@ func Explain(s *consensus.State, samples map[topology.NodeID]Sample, pipelineNam
 		// interpret, voters with slow disks, taps that lag, and waiting jobs.
 		diagnosis := withLags(attributeToSlowVoters(load.withSlowJQHint(load.findBottleneck(status)), s, p, samples), status)
 		diagnosis = withLongestFile(withBacklog(diagnosis, p.Jobs), status.LongestFile)
+		for _, r := range status.RejectedRequests {
+			diagnosis.Text += " Tap " + r.Role + " has " + r.Text + "."
+		}
 		diagnosis.Pipeline = p.Name
 		out.Limits = append(out.Limits, diagnosis)
 		// List the bottleneck first, and then the other roles from the busiest down.

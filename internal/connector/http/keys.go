@@ -30,7 +30,8 @@ func (s *TapSettings) keys() configkey.Set {
 	return configkey.Set{
 		"listen": configkey.NewType(configkey.TextSchema, readListen).Bind(&s.Listen, configkey.TuningOnly,
 			"The address to listen on, as in ':8080' or '10.0.0.1:8080'."),
-		"path": configkey.Text.WithCheck(checkPath).Bind(&s.Path, configkey.TuningOnly, "The URL path at which the tap accepts requests."),
+		"path": configkey.ExpandedText.WithCheck(checkPath).Bind(&s.Path, configkey.TuningOnly,
+			"The URL path, as in '/hook/${SECRET}'."),
 		"token": configkey.SecretText.WithCheck(checkToken).Bind(&s.Token, configkey.TuningOnly,
 			"The bearer token that each request must have, as in '${TOKEN}'."),
 		"headers": configkey.NewType(configkey.ListOf(configkey.TextSchema), readHeaderNames).Bind(&s.Headers, configkey.ChangesResults,
@@ -109,8 +110,9 @@ func checkAccess(d *configkey.Decoder, n configkey.Node, s *TapSettings) error {
 }
 
 func checkPath(d *configkey.Decoder, n configkey.Node, path string) error {
-	if !strings.HasPrefix(path, "/") || strings.ContainsAny(path, "?# ") {
-		return d.Errorf(n, "path is %q: write it as /in", path)
+	if isValid := strings.HasPrefix(path, "/") && !strings.ContainsAny(path, "?# "); !isValid && !d.IsUnresolved(path) {
+		written, _ := configkey.Scalar(n) // The value of a variable may be a secret.
+		return d.Errorf(n, "path is %q: write it as /in", written)
 	}
 	return nil
 }
@@ -188,6 +190,9 @@ func readHeader(d *configkey.Decoder, n configkey.Node, _ string) (map[string]co
 	err := d.ForEachPair(n, "header", func(name string, keyNode, v configkey.Node) error {
 		if !httpguts.ValidHeaderFieldName(name) {
 			return d.Errorf(keyNode, "%q is not a valid header name", name)
+		}
+		if written, _ := configkey.Scalar(v); strings.Contains(written, "{json:") {
+			return d.Errorf(v, "header %s cannot use {json:FIELD}: put the field in the URL, or send the request from a program", name)
 		}
 		text, err := d.ExpandedText(v, name)
 		if err == nil && strings.ContainsAny(text, "\r\n") {

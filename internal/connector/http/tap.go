@@ -42,8 +42,8 @@ const (
 	// it.
 	maxBufferedBodyBytes = 32 << 20
 	// handoffTimeout is how long a request waits for the pipeline to take its record (tapReader.Next) before the client is
-	// told to retry. The wait is normally much shorter. Even a rejected client thus gets its response within 100 ms.
-	handoffTimeout = 50 * time.Millisecond
+	// told to retry. Some senders never retry, so a burst waits, but for less than their usual timeout of 10 s.
+	handoffTimeout = 8 * time.Second
 	// headerTimeout and bodyTimeout limit how long a client may take to send the header and the body. bodyTimeout also
 	// limits how long it may take to read the response.
 	headerTimeout = 5 * time.Second
@@ -66,9 +66,11 @@ type Listen struct {
 // bodies. The response is sent only once the record is acked:
 //
 //	200 the record is acked: all of its results are durable at their sinks, or are dead letters
-//	429 the record was not accepted within 50 ms, or too many are waiting: retry after Retry-After seconds
+//	429 the record was not accepted within 8 s, or too many are waiting: retry after Retry-After seconds
 //	503 the node is stopping: if the record was accepted, it may or may not be acked
 //	400 401 403 404 405 408 413 415 421 431 the request is invalid: no record was made
+//
+// A GET or HEAD without a body or a query is a health check: it gets a 200, and makes no record.
 //
 // If the client disconnects, its record is still processed. If it repeats a request that got no 200, that makes another
 // record. A request cannot be read again, so the tap cannot resume from a position.
@@ -93,10 +95,12 @@ func newTap(listenCfg Listen, headers []string, cfg text.Config) (stream.Tap, er
 	if err != nil {
 		return nil, &stream.ConfigError{Err: fmt.Errorf("tap http: cert %s with key %s: %w", listenCfg.Cert, listenCfg.Key, err)}
 	}
-	return &httpTap{cfg: cfg, listen: net.JoinHostPort(host, port), path: listenCfg.Path, token: listenCfg.Token, cert: cert, headers: headers}, nil
+	return &httpTap{cfg: cfg, listen: net.JoinHostPort(host, port), path: listenCfg.Path, token: listenCfg.Token, cert: cert, headers: headers,
+		rejections: &rejectionCounter{log: text.Logger(cfg), byStatus: make(map[int]uint64)}}, nil
 }
 
 // httpTap is the stream.Tap of the HTTP connector. It has one partition, whose name is the URL that it listens on.
+// The path may be a secret, so it appears neither there, nor in the log or a response.
 type httpTap struct {
 	// PartitionScope supplies the methods Shared and Replayable. Its zero value says that the input is local to this node and
 	// cannot be read again.
@@ -107,11 +111,12 @@ type httpTap struct {
 	token  string
 	cert   serverauth.Certificate
 
-	headers []string // the names of the request headers to copy into records
+	headers    []string // the names of the request headers to copy into records
+	rejections *rejectionCounter
 }
 
 func (t *httpTap) Partitions(context.Context) ([]string, error) {
-	return []string{"http://" + t.listen + t.path}, nil
+	return []string{"http://" + t.listen + "/"}, nil
 }
 
 // Open starts listening.
@@ -130,7 +135,7 @@ func (t *httpTap) Open(ctx context.Context, partition string, pos stream.Positio
 	if t.cert.PrivateKey != nil {
 		scheme = "https://"
 	}
-	text.Logger(t.cfg).Info("accepting requests", "url", scheme+ln.Addr().String()+t.path)
+	text.Logger(t.cfg).Info("accepting requests", "url", scheme+ln.Addr().String())
 	return t.serve(ln), nil
 }
 
@@ -142,14 +147,13 @@ func (e *portInUseError) ExitCode() int { return 75 }
 // serve handles the requests on ln until the returned reader is closed.
 func (t *httpTap) serve(ln net.Listener) *tapReader {
 	r := &tapReader{
-		path: t.path, token: t.token, allowedHosts: t.allowedHosts(ln),
+		path: t.path, token: t.token, allowedHosts: t.allowedHosts(ln), rejections: t.rejections,
 		// cfg.Origin is set if records should say where they came from.
 		maxRecordBytes: text.MaxRecordBytes(t.cfg), addsOriginHeaders: t.cfg.Origin != nil, headerNames: t.headers,
 		handoff: make(chan *tapRequest), stopped: make(chan struct{}), awaitingAck: make(map[uint64]*tapRequest),
 	}
 	r.server = &http.Server{
-		Handler:           http.NewCrossOriginProtection().Handler(r), // Web pages must not post through a user's browser.
-		ReadHeaderTimeout: headerTimeout, IdleTimeout: idleTimeout, MaxHeaderBytes: maxHeaderBytes,
+		Handler: r, ReadHeaderTimeout: headerTimeout, IdleTimeout: idleTimeout, MaxHeaderBytes: maxHeaderBytes,
 		ErrorLog: slog.NewLogLogger(text.Logger(t.cfg).Handler(), slog.LevelDebug),
 	}
 	r.serving.Go(func() { _ = r.server.Serve(t.cert.WrapListener(netutil.LimitListener(ln, maxConnections))) }) // Close ends it.
@@ -174,8 +178,8 @@ func (t *httpTap) allowedHosts(ln net.Listener) []string {
 // steps:
 //
 //  1. ServeHTTP checks the request and reads its entire body.
-//  2. The handler passes the request to Next over an unbuffered channel. Nothing is queued: if Next is not ready in
-//     time, the client gets a 429.
+//  2. The handler passes the request to Next over an unbuffered channel. Handlers wait in the order of their
+//     arrival. If Next is not ready in time, the client gets a 429.
 //  3. Next returns the record, with the request's number as its position.
 //  4. When the record is acked, Done wakes the handler, which responds with 200.
 type tapReader struct {
@@ -185,6 +189,8 @@ type tapReader struct {
 	headerNames       []string // the request headers to copy into records
 	maxRecordBytes    int
 	addsOriginHeaders bool // Records get headers with the client's address and the path.
+	rejections        *rejectionCounter
+	crossOrigin       http.CrossOriginProtection // keeps web pages from posting through a user's browser
 	server            *http.Server
 	serving           sync.WaitGroup
 	handoff           chan *tapRequest // unbuffered; passes each request from its handler to Next
@@ -266,43 +272,57 @@ func (r *tapReader) ServeHTTP(w http.ResponseWriter, req *http.Request) {
 		r.activeRequests--
 		r.mu.Unlock()
 	}
+	if status == http.StatusTooManyRequests { // A client that is still sending would see a broken connection, and not the status.
+		_, _ = io.CopyN(io.Discard, req.Body, int64(r.maxRecordBytes)+1)
+	}
 	_ = http.NewResponseController(w).SetWriteDeadline(time.Now().Add(bodyTimeout))
-	switch status {
-	case http.StatusOK:
+	if status == http.StatusOK {
 		return // net/http sends 200 by default.
+	}
+	if message != unknownOutcomeMessage {
+		r.rejections.add(status, message)
+	}
+	switch status {
 	case http.StatusTooManyRequests, http.StatusServiceUnavailable:
 		w.Header().Set("Retry-After", "1")
 	case http.StatusUnauthorized:
 		w.Header().Set("Www-Authenticate", serverauth.BearerChallenge)
 		w.Header().Set("Connection", "close") // An unauthenticated client must not occupy a connection.
 	case http.StatusMethodNotAllowed:
-		w.Header().Set("Allow", http.MethodPost)
+		w.Header().Set("Allow", "GET, HEAD, POST")
 	}
 	http.Error(w, message, status)
 }
 
-// admit runs the checks that do not need the body. It returns the status with which to reject the request, or 0 after
+// admit runs the checks that do not need the body. It returns the status with which to respond, or 0 after
 // counting it in activeRequests.
 func (r *tapReader) admit(req *http.Request) (status int, message string) {
+	if err := r.crossOrigin.Check(req); err != nil {
+		return http.StatusForbidden, err.Error()
+	}
 	if r.token != "" && !serverauth.HasToken(req, r.token) {
 		return http.StatusUnauthorized, "the token is missing or wrong: send it as Authorization: Bearer TOKEN"
 	}
+	// A sender that puts its event into a query or the body of a GET must not believe that the event was stored.
+	isHealthCheck := (req.Method == http.MethodGet || req.Method == http.MethodHead) && req.ContentLength == 0 && req.URL.RawQuery == ""
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	switch {
 	case !r.isHostAllowed(req.Host):
-		return http.StatusMisdirectedRequest, fmt.Sprintf("host %q is not this machine: use 127.0.0.1 or localhost, or have "+
-			"the tap listen on an address that has that name", req.Host)
+		return http.StatusMisdirectedRequest, fmt.Sprintf("host %.100q is not this machine: use 127.0.0.1 or localhost; "+
+			"behind a proxy or tunnel, make it send the header Host: localhost", req.Host)
 	case req.URL.Path != r.path:
-		return http.StatusNotFound, "records must be posted to " + r.path
-	case req.Method != http.MethodPost:
+		return http.StatusNotFound, "no tap listens at this path"
+	case req.Method != http.MethodPost && !isHealthCheck:
 		return http.StatusMethodNotAllowed, "records must be sent with POST"
 	case !slices.Contains([]string{"", "identity", "gzip", "x-gzip"}, contentEncoding(req)):
-		return http.StatusUnsupportedMediaType, "the body is encoded as " + contentEncoding(req) + ": send it as it is, or as gzip"
+		return http.StatusUnsupportedMediaType, fmt.Sprintf("the body is encoded as %.100s: send it as it is, or as gzip", contentEncoding(req))
 	case req.ContentLength > int64(r.maxRecordBytes)+1 && !strings.HasSuffix(contentEncoding(req), "gzip"):
 		return http.StatusRequestEntityTooLarge, r.tooLargeMessage()
 	case r.draining:
 		return http.StatusServiceUnavailable, "this node is shutting down"
+	case isHealthCheck:
+		return http.StatusOK, ""
 	case r.activeRequests >= maxActiveRequests:
 		return http.StatusTooManyRequests, "too many requests wait for their acks"
 	}
@@ -378,8 +398,11 @@ func (r *tapReader) handle(req *http.Request) (status int, message string) {
 	case <-r.stopped:
 	}
 	r.removeRequest(request.number)
-	return http.StatusServiceUnavailable, "this node is shutting down after accepting the record: it may or may not be acked"
+	return http.StatusServiceUnavailable, unknownOutcomeMessage
 }
+
+// unknownOutcomeMessage is the only failure that is no rejection, because the pipeline has taken the record.
+const unknownOutcomeMessage = "this node is shutting down after accepting the record: it may or may not be acked"
 
 // readBody reads a body into dst, and reserves its buffer from the memory that all bodies share. The caller must
 // release size bytes, even after a failure. status is 0 on success.

@@ -9,6 +9,7 @@ import (
 	"maps"
 	"net"
 	"net/http"
+	"strconv"
 	"strings"
 	"sync"
 	"testing"
@@ -125,15 +126,15 @@ func TestTapRespondsAfterAck(t *testing.T) {
 	})
 }
 
-// If nothing is calling Next, the client is told to retry within 100 ms.
-func TestTapRejectsQuicklyUnderBackpressure(t *testing.T) {
+// If nothing is calling Next, the client is told to retry before the usual timeout of 10 s.
+func TestTapRejectsInTimeUnderBackpressure(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newTapFixture(t, text.Config{})
 		startedAt := time.Now()
 		if got := <-w.post(t.Context(), strings.NewReader("x")); got != "429 the pipeline is not accepting records right now" {
 			t.Error(got)
 		}
-		if took := time.Since(startedAt); took >= 100*time.Millisecond {
+		if took := time.Since(startedAt); took != 8*time.Second {
 			t.Errorf("after %v", took)
 		}
 		if len(w.r.awaitingAck) != 0 || w.r.activeRequests != 0 || w.r.bufferedBytes != 0 {
@@ -141,6 +142,40 @@ func TestTapRejectsQuicklyUnderBackpressure(t *testing.T) {
 		}
 		_ = w.r.Close()
 	})
+}
+
+// In a burst at a slow pipeline, each request is either taken once or counted as rejected, and memory stays bounded.
+func TestTapQueuesBurst(t *testing.T) {
+	for _, bodyBytes := range []int{10, 50_000} { // The larger bodies exceed maxBufferedBodyBytes together.
+		synctest.Test(t, func(t *testing.T) {
+			w := newTapFixture(t, text.Config{})
+			defer w.r.Close()
+			responses := make([]<-chan string, 1000)
+			for i := range responses {
+				responses[i] = w.post(t.Context(), strings.NewReader(fmt.Sprintf("%*d", bodyBytes, i)))
+			}
+			synctest.Wait()
+			if w.r.bufferedBytes > maxBufferedBodyBytes {
+				t.Errorf("got %d buffered bytes, want at most %d", w.r.bufferedBytes, maxBufferedBodyBytes)
+			}
+			ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+			defer cancel()
+			taken := make(map[string]int)
+			for out, pos, err := w.r.Next(ctx); err == nil; out, pos, err = w.r.Next(ctx) {
+				taken[strings.TrimSpace(string(out.Body))]++
+				time.Sleep(100 * time.Millisecond)
+				w.r.Done(pos, nil)
+			}
+			for i, response := range responses {
+				if got := fmt.Sprintf("%.3s %d", <-response, taken[strconv.Itoa(i)]); got != "200 1" && got != "429 0" {
+					t.Fatalf("request %d: got status and records %s, want 200 1 or 429 0", i, got)
+				}
+			}
+			if counted := int(w.r.rejections.byStatus[429]); len(taken) < 80 || len(taken)+counted != len(responses) {
+				t.Errorf("got %d taken and %d rejected, want at least 80 taken, and 1000 in all", len(taken), counted)
+			}
+		})
+	}
 }
 
 // Both the number of active requests and the memory for their bodies are limited.
@@ -165,8 +200,10 @@ func TestTapRejectsInvalidRequests(t *testing.T) {
 		return fmt.Sprintf("POST %s HTTP/1.1\r\nHost: localhost\r\n%sContent-Length: %d\r\n\r\n%s", path, header, len(body), body)
 	}
 	for _, tc := range []struct{ name, request, want string }{
-		{"other path", post("/other", "", "x"), "404 records must be posted to /in"},
-		{"get", "GET /in HTTP/1.1\r\nHost: localhost\r\n\r\n", "405 records must be sent with POST"},
+		{"other path", post("/other", "", "x"), "404 no tap listens at this path"},
+		{"health check", "GET /in HTTP/1.1\r\nHost: localhost\r\n\r\n", "200"},
+		{"get with a body", strings.Replace(post("/in", "", "x"), "POST", "GET", 1), "405"},
+		{"get with a query", "GET /in?a=1 HTTP/1.1\r\nHost: localhost\r\n\r\n", "405 records must be sent with POST"},
 		{"too large, and says so", post("/in", "", "123456789"), "413 the body is larger than 8 bytes: raise record-max"},
 		{"a newline more is none", post("/in", "", "12345678\n"), "200"},
 		{"too large in chunks", "POST /in HTTP/1.1\r\nHost: localhost\r\nTransfer-Encoding: chunked\r\n\r\na\r\n0123456789\r\n0\r\n\r\n", "413 the body is larger than 8 bytes: raise record-max"},

@@ -156,6 +156,9 @@ func Open(cfg Config) (s *Session, err error) {
 		return nil, err
 	}
 	s.Plan = s.Dir.Plan()
+	if role := s.Plan.RoleFailingOnBadRequest(); role != "" && cfg.DataDir == "" {
+		s.Verb.Notify("warning: the first request that fails in role " + role + " will end this run: add --data-dir to keep it as a dead letter")
+	}
 	s.prevOutputs = s.snapshotOutputs()
 	s.prevDeadLetters = s.countStoredDeadLetters()
 	// A run on a cluster counts as not started until its pipeline is applied there.

@@ -43,6 +43,8 @@ type RunStats struct {
 	Nodes             int              `json:"nodes"`
 	AtLeast           bool             `json:"at_least,omitempty"` // the last request for the status failed, so the counts are lower bounds
 
+	RejectedRequests []api.RejectedRequests `json:"rejected_requests,omitempty"`
+
 	// NextLeader is the node that was elected after --kill-orchestrator had killed the leader.
 	NextLeader string `json:"next_leader,omitempty"`
 
@@ -94,6 +96,7 @@ func StatsFromStatus(st api.Status, pipeline string, kill supervisor.LeaderKill)
 	stats.Nondeterministic = p.Nondeterministic
 	stats.Sick = p.Sick
 	stats.Calls = p.Calls
+	stats.RejectedRequests = p.RejectedRequests
 	for _, t := range p.Taps {
 		stats.Files = stats.Files.Plus(t.Files)
 		stats.SetAside += t.SetAside

@@ -24,13 +24,19 @@ type LineSource interface {
 }
 
 // SourceUsage records whether filters use input_filename and $meta.
-type SourceUsage struct{ Filename, Meta bool }
+type SourceUsage struct {
+	Filename, Meta bool
+	// NamesBesideMeta has, for each filter that uses $meta, its field names and string literals. They include the names of
+	// the headers that it reads, unless it computes them.
+	NamesBesideMeta [][]string
+}
 
 // SourceUsage reports which information the filters of p need from their LineSource.
 func (p *Program) SourceUsage() (u SourceUsage) {
 	for _, f := range p.filters {
 		redefined := false
-		called := false
+		called, usesMeta := false, false
+		var names []string
 		// Search the filter's syntax tree, which is kept in f.fallback for the interpreter.
 		walkSyntax(f.fallback.query, func(node any) {
 			switch node := node.(type) {
@@ -38,9 +44,16 @@ func (p *Program) SourceUsage() (u SourceUsage) {
 				redefined = redefined || node.Name == "input_filename"
 			case *gojq.Func:
 				called = called || node.Name == "input_filename"
-				u.Meta = u.Meta || node.Name == metaFuncName
+				usesMeta = usesMeta || node.Name == metaFuncName
+			case *gojq.Index:
+				names = append(names, node.Name)
+			case *gojq.String:
+				names = append(names, node.Str)
 			}
 		})
+		if usesMeta {
+			u.Meta, u.NamesBesideMeta = true, append(u.NamesBesideMeta, names)
+		}
 		u.Filename = u.Filename || called && !redefined
 	}
 	return u
