@@ -9,6 +9,7 @@ import (
 	"github.com/zeebo/xxh3"
 	"golang.org/x/sync/errgroup"
 
+	"weir/internal/connector"
 	"weir/stream"
 )
 
@@ -48,7 +49,7 @@ func NewPartitionedObjectSink(cfg PartitionedConfig, address string, objects Obj
 	s.target = s // The embedded sink calls this type's stage, publish and close.
 	s.immutableFiles = true
 	if cfg.DataDir != "" {
-		s.manifest.path = filepath.Join(cfg.DataDir, "uploads", fmt.Sprintf("%016x.seen", xxh3.HashString(cfg.QualifiedRole()+" "+address)))
+		s.manifest.path = filepath.Join(cfg.DataDir, connector.PendingUploads.Name, fmt.Sprintf("%016x.seen", xxh3.HashString(cfg.QualifiedRole()+" "+address)))
 	}
 	return s
 }
