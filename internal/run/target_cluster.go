@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io"
 	"slices"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -73,6 +74,8 @@ type Cluster struct {
 	Seeds  []string
 	Secret []byte
 	Hosts  *ssh.Fleet // the hosts started for --on; nil when joining an existing cluster
+	// JoinWait is how long the run waits for the cluster and its leader, if that is longer than joinTimeout.
+	JoinWait time.Duration
 	// PollsHosts is set if the roles keep their warnings out of the hosts' logs, as those of `weir pipe` do.
 	PollsHosts bool
 	// Say is a callback that prints a notice for the user. The run continues afterwards.
@@ -112,6 +115,7 @@ type clusterRun struct {
 }
 
 func (c Cluster) run(ctx context.Context, cfg Config) (err error) {
+	c.JoinWait = max(c.JoinWait, joinTimeout)
 	r := &clusterRun{Cluster: c, cfg: cfg, pipeline: cfg.Pipeline, warningCounts: make(map[topology.NodeID]int)}
 	if cfg.Plan != nil {
 		// Bundle the files that the remote roles need. Pack modifies the pipeline file, so it gets a copy.
@@ -132,7 +136,7 @@ func (c Cluster) run(ctx context.Context, cfg Config) (err error) {
 		nodeCfg.ID, nodeCfg.Machine = node.NewID(topology.FirstPass(nodeCfg.Caller.Pass)), callerdir.NodeName
 		nodeCfg.Tags = append(nodeCfg.Tags, topology.TagKeeps) // TagKeeps makes all nodes send the pipeline's dead letters to this one
 	}
-	nodeCfg.Listen, nodeCfg.Join, nodeCfg.JoinWait, nodeCfg.Secret = ":0", c.Seeds, joinTimeout, c.Secret
+	nodeCfg.Listen, nodeCfg.Join, nodeCfg.JoinWait, nodeCfg.Secret = ":0", c.Seeds, c.JoinWait, c.Secret
 	n, spreads, err := cfg.newNode(1)
 	if err != nil {
 		return err
@@ -163,14 +167,18 @@ func (c Cluster) run(ctx context.Context, cfg Config) (err error) {
 // canceled when the local node exits.
 func (r *clusterRun) joinAndApply(ctx, nodeCtx context.Context) error {
 	self := r.node.ID()
-	for start := time.Now(); ; {
+	for start, reportsWait := time.Now(), r.JoinWait > joinTimeout; ; {
 		v := r.node.View()
 		// Once the roster has this node, it also has all nodes that joined earlier, so the checks below see them.
 		if slices.Contains(v.Roster, self) {
 			break
 		}
-		if v.Leader != "" && !v.Quorum && time.Since(start) > joinTimeout {
+		if v.Leader != "" && !v.Quorum && time.Since(start) > r.JoinWait {
 			return exitcode.Errorf(exitcode.Busy, "there is no leader: weir status on a node of the cluster names the voters that are unreachable")
+		}
+		if reportsWait && time.Since(start) > joinTimeout {
+			reportsWait = false
+			r.Say(fmt.Sprintf("no cluster with a leader responds at %s yet: waiting until the --timeout", strings.Join(r.Seeds, ", ")))
 		}
 		if err := cmp.Or(wait.Sleep(ctx, admissionPollInterval), nodeCtx.Err()); err != nil {
 			return err
@@ -208,7 +216,7 @@ func (r *clusterRun) joinAndApply(ctx, nodeCtx context.Context) error {
 		_, err = r.node.Apply(nodeCtx, api.Revision{Pipeline: r.pipeline})
 		apiErr, rejected := errors.AsType[*api.Error](err)
 		leaderless := rejected && apiErr.Status == api.Unavailable.Status && apiErr.Exit == api.Unavailable.Exit
-		if !leaderless || time.Since(start) > joinTimeout || wait.Sleep(ctx, applyRetryInterval) != nil {
+		if !leaderless || time.Since(start) > r.JoinWait || wait.Sleep(ctx, applyRetryInterval) != nil {
 			return err
 		}
 	}

@@ -12,6 +12,8 @@ import (
 	"syscall"
 	"time"
 
+	"golang.org/x/sys/unix"
+
 	"weir/internal/base/glob"
 	"weir/internal/base/platform"
 )
@@ -30,12 +32,22 @@ const (
 
 // Dir returns the directory in which nodes create the Unix sockets for their API, and in which the CLI discovers the
 // local nodes. It is $XDG_RUNTIME_DIR/weir, or else a per-user directory under the temporary directory. It may not
-// exist yet; Listen creates it.
+// exist yet; Listen creates it. An unusable XDG_RUNTIME_DIR counts as unset, because batch systems pass on that of another
+// machine.
 func Dir() string {
-	if d := os.Getenv("XDG_RUNTIME_DIR"); d != "" {
+	if d := os.Getenv("XDG_RUNTIME_DIR"); d != "" && isWritableOrCreatable(filepath.Join(d, "weir")) {
 		return filepath.Join(d, "weir")
 	}
 	return filepath.Join(os.TempDir(), fmt.Sprintf("weir-%d", os.Getuid()))
+}
+
+// isWritableOrCreatable reports whether this user may write to dir or, if it is missing, to its nearest existing parent.
+func isWritableOrCreatable(dir string) bool {
+	err := unix.Access(dir, unix.W_OK|unix.X_OK)
+	if parent := filepath.Dir(dir); err == unix.ENOENT && parent != dir {
+		return isWritableOrCreatable(parent)
+	}
+	return err == nil
 }
 
 // SocketOf returns the default socket path of the node with the given name. If that path would be too long for a Unix

@@ -32,3 +32,14 @@ func TestSocketOfLongNames(t *testing.T) {
 		}
 	}
 }
+
+func TestUnusableRuntimeDirCountsAsUnset(t *testing.T) {
+	t.Setenv("XDG_RUNTIME_DIR", "")
+	fallback, missing := Dir(), t.TempDir()+"/missing"
+	for runtimeDir, want := range map[string]string{"/dev/null/5001": fallback, missing: missing + "/weir"} {
+		t.Setenv("XDG_RUNTIME_DIR", runtimeDir)
+		if got := Dir(); got != want {
+			t.Errorf("with XDG_RUNTIME_DIR=%s, sockets are in %s, want %s", runtimeDir, got, want)
+		}
+	}
+}

@@ -22,6 +22,7 @@ func (s *Session) RunOnCluster(ctx context.Context, cfg run.Config, target run.C
 	var result supervisor.Outcome
 	// target.Sick is the callback for unhealthy nodes. Omit it, because the summary already lists them.
 	target.Sick = nil
+	target.JoinWait = s.Watchdog.Timeout
 	cfg.Plan, cfg.Node.Socket = s.Plan, s.Socket
 	// Caller is the data directory of the temporary node, in which it stores its tap positions and dead letters.
 	cfg.Node.Caller = s.callerDir
