@@ -151,7 +151,7 @@ func TestLargeFilesUnderFaults(t *testing.T) {
 		run, victim := n.startRun(""), ""
 		// Only the last file makes a download grow beyond 2 MiB.
 		if !eventually(func() bool {
-			downloads, _ := filepath.Glob(n.path("?/cache/weir/ship/work/*/download-*"))
+			downloads, _ := filepath.Glob(n.path("?/cache/weir/hosts/*/ship/work/*/download-*"))
 			for _, path := range downloads {
 				if info, err := os.Stat(path); err == nil && info.Size() > 2<<20 {
 					victim = strings.TrimPrefix(path, n.dir+"/")[:1]
@@ -169,7 +169,7 @@ func TestLargeFilesUnderFaults(t *testing.T) {
 		n := newIsolatedNodes(t, sizes...)
 		n.startWorkers("touch $SHARED/hold", isolatedWorkers...)
 		run := n.startRun("")
-		n.await("test $(wc -l <calls) -ge 9; ls ?/cache/weir/ship/work/*/*/stdout")
+		n.await("test $(wc -l <calls) -ge 9; ls ?/cache/weir/hosts/*/ship/work/*/*/stdout")
 		killAndWait(n.workers["a"])
 		killAndWait(n.workers["b"])
 		n.startWorkers("rm -f $SHARED/hold", "a", "b")

@@ -10,8 +10,10 @@ import (
 	"fmt"
 	"hash"
 	"io"
+	"net/url"
 	"os"
 	"path/filepath"
+	"sync"
 	"syscall"
 
 	"golang.org/x/sys/unix"
@@ -30,15 +32,24 @@ type cacheDir string
 // partialSuffix is appended to the name of a file whose download is incomplete.
 const partialSuffix = ".part"
 
+// hostName stays the same for the life of the process, even if a laptop is renamed by another network.
+var hostName = sync.OnceValues(os.Hostname)
+
 // findAndOpenCache returns the configured cache directory, and creates it if create is set. By default the cache is under
 // the user's cache directory or, if that cannot be used, under the temporary directory. The result is not memoized,
 // because users may delete a cache at any time.
 func (s *Store) findAndOpenCache(create bool) (c cacheDir, err error) {
 	dirs := []string{s.cfg.Dir}
 	if s.cfg.Dir == "" {
-		dirs = []string{filepath.Join(os.TempDir(), fmt.Sprintf("weir-ship-%d", os.Geteuid()))}
+		// Hosts may share these directories without sharing locks, and would then delete each other's files as abandoned.
+		host, err := hostName()
+		if err != nil {
+			return "", fmt.Errorf("name the cache of shipped files: %w", err)
+		}
+		host = url.PathEscape(host)
+		dirs = []string{filepath.Join(os.TempDir(), fmt.Sprintf("weir-ship-%d-%s", os.Geteuid(), host))}
 		if home, err := os.UserCacheDir(); err == nil {
-			dirs = []string{filepath.Join(home, "weir", "ship"), dirs[0]}
+			dirs = []string{filepath.Join(home, "weir", "hosts", host, "ship"), dirs[0]}
 		}
 	}
 	for _, dir := range dirs {

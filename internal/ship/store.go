@@ -24,7 +24,7 @@ const DefaultCacheBytes = 10 << 30
 // Config specifies where a Store caches files, and how it reaches other nodes.
 type Config struct {
 	// Dir is a directory reserved for the cache. Stores in any process of the same user may share it. If it is empty,
-	// the Store uses weir/ship in the user's cache directory, or a per-user directory in os.TempDir if that cannot be
+	// the Store uses weir/hosts/HOST/ship in the user's cache directory, or a directory in os.TempDir if that cannot be
 	// created.
 	Dir      string
 	BytesMax int64                                                    // size limit of the cache; 0 means DefaultCacheBytes
