@@ -19,6 +19,7 @@ import (
 
 	"weir/consensus"
 	"weir/internal/base/atomicfile"
+	"weir/internal/base/filelock"
 	"weir/internal/base/wait"
 	"weir/internal/cluster/callerdir"
 	"weir/node/dead"
@@ -137,7 +138,7 @@ func (d *dataDir) createAndLock() error {
 	if err != nil {
 		return d.diskError("lock it", err)
 	}
-	if err := syscall.Flock(int(f.Fd()), syscall.LOCK_EX|syscall.LOCK_NB); err != nil {
+	if err := filelock.Try(f, "--data-dir"); err != nil {
 		defer f.Close()
 		if errors.Is(err, syscall.EWOULDBLOCK) {
 			pid, _ := io.ReadAll(io.LimitReader(f, 20)) // empty if the holder has only just taken the lock

@@ -17,6 +17,8 @@ import (
 	"syscall"
 
 	"golang.org/x/sys/unix"
+
+	"weir/internal/base/filelock"
 )
 
 // cacheDir is the absolute path of a node's cache of shipped files. The cache has two subdirectories:
@@ -28,6 +30,9 @@ import (
 //
 // Several processes may share a cache, so all of its state is in file names and flock(2) locks. DESIGN.md has the details.
 type cacheDir string
+
+// DirSetting tells users, in an error, what decides where a node has its cache and its scratch files.
+const DirSetting = "the node's --data-dir (without one, XDG_CACHE_HOME)"
 
 // partialSuffix is appended to the name of a file whose download is incomplete.
 const partialSuffix = ".part"
@@ -276,7 +281,7 @@ func tryLockFile(name string, flag int) (*os.File, error) {
 	if err != nil {
 		return nil, err
 	}
-	if err := syscall.Flock(int(f.Fd()), syscall.LOCK_EX|syscall.LOCK_NB); err != nil {
+	if err := filelock.Try(f, DirSetting); err != nil {
 		f.Close()
 		if errors.Is(err, syscall.EWOULDBLOCK) {
 			return nil, errLocked

@@ -11,6 +11,7 @@ import (
 	"path/filepath"
 	"syscall"
 
+	"weir/internal/base/filelock"
 	"weir/internal/cluster/backupfile"
 	"weir/internal/failure/exitcode"
 	"weir/internal/failure/reasoncode"
@@ -67,7 +68,7 @@ func (d *Dir) Lock() error {
 	if err != nil {
 		return exitcode.Errorf(exitcode.Disk, "--data-dir: %w", err)
 	}
-	if err = syscall.Flock(int(f.Fd()), syscall.LOCK_EX|syscall.LOCK_NB); err == nil {
+	if err = filelock.Try(f, "--data-dir"); err == nil {
 		// Every run stores its secret here, so that file shows whether there was an earlier run.
 		_, err = os.Lstat(d.SecretFile())
 		d.pipelineFile, d.Again = f, err == nil

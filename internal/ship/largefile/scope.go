@@ -131,7 +131,8 @@ func (s *Scope) scratchError(err error) error {
 	case err == nil, stream.ExitCode(err) != 0:
 		return err
 	case errors.Is(err, syscall.ENOSPC), errors.Is(err, syscall.EDQUOT):
-		return stream.Retry(0, fmt.Errorf("the disk for the scratch files of node %s is full (%w): free some space there", s.service.cfg.Self, err))
+		return stream.Retry(0, fmt.Errorf("the disk for the scratch files of node %s is full (%w): free some space there, or point %s to a larger disk",
+			s.service.cfg.Self, err, ship.DirSetting))
 	}
 	return stream.Retry(0, fmt.Errorf("node %s cannot use its scratch files: %w", s.service.cfg.Self, err))
 }

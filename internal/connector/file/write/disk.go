@@ -8,6 +8,7 @@ import (
 	"syscall"
 
 	"weir/internal/base/atomicfile"
+	"weir/internal/base/filelock"
 )
 
 // Disk is the part of a file system that a file sink uses. It is normally the operating system's. A simulator can
@@ -87,7 +88,7 @@ func (f osFile) Size() (int64, error) {
 }
 
 func (f osFile) Lock() error {
-	switch err := syscall.Flock(int(f.Fd()), syscall.LOCK_EX|syscall.LOCK_NB); {
+	switch err := filelock.Try(f.File, "the sink's path"); {
 	case errors.Is(err, syscall.EWOULDBLOCK):
 		return &LockedError{Path: f.Name()}
 	case err != nil:
