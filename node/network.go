@@ -31,11 +31,30 @@ const (
 	pathProbeTimeout = 1500 * time.Millisecond
 )
 
+// tunnelPeerPollInterval is how often a node checks whether the peer of a tunnel has connected. It is short beside the
+// seconds that an eviction takes.
+const tunnelPeerPollInterval = 250 * time.Millisecond
+
 // ServeTunnel exchanges packets with peer over stream, such as an ssh session, whenever UDP does not connect the two
 // nodes. The peer must do the same with the other end. If Config.Join lists the peer, seedAddr is that entry.
 // ServeTunnel closes the stream and returns when it fails or ctx is done.
 func (n *Node) ServeTunnel(ctx context.Context, peer topology.NodeID, seedAddr string, stream io.ReadWriteCloser) {
+	var heartbeats sync.WaitGroup
+	defer heartbeats.Wait()
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	heartbeats.Go(func() { n.watchDirectPath(ctx, peer) })
 	n.mux.ServeTunnel(ctx, peer, seedAddr, stream)
+}
+
+// watchDirectPath exchanges heartbeats with a connected peer until ctx is done. If UDP stops working, missed heartbeats close
+// the connections, and the next dial takes the tunnel. QUIC's idle timeout would come only after the peer's eviction.
+func (n *Node) watchDirectPath(ctx context.Context, id topology.NodeID) {
+	for wait.Sleep(ctx, tunnelPeerPollInterval) == nil {
+		if slices.ContainsFunc(n.mux.Peers(), func(p mux.Peer) bool { return p.ID == id }) {
+			_ = n.mux.Beat(ctx, id, n.peerAddr(id)) // Closing the connections is all that a failure requires.
+		}
+	}
 }
 
 // muxDirectory implements mux.Directory.

@@ -161,6 +161,13 @@ var sshCases = map[string]func(l *sshLab){
 		// The shuffle needs a path between the two hosts.
 		l.expectOutput(`seq 100000 | weir mapreduce --on behind,c --key line --map cat --reduce cat | sort -u | wc -l`, "100000\n")
 	},
+	"UDP stops during the run": func(l *sshLab) {
+		cmd, _, stderr := l.startAndBlock("a")
+		l.sh(`ip netns exec $NET-a nft 'add table inet t; add chain inet t in { type filter hook input priority 0; }; add rule inet t in meta l4proto udp drop'
+			rm "$LAB/hold"`)
+		l.expectExit(cmd, stderr, exitcode.OK)
+		l.checkFiles("out", fewFiles)
+	},
 	"hosts do not work": func(l *sshLab) {
 		l.expectOutput(`seq 3 | weir pipe --each 1 --on user@a,down 'sed "s/$/ ${HOME##*/}/"'`, "1 a\n2 a\n3 a\n", "host down ", "Connection refused")
 		l.expectOutput(`seq 100 | weir mapreduce --on a -j 2 --key line --reduce 'wc -l; echo ${HOME##*/}'`, "100\na\n")

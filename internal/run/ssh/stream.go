@@ -4,12 +4,17 @@ import (
 	"bytes"
 	"fmt"
 	"io"
+	"runtime"
+	"slices"
 	"strconv"
 	"strings"
 )
 
 // dataPrefix starts a line that announces binary data. The rest of the line is the number of bytes that follow it.
 const dataPrefix = messagePrefix + "data "
+
+// maxAnnouncementBytes is the size of that line for the largest chunk, with a newline at each end.
+const maxAnnouncementBytes = len("\n" + dataPrefix + "4096\n")
 
 // sessionSplitter separates what one end of an ssh session receives into lines of text and the bytes of the tunnel.
 type sessionSplitter struct {
@@ -54,11 +59,22 @@ type tunnelStream struct {
 	buf []byte
 }
 
-// Write sends the announcement and the data in one call, so that no other goroutine's line comes between them.
+// Write sends b in chunks. Other processes may write to the same pipe, such as a background job of the login shell. So each
+// chunk is one atomic write together with its announcement, which starts by ending any unfinished line.
 func (t *tunnelStream) Write(b []byte) (int, error) {
-	t.buf = append(fmt.Appendf(t.buf[:0], "%s%d\n", dataPrefix, len(b)), b...)
-	if _, err := t.out.Write(t.buf); err != nil {
-		return 0, err
+	for chunk := range slices.Chunk(b, atomicWriteBytes()-maxAnnouncementBytes) {
+		t.buf = append(fmt.Appendf(t.buf[:0], "\n%s%d\n", dataPrefix, len(chunk)), chunk...)
+		if _, err := t.out.Write(t.buf); err != nil {
+			return 0, err
+		}
 	}
 	return len(b), nil
+}
+
+// atomicWriteBytes returns PIPE_BUF, the size up to which a write to a pipe is never mixed with others.
+func atomicWriteBytes() int {
+	if runtime.GOOS == "linux" {
+		return 4096
+	}
+	return 512 // the minimum of POSIX
 }

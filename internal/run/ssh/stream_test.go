@@ -22,8 +22,28 @@ func FuzzSessionSplitter(f *testing.F) {
 		for chunk := range slices.Chunk(session.Bytes(), int(readSize)+1) {
 			_, _ = splitter.Write(chunk)
 		}
+		lines = slices.DeleteFunc(lines, func(line string) bool { return line == "" }) // one precedes each chunk
 		if !bytes.Equal(got.Bytes(), data) || !slices.Equal(lines, []string{"before", "after"}) {
 			t.Errorf("got data %q and lines %q, want %q between two lines", &got, lines, data)
 		}
 	})
+}
+
+// sharedPipe inserts another process's output wherever a pipe allows that.
+type sharedPipe struct{ out io.Writer }
+
+func (p sharedPipe) Write(b []byte) (int, error) {
+	for chunk := range slices.Chunk(b, atomicWriteBytes()) {
+		_, _ = p.out.Write(append([]byte("."), chunk...))
+	}
+	return len(b), nil
+}
+
+func TestTunnelSurvivesForeignOutput(t *testing.T) {
+	data := bytes.Repeat([]byte("packet"), 5000)
+	var got bytes.Buffer
+	_, err := (&tunnelStream{out: sharedPipe{&sessionSplitter{onLine: func(string) {}, data: &got}}}).Write(data)
+	if err != nil || !bytes.Equal(got.Bytes(), data) {
+		t.Errorf("got %d bytes and error %v, want the %d bytes unchanged", got.Len(), err, len(data))
+	}
 }
