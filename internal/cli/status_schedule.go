@@ -6,6 +6,7 @@ import (
 	"strings"
 	"time"
 
+	"weir/internal/base/clockskew"
 	"weir/internal/base/cron"
 	"weir/internal/base/terminal"
 	"weir/node/api"
@@ -34,6 +35,9 @@ func writeSchedule(b *strings.Builder, p api.Pipeline) {
 	}
 	fmt.Fprintf(b, "\n%s: schedule %q, next run %s, last success %s\n", p.Name, s.Cron,
 		formatTime(s.NextMS, "not set yet"), formatTime(s.LastSuccessMS, "never"))
+	if len(s.Runs) > 0 && clockskew.InFuture(s.Runs[0].StartedMS) {
+		b.WriteString("the last run is in the future: the leader's clock was wrong, or this machine's is\n")
+	}
 	t := terminal.NewTable("RUN", "STATE", "DUE", "STARTED", ">TOOK", "NOTE") // ">" right-aligns a column.
 	for _, run := range s.Runs[:min(len(s.Runs), maxRunsShown)] {
 		took := "-"

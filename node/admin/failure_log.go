@@ -8,6 +8,7 @@ import (
 
 	"weir/consensus"
 	"weir/consensus/state"
+	"weir/internal/base/clockskew"
 )
 
 // overdueThreshold is how late a scheduled run must be before it is logged as overdue, and also the interval of that
@@ -53,8 +54,9 @@ type failureLogger struct {
 // pipelineOutcome is the part of a pipeline that failureLogger compares. Retaining the entire pipeline would keep its
 // backlog of jobs from being garbage collected.
 type pipelineOutcome struct {
-	failed *consensus.Failure
-	runs   state.Runs
+	failed      *consensus.Failure
+	runs        state.Runs
+	ranInFuture bool
 }
 
 // logChanges logs what has failed since the previous call. Of the failures from before the node started, it logs only
@@ -62,8 +64,12 @@ type pipelineOutcome struct {
 func (l *failureLogger) logChanges(pipelines []consensus.Pipeline) {
 	outcomes := make(map[string]pipelineOutcome, len(pipelines))
 	for _, p := range pipelines {
-		outcomes[p.Name] = pipelineOutcome{p.Failed, p.Runs}
+		lastStartMS := p.Runs.Newest().StartedMS
+		outcomes[p.Name] = pipelineOutcome{p.Failed, p.Runs, clockskew.InFuture(lastStartMS)}
 		prev, known := l.previous[p.Name]
+		if outcomes[p.Name].ranInFuture && !prev.ranInFuture {
+			l.log.Warn("the last scheduled run is in the future: a clock was wrong", "pipeline", p.Name, "started", time.UnixMilli(lastStartMS))
+		}
 		// Owner is set if a CLI command has started the pipeline and is waiting for it. That command reports the failure.
 		hasReporter := l.startedByCLIRun || p.Owner != ""
 		if p.Failed != nil && (prev.failed == nil || *prev.failed != *p.Failed) && !hasReporter {

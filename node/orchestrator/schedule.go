@@ -20,6 +20,10 @@ import (
 // a different path.
 const runPollInterval = 2 * time.Second
 
+// maxClockWait is how long a schedule waits for the present to catch up with a clock that was ahead, so that no time runs
+// twice. After a larger error, it continues from the present.
+const maxClockWait = 24 * time.Hour
+
 // reconcileSchedules drives the pipelines that have a cron schedule. It ends the runs that are over, and starts those
 // that are due. The time of the next run is stored in the log, so a schedule survives a change of leader.
 func (o *Orchestrator) reconcileSchedules(ctx context.Context) {
@@ -31,10 +35,10 @@ func (o *Orchestrator) reconcileSchedules(ctx context.Context) {
 	}
 }
 
-// dueCommand returns the command that a pipeline's schedule requires now, if any: one that sets the first start time,
+// dueCommand returns the command that a pipeline's schedule requires now, if any: one that sets the next start time,
 // or one that starts a run. If several start times have been missed, only the latest is run. The function is pure.
 func dueCommand(p consensus.Pipeline, now time.Time) (_ consensus.Command, due bool) {
-	hasNext := p.Runs.NextMS != 0
+	hasNext := p.Runs.NextMS != 0 && !isDueTooLate(p, now)
 	// MayStart returns an error if no run can start now.
 	if p.Schedule.Cron == "" || hasNext && (now.UnixMilli() < p.Runs.NextMS || p.MayStart() != nil) {
 		return consensus.Command{}, false
@@ -46,13 +50,26 @@ func dueCommand(p consensus.Pipeline, now time.Time) (_ consensus.Command, due b
 	case err != nil:
 		return consensus.Fail(p.Name, err.Error(), 1), p.Failed == nil // exit code 1
 	case !hasNext:
-		// The previous leader's clock may have been ahead. Never choose a time before the start of the last run.
+		// The previous leader's clock may have been ahead. Avoid a time before the start of the last run.
 		from := max(now.UnixMilli(), p.Runs.Newest().StartedMS)
-		// Arm records the first start time of a new or changed schedule.
+		if from > now.Add(maxClockWait).UnixMilli() {
+			from = now.UnixMilli()
+		}
+		// Arm records the next start time.
 		return state.Arm(p, schedule.Next(time.UnixMilli(from)).UnixMilli()), true
 	}
 	latest := schedule.Latest(time.UnixMilli(p.Runs.NextMS), now)
 	return state.StartDue(p, latest.UnixMilli(), schedule.Next(latest).UnixMilli(), now.UnixMilli()), true
+}
+
+// isDueTooLate reports whether the stored start time comes from a clock that was more than maxClockWait ahead.
+func isDueTooLate(p consensus.Pipeline, now time.Time) bool {
+	due, limit := time.UnixMilli(p.Runs.NextMS), now.Add(maxClockWait)
+	if !due.After(limit) {
+		return false
+	}
+	schedule, err := cron.Parse(p.Schedule.Cron, p.Schedule.Zone)
+	return err == nil && due.After(schedule.Next(limit))
 }
 
 // endCompletedRuns ends the runs that have failed or finished. A schedule may also submit a job at each start time, instead

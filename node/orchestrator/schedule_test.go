@@ -41,3 +41,24 @@ func TestScheduleRequiresUpgradedNodes(t *testing.T) {
 		}
 	}
 }
+
+func TestScheduleAfterWrongClock(t *testing.T) {
+	hour := func(n int) int64 { return time.Date(2030, 1, 1, n, 0, 0, 0, time.UTC).UnixMilli() }
+	for name, tt := range map[string]struct {
+		cron                    string
+		lastRun, next, wantNext int64 // wantNext is 0 if no command is expected
+	}{
+		"hours ahead":                {"@hourly", hour(23), hour(24), 0},
+		"over a day ahead":           {"@hourly", hour(25), hour(26), hour(1)},
+		"ahead before the first run": {"@hourly", 0, hour(26_000), hour(1)},
+		"already corrected":          {"@hourly", hour(26_000), hour(1), 0},
+		"a long period":              {"@monthly", hour(0), hour(31 * 24), 0},
+	} {
+		p := consensus.Pipeline{Runs: state.Runs{NextMS: tt.next, Last: []state.Run{{StartedMS: tt.lastRun}}}}
+		p.Schedule.Cron, p.Schedule.Zone = tt.cron, "UTC"
+		c, due := dueCommand(p, time.UnixMilli(hour(0)+1))
+		if due != (tt.wantNext != 0) || due && (c.Run.DueMS != 0 || c.Run.NextMS != tt.wantNext) {
+			t.Errorf("%s: the command has %+v, want the next time %d", name, c.Run, tt.wantNext)
+		}
+	}
+}
