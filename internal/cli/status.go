@@ -139,6 +139,7 @@ func (cfg *statusConfig) writeStatus(w io.Writer, st api.Status) error {
 	writeStepDownReason(b, st.Elections)
 	writeFailureRisks(b, st.Risks) // machines or zones that are a single point of failure
 	writeUnhealthyDisks(b, st.SickDisks)
+	writeWrongClocks(b, st.Nodes)
 	writePipelines(b, st.Pipelines)
 	for _, p := range st.Pipelines {
 		writeSchedule(b, p)

@@ -9,6 +9,7 @@ import (
 	"weir/consensus"
 	"weir/consensus/state"
 	"weir/internal/base/clockskew"
+	"weir/topology"
 )
 
 // overdueThreshold is how late a scheduled run must be before it is logged as overdue, and also the interval of that
@@ -35,6 +36,9 @@ func (a *Admin) logFailures(ctx context.Context) {
 		case <-changed:
 		case now := <-tick:
 			l.logOverdue(a.cfg.Consensus.State().Pipelines, now)
+			if a.cfg.Consensus.IsLeader() { // Polls by every node would grow with the square of their number.
+				l.logWrongClocks(a.Reports(ctx, allNodes(s)))
+			}
 		case <-ctx.Done():
 			return
 		}
@@ -49,6 +53,8 @@ type failureLogger struct {
 
 	previous    map[string]pipelineOutcome // by pipeline, as of the last call of logChanges
 	loggedDueMS map[string]int64           // by pipeline, the due time that was logged as overdue
+
+	clockOffsets map[topology.NodeID]time.Duration // the wrong clocks, as of the last call of logWrongClocks
 }
 
 // pipelineOutcome is the part of a pipeline that failureLogger compares. Retaining the entire pipeline would keep its

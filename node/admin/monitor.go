@@ -100,7 +100,7 @@ func (m *monitor) localReport() report.Node {
 	// Hash identify its copy of the replicated state. Heard is the time since its last contact with a leader, and Recovers
 	// is set while it runs a recovery. Dead counts its dead letters, and Paths has the network stats for each peer.
 	r := report.Node{
-		ID: m.cfg.Self.ID, Boot: m.cfg.Self.Boot,
+		ID: m.cfg.Self.ID, Boot: m.cfg.Self.Boot, ClockMS: time.Now().UnixMilli(),
 		Held: m.cfg.Budget.Held(), Memory: m.cfg.Budget.Max(),
 		Server: raft.Server(), Index: raft.State().Index, Heard: raft.Age(), Quorum: raft.Quorum(), Recovers: m.recovering.Load(),
 		Dead: m.cfg.Letters.Counts(), Paths: m.cfg.Paths(), Hash: raft.State().Hash(), LogWrite: raft.WriteTime(),
@@ -116,7 +116,8 @@ func (m *monitor) localReport() report.Node {
 // clusterStatus polls all nodes and summarizes their reports.
 func (m *monitor) clusterStatus(ctx context.Context) (api.Status, error) {
 	s := m.cfg.Consensus.State()
-	survey := m.mergeHistory(s, m.fetchReports(ctx, allNodes(s), reportRequest{Lag: true}))
+	fresh := m.fetchReports(ctx, allNodes(s), reportRequest{Lag: true})
+	survey, clockOffsets := m.mergeHistory(s, fresh), wrongClocks(fresh)
 	st := survey.Status(s, m.cfg.Self.ID, m.cfg.Gossip.Members(), m.cfg.Consensus.Quorum())
 	st.Cluster, st.Rules = m.cfg.clusterName(), s.Rules                                               // Rules is the feature version
 	addLocationsAndRisks(&st, s, gossip.Places(m.cfg.Gossip.Members(), m.cfg.Simulated), survey.Last) // Places: each node's machine and zone
@@ -130,6 +131,7 @@ func (m *monitor) clusterStatus(ctx context.Context) (api.Status, error) {
 		st.Nodes[i].Leader = n.ID == st.Leader
 		if id := topology.NodeID(n.ID); survey.Answered[id] {
 			st.Nodes[i].StateHash = survey.Last[id].Hash
+			st.Nodes[i].ClockOffsetMS = clockOffsets[id].Milliseconds()
 		}
 	}
 	return st, ctx.Err()
