@@ -53,7 +53,7 @@ func TestDecideOnRereadInput(t *testing.T) {
 		{"table with the only copy", inserting, nil, restart, archived, filled, Reject, false, "save the rows"},
 		{"emptied table", inserting, nil, restart, complete, empty, StartOver, false, ""},
 		{"confirmed duplicates", inserting, nil, Request{FromStart: true, AllowDuplicates: true}, complete, filled, StartOver, false, ""},
-		{"note about a table", inserting, []string{".ok", ".good"}, resume, complete, filled, Continue, false, "empty the table"},
+		{"note about a table", inserting, []string{".ok", ".good"}, Request{IsPreview: true}, complete, filled, Continue, false, "empty the table"},
 		{"nightly run", inserting, nil, resume, archived, filled, Continue, false, ""},
 		{"replaced file", inserting, nil, resume, replaced, filled, Reject, false, "a.jsonl"},
 		{"replaced file and emptied table", inserting, nil, resume, replaced, empty, Continue, false, "gets only new and replaced files"},
