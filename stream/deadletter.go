@@ -100,8 +100,7 @@ func (w *deadLetterWriter) admit(l *pendingDeadLetter, mayReject bool) bool {
 func (w *deadLetterWriter) writeAsync(ctx context.Context, b *Batch, i int, rec Record, err error) bool {
 	rec.Body, rec.Key, rec.Header = slices.Clone(rec.Body), slices.Clone(rec.Key), maps.Clone(rec.Header)
 	l := b.newDeadLetter(i, rec, err)
-	mayStayUnacked := rec.Port == "" && !isPartialFailure(err) && !b.Records[i].Calls.IsUnrepeatable()
-	if !w.admit(l, mayStayUnacked) {
+	if !w.admit(l, rec.Port == "" && !isPartialFailure(err)) {
 		return false
 	}
 	// The dead letter takes the record's place in the sequence path, so that a downstream merge or ordered role does not

@@ -5,6 +5,7 @@ import (
 	"cmp"
 	"context"
 	"encoding/binary"
+	"errors"
 	"maps"
 	"slices"
 
@@ -59,7 +60,11 @@ func isCapturedDeadLetter(o wire.Record) bool { return string(o.Body[:o.Path]) =
 // emitCaptured emits an output that was captured earlier, along with its annotation, the bytes that the handler
 // attached for a downstream merge. No handler may be using the emitter.
 func (e *recordEmitter) emitCaptured(ctx context.Context, r *wire.Record) error {
-	if err := e.Emit(ctx, unpackOutput(r)); err != nil || r.Trail == nil {
+	out := unpackOutput(r)
+	if out.Port == portFailure {
+		return Poison(errors.New(string(out.Body)))
+	}
+	if err := e.Emit(ctx, out); err != nil || r.Trail == nil {
 		return err
 	}
 	if e.annotations == nil {

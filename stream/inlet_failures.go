@@ -46,7 +46,7 @@ const maxTrackedDeadLetters = 4096
 
 // deadLetterHistory holds the most recent records of keyed edges that became dead letters at this inlet. Such a record
 // is delivered again if its ack is lost or its tap rereads it. It must remain a dead letter, because later records with
-// the same key have already been handled. So must a record whose call may not be repeated. Protected by Inlet.mu.
+// the same key have already been handled. Protected by Inlet.mu.
 type deadLetterHistory struct {
 	attempts failureCounts // the attempt on which each record became a dead letter
 	reasons  map[ID]error
@@ -73,13 +73,17 @@ func (h *deadLetterHistory) add(id ID, attempt int, reason error) {
 	h.order = append(h.order, id)
 }
 
-// raiseAttempt raises the attempt number of a record that is a known dead letter. That is how the record gets
+// raiseAttempt raises the attempt number of a keyed record that is a known dead letter. That is how the record gets
 // noticed: the inlet consults this history, before calling the handler, only for records that are past their first
 // attempt. It puts each of them into a batch of its own.
-func (h *deadLetterHistory) raiseAttempt(r *wire.Record) { h.attempts.raiseAttempt(r) }
+func (h *deadLetterHistory) raiseAttempt(r *wire.Record) {
+	if r.Keyed {
+		h.attempts.raiseAttempt(r)
+	}
+}
 
 // Remember adds a dead letter that the role produced earlier to the inlet's history of dead letters. Only the record's
-// ID, its attempt number and the reason are used. If the record arrives again, it remains a dead letter
+// ID, its attempt number and the reason are used. If the record arrives again on a keyed edge, it remains a dead letter
 // and no handler receives it. Call Remember with the oldest dead letter first.
 func (in *Inlet) Remember(l Letter) {
 	in.failures.addDeadLetter(&l.Record, errors.New(l.Reason))
@@ -105,7 +109,7 @@ func (h *failureHistory) addDeadLetter(rec *Record, reason error) {
 	h.dead.add(rec.ID, rec.Attempt, reason)
 }
 
-// deadLetterReason returns the reason why a record became a dead letter, or nil if the history does not have it.
+// deadLetterReason returns the reason why a keyed record became a dead letter at this inlet, or nil if it did not.
 func (h *failureHistory) deadLetterReason(id ID) error {
 	h.lock.mu.Lock()
 	defer h.lock.mu.Unlock()

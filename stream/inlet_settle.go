@@ -46,6 +46,7 @@ func (b *Batch) forbidRepeatedCalls() {
 	for i, e := range b.emitters[:b.Len()] {
 		if e.nackErr != nil && b.Records[i].Calls.IsUnrepeatable() {
 			e.nackErr = Poison(fmt.Errorf("%v (the call was made, and a replay would repeat it)", e.nackErr))
+			b.addFailureToJournal(i, e.nackErr)
 		}
 	}
 }
@@ -53,7 +54,9 @@ func (b *Batch) forbidRepeatedCalls() {
 // settleBatch releases the records that were handled, each of which is acked once its outputs are. It passes the others
 // to handleFailedRecord. It returns the number of handled records, and the last Retry error, if any.
 func (in *Inlet) settleBatch(ctx context.Context, b *Batch) (handled int, retryErr error) {
-	b.forbidRepeatedCalls()
+	if ctx.Err() == nil {
+		b.forbidRepeatedCalls()
+	}
 	// Count the call in this node's health stats. That was already done if the failure of a record's last attempt was held
 	// back, to see whether this node is at fault.
 	if ctx.Err() == nil && !b.heldFinalFailure {
@@ -185,8 +188,7 @@ func (in *Inlet) writeDeadLetter(ctx context.Context, b *Batch, i int, err error
 		return false
 	}
 	in.breaker.reportDeadLetter(rec)
-	mustStayDead := b.emitters[i].keyed || rec.Calls.IsUnrepeatable()
-	if mustStayDead && b.emitters[i].group == nil && !isPartialFailure(err) {
+	if e := b.emitters[i]; e.keyed && e.group == nil && !isPartialFailure(err) {
 		in.failures.addDeadLetter(rec, err)
 	}
 	return true

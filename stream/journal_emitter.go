@@ -3,6 +3,7 @@ package stream
 import (
 	"context"
 	"errors"
+	"slices"
 	"sync"
 	"time"
 
@@ -63,7 +64,9 @@ func (oj *outputJournal) callAndStore(ctx context.Context, b *Batch, next callFu
 	}
 	for _, j := range view.journaling {
 		j.mu.Lock()
-		if !j.discarded {
+		// A dead letter may pass at its next delivery, unless its call must not be repeated.
+		deservesRetry := slices.ContainsFunc(j.outputs, isCapturedDeadLetter) && !j.calls.IsUnrepeatable()
+		if !j.discarded && !deservesRetry {
 			// The journal stores a Piece for some adjacent lines of a record. One that names no lines covers the entire record.
 			call.journal.Add(call.entries[j.index].key, responsecache.Piece{Outputs: encodeOutputs(j.outputs)})
 			// For the role's statistics, j.calls counts the calls to a program or an endpoint that would be repeated if the record
@@ -117,9 +120,9 @@ func (j *journalingEmitter) emitAndRetain(ctx context.Context, annotation seqpat
 	j.halted = j.halted || halted
 	for i := range outs {
 		j.bytes += len(outs[i].Body)
-		// The journal must have all of a record's outputs or none. It gets none if one could not be sent, goes to the port
-		// for dead letters, refers to a scratch file, or exceeds the limits on size and number.
-		j.discarded = j.discarded || err != nil || outs[i].Port == PortDead || outs[i].refersToOutputFile() ||
+		// The journal must have all of a record's outputs or none. It gets none if one could not be sent, refers to a scratch
+		// file, or exceeds the limits on size and number.
+		j.discarded = j.discarded || err != nil || outs[i].refersToOutputFile() ||
 			j.bytes > maxBlockOutputBytes || len(j.outputs) == maxCapturedRecords
 		if !j.discarded {
 			j.outputs = append(j.outputs, cloneOutput(&outs[i], annotation))
@@ -150,4 +153,16 @@ func (j *journalingEmitter) EmitNoted(ctx context.Context, o Out, note []byte) e
 		annotation = annotation.AppendAnnotation(note)
 	}
 	return j.emitAndRetain(ctx, annotation, []Out{o}, func(ctx context.Context) error { return j.recordEmitter.EmitNoted(ctx, o, note) })
+}
+
+// portFailure marks a journaled output that holds the reason why its record is a dead letter. No role can have a port of
+// that name. It is part of the journal's format.
+const portFailure = "(failure)"
+
+// addFailureToJournal stores that record i is a dead letter, so that it gets no further call if it is delivered again.
+func (b *Batch) addFailureToJournal(i int, reason error) {
+	if c := &b.call; c.entries != nil {
+		failure := cloneOutput(&Out{Port: portFailure, Body: []byte(reason.Error())}, nil)
+		c.journal.Add(c.entries[i].key, responsecache.Piece{Outputs: encodeOutputs([]wire.Record{failure})})
+	}
 }
