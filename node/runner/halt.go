@@ -33,9 +33,9 @@ const (
 type haltState struct {
 	// blocked is set if the role's records are queued at a halted role downstream. They will not be acked, so a draining
 	// node does not wait for them.
-	blocked     atomic.Bool
-	callTimeout atomic.Int64 // how long a drain waits for the calls in flight, in nanoseconds
-	restartOnce sync.Once    // starts the drain before a restart
+	blocked      atomic.Bool
+	callTimeout  atomic.Int64 // how long a drain waits for the calls in flight, in nanoseconds
+	isRestarting atomic.Bool  // the role drains, and will then restart with new settings
 
 	mu          sync.Mutex
 	resumeTimer *time.Timer // resumes the role; nil until the first halt request; protected by mu

@@ -105,7 +105,7 @@ func (rn *Runner) addAdoptedPrograms(programs map[string]string) {
 	for key, snapshots := range rn.settings {
 		rr := rn.roles[key]
 		switch name := key.Pipeline + "/" + key.Role; {
-		case rr.ctx.Err() != nil:
+		case rr.ctx.Err() != nil, rr.halt.isRestarting.Load():
 		case snapshots.atStart.Settings != nil && snapshots.latest.Settings != nil && !snapshots.atStart.SameSettings(snapshots.latest):
 			programs[name] = ProgramBehind
 		default:

@@ -30,7 +30,9 @@ func (rn *Runner) reconcileRole(ctx context.Context, s *consensus.State, p conse
 		case keepRunning:
 			return
 		case restartAfterDrain:
-			running.halt.restartOnce.Do(func() { rn.group.Go(func() { rn.drainAndRestart(running, cause) }) })
+			if wasRestarting := running.halt.isRestarting.Swap(true); !wasRestarting {
+				rn.group.Go(func() { rn.drainAndRestart(running, cause) })
+			}
 			return
 		case restartWithWarning:
 			rn.Log.Warn("restarting the role, as after a crash", "pipeline", p.Name, "role", r.Name, "why", cause)
