@@ -18,6 +18,8 @@ type RoleResponses struct {
 	// in which the two differ, and is empty if that is unknown.
 	Stale int
 	Edits []string
+	// HasNewBody is set if only the key body has changed since the last run. The responses to unchanged requests still apply.
+	HasNewBody bool
 	// Older counts the responses that only still earlier versions have.
 	Older int
 	// Suspects names the changed files on which the responses may or may not depend.
@@ -56,6 +58,8 @@ func (r RoleResponses) notes() (notes []string) {
 	switch {
 	case r.Uncounted:
 		add("role %s has changed, so its stored responses may no longer apply, and lines that are read again would cost new calls", r.Role)
+	case r.Stale == 0 && r.HasNewBody:
+		add("role %s: its body changed, so lines that are read again cost new calls if their request is different now", r.Role)
 	case r.Stale == 0:
 	case r.Keep && slices.Contains(r.Edits, pipefile.SettingBody):
 		add("role %s: --keep carries over %s, but those for which the new body builds another request no longer apply", r.Role, countResponses(r.Stale))

@@ -82,6 +82,7 @@ func (r *Responses) inspectRole(role string) error {
 		facts.Suspects = slices.DeleteFunc(facts.Suspects, func(name string) bool { return slices.Contains(current.Outputs, name) })
 	}
 	facts.Announced = !edited && !r.options.FromStart
+	facts.HasNewBody = edited && len(versions) > 1 && differsOnlyInBody(versions[1].Snapshot, now)
 	keep := slices.Contains(r.options.Keep, role)
 	// A --keep that responds to the warning about suspects must not revive the responses from before an old edit.
 	facts.Keep = keep && (edited || len(facts.Suspects) == 0)
@@ -125,12 +126,16 @@ func (r *Responses) selectVersion(role string, now responsecache.Snapshot, finge
 		candidates = append(candidates, r.catalog.Roles[other]...)
 	}
 	i := slices.IndexFunc(candidates, matches)
+	// Responses are stored under their request, so those of another body can be shared. Without a body, the key is the line.
+	otherBody := slices.IndexFunc(versions, func(v cachestore.RoleVersion) bool { return differsOnlyInBody(v.Snapshot, now) })
 	switch _, aliased := r.catalog.Aliases[fingerprints[0]]; {
 	case i == 0 && len(versions) > 0:
 		return false, nil
 	case i >= 0:
 		current = candidates[i]
 		versions = slices.DeleteFunc(versions, matches)
+	case otherBody >= 0:
+		current.Namespace = versions[otherBody].Namespace
 	case aliased: // The fingerprint does not cover what has changed.
 		_, _ = rand.Read(current.Namespace[:]) // never fails
 	default: // Any responses under the fingerprint itself, such as those of release 0.5.0, now belong to this version.
@@ -150,6 +155,12 @@ func (r *Responses) selectVersion(role string, now responsecache.Snapshot, finge
 	}
 	r.catalog.Roles[role] = slices.Insert(versions[:min(len(versions), maxRoleVersions-1)], 0, current)
 	return true, nil
+}
+
+// differsOnlyInBody reports whether two versions of an endpoint both have the key body, and differ in nothing else.
+func differsOnlyInBody(a, b responsecache.Snapshot) bool {
+	bothHaveBody := a.Settings[pipefile.SettingBody] != "" && b.Settings[pipefile.SettingBody] != ""
+	return bothHaveBody && slices.Equal(a.Edits(b, nil), []string{pipefile.SettingBody})
 }
 
 // versionsOfRemovedRole returns the versions of the only role that has left the pipeline, if there is exactly one. A new role
