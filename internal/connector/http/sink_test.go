@@ -280,7 +280,8 @@ func TestSinkReportsConnectionErrors(t *testing.T) {
 	defer tls.Close()
 	for url, want := range map[string]string{
 		"http://" + unusedAddr: "the server cannot be reached (connection refused): check the url, and that the server is running",
-		tls.URL:                "tls: failed to verify certificate: x509: certificate signed by unknown authority",
+		tls.URL: "tls: failed to verify certificate: x509: certificate signed by unknown authority: " +
+			"set SSL_CERT_FILE to the authority's certificate (on macOS, add that to the keychain)",
 	} {
 		err := openSink(t, SinkConfig{URL: url}).Write(t.Context(), storetest.NumberedRecords(0, 1), stream.Seen{})
 		if err == nil || err.Error() != "post "+url+": "+want {
