@@ -25,6 +25,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"weir/internal/record/brokermsg"
+	"weir/internal/record/document"
 	"weir/internal/record/linelimit"
 	"weir/stream"
 )
@@ -37,9 +38,13 @@ const maxBlockBytes = 128 << 10
 // so a block also ends when the header is full.
 const framingWithMeta = 1 << 6
 
+// framingWithDocuments is a flag in a framing code. It means that a document with several lines is a record of its own,
+// since a block cannot carry its mark. The generations that release 0.7.0 has started lack the flag.
+const framingWithDocuments = 1 << 5
+
 // currentFraming returns the framing code for a new generation. The code is stored in every position and tells how
 // Kafka values are grouped into records. Zero means one record per value. Any other code is the base-2 logarithm of
-// the block size limit in bytes, optionally combined with framingWithMeta.
+// the block size limit in bytes, combined with the flags above.
 func (t *Tap) currentFraming() uint8 {
 	if t.topicCompacted.Load() {
 		return 0
@@ -51,7 +56,8 @@ func (t *Tap) currentFraming() uint8 {
 // so if the code is the configured one. Code 0, one record per value, is also acceptable if cfg.AnyRecords says that
 // blocks are optional.
 func (t *Tap) canResumeFraming(framing uint8) bool {
-	return framing == t.configuredFraming() || framing == 0 && t.cfg.AnyRecords
+	configured := t.configuredFraming()
+	return framing == configured || framing == configured&^framingWithDocuments || framing == 0 && t.cfg.AnyRecords
 }
 
 // detectCompaction asks the brokers whether the topic is compacted, and sets t.topicCompacted. The blocks of a
@@ -84,7 +90,7 @@ func (t *Tap) configuredFraming() uint8 {
 	if t.cfg.Meta {
 		framing |= framingWithMeta
 	}
-	return framing
+	return framing | framingWithDocuments
 }
 
 // nextBlock returns the next values of the current batch as one block. If the batch has no value left, or the next one
@@ -95,7 +101,7 @@ func (r *partitionReader) nextBlock(ctx context.Context) (stream.Out, stream.Pos
 	r.resetMessagesHeader()
 	for r.blockBody = r.blockBody[:0]; n < len(r.records) && r.records[n].Offset < r.endOffset; n++ {
 		value := bytes.TrimSuffix(r.records[n].Value, []byte{'\n'})
-		if n > 0 && size+len(value) > 1<<(r.pos.framing&^framingWithMeta) {
+		if n > 0 && size+len(value) > 1<<(r.pos.framing&^(framingWithMeta|framingWithDocuments)) {
 			break
 		}
 		if limit := r.tap.cfg.RecordMax; len(value) > limit {
@@ -116,8 +122,8 @@ func (r *partitionReader) nextBlock(ctx context.Context) (stream.Out, stream.Pos
 				break
 			}
 		}
-		if r.tap.cfg.Meta && !r.appendMessageMeta(r.records[n], value) {
-			if n == 0 { // The value's key and headers are so large that they need a record of their own.
+		if r.documentMark(r.records[n], value) != nil || r.tap.cfg.Meta && !r.appendMessageMeta(r.records[n], value) {
+			if n == 0 { // The value is a document, or its key and headers are so large that they need a record of their own.
 				return r.nextSingleMessage(ctx)
 			}
 			break
@@ -134,6 +140,14 @@ func (r *partitionReader) nextBlock(ctx context.Context) (stream.Out, stream.Pos
 		out.Header = map[string]string{brokermsg.HeaderMessages: string(r.messagesHeader)}
 	}
 	return out, r.encodedPos, nil
+}
+
+// documentMark returns the header that marks the body of msg as a document among blocks, or nil if it needs none.
+func (r *partitionReader) documentMark(msg *kgo.Record, body []byte) map[string]string {
+	if r.pos.framing != 0 && r.pos.framing&framingWithDocuments == 0 {
+		return nil
+	}
+	return document.Mark(body, nil, contentTypeOf(msg))
 }
 
 // advancePastBlock moves the position to the next unread message of the batch, or to the end of the batch.

@@ -44,7 +44,7 @@ func (r *partitionReader) convertRecord(msg *kgo.Record) (stream.Out, error) {
 	// With cfg.Blocks, the values of many messages are joined into one block, which cannot carry the key and headers of each.
 	// They are dropped, unless cfg.Meta says that a downstream jq filter reads the messages' metadata.
 	if cfg.Blocks && !cfg.Meta {
-		return stream.Out{Body: out.Body}, nil
+		return stream.Out{Body: out.Body, Header: r.documentMark(msg, out.Body)}, nil
 	}
 	// cfg.Origin asks for headers that say where each record came from.
 	if valueForm != "" || len(msg.Headers) > 0 || cfg.Files || cfg.Origin || cfg.Meta {
