@@ -420,6 +420,11 @@ func (n *Node) startComponents(ctx context.Context, g *errgroup.Group, initial *
 	g.Go(func() error { return n.watchForRetiredSecret(ctx) })
 	g.Go(func() error { return n.checkEphemeralSupport(ctx) })
 	g.Go(func() error { return n.watchForReplacement(ctx) })
+	for _, role := range n.cfg.Roles {
+		if role.FileTable != nil {
+			g.Go(func() error { n.dropSupersededLetters(ctx, role); return nil })
+		}
+	}
 	g.Go(func() error { n.watchPaths(ctx); return nil })
 	g.Go(func() error { n.watchVoterConnections(ctx); return nil })
 	g.Go(func() error { n.rotator.Run(ctx); return nil })

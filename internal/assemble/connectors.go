@@ -49,6 +49,9 @@ func (b *roleBuilder) buildTap() error {
 	if planned.Pruned.Last != "" || planned.Columns.Last != "" {
 		b.result.Pruning = fieldprune.NewGate() // a switch that turns pruning off once something needs complete lines
 	}
+	if b.runDir() == "" && slices.Contains(b.plan.FileTaps(), b.name) {
+		b.result.FileTable = b.fileTable()
+	}
 	// The callback opens the tap. It is called again if the cluster's Raft log later requires another framing than
 	// r.Records, the one in the file.
 	return b.openWithFraming(func(framing string) (stream.Tap, stream.Sink, error) {

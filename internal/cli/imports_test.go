@@ -79,7 +79,7 @@ node/peers                         <- topology, consensus, stream/mux, node/api
 node/orchestrator                  <- node/internal/netpaths, topology, gossip, consensus, node/report, consensus/state, internal/jobs
 node/names                         <- topology, consensus, node/api, node/spec
 node/links                         <- topology, stream, stream/mux, gossip, consensus
-node/runner                        <- internal/ship/largefile, internal/cluster/positionfile, internal/responsecache/cachestore, internal/record/sendsplit, node/internal/quiesce, internal/jobs/admit, node/internal/healthreport, topology, stream, stream/mux, stream/wire, consensus, consensus/state, node/api, node/report, node/worker, node/links, internal/jobs, internal/connector, internal/state, internal/state/shardhost, internal/state/store, internal/step
+node/runner                        <- internal/connector/filetable, internal/ship/largefile, internal/cluster/positionfile, internal/responsecache/cachestore, internal/record/sendsplit, node/internal/quiesce, internal/jobs/admit, node/internal/healthreport, topology, stream, stream/mux, stream/wire, consensus, consensus/state, node/api, node/report, node/worker, node/links, internal/jobs, internal/connector, internal/state, internal/state/shardhost, internal/state/store, internal/step
 internal/cluster/proposal          <- gossip, consensus, node/api
 node/internal/secretrotation       <- topology, gossip, consensus, consensus/state, stream/mux, node/api, node/peers, internal/cluster/proposal
 internal/jobs/processor            <- internal/cluster/proposal, topology, stream, consensus, node/api, internal/jobs, node/peers, internal/connector/endpoint

@@ -6,6 +6,7 @@ import (
 
 	"weir/consensus"
 	"weir/internal/connector"
+	"weir/internal/connector/filetable"
 	"weir/internal/failure/breaker"
 	"weir/internal/record/fieldprune"
 	"weir/internal/record/linelimit"
@@ -81,6 +82,8 @@ type Role struct {
 	// Pruning decides whether the JSON fields that no later step reads may be removed from the blocks of a Tap. If it is
 	// nil, blocks stay complete. It is set by weir.
 	Pruning *fieldprune.Gate
+	// FileTable says which files a Tap of whole files has finished. It is set by weir, on a long-running node.
+	FileTable *filetable.Table
 	// Quota limits the lines that a Tap may read in a run with --limit. nil means no limit.
 	Quota *linelimit.TapQuota
 	// CallQuota limits the lines for which a Handler may make calls in a run with --limit. nil means no limit. The

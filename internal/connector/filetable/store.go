@@ -44,6 +44,8 @@ var (
 // Table is the table of one pipeline. It holds no resources between transactions, and is safe for concurrent use, also by
 // several processes.
 type Table struct {
+	Pipeline string
+
 	path        string // of the database; "" for a table in memory
 	pipelineDir string
 	maxRows     uint64
@@ -55,7 +57,7 @@ type Table struct {
 // New returns the table of a pipeline in a data directory. If dataDir is "", it returns an empty table in memory.
 // pipelineDir is the directory of the pipeline file. New does no I/O.
 func New(dataDir, pipeline, pipelineDir string) *Table {
-	t := &Table{pipelineDir: pipelineDir, maxRows: maxRows}
+	t := &Table{Pipeline: pipeline, pipelineDir: pipelineDir, maxRows: maxRows}
 	if dataDir != "" {
 		t.path = filepath.Join(dataDir, DirName, pipeline+".db")
 	}

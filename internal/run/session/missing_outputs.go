@@ -77,7 +77,7 @@ func (s *Session) checkOutputs() (missing []missingOutput, stale []string, _ err
 				for _, out := range tx.AllOutputs(func(out filetable.Output) bool { return out.IsFromFile && belongs(out.Location) }) {
 					row := tx.Input(tap, out.Source)
 					if !isAbsent(out.Location) {
-						if isSuperseded(tx, tap, out.Source, out.Version) && out.Location != out.Source {
+						if tx.IsSuperseded(tap, out.Source, out.Version) && out.Location != out.Source {
 							stale = append(stale, out.Location)
 						}
 						continue
@@ -96,17 +96,6 @@ func (s *Session) checkOutputs() (missing []missingOutput, stale []string, _ err
 		}
 	}
 	return missing, stale, nil
-}
-
-// isSuperseded reports whether a tap has finished a later version of a file. An output that has replaced its own input is
-// no such version.
-func isSuperseded(tx *filetable.Tx, tap, path string, version filetable.Version) bool {
-	row := tx.Input(tap, path)
-	if version.Digest == 0 || row.Status != filetable.Done || !row.Supersedes(version) {
-		return false
-	}
-	inPlace, _ := tx.Output(path)
-	return inPlace.ContentDigest != row.Digest
 }
 
 // outputTests returns functions that report whether a location belongs to a sink, and whether it has no file or object.
@@ -130,9 +119,9 @@ func isAbsentFile(path string) bool {
 	return errors.Is(err, fs.ErrNotExist) || errors.Is(err, syscall.ENOTDIR)
 }
 
-// addMissingOutputs drops the dead letters that the run has superseded. It also adds the missing and the stale
+// applyFileTable drops the dead letters that the run has superseded. It also adds the missing and the stale
 // outputs to stats, unless the run has stopped before the end of its input.
-func (s *Session) addMissingOutputs(stats *RunStats) {
+func (s *Session) applyFileTable(stats *RunStats) {
 	if s.DataDir == "" {
 		return
 	}
@@ -206,7 +195,7 @@ func (s *Session) dropLettersOfOlderVersions(beforeReplay bool) (dropped int, er
 				path, version := l.Header[fileref.HeaderPath], filetable.VersionOf(l.Header)
 				if slices.ContainsFunc(taps, func(tap string) bool {
 					hasResult := !slices.Contains(failedDigests[path], tx.Input(tap, path).Digest) || beforeReplay && s.Plan.ReplacesResults(tap)
-					return hasResult && isSuperseded(tx, tap, path, version) && s.Plan.Downstream(tap)[l.Role]
+					return hasResult && tx.IsSuperseded(tap, path, version) && s.Plan.Downstream(tap)[l.Role]
 				}) {
 					ids, paths = append(ids, l.ID), append(paths, path)
 				}

@@ -237,7 +237,7 @@ func (s *Session) finishRun(out supervisor.Outcome) error {
 	s.observeDeadLetters(s.outcome.Status)
 	st, stats := s.outcome.Status, s.finalStats(out)
 	replayErr := s.replay.finish(&stats, s.Verb.Notify)
-	s.addMissingOutputs(&stats)
+	s.applyFileTable(&stats)
 	if err := s.Verb.Summary(stats, st, out.Kill); err != nil {
 		return err
 	}

@@ -1,0 +1,26 @@
+package filetable
+
+import (
+	"os"
+	"time"
+)
+
+// IsSuperseded reports whether a tap has finished a later version of a file. An output that has replaced its own input is
+// no such version.
+func (tx *Tx) IsSuperseded(tap, path string, version Version) bool {
+	row := tx.Input(tap, path)
+	if version.Digest == 0 || row.Status != Done || !row.Supersedes(version) {
+		return false
+	}
+	inPlace, _ := tx.Output(path)
+	return inPlace.ContentDigest != row.Digest
+}
+
+// ModTime returns when the table was last written, or the zero time if it has no file.
+func (t *Table) ModTime() time.Time {
+	info, err := os.Stat(t.path)
+	if err != nil {
+		return time.Time{}
+	}
+	return info.ModTime()
+}
