@@ -7,7 +7,6 @@ import (
 
 	"weir/internal/record/brokermsg"
 	"weir/internal/step/aggregate"
-	"weir/internal/step/jq"
 	"weir/internal/step/parse"
 	"weir/stream"
 )
@@ -34,12 +33,13 @@ func TestFiltersSeeFilenameAndMeta(t *testing.T) {
 }
 
 func TestSourceUsage(t *testing.T) {
-	for want, s := range map[jq.SourceUsage]Settings{
+	type usage struct{ Filename, Meta bool }
+	for want, s := range map[usage]Settings{
 		{}:               {JQ: `.input_filename as $meta | $meta`},
 		{Meta: true}:     {Routes: []Route{{"a", "true"}, {"b", `{$meta}`}}},
 		{Filename: true}: {Aggregate: &aggregate.Spec{By: []aggregate.Field{{Name: "f", Expr: "input_filename"}}}},
 	} {
-		if got := SourceUsage(&s); got != want {
+		if got := SourceUsage(&s); (usage{got.Filename, got.Meta}) != want {
 			t.Errorf("%+v: got %+v, want %+v", s, got, want)
 		}
 	}
