@@ -182,7 +182,7 @@ func (r *connectorRig) waitUntilGateBlocks(quota int) {
 func singleFileTap(role string) tapCase {
 	return func(r *connectorRig) (string, func(int, int)) {
 		return role, func(first, end int) {
-			r.appendLines("in.txt", inputLines(first, end))
+			r.appendLines("in.txt", r.input(first, end))
 			r.logStep("lines %d %d >>in.txt", first, end)
 		}
 	}
@@ -193,15 +193,15 @@ func growingFilesTap(r *connectorRig) (string, func(int, int)) {
 	return "{tap: {glob: 'in-*.log', follow: true}}", func(first, end int) {
 		for i, name := range []string{"in-a.log", "in-b.log", fmt.Sprintf("in-%d.log", first)} {
 			from, to := first+(end-first)*i/3, first+(end-first)*(i+1)/3
-			r.appendLines(name, inputLines(from, to))
+			r.appendLines(name, r.input(from, to))
 			r.logStep("lines %d %d >>%s", from, to, name)
 		}
 	}
 }
 
 // encodeStage returns the name and contents of a file with the lines [first, end). Every second stage is compressed.
-func encodeStage(first, end int) (name string, data []byte) {
-	name, data = fmt.Sprintf("src/%08d a+b.txt", first), joinTextLines(inputLines(first, end))
+func (r *connectorRig) encodeStage(first, end int) (name string, data []byte) {
+	name, data = fmt.Sprintf("src/%08d a+b.txt", first), joinTextLines(r.input(first, end))
 	if first/(end-first)%2 == 0 {
 		return name, data
 	}
@@ -216,7 +216,7 @@ func multiFileTap(role string) tapCase {
 	return func(r *connectorRig) (string, func(int, int)) {
 		r.must(os.Mkdir(r.path("src"), 0o700))
 		return role, func(first, end int) {
-			name, data := encodeStage(first, end)
+			name, data := r.encodeStage(first, end)
 			r.writeFile(name, string(data))
 			r.logStep("mkdir -p src; lines %d %d | %s >'%s'", first, end, map[string]string{".txt": "cat", ".gz": "gzip"}[filepath.Ext(name)], name)
 		}
@@ -227,7 +227,7 @@ func s3Tap(role string) tapCase {
 	return func(r *connectorRig) (string, func(int, int)) {
 		connect := r.startS3()
 		return r.withSuffix(role), func(first, end int) {
-			name, data := encodeStage(first, end)
+			name, data := r.encodeStage(first, end)
 			_, err := connect().PutObject(r.t.Context(), r.withSuffix("bucket"), name, bytes.NewReader(data), int64(len(data)), minio.PutObjectOptions{})
 			r.must(err)
 		}
@@ -239,7 +239,7 @@ func redisTap(r *connectorRig) (string, func(int, int)) {
 	return "{tap: {redis: {" + keys + "}}}", func(first, end int) {
 		c := connect()
 		var adds rueidis.Commands
-		for _, line := range inputLines(first, end) {
+		for _, line := range r.input(first, end) {
 			adds = append(adds, c.B().Xadd().Key(r.withSuffix("lines")).Id("*").FieldValue().FieldValue("body", line).Build())
 		}
 		for _, res := range c.DoMulti(r.t.Context(), adds...) {
@@ -255,7 +255,7 @@ func kafkaTapWith(implementation, keys string) tapCase {
 		k := r.startKafka(implementation)
 		return fmt.Sprintf("{tap: {kafka: {%s, %s, from: earliest}}}", k.keys, strings.ReplaceAll(keys, "TOPIC", k.name)), func(first, end int) {
 			var records []*kgo.Record
-			for i, line := range inputLines(first, end) {
+			for i, line := range r.input(first, end) {
 				records = append(records, &kgo.Record{Topic: k.name, Key: fmt.Append(nil, i), Value: []byte(line)})
 			}
 			c := k.connect(r)

@@ -72,6 +72,9 @@ type connectorRig struct {
 	pool   *serverPool      // nil if the rig has its own servers
 	suffix string           // distinguishes the rig's table, stream or bucket from others in the pool
 	script *strings.Builder // a shell script that reproduces the test's steps; may be nil
+
+	// formatInput returns what the cases of files and brokers add in place of input line n. It may be nil.
+	formatInput func(n int) string
 }
 
 func newConnectorRig(t *testing.T, nodeSpecs ...string) *connectorRig {
@@ -239,6 +242,17 @@ func inputLines(first, end int) (lines []string) {
 		lines = append(lines, fmt.Sprintf(`{"n":%d,"pad":"%s"}`, n, padding(n)))
 	}
 	return lines
+}
+
+// input is like inputLines, but applies formatInput.
+func (r *connectorRig) input(first, end int) []string {
+	texts := inputLines(first, end)
+	if r.formatInput != nil {
+		for i := range texts {
+			texts[i] = r.formatInput(first + i)
+		}
+	}
+	return texts
 }
 
 func joinTextLines(lines []string) []byte { return []byte(strings.Join(lines, "\n") + "\n") }

@@ -18,7 +18,7 @@ import (
 	"time"
 )
 
-// This file manages the directory and the processes of an edit scenario of TestSituations. It logs each step as a line
+// This file manages the directory and the processes of a scenario of TestSituations. It logs each step as a line
 // of shell, so that a failure can be reproduced by hand.
 
 // A projectDir is a directory with a pipeline file, its input, its output and its data directory.
@@ -117,6 +117,7 @@ func (c *loggedProcess) output() string {
 	return string(text)
 }
 
+// start starts weir. A shell interprets args, so they may include redirections.
 func (p *projectDir) start(args string) *loggedProcess {
 	p.logStep("$weir %s &", args)
 	p.starts++
@@ -125,7 +126,7 @@ func (p *projectDir) start(args string) *loggedProcess {
 	p.must(err)
 	defer log.Close()
 	c.exited = make(chan struct{})
-	c.cmd = exec.Command(p.binary, strings.Fields(args)...)
+	c.cmd = exec.Command("sh", "-c", `exec "$0" `+args, p.binary)
 	c.cmd.Dir = p.dir
 	c.cmd.Env = p.env
 	c.cmd.Stdout = log

@@ -24,7 +24,7 @@ import (
 var (
 	situationSeed    = flag.Uint64("situation-seed", tier.Size(24, uint64(time.Now().Unix())), "the first seed of TestSituations")
 	situationCount   = flag.Uint64("situation-draws", 0, "how many situations of each kind TestSituations draws (default: a few, or 1000 in a soak)")
-	situationKind    = flag.String("situation-kind", "", "faults, edits, remedies or files: TestSituations draws only that kind (default: all)")
+	situationKind    = flag.String("situation-kind", "", "faults, edits, remedies, files or promises: TestSituations draws only that kind (default: all)")
 	situationEarlier = flag.String("situation-earlier", "", "the absolute path of an earlier release, which begins the pipelines of edits and files that it can run")
 	situationWeir    = flag.String("situation-weir", "", "the absolute path of the weir that TestSituations tests (default: that of this tree)")
 )
@@ -62,6 +62,7 @@ func withTopicPattern(tap tapCase) tapCase {
 // TestSituations is a randomized end-to-end test that compares the output of real weir processes with a reference
 // model. Each seed generates three scenarios, or "situations": one that interrupts the runs of an unchanged pipeline with
 // faults, one that edits the pipeline between runs, and one that follows weir's remedies while old input disappears.
+// The kind "files" changes whole files between runs, and the kind "promises" tries every pair of features.
 func TestSituations(t *testing.T) {
 	tier.In(t, tier.E2E, tier.Soak)
 	parallelUnlessMeasuring(t)
@@ -69,7 +70,7 @@ func TestSituations(t *testing.T) {
 	if *situationWeir == "" && tier.Running == tier.Soak {
 		binary = buildWeir(t)
 	}
-	if !slices.Contains([]string{"", "faults", "edits", "remedies", "files"}, *situationKind) {
+	if !slices.Contains([]string{"", "faults", "edits", "remedies", "files", "promises"}, *situationKind) {
 		t.Fatalf("there is no kind of situation %q", *situationKind)
 	}
 	isSelected := func(kind string) bool { return *situationKind == "" || *situationKind == kind }
@@ -84,6 +85,9 @@ func TestSituations(t *testing.T) {
 	}
 	if isSelected("files") {
 		runFileScenarios(t, binary, cmp.Or(*situationCount, tier.Size[uint64](12, 1000)))
+	}
+	if isSelected("promises") {
+		t.Run("promises", func(t *testing.T) { runPromiseScenarios(t, binary) })
 	}
 }
 
@@ -222,14 +226,9 @@ func (s *faultScenario) resumes() bool {
 }
 
 func (s *faultScenario) generate(tap tapCase, sink sinkCase) {
-	in := s.openConnector("in", func(r *connectorRig) (role string) {
-		role, s.add = tap(r)
-		return role
-	})
-	out := s.openConnector("out", func(r *connectorRig) (keys string) {
-		keys, s.read = sink(r)
-		return keys
-	})
+	in, add := openConnector(s.connectorRig, "in", s.seed, tap)
+	out, read := openConnector(s.connectorRig, "out", s.seed, sink)
+	s.add, s.read, s.hasServer = add, read, s.server != nil
 	s.tap, s.sink = s.traits(in, out)
 	s.runMode = s.pickOne("run", "run", "run", "run", "up", "join")
 	s.dataDir = !s.oneIn(3) && s.runMode != "join"
@@ -244,18 +243,18 @@ func (s *faultScenario) generate(tap tapCase, sink sinkCase) {
 	s.logStep("cat >weir.yaml <<'END'\n%sEND", text)
 }
 
-// openConnector sets up a tap or sink with its own store and its own password variable.
-func (s *faultScenario) openConnector(role string, open func(*connectorRig) string) string {
-	r := *s.connectorRig
-	r.suffix = fmt.Sprint(role, s.seed)
-	keys := open(&r)
-	s.hasServer = s.hasServer || r.server != nil
-	for i, variable := range s.env {
+// openConnector opens a tapCase or a sinkCase with its own store, which role and id name, and its own password variable.
+func openConnector[Access any](r *connectorRig, role string, id uint64, open func(*connectorRig) (string, Access)) (string, Access) {
+	own := *r
+	own.suffix = fmt.Sprint(role, id)
+	keys, access := open(&own)
+	r.server = own.server
+	for i, variable := range r.env {
 		if strings.HasPrefix(variable, "PASSWORD=") {
-			s.env[i] = role + variable
+			r.env[i] = role + variable
 		}
 	}
-	return strings.ReplaceAll(keys, "${PASSWORD}", "${"+role+"PASSWORD}")
+	return strings.ReplaceAll(keys, "${PASSWORD}", "${"+role+"PASSWORD}"), access
 }
 
 func (s *faultScenario) generateRounds() {

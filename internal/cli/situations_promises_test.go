@@ -1,0 +1,320 @@
+package cli
+
+import (
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"testing"
+
+	"weir/internal/connector"
+	"weir/internal/pipefile"
+	"weir/internal/plan"
+	"weir/node/servertest"
+)
+
+// The kind "promises" of TestSituations checks weir's promises for every pair of features. This file defines the
+// features, and the pipeline for a combination of them:
+//
+//	in -> [documents] -> [step] -> work -> out    work is the role under test, and calls the witness
+//	       documents -> out                       if the items are documents, the sink gets them too
+//	in -> seen -> first; seen.duplicate -> later  a stateful branch, which shows whether state and positions agree
+//
+// The other files named situations_promise_* have the operations, the processes, the checks and more connector cases.
+
+// A promiseRole is a kind of role under test.
+type promiseRole struct {
+	keys  string // of the role "work"; URL stands for the witness
+	step  string // a step cannot call the witness, so it precedes "work"
+	keyed bool   // the edge to "work" has a key
+}
+
+const relayEach = "exec: [perl, relay.pl, 'URL/call', all]"
+
+var promiseRoles = map[string]promiseRole{
+	"each":     {keys: relayEach},
+	"line":     {keys: "exec: [perl, relay.pl, 'URL/call', line], mode: line, deadline: 10m"},
+	"frame":    {keys: "exec: [perl, relay.pl, 'URL/call-frame', line], mode: frame, deadline: 10m"},
+	"whole":    {keys: relayEach + ", mode: whole"},
+	"endpoint": {keys: "http: {url: 'URL/call', timeout: 10m}"},
+	"step":     {keys: relayEach, step: "jq: '{n, pad}'"},
+	"keyed":    {keys: relayEach, keyed: true},
+}
+
+// promiseSettings has further keys of the role under test. The filter rejects the response to unusableItem.
+var promiseSettings = map[string]string{
+	"default":                   "",
+	"remember":                  ", remember: true",
+	"side effects":              ", idempotent: false, accept: .n",
+	"side effects and remember": ", idempotent: false, accept: .n, remember: true",
+}
+
+// documentSources has the roles that turn a line into a document.
+var documentSources = map[itemFormat]string{
+	indentedJSON: "exec: [perl, relay.pl, 'URL/indent-frame', line], mode: frame, procs: 1, deadline: 10m",
+	htmlPages:    "http: {url: 'URL/page?n={json:n}', timeout: 10m}", // The field gives each line of a block its own request.
+}
+
+// A promisePipeline has the features that determine the pipeline file.
+type promisePipeline struct {
+	tap            *promiseTap
+	sink           *promiseSink
+	role, settings string
+	format         itemFormat
+	stateful       bool
+	hasSpareNode   bool // the role under test has a second node, so that weir up can drain one
+}
+
+type promiseTap struct {
+	connector.TapTraits
+	name, yaml string
+}
+
+type promiseSink struct {
+	connector.SinkTraits
+	name, yaml string
+}
+
+// A promiseCase is one row of the covering array.
+type promiseCase struct {
+	promisePipeline
+	runMode   string // "run", "up", "join" or "cluster"
+	operation string
+}
+
+func (p promisePipeline) hasSideEffects() bool { return strings.HasPrefix(p.settings, "side effects") }
+
+// tapFormat is the form in which the tap gets the items. Only messages can be documents, and only HTTP has a content type.
+func (p promisePipeline) tapFormat() itemFormat {
+	takesMessages := (p.tap.Messages || p.tap.Brokers != nil) && !strings.HasSuffix(p.tap.name, " script")
+	if p.tap.name == "http" || takesMessages && p.format == indentedJSON {
+		return p.format
+	}
+	return jsonLines
+}
+
+// file returns the pipeline file.
+func (p promisePipeline) file(tapYAML, sinkYAML, witnessURL string) string {
+	roles := []string{"in: " + tapYAML, "out: {sink: " + sinkYAML + "}"}
+	var graph []string
+	last := "in"
+	appendRole := func(name, keys string) {
+		roles = append(roles, fmt.Sprintf("%s: {%s}", name, strings.ReplaceAll(keys, "URL", witnessURL)))
+		graph = append(graph, last+" -> "+name)
+		last = name
+	}
+	if p.tap.name == "generate" {
+		appendRole("json", `parse: {regex: '0*(?P<n>\d+) (?P<pad>x+)', numbers: [n]}`)
+	}
+	if p.stateful { // Each batch has each key once, so only the state can tell a later batch from the first.
+		roles = append(roles, fmt.Sprintf("seen: {dedupe: {key: '.n %% %d'}}", batchItems),
+			"first: {sink: {file: first.txt}}", "later: {sink: {file: later.txt}}")
+		graph = append(graph, last+" -> seen -> first", "seen.duplicate -> later")
+	}
+	if p.tapFormat() != p.format {
+		appendRole("documents", documentSources[p.format])
+	}
+	if p.format != jsonLines {
+		graph = append(graph, last+" -> out")
+	}
+	role := promiseRoles[p.role]
+	if role.step != "" {
+		appendRole("step", role.step)
+	}
+	var edges string
+	if role.keyed || p.hasSpareNode && p.role == "whole" {
+		edges = fmt.Sprintf("edges:\n  %s -> work: {by: key, key: line}\n", last)
+	}
+	if role.keyed || p.hasSpareNode {
+		role.keys += ", nodes: 2"
+	}
+	if p.role == "whole" && p.tap.Endless {
+		role.keys += ", every: 1s"
+	}
+	appendRole("work", role.keys+promiseSettings[p.settings]+", backoff: 10ms")
+	return fmt.Sprintf("pipeline: p\ngraph: %s -> out\nroles:\n  %s\n%s", strings.Join(graph, "; "), strings.Join(roles, "\n  "), edges)
+}
+
+// lintError returns the first error that lint finds in the pipeline, or "".
+func (p promisePipeline) lintError() string {
+	f, err := pipefile.Parse("weir.yaml", []byte(p.file(p.tap.yaml, p.sink.yaml, "http://127.0.0.1:1")), nil, plan.Resolve)
+	if err != nil {
+		return "lint: " + problemsFromError("weir.yaml", err)[0].Text
+	}
+	for _, problem := range plan.CheckFile(f) {
+		if problem.Severity == plan.SeverityError {
+			return "lint: " + problem.Text
+		}
+	}
+	return ""
+}
+
+// whyImpossible returns why the features cannot be combined, whatever lint says, or "".
+func (c promiseCase) whyImpossible() string {
+	switch {
+	case c.sink.Results && (c.tap.Jobs == nil || c.role == "whole"):
+		return "the sink result takes only records that belong to one job"
+	case c.operation == "dry" && c.tap.hasClients():
+		return "--dry rejects a tap whose input it would consume"
+	case c.operation == "dry" && c.runMode != "run":
+		return "only a local weir run has --dry"
+	case c.operation == "limit" && c.runMode == "cluster":
+		return "a long-running cluster has no --limit"
+	case c.operation == "limit" && (!c.tap.Resumes || c.tap.hasClients()):
+		return "--limit rejects a tap that cannot leave input for the next run"
+	case c.operation == "from-start" && c.runMode == "cluster" && c.tap.Stdin:
+		return "a running node cannot read its stdin again"
+	case c.operation == "restore" && c.runMode != "cluster":
+		return "a restore creates a long-running cluster"
+	case strings.HasPrefix(c.operation, "replace") && !c.tap.hasFiles():
+		return "only files and objects can be replaced"
+	case c.runMode == "join" && (c.tap.Unserved || c.tap.Jobs != nil):
+		return "--join rejects the taps put and jobs"
+	case c.runMode == "join" && (c.stateful || c.role == "whole"):
+		return "--join with a data directory rejects stateful roles"
+	}
+	return ""
+}
+
+// The dimensions of the covering array. The largest come first, which keeps the array small.
+const (
+	tapDimension = iota
+	sinkDimension
+	operationDimension
+	roleDimension
+	settingsDimension
+	runModeDimension
+	formatDimension
+	stateDimension
+	dimensionCount
+)
+
+var dimensionNames = [dimensionCount]string{"tap", "sink", "operation", "role", "settings", "mode", "body", "state"}
+
+// promiseFeatures has the values of all dimensions.
+type promiseFeatures struct {
+	names [dimensionCount][]string
+	taps  []*promiseTap
+	sinks []*promiseSink
+}
+
+// loadPromiseFeatures opens each connector case once, to get its YAML and its traits.
+func loadPromiseFeatures(t *testing.T, pool *serverPool) *promiseFeatures {
+	taps, sinks := new(promiseScenario).connectorCases(t)
+	f := &promiseFeatures{names: [dimensionCount][]string{
+		tapDimension:       weightedNames(taps),
+		sinkDimension:      weightedNames(sinks),
+		operationDimension: slices.Sorted(maps.Keys(promiseOperations)),
+		roleDimension:      slices.Sorted(maps.Keys(promiseRoles)),
+		settingsDimension:  slices.Sorted(maps.Keys(promiseSettings)),
+		runModeDimension:   {"run", "up", "join", "cluster"},
+		formatDimension:    {string(jsonLines), string(indentedJSON), string(htmlPages)},
+		stateDimension:     {"stateless", "stateful"},
+	}}
+	for i, name := range f.names[tapDimension] {
+		r := newPooledRig(t, t.TempDir(), pool)
+		yaml, _ := openConnector(r, "tap", uint64(i), taps[name])
+		traits, _ := r.traits(yaml, "discard")
+		f.taps = append(f.taps, &promiseTap{traits, name, yaml})
+	}
+	for i, name := range f.names[sinkDimension] {
+		r := newPooledRig(t, t.TempDir(), pool)
+		yaml, _ := openConnector(r, "sink", uint64(i), sinks[name])
+		_, traits := r.traits("{tap: jobs}", yaml)
+		f.sinks = append(f.sinks, &promiseSink{traits, name, yaml})
+	}
+	return f
+}
+
+// newPooledRig returns a rig that only serves to open connector cases in dir. It has no nodes.
+func newPooledRig(t *testing.T, dir string, pool *serverPool) *connectorRig {
+	return &connectorRig{testCluster: &testCluster{t: t, dir: dir, waitTimeout: *faultWaitTimeout}, pool: pool}
+}
+
+func (f *promiseFeatures) namesOf(row []int) (names [dimensionCount]string) {
+	for dimension, value := range row {
+		names[dimension] = f.names[dimension][value]
+	}
+	return names
+}
+
+func (f *promiseFeatures) caseOf(row []int) promiseCase {
+	names := f.namesOf(row)
+	return promiseCase{runMode: names[runModeDimension], operation: names[operationDimension], promisePipeline: promisePipeline{
+		tap: f.taps[row[tapDimension]], sink: f.sinks[row[sinkDimension]],
+		role: names[roleDimension], settings: names[settingsDimension],
+		format: itemFormat(names[formatDimension]), stateful: names[stateDimension] == "stateful",
+		hasSpareNode: names[runModeDimension] == "up" && names[operationDimension] == "drain",
+	}}
+}
+
+// cover returns a covering array. It also has larger combinations, since some pairs test a promise only together with
+// a third value: each operation in each run mode has side effects, and each tap is restored with state.
+func (f *promiseFeatures) cover(seed uint64) *coveringArray {
+	var sizes []int
+	for _, names := range f.names {
+		sizes = append(sizes, len(names))
+	}
+	named := func(dimension int, name string) dimensionValue {
+		return dimensionValue{dimension, slices.Index(f.names[dimension], name)}
+	}
+	a := newCoveringArray(seed, sizes,
+		func(row []int) string { return f.caseOf(row).whyImpossible() },
+		func(row []int) string { return f.caseOf(row).lintError() })
+	restore, stateful := named(operationDimension, "restore"), named(stateDimension, "stateful")
+	lines := named(formatDimension, string(jsonLines))
+	for _, operation := range f.names[operationDimension] {
+		for _, mode := range f.names[runModeDimension] {
+			a.addRowWith(named(operationDimension, operation), named(runModeDimension, mode), named(settingsDimension, "side effects"), lines)
+		}
+	}
+	for _, tap := range f.names[tapDimension] {
+		a.addRowWith(named(tapDimension, tap), restore, stateful, lines)
+	}
+	a.coverAllPairs()
+	for _, tap := range f.taps {
+		if tap.Follows { // With these values it emits blocks, which get new IDs if they are read again.
+			a.addRowWith(named(tapDimension, tap.name), restore, stateful, lines,
+				named(roleDimension, "each"), named(settingsDimension, "default"), named(sinkDimension, "file"))
+		}
+	}
+	return a
+}
+
+// describe returns the number of pairs, and lists the excluded ones by reason.
+func (f *promiseFeatures) describe(a *coveringArray) string {
+	label := func(v dimensionValue) string {
+		return dimensionNames[v.dimension] + " " + f.names[v.dimension][v.value]
+	}
+	byReason := make(map[string][]string)
+	for _, pair := range a.allPairs() {
+		if reason := a.excluded[pair]; reason != "" {
+			byReason[reason] = append(byReason[reason], label(pair[0])+" + "+label(pair[1]))
+		}
+	}
+	text := fmt.Sprintf("%d cases cover %d pairs; %d pairs are excluded", len(a.rows), len(a.covered), len(a.excluded))
+	for _, reason := range slices.Sorted(maps.Keys(byReason)) {
+		text += fmt.Sprintf("\n%s\n    %s", reason, strings.Join(byReason[reason], "\n    "))
+	}
+	return text
+}
+
+func runPromiseScenarios(t *testing.T, binary string) {
+	needTools(t, relayEach)
+	parallelUnlessMeasuring(t)
+	pool := &serverPool{owner: t, servers: make(map[string]*servertest.Server)}
+	features := loadPromiseFeatures(t, pool)
+	array := features.cover(*situationSeed)
+	t.Logf("seed %d: %s", *situationSeed, features.describe(array))
+	for i, row := range array.rows {
+		names := features.namesOf(row)
+		t.Run(fmt.Sprintf("%d,%s", i, strings.Join(names[:], ",")), func(t *testing.T) {
+			parallelUnlessMeasuring(t)
+			s := newPromiseScenario(t, uint64(i), features.caseOf(row), binary, pool)
+			defer s.logStatusIfFailed()
+			promiseOperations[s.operation](s)
+			s.finish()
+			s.checkNoObsoleteLetters()
+		})
+	}
+}
