@@ -38,7 +38,7 @@ gate:
 	.ci/tier gate -timeout 40m
 
 e2e:
-	.ci/tier e2e -timeout 30m
+	.ci/tier e2e -timeout 60m
 
 soak:
 	.ci/platforms

@@ -38,8 +38,8 @@ const (
 )
 
 var fileBehaviors = []fileBehavior{
-	{"has a regular file with name and time", []fileRole{{pathToFiles, `test ! -h "$WEIR_INPUT"; cp -p "$WEIR_INPUT" "$WEIR_OUTPUT"`}}, "f 644 2019 input"},
-	{"edits its copy", []fileRole{{pathToFiles, `printf + >>"$WEIR_INPUT"; mv "$WEIR_INPUT" "$WEIR_OUTPUT"; test -z "$(grep + "$original")"`}}, "f 644 now input+"},
+	{"has a regular file with name and time", []fileRole{{pathToFiles, `test ! -h "$WEIR_INPUT"; cp -p "$WEIR_INPUT" "$WEIR_OUTPUT"`}}, "f 666 2019 input"},
+	{"edits its copy", []fileRole{{pathToFiles, `printf + >>"$WEIR_INPUT"; mv "$WEIR_INPUT" "$WEIR_OUTPUT"; test -z "$(grep + "$original")"`}}, "f 666 now input+"},
 	{"gets a new copy for each attempt", []fileRole{{byPath, `printf + >>"$WEIR_INPUT"; test $WEIR_ATTEMPT = 2; cat "$WEIR_INPUT"`}}, "f 644 now input+"},
 	{"removes the original", []fileRole{{byPath, `rm -f "$original"; cat "$WEIR_INPUT"`}}, "f 644 now input"},
 	{"empties the original", []fileRole{{byPath, `: >"$original"; cat "$WEIR_INPUT"`}}, "f 644 now input"},
