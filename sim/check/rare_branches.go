@@ -12,6 +12,7 @@ import (
 // Each entry is the exact label that one such call passes, so a search for it finds the code. A test compares the list
 // with the calls in the source code.
 var rareBranches = []string{
+	"a backup has the snapshot of a shard",
 	"a batch comes on a link that was replaced",
 	"a broken link leaves the layout",
 	"a finished partition has more input",
