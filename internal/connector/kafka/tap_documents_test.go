@@ -10,7 +10,7 @@ import (
 
 func TestDocumentIsNotPartOfBlock(t *testing.T) {
 	const page, indented = "<a>\n</a>", "{\n}"
-	tap := &Tap{clientFactory: new(clientFactory)}
+	tap := &Tap{clientFactory: new(clientFactory), emitMu: make(contextMutex, 1)}
 	tap.cfg.Blocks, tap.cfg.RecordMax = true, 1<<20
 	for framing, want := range map[uint8][]string{
 		tap.configuredFraming(): {"1\n2", page, indented, "3"},
