@@ -55,7 +55,7 @@ func resolveLocalCluster(ctx context.Context, addr string) (_, warning string, _
 		case st.Cluster != chosen.Cluster:
 			addr, err = soleNodeAddr(paths, nil)
 			return addr, "", err
-		case st.LogID != chosen.LogID && min(st.LogID, chosen.LogID) > 0:
+		case st.LogID != chosen.LogID && st.LogID != "" && chosen.LogID != "":
 			warning = "warning: your nodes on this machine are in two clusters with one secret; --addr unix:" + path + " shows the other. " +
 				"To unite them, restart the nodes of one with --join, and without their data directories\n"
 		}

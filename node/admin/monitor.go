@@ -8,6 +8,7 @@ import (
 	"os"
 	"runtime"
 	"slices"
+	"strconv"
 	"sync/atomic"
 	"time"
 
@@ -121,7 +122,9 @@ func (m *monitor) clusterStatus(ctx context.Context) (api.Status, error) {
 	st := survey.Status(s, m.cfg.Self.ID, m.cfg.Gossip.Members(), m.cfg.Consensus.Quorum())
 	st.Cluster, st.Rules = m.cfg.clusterName(), s.Rules                                               // Rules is the feature version
 	addLocationsAndRisks(&st, s, gossip.Places(m.cfg.Gossip.Members(), m.cfg.Simulated), survey.Last) // Places: each node's machine and zone
-	st.LogID = s.LogID
+	if s.LogID != 0 {
+		st.LogID = strconv.FormatUint(s.LogID, 16)
+	}
 	st.Risks = append(st.Risks, voterPathRisks(s.Voters, survey)...)
 	// The quorum may be that of a successor which s does not show yet, as after this node was frozen.
 	if st.Quorum && s.Leader == m.cfg.Self.ID && !m.cfg.Consensus.ConfirmedLeader() {

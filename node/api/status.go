@@ -45,8 +45,8 @@ type Status struct {
 	// Rules is the cluster's feature version. It increases once all nodes are upgraded, and older releases can then no
 	// longer join.
 	Rules int `json:"rules,omitempty"`
-	// LogID identifies the cluster's Raft log, and so tells apart two clusters with one secret. It is 0 until there is a log.
-	LogID uint64 `json:"log_id,omitempty,string"`
+	// LogID identifies the cluster's Raft log, and so tells apart two clusters with one secret. It is empty until there is a log.
+	LogID string `json:"log_id,omitempty"`
 	// Risks lists the single points of failure. It is only set if the cluster spans several machines or zones.
 	Risks []Risk `json:"risks,omitempty"`
 	// SickDisks lists the unhealthy disks, sorted by node.
