@@ -86,7 +86,7 @@ func newPromiseScenario(t *testing.T, id uint64, c promiseCase, binary string, p
 
 // badItems returns the items that the role under test cannot process.
 func (p promisePipeline) badItems() []int {
-	if p.role == "whole" { // Its one call cannot fail for a single item.
+	if p.role == "whole" { // The only call of such a role cannot fail for a single item.
 		return nil
 	}
 	items := []int{failingItem}

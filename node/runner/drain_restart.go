@@ -36,7 +36,7 @@ func (rn *Runner) drainAndRestart(rr *roleRunner, cause error) {
 		rr.inlet.StopIntake()
 	}
 	timeout := rr.drainTimeout()
-	if rr.cfg.NonIdempotent { // Its calls may take as long as their default deadline.
+	if rr.cfg.NonIdempotent { // The role's calls may take as long as their default deadline.
 		timeout = max(timeout, DrainLost)
 	}
 	for progress := newDrainProgress(rr.finishedRecords()); rr.hasUnackedWork(); {
