@@ -137,8 +137,9 @@ func (j benchJob) run(ctx context.Context, dir string, runs int) ([][]resourceUs
 	}
 	var want resultDigest
 	var firstToolName string
+	jsonDigests := make(digestCache)
 	return driver.RunInterleaved(ctx, runs, j.tools, func(t tool, _ int) (resourceUsage, error) {
-		usage, got, err := j.runOnce(dir, t)
+		usage, got, err := j.runOnce(dir, t, jsonDigests)
 		switch {
 		case err != nil:
 			return usage, fmt.Errorf("%s: %w", t.name, err)
@@ -153,9 +154,13 @@ func (j benchJob) run(ctx context.Context, dir string, runs int) ([][]resourceUs
 	})
 }
 
+// digestCache maps the digest of a result's text to that of its JSON values. Decoding a result takes longer than most
+// jobs, and each run of a tool normally writes the same lines.
+type digestCache map[resultDigest]resultDigest
+
 // runOnce measures one run of a tool. Every job leaves its result in the file "out". runOnce returns a digest of that
 // file, a hash and a line count, by which the results of the tools are compared.
-func (j benchJob) runOnce(dir string, t tool) (usage resourceUsage, d resultDigest, err error) {
+func (j benchJob) runOnce(dir string, t tool, jsonDigests digestCache) (usage resourceUsage, d resultDigest, err error) {
 	const removeResult = "rm -rf out out.* .out.*; "
 	var start resourceUsage
 	if j.startInput != "" {
@@ -173,6 +178,13 @@ func (j benchJob) runOnce(dir string, t tool) (usage resourceUsage, d resultDige
 	if _, err := runShell(dir, j.afterRun); err != nil {
 		return usage, d, err
 	}
-	d, err = digestFile(filepath.Join(dir, "out"), j.isJSON) // For JSON, the digest ignores whitespace and the order of fields.
-	return usage, d, err
+	result := filepath.Join(dir, "out")
+	textDigest, err := digestFile(result, false)
+	if err != nil || !j.isJSON {
+		return usage, textDigest, err
+	}
+	if _, known := jsonDigests[textDigest]; !known {
+		jsonDigests[textDigest], err = digestFile(result, true) // ignores whitespace and the order of fields
+	}
+	return usage, jsonDigests[textDigest], err
 }

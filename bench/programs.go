@@ -114,7 +114,7 @@ var programJobs = []programJob{{
 }, {
 	name: "program: output merge on two nodes", workerSource: lineWorker, roleOptions: "mode: line, output: merge, nodes: 2",
 	afterRun: mergeBaselineCmd,
-	weirTool: tool{"weir up", "weir", "weir up weir.yaml", 0}, benthosProcessor: benthosMergingSubprocess, maxRatio: 2.5,
+	weirTool: tool{"weir up", "weir", "weir up weir.yaml --data-dir out.state", 0}, benthosProcessor: benthosMergingSubprocess, maxRatio: 2.5,
 }, {
 	name: "program: requires", workerSource: lineWorker, roleOptions: "mode: line, requires: [id, ms]", afterRun: renameBaselineCmd,
 	benthosProcessor: benthosSubprocess, maxRatio: 2,

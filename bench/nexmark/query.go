@@ -72,7 +72,8 @@ func (w workspace) runInBothTools(q query) (weir, duckdb runResult, err error) {
 	if err := os.WriteFile(filepath.Join(w.dir, "weir.yaml"), []byte(q.pipeline), 0o644); err != nil {
 		return weir, duckdb, err
 	}
-	if weir, err = w.measureCommand(exec.Command(w.weirPath, "run", "weir.yaml")); err != nil {
+	defer os.RemoveAll(filepath.Join(w.dir, "state"))
+	if weir, err = w.measureCommand(exec.Command(w.weirPath, "run", "weir.yaml", "--data-dir", "state")); err != nil {
 		return weir, duckdb, err
 	}
 	return weir, duckdb, weir.rows.verify(duckdb.rows)
