@@ -14,7 +14,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"weir/internal/cluster/backupfile"
+	"weir/internal/backupfile"
 	"weir/internal/tier"
 	"weir/node/api"
 	"weir/node/spec"

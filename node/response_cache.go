@@ -8,7 +8,7 @@ import (
 
 	"weir/consensus"
 	"weir/gossip"
-	"weir/internal/responsecache/cachestore"
+	"weir/internal/state/cachestore"
 	"weir/node/orchestrator"
 	"weir/stream/mux"
 	"weir/topology"

@@ -12,12 +12,12 @@ import (
 	"time"
 
 	"weir/internal/assemble"
+	"weir/internal/assemble/cmdchain"
 	"weir/internal/base/wait"
 	"weir/internal/pipefile"
 	"weir/internal/plan"
 	"weir/internal/ship"
 	"weir/internal/ship/largefile"
-	"weir/internal/worker/cmdchain"
 	"weir/node/api"
 	"weir/node/peers"
 	"weir/node/runner"

@@ -4,9 +4,9 @@ import (
 	"cmp"
 	"context"
 
+	"weir/internal/assemble/cmdchain"
 	"weir/internal/base/platform"
 	"weir/internal/pipefile"
-	"weir/internal/worker/cmdchain"
 	"weir/node/runner"
 	"weir/node/worker"
 	"weir/topology"

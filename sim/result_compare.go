@@ -5,7 +5,7 @@ import (
 	"fmt"
 	"iter"
 
-	"weir/internal/simmodel/exact"
+	"weir/internal/base/exact"
 	"weir/sim/check"
 )
 

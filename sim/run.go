@@ -12,8 +12,8 @@ import (
 	"sync/atomic"
 	"time"
 
+	"weir/internal/base/exact"
 	"weir/internal/simmodel"
-	"weir/internal/simmodel/exact"
 	"weir/node"
 	"weir/node/api"
 	"weir/sim/check"

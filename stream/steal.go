@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"weir/internal/base/wait"
-	"weir/internal/worker/chunksize"
+	"weir/internal/record/chunksize"
 	"weir/stream/wire"
 )
 

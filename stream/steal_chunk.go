@@ -15,7 +15,7 @@ import (
 	"weir/internal/base/wait"
 	"weir/internal/failure/breaker"
 	"weir/internal/failure/deadreason"
-	"weir/internal/worker/chunksize"
+	"weir/internal/record/chunksize"
 	"weir/stream/wire"
 )
 

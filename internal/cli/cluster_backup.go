@@ -12,8 +12,8 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"weir/internal/backupfile"
 	"weir/internal/base/atomicfile"
-	"weir/internal/cluster/backupfile"
 	"weir/internal/failure/exitcode"
 	"weir/node/admin"
 	"weir/node/api"

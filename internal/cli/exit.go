@@ -8,8 +8,8 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"weir/internal/configkey"
 	"weir/internal/failure/exitcode"
-	"weir/internal/pipefile/configkey"
 	"weir/node/api"
 )
 

@@ -37,23 +37,25 @@ internal/base/*                    <-
 internal/state                     <- stream, stream/wire
 internal/state/*                   <- stream, stream/wire, internal/state, internal/state/store
 internal/state/shardhost           <- topology, consensus, internal/state/replica
-internal/responsecache/cachestore  <- topology, stream, consensus, internal/state/*
-internal/step, internal/step/*     <- topology, stream, internal/step/*, internal/state, internal/state/operator, internal/state/store, internal/connector/*
+internal/state/cachestore          <- topology, stream, consensus, internal/state/*
+internal/expr/*                    <- internal/expr/pattern
+internal/step, internal/step/*     <- topology, stream, internal/expr/*, internal/step/*, internal/state, internal/state/operator, internal/state/store, internal/connector/*
 node/post                          <- stream
 node/pipes                         <-
-internal/worker/callfilter         <- stream, internal/step/jq
+internal/worker/endpoint           <- stream, node/post
+internal/worker/callfilter         <- stream, internal/expr/jq
 internal/worker/docmerge           <- stream
 internal/worker/remember           <- stream
-node/worker                        <- internal/worker/docmerge, internal/worker/remember, internal/ship/largefile, stream, node/post, node/pipes, internal/worker/callfilter, internal/connector/endpoint
+node/worker                        <- internal/worker/docmerge, internal/worker/remember, internal/ship/largefile, stream, node/post, node/pipes, internal/worker/callfilter, internal/worker/endpoint
 internal/connector                 <- topology, stream, internal/connector/text, internal/connector/csv, internal/connector/filetable
-internal/connector/*               <- internal/ship/largefile, topology, stream, stream/wire, internal/connector, internal/connector/*, internal/step/*, node/post, node/pipes, node/worker, internal/jobs, consensus/state
-internal/pipefile/casefile         <- internal/step/jq
-internal/pipefile                  <- topology, internal/pipefile/casefile, internal/connector, internal/connector/*, internal/step, internal/step/jq, internal/step/kind, internal/step/window, node/worker
+internal/connector/*               <- internal/ship/largefile, topology, stream, stream/wire, internal/connector, internal/connector/*, internal/expr/*, internal/worker/endpoint, node/post, node/pipes, node/worker, internal/jobs, consensus/state
+internal/pipefile/casefile         <- internal/expr/jq
+internal/pipefile                  <- topology, internal/pipefile/casefile, internal/connector, internal/connector/*, internal/step, internal/expr/jq, internal/step/kind, internal/step/window, node/worker
 internal/plan                      <- internal/step/lookup, topology, stream, internal/pipefile, internal/connector, internal/connector/*, internal/step, internal/step/window, node/worker
-node/spec                          <- topology, internal/pipefile, internal/plan, internal/connector, internal/connector/*, internal/step, internal/step/*, node/worker
+node/spec                          <- topology, internal/pipefile, internal/plan, internal/connector, internal/connector/*, internal/step, internal/step/*, internal/expr/parse, node/worker
 node/tap, node/sink                <- stream, internal/connector/*, node/spec
 node/bench                         <- stream
-internal/worker/cmdchain           <- stream, node/pipes, node/tap, node/worker
+internal/assemble/cmdchain         <- stream, node/pipes, node/tap, node/worker
 internal/ship                      <- topology, stream/mux
 internal/ship/largefile            <- topology, stream, internal/ship
 node/servertest                    <- internal/tier
@@ -79,25 +81,25 @@ node/peers                         <- topology, consensus, stream/mux, node/api
 node/orchestrator                  <- node/internal/netpaths, topology, gossip, consensus, node/report, consensus/state, internal/jobs
 node/names                         <- topology, consensus, node/api, node/spec
 node/links                         <- topology, stream, stream/mux, gossip, consensus
-node/runner                        <- internal/connector/filetable, internal/ship/largefile, internal/cluster/positionfile, internal/responsecache/cachestore, internal/record/sendsplit, node/internal/quiesce, internal/jobs/admit, node/internal/healthreport, topology, stream, stream/mux, stream/wire, consensus, consensus/state, node/api, node/report, node/worker, node/links, internal/jobs, internal/connector, internal/state, internal/state/shardhost, internal/state/store, internal/step
+node/runner                        <- internal/connector/filetable, internal/ship/largefile, internal/cluster/positionfile, internal/state/cachestore, internal/record/sendsplit, node/internal/quiesce, internal/jobs/admit, node/internal/healthreport, topology, stream, stream/mux, stream/wire, consensus, consensus/state, node/api, node/report, node/worker, node/links, internal/jobs, internal/connector, internal/state, internal/state/shardhost, internal/state/store, internal/step
 internal/cluster/proposal          <- gossip, consensus, node/api
 node/internal/secretrotation       <- topology, gossip, consensus, consensus/state, stream/mux, node/api, node/peers, internal/cluster/proposal
-internal/jobs/processor            <- internal/cluster/proposal, topology, stream, consensus, node/api, internal/jobs, node/peers, internal/connector/endpoint
-node/processor                     <- internal/jobs/processor
-internal/jobs/queue                <- topology, gossip, consensus, node/api, internal/jobs, node/names, node/peers, internal/jobs/processor, internal/cluster/proposal, internal/connector/endpoint, consensus/state, node/orchestrator, node/report
+internal/jobserver/processor       <- internal/cluster/proposal, topology, stream, consensus, node/api, internal/jobs, node/peers, internal/worker/endpoint
+node/processor                     <- internal/jobserver/processor
+internal/jobserver/queue           <- topology, gossip, consensus, node/api, internal/jobs, node/names, node/peers, internal/jobserver/processor, internal/cluster/proposal, internal/worker/endpoint, consensus/state, node/orchestrator, node/report
 node/letters                       <- internal/ship/largefile, internal/step, topology, stream, consensus, node/api, node/dead, internal/jobs, node/names, node/peers, node/runner
 node/internal/fullbackup           <- internal/connector, internal/connector/filetable, topology, stream, stream/wire, gossip, consensus, consensus/state, node/api, node/dead, node/letters, node/runner, node/internal/quiesce, internal/cluster/proposal, internal/ship, internal/state/*
-node/admin                         <- internal/simmodel/exact, node/internal/fullbackup, internal/connector/text, internal/connector, internal/pipefile, internal/plan, node/internal/quiesce, node/internal/healthreport, internal/jobs/queue, internal/cluster/proposal, topology, stream, gossip, consensus, consensus/state, node/api, internal/jobs, node/letters, node/names, node/orchestrator, node/peers, node/report, node/runner, node/tap, node/host, node/why, node/metrics, internal/step
+node/admin                         <- node/internal/fullbackup, internal/connector/text, internal/connector, internal/pipefile, internal/plan, node/internal/quiesce, node/internal/healthreport, internal/jobserver/queue, internal/cluster/proposal, topology, stream, gossip, consensus, consensus/state, node/api, internal/jobs, node/letters, node/names, node/orchestrator, node/peers, node/report, node/runner, node/tap, node/host, node/why, node/metrics, internal/step
 internal/assemble                  <- topology, stream, consensus, internal/pipefile, internal/plan, internal/connector, internal/connector/*, internal/state/*, internal/step, internal/step/window, internal/jobs, node/runner, node/sink, node/tap, node/whole, node/worker
 node                               <- all of the above
 internal/run/ssh                   <- topology, node
-internal/run/supervisor            <- internal/responsecache/cachestore, node, node/api, internal/plan, internal/connector/kinds, internal/cluster/runmonitor
+internal/run/supervisor            <- internal/state/cachestore, node, node/api, internal/plan, internal/connector/kinds, internal/cluster/runmonitor
 internal/run                       <- topology, node, node/api, node/report, node/spec, node/tap, internal/plan, internal/assemble, internal/connector/kinds, internal/cluster/runmonitor, internal/run/ssh, internal/run/supervisor
-internal/run/datadir               <- internal/connector/filetable, internal/assemble, internal/cluster/positionfile, internal/responsecache/cachestore, topology, consensus, internal/state/upsertcheck, node, node/api, node/dead, internal/pipefile, internal/plan, internal/connector, internal/connector/kinds, internal/cluster/runmonitor
-internal/run/session               <- node/admin, internal/connector/filetable, internal/responsecache/cachestore, topology, node, node/api, node/dead, node/letters, internal/pipefile, internal/plan, internal/assemble, stream, internal/state/upsertcheck, internal/connector, internal/connector/kinds, internal/cluster/runmonitor, internal/run, internal/run/datadir, internal/run/supervisor
-internal/run/testcases             <- internal/ship/largefile, topology, stream, node, node/api, node/job, node/spec, node/worker, internal/worker/callfilter, internal/connector/*, internal/step, internal/step/jq, internal/pipefile/casefile, internal/run, internal/pipefile, internal/plan, internal/assemble
+internal/run/datadir               <- internal/connector/filetable, internal/assemble, internal/cluster/positionfile, internal/state/cachestore, topology, consensus, internal/state/upsertcheck, node, node/api, node/dead, internal/pipefile, internal/plan, internal/connector, internal/connector/kinds, internal/cluster/runmonitor
+internal/run/session               <- node/admin, internal/connector/filetable, internal/state/cachestore, topology, node, node/api, node/dead, node/letters, internal/pipefile, internal/plan, internal/assemble, stream, internal/state/upsertcheck, internal/connector, internal/connector/kinds, internal/cluster/runmonitor, internal/run, internal/run/datadir, internal/run/supervisor
+internal/run/testcases             <- internal/ship/largefile, topology, stream, node, node/api, node/job, node/spec, node/worker, internal/worker/callfilter, internal/worker/endpoint, internal/connector/*, internal/step, internal/expr/jq, internal/pipefile/casefile, internal/run, internal/pipefile, internal/plan, internal/assemble
 internal/run/dryrun                <- internal/ship/largefile, topology, stream, node, node/api, node/spec, internal/connector, internal/connector/kinds, internal/run, internal/pipefile, internal/plan, internal/assemble
-internal/run/pipe                  <- topology, stream, node, node/spec, internal/run, internal/worker/cmdchain, node/pipes, node/sink, node/tap, node/worker, internal/connector/text
+internal/run/pipe                  <- topology, stream, node, node/spec, internal/run, internal/assemble/cmdchain, node/pipes, node/sink, node/tap, node/worker, internal/connector/text
 mapreduce                          <- topology, stream, node, node/sink, node/tap, internal/run
 sim/draw                           <-
 sim/fault                          <- stream, node/sink, sim/draw
@@ -106,11 +108,11 @@ sim/load                           <- topology, stream, node, node/dead, node/si
 internal/simmodel                  <- topology, stream, node, node/api, node/spec, node/whole, internal/connector, internal/connector/kinds, internal/run/testcases, consensus, stream/wire, internal/state, internal/state/shardhost, internal/state/operator, internal/state/store, sim/fault, sim/check, sim/load, internal/pipefile, internal/plan, internal/assemble
 internal/simmodel/*                <-
 sim/internal/exactbuild            <-
-sim                                <- internal/simmodel, internal/simmodel/exact, internal/connector/kinds, consensus, topology, stream, node, node/api, node/links, node/runner, node/spec, sim/draw, sim/fault, sim/check, sim/load, internal/plan
+sim                                <- internal/simmodel, internal/connector/kinds, consensus, topology, stream, node, node/api, node/links, node/runner, node/spec, sim/draw, sim/fault, sim/check, sim/load, internal/plan
 internal/cli/simpage               <- internal/simmodel, node/api, node/page, sim, sim/check
 internal/cli/simcmd                <- topology, node, node/api, node/spec, sim, sim/check, internal/simmodel, internal/simmodel/*, internal/cli/simpage, internal/pipefile, internal/plan, internal/run/testcases
 internal/cli/benchmark             <- topology, node, node/api, node/bench
-internal/cli                       <- topology, internal/cli/*, internal/run, internal/run/*, internal/cluster/runmonitor, internal/worker/cmdchain, internal/ship, internal/pipefile/casefile, internal/connector, internal/connector/kinds, node, node/*, internal/pipefile, internal/plan, internal/assemble
+internal/cli                       <- topology, internal/cli/*, internal/run, internal/run/*, internal/cluster/runmonitor, internal/assemble/cmdchain, internal/ship, internal/pipefile/casefile, internal/connector, internal/connector/kinds, node, node/*, internal/pipefile, internal/plan, internal/assemble
 cmd/weir, cmd/node, cmd/weir-sim   <- internal/cli
 internal/compat                    <-
 .                                  <- topology, stream, node, node/spec, internal/cli, internal/run, internal/pipefile, internal/plan, internal/assemble
@@ -125,10 +127,10 @@ packaging                          <-
 // leafPackages may be imported by every package outside internal/base, and import only each other and internal/base.
 // Unlike internal/base, they know about weir.
 const leafPackages = `
-internal/connector/badinput, internal/cli/benchharness, internal/failure/breaker, internal/record/brokermsg, internal/cluster/callerdir, internal/worker/chunksize
-internal/pipefile/configkey, internal/connector/fileseries, internal/failure/exitcode, internal/record/fieldprune, internal/record/fileref, internal/failure/health
-internal/cluster/backupfile, internal/failure/reasoncode, internal/record/linelimit, internal/record/outputsplit, internal/responsecache, internal/cluster/secretfile
-internal/failure/deadreason, internal/worker/urltemplate, internal/record/document
+internal/connector/badinput, internal/cli/benchharness, internal/failure/breaker, internal/record/brokermsg, internal/cluster/callerdir, internal/record/chunksize
+internal/configkey, internal/connector/fileseries, internal/failure/exitcode, internal/record/fieldprune, internal/record/fileref, internal/failure/health
+internal/backupfile, internal/failure/reasoncode, internal/record/linelimit, internal/record/outputsplit, internal/responsecache, internal/cluster/secretfile
+internal/failure/deadreason, internal/expr/urltemplate, internal/record/document
 `
 
 // matchesPackage reports whether list includes pkg. The entry DIR/* matches all packages below DIR.
@@ -166,19 +168,19 @@ github.com/hashicorp/go-hclog      <- consensus
 go.etcd.io/bbolt                   <- consensus, node/dead, internal/connector/filetable
 github.com/cockroachdb/pebble      <- internal/state/store
 github.com/quic-go/quic-go         <- stream/mux, node/bench, bench/links
-github.com/klauspost/compress      <- internal/cluster/backupfile, stream/internal/linkio, internal/connector/*, bench/links
+github.com/klauspost/compress      <- internal/backupfile, stream/internal/linkio, internal/worker/endpoint, internal/connector/*, bench/links
 github.com/parquet-go/parquet-go   <- internal/connector/parquet
 github.com/andybalholm/brotli      <- internal/connector/parquet
 github.com/pierrec/lz4             <- internal/connector/parquet
-github.com/goccy/go-yaml           <- internal/pipefile/configkey
-go.yaml.in/yaml                    <- internal/pipefile/configkey
+github.com/goccy/go-yaml           <- internal/configkey
+go.yaml.in/yaml                    <- internal/configkey
 github.com/DataDog/sketches-go     <- internal/step/aggregate
-github.com/itchyny/gojq            <- internal/step/jq
-github.com/itchyny/timefmt-go      <- internal/step/jq
+github.com/itchyny/gojq            <- internal/expr/jq
+github.com/itchyny/timefmt-go      <- internal/expr/jq
 github.com/robfig/cron             <- internal/base/cron
 mvdan.cc/sh                        <- internal/base/shellcmd
 github.com/bmatcuk/doublestar      <- internal/base/glob
-golang.org/x/text                  <- internal/pipefile/configkey, internal/connector/csv, internal/connector/text, internal/connector/filetable
+golang.org/x/text                  <- internal/configkey, internal/connector/csv, internal/connector/text, internal/connector/filetable
 github.com/spf13/cobra             <- internal/cli, internal/cli/simcmd
 github.com/spf13/pflag             <- internal/cli
 github.com/minio/minio-go          <- node/servertest, node/servertest/s3cat
@@ -190,7 +192,7 @@ github.com/redis/rueidis           <- internal/connector/redis, node/servertest
 modernc.org/sqlite                 <- internal/connector/sqlite
 github.com/google/btree            <- consensus/state
 github.com/zeebo/xxh3              <- internal/record/document, stream/internal/idpath, internal/worker/docmerge, internal/ship/largefile, consensus/state, stream, stream/wire, internal/assemble, node, node/runner, node/worker, internal/connector/*, internal/run/ssh, internal/state/upsertcheck, internal/step, internal/step/dedupe
-github.com/tidwall/gjson           <- stream, internal/worker/urltemplate, internal/base/jsonl
+github.com/tidwall/gjson           <- stream, internal/expr/urltemplate, internal/base/jsonl
 github.com/danielgtaylor/huma      <- node/api
 github.com/prometheus              <- node/metrics, node/host, internal/base/platform
 golang.org/x/net                   <- stream/mux, internal/connector/http

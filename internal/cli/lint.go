@@ -12,10 +12,10 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"weir/internal/configkey"
 	"weir/internal/connector/kinds"
 	"weir/internal/failure/exitcode"
 	"weir/internal/pipefile"
-	"weir/internal/pipefile/configkey"
 	"weir/internal/plan"
 )
 

@@ -15,6 +15,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"weir/internal/assemble/cmdchain"
 	"weir/internal/base/bytesize"
 	"weir/internal/base/platform"
 	"weir/internal/base/shellcmd"
@@ -22,7 +23,6 @@ import (
 	"weir/internal/failure/exitcode"
 	"weir/internal/run"
 	"weir/internal/run/pipe"
-	"weir/internal/worker/cmdchain"
 	"weir/topology"
 )
 

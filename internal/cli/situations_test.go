@@ -14,9 +14,9 @@ import (
 	"testing"
 	"time"
 
+	"weir/internal/configkey"
 	"weir/internal/connector"
 	"weir/internal/pipefile"
-	"weir/internal/pipefile/configkey"
 	"weir/internal/tier"
 	"weir/node/servertest"
 )

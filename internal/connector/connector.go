@@ -13,9 +13,9 @@ import (
 	"strings"
 	"time"
 
+	"weir/internal/configkey"
 	"weir/internal/connector/filetable"
 	"weir/internal/connector/text"
-	"weir/internal/pipefile/configkey"
 	"weir/stream"
 )
 

@@ -6,10 +6,10 @@ import (
 	"time"
 
 	"weir/internal/base/glob"
+	"weir/internal/configkey"
 	"weir/internal/connector/csv"
 	"weir/internal/connector/fileseries"
 	"weir/internal/connector/text"
-	"weir/internal/pipefile/configkey"
 )
 
 // TapOptions holds the pipeline file keys that several kinds of taps share. They appear next to the key that selects

@@ -3,7 +3,7 @@ package connector
 import (
 	"strings"
 
-	"weir/internal/pipefile/configkey"
+	"weir/internal/configkey"
 	"weir/topology"
 )
 

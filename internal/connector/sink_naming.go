@@ -7,8 +7,8 @@ import (
 	"strings"
 
 	"weir/internal/base/fieldpath"
+	"weir/internal/configkey"
 	"weir/internal/connector/fileseries"
-	"weir/internal/pipefile/configkey"
 )
 
 // This file handles the options with which a file or object sink chooses the output file for each line, and encodes the

@@ -10,8 +10,8 @@ import (
 	"slices"
 	"strings"
 
-	"weir/internal/pipefile/configkey"
-	"weir/internal/worker/urltemplate"
+	"weir/internal/configkey"
+	"weir/internal/expr/urltemplate"
 )
 
 // A URL is an address that may contain a password. Formatting or marshaling it masks the password; only the conversion

@@ -9,8 +9,8 @@ import (
 	"slices"
 	"strings"
 
+	"weir/internal/configkey"
 	"weir/internal/connector"
-	"weir/internal/pipefile/configkey"
 	"weir/topology"
 )
 

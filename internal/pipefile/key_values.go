@@ -8,7 +8,7 @@ import (
 	"strings"
 	"sync"
 
-	"weir/internal/pipefile/configkey"
+	"weir/internal/configkey"
 )
 
 // A KeyValue is one configuration key that a role sets.

@@ -12,8 +12,8 @@ import (
 	"slices"
 	"strings"
 
+	"weir/internal/configkey"
 	"weir/internal/pipefile/casefile"
-	"weir/internal/pipefile/configkey"
 	"weir/topology"
 )
 

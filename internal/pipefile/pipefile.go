@@ -25,10 +25,10 @@ import (
 
 	"weir/internal/base/shellcmd"
 	"weir/internal/base/stablejson"
+	"weir/internal/configkey"
 	"weir/internal/connector/http"
 	"weir/internal/connector/kinds"
 	"weir/internal/failure/breaker"
-	"weir/internal/pipefile/configkey"
 	"weir/internal/step"
 	"weir/internal/step/window"
 	"weir/node/worker"

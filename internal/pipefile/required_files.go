@@ -13,7 +13,7 @@ import (
 
 	"weir/internal/base/glob"
 	"weir/internal/base/shellcmd"
-	"weir/internal/pipefile/configkey"
+	"weir/internal/configkey"
 )
 
 // readFilePatterns parses the value of the key `files` in a pipeline file. Its glob patterns must stay within the directory

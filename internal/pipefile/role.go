@@ -9,10 +9,10 @@ import (
 	"strings"
 	"time"
 
+	"weir/internal/configkey"
 	"weir/internal/connector/http"
 	"weir/internal/connector/kinds"
 	"weir/internal/connector/program"
-	"weir/internal/pipefile/configkey"
 	"weir/topology"
 )
 

@@ -4,7 +4,7 @@ import (
 	"cmp"
 	"time"
 
-	"weir/internal/pipefile/configkey"
+	"weir/internal/configkey"
 	"weir/node/worker"
 )
 

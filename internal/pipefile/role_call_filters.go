@@ -4,8 +4,8 @@ import (
 	"net/http"
 	"strings"
 
-	"weir/internal/pipefile/configkey"
-	"weir/internal/step/jq"
+	"weir/internal/configkey"
+	"weir/internal/expr/jq"
 	"weir/internal/step/kind"
 )
 

@@ -6,9 +6,9 @@ package pipefile
 import (
 	"slices"
 
+	"weir/internal/configkey"
 	"weir/internal/connector"
 	"weir/internal/connector/kinds"
-	"weir/internal/pipefile/configkey"
 )
 
 // tapTraits returns the traits of the role's tap, or the zero value if the role is not a tap.

@@ -7,7 +7,7 @@ import (
 	"slices"
 	"strings"
 
-	"weir/internal/pipefile/configkey"
+	"weir/internal/configkey"
 )
 
 // maxEnvBytes limits the total size of the names and values under a role's key "env". It is half of the Linux limit for a

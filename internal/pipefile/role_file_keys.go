@@ -1,7 +1,7 @@
 package pipefile
 
 import (
-	"weir/internal/pipefile/configkey"
+	"weir/internal/configkey"
 	"weir/topology"
 )
 

@@ -7,7 +7,7 @@ package pipefile
 import (
 	"time"
 
-	"weir/internal/pipefile/configkey"
+	"weir/internal/configkey"
 	"weir/topology"
 )
 

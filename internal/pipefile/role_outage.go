@@ -3,8 +3,8 @@ package pipefile
 import (
 	"time"
 
+	"weir/internal/configkey"
 	"weir/internal/failure/breaker"
-	"weir/internal/pipefile/configkey"
 	"weir/topology"
 )
 

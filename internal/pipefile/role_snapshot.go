@@ -13,9 +13,9 @@ import (
 	"strings"
 
 	"weir/internal/base/shellcmd"
-	"weir/internal/pipefile/configkey"
+	"weir/internal/configkey"
+	"weir/internal/expr/urltemplate"
 	"weir/internal/responsecache"
-	"weir/internal/worker/urltemplate"
 )
 
 var (

@@ -7,7 +7,7 @@ import (
 	"maps"
 	"slices"
 
-	"weir/internal/pipefile/configkey"
+	"weir/internal/configkey"
 	"weir/internal/step"
 )
 

@@ -9,7 +9,7 @@ import (
 	"time"
 	_ "time/tzdata" // A machine may have no zone files.
 
-	"weir/internal/pipefile/configkey"
+	"weir/internal/configkey"
 	"weir/topology"
 )
 

@@ -4,7 +4,7 @@ import (
 	"maps"
 	"slices"
 
-	"weir/internal/pipefile/configkey"
+	"weir/internal/configkey"
 )
 
 // checkSchedule validates two top-level keys of a pipeline file: "schedule", a cron expression, and "zone", its time

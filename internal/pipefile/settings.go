@@ -17,7 +17,7 @@ import (
 	"strings"
 
 	"weir/internal/base/shellcmd"
-	"weir/internal/pipefile/configkey"
+	"weir/internal/configkey"
 	"weir/internal/step"
 	"weir/node/worker"
 	"weir/topology"

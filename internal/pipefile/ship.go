@@ -10,8 +10,8 @@ import (
 	"strings"
 	"time"
 
+	"weir/internal/configkey"
 	"weir/internal/connector/kinds"
-	"weir/internal/pipefile/configkey"
 	"weir/internal/step"
 	"weir/topology"
 )

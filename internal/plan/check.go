@@ -3,8 +3,8 @@ package plan
 import (
 	"slices"
 
+	"weir/internal/configkey"
 	"weir/internal/pipefile"
-	"weir/internal/pipefile/configkey"
 )
 
 // CheckFile returns all problems of a parsed file. Every subcommand that runs, tests or simulates a file rejects it if

@@ -10,8 +10,8 @@ import (
 	"slices"
 	"strings"
 
+	"weir/internal/configkey"
 	"weir/internal/pipefile"
-	"weir/internal/pipefile/configkey"
 )
 
 // Progress describes how far the roles of the stored plan got.

@@ -17,7 +17,7 @@ import (
 	"slices"
 	"strings"
 
-	"weir/internal/pipefile/configkey"
+	"weir/internal/configkey"
 	"weir/internal/step/window"
 	"weir/topology"
 )

@@ -13,7 +13,7 @@ import (
 	"maps"
 	"slices"
 
-	"weir/internal/pipefile/configkey"
+	"weir/internal/configkey"
 )
 
 // checkRecordIDs rejects an edit after which records in flight would reach dest, a sink or a role with state, under

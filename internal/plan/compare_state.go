@@ -13,8 +13,8 @@ import (
 	"slices"
 	"strings"
 
+	"weir/internal/configkey"
 	"weir/internal/pipefile"
-	"weir/internal/pipefile/configkey"
 )
 
 // holdsState reports whether a role of the old plan has state on which later results depend.

@@ -14,8 +14,8 @@ import (
 	"slices"
 	"strings"
 
+	"weir/internal/configkey"
 	"weir/internal/connector"
-	"weir/internal/pipefile/configkey"
 )
 
 // startOverEffects describes what --from-start would do. Each message is a sentence that names the flag.

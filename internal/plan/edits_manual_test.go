@@ -9,8 +9,8 @@ import (
 	"strings"
 	"testing"
 
+	"weir/internal/configkey"
 	"weir/internal/pipefile"
-	"weir/internal/pipefile/configkey"
 )
 
 // manualEditRows are the rows of the table in the manual that explains what happens after each kind of edit.

@@ -13,10 +13,10 @@ import (
 	"strings"
 
 	"weir/internal/base/stablejson"
+	"weir/internal/configkey"
 	"weir/internal/connector/kinds"
 	"weir/internal/connector/text"
 	"weir/internal/pipefile"
-	"weir/internal/pipefile/configkey"
 	"weir/internal/step"
 	"weir/internal/step/window"
 	"weir/topology"

@@ -10,9 +10,9 @@ import (
 	"fmt"
 	"slices"
 
+	"weir/internal/configkey"
 	"weir/internal/connector"
 	"weir/internal/pipefile"
-	"weir/internal/pipefile/configkey"
 	"weir/topology"
 )
 

@@ -14,7 +14,7 @@ import (
 
 	"weir/internal/base/glob"
 	"weir/internal/base/shellcmd"
-	"weir/internal/pipefile/configkey"
+	"weir/internal/configkey"
 	"weir/topology"
 )
 

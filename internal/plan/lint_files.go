@@ -17,9 +17,9 @@ import (
 	"time"
 
 	"weir/internal/base/glob"
+	"weir/internal/configkey"
 	"weir/internal/connector/fileseries"
 	"weir/internal/pipefile"
-	"weir/internal/pipefile/configkey"
 	"weir/topology"
 )
 

@@ -6,7 +6,7 @@ package plan
 import (
 	"slices"
 
-	"weir/internal/pipefile/configkey"
+	"weir/internal/configkey"
 	"weir/topology"
 )
 

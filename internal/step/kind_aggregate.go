@@ -8,9 +8,9 @@ import (
 	"time"
 
 	"weir/internal/base/gctune"
-	"weir/internal/pipefile/configkey"
+	"weir/internal/configkey"
+	"weir/internal/expr/jq"
 	"weir/internal/step/aggregate"
-	"weir/internal/step/jq"
 	"weir/internal/step/kind"
 )
 

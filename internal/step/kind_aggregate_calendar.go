@@ -6,7 +6,7 @@ import (
 	"strings"
 	"time"
 
-	"weir/internal/pipefile/configkey"
+	"weir/internal/configkey"
 	"weir/internal/step/aggregate"
 	"weir/internal/step/kind"
 )

@@ -8,7 +8,7 @@ import (
 	"runtime/debug"
 
 	"weir/internal/base/wait"
-	"weir/internal/pipefile/configkey"
+	"weir/internal/configkey"
 	"weir/stream"
 )
 

@@ -12,11 +12,11 @@ import (
 	"time"
 
 	"weir/internal/base/jsonl"
+	"weir/internal/configkey"
 	"weir/internal/connector/csv"
 	"weir/internal/connector/postgres"
 	"weir/internal/connector/sqlite"
-	"weir/internal/pipefile/configkey"
-	"weir/internal/step/jq"
+	"weir/internal/expr/jq"
 	"weir/internal/step/kind"
 	"weir/internal/step/lookup"
 )

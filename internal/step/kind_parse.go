@@ -12,10 +12,10 @@ import (
 	"unicode/utf8"
 
 	"weir/internal/base/jsonl"
-	"weir/internal/pipefile/configkey"
-	"weir/internal/step/jq"
+	"weir/internal/configkey"
+	"weir/internal/expr/jq"
+	"weir/internal/expr/parse"
 	"weir/internal/step/kind"
-	"weir/internal/step/parse"
 )
 
 // parseKind declares the parse step, which converts a line of text, such as a log line, to a JSON object.

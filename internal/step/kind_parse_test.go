@@ -5,7 +5,7 @@ import (
 	"strings"
 	"testing"
 
-	"weir/internal/step/parse"
+	"weir/internal/expr/parse"
 )
 
 func TestParseWarnsOnceOfInvalidUTF8(t *testing.T) {

@@ -5,8 +5,8 @@ import (
 	"fmt"
 	"strings"
 
-	"weir/internal/pipefile/configkey"
-	"weir/internal/step/jq"
+	"weir/internal/configkey"
+	"weir/internal/expr/jq"
 	"weir/internal/step/kind"
 	"weir/topology"
 )

@@ -2,14 +2,14 @@ package step
 
 import (
 	"weir/internal/base/stablejson"
-	"weir/internal/pipefile/configkey"
+	"weir/internal/configkey"
+	"weir/internal/expr/jq"
+	"weir/internal/expr/parse"
 	"weir/internal/state/operator"
 	"weir/internal/step/aggregate"
 	"weir/internal/step/dedupe"
-	"weir/internal/step/jq"
 	"weir/internal/step/kind"
 	"weir/internal/step/lookup"
-	"weir/internal/step/parse"
 	"weir/topology"
 )
 

@@ -8,8 +8,8 @@ import (
 	"slices"
 	"strings"
 
+	"weir/internal/expr/jq"
 	"weir/internal/record/brokermsg"
-	"weir/internal/step/jq"
 	"weir/stream"
 )
 

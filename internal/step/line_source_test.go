@@ -5,9 +5,9 @@ import (
 	"testing"
 	"time"
 
+	"weir/internal/expr/parse"
 	"weir/internal/record/brokermsg"
 	"weir/internal/step/aggregate"
-	"weir/internal/step/parse"
 	"weir/stream"
 )
 

@@ -10,8 +10,8 @@ import (
 	"maps"
 	"strings"
 
+	"weir/internal/expr/jq"
 	"weir/internal/record/fieldprune"
-	"weir/internal/step/jq"
 	"weir/stream"
 )
 

@@ -9,8 +9,8 @@ import (
 	"slices"
 
 	"weir/internal/base/fieldpath"
+	"weir/internal/expr/jq"
 	"weir/internal/state/operator"
-	"weir/internal/step/jq"
 	"weir/internal/step/kind"
 	"weir/internal/step/window"
 	"weir/stream"

@@ -9,7 +9,7 @@ import (
 	"sync"
 	"testing"
 
-	"weir/internal/pipefile/configkey"
+	"weir/internal/configkey"
 	"weir/internal/state"
 	"weir/internal/state/operator"
 	"weir/internal/state/store"

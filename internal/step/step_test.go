@@ -11,9 +11,9 @@ import (
 	"testing/synctest"
 	"time"
 
+	"weir/internal/expr/parse"
 	"weir/internal/record/brokermsg"
 	"weir/internal/step/aggregate"
-	"weir/internal/step/parse"
 	"weir/stream"
 )
 

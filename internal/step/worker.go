@@ -11,9 +11,9 @@ import (
 
 	"weir/internal/base/fieldpath"
 	"weir/internal/base/jsonl"
+	"weir/internal/expr/jq"
 	"weir/internal/record/brokermsg"
 	"weir/internal/record/fieldprune"
-	"weir/internal/step/jq"
 	"weir/stream"
 )
 

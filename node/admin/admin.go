@@ -17,7 +17,7 @@ import (
 	"weir/gossip"
 	"weir/internal/cluster/proposal"
 	"weir/internal/jobs"
-	"weir/internal/jobs/queue"
+	"weir/internal/jobserver/queue"
 	"weir/node/api"
 	"weir/node/letters"
 	"weir/node/peers"

@@ -16,9 +16,9 @@ import (
 
 	"weir/consensus"
 	"weir/gossip"
+	"weir/internal/backupfile"
 	"weir/internal/base/atomicfile"
 	"weir/internal/base/glob"
-	"weir/internal/cluster/backupfile"
 	"weir/internal/cluster/proposal"
 	"weir/internal/failure/exitcode"
 	"weir/node/api"

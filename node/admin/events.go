@@ -14,7 +14,7 @@ import (
 	"weir/consensus"
 	"weir/internal/base/wait"
 	"weir/internal/jobs"
-	"weir/internal/jobs/queue"
+	"weir/internal/jobserver/queue"
 	"weir/node/api"
 	"weir/node/peers"
 	"weir/topology"

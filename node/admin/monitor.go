@@ -16,9 +16,9 @@ import (
 
 	"weir/consensus"
 	"weir/gossip"
+	"weir/internal/base/exact"
 	"weir/internal/base/platform"
 	"weir/internal/base/wait"
-	"weir/internal/simmodel/exact"
 	"weir/node/api"
 	"weir/node/host"
 	"weir/node/metrics"

@@ -12,7 +12,7 @@ import (
 	"github.com/danielgtaylor/huma/v2"
 	"github.com/danielgtaylor/huma/v2/adapters/humago"
 
-	"weir/internal/cluster/backupfile"
+	"weir/internal/backupfile"
 )
 
 const (

@@ -3,7 +3,7 @@
 // package.
 package processor
 
-import "weir/internal/jobs/processor"
+import "weir/internal/jobserver/processor"
 
 type (
 	// Processors calls the registered processors on behalf of one node. Its method Run checks their health, and Handler

@@ -4,6 +4,7 @@ import (
 	"weir/internal/base/glob"
 	"weir/internal/base/shellcmd"
 	"weir/internal/base/spellcheck"
+	"weir/internal/configkey"
 	"weir/internal/connector"
 	"weir/internal/connector/csv"
 	"weir/internal/connector/file"
@@ -17,10 +18,9 @@ import (
 	"weir/internal/connector/redis"
 	"weir/internal/connector/s3"
 	"weir/internal/connector/sqlite"
-	"weir/internal/pipefile/configkey"
+	"weir/internal/expr/parse"
 	"weir/internal/step"
 	"weir/internal/step/aggregate"
-	"weir/internal/step/parse"
 	"weir/node/worker"
 )
 

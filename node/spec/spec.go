@@ -13,8 +13,8 @@
 package spec
 
 import (
+	"weir/internal/configkey"
 	"weir/internal/pipefile"
-	"weir/internal/pipefile/configkey"
 	"weir/internal/plan"
 	"weir/topology"
 )

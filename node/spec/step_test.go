@@ -6,7 +6,7 @@ import (
 	"strings"
 	"testing"
 
-	"weir/internal/step/jq"
+	"weir/internal/expr/jq"
 	"weir/node/spec"
 	"weir/topology"
 )

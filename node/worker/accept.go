@@ -17,8 +17,8 @@ import (
 	"os"
 
 	"weir/internal/base/jsonl"
+	"weir/internal/expr/urltemplate"
 	"weir/internal/worker/callfilter"
-	"weir/internal/worker/urltemplate"
 	"weir/stream"
 )
 

@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"weir/internal/base/wait"
-	"weir/internal/connector/endpoint"
+	"weir/internal/worker/endpoint"
 	"weir/stream"
 )
 

@@ -16,9 +16,9 @@ import (
 
 	"weir/internal/base/fieldpath"
 	"weir/internal/base/jsonl"
-	"weir/internal/connector/endpoint"
 	"weir/internal/record/document"
 	"weir/internal/worker/callfilter"
+	"weir/internal/worker/endpoint"
 	"weir/stream"
 )
 

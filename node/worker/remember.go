@@ -10,9 +10,9 @@ import (
 	"time"
 
 	"weir/internal/base/wait"
-	"weir/internal/connector/endpoint"
 	"weir/internal/record/document"
 	"weir/internal/responsecache"
+	"weir/internal/worker/endpoint"
 	"weir/internal/worker/remember"
 	"weir/stream"
 )

@@ -17,11 +17,11 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"weir/internal/base/exact"
 	"weir/internal/base/terminal"
 	"weir/internal/failure/exitcode"
 	"weir/internal/pipefile"
 	"weir/internal/plan"
-	"weir/internal/simmodel/exact"
 	"weir/internal/simmodel/shrink"
 	"weir/node"
 	"weir/node/spec"

@@ -10,8 +10,8 @@ import (
 	"io"
 	"runtime"
 
+	"weir/internal/base/exact"
 	"weir/internal/failure/exitcode"
-	"weir/internal/simmodel/exact"
 	"weir/sim"
 	"weir/sim/check"
 )

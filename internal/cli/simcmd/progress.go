@@ -5,7 +5,7 @@ import (
 	"log/slog"
 	"time"
 
-	"weir/internal/simmodel/exact"
+	"weir/internal/base/exact"
 	"weir/sim"
 )
 

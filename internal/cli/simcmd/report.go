@@ -10,11 +10,11 @@ import (
 	"strings"
 	"time"
 
+	"weir/internal/base/exact"
 	"weir/internal/base/terminal"
 	"weir/internal/cli/simpage"
 	"weir/internal/failure/exitcode"
 	"weir/internal/simmodel"
-	"weir/internal/simmodel/exact"
 	"weir/node/api"
 	"weir/sim"
 	"weir/sim/check"

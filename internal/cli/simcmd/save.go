@@ -15,9 +15,9 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"weir/internal/base/exact"
 	"weir/internal/cli/simpage"
 	"weir/internal/failure/exitcode"
-	"weir/internal/simmodel/exact"
 	"weir/sim"
 	"weir/sim/check"
 )

@@ -9,8 +9,8 @@ import (
 	"strings"
 	"syscall"
 
+	"weir/internal/base/exact"
 	"weir/internal/failure/exitcode"
-	"weir/internal/simmodel/exact"
 	"weir/internal/simmodel/shrink"
 	"weir/node/api"
 	"weir/sim"

@@ -16,10 +16,10 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"weir/internal/base/exact"
 	"weir/internal/base/terminal"
 	"weir/internal/failure/exitcode"
 	"weir/internal/simmodel"
-	"weir/internal/simmodel/exact"
 	"weir/node/api"
 	"weir/sim"
 	"weir/topology"

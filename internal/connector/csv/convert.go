@@ -6,7 +6,7 @@ import (
 	"fmt"
 	"regexp"
 
-	"weir/internal/step/parse"
+	"weir/internal/expr/parse"
 )
 
 // maxTrailingBlankBytes is how many bytes of empty lines at the end of a single-column file are ignored. Elsewhere in

@@ -3,7 +3,7 @@ package csv
 import (
 	"strings"
 
-	"weir/internal/pipefile/configkey"
+	"weir/internal/configkey"
 )
 
 // maxSkipLines is the largest value of the key "skip", the number of lines to ignore at the start of each CSV file.

@@ -9,7 +9,7 @@ import (
 	"slices"
 	"strings"
 
-	"weir/internal/pipefile/configkey"
+	"weir/internal/configkey"
 	"weir/stream"
 )
 

@@ -5,11 +5,11 @@ import (
 	"regexp"
 	"strings"
 
+	"weir/internal/configkey"
 	"weir/internal/connector"
 	"weir/internal/connector/file/write"
 	"weir/internal/connector/fileseries"
 	"weir/internal/connector/parquet"
-	"weir/internal/pipefile/configkey"
 )
 
 // NewPartitionedConfig returns the configuration of a partitioned sink, which is one that chooses a file for each line,

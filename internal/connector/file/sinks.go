@@ -7,10 +7,10 @@ import (
 	"strings"
 	"time"
 
+	"weir/internal/configkey"
 	"weir/internal/connector"
 	"weir/internal/connector/file/write"
 	"weir/internal/connector/fileseries"
-	"weir/internal/pipefile/configkey"
 	"weir/stream"
 )
 

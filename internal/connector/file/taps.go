@@ -7,10 +7,10 @@ import (
 	"strings"
 
 	"weir/internal/base/glob"
+	"weir/internal/configkey"
 	"weir/internal/connector"
 	"weir/internal/connector/file/read"
 	"weir/internal/connector/text"
-	"weir/internal/pipefile/configkey"
 	"weir/stream"
 )
 

@@ -9,8 +9,8 @@ import (
 	"encoding/binary"
 	"io"
 
+	"weir/internal/backupfile"
 	"weir/internal/base/varint"
-	"weir/internal/cluster/backupfile"
 )
 
 // AllSinks stands for the outputs where Export and Import expect a tap. It is not a valid name for a role.

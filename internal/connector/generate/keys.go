@@ -4,8 +4,8 @@ import (
 	"cmp"
 	"math"
 
+	"weir/internal/configkey"
 	"weir/internal/connector"
-	"weir/internal/pipefile/configkey"
 	"weir/stream"
 	"weir/topology"
 )

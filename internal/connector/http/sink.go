@@ -12,10 +12,10 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
-	"weir/internal/connector/endpoint"
 	"weir/internal/connector/store"
 	"weir/internal/failure/breaker"
 	"weir/internal/failure/exitcode"
+	"weir/internal/worker/endpoint"
 	"weir/stream"
 )
 

@@ -9,7 +9,7 @@ import (
 
 	"golang.org/x/net/http/httpguts"
 
-	"weir/internal/pipefile/configkey"
+	"weir/internal/configkey"
 )
 
 // These limits leave space in a record for the headers that weir adds itself.

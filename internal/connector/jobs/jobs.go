@@ -6,9 +6,9 @@ import (
 	"time"
 
 	"weir/consensus/state"
+	"weir/internal/configkey"
 	"weir/internal/connector"
 	"weir/internal/jobs"
-	"weir/internal/pipefile/configkey"
 	"weir/stream"
 	"weir/topology"
 )

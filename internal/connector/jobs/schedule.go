@@ -6,7 +6,7 @@ import (
 	"encoding/json"
 
 	"weir/consensus/state"
-	"weir/internal/pipefile/configkey"
+	"weir/internal/configkey"
 )
 
 // scheduleKeys declares the keys of the pipeline file with which a "jobs" tap submits a job on a cron schedule.

@@ -8,8 +8,8 @@ import (
 	"strings"
 
 	"weir/internal/base/timeparse"
+	"weir/internal/configkey"
 	"weir/internal/connector"
-	"weir/internal/pipefile/configkey"
 	"weir/stream"
 	"weir/topology"
 )

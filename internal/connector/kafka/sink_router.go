@@ -9,9 +9,9 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kerr"
 
+	"weir/internal/configkey"
 	"weir/internal/connector"
 	"weir/internal/connector/fileseries"
-	"weir/internal/pipefile/configkey"
 	"weir/stream"
 )
 

@@ -5,8 +5,8 @@ import (
 	"reflect"
 	"slices"
 
+	"weir/internal/configkey"
 	"weir/internal/connector"
-	"weir/internal/pipefile/configkey"
 	"weir/stream"
 )
 

@@ -6,9 +6,9 @@ import (
 	"strings"
 
 	"weir/internal/connector"
-	"weir/internal/connector/endpoint"
 	"weir/internal/connector/file"
 	"weir/internal/connector/file/write"
+	"weir/internal/connector/http"
 	"weir/internal/connector/kafka"
 	"weir/internal/connector/s3"
 	tables "weir/internal/connector/table"
@@ -39,7 +39,7 @@ func RejectFuncOf(s *Sink, headers HeaderFidelity) (connector.RejectFunc, error)
 	case s.Kafka != nil:
 		return kafka.NewRejectFunc(s.Kafka, env), nil
 	case s.HTTP != nil:
-		return endpoint.RejectFunc(string(s.HTTP.URL)), nil
+		return http.RejectFunc(string(s.HTTP.URL)), nil
 	// A sink that writes a file or object for each record has a template for its name, RecordName. The template may use the
 	// record's headers, so the name cannot be checked without them.
 	case traits.RecordName != "" && headers == UnknownHeaders:

@@ -2,6 +2,7 @@ package kinds
 
 import (
 	"weir/internal/base/cron"
+	"weir/internal/configkey"
 	"weir/internal/connector"
 	"weir/internal/connector/file/write"
 	"weir/internal/connector/fileseries"
@@ -11,7 +12,6 @@ import (
 	"weir/internal/connector/redis"
 	"weir/internal/connector/s3"
 	"weir/internal/connector/sqlite"
-	"weir/internal/pipefile/configkey"
 	"weir/stream"
 )
 

@@ -1,6 +1,7 @@
 package kinds
 
 import (
+	"weir/internal/configkey"
 	"weir/internal/connector"
 	"weir/internal/connector/csv"
 	"weir/internal/connector/generate"
@@ -11,7 +12,6 @@ import (
 	"weir/internal/connector/redis"
 	"weir/internal/connector/s3"
 	"weir/internal/connector/text"
-	"weir/internal/pipefile/configkey"
 	"weir/stream"
 )
 

@@ -6,9 +6,9 @@ import (
 	"strings"
 	"time"
 
+	"weir/internal/configkey"
 	"weir/internal/connector"
 	"weir/internal/connector/table"
-	"weir/internal/pipefile/configkey"
 	"weir/stream"
 )
 

@@ -13,9 +13,9 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 	"github.com/jackc/pgx/v5/pgtype"
 
+	"weir/internal/configkey"
 	"weir/internal/connector"
 	"weir/internal/connector/store"
-	"weir/internal/pipefile/configkey"
 	"weir/stream"
 )
 

@@ -8,7 +8,7 @@ import (
 	"regexp"
 	"strings"
 
-	"weir/internal/pipefile/configkey"
+	"weir/internal/configkey"
 )
 
 var (

@@ -6,7 +6,7 @@ import (
 	"strings"
 	"testing"
 
-	"weir/internal/pipefile/configkey"
+	"weir/internal/configkey"
 )
 
 // decodeQueryWithValue decodes a query in which every variable has the given value. It also returns the text that

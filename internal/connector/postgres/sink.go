@@ -16,7 +16,7 @@ import (
 
 	"weir/internal/connector/store"
 	"weir/internal/connector/table"
-	"weir/internal/step/jq"
+	"weir/internal/expr/jq"
 	"weir/stream"
 )
 

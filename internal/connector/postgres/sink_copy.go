@@ -14,7 +14,7 @@ import (
 
 	"weir/internal/connector/store"
 	"weir/internal/connector/table"
-	"weir/internal/step/jq"
+	"weir/internal/expr/jq"
 )
 
 // MinCopyRows is the smallest batch that the sink writes with COPY. That takes three round trips, to set a savepoint, to

@@ -5,8 +5,8 @@ import (
 	"strings"
 
 	"weir/internal/base/shellcmd"
+	"weir/internal/configkey"
 	"weir/internal/connector"
-	"weir/internal/pipefile/configkey"
 	"weir/node/worker"
 	"weir/stream"
 )

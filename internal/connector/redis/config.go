@@ -4,8 +4,8 @@ import (
 	"math"
 	"strings"
 
+	"weir/internal/configkey"
 	"weir/internal/connector"
-	"weir/internal/pipefile/configkey"
 	"weir/stream"
 )
 

@@ -7,13 +7,13 @@ import (
 	"time"
 
 	"weir/internal/base/glob"
+	"weir/internal/configkey"
 	"weir/internal/connector"
 	"weir/internal/connector/file"
 	"weir/internal/connector/file/read"
 	"weir/internal/connector/file/write"
 	"weir/internal/connector/fileseries"
-	"weir/internal/pipefile/configkey"
-	"weir/internal/worker/urltemplate"
+	"weir/internal/expr/urltemplate"
 	"weir/stream"
 )
 

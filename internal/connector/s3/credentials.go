@@ -23,7 +23,7 @@ import (
 	"github.com/aws/smithy-go"
 	"github.com/aws/smithy-go/logging"
 
-	"weir/internal/worker/urltemplate"
+	"weir/internal/expr/urltemplate"
 	"weir/stream"
 )
 

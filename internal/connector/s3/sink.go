@@ -15,8 +15,8 @@ import (
 	"weir/internal/connector/file/write"
 	"weir/internal/connector/fileseries"
 	"weir/internal/connector/store"
+	"weir/internal/expr/urltemplate"
 	"weir/internal/record/fileref"
-	"weir/internal/worker/urltemplate"
 	"weir/stream"
 )
 

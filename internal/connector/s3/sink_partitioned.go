@@ -14,7 +14,7 @@ import (
 	"weir/internal/connector/file/read"
 	"weir/internal/connector/file/write"
 	"weir/internal/connector/fileseries"
-	"weir/internal/worker/urltemplate"
+	"weir/internal/expr/urltemplate"
 	"weir/stream"
 )
 

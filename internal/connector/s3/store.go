@@ -12,7 +12,7 @@ import (
 
 	"weir/internal/base/wait"
 	"weir/internal/connector/file/read"
-	"weir/internal/worker/urltemplate"
+	"weir/internal/expr/urltemplate"
 )
 
 const (

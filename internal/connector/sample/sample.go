@@ -11,8 +11,8 @@ import (
 	"slices"
 	"strconv"
 
+	"weir/internal/configkey"
 	"weir/internal/connector"
-	"weir/internal/pipefile/configkey"
 	"weir/stream"
 )
 

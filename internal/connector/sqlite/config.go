@@ -1,9 +1,9 @@
 package sqlite
 
 import (
+	"weir/internal/configkey"
 	"weir/internal/connector"
 	"weir/internal/connector/table"
-	"weir/internal/pipefile/configkey"
 	"weir/stream"
 )
 

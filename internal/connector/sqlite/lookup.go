@@ -14,8 +14,8 @@ import (
 
 	"modernc.org/sqlite"
 
+	"weir/internal/configkey"
 	"weir/internal/connector/store"
-	"weir/internal/pipefile/configkey"
 	"weir/stream"
 )
 

@@ -17,7 +17,7 @@ import (
 
 	"weir/internal/connector/store"
 	"weir/internal/connector/table"
-	"weir/internal/step/jq"
+	"weir/internal/expr/jq"
 	"weir/stream"
 )
 

@@ -3,10 +3,10 @@
 package stdio
 
 import (
+	"weir/internal/configkey"
 	"weir/internal/connector"
 	"weir/internal/connector/file/write"
 	"weir/internal/connector/text"
-	"weir/internal/pipefile/configkey"
 	"weir/stream"
 )
 

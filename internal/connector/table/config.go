@@ -6,8 +6,8 @@ import (
 	"strings"
 
 	"weir/internal/base/spellcheck"
+	"weir/internal/configkey"
 	"weir/internal/connector"
-	"weir/internal/pipefile/configkey"
 )
 
 // MaxNameBytes is the longest identifier that Postgres stores without truncation (NAMEDATALEN - 1).

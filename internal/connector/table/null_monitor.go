@@ -8,7 +8,7 @@ import (
 	"sync"
 
 	"weir/internal/base/fieldpath"
-	"weir/internal/step/jq"
+	"weir/internal/expr/jq"
 	"weir/stream"
 )
 

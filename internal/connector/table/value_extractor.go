@@ -12,7 +12,7 @@ import (
 	"unicode/utf8"
 
 	"weir/internal/base/fieldpath"
-	"weir/internal/step/jq"
+	"weir/internal/expr/jq"
 	"weir/stream"
 )
 

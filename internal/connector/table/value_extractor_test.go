@@ -7,7 +7,7 @@ import (
 	"weir/internal/base/fieldpath"
 	"weir/internal/connector/file/write"
 	"weir/internal/connector/store/storetest"
-	"weir/internal/step/jq"
+	"weir/internal/expr/jq"
 	"weir/stream"
 )
 

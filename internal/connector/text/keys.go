@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"weir/internal/base/jsonl"
-	"weir/internal/pipefile/configkey"
+	"weir/internal/configkey"
 )
 
 const (

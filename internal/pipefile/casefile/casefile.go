@@ -6,8 +6,8 @@ import (
 	"math"
 	"strings"
 
-	"weir/internal/pipefile/configkey"
-	"weir/internal/step/jq"
+	"weir/internal/configkey"
+	"weir/internal/expr/jq"
 )
 
 // A Case is one test of a pipeline: the input to inject, the roles to mock, and the expected output.

@@ -11,8 +11,8 @@ import (
 	"path/filepath"
 	"syscall"
 
+	"weir/internal/backupfile"
 	"weir/internal/base/filelock"
-	"weir/internal/cluster/backupfile"
 	"weir/internal/failure/exitcode"
 	"weir/internal/failure/reasoncode"
 	"weir/internal/plan"

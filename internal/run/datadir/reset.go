@@ -16,7 +16,7 @@ import (
 	"weir/internal/connector/kinds"
 	"weir/internal/failure/exitcode"
 	"weir/internal/record/brokermsg"
-	"weir/internal/responsecache/cachestore"
+	"weir/internal/state/cachestore"
 	"weir/internal/state/upsertcheck"
 	"weir/node/api"
 	"weir/node/dead"

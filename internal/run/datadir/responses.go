@@ -1,7 +1,7 @@
 package datadir
 
 // This file matches the roles with `remember` against the versions in the catalog of the response cache.
-// internal/responsecache/cachestore/DESIGN.md has the rules.
+// internal/state/cachestore/DESIGN.md has the rules.
 
 import (
 	"crypto/rand"
@@ -15,7 +15,7 @@ import (
 	"weir/internal/pipefile"
 	"weir/internal/plan"
 	"weir/internal/responsecache"
-	"weir/internal/responsecache/cachestore"
+	"weir/internal/state/cachestore"
 )
 
 // maxRoleVersions limits the catalog's versions of one role, and thus how many edits can be undone without new calls.

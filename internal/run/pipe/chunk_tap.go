@@ -5,7 +5,7 @@ import (
 	"errors"
 	"os"
 
-	"weir/internal/worker/cmdchain"
+	"weir/internal/assemble/cmdchain"
 
 	"weir/node/sink"
 	"weir/node/tap"

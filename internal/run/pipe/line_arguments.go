@@ -8,8 +8,8 @@ import (
 	"errors"
 	"fmt"
 
+	"weir/internal/assemble/cmdchain"
 	"weir/internal/failure/exitcode"
-	"weir/internal/worker/cmdchain"
 	"weir/node/tap"
 )
 

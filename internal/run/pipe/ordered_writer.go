@@ -7,9 +7,9 @@ import (
 	"fmt"
 	"os"
 
+	"weir/internal/assemble/cmdchain"
 	"weir/internal/base/bytesize"
 	"weir/internal/base/spillbuffer"
-	"weir/internal/worker/cmdchain"
 	"weir/stream"
 )
 

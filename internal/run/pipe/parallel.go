@@ -13,9 +13,9 @@ import (
 	"sync"
 	"sync/atomic"
 
+	"weir/internal/assemble/cmdchain"
 	"weir/internal/base/wait"
 	"weir/internal/connector/text"
-	"weir/internal/worker/cmdchain"
 	"weir/node/tap"
 	"weir/stream"
 )

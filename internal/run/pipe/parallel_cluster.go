@@ -7,8 +7,8 @@ import (
 	"os"
 	"strings"
 
+	"weir/internal/assemble/cmdchain"
 	"weir/internal/run"
-	"weir/internal/worker/cmdchain"
 	"weir/node"
 	"weir/node/spec"
 	"weir/node/tap"

@@ -8,10 +8,10 @@ import (
 	"sync/atomic"
 	"time"
 
+	"weir/internal/assemble/cmdchain"
 	"weir/internal/base/wait"
 	"weir/internal/connector/text"
-	"weir/internal/worker/chunksize"
-	"weir/internal/worker/cmdchain"
+	"weir/internal/record/chunksize"
 	"weir/node/tap"
 	"weir/stream"
 )

@@ -8,8 +8,8 @@ import (
 	"testing"
 	"time"
 
+	"weir/internal/assemble/cmdchain"
 	"weir/internal/tier"
-	"weir/internal/worker/cmdchain"
 )
 
 // Large blocks use paced pipes, and reuse the buffers of earlier blocks. With Config.Spans, a failed block and those

@@ -15,7 +15,7 @@ import (
 	"sync/atomic"
 	"testing"
 
-	"weir/internal/worker/cmdchain"
+	"weir/internal/assemble/cmdchain"
 )
 
 // fakeCommand returns a step that applies f to its entire input, prints the result, and returns the error of f.

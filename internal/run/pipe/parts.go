@@ -6,9 +6,9 @@ import (
 	"regexp"
 	"slices"
 
+	"weir/internal/assemble/cmdchain"
 	"weir/internal/base/shellcmd"
 	"weir/internal/run"
-	"weir/internal/worker/cmdchain"
 	"weir/node/worker"
 )
 

@@ -14,11 +14,11 @@ import (
 	"syscall"
 
 	"weir/internal/base/glob"
+	"weir/internal/configkey"
 	"weir/internal/connector"
 	"weir/internal/connector/filetable"
 	"weir/internal/connector/kinds"
 	"weir/internal/failure/exitcode"
-	"weir/internal/pipefile/configkey"
 	"weir/internal/record/fileref"
 	"weir/internal/run/datadir"
 	"weir/node/api"

@@ -8,9 +8,9 @@ import (
 	"time"
 
 	"weir/internal/cluster/runmonitor"
-	"weir/internal/responsecache/cachestore"
 	"weir/internal/run"
 	"weir/internal/run/supervisor"
+	"weir/internal/state/cachestore"
 	"weir/node"
 	"weir/node/api"
 )

@@ -15,10 +15,10 @@ import (
 	"weir/internal/cluster/runmonitor"
 	"weir/internal/failure/exitcode"
 	"weir/internal/plan"
-	"weir/internal/responsecache/cachestore"
 	"weir/internal/run"
 	"weir/internal/run/datadir"
 	"weir/internal/run/supervisor"
+	"weir/internal/state/cachestore"
 	"weir/node"
 	"weir/node/api"
 )

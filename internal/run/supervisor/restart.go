@@ -8,7 +8,7 @@ import (
 
 	"weir/internal/failure/exitcode"
 	"weir/internal/plan"
-	"weir/internal/responsecache/cachestore"
+	"weir/internal/state/cachestore"
 )
 
 // This file restarts the nodes of aggregates under `weir up`. No other node can take over from such a node, because it

@@ -18,8 +18,8 @@ import (
 	"strings"
 
 	"weir/internal/base/jsonl"
+	"weir/internal/expr/jq"
 	"weir/internal/pipefile/casefile"
-	"weir/internal/step/jq"
 )
 
 // actualOutput holds the records that were collected at one role or port while a test case ran.

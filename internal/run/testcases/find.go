@@ -10,7 +10,7 @@ import (
 	"slices"
 	"strings"
 
-	"weir/internal/pipefile/configkey"
+	"weir/internal/configkey"
 )
 
 // yamlExtensions lists the extensions of pipeline files and test files.

@@ -15,8 +15,8 @@ import (
 	"slices"
 	"strings"
 
+	"weir/internal/configkey"
 	"weir/internal/pipefile"
-	"weir/internal/pipefile/configkey"
 	"weir/internal/plan"
 	"weir/topology"
 )

@@ -13,9 +13,9 @@ import (
 	"sync"
 	"time"
 
-	"weir/internal/connector/endpoint"
+	"weir/internal/expr/urltemplate"
 	"weir/internal/pipefile"
-	"weir/internal/worker/urltemplate"
+	"weir/internal/worker/endpoint"
 	"weir/stream"
 	"weir/topology"
 )

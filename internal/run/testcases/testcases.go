@@ -20,12 +20,12 @@ import (
 	"path/filepath"
 	"strings"
 
+	"weir/internal/configkey"
 	"weir/internal/connector/file"
 	"weir/internal/connector/file/read"
 	"weir/internal/connector/text"
 	"weir/internal/pipefile"
 	"weir/internal/pipefile/casefile"
-	"weir/internal/pipefile/configkey"
 	"weir/internal/plan"
 )
 

@@ -11,8 +11,8 @@ import (
 	"testing"
 	"time"
 
+	"weir/internal/configkey"
 	"weir/internal/pipefile"
-	"weir/internal/pipefile/configkey"
 	"weir/internal/plan"
 	"weir/internal/tier"
 )

@@ -26,7 +26,7 @@ import (
 	"sync"
 
 	"weir/internal/base/fieldpath"
-	"weir/internal/step/jq"
+	"weir/internal/expr/jq"
 )
 
 // Field is one member of an output row. In Spec.By, Expr is a jq filter. In Spec.Into, Expr is "count" or a function of

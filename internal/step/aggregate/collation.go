@@ -4,7 +4,7 @@ import (
 	"bytes"
 	"slices"
 
-	"weir/internal/step/jq"
+	"weir/internal/expr/jq"
 )
 
 // A collation key is an encoding of a JSON value whose bytes compare the way jq compares values. The aggregate functions

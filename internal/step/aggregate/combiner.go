@@ -7,7 +7,7 @@ import (
 	"strings"
 
 	"weir/internal/base/fieldpath"
-	"weir/internal/step/jq"
+	"weir/internal/expr/jq"
 )
 
 const (

@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"weir/internal/base/timeparse"
-	"weir/internal/step/jq"
+	"weir/internal/expr/jq"
 )
 
 // Event times are microseconds since the Unix epoch. Nanoseconds would overflow in 2262, and real logs do contain the

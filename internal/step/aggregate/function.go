@@ -6,7 +6,7 @@ import (
 	"strings"
 	"unicode"
 
-	"weir/internal/step/jq"
+	"weir/internal/expr/jq"
 )
 
 // aggregateFunc identifies the function that computes one output field of an aggregate step, such as sum in

@@ -12,7 +12,7 @@ import (
 	"strings"
 	"testing"
 
-	"weir/internal/step/jq"
+	"weir/internal/expr/jq"
 )
 
 // aggregateLines aggregates lines as a single block, and returns the rows.

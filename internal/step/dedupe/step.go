@@ -10,10 +10,10 @@ import (
 	"time"
 
 	"weir/internal/base/gctune"
-	"weir/internal/pipefile/configkey"
+	"weir/internal/configkey"
+	"weir/internal/expr/jq"
 	"weir/internal/state/operator"
 	"weir/internal/step/aggregate"
-	"weir/internal/step/jq"
 	"weir/internal/step/kind"
 )
 

@@ -4,7 +4,7 @@ import (
 	"strings"
 	"testing"
 
-	"weir/internal/step/jq"
+	"weir/internal/expr/jq"
 	"weir/internal/step/kind"
 )
 

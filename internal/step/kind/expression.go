@@ -12,8 +12,8 @@ import (
 	"unicode/utf8"
 
 	"weir/internal/base/stablejson"
-	"weir/internal/pipefile/configkey"
-	"weir/internal/step/jq"
+	"weir/internal/configkey"
+	"weir/internal/expr/jq"
 )
 
 // Filter is the type of a key of the pipeline file whose value is a jq filter.

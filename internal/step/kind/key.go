@@ -2,7 +2,7 @@ package kind
 
 import (
 	"weir/internal/base/fieldpath"
-	"weir/internal/step/jq"
+	"weir/internal/expr/jq"
 )
 
 // IsValidKey reports whether a JSON value can serve as the key of a line, as in the "dedupe" step, or of a table row, as

@@ -17,9 +17,9 @@ import (
 	"strings"
 	"time"
 
-	"weir/internal/pipefile/configkey"
+	"weir/internal/configkey"
+	"weir/internal/expr/jq"
 	"weir/internal/state/operator"
-	"weir/internal/step/jq"
 )
 
 // A Kind declares a kind of step that processes JSON lines in order and keeps state. The type parameter Settings is its

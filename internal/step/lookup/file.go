@@ -19,7 +19,7 @@ import (
 	"weir/internal/base/wait"
 	"weir/internal/connector/file/read"
 	"weir/internal/connector/text"
-	"weir/internal/step/jq"
+	"weir/internal/expr/jq"
 	"weir/stream"
 )
 

@@ -4,8 +4,8 @@ import (
 	"context"
 	"fmt"
 
-	"weir/internal/pipefile/configkey"
-	"weir/internal/step/jq"
+	"weir/internal/configkey"
+	"weir/internal/expr/jq"
 	"weir/stream"
 )
 

@@ -11,7 +11,7 @@ import (
 	"strings"
 
 	"weir/internal/base/fieldpath"
-	"weir/internal/step/jq"
+	"weir/internal/expr/jq"
 	"weir/internal/step/kind"
 )
 

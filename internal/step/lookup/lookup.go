@@ -17,7 +17,7 @@ import (
 	"weir/internal/connector/postgres"
 	"weir/internal/connector/sqlite"
 	"weir/internal/connector/text"
-	"weir/internal/step/jq"
+	"weir/internal/expr/jq"
 )
 
 // Spec holds the settings of a lookup step. Exactly one of File, Postgres and SQLite is set. A relative path stays

@@ -20,7 +20,7 @@ import (
 	"weir/internal/connector"
 	"weir/internal/connector/postgres"
 	"weir/internal/connector/sqlite"
-	"weir/internal/step/jq"
+	"weir/internal/expr/jq"
 	"weir/internal/tier"
 	"weir/node/servertest"
 	"weir/stream"

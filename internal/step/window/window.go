@@ -23,10 +23,10 @@ import (
 	"time"
 
 	"weir/internal/base/wait"
+	"weir/internal/expr/jq"
 	"weir/internal/record/brokermsg"
 	"weir/internal/step/aggregate"
 	"weir/internal/step/eventclock"
-	"weir/internal/step/jq"
 	"weir/stream"
 )
 

@@ -10,8 +10,8 @@ import (
 	"unicode"
 
 	"weir/internal/base/jsonl"
-	"weir/internal/step/jq"
-	"weir/internal/worker/urltemplate"
+	"weir/internal/expr/jq"
+	"weir/internal/expr/urltemplate"
 )
 
 const (

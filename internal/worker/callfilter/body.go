@@ -6,7 +6,7 @@ import (
 	"fmt"
 
 	"weir/internal/base/jsonl"
-	"weir/internal/step/jq"
+	"weir/internal/expr/jq"
 	"weir/stream"
 )
 

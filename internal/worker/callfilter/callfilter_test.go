@@ -5,7 +5,7 @@ import (
 	"strings"
 	"testing"
 
-	"weir/internal/worker/urltemplate"
+	"weir/internal/expr/urltemplate"
 	"weir/stream"
 )
 

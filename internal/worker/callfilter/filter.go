@@ -9,7 +9,7 @@ import (
 	"sync"
 	"time"
 
-	"weir/internal/step/jq"
+	"weir/internal/expr/jq"
 )
 
 // filterTimeout is how long a filter may take for one value. The limit is meant to end a filter that loops forever.

@@ -14,8 +14,8 @@ import (
 
 	"weir/consensus"
 	"weir/consensus/state"
+	"weir/internal/backupfile"
 	"weir/internal/base/wait"
-	"weir/internal/cluster/backupfile"
 	"weir/internal/cluster/proposal"
 	"weir/node/api"
 	"weir/node/internal/quiesce"

@@ -9,8 +9,8 @@ import (
 	"os"
 	"path/filepath"
 
+	"weir/internal/backupfile"
 	"weir/internal/base/atomicfile"
-	"weir/internal/cluster/backupfile"
 	"weir/internal/record/fileref"
 	"weir/node/dead"
 	"weir/topology"

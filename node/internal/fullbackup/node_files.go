@@ -17,7 +17,7 @@ import (
 	"path"
 	"path/filepath"
 
-	"weir/internal/cluster/backupfile"
+	"weir/internal/backupfile"
 	"weir/internal/connector"
 	"weir/internal/connector/filetable"
 	"weir/node/runner"

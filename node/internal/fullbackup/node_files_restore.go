@@ -16,10 +16,10 @@ import (
 	"strings"
 
 	"weir/consensus"
+	"weir/internal/backupfile"
 	"weir/internal/base/atomicfile"
 	"weir/internal/base/glob"
 	"weir/internal/base/wait"
-	"weir/internal/cluster/backupfile"
 	"weir/internal/connector"
 	"weir/internal/connector/filetable"
 	"weir/internal/failure/exitcode"

@@ -9,7 +9,7 @@ import (
 	"net"
 	"slices"
 
-	"weir/internal/cluster/backupfile"
+	"weir/internal/backupfile"
 	"weir/internal/state/store"
 	"weir/node/dead"
 	"weir/node/internal/quiesce"

@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"weir/consensus"
-	"weir/internal/cluster/backupfile"
+	"weir/internal/backupfile"
 	"weir/node/internal/quiesce"
 	"weir/node/runner"
 	"weir/stream/wire"

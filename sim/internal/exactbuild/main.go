@@ -59,7 +59,7 @@ func build(pkg, output string) error {
 		lines := strings.Split(strings.TrimSpace(err.Error()+"\n"+string(out)), "\n")
 		return unfit(lines[len(lines)-1])
 	}
-	cmd := goBuild(dir, "-ldflags=-X weir/internal/simmodel/exact.Commit="+describeCommit(), "-o", output, pkg)
+	cmd := goBuild(dir, "-ldflags=-X weir/internal/base/exact.Commit="+describeCommit(), "-o", output, pkg)
 	cmd.Stderr = os.Stderr
 	return cmd.Run()
 }

@@ -10,11 +10,11 @@ import (
 	"testing"
 	"testing/iotest"
 
+	"weir/internal/configkey"
 	"weir/internal/connector/csv"
 	"weir/internal/connector/file/read"
 	"weir/internal/connector/taptest"
 	"weir/internal/connector/text"
-	"weir/internal/pipefile/configkey"
 	"weir/internal/tier"
 	"weir/stream"
 )

@@ -16,7 +16,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"weir/internal/simmodel/exact"
+	"weir/internal/base/exact"
 )
 
 var garbage []byte

@@ -8,7 +8,7 @@ import (
 	"slices"
 	"sync"
 
-	"weir/internal/step/pattern"
+	"weir/internal/expr/pattern"
 )
 
 // regexFormat converts a line to a JSON object with a user's regular expression. Each named group of the first match

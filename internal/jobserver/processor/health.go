@@ -11,7 +11,7 @@ import (
 
 	"weir/consensus"
 	"weir/internal/base/jsonl"
-	"weir/internal/worker/urltemplate"
+	"weir/internal/expr/urltemplate"
 )
 
 // This file checks the health of processors. A processor is an external HTTP service that has registered itself with

@@ -21,7 +21,7 @@ import (
 
 	"github.com/itchyny/gojq"
 
-	"weir/internal/step/pattern"
+	"weir/internal/expr/pattern"
 )
 
 const (

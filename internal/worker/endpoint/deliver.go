@@ -10,10 +10,8 @@ import (
 	"sync"
 
 	"weir/internal/base/fieldpath"
-	"weir/internal/connector"
 	"weir/internal/failure/breaker"
 	"weir/internal/record/document"
-	"weir/internal/worker/urltemplate"
 	"weir/node/post"
 	"weir/stream"
 )
@@ -84,26 +82,6 @@ func (c *Client) NeedsNoRequest(r *stream.Record) bool {
 // isOneRequest reports whether a record must be sent as a single request, because it cannot be split into lines.
 func isOneRequest(r *stream.Record) bool {
 	return r.IsIndivisible() || !bytes.Contains(r.Body, newline)
-}
-
-// RejectFunc returns the validation that needs no request: it rejects lines that lack a field used in the URL.
-func RejectFunc(url string) connector.RejectFunc {
-	t, err := urltemplate.Parse(url)
-	if err != nil || !t.HasFields() { // An error here means that the URL has an unresolved variable.
-		return nil
-	}
-	return func(r *stream.Record) stream.FailedLines {
-		check := func(body []byte) (err error) {
-			if r.IsFile() || !fieldpath.IsBlank(body) {
-				_, err = t.Expand(body)
-			}
-			return err
-		}
-		if isOneRequest(r) {
-			return connector.RejectWholeRecord(func(r *stream.Record) error { return check(r.Body) })(r)
-		}
-		return connector.RejectLines(r, check)
-	}
 }
 
 // DeliverBatch posts a record that the caller has assembled from the given number of lines, and returns the response

@@ -8,7 +8,7 @@ import (
 
 	"github.com/itchyny/gojq"
 
-	"weir/internal/step/pattern"
+	"weir/internal/expr/pattern"
 )
 
 // This file implements jq's regular expression builtins directly on JSON text. A Machine runs a compiled filter, and

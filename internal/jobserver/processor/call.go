@@ -18,10 +18,10 @@ import (
 	"weir/internal/base/dialerror"
 	"weir/internal/base/jsonl"
 	"weir/internal/base/wait"
-	"weir/internal/connector/endpoint"
+	"weir/internal/expr/urltemplate"
 	"weir/internal/failure/breaker"
 	"weir/internal/jobs"
-	"weir/internal/worker/urltemplate"
+	"weir/internal/worker/endpoint"
 	"weir/stream"
 	"weir/topology"
 )

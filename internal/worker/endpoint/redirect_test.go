@@ -9,8 +9,8 @@ import (
 	"sync/atomic"
 	"testing"
 
-	"weir/internal/connector/endpoint"
 	"weir/internal/failure/breaker"
+	"weir/internal/worker/endpoint"
 	"weir/stream"
 )
 

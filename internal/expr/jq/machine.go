@@ -7,7 +7,7 @@ import (
 	"math"
 	"slices"
 
-	"weir/internal/step/pattern"
+	"weir/internal/expr/pattern"
 )
 
 // A Machine runs the jq filters of a Program over one line at a time. It is not safe for concurrent use.

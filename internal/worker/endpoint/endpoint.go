@@ -28,9 +28,9 @@ import (
 	"time"
 
 	"weir/internal/base/dialerror"
+	"weir/internal/expr/urltemplate"
 	"weir/internal/failure/breaker"
 	"weir/internal/failure/health"
-	"weir/internal/worker/urltemplate"
 	"weir/node/post"
 	"weir/stream"
 )

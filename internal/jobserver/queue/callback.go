@@ -19,8 +19,8 @@ import (
 	"weir/internal/base/dialerror"
 	"weir/internal/base/wait"
 	"weir/internal/cluster/proposal"
-	"weir/internal/connector/endpoint"
-	"weir/internal/jobs/processor"
+	"weir/internal/jobserver/processor"
+	"weir/internal/worker/endpoint"
 	"weir/topology"
 )
 

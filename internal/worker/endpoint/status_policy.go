@@ -8,8 +8,8 @@ import (
 	"strings"
 	"time"
 
+	"weir/internal/expr/urltemplate"
 	"weir/internal/failure/breaker"
-	"weir/internal/worker/urltemplate"
 	"weir/node/post"
 	"weir/stream"
 )

@@ -17,7 +17,7 @@ import (
 // BenchmarkRemember looks up and stores b.N responses of 200 bytes, 256 at a time, and then reads them all back. On
 // Linux it reports the peak memory of the process. To run it with ten million:
 //
-//	go test ./internal/responsecache/cachestore -run '^$' -bench Remember -benchtime 10000000x -timeout 1h
+//	go test ./internal/state/cachestore -run '^$' -bench Remember -benchtime 10000000x -timeout 1h
 func BenchmarkRemember(b *testing.B) {
 	m := newTestCluster(b).start("a").cache("model", 1)
 	for _, known := range []bool{false, true} {

@@ -12,7 +12,7 @@ import (
 	"weir/consensus"
 	"weir/internal/base/jsonl"
 	"weir/internal/base/platform"
-	"weir/internal/worker/urltemplate"
+	"weir/internal/expr/urltemplate"
 	"weir/node/api"
 	"weir/node/peers"
 	"weir/topology"

@@ -1,0 +1,61 @@
+package cli
+
+import (
+	"os"
+	"regexp"
+	"slices"
+	"strings"
+	"testing"
+)
+
+// TestAreaOrder checks that areas import each other only in the order of the picture in docs/design.md, and that the
+// picture has each area once.
+func TestAreaOrder(t *testing.T) {
+	order := readAreaOrder(t)
+	existing := make(map[string]bool)
+	for _, f := range readModuleSources(t) {
+		area := areaOf(f.pkg)
+		existing[area] = true
+		position := slices.Index(order, area)
+		if position < 0 {
+			t.Fatalf("%s: the picture in docs/design.md lacks the area %s", f.path, area)
+		}
+		for _, imp := range f.imports {
+			pkg, isOurs := strings.CutPrefix(imp+"/", "weir/")
+			if isOurs && !f.isTest && slices.Contains(order[:position], areaOf(pkg)) {
+				t.Errorf("%s imports %s, but docs/design.md has %s before %s", f.path, imp, areaOf(pkg), area)
+			}
+		}
+	}
+	for i, area := range order {
+		if !existing[area] || slices.Index(order, area) != i {
+			t.Errorf("the picture in docs/design.md has the area %s twice, or it does not exist", area)
+		}
+	}
+}
+
+// readAreaOrder returns the areas in the picture of the layers, from the top left to the bottom right.
+func readAreaOrder(t *testing.T) (order []string) {
+	t.Helper()
+	page, err := os.ReadFile("../../docs/design.md")
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, layer := range regexp.MustCompile(`(?m)^[a-z]+ +\| (.*)$`).FindAllStringSubmatch(string(page), -1) {
+		order = append(order, strings.Fields(layer[1])...)
+	}
+	return order
+}
+
+// areaOf returns the area of the package in the given directory of the repository.
+func areaOf(dir string) string {
+	isOmitted := func(name string) bool { return name == "" || name == "." || name == "internal" }
+	switch names := slices.DeleteFunc(strings.Split(dir, "/"), isOmitted); {
+	case len(names) == 0:
+		return "weir"
+	case len(names) > 1 && (names[0] == "node" || names[0] == "sim"):
+		return names[0] + "/" + names[1]
+	default:
+		return names[0]
+	}
+}
