@@ -1,7 +1,7 @@
 package sim
 
 import (
-	"fmt"
+	"cmp"
 	"slices"
 	"strings"
 
@@ -47,7 +47,7 @@ func Fit(text string, shape Shape) string {
 			continue
 		}
 		if len(words) > 1 && words[0] == "bare" && words[1] == "0" { // The scenario wants a leader that carries records.
-			b.WriteString(line + nodesForFailover(shape))
+			b.WriteString(line + disksForSingleVoter(shape))
 			continue
 		}
 		// An "omit" step removes a role from the graph.
@@ -96,16 +96,17 @@ func Fit(text string, shape Shape) string {
 	return b.String()
 }
 
-// nodesForFailover returns a "nodes" statement if the roles of shape have too few nodes to replace a leader, or else "".
-func nodesForFailover(shape Shape) string {
+// disksForSingleVoter returns a "disks" statement if the roles of shape have too few nodes to replace a leader, or else "".
+// The leader must then come back with its log. More nodes for a tap or a sink would change the pipeline's result.
+func disksForSingleVoter(shape Shape) string {
 	nodes := 0
 	for _, r := range shape.Roles {
 		nodes += max(r.Nodes, 1)
 	}
-	if shape.Nodes > 0 || nodes >= defaultFailureNodes {
+	if cmp.Or(shape.Nodes, nodes) >= defaultFailureNodes {
 		return ""
 	}
-	return fmt.Sprintf("nodes %d\n", defaultFailureNodes)
+	return "disks\n"
 }
 
 // isStructuralOption reports whether an option of a "role" statement makes the role wait for several records. With "mode"

@@ -110,8 +110,10 @@ func TestTourLeaderHasRoleInAnyGraph(t *testing.T) {
 				shape.Roles[i].Nodes = 1
 			}
 			s := mustParse(t, "tour", Fit(tour, shape), shape)
-			if s.Bare > 0 || len(s.allNames()) < 3 {
-				t.Errorf("%s with --nodes %d: got %v, want at least three nodes, all with a role", graph, nodes, s.allNames())
+			want := max(nodes, len(shape.Roles))
+			if s.Bare > 0 || len(s.allNames()) != want || want < 3 && !s.Disks {
+				t.Errorf("%s with --nodes %d: got %v with disks %t, want %d nodes, all with a role, and disks for a single voter",
+					graph, nodes, s.allNames(), s.Disks, want)
 			}
 		}
 	}
