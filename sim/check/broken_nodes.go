@@ -4,6 +4,7 @@ import (
 	"maps"
 	"slices"
 	"strings"
+	"time"
 
 	"weir/internal/failure/breaker"
 	"weir/internal/failure/health"
@@ -14,7 +15,7 @@ import (
 // node, not on the records. In two cases it cannot, and may then turn a good record into a dead letter:
 //
 //   - An upstream node has no link to a healthy node, on which it could retry the record.
-//   - The edge is keyed, and the broken node has failed too few different keys so far.
+//   - The edge is keyed, and the broken node has failed too few different keys so far, or little more than its peers.
 //
 // brokenNodeTracker follows the broken nodes and the open links in order to recognize these cases. The checker that
 // verifies why records became dead letters consults it, and does not report them as violations.
@@ -30,17 +31,35 @@ type brokenNodeTracker struct {
 	// that send to it had no healthy node to use instead.
 	unavoidableFailures map[*Event]bool
 	// evidentOutages holds the EventFailed events in which a node fails a record again, after it has failed so many others
-	// that its breaker may no longer blame any.
+	// in a row that its breaker may no longer blame any.
 	evidentOutages map[*Event]bool
 	// failedRecords lists, by node, the numbers of the distinct records that it has failed since it last broke, in
 	// order.
 	failedRecords map[topology.NodeID][]uint64
+	streaks       map[roleOnNode]failureStreak
+}
+
+// peerStreakPeriod is how long before a dead letter the failures of a peer may have hidden a broken node. Package health
+// compares streaks that start 5 s apart, and the broken node's own streak may last as long again.
+const peerStreakPeriod = 10 * time.Second
+
+type roleOnNode struct {
+	role string
+	node topology.NodeID
+}
+
+// A failureStreak lists the distinct records whose first attempt a handler has failed since it last completed one. A call
+// that started before the node broke still succeeds, and closes the breaker.
+type failureStreak struct {
+	completedBefore uint64
+	records         []uint64
 }
 
 func newBrokenNodeTracker(h *History) *brokenNodeTracker {
 	return &brokenNodeTracker{
 		history: h, activeBreaks: make(map[topology.NodeID]int), senderLinks: make(map[LifeID]topology.Link), unavoidableFailures: make(map[*Event]bool),
 		receiverLinks: make(map[LifeID]topology.Link), failedRecords: make(map[topology.NodeID][]uint64), evidentOutages: make(map[*Event]bool),
+		streaks: make(map[roleOnNode]failureStreak),
 	}
 }
 
@@ -57,6 +76,7 @@ func (b *brokenNodeTracker) observe(e *Event) {
 		b.activeBreaks[e.Node] = max(b.activeBreaks[e.Node]-1, 0)
 	case e.Kind == EventKilled, e.Kind == EventStopped:
 		delete(b.activeBreaks, e.Node)
+		maps.DeleteFunc(b.streaks, func(r roleOnNode, _ failureStreak) bool { return r.node == e.Node })
 		maps.DeleteFunc(b.senderLinks, func(_ LifeID, l topology.Link) bool { return l.From == e.Node })
 		maps.DeleteFunc(b.receiverLinks, func(_ LifeID, l topology.Link) bool { return l.From == e.Node || l.To == e.Node })
 	case e.Kind == EventLinkAccept: // the receiver opens its end; history.Life looks up the link
@@ -70,9 +90,8 @@ func (b *brokenNodeTracker) observe(e *Event) {
 	case e.Kind == EventFailed: // a handler has failed a record because its node is broken
 		if !slices.Contains(b.failedRecords[e.Node], e.Record) {
 			b.failedRecords[e.Node] = append(b.failedRecords[e.Node], e.Record)
-		} else if len(b.failedRecords[e.Node]) > 2*breaker.DefaultAfter { // Twice, because the node may serve two roles.
-			b.evidentOutages[e] = true
 		}
+		b.extendStreak(e)
 		for _, links := range []map[LifeID]topology.Link{b.senderLinks, b.receiverLinks} {
 			for _, l := range links {
 				if l.To == e.Node && !b.hasHealthyAlternative(l) {
@@ -81,6 +100,46 @@ func (b *brokenNodeTracker) observe(e *Event) {
 			}
 		}
 	}
+}
+
+// extendStreak adds an EventFailed to the streak of its handler, and records whether the outage was evident by then.
+func (b *brokenNodeTracker) extendStreak(failure *Event) {
+	handler := roleOnNode{failure.Text, failure.Node}
+	streak := b.streaks[handler]
+	if streak.completedBefore != failure.M {
+		streak = failureStreak{completedBefore: failure.M}
+	}
+	if failure.N == 1 && !slices.Contains(streak.records, failure.Record) {
+		streak.records = append(streak.records, failure.Record)
+	} else if len(streak.records) > 2*breaker.DefaultAfter { // Twice, because the breaker learns of a failure only after its batch.
+		b.evidentOutages[failure] = true
+	}
+	b.streaks[handler] = streak
+}
+
+// failsLikePeer reports whether a dead letter on a keyed edge is acceptable because another node of the role has just
+// failed several records too. weir then blames the records, and only the breaker protects them. The record must therefore
+// be one of the first breaker.DefaultAfter that the broken node failed.
+func (b *brokenNodeTracker) failsLikePeer(deadLetter *Event, numKeys uint64) bool {
+	failed := b.failedRecords[deadLetter.Node]
+	if numKeys == 0 || !slices.Contains(failed[:min(len(failed), breaker.DefaultAfter)], deadLetter.Record) {
+		return false
+	}
+	retriedRecords := make(map[topology.NodeID]int)
+	for _, e := range b.history.All {
+		if e.At > deadLetter.At {
+			break
+		}
+		isFirstRetry := e.Kind == EventHandled && e.N == 2
+		isOnPeer := e.Text == deadLetter.Text && e.Node != deadLetter.Node
+		if isFirstRetry && isOnPeer && deadLetter.At-e.At < peerStreakPeriod {
+			retriedRecords[e.Node]++
+		}
+		if retriedRecords[e.Node] >= health.MinFailureStreak {
+			return true
+		}
+	}
+	return false
 }
 
 // tooFewKeysToDetect reports whether a dead letter is acceptable because weir could not yet tell that the node which

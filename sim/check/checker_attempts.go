@@ -177,7 +177,7 @@ func (c *attemptChecker) checkDeadLetter(e *Event) {
 	case c.run.expect.Whole[e.Text] && c.replayed[e.Record]:
 	// Two excuses apply on a keyed edge. The record may have taken the place of an earlier dead letter. Or its node is
 	// broken, but weir blames the records until the node has failed several keys. Keys is the number of distinct keys.
-	case c.inheritsDeadLetter(e), c.brokenNodes.tooFewKeysToDetect(e, c.run.expect.Keys):
+	case c.inheritsDeadLetter(e), c.brokenNodes.tooFewKeysToDetect(e, c.run.expect.Keys), c.brokenNodes.failsLikePeer(e, c.run.expect.Keys):
 	// The record was not planned to fail every attempt (Hopeless), and faults do not explain all its attempts.
 	case !fate.Hopeless() && c.justifiedAttempts(e, fate) < c.run.expect.Attempts:
 		c.run.report("I9", e.At, recordFilter(e.Record), "record %s is a dead letter of %s, but its handler can handle it",

@@ -86,7 +86,7 @@ const (
 	EventKept
 
 	EventWithdrawn // the sender took sequence numbers [N, M) back from the link unacked, as after a nack or a recall
-	EventFailed    // a handler of role Text failed Record, as a fault makes its node fail every record; N = attempt
+	EventFailed    // a broken node failed Record in role Text; N = attempt, M = records that the handler has completed
 	EventSalvaged  // on startup, role Text found Record from an interrupted write in its file, and synced it
 
 	// EventGivenUp says that role Text starts the last attempt of a Record that cannot succeed.

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"sync/atomic"
 	"time"
 
 	"weir/internal/base/wait"
@@ -29,6 +30,8 @@ type roleHandler struct {
 	role       Role
 	faults     *Pace // applies the scenario's faults, such as a slow or stalled node
 	hasOutputs bool  // the role has outgoing edges
+	// completedWork counts the records whose service time has ended.
+	completedWork atomic.Uint64
 }
 
 // CalledService gives the role a breaker, as a program has. It implements breaker.Caller.
@@ -65,13 +68,16 @@ func (h *roleHandler) handleRecord(ctx context.Context, r stream.Record, e strea
 	path += ">" + h.role.Name
 	planned := h.w.planOnArrival(h.id, h.role, &r, number, path)
 	if h.faults.Broken() { // the scenario makes this node fail every record
-		h.w.history.Add(check.Event{Kind: check.EventFailed, Node: h.id, Record: number, N: uint64(r.Attempt), Text: h.role.Name})
+		h.w.history.Add(check.Event{
+			Kind: check.EventFailed, Node: h.id, Record: number, N: uint64(r.Attempt), M: h.completedWork.Load(), Text: h.role.Name,
+		})
 		return errBrokenNode
 	}
 	hash := draw.Mix(draw.Mix(h.w.seed, number), draw.Hash(path))
 	if err := wait.Sleep(ctx, h.w.serviceTime(h.role, number, hash)); err != nil {
 		return err
 	}
+	h.completedWork.Add(1)
 	switch {
 	case planned.Poison:
 		return failPoison(planned, hash)
