@@ -23,6 +23,7 @@ import (
 	"weir/internal/cli"
 	"weir/internal/pipefile"
 	"weir/internal/plan"
+	"weir/internal/plan/rerun"
 	"weir/internal/run"
 	"weir/node"
 	"weir/node/spec"
@@ -131,7 +132,7 @@ func (p Pipeline) Node(cfg Config, roles ...string) (*node.Node, error) {
 	definition := f.Pipeline
 	// The plan's fingerprint is a digest of the settings that stored positions, state and output depend on. The cluster
 	// stores it in the field Basis, so that it can check whether a later edit is compatible with that data.
-	definition.Basis = clusterPlan.Fingerprint().Encode()
+	definition.Basis = rerun.FingerprintOf(clusterPlan).Encode()
 	cfg.Pipelines = append(slices.Clone(cfg.Pipelines), definition)
 	// If the cluster already has a different definition of the pipeline, BuildAdoptingRole makes the roles adopt that one
 	// instead of the file's.

@@ -200,7 +200,7 @@ func (p Pipeline) roleWithPendingInput() string {
 // roleWithRetainedState returns a whole-input role that has started, and that needs its state even after it has emitted
 // all results. It returns "" if there is none.
 func (p Pipeline) roleWithRetainedState() string {
-	var storedPlan struct { // a subset of plan.Fingerprint, the stored plan
+	var storedPlan struct { // a subset of rerun.Fingerprint, the stored plan
 		Roles map[string]struct{ Keeps string }
 	}
 	// Basis holds the stored plan. If there is none, Keeps is empty below, and the role's place in the graph decides instead.

@@ -7,6 +7,7 @@ import (
 	"weir/internal/connector/kinds"
 	"weir/internal/pipefile"
 	"weir/internal/plan"
+	"weir/internal/plan/rerun"
 	"weir/node/runner"
 	"weir/stream"
 	"weir/topology"
@@ -43,7 +44,7 @@ func BuildAdoptingRole(p *plan.Plan, role string, env Env) (runner.Role, error) 
 	}
 	result.Adopt = func(clusterPipeline topology.Pipeline, r topology.Role) (runner.Role, error) {
 		// The Raft log has only a hash of the settings of a tap or sink, so those cannot be adopted. They can only be checked.
-		if err := p.CheckLocalFile(clusterPipeline, r.Name); err != nil {
+		if err := rerun.CheckLocalFile(p, clusterPipeline, r.Name); err != nil {
 			return fromFile, err
 		}
 		// Adopt and WithLoggedStatefulSteps return their receiver itself if nothing has to change.

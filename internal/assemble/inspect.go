@@ -23,7 +23,7 @@ type StoredProgress struct {
 	NodeDirs []string // the data directories of the nodes that may have read the input
 }
 
-// Inspect examines the input of a tap or the output of a sink for plan.Decide, and modifies nothing. rereadOnly has the
+// Inspect examines the input of a tap or the output of a sink for rerun.Decide, and modifies nothing. rereadOnly has the
 // meaning of connector.InputQuery.RereadOnly.
 func Inspect(ctx context.Context, p *plan.Plan, name string, stored StoredProgress, rereadOnly bool) connector.Inspection {
 	r := p.File().Roles[name]

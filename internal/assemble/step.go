@@ -33,7 +33,7 @@ func (b *roleBuilder) buildStep() (err error) {
 	}
 	cfg, result := b.plan.StepConfig(b.name), &b.result
 	cfg.Log = b.Log
-	if b.plan.StepTraits(b.name).Func != "" {
+	if b.plan.Traits(b.name).Step.Func != "" {
 		handler, err := findFunc(b.plan, b.name, b.Funcs)
 		lines, isPerLine := handler.(Lines)
 		// A function that is no Lines is a complete stream.Handler, and runs without a step around it. It gets the settings as
@@ -88,7 +88,7 @@ func CheckFuncs(p *plan.Plan, funcs map[string]stream.Handler) error {
 
 // findFunc returns the Go function that a role names with its `go` key.
 func findFunc(p *plan.Plan, role string, funcs map[string]stream.Handler) (_ stream.Handler, err error) {
-	name := p.StepTraits(role).Func
+	name := p.Traits(role).Step.Func
 	switch _, isPerLine := funcs[name].(Lines); {
 	case len(funcs) == 0:
 		err = fmt.Errorf("this program has no Go function %s: run the file with a program that gives it to weir.Main", name)

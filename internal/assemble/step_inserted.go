@@ -8,9 +8,10 @@ import (
 	"maps"
 	"os"
 	"path/filepath"
+	"slices"
 	"time"
 
-	"weir/internal/plan"
+	"weir/internal/plan/rerun"
 	"weir/internal/record/brokermsg"
 	"weir/stream"
 )
@@ -19,12 +20,12 @@ import (
 // any node starts.
 const ResumeStateFile = "unfinished.json"
 
-// configureInsertedStep makes the step label its outputs if the run's fingerprint has plan.StoredRole.Inserted for it.
+// configureInsertedStep makes the step label its outputs if the run's fingerprint has rerun.StoredRole.Inserted for it.
 func (b *roleBuilder) configureInsertedStep() error {
-	if b.runDir() == "" || !b.plan.IsInsertable(b.name) {
+	if b.runDir() == "" || !slices.Contains(rerun.InsertableSteps(b.plan), b.name) {
 		return nil
 	}
-	var state struct{ Basis plan.Fingerprint }
+	var state struct{ Basis rerun.Fingerprint }
 	path := filepath.Join(b.runDir(), ResumeStateFile)
 	text, err := os.ReadFile(path)
 	if err == nil {

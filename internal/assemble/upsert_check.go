@@ -5,6 +5,7 @@ import (
 
 	"weir/internal/connector/kinds"
 	"weir/internal/plan"
+	"weir/internal/plan/rerun"
 	"weir/internal/state/upsertcheck"
 	"weir/stream"
 )
@@ -25,7 +26,7 @@ func (b *roleBuilder) runDir() string {
 // tap starts over in every run, as stdin does, the new totals are correct only if it delivers the entire input again.
 // Package upsertcheck verifies that by checking that the lines sampled in earlier runs arrive again.
 func (b *roleBuilder) withInputSampling(tap stream.Tap) stream.Tap {
-	if b.runDir() == "" || !b.plan.NeedsInputSample(b.name) {
+	if b.runDir() == "" || !rerun.NeedsInputSample(b.plan, b.name) {
 		return tap
 	}
 	return upsertcheck.WrapTap(tap, upsertcheck.Dir(b.runDir()), b.name, string(b.Node))
@@ -35,7 +36,7 @@ func (b *roleBuilder) withInputSampling(tap stream.Tap) stream.Tap {
 // row, so a row that a later result lacks stays in the table and looks current. At the end of a run, weir finds such rows
 // by comparing the keys with those of earlier runs.
 func (b *roleBuilder) withRowTracking(sink stream.Sink) stream.Sink {
-	inputs := b.plan.UpsertInputs(b.name)
+	inputs := rerun.UpsertInputsOf(b.plan, b.name)
 	// That comparison is not made for runs that a schedule starts, which Schedule.Reads reports. Warn instead, if a later
 	// result may lack a row of an earlier one (MayLose).
 	if inputs.MayLose && b.plan.File().Pipeline.Schedule.Reads() {

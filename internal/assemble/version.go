@@ -15,7 +15,7 @@ import (
 // functions.
 func versionFunc(p *plan.Plan, name string) func() [16]byte {
 	kind := p.Kind(name)
-	isGoFunc := kind == plan.KindStep && p.StepTraits(name).Func != ""
+	isGoFunc := kind == plan.KindStep && p.Traits(name).Step.Func != ""
 	if kind != plan.KindProgram && kind != plan.KindEndpoint && !isGoFunc {
 		return nil
 	}
@@ -34,7 +34,7 @@ func versionFunc(p *plan.Plan, name string) func() [16]byte {
 			fmt.Fprintln(sum, "files", r.InputPath, r.OutputFiles)
 		}
 		if isGoFunc {
-			fmt.Fprintln(sum, p.StepTraits(name).Func, executableVersion())
+			fmt.Fprintln(sum, p.Traits(name).Step.Func, executableVersion())
 		}
 		return [16]byte(sum.Sum(nil))
 	}

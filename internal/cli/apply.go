@@ -8,7 +8,7 @@ import (
 	"weir/internal/failure/exitcode"
 	"weir/internal/failure/reasoncode"
 	"weir/internal/pipefile"
-	"weir/internal/plan"
+	"weir/internal/plan/rerun"
 	"weir/internal/run/session"
 	"weir/internal/ship"
 	"weir/node/api"
@@ -44,7 +44,7 @@ uploaded to those nodes. Apply again to roll out a changed script; no record is 
 	}
 	var forget []string
 	addForgetFlag(cmd.Flags(), &forget)
-	return setUpRevisionCommand(cmd, new(plan.Request), func(cmd *cobra.Command, addr string, f *pipefile.File, rev api.Revision, files *ship.Bundle) (plan api.Plan, err error) {
+	return setUpRevisionCommand(cmd, new(rerun.Request), func(cmd *cobra.Command, addr string, f *pipefile.File, rev api.Revision, files *ship.Bundle) (plan api.Plan, err error) {
 		if err = callNode(cmd.Context(), addr, api.Path("POST /v1/pipelines/%s/plan", rev.Pipeline.Name), rev, &plan); err != nil || plan.Refused != "" {
 			return plan, err
 		}
@@ -78,7 +78,7 @@ uploaded to those nodes. Apply again to roll out a changed script; no record is 
 //
 // A node of an older release rejects fields that it does not know. RunE retries without the fields that are optional,
 // and otherwise tells the user to upgrade.
-func setUpRevisionCommand(cmd *cobra.Command, request *plan.Request,
+func setUpRevisionCommand(cmd *cobra.Command, request *rerun.Request,
 	send func(*cobra.Command, string, *pipefile.File, api.Revision, *ship.Bundle) (api.Plan, error)) *cobra.Command {
 	cmd.Args, cmd.ValidArgsFunction = oneFileArg, completeFile
 	client := newNodeClient(cmd, "print the changes as JSON")
@@ -118,7 +118,7 @@ func setUpRevisionCommand(cmd *cobra.Command, request *plan.Request,
 		}
 		// Basis is a fingerprint of the settings that the pipeline's positions, state and output depend on. The cluster
 		// stores it, and compares later edits with it.
-		rev.Pipeline.Basis = plan.EncodedFingerprint(f)
+		rev.Pipeline.Basis = rerun.EncodedFingerprint(f)
 		response, sendErr := send(cmd, client.addr, f, rev, files)
 		if reasoncode.RejectsField(sendErr, "basis") { // The node's release stores no fingerprints.
 			if usesResponseCache(f) {

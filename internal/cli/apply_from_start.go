@@ -16,6 +16,7 @@ import (
 	"weir/internal/failure/reasoncode"
 	"weir/internal/pipefile"
 	"weir/internal/plan"
+	"weir/internal/plan/rerun"
 	"weir/internal/run/session"
 	"weir/node/api"
 )
@@ -27,7 +28,7 @@ import (
 //  2. Emit the open windows whose input cannot be read again. Then remove the pipeline, abandoning its records in flight.
 //  3. Have the nodes discard the output files and read offsets of those taps and sinks.
 //  4. Drop the dead letters, if the input that caused them will be read again.
-func resetPipeline(cmd *cobra.Command, addr string, f *pipefile.File, request plan.Request) error {
+func resetPipeline(cmd *cobra.Command, addr string, f *pipefile.File, request rerun.Request) error {
 	ctx, name, p := cmd.Context(), f.Pipeline.Name, plan.New(f, plan.RunMode{})
 	report := func(msg string) { fmt.Fprintln(cmd.ErrOrStderr(), "weir:", terminal.Sanitize(msg)) }
 	nodeAddr, err := resolveNodeAddr(ctx, addr)
@@ -39,7 +40,7 @@ func resetPipeline(cmd *cobra.Command, addr string, f *pipefile.File, request pl
 	if err != nil {
 		return err
 	}
-	if verdict.Action == plan.Reject {
+	if verdict.Action == rerun.Reject {
 		return session.RejectionError("", request, verdict)
 	}
 	for _, note := range verdict.Notes {
@@ -62,7 +63,7 @@ func resetPipeline(cmd *cobra.Command, addr string, f *pipefile.File, request pl
 	}
 	var dropped api.Dropped
 	// Steps 3 and 4. Dead letters are retained if some input cannot be read again, since they may be its only copy.
-	keepLetters := p.RetainsDeadLetters() || len(verdict.KeepOutput) > 0
+	keepLetters := rerun.RetainsDeadLetters(p) || len(verdict.KeepOutput) > 0
 	resetResp, err := postReset(ctx, nodeAddr, p, resetBody{Keep: verdict.KeepOutput})
 	if err == nil && !keepLetters {
 		// api.Pick is a filter for dead letters. This one selects all those of the pipeline.
@@ -73,14 +74,14 @@ func resetPipeline(cmd *cobra.Command, addr string, f *pipefile.File, request pl
 		}
 	}
 	// Print what the nodes have reset, and a message for each sink whose output cannot be undone, such as rows in a table.
-	for _, msg := range slices.Concat(resetResp.Said, p.IrreversibleOutputs()) {
+	for _, msg := range slices.Concat(resetResp.Said, rerun.IrreversibleOutputs(p)) {
 		report(msg)
 	}
 	if err != nil {
 		return fmt.Errorf("%w; pipeline %s was removed: when that is fixed, apply it with --from-start again", err, name)
 	}
 	if dropped.Letters > 0 || keepLetters {
-		report(plan.DeadLetterNotice(dropped.Letters, keepLetters))
+		report(rerun.DeadLetterNotice(dropped.Letters, keepLetters))
 	}
 	// The nodes in dropped.Silent did not respond, so they may still have dead letters.
 	warnUnresponsiveNodes(cmd.ErrOrStderr(), dropped.Silent, "dead letters stored there were not dropped, and must not be replayed")
@@ -88,7 +89,7 @@ func resetPipeline(cmd *cobra.Command, addr string, f *pipefile.File, request pl
 }
 
 // previewReset implements "weir plan --from-start" for a cluster.
-func previewReset(cmd *cobra.Command, addr string, f *pipefile.File, request plan.Request) error {
+func previewReset(cmd *cobra.Command, addr string, f *pipefile.File, request rerun.Request) error {
 	nodeAddr, err := resolveNodeAddr(cmd.Context(), addr)
 	if err != nil {
 		return err
@@ -101,20 +102,20 @@ func previewReset(cmd *cobra.Command, addr string, f *pipefile.File, request pla
 }
 
 // decideReset returns the cluster's verdict on --from-start, or an error if a node cannot reset its tap or sink.
-func decideReset(ctx context.Context, nodeAddr string, p *plan.Plan, request plan.Request) (plan.Verdict, error) {
-	basis, _ := json.Marshal(p.Fingerprint()) // Unlike Encode, this has no size limit. It cannot fail.
+func decideReset(ctx context.Context, nodeAddr string, p *plan.Plan, request rerun.Request) (rerun.Verdict, error) {
+	basis, _ := json.Marshal(rerun.FingerprintOf(p)) // Unlike Encode, this has no size limit. It cannot fail.
 	response, err := postReset(ctx, nodeAddr, p, resetBody{Check: true, Programs: session.NewRevision(p.File()).Programs,
 		Basis: string(basis), AllowDuplicates: request.AllowDuplicates, AllowPartial: request.AllowPartial})
 	switch {
 	case reasoncode.RejectsField(err, ""):
-		return plan.Verdict{}, exitcode.Errorf(exitcode.Failed, "the node runs a release that cannot check what --from-start would lose: upgrade all nodes first")
+		return rerun.Verdict{}, exitcode.Errorf(exitcode.Failed, "the node runs a release that cannot check what --from-start would lose: upgrade all nodes first")
 	case err != nil:
-		return plan.Verdict{}, explainUnknownRoute(err, "start over") // A 404 means that the node's release is too old for this operation.
+		return rerun.Verdict{}, explainUnknownRoute(err, "start over") // A 404 means that the node's release is too old for this operation.
 	case response.Refused != "":
-		return plan.Verdict{Action: plan.Reject, Refusal: response.Refused}, nil
+		return rerun.Verdict{Action: rerun.Reject, Refusal: response.Refused}, nil
 	}
-	return plan.Verdict{
-		Action: plan.StartOver, Notes: response.Said, KeepOutput: response.Keep, Flush: response.Flush, MustFlush: response.MustFlush,
+	return rerun.Verdict{
+		Action: rerun.StartOver, Notes: response.Said, KeepOutput: response.Keep, Flush: response.Flush, MustFlush: response.MustFlush,
 	}, nil
 }
 

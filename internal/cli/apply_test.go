@@ -10,7 +10,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"weir/internal/pipefile"
-	"weir/internal/plan"
+	"weir/internal/plan/rerun"
 	"weir/internal/ship"
 	"weir/node/api"
 )
@@ -24,7 +24,7 @@ func TestApplyRetriesWithoutSettings(t *testing.T) {
 		t.Fatal(err)
 	}
 	calls := 0
-	cmd := setUpRevisionCommand(new(cobra.Command), new(plan.Request), func(_ *cobra.Command, _ string, _ *pipefile.File, r api.Revision, _ *ship.Bundle) (api.Plan, error) {
+	cmd := setUpRevisionCommand(new(cobra.Command), new(rerun.Request), func(_ *cobra.Command, _ string, _ *pipefile.File, r api.Revision, _ *ship.Bundle) (api.Plan, error) {
 		calls++
 		for _, role := range r.Pipeline.Roles {
 			if role.Settings != nil {

@@ -13,6 +13,7 @@ import (
 	"weir/internal/failure/exitcode"
 	"weir/internal/pipefile"
 	"weir/internal/plan"
+	"weir/internal/plan/rerun"
 	"weir/node/api"
 )
 
@@ -68,7 +69,7 @@ func checkKeepFlag(f *pipefile.File, keep, forget []string) error {
 func warnOfUntrackedFiles(cmd *cobra.Command, f *pipefile.File) {
 	p := plan.New(f, plan.RunMode{})
 	for _, role := range p.Roles() {
-		if warning := p.UntrackedFilesWarning(role); warning != "" {
+		if warning := rerun.UntrackedFilesWarning(p, role); warning != "" {
 			fmt.Fprintln(cmd.ErrOrStderr(), "weir: warning:", terminal.Sanitize(warning))
 		}
 	}

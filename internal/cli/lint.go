@@ -17,6 +17,7 @@ import (
 	"weir/internal/failure/exitcode"
 	"weir/internal/pipefile"
 	"weir/internal/plan"
+	"weir/internal/plan/rerun"
 )
 
 // runModesByName maps each value of "weir lint --as" to a run mode, and to the command line that uses that mode.
@@ -141,7 +142,7 @@ func missingFileWarnings(f *pipefile.File) (problems []plan.Problem) {
 // resumeWarnings returns a warning for each role that could not be resumed from a data directory in the given run mode.
 func resumeWarnings(f *pipefile.File, mode plan.RunMode) []plan.Problem {
 	mode.DataDir = true
-	problems := plan.New(f, mode).ResumeProblems()
+	problems := rerun.ResumeProblems(plan.New(f, mode))
 	for i := range problems {
 		problems[i].Severity = plan.SeverityWarning
 	}

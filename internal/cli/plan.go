@@ -11,7 +11,7 @@ import (
 	"weir/internal/base/terminal"
 	"weir/internal/failure/exitcode"
 	"weir/internal/pipefile"
-	"weir/internal/plan"
+	"weir/internal/plan/rerun"
 	"weir/internal/run/datadir"
 	"weir/internal/run/session"
 	"weir/internal/ship"
@@ -39,7 +39,7 @@ whether a table prevents it. It exits 0 or 78.`,
 	}
 	dataDir := cmd.Flags().String("data-dir", "", "compare with the earlier runs in `DIR`; no environment variable sets this flag")
 	cmd.Flags().Lookup("data-dir").Annotations = map[string][]string{noEnvAnnotation: {"WEIR_DATA_DIR is that of a node, whose cluster plan asks"}}
-	var request plan.Request
+	var request rerun.Request
 	var keep []string
 	addKeepFlag(cmd.Flags(), &keep)
 	variables := addSetFlag(cmd.Flags())
@@ -70,7 +70,7 @@ whether a table prevents it. It exits 0 or 78.`,
 }
 
 // planAgainstDataDir reports whether "weir run" or "weir up" could resume from dataDir with the pipeline file at path.
-func planAgainstDataDir(cmd *cobra.Command, path, dataDir string, variables map[string]string, request plan.Request, keep []string) error {
+func planAgainstDataDir(cmd *cobra.Command, path, dataDir string, variables map[string]string, request rerun.Request, keep []string) error {
 	if dataDir == "" && len(keep) > 0 {
 		return exitcode.Errorf(exitcode.Usage, "--keep needs the --data-dir that has the responses")
 	}
@@ -95,25 +95,25 @@ func planAgainstDataDir(cmd *cobra.Command, path, dataDir string, variables map[
 
 // printVerdict prints the verdict on a pipeline in the form of a cluster's plan, and returns an error for a rejection.
 // dataDir is empty for a pipeline in the cluster.
-func printVerdict(cmd *cobra.Command, pipeline, dataDir string, request plan.Request, verdict plan.Verdict) (err error) {
+func printVerdict(cmd *cobra.Command, pipeline, dataDir string, request rerun.Request, verdict rerun.Verdict) (err error) {
 	location := "the cluster"
 	if dataDir != "" {
 		location = fmt.Sprintf("data directory %q", dataDir)
 	}
 	var text string
 	switch verdict.Action {
-	case plan.Continue:
+	case rerun.Continue:
 		text = fmt.Sprintf("pipeline %s can continue in %s\n", pipeline, location)
-	case plan.StartOver:
+	case rerun.StartOver:
 		text = fmt.Sprintf("pipeline %s can start over in %s\n", pipeline, location)
-	case plan.Reject:
+	case rerun.Reject:
 		err = session.RejectionError(dataDir, request, verdict)
 	}
 	for _, note := range verdict.Notes {
 		text += "  " + terminal.Sanitize(note) + "\n"
 	}
 	result := api.Plan{Pipeline: pipeline, Changes: []string{}, Lacks: []string{}, Notes: verdict.Notes, Refused: verdict.Refusal}
-	result.Unsafe = verdict.Action == plan.Reject
+	result.Unsafe = verdict.Action == rerun.Reject
 	result.NeedsFromStart = result.Unsafe && !request.FromStart
 	asJSON, _ := cmd.Flags().GetBool("json") // setUpRevisionCommand has added the flag.
 	return cmp.Or((&nodeClient{cmd: cmd, asJSON: asJSON}).printResponse(result, text), err)

@@ -14,6 +14,7 @@ import (
 	"weir/internal/failure/exitcode"
 	"weir/internal/pipefile"
 	"weir/internal/plan"
+	"weir/internal/plan/rerun"
 	"weir/internal/run"
 	"weir/internal/run/datadir"
 	"weir/internal/run/session"
@@ -132,7 +133,7 @@ func (r *pipelineRunner) run(ctx context.Context, remote remoteFlags) error {
 		}
 	}
 	cfg := session.Config{Plan: plan.New(f, mode), Name: f.Pipeline.Name, Nodes: []plan.LocalNode{local}, Began: startedAt}
-	if err := reportProblems(&r.notices, cfg.Plan.ResumeProblems()); err != nil {
+	if err := reportProblems(&r.notices, rerun.ResumeProblems(cfg.Plan)); err != nil {
 		return err
 	}
 	return r.withSession(cfg, func(s *session.Session) error {

@@ -23,7 +23,7 @@ import (
 	"weir/internal/connector/kinds"
 	"weir/internal/failure/exitcode"
 	"weir/internal/pipefile"
-	"weir/internal/plan"
+	"weir/internal/plan/rerun"
 	"weir/internal/run"
 	"weir/internal/run/datadir"
 	"weir/internal/run/session"
@@ -51,7 +51,7 @@ type pipelineRunner struct {
 	JSON      bool
 	Submit    string // the document of a single job to run; empty means run until the taps end
 
-	plan.Request // --from-start and its confirmations
+	rerun.Request // --from-start and its confirmations
 
 	RedoMissing bool // --redo-missing: also process the files whose outputs have gone missing
 
@@ -102,7 +102,7 @@ func (r *pipelineRunner) addFlags(cmd *cobra.Command) {
 }
 
 // addFromStartFlags adds --from-start and its confirmations to run, up, plan or apply.
-func addFromStartFlags(flags *pflag.FlagSet, request *plan.Request) {
+func addFromStartFlags(flags *pflag.FlagSet, request *rerun.Request) {
 	add := func(value *bool, name, usage string) {
 		flags.BoolVar(value, name, false, usage+"; no environment variable sets this flag")
 		flags.Lookup(name).Annotations = map[string][]string{noEnvAnnotation: {"a variable would make every run destroy the last one"}}

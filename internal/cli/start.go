@@ -22,6 +22,7 @@ import (
 	"weir/internal/failure/exitcode"
 	"weir/internal/pipefile"
 	"weir/internal/plan"
+	"weir/internal/plan/rerun"
 	"weir/internal/run/supervisor"
 	"weir/internal/ship"
 	"weir/node"
@@ -382,7 +383,7 @@ func buildNode(
 	// Basis is the baseline with which the cluster compares later edits of the file: a fingerprint of its settings. Under
 	// "weir up", the data directory stores that fingerprint instead.
 	if cfg.File != "" && cfg.HelloFD == 0 {
-		f.Pipeline.Basis = plan.EncodedFingerprint(f)
+		f.Pipeline.Basis = rerun.EncodedFingerprint(f)
 	}
 	if cfg.File != "" {
 		nc.Pipelines = []topology.Pipeline{f.Pipeline}
@@ -439,7 +440,7 @@ func (cfg *startConfig) buildRole(f *pipefile.File, name string, env assemble.En
 		return role, err
 	}
 	p := plan.New(f, cfg.longRunningMode())
-	if warning := p.UntrackedFilesWarning(nameInFile); warning != "" {
+	if warning := rerun.UntrackedFilesWarning(p, nameInFile); warning != "" {
 		env.Log.Warn("stored responses may become stale", "reason", warning)
 	}
 	return assemble.BuildAdoptingRole(p, name, env)

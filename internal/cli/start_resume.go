@@ -13,6 +13,7 @@ import (
 
 	"weir/internal/pipefile"
 	"weir/internal/plan"
+	"weir/internal/plan/rerun"
 	"weir/internal/run"
 	"weir/internal/run/session"
 	"weir/node"
@@ -33,7 +34,7 @@ func (cfg *startConfig) stopIfFileIncompatible(f *pipefile.File, pipelines []top
 			if _, inFile := f.Roles[name]; !inFile || current.Name != f.Pipeline.Name {
 				continue
 			}
-			if err := p.CheckLocalFileAtStart(current, name); err != nil {
+			if err := rerun.CheckLocalFileAtStart(p, current, name); err != nil {
 				cfg.stopForIncompatibleFile(fmt.Errorf("pipeline %s cannot resume: %w", current.Name, err))
 				return
 			}
@@ -74,7 +75,7 @@ func (cfg *startConfig) resumeFailedPipeline(ctx context.Context, n *node.Node, 
 				// the meantime. Basis is a fingerprint of the file's plan, with which later edits are compared.
 				rev := session.NewRevision(f)
 				rev.Version = p.Version
-				rev.Pipeline.Basis = plan.EncodedFingerprint(f)
+				rev.Pipeline.Basis = rerun.EncodedFingerprint(f)
 				switch change, err := n.Apply(ctx, rev); {
 				// The file was edited in such a way that the pipeline would have to start over, so the revision was rejected.
 				case change.NeedsFromStart && cfg.stopForIncompatibleFile != nil:

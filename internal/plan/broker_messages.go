@@ -32,7 +32,7 @@ func (p *Plan) tombstonePorts(name string) (ports []string) {
 		to := p.role(e.To)
 		// A result edge carries regular output, not dead letters or stderr. Of the roles with state, only a stateful step such
 		// as dedupe passes tombstones on.
-		return isResultEdge(e) && (!to.kind.HasState() || to.stepTraits.Stateful)
+		return IsResultEdge(e) && (!to.kind.HasState() || to.stepTraits.Stateful)
 	}
 	// Search backward from the sinks. roles grows during the loop.
 	for i, roles := 0, sinks; i < len(roles); i++ {

@@ -39,7 +39,7 @@ func (p *Plan) TapConfig(name, framing string) TapConfig {
 		Numbered: p.EmitsLineNumbers(name), JSON: p.FeedsJSONReader(name), SkipBlank: p.SkipsBlankLines(name),
 	}
 	cfg.Workers, cfg.BlockMax = p.blockSizing(name)
-	cfg = text.WithUpsertedFields(cfg, p.upsertedFields(name))
+	cfg = text.WithUpsertedFields(cfg, p.UpsertedFields(name))
 	for _, other := range p.names {
 		if s := p.role(other).sinkTraits; ignoresSinkFiles(r.tapTraits, s) {
 			cfg.Series = append(cfg.Series, s.File) // file name templates that the tap's globs must skip
@@ -115,4 +115,9 @@ func (p *Plan) SinkConfig(name string) connector.SinkEnv {
 		Attempts: cmp.Or(r.Attempts, stream.AttemptsDefault),
 		Deadline: r.Deadline,
 	}
+}
+
+// ReadsFile reports whether any tap reads the local file at path, either by name or through a glob.
+func (p *Plan) ReadsFile(path string) bool {
+	return slices.ContainsFunc(p.names, func(name string) bool { return p.role(name).tapTraits.FileMatcher()(path) })
 }

@@ -52,7 +52,7 @@ func (p *Plan) ProgramConfig(name string) worker.Config {
 	cfg.Tombstones = p.PassesTombstones(name)
 	cfg.RecordMax = p.file.Pipeline.RecordMax
 	cfg.BlockMax = p.largeBlockLimit(name)
-	cfg.Blocks = (r.Accept != "" || cfg.Frame) && slices.Contains(p.inputFramings(name), Blocks)
+	cfg.Blocks = (r.Accept != "" || cfg.Frame) && slices.Contains(p.InputFramings(name), Blocks)
 	return cfg
 }
 
@@ -153,6 +153,3 @@ func (p *Plan) Adopt(logged topology.Pipeline, name string) (*Plan, error) {
 	}
 	return buildPlan(f, p.runMode), nil
 }
-
-// StepTraits returns the traits of a role's step, or the zero value if the role is not a step.
-func (p *Plan) StepTraits(name string) step.Traits { return p.role(name).stepTraits }

@@ -59,17 +59,17 @@ func (p *Plan) framingReason(name string) string {
 	return p.defaultFraming(name).reason
 }
 
-// inputFramings returns the distinct framings of the records that a role receives. For an edge that carries dead letters
+// InputFramings returns the distinct framings of the records that a role receives. For an edge that carries dead letters
 // or stderr lines, the result has the name of its port, "dead" or "err", in place of a framing.
 //
 // A step that emits blocks forms no new ones, but emits one record for each input record. Its output thus has the framing
 // of its input, and the search continues upstream of it.
-func (p *Plan) inputFramings(name string) (framings []string) {
+func (p *Plan) InputFramings(name string) (framings []string) {
 	seen := make(map[string]bool)
 	for queue := []string{name}; len(queue) > 0; queue = queue[1:] {
 		for _, e := range p.index.In(queue[0]) {
 			switch from := p.role(e.From); {
-			case !isResultEdge(e):
+			case !IsResultEdge(e):
 				framings = append(framings, e.Port)
 			case from.OutputFiles:
 				framings = append(framings, Files)

@@ -76,7 +76,7 @@ func (p *Plan) blockSizing(name string) (workers, maxBlockBytes int) {
 // sort or wc, whose output would depend on where the block is split, and thus on timing.
 func (p *Plan) canSplitBlocks(name string) bool {
 	r := p.role(name)
-	if r.Mode != topology.KindEach || r.Document != nil || r.InputPath || r.OutputFiles || !slices.Equal(p.inputFramings(name), []string{Blocks}) {
+	if r.Mode != topology.KindEach || r.Document != nil || r.InputPath || r.OutputFiles || !slices.Equal(p.InputFramings(name), []string{Blocks}) {
 		return false
 	}
 	if p.splitsOutput(name) { // The outputs of the invocations would be joined again.
@@ -107,7 +107,7 @@ func (p *Plan) SoleCallingRole() string {
 	var callingRoles, taps []string
 	for _, name := range p.Roles() {
 		switch kind := p.Kind(name); {
-		case kind.HasState(), kind == KindStep && p.StepTraits(name).Func != "":
+		case kind.HasState(), kind == KindStep && p.role(name).stepTraits.Func != "":
 			return ""
 		case kind == KindTap:
 			taps = append(taps, name)
@@ -115,7 +115,7 @@ func (p *Plan) SoleCallingRole() string {
 			callingRoles = append(callingRoles, name)
 		}
 	}
-	if len(callingRoles) != 1 || !slices.Equal(p.inputFramings(callingRoles[0]), []string{Lines}) {
+	if len(callingRoles) != 1 || !slices.Equal(p.InputFramings(callingRoles[0]), []string{Lines}) {
 		return ""
 	}
 	for name := range p.index.Downstream(func(name string) bool { return name == callingRoles[0] }, taps...) {

@@ -84,7 +84,7 @@ func (p *Plan) forkKinds(name string, include func(topology.Edge) bool) (result 
 	for _, e := range p.index.Out(name) {
 		switch {
 		case !include(e):
-		case isResultEdge(e): // the edge carries regular output, and not dead letters or stderr
+		case IsResultEdge(e): // the edge carries regular output, and not dead letters or stderr
 			edgesByPort[e.Port]++
 			forksCopies = forksCopies || edgesByPort[e.Port] > 1 && r.Send != topology.SendSplit
 		case e.Port == topology.PortDead:
@@ -138,11 +138,11 @@ func (p *Plan) interleavesPorts(name string) bool {
 	return forks && (p.Kind(name) == KindOperator || p.role(name).Records == Lines)
 }
 
-// orderLossReason explains why an ordered role downstream would get lines out of order if the given role emitted blocks.
+// OrderLossReason explains why an ordered role downstream would get lines out of order if the given role emitted blocks.
 // It returns "" if none would. It is acceptable for dead letters to arrive after the other lines of their block.
-func (p *Plan) orderLossReason(name string) string {
+func (p *Plan) OrderLossReason(name string) string {
 	j, needed := p.linesNeededFor[name]
-	if !needed || j.kind == forkByDeadLetter || !p.isRecordSource(name) && !slices.Contains(p.inputFramings(name), Blocks) {
+	if !needed || j.kind == forkByDeadLetter || !p.isRecordSource(name) && !slices.Contains(p.InputFramings(name), Blocks) {
 		return ""
 	}
 	return p.withDeclaredNames(j.String()) // omits the names of roles that weir has generated
@@ -150,7 +150,7 @@ func (p *Plan) orderLossReason(name string) string {
 
 // lintRejoin rejects a role that emits blocks although a rejoin needs single lines.
 func (p *Plan) lintRejoin(name string) []string {
-	if reason := p.orderLossReason(name); reason != "" && p.role(name).Records == Blocks {
+	if reason := p.OrderLossReason(name); reason != "" && p.role(name).Records == Blocks {
 		return []string{fmt.Sprintf("has records: block, but %s, so each block would arrive branch by branch: set records: line", reason)}
 	}
 	return nil

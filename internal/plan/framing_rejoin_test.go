@@ -103,32 +103,3 @@ func TestOriginalFramingIsRetained(t *testing.T) {
 		}
 	}
 }
-
-func TestCheckFramingReportsBrokenOrder(t *testing.T) {
-	const withRejoin, noRejoin = "in -> kind -> out; kind.x -> a -> out", "in -> kind -> out; kind.x -> a -> any"
-	for _, tc := range []struct{ oldGraph, newGraph, framing, want string }{
-		{withRejoin, withRejoin, Lines, ""},
-		{noRejoin, withRejoin, Lines, ""},
-		{noRejoin, noRejoin, Blocks, ""},
-		{"", withRejoin, Blocks, "warning"},
-		{withRejoin, withRejoin, Blocks, "warning"},
-		{noRejoin, withRejoin, Blocks, "refusal"},
-		{"", "lines -> kind -> out; kind.x -> out", Blocks, ""},
-	} {
-		var oldPlan Fingerprint
-		if tc.oldGraph != "" {
-			oldPlan = rejoinPlan(t, tc.oldGraph).Fingerprint()
-		}
-		v := CompareResult{Basis: rejoinPlan(t, tc.newGraph).Fingerprint()}.CheckFraming(oldPlan, func(string) string { return tc.framing })
-		got := ""
-		switch {
-		case v.Refusal != "":
-			got = "refusal"
-		case len(v.Notes) > 0:
-			got = "warning"
-		}
-		if got != tc.want {
-			t.Errorf("from %q to %q with %s: got %q, want %q", tc.oldGraph, tc.newGraph, tc.framing, got, tc.want)
-		}
-	}
-}

@@ -176,8 +176,8 @@ func (p *Plan) MergeReceivesBlocks(merge string) bool {
 	return false
 }
 
-// reachableVia returns the set of roles that can be reached from a role over the edges for which follow returns true.
-func (p *Plan) reachableVia(from string, follow func(topology.Edge) bool) map[string]bool {
+// ReachableVia returns the set of roles that can be reached from a role over the edges for which follow returns true.
+func (p *Plan) ReachableVia(from string, follow func(topology.Edge) bool) map[string]bool {
 	found := make(map[string]bool)
 	for queue := []string{from}; len(queue) > 0; queue = queue[1:] {
 		for _, e := range p.index.Out(queue[0]) {
@@ -199,4 +199,22 @@ func (p *Plan) createsNewLines(role string) bool {
 // unboundedTapOf returns the first tap upstream of a role that never ends, or "" if there is none.
 func (p *Plan) unboundedTapOf(role string) string {
 	return p.findUpstreamTap(role, "endless", func(tap string) bool { return p.role(tap).tapTraits.Endless })
+}
+
+// AllPathsPassThrough reports whether every path from a tap to a sink contains one of the roles. Given the roles that are
+// failing, it thus tells whether no line can get around them. It is false if roles is empty.
+func (p *Plan) AllPathsPassThrough(roles []string) bool {
+	isListed := func(name string) bool { return slices.Contains(roles, name) }
+	taps := slices.DeleteFunc(p.Roles(), func(name string) bool { return p.Kind(name) != KindTap })
+	for name := range p.index.Downstream(isListed, taps...) {
+		if p.Kind(name) == KindSink && !isListed(name) {
+			return false
+		}
+	}
+	return len(roles) > 0
+}
+
+// IsResultEdge reports whether an edge carries regular output, as opposed to dead letters or stderr.
+func IsResultEdge(e topology.Edge) bool {
+	return e.Port != topology.PortDead && e.Port != topology.PortErr
 }

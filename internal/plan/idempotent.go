@@ -21,7 +21,7 @@ func (p *Plan) findLineSplitters() {
 		}
 		for queue := []string{target}; len(queue) > 0; queue = queue[1:] {
 			for _, e := range p.index.In(queue[0]) {
-				if !isResultEdge(e) || visited[e.From] {
+				if !IsResultEdge(e) || visited[e.From] {
 					continue
 				}
 				visited[e.From] = true

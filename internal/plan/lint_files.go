@@ -53,7 +53,7 @@ func (p *Plan) lintFiles(role string) (messages []string) {
 	// The rest checks RecordName, the name template of a sink that writes one file per record. Placeholders such as {name}
 	// are filled from the headers of a whole-file record. The sink gets those headers from a tap of whole files, unless a
 	// whole-input role lies between them. It may also get them from a program in mode: frame, which can set any header.
-	if r.sinkTraits.RecordName == "" || fileTap != "" && (!afterWholeInput || slices.Contains(p.inputFramings(role), Files)) ||
+	if r.sinkTraits.RecordName == "" || fileTap != "" && (!afterWholeInput || slices.Contains(p.InputFramings(role), Files)) ||
 		p.downstreamOfMode[topology.KindFrame][role] {
 		return messages
 	}
@@ -131,7 +131,7 @@ func (p *Plan) wholeFileTapOf(role string) string {
 // getsOnlyWholeFiles reports whether all taps upstream of a role emit each file as one record, or programs turn
 // their records into files.
 func (p *Plan) getsOnlyWholeFiles(role string) bool {
-	return p.wholeFileTapOf(role) != "" && (slices.Equal(p.inputFramings(role), []string{Files}) ||
+	return p.wholeFileTapOf(role) != "" && (slices.Equal(p.InputFramings(role), []string{Files}) ||
 		p.findUpstreamTap(role, "text", func(tap string) bool { return p.role(tap).Records != Files }) == "")
 }
 

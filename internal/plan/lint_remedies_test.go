@@ -1,4 +1,4 @@
-package plan
+package plan_test
 
 import (
 	"fmt"
@@ -9,17 +9,18 @@ import (
 	"github.com/rogpeppe/go-internal/txtar"
 
 	"weir/internal/pipefile"
+	"weir/internal/plan"
 	"weir/internal/tier"
 )
 
 // lintOutput returns the problems of a file that consists of a graph and roles, and whether any of them is an error.
 func lintOutput(text string) (output string, rejected bool) {
-	f, err := pipefile.Parse("/p/weir.yaml", []byte("pipeline: p\n"+text), nil, Resolve)
+	f, err := pipefile.Parse("/p/weir.yaml", []byte("pipeline: p\n"+text), nil, plan.Resolve)
 	if err != nil {
 		return err.Error(), true
 	}
-	problems := CheckFile(f)
-	return fmt.Sprint(problems), slices.ContainsFunc(problems, func(p Problem) bool { return p.Severity == SeverityError })
+	problems := plan.CheckFile(f)
+	return fmt.Sprint(problems), slices.ContainsFunc(problems, func(p plan.Problem) bool { return p.Severity == plan.SeverityError })
 }
 
 // TestLintRemediesResolveProblems applies each remedy in testdata/remedies.txtar, and checks that the problem

@@ -1,6 +1,6 @@
 // Package plan works out what a pipeline file implies for each of its roles: whether records are single lines or blocks
-// of lines, where state is stored, where acks originate, and what a second run does. It also lints files, and decides
-// whether an edited file can continue from stored progress. It starts no goroutine and does no I/O of its own.
+// of lines, where state is stored, where acks originate, and what a second run does. It also lints files. It starts
+// no goroutine and does no I/O of its own. Package rerun reads a Plan to decide whether a second run is safe.
 //
 //	text ── pipefile.Parse, with Resolve ──> File ── New, with a RunMode ──> Plan ──> lint, assemble, run, test, sim
 //
@@ -132,6 +132,23 @@ func (p *Plan) DeclaredRoles() []string {
 
 // Kind returns the kind of a role, or "" if there is no such role.
 func (p *Plan) Kind(name string) Kind { return p.role(name).kind }
+
+// Traits is what follows from the settings of one role alone. The traits of other kinds of role are zero.
+type Traits struct {
+	Tap  connector.TapTraits
+	Sink connector.SinkTraits
+	Step step.Traits
+
+	Remembers      bool // a program or an endpoint with `remember`
+	Transient      bool // a tap that never delivers a line again
+	WritesVerbatim bool // a sink that writes its input, unchanged, to a single stream of bytes
+}
+
+// Traits returns the traits of a role.
+func (p *Plan) Traits(name string) Traits {
+	r := p.role(name)
+	return Traits{r.tapTraits, r.sinkTraits, r.stepTraits, r.wantsResponseCache(), r.hasTransientInput(), r.writesVerbatim()}
+}
 
 // Endless reports whether the pipeline is unbounded, which means that at least one of its taps never ends.
 func (p *Plan) Endless() bool {

@@ -2,7 +2,7 @@ package plan
 
 // weir apply can change a pipeline's graph while nodes are running. The pipeline in the cluster's Raft log, called the
 // logged pipeline here, then differs from the file that a node read at startup. The methods in this file derive
-// decisions from the logged graph. They take the details of taps from the node's file, or from the Fingerprint in the
+// decisions from the logged graph. They take the details of taps from the node's file, or from the fingerprint in the
 // log, which summarizes the plan of the file that was applied.
 //
 // A feed (window.Feed) describes how event time advances in one input of a stateful step. Its Kind is one of:
@@ -18,6 +18,7 @@ package plan
 // a program in mode: whole.
 
 import (
+	"encoding/json"
 	"fmt"
 	"maps"
 	"slices"
@@ -28,11 +29,21 @@ import (
 	"weir/topology"
 )
 
+// storedFeeds is the part of a rerun.Fingerprint that has the feed of each tap.
+type storedFeeds struct {
+	Roles map[string]struct{ Feed *window.Feed }
+}
+
+func parseStoredFeeds(basis string) (f storedFeeds) {
+	_ = json.Unmarshal([]byte(basis), &f) // A pipeline may have no fingerprint.
+	return f
+}
+
 // LoggedFeeds returns the feeds of a stateful step in the logged pipeline, keyed by role. There is one for each tap,
 // whole-input role or other stateful step whose lines reach the step, directly or through a dedupe.
 func (p *Plan) LoggedFeeds(logged topology.Pipeline, name string) map[string]window.Feed {
 	index := logged.Index()
-	fingerprint, _ := ParseFingerprint(logged.Basis) // Basis is the encoded fingerprint. Without one, only the node's file describes the taps.
+	fingerprint := parseStoredFeeds(logged.Basis) // Basis is the encoded fingerprint. Without one, only the node's file describes the taps.
 	// Kind.Reads is true for the roles at which records originate: taps, whole-input roles and stateful steps.
 	isRecordSource := func(role string) bool { return loggedRole(logged, role).Kind.Reads() }
 	// Of those, a dedupe only forwards the lines that it receives, so the search for feeds continues upstream of it. The
@@ -83,7 +94,7 @@ func isLoggedStatefulStep(r topology.Role) bool {
 
 // suspendsAtEnd reports whether a role is a tap with "until: end", or downstream of one. Such a tap stops at the current
 // end of its input, and a later run continues there. known is false if the fingerprint has none of the role's taps.
-func (f Fingerprint) suspendsAtEnd(index *topology.Index, name string) (suspends, known bool) {
+func (f storedFeeds) suspendsAtEnd(index *topology.Index, name string) (suspends, known bool) {
 	roles := index.Upstream(nil, name)
 	roles[name] = true
 	for role := range roles {
@@ -98,7 +109,7 @@ func (f Fingerprint) suspendsAtEnd(index *topology.Index, name string) (suspends
 // loggedTapFeed returns the feed of a tap for the downstream role to. The node's file and the fingerprint may disagree,
 // and either may be newer. In that case it prefers the feed that cannot stall a window. For example, if an unbounded tap
 // were treated as bounded, the windows would wait forever for its end.
-func (p *Plan) loggedTapFeed(fingerprint Fingerprint, tap topology.Role, to string) window.Feed {
+func (p *Plan) loggedTapFeed(fingerprint storedFeeds, tap topology.Role, to string) window.Feed {
 	localFeed, known := p.role(to).Feeds[tap.Name]
 	// The node's file may define the tap without connecting it to that role, because the edge was added later. Use that
 	// definition if the tap resumes from a checkpoint, or is or may be unbounded.
@@ -120,7 +131,7 @@ func (p *Plan) loggedTapFeed(fingerprint Fingerprint, tap topology.Role, to stri
 // LoggedKeysExpire reports whether the keys of a dedupe expire while input arrives. They do if the node's file implies it
 // (Role.Expires), or if the logged pipeline has gained an unbounded tap upstream of the dedupe.
 func (p *Plan) LoggedKeysExpire(logged topology.Pipeline, name string) bool {
-	fingerprint, _ := ParseFingerprint(logged.Basis)
+	fingerprint := parseStoredFeeds(logged.Basis)
 	for from := range logged.Index().Upstream(nil, name) {
 		r := loggedRole(logged, from)
 		isNewTap := r.Kind == topology.KindTap && r.Settings != nil && !p.Upstream(name)[from]

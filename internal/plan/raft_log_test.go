@@ -1,19 +1,21 @@
-package plan
+package plan_test
 
 import (
 	"testing"
 
 	"weir/internal/pipefile"
+	"weir/internal/plan"
+	"weir/internal/plan/rerun"
 	"weir/internal/step/window"
 )
 
 func TestDecisionsFollowGraphInRaftLog(t *testing.T) {
-	parse := func(text string) *Plan {
-		f, err := pipefile.Parse("weir.yaml", []byte("pipeline: p\n"+text), nil, Resolve)
+	parse := func(text string) *plan.Plan {
+		f, err := pipefile.Parse("weir.yaml", []byte("pipeline: p\n"+text), nil, plan.Resolve)
 		if err != nil {
 			t.Fatal(err)
 		}
-		return New(f, RunMode{DataDir: true})
+		return plan.New(f, plan.RunMode{DataDir: true})
 	}
 	old := parse(`
 graph: batch -> once -> out; logs -> out
@@ -34,7 +36,7 @@ roles:
   out:   {sink: discard}
 `)
 	before, after := old.Pipeline(), applied.Pipeline()
-	after.Basis = applied.Fingerprint().Encode()
+	after.Basis = rerun.FingerprintOf(applied).Encode()
 	if got := old.LoggedFeeds(after, "once")["drops"].Kind; got != window.KindWatched {
 		t.Errorf("the new tap has the kind %d, want Watched", got)
 	}
@@ -44,7 +46,7 @@ roles:
 	if old.LoggedHoldsAcks(before, "once") || !old.LoggedHoldsAcks(after, "once") {
 		t.Error("the dedupe must hold acks only before the window")
 	}
-	if !old.WithLoggedStatefulSteps(after, "logs").TapConfig("logs", Lines).ListsFiles {
+	if !old.WithLoggedStatefulSteps(after, "logs").TapConfig("logs", plan.Lines).ListsFiles {
 		t.Error("the glob does not list its files for the new window")
 	}
 	for role, changes := range map[string]bool{"batch": false, "logs": true, "once": true} {

@@ -99,7 +99,7 @@ const (
 // Summary returns the summary of a role.
 func (p *Plan) Summary(name string) RoleSummary {
 	r := p.role(name)
-	summary := RoleSummary{Kind: r.kind, Gets: p.inputFramings(name), Emits: r.Records, EmitsWhy: p.framingReason(name),
+	summary := RoleSummary{Kind: r.kind, Gets: p.InputFramings(name), Emits: r.Records, EmitsWhy: p.framingReason(name),
 		AcksEnd: p.awaitedAckOrigins(name), Again: p.rerunBehavior(name)}
 	summary.State, summary.StateWhy = p.chooseStorage(name)
 	summary.Order, summary.OrderWhy = p.requiredOrder(name)
@@ -167,7 +167,7 @@ func (p *Plan) awaitedAckOrigins(name string) []string {
 	if p.originatesAcks(name) {
 		return []string{name}
 	}
-	awaited := p.reachableVia(name, func(e topology.Edge) bool { return !p.originatesAcks(e.From) && p.index.LossyOf(e) == "" })
+	awaited := p.ReachableVia(name, func(e topology.Edge) bool { return !p.originatesAcks(e.From) && p.index.LossyOf(e) == "" })
 	return slices.DeleteFunc(slices.Sorted(maps.Keys(awaited)), func(role string) bool { return !p.originatesAcks(role) })
 }
 

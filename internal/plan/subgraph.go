@@ -123,5 +123,5 @@ func (p *Plan) SplitsAtPort(name, port string) bool {
 
 // DownstreamOfPort returns the set of roles that receive the records which leave a role through a port.
 func (p *Plan) DownstreamOfPort(name, port string) map[string]bool {
-	return p.reachableVia(name, func(e topology.Edge) bool { return e.From != name || e.Port == port })
+	return p.ReachableVia(name, func(e topology.Edge) bool { return e.From != name || e.Port == port })
 }

@@ -11,14 +11,14 @@ import (
 	"weir/internal/step/lookup"
 )
 
-// upsertedFields returns the fields that upsert sinks take from the lines of a role, and that no role in between
+// UpsertedFields returns the fields that upsert sinks take from the lines of a role, and that no role in between
 // can add.
-func (p *Plan) upsertedFields(role string) (fields []text.UpsertedField) {
+func (p *Plan) UpsertedFields(role string) (fields []text.UpsertedField) {
 	visited := make(map[string]bool)
 	added := make(map[string][]string) // by role: the fields that lookups have added to its output
 	for queue := []string{role}; len(queue) > 0; queue = queue[1:] {
 		for _, e := range p.index.Out(queue[0]) {
-			if !isResultEdge(e) || visited[e.To] {
+			if !IsResultEdge(e) || visited[e.To] {
 				continue
 			}
 			visited[e.To] = true
@@ -47,7 +47,7 @@ func (p *Plan) withUpsertedLookupFields(name string, settings step.Settings) ste
 		return settings
 	}
 	var fields []text.UpsertedField
-	for _, field := range p.upsertedFields(name) {
+	for _, field := range p.UpsertedFields(name) {
 		if path, isOfRow := strings.CutPrefix(strings.TrimPrefix(field.Path, "."), settings.Lookup.Into+"."); isOfRow {
 			field.Path = path
 			fields = append(fields, field)

@@ -3,7 +3,6 @@ package plan
 // This file says what the file table may do for a tap with `records: file`.
 
 import (
-	"maps"
 	"path"
 	"regexp"
 	"slices"
@@ -27,26 +26,6 @@ func (p *Plan) FilesAreIndependent(tap string) bool {
 	downstream := p.Downstream(tap)
 	return !slices.ContainsFunc(p.names, func(name string) bool { return downstream[name] && p.Kind(name).HasState() }) &&
 		!slices.ContainsFunc(p.file.Pipeline.Keys, func(k topology.EdgeKey) bool { return downstream[k.To] })
-}
-
-// RoleHarmedByRepeats returns a role that would count or store a file twice if a tap sent it again, or "".
-func (p *Plan) RoleHarmedByRepeats(tap string) string {
-	for _, name := range slices.Sorted(maps.Keys(p.Downstream(tap))) {
-		r := p.role(name)
-		if r.kind.HasState() || r.kind == KindSink && !r.replacesResults() && !r.Sink.Discard {
-			return p.declaredRoleOf(name)
-		}
-	}
-	return ""
-}
-
-// ReplacesResults reports whether some sink downstream of a tap replaces the earlier result of a file.
-func (p *Plan) ReplacesResults(tap string) bool {
-	return slices.ContainsFunc(slices.Collect(maps.Keys(p.Downstream(tap))), func(name string) bool { return p.role(name).replacesResults() })
-}
-
-func (r *roleInfo) replacesResults() bool {
-	return r.sinkTraits.RecordName != "" || r.sinkTraits.Upserts
 }
 
 // placeholderRE matches adjacent placeholders in the name template of a directory sink.

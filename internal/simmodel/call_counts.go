@@ -62,7 +62,7 @@ func (h *instrumentedHandler) cacheResponseLocked(key deliveryKey) {
 // ProgramRoles returns the roles that run the user's own code because Options.Programs is set.
 func (p *Pipeline) ProgramRoles() (names []string) {
 	for _, name := range p.declaredRoles() {
-		isRealFunc := p.implOf(name) == implRealStep && p.plan.StepTraits(name).Func != ""
+		isRealFunc := p.implOf(name) == implRealStep && p.plan.Traits(name).Step.Func != ""
 		if p.implOf(name) == implRealProgram || isRealFunc {
 			names = append(names, name)
 		}

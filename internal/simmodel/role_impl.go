@@ -39,7 +39,7 @@ func (p *Pipeline) implOf(name string) roleImpl {
 	r := p.File.Roles[name]
 	_, mocked := p.opt.Replies[name] // Replies holds the reply of each role's mock.
 	isProgram := len(r.Exec) > 0 || r.Sh != ""
-	isFunc := p.plan.StepTraits(name).Func != ""
+	isFunc := p.plan.Traits(name).Step.Func != ""
 	switch {
 	case r.Tap != nil:
 		return implModelTap
@@ -60,7 +60,7 @@ func (p *Pipeline) implOf(name string) roleImpl {
 // isRemoteLookup reports whether a role is a "lookup" step, which looks up each line in a table, and that table is on a
 // database server instead of in a file.
 func (p *Pipeline) isRemoteLookup(name string) bool {
-	table := p.plan.StepTraits(name).Table
+	table := p.plan.Traits(name).Step.Table
 	return table != nil && table.Path == ""
 }
 
@@ -90,7 +90,7 @@ func (p *Pipeline) buildRole(name string, env assemble.Env) (node.Role, error) {
 	var err error
 	// The role is to be a stub. First build a role with the right settings, and then replace its logic. A merge, or a step
 	// that needs neither a Go function nor a lookup table, can be built for real. Any other role is built as a mock.
-	if s := nodePlan.StepTraits(name); nodePlan.Kind(name) == plan.KindMerge || r.Step != nil && s.Func == "" && s.Table == nil {
+	if s := nodePlan.Traits(name).Step; nodePlan.Kind(name) == plan.KindMerge || r.Step != nil && s.Func == "" && s.Table == nil {
 		built, err = assemble.BuildRole(nodePlan, name, env)
 	} else {
 		built, err = testcases.BuildMockRole(nodePlan, name, testcases.Mock{Reply: "{}"}, env)

@@ -180,7 +180,7 @@ func (r *Run) stateTimingCause(name string) *differenceCause {
 	// A whole-input role upstream emits one partition for each of its shards, and ExtraPartitions counts the additional ones.
 	partitions := len(inputs) + p.ExtraPartitions(name)
 	isDownstream := r.downstreamOfRole(name)
-	switch traits := p.StepTraits(name); {
+	switch traits := p.Traits(name).Step; {
 	case traits.DropsRepeats && partitions > 1: // a dedupe step
 		const remedy = "give lines with one key to one partition, or choose one with min_by in an aggregate"
 		return r.newRoleCause(name, "passes whichever line of a key comes first from its partitions", remedy, func(d *difference) bool {

@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"weir/consensus"
-	"weir/internal/plan"
+	"weir/internal/plan/rerun"
 	"weir/node/api"
 	"weir/node/peers"
 	"weir/node/report"
@@ -106,12 +106,12 @@ func (a *Admin) decideReset(ctx context.Context, s *consensus.State, in *forgetR
 	if !isValid || facts.New.Pipeline != in.Pipeline {
 		return forgotten{}, api.BadConfig.Errorf("the request field basis is not a fingerprint of pipeline %s", in.Pipeline)
 	}
-	facts.Request = plan.Request{FromStart: true, AllowDuplicates: in.Body.AllowDuplicates, AllowPartial: in.Body.AllowPartial}
+	facts.Request = rerun.Request{FromStart: true, AllowDuplicates: in.Body.AllowDuplicates, AllowPartial: in.Body.AllowPartial}
 	var silent []topology.NodeID
 	if facts.Inspections, silent = a.inspectRoles(ctx, s, facts); len(silent) > 0 {
 		return forgotten{}, api.Conflict.Errorf("node %s cannot check what --from-start would lose: upgrade it if it runs an older release, and try again", silent[0])
 	}
-	verdict := plan.Decide(facts)
+	verdict := rerun.Decide(facts)
 	return forgotten{
 		Said: append([]string{}, verdict.Notes...), Refused: verdict.Refusal, Keep: verdict.KeepOutput,
 		Flush: verdict.Flush, MustFlush: verdict.MustFlush,

@@ -1,7 +1,7 @@
 package admin
 
 // The input and the tables of a pipeline are visible only to the nodes that serve its taps and sinks. This file asks
-// those nodes for the inspections that plan.Decide needs.
+// those nodes for the inspections that rerun.Decide needs.
 
 import (
 	"context"
@@ -12,6 +12,7 @@ import (
 	"weir/consensus"
 	"weir/internal/connector"
 	"weir/internal/plan"
+	"weir/internal/plan/rerun"
 	"weir/node/peers"
 	"weir/topology"
 )
@@ -38,7 +39,7 @@ func isVisibleTo(node topology.NodeID, c consensus.Claim) bool {
 }
 
 // inspectRoles returns Facts.Inspections, and the nodes that have not contributed to them.
-func (a *Admin) inspectRoles(ctx context.Context, s *consensus.State, facts plan.Facts) (_ map[string]connector.Inspection, silent []topology.NodeID) {
+func (a *Admin) inspectRoles(ctx context.Context, s *consensus.State, facts rerun.Facts) (_ map[string]connector.Inspection, silent []topology.NodeID) {
 	inspections := make(map[string]connector.Inspection)
 	_, hasProgress := s.Pipeline(facts.New.Pipeline)
 	for name, r := range facts.New.Roles {

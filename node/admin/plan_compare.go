@@ -6,28 +6,29 @@ import (
 
 	"weir/consensus"
 	"weir/internal/plan"
+	"weir/internal/plan/rerun"
 	"weir/topology"
 )
 
 // storedFacts returns what the Raft log knows about replacing the pipeline old by one with the encoded fingerprint basis.
 // It returns false if basis is no fingerprint.
-func storedFacts(old consensus.Pipeline, basis string) (facts plan.Facts, isValid bool) {
-	if oldPlan, ok := plan.ParseFingerprint(old.Basis); ok {
+func storedFacts(old consensus.Pipeline, basis string) (facts rerun.Facts, isValid bool) {
+	if oldPlan, ok := rerun.ParseFingerprint(old.Basis); ok {
 		facts.Old, facts.Progress = oldPlan, pipelineProgress(old, oldPlan)
 	}
-	facts.New, isValid = plan.ParseFingerprint(basis)
+	facts.New, isValid = rerun.ParseFingerprint(basis)
 	return facts, isValid
 }
 
 // editFacts returns the facts about continuing the pipeline old with the edited definition p, without the inspections.
 // They are zero if p has no fingerprint, so that nothing is rejected.
-func editFacts(s *consensus.State, old consensus.Pipeline, p topology.Pipeline) plan.Facts {
+func editFacts(s *consensus.State, old consensus.Pipeline, p topology.Pipeline) rerun.Facts {
 	facts, isValid := storedFacts(old, p.Basis)
 	switch {
 	case !isValid:
-		return plan.Facts{}
+		return rerun.Facts{}
 	case !s.GoesOn(old): // the pipeline will start over instead of resuming, so there is no progress to protect
-		return plan.Facts{New: facts.New}
+		return rerun.Facts{New: facts.New}
 	}
 	// A running role keeps the framing that it started with, even if the new plan prefers another. Revise computes the
 	// pipeline as it would be after the edit. The caller reports its error.
@@ -40,21 +41,21 @@ func editFacts(s *consensus.State, old consensus.Pipeline, p topology.Pipeline) 
 }
 
 // decideEdit returns the verdict on continuing the pipeline old with the edited definition p.
-func (a *Admin) decideEdit(ctx context.Context, s *consensus.State, old consensus.Pipeline, p topology.Pipeline, isPreview bool) plan.Verdict {
+func (a *Admin) decideEdit(ctx context.Context, s *consensus.State, old consensus.Pipeline, p topology.Pipeline, isPreview bool) rerun.Verdict {
 	facts := editFacts(s, old, p)
 	facts.IsPreview = isPreview
-	if plan.Decide(facts).MentionsStartOver() {
+	if rerun.Decide(facts).MentionsStartOver() {
 		// The inspections only add to the advice here, so an unreachable node must not hold up the edit.
 		ctx, cancel := context.WithTimeout(ctx, convergeTimeout)
 		defer cancel()
 		facts.Inspections, _ = a.inspectRoles(ctx, s, facts)
 	}
-	return plan.Decide(facts)
+	return rerun.Decide(facts)
 }
 
 // basisToStore returns the encoded fingerprint that goes into the Raft log with p, or "" if p has none.
 func basisToStore(s *consensus.State, old consensus.Pipeline, p topology.Pipeline) string {
-	if basis := plan.Decide(editFacts(s, old, p)).Basis; basis.Roles != nil {
+	if basis := rerun.Decide(editFacts(s, old, p)).Basis; basis.Roles != nil {
 		return basis.Encode()
 	}
 	return ""
@@ -63,7 +64,7 @@ func basisToStore(s *consensus.State, old consensus.Pipeline, p topology.Pipelin
 // pipelineProgress derives from the replicated state which roles have handled input, and which of them have emitted
 // their results. It reports no records as in flight: the edit cannot lose any, because an edge that it removes stays
 // open until its records are acked.
-func pipelineProgress(p consensus.Pipeline, fingerprint plan.Fingerprint) (progress plan.Progress) {
+func pipelineProgress(p consensus.Pipeline, fingerprint rerun.Fingerprint) (progress rerun.Progress) {
 	claimed, hasRead := make(map[string]bool), make(map[string]bool)
 	// A claim is retired when the input of its partition no longer exists. It still shows that the role has read something.
 	for _, c := range slices.Concat(p.Claims, p.Retired.Claims) {

@@ -14,6 +14,7 @@ import (
 	"weir/internal/failure/exitcode"
 	"weir/internal/pipefile"
 	"weir/internal/plan"
+	"weir/internal/plan/rerun"
 	"weir/node"
 	"weir/node/api"
 )
@@ -116,7 +117,7 @@ func TestEditAfterRunIsAcceptedOrRejected(t *testing.T) {
 				rejection = strings.ReplaceAll(c.rejection, "FOLDER", folder) + ", or start over with --from-start" + repeatsCalls
 			}
 
-			if v, err := PreviewResume(path, parsePipeline(t, folder, text), testMachine, plan.Request{}, nil); err != nil || v.Refusal != rejection {
+			if v, err := PreviewResume(path, parsePipeline(t, folder, text), testMachine, rerun.Request{}, nil); err != nil || v.Refusal != rejection {
 				t.Errorf("Preview: got %q, %v, want %q", v.Refusal, err, rejection)
 			}
 			d := lockDir(t, path, planOf(t, folder, text, c.target))
@@ -239,9 +240,9 @@ func writeFile(t *testing.T, path, text string) {
 }
 
 // checkRejection returns the verdict on the next run, and checks its rejection, which is "" for a run that continues.
-func checkRejection(t *testing.T, d *Dir, want string) plan.Verdict {
+func checkRejection(t *testing.T, d *Dir, want string) rerun.Verdict {
 	t.Helper()
-	verdict, err := d.Decide(plan.Request{}, nil, false)
+	verdict, err := d.Decide(rerun.Request{}, nil, false)
 	if err != nil || verdict.Refusal != want {
 		t.Fatalf("got the rejection %q and the error %v, want %q", verdict.Refusal, err, want)
 	}

@@ -14,6 +14,7 @@ import (
 	"weir/internal/failure/exitcode"
 	"weir/internal/pipefile"
 	"weir/internal/plan"
+	"weir/internal/plan/rerun"
 	"weir/internal/responsecache"
 	"weir/internal/state/cachestore"
 )
@@ -29,7 +30,7 @@ type ResponseOptions struct {
 
 // Responses is the pending update of a data directory's response cache for one run.
 type Responses struct {
-	Facts plan.StoredResponses
+	Facts rerun.StoredResponses
 
 	dir     string // the directory of the store
 	plan    *plan.Plan
@@ -54,7 +55,7 @@ func InspectResponses(path string, p *plan.Plan, options ResponseOptions) (r *Re
 	for _, role := range roles {
 		err := r.inspectRole(role)
 		if exit, ok := errors.AsType[*exitcode.Error](err); ok && exit.Code == exitcode.Busy {
-			r.busyErr, r.Facts = err, append(r.Facts, plan.RoleResponses{Role: role, Uncounted: true})
+			r.busyErr, r.Facts = err, append(r.Facts, rerun.RoleResponses{Role: role, Uncounted: true})
 		} else if err != nil {
 			return nil, err
 		}
@@ -66,7 +67,7 @@ func InspectResponses(path string, p *plan.Plan, options ResponseOptions) (r *Re
 func (r *Responses) inspectRole(role string) error {
 	f := r.plan.File()
 	now, fingerprints := f.RoleSnapshot(role), f.RunFingerprints(role)
-	facts := plan.RoleResponses{Role: role, Forget: slices.Contains(r.options.Forget, role)}
+	facts := rerun.RoleResponses{Role: role, Forget: slices.Contains(r.options.Forget, role)}
 	if versions := r.catalog.Roles[role]; len(versions) > 0 && versions[0].Running != nil {
 		// The last run was killed, so a change may be the program's or the user's. A warning is the cheaper mistake.
 		facts.Suspects = recordOutputs(&versions[0], now.Surroundings)
@@ -175,7 +176,7 @@ func (r *Responses) versionsOfRemovedRole() []cachestore.RoleVersion {
 
 // countStale fills in the facts that need the store, and applies --keep to the previous version: the newest one with
 // responses that versions[0] lacks.
-func (r *Responses) countStale(facts *plan.RoleResponses, versions []cachestore.RoleVersion) error {
+func (r *Responses) countStale(facts *rerun.RoleResponses, versions []cachestore.RoleVersion) error {
 	current := &versions[0]
 	isPending := func(v cachestore.RoleVersion) bool { return !v.Superseded }
 	if !slices.ContainsFunc(versions[1:], isPending) && len(facts.Suspects) == 0 {

@@ -23,16 +23,17 @@ import (
 	"weir/internal/failure/exitcode"
 	"weir/internal/pipefile"
 	"weir/internal/plan"
+	"weir/internal/plan/rerun"
 	"weir/node/api"
 )
 
 // PreviewResume returns the verdict on a run of f in the data directory of `weir run` or `weir up` at path.
 // It modifies nothing and needs no lock. keep lists the roles of --keep.
-func PreviewResume(path string, f *pipefile.File, machine plan.Machine, request plan.Request, keep []string) (plan.Verdict, error) {
+func PreviewResume(path string, f *pipefile.File, machine plan.Machine, request rerun.Request, keep []string) (rerun.Verdict, error) {
 	d := &Dir{Path: path}
 	nodes := d.NodeIDs()
 	if len(nodes) == 0 {
-		return plan.Verdict{}, exitcode.Errorf(exitcode.Usage, "--data-dir %s: neither weir run nor weir up has run there", path)
+		return rerun.Verdict{}, exitcode.Errorf(exitcode.Usage, "--data-dir %s: neither weir run nor weir up has run there", path)
 	}
 	// Work out where the earlier runs ran, from the node directories that they have left.
 	mode := plan.RunMode{Place: plan.LocalProcesses, Machine: machine, DataDir: true}
@@ -45,12 +46,12 @@ func PreviewResume(path string, f *pipefile.File, machine plan.Machine, request 
 	}
 	d.plan = plan.New(f, mode)
 	// Reject the run with the first problem, if there is any.
-	for _, problem := range d.plan.ResumeProblems() {
-		return plan.Verdict{Action: plan.Reject, Refusal: problem.Text}, nil
+	for _, problem := range rerun.ResumeProblems(d.plan) {
+		return rerun.Verdict{Action: rerun.Reject, Refusal: problem.Text}, nil
 	}
 	responses, err := InspectResponses(path, d.plan, ResponseOptions{FromStart: request.FromStart, Keep: keep})
 	if err != nil {
-		return plan.Verdict{}, err
+		return rerun.Verdict{}, err
 	}
 	return d.Decide(request, responses.Facts, false)
 }
@@ -85,9 +86,9 @@ func (d *Dir) loadResumeState() (prev resumeState, err error) {
 
 // roleProgress summarizes how far each role got. After an unfinished run, any used role may hold input whose result is
 // still pending.
-func (s resumeState) roleProgress() plan.Progress {
+func (s resumeState) roleProgress() rerun.Progress {
 	// The keys of Ways are the roles that may have stored records which the taps will read again.
-	progress := plan.Progress{Used: s.Used, Emitted: s.Emitted, InFlight: slices.Collect(maps.Keys(s.Ways)), StoppedCleanly: s.StoppedCleanly}
+	progress := rerun.Progress{Used: s.Used, Emitted: s.Emitted, InFlight: slices.Collect(maps.Keys(s.Ways)), StoppedCleanly: s.StoppedCleanly}
 	if s.Open {
 		progress.Pending = s.Used
 	}
@@ -96,7 +97,7 @@ func (s resumeState) roleProgress() plan.Progress {
 
 // retainedRoles filters roles down to those that still exist in newPlan. It returns none if s belongs to a pipeline
 // with a different name.
-func (s resumeState) retainedRoles(newPlan plan.Fingerprint, roles []string) []string {
+func (s resumeState) retainedRoles(newPlan rerun.Fingerprint, roles []string) []string {
 	return slices.DeleteFunc(slices.Clone(roles), func(name string) bool {
 		_, exists := newPlan.Roles[name]
 		return !exists || s.Basis != nil && s.Basis.Pipeline != newPlan.Pipeline

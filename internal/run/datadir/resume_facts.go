@@ -1,6 +1,6 @@
 package datadir
 
-// This file collects the facts from which plan.Decide decides on a run. It modifies nothing.
+// This file collects the facts from which rerun.Decide decides on a run. It modifies nothing.
 
 import (
 	"cmp"
@@ -22,6 +22,7 @@ import (
 	"weir/internal/connector"
 	"weir/internal/connector/kinds"
 	"weir/internal/plan"
+	"weir/internal/plan/rerun"
 )
 
 // inspectionTimeout limits the inspection of one role, which may read changed files or wait for an object store. Input
@@ -29,46 +30,46 @@ import (
 const inspectionTimeout = time.Minute
 
 // Decide returns the verdict on a run of d's plan. replayDead is the flag --replay-dead.
-func (d *Dir) Decide(request plan.Request, responses plan.StoredResponses, replayDead bool) (plan.Verdict, error) {
+func (d *Dir) Decide(request rerun.Request, responses rerun.StoredResponses, replayDead bool) (rerun.Verdict, error) {
 	if d.Path == "" && !request.FromStart {
-		return plan.Verdict{}, nil
+		return rerun.Verdict{}, nil
 	}
 	if d.ResetPending() { // The run that began the reset has passed the checks.
-		request = plan.Request{FromStart: true, AllowDuplicates: true, AllowPartial: true}
+		request = rerun.Request{FromStart: true, AllowDuplicates: true, AllowPartial: true}
 	}
 	prev, err := d.loadResumeState()
 	if request.FromStart { // A damaged resume state does not matter then.
 		err = assemble.CheckInputsExist(d.plan)
 	}
 	if err != nil {
-		return plan.Verdict{}, err
+		return rerun.Verdict{}, err
 	}
-	facts := plan.Facts{Request: request, Old: *cmp.Or(prev.Basis, new(plan.Fingerprint)), Progress: prev.roleProgress(), Responses: responses}
+	facts := rerun.Facts{Request: request, Old: *cmp.Or(prev.Basis, new(rerun.Fingerprint)), Progress: prev.roleProgress(), Responses: responses}
 	if request.FromStart {
-		facts.New = d.plan.Fingerprint()
+		facts.New = rerun.FingerprintOf(d.plan)
 	} else {
 		p := d.planWithPreviousFraming(prev)
-		facts.New, facts.Directory = p.Fingerprint(), d.directoryFacts(p, prev, initialResumeState(p))
-		facts.Progress.Insertable = p.InsertableSteps()
+		facts.New, facts.Directory = rerun.FingerprintOf(p), d.directoryFacts(p, prev, initialResumeState(p))
+		facts.Progress.Insertable = rerun.InsertableSteps(p)
 		facts.Directory.Replaying = replayDead && d.countDeadLetters(d.NodeIDs()) > 0
 	}
-	if plan.Decide(facts).MentionsStartOver() || d.hasRereadFiles(facts, prev) {
+	if rerun.Decide(facts).MentionsStartOver() || d.hasRereadFiles(facts, prev) {
 		facts.Inspections = d.inspectRoles(facts, prev, false)
 	}
-	return plan.Decide(facts), nil
+	return rerun.Decide(facts), nil
 }
 
 // StartOverCaveats returns what a user must know before using --from-start in this directory. The nodes must have stopped.
-func (d *Dir) StartOverCaveats(responses plan.StoredResponses) []string {
+func (d *Dir) StartOverCaveats(responses rerun.StoredResponses) []string {
 	state, _ := d.loadResumeState() // --from-start works without it.
-	facts := plan.Facts{Old: *cmp.Or(state.Basis, new(plan.Fingerprint)), New: d.plan.Fingerprint(), Progress: state.roleProgress(), Responses: responses}
+	facts := rerun.Facts{Old: *cmp.Or(state.Basis, new(rerun.Fingerprint)), New: rerun.FingerprintOf(d.plan), Progress: state.roleProgress(), Responses: responses}
 	facts.Inspections = d.inspectRoles(facts, state, false)
 	return facts.StartOverCaveats()
 }
 
 // directoryFacts compares prev, the state that the last run left, with cur, the initial state of a run of p.
-func (d *Dir) directoryFacts(p *plan.Plan, prev, cur resumeState) *plan.DirectoryFacts {
-	facts := &plan.DirectoryFacts{Plan: p, Unfinished: prev.Open, SinksHaveRecords: prev.Stored, StoppedAtBadLine: prev.Rejected,
+func (d *Dir) directoryFacts(p *plan.Plan, prev, cur resumeState) *rerun.DirectoryFacts {
+	facts := &rerun.DirectoryFacts{Plan: p, Unfinished: prev.Open, SinksHaveRecords: prev.Stored, StoppedAtBadLine: prev.Rejected,
 		FolderMoved: len(prev.Ways) > 0 && prev.folderMoved(cur), CommandObstacle: d.CommandChangeObstacle(), HasKeptLetters: !d.LettersKeptAt().IsZero()}
 	facts.ChangedFile, facts.AddedFile = prev.changedFile(p, cur)
 	if prev.Basis == nil { // A hash is empty if there was nothing to protect.
@@ -97,8 +98,8 @@ func isNonEmptyFile(path string) bool {
 }
 
 // hasRereadFiles reports whether a replaced file will be read again, if that could do harm.
-func (d *Dir) hasRereadFiles(facts plan.Facts, prev resumeState) bool {
-	if len(prev.Used) == 0 || !d.plan.IsHarmedByRereads() {
+func (d *Dir) hasRereadFiles(facts rerun.Facts, prev resumeState) bool {
+	if len(prev.Used) == 0 || !rerun.IsHarmedByRereads(d.plan) {
 		return false
 	}
 	inspections := slices.Collect(maps.Values(d.inspectRoles(facts, prev, true)))
@@ -106,7 +107,7 @@ func (d *Dir) hasRereadFiles(facts plan.Facts, prev resumeState) bool {
 }
 
 // inspectRoles returns Facts.Inspections. With rereadOnly, it only looks for replaced files.
-func (d *Dir) inspectRoles(facts plan.Facts, prev resumeState, rereadOnly bool) map[string]connector.Inspection {
+func (d *Dir) inspectRoles(facts rerun.Facts, prev resumeState, rereadOnly bool) map[string]connector.Inspection {
 	all, hasProgress := d.loadProgress(cmp.Or(facts.Old.Pipeline, facts.New.Pipeline))
 	inspections := make(map[string]connector.Inspection)
 	for name, r := range facts.New.Roles {

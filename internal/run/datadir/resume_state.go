@@ -17,6 +17,7 @@ import (
 	"weir/internal/failure/exitcode"
 	"weir/internal/pipefile"
 	"weir/internal/plan"
+	"weir/internal/plan/rerun"
 	"weir/node"
 	"weir/node/api"
 )
@@ -35,7 +36,7 @@ import (
 type resumeState struct {
 	// Basis is the fingerprint of the run's plan, with which the next run compares its own. It is never left over from an
 	// older run, because a release before 0.5.0, which does not know the field, drops it when it rewrites the file.
-	Basis *plan.Fingerprint `json:"basis,omitempty"`
+	Basis *rerun.Fingerprint `json:"basis,omitempty"`
 	// Used lists the roles that may have processed a line. Emitted lists those that have emitted their result for the entire
 	// input. The next run needs both to decide which edits are safe.
 	Used    []string `json:"used,omitempty"`
@@ -82,7 +83,7 @@ type fileFingerprint struct {
 // initialResumeState returns the state that a run of p leaves if it is killed, except for Basis.
 func initialResumeState(p *plan.Plan) resumeState {
 	s := resumeState{Used: p.Roles(), Folder: p.File().Dir, Open: true, Stored: true}
-	s.Flow, s.Sums, s.Ways = p.ResumeHashes()
+	s.Flow, s.Sums, s.Ways = rerun.ResumeHashes(p)
 	if !p.ExpectsGrowingInput() { // Followed or watched files are expected to change.
 		files := inputFiles(p.File())
 		s.Files = make(map[string]fileFingerprint, len(files))
@@ -158,7 +159,8 @@ func (s resumeState) afterFailure(prev resumeState, runPlan *plan.Plan, st api.S
 	p := runmonitor.PipelineOf(st, runPlan.Pipeline().Name)
 	badInput := p.ExitCode == exitcode.Data
 	next := resumeState{Sums: s.Sums, Open: true, Rejected: badInput && p.RecordsOut > 0, Ways: make(map[string]string)}
-	addedToState := p.RecordsIn > 0 && slices.ContainsFunc(runPlan.Roles(), runPlan.CountsIncrementally)
+	isCounting := func(name string) bool { return rerun.CountsIncrementally(runPlan, name) }
+	addedToState := p.RecordsIn > 0 && slices.ContainsFunc(runPlan.Roles(), isCounting)
 	next.Stored = prev.Stored || p.RecordsOut > 0 || addedToState
 	inFlight := slices.ContainsFunc(p.Taps, func(t api.Tap) bool { return t.Read > t.Acked })
 	// Carry over the roles at which earlier runs have left records in flight. That is unnecessary if this run stopped at bad
@@ -186,7 +188,7 @@ func (d *Dir) hasSpooledLines(role, pattern string) bool {
 
 // BeginRun records that a run has started, and the caller must call EndRun later. verdict is the result of Decide, and
 // must not be a rejection.
-func (d *Dir) BeginRun(verdict plan.Verdict) error {
+func (d *Dir) BeginRun(verdict rerun.Verdict) error {
 	if d.Path == "" {
 		return nil
 	}

@@ -13,7 +13,7 @@ import (
 	"weir/internal/connector"
 	"weir/internal/failure/exitcode"
 	"weir/internal/failure/reasoncode"
-	"weir/internal/plan"
+	"weir/internal/plan/rerun"
 	"weir/internal/run/datadir"
 	"weir/node/api"
 )
@@ -28,13 +28,13 @@ func (s *Session) checkFromStart() error {
 }
 
 // decide returns the verdict on the run and prints its notes. A rejection is an error. The data directory must be locked.
-func (s *Session) decide() (verdict plan.Verdict, err error) {
+func (s *Session) decide() (verdict rerun.Verdict, err error) {
 	s.responses, err = datadir.InspectResponses(s.DataDir, s.Plan, datadir.ResponseOptions{FromStart: s.FromStart, Keep: s.Keep, Forget: s.Forget})
 	if err != nil {
 		return verdict, err
 	}
 	verdict, err = s.Dir.Decide(s.Request, s.responses.Facts, s.ReplayDead)
-	if verdict.Action == plan.Reject {
+	if verdict.Action == rerun.Reject {
 		err = RejectionError(s.DataDir, s.Request, verdict)
 	}
 	for _, note := range verdict.Notes {
@@ -44,7 +44,7 @@ func (s *Session) decide() (verdict plan.Verdict, err error) {
 }
 
 // RejectionError returns the error for a verdict that rejects a run in dataDir.
-func RejectionError(dataDir string, request plan.Request, verdict plan.Verdict) error {
+func RejectionError(dataDir string, request rerun.Request, verdict rerun.Verdict) error {
 	if request.FromStart {
 		return exitcode.Errorf(exitcode.Config, "nothing was changed: %s", verdict.Refusal)
 	}
@@ -58,7 +58,7 @@ func (s *Session) withStartOverCaveats(err error) error {
 		return err
 	}
 	if caveats := s.Dir.StartOverCaveats(s.responses.Facts); len(caveats) > 0 {
-		err = fmt.Errorf("%w; %s", err, plan.JoinCaveats(caveats))
+		err = fmt.Errorf("%w; %s", err, rerun.JoinCaveats(caveats))
 	}
 	if coded, ok := errors.AsType[*exitcode.Error](err); ok { // Only the text inside the outermost one is printed.
 		return exitcode.Wrap(coded.Code, err)
@@ -78,7 +78,7 @@ func (s *Session) withStartOverCaveats(err error) error {
 //  3. Reset the offsets that are stored on servers, such as Kafka brokers.
 //  4. Reset the output files.
 //  5. Clear the data directory, and remove the mark.
-func (s *Session) startOver(verdict plan.Verdict) error {
+func (s *Session) startOver(verdict rerun.Verdict) error {
 	if !s.FromStart {
 		// s.Verb is the running subcommand, and its Notify prints a message for the user.
 		s.Verb.Notify("the last run was stopped in the middle of --from-start, so this one starts over")
@@ -113,7 +113,7 @@ func (s *Session) startOver(verdict plan.Verdict) error {
 	if err := external.ResetFiles(ctx, verdict.KeepOutput, notify); err != nil {
 		return err
 	}
-	keepsAllLetters := s.Plan.RetainsDeadLetters() || len(verdict.KeepOutput) > 0
+	keepsAllLetters := rerun.RetainsDeadLetters(s.Plan) || len(verdict.KeepOutput) > 0
 	result, err := s.Dir.FinishReset(keepsAllLetters)
 	if err != nil {
 		return err
@@ -128,13 +128,13 @@ func (s *Session) startOver(verdict plan.Verdict) error {
 		notify(fmt.Sprintf("kept %s whose input was missing at an earlier --from-start, and dropped %d whose lines are read again",
 			api.Plural(result.KeptLetters, "dead letter"), result.DroppedLetters))
 	} else if result.DroppedLetters+result.KeptLetters > 0 {
-		notify(plan.DeadLetterNotice(result.DroppedLetters, keepsAllLetters))
+		notify(rerun.DeadLetterNotice(result.DroppedLetters, keepsAllLetters))
 	}
 	if len(result.Others) > 0 { // Others lists the files that weir does not know.
 		notify("these files in data directory " + s.DataDir + " were kept, since weir did not create them: " + connector.FormatNames(result.Others))
 	}
 	// Tell the user about output that a reset cannot undo, such as rows in a table or messages in a topic.
-	for _, msg := range s.Plan.IrreversibleOutputs() {
+	for _, msg := range rerun.IrreversibleOutputs(s.Plan) {
 		notify(msg)
 	}
 	return nil

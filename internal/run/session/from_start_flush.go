@@ -15,7 +15,7 @@ import (
 	"weir/internal/assemble"
 	"weir/internal/base/wait"
 	"weir/internal/failure/exitcode"
-	"weir/internal/plan"
+	"weir/internal/plan/rerun"
 	"weir/internal/run"
 	"weir/internal/state/cachestore"
 	"weir/node"
@@ -26,7 +26,7 @@ import (
 
 // CheckFlush returns an error if a pipeline must not start over, because the roles in verdict.Flush have failed with err
 // to emit what they hold. If the pipeline may start over nonetheless, CheckFlush reports the loss.
-func CheckFlush(verdict plan.Verdict, err error, remedy string, notify func(string)) error {
+func CheckFlush(verdict rerun.Verdict, err error, remedy string, notify func(string)) error {
 	roles := strings.Join(verdict.Flush, " and role ")
 	switch {
 	case err == nil:

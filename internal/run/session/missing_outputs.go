@@ -19,6 +19,7 @@ import (
 	"weir/internal/connector/filetable"
 	"weir/internal/connector/kinds"
 	"weir/internal/failure/exitcode"
+	"weir/internal/plan/rerun"
 	"weir/internal/record/fileref"
 	"weir/internal/run/datadir"
 	"weir/node/api"
@@ -50,7 +51,7 @@ func (s *Session) checkRedoMissing() error {
 		return exitcode.Errorf(exitcode.Usage, "--redo-missing needs a tap with records: file, and a sink that writes a file or an object for each record")
 	}
 	for _, tap := range taps {
-		if role := s.Plan.RoleHarmedByRepeats(tap); role != "" && !s.AllowDuplicates && !s.FromStart {
+		if role := rerun.RoleHarmedByRepeats(s.Plan, tap); role != "" && !s.AllowDuplicates && !s.FromStart {
 			return exitcode.Errorf(exitcode.Config, "--redo-missing would also send those files to role %s a second time: "+
 				"add --allow-duplicates to accept that", role)
 		}
@@ -194,7 +195,7 @@ func (s *Session) dropLettersOfOlderVersions(beforeReplay bool) (dropped int, er
 			for _, l := range letters {
 				path, version := l.Header[fileref.HeaderPath], filetable.VersionOf(l.Header)
 				if slices.ContainsFunc(taps, func(tap string) bool {
-					hasResult := !slices.Contains(failedDigests[path], tx.Input(tap, path).Digest) || beforeReplay && s.Plan.ReplacesResults(tap)
+					hasResult := !slices.Contains(failedDigests[path], tx.Input(tap, path).Digest) || beforeReplay && rerun.ReplacesResults(s.Plan, tap)
 					return hasResult && tx.IsSuperseded(tap, path, version) && s.Plan.Downstream(tap)[l.Role]
 				}) {
 					ids, paths = append(ids, l.ID), append(paths, path)

@@ -21,6 +21,7 @@ import (
 	"weir/internal/failure/exitcode"
 	"weir/internal/failure/reasoncode"
 	"weir/internal/plan"
+	"weir/internal/plan/rerun"
 	"weir/internal/run/datadir"
 	"weir/internal/run/supervisor"
 	"weir/node"
@@ -44,7 +45,7 @@ type Reporter interface {
 
 // Config holds the options of the subcommand.
 type Config struct {
-	plan.Request // --from-start and its confirmations
+	rerun.Request // --from-start and its confirmations
 
 	Plan        *plan.Plan
 	Name        string           // the pipeline's name in the file; on a cluster, the plan uses a different one
@@ -115,7 +116,7 @@ func Open(cfg Config) (s *Session, err error) {
 	}
 	s.prevRowKeys = s.rowKeysBeforeReset()
 	verdict, err := s.decide()
-	if err == nil && verdict.Action == plan.StartOver {
+	if err == nil && verdict.Action == rerun.StartOver {
 		err = s.startOver(verdict)
 	}
 	if err == nil {

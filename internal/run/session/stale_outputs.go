@@ -11,6 +11,7 @@ import (
 	"weir/internal/connector"
 	"weir/internal/connector/fileseries"
 	"weir/internal/connector/kinds"
+	"weir/internal/plan/rerun"
 )
 
 // maxTrackedFiles is the number of existing files per sink that a run tracks. That many take about a second and 30 MB.
@@ -38,7 +39,7 @@ func (s *Session) snapshotOutputs() outputSnapshots {
 	}
 	// The plan calls a sink's output a snapshot too, if it is meant to hold the result of exactly one pass over the entire
 	// input. Only such output can have stale files.
-	for _, name := range s.Plan.MultiFileSnapshotSinks() {
+	for _, name := range rerun.MultiFileSnapshotSinks(s.Plan) {
 		sink := kinds.SinkTraits(s.Plan.File().Roles[name].Sink)
 		var before outputSnapshot
 		if sink.Stored != nil { // The sink writes to an object store, and Stored lists its objects.

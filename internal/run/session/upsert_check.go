@@ -11,7 +11,7 @@ import (
 	"weir/internal/connector"
 	"weir/internal/connector/kinds"
 	"weir/internal/failure/exitcode"
-	"weir/internal/plan"
+	"weir/internal/plan/rerun"
 	"weir/internal/state/upsertcheck"
 	"weir/node/api"
 	"weir/stream"
@@ -29,7 +29,7 @@ func (s *Session) prepareUpsertCheck() error {
 	}
 	_, statErr := os.Lstat(upsertcheck.Dir(s.DataDir))
 	for _, name := range s.Plan.Roles() {
-		inputs := s.Plan.UpsertInputs(name)
+		inputs := rerun.UpsertInputsOf(s.Plan, name)
 		// Totals lists the roles whose totals this sink upserts. It is nil if the role is not such a sink.
 		if inputs.Totals == nil {
 			continue
@@ -53,7 +53,7 @@ func (s *Session) prepareUpsertCheck() error {
 func (s *Session) rowKeysBeforeReset() map[string][]string {
 	keys := make(map[string][]string)
 	for _, name := range s.Plan.Roles() {
-		if s.FromStart && s.DataDir != "" && s.Plan.UpsertInputs(name).Totals != nil {
+		if s.FromStart && s.DataDir != "" && rerun.UpsertInputsOf(s.Plan, name).Totals != nil {
 			rows, _ := assemble.UpsertedRows(s.Plan, name, s.DataDir)
 			keys[name] = rows.NonStaleKeys()
 		}
@@ -65,7 +65,7 @@ func (s *Session) rowKeysBeforeReset() map[string][]string {
 // longer in the totals.
 func (s *Session) checkStaleRows(st api.Status) (firstErr error) {
 	for _, name := range s.Plan.Roles() {
-		inputs := s.Plan.UpsertInputs(name)
+		inputs := rerun.UpsertInputsOf(s.Plan, name)
 		if s.DataDir == "" || inputs.Totals == nil {
 			continue
 		}
@@ -97,7 +97,7 @@ func (s *Session) checkStaleRows(st api.Status) (firstErr error) {
 //
 // The value for an ID is true if this run has certainly computed those totals anew, even if they have no rows. If it is
 // false, the totals count as new only if the run has written at least one of their rows.
-func (s *Session) fullInputSources(inputs plan.UpsertInputs, st api.Status) map[uint64]bool {
+func (s *Session) fullInputSources(inputs rerun.UpsertInputs, st api.Status) map[uint64]bool {
 	sources := make(map[uint64]bool)
 	// Repeaters lists the taps that must deliver their entire input again in each run. If one of them has delivered only a
 	// part, no totals cover all input.

@@ -193,7 +193,7 @@ func (g *testGraph) checkMocks() error {
 			return err
 		}
 		// A mock can replace an HTTP endpoint, a program, or a step that runs a user's Go function (Func).
-		if r.HTTP == nil && r.Sh == "" && len(r.Exec) == 0 && g.fullPlan.StepTraits(name).Func == "" {
+		if r.HTTP == nil && r.Sh == "" && len(r.Exec) == 0 && g.fullPlan.Traits(name).Step.Func == "" {
 			return errorAt(pos, "role %s is neither an endpoint nor a program, so it cannot have a mock: steps are real, and taps and sinks are replaced anyway", name)
 		}
 		if problem := validateMockFailure(g.file.Roles[name], g.testCase.Mocks[name]); problem != "" {

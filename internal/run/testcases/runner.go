@@ -77,7 +77,7 @@ func (r *Runner) Check(path string, f *pipefile.File, c Case) error {
 		if err := f.CheckVariables(name); err != nil {
 			return err
 		}
-		if funcName := g.fullPlan.StepTraits(name).Func; funcName != "" && r.Funcs[funcName] == nil {
+		if funcName := g.fullPlan.Traits(name).Step.Func; funcName != "" && r.Funcs[funcName] == nil {
 			return errorAt(c.Pos, "this program has no Go function %s: run the test with one that gives it to weir.Main, or mock role %s", funcName, name)
 		}
 	}

@@ -1,4 +1,4 @@
-package plan
+package rerun
 
 import (
 	"os"
@@ -7,13 +7,14 @@ import (
 	"testing"
 
 	"weir/internal/pipefile"
+	"weir/internal/plan"
 )
 
 func TestClusterAnnouncesStaleResponses(t *testing.T) {
 	text := applyEdits(t, copyPipeline, "jq: 'select(.ok)'", "http: 'http://127.0.0.1:1/a', remember: true")
-	old := fingerprintOf(t, "p.yaml", text, RunMode{})
+	old := fingerprintOf(t, "p.yaml", text, plan.RunMode{})
 	for edit, isAnnounced := range map[string]bool{"/b'": true, "/a', body: .text": true, "/a', accept: .ok": false, "/a', rate: 5/s": false} {
-		v := Decide(Facts{Old: old, Progress: finished.progress(old), New: fingerprintOf(t, "p.yaml", applyEdits(t, text, "/a'", edit), RunMode{})})
+		v := Decide(Facts{Old: old, Progress: finished.progress(old), New: fingerprintOf(t, "p.yaml", applyEdits(t, text, "/a'", edit), plan.RunMode{})})
 		if strings.Contains(strings.Join(v.Notes, "\n"), "no longer apply") != isAnnounced {
 			t.Errorf("the edit %s gives the notes %q", edit, v.Notes)
 		}
@@ -33,11 +34,11 @@ func TestUntrackedFilesWarning(t *testing.T) {
 		"exec: [python3, -m, main], remember: true, files: [helper.py]": "of main.py:",
 		"exec: [python3, -m, main], remember: true, files: ['*.py']":    "",
 	} {
-		f, err := pipefile.Parse(filepath.Join(dir, "p.yaml"), []byte(applyEdits(t, copyPipeline, "jq: 'select(.ok)'", role)), nil, Resolve)
+		f, err := pipefile.Parse(filepath.Join(dir, "p.yaml"), []byte(applyEdits(t, copyPipeline, "jq: 'select(.ok)'", role)), nil, plan.Resolve)
 		if err != nil {
 			t.Fatal(err)
 		}
-		if got := New(f, RunMode{}).UntrackedFilesWarning("pick"); (got == "") != (want == "") || !strings.Contains(got, want) {
+		if got := UntrackedFilesWarning(plan.New(f, plan.RunMode{}), "pick"); (got == "") != (want == "") || !strings.Contains(got, want) {
 			t.Errorf("%s: got %q, want %q", role, got, want)
 		}
 	}

@@ -2,7 +2,8 @@ package plan
 
 // This file decides what each role does when a pipeline runs a second time, restarts, or replays dead letters. The hard
 // case is a totaling role, which computes one result from its entire input, as an aggregate or sort does: it must
-// neither count a line twice nor replace a complete total with a partial one.
+// neither count a line twice nor replace a complete total with a partial one. Package rerun decides whether such a run
+// may start.
 //
 // An aggregate in the pipeline file becomes two roles in the plan. The first computes partial results, and the second,
 // of KindTotal, adds them up. The "state owner" of a role in the file is the role in the plan that holds its state. That
@@ -15,7 +16,6 @@ import (
 
 	"weir/internal/connector"
 	"weir/internal/connector/fileseries"
-	"weir/topology"
 )
 
 // RerunBehavior describes what a role does in a second run. Each value completes a sentence whose subject is the role,
@@ -129,7 +129,7 @@ func (p *Plan) commitsExternally(tap string) bool {
 // means that some cannot deliver their lines again. Continues means that some continue from an offset outside weir, and
 // Restarts that some read from the beginning again.
 func (p *Plan) upstreamTaps(sink string) (taps connector.UpstreamTaps) {
-	taps.Fleeting = p.hasUnrepeatableInput(sink)
+	taps.Fleeting = p.HasUnrepeatableInput(sink)
 	for name := range p.Upstream(sink) {
 		switch t := p.role(name).tapTraits; {
 		case p.commitsExternally(name):
@@ -155,7 +155,7 @@ func (p *Plan) LateInputPolicy(name string) RerunBehavior {
 		return RerunSeparateResult
 	}
 	var reachesUpsert, reachesAppend, hasOtherState bool
-	for downstream := range p.reachableVia(name, isResultEdge) {
+	for downstream := range p.ReachableVia(name, IsResultEdge) {
 		switch r := p.role(downstream); {
 		case r.kind.HasState():
 			hasOtherState = true
@@ -193,11 +193,6 @@ func (p *Plan) LateInputPolicy(name string) RerunBehavior {
 	return RerunCumulativeResult
 }
 
-// isResultEdge reports whether an edge carries regular output, as opposed to dead letters or stderr.
-func isResultEdge(e topology.Edge) bool {
-	return e.Port != topology.PortDead && e.Port != topology.PortErr
-}
-
 // downstreamTotals names the roles downstream of a tap whose results would be wrong if the tap reread or skipped lines.
 // The tap uses this to reject a start at a position that would have that effect.
 func (p *Plan) downstreamTotals(tap string) (c connector.DownstreamAccumulators) {
@@ -211,23 +206,14 @@ func (p *Plan) downstreamTotals(tap string) (c connector.DownstreamAccumulators)
 		// A tap that commits its position outside weir may continue from there, and so skip lines that no role has received.
 		// Keeper names a role that keeps state, and whose output would then differ.
 		if p.role(tap).tapTraits.Commits && p.Kind(name).HasState() {
-			c.Keeper = p.declaredRoleOf(name)
+			c.Keeper = p.file.DeclaredName(name)
 		}
 		// Replaces names a role whose partial result would then replace a complete total in a table.
 		if p.role(tap).tapTraits.Commits && p.LateInputPolicy(name) != RerunSeparateResult {
-			c.Replaces = p.declaredRoleOf(name)
+			c.Replaces = p.file.DeclaredName(name)
 		}
 	}
 	return c
-}
-
-// declaredRoleOf returns the role in the pipeline file that a state owner belongs to. For the second role of an
-// aggregate, that is the first. It is the inverse of StateOwner.
-func (p *Plan) declaredRoleOf(stateOwner string) string {
-	if p.Kind(stateOwner) == KindTotal {
-		return p.index.In(stateOwner)[0].From
-	}
-	return stateOwner
 }
 
 // WouldCountTwice reports whether a role would count the lines of a tap twice if the tap started over. A dedupe between
@@ -269,4 +255,25 @@ func (p *Plan) CheckScheduledRole(name string) error {
 		return fmt.Errorf("role %s keeps its input from run to run of the schedule, so its node needs --data-dir", name)
 	}
 	return p.CheckSchedule()
+}
+
+// HasUnrepeatableInput reports whether a role receives lines that no tap will deliver again. Stdin and programs are
+// assumed to deliver their entire input again, unless the role is a sink that accumulates the lines of many runs, by
+// appending to a file or by writing a series of rotated files.
+func (p *Plan) HasUnrepeatableInput(role string) bool {
+	info := p.role(role)
+	accumulatesRuns := info.kind == KindSink && (info.Sink.Append || info.sinkTraits.Rotates)
+	for name := range p.Upstream(role) {
+		if r := p.role(name); r.hasTransientInput() || r.kind == KindTap && !r.tapTraits.Resumes && accumulatesRuns {
+			return true
+		}
+	}
+	return false
+}
+
+// hasTransientInput reports whether the role is a tap that never delivers a line again: one of submitted jobs, one that
+// starts at the current end of its input, or one that never ends and cannot resume from a stored position.
+func (r *roleInfo) hasTransientInput() bool {
+	t := r.tapTraits
+	return t.Jobs != nil || t.SkipsOld || t.Endless && !t.Resumes
 }

@@ -1,8 +1,10 @@
-package plan
+package rerun
 
 import (
 	"strings"
 	"testing"
+
+	"weir/internal/plan"
 )
 
 // TestCompareRemediesResolveRejections applies the remedy that each rejection suggests, and checks that Compare then
@@ -32,7 +34,7 @@ func TestCompareRemediesResolveRejections(t *testing.T) {
 		{routePipeline, killed, []string{"'.bad'", "'.worse'"}, "run the earlier file until it ends", nil, finished},
 		{routePipeline, killed, []string{"'.bad'", "'.worse'"}, "you stop it with Ctrl-C", nil, stopped},
 	} {
-		runMode := RunMode{Place: LocalProcesses, DataDir: true}
+		runMode := plan.RunMode{Place: plan.LocalProcesses, DataDir: true}
 		oldPlan := fingerprintOf(t, "p.yaml", c.file, runMode)
 		text := applyEdits(t, c.file, c.edit...)
 		if v := Compare(oldPlan, c.ended.progress(oldPlan), fingerprintOf(t, "p.yaml", text, runMode)); !strings.Contains(v.Refusal, c.remedy) {
@@ -40,6 +42,22 @@ func TestCompareRemediesResolveRejections(t *testing.T) {
 		}
 		if v := Compare(oldPlan, c.endedAfterRemedy.progress(oldPlan), fingerprintOf(t, "p.yaml", applyEdits(t, text, c.remedyEdit...), runMode)); v.Refusal != "" {
 			t.Errorf("after %q and the remedy %q, got the refusal %q", c.edit, c.remedy, v.Refusal)
+		}
+	}
+}
+
+// Release 0.5.0 discarded the sums of these taps after each run, so its data directories cannot continue.
+func TestTotalsOfServersContinueOnlyWithTheirSums(t *testing.T) {
+	for _, tap := range []string{"postgres: {url: 'postgres://db/shop', table: t}", "kafka: {brokers: ['b:9092'], topic: t, until: end}"} {
+		text, runMode := applyEdits(t, upsertPipeline, "glob: 'in/*.jsonl'", tap), plan.RunMode{Place: plan.LocalProcesses, DataDir: true}
+		for kept, wantRejection := range map[Retention]bool{RetainAllInput: false, RetainUntilFinal: true} {
+			oldPlan := fingerprintOf(t, "p.yaml", text, runMode)
+			total := oldPlan.Roles["count-total"]
+			total.Keeps = kept
+			oldPlan.Roles["count-total"] = total
+			if got := Compare(oldPlan, finished.progress(oldPlan), fingerprintOf(t, "p.yaml", text, runMode)).Refusal; (got != "") != wantRejection {
+				t.Errorf("%s, after keeping %q: got the rejection %q", tap, kept, got)
+			}
 		}
 	}
 }

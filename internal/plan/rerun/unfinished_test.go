@@ -1,4 +1,4 @@
-package plan
+package rerun
 
 import (
 	"maps"
@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"weir/internal/pipefile"
+	"weir/internal/plan"
 )
 
 const forkedPipeline = `
@@ -23,13 +24,13 @@ roles:
   copy: {sink: discard}
 `
 
-func forkedPlan(t *testing.T, target ExecutionTarget) *Plan {
+func forkedPlan(t *testing.T, target plan.ExecutionTarget) *plan.Plan {
 	t.Helper()
-	f, err := pipefile.Parse("p.yaml", []byte(forkedPipeline), nil, Resolve)
+	f, err := pipefile.Parse("p.yaml", []byte(forkedPipeline), nil, plan.Resolve)
 	if err != nil {
 		t.Fatal(err)
 	}
-	return New(f, RunMode{Place: target, DataDir: true})
+	return plan.New(f, plan.RunMode{Place: target, DataDir: true})
 }
 
 // Release 0.4.0 stored these hashes. If they changed, an unfinished run could not continue after an upgrade.
@@ -44,36 +45,19 @@ func TestResumeHashesAreStable(t *testing.T) {
 		"out":       "4af1e314825b1811495bdf78619b19ff7fc82a42a51a70d04964a16f893a5c79",
 		"sum-total": "1bd66fa297212c85da59afbb8dd4fe1ba044ee4e8865c7618d489440c8d01990",
 	}
-	for _, target := range []ExecutionTarget{SingleNode, LocalProcesses} {
-		if idHash, totalsHash, upstreamHashes := forkedPlan(t, target).ResumeHashes(); idHash != wantIDHash || totalsHash != wantTotalsHash || !maps.Equal(upstreamHashes, wantUpstreamHashes) {
+	for _, target := range []plan.ExecutionTarget{plan.SingleNode, plan.LocalProcesses} {
+		if idHash, totalsHash, upstreamHashes := ResumeHashes(forkedPlan(t, target)); idHash != wantIDHash || totalsHash != wantTotalsHash || !maps.Equal(upstreamHashes, wantUpstreamHashes) {
 			t.Errorf("place %d: flow %s, sums %s, ways %v", target, idHash, totalsHash, upstreamHashes)
 		}
 	}
 }
 
 func TestRepeatedLinesEndAtTotals(t *testing.T) {
-	p := forkedPlan(t, SingleNode)
-	if got := p.RepeatingTaps(); !slices.Equal(got, []string{"in"}) {
+	p := forkedPlan(t, plan.SingleNode)
+	if got := repeatingTaps(p); !slices.Equal(got, []string{"in"}) {
 		t.Errorf("the repeaters are %q, want in", got)
 	}
-	if got := p.DownstreamUntilTotals("in"); !slices.Contains(got, "copy") || slices.Contains(got, "out") {
+	if got := downstreamUntilTotals(p, "in"); !slices.Contains(got, "copy") || slices.Contains(got, "out") {
 		t.Errorf("the lines reach %q, want copy and not out", got)
-	}
-}
-
-func TestAllPathsPassThrough(t *testing.T) {
-	p := forkedPlan(t, SingleNode)
-	for _, tt := range []struct {
-		roles []string
-		want  bool
-	}{
-		{nil, false},
-		{[]string{"work"}, false},
-		{[]string{"pick"}, true},
-		{[]string{"work", "out"}, true},
-	} {
-		if got := p.AllPathsPassThrough(tt.roles); got != tt.want {
-			t.Errorf("%q: got %t, want %t", tt.roles, got, tt.want)
-		}
 	}
 }

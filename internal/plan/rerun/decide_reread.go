@@ -1,4 +1,4 @@
-package plan
+package rerun
 
 // This file has the rules of Decide for input that is read again, by --from-start or because a file was replaced:
 //
@@ -16,6 +16,7 @@ import (
 
 	"weir/internal/configkey"
 	"weir/internal/connector"
+	"weir/internal/plan"
 )
 
 // startOverEffects describes what --from-start would do. Each message is a sentence that names the flag.
@@ -62,10 +63,10 @@ func (f Facts) startOverEffects() (effects startOverEffects) {
 	}
 	for _, name := range d.names {
 		r := f.New.Roles[name]
-		if r.Kind != KindSink {
+		if r.Kind != plan.KindSink {
 			continue
 		}
-		upstream, table := d.upstream(name, neverStop), f.Inspections[name]
+		upstream, table := d.newPlan.upstream(name, neverStop), f.Inspections[name]
 		input := f.inputOfOutput(d, name)
 		getsFlushedRows := slices.ContainsFunc(effects.windows, func(role string) bool { return slices.Contains(upstream, role) })
 		if getsFlushedRows || len(input.missing)+len(input.unverified) > 0 {
@@ -119,7 +120,7 @@ func (f Facts) rolesToFlush(d *planDiff) (roles, windows []string) {
 		if !d.hasProgress(name) || !slices.Contains([]Retention{RetainRunningState, RetainDedupeKeys, RetainPeriod}, keeps) {
 			continue
 		}
-		if slices.ContainsFunc(reachable(name, func(role string) []string { return f.Old.Roles[role].From }, neverStop), isUnrepeatable) {
+		if slices.ContainsFunc(f.Old.upstream(name, neverStop), isUnrepeatable) {
 			roles = append(roles, name)
 			if keeps == RetainRunningState {
 				windows = append(windows, name)
@@ -146,7 +147,7 @@ func (d *planDiff) mayHaveHadSideEffects(name string) bool {
 
 // mayHaveCalled reports whether a role may have called its program or endpoint in earlier runs.
 func (d *planDiff) mayHaveCalled(name string) bool {
-	makesCalls := func(r StoredRole) bool { return r.Kind == KindProgram || r.Kind == KindEndpoint }
+	makesCalls := func(r StoredRole) bool { return r.Kind == plan.KindProgram || r.Kind == plan.KindEndpoint }
 	mayHaveCalled := d.oldPlan.Roles == nil
 	for oldName, oldRole := range d.oldPlan.Roles { // A role that has left the plan may have been renamed to this one.
 		mayHaveCalled = mayHaveCalled || makesCalls(oldRole) && (oldName == name || !makesCalls(d.newPlan.Roles[oldName]))
@@ -163,17 +164,17 @@ type earlierInput struct {
 
 // inputOfOutput describes the input from which the existing output of a sink was made.
 func (f Facts) inputOfOutput(d *planDiff, sink string) earlierInput {
-	upstream := d.upstream(sink, neverStop)
+	upstream := d.newPlan.upstream(sink, neverStop)
 	input := f.inputOf(d, upstream)
 	// The output also has the lines of the taps that fed it before this edit.
-	previous := f.inputOf(d, reachable(d.previousWriter(sink), func(role string) []string { return f.Old.Roles[role].From }, neverStop))
+	previous := f.inputOf(d, f.Old.upstream(d.previousWriter(sink), neverStop))
 	input.missing, input.unverified = append(input.missing, previous.missing...), append(input.unverified, previous.unverified...)
 
 	// Output that the last run did not write may be older than the read history, which each --from-start deletes.
 	hasSameOutput := func(r StoredRole) bool { return r.Output == f.New.Roles[sink].Output }
 	exists := f.Inspections[sink].HasRows || f.Inspections[sink].HasFiles
 	if exists && len(f.Progress.Used) > 0 && !slices.ContainsFunc(slices.Collect(maps.Values(f.Old.Roles)), hasSameOutput) {
-		input.unverified = append(input.unverified, slices.DeleteFunc(upstream, func(role string) bool { return f.New.Roles[role].Kind != KindTap })...)
+		input.unverified = append(input.unverified, slices.DeleteFunc(upstream, func(role string) bool { return f.New.Roles[role].Kind != plan.KindTap })...)
 	}
 	return input
 }
@@ -183,7 +184,7 @@ func (f Facts) inputOfOutput(d *planDiff, sink string) earlierInput {
 func (f Facts) inputOf(d *planDiff, roles []string) (input earlierInput) {
 	for _, name := range roles {
 		switch r := f.New.Roles[name]; {
-		case r.Kind != KindTap:
+		case r.Kind != plan.KindTap:
 		case !r.Transient:
 			input.isRepeated = true
 			input.missing = append(input.missing, f.Inspections[name].Missing...)
@@ -198,7 +199,7 @@ func (f Facts) inputOf(d *planDiff, roles []string) (input earlierInput) {
 	}
 	removed := slices.Clone(f.Old.Retired)
 	for _, name := range slices.Sorted(maps.Keys(f.Old.Roles)) {
-		if r := f.Old.Roles[name]; r.Kind == KindTap && d.hasProgress(name) && f.New.Roles[name].Kind != KindTap && (r.Transient || len(r.Inputs) > 0) {
+		if r := f.Old.Roles[name]; r.Kind == plan.KindTap && d.hasProgress(name) && f.New.Roles[name].Kind != plan.KindTap && (r.Transient || len(r.Inputs) > 0) {
 			removed = append(removed, RetiredTap{name, r.Inputs})
 		}
 	}
@@ -231,7 +232,7 @@ func (f Facts) checkReplacedFiles() (rejection string, warnings []string) {
 			switch table := f.Inspections[sink]; {
 			case table.Table == "" || f.New.Roles[sink].Writes != WriteAppend:
 			case table.HasRows:
-				remedy := duplicatesRemedy("empty the table and use --from-start", len(f.inputOf(d, d.upstream(sink, neverStop)).missing) > 0)
+				remedy := duplicatesRemedy("empty the table and use --from-start", len(f.inputOf(d, d.newPlan.upstream(sink, neverStop)).missing) > 0)
 				rejection = fmt.Sprintf("role %s would read the replaced %s again, and may duplicate rows in %s: %s", tap, files, describeTable(table), remedy)
 				return withCaveats(rejection, f.startOverEffects().losses), nil
 			default:
@@ -259,11 +260,11 @@ func describeTable(table connector.Inspection) string {
 
 // IsHarmedByRereads reports whether a table gets rows without upsert or totals, or a role has `idempotent: false`. Only
 // then does the verdict on a run that continues depend on replaced files.
-func (p *Plan) IsHarmedByRereads() bool {
-	return slices.ContainsFunc(p.names, func(name string) bool {
-		s := p.role(name).sinkTraits
-		accumulatesInTable := s.Stores == connector.StoresRows && !s.Upserts || p.Kind(name).HasState() && p.reachesUpsert(name)
-		return accumulatesInTable || p.role(name).NonIdempotent()
+func IsHarmedByRereads(p *plan.Plan) bool {
+	return slices.ContainsFunc(p.Roles(), func(name string) bool {
+		s := p.Traits(name).Sink
+		accumulatesInTable := s.Stores == connector.StoresRows && !s.Upserts || p.Kind(name).HasState() && reachesUpsert(p, name)
+		return accumulatesInTable || p.File().Roles[name].NonIdempotent()
 	})
 }
 
@@ -298,3 +299,21 @@ func (f Facts) checkRecount() string {
 	}
 	return ""
 }
+
+// RoleHarmedByRepeats returns a role that would count or store a file twice if a tap sent it again, or "".
+func RoleHarmedByRepeats(p *plan.Plan, tap string) string {
+	for _, name := range slices.Sorted(maps.Keys(p.Downstream(tap))) {
+		r := p.File().Roles[name]
+		if p.Kind(name).HasState() || p.Kind(name) == plan.KindSink && !replacesResults(p.Traits(name).Sink) && !r.Sink.Discard {
+			return p.File().DeclaredName(name)
+		}
+	}
+	return ""
+}
+
+// ReplacesResults reports whether some sink downstream of a tap replaces the earlier result of a file.
+func ReplacesResults(p *plan.Plan, tap string) bool {
+	return slices.ContainsFunc(slices.Collect(maps.Keys(p.Downstream(tap))), func(name string) bool { return replacesResults(p.Traits(name).Sink) })
+}
+
+func replacesResults(s connector.SinkTraits) bool { return s.RecordName != "" || s.Upserts }

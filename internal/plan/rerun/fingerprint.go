@@ -1,8 +1,4 @@
-package plan
-
-// A user may edit a pipeline file between two runs. To detect edits that would corrupt the result, weir stores a
-// fingerprint of the plan next to the pipeline's progress. Compare later checks the edited plan against this stored
-// plan.
+package rerun
 
 import (
 	"crypto/sha256"
@@ -14,9 +10,11 @@ import (
 
 	"weir/internal/base/stablejson"
 	"weir/internal/configkey"
+	"weir/internal/connector"
 	"weir/internal/connector/kinds"
 	"weir/internal/connector/text"
 	"weir/internal/pipefile"
+	"weir/internal/plan"
 	"weir/internal/step"
 	"weir/internal/step/window"
 	"weir/topology"
@@ -37,7 +35,7 @@ type Fingerprint struct {
 
 // A StoredRole is the part of a Fingerprint that describes one role.
 type StoredRole struct {
-	Kind Kind `json:"kind"`
+	Kind plan.Kind `json:"kind"`
 	// Keys maps the dotted path of each configuration key that affects results to a digest of its value.
 	Keys map[string]string `json:"keys,omitempty"`
 	// Scripts maps each script that the role's command names to a digest of its content.
@@ -142,38 +140,39 @@ const (
 	WriteOwnedFile WriteMode = "own"
 )
 
-// Fingerprint returns the fingerprint of the plan. On long-running nodes, such as those of weir start, each node may
+// FingerprintOf returns the fingerprint of a plan. On long-running nodes, such as those of weir start, each node may
 // have different values for the ${NAME} variables. The fingerprint is then computed from the file as written, without
 // those values.
-func (p *Plan) Fingerprint() Fingerprint {
-	fingerprint := Fingerprint{Pipeline: p.file.Pipeline.Name, Roles: make(map[string]StoredRole, len(p.names))}
-	for _, name := range p.names {
-		fingerprint.Roles[name] = p.storedRole(name)
+func FingerprintOf(p *plan.Plan) Fingerprint {
+	fingerprint := Fingerprint{Pipeline: p.File().Pipeline.Name, Roles: make(map[string]StoredRole)}
+	index := p.File().Pipeline.Index()
+	for name := range p.File().Roles {
+		fingerprint.Roles[name] = storedRole(p, index, name)
 	}
 	return fingerprint
 }
 
 // storedRole returns the fingerprint entry of one role.
-func (p *Plan) storedRole(name string) StoredRole {
-	r := p.role(name)
-	stored := StoredRole{Kind: r.kind, Keys: make(map[string]string), Records: r.Records, AnyRecords: r.AnyRecords, Keeps: p.retention(name)}
-	stored.Remembers, stored.Transient = r.wantsResponseCache(), r.hasTransientInput()
+func storedRole(p *plan.Plan, index *topology.Index, name string) StoredRole {
+	r, t := p.File().Roles[name], p.Traits(name)
+	stored := StoredRole{Kind: p.Kind(name), Keys: make(map[string]string), Records: r.Records, AnyRecords: r.AnyRecords, Keeps: retention(p, name)}
+	stored.Remembers, stored.Transient = t.Remembers, t.Transient
 	stored.NonIdempotent = r.NonIdempotent()
-	stored.Scripts = p.file.ScriptDigests(name)
+	stored.Scripts = p.File().ScriptDigests(name)
 	for script, digest := range stored.Scripts {
 		stored.Scripts[script] = shortDigest(digest)
 	}
-	stored.LinesFor = p.orderLossReason(name)
-	stored.Divides = r.kind == KindStep && r.Records == Lines && slices.Contains(p.inputFramings(name), Blocks)
+	stored.LinesFor = p.OrderLossReason(name)
+	stored.Divides = p.Kind(name) == plan.KindStep && r.Records == plan.Lines && slices.Contains(p.InputFramings(name), plan.Blocks)
 	var location []string // paths and values of the keys that identify the role's input or output
-	for _, kv := range p.file.KeyValues(name) {
+	for _, kv := range p.File().KeyValues(name) {
 		value := kv.Value
 		// kv.Edit is the effect of editing the key, and kv.Written is its value before variables are expanded.
 		//
 		// Editing some keys, such as a database URL, makes a tap start over (ResetsPosition), which would duplicate its lines.
 		// If only a variable in such a key has a new value, the tap is taken to read different input, which is no
 		// duplication. These keys are therefore always stored as written.
-		if p.runMode.Place == LongRunning || kv.Edit == configkey.ResetsPosition {
+		if p.RunMode().Place == plan.LongRunning || kv.Edit == configkey.ResetsPosition {
 			value = kv.Written
 		}
 		switch kv.Edit {
@@ -181,11 +180,11 @@ func (p *Plan) storedRole(name string) StoredRole {
 			continue
 		case configkey.ChangesFormat:
 			// A new format is harmless if the sink rotates its files, because it starts a new one. CSV is the exception.
-			if r.sinkTraits.Rotates && !r.Sink.CSV {
+			if t.Sink.Rotates && !r.Sink.CSV {
 				continue
 			}
 		case configkey.ChangesLocation:
-			value = p.relativePath(value)
+			value = relativePath(p, value)
 			location = append(location, kv.Path, value)
 		case configkey.ResetsPosition:
 			location = append(location, kv.Path, value)
@@ -193,49 +192,49 @@ func (p *Plan) storedRole(name string) StoredRole {
 		stored.Keys[kv.Path] = shortDigest(value)
 	}
 	delete(stored.Keys, "records") // Records has the effective framing, whether or not the file specifies it.
-	p.addEdgeInfo(name, &stored)
-	if r.kind == KindTap {
+	addEdgeInfo(p, index, name, &stored)
+	if p.Kind(name) == plan.KindTap {
 		stored.Feed = new(p.TapFeed(name))
-		if r.tapTraits.Unserved && r.Tap.CSV {
-			stored.Upserted = p.upsertedFields(name)
+		if t.Tap.Unserved && r.Tap.CSV {
+			stored.Upserted = p.UpsertedFields(name)
 		}
 	}
 	switch {
-	case r.kind.HasState():
-		stored.State = p.stateDigest(name)
-		stored.Upserts = stored.Keeps == RetainRunningState && p.reachesUpsert(name)
-		stored.Forgets = r.stepTraits.Forgets
+	case p.Kind(name).HasState():
+		stored.State = stateDigest(p, name)
+		stored.Upserts = stored.Keeps == RetainRunningState && reachesUpsert(p, name)
+		stored.Forgets = t.Step.Forgets
 		stored.Nodes = r.Nodes
-		stored.Sharded = p.Storage(name) == StorageShards
-	case r.kind == KindTap && r.tapTraits.Resumes && r.tapTraits.Jobs == nil: // a tap with a position, other than that of jobs
-		stored.Inputs = p.tapInputs(name)
+		stored.Sharded = p.Storage(name) == plan.StorageShards
+	case p.Kind(name) == plan.KindTap && t.Tap.Resumes && t.Tap.Jobs == nil: // a tap with a position, other than that of jobs
+		stored.Inputs = tapInputs(p, name)
 		if len(stored.Inputs) == 0 {
 			stored.Inputs = []string{"#" + shortDigest(location...)}
 		}
-	case r.kind == KindSink:
+	case p.Kind(name) == plan.KindSink:
 		stored.Output = shortDigest(location...)
-		stored.Writes = r.writeMode()
+		stored.Writes = writeMode(r, t.Sink)
 		// Content also decides where a line is stored if several nodes serve the sink, or if files are named by record ID.
-		stored.Splits = stored.Splits || r.Nodes > 1 || strings.Contains(r.sinkTraits.RecordName, "{id}")
+		stored.Splits = stored.Splits || r.Nodes > 1 || strings.Contains(t.Sink.RecordName, "{id}")
 	}
 	return stored
 }
 
 // addEdgeInfo fills in the fields of stored that depend on the role's edges.
-func (p *Plan) addEdgeInfo(name string, stored *StoredRole) {
+func addEdgeInfo(p *plan.Plan, index *topology.Index, name string, stored *StoredRole) {
 	var edges []string
-	for _, e := range p.index.In(name) {
-		key, _ := p.index.Key(e)
+	for _, e := range index.In(name) {
+		key, _ := index.Key(e)
 		stored.From = append(stored.From, e.From)
 		// A line's content picks the node if the edge routes each line by its key (OfLines). It picks the role if the edge starts
 		// at a named port and is a result edge, that is, carries neither dead letters nor stderr.
-		stored.Splits = stored.Splits || key.OfLines() && p.role(name).Nodes > 1 || e.Port != "" && isResultEdge(e)
-		edges = append(edges, inboundEdgeText(e, key, p.index.LossyOf(e)))
+		stored.Splits = stored.Splits || key.OfLines() && p.File().Roles[name].Nodes > 1 || e.Port != "" && plan.IsResultEdge(e)
+		edges = append(edges, inboundEdgeText(e, key, index.LossyOf(e)))
 	}
-	for _, e := range p.index.Out(name) {
+	for _, e := range index.Out(name) {
 		// Of the outgoing edges, only those count that take records away from the role's other edges, instead of getting
 		// copies.
-		if e.Port != "" && isResultEdge(e) || p.role(name).Send == topology.SendSplit {
+		if e.Port != "" && plan.IsResultEdge(e) || p.File().Roles[name].Send == topology.SendSplit {
 			edges = append(edges, e.String())
 		}
 	}
@@ -245,31 +244,31 @@ func (p *Plan) addEdgeInfo(name string, stored *StoredRole) {
 }
 
 // retention returns what a role retains between runs, or "" if it is stateless.
-func (p *Plan) retention(name string) Retention {
-	switch r := p.role(name); {
-	case !r.kind.HasState():
+func retention(p *plan.Plan, name string) Retention {
+	switch {
+	case !p.Kind(name).HasState():
 		return ""
-	case r.stepTraits.DropsRepeats:
+	case p.Traits(name).Step.DropsRepeats:
 		return RetainDedupeKeys
-	case r.kind == KindOperator: // a stateful step
+	case p.Kind(name) == plan.KindOperator: // a stateful step
 		return RetainRunningState
 	case !p.IsTotaling(name): // the role emits a result per period, and not one for its entire input
 		return RetainPeriod
 	}
 	// What the role must retain depends on how a second run treats new input.
 	switch p.LateInputPolicy(name) {
-	case RerunCumulativeResult:
+	case plan.RerunCumulativeResult:
 		return RetainAllInput
-	case RerunRejectsInput:
+	case plan.RerunRejectsInput:
 		return RetainUntilFinal
 	}
 	return RetainUntilEmitted
 }
 
 // reachesUpsert reports whether the results of a role reach a sink that upserts.
-func (p *Plan) reachesUpsert(name string) bool {
-	for downstream := range p.reachableVia(name, isResultEdge) {
-		if p.role(downstream).sinkTraits.Upserts {
+func reachesUpsert(p *plan.Plan, name string) bool {
+	for downstream := range p.ReachableVia(name, plan.IsResultEdge) {
+		if p.Traits(downstream).Sink.Upserts {
 			return true
 		}
 	}
@@ -278,15 +277,15 @@ func (p *Plan) reachesUpsert(name string) bool {
 
 // stateDigest returns StoredRole.State. It is "" for a program, whose input is stored verbatim and so does not depend
 // on any setting.
-func (p *Plan) stateDigest(name string) string {
-	settings := p.role(name).Step
-	if declared := p.file.AsWritten(name).Step; p.runMode.Place == LongRunning && declared != nil {
+func stateDigest(p *plan.Plan, name string) string {
+	settings := p.File().Roles[name].Step
+	if declared := p.File().AsWritten(name).Step; p.RunMode().Place == plan.LongRunning && declared != nil {
 		settings = declared
 	}
 	switch {
 	case settings == nil:
 		return ""
-	case p.Kind(name) == KindOperator:
+	case p.Kind(name) == plan.KindOperator:
 		return shortDigest(step.StateFormat(settings))
 	}
 	text, _ := stablejson.Marshal(settings) // cannot fail for step settings
@@ -295,14 +294,14 @@ func (p *Plan) stateDigest(name string) string {
 
 // tapInputs returns the paths, patterns and topics that a tap reads. Each is prefixed with its kind, so that a file is
 // never mistaken for a topic.
-func (p *Plan) tapInputs(name string) (inputs []string) {
-	t := p.role(name).tapTraits
-	if declared := p.file.AsWritten(name).Tap; p.runMode.Place == LongRunning && declared != nil {
+func tapInputs(p *plan.Plan, name string) (inputs []string) {
+	t := p.Traits(name).Tap
+	if declared := p.File().AsWritten(name).Tap; p.RunMode().Place == plan.LongRunning && declared != nil {
 		t = kinds.TapTraits(declared)
 	}
 	for _, path := range append(slices.Clip(t.Globs), t.File) {
 		if path != "" {
-			inputs = append(inputs, "file:"+p.relativePath(path))
+			inputs = append(inputs, "file:"+relativePath(p, path))
 		}
 	}
 	for _, pattern := range t.Objects {
@@ -318,18 +317,18 @@ func (p *Plan) tapInputs(name string) (inputs []string) {
 }
 
 // relativePath returns a canonical form of path that stays the same when the pipeline file's directory moves.
-func (p *Plan) relativePath(path string) string {
+func relativePath(p *plan.Plan, path string) string {
 	path = filepath.Clean(path)
 	// Where the file's directory differs between machines, paths start with configkey.Placeholder instead.
-	for _, dir := range []string{p.file.Dir, configkey.Placeholder} {
+	for _, dir := range []string{p.File().Dir, configkey.Placeholder} {
 		path = strings.TrimPrefix(path, dir+"/")
 	}
 	return path
 }
 
-// writeMode returns how the role, which must be a sink, treats existing output.
-func (r *roleInfo) writeMode() WriteMode {
-	switch s := r.sinkTraits; {
+// writeMode returns how a sink treats existing output.
+func writeMode(r pipefile.Role, s connector.SinkTraits) WriteMode {
+	switch {
 	// Stdout, the results of jobs (Results) and "discard" leave no earlier output behind. RecordName is the name template
 	// of a sink that writes a file per record; without {id} in it, a repeated record overwrites the same file.
 	case s.Upserts, s.Stdout, s.Results, r.Sink.Discard, s.RecordName != "" && !strings.Contains(s.RecordName, "{id}"):
@@ -362,4 +361,6 @@ func ParseFingerprint(text string) (f Fingerprint, ok bool) {
 }
 
 // EncodedFingerprint returns the value of topology.Pipeline.Basis for a file that runs on long-running nodes.
-func EncodedFingerprint(f *pipefile.File) string { return New(f, RunMode{}).Fingerprint().Encode() }
+func EncodedFingerprint(f *pipefile.File) string {
+	return FingerprintOf(plan.New(f, plan.RunMode{})).Encode()
+}

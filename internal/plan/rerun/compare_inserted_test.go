@@ -1,10 +1,11 @@
-package plan
+package rerun
 
 import (
 	"strings"
 	"testing"
 
 	"weir/internal/pipefile"
+	"weir/internal/plan"
 )
 
 func TestInsertedStep(t *testing.T) {
@@ -21,16 +22,16 @@ roles:
 	}
 	keep := insert("keep", "{jq: .id}")
 	// compare returns the result for text, after a run of old with the given progress.
-	compare := func(old Fingerprint, progress Progress, text string, mode RunMode) CompareResult {
-		f, err := pipefile.Parse("/p/p.yaml", []byte(text), nil, Resolve)
+	compare := func(old Fingerprint, progress Progress, text string, mode plan.RunMode) CompareResult {
+		f, err := pipefile.Parse("/p/p.yaml", []byte(text), nil, plan.Resolve)
 		if err != nil {
 			t.Fatal(err)
 		}
-		p := New(f, mode)
-		progress.Insertable = p.InsertableSteps()
-		return Compare(old, progress, p.Fingerprint())
+		p := plan.New(f, mode)
+		progress.Insertable = InsertableSteps(p)
+		return Compare(old, progress, FingerprintOf(p))
 	}
-	local, joined := RunMode{Place: SingleNode, DataDir: true}, RunMode{Place: RemoteCluster, DataDir: true}
+	local, joined := plan.RunMode{Place: plan.SingleNode, DataDir: true}, plan.RunMode{Place: plan.RemoteCluster, DataDir: true}
 	halted := func(f Fingerprint) Progress {
 		progress := killed.progress(f)
 		progress.StoppedCleanly = true
@@ -41,7 +42,7 @@ roles:
 		setup, edit   []string
 		afterInserted bool // an earlier edit has inserted keep
 		progress      func(Fingerprint) Progress
-		mode          RunMode
+		mode          plan.RunMode
 		want          string
 	}{
 		{"halt", nil, keep, false, halted, local, "labeled"},

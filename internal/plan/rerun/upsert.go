@@ -1,4 +1,4 @@
-package plan
+package rerun
 
 // A total is a result that a role computes from its entire input, such as a count for each key. A sink may upsert totals
 // into a table. An upsert replaces a row, but can neither add to it nor delete it. The table therefore becomes wrong if
@@ -9,6 +9,7 @@ import (
 	"maps"
 	"slices"
 
+	"weir/internal/plan"
 	"weir/topology"
 )
 
@@ -24,29 +25,29 @@ type UpsertInputs struct {
 	MayLose bool
 }
 
-// UpsertInputs describes the totals that a sink upserts. It returns the zero value for any other role.
-func (p *Plan) UpsertInputs(sink string) (u UpsertInputs) {
-	if !p.role(sink).sinkTraits.Upserts {
+// UpsertInputsOf describes the totals that a sink upserts. It returns the zero value for any other role.
+func UpsertInputsOf(p *plan.Plan, sink string) (u UpsertInputs) {
+	if !p.Traits(sink).Sink.Upserts {
 		return u
 	}
-	rereadsAll := true
+	index, rereadsAll := p.File().Pipeline.Index(), true
 	// Visit the roles upstream of the sink, without searching beyond a role that computes a total (IsTotaling).
-	for _, name := range slices.Sorted(maps.Keys(p.index.Upstream(p.IsTotaling, sink))) {
+	for _, name := range slices.Sorted(maps.Keys(index.Upstream(p.IsTotaling, sink))) {
 		switch {
-		case p.IsTotaling(name) && p.reachableVia(name, isResultEdge)[sink]: // Its regular output reaches the sink, not just its dead letters or stderr.
+		case p.IsTotaling(name) && p.ReachableVia(name, plan.IsResultEdge)[sink]: // Its regular output reaches the sink, not just its dead letters or stderr.
 			u.Totals = append(u.Totals, name)
 			// The program of a whole-input role (KindWhole) may omit a row, and so may any role between a total and the sink.
-			u.MayLose = u.MayLose || p.Kind(name) == KindWhole || slices.ContainsFunc(p.index.Out(name), func(e topology.Edge) bool { return e.To != sink })
+			u.MayLose = u.MayLose || p.Kind(name) == plan.KindWhole || slices.ContainsFunc(index.Out(name), func(e topology.Edge) bool { return e.To != sink })
 			// RerunSeparateResult means that the role keeps no lines of earlier runs, so each run gives a result of its own.
-			rereadsAll = rereadsAll && p.LateInputPolicy(name) == RerunSeparateResult
-		case p.Kind(name) == KindTap: // The lines of this tap bypass the roles in Totals.
+			rereadsAll = rereadsAll && p.LateInputPolicy(name) == plan.RerunSeparateResult
+		case p.Kind(name) == plan.KindTap: // The lines of this tap bypass the roles in Totals.
 			rereadsAll = false
 		}
 	}
 	if rereadsAll && u.Totals != nil {
 		upstream := p.Upstream(sink)
-		// RepeatingTaps are the taps that store no position, such as stdin. Keep those that feed this sink.
-		u.Repeaters = slices.DeleteFunc(p.RepeatingTaps(), func(tap string) bool { return !upstream[tap] })
+		// repeatingTaps are the taps that store no position, such as stdin. Keep those that feed this sink.
+		u.Repeaters = slices.DeleteFunc(repeatingTaps(p), func(tap string) bool { return !upstream[tap] })
 		u.MayLose = true
 	}
 	return u
@@ -55,6 +56,6 @@ func (p *Plan) UpsertInputs(sink string) (u UpsertInputs) {
 // NeedsInputSample reports whether a tap must store a sample of its lines, so that a later run can verify that it
 // received them again. That applies if the totals of any upsert sink rely on the tap to deliver its entire input in
 // each run (UpsertInputs.Repeaters).
-func (p *Plan) NeedsInputSample(tap string) bool {
-	return p.MayRepeatInput(tap) && slices.ContainsFunc(p.names, func(sink string) bool { return slices.Contains(p.UpsertInputs(sink).Repeaters, tap) })
+func NeedsInputSample(p *plan.Plan, tap string) bool {
+	return p.MayRepeatInput(tap) && slices.ContainsFunc(p.Roles(), func(sink string) bool { return slices.Contains(UpsertInputsOf(p, sink).Repeaters, tap) })
 }

@@ -1,7 +1,6 @@
-package plan
+package rerun
 
-// Compare decides whether a run can resume after its pipeline file was edited. It compares the Fingerprint that the
-// earlier run stored, a summary of its plan, with that of the new plan. This file has the rules for records in flight.
+// This file has the rules of Compare for records in flight.
 //
 // After a crash, unacked records are redelivered, and a sink or a role with state drops those that it already has by
 // their IDs. An ID depends on the path that the record takes and on its framing (single lines or blocks of lines), so an
@@ -14,6 +13,7 @@ import (
 	"slices"
 
 	"weir/internal/configkey"
+	"weir/internal/plan"
 )
 
 // checkRecordIDs rejects an edit after which records in flight would reach dest, a sink or a role with state, under
@@ -28,7 +28,7 @@ func (d *planDiff) checkRecordIDs(dest string) string {
 	//   - dest is a dedupe that still has the keys of all earlier lines, and so drops a repeated line whatever its ID.
 	//   - dest is a sink for which a repeated line is harmless, or that now writes to a different output.
 	isSafe := !slices.Contains(d.progress.InFlight, previousDest) || !d.inBothPlans(dest) && previousDest == dest || d.isCompleteDedupe(dest) ||
-		newRole.Kind == KindSink && (newRole.Writes == WriteIdempotent || newRole.Output != d.oldPlan.Roles[previousDest].Output)
+		newRole.Kind == plan.KindSink && (newRole.Writes == WriteIdempotent || newRole.Output != d.oldPlan.Roles[previousDest].Output)
 	// The output journal of a role with side effects also recognizes records by their IDs.
 	mayRepeatCalls := len(d.progress.InFlight) > 0 && d.mayHaveHadSideEffects(dest)
 	if isSafe && !mayRepeatCalls {
@@ -37,9 +37,9 @@ func (d *planDiff) checkRecordIDs(dest string) string {
 	// Keeps is the kind of state that a role retains, or "" if it has none. A role with state emits records with new IDs,
 	// so edits upstream of it do not matter to dest.
 	hasState := func(name string) bool { return d.newPlan.Roles[name].Keeps != "" }
-	rolesOnPath := append(d.upstream(dest, hasState), dest)
+	rolesOnPath := append(d.newPlan.upstream(dest, hasState), dest)
 	if inserted := d.insertedStep(dest); inserted != "" { // dest recognizes records by the IDs with which they reach that step
-		rolesOnPath = d.upstream(inserted, hasState)
+		rolesOnPath = d.newPlan.upstream(inserted, hasState)
 	}
 	changedUpstream := make(map[string]string) // maps a role to an upstream role that was edited, and whose output may differ now
 	for _, name := range rolesOnPath {
@@ -64,18 +64,18 @@ func (d *planDiff) checkRecordIDs(dest string) string {
 	return ""
 }
 
-// CheckFraming checks for roles that should emit single lines, but must continue to emit blocks because their earlier
+// checkFraming checks for roles that should emit single lines, but must continue to emit blocks because their earlier
 // runs did. That matters if the lines are divided among branches that rejoin: the lines of a block then arrive branch by
 // branch, and not in their original order.
 //
-// If the edit has caused that problem, CheckFraming returns a rejection. If the pipeline already ran that way, it
+// If the edit has caused that problem, checkFraming returns a rejection. If the pipeline already ran that way, it
 // returns r with a warning added. framingOf returns the framing that a role will use. oldPlan is zero if no fingerprint
 // was stored.
-func (r CompareResult) CheckFraming(oldPlan Fingerprint, framingOf func(role string) string) CompareResult {
+func (r CompareResult) checkFraming(oldPlan Fingerprint, framingOf func(role string) string) CompareResult {
 	// Basis is the fingerprint of the new plan. LinesFor is the reason why a role should emit single lines, if any.
 	for _, name := range slices.Sorted(maps.Keys(r.Basis.Roles)) {
 		reason := r.Basis.Roles[name].LinesFor
-		if reason == "" || framingOf(name) != Blocks {
+		if reason == "" || framingOf(name) != plan.Blocks {
 			continue
 		}
 		text := fmt.Sprintf("role %s was started with blocks, but %s, so each block arrives branch by branch", r.Basis.declaredName(name), reason)
@@ -104,8 +104,8 @@ func (d *planDiff) mayDuplicateLines(name string) bool {
 // the same line.
 func (d *planDiff) hasChangedLogic(name string) bool {
 	oldRole, newRole := d.oldPlan.Roles[name], d.newPlan.Roles[name]
-	return newRole.Kind == KindStep && d.changedKey(name, configkey.ChangesResults) != "" ||
-		newRole.Kind == KindProgram && (oldRole.Keys["exec"] != newRole.Keys["exec"] || oldRole.Keys["sh"] != newRole.Keys["sh"] || d.changedScript(name) != "")
+	return newRole.Kind == plan.KindStep && d.changedKey(name, configkey.ChangesResults) != "" ||
+		newRole.Kind == plan.KindProgram && (oldRole.Keys["exec"] != newRole.Keys["exec"] || oldRole.Keys["sh"] != newRole.Keys["sh"] || d.changedScript(name) != "")
 }
 
 // idChangingEdit describes the edit of a role that changes the IDs of its records on their path to dest. It returns ""
@@ -115,7 +115,7 @@ func (d *planDiff) idChangingEdit(name, dest string) string {
 	oldRole, newRole, declaredName := d.oldPlan.Roles[name], d.newPlan.Roles[name], d.newPlan.declaredName(name)
 	effects := []configkey.EditEffect{configkey.ChangesRecordIDs}
 	switch {
-	case newRole.Kind == KindTap:
+	case newRole.Kind == plan.KindTap:
 		effects = append(effects, configkey.ChangesLocation, configkey.ResetsPosition)
 	case name == dest: // the settings of dest affect only the records that leave it
 		effects = nil

@@ -1,4 +1,4 @@
-package plan
+package rerun
 
 // A slow role that halts leaves records in flight, of which the sink has some. A step that the user then inserts before
 // the sink gives them other IDs. The run can still continue:
@@ -14,45 +14,48 @@ import (
 	"fmt"
 	"slices"
 
+	"weir/internal/plan"
 	"weir/internal/step"
 	"weir/topology"
 )
 
-// InsertableSteps returns the roles that satisfy IsInsertable.
-func (p *Plan) InsertableSteps() []string {
-	return slices.DeleteFunc(slices.Clone(p.names), func(name string) bool { return !p.IsInsertable(name) })
+// InsertableSteps returns the steps that an edit may add while records are in flight.
+func InsertableSteps(p *plan.Plan) []string {
+	index := p.File().Pipeline.Index()
+	return slices.DeleteFunc(p.Roles(), func(name string) bool { return !isInsertable(p, index, name) })
 }
 
-// IsInsertable reports whether a role is a step whose sink can deduplicate by the IDs of the step's inputs, and whose
+// isInsertable reports whether a role is a step whose sink can deduplicate by the IDs of the step's inputs, and whose
 // presence does not affect the records upstream.
-func (p *Plan) IsInsertable(name string) bool {
-	r, out := p.role(name), p.index.Out(name)
+func isInsertable(p *plan.Plan, index *topology.Index, name string) bool {
+	r, out := p.File().Roles[name], index.Out(name)
 	// Only local nodes can read the fingerprint in the run's data directory.
-	if isLocal := p.runMode.Place == SingleNode || p.runMode.Place == LocalProcesses; !isLocal || r.kind != KindStep || len(out) != 1 {
+	if isLocal := p.RunMode().Place == plan.SingleNode || p.RunMode().Place == plan.LocalProcesses; !isLocal || p.Kind(name) != plan.KindStep || len(out) != 1 {
 		return false
 	}
 	// A sink that parses lines may store a part of a record, and does not add the ID of such a record to its dedup set.
-	sink := p.role(out[0].To)
-	if sink.sinkTraits.File == "" || sink.sinkTraits.HoldsAcks || !sink.writesVerbatim() || len(p.index.In(out[0].To)) != 1 {
+	next := p.Traits(out[0].To)
+	if next.Sink.File == "" || next.Sink.HoldsAcks || !next.WritesVerbatim || len(index.In(out[0].To)) != 1 {
 		return false
 	}
 	// A tap adds headers for a step that uses the file name or $meta, and the key of the output journal covers headers.
 	if uses := step.SourceUsage(r.Step); uses.Filename || uses.Meta {
 		return false
 	}
-	for _, r := range p.roles {
+	for other, r := range p.File().Roles {
 		// The headers of a message, a job or a file may leave no space for the label.
-		if r.tapTraits.Headers || r.tapTraits.Messages || r.tapTraits.Jobs != nil || r.Records == Files || r.OutputFiles {
+		if t := p.Traits(other).Tap; t.Headers || t.Messages || t.Jobs != nil || r.Records == plan.Files || r.OutputFiles {
 			return false
 		}
 	}
+	isRecordSource := func(role string) bool { return p.File().Roles[role].Kind().Reads() }
 	makesCalls := false // Without a program or an endpoint in between, a tap adapts its records to the steps downstream.
-	for upstream := range p.index.Upstream(p.isRecordSource, name) {
-		results := slices.DeleteFunc(slices.Clone(p.index.Out(upstream)), func(e topology.Edge) bool { return !isResultEdge(e) })
-		if len(results) != 1 || len(p.index.In(upstream)) > 1 {
+	for upstream := range index.Upstream(isRecordSource, name) {
+		results := slices.DeleteFunc(slices.Clone(index.Out(upstream)), func(e topology.Edge) bool { return !plan.IsResultEdge(e) })
+		if len(results) != 1 || len(index.In(upstream)) > 1 {
 			return false
 		}
-		makesCalls = makesCalls || p.Kind(upstream) == KindProgram || p.Kind(upstream) == KindEndpoint
+		makesCalls = makesCalls || p.Kind(upstream) == plan.KindProgram || p.Kind(upstream) == plan.KindEndpoint
 	}
 	return makesCalls
 }

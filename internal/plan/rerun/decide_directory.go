@@ -1,4 +1,4 @@
-package plan
+package rerun
 
 // This file has the rules of Decide that apply only in the data directory of weir run or weir up. There, all nodes stop
 // between two runs, so records in flight outlive a run, and taps without a position deliver their input again.
@@ -10,12 +10,13 @@ import (
 	"strings"
 
 	"weir/internal/connector"
+	"weir/internal/plan"
 )
 
 // DirectoryFacts describes what the last run has left in a data directory and in the output, and how the input has
 // changed since.
 type DirectoryFacts struct {
-	Plan *Plan // the plan of the new run
+	Plan *plan.Plan // the plan of the new run
 	// CommandObstacle explains why the positions of another subcommand cannot pass to this run, or is "".
 	CommandObstacle string
 
@@ -43,7 +44,7 @@ func (f *DirectoryFacts) applyRules(v *Verdict, replacingSinks []string) {
 	if f.Replaying && f.HasKeptLetters {
 		v.Notes = append(v.Notes, "warning: dead letters were kept when the pipeline started over, so the replay duplicates those whose lines were read again")
 	}
-	for _, tap := range f.Plan.RepeatingTaps() {
+	for _, tap := range repeatingTaps(f.Plan) {
 		risk := f.duplicateRisk(tap)
 		v.DuplicateRisk = cmp.Or(v.DuplicateRisk, risk)
 		v.Refusal = cmp.Or(v.Refusal, f.checkRepeatingTap(tap, risk))
@@ -75,7 +76,7 @@ func (f *DirectoryFacts) checkInputInFlight() string {
 	}
 	for _, name := range f.Plan.Roles() {
 		// The nodes of a Shared tap divide its files by their paths.
-		if r := f.Plan.role(name); f.FolderMoved && r.Shared && (r.tapTraits.File != "" || len(r.tapTraits.Globs) > 0) {
+		if t := f.Plan.Traits(name).Tap; f.FolderMoved && f.Plan.File().Roles[name].Shared && (t.File != "" || len(t.Globs) > 0) {
 			return "the folder of the shared role " + name + " has moved" + inFlight + "move it back until the run has ended"
 		}
 	}
@@ -85,7 +86,7 @@ func (f *DirectoryFacts) checkInputInFlight() string {
 func (f *DirectoryFacts) checkOverwrite(replacingSinks []string) string {
 	for _, name := range replacingSinks {
 		if slices.Contains(f.NonEmptyOutputs, name) {
-			return "role " + name + " would replace " + f.Plan.role(name).sinkTraits.File +
+			return "role " + name + " would replace " + f.Plan.Traits(name).Sink.File +
 				" with the results of only the new input: set append: true, move that file away"
 		}
 	}
@@ -99,10 +100,10 @@ func (f *DirectoryFacts) checkRepeatingTap(tap, risk string) string {
 	p := f.Plan
 	downstream := slices.Sorted(maps.Keys(p.Downstream(tap)))
 	switch {
-	case f.StoppedAtBadLine && slices.ContainsFunc(downstream, func(name string) bool { return appendsOnce(p.role(name).sinkTraits) }):
+	case f.StoppedAtBadLine && slices.ContainsFunc(downstream, func(name string) bool { return appendsOnce(p.Traits(name).Sink) }):
 		return orStartOver("its sinks have the lines before the bad one, and role " + tap + " starts over, so lines may arrive twice: " +
 			"give only the remaining input to a run with a new --data-dir")
-	case risk != "" && f.StdinIsFile && p.role(tap).tapTraits.Stdin:
+	case risk != "" && f.StdinIsFile && p.Traits(tap).Tap.Stdin:
 		return risk + ", so lines may arrive twice: start over with --from-start"
 	}
 	for _, name := range downstream {
@@ -116,8 +117,8 @@ func (f *DirectoryFacts) checkRepeatingTap(tap, risk string) string {
 // duplicateRisk describes a role that may still hold the lines which a tap without a position delivered in an unfinished
 // run. It returns "" if there is none.
 func (f *DirectoryFacts) duplicateRisk(tap string) string {
-	for _, name := range f.Plan.DownstreamUntilTotals(tap) {
-		if f.SinksHaveRecords && (f.mayHaveStoredLines(name) || f.Plan.CountsIncrementally(name) && f.Plan.WouldCountTwice(tap, name)) {
+	for _, name := range downstreamUntilTotals(f.Plan, tap) {
+		if f.SinksHaveRecords && (f.mayHaveStoredLines(name) || CountsIncrementally(f.Plan, name) && f.Plan.WouldCountTwice(tap, name)) {
 			return "role " + tap + " starts over, and role " + name + " keeps what an unfinished run has written"
 		}
 	}
@@ -131,7 +132,7 @@ func appendsOnce(s connector.SinkTraits) bool {
 
 // mayHaveStoredLines reports whether a role is a sink that may already hold lines, and would store them again.
 func (f *DirectoryFacts) mayHaveStoredLines(name string) bool {
-	s := f.Plan.role(name).sinkTraits
+	s := f.Plan.Traits(name).Sink
 	if keepsNothing := s.Stores == connector.StoresText && s.File == "" && s.Objects == ""; keepsNothing || !appendsOnce(s) {
 		return false
 	}

@@ -1,4 +1,4 @@
-package plan
+package rerun
 
 import (
 	"os"
@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"weir/internal/connector"
+	"weir/internal/plan"
 )
 
 func TestDecideOnRereadInput(t *testing.T) {
@@ -61,7 +62,7 @@ func TestDecideOnRereadInput(t *testing.T) {
 		{"remedy that repeats calls", calling, renameTap, resume, complete, file, Reject, false, "repeats the calls of role pick"},
 		{"remembered calls", applyEdits(t, calling, ":1/'", ":1/', remember: true"), nil, restart, complete, file, StartOver, false, ""},
 	} {
-		runMode := RunMode{Place: SingleNode, DataDir: true}
+		runMode := plan.RunMode{Place: plan.SingleNode, DataDir: true}
 		old := fingerprintOf(t, "p.yaml", c.file, runMode)
 		v := Decide(Facts{Request: c.request, Old: old, Progress: finished.progress(old), New: fingerprintOf(t, "p.yaml", applyEdits(t, c.file, c.edit...), runMode),
 			Inspections: map[string]connector.Inspection{"in": c.input, "logs": c.input, "out": c.output}})
@@ -79,7 +80,7 @@ func TestEditedScriptIsAnEditedCommand(t *testing.T) {
 			if err := os.WriteFile(filepath.Join(dir, name), []byte(content), 0o600); err != nil {
 				t.Fatal(err)
 			}
-			return fingerprintOf(t, filepath.Join(dir, "p.yaml"), text, RunMode{Place: SingleNode, DataDir: true})
+			return fingerprintOf(t, filepath.Join(dir, "p.yaml"), text, plan.RunMode{Place: plan.SingleNode, DataDir: true})
 		}
 		unknown, first, otherData, edited := afterWriting("calls", "1"), afterWriting("model.sh", "cat"), afterWriting("calls", "2"), afterWriting("model.sh", "rev")
 		for _, c := range []struct {

@@ -1,7 +1,21 @@
-package plan
-
-// This file decides whether a pipeline continues from its stored progress, starts over, or is rejected. weir plan, run, up
-// and apply all collect Facts, call Decide, and print or act on its Verdict.
+// Package rerun decides whether a second run of a pipeline is safe.
+//
+// Positions, state and output outlive a run, but they are right only for the pipeline file and the input that made
+// them, and a user may change both. weir plan, run, up and apply therefore all take the same steps:
+//
+//  1. FingerprintOf reduces a plan.Plan to what its progress depends on. The caller stores that with the progress.
+//  2. Before the next run, the caller collects Facts: the stored and the new fingerprint, how far each role got, and
+//     what has happened to the input, the tables and the stored responses.
+//  3. Decide returns a Verdict: continue, start over or reject. Compare has its rules for edits of the file, and the
+//     files named decide_* have those for the other facts.
+//  4. The caller acts on the verdict, and stores Verdict.Basis for the next decision.
+//
+// No verdict lets a run silently lose a line, count one twice, or delete output that cannot be made again. It either
+// rejects the run and names a remedy, or states the consequence before anything has changed.
+//
+// An aggregate over bounded input runs as two roles. The first computes partial sums, and a generated second one, its
+// "total", adds them up. Messages use the name that the user has declared in the file.
+package rerun
 
 import (
 	"cmp"
@@ -9,6 +23,7 @@ import (
 	"slices"
 
 	"weir/internal/connector"
+	"weir/internal/plan"
 )
 
 // A Request holds the flags that affect a Verdict.
@@ -86,7 +101,7 @@ func Decide(f Facts) Verdict {
 	if f.Old.Roles != nil {
 		edits = Compare(f.Old, f.Progress, f.New)
 	}
-	edits = edits.CheckFraming(f.Old, func(role string) string { return cmp.Or(f.Framings[role], f.New.Roles[role].Records) })
+	edits = edits.checkFraming(f.Old, func(role string) string { return cmp.Or(f.Framings[role], f.New.Roles[role].Records) })
 	v := Verdict{Refusal: edits.Refusal, Notes: edits.Notes, Basis: edits.Basis}
 	if f.Directory != nil {
 		f.Directory.applyRules(&v, edits.BeginFiles)
@@ -120,7 +135,7 @@ func (f Facts) diff() *planDiff { return newPlanDiff(f.Old, f.Progress, f.New) }
 func (f Facts) ProgressOwners(tap string) []string {
 	owners := []string{tap}
 	for _, name := range slices.Sorted(maps.Keys(f.Old.Roles)) {
-		if f.New.Roles[name].Kind != KindTap && inputsMayOverlap(f.Old.Roles[name].Inputs, f.New.Roles[tap].Inputs) {
+		if f.New.Roles[name].Kind != plan.KindTap && inputsMayOverlap(f.Old.Roles[name].Inputs, f.New.Roles[tap].Inputs) {
 			owners = append(owners, name)
 		}
 	}

@@ -1,14 +1,7 @@
-package plan
+package rerun
 
 // This file has the rules of Compare for taps and sinks. They reject an edit of the pipeline file after which input
 // would be processed twice, or existing output would be damaged.
-//
-// The rules work on a planDiff, which holds summaries (Fingerprints) of the plans before and after the edit. It also
-// lists the roles that have made progress, that is, may have read, stored or written a line. A role resumes if it is in
-// both plans and has made progress. The check methods return the reason for a rejection, or "" if the edit is safe.
-//
-// In the summary of a role, Records is its framing, and Writes says how a sink treats existing output. With
-// WriteOwnedFile, a sink appends to its file if the same role created it, and replaces the file otherwise.
 
 import (
 	"cmp"
@@ -18,6 +11,7 @@ import (
 	"strings"
 
 	"weir/internal/configkey"
+	"weir/internal/plan"
 	"weir/internal/step/window"
 	"weir/topology"
 )
@@ -32,13 +26,13 @@ const applyRemedy = "or weir apply that file, which may need --from-start"
 // CheckLocalFile returns an error if a tap or a sink cannot continue with the settings in this node's file. The
 // pipeline in the Raft log (logged) has only a fingerprint of those settings, so a node may be started with an edit
 // that nobody has applied to the cluster.
-func (p *Plan) CheckLocalFile(logged topology.Pipeline, name string) error {
+func CheckLocalFile(p *plan.Plan, logged topology.Pipeline, name string) error {
 	oldPlan, hasFingerprint := ParseFingerprint(logged.Basis) // Basis is the encoded fingerprint.
 	// KeyValues is nil if the file was built in Go, and so has no keys to compare.
-	if kind := p.Kind(name); !hasFingerprint || kind != oldPlan.Roles[name].Kind || kind != KindTap && kind != KindSink || p.file.KeyValues(name) == nil {
+	if kind := p.Kind(name); !hasFingerprint || kind != oldPlan.Roles[name].Kind || kind != plan.KindTap && kind != plan.KindSink || p.File().KeyValues(name) == nil {
 		return nil
 	}
-	localRole, newPlan := p.storedRole(name), oldPlan
+	localRole, newPlan := storedRole(p, p.File().Pipeline.Index(), name), oldPlan
 	localRole.From = oldPlan.Roles[name].From
 	newPlan.Roles = maps.Clone(oldPlan.Roles)
 	newPlan.Roles[name] = localRole
@@ -53,14 +47,15 @@ func (p *Plan) CheckLocalFile(logged topology.Pipeline, name string) error {
 
 // CheckLocalFileAtStart is CheckLocalFile for a node that is starting. It also rejects a tap whose stored position was
 // made with blocks of lines, if this node's file needs one record per line.
-func (p *Plan) CheckLocalFileAtStart(logged topology.Pipeline, name string) error {
-	r := p.role(name)
+func CheckLocalFileAtStart(p *plan.Plan, logged topology.Pipeline, name string) error {
+	r, t := p.File().Roles[name], p.Traits(name)
+	loggedRole, _ := logged.Role(name)
 	// AnyRecords would mean that the tap may use either lines or blocks.
-	if r.kind == KindTap && r.tapTraits.Resumes && r.Records == Lines && !r.AnyRecords && loggedRole(logged, name).Records == Blocks {
+	if p.Kind(name) == plan.KindTap && t.Tap.Resumes && r.Records == plan.Lines && !r.AnyRecords && loggedRole.Records == plan.Blocks {
 		return fmt.Errorf("in this node's file, role %s was started with records: block, and would now need lines: write records: block there, %s",
 			name, applyRemedy)
 	}
-	return p.CheckLocalFile(logged, name)
+	return CheckLocalFile(p, logged, name)
 }
 
 // checkRereads rejects a tap that would reread input which a role downstream has already counted or stored.
@@ -95,7 +90,7 @@ func (d *planDiff) checkFramingChange(tap string) string {
 	unbounded := oldRole.Feed != nil && !oldRole.Feed.Suspends && (oldRole.Feed.Kind == window.KindStream || oldRole.Feed.Kind == window.KindFollowed)
 	// Pending lists the roles that may have unfinished input.
 	stoppedMidInput := unbounded && len(oldRole.Inputs) > 0 && d.resumes(tap) && slices.Contains(d.progress.Pending, tap)
-	if !stoppedMidInput || newRole.Kind != KindTap || oldRole.Records == newRole.Records || newRole.AnyRecords {
+	if !stoppedMidInput || newRole.Kind != plan.KindTap || oldRole.Records == newRole.Records || newRole.AnyRecords {
 		return ""
 	}
 	return fmt.Sprintf("role %s would have records: %s instead of %s, and read its input again: write records: %[3]s there",

@@ -1,4 +1,4 @@
-package plan
+package rerun
 
 // The response cache of long-running nodes has no catalog of role versions. This file derives what their users must know
 // from the plans alone.
@@ -10,6 +10,7 @@ import (
 	"strings"
 
 	"weir/internal/connector"
+	"weir/internal/plan"
 )
 
 // requestKeys lists the keys of a role that are part of its responses' cache keys.
@@ -34,11 +35,11 @@ func (f Facts) responsesFromEdits() (responses StoredResponses) {
 
 // UntrackedFilesWarning returns a warning if long-running nodes would not notice an edit of files on which a role's stored
 // responses may depend, and otherwise "".
-func (p *Plan) UntrackedFilesWarning(name string) string {
-	if p.file.Roles[name].Remember == nil {
+func UntrackedFilesWarning(p *plan.Plan, name string) string {
+	if p.File().Roles[name].Remember == nil {
 		return ""
 	}
-	files := p.file.UntrackedFiles(name)
+	files := p.File().UntrackedFiles(name)
 	if len(files) == 0 {
 		return ""
 	}

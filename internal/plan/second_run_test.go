@@ -66,3 +66,20 @@ func TestCheckSchedule(t *testing.T) {
 		}
 	}
 }
+
+func TestAllPathsPassThrough(t *testing.T) {
+	p := planOfGraph(t, "stdin -> step -> sum -> out; step -> each -> archive")
+	for _, tt := range []struct {
+		roles []string
+		want  bool
+	}{
+		{nil, false},
+		{[]string{"each"}, false},
+		{[]string{"step"}, true},
+		{[]string{"each", "out"}, true},
+	} {
+		if got := p.AllPathsPassThrough(tt.roles); got != tt.want {
+			t.Errorf("%q: got %t, want %t", tt.roles, got, tt.want)
+		}
+	}
+}

@@ -1,11 +1,7 @@
-package plan
+package rerun
 
-// Compare decides whether a pipeline can resume after an edit of its file. This file has its rules for roles with
-// state, which reject an edit that would lose stored state or make a result wrong. Each check method returns the
-// rejection message, or "" to accept the edit.
-//
-// An aggregate over bounded input runs as two roles. The first computes partial sums, and a generated second role, its
-// "total", adds them up. Messages use a role's declared name, which is the name that the user wrote in the file.
+// This file has the rules of Compare for roles with state. They reject an edit that would lose stored state or make a
+// result wrong.
 
 import (
 	"fmt"
@@ -15,6 +11,7 @@ import (
 
 	"weir/internal/configkey"
 	"weir/internal/pipefile"
+	"weir/internal/plan"
 )
 
 // holdsState reports whether a role of the old plan has state on which later results depend.
@@ -66,7 +63,7 @@ func (d *planDiff) checkStateLoss(name string) string {
 		return fmt.Sprintf("role %s was removed before the end of its input, and may have lines that it has not passed on yet: put it back", declared)
 	case !d.inBothPlans(declared):
 		return fmt.Sprintf("role %s was removed, and the lines that it has not emitted yet would be lost: put it back", declared)
-	case oldRole.Kind == KindOperator: // a stateful step; here, a window over unbounded input
+	case oldRole.Kind == plan.KindOperator: // a stateful step; here, a window over unbounded input
 		return fmt.Sprintf("role %s no longer aggregates an unbounded input, and its open windows would be lost: undo that edit", declared)
 	case d.checkPartialUpsert(declared) != "": // Running the earlier file to its end would not help.
 		return d.checkPartialUpsert(declared)

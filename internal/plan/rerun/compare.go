@@ -1,7 +1,4 @@
-package plan
-
-// This file decides whether a pipeline can continue from its stored progress after the user has edited its file. It
-// compares two fingerprints, which are stored summaries of the plans before and after the edit, and performs no I/O.
+package rerun
 
 import (
 	"cmp"
@@ -12,6 +9,7 @@ import (
 
 	"weir/internal/configkey"
 	"weir/internal/pipefile"
+	"weir/internal/plan"
 )
 
 // Progress describes how far the roles of the stored plan got.
@@ -23,7 +21,7 @@ type Progress struct {
 
 	// StoppedCleanly is true if all records in flight stem from Ctrl-C, and none from a kill or a failure.
 	StoppedCleanly bool
-	// Insertable lists the roles of the new plan that satisfy Plan.IsInsertable.
+	// Insertable has the InsertableSteps of the new plan.
 	Insertable []string
 }
 
@@ -137,16 +135,16 @@ func reachable(from string, next func(string) []string, stop func(string) bool) 
 
 func (d *planDiff) successors(name string) []string { return d.successorsOf[name] }
 
-// upstream returns the roles upstream of a role in the new plan, sorted. The search ends at roles that satisfy stop.
-func (d *planDiff) upstream(name string, stop func(string) bool) []string {
-	return reachable(name, func(role string) []string { return d.newPlan.Roles[role].From }, stop)
+// upstream returns the roles upstream of a role, sorted. The search ends at roles that satisfy stop.
+func (f Fingerprint) upstream(name string, stop func(string) bool) []string {
+	return reachable(name, func(role string) []string { return f.Roles[role].From }, stop)
 }
 
 // resumingTap returns a tap that is upstream of the named role and will not reread its earlier input, or "" if there is
 // none. Only a tap that stores a position can resume. The fingerprint of such a tap lists its files or topics in Inputs,
 // which is empty for any other role.
 func (d *planDiff) resumingTap(name string) string {
-	for _, tap := range d.upstream(name, neverStop) {
+	for _, tap := range d.newPlan.upstream(name, neverStop) {
 		if d.resumes(tap) && len(d.newPlan.Roles[tap].Inputs) > 0 {
 			return tap
 		}
@@ -156,8 +154,8 @@ func (d *planDiff) resumingTap(name string) string {
 
 // newlyConnectedTap returns a resuming tap whose lines reach a role only in the new plan, or "" if there is none.
 func (d *planDiff) newlyConnectedTap(name string) string {
-	oldUpstream := reachable(name, func(role string) []string { return d.oldPlan.Roles[role].From }, neverStop)
-	for _, tap := range d.upstream(name, neverStop) {
+	oldUpstream := d.oldPlan.upstream(name, neverStop)
+	for _, tap := range d.newPlan.upstream(name, neverStop) {
 		if d.resumes(tap) && len(d.newPlan.Roles[tap].Inputs) > 0 && !slices.Contains(oldUpstream, tap) {
 			return tap
 		}
@@ -167,9 +165,9 @@ func (d *planDiff) newlyConnectedTap(name string) string {
 
 // getsEntireInput reports whether every tap upstream of a role is known to read its input from the start.
 func (d *planDiff) getsEntireInput(name string) bool {
-	return !slices.ContainsFunc(d.upstream(name, neverStop), func(role string) bool {
+	return !slices.ContainsFunc(d.newPlan.upstream(name, neverStop), func(role string) bool {
 		r := d.newPlan.Roles[role]
-		return r.Kind == KindTap && (d.resumes(role) || len(r.Inputs) == 0)
+		return r.Kind == plan.KindTap && (d.resumes(role) || len(r.Inputs) == 0)
 	})
 }
 
@@ -179,7 +177,7 @@ func neverStop(string) bool { return false }
 // roles in the plan: the first computes partial results, and a generated one of KindTotal adds them up. declaredName
 // maps the second to the first.
 func (f Fingerprint) declaredName(name string) string {
-	if f.Roles[name].Kind == KindTotal {
+	if f.Roles[name].Kind == plan.KindTotal {
 		return strings.TrimSuffix(name, pipefile.TotalSuffix)
 	}
 	return name
@@ -205,6 +203,7 @@ func (d *planDiff) editNotice(name string) string {
 	newRole, displayName, tap := d.newPlan.Roles[name], d.newPlan.declaredName(name), d.resumingTap(name)
 	// Keeps is the kind of state that a role retains between runs. A role that was stateless ("") counts as new.
 	isNew := !d.inBothPlans(name) || d.oldPlan.Roles[name].Keeps == "" && newRole.Keeps != ""
+	edited := cmp.Or(d.changedKey(name, configkey.ChangesResults, configkey.InvalidatesState), d.changedScript(name))
 	switch {
 	case d.resumes(name) && d.changedKey(name, configkey.ChangesStartPosition) != "":
 		return fmt.Sprintf("warning: role %s has a position, so its new %s has no effect; %s",
@@ -217,15 +216,12 @@ func (d *planDiff) editNotice(name string) string {
 		return fmt.Sprintf("warning: role %s starts with empty state, while role %s resumes from its checkpoint; %s", displayName, tap, reprocessHint)
 	case newRole.Keeps != "" && d.newlyConnectedTap(name) != "":
 		return fmt.Sprintf("warning: role %s lacks the lines that role %s has read so far; %s", displayName, d.newlyConnectedTap(name), reprocessHint)
-	case newRole.Kind == KindTotal:
+	case newRole.Kind == plan.KindTotal:
 		return "" // The first role of its aggregate has the same settings, and gets the notice.
-	case newRole.Kind == KindSink && (isNew || newRole.Output != d.oldPlan.Roles[name].Output):
+	case newRole.Kind == plan.KindSink && (isNew || newRole.Output != d.oldPlan.Roles[name].Output):
 		return fmt.Sprintf("role %s gets only the results of new input; %s", name, reprocessHint)
-	case !isNew && d.changedKey(name, configkey.ChangesResults, configkey.InvalidatesState) != "":
-		return fmt.Sprintf("the new %s of role %s applies only to new input; %s",
-			d.changedKey(name, configkey.ChangesResults, configkey.InvalidatesState), name, reprocessHint)
-	case !isNew && d.changedScript(name) != "":
-		return fmt.Sprintf("the new %s of role %s applies only to new input; %s", d.changedScript(name), name, reprocessHint)
+	case !isNew && edited != "":
+		return fmt.Sprintf("the new %s of role %s applies only to new input; %s", edited, name, reprocessHint)
 	}
 	return ""
 }

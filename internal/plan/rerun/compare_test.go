@@ -1,4 +1,4 @@
-package plan
+package rerun
 
 import (
 	"maps"
@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"weir/internal/pipefile"
+	"weir/internal/plan"
 	"weir/internal/tier"
 )
 
@@ -76,13 +77,13 @@ func (o runOutcome) progress(f Fingerprint) Progress {
 }
 
 // fingerprintOf returns the fingerprint of a pipeline file, after a round trip through its stored form.
-func fingerprintOf(t *testing.T, path, text string, runMode RunMode) Fingerprint {
+func fingerprintOf(t *testing.T, path, text string, runMode plan.RunMode) Fingerprint {
 	t.Helper()
-	f, err := pipefile.Parse(path, []byte(text), nil, Resolve)
+	f, err := pipefile.Parse(path, []byte(text), nil, plan.Resolve)
 	if err != nil {
 		t.Fatalf("%v in\n%s", err, text)
 	}
-	b, ok := ParseFingerprint(New(f, runMode).Fingerprint().Encode())
+	b, ok := ParseFingerprint(FingerprintOf(plan.New(f, runMode)).Encode())
 	if !ok {
 		t.Fatal("the basis cannot be read back")
 	}
@@ -190,7 +191,7 @@ func TestCompare(t *testing.T) {
 		{"another table", postgresPipeline, finished, []string{"orders", "users", "[id]", "[at]"}, "", ""},
 		{"another host under another name", postgresPipeline, finished, append(renameTap, "@db", "@other"), "", ""},
 	} {
-		for _, runMode := range []RunMode{{Place: SingleNode, DataDir: true}, {Place: LocalProcesses, DataDir: true}, {}} {
+		for _, runMode := range []plan.RunMode{{Place: plan.SingleNode, DataDir: true}, {Place: plan.LocalProcesses, DataDir: true}, {}} {
 			oldPlan := fingerprintOf(t, "/here/p.yaml", c.file, runMode)
 			newPlan := fingerprintOf(t, "/moved/p.yaml", applyEdits(t, c.file, c.edit...), runMode)
 			v := Compare(oldPlan, c.ended.progress(oldPlan), newPlan)
@@ -287,7 +288,7 @@ roles:
 			"role in would have records: line instead of block, and read its input again: write records: block there",
 		},
 	} {
-		for _, runMode := range []RunMode{{Place: SingleNode, DataDir: true}, {Place: LocalProcesses, DataDir: true}, {DataDir: true}} {
+		for _, runMode := range []plan.RunMode{{Place: plan.SingleNode, DataDir: true}, {Place: plan.LocalProcesses, DataDir: true}, {DataDir: true}} {
 			oldPlan := fingerprintOf(t, "p.yaml", c.file, runMode)
 			newPlan := fingerprintOf(t, "p.yaml", applyEdits(t, c.file, c.edit...), runMode)
 			if got, want := Compare(oldPlan, c.ended.progress(oldPlan), newPlan).Refusal, c.rejection+", or start over with --from-start"; got != want {
@@ -299,7 +300,7 @@ roles:
 
 // The test uses local processes, because weir run has a single node for each role, so these edits have no effect there.
 func TestCompareRejectsMovedState(t *testing.T) {
-	runMode := RunMode{Place: LocalProcesses, DataDir: true}
+	runMode := plan.RunMode{Place: plan.LocalProcesses, DataDir: true}
 	withKeys := func(keys string) Fingerprint {
 		return fingerprintOf(t, "p.yaml", applyEdits(t, upsertPipeline, "{n: count}}", "{n: count}}"+keys), runMode)
 	}
@@ -318,7 +319,7 @@ func TestCompareRejectsMovedState(t *testing.T) {
 
 // A tap loses its position when it is removed, so adding it back would read its input twice.
 func TestCompareRemembersRemovedTaps(t *testing.T) {
-	runMode := RunMode{Place: SingleNode, DataDir: true}
+	runMode := plan.RunMode{Place: plan.SingleNode, DataDir: true}
 	both := fingerprintOf(t, "p.yaml", applyEdits(t, copyPipeline, "graph: ", "graph: more -> out; ", "roles:", "roles:\n  more: {tap: {file: more.txt}}"), runMode)
 	stored := both
 	for range 2 {
@@ -337,7 +338,7 @@ func TestCompareRemembersRemovedTaps(t *testing.T) {
 
 // A dedupe that was added later lacks the keys of earlier lines, so it does not protect against rereading them.
 func TestCompareRemembersLateDedupe(t *testing.T) {
-	runMode := RunMode{Place: SingleNode, DataDir: true}
+	runMode := plan.RunMode{Place: plan.SingleNode, DataDir: true}
 	deduping := applyEdits(t, copyPipeline, "-> out", "-> once -> out", "roles:", "roles:\n  once: {dedupe: {key: .id}}")
 	first := fingerprintOf(t, "p.yaml", copyPipeline, runMode)
 	stored := Compare(first, finished.progress(first), fingerprintOf(t, "p.yaml", deduping, runMode)).Basis
@@ -349,7 +350,7 @@ func TestCompareRemembersLateDedupe(t *testing.T) {
 
 // A sink appends only to a file that the same role created, even if that was several edits ago.
 func TestCompareRemembersFiles(t *testing.T) {
-	runMode := RunMode{Place: SingleNode, DataDir: true}
+	runMode := plan.RunMode{Place: plan.SingleNode, DataDir: true}
 	first := fingerprintOf(t, "p.yaml", copyPipeline, runMode)
 	stored := Compare(first, finished.progress(first), fingerprintOf(t, "p.yaml", applyEdits(t, copyPipeline, "out.jsonl", "other.jsonl"), runMode)).Basis
 	if v := Compare(stored, finished.progress(stored), first); v.Refusal != "" || len(v.Basis.LeftFiles) != 1 {
@@ -364,34 +365,34 @@ func TestCompareRemembersFiles(t *testing.T) {
 func TestFingerprintContainsNoSecrets(t *testing.T) {
 	t.Setenv("TOKEN", "hunter2")
 	text := applyEdits(t, postgresPipeline, "ann:one", "ann:${TOKEN}", "{file: out.jsonl}", "{http: 'http://hooks/${TOKEN}'}")
-	run := fingerprintOf(t, "p.yaml", text, RunMode{Place: SingleNode}).Encode()
-	longRunning := fingerprintOf(t, "p.yaml", text, RunMode{}).Encode()
+	run := fingerprintOf(t, "p.yaml", text, plan.RunMode{Place: plan.SingleNode}).Encode()
+	longRunning := fingerprintOf(t, "p.yaml", text, plan.RunMode{}).Encode()
 	if strings.Contains(run+longRunning, "hunter2") {
 		t.Errorf("the value of a variable is in %s or %s", run, longRunning)
 	}
 	t.Setenv("TOKEN", "other")
-	if other := fingerprintOf(t, "p.yaml", text, RunMode{}).Encode(); other != longRunning {
+	if other := fingerprintOf(t, "p.yaml", text, plan.RunMode{}).Encode(); other != longRunning {
 		t.Errorf("on standing nodes, the basis depends on a variable:\n%s\n%s", longRunning, other)
 	}
 }
 
 func TestCheckLocalFileRejectsUnappliedEdits(t *testing.T) {
-	planOf := func(text string) *Plan {
-		f, err := pipefile.Parse("p.yaml", []byte(text), nil, Resolve)
+	planOf := func(text string) *plan.Plan {
+		f, err := pipefile.Parse("p.yaml", []byte(text), nil, plan.Resolve)
 		if err != nil {
 			t.Fatal(err)
 		}
-		return New(f, RunMode{DataDir: true})
+		return plan.New(f, plan.RunMode{DataDir: true})
 	}
 	logged := planOf(postgresPipeline).Pipeline()
-	logged.Basis = planOf(postgresPipeline).Fingerprint().Encode()
+	logged.Basis = FingerprintOf(planOf(postgresPipeline)).Encode()
 	for _, c := range []struct{ role, old, new, want string }{
 		{"in", "ann:one", "ann:two", ""},
 		{"in", "[id]", "[at]", "role in has a different tap.postgres.cursor"},
 		{"out", "[id]", "[at]", ""},
 		{"out", "out.jsonl", "out.jsonl, csv: true", "role out has a different sink.csv"},
 	} {
-		err := planOf(applyEdits(t, postgresPipeline, c.old, c.new)).CheckLocalFile(logged, c.role)
+		err := CheckLocalFile(planOf(applyEdits(t, postgresPipeline, c.old, c.new)), logged, c.role)
 		if (err == nil) != (c.want == "") || err != nil && !strings.Contains(err.Error(), c.want) {
 			t.Errorf("role %s with %s: got %v, want %q", c.role, c.new, err, c.want)
 		}
@@ -410,4 +411,34 @@ func FuzzBasis(f *testing.F) {
 			t.Errorf("the refusal %q has no remedy", v.Refusal)
 		}
 	})
+}
+
+func TestCheckFramingReportsBrokenOrder(t *testing.T) {
+	noRejoin := applyEdits(t, routePipeline, "rest.jsonl}", "rest.jsonl}, order: source", "bad -> out", "bad -> a -> out", "roles:", "roles:\n  a: {jq: .a}")
+	withRejoin := applyEdits(t, noRejoin, "-> out", "-> rest", "  out:", "#")
+	for _, tc := range []struct{ oldFile, newFile, framing, want string }{
+		{withRejoin, withRejoin, plan.Lines, ""},
+		{noRejoin, withRejoin, plan.Lines, ""},
+		{noRejoin, noRejoin, plan.Blocks, ""},
+		{"", withRejoin, plan.Blocks, "warning"},
+		{withRejoin, withRejoin, plan.Blocks, "warning"},
+		{noRejoin, withRejoin, plan.Blocks, "refusal"},
+		{"", applyEdits(t, withRejoin, "in.jsonl}", "in.jsonl}, records: line"), plan.Blocks, ""},
+	} {
+		var oldPlan Fingerprint
+		if tc.oldFile != "" {
+			oldPlan = fingerprintOf(t, "p.yaml", tc.oldFile, plan.RunMode{})
+		}
+		v := CompareResult{Basis: fingerprintOf(t, "p.yaml", tc.newFile, plan.RunMode{})}.checkFraming(oldPlan, func(string) string { return tc.framing })
+		got := ""
+		switch {
+		case v.Refusal != "":
+			got = "refusal"
+		case len(v.Notes) > 0:
+			got = "warning"
+		}
+		if got != tc.want {
+			t.Errorf("from %q to %q with %s: got %q, want %q", tc.oldFile, tc.newFile, tc.framing, got, tc.want)
+		}
+	}
 }
