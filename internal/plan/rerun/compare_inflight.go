@@ -135,3 +135,24 @@ func (d *planDiff) idChangingEdit(name, dest string) string {
 	}
 	return ""
 }
+
+// checkChangedCalls rejects an edit that may change the unacked lines for which a role with side effects has made calls.
+// Its output journal would take them for new lines.
+func (f Facts) checkChangedCalls() string {
+	d := f.diff()
+	hasState := func(name string) bool { return f.New.Roles[name].Keeps != "" } // Such a role resends its stored output.
+	for _, dest := range d.names {
+		hasUnackedCalls := f.New.Roles[dest].NonIdempotent && slices.Contains(f.Progress.InFlight, dest)
+		if !hasUnackedCalls || f.AllowDuplicates {
+			continue
+		}
+		for _, name := range f.New.upstream(dest, hasState) {
+			if edit := cmp.Or(d.changedKey(name, configkey.ChangesResults), d.changedScript(name)); edit != "" {
+				return fmt.Sprintf("role %s has a different %s while records are in flight, which may repeat calls of role %s, "+
+					"which has idempotent: false: finish the run before this edit, or confirm with --allow-duplicates",
+					f.New.declaredName(name), edit, dest)
+			}
+		}
+	}
+	return ""
+}

@@ -110,7 +110,7 @@ func Decide(f Facts) Verdict {
 		return Verdict{Action: Reject, Refusal: withCaveats(v.Refusal, f.StartOverCaveats())}
 	}
 	rejection, warnings := f.checkReplacedFiles()
-	if rejection != "" {
+	if rejection = cmp.Or(rejection, f.checkChangedCalls()); rejection != "" {
 		return Verdict{Action: Reject, Refusal: rejection}
 	}
 	v.Notes, v.suggestsStartOver = append(v.Notes, warnings...), f.IsPreview && len(edits.Notes)+len(warnings) > 0

@@ -19,7 +19,7 @@ import (
 //
 //   - idHash covers everything that record IDs are derived from.
 //   - totalsHash covers the aggregates that emit at the end of their input. It is "" if there are none.
-//   - upstreamHashes has, for each sink and each role with state, a hash of everything that produces its records.
+//   - upstreamHashes has, for each sink and each role with state or side effects, a hash of everything that produces its records.
 func ResumeHashes(p *plan.Plan) (idHash, totalsHash string, upstreamHashes map[string]string) {
 	idInputs, totals := []any{p.File().Pipeline.Graph.String()}, []any{}
 	upstreamHashes = make(map[string]string)
@@ -32,7 +32,7 @@ func ResumeHashes(p *plan.Plan) (idHash, totalsHash string, upstreamHashes map[s
 		if p.Kind(name) == plan.KindTotal && r.Every == 0 { // a total that emits only at the end of its input
 			totals = append(totals, name, r.Step)
 		}
-		if p.Kind(name) == plan.KindSink || p.Kind(name).HasState() {
+		if p.Kind(name) == plan.KindSink || p.Kind(name).HasState() || r.NonIdempotent() {
 			upstreamHashes[name] = upstreamHash(p, name)
 		}
 	}
