@@ -27,7 +27,7 @@ import (
 //  1. Check, without changing anything, that the nodes are able to reset their taps and sinks, and get the verdict.
 //  2. Emit the open windows whose input cannot be read again. Then remove the pipeline, abandoning its records in flight.
 //  3. Have the nodes discard the output files and read offsets of those taps and sinks.
-//  4. Drop the dead letters, if the input that caused them will be read again.
+//  4. Drop the dead letters whose input will be read again.
 func resetPipeline(cmd *cobra.Command, addr string, f *pipefile.File, request rerun.Request) error {
 	ctx, name, p := cmd.Context(), f.Pipeline.Name, plan.New(f, plan.RunMode{})
 	report := func(msg string) { fmt.Fprintln(cmd.ErrOrStderr(), "weir:", terminal.Sanitize(msg)) }
@@ -62,12 +62,18 @@ func resetPipeline(cmd *cobra.Command, addr string, f *pipefile.File, request re
 		return err
 	}
 	var dropped api.Dropped
+	var kept api.Letters
 	// Steps 3 and 4. Dead letters are retained if some input cannot be read again, since they may be its only copy.
-	keepLetters := rerun.RetainsDeadLetters(p) || len(verdict.KeepOutput) > 0
+	keepLetters := verdict.KeepsAllDeadLetters(p)
 	resetResp, err := postReset(ctx, nodeAddr, p, resetBody{Keep: verdict.KeepOutput})
 	if err == nil && !keepLetters {
-		// api.Pick is a filter for dead letters. This one selects all those of the pipeline.
-		err = api.Do(ctx, nodeAddr, "DELETE /v1/dead"+encodeFilterQuery(api.Pick{Name: name}), nil, &dropped)
+		all, newer := encodeFilterQuery(api.Pick{Name: name}), ""
+		if verdict.LettersKeptMS != 0 {
+			newer = fmt.Sprint("&kept_until_ms=", verdict.LettersKeptMS)
+		}
+		if err = api.Do(ctx, nodeAddr, "DELETE /v1/dead"+all+newer, nil, &dropped); err == nil && newer != "" {
+			err = api.Do(ctx, nodeAddr, "GET /v1/dead"+all, nil, &kept)
+		}
 		// The cluster knows the name of a removed pipeline only from its dead letters, so a 404 means that there are none.
 		if httpStatusOf(err) == http.StatusNotFound {
 			err = nil
@@ -80,8 +86,8 @@ func resetPipeline(cmd *cobra.Command, addr string, f *pipefile.File, request re
 	if err != nil {
 		return fmt.Errorf("%w; pipeline %s was removed: when that is fixed, apply it with --from-start again", err, name)
 	}
-	if dropped.Letters > 0 || keepLetters {
-		report(rerun.DeadLetterNotice(dropped.Letters, keepLetters))
+	if dropped.Letters+len(kept.Letters) > 0 || keepLetters {
+		report(rerun.DeadLetterNotice(dropped.Letters, len(kept.Letters)+kept.More, keepLetters))
 	}
 	// The nodes in dropped.Silent did not respond, so they may still have dead letters.
 	warnUnresponsiveNodes(cmd.ErrOrStderr(), dropped.Silent, "dead letters stored there were not dropped, and must not be replayed")
@@ -116,6 +122,7 @@ func decideReset(ctx context.Context, nodeAddr string, p *plan.Plan, request rer
 	}
 	return rerun.Verdict{
 		Action: rerun.StartOver, Notes: response.Said, KeepOutput: response.Keep, Flush: response.Flush, MustFlush: response.MustFlush,
+		LettersKeptMS: response.KeptUntilMS,
 	}, nil
 }
 
@@ -132,7 +139,8 @@ type (
 	}
 	resetResponse struct {
 		Said, Keep, Flush []string
-		MustFlush         bool `json:"must_flush"`
+		MustFlush         bool  `json:"must_flush"`
+		KeptUntilMS       int64 `json:"kept_until_ms"`
 		Refused           string
 	}
 )

@@ -7,6 +7,7 @@ package admin
 import (
 	"cmp"
 	"context"
+	"math"
 	"slices"
 	"time"
 
@@ -61,6 +62,8 @@ type forgotten struct {
 
 	Flush     []string `json:"flush,omitempty" doc:"with basis: the roles that must first emit what they hold"`
 	MustFlush bool     `json:"must_flush,omitempty" doc:"with basis: the pipeline must not start over if they cannot"`
+
+	KeptUntilMS int64 `json:"kept_until_ms,omitempty" doc:"with basis: the dead letters up to this time must be kept"`
 }
 
 // resetRoles makes the nodes that serve the given taps and sinks delete their files and offsets. It goes through those
@@ -111,10 +114,13 @@ func (a *Admin) decideReset(ctx context.Context, s *consensus.State, in *forgetR
 	if facts.Inspections, silent = a.inspectRoles(ctx, s, facts); len(silent) > 0 {
 		return forgotten{}, api.Conflict.Errorf("node %s cannot check what --from-start would lose: upgrade it if it runs an older release, and try again", silent[0])
 	}
+	if facts.Old.Roles == nil { // Without a stored fingerprint, any dead letter may be one that was kept.
+		facts.Old.LettersKeptMS = math.MaxInt64
+	}
 	verdict := rerun.Decide(facts)
 	return forgotten{
 		Said: append([]string{}, verdict.Notes...), Refused: verdict.Refusal, Keep: verdict.KeepOutput,
-		Flush: verdict.Flush, MustFlush: verdict.MustFlush,
+		Flush: verdict.Flush, MustFlush: verdict.MustFlush, KeptUntilMS: verdict.LettersKeptMS,
 	}, nil
 }
 

@@ -129,7 +129,7 @@ func (a *Admin) Apply(ctx context.Context, r api.Revision) (api.Plan, error) {
 	s := a.cfg.Consensus.State()
 	old, _ := s.Pipeline(r.Pipeline.Name)
 	r.Pipeline, _ = capShardCounts(s, r.Pipeline)
-	r.Pipeline.Basis = basisToStore(s, old, r.Pipeline)
+	r.Pipeline.Basis = a.basisToStore(ctx, s, old, r.Pipeline)
 	// Nothing needs to be proposed if both the pipeline and its fingerprint (Basis) are unchanged.
 	if old.Version == r.Version && plan.Version == plan.Next && (r.Pipeline.Basis == "" || r.Pipeline.Basis == old.Basis) {
 		return plan, nil

@@ -3,10 +3,12 @@ package admin
 import (
 	"context"
 	"slices"
+	"time"
 
 	"weir/consensus"
 	"weir/internal/plan"
 	"weir/internal/plan/rerun"
+	"weir/node/api"
 	"weir/topology"
 )
 
@@ -54,11 +56,23 @@ func (a *Admin) decideEdit(ctx context.Context, s *consensus.State, old consensu
 }
 
 // basisToStore returns the encoded fingerprint that goes into the Raft log with p, or "" if p has none.
-func basisToStore(s *consensus.State, old consensus.Pipeline, p topology.Pipeline) string {
-	if basis := rerun.Decide(editFacts(s, old, p)).Basis; basis.Roles != nil {
-		return basis.Encode()
+func (a *Admin) basisToStore(ctx context.Context, s *consensus.State, old consensus.Pipeline, p topology.Pipeline) string {
+	facts := editFacts(s, old, p)
+	basis := rerun.Decide(facts).Basis
+	if basis.Roles == nil {
+		return ""
 	}
-	return ""
+	basis.LettersKeptMS = facts.Old.LettersKeptMS
+	if facts.Old.Roles == nil { // The pipeline starts a new read history.
+		list, _ := a.cfg.Letters.List(ctx, api.Pick{Name: p.Name, Limit: 1}) // A new name is an error only without dead letters.
+		if len(list.Letters) > 0 {
+			basis.LettersKeptMS = list.Letters[0].TimeMS
+		}
+		if len(list.Silent) > 0 {
+			basis.LettersKeptMS = max(basis.LettersKeptMS, time.Now().UnixMilli())
+		}
+	}
+	return basis.Encode()
 }
 
 // pipelineProgress derives from the replicated state which roles have handled input, and which of them have emitted

@@ -18,6 +18,8 @@ import (
 	"fmt"
 	"strings"
 	"unicode/utf8"
+
+	"weir/internal/record/brokermsg"
 )
 
 const (
@@ -77,9 +79,16 @@ type Filter struct {
 
 	BeforeMS int64 `json:"before_ms,omitempty"` // only those older than this Unix time in milliseconds; 0 means no limit
 	Parts    bool  `json:"parts,omitempty"`     // include the parts that merges have stored
+
+	// KeptUntilMS, unless it is 0, excludes the dead letters that may have existed at this Unix time in milliseconds. That
+	// covers all which have failed again in a replay, because they have got a new time.
+	KeptUntilMS int64 `json:"kept_until_ms,omitempty"`
 }
 
 func (f Filter) matches(l *Letter) bool {
+	if f.KeptUntilMS != 0 && (l.TimeMS <= f.KeptUntilMS || l.Header[brokermsg.HeaderDeadLetterID] != "") {
+		return false
+	}
 	return (f.Parts || !l.Part) && (f.Name == "" || f.Name == l.Pipeline || f.Name == l.Of()) && (f.BeforeMS == 0 || l.TimeMS < f.BeforeMS) &&
 		strings.HasPrefix(l.ID, f.Prefix) && strings.HasPrefix(l.Record, f.Record)
 }

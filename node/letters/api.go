@@ -31,14 +31,12 @@ const (
 	maxAmbiguousIDs = 4
 )
 
-// selectionParams holds the HTTP parameters that select dead letters.
+// selectionParams holds the HTTP parameters that select the dead letters to drop.
 type selectionParams struct {
-	api.Place          // the pipeline and role
-	IDs       []string `query:"id,explode" doc:"only dead letters whose ids have this prefix; may be repeated"`
+	api.Place
+	IDs         []string `query:"id,explode" doc:"only dead letters whose ids have this prefix; may be repeated"`
+	KeptUntilMS int64    `query:"kept_until_ms" minimum:"0" doc:"without id: keep those that may have existed at this time, in Unix milliseconds"`
 }
-
-// toFilter converts the parameters to an api.Pick, the filter that selects dead letters by ID, or by pipeline and role.
-func (s selectionParams) toFilter() api.Pick { return api.Pick{IDs: s.IDs, Name: s.Name()} }
 
 // Routes adds the dead-letter endpoints of the HTTP API to t, each with the permission that a client needs (RightRead or
 // RightAdmin). Any node can serve them: it forwards each request to the owners, which are the nodes that store the dead
@@ -57,7 +55,7 @@ func (ls *Letters) Routes(t *api.Table) {
 		return api.Reply(ls.Show(ctx, api.Pick{IDs: []string{in.ID}, Name: in.Name()}))
 	})
 	api.Add(t, api.RightAdmin, "DELETE /v1/dead", "Drop dead letters", func(ctx context.Context, in *selectionParams) (*api.Answer[api.Dropped], error) {
-		return api.Reply(ls.Drop(ctx, in.toFilter()))
+		return api.Reply(ls.dropNewer(ctx, api.Pick{IDs: in.IDs, Name: in.Name()}, in.KeptUntilMS))
 	})
 	api.AddStream(t, api.RightAdmin, "POST /v1/dead/replay", "Replay dead letters",
 		func(ctx context.Context, in *struct {
@@ -65,7 +63,7 @@ func (ls *Letters) Routes(t *api.Table) {
 			IDs      []string `query:"id,explode" doc:"only dead letters whose ids have this prefix; may be repeated"`
 			BeforeMS int64    `query:"before_ms" minimum:"0" doc:"without id: only dead letters that are older than this time, in Unix milliseconds"`
 		}, send func(...api.Replayed) error) error {
-			return ls.replayBefore(ctx, selectionParams{in.Place, in.IDs}.toFilter(), in.BeforeMS, send)
+			return ls.replayBefore(ctx, api.Pick{IDs: in.IDs, Name: in.Name()}, in.BeforeMS, send)
 		})
 }
 
@@ -144,6 +142,15 @@ func (ls *Letters) Show(ctx context.Context, p api.Pick) (api.Letter, error) {
 
 // Drop permanently deletes the dead letters that p selects.
 func (ls *Letters) Drop(ctx context.Context, p api.Pick) (out api.Dropped, err error) {
+	return ls.dropNewer(ctx, p, 0)
+}
+
+// dropNewer is Drop with dead.Filter.KeptUntilMS.
+func (ls *Letters) dropNewer(ctx context.Context, p api.Pick, keptUntilMS int64) (out api.Dropped, err error) {
+	call, filter := "dead/drop", dead.Filter{Name: p.Name, KeptUntilMS: keptUntilMS}
+	if keptUntilMS != 0 {
+		call = "dead/drop-newer" // Release 0.7.0 rejects this name. It would ignore the field, and drop all.
+	}
 	owners, unreachable, err := ls.findOwners(ctx, p)
 	if err != nil {
 		return out, err
@@ -151,7 +158,7 @@ func (ls *Letters) Drop(ctx context.Context, p api.Pick) (out api.Dropped, err e
 	out.Silent = unreachable
 	for _, owner := range slices.Sorted(maps.Keys(owners)) {
 		ctx, cancel := context.WithTimeout(ctx, requestTimeout)
-		d, err := peers.AskOne[api.Dropped](ctx, ls.Peers, owner, "dead/drop", letterSelector{dead.Filter{Name: p.Name}, owners[owner]})
+		d, err := peers.AskOne[api.Dropped](ctx, ls.Peers, owner, call, letterSelector{filter, owners[owner]})
 		cancel()
 		if err != nil {
 			ls.Log.Info("dead letters not dropped", "peer", owner, "err", err)

@@ -74,6 +74,8 @@ type Verdict struct {
 	// KeepOutput lists the sinks whose files StartOver must rename, because it may be unable to write them again. If there
 	// are any, the dead letters must be kept too.
 	KeepOutput []string
+	// LettersKeptMS is the time up to which StartOver must keep the dead letters in any case, or 0.
+	LettersKeptMS int64
 	// Flush lists the roles that must emit what they hold before StartOver deletes their state, because their input cannot
 	// be read again. If that fails and MustFlush is set, the pipeline must not start over.
 	Flush     []string

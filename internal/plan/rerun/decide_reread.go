@@ -34,7 +34,7 @@ func (f Facts) decideStartOver() Verdict {
 	}
 	return Verdict{
 		Action: StartOver, Notes: append(effects.losses, f.Responses.Notes()...), Basis: f.New, KeepOutput: effects.keepOutput,
-		Flush: effects.flush, MustFlush: len(effects.windows) > 0 && !f.AllowPartial,
+		Flush: effects.flush, MustFlush: len(effects.windows) > 0 && !f.AllowPartial, LettersKeptMS: f.Old.LettersKeptMS,
 	}
 }
 

@@ -62,9 +62,9 @@ func (r RoleResponses) notes() (notes []string) {
 		add("role %s: its body changed, so lines that are read again cost new calls if their request is different now", r.Role)
 	case r.Stale == 0:
 	case r.Keep && slices.Contains(r.Edits, pipefile.SettingBody):
-		add("role %s: --keep carries over %s, but those for which the new body builds another request no longer apply", r.Role, countResponses(r.Stale))
+		add("role %s: --keep carries over %s, but those for which the new body builds another request no longer apply", r.Role, plural(r.Stale, "stored response"))
 	case r.Keep:
-		add("role %s: --keep carries over %s, although %s changed", r.Role, countResponses(r.Stale), edits)
+		add("role %s: --keep carries over %s, although %s changed", r.Role, plural(r.Stale, "stored response"), edits)
 	case !r.Announced:
 		add("role %s: %s, because %s changed, so lines that are read again cost new calls; if the edit does not affect the responses, add --keep %[1]s",
 			r.Role, countStaleResponses(r.Stale), edits)
@@ -79,16 +79,16 @@ func (r RoleResponses) notes() (notes []string) {
 	return notes
 }
 
-func countResponses(n int) string {
+func plural(n int, noun string) string {
 	if n == 1 {
-		return "1 stored response"
+		return "1 " + noun
 	}
-	return fmt.Sprintf("%d stored responses", n)
+	return fmt.Sprintf("%d %ss", n, noun)
 }
 
 func countStaleResponses(n int) string {
 	if n == 1 {
-		return countResponses(n) + " no longer applies"
+		return plural(n, "stored response") + " no longer applies"
 	}
-	return countResponses(n) + " no longer apply"
+	return plural(n, "stored response") + " no longer apply"
 }

@@ -31,6 +31,9 @@ type Fingerprint struct {
 	Retired []RetiredTap `json:"retired,omitempty"`
 	// LeftFiles lists the abandoned files: those that a sink wrote before an edit pointed it at another file.
 	LeftFiles []AbandonedFile `json:"left_files,omitempty"`
+	// LettersKeptMS is the time of the newest dead letter that existed when a cluster created the pipeline. No read history
+	// covers the input of those, so a start over must keep them. A data directory has this time in weir-kept-letters.
+	LettersKeptMS int64 `json:"letters_kept_ms,omitempty"`
 }
 
 // A StoredRole is the part of a Fingerprint that describes one role.

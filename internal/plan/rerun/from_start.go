@@ -45,18 +45,20 @@ func IrreversibleOutputs(p *plan.Plan) (messages []string) {
 	return messages
 }
 
-// RetainsDeadLetters reports whether --from-start retains the dead letters, because some may be the only copy of a
-// line.
-func RetainsDeadLetters(p *plan.Plan) bool {
-	return slices.ContainsFunc(p.Roles(), p.HasUnrepeatableInput)
+// KeepsAllDeadLetters reports whether StartOver drops no dead letter of p, because any may be the only copy of a line.
+func (v Verdict) KeepsAllDeadLetters(p *plan.Plan) bool {
+	return len(v.KeepOutput) > 0 || slices.ContainsFunc(p.Roles(), p.HasUnrepeatableInput)
 }
 
-// DeadLetterNotice returns the message that reports what --from-start did with the count dead letters of earlier runs.
-func DeadLetterNotice(count int, retained bool) string {
-	if retained {
+// DeadLetterNotice returns the message that reports what --from-start did with the dead letters of earlier runs.
+func DeadLetterNotice(dropped, kept int, keepsAll bool) string {
+	switch {
+	case keepsAll:
 		return "the dead letters of earlier runs are kept, since a tap cannot reread its input: drop those whose lines you send again"
+	case kept > 0:
+		return fmt.Sprintf("kept %s whose input may be gone, and dropped %d whose lines are read again", plural(kept, "dead letter"), dropped)
 	}
-	return fmt.Sprintf("the dead letters of earlier runs are dropped, %d in all, since their lines are read again", count)
+	return fmt.Sprintf("the dead letters of earlier runs are dropped, %d in all, since their lines are read again", dropped)
 }
 
 // MultiFileSnapshotSinks returns the sinks whose output is a snapshot that consists of several files or objects. A

@@ -3,6 +3,7 @@ package datadir
 import (
 	"errors"
 	"io/fs"
+	"maps"
 	"os"
 	"path/filepath"
 	"slices"
@@ -15,7 +16,6 @@ import (
 	"weir/internal/connector/filetable"
 	"weir/internal/connector/kinds"
 	"weir/internal/failure/exitcode"
-	"weir/internal/record/brokermsg"
 	"weir/internal/state/cachestore"
 	"weir/internal/state/upsertcheck"
 	"weir/node/api"
@@ -163,14 +163,12 @@ func (d *Dir) resetDeadLetters(nodes []string, keepAll bool) (dropped, kept int,
 	}
 	defer store.Close()
 	letters, _ := store.All(dead.Filter{})
-	keptAt, newest := d.LettersKeptAt(), time.Now()
-	var obsolete []string
+	var obsolete map[string]int
+	if !keepAll {
+		obsolete, _ = store.IDs(dead.Filter{KeptUntilMS: max(d.LettersKeptAt().UnixMilli(), 0)})
+	}
+	newest := time.Now()
 	for _, l := range letters {
-		// A kept dead letter that has failed again in a replay has a new time.
-		mayBeOlder := l.TimeMS <= keptAt.UnixMilli() || l.Header[brokermsg.HeaderDeadLetterID] != ""
-		if isKept := keepAll || !keptAt.IsZero() && mayBeOlder; !isKept {
-			obsolete = append(obsolete, l.ID)
-		}
 		if l.TimeMS >= newest.UnixMilli() { // The clock of its node is ahead.
 			newest = time.UnixMilli(l.TimeMS + 1)
 		}
@@ -181,7 +179,7 @@ func (d *Dir) resetDeadLetters(nodes []string, keepAll bool) (dropped, kept int,
 	case keepAll:
 		err = atomicfile.Replace(marker, newest.AppendFormat(nil, time.RFC3339Nano), true)
 	case len(obsolete) > 0:
-		_, err = store.Drop(api.Pick{IDs: obsolete})
+		_, err = store.Drop(api.Pick{IDs: slices.Collect(maps.Keys(obsolete))})
 	}
 	return len(obsolete), len(letters) - len(obsolete), err
 }

@@ -15,7 +15,6 @@ import (
 	"weir/internal/failure/reasoncode"
 	"weir/internal/plan/rerun"
 	"weir/internal/run/datadir"
-	"weir/node/api"
 )
 
 // checkFromStart rejects the flags that conflict with --from-start.
@@ -113,7 +112,7 @@ func (s *Session) startOver(verdict rerun.Verdict) error {
 	if err := external.ResetFiles(ctx, verdict.KeepOutput, notify); err != nil {
 		return err
 	}
-	keepsAllLetters := rerun.RetainsDeadLetters(s.Plan) || len(verdict.KeepOutput) > 0
+	keepsAllLetters := verdict.KeepsAllDeadLetters(s.Plan)
 	result, err := s.Dir.FinishReset(keepsAllLetters)
 	if err != nil {
 		return err
@@ -124,11 +123,8 @@ func (s *Session) startOver(verdict rerun.Verdict) error {
 	if result.Nodes > 0 && slices.ContainsFunc(s.Plan.Roles(), s.Plan.ReceivesJobs) {
 		notify("jobs that were still waiting there are dropped")
 	}
-	if result.KeptLetters > 0 && !keepsAllLetters {
-		notify(fmt.Sprintf("kept %s whose input was missing at an earlier --from-start, and dropped %d whose lines are read again",
-			api.Plural(result.KeptLetters, "dead letter"), result.DroppedLetters))
-	} else if result.DroppedLetters+result.KeptLetters > 0 {
-		notify(rerun.DeadLetterNotice(result.DroppedLetters, keepsAllLetters))
+	if result.DroppedLetters+result.KeptLetters > 0 {
+		notify(rerun.DeadLetterNotice(result.DroppedLetters, result.KeptLetters, keepsAllLetters))
 	}
 	if len(result.Others) > 0 { // Others lists the files that weir does not know.
 		notify("these files in data directory " + s.DataDir + " were kept, since weir did not create them: " + connector.FormatNames(result.Others))
