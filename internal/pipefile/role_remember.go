@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"crypto/sha256"
 	"fmt"
+	"io"
 	"maps"
 	"net/http"
 	"os"
@@ -116,17 +117,24 @@ func (f *File) responseSettings(role string) (settings []responseSetting) {
 
 // fingerprint hashes the settings of a role and the given files.
 func (f *File) fingerprint(role string, files []string) responsecache.Decider {
-	sum := sha256.New()
+	sum, withoutBody := sha256.New(), sha256.New()
 	for _, s := range f.responseSettings(role) {
 		fmt.Fprint(sum, s.text)
+		if s.name != SettingBody {
+			fmt.Fprint(withoutBody, s.text)
+		}
 	}
 	versions := make(map[string]fileVersion)
 	for _, name := range files {
 		versions[name] = f.statFile(name) // taken before hashing, so that no concurrent edit goes unnoticed
 		digest, _ := f.hashFiles([]string{name})
-		fmt.Fprintf(sum, "file %q %s\n", name, digest)
+		fmt.Fprintf(io.MultiWriter(sum, withoutBody), "file %q %s\n", name, digest)
 	}
-	return responsecache.Decider{Digest: [16]byte(sum.Sum(nil)), Changed: func() string {
+	var family []byte
+	if f.Roles[role].Body != "" {
+		family = withoutBody.Sum(nil)[:16]
+	}
+	return responsecache.Decider{Digest: [16]byte(sum.Sum(nil)), Family: family, Changed: func() string {
 		for name, before := range versions {
 			if f.statFile(name) != before {
 				return name

@@ -22,11 +22,11 @@ func (env *nodeEnv) attachResponseCache(key Key, cfg Role) error {
 	// The handler opens its cache by calling open with a fingerprint, a hash of everything besides the input line that
 	// determines a response. env.Answers is the store of all response caches. Its method Memory returns the cache of one
 	// role, or nil if no node can store it.
-	open := func(fingerprint [16]byte, maxAge time.Duration) responsecache.Memory {
+	open := func(fingerprint responsecache.Decider, maxAge time.Duration) responsecache.Memory {
 		return env.Answers.Memory(key.Pipeline, key.Role, fingerprint, maxAge)
 	}
 	// Open a cache with dummy arguments, only to test whether some node can store one.
-	if env.Answers == nil || open([16]byte{}, 0) == nil {
+	if env.Answers == nil || open(responsecache.Decider{}, 0) == nil {
 		return errNoCacheNode
 	}
 	h.Remember(open)

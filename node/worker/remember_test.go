@@ -96,7 +96,7 @@ func runCachingHandler(t *testing.T, handler stream.Handler, err error, open res
 	return h
 }
 
-func (m *mapCache) open([16]byte, time.Duration) responsecache.Memory { return m }
+func (m *mapCache) open(responsecache.Decider, time.Duration) responsecache.Memory { return m }
 
 // handleAndSummarize handles a record, and returns its outputs or its error as text.
 func handleAndSummarize(t *testing.T, h *cachingHandler, r stream.Record) string {
@@ -319,7 +319,7 @@ func TestNoCallStartsWhileCacheIsUnreachable(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		memory := new(unreachableCache)
 		h := newCachingHandler(new(program), *fixedRemember(2), nil, nil)
-		h.Remember(func([16]byte, time.Duration) responsecache.Memory { return memory })
+		h.Remember(func(responsecache.Decider, time.Duration) responsecache.Memory { return memory })
 		var calls atomic.Int32
 		h.call = func(ctx context.Context, _ stream.Record, _ stream.Emitter) error {
 			calls.Add(1)
@@ -349,11 +349,11 @@ func rememberByScript(path string) (*Remember, responsecache.Opener, map[[16]byt
 		return responsecache.Decider{Digest: before, Changed: func() string { return map[bool]string{true: path}[read() != before] }}
 	}
 	memories := make(map[[16]byte]*mapCache)
-	open := func(digest [16]byte, _ time.Duration) responsecache.Memory {
-		if memories[digest] == nil {
-			memories[digest] = newMapCache()
+	open := func(d responsecache.Decider, _ time.Duration) responsecache.Memory {
+		if memories[d.Digest] == nil {
+			memories[d.Digest] = newMapCache()
 		}
-		return memories[digest]
+		return memories[d.Digest]
 	}
 	return &Remember{Calls: 1, Decide: decide}, open, memories
 }

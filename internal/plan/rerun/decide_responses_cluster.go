@@ -22,12 +22,17 @@ func (f Facts) responsesFromEdits() (responses StoredResponses) {
 	for _, name := range d.names {
 		oldRole, newRole := f.Old.Roles[name], f.New.Roles[name]
 		paths := slices.AppendSeq(slices.Collect(maps.Keys(oldRole.Keys)), maps.Keys(newRole.Keys))
+		bothHaveBody := oldRole.Keys["body"] != "" && newRole.Keys["body"] != ""
 		changesRequests := slices.ContainsFunc(paths, func(path string) bool {
 			key, _, _ := strings.Cut(path, ".")
-			return slices.Contains(requestKeys, key) && oldRole.Keys[path] != newRole.Keys[path]
+			return slices.Contains(requestKeys, key) && oldRole.Keys[path] != newRole.Keys[path] && (key != "body" || !bothHaveBody)
 		})
-		if oldRole.Remembers && newRole.Remembers && (changesRequests || d.changedScript(name) != "") {
+		switch {
+		case !oldRole.Remembers || !newRole.Remembers:
+		case changesRequests || d.changedScript(name) != "":
 			responses = append(responses, RoleResponses{Role: name, Uncounted: true})
+		case oldRole.Keys["body"] != newRole.Keys["body"]:
+			responses = append(responses, RoleResponses{Role: name, HasNewBody: true})
 		}
 	}
 	return responses

@@ -16,7 +16,7 @@ type roleCache struct {
 	service     *Service
 	route       func() storeLocation // returns the store's current location
 	role        string
-	fingerprint [digestBytes]byte // prefix of all cache keys
+	fingerprint responsecache.Decider // its Digest is the prefix of all cache keys
 	maxAge      time.Duration
 }
 
@@ -25,7 +25,7 @@ type roleCache struct {
 //
 // fingerprint is a digest of everything besides the line that determines a response. Responses expire after maxAge,
 // unless it is 0. The pipeline must exist in the cluster state.
-func (s *Service) Memory(pipeline, role string, fingerprint [16]byte, maxAge time.Duration) responsecache.Memory {
+func (s *Service) Memory(pipeline, role string, fingerprint responsecache.Decider, maxAge time.Duration) responsecache.Memory {
 	route := s.cacheRoute(pipeline)
 	if route == nil {
 		return nil
@@ -81,7 +81,11 @@ func (s *Service) sendDelete(ctx context.Context, pipeline string, m message) er
 }
 
 func (c *roleCache) newRequest(o opcode, key responsecache.Key) message {
-	return message{op: o, role: c.role, maxAge: c.maxAge, key: slices.Concat(c.fingerprint[:], key[:])}
+	m := message{op: o, role: c.role, maxAge: c.maxAge, key: slices.Concat(c.fingerprint.Digest[:], key[:])}
+	if o == opLookup {
+		m.value = c.fingerprint.Family
+	}
+	return m
 }
 
 // Recall looks up the response for key, and reports whether it was found. A miss locks the key until Store or Release.
@@ -117,7 +121,7 @@ func (c *roleCache) Store(ctx context.Context, key responsecache.Key, text []byt
 
 // Delete deletes the response for key, if there is one. It implements responsecache.Deleter.
 func (c *roleCache) Delete(ctx context.Context, key responsecache.Key) error {
-	_, err := c.service.sendWithRetry(ctx, c.route, message{op: opDeleteRole, key: slices.Concat(c.fingerprint[:], key[:])})
+	_, err := c.service.sendWithRetry(ctx, c.route, message{op: opDeleteRole, key: slices.Concat(c.fingerprint.Digest[:], key[:])})
 	return err
 }
 

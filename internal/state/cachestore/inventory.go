@@ -46,19 +46,17 @@ func CopyResponses(dir string, from, to Namespace) error {
 // NewestNamespace returns the namespace with the most recent response of a role, or the zero value if it has none.
 func NewestNamespace(dir, role string) (newest Namespace, err error) {
 	var newestMillis uint64
-	err = updateOffline(dir, func(s store.Store, _ *store.Batch) (scanErr error) {
-		prefix := roleKeyPrefix(scopedRoleName("", role))
-		err := s.Scan(prefix, store.PrefixEnd(prefix), func(roleKey, _ []byte) bool {
-			namespace := Namespace(digestOfRoleKey(roleKey))
-			scanErr = scanResponses(s, namespace, nil, func(_, value []byte) error {
+	err = updateOffline(dir, func(s store.Store, _ *store.Batch) error {
+		digests, err := digestsOf(s, scopedRoleName("", role))
+		for _, digest := range digests {
+			err = cmp.Or(err, scanResponses(s, Namespace(digest), nil, func(_, value []byte) error {
 				if millis, _ := binary.Uvarint(value); millis > newestMillis {
-					newest, newestMillis = namespace, millis
+					newest, newestMillis = Namespace(digest), millis
 				}
 				return nil
-			})
-			return scanErr == nil
-		})
-		return cmp.Or(err, scanErr)
+			}))
+		}
+		return err
 	})
 	return newest, err
 }

@@ -127,6 +127,9 @@ func (s *storeServer) handleLookup(r request) {
 		return
 	}
 	text, found, err := s.readResponse(r.message)
+	if err == nil && !found && r.familyName() != "" {
+		text, found, err = readFromFamily(s.store, r.message)
+	}
 	if !s.stopOnError(err) {
 		return
 	}
@@ -156,6 +159,9 @@ func (s *storeServer) tryLockKey(r request) *keyLock {
 		return nil
 	}
 	s.trackRoleLocked(r.message)
+	if family := r.familyName(); family != "" {
+		s.trackRoleLocked(message{role: family, maxAge: r.maxAge, key: r.key})
+	}
 	lock := s.keyLocks[string(r.key)]
 	if lock != nil {
 		lock.waiters = append(lock.waiters, r)

@@ -91,7 +91,7 @@ func (s *storeServer) applyWrites(requests []request) error {
 			if r.deletesRole() {
 				err = deleteRoleResponses(s.store, &b, r.role, r.value)
 			} else {
-				b.Delete(prefixResponses.key(r.key))
+				err = deleteResponse(s.store, &b, r.key)
 			}
 		case opAddChunk:
 			b.Set(prefixJournal.key(r.key), r.value)
@@ -153,13 +153,8 @@ func putRoleEntry(b *store.Batch, m message) {
 // deleteRoleResponses deletes the cached responses under every fingerprint that a role has used, and under the
 // additional fingerprints that are concatenated in digests.
 func deleteRoleResponses(s store.Store, b *store.Batch, role string, digests []byte) error {
-	prefix := roleKeyPrefix(role)
-	digests = slices.Clone(digests)
-	err := s.Scan(prefix, store.PrefixEnd(prefix), func(key, _ []byte) bool {
-		digests = append(digests, digestOfRoleKey(key)...)
-		return true
-	})
-	for digest := range slices.Chunk(digests, digestBytes) {
+	used, err := digestsOf(s, role)
+	for _, digest := range slices.AppendSeq(used, slices.Chunk(digests, digestBytes)) {
 		from := prefixResponses.key(digest)
 		b.DeleteRange(from, store.PrefixEnd(from))
 	}

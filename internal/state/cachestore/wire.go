@@ -45,6 +45,7 @@ const (
 // at an unknown one. That release ignores the additional field:
 //
 //   - An opLookup with a value treats the response with that digest as a miss, and the opStore that follows replaces it.
+//     A value of only digestBytes is the role's family instead (server_family.go), which matches no response.
 //   - An opDeleteRole with a key, and without a role, deletes only the response for that key.
 
 // deletesRole reports whether m deletes all responses of a role.

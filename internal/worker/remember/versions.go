@@ -151,7 +151,7 @@ func (t *VersionTracker) checkFilesLocked(asOf time.Time) {
 func (t *VersionTracker) newVersionLocked() {
 	t.checkedAt = time.Now()
 	fingerprint := t.Fingerprint()
-	t.newestVersion = &Version{Decider: fingerprint, Cache: t.openCache(fingerprint.Digest, t.MaxAge)}
+	t.newestVersion = &Version{Decider: fingerprint, Cache: t.openCache(fingerprint, t.MaxAge)}
 	if t.Pool != nil {
 		t.Pool.MarkOutdated()
 	}

@@ -1,0 +1,39 @@
+package cachestore
+
+import (
+	"bytes"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"weir/internal/responsecache"
+)
+
+func TestFamilySharesResponses(t *testing.T) {
+	runInVirtualTime(t, func(t *testing.T, c *testCluster) {
+		n := c.start("a")
+		version := func(role string, digest, family byte) responsecache.Memory {
+			d := responsecache.Decider{Digest: [16]byte{digest}, Family: bytes.Repeat([]byte{family}, digestBytes)}
+			return n.Memory("p", role, d, time.Hour)
+		}
+		first, second, third := version("api", 1, 1), version("api", 2, 1), version("api", 3, 1)
+		for line := range byte(3) {
+			storeResponse(t, n.cache("api", 1), line, "old") // without a family, as release 0.7.0 does
+		}
+		expect(t, "after the upgrade", lookUp(t, first, 0), "old")
+		time.Sleep(time.Minute)
+		expect(t, "another body", lookUp(t, second, 1), "old")
+		expect(t, "another URL", lookUp(t, version("api", 4, 2), 1), "none")
+		expect(t, "another role", lookUp(t, version("other", 5, 1), 1), "none")
+
+		_, found, _ := second.(responsecache.Replacer).RecallOther(t.Context(), responsecache.Key{1}, []byte("old"))
+		expect(t, "the rejected response is found", found, false)
+		storeResponse(t, second, 1, "new")
+		expect(t, "after a replacement", lookUp(t, third, 1), "new")
+		synctest.Wait()
+		expect(t, "the deletion", third.(responsecache.Deleter).Delete(t.Context(), responsecache.Key{1}), nil)
+		expect(t, "after a deletion", lookUp(t, third, 1), "none")
+		time.Sleep(time.Hour)
+		expect(t, "after the expiry", lookUp(t, third, 2), "none")
+	})
+}
