@@ -421,8 +421,9 @@ func (n *Node) startComponents(ctx context.Context, g *errgroup.Group, initial *
 	g.Go(func() error { return n.checkEphemeralSupport(ctx) })
 	g.Go(func() error { return n.watchForReplacement(ctx) })
 	for _, role := range n.cfg.Roles {
-		if role.FileTable != nil {
+		if role.FileTable != nil && role.Sink == nil {
 			g.Go(func() error { n.dropSupersededLetters(ctx, role); return nil })
+			g.Go(func() error { n.reportStaleOutputs(ctx, role); return nil })
 		}
 	}
 	g.Go(func() error { n.watchPaths(ctx); return nil })

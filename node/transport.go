@@ -81,6 +81,7 @@ func (n *Node) registerHandlers() {
 	handlers[slackReportCall] = peers.Once(n.peerSlack.handleReport)
 	handlers[networkReportCall] = peers.Once(n.handleNetworkReport)
 	handlers[pathNoticeCall] = peers.Once(n.handlePathNotice)
+	handlers[fileOutputsCall] = peers.Once(n.handleFileOutputs)
 	handlers[lastBootCall] = peers.Once(n.handleLastBoot)
 	handlers[tapProgressCall] = peers.Once(n.runner.AnswerFlow)
 	handlers["ship/variables"] = peers.Once(n.shipping.handleVariables)

@@ -49,8 +49,9 @@ func (b *roleBuilder) buildTap() error {
 	if planned.Pruned.Last != "" || planned.Columns.Last != "" {
 		b.result.Pruning = fieldprune.NewGate() // a switch that turns pruning off once something needs complete lines
 	}
-	if b.runDir() == "" && slices.Contains(b.plan.FileTaps(), b.name) {
+	if b.runDir() == "" && b.DataDir != "" && slices.Contains(b.plan.FileTaps(), b.name) {
 		b.result.FileTable = b.fileTable()
+		b.result.FileTable.Edited = make(chan string, filetable.MaxEdited)
 	}
 	// The callback opens the tap. It is called again if the cluster's Raft log later requires another framing than
 	// r.Records, the one in the file.
@@ -107,7 +108,7 @@ func (b *roleBuilder) textConfig(tapConfig plan.TapConfig) text.Config {
 		cfg.Outputs = append(cfg.Outputs, outputPaths(other)...)
 	}
 	return text.WithFileTracking(cfg, text.FileTracking{
-		Table: b.fileTable(), Tap: b.name, SkipsFinished: cfg.Files && b.plan.FilesAreIndependent(b.name),
+		Table: cmp.Or(b.result.FileTable, b.fileTable()), Tap: b.name, SkipsFinished: cfg.Files && b.plan.FilesAreIndependent(b.name),
 		OutputPatterns: b.plan.DirectoryOutputPatterns(), IsComplete: b.runDir() != "",
 	})
 }
@@ -126,6 +127,7 @@ func (b *roleBuilder) openSink() (stream.Sink, error) {
 	env := b.plan.SinkConfig(b.name)
 	env.Env = b.connectorEnv()
 	env.FileTable, env.FileTaps = b.fileTable(), b.plan.FileTaps()
+	b.result.FileTable = env.FileTable
 	env.Stdout = cmp.Or[io.Writer](b.Stdout, os.Stdout)
 	sink, err := kinds.OpenSink(b.plan.File().Roles[b.name].Sink, env)
 	if err != nil {

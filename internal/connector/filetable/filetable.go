@@ -101,6 +101,12 @@ func (tx *Tx) Input(tap, path string) Input {
 
 // PutInput stores the row of a tap's file.
 func (tx *Tx) PutInput(tap, path string, in Input) {
+	if old := tx.Input(tap, path); old.Digest != 0 && old.Digest != in.Digest {
+		select {
+		case tx.table.Edited <- path:
+		default:
+		}
+	}
 	tx.put(tx.inputs, tx.inputKey(tap, path), in.encode())
 }
 

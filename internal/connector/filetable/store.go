@@ -29,6 +29,8 @@ const DirName = "weir-files"
 const (
 	// maxRows limits the inputs, and likewise the outputs, to a few hundred megabytes. The oldest quarter is then evicted.
 	maxRows = 1 << 20
+	// MaxEdited is the capacity of Table.Edited. It exceeds the files that a tap finishes between two polls of its node.
+	MaxEdited = 1 << 15
 	// lockTimeout is how long a transaction waits for another. It exceeds a scan of a full table on a slow disk.
 	lockTimeout = time.Minute
 	// lockPollInterval is about as long as a transaction takes. bbolt itself would try only every 50 ms.
@@ -52,6 +54,9 @@ type Table struct {
 
 	mu              sync.Mutex // held during a transaction in memory
 	inputs, outputs memoryBucket
+
+	// Edited, if set, receives the path of each input whose row gets another content. A full channel misses paths.
+	Edited chan string
 }
 
 // New returns the table of a pipeline in a data directory. If dataDir is "", it returns an empty table in memory.

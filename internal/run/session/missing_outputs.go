@@ -78,7 +78,7 @@ func (s *Session) checkOutputs() (missing []missingOutput, stale []string, _ err
 				for _, out := range tx.AllOutputs(func(out filetable.Output) bool { return out.IsFromFile && belongs(out.Location) }) {
 					row := tx.Input(tap, out.Source)
 					if !isAbsent(out.Location) {
-						if tx.IsSuperseded(tap, out.Source, out.Version) && out.Location != out.Source {
+						if tx.IsStale(tap, out) {
 							stale = append(stale, out.Location)
 						}
 						continue

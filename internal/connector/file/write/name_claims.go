@@ -176,7 +176,7 @@ func (s *claimingSink) claim(ctx context.Context, tx *filetable.Tx, c nameClaim)
 		}
 	}
 	isRenamed := previous.IsFromFile && previous.Digest == c.Digest && c.Digest != 0 && previous.Source != c.Source &&
-		(isGone(previous.Source) || filetable.FoldName(previous.Source) == filetable.FoldName(c.Source) && isSameFile(previous.Source, c.Source))
+		(filetable.IsGone(previous.Source) || filetable.FoldName(previous.Source) == filetable.FoldName(c.Source) && isSameFile(previous.Source, c.Source))
 	switch {
 	case previous.Location == "":
 		if err := s.checkLegacyOwner(ctx, c); err != nil {
@@ -200,7 +200,7 @@ func (s *claimingSink) claim(ctx context.Context, tx *filetable.Tx, c nameClaim)
 	case s.HasOutput(ctx, c.name) || s.isUnacked(tx, previous.Source):
 		return s.collisionError(c, previous.Source)
 	}
-	if previous.IsFromFile && previous.Source != c.Source && isGone(previous.Source) {
+	if previous.IsFromFile && previous.Source != c.Source && filetable.IsGone(previous.Source) {
 		for _, tap := range s.env.FileTaps {
 			tx.DeleteInput(tap, previous.Source) // If that input returns, it has no result.
 		}
@@ -238,13 +238,7 @@ func (s *claimingSink) collisionError(c nameClaim, owner string) error {
 
 // isUnacked reports whether an input is still in progress, so that another node may be about to write its output.
 func (s *claimingSink) isUnacked(tx *filetable.Tx, path string) bool {
-	return !isGone(path) && slices.ContainsFunc(s.env.FileTaps, func(tap string) bool { return tx.Input(tap, path).Status == filetable.Sent })
-}
-
-// isGone reports whether path is that of a local file which does not exist.
-func isGone(path string) bool {
-	_, err := os.Lstat(path)
-	return filepath.IsAbs(path) && errors.Is(err, fs.ErrNotExist)
+	return !filetable.IsGone(path) && slices.ContainsFunc(s.env.FileTaps, func(tap string) bool { return tx.Input(tap, path).Status == filetable.Sent })
 }
 
 func isSameFile(a, b string) bool {
