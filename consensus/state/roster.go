@@ -128,6 +128,9 @@ func (s *State) applyDeclareLost(nodes []topology.Node) {
 			}
 		}
 		s.applyEvict([]topology.NodeID{n.ID}, false) // not graceful
+		if s.RestoredOn == n.ID {                    // Departed is bounded, so it cannot keep later nodes from waiting for this one.
+			s.RestoredOn = ""
+		}
 		s.Vanished = slices.DeleteFunc(slices.Clone(s.Vanished), func(d Departure) bool { return d.ID == n.ID })
 		departed := append(slices.Clone(s.Departed), Departure{ID: n.ID, Boot: boot, GaveUp: true})
 		s.Departed = departed[max(0, len(departed)-maxDepartures):]

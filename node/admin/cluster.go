@@ -70,6 +70,10 @@ func (a *Admin) Evict(ctx context.Context, req api.Evict) (api.Evicted, error) {
 	if slices.Contains(a.cfg.Letters.Absent(""), id) {
 		knownIDs = append(knownIDs, id)
 	}
+	if id == s.RestoredOn {
+		knownIDs = append(knownIDs, id)
+		out.Notes = append(out.Notes, fmt.Sprintf("node %s had the backup's lists of files: a tap that has not run since the restore may read input again", id))
+	}
 	failures := make(map[string]string) // pipeline name -> reason for its failure
 	for _, p := range s.Sharded() {     // all pipelines, and the response cache, which also has shards
 		for _, sh := range p.Shards {

@@ -31,7 +31,10 @@ import (
 // marker for each role whose files this node has fetched.
 const restoredDirName = "restored"
 
-// errFetchInterrupted means that the connection to the restoring node has failed.
+// fetchesPerWarning makes a waiting role repeat its warning about once a minute.
+const fetchesPerWarning = 60
+
+// errFetchInterrupted means that the restoring node is down, or that the connection to it has failed.
 var errFetchInterrupted = errors.New("it does not respond")
 
 // exportRestored adds the restored files with which a node is to run a role, named DIRECTORY/PATH.
@@ -50,16 +53,13 @@ func (s *Service) exportRestored(key runner.Key, node topology.NodeID, add addSe
 }
 
 // fetchRestoredFiles returns once this node has the files of a tap or sink from the last restore, if there are any.
+// Without them it could count lines twice, so it waits until the restoring node responds or is declared lost.
 func (s *Service) fetchRestoredFiles(ctx context.Context, key runner.Key) error {
-	if s.cfg.DataDir == "" || !needsRestoredFiles(s.cfg.Consensus.State(), key, s.cfg.Self) {
-		return nil
-	}
-	if err := wait.Acquire(ctx, s.fetchSlot); err != nil {
-		return err
-	}
-	defer func() { <-s.fetchSlot }()
-	for {
+	for attempt := 0; ; attempt++ {
 		state := s.cfg.Consensus.State()
+		if s.cfg.DataDir == "" || !needsRestoredFiles(state, key, s.cfg.Self) {
+			return nil
+		}
 		// Taps need the outputs too, in order not to read them.
 		err := cmp.Or(s.fetchOnce(ctx, state, runner.Key{Pipeline: key.Pipeline, Role: filetable.AllSinks}), s.fetchOnce(ctx, state, key))
 		if err == nil {
@@ -67,6 +67,10 @@ func (s *Service) fetchRestoredFiles(ctx context.Context, key runner.Key) error 
 		}
 		if !errors.Is(err, errFetchInterrupted) || wait.Sleep(ctx, retryDelay) != nil {
 			return exitcode.Errorf(exitcode.Disk, "fetch the restored lists of files from node %s: %w", state.RestoredOn, err)
+		}
+		if attempt%fetchesPerWarning == 0 {
+			s.cfg.Log.Warn("waiting for the backup's lists of files: start the node that restored it, or weir cluster evict that node",
+				"pipeline", key.Pipeline, "role", key.Role, "peer", state.RestoredOn)
 		}
 	}
 }
@@ -79,6 +83,10 @@ func needsRestoredFiles(s *consensus.State, key runner.Key, node topology.NodeID
 }
 
 func (s *Service) fetchOnce(ctx context.Context, state *consensus.State, key runner.Key) error {
+	if err := wait.Acquire(ctx, s.fetchSlot); err != nil {
+		return err
+	}
+	defer func() { <-s.fetchSlot }()
 	marker := filepath.Join(restoredDirName, key.Pipeline, fmt.Sprintf("%s.fetched-%d", key.Role, state.RestoredUpTo))
 	if _, err := os.Stat(filepath.Join(s.cfg.DataDir, marker)); err == nil {
 		return nil
@@ -86,9 +94,9 @@ func (s *Service) fetchOnce(ctx context.Context, state *consensus.State, key run
 	_, inRoster := state.Node(state.RestoredOn)
 	// The restoring node is the only voter before it has entered the roster.
 	if isUp := inRoster || slices.Equal(state.Voters, []topology.NodeID{state.RestoredOn}); !isUp {
-		s.cfg.Log.Warn("starting without the backup's lists of files, since the node that restored it is down: some input may be read again",
-			"pipeline", key.Pipeline, "node", state.RestoredOn)
-	} else if err := s.download(ctx, state.RestoredOn, key); err != nil {
+		return errFetchInterrupted
+	}
+	if err := s.download(ctx, state.RestoredOn, key); err != nil {
 		return err
 	}
 	return s.storeFile(filepath.Dir(marker), filepath.Base(marker), strings.NewReader(""))
