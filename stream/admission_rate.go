@@ -4,6 +4,8 @@ import (
 	"context"
 	"math"
 	"time"
+
+	"weir/stream/internal/link"
 )
 
 // A role can have a rate limit, in records or lines per second. Its inlet takes no records while the tokens are used
@@ -78,11 +80,11 @@ func (in *Inlet) SetRate(r Rate) {
 	in.rate.refill(time.Now())
 	in.rate.Rate = r
 	if r.PerSecond > 0 { // lower the credit, so that few records queue here
-		// minTotal, the least credit that the inlet grants to all senders together, normally follows from Capacity, the number of
+		// MinTotal, the least credit that the inlet grants to all senders together, normally follows from Capacity, the number of
 		// records that the role handles concurrently. Derive it from the records of one second instead, if those are fewer.
-		// maxLANCredit, the largest credit on a local network, caps that number.
-		in.credit.minTotal = newCreditPool(min(in.cfg.Capacity, int(math.Ceil(min(r.PerSecond, maxLANCredit))))).minTotal
-		in.credit.total = in.credit.minTotal
+		// link.MaxLANCredit, the largest credit on a local network, caps that number.
+		in.credit.MinTotal = link.NewCreditPool(min(in.cfg.Capacity, int(math.Ceil(min(r.PerSecond, link.MaxLANCredit))))).MinTotal
+		in.credit.Total = in.credit.MinTotal
 	}
 	in.rate.updateThrottle()
 }

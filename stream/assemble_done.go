@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"weir/internal/base/wait"
+	"weir/stream/internal/link"
 	"weir/stream/internal/seqpath"
 	"weir/stream/wire"
 )
@@ -65,13 +66,13 @@ func (s *Sender) scanParked() {
 	s.scansSinceAck++
 	// Wake the link's writer to finish a drain, or to send a CANCEL frame, which tells the receiver about the dropped
 	// orphans. Another such frame is due if the last one could not hold the entire list.
-	if s.cancelDue = s.cancelDue || s.cancelTruncated; s.cancelDue || s.draining {
+	if s.cancel.isDue = s.cancel.isDue || s.cancel.isTruncated; s.cancel.isDue || s.draining {
 		wait.Notify(s.wakeWriter)
 	}
 	slotHasUnhandledOrphans := s.slotsWithUnhandledOrphans()
-	for seq := s.window.base; seq < s.window.next; seq++ {
-		switch entry := s.window.entryAt(seq); {
-		case !entry.sequenced || !entry.handled: // not parked: it has no sequence path, or the receiver's handler has not returned yet
+	for seq, entry := range s.link.All {
+		switch {
+		case s.link.Stage(seq) != link.Parked:
 		// Keep an orphan while its slot has other orphans that no handler has finished. If the link closed, the slot's next owner
 		// would otherwise get those later records of a key without this one.
 		case entry.tracker.isOrphan() && slotHasUnhandledOrphans[entry.slot]:

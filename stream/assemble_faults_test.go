@@ -11,6 +11,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"weir/stream/internal/link"
 	"weir/stream/internal/seqpath"
 	"weir/topology"
 )
@@ -33,7 +34,7 @@ func TestUnwrittenBufferOfMovedRecordsIsFreed(t *testing.T) {
 		o.Revise([]topology.Edge{edge}, "")
 		e := o.findEdge(edge)
 		mk := func(id topology.NodeID) *Sender {
-			return &Sender{outlet: o, edge: e, peer: id, wakeWriter: make(chan struct{}, 1), creditLimit: 100}
+			return &Sender{outlet: o, edge: e, peer: id, wakeWriter: make(chan struct{}, 1), link: link.NewSendState[windowEntry](100)}
 		}
 		s1, s2 := mk("m1"), mk("m2")
 		o.addSender(s1, 3)
@@ -50,7 +51,6 @@ func TestUnwrittenBufferOfMovedRecordsIsFreed(t *testing.T) {
 		c, _, _ := s2.takePending(nil)
 		s2.finishWrite(c, 0)
 		o.mu.Lock()
-		s2.takenBelow = 1
 		s2.releaseAcked(struct{ Lo, Hi uint64 }{0, 1}, time.Now(), nil)
 		o.mu.Unlock()
 		if b.Held() != 0 {

@@ -12,6 +12,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"weir/stream/internal/link"
 	"weir/stream/internal/linkio"
 	"weir/stream/internal/seqpath"
 	"weir/stream/wire"
@@ -183,8 +184,7 @@ func TestCancelledBatchIsFreed(t *testing.T) {
 	conn, _ := net.Pipe()
 	conn.Close()
 	s := &Sender{outlet: o, edge: o.edges[0], conn: conn, writer: linkio.NewFrameWriter(conn, wire.VersionLineage, false, nil)}
-	s.balancer = linkBalancer{sender: s, edgeState: &s.edge.balancer}
-	s.edge.health.addLink(s)
+	o.addSender(s, 1)
 	s.appendRecord(&wire.Record{Attempt: 1}, ackParent{tracker: new(ackTracker)}, 0)
 	s.cancelRecord(0)
 	err := s.writeLoop(t.Context())
@@ -260,8 +260,9 @@ func TestMergeRetainsGenerationWithoutMark(t *testing.T) {
 func TestCancelOfManyRanges(t *testing.T) {
 	o := NewOutlet(OutletConfig{Pipeline: "p", Role: "a", Budget: NewBudget(0)})
 	o.Revise([]topology.Edge{{From: "a", To: "b"}}, "")
-	s := &Sender{outlet: o, edge: o.edges[0], window: sendWindow{parked: wire.RangesMax}}
-	s.edge.health.addLink(s)
+	s := &Sender{outlet: o, edge: o.edges[0]}
+	s.link.ExtraRecords = wire.RangesMax
+	o.addSender(s, 1)
 	for seq := range uint64(2*wire.RangesMax + 2) {
 		s.appendRecord(&wire.Record{Attempt: 1}, ackParent{tracker: new(ackTracker)}, 0)
 		if seq%2 == 1 {
@@ -269,12 +270,12 @@ func TestCancelOfManyRanges(t *testing.T) {
 		}
 	}
 	for _, cut := range []bool{true, false} {
-		c, err := wire.ParseCancel(s.appendCancelFrame(nil)[wire.HeaderBytes:])
-		if err != nil || s.cancelTruncated != cut || rangeSet(c.Seqs).contains(s.window.next-1) == cut {
-			t.Fatalf("%d ranges, cut %v: %v", len(c.Seqs), s.cancelTruncated, err)
+		c, err := wire.ParseCancel(s.cancel.AppendFrames(nil)[wire.HeaderBytes:])
+		if err != nil || s.cancel.isTruncated != cut || link.RangeSet(c.Seqs).Contains(s.link.Next()-1) == cut {
+			t.Fatalf("%d ranges, cut %v: %v", len(c.Seqs), s.cancel.isTruncated, err)
 		}
-		s.cancelRecord(s.window.base)
-		s.cancelRecord(s.window.base)
+		s.cancelRecord(s.link.Base())
+		s.cancelRecord(s.link.Base())
 	}
 }
 

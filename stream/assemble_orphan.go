@@ -1,9 +1,12 @@
 package stream
 
 import (
+	"fmt"
 	"slices"
+	"sync/atomic"
 
 	"weir/internal/base/wait"
+	"weir/stream/internal/link"
 	"weir/stream/wire"
 	"weir/topology"
 )
@@ -36,8 +39,8 @@ func (s *Sender) slotsWithUnhandledOrphans() (slots [topology.Slots]bool) {
 	for _, slot := range k.queuedSlots {
 		slots[slot] = slices.ContainsFunc(k.slots[slot].queue, func(u unassignedRecord) bool { return u.tracker.isOrphan() })
 	}
-	for seq := s.window.base; seq < s.window.next; seq++ {
-		if entry := s.window.entryAt(seq); entry.tracker != nil && !entry.handled && entry.tracker.isOrphan() {
+	for seq, entry := range s.link.All {
+		if s.link.Stage(seq) == link.Unhandled && entry.tracker.isOrphan() {
 			slots[entry.slot] = true
 		}
 	}
@@ -50,25 +53,67 @@ func (s *Sender) cancelRecord(seq uint64) {
 	entry, _ := s.removeEntry(seq)
 	s.releaseRecords(entry.buffer, 1, int(entry.bytes)) // stops counting the record's memory
 	s.traceEvent(EventWithdrawn, seq, seq+1)
-	s.cancelDue = true // the writer must send a CANCEL frame
+	s.cancel.isDue = true
 	wait.Notify(s.wakeWriter)
 }
 
-// appendCancelFrame appends a CANCEL frame that lists the sequence numbers of all records that have left the link's send
-// window, whether acked or dropped. Each frame is cumulative, so neither end needs to remember earlier ones.
-func (s *Sender) appendCancelFrame(frames []byte) []byte {
-	var leftWindow rangeSet
-	if s.window.base > 0 {
-		leftWindow.add(0, s.window.base)
+// cancelMechanism exchanges the CANCEL frames.
+var cancelMechanism = link.Mechanism[*Sender, *Receiver]{
+	AtSender: func(s *Sender) link.Attachment {
+		s.cancel.sender = s
+		return &s.cancel
+	},
+	AtReceiver: func(r *Receiver) link.Attachment {
+		r.cancel.receiver = r
+		return &r.cancel
+	},
+}
+
+// cancelSender knows whether a link must send a CANCEL frame. Protected by Outlet.mu.
+type cancelSender struct {
+	link.SendOnly
+	sender      *Sender
+	isDue       bool
+	isTruncated bool // the last frame could not hold all ranges, so Sender.scanParked schedules another
+}
+
+// AppendFrames lists all records that have left the send window, whether acked or dropped. Each frame is cumulative, so
+// neither end needs to remember earlier ones.
+func (c *cancelSender) AppendFrames(frames []byte) []byte {
+	if !c.isDue {
+		return frames
 	}
-	seq := s.window.base
-	for ; seq < s.window.next && len(leftWindow) < wire.RangesMax; seq++ {
-		if s.window.entryAt(seq).tracker == nil { // the record has left the window
-			leftWindow.add(seq, seq+1)
-		}
+	seqs, isTruncated := c.sender.link.Removed()
+	c.isDue, c.isTruncated = false, isTruncated
+	return wire.Cancel{Seqs: seqs}.Append(frames)
+}
+
+// cancelReceiver has the records of a link whose acks the sender no longer awaits.
+type cancelReceiver struct {
+	link.ReceiveOnly
+	receiver *Receiver
+	seqs     atomic.Pointer[link.RangeSet] // may be nil
+}
+
+func (*cancelReceiver) Handles(t wire.Type) bool { return t == wire.TypeCancel }
+
+func (c *cancelReceiver) HandleFrame(_ wire.Type, body []byte) error {
+	frame, err := wire.ParseCancel(body)
+	if err != nil {
+		return fmt.Errorf("cancel: %w", err)
 	}
-	// A frame has at most wire.RangesMax ranges. If the list is incomplete, the periodic Sender.scanParked schedules another
-	// frame.
-	s.cancelDue, s.cancelTruncated = false, seq < s.window.next
-	return wire.Cancel{Seqs: leftWindow}.Append(frames)
+	c.receiver.inlet.mu.Lock()
+	defer c.receiver.inlet.mu.Unlock()
+	if !c.receiver.closed {
+		c.set(frame.Seqs)
+	}
+	return nil
+}
+
+// set replaces the cancelled records. The caller must hold Inlet.mu.
+func (c *cancelReceiver) set(seqs link.RangeSet) {
+	c.seqs.Store(&seqs)
+	if assembly := c.receiver.inlet.assembly; assembly != nil {
+		assembly.dropOrphans()
+	}
 }

@@ -12,6 +12,7 @@ import (
 	"testing"
 	"time"
 
+	"weir/stream/internal/link"
 	"weir/stream/internal/seqpath"
 	"weir/stream/wire"
 	"weir/topology"
@@ -129,7 +130,7 @@ func (s *assemblerScript) do(command string, args []string) {
 		}
 	case "end":
 		r := s.links[scriptLink(args[0])]
-		r.cancelled.Store(&rangeSet{{Hi: r.nextSeq}})
+		r.cancel.seqs.Store(&link.RangeSet{{Hi: r.link.Next()}})
 		s.open(args[0])
 		s.assembler.dropOrphans()
 	case "ack":
@@ -195,19 +196,19 @@ func (s *assemblerScript) add(r *Receiver, root uint64, steps []string, body str
 			s.t.Fatalf("unknown step %q", step)
 		}
 	}
-	bl := &receivedBatch{receiver: r, remaining: 1, decoder: wire.Batch{First: r.nextSeq, Count: 1}, slab: s.in.cfg.Budget.slabs.get(1, r, r.nextSeq)}
+	bl := &receivedBatch{receiver: r, remaining: 1, decoder: wire.Batch{First: r.link.Next(), Count: 1}, slab: s.in.cfg.Budget.slabs.get(1, r, r.link.Next())}
 	bl.rec = wire.Record{Seq: root, Attempt: 1, Trail: t, Body: []byte(body)}
 	bl.refs.Store(1) // the script's own reference
-	r.nextSeq++
+	r.link.Receive(1)
 	s.received = append(s.received, bl)
 	s.assembler.add(bl)
 }
 
 // reportAcks lists the records that were acked since the last call.
 func (s *assemblerScript) reportAcks() {
-	s.report("acked", func(bl *receivedBatch) bool { return bl.receiver.ackedSeqs.contains(bl.decoder.First) })
+	s.report("acked", func(bl *receivedBatch) bool { return bl.receiver.acks.Acked.Contains(bl.decoder.First) })
 	for _, bl := range s.received {
-		bl.receiver.ackedSeqs = nil
+		bl.receiver.acks.Acked = nil
 	}
 }
 

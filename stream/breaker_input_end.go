@@ -3,10 +3,12 @@ package stream
 import (
 	"fmt"
 	"slices"
+	"sync/atomic"
 	"time"
 
 	"weir/internal/base/wait"
 	"weir/internal/failure/breaker"
+	"weir/stream/internal/link"
 	"weir/stream/internal/seqpath"
 	"weir/stream/wire"
 )
@@ -39,8 +41,8 @@ func (br *breakerRule) pollInputEnd() {
 func (in *Inlet) askInputEnd() (isAllTried bool) {
 	isAllTried = true
 	for _, r := range in.links {
-		isAllTried = isAllTried && r.hasInputEnded
-		r.asksInputEnd.Store(true)
+		isAllTried = isAllTried && r.inputEnd.hasEnded
+		r.inputEnd.isDue.Store(true)
 		wait.Notify(r.wakeWriter)
 	}
 	if !isAllTried || in.intake == (plainIntake{}) {
@@ -59,32 +61,55 @@ func (in *Inlet) askInputEnd() (isAllTried bool) {
 	return len(in.queue) == 0 && in.pool.busyRecords == 0
 }
 
-// appendInputEndRequest appends an INPUT-END frame if the inlet has asked.
-func (r *Receiver) appendInputEndRequest(frames []byte) []byte {
-	if r.asksInputEnd.Swap(false) {
+// inputEndMechanism exchanges the INPUT-END frames.
+var inputEndMechanism = link.Mechanism[*Sender, *Receiver]{
+	AtSender: func(s *Sender) link.Attachment { return &inputEndSender{sender: s} },
+	AtReceiver: func(r *Receiver) link.Attachment {
+		r.inputEnd.receiver = r
+		return &r.inputEnd
+	},
+}
+
+// inputEndReceiver sends the requests of one link.
+type inputEndReceiver struct {
+	receiver *Receiver
+	isDue    atomic.Bool
+	hasEnded bool // the latest response; protected by Inlet.mu
+}
+
+func (*inputEndReceiver) Handles(t wire.Type) bool { return t == wire.TypeInputEnd }
+
+// AppendFrames appends an INPUT-END frame if the inlet has asked.
+func (ie *inputEndReceiver) AppendFrames(frames []byte) []byte {
+	if ie.isDue.Swap(false) {
 		return wire.AppendInputEnd(frames, false)
 	}
 	return frames
 }
 
-// receiveInputEnd stores the response of the link's sender.
-func (r *Receiver) receiveInputEnd(body []byte) error {
+// HandleFrame stores the response of the link's sender.
+func (ie *inputEndReceiver) HandleFrame(_ wire.Type, body []byte) error {
 	hasEnded, err := wire.ParseInputEnd(body)
 	if err != nil {
 		return fmt.Errorf("input-end: %w", err)
 	}
-	r.inlet.mu.Lock()
-	defer r.inlet.mu.Unlock()
-	r.hasInputEnded = hasEnded
+	ie.receiver.inlet.mu.Lock()
+	defer ie.receiver.inlet.mu.Unlock()
+	ie.hasEnded = hasEnded
 	return nil
 }
 
-// inputEndResponse is the INPUT-END frame that a sender owes. Protected by Outlet.mu.
-type inputEndResponse struct{ isDue, expectsNoRecord bool }
+// inputEndSender has the response that a sender owes. Protected by Outlet.mu.
+type inputEndSender struct {
+	sender                 *Sender
+	isDue, expectsNoRecord bool
+}
 
-// handleInputEndRequest schedules the response to an INPUT-END frame.
-func (s *Sender) handleInputEndRequest() {
-	o, isUpstreamTried := s.outlet, true
+func (*inputEndSender) Handles(t wire.Type) bool { return t == wire.TypeInputEnd }
+
+// HandleFrame schedules the response to an INPUT-END frame.
+func (ie *inputEndSender) HandleFrame(wire.Type, []byte) error {
+	o, isUpstreamTried := ie.sender.outlet, true
 	if in := o.inlet.Load(); in != nil {
 		in.mu.Lock()
 		isUpstreamTried = in.askInputEnd()
@@ -92,17 +117,18 @@ func (s *Sender) handleInputEndRequest() {
 	}
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	s.inputEnd = inputEndResponse{isDue: true, expectsNoRecord: isUpstreamTried && o.sources.ended == o.sources.running}
-	wait.Notify(s.wakeWriter)
+	ie.isDue, ie.expectsNoRecord = true, isUpstreamTried && o.sources.ended == o.sources.running
+	wait.Notify(ie.sender.wakeWriter)
+	return nil
 }
 
-// appendInputEnd appends the response, if one is due. The caller must hold Outlet.mu.
-func (s *Sender) appendInputEnd(frames []byte) []byte {
-	if !s.inputEnd.isDue {
+// AppendFrames appends the response, if one is due. The caller must hold Outlet.mu.
+func (ie *inputEndSender) AppendFrames(frames []byte) []byte {
+	if !ie.isDue {
 		return frames
 	}
-	s.inputEnd.isDue = false
-	return wire.AppendInputEnd(frames, s.inputEnd.expectsNoRecord && !s.hasUntriedRecord())
+	ie.isDue = false
+	return wire.AppendInputEnd(frames, ie.expectsNoRecord && !ie.sender.hasUntriedRecord())
 }
 
 // hasUntriedRecord reports whether the link's edge has an untried record that the receiver cannot see. A keyed record stays
@@ -118,9 +144,9 @@ func (s *Sender) hasUntriedRecord() bool {
 			return true
 		}
 	}
-	for _, link := range e.senders {
-		for seq := link.window.next; seq > link.window.base; seq-- {
-			if entry := link.window.entryAt(seq - 1); entry.tracker != nil && !entry.handled && !entry.failure.isTriedRecord() {
+	for _, other := range e.senders {
+		for seq := other.link.Next(); seq > other.link.Base(); seq-- {
+			if other.link.Stage(seq-1) == link.Unhandled && !other.link.At(seq-1).failure.isTriedRecord() {
 				return true
 			}
 		}

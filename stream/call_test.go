@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"weir/internal/record/fileref"
+	"weir/stream/internal/link"
 	"weir/stream/wire"
 	"weir/topology"
 )
@@ -77,7 +78,7 @@ func TestFileRefCallsTakeOnlyReferences(t *testing.T) {
 		t.Errorf("a reference: got %v, want %v", err, errDiverted)
 	}
 	receiver, _ := b.trackers[0].inboundLink()
-	receiver.cancelled.Store(&rangeSet{{Hi: 1}})
+	receiver.cancel.seqs.Store(&link.RangeSet{{Hi: 1}})
 	if err := call(t.Context(), b); err != errHalted {
 		t.Errorf("a reference that nobody awaits: got %v, want %v", err, errHalted)
 	}

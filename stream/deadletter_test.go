@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"weir/internal/tier"
+	"weir/stream/internal/link"
 	"weir/topology"
 )
 
@@ -330,7 +331,7 @@ func TestRejectionsDoNotGrowBatchesOrCredit(t *testing.T) {
 			_, done := r.source(tap, b, &numberedReader{n: 4000})
 			time.Sleep(works + time.Second)
 			in.mu.Lock()
-			if total := in.credit.total; total > 200 {
+			if total := in.credit.Total; total > 200 {
 				t.Errorf("it grants %d records, and does 200 a second", total)
 			}
 			in.mu.Unlock()
@@ -368,7 +369,7 @@ func TestRetryStorm(t *testing.T) {
 		r.link(tap, "tap", "map", in, "n1")
 		s, done := r.source(tap, b, &numberedReader{n: n})
 		time.Sleep(long / 2)
-		if st := tap.Stats()[0]; st.Retries < 1000 || st.Inflight > 2*maxWindowRecords {
+		if st := tap.Stats()[0]; st.Retries < 1000 || st.Inflight > 2*link.MaxWindowRecords {
 			t.Errorf("while the service is away: %+v, want a window at most that waits and one in flight", st)
 		}
 		if why := in.Stats().Waits; why != "the service is away" {
@@ -383,7 +384,7 @@ func TestRetryStorm(t *testing.T) {
 		if why := in.Stats().Waits; why != "" {
 			t.Errorf("the role waits for %q in the end", why)
 		}
-		if most := int64(2 * maxWindowRecords * 6); refused.Load() > most {
+		if most := int64(2 * link.MaxWindowRecords * 6); refused.Load() > most {
 			t.Errorf("%d calls in vain in %v, want at most %d", refused.Load(), long, most)
 		}
 		r.stop()

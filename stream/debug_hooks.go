@@ -125,7 +125,7 @@ func (s *Sender) traceSent(buf *batchBuffer) {
 	}
 	e := Event{Kind: EventSent, Hello: s.hello, Lo: buf.seqs[0], Hi: buf.seqs[0] + uint64(len(buf.seqs)), Held: s.outlet.cfg.Budget.Held()}
 	for _, seq := range buf.seqs {
-		if s.window.entryAt(seq).redelivered {
+		if s.link.At(seq).redelivered {
 			e.Again++
 		}
 	}
@@ -158,7 +158,7 @@ func (s *Source) traceEvent(kind EventKind, low uint64) {
 // have taken records (Lo) and the sender has credit (Hi). The caller must hold Inlet.mu.
 func (r *Receiver) traceEvent(kind EventKind) {
 	if h := r.inlet.cfg.Hooks; h != nil {
-		h.Watch(Event{Kind: kind, Hello: r.linkInfo(), Lo: r.takenBelow, Hi: r.creditLimit})
+		h.Watch(Event{Kind: kind, Hello: r.linkInfo(), Lo: r.link.TakenBelow(), Hi: r.link.CreditLimit()})
 	}
 }
 

@@ -69,7 +69,7 @@ type outboundEdge struct {
 	batchBytes, wireBytes            uint64    // bytes sent to other nodes, before and after compression
 	firstRedeliveryAckedAt           time.Time // when a redelivered record was first acked
 	latency                          latencyHistogram
-	inflight                         int // sum of sendWindow.records over all senders
+	inflight                         int // records in the send windows of all senders
 	// parked counts the in-flight records that the receiver has handled, but whose ack waits for other records at a merge
 	// or an ordered role.
 	parked          int

@@ -8,6 +8,7 @@ import (
 
 	"weir/internal/base/fieldpath"
 	"weir/internal/base/wait"
+	"weir/stream/internal/link"
 	"weir/stream/wire"
 	"weir/topology"
 )
@@ -26,7 +27,7 @@ const BugSlotEarly Bug = "slot opened early"
 const (
 	// maxQueuedBytes limits the bytes in the slot queues of an edge before emitters block. It equals the window of one
 	// additional link.
-	maxQueuedBytes = maxWindowBytes
+	maxQueuedBytes = link.MaxWindowBytes
 	// maxQueuedRecords limits the records in the slot queues of an edge. It covers the records that arrive for a dead
 	// node's keys, at 10,000 per second, until other nodes take over those keys.
 	maxQueuedRecords = 1 << 16
@@ -254,14 +255,13 @@ func (k *keyedEdge) reroute() {
 	}
 	for _, s := range e.senders {
 		var moved []unassignedRecord
-		for seq := s.window.base; seq < s.window.next; seq++ {
-			entry := *s.window.entryAt(seq)
-			// Skip records that are acked, and so have no tracker, and those whose slot has no new owner.
-			if entry.tracker == nil || k.slots[entry.slot].owner == nil || k.slots[entry.slot].owner == s {
+		for seq, entry := range s.link.All {
+			// Skip the records whose slot has no new owner.
+			if k.slots[entry.slot].owner == nil || k.slots[entry.slot].owner == s {
 				continue
 			}
 			o.cfg.Hooks.Sometimes("what waits at a role that gathers moves to another node")
-			u := o.copyFromWindow(entry, seq)
+			u := o.copyFromWindow(*entry, s.link.Stage(seq), seq)
 			u.crashes = entry.crashes
 			moved = append(moved, u)
 			s.cancelRecord(seq)

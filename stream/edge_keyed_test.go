@@ -17,6 +17,7 @@ import (
 	"time"
 
 	"weir/internal/tier"
+	"weir/stream/internal/link"
 	"weir/stream/wire"
 	"weir/topology"
 )
@@ -435,7 +436,7 @@ func TestKeyChangesDuringSplit(t *testing.T) {
 		e := o.findEdge(edge)
 		before := e.kind
 		revise(route)
-		s := &Sender{outlet: o, edge: e, peer: "n", creditLimit: 1}
+		s := &Sender{outlet: o, edge: e, peer: "n", link: link.NewSendState[windowEntry](1)}
 		e.senders = append(e.senders, s)
 
 		o.mu.Lock()

@@ -91,8 +91,8 @@ func (l *lossyEdge) sendOrDrop(r *wire.Record) {
 
 // handleLinkClosed drops the link's unacked records.
 func (l *lossyEdge) handleLinkClosed(s *Sender, _ bool) {
-	l.edge.inflight -= s.window.records
-	l.untrackAndCountDropped(s.window.records)
+	l.edge.inflight -= s.link.Unacked()
+	l.untrackAndCountDropped(s.link.Unacked())
 	s.charge(-s.bufferBytes) // return the memory of the link's buffers to the node's memory budget
 }
 
@@ -106,8 +106,8 @@ func (l *lossyEdge) dropAll() {
 	p.unassigned, p.nacked, p.retries = nil, nil, nil
 	l.queuedBytes, l.full, l.oldestIndex, l.usedAsRing = 0, false, 0, false
 	for _, s := range e.senders {
-		for s.window.records > 0 {
-			s.cancelRecord(s.window.base)
+		for s.link.Unacked() > 0 {
+			s.cancelRecord(s.link.Base())
 		}
 	}
 }

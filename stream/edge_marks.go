@@ -2,9 +2,13 @@ package stream
 
 import (
 	"cmp"
+	"fmt"
+	"slices"
 	"time"
 
 	"weir/internal/base/wait"
+	"weir/stream/internal/link"
+	"weir/stream/wire"
 )
 
 // Each node forwards each new low-water and high-water mark on all its links. Between two roles of ten nodes, one mark
@@ -52,7 +56,7 @@ func (e *outboundEdge) flushDueMarks(now time.Time) {
 func (e *outboundEdge) flushMarks() {
 	e.marksDueAt = time.Time{}
 	for _, s := range e.senders {
-		if len(s.pendingLowWaters)+len(s.pendingHighWaters) > 0 {
+		if len(s.marks.lowWaters)+len(s.marks.highWaters) > 0 {
 			wait.Notify(s.wakeWriter)
 		}
 	}
@@ -65,4 +69,89 @@ func (o *Outlet) flushMarks() {
 	for _, e := range o.edges {
 		e.flushMarks()
 	}
+}
+
+// markMechanism exchanges the LOW-WATER and HIGH-WATER frames. A new link starts with all known marks.
+var markMechanism = link.Mechanism[*Sender, *Receiver]{
+	AtSender: func(s *Sender) link.Attachment {
+		s.marks.sender = s
+		for m := range s.edge.lowWater.all {
+			s.marks.queueLowWater(m)
+		}
+		for _, id := range s.outlet.highWaters.generations() {
+			s.marks.queueHighWater(id)
+		}
+		return &s.marks
+	},
+	AtReceiver: func(r *Receiver) link.Attachment { return markReceiver{inlet: r.inlet} },
+}
+
+// markSender lists the generations whose latest marks a link has yet to send. Protected by Outlet.mu.
+type markSender struct {
+	sender                *Sender
+	lowWaters, highWaters []generationID
+}
+
+func (ms *markSender) queueLowWater(m wire.LowWater) {
+	if id := (generationID{m.Source, m.Gen}); !slices.Contains(ms.lowWaters, id) {
+		ms.lowWaters = append(ms.lowWaters, id)
+	}
+}
+
+// queueHighWater does nothing if the peer's protocol version has no HIGH-WATER frames.
+func (ms *markSender) queueHighWater(id generationID) {
+	if ms.sender.version >= wire.VersionRepeats && !slices.Contains(ms.highWaters, id) {
+		ms.highWaters = append(ms.highWaters, id)
+	}
+}
+
+func (ms *markSender) AppendFrames(frames []byte) []byte {
+	for _, id := range ms.lowWaters {
+		if m := ms.sender.edge.lowWater.find(id); m != nil {
+			frames = m.Append(frames)
+		}
+	}
+	if len(ms.highWaters) > 0 {
+		frames = ms.sender.outlet.highWaters.appendFrames(frames, ms.highWaters)
+	}
+	ms.lowWaters, ms.highWaters = ms.lowWaters[:0], ms.highWaters[:0]
+	return frames
+}
+
+func (*markSender) Handles(t wire.Type) bool { return t == wire.TypeHighWater }
+
+// HandleFrame stores a mark that has followed the receiver's HELLO-OK.
+func (ms *markSender) HandleFrame(_ wire.Type, body []byte) error {
+	m, err := wire.ParseLowWater(body)
+	if err != nil {
+		return fmt.Errorf("high-water: %w", err)
+	}
+	ms.sender.outlet.highWaters.advance(m)
+	return nil
+}
+
+// markReceiver stores the marks that arrive on a link, and forwards the new ones.
+type markReceiver struct {
+	link.ReceiveOnly
+	inlet *Inlet
+}
+
+func (markReceiver) Handles(t wire.Type) bool {
+	return t == wire.TypeLowWater || t == wire.TypeHighWater
+}
+
+func (mr markReceiver) HandleFrame(t wire.Type, body []byte) error {
+	m, err := wire.ParseLowWater(body) // both kinds of marks have the same encoding
+	switch in := mr.inlet; {
+	case err != nil:
+		return fmt.Errorf("mark of type %d: %w", t, err)
+	case t == wire.TypeLowWater:
+		m.Position = slices.Clone(m.Position)
+		in.handleLowWater(m)
+	case in.cfg.Outlet != nil:
+		in.cfg.Outlet.sendHighWater(m)
+	default:
+		in.repeats.highWaters.advance(m)
+	}
+	return nil
 }

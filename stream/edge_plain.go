@@ -5,6 +5,7 @@ import (
 	"slices"
 	"time"
 
+	"weir/stream/internal/link"
 	"weir/stream/wire"
 	"weir/topology"
 )
@@ -77,7 +78,7 @@ func (p *plainEdge) bestSender(size int) *Sender {
 			len(candidate.plain.unassigned) > 0 || candidate.requeuedCount() > 0 && candidate.plain.isOverloaded(size) {
 			continue
 		}
-		if s := candidate.plain.senderForNewRecord(size); s != nil && (best == nil || s.untakenCount() < best.untakenCount()) {
+		if s := candidate.plain.senderForNewRecord(size); s != nil && (best == nil || s.link.Untaken() < best.link.Untaken()) {
 			best = s
 		}
 	}
@@ -90,7 +91,7 @@ func (p *plainEdge) bestSender(size int) *Sender {
 func (p *plainEdge) isOverloaded(size int) bool {
 	e := p.edge
 	switch {
-	case e.requeuedCount() >= maxWindowRecords || e.quarantine.blocksOrderedRole():
+	case e.requeuedCount() >= link.MaxWindowRecords || e.quarantine.blocksOrderedRole():
 		return true
 	case e.inflight == 0:
 		return !e.outlet.hasMemoryFor(newBufferBytes(size))
@@ -152,10 +153,10 @@ func (p *plainEdge) pickSender(size int, exclude linkFilter) *Sender {
 // goes to a node whose last job has finished. Among roles with several receivers, only those of jobs set cfg.Stamp, a
 // callback that adds headers to outputs, so it serves to recognize them.
 func (s *Sender) isLessLoaded(other *Sender) bool {
-	if s.untakenCount() == other.untakenCount() && s.outlet.cfg.Stamp != nil {
-		return s.window.records < other.window.records
+	if s.link.Untaken() == other.link.Untaken() && s.outlet.cfg.Stamp != nil {
+		return s.link.Unacked() < other.link.Unacked()
 	}
-	return s.untakenCount() < other.untakenCount()
+	return s.link.Untaken() < other.link.Untaken()
 }
 
 // sendQueued assigns waiting records to links, starting with the unassigned ones in their order.

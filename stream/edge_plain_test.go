@@ -3,6 +3,7 @@ package stream
 import (
 	"testing"
 
+	"weir/stream/internal/link"
 	"weir/stream/wire"
 	"weir/topology"
 )
@@ -13,7 +14,7 @@ func TestRetryMakesNoRoomForNewRecords(t *testing.T) {
 	b := NewBudget(1 << 20)
 	o := NewOutlet(OutletConfig{Pipeline: "p", Role: "a", Budget: b, Edges: []topology.Edge{{From: "a", To: "b"}}})
 	e := o.edges[0]
-	o.addSender(&Sender{outlet: o, edge: e, peer: "n1", creditLimit: maxLANCredit}, 1)
+	o.addSender(&Sender{outlet: o, edge: e, peer: "n1", link: link.NewSendState[windowEntry](link.MaxLANCredit)}, 1)
 	r := wire.Record{Attempt: 1, Body: make([]byte, 2<<10)}
 	for b.Held() < b.Max() {
 		e.plain.retries = append(e.plain.retries, o.newUnassigned(&r, ackParent{tracker: new(ackTracker)}))
@@ -33,7 +34,7 @@ func TestNackedRecordsAreNotHeldTwice(t *testing.T) {
 	b := NewBudget(1 << 20)
 	o := NewOutlet(OutletConfig{Pipeline: "p", Role: "a", Budget: b, Edges: []topology.Edge{{From: "a", To: "b"}}})
 	defer o.Close()
-	s := &Sender{outlet: o, edge: o.edges[0], peer: "n1", creditLimit: maxLANCredit}
+	s := &Sender{outlet: o, edge: o.edges[0], peer: "n1", link: link.NewSendState[windowEntry](link.MaxLANCredit)}
 	o.addSender(s, 1)
 	r := wire.Record{Attempt: 1, Body: make([]byte, 2<<10)}
 	need := wire.RecordBytes(&r)
@@ -42,14 +43,15 @@ func TestNackedRecordsAreNotHeldTwice(t *testing.T) {
 			s.sendNew(&r, ackParent{tracker: new(ackTracker)}, need)
 		}
 		s.pending = nil // pretend that the batch was written
+		s.link.MarkSent()
 	}
-	for seq := range s.window.next {
+	for seq := range s.link.Next() {
 		if seq%16 == 0 {
 			continue
 		}
 		s.requeueNacked(wire.Nack{Seq: seq, Code: wire.CodeRetry, After: 3_600_000})
 		if most := b.Max() * 14 / 10; b.Held() > most {
-			t.Fatalf("after record %d of %d the node holds %d bytes, want at most %d", seq, s.window.next, b.Held(), most)
+			t.Fatalf("after record %d of %d the node holds %d bytes, want at most %d", seq, s.link.Next(), b.Held(), most)
 		}
 	}
 }

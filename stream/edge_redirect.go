@@ -5,6 +5,7 @@ import (
 	"slices"
 	"sync/atomic"
 
+	"weir/stream/internal/link"
 	"weir/stream/wire"
 	"weir/topology"
 )
@@ -66,13 +67,12 @@ func (e *outboundEdge) removeUnacked() []unassignedRecord {
 	e.plain.nacked = nil
 	e.plain.unassigned = nil
 	for _, s := range e.senders {
-		for s.window.records > 0 {
-			seq := s.window.base
-			entry := *s.window.entryAt(seq)
-			if !entry.handled {
+		for seq, entry := range s.link.All {
+			stage := s.link.Stage(seq)
+			if stage == link.Unhandled {
 				e.quarantine.recordHandled(s, entry.crashes) // If the record is in quarantine, it no longer counts as being on this link.
 			}
-			all = append(all, e.outlet.copyFromWindow(entry, seq))
+			all = append(all, e.outlet.copyFromWindow(*entry, stage, seq))
 			s.cancelRecord(seq)
 		}
 	}

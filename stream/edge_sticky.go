@@ -39,13 +39,13 @@ func (r *stickyRun) start(s *Sender) {
 	if s == nil || s.outlet.cfg.Stamp != nil { // A job goes to a node whose last job has finished.
 		return
 	}
-	r.link, r.endsAt = s, s.window.next+min(s.balancer.speed.Latest().Width, r.flowRate)
+	r.link, r.endsAt = s, s.link.Next()+min(s.balancer.speed.Latest().Width, r.flowRate)
 }
 
 // canContinue reports whether a record of size bytes belongs to the current run.
 func (r *stickyRun) canContinue(size int) bool {
 	s := r.link
-	if s == nil || s.window.next >= r.endsAt {
+	if s == nil || s.link.Next() >= r.endsAt {
 		return false
 	}
 	isTroubled := s.health.Streak > 0 || s.health.isUnhealthy() || s.balancer.maybeThrottled

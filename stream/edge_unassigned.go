@@ -4,6 +4,7 @@ import (
 	"time"
 
 	"weir/internal/base/wait"
+	"weir/stream/internal/link"
 	"weir/stream/wire"
 	"weir/topology"
 )
@@ -23,15 +24,14 @@ type unassignedRecord struct {
 
 // copyFromWindow copies a record from a send window into a buffer of its own. It cannot take the old buffer along,
 // because that also holds other records, which stay on the link.
-func (o *Outlet) copyFromWindow(entry windowEntry, seq uint64) unassignedRecord {
+func (o *Outlet) copyFromWindow(entry windowEntry, stage link.Stage, seq uint64) unassignedRecord {
 	var r wire.Record
 	entry.buffer.decodeRecord(seq, &r)
 	u := o.newUnassigned(&r, entry.ackParent)
 	u.neverSent = false
-	// sequenced means that the record goes to a merge or an ordered role, and handled that the receiver's handler has
-	// returned. Such records accumulate downstream while they wait for others, so a great many may be copied at the same
-	// time. Spill them to disk if memory is short.
-	if entry.sequenced && entry.handled {
+	// Parked records accumulate downstream while they wait for others, so a great many may be copied at the same time.
+	// Spill them to disk if memory is short.
+	if stage == link.Parked {
 		onDisk, segment := o.held.spillIfOverBudget(u.buffer.data)
 		o.charge(o.moveToDisk(u.buffer, onDisk, segment))
 		u.buffer.decodeRecord(0, &u.rec) // decode again, because the buffer may have moved
@@ -59,20 +59,17 @@ func (s *Sender) reclaimWindow(peerMayBeDead bool, requeue func(unassignedRecord
 	// The classifier decides which records are suspected of having crashed the peer.
 	classifier := s.edge.quarantine.newClassifier(s, peerMayBeDead)
 	// Records with sequence numbers below startedBelow may have reached a handler, and are marked as redelivered. The peer
-	// reports in its ACK frames how far its handlers have taken records (takenBelow), but that is final only if it closed the
+	// reports in its ACK frames how far its handlers have taken records (TakenBelow), but that is final only if it closed the
 	// link itself. Otherwise it may have started any record that was sent.
-	startedBelow := s.sentBelow()
+	startedBelow := s.link.SentBelow()
 	if s.closedByPeer {
-		startedBelow = s.takenBelow
+		startedBelow = s.link.TakenBelow()
 	}
-	for seq := s.window.base; seq < s.window.next; seq++ {
-		buf := s.window.entryAt(seq).buffer
-		if buf == nil {
-			continue
-		}
+	for _, oldest := range s.link.All {
+		buf := oldest.buffer
 		buf.forEachRecord(func(seq uint64, r *wire.Record) bool { // process the entire buffer, because it must be decoded in order
-			if entry, ok := s.removeEntry(seq); ok {
-				u := unassignedRecord{ackParent: entry.ackParent, buffer: buf, rec: *r, crashes: classifier.classify(&entry, seq)}
+			if entry, stage := s.removeEntry(seq); stage != link.Absent {
+				u := unassignedRecord{ackParent: entry.ackParent, buffer: buf, rec: *r, crashes: classifier.classify(&entry, stage, seq)}
 				u.rec.Lineage.Redelivered = r.Lineage.Redelivered || seq < startedBelow
 				requeue(u)
 				s.edge.inflight--
@@ -95,7 +92,7 @@ func (s *Sender) sendUnassigned(u *unassignedRecord, size int) {
 	// is for an edge to a merge or an ordered role, where the receiver isolates such a record instead of the sender.
 	u.rec.Suspect = u.crashes.isQuarantined() || u.crashes.needsIsolationRun()
 	s.appendRecord(&u.rec, u.ackParent, size)
-	entry := s.window.entryAt(s.window.next - 1)
+	entry := s.link.At(s.link.Next() - 1)
 	entry.redelivered, entry.crashes = !u.neverSent, u.crashes
 	s.edge.quarantine.recordSent(s, u.crashes)
 	if !u.neverSent {
@@ -113,12 +110,12 @@ func (s *Sender) sendUnassigned(u *unassignedRecord, size int) {
 func (s *Sender) reassignRecalled(seqs wire.Range, target *Sender, limit uint64) {
 	e := s.edge
 	s.traceEvent(EventWithdrawn, seqs.Lo, seqs.Hi)
-	for seq := max(seqs.Lo, s.window.base); seq < seqs.Hi; seq++ {
-		entry, ok := s.removeEntry(seq)
-		if !ok {
+	for seq := max(seqs.Lo, s.link.Base()); seq < seqs.Hi; seq++ {
+		entry, stage := s.removeEntry(seq)
+		if stage == link.Absent {
 			continue
 		}
-		u := s.outlet.copyFromWindow(entry, seq)
+		u := s.outlet.copyFromWindow(entry, stage, seq)
 		s.releaseCopied(entry)
 		// If the record is suspected of crashing a node, stop counting it as a suspect on this link.
 		e.quarantine.recordHandled(s, entry.crashes)

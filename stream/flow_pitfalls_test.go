@@ -8,6 +8,8 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"weir/stream/internal/link"
 )
 
 // These tests cover well-known causes for which pipelines lose records, duplicate them, or deadlock.
@@ -55,8 +57,8 @@ func TestBatchLimitMayExceedCredit(t *testing.T) {
 		r, b := newTestRig(t), NewBudget(0)
 		defer r.stop()
 		tap := r.outlet("tap", b, "", "sink")
-		r.link(tap, "tap", "sink", r.inlet(InletConfig{Role: "sink", Handler: discardHandler, Serial: true, BatchRecords: 10 * maxWindowRecords}), "n1")
-		s, _ := r.source(tap, b, &numberedReader{n: 3 * maxWindowRecords})
+		r.link(tap, "tap", "sink", r.inlet(InletConfig{Role: "sink", Handler: discardHandler, Serial: true, BatchRecords: 10 * link.MaxWindowRecords}), "n1")
+		s, _ := r.source(tap, b, &numberedReader{n: 3 * link.MaxWindowRecords})
 		time.Sleep(time.Second)
 		if st := s.Stats(); !st.Done {
 			t.Errorf("%d records are acked", st.Acked)
@@ -149,9 +151,9 @@ func TestNonReplayableTapLossIsBounded(t *testing.T) {
 		defer r.stop()
 		tap := r.outlet("tap", b, "", "map")
 		r.link(tap, "tap", "map", r.inlet(InletConfig{Role: "map", Handler: discardHandler, dropAcks: true}), "n1")
-		s, _ := r.source(tap, b, &numberedReader{n: 10 * maxWindowRecords})
+		s, _ := r.source(tap, b, &numberedReader{n: 10 * link.MaxWindowRecords})
 		time.Sleep(time.Minute)
-		if st := s.Stats(); st.Read != maxWindowRecords+1 {
+		if st := s.Stats(); st.Read != link.MaxWindowRecords+1 {
 			t.Errorf("%d records are read, and %d acked", st.Read, st.Acked)
 		}
 	})

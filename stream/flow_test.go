@@ -8,12 +8,14 @@ import (
 	"io"
 	"log/slog"
 	"net"
+	"reflect"
 	"sync"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
 
+	"weir/stream/internal/link"
 	"weir/topology"
 )
 
@@ -313,8 +315,8 @@ func TestBackpressure(t *testing.T) {
 		s, done := r.source(tap, b, &numberedReader{n: n})
 		time.Sleep(60 * time.Second)
 		at := s.Stats()
-		if at.Read > maxWindowRecords+1 {
-			t.Errorf("the tap read %d records before a stalled sink; the window is %d", at.Read, maxWindowRecords)
+		if at.Read > link.MaxWindowRecords+1 {
+			t.Errorf("the tap read %d records before a stalled sink; the window is %d", at.Read, link.MaxWindowRecords)
 		}
 		time.Sleep(60 * time.Second)
 		if later := s.Stats(); later.Read != at.Read {
@@ -473,7 +475,8 @@ func TestNewerLinkGenerationWins(t *testing.T) {
 			t.Error("the older generation ended without an error")
 		}
 		synctest.Wait()
-		if c := sink.credit; len(sink.links) != 1 || c.activeLinks > 1 || c.unused > c.total+1 {
+		counter := func(name string) uint64 { return reflect.ValueOf(sink.credit).FieldByName(name).Uint() }
+		if c := sink.credit; len(sink.links) != 1 || counter("activeLinks") > 1 || counter("unused") > c.Total+1 {
 			t.Errorf("with the newer generation: %d links, credit %+v", len(sink.links), c)
 		}
 		r.gen.Add(^uint64(1)) // simulate a delayed HELLO

@@ -1,16 +1,30 @@
 package stream
 
 import (
+	"fmt"
 	"time"
 
 	"weir/internal/base/wait"
 	"weir/internal/failure/health"
+	"weir/stream/internal/link"
 	"weir/stream/wire"
 )
 
 // probeBackoffFactor lengthens the delay between the probes of an ejected node that fails slowly. The delay is at least
 // this many times as long as the last probe took, so that a record is tied up in a probe only about a tenth of the time.
 const probeBackoffFactor = 10
+
+// healthMechanism sends a receiver's stats in VITALS frames, and the sender's assessment in STANDING frames.
+var healthMechanism = link.Mechanism[*Sender, *Receiver]{
+	AtSender: func(s *Sender) link.Attachment {
+		s.edge.health.addLink(s)
+		return &s.health
+	},
+	AtReceiver: func(r *Receiver) link.Attachment {
+		r.health.receiver = r
+		return &r.health
+	},
+}
 
 // linkHealth applies the health status of a downstream node to the link that leads to it. The status comes from
 // edgeHealth, which compares all nodes of the edge. linkHealth works like a circuit breaker. A healthy node receives
@@ -27,7 +41,7 @@ type linkHealth struct {
 	//   - Hung: the age of a sink's current write. writeHung is set if that write counts as hung.
 	//   - finding: the health problem that is shown to the user, if any.
 	*nodeHealth
-	sender *Sender // immutable, so applyStats may read it before it has the lock
+	sender *Sender // immutable, so HandleFrame may read it before it has the lock
 	edge   *edgeHealth
 
 	sentStatus   health.Standing // the status that the receiver was last sent
@@ -71,8 +85,14 @@ func (h *linkHealth) reportSlowness(evidence string) {
 	}
 }
 
-// applyStats applies the health stats that the link's receiver has sent. It acquires Outlet.mu.
-func (h *linkHealth) applyStats(stats health.Vitals) {
+func (*linkHealth) Handles(t wire.Type) bool { return t == wire.TypeVitals }
+
+// HandleFrame applies the health stats that the link's receiver has sent. It acquires Outlet.mu.
+func (h *linkHealth) HandleFrame(_ wire.Type, body []byte) error {
+	stats, err := wire.ParseVitals(body)
+	if err != nil {
+		return fmt.Errorf("vitals: %w", err)
+	}
 	h.sender.outlet.mu.Lock()
 	defer h.sender.outlet.mu.Unlock()
 	n := h.nodeHealth
@@ -90,15 +110,16 @@ func (h *linkHealth) applyStats(stats health.Vitals) {
 	}
 	h.edge.evaluateNodes(now)
 	h.sender.edge.resume() // Let the edge send again, in case a link has been unblocked.
+	return nil
 }
 
 // updateHandledThrough sets h.Through, the time before which the node has handled everything that it was sent. That is when
 // the oldest unhandled record was sent, or now if there is none.
 func (h *linkHealth) updateHandledThrough(now time.Time) {
 	h.Through = now
-	for h.handledBelow = max(h.handledBelow, h.sender.window.base); h.handledBelow < h.sender.sentBelow(); h.handledBelow++ {
-		if h.sender.isUnhandled(h.handledBelow) {
-			h.Through = h.sender.window.entryAt(h.handledBelow).buffer.sentAt
+	for h.handledBelow = max(h.handledBelow, h.sender.link.Base()); h.handledBelow < h.sender.link.SentBelow(); h.handledBelow++ {
+		if h.sender.link.Stage(h.handledBelow) == link.Unhandled {
+			h.Through = h.sender.link.At(h.handledBelow).buffer.sentAt
 			return
 		}
 	}
@@ -131,7 +152,7 @@ func (h *linkHealth) applyStatus(now time.Time) {
 // alone.
 func (h *linkHealth) probeDelayElapsed(now time.Time) bool {
 	probing := !h.probeSentAt.IsZero()
-	if h.sender.untakenCount() > 0 || h.Hung > 0 || probing && h.sender.isUnhandled(h.probeSeq) {
+	if h.sender.link.Untaken() > 0 || h.Hung > 0 || probing && h.sender.link.Stage(h.probeSeq) == link.Unhandled {
 		h.edge.scheduleEvaluation(now.Add(healthCheckInterval), now)
 		return false
 	}
@@ -155,7 +176,7 @@ func (h *linkHealth) probeDelayElapsed(now time.Time) bool {
 func (h *linkHealth) startProbe() {
 	now := time.Now()
 	h.Probes++
-	h.probeSeq = h.sender.window.next
+	h.probeSeq = h.sender.link.Next()
 	h.probeSentAt = now
 	h.probeAt = time.Time{}
 	h.probeDue = false
@@ -169,14 +190,14 @@ func (h *linkHealth) startProbe() {
 // node is first given time to return them with nacks. The link is closed only if the oldest record has stayed in the send
 // window for health.HungWriteTimeout, if that record has failed before, or if a write of the node hangs.
 func (h *linkHealth) requestClose(now time.Time) {
-	if h.sender.window.records == 0 {
+	if h.sender.link.Unacked() == 0 {
 		return
 	}
-	if h.lastWindowBase != h.sender.window.base || h.lastWindowBaseAt.IsZero() {
-		h.lastWindowBase = h.sender.window.base
+	if h.lastWindowBase != h.sender.link.Base() || h.lastWindowBaseAt.IsZero() {
+		h.lastWindowBase = h.sender.link.Base()
 		h.lastWindowBaseAt = now
 	}
-	mayNack := h.edge.edgeTraits().Once && h.Hung == 0 && h.sender.window.entryAt(h.sender.window.base).failure == nil
+	mayNack := h.edge.edgeTraits().Once && h.Hung == 0 && h.sender.link.At(h.sender.link.Base()).failure == nil
 	if giveUpAt := h.lastWindowBaseAt.Add(health.HungWriteTimeout); mayNack && now.Before(giveUpAt) {
 		h.edge.scheduleEvaluation(giveUpAt, now)
 		return
@@ -189,7 +210,7 @@ func (h *linkHealth) requestClose(now time.Time) {
 // node instead. To test whether the node has recovered, the cluster later gives it its slots back.
 func (h *linkHealth) applyKeyedStatus(now time.Time) {
 	ejected := h.Standing == health.Ejected
-	if h.Standing == health.Suspect && h.sender.window.records > 0 {
+	if h.Standing == health.Suspect && h.sender.link.Unacked() > 0 {
 		h.edge.scheduleEvaluation(now.Add(healthCheckInterval), now)
 	}
 	// The rest concerns only a node that is ejected or could be: it has failed for enough keys (FailsKeys), or a write hangs.
@@ -202,7 +223,7 @@ func (h *linkHealth) applyKeyedStatus(now time.Time) {
 	if !ownsSlots && h.Standing != health.Unrated {
 		h.requestClose(now)
 	}
-	if h.sender.window.records == 0 {
+	if h.sender.link.Unacked() == 0 {
 		h.failuresWhenIdle = h.Failed
 	}
 	// finding.Move asks the cluster to reassign the node's slots. Ask again if the node has failed since it got them
@@ -216,8 +237,8 @@ func (h *linkHealth) applyKeyedStatus(now time.Time) {
 	}
 }
 
-// appendStatusFrame appends a frame that tells the receiver its node's health status, unless it already has that status.
-func (h *linkHealth) appendStatusFrame(frames []byte) []byte {
+// AppendFrames appends a frame that tells the receiver its node's health status, unless it already has that status.
+func (h *linkHealth) AppendFrames(frames []byte) []byte {
 	if h.sentStatus == h.Standing {
 		return frames
 	}

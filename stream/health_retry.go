@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"weir/internal/failure/health"
+	"weir/stream/internal/link"
 	"weir/stream/wire"
 )
 
@@ -149,11 +150,10 @@ func (h *edgeHealth) retryOnOtherNode(u *unassignedRecord, delay time.Duration) 
 // It does not block, but reports whether the sender should keep waiting for the slot to move to another node. In the
 // meantime the record stays with the receiver, which retries it. If the result is false, the run must stop.
 func (h *linkHealth) awaitOwnerChange(seq uint64) bool {
-	// A record that is before the window, or has no ack tracker, is no longer in flight.
-	if seq < h.sender.window.base || h.sender.window.entryAt(seq).tracker == nil {
+	if h.sender.link.Stage(seq) == link.Absent {
 		return false
 	}
-	entry := h.sender.window.entryAt(seq)
+	entry := h.sender.link.At(seq)
 	entry.failure = h.recordFailure(wire.Nack{Code: wire.CodeStop, After: 1}, entry.failure) // a nonzero After marks a local error
 	switch h.Standing {
 	case health.Unrated: // the node's health is not assessed, because no peer could take over its slots

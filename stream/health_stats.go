@@ -3,6 +3,7 @@ package stream
 import (
 	"cmp"
 	"errors"
+	"fmt"
 	"slices"
 	"strconv"
 	"strings"
@@ -249,34 +250,11 @@ func (b *Batch) Probe() bool {
 	return b.inlet != nil && b.inlet.health.status() >= health.Suspect || cmp.Or(b.fullBatch, b).call.probe
 }
 
-// applyHealthStatus applies the status from a STANDING frame.
-func (r *Receiver) applyHealthStatus(s health.Standing) {
-	in := r.inlet
-	r.healthStatus.Store(uint32(s))
-	wait.Notify(r.wakeWriter)
-	in.mu.Lock()
-	in.health.updateStatus(in.links)
-	if s == health.Ejected {
-		clear(in.failures.counts)
-	}
-	in.dispatchCond.Signal() // The breaker of an unhealthy node no longer blocks the queue.
-	in.mu.Unlock()
-	r.abandonWriteIfEjected()
-}
-
-// abandonWriteIfEjected cancels the sink's current Write if the sender has ejected this node. Such a sender closes its
-// link and gives the records to other nodes.
-func (r *Receiver) abandonWriteIfEjected() {
-	if sink, ok := r.inlet.cfg.Handler.(*SinkHandler); ok && r.healthStatus.Load() == uint32(health.Ejected) {
-		sink.writeTimer.abandon()
-	}
-}
-
 // updateStatus recomputes the worst status over all links. The caller must hold Inlet.mu.
 func (h *healthTracker) updateStatus(links map[linkKey]*Receiver) {
 	worst := uint32(health.Unrated)
 	for _, r := range links {
-		worst = max(worst, r.healthStatus.Load())
+		worst = max(worst, r.health.status.Load())
 	}
 	h.worstStatus.Store(worst)
 }
@@ -298,38 +276,71 @@ func (h *healthTracker) shouldDelayLastAttempt() bool {
 	return false
 }
 
-// sentHealthStats is the last report that a link sent. Only the ack writer uses it.
-type sentHealthStats struct {
-	health.Vitals
+// healthReporter is the receiver's end of healthMechanism.
+type healthReporter struct {
+	receiver *Receiver
+	status   atomic.Uint32 // the sender's assessment of this node, such as healthy or ejected; a health.Standing
+
+	sent   health.Vitals // the last report; only the ack writer uses it
 	sentAt time.Time
 }
 
-// appendHealthStats appends a VITALS frame if a report is due.
-func (r *Receiver) appendHealthStats(frames []byte) []byte {
-	stats, _ := r.inlet.health.report()
-	if !r.hasStatsUpdate(stats) {
+func (*healthReporter) Handles(t wire.Type) bool { return t == wire.TypeStanding }
+
+// HandleFrame applies the status from a STANDING frame.
+func (h *healthReporter) HandleFrame(_ wire.Type, body []byte) error {
+	s, err := wire.ParseStanding(body)
+	if err != nil {
+		return fmt.Errorf("standing: %w", err)
+	}
+	in := h.receiver.inlet
+	h.status.Store(uint32(s))
+	wait.Notify(h.receiver.wakeWriter)
+	in.mu.Lock()
+	in.health.updateStatus(in.links)
+	if s == health.Ejected {
+		clear(in.failures.counts)
+	}
+	in.dispatchCond.Signal() // The breaker of an unhealthy node no longer blocks the queue.
+	in.mu.Unlock()
+	h.abandonWriteIfEjected()
+	return nil
+}
+
+// abandonWriteIfEjected cancels the sink's current Write if the sender has ejected this node. Such a sender closes its
+// link and gives the records to other nodes.
+func (h *healthReporter) abandonWriteIfEjected() {
+	if sink, ok := h.receiver.inlet.cfg.Handler.(*SinkHandler); ok && h.status.Load() == uint32(health.Ejected) {
+		sink.writeTimer.abandon()
+	}
+}
+
+// AppendFrames appends a VITALS frame if a report is due.
+func (h *healthReporter) AppendFrames(frames []byte) []byte {
+	stats, _ := h.receiver.inlet.health.report()
+	if !h.hasStatsUpdate(stats) {
 		return frames
 	}
-	sent := &r.sentStats
+	sent := &h.sent
 	now := time.Now()
-	urgent := stats.Failed != sent.Failed || stats.Streak != sent.Streak || sent.Passed == 0 || r.healthStatus.Load() >= uint32(health.Suspect)
-	if !urgent && now.Sub(sent.sentAt) < healthReportInterval {
+	urgent := stats.Failed != sent.Failed || stats.Streak != sent.Streak || sent.Passed == 0 || h.status.Load() >= uint32(health.Suspect)
+	if !urgent && now.Sub(h.sentAt) < healthReportInterval {
 		return frames
 	}
-	*sent = sentHealthStats{stats, now}
+	h.sent, h.sentAt = stats, now
 	return wire.AppendVitals(frames, stats)
 }
 
 // hasStatsUpdate reports whether stats differ from the last report, and are worth sending. A node without peers
 // (Unrated) reports only a failure streak or a hung write (Troubled). It reports those because it may have peers
 // by now: the STANDING frame that says so can be stuck behind unread records.
-func (r *Receiver) hasStatsUpdate(stats health.Vitals) bool {
-	return (r.healthStatus.Load() != uint32(health.Unrated) || stats.Troubled() || r.sentStats.Troubled()) && stats != r.sentStats.Vitals
+func (h *healthReporter) hasStatsUpdate(stats health.Vitals) bool {
+	return (h.status.Load() != uint32(health.Unrated) || stats.Troubled() || h.sent.Troubled()) && stats != h.sent
 }
 
-// hasPendingHealthReport reports whether the ack writer must keep its ticker running for health reports. A sender that
+// MayHaveFrames reports whether the ack writer must keep its ticker running for health reports. A sender that
 // considers the node unhealthy must learn of its recovery, even if the successful records arrive on another link.
-func (r *Receiver) hasPendingHealthReport() bool {
-	stats, writing := r.inlet.health.report()
-	return writing || r.hasStatsUpdate(stats) || r.healthStatus.Load() >= uint32(health.FailingLikePeers)
+func (h *healthReporter) MayHaveFrames() bool {
+	stats, writing := h.receiver.inlet.health.report()
+	return writing || h.hasStatsUpdate(stats) || h.status.Load() >= uint32(health.FailingLikePeers)
 }

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"weir/internal/failure/breaker"
+	"weir/stream/internal/link"
 	"weir/stream/wire"
 	"weir/topology"
 )
@@ -44,10 +45,10 @@ type Inlet struct {
 	suspectsCond    sync.Cond
 	queue           receivedQueue
 	links           map[linkKey]*Receiver
-	linkGenerations linkFences // the newest generation of each link, to reject older ones
-	claimFence      claimFence // rejects records from a tap whose claim was taken over
+	linkGenerations link.Fences[linkKey] // the newest generation of each link, to reject older ones
+	claimFence      claimFence           // rejects records from a tap whose claim was taken over
 	failures        failureHistory
-	credit          creditPool
+	credit          link.CreditPool
 	intake          intake // the strategy that moves records from queue into batches: plainIntake, &keyed or assembly
 	keyed           keyedIntake
 	assembly        *assemblyIntake // nil unless the role is a merge or is ordered
@@ -99,9 +100,9 @@ func NewInlet(cfg InletConfig) *Inlet {
 	in := &Inlet{
 		cfg:             cfg,
 		links:           make(map[linkKey]*Receiver),
-		linkGenerations: make(linkFences),
+		linkGenerations: make(link.Fences[linkKey]),
 		marks:           make(lowWaterMarks),
-		credit:          newCreditPool(cfg.Capacity),
+		credit:          link.NewCreditPool(cfg.Capacity),
 		intake:          plainIntake{},
 		sinkSeqs:        make(highestSeqs),
 		incarnation:     rand.Uint64()>>2 | 1<<62, // fixed top bits give every incarnation the same encoded length
@@ -115,7 +116,7 @@ func NewInlet(cfg InletConfig) *Inlet {
 		in.pool.bulk = h.TakesGroups() // the handler works on all records of a batch concurrently
 	}
 	if cfg.Serial {
-		in.credit = newCreditPool(maxSinkWriteRecords)
+		in.credit = link.NewCreditPool(maxSinkWriteRecords)
 	}
 	if cfg.Gather != nil {
 		in.assembly = newAssemblyIntake(in)
@@ -129,7 +130,7 @@ func NewInlet(cfg InletConfig) *Inlet {
 	in.pool.meter.handlers = min(cmp.Or(cfg.Procs, in.pool.maxLoops()), cfg.Capacity)
 	if !cfg.Serial {
 		in.stealer.adjustMinCredit()
-		in.credit.total = in.credit.minTotal
+		in.credit.Total = in.credit.MinTotal
 	}
 	in.workCond.L, in.dispatchCond.L, in.suspectsCond.L = &in.mu, &in.mu, &in.mu
 	if cfg.Outlet != nil {
@@ -150,7 +151,7 @@ func (in *Inlet) connectParts() {
 	in.exclusive = exclusiveRun{lock: lock, onEnd: wakeLoop}
 	in.failures = failureHistory{lock: lock}
 	in.health.sink, _ = in.cfg.Handler.(*SinkHandler)
-	in.repeats = repeatTracker{cost: &in.callCost, outlet: in.cfg.Outlet, highWaters: new(highWaters)}
+	in.repeats = repeatTracker{cost: &in.callCost, highWaters: new(highWaters)}
 	if in.cfg.Outlet != nil {
 		in.repeats.highWaters = &in.cfg.Outlet.highWaters
 	}
@@ -218,7 +219,7 @@ func (in *Inlet) Serve(ctx context.Context, l *Incoming, from topology.NodeID) e
 	if err != nil {
 		return errors.Join(err, l.Refuse(wire.CodeRefused, err.Error()))
 	}
-	defer r.abandonWriteIfEjected() // if the sender has ejected this node, cancels the sink's current Write
+	defer r.health.abandonWriteIfEjected() // if the sender has ejected this node, cancels the sink's current Write
 	defer in.removeLink(r)
 	if older != nil {
 		older.fail(errors.New("a newer generation of the link is here"))
@@ -231,13 +232,13 @@ func (in *Inlet) Serve(ctx context.Context, l *Incoming, from topology.NodeID) e
 func (in *Inlet) addLink(r *Receiver) (older *Receiver, err error) {
 	in.mu.Lock()
 	defer in.mu.Unlock()
-	gen := linkGeneration{r.hello.Boot, r.hello.Generation}
-	newest, ok := in.linkGenerations.tryAdvance(r.key, gen, func(k linkKey) bool { return in.links[k] != nil })
+	gen := link.Generation{Boot: r.hello.Boot, Count: r.hello.Generation}
+	newest, ok := in.linkGenerations.TryAdvance(r.key, gen, func(k linkKey) bool { return in.links[k] != nil })
 	unfenced := in.cfg.Hooks.Has(BugUnfenced) // a planted bug: accept any generation of a link
 	if !ok && !unfenced {
 		// Hooks.Sometimes is a coverage marker: it tells the simulator that a rare branch was reached.
 		in.cfg.Hooks.Sometimes("an older generation of a link is refused")
-		return nil, fmt.Errorf("generation %d.%d of the link is not above %d.%d", gen.boot, gen.count, newest.boot, newest.count)
+		return nil, fmt.Errorf("generation %d.%d of the link is not above %d.%d", gen.Boot, gen.Count, newest.Boot, newest.Count)
 	}
 	if older = in.links[r.key]; unfenced {
 		older = nil
@@ -247,7 +248,7 @@ func (in *Inlet) addLink(r *Receiver) (older *Receiver, err error) {
 		in.removeLinkLocked(older)
 	}
 	in.links[r.key] = r
-	r.creditLimit = in.credit.addLink()
+	r.link = in.credit.AddLink()
 	r.traceEvent(EventAccept)
 	return older, nil
 }
@@ -261,9 +262,9 @@ func (in *Inlet) removeLinkLocked(r *Receiver) {
 	r.closed = true
 	in.suspectsCond.Broadcast()
 	r.traceEvent(EventEnd)
-	in.credit.removeLink(r.takenBelow, r.creditLimit)
+	r.link.Close()
 	in.keyed.dropLink(r)
-	r.setCancelled(rangeSet{{Hi: r.nextSeq}}) // all records received so far are orphans now
+	r.cancel.set(link.RangeSet{{Hi: r.link.Next()}}) // all records received so far are orphans now
 	in.dropQueuedRecords(r)
 	in.exclusive.onLinkClosed(r)
 	in.stealer.cancelLinkTasks(r)
@@ -291,7 +292,7 @@ func (in *Inlet) enqueue(rb *receivedBatch) bool {
 		rb.release(in.cfg.Budget)
 		return false
 	}
-	rb.receiver.nextSeq += uint64(rb.remaining)
+	rb.receiver.link.Receive(uint64(rb.remaining))
 	rb.receiver.bufferedBytes += cap(rb.buffer.data)
 	rb.receiver.claimCache = claimCache{} // the cluster may know a newer claim by now
 	in.queue = append(in.queue, rb)

@@ -1,42 +1,9 @@
 package stream
 
 import (
-	"maps"
-
 	"weir/stream/internal/idpath"
 	"weir/stream/wire"
 )
-
-// maxFencedLinks limits how many links an inlet remembers, including closed ones. It equals the maximum number of nodes
-// in a cluster.
-const maxFencedLinks = 4096
-
-// linkFences holds the newest generation that an inlet has accepted for each link, even after the link has closed. A
-// generation works as a fencing token: if the request that opens a link (its HELLO frame) is delayed in the network, it
-// cannot reopen or replace a newer link.
-type linkFences map[linkKey]linkGeneration
-
-// linkGeneration orders the successive links that one sender opens: first by the boot number of its node, and
-// then by a counter.
-type linkGeneration struct{ boot, count uint64 }
-
-func (g linkGeneration) isAfter(other linkGeneration) bool {
-	return g.boot > other.boot || g.boot == other.boot && g.count > other.count
-}
-
-// tryAdvance records g and reports true if g is the newest generation of link k. Otherwise it returns the newest one
-// and false. If the map is full, it first evicts the links for which isLive is false.
-func (f linkFences) tryAdvance(k linkKey, g linkGeneration, isLive func(linkKey) bool) (newest linkGeneration, ok bool) {
-	newest, known := f[k]
-	if known && !g.isAfter(newest) {
-		return newest, false
-	}
-	if !known && len(f) >= maxFencedLinks {
-		maps.DeleteFunc(f, func(k linkKey, _ linkGeneration) bool { return !isLive(k) })
-	}
-	f[k] = g
-	return g, true
-}
 
 // claimCache holds the claims that claimFence has recently found to be current, so that most records need no further check.
 // Each receiver has one, and clears it whenever a batch arrives, because the cluster may know a newer claim by then. It is

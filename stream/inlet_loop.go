@@ -10,6 +10,8 @@ import (
 
 	"weir/internal/base/wait"
 	"weir/stream/internal/idpath"
+	"weir/stream/internal/link"
+	"weir/stream/internal/linkio"
 	"weir/stream/internal/seqpath"
 	"weir/stream/wire"
 )
@@ -254,27 +256,25 @@ func (in *Inlet) fillFromReceived(rb *receivedBatch, b *Batch, now time.Time) bo
 			break
 		}
 		if isExclusive { // The record waits in its slot's queue, or needs no call.
-			rb.receiver.sendTrialFrame(wire.Trial{Seq: *rb.receiver.exclusiveSeq, Over: true})
+			rb.receiver.sendTrialFrame(wire.Trial{Seq: *rb.receiver.suspects.exclusiveSeq, Over: true})
 		}
 	}
 	r := rb.receiver
 	if taken > 0 {
 		// BugLostCredit is a planted bug for the simulator.
 		if in.cfg.Hooks.Has(BugLostCredit) {
-			in.credit.total = max(in.credit.total, 1) - 1
+			in.credit.Total = max(in.credit.Total, 1) - 1
 		}
 		if in.assembly != nil {
 			// An assembling role reports its records as handled at once, before it acks them. That frees the sender's window for the
 			// other records that they are waiting for.
-			r.reportHandled(r.takenBelow, r.takenBelow+taken)
+			r.reportHandled(r.link.TakenBelow(), r.link.TakenBelow()+taken)
 		}
-		r.creditLimit = in.credit.consume(r.takenBelow, r.creditLimit, taken)
-		r.takenBelow += taken
-		r.traceEvent(EventTaken)
+		r.link.Take(taken)
 		r.sendCredit()
 		b.received = append(b.received, rb)
 		rb.refs.Add(1)
-		in.credit.shrinkIfQueued(now.Sub(rb.receivedAt), in.pool.lastBatchTime, now)
+		in.credit.ShrinkIfQueued(now.Sub(rb.receivedAt), in.pool.lastBatchTime, now)
 	}
 	if rb.remaining == 0 {
 		r.creditSpent = r.creditSpent || taken > 0 && rb.decoder.Spent // Spent: the batch used up the sender's credit
@@ -387,4 +387,31 @@ func (in *Inlet) removeIdleLoop() {
 	in.pool.loops--
 	in.pool.idle--
 	in.dispatchCond.Signal()
+}
+
+// growCreditIfIdle grants more credit if a sender has used up its credit. It is called only when all of the role's
+// handler goroutines are idle, because one idle goroutine among busy ones is merely waiting for a round trip. The
+// caller must hold in.mu.
+func (in *Inlet) growCreditIfIdle() {
+	for _, r := range in.links {
+		if !r.creditSpent { // The link's sender has not reported that it is out of credit.
+			continue
+		}
+		r.creditSpent = false
+		// Grant no more than the handler goroutines (in.pool) can process in link.MaxCreditDuration. Also grant no more than the link
+		// needs, which is the LAN limit scaled for the link's round-trip time.
+		if !in.credit.Grow(min(in.pool.usefulCredit(), uint64(link.MaxLANCredit*distanceFactor(linkio.RoundTripOf(r.conn))))) {
+			return
+		}
+		// Sometimes reports to the simulator that a rare branch was reached.
+		in.cfg.Hooks.Sometimes("credit doubles")
+		for _, r := range in.links {
+			if r.link.TakenBelow() == 0 {
+				continue // an unused link keeps its initial credit of one record
+			}
+			r.link.Grant()
+			r.sendCredit()
+		}
+		return
+	}
 }

@@ -3,6 +3,8 @@ package stream
 import (
 	"cmp"
 	"time"
+
+	"weir/stream/internal/link"
 )
 
 // bulkHandler is implemented by a Handler that can work on all records of a batch concurrently, so that a large
@@ -140,21 +142,21 @@ func (p *handlerPool) recordOutputSize(handled int, bytes int64) {
 }
 
 // usefulCredit returns the most credit that the role can make use of: the number of records that its handlers process
-// in maxCreditDuration.
+// in link.MaxCreditDuration.
 //
 // The result is 0 until a record has been handled successfully. A sink takes everything available at once, so its need
-// is unknown. It gets maxWANCredit, the highest credit that any role can have.
+// is unknown. It gets link.MaxWANCredit, the highest credit that any role can have.
 //
 // Upstream of a merge or an ordered role, the credit is also limited to the records whose outputs fit into memory.
 // Backpressure on the tap would come too late once memory is full, because records that already have credit still arrive.
 func (p *handlerPool) usefulCredit() uint64 {
 	switch {
 	case p.cfg.Serial:
-		return maxWANCredit
+		return link.MaxWANCredit
 	case p.handled == 0:
 		return 0
 	}
-	n := uint64(p.maxLoops()) * uint64(maxCreditDuration) / uint64(max(p.serviceTime, 1))
+	n := uint64(p.maxLoops()) * uint64(link.MaxCreditDuration) / uint64(max(p.serviceTime, 1))
 	if p.outputBytesPerRecord > 0 {
 		n = min(n, uint64(p.cfg.Budget.limit/p.outputBytesPerRecord))
 	}

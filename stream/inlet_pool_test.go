@@ -49,7 +49,7 @@ func TestSlowProcessesQueueFewRecords(t *testing.T) {
 			in.pool.recordServiceTime(1, step.line)
 			in.stealer.onBatchFinished(new(Batch), 1, step.line)
 		}
-		if got := in.credit.minTotal; got != step.want {
+		if got := in.credit.MinTotal; got != step.want {
 			t.Errorf("with lines of %v the least credit is %d, want %d", step.line, got, step.want)
 		}
 	}

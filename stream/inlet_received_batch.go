@@ -5,6 +5,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"weir/internal/responsecache"
 	"weir/stream/wire"
 )
 
@@ -79,4 +80,38 @@ func (q receivedQueue) needsMoreLargeRecords() bool {
 		}
 	}
 	return true
+}
+
+// Limits on how far the links of a sink are read ahead.
+const (
+	// sinkReadAheadBytes is how much buffer space a link may fill before its sink takes the records. A steady flow
+	// arrives in batches of a few records, and with one Write per batch, each would cost an fsync. Full batches are
+	// still read one at a time, as for other roles.
+	sinkReadAheadBytes = wire.BatchBytes
+	// largeRecordBytes is the record size from which links are read further ahead, up to one full Write from all links
+	// together. Otherwise each block of lines would cost an fsync.
+	largeRecordBytes = 4 << 10
+)
+
+// canReadBatch reports whether the link may read its next batch. It normally may once all records of the previous batch
+// are taken. A sink also reads ahead while little is queued, so that everything that arrives during one Write goes into
+// the next. Work stealing and fast programs read ahead too, and so does an exclusive run that awaits a frame.
+func (r *Receiver) canReadBatch() bool {
+	in := r.inlet
+	in.mu.Lock()
+	defer in.mu.Unlock()
+	// A role with Serial set is a sink. While it lingers, it delays its next Write to collect a larger batch.
+	hasCapacity := r.bufferedBytes == 0 || in.cfg.Serial && (r.bufferedBytes < sinkReadAheadBytes || in.linger.active || in.queue.needsMoreLargeRecords()) ||
+		in.stealer.shouldReadAhead() || r.shouldFillBatch()
+	return hasCapacity && in.keyed.canReadLink(r) || in.exclusive.awaitsConfirmation(r)
+}
+
+// shouldFillBatch reports whether the role runs fast programs, and fewer records are queued than fit into one of their
+// batches. Each batch costs a round trip to the program, so records that arrive in small batches should not be handled
+// in small batches. The caller must hold inlet.mu.
+func (r *Receiver) shouldFillBatch() bool {
+	in := r.inlet
+	isFast := in.pool.serviceTime > 0 && in.pool.serviceTime < responsecache.SlowLineThreshold
+	// A role with fixed numbers of handler loops and processes passes records to its programs in batches.
+	return isFast && in.cfg.HandlerLoops > 0 && in.cfg.Procs > 0 && r.link.Queued() < maxBatchRecords && r.bufferedBytes < sinkReadAheadBytes
 }

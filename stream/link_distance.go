@@ -4,6 +4,7 @@ import (
 	"time"
 
 	"weir/internal/base/wait"
+	"weir/stream/internal/link"
 	"weir/stream/internal/linkio"
 	"weir/stream/wire"
 	"weir/topology"
@@ -15,18 +16,16 @@ import (
 // but that limit adapts to the measured throughput instead (linkio.ReceiveWindow).
 
 const (
-	// maxDistanceFactor caps the distance factor. It is reached at an RTT of 62 ms, and allows 131,072 records in
-	// flight.
-	maxDistanceFactor = 32
 	// inflightRecordOverhead is about twice the memory, in bytes, that the bookkeeping for a record in flight needs.
 	inflightRecordOverhead = 256
 	// memoryLimitedReportDuration is how long Outlet.Stats keeps reporting that a distant link was limited by memory.
 	memoryLimitedReportDuration = 2 * time.Second
 )
 
-// distanceFactor returns the factor by which the limits of a link with the given RTT are multiplied.
+// distanceFactor returns the factor by which the limits of a link with the given RTT are multiplied. Its maximum is
+// reached at an RTT of 62 ms, and allows 131,072 records in flight.
 func distanceFactor(rtt time.Duration) int {
-	return 1 + int(min(rtt/linkio.LANRoundTrip, maxDistanceFactor-1))
+	return 1 + int(min(rtt/linkio.LANRoundTrip, link.MaxDistanceFactor-1))
 }
 
 // linkDistance is what a sender knows about the route from its link to the sinks. Protected by Outlet.mu.
@@ -41,7 +40,7 @@ type linkDistance struct {
 // a BufferedSink, which collects records and delays their acks until it flushes.
 func (s *Sender) recordMemoryShortage() {
 	d := &s.distance
-	if d.rtt > 0 && !s.feedsBufferedSink() && s.window.records > 0 && time.Since(s.window.entryAt(s.window.base).buffer.sentAt) < 2*(d.rtt+linkio.LANRoundTrip) {
+	if d.rtt > 0 && !s.feedsBufferedSink() && s.link.Unacked() > 0 && time.Since(s.link.At(s.link.Base()).buffer.sentAt) < 2*(d.rtt+linkio.LANRoundTrip) {
 		d.memoryLimitedAt = time.Now()
 	}
 }
@@ -63,9 +62,9 @@ func (s *Sender) updateDistance(w wire.Window) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	s.distance.rtt, s.distance.peerLowOnMemory = rtt, w.Short
-	// extraRecords is how far the window may exceed its size on a LAN, maxWindowRecords. The bookkeeping for the enlarged
+	// ExtraRecords is how far the window may exceed its size on a LAN, link.MaxWindowRecords. The bookkeeping for the enlarged
 	// window must fit into cfg.Share, the outlet's part of the node's memory budget in bytes.
-	s.window.extraRecords = max(0, min(maxWindowRecords*distanceFactor(rtt), int(o.cfg.Share/inflightRecordOverhead))-maxWindowRecords)
+	s.link.ExtraRecords = max(0, min(link.MaxWindowRecords*distanceFactor(rtt), int(o.cfg.Share/inflightRecordOverhead))-link.MaxWindowRecords)
 	o.updateDownstreamRTT()
 	s.edge.resume() // a larger window may let queued records go out
 	// Wake the goroutine that writes frames, which may have to ask for a flush, and the one that watches for a silent link.

@@ -19,6 +19,7 @@ import (
 	"github.com/zeebo/xxh3"
 
 	"weir/internal/tier"
+	"weir/stream/internal/link"
 	"weir/stream/internal/linkio"
 	"weir/stream/wire"
 	"weir/topology"
@@ -268,7 +269,7 @@ func TestDistanceDownstream(t *testing.T) {
 		r.link(mid, "map", "sink", r.inlet(InletConfig{Role: "sink", Handler: s, Serial: true}), "n2")
 		began := time.Now()
 		_, done := r.source(tap, b, s)
-		if err, near := <-done, 200_000/maxWindowRecords*50*time.Millisecond; err != nil || time.Since(began) > near/2 {
+		if err, near := <-done, 200_000/link.MaxWindowRecords*50*time.Millisecond; err != nil || time.Since(began) > near/2 {
 			t.Errorf("%v after %v; the window of a LAN takes %v", err, time.Since(began), near)
 		}
 		r.stop()

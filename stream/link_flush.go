@@ -6,6 +6,8 @@ import (
 	"time"
 
 	"weir/internal/base/wait"
+	"weir/stream/internal/link"
+	"weir/stream/wire"
 )
 
 // A BufferedSink collects records in memory, and withholds its acks until it has stored them as one large object. That
@@ -26,11 +28,20 @@ import (
 // upstream links can recognize it. It also gives them the largest send window.
 const bufferedSinkRTT = time.Minute
 
-// flushState tracks whether a sender needs to send FLUSH. All fields are link sequence numbers. The sender's window runs
-// from window.base, the oldest unacked record, to window.next. A record is handled once the receiver's handler has
-// returned for it, which may be long before its ack. Protected by Outlet.mu.
-type flushState struct {
-	blockedAtSeq   uint64 // window.next when an emit last blocked; if a record was sent since, the wait is over
+// flushMechanism exchanges the FLUSH frames.
+var flushMechanism = link.Mechanism[*Sender, *Receiver]{
+	AtSender: func(s *Sender) link.Attachment {
+		s.flush.sender = s
+		return &s.flush
+	},
+	AtReceiver: func(r *Receiver) link.Attachment { return flushReceiver{inlet: r.inlet} },
+}
+
+// flushSender tracks whether a sender needs to send FLUSH, in link sequence numbers. Protected by Outlet.mu.
+type flushSender struct {
+	link.SendOnly
+	sender         *Sender
+	blockedAtSeq   uint64 // the next number when an emit last blocked; if a record was sent since, the wait is over
 	requestedBelow uint64 // something is waiting for the acks of the records below this
 	handledBelow   uint64 // all records below this have been handled
 }
@@ -70,8 +81,8 @@ func (o *Outlet) requestFlush() {
 // requestFlush makes the link send FLUSH once its current records have been handled, unless a FLUSH for earlier records
 // is still pending.
 func (s *Sender) requestFlush() {
-	if s.flush.requestedBelow <= s.window.base {
-		s.flush.requestedBelow = s.window.next
+	if s.flush.requestedBelow <= s.link.Base() {
+		s.flush.requestedBelow = s.link.Next()
 	}
 	wait.Notify(s.wakeWriter)
 }
@@ -87,32 +98,37 @@ func (s *Sender) hasAckWaiter() bool {
 	// An emit never blocks on a lossy edge, but drops its record. The link therefore needs acks as soon as its window is
 	// full, or it lacks the memory for two more of the smallest batches.
 	if l := s.edge.lossy; l != nil {
-		return s.window.isFull() || !l.hasMemoryFor(2*newBufferBytes(0))
+		return s.link.IsFull() || !l.hasMemoryFor(2*newBufferBytes(0))
 	}
 	// When a slot gets a new owner, its further records wait in a queue until those on this link are acked.
 	return k != nil && slices.ContainsFunc(k.queuedSlots, func(slot uint8) bool { return k.slots[slot].inflightOn == s && k.slots[slot].owner != s })
 }
 
-// shouldSendFlush reports whether the goroutine that writes the link's frames must send FLUSH now, and if so, clears the
-// request. It is called only for links that feed a BufferedSink.
-func (s *Sender) shouldSendFlush() bool {
-	f := &s.flush
-	if f.requestedBelow <= s.window.base && s.hasAckWaiter() {
-		f.requestedBelow = s.window.next
+func (f *flushSender) MayHaveFrames() bool { return f.sender.feedsBufferedSink() }
+
+// AppendFrames appends FLUSH if it is due, and then clears the request.
+func (f *flushSender) AppendFrames(frames []byte) []byte {
+	s := f.sender
+	if !s.feedsBufferedSink() {
+		return frames
 	}
-	for f.handledBelow = max(f.handledBelow, s.window.base); f.handledBelow < s.window.next; f.handledBelow++ {
-		if entry := s.window.entryAt(f.handledBelow); entry.tracker != nil && !entry.handled { // an acked record has no tracker
+	if f.requestedBelow <= s.link.Base() && s.hasAckWaiter() {
+		f.requestedBelow = s.link.Next()
+	}
+	for f.handledBelow = max(f.handledBelow, s.link.Base()); f.handledBelow < s.link.Next(); f.handledBelow++ {
+		if s.link.Stage(f.handledBelow) == link.Unhandled {
 			break
 		}
 	}
 	// FLUSH is due if the records for which it was requested are handled but not yet acked. It is also due if an emit is
 	// still blocked, and all unacked records are handled.
-	due := f.requestedBelow > s.window.base && f.handledBelow >= f.requestedBelow ||
-		f.blockedAtSeq == s.window.next && f.handledBelow == s.window.next && s.window.records > 0
+	due := f.requestedBelow > s.link.Base() && f.handledBelow >= f.requestedBelow ||
+		f.blockedAtSeq == s.link.Next() && f.handledBelow == s.link.Next() && s.link.Unacked() > 0
 	if due {
 		f.requestedBelow, f.blockedAtSeq = 0, 0
+		frames = wire.AppendFlush(frames)
 	}
-	return due
+	return frames
 }
 
 // forEachLinkAwaitingFlush calls fn for each link that has unacked records for a BufferedSink. The caller must hold
@@ -120,7 +136,7 @@ func (s *Sender) shouldSendFlush() bool {
 func (o *Outlet) forEachLinkAwaitingFlush(fn func(*Sender)) {
 	for _, e := range o.edges {
 		for _, s := range e.senders {
-			if s.feedsBufferedSink() && s.window.records > 0 {
+			if s.feedsBufferedSink() && s.link.Unacked() > 0 {
 				fn(s)
 			}
 		}
@@ -133,8 +149,8 @@ func (o *Outlet) forEachLinkAwaitingFlush(fn func(*Sender)) {
 func (o *Outlet) flushIfBlocked(size int) {
 	o.forEachLinkAwaitingFlush(func(s *Sender) {
 		// Memory is short if the receiving node is over its budget, or if this link may not retain another buffer.
-		if s.window.isFull() || s.peerOverBudget || !s.canPin(newBufferBytes(size)) {
-			s.flush.blockedAtSeq = s.window.next
+		if s.link.IsFull() || s.peerOverBudget || !s.canPin(newBufferBytes(size)) {
+			s.flush.blockedAtSeq = s.link.Next()
 			wait.Notify(s.wakeWriter)
 		}
 	})
@@ -148,6 +164,18 @@ func (o *Outlet) addSourceCounts(delta sourceCounts) {
 	o.forEachLinkAwaitingFlush(func(s *Sender) { wait.Notify(s.wakeWriter) })
 }
 
+type flushReceiver struct {
+	link.ReceiveOnly
+	inlet *Inlet
+}
+
+func (flushReceiver) Handles(t wire.Type) bool { return t == wire.TypeFlush }
+
+func (f flushReceiver) HandleFrame(wire.Type, []byte) error {
+	f.inlet.handleFlush()
+	return nil
+}
+
 // handleFlush passes a received FLUSH to the role's sink, and forwards it through the outlet. A merge or an ordered
 // role reports records as handled as soon as it has taken them, so it postpones the FLUSH until its handlers are idle.
 func (in *Inlet) handleFlush() {
@@ -159,13 +187,9 @@ func (in *Inlet) handleFlush() {
 	if postpone {
 		return
 	}
-	if in.cfg.OnFlush != nil {
-		in.cfg.OnFlush()
-	}
+	in.FlushBuffer()
 	if o := in.cfg.Outlet; o != nil { // a sink may have an outlet too, for its dead letters
-		o.mu.Lock()
-		defer o.mu.Unlock()
-		o.forEachLinkAwaitingFlush((*Sender).requestFlush)
+		o.requestFlush()
 	}
 }
 

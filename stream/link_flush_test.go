@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"weir/internal/tier"
+	"weir/stream/internal/link"
 	"weir/topology"
 )
 
@@ -77,8 +78,8 @@ func TestBufferedSink(t *testing.T) {
 		awaited      bool
 		fewest, most int // number of objects
 	}{
-		{what: "the end of the input", graph: "tap -> a -> sink", n: 3 * maxWindowRecords, fewest: 1, most: 1},
-		{what: "Keyed", graph: "tap -> a -> sink", n: 3 * maxWindowRecords, fewest: 1, most: 1},
+		{what: "the end of the input", graph: "tap -> a -> sink", n: 3 * link.MaxWindowRecords, fewest: 1, most: 1},
+		{what: "Keyed", graph: "tap -> a -> sink", n: 3 * link.MaxWindowRecords, fewest: 1, most: 1},
 		{what: "a slow role", graph: "tap -> slow -> sink", n: 40, fewest: 1, most: 1},
 		{what: "a slow branch", graph: "tap -> sink, slow; slow -> other", n: 40, fewest: 1, most: 1},
 		{what: "a slow order", graph: "tap -> a -> order -> sink", n: 40, fewest: 1, most: 1},

@@ -7,6 +7,7 @@ import (
 
 	"weir/internal/base/wait"
 	"weir/internal/failure/breaker"
+	"weir/stream/internal/link"
 	"weir/stream/wire"
 )
 
@@ -16,6 +17,18 @@ import (
 
 // maxRelayedPause limits how long one node can pause the others, whose endpoints may be different servers.
 const maxRelayedPause = breaker.DefaultTimeout
+
+// pauseMechanism exchanges the PAUSE frames.
+var pauseMechanism = link.Mechanism[*Sender, *Receiver]{
+	AtSender: func(s *Sender) link.Attachment {
+		s.pause.sender = s
+		return &s.pause
+	},
+	AtReceiver: func(r *Receiver) link.Attachment {
+		r.pause.receiver = r
+		return &r.pause
+	},
+}
 
 // A pauseEnd is the end of a pause. It is safe for concurrent use.
 type pauseEnd struct{ at atomic.Pointer[time.Time] }
@@ -29,8 +42,10 @@ func (p *pauseEnd) extend(until time.Time) {
 	}
 }
 
-// takeFrame appends a PAUSE frame if the pause is not over, and clears it.
-func (p *pauseEnd) takeFrame(frames []byte) []byte {
+func (*pauseEnd) Handles(t wire.Type) bool { return t == wire.TypePause }
+
+// AppendFrames appends a PAUSE frame if the pause is not over, and clears it.
+func (p *pauseEnd) AppendFrames(frames []byte) []byte {
 	if until := p.at.Swap(nil); until != nil && time.Now().Before(*until) {
 		return wire.AppendPause(frames, time.Until(*until))
 	}
@@ -45,7 +60,7 @@ func (p pauseRelay) Announce(until time.Time) {
 	p.inlet.mu.Lock()
 	defer p.inlet.mu.Unlock()
 	for _, r := range p.inlet.links {
-		r.pendingPause.extend(until)
+		r.pause.extend(until)
 		wait.Notify(r.wakeWriter)
 	}
 }
@@ -57,29 +72,42 @@ func (p pauseRelay) PausedUntil() time.Time {
 	return time.Time{}
 }
 
-// relayPause passes the body of a PAUSE frame on to the other links of the edge.
-func (s *Sender) relayPause(body []byte) error {
+// pauseSender has the pause that a sender has yet to pass on to its receiver.
+type pauseSender struct {
+	pauseEnd
+	sender *Sender
+}
+
+// HandleFrame passes a PAUSE frame on to the other links of the edge.
+func (p *pauseSender) HandleFrame(_ wire.Type, body []byte) error {
 	pause, err := wire.ParsePause(body)
 	if err != nil {
 		return fmt.Errorf("pause: %w", err)
 	}
+	s := p.sender
 	s.outlet.mu.Lock()
 	defer s.outlet.mu.Unlock()
 	for _, other := range s.edge.senders {
 		if other != s {
-			other.pendingPause.extend(time.Now().Add(pause))
+			other.pause.extend(time.Now().Add(pause))
 			wait.Notify(other.wakeWriter)
 		}
 	}
 	return nil
 }
 
-// receiveFrame applies the body of a PAUSE frame that a sender has passed on.
-func (p *pauseEnd) receiveFrame(body []byte) error {
+// pauseReceiver has the pause that a receiver has yet to announce to its sender.
+type pauseReceiver struct {
+	pauseEnd
+	receiver *Receiver
+}
+
+// HandleFrame applies a PAUSE frame that a sender has passed on.
+func (p *pauseReceiver) HandleFrame(_ wire.Type, body []byte) error {
 	pause, err := wire.ParsePause(body)
 	if err != nil {
 		return fmt.Errorf("pause: %w", err)
 	}
-	p.extend(time.Now().Add(min(pause, maxRelayedPause)))
+	p.receiver.inlet.relayedPause.extend(time.Now().Add(min(pause, maxRelayedPause)))
 	return nil
 }

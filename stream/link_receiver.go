@@ -10,29 +10,21 @@ import (
 	"net"
 	"slices"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	"golang.org/x/sync/errgroup"
 
 	"weir/internal/base/wait"
-	"weir/internal/responsecache"
 	"weir/stream/internal/idpath"
+	"weir/stream/internal/link"
 	"weir/stream/internal/linkio"
 	"weir/stream/wire"
 	"weir/topology"
 )
 
-// Limits on how far the links of a sink are read ahead.
-const (
-	// sinkReadAheadBytes is how much buffer space a link may fill before its sink takes the records. A steady flow
-	// arrives in batches of a few records, and with one Write per batch, each would cost an fsync. Full batches are
-	// still read one at a time, as for other roles.
-	sinkReadAheadBytes = wire.BatchBytes
-	// largeRecordBytes is the record size from which links are read further ahead, up to one full Write from all links
-	// together. Otherwise each block of lines would cost an fsync.
-	largeRecordBytes = 4 << 10
-)
+// dataReadBufferBytes is the size of the read buffer for a link's data direction. It is small, because bytes that
+// pass through it are copied twice.
+const dataReadBufferBytes = 4 << 10
 
 // Incoming is a link that a sender has opened, and that has not been accepted or rejected yet.
 type Incoming struct {
@@ -47,7 +39,7 @@ type Incoming struct {
 // Accept reads the HELLO frame of a new link from conn. The caller then validates the link, and calls either
 // Inlet.Serve or Incoming.Refuse.
 func Accept(conn net.Conn) (*Incoming, error) {
-	if err := conn.SetDeadline(time.Now().Add(helloTimeout)); err != nil {
+	if err := conn.SetDeadline(time.Now().Add(link.HelloTimeout)); err != nil {
 		return nil, err
 	}
 	counter := &linkio.CountingReader{Reader: conn, ThresholdReached: make(chan struct{}, 1)}
@@ -56,19 +48,14 @@ func Accept(conn net.Conn) (*Incoming, error) {
 	if err != nil {
 		return nil, fmt.Errorf("wait for hello: %w", err)
 	}
-	if t != wire.TypeHello {
-		return nil, fmt.Errorf("frame of type %d instead of hello: %w", t, wire.ErrBad)
-	}
-	h, err := wire.ParseHello(body)
+	h, err := link.ParseHello(t, body)
 	if err != nil {
-		return nil, fmt.Errorf("hello: %w", err)
+		return nil, err
 	}
 	counter.Count.Store(uint64(r.Buffered())) // the receive window counts from the end of the HELLO frame
 	l := &Incoming{Hello: h, conn: conn, counter: counter, reader: r}
-	// Reject a sender without a common protocol version. wire.VersionDocuments is the newest version.
-	if h.Min > wire.VersionDocuments || h.Max < wire.Version {
-		text := fmt.Sprintf("this node speaks versions %d to %d of the link protocol, not %d to %d", wire.Version, wire.VersionDocuments, h.Min, h.Max)
-		return nil, errors.Join(&Refused{wire.CodeVersion, text}, l.Refuse(wire.CodeVersion, text))
+	if err := link.CheckVersions(h); err != nil {
+		return nil, errors.Join(&Refused{wire.CodeVersion, err.Error()}, l.Refuse(wire.CodeVersion, err.Error()))
 	}
 	return l, nil
 }
@@ -87,10 +74,7 @@ func (l *Incoming) Edge() topology.Edge {
 // Receiver is the receiving end of a link. It runs two goroutines. readLoop reads frames, and puts batches into the
 // queue of the inlet, the receiving side of the role. It normally reads the next batch only when handlers have taken
 // all records of the previous one. writeAckLoop sends credit, acks, nacks and other reports back to the sender.
-//
-// The records of a link are numbered consecutively, and frames refer to them by these link sequence numbers. A record is
-// taken when it leaves the queue, handled when its handler has returned, and acked when all its outputs are acked. The
-// sender is told of all three.
+// Package internal/link explains the protocol.
 type Receiver struct {
 	inlet         *Inlet
 	conn          net.Conn
@@ -107,48 +91,43 @@ type Receiver struct {
 
 	version uint64 // negotiated protocol version
 
-	sentStats     sentHealthStats
-	pendingPause  pauseEnd                 // to be sent in a PAUSE frame
-	asksInputEnd  atomic.Bool              // an INPUT-END frame is to be sent
-	hasInputEnded bool                     // the sender's latest response to that frame; protected by Inlet.mu
-	healthStatus  atomic.Uint32            // the sender's assessment of this node, such as healthy or ejected; a health.Standing
-	cancelled     atomic.Pointer[rangeSet] // records whose acks the sender no longer awaits; may be nil
+	// attachments has this end of all linkMechanisms. Those that other code must reach also have a field.
+	attachments link.Attachments
+	health      healthReporter
+	pause       pauseReceiver
+	inputEnd    inputEndReceiver
+	steal       linkStealState
+	cancel      cancelReceiver
+	suspects    suspectReceiver
 
 	// The following fields are protected by inlet.mu.
-	nextSeq        uint64 // link sequence number of the next record to read
-	takenBelow     uint64 // handlers have taken the records below this
-	creditLimit    uint64 // the sender has credit for the records below this
-	bufferedBytes  int    // capacity of the buffers that are read but not fully taken
-	slotQueueBytes int    // size of the taken records of a keyed edge that still wait in per-slot queues
-	confirmedBelow uint64 // the sender knows that the records below this are taken
-	creditSpent    bool   // the sender reported that it has used up its credit
+	link           link.ReceiveState
+	bufferedBytes  int  // capacity of the buffers that are read but not fully taken
+	slotQueueBytes int  // size of the taken records of a keyed edge that still wait in per-slot queues
+	creditSpent    bool // the sender reported that it has used up its credit
 	closed         bool
 	claimCache     claimCache // tap partitions whose fencing token was found current since the last batch
-	steal          linkStealState
-	exclusiveSeq   *uint64 // the latest record for which the sender has requested an exclusive run, or nil
 
-	mu            sync.Mutex // protects the fields below, which the ack writer sends next
-	creditUpdate  wire.Ack   // only Taken and Limit are set
-	handledSeqs   rangeSet
-	ackedSeqs     rangeSet
-	nacks         []wire.Nack
-	pendingFrames []byte // encoded frames for crash isolation (TRIAL) and work stealing (SHARE)
-	// framesAfterAcks are encoded frames that the sender must not read before the pending acks and nacks.
-	framesAfterAcks []byte
+	mu   sync.Mutex
+	acks link.AckQueue
 }
 
 func newReceiver(in *Inlet, l *Incoming, from topology.NodeID, stop context.CancelCauseFunc) *Receiver {
-	return &Receiver{
+	r := &Receiver{
 		inlet: in, conn: l.conn, counter: l.counter, reader: l.reader, hello: l.Hello, key: linkKey{l.Edge(), from}, stop: stop,
-		tapIDPath: idpath.Root(l.Pipeline, l.From), firstRelease: l.FirstRelease, version: min(l.Max, wire.VersionDocuments),
+		tapIDPath: idpath.Root(l.Pipeline, l.From), firstRelease: l.FirstRelease, version: link.CommonVersion(l.Hello),
 		capacityFreed: make(chan struct{}, 1), wakeWriter: make(chan struct{}, 1), urgentWrite: make(chan struct{}, 1),
 	}
+	for _, m := range slices.Backward(linkMechanisms) {
+		r.attachments.Add(m.AtReceiver(r))
+	}
+	return r
 }
 
 // run completes the handshake, and serves the link until it closes or ctx is done.
 func (r *Receiver) run(ctx context.Context) error {
 	r.inlet.mu.Lock()
-	ok := wire.HelloOK{Version: r.version, Limit: r.creditLimit, Capacity: uint64(r.inlet.cfg.Capacity),
+	ok := wire.HelloOK{Version: r.version, Limit: r.link.CreditLimit(), Capacity: uint64(r.inlet.cfg.Capacity),
 		Attempts: uint64(r.inlet.cfg.Attempts), Incarnation: r.inlet.incarnation, LowWater: r.inlet.marks.latest()}
 	r.inlet.mu.Unlock()
 	// Also send the known high-water marks, which say how far each tap has read. A restarted sender has lost them.
@@ -207,7 +186,7 @@ func (r *Receiver) readLoop(ctx context.Context) error {
 			}
 			err = r.handleBatch(buf)
 		default:
-			err = r.handleControlFrame(t, buf.data[wire.HeaderBytes:])
+			err = r.attachments.HandleFrame(t, buf.data[wire.HeaderBytes:])
 			budget.buffers.put(buf)
 		}
 		if err != nil {
@@ -226,56 +205,6 @@ func readCompressedBatch(r *bufio.Reader, budget *Budget, maxRecordBytes int) (b
 	return buf, err
 }
 
-// handleControlFrame processes any frame that is not a batch of records.
-func (r *Receiver) handleControlFrame(t wire.Type, body []byte) error {
-	switch {
-	case t == wire.TypeLowWater:
-		m, err := wire.ParseLowWater(body)
-		if err != nil {
-			return fmt.Errorf("low-water: %w", err)
-		}
-		m.Position = slices.Clone(m.Position)
-		r.inlet.handleLowWater(m)
-	case t == wire.TypeHighWater:
-		return r.inlet.repeats.receiveHighWater(body)
-	case t == wire.TypeTakenAck: // the sender confirms that it knows which records were taken
-		c, err := wire.ParseTakenAck(body)
-		if err != nil {
-			return fmt.Errorf("taken-ack: %w", err)
-		}
-		return r.handleTakenAck(c.Below)
-	case t == wire.TypeTrial:
-		return r.handleTrialFrame(body)
-	case t == wire.TypeStanding: // the sender's assessment of this node's health
-		s, err := wire.ParseStanding(body)
-		if err != nil {
-			return fmt.Errorf("standing: %w", err)
-		}
-		r.applyHealthStatus(s)
-	case t == wire.TypePause:
-		return r.inlet.relayedPause.receiveFrame(body)
-	case t == wire.TypeInputEnd:
-		return r.receiveInputEnd(body)
-	case t == wire.TypeShare: // work stealing
-		return r.handleShareFrame(body)
-	case t == wire.TypeFlush:
-		r.inlet.handleFlush()
-	case t == wire.TypeCancel:
-		c, err := wire.ParseCancel(body)
-		if err != nil {
-			return fmt.Errorf("cancel: %w", err)
-		}
-		r.inlet.mu.Lock()
-		defer r.inlet.mu.Unlock()
-		if !r.closed {
-			r.setCancelled(c.Seqs)
-		}
-	case !t.Skippable():
-		return fmt.Errorf("frame of type %d on the data direction: %w", t, wire.ErrBad)
-	}
-	return nil
-}
-
 // waitUntilReadable blocks until the next batch may be read. This is backpressure: apart from the exceptions in
 // canReadBatch, at most one batch is read but not taken, and the rest stays with the sender.
 func (r *Receiver) waitUntilReadable(ctx context.Context) error {
@@ -285,29 +214,6 @@ func (r *Receiver) waitUntilReadable(ctx context.Context) error {
 		}
 	}
 	return nil
-}
-
-// canReadBatch reports whether the link may read its next batch. It normally may once all records of the previous batch
-// are taken. A sink also reads ahead while little is queued, so that everything that arrives during one Write goes into
-// the next. Work stealing and fast programs read ahead too, and so does an exclusive run that awaits a frame.
-func (r *Receiver) canReadBatch() bool {
-	in := r.inlet
-	in.mu.Lock()
-	defer in.mu.Unlock()
-	// A role with Serial set is a sink. While it lingers, it delays its next Write to collect a larger batch.
-	hasCapacity := r.bufferedBytes == 0 || in.cfg.Serial && (r.bufferedBytes < sinkReadAheadBytes || in.linger.active || in.queue.needsMoreLargeRecords()) ||
-		in.stealer.shouldReadAhead() || r.shouldFillBatch()
-	return hasCapacity && in.keyed.canReadLink(r) || in.exclusive.awaitsConfirmation(r)
-}
-
-// shouldFillBatch reports whether the role runs fast programs, and fewer records are queued than fit into one of their
-// batches. Each batch costs a round trip to the program, so records that arrive in small batches should not be handled
-// in small batches. The caller must hold inlet.mu.
-func (r *Receiver) shouldFillBatch() bool {
-	in := r.inlet
-	isFast := in.pool.serviceTime > 0 && in.pool.serviceTime < responsecache.SlowLineThreshold
-	// A role with fixed numbers of handler loops and processes passes records to its programs in batches.
-	return isFast && in.cfg.HandlerLoops > 0 && in.cfg.Procs > 0 && r.nextSeq-r.takenBelow < maxBatchRecords && r.bufferedBytes < sinkReadAheadBytes
 }
 
 // handleBatch validates a BATCH frame against the link's credit, and adds it to the inlet's queue.
@@ -321,11 +227,10 @@ func (r *Receiver) handleBatch(buf *batchBuffer) error {
 	}
 	in := r.inlet
 	in.mu.Lock()
-	next, limit := r.nextSeq, r.creditLimit
+	err = r.link.CheckBatch(batch.First, uint64(batch.Count))
 	in.mu.Unlock()
-	if batch.First != next || batch.First+uint64(batch.Count) > limit {
-		return fmt.Errorf("batch of link seqs %d to %d where %d to %d may come: %w",
-			batch.First, batch.First+uint64(batch.Count), next, limit, wire.ErrBad)
+	if err != nil {
+		return err
 	}
 	rb := &receivedBatch{receiver: r, buffer: buf, decoder: batch, remaining: batch.Count, receivedAt: time.Now(),
 		// The slab is one allocation that holds the ack state of all records of the batch.
@@ -338,10 +243,11 @@ func (r *Receiver) handleBatch(buf *batchBuffer) error {
 	return nil
 }
 
-// sendCredit makes the ack writer send the link's current takenBelow and creditLimit. The caller must hold inlet.mu.
+// sendCredit makes the ack writer send the link's current credit. The caller must hold inlet.mu.
 func (r *Receiver) sendCredit() {
+	r.traceEvent(EventTaken)
 	r.mu.Lock()
-	r.creditUpdate.Taken, r.creditUpdate.Limit = r.takenBelow, r.creditLimit
+	r.acks.SetCredit(&r.link)
 	r.mu.Unlock()
 	wait.Notify(r.wakeWriter)
 }
@@ -351,7 +257,7 @@ func (r *Receiver) sendCredit() {
 func (r *Receiver) ack(lo, hi uint64) {
 	r.traceDone(lo, hi)
 	r.mu.Lock()
-	r.ackedSeqs.add(lo, hi)
+	r.acks.Acked.Add(lo, hi)
 	r.mu.Unlock()
 	wait.Notify(r.wakeWriter)
 }
@@ -364,7 +270,7 @@ func (r *Receiver) fence() {}
 // returned, or they are waiting for other records at a merge or an ordered role.
 func (r *Receiver) reportHandled(lo, hi uint64) {
 	r.mu.Lock()
-	r.handledSeqs.add(lo, hi)
+	r.acks.Handled.Add(lo, hi)
 	r.mu.Unlock()
 	wait.Notify(r.wakeWriter)
 }
@@ -375,7 +281,7 @@ func (r *Receiver) nack(n wire.Nack) {
 		n.OutputsSent = 0
 	}
 	r.mu.Lock()
-	r.nacks = append(r.nacks, n)
+	r.acks.Nacks = append(r.acks.Nacks, n)
 	r.mu.Unlock()
 	wait.Notify(r.urgentWrite)
 	wait.Notify(r.wakeWriter)
@@ -389,7 +295,7 @@ func (r *Receiver) nack(n wire.Nack) {
 // is idle, and otherwise when the window needs an update.
 func (r *Receiver) writeAckLoop(ctx context.Context) error {
 	var frames []byte
-	tick := time.NewTicker(keepaliveInterval)
+	tick := time.NewTicker(link.KeepaliveInterval)
 	defer tick.Stop()
 	_, remote := r.conn.(linkio.NetworkConn)
 	window := linkio.NewReceiveWindow(windowMemory{r.inlet.cfg.Budget}, remote, time.Now())
@@ -410,7 +316,7 @@ func (r *Receiver) writeAckLoop(ctx context.Context) error {
 		case <-r.counter.ThresholdReached:
 			sendAck = false
 		case <-tick.C: // an unchanged ACK shows that this node is alive, or has memory again
-			if idle = !r.isActive(readAtLastTick) && !overBudget && !window.IsEnlarged() && !r.hasPendingHealthReport(); idle {
+			if idle = !r.isActive(readAtLastTick) && !overBudget && !window.IsEnlarged() && !r.attachments.MayHaveFrames(); idle {
 				tick.Stop()
 				continue
 			}
@@ -420,7 +326,7 @@ func (r *Receiver) writeAckLoop(ctx context.Context) error {
 		}
 		if idle {
 			idle = false
-			tick.Reset(keepaliveInterval)
+			tick.Reset(link.KeepaliveInterval)
 		}
 		// WINDOW precedes ACK, so that the sender cannot spend new credit on a window that has shrunk.
 		frames = frames[:0]
@@ -432,8 +338,7 @@ func (r *Receiver) writeAckLoop(ctx context.Context) error {
 		}
 		if sendAck {
 			overBudget = r.inlet.memory.refreshOverBudget()
-			frames = r.appendInputEndRequest(frames)
-			frames = r.appendPendingFrames(r.appendHealthStats(r.pendingPause.takeFrame(frames)), overBudget)
+			frames = r.appendAcks(r.attachments.AppendFrames(frames), overBudget)
 		}
 		if len(frames) == 0 {
 			continue
@@ -444,32 +349,14 @@ func (r *Receiver) writeAckLoop(ctx context.Context) error {
 	}
 }
 
-// appendPendingFrames appends all pending frames, and at least one ACK. It uses several ACK frames if the ranges exceed
-// wire.RangesMax.
-func (r *Receiver) appendPendingFrames(b []byte, overBudget bool) []byte {
+// appendAcks empties r.acks into frames.
+func (r *Receiver) appendAcks(frames []byte, overBudget bool) []byte {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	b = append(b, r.pendingFrames...)
-	r.pendingFrames = nil
-	for _, n := range r.nacks {
-		b = n.Append(b)
-	}
-	handled, acked := r.handledSeqs, r.ackedSeqs
 	if r.inlet.cfg.dropAcks {
-		handled, acked = nil, nil
+		r.acks.Handled, r.acks.Acked = r.acks.Handled[:0], r.acks.Acked[:0]
 	}
-	for first := true; first || len(handled)+len(acked) > 0; first = false {
-		a := r.creditUpdate
-		n, m := min(len(handled), wire.RangesMax/2), min(len(acked), wire.RangesMax/2)
-		// Overdrawn tells the sender that this node, or one downstream, is over its memory budget.
-		a.Handled, a.Acked, a.Overdrawn = handled[:n], acked[:m], overBudget && !r.firstRelease
-		b = a.Append(b)
-		handled, acked = handled[n:], acked[m:]
-	}
-	r.nacks, r.handledSeqs, r.ackedSeqs = r.nacks[:0], r.handledSeqs[:0], r.ackedSeqs[:0]
-	b = append(b, r.framesAfterAcks...)
-	r.framesAfterAcks = nil
-	return b
+	return r.acks.AppendFrames(frames, overBudget && !r.firstRelease)
 }
 
 // isActive reports whether bytes have arrived since the count was lastRead, or the link has a backlog.
@@ -481,21 +368,13 @@ func (r *Receiver) isActive(lastRead uint64) bool {
 func (r *Receiver) hasBacklog() bool {
 	r.inlet.mu.Lock()
 	defer r.inlet.mu.Unlock()
-	return r.takenBelow < r.nextSeq || r.slotQueueBytes > 0 || r.inlet.keyed.isAssembledQueueFull()
+	return r.link.Queued() > 0 || r.slotQueueBytes > 0 || r.inlet.keyed.isAssembledQueueFull()
 }
 
 // isCancelled reports whether the sender no longer awaits the ack of the record seq.
 func (r *Receiver) isCancelled(seq uint64) bool {
-	cancelled := r.cancelled.Load()
-	return cancelled != nil && cancelled.contains(seq)
-}
-
-// setCancelled replaces the set of records whose acks the sender no longer awaits. The caller must hold inlet.mu.
-func (r *Receiver) setCancelled(seqs rangeSet) {
-	r.cancelled.Store(&seqs)
-	if g := r.inlet.assembly; g != nil {
-		g.dropOrphans() // discard the cancelled records that wait at this merge or ordered role
-	}
+	cancelled := r.cancel.seqs.Load()
+	return cancelled != nil && cancelled.Contains(seq)
 }
 
 // linkInfo returns the link's identity, as far as the receiver knows it.

@@ -15,50 +15,27 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"weir/internal/base/wait"
+	"weir/stream/internal/link"
 	"weir/stream/internal/linkio"
 	"weir/stream/wire"
 	"weir/topology"
 )
 
 const (
-	// helloTimeout is how long either end of a link waits for the other's first frame.
-	helloTimeout = 5 * time.Second
-	// dataReadBufferBytes is the size of the read buffer for a link's data direction. It is small, because bytes that
-	// pass through it are copied twice.
-	dataReadBufferBytes = 4 << 10
 	// ackReadBufferBytes is the size of the read buffer for the ack direction, whose frames are small.
 	ackReadBufferBytes = 4 << 10
 	// finalAckTimeout is how long a link keeps reading after a write has failed. In that time it may get the peer's
 	// last acks, and the end of the stream, which shows that the peer closed the link and did not crash.
 	finalAckTimeout = 100 * time.Millisecond
-	// maxOutstandingCredit is the most credit that a receiver may grant beyond the records that its handlers have dequeued.
-	maxOutstandingCredit = 1 << 20
 )
 
-// Refused is the error for a link that the receiver has rejected in the handshake.
-type Refused struct {
-	Code wire.Code
-	Text string
-}
-
-func (r *Refused) Error() string { return "link rejected: " + r.Text }
-
-// ErrDrained means that a link has closed after a drain, with all its records acked.
-var ErrDrained = errors.New("link drained")
-
 // Sender is the sending end of a link. It writes the records that the outlet, the sending side of a role, assigns to
-// it, and retains each in its send window until the receiver acks it. The records of a link are numbered consecutively,
-// and frames refer to them by these link sequence numbers.
-//
-// The receiver reports a record as taken when a handler has dequeued it. A record that is bound for a merge or an ordered
-// role counts as parked from when the handler returns until its ack arrives. That may take long, because the record or
-// its outputs may be waiting there for other records.
+// it, and retains each in its send window until the receiver acks it. Package internal/link explains the protocol.
 //
 // Outlet.Serve runs its goroutines: writeLoop writes batches, readAckLoop applies the receiver's frames, and
-// monitorLink closes a link that has gone silent. In addition, balancer does work stealing for the link, and health
-// keeps records away from an unhealthy peer.
+// monitorLink closes a link that has gone silent.
 //
-// Outlet.mu protects the fields from openedAt to peerOverBudget.
+// Outlet.mu protects the fields from openedAt to flush.
 type Sender struct {
 	outlet      *Outlet
 	edge        *outboundEdge
@@ -74,53 +51,35 @@ type Sender struct {
 	wakeMonitor chan struct{} // signaled when monitorLink must restart its ticker
 	ejected     chan struct{} // signaled when monitorLink must close the link to an unhealthy peer
 
-	openedAt time.Time
-	window   sendWindow
-	pending  *batchBuffer // the batch that is being filled, or nil
-	// pendingPause is to be sent in a PAUSE frame.
-	pendingPause pauseEnd
-	inputEnd     inputEndResponse
-	// pendingLowWaters lists the generations of tap partitions whose low-water mark must be sent.
-	pendingLowWaters []generationID
-	// cancelDue is set if a CANCEL frame must be sent. That frame lists the ranges of records that the sender no longer
-	// retains, and for which it expects no ack.
-	cancelDue       bool
-	cancelTruncated bool // the last CANCEL frame could not hold all ranges
-	// Handlers have taken the records below takenBelow, and the sender has credit for those below creditLimit.
-	takenBelow, creditLimit   uint64
+	openedAt                  time.Time
+	link                      link.SendState[windowEntry]
+	pending                   *batchBuffer // the batch that is being filled, or nil
 	bufferBytes, unackedBytes int64        // capacity of the link's buffers, and size of the unacked records in them
 	bytesAtCompaction         int64        // bufferBytes after unacked records were last moved out of mostly empty buffers
-	suspects                  linkSuspects // records on the link that may have crashed a node
 	distance                  linkDistance // the round-trip time of this link plus that of the links downstream of it
-	flush                     flushState   // whether to send a FLUSH frame, which asks a sink that buffers records to store and ack them
-	balancer                  linkBalancer
-	health                    linkHealth
 	// scansSinceAck counts how often the outlet has run its periodic check for parked records that are stuck. It starts
 	// over at each ack, and when a drain starts.
-	scansSinceAck int
-	// pendingHighWaters lists the generations whose high-water mark must be sent, which says how far the tap has read.
-	pendingHighWaters []generationID
-	draining          bool
-	monitorIdle       bool // monitorLink has stopped its ticker until wakeMonitor is signaled
-	gotAck            bool // an ACK frame has arrived
-	peerOverBudget    bool // the last ACK frame said that the peer, or a node downstream of it, is over its memory budget
+	scansSinceAck  int
+	draining       bool
+	monitorIdle    bool // monitorLink has stopped its ticker until wakeMonitor is signaled
+	gotAck         bool // an ACK frame has arrived
+	peerOverBudget bool // the last ACK frame said that the peer, or a node downstream of it, is over its memory budget
+
+	// attachments has this end of all linkMechanisms. Those that other code must reach also have a field.
+	attachments link.Attachments
+	health      linkHealth
+	pause       pauseSender
+	marks       markSender
+	balancer    linkBalancer
+	cancel      cancelSender
+	suspects    linkSuspects
+	flush       flushSender
 
 	gotFrame atomic.Bool // a frame has arrived since monitorLink last checked
 
 	// These record who closed the link. In both cases the peer is presumed alive. They are set before Serve returns.
 	closedByPeer, closedByMonitor bool
 	closedByEjection              bool // the monitor's reason was errNodeEjected
-}
-
-// Hello identifies a link to its receiver. Boot and Generation order the successive links of one sender, so that a
-// receiver can reject a stale one.
-type Hello struct {
-	Link       topology.Link
-	Boot       uint64 // the incarnation number of the sender's node
-	Generation uint64 // orders the links within one Boot
-	Epoch      uint64 // version of the cluster state from which the sender computed the link
-
-	FirstRelease bool // the receiver runs weir 0.1.0, which needs an older batch format
 }
 
 // Serve opens a link on conn, and runs it until ctx is done or the link breaks. Its unacked records then go to other
@@ -145,7 +104,8 @@ func (o *Outlet) Serve(ctx context.Context, conn net.Conn, h Hello, drain <-chan
 		writer:      linkio.NewFrameWriter(conn, helloOK.Version, h.FirstRelease, &o.cfg.Budget.codecs),
 		urgentWrite: make(chan struct{}, 1),
 		ejected:     make(chan struct{}, 1),
-		incarnation: helloOK.Incarnation, capacity: helloOK.Capacity, creditLimit: helloOK.Limit, version: helloOK.Version}
+		incarnation: helloOK.Incarnation, capacity: helloOK.Capacity, version: helloOK.Version,
+		link: link.NewSendState[windowEntry](helloOK.Limit)}
 	o.addSender(s, max(helloOK.Attempts, 1))
 	parentCtx := ctx
 	// The peer may have died, unless it closed the link itself or this node did.
@@ -178,10 +138,6 @@ func (o *Outlet) Serve(ctx context.Context, conn net.Conn, h Hello, drain <-chan
 	return g.Wait()
 }
 
-// interruptIO makes all current and future reads and writes on conn fail. It is used instead of Close, because a stream
-// must not be closed while another goroutine writes to it.
-func interruptIO(conn net.Conn) { _ = conn.SetDeadline(time.Unix(1, 0)) }
-
 // startDrain makes the link accept no more records.
 func (s *Sender) startDrain() {
 	s.outlet.mu.Lock()
@@ -193,11 +149,11 @@ func (s *Sender) startDrain() {
 
 // handshake sends the HELLO frame, and returns the receiver's response.
 func (o *Outlet) handshake(conn net.Conn, r *bufio.Reader, h Hello) (ok wire.HelloOK, err error) {
-	if err := conn.SetDeadline(time.Now().Add(helloTimeout)); err != nil {
+	if err := conn.SetDeadline(time.Now().Add(link.HelloTimeout)); err != nil {
 		return ok, err
 	}
 	hello := wire.Hello{
-		Min: wire.Version, Max: wire.VersionDocuments, // the oldest and the newest protocol version that this release speaks
+		Min: link.MinVersion, Max: link.MaxVersion,
 		Pipeline: h.Link.Pipeline, From: h.Link.Edge.From, Port: h.Link.Edge.Port, To: h.Link.Edge.To,
 		Boot: h.Boot, Generation: h.Generation, Epoch: h.Epoch, RecordMax: uint64(o.cfg.RecordMax),
 	}
@@ -208,40 +164,27 @@ func (o *Outlet) handshake(conn net.Conn, r *bufio.Reader, h Hello) (ok wire.Hel
 	if err != nil {
 		return ok, fmt.Errorf("wait for hello-ok: %w", err)
 	}
-	switch t {
-	case wire.TypeHelloOK:
-		ok, err := wire.ParseHelloOK(body)
-		if err != nil || ok.Version < hello.Min || ok.Version > hello.Max || ok.Limit > maxOutstandingCredit {
-			return ok, fmt.Errorf("hello-ok of version %d, limit %d: %w", ok.Version, ok.Limit, errors.Join(wire.ErrBad, err))
-		}
-		// Store the low-water marks that the receiver already knows.
-		o.recordKnownMarks(ok.LowWater)
-		return ok, conn.SetDeadline(time.Time{})
-	case wire.TypeHelloErr:
-		rejection, err := wire.ParseHelloErr(body)
-		if err != nil {
-			return ok, err
-		}
+	ok, rejection, err := link.ParseResponse(t, body)
+	switch {
+	case err != nil:
+		return ok, err
+	case rejection != nil:
 		return ok, &Refused{rejection.Code, rejection.Text}
 	}
-	return ok, fmt.Errorf("frame of type %d instead of hello-ok: %w", t, wire.ErrBad)
+	o.recordKnownMarks(ok.LowWater)
+	return ok, conn.SetDeadline(time.Time{})
 }
 
 // addSender adds a newly opened link to its edge. attempts is the receiver's limit on the attempts per record.
 func (o *Outlet) addSender(s *Sender, attempts uint64) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	s.traceEvent(EventOpen, 0, s.creditLimit)
+	s.traceEvent(EventOpen, 0, s.link.CreditLimit())
 	s.openedAt = time.Now()
 	s.edge.senders = append(s.edge.senders, s)
 	s.edge.quarantine.linksChangedAt, s.edge.quarantine.maxAttempts = s.openedAt, attempts
-	s.balancer = linkBalancer{sender: s, edgeState: &s.edge.balancer}
-	s.edge.health.addLink(s)
-	for m := range s.edge.lowWater.all {
-		s.queueLowWater(m)
-	}
-	for _, id := range o.highWaters.generations() {
-		s.queueHighWater(id)
+	for _, m := range linkMechanisms {
+		s.attachments.Add(m.AtSender(s))
 	}
 	if s.edge.keyed != nil {
 		s.edge.keyed.reroute()
@@ -268,16 +211,6 @@ func (o *Outlet) removeSender(s *Sender, peerMayBeDead bool) {
 	o.updateDownstreamRTT()
 	e.resume()
 }
-
-// queueLowWater adds to the link's next write the low-water mark m, or a later mark of the same generation.
-func (s *Sender) queueLowWater(m wire.LowWater) {
-	if id := (generationID{m.Source, m.Gen}); !slices.Contains(s.pendingLowWaters, id) {
-		s.pendingLowWaters = append(s.pendingLowWaters, id)
-	}
-}
-
-// untakenCount returns the number of the link's records that no handler has taken yet.
-func (s *Sender) untakenCount() uint64 { return s.window.next - s.takenBelow }
 
 // writeLoop writes batches and control frames until the link fails or is drained. It writes whatever is pending, and
 // waits for more only during a writeDelay.
@@ -326,49 +259,20 @@ func (s *Sender) writeLoop(ctx context.Context) error {
 func (s *Sender) takePending(frames []byte) (*batchBuffer, topology.Compression, []byte) {
 	s.outlet.mu.Lock()
 	defer s.outlet.mu.Unlock()
-	frames = s.health.appendStatusFrame(frames)
-	frames = s.pendingPause.takeFrame(frames)
-	frames = s.appendInputEnd(frames)
-	for _, id := range s.pendingLowWaters {
-		if m := s.edge.lowWater.find(id); m != nil {
-			frames = m.Append(frames)
-		}
-	}
-	s.pendingLowWaters = s.pendingLowWaters[:0]
-	frames = s.appendHighWaters(frames)
-	frames = s.balancer.appendPendingFrames(frames)
-	if s.cancelDue {
-		frames = s.appendCancelFrame(frames)
-	}
-	// A suspect is a record that may have crashed a node. Before the receiver handles one, it waits for a TAKEN-ACK frame,
-	// which confirms that this sender knows that the suspect was taken. If the receiver then dies, the sender can be sure
-	// that a handler had that record. The receiver does not read past a further batch while its suspects are still queued,
-	// so the next batch is held back below until the TAKEN-ACK is sent.
-	if s.suspects.needsTakenAck(s.takenBelow) {
-		s.suspects.confirmedBelow = s.takenBelow
-		frames = wire.TakenAck{Below: s.takenBelow}.Append(frames)
-	}
-	frames = append(frames, s.suspects.trialFrames...)
-	s.suspects.trialFrames = nil
-	if s.feedsBufferedSink() && s.shouldSendFlush() {
-		frames = wire.AppendFlush(frames)
-	}
+	frames = s.attachments.AppendFrames(frames)
 	buf := s.pending
-	if s.suspects.blocksNextBatch() {
-		buf = nil
+	if buf == nil || !s.attachments.AdmitBatch() {
+		return nil, s.edge.compression, frames
 	}
-	if buf != nil {
-		s.pending = nil
-		s.suspects.writtenBelow = s.suspects.appendedBelow
-		buf.writing, buf.sentAt = true, time.Now()
-		buf.finishFrame(s.window.next >= s.creditLimit) // tell the receiver whether this batch uses up the credit
-		s.traceSent(buf)
-		if s.monitorIdle {
-			s.monitorIdle = false
-			wait.Notify(s.wakeMonitor)
-		}
-		s.edge.resume() // emitters can now start a new batch
+	s.pending = nil
+	buf.writing, buf.sentAt = true, time.Now()
+	buf.finishFrame(s.link.MarkSent())
+	s.traceSent(buf)
+	if s.monitorIdle {
+		s.monitorIdle = false
+		wait.Notify(s.wakeMonitor)
 	}
+	s.edge.resume() // emitters can now start a new batch
 	return buf, s.edge.compression, frames
 }
 
@@ -380,7 +284,7 @@ func (s *Sender) takePending(frames []byte) (*batchBuffer, topology.Compression,
 func (s *Sender) isDrained() bool {
 	s.outlet.mu.Lock()
 	defer s.outlet.mu.Unlock()
-	return s.draining && s.balancer.helpingCount == 0 && (s.window.records == 0 || s.window.records == s.window.parked && s.blocksReplacementLink())
+	return s.draining && s.balancer.helpingCount == 0 && (s.link.Unacked() == 0 || s.link.Unacked() == s.link.Parked() && s.blocksReplacementLink())
 }
 
 // blocksReplacementLink reports whether unsent records may be waiting for the link that will replace this one. On an
@@ -392,4 +296,62 @@ func (s *Sender) blocksReplacementLink() bool {
 		return slices.ContainsFunc(k.slots[:], func(slot outboundSlot) bool { return slot.owner == s || slot.owner == nil && s.scansSinceAck > 1 })
 	}
 	return !slices.ContainsFunc(s.edge.senders, func(other *Sender) bool { return !other.draining })
+}
+
+// monitorLink watches a link until ctx is done. It returns an error, which closes the link, if the link is silent or
+// its peer has been ejected as unhealthy. It also starts the drain when the drain channel is closed.
+func (s *Sender) monitorLink(ctx context.Context, drain <-chan struct{}) error {
+	tick := time.NewTicker(link.KeepaliveInterval)
+	defer tick.Stop()
+	for detector := (link.SilenceDetector{LastCheckAt: time.Now()}); ; {
+		select {
+		case <-tick.C:
+			frameExpected, keepTicking := s.pollActivity()
+			if detector.Check(time.Now(), frameExpected, s.gotFrame.Swap(false), s.slack()) {
+				s.closedByMonitor = true
+				return ErrSilent
+			}
+			if !keepTicking {
+				tick.Stop()
+			}
+		case <-s.wakeMonitor:
+			detector.LastCheckAt = time.Now()
+			tick.Reset(link.KeepaliveInterval)
+		case <-s.ejected:
+			s.closedByMonitor, s.closedByEjection = true, true
+			return errNodeEjected
+		case <-drain:
+			s.startDrain()
+			drain = nil
+		case <-ctx.Done():
+			return context.Cause(ctx)
+		}
+	}
+}
+
+// slack returns the extra time to wait for a frame. A network connection also knows whether the peer is overloaded.
+func (s *Sender) slack() time.Duration {
+	if conn, ok := s.conn.(interface{ Slack() time.Duration }); ok {
+		return max(conn.Slack(), s.outlet.cfg.Slack())
+	}
+	return s.outlet.cfg.Slack()
+}
+
+// pollActivity reports whether a frame is expected, and whether monitorLink must keep checking. If not, monitorLink
+// sleeps until the next batch is written.
+//
+// Checks continue while a frame is expected. They also continue while the link has unacked records that lead to a
+// BufferedSink, which withholds its acks until it flushes its buffer. An emitter may be blocked until those acks arrive,
+// and must then ask the sink to flush. pollActivity wakes the emitters and the link's writer, so that this request is
+// repeated.
+func (s *Sender) pollActivity() (frameExpected, keepTicking bool) {
+	s.outlet.mu.Lock()
+	defer s.outlet.mu.Unlock()
+	frameExpected, buffered := s.link.ExpectsFrame(), s.feedsBufferedSink() && s.link.Unacked() > 0
+	if buffered {
+		s.outlet.wakeEmitters()
+		wait.Notify(s.wakeWriter)
+	}
+	s.monitorIdle = !frameExpected && !buffered
+	return frameExpected, !s.monitorIdle
 }

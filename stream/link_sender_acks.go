@@ -6,13 +6,13 @@ import (
 	"time"
 
 	"weir/internal/base/wait"
+	"weir/stream/internal/link"
 	"weir/stream/internal/linkio"
 	"weir/stream/wire"
 )
 
-// readAckLoop reads and dispatches all frames that the receiver sends back over a link: acks and credit, nacks, flow
-// control, health stats and work stealing. It never waits for a write, so acks are processed even while the goroutine that
-// writes to the link (the writer) is blocked.
+// readAckLoop reads and dispatches all frames that the receiver sends back over a link. It never waits for a write,
+// so acks are processed even while the goroutine that writes to the link (the writer) is blocked.
 func (s *Sender) readAckLoop(r *bufio.Reader) error {
 	var buf []byte
 	var ack wire.Ack
@@ -39,32 +39,6 @@ func (s *Sender) readAckLoop(r *bufio.Reader) error {
 			}
 			s.writer.UpdateWindow(w)
 			s.updateDistance(w) // A longer round trip needs more unacked records in flight, so resize the send window.
-		case wire.TypeHighWater: // the high-water mark, which says how far a tap has read; it is encoded like a low-water mark
-			m, err := wire.ParseLowWater(body)
-			if err != nil {
-				return fmt.Errorf("high-water: %w", err)
-			}
-			s.outlet.highWaters.advance(m)
-		case wire.TypeTrial: // the start or end of an isolation run, in which a record that may have crashed a node is handled alone
-			if err := s.handleTrialFrame(body); err != nil {
-				return err
-			}
-		case wire.TypeVitals: // the receiver's health stats
-			stats, err := wire.ParseVitals(body)
-			if err != nil {
-				return fmt.Errorf("vitals: %w", err)
-			}
-			s.health.applyStats(stats)
-		case wire.TypePause:
-			if err := s.relayPause(body); err != nil {
-				return err
-			}
-		case wire.TypeInputEnd:
-			s.handleInputEndRequest()
-		case wire.TypeShare: // work stealing
-			if err := s.balancer.handleShareFrame(body); err != nil {
-				return err
-			}
 		case wire.TypeNack:
 			n, err := wire.ParseNack(body)
 			if err != nil {
@@ -74,8 +48,8 @@ func (s *Sender) readAckLoop(r *bufio.Reader) error {
 				return err
 			}
 		default:
-			if !t.Skippable() {
-				return fmt.Errorf("frame of type %d on the ack direction: %w", t, wire.ErrBad)
+			if err := s.attachments.HandleFrame(t, body); err != nil {
+				return err
 			}
 		}
 	}
@@ -91,15 +65,14 @@ func (s *Sender) readAckLoop(r *bufio.Reader) error {
 func (s *Sender) handleAck(ack *wire.Ack, trackers []*ackTracker) ([]*ackTracker, error) {
 	o := s.outlet
 	o.mu.Lock()
-	sent := s.sentBelow()
-	if n := len(ack.Acked); ack.Taken > sent || n > 0 && ack.Acked[n-1].Hi > sent || ack.Limit > ack.Taken+maxOutstandingCredit {
+	advanced, err := s.link.ApplyAck(ack)
+	if err != nil {
 		o.mu.Unlock()
-		return nil, fmt.Errorf("ack of records that were never sent: %w", wire.ErrBad)
+		return nil, err
 	}
-	s.gotAck, s.peerOverBudget = true, ack.Overdrawn           // Overdrawn: the peer or a node downstream is over its memory budget
-	if ack.Taken > s.takenBelow || ack.Limit > s.creditLimit { // otherwise the frame is a keepalive, or only has acks
-		s.takenBelow, s.creditLimit = max(s.takenBelow, ack.Taken), max(s.creditLimit, ack.Limit)
-		s.traceEvent(EventGrant, s.takenBelow, s.creditLimit)
+	s.gotAck, s.peerOverBudget = true, ack.Overdrawn // Overdrawn: the peer or a node downstream is over its memory budget
+	if advanced {                                    // otherwise the frame is a keepalive, or only has acks
+		s.traceEvent(EventGrant, s.link.TakenBelow(), s.link.CreditLimit())
 	}
 	now := time.Now()
 	for _, r := range ack.Handled {
@@ -114,14 +87,8 @@ func (s *Sender) handleAck(ack *wire.Ack, trackers []*ackTracker) ([]*ackTracker
 	}
 	s.edge.plain.run.recordAcks(s.edge.acks, now)
 	s.edge.resume() // send queued records, and wake blocked emitters
-	// Wake the writer if it may have something to do:
-	//
-	//   - The receiver has taken records that are suspected of crashing nodes. It handles them only after the writer has
-	//     confirmed that the sender knows this.
-	//   - The link is draining, and all its remaining records are parked, which may complete the drain. A record is parked if
-	//     it is handled, but waits for others at a merge or an ordered role.
-	//   - A sink downstream buffers its records, and the writer may have to ask it to flush.
-	if s.suspects.needsTakenAck(s.takenBelow) || s.draining && s.window.records == s.window.parked || s.feedsBufferedSink() {
+	mayBeDrained := s.draining && s.link.Unacked() == s.link.Parked()
+	if mayBeDrained || s.attachments.MayHaveFrames() {
 		wait.Notify(s.wakeWriter)
 	}
 	o.mu.Unlock()
@@ -134,23 +101,15 @@ func (s *Sender) handleAck(ack *wire.Ack, trackers []*ackTracker) ([]*ackTracker
 	return trackers, nil
 }
 
-// sentBelow returns the first link sequence number that has not been passed to the writer.
-func (s *Sender) sentBelow() uint64 {
-	if s.pending != nil {
-		return s.pending.seqs[0]
-	}
-	return s.window.next
-}
-
 // markHandled marks the records in r as handled, and records their latency from the write to the handler's return. A
 // handled record that is bound for a merge or an ordered role (sequenced) counts as parked, because it may be waiting
 // there for other records.
 func (s *Sender) markHandled(r wire.Range, now time.Time) {
-	for seq := max(r.Lo, s.window.base); seq < min(r.Hi, s.window.next); seq++ {
-		if entry := s.window.entryAt(seq); entry.tracker != nil && !entry.handled {
-			entry.handled = true
+	for seq := max(r.Lo, s.link.Base()); seq < min(r.Hi, s.link.Next()); seq++ {
+		if s.link.Stage(seq) == link.Unhandled {
+			entry := s.link.At(seq)
+			s.link.MarkHandled(seq, entry.sequenced)
 			if entry.sequenced {
-				s.window.parked++
 				s.edge.parked++
 				s.outlet.timer.scheduleScan(now) // checks later whether parked records are stuck
 				if entry.keyed {
@@ -174,9 +133,9 @@ func (s *Sender) releaseAcked(r wire.Range, now time.Time, trackers []*ackTracke
 	var buf *batchBuffer
 	var records, bytes, histogramBucket int
 	newlyHandled := false // some of the records were not known to be handled
-	for seq := max(r.Lo, s.window.base); seq < min(r.Hi, s.window.next); seq++ {
-		entry, ok := s.removeEntry(seq)
-		if !ok {
+	for seq := max(r.Lo, s.link.Base()); seq < min(r.Hi, s.link.Next()); seq++ {
+		entry, stage := s.removeEntry(seq)
+		if stage == link.Absent {
 			continue
 		}
 		if entry.buffer != buf {
@@ -186,7 +145,7 @@ func (s *Sender) releaseAcked(r wire.Range, now time.Time, trackers []*ackTracke
 		}
 		records++
 		bytes += int(entry.bytes)
-		if !entry.handled {
+		if stage == link.Unhandled {
 			s.edge.quarantine.recordHandled(s, entry.crashes)
 			if entry.failure != nil {
 				s.health.recordSuccessElsewhere(entry.failure, now)

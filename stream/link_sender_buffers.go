@@ -3,6 +3,7 @@ package stream
 import (
 	"weir/internal/base/wait"
 	"weir/internal/record/fileref"
+	"weir/stream/internal/link"
 	"weir/stream/internal/linkio"
 	"weir/stream/wire"
 )
@@ -13,9 +14,27 @@ import (
 //
 // The caller must hold Outlet.mu, except for finishWrite.
 
+// windowEntry is what a sender retains of one unacked record. The record is an output of some input record, whose ack
+// must wait for it. The embedded ackParent has the field tracker, which points to that input's count of unacked outputs.
+// An entry holds one reference to the tracker and one to buffer.
+type windowEntry struct {
+	ackParent
+	buffer      *batchBuffer // holds the encoded record
+	bytes       uint32
+	redelivered bool // the record was sent before, and was nacked or lost with its link
+	sequenced   bool // the record carries a sequence path for a downstream merge or ordered role, so it parks once handled
+	// scansSinceGroupAcked counts how often the periodic Sender.scanParked has found this record unacked, although a record
+	// that a downstream role acks together with it has been acked.
+	scansSinceGroupAcked uint16
+	keyed                bool          // the edge has a key; only then are slot and lane set
+	slot                 uint8         // hash bucket of the record's key
+	lane                 uint8         // finer hash bucket within the slot; the receiver may handle different lanes concurrently
+	crashes              *crashHistory // nil unless a node died while it had the record
+}
+
 // canSend reports whether the link has the credit, window space and memory for a record of size bytes.
 func (s *Sender) canSend(size int) bool {
-	if s.draining || s.window.next >= s.creditLimit || s.window.isFull() || s.health.blocked {
+	if s.draining || !s.link.CanSend() || s.health.blocked {
 		s.outlet.cfg.Hooks.Sometimes("a link has no credit") // reports branch coverage to the simulator
 		return false
 	}
@@ -55,7 +74,7 @@ func (s *Sender) canPin(size int64) bool {
 	}
 	// The window's byte limit grows with the round-trip time, by distanceFactor. It does not apply to an empty window. Nor
 	// does it apply to a tap whose blocks may exceed the usual record size (BlockMax), because every worker needs a block.
-	return s.bufferBytes+size <= maxWindowBytes*int64(distanceFactor(s.distance.rtt)) || s.window.records == 0 || s.outlet.cfg.BlockMax > 0
+	return s.bufferBytes+size <= link.MaxWindowBytes*int64(distanceFactor(s.distance.rtt)) || s.link.Unacked() == 0 || s.outlet.cfg.BlockMax > 0
 }
 
 // sendNew sends a record for the first time, as opposed to redelivering it. parent identifies the input record whose ack
@@ -87,9 +106,10 @@ func (s *Sender) appendRecord(r *wire.Record, parent ackParent, size int) {
 			r.Attempt = exhaustedAttempt
 		}
 	}
-	bytes := s.pending.appendRecord(s.window.next, r)
+	bytes := s.pending.appendRecord(s.link.Next(), r)
 	r.Attempt = attempt
-	entry := s.window.entryAt(s.window.add(parent))
+	entry := s.link.Add()
+	entry.ackParent = parent
 	// Trail is the record's sequence path.
 	entry.buffer, entry.bytes, entry.keyed, entry.slot, entry.sequenced = s.pending, uint32(bytes), r.Keyed, r.Slot, r.Trail != nil
 	s.pending.hasSequenced = s.pending.hasSequenced || entry.sequenced
@@ -108,17 +128,16 @@ func (s *Sender) charge(bytes int64) {
 	s.outlet.charge(bytes)
 }
 
-// removeEntry removes a record from the send window. It reports false if the record is not there.
-func (s *Sender) removeEntry(seq uint64) (windowEntry, bool) {
-	entry, ok := s.window.remove(seq)
+// removeEntry removes a record from the send window. The stage is link.Absent if the record is not there.
+func (s *Sender) removeEntry(seq uint64) (windowEntry, link.Stage) {
+	entry, stage := s.link.Remove(seq)
 	switch {
-	case entry.sequenced && entry.handled:
-		s.window.parked--
+	case stage == link.Parked:
 		s.edge.parked--
 	case entry.keyed:
 		s.edge.keyed.slots[entry.slot].inflight--
 	}
-	return entry, ok
+	return entry, stage
 }
 
 // finishWrite is called after a batch has been written, with its size on the wire. It frees the buffer if all its
@@ -173,9 +192,9 @@ func (s *Sender) releaseRecords(buf *batchBuffer, records, bytes int) {
 // compactBuffers moves the unacked records out of buffers in which they take up less than a quarter. Otherwise one slow
 // record would pin an entire batch.
 func (s *Sender) compactBuffers() {
-	for seq := s.window.base; seq < s.window.next; seq++ {
-		buf := s.window.entryAt(seq).buffer
-		if buf == nil || !s.canRelocate(buf) || buf.unackedBytes*4 >= cap(buf.data) || bufferCapacityFor(wire.BatchPrefix+buf.unackedBytes) >= cap(buf.data) {
+	for _, entry := range s.link.All {
+		buf := entry.buffer
+		if !s.canRelocate(buf) || buf.unackedBytes*4 >= cap(buf.data) || bufferCapacityFor(wire.BatchPrefix+buf.unackedBytes) >= cap(buf.data) {
 			continue
 		}
 		s.relocate(buf, s.outlet.cfg.Budget.buffers.get(wire.BatchPrefix+buf.unackedBytes))
@@ -211,10 +230,10 @@ func (s *Sender) canRelocate(buf *batchBuffer) bool {
 func (s *Sender) relocate(buf, dst *batchBuffer) {
 	dst.sentAt = buf.sentAt
 	buf.forEachRecord(func(seq uint64, r *wire.Record) bool {
-		if seq < s.window.base || s.window.entryAt(seq).buffer != buf {
+		if seq < s.link.Base() || s.link.At(seq).buffer != buf {
 			return true
 		}
-		entry := s.window.entryAt(seq)
+		entry := s.link.At(seq)
 		s.unackedBytes -= int64(entry.bytes) // the encoded size depends on the preceding record
 		entry.buffer, entry.bytes = dst, uint32(dst.appendRecord(seq, r))
 		s.unackedBytes += int64(entry.bytes)
@@ -222,9 +241,4 @@ func (s *Sender) relocate(buf, dst *batchBuffer) {
 	})
 	s.charge(int64(cap(dst.data) - cap(buf.data)))
 	s.outlet.cfg.Budget.buffers.put(buf)
-}
-
-// isUnhandled reports whether the record seq is in the send window, and no handler has finished it.
-func (s *Sender) isUnhandled(seq uint64) bool {
-	return seq >= s.window.base && s.window.entryAt(seq).tracker != nil && !s.window.entryAt(seq).handled
 }

@@ -13,34 +13,6 @@ import (
 	"weir/topology"
 )
 
-func TestSilenceDetector(t *testing.T) {
-	start := time.Now()
-	for _, test := range []struct {
-		name   string
-		check  func(i int) (after time.Duration, due, heard bool)
-		silent int // the check that detects silence; 0 for none
-		slack  time.Duration
-	}{
-		{"nothing comes", func(int) (time.Duration, bool, bool) { return keepaliveInterval, true, false }, maxSilentChecks, 0},
-		{"nothing comes, and we run late",
-			func(int) (time.Duration, bool, bool) { return keepaliveInterval, true, false }, maxSilentChecks + 2, 2 * keepaliveInterval},
-		{"nothing is due", func(int) (time.Duration, bool, bool) { return keepaliveInterval, false, false }, 0, 0},
-		{"a word now and then", func(i int) (time.Duration, bool, bool) { return keepaliveInterval, true, i%maxSilentChecks == 0 }, 0, 0},
-		{"we look late", func(i int) (time.Duration, bool, bool) { return time.Duration(1+i%2) * keepaliveInterval, true, false }, 0, 0},
-	} {
-		s, now, silent := silenceDetector{lastCheckAt: start}, start, 0
-		for i := 1; i < 100 && silent == 0; i++ {
-			after, due, heard := test.check(i)
-			if now = now.Add(after); s.check(now, due, heard, test.slack) {
-				silent = i
-			}
-		}
-		if silent != test.silent {
-			t.Errorf("%s: silent at look %d, want %d", test.name, silent, test.silent)
-		}
-	}
-}
-
 // lossyConn is a connection that can delay each read, like a slow network, or discard what is written to it.
 type lossyConn struct {
 	net.Conn

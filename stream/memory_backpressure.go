@@ -46,7 +46,7 @@ func (o *Outlet) isOverBudget() bool {
 func (o *Outlet) downstreamOverBudgetLocked() bool {
 	for _, e := range o.edges {
 		for _, s := range e.senders {
-			if s.peerOverBudget && s.window.records > 0 && e.lossy == nil {
+			if s.peerOverBudget && s.link.Unacked() > 0 && e.lossy == nil {
 				return true
 			}
 		}

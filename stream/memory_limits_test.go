@@ -19,6 +19,7 @@ import (
 	"time"
 
 	"weir/internal/tier"
+	"weir/stream/internal/link"
 	"weir/stream/internal/linkio"
 	"weir/stream/wire"
 	"weir/topology"
@@ -190,7 +191,7 @@ func TestStuckRecordsAreCompacted(t *testing.T) {
 		if stuck.Load() < 10 {
 			t.Fatalf("%d records are stuck, the test wants more", stuck.Load())
 		}
-		if s.Stats().Read-s.Stats().Acked > maxWindowRecords {
+		if s.Stats().Read-s.Stats().Acked > link.MaxWindowRecords {
 			t.Errorf("%d records un-acked", s.Stats().Read-s.Stats().Acked)
 		}
 		close(release)
@@ -328,7 +329,7 @@ func TestSilentSender(t *testing.T) {
 		ours, theirs := net.Pipe()
 		defer theirs.Close()
 		start := time.Now()
-		if _, err := Accept(ours); err == nil || time.Since(start) != helloTimeout {
+		if _, err := Accept(ours); err == nil || time.Since(start) != link.HelloTimeout {
 			t.Errorf("accept: %v after %v", err, time.Since(start))
 		}
 	})

@@ -8,6 +8,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"weir/stream/internal/link"
 	"weir/topology"
 )
 
@@ -43,8 +44,8 @@ func TestPauseInlet(t *testing.T) {
 		if after := h.Stats().Records; after != before {
 			t.Errorf("paused, and yet it took %d records", after-before)
 		}
-		if after := s.Stats().Read; after != read || after == n || after-before > maxWindowRecords+1 {
-			t.Errorf("the tap read %d records, then %d of %d; %d were taken, the window holds %d", read, after, n, before, maxWindowRecords)
+		if after := s.Stats().Read; after != read || after == n || after-before > link.MaxWindowRecords+1 {
+			t.Errorf("the tap read %d records, then %d of %d; %d were taken, the window holds %d", read, after, n, before, link.MaxWindowRecords)
 		}
 		if sink.Fed("other") {
 			t.Error("a paused role with no record in hand waits for its links")

@@ -11,6 +11,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"weir/stream/internal/link"
 	"weir/stream/wire"
 	"weir/topology"
 )
@@ -108,13 +109,13 @@ func (r *largeRecordReader) Close() error         { return nil }
 // Records that are larger than a link's window, and than the node's memory budget, are sent one at a time.
 func TestRecordLargerThanWindow(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		const size = maxWindowBytes + 1<<20
+		const size = link.MaxWindowBytes + 1<<20
 		r := newTestRig(t)
 		b := NewBudget(1 << 20)
 		tap := r.outlet("tap", b, "", "map")
-		tap.cfg.RecordMax = 2 * maxWindowBytes
+		tap.cfg.RecordMax = 2 * link.MaxWindowBytes
 		var got atomic.Int64
-		in := r.inlet(InletConfig{Role: "map", Budget: b, RecordMax: 2 * maxWindowBytes,
+		in := r.inlet(InletConfig{Role: "map", Budget: b, RecordMax: 2 * link.MaxWindowBytes,
 			Handler: Each(func(_ context.Context, rec Record, _ Emitter) error {
 				got.Add(int64(len(rec.Body)))
 				if held := b.Held(); held > int64(bufferCapacityFor(size+wire.RecordOverheadMax)) {

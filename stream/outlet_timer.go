@@ -86,7 +86,7 @@ func (e *outboundEdge) scanEdge(now time.Time) {
 		e.lossy.dropAll()
 	}
 	for _, s := range e.senders {
-		if s.window.parked > 0 || s.cancelTruncated {
+		if s.link.Parked() > 0 || s.cancel.isTruncated {
 			s.scanParked()
 			e.outlet.timer.scheduleScan(now)
 		}

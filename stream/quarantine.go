@@ -5,6 +5,7 @@ import (
 	"slices"
 	"time"
 
+	"weir/stream/internal/link"
 	"weir/stream/internal/seqpath"
 	"weir/stream/wire"
 	"weir/topology"
@@ -119,16 +120,6 @@ type quarantine struct {
 	hooks           *Hooks
 }
 
-// linkSuspects tracks the suspects on one link. Protected by Outlet.mu.
-type linkSuspects struct {
-	count          int    // suspects that are on the link and not yet handled
-	hasIsolated    bool   // the link's suspect must remain the only one
-	appendedBelow  uint64 // link sequence number after the last suspect that was queued for sending
-	writtenBelow   uint64 // link sequence number after the last suspect that was written to the stream
-	confirmedBelow uint64 // link sequence number in the last TAKEN-ACK sent
-	trialFrames    []byte // encoded TRIAL frames that are yet to be written
-}
-
 // queuedCount returns the number of suspects that are on no link.
 func (q *quarantine) queuedCount() int { return len(q.readyToSend) + len(q.pendingSuspects) }
 
@@ -148,10 +139,10 @@ func (q *quarantine) recordSent(s *Sender, crashes *crashHistory) {
 	crashes.recountDeaths(s.edge.senders)
 	s.suspects.count++
 	s.suspects.hasIsolated = crashes.state == stateIsolated
-	s.suspects.appendedBelow = s.window.next
+	s.suspects.appendedBelow = s.link.Next()
 	if s.suspects.hasIsolated && q.isOneCrashFromLimit(crashes) {
 		crashes.isolation.survived = false
-		s.sendTrialFrame(wire.Trial{Seq: s.window.next - 1})
+		s.suspects.sendTrialFrame(wire.Trial{Seq: s.link.Next() - 1})
 	}
 	q.inflight++
 }
@@ -189,18 +180,18 @@ type closedLinkClassifier struct {
 
 // newClassifier returns a classifier for the records of the closed link s.
 func (q *quarantine) newClassifier(s *Sender, peerMayBeDead bool) closedLinkClassifier {
-	return closedLinkClassifier{sender: s, peerMayBeDead: peerMayBeDead, sentBelow: s.sentBelow(),
+	return closedLinkClassifier{sender: s, peerMayBeDead: peerMayBeDead, sentBelow: s.link.SentBelow(),
 		singleSuspect: s.suspects.count == 1, maxUnreportedTaken: s.capacity}
 }
 
 // classify returns the new crash history of a record of the link. It must be called in the order of the link sequence
 // numbers.
-func (c *closedLinkClassifier) classify(entry *windowEntry, seq uint64) *crashHistory {
+func (c *closedLinkClassifier) classify(entry *windowEntry, stage link.Stage, seq uint64) *crashHistory {
 	crashes := entry.crashes
 	if k := c.sender.edge.keyed; k != nil && k.key.Gathers() { // the edge leads to a merge or an ordered role
 		return c.classifyForAssemblingRole(crashes, seq)
 	}
-	if entry.handled {
+	if stage != link.Unhandled {
 		return nil
 	}
 	c.sender.edge.quarantine.recordHandled(c.sender, crashes)
@@ -232,7 +223,7 @@ func (c *closedLinkClassifier) classify(entry *windowEntry, seq uint64) *crashHi
 	case entry.keyed:
 		return &crashHistory{state: stateExposed}
 	// Any other record is a suspect if it was reported as taken, was exposed before, or may have been taken without a report.
-	case seq < c.sender.takenBelow || crashes != nil || c.maxUnreportedTaken > 0:
+	case seq < c.sender.link.TakenBelow() || crashes != nil || c.maxUnreportedTaken > 0:
 		c.maxUnreportedTaken -= min(c.maxUnreportedTaken, 1)
 		return &crashHistory{state: stateSuspect}
 	}
@@ -335,14 +326,51 @@ func hasLinkWithoutSuspect(links []*Sender) bool {
 	return slices.ContainsFunc(links, func(s *Sender) bool { return s.suspects.count == 0 && !s.draining && !s.health.isUnhealthy() })
 }
 
-// needsTakenAck reports whether the peer has taken suspects that no TAKEN-ACK has confirmed yet.
-func (l *linkSuspects) needsTakenAck(taken uint64) bool {
-	return l.confirmedBelow < min(taken, l.writtenBelow)
+// quarantineMechanism exchanges the TAKEN-ACK and TRIAL frames.
+var quarantineMechanism = link.Mechanism[*Sender, *Receiver]{
+	AtSender: func(s *Sender) link.Attachment {
+		s.suspects.sender = s
+		return &s.suspects
+	},
+	AtReceiver: func(r *Receiver) link.Attachment {
+		r.suspects.receiver = r
+		return &r.suspects
+	},
 }
 
-// blocksNextBatch reports whether the sender must hold back its next batch until it has sent a TAKEN-ACK. The peer reads
+// linkSuspects tracks the suspects on one link. Protected by Outlet.mu.
+type linkSuspects struct {
+	sender         *Sender
+	count          int    // suspects that are on the link and not yet handled
+	hasIsolated    bool   // the link's suspect must remain the only one
+	appendedBelow  uint64 // link sequence number after the last suspect that was queued for sending
+	writtenBelow   uint64 // link sequence number after the last suspect that was written to the stream
+	confirmedBelow uint64 // link sequence number in the last TAKEN-ACK sent
+	trialFrames    []byte // encoded TRIAL frames that are yet to be written
+}
+
+func (*linkSuspects) Handles(t wire.Type) bool { return t == wire.TypeTrial }
+
+// MayHaveFrames reports whether the peer has taken suspects that no TAKEN-ACK has confirmed yet.
+func (l *linkSuspects) MayHaveFrames() bool {
+	return l.confirmedBelow < min(l.sender.link.TakenBelow(), l.writtenBelow)
+}
+
+func (l *linkSuspects) AppendFrames(frames []byte) []byte {
+	if l.MayHaveFrames() {
+		l.confirmedBelow = l.sender.link.TakenBelow()
+		frames = wire.TakenAck{Below: l.confirmedBelow}.Append(frames)
+	}
+	frames = append(frames, l.trialFrames...)
+	l.trialFrames = nil
+	return frames
+}
+
+func (l *linkSuspects) OnBatchSent() { l.writtenBelow = l.appendedBelow }
+
+// HoldsBatch reports whether the sender must hold back its next batch until it has sent a TAKEN-ACK. The peer reads
 // no further batch while it waits with suspects. A TAKEN-ACK that followed such a batch on the stream might never be read.
-func (l *linkSuspects) blocksNextBatch() bool { return l.confirmedBelow < l.writtenBelow }
+func (l *linkSuspects) HoldsBatch() bool { return l.confirmedBelow < l.writtenBelow }
 
 // waitForTakenAck blocks a batch of suspects until their sender has confirmed that it knows they were taken. If this
 // node dies afterward, the sender can be sure that a handler had them. waitForTakenAck reports false, and releases the
@@ -360,7 +388,7 @@ func (in *Inlet) waitForTakenAck(b *Batch) bool {
 	defer timeout.Stop()
 	in.mu.Lock()
 	defer in.mu.Unlock()
-	isConfirmed := func() bool { return r.confirmedBelow > last.seq && !in.exclusive.awaitsConfirmation(r) }
+	isConfirmed := func() bool { return r.suspects.confirmedBelow > last.seq && !in.exclusive.awaitsConfirmation(r) }
 	for !isConfirmed() && !r.closed && !in.closed {
 		in.suspectsCond.Wait()
 	}
@@ -374,15 +402,34 @@ func (in *Inlet) waitForTakenAck(b *Batch) bool {
 	return false
 }
 
-// handleTakenAck records the sender's confirmation that it knows of all taken records below the given link sequence
-// number.
-func (r *Receiver) handleTakenAck(below uint64) error {
+// suspectReceiver is the receiver's end of quarantineMechanism. Protected by Inlet.mu.
+type suspectReceiver struct {
+	link.ReceiveOnly // Its TRIAL frames must stay in order with the ACKs, so they are queued there.
+
+	receiver       *Receiver
+	confirmedBelow uint64  // the sender knows that the records below this are taken
+	exclusiveSeq   *uint64 // the latest record for which the sender has requested an exclusive run, or nil
+}
+
+func (*suspectReceiver) Handles(t wire.Type) bool {
+	return t == wire.TypeTakenAck || t == wire.TypeTrial
+}
+
+func (sr *suspectReceiver) HandleFrame(t wire.Type, body []byte) error {
+	if t == wire.TypeTrial {
+		return sr.handleTrialFrame(body)
+	}
+	confirmation, err := wire.ParseTakenAck(body)
+	if err != nil {
+		return fmt.Errorf("taken-ack: %w", err)
+	}
+	r, below := sr.receiver, confirmation.Below
 	r.inlet.mu.Lock()
 	defer r.inlet.mu.Unlock()
-	if below > r.takenBelow {
-		return fmt.Errorf("taken-ack of records below %d where %d were taken: %w", below, r.takenBelow, wire.ErrBad)
+	if below > r.link.TakenBelow() {
+		return fmt.Errorf("taken-ack of records below %d where %d were taken: %w", below, r.link.TakenBelow(), wire.ErrBad)
 	}
-	r.confirmedBelow = max(r.confirmedBelow, below)
+	sr.confirmedBelow = max(sr.confirmedBelow, below)
 	r.inlet.suspectsCond.Broadcast()
 	return nil
 }

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"weir/internal/tier"
+	"weir/stream/internal/link"
 	"weir/topology"
 )
 
@@ -305,7 +306,7 @@ func TestManySuspectsAreBatched(t *testing.T) {
 			inHand = 0
 			for _, s := range tap.edges[0].senders {
 				if s.peer == "n0" {
-					inHand = s.takenBelow - s.window.base
+					inHand = s.link.TakenBelow() - s.link.Base()
 				}
 			}
 			tap.mu.Unlock()
@@ -369,9 +370,9 @@ func TestIsolatedSuspectIsAloneOnItsNode(t *testing.T) {
 			}
 			lonely = max(lonely, waiting)
 			for _, s := range tap.edges[0].senders {
-				for seq := s.window.base; seq < s.window.next; seq++ {
-					sl := s.window.entryAt(seq)
-					if x := sl.crashes; x != nil && x.state == stateIsolated && !sl.handled && s.suspects.count > 1 {
+				for seq := s.link.Base(); seq < s.link.Next(); seq++ {
+					sl := s.link.At(seq)
+					if x := sl.crashes; x != nil && x.state == stateIsolated && s.link.Stage(seq) == link.Unhandled && s.suspects.count > 1 {
 						t.Errorf("at %v an isolated suspect is on %s with %d others", time.Since(start), s.peer, s.suspects.count-1)
 					}
 				}

@@ -57,7 +57,7 @@ func (x *exclusiveRun) report(t wire.Trial) {
 	x.reports++
 	r := x.record.receiver
 	r.mu.Lock()
-	r.framesAfterAcks = t.Append(r.framesAfterAcks)
+	r.acks.After = t.Append(r.acks.After)
 	r.mu.Unlock()
 	wait.Notify(r.wakeWriter)
 	wait.Notify(r.capacityFreed) // The confirmation may follow batches that are still unread.
@@ -95,7 +95,7 @@ func (x *exclusiveRun) end(record linkRecordRef) {
 
 // isExclusive reports whether the sender has requested an exclusive run for the record seq. The caller must hold Inlet.mu.
 func (r *Receiver) isExclusive(seq uint64) bool {
-	return r.exclusiveSeq != nil && *r.exclusiveSeq == seq
+	return r.suspects.exclusiveSeq != nil && *r.suspects.exclusiveSeq == seq
 }
 
 // isNextExclusive reports whether the next record of rb needs an exclusive run.
@@ -107,11 +107,12 @@ func (rb *receivedBatch) isNextExclusive() bool {
 func (q receivedQueue) isHeadExclusive() bool { return len(q) > 0 && q[0].isNextExclusive() }
 
 // handleTrialFrame applies a sender's TRIAL frame, which requests an exclusive run, or confirms its start or end.
-func (r *Receiver) handleTrialFrame(body []byte) error {
+func (sr *suspectReceiver) handleTrialFrame(body []byte) error {
 	t, err := wire.ParseTrial(body)
 	if err != nil {
 		return fmt.Errorf("trial: %w", err)
 	}
+	r := sr.receiver
 	r.inlet.mu.Lock()
 	defer r.inlet.mu.Unlock()
 	switch x, record := &r.inlet.exclusive, (linkRecordRef{r, t.Seq}); {
@@ -121,13 +122,13 @@ func (r *Receiver) handleTrialFrame(body []byte) error {
 		x.isConfirmed = x.batch != nil // A record that needs no call is released without waiting for this frame.
 		r.inlet.suspectsCond.Broadcast()
 	case r.inlet.assembly == nil: // A merge or an ordered role makes isolation runs instead.
-		r.exclusiveSeq = &t.Seq
+		sr.exclusiveSeq = &t.Seq
 	}
 	return nil
 }
 
 // sendTrialFrame queues a TRIAL frame, which precedes the link's next batch. The caller must hold Outlet.mu.
-func (s *Sender) sendTrialFrame(t wire.Trial) {
-	s.suspects.trialFrames = t.Append(s.suspects.trialFrames)
-	wait.Notify(s.wakeWriter)
+func (l *linkSuspects) sendTrialFrame(t wire.Trial) {
+	l.trialFrames = t.Append(l.trialFrames)
+	wait.Notify(l.sender.wakeWriter)
 }

@@ -130,7 +130,7 @@ func TestExclusiveRunIsConfirmedAfterUnreadBatches(t *testing.T) {
 		r.link(tap, "tap", "map", r.inlet(InletConfig{Role: "map", Handler: slow, Budget: budget}), "n1")
 		synctest.Wait()
 		tap.mu.Lock()
-		tap.edges[0].senders[0].sendTrialFrame(wire.Trial{Seq: 500})
+		tap.edges[0].senders[0].suspects.sendTrialFrame(wire.Trial{Seq: 500})
 		tap.mu.Unlock()
 		start := time.Now()
 		_, done := r.source(tap, budget, &numberedReader{n: 1000})

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"weir/internal/base/wait"
+	"weir/stream/internal/link"
 	"weir/stream/wire"
 )
 
@@ -76,22 +77,23 @@ func (c *closedLinkClassifier) classifyForAssemblingRole(crashes *crashHistory, 
 	return crashes
 }
 
-// handleTrialFrame applies a TRIAL frame, which announces the start or the end of an isolation run. It also applies and confirms
+// HandleFrame applies a TRIAL frame, which announces the start or the end of an isolation run. It also applies and confirms
 // those of an exclusive run.
-func (s *Sender) handleTrialFrame(body []byte) error {
+func (l *linkSuspects) HandleFrame(_ wire.Type, body []byte) error {
 	t, err := wire.ParseTrial(body)
 	if err != nil {
 		return fmt.Errorf("trial: %w", err)
 	}
+	s := l.sender
 	s.outlet.mu.Lock()
 	defer s.outlet.mu.Unlock()
 	if k := s.edge.keyed; k == nil || !k.key.Gathers() { // the edge leads to no merge or ordered role
-		s.sendTrialFrame(t)
+		l.sendTrialFrame(t)
 	}
-	if t.Seq < s.window.base || t.Seq >= s.window.next {
+	if s.link.Stage(t.Seq) == link.Absent {
 		return nil
 	}
-	if crashes := s.window.entryAt(t.Seq).crashes; crashes != nil {
+	if crashes := s.link.At(t.Seq).crashes; crashes != nil {
 		crashes.isolation.running = !t.Over
 		crashes.isolation.survived = t.Over // Over marks the end of the run
 	}
@@ -145,7 +147,7 @@ func (ir *isolationRunner) finish() {
 // sendTrialFrame queues a TRIAL frame for the goroutine that writes this link's acks.
 func (r *Receiver) sendTrialFrame(t wire.Trial) {
 	r.mu.Lock()
-	r.pendingFrames = t.Append(r.pendingFrames)
+	r.acks.Before = t.Append(r.acks.Before)
 	r.mu.Unlock()
 	wait.Notify(r.wakeWriter)
 }

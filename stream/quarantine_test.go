@@ -5,6 +5,8 @@ import (
 	"testing"
 	"time"
 
+	"weir/stream/internal/link"
+	"weir/stream/wire"
 	"weir/topology"
 )
 
@@ -48,12 +50,11 @@ func TestClassifyRecordsOfClosedLink(t *testing.T) {
 		if c.before != nil {
 			c.before.deaths = slices.Clone(c.before.deaths)
 		}
-		s := &Sender{edge: &outboundEdge{quarantine: quarantine{maxAttempts: 3, inflight: c.suspects}}, takenBelow: c.taken, peer: "c", incarnation: 9}
+		s := &Sender{edge: &outboundEdge{quarantine: quarantine{maxAttempts: 3, inflight: c.suspects}}, link: sendStateWith(t, c.sent, c.taken), peer: "c", incarnation: 9}
 		s.suspects.count, s.suspects.confirmedBelow = c.suspects, c.cleared
-		s.window.next = c.sent
 		q := &s.edge.quarantine
 		ended := q.newClassifier(s, !c.ended)
-		u := &unassignedRecord{crashes: ended.classify(&windowEntry{handled: c.handled, crashes: c.before}, 0)}
+		u := &unassignedRecord{crashes: ended.classify(&windowEntry{crashes: c.before}, stageIfHandled[c.handled], 0)}
 		kept := q.admitIfSuspect(u, nil)
 		if got := u.crashes; (got == nil) != (c.want == nil) ||
 			got != nil && (got.state != c.want.state || !slices.Equal(got.deaths, c.want.deaths)) {
@@ -64,11 +65,11 @@ func TestClassifyRecordsOfClosedLink(t *testing.T) {
 		}
 	}
 	s := &Sender{edge: &outboundEdge{quarantine: quarantine{maxAttempts: 3}}, capacity: 2}
-	s.window.next = 5
+	s.link = sendStateWith(t, 5, 0)
 	ended := s.edge.quarantine.newClassifier(s, true)
 	suspects := 0
 	for seq := range uint64(5) {
-		if ended.classify(&windowEntry{handled: seq == 1}, seq).isQuarantined() {
+		if ended.classify(&windowEntry{}, stageIfHandled[seq == 1], seq).isQuarantined() {
 			suspects++
 		}
 	}
@@ -129,11 +130,24 @@ func TestNodeThatCameBackIsNotDead(t *testing.T) {
 	if len(q.readyToSend) != 1 {
 		t.Fatal("the record does not go on")
 	}
-	next := &Sender{edge: e, takenBelow: 1, peer: "d", incarnation: 10, suspects: linkSuspects{count: 1, confirmedBelow: 1}}
-	next.window.next = 1
+	next := &Sender{edge: e, link: sendStateWith(t, 1, 1), peer: "d", incarnation: 10, suspects: linkSuspects{count: 1, confirmedBelow: 1}}
 	ended := q.newClassifier(next, false)
-	q.admitIfSuspect(&unassignedRecord{crashes: ended.classify(&windowEntry{crashes: q.readyToSend[0].crashes}, 0)}, nil)
+	q.admitIfSuspect(&unassignedRecord{crashes: ended.classify(&windowEntry{crashes: q.readyToSend[0].crashes}, link.Unhandled, 0)}, nil)
 	if len(q.pendingSuspects) > 0 {
 		t.Error("a node that came back, and left, counts as dead")
 	}
+}
+
+var stageIfHandled = map[bool]link.Stage{false: link.Unhandled, true: link.Handled}
+
+// sendStateWith returns the state of a link with the given numbers of sent and taken records.
+func sendStateWith(t *testing.T, sent, taken uint64) (s link.SendState[windowEntry]) {
+	for range sent {
+		s.Add()
+	}
+	s.MarkSent()
+	if _, err := s.ApplyAck(&wire.Ack{Taken: taken}); err != nil {
+		t.Fatal(err)
+	}
+	return s
 }

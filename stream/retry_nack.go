@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"weir/internal/failure/health"
+	"weir/stream/internal/link"
 	"weir/stream/wire"
 )
 
@@ -78,7 +79,7 @@ func (s *Sender) requeueNacked(n wire.Nack) (stop bool) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	// Ignore a nack for a record that has not been sent. If the outlet is closed, the record is freed when its link closes.
-	if n.Seq >= s.sentBelow() || o.closed {
+	if n.Seq >= s.link.SentBelow() || o.closed {
 		return false
 	}
 	// A "local stop" is a nack for a fatal error that may affect only the peer's node. On a keyed edge it need not stop
@@ -86,14 +87,14 @@ func (s *Sender) requeueNacked(n wire.Nack) (stop bool) {
 	if s.edge.keyed != nil && isLocalStop(n) && s.health.awaitOwnerChange(n.Seq) {
 		return false
 	}
-	entry, ok := s.removeEntry(n.Seq)
-	if !ok {
+	entry, stage := s.removeEntry(n.Seq)
+	if stage == link.Absent {
 		return false
 	}
 	s.traceEvent(EventWithdrawn, n.Seq, n.Seq+1)
 	o.cfg.Hooks.Sometimes("a record is nacked") // reports branch coverage to the simulator
 	s.edge.nacks++
-	if !entry.handled {
+	if stage == link.Unhandled {
 		s.edge.quarantine.recordHandled(s, entry.crashes) // the record has not crashed this node
 	}
 	// Discard the record if its tap partition now belongs to another node (CodeFenced), or if a lossy edge drops it.
@@ -108,7 +109,7 @@ func (s *Sender) requeueNacked(n wire.Nack) (stop bool) {
 		s.edge.resume() // send queued records, and wake blocked emitters
 		return false
 	}
-	requeued := o.copyFromWindow(entry, n.Seq)
+	requeued := o.copyFromWindow(entry, stage, n.Seq)
 	s.releaseCopied(entry) // frees the record's space in the window's buffer
 	requeued.avoidNode = s.peer
 	requeued.rec.Lineage.OutputsRedelivered = max(requeued.rec.Lineage.OutputsRedelivered, n.OutputsSent)

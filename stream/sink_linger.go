@@ -1,6 +1,10 @@
 package stream
 
-import "time"
+import (
+	"time"
+
+	"weir/stream/internal/link"
+)
 
 // Each Write of a sink ends in an fsync, which costs as much as a hundred records. When records arrive in a fast,
 // steady flow, the inlet therefore delays the next Write by up to InletConfig.Linger, so that it gets a larger batch.
@@ -14,8 +18,8 @@ const (
 	minLingerRecords = 4
 	// The delay ends early once maxLingerRecords or maxLingerBytes are queued, because that is enough for an efficient
 	// Write. Both are a small fraction of a sender's window.
-	maxLingerRecords = maxWindowRecords / 4
-	maxLingerBytes   = maxWindowBytes / 8
+	maxLingerRecords = link.MaxWindowRecords / 4
+	maxLingerBytes   = link.MaxWindowBytes / 8
 )
 
 // lingerState tracks the delay before a sink's next Write. Protected by Inlet.mu.

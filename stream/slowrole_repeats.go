@@ -22,7 +22,6 @@ const taskEndPeerLost = 1
 type repeatTracker struct {
 	responsecache.Repeats
 	cost       *callCost
-	outlet     *Outlet     // nil for a sink
 	highWaters *highWaters // shared with the outlet, if there is one
 }
 

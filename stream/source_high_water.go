@@ -2,7 +2,6 @@ package stream
 
 import (
 	"context"
-	"fmt"
 	"maps"
 	"slices"
 	"sync"
@@ -131,20 +130,6 @@ func (h *highWaters) appendFrames(frames []byte, ids []generationID) []byte {
 
 func (h *highWaters) appendAll(frames []byte) []byte { return h.appendFrames(frames, h.generations()) }
 
-// receiveHighWater handles a HIGH-WATER frame from upstream.
-func (t *repeatTracker) receiveHighWater(body []byte) error {
-	m, err := wire.ParseLowWater(body)
-	switch {
-	case err != nil:
-		return fmt.Errorf("high-water: %w", err)
-	case t.outlet != nil:
-		t.outlet.sendHighWater(m)
-	default:
-		t.highWaters.advance(m)
-	}
-	return nil
-}
-
 // sendHighWater stores a mark and, if it is new, sends it on all links.
 func (o *Outlet) sendHighWater(m wire.LowWater) {
 	if !o.highWaters.advance(m) {
@@ -154,27 +139,10 @@ func (o *Outlet) sendHighWater(m wire.LowWater) {
 	defer o.mu.Unlock()
 	for _, e := range o.edges {
 		for _, s := range e.senders {
-			s.queueHighWater(generationID{m.Source, m.Gen})
+			s.marks.queueHighWater(generationID{m.Source, m.Gen})
 		}
 		e.scheduleMarks(false)
 	}
-}
-
-// queueHighWater schedules the marks of a generation for the link's writer, unless the peer's protocol version is too
-// old. The caller must hold Outlet.mu.
-func (s *Sender) queueHighWater(id generationID) {
-	if s.version >= wire.VersionRepeats && !slices.Contains(s.pendingHighWaters, id) { // the version that added HIGH-WATER frames
-		s.pendingHighWaters = append(s.pendingHighWaters, id)
-	}
-}
-
-// appendHighWaters appends the frames for the queued marks, and empties the queue. The caller must hold Outlet.mu.
-func (s *Sender) appendHighWaters(frames []byte) []byte {
-	if len(s.pendingHighWaters) > 0 {
-		frames = s.outlet.highWaters.appendFrames(frames, s.pendingHighWaters)
-		s.pendingHighWaters = s.pendingHighWaters[:0]
-	}
-	return frames
 }
 
 // startHighWater publishes the source's first mark, before any record is sent. The frame also passes the marks of earlier

@@ -104,7 +104,7 @@ func (o *Outlet) SendLowWater(m wire.LowWater) {
 	for _, e := range o.edges {
 		if e.lowWater.raise(m) {
 			for _, s := range e.senders {
-				s.queueLowWater(m)
+				s.marks.queueLowWater(m)
 			}
 			e.scheduleMarks(true)
 		}

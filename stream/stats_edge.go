@@ -62,14 +62,12 @@ func (o *Outlet) Stats() []EdgeStats {
 			st.Lossy, st.Dropped = true, e.lossy.dropped
 		}
 		for _, s := range e.senders {
-			st.CreditUsed += s.untakenCount()
-			// untakenCount is the number of sent records that no handler has taken yet. The peer has granted credit for the sequence
-			// numbers below creditLimit, so the remaining credit is the distance from window.next to there.
-			st.CreditLimit += s.untakenCount() + max(s.creditLimit, s.window.next) - s.window.next
+			st.CreditUsed += s.link.Untaken()
+			st.CreditLimit += max(s.link.CreditLimit(), s.link.Next()) - s.link.TakenBelow()
 			st.Pinned += s.bufferBytes
 			st.Cramped = cmp.Or(st.Cramped, s.memoryLimitReport())
 			// The link evidently works if the peer has acked something, or if its handlers have taken every record that was sent.
-			if s.gotAck || s.sentBelow() == s.takenBelow {
+			if s.gotAck || !s.link.ExpectsFrame() {
 				st.Carrying = append(st.Carrying, s.peer)
 			}
 		}

@@ -67,7 +67,7 @@ func (o *Outlet) Queued() map[string]int {
 		// sent, but that no handler has taken yet.
 		n := e.unackedCount() - e.inflight - len(e.plain.retries) - e.quarantine.queuedCount()
 		for _, s := range e.senders {
-			n += int(s.untakenCount())
+			n += int(s.link.Untaken())
 		}
 		queued[e.spec.To] += n
 	}

@@ -7,6 +7,7 @@ import (
 
 	"weir/internal/base/wait"
 	"weir/internal/record/chunksize"
+	"weir/stream/internal/link"
 	"weir/stream/wire"
 )
 
@@ -92,6 +93,9 @@ type workStealer struct {
 
 // linkStealState is the work stealing state of one inbound link. Inlet.mu protects all fields except reader.
 type linkStealState struct {
+	link.ReceiveOnly // Its frames must stay in order with the ACKs, so sendShare queues them there.
+
+	receiver      *Receiver
 	reader        wire.ShareReader
 	idleRequested bool // the sender is waiting for a wire.ShareIdle
 	recalled      bool // the sender has recalled records, and is waiting for a wire.ShareSpeed
@@ -124,7 +128,7 @@ func (in *Inlet) Share(on bool) {
 		ws.queueing, _ = in.cfg.Handler.(queueingHandler)
 	}
 	ws.adjustMinCredit()
-	in.credit.total = in.credit.minTotal
+	in.credit.Total = in.credit.MinTotal
 	ws.scheduleCheck()
 	in.dispatchCond.Signal()
 }
@@ -133,7 +137,7 @@ func (in *Inlet) Share(on bool) {
 func (ws *workStealer) concurrency() int { return ws.inlet.pool.meter.handlers }
 
 // adjustMinCredit lowers the least credit that the inlet grants, so that slow records do not pile up on this node. The
-// minimum becomes a quarter of usefulCredit, which is about what the handlers can finish in maxCreditDuration. It never
+// minimum becomes a quarter of usefulCredit, which is about what the handlers can finish in link.MaxCreditDuration. It never
 // rises above its default, and it has a floor that keeps the handlers busy. A role with a rate limit is left alone, because
 // Inlet.SetRate sets its minimum.
 func (ws *workStealer) adjustMinCredit() {
@@ -141,15 +145,15 @@ func (ws *workStealer) adjustMinCredit() {
 	if in.rate.PerSecond > 0 {
 		return
 	}
-	in.credit.minTotal = newCreditPool(in.cfg.Capacity).minTotal
+	in.credit.MinTotal = link.NewCreditPool(in.cfg.Capacity).MinTotal
 	if ws.enabled {
-		in.credit.minTotal = min(in.credit.minTotal, max(in.pool.usefulCredit()/4, uint64(2*ws.concurrency())))
+		in.credit.MinTotal = min(in.credit.MinTotal, max(in.pool.usefulCredit()/4, uint64(2*ws.concurrency())))
 	} else if in.cfg.HandlerLoops > 0 && in.cfg.Procs > 0 {
 		// The role has a single node, and its processes receive records in batches. Its capacity, from which the default minimum
 		// follows, is large enough for fast records. That many slow records would queue for minutes.
-		in.credit.minTotal = min(in.credit.minTotal, max(in.pool.usefulCredit()/4, uint64(max(minCreditPerProcess*in.cfg.Procs, in.cfg.Capacity/2))))
+		in.credit.MinTotal = min(in.credit.MinTotal, max(in.pool.usefulCredit()/4, uint64(max(minCreditPerProcess*in.cfg.Procs, in.cfg.Capacity/2))))
 	}
-	in.credit.total = max(in.credit.total, in.credit.minTotal)
+	in.credit.Total = max(in.credit.Total, in.credit.MinTotal)
 }
 
 // maxBatchSize returns how many records the next batch may have. Batches are kept short, because no other node can take
@@ -247,10 +251,10 @@ func (ws *workStealer) adjustInputLimit(wantsInput bool) {
 // less frequent as the wait grows.
 func (ws *workStealer) offerWork(r *Receiver, since, now time.Time) {
 	age := now.Sub(since)
-	interval := min(max(age/8, backlogThreshold), keepaliveInterval)
+	interval := min(max(age/8, backlogThreshold), link.KeepaliveInterval)
 	// Under a steady overload, every link always has queued records. An offer of those stays valid for two keepalive intervals.
 	if len(ws.batches) == 0 && ws.inlet.writeDelay.isActive() {
-		interval = keepaliveInterval
+		interval = link.KeepaliveInterval
 	}
 	if age < backlogThreshold || now.Sub(r.steal.offeredAt) < interval {
 		return
@@ -258,7 +262,7 @@ func (ws *workStealer) offerWork(r *Receiver, since, now time.Time) {
 	r.steal.offeredAt = now
 	wait.Notify(r.capacityFreed) // Wake the goroutine that reads the link, because shouldReadAhead may be true now.
 	var kinds uint64
-	if r.takenBelow < r.nextSeq { // some of the link's records were read, but no handler has taken them
+	if r.link.Queued() > 0 {
 		kinds = offerQueued
 	}
 	for _, cb := range ws.batches {
@@ -369,9 +373,12 @@ func (ws *workStealer) handlerHasSpareCapacity() bool {
 	return ws.wantsInput && busy > 3*ws.concurrency() && busy < ws.inlet.cfg.Capacity
 }
 
-// handleShareFrame processes a SHARE frame from the sender.
-func (r *Receiver) handleShareFrame(body []byte) error {
-	m, err := r.steal.reader.Read(body)
+func (*linkStealState) Handles(t wire.Type) bool { return t == wire.TypeShare }
+
+// HandleFrame processes a SHARE frame from the sender.
+func (l *linkStealState) HandleFrame(_ wire.Type, body []byte) error {
+	r := l.receiver
+	m, err := l.reader.Read(body)
 	if err != nil {
 		return fmt.Errorf("share: %w", err)
 	}
@@ -401,25 +408,23 @@ func (r *Receiver) handleShareFrame(body []byte) error {
 // the handlers are free to take them now.
 func (ws *workStealer) returnQueued(r *Receiver) {
 	in := ws.inlet
-	count := r.nextSeq - r.takenBelow // records that were read from the link, but that no handler has taken
+	count := r.link.Queued()
 	if count == 0 || in.pause.isOn || in.pool.busyRecords == 0 || ws.handlerHasSpareCapacity() && !in.isIntakeBlocked() {
 		return
 	}
 	in.dropQueuedRecords(r)
-	r.sendShare(wire.Share{Kind: wire.ShareReturned, ID: r.takenBelow, Count: count}) // ID is the first returned record
+	r.sendShare(wire.Share{Kind: wire.ShareReturned, ID: r.link.TakenBelow(), Count: count}) // ID is the first returned record
 	r.steal.recalled = true
 	ws.responsePending = true
 	r.bufferedBytes = 0
-	r.creditLimit = in.credit.consume(r.takenBelow, r.creditLimit, count)
-	r.takenBelow = r.nextSeq
-	r.traceEvent(EventTaken)
+	r.link.Take(count)
 	r.sendCredit()
 }
 
 // sendShare makes the ack writer send a SHARE message.
 func (r *Receiver) sendShare(m wire.Share) {
 	r.mu.Lock()
-	r.pendingFrames = m.Append(r.pendingFrames)
+	r.acks.Before = m.Append(r.acks.Before)
 	r.mu.Unlock()
 	if m.Kind != wire.ShareSpeed && m.Kind != wire.ShareBehind {
 		wait.Notify(r.urgentWrite)

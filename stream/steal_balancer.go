@@ -7,6 +7,7 @@ import (
 
 	"weir/internal/base/wait"
 	"weir/internal/failure/health"
+	"weir/stream/internal/link"
 	"weir/stream/wire"
 )
 
@@ -49,6 +50,18 @@ const (
 	// maxComparedPeers limits the number of peers with which a node's speed is compared.
 	maxComparedPeers = 15
 )
+
+// stealMechanism exchanges the SHARE frames.
+var stealMechanism = link.Mechanism[*Sender, *Receiver]{
+	AtSender: func(s *Sender) link.Attachment {
+		s.balancer = linkBalancer{sender: s, edgeState: &s.edge.balancer}
+		return &s.balancer
+	},
+	AtReceiver: func(r *Receiver) link.Attachment {
+		r.steal.receiver = r
+		return &r.steal
+	},
+}
 
 // edgeBalancer is the state that all linkBalancers of an edge share.
 type edgeBalancer struct {
@@ -103,15 +116,17 @@ func (b *linkBalancer) queueMessage(m wire.Share) {
 	wait.Notify(b.sender.wakeWriter)
 }
 
-// appendPendingFrames appends the frames that queueMessage has queued, and clears the queue.
-func (b *linkBalancer) appendPendingFrames(frames []byte) []byte {
+// AppendFrames appends the frames that queueMessage has queued, and clears the queue.
+func (b *linkBalancer) AppendFrames(frames []byte) []byte {
 	frames = append(frames, b.pendingFrames...)
 	b.pendingFrames = nil
 	return frames
 }
 
-// handleShareFrame processes a SHARE frame from the receiver. It acquires Outlet.mu.
-func (b *linkBalancer) handleShareFrame(body []byte) error {
+func (*linkBalancer) Handles(t wire.Type) bool { return t == wire.TypeShare }
+
+// HandleFrame processes a SHARE frame from the receiver. It acquires Outlet.mu.
+func (b *linkBalancer) HandleFrame(_ wire.Type, body []byte) error {
 	m, err := b.reader.Read(body)
 	if err != nil {
 		return fmt.Errorf("share: %w", err)
@@ -180,8 +195,8 @@ func (b *linkBalancer) handleBacklogged(m wire.Share, now time.Time) {
 	for _, n := range e.latency.counts {
 		handled += n
 	}
-	if b.takenAtOffer != b.sender.takenBelow || b.offerKinds&offerQueued == 0 { // takenBelow counts the records that the node's handlers have taken
-		b.takenAtOffer = b.sender.takenBelow
+	if b.takenAtOffer != b.sender.link.TakenBelow() || b.offerKinds&offerQueued == 0 {
+		b.takenAtOffer = b.sender.link.TakenBelow()
 		b.handledAtOffer = handled
 	}
 	b.offerKinds = m.Count
@@ -196,10 +211,10 @@ func (b *linkBalancer) handleBacklogged(m wire.Share, now time.Time) {
 	}
 }
 
-// requestIdleReport asks the node to report when it is idle. The request is repeated after keepaliveInterval if there is
+// requestIdleReport asks the node to report when it is idle. The request is repeated after link.KeepaliveInterval if there is
 // no report, because the node's role may have been paused, and a paused role does not report itself as idle.
 func (b *linkBalancer) requestIdleReport(now time.Time) {
-	if now.Sub(b.idleRequestedAt) >= keepaliveInterval && b.canHelp(now) {
+	if now.Sub(b.idleRequestedAt) >= link.KeepaliveInterval && b.canHelp(now) {
 		b.idleRequestedAt = now
 		b.queueMessage(wire.Share{Kind: wire.ShareAsk})
 	}
@@ -220,21 +235,21 @@ func (b *linkBalancer) findWork(freeHandlers uint64, now time.Time) {
 		return
 	}
 	var mostBacklogged *linkBalancer
-	for _, link := range b.sender.edge.senders {
-		other := &link.balancer
-		if now.Sub(other.offeredAt) > 2*keepaliveInterval {
+	for _, peer := range b.sender.edge.senders {
+		other := &peer.balancer
+		if now.Sub(other.offeredAt) > 2*link.KeepaliveInterval {
 			other.offerKinds = 0
 		}
-		queued := other != b && other.offerKinds&offerQueued != 0 && link.untakenCount() > 0
-		if queued && (mostBacklogged == nil || link.untakenCount() > mostBacklogged.sender.untakenCount()) {
+		queued := other != b && other.offerKinds&offerQueued != 0 && peer.link.Untaken() > 0
+		if queued && (mostBacklogged == nil || peer.link.Untaken() > mostBacklogged.sender.link.Untaken()) {
 			mostBacklogged = other
 		}
 	}
 	s := b.sender
-	if s.untakenCount() > 0 { // work is already on its way to this node
+	if s.link.Untaken() > 0 { // work is already on its way to this node
 		return
 	}
-	if mostBacklogged != nil && s.window.next < s.creditLimit && !s.window.isFull() {
+	if mostBacklogged != nil && s.link.CanSend() {
 		mostBacklogged.recallQueued(b, freeHandlers)
 		return
 	}
@@ -263,7 +278,7 @@ func (b *linkBalancer) recallQueued(target *linkBalancer, limit uint64) {
 func (b *linkBalancer) handleReturned(m wire.Share, now time.Time) error {
 	s := b.sender
 	// The node has returned m.Count records, starting at the link sequence number m.ID.
-	if m.ID > s.sentBelow() || m.Count > s.sentBelow()-m.ID {
+	if m.ID > s.link.SentBelow() || m.Count > s.link.SentBelow()-m.ID {
 		return fmt.Errorf("return of records that were never sent: %w", wire.ErrBad)
 	}
 	b.recallThrottleUntil = now.Add(maxRecallThrottle)

@@ -1,4 +1,4 @@
-package stream
+package link
 
 import (
 	"slices"
@@ -7,12 +7,12 @@ import (
 	"weir/stream/wire"
 )
 
-// rangeSet is a set of sequence numbers, stored as sorted half-open ranges that neither overlap nor touch. ACK and
+// RangeSet is a set of sequence numbers, stored as sorted half-open ranges that neither overlap nor touch. ACK and
 // CANCEL frames list records in this form. The zero value is the empty set.
-type rangeSet []wire.Range
+type RangeSet []wire.Range
 
-// add adds the range [lo, hi). Adding at the end, which is the common case, needs no search.
-func (rs *rangeSet) add(lo, hi uint64) {
+// Add adds the range [lo, hi). Adding at the end, which is the common case, needs no search.
+func (rs *RangeSet) Add(lo, hi uint64) {
 	s := *rs
 	if n := len(s); n == 0 || lo > s[n-1].Hi {
 		*rs = append(s, wire.Range{Lo: lo, Hi: hi})
@@ -36,8 +36,8 @@ func (rs *rangeSet) add(lo, hi uint64) {
 	*rs = slices.Replace(s, i, j, merged)
 }
 
-// contains reports whether n is in the set.
-func (rs rangeSet) contains(n uint64) bool {
+// Contains reports whether n is in the set.
+func (rs RangeSet) Contains(n uint64) bool {
 	i := sort.Search(len(rs), func(i int) bool { return rs[i].Hi > n })
 	return i < len(rs) && rs[i].Lo <= n
 }

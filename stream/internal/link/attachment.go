@@ -1,0 +1,120 @@
+package link
+
+import (
+	"fmt"
+	"slices"
+
+	"weir/stream/wire"
+)
+
+// A Mechanism exchanges frames of its own over every link. Its functions are called for each new link, and return its
+// state at that end. To add one, write a file like this in package stream, and add pingMechanism to the list
+// linkMechanisms in stream/link.go:
+//
+//	const typePing wire.Type = 0xf0 // older nodes skip unknown types from 0x80
+//
+//	var pingMechanism = link.Mechanism[*Sender, *Receiver]{
+//		AtSender:   func(*Sender) link.Attachment { return new(pingSender) },
+//		AtReceiver: func(*Receiver) link.Attachment { return new(pingReceiver) },
+//	}
+//
+//	type pingSender struct{ link.SendOnly }
+//
+//	func (*pingSender) AppendFrames(b []byte) []byte { return append(b, byte(typePing), 0, 0, 0, 0) } // an empty body
+//
+//	type pingReceiver struct{ link.ReceiveOnly }
+//
+//	func (*pingReceiver) Handles(t wire.Type) bool            { return t == typePing }
+//	func (*pingReceiver) HandleFrame(wire.Type, []byte) error { return nil }
+type Mechanism[Sender, Receiver any] struct {
+	AtSender   func(Sender) Attachment // runs with the sender's lock, Outlet.mu, held
+	AtReceiver func(Receiver) Attachment
+}
+
+// An Attachment is the state of a Mechanism at one end of one link. None of its methods may wait for the peer.
+type Attachment interface {
+	// Handles reports whether incoming frames of type t belong to the attachment.
+	Handles(t wire.Type) bool
+	// HandleFrame applies such a frame. The link's reader calls it with no lock held, and reuses body afterward. An
+	// error closes the link.
+	HandleFrame(t wire.Type, body []byte) error
+	// AppendFrames appends the frames that are due, which precede the next batch or ACK. The link's writer calls it
+	// whenever it wakes, which the channel wakeWriter of either end requests. At a sender, Outlet.mu is held.
+	AppendFrames(frames []byte) []byte
+}
+
+// A Poller is an Attachment whose frames can become due although nobody wakes the writer. A sender asks it after each
+// ACK, and a receiver every KeepaliveInterval until the link is idle.
+type Poller interface{ MayHaveFrames() bool }
+
+// A BatchGate is an Attachment that can make a sender hold back its next batch.
+type BatchGate interface {
+	HoldsBatch() bool
+	OnBatchSent()
+}
+
+// SendOnly is embedded by an Attachment that receives no frames.
+type SendOnly struct{}
+
+func (SendOnly) Handles(wire.Type) bool              { return false }
+func (SendOnly) HandleFrame(wire.Type, []byte) error { return nil }
+
+// ReceiveOnly is embedded by an Attachment that appends no frames.
+type ReceiveOnly struct{}
+
+func (ReceiveOnly) AppendFrames(frames []byte) []byte { return frames }
+
+// Attachments has all attachments of one end of a link, in the order of their frames.
+type Attachments struct {
+	all     []Attachment
+	pollers []Poller
+	gates   []BatchGate
+}
+
+// Add must not be called once the link's reader or writer runs.
+func (as *Attachments) Add(a Attachment) {
+	as.all = append(as.all, a)
+	if p, ok := a.(Poller); ok {
+		as.pollers = append(as.pollers, p)
+	}
+	if g, ok := a.(BatchGate); ok {
+		as.gates = append(as.gates, g)
+	}
+}
+
+// HandleFrame passes a frame to its attachment. A frame without one is an error, unless its type is skippable.
+func (as *Attachments) HandleFrame(t wire.Type, body []byte) error {
+	for _, a := range as.all {
+		if a.Handles(t) {
+			return a.HandleFrame(t, body)
+		}
+	}
+	if !t.Skippable() {
+		return fmt.Errorf("unexpected frame of type %d: %w", t, wire.ErrBad)
+	}
+	return nil
+}
+
+// AppendFrames appends all frames that are due.
+func (as *Attachments) AppendFrames(frames []byte) []byte {
+	for _, a := range as.all {
+		frames = a.AppendFrames(frames)
+	}
+	return frames
+}
+
+// MayHaveFrames reports whether some Poller needs a call of AppendFrames.
+func (as *Attachments) MayHaveFrames() bool {
+	return slices.ContainsFunc(as.pollers, Poller.MayHaveFrames)
+}
+
+// AdmitBatch reports whether no BatchGate holds back the next batch, which the caller must then send.
+func (as *Attachments) AdmitBatch() bool {
+	if slices.ContainsFunc(as.gates, BatchGate.HoldsBatch) {
+		return false
+	}
+	for _, g := range as.gates {
+		g.OnBatchSent()
+	}
+	return true
+}
