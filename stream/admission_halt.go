@@ -11,7 +11,7 @@ import (
 
 // Halting stops a slow role without wasting expensive calls, for example when a node leaves or a run is interrupted. A
 // halted role starts no new calls, but finishes those in flight. The records that it has not started are never acked,
-// so they either go to another node or are read again by the next run. Cheap roles ignore a halt; slowrole_cost.go
+// so they either go to another node or are read again by the next run. Cheap roles ignore a halt; meter.CallCost
 // decides which roles are slow.
 
 // Halt specifies what a slow role does with the records that it has not started.
@@ -164,17 +164,15 @@ func (in *Inlet) HaltStatus(ctx context.Context) HaltStatus {
 		in.cfg.Outlet.flushMarks() // The sinks need current marks for Inlet.Ahead.
 	}
 	in.mu.Lock()
-	meter := in.pool.meter
-	meter.mu.Lock()
 	// The role is busy if a handler is working on a batch whose outputs go to the output journal, or on a task stolen from
 	// another node. It is also busy if more handler goroutines (loops) are active than are blocked waiting for credit.
-	st := HaltStatus{Works: int(in.journal.activeBatches.Load())+in.stealer.remoteExecutions > 0 || in.pool.loops-in.pool.idle > meter.blocked}
-	meter.mu.Unlock()
+	hasUnblockedLoop := in.pool.Loops-in.pool.Idle > in.pool.Meter.BlockedEmitters()
+	st := HaltStatus{Works: int(in.journal.activeBatches.Load())+in.stealer.remoteExecutions > 0 || hasUnblockedLoop}
 	stopped := in.halt.intakeStopped.Load()
 	// A record is acked only when its dead letters are stored. Those for PortDead may be waiting for a halted role instead.
 	st.Works = st.Works || stopped && len(in.deadLetters.sem) > 0 && !in.deadLetters.usesPort()
 	// Report a halt only if the role has received records: some are queued, or a handler has had some.
-	if _, hasQueued := in.queuedSince(); stopped || in.halt.isActive() && (hasQueued || in.pool.bytes > 0) {
+	if _, hasQueued := in.queuedSince(); stopped || in.halt.isActive() && (hasQueued || in.pool.Bytes > 0) {
 		st.Halt = HaltReturning
 		if in.halt.allowance(in.intakeState()) == 0 {
 			st.Halt = HaltHolding

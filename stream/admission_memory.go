@@ -3,6 +3,9 @@ package stream
 import (
 	"sync/atomic"
 	"time"
+
+	"weir/stream/internal/batching"
+	"weir/stream/internal/memory"
 )
 
 // memoryRule is the admissionRule that stops a role whose outputs are much larger than its inputs, while more outputs would
@@ -10,8 +13,8 @@ import (
 type memoryRule struct {
 	cfg         *InletConfig
 	lock        *dispatchLock
-	pool        *handlerPool
-	heldBuffers *heldBuffers
+	pool        *batching.HandlerPool
+	heldBuffers *memory.HeldSet
 
 	outletOverBudget atomic.Bool // the outlet was over budget when the last ACK was sent
 }
@@ -21,7 +24,7 @@ func (m *memoryRule) allowance(s intakeState) int {
 		return unlimitedRecords
 	}
 	// Outputs are large if those of Capacity records would take more than half of the budget.
-	if m.pool.outputBytesPerRecord > m.cfg.Budget.limit/int64(2*m.cfg.Capacity) {
+	if m.pool.OutputBytesPerRecord > m.cfg.Budget.Max()/int64(2*m.cfg.Capacity) {
 		return 0
 	}
 	return unlimitedRecords
@@ -42,5 +45,5 @@ func (m *memoryRule) refreshOverBudget() bool {
 	// heldBuffers has the received records that wait at this inlet. Their threshold is the budget, but at least two of a
 	// sink's largest writes, because a sink normally has that much queued. The same threshold is used for every kind of
 	// role.
-	return outletOver || m.heldBuffers.receivedBytes.Load() > max(m.cfg.Budget.limit, 2*maxSinkWriteBytes)
+	return outletOver || m.heldBuffers.ReceivedBytes.Load() > max(m.cfg.Budget.Max(), 2*batching.MaxSinkWriteBytes)
 }

@@ -1,6 +1,10 @@
 package stream
 
-import "time"
+import (
+	"time"
+
+	"weir/stream/internal/batching"
+)
 
 // callQuota is the admissionRule that caps the number of a role's calls.
 type callQuota struct {
@@ -16,7 +20,7 @@ func (q *callQuota) allowance(s intakeState) int {
 	if left > 0 && s.isSink {
 		return unlimitedRecords
 	}
-	return int(min(max(left, 0), maxBatchRecords))
+	return int(min(max(left, 0), batching.MaxRecords))
 }
 
 func (*callQuota) onCallStart(*Batch, intakeState, time.Time) {}

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"weir/internal/failure/breaker"
+	"weir/stream/internal/batching"
 )
 
 func newDispatchLock() *dispatchLock {
@@ -28,7 +29,7 @@ func awaitAllowance(lock *dispatchLock, rule admissionRule) (records int, waited
 
 func TestAllowance(t *testing.T) {
 	quota := &callQuota{remaining: func() int64 { return 5 }}
-	memory := &memoryRule{cfg: &InletConfig{Capacity: 50, Budget: NewBudget(0)}, pool: &handlerPool{outputBytesPerRecord: 1 << 30}}
+	memory := &memoryRule{cfg: &InletConfig{Capacity: 50, Budget: NewBudget(0)}, pool: &batching.HandlerPool{OutputBytesPerRecord: 1 << 30}}
 	memory.outletOverBudget.Store(true)
 	halted := intakeState{isHalted: true, canReturn: true}
 	for name, c := range map[string]struct {

@@ -4,7 +4,9 @@ import (
 	"math"
 	"time"
 
+	"weir/stream/internal/acktrack"
 	"weir/stream/internal/seqpath"
+	"weir/stream/internal/watermark"
 	"weir/stream/wire"
 )
 
@@ -39,7 +41,7 @@ const (
 
 // maxAmplifiedBytes returns how many bytes of outputs one input line may produce upstream of a merge or an ordered role.
 // The limit is a quarter of the memory budget, and small enough that sums cannot overflow.
-func maxAmplifiedBytes(b *Budget) int { return int(min(b.limit/4, math.MaxInt/2)) }
+func maxAmplifiedBytes(b *Budget) int { return int(min(b.Max()/4, math.MaxInt/2)) }
 
 // assemblerOutput receives the records that an assembler releases. In an inlet, assemblyIntake implements it.
 type assemblerOutput interface {
@@ -48,7 +50,7 @@ type assemblerOutput interface {
 	// deliverNow delivers a record that canDeliverNow has accepted. t is its ack tracker, which acks the record once all its
 	// outputs are acked. rb, which may be nil, is the received batch that holds the record's body. group, which may be nil
 	// too, holds the parts from which the record was merged.
-	deliverNow(r *wire.Record, t *ackTracker, rb *receivedBatch, group *assemblyGroup)
+	deliverNow(r *wire.Record, t *acktrack.Tracker, rb *receivedBatch, group *assemblyGroup)
 	// queueForHandler queues a record until a handler is free.
 	queueForHandler(qr queuedRecord)
 	// requestTick asks for assembler.tick to be called after an eighth of the Timeout. Those calls are how the assembler
@@ -72,7 +74,7 @@ type assembler struct {
 	out       assemblerOutput
 	budget    *Budget
 	hooks     *Hooks
-	lowWater  lowWaterMarks  // below its low-water mark, all records of a source are acked
+	lowWater  watermark.Low  // below its low-water mark, all records of a source are acked
 	partStore *forkPartStore // stores the parts of failed forks for a replay; if nil, they are discarded
 
 	groups        map[groupID]*assemblyGroup
@@ -81,7 +83,7 @@ type assembler struct {
 	lastGCAt      time.Time        // time of the last periodic eviction
 	// cursors has an ordered role's read cursor for each generation of each source. A cursor knows the next sequence number
 	// to deliver, and keeps records that arrive early in a ring buffer.
-	cursors            map[generationID]*orderCursor
+	cursors            map[watermark.GenerationID]*orderCursor
 	lastCursor         *orderCursor // cursor of the most recent record
 	lastCursorWithRing *orderCursor // the cursor that most recently got a ring; the next one to need a ring takes it over, if it is empty
 	totalRingSize      int          // total entries in the rings of all cursors
@@ -91,14 +93,14 @@ type assembler struct {
 // groupID identifies the records that belong together: those that descend from the source record seq and, in a merge,
 // from one fork.
 type groupID struct {
-	generationID
+	watermark.GenerationID
 	seq, forkKey uint64
 }
 
-func newAssembler(cfg *InletConfig, marks lowWaterMarks, out assemblerOutput) *assembler {
+func newAssembler(cfg *InletConfig, marks watermark.Low, out assemblerOutput) *assembler {
 	return &assembler{
 		Gather: *cfg.Gather, out: out, budget: cfg.Budget, hooks: cfg.Hooks, lowWater: marks,
-		groups: make(map[groupID]*assemblyGroup), cursors: make(map[generationID]*orderCursor),
+		groups: make(map[groupID]*assemblyGroup), cursors: make(map[watermark.GenerationID]*orderCursor),
 	}
 }
 
@@ -116,7 +118,7 @@ func (a *assembler) add(rb *receivedBatch) {
 	}
 	a.current = groupPart{rec: rb.rec, tracker: rb.take(), received: rb}
 	p := &a.current
-	if rb.receiver.isCancelled(p.tracker.seq) { // the sender has since given the record to another node
+	if p.tracker.IsOrphan() { // the sender has since given the record to another node
 		return
 	}
 	rb.refs.Add(1)
@@ -154,7 +156,7 @@ func (a *assembler) findOrCreateGroup(id groupID) *assemblyGroup {
 //     start a new group, which would time out.
 func (a *assembler) evictAckedGroups() {
 	for id, group := range a.groups {
-		belowMark := id.seq < a.lowWater.firstUnacked(id.generationID)
+		belowMark := id.seq < a.lowWater.FirstUnacked(id.GenerationID)
 		if belowMark && !group.delivered {
 			group.ackWithoutDelivery()
 		}
@@ -174,11 +176,11 @@ func (a *assembler) evictAckedGroups() {
 }
 
 // mayHaveLostMark reports whether the low-water mark of a generation may have been evicted. The inlet keeps the marks of
-// at most maxMarksPerSource generations of a source, so that is possible if the generation has no mark and its source
+// at most watermark.MaxMarksPerSource generations of a source, so that is possible if the generation has no mark and its source
 // is at the limit. The limit is often reached, because every `weir put`, which sends records into a pipeline, starts a
 // generation. The result is also true for a generation that is too new to have a mark.
-func (a *assembler) mayHaveLostMark(id generationID) bool {
-	return a.lowWater.find(id) == nil && len(a.lowWater[id.source]) == maxMarksPerSource
+func (a *assembler) mayHaveLostMark(id watermark.GenerationID) bool {
+	return a.lowWater.Find(id) == nil && len(a.lowWater[id.Source]) == watermark.MaxMarksPerSource
 }
 
 // deliverIfComplete delivers a group that has all its parts. In an ordered role, the group also waits for all earlier
@@ -188,10 +190,10 @@ func (a *assembler) deliverIfComplete(id groupID, group *assemblyGroup) {
 	case !group.isComplete():
 	case !a.Order:
 		a.completeFork(group, nil)
-	case id.seq < a.cursors[id.generationID].nextSeq: // a redelivery
+	case id.seq < a.cursors[id.GenerationID].nextSeq: // a redelivery
 		a.deliverGroup(id, group)
 	default:
-		a.deliverReady(a.cursors[id.generationID])
+		a.deliverReady(a.cursors[id.GenerationID])
 	}
 }
 
@@ -207,12 +209,12 @@ func (a *assembler) deliverPart(p *groupPart) {
 // recordLowWater stores a low-water mark, and reports whether it is new. It also discards waiting records whose
 // source records are acked.
 func (a *assembler) recordLowWater(m wire.LowWater, now time.Time) bool {
-	if a.Timeout > 0 && a.mayHaveLostMark(generationID{m.Source, m.Gen}) {
+	if a.Timeout > 0 && a.mayHaveLostMark(watermark.GenerationID{Source: m.Source, Gen: m.Gen}) {
 		// The source is at its limit of marks, so storing m will evict the mark of another generation. That mark is the only
 		// evidence that the generation's groups are acked, so evict those groups while it is still there.
 		a.evictAckedGroups()
 	}
-	if !a.lowWater.raise(m) {
+	if !a.lowWater.Raise(m) {
 		return false
 	}
 	if a.Order {
@@ -238,7 +240,7 @@ func (a *assembler) dropAll() {
 func (a *assembler) dropOrphans() {
 	for _, cursor := range a.cursors {
 		for i := 0; cursor.ringCount > 0 && i < len(cursor.ring); i++ {
-			if p := &cursor.ring[i]; p.tracker != nil && p.tracker.isOrphan() {
+			if p := &cursor.ring[i]; p.tracker != nil && p.tracker.IsOrphan() {
 				p.release()
 				*p = groupPart{}
 				cursor.ringCount--

@@ -22,43 +22,6 @@ import (
 // A role may feed several assembling roles, which ack independently. An edge group is a set of edges that lead to the
 // same assembling roles. The outputs of one input, called siblings, have one ackGroup for each edge group.
 
-// ackGroup is a set of outputs of one input that a downstream role acks together. Protected by Outlet.mu.
-type ackGroup struct {
-	acked  bool // at least one of the outputs is acked
-	isFork bool // the outputs are the copies of a fork, which a merge acks together
-	// outer is set if the group is a fork of one output, and the input has further outputs. outer is then the ackGroup of all
-	// those outputs, which an assembling role after the merge acks together.
-	outer   *ackGroup
-	outputs *siblingSet // all outputs of the input; set only in the outermost group, and may be nil there too
-}
-
-// markAcked records that one output of the group is acked. g may be nil.
-func (g *ackGroup) markAcked() {
-	for ; g != nil; g = g.outer {
-		g.acked = true
-	}
-}
-
-// hasAckedOutput reports whether an output of the group, or of its outer group, is acked. g may be nil.
-func (g *ackGroup) hasAckedOutput() bool { return g != nil && (g.acked || g.outer.hasAckedOutput()) }
-
-// siblingsIfAnyAcked returns the set of all outputs of the group's input, if they go to several edge groups and those of
-// at least one edge group are acked. Otherwise it returns nil. g may be nil.
-func (g *ackGroup) siblingsIfAnyAcked() *siblingSet {
-	if g != nil && g.outer != nil {
-		g = g.outer
-	}
-	// parentPath, the sequence path of the input, is set only if there are several edge groups.
-	if g != nil && g.outputs != nil && g.outputs.parentPath != nil {
-		for _, group := range g.outputs.ackGroups {
-			if group.acked {
-				return g.outputs
-			}
-		}
-	}
-	return nil
-}
-
 // scanParked runs periodically over the link's parked records. It drops orphans, whose ack nobody awaits, and sends a
 // done tombstone for each record whose ackGroup has an acked output. The tombstone is not sent before the second scan,
 // because usually the record's own ack is about to arrive.
@@ -75,19 +38,19 @@ func (s *Sender) scanParked() {
 		case s.link.Stage(seq) != link.Parked:
 		// Keep an orphan while its slot has other orphans that no handler has finished. If the link closed, the slot's next owner
 		// would otherwise get those later records of a key without this one.
-		case entry.tracker.isOrphan() && slotHasUnhandledOrphans[entry.slot]:
-		case entry.tracker.isOrphan() && !s.outlet.cfg.Hooks.Has(BugOrphans): // BugOrphans is a planted bug.
+		case entry.tracker.IsOrphan() && slotHasUnhandledOrphans[entry.slot]:
+		case entry.tracker.IsOrphan() && !s.outlet.cfg.Hooks.Has(BugOrphans): // BugOrphans is a planted bug.
 			// Sometimes reports to the simulator that a rare branch was reached.
 			s.outlet.cfg.Hooks.Sometimes("a sender drops an orphan")
-			entry.tracker.runCleanups() // The tracker keeps this output's reference, and so never finishes.
+			entry.tracker.RunCleanups() // The tracker keeps this output's reference, and so never finishes.
 			s.cancelRecord(seq)
 		case s.isGroupAcked(entry):
 			// Send the tombstone at scans 2, 4, 8 and so on.
 			if entry.scansSinceGroupAcked++; entry.scansSinceGroupAcked&(entry.scansSinceGroupAcked-1) == 0 && entry.scansSinceGroupAcked > 1 {
 				s.edge.sendDoneTombstone(entry, seq)
 			}
-		case entry.ackGroup.siblingsIfAnyAcked() != nil:
-			s.outlet.sequenced.sendDoneToOtherEdges(entry.ackGroup.siblingsIfAnyAcked(), entry, seq)
+		case entry.ackGroup.SiblingsIfAnyAcked() != nil:
+			s.outlet.sequenced.sendDoneToOtherEdges(entry.ackGroup.SiblingsIfAnyAcked(), entry, seq)
 		}
 	}
 }
@@ -98,9 +61,9 @@ func (s *Sender) scanParked() {
 func (s *Sender) isGroupAcked(entry *windowEntry) bool {
 	// entry.tracker counts the unacked outputs of the entry's input, and its slab's owner is where that input came from. If
 	// this role is an assembling role too, that is an assemblyGroup, the set of records that it delivered together.
-	assembled, isAssembled := entry.tracker.slab.owner.(*assemblyGroup)
+	assembled, isAssembled := entry.tracker.Slab.Owner.(*assemblyGroup)
 	// sequencing.For is not empty if a downstream assembling role waits for the records of this edge.
-	return entry.ackGroup.hasAckedOutput() || isAssembled && s.edge.sequencing.For != "" && assembled.partlyAcked.Load()
+	return entry.ackGroup.HasAckedOutput() || isAssembled && s.edge.sequencing.For != "" && assembled.partlyAcked.Load()
 }
 
 // sendDoneTombstone queues a done tombstone with the same sequence path as a parked record.
@@ -108,7 +71,7 @@ func (e *outboundEdge) sendDoneTombstone(entry *windowEntry, seq uint64) {
 	var r wire.Record
 	// Send no tombstone for a record that is itself a done tombstone. The kind of a tombstone is stored in its sequence path,
 	// Trail. Each fork adds seqpath.TombstoneForkLevel to the kind, and the matching merge subtracts it, so only the remainder counts.
-	if entry.buffer.decodeRecord(seq, &r); seqpath.Path(r.Trail).TombstoneKind()%seqpath.TombstoneForkLevel == seqpath.TombstoneDone {
+	if entry.buffer.DecodeRecord(seq, &r); seqpath.Path(r.Trail).TombstoneKind()%seqpath.TombstoneForkLevel == seqpath.TombstoneDone {
 		return // otherwise done tombstones would multiply while the downstream role does not ack them
 	}
 	e.outlet.cfg.Hooks.Sometimes("a sender says that a group is done with")
@@ -116,7 +79,7 @@ func (e *outboundEdge) sendDoneTombstone(entry *windowEntry, seq uint64) {
 	kind := byte(seqpath.TombstoneDone)
 	// If only a role after the merge has acked, the tombstone is meant for that role. Mark it as coming from before the fork,
 	// so that the merge passes it on.
-	if g := entry.ackGroup; g != nil && g.isFork && !g.acked {
+	if g := entry.ackGroup; g != nil && g.IsFork && !g.Acked {
 		kind += seqpath.TombstoneForkLevel
 	}
 	r.Trail = seqpath.Path(r.Trail).WithKind(kind)
@@ -140,26 +103,26 @@ const otherEdgesDoneDelay = 8 * time.Second
 // Normally an upstream sender would send such tombstones, after it has seen an ack. But the siblings' input is not acked
 // while this record is parked, so no upstream sender can tell that they are needed. That can deadlock: the record that
 // this one waits for may itself be held downstream of one of the other edge groups, until the tombstone arrives there.
-func (se *sequencedEdges) sendDoneToOtherEdges(siblings *siblingSet, entry *windowEntry, seq uint64) {
+func (se *sequencedEdges) sendDoneToOtherEdges(siblings *seqpath.SiblingSet, entry *windowEntry, seq uint64) {
 	now := time.Now()
-	if siblings.doneInterval == 0 {
-		siblings.doneSentAt, siblings.doneInterval = now, otherEdgesDoneDelay
+	if siblings.DoneInterval == 0 {
+		siblings.DoneSentAt, siblings.DoneInterval = now, otherEdgesDoneDelay
 	}
-	if now.Sub(siblings.doneSentAt) < siblings.doneInterval {
+	if now.Sub(siblings.DoneSentAt) < siblings.DoneInterval {
 		return
 	}
 	var r wire.Record
-	entry.buffer.decodeRecord(seq, &r)
+	entry.buffer.DecodeRecord(seq, &r)
 	item := outputItem{ackParent: ackParent{tracker: entry.tracker},
-		pos: outputPosition{parentPath: siblings.parentPath, noOutput: true, tombstoneKind: seqpath.TombstoneDone, last: true}}
+		pos: seqpath.Position{ParentPath: siblings.ParentPath, NoOutput: true, TombstoneKind: seqpath.TombstoneDone, Last: true}}
 	item.rec = wire.Record{Source: r.Source, Gen: r.Gen, Claim: r.Claim, Seq: r.Seq, Path: r.Path, Attempt: 1}
 	tombstones := slices.DeleteFunc(se.buildCopies(&item), func(c edgeCopy) bool {
 		// An edge without links is still reachable if the role has `send: split`, because bestSender may then choose a link of
 		// another edge.
 		unreachable := len(c.edge.senders) == 0 && c.edge.plain.bestSender(0) == nil
-		return unreachable || !siblings.ackGroups[c.edge.sequencing.For].hasAckedOutput()
+		return unreachable || !siblings.AckGroups[c.edge.sequencing.For].HasAckedOutput()
 	})
 	if trySendCopies(tombstones, &item) == nil {
-		siblings.doneSentAt, siblings.doneInterval = now, 2*siblings.doneInterval
+		siblings.DoneSentAt, siblings.DoneInterval = now, 2*siblings.DoneInterval
 	}
 }

@@ -38,8 +38,8 @@ func TestUnwrittenBufferOfMovedRecordsIsFreed(t *testing.T) {
 		}
 		s1, s2 := mk("m1"), mk("m2")
 		o.addSender(s1, 3)
-		sl := b.slabs.get(1, &assemblyGroup{slabs: &b.slabs}, 0)
-		it := outputItem{ackParent: ackParent{tracker: &sl.trackers[0]}, pos: outputPosition{parentPath: seqpath.Root, last: true}}
+		sl := b.slabs.Get(1, &assemblyGroup{slabs: &b.slabs}, 0)
+		it := outputItem{ackParent: ackParent{tracker: &sl.Trackers[0]}, pos: seqpath.Position{ParentPath: seqpath.Root, Last: true}}
 		it.rec.Body, it.rec.Attempt, it.rec.Path = []byte("x"), 1, 7
 		if err := o.emit(context.Background(), []outputItem{it}); err != nil {
 			t.Fatal(err)

@@ -6,6 +6,7 @@ import (
 	"sync"
 	"sync/atomic"
 
+	"weir/stream/internal/acktrack"
 	"weir/stream/internal/seqpath"
 	"weir/stream/wire"
 )
@@ -39,16 +40,16 @@ type assemblyGroup struct {
 	storedForkName string      // name of the fork, if its parts were stored for a replay
 	timeoutTicks   int         // the group's age, counted by the periodic timer that enforces the merge's timeout
 
-	slabs       *slabPool    // the pool to which the parts' ack trackers return once they are acked
-	unacked     atomic.Int32 // delivered records that are not acked yet
-	partlyAcked atomic.Bool  // some of the delivered records are acked
+	slabs       *acktrack.SlabPool // the pool to which the parts' ack trackers return once they are acked
+	unacked     atomic.Int32       // delivered records that are not acked yet
+	partlyAcked atomic.Bool        // some of the delivered records are acked
 
 	reusable  atomic.Bool // nothing refers to the group any more
 	abandoned atomic.Bool // nobody awaits the group's ack
 
 	mu         sync.Mutex
 	acked      bool
-	duplicates []*ackTracker // duplicates and parts of superseded attempts, to be acked with the group
+	duplicates []*acktrack.Tracker // duplicates and parts of superseded attempts, to be acked with the group
 }
 
 // reset prepares the group for reuse.
@@ -61,9 +62,9 @@ func (g *assemblyGroup) reset() {
 // record arrived.
 type groupPart struct {
 	rec      wire.Record
-	elems    seqpath.Elements // the elements of the record's sequence path (rec.Trail), by which parts are sorted
-	tracker  *ackTracker      // a reference count; releasing its last reference acks the record
-	received *receivedBatch   // the batch in which the record arrived on its link
+	elems    seqpath.Elements  // the elements of the record's sequence path (rec.Trail), by which parts are sorted
+	tracker  *acktrack.Tracker // a reference count; releasing its last reference acks the record
+	received *receivedBatch    // the batch in which the record arrived on its link
 }
 
 // conflictsWith reports whether two parts cannot be in the same group, because they have the same position or come from
@@ -183,9 +184,9 @@ func (g *assemblyGroup) seal() {
 	g.replacedParts = nil
 }
 
-// ack is called when the records [lo, hi) that were delivered from the group are acked. After the last one, it acks all
+// Ack is called when the records [lo, hi) that were delivered from the group are acked. After the last one, it acks all
 // parts.
-func (g *assemblyGroup) ack(lo, hi uint64) {
+func (g *assemblyGroup) Ack(lo, hi uint64) {
 	g.partlyAcked.Store(true)
 	if g.unacked.Add(-int32(hi-lo)) == 0 {
 		g.ackAllParts()
@@ -199,14 +200,14 @@ func (g *assemblyGroup) ackAllParts() {
 	duplicates := g.duplicates
 	g.duplicates = nil
 	g.mu.Unlock()
-	acks := ackBatch{slabs: g.slabs}
+	acks := acktrack.Releaser{Slabs: g.slabs}
 	for i := range g.parts {
-		acks.release(g.parts[i].tracker)
+		acks.Release(g.parts[i].tracker)
 	}
 	for _, t := range duplicates {
-		acks.release(t)
+		acks.Release(t)
 	}
-	acks.flush()
+	acks.Flush()
 	g.reusable.Store(true)
 }
 
@@ -247,7 +248,7 @@ func (g *assemblyGroup) retainBuffers() {
 
 // addDuplicate accepts a record that arrived after the group was delivered. The record is acked together with the
 // group.
-func (g *assemblyGroup) addDuplicate(t *ackTracker) {
+func (g *assemblyGroup) addDuplicate(t *acktrack.Tracker) {
 	g.mu.Lock()
 	if !g.acked {
 		g.duplicates = append(g.duplicates, t)
@@ -255,18 +256,18 @@ func (g *assemblyGroup) addDuplicate(t *ackTracker) {
 		return
 	}
 	g.mu.Unlock()
-	g.slabs.releaseOne(t)
+	g.slabs.ReleaseOne(t)
 }
 
-// fence, like ack and isCancelled, belongs to ackOwner, the interface of whatever waits for acks. It tells a tap's source
+// Fence, like Ack and IsCancelled, belongs to acktrack.Owner, the interface of whatever waits for acks. It tells a tap's source
 // to stop because another node has claimed its partition. A group has nothing to stop.
-func (g *assemblyGroup) fence() {}
+func (g *assemblyGroup) Fence() {}
 
-// isCancelled reports whether nobody awaits the ack of the group's records any more.
-func (g *assemblyGroup) isCancelled(uint64) bool { return g.abandoned.Load() }
+// IsCancelled reports whether nobody awaits the ack of the group's records any more.
+func (g *assemblyGroup) IsCancelled(uint64) bool { return g.abandoned.Load() }
 
 // isAwaited reports whether a sender still waits for the part's ack.
-func (p groupPart) isAwaited() bool { return !p.tracker.isOrphan() }
+func (p groupPart) isAwaited() bool { return !p.tracker.IsOrphan() }
 
 // hasOnlyOrphans reports whether the group is unacked, and no sender waits for the ack of any of its records.
 func (g *assemblyGroup) hasOnlyOrphans() bool {
@@ -274,7 +275,7 @@ func (g *assemblyGroup) hasOnlyOrphans() bool {
 	defer g.mu.Unlock()
 	return !g.acked && // after the ack, the pooled trackers are reused for other records
 		!slices.ContainsFunc(g.parts, groupPart.isAwaited) && !slices.ContainsFunc(g.replacedParts, groupPart.isAwaited) &&
-		!slices.ContainsFunc(g.duplicates, func(t *ackTracker) bool { return !t.isOrphan() })
+		!slices.ContainsFunc(g.duplicates, func(t *acktrack.Tracker) bool { return !t.IsOrphan() })
 }
 
 // restoreReplaced puts the replaced parts back into the group, except for orphans, which it drops. It repairs a group in
@@ -283,7 +284,7 @@ func (g *assemblyGroup) restoreReplaced() {
 	replaced := g.replacedParts
 	g.replacedParts = nil
 	for _, p := range replaced {
-		if p.tracker.isOrphan() {
+		if p.tracker.IsOrphan() {
 			p.release()
 		} else {
 			g.add(&p)

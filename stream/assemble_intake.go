@@ -4,6 +4,8 @@ import (
 	"maps"
 	"time"
 
+	"weir/stream/internal/acktrack"
+	"weir/stream/internal/memory"
 	"weir/stream/internal/seqpath"
 	"weir/stream/wire"
 )
@@ -64,7 +66,7 @@ func (ai *assemblyIntake) canDeliverNow(r *wire.Record) bool {
 
 // deliverNow adds r, which canDeliverNow has accepted, to the batch that is being filled. t is the tracker through which r
 // will be acked. rb holds its body, and group its merged parts. Either of those two may be nil.
-func (ai *assemblyIntake) deliverNow(r *wire.Record, t *ackTracker, rb *receivedBatch, group *assemblyGroup) {
+func (ai *assemblyIntake) deliverNow(r *wire.Record, t *acktrack.Tracker, rb *receivedBatch, group *assemblyGroup) {
 	ai.inlet.keyed.markBusy(r, ai.filling)
 	ai.filling.add(r, t)
 	if rb != nil {
@@ -102,7 +104,7 @@ func (ai *assemblyIntake) requestTick() {
 func (b *Batch) attachParts(group *assemblyGroup) {
 	i := len(b.Records) - 1
 	b.emitters[i].group = group
-	b.weights[i].parent = mergedLineage(group.dataParts) // The lineage that the record's outputs will share is combined from that of its parts.
+	b.weights[i].Parent = mergedLineage(group.dataParts) // The lineage that the record's outputs will share is combined from that of its parts.
 	b.Records[i].KeySlot = 0                             // The handler must not see the slot, which belongs to no key.
 	start := len(b.parts)
 	for k := range group.dataParts {
@@ -117,4 +119,31 @@ func (b *Batch) attachParts(group *assemblyGroup) {
 		}
 	}
 	b.Records[i].Parts = b.parts[start:len(b.parts):len(b.parts)]
+}
+
+// mergePartOverhead is the memory, in bytes, that a record needs in addition to its body while it waits at a merge: its
+// groupPart and ack tracker, and an assemblyGroup with its map entry.
+const mergePartOverhead = 768
+
+// holdReceived charges a batch that a merge or an ordered role has received, and spills it if necessary. No record of
+// it may have been decoded yet. The caller must not hold Inlet.mu.
+func (in *Inlet) holdReceived(rb *receivedBatch) {
+	var batch wire.Batch
+	mapped, held := in.heldBuffers.HoldOrSpill(rb.buffer.Data, func(mapped []byte) {
+		batch, _ = wire.ParseBatch(mapped[wire.HeaderBytes:]) // cannot fail: the receiver has parsed the same bytes
+	})
+	if mapped != nil {
+		in.cfg.Budget.buffers.Put(rb.buffer)
+		rb.buffer, rb.decoder = &memory.Buffer{Data: mapped}, batch
+		if rb.receiver.firstRelease {
+			rb.decoder.FromFirstRelease() // the sender runs weir's first version, 0.1.0, whose batch format differs
+		}
+	}
+	if rb.buffer.Held = held; held != nil {
+		overhead := int64(mergePartOverhead)
+		if in.cfg.Gather.Order {
+			overhead = queuedRecordOverhead
+		}
+		held.CountAsReceived(int64(rb.remaining) * overhead)
+	}
 }

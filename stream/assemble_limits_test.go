@@ -12,9 +12,12 @@ import (
 	"testing/synctest"
 	"time"
 
+	"weir/stream/internal/acktrack"
 	"weir/stream/internal/link"
 	"weir/stream/internal/linkio"
+	"weir/stream/internal/memory"
 	"weir/stream/internal/seqpath"
+	"weir/stream/internal/watermark"
 	"weir/stream/wire"
 	"weir/topology"
 )
@@ -130,7 +133,7 @@ func (cl *testCluster) injectRecord(r wire.Record) {
 	defer cl.tap.mu.Unlock()
 	if e := cl.tap.edges[0]; len(e.senders) > 0 { // the previous record may have closed the link
 		r.Keyed = e.keyed != nil
-		e.senders[0].appendRecord(&r, ackParent{tracker: &ackTracker{refs: 9, slab: &trackerSlab{owner: &assemblyGroup{}}}}, wire.RecordBytes(&r))
+		e.senders[0].appendRecord(&r, ackParent{tracker: &acktrack.Tracker{Refs: 9, Slab: &acktrack.Slab{Owner: &assemblyGroup{}}}}, wire.RecordBytes(&r))
 	}
 }
 
@@ -185,7 +188,7 @@ func TestCancelledBatchIsFreed(t *testing.T) {
 	conn.Close()
 	s := &Sender{outlet: o, edge: o.edges[0], conn: conn, writer: linkio.NewFrameWriter(conn, wire.VersionLineage, false, nil)}
 	o.addSender(s, 1)
-	s.appendRecord(&wire.Record{Attempt: 1}, ackParent{tracker: new(ackTracker)}, 0)
+	s.appendRecord(&wire.Record{Attempt: 1}, ackParent{tracker: new(acktrack.Tracker)}, 0)
 	s.cancelRecord(0)
 	err := s.writeLoop(t.Context())
 	if o.removeSender(s, false); err == nil || o.cfg.Budget.Held() != 0 {
@@ -238,18 +241,18 @@ func TestMergeRetainsGenerationWithoutMark(t *testing.T) {
 		cl, out := newTaggingCluster(t, "tap -> a, b -> merge -> sink; a -> log",
 			map[string]testRole{"merge": {handler: joinWithCommas, gather: &Gather{Any: true, Timeout: time.Second / 2}}, "log": sinkRole(discardSink{}, nil)})
 		cl.startAll()
-		for gen := range uint64(maxMarksPerSource) {
+		for gen := range uint64(watermark.MaxMarksPerSource) {
 			<-cl.startSource(gen, &numberedReader{n: 1})
 		}
 		cl.nodes["log1"].in.Pause(true)
-		done := cl.startSource(maxMarksPerSource, &numberedReader{n: 1})
+		done := cl.startSource(watermark.MaxMarksPerSource, &numberedReader{n: 1})
 		time.Sleep(time.Second / 2) // virtual time: the fork is merged
 		cl.kill("a1")
 		time.Sleep(5 * time.Second) // virtual time: the merge evicts what it may
 		cl.start("a1")
 		cl.nodes["log1"].in.Pause(false)
 		cl.waitForSource(done)
-		if got := out.all[maxMarksPerSource:]; len(got) != 1 {
+		if got := out.all[watermark.MaxMarksPerSource:]; len(got) != 1 {
 			t.Errorf("rows %q", got)
 		}
 	})
@@ -264,7 +267,7 @@ func TestCancelOfManyRanges(t *testing.T) {
 	s.link.ExtraRecords = wire.RangesMax
 	o.addSender(s, 1)
 	for seq := range uint64(2*wire.RangesMax + 2) {
-		s.appendRecord(&wire.Record{Attempt: 1}, ackParent{tracker: new(ackTracker)}, 0)
+		s.appendRecord(&wire.Record{Attempt: 1}, ackParent{tracker: new(acktrack.Tracker)}, 0)
 		if seq%2 == 1 {
 			s.cancelRecord(seq)
 		}
@@ -318,11 +321,11 @@ func TestMergeCountsBookkeepingOfWaitingParts(t *testing.T) {
 		cl.startAll()
 		done := cl.startSource(1, &numberedReader{n: 1})
 		synctest.Wait()
-		counted := -int64(bufferSizeClasses[0])
+		counted := -int64(memory.BufferCapacityFor(0))
 		for _, n := range cl.nodes {
-			counted += n.in.heldBuffers.receivedBytes.Load()
+			counted += n.in.heldBuffers.ReceivedBytes.Load()
 		}
-		needed := reflect.TypeFor[assemblyGroup]().Size() + reflect.TypeFor[groupPart]().Size() + reflect.TypeFor[ackTracker]().Size()
+		needed := reflect.TypeFor[assemblyGroup]().Size() + reflect.TypeFor[groupPart]().Size() + reflect.TypeFor[acktrack.Tracker]().Size()
 		if counted < int64(needed) {
 			t.Errorf("a waiting part needs %d bytes in addition to its buffer, but %d are counted", needed, counted)
 		}

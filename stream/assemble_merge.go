@@ -9,7 +9,9 @@ import (
 
 	"github.com/zeebo/xxh3"
 
+	"weir/stream/internal/lineage"
 	"weir/stream/internal/seqpath"
+	"weir/stream/internal/watermark"
 	"weir/stream/wire"
 )
 
@@ -50,7 +52,7 @@ func (a *assembler) addToMerge(p *groupPart) {
 		a.forwardDoneTombstone(p, prefix.WithKind(kind-seqpath.TombstoneForkLevel), forkID)
 		return
 	}
-	gen := generationID{p.rec.Source, p.rec.Gen}
+	gen := watermark.GenerationID{Source: p.rec.Source, Gen: p.rec.Gen}
 	var group *assemblyGroup
 	if wasForked {
 		group = a.findOrCreateGroup(groupID{gen, p.rec.Seq, forkGroupKey(forkID, prefix, elems)})
@@ -64,7 +66,7 @@ func (a *assembler) addToMerge(p *groupPart) {
 	}
 	// The source record is below the low-water mark, so it has already been processed and acked end to end. This part is a
 	// late copy from a sender that the network had cut off, and only needs an ack.
-	if p.rec.Seq < a.lowWater.firstUnacked(gen) {
+	if p.rec.Seq < a.lowWater.FirstUnacked(gen) {
 		group.add(p)
 		group.ackWithoutDelivery()
 		return
@@ -110,7 +112,7 @@ func (a *assembler) forwardDoneTombstone(p *groupPart, seqPath seqpath.Path, for
 		return
 	}
 	p.release()
-	a.budget.slabs.releaseOne(p.tracker)
+	a.budget.slabs.ReleaseOne(p.tracker)
 }
 
 // forkGroupKey returns the key of a fork's group. If a nondeterministic role upstream is retried, two attempts may yield
@@ -175,7 +177,7 @@ func (a *assembler) completeFork(group *assemblyGroup, missing []string) {
 	}
 	group.unacked.Store(1)
 	// Take an ack tracker from the pool for the merged record. When that record is acked, the group acks its parts.
-	t := &group.slabs.get(1, group, 0).trackers[0]
+	t := &group.slabs.Get(1, group, 0).Trackers[0]
 	if group.rejectErr == nil && a.out.canDeliverNow(&group.merged) {
 		a.out.deliverNow(&group.merged, t, nil, group)
 		return
@@ -259,4 +261,21 @@ func (r Record) joinParts() Record {
 		r.Body, r.Header, r.Parts = bytes.Join(bodies, newline), r.Parts[0].Header, nil
 	}
 	return r
+}
+
+// mergedLineage returns the lineage of a record that a merge assembles from parts. If each branch delivered the fork's
+// entire weight in one part, the merged record gets that weight. Otherwise it gets a weight that completes no result.
+func mergedLineage(parts []groupPart) (l wire.Lineage) {
+	for i := range parts {
+		switch other := parts[i].rec.Lineage; {
+		case i == 0:
+			l = other
+		case other.Origin != l.Origin:
+			return wire.Lineage{}
+		case other.Share != l.Share:
+			l.Share = lineage.IncompleteWeight
+		}
+		l.Redelivered = l.Redelivered || parts[i].rec.Lineage.Redelivered
+	}
+	return l
 }

@@ -3,7 +3,9 @@ package stream
 import (
 	"math/bits"
 
+	"weir/stream/internal/acktrack"
 	"weir/stream/internal/seqpath"
+	"weir/stream/internal/watermark"
 	"weir/stream/wire"
 )
 
@@ -21,7 +23,7 @@ const maxTotalRingSize = 1 << 17
 // case, a source record has exactly one descendant, which waits in ring. Several descendants are collected in an
 // assemblyGroup.
 type orderCursor struct {
-	generationID
+	watermark.GenerationID
 	nextSeq   uint64      // the next source record to deliver
 	ring      []groupPart // indexed by sequence number; an entry without a tracker is empty
 	ringCount int         // occupied entries in ring
@@ -29,7 +31,7 @@ type orderCursor struct {
 
 // groupIDFor returns the ID of the group for the descendants of the source record seq.
 func (cursor *orderCursor) groupIDFor(seq uint64) groupID {
-	return groupID{generationID: cursor.generationID, seq: seq}
+	return groupID{GenerationID: cursor.GenerationID, seq: seq}
 }
 
 // ringEntry returns the ring entry for the source record seq, and grows the ring if necessary. It returns nil if
@@ -95,7 +97,7 @@ func (a *assembler) addToOrder(p *groupPart) {
 		return
 	// This source record's turn has passed, so p is a redelivery. It need not wait for others if its sequence path (elems)
 	// shows that it is the only descendant, or if the source record is already acked.
-	case group == nil && p.rec.Seq < cursor.nextSeq && (p.elems.IsOnlyDescendant() || p.rec.Seq < a.lowWater.firstUnacked(cursor.generationID)):
+	case group == nil && p.rec.Seq < cursor.nextSeq && (p.elems.IsOnlyDescendant() || p.rec.Seq < a.lowWater.FirstUnacked(cursor.GenerationID)):
 		a.deliverPart(p) // A sink will drop the duplicate.
 		return
 	}
@@ -122,10 +124,10 @@ func (a *assembler) addToOrder(p *groupPart) {
 
 // cursorFor returns the cursor for the generation of r. A new cursor starts at the low-water mark.
 func (a *assembler) cursorFor(r *wire.Record) *orderCursor {
-	id := generationID{r.Source, r.Gen}
-	if a.lastCursor == nil || a.lastCursor.generationID != id {
+	id := watermark.GenerationID{Source: r.Source, Gen: r.Gen}
+	if a.lastCursor == nil || a.lastCursor.GenerationID != id {
 		if a.cursors[id] == nil {
-			a.cursors[id] = &orderCursor{generationID: id, nextSeq: a.lowWater.firstUnacked(id)}
+			a.cursors[id] = &orderCursor{GenerationID: id, nextSeq: a.lowWater.FirstUnacked(id)}
 		}
 		a.lastCursor = a.cursors[id]
 	}
@@ -139,9 +141,9 @@ func (a *assembler) evictIdleCursors() {
 	if len(a.cursors) <= 1 {
 		return
 	}
-	hasGroups := make(map[generationID]bool)
+	hasGroups := make(map[watermark.GenerationID]bool)
 	for id := range a.groups {
-		hasGroups[id.generationID] = true
+		hasGroups[id.GenerationID] = true
 	}
 	for id, cursor := range a.cursors {
 		if cursor == a.lastCursor || cursor.ringCount > 0 || hasGroups[id] {
@@ -190,10 +192,10 @@ func (a *assembler) deliverGroup(id groupID, group *assemblyGroup) {
 		delete(a.groups, id)
 	default:
 		group.unacked.Store(int32(n))
-		var trackers []ackTracker // the unused rest of a slab, an array of trackers that is allocated in one piece
+		var trackers []acktrack.Tracker // the unused rest of a slab, an array of trackers that is allocated in one piece
 		for i, p := range group.parts {
 			if len(trackers) == 0 {
-				trackers = group.slabs.get(min(n-i, maxSlabTrackers), group, uint64(i)).trackers[:min(n-i, maxSlabTrackers)]
+				trackers = group.slabs.Get(min(n-i, maxSlabTrackers), group, uint64(i)).Trackers[:min(n-i, maxSlabTrackers)]
 			}
 			a.out.queueForHandler(queuedRecord{rec: p.rec, tracker: &trackers[0], received: p.received})
 			trackers = trackers[1:]
@@ -204,7 +206,7 @@ func (a *assembler) deliverGroup(id groupID, group *assemblyGroup) {
 // skipToLowWater advances a cursor to a low-water mark. The source records below the mark are acked end to end, so
 // their waiting descendants are acked without delivery.
 func (a *assembler) skipToLowWater(mark wire.LowWater) {
-	cursor := a.cursors[generationID{mark.Source, mark.Gen}]
+	cursor := a.cursors[watermark.GenerationID{Source: mark.Source, Gen: mark.Gen}]
 	if cursor == nil || mark.Next <= cursor.nextSeq { // Next is the first unacked sequence number
 		return
 	}
@@ -229,9 +231,13 @@ func (in *Inlet) Awaited() (ids []ID) {
 		return nil
 	}
 	for id, cursor := range in.assembly.cursors {
-		if cursor.nextSeq > in.assembly.lowWater.firstUnacked(id) {
-			ids = append(ids, ID{Source: id.source, Gen: id.gen, Seq: cursor.nextSeq})
+		if cursor.nextSeq > in.assembly.lowWater.FirstUnacked(id) {
+			ids = append(ids, ID{Source: id.Source, Gen: id.Gen, Seq: cursor.nextSeq})
 		}
 	}
 	return ids
 }
+
+// maxSlabTrackers is the most trackers in one slab when an ordered role delivers the records of an assemblyGroup. A larger
+// group gets several slabs.
+const maxSlabTrackers = 4096

@@ -19,13 +19,9 @@ import (
 // that the next role made from them become orphans in turn. Dropping an orphan acks nothing, so it cannot lose a
 // record.
 
-// isOrphan reports whether nobody awaits the ack of the input record that t tracks. It asks the link or the source from
-// which that input came. Trackers are allocated in arrays, called slabs, which name that link or source as their owner.
-func (t *ackTracker) isOrphan() bool { return t.slab.owner.isCancelled(t.seq) }
-
-// isCancelled reports whether nobody awaits the ack of the record with the given sequence number. For a source, that is
+// IsCancelled reports whether nobody awaits the ack of the record with the given sequence number. For a source, that is
 // true of all its records once Source.Run has returned.
-func (s *Source) isCancelled(uint64) bool { return s.returned.Load() }
+func (s sourceOwner) IsCancelled(uint64) bool { return s.returned.Load() }
 
 // slotsWithUnhandledOrphans returns the slots of a keyed edge that have orphans which no downstream handler has
 // finished. No orphan of such a slot may be dropped, not even an earlier one that was handled. Otherwise, if the link
@@ -37,10 +33,10 @@ func (s *Sender) slotsWithUnhandledOrphans() (slots [topology.Slots]bool) {
 		return slots
 	}
 	for _, slot := range k.queuedSlots {
-		slots[slot] = slices.ContainsFunc(k.slots[slot].queue, func(u unassignedRecord) bool { return u.tracker.isOrphan() })
+		slots[slot] = slices.ContainsFunc(k.slots[slot].queue, func(u unassignedRecord) bool { return u.tracker.IsOrphan() })
 	}
 	for seq, entry := range s.link.All {
-		if s.link.Stage(seq) == link.Unhandled && entry.tracker.isOrphan() {
+		if s.link.Stage(seq) == link.Unhandled && entry.tracker.IsOrphan() {
 			slots[entry.slot] = true
 		}
 	}

@@ -9,6 +9,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"weir/stream/internal/watermark"
 	"weir/stream/wire"
 )
 
@@ -202,7 +203,7 @@ func TestOrderEvictsOldGenerations(t *testing.T) {
 			time.Sleep(time.Second)
 		}
 		cl.rig.stop()
-		if n := len(cl.nodes["sink1"].in.assembly.cursors); n > maxMarksPerSource || len(out.all) != 500 {
+		if n := len(cl.nodes["sink1"].in.assembly.cursors); n > watermark.MaxMarksPerSource || len(out.all) != 500 {
 			t.Errorf("%d rows, and %d generations remembered", len(out.all), n)
 		}
 	})

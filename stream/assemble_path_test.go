@@ -76,3 +76,5 @@ func TestLaterAttemptReplacesEarlierParts(t *testing.T) {
 		}
 	})
 }
+
+func init() { tier.SeedRapid() }

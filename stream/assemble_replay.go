@@ -11,6 +11,7 @@ import (
 	"github.com/zeebo/xxh3"
 
 	"weir/internal/base/wait"
+	"weir/stream/internal/acktrack"
 	"weir/stream/internal/idpath"
 	"weir/stream/internal/seqpath"
 	"weir/stream/wire"
@@ -87,7 +88,7 @@ func CompleteFork(fragments []Letter) (indices []int) {
 
 // senderRole returns the role that produced the part.
 func (p *groupPart) senderRole() string {
-	receiver, _ := p.tracker.inboundLink()
+	receiver, _ := inboundLink(p.tracker)
 	return cmp.Or(receiver.key.edge.From, p.rec.Header[headerFrom])
 }
 
@@ -162,7 +163,7 @@ func (ps *forkPartStore) collectFragments(group *assemblyGroup) (fragments []Let
 // toFragment returns a copy of a part in the form in which it is stored. needed is false if a dead letter already fills
 // the part's position.
 func (ps *forkPartStore) toFragment(p *groupPart) (_ Letter, needed bool) {
-	receiver, _ := p.tracker.inboundLink()
+	receiver, _ := inboundLink(p.tracker)
 	r := appendRecord(nil, &p.rec, p.tracker)[0] // converts the part from its wire form to a Record
 	r.restoreFrom()
 	r.ID.Sum = xxh3.Hash(p.rec.Trail) // makes the stored ID depend on the part's position instead of its body
@@ -185,10 +186,10 @@ func (ps *forkPartStore) storeAsync(fragments []Letter, parts []groupPart) {
 		return
 	}
 	// Take a reference on each part's ack tracker. A part is acked only when all references have been released.
-	trackers := make([]*ackTracker, len(parts))
+	trackers := make([]*acktrack.Tracker, len(parts))
 	for i := range parts {
 		trackers[i] = parts[i].tracker
-		atomic.AddInt32(&trackers[i].refs, 1)
+		atomic.AddInt32(&trackers[i].Refs, 1)
 	}
 	if in.closed {
 		return // the parts stay unacked, and are redelivered when their links close
@@ -205,7 +206,7 @@ func (ps *forkPartStore) storeAsync(fragments []Letter, parts []groupPart) {
 			}
 		}
 		for _, t := range trackers {
-			in.cfg.Budget.slabs.releaseOne(t) // drops the reference, and acks the part if it was the last
+			in.cfg.Budget.slabs.ReleaseOne(t) // drops the reference, and acks the part if it was the last
 		}
 	})
 }
@@ -221,8 +222,8 @@ func (ps *forkPartStore) storeLatePart(p *groupPart) {
 // emitReplayedFork sends the fragments of a fork in place of the source record root, each on the edge to its role. The
 // caller must hold o.mu.
 func (o *Outlet) emitReplayedFork(ctx context.Context, root *outputItem) error {
-	// The merge acks all fragments together. A shared ackGroup tells the senders so.
-	forkAcks := &ackGroup{isFork: true}
+	// The merge acks all fragments together. A shared seqpath.AckGroup tells the senders so.
+	forkAcks := &seqpath.AckGroup{IsFork: true}
 	for i, l := range o.cfg.Pieces() { // Pieces returns the fragments of the fork
 		item := *root
 		item.rec.Path = idpath.Child(root.rec.Path, 0, i, true) // derive the fragment's ID from that of root and from i
@@ -236,7 +237,7 @@ func (o *Outlet) emitReplayedFork(ctx context.Context, root *outputItem) error {
 				return fmt.Errorf("role %s is no longer in a branch of this merge", l.Role)
 			}
 			// Read the count of memory releases first, so that the wait cannot miss one.
-			releaseSeq := o.cfg.Budget.releaseCount()
+			releaseSeq := o.cfg.Budget.memory.ReleaseCount()
 			// Try to send the fragment. If its edge has no capacity, wait and try again.
 			fullEdge := trySendCopies([]edgeCopy{{edge: o.openEdges[edgeIndex], seqPath: l.Trail, ackGroup: forkAcks}}, &item)
 			if fullEdge == nil {

@@ -12,8 +12,11 @@ import (
 	"testing"
 	"time"
 
+	"weir/stream/internal/acktrack"
 	"weir/stream/internal/link"
+	"weir/stream/internal/memory"
 	"weir/stream/internal/seqpath"
+	"weir/stream/internal/watermark"
 	"weir/stream/wire"
 	"weir/topology"
 )
@@ -76,7 +79,7 @@ type assemblerScript struct {
 }
 
 func (s *assemblerScript) canDeliverNow(*wire.Record) bool { return false }
-func (s *assemblerScript) deliverNow(*wire.Record, *ackTracker, *receivedBatch, *assemblyGroup) {
+func (s *assemblerScript) deliverNow(*wire.Record, *acktrack.Tracker, *receivedBatch, *assemblyGroup) {
 	s.t.Fatal("takes has not allowed it")
 }
 func (s *assemblerScript) requestTick() { s.tickRequested = s.assembler.Timeout > 0 }
@@ -143,7 +146,7 @@ func (s *assemblerScript) do(command string, args []string) {
 					w.group.dataParts[i].release()
 				}
 			}
-			s.in.cfg.Budget.slabs.releaseOne(w.tracker)
+			s.in.cfg.Budget.slabs.ReleaseOne(w.tracker)
 		}
 		s.delivered = nil
 	case "held":
@@ -154,18 +157,18 @@ func (s *assemblerScript) do(command string, args []string) {
 }
 
 func (s *assemblerScript) begin(order bool, options []string) {
-	gather, memory := &Gather{Order: order, Any: slices.Contains(options, "any")}, uint64(1<<20)
+	gather, limit := &Gather{Order: order, Any: slices.Contains(options, "any")}, uint64(1<<20)
 	if slices.Contains(options, "timeout") {
 		gather.Timeout = time.Second
 	}
 	for _, option := range options {
 		if n, ok := strings.CutPrefix(option, "memory="); ok {
-			memory = s.number(n)
+			limit = s.number(n)
 		}
 	}
 	*s = assemblerScript{t: s.t, out: s.out, links: make(map[linkKey]*Receiver)}
-	s.in = &Inlet{cfg: InletConfig{Gather: gather, Budget: &Budget{limit: int64(memory)}}}
-	s.assembler = newAssembler(&s.in.cfg, make(lowWaterMarks), s)
+	s.in = &Inlet{cfg: InletConfig{Gather: gather, Budget: &Budget{memory: memory.Budget{Limit: int64(limit)}}}}
+	s.assembler = newAssembler(&s.in.cfg, make(watermark.Low), s)
 	s.open("a")
 	s.open("b")
 }
@@ -196,7 +199,7 @@ func (s *assemblerScript) add(r *Receiver, root uint64, steps []string, body str
 			s.t.Fatalf("unknown step %q", step)
 		}
 	}
-	bl := &receivedBatch{receiver: r, remaining: 1, decoder: wire.Batch{First: r.link.Next(), Count: 1}, slab: s.in.cfg.Budget.slabs.get(1, r, r.link.Next())}
+	bl := &receivedBatch{receiver: r, remaining: 1, decoder: wire.Batch{First: r.link.Next(), Count: 1}, slab: s.in.cfg.Budget.slabs.Get(1, linkOwner{r}, r.link.Next())}
 	bl.rec = wire.Record{Seq: root, Attempt: 1, Trail: t, Body: []byte(body)}
 	bl.refs.Store(1) // the script's own reference
 	r.link.Receive(1)

@@ -8,6 +8,7 @@ import (
 
 	"weir/internal/base/jsonl"
 	"weir/internal/failure/breaker"
+	"weir/stream/internal/acktrack"
 	"weir/stream/wire"
 )
 
@@ -98,8 +99,8 @@ func (br *breakerRule) probeBlock(ctx context.Context, b *Batch) error {
 
 // callWithLine calls the handler with one line of the batch's only record, and discards the outputs.
 func (b *Batch) callWithLine(ctx context.Context, line int, text []byte) error {
-	tracker := &ackTracker{slab: &trackerSlab{owner: new(Receiver)}} // a dummy, because nothing is acked
-	single := b.inlet.newStandaloneBatch([]wire.Record{{Body: text}}, []*ackTracker{tracker}, true)
+	tracker := &acktrack.Tracker{Slab: &acktrack.Slab{Owner: linkOwner{new(Receiver)}}} // a dummy, because nothing is acked
+	single := b.inlet.newStandaloneBatch([]wire.Record{{Body: text}}, []*acktrack.Tracker{tracker}, true)
 	single.captureOnly, single.call.probe = true, true
 	defer single.closeEmitters(nil)
 	r := &single.Records[0]

@@ -58,7 +58,7 @@ func (in *Inlet) askInputEnd() (isAllTried bool) {
 			return false
 		}
 	}
-	return len(in.queue) == 0 && in.pool.busyRecords == 0
+	return len(in.queue) == 0 && in.pool.BusyRecords == 0
 }
 
 // inputEndMechanism exchanges the INPUT-END frames.

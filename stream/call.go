@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"runtime/debug"
+	"slices"
 	"time"
 
 	"weir/internal/responsecache"
@@ -60,4 +61,39 @@ type callState struct {
 	// lookupTime is the time spent on the journal. It is not counted as a cost of the role, because a slow journal
 	// would otherwise keep a cheap role classified as slow.
 	lookupTime time.Duration
+}
+
+// linesSentToHandler returns how many lines of the batch went to the handler, as opposed to being replayed from the
+// journal. If the call was fast, it saves the effort of counting lines, and counts records instead.
+func (b *Batch) linesSentToHandler(took time.Duration) (lines int) {
+	if !b.inlet.callCost.Enabled || took < responsecache.SlowLineThreshold {
+		return b.Len() - b.call.replayed
+	}
+	for i := range b.Records {
+		lines += int(b.Records[i].lineCount())
+	}
+	return lines - b.call.replayedLines
+}
+
+// recordCallCost records that the handler processed that many lines of b in the given time. The caller must hold in.mu.
+func (in *Inlet) recordCallCost(b *Batch, lines int, took time.Duration) {
+	c := &in.callCost
+	if !c.Enabled || lines == 0 {
+		return
+	}
+	// Ignore a long call if it may have waited for downstream credit, which says nothing about the handler's own cost.
+	if took >= responsecache.SlowLineThreshold && b.sentDuringCall() && c.MayHaveBlockedSince(b.startedAt) {
+		return
+	}
+	if b.call.journal != nil {
+		c.RecordLookup(lines, b.call.lookupTime)
+	}
+	c.RecordCall(b.Len(), lines, took, in.pool.BusyRecords)
+}
+
+// sentDuringCall reports whether outputs were sent before the handler returned. A record's last output never is, and
+// upstream of a merge or an ordered role none is (b.defersOutputs).
+func (b *Batch) sentDuringCall() bool {
+	// ordinal is the index of a record's latest regular output, from 0, and stderrCount is the number of its stderr lines.
+	return !b.defersOutputs && slices.ContainsFunc(b.emitters[:b.Len()], func(e *recordEmitter) bool { return e.ordinal+e.stderrCount > 0 })
 }

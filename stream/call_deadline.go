@@ -63,7 +63,7 @@ func (b *Batch) snapshotProgress() (p progressSnapshot, blocked bool) {
 		if e.nackErr != nil {
 			p.nacks++
 		}
-		p.unackedOutputs += b.trackers[i].outstanding()
+		p.unackedOutputs += b.trackers[i].Outstanding()
 	}
 	return p, b.activeSends > 0
 }

@@ -112,8 +112,8 @@ func (f fileRefCalls) run(ctx context.Context, b *Batch, first *Record) error {
 		}
 	})
 	if sink, ok := f.cfg.Handler.(*SinkHandler); ok {
-		sink.writeTimer.copiesFiles.Store(true)
-		defer sink.writeTimer.copiesFiles.Store(false)
+		sink.writeTimer.CopiesFiles.Store(true)
+		defer sink.writeTimer.CopiesFiles.Store(false)
 	}
 	err := f.call(ctx, b)
 	cancel(nil)
@@ -130,7 +130,7 @@ func (f fileRefCalls) run(ctx context.Context, b *Batch, first *Record) error {
 // role are exempt, because they outlive their links.
 func (f fileRefCalls) hasOrphan(b *Batch) bool {
 	for i, t := range b.trackers {
-		if f.cfg.Gather == nil && fileref.In(b.Records[i].Header) && t.isOrphan() {
+		if f.cfg.Gather == nil && fileref.In(b.Records[i].Header) && t.IsOrphan() {
 			return true
 		}
 	}
@@ -172,43 +172,11 @@ func (e *recordEmitter) RetainFiles(release func()) error {
 	case outlivesFile:
 		return errors.New("such an output cannot go to a lossy edge, a merge or an ordered role: raise record-max, or store it with a directory sink")
 	case !b.captureOnly:
-		b.trackers[e.index].addCleanup(release)
+		b.trackers[e.index].AddCleanup(release)
 	case b.call.probe: // a breaker's probe with one line of a block, whose outputs are discarded
 		release()
 	default: // Work for another node is never acked here.
 		return errCapturedFailure
 	}
 	return nil
-}
-
-// trackerCleanups holds the functions to call when trackers of a slab are finished.
-type trackerCleanups struct {
-	mu        sync.Mutex
-	byTracker map[*ackTracker][]func()
-}
-
-// addCleanup registers f for runCleanups. The caller must hold a reference to t.
-func (t *ackTracker) addCleanup(f func()) {
-	t.slab.cleanups.CompareAndSwap(nil, &trackerCleanups{byTracker: make(map[*ackTracker][]func())})
-	c := t.slab.cleanups.Load()
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	c.byTracker[t] = append(c.byTracker[t], f)
-}
-
-// runCleanups is called when t has lost its last reference, or when its outputs are cancelled.
-func (t *ackTracker) runCleanups() {
-	if c := t.slab.cleanups.Load(); c != nil {
-		c.run(t)
-	}
-}
-
-func (c *trackerCleanups) run(t *ackTracker) {
-	c.mu.Lock()
-	cleanups := c.byTracker[t]
-	delete(c.byTracker, t)
-	c.mu.Unlock()
-	for _, f := range cleanups {
-		f()
-	}
 }

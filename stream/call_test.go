@@ -11,7 +11,9 @@ import (
 	"time"
 
 	"weir/internal/record/fileref"
+	"weir/stream/internal/acktrack"
 	"weir/stream/internal/link"
+	"weir/stream/internal/meter"
 	"weir/stream/wire"
 	"weir/topology"
 )
@@ -20,7 +22,7 @@ import (
 func newDetachedBatch(bodies ...string) *Batch {
 	b := &Batch{outlet: NewOutlet(OutletConfig{Role: "f", Edges: []topology.Edge{{From: "f", To: "g"}}, Budget: NewBudget(0)})}
 	for i, body := range bodies {
-		b.add(&wire.Record{Seq: uint64(i), Claim: 1, Attempt: 1, Body: []byte(body)}, &ackTracker{slab: &trackerSlab{owner: new(Receiver)}})
+		b.add(&wire.Record{Seq: uint64(i), Claim: 1, Attempt: 1, Body: []byte(body)}, &acktrack.Tracker{Slab: &acktrack.Slab{Owner: linkOwner{new(Receiver)}}})
 	}
 	return b
 }
@@ -42,7 +44,7 @@ func TestDeadlineCountsFromLastProgress(t *testing.T) {
 }
 
 func TestJournalWrappersSkipStoredRecords(t *testing.T) {
-	lock, cost := newDispatchLock(), &callCost{enabled: true, alwaysSlow: true}
+	lock, cost := newDispatchLock(), &meter.CallCost{Enabled: true, AlwaysSlow: true}
 	journal := &outputJournal{lock: lock, cost: cost, rate: new(rateLimiter), halt: &haltRule{lock: lock}, store: newMapJournal()}
 	var called []string
 	call := journal.withReplay(journal.withStorage(Each(func(ctx context.Context, r Record, e Emitter) error {
@@ -77,7 +79,7 @@ func TestFileRefCallsTakeOnlyReferences(t *testing.T) {
 	if err := call(t.Context(), b); err != errDiverted {
 		t.Errorf("a reference: got %v, want %v", err, errDiverted)
 	}
-	receiver, _ := b.trackers[0].inboundLink()
+	receiver, _ := inboundLink(b.trackers[0])
 	receiver.cancel.seqs.Store(&link.RangeSet{{Hi: 1}})
 	if err := call(t.Context(), b); err != errHalted {
 		t.Errorf("a reference that nobody awaits: got %v, want %v", err, errHalted)

@@ -14,6 +14,7 @@ import (
 	"github.com/zeebo/xxh3"
 
 	"weir/internal/base/wait"
+	"weir/stream/internal/acktrack"
 	"weir/stream/internal/idpath"
 	"weir/stream/internal/seqpath"
 	"weir/stream/wire"
@@ -56,9 +57,9 @@ const (
 // pendingDeadLetter is a dead letter that is being written.
 type pendingDeadLetter struct {
 	Letter
-	claim   uint64       // the fencing token under which the tap read the record
-	tracker *ackTracker  // counts the failed record's unacked outputs, of which the dead letter is one
-	seqPath seqpath.Path // the record's position at a downstream merge or ordered role, or nil
+	claim   uint64            // the fencing token under which the tap read the record
+	tracker *acktrack.Tracker // counts the failed record's unacked outputs, of which the dead letter is one
+	seqPath seqpath.Path      // the record's position at a downstream merge or ordered role, or nil
 	// redelivered means that a lost node may have sent the same dead letter through PortDead.
 	redelivered bool
 	isAdmitted  bool // InletConfig.AdmitDeadLetter has been called
@@ -83,7 +84,7 @@ func (w *deadLetterWriter) usesPort() bool {
 
 // reportIfDeadLetter calls OutletConfig.OnDeadLetter if item is a dead letter that the handler has emitted.
 func (o *Outlet) reportIfDeadLetter(item *outputItem) {
-	if o.cfg.OnDeadLetter != nil && item.port == PortDead && !item.pos.noOutput && item.pos.tombstoneKind != seqpath.TombstoneDeadLetter {
+	if o.cfg.OnDeadLetter != nil && item.port == PortDead && !item.pos.NoOutput && item.pos.TombstoneKind != seqpath.TombstoneDeadLetter {
 		o.cfg.OnDeadLetter(Out{Body: item.rec.Body, Header: item.rec.Header})
 	}
 }
@@ -114,14 +115,14 @@ func (w *deadLetterWriter) writeAsync(ctx context.Context, b *Batch, i int, rec 
 	} else if rec.Port == "" { // The dead letter is the input record itself, not an unrouted output.
 		l.setForkPosition(l.seqPath)
 	}
-	atomic.AddInt32(&l.tracker.refs, 1)
+	atomic.AddInt32(&l.tracker.Refs, 1)
 	if wait.Acquire(ctx, w.sem) != nil {
 		return true // the record stays unacked, and is redelivered when its link closes
 	}
 	w.wg.Go(func() { // exits when the dead letter is stored or ctx is done
 		defer w.releasePermit()
 		if w.writeOrStopRun(ctx, l) == nil {
-			w.cfg.Budget.slabs.releaseOne(l.tracker) // Drop the reference added above. Dropping the last one acks the record.
+			w.cfg.Budget.slabs.ReleaseOne(l.tracker) // Drop the reference added above. Dropping the last one acks the record.
 		}
 	})
 	return true
@@ -129,7 +130,7 @@ func (w *deadLetterWriter) writeAsync(ctx context.Context, b *Batch, i int, rec 
 
 // newDeadLetter returns a dead letter, without a sequence path, for rec, which is record i or a part of it.
 func (b *Batch) newDeadLetter(i int, rec Record, err error) *pendingDeadLetter {
-	r, _ := b.trackers[i].inboundLink() // the link's receiver, whose handshake (hello) names the pipeline
+	r, _ := inboundLink(b.trackers[i]) // the link's receiver, whose handshake (hello) names the pipeline
 	l := &pendingDeadLetter{tracker: b.trackers[i], claim: b.claims[i], Letter: Letter{
 		Pipeline: r.hello.Pipeline, Role: b.inlet.cfg.Role, Record: rec, Reason: err.Error(),
 	}}
@@ -151,7 +152,7 @@ func (w *deadLetterWriter) writeOrStopRun(ctx context.Context, l *pendingDeadLet
 	case err == nil:
 		w.written.Add(1)
 	case ctx.Err() == nil:
-		l.tracker.stopRun(wire.Nack{Reason: fmt.Sprintf("role %s cannot store a dead letter: %v", w.cfg.Role, err)})
+		stopRun(l.tracker, wire.Nack{Reason: fmt.Sprintf("role %s cannot store a dead letter: %v", w.cfg.Role, err)})
 	}
 	return err
 }
@@ -186,7 +187,7 @@ func (w *deadLetterWriter) deliver(ctx context.Context, l *pendingDeadLetter) er
 		Path:    idpath.Child(id.Path, o.roleHash, deadLetterOrdinal, true), // true: the record's last output
 		Attempt: 1, Lineage: wire.Lineage{Redelivered: l.redelivered},
 	}}
-	item.pos = outputPosition{parentPath: l.seqPath, tombstoneKind: seqpath.TombstoneDeadLetter, last: true}
+	item.pos = seqpath.Position{ParentPath: l.seqPath, TombstoneKind: seqpath.TombstoneDeadLetter, Last: true}
 	if o.hasOpenEdge(PortDead) && len(l.Record.Body) <= o.cfg.RecordMax { // RecordMax is the largest body, in bytes
 		item := item
 		item.rec.Key, item.rec.Body, item.rec.Header = l.Record.Key, l.Record.Body, l.buildHeader()
@@ -197,7 +198,7 @@ func (w *deadLetterWriter) deliver(ctx context.Context, l *pendingDeadLetter) er
 	if err := w.writeToStore(ctx, l); err != nil || l.seqPath == nil {
 		return err
 	}
-	item.pos.noOutput = true // Send only the tombstone.
+	item.pos.NoOutput = true // Send only the tombstone.
 	return o.emit(ctx, []outputItem{item})
 }
 

@@ -15,6 +15,7 @@ import (
 	"github.com/zeebo/xxh3"
 
 	"weir/internal/base/wait"
+	"weir/stream/internal/acktrack"
 	"weir/stream/internal/idpath"
 	"weir/stream/internal/seqpath"
 )
@@ -156,7 +157,7 @@ func (b *Batch) takeBundle() []lineDeadLetter {
 	bundle := slices.DeleteFunc(b.bundle, func(l lineDeadLetter) bool { return l.emitter.nackErr != nil })
 	b.bundle, b.bundleBytes = nil, 0
 	for _, l := range bundle {
-		atomic.AddInt32(&l.tracker.refs, 1) // refs counts what must be acked before the record is
+		atomic.AddInt32(&l.tracker.Refs, 1) // refs counts what must be acked before the record is
 	}
 	return bundle
 }
@@ -221,11 +222,11 @@ func (w *deadLetterWriter) writeBundle(ctx context.Context, bundle []lineDeadLet
 
 // releaseBundle stops counting the dead letters as unacked outputs of their records.
 func (w *deadLetterWriter) releaseBundle(bundle []lineDeadLetter) {
-	acks := ackBatch{slabs: &w.cfg.Budget.slabs}
+	acks := acktrack.Releaser{Slabs: &w.cfg.Budget.slabs}
 	for _, l := range bundle {
-		acks.release(l.tracker)
+		acks.Release(l.tracker)
 	}
-	acks.flush()
+	acks.Flush()
 }
 
 // markTombstoneIfAllFailed handles a block whose lines have all become dead letters. It marks the block's tombstone,
@@ -233,6 +234,6 @@ func (w *deadLetterWriter) releaseBundle(bundle []lineDeadLetter) {
 func (e *recordEmitter) markTombstoneIfAllFailed(items []outputItem) {
 	// hasPendingOutput is false if the record has no output.
 	if e.failedLines > 0 && !e.hasPendingOutput && len(items) > 0 && uint64(e.failedLines) >= e.batch.Records[e.index].lineCount() {
-		items[len(items)-1].pos.tombstoneKind = seqpath.TombstoneDeadLetter
+		items[len(items)-1].pos.TombstoneKind = seqpath.TombstoneDeadLetter
 	}
 }

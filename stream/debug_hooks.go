@@ -1,6 +1,9 @@
 package stream
 
-import "weir/topology"
+import (
+	"weir/stream/internal/memory"
+	"weir/topology"
+)
 
 // Hooks let the simulator and dry runs observe the links of a node, and let the simulator inject bugs. In production
 // the *Hooks is nil, and each use costs one comparison.
@@ -75,6 +78,9 @@ const (
 	BugUncounted Bug = "uncounted drops" // a lossy edge does not count drops due to a full queue
 )
 
+// BugNoSpill is a bug that the simulator can inject: records that wait for other records are never spilled to disk.
+const BugNoSpill Bug = "nothing spills"
+
 // Sometimes reports to the simulator that a rare branch was taken, so that it can check that its scenarios reach the
 // branch at least sometimes. h may be nil.
 func (h *Hooks) Sometimes(branch string) {
@@ -118,13 +124,13 @@ func (s *Sender) traceClose() {
 }
 
 // traceSent reports a batch that is about to be written. The caller must hold Outlet.mu.
-func (s *Sender) traceSent(buf *batchBuffer) {
+func (s *Sender) traceSent(buf *memory.Buffer) {
 	h := s.outlet.cfg.Hooks
 	if h == nil {
 		return
 	}
-	e := Event{Kind: EventSent, Hello: s.hello, Lo: buf.seqs[0], Hi: buf.seqs[0] + uint64(len(buf.seqs)), Held: s.outlet.cfg.Budget.Held()}
-	for _, seq := range buf.seqs {
+	e := Event{Kind: EventSent, Hello: s.hello, Lo: buf.Seqs[0], Hi: buf.Seqs[0] + uint64(len(buf.Seqs)), Held: s.outlet.cfg.Budget.Held()}
+	for _, seq := range buf.Seqs {
 		if s.link.At(seq).redelivered {
 			e.Again++
 		}
@@ -136,6 +142,16 @@ func (s *Sender) traceSent(buf *batchBuffer) {
 func (h *Hooks) traceHeld(b *Budget) {
 	if h != nil && h.Watch != nil {
 		h.Watch(Event{Kind: EventHeld, Held: b.Held()})
+	}
+}
+
+// newHeldSet returns a set of held buffers that reports to the hooks. h may be nil.
+func (h *Hooks) newHeldSet(b *Budget) *memory.HeldSet {
+	return &memory.HeldSet{
+		Budget:      &b.memory,
+		NeverSpills: h.Has(BugNoSpill),
+		OnSpill:     func() { h.Sometimes("records spill to disk") },
+		OnHold:      func() { h.traceHeld(b) },
 	}
 }
 

@@ -43,5 +43,6 @@
 //
 // Most programs need nothing else from this package. A node uses the rest: each of its roles has an [Inlet] for the links
 // that lead to it, and an [Outlet] for those that lead away. A link connects a [Sender] to a [Receiver] over a byte stream
-// that the caller opens, so the package knows nothing about the cluster. DESIGN.md has the call paths and the lock order.
+// that the caller opens, so the package knows nothing about the cluster. Package internal/link explains the protocol and
+// its backpressure, and DESIGN.md has the call paths and the lock order.
 package stream

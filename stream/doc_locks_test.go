@@ -48,6 +48,8 @@ type acquisition struct{ lock, released string }
 type lockAnalyzer struct {
 	info      *types.Info
 	fset      *token.FileSet
+	external  types.Importer
+	packages  map[string]*types.Package // by import path
 	functions map[*types.Func]*ast.FuncDecl
 	byName    map[string][]*types.Func // for resolving calls of interface methods
 	acquired  map[*types.Func]map[acquisition]bool
@@ -61,29 +63,48 @@ func analyzeLocks(t *testing.T) *lockAnalyzer {
 		info: &types.Info{Selections: make(map[*ast.SelectorExpr]*types.Selection), Defs: make(map[*ast.Ident]types.Object),
 			Uses: make(map[*ast.Ident]types.Object), Types: make(map[ast.Expr]types.TypeAndValue)},
 	}
-	names, err := filepath.Glob("*.go")
-	if err != nil {
-		t.Fatal(err)
-	}
-	var files []*ast.File
-	for _, name := range names {
-		if strings.HasSuffix(name, "_test.go") {
-			continue
-		}
-		f, err := parser.ParseFile(r.fset, name, nil, 0)
-		if err != nil {
-			t.Fatal(err)
-		}
-		files = append(files, f)
-	}
 	goroot, err := exec.Command("go", "env", "GOROOT").Output()
 	if err != nil {
 		t.Fatal(err)
 	}
 	build.Default.GOROOT = strings.TrimSpace(string(goroot)) // the importer needs it, and -trimpath omits it from the binary
-	config := types.Config{Importer: importer.ForCompiler(r.fset, "source", nil)}
-	if _, err := config.Check("weir/stream", r.fset, files, r.info); err != nil {
+	r.external, r.packages = importer.ForCompiler(r.fset, "source", nil), make(map[string]*types.Package)
+	if _, err := r.Import(streamPackage); err != nil {
 		t.Fatal(err)
+	}
+	// The result for recursive functions depends on where the analysis enters them, so fix the order.
+	for _, fn := range slices.SortedFunc(maps.Keys(r.functions), func(a, b *types.Func) int { return cmp.Compare(a.Pos(), b.Pos()) }) {
+		r.analyzeFunc(fn)
+	}
+	return r
+}
+
+const streamPackage = "weir/stream"
+
+// Import type-checks a package. If that is this package or one below it, its functions become part of the analysis.
+func (r *lockAnalyzer) Import(path string) (*types.Package, error) {
+	dir, isOurs := strings.CutPrefix(path, streamPackage)
+	if !isOurs {
+		return r.external.Import(path)
+	}
+	if pkg := r.packages[path]; pkg != nil {
+		return pkg, nil
+	}
+	sources, err := build.ImportDir("."+dir, 0)
+	if err != nil {
+		return nil, err
+	}
+	var files []*ast.File
+	for _, name := range sources.GoFiles {
+		f, err := parser.ParseFile(r.fset, filepath.Join(sources.Dir, name), nil, 0)
+		if err != nil {
+			return nil, err
+		}
+		files = append(files, f)
+	}
+	config := types.Config{Importer: r}
+	if r.packages[path], err = config.Check(path, r.fset, files, r.info); err != nil {
+		return nil, err
 	}
 	for _, f := range files {
 		for _, d := range f.Decls {
@@ -94,11 +115,7 @@ func analyzeLocks(t *testing.T) *lockAnalyzer {
 			}
 		}
 	}
-	// The result for recursive functions depends on where the analysis enters them, so fix the order.
-	for _, fn := range slices.SortedFunc(maps.Keys(r.functions), func(a, b *types.Func) int { return cmp.Compare(a.Pos(), b.Pos()) }) {
-		r.analyzeFunc(fn)
-	}
-	return r
+	return r.packages[path], nil
 }
 
 // analyzeFunc returns the locks that a function acquires, and records the lock orders within it.
@@ -170,7 +187,7 @@ func (r *lockAnalyzer) visitCall(c *ast.CallExpr, h *lockState) {
 		}
 	case *ast.SelectorExpr:
 		fn, _ := r.info.Uses[f.Sel].(*types.Func)
-		ours := fn != nil && fn.Pkg() != nil && fn.Pkg().Path() == "weir/stream"
+		ours := fn != nil && fn.Pkg() != nil && r.packages[fn.Pkg().Path()] != nil
 		if s := r.info.Selections[f]; ours && s != nil && types.IsInterface(s.Recv()) {
 			callees = r.byName[fn.Name()]
 		} else if fn != nil {
@@ -178,7 +195,7 @@ func (r *lockAnalyzer) visitCall(c *ast.CallExpr, h *lockState) {
 		}
 	}
 	for _, fn := range callees {
-		for x := range r.analyzeFunc(fn) {
+		for x := range r.analyzeFunc(fn.Origin()) {
 			r.recordOrder(acquisition{x.lock, strings.TrimSpace(x.released + " " + strings.Join(h.released, " "))}, h, c)
 		}
 	}
@@ -209,10 +226,9 @@ func (r *lockAnalyzer) lockOf(c *ast.CallExpr) string {
 		owner = p.Elem()
 	}
 	name := owner.(*types.Named).Obj().Name()
-	if name == "dispatchLock" { // Inlet embeds it, and shares it with its parts.
-		name = "Inlet"
-	}
-	return name + "." + mu.Sel.Name
+	// Inlet embeds a dispatchLock, and the two owners of acks embed their Receiver or Source.
+	sameLock := map[string]string{"dispatchLock": "Inlet", "linkOwner": "Receiver", "sourceOwner": "Source"}
+	return cmp.Or(sameLock[name], name) + "." + mu.Sel.Name
 }
 
 func nameOf(f ast.Expr) string {

@@ -4,7 +4,9 @@ import (
 	"go/ast"
 	"go/parser"
 	"go/token"
+	"go/types"
 	"os"
+	"path/filepath"
 	"regexp"
 	"strings"
 	"testing"
@@ -27,18 +29,19 @@ func designSections(t *testing.T, first, next string) string {
 // DESIGN.md traces the path of a record. Every Type.method and every file that it mentions there must exist.
 func TestDesignNamesExist(t *testing.T) {
 	text := designSections(t, "The path of a record", "Lock order")
-	files, err := os.ReadDir(".")
+	files, err := filepath.Glob("*.go")
 	if err != nil {
 		t.Fatal(err)
 	}
+	internal, _ := filepath.Glob("internal/*/*.go")
 	declared := make(map[string]bool)
 	fset := token.NewFileSet()
-	for _, entry := range files {
-		if !strings.HasSuffix(entry.Name(), ".go") || strings.HasSuffix(entry.Name(), "_test.go") {
+	for _, file := range append(files, internal...) {
+		if strings.HasSuffix(file, "_test.go") {
 			continue
 		}
-		declared[entry.Name()] = true
-		f, err := parser.ParseFile(fset, entry.Name(), nil, parser.SkipObjectResolution)
+		declared[filepath.Base(file)] = true
+		f, err := parser.ParseFile(fset, file, nil, parser.SkipObjectResolution)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -50,7 +53,7 @@ func TestDesignNamesExist(t *testing.T) {
 					if star, ok := recv.(*ast.StarExpr); ok {
 						recv = star.X
 					}
-					declared[recv.(*ast.Ident).Name+"."+n.Name.Name] = true
+					declared[types.ExprString(recv)+"."+n.Name.Name] = true
 				}
 			case *ast.TypeSpec:
 				if it, ok := n.Type.(*ast.InterfaceType); ok {

@@ -5,6 +5,9 @@ import (
 	"sync/atomic"
 	"time"
 
+	"weir/stream/internal/acktrack"
+	"weir/stream/internal/meter"
+	"weir/stream/internal/watermark"
 	"weir/stream/wire"
 	"weir/topology"
 )
@@ -49,7 +52,7 @@ type outboundEdge struct {
 	compression  topology.Compression
 	senders      []*Sender
 	backoff      sharedBackoff // the delay before a retry, shared by all records of the edge
-	lowWater     lowWaterMarks // low-water marks, which each new link receives
+	lowWater     watermark.Low // low-water marks, which each new link receives
 	peeks        []*Peek       // a Peek samples the edge's records, for a user who watches them
 
 	kind edgeKind // keyed or lossy if one of them is set, and &plain otherwise
@@ -68,7 +71,7 @@ type outboundEdge struct {
 	acks, nacks                      uint64
 	batchBytes, wireBytes            uint64    // bytes sent to other nodes, before and after compression
 	firstRedeliveryAckedAt           time.Time // when a redelivered record was first acked
-	latency                          latencyHistogram
+	latency                          meter.LatencyHistogram
 	inflight                         int // records in the send windows of all senders
 	// parked counts the in-flight records that the receiver has handled, but whose ack waits for other records at a merge
 	// or an ordered role.
@@ -82,7 +85,7 @@ type outboundEdge struct {
 }
 
 func newOutboundEdge(o *Outlet, edge topology.Edge) *outboundEdge {
-	e := &outboundEdge{outlet: o, spec: edge, lowWater: make(lowWaterMarks), quarantine: quarantine{hooks: o.cfg.Hooks}}
+	e := &outboundEdge{outlet: o, spec: edge, lowWater: make(watermark.Low), quarantine: quarantine{hooks: o.cfg.Hooks}}
 	e.plain.edge = e
 	e.health.edge = e
 	// The simulator's hook observes emitted records through a Peek.
@@ -113,7 +116,7 @@ func (e *outboundEdge) open(route topology.Route) {
 		if lossy == nil || lossy.dropPolicy != route.Lossy {
 			// An ack tracker counts the unacked outputs of an input, and acks the input when the count, refs, reaches 0. No input
 			// waits for a lossy edge, so its records share a dummy tracker, whose count starts at 1 and so never reaches 0.
-			lossy = &lossyEdge{edge: e, dropPolicy: route.Lossy, tracker: ackTracker{refs: 1}}
+			lossy = &lossyEdge{edge: e, dropPolicy: route.Lossy, tracker: acktrack.Tracker{Refs: 1}}
 		}
 		e.kind, e.lossy = lossy, lossy
 	}
@@ -147,8 +150,8 @@ func (e *outboundEdge) requeuedCount() int {
 }
 
 // trackNewRecord counts r as a new record of the edge, and as an unacked output of the input that t tracks.
-func (e *outboundEdge) trackNewRecord(r *wire.Record, t *ackTracker) {
-	atomic.AddInt32(&t.refs, 1)
+func (e *outboundEdge) trackNewRecord(r *wire.Record, t *acktrack.Tracker) {
+	atomic.AddInt32(&t.Refs, 1)
 	e.records++
 	for _, p := range e.peeks {
 		p.sample(r)
@@ -184,4 +187,10 @@ func (e *outboundEdge) resume() {
 		e.kind.sendQueued()
 	}
 	e.outlet.wakeEmitters()
+}
+
+// withForkPath returns r with this edge added to the fork path of its lineage.
+func (e *outboundEdge) withForkPath(r wire.Record) wire.Record {
+	r.Lineage.Way += e.forkPathHash
+	return r
 }

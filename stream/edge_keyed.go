@@ -8,7 +8,9 @@ import (
 
 	"weir/internal/base/fieldpath"
 	"weir/internal/base/wait"
+	"weir/stream/internal/keysplit"
 	"weir/stream/internal/link"
+	"weir/stream/internal/seqpath"
 	"weir/stream/wire"
 	"weir/topology"
 )
@@ -38,7 +40,7 @@ const (
 const maxLockedSplitBytes = 2 << 10
 
 // keyedEdge implements the sending side of a keyed edge, as one of the implementations of the interface edgeKind. It
-// sends each record to the owner of its slot. A keySplitter finds the slot, and senderFor finds the link. Outlet.mu
+// sends each record to the owner of its slot. A keysplit.Splitter finds the slot, and senderFor finds the link. Outlet.mu
 // protects all fields except key, which is immutable.
 type keyedEdge struct {
 	edge          *outboundEdge
@@ -64,13 +66,13 @@ type outboundSlot struct {
 // them. emitRecord blocks while the owner of the next part has no credit, or while the queues are full. It reports false
 // if the edge was closed before anything was sent.
 func (k *keyedEdge) emitRecord(ctx context.Context, r wire.Record, parent ackParent) (bool, error) {
-	ks := keySplitterPool.Get().(*keySplitter)
-	defer keySplitterPool.Put(ks)
+	ks := keysplit.Pool.Get().(*keysplit.Splitter)
+	defer keysplit.Pool.Put(ks)
 	large := len(r.Body) > maxLockedSplitBytes
 	if large {
 		k.edge.outlet.mu.Unlock()
 	}
-	parts := ks.split(&k.key, &r)
+	parts := ks.Split(&k.key, &r)
 	if large {
 		k.edge.outlet.mu.Lock()
 	}
@@ -88,7 +90,7 @@ func (k *keyedEdge) emitRecord(ctx context.Context, r wire.Record, parent ackPar
 			return false, err
 		}
 	}
-	ks.addKeyStats(k, &r)
+	ks.AddKeyStats(&k.keyStats, &k.key, &r)
 	return true, nil
 }
 
@@ -101,7 +103,7 @@ func (k *keyedEdge) emitPart(ctx context.Context, r *wire.Record, parent ackPare
 			return false, nil
 		}
 		// Read the count of memory releases first, so that the wait cannot miss one.
-		releaseSeq := k.edge.outlet.cfg.Budget.releaseCount()
+		releaseSeq := k.edge.outlet.cfg.Budget.memory.ReleaseCount()
 		if k.route(r, parent, size, k.edge.closed) { // memory may have been released in the meantime
 			break
 		}
@@ -125,16 +127,16 @@ func (k *keyedEdge) canAccept(size int, allOrNothing bool) bool {
 // sendAccepted splits a record by slot and sends the parts, after canAccept has accepted it. Parts that their
 // owners cannot take immediately are queued.
 func (k *keyedEdge) sendAccepted(r wire.Record, parent ackParent) {
-	ks := keySplitterPool.Get().(*keySplitter)
-	defer keySplitterPool.Put(ks)
-	parts := ks.split(&k.key, &r)
+	ks := keysplit.Pool.Get().(*keysplit.Splitter)
+	defer keysplit.Pool.Put(ks)
+	parts := ks.Split(&k.key, &r)
 	if len(parts) > 1 && r.Trail != nil { // parts with a sequence path (Trail) are acked together
-		parent.ackGroup = cmp.Or(parent.ackGroup, new(ackGroup))
+		parent.ackGroup = cmp.Or(parent.ackGroup, new(seqpath.AckGroup))
 	}
 	for i := range parts {
 		k.route(&parts[i], parent, wire.RecordBytes(&parts[i]), true) // true: queue the part rather than wait
 	}
-	ks.addKeyStats(k, &r)
+	ks.AddKeyStats(&k.keyStats, &k.key, &r)
 }
 
 // route puts a new record on the link to its slot's owner. It queues the record instead if the slot is stalled, for

@@ -17,6 +17,7 @@ import (
 	"time"
 
 	"weir/internal/tier"
+	"weir/stream/internal/acktrack"
 	"weir/stream/internal/link"
 	"weir/stream/wire"
 	"weir/topology"
@@ -351,15 +352,15 @@ func TestOwnerAway(t *testing.T) {
 	tier.Slow(t)
 	synctest.Test(t, func(t *testing.T) {
 		kc := newKeyedCluster(t, nil, func(topology.NodeID, Record) error { return nil })
-		kc.budget.limit = 1 << 20
+		kc.budget.memory.Limit = 1 << 20
 		kc.start("n1")
 		kc.start("n2").kill()
 		kc.assignSlots("n1", "n2")
 		reader := &keyedLineReader{numberedReader: numberedReader{n: 50_000}, rand: rand.New(rand.NewPCG(1, 2)), keys: 100}
 		_, done := kc.rig.source(kc.tap, kc.budget, reader)
 		time.Sleep(time.Minute)
-		if held := kc.budget.Held(); held > kc.budget.limit+wire.BatchBytes {
-			t.Errorf("%d bytes are held of %d", held, kc.budget.limit)
+		if held := kc.budget.Held(); held > kc.budget.Max()+wire.BatchBytes {
+			t.Errorf("%d bytes are held of %d", held, kc.budget.Max())
 		}
 		if st := kc.tap.Stats()[0]; st.Inflight > maxQueuedRecords || st.Inflight < 1000 {
 			t.Errorf("%d records wait", st.Inflight)
@@ -440,7 +441,7 @@ func TestKeyChangesDuringSplit(t *testing.T) {
 		e.senders = append(e.senders, s)
 
 		o.mu.Lock()
-		sent, err := before.emitRecord(t.Context(), wire.Record{Attempt: 1, Body: make([]byte, 2*maxLockedSplitBytes)}, ackParent{tracker: new(ackTracker)})
+		sent, err := before.emitRecord(t.Context(), wire.Record{Attempt: 1, Body: make([]byte, 2*maxLockedSplitBytes)}, ackParent{tracker: new(acktrack.Tracker)})
 		o.mu.Unlock()
 		if !sent || err != nil || e.unackedCount() != 1 {
 			t.Errorf("%s: sent %t, error %v, and the edge has %d records; want it to have the record", name, sent, err, e.unackedCount())

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"sync/atomic"
 
+	"weir/stream/internal/acktrack"
 	"weir/stream/wire"
 	"weir/topology"
 )
@@ -38,7 +39,7 @@ type lossyEdge struct {
 	dropPolicy topology.Lossy
 	// tracker counts the edge's unacked records. An output normally holds a reference to the ack tracker of its input, which
 	// delays the input's ack. The outputs on this edge refer to this tracker instead, so that no input waits for them.
-	tracker     ackTracker
+	tracker     acktrack.Tracker
 	queuedBytes int64 // memory used by the records that wait for a link
 	full        bool  // the queue was found to be full; cleared when a link may have gained capacity
 	// While the queue is full, replaceOldest uses it as a ring buffer, in which oldestIndex is the index of the oldest
@@ -101,7 +102,7 @@ func (l *lossyEdge) dropAll() {
 	e, p := l.edge, &l.edge.plain
 	l.untrackAndCountDropped(e.unackedCount())
 	for _, u := range slices.Concat(p.unassigned, p.nacked, p.retries) {
-		l.edge.outlet.charge(-int64(cap(u.buffer.data)))
+		l.edge.outlet.charge(-int64(cap(u.buffer.Data)))
 	}
 	p.unassigned, p.nacked, p.retries = nil, nil, nil
 	l.queuedBytes, l.full, l.oldestIndex, l.usedAsRing = 0, false, 0, false
@@ -114,7 +115,7 @@ func (l *lossyEdge) dropAll() {
 
 // untrackAndCountDropped counts n records as dropped, and releases the references that they hold to l.tracker.
 func (l *lossyEdge) untrackAndCountDropped(n int) {
-	atomic.AddInt32(&l.tracker.refs, -int32(n))
+	atomic.AddInt32(&l.tracker.Refs, -int32(n))
 	l.countDropped(n)
 }
 
@@ -133,7 +134,7 @@ func (l *lossyEdge) enqueueOrDrop(r *wire.Record, size int) {
 	l.restoreOrder()
 	fits := func() bool { return len(p.unassigned) < maxLossyQueued && l.hasMemoryFor(int64(wire.BatchPrefix+size)) }
 	for l.dropPolicy == topology.LossyOldest && len(p.unassigned) > 0 && !fits() {
-		capacity := int64(cap(p.unassigned[0].buffer.data))
+		capacity := int64(cap(p.unassigned[0].buffer.Data))
 		l.edge.outlet.charge(-capacity)
 		l.popOldest(capacity)
 		l.untrackAndCountDropped(1)
@@ -144,7 +145,7 @@ func (l *lossyEdge) enqueueOrDrop(r *wire.Record, size int) {
 		return
 	}
 	u := l.edge.outlet.newUnassigned(r, ackParent{tracker: &l.tracker})
-	l.queuedBytes += int64(cap(u.buffer.data))
+	l.queuedBytes += int64(cap(u.buffer.Data))
 	p.unassigned = append(p.unassigned, u)
 	l.full = len(p.unassigned) == maxLossyQueued
 }
@@ -157,10 +158,10 @@ func (l *lossyEdge) replaceOldest(r *wire.Record) bool {
 		return false
 	}
 	u := &p.unassigned[l.oldestIndex]
-	if cap(u.buffer.data) < wire.BatchPrefix+wire.RecordBytes(r) {
+	if cap(u.buffer.Data) < wire.BatchPrefix+wire.RecordBytes(r) {
 		return false
 	}
-	u.buffer.replaceRecord(r)
+	u.buffer.ReplaceRecord(r)
 	l.usedAsRing = true
 	l.oldestIndex = (l.oldestIndex + 1) % maxLossyQueued
 	return true
@@ -176,8 +177,8 @@ func (l *lossyEdge) restoreOrder() {
 	p.unassigned = slices.Concat(p.unassigned[l.oldestIndex:], p.unassigned[:l.oldestIndex])
 	l.oldestIndex, l.usedAsRing = 0, false
 	for i := range p.unassigned {
-		if u := &p.unassigned[i]; u.buffer.decodedCount == 0 { // the buffer was overwritten since it was last decoded
-			u.buffer.decodeRecord(0, &u.rec)
+		if u := &p.unassigned[i]; u.buffer.DecodedCount == 0 { // the buffer was overwritten since it was last decoded
+			u.buffer.DecodeRecord(0, &u.rec)
 		}
 	}
 }
@@ -196,7 +197,7 @@ func (l *lossyEdge) sendQueued() {
 	l.full = false
 	l.restoreOrder()
 	for len(p.unassigned) > 0 {
-		size := int64(cap(p.unassigned[0].buffer.data))
+		size := int64(cap(p.unassigned[0].buffer.Data))
 		if !p.trySend(&p.unassigned[0]) {
 			break
 		}
@@ -229,7 +230,7 @@ func (l *lossyEdge) shouldDropNacked(code wire.Code) bool {
 	}
 	used := int64(0)
 	for _, u := range slices.Concat(l.edge.plain.nacked, l.edge.plain.retries) {
-		used += int64(cap(u.buffer.data))
+		used += int64(cap(u.buffer.Data))
 	}
 	return l.edge.requeuedCount() >= maxLossyQueued || used >= l.memoryLimit()
 }

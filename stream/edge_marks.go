@@ -8,6 +8,7 @@ import (
 
 	"weir/internal/base/wait"
 	"weir/stream/internal/link"
+	"weir/stream/internal/watermark"
 	"weir/stream/wire"
 )
 
@@ -25,6 +26,39 @@ const (
 	// maxMarkDelay is how long a mark may wait for a batch.
 	maxMarkDelay = 500 * time.Millisecond
 )
+
+// SendLowWater queues a low-water mark on all links of the outlet. If several marks of one generation are waiting on a
+// link, only the highest is sent.
+func (o *Outlet) SendLowWater(m wire.LowWater) {
+	if o.cfg.NoLowWater { // the source skips records that a later source will send, so a mark would be wrong
+		return
+	}
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	for _, e := range o.edges {
+		if e.lowWater.Raise(m) {
+			for _, s := range e.senders {
+				s.marks.queueLowWater(m)
+			}
+			e.scheduleMarks(true)
+		}
+	}
+}
+
+// sendHighWater stores a mark and, if it is new, sends it on all links.
+func (o *Outlet) sendHighWater(m wire.LowWater) {
+	if !o.highWaters.Advance(m) {
+		return
+	}
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	for _, e := range o.edges {
+		for _, s := range e.senders {
+			s.marks.queueHighWater(watermark.GenerationID{Source: m.Source, Gen: m.Gen})
+		}
+		e.scheduleMarks(false)
+	}
+}
 
 // scheduleMarks is called after a mark has been queued on all links of the edge.
 func (e *outboundEdge) scheduleMarks(needsOneLink bool) {
@@ -75,10 +109,10 @@ func (o *Outlet) flushMarks() {
 var markMechanism = link.Mechanism[*Sender, *Receiver]{
 	AtSender: func(s *Sender) link.Attachment {
 		s.marks.sender = s
-		for m := range s.edge.lowWater.all {
+		for m := range s.edge.lowWater.All {
 			s.marks.queueLowWater(m)
 		}
-		for _, id := range s.outlet.highWaters.generations() {
+		for _, id := range s.outlet.highWaters.Generations() {
 			s.marks.queueHighWater(id)
 		}
 		return &s.marks
@@ -89,17 +123,17 @@ var markMechanism = link.Mechanism[*Sender, *Receiver]{
 // markSender lists the generations whose latest marks a link has yet to send. Protected by Outlet.mu.
 type markSender struct {
 	sender                *Sender
-	lowWaters, highWaters []generationID
+	lowWaters, highWaters []watermark.GenerationID
 }
 
 func (ms *markSender) queueLowWater(m wire.LowWater) {
-	if id := (generationID{m.Source, m.Gen}); !slices.Contains(ms.lowWaters, id) {
+	if id := (watermark.GenerationID{Source: m.Source, Gen: m.Gen}); !slices.Contains(ms.lowWaters, id) {
 		ms.lowWaters = append(ms.lowWaters, id)
 	}
 }
 
 // queueHighWater does nothing if the peer's protocol version has no HIGH-WATER frames.
-func (ms *markSender) queueHighWater(id generationID) {
+func (ms *markSender) queueHighWater(id watermark.GenerationID) {
 	if ms.sender.version >= wire.VersionRepeats && !slices.Contains(ms.highWaters, id) {
 		ms.highWaters = append(ms.highWaters, id)
 	}
@@ -107,12 +141,12 @@ func (ms *markSender) queueHighWater(id generationID) {
 
 func (ms *markSender) AppendFrames(frames []byte) []byte {
 	for _, id := range ms.lowWaters {
-		if m := ms.sender.edge.lowWater.find(id); m != nil {
+		if m := ms.sender.edge.lowWater.Find(id); m != nil {
 			frames = m.Append(frames)
 		}
 	}
 	if len(ms.highWaters) > 0 {
-		frames = ms.sender.outlet.highWaters.appendFrames(frames, ms.highWaters)
+		frames = ms.sender.outlet.highWaters.AppendFrames(frames, ms.highWaters)
 	}
 	ms.lowWaters, ms.highWaters = ms.lowWaters[:0], ms.highWaters[:0]
 	return frames
@@ -126,7 +160,7 @@ func (ms *markSender) HandleFrame(_ wire.Type, body []byte) error {
 	if err != nil {
 		return fmt.Errorf("high-water: %w", err)
 	}
-	ms.sender.outlet.highWaters.advance(m)
+	ms.sender.outlet.highWaters.Advance(m)
 	return nil
 }
 
@@ -151,7 +185,7 @@ func (mr markReceiver) HandleFrame(t wire.Type, body []byte) error {
 	case in.cfg.Outlet != nil:
 		in.cfg.Outlet.sendHighWater(m)
 	default:
-		in.repeats.highWaters.advance(m)
+		in.repeats.highWaters.Advance(m)
 	}
 	return nil
 }

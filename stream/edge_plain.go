@@ -39,7 +39,7 @@ func (p *plainEdge) emitRecord(ctx context.Context, r wire.Record, parent ackPar
 		if s == nil {
 			// The budget counts how often memory has been released. Read that count before the second check, so that the wait below
 			// notices any release that happens after it.
-			releaseSeq = p.edge.outlet.cfg.Budget.releaseCount()
+			releaseSeq = p.edge.outlet.cfg.Budget.memory.ReleaseCount()
 			s = p.bestSender(size) // memory may have been released in the meantime
 		}
 		if s != nil {

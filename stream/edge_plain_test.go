@@ -3,6 +3,7 @@ package stream
 import (
 	"testing"
 
+	"weir/stream/internal/acktrack"
 	"weir/stream/internal/link"
 	"weir/stream/wire"
 	"weir/topology"
@@ -17,9 +18,9 @@ func TestRetryMakesNoRoomForNewRecords(t *testing.T) {
 	o.addSender(&Sender{outlet: o, edge: e, peer: "n1", link: link.NewSendState[windowEntry](link.MaxLANCredit)}, 1)
 	r := wire.Record{Attempt: 1, Body: make([]byte, 2<<10)}
 	for b.Held() < b.Max() {
-		e.plain.retries = append(e.plain.retries, o.newUnassigned(&r, ackParent{tracker: new(ackTracker)}))
+		e.plain.retries = append(e.plain.retries, o.newUnassigned(&r, ackParent{tracker: new(acktrack.Tracker)}))
 	}
-	due := o.newUnassigned(&r, ackParent{tracker: new(ackTracker)})
+	due := o.newUnassigned(&r, ackParent{tracker: new(acktrack.Tracker)})
 	if !e.plain.trySend(&due) {
 		t.Fatal("an edge with nothing in flight does not send a retry")
 	}
@@ -40,7 +41,7 @@ func TestNackedRecordsAreNotHeldTwice(t *testing.T) {
 	need := wire.RecordBytes(&r)
 	for s.canSend(need) {
 		for s.canSend(need) {
-			s.sendNew(&r, ackParent{tracker: new(ackTracker)}, need)
+			s.sendNew(&r, ackParent{tracker: new(acktrack.Tracker)}, need)
 		}
 		s.pending = nil // pretend that the batch was written
 		s.link.MarkSent()

@@ -48,8 +48,8 @@ func (o *Outlet) Redirect(edge topology.Edge) {
 		}
 		// The copies replace the original in two counts: the unacked records in the buffer that they share, and the unacked
 		// outputs of their input (the tracker). trackNewRecord has already added the copies to the latter.
-		original.buffer.unacked += len(targets) - 1
-		atomic.AddInt32(&original.tracker.refs, -1)
+		original.buffer.Unacked += len(targets) - 1
+		atomic.AddInt32(&original.tracker.Refs, -1)
 	}
 	for _, e := range targets {
 		e.resume() // sends the queued records

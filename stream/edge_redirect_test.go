@@ -58,8 +58,8 @@ func TestRedirect(t *testing.T) {
 				if twice := got.check(t, n, identity); twice != want {
 					t.Errorf("%d records reached both sinks, want %d", twice, want)
 				}
-				if !s.Stats().Done || len(tap.Closing()) > 0 || b.used.Load() != 0 {
-					t.Errorf("the source has %+v, the edges %v have records, and %d bytes are held", s.Stats(), tap.Closing(), b.used.Load())
+				if !s.Stats().Done || len(tap.Closing()) > 0 || b.memory.Used.Load() != 0 {
+					t.Errorf("the source has %+v, the edges %v have records, and %d bytes are held", s.Stats(), tap.Closing(), b.memory.Used.Load())
 				}
 			})
 		})

@@ -4,6 +4,8 @@ import (
 	"context"
 	"slices"
 
+	"github.com/zeebo/xxh3"
+
 	"weir/stream/internal/seqpath"
 	"weir/stream/wire"
 )
@@ -57,8 +59,8 @@ type sequencedEdges struct {
 type edgeCopy struct {
 	edge          *outboundEdge
 	seqPath       seqpath.Path
-	tombstoneBody []byte    // nil unless the copy is a tombstone
-	ackGroup      *ackGroup // shared by the outputs that the assembling role will ack together
+	tombstoneBody []byte            // nil unless the copy is a tombstone
+	ackGroup      *seqpath.AckGroup // shared by the outputs that the assembling role will ack together
 }
 
 // toRecord builds the record to send for this copy of item.
@@ -76,7 +78,7 @@ func (se *sequencedEdges) emit(ctx context.Context, item *outputItem) error {
 	for {
 		// The wait below ends when the node frees memory. Count the releases of memory before trying to send, so that the wait
 		// notices one that happens in between.
-		releases := se.outlet.cfg.Budget.releaseCount()
+		releases := se.outlet.cfg.Budget.memory.ReleaseCount()
 		fullEdge, err := se.trySend(item)
 		if fullEdge == nil {
 			return err
@@ -95,9 +97,9 @@ func (se *sequencedEdges) trySend(item *outputItem) (fullEdge *outboundEdge, err
 		return fullEdge, nil
 	}
 	// Send the output on the port's lossy edges too. If there are none, and no other edge got a copy, that is an error. Skip
-	// both steps if the item stands only for tombstones (noOutput), or if it was already sent on the edges without sequence
-	// paths (sentDirect).
-	if !item.pos.noOutput && !item.pos.sentDirect && !se.outlet.lossy.sendItem(item) && len(copies) == 0 {
+	// both steps if the item stands only for tombstones (NoOutput), or if it was already sent on the edges without sequence
+	// paths (SentDirect).
+	if !item.pos.NoOutput && !item.pos.SentDirect && !se.outlet.lossy.sendItem(item) && len(copies) == 0 {
 		return nil, se.outlet.noEdgeError(item.port)
 	}
 	return nil, nil
@@ -131,18 +133,18 @@ func (se *sequencedEdges) buildCopies(item *outputItem) []edgeCopy {
 	//
 	// This is unnecessary if the parent is its source record's only descendant, or if the item is itself a done tombstone. A
 	// tombstone's kind grows by seqpath.TombstoneForkLevel at each fork that it passes, so the modulo gives the original kind.
-	if pos := &item.pos; groups > 1 && !pos.parentPath.Elements().IsOnlyDescendant() && pos.tombstoneKind%seqpath.TombstoneForkLevel != seqpath.TombstoneDone {
-		if pos.siblings == nil {
-			pos.siblings = newSiblingSet()
+	if pos := &item.pos; groups > 1 && !pos.ParentPath.Elements().IsOnlyDescendant() && pos.TombstoneKind%seqpath.TombstoneForkLevel != seqpath.TombstoneDone {
+		if pos.Siblings == nil {
+			pos.Siblings = seqpath.NewSiblingSet()
 		}
-		pos.siblings.parentPath = append(pos.siblings.parentPath[:0], pos.parentPath...)
+		pos.Siblings.ParentPath = append(pos.Siblings.ParentPath[:0], pos.ParentPath...)
 	}
 	for group := 1; group <= groups; group++ {
 		se.addGroupCopies(group, item)
 	}
 	// Add the copies for the edges without sequence paths. Under `send: split`, an output must take only one edge. It cannot
 	// get a second copy here, because under that setting a port's edges are either all in one group or all in group 0.
-	if !item.pos.noOutput && !item.pos.sentDirect {
+	if !item.pos.NoOutput && !item.pos.SentDirect {
 		se.addEdgeCopies(0, &item.port, item)
 	}
 	return se.copies
@@ -152,7 +154,7 @@ func (se *sequencedEdges) buildCopies(item *outputItem) []edgeCopy {
 // an edge at the item's port, and tombstones otherwise.
 func (se *sequencedEdges) addGroupCopies(group int, item *outputItem) {
 	firstCopy := len(se.copies)
-	if !item.pos.noOutput {
+	if !item.pos.NoOutput {
 		se.addEdgeCopies(group, &item.port, item)
 	}
 	var tombstoneBody []byte
@@ -164,20 +166,45 @@ func (se *sequencedEdges) addGroupCopies(group int, item *outputItem) {
 	if len(copies) == 0 {
 		return
 	}
-	// The copies need sequence paths in two cases: an assembling role waits for all outputs of the parent (parentAwaited), or
+	// The copies need sequence paths in two cases: an assembling role waits for all outputs of the parent (ParentAwaited), or
 	// the copies start branches that will be merged (sequencing.Fork).
 	builder := newPathBuilder(item, copies, tombstoneBody != nil, se.outlet.cfg.Hooks)
 	switch {
-	case !builder.parentAwaited && tombstoneBody != nil: // no role is waiting for this tombstone
+	case !builder.ParentAwaited && tombstoneBody != nil: // no role is waiting for this tombstone
 		se.copies = se.copies[:firstCopy]
-	case builder.parentAwaited || builder.sequencing.Fork:
-		sharedAcks := builder.ackGroupFor(item.pos.siblings)
+	case builder.ParentAwaited || builder.Sequencing.Fork:
+		sharedAcks := builder.AckGroupFor(item.pos.Siblings)
 		for i := range copies {
 			start := len(se.pathBuf)
-			se.pathBuf = builder.appendPath(se.pathBuf, item, i)
+			se.pathBuf = builder.AppendPath(se.pathBuf, &item.pos, item.rec.Path, i)
 			copies[i].seqPath, copies[i].tombstoneBody, copies[i].ackGroup = slices.Clip(se.pathBuf[start:]), tombstoneBody, sharedAcks
 		}
 	}
+}
+
+// newPathBuilder returns the builder for the copies of an output on one edge group.
+func newPathBuilder(item *outputItem, copies []edgeCopy, isTombstone bool, hooks *Hooks) seqpath.Builder {
+	pb := seqpath.Builder{Sequencing: copies[0].edge.sequencing, Copies: len(copies)}
+	pb.ParentAwaited = pb.Sequencing.For != "" && item.pos.ParentPath != nil
+	if isTombstone {
+		if pb.TombstoneKind = item.pos.TombstoneKind; pb.Sequencing.Fork {
+			// The kind also counts the forks that a tombstone has passed: each fork adds this constant, and its merge subtracts it.
+			// The merge thus sees that the tombstone arose before the fork, and not in one of its branches.
+			pb.TombstoneKind += seqpath.TombstoneForkLevel
+		}
+	}
+	if pb.Sequencing.Fork && !isTombstone && item.rec.Header[HeaderRecord] != RecordFile { // a file is not counted in lines
+		pb.Size = seqpath.ForkSizeOf(item.rec.Body)
+	}
+	if len(copies) > 1 && !item.pos.IsRoot { // a source record is the same on every attempt
+		pb.BodyHash = xxh3.Hash(item.rec.Body)
+	}
+	if len(copies) > 1 && !hooks.Has(BugNoShape) { // BugNoShape is a planted bug that omits this hash.
+		for i := range copies {
+			pb.BranchHash = xxh3.HashStringSeed(copies[i].edge.spec.To, pb.BranchHash)
+		}
+	}
+	return pb
 }
 
 // addEdgeCopies adds a copy for each edge of a group at the given port, or at any port if port is nil. If the role
@@ -202,12 +229,12 @@ const placeholderBody = "."
 // that produced no output, or is placeholderBody.
 func (se *sequencedEdges) tombstoneBodyFor(group int, item *outputItem) []byte {
 	getsSibling := func(e *outboundEdge) bool {
-		return e.sequencing.Way == group && slices.Contains(item.pos.siblings.ports, e.spec.Port)
+		return e.sequencing.Way == group && slices.Contains(item.pos.Siblings.Ports, e.spec.Port)
 	}
 	switch {
-	case item.pos.noOutput && item.rec.Body != nil:
+	case item.pos.NoOutput && item.rec.Body != nil:
 		return item.rec.Body
-	case item.pos.siblings != nil && slices.ContainsFunc(se.outlet.openEdges, getsSibling):
+	case item.pos.Siblings != nil && slices.ContainsFunc(se.outlet.openEdges, getsSibling):
 		return []byte(placeholderBody)
 	}
 	return []byte(se.outlet.cfg.Role)

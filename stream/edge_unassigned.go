@@ -5,6 +5,7 @@ import (
 
 	"weir/internal/base/wait"
 	"weir/stream/internal/link"
+	"weir/stream/internal/memory"
 	"weir/stream/wire"
 	"weir/topology"
 )
@@ -14,7 +15,7 @@ import (
 // meantime.
 type unassignedRecord struct {
 	ackParent // the input whose ack waits for this record, and the record's latest failure
-	buffer    *batchBuffer
+	buffer    *memory.Buffer
 	rec       wire.Record     // its slices point into buffer
 	avoidNode topology.NodeID // the node that nacked it
 	notBefore time.Time       // it must not be sent before this time
@@ -26,15 +27,15 @@ type unassignedRecord struct {
 // because that also holds other records, which stay on the link.
 func (o *Outlet) copyFromWindow(entry windowEntry, stage link.Stage, seq uint64) unassignedRecord {
 	var r wire.Record
-	entry.buffer.decodeRecord(seq, &r)
+	entry.buffer.DecodeRecord(seq, &r)
 	u := o.newUnassigned(&r, entry.ackParent)
 	u.neverSent = false
 	// Parked records accumulate downstream while they wait for others, so a great many may be copied at the same time.
 	// Spill them to disk if memory is short.
 	if stage == link.Parked {
-		onDisk, segment := o.held.spillIfOverBudget(u.buffer.data)
+		onDisk, segment := o.held.SpillIfOverBudget(u.buffer.Data)
 		o.charge(o.moveToDisk(u.buffer, onDisk, segment))
-		u.buffer.decodeRecord(0, &u.rec) // decode again, because the buffer may have moved
+		u.buffer.DecodeRecord(0, &u.rec) // decode again, because the buffer may have moved
 	}
 	return u
 }
@@ -42,10 +43,10 @@ func (o *Outlet) copyFromWindow(entry windowEntry, stage link.Stage, seq uint64)
 // newUnassigned copies r into a buffer of exactly the right size. A pooled buffer would waste memory, because thousands
 // of records may wait, and the smallest has 2 KiB.
 func (o *Outlet) newUnassigned(r *wire.Record, parent ackParent) unassignedRecord {
-	u := unassignedRecord{ackParent: parent, neverSent: true, buffer: newBatchBuffer(wire.BatchPrefix + wire.RecordBytes(r))}
-	u.buffer.appendRecord(0, r)
-	o.charge(int64(cap(u.buffer.data)))
-	u.buffer.decodeRecord(0, &u.rec)
+	u := unassignedRecord{ackParent: parent, neverSent: true, buffer: memory.NewBuffer(wire.BatchPrefix + wire.RecordBytes(r))}
+	u.buffer.AppendRecord(0, r)
+	o.charge(int64(cap(u.buffer.Data)))
+	u.buffer.DecodeRecord(0, &u.rec)
 	return u
 }
 
@@ -67,7 +68,7 @@ func (s *Sender) reclaimWindow(peerMayBeDead bool, requeue func(unassignedRecord
 	}
 	for _, oldest := range s.link.All {
 		buf := oldest.buffer
-		buf.forEachRecord(func(seq uint64, r *wire.Record) bool { // process the entire buffer, because it must be decoded in order
+		buf.ForEachRecord(func(seq uint64, r *wire.Record) bool { // process the entire buffer, because it must be decoded in order
 			if entry, stage := s.removeEntry(seq); stage != link.Absent {
 				u := unassignedRecord{ackParent: entry.ackParent, buffer: buf, rec: *r, crashes: classifier.classify(&entry, stage, seq)}
 				u.rec.Lineage.Redelivered = r.Lineage.Redelivered || seq < startedBelow
@@ -77,7 +78,7 @@ func (s *Sender) reclaimWindow(peerMayBeDead bool, requeue func(unassignedRecord
 			return true
 		})
 	}
-	if buf := s.pending; buf != nil && buf.unacked == 0 { // the batch that was being filled is empty now
+	if buf := s.pending; buf != nil && buf.Unacked == 0 { // the batch that was being filled is empty now
 		s.pending = nil
 		s.freeIfEmpty(buf)
 	}
@@ -98,9 +99,9 @@ func (s *Sender) sendUnassigned(u *unassignedRecord, size int) {
 	if !u.neverSent {
 		s.edge.redelivered++
 	}
-	if u.buffer.unacked--; u.buffer.unacked == 0 {
-		s.outlet.charge(-int64(cap(u.buffer.data)))
-		s.outlet.cfg.Budget.buffers.put(u.buffer)
+	if u.buffer.Unacked--; u.buffer.Unacked == 0 {
+		s.outlet.charge(-int64(cap(u.buffer.Data)))
+		s.outlet.cfg.Budget.buffers.Put(u.buffer)
 	}
 }
 

@@ -10,6 +10,10 @@ import (
 	"time"
 
 	"weir/internal/record/document"
+	"weir/stream/internal/acktrack"
+	"weir/stream/internal/batching"
+	"weir/stream/internal/lineage"
+	"weir/stream/internal/memory"
 	"weir/stream/wire"
 )
 
@@ -71,15 +75,15 @@ type Batch struct {
 	// When a record fails its last attempt, the inlet may hold back that failure until it knows whether this node or the
 	// record is at fault. heldFinalFailure is set if it did, in which case the call is already counted in the health stats.
 	heldFinalFailure bool
-	defersOutputs    bool              // a merge or an ordered role is downstream, so outputs are deferred
-	tombstones       []tombstoneRecord // forwarded without going to the handler
-	parts            []Record          // backing array for Record.Parts, the inputs of a merged record
-	retries          []queuedRecord    // failed records that will be retried on this node
-	trackers         []*ackTracker     // one for each record
-	claims           []uint64          // for each record, the fencing token under which the tap read it
+	defersOutputs    bool                // a merge or an ordered role is downstream, so outputs are deferred
+	tombstones       []tombstoneRecord   // forwarded without going to the handler
+	parts            []Record            // backing array for Record.Parts, the inputs of a merged record
+	retries          []queuedRecord      // failed records that will be retried on this node
+	trackers         []*acktrack.Tracker // one for each record
+	claims           []uint64            // for each record, the fencing token under which the tap read it
 	// weights has one entry for each record, which divides the record's lineage weight among its outputs. The entries
-	// are protected by mu, except for the record's own lineage (weightSplitter.parent).
-	weights   []weightSplitter
+	// are protected by mu, except for the record's own lineage (lineage.WeightSplitter.Parent).
+	weights   []lineage.WeightSplitter
 	received  []*receivedBatch // the buffers that the records point into
 	bytes     int              // total size of the bodies
 	items     []outputItem     // scratch space for flushOutputs
@@ -103,7 +107,7 @@ type Batch struct {
 
 	mu          sync.Mutex
 	activeSends int              // calls that are sending outputs or waiting for credit
-	heldOutputs []*heldBuffer    // memory charges for the deferred outputs
+	heldOutputs []*memory.Held   // memory charges for the deferred outputs
 	emitters    []*recordEmitter // at least one for each record; reused with their buffers
 
 	// bundle collects the dead letters for single lines of a block that have failed, so that one write stores them all.
@@ -173,7 +177,7 @@ func (f perRecordHandler) Handle(ctx context.Context, b *Batch) error {
 // will arrive at its position. Handlers never see tombstones.
 type tombstoneRecord struct {
 	rec     wire.Record
-	tracker *ackTracker
+	tracker *acktrack.Tracker
 }
 
 // reset empties the batch for reuse.
@@ -193,10 +197,10 @@ func (b *Batch) releaseBuffers() {
 
 // appendRecord appends rec in the form in which a handler sees it. It fills the element in place, because copying a
 // Record shows up in CPU profiles.
-func appendRecord(records []Record, rec *wire.Record, t *ackTracker) []Record {
+func appendRecord(records []Record, rec *wire.Record, t *acktrack.Tracker) []Record {
 	records = append(records, Record{})
 	r := &records[len(records)-1]
-	receiver, _ := t.inboundLink()
+	receiver, _ := inboundLink(t)
 	r.ID.Source, r.ID.Gen, r.ID.Seq, r.ID.Path = rec.Source, rec.Gen, rec.Seq, rec.Path
 	r.From, r.Attempt = receiver.key.edge.From, int(rec.Attempt)
 	// Repeated means that a handler may have seen the record before: it failed, may have crashed a node, or lost its
@@ -212,7 +216,7 @@ func appendRecord(records []Record, rec *wire.Record, t *ackTracker) []Record {
 }
 
 // add appends a received record to the batch, and resets its emitter.
-func (b *Batch) add(rec *wire.Record, t *ackTracker) {
+func (b *Batch) add(rec *wire.Record, t *acktrack.Tracker) {
 	i := len(b.Records)
 	b.Records = appendRecord(b.Records, rec, t)
 	if r := &b.Records[i]; r.Header != nil && b.inlet.cfg.Sharing.Lines { // The role has asked for lines.
@@ -220,8 +224,8 @@ func (b *Batch) add(rec *wire.Record, t *ackTracker) {
 	}
 	b.trackers = append(b.trackers, t)
 	b.claims = append(b.claims, rec.Claim)
-	b.weights = append(b.weights, weightSplitter{}) // filled in place, like the record
-	b.weights[i].parent = rec.Lineage
+	b.weights = append(b.weights, lineage.WeightSplitter{}) // filled in place, like the record
+	b.weights[i].Parent = rec.Lineage
 	b.bytes += len(rec.Body)
 	if i == len(b.emitters) {
 		b.emitters = append(b.emitters, &recordEmitter{batch: b, index: i})
@@ -266,10 +270,10 @@ func (b *Batch) flushOutputs(ctx context.Context) error {
 		}
 		e.assignFinalLineage(b.items[start:])
 	}
-	if slices.ContainsFunc(b.heldOutputs, (*heldBuffer).onDisk) {
+	if slices.ContainsFunc(b.heldOutputs, (*memory.Held).OnDisk) {
 		// Deferred outputs that exceeded the memory budget were moved to a memory-mapped file. Hashing them above has read
 		// them in again, so release those pages.
-		b.inlet.cfg.Budget.spill.dropAllPages()
+		b.inlet.cfg.Budget.memory.Spill.DropAllPages()
 	}
 	hasDeadLetters := len(b.bundle) > 0
 	b.mu.Unlock()
@@ -300,7 +304,7 @@ func (b *Batch) closeEmitters(err error) (deferredBytes int64) {
 		}
 		// Free large buffers. Only the first emitter keeps its own for reuse, and even that one does not if the handler
 		// takes many records at a time (bulk).
-		if (i > 0 || b.inlet.pool.bulk) && cap(e.buf)+cap(e.spareBuf) > maxRetainedBufferBytes {
+		if (i > 0 || b.inlet.pool.Bulk) && cap(e.buf)+cap(e.spareBuf) > maxRetainedBufferBytes {
 			e.buf, e.spareBuf, e.pendingOutput = nil, nil, Out{}
 		}
 		if len(e.deferred) > 1 {
@@ -311,9 +315,9 @@ func (b *Batch) closeEmitters(err error) (deferredBytes int64) {
 		}
 	}
 	for _, held := range b.heldOutputs {
-		held.release()
+		held.Release()
 	}
-	if b.heldOutputs = nil; len(b.items) > maxBatchRecords {
+	if b.heldOutputs = nil; len(b.items) > batching.MaxRecords {
 		b.items = nil
 	} else if b.defersOutputs {
 		clear(b.items) // drop the references to the outputs
@@ -337,4 +341,12 @@ func (b *Batch) At(i int) string {
 		return e.inputLocation
 	}
 	return ""
+}
+
+// lineage returns the lineage of record i. It is zero in a batch that did not come from an inlet.
+func (b *Batch) lineage(i int) wire.Lineage {
+	if i >= len(b.weights) {
+		return wire.Lineage{}
+	}
+	return b.weights[i].Parent
 }

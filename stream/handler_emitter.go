@@ -62,7 +62,7 @@ type recordEmitter struct {
 const maxUnroutedOutputs = 1 << 16
 
 // maxRetainedBufferBytes limits the buffer space that an emitter retains between batches. The first emitter of a batch
-// is normally exempt. It is not if the handler is a bulkHandler, which works on all records of a batch concurrently,
+// is normally exempt. It is not if the handler is a batching.BulkHandler, which works on all records of a batch concurrently,
 // because such a role has hundreds of batches.
 const maxRetainedBufferBytes = 4 << 10
 
@@ -196,7 +196,7 @@ func (e *recordEmitter) Emit(ctx context.Context, o Out) error {
 func (e *recordEmitter) sendAndUnlock(ctx context.Context, items []outputItem, inUseBuf []byte) error {
 	// The input's ack tracker acks it when its reference count drops to zero. Hold a reference during the send.
 	t := items[0].tracker
-	atomic.AddInt32(&t.refs, 1)
+	atomic.AddInt32(&t.Refs, 1)
 	e.batch.activeSends++
 	e.batch.mu.Unlock()
 	err := e.batch.outlet.emit(ctx, items)
@@ -208,7 +208,7 @@ func (e *recordEmitter) sendAndUnlock(ctx context.Context, items []outputItem, i
 		e.nackErr = err
 	}
 	e.batch.mu.Unlock()
-	e.batch.outlet.cfg.Budget.slabs.releaseOne(t) // drops that reference
+	e.batch.outlet.cfg.Budget.slabs.ReleaseOne(t) // drops that reference
 	return err
 }
 
@@ -359,9 +359,9 @@ func (e *recordEmitter) appendDeferredItems(items []outputItem) []outputItem {
 			total++
 		}
 	}
-	var siblings *siblingSet
+	var siblings *seqpath.SiblingSet
 	if total > 1 {
-		siblings = newSiblingSet()
+		siblings = seqpath.NewSiblingSet()
 	}
 	items = slices.Grow(items, len(e.deferred))
 	n, last := 0, lastOutputIndex(e.deferred)
@@ -377,10 +377,10 @@ func (e *recordEmitter) appendDeferredItems(items []outputItem) []outputItem {
 			item = e.newItem(&e.deferred[i], i-e.stderrCount, i == last)
 		}
 		if isSequenced(&e.deferred[i]) {
-			item.pos = outputPosition{parentPath: e.seqPath, annotation: e.annotations[i], tombstoneKind: seqpath.TombstoneNoOutput,
-				index: n, last: n == total-1, siblings: siblings}
+			item.pos = seqpath.Position{ParentPath: e.seqPath, Annotation: e.annotations[i], TombstoneKind: seqpath.TombstoneNoOutput,
+				Index: n, Last: n == total-1, Siblings: siblings}
 			if siblings != nil {
-				siblings.add(&item)
+				siblings.Add(item.port, item.rec.Body)
 			}
 			n++
 		}
@@ -388,8 +388,56 @@ func (e *recordEmitter) appendDeferredItems(items []outputItem) []outputItem {
 	}
 	if total == 0 && e.seqPath != nil && !e.batch.outlet.cfg.Hooks.Has(BugNoVoid) { // BugNoVoid is the simulator's bug of omitting the tombstone
 		item := e.newItem(&Out{}, 0, true)
-		item.pos = outputPosition{parentPath: e.seqPath, noOutput: true, tombstoneKind: seqpath.TombstoneNoOutput, last: true}
+		item.pos = seqpath.Position{ParentPath: e.seqPath, NoOutput: true, TombstoneKind: seqpath.TombstoneNoOutput, Last: true}
 		items = append(items, item)
 	}
 	return items
+}
+
+// minHeldOutputBytes is the size from which an output that waits for its handler to return is charged to the budget,
+// and may be spilled. Smaller ones are not worth a write.
+const minHeldOutputBytes = 1 << 10
+
+// chargeLastOutput charges the emitter's newest output to the budget, and spills it if necessary. It is called upstream
+// of a merge or an ordered role, where no output is sent until the handler returns, so that outputs can pile up. e.buf
+// holds the output's body, followed by its key. The caller must hold Batch.mu.
+func (e *recordEmitter) chargeLastOutput() {
+	if len(e.buf) < minHeldOutputBytes {
+		return
+	}
+	mapped, held := e.batch.inlet.heldBuffers.HoldOrSpill(e.buf, nil)
+	e.batch.heldOutputs = append(e.batch.heldOutputs, held)
+	if n := len(e.pendingOutput.Body); mapped != nil {
+		if e.pendingOutput.Body = mapped[:n:n]; e.pendingOutput.Key != nil {
+			e.pendingOutput.Key = mapped[n:]
+		}
+	}
+}
+
+// withLineage returns item with its lineage set. It skips the last output, which gets its lineage in
+// Batch.flushOutputs, after all others. It also skips outputs at PortErr, because stderr is not part of a result. The
+// caller must hold Batch.mu.
+func (e *recordEmitter) withLineage(item outputItem, ordinal int) outputItem {
+	if item.rec.Path&1 == 0 && item.port != PortErr { // the lowest bit of the ID path marks the last output
+		s := &e.batch.weights[e.index]
+		item.rec.Lineage = s.Next(item.rec.Path, item.rec.Body)
+		item.rec.Lineage.Redelivered = s.IsOutputRedelivered(ordinal)
+	}
+	return item
+}
+
+// assignFinalLineage gives the input's remaining weight to the last output among items. The caller must hold Batch.mu.
+func (e *recordEmitter) assignFinalLineage(items []outputItem) {
+	s := &e.batch.weights[e.index]
+	// Some of the input became dead letters, or failed. unrouted holds outputs for ports without an edge, which become dead
+	// letters too.
+	if e.failedLines > 0 || e.unrouted != nil || e.nackErr != nil {
+		s.PreventCompletion()
+	}
+	for i := range items {
+		if r := &items[i].rec; r.Path&1 == 1 {
+			r.Lineage = s.Final()
+			r.Lineage.Redelivered = s.IsOutputRedelivered(max(e.ordinal, 0))
+		}
+	}
 }

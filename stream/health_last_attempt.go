@@ -38,7 +38,7 @@ func (in *Inlet) holdFinalFailure(ctx context.Context, b *Batch, err error) (det
 		return false
 	}
 	failure := b.finalAttemptError(err)
-	receiver, _ := b.trackers[0].inboundLink()
+	receiver, _ := inboundLink(b.trackers[0])
 	if failure == nil || !in.detachFromPool(receiver) {
 		return false
 	}
@@ -53,9 +53,9 @@ func (in *Inlet) holdFinalFailure(ctx context.Context, b *Batch, err error) (det
 	}
 	in.mu.Lock()
 	defer in.mu.Unlock()
-	in.pool.heldFailures--
-	in.pool.loops++
-	in.pool.busyRecords++
+	in.pool.HeldFailures--
+	in.pool.Loops++
+	in.pool.BusyRecords++
 	return true
 }
 
@@ -95,13 +95,13 @@ func (b *Batch) finalAttemptError(err error) error {
 func (in *Inlet) detachFromPool(receiver *Receiver) bool {
 	in.mu.Lock()
 	defer in.mu.Unlock()
-	if receiver.closed || in.pool.heldFailures == maxHeldFailures {
+	if receiver.closed || in.pool.HeldFailures == maxHeldFailures {
 		return false
 	}
-	in.pool.heldFailures++
-	in.pool.loops--
-	in.pool.busyRecords--
-	in.pool.updateMeter(time.Now()) // updates the utilization statistics
+	in.pool.HeldFailures++
+	in.pool.Loops--
+	in.pool.BusyRecords--
+	in.pool.UpdateMeter(time.Now()) // updates the utilization statistics
 	in.workCond.Signal()
 	in.dispatchCond.Signal()
 	return true

@@ -185,7 +185,6 @@ func TestHeldFailureEndsOnAnIdleNode(t *testing.T) {
 func TestStreakGrowsBeyondNumberOfKeys(t *testing.T) {
 	for keys, want := range map[int]uint64{1: 1, 2: 3 * 2, 3: 3 * 3} {
 		in := &Inlet{cfg: InletConfig{Attempts: 2}}
-		in.failures.lock = &in.dispatchLock
 		in.health.stats.Passed, in.health.manyKeysUntil = 9, 40
 		for range 3 {
 			for attempt := 1; attempt <= 2; attempt++ {
@@ -207,7 +206,6 @@ func TestStreakGrowsBeyondNumberOfKeys(t *testing.T) {
 func TestStreakSurvivesLateSuccesses(t *testing.T) {
 	for lateAfter := range 2 * health.MinFailedKeys {
 		in := &Inlet{cfg: InletConfig{Attempts: 3}}
-		in.failures.lock = &in.dispatchLock
 		call := func(slot, attempt int, err error) {
 			b := &Batch{inlet: in, hasKeyed: true, Records: []Record{{Attempt: attempt}}}
 			b.emitters = []*recordEmitter{{batch: b, slot: uint8(slot), nackErr: err}}

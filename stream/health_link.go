@@ -119,7 +119,7 @@ func (h *linkHealth) updateHandledThrough(now time.Time) {
 	h.Through = now
 	for h.handledBelow = max(h.handledBelow, h.sender.link.Base()); h.handledBelow < h.sender.link.SentBelow(); h.handledBelow++ {
 		if h.sender.link.Stage(h.handledBelow) == link.Unhandled {
-			h.Through = h.sender.link.At(h.handledBelow).buffer.sentAt
+			h.Through = h.sender.link.At(h.handledBelow).buffer.SentAt
 			return
 		}
 	}

@@ -21,8 +21,6 @@ import (
 // and Standing is the node's health status.
 
 const (
-	// localErrorRetryDelay is the delay before a record is retried after a local error.
-	localErrorRetryDelay = 500 * time.Millisecond
 	// maxLocalErrorTries is how often a record may hit a local error while the links to other nodes are still opening, or,
 	// on a keyed edge, while it is undecided whether the node that owns the record's key is unhealthy.
 	maxLocalErrorTries = 10

@@ -81,7 +81,7 @@ func TestAbandonedBatchIsNotWrittenAndCostsNoAttempt(t *testing.T) {
 			h := NewSinkHandler(SinkHandlerConfig{Sink: sink})
 			hr.linkNode(0, hr.inlet(InletConfig{Role: "work", Handler: h, Serial: true, Attempts: 1, Dead: hr.dead.Dead}))
 			returns := time.Now().Add(time.Minute)
-			time.AfterFunc(time.Second, h.writeTimer.abandon)
+			time.AfterFunc(time.Second, h.writeTimer.Abandon)
 			_, stopped := hr.run(&numberedReader{n: 1})
 			if stopped != "" || len(hr.dead.stored) > 0 || len(sink.stored) != 1 || !sink.stored[0].After(returns) {
 				t.Errorf("stored at %v, with %d letters; stopped: %q", sink.stored, len(hr.dead.stored), stopped)

@@ -6,13 +6,13 @@ import (
 	"fmt"
 	"slices"
 	"strconv"
-	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
 
 	"weir/internal/base/wait"
 	"weir/internal/failure/health"
+	"weir/stream/internal/meter"
 	"weir/stream/wire"
 	"weir/topology"
 )
@@ -29,10 +29,6 @@ import (
 const (
 	// failureRateWindow is the number of calls over which the failure rate is averaged.
 	failureRateWindow = 64
-	// healthReportInterval is the minimum time between two reports on a link while nothing is wrong.
-	healthReportInterval = 100 * time.Millisecond
-	// maxHealthReasonBytes limits the length of the error text in a report.
-	maxHealthReasonBytes = 200
 	// ejectedRetryDelay is how long an ejected node waits before it retries a keyed record.
 	ejectedRetryDelay = time.Second
 	// A keyed record becomes a dead letter if its last attempt fails, so that attempt is delayed while the node itself may
@@ -118,14 +114,14 @@ func (h *healthTracker) recordCall(b *Batch) {
 		clear(h.slotCounted[:])
 	}
 	h.stats.Failed++
-	h.stats.Reason = shortErrorText(failure)
+	h.stats.Reason = meter.ShortErrorText(failure)
 	// IsLocal means that the error is known to lie with this node.
 	if !b.hasKeyed || h.countNewSlot(b) || h.stats.Passed == 0 || health.IsLocal(failure) {
 		h.stats.Streak++
 	}
 	// Wake the ack writer of each record's link, so that the failure is reported promptly.
 	for _, t := range b.trackers {
-		r, _ := t.inboundLink()
+		r, _ := inboundLink(t)
 		wait.Notify(r.wakeWriter)
 	}
 }
@@ -202,16 +198,6 @@ func (h *healthTracker) countNewSlot(b *Batch) (found bool) {
 	return found
 }
 
-// shortErrorText formats an error as one short line. It truncates the middle, because the end of a program's output is
-// the most informative part.
-func shortErrorText(err error) string {
-	text := strings.Join(strings.Fields(err.Error()), " ")
-	if len(text) > maxHealthReasonBytes {
-		text = text[:maxHealthReasonBytes/4] + "..." + text[len(text)-maxHealthReasonBytes*3/4:]
-	}
-	return strings.ToValidUTF8(text, "")
-}
-
 // snapshot returns the current stats, and the time at which the current streak started.
 func (h *healthTracker) snapshot() (health.Vitals, time.Time) {
 	h.mu.Lock()
@@ -236,7 +222,7 @@ func (h *healthTracker) hasManyKeys() bool {
 func (h *healthTracker) report() (stats health.Vitals, writing bool) {
 	stats, _ = h.snapshot()
 	if h.sink != nil {
-		writing = h.sink.writeTimer.fillStats(&stats)
+		writing = h.sink.writeTimer.FillStats(&stats)
 	}
 	return stats, writing
 }
@@ -299,7 +285,7 @@ func (h *healthReporter) HandleFrame(_ wire.Type, body []byte) error {
 	in.mu.Lock()
 	in.health.updateStatus(in.links)
 	if s == health.Ejected {
-		clear(in.failures.counts)
+		clear(in.failedAttempts)
 	}
 	in.dispatchCond.Signal() // The breaker of an unhealthy node no longer blocks the queue.
 	in.mu.Unlock()
@@ -311,7 +297,7 @@ func (h *healthReporter) HandleFrame(_ wire.Type, body []byte) error {
 // link and gives the records to other nodes.
 func (h *healthReporter) abandonWriteIfEjected() {
 	if sink, ok := h.receiver.inlet.cfg.Handler.(*SinkHandler); ok && h.status.Load() == uint32(health.Ejected) {
-		sink.writeTimer.abandon()
+		sink.writeTimer.Abandon()
 	}
 }
 
@@ -324,7 +310,7 @@ func (h *healthReporter) AppendFrames(frames []byte) []byte {
 	sent := &h.sent
 	now := time.Now()
 	urgent := stats.Failed != sent.Failed || stats.Streak != sent.Streak || sent.Passed == 0 || h.status.Load() >= uint32(health.Suspect)
-	if !urgent && now.Sub(h.sentAt) < healthReportInterval {
+	if !urgent && now.Sub(h.sentAt) < meter.HealthReportInterval {
 		return frames
 	}
 	h.sent, h.sentAt = stats, now

@@ -11,7 +11,12 @@ import (
 	"time"
 
 	"weir/internal/failure/breaker"
+	"weir/stream/internal/batching"
 	"weir/stream/internal/link"
+	"weir/stream/internal/memory"
+	"weir/stream/internal/meter"
+	"weir/stream/internal/retry"
+	"weir/stream/internal/watermark"
 	"weir/stream/wire"
 	"weir/topology"
 )
@@ -23,17 +28,17 @@ import (
 //  2. Run starts handler loops as needed. Each takes records from the queue when the admission rules allow it
 //     (admission.go), calls the Handler (call.go), and sends the outputs to the role's Outlet.
 //  3. A record is acked to its sender when all its outputs are acked. A failed record is retried, or becomes a dead
-//     letter (retry_decide.go).
+//     letter (retry.Decide).
 //
 // Serve may be called concurrently.
 type Inlet struct {
 	cfg         InletConfig
 	deadLetters deadLetterWriter
-	heldBuffers heldBuffers // memory of the batches that wait in an assembling role, and of outputs whose sending was postponed
+	heldBuffers *memory.HeldSet // memory of the batches that wait in an assembling role, and of outputs whose sending was postponed
 	health      healthTracker
 	// fullCall is the handler with all its wrappers, and directCall with only the innermost ones (call.go).
 	fullCall, directCall callFunc
-	writeDelay           writeDelay
+	writeDelay           batching.WriteDelay
 	// incarnation is a random ID that distinguishes this inlet from every other, on any node.
 	incarnation uint64
 
@@ -47,12 +52,13 @@ type Inlet struct {
 	links           map[linkKey]*Receiver
 	linkGenerations link.Fences[linkKey] // the newest generation of each link, to reject older ones
 	claimFence      claimFence           // rejects records from a tap whose claim was taken over
-	failures        failureHistory
+	failedAttempts  retry.FailureCounts
+	deadHistory     retry.DeadLetterHistory
 	credit          link.CreditPool
 	intake          intake // the strategy that moves records from queue into batches: plainIntake, &keyed or assembly
 	keyed           keyedIntake
 	assembly        *assemblyIntake // nil unless the role is a merge or is ordered
-	pool            handlerPool
+	pool            batching.HandlerPool
 	exclusive       exclusiveRun // keeps all other records away from one that may crash the node
 
 	admission admissionRules // decides whether a call may start
@@ -66,14 +72,14 @@ type Inlet struct {
 	// relayedPause is the pause that other nodes of the role have announced. It needs no lock.
 	relayedPause      pauseEnd
 	stealer           workStealer
-	callCost          callCost // measures the calls, to detect a slow role
+	callCost          meter.CallCost // measures the calls, to detect a slow role
 	journal           outputJournal
 	sinkSeqs          highestSeqs
-	linger            lingerState // delays a sink's next batch so that it can grow
-	dispatcherPolling bool        // Run is polling the queue, so it needs no signal
+	linger            batching.Linger // delays a sink's next batch so that it can grow
+	dispatcherPolling bool            // Run is polling the queue, so it needs no signal
 	closed            bool
 	retryStatus       retryStatus
-	marks             lowWaterMarks
+	marks             watermark.Low
 	wg                sync.WaitGroup // handler loops and other goroutines that Run waits for
 
 	flushPending bool // a request to flush a buffered sink is postponed until the handlers are idle
@@ -101,33 +107,36 @@ func NewInlet(cfg InletConfig) *Inlet {
 		cfg:             cfg,
 		links:           make(map[linkKey]*Receiver),
 		linkGenerations: make(link.Fences[linkKey]),
-		marks:           make(lowWaterMarks),
+		marks:           make(watermark.Low),
 		credit:          link.NewCreditPool(cfg.Capacity),
 		intake:          plainIntake{},
 		sinkSeqs:        make(highestSeqs),
 		incarnation:     rand.Uint64()>>2 | 1<<62, // fixed top bits give every incarnation the same encoded length
 	}
 	in.deadLetters = deadLetterWriter{cfg: &in.cfg, wg: &in.wg, sem: make(chan struct{}, min(cmp.Or(cfg.PendingDeadLetters, maxPendingDeadLetters), maxPendingDeadLetters))}
-	in.heldBuffers.budget, in.heldBuffers.hooks = cfg.Budget, cfg.Hooks
+	in.heldBuffers = cfg.Hooks.newHeldSet(cfg.Budget)
 	in.claimFence = claimFence{cfg: &in.cfg, newest: make(map[uint64]uint64)}
 	in.stealer.inlet = in
-	in.pool = handlerPool{cfg: &in.cfg, meter: &utilizationMeter{updatedAt: time.Now()}}
-	if h, ok := cfg.Handler.(bulkHandler); ok {
-		in.pool.bulk = h.TakesGroups() // the handler works on all records of a batch concurrently
+	in.pool = batching.HandlerPool{Meter: meter.NewUtilization(), Config: batching.Config{
+		Serial: cfg.Serial, Capacity: cfg.Capacity, HandlerLoops: cfg.HandlerLoops,
+		BatchRecords: cfg.BatchRecords, BatchBytes: cfg.BatchBytes, MemoryBytes: cfg.Budget.Max(),
+	}}
+	if h, ok := cfg.Handler.(batching.BulkHandler); ok {
+		in.pool.Config.Handler, in.pool.Bulk = h, h.TakesGroups() // the handler works on all records of a batch concurrently
 	}
 	if cfg.Serial {
-		in.credit = link.NewCreditPool(maxSinkWriteRecords)
+		in.credit = link.NewCreditPool(batching.MaxSinkWriteRecords)
 	}
 	if cfg.Gather != nil {
 		in.assembly = newAssemblyIntake(in)
 		in.intake = in.assembly
 	}
 	if cfg.Outlet != nil {
-		in.pool.meter = cfg.Outlet.meter
+		in.pool.Meter = cfg.Outlet.meter
 	}
 	in.connectParts()
 	in.composeCalls()
-	in.pool.meter.handlers = min(cmp.Or(cfg.Procs, in.pool.maxLoops()), cfg.Capacity)
+	in.pool.Meter.Handlers = min(cmp.Or(cfg.Procs, in.pool.MaxLoops()), cfg.Capacity)
 	if !cfg.Serial {
 		in.stealer.adjustMinCredit()
 		in.credit.Total = in.credit.MinTotal
@@ -147,18 +156,17 @@ func (in *Inlet) connectParts() {
 		lock.wake() // If no handler loop is idle, the dispatcher starts one.
 	}
 	in.keyed = keyedIntake{cfg: &in.cfg, links: in.links, lock: lock, wake: wakeLoop}
-	in.linger = lingerState{delay: in.cfg.Linger, lock: lock, onEnd: wakeLoop}
+	in.linger = batching.Linger{Delay: in.cfg.Linger, AfterFunc: lock.afterFuncLocked, OnEnd: wakeLoop}
 	in.exclusive = exclusiveRun{lock: lock, onEnd: wakeLoop}
-	in.failures = failureHistory{lock: lock}
 	in.health.sink, _ = in.cfg.Handler.(*SinkHandler)
-	in.repeats = repeatTracker{cost: &in.callCost, highWaters: new(highWaters)}
+	in.repeats = repeatTracker{cost: &in.callCost, highWaters: new(watermark.High)}
 	if in.cfg.Outlet != nil {
 		in.repeats.highWaters = &in.cfg.Outlet.highWaters
 	}
-	in.memory = memoryRule{cfg: &in.cfg, lock: lock, pool: &in.pool, heldBuffers: &in.heldBuffers}
+	in.memory = memoryRule{cfg: &in.cfg, lock: lock, pool: &in.pool, heldBuffers: in.heldBuffers}
 	in.rate = rateLimiter{lock: lock}
-	in.callCost = callCost{rate: &in.rate.Rate, meter: in.pool.meter}
-	in.halt = haltRule{lock: lock, isSlow: in.callCost.isSlow, onHalt: in.stealer.wakeChunkOwners}
+	in.callCost = meter.CallCost{RateLimit: &in.rate.PerSecond, Meter: in.pool.Meter}
+	in.halt = haltRule{lock: lock, isSlow: in.callCost.IsSlow, onHalt: in.stealer.wakeChunkOwners}
 	in.journal = outputJournal{lock: lock, cost: &in.callCost, rate: &in.rate, halt: &in.halt}
 	in.breaker = breakerRule{cfg: &in.cfg, lock: lock, health: &in.health, input: breakerInput{in.intakeState, in.askInputEnd}}
 	if in.cfg.Breaker != nil {
@@ -203,8 +211,8 @@ func (in *Inlet) releaseHeldBuffers() {
 	if in.assembly != nil {
 		in.assembly.dropAll() // a link may still close or deliver a low-water mark, which must not touch records whose memory is freed
 	}
-	if in.heldBuffers.close(); in.pool.stuck == 0 { // a handler that missed its deadline may still read records that were moved to disk
-		in.heldBuffers.freeDisk()
+	if in.heldBuffers.Close(); in.pool.Stuck == 0 { // a handler that missed its deadline may still read records that were moved to disk
+		in.heldBuffers.FreeDisk()
 	}
 }
 
@@ -284,7 +292,7 @@ func (in *Inlet) removeLink(r *Receiver) {
 // removed.
 func (in *Inlet) enqueue(rb *receivedBatch) bool {
 	if in.assembly != nil {
-		in.heldBuffers.holdReceived(rb, in.cfg.Gather.Order) // charges the batch to the memory budget, or moves it to disk
+		in.holdReceived(rb) // charges the batch to the memory budget, or moves it to disk
 	}
 	in.mu.Lock()
 	defer in.mu.Unlock()
@@ -293,13 +301,13 @@ func (in *Inlet) enqueue(rb *receivedBatch) bool {
 		return false
 	}
 	rb.receiver.link.Receive(uint64(rb.remaining))
-	rb.receiver.bufferedBytes += cap(rb.buffer.data)
+	rb.receiver.bufferedBytes += cap(rb.buffer.Data)
 	rb.receiver.claimCache = claimCache{} // the cluster may know a newer claim by now
 	in.queue = append(in.queue, rb)
-	if in.linger.addQueued(rb); in.linger.active {
+	if in.linger.AddQueued(rb.remaining, cap(rb.buffer.Data)); in.linger.Active {
 		return true
 	}
-	if in.pool.idle > 0 {
+	if in.pool.Idle > 0 {
 		in.workCond.Signal()
 	}
 	if !in.dispatcherPolling {
@@ -314,7 +322,7 @@ func (in *Inlet) enqueue(rb *receivedBatch) bool {
 func (in *Inlet) Fed(self topology.NodeID) bool {
 	in.mu.Lock()
 	defer in.mu.Unlock()
-	if in.pause.isOn && in.pool.busyRecords == 0 {
+	if in.pause.isOn && in.pool.BusyRecords == 0 {
 		return false
 	}
 	for key := range in.links {
@@ -333,7 +341,7 @@ func (in *Inlet) handleLowWater(m wire.LowWater) {
 	if in.assembly != nil {
 		advanced = in.assembly.recordLowWater(m, time.Now())
 	} else {
-		advanced = in.marks.raise(m)
+		advanced = in.marks.Raise(m)
 	}
 	in.mu.Unlock()
 	if !advanced {
@@ -349,7 +357,7 @@ func (in *Inlet) handleLowWater(m wire.LowWater) {
 
 // Times returns how long the role's handlers have been busy, blocked and idle.
 func (in *Inlet) Times() Times {
-	t := in.pool.meter.snapshot()
+	t := Times(in.pool.Meter.Snapshot())
 	t.Paced = in.rate.totalThrottledTime() * time.Duration(t.Handlers) // time spent waiting for the rate limit
 	return t
 }
@@ -374,8 +382,8 @@ func (in *Inlet) Stats() InletStats {
 	in.mu.Lock()
 	defer in.mu.Unlock()
 	return InletStats{
-		Handled: in.pool.handled + in.journal.replayedRecords, Dead: in.deadLetters.written.Load(), DeadWaiting: len(in.deadLetters.sem),
-		Stuck: in.pool.stuck, Hangs: in.pool.stuck >= in.pool.maxLoops(), Bytes: in.pool.bytes, Hung: stats.Hung,
+		Handled: in.pool.Handled + in.journal.replayedRecords, Dead: in.deadLetters.written.Load(), DeadWaiting: len(in.deadLetters.sem),
+		Stuck: in.pool.Stuck, Hangs: in.pool.Stuck >= in.pool.MaxLoops(), Bytes: in.pool.Bytes, Hung: stats.Hung,
 		Waits: cmp.Or(in.breaker.outageReason(), in.retryStatus.currentReason(), in.keyed.backoffReason()), Rests: in.rate.throttled && len(in.queue) > 0,
 	}
 }

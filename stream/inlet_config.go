@@ -12,16 +12,9 @@ import (
 // CapacityDefault is the default number of records that a role processes concurrently.
 const CapacityDefault = 50
 
-const (
-	// maxBatchRecords is the maximum number of records in one call of a handler.
-	maxBatchRecords = 256
-	// maxSinkWriteRecords and maxSinkWriteBytes limit one Write of a sink. They are large enough to amortize its fsync.
-	maxSinkWriteRecords = 4096
-	maxSinkWriteBytes   = 4 << 20
-	// maxDispatchDelay is how long queued records may wait before they are given to another handler loop, one of the
-	// goroutines that call the role's handler. It is long for a handler that takes microseconds, and imperceptible to a person.
-	maxDispatchDelay = time.Millisecond
-)
+// maxDispatchDelay is how long queued records may wait before they are given to another handler loop, one of the
+// goroutines that call the role's handler. It is long for a handler that takes microseconds, and imperceptible to a person.
+const maxDispatchDelay = time.Millisecond
 
 // InletConfig configures an Inlet. Handler and Budget are required.
 type InletConfig struct {
@@ -32,7 +25,7 @@ type InletConfig struct {
 	Budget    *Budget // the node's memory limit for records
 	RecordMax int     // maximum body size in bytes; 0 means RecordBytesMax
 	// HandlerLoops is the number of concurrent Handle calls. 0 means up to Capacity. If it is set, each batch is sized
-	// to take about 200 ms (targetFixedLoopBatchTime). With one loop, outputs are sent in the order of their inputs,
+	// to take about 200 ms. With one loop, outputs are sent in the order of their inputs,
 	// except for records that are retried.
 	HandlerLoops int
 	// Procs is the number of processes that work on the records, if each of them takes several records at a time. 0

@@ -7,6 +7,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"weir/stream/internal/retry"
 	"weir/topology"
 )
 
@@ -46,12 +47,12 @@ func TestQueuedRedeliveryOfDeadLetterStaysDead(t *testing.T) {
 // Only newer dead letters evict one from the history. Failed attempts do not.
 func TestDeadLetterHistoryEvictsOldest(t *testing.T) {
 	in := NewInlet(InletConfig{Budget: NewBudget(0)})
-	for seq := range uint64(maxTrackedDeadLetters + 1) {
+	for seq := range uint64(retry.MaxTrackedDeadLetters + 1) {
 		in.Remember(Letter{Record: Record{ID: ID{Seq: seq, Sum: 7}}, Reason: "bad"})
-		in.failures.counts.add(ID{Source: 1, Seq: seq}, 1)
+		in.failedAttempts.Add(retry.RecordID{Source: 1, Seq: seq}, 1)
 	}
-	for seq := range uint64(maxTrackedDeadLetters + 1) {
-		if known := in.failures.deadLetterReason(ID{Seq: seq}) != nil; known != (seq > 0) {
+	for seq := range uint64(retry.MaxTrackedDeadLetters + 1) {
+		if known := in.deadLetterReason(ID{Seq: seq}) != nil; known != (seq > 0) {
 			t.Fatalf("letter %d: known is %v", seq, known)
 		}
 	}

@@ -2,6 +2,7 @@ package stream
 
 import (
 	"weir/stream/internal/idpath"
+	"weir/stream/internal/watermark"
 	"weir/stream/wire"
 )
 
@@ -40,7 +41,7 @@ func (c *claimFence) isCurrent(rb *receivedBatch) bool {
 	if rec.Claim < newest {
 		return false
 	}
-	if rec.Claim > newestSeen && (known || len(c.newest) < maxTrackedSources) {
+	if rec.Claim > newestSeen && (known || len(c.newest) < watermark.MaxSources) {
 		c.newest[rec.Source] = rec.Claim
 	}
 	cached.source, cached.claim = rec.Source, rec.Claim
@@ -57,7 +58,7 @@ func (c *claimFence) rejectRecord(rb *receivedBatch) {
 	c.cfg.Hooks.Sometimes("a record of an older claim is refused")
 	// Consume the record, and get its ack tracker. That is a reference count, which normally acks the record when it reaches 0.
 	t := rb.take()
-	rb.receiver.nack(wire.Nack{Seq: t.seq, Code: wire.CodeFenced, Reason: ErrFenced.Error()})
-	t.nacked = true                  // suppresses that ack
-	c.cfg.Budget.slabs.releaseOne(t) // drops the last reference; slabs is the pool of trackers
+	rb.receiver.nack(wire.Nack{Seq: t.Seq, Code: wire.CodeFenced, Reason: ErrFenced.Error()})
+	t.Nacked = true                  // suppresses that ack
+	c.cfg.Budget.slabs.ReleaseOne(t) // drops the last reference; slabs is the pool of trackers
 }

@@ -6,6 +6,8 @@ import (
 
 	"weir/internal/base/wait"
 	"weir/internal/failure/health"
+	"weir/stream/internal/acktrack"
+	"weir/stream/internal/batching"
 	"weir/stream/internal/seqpath"
 	"weir/stream/wire"
 	"weir/topology"
@@ -49,14 +51,14 @@ type keyedIntake struct {
 type queuedRecord struct {
 	receiver  *Receiver   // nil if the record outlives its link
 	rec       wire.Record // its slices are copies, or point into received
-	tracker   *ackTracker
+	tracker   *acktrack.Tracker
 	notBefore time.Time      // the record must not run before this time
 	received  *receivedBatch // the frame in which the record arrived, if rec points into it
 	group     *assemblyGroup // if the record is the result of a merge, the parts that it was joined from
 }
 
 // newQueuedRecord returns a queuedRecord with its own copies of the slices in rec.
-func newQueuedRecord(r *Receiver, rec wire.Record, t *ackTracker) queuedRecord {
+func newQueuedRecord(r *Receiver, rec wire.Record, t *acktrack.Tracker) queuedRecord {
 	rec.Body, rec.Key, rec.Trail = slices.Clone(rec.Body), slices.Clone(rec.Key), slices.Clone(rec.Trail)
 	return queuedRecord{receiver: r, rec: rec, tracker: t}
 }
@@ -117,12 +119,14 @@ func (k *keyedIntake) enqueue(qr queuedRecord) {
 }
 
 // isAssembledQueueFull reports whether so many assembled records are waiting for a handler that links must not be read.
-func (k *keyedIntake) isAssembledQueueFull() bool { return k.assembledBytes >= maxSinkWriteBytes }
+func (k *keyedIntake) isAssembledQueueFull() bool {
+	return k.assembledBytes >= batching.MaxSinkWriteBytes
+}
 
 // canReadLink reports whether the slot queues allow reading more from a link. If the memory budget is exceeded, they do
 // so only if none of the link's records is queued.
 func (k *keyedIntake) canReadLink(r *Receiver) bool {
-	return !k.isAssembledQueueFull() && (r.slotQueueBytes == 0 || r.slotQueueBytes < maxSlotQueueBytesPerLink && !k.cfg.Budget.exceededOrNotify(r.capacityFreed))
+	return !k.isAssembledQueueFull() && (r.slotQueueBytes == 0 || r.slotQueueBytes < maxSlotQueueBytesPerLink && !k.cfg.Budget.memory.ExceededOrNotify(r.capacityFreed))
 }
 
 // markBusy records that b has taken r, and occupies the record's lanes. A sink occupies none, because it writes the
@@ -138,7 +142,7 @@ func (k *keyedIntake) markBusy(r *wire.Record, b *Batch) {
 func (k *keyedIntake) accountQueued(qr *queuedRecord, sign int) {
 	if qr.receiver != nil {
 		qr.receiver.slotQueueBytes += sign * qr.size()
-		k.cfg.Budget.charge(int64(sign * qr.size()))
+		k.cfg.Budget.memory.Charge(int64(sign * qr.size()))
 		k.cfg.Hooks.traceHeld(k.cfg.Budget) // reports the node's memory use to the simulator
 		wait.Notify(qr.receiver.capacityFreed)
 		return
@@ -166,14 +170,14 @@ func (k *keyedIntake) fillFromReady(b *Batch) {
 			k.scheduleSlot(slot)
 			continue
 		}
-		isExclusive := qr.receiver != nil && qr.receiver.isExclusive(qr.tracker.seq)
-		if isExclusive && b.inlet.pool.busyRecords+b.Len() > 0 {
+		isExclusive := qr.receiver != nil && qr.receiver.isExclusive(qr.tracker.Seq)
+		if isExclusive && b.inlet.pool.BusyRecords+b.Len() > 0 {
 			k.isHeadExclusive = true
 			return
 		}
 		// An earlier delivery of the record may have become a dead letter since this copy was queued. If so, raise its
 		// attempt number, so that it gets a batch of its own, in which it is recognized.
-		b.inlet.failures.dead.raiseAttempt(&qr.rec)
+		b.inlet.deadHistory.RaiseAttempt(&qr.rec)
 		// A suspect, a record that may have crashed a node, runs alone, until such runs have taken maxIsolationTime in total.
 		suspect := qr.rec.Suspect && k.isolation.totalTime < maxIsolationTime
 		// A record also gets a batch of its own if it is a retry, has only one attempt, or is a merge that has failed.
@@ -258,7 +262,7 @@ func (k *keyedIntake) prepareRetry(b *Batch, i int, n wire.Nack) queuedRecord {
 	e, rec := b.emitters[i], &b.Records[i]
 	k.cfg.Hooks.Sometimes("a record of a keyed edge is tried again here")
 	t := b.trackers[i]
-	r, _ := t.inboundLink()
+	r, _ := inboundLink(t)
 	qr := newQueuedRecord(r, wire.Record{
 		Source: rec.ID.Source, Gen: rec.ID.Gen, Claim: b.claims[i], Seq: rec.ID.Seq, Path: rec.ID.Path,
 		Attempt: uint64(rec.Attempt), Keyed: true, Slot: e.slot, Lane: e.lane, Trail: e.seqPath, Key: rec.Key, Body: rec.Body, Header: rec.Header,
@@ -310,7 +314,7 @@ func (k *keyedIntake) dropLink(r *Receiver) {
 	if r.slotQueueBytes == 0 {
 		return
 	}
-	k.cfg.Budget.charge(-int64(r.slotQueueBytes))
+	k.cfg.Budget.memory.Charge(-int64(r.slotQueueBytes))
 	r.slotQueueBytes = 0
 	for i := range k.slots {
 		slot := uint8(i)

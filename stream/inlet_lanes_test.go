@@ -13,6 +13,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"weir/stream/internal/keysplit"
 	"weir/stream/wire"
 	"weir/topology"
 )
@@ -22,7 +23,7 @@ func keysOfOneSlot(n int) (keys []string) {
 	var taken []uint8
 	for i := 0; len(keys) < n; i++ {
 		key := fmt.Sprint("k", i)
-		if slot, lane := new(keySplitter).slotAndLane(&firstFieldKey, &wire.Record{}, []byte(key)); slot == 0 && !slices.Contains(taken, lane) {
+		if slot, lane := new(keysplit.Splitter).SlotAndLane(&firstFieldKey, &wire.Record{}, []byte(key)); slot == 0 && !slices.Contains(taken, lane) {
 			keys, taken = append(keys, key), append(taken, lane)
 		}
 	}

@@ -9,6 +9,7 @@ import (
 	"github.com/zeebo/xxh3"
 
 	"weir/internal/base/wait"
+	"weir/stream/internal/acktrack"
 	"weir/stream/internal/idpath"
 	"weir/stream/internal/link"
 	"weir/stream/internal/linkio"
@@ -28,19 +29,19 @@ import (
 // next reason to check. The caller must hold in.mu.
 func (in *Inlet) dispatchOnce(ctx context.Context) {
 	since, hasQueued := in.queuedSince()
-	in.dispatcherPolling = !in.isIntakeBlocked() && hasQueued && in.pool.hasSpareLoop()
+	in.dispatcherPolling = !in.isIntakeBlocked() && hasQueued && in.pool.HasSpareLoop()
 	if !in.dispatcherPolling {
 		in.dispatchCond.Wait()
 		return
 	}
 	delay := maxDispatchDelay - time.Since(since)
-	if delay <= 0 || in.pool.justifiesLoop(in.queue.records()+len(in.keyed.ready)) {
+	if delay <= 0 || in.pool.JustifiesLoop(in.queue.records()+len(in.keyed.ready)) {
 		delay = maxDispatchDelay
-		if in.pool.idle > 0 {
+		if in.pool.Idle > 0 {
 			in.workCond.Signal()
 		} else {
-			in.pool.loops++
-			in.pool.idle++
+			in.pool.Loops++
+			in.pool.Idle++
 			in.wg.Add(1)
 			go in.handlerLoop(ctx) // exits when the inlet closes or the loop is surplus
 		}
@@ -53,7 +54,7 @@ func (in *Inlet) dispatchOnce(ctx context.Context) {
 // intakeState returns what the admission rules need to know. The caller must hold in.mu.
 func (in *Inlet) intakeState() intakeState {
 	_, isPlain := in.intake.(plainIntake)
-	return intakeState{busyRecords: in.pool.busyRecords, isSink: in.cfg.Serial, canReturn: isPlain, isHalted: in.halt.isActive()}
+	return intakeState{busyRecords: in.pool.BusyRecords, isSink: in.cfg.Serial, canReturn: isPlain, isHalted: in.halt.isActive()}
 }
 
 // isIntakeBlocked reports whether anything keeps the inlet from taking records. The conditions, in order, are:
@@ -64,16 +65,16 @@ func (in *Inlet) intakeState() intakeState {
 //   - A sink is waiting for a larger batch.
 func (in *Inlet) isIntakeBlocked() bool {
 	return in.admission.allowance(in.intakeState()) == 0 ||
-		in.keyed.isolation.batch != nil || in.exclusive.isActive() || in.stealer.isSaturated() || in.linger.active
+		in.keyed.isolation.batch != nil || in.exclusive.isActive() || in.stealer.isSaturated() || in.linger.Active
 }
 
 // queuedSince reports whether there are records to take, and since when they have been waiting.
 func (in *Inlet) queuedSince() (since time.Time, hasQueued bool) {
 	switch {
-	case in.pool.busyRecords > 0 && in.keyed.isHeadExclusive: // the record waits until all calls have returned
+	case in.pool.BusyRecords > 0 && in.keyed.isHeadExclusive: // the record waits until all calls have returned
 	case len(in.keyed.ready) > 0:
 		return in.keyed.readySince, true
-	case in.pool.busyRecords > 0 && in.queue.isHeadExclusive(): // likewise
+	case in.pool.BusyRecords > 0 && in.queue.isHeadExclusive(): // likewise
 	case len(in.queue) > 0:
 		return in.queue[0].receivedAt, true
 	}
@@ -148,7 +149,7 @@ func (in *Inlet) handlerLoop(ctx context.Context) {
 			err = b.flushOutputs(ctx) // not part of took, because it may wait for credit
 		case b.Len() == 1 && isPartialFailure(err): // only some lines failed, so the others' outputs are sent
 			b.mu.Lock()
-			b.weights[0].preventCompletion() // keep the lineage from showing a complete result
+			b.weights[0].PreventCompletion() // keep the lineage from showing a complete result
 			b.mu.Unlock()
 			err = cmp.Or(b.flushOutputs(ctx), err)
 		}
@@ -168,13 +169,13 @@ func (in *Inlet) takeBatch(ctx context.Context, b *Batch) bool {
 	for !in.closed {
 		_, hasQueued := in.queuedSince()
 		isBlocked := in.isIntakeBlocked()
-		if !isBlocked && hasQueued && (in.pool.busyRecords < in.cfg.Capacity || in.cfg.Serial) { // Serial is set for a sink
+		if !isBlocked && hasQueued && (in.pool.BusyRecords < in.cfg.Capacity || in.cfg.Serial) { // Serial is set for a sink
 			break
 		}
-		if !isBlocked && !hasQueued && in.pool.busyRecords == 0 {
+		if !isBlocked && !hasQueued && in.pool.BusyRecords == 0 {
 			in.growCreditIfIdle()
 		}
-		if in.pool.removeSurplusLoop(len(b.emitters)) {
+		if in.pool.RemoveSurplusLoop(len(b.emitters)) {
 			return false
 		}
 		in.workCond.Wait()
@@ -186,15 +187,15 @@ func (in *Inlet) takeBatch(ctx context.Context, b *Batch) bool {
 	b.reset()
 	now := time.Now()
 	state := in.intakeState()
-	b.maxRecords, b.maxBytes = in.pool.batchLimits(in.stealer.maxBatchSize())
+	b.maxRecords, b.maxBytes = in.pool.BatchLimits(in.stealer.maxBatchSize())
 	b.maxRecords = min(b.maxRecords, max(in.admission.allowance(state), 1))
 	in.intake.fillBatch(b, now)
 	if len(b.Records) > 0 {
-		in.pool.idle--
-		in.pool.busyRecords += len(b.Records)
-		in.pool.bytes += uint64(b.bytes)
-		in.pool.updateMeter(now) // report the role's utilization
-		in.writeDelay.update(&in.pool, in.stealer.enabled)
+		in.pool.Idle--
+		in.pool.BusyRecords += len(b.Records)
+		in.pool.Bytes += uint64(b.bytes)
+		in.pool.UpdateMeter(now) // report the role's utilization
+		in.writeDelay.Update(&in.pool, in.mayDelayWrites())
 		b.call = callState{}
 		in.admission.onCallStart(b, state, now)
 		in.journal.attach(b)
@@ -203,11 +204,13 @@ func (in *Inlet) takeBatch(ctx context.Context, b *Batch) bool {
 			in.sinkSeqs.add(b)
 		}
 		in.stealer.onBatchTaken(b, now)
-		in.linger.onWrite(b, in.queue, len(in.keyed.ready) > 0, now) // a busy sink delays its next batch, so that it can grow
+		if in.cfg.Linger != 0 { // a busy sink delays its next batch, so that it can grow
+			in.linger.OnWrite(b.Len(), in.queue.records(), in.queue.bytes(), len(in.keyed.ready) > 0, now)
+		}
 	}
 	switch {
-	case !in.pool.justifiesLoop(in.queue.records() + len(in.keyed.ready)):
-	case in.pool.idle > 0:
+	case !in.pool.JustifiesLoop(in.queue.records() + len(in.keyed.ready)):
+	case in.pool.Idle > 0:
 		in.workCond.Signal()
 	default:
 		in.dispatchCond.Signal()
@@ -236,13 +239,13 @@ func (in *Inlet) fillFromReceived(rb *receivedBatch, b *Batch, now time.Time) bo
 			break
 		}
 		isExclusive := rb.isNextExclusive()
-		if isExclusive && in.pool.busyRecords+b.Len() > 0 {
+		if isExclusive && in.pool.BusyRecords+b.Len() > 0 {
 			more = false
 			break
 		}
 		// Correct the record's attempt number if its sender has missed a failure, or if it is already known as a dead letter.
-		in.failures.counts.raiseAttempt(&rb.rec)
-		in.failures.dead.raiseAttempt(&rb.rec)
+		in.failedAttempts.RaiseAttempt(&rb.rec)
+		in.deadHistory.RaiseAttempt(&rb.rec)
 		// Reject a record from a tap whose claim another node has taken over.
 		if rb.rec.Claim != 0 && !in.claimFence.isCurrent(rb) {
 			in.claimFence.rejectRecord(rb)
@@ -274,7 +277,7 @@ func (in *Inlet) fillFromReceived(rb *receivedBatch, b *Batch, now time.Time) bo
 		r.sendCredit()
 		b.received = append(b.received, rb)
 		rb.refs.Add(1)
-		in.credit.ShrinkIfQueued(now.Sub(rb.receivedAt), in.pool.lastBatchTime, now)
+		in.credit.ShrinkIfQueued(now.Sub(rb.receivedAt), in.pool.LastBatchTime, now)
 	}
 	if rb.remaining == 0 {
 		r.creditSpent = r.creditSpent || taken > 0 && rb.decoder.Spent // Spent: the batch used up the sender's credit
@@ -282,8 +285,8 @@ func (in *Inlet) fillFromReceived(rb *receivedBatch, b *Batch, now time.Time) bo
 		if rb.decoder.Spent && len(in.queue) == 0 {
 			wait.Notify(r.urgentWrite)
 		}
-		r.bufferedBytes -= cap(rb.buffer.data)
-		rb.buffer.held.dropPages() // if the buffer is spilled to disk, free its resident pages
+		r.bufferedBytes -= cap(rb.buffer.Data)
+		rb.buffer.Held.DropPages() // if the buffer is spilled to disk, free its resident pages
 		rb.release(in.cfg.Budget)  // the buffer may be reused from here on
 		wait.Notify(r.capacityFreed)
 	}
@@ -299,17 +302,17 @@ func (in *Inlet) finishBatch(ctx context.Context, b *Batch, err error, took time
 	lines := b.linesSentToHandler(callTime)
 	b.releaseBuffers()
 	in.mu.Lock()
-	in.pool.idle++
+	in.pool.Idle++
 	if handled == b.Len() {
-		in.callCost.recordCall(b, lines, callTime, in.pool.busyRecords)
+		in.recordCallCost(b, lines, callTime)
 		in.halt.reevaluate()
 	}
 	// Count only the records that reached the handler, and not those whose outputs were replayed from the output journal.
 	// Those would make later batches too large. Likewise callTime excludes the journal lookups, which would keep batches too
 	// small for a cheap role to be measured as cheap.
 	called := max(handled-b.call.replayed, 0)
-	in.pool.recordServiceTime(called, callTime)
-	in.pool.recordOutputSize(handled, deferredBytes)
+	in.pool.RecordServiceTime(called, callTime)
+	in.pool.RecordOutputSize(handled, deferredBytes)
 	in.stealer.onBatchFinished(b, called, took)
 	if handled > 0 {
 		in.keyed.backoff.reset()
@@ -329,7 +332,7 @@ func (in *Inlet) finishBatch(ctx context.Context, b *Batch, err error, took time
 // releaseBatch frees the capacity that a batch has occupied, and its lanes. A lane is a hash bucket of keys whose records
 // are handled one batch at a time. The caller must hold in.mu.
 func (in *Inlet) releaseBatch(b *Batch) {
-	in.pool.busyRecords -= len(b.Records)
+	in.pool.BusyRecords -= len(b.Records)
 	in.keyed.releaseLanes(b)
 	in.breaker.endProbe(b)
 	in.exclusive.onBatchReleased(b)
@@ -337,8 +340,8 @@ func (in *Inlet) releaseBatch(b *Batch) {
 		in.keyed.isolation.finish()
 		in.dispatchCond.Signal()
 	}
-	in.pool.updateMeter(time.Now())
-	in.writeDelay.update(&in.pool, in.stealer.enabled)
+	in.pool.UpdateMeter(time.Now())
+	in.writeDelay.Update(&in.pool, in.mayDelayWrites())
 	in.stealer.reportIdle(true) // true: a handler has returned
 	in.workCond.Signal()
 }
@@ -351,8 +354,8 @@ func (in *Inlet) forwardTombstones(ctx context.Context, b *Batch) {
 	}
 	in.addIdleLoops(-1)
 	defer in.addIdleLoops(1)
-	acks := ackBatch{slabs: &in.cfg.Budget.slabs}
-	defer acks.flush()
+	acks := acktrack.Releaser{Slabs: &in.cfg.Budget.slabs}
+	defer acks.Flush()
 	for i := range b.tombstones {
 		tomb := &b.tombstones[i]
 		if o := b.outlet; o.feedsAssembler() {
@@ -360,14 +363,14 @@ func (in *Inlet) forwardTombstones(ctx context.Context, b *Batch) {
 			item.rec.Path = idpath.Child(tomb.rec.Path, o.roleHash, 0, true) // derive the ID, as the input's only output
 			item.rec.Keyed, item.rec.Slot, item.rec.Lane, item.rec.Attempt = false, 0, 0, 1
 			// The tombstone keeps its kind and its sequence path (Trail).
-			item.pos = outputPosition{parentPath: tomb.rec.Trail, noOutput: true, tombstoneKind: seqpath.Path(tomb.rec.Trail).TombstoneKind(), last: true}
+			item.pos = seqpath.Position{ParentPath: tomb.rec.Trail, NoOutput: true, TombstoneKind: seqpath.Path(tomb.rec.Trail).TombstoneKind(), Last: true}
 			if err := o.emit(ctx, []outputItem{item}); err != nil {
 				return // the role is stopping, and the senders still have the tombstones
 			}
 		}
-		r, seq := tomb.tracker.inboundLink()
+		r, seq := inboundLink(tomb.tracker)
 		// release reports false while forwarded copies are unacked. The tombstone is then reported as handled, but not acked.
-		if !acks.release(tomb.tracker) {
+		if !acks.Release(tomb.tracker) {
 			r.reportHandled(seq, seq+1)
 		}
 	}
@@ -377,15 +380,15 @@ func (in *Inlet) forwardTombstones(ctx context.Context, b *Batch) {
 func (in *Inlet) addIdleLoops(n int) {
 	in.mu.Lock()
 	defer in.mu.Unlock()
-	in.pool.idle += n
+	in.pool.Idle += n
 }
 
 // removeIdleLoop removes an idle handler loop that is about to exit from the pool's counts.
 func (in *Inlet) removeIdleLoop() {
 	in.mu.Lock()
 	defer in.mu.Unlock()
-	in.pool.loops--
-	in.pool.idle--
+	in.pool.Loops--
+	in.pool.Idle--
 	in.dispatchCond.Signal()
 }
 
@@ -400,7 +403,7 @@ func (in *Inlet) growCreditIfIdle() {
 		r.creditSpent = false
 		// Grant no more than the handler goroutines (in.pool) can process in link.MaxCreditDuration. Also grant no more than the link
 		// needs, which is the LAN limit scaled for the link's round-trip time.
-		if !in.credit.Grow(min(in.pool.usefulCredit(), uint64(link.MaxLANCredit*distanceFactor(linkio.RoundTripOf(r.conn))))) {
+		if !in.credit.Grow(min(in.pool.UsefulCredit(), uint64(link.MaxLANCredit*distanceFactor(linkio.RoundTripOf(r.conn))))) {
 			return
 		}
 		// Sometimes reports to the simulator that a rare branch was reached.
@@ -414,4 +417,9 @@ func (in *Inlet) growCreditIfIdle() {
 		}
 		return
 	}
+}
+
+// mayDelayWrites reports whether the role has other nodes, and serves no jobs, for each of which a client waits.
+func (in *Inlet) mayDelayWrites() bool {
+	return in.stealer.enabled && (in.cfg.Outlet == nil || in.cfg.Outlet.cfg.Stamp == nil)
 }

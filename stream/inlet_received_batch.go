@@ -6,6 +6,9 @@ import (
 	"time"
 
 	"weir/internal/responsecache"
+	"weir/stream/internal/acktrack"
+	"weir/stream/internal/batching"
+	"weir/stream/internal/memory"
 	"weir/stream/wire"
 )
 
@@ -14,10 +17,10 @@ import (
 // point into buffer. The buffer is reference counted, and returns to the pool when all records have been handled.
 type receivedBatch struct {
 	receiver *Receiver
-	buffer   *batchBuffer
+	buffer   *memory.Buffer
 	// slab is an array with one ack tracker for each record. A tracker counts the record's unacked outputs, so that the
 	// record can be acked after the last one.
-	slab       *trackerSlab
+	slab       *acktrack.Slab
 	decoder    wire.Batch
 	remaining  int // records not taken yet
 	receivedAt time.Time
@@ -37,8 +40,8 @@ func (rb *receivedBatch) peek() error {
 }
 
 // take consumes the peeked record and returns its ack tracker.
-func (rb *receivedBatch) take() *ackTracker {
-	t := &rb.slab.trackers[rb.decoder.Count-rb.remaining]
+func (rb *receivedBatch) take() *acktrack.Tracker {
+	t := &rb.slab.Trackers[rb.decoder.Count-rb.remaining]
 	rb.remaining--
 	rb.peeked = false
 	return t
@@ -47,7 +50,7 @@ func (rb *receivedBatch) take() *ackTracker {
 // release drops one reference, and returns the buffer to the pool with the last one.
 func (rb *receivedBatch) release(budget *Budget) {
 	if rb.refs.Add(-1) == 0 {
-		budget.buffers.put(rb.buffer)
+		budget.buffers.Put(rb.buffer)
 	}
 }
 
@@ -57,6 +60,14 @@ type receivedQueue []*receivedBatch
 func (q receivedQueue) records() (n int) {
 	for _, rb := range q {
 		n += rb.remaining
+	}
+	return n
+}
+
+// bytes returns the capacity of the queued buffers.
+func (q receivedQueue) bytes() (n int) {
+	for _, rb := range q {
+		n += cap(rb.buffer.Data)
 	}
 	return n
 }
@@ -75,7 +86,7 @@ func (q *receivedQueue) dropLink(r *Receiver, budget *Budget) {
 func (q receivedQueue) needsMoreLargeRecords() bool {
 	bytes := 0
 	for _, rb := range q {
-		if bytes += cap(rb.buffer.data); bytes >= maxSinkWriteBytes || len(rb.buffer.data) < rb.decoder.Count*largeRecordBytes {
+		if bytes += cap(rb.buffer.Data); bytes >= batching.MaxSinkWriteBytes || len(rb.buffer.Data) < rb.decoder.Count*largeRecordBytes {
 			return false
 		}
 	}
@@ -101,7 +112,7 @@ func (r *Receiver) canReadBatch() bool {
 	in.mu.Lock()
 	defer in.mu.Unlock()
 	// A role with Serial set is a sink. While it lingers, it delays its next Write to collect a larger batch.
-	hasCapacity := r.bufferedBytes == 0 || in.cfg.Serial && (r.bufferedBytes < sinkReadAheadBytes || in.linger.active || in.queue.needsMoreLargeRecords()) ||
+	hasCapacity := r.bufferedBytes == 0 || in.cfg.Serial && (r.bufferedBytes < sinkReadAheadBytes || in.linger.Active || in.queue.needsMoreLargeRecords()) ||
 		in.stealer.shouldReadAhead() || r.shouldFillBatch()
 	return hasCapacity && in.keyed.canReadLink(r) || in.exclusive.awaitsConfirmation(r)
 }
@@ -111,7 +122,7 @@ func (r *Receiver) canReadBatch() bool {
 // in small batches. The caller must hold inlet.mu.
 func (r *Receiver) shouldFillBatch() bool {
 	in := r.inlet
-	isFast := in.pool.serviceTime > 0 && in.pool.serviceTime < responsecache.SlowLineThreshold
+	isFast := in.pool.ServiceTime > 0 && in.pool.ServiceTime < responsecache.SlowLineThreshold
 	// A role with fixed numbers of handler loops and processes passes records to its programs in batches.
-	return isFast && in.cfg.HandlerLoops > 0 && in.cfg.Procs > 0 && r.link.Queued() < maxBatchRecords && r.bufferedBytes < sinkReadAheadBytes
+	return isFast && in.cfg.HandlerLoops > 0 && in.cfg.Procs > 0 && r.link.Queued() < batching.MaxRecords && r.bufferedBytes < sinkReadAheadBytes
 }

@@ -8,6 +8,8 @@ import (
 	"fmt"
 	"time"
 
+	"weir/stream/internal/acktrack"
+	"weir/stream/internal/retry"
 	"weir/stream/wire"
 )
 
@@ -31,11 +33,11 @@ var errPoisonRecord = errors.New("every node that worked on it alone died")
 func (b *Batch) rejectionReason() error {
 	switch {
 	case b.Records[0].Attempt > b.inlet.cfg.Attempts: // a known dead letter, or a record that crashes nodes
-		return cmp.Or(b.inlet.failures.deadLetterReason(b.Records[0].ID), errPoisonRecord)
+		return cmp.Or(b.inlet.deadLetterReason(b.Records[0].ID), errPoisonRecord)
 	case b.emitters[0].group != nil: // a merged record, which the merge may have rejected
 		return b.emitters[0].group.rejectErr
 	case b.Records[0].Attempt > 1:
-		return b.inlet.failures.deadLetterReason(b.Records[0].ID)
+		return b.inlet.deadLetterReason(b.Records[0].ID)
 	}
 	return nil
 }
@@ -63,10 +65,10 @@ func (in *Inlet) settleBatch(ctx context.Context, b *Batch) (handled int, retryE
 		in.health.recordCall(b)
 	}
 	in.breaker.reportHandled(b)
-	acks := ackBatch{slabs: &in.cfg.Budget.slabs}
+	acks := acktrack.Releaser{Slabs: &in.cfg.Budget.slabs}
 	for i, t := range b.trackers {
 		reason := b.emitters[i].nackErr
-		r, seq := t.inboundLink()
+		r, seq := inboundLink(t)
 		if reason == nil {
 			handled++
 		}
@@ -82,14 +84,14 @@ func (in *Inlet) settleBatch(ctx context.Context, b *Batch) (handled int, retryE
 		if n := len(b.retries); n > 0 && b.retries[n-1].tracker == t { // the record is retried on this node, and keeps its tracker
 			continue
 		}
-		t.nacked = nacked
+		t.Nacked = nacked
 		// If the record still waits for the acks of its outputs, tell the sender that it was handled. t may be reused after
 		// release, so its receiver r and its number seq were read earlier.
-		if !acks.release(t) && !nacked {
+		if !acks.Release(t) && !nacked {
 			r.reportHandled(seq, seq+1)
 		}
 	}
-	acks.flush()
+	acks.Flush()
 	return handled, retryErr
 }
 
@@ -125,7 +127,7 @@ func (s *retryStatus) currentReason() string {
 	return s.reason.Error()
 }
 
-// handleFailedRecord carries out what decideNextStep decides for record i. It reports true for a dead letter. In that
+// handleFailedRecord carries out what retry.Decide decides for record i. It reports true for a dead letter. In that
 // case the record is acked once the dead letter is stored and all its outputs are acked.
 func (in *Inlet) handleFailedRecord(ctx context.Context, b *Batch, i int, err error) (deadLettered bool) {
 	rec, t := &b.Records[i], b.trackers[i]
@@ -133,43 +135,45 @@ func (in *Inlet) handleFailedRecord(ctx context.Context, b *Batch, i int, err er
 	if ctx.Err() != nil { // the record is redelivered when its link closes
 		return false
 	}
-	step := decideNextStep(failureFacts{
-		err: err, attempt: rec.Attempt, maxAttempts: in.cfg.Attempts, sharedCall: b.Len() > 1,
-		keepsOrder: b.emitters[i].keyed || in.assembly != nil, hasDeadLetters: in.deadLetters.hasDestination(),
-		node: in.health.status(), breaker: decision,
+	step := retry.Decide(retry.Facts{
+		Err: err, Class: classOf(err), Attempt: rec.Attempt, MaxAttempts: in.cfg.Attempts, SharedCall: b.Len() > 1,
+		KeepsOrder: b.emitters[i].keyed || in.assembly != nil, HasDeadLetters: in.deadLetters.hasDestination(),
+		Node: in.health.status(), Breaker: decision,
 	})
-	receiver, seq := t.inboundLink()
-	// CodeRetry uses no attempt, which is right for actionWait.
-	n := wire.Nack{Seq: seq, Code: wire.CodeRetry, Exit: uint64(ExitCode(err)), Reason: err.Error(), After: uint64(step.delay.Milliseconds())}
-	switch step.action {
-	case actionRetry, actionSplit:
+	receiver, seq := inboundLink(t)
+	// CodeRetry uses no attempt, which is right for retry.ActionWait.
+	n := wire.Nack{Seq: seq, Code: wire.CodeRetry, Exit: uint64(ExitCode(err)), Reason: err.Error(), After: uint64(step.Delay.Milliseconds())}
+	switch step.Action {
+	case retry.ActionRetry, retry.ActionSplit:
 		n.Code, n.After = wire.CodeAttempt, uint64(in.cfg.Backoff.Pause(rec.Attempt).Milliseconds())
-		in.failures.addFailedAttempt(rec)
-	case actionHold:
+		in.mu.Lock()
+		in.failedAttempts.Add(rec.ID.withoutSum(), rec.Attempt)
+		in.mu.Unlock()
+	case retry.ActionHold:
 		n.Exit = exitHeld
 		if in.breaker.isTried(rec) {
 			n.Exit = exitHeldTried
 		}
-	case actionDeadLetter:
+	case retry.ActionDeadLetter:
 		if in.writeDeadLetter(ctx, b, i, err) {
 			return true
 		}
-	case actionTryOtherNodes: // With After set, the sender tries other nodes before it stops the run.
+	case retry.ActionTryOtherNodes: // With After set, the sender tries other nodes before it stops the run.
 		n.Code, n.Reason = wire.CodeStop, fmt.Sprintf("role %s: %v", in.cfg.Role, err)
-	case actionStop:
-		t.stopRun(wire.Nack{Exit: uint64(ExitCode(step.stopErr)), Reason: fmt.Sprintf("role %s: %v", in.cfg.Role, step.stopErr)})
+	case retry.ActionStop:
+		stopRun(t, wire.Nack{Exit: uint64(ExitCode(step.StopErr)), Reason: fmt.Sprintf("role %s: %v", in.cfg.Role, step.StopErr)})
 		return false
-	case actionStopAtRecord:
-		t.stopRun(wire.Nack{Exit: n.Exit, Reason: describeFinalFailure(&in.cfg, rec, err)})
+	case retry.ActionStopAtRecord:
+		stopRun(t, wire.Nack{Exit: n.Exit, Reason: describeFinalFailure(&in.cfg, rec, err)})
 		return false
 	}
 	rec.Calls.Discard() // The next attempt repeats the calls of this one, so report them as wasted.
 	if n.Code == wire.CodeStop {
-		t.stopRun(n)
+		stopRun(t, n)
 	} else {
 		n.OutputsSent = b.sentOutputs(i)
 	}
-	if step.staysHere {
+	if step.StaysHere {
 		b.retries = append(b.retries, in.keyed.prepareRetry(b, i, n))
 	} else if n.Code != wire.CodeStop {
 		receiver.nack(n)
@@ -189,7 +193,7 @@ func (in *Inlet) writeDeadLetter(ctx context.Context, b *Batch, i int, err error
 	}
 	in.breaker.reportDeadLetter(rec)
 	if e := b.emitters[i]; e.keyed && e.group == nil && !isPartialFailure(err) {
-		in.failures.addDeadLetter(rec, err)
+		in.rememberDeadLetter(rec, err)
 	}
 	return true
 }
@@ -241,13 +245,13 @@ func (in *Inlet) abandonCall(ctx context.Context, b *Batch, reason error) {
 	b.closeEmitters(reason)
 	in.settleBatch(ctx, b) // nacks the records, or makes them dead letters
 	in.mu.Lock()
-	in.pool.loops--
-	in.pool.stuck++
+	in.pool.Loops--
+	in.pool.Stuck++
 	in.releaseBatch(b)
-	stuck := in.pool.stuck
+	stuck := in.pool.Stuck
 	in.dispatchCond.Signal()
 	in.mu.Unlock()
-	if stuck >= in.pool.maxLoops() && ctx.Err() == nil {
+	if stuck >= in.pool.MaxLoops() && ctx.Err() == nil {
 		in.cfg.Log.Error("all handlers of the role are hung", "role", in.cfg.Role, "handlers", stuck)
 	}
 }
@@ -258,10 +262,30 @@ func (in *Inlet) finishAbandonedCall(b *Batch) {
 	b.releaseBuffers()
 	in.mu.Lock()
 	defer in.mu.Unlock()
-	if in.pool.stuck--; in.pool.stuck == 0 {
+	if in.pool.Stuck--; in.pool.Stuck == 0 {
 		// Record buffers can be spilled to disk. If the inlet has closed, it has kept that disk space only because a stuck handler
 		// might still read from it.
-		in.heldBuffers.freeDisk()
+		in.heldBuffers.FreeDisk()
 	}
 	in.dispatchCond.Signal()
+}
+
+// Remember adds a dead letter that the role produced earlier to the inlet's history of dead letters. Only the record's
+// ID, its attempt number and the reason are used. If the record arrives again on a keyed edge, it remains a dead letter
+// and no handler receives it. Call Remember with the oldest dead letter first.
+func (in *Inlet) Remember(l Letter) {
+	in.rememberDeadLetter(&l.Record, errors.New(l.Reason))
+}
+
+func (in *Inlet) rememberDeadLetter(rec *Record, reason error) {
+	in.mu.Lock()
+	defer in.mu.Unlock()
+	in.deadHistory.Add(rec.ID.withoutSum(), rec.Attempt, reason)
+}
+
+// deadLetterReason returns the reason why a keyed record became a dead letter at this inlet, or nil if it did not.
+func (in *Inlet) deadLetterReason(id ID) error {
+	in.mu.Lock()
+	defer in.mu.Unlock()
+	return in.deadHistory.Reason(id.withoutSum())
 }

@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"weir/stream/internal/linkio"
+	"weir/stream/internal/memory"
 	"weir/stream/wire"
 	"weir/topology"
 )
@@ -144,11 +145,11 @@ func TestCorruptFirstBatch(t *testing.T) {
 		_, _ = theirs.Write(hello.Append(nil))
 		_, _, _ = linkio.ReadFrame(bufio.NewReader(theirs), nil, 0)
 		r.group.Go(func() { _, _ = io.Copy(io.Discard, theirs) })
-		c := &batchBuffer{data: make([]byte, wire.BatchPrefix)}
-		c.appendRecord(0, &wire.Record{Seq: 1, Attempt: 1, Body: []byte("xyz")})
-		c.finishFrame(true)
-		c.data[wire.BatchPrefix] = 0xff // announce more fields than the record has
-		_, _ = theirs.Write(c.data)
+		c := &memory.Buffer{Data: make([]byte, wire.BatchPrefix)}
+		c.AppendRecord(0, &wire.Record{Seq: 1, Attempt: 1, Body: []byte("xyz")})
+		c.FinishFrame(true)
+		c.Data[wire.BatchPrefix] = 0xff // announce more fields than the record has
+		_, _ = theirs.Write(c.Data)
 		if err := <-ended; !errors.Is(err, wire.ErrShort) {
 			t.Errorf("the link ended with %v", err)
 		}

@@ -13,6 +13,7 @@ import (
 	"weir/internal/record/document"
 	"weir/internal/record/fileref"
 	"weir/internal/responsecache"
+	"weir/stream/internal/meter"
 	"weir/stream/wire"
 )
 
@@ -30,7 +31,7 @@ import (
 // outputJournal wraps the calls of a role, to replay and to store their outputs. Protected by Inlet.mu.
 type outputJournal struct {
 	lock *dispatchLock
-	cost *callCost
+	cost *meter.CallCost
 	rate *rateLimiter
 	halt *haltRule
 
@@ -44,7 +45,7 @@ type outputJournal struct {
 // attach makes a batch use the journal if the role is slow and all records come from taps with checkpoints. An entry is
 // deleted when the checkpoint passes its record, so that of any other tap, whose claim is 0, would stay forever.
 func (oj *outputJournal) attach(b *Batch) {
-	if oj.store != nil && !b.call.halted && oj.cost.isSlow() && !slices.Contains(b.claims, 0) {
+	if oj.store != nil && !b.call.halted && oj.cost.IsSlow() && !slices.Contains(b.claims, 0) {
 		b.call.journal = oj.store
 	}
 }
@@ -52,7 +53,7 @@ func (oj *outputJournal) attach(b *Batch) {
 // recordHit records that the journal has supplied the outputs for some lines in place of one call. The lines count as a
 // slow call, of four times the threshold. Otherwise the role would look cheap and stop consulting the journal.
 func (oj *outputJournal) recordHit(lines int) {
-	oj.cost.addSample(lines, 4*oj.cost.slowThreshold()*time.Duration(lines))
+	oj.cost.AddSample(lines, 4*oj.cost.SlowThreshold()*time.Duration(lines))
 	if !oj.rate.Lines {
 		lines = 1
 	}
@@ -166,4 +167,25 @@ func (b *Batch) addChunkToJournal(first, lines int, outputs []wire.Record) (adde
 		return true
 	}
 	return false
+}
+
+// WatchCalls declares that the handler's calls may be expensive, and makes the inlet measure them. While they are slow,
+// the inlet obeys Halt, and stores their outputs in the output journal j, unless j is nil. If always is set, the calls
+// count as slow regardless of their duration. Call WatchCalls before Run, and again whenever the handler is replaced.
+func (in *Inlet) WatchCalls(j responsecache.Journal, always bool) {
+	in.mu.Lock()
+	defer in.mu.Unlock()
+	if !in.callCost.Enabled { // write it only once, because it is read without the lock
+		in.callCost.Enabled = true
+	}
+	in.journal.store = j
+	in.callCost.AlwaysSlow = always
+}
+
+// Recalled returns the number of journal hits, which are calls that the output journal has saved. It is unrelated to
+// the recall of records in work stealing. It counts lines if the role's rate limit does, and records otherwise.
+func (in *Inlet) Recalled() uint64 {
+	in.mu.Lock()
+	defer in.mu.Unlock()
+	return in.journal.savedCalls
 }

@@ -40,7 +40,7 @@ type linkDistance struct {
 // a BufferedSink, which collects records and delays their acks until it flushes.
 func (s *Sender) recordMemoryShortage() {
 	d := &s.distance
-	if d.rtt > 0 && !s.feedsBufferedSink() && s.link.Unacked() > 0 && time.Since(s.link.At(s.link.Base()).buffer.sentAt) < 2*(d.rtt+linkio.LANRoundTrip) {
+	if d.rtt > 0 && !s.feedsBufferedSink() && s.link.Unacked() > 0 && time.Since(s.link.At(s.link.Base()).buffer.SentAt) < 2*(d.rtt+linkio.LANRoundTrip) {
 		d.memoryLimitedAt = time.Now()
 	}
 }

@@ -189,7 +189,7 @@ func TestLastCompressedPartOfAnySize(t *testing.T) {
 			frames := bytes.Clone(c.Compress(with, body[:wire.PartBytes], len(body)))
 			frames = append(frames, c.Compress(with, body[wire.PartBytes:], len(body))...)
 			got, err := readCompressedBatch(bufio.NewReader(bytes.NewReader(frames)), b, RecordBytesMax)
-			if err != nil || !bytes.Equal(got.data[wire.HeaderBytes:], body) {
+			if err != nil || !bytes.Equal(got.Data[wire.HeaderBytes:], body) {
 				t.Errorf("codec %d, a last part of %d bytes: other bytes came, or %v", with, last, err)
 			}
 		}

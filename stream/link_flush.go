@@ -181,7 +181,7 @@ func (f flushReceiver) HandleFrame(wire.Type, []byte) error {
 func (in *Inlet) handleFlush() {
 	in.mu.Lock()
 	_, hasQueued := in.queuedSince()
-	postpone := in.assembly != nil && (hasQueued && !in.pause.isOn || in.pool.busyRecords > 0)
+	postpone := in.assembly != nil && (hasQueued && !in.pause.isOn || in.pool.BusyRecords > 0)
 	in.flushPending = postpone
 	in.mu.Unlock()
 	if postpone {

@@ -102,7 +102,7 @@ func TestBufferedSink(t *testing.T) {
 				})
 				cl.budget = NewBudget(test.memory)
 				cl.tap = cl.outlet("tap")
-				cl.tap.cfg.Share, cl.tap.cfg.Awaited = cl.budget.limit/2, test.awaited
+				cl.tap.cfg.Share, cl.tap.cfg.Awaited = cl.budget.Max()/2, test.awaited
 				cl.startAll()
 				if test.reader == nil {
 					test.reader = &numberedReader{n: test.n}

@@ -42,7 +42,7 @@ func TestCompressesAheadInOrder(t *testing.T) {
 		r := bufio.NewReader(far)
 		for i := range batches {
 			got, err := readCompressedBatch(r, b, RecordBytesMax)
-			if err := errors.Join(err, <-taken); err != nil || !bytes.Equal(got.data[wire.HeaderBytes:], text[i*size:][:size]) {
+			if err := errors.Join(err, <-taken); err != nil || !bytes.Equal(got.Data[wire.HeaderBytes:], text[i*size:][:size]) {
 				t.Fatalf("batch %d: other bytes came, or %v", i, err)
 			}
 		}

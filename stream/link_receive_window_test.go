@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"weir/stream/internal/linkio"
+	"weir/stream/internal/memory"
 	"weir/stream/wire"
 	"weir/topology"
 )
@@ -45,7 +46,7 @@ func TestUnreadBytesOfAllLinksFitBudget(t *testing.T) {
 			}
 		}
 		r.stop()
-		if n := budget.inboundLinks.Load(); n != 0 || !budget.Empty() {
+		if n := budget.memory.InboundLinks.Load(); n != 0 || !budget.Empty() {
 			t.Errorf("after all links have closed, the budget counts %d links and %d bytes", n, budget.Held())
 		}
 	})
@@ -54,8 +55,8 @@ func TestUnreadBytesOfAllLinksFitBudget(t *testing.T) {
 // Idle links do not slow down a busy one on a LAN.
 func TestBusyLinkReservesFullWindow(t *testing.T) {
 	budget, now := NewBudget(0), time.Now()
-	budget.inboundLinks.Add(255)
-	window := linkio.NewReceiveWindow(windowMemory{budget}, true, now)
+	budget.memory.InboundLinks.Add(255)
+	window := linkio.NewReceiveWindow(memory.ReceiveWindows{Budget: &budget.memory}, true, now)
 	base := window.Size()
 	window.Resize(linkio.ReadSample{TakenAt: now.Add(linkio.MinWindowSampleTime), Read: 1 << 20}, 100*time.Microsecond, nil)
 	if base != 32<<10 || window.Size() != wire.WindowBytes || budget.Held() != wire.WindowBytes-base {

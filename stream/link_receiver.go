@@ -15,9 +15,11 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"weir/internal/base/wait"
+	"weir/stream/internal/acktrack"
 	"weir/stream/internal/idpath"
 	"weir/stream/internal/link"
 	"weir/stream/internal/linkio"
+	"weir/stream/internal/memory"
 	"weir/stream/wire"
 	"weir/topology"
 )
@@ -25,6 +27,10 @@ import (
 // dataReadBufferBytes is the size of the read buffer for a link's data direction. It is small, because bytes that
 // pass through it are copied twice.
 const dataReadBufferBytes = 4 << 10
+
+// largeBatchBytes is the size from which a batch ends the receiver's write delay, since its
+// sender may soon need a WINDOW frame.
+const largeBatchBytes = memory.MinReceiveWindow / 2
 
 // Incoming is a link that a sender has opened, and that has not been accepted or rejected yet.
 type Incoming struct {
@@ -128,10 +134,10 @@ func newReceiver(in *Inlet, l *Incoming, from topology.NodeID, stop context.Canc
 func (r *Receiver) run(ctx context.Context) error {
 	r.inlet.mu.Lock()
 	ok := wire.HelloOK{Version: r.version, Limit: r.link.CreditLimit(), Capacity: uint64(r.inlet.cfg.Capacity),
-		Attempts: uint64(r.inlet.cfg.Attempts), Incarnation: r.inlet.incarnation, LowWater: r.inlet.marks.latest()}
+		Attempts: uint64(r.inlet.cfg.Attempts), Incarnation: r.inlet.incarnation, LowWater: r.inlet.marks.Latest()}
 	r.inlet.mu.Unlock()
 	// Also send the known high-water marks, which say how far each tap has read. A restarted sender has lost them.
-	if _, err := r.conn.Write(r.inlet.repeats.highWaters.appendAll(ok.Append(nil))); err != nil {
+	if _, err := r.conn.Write(r.inlet.repeats.highWaters.AppendAll(ok.Append(nil))); err != nil {
 		return fmt.Errorf("answer hello: %w", err)
 	}
 	if err := r.conn.SetDeadline(time.Time{}); err != nil {
@@ -169,25 +175,25 @@ func (r *Receiver) readLoop(ctx context.Context) error {
 				return err
 			}
 		}
-		var buf *batchBuffer
+		var buf *memory.Buffer
 		if t == wire.TypePart {
 			buf, err = readCompressedBatch(r.reader, budget, r.inlet.cfg.RecordMax)
 		} else {
-			buf = budget.buffers.get(wire.HeaderBytes + n)
-			buf.data = buf.data[:wire.HeaderBytes+n]
-			_, err = io.ReadFull(r.reader, buf.data)
+			buf = budget.buffers.Get(wire.HeaderBytes + n)
+			buf.Data = buf.Data[:wire.HeaderBytes+n]
+			_, err = io.ReadFull(r.reader, buf.Data)
 		}
 		switch {
 		case err != nil:
 			err = fmt.Errorf("read frame of %d bytes: %w", n, err)
 		case isBatch:
-			if len(buf.data) >= largeBatchBytes {
+			if len(buf.Data) >= largeBatchBytes {
 				wait.Notify(r.urgentWrite)
 			}
 			err = r.handleBatch(buf)
 		default:
-			err = r.attachments.HandleFrame(t, buf.data[wire.HeaderBytes:])
-			budget.buffers.put(buf)
+			err = r.attachments.HandleFrame(t, buf.Data[wire.HeaderBytes:])
+			budget.buffers.Put(buf)
 		}
 		if err != nil {
 			return err
@@ -196,11 +202,11 @@ func (r *Receiver) readLoop(ctx context.Context) error {
 }
 
 // readCompressedBatch reads the PART frames of one batch into a buffer of the budget.
-func readCompressedBatch(r *bufio.Reader, budget *Budget, maxRecordBytes int) (buf *batchBuffer, err error) {
+func readCompressedBatch(r *bufio.Reader, budget *Budget, maxRecordBytes int) (buf *memory.Buffer, err error) {
 	err = budget.codecs.ReadBatch(r, maxRecordBytes, func(size int) []byte {
-		buf = budget.buffers.get(size)
-		buf.data = buf.data[:size]
-		return buf.data
+		buf = budget.buffers.Get(size)
+		buf.Data = buf.Data[:size]
+		return buf.Data
 	})
 	return buf, err
 }
@@ -217,8 +223,8 @@ func (r *Receiver) waitUntilReadable(ctx context.Context) error {
 }
 
 // handleBatch validates a BATCH frame against the link's credit, and adds it to the inlet's queue.
-func (r *Receiver) handleBatch(buf *batchBuffer) error {
-	batch, err := wire.ParseBatch(buf.data[wire.HeaderBytes:])
+func (r *Receiver) handleBatch(buf *memory.Buffer) error {
+	batch, err := wire.ParseBatch(buf.Data[wire.HeaderBytes:])
 	if err != nil {
 		return err
 	}
@@ -234,7 +240,7 @@ func (r *Receiver) handleBatch(buf *batchBuffer) error {
 	}
 	rb := &receivedBatch{receiver: r, buffer: buf, decoder: batch, remaining: batch.Count, receivedAt: time.Now(),
 		// The slab is one allocation that holds the ack state of all records of the batch.
-		slab: in.cfg.Budget.slabs.get(batch.Count, r, batch.First)}
+		slab: in.cfg.Budget.slabs.Get(batch.Count, linkOwner{r}, batch.First)}
 	rb.refs.Store(1)
 	if !in.enqueue(rb) {
 		in.cfg.Hooks.Sometimes("a batch comes on a link that was replaced") // tells the simulator that this rare branch was reached
@@ -252,9 +258,11 @@ func (r *Receiver) sendCredit() {
 	wait.Notify(r.wakeWriter)
 }
 
-// ack makes the ack writer report the records [lo, hi) as acked. It implements ackOwner, the interface through which the
-// origin of a record, such as a link or a tap's reader, learns that the record is done.
-func (r *Receiver) ack(lo, hi uint64) {
+// linkOwner is a Receiver as the acktrack.Owner of its records. It keeps those methods out of the public API.
+type linkOwner struct{ *Receiver }
+
+// Ack makes the ack writer report the records [lo, hi) as acked.
+func (r linkOwner) Ack(lo, hi uint64) {
 	r.traceDone(lo, hi)
 	r.mu.Lock()
 	r.acks.Acked.Add(lo, hi)
@@ -262,9 +270,9 @@ func (r *Receiver) ack(lo, hi uint64) {
 	wait.Notify(r.wakeWriter)
 }
 
-// fence implements ackOwner. It is called when another node has taken over the partition that a record came from. Only a
+// Fence implements acktrack.Owner. It is called when another node has taken over the partition that a record came from. Only a
 // tap's reader has to act on that, so it does nothing here.
-func (r *Receiver) fence() {}
+func (r linkOwner) Fence() {}
 
 // reportHandled makes the ack writer report the records [lo, hi) as handled but not yet acked. Either their handler has
 // returned, or they are waiting for other records at a merge or an ordered role.
@@ -298,7 +306,7 @@ func (r *Receiver) writeAckLoop(ctx context.Context) error {
 	tick := time.NewTicker(link.KeepaliveInterval)
 	defer tick.Stop()
 	_, remote := r.conn.(linkio.NetworkConn)
-	window := linkio.NewReceiveWindow(windowMemory{r.inlet.cfg.Budget}, remote, time.Now())
+	window := linkio.NewReceiveWindow(memory.ReceiveWindows{Budget: &r.inlet.cfg.Budget.memory}, remote, time.Now())
 	defer window.Close()
 	sendsWindows := r.version >= wire.VersionFar // the version that added WINDOW frames
 	for readAtLastTick, idle, overBudget := uint64(0), false, false; ; {
@@ -312,7 +320,7 @@ func (r *Receiver) writeAckLoop(ctx context.Context) error {
 		sendAck := true
 		select {
 		case <-r.wakeWriter:
-			r.inlet.writeDelay.wait(ctx, r.urgentWrite, r.wakeWriter)
+			r.inlet.writeDelay.Wait(ctx, r.urgentWrite, r.wakeWriter)
 		case <-r.counter.ThresholdReached:
 			sendAck = false
 		case <-tick.C: // an unchanged ACK shows that this node is alive, or has memory again
@@ -371,8 +379,8 @@ func (r *Receiver) hasBacklog() bool {
 	return r.link.Queued() > 0 || r.slotQueueBytes > 0 || r.inlet.keyed.isAssembledQueueFull()
 }
 
-// isCancelled reports whether the sender no longer awaits the ack of the record seq.
-func (r *Receiver) isCancelled(seq uint64) bool {
+// IsCancelled reports whether the sender no longer awaits the ack of the record seq.
+func (r linkOwner) IsCancelled(seq uint64) bool {
 	cancelled := r.cancel.seqs.Load()
 	return cancelled != nil && cancelled.Contains(seq)
 }
@@ -384,5 +392,35 @@ func (r *Receiver) linkInfo() Hello {
 		Boot:       r.hello.Boot,
 		Generation: r.hello.Generation,
 		Epoch:      r.hello.Epoch,
+	}
+}
+
+// inboundLink returns the link on which the tracked record arrived, and its sequence number on that link. For a
+// record that an assembling role built from a group of parts, it returns those of the first part.
+func inboundLink(t *acktrack.Tracker) (*Receiver, uint64) {
+	if g, ok := t.Slab.Owner.(*assemblyGroup); ok {
+		t = g.parts[0].tracker
+	}
+	return t.Slab.Owner.(linkOwner).Receiver, t.Seq
+}
+
+// stopRun sends the nack n to the sender of the tracked record, with the code that asks it to stop the whole pipeline. For
+// a record built from a group, n goes to the senders of all parts and of their redelivered duplicates, because some of
+// their links may have closed.
+func stopRun(t *acktrack.Tracker, n wire.Nack) {
+	g, ok := t.Slab.Owner.(*assemblyGroup)
+	if !ok {
+		n.Code, n.Seq = wire.CodeStop, t.Seq
+		t.Slab.Owner.(linkOwner).nack(n)
+		return
+	}
+	g.mu.Lock()
+	trackers := slices.Clone(g.duplicates)
+	g.mu.Unlock()
+	for i := range g.parts {
+		trackers = append(trackers, g.parts[i].tracker)
+	}
+	for _, tracker := range trackers {
+		stopRun(tracker, n)
 	}
 }

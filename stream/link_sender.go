@@ -17,6 +17,7 @@ import (
 	"weir/internal/base/wait"
 	"weir/stream/internal/link"
 	"weir/stream/internal/linkio"
+	"weir/stream/internal/memory"
 	"weir/stream/wire"
 	"weir/topology"
 )
@@ -53,10 +54,10 @@ type Sender struct {
 
 	openedAt                  time.Time
 	link                      link.SendState[windowEntry]
-	pending                   *batchBuffer // the batch that is being filled, or nil
-	bufferBytes, unackedBytes int64        // capacity of the link's buffers, and size of the unacked records in them
-	bytesAtCompaction         int64        // bufferBytes after unacked records were last moved out of mostly empty buffers
-	distance                  linkDistance // the round-trip time of this link plus that of the links downstream of it
+	pending                   *memory.Buffer // the batch that is being filled, or nil
+	bufferBytes, unackedBytes int64          // capacity of the link's buffers, and size of the unacked records in them
+	bytesAtCompaction         int64          // bufferBytes after unacked records were last moved out of mostly empty buffers
+	distance                  linkDistance   // the round-trip time of this link plus that of the links downstream of it
 	// scansSinceAck counts how often the outlet has run its periodic check for parked records that are stuck. It starts
 	// over at each ack, and when a drain starts.
 	scansSinceAck  int
@@ -217,7 +218,7 @@ func (o *Outlet) removeSender(s *Sender, peerMayBeDead bool) {
 func (s *Sender) writeLoop(ctx context.Context) error {
 	var frames []byte
 	for {
-		var buf *batchBuffer
+		var buf *memory.Buffer
 		var compression topology.Compression
 		buf, compression, frames = s.takePending(frames[:0])
 		if len(frames) > 0 {
@@ -229,8 +230,8 @@ func (s *Sender) writeLoop(ctx context.Context) error {
 			}
 		}
 		if buf != nil {
-			first, n := buf.seqs[0], uint64(len(buf.seqs))
-			written, err := s.writer.WriteBatch(ctx, buf.data, compression)
+			first, n := buf.Seqs[0], uint64(len(buf.Seqs))
+			written, err := s.writer.WriteBatch(ctx, buf.Data, compression)
 			s.finishWrite(buf, written)
 			if err != nil {
 				return fmt.Errorf("write batch: %w", err)
@@ -249,14 +250,14 @@ func (s *Sender) writeLoop(ctx context.Context) error {
 			return err
 		}
 		if in := s.outlet.inlet.Load(); in != nil {
-			in.writeDelay.wait(ctx, s.urgentWrite, s.wakeWriter)
+			in.writeDelay.Wait(ctx, s.urgentWrite, s.wakeWriter)
 		}
 	}
 }
 
 // takePending takes the pending batch, if any, for the writer, and returns it with the edge's compression mode. The
 // third result is frames with the control frames that are due appended.
-func (s *Sender) takePending(frames []byte) (*batchBuffer, topology.Compression, []byte) {
+func (s *Sender) takePending(frames []byte) (*memory.Buffer, topology.Compression, []byte) {
 	s.outlet.mu.Lock()
 	defer s.outlet.mu.Unlock()
 	frames = s.attachments.AppendFrames(frames)
@@ -265,8 +266,8 @@ func (s *Sender) takePending(frames []byte) (*batchBuffer, topology.Compression,
 		return nil, s.edge.compression, frames
 	}
 	s.pending = nil
-	buf.writing, buf.sentAt = true, time.Now()
-	buf.finishFrame(s.link.MarkSent())
+	buf.Writing, buf.SentAt = true, time.Now()
+	buf.FinishFrame(s.link.MarkSent())
 	s.traceSent(buf)
 	if s.monitorIdle {
 		s.monitorIdle = false

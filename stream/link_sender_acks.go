@@ -6,8 +6,11 @@ import (
 	"time"
 
 	"weir/internal/base/wait"
+	"weir/stream/internal/acktrack"
 	"weir/stream/internal/link"
 	"weir/stream/internal/linkio"
+	"weir/stream/internal/memory"
+	"weir/stream/internal/meter"
 	"weir/stream/wire"
 )
 
@@ -16,7 +19,7 @@ import (
 func (s *Sender) readAckLoop(r *bufio.Reader) error {
 	var buf []byte
 	var ack wire.Ack
-	var trackers []*ackTracker // reused for every ACK frame
+	var trackers []*acktrack.Tracker // reused for every ACK frame
 	for {
 		t, body, err := linkio.ReadFrame(r, buf, 0)
 		if err != nil {
@@ -59,10 +62,10 @@ func (s *Sender) readAckLoop(r *bufio.Reader) error {
 // queue, which frees credit; records that are handled, meaning that the handler has returned; and records that are acked
 // end to end, which leave the send window.
 //
-// Each sent record is an output of some input of this role. That input has an ackTracker, a reference count of its unacked
+// Each sent record is an output of some input of this role. That input has an acktrack.Tracker, a reference count of its unacked
 // outputs. After releasing Outlet.mu, handleAck releases one reference for each acked record, which may in turn ack the
 // input. trackers is scratch space, and is returned for reuse.
-func (s *Sender) handleAck(ack *wire.Ack, trackers []*ackTracker) ([]*ackTracker, error) {
+func (s *Sender) handleAck(ack *wire.Ack, trackers []*acktrack.Tracker) ([]*acktrack.Tracker, error) {
 	o := s.outlet
 	o.mu.Lock()
 	advanced, err := s.link.ApplyAck(ack)
@@ -93,11 +96,11 @@ func (s *Sender) handleAck(ack *wire.Ack, trackers []*ackTracker) ([]*ackTracker
 	}
 	o.mu.Unlock()
 
-	acks := ackBatch{slabs: &o.cfg.Budget.slabs} // coalesces the acks of consecutive inputs
+	acks := acktrack.Releaser{Slabs: &o.cfg.Budget.slabs} // coalesces the acks of consecutive inputs
 	for _, t := range trackers {
-		acks.release(t)
+		acks.Release(t)
 	}
-	acks.flush()
+	acks.Flush()
 	return trackers, nil
 }
 
@@ -121,7 +124,7 @@ func (s *Sender) markHandled(r wire.Range, now time.Time) {
 				s.health.recordSuccessElsewhere(entry.failure, now) // the record failed on another node before, so that node may be at fault
 			}
 			s.edge.backoff.reset()
-			s.edge.latency.observe(now.Sub(entry.buffer.sentAt))
+			s.edge.latency.Observe(now.Sub(entry.buffer.SentAt))
 		}
 	}
 }
@@ -129,8 +132,8 @@ func (s *Sender) markHandled(r wire.Range, now time.Time) {
 // releaseAcked removes the acked records in r from the send window, and appends the trackers of their inputs to
 // trackers. Records that were sent in one batch share a buffer, which is updated only once for all of them that are
 // adjacent.
-func (s *Sender) releaseAcked(r wire.Range, now time.Time, trackers []*ackTracker) []*ackTracker {
-	var buf *batchBuffer
+func (s *Sender) releaseAcked(r wire.Range, now time.Time, trackers []*acktrack.Tracker) []*acktrack.Tracker {
+	var buf *memory.Buffer
 	var records, bytes, histogramBucket int
 	newlyHandled := false // some of the records were not known to be handled
 	for seq := max(r.Lo, s.link.Base()); seq < min(r.Hi, s.link.Next()); seq++ {
@@ -141,7 +144,7 @@ func (s *Sender) releaseAcked(r wire.Range, now time.Time, trackers []*ackTracke
 		if entry.buffer != buf {
 			s.releaseRecords(buf, records, bytes)
 			buf, records, bytes = entry.buffer, 0, 0
-			histogramBucket = latencyBucket(now.Sub(buf.sentAt))
+			histogramBucket = meter.LatencyBucket(now.Sub(buf.SentAt))
 		}
 		records++
 		bytes += int(entry.bytes)
@@ -151,7 +154,7 @@ func (s *Sender) releaseAcked(r wire.Range, now time.Time, trackers []*ackTracke
 				s.health.recordSuccessElsewhere(entry.failure, now)
 			}
 			newlyHandled = true
-			s.edge.latency.counts[histogramBucket]++
+			s.edge.latency.Counts[histogramBucket]++
 		}
 		if entry.redelivered && s.edge.firstRedeliveryAckedAt.IsZero() {
 			s.edge.firstRedeliveryAckedAt = now
@@ -162,7 +165,7 @@ func (s *Sender) releaseAcked(r wire.Range, now time.Time, trackers []*ackTracke
 		}
 		trackers = append(trackers, entry.tracker)
 		// If an assembling role acks this record together with others, record that it has begun to ack them.
-		entry.ackGroup.markAcked()
+		entry.ackGroup.MarkAcked()
 	}
 	s.releaseRecords(buf, records, bytes)
 	if newlyHandled {

@@ -5,6 +5,7 @@ import (
 	"weir/internal/record/fileref"
 	"weir/stream/internal/link"
 	"weir/stream/internal/linkio"
+	"weir/stream/internal/memory"
 	"weir/stream/wire"
 )
 
@@ -19,7 +20,7 @@ import (
 // An entry holds one reference to the tracker and one to buffer.
 type windowEntry struct {
 	ackParent
-	buffer      *batchBuffer // holds the encoded record
+	buffer      *memory.Buffer // holds the encoded record
 	bytes       uint32
 	redelivered bool // the record was sent before, and was nacked or lost with its link
 	sequenced   bool // the record carries a sequence path for a downstream merge or ordered role, so it parks once handled
@@ -39,7 +40,7 @@ func (s *Sender) canSend(size int) bool {
 		return false
 	}
 	if buf := s.pending; buf != nil {
-		return len(buf.data)+size <= cap(buf.data)
+		return len(buf.Data)+size <= cap(buf.Data)
 	}
 	// A sequenced record is one that carries a sequence path for a merge or an ordered role downstream. Once it is handled
 	// and waits there for other records, it is called parked. Parked records do not count as in flight here.
@@ -63,7 +64,7 @@ func (s *Sender) canSend(size int) bool {
 
 // newBufferBytes returns the capacity of a new batch buffer whose first record has size bytes.
 func newBufferBytes(size int) int64 {
-	return int64(bufferCapacityFor(max(wire.BatchPrefix+size, wire.BatchBytes)))
+	return int64(memory.BufferCapacityFor(max(wire.BatchPrefix+size, wire.BatchBytes)))
 }
 
 // canPin reports whether the link may use size more bytes of memory.
@@ -87,8 +88,8 @@ func (s *Sender) sendNew(r *wire.Record, parent ackParent, size int) {
 // appendRecord adds a record to the pending batch and to the send window.
 func (s *Sender) appendRecord(r *wire.Record, parent ackParent, size int) {
 	if s.pending == nil {
-		s.pending = s.outlet.cfg.Budget.buffers.get(max(wire.BatchPrefix+size, wire.BatchBytes))
-		s.charge(int64(cap(s.pending.data)))
+		s.pending = s.outlet.cfg.Budget.buffers.Get(max(wire.BatchPrefix+size, wire.BatchBytes))
+		s.charge(int64(cap(s.pending.Data)))
 		wait.Notify(s.wakeWriter)
 	}
 	// An unhealthy peer gets single records as probes, and this record is the next one.
@@ -106,13 +107,13 @@ func (s *Sender) appendRecord(r *wire.Record, parent ackParent, size int) {
 			r.Attempt = exhaustedAttempt
 		}
 	}
-	bytes := s.pending.appendRecord(s.link.Next(), r)
+	bytes := s.pending.AppendRecord(s.link.Next(), r)
 	r.Attempt = attempt
 	entry := s.link.Add()
 	entry.ackParent = parent
 	// Trail is the record's sequence path.
 	entry.buffer, entry.bytes, entry.keyed, entry.slot, entry.sequenced = s.pending, uint32(bytes), r.Keyed, r.Slot, r.Trail != nil
-	s.pending.hasSequenced = s.pending.hasSequenced || entry.sequenced
+	s.pending.HasSequenced = s.pending.HasSequenced || entry.sequenced
 	if r.Keyed {
 		entry.lane = r.Lane // a finer hash bucket within the key's slot
 		s.edge.keyed.slots[r.Slot].countSent(s)
@@ -143,49 +144,50 @@ func (s *Sender) removeEntry(seq uint64) (windowEntry, link.Stage) {
 // finishWrite is called after a batch has been written, with its size on the wire. It frees the buffer if all its
 // records are acked, and moves a small batch into a smaller buffer. If the node is over budget, and the records may
 // have to wait at a merge or an ordered role, it spills the buffer to disk.
-func (s *Sender) finishWrite(buf *batchBuffer, written int) {
+func (s *Sender) finishWrite(buf *memory.Buffer, written int) {
 	// If the buffer is spilled, mapped is its data mapped from disk, and spilled tracks its space there.
 	var mapped []byte
-	var spilled *heldBuffer
-	if buf.hasSequenced {
-		mapped, spilled = s.outlet.held.spillIfOverBudget(buf.data)
+	var spilled *memory.Held
+	if buf.HasSequenced {
+		mapped, spilled = s.outlet.held.SpillIfOverBudget(buf.Data)
 	}
 	s.outlet.mu.Lock()
 	defer s.outlet.mu.Unlock()
-	buf.writing = false
+	buf.Writing = false
 	if _, remote := s.conn.(linkio.NetworkConn); remote && written > 0 {
-		s.edge.batchBytes, s.edge.wireBytes = s.edge.batchBytes+uint64(len(buf.data)), s.edge.wireBytes+uint64(written)
+		s.edge.batchBytes, s.edge.wireBytes = s.edge.batchBytes+uint64(len(buf.Data)), s.edge.wireBytes+uint64(written)
 	}
 	if spilled != nil {
 		s.charge(s.outlet.moveToDisk(buf, mapped, spilled))
-	} else if buf.unacked > 0 && len(buf.data)*4 <= cap(buf.data) {
-		small := s.outlet.cfg.Budget.buffers.get(len(buf.data))
-		s.charge(int64(cap(small.data) - cap(buf.data)))
-		buf.data, small.data = append(small.data[:0], buf.data...), buf.data
-		s.outlet.cfg.Budget.buffers.put(small)
-		buf.decodedCount = 0 // the decoder refers to the old buffer
+	} else if buf.Unacked > 0 && len(buf.Data)*4 <= cap(buf.Data) {
+		small := s.outlet.cfg.Budget.buffers.Get(len(buf.Data))
+		s.charge(int64(cap(small.Data) - cap(buf.Data)))
+		large := buf.Data
+		buf.MoveTo(append(small.Data[:0], large...))
+		small.Data = large
+		s.outlet.cfg.Budget.buffers.Put(small)
 	}
 	s.freeIfEmpty(buf)
 	s.outlet.wakeEmitters()
 }
 
 // freeIfEmpty frees a buffer that has no unacked records and is not in use.
-func (s *Sender) freeIfEmpty(buf *batchBuffer) {
-	if buf.unacked == 0 && !buf.writing && buf != s.pending {
-		s.charge(-int64(cap(buf.data)))
-		s.outlet.cfg.Budget.buffers.put(buf)
+func (s *Sender) freeIfEmpty(buf *memory.Buffer) {
+	if buf.Unacked == 0 && !buf.Writing && buf != s.pending {
+		s.charge(-int64(cap(buf.Data)))
+		s.outlet.cfg.Budget.buffers.Put(buf)
 	}
 }
 
 // releaseRecords updates the counts for records of buf that have left the send window.
-func (s *Sender) releaseRecords(buf *batchBuffer, records, bytes int) {
+func (s *Sender) releaseRecords(buf *memory.Buffer, records, bytes int) {
 	if records == 0 {
 		return
 	}
 	s.edge.inflight -= records
 	s.unackedBytes -= int64(bytes)
-	buf.unacked -= records
-	buf.unackedBytes -= bytes
+	buf.Unacked -= records
+	buf.UnackedBytes -= bytes
 	s.freeIfEmpty(buf)
 }
 
@@ -194,10 +196,10 @@ func (s *Sender) releaseRecords(buf *batchBuffer, records, bytes int) {
 func (s *Sender) compactBuffers() {
 	for _, entry := range s.link.All {
 		buf := entry.buffer
-		if !s.canRelocate(buf) || buf.unackedBytes*4 >= cap(buf.data) || bufferCapacityFor(wire.BatchPrefix+buf.unackedBytes) >= cap(buf.data) {
+		if !s.canRelocate(buf) || buf.UnackedBytes*4 >= cap(buf.Data) || memory.BufferCapacityFor(wire.BatchPrefix+buf.UnackedBytes) >= cap(buf.Data) {
 			continue
 		}
-		s.relocate(buf, s.outlet.cfg.Budget.buffers.get(wire.BatchPrefix+buf.unackedBytes))
+		s.relocate(buf, s.outlet.cfg.Budget.buffers.Get(wire.BatchPrefix+buf.UnackedBytes))
 	}
 	s.bytesAtCompaction = s.bufferBytes
 }
@@ -207,13 +209,13 @@ func (s *Sender) compactBuffers() {
 // buffer would make the node hold all the others twice.
 func (s *Sender) releaseCopied(entry windowEntry) {
 	buf := entry.buffer
-	last := buf.unacked == 1
+	last := buf.Unacked == 1
 	s.releaseRecords(buf, 1, int(entry.bytes))
 	if last || s.outlet.hasMemoryFor(0) || !s.canRelocate(buf) {
 		return
 	}
-	if size := wire.BatchPrefix + buf.unackedBytes + buf.unacked*maxReencodeGrowth; size*4 <= cap(buf.data)*3 {
-		s.relocate(buf, newBatchBuffer(size))
+	if size := wire.BatchPrefix + buf.UnackedBytes + buf.Unacked*maxReencodeGrowth; size*4 <= cap(buf.Data)*3 {
+		s.relocate(buf, memory.NewBuffer(size))
 	}
 }
 
@@ -222,23 +224,23 @@ func (s *Sender) releaseCopied(entry windowEntry) {
 const maxReencodeGrowth = 32
 
 // canRelocate reports whether the records of buf may be moved to another buffer.
-func (s *Sender) canRelocate(buf *batchBuffer) bool {
-	return !buf.writing && !buf.held.onDisk() && buf != s.pending
+func (s *Sender) canRelocate(buf *memory.Buffer) bool {
+	return !buf.Writing && !buf.Held.OnDisk() && buf != s.pending
 }
 
 // relocate copies the unacked records of buf into the empty buffer dst, and frees buf.
-func (s *Sender) relocate(buf, dst *batchBuffer) {
-	dst.sentAt = buf.sentAt
-	buf.forEachRecord(func(seq uint64, r *wire.Record) bool {
+func (s *Sender) relocate(buf, dst *memory.Buffer) {
+	dst.SentAt = buf.SentAt
+	buf.ForEachRecord(func(seq uint64, r *wire.Record) bool {
 		if seq < s.link.Base() || s.link.At(seq).buffer != buf {
 			return true
 		}
 		entry := s.link.At(seq)
 		s.unackedBytes -= int64(entry.bytes) // the encoded size depends on the preceding record
-		entry.buffer, entry.bytes = dst, uint32(dst.appendRecord(seq, r))
+		entry.buffer, entry.bytes = dst, uint32(dst.AppendRecord(seq, r))
 		s.unackedBytes += int64(entry.bytes)
 		return true
 	})
-	s.charge(int64(cap(dst.data) - cap(buf.data)))
-	s.outlet.cfg.Budget.buffers.put(buf)
+	s.charge(int64(cap(dst.Data) - cap(buf.Data)))
+	s.outlet.cfg.Budget.buffers.Put(buf)
 }

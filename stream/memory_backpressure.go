@@ -17,9 +17,9 @@ func (o *Outlet) waitUntilWithinBudget(ctx context.Context) error {
 	defer o.mu.Unlock()
 	hasInflight := func(e *outboundEdge) bool { return e.inflight > 0 && e.lossy == nil }
 	for o.usedBytes > o.cfg.Share && slices.ContainsFunc(o.edges, hasInflight) || o.downstreamOverBudgetLocked() {
-		// Wait for an ack, or for the node to free memory. The size is 0, because no record is waiting to be sent. releaseCount
+		// Wait for an ack, or for the node to free memory. The size is 0, because no record is waiting to be sent. ReleaseCount
 		// says how often memory has been freed so far, which lets waitForCapacity notice any later occasion.
-		if err := o.waitForCapacity(ctx, 0, o.cfg.Budget.releaseCount()); err != nil {
+		if err := o.waitForCapacity(ctx, 0, o.cfg.Budget.memory.ReleaseCount()); err != nil {
 			return err
 		}
 	}
@@ -38,7 +38,7 @@ func (o *Outlet) isOverBudget() bool {
 	for _, e := range o.edges {
 		parkedRecords += int64(e.parked)
 	}
-	return parkedRecords > 0 && o.cfg.Budget.used.Load()+parkedRecords*parkedRecordOverhead > o.cfg.Budget.limit || o.downstreamOverBudgetLocked()
+	return parkedRecords > 0 && o.cfg.Budget.memory.Used.Load()+parkedRecords*parkedRecordOverhead > o.cfg.Budget.Max() || o.downstreamOverBudgetLocked()
 }
 
 // downstreamOverBudgetLocked reports whether a downstream node has reported that it is over budget. It considers only

@@ -21,6 +21,8 @@ import (
 	"weir/internal/tier"
 	"weir/stream/internal/link"
 	"weir/stream/internal/linkio"
+	"weir/stream/internal/memory"
+	"weir/stream/internal/meter"
 	"weir/stream/wire"
 	"weir/topology"
 )
@@ -268,12 +270,12 @@ func TestHostileReceiver(t *testing.T) {
 func TestHostileSender(t *testing.T) {
 	hello := wire.Hello{Min: wire.Version, Max: wire.Version, Pipeline: "p", From: "tap", To: "sink", Boot: 1, Generation: 1}
 	batch := func(first uint64, n int) []byte {
-		c := &batchBuffer{data: make([]byte, wire.BatchPrefix)}
+		c := &memory.Buffer{Data: make([]byte, wire.BatchPrefix)}
 		for i := range n {
-			c.appendRecord(first+uint64(i), &wire.Record{Seq: uint64(i), Attempt: 1, Body: []byte("x")})
+			c.AppendRecord(first+uint64(i), &wire.Record{Seq: uint64(i), Attempt: 1, Body: []byte("x")})
 		}
-		c.finishFrame(false)
-		return c.data
+		c.FinishFrame(false)
+		return c.Data
 	}
 	broken := batch(0, 3)
 	broken[len(broken)-2] = 0xff // corrupt the last record's length
@@ -359,7 +361,7 @@ func TestSlowWorker(t *testing.T) {
 			b := NewBudget(0)
 			tap := r.outlet("tap", b, "", "map")
 			var mu sync.Mutex
-			var others latencyHistogram
+			var others meter.LatencyHistogram
 			for i := range workers {
 				d := 5 * time.Millisecond
 				if i == 0 {
@@ -371,7 +373,7 @@ func TestSlowWorker(t *testing.T) {
 						if i > 0 {
 							mu.Lock()
 							defer mu.Unlock()
-							others.observe(time.Since(time.Unix(0, int64(binary.BigEndian.Uint64(rec.Body)))))
+							others.Observe(time.Since(time.Unix(0, int64(binary.BigEndian.Uint64(rec.Body)))))
 						}
 						return nil
 					})})
@@ -384,7 +386,7 @@ func TestSlowWorker(t *testing.T) {
 			if err := <-done; err != nil {
 				t.Fatal(err)
 			}
-			p99 = Quantile(&others.counts, 0.99)
+			p99 = Quantile(&others.Counts, 0.99)
 			r.stop()
 		})
 		return perSecond, p99

@@ -77,8 +77,8 @@ func runExpansion(t *testing.T, dir string, log *slog.Logger, meanwhile func(*te
 		close(first)
 		cl.waitForSource(done)
 		synctest.Wait()
-		if n, b := out.next.Load(), cl.budget; n != records*expandOutputs || b.used.Load() != 0 || b.spill.bytes.Load() != 0 {
-			t.Errorf("%d outputs; %d bytes are still held, %d of them spilled", n, b.used.Load(), b.spill.bytes.Load())
+		if n, b := out.next.Load(), cl.budget; n != records*expandOutputs || b.memory.Used.Load() != 0 || b.memory.Spill.Bytes.Load() != 0 {
+			t.Errorf("%d outputs; %d bytes are still held, %d of them spilled", n, b.memory.Used.Load(), b.memory.Spill.Bytes.Load())
 		}
 	})
 	return held, calls
@@ -92,8 +92,8 @@ func TestSpillUpstreamOfOrderedRole(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			dir := t.TempDir()
 			held, calls := runExpansion(t, dir, nil, func(cl *testCluster) {
-				if files, _ := os.ReadDir(dir); len(files) > 0 || cl.budget.spill.bytes.Load() == 0 {
-					t.Errorf("%d files have a name, and %d bytes are spilled", len(files), cl.budget.spill.bytes.Load())
+				if files, _ := os.ReadDir(dir); len(files) > 0 || cl.budget.memory.Spill.Bytes.Load() == 0 {
+					t.Errorf("%d files have a name, and %d bytes are spilled", len(files), cl.budget.memory.Spill.Bytes.Load())
 				}
 				fault(cl)
 			})
@@ -142,11 +142,11 @@ func TestSpillOutlivesAStuckHandler(t *testing.T) {
 		time.Sleep(1500 * time.Millisecond) // virtual time
 		cl.kill("a1")
 		time.Sleep(2 * time.Second) // virtual time: the role stops after the second attempt has missed its deadline too
-		cl.budget.spill.write(bytes.Repeat([]byte("x"), 1<<10))
+		_, g := cl.budget.memory.Spill.Write(bytes.Repeat([]byte("x"), 1<<10))
 		close(goOn)
 		synctest.Wait()
-		if g := cl.budget.spill.current; calls.Load() == 0 || g.buffers != 1 { // only the write above
-			t.Errorf("after %d calls, %d buffers are on disk", calls.Load(), g.buffers)
+		if calls.Load() == 0 || g.Buffers != 1 { // only the write above
+			t.Errorf("after %d calls, %d buffers are on disk", calls.Load(), g.Buffers)
 		}
 		cl.rig.stop()
 	})
@@ -161,13 +161,13 @@ func TestSpillEndsWithALossyLink(t *testing.T) {
 		o.Revise([]topology.Edge{{From: "tap", To: "sink"}}, "")
 		l := r.link(o, "tap", "sink", r.inlet(InletConfig{Role: "sink", Handler: passThrough}), "n1")
 		synctest.Wait()
-		if _, x := o.held.holdOrSpill(make([]byte, 100), nil); !x.onDisk() || o.edges[0].lossy == nil {
+		if _, x := o.held.HoldOrSpill(make([]byte, 100), nil); !x.OnDisk() || o.edges[0].lossy == nil {
 			t.Error("nothing has spilled, or the edge is not lossy")
 		}
 		o.Close()
 		l.sever()
 		<-l.drained
-		if n := b.spill.bytes.Load(); n != 0 {
+		if n := b.memory.Spill.Bytes.Load(); n != 0 {
 			t.Errorf("%d bytes are still spilled", n)
 		}
 		r.stop()
@@ -177,34 +177,11 @@ func TestSpillEndsWithALossyLink(t *testing.T) {
 // A node whose records are all on disk must not enter idle mode.
 func TestSpilledIsNotEmpty(t *testing.T) {
 	b := newSpillingBudget(t)
-	_, x := (&heldBuffers{budget: b}).holdOrSpill(make([]byte, 100), nil)
+	_, x := (*Hooks)(nil).newHeldSet(b).HoldOrSpill(make([]byte, 100), nil)
 	if b.Held() != 0 || b.Empty() {
 		t.Errorf("with a spilled buffer, %d bytes are held; empty: %v", b.Held(), b.Empty())
 	}
-	if x.release(); !b.Empty() {
+	if x.Release(); !b.Empty() {
 		t.Error("the budget is not empty after the release")
-	}
-}
-
-// Handlers that wait for the lock of a heldBuffers must not all claim the same free memory.
-func TestFreeMemoryIsClaimedOnce(t *testing.T) {
-	const handlers, size = 16, 4 << 10
-	s := &heldBuffers{budget: NewBudget(2 * size)}
-	s.budget.SpillTo(t.TempDir(), nil)
-	var begun, done sync.WaitGroup
-	begun.Add(handlers)
-	s.mu.Lock()
-	for range handlers {
-		done.Go(func() {
-			buf := make([]byte, size)
-			begun.Done()
-			s.holdOrSpill(buf, nil)
-		})
-	}
-	begun.Wait()
-	s.mu.Unlock()
-	done.Wait()
-	if held, spilled := s.budget.Held(), s.budget.spill.bytes.Load(); held != 2*size || spilled != (handlers-2)*size {
-		t.Errorf("%d bytes are in memory and %d on disk", held, spilled)
 	}
 }

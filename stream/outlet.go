@@ -11,7 +11,12 @@ import (
 
 	"weir/internal/base/wait"
 	"weir/internal/failure/health"
+	"weir/stream/internal/acktrack"
 	"weir/stream/internal/idpath"
+	"weir/stream/internal/memory"
+	"weir/stream/internal/meter"
+	"weir/stream/internal/seqpath"
+	"weir/stream/internal/watermark"
 	"weir/stream/wire"
 	"weir/topology"
 )
@@ -72,9 +77,9 @@ type OutletConfig struct {
 // downstream node. Its methods may be called concurrently.
 type Outlet struct {
 	cfg      OutletConfig
-	roleHash uint64            // goes into the ID paths of the role's outputs
-	meter    *utilizationMeter // measures busy, blocked and idle time; shared with the role's inlet
-	held     heldBuffers       // the outlet's buffers that are spilled to disk
+	roleHash uint64             // goes into the ID paths of the role's outputs
+	meter    *meter.Utilization // measures busy, blocked and idle time; shared with the role's inlet
+	held     *memory.HeldSet    // the outlet's buffers that are spilled to disk
 
 	ports      atomic.Pointer[[]string]         // ports of the open edges, for checkOutput
 	edgeGroups atomic.Pointer[edgeGroupSummary] // summary of the edges that lead to a merge or an ordered role
@@ -90,9 +95,9 @@ type Outlet struct {
 	waiters    []chan struct{} // signal channels of blocked emitters
 	usedBytes  int64           // memory of the unacked records, both in senders and waiting for a link
 	timer      outletTimer     // calls onTimer
-	knownMarks lowWaterMarks   // how far each tap partition is acked, as receivers reported in their handshakes
+	knownMarks watermark.Low   // how far each tap partition is acked, as receivers reported in their handshakes
 
-	highWaters  highWaters // how far each tap partition was read; shared with the inlet, with its own lock
+	highWaters  watermark.High // how far each tap partition was read; shared with the inlet, with its own lock
 	routes      map[topology.Edge]topology.Route
 	wantedLinks map[topology.Edge]int // number of links that are open or being opened
 	sources     sourceCounts          // how many partition readers emit into this outlet, by state
@@ -105,13 +110,13 @@ type Outlet struct {
 // NewOutlet returns an outlet without links.
 func NewOutlet(cfg OutletConfig) *Outlet {
 	cfg.RecordMax = cmp.Or(cfg.RecordMax, RecordBytesMax)
-	cfg.Share = cmp.Or(cfg.Share, cfg.Budget.limit)
+	cfg.Share = cmp.Or(cfg.Share, cfg.Budget.Max())
 	if cfg.Slack == nil {
 		cfg.Slack = func() time.Duration { return 0 }
 	}
-	o := &Outlet{cfg: cfg, knownMarks: make(lowWaterMarks), roleHash: idpath.RoleHash(cfg.Pipeline, cmp.Or(cfg.Twin, cfg.Role)),
-		meter: &utilizationMeter{updatedAt: time.Now()}}
-	o.held.budget, o.held.hooks = cfg.Budget, cfg.Hooks
+	o := &Outlet{cfg: cfg, knownMarks: make(watermark.Low), roleHash: idpath.RoleHash(cfg.Pipeline, cmp.Or(cfg.Twin, cfg.Role)),
+		meter: meter.NewUtilization()}
+	o.held = cfg.Hooks.newHeldSet(cfg.Budget)
 	o.sequenced.outlet, o.timer.onFire = o, o.onTimer
 	o.wantedLinks = make(map[topology.Edge]int)
 	o.Revise(cfg.Edges, cfg.Send) // opens the initial edges
@@ -122,15 +127,15 @@ func NewOutlet(cfg OutletConfig) *Outlet {
 type outputItem struct {
 	rec  wire.Record
 	port string
-	pos  outputPosition // position among the outputs of the same input, for a downstream merge or ordered role
+	pos  seqpath.Position // position among the outputs of the same input, for a downstream merge or ordered role
 	ackParent
 }
 
 // ackParent ties an output to the input whose ack depends on it.
 type ackParent struct {
-	tracker  *ackTracker      // counts the input's unacked outputs
-	ackGroup *ackGroup        // nil unless a downstream role acks the output together with others
-	failure  *deliveryFailure // the output's most recent failure, or nil
+	tracker  *acktrack.Tracker // counts the input's unacked outputs
+	ackGroup *seqpath.AckGroup // nil unless a downstream role acks the output together with others
+	failure  *deliveryFailure  // the output's most recent failure, or nil
 }
 
 // checkOutput returns an error if no link could carry the output, because it is too large or its port has no edge.
@@ -172,7 +177,7 @@ func (o *Outlet) emit(ctx context.Context, items []outputItem) error {
 		item := &items[i]
 		// Without a downstream merge or ordered role, the item needs no position, and a placeholder for "no output" is
 		// not sent at all.
-		if !o.feedsAssembler() && !item.pos.noOutput {
+		if !o.feedsAssembler() && !item.pos.NoOutput {
 			if err := o.emitDirect(ctx, item); err != nil {
 				return err
 			}
@@ -206,8 +211,8 @@ func (o *Outlet) emitDirect(ctx context.Context, item *outputItem) error {
 			k = -1
 		}
 	}
-	item.pos.sentDirect = o.lossy.sendItem(item) || sent
-	if !item.pos.sentDirect && !o.feedsAssembler() { // the port's last edge was closed after checkOutput
+	item.pos.SentDirect = o.lossy.sendItem(item) || sent
+	if !item.pos.SentDirect && !o.feedsAssembler() { // the port's last edge was closed after checkOutput
 		return o.noEdgeError(item.port)
 	}
 	return nil
@@ -251,7 +256,7 @@ func (o *Outlet) isSplit() bool { return o.sendMode == topology.SendSplit }
 
 // waitForCapacity releases o.mu, and blocks until something may have freed capacity: a record was acked or written, or
 // a link opened. If the node is short of memory for a record of size bytes, it also returns when memory has been
-// released since the caller read releaseSeq from Budget.releaseCount.
+// released since the caller read releaseSeq from Budget.ReleaseCount.
 func (o *Outlet) waitForCapacity(ctx context.Context, size int, releaseSeq uint64) error {
 	ready := make(chan struct{}, 1)
 	o.waiters = append(o.waiters, ready)
@@ -262,20 +267,31 @@ func (o *Outlet) waitForCapacity(ctx context.Context, size int, releaseSeq uint6
 	if o.downstreamRTT() >= bufferedSinkRTT {
 		o.flushIfBlocked(size)
 	}
-	o.cfg.Budget.notifyOnRelease(ready, newBufferBytes(size), releaseSeq)
+	o.cfg.Budget.memory.NotifyOnRelease(ready, newBufferBytes(size), releaseSeq)
 	o.mu.Unlock()
 	defer o.mu.Lock()
-	o.meter.addBlocked(1)
-	defer o.meter.addBlocked(-1)
+	o.meter.AddBlocked(1)
+	defer o.meter.AddBlocked(-1)
 	select {
 	case <-ready:
 		return nil
 	case <-ctx.Done():
-		o.cfg.Budget.cancelNotify(ready)
+		o.cfg.Budget.memory.CancelNotify(ready)
 		o.mu.Lock()
 		defer o.mu.Unlock()
 		o.waiters = slices.DeleteFunc(o.waiters, func(c chan struct{}) bool { return c == ready })
 		return context.Cause(ctx)
+	}
+}
+
+// endWriteDelays makes all links write their pending batches. The caller must hold o.mu.
+func (o *Outlet) endWriteDelays() {
+	for _, e := range o.edges {
+		for _, s := range e.senders {
+			if s.pending != nil {
+				wait.Notify(s.urgentWrite)
+			}
+		}
 	}
 }
 
@@ -289,7 +305,7 @@ func (o *Outlet) wakeEmitters() {
 
 // hasMemoryFor reports whether both the outlet's limit and the node's budget allow size more bytes.
 func (o *Outlet) hasMemoryFor(size int64) bool {
-	return o.usedBytes+size <= o.cfg.Share && o.cfg.Budget.used.Load()+size <= o.cfg.Budget.limit
+	return o.usedBytes+size <= o.cfg.Share && o.cfg.Budget.memory.Used.Load()+size <= o.cfg.Budget.Max()
 }
 
 // Writable reports whether every open edge could take a small record now.
@@ -302,7 +318,7 @@ func (o *Outlet) Writable() bool {
 // charge adds bytes, which may be negative, to the memory usage of the outlet and of its budget.
 func (o *Outlet) charge(bytes int64) {
 	o.usedBytes += bytes
-	o.cfg.Budget.charge(bytes)
+	o.cfg.Budget.memory.Charge(bytes)
 }
 
 // findEdge returns the state of the given edge, or nil if the outlet does not have it.
@@ -320,4 +336,50 @@ func (o *Outlet) findEdgeLocked(edge topology.Edge) *outboundEdge {
 		}
 	}
 	return nil
+}
+
+// moveToDisk switches a buffer of the outlet to the copy that SpillIfOverBudget has made. It returns the change in the
+// bytes to charge. The caller must hold o.mu.
+func (o *Outlet) moveToDisk(buf *memory.Buffer, mapped []byte, held *memory.Held) (delta int64) {
+	if held == nil || !o.held.Add(held) {
+		return 0
+	}
+	delta = int64(len(mapped) - cap(buf.Data))
+	o.cfg.Budget.buffers.Put(&memory.Buffer{Data: buf.Data})
+	buf.MoveTo(mapped)
+	buf.Held = held
+	return delta
+}
+
+// closeHeldBuffers frees the spilled buffers of a closed outlet, once its last link has closed. The caller must hold
+// o.mu.
+func (o *Outlet) closeHeldBuffers() {
+	for _, e := range o.edges {
+		if len(e.senders) > 0 {
+			return
+		}
+	}
+	o.held.Close()
+	o.held.FreeDisk()
+}
+
+// Known returns the highest low-water mark of a generation that downstream nodes know of. Receivers report their marks
+// when links to them are opened. A restarting source resumes from that mark if it is higher than the checkpoint in the
+// cluster's log.
+func (o *Outlet) Known(source, gen uint64) (wire.LowWater, bool) {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	if m := o.knownMarks.Find(watermark.GenerationID{Source: source, Gen: gen}); m != nil {
+		return *m, true
+	}
+	return wire.LowWater{}, false
+}
+
+// recordKnownMarks stores the low-water marks that a receiver reported in its handshake.
+func (o *Outlet) recordKnownMarks(marks []wire.LowWater) {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	for _, m := range marks {
+		o.knownMarks.Raise(m)
+	}
 }

@@ -4,6 +4,8 @@ import (
 	"slices"
 	"time"
 
+	"weir/stream/internal/lineage"
+	"weir/stream/internal/watermark"
 	"weir/topology"
 )
 
@@ -36,7 +38,7 @@ func (o *Outlet) Revise(edges []topology.Edge, send topology.Send) bool {
 		o.timer.scheduleScan(time.Now())
 	}
 	// A new edge must learn how far each tap partition is acked (its low-water mark).
-	var marks lowWaterMarks
+	var marks watermark.Low
 	if len(o.edges) > 0 {
 		marks = o.edges[0].lowWater // all edges have the same low-water marks
 	}
@@ -46,14 +48,14 @@ func (o *Outlet) Revise(edges []topology.Edge, send topology.Send) bool {
 		e := o.findEdgeLocked(edge)
 		if e == nil {
 			e = newOutboundEdge(o, edge)
-			for m := range marks.all {
-				e.lowWater.raise(m)
+			for m := range marks.All {
+				e.lowWater.Raise(m)
 			}
 			o.edges = append(o.edges, e)
 		}
 		e.open(o.routes[edge])
 		// The hash goes into the lineage of each record, so that a sink can tell this edge's copy from those on other edges.
-		e.forkPathHash = forkPathHashOf(edge, edges, send)
+		e.forkPathHash = lineage.ForkPathHash(edge, edges, send)
 		o.openEdges = append(o.openEdges, e)
 		if e.lossy != nil {
 			o.lossy = append(o.lossy, e.lossy)

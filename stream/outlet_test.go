@@ -12,6 +12,8 @@ import (
 	"time"
 
 	"weir/stream/internal/link"
+	"weir/stream/internal/memory"
+	"weir/stream/internal/seqpath"
 	"weir/stream/wire"
 	"weir/topology"
 )
@@ -118,7 +120,7 @@ func TestRecordLargerThanWindow(t *testing.T) {
 		in := r.inlet(InletConfig{Role: "map", Budget: b, RecordMax: 2 * link.MaxWindowBytes,
 			Handler: Each(func(_ context.Context, rec Record, _ Emitter) error {
 				got.Add(int64(len(rec.Body)))
-				if held := b.Held(); held > int64(bufferCapacityFor(size+wire.RecordOverheadMax)) {
+				if held := b.Held(); held > int64(memory.BufferCapacityFor(size+wire.RecordOverheadMax)) {
 					t.Errorf("%d bytes held, want one record of %d", held, size)
 				}
 				return nil
@@ -223,7 +225,7 @@ func TestItemsStayOnTheStack(t *testing.T) {
 	o := NewOutlet(OutletConfig{Edges: []topology.Edge{{From: "a", To: "b"}}, Budget: NewBudget(0)})
 	ctx := t.Context()
 	allocs := testing.AllocsPerRun(10, func() {
-		items := [1]outputItem{{pos: outputPosition{noOutput: true}}}
+		items := [1]outputItem{{pos: seqpath.Position{NoOutput: true}}}
 		if emitted, offered := o.emit(ctx, items[:]), o.tryEmit(&items[0]); emitted != nil || offered != ErrBusy {
 			t.Errorf("without a link: emit %v, offer %v", emitted, offered)
 		}

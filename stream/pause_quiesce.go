@@ -29,7 +29,7 @@ func (o *Outlet) Quiesce() (records int) {
 // Quiesce asks it to store its buffer. After StopIntake, the request also goes to the sinks downstream.
 func (in *Inlet) Quiesce() (records int) {
 	in.mu.Lock()
-	records, paused := in.pool.busyRecords, in.pause.isOn
+	records, paused := in.pool.BusyRecords, in.pause.isOn
 	in.mu.Unlock()
 	switch {
 	case records > 0:
@@ -52,17 +52,20 @@ func (h *SinkHandler) RecordsUnstored() int {
 	return int(h.stats.Records - h.durableTotals.records)
 }
 
+// Pause stops or resumes reading. Records that have already been read are still delivered.
+func (s *Source) Pause(on bool) { s.gate.SetClosed(on) }
+
 // InFlight returns the number of records from the oldest unacked one to the newest one read. If the source is not
 // paused, it adds one for the record that may be read at any moment.
 func (s *Source) InFlight() (records int) {
 	// s.gate blocks the reading goroutine during a pause, and counts the records that it has let through.
-	if !s.gate.closed.Load() {
+	if !s.gate.Closed.Load() {
 		records = 1
 	}
-	passed := uint64(s.gate.passCount.Load())
+	passed := uint64(s.gate.PassCount.Load())
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	// cfg.Next is the source's first sequence number, and window.low that of its oldest unacked record. A record may
+	// cfg.Next is the source's first sequence number, and window.Low that of its oldest unacked record. A record may
 	// have passed the pause gate without being in the window yet.
-	return records + int(max(s.cfg.Next+passed, s.window.next)-s.window.low)
+	return records + int(max(s.cfg.Next+passed, s.window.Next)-s.window.Low)
 }

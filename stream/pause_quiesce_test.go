@@ -12,7 +12,7 @@ func TestInFlightAtTheGate(t *testing.T) {
 		s := NewSource(SourceConfig{Next: 7})
 		for want := range 3 {
 			s.Pause(true)
-			go s.gate.waitOpen(t.Context(), t.Context())
+			go s.gate.WaitOpen(t.Context(), t.Context())
 			synctest.Wait()
 			if got := s.InFlight(); got != want {
 				t.Errorf("%d records are in flight, want %d", got, want)

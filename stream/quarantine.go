@@ -383,12 +383,12 @@ func (in *Inlet) waitForTakenAck(b *Batch) bool {
 		return true
 	}
 	last := b.trackers[len(b.trackers)-1]
-	r := last.slab.owner.(*Receiver) // the owner of a record's ack tracker is the link on which it arrived
+	r := last.Slab.Owner.(linkOwner).Receiver // the owner of a record's ack tracker is the link on which it arrived
 	timeout := time.AfterFunc(takenAckTimeout, func() { r.fail(fmt.Errorf("suspects were not cleared for %v", takenAckTimeout)) })
 	defer timeout.Stop()
 	in.mu.Lock()
 	defer in.mu.Unlock()
-	isConfirmed := func() bool { return r.suspects.confirmedBelow > last.seq && !in.exclusive.awaitsConfirmation(r) }
+	isConfirmed := func() bool { return r.suspects.confirmedBelow > last.Seq && !in.exclusive.awaitsConfirmation(r) }
 	for !isConfirmed() && !r.closed && !in.closed {
 		in.suspectsCond.Wait()
 	}
@@ -397,7 +397,7 @@ func (in *Inlet) waitForTakenAck(b *Batch) bool {
 	}
 	in.cfg.Hooks.Sometimes("a link ends before its suspect is cleared")
 	b.releaseBuffers()
-	in.pool.idle++ // this goroutine is free for another batch
+	in.pool.Idle++ // this goroutine is free for another batch
 	in.releaseBatch(b)
 	return false
 }

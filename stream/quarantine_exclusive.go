@@ -45,7 +45,7 @@ func (x *exclusiveRun) awaitsConfirmation(r *Receiver) bool {
 
 // start begins the run of the batch's only record.
 func (x *exclusiveRun) start(b *Batch) {
-	r, seq := b.trackers[0].inboundLink()
+	r, seq := inboundLink(b.trackers[0])
 	x.record, x.batch = linkRecordRef{r, seq}, b
 	b.runsAlone = true
 	x.report(wire.Trial{Seq: seq})

@@ -108,7 +108,7 @@ type isolationRunner struct {
 	totalTime time.Duration
 }
 
-// linkRecordRef identifies a record by its link. Unlike an ackTracker, it stays valid after the record is acked.
+// linkRecordRef identifies a record by its link. Unlike an acktrack.Tracker, it stays valid after the record is acked.
 type linkRecordRef struct {
 	receiver *Receiver
 	seq      uint64
@@ -126,11 +126,11 @@ func (ir *isolationRunner) start(b *Batch, now time.Time) {
 	parts := []groupPart{{tracker: tracker}}
 	if fork := b.emitters[0].group; fork != nil {
 		parts = fork.parts
-	} else if group, ok := tracker.slab.owner.(*assemblyGroup); ok {
-		parts = group.parts[tracker.seq : tracker.seq+1]
+	} else if group, ok := tracker.Slab.Owner.(*assemblyGroup); ok {
+		parts = group.parts[tracker.Seq : tracker.Seq+1]
 	}
 	for i := range parts {
-		r, seq := parts[i].tracker.inboundLink() // the link on which the part arrived, and its number there
+		r, seq := inboundLink(parts[i].tracker) // the link on which the part arrived, and its number there
 		ir.parts = append(ir.parts, linkRecordRef{r, seq})
 		r.sendTrialFrame(wire.Trial{Seq: seq})
 	}

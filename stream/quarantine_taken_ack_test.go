@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"weir/stream/internal/linkio"
+	"weir/stream/internal/memory"
 	"weir/stream/wire"
 	"weir/topology"
 )
@@ -58,13 +59,13 @@ func (s *scriptedSender) sendFrame(frame []byte) {
 
 // sendRecords sends a batch. Bodies in upper case are suspects.
 func (s *scriptedSender) sendRecords(bodies string) {
-	c := newBatchBuffer(1000)
+	c := memory.NewBuffer(1000)
 	for _, body := range strings.Fields(bodies) {
-		c.appendRecord(s.next, &wire.Record{Seq: s.next, Attempt: 1, Suspect: body == strings.ToUpper(body), Body: []byte(body)})
+		c.AppendRecord(s.next, &wire.Record{Seq: s.next, Attempt: 1, Suspect: body == strings.ToUpper(body), Body: []byte(body)})
 		s.next++
 	}
-	c.finishFrame(false)
-	s.sendFrame(c.data)
+	c.FinishFrame(false)
+	s.sendFrame(c.Data)
 }
 
 func (s *scriptedSender) sendTakenAck(below uint64) {

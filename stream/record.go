@@ -2,12 +2,12 @@ package stream
 
 import (
 	"bytes"
-	"time"
 
 	"github.com/zeebo/xxh3"
 
 	"weir/internal/record/document"
 	"weir/internal/responsecache"
+	"weir/stream/internal/retry"
 	"weir/topology"
 )
 
@@ -21,6 +21,10 @@ type ID struct {
 	// record's index among the outputs for that input. Bit 0 marks the last of those outputs.
 	Path uint64
 	Sum  uint64 // xxh3 hash of the body; a different body makes a different record
+}
+
+func (id ID) withoutSum() retry.RecordID {
+	return retry.RecordID{Source: id.Source, Gen: id.Gen, Seq: id.Seq, Path: id.Path}
 }
 
 // Out is a record as a tap or a handler produces it. Emit copies its slices.
@@ -100,22 +104,16 @@ type Letter struct {
 	Part bool
 }
 
-// Defaults and targets for handling records.
+// Defaults for handling records.
 const (
 	// RecordBytesMax is the default limit on the size of a record's body. It is small enough that a send window holds
 	// several records.
 	RecordBytesMax = 1 << 20
 	// AttemptsDefault is the default number of attempts after which a failing record becomes a dead letter.
 	AttemptsDefault = 3
-	// targetBatchTime is how long a handler should take for one batch. It is long enough to amortize the call, and
-	// short enough that no record waits long for the rest of its batch.
-	targetBatchTime = 50 * time.Microsecond
-	// targetFixedLoopBatchTime replaces targetBatchTime for a role that calls its handler from a fixed number of goroutines.
-	// Such a goroutine is idle between two batches for 0.1 ms, or for up to 10 ms on a busy machine, so longer batches waste
-	// less time. On a busy machine, two roles with "mode: line" handled 1,700 records per second with a target of 20 ms, and
-	// 4,000 with this one.
-	targetFixedLoopBatchTime = 200 * time.Millisecond
 )
+
+var newline = []byte{'\n'}
 
 // Lines returns the number of lines in a record's body. A block has no final newline.
 func Lines(body []byte) uint64 { return uint64(bytes.Count(body, []byte{'\n'})) + 1 }

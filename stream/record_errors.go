@@ -3,6 +3,8 @@ package stream
 import (
 	"errors"
 	"time"
+
+	"weir/stream/internal/retry"
 )
 
 // ExitCode returns the process exit code that err requests through a method named ExitCode, or 0 if it has none.
@@ -133,3 +135,13 @@ func (e *ConfigError) Unwrap() error { return e.Err }
 
 // ExitCode returns EX_CONFIG of sysexits.h.
 func (e *ConfigError) ExitCode() int { return 78 }
+
+// classOf returns the classes in which err is wrapped.
+func classOf(err error) (c retry.ErrorClass) {
+	if e, ok := errors.AsType[*retryError](err); ok {
+		c = retry.ErrorClass{IsTransient: true, IsDoubt: e.usesAttempt, After: e.after}
+	}
+	_, c.IsConfig = errors.AsType[*ConfigError](err)
+	c.IsPoison = IsPoison(err)
+	return c
+}

@@ -104,7 +104,7 @@ func (s *Sender) requeueNacked(n wire.Nack) (stop bool) {
 			s.edge.lossy.untrackAndCountDropped(1)
 		} else {
 			// Tell the source that read the record to stop, if it is on this node.
-			entry.tracker.slab.owner.fence()
+			entry.tracker.Slab.Owner.Fence()
 		}
 		s.edge.resume() // send queued records, and wake blocked emitters
 		return false

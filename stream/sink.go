@@ -13,6 +13,8 @@ import (
 	"weir/internal/failure/breaker"
 	"weir/internal/failure/health"
 	"weir/stream/internal/dedup"
+	"weir/stream/internal/meter"
+	"weir/stream/internal/watermark"
 	"weir/stream/wire"
 )
 
@@ -80,9 +82,9 @@ type SinkHandlerConfig struct {
 // ForgetBelow, and its OnFlush callback the result of SinkHandler.OnFlush.
 type SinkHandler struct {
 	cfg        SinkHandlerConfig
-	writeTimer writeTimer  // times each Write for the node's health stats, and can cancel one that hangs
-	buffer     *sinkBuffer // nil unless the sink is a BufferedSink, which makes records durable some time after Write
-	step       stepSink    // nil unless Sink is a stateful step, such as dedupe, which stores its input as a sink does
+	writeTimer meter.WriteTimer // times each Write for the node's health stats, and can cancel one that hangs
+	buffer     *sinkBuffer      // nil unless the sink is a BufferedSink, which makes records durable some time after Write
+	step       stepSink         // nil unless Sink is a stateful step, such as dedupe, which stores its input as a sink does
 
 	// The following fields are used only by Handle.
 	indices     []int    // indices into the current batch
@@ -92,7 +94,7 @@ type SinkHandler struct {
 	keyOrderErr error    // set once a Write of keyed records has failed; the rest of the batch then fails too, to keep the order of each key
 
 	mu             sync.Mutex
-	sources        map[uint64]*dedup.Set // at most maxTrackedSources
+	sources        map[uint64]*dedup.Set // at most watermark.MaxSources
 	batchCount     uint64                // batches received
 	pages          dedup.PagePool        // memory for the IDs in the dedup sets of all sources
 	afterLossyEdge bool                  // records may arrive after the tap has counted them as acked; see TakeLate
@@ -125,7 +127,7 @@ func (h *SinkHandler) Handle(ctx context.Context, b *Batch) error {
 func (h *SinkHandler) writeBatch(ctx context.Context, b *Batch) error {
 	source := b.Records[0].ID.Source
 	if h.buffer == nil {
-		h.writeTimer.prepareContext(ctx)
+		h.writeTimer.PrepareContext(ctx)
 	}
 	if err := h.loadDedupSet(ctx, source); err != nil {
 		return err
@@ -184,7 +186,7 @@ func (h *SinkHandler) dedupSetFor(source uint64) *dedup.Set {
 	if s != nil {
 		return s
 	}
-	if len(h.sources) == maxTrackedSources {
+	if len(h.sources) == watermark.MaxSources {
 		oldestSource, oldestUse := uint64(0), ^uint64(0)
 		for id, other := range h.sources {
 			if other.LastUsed < oldestUse {
@@ -358,13 +360,13 @@ func (h *SinkHandler) writeWithRetry(ctx context.Context, records []Record, seen
 		}
 		return err
 	}
-	// The context of writeTimer is cancelled with health.ErrAbandoned if a write hangs and this node is ejected from its role.
+	// The context of h.writeTimer is cancelled with health.ErrAbandoned if a write hangs and this node is ejected from its role.
 	// The records are then sent to other nodes.
-	ctx = h.writeTimer.ctx
+	ctx = h.writeTimer.Ctx
 	err := context.Cause(ctx)
 	if !errors.Is(err, health.ErrAbandoned) {
 		err = h.retryWhileUnavailable(ctx, func() error { return h.cfg.Sink.Write(ctx, records, seen) })
-		h.writeTimer.finish(err == nil)
+		h.writeTimer.Finish(err == nil)
 	}
 	if err != nil && errors.Is(context.Cause(ctx), health.ErrAbandoned) {
 		return Retry(0, health.ErrAbandoned) // a Retry error uses up no attempt; the records may come from a sender that has not ejected this node
@@ -375,13 +377,13 @@ func (h *SinkHandler) writeWithRetry(ctx context.Context, records []Record, seen
 // Insist calls do, and retries it with backoff for as long as it reports with a [Retry] error that the sink's destination
 // is unavailable, or until ctx is done. In the meantime, Stats reports why the sink is waiting.
 func (h *SinkHandler) Insist(ctx context.Context, do func() error) error {
-	defer h.writeTimer.finish(false) // false: the call has stored no records
+	defer h.writeTimer.Finish(false) // false: the call has stored no records
 	return h.retryWhileUnavailable(ctx, do)
 }
 
-// retryWhileUnavailable is like Insist, but leaves it to the caller to stop the timing with writeTimer.finish.
+// retryWhileUnavailable is like Insist, but leaves it to the caller to stop the timing with writeTimer.Finish.
 func (h *SinkHandler) retryWhileUnavailable(ctx context.Context, do func() error) error {
-	h.writeTimer.start()
+	h.writeTimer.Start()
 	for backoff, tries := (wait.Backoff{Min: minSinkRetryDelay, Max: maxSinkRetryDelay}), 0; ; tries++ {
 		err := do()
 		after, ok := RetryAfter(err)
@@ -397,7 +399,7 @@ func (h *SinkHandler) retryWhileUnavailable(ctx context.Context, do func() error
 			h.cfg.Log.Warn("sink is waiting", "err", err)
 		}
 		h.setWaitReason(err.Error())
-		h.writeTimer.recordRetry(err)
+		h.writeTimer.RecordRetry(err)
 		if err := wait.Sleep(ctx, max(backoff.Next(), min(after, maxRetryAfter))); err != nil {
 			h.setWaitReason("")
 			return err
@@ -419,7 +421,7 @@ func (h *SinkHandler) ForgetBelow(m wire.LowWater) {
 	}
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	if h.sources[m.Source] == nil && len(h.sources) == maxTrackedSources {
+	if h.sources[m.Source] == nil && len(h.sources) == watermark.MaxSources {
 		return
 	}
 	if !h.afterLossyEdge {

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"weir/internal/base/wait"
+	"weir/stream/internal/acktrack"
 )
 
 // BufferedSink may be implemented by a Sink that stores many Writes together, for example as one object in an object
@@ -56,9 +57,9 @@ type sinkBuffer struct {
 // because the first copy of such a record may still be in the buffer.
 type bufferedBatch struct {
 	number         uint64
-	requiredWrites int           // the batch is stored once the first requiredWrites Writes have been stored
-	totals         sinkTotals    // the sink's counters after this batch
-	trackers       []*ackTracker // one reference count for each record; the record is acked when its count reaches 0
+	requiredWrites int                 // the batch is stored once the first requiredWrites Writes have been stored
+	totals         sinkTotals          // the sink's counters after this batch
+	trackers       []*acktrack.Tracker // one reference count for each record; the record is acked when its count reaches 0
 }
 
 // sinkTotals counts what a sink has written.
@@ -101,14 +102,14 @@ func (h *SinkHandler) handleBuffered(ctx context.Context, b *Batch) error {
 	}
 	// Take a reference on each record, which withholds its ack until flushBuffer releases it.
 	for _, t := range b.trackers {
-		atomic.AddInt32(&t.refs, 1)
+		atomic.AddInt32(&t.Refs, 1)
 	}
 	h.mu.Lock()
 	totals := sinkTotals{h.stats.Records, h.stats.Lines, h.bytesWritten}
 	h.mu.Unlock()
 	buf.unstored = append(buf.unstored, bufferedBatch{buf.batchCount.Add(1), buf.writeCount, totals, slices.Clone(b.trackers)})
 	bytes, _ := buf.sink.Buffered()
-	return h.flushBuffer(ctx, int64(bytes) >= buf.budget.limit/sinkBufferDivisor) // store everything if the buffer is full
+	return h.flushBuffer(ctx, int64(bytes) >= buf.budget.Max()/sinkBufferDivisor) // store everything if the buffer is full
 }
 
 // rejectedLines returns the lines of a record that the sink has rejected, and will not store. A sink reports them through
@@ -205,20 +206,20 @@ func (h *SinkHandler) flushBuffer(ctx context.Context, all bool) error {
 	})
 	// writeTimer feeds the node's health statistics. The call counts as a success there if it has stored at least the oldest
 	// batch.
-	h.writeTimer.finish(buf.err == nil && len(buf.unstored) > 0 && buf.unstored[0].requiredWrites <= buf.writeCount-unstoredWrites)
+	h.writeTimer.Finish(buf.err == nil && len(buf.unstored) > 0 && buf.unstored[0].requiredWrites <= buf.writeCount-unstoredWrites)
 	if buf.updateCharge(); buf.err != nil {
 		return buf.err
 	}
 	// Collect the acks, to send them together. budget.slabs is the pool to which the trackers of acked records return.
-	acks := ackBatch{slabs: &buf.budget.slabs}
-	defer acks.flush()
+	acks := acktrack.Releaser{Slabs: &buf.budget.slabs}
+	defer acks.Flush()
 	n := 0
 	for ; n < len(buf.unstored) && buf.unstored[n].requiredWrites <= buf.writeCount-unstoredWrites; n++ {
 		h.mu.Lock()
 		h.durableTotals = buf.unstored[n].totals
 		h.mu.Unlock()
 		for _, t := range buf.unstored[n].trackers {
-			acks.release(t)
+			acks.Release(t)
 		}
 	}
 	buf.unstored = slices.Delete(buf.unstored, 0, n)
@@ -246,7 +247,7 @@ func (h *SinkHandler) RecordsBuffered() uint64 {
 func (buf *sinkBuffer) updateCharge() {
 	bytes, _ := buf.sink.Buffered()
 	if bytes != buf.chargedBytes {
-		buf.budget.charge(int64(bytes - buf.chargedBytes))
+		buf.budget.memory.Charge(int64(bytes - buf.chargedBytes))
 		buf.chargedBytes = bytes
 	}
 }
@@ -271,7 +272,7 @@ func (h *SinkHandler) discardBuffer(ctx context.Context) {
 		buf.err = context.Cause(ctx)
 	}
 	if buf.chargedBytes > 0 {
-		buf.budget.charge(-int64(buf.chargedBytes))
+		buf.budget.memory.Charge(-int64(buf.chargedBytes))
 	}
 	buf.unstored, buf.chargedBytes = nil, 0
 }

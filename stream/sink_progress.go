@@ -1,17 +1,19 @@
 package stream
 
+import "weir/stream/internal/watermark"
+
 // highestSeqs has the highest sequence number that a sink has been given in each generation of a source. Protected by
 // Inlet.mu.
-type highestSeqs map[generationID]uint64
+type highestSeqs map[watermark.GenerationID]uint64
 
 // add is called with each batch that is about to go to the sink.
 func (h highestSeqs) add(b *Batch) {
-	if len(h) >= maxTrackedSources { // start afresh at the limit, to bound the map's size
+	if len(h) >= watermark.MaxSources { // start afresh at the limit, to bound the map's size
 		clear(h)
 	}
 	for i := 0; i < b.Len(); {
 		first := &b.Records[i].ID
-		gen := generationID{first.Source, first.Gen}
+		gen := watermark.GenerationID{Source: first.Source, Gen: first.Gen}
 		seq := h[gen]
 		for ; i < b.Len() && b.Records[i].ID.Gen == first.Gen; i++ {
 			seq = max(seq, b.Records[i].ID.Seq)
@@ -30,7 +32,7 @@ func (in *Inlet) Ahead() bool {
 		marks = in.assembly.lowWater
 	}
 	for gen, seq := range in.sinkSeqs {
-		if seq >= marks.firstUnacked(gen) {
+		if seq >= marks.FirstUnacked(gen) {
 			return true
 		}
 	}

@@ -5,6 +5,8 @@ import (
 	"context"
 	"slices"
 	"sync/atomic"
+
+	"weir/stream/internal/acktrack"
 )
 
 // stepSink is the Sink through which a built-in stateful step, such as an aggregate, receives its input
@@ -60,15 +62,15 @@ func (h *SinkHandler) finishStep(ctx context.Context, b *Batch) error {
 	// it once the step's output is acked.
 	trackers := slices.Clone(b.trackers)
 	for _, t := range trackers {
-		atomic.AddInt32(&t.refs, 1)
+		atomic.AddInt32(&t.Refs, 1)
 	}
 	slabs := &b.inlet.cfg.Budget.slabs // the pool to which the trackers' memory returns
 	h.step.AfterOutput(func() {
-		acks := ackBatch{slabs: slabs}
+		acks := acktrack.Releaser{Slabs: slabs}
 		for _, t := range trackers {
-			acks.release(t)
+			acks.Release(t)
 		}
-		acks.flush()
+		acks.Flush()
 	})
 	return nil
 }

@@ -12,6 +12,7 @@ import (
 
 	"github.com/zeebo/xxh3"
 
+	"weir/stream/internal/watermark"
 	"weir/stream/wire"
 )
 
@@ -261,13 +262,13 @@ func TestCorruptDedupStateStopsRun(t *testing.T) {
 func TestSinkEvictsAndReloadsSources(t *testing.T) {
 	k := newStatefulSink()
 	h := NewSinkHandler(SinkHandlerConfig{Sink: k})
-	for source := range uint64(maxTrackedSources + 10) {
+	for source := range uint64(watermark.MaxSources + 10) {
 		if err := h.Handle(t.Context(), batchOf(source, 1, "0=a")); err != nil {
 			t.Fatal(err)
 		}
 		h.ForgetBelow(wire.LowWater{Source: 1 << 40, Gen: source})
 	}
-	if len(h.sources) > maxTrackedSources {
+	if len(h.sources) > watermark.MaxSources {
 		t.Errorf("%d sources are remembered", len(h.sources))
 	}
 	if err := h.Handle(t.Context(), batchOf(3, 1, "0=a")); err != nil || h.Stats().Duplicates != 1 {

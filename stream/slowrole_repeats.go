@@ -1,6 +1,11 @@
 package stream
 
-import "weir/internal/responsecache"
+import (
+	"weir/internal/responsecache"
+	"weir/stream/internal/meter"
+	"weir/stream/internal/watermark"
+	"weir/stream/wire"
+)
 
 // This file helps to count the calls to a program or an endpoint that a role repeats (see responsecache.Repeats). A
 // node counts the results that it discards itself, but a lost node reports nothing. A record is therefore flagged as
@@ -11,7 +16,7 @@ import "weir/internal/responsecache"
 //  1. The link that carried the record closed before the ack arrived (Sender.reclaimWindow).
 //  2. The record is an output of a retry, and the failed attempt had already sent it (Batch.sentOutputs).
 //  3. A tap reads the record again after a crash. Each tap publishes how far it has read, its high-water mark, which
-//     reveals this (source_high_water.go).
+//     reveals this (watermark.High).
 
 // taskEndPeerLost is a reason code with which a stolen task ends: the link to the other node has closed. A stolen task is
 // work that a helper node does for the record's owner. The message that ends it, wire.ShareOver, carries the reason code
@@ -21,8 +26,8 @@ const taskEndPeerLost = 1
 // repeatTracker finds and counts the repeated calls of a role on one node. It is safe for concurrent use.
 type repeatTracker struct {
 	responsecache.Repeats
-	cost       *callCost
-	highWaters *highWaters // shared with the outlet, if there is one
+	cost       *meter.CallCost
+	highWaters *watermark.High // shared with the outlet, if there is one
 }
 
 // Repeats returns the counter of the role's repeated calls on this node. Its methods take no lock.
@@ -32,25 +37,45 @@ func (in *Inlet) Repeats() *responsecache.Repeats { return &in.repeats.Repeats }
 // redelivered. Unless the inlet measures the role's calls, which Inlet.WatchCalls enables, it only updates the high-water
 // marks.
 func (t *repeatTracker) trackCalls(b *Batch) {
-	t.highWaters.advanceToBatch(b)
-	if !t.cost.enabled {
+	t.advanceHighWaters(b)
+	if !t.cost.Enabled {
 		return
 	}
-	var gen generationID
+	var gen watermark.GenerationID
 	var claim, sentBelow uint64
 	for i := range b.Records {
 		r, e := &b.Records[i], b.emitters[i]
 		// A claim is the fencing token of one reader of a tap partition. Earlier readers may have sent the records
 		// below sentBelow.
-		if id := (generationID{r.ID.Source, r.ID.Gen}); id != gen || b.claims[i] != claim {
+		if id := (watermark.GenerationID{Source: r.ID.Source, Gen: r.ID.Gen}); id != gen || b.claims[i] != claim {
 			gen, claim = id, b.claims[i]
-			sentBelow = t.highWaters.sentBeforeClaim(gen, claim)
+			sentBelow = t.highWaters.SentBeforeClaim(gen, claim)
 		}
-		lineage := &b.weights[i].parent // the lineage of the input record, which its outputs inherit
+		lineage := &b.weights[i].Parent // the lineage of the input record, which its outputs inherit
 		// hasSuspects means that the records were on a node that died, and may have crashed it.
 		lineage.Redelivered = lineage.Redelivered || b.hasSuspects || r.ID.Seq < sentBelow
 		e.calls.Reset(&t.Repeats, lineage.Redelivered)
 		r.Calls = &e.calls
+	}
+}
+
+// advanceHighWaters raises the marks to cover the records of b. A source that is lost has not published the marks for its
+// last records.
+func (t *repeatTracker) advanceHighWaters(b *Batch) {
+	if !t.highWaters.InUse.Load() {
+		return
+	}
+	var next uint64
+	for i := range b.Records {
+		id, claim := &b.Records[i].ID, b.claims[i]
+		next = max(next, id.Seq+1)
+		if k := i + 1; k < b.Len() && b.Records[k].ID.Source == id.Source && b.Records[k].ID.Gen == id.Gen && b.claims[k] == claim {
+			continue
+		}
+		if claim > 0 { // A source without a claim never reads a record again.
+			t.highWaters.Advance(wire.LowWater{Source: id.Source, Gen: id.Gen, Claim: claim, Next: next})
+		}
+		next = 0
 	}
 }
 

@@ -15,22 +15,23 @@ import (
 
 	"weir/internal/base/wait"
 	"weir/internal/record/linelimit"
+	"weir/stream/internal/acktrack"
 	"weir/stream/internal/idpath"
+	"weir/stream/internal/lineage"
+	"weir/stream/internal/meter"
 	"weir/stream/internal/seqpath"
+	"weir/stream/internal/sourcestate"
 	"weir/stream/wire"
 )
 
 const (
-	// maxSourceSpan limits the number of records from a source's low-water mark to its newest record. It is large, so
-	// that one stuck record does not stop the tap immediately.
-	maxSourceSpan = 1 << 20
 	// lowWaterInterval is the minimum time between two low-water marks of a source. On an idle link, a mark then
 	// arrives within 10 ms, including the time for its hops.
 	lowWaterInterval = 5 * time.Millisecond
 	// maxPositionBytes limits the size of a tap's Position.
 	maxPositionBytes = 4 << 10
 	// sourceRecordsPerSlab is how many ack trackers are allocated together, in one slab. Each record has a tracker, a
-	// reference count that calls Source.ack once all that was sent for the record is acked.
+	// reference count that calls sourceOwner.Ack once all that was sent for the record is acked.
 	sourceRecordsPerSlab = 256
 )
 
@@ -80,14 +81,14 @@ type SourceConfig struct {
 // checkpoint from which the tap resumes.
 type Source struct {
 	cfg      SourceConfig
-	gate     pauseGate              // blocks the reading while the source is paused
-	receipts *receiptFile           // nil if the source keeps no ack receipts
-	quota    *linelimit.SourceQuota // nil if there is no quota; used only by the reading goroutine
+	gate     sourcestate.PauseGate    // blocks the reading while the source is paused
+	receipts *sourcestate.ReceiptFile // nil if the source keeps no ack receipts
+	quota    *linelimit.SourceQuota   // nil if there is no quota; used only by the reading goroutine
 	// reservedBelow is the last bound that OnHighWater has received. Only the reading goroutine uses it.
 	reservedBelow uint64
 
 	mu              sync.Mutex
-	window          sourceWindow
+	window          sourcestate.Window
 	acked           uint64
 	gaps            uint64 // sequence numbers that were skipped and do not count as read; see readLoop
 	lines           uint64
@@ -98,64 +99,18 @@ type Source struct {
 	windowAdvanced  chan struct{} // wakes waitForAcks when the low-water mark has advanced
 	lowWaterChanged chan struct{} // wakes lowWaterLoop for the same reason
 
-	highWaterChanged chan struct{} // wakes highWaterLoop when sourceWindow.next has advanced
+	highWaterChanged chan struct{} // wakes highWaterLoop when window.Next has advanced
 	fenced           chan struct{} // signaled when a newer claim has taken over the partition
 	returned         atomic.Bool   // Run has returned, so nobody awaits acks
-}
-
-// sourceWindow tracks the records of a source from the low-water mark (low) up to the next sequence number (next), in a
-// ring buffer. Protected by Source.mu.
-type sourceWindow struct {
-	low, next uint64
-	ring      []sourceRecord
-	position  Position // the position just before the record low
-}
-
-// sourceRecord is the state of one record in a sourceWindow.
-type sourceRecord struct {
-	position Position
-	receipt  uint64 // its ack receipt, or 0 for none
-	acked    bool
-}
-
-func (w *sourceWindow) entryAt(seq uint64) *sourceRecord { return &w.ring[seq&uint64(len(w.ring)-1)] }
-
-// push adds a record, and returns its sequence number.
-func (w *sourceWindow) push(position Position, receipt uint64) uint64 {
-	if w.next-w.low == uint64(len(w.ring)) {
-		ring := make([]sourceRecord, max(1024, 2*len(w.ring)))
-		for seq := w.low; seq < w.next; seq++ {
-			ring[seq&uint64(len(ring)-1)] = *w.entryAt(seq)
-		}
-		w.ring = ring
-	}
-	seq := w.next
-	*w.entryAt(seq) = sourceRecord{position: position, receipt: receipt}
-	w.next++
-	return seq
-}
-
-// markAcked marks the records [lo, hi) as acked, and reports whether the low-water mark has advanced.
-func (w *sourceWindow) markAcked(lo, hi uint64) (advanced bool) {
-	for seq := lo; seq < hi; seq++ {
-		w.entryAt(seq).acked = true
-	}
-	for w.low < w.next && w.entryAt(w.low).acked {
-		w.position = w.entryAt(w.low).position
-		*w.entryAt(w.low) = sourceRecord{}
-		w.low++
-		advanced = true
-	}
-	return advanced
 }
 
 // NewSource returns a source, which reads nothing until Run is called.
 func NewSource(cfg SourceConfig) *Source {
 	s := &Source{cfg: cfg, windowAdvanced: make(chan struct{}, 1), lowWaterChanged: make(chan struct{}, 1), fenced: make(chan struct{}, 1)}
 	s.highWaterChanged = make(chan struct{}, 1)
-	s.receipts = openReceipts(&cfg)
-	s.window.low, s.window.next = cfg.Next, cfg.Next
-	s.window.position = cfg.Position
+	s.receipts = sourcestate.OpenReceipts(cfg.ReceiptsDir, cfg.ID, cfg.Gen, cfg.Next)
+	s.window.Low, s.window.Next = cfg.Next, cfg.Next
+	s.window.Position = cfg.Position
 	if cfg.Next > 0 {
 		wait.Notify(s.lowWaterChanged) // the first mark announces where the source resumes
 	}
@@ -174,7 +129,7 @@ func (s *Source) Run(ctx, readCtx context.Context) error {
 	g, ctx := errgroup.WithContext(ctx)
 	// Through its context, the reader can ask downstream sinks to flush, and report to the meter of the role's utilization.
 	readCtx = context.WithValue(readCtx, flushContextKey{}, s.cfg.Outlet.requestFlush)
-	readCtx, stop := context.WithCancel(context.WithValue(readCtx, meterContextKey{}, s.cfg.Outlet.meter))
+	readCtx, stop := context.WithCancel(context.WithValue(readCtx, meter.ContextKey{}, s.cfg.Outlet.meter))
 	defer stop()
 	defer context.AfterFunc(ctx, stop)() // a fenced source stops reading
 	if s.cfg.OnHighWater != nil {
@@ -197,14 +152,14 @@ func (s *Source) Run(ctx, readCtx context.Context) error {
 	g.Go(func() error { return s.lowWaterLoop(ctx, finished) }) // exits on finished or ctx
 	var background sync.WaitGroup
 	if s.receipts != nil {
-		background.Go(func() { s.receipts.run(ctx) }) // exits on ctx, which g.Wait cancels at the latest
+		background.Go(func() { s.receipts.Run(ctx) }) // exits on ctx, which g.Wait cancels at the latest
 	}
 	if s.cfg.OnHighWater != nil {
 		background.Go(func() { s.highWaterLoop(ctx) }) // also exits on ctx
 	}
 	err := g.Wait()
 	if background.Wait(); err == nil && s.receipts != nil {
-		s.receipts.remove()
+		s.receipts.Remove()
 	}
 	// A failure may have preempted the last low-water mark. Report it, or the next generation would reread acked
 	// records.
@@ -219,15 +174,18 @@ func (s *Source) Run(ctx, readCtx context.Context) error {
 func (s *Source) lowWater() wire.LowWater {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return wire.LowWater{Source: s.cfg.ID, Gen: s.cfg.Gen, Claim: s.cfg.Claim, Next: s.window.low, Position: s.window.position}
+	return wire.LowWater{Source: s.cfg.ID, Gen: s.cfg.Gen, Claim: s.cfg.Claim, Next: s.window.Low, Position: s.window.Position}
 }
 
 // ErrFenced means that another node has a newer claim on the partition.
 var ErrFenced = errors.New("the partition now belongs to another node")
 
-// fence implements ackOwner. It is called when a receiver has rejected a record because of a newer claim. It makes Run
+// sourceOwner is a Source as the acktrack.Owner of its records. It keeps those methods out of the public API.
+type sourceOwner struct{ *Source }
+
+// Fence implements acktrack.Owner. It is called when a receiver has rejected a record because of a newer claim. It makes Run
 // return ErrFenced, and may be called from any goroutine, with any lock held.
-func (s *Source) fence() { wait.Notify(s.fenced) }
+func (s sourceOwner) Fence() { wait.Notify(s.fenced) }
 
 // readLoop numbers and emits the records that the reader returns, until the input ends or the reading is stopped. It limits
 // the rate of a link of small records, so it avoids even the calls of errors.Is for a nil error.
@@ -239,18 +197,18 @@ func (s *Source) readLoop(ctx, readCtx context.Context) (err error) {
 		}
 		defer s.quota.Close()
 	}
-	s.cfg.Outlet.meter.addSources(1, 1) // one more source, which is busy reading
-	defer s.cfg.Outlet.meter.addSources(-1, -1)
+	s.cfg.Outlet.meter.AddSources(1, 1) // one more source, which is busy reading
+	defer s.cfg.Outlet.meter.AddSources(-1, -1)
 	path := idpath.Root(s.cfg.Outlet.cfg.Pipeline, s.cfg.Outlet.cfg.Role) // the part of the ID that all records of this tap share
 	items := []outputItem{{rec: wire.Record{Source: s.cfg.ID, Gen: s.cfg.Gen, Claim: s.cfg.Claim, Path: path, Attempt: 1}}}
 	item := &items[0] // reused for every record
-	var slab *trackerSlab
+	var slab *acktrack.Slab
 	var positions []byte // backing array for the copies of many positions
 	for used := sourceRecordsPerSlab; ; used++ {
 		var out Out
 		position, err := s.readNext(ctx, readCtx, &out)
 		if err != nil && (errors.Is(err, io.EOF) || errors.Is(err, errStopped)) {
-			s.releaseUnusedTrackers(slab, used)
+			s.cfg.Budget.slabs.ReleaseUnused(slab, sourceRecordsPerSlab-used)
 			s.mu.Lock()
 			defer s.mu.Unlock()
 			s.reachedEOF = !errors.Is(err, errStopped)
@@ -278,7 +236,7 @@ func (s *Source) readLoop(ctx, readCtx context.Context) (err error) {
 		gap, sum, receipt := skip && errors.Is(err, ErrGap), xxh3.Hash(out.Body), uint64(0)
 		// A record with an ack receipt was acked before a restart, so it is skipped, and treated as a gap.
 		if s.receipts != nil && !skip {
-			if receipt, skip = s.receipts.lookup(s.window.next, sum); skip { // no lock needed: only this goroutine changes next
+			if receipt, skip = s.receipts.Lookup(s.window.Next, sum); skip { // no lock needed: only this goroutine changes next
 				gap, out = true, Out{}
 			}
 		}
@@ -287,8 +245,8 @@ func (s *Source) readLoop(ctx, readCtx context.Context) (err error) {
 		if s.quota != nil {
 			s.quota.Sent() // commit the lines that were reserved for this record
 		}
-		if span >= maxSourceSpan {
-			if err := s.waitForAcks(ctx, maxSourceSpan-1, sourceCounts{blocked: 1}); err != nil {
+		if span >= sourcestate.MaxSpan {
+			if err := s.waitForAcks(ctx, sourcestate.MaxSpan-1, sourceCounts{blocked: 1}); err != nil {
 				return err
 			}
 		}
@@ -300,21 +258,21 @@ func (s *Source) readLoop(ctx, readCtx context.Context) (err error) {
 			}
 		}
 		if used == sourceRecordsPerSlab {
-			slab, used = s.cfg.Budget.slabs.get(sourceRecordsPerSlab, s, seq), 0
+			slab, used = s.cfg.Budget.slabs.Get(sourceRecordsPerSlab, sourceOwner{s}, seq), 0
 		}
 		item.rec.Seq, item.rec.Key, item.rec.Body, item.rec.Header = seq, out.Key, out.Body, out.Header
 		// The lineage identifies the record's content to sinks, and says whether it may have been sent before a crash.
-		item.rec.Lineage = wire.Lineage{Origin: originHash(sum), Redelivered: seq < s.cfg.HighWater}
-		item.port, item.tracker, item.pos = out.Port, &slab.trackers[used], outputPosition{}
+		item.rec.Lineage = wire.Lineage{Origin: lineage.OriginHash(sum), Redelivered: seq < s.cfg.HighWater}
+		item.port, item.tracker, item.pos = out.Port, &slab.Trackers[used], seqpath.Position{}
 		if sequenced {
-			item.pos = outputPosition{parentPath: seqpath.Root, isRoot: true, noOutput: skip, tombstoneKind: seqpath.TombstoneNoOutput, last: true}
+			item.pos = seqpath.Position{ParentPath: seqpath.Root, IsRoot: true, NoOutput: skip, TombstoneKind: seqpath.TombstoneNoOutput, Last: true}
 		}
 		if sequenced || !skip {
 			if err := s.cfg.Outlet.emit(ctx, items); err != nil {
 				return err
 			}
 		}
-		s.cfg.Budget.slabs.releaseOne(item.tracker) // drop the tracker's initial reference
+		s.cfg.Budget.slabs.ReleaseOne(item.tracker) // drop the tracker's initial reference
 	}
 }
 
@@ -351,7 +309,7 @@ func (s *Source) readNext(ctx, readCtx context.Context, out *Out) (position Posi
 		err = errStopped
 	}
 	if err == nil {
-		err = s.gate.waitOpen(ctx, readCtx)
+		err = s.gate.WaitOpen(ctx, readCtx)
 	}
 	if err == nil && ctx.Err() != nil {
 		err = context.Cause(ctx) // the record gets no sequence number, and will be read again
@@ -371,13 +329,6 @@ func (s *Source) nextMarked(readCtx context.Context) (out Out, position Position
 	return out, position, err
 }
 
-// releaseUnusedTrackers releases the ack trackers of slab that no record will use.
-func (s *Source) releaseUnusedTrackers(slab *trackerSlab, used int) {
-	if unused := sourceRecordsPerSlab - used; unused > 0 && slab.live.Add(int32(-unused)) == 0 {
-		s.cfg.Budget.slabs.put(slab)
-	}
-}
-
 // assignSeq gives a record its sequence number, and counts it. span is the number of records from the low-water mark up
 // to and including this one.
 func (s *Source) assignSeq(position Position, receipt uint64, out *Out, gap bool) (seq, span uint64) {
@@ -390,11 +341,11 @@ func (s *Source) assignSeq(position Position, receipt uint64, out *Out, gap bool
 		s.lines += lines
 		s.bytes += out.countedBytes()
 	}
-	seq = s.window.push(position, receipt)
+	seq = s.window.Push(position, receipt)
 	if s.cfg.OnHighWater != nil {
 		wait.Notify(s.highWaterChanged)
 	}
-	return seq, s.window.next - s.window.low
+	return seq, s.window.Next - s.window.Low
 }
 
 // waitForAcks blocks until the source's window has at most maxSpan records. While it waits, the outlet counts the source
@@ -403,11 +354,11 @@ func (s *Source) assignSeq(position Position, receipt uint64, out *Out, gap bool
 func (s *Source) waitForAcks(ctx context.Context, maxSpan uint64, reason sourceCounts) error {
 	s.cfg.Outlet.addSourceCounts(reason)
 	defer s.cfg.Outlet.addSourceCounts(sourceCounts{ended: -reason.ended, blocked: -reason.blocked})
-	s.cfg.Outlet.meter.addBlocked(1)
-	defer s.cfg.Outlet.meter.addBlocked(-1)
+	s.cfg.Outlet.meter.AddBlocked(1)
+	defer s.cfg.Outlet.meter.AddBlocked(-1)
 	for {
 		s.mu.Lock()
-		span := s.window.next - s.window.low
+		span := s.window.Next - s.window.Low
 		s.mu.Unlock()
 		if span <= maxSpan {
 			return nil
@@ -418,8 +369,8 @@ func (s *Source) waitForAcks(ctx context.Context, maxSpan uint64, reason sourceC
 	}
 }
 
-// ack implements ackOwner. It is called when the records [lo, hi) are acked end to end.
-func (s *Source) ack(lo, hi uint64) {
+// Ack implements acktrack.Owner. It is called when the records [lo, hi) are acked end to end.
+func (s sourceOwner) Ack(lo, hi uint64) {
 	var positions [64]Position // copied to the stack, so that Reader.Done runs without s.mu
 	var receipts [len(positions)]uint64
 	advanced := false
@@ -427,14 +378,14 @@ func (s *Source) ack(lo, hi uint64) {
 		n := min(hi-lo, uint64(len(positions)))
 		s.mu.Lock()
 		for i := range n {
-			positions[i] = s.window.entryAt(lo + i).position
-			receipts[i] = s.window.entryAt(lo + i).receipt
+			positions[i] = s.window.EntryAt(lo + i).Position
+			receipts[i] = s.window.EntryAt(lo + i).Receipt
 		}
 		s.acked += n
-		advanced = s.window.markAcked(lo, lo+n) || advanced
+		advanced = s.window.MarkAcked(lo, lo+n) || advanced
 		s.mu.Unlock()
 		if s.receipts != nil {
-			s.receipts.add(lo, receipts[:n])
+			s.receipts.Add(lo, receipts[:n])
 		}
 		for _, p := range positions[:n] {
 			s.cfg.Reader.Done(p, nil)
@@ -495,5 +446,5 @@ type SourceStats struct {
 func (s *Source) Stats() SourceStats {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return SourceStats{s.cfg.Partition, s.window.next - s.cfg.Next - s.gaps, s.acked - min(s.gaps, s.acked), s.lines, s.bytes, s.done}
+	return SourceStats{s.cfg.Partition, s.window.Next - s.cfg.Next - s.gaps, s.acked - min(s.gaps, s.acked), s.lines, s.bytes, s.done}
 }

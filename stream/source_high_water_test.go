@@ -6,19 +6,21 @@ import (
 	"testing"
 	"testing/synctest"
 
+	"weir/stream/internal/meter"
+	"weir/stream/internal/watermark"
 	"weir/stream/wire"
 )
 
 // A role knows of every record that it has handled, although the lost source has published no mark for the last ones.
 func TestHighWaterCoversHandledRecords(t *testing.T) {
-	tracker := &repeatTracker{cost: new(callCost), highWaters: new(highWaters)}
-	tracker.highWaters.advance(wire.LowWater{Source: 1, Claim: 7, Next: 2})
+	tracker := &repeatTracker{cost: new(meter.CallCost), highWaters: new(watermark.High)}
+	tracker.highWaters.Advance(wire.LowWater{Source: 1, Claim: 7, Next: 2})
 	tracker.trackCalls(&Batch{
 		Records: []Record{{ID: ID{Source: 1, Seq: 9}}, {ID: ID{Source: 1, Seq: 4}}, {ID: ID{Source: 2, Seq: 3}}, {ID: ID{Source: 3, Seq: 5}}},
 		claims:  []uint64{7, 7, 7, 0},
 	})
 	for source, want := range map[uint64]uint64{1: 10, 2: 4, 3: 0} {
-		if got := tracker.highWaters.sentBeforeClaim(generationID{source: source}, 8); got != want {
+		if got := tracker.highWaters.SentBeforeClaim(watermark.GenerationID{Source: source}, 8); got != want {
 			t.Errorf("source %d: the mark is %d, want %d", source, got, want)
 		}
 	}

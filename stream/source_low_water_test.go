@@ -12,40 +12,6 @@ import (
 	"weir/stream/wire"
 )
 
-// Within one generation the higher mark wins, and between generations the one with the newer claim. The number of
-// tracked sources is bounded, and a new source is never rejected.
-func TestLowWaterMarksKeepNewest(t *testing.T) {
-	ms := make(lowWaterMarks)
-	for i, tc := range []struct {
-		m     wire.LowWater
-		isNew bool
-	}{
-		{wire.LowWater{Gen: 1, Claim: 1, Next: 5}, true},
-		{wire.LowWater{Gen: 1, Claim: 1, Next: 5}, false},
-		{wire.LowWater{Gen: 1, Claim: 2, Next: 4}, false}, // a newer claim that resumed at a lower mark
-		{wire.LowWater{Gen: 1, Claim: 1, Next: 6}, true},
-		{wire.LowWater{Gen: 2, Claim: 2, Next: 0}, true},
-		{wire.LowWater{Gen: 1, Claim: 1, Next: 9}, false}, // arrives late
-		{wire.LowWater{Gen: 2, Claim: 1, Next: 1}, true},
-		{wire.LowWater{Gen: 3, Claim: 1, Next: 1}, true},
-		{wire.LowWater{Gen: 2, Claim: 1, Next: 1}, false}, // both generations are known
-	} {
-		if got := ms.raise(tc.m); got != tc.isNew {
-			t.Errorf("%d: %+v is news: %v", i, tc.m, got)
-		}
-	}
-	for gen := range uint64(2 * maxMarksPerSource) {
-		if !ms.raise(wire.LowWater{Gen: 10 + gen, Claim: 2}) || len(ms[0]) > maxMarksPerSource {
-			t.Fatalf("generation %d of %d known ones", gen, len(ms[0]))
-		}
-	}
-	for source := range uint64(2 * maxTrackedSources) {
-		if !ms.raise(wire.LowWater{Source: 1 + source, Next: 1}) || len(ms) > maxTrackedSources {
-			t.Fatalf("source %d of %d known ones", source, len(ms))
-		}
-	}
-}
-
 // delayedSink is a sink whose writes take some time.
 type delayedSink struct{ *memorySink }
 
@@ -95,7 +61,7 @@ func TestRestartedSourceResumesFromKnownMark(t *testing.T) {
 				for last.Load() < next+5000 && !s.Stats().Done {
 					time.Sleep(time.Millisecond)
 				}
-				s.fence()
+				sourceOwner{s}.Fence()
 			}
 			err := <-done
 			reads += s.Stats().Read

@@ -3,6 +3,8 @@ package stream
 import (
 	"context"
 
+	"github.com/zeebo/xxh3"
+
 	"weir/internal/record/linelimit"
 )
 
@@ -10,7 +12,7 @@ import (
 // that the flag --limit allows the tap to read in this run, over all its partitions. If the record does not fit,
 // nextWithinQuota returns errStopped, and the record gets no sequence number. s.quota must not be nil.
 func (s *Source) nextWithinQuota(readCtx context.Context) (Out, Position, error) {
-	seq := s.window.next // no lock needed: only this goroutine changes it
+	seq := s.window.Next // no lock needed: only this goroutine changes it
 	// quota.Reading returns a context that tells the reader how many lines the record may have at most.
 	out, position, err := s.nextMarked(s.quota.Reading(readCtx, seq))
 	switch {
@@ -32,4 +34,13 @@ func (s *Source) nextWithinQuota(readCtx context.Context) (Out, Position, error)
 	// The limit is reached, or another partition has used part of the quota so that the block no longer fits. In the second
 	// case the partition is opened again, and its new source reads a shorter block.
 	return Out{}, nil, errStopped
+}
+
+// hasReceipt reports whether an earlier run left an ack receipt for the record.
+func (s *Source) hasReceipt(seq uint64, body []byte) bool {
+	if s.receipts == nil {
+		return false
+	}
+	_, acked := s.receipts.Lookup(seq, xxh3.Hash(body))
+	return acked
 }

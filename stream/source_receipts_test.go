@@ -8,6 +8,8 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"weir/stream/internal/sourcestate"
 )
 
 // A source is killed while its first record is unacked. Its successor sends only the records that were not acked, or
@@ -50,7 +52,7 @@ func TestReceiptsSkipAckedRecords(t *testing.T) {
 				m.rig.stop()
 			})
 			if c.damage {
-				if err := os.Truncate(filepath.Join(dir, "0000000000000001"), 3*receiptBytes-1); err != nil {
+				if err := os.Truncate(filepath.Join(dir, "0000000000000001"), 3*sourcestate.ReceiptBytes-1); err != nil {
 					t.Fatal(err)
 				}
 			}

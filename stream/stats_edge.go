@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"weir/internal/failure/health"
+	"weir/stream/internal/meter"
 	"weir/topology"
 )
 
@@ -51,7 +52,7 @@ func (o *Outlet) Stats() []EdgeStats {
 			Edge: e.spec, Links: len(e.senders), Inflight: e.unackedCount(), Waiting: e.blockedEmitters,
 			Retries: len(e.plain.retries), Suspects: e.quarantine.queuedCount() + e.quarantine.inflight,
 			Records: e.records, Deliveries: e.deliveries, Redelivered: e.redelivered, Acked: e.acks, Nacked: e.nacks,
-			FirstRedelivered: e.firstRedeliveryAckedAt, Latency: e.latency.counts, BatchBytes: e.batchBytes, WireBytes: e.wireBytes,
+			FirstRedelivered: e.firstRedeliveryAckedAt, Latency: e.latency.Counts, BatchBytes: e.batchBytes, WireBytes: e.wireBytes,
 		}
 		st.Sick, st.Blocked = e.health.currentFindings(), e.blockedTime()
 		if e.keyed != nil {
@@ -82,3 +83,14 @@ func (o *Outlet) LacksMemory() bool {
 	defer o.mu.Unlock()
 	return o.lowOnMemory
 }
+
+// LatencyBuckets is the number of buckets in a latency histogram. There are four buckets for each power of two of
+// microseconds, up to 2^40 µs (12 days).
+const LatencyBuckets = meter.LatencyBuckets
+
+// BucketMax returns the largest duration, in microseconds, that falls into bucket i.
+func BucketMax(i int) uint64 { return meter.BucketMax(i) }
+
+// Quantile returns the q-quantile of a latency histogram in microseconds, rounded up to the upper bound of its bucket.
+// It returns 0 for an empty histogram.
+func Quantile(counts *[LatencyBuckets]uint64, q float64) uint64 { return meter.Quantile(counts, q) }

@@ -7,6 +7,7 @@ import (
 
 	"weir/internal/base/wait"
 	"weir/internal/record/chunksize"
+	"weir/stream/internal/batching"
 	"weir/stream/internal/link"
 	"weir/stream/wire"
 )
@@ -134,10 +135,10 @@ func (in *Inlet) Share(on bool) {
 }
 
 // concurrency returns the number of batches that the role can work on at a time.
-func (ws *workStealer) concurrency() int { return ws.inlet.pool.meter.handlers }
+func (ws *workStealer) concurrency() int { return ws.inlet.pool.Meter.Handlers }
 
 // adjustMinCredit lowers the least credit that the inlet grants, so that slow records do not pile up on this node. The
-// minimum becomes a quarter of usefulCredit, which is about what the handlers can finish in link.MaxCreditDuration. It never
+// minimum becomes a quarter of UsefulCredit, which is about what the handlers can finish in link.MaxCreditDuration. It never
 // rises above its default, and it has a floor that keeps the handlers busy. A role with a rate limit is left alone, because
 // Inlet.SetRate sets its minimum.
 func (ws *workStealer) adjustMinCredit() {
@@ -147,11 +148,11 @@ func (ws *workStealer) adjustMinCredit() {
 	}
 	in.credit.MinTotal = link.NewCreditPool(in.cfg.Capacity).MinTotal
 	if ws.enabled {
-		in.credit.MinTotal = min(in.credit.MinTotal, max(in.pool.usefulCredit()/4, uint64(2*ws.concurrency())))
+		in.credit.MinTotal = min(in.credit.MinTotal, max(in.pool.UsefulCredit()/4, uint64(2*ws.concurrency())))
 	} else if in.cfg.HandlerLoops > 0 && in.cfg.Procs > 0 {
 		// The role has a single node, and its processes receive records in batches. Its capacity, from which the default minimum
 		// follows, is large enough for fast records. That many slow records would queue for minutes.
-		in.credit.MinTotal = min(in.credit.MinTotal, max(in.pool.usefulCredit()/4, uint64(max(minCreditPerProcess*in.cfg.Procs, in.cfg.Capacity/2))))
+		in.credit.MinTotal = min(in.credit.MinTotal, max(in.pool.UsefulCredit()/4, uint64(max(minCreditPerProcess*in.cfg.Procs, in.cfg.Capacity/2))))
 	}
 	in.credit.Total = max(in.credit.Total, in.credit.MinTotal)
 }
@@ -159,10 +160,10 @@ func (ws *workStealer) adjustMinCredit() {
 // maxBatchSize returns how many records the next batch may have. Batches are kept short, because no other node can take
 // over some of a batch's records.
 func (ws *workStealer) maxBatchSize() int {
-	if timePerRecord := ws.inlet.pool.serviceTime; ws.enabled && timePerRecord > 0 {
+	if timePerRecord := ws.inlet.pool.ServiceTime; ws.enabled && timePerRecord > 0 {
 		return max(int(backlogThreshold/timePerRecord), 1)
 	}
-	return maxBatchRecords
+	return batching.MaxRecords
 }
 
 // isSaturated reports whether a queueingHandler holds enough records. It may hold three times as many as it has completed
@@ -170,7 +171,7 @@ func (ws *workStealer) maxBatchSize() int {
 // amount would never grow for a program that reads all available input before it responds.
 func (ws *workStealer) isSaturated() bool {
 	p := &ws.inlet.pool
-	return ws.enabled && ws.queueing != nil && p.busyRecords >= max(ws.concurrency(), ws.inputLimit, 3*int(p.handled-ws.handledHistory[0]))
+	return ws.enabled && ws.queueing != nil && p.BusyRecords >= max(ws.concurrency(), ws.inputLimit, 3*int(p.Handled-ws.handledHistory[0]))
 }
 
 // onBatchTaken is called when a handler loop has taken a batch. It sets b.receiver if the batch takes part in work
@@ -180,8 +181,8 @@ func (ws *workStealer) onBatchTaken(b *Batch, now time.Time) {
 	if !ws.enabled && !ws.canSplitBlocks() || b.hasKeyed {
 		return
 	}
-	b.receiver, _ = b.trackers[0].inboundLink() // the link on which the batch arrived
-	b.timedUnits = b.Len()                      // The call's duration is later divided by this number, to get the time per record.
+	b.receiver, _ = inboundLink(b.trackers[0]) // the link on which the batch arrived
+	b.timedUnits = b.Len()                     // The call's duration is later divided by this number, to get the time per record.
 	if !ws.enabled {
 		return
 	}
@@ -216,9 +217,9 @@ func (ws *workStealer) checkBacklog() {
 	ws.checkScheduled = false
 	now := time.Now()
 	if queueing != nil {
-		ws.adjustInputLimit(wantsInput && (in.pool.handled > 0 || now.Sub(ws.firstBatchAt) >= warmupPeriod))
+		ws.adjustInputLimit(wantsInput && (in.pool.Handled > 0 || now.Sub(ws.firstBatchAt) >= warmupPeriod))
 	}
-	if in.closed || in.pool.busyRecords == 0 || !ws.enabled && ws.stolenChunks == 0 {
+	if in.closed || in.pool.BusyRecords == 0 || !ws.enabled && ws.stolenChunks == 0 {
 		return
 	}
 	ws.scheduleCheck()
@@ -234,10 +235,10 @@ func (ws *workStealer) checkBacklog() {
 // adjustInputLimit lets a queueingHandler that wants input have more records.
 func (ws *workStealer) adjustInputLimit(wantsInput bool) {
 	in := ws.inlet
-	ws.handledHistory = [2]uint64{ws.handledHistory[1], in.pool.handled}
+	ws.handledHistory = [2]uint64{ws.handledHistory[1], in.pool.Handled}
 	if wantsInput && len(in.queue) > 0 {
 		ws.inputLimitStep = min(max(2*ws.inputLimitStep, 1), in.cfg.Capacity)
-		ws.inputLimit = in.pool.busyRecords + ws.inputLimitStep
+		ws.inputLimit = in.pool.BusyRecords + ws.inputLimitStep
 	} else {
 		ws.inputLimitStep = 0
 		ws.inputLimit = 0
@@ -253,7 +254,7 @@ func (ws *workStealer) offerWork(r *Receiver, since, now time.Time) {
 	age := now.Sub(since)
 	interval := min(max(age/8, backlogThreshold), link.KeepaliveInterval)
 	// Under a steady overload, every link always has queued records. An offer of those stays valid for two keepalive intervals.
-	if len(ws.batches) == 0 && ws.inlet.writeDelay.isActive() {
+	if len(ws.batches) == 0 && ws.inlet.writeDelay.IsActive() {
 		interval = link.KeepaliveInterval
 	}
 	if age < backlogThreshold || now.Sub(r.steal.offeredAt) < interval {
@@ -291,7 +292,7 @@ func (ws *workStealer) shouldReadAhead() bool {
 	for _, r := range in.links {
 		bytes += r.bufferedBytes
 	}
-	return int64(bytes) < in.cfg.Budget.limit/4
+	return int64(bytes) < in.cfg.Budget.Max()/4
 }
 
 // onBatchFinished records how long the handler took for a batch, of which it handled the given number of records.
@@ -346,7 +347,7 @@ func (ws *workStealer) reportIdle(handlerReturned bool) {
 	in := ws.inlet
 	// Count the calls of the handler that could start now. A call is occupied by a busy handler loop, by one that has missed its
 	// deadline (stuck), or by a chunk that runs here for another node. freeWorkers also accounts for this node's own chunks.
-	free := min(ws.freeWorkers(), ws.concurrency()-(in.pool.loops-in.pool.idle)-in.pool.stuck-ws.remoteExecutions)
+	free := min(ws.freeWorkers(), ws.concurrency()-(in.pool.Loops-in.pool.Idle)-in.pool.Stuck-ws.remoteExecutions)
 	if ws.handlerHasSpareCapacity() {
 		free = 1
 	}
@@ -369,7 +370,7 @@ func (ws *workStealer) reportIdle(handlerReturned bool) {
 // That is assumed if a process wants input while they hold more than three records each, which suggests that they work on
 // several records concurrently.
 func (ws *workStealer) handlerHasSpareCapacity() bool {
-	busy := ws.inlet.pool.busyRecords
+	busy := ws.inlet.pool.BusyRecords
 	return ws.wantsInput && busy > 3*ws.concurrency() && busy < ws.inlet.cfg.Capacity
 }
 
@@ -409,7 +410,7 @@ func (l *linkStealState) HandleFrame(_ wire.Type, body []byte) error {
 func (ws *workStealer) returnQueued(r *Receiver) {
 	in := ws.inlet
 	count := r.link.Queued()
-	if count == 0 || in.pause.isOn || in.pool.busyRecords == 0 || ws.handlerHasSpareCapacity() && !in.isIntakeBlocked() {
+	if count == 0 || in.pause.isOn || in.pool.BusyRecords == 0 || ws.handlerHasSpareCapacity() && !in.isIntakeBlocked() {
 		return
 	}
 	in.dropQueuedRecords(r)

@@ -192,7 +192,7 @@ func (b *linkBalancer) handleBacklogged(m wire.Share, now time.Time) {
 	e := b.sender.edge
 	var handled uint64
 	// The edge's latency histogram has one sample for each handled record.
-	for _, n := range e.latency.counts {
+	for _, n := range e.latency.Counts {
 		handled += n
 	}
 	if b.takenAtOffer != b.sender.link.TakenBelow() || b.offerKinds&offerQueued == 0 {
@@ -357,7 +357,7 @@ func (b *linkBalancer) relayTaskMessage(m wire.Share, now time.Time) {
 		b.edgeState.tasks[m.ID] = task
 		task.helper.queueMessage(m)
 		return
-	case m.Kind == wire.ShareResult && int64(len(task.owner.pendingFrames)) <= budget.limit/stealMemoryDivisor:
+	case m.Kind == wire.ShareResult && int64(len(task.owner.pendingFrames)) <= budget.Max()/stealMemoryDivisor:
 		task.owner.queueMessage(m)
 	case m.Kind != wire.ShareOver: // no memory to relay it, so the owner does the work itself
 		task.owner.queueMessage(wire.Share{Kind: wire.ShareOver, ID: m.ID, Width: m.Width})

@@ -53,7 +53,7 @@ func (ws *workStealer) canSplitBlocks() bool {
 	// Splitting needs one output line for each input line (Sharing.Lines), or a program that is started for each block
 	// and treats its lines independently (Sharing.Blocks). A sink (Serial), a merge or an ordered role never splits.
 	splittable := cfg.Sharing.Lines && !cfg.singleAttempt() || cfg.Sharing.Blocks && !ws.splitDisabled
-	return splittable && !cfg.Serial && ws.inlet.assembly == nil && (ws.enabled || ws.concurrency() > 1 || ws.inlet.journal.store != nil && ws.inlet.callCost.isSlow())
+	return splittable && !cfg.Serial && ws.inlet.assembly == nil && (ws.enabled || ws.concurrency() > 1 || ws.inlet.journal.store != nil && ws.inlet.callCost.IsSlow())
 }
 
 // shouldSplit reports whether a batch that consists of one block with the given number of lines is processed in chunks.
@@ -84,7 +84,7 @@ func (ws *workStealer) freeWorkers() int {
 	p := &ws.inlet.pool
 	// Subtract the busy loops, the handlers that are past their deadline, the work that this node does for other nodes, and
 	// its own running chunks.
-	free := ws.concurrency() - (p.loops - p.idle) - p.stuck - ws.remoteExecutions - ws.localChunks
+	free := ws.concurrency() - (p.Loops - p.Idle) - p.Stuck - ws.remoteExecutions - ws.localChunks
 	for _, cb := range ws.batches {
 		if cb.isSplit {
 			free++

@@ -10,6 +10,7 @@ import (
 
 	"github.com/zeebo/xxh3"
 
+	"weir/stream/internal/acktrack"
 	"weir/stream/wire"
 )
 
@@ -68,7 +69,7 @@ func (ws *workStealer) startRemoteExecution(r *Receiver, m wire.Share) error {
 	in, response := ws.inlet, wire.Share{Kind: wire.ShareOver, ID: m.ID} // ShareOver rejects the task
 	// The role must be running, and have work stealing enabled. The zero Sharing disables it.
 	canHelp := ws.ctx != nil && !in.pause.isOn && !in.halt.isActive() && in.cfg.Sharing != Sharing{} && in.cfg.Outlet != nil
-	atCapacity := ws.remoteExecutions >= ws.concurrency() || in.pool.busyRecords+len(records) > in.cfg.Capacity
+	atCapacity := ws.remoteExecutions >= ws.concurrency() || in.pool.BusyRecords+len(records) > in.cfg.Capacity
 	isReserved := in.exclusive.isActive() || in.queue.isHeadExclusive() || in.keyed.isHeadExclusive // for a record that may crash the node
 	if !canHelp || isReserved || len(records) == 0 || atCapacity || !in.cfg.Budget.reserveForStolenTask(int64(len(m.Data))) {
 		r.sendShare(response)
@@ -80,7 +81,7 @@ func (ws *workStealer) startRemoteExecution(r *Receiver, m wire.Share) error {
 	ctx, cancel := context.WithCancel(ws.ctx)
 	r.steal.executions[m.ID] = cancel
 	ws.remoteExecutions++
-	in.pool.busyRecords += len(records)
+	in.pool.BusyRecords += len(records)
 	ws.scheduleCheck() // starts the timer that checks whether this node has a backlog of its own
 	in.wg.Add(1)
 	go func() { // cancelled by the owner, or when the link or the role stops
@@ -102,7 +103,7 @@ func (ws *workStealer) startRemoteExecution(r *Receiver, m wire.Share) error {
 		r.sendShare(response)
 		delete(r.steal.executions, m.ID)
 		ws.remoteExecutions--
-		in.pool.busyRecords -= len(records)
+		in.pool.BusyRecords -= len(records)
 		ws.reportIdle(true) // true: a handler has just returned
 		in.workCond.Signal()
 		in.dispatchCond.Signal()
@@ -119,7 +120,7 @@ func (ws *workStealer) startRemoteExecution(r *Receiver, m wire.Share) error {
 func (ws *workStealer) runCaptured(ctx context.Context, r *Receiver, records []wire.Record) (outputs []wire.Record, calls uint64, err error) {
 	// Every record in a batch needs an ack tracker, which names the record's link. These are dummies, because only the node
 	// that owns the records acks them.
-	dummyTrackers := []*ackTracker{{slab: &trackerSlab{owner: r}}}
+	dummyTrackers := []*acktrack.Tracker{{Slab: &acktrack.Slab{Owner: linkOwner{r}}}}
 	// The argument true makes the batch hold back all outputs until the handler has returned.
 	b := ws.inlet.newStandaloneBatch(records, slices.Repeat(dummyTrackers, len(records)), true)
 	b.captureOnly = true
@@ -151,14 +152,14 @@ func (ws *workStealer) runCaptured(ctx context.Context, r *Receiver, records []w
 
 // newStandaloneBatch builds a batch outside of the goroutines that normally take records from the queue. If
 // deferOutputs is set, the batch holds back all outputs until the handler has returned.
-func (in *Inlet) newStandaloneBatch(records []wire.Record, trackers []*ackTracker, deferOutputs bool) *Batch {
+func (in *Inlet) newStandaloneBatch(records []wire.Record, trackers []*acktrack.Tracker, deferOutputs bool) *Batch {
 	b := &Batch{inlet: in, outlet: in.cfg.Outlet, defersOutputs: deferOutputs, startedAt: time.Now()}
 	for i := range records {
 		b.add(&records[i], trackers[i])
 		b.Records[i].ID.Sum = xxh3.Hash(records[i].Body)
 		// inputRecords has stored in the field Suspect whether the record is a redelivery. Move that flag back to its usual
-		// place, the record's lineage, which the batch keeps in weights[i].parent.
-		b.weights[i].parent.Redelivered = records[i].Suspect
+		// place, the record's lineage, which the batch keeps in weights[i].Parent.
+		b.weights[i].Parent.Redelivered = records[i].Suspect
 	}
 	return b
 }

@@ -6,6 +6,7 @@ import (
 	"reflect"
 	"testing"
 
+	"weir/stream/internal/acktrack"
 	"weir/stream/internal/seqpath"
 	"weir/stream/wire"
 	"weir/topology"
@@ -26,8 +27,8 @@ func newTwoRecordTask(t *testing.T, h Handler) (*Inlet, *Batch) {
 	})
 	forked := append([]byte{0, seqpath.ElemFork}, make([]byte, 9)...)
 	records := []wire.Record{{Attempt: 1, Body: []byte("a\nb"), At: "7", Trail: forked}, {Attempt: 1, Body: []byte("c"), At: "9", Trail: forked}}
-	input := &ackTracker{slab: &trackerSlab{owner: new(Receiver)}}
-	return in, in.newStandaloneBatch(records, []*ackTracker{input, input}, true)
+	input := &acktrack.Tracker{Slab: &acktrack.Slab{Owner: linkOwner{new(Receiver)}}}
+	return in, in.newStandaloneBatch(records, []*acktrack.Tracker{input, input}, true)
 }
 
 func TestHelperOutputsEqualLocalOutputs(t *testing.T) {
@@ -58,7 +59,7 @@ func TestHelperOutputsEqualLocalOutputs(t *testing.T) {
 	}
 	for i, want := range alone.emitters {
 		got := owner.emitters[i]
-		if !reflect.DeepEqual(got.appendDeferredItems(nil)[1].pos.annotation, want.appendDeferredItems(nil)[1].pos.annotation) || !reflect.DeepEqual(got.deferred, want.deferred) || len(got.annotations) != 1 {
+		if !reflect.DeepEqual(got.appendDeferredItems(nil)[1].pos.Annotation, want.appendDeferredItems(nil)[1].pos.Annotation) || !reflect.DeepEqual(got.deferred, want.deferred) || len(got.annotations) != 1 {
 			t.Errorf("record %d: %v with notes %v, want %v with %v", i, got.deferred, got.annotations, want.deferred, want.annotations)
 		}
 	}

@@ -434,7 +434,7 @@ func (cb *chunkedBatch) settleWithHelperResult(ctx context.Context) {
 	b := in.newStandaloneBatch(cb.batch.inputRecords(), cb.batch.trackers, cb.batch.defersOutputs)
 	b.startedAt = cb.batch.startedAt
 	for i := range b.weights {
-		b.weights[i].parent = cb.batch.lineage(i) // restore each input's lineage, which inputRecords leaves out
+		b.weights[i].Parent = cb.batch.lineage(i) // restore each input's lineage, which inputRecords leaves out
 	}
 	err := cb.emitOutputs(ctx, b)
 	if err == nil {
@@ -444,7 +444,7 @@ func (cb *chunkedBatch) settleWithHelperResult(ctx context.Context) {
 	handled, _ := in.settleBatch(ctx, b)
 	in.mu.Lock()
 	defer in.mu.Unlock()
-	in.pool.handled += uint64(handled)
+	in.pool.Handled += uint64(handled)
 }
 
 // finishSuperseded releases a batch when its local handler returns, if settleWithHelperResult has already settled it.
@@ -454,7 +454,7 @@ func (in *Inlet) finishSuperseded(b *Batch) {
 	b.releaseBuffers()
 	in.mu.Lock()
 	defer in.mu.Unlock()
-	in.pool.idle++
+	in.pool.Idle++
 	in.releaseBatch(b)
 }
 

@@ -223,7 +223,7 @@ func TestRecallSparesProgramWithFreeCapacity(t *testing.T) {
 				recall := func() bool {
 					in.mu.Lock()
 					defer in.mu.Unlock()
-					if len(in.queue) == 0 || in.pool.busyRecords < cfg.Capacity/8 || (in.pool.busyRecords == cfg.Capacity) != full {
+					if len(in.queue) == 0 || in.pool.BusyRecords < cfg.Capacity/8 || (in.pool.BusyRecords == cfg.Capacity) != full {
 						return false
 					}
 					in.stealer.returnQueued(in.queue[0].receiver)

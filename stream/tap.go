@@ -3,6 +3,8 @@ package stream
 import (
 	"context"
 	"errors"
+
+	"weir/stream/internal/meter"
 )
 
 // Position is a position in a partition, like an offset in Kafka. It has at most 4 KiB, and only its tap interprets it.
@@ -153,3 +155,7 @@ type SpoolTap interface {
 	Note([]byte) error
 	Noted() []byte
 }
+
+// Starved marks a Reader as idle, waiting for input, until the returned function is called. Without Starved, all time
+// in Reader.Next counts as busy. ctx must be the context passed to Reader.Next.
+func Starved(ctx context.Context) (done func()) { return meter.MarkIdle(ctx) }

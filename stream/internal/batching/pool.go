@@ -1,0 +1,199 @@
+// Package batching decides how much work a role does together: the records of a call, the number of concurrent calls,
+// and how long a sink or a link waits for more.
+package batching
+
+import (
+	"cmp"
+	"time"
+
+	"weir/stream/internal/link"
+	"weir/stream/internal/meter"
+)
+
+// BulkHandler is implemented by a Handler that can work on all records of a batch concurrently, so that a large
+// batch takes no longer than a single record. Such a handler gets large ("bulk") batches once its records have
+// proved to be fast. Its method TakesGroups reports whether the handler accepts bulk batches. A handler that does at
+// first may pause them later. The method is called with Inlet.mu held, and must not block.
+type BulkHandler interface{ TakesGroups() bool }
+
+const (
+	// MaxRecords is the maximum number of records in one call of a handler.
+	MaxRecords = 256
+	// MaxSinkWriteRecords and MaxSinkWriteBytes limit one Write of a sink. They are large enough to amortize its fsync.
+	MaxSinkWriteRecords = 4096
+	MaxSinkWriteBytes   = 4 << 20
+	// targetBatchTime is how long a handler should take for one batch. It is long enough to amortize the call, and
+	// short enough that no record waits long for the rest of its batch.
+	targetBatchTime = 50 * time.Microsecond
+	// targetFixedLoopBatchTime replaces targetBatchTime for a role that calls its handler from a fixed number of goroutines.
+	// Such a goroutine is idle between two batches for 0.1 ms, or for up to 10 ms on a busy machine, so longer batches waste
+	// less time. On a busy machine, two roles with "mode: line" handled 1,700 records per second with a target of 20 ms, and
+	// 4,000 with this one.
+	targetFixedLoopBatchTime = 200 * time.Millisecond
+	// bulkBatchTarget sizes a bulk batch: it has as many records as the role completes in this time.
+	bulkBatchTarget = 2 * time.Millisecond
+	// minFastRecordsForBulk is how many consecutive records must each have taken less than maxBulkLatency before bulk
+	// batches start. One slow record would delay its entire batch.
+	minFastRecordsForBulk = 2048
+	maxBulkLatency        = 200 * time.Millisecond
+	// maxIdleBulkLoops limits the idle handler loops, the goroutines that call the handler, which retain the large buffers of
+	// a bulk batch. Until bulk batches start, a role runs one loop for each concurrent record. Without a limit, each of these
+	// many loops would sooner or later get a bulk batch, and keep its buffers. Four bulk batches fill the role's capacity,
+	// and the limit is twice that.
+	maxIdleBulkLoops = 8
+)
+
+// Config has a role's settings. stream.InletConfig explains those without a comment.
+type Config struct {
+	Serial                   bool
+	Capacity, HandlerLoops   int
+	BatchRecords, BatchBytes int
+	MemoryBytes              int64       // the node's budget
+	Handler                  BulkHandler // nil for any other handler
+}
+
+// HandlerPool does the accounting for an inlet's handler loops, the goroutines that call its handler. It counts the
+// loops and their records, and estimates the handler's speed. From that it derives the size of the next batch, and
+// whether another loop is worthwhile. It starts no goroutines and reads no clock. Protected by Inlet.mu.
+type HandlerPool struct {
+	Config Config
+	Meter  *meter.Utilization
+
+	Loops int // excluding those counted in Stuck and HeldFailures
+	Idle  int // loops that have no records
+	Stuck int // loops whose handler has missed its deadline
+	// HeldFailures counts the loops whose record has failed its last attempt. They hold that failure back until it is known
+	// whether the record or this node is at fault. Their records are not in BusyRecords.
+	HeldFailures         int
+	BusyRecords          int           // records that are in handlers
+	Handled              uint64        // total records handled
+	Bytes                uint64        // total bytes passed to handlers
+	ServiceTime          time.Duration // smoothed handler time per record
+	LastBatchTime        time.Duration // how long the handler took for the last batch; 0 before the first
+	OutputBytesPerRecord int64         // smoothed; measured only upstream of a merge or an ordered role
+
+	Bulk               bool          // the handler is a BulkHandler
+	consecutiveFast    int           // consecutive records that took less than maxBulkLatency
+	completionInterval time.Duration // smoothed time between the completion of two records
+}
+
+// MaxLoops returns the maximum number of working handler loops. Up to the same number of stuck loops may exist besides.
+func (p *HandlerPool) MaxLoops() int {
+	if p.Config.Serial { // Serial is set for a sink, which gets one batch at a time
+		return 1
+	}
+	return cmp.Or(p.Config.HandlerLoops, p.Config.Capacity)
+}
+
+// HasSpareLoop reports whether a loop is idle, or another one may be started.
+func (p *HandlerPool) HasSpareLoop() bool {
+	return p.Idle > 0 || p.Loops < p.MaxLoops() && p.Loops+p.Stuck < 2*p.MaxLoops()
+}
+
+// RemoveSurplusLoop reports whether an idle loop must exit to free its buffers, and if so, removes it from the counts.
+// largestBatch is the most records that the loop has had in one batch.
+func (p *HandlerPool) RemoveSurplusLoop(largestBatch int) bool {
+	if !p.Bulk || largestBatch <= 1 || p.Idle <= maxIdleBulkLoops {
+		return false
+	}
+	p.Loops--
+	p.Idle--
+	return true
+}
+
+// JustifiesLoop reports whether the given number of queued records justifies another handler loop. They do if they would
+// take longer than one batch should (targetBatchTime), or if there is no loop or no measurement yet.
+func (p *HandlerPool) JustifiesLoop(records int) bool {
+	return records > 0 && (p.Loops == 0 || p.LastBatchTime == 0 || time.Duration(records)*p.ServiceTime > targetBatchTime)
+}
+
+// BatchLimits returns the maximum size of the next batch. It aims at the number of records that the handler processes
+// in targetBatchTime, and never exceeds maxRecords, except for a sink.
+func (p *HandlerPool) BatchLimits(maxRecords int) (records, bytes int) {
+	records, bytes = cmp.Or(p.Config.BatchRecords, MaxSinkWriteRecords), cmp.Or(p.Config.BatchBytes, MaxSinkWriteBytes)
+	if p.Config.Serial {
+		return records, bytes
+	}
+	n, target := MaxRecords, targetBatchTime
+	// HandlerLoops fixes the number of loops. No extra loop can then work during the gap between two batches, so batches
+	// are longer to make such gaps rare.
+	if p.Config.HandlerLoops > 0 {
+		target = targetFixedLoopBatchTime
+	}
+	if p.ServiceTime > 0 {
+		n = int(target / p.ServiceTime)
+	} else if p.LastBatchTime == 0 {
+		n = 1 // no measurement yet
+	}
+	if p.Bulk && p.consecutiveFast >= minFastRecordsForBulk && !p.isBulkPaused() {
+		n = max(n, min(int(bulkBatchTarget/max(p.completionInterval, 1)), p.Config.Capacity/4)) // the other three quarters keep the handler busy
+	}
+	return min(max(n, 1), records, MaxRecords, p.Config.Capacity-p.BusyRecords, maxRecords), bytes
+}
+
+func (p *HandlerPool) isBulkPaused() bool {
+	return p.Config.Handler != nil && !p.Config.Handler.TakesGroups()
+}
+
+// RecordServiceTime updates the estimate of the handler's time per record. handled excludes the records that the handler
+// failed or nacked. A failure may take no time, and would then cause one loop to get a large batch while others are idle.
+func (p *HandlerPool) RecordServiceTime(handled int, took time.Duration) {
+	if handled == 0 {
+		return
+	}
+	p.Handled += uint64(handled)
+	p.LastBatchTime = took
+	if p.Bulk {
+		p.completionInterval += (took/time.Duration(max(p.BusyRecords, handled)) - p.completionInterval) / 16
+		if p.consecutiveFast = min(p.consecutiveFast+handled, minFastRecordsForBulk); took >= maxBulkLatency {
+			p.consecutiveFast = 0
+		}
+	}
+	perRecord := took / time.Duration(handled)
+	p.ServiceTime += (perRecord - p.ServiceTime) / 4
+	if perRecord > p.ServiceTime { // adopt a slowdown immediately
+		p.ServiceTime = perRecord
+	}
+}
+
+// RecordOutputSize updates the estimate of the memory that the outputs of one record need. Upstream of a merge
+// or an ordered role, they are all held until the handler returns.
+func (p *HandlerPool) RecordOutputSize(handled int, bytes int64) {
+	if handled > 0 {
+		perRecord := bytes / int64(handled)
+		p.OutputBytesPerRecord = max(perRecord, p.OutputBytesPerRecord+(perRecord-p.OutputBytesPerRecord)/4)
+	}
+}
+
+// UsefulCredit returns the most credit that the role can make use of: the number of records that its handlers process
+// in link.MaxCreditDuration.
+//
+// The result is 0 until a record has been handled successfully. A sink takes everything available at once, so its need
+// is unknown. It gets link.MaxWANCredit, the highest credit that any role can have.
+//
+// Upstream of a merge or an ordered role, the credit is also limited to the records whose outputs fit into memory.
+// Backpressure on the tap would come too late once memory is full, because records that already have credit still arrive.
+func (p *HandlerPool) UsefulCredit() uint64 {
+	switch {
+	case p.Config.Serial:
+		return link.MaxWANCredit
+	case p.Handled == 0:
+		return 0
+	}
+	n := uint64(p.MaxLoops()) * uint64(link.MaxCreditDuration) / uint64(max(p.ServiceTime, 1))
+	if p.OutputBytesPerRecord > 0 {
+		n = min(n, uint64(p.Config.MemoryBytes/p.OutputBytesPerRecord))
+	}
+	return n
+}
+
+// UpdateMeter reports the role's utilization to the meter, as the larger of the fraction of busy loops and the fraction
+// of used capacity.
+func (p *HandlerPool) UpdateMeter(now time.Time) {
+	loops := p.Loops - p.Idle
+	fraction := float64(loops) / float64(p.MaxLoops())
+	if !p.Config.Serial {
+		fraction = max(fraction, float64(p.BusyRecords)/float64(p.Config.Capacity))
+	}
+	p.Meter.SetWorking(now, min(loops, p.Meter.Handlers), min(fraction, 1))
+}
