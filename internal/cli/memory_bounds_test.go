@@ -183,7 +183,8 @@ func (tc *testCluster) runAndCheckRSS(maxRSS uint64) {
 	tc.checkRSS(maxRSS)
 }
 
-// checkRSS checks the peak memory of each node against maxRSS, in MiB.
+// checkRSS checks the peak memory of each node against maxRSS, in MiB. Unlike a speed, that is asserted in every
+// tier: credit and windows bound what a node holds, however slowly it runs.
 func (tc *testCluster) checkRSS(maxRSS uint64) {
 	tc.t.Helper()
 	var most uint64
@@ -191,4 +192,7 @@ func (tc *testCluster) checkRSS(maxRSS uint64) {
 		most = max(most, n.peakRSS())
 	}
 	tier.AtMost(tc.t, "peak MiB of a node", toMiB(most), maxRSS)
+	if toMiB(most) > maxRSS {
+		tc.t.Errorf("a node has used %d MiB, want at most %d", toMiB(most), maxRSS)
+	}
 }
