@@ -200,7 +200,7 @@ func (in *Inlet) takeBatch(ctx context.Context, b *Batch) bool {
 		in.admission.onCallStart(b, state, now)
 		in.journal.attach(b)
 		in.repeats.trackCalls(b) // counts the calls that a redelivery repeats
-		if in.cfg.Serial {
+		if in.cfg.Serial || b.call.journal != nil {
 			in.sinkSeqs.add(b)
 		}
 		in.stealer.onBatchTaken(b, now)

@@ -21,6 +21,10 @@ import (
 // journal, because the downstream role may have halted too.
 const haltedEmitTimeout = 200 * time.Millisecond
 
+// errOutputsNotStored is journaled in place of oversized outputs, if their call must not be repeated.
+var errOutputsNotStored = errors.New("the record was delivered again, and its output was too large to store " +
+	"(the call was made, and a replay would repeat it)")
+
 // journalingEmitter is an Emitter that retains a copy of each output of a record for the output journal.
 type journalingEmitter struct {
 	*recordEmitter
@@ -30,6 +34,7 @@ type journalingEmitter struct {
 	outputs   []wire.Record
 	bytes     int
 	discarded bool // the record has failed, or its outputs are too large to journal
+	oversized bool // the outputs refer to a scratch file, or exceed the limits on size and number
 	halted    bool // a halt has kept an output from being sent, so no later one may be sent
 }
 
@@ -64,6 +69,9 @@ func (oj *outputJournal) callAndStore(ctx context.Context, b *Batch, next callFu
 	}
 	for _, j := range view.journaling {
 		j.mu.Lock()
+		if j.oversized && j.calls.IsUnrepeatable() {
+			b.addFailureToJournal(j.index, errOutputsNotStored)
+		}
 		// A dead letter may pass at its next delivery, unless its call must not be repeated.
 		deservesRetry := slices.ContainsFunc(j.outputs, isCapturedDeadLetter) && !j.calls.IsUnrepeatable()
 		if !j.discarded && !deservesRetry {
@@ -120,10 +128,10 @@ func (j *journalingEmitter) emitAndRetain(ctx context.Context, annotation seqpat
 	j.halted = j.halted || halted
 	for i := range outs {
 		j.bytes += len(outs[i].Body)
-		// The journal must have all of a record's outputs or none. It gets none if one could not be sent, refers to a scratch
-		// file, or exceeds the limits on size and number.
-		j.discarded = j.discarded || err != nil || outs[i].refersToOutputFile() ||
-			j.bytes > maxBlockOutputBytes || len(j.outputs) == maxCapturedRecords
+		exceedsLimits := j.bytes > maxBlockOutputBytes || len(j.outputs) == maxCapturedRecords
+		j.oversized = j.oversized || exceedsLimits || outs[i].refersToOutputFile()
+		// The journal must have all of a record's outputs or none.
+		j.discarded = j.discarded || err != nil || j.oversized
 		if !j.discarded {
 			j.outputs = append(j.outputs, cloneOutput(&outs[i], annotation))
 		}
