@@ -28,8 +28,8 @@ import (
 // pass through it are copied twice.
 const dataReadBufferBytes = 4 << 10
 
-// largeBatchBytes is the size from which a batch ends the receiver's write delay, since its
-// sender may soon need a WINDOW frame.
+// largeBatchBytes is the size from which a batch ends the receiver's write delay, since its sender may soon need
+// a WINDOW frame.
 const largeBatchBytes = memory.MinReceiveWindow / 2
 
 // Incoming is a link that a sender has opened, and that has not been accepted or rejected yet.
@@ -114,7 +114,7 @@ type Receiver struct {
 	closed         bool
 	claimCache     claimCache // tap partitions whose fencing token was found current since the last batch
 
-	mu   sync.Mutex
+	mu   sync.Mutex // protects acks
 	acks link.AckQueue
 }
 

@@ -39,7 +39,7 @@ type Attachment interface {
 	// error closes the link.
 	HandleFrame(t wire.Type, body []byte) error
 	// AppendFrames appends the frames that are due, which precede the next batch or ACK. The link's writer calls it
-	// whenever it wakes, which the channel wakeWriter of either end requests. At a sender, Outlet.mu is held.
+	// whenever it wakes, at a sender with Outlet.mu held. To wake it, signal the channel wakeWriter of that end.
 	AppendFrames(frames []byte) []byte
 }
 

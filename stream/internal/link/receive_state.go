@@ -9,7 +9,7 @@ import (
 // ReceiveState is the receiving end of a link, which [CreditPool.AddLink] creates. Three sequence numbers, which never
 // decrease, divide the records:
 //
-//	taken   │ queued │ in transit, or unused credit │
+//	taken   │ queued │  in transit, or may be sent  │
 //	    TakenBelow  Next                       CreditLimit
 type ReceiveState struct {
 	pool                          *CreditPool

@@ -12,7 +12,7 @@ const MaxOutstandingCredit = 1 << 20
 // SendState is the sending end of a link: its window, and its credit. Four sequence numbers, which never decrease,
 // divide the records:
 //
-//	taken   │ in transit or queued │ in the next batch │ unused credit │
+//	taken   │ in transit or queued │ in the next batch │ may be added  │
 //	    TakenBelow             SentBelow              Next        CreditLimit
 type SendState[E any] struct {
 	Window[E]
