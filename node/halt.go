@@ -56,7 +56,8 @@ func (n *Node) newHaltCoordinator(pipeline string, runEnds bool) *haltCoordinato
 	// periods while the machine is overloaded.
 	return &haltCoordinator{
 		Node: n, request: quiesce.HaltRequest{Pipeline: pipeline, Ends: runEnds},
-		clusterDetector: quiesce.HaltDetector{Still: clusterIdlePeriod + n.slack.extraWait()}, localDetector: quiesce.HaltDetector{Still: localIdlePeriod},
+		clusterDetector: quiesce.HaltDetector{Still: clusterIdlePeriod + n.slack.extraWait()},
+		localDetector:   quiesce.HaltDetector{Still: localIdlePeriod + n.slack.extraWait()},
 	}
 }
 

@@ -114,29 +114,26 @@ func (n *Node) isClusterStopping() bool {
 // The remaining voters are therefore counted only after this node's removal has committed. An earlier state might
 // still list another voter that is leaving.
 func (n *Node) handOffVote(ctx context.Context) {
+	// No handoff is needed if no Raft server runs on this node (HasVote is false), or if the node is alone.
+	isNeeded := func() bool {
+		return !n.isClusterStopping() && n.consensus.HasVote() && len(n.liveRosterPeers(n.consensus.State())) > 0
+	}
+	if !isNeeded() {
+		return
+	}
+	if err := n.runner.Withdraw(ctx); err != nil {
+		if !n.isClusterStopping() && n.consensus.State().Votes(n.self.ID) {
+			n.log.Warn("leaving as a voter", "err", err)
+		}
+		return
+	}
 	timeout := voteHandoffTimeout + n.slack.extraWait() // extraWait is positive while the machine is overloaded
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
-	for leftRoster := false; !n.isClusterStopping(); {
+	for isNeeded() {
 		changed := n.consensus.Changed()
-		s := n.consensus.State()
-		others := n.liveRosterPeers(s)
-		// No handoff is needed if no Raft server runs on this node (HasVote is false), or if the node is alone. Once the node
-		// has left the roster, the handoff is complete if it is no longer among the voters (Votes is false), or if the others
-		// have a majority without it.
-		if !n.consensus.HasVote() || len(others) == 0 || leftRoster && (!s.Votes(n.self.ID) || n.hasLiveMajority(ctx, s, others)) {
+		if s := n.consensus.State(); !s.Votes(n.self.ID) || n.hasLiveMajority(ctx, s, n.liveRosterPeers(s)) {
 			return
-		}
-		if !leftRoster {
-			leftRoster = true
-			err := n.runner.Withdraw(ctx)
-			if err != nil && !n.isClusterStopping() && n.consensus.State().Votes(n.self.ID) {
-				n.log.Warn("leaving as a voter", "err", err)
-			}
-			if err != nil {
-				return
-			}
-			continue
 		}
 		select {
 		case <-changed:

@@ -32,9 +32,9 @@ type checkpointProposer struct {
 	// the cluster deletes when the command exits. It is nil on other nodes, and its methods then do nothing.
 	positionFile *positionFile
 
-	checkpointAdded chan struct{}      // signals that pending is not empty
-	partitionDone   chan struct{}      // signals that a partition has finished, so run skips its pause
-	flushRequests   chan chan struct{} // run proposes all of pending, then closes the channel it received
+	checkpointAdded chan struct{}  // signals that pending is not empty
+	partitionDone   chan struct{}  // signals that a partition has finished, so run skips its pause
+	flushRequests   chan chan bool // run proposes all of pending, then reports on the channel whether that succeeded
 
 	mu        sync.Mutex
 	pending   map[checkpointKey]consensus.Checkpoint // not yet in the log; protected by mu
@@ -46,7 +46,7 @@ type checkpointKey struct{ pipeline, role, partition string }
 
 func newCheckpointProposer(propose func(context.Context, consensus.Command) error, log *slog.Logger) *checkpointProposer {
 	return &checkpointProposer{
-		log: log, propose: propose, checkpointAdded: make(chan struct{}, 1), partitionDone: make(chan struct{}, 1), flushRequests: make(chan chan struct{}),
+		log: log, propose: propose, checkpointAdded: make(chan struct{}, 1), partitionDone: make(chan struct{}, 1), flushRequests: make(chan chan bool),
 		pending: make(map[checkpointKey]consensus.Checkpoint), committed: make(map[checkpointKey]consensus.Checkpoint),
 	}
 }
@@ -106,31 +106,30 @@ func (p *checkpointProposer) requeue(batch []consensus.Checkpoint) {
 // run proposes checkpoints until ctx is done.
 func (p *checkpointProposer) run(ctx context.Context) {
 	for {
-		var flushed chan struct{}
+		var flushed chan bool
 		select {
 		case <-p.checkpointAdded:
 		case flushed = <-p.flushRequests:
 		case <-ctx.Done():
 			return
 		}
-		p.proposePending(ctx)
+		accepted := p.proposePending(ctx)
 		if flushed != nil {
-			close(flushed)
+			flushed <- accepted
 			continue
 		}
 		select {
 		case <-time.After(checkpointInterval):
 		case <-p.partitionDone:
 		case flushed = <-p.flushRequests:
-			p.proposePending(ctx)
-			close(flushed)
+			flushed <- p.proposePending(ctx)
 		case <-ctx.Done():
 		}
 	}
 }
 
 // proposePending proposes all pending checkpoints, and requeues those that the log does not accept.
-func (p *checkpointProposer) proposePending(ctx context.Context) {
+func (p *checkpointProposer) proposePending(ctx context.Context) (allAccepted bool) {
 	if err := p.positionFile.save(); err != nil {
 		p.log.Warn("positions not saved, trying again", "err", err)
 	}
@@ -139,10 +138,12 @@ func (p *checkpointProposer) proposePending(ctx context.Context) {
 	p.proposing = all
 	clear(p.pending)
 	p.mu.Unlock()
+	allAccepted = true
 	for _, batch := range splitIntoBatches(all) {
 		if err := p.propose(ctx, consensus.Checkpoints(batch...)); err != nil {
 			p.log.Debug("checkpoints not proposed, trying again", "err", err)
 			p.requeue(batch)
+			allAccepted = false
 			continue
 		}
 		p.mu.Lock()
@@ -154,6 +155,7 @@ func (p *checkpointProposer) proposePending(ctx context.Context) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.proposing = nil
+	return allAccepted
 }
 
 // hasUncommitted reports whether a role has queued a checkpoint that the log has not accepted yet.
@@ -207,14 +209,15 @@ func (p *checkpointProposer) resendCommitted() {
 }
 
 // flush makes the run loop propose all pending checkpoints immediately, and waits for that attempt or until ctx is done.
-func (p *checkpointProposer) flush(ctx context.Context) {
-	flushed := make(chan struct{})
+func (p *checkpointProposer) flush(ctx context.Context) (allAccepted bool) {
+	flushed := make(chan bool, 1) // buffered, because flush may have returned
 	select {
 	case p.flushRequests <- flushed:
 		select {
-		case <-flushed:
+		case allAccepted = <-flushed:
 		case <-ctx.Done():
 		}
 	case <-ctx.Done():
 	}
+	return allAccepted
 }

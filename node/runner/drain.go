@@ -35,8 +35,8 @@ const (
 	lossyDrainTimeout = time.Second
 	// drainWarnInterval is the time between two warnings about a role that makes no progress.
 	drainWarnInterval = 5 * time.Second
-	// LeaveTimeout is how long a node waits for the Raft log to accept its departure. It covers several elections, and
-	// is less than the 5 s after which weir up kills a node.
+	// LeaveTimeout is how long a leaving node waits for the Raft log if the cluster has no leader. It covers several
+	// elections.
 	LeaveTimeout = 2 * time.Second
 )
 
@@ -275,14 +275,28 @@ func (rn *Runner) isStuck(s *consensus.State, rr *roleRunner) bool {
 	return false
 }
 
-// Withdraw removes this node from the roster. It gives up after LeaveTimeout.
+// commitContext limits the wait for the last proposals of a node or a role. LeaveTimeout applies only if the cluster has
+// no leader. One that has a leader is merely slow, and gets DrainIdle.
+func (rn *Runner) commitContext(ctx context.Context) (context.Context, context.CancelFunc) {
+	ctx, cancel := context.WithTimeout(ctx, DrainIdle)
+	var watcher sync.WaitGroup
+	watcher.Go(func() {
+		defer cancel()
+		for delay := LeaveTimeout + rn.Slack(); wait.Sleep(ctx, delay) == nil && rn.Consensus.Quorum(); {
+			delay = drainPollInterval
+		}
+	})
+	return ctx, func() { cancel(); watcher.Wait() }
+}
+
+// Withdraw removes this node from the roster. Without a leader, it gives up after LeaveTimeout.
 func (rn *Runner) Withdraw(ctx context.Context) error {
-	ctx, cancel := context.WithTimeout(ctx, LeaveTimeout)
+	ctx, cancel := rn.commitContext(ctx)
 	defer cancel()
 	hasLeft := func(s *consensus.State) bool { _, inRoster := s.Node(rn.Self.ID); return !inRoster }
 	// The argument true marks the eviction as a graceful departure.
 	if err := rn.Consensus.ProposeUntil(ctx, consensus.Evict(true, rn.Self.ID), hasLeft); err != nil {
-		return fmt.Errorf("leave the cluster: %w", err)
+		return fmt.Errorf("leave the cluster: no leader has responded in time: %w", err)
 	}
 	return nil
 }

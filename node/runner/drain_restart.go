@@ -48,7 +48,7 @@ func (rn *Runner) drainAndRestart(rr *roleRunner, cause error) {
 			return
 		}
 	}
-	_ = wait.Sleep(rr.ctx, lastAckLinger) // An error means that the role has stopped already.
+	_ = wait.Sleep(rr.ctx, lastAckLinger+rn.Slack()) // An error means that the role has stopped already.
 	rn.SaveCheckpoints(rr.ctx)
 	rr.cancel(cause)
 	wait.Notify(rn.reconcileDue)

@@ -39,7 +39,7 @@ type haltState struct {
 
 	mu          sync.Mutex
 	resumeTimer *time.Timer // resumes the role; nil until the first halt request; protected by mu
-	runEnding   bool        // a request said that the entire run is ending; protected by mu
+	holdsQueue  bool        // no other node can take the queued records; protected by mu
 }
 
 // Haltable returns the roles of a pipeline that can halt without losing any record.
@@ -74,12 +74,19 @@ func (rn *Runner) Halt(ctx context.Context, req quiesce.HaltRequest) (resp quies
 	ctx, cancel := context.WithTimeout(ctx, journalSyncTimeout)
 	defer cancel()
 	roles := slices.DeleteFunc(rn.allRoles(), func(rr *roleRunner) bool { return rr.key.Pipeline != req.Pipeline || rr.ctx.Err() != nil })
+	// Records that a leaving node abandons are processed again from its first role on. Without a journal, that would repeat
+	// their side effects.
+	mustFinish := !req.Ends && slices.ContainsFunc(roles, func(rr *roleRunner) bool { return rr.cfg.NonIdempotent && !rr.canJournal() })
 	for _, rr := range roles {
+		cannotReturn := !rn.Reads(req.Pipeline) && rr.isOnlyReceiverOf(roles)
+		if cannotReturn && mustFinish {
+			continue
+		}
 		// Only a role whose calls may be expensive can halt, and only such a role has a cfg.Version. But once some role has
 		// halted (req.Begun), the cheap roles are notified too. Otherwise a merge would time out while it waits for the
 		// outputs of the halted role.
 		if slices.Contains(req.Roles, rr.key.Role) && (rr.cfg.Version != nil || req.Begun) {
-			rr.renewHalt(req.Ends) // Ends: the entire run is ending
+			rr.renewHalt(req.Ends || cannotReturn) // Ends: the entire run is ending
 		}
 	}
 	for _, rr := range roles {
@@ -119,9 +126,18 @@ func (rn *Runner) Halt(ctx context.Context, req quiesce.HaltRequest) (resp quies
 	return resp, nil
 }
 
+// isOnlyReceiverOf reports whether one of these local roles has no link to another node of rr's role, and would send any
+// returned record back to rr. A node that has left the roster gets no new links.
+func (rr *roleRunner) isOnlyReceiverOf(senders []*roleRunner) bool {
+	isOnlyLink := func(e stream.EdgeStats) bool { return e.Edge.To == rr.key.Role && e.Links == 1 }
+	return slices.ContainsFunc(senders, func(sender *roleRunner) bool {
+		return sender.outlet != nil && slices.ContainsFunc(sender.outlet.Stats(), isOnlyLink)
+	})
+}
+
 // renewHalt halts the role for another haltLeaseTimeout, if its calls are slow. The role returns its queued records to
-// their senders, unless the run is ending and no other node could take them.
-func (rr *roleRunner) renewHalt(runEnding bool) {
+// their senders, unless holdsQueue says that no other node could take them.
+func (rr *roleRunner) renewHalt(holdsQueue bool) {
 	h := &rr.halt
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -130,8 +146,8 @@ func (rr *roleRunner) renewHalt(runEnding bool) {
 		context.AfterFunc(rr.ctx, func() { h.resumeTimer.Stop() })
 	}
 	h.resumeTimer.Reset(haltLeaseTimeout)
-	h.runEnding = h.runEnding || runEnding
-	if h.runEnding {
+	h.holdsQueue = h.holdsQueue || holdsQueue
+	if h.holdsQueue {
 		rr.inlet.Halt(stream.HaltHolding)
 	} else {
 		rr.inlet.Halt(stream.HaltReturning)
@@ -193,10 +209,9 @@ func (rr *roleRunner) configureSlowCalls() {
 	}
 	var journal responsecache.Journal
 	// rr.Answers is the store for both output journals and response caches. A role with a response cache (cfg.Remembers)
-	// needs no journal, unless its calls must not be repeated even after an edit. Computing the fingerprint reads the role's
-	// files, so first test with a zero fingerprint whether a journal is available at all.
+	// needs no journal, unless its calls must not be repeated even after an edit.
 	needsJournal := !rr.cfg.Remembers || rr.cfg.NonIdempotent
-	if needsJournal && rr.Answers != nil && rr.Answers.Journal(rr.key.Pipeline, rr.key.Role, [16]byte{}) != nil {
+	if needsJournal && rr.canJournal() {
 		journal = rr.Answers.Journal(rr.key.Pipeline, rr.key.Role, rr.slowCalls.fingerprint())
 	}
 	rr.slowCalls.hasJournal = journal != nil
@@ -211,6 +226,12 @@ func (rr *roleRunner) configureSlowCalls() {
 			return quota.Left(int64(callStats(handler).Made) - int64(rr.inlet.Repeats().Certain()))
 		})
 	}
+}
+
+// canJournal reports whether some node can store an output journal for the role. It passes a zero fingerprint, because
+// computing the real one reads the role's files.
+func (rr *roleRunner) canJournal() bool {
+	return rr.Answers != nil && rr.Answers.Journal(rr.key.Pipeline, rr.key.Role, [16]byte{}) != nil
 }
 
 // reportHalt adds the counts of repeated and avoided calls and the halt status to a role's report. A run needs them

@@ -380,11 +380,13 @@ func (rn *Runner) StopReading() bool {
 // Leaving reports whether StopReading was called.
 func (rn *Runner) Leaving() bool { return rn.draining.Load() }
 
-// SaveCheckpoints proposes the pending checkpoints to the Raft log. It gives up after LeaveTimeout.
+// SaveCheckpoints commits the pending checkpoints to the Raft log. Without a leader, it gives up after LeaveTimeout.
 func (rn *Runner) SaveCheckpoints(ctx context.Context) {
-	ctx, cancel := context.WithTimeout(ctx, LeaveTimeout)
+	ctx, cancel := rn.commitContext(ctx)
 	defer cancel()
-	rn.checkpoints.flush(ctx)
+	for ctx.Err() == nil && !rn.checkpoints.flush(ctx) {
+		_ = wait.Sleep(ctx, drainPollInterval) // The loop condition checks ctx.
+	}
 }
 
 // Peek samples the records that leave this node on an edge. The returned context is canceled when the role stops. The
