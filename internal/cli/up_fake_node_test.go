@@ -100,6 +100,9 @@ func fakeNodeMain(args []string) int {
 		return 0
 	}
 	<-ctx.Done()
+	if behavior == "slow" {
+		time.Sleep(6 * time.Second) // longer than a failed run would wait
+	}
 	return 0
 }
 

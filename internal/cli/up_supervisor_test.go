@@ -124,8 +124,9 @@ func TestSupervisorReportsOutcome(t *testing.T) {
 			74, `^node work-[12]: disk full: /x$`, `the run continues without it`},
 		{"a node that talks", fakeNodeConfig{EndAt: 6, Nodes: map[string]string{"work-1": "chatter"}},
 			exitcode.OK, ``, `^work-1  \| one\nwork-1  \| two\nwork-1  \| x+\nwork-1  \| last\n$`},
+		{"a node that ends slowly", fakeNodeConfig{EndAt: 2, Nodes: map[string]string{"work-1": "slow"}}, exitcode.OK, ``, `^$`},
 		{"a node that will not end", fakeNodeConfig{EndAt: 2, Nodes: map[string]string{"work-1": "deaf"}},
-			exitcode.OK, ``, `some nodes did not exit in time and were killed`},
+			exitcode.Failed, `^the killed nodes may not have saved their progress`, `some nodes did not exit in time and were killed`},
 	}
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {

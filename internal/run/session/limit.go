@@ -172,10 +172,13 @@ func (l *limitState) checkReached(st api.Status, p api.Pipeline) bool {
 	return l.reached
 }
 
+// hasStoppedAtLimit reports whether the limit has ended the run, and no node was killed before it could save its position.
+func (s *Session) hasStoppedAtLimit() bool { return s.limit.reached && !s.outcome.Cut }
+
 // reportLimit tells the user where the limit stopped the run. It returns an error if the limit was too small for a tap
 // to read anything.
 func (s *Session) reportLimit() (err error) {
-	if !s.limit.reached {
+	if !s.hasStoppedAtLimit() {
 		return nil
 	}
 	if s.limit.callLimitedRole != "" {
@@ -231,7 +234,7 @@ func (s *Session) saveResumeState(err error) error {
 			_ = os.Remove(filepath.Join(s.DataDir, node, linelimit.CapLogName)) // A log that stays is harmless: its blocks are not read again.
 		}
 	}
-	if !s.limit.reached {
+	if !s.hasStoppedAtLimit() {
 		return s.Dir.EndRun(s.outcome, err)
 	}
 	return cmp.Or(err, s.Dir.EndRunAtLimit(s.outcome.Status))

@@ -31,9 +31,7 @@ type drainState struct {
 // onSignal starts the drain at the first Ctrl-C, and kills all nodes at the second.
 func (s *Supervisor) onSignal(ctx context.Context) {
 	if s.drain.started || s.isStopping() {
-		s.outcome.Cut = true // Cut means that the run was cut short: the nodes were killed before they had drained.
-		s.stop(exitcode.ErrInterrupted)
-		s.children.forEach((*nodeProcess).kill)
+		s.killAll(exitcode.ErrInterrupted)
 		return
 	}
 	if s.startDrain(ctx); s.drain.awaitingStatus {

@@ -27,8 +27,17 @@ import (
 	"weir/node/api"
 )
 
-// defaultGracePeriod is how long a node may take to exit after SIGTERM, unless Config.Grace is set.
-const defaultGracePeriod = 5 * time.Second
+// How long a node may take to exit after SIGTERM, unless Config.Grace is set.
+const (
+	// cleanGracePeriod applies to a run that has finished or was interrupted. Its nodes still have state to save, and limit
+	// their own waits, so this only ends a process that hangs.
+	cleanGracePeriod = 2 * time.Minute
+	// failureGracePeriod applies to a run that has failed.
+	failureGracePeriod = 5 * time.Second
+)
+
+// errUncleanStop is the result of an otherwise successful run whose nodes had to be killed.
+var errUncleanStop = errors.New("the killed nodes may not have saved their progress: the next run continues as after a crash")
 
 // Config describes a run.
 type Config struct {
@@ -44,7 +53,7 @@ type Config struct {
 	DataDir   string           // has a subdirectory for each node; if "", nothing is persisted
 	Stdout    io.Writer
 	Console   *terminal.Console
-	Grace     time.Duration // time from SIGTERM to SIGKILL; 0 means defaultGracePeriod
+	Grace     time.Duration // time from SIGTERM to SIGKILL; 0 means the default
 	KillAfter time.Duration // time from the first record at a sink until the leader is killed; 0 means never
 	// Drain, when it is closed, ends the run like a first Ctrl-C, but without a message. It may be nil.
 	Drain <-chan struct{}
@@ -74,12 +83,12 @@ type Outcome struct {
 	Last *api.Status
 	// Exact means that the counters in the last status include everything that was read and written.
 	Exact bool
-	// Cut means that the run was cut short: a second Ctrl-C killed the nodes before they had drained.
+	// Cut means that the run was cut short: nodes were killed before they had drained, as by a second Ctrl-C.
 	Cut bool
 }
 
 // Supervisor holds the state of the event loop of one run. Once graceTimer is set, the run is stopping: no more
-// processes are started, and outcome.Err no longer changes.
+// processes are started, and an error in outcome.Err no longer changes.
 type Supervisor struct {
 	Config
 	children     processList
@@ -133,7 +142,7 @@ func Run(cfg Config, signals <-chan os.Signal) Outcome {
 			}
 		case <-s.graceTimer:
 			s.Console.PrintLine("weir: some nodes did not exit in time and were killed")
-			s.children.forEach((*nodeProcess).kill)
+			s.killAll(errUncleanStop)
 		}
 	}
 	s.stop(nil)                 // All nodes may have exited without stop being called.
@@ -322,7 +331,11 @@ func (s *Supervisor) isStopping() bool { return s.graceTimer != nil }
 // stop terminates all nodes, with err as the result of the run. Only the first call has an effect.
 func (s *Supervisor) stop(err error) {
 	if !s.isStopping() {
-		s.outcome.Err, s.outcome.Ended, s.graceTimer = err, time.Now(), time.After(cmp.Or(s.Grace, defaultGracePeriod))
+		grace := failureGracePeriod
+		if err == nil || errors.Is(err, exitcode.ErrInterrupted) {
+			grace = cleanGracePeriod
+		}
+		s.outcome.Err, s.outcome.Ended, s.graceTimer = err, time.Now(), time.After(cmp.Or(s.Grace, grace))
 		// Closing the barrier's pipe tells the nodes that they may exit without waiting for each other. Nodes without roles
 		// are not told so: they run only to commit a pipeline change, which may not have reached all of them yet.
 		if !s.NoRoles {
@@ -330,4 +343,11 @@ func (s *Supervisor) stop(err error) {
 		}
 		s.children.forEach((*nodeProcess).terminate)
 	}
+}
+
+// killAll cuts the run short. err becomes its result, unless the run already has an error.
+func (s *Supervisor) killAll(err error) {
+	s.stop(err)
+	s.outcome.Cut, s.outcome.Err = true, cmp.Or(s.outcome.Err, err)
+	s.children.forEach((*nodeProcess).kill)
 }
