@@ -4,7 +4,6 @@ package plan
 // does not say which ports a step has, so only the pipeline file has enough information for these checks.
 
 import (
-	"cmp"
 	"fmt"
 	"maps"
 	"slices"
@@ -15,7 +14,7 @@ import (
 )
 
 // checkPorts verifies that every line that leaves a step has an edge to follow, and that every edge can receive lines.
-// It also verifies that no step with state leads to a sink for job results.
+// It also verifies that only the records of jobs reach a sink for job results.
 func (p *Plan) checkPorts() (problems topology.Problems) {
 	for _, name := range p.names {
 		r, edges := p.role(name), p.index.Out(name)
@@ -25,27 +24,36 @@ func (p *Plan) checkPorts() (problems topology.Problems) {
 			r.runsProgram() && r.Mode == topology.KindWhole && r.Order {
 			problems = append(problems, topology.Problem{Role: name, Text: "role " + name + " has no port " + edges[i].Port + ": it has none"})
 		}
+		if text := p.jobResultProblem(name); text != "" {
+			problems = append(problems, topology.Problem{Role: name, Text: "role " + name + " " + text})
+		}
 		// Skip roles that are not steps or have no edges. Also skip KindTotal, the role that weir generates to combine the
 		// partial results of an aggregate.
 		if r.Step == nil || r.kind == KindTotal || len(edges)+len(p.index.In(name)) == 0 {
 			continue
 		}
-		if text := cmp.Or(stepEdgeProblem(r.stepTraits, name, edges), p.jobResultProblem(name)); text != "" {
+		if text := stepEdgeProblem(r.stepTraits, name, edges); text != "" {
 			problems = append(problems, topology.Problem{Role: name, Text: "role " + name + " " + text})
 		}
 	}
 	return problems
 }
 
-// jobResultProblem returns a message if a stateful step or an aggregate leads to a sink for job results, and ""
-// otherwise. The output of such a step belongs to no particular job.
+// jobResultProblem returns a message if a role's output belongs to no job, but leads to a sink for job results, and ""
+// otherwise. That concerns each role in which records originate, except for a jobs tap.
 func (p *Plan) jobResultProblem(name string) string {
-	traits := p.role(name).stepTraits
+	r := p.role(name)
+	traits := r.stepTraits
+	// The trait Sums is set for an aggregate, which is reported in place of its generated total.
+	emitsWithoutJob := (traits.Sums || p.isRecordSource(name)) && r.kind != KindTotal && r.tapTraits.Jobs == nil
 	isResultSink := func(role string) bool { return p.role(role).sinkTraits.Results }
 	switch {
-	// The trait Sums is set for an aggregate, and Stateful for the other steps with state, such as dedupe.
-	case !traits.Sums && !traits.Stateful, !slices.ContainsFunc(slices.Collect(maps.Keys(p.Downstream(name))), isResultSink):
+	case !emitsWithoutJob, !slices.ContainsFunc(slices.Collect(maps.Keys(p.Downstream(name))), isResultSink):
 		return ""
+	case r.kind == KindTap:
+		return "is a tap whose records belong to no job, and leads to sink: result: use tap: jobs, or another sink"
+	case r.Step == nil:
+		return "has mode: whole, whose lines belong to no job, and leads to sink: result: use another mode"
 	case traits.Sums:
 		return "is an aggregate, whose rows belong to no job, and leads to sink: result: use a jq filter within the job's document"
 	case traits.DropsRepeats: // a dedupe step
