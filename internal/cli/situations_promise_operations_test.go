@@ -126,16 +126,10 @@ func (s *promiseScenario) editDuringCall() {
 func (s *promiseScenario) drainDuringCall() {
 	s.launchAndHold()
 	if drained := s.worker; drained != nil {
-		if s.runMode == "join" { // The node also has the roles before "work", whose records need somewhere to go.
-			s.startWorker("spare")
-			s.await(s.main, s.missingSpareLink)
-		}
 		s.must(api.Do(s.t.Context(), s.nodeAPIAddr("worker"), "POST /v1/nodes/worker/drain", nil, nil))
 		s.releaseCall()
 		s.expectExit(drained, exitcode.OK)
-		if s.runMode == "cluster" {
-			s.startWorker("worker")
-		}
+		s.startWorker()
 		return
 	}
 	if s.main.hasExited() { // No item has reached the role.
@@ -150,15 +144,6 @@ func (s *promiseScenario) drainDuringCall() {
 		s.expectExit(s.main, append(s.batchExitCodes(), exitcode.Failed)...)
 		s.launch("")
 	}
-}
-
-// missingSpareLink returns an error until a second node can take the records of the role under test.
-func (s *promiseScenario) missingSpareLink() error {
-	st, err := api.Get(s.t.Context(), s.apiAddr())
-	if slices.ContainsFunc(st.Edges, func(e api.Edge) bool { return e.To == "work" && e.Links < 2 }) {
-		return errors.New("the spare node has no link")
-	}
-	return err
 }
 
 // backUpAndRestore takes a full backup while a call is in progress and input arrives. It then loses every disk.

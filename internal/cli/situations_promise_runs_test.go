@@ -79,7 +79,7 @@ func newPromiseScenario(t *testing.T, id uint64, c promiseCase, binary string, p
 	}
 	if c.runMode == "join" {
 		s.startNode("main", "")
-		s.startWorker("worker")
+		s.startWorker()
 	}
 	return s
 }
@@ -120,14 +120,11 @@ func (s *promiseScenario) launch(flags string) {
 	if s.runMode == "cluster" {
 		s.main = s.startNode("main", "--file weir.yaml --role "+strings.Join(s.mainRoles(), ",")+s.redirections())
 		if s.worker == nil || s.worker.hasExited() {
-			s.startWorker("worker")
+			s.startWorker()
 		}
 		return
 	}
 	command := map[string]string{"run": "run", "up": "up --voters 1", "join": "run --join " + s.nodeAddrs["main"]}[s.runMode]
-	if s.hasSpareNode { // The node to drain must not be the only voter.
-		command = "up"
-	}
 	s.main = s.start(command + " weir.yaml --data-dir data " + flags + s.redirections())
 }
 
@@ -141,10 +138,10 @@ func (s *promiseScenario) redirections() (text string) {
 	return text
 }
 
-func (s *promiseScenario) mainRoles() []string {
-	file := s.file("", "", "")
+func (p promisePipeline) mainRoles() []string {
+	file := p.file("", "", "")
 	return slices.DeleteFunc([]string{"in", "json", "seen", "first", "later", "documents", "step", "out"}, func(role string) bool {
-		return !strings.Contains(file, "\n  "+role+": ") || role == "in" && s.tap.Unserved
+		return !strings.Contains(file, "\n  "+role+": ") || role == "in" && p.tap.Unserved
 	})
 }
 
@@ -168,12 +165,12 @@ func (s *promiseScenario) startNode(id, flags string) *loggedProcess {
 	return node
 }
 
-func (s *promiseScenario) startWorker(id string) {
+func (s *promiseScenario) startWorker() {
 	flags := "--file weir.yaml --role work"
 	if s.runMode == "join" {
 		flags = "--allow-exec"
 	}
-	s.worker = s.startNode(id, flags+" --join "+s.nodeAddrs["main"])
+	s.worker = s.startNode("worker", flags+" --join "+s.nodeAddrs["main"])
 }
 
 func (s *promiseScenario) nodeAPIAddr(id string) string {
@@ -219,9 +216,6 @@ func (s *promiseScenario) expectExit(c *loggedProcess, codes ...int) {
 	s.t.Helper()
 	if !slices.Contains(codes, s.wait(c).code) {
 		s.t.Fatalf("exit code %d, want one of %d: %s", c.code, codes, c.output())
-	}
-	if strings.Contains(c.output(), "did not exit in time and were killed") { // On a busy machine, weir up loses nodes.
-		s.allowReread()
 	}
 }
 

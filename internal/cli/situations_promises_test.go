@@ -3,9 +3,12 @@ package cli
 import (
 	"fmt"
 	"maps"
+	"runtime"
 	"slices"
 	"strings"
 	"testing"
+
+	"golang.org/x/sync/semaphore"
 
 	"weir/internal/connector"
 	"weir/internal/pipefile"
@@ -152,8 +155,6 @@ func (p promisePipeline) lintError() string {
 // whyImpossible returns why the features cannot be combined, whatever lint says, or "".
 func (c promiseCase) whyImpossible() string {
 	switch {
-	case c.sink.Results && (c.tap.Jobs == nil || c.role == "whole"):
-		return "the sink result takes only records that belong to one job"
 	case c.operation == "dry" && c.tap.hasClients():
 		return "--dry rejects a tap whose input it would consume"
 	case c.operation == "dry" && c.runMode != "run":
@@ -299,6 +300,14 @@ func (f *promiseFeatures) describe(a *coveringArray) string {
 	return text
 }
 
+// nodesPerCore limits the nodes of all running cases, whatever -parallel says. Starved nodes take each other for dead.
+const nodesPerCore = 7
+
+// nodeCount estimates how many nodes a case runs at a time. weir up has one for each role, a voter and its supervisor.
+func (c promiseCase) nodeCount() int64 {
+	return map[string]int64{"run": 1, "cluster": 2, "join": 3, "up": int64(len(c.mainRoles())) + 3}[c.runMode]
+}
+
 func runPromiseScenarios(t *testing.T, binary string) {
 	needTools(t, relayEach)
 	parallelUnlessMeasuring(t)
@@ -306,11 +315,19 @@ func runPromiseScenarios(t *testing.T, binary string) {
 	features := loadPromiseFeatures(t, pool)
 	array := features.cover(*situationSeed)
 	t.Logf("seed %d: %s", *situationSeed, features.describe(array))
+	maxNodes := int64(nodesPerCore * runtime.GOMAXPROCS(0))
+	nodeSlots := semaphore.NewWeighted(maxNodes)
 	for i, row := range array.rows {
 		names := features.namesOf(row)
 		t.Run(fmt.Sprintf("%d,%s", i, strings.Join(names[:], ",")), func(t *testing.T) {
 			parallelUnlessMeasuring(t)
-			s := newPromiseScenario(t, uint64(i), features.caseOf(row), binary, pool)
+			c := features.caseOf(row)
+			nodes := min(c.nodeCount(), maxNodes)
+			if err := nodeSlots.Acquire(t.Context(), nodes); err != nil {
+				t.Fatal(err)
+			}
+			t.Cleanup(func() { nodeSlots.Release(nodes) })
+			s := newPromiseScenario(t, uint64(i), c, binary, pool)
 			defer s.logStatusIfFailed()
 			promiseOperations[s.operation](s)
 			s.finish()
