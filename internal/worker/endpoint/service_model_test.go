@@ -62,6 +62,7 @@ func generateService(seed uint64, c client) (s *service, lines int, description 
 type model struct {
 	t                     *testing.T
 	lines, linesPerRecord int
+	batchWait             time.Duration // how long an admitted line may wait for its call
 
 	failedRecords   map[int]bool // alone or with others
 	furthestSuccess int          // the last record of which any line has succeeded
@@ -71,8 +72,13 @@ type model struct {
 	called, failed          map[int]bool
 	finished                map[int]bool // by a success, or by a status under `dead`
 	succeeded               map[int]bool
-	// leastAttempts counts a line's failures while the breaker was certainly closed, and mostAttempts those while it may have been.
+	// leastAttempts counts a line's failures while the breaker was certainly closed. mostAttempts counts a record's failed
+	// deliveries while it may have been.
 	leastAttempts, mostAttempts map[int]int
+	lastCallAt, lastAttemptAt   map[int]time.Time // by record, the end of its latest call, and of the one in mostAttempts
+	waitingRecords              map[int]bool      // their latest call may have failed without using an attempt
+	unavailableRecords          map[int]bool      // in a call with several lines
+	closedAt                    time.Time         // when the breaker was last closed
 	lastStatus                  map[int]int
 	allTriedAt, failingSince    time.Time
 	overdueAt                   time.Time // when a record that waits first failed after the timeout
@@ -89,19 +95,22 @@ func (m *model) timeout() time.Duration {
 	return 5 * time.Minute
 }
 
-// start checks that a call may be made. isExact is set if each call has one record of one line.
-func (m *model) start(c *call, isExact bool) {
+// start checks that a call may be made.
+func (m *model) start(c *call) {
 	for _, n := range c.lines {
 		switch {
 		case m.succeeded[n]:
 			m.t.Errorf("a success is repeated: line %d is called again", n)
 		case m.finished[n]:
 			m.t.Errorf("rule 1: line %d is called again after status %d", n, deadStatus)
-		case isExact && m.leastAttempts[n] >= modelAttempts:
+		case m.leastAttempts[n] >= modelAttempts:
 			m.t.Errorf("rule 1: line %d is called after its last attempt", n)
 		}
 	}
-	if !isExact || !m.isOpen() {
+	// The breaker admits records, and not calls. The bisection of an admitted block is therefore no further probe.
+	continuesBlock := m.linesPerRecord > 1 && c.startedAt.Equal(m.lastCallAt[c.lines[0]/m.linesPerRecord])
+	wasAdmittedEarlier := m.batchWait > 0 && c.startedAt.Sub(m.closedAt) <= m.batchWait
+	if !m.isOpen() || continuesBlock || wasAdmittedEarlier {
 		return
 	}
 	if m.probe != nil && c.startedAt.Before(m.probe.endedAt.Add(modelMinBackoff)) && m.probe.status != deadStatus {
@@ -111,7 +120,10 @@ func (m *model) start(c *call, isExact bool) {
 }
 
 // end applies the result of a call.
-func (m *model) end(c *call, isExact bool) {
+func (m *model) end(c *call) {
+	if !m.isOpen() {
+		m.closedAt = c.endedAt
+	}
 	if c.status == 200 {
 		for n := range m.lines {
 			m.mayBeSkipped[n] = m.mayBeSkipped[n] || m.mayBeOpen() && !m.called[n]
@@ -135,12 +147,37 @@ func (m *model) end(c *call, isExact bool) {
 	if n := c.lines[0]; len(c.lines) == 1 && !m.finished[n] {
 		m.fail(n, c.status)
 	}
-	waits := isUnavailable(c.status) || isExact && m.isOpen() && c.status != deadStatus
+	m.updateRecords(c)
+	waits := isUnavailable(c.status) || m.isOpen() && c.status != deadStatus
 	if waits && m.overdueAt.IsZero() && c.endedAt.Sub(m.failingSince) >= m.timeout() {
 		m.overdueAt = c.endedAt
 	}
 	if m.allTriedAt.IsZero() && m.isAllTried() {
 		m.allTriedAt = c.endedAt
+	}
+}
+
+// updateRecords applies rules 1 to 3 to the records of a call. The lines of a block share its attempts.
+func (m *model) updateRecords(c *call) {
+	hasFailed := c.status != 200 && c.status != deadStatus
+	mayUseAttempt := hasFailed && !isUnavailable(c.status) && (!m.isOpen() || len(c.lines) > 1)
+	mayWait := hasFailed && (isUnavailable(c.status) || m.mayBeOpen())
+	for _, n := range c.lines {
+		record := n / m.linesPerRecord
+		if len(c.lines) > 1 && isUnavailable(c.status) && !m.unavailableRecords[record] { // Rule 2 counts it without a split.
+			m.unavailableRecords[record] = true
+			m.longStreak++
+		}
+		m.lastCallAt[record], m.waitingRecords[record] = c.endedAt, mayWait
+		isSameDelivery := m.linesPerRecord > 1 && c.endedAt.Sub(m.lastAttemptAt[record]) < modelMinBackoff
+		if mayUseAttempt && !isSameDelivery {
+			m.mostAttempts[record]++
+			m.lastAttemptAt[record] = c.endedAt
+		}
+		for i := 0; mayWait && i < m.linesPerRecord; i++ { // A block that waits gets back the attempt in progress.
+			line := record*m.linesPerRecord + i
+			m.leastAttempts[line] = min(m.leastAttempts[line], modelAttempts-1)
+		}
 	}
 }
 
@@ -162,27 +199,25 @@ func (m *model) fail(n, status int) {
 			m.shortStreak++
 		}
 	}
-	if !isUnavailable(status) && !m.isOpen() {
-		m.mostAttempts[n]++
-	}
 	if !isUnavailable(status) && !m.mayBeOpen() {
 		m.leastAttempts[n]++
 	}
 }
 
 // checkOutcome checks how the run and each of its lines have ended.
-func (m *model) checkOutcome(res runResult, isExact bool) {
+func (m *model) checkOutcome(res runResult) {
 	waiting, isServiceUnavailable := 0, false
 	for n := range m.lines {
+		record := n / m.linesPerRecord
 		switch status := m.lastStatus[n]; {
 		case m.succeeded[n] && res.dead[n]:
 			m.t.Errorf("line %d is both a result and a dead letter", n)
 		case m.succeeded[n], res.dead[n] && status == deadStatus:
 		case res.dead[n] && (!m.failed[n] || isUnavailable(status)):
 			m.t.Errorf("rule 1: line %d is a dead letter after status %d", n, status)
-		case res.dead[n] && isExact && m.mostAttempts[n] < modelAttempts:
-			m.t.Errorf("rule 3: line %d is a dead letter after %d attempts", n, m.mostAttempts[n])
-		case !res.dead[n] && isExact && (status == deadStatus || m.leastAttempts[n] >= modelAttempts):
+		case res.dead[n] && m.mostAttempts[record] < modelAttempts:
+			m.t.Errorf("rule 3: line %d is a dead letter after %d attempts", n, m.mostAttempts[record])
+		case !res.dead[n] && !m.waitingRecords[record] && (status == deadStatus || m.leastAttempts[n] >= modelAttempts):
 			m.t.Errorf("rule 1: line %d is no dead letter", n)
 		case !res.dead[n]:
 			waiting++
@@ -211,20 +246,23 @@ func checkRules(t *testing.T, c client, calls []*call, lines int, res runResult)
 	m := &model{
 		t: t, lines: lines, mayBeSkipped: map[int]bool{}, called: map[int]bool{}, failed: map[int]bool{}, finished: map[int]bool{},
 		succeeded: map[int]bool{}, leastAttempts: map[int]int{}, mostAttempts: map[int]int{}, lastStatus: map[int]int{},
-		linesPerRecord: c.linesPerRecord, failedRecords: map[int]bool{},
+		linesPerRecord: c.linesPerRecord, failedRecords: map[int]bool{}, waitingRecords: map[int]bool{},
+		lastCallAt: map[int]time.Time{}, lastAttemptAt: map[int]time.Time{}, unavailableRecords: map[int]bool{},
 	}
-	isExact := c.linesPerRecord == 1 && c.batch == nil
+	if c.batch != nil {
+		m.batchWait = c.batch.Wait
+	}
 	ends := slices.SortedFunc(slices.Values(calls), func(a, b *call) int { return a.endedAt.Compare(b.endedAt) })
 	for _, ended := range ends {
 		// A call that starts at the instant when another ends is its consequence.
 		for ; len(calls) > 0 && calls[0].startedAt.Before(ended.endedAt); calls = calls[1:] {
-			m.start(calls[0], isExact)
+			m.start(calls[0])
 		}
 		if !ended.endedAt.After(res.endedAt) {
-			m.end(ended, isExact)
+			m.end(ended)
 		}
 	}
-	m.checkOutcome(res, isExact)
+	m.checkOutcome(res)
 }
 
 func TestFailuresFollowTheRules(t *testing.T) {
