@@ -27,6 +27,10 @@ stream/wire                        <-
 stream/mux/internal/tunnel         <- topology
 stream/mux                         <- topology, stream/mux/internal/tunnel
 stream/internal/*                  <- topology, stream/wire
+stream/internal/batching           <- stream/internal/link, stream/internal/meter
+stream/internal/keysplit           <- stream/internal/idpath, stream/internal/lineage, stream/internal/seqpath
+stream/internal/sourcestate        <- stream/internal/meter
+stream/internal/watermark          <- stream/internal/dedup
 stream                             <- topology, stream/wire, stream/internal/*
 gossip                             <- topology
 internal/record/sendsplit          <- topology
@@ -52,6 +56,7 @@ internal/connector/*               <- internal/ship/largefile, topology, stream,
 internal/pipefile/casefile         <- internal/expr/jq
 internal/pipefile                  <- topology, internal/pipefile/casefile, internal/connector, internal/connector/*, internal/step, internal/expr/jq, internal/step/kind, internal/step/window, node/worker
 internal/plan                      <- internal/step/lookup, topology, stream, internal/pipefile, internal/connector, internal/connector/*, internal/step, internal/step/window, node/worker
+internal/plan/rerun                <- topology, internal/plan, internal/pipefile, internal/connector, internal/connector/*, internal/step, internal/step/window
 node/spec                          <- topology, internal/pipefile, internal/plan, internal/connector, internal/connector/*, internal/step, internal/step/*, internal/expr/parse, node/worker
 node/tap, node/sink                <- stream, internal/connector/*, node/spec
 node/bench                         <- stream
@@ -89,14 +94,14 @@ node/processor                     <- internal/jobserver/processor
 internal/jobserver/queue           <- topology, gossip, consensus, node/api, internal/jobs, node/names, node/peers, internal/jobserver/processor, internal/cluster/proposal, internal/worker/endpoint, consensus/state, node/orchestrator, node/report
 node/letters                       <- internal/ship/largefile, internal/step, topology, stream, consensus, node/api, node/dead, internal/jobs, node/names, node/peers, node/runner
 node/internal/fullbackup           <- internal/connector, internal/connector/filetable, topology, stream, stream/wire, gossip, consensus, consensus/state, node/api, node/dead, node/letters, node/runner, node/internal/quiesce, internal/cluster/proposal, internal/ship, internal/state/*
-node/admin                         <- node/internal/fullbackup, internal/connector/text, internal/connector, internal/pipefile, internal/plan, node/internal/quiesce, node/internal/healthreport, internal/jobserver/queue, internal/cluster/proposal, topology, stream, gossip, consensus, consensus/state, node/api, internal/jobs, node/letters, node/names, node/orchestrator, node/peers, node/report, node/runner, node/tap, node/host, node/why, node/metrics, internal/step
-internal/assemble                  <- topology, stream, consensus, internal/pipefile, internal/plan, internal/connector, internal/connector/*, internal/state/*, internal/step, internal/step/window, internal/jobs, node/runner, node/sink, node/tap, node/whole, node/worker
+node/admin                         <- node/internal/fullbackup, internal/connector/text, internal/connector, internal/pipefile, internal/plan, internal/plan/rerun, node/internal/quiesce, node/internal/healthreport, internal/jobserver/queue, internal/cluster/proposal, topology, stream, gossip, consensus, consensus/state, node/api, internal/jobs, node/letters, node/names, node/orchestrator, node/peers, node/report, node/runner, node/tap, node/host, node/why, node/metrics, internal/step
+internal/assemble                  <- topology, stream, consensus, internal/pipefile, internal/plan, internal/plan/rerun, internal/connector, internal/connector/*, internal/state/*, internal/step, internal/step/window, internal/jobs, node/runner, node/sink, node/tap, node/whole, node/worker
 node                               <- all of the above
 internal/run/ssh                   <- topology, node
 internal/run/supervisor            <- internal/state/cachestore, node, node/api, internal/plan, internal/connector/kinds, internal/cluster/runmonitor
 internal/run                       <- topology, node, node/api, node/report, node/spec, node/tap, internal/plan, internal/assemble, internal/connector/kinds, internal/cluster/runmonitor, internal/run/ssh, internal/run/supervisor
-internal/run/datadir               <- internal/connector/filetable, internal/assemble, internal/cluster/positionfile, internal/state/cachestore, topology, consensus, internal/state/upsertcheck, node, node/api, node/dead, internal/pipefile, internal/plan, internal/connector, internal/connector/kinds, internal/cluster/runmonitor
-internal/run/session               <- node/admin, internal/connector/filetable, internal/state/cachestore, topology, node, node/api, node/dead, node/letters, internal/pipefile, internal/plan, internal/assemble, stream, internal/state/upsertcheck, internal/connector, internal/connector/kinds, internal/cluster/runmonitor, internal/run, internal/run/datadir, internal/run/supervisor
+internal/run/datadir               <- internal/connector/filetable, internal/assemble, internal/cluster/positionfile, internal/state/cachestore, topology, consensus, internal/state/upsertcheck, node, node/api, node/dead, internal/pipefile, internal/plan, internal/plan/rerun, internal/connector, internal/connector/kinds, internal/cluster/runmonitor
+internal/run/session               <- node/admin, internal/connector/filetable, internal/state/cachestore, topology, node, node/api, node/dead, node/letters, internal/pipefile, internal/plan, internal/plan/rerun, internal/assemble, stream, internal/state/upsertcheck, internal/connector, internal/connector/kinds, internal/cluster/runmonitor, internal/run, internal/run/datadir, internal/run/supervisor
 internal/run/testcases             <- internal/ship/largefile, topology, stream, node, node/api, node/job, node/spec, node/worker, internal/worker/callfilter, internal/worker/endpoint, internal/connector/*, internal/step, internal/expr/jq, internal/pipefile/casefile, internal/run, internal/pipefile, internal/plan, internal/assemble
 internal/run/dryrun                <- internal/ship/largefile, topology, stream, node, node/api, node/spec, internal/connector, internal/connector/kinds, internal/run, internal/pipefile, internal/plan, internal/assemble
 internal/run/pipe                  <- topology, stream, node, node/spec, internal/run, internal/assemble/cmdchain, node/pipes, node/sink, node/tap, node/worker, internal/connector/text
@@ -112,10 +117,10 @@ sim                                <- internal/simmodel, internal/connector/kind
 internal/cli/simpage               <- internal/simmodel, node/api, node/page, sim, sim/check
 internal/cli/simcmd                <- topology, node, node/api, node/spec, sim, sim/check, internal/simmodel, internal/simmodel/*, internal/cli/simpage, internal/pipefile, internal/plan, internal/run/testcases
 internal/cli/benchmark             <- topology, node, node/api, node/bench
-internal/cli                       <- topology, internal/cli/*, internal/run, internal/run/*, internal/cluster/runmonitor, internal/assemble/cmdchain, internal/ship, internal/pipefile/casefile, internal/connector, internal/connector/kinds, node, node/*, internal/pipefile, internal/plan, internal/assemble
+internal/cli                       <- topology, internal/cli/*, internal/run, internal/run/*, internal/cluster/runmonitor, internal/assemble/cmdchain, internal/ship, internal/pipefile/casefile, internal/connector, internal/connector/kinds, node, node/*, internal/pipefile, internal/plan, internal/plan/rerun, internal/assemble
 cmd/weir, cmd/node, cmd/weir-sim   <- internal/cli
 internal/compat                    <-
-.                                  <- topology, stream, node, node/spec, internal/cli, internal/run, internal/pipefile, internal/plan, internal/assemble
+.                                  <- topology, stream, node, node/spec, internal/cli, internal/run, internal/pipefile, internal/plan, internal/plan/rerun, internal/assemble
 examples/library                   <-
 examples/users, bench/loop         <-
 bench/internal/driver              <-
@@ -191,7 +196,7 @@ github.com/jackc/pgx               <- internal/connector/postgres, bench/queues
 github.com/redis/rueidis           <- internal/connector/redis, node/servertest
 modernc.org/sqlite                 <- internal/connector/sqlite
 github.com/google/btree            <- consensus/state
-github.com/zeebo/xxh3              <- internal/record/document, stream/internal/idpath, internal/worker/docmerge, internal/ship/largefile, consensus/state, stream, stream/wire, internal/assemble, node, node/runner, node/worker, internal/connector/*, internal/run/ssh, internal/state/upsertcheck, internal/step, internal/step/dedupe
+github.com/zeebo/xxh3              <- internal/record/document, stream/internal/*, internal/worker/docmerge, internal/ship/largefile, consensus/state, stream, stream/wire, internal/assemble, node, node/runner, node/worker, internal/connector/*, internal/run/ssh, internal/state/upsertcheck, internal/step, internal/step/dedupe
 github.com/tidwall/gjson           <- stream, internal/expr/urltemplate, internal/base/jsonl
 github.com/danielgtaylor/huma      <- node/api
 github.com/prometheus              <- node/metrics, node/host, internal/base/platform
@@ -442,7 +447,7 @@ func TestOnlyPlanTraversesFileGraphs(t *testing.T) {
 		return imp == "weir/internal/pipefile" || imp == "weir/internal/plan" || imp == "weir/node/spec"
 	}
 	for _, f := range readModuleSources(t) {
-		if f.isTest || f.pkg == "internal/plan" || f.pkg != "internal/pipefile" && !slices.ContainsFunc(f.imports, knowsFiles) {
+		if f.isTest || areaOf(f.pkg) == "plan" || f.pkg != "internal/pipefile" && !slices.ContainsFunc(f.imports, knowsFiles) {
 			continue
 		}
 		text, err := os.ReadFile(filepath.Join("..", "..", f.path))
