@@ -7,8 +7,8 @@ import (
 	"fmt"
 	"slices"
 
-	"weir/internal/base/fieldpath"
 	"weir/internal/base/jsonl"
+	"weir/internal/base/rawjson"
 )
 
 // checkStrictJSON checks a line of JSON that a program in `mode: frame` has printed in response to a record. It rejects three
@@ -37,7 +37,7 @@ func checkStrictJSON(text []byte) error {
 		case ':':
 			isKey = false
 		case '"':
-			quoted := fieldpath.FirstValue(text[i:]) // the entire string, with its quotes
+			quoted := rawjson.FirstValue(text[i:]) // the entire string, with its quotes
 			i += len(quoted) - 1
 			if !bytes.Equal(jsonl.FixUnicode(quoted), quoted) { // FixUnicode replaces unpaired surrogates
 				return errors.New("it has half of a surrogate pair, which is not valid UTF-8: such bytes go into body64")

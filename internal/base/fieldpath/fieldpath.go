@@ -18,6 +18,8 @@ import (
 	"bytes"
 	"strconv"
 	"strings"
+
+	"weir/internal/base/rawjson"
 )
 
 const byteOrderMark = "\xef\xbb\xbf"
@@ -30,7 +32,7 @@ func TrimLine(line []byte) []byte {
 // IsBlank reports whether a line contains nothing but a byte order mark and white space.
 func IsBlank(line []byte) bool {
 	line = TrimLine(line)
-	return skipWhitespace(line, 0) == len(line)
+	return rawjson.SkipWhitespace(line, 0) == len(line)
 }
 
 // Path names a field of a JSON value. It is safe for concurrent use.
@@ -73,7 +75,7 @@ func (p Path) Find(line []byte) []byte {
 // FindRaw is like Find, but returns the text "null" for a null field, and nil only for a missing one.
 func (p Path) FindRaw(line []byte) []byte {
 	line = TrimLine(line)
-	line = line[skipWhitespace(line, 0):]
+	line = line[rawjson.SkipWhitespace(line, 0):]
 	value := findDotted(line, p.text)
 	if value == nil && p.jqSegments != nil {
 		value = line
@@ -171,7 +173,7 @@ func parseJQSegments(text string) (segments []string) {
 // caller has just consumed an opening bracket.
 func parseJQSegment(text string, inBracket bool) (segment, rest string, ok bool) {
 	if strings.HasPrefix(text, `"`) {
-		end := stringEnd([]byte(text), 0)
+		end := rawjson.StringEnd([]byte(text), 0)
 		if end < 0 {
 			return "", "", false
 		}

@@ -10,8 +10,8 @@ import (
 	"maps"
 	"slices"
 	"strconv"
-	"unicode/utf16"
-	"unicode/utf8"
+
+	"weir/internal/base/rawjson"
 )
 
 // maxCanonicalDepth is the nesting depth down to which AppendCanonicalKey normalizes a value. Each level recurses and
@@ -41,18 +41,14 @@ func Members(object []byte) iter.Seq2[[]byte, []byte] {
 	}
 }
 
-// FirstValue returns the text of the JSON value with which text starts, without whatever follows it. If text is
-// malformed, the result may be empty or invalid JSON.
-func FirstValue(text []byte) []byte { return text[:max(0, valueEnd(text, 0))] }
-
 // next advances to the next member, and reports whether there is one.
 func (m *memberScanner) next() bool {
 	b := m.text
-	i := skipWhitespace(b, m.offset)
+	i := rawjson.SkipWhitespace(b, m.offset)
 	if i >= len(b) || i > 0 && b[i] != ',' { // At offset 0 is the opening bracket. Later members follow a comma.
 		return false
 	}
-	if i = skipWhitespace(b, i+1); b[0] == '{' {
+	if i = rawjson.SkipWhitespace(b, i+1); b[0] == '{' {
 		if i == len(b) || b[i] != '"' {
 			return false
 		}
@@ -62,79 +58,22 @@ func (m *memberScanner) next() bool {
 		}
 		if end < len(b) && b[end] == '"' {
 			m.name, end = b[i+1:end], end+1
-		} else if end = stringEnd(b, i); end < 0 {
+		} else if end = rawjson.StringEnd(b, i); end < 0 {
 			return false
 		} else {
 			m.name = AppendUnquoted(nil, b[i:end])
 		}
-		if i = skipWhitespace(b, end); i == len(b) || b[i] != ':' {
+		if i = rawjson.SkipWhitespace(b, end); i == len(b) || b[i] != ':' {
 			return false
 		}
-		i = skipWhitespace(b, i+1)
+		i = rawjson.SkipWhitespace(b, i+1)
 	}
-	end := valueEnd(b, i)
+	end := rawjson.ValueEnd(b, i)
 	if end <= i {
 		return false
 	}
 	m.value, m.offset = b[i:end], end
 	return true
-}
-
-func skipWhitespace(b []byte, i int) int {
-	for i < len(b) && b[i] <= ' ' && (b[i] == ' ' || b[i] == '\t' || b[i] == '\r' || b[i] == '\n') {
-		i++
-	}
-	return i
-}
-
-// stringEnd returns the offset just after the string that begins at i, or -1 if the string is unterminated.
-func stringEnd(b []byte, i int) int {
-	for {
-		n := bytes.IndexByte(b[i+1:], '"')
-		if n < 0 {
-			return -1
-		}
-		i += n + 1
-		lastNonBackslash := i - 1
-		for b[lastNonBackslash] == '\\' {
-			lastNonBackslash--
-		}
-		// The quote ends the string if an even number of backslashes precedes it. That number is i-lastNonBackslash-1.
-		if (i-lastNonBackslash)%2 == 1 {
-			return i + 1
-		}
-	}
-}
-
-// valueEnd returns the offset just after the value that begins at i. It returns len(b) for an unterminated object or
-// array, and -1 for an unterminated string.
-func valueEnd(b []byte, i int) int {
-	switch {
-	case i == len(b):
-		return i
-	case b[i] == '"':
-		return stringEnd(b, i)
-	case b[i] != '{' && b[i] != '[':
-		for i < len(b) && b[i] > ' ' && b[i] != ',' && b[i] != '}' && b[i] != ']' {
-			i++
-		}
-		return i
-	}
-	for depth := 0; i < len(b); i++ {
-		switch b[i] {
-		case '"':
-			if i = stringEnd(b, i) - 1; i < 0 {
-				return len(b)
-			}
-		case '{', '[':
-			depth++
-		case '}', ']':
-			if depth--; depth == 0 {
-				return i + 1
-			}
-		}
-	}
-	return i
 }
 
 // AppendUnquoted appends the JSON value as plain text. A string loses its quotes and escapes, and an unpaired surrogate
@@ -143,32 +82,7 @@ func AppendUnquoted(dst, value []byte) []byte {
 	if len(value) < 2 || value[0] != '"' {
 		return append(dst, value...)
 	}
-	for s := value[1 : len(value)-1]; ; {
-		i := bytes.IndexByte(s, '\\')
-		if i < 0 || i == len(s)-1 {
-			return append(dst, s...)
-		}
-		dst, s = append(dst, s[:i]...), s[i:]
-		r, size := rune(s[1]), 2
-		if code, ok := parseUnicodeEscape(s); ok {
-			r, size = code, 6
-			if low, _ := parseUnicodeEscape(s[6:]); utf16.DecodeRune(r, low) != utf8.RuneError {
-				r, size = utf16.DecodeRune(r, low), 12
-			}
-		} else if n := bytes.IndexByte([]byte("bfnrt"), s[1]); n >= 0 {
-			r = rune("\b\f\n\r\t"[n])
-		}
-		dst, s = utf8.AppendRune(dst, r), s[size:]
-	}
-}
-
-// parseUnicodeEscape parses the \uXXXX escape at the start of s.
-func parseUnicodeEscape(s []byte) (rune, bool) {
-	if len(s) < 6 || s[0] != '\\' || s[1] != 'u' {
-		return 0, false
-	}
-	n, err := strconv.ParseUint(string(s[2:6]), 16, 16)
-	return rune(n), err == nil
+	return rawjson.AppendUnescaped(dst, value[1:len(value)-1])
 }
 
 // AppendCanonicalKey appends the JSON value in a form that is identical for equal values: "A" and "\u0041", 1 and 1.0, or
@@ -188,7 +102,7 @@ func AppendCanonicalKey(dst, value []byte) []byte {
 func appendCanonical(dst, value []byte, depth int) []byte {
 	switch c := value[0]; {
 	case c == '"':
-		return appendQuoted(dst, string(AppendUnquoted(nil, value)))
+		return rawjson.Normal.AppendQuoted(dst, AppendUnquoted(nil, value))
 	case c == '-' || c-'0' <= 9: // A minus sign or a digit. For bytes below '0', the subtraction wraps around.
 		return appendNumber(dst, value)
 	case depth == 0 || c != '[' && c != '{':
@@ -206,7 +120,8 @@ func appendCanonical(dst, value []byte, depth int) []byte {
 	}
 	dst = append(dst, '{')
 	for _, name := range slices.Sorted(maps.Keys(byName)) {
-		dst = append(appendCanonical(append(appendQuoted(dst, name), ':'), byName[name], depth-1), ',')
+		dst = append(rawjson.Normal.AppendQuoted(dst, []byte(name)), ':')
+		dst = append(appendCanonical(dst, byName[name], depth-1), ',')
 	}
 	return append(bytes.TrimSuffix(dst, []byte(",")), '}')
 }
@@ -225,20 +140,4 @@ func appendNumber(dst, text []byte) []byte {
 		return append(dst, '0')
 	}
 	return strconv.AppendFloat(dst, f, 'f', -1, 64)
-}
-
-// appendQuoted appends s as a JSON string, using only the escapes that JSON requires.
-func appendQuoted(dst []byte, s string) []byte {
-	const hex = "0123456789abcdef"
-	dst = append(dst, '"')
-	for _, c := range []byte(s) {
-		if n := bytes.IndexByte([]byte("\"\\\b\f\n\r\t"), c); n >= 0 {
-			dst = append(dst, '\\', `"\bfnrt`[n])
-		} else if c < ' ' {
-			dst = append(dst, '\\', 'u', '0', '0', hex[c>>4], hex[c&15])
-		} else {
-			dst = append(dst, c)
-		}
-	}
-	return append(dst, '"')
 }

@@ -6,6 +6,8 @@ import (
 	"slices"
 	"strings"
 	"unicode"
+
+	"weir/internal/base/rawjson"
 )
 
 const (
@@ -97,7 +99,7 @@ func SuggestPath(path string, line []byte) string {
 			}
 		}
 	}
-	if line = line[skipWhitespace(line, 0):]; want != "" && len(line) > 0 {
+	if line = line[rawjson.SkipWhitespace(line, 0):]; want != "" && len(line) > 0 {
 		walk(line, "", 1) // The top level has the empty path and depth 1.
 	}
 	return cmp.Or(pathMatch, nameMatch)
@@ -129,5 +131,5 @@ func JQSelector(name string) string {
 	if name != "" && strings.Trim(name, nameChars+digits) == "" && !strings.Contains(digits, name[:1]) {
 		return "." + name
 	}
-	return string(appendQuoted([]byte("."), name))
+	return string(rawjson.Normal.AppendQuoted([]byte("."), []byte(name)))
 }

@@ -16,6 +16,7 @@ import (
 
 	"weir/internal/base/fieldpath"
 	"weir/internal/base/jsonl"
+	"weir/internal/base/rawjson"
 )
 
 // nullDirValue is the value in the name of a directory whose rows have null in that column.
@@ -86,7 +87,7 @@ func toJSONValue(key, text string) []byte {
 	return quote(text)
 }
 
-func quote(text string) []byte { return append(jsonl.AppendEscaped([]byte{'"'}, []byte(text)), '"') }
+func quote(text string) []byte { return rawjson.Sanitized.AppendQuoted(nil, []byte(text)) }
 
 // IsPresentIn reports whether a JSON object has a member with the column's name.
 func (c Column) IsPresentIn(object []byte) bool {

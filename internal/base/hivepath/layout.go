@@ -8,6 +8,7 @@ import (
 
 	"weir/internal/base/fieldpath"
 	"weir/internal/base/jsonl"
+	"weir/internal/base/rawjson"
 )
 
 // maxExactNumberLength is the most characters that a number may have for a float64 to preserve all its digits. Numbers
@@ -101,7 +102,7 @@ func (l Layout) StoresEmptyAsNull(name, line []byte) bool {
 // Spark put it too.
 func (l Layout) pathHasValue(name []byte, key string, value []byte) bool {
 	text := string(fieldpath.AppendCanonicalKey(nil, value)) // Unquote a string, and normalize a number: 1.0 becomes 1.
-	if len(value) > maxExactNumberLength && fieldpath.NumberLength(value) > 0 {
+	if len(value) > maxExactNumberLength && rawjson.NumberLength(value) > 0 {
 		text = string(value)
 	}
 	for k, v := range partitionDirs(l.prefix + string(name)) {

@@ -6,12 +6,12 @@ package jsonl
 import (
 	"bytes"
 	"encoding/json"
-	"strconv"
-	"strings"
 	"unicode/utf16"
 	"unicode/utf8"
 
 	"github.com/tidwall/gjson"
+
+	"weir/internal/base/rawjson"
 )
 
 const (
@@ -112,19 +112,18 @@ func FixUnicode(text []byte) []byte {
 	if !utf8.Valid(text) {
 		text = bytes.ToValidUTF8(text, []byte("\ufffd"))
 	}
-	const escapeLen = len(`\ufffd`)
 	for i, copied := 0, false; i < len(text); {
 		n := bytes.IndexByte(text[i:], '\\')
 		if n < 0 {
 			break
 		}
 		i += n
-		switch first := escapedCodeUnit(text[i:]); {
-		case !utf16.IsSurrogate(first): // Skip the backslash and the next character, which may be a backslash too.
+		first, _ := rawjson.ParseUnicodeEscape(text[i:])
+		if !utf16.IsSurrogate(first) { // Skip the backslash and the next character, which may be a backslash too.
 			i += 2
-		case utf16.DecodeRune(first, escapedCodeUnit(text[i+escapeLen:])) != utf8.RuneError: // a valid surrogate pair
-			i += 2 * escapeLen
-		default: // an unpaired surrogate
+		} else if r, size := rawjson.DecodeEscape(text[i:]); r != utf8.RuneError { // a valid surrogate pair
+			i += size
+		} else { // an unpaired surrogate
 			if !copied {
 				text, copied = bytes.Clone(text), true
 			}
@@ -132,37 +131,4 @@ func FixUnicode(text []byte) []byte {
 		}
 	}
 	return text
-}
-
-// escapedCodeUnit returns the UTF-16 code unit of the \u escape at the start of text, or 0 if there is no such escape.
-func escapedCodeUnit(text []byte) rune {
-	if len(text) < 6 || text[0] != '\\' || text[1] != 'u' {
-		return 0
-	}
-	n, _ := strconv.ParseUint(string(text[2:6]), 16, 16)
-	return rune(n)
-}
-
-// AppendEscaped appends text as the contents of a JSON string, without the quotes. Invalid UTF-8 becomes U+FFFD.
-func AppendEscaped(dst, text []byte) []byte {
-	const hex = "0123456789abcdef"
-	for {
-		n := 0
-		for n < len(text) && text[n] >= ' ' && text[n] < utf8.RuneSelf && text[n] != '"' && text[n] != '\\' {
-			n++
-		}
-		dst = append(dst, text[:n]...)
-		if n == len(text) {
-			return dst
-		}
-		r, size := utf8.DecodeRune(text[n:])
-		if i := strings.IndexByte("\"\\\n\r\t", text[n]); i >= 0 {
-			dst = append(dst, '\\', `"\nrt`[i])
-		} else if r < ' ' {
-			dst = append(dst, '\\', 'u', '0', '0', hex[r>>4], hex[r&15])
-		} else {
-			dst = utf8.AppendRune(dst, r)
-		}
-		text = text[n+size:]
-	}
 }

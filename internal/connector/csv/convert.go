@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"regexp"
 
+	"weir/internal/base/rawjson"
 	"weir/internal/expr/parse"
 )
 
@@ -111,7 +112,7 @@ func (f *FileFormat) appendMember(dst []byte, c column, field []byte) ([]byte, e
 	if dst = append(append(dst, ','), c.key...); c.numeric {
 		return f.appendNumber(dst, value, c.name)
 	}
-	return appendJSONString(dst, value), nil
+	return rawjson.CSVField.AppendQuoted(dst, value), nil
 }
 
 // thousandsPattern matches a number such as 1.234. Spreadsheets write the integer 1234 that way in the locales in which
@@ -187,25 +188,3 @@ func (e *RowError) Error() string {
 
 // ExitCode returns EX_DATAERR from sysexits.h.
 func (e *RowError) ExitCode() int { return 65 }
-
-// appendJSONString appends UTF-8 text as a quoted JSON string (RFC 8259 section 7).
-func appendJSONString(b, text []byte) []byte {
-	b = append(b, '"')
-	for _, c := range text {
-		b = appendEscaped(b, c)
-	}
-	return append(b, '"')
-}
-
-// appendEscaped appends one byte of a JSON string, escaping it if necessary.
-func appendEscaped(b []byte, c byte) []byte {
-	switch {
-	case c == '"' || c == '\\':
-		return append(b, '\\', c)
-	case c == '\n':
-		return append(b, `\n`...)
-	case c < ' ':
-		return append(b, '\\', 'u', '0', '0', '0'+c>>4, "0123456789abcdef"[c&15])
-	}
-	return append(b, c)
-}

@@ -9,6 +9,8 @@ import (
 	"math/bits"
 	"slices"
 	"unicode/utf8"
+
+	"weir/internal/base/rawjson"
 )
 
 const (
@@ -167,9 +169,9 @@ func (f *FileFormat) finishField(head, text []byte, offset int, quoted bool, ter
 		case quoteClosed, c == '\r', c == '\n', !quoted && (c < ' ' || c == '"' || c == f.sep):
 			return nil, 0
 		case c != '"':
-			value = appendEscaped(value, c)
+			value = rawjson.CSVField.AppendByte(value, c)
 		case following == '"':
-			value = appendEscaped(value, c)
+			value = rawjson.CSVField.AppendByte(value, c)
 			offset++
 		default:
 			quoted, quoteClosed = false, true

@@ -9,6 +9,8 @@ import (
 	"slices"
 	"strings"
 	"unicode/utf8"
+
+	"weir/internal/base/rawjson"
 )
 
 // A FileFormat describes how to parse the rows of one CSV file: its encoding, separator, line endings and columns. CSV
@@ -319,7 +321,7 @@ func (f *FileFormat) buildColumns(names []string, dialect Dialect) {
 			}
 			used[c.name], renamed = true, append(renamed, c.name)
 		}
-		c.key, c.numeric = append(appendJSONString(nil, []byte(c.name)), ':'), slices.Contains(dialect.Numbers, c.name)
+		c.key, c.numeric = append(rawjson.CSVField.AppendQuoted(nil, []byte(c.name)), ':'), slices.Contains(dialect.Numbers, c.name)
 		f.columns = append(f.columns, c)
 		if canUseFastPath {
 			f.fastPathColumns = append(f.fastPathColumns, newFastPathColumn(c))

@@ -18,6 +18,7 @@ import (
 	"github.com/parquet-go/parquet-go/format"
 
 	"weir/internal/base/jsonl"
+	"weir/internal/base/rawjson"
 )
 
 // maxDecimalScale is the most digits after the point that a decimal may have in a file that is read.
@@ -152,7 +153,7 @@ func bytesRenderer(e *format.SchemaElement, width int) renderer {
 
 // appendString appends v as a JSON string, replacing invalid UTF-8 with U+FFFD.
 func appendString(dst, v []byte) []byte {
-	return append(jsonl.AppendEscaped(append(dst, '"'), v), '"')
+	return rawjson.Sanitized.AppendQuoted(dst, v)
 }
 
 // appendCompactJSON appends a value of a JSON column without white space. If the value is not valid JSON after all, it

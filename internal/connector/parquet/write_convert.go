@@ -12,7 +12,7 @@ import (
 	"strings"
 	"time"
 
-	"weir/internal/base/fieldpath"
+	"weir/internal/base/rawjson"
 	"weir/internal/base/timeparse"
 )
 
@@ -77,7 +77,7 @@ func parseInt(text []byte) (int64, bool) {
 // shiftDecimalPoint multiplies a JSON number by 10^shift, and returns the result as a string of digits. It returns ""
 // unless the result is an integer of at most precision digits.
 func shiftDecimalPoint(number []byte, shift, precision int) string {
-	if len(number) == 0 || fieldpath.NumberLength(number) < len(number) { // The text is not exactly one JSON number.
+	if len(number) == 0 || rawjson.NumberLength(number) < len(number) { // The text is not exactly one JSON number.
 		return ""
 	}
 	if i := bytes.IndexAny(number, "eE"); i >= 0 {

@@ -7,6 +7,7 @@ import (
 
 	"weir/internal/base/fieldpath"
 	"weir/internal/base/jsonl"
+	"weir/internal/base/rawjson"
 	"weir/internal/failure/reasoncode"
 )
 
@@ -98,7 +99,7 @@ func (b *rowBuffer) rollBackRow() {
 // peek skips white space, and returns the next byte without consuming it, or 0 at the end of the line.
 func (b *rowBuffer) peek() byte {
 	for ; len(b.unparsed) > 0; b.unparsed = b.unparsed[1:] {
-		if c := b.unparsed[0]; c > ' ' || c != ' ' && c != '\t' && c != '\r' && c != '\n' {
+		if c := b.unparsed[0]; !rawjson.IsWhitespace(c) {
 			return c
 		}
 	}
@@ -118,7 +119,7 @@ func (b *rowBuffer) consume(c byte) bool {
 // For anything else, text is the same as value.
 func (b *rowBuffer) scanValue() (value, text []byte) {
 	first := b.peek()
-	if n := fieldpath.ScalarLength(b.unparsed); n > 0 {
+	if n := rawjson.ScalarLength(b.unparsed); n > 0 {
 		value = b.unparsed[:n]
 		b.unparsed = b.unparsed[n:]
 		if first == '"' {
@@ -126,7 +127,7 @@ func (b *rowBuffer) scanValue() (value, text []byte) {
 		}
 		return value, value
 	}
-	value = fieldpath.FirstValue(b.unparsed)
+	value = rawjson.FirstValue(b.unparsed)
 	b.unparsed = b.unparsed[len(value):]
 	if !json.Valid(value) {
 		return nil, nil

@@ -10,6 +10,7 @@ import (
 
 	"github.com/jackc/pgx/v5/pgtype"
 
+	"weir/internal/base/rawjson"
 	"weir/internal/connector/text"
 )
 
@@ -78,7 +79,7 @@ func (s *session) newRowEncoder(ctx context.Context, sql string) (e rowEncoder, 
 		if e.columnIndex(f.Name) >= 0 {
 			return nil, configErrorf("it has two columns named %s: rename one with AS", f.Name)
 		}
-		e = append(e, resultColumn{f.Name, f.DataTypeOID, jsonFormatOf(f.DataTypeOID), append(appendJSONString([]byte{','}, []byte(f.Name)), ':')})
+		e = append(e, resultColumn{f.Name, f.DataTypeOID, jsonFormatOf(f.DataTypeOID), append(rawjson.Normal.AppendQuoted([]byte{','}, []byte(f.Name)), ':')})
 	}
 	if why := text.MissingUpsertedField(s.text, "schema", e.describeColumns()); why != "" {
 		return nil, text.BadDataErrorf("it %s", why)
@@ -118,7 +119,7 @@ func (e rowEncoder) appendRow(b []byte, values [][]byte) []byte {
 		case format == formatJSON, format == formatViaToJSON:
 			b = appendSingleLineJSON(b, v)
 		default:
-			b = appendJSONString(b, v)
+			b = rawjson.Normal.AppendQuoted(b, v) // The server has already checked that v is valid UTF-8.
 		}
 	}
 	return append(b, '}')
@@ -150,30 +151,6 @@ func appendSingleLineJSON(b, v []byte) []byte {
 		}
 	}
 	return b
-}
-
-// appendJSONString appends v as a JSON string. The server has already checked that v is valid UTF-8.
-func appendJSONString(b, v []byte) []byte {
-	// shortEscapes has the letters of the escapes \b, \t, \n, \f and \r, indexed by c-'\b'. The dot fills the position of \v,
-	// for which JSON has no such escape.
-	const hexDigits, shortEscapes = "0123456789abcdef", "btn.fr"
-	b = append(b, '"')
-	uncopiedStart := 0
-	for i, c := range v {
-		if c >= ' ' && c != '"' && c != '\\' {
-			continue
-		}
-		b, uncopiedStart = append(append(b, v[uncopiedStart:i]...), '\\'), i+1
-		switch {
-		case c >= ' ':
-			b = append(b, c)
-		case c >= '\b' && c <= '\r' && c != '\v':
-			b = append(b, shortEscapes[c-'\b'])
-		default:
-			b = append(b, 'u', '0', '0', hexDigits[c>>4], hexDigits[c&15])
-		}
-	}
-	return append(append(b, v[uncopiedStart:]...), '"')
 }
 
 func (e rowEncoder) describeColumns() []text.SchemaColumn {

@@ -7,6 +7,7 @@ import (
 
 	"weir/internal/base/fieldpath"
 	"weir/internal/base/jsonl"
+	"weir/internal/base/rawjson"
 )
 
 // This file parses the log formats of container runtimes: that of Kubernetes' Container Runtime Interface (CRI), and
@@ -91,17 +92,13 @@ func (j *EventJoiner) parseDockerEntry(line []byte) logEntry {
 // "stream" and "time", laid out as Docker writes them. quotedText is the value of "log", including its quotes.
 func splitTypicalDockerLine(line []byte) (quotedText, streamName, time []byte, ok bool) {
 	const prefix = `{"log":"`
-	end := len(prefix)
-	for ; end < len(line) && line[end] != '"'; end++ {
-		if line[end] == '\\' {
-			end++
-		}
-	}
-	if end >= len(line) || !bytes.HasPrefix(line, []byte(prefix)) {
+	if !bytes.HasPrefix(line, []byte(prefix)) {
 		return nil, nil, nil, false
 	}
-	rest, ok := bytes.CutPrefix(line[end:], []byte(`","stream":"`))
+	rest := line[len(prefix)-1:]
+	quotedText = rawjson.FirstValue(rest)
+	rest, ok = bytes.CutPrefix(rest[len(quotedText):], []byte(`,"stream":"`))
 	streamName, rest, _ = bytes.Cut(rest, []byte(`","time":"`))
 	time, rest, _ = bytes.Cut(rest, []byte(`"`))
-	return line[len(prefix)-1 : end+1], streamName, time, ok && len(streamName) == len("stdout") && string(rest) == "}"
+	return quotedText, streamName, time, ok && len(streamName) == len("stdout") && string(rest) == "}"
 }

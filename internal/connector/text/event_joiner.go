@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"weir/internal/base/jsonl"
+	"weir/internal/base/rawjson"
 	"weir/stream"
 )
 
@@ -216,7 +217,7 @@ func (s *eventScanner) appendEvent(dst []byte, entry logEntry) (_ []byte, result
 			}
 			dst = append(dst, `\n`...)
 		}
-		dst = jsonl.AppendEscaped(dst, l.text)
+		dst = rawjson.Sanitized.AppendEscaped(dst, l.text)
 		if len(dst) > limit && result.Reach == 0 {
 			return dst, JoinResult{Flaw: DefectLineTooLong}
 		}
@@ -253,7 +254,7 @@ func (s *eventScanner) appendJSONPrefix(dst []byte, first logEntry) []byte {
 	if s.format == "" || first.stream == noStream {
 		return append(dst, `{"message":"`...)
 	}
-	dst = jsonl.AppendEscaped(append(dst, `{"time":"`...), first.time)
+	dst = rawjson.Sanitized.AppendEscaped(append(dst, `{"time":"`...), first.time)
 	dst = append(dst, `","stream":"`...)
 	dst = append(dst, streamNames[first.stream]...)
 	dst = append(append(dst, '"'), first.attrs...)
@@ -292,7 +293,7 @@ func (s *eventScanner) joinPartialEntries(e logEntry, capacity int) logLine {
 
 // escapedLen returns the length of text once it is escaped for a JSON string.
 func (j *EventJoiner) escapedLen(text []byte) int {
-	j.escaped = jsonl.AppendEscaped(j.escaped[:0], text)
+	j.escaped = rawjson.Sanitized.AppendEscaped(j.escaped[:0], text)
 	return len(j.escaped)
 }
 

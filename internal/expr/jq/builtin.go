@@ -9,6 +9,8 @@ import (
 	"unicode/utf8"
 
 	"github.com/itchyny/gojq"
+
+	"weir/internal/base/rawjson"
 )
 
 // These tables list the jq builtins that are implemented directly on JSON text, which is much faster than the gojq
@@ -302,7 +304,7 @@ func splitString(m *Machine, s, separator []byte) Value {
 	}
 	start := len(m.scratch)
 	m.scratch = append(m.scratch, '[')
-	quote := appendQuoted[[]byte]
+	quote := rawjson.Normal.AppendQuoted
 	if isPlainASCII(s) {
 		quote = appendQuotedPlain
 	}
@@ -380,7 +382,7 @@ func appendReescaped(dst, s []byte, escapes *[256]string) []byte {
 	for i := 0; i < len(s); i++ {
 		c := s[i]
 		if c == '\\' {
-			r, size := unescape(s[i:])
+			r, size := rawjson.DecodeEscape(s[i:])
 			c, i = byte(r), i+size-1
 		}
 		if escapes[c] != "" {

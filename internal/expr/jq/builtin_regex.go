@@ -8,6 +8,7 @@ import (
 
 	"github.com/itchyny/gojq"
 
+	"weir/internal/base/rawjson"
 	"weir/internal/expr/pattern"
 )
 
@@ -210,7 +211,7 @@ func (m *Machine) writeGroup(found regexMatches, group int) {
 	if start := found.offsets[2*group]; start < 0 {
 		m.writeValue(nullValue)
 	} else if len(m.scratch) <= m.maxScratchLen { // Otherwise scratch is over its limit, and finishValue will fall back to gojq.
-		m.scratch = appendQuotedBytes(m.scratch, found.text[start:found.offsets[2*group+1]])
+		m.scratch = rawjson.Normal.AppendQuoted(m.scratch, found.text[start:found.offsets[2*group+1]])
 	}
 	m.scratch = append(m.scratch, ',')
 }
@@ -300,10 +301,10 @@ func (m *Machine) joinUnmatched(found regexMatches, before, between, after strin
 	start, end := len(m.scratch), 0
 	m.scratch = append(m.scratch, before...)
 	for remaining := found.offsets; len(remaining) > 0 && len(m.scratch) <= m.maxScratchLen; remaining = remaining[found.offsetsPerMatch():] {
-		m.scratch = append(appendEscapedBytes(m.scratch, found.text[end:remaining[0]]), between...)
+		m.scratch = append(rawjson.Normal.AppendEscaped(m.scratch, found.text[end:remaining[0]]), between...)
 		end = remaining[1]
 	}
-	m.scratch = append(appendEscapedBytes(m.scratch, found.text[end:]), after...)
+	m.scratch = append(rawjson.Normal.AppendEscaped(m.scratch, found.text[end:]), after...)
 	return m.finishValue(start, 0)
 }
 
@@ -312,7 +313,7 @@ func (m *Machine) joinUnmatched(found regexMatches, before, between, after strin
 func (c *compiler) compileReplacement(q *gojq.Query) matchOutputFunc {
 	if text, ok := constantString(q); ok && utf8.ValidString(text) {
 		// A constant replacement is simply the text between the unmatched parts.
-		between := string(appendEscaped(nil, text))
+		between := string(rawjson.Normal.AppendEscaped(nil, []byte(text)))
 		// The two quotes delimit the resulting JSON string.
 		return func(m *Machine, found regexMatches) Value { return m.joinUnmatched(found, `"`, between, `"`) }
 	}
@@ -343,7 +344,7 @@ func (c *compiler) compileReplacement(q *gojq.Query) matchOutputFunc {
 			}
 		}
 		m.stack = m.stack[:base]
-		m.scratch = append(appendEscapedBytes(m.scratch, found.text[end:]), '"')
+		m.scratch = append(rawjson.Normal.AppendEscaped(m.scratch, found.text[end:]), '"')
 		return m.finishValue(start, 0)
 	}
 }

@@ -11,6 +11,8 @@ import (
 	"strconv"
 	"strings"
 	"unicode/utf8"
+
+	"weir/internal/base/rawjson"
 )
 
 // A gojqCodec converts between JSON text and the Go values on which the gojq interpreter works. weir normally runs jq
@@ -102,7 +104,7 @@ func (d *decoder) decodeValue() any {
 		}
 		return slices.Clip(items)
 	default:
-		d.pos = skipValue(d.text, start)
+		d.pos = rawjson.ValueEnd(d.text, start)
 		if kind := kindByFirstByte[d.text[start]]; kind == Null {
 			return nil
 		} else if kind != Number {
@@ -126,9 +128,9 @@ func (d *decoder) nextValue() bool {
 
 func (d *decoder) decodeString() string {
 	start := d.pos + 1
-	d.pos = skipString(d.text, d.pos)
+	d.pos = rawjson.StringEnd(d.text, d.pos)
 	if inner := d.text[start : d.pos-1]; bytes.IndexByte(inner, '\\') >= 0 {
-		return string(appendUnescaped(nil, inner))
+		return string(rawjson.AppendUnescaped(nil, inner))
 	}
 	return d.textCopy[start : d.pos-1]
 }
@@ -139,7 +141,7 @@ func (d *decoder) decodeObject(only []string) map[string]any {
 	for d.pos++; d.nextValue(); {
 		name := d.decodeString()
 		if d.nextValue(); only != nil && !slices.Contains(only, name) {
-			d.pos = skipValue(d.text, d.pos)
+			d.pos = rawjson.ValueEnd(d.text, d.pos)
 			continue
 		}
 		if d.codec != nil {

@@ -7,6 +7,8 @@ import (
 	"fmt"
 	"math/bits"
 	"unicode/utf8"
+
+	"weir/internal/base/rawjson"
 )
 
 // maxNestingDepth limits how deeply arrays and objects may nest. It applies to input lines, and to the values built by
@@ -68,10 +70,6 @@ type namePrediction struct {
 const (
 	numPredictions = 512
 	paddingBytes   = 32 // the most that is read in one step
-
-	// lowBits and highBits have the lowest and the highest bit set in each byte of a word.
-	lowBits  = 0x0101010101010101
-	highBits = 0x8080808080808080
 )
 
 // scan copies and validates line, and records the spans of the paths below root, which may be nil. The result
@@ -106,7 +104,7 @@ func (s *scanner) syntaxError(line []byte, i int) error {
 	switch {
 	case s.tooDeep:
 		return errTooDeep
-	case skipWhitespace(line, 0) == len(line):
+	case rawjson.SkipWhitespace(line, 0) == len(line):
 		return errors.New("not JSON: the line is empty")
 	case i >= len(line):
 		return fmt.Errorf("not JSON: the line ends too early, after column %d", utf8.RuneCount(line))
@@ -120,7 +118,7 @@ func (s *scanner) syntaxError(line []byte, i int) error {
 }
 
 func (s *scanner) scanWhitespace(b []byte, i int) int {
-	for b[i] <= ' ' && isWhitespace(b[i]) {
+	for rawjson.IsWhitespace(b[i]) {
 		s.flags |= flagWhitespace
 		i++
 	}
@@ -217,7 +215,7 @@ func (s *scanner) scanMemberName(b []byte, start int, path *pathNode, pred *name
 	} else if i = s.scanString(b, i); i < 0 {
 		return i
 	} else if path != nil {
-		s.nameBuf = appendUnescaped(s.nameBuf[:0], b[openQuote+1:i-1])
+		s.nameBuf = rawjson.AppendUnescaped(s.nameBuf[:0], b[openQuote+1:i-1])
 		name = s.nameBuf
 	}
 	if i = s.scanWhitespace(b, i); b[i] != ':' {
@@ -260,20 +258,10 @@ func (s *scanner) scanArray(b []byte, i, depth int, predictionIndex uint) int {
 
 func loadWord(b []byte) uint64 { return binary.LittleEndian.Uint64(b) }
 
-// nonPlainByteMask sets the high bit of the first byte in w that is not plain text: a quote, a backslash, a control
-// character or a non-ASCII byte. The bits of later bytes are meaningless.
-//
-// The expression relies on subtractions that wrap around, and so set a byte's high bit. XOR with 2 maps the quote to 0x20,
-// next to the control characters, so subtracting 0x21 finds both. XOR with a backslash maps the backslash to 0, which
-// subtracting 1 finds. A non-ASCII byte keeps its high bit in at least one of the two results.
-func nonPlainByteMask(w uint64) uint64 {
-	return (((w ^ 2*lowBits) - 0x21*lowBits) | ((w ^ '\\'*lowBits) - lowBits)) & highBits
-}
-
-// plainTextEnd returns the offset of the first byte that nonPlainByteMask flags, but examines at most 32 bytes.
+// plainTextEnd returns the offset of the first byte that rawjson.NonPlainByteMask flags, but examines at most 32 bytes.
 func plainTextEnd(b []byte, i int) int {
 	for end := i + 32; i < end; i += 8 {
-		if found := nonPlainByteMask(binary.LittleEndian.Uint64(b[i : i+8])); found != 0 {
+		if found := rawjson.NonPlainByteMask(binary.LittleEndian.Uint64(b[i : i+8])); found != 0 {
 			return i + bits.TrailingZeros64(found)>>3
 		}
 	}
@@ -287,13 +275,15 @@ func (s *scanner) scanString(b []byte, i int) int {
 		w := loadWord(b[i : i+8])
 		orOfWords |= w
 		// Do not stop at non-ASCII bytes, which are validated at the end. Their high bit is set in w, so &^ w removes them.
-		found := nonPlainByteMask(w) &^ w
+		found := rawjson.NonPlainByteMask(w) &^ w
 		if found == 0 {
 			i += 8
 			for plainWords++; plainWords > 3; i += 32 { // In a long run of plain text, read four words at a time.
 				next := b[i : i+32]
 				w0, w1, w2, w3 := loadWord(next), loadWord(next[8:]), loadWord(next[16:]), loadWord(next[24:])
-				if orOfWords |= w0 | w1 | w2 | w3; nonPlainByteMask(w0)&^w0|nonPlainByteMask(w1)&^w1|nonPlainByteMask(w2)&^w2|nonPlainByteMask(w3)&^w3 != 0 {
+				orOfWords |= w0 | w1 | w2 | w3
+				if rawjson.NonPlainByteMask(w0)&^w0|rawjson.NonPlainByteMask(w1)&^w1|
+					rawjson.NonPlainByteMask(w2)&^w2|rawjson.NonPlainByteMask(w3)&^w3 != 0 {
 					plainWords = 0
 					break
 				}
@@ -302,7 +292,7 @@ func (s *scanner) scanString(b []byte, i int) int {
 		}
 		switch i += bits.TrailingZeros64(found) >> 3; b[i] {
 		case '"':
-			if orOfWords&highBits != 0 && !utf8.Valid(b[start:i]) {
+			if orOfWords&rawjson.HighBits != 0 && !utf8.Valid(b[start:i]) {
 				return ^firstInvalidUTF8(b, start)
 			}
 			return i + 1
@@ -394,7 +384,7 @@ func digitsEnd(b []byte, i int) int {
 	for ; ; i += 8 {
 		w := loadWord(b[i : i+8])
 		// XOR maps the digits to 0 through 9, and adding 0x76 sets the high bit of any larger byte.
-		if found := (((w ^ '0'*lowBits) + 0x76*lowBits) | w) & highBits; found != 0 {
+		if found := (((w ^ '0'*rawjson.LowBits) + 0x76*rawjson.LowBits) | w) & rawjson.HighBits; found != 0 {
 			return i + bits.TrailingZeros64(found)>>3
 		}
 	}

@@ -6,6 +6,8 @@ import (
 	"encoding/json"
 	"maps"
 	"slices"
+
+	"weir/internal/base/rawjson"
 )
 
 // A Kind is the type of a Value. Kinds are declared in the order in which jq sorts them.
@@ -121,7 +123,7 @@ func (v Value) RawJSON() []byte { return v.text }
 // AppendText appends v as jq -r prints it: a string without quotes and escapes, and any other value as JSON.
 func (v Value) AppendText(dst []byte) []byte {
 	if v.Kind() == String {
-		return appendUnescaped(dst, v.innerText())
+		return rawjson.AppendUnescaped(dst, v.innerText())
 	}
 	return v.AppendJSON(dst)
 }
@@ -179,7 +181,7 @@ func (v Value) subValue(start, end int) Value {
 }
 
 // isEmpty reports whether v, which must be an array or an object, has no elements.
-func (v Value) isEmpty() bool { return skipWhitespace(v.text, 1) == len(v.text)-1 }
+func (v Value) isEmpty() bool { return rawjson.SkipWhitespace(v.text, 1) == len(v.text)-1 }
 
 // appendNormalized appends v in normal form.
 func (v Value) appendNormalized(dst []byte) []byte {
@@ -200,14 +202,14 @@ func (m *Machine) stringContent(v Value) []byte {
 		return nil
 	}
 	start := len(m.scratch)
-	m.scratch = appendUnescaped(m.scratch, v.innerText())
+	m.scratch = rawjson.AppendUnescaped(m.scratch, v.innerText())
 	return m.scratch[start:]
 }
 
 // newString returns a JSON string with the given content, which must be valid UTF-8.
 func (m *Machine) newString(content []byte) Value {
 	start := len(m.scratch)
-	m.scratch = appendQuotedBytes(m.scratch, content)
+	m.scratch = rawjson.Normal.AppendQuoted(m.scratch, content)
 	return m.finishValue(start, 0) // the text in m.scratch from start on, without flags
 }
 

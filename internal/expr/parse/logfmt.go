@@ -7,6 +7,8 @@ import (
 	"fmt"
 	"slices"
 	"unicode/utf8"
+
+	"weir/internal/base/rawjson"
 )
 
 // maxPairs limits the number of key-value pairs in a logfmt line. The syslog parser applies the same limit to the
@@ -38,7 +40,7 @@ func (f logfmtFormat) appendMembers(_ context.Context, dst, line []byte) ([]byte
 		if f.selectedOnly && numericIndex < 0 && !slices.ContainsFunc(f.selectedKeys, isKey) {
 			continue
 		}
-		dst = append(appendString(append(dst, ','), p.key), ':')
+		dst = append(rawjson.Sanitized.AppendQuoted(append(dst, ','), p.key), ':')
 		switch {
 		case numericIndex >= 0:
 			if dst, err = AppendNumber(dst, p.value, f.numericKeys[numericIndex]); err != nil {
@@ -47,7 +49,7 @@ func (f logfmtFormat) appendMembers(_ context.Context, dst, line []byte) ([]byte
 		case p.isKeyOnly:
 			dst = append(dst, "true"...)
 		default:
-			dst = appendString(dst, p.value)
+			dst = rawjson.Sanitized.AppendQuoted(dst, p.value)
 		}
 	}
 	return dst, nil

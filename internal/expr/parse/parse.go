@@ -12,6 +12,8 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+
+	"weir/internal/base/rawjson"
 )
 
 // Spec describes how lines are parsed into the members (the name-value pairs) of a JSON object. Exactly one of Format,
@@ -156,7 +158,7 @@ func newMembers(names, numbers []string) ([]outputMember, error) {
 	}
 	members := make([]outputMember, len(names))
 	for i, name := range names {
-		members[i] = outputMember{name: name, prefix: "," + string(appendString(nil, []byte(name))) + ":", isNumber: slices.Contains(numbers, name)}
+		members[i] = outputMember{name: name, prefix: "," + string(rawjson.Sanitized.AppendQuoted(nil, []byte(name))) + ":", isNumber: slices.Contains(numbers, name)}
 	}
 	return members, nil
 }
@@ -172,7 +174,7 @@ func (m *outputMember) appendValue(dst, text []byte) ([]byte, error) {
 	case m.omitted:
 		return dst, nil
 	}
-	return appendString(append(dst, m.prefix...), text), nil
+	return rawjson.Sanitized.AppendQuoted(append(dst, m.prefix...), text), nil
 }
 
 func (m *outputMember) appendNull(dst []byte) []byte {

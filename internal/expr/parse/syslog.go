@@ -11,6 +11,7 @@ import (
 	"strings"
 	"time"
 
+	"weir/internal/base/rawjson"
 	"weir/internal/base/timeparse"
 )
 
@@ -75,7 +76,7 @@ func (f *syslogFormat) appendMembers(_ context.Context, dst, line []byte) ([]byt
 		return nil, err
 	}
 	s = bytes.TrimPrefix(bytes.TrimPrefix(s, []byte(" ")), []byte("\ufeff"))
-	return appendString(append(dst, `,"message":`...), s), nil
+	return rawjson.Sanitized.AppendQuoted(append(dst, `,"message":`...), s), nil
 }
 
 // appendPriority appends the facility and severity from a leading priority such as <34>, or nulls if there is none.
@@ -192,7 +193,7 @@ func appendStructuredData(dst, s []byte) (out, rest []byte, err error) {
 		if end < 2 {
 			return nil, nil, syslogError(`[ID name="value"]`, s)
 		}
-		dst = append(appendString(append(dst, sep), s[1:end]), ':')
+		dst = append(rawjson.Sanitized.AppendQuoted(append(dst, sep), s[1:end]), ':')
 		var params []dataParam
 		if params, s, err = cutParams(s[end:]); err != nil {
 			return nil, nil, err
@@ -230,7 +231,7 @@ func cutParams(s []byte) (params []dataParam, rest []byte, err error) {
 		if i == maxPairs { // The limit bounds the search for repeated names above, which is quadratic.
 			return nil, nil, fmt.Errorf("the structured data has more than %d names in one element", maxPairs)
 		}
-		params[i].values = append(params[i].values, appendString(nil, value))
+		params[i].values = append(params[i].values, rawjson.Sanitized.AppendQuoted(nil, value))
 	}
 	return params, s[1:], nil
 }
@@ -242,7 +243,7 @@ func appendParams(dst []byte, params []dataParam) []byte {
 		if i > 0 {
 			dst = append(dst, ',')
 		}
-		dst = append(appendString(dst, p.name), ':')
+		dst = append(rawjson.Sanitized.AppendQuoted(dst, p.name), ':')
 		if len(p.values) == 1 {
 			dst = append(dst, p.values[0]...)
 		} else {

@@ -7,8 +7,9 @@ import (
 	"math/bits"
 	"strconv"
 	"strings"
-	"unicode/utf16"
 	"unicode/utf8"
+
+	"weir/internal/base/rawjson"
 )
 
 // maxExcerptBytes is how much of a line an error message quotes: enough to recognize the line.
@@ -39,26 +40,6 @@ func appendPlain(dst, s []byte, minByte byte) (out, rest []byte) {
 		dst, s = append(dst, s[0]), s[1:]
 	}
 	return dst, s
-}
-
-// appendString appends s as a JSON string. Each byte that is not valid UTF-8 becomes U+FFFD, as in jq.
-func appendString(dst, s []byte) []byte {
-	const hex = "0123456789abcdef"
-	dst = append(dst, '"')
-	for {
-		if dst, s = appendPlain(dst, s, ' '); len(s) == 0 {
-			return append(dst, '"')
-		}
-		r, size := utf8.DecodeRune(s)
-		if i := strings.IndexByte("\"\\\n\r\t", s[0]); i >= 0 {
-			dst = append(dst, '\\', `"\nrt`[i])
-		} else if r < ' ' {
-			dst = append(dst, '\\', 'u', '0', '0', hex[r>>4], hex[r&15])
-		} else {
-			dst = utf8.AppendRune(dst, r)
-		}
-		s = s[size:]
-	}
 }
 
 // AppendNumber appends the decimal number in text as a JSON number, and preserves all its digits. Empty text
@@ -160,12 +141,8 @@ func unescape(s []byte) []byte {
 			out, size = append(out, byte(r)), 4
 		} else if r, ok := hexEscape(s, 'U', 8); ok {
 			out, size = utf8.AppendRune(out, r), 10
-		} else if r, ok := hexEscape(s, 'u', 4); ok {
-			size = 6
-			low, _ := hexEscape(s[6:], 'u', 4)
-			if pair := utf16.DecodeRune(r, low); pair != utf8.RuneError {
-				r, size = pair, 12
-			}
+		} else if r, ok := rawjson.ParseUnicodeEscape(s); ok {
+			r, size = rawjson.DecodeEscape(s) // also joins a surrogate pair
 			out = utf8.AppendRune(out, r)
 		} else {
 			out = append(out, '\\')

@@ -19,7 +19,7 @@ import (
 	"strings"
 	"time"
 
-	"weir/internal/base/jsonl"
+	"weir/internal/base/rawjson"
 )
 
 // MaxMessagesHeaderBytes is the most that a tap puts in HeaderMessages. It stays below the limit of 4 KiB for all
@@ -42,13 +42,9 @@ func (m Metadata) AppendEntry(dst []byte) []byte {
 		dst = append(strconv.AppendInt(dst, n, 10), '\t')
 	}
 	if len(m.Key) > 0 {
-		dst = appendJSONString(dst, m.Key)
+		dst = rawjson.Sanitized.AppendQuoted(dst, m.Key)
 	}
 	return appendHeaders(append(dst, '\t'), m.Header)
-}
-
-func appendJSONString(dst, text []byte) []byte {
-	return append(jsonl.AppendEscaped(append(dst, '"'), text), '"')
 }
 
 // appendHeaders appends a comma and a JSON object member for each header, sorted by name. It omits the headers that
@@ -60,8 +56,8 @@ func appendHeaders(dst []byte, header map[string]string) []byte {
 	}
 	for _, name := range slices.Sorted(maps.Keys(header)) {
 		if !IsOriginHeader(name) && name != HeaderMessages && name != HeaderValue && name != HeaderSingle {
-			dst = append(appendJSONString(append(dst, ','), []byte(name)), ':')
-			dst = appendJSONString(dst, []byte(header[name]))
+			dst = append(rawjson.Sanitized.AppendQuoted(append(dst, ','), []byte(name)), ':')
+			dst = rawjson.Sanitized.AppendQuoted(dst, []byte(header[name]))
 		}
 	}
 	return dst
@@ -140,7 +136,7 @@ func (m *LineIndex) AppendMeta(dst []byte, index int, key []byte, header map[str
 	dst = append(dst, '{')
 	if hasEntry {
 		topic, partition, _ := strings.Cut(m.partition, "/")
-		dst = appendJSONString(append(dst, `"topic":`...), []byte(topic))
+		dst = rawjson.Sanitized.AppendQuoted(append(dst, `"topic":`...), []byte(topic))
 		dst = append(append(dst, `,"partition":`...), partition...)
 		dst = append(append(dst, `,"offset":`...), offset...)
 		if n, err := strconv.ParseInt(millis, 10, 64); err == nil && n >= 0 { // Messages in old formats have no timestamp.
@@ -153,7 +149,7 @@ func (m *LineIndex) AppendMeta(dst []byte, index int, key []byte, header map[str
 	case entryKey != "":
 		dst = append(dst, entryKey...)
 	case len(key) > 0:
-		dst = appendJSONString(dst, key)
+		dst = rawjson.Sanitized.AppendQuoted(dst, key)
 	default:
 		dst = append(dst, "null"...)
 	}

@@ -10,6 +10,7 @@ import (
 	"unicode"
 
 	"weir/internal/base/jsonl"
+	"weir/internal/base/rawjson"
 	"weir/internal/expr/jq"
 	"weir/internal/expr/urltemplate"
 )
@@ -54,7 +55,7 @@ func (a *Accept) Check(ctx context.Context, response []byte) error {
 	}
 	values, isJSON := jsonl.Values(response)
 	if !isJSON {
-		text := jsonl.AppendEscaped([]byte{'"'}, bytes.TrimSuffix(response, []byte{'\n'}))
+		text := rawjson.Sanitized.AppendEscaped([]byte{'"'}, bytes.TrimSuffix(response, []byte{'\n'}))
 		values = [][]byte{append(text, '"')}
 	}
 	for _, value := range values {

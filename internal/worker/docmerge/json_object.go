@@ -9,6 +9,7 @@ import (
 
 	"weir/internal/base/fieldpath"
 	"weir/internal/base/jsonl"
+	"weir/internal/base/rawjson"
 	"weir/stream"
 )
 
@@ -95,7 +96,7 @@ func (o *Object) scan(text []byte, isValid func([]byte) bool) bool {
 	// peekNonSpace advances pos past white space, and returns the byte there, or 0 at the end of the text.
 	peekNonSpace := func() byte {
 		for ; pos < len(text); pos++ {
-			if c := text[pos]; c > ' ' || c != ' ' && c != '\t' && c != '\r' && c != '\n' {
+			if c := text[pos]; !rawjson.IsWhitespace(c) {
 				return c
 			}
 		}
@@ -103,9 +104,9 @@ func (o *Object) scan(text []byte, isValid func([]byte) bool) bool {
 	}
 	nextValue := func() string {
 		peekNonSpace()
-		size := fieldpath.ScalarLength(text[pos:]) // 0 for a value that needs full validation
+		size := rawjson.ScalarLength(text[pos:]) // 0 for a value that needs full validation
 		if size == 0 {
-			if first := fieldpath.FirstValue(text[pos:]); isValid(first) {
+			if first := rawjson.FirstValue(text[pos:]); isValid(first) {
 				size = len(first)
 			}
 		}

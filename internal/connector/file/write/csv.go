@@ -12,6 +12,7 @@ import (
 
 	"weir/internal/base/fieldpath"
 	"weir/internal/base/jsonl"
+	"weir/internal/base/rawjson"
 	"weir/internal/connector"
 	"weir/internal/failure/reasoncode"
 )
@@ -151,9 +152,9 @@ func (e *csvEncoding) appendRowFast(dst, line []byte) (_ []byte, ok bool) {
 			return dst, false
 		}
 		line = skipSpace(line[len(key):])
-		value := line[:fieldpath.ScalarLength(line)] // empty unless the value is a scalar without escapes
+		value := line[:rawjson.ScalarLength(line)] // empty unless the value is a scalar without escapes
 		if len(value) == 0 {
-			value = fieldpath.FirstValue(line)
+			value = rawjson.FirstValue(line)
 			if !json.Valid(value) {
 				return dst, false
 			}

@@ -1,4 +1,4 @@
-package fieldpath
+package rawjson
 
 import "unicode/utf8"
 
