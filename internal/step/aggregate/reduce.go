@@ -262,7 +262,7 @@ func (r *reducer) yieldAllGroups(ctx context.Context, yield func(key, item, stat
 		return err
 	}
 	r.releaseMemory()
-	return prefetchGroups(ctx, r.spill.yieldMerged, split)
+	return r.spill.yieldMerged(ctx, split)
 }
 
 // releaseMemory drops the in-memory structures, so that the next stage can use their memory.
