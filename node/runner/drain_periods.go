@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"weir/consensus"
+	"weir/internal/base/wait"
 	"weir/stream"
 )
 
@@ -87,7 +88,7 @@ func (rn *Runner) flushWindows(s *consensus.State, roles map[*roleRunner]*drainP
 		// Upstream roles on this node may still produce records for the window, so leave it open for now.
 		case tapsActive || upstreamEmits && (!receives || cannotLeave):
 		case closeEarly:
-			if !progress.windowClosed && isClosed(rr.ready) {
+			if !progress.windowClosed && wait.Poll(rr.ready) {
 				// A role with shards and no open window, such as dedupe, produces output for as long as it receives records. Its output
 				// might never be all acked, so limit the wait.
 				if hasInput, _ := rr.state.Holds(); !hasInput && rr.hasMovableState() {

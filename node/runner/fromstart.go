@@ -60,12 +60,7 @@ func (rn *Runner) ResetOutput(ctx context.Context, pipeline string, roles, keepO
 func (rn *Runner) hasPipeline(pipeline string) bool {
 	_, known := rn.Consensus.State().Pipeline(pipeline)
 	return known || slices.ContainsFunc(rn.allRoles(), func(rr *roleRunner) bool {
-		select {
-		case <-rr.exited:
-			return false
-		default:
-			return rr.key.Pipeline == pipeline
-		}
+		return rr.key.Pipeline == pipeline && !wait.Poll(rr.exited)
 	})
 }
 
@@ -73,7 +68,7 @@ func (rn *Runner) hasPipeline(pipeline string) bool {
 // role's partitions on this node have had their entire output acked, and a counter that changes with each ack.
 func EndInput(rn *Runner, key Key) (finished int, progress uint64) {
 	rr := rn.findRole(key)
-	if rr == nil || rr.state == nil || rr.ctx.Err() != nil || !isClosed(rr.ready) {
+	if rr == nil || rr.state == nil || rr.ctx.Err() != nil || !wait.Poll(rr.ready) {
 		return 0, 0
 	}
 	progress = rr.finishedRecords()

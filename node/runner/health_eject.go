@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"weir/consensus"
+	"weir/internal/base/wait"
 	"weir/stream"
 	"weir/topology"
 )
@@ -193,16 +194,7 @@ func (rn *Runner) canRejoin(key Key, ejectionIndex uint64) bool {
 	// takes it over. This node may rejoin, and so become eligible to take it over again, once the role has exited here. The
 	// exception is a role that has withdrawn after a failure of its sink, and may not be restarted yet.
 	case rr.ctx.Err() != nil:
-		return isClosed(rr.exited) && rr.activeWithdrawal() == nil
+		return wait.Poll(rr.exited) && rr.activeWithdrawal() == nil
 	}
-	return isClosed(rr.ready) && rr.inlet.Stats().Hung == 0 // Hung is how long a sink's write has been stuck, or 0.
-}
-
-func isClosed(c <-chan struct{}) bool {
-	select {
-	case <-c:
-		return true
-	default:
-		return false
-	}
+	return wait.Poll(rr.ready) && rr.inlet.Stats().Hung == 0 // Hung is how long a sink's write has been stuck, or 0.
 }

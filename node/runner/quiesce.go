@@ -1,6 +1,7 @@
 package runner
 
 import (
+	"weir/internal/base/wait"
 	"weir/node/internal/quiesce"
 	"weir/stream"
 	"weir/topology"
@@ -13,7 +14,7 @@ func (rn *Runner) Quiesce(req quiesce.InFlightRequest) quiesce.InFlightResponse 
 	// not reflect that entry yet.
 	resp := quiesce.InFlightResponse{Behind: rn.reconciledIndex.Load() < req.PausedAt, Records: make(map[string]int)}
 	for _, rr := range rn.allRoles() {
-		if req.Covers(rr.key.Pipeline, rr.key.Role) && !isClosed(rr.exited) {
+		if req.Covers(rr.key.Pipeline, rr.key.Role) && !wait.Poll(rr.exited) {
 			resp.Records[rr.key.Role] = rr.flushAndCountInFlight(req.Role == "") // Without a role, the entire pipeline is paused.
 			resp.Progress += rr.finishedRecords()                                // lets the caller detect any activity between two calls
 			if resp.Records[rr.key.Role] > 0 && rr.outlet != nil {

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"weir/internal/base/fieldpath"
+	"weir/internal/base/wait"
 	"weir/internal/failure/reasoncode"
 	"weir/node/api"
 	"weir/node/internal/healthreport"
@@ -151,7 +152,7 @@ func (rr *roleRunner) reportInput(out *report.Role) {
 		out.Written += h.BytesWritten()
 		out.Buffered += h.RecordsBuffered()
 		out.NoSuccess = out.Lines == 0 && out.Dups == 0
-		out.Begun = isClosed(rr.ready) // The sink has opened its file or other destination for this run.
+		out.Begun = wait.Poll(rr.ready) // The sink has opened its file or other destination for this run.
 	}
 }
 

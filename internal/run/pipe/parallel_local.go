@@ -154,12 +154,7 @@ func (l *localExecutor) takeBuffer() []byte {
 
 // acquirePermit waits until another block may run. It returns false if the run has stopped.
 func (l *localExecutor) acquirePermit(ctx context.Context) bool {
-	select {
-	case l.procPermits <- struct{}{}:
-		return ctx.Err() == nil
-	case <-ctx.Done():
-		return false
-	}
+	return wait.Acquire(ctx, l.procPermits) == nil && ctx.Err() == nil
 }
 
 // processBlock runs the commands on a block, and retries after failures. The caller has acquired the permit for the

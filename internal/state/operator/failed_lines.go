@@ -7,6 +7,7 @@ import (
 	"errors"
 	"sync"
 
+	"weir/internal/base/varint"
 	"weir/internal/state/store"
 	"weir/stream"
 	"weir/stream/wire"
@@ -63,7 +64,7 @@ func (f *failedLineStore) extendRange(id stream.ID) {
 // occurred. It is the last part of the key, so lookup returns a record's lines in that order.
 func (f *failedLineStore) add(b *store.Batch, id stream.ID, failureNumber uint64, line stream.FailedLine) {
 	f.extendRange(id)
-	value := appendString(binary.AppendUvarint(nil, uint64(line.Index)), line.Err.Error())
+	value := varint.AppendBytes(binary.AppendUvarint(nil, uint64(line.Index)), line.Err.Error())
 	// The line's body and headers are stored in the same encoding as an output record.
 	value = appendRecord(value, stream.Out{Body: line.Body, Header: line.Header})
 	// Path distinguishes the outputs of one source record, and Sum is a checksum of the body.
@@ -82,14 +83,14 @@ func (f *failedLineStore) lookup(id stream.ID) (lines stream.FailedLines, err er
 	var d valueDecoder
 	prefix := makeKey(keyFailedLine, id.Source, id.Gen, id.Seq, id.Path)
 	err = f.store.Scan(prefix, store.PrefixEnd(prefix), func(_, value []byte) bool {
-		d.rest = bytes.Clone(value)
-		index := int(d.readUvarint())
+		d.Rest = bytes.Clone(value)
+		index := int(d.Uvarint())
 		reason := errors.New(string(d.readBytes()))
 		out := d.readRecord()
 		lines = append(lines, stream.FailedLine{Index: index, Body: out.Body, Header: out.Header, Err: reason})
-		return d.err == nil
+		return d.err() == nil
 	})
-	return lines, cmp.Or(err, d.err)
+	return lines, cmp.Or(err, d.err())
 }
 
 // deleteAcked adds to the batch the deletion of all lines whose records are below the low-water marks, and so are

@@ -13,6 +13,7 @@ import (
 	"encoding/binary"
 	"errors"
 
+	"weir/internal/base/varint"
 	"weir/stream"
 )
 
@@ -56,55 +57,41 @@ func entriesBefore(pos stream.Position) uint64 {
 // The result is empty if there was no such call.
 func AnnotationOf(pos stream.Position) []byte { return pos[min(len(pos), 8):] }
 
-// appendString appends text, preceded by its length as a uvarint.
-func appendString[T string | []byte](dst []byte, text T) []byte {
-	return append(binary.AppendUvarint(dst, uint64(len(text))), text...)
-}
-
 // appendRecord appends the port, key, body and headers of a record.
 func appendRecord(dst []byte, out stream.Out) []byte {
-	dst = appendString(dst, out.Port)
-	dst = appendString(dst, out.Key)
-	dst = appendString(dst, out.Body)
+	dst = varint.AppendBytes(dst, out.Port)
+	dst = varint.AppendBytes(dst, out.Key)
+	dst = varint.AppendBytes(dst, out.Body)
 	dst = binary.AppendUvarint(dst, uint64(len(out.Header)))
 	for name, value := range out.Header {
-		dst = appendString(appendString(dst, name), value)
+		dst = varint.AppendBytes(varint.AppendBytes(dst, name), value)
 	}
 	return dst
 }
 
-// valueDecoder reads the fields of a stored value. After the first error, err is set and all reads return zero values.
-type valueDecoder struct {
-	rest []byte
-	err  error
-}
+// valueDecoder reads the fields of a stored value. After the first error, all reads return zero values.
+type valueDecoder struct{ varint.Reader }
 
-func (d *valueDecoder) readUvarint() uint64 {
-	n, size := binary.Uvarint(d.rest)
-	if size <= 0 {
-		*d = valueDecoder{err: ErrDamaged}
-		return 0
+// err returns ErrDamaged if any read has failed.
+func (d *valueDecoder) err() error {
+	if d.Short {
+		return ErrDamaged
 	}
-	d.rest = d.rest[size:]
-	return n
+	return nil
 }
 
 // readBytes reads a length-prefixed string. The result aliases the stored value, and is nil for an empty string.
-func (d *valueDecoder) readBytes() (text []byte) {
-	switch size := d.readUvarint(); {
-	case size > uint64(len(d.rest)):
-		*d = valueDecoder{err: ErrDamaged}
-	case size > 0:
-		text = d.rest[:size:size]
-		d.rest = d.rest[size:]
+func (d *valueDecoder) readBytes() []byte {
+	if text := d.Bytes(); len(text) > 0 {
+		return text
 	}
-	return text
+	return nil
 }
 
 // readRecord reads what appendRecord has written.
 func (d *valueDecoder) readRecord() stream.Out {
 	out := stream.Out{Port: string(d.readBytes()), Key: d.readBytes(), Body: d.readBytes()}
-	for n := d.readUvarint(); n > 0 && d.err == nil; n-- {
+	for n := d.Uvarint(); n > 0 && d.err() == nil; n-- {
 		if out.Header == nil {
 			out.Header = make(map[string]string)
 		}

@@ -135,12 +135,10 @@ func New(st store.Store, op Operator, cfg Config) (stream.SpoolTap, stream.Sink,
 
 // withOperatorLock calls work with exclusive access to the operator. An error from work stops the instance.
 func (inst *instance) withOperatorLock(ctx context.Context, work func(context.Context) error) error {
-	select {
-	case inst.operatorLock <- struct{}{}:
-		defer func() { <-inst.operatorLock }()
-	case <-ctx.Done():
-		return context.Cause(ctx)
+	if err := wait.Acquire(ctx, inst.operatorLock); err != nil {
+		return err
 	}
+	defer func() { <-inst.operatorLock }()
 	if inst.ctx.Err() == nil {
 		if err := work(inst.ctx); err != nil {
 			inst.cancel(err)

@@ -10,6 +10,7 @@ import (
 	"testing"
 	"testing/synctest"
 
+	"weir/internal/base/varint"
 	"weir/internal/state/store"
 	"weir/stream"
 	"weir/stream/wire"
@@ -229,11 +230,11 @@ func FuzzOut(f *testing.F) {
 	f.Add([]byte("\x01p\x01k\x02a\n\x01\x01h\x01v"))
 	f.Add([]byte("\x00\x00\x00\xff\xff\xff\xff\x0f"))
 	f.Fuzz(func(t *testing.T, value []byte) {
-		d := valueDecoder{rest: value}
+		d := valueDecoder{varint.Reader{Rest: value}}
 		want := d.readRecord()
-		d = valueDecoder{rest: appendRecord(nil, want)}
-		if got := d.readRecord(); d.err != nil || len(d.rest) > 0 || !reflect.DeepEqual(got, want) {
-			t.Errorf("got %+v, %v; want %+v", got, d.err, want)
+		d = valueDecoder{varint.Reader{Rest: appendRecord(nil, want)}}
+		if got := d.readRecord(); d.err() != nil || len(d.Rest) > 0 || !reflect.DeepEqual(got, want) {
+			t.Errorf("got %+v, %v; want %+v", got, d.err(), want)
 		}
 	})
 }

@@ -63,10 +63,8 @@ func (o *outbox) awaitCapacity(ctx context.Context) error {
 		if bytes, _ := o.unreadOutput(); bytes < maxUnreadBytes {
 			return context.Cause(ctx)
 		}
-		select {
-		case <-o.spaceFreed:
-		case <-ctx.Done():
-			return context.Cause(ctx)
+		if err := wait.For(ctx, o.spaceFreed); err != nil {
+			return err
 		}
 	}
 }
@@ -190,9 +188,7 @@ func (o *outbox) delayAck(ack func()) {
 // runAckLoop sends the delayed acks as their output is acked, until ctx is done.
 func (o *outbox) runAckLoop(ctx context.Context) {
 	for {
-		select {
-		case <-o.acksChanged:
-		case <-ctx.Done():
+		if wait.For(ctx, o.acksChanged) != nil {
 			return
 		}
 		var ready []func()

@@ -6,6 +6,7 @@ import (
 	"context"
 	"encoding/binary"
 
+	"weir/internal/base/varint"
 	"weir/internal/state/store"
 	"weir/stream"
 )
@@ -151,7 +152,7 @@ type outboxReader struct {
 }
 
 func (r *outboxReader) Next(ctx context.Context) (stream.Out, stream.Position, error) {
-	if len(r.page.rest) == 0 {
+	if len(r.page.Rest) == 0 {
 		if err := r.outbox.awaitEntry(ctx, r.next); err != nil {
 			return stream.Out{}, nil, err
 		}
@@ -159,10 +160,10 @@ func (r *outboxReader) Next(ctx context.Context) (stream.Out, stream.Position, e
 			return stream.Out{}, nil, r.failAndWait(ctx, err) // stops the instance, and waits until ctx is done
 		}
 	}
-	kind := r.page.readUvarint()
+	kind := r.page.Uvarint()
 	out := r.page.readRecord()
-	if r.page.err != nil {
-		return stream.Out{}, nil, r.page.err
+	if r.page.err() != nil {
+		return stream.Out{}, nil, r.page.err()
 	}
 	r.next++
 	binary.BigEndian.PutUint64(r.pos, r.next)
@@ -183,16 +184,16 @@ func (r *outboxReader) loadPage() error {
 		r.buffer = append(r.buffer, value...)
 		return false
 	})
-	r.page = valueDecoder{rest: r.buffer}
-	entryNum := r.page.readUvarint() // A page starts with the number of its first entry.
+	r.page = valueDecoder{varint.Reader{Rest: r.buffer}}
+	entryNum := r.page.Uvarint() // A page starts with the number of its first entry.
 	if entryNum > r.next {
 		return ErrDamaged
 	}
-	for ; entryNum < r.next && r.page.err == nil; entryNum++ {
-		r.page.readUvarint()
+	for ; entryNum < r.next && r.page.err() == nil; entryNum++ {
+		r.page.Uvarint()
 		r.page.readRecord()
 	}
-	return cmp.Or(err, r.page.err)
+	return cmp.Or(err, r.page.err())
 }
 
 // Acked implements stream.AckedReader.

@@ -2,9 +2,10 @@ package store
 
 import (
 	"bytes"
-	"encoding/binary"
 	"errors"
 	"fmt"
+
+	"weir/internal/base/varint"
 )
 
 // MaxBatchBytes is the largest Size of a batch that can be committed. A Store keeps its data in the key-value engine
@@ -70,8 +71,8 @@ func (b *Batch) Validate() error {
 
 func (b *Batch) appendOp(kind opKind, key, value []byte) {
 	b.data = append(b.data, byte(kind))
-	b.data = append(binary.AppendUvarint(b.data, uint64(len(key))), key...)
-	b.data = append(binary.AppendUvarint(b.data, uint64(len(value))), value...)
+	b.data = varint.AppendBytes(b.data, key)
+	b.data = varint.AppendBytes(b.data, value)
 }
 
 // forEachOp calls yield for each change, and stops at the first error. For a range deletion, key and value are the
@@ -79,27 +80,18 @@ func (b *Batch) appendOp(kind opKind, key, value []byte) {
 func (b *Batch) forEachOp(yield func(kind opKind, key, value []byte) error) error {
 	for data := b.data; len(data) > 0; {
 		kind := opKind(data[0])
-		key, rest, hasKey := readLengthPrefixed(data[1:])
-		value, rest, hasValue := readLengthPrefixed(rest)
+		fields := varint.Reader{Rest: data[1:]}
+		key, value := fields.Bytes(), fields.Bytes()
 		valid := kind == opSet || kind == opDelete || kind == opDeleteRange && !isEmptyRange(key, value)
-		if !hasKey || !hasValue || !valid {
+		if fields.Short || !valid {
 			return errMalformedBatch
 		}
 		if err := yield(kind, key, value); err != nil {
 			return err
 		}
-		data = rest
+		data = fields.Rest
 	}
 	return nil
-}
-
-// readLengthPrefixed splits a string with a uvarint length prefix off the front of data.
-func readLengthPrefixed(data []byte) (s, rest []byte, ok bool) {
-	size, n := binary.Uvarint(data)
-	if n <= 0 || size > uint64(len(data)-n) {
-		return nil, nil, false
-	}
-	return data[n:][:size], data[n:][size:], true
 }
 
 func isEmptyRange(from, to []byte) bool { return len(to) > 0 && bytes.Compare(from, to) >= 0 }

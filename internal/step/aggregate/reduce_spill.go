@@ -10,6 +10,8 @@ import (
 	"io"
 	"os"
 	"slices"
+
+	"weir/internal/base/varint"
 )
 
 var errSpillCorrupt = errors.New("a temporary file of the aggregate is damaged")
@@ -121,27 +123,13 @@ func writeFrames(ctx context.Context, w io.Writer, groups groupSource) (frames i
 				return err
 			}
 		}
-		frame = appendGroup(frame, sortKey, states)
+		frame = varint.AppendBytes(varint.AppendBytes(frame, sortKey), states)
 		return nil
 	})
 	if err == nil && len(frame) > frameHeaderBytes {
 		err = flush()
 	}
 	return frames, err
-}
-
-func appendGroup(frame, sortKey, states []byte) []byte {
-	frame = append(binary.AppendUvarint(frame, uint64(len(sortKey))), sortKey...)
-	return append(binary.AppendUvarint(frame, uint64(len(states))), states...)
-}
-
-// cutLengthPrefixed splits off the first length-prefixed field, a sort key or a group's states, from the contents of a frame.
-func cutLengthPrefixed(frame []byte) (field, rest []byte) {
-	size, n := uint64(frame[0]), 1
-	if size >= 0x80 {
-		size, n = binary.Uvarint(frame)
-	}
-	return frame[n:][:size], frame[n:][size:]
 }
 
 // runCursor iterates over the groups of a run.
@@ -162,8 +150,9 @@ func (c *runCursor) next(maxFrameBytes int) (bool, error) {
 			return false, fmt.Errorf("read spilled groups: %w", err)
 		}
 	}
-	c.sortKey, c.unread = cutLengthPrefixed(c.unread)
-	c.states, c.unread = cutLengthPrefixed(c.unread)
+	fields := varint.Reader{Rest: c.unread}
+	c.sortKey, c.states = fields.Bytes(), fields.Bytes()
+	c.unread = fields.Rest
 	return true, nil
 }
 
