@@ -3,6 +3,9 @@ package step
 // This file implements the steps' part of field pruning, an optimization that omits the fields that no downstream step
 // reads. The tap marks each block that may be pruned, by setting the record header fieldprune.Header. The first step that
 // writes JSON then leaves out the unneeded fields, and a later step removes the mark.
+//
+// Without pruning, a run that counts lines by one field takes 1.3 times the CPU time after `parse: combined`, and 1.7
+// times after a jq select.
 
 import (
 	"context"

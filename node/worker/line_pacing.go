@@ -25,6 +25,8 @@ type taskProgress struct {
 // bulkResponseReader reads the stdout of a program that keeps running, and responds to each input line with one line.
 // For a fast program, waking up for every response would cost more than the line itself. The reader therefore estimates
 // when most outstanding responses will have arrived, sleeps until then, and reads them together.
+//
+// Without the pauses, a run whose Python program prints one field of each line takes 1.3 times the CPU time.
 type bulkResponseReader struct {
 	*pipereader.Reader
 	progress    func() taskProgress

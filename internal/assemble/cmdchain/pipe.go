@@ -68,6 +68,8 @@ const (
 
 // pipePacer sleeps between the reads or writes on a pipePaced end. It adapts the pause to roughly the time in which the
 // command at the other end transfers a quarter of the pipe's capacity.
+//
+// Without pacing, `weir pipe` with grep and tr takes 1.16 times the CPU time.
 type pipePacer struct {
 	pause           time.Duration
 	bytesSincePause int

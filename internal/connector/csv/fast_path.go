@@ -2,6 +2,8 @@ package csv
 
 // This file is the fast path for converting ordinary CSV rows to JSON. It scans eight bytes at a time in a uint64, and
 // leaves every unusual or invalid row to the general path, FileFormat.Append. It does no I/O.
+//
+// With only the general path, a run that counts rows by one of their six columns takes 1.4 times the CPU time.
 
 import (
 	"bytes"

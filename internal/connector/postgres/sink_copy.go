@@ -24,6 +24,8 @@ const MinCopyRows = 128
 // copyRows is the fast path of the sink: it writes rows with COPY, under a savepoint. COPY cannot skip duplicates.
 // If the server rejects it for any reason, nothing is written and copied is false. The caller then falls back to an
 // INSERT, which skips the rows that already exist, or reports what is wrong.
+//
+// With only INSERT, loading rows of four columns costs weir 2.7 times the CPU time.
 func (s *sink) copyRows(ctx context.Context, tx pgx.Tx, rows []table.Row) (copied bool, err error) {
 	// The sink's INSERT fails if the table has lost the unique key that detects duplicates, or if its column types have
 	// changed. COPY would not notice either. So first run EXPLAIN on the INSERT, which fails likewise but writes nothing.

@@ -90,6 +90,8 @@ func (j *EventJoiner) parseDockerEntry(line []byte) logEntry {
 
 // splitTypicalDockerLine is a fast path that avoids encoding/json. It handles a line with exactly the members "log",
 // "stream" and "time", laid out as Docker writes them. quotedText is the value of "log", including its quotes.
+//
+// Without it, a run that unwraps a Docker log into a file takes 3.7 times the CPU time.
 func splitTypicalDockerLine(line []byte) (quotedText, streamName, time []byte, ok bool) {
 	const prefix = `{"log":"`
 	if !bytes.HasPrefix(line, []byte(prefix)) {

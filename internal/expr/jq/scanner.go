@@ -60,6 +60,8 @@ type scanner struct {
 // A namePrediction caches the text before a member's value, such as `"status":`, from the same position in an earlier
 // line. Most lines have the same names as the previous one. The scanner then only compares two 8-byte words with the
 // prediction, instead of validating the name and looking it up in the trie.
+//
+// Without predictions, a run that counts lines by one of their nine members takes about 1.2 times as long.
 type namePrediction struct {
 	words, masks [2]uint64  // the text, and masks that select its bytes
 	size         int        // the length of the text; 0 if there is no prediction

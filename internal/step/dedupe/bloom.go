@@ -47,6 +47,8 @@ func (f *bloomFilter) capacity() int64 { return maxKeysPerWord * int64(len(f.wor
 // The filter is not persisted. It is built by scanning the store a little at a time between transactions, so that a node
 // that takes over the role can start working immediately. A full filter is rebuilt the same way, which also drops
 // expired keys from it.
+//
+// The store has Bloom filters too. With only those, a resumed run over 600,000 new keys takes 1.7 times the CPU time.
 type keyPrefilter struct {
 	keysExpire bool // keys may be deleted from the store
 

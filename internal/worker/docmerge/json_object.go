@@ -81,6 +81,8 @@ func (o *Object) AddMembers(text []byte) { o.scan(text, func([]byte) bool { retu
 
 // TryAddMembers adds the members of text if it is exactly one JSON object, without surrounding white space. Otherwise
 // it returns false, and leaves o in an undefined state.
+//
+// With a separate pass for validation, a run with `output: merge` and batches takes 1.25 times the CPU time.
 func (o *Object) TryAddMembers(text []byte) bool { return o.scan(text, jsonl.Valid) }
 
 // scan adds the members of text, and reports whether text is exactly one valid JSON object. It checks simple values

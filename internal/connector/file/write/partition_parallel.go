@@ -9,6 +9,8 @@ package write
 //  2. Compute each line's partition in parallel, and then link the lines of each partition into a list.
 //  3. Divide the partitions among worker goroutines, which encode their lines. If there is only one partition, divide
 //     its lines into chunks instead, and concatenate the encoded chunks.
+//
+// If lines are added one by one, a run that converts JSON lines to one Parquet file takes 1.3 times the CPU time.
 
 import (
 	"sync"
