@@ -4,11 +4,7 @@
 // All functions are pure, and safe on malformed text. Only those in scalar.go validate it.
 package rawjson
 
-import (
-	"bytes"
-	"encoding/binary"
-	"math/bits"
-)
+import "bytes"
 
 // LowBits and HighBits have the lowest and the highest bit set in each byte of a 64-bit word. They serve code that tests
 // eight bytes at a time.
@@ -37,13 +33,6 @@ func SkipWhitespace(b []byte, i int) int {
 
 // StringEnd returns the offset just after the string whose opening quote is at i, or -1 if the string is unterminated.
 func StringEnd(b []byte, i int) int {
-	// Most names and many values end within eight bytes, which one word reveals without a call.
-	if i+9 < len(b) {
-		end := i + 1 + bits.TrailingZeros64(NonPlainByteMask(binary.LittleEndian.Uint64(b[i+1:i+9])))>>3
-		if b[end] == '"' {
-			return end + 1
-		}
-	}
 	for {
 		n := bytes.IndexByte(b[i+1:], '"')
 		if n < 0 {

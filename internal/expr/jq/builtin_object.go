@@ -8,8 +8,6 @@ import (
 	"strconv"
 
 	"github.com/itchyny/gojq"
-
-	"weir/internal/base/rawjson"
 )
 
 // maxObjectMembers is the most members that an object may have for the code in this file to change it. Detecting
@@ -166,9 +164,9 @@ func (m *Machine) pushMembers(objects ...Value) (base int) {
 		b := object.text
 		// Start at offset 1, after the opening brace.
 		for i := skipSeparator(b, 1); b[i] == '"' && !m.needsFallback; i = skipSeparator(b, i) {
-			end := rawjson.StringEnd(b, i)
+			end := skipString(b, i)
 			name, start := object.subValue(i, end), skipSeparator(b, end)
-			i = rawjson.ValueEnd(b, start)
+			i = skipValue(b, start)
 			value := object.subValue(start, i)
 			if name.flags&flagExtraEscapes != 0 {
 				name = m.normalizeString(name)

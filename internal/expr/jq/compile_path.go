@@ -5,8 +5,6 @@ import (
 	"unicode/utf8"
 
 	"github.com/itchyny/gojq"
-
-	"weir/internal/base/rawjson"
 )
 
 // compileSuffix compiles a jq term that ends in an index or a question mark, such as .a.b, .a[0] or .a?. It is the
@@ -181,13 +179,13 @@ func (m *Machine) lookupMember(object Value, name []byte) (found Value) {
 	// If the object's keys or the wanted name may involve JSON escape sequences, decode each key before comparing it.
 	escapes := object.flags&flagExtraEscapes != 0 || !isPlainASCII(name)
 	for i := skipSeparator(b, 1); b[i] == '"'; i = skipSeparator(b, i) {
-		end := rawjson.StringEnd(b, i)
+		end := skipString(b, i)
 		key := b[i+1 : end-1]
 		if escapes && len(key) >= len(name) {
 			key = m.stringContent(object.subValue(i, end))
 		}
 		start := skipSeparator(b, end)
-		if i = rawjson.ValueEnd(b, start); bytes.Equal(key, name) {
+		if i = skipValue(b, start); bytes.Equal(key, name) {
 			found = object.subValue(start, i)
 			if object.flags&flagUniqueKeys != 0 {
 				break

@@ -104,7 +104,7 @@ func (d *decoder) decodeValue() any {
 		}
 		return slices.Clip(items)
 	default:
-		d.pos = rawjson.ValueEnd(d.text, start)
+		d.pos = skipValue(d.text, start)
 		if kind := kindByFirstByte[d.text[start]]; kind == Null {
 			return nil
 		} else if kind != Number {
@@ -128,7 +128,7 @@ func (d *decoder) nextValue() bool {
 
 func (d *decoder) decodeString() string {
 	start := d.pos + 1
-	d.pos = rawjson.StringEnd(d.text, d.pos)
+	d.pos = skipString(d.text, d.pos)
 	if inner := d.text[start : d.pos-1]; bytes.IndexByte(inner, '\\') >= 0 {
 		return string(rawjson.AppendUnescaped(nil, inner))
 	}
@@ -141,7 +141,7 @@ func (d *decoder) decodeObject(only []string) map[string]any {
 	for d.pos++; d.nextValue(); {
 		name := d.decodeString()
 		if d.nextValue(); only != nil && !slices.Contains(only, name) {
-			d.pos = rawjson.ValueEnd(d.text, d.pos)
+			d.pos = skipValue(d.text, d.pos)
 			continue
 		}
 		if d.codec != nil {

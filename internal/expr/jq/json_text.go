@@ -5,11 +5,61 @@ package jq
 // with only the escapes that JSON requires.
 
 import (
+	"encoding/binary"
 	"math/bits"
 	"unicode/utf8"
 
 	"weir/internal/base/rawjson"
 )
+
+// skipString returns the offset after the string that starts at i.
+func skipString(b []byte, i int) int {
+	for i++; ; i++ {
+		// Skip eight bytes at a time up to the next quote or backslash.
+		for ; i+8 <= len(b); i += 8 {
+			w := binary.LittleEndian.Uint64(b[i : i+8])
+			// The mask has the high bit of the first quote, backslash, control or non-ASCII byte in the 8-byte word w.
+			// Only non-ASCII bytes have that bit set in w itself, so "&^ w" excludes them. A valid string has no control bytes,
+			// which leaves the quote and the backslash. The number of trailing zero bits, divided by 8, is the byte's index.
+			if found := rawjson.NonPlainByteMask(w) &^ w; found != 0 {
+				i += bits.TrailingZeros64(found) >> 3
+				break
+			}
+		}
+		switch b[i] {
+		case '"':
+			return i + 1
+		case '\\':
+			i++
+		}
+	}
+}
+
+// skipValue returns the offset after the value that starts at i. Unlike rawjson.ValueEnd, it relies on valid text,
+// and is tuned for the short strings that filters mostly skip.
+func skipValue(b []byte, i int) int {
+	switch b[i] {
+	case '"':
+		return skipString(b, i)
+	case '[', '{':
+		for depth := 0; ; i++ {
+			switch b[i] {
+			case '"':
+				i = skipString(b, i) - 1
+			case '[', '{':
+				depth++
+			case ']', '}':
+				if depth--; depth == 0 {
+					return i + 1
+				}
+			}
+		}
+	}
+	for i < len(b) && b[i] > ' ' && b[i] != ',' && b[i] != ']' && b[i] != '}' {
+		i++
+	}
+	return i
+}
 
 // skipSeparator skips whitespace, commas and colons from i on. It stops at a value or a closing bracket.
 func skipSeparator(b []byte, i int) int {
@@ -26,7 +76,7 @@ func (v Value) nextElement(i int) (Value, int) {
 	if i = skipSeparator(v.text, i); i == len(v.text)-1 {
 		return Value{}, i
 	}
-	end := rawjson.ValueEnd(v.text, i)
+	end := skipValue(v.text, i)
 	return v.subValue(i, end), end
 }
 

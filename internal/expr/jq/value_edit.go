@@ -3,8 +3,6 @@ package jq
 import (
 	"bytes"
 	"slices"
-
-	"weir/internal/base/rawjson"
 )
 
 // An editFunc returns a changed copy of v, and reports whether it changed anything. jq's assignments, del and setpath
@@ -69,11 +67,11 @@ func (m *Machine) editMember(v, name Value, change editFunc) (Value, bool) {
 	start, end, old := len(b)-1, len(b)-1, nullValue
 	for i := 1; i < len(b)-1; i++ {
 		if bytes.HasPrefix(b[i:], name.text) {
-			start, end = i, rawjson.ValueEnd(b, i+len(name.text)+1)
+			start, end = i, skipValue(b, i+len(name.text)+1)
 			old = object.subValue(i+len(name.text)+1, end)
 			break
 		}
-		i = rawjson.ValueEnd(b, rawjson.StringEnd(b, i)+1)
+		i = skipValue(b, skipString(b, i)+1)
 	}
 	value, changed := change(m, old)
 	if !changed || value.isAbsent() && start == end {
