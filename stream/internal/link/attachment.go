@@ -9,9 +9,9 @@ import (
 
 // A Mechanism exchanges frames of its own over every link. Its functions are called for each new link, and return its
 // state at that end. To add one, write a file like this in package stream, and add pingMechanism to the list
-// linkMechanisms in stream/link.go:
+// linkMechanisms in stream/link.go. A frame is its type, the length of its body as a big-endian uint32, and the body.
 //
-//	const typePing wire.Type = 0xf0 // older nodes skip unknown types from 0x80
+//	const typePing wire.Type = 0xf0 // wire/frame.go lists the types in use; older nodes skip those from 0x80
 //
 //	var pingMechanism = link.Mechanism[*Sender, *Receiver]{
 //		AtSender:   func(*Sender) link.Attachment { return new(pingSender) },
@@ -20,15 +20,15 @@ import (
 //
 //	type pingSender struct{ link.SendOnly }
 //
-//	func (*pingSender) AppendFrames(b []byte) []byte { return append(b, byte(typePing), 0, 0, 0, 0) } // an empty body
+//	func (*pingSender) AppendFrames(b []byte) []byte { return append(b, byte(typePing), 0, 0, 0, 1, 'p') }
 //
 //	type pingReceiver struct{ link.ReceiveOnly }
 //
 //	func (*pingReceiver) Handles(t wire.Type) bool            { return t == typePing }
 //	func (*pingReceiver) HandleFrame(wire.Type, []byte) error { return nil }
 type Mechanism[Sender, Receiver any] struct {
-	AtSender   func(Sender) Attachment // runs with the sender's lock, Outlet.mu, held
-	AtReceiver func(Receiver) Attachment
+	AtSender   func(Sender) Attachment   // runs with the sender's lock, Outlet.mu, held
+	AtReceiver func(Receiver) Attachment // runs with no lock held, as do the methods of its result
 }
 
 // An Attachment is the state of a Mechanism at one end of one link. None of its methods may wait for the peer.

@@ -25,7 +25,8 @@
 //  3. Blocked handlers take no records, so that role grants no credit either. This repeats on each edge upstream.
 //  4. The tap blocks while it emits a record, and does not read the next one.
 //
-// A sink that takes records but withholds its acks has the same effect, through full windows.
+// A sink that takes records but withholds its acks has the same effect, through full windows. Records that wait
+// at a merge ([Parked]) take no window space. For those, an ACK reports that a node is over its memory budget.
 //
 // # Credit and QUIC's flow control
 //

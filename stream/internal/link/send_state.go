@@ -45,7 +45,7 @@ func (s *SendState[E]) MarkSent() (creditSpent bool) {
 func (s *SendState[E]) ExpectsFrame() bool { return s.sentBelow > s.takenBelow }
 
 // ApplyAck validates an ACK frame, applies its credit, and reports whether TakenBelow or CreditLimit has advanced. The
-// caller then passes the records in ack.Handled to MarkHandled, and those in ack.Acked to Remove.
+// caller then passes the Unhandled records in ack.Handled to MarkHandled, and those in ack.Acked to Remove.
 func (s *SendState[E]) ApplyAck(ack *wire.Ack) (advanced bool, err error) {
 	n := len(ack.Acked)
 	namesUnsent := ack.Taken > s.sentBelow || n > 0 && ack.Acked[n-1].Hi > s.sentBelow
