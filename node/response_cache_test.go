@@ -65,7 +65,7 @@ func (c *responseCacheCluster) checkResponses(when string) {
 	c.t.Helper()
 	ctx, cancel := context.WithTimeout(c.ctx, time.Minute)
 	defer cancel()
-	memory := c.caller.responseCache.Memory("p", "model", responsecache.Decider{Digest: [16]byte{1}}, 0)
+	memory := c.caller.responseCache.OpenCache("p", "model", responsecache.Decider{Digest: [16]byte{1}}, 0)
 	for line := range c.stored + 1 {
 		text, found, err := memory.Recall(ctx, responsecache.Key{line})
 		if err != nil || found != (line < c.stored) || found && string(text) != fmt.Sprint(line) {

@@ -130,7 +130,7 @@ func TestResponseCacheMovesOffFullDisk(t *testing.T) {
 			return disks[sh.Owner.Node] != nil && disks[sh.Backup.Node] != nil
 		}
 		c.waitFor("the answers have a copy", hasBackup)
-		memory := c.nodes[1].responseCache.Memory("p", "ask", responsecache.Decider{Digest: [16]byte{}}, 0)
+		memory := c.nodes[1].responseCache.OpenCache("p", "ask", responsecache.Decider{Digest: [16]byte{}}, 0)
 		store := func(key byte) {
 			_, err := memory.Store(c.ctx, responsecache.Key{key}, []byte{key})
 			c.must(err)

@@ -23,7 +23,7 @@ func (env *nodeEnv) attachResponseCache(key Key, cfg Role) error {
 	// determines a response. env.Answers is the store of all response caches. Its method Memory returns the cache of one
 	// role, or nil if no node can store it.
 	open := func(fingerprint responsecache.Decider, maxAge time.Duration) responsecache.Memory {
-		return env.Answers.Memory(key.Pipeline, key.Role, fingerprint, maxAge)
+		return env.Answers.OpenCache(key.Pipeline, key.Role, fingerprint, maxAge)
 	}
 	// Open a cache with dummy arguments, only to test whether some node can store one.
 	if env.Answers == nil || open(responsecache.Decider{}, 0) == nil {

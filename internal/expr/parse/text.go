@@ -141,9 +141,9 @@ func unescape(s []byte) []byte {
 			out, size = append(out, byte(r)), 4
 		} else if r, ok := hexEscape(s, 'U', 8); ok {
 			out, size = utf8.AppendRune(out, r), 10
-		} else if r, ok := rawjson.ParseUnicodeEscape(s); ok {
-			r, size = rawjson.DecodeEscape(s) // also joins a surrogate pair
-			out = utf8.AppendRune(out, r)
+		} else if _, ok := rawjson.ParseUnicodeEscape(s); ok {
+			r, escapeSize := rawjson.DecodeEscape(s) // also joins a surrogate pair
+			out, size = utf8.AppendRune(out, r), escapeSize
 		} else {
 			out = append(out, '\\')
 		}

@@ -20,12 +20,17 @@ type roleCache struct {
 	maxAge      time.Duration
 }
 
-// Memory returns the response cache of a role, or nil if its pipeline has nowhere to store one. For a long-running
+// Memory is OpenCache for a fingerprint without a family.
+func (s *Service) Memory(pipeline, role string, fingerprint [16]byte, maxAge time.Duration) responsecache.Memory {
+	return s.OpenCache(pipeline, role, responsecache.Decider{Digest: fingerprint}, maxAge)
+}
+
+// OpenCache returns the response cache of a role, or nil if its pipeline has nowhere to store one. For a long-running
 // pipeline, some node must have a data directory, and none may run a release without this package.
 //
 // fingerprint is a digest of everything besides the line that determines a response. Responses expire after maxAge,
 // unless it is 0. The pipeline must exist in the cluster state.
-func (s *Service) Memory(pipeline, role string, fingerprint responsecache.Decider, maxAge time.Duration) responsecache.Memory {
+func (s *Service) OpenCache(pipeline, role string, fingerprint responsecache.Decider, maxAge time.Duration) responsecache.Memory {
 	route := s.cacheRoute(pipeline)
 	if route == nil {
 		return nil

@@ -14,7 +14,7 @@ func TestFamilySharesResponses(t *testing.T) {
 		n := c.start("a")
 		version := func(role string, digest, family byte) responsecache.Memory {
 			d := responsecache.Decider{Digest: [16]byte{digest}, Family: bytes.Repeat([]byte{family}, digestBytes)}
-			return n.Memory("p", role, d, time.Hour)
+			return n.OpenCache("p", role, d, time.Hour)
 		}
 		first, second, third := version("api", 1, 1), version("api", 2, 1), version("api", 3, 1)
 		for line := range byte(3) {

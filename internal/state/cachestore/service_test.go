@@ -87,7 +87,7 @@ func (c *testCluster) startWith(cfg Config) *testNode {
 }
 
 func (n *testNode) cache(role string, fingerprint byte) responsecache.Memory {
-	return n.Memory("p", role, responsecache.Decider{Digest: [16]byte{fingerprint}}, 0)
+	return n.OpenCache("p", role, responsecache.Decider{Digest: [16]byte{fingerprint}}, 0)
 }
 
 // lookUp returns the cached response for a line, or "none".
@@ -224,7 +224,7 @@ func TestAnotherNodeTakesTheStore(t *testing.T) {
 func TestResponsesExpire(t *testing.T) {
 	runInVirtualTime(t, func(t *testing.T, c *testCluster) {
 		n := c.start("a")
-		brief, shared, lasting := n.Memory("p", "a", responsecache.Decider{Digest: [16]byte{1}}, time.Minute), n.Memory("p", "b", responsecache.Decider{Digest: [16]byte{2}}, time.Minute), n.cache("c", 2)
+		brief, shared, lasting := n.OpenCache("p", "a", responsecache.Decider{Digest: [16]byte{1}}, time.Minute), n.OpenCache("p", "b", responsecache.Decider{Digest: [16]byte{2}}, time.Minute), n.cache("c", 2)
 		for i := range 2*gcKeysPerStep + 1 {
 			_, _ = brief.Store(t.Context(), responsecache.Key{byte(i), byte(i >> 8)}, []byte("old"))
 		}

@@ -299,14 +299,3 @@ func FuzzParseBatch(f *testing.F) {
 		}
 	})
 }
-
-// DiskUsage estimates how many bytes the store takes on disk, not counting its latest commits. It returns 0 if that
-// is unknown.
-func (l *Local) DiskUsage() int64 {
-	var size uint64
-	_ = l.withOpenDB(func(h storeHeader) (err error) {
-		size, err = l.db.engine.EstimateDiskUsage(h.Space.bounds(nil, nil))
-		return err
-	})
-	return int64(size)
-}
