@@ -124,7 +124,7 @@ func measureLeaderGap(t *testing.T) string {
 	}
 	var gaps []int64
 	for len(gaps) < 10 {
-		stats := runUpForStats(t, path, "--kill-orchestrator", "1s")
+		stats := runUpForStats(t, path, "--data-dir", t.TempDir(), "--kill-orchestrator", "1s")
 		if stats.LeaderGapMS == nil || stats.LinesOut < 6000 {
 			t.Fatalf("run %d: gap %v, %d of 6000 lines", len(gaps), stats.LeaderGapMS, stats.LinesOut)
 		}
