@@ -404,7 +404,7 @@ func (in *Inlet) waitForTakenAck(b *Batch) bool {
 
 // suspectReceiver is the receiver's end of quarantineMechanism. Protected by Inlet.mu.
 type suspectReceiver struct {
-	link.ReceiveOnly // Its TRIAL frames must stay in order with the ACKs, so they are queued there.
+	link.ReceiveOnly // The receiver's TRIAL frames must stay in order with the ACKs, so they are queued there.
 
 	receiver       *Receiver
 	confirmedBelow uint64  // the sender knows that the records below this are taken

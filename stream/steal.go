@@ -94,7 +94,7 @@ type workStealer struct {
 
 // linkStealState is the work stealing state of one inbound link. Inlet.mu protects all fields except reader.
 type linkStealState struct {
-	link.ReceiveOnly // Its frames must stay in order with the ACKs, so sendShare queues them there.
+	link.ReceiveOnly // SHARE frames must stay in order with the ACKs, so sendShare queues them there.
 
 	receiver      *Receiver
 	reader        wire.ShareReader

@@ -176,7 +176,7 @@ func (c *attemptChecker) checkDeadLetter(e *Event) {
 	// A replayed record may reach a whole-input role after the role's input has ended, when it can no longer be processed.
 	case c.run.expect.Whole[e.Text] && c.replayed[e.Record]:
 	// Two excuses apply on a keyed edge. The record may have taken the place of an earlier dead letter. Or its node is
-	// broken, but weir blames the records until the node has failed several keys. Keys is the number of distinct keys.
+	// broken, but weir blames the records: the node has failed too few keys, or a peer fails too. Keys counts distinct keys.
 	case c.inheritsDeadLetter(e), c.brokenNodes.tooFewKeysToDetect(e, c.run.expect.Keys), c.brokenNodes.failsLikePeer(e, c.run.expect.Keys):
 	// The record was not planned to fail every attempt (Hopeless), and faults do not explain all its attempts.
 	case !fate.Hopeless() && c.justifiedAttempts(e, fate) < c.run.expect.Attempts:

@@ -34,7 +34,7 @@ func UpsertInputsOf(p *plan.Plan, sink string) (u UpsertInputs) {
 	// Visit the roles upstream of the sink, without searching beyond a role that computes a total (IsTotaling).
 	for _, name := range slices.Sorted(maps.Keys(index.Upstream(p.IsTotaling, sink))) {
 		switch {
-		case p.IsTotaling(name) && p.ReachableVia(name, plan.IsResultEdge)[sink]: // Its regular output reaches the sink, not just its dead letters or stderr.
+		case p.IsTotaling(name) && p.ReachableVia(name, plan.IsResultEdge)[sink]: // The total's regular output reaches the sink, not just its dead letters or stderr.
 			u.Totals = append(u.Totals, name)
 			// The program of a whole-input role (KindWhole) may omit a row, and so may any role between a total and the sink.
 			u.MayLose = u.MayLose || p.Kind(name) == plan.KindWhole || slices.ContainsFunc(index.Out(name), func(e topology.Edge) bool { return e.To != sink })

@@ -21,7 +21,7 @@ func TestFamilySharesResponses(t *testing.T) {
 			storeResponse(t, n.cache("api", 1), line, "old") // without a family, as release 0.7.0 does
 		}
 		expect(t, "after the upgrade", lookUp(t, first, 0), "old")
-		time.Sleep(time.Minute)
+		time.Sleep(time.Minute) // virtual time, so that later responses are newer
 		expect(t, "another body", lookUp(t, second, 1), "old")
 		expect(t, "another URL", lookUp(t, version("api", 4, 2), 1), "none")
 		expect(t, "another role", lookUp(t, version("other", 5, 1), 1), "none")
@@ -33,7 +33,7 @@ func TestFamilySharesResponses(t *testing.T) {
 		synctest.Wait()
 		expect(t, "the deletion", third.(responsecache.Deleter).Delete(t.Context(), responsecache.Key{1}), nil)
 		expect(t, "after a deletion", lookUp(t, third, 1), "none")
-		time.Sleep(time.Hour)
+		time.Sleep(time.Hour) // virtual time, in which the responses expire
 		expect(t, "after the expiry", lookUp(t, third, 2), "none")
 	})
 }
