@@ -528,16 +528,20 @@ func (n *Node) announceToGossip(ctx context.Context) error {
 	return nil
 }
 
-// notifyAdmitted waits until the roster lists this incarnation of the node, and then calls Config.Admitted.
+// waitForAdmission waits until the roster lists this incarnation of the node.
+func (n *Node) waitForAdmission(ctx context.Context) error {
+	return wait.Until(ctx, n.consensus.Changed, func() bool {
+		self, admitted := n.consensus.State().Node(n.self.ID)
+		return admitted && self.Boot == n.self.Boot
+	})
+}
+
+// notifyAdmitted calls Config.Admitted once the node is admitted.
 func (n *Node) notifyAdmitted(ctx context.Context) error {
 	if n.cfg.Admitted == nil {
 		return nil
 	}
-	err := wait.Until(ctx, n.consensus.Changed, func() bool {
-		self, admitted := n.consensus.State().Node(n.self.ID)
-		return admitted && self.Boot == n.self.Boot
-	})
-	if err != nil {
+	if n.waitForAdmission(ctx) != nil {
 		return nil // The node is stopping, and another component reports the cause.
 	}
 	var pipelines []topology.Pipeline
@@ -547,29 +551,6 @@ func (n *Node) notifyAdmitted(ctx context.Context) error {
 		}
 	}
 	n.cfg.Admitted(pipelines)
-	return nil
-}
-
-// createPipelines proposes each of Config.Pipelines until the Raft log contains it.
-func (n *Node) createPipelines(ctx context.Context) error {
-	for _, p := range n.cfg.Pipelines {
-		if err := n.waitForFeatureSupport(ctx, p); err != nil {
-			return err
-		}
-		has := func(s *consensus.State) bool { _, ok := s.Pipeline(p.Name); return ok }
-		if err := n.consensus.ProposeUntil(ctx, consensus.Create(p), has); err != nil {
-			return err
-		}
-	}
-	// Upgrade the pipelines that already existed.
-	for _, p := range n.cfg.Pipelines {
-		existing, _ := n.consensus.State().Pipeline(p.Name)
-		// A pipeline that was created by an older release has no stored plan (Basis). Proposing the same pipeline again adds one.
-		// That needs a leader, so first wait until Quorum reports one. Moved signals changes to the state.
-		if existing.Basis == "" && p.Basis != "" && wait.Until(ctx, n.consensus.Moved, n.consensus.Quorum) == nil {
-			_ = n.consensus.Propose(ctx, consensus.Create(p)) // the next start or apply retries
-		}
-	}
 	return nil
 }
 

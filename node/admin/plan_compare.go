@@ -3,12 +3,10 @@ package admin
 import (
 	"context"
 	"slices"
-	"time"
 
 	"weir/consensus"
 	"weir/internal/plan"
 	"weir/internal/plan/rerun"
-	"weir/node/api"
 	"weir/topology"
 )
 
@@ -63,14 +61,8 @@ func (a *Admin) basisToStore(ctx context.Context, s *consensus.State, old consen
 		return ""
 	}
 	basis.LettersKeptMS = facts.Old.LettersKeptMS
-	if facts.Old.Roles == nil { // The pipeline starts a new read history.
-		list, _ := a.cfg.Letters.List(ctx, api.Pick{Name: p.Name, Limit: 1}) // A new name is an error only without dead letters.
-		if len(list.Letters) > 0 {
-			basis.LettersKeptMS = list.Letters[0].TimeMS
-		}
-		if len(list.Silent) > 0 {
-			basis.LettersKeptMS = max(basis.LettersKeptMS, time.Now().UnixMilli())
-		}
+	if facts.Old.Roles == nil {
+		basis = basis.WithKeptLetters(ctx, a.cfg.Letters)
 	}
 	return basis.Encode()
 }

@@ -1,0 +1,51 @@
+package node
+
+import (
+	"context"
+
+	"weir/consensus"
+	"weir/internal/base/wait"
+	"weir/internal/plan/rerun"
+	"weir/topology"
+)
+
+// createPipelines proposes each of Config.Pipelines until the Raft log contains it.
+func (n *Node) createPipelines(ctx context.Context) error {
+	for _, p := range n.cfg.Pipelines {
+		if err := n.waitForFeatureSupport(ctx, p); err != nil {
+			return err
+		}
+		has := func(s *consensus.State) bool { _, ok := s.Pipeline(p.Name); return ok }
+		if has(n.consensus.State()) {
+			continue
+		}
+		if err := n.consensus.ProposeUntil(ctx, n.createCommand(ctx, p), has); err != nil {
+			return err
+		}
+	}
+	// Upgrade the pipelines that already existed.
+	for _, p := range n.cfg.Pipelines {
+		existing, _ := n.consensus.State().Pipeline(p.Name)
+		// A pipeline that was created by an older release has no stored plan (Basis). Proposing the same pipeline again adds one.
+		// That needs a leader, so first wait until Quorum reports one. Moved signals changes to the state.
+		if existing.Basis == "" && p.Basis != "" && wait.Until(ctx, n.consensus.Moved, n.consensus.Quorum) == nil {
+			_ = n.consensus.Propose(ctx, n.createCommand(ctx, p)) // the next start or apply retries
+		}
+	}
+	return nil
+}
+
+// createCommand returns the command that creates p. If p has a stored plan, that plan protects the dead letters of an
+// earlier pipeline with the same name from a later start over.
+func (n *Node) createCommand(ctx context.Context, p topology.Pipeline) consensus.Command {
+	fingerprint, hasPlan := rerun.ParseFingerprint(p.Basis)
+	if !hasPlan {
+		return consensus.Create(p)
+	}
+	// Before this incarnation is admitted, the local roster may lack the nodes that store the dead letters.
+	_ = n.waitForAdmission(ctx) // If ctx is done, the proposal fails too.
+	if existing, _ := n.consensus.State().Pipeline(p.Name); existing.Basis == "" {
+		p.Basis = fingerprint.WithKeptLetters(ctx, n.deadLetters).Encode()
+	}
+	return consensus.Create(p)
+}
