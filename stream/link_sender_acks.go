@@ -137,7 +137,7 @@ func (s *Sender) releaseAcked(r wire.Range, now time.Time, trackers []*acktrack.
 	var records, bytes, histogramBucket int
 	newlyHandled := false // some of the records were not known to be handled
 	for seq := max(r.Lo, s.link.Base()); seq < min(r.Hi, s.link.Next()); seq++ {
-		entry, stage := s.removeEntry(seq)
+		entry, stage := s.link.At(seq), s.link.Stage(seq)
 		if stage == link.Absent {
 			continue
 		}
@@ -166,6 +166,7 @@ func (s *Sender) releaseAcked(r wire.Range, now time.Time, trackers []*acktrack.
 		trackers = append(trackers, entry.tracker)
 		// If an assembling role acks this record together with others, record that it has begun to ack them.
 		entry.ackGroup.MarkAcked()
+		s.discardEntry(seq, entry, stage)
 	}
 	s.releaseRecords(buf, records, bytes)
 	if newlyHandled {

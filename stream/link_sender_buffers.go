@@ -130,15 +130,23 @@ func (s *Sender) charge(bytes int64) {
 }
 
 // removeEntry removes a record from the send window. The stage is link.Absent if the record is not there.
-func (s *Sender) removeEntry(seq uint64) (windowEntry, link.Stage) {
-	entry, stage := s.link.Remove(seq)
+func (s *Sender) removeEntry(seq uint64) (entry windowEntry, stage link.Stage) {
+	if stage = s.link.Stage(seq); stage != link.Absent {
+		entry = *s.link.At(seq)
+		s.discardEntry(seq, &entry, stage)
+	}
+	return entry, stage
+}
+
+// discardEntry removes a record whose entry and stage the caller has looked up. Acks use it to avoid copying the entry.
+func (s *Sender) discardEntry(seq uint64, entry *windowEntry, stage link.Stage) {
 	switch {
 	case stage == link.Parked:
 		s.edge.parked--
 	case entry.keyed:
 		s.edge.keyed.slots[entry.slot].inflight--
 	}
-	return entry, stage
+	s.link.Remove(seq)
 }
 
 // finishWrite is called after a batch has been written, with its size on the wire. It frees the buffer if all its

@@ -293,7 +293,7 @@ func (s *Source) readNext(ctx, readCtx context.Context, out *Out) (position Posi
 		return nil, errStopped
 	}
 	if s.quota == nil {
-		*out, position, err = s.nextMarked(readCtx)
+		position, err = s.readMarked(readCtx, out)
 	} else {
 		*out, position, err = s.nextWithinQuota(readCtx)
 	}
@@ -320,13 +320,13 @@ func (s *Source) readNext(ctx, readCtx context.Context, out *Out) (position Posi
 	return position, skipErr
 }
 
-// nextMarked returns the reader's next record, which it marks if it is a JSON document.
-func (s *Source) nextMarked(readCtx context.Context) (out Out, position Position, err error) {
-	out, position, err = s.cfg.Reader.Next(readCtx)
+// readMarked stores the reader's next record in out, and marks it if it is a JSON document.
+func (s *Source) readMarked(readCtx context.Context, out *Out) (position Position, err error) {
+	*out, position, err = s.cfg.Reader.Next(readCtx)
 	if !s.cfg.ReadsLines {
 		out.Header = out.markedHeader()
 	}
-	return out, position, err
+	return position, err
 }
 
 // assignSeq gives a record its sequence number, and counts it. span is the number of records from the low-water mark up

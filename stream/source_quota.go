@@ -13,8 +13,9 @@ import (
 // nextWithinQuota returns errStopped, and the record gets no sequence number. s.quota must not be nil.
 func (s *Source) nextWithinQuota(readCtx context.Context) (Out, Position, error) {
 	seq := s.window.Next // no lock needed: only this goroutine changes it
+	var out Out
 	// quota.Reading returns a context that tells the reader how many lines the record may have at most.
-	out, position, err := s.nextMarked(s.quota.Reading(readCtx, seq))
+	position, err := s.readMarked(s.quota.Reading(readCtx, seq), &out)
 	switch {
 	// The reader found bad input (exit code 65), but only beyond the limit. Ignore the error: Take below finds the quota
 	// used up and stops the reading, and the next run gets the error when it reads that input.

@@ -116,11 +116,11 @@ func TestSendWindowMatchesModel(t *testing.T) {
 				continue
 			}
 			seq := rapid.Uint64Range(0, w.next+1).Draw(t, "seq")
-			got, stage := w.Remove(seq)
-			ok := stage != Absent
-			if want := there[seq]; ok != (want != nil) || got != want {
+			ok := w.Stage(seq) != Absent
+			if want := there[seq]; ok != (want != nil) || ok && *w.At(seq) != want {
 				t.Fatalf("free %d: %v, want %v", seq, ok, want != nil)
 			}
+			w.Remove(seq)
 			delete(there, seq)
 		}
 		if w.records != len(there) {

@@ -245,9 +245,10 @@ func (e *modelEdge) applyReports(l *modelLink) {
 		}
 		nack, err := wire.ParseNack(frame[wire.HeaderBytes:])
 		e.fail(err)
-		if record, stage := l.sender.Remove(nack.Seq); stage != Absent {
-			e.toResend = append(e.toResend, record)
+		if l.sender.Stage(nack.Seq) != Absent {
+			e.toResend = append(e.toResend, *l.sender.At(nack.Seq))
 		}
+		l.sender.Remove(nack.Seq)
 	}
 }
 

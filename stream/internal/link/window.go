@@ -121,22 +121,20 @@ func (w *Window[E]) MarkHandled(seq uint64, parks bool) {
 	}
 }
 
-// Remove removes a record that is acked, nacked or withdrawn, and returns its entry and its last stage. Removing an
-// absent record has no effect, so a repeated ack is harmless.
-func (w *Window[E]) Remove(seq uint64) (entry E, stage Stage) {
-	switch stage = w.Stage(seq); stage {
+// Remove removes a record that is acked, nacked or withdrawn, and clears its entry. Removing an absent record has no
+// effect, so a repeated ack is harmless.
+func (w *Window[E]) Remove(seq uint64) {
+	switch w.Stage(seq) {
 	case Absent:
-		return entry, Absent
+		return
 	case Parked:
 		w.parked--
 	}
-	c := w.cellAt(seq)
-	entry, *c = c.entry, cell[E]{}
+	*w.cellAt(seq) = cell[E]{}
 	w.records--
 	for w.base < w.next && w.cellAt(w.base).stage == Absent {
 		w.base++
 	}
-	return entry, stage
 }
 
 // Removed returns the records that have left the window, as far as their ranges fit into one frame.
