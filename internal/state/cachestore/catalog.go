@@ -82,12 +82,16 @@ func (c Catalog) Save(dir string) error {
 	return nil
 }
 
-// resolveAlias replaces the fingerprint in the cache key of m with its namespace.
+// resolveAlias replaces the fingerprint in the cache key of m with its namespace. The catalog then decides alone which
+// versions share responses, so a lookup loses its family.
 func (s *storeServer) resolveAlias(m *message) {
 	if m.op > opDeleteRole || len(m.key) != cacheKeyBytes {
 		return
 	}
 	if namespace, found := s.aliases[Namespace(m.key)]; found {
 		copy(m.key, namespace[:])
+		if m.op == opLookup && m.familyName() != "" {
+			m.value = nil
+		}
 	}
 }

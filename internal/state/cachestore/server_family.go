@@ -1,7 +1,8 @@
 package cachestore
 
-// An edit of `body` gives an endpoint a new fingerprint, although many of its requests may stay the same. The fingerprints
-// of one role that differ only in that key are a family:
+// An edit of `body` gives an endpoint a new fingerprint, although many of its requests may stay the same. The catalog of
+// a run gives such versions one namespace. A shard has no catalog, so there the fingerprints of one role that differ only in
+// that key are a family:
 //
 //  1. Each lookup names its family, and the server lists the fingerprint under that name, as it does under the role's.
 //  2. A lookup that misses gets the newest response that the family has for its request.

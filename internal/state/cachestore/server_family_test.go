@@ -37,3 +37,18 @@ func TestFamilySharesResponses(t *testing.T) {
 		expect(t, "after the expiry", lookUp(t, third, 2), "none")
 	})
 }
+
+// The catalog knows of edits that no fingerprint covers, so a family must not join the namespaces that it keeps apart.
+func TestCatalogOverridesFamily(t *testing.T) {
+	runInVirtualTime(t, func(t *testing.T, c *testCluster) {
+		catalog := Catalog{Aliases: map[Namespace]Namespace{{1}: {1}, {2}: {2}}, Roles: map[string][]RoleVersion{}}
+		expect(t, "saving the catalog", catalog.Save(c.dir), nil)
+		n, family := c.start("a"), bytes.Repeat([]byte{1}, digestBytes)
+		first := n.OpenCache("p", "api", responsecache.Decider{Digest: [16]byte{1}, Family: family}, 0)
+		second := n.OpenCache("p", "api", responsecache.Decider{Digest: [16]byte{2}, Family: family}, 0)
+		expect(t, "before the call", lookUp(t, first, 0), "none")
+		storeResponse(t, first, 0, "old")
+		expect(t, "the same namespace", lookUp(t, first, 0), "old")
+		expect(t, "another namespace", lookUp(t, second, 0), "none")
+	})
+}
