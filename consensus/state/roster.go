@@ -66,6 +66,7 @@ func (s *State) applyAdmit(nodes []topology.Node) error {
 			_, rejoined := s.Node(d.ID)
 			return rejoined
 		})
+		s.removeAbsentSinks(roster)
 		s.Epoch++
 	}
 	return nil
@@ -82,6 +83,7 @@ func (s *State) applyEvict(ids []topology.NodeID, graceful bool) {
 			roster = append(roster, n)
 			continue
 		}
+		s.addAbsentSinks(n)
 		if graceful {
 			departed = append(departed, Departure{ID: n.ID, Boot: n.Boot})
 		}
@@ -135,4 +137,5 @@ func (s *State) applyDeclareLost(nodes []topology.Node) {
 		departed := append(slices.Clone(s.Departed), Departure{ID: n.ID, Boot: boot, GaveUp: true})
 		s.Departed = departed[max(0, len(departed)-maxDepartures):]
 	}
+	s.removeAbsentSinks(nodes)
 }

@@ -3,6 +3,8 @@ package state
 import (
 	"fmt"
 	"slices"
+
+	"weir/topology"
 )
 
 // A file sink truncates its output file the first time that it opens it, but must append to the file after a restart.
@@ -60,4 +62,29 @@ func (s *State) applyOpenSinkFile(name string, o *Opening) error {
 	}
 	p.Opened = append(slices.Clone(p.Opened), *o)
 	return nil
+}
+
+// addAbsentSinks records the sinks of a node that is leaving the roster, so that a start over cannot overlook their files.
+// It skips a node that is not expected to return under the same name.
+func (s *State) addAbsentSinks(n topology.Node) {
+	absent := topology.Node{ID: n.ID}
+	for _, p := range s.Pipelines {
+		hasLastingFiles := p.Owner == "" && len(p.Opened) > 0
+		for _, r := range p.Roles {
+			if hasLastingFiles && r.Kind == topology.KindSink && p.ServedBy(n, r.Name) {
+				absent.Roles = append(absent.Roles, p.Name+"/"+r.Name)
+			}
+		}
+	}
+	if mayReturn := n.Disk && !n.Ephemeral(); mayReturn && len(absent.Roles) > 0 {
+		all := append(slices.Clone(s.AbsentSinks), absent)
+		s.AbsentSinks = all[max(0, len(all)-maxRosterSize):]
+	}
+}
+
+// removeAbsentSinks removes nodes that have returned or were declared lost from AbsentSinks.
+func (s *State) removeAbsentSinks(nodes []topology.Node) {
+	s.AbsentSinks = slices.DeleteFunc(slices.Clone(s.AbsentSinks), func(absent topology.Node) bool {
+		return slices.ContainsFunc(nodes, func(n topology.Node) bool { return n.ID == absent.ID })
+	})
 }

@@ -112,6 +112,10 @@ type State struct {
 	// first. Only the leader reads the field, so older releases may drop it.
 	Vanished []Departure `json:"vanished,omitempty"`
 
+	// AbsentSinks lists the nodes that left the roster with output files, and have neither returned nor been declared lost.
+	// Each has only its ID, and its sinks as PIPELINE/ROLE. No command reads the field, so older releases may drop it.
+	AbsentSinks []topology.Node `json:"absent_sinks,omitempty"`
+
 	Servers     []Server `json:"servers"`      // Raft server IDs of Voters
 	ConfigIndex uint64   `json:"config_index"` // index of the entry that set Servers
 

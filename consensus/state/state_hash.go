@@ -16,7 +16,7 @@ func (s *State) Hash() string {
 	// out Gaps, the ranges of log entries that recoveries may have lost, and Vanished, the ephemeral nodes that recently
 	// left the roster.
 	hashed.Gaps, hashed.Vanished = nil, nil
-	hashed.RestoredOn, hashed.RestoredUpTo = "", 0
+	hashed.RestoredOn, hashed.RestoredUpTo, hashed.AbsentSinks = "", 0, nil
 	for i := range hashed.Pipelines {
 		hashed.Pipelines[i].Jobs = nil
 		hashed.Pipelines[i].Basis = "" // the pipeline's stored plan, which older releases drop too

@@ -70,6 +70,9 @@ func (a *Admin) Evict(ctx context.Context, req api.Evict) (api.Evicted, error) {
 	if slices.Contains(a.cfg.Letters.Absent(""), id) {
 		knownIDs = append(knownIDs, id)
 	}
+	for _, n := range s.AbsentSinks {
+		knownIDs = append(knownIDs, n.ID)
+	}
 	if id == s.RestoredOn {
 		knownIDs = append(knownIDs, id)
 		out.Notes = append(out.Notes, fmt.Sprintf("node %s had the backup's lists of files: a tap that has not run since the restore may read input again", id))

@@ -81,6 +81,9 @@ func (a *Admin) resetRoles(ctx context.Context, in *forgetRequest) (*api.Answer[
 		}
 		requests, timeout = []resetRequest{{Pipeline: in.Pipeline}, {in.Pipeline, in.Body.Roles, in.Body.Keep}}, resetTimeout
 	}
+	if err := checkNoneAbsent(s, in); err != nil {
+		return nil, err
+	}
 	for _, req := range requests {
 		for _, n := range s.Roster {
 			if !slices.ContainsFunc(in.Body.Roles, func(role string) bool { return n.Serves(in.Pipeline, role) }) {
@@ -100,6 +103,28 @@ func (a *Admin) resetRoles(ctx context.Context, in *forgetRequest) (*api.Answer[
 		return api.Reply(out, err)
 	}
 	return api.Reply(a.decideReset(ctx, s, in))
+}
+
+// checkNoneAbsent returns an error if the nodes in the roster cannot reach all output files and external offsets.
+func checkNoneAbsent(s *consensus.State, in *forgetRequest) error {
+	old, _ := s.Pipeline(in.Pipeline)
+	for _, role := range in.Body.Roles {
+		serves := func(n topology.Node) bool { return n.Serves(in.Pipeline, role) }
+		if i := slices.IndexFunc(s.AbsentSinks, serves); i >= 0 {
+			return unreachableNodeError(s.AbsentSinks[i].ID)
+		}
+		r, _ := old.Role(role)
+		mayHaveFiles := r.Kind == topology.KindSink && len(old.Opened) > 0
+		mayHaveOffsets := r.Shared && len(old.Partitions(role)) > 0
+		if (mayHaveFiles || mayHaveOffsets) && !slices.ContainsFunc(s.Roster, serves) {
+			return api.Conflict.Errorf("role %s has no node that could reset it: start one with --role %[1]s, and try again", role)
+		}
+	}
+	return nil
+}
+
+func unreachableNodeError(id topology.NodeID) error {
+	return api.Conflict.Errorf("node %s has a tap or a sink of the pipeline, and does not respond: start it, or weir cluster evict it", id)
 }
 
 // decideReset returns the verdict on starting the pipeline over.
@@ -150,7 +175,7 @@ func (a *Admin) requestReset(ctx context.Context, id topology.NodeID, req resetR
 	case peers.Unknown(err): // the peer does not support this RPC
 		return nil, api.Conflict.Errorf("node %s runs an older release, which cannot start over: upgrade it first", id)
 	case err != nil && req.Pipeline == "":
-		return nil, api.Conflict.Errorf("node %s has a tap or a sink of the pipeline, and does not respond: start it, or weir cluster evict it", id)
+		return nil, unreachableNodeError(id)
 	case err != nil:
 		return nil, api.Conflict.Errorf("node %s: %v", id, err)
 	}
