@@ -1,5 +1,5 @@
 // Nexmark runs queries q0 to q22 of the Nexmark benchmark (github.com/nexmark/nexmark) in weir and in DuckDB, over one
-// file of generated events. It checks that both produce the same rows, and prints the tables shown in docs/figures.md.
+// file of generated events. It checks that both produce the same rows, and prints their times.
 // The windowed queries also run over unbounded inputs: a followed file and a Kafka topic.
 package main
 

@@ -1,7 +1,6 @@
 // Command sick is a benchmark. It measures how much an unhealthy worker delays a batch of lines. Such a worker is slow,
 // always fails, or is flapping, that is, alternates between failing and working. The nodes are real weir processes on
-// loopback. Their workers only sleep, so they do not compete for CPU cores. docs/figures.md describes the method and
-// lists the results.
+// loopback. Their workers only sleep, so they do not compete for CPU cores.
 package main
 
 import (
