@@ -3,6 +3,7 @@ package state
 import (
 	"fmt"
 	"slices"
+	"strings"
 
 	"weir/topology"
 )
@@ -76,7 +77,15 @@ func (s *State) addAbsentSinks(n topology.Node) {
 			}
 		}
 	}
-	if mayReturn := n.Disk && !n.Ephemeral(); mayReturn && len(absent.Roles) > 0 {
+	// A start over removes its pipeline before it resets the files. Meanwhile, any role of that pipeline may be a sink.
+	for _, role := range n.Roles {
+		name, _, isQualified := strings.Cut(role, "/")
+		if _, exists := s.Pipeline(name); isQualified && !exists {
+			absent.Roles = append(absent.Roles, role)
+		}
+	}
+	mayReturn := n.Disk && !n.Ephemeral() && !slices.Contains(n.Tags, topology.TagCaller)
+	if mayReturn && len(absent.Roles) > 0 {
 		all := append(slices.Clone(s.AbsentSinks), absent)
 		s.AbsentSinks = all[max(0, len(all)-maxRosterSize):]
 	}

@@ -115,8 +115,12 @@ func (a *Admin) Evict(ctx context.Context, req api.Evict) (api.Evicted, error) {
 	// An eviction has the same time limit as the recovery of a cluster.
 	ctx, cancel := context.WithTimeout(ctx, recoverTimeout)
 	defer cancel()
+	// GaveUp also holds for a node that was evicted once, returned, and has left again with output files.
+	isEvicted := func(s *consensus.State) bool {
+		return s.GaveUp(id) && !slices.ContainsFunc(s.AbsentSinks, func(n topology.Node) bool { return n.ID == id })
+	}
 	switch {
-	case s.GaveUp(id) && len(failures) == 0: // already declared lost
+	case isEvicted(s) && len(failures) == 0:
 		return out, api.Conflict.Errorf("node %s was already evicted", id)
 	case id == "" || !slices.Contains(knownIDs, id):
 		return out, names.NoNode(s, out.Node, knownIDs...) // a "no such node" error that suggests similar names
@@ -135,7 +139,7 @@ func (a *Admin) Evict(ctx context.Context, req api.Evict) (api.Evicted, error) {
 		}
 	}
 	// GiveUp declares this incarnation of the node lost, so that the cluster stops waiting for it.
-	return out, a.proposer.Propose(ctx, consensus.GiveUp(id, bootNumber), func(s *consensus.State) bool { return s.GaveUp(id) })
+	return out, a.proposer.Propose(ctx, consensus.GiveUp(id, bootNumber), isEvicted)
 }
 
 // rolesLosingState returns the unfinished roles of p for which node id holds the only remaining copy of a state shard.

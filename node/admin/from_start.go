@@ -115,9 +115,9 @@ func checkNoneAbsent(s *consensus.State, in *forgetRequest) error {
 		}
 		r, _ := old.Role(role)
 		mayHaveFiles := r.Kind == topology.KindSink && len(old.Opened) > 0
-		mayHaveOffsets := r.Shared && len(old.Partitions(role)) > 0
+		mayHaveOffsets := r.Shared && r.Jobs == nil && len(old.Partitions(role)) > 0
 		if (mayHaveFiles || mayHaveOffsets) && !slices.ContainsFunc(s.Roster, serves) {
-			return api.Conflict.Errorf("role %s has no node that could reset it: start one with --role %[1]s, and try again", role)
+			return api.Conflict.Errorf("role %s has no node that could reset it: start one with --role %[1]s --file FILE --await-apply", role)
 		}
 	}
 	return nil
