@@ -45,7 +45,8 @@ func (n *Node) createCommand(ctx context.Context, p topology.Pipeline) consensus
 	// Before this incarnation is admitted, the local roster may lack the nodes that store the dead letters.
 	_ = n.waitForAdmission(ctx) // If ctx is done, the proposal fails too.
 	if existing, _ := n.consensus.State().Pipeline(p.Name); existing.Basis == "" {
-		p.Basis = fingerprint.WithKeptLetters(ctx, n.deadLetters).Encode()
+		fingerprint.LettersKeptMS = n.deadLetters.NewestTimeMS(ctx, p.Name)
+		p.Basis = fingerprint.Encode()
 	}
 	return consensus.Create(p)
 }

@@ -61,8 +61,8 @@ func (a *Admin) basisToStore(ctx context.Context, s *consensus.State, old consen
 		return ""
 	}
 	basis.LettersKeptMS = facts.Old.LettersKeptMS
-	if facts.Old.Roles == nil {
-		basis = basis.WithKeptLetters(ctx, a.cfg.Letters)
+	if facts.Old.Roles == nil { // The pipeline starts a new read history.
+		basis.LettersKeptMS = a.cfg.Letters.NewestTimeMS(ctx, p.Name)
 	}
 	return basis.Encode()
 }

@@ -97,6 +97,18 @@ func (ls *Letters) List(ctx context.Context, p api.Pick) (api.Letters, error) {
 	return out, ctx.Err()
 }
 
+// NewestTimeMS returns a Unix time in milliseconds that no existing dead letter of a pipeline exceeds, or 0 if it has none.
+func (ls *Letters) NewestTimeMS(ctx context.Context, pipeline string) (newestMS int64) {
+	list, _ := ls.List(ctx, api.Pick{Name: pipeline, Limit: 1}) // An unknown name is an error only without dead letters.
+	if len(list.Letters) > 0 {
+		newestMS = list.Letters[0].TimeMS
+	}
+	if len(list.Silent) > 0 { // A node that did not respond may have newer ones.
+		newestMS = max(newestMS, time.Now().UnixMilli())
+	}
+	return newestMS
+}
+
 // listOnAllNodes requests a listing from every node. unreachable has the nodes that may store dead letters and did not
 // respond, including those outside the roster.
 func (ls *Letters) listOnAllNodes(ctx context.Context, f dead.Filter) (lists map[topology.NodeID]listResponse, unreachable []topology.NodeID) {
