@@ -143,7 +143,7 @@ func (c *Consensus) proposeVoters(ctx context.Context, b paxosBallot, maxVoters 
 type ballotTally struct {
 	promises      []paxosPromise // one for each distinct node that has the same --expect
 	responders    []string       // addresses that responded
-	rejected      bool           // some node rejected the ballot
+	granted       []bool         // for each of promises, whether its node granted the ballot
 	clusterExists bool           // some node has a log, or is creating one by other means
 	otherExpect   int            // a conflicting --expect of another node; 0 if all agree
 }
@@ -152,7 +152,7 @@ type ballotTally struct {
 // even if a quorum has granted it. If expect is too low, two quorums may have no node in common. The stricter rule then
 // still keeps nodes that can reach each other from choosing different voters.
 func (t ballotTally) succeeded(expect int) bool {
-	return len(t.promises) >= expect && !t.rejected && !t.clusterExists
+	return len(t.promises) >= expect && !slices.Contains(t.granted, false) && !t.clusterExists
 }
 
 // broadcastBallot sends a ballot to this node and, concurrently, to all addresses, and tallies the responses.
@@ -194,11 +194,19 @@ func (t *ballotTally) add(f watchFrame, expect int) {
 	case f.Pledge == nil: // The peer sent no promise, so it is not running Form.
 	case f.Expect != expect:
 		t.otherExpect = f.Expect
-	// The same node was reached at two addresses. Count it once, and ignore its rejection of the duplicate request.
-	case slices.ContainsFunc(t.promises, func(p paxosPromise) bool { return p.Server.Node() == f.Pledge.Server.Node() }):
 	default:
-		t.promises = append(t.promises, *f.Pledge)
-		t.rejected = t.rejected || !f.Granted
+		t.addPromise(*f.Pledge, f.Granted)
+	}
+}
+
+// addPromise counts each node once. A node that is reached at two addresses grants the request that arrives first, and
+// rejects the duplicate. Either response may be added first.
+func (t *ballotTally) addPromise(promise paxosPromise, granted bool) {
+	switch i := slices.IndexFunc(t.promises, func(p paxosPromise) bool { return p.Server.Node() == promise.Server.Node() }); {
+	case i < 0:
+		t.promises, t.granted = append(t.promises, promise), append(t.granted, granted)
+	case granted && t.promises[i].Server == promise.Server:
+		t.promises[i], t.granted[i] = promise, true
 	}
 }
 

@@ -57,6 +57,19 @@ func TestVotersToPropose(t *testing.T) {
 	}
 }
 
+// A node whose own address is in --join receives each ballot twice, and grants only the copy that arrives first.
+func TestDuplicateBallotCountsOnce(t *testing.T) {
+	for _, grants := range [][]bool{{true, false}, {false, true}, {true, true}, {false, false}} {
+		var tally ballotTally
+		for _, granted := range grants {
+			tally.add(watchFrame{Expect: 1, Pledge: &paxosPromise{Server: "a/1"}, Granted: granted}, 1)
+		}
+		if got, want := tally.succeeded(1), slices.Contains(grants, true); got != want || len(tally.promises) != 1 {
+			t.Errorf("grants %v: got success %t with %d promises, want %t with 1", grants, got, len(tally.promises), want)
+		}
+	}
+}
+
 // Node 2 accepts a set of initial voters, which may have been chosen, and restarts. Neither Init nor a ballot with node
 // 3 may then create another cluster.
 func TestPromiseSurvivesRestart(t *testing.T) {
