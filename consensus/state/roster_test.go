@@ -48,7 +48,7 @@ func TestAbsentSinksAreTracked(t *testing.T) {
 		want []topology.Node
 	}{
 		{Admit(sink), nil},
-		{Evict(false, "sink"), nil}, // It has opened no file yet.
+		{Evict(false, "sink"), nil}, // The sink has opened no file yet.
 		{Admit(sink, tap, diskless), nil},
 		{Open("p", Opening{File: 1}), nil},
 		{Evict(false, "sink", "tap", "diskless"), absent},
