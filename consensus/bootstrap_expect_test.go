@@ -117,8 +117,11 @@ func TestInitialVotersYieldToExistingLog(t *testing.T) {
 		for _, m := range members {
 			m.Form(m.ctx, 3, 3, net.seeds)
 		}
+		// All must run raft first. The members watch each other, and one that has received the State no longer starts raft.
 		for _, m := range members {
 			awaitState(t, m, time.Second, "running raft", func(*State) bool { return m.HasVote() })
+		}
+		for _, m := range members {
 			if err := m.applyFrame(&watchFrame{LogID: s.LogID, Index: s.Index, State: s}, time.Now()); err != nil {
 				t.Fatal(err)
 			}
