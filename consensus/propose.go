@@ -50,7 +50,8 @@ type proposeResponse struct {
 //
 //   - nil once the leader has applied the command.
 //   - A Refusal if the state machine rejects the command.
-//   - ErrNoLeader if no leader is found within 3 s, or before ctx is done. The command may still have been appended.
+//   - ErrNoLeader if no leader is found within 3 s, or before ctx is done. An overload extends that time to 6.5 s. The
+//     command may still have been appended.
 //
 // Every command is safe to propose twice. Propose may return up to one election timeout after ctx is done.
 func (c *Consensus) Propose(ctx context.Context, cmd Command) error {
@@ -73,7 +74,11 @@ func (c *Consensus) proposeWithRetry(ctx context.Context, cmd Command) error {
 	if len(b) > state.EntryBytesMax {
 		return fmt.Errorf("propose %s: it holds %d bytes; the limit is %d", cmd.Kind, len(b), state.EntryBytesMax)
 	}
-	ctx, cancel := context.WithTimeout(ctx, proposeTimeout)
+	timeout := proposeTimeout
+	if c.isOverloaded() {
+		timeout += overloadedTimeouts.silence // Overloaded voters wait that long before they start an election.
+	}
+	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	for {
 		changed := c.Changed()

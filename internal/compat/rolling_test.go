@@ -50,7 +50,6 @@ func TestRollingUpgrade(t *testing.T) {
 			c.waitForProgress()
 			n1, n2, n3 := c.members[0], c.members[1], c.members[2]
 			c.restart(n1, currentBinary)
-			c.awaitFinalLeader(n1, release)
 			c.apply(n1, strings.NewReplacer(", spare", "", "  spare: {sink: discard}\n", "").Replace(rollingPipeline))
 			c.freeze(n2)
 			c.restart(n2, currentBinary)
@@ -63,7 +62,6 @@ func TestRollingUpgrade(t *testing.T) {
 			}
 			c.restart(n3, currentBinary)
 			c.await("the new rules", c.statesEqual)
-			c.awaitFinalLeader(n1, release)
 			c.apply(n1, rollingCompressed)
 			c.await("compressed batches", func() bool {
 				return slices.ContainsFunc(c.statusOf(n1).Edges, func(e api.Edge) bool { return e.CompressionRatio > 1.1 })
@@ -184,8 +182,9 @@ func (c *testCluster) replace(m *member, program string) {
 	c.await("three voters with the new "+m.id, func() bool { return c.seesAllVoters(m) })
 }
 
-// awaitFinalLeader waits until m follows a leader that will not hand over, since weir apply exits with code 75 during a
-// handover. From release 0.6.0 on, a leader hands over to n2, the only node without a tap or a sink.
+// awaitFinalLeader waits until m follows a leader that will not hand over. On a busy machine, weir apply of release 0.7.0
+// or earlier exits with code 75 during a handover. From release 0.6.0 on, a leader hands over to n2, the only node without a
+// tap or a sink.
 func (c *testCluster) awaitFinalLeader(m *member, release string) {
 	c.await("a leader that stays", func() bool {
 		leader := c.statusOf(m).Leader
