@@ -17,6 +17,8 @@ import (
 	"context"
 	"encoding/binary"
 	"errors"
+	"maps"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -152,10 +154,7 @@ func (inst *instance) withOperatorLock(ctx context.Context, work func(context.Co
 func (inst *instance) advanceIfNeeded(ctx context.Context) error {
 	inst.mu.Lock()
 	more, ended, isLastRun := inst.needsAdvance, inst.inputEnded, inst.isLastRun
-	var marks []wire.LowWater
-	for _, m := range inst.pendingLowWater {
-		marks = append(marks, m)
-	}
+	marks := slices.Collect(maps.Values(inst.pendingLowWater))
 	clear(inst.pendingLowWater)
 	inst.needsAdvance = false
 	inst.mu.Unlock()

@@ -134,10 +134,7 @@ func (o *outbox) awaitEntry(ctx context.Context, n uint64) error {
 		}
 		// Starved marks the reader as waiting for input, so that the role's statistics count the wait as idle time.
 		endIdleTime := stream.Starved(ctx)
-		select {
-		case <-o.readable:
-		case <-ctx.Done():
-		}
+		_ = wait.For(ctx, o.readable)
 		endIdleTime()
 	}
 }

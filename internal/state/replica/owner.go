@@ -7,6 +7,7 @@ import (
 	"math/rand/v2"
 	"sync"
 
+	"weir/internal/base/wait"
 	"weir/internal/state/store"
 )
 
@@ -239,12 +240,10 @@ func (o *Owner) stepDown() {
 }
 
 func (o *Owner) deposedErr() error {
-	select {
-	case <-o.done:
+	if wait.Poll(o.done) {
 		return ErrOwnershipLost
-	default:
-		return nil
 	}
+	return nil
 }
 
 // withWriteLock calls fn with r.writeMu held. If the owner is deposed, it returns ErrOwnershipLost instead.

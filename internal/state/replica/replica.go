@@ -284,10 +284,7 @@ func (r *Replica) waitUntil(ctx context.Context, cond func() bool) error {
 		if finished {
 			return err
 		}
-		select {
-		case <-changed:
-		case <-ctx.Done():
-		}
+		_ = wait.For(ctx, changed)
 	}
 	return context.Cause(ctx)
 }

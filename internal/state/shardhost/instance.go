@@ -135,16 +135,8 @@ func (s *ownedStore) CheckRoom() { s.local.CheckRoom() }
 
 // stopRoleIfNotOwner returns err. If there is an error and this node has lost ownership, it first stops the role.
 func (s *ownedStore) stopRoleIfNotOwner(err error) error {
-	if err == nil {
-		return nil
-	}
-	select {
-	case <-s.owner.Done():
+	if err != nil && (wait.Poll(s.owner.Done()) || errors.Is(err, replica.ErrOwnershipLost)) {
 		s.onMoved()
-	default:
-		if errors.Is(err, replica.ErrOwnershipLost) {
-			s.onMoved()
-		}
 	}
 	return err
 }

@@ -135,12 +135,10 @@ func (d *guardedFS) fail(err error) {
 
 // failure returns the error with which the disk has failed, or nil.
 func (d *guardedFS) failure() error {
-	select {
-	case <-d.failed:
+	if wait.Poll(d.failed) {
 		return d.err
-	default:
-		return nil
 	}
+	return nil
 }
 
 // failAndBlock marks the disk as failed, and never returns.
