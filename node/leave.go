@@ -93,11 +93,8 @@ func (n *Node) leaveTogether(ctx context.Context, drained bool, stopRoles func()
 		}
 		n.transferLeadership(ctx)
 	})
-	select {
-	case <-allDrained:
-		cancel()
-	case <-ctx.Done():
-	}
+	_ = wait.For(ctx, allDrained)
+	cancel()
 	handoff.Wait()
 }
 

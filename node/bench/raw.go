@@ -15,6 +15,8 @@ import (
 
 	"github.com/quic-go/quic-go"
 	"golang.org/x/sync/errgroup"
+
+	"weir/internal/base/wait"
 )
 
 const (
@@ -80,10 +82,7 @@ func (r *Raw) Run(ctx context.Context) error {
 			if s, err := q.AcceptStream(ctx); err == nil {
 				discardAndAck(ctx, s)
 				_ = s.Close()
-				select {
-				case <-q.Context().Done(): // The client has received the ack, and closed the connection.
-				case <-ctx.Done():
-				}
+				_ = wait.For(ctx, q.Context().Done()) // The client closes the connection when it has received the ack.
 			}
 		}
 	})

@@ -226,12 +226,10 @@ func (op *Opener) connectAndServe(ctx context.Context, o *stream.Outlet, l topol
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	heartbeats.Go(func() { // runs until cancel
-		select {
 		// The Set stops its heartbeats with a peer as soon as it wants no link to it. A draining link still waits for acks, and
 		// must notice if the peer dies, so it runs heartbeats of its own.
-		case <-drain:
+		if wait.For(ctx, drain) == nil {
 			_ = op.cfg.Mux.Beat(ctx, l.To, op.cfg.AddrOf(l.To)) // If the peer is dead, this breaks the link.
-		case <-ctx.Done():
 		}
 	})
 	// Hello is the link's first message. The receiver uses Boot and Generation to reject an outdated attempt.

@@ -3,6 +3,8 @@ package runner
 import (
 	"context"
 	"sync"
+
+	"weir/internal/base/wait"
 )
 
 // linkBarrier keeps the incoming links of a restarted role from overlapping with those from before the restart. Each
@@ -45,12 +47,8 @@ func (rr *roleRunner) initLinkBarrier(previous *roleRunner) {
 // enter waits for the links of earlier incarnations to close, and reports whether a new link may be served. If so, the
 // caller must call leave afterwards.
 func (b *linkBarrier) enter(ctx context.Context) bool {
-	if b.earlierLinksClosed != nil {
-		select {
-		case <-b.earlierLinksClosed:
-		case <-ctx.Done():
-			return false
-		}
+	if b.earlierLinksClosed != nil && wait.For(ctx, b.earlierLinksClosed) != nil {
+		return false
 	}
 	b.mu.Lock()
 	defer b.mu.Unlock()

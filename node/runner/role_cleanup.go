@@ -5,6 +5,7 @@ import (
 	"maps"
 
 	"weir/consensus"
+	"weir/internal/base/wait"
 )
 
 // cleanUpRemoved releases what the runner holds for removed pipelines and roles. Without it, every pipeline that has ever
@@ -27,16 +28,11 @@ func (rn *Runner) cleanUpRemoved(s *consensus.State) {
 	rn.mu.Lock()
 	defer rn.mu.Unlock()
 	for key, role := range rn.roles {
-		if _, has := s.Pipeline(key.Pipeline); has {
-			continue
-		}
-		select {
-		case <-role.exited:
+		// A role that is still running stays in rn.roles, where a new role with the same tap or sink finds it and waits for it
+		// to exit.
+		if _, has := s.Pipeline(key.Pipeline); !has && wait.Poll(role.exited) {
 			delete(rn.roles, key)
 			delete(rn.settings, key)
-		// The role is still running. Keep it in rn.roles, where a new role with the same tap or sink finds it and waits for it
-		// to exit.
-		default:
 		}
 	}
 	// A node offers to store the shards of the roles that it serves. Forget the offers that no longer apply, such as those

@@ -5,6 +5,7 @@ import (
 	"sync"
 
 	"weir/internal/base/fieldpath"
+	"weir/internal/base/wait"
 	"weir/internal/failure/breaker"
 	"weir/internal/responsecache"
 	"weir/stream"
@@ -70,10 +71,7 @@ func (sw *swappableHandler) Run(ctx context.Context) error {
 		if h, ok := v.Handler.(stream.HandlerRunner); ok {
 			group.Go(func() { _ = h.Run(runCtx) }) // runs until stop is called; its error only repeats the cause of that
 		}
-		select {
-		case <-v.drained:
-		case <-ctx.Done():
-		}
+		_ = wait.For(ctx, v.drained)
 		stop(errProgramReplaced)
 		if group.Wait(); ctx.Err() != nil {
 			return context.Cause(ctx)

@@ -9,6 +9,7 @@ import (
 
 	"weir/consensus"
 	"weir/internal/base/fieldpath"
+	"weir/internal/base/wait"
 	"weir/stream"
 )
 
@@ -86,16 +87,12 @@ func (in sinkInput) openFile(sink stream.FileSink) error {
 	}
 	// The local state may have been loaded from disk, and lack the files that the node's previous incarnation opened. So
 	// conclude that the file is new only from a recent state, which is one that mentions this incarnation of the node.
-	for {
-		changed := rr.Consensus.Changed()
-		if s := rr.Consensus.State(); isOpenedOrRejected(s) || isStateCurrent(s, rr.Self) || s.HasLeft(rr.Self.ID, rr.Self.Boot) {
-			break
-		}
-		select {
-		case <-changed:
-		case <-rr.ctx.Done():
-			return context.Cause(rr.ctx)
-		}
+	err = wait.Until(rr.ctx, rr.Consensus.Changed, func() bool {
+		s := rr.Consensus.State()
+		return isOpenedOrRejected(s) || isStateCurrent(s, rr.Self) || s.HasLeft(rr.Self.ID, rr.Self.Boot)
+	})
+	if err != nil {
+		return err
 	}
 	if rejection != nil {
 		return rejection

@@ -77,12 +77,7 @@ func (m *lagMeter) run(ctx context.Context, round func(context.Context) error) {
 	m.mu.Lock()
 	m.running = true
 	m.mu.Unlock()
-	for prev := time.Duration(0); ; {
-		select {
-		case <-m.requested:
-		case <-ctx.Done():
-			return
-		}
+	for prev := time.Duration(0); wait.For(ctx, m.requested) == nil; {
 		start := time.Now()
 		roundCtx, cancel := context.WithTimeout(ctx, lagTimeout)
 		err := round(roundCtx)

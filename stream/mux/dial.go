@@ -56,9 +56,8 @@ func (m *Mux) openOnFreeConn(ctx context.Context, target dialTarget, kind Kind) 
 			target.id = c.peer.ID // The caller may have known only the peer's address.
 		case errors.Is(err, ErrLost) && !retried: // the connection closed between lookup and use
 			retried = true
-			select {
-			case <-c.quicConn.Context().Done(): // streams report the failure slightly before the connection does
-			case <-ctx.Done():
+			// Streams report the failure slightly before the connection does.
+			if wait.For(ctx, c.quicConn.Context().Done()) != nil {
 				return nil, err
 			}
 		default:

@@ -12,6 +12,7 @@ import (
 	"github.com/quic-go/quic-go/qlogwriter"
 	"golang.org/x/sys/unix"
 
+	"weir/internal/base/wait"
 	"weir/topology"
 )
 
@@ -49,10 +50,8 @@ func (m *Mux) Send(b []byte, addr string) error {
 	if err != nil {
 		return fmt.Errorf("send packet to %q: the address must be ip:port: %w", addr, err)
 	}
-	select {
-	case <-m.stopping:
+	if wait.Poll(m.stopping) {
 		return ErrClosed
-	default:
 	}
 	wrapped := append(make([]byte, 0, packetHeaderBytes+len(b)), packetMagic, packetVersion)
 	if _, err := m.transport.WriteTo(append(wrapped, b...), net.UDPAddrFromAddrPort(to)); err != nil {
