@@ -38,6 +38,7 @@ import (
 
 	"weir/internal/base/timeparse"
 	"weir/internal/base/wait"
+	"weir/internal/state/store"
 	"weir/node/sink"
 	"weir/node/tap"
 	"weir/stream"
@@ -111,7 +112,7 @@ type wholeRole struct {
 	writeCount   atomic.Uint64                         // successful writes
 
 	// mu protects the fields below, up to statusMu. It is held while waiting for the disk or for a replica.
-	mu                chanMutex
+	mu                store.ChanMutex
 	spool             spoolFile   // writes the active input; nil until Begin is called
 	inputChecksum     checksum    // of the active input
 	activeInput       int         // number of the input being appended to; all earlier ones are sealed
@@ -132,13 +133,6 @@ type wholeRole struct {
 	sealRequested    bool // end the current period immediately
 	readingResult    int  // number of the result that the reader is at
 }
-
-// chanMutex is a mutex built on a channel. Unlike with sync.Mutex, the fake clock of testing/synctest advances while a
-// goroutine waits for it.
-type chanMutex chan struct{}
-
-func (l chanMutex) Lock()   { l <- struct{}{} }
-func (l chanMutex) Unlock() { <-l }
 
 // storageBackend stores the numbered inputs and results of a role, either in files or in a shard's key-value store. In
 // both cases, a result is read from a local file.
@@ -218,7 +212,7 @@ func newWholeRole(cfg Config) *wholeRole {
 	}
 	cfg.Log = cmp.Or(cfg.Log, slog.New(slog.DiscardHandler))
 	cfg.Zone = cmp.Or(cfg.Zone, time.UTC)
-	return &wholeRole{cfg: cfg, dir: cfg.Dir, mu: make(chanMutex, 1), readerWakeup: make(chan struct{}, 1), lateInput: make(chan struct{}, 1)}
+	return &wholeRole{cfg: cfg, dir: cfg.Dir, mu: store.NewChanMutex(), readerWakeup: make(chan struct{}, 1), lateInput: make(chan struct{}, 1)}
 }
 
 // publishStatusLocked copies the state of the active input to the fields that statusMu protects.
