@@ -39,7 +39,7 @@ type conflictTracker struct {
 // An idempotencyKey identifies a request across its retries.
 type idempotencyKey struct {
 	id   stream.ID
-	part string // Request.Part
+	part string // Request.Part: the range of lines within a block; "" for the whole record
 }
 
 func (q *Request) idempotencyKey() idempotencyKey { return idempotencyKey{q.Record.ID, q.Part} }

@@ -38,9 +38,9 @@ type requestGate struct {
 
 	mu       sync.Mutex // protects the fields below
 	throttle *breaker.Throttle
-	pauseErr error                        // the response that asked for the latest pause
-	failures int                          // requests that have failed since the last success
-	failed   map[requestKey]failedRequest // requests that have failed, and not succeeded since
+	pauseErr error                            // the response that asked for the latest pause
+	failures int                              // requests that have failed since the last success
+	failed   map[idempotencyKey]failedRequest // requests that have failed, and not succeeded since
 }
 
 // A failedRequest is what a requestGate remembers about a request that has failed.
@@ -49,16 +49,10 @@ type failedRequest struct {
 	hasPausedRole      bool // a response to it had Retry-After
 }
 
-// A requestKey identifies a record, or a part of one, across retries.
-type requestKey struct {
-	id   stream.ID
-	part string // the range of lines within a block; "" for the whole record
-}
-
 // An admittedRequest is the handle for a request between admit and finish.
 type admittedRequest struct {
 	breaker.Request
-	key       requestKey
+	key       idempotencyKey
 	startedAt time.Time
 	previous  failedRequest
 	relay     breaker.PauseRelay
@@ -70,13 +64,13 @@ func (g *requestGate) setUp(capacity int) {
 		capacity = math.MaxInt32
 	}
 	g.head, g.finished = make(chan struct{}, 1), make(chan struct{}, 1)
-	g.throttle, g.failed = breaker.NewThrottle(capacity), make(map[requestKey]failedRequest)
+	g.throttle, g.failed = breaker.NewThrottle(capacity), make(map[idempotencyKey]failedRequest)
 }
 
 // admit blocks until a request may be sent. It fails if the role halts, if its breaker holds the record back, or if the
 // endpoint has asked for a long pause.
 func (g *requestGate) admit(ctx context.Context, record *stream.Record, part string) (admittedRequest, error) {
-	key := requestKey{record.ID, part}
+	key := idempotencyKey{record.ID, part}
 	guard, _ := breaker.GuardOf[stream.Record](ctx)
 	if err := wait.Acquire(ctx, g.head); err != nil {
 		return admittedRequest{}, err
