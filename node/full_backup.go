@@ -8,7 +8,6 @@ import (
 	"weir/internal/connector/kinds"
 	"weir/node/internal/fullbackup"
 	"weir/stream/mux"
-	"weir/topology"
 )
 
 // newBackupService creates the component for full backups, and registers it for the streams of other nodes.
@@ -21,9 +20,7 @@ func (n *Node) newBackupService() *fullbackup.Service {
 		Self: n.self.ID, DataDir: n.cfg.DataDir, ClusterName: n.mux.ClusterID, Consensus: n.consensus, Members: n.gossip.Members,
 		Runner: n.runner, Shards: n.shards, Letters: n.deadLetters, DeadStore: n.dir.deadLetters, Bundles: n.shipping.store, Log: n.log,
 		NodeDirs: kinds.NodeDirs(), TableDir: tableDir, Hooks: n.cfg.Hooks.streamHooks(),
-		Dial: func(ctx context.Context, id topology.NodeID) (net.Conn, error) {
-			return n.mux.Open(ctx, id, n.peerAddr(id), mux.KindBackup)
-		},
+		Dial: n.dialer(mux.KindBackup),
 	})
 	n.mux.Handle(mux.KindBackup, func(ctx context.Context, _ mux.Peer, c net.Conn) { service.Serve(ctx, c) })
 	return service

@@ -3,13 +3,11 @@ package node
 import (
 	"cmp"
 	"context"
-	"net"
 	"slices"
 
 	"weir/consensus"
 	"weir/gossip"
 	"weir/internal/state/cachestore"
-	"weir/node/orchestrator"
 	"weir/stream/mux"
 	"weir/topology"
 )
@@ -26,15 +24,10 @@ func (n *Node) newResponseCache() *cachestore.Service {
 		Self: n.self.ID, Dir: cmp.Or(n.cfg.AnswersDir, cachestore.DirPath(n.cfg.DataDir)), OfRun: n.cfg.AnswersDir != "", NoSync: n.dir.noSync,
 		// Ledger gives the service access to the Raft log, and Stores hosts the cache's replicated shards.
 		Ledger: n.consensus, Stores: n.shards, Log: n.log,
-		// Upgraded reports whether all nodes support the newest feature version, which NewestRules returns. Nodes announce
-		// their versions by gossip. With false as its last argument, AllKnow assumes that a node which gossip has not seen
-		// lacks that support.
-		Upgraded: func() bool {
-			return orchestrator.AllKnow(consensus.NewestRules(), n.consensus.State(), n.gossip.Members(), false)
-		},
-		Dial: func(ctx context.Context, id topology.NodeID) (net.Conn, error) {
-			return n.mux.Open(ctx, id, n.peerAddr(id), mux.KindAnswers)
-		},
+		// Upgraded reports whether all nodes support the newest feature version. Nodes announce their versions by gossip, and a
+		// node that gossip has not seen is assumed to lack that support.
+		Upgraded: func() bool { return n.allSupportNewestFeatures(n.consensus.State()) },
+		Dial:     n.dialer(mux.KindAnswers),
 		// Beat exchanges heartbeats with a peer to detect its death. None are needed while this node is idle, which means that
 		// it holds no records. BeatUnless then pauses them, until the channel from idleEndedChan is closed.
 		Beat: func(ctx context.Context, id topology.NodeID) error {

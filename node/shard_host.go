@@ -2,11 +2,9 @@ package node
 
 import (
 	"context"
-	"net"
 
 	"weir/internal/state/shardhost"
 	"weir/stream/mux"
-	"weir/topology"
 )
 
 // newShardHost creates the component that stores this node's replicas of keyed state. The state of a stateful role is
@@ -16,9 +14,7 @@ func (n *Node) newShardHost() *shardhost.Host {
 		// Ledger is the Raft log. AskFlow polls the nodes for how far their taps have read. A windowed aggregate needs that when
 		// a tap's partition delivers nothing, to tell whether it has no new records or whether they are delayed on their way.
 		Self: n.self, NoSync: n.dir.noSync, Ledger: n.consensus, Hooks: n.cfg.Hooks.streamHooks(), Log: n.log, AskFlow: n.queryTapProgress,
-		Dial: func(ctx context.Context, id topology.NodeID) (net.Conn, error) {
-			return n.mux.Open(ctx, id, n.peerAddr(id), mux.KindReplica)
-		},
+		Dial: n.dialer(mux.KindReplica),
 	}
 	if n.cfg.DataDir != "" {
 		cfg.Dir = n.dir.filePath("state")

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"net"
 	"os"
 	"path/filepath"
 	"sync"
@@ -133,9 +132,7 @@ func newShipManager(n *Node) *shipManager {
 	}
 	local := ship.New(cfg)
 	cfg.Peers, cfg.Patience = n.peers.Roster, 0 // 0 selects the default timeout
-	cfg.Open = func(ctx context.Context, id topology.NodeID) (net.Conn, error) {
-		return n.mux.Open(ctx, id, n.peerAddr(id), mux.KindShip)
-	}
+	cfg.Open = n.dialer(mux.KindShip)
 	sh := &shipManager{Node: n, localStore: local, dirs: make(map[workDirKey]*workDir)}
 	cfg.OpenFile = func(ctx context.Context, key []byte, from int64) (io.ReadCloser, ship.Location, error) {
 		return sh.files.OpenForPeer(ctx, key, from)

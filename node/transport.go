@@ -39,6 +39,13 @@ func (c consensusTransport) Open(ctx context.Context, id topology.NodeID, addr s
 	return c.n.mux.Open(ctx, id, addr, kinds[s])
 }
 
+// dialer returns a function that opens a stream of the given kind to a node, at its best known address.
+func (n *Node) dialer(kind mux.Kind) func(context.Context, topology.NodeID) (net.Conn, error) {
+	return func(ctx context.Context, id topology.NodeID) (net.Conn, error) {
+		return n.mux.Open(ctx, id, n.peerAddr(id), kind)
+	}
+}
+
 // peerAddr returns the best known address of a node, or "" if there is none. It prefers the address in gossip while
 // the node is alive, then the one in the roster, and then the last one that gossip saw.
 func (n *Node) peerAddr(id topology.NodeID) string {
