@@ -142,7 +142,10 @@ func (rn *Runner) reviewEjections(ctx context.Context, s *consensus.State) (poll
 func (rn *Runner) peerEjections(s *consensus.State) (ejections []consensus.Command) {
 	// Collect all outlets on this node. Besides those of the roles, there is one for each injection, which is a temporary
 	// source that sends records into a pipeline without a tap, for "weir put" or to replay dead letters.
-	outlets := rn.injections.outlets()
+	outlets := make(map[*stream.Outlet]string) // the pipeline of each outlet
+	for _, in := range rn.injections.started() {
+		outlets[in.outlet] = in.Pipeline
+	}
 	for _, rr := range rn.allRoles() {
 		if rr.outlet != nil && rr.ctx.Err() == nil {
 			outlets[rr.outlet] = rr.key.Pipeline
@@ -159,19 +162,6 @@ func (rn *Runner) peerEjections(s *consensus.State) (ejections []consensus.Comma
 		}
 	}
 	return ejections
-}
-
-// outlets returns the outlets of the running injections, such as replays of dead letters, each with its pipeline.
-func (reg *injectionRegistry) outlets() map[*stream.Outlet]string {
-	reg.mu.Lock()
-	defer reg.mu.Unlock()
-	outlets := make(map[*stream.Outlet]string)
-	for in := range reg.running {
-		if in.outlet != nil {
-			outlets[in.outlet] = in.Pipeline
-		}
-	}
-	return outlets
 }
 
 // canRejoin reports whether the delay after an ejection has passed, and this node knows of no failure in the role.

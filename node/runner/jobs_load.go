@@ -45,14 +45,9 @@ func (c jobTapCluster) Loads(ctx context.Context, p topology.Pipeline) []admit.L
 
 // AnswerLoads responds to a query for the loads of a pipeline's roles on this node.
 func (rn *Runner) AnswerLoads(_ context.Context, pipeline string) ([]admit.Load, error) {
-	var running []*roleRunner
-	rn.mu.Lock()
-	for key, rr := range rn.roles {
-		if key.Pipeline == pipeline && rr.ctx.Err() == nil {
-			running = append(running, rr)
-		}
-	}
-	rn.mu.Unlock()
+	running := slices.DeleteFunc(rn.allRoles(), func(rr *roleRunner) bool {
+		return rr.key.Pipeline != pipeline || rr.ctx.Err() != nil
+	})
 	startTimes := make(map[string][]time.Time)
 	for _, w := range rn.Jobs.All() { // the jobs that this node's roles are working on, oldest first
 		if w.Pipeline == pipeline {

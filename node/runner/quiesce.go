@@ -83,7 +83,8 @@ func (rr *roleRunner) unackedRecords() (records int) {
 	return records
 }
 
-// started returns the injections whose source has been created.
+// started returns the injections whose outlet and source have been created. Both are set only once, so the caller may
+// read them without a lock.
 func (reg *injectionRegistry) started() (all []*Injection) {
 	reg.mu.Lock()
 	defer reg.mu.Unlock()

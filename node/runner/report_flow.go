@@ -24,8 +24,12 @@ func (rn *Runner) AnswerFlow(_ context.Context, pipeline string) (flow state.Flo
 			})
 		}
 	}
-	for source, tapName := range rn.injections.sourcesOfPutCommands(pipeline) {
-		addSource(tapName, source)
+	// An injection is a temporary source of records. It either serves `weir put`, or replays dead letters. The latter kind
+	// has no tap, and is left out.
+	for _, in := range rn.injections.started() {
+		if in.Pipeline == pipeline && in.Tap != "" {
+			addSource(in.Tap, in.source)
+		}
 	}
 	for _, role := range rn.allRoles() {
 		if role.key.Pipeline != pipeline || role.ctx.Err() != nil {
@@ -55,21 +59,4 @@ func (rr *roleRunner) activeSources() (all []*stream.Source) {
 		}
 	}
 	return all
-}
-
-// sourcesOfPutCommands returns the source of each `weir put` command that is pushing records into a pipeline, mapped to
-// the name of its tap.
-//
-// The registry tracks this node's injections, which are temporary sources of records. An injection either serves
-// `weir put`, or replays dead letters. The latter kind has no tap, and is left out.
-func (reg *injectionRegistry) sourcesOfPutCommands(pipeline string) map[*stream.Source]string {
-	reg.mu.Lock()
-	defer reg.mu.Unlock()
-	taps := make(map[*stream.Source]string)
-	for inj := range reg.running {
-		if inj.Pipeline == pipeline && inj.Tap != "" && inj.source != nil {
-			taps[inj.source] = inj.Tap
-		}
-	}
-	return taps
 }
