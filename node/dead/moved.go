@@ -69,10 +69,7 @@ func forEachMoved(tx *bbolt.Tx, visit func(Letter)) error {
 	}
 	return moved.ForEach(func(_, value []byte) error {
 		var l Letter
-		b, err := verifyChecksum(value)
-		if err == nil {
-			err = json.Unmarshal(b, &l)
-		}
+		err := decodeValue(value, &l)
 		if err == nil && !isRetired(tx, l.ID) && tx.Bucket(bucketLetters).Get([]byte(l.ID)) == nil {
 			visit(l)
 		}

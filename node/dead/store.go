@@ -407,11 +407,7 @@ func readLetter(tx *bbolt.Tx, id []byte) (l Letter, err error) {
 	if value == nil {
 		return l, ErrNone
 	}
-	b, err := verifyChecksum(value)
-	if err == nil {
-		err = json.Unmarshal(b, &l)
-	}
-	if err != nil {
+	if err := decodeValue(value, &l); err != nil {
 		return l, fmt.Errorf("%w: dead letter %.16s (%v)", ErrDamaged, id, err)
 	}
 	return l, nil
@@ -430,3 +426,12 @@ func verifyChecksum(value []byte) ([]byte, error) {
 
 // checksum computes CRC-32C. bbolt itself checksums only its first two pages.
 func checksum(b []byte) uint32 { return crc32.Checksum(b, crc32.MakeTable(crc32.Castagnoli)) }
+
+// decodeValue verifies the checksum of a stored value, and decodes its JSON into v.
+func decodeValue(value []byte, v any) error {
+	b, err := verifyChecksum(value)
+	if err != nil {
+		return err
+	}
+	return json.Unmarshal(b, v)
+}

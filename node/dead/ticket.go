@@ -55,12 +55,8 @@ func (s *Store) Tickets() (map[string]Ticket, error) {
 	tickets := make(map[string]Ticket)
 	err := s.db.View(func(tx *bbolt.Tx) error {
 		return tx.Bucket(bucketLetters).ForEach(func(id, value []byte) error {
-			b, err := verifyChecksum(value)
-			if err != nil {
-				return err
-			}
 			var l letterWithTicket
-			if err := json.Unmarshal(b, &l); err != nil {
+			if err := decodeValue(value, &l); err != nil {
 				return err
 			}
 			if l.Ticket != (Ticket{}) {
