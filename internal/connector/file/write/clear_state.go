@@ -317,8 +317,7 @@ func renameToBackup(path string, restoreBytes int64, reason string, report func(
 		return err
 	}
 	report(fmt.Sprintf("leaves in %s the %d bytes that it had before", path, restoreBytes))
-	m := manifest{disk: osDisk{}} // only for its withFile helper
-	return m.withFile(backup, func(old File, _ int64) error {
+	return withFile(osDisk{}, backup, func(old File, _ int64) error {
 		info, err := os.Stat(backup)
 		if err != nil {
 			return err
@@ -334,8 +333,7 @@ func renameToBackup(path string, restoreBytes int64, reason string, report func(
 
 // truncateOwnText removes the sink's text from the end of a file that starts with somebody else's text.
 func truncateOwnText(path string, ownedFrom int64, report func(string)) error {
-	m := manifest{disk: osDisk{}} // only for its withFile helper
-	return m.withFile(path, func(f File, size int64) error {
+	return withFile(osDisk{}, path, func(f File, size int64) error {
 		report(fmt.Sprintf("truncates %s to the %d bytes that weir has not written", path, min(ownedFrom, size)))
 		return errors.Join(f.Truncate(min(ownedFrom, size)), f.Sync())
 	})

@@ -348,7 +348,7 @@ func (j *journal) copyLiveEntries(dst *journal, bootID string, endOffset int64) 
 	}
 	dst.acceptEntry(&begin)
 	if len(j.liveBySource) > 0 {
-		j.dropOldestSources()
+		dropOldestSources(j.liveBySource, func(r *liveRange) int64 { return r.lastOffset })
 		err := j.forEachEntry(j.size, func(offset int64, e *journalEntry) error {
 			if span := j.liveBySource[e.source]; e.kind == entryFirst || span == nil || offset < span.firstOffset {
 				return nil
@@ -374,15 +374,16 @@ func (j *journal) copyLiveEntries(dst *journal, bootID string, endOffset int64) 
 	return dst.f.Sync()
 }
 
-// dropOldestSources drops the least recently written sources, so that at most maxDedupSources remain.
-func (j *journal) dropOldestSources() {
-	if len(j.liveBySource) <= maxDedupSources {
+// dropOldestSources deletes the least recently written sources from bySource, so that at most maxDedupSources remain.
+// lastWritten returns a number that is greater for a source that was written later.
+func dropOldestSources[V any](bySource map[uint64]V, lastWritten func(V) int64) {
+	if len(bySource) <= maxDedupSources {
 		return
 	}
-	sources := slices.SortedFunc(maps.Keys(j.liveBySource),
-		func(a, b uint64) int { return cmp.Compare(j.liveBySource[a].lastOffset, j.liveBySource[b].lastOffset) })
+	sources := slices.SortedFunc(maps.Keys(bySource),
+		func(a, b uint64) int { return cmp.Compare(lastWritten(bySource[a]), lastWritten(bySource[b])) })
 	for _, source := range sources[:len(sources)-maxDedupSources] {
-		delete(j.liveBySource, source)
+		delete(bySource, source)
 	}
 }
 

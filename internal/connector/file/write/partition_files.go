@@ -290,7 +290,7 @@ func (s *partitionedFileSink) prepareAppendFile(ctx context.Context, p *partitio
 	if p.appendFile == "" || s.immutableFiles && p.appendFile != s.hiddenName(p.name) {
 		return nil
 	}
-	return m.withFile(s.pathOf(p.appendFile), func(f File, size int64) (err error) {
+	return withFile(m.disk, s.pathOf(p.appendFile), func(f File, size int64) (err error) {
 		if !alreadyOpen && size > 0 {
 			size, err = s.validateAndRepairFile(ctx, f, p.appendFile)
 		}
@@ -349,7 +349,7 @@ func (s *partitionedFileSink) appendToExistingFile(p *partition, format Format) 
 	if p.appendFile == "" || s.immutableFiles {
 		return s.splitIntoFiles(format, p.encoded, p.documents), nil
 	}
-	err := s.manifest.withFile(s.pathOf(p.appendFile), func(f File, size int64) error {
+	err := withFile(s.manifest.disk, s.pathOf(p.appendFile), func(f File, size int64) error {
 		tail, rest := format.FitLines(p.encoded[0], p.documents, s.maxOutputBytes-size, size == 0)
 		bodies = s.splitIntoFiles(format, [][]byte{rest}, p.documents)
 		_, err := f.WriteAt(tail, size)
@@ -402,7 +402,7 @@ func (s *partitionedFileSink) mergeIntoFile(p *partition) error {
 	for _, data := range p.encoded {
 		newFiles = append(newFiles, io.NewSectionReader(bytes.NewReader(data), 0, int64(len(data))))
 	}
-	return s.manifest.withFile(s.pathOf(p.appendFile), func(f File, size int64) error {
+	return withFile(s.manifest.disk, s.pathOf(p.appendFile), func(f File, size int64) error {
 		err := s.extendOrCopy(p, f, size, newFiles)
 		if _, isDiskErr := errors.AsType[syscall.Errno](err); err != nil && !isDiskErr {
 			return &stream.ConfigError{Err: fmt.Errorf("no rows can be added to %s: %w", s.pathOf(p.name), err)}

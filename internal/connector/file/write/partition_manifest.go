@@ -133,22 +133,14 @@ func (m *manifest) rollBackUncommitted() error {
 		if !m.disk.Exists(path) {
 			continue
 		}
-		if err := m.withFile(path, func(f File, size int64) error { return f.Truncate(min(size, m.Undo[name])) }); err != nil {
+		if err := withFile(m.disk, path, func(f File, size int64) error { return f.Truncate(min(size, m.Undo[name])) }); err != nil {
 			return err
 		}
 		truncated = append(truncated, path)
 	}
 	m.Undo = nil
-	n := 0
-	for m.disk.Exists(m.stagedPath(m.Commit+1, n)) {
-		n++
-	}
-	// Remove the last file first. The loop above stops at the first missing number, so after a crash it would overlook
-	// any files beyond a gap.
-	for n--; n >= 0; n-- {
-		if err := m.disk.Remove(m.stagedPath(m.Commit+1, n)); err != nil {
-			return err
-		}
+	if err := removeStagedFiles(m.disk, 0, func(i int64) string { return m.stagedPath(m.Commit+1, int(i)) }); err != nil {
+		return err
 	}
 	return m.syncPaths(truncated, nil)
 }
@@ -194,12 +186,7 @@ func (m *manifest) mergeDedupUpdates(updates []stream.Seen) {
 		}
 		m.Seen[s.Source] = sourceDedupSet{m.Commit, append(m.Seen[s.Source].Bytes, s.Bytes...)}
 	}
-	if extra := len(m.Seen) - maxDedupSources; extra > 0 {
-		sources := slices.SortedFunc(maps.Keys(m.Seen), func(a, b uint64) int { return cmp.Compare(m.Seen[a].Commit, m.Seen[b].Commit) })
-		for _, source := range sources[:extra] {
-			delete(m.Seen, source)
-		}
-	}
+	dropOldestSources(m.Seen, func(set sourceDedupSet) int64 { return set.Commit })
 }
 
 // save atomically and durably replaces the manifest file.
@@ -233,7 +220,7 @@ func (m *manifest) syncPaths(files, dirs []string) error {
 	g.SetLimit(maxConcurrentFiles)
 	for _, path := range files {
 		if m.disk.Exists(path) {
-			g.Go(func() error { return m.withFile(path, func(f File, _ int64) error { return f.Sync() }) })
+			g.Go(func() error { return withFile(m.disk, path, func(f File, _ int64) error { return f.Sync() }) })
 		}
 	}
 	for _, dir := range dirs {
@@ -242,10 +229,10 @@ func (m *manifest) syncPaths(files, dirs []string) error {
 	return g.Wait()
 }
 
-// withFile opens or creates a file, calls fn, and closes the file again. The sink thus holds no open files, however
-// many partitions it has.
-func (m *manifest) withFile(path string, fn func(f File, size int64) error) error {
-	f, err := m.disk.Open(path)
+// withFile opens or creates a file, calls fn, and closes the file again. A partitioned sink thus holds no open files,
+// however many partitions it has.
+func withFile(disk Disk, path string, fn func(f File, size int64) error) error {
+	f, err := disk.Open(path)
 	if err != nil {
 		return err
 	}
@@ -258,7 +245,7 @@ func (m *manifest) withFile(path string, fn func(f File, size int64) error) erro
 
 // createFile creates or empties a file, and lets writeContent fill it. It does not sync.
 func (m *manifest) createFile(path string, writeContent func(io.Writer) error) error {
-	return m.withFile(path, func(f File, size int64) error {
+	return withFile(m.disk, path, func(f File, size int64) error {
 		if size > 0 {
 			if err := f.Truncate(0); err != nil {
 				return err
@@ -269,7 +256,7 @@ func (m *manifest) createFile(path string, writeContent func(io.Writer) error) e
 }
 
 func (m *manifest) readFile(path string) (data []byte, _ error) {
-	err := m.withFile(path, func(f File, size int64) error {
+	err := withFile(m.disk, path, func(f File, size int64) error {
 		data = make([]byte, size)
 		_, err := io.ReadFull(io.NewSectionReader(f, 0, size), data)
 		return err

@@ -142,7 +142,7 @@ func (s *rotatingSink) rollBack(cause error) error {
 		err = s.truncateCurrent(s.current.size)
 	}
 	if err == nil {
-		err = errors.Join(s.current.journal.discardEntry(), s.removeUncommittedFiles())
+		err = errors.Join(s.current.journal.discardEntry(), removeStagedFiles(s.disk, s.state.Staged, s.stagedPath))
 	}
 	if err != nil {
 		return fmt.Errorf("%v; the partial write could not be removed: %v", cause, err)
@@ -150,15 +150,15 @@ func (s *rotatingSink) rollBack(cause error) error {
 	return cause
 }
 
-// removeUncommittedFiles removes the staged files that the journal has not committed. It starts with the last one, so
-// that a crash leaves no gap in their numbers.
-func (s *rotatingSink) removeUncommittedFiles() error {
-	i := s.state.Staged
-	for s.disk.Exists(s.stagedPath(i)) {
+// removeStagedFiles removes the consecutively numbered files from the number first on. It starts with the last one,
+// because the search stops at the first missing number, and would overlook the files beyond a gap after a crash.
+func removeStagedFiles(disk diskWithDirs, first int64, pathOf func(number int64) string) error {
+	i := first
+	for disk.Exists(pathOf(i)) {
 		i++
 	}
-	for i--; i >= s.state.Staged; i-- {
-		if err := s.disk.Remove(s.stagedPath(i)); err != nil {
+	for i--; i >= first; i-- {
+		if err := disk.Remove(pathOf(i)); err != nil {
 			return err
 		}
 	}
@@ -219,7 +219,7 @@ func (s *rotatingSink) recoverFiles(ctx context.Context) error {
 			return fmt.Errorf("%s was written by another version of weir: %w", j.path, err)
 		}
 	}
-	if err := errors.Join(s.renamePending(), s.removeUncommittedFiles()); err != nil {
+	if err := errors.Join(s.renamePending(), removeStagedFiles(s.disk, s.state.Staged, s.stagedPath)); err != nil {
 		return err
 	}
 	s.state.Pending = nil
