@@ -11,16 +11,16 @@ import (
 )
 
 // lineNumberIfSameFile is like lineNumberAt, but returns 0 if path no longer names the file that the caller has opened,
-// which openedInfo describes. objects presents the objects of an object store as files, and is nil for a local file.
-func lineNumberIfSameFile(ctx context.Context, objects *objectView, path string, openedInfo os.FileInfo, offset int64) int64 {
-	if current, err := statRegular(path); objects == nil && (err != nil || openedInfo != nil && !os.SameFile(openedInfo, current)) {
+// which openedInfo describes.
+func lineNumberIfSameFile(ctx context.Context, path string, openedInfo os.FileInfo, offset int64) int64 {
+	if current, err := statRegular(path); err != nil || openedInfo != nil && !os.SameFile(openedInfo, current) {
 		return 0
 	}
-	return lineNumberAt(ctx, text.Config{}, objects, path, offset)
+	return lineNumberAt(ctx, text.Config{}, nil, path, offset)
 }
 
 // lineNumberAt returns the 1-based number of the line that starts at offset in a regular file, or 0 if the file cannot
-// be read.
+// be read. objects presents the objects of an object store as files, and is nil for a local file.
 //
 // Records can carry the file and line that they came from, but positions store only byte offsets. A reader that resumes
 // in the middle of a file therefore has to count the lines before that point. It uses the two methods of
@@ -74,7 +74,7 @@ func (s *rangeSource) LineAt(ctx context.Context, offset int64) int64 {
 	if s.file.parquetReader() != nil { // The lines of a Parquet file are its decoded rows, and decoding needs s.cfg.
 		return lineNumberAt(ctx, s.cfg, nil, s.file.Name(), offset)
 	}
-	return lineNumberIfSameFile(ctx, nil, s.file.Name(), s.file.info, offset)
+	return lineNumberIfSameFile(ctx, s.file.Name(), s.file.info, offset)
 }
 
 // FileOfNext implements text.NumberedSource for a followed log. It returns the name under which the current file was
@@ -89,5 +89,5 @@ func (fl *follower) FileOfNext(int) (string, bool) {
 // LineAt implements text.NumberedSource.
 func (fl *follower) LineAt(ctx context.Context, offset int64) int64 {
 	in := cmp.Or(fl.file, fl.prevFile)
-	return lineNumberIfSameFile(ctx, nil, in.Name(), in.info, offset)
+	return lineNumberIfSameFile(ctx, in.Name(), in.info, offset)
 }

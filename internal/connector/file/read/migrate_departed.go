@@ -3,7 +3,6 @@ package read
 import (
 	"cmp"
 	"context"
-	"io"
 	"os"
 	"slices"
 	"strings"
@@ -186,12 +185,8 @@ func longestDepartedPrefix(ctx context.Context, cfg text.Config, path string, ca
 	var scanned checksummedOffset
 	buf := make([]byte, text.MinReadBytes)
 	for _, departed := range slices.SortedStableFunc(slices.Values(candidates), func(a, b departedFile) int { return cmp.Compare(a.size, b.size) }) {
-		for scanned.offset < departed.size {
-			n, err := io.ReadFull(in, buf[:min(int64(len(buf)), departed.size-scanned.offset)])
-			if err != nil || ctx.Err() != nil {
-				return longest, end
-			}
-			scanned.advance(buf[:n])
+		if !scanned.readUpTo(ctx, in, departed.size, buf) {
+			return longest, end
 		}
 		if departed.matchesTextUpTo(scanned) {
 			longest = departed

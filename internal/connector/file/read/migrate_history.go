@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 
@@ -371,12 +372,8 @@ func (hm *historyMigration) matchOffsetsByInode(ctx context.Context, files []lis
 // sets up a pass, the tap's normal scan, only to reuse its detection of rotations. byPath holds the entries that the
 // files have under their own paths.
 func (hm *historyMigration) matchRotations(ctx context.Context, files []listedFile, byPath map[uint64]historyEntry) (readHistory, error) {
-	p := &pass{tap: &filesTap{cfg: hm.tap.cfg}, listing: new(fileListing), oldEntries: make(map[uint64]historyEntry)}
-	p.history.files = make(map[uint64]historyEntry, len(byPath))
-	for key, e := range byPath {
-		p.oldEntries[key] = e
-		p.history.files[key] = e
-	}
+	p := &pass{tap: &filesTap{cfg: hm.tap.cfg}, listing: new(fileListing), oldEntries: maps.Clone(byPath)}
+	p.history.files = maps.Clone(byPath)
 	for _, f := range files {
 		if !p.history.covers(f.fileFingerprint) {
 			p.candidates = append(p.candidates, f)

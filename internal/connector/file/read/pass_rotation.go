@@ -4,7 +4,6 @@ import (
 	"context"
 	"fmt"
 	"hash/crc32"
-	"io"
 	"maps"
 	"os"
 	"slices"
@@ -250,12 +249,8 @@ func checksumPrefixes(ctx context.Context, cfg text.Config, path string, logPath
 	var scanned checksummedOffset
 	buf := make([]byte, min(text.MinReadBytes, sizes[len(sizes)-1]))
 	for _, size := range sizes {
-		for scanned.offset < size {
-			n, err := io.ReadFull(in, buf[:min(int64(len(buf)), size-scanned.offset)])
-			if err != nil || ctx.Err() != nil {
-				return prefixes
-			}
-			scanned.advance(buf[:n])
+		if !scanned.readUpTo(ctx, in, size, buf) {
+			return prefixes
 		}
 		prefixes = append(prefixes, logPrefix{logPathHash, size, scanned.fullCRC})
 	}

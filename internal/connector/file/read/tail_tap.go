@@ -214,10 +214,6 @@ func (t journaledFollowTap) Ledger(_ context.Context, _ string, history []byte, 
 	return history, nil
 }
 
-// Unread reports that there may be new input, since the reader itself waits for new lines. It implements
-// stream.RereadTap.
-func (t journaledFollowTap) Unread(context.Context, string, []byte) (bool, error) { return true, nil }
-
 // Input describes the partition to the node, and implements stream.RereadTap. The tap sets two flags for the sake of
 // their effects on the node:
 //
