@@ -10,6 +10,8 @@ import (
 	"math"
 
 	"github.com/parquet-go/parquet-go/format"
+
+	"weir/internal/base/varint"
 )
 
 // decodeDeltas decodes the values of a page in one of the delta encodings into c.values.
@@ -68,49 +70,43 @@ func (v *valueBuffer) appendPrefixCoded(prefixLengths, suffixLengths []int64, da
 // decodeDeltaInts decodes a DELTA_BINARY_PACKED sequence of at most limit integers from the start of data, and returns
 // the remaining bytes too. For 32-bit integers, only the low 32 bits of each result are meaningful.
 func decodeDeltaInts(data []byte, limit int) (ints []int64, rest []byte, _ error) {
-	valid := true
-	readUvarint := func() uint64 {
-		n, size := binary.Uvarint(data)
-		valid = valid && size > 0
-		data = data[max(0, size):]
-		return n
-	}
+	r := varint.Reader{Rest: data}
 	readZigzag := func() int64 {
-		n := readUvarint()
+		n := r.Uvarint()
 		return int64(n>>1) ^ -int64(n&1)
 	}
 	// The format groups the deltas into blocks, which are unrelated to weir's blocks of lines, and divides each block into
 	// equal parts called miniblocks. The header gives the values per block, the miniblocks per block, the total count, and
 	// the first value. Each block then has a minimum delta, a bit width for each miniblock, and the bit-packed amounts by
 	// which the deltas exceed that minimum.
-	perBlock := readUvarint()
-	miniblocks := readUvarint()
-	count := readUvarint()
+	perBlock := r.Uvarint()
+	miniblocks := r.Uvarint()
+	count := r.Uvarint()
 	previous := readZigzag()
-	if !valid || count > uint64(limit) || perBlock > math.MaxInt32 || miniblocks == 0 || miniblocks > perBlock || perBlock%(8*miniblocks) != 0 {
+	if r.Short || count > uint64(limit) || perBlock > math.MaxInt32 || miniblocks == 0 || miniblocks > perBlock || perBlock%(8*miniblocks) != 0 {
 		return nil, nil, errCorruptPage
 	}
 	perMiniblock := perBlock / miniblocks
 	for ints = append(ints, previous); len(ints) < int(count); {
 		minDelta := readZigzag()
-		if !valid || int(miniblocks) > len(data) {
+		if r.Short || int(miniblocks) > len(r.Rest) {
 			return nil, nil, errCorruptPage
 		}
-		widths := data[:miniblocks]
-		data = data[miniblocks:]
+		widths := r.Rest[:miniblocks]
+		r.Rest = r.Rest[miniblocks:]
 		for i := 0; i < len(widths) && len(ints) < int(count); i++ {
 			width, n := uint64(widths[i]), min(perMiniblock, count-uint64(len(ints)))
-			if width > 64 || n*width > 8*uint64(len(data)) {
+			if width > 64 || n*width > 8*uint64(len(r.Rest)) {
 				return nil, nil, errCorruptPage
 			}
 			for k := range n {
-				previous += minDelta + int64(bitsAt(data, k*width, width))
+				previous += minDelta + int64(bitsAt(r.Rest, k*width, width))
 				ints = append(ints, previous)
 			}
-			data = data[min(perMiniblock*width/8, uint64(len(data))):] // Some writers do not pad the last miniblock.
+			r.Rest = r.Rest[min(perMiniblock*width/8, uint64(len(r.Rest))):] // Some writers do not pad the last miniblock.
 		}
 	}
-	return ints[:count], data, nil
+	return ints[:count], r.Rest, nil
 }
 
 // bitsAt returns the little-endian number of width bits that starts at the given bit offset in data.
