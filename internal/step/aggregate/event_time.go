@@ -59,7 +59,7 @@ func parseUnixSeconds(text []byte) (t int64, ok bool) {
 	case d.scale <= fractionDigits:
 		t, ok = d.smallAtScale(fractionDigits) // fails if the result does not fit in an int64
 	case d.large == nil && d.scale < len(powersOfTen):
-		t = floorDiv(d.small, powersOfTen[d.scale-fractionDigits])
+		t = FloorDiv(d.small, powersOfTen[d.scale-fractionDigits])
 	default:
 		var c calculator // only provides scratch space for big.Int arithmetic
 		// At d's own scale, largeAtScale simply returns the coefficient as a big.Int.
@@ -128,8 +128,8 @@ func twoDigits(tens, ones byte) uint32 {
 	return 10*uint32(tens-'0') + uint32(ones-'0')
 }
 
-// floorDiv divides by a positive number, and rounds down.
-func floorDiv(a, b int64) int64 {
+// FloorDiv divides by a positive number, and rounds down.
+func FloorDiv(a, b int64) int64 {
 	if a%b < 0 {
 		return a/b - 1
 	}

@@ -127,10 +127,10 @@ func newGrid(w *Window) (*Grid, error) {
 // PaneOf returns the number of the pane that contains time t.
 func (g *Grid) PaneOf(t int64) int64 {
 	// Compute the pane as if the zone's offset never changed. If panes follow local time, the loops then correct it.
-	pane := floorDiv(t+g.utcOffset+g.epochShift, g.paneLength)
+	pane := FloorDiv(t+g.utcOffset+g.epochShift, g.paneLength)
 	if g.monthsPerPane > 0 {
 		year, month, _ := time.UnixMicro(t + g.utcOffset).UTC().Date()
-		pane = floorDiv(12*int64(year-1970)+int64(month-time.January), g.monthsPerPane)
+		pane = FloorDiv(12*int64(year-1970)+int64(month-time.January), g.monthsPerPane)
 	}
 	for g.followsLocalTime && g.PaneStart(pane) > t {
 		pane--

@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"weir/internal/state/operator"
+	"weir/internal/step/aggregate"
 )
 
 const (
@@ -96,7 +97,7 @@ func (s *Set) moveKeys(tx Tx, l keyLayout) error {
 		if l.timeLimit > 0 {
 			eventTime := (int64(binary.BigEndian.Uint64(key[1:])^1<<63)-oldOffset)*l.previousLimit + numbers[0]
 			lifetime := max(numbers[1], retention)
-			bucket = floorDiv(eventTime, l.timeLimit)
+			bucket = aggregate.FloorDiv(eventTime, l.timeLimit)
 			newValue = appendVarints(nil, eventTime-bucket*l.timeLimit, lifetime)
 			bucketExpiries[bucket] = max(bucketExpiries[bucket], eventTime+lifetime)
 		}

@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"weir/internal/state/operator"
+	"weir/internal/step/aggregate"
 )
 
 // Each kind of entry in the store begins with its own prefix byte.
@@ -150,7 +151,7 @@ func (s *Set) Add(tx Tx, partition uint64, key Key, t int64) (first bool, err er
 		duplicate, err = s.hasKey(tx, &e.bucketKey, h)
 	} else {
 		partitionTime := s.expiry.observe(partition, t) // how far the partition's event time had advanced before this line
-		e.bucket, e.seenTimes = floorDiv(t, s.timeLimit), seenTimes{t, s.expiry.expiryTime(t, partitionTime)}
+		e.bucket, e.seenTimes = aggregate.FloorDiv(t, s.timeLimit), seenTimes{t, s.expiry.expiryTime(t, partitionTime)}
 		duplicate, err = s.hasKeyWithinLimit(tx, &e, h, partitionTime)
 		if !duplicate && (t-s.timeLimit < s.expiry.deletedUpTo || s.expiry.expiryTime(t, t) <= partitionTime) {
 			s.mayHaveForgotten = true
@@ -303,13 +304,6 @@ func (s *Set) storeKey(bk *bucketKey) []byte {
 // appendBucketPrefix appends a prefix byte and a bucket number, encoded so that keys sort by bucket.
 func appendBucketPrefix(dst []byte, prefix byte, bucket int64) []byte {
 	return binary.BigEndian.AppendUint64(append(dst, prefix), uint64(bucket)^1<<63)
-}
-
-func floorDiv(a, b int64) int64 {
-	if a%b < 0 {
-		return a/b - 1
-	}
-	return a / b
 }
 
 func appendVarints(dst []byte, numbers ...int64) []byte {

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"weir/internal/state/operator"
+	"weir/internal/step/aggregate"
 	"weir/internal/step/eventclock"
 )
 
@@ -211,7 +212,7 @@ func (e *expiryTracker) deleteExpiredBuckets(tx Tx, now int64) error {
 	defer deleteRange()
 	// expiryTime(0, 0) is the shortest time for which a key is retained. A bucket that starts less than that long before now
 	// cannot have expired, so the scan stops there.
-	firstUnexpired := floorDiv(max(now, negInfinity/2)-e.expiryTime(0, 0), e.timeLimit) + 1
+	firstUnexpired := aggregate.FloorDiv(max(now, negInfinity/2)-e.expiryTime(0, 0), e.timeLimit) + 1
 	return tx.Scan([]byte{prefixBucket}, appendBucketPrefix(nil, prefixBucket, firstUnexpired), func(key, value []byte) bool {
 		expires, _ := binary.Varint(value)
 		if expires > now || len(key) != bucketPrefixBytes {
