@@ -361,7 +361,10 @@ type Path struct {
 // Paths returns the network statistics for each peer to which this node has a data connection, or no direct path.
 func (m *Mux) Paths() map[topology.NodeID]Path {
 	paths := make(map[topology.NodeID]Path)
-	for _, c := range m.conns.dataConns() {
+	for _, c := range m.conns.allConns() {
+		if c.key.class != classData {
+			continue
+		}
 		sum, stats := paths[c.peer.ID], c.quicConn.ConnectionStats()
 		paths[c.peer.ID] = Path{RTT: max(sum.RTT, stats.SmoothedRTT), Sent: sum.Sent + stats.PacketsSent, Lost: sum.Lost + stats.PacketsLost}
 	}
