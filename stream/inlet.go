@@ -79,7 +79,7 @@ type Inlet struct {
 	dispatcherPolling bool            // Run is polling the queue, so it needs no signal
 	closed            bool
 	retryStatus       retryStatus
-	marks             watermark.Low
+	marks             watermark.Low  // the low-water mark of each generation; the assembler shares this map
 	wg                sync.WaitGroup // handler loops and other goroutines that Run waits for
 
 	flushPending bool // a request to flush a buffered sink is postponed until the handlers are idle

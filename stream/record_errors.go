@@ -2,6 +2,7 @@ package stream
 
 import (
 	"errors"
+	"maps"
 	"time"
 
 	"weir/stream/internal/retry"
@@ -103,12 +104,9 @@ func isPartialFailure(err error) bool {
 
 // extractFrom returns r reduced to the bad lines, for use as a dead letter.
 func (l *poisonedLines) extractFrom(r Record) Record {
-	header := map[string]string{HeaderLine: l.lineNumbers}
-	for k, v := range r.Header {
-		if k != HeaderLine {
-			header[k] = v
-		}
-	}
+	header := make(map[string]string)
+	maps.Copy(header, r.Header)
+	header[HeaderLine] = l.lineNumbers
 	r.Body, r.Header = l.body, header
 	return r
 }

@@ -27,12 +27,8 @@ func (h highestSeqs) add(b *Batch) {
 func (in *Inlet) Ahead() bool {
 	in.mu.Lock()
 	defer in.mu.Unlock()
-	marks := in.marks       // the low-water mark of each generation
-	if in.assembly != nil { // a merge or an ordered role tracks its own marks
-		marks = in.assembly.lowWater
-	}
 	for gen, seq := range in.sinkSeqs {
-		if seq >= marks.FirstUnacked(gen) {
+		if seq >= in.marks.FirstUnacked(gen) {
 			return true
 		}
 	}
