@@ -36,7 +36,6 @@ type originScan struct {
 	// timestamps (globalFilter) has accepted, or that an upstream windowed role has reported as its watermark.
 	maxPlausible int64
 
-	now     time.Time
 	elapsed time.Duration // the growth of originTracker.activeTime since the last scan
 	delay   transitDelay  // how long the lines of the partition that is being scanned take to arrive
 
@@ -57,7 +56,7 @@ func (tr *originTracker) scan(in *Inputs, now time.Time, elapsed time.Duration) 
 	s := originScan{
 		originTracker: tr, latest: negInfinity, secondLatest: negInfinity, minTime: posInfinity, minSilence: tr.activeTime,
 		arrivesInRuns: in.arrivesInRuns(), latestThisRun: negInfinity,
-		maxPlausible: tr.globalFilter.Latest, now: now, elapsed: elapsed,
+		maxPlausible: tr.globalFilter.Latest, elapsed: elapsed,
 	}
 	for _, o := range tr.byID {
 		estimate := o.Clock.estimate()
