@@ -16,11 +16,6 @@ type StateClearer interface {
 	ClearState(ctx context.Context, keepOutput bool, report func(message string)) error
 }
 
-// ResetState clears the external state of a tap or sink. With keepOutput, a sink renames its files.
-func ResetState(ctx context.Context, c StateClearer, keepOutput bool, report func(message string)) error {
-	return c.ClearState(ctx, keepOutput, report)
-}
-
 // maxListedNames is the maximum number of names, such as file names, that FormatNames lists in one message to the user.
 // It is about as many as a person will read.
 const maxListedNames = 20
