@@ -428,7 +428,7 @@ func verifyChecksum(value []byte) ([]byte, error) {
 func checksum(b []byte) uint32 { return crc32.Checksum(b, crc32.MakeTable(crc32.Castagnoli)) }
 
 // decodeValue verifies the checksum of a stored value, and decodes its JSON into v.
-func decodeValue(value []byte, v any) error {
+func decodeValue[T any](value []byte, v *T) error {
 	b, err := verifyChecksum(value)
 	if err != nil {
 		return err
