@@ -146,11 +146,7 @@ func outputPaths(r pipefile.Role) []string {
 	if !strings.Contains(path, "{node}") {
 		return []string{path}
 	}
-	parts := strings.Split(path, "{node}")
-	for i, part := range parts {
-		parts[i] = glob.Quote(part)
-	}
-	return glob.FindIn("", strings.Join(parts, "*"))
+	return glob.FindIn("", pipefile.JoinByWildcards(strings.Split(path, "{node}")))
 }
 
 // checkInputIsNotOutput returns an error if a tap reads a file that a sink of the pipeline writes, even under another

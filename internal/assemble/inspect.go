@@ -13,6 +13,7 @@ import (
 	"weir/internal/base/glob"
 	"weir/internal/connector"
 	"weir/internal/connector/kinds"
+	"weir/internal/pipefile"
 	"weir/internal/plan"
 )
 
@@ -69,11 +70,7 @@ var namePlaceholder = regexp.MustCompile(`(\{[^}]*\}|%.)+`)
 
 // matchesAnyFile reports whether a file exists whose name fits a sink's template.
 func matchesAnyFile(template string) bool {
-	literals := namePlaceholder.Split(template, -1)
-	for i := range literals {
-		literals[i] = glob.Quote(literals[i])
-	}
-	return template != "" && len(glob.FindIn("", strings.Join(literals, "*"))) > 0
+	return template != "" && len(glob.FindIn("", pipefile.JoinByWildcards(namePlaceholder.Split(template, -1)))) > 0
 }
 
 // inspect implements runner.Role.Inspect.

@@ -36,10 +36,9 @@ func (f *File) FileDigests(role string) map[string]string {
 		commandPaths = argv[:1]
 	}
 	for i, path := range commandPaths {
-		isSystemPath := slices.ContainsFunc(systemDirs, func(dir string) bool { return strings.HasPrefix(path, dir) })
 		// The parser has made the program's path absolute, even if the pipeline file gives a relative one. Skip the program
 		// in that case, because it is among the RequiredFiles, which were hashed above.
-		if filepath.IsAbs(path) && !isSystemPath && (i > 0 || f.relativeProgram(role) == "") {
+		if filepath.IsAbs(path) && !isSystemPath(path) && (i > 0 || f.relativeProgram(role) == "") {
 			add(filepath.Base(path), []string{path})
 		}
 	}

@@ -179,11 +179,16 @@ var placeholderPattern = regexp.MustCompile(`\{\w+\}`)
 
 // templateToGlob returns a glob that matches all paths that a sink can generate from a path with placeholders.
 func templateToGlob(path string) string {
-	parts := placeholderPattern.Split(path, -1)
-	for i, part := range parts {
-		parts[i] = glob.Quote(part)
+	return JoinByWildcards(placeholderPattern.Split(path, -1))
+}
+
+// JoinByWildcards returns a glob that matches the literals in their order, with a * between each two of them.
+func JoinByWildcards(literals []string) string {
+	quoted := make([]string, len(literals))
+	for i, literal := range literals {
+		quoted[i] = glob.Quote(literal)
 	}
-	return strings.Join(parts, "*")
+	return strings.Join(quoted, "*")
 }
 
 // ExpandBraces returns the patterns with their {a,b} alternatives expanded.

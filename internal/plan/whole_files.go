@@ -8,7 +8,7 @@ import (
 	"slices"
 	"strings"
 
-	"weir/internal/base/glob"
+	"weir/internal/pipefile"
 	"weir/topology"
 )
 
@@ -33,16 +33,10 @@ var placeholderRE = regexp.MustCompile(`(\{[^}]*\})+`)
 
 // DirectoryOutputPatterns returns, for each directory sink, a glob that matches all names that it can produce.
 func (p *Plan) DirectoryOutputPatterns() (patterns []string) {
-	joinByWildcards := func(literals []string) string {
-		for i := range literals {
-			literals[i] = glob.Quote(literals[i])
-		}
-		return strings.Join(literals, "*")
-	}
 	for _, name := range p.names {
 		if s := p.role(name).sinkTraits; s.Directory != "" {
 			dir, file := strings.Split(s.Directory, "{node}"), placeholderRE.Split(path.Base(s.RecordName), -1)
-			patterns = append(patterns, joinByWildcards(dir)+"/**/"+joinByWildcards(file))
+			patterns = append(patterns, pipefile.JoinByWildcards(dir)+"/**/"+pipefile.JoinByWildcards(file))
 		}
 	}
 	return patterns

@@ -11,6 +11,7 @@ import (
 	"weir/internal/connector"
 	"weir/internal/connector/fileseries"
 	"weir/internal/connector/kinds"
+	"weir/internal/pipefile"
 	"weir/internal/plan/rerun"
 )
 
@@ -78,11 +79,7 @@ func sinkOutputPaths(sink connector.SinkTraits) []string {
 
 // globPattern returns a glob pattern for name in which placeholder is the only wildcard.
 func globPattern(name, placeholder string) string {
-	parts := strings.Split(name, placeholder)
-	for i, part := range parts {
-		parts[i] = glob.Quote(part)
-	}
-	return strings.Join(parts, "*")
+	return pipefile.JoinByWildcards(strings.Split(name, placeholder))
 }
 
 // warnStaleOutputs warns about the files and objects that a complete run has left unchanged.
