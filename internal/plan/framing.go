@@ -182,14 +182,12 @@ func (p *Plan) feedsOnlySteps(role string) bool {
 // mayUseHeaders reports whether anything downstream of a role may use the keys or headers of its records.
 func (p *Plan) mayUseHeaders(role string) bool {
 	roles := p.index.Downstream(nil, role)
-	for name := range roles {
-		r := p.role(name)
-		// Sinks that store plain text ignore headers. So do built-in steps, unless they call a Go function of the user.
-		if r.sinkTraits.Stores != connector.StoresText && (r.Step == nil || r.stepTraits.Func != "") {
-			return true
-		}
+	// Sinks that store plain text ignore headers. So do built-in steps, unless they call a Go function of the user.
+	readsHeaders := func(r *roleInfo) bool {
+		return r.sinkTraits.Stores != connector.StoresText && (r.Step == nil || r.stepTraits.Func != "")
 	}
-	return slices.ContainsFunc(p.file.Pipeline.Keys, func(k topology.EdgeKey) bool { return roles[k.To] && k.Key.Kind == topology.KeyHeader })
+	isKeyedByHeader := func(k topology.EdgeKey) bool { return roles[k.To] && k.Key.Kind == topology.KeyHeader }
+	return p.anyRole(roles, readsHeaders) || slices.ContainsFunc(p.file.Pipeline.Keys, isKeyedByHeader)
 }
 
 // edgeLinesReason explains why an edge must not carry blocks. It returns "" if blocks are acceptable.
@@ -239,10 +237,8 @@ func (p *Plan) EmitsLineNumbers(role string) (needed bool) {
 		case to.Step != nil:
 			needed = true
 		default: // Any other role, such as a program, would pass the header on, so no step may follow it.
-			for name := range p.index.Downstream(p.isRecordSource, e.To) {
-				if p.role(name).Step != nil {
-					return false
-				}
+			if p.anyRole(p.index.Downstream(p.isRecordSource, e.To), func(r *roleInfo) bool { return r.Step != nil }) {
+				return false
 			}
 		}
 	}

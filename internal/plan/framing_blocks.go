@@ -104,24 +104,18 @@ func (p *Plan) largeBlockLimit(name string) int {
 // every path from a tap to a sink passes through it. A limit on the calls of that role then bounds everything that a
 // run spends and stores. It returns "" if there is no such role, or if any role has state or runs Go code.
 func (p *Plan) SoleCallingRole() string {
-	var callingRoles, taps []string
+	var callingRoles []string
 	for _, name := range p.Roles() {
 		switch kind := p.Kind(name); {
 		case kind.HasState(), kind == KindStep && p.role(name).stepTraits.Func != "":
 			return ""
-		case kind == KindTap:
-			taps = append(taps, name)
 		case kind == KindProgram, kind == KindEndpoint:
 			callingRoles = append(callingRoles, name)
 		}
 	}
-	if len(callingRoles) != 1 || !slices.Equal(p.InputFramings(callingRoles[0]), []string{Lines}) {
+	getsSingleLines := len(callingRoles) == 1 && slices.Equal(p.InputFramings(callingRoles[0]), []string{Lines})
+	if !getsSingleLines || !p.AllPathsPassThrough(callingRoles) {
 		return ""
-	}
-	for name := range p.index.Downstream(func(name string) bool { return name == callingRoles[0] }, taps...) {
-		if p.Kind(name) == KindSink {
-			return ""
-		}
 	}
 	return callingRoles[0]
 }

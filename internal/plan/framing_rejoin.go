@@ -123,10 +123,8 @@ func (p *Plan) rolesForcedToLines(j rejoin) []string {
 // upstreamForcedToLines returns the first role upstream of a role that emits single lines only because of a rejoin, or
 // "" if there is none.
 func (p *Plan) upstreamForcedToLines(name string) string {
-	p.mu.Lock()
-	defer p.mu.Unlock()
 	// The search key is a name under which the result is cached, and a flag that stops the search at record sources.
-	return p.firstUpstreamLocked(name, searchKey{"rejoined", true}, func(from string) bool {
+	return p.firstUpstream(name, searchKey{"rejoined", true}, func(from string) bool {
 		_, needed := p.linesNeededFor[from]
 		return needed && p.role(from).Records == Lines && p.role(from).AnyRecords // Records is the role's framing. AnyRecords means that blocks would otherwise work too.
 	})

@@ -116,21 +116,24 @@ type searchKey struct {
 // findUpstreamTap returns the alphabetically first tap upstream of a role that satisfies matches, or "" if there is
 // none. Results are cached under searchName, so the same search for all roles costs a single traversal.
 func (p *Plan) findUpstreamTap(role, searchName string, matches func(tap string) bool) string {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	return p.firstUpstreamLocked(role, searchKey{searchName, false}, func(from string) bool { return p.role(from).Tap != nil && matches(from) })
+	return p.firstUpstream(role, searchKey{searchName, false}, func(from string) bool { return p.role(from).Tap != nil && matches(from) })
 }
 
 // findUpstreamSource returns the alphabetically first record source that satisfies matches, among those at which the
 // role's records originate, or "" if there is none. Results are cached under searchName.
 func (p *Plan) findUpstreamSource(role, searchName string, matches func(from string) bool) string {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	return p.firstUpstreamLocked(role, searchKey{searchName, true}, func(from string) bool { return p.isRecordSource(from) && matches(from) })
+	return p.firstUpstream(role, searchKey{searchName, true}, func(from string) bool { return p.isRecordSource(from) && matches(from) })
 }
 
-// firstUpstreamLocked returns the alphabetically first role upstream of role that satisfies matches, or "". It memoizes
-// the result for each role that it visits. p.mu must be held.
+// firstUpstream returns the alphabetically first role upstream of role that satisfies matches, or "". It memoizes the
+// result for each role that it visits.
+func (p *Plan) firstUpstream(role string, key searchKey, matches func(string) bool) string {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.firstUpstreamLocked(role, key, matches)
+}
+
+// firstUpstreamLocked is the recursive part of firstUpstream. p.mu must be held.
 func (p *Plan) firstUpstreamLocked(role string, key searchKey, matches func(string) bool) string {
 	if p.searchCache[key] == nil {
 		p.searchCache[key] = make(map[string]string)
@@ -157,6 +160,16 @@ func (p *Plan) firstUpstreamLocked(role string, key searchKey, matches func(stri
 	return first
 }
 
+// anyRole reports whether one of the roles in a set, such as the result of Downstream, satisfies matches.
+func (p *Plan) anyRole(names map[string]bool, matches func(*roleInfo) bool) bool {
+	for name := range names {
+		if matches(p.role(name)) {
+			return true
+		}
+	}
+	return false
+}
+
 // blockSourceOf returns the first record source that sends blocks of lines toward a role, or "" if there is none.
 func (p *Plan) blockSourceOf(role string) string {
 	return p.findUpstreamSource(role, "blocks", func(from string) bool { return p.role(from).Records == Blocks }) // Records is the framing of a role's output.
@@ -168,12 +181,7 @@ func (p *Plan) isRecordSource(role string) bool { return p.role(role).Kind().Rea
 
 // MergeReceivesBlocks reports whether blocks of lines reach a merge.
 func (p *Plan) MergeReceivesBlocks(merge string) bool {
-	for role := range p.index.Upstream(p.isRecordSource, merge) {
-		if p.isRecordSource(role) && p.role(role).Records == Blocks {
-			return true
-		}
-	}
-	return false
+	return p.blockSourceOf(merge) != ""
 }
 
 // ReachableVia returns the set of roles that can be reached from a role over the edges for which follow returns true.

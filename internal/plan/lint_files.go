@@ -123,9 +123,7 @@ func (p *Plan) outputFileObstacle(e topology.Edge) string {
 // wholeFileTapOf returns the first role upstream of a role that emits each file as one record, or "" if there is none. That is
 // a tap, or a program with `output: files`.
 func (p *Plan) wholeFileTapOf(role string) string {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	return p.firstUpstreamLocked(role, searchKey{"files", false}, func(from string) bool { return p.role(from).Records == Files || p.role(from).OutputFiles })
+	return p.firstUpstream(role, searchKey{"files", false}, func(from string) bool { return p.role(from).Records == Files || p.role(from).OutputFiles })
 }
 
 // getsOnlyWholeFiles reports whether all taps upstream of a role emit each file as one record, or programs turn
@@ -183,8 +181,7 @@ func (p *Plan) fileSinksMatching(globs []string) (sinks []string) {
 			}
 		}
 	}
-	slices.Sort(sinks)
-	return slices.Compact(sinks)
+	return configkey.SortedUnique(sinks)
 }
 
 // sinksHidingInput returns the sinks that derive file or object names from their lines, and could thereby produce the
@@ -204,8 +201,7 @@ func (p *Plan) sinksHidingInput(r *roleInfo) (sinks []string) {
 			}
 		}
 	}
-	slices.Sort(sinks)
-	return slices.Compact(sinks)
+	return configkey.SortedUnique(sinks)
 }
 
 // templateOverlapsPattern reports whether an input that pattern matches could be mistaken for an output of a sink's

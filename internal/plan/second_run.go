@@ -104,13 +104,8 @@ func (p *Plan) IsTotaling(name string) bool {
 // FeedsWholeInputRole reports whether a role that collects its entire input is downstream of a role. That is a program
 // in "mode: whole" or the second role of an aggregate. Both ack their input before they have emitted a result for it.
 func (p *Plan) FeedsWholeInputRole(name string) bool {
-	for downstream := range p.Downstream(name) {
-		// stepTraits.Stateful marks the other kind of role with state: a stateful step, such as dedupe.
-		if r := p.role(downstream); r.kind.HasState() && !r.stepTraits.Stateful {
-			return true
-		}
-	}
-	return false
+	// stepTraits.Stateful marks the other kind of role with state: a stateful step, such as dedupe.
+	return p.anyRole(p.Downstream(name), func(r *roleInfo) bool { return r.kind.HasState() && !r.stepTraits.Stateful })
 }
 
 // hasVolatileAcks reports whether a crash can lose lines of a tap that were already acked. That happens if a whole-input
@@ -263,12 +258,9 @@ func (p *Plan) CheckScheduledRole(name string) error {
 func (p *Plan) HasUnrepeatableInput(role string) bool {
 	info := p.role(role)
 	accumulatesRuns := info.kind == KindSink && (info.Sink.Append || info.sinkTraits.Rotates)
-	for name := range p.Upstream(role) {
-		if r := p.role(name); r.hasTransientInput() || r.kind == KindTap && !r.tapTraits.Resumes && accumulatesRuns {
-			return true
-		}
-	}
-	return false
+	return p.anyRole(p.Upstream(role), func(r *roleInfo) bool {
+		return r.hasTransientInput() || r.kind == KindTap && !r.tapTraits.Resumes && accumulatesRuns
+	})
 }
 
 // hasTransientInput reports whether the role is a tap that never delivers a line again: one of submitted jobs, one that

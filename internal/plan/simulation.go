@@ -36,12 +36,7 @@ func (p *Plan) OutEdges(name string) (edges []OutEdge) {
 // ReachesAppendingSink reports whether a sink downstream of a role would store a line twice if it received that line
 // under two different IDs. Only sinks that upsert would not.
 func (p *Plan) ReachesAppendingSink(name string) bool {
-	for downstream := range p.Downstream(name) {
-		if r := p.role(downstream); r.kind == KindSink && !r.sinkTraits.Upserts {
-			return true
-		}
-	}
-	return false
+	return p.anyRole(p.Downstream(name), func(r *roleInfo) bool { return r.kind == KindSink && !r.sinkTraits.Upserts })
 }
 
 // ClockDependentRoles returns the roles downstream of any role that has the key "every", and so emits a result for each
@@ -55,15 +50,8 @@ func (p *Plan) ClockDependentRoles() map[string]bool {
 // stage adds them up. Timing decides how a stateful step's output is divided into blocks. The partial sums that such a
 // role receives therefore differ from run to run, and the simulator must not compare them.
 func (p *Plan) HasTimingDependentInput(name string) bool {
-	if p.Kind(name) != KindTotal {
-		return false
-	}
-	for upstream := range p.Upstream(name) {
-		if p.Kind(upstream) == KindOperator {
-			return true
-		}
-	}
-	return false
+	isOperator := func(r *roleInfo) bool { return r.kind == KindOperator }
+	return p.Kind(name) == KindTotal && p.anyRole(p.Upstream(name), isOperator)
 }
 
 // ExtraPartitions returns how many partitions reach a role in addition to those of its taps. A whole-input role
