@@ -6,6 +6,7 @@ import (
 	"encoding/hex"
 	"encoding/json"
 	"errors"
+	"fmt"
 	"os"
 	"path/filepath"
 	"regexp"
@@ -16,8 +17,6 @@ import (
 	"weir/consensus"
 	"weir/internal/base/glob"
 	"weir/internal/cluster/callerdir"
-	"weir/internal/failure/exitcode"
-	"weir/internal/failure/reasoncode"
 	"weir/internal/plan"
 	"weir/node"
 	"weir/topology"
@@ -85,9 +84,8 @@ func (d *Dir) CheckNodes(nodes []plan.LocalNode) error {
 }
 
 func (d *Dir) missingNodeError(node string) error {
-	return reasoncode.Wrap(reasoncode.NeedsFromStart,
-		exitcode.Errorf(exitcode.Config, "cannot resume from data directory %q: the data of node %s in %s is gone, and the other nodes need it: "+
-			"put it back, or start over with --from-start", d.Path, node, filepath.Join(d.Path, node)))
+	return d.CannotResumeError(fmt.Sprintf("the data of node %s in %s is gone, and the other nodes need it: "+
+		"put it back, or start over with --from-start", node, filepath.Join(d.Path, node)), true)
 }
 
 // newestClusterState returns the most recent replicated state that any node has, which is empty if there is none.

@@ -61,9 +61,6 @@ func (d *Dir) ResetPending() bool {
 
 // PreviousPipelineName returns the name that the pipeline had in the last run, or "" if that is unknown.
 func (d *Dir) PreviousPipelineName() string {
-	if d.Path == "" {
-		return ""
-	}
 	if prev, err := d.loadResumeState(); err == nil && prev.Basis != nil {
 		return prev.Basis.Pipeline // Basis is the stored summary of that run's plan.
 	}

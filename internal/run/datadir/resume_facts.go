@@ -145,13 +145,7 @@ func (s resumeState) vanishedFiles(folder string) (paths []string) {
 
 // loadProgress returns the claims of all taps of a pipeline, and whether the directory has them.
 func (d *Dir) loadProgress(pipeline string) (stored assemble.StoredProgress, found bool) {
-	newest := new(consensus.State)
-	for _, node := range d.NodeIDs() {
-		if s := d.peekClusterState(node); s != nil && s.Index > newest.Index {
-			newest = s
-		}
-	}
-	logged, found := newest.Pipeline(pipeline)
+	logged, found := d.newestClusterState(d.peekClusterState).Pipeline(pipeline)
 	stored.Pipeline, stored.Claims = pipeline, slices.Concat(logged.Retired.Claims, logged.Claims)
 	for _, node := range d.NodeIDs() {
 		dir := filepath.Join(d.Path, node)

@@ -6,6 +6,7 @@ package datadir
 // checks that the stores are still there.
 
 import (
+	"fmt"
 	"os"
 	"path/filepath"
 	"slices"
@@ -13,8 +14,6 @@ import (
 
 	"weir/internal/base/atomicfile"
 	"weir/internal/base/glob"
-	"weir/internal/failure/exitcode"
-	"weir/internal/failure/reasoncode"
 	"weir/internal/plan"
 )
 
@@ -57,9 +56,8 @@ func (d *Dir) CheckShardStores(nodes []plan.LocalNode) error {
 		// StateOwner returns the role that holds this role's state. That is the role itself, except for an aggregate, for which
 		// the plan adds a second role.
 		if d.plan.Storage(d.plan.StateOwner(role)) == plan.StorageShards && len(roleNodes) > 0 && !hasStore {
-			return reasoncode.Wrap(reasoncode.NeedsFromStart,
-				exitcode.Errorf(exitcode.Config, "cannot resume from data directory %q: the state of role %s in %s is gone, while the taps would continue: "+
-					"put it back, or start over with --from-start", d.Path, role, filepath.Join(d.Path, roleNodes[0], "state")))
+			return d.CannotResumeError(fmt.Sprintf("the state of role %s in %s is gone, while the taps would continue: "+
+				"put it back, or start over with --from-start", role, filepath.Join(d.Path, roleNodes[0], "state")), true)
 		}
 	}
 	return nil

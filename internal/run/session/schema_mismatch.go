@@ -1,7 +1,6 @@
 package session
 
 import (
-	"errors"
 	"fmt"
 	"strings"
 
@@ -38,23 +37,18 @@ func (s *Session) checkSchemaMismatches(p api.Pipeline) error {
 }
 
 // countSchemaMismatches returns how many of a role's dead letters are schema mismatches, and the reason of one of them.
-func (s *Session) countSchemaMismatches(role string) (count int, reason string, _ error) {
-	store, err := datadir.OpenDeadLetters(s.DataDir)
-	if errors.Is(err, datadir.ErrNoDeadLetters) {
-		return 0, "", nil
-	}
-	if err != nil {
-		return 0, "", err
-	}
-	defer store.Close()
-	all, err := store.List(api.Pick{Name: s.Name + "/" + role})
-	keptAt := s.Dir.LettersKeptAt() // Older dead letters belong to the output that --from-start has replaced.
-	for _, l := range all.Letters {
-		if l.TimeMS >= keptAt.UnixMilli() && reasoncode.OfDeadLetter(l.Reason) == reasoncode.InferredSchema {
-			count++
-			reason = l.Reason
+func (s *Session) countSchemaMismatches(role string) (count int, reason string, err error) {
+	err = withDeadLetters(s.DataDir, func(store *datadir.DeadLetters) error {
+		all, err := store.List(api.Pick{Name: s.Name + "/" + role})
+		keptAt := s.Dir.LettersKeptAt() // Older dead letters belong to the output that --from-start has replaced.
+		for _, l := range all.Letters {
+			if l.TimeMS >= keptAt.UnixMilli() && reasoncode.OfDeadLetter(l.Reason) == reasoncode.InferredSchema {
+				count++
+				reason = l.Reason
+			}
 		}
-	}
+		return err
+	})
 	return count, reason, err
 }
 
