@@ -191,14 +191,8 @@ func (p *Pipeline) loadSample(ctx context.Context, name string, s Sample) error 
 	declared := p.File.Roles[name]
 	// Origin adds headers that say where each record came from.
 	r := spec.Role{Records: "line", Origin: declared.Origin && s.File != ""}
-	// Copy the settings that decide how the declared tap parses its input.
-	r.Tap = &spec.Tap{File: s.File, Stdin: s.File == "", CSV: declared.Tap.CSV,
-		Dialect: declared.Tap.Dialect, Events: declared.Tap.Events, JSON: declared.Tap.JSON}
-	r.Tap.Columns = testcases.ColumnsFor(declared.Tap, s.File)
-	r.Tap.Hive = declared.Tap.Hive
-	if s.File != "" { // Samples that are given as text are always UTF-8.
-		r.Tap.Encoding = declared.Tap.Encoding
-	}
+	r.Tap = testcases.SampleTap(declared.Tap, s.File)
+	r.Tap.Stdin = s.File == ""
 	if declared.Records == "file" {
 		r.Records = declared.Records
 		if s.File == "" {

@@ -34,13 +34,20 @@ import (
 	"weir/topology"
 )
 
-// ColumnsFor returns the columns that tap t selects from the sample input at path. Only Parquet and CSV have columns.
-// A sample in any other format already contains the rows as the tap would emit them.
-func ColumnsFor(t *kinds.Tap, path string) []string {
-	if t.CSV || read.IsParquet(path) {
-		return t.Columns
+// SampleTap returns the settings of a tap that parses the sample input at path as the tap t parses its own input. If
+// path is "", the sample is inline text, and the caller must set the source from which the tap reads it.
+func SampleTap(t *kinds.Tap, path string) *kinds.Tap {
+	// Events joins the lines of a multi-line event, such as a stack trace. With Hive, key=value directories in the path
+	// become columns.
+	sample := &kinds.Tap{File: path, CSV: t.CSV, Dialect: t.Dialect, Events: t.Events, JSON: t.JSON, Hive: t.Hive}
+	if path != "" { // Inline text is always UTF-8.
+		sample.Encoding = t.Encoding
 	}
-	return nil
+	// Only Parquet and CSV have columns. A sample in any other format already contains the rows as t would emit them.
+	if t.CSV || read.IsParquet(path) {
+		sample.Columns = t.Columns
+	}
+	return sample
 }
 
 // buildStubTap returns a file tap that parses and frames an input as the real tap would. Lines that are written inline
@@ -55,16 +62,8 @@ func (g *testGraph) buildStubTap(testPlan *plan.Plan, name, dir string, env asse
 	// The field Records sets the stub's framing. If Origin is set, the stub adds headers that say where each record came
 	// from.
 	stub := pipefile.Role{Tap: &kinds.Tap{File: input.File}, Nodes: 1, Records: framing, Origin: realRole.Origin}
-	if realRole.Tap != nil { // Copy the options that control how the input is parsed.
-		stub.Tap.CSV = realRole.Tap.CSV
-		stub.Tap.Dialect = realRole.Tap.Dialect
-		stub.Tap.Events = realRole.Tap.Events // joins the lines of a multi-line event, such as a stack trace
-		stub.Tap.JSON = realRole.Tap.JSON
-		if input.File != "" { // Inline lines are always UTF-8.
-			stub.Tap.Encoding = realRole.Tap.Encoding
-		}
-		stub.Tap.Hive = realRole.Tap.Hive // Hive-style partitioning: key=value directories in the path become columns
-		stub.Tap.Columns = ColumnsFor(realRole.Tap, input.File)
+	if realRole.Tap != nil {
+		stub.Tap = SampleTap(realRole.Tap, input.File)
 	}
 	var err error
 	switch path := filepath.Join(dir, input.Role); {
