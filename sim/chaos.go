@@ -345,11 +345,8 @@ func generateAdminSteps(seed uint64, c generatedCluster, hasPause bool) string {
 		return ""
 	}
 	r, b := rand.New(rand.NewPCG(seed, draw.Hash("operator"))), new(strings.Builder)
-	timeBefore := func(end time.Duration) time.Duration {
-		return randomMillis(r, int(chaosWarmup/time.Millisecond), int((end-chaosCooldown)/time.Millisecond))
-	}
 	if r.IntN(rerunOdds) == 0 {
-		fmt.Fprintf(b, "at %v rerun\nat %v rerun\n", firstRerunAt, timeBefore(chaosLength))
+		fmt.Fprintf(b, "at %v rerun\nat %v rerun\n", firstRerunAt, randomFaultTime(r, chaosLength))
 	}
 	// A recovery from quorum loss continues from the Raft log of one node, which lags by logLag, and so loses the latest
 	// commands. One of those could be the end of a pause, or an "omit" step, which removes a role from the graph. A real
@@ -357,13 +354,13 @@ func generateAdminSteps(seed uint64, c generatedCluster, hasPause bool) string {
 	if r.IntN(recoveryOdds) == 0 && !hasPause && !strings.Contains(c.graphText, verbOmit) {
 		logLag := randomMillis(r, 0, 8000)
 		duration := logLag + randomMillis(r, 8000, 12000)
-		fmt.Fprintf(b, "at %v recover random voter behind %v for %v\n", timeBefore(chaosLength-duration), logLag, duration)
+		fmt.Fprintf(b, "at %v recover random voter behind %v for %v\n", randomFaultTime(r, chaosLength-duration), logLag, duration)
 	}
 	if r.IntN(replayOdds) == 0 && c.graphText == "" {
-		fmt.Fprintf(b, "at %v replay\nat %v replay\n", timeBefore(chaosLength), timeBefore(chaosLength))
+		fmt.Fprintf(b, "at %v replay\nat %v replay\n", randomFaultTime(r, chaosLength), randomFaultTime(r, chaosLength))
 	}
 	for i := 0; c.hasWholeInput && i < 4; i++ {
-		fmt.Fprintf(b, "at %v full %ssort for %v\n", timeBefore(chaosLength), []string{"", "random "}[r.IntN(2)], randomMillis(r, 100, 4000))
+		fmt.Fprintf(b, "at %v full %ssort for %v\n", randomFaultTime(r, chaosLength), []string{"", "random "}[r.IntN(2)], randomMillis(r, 100, 4000))
 	}
 	return b.String()
 }

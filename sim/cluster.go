@@ -281,16 +281,20 @@ func (c *simCluster) joinAddrs(m *member) (addrs []string) {
 	return addrs
 }
 
+// crash records that inc is killed. It cuts the node off from the network, the disk and the simulated taps and sinks,
+// so that the node cannot clean up when the caller then stops it.
+func (c *simCluster) crash(inc *incarnation) {
+	c.history.Add(check.Event{Kind: check.EventKilled, Node: inc.id})
+	inc.port.Crash()
+	inc.mount.End()                 // revokes access to the disk
+	c.modelRun.End(inc.mount, true) // true: the node was killed
+}
+
 // kill stops a member's node immediately, like SIGKILL.
 func (c *simCluster) kill(m *member) {
 	inc := m.current
 	m.current = nil
-	c.history.Add(check.Event{Kind: check.EventKilled, Node: inc.id})
-	// Cut off the network, the disk and the simulated taps and sinks first, so that the node cannot clean up.
-	inc.port.Crash()
-	inc.mount.End() // revokes access to the disk
-	// Stop the node's simulated taps and sinks. true says that the node was killed.
-	c.modelRun.End(inc.mount, true)
+	c.crash(inc)
 	inc.stop(node.ErrKilled)
 }
 
@@ -319,11 +323,8 @@ func (c *simCluster) forceStop(m *member) {
 		return
 	}
 	inc.forceStopped.Store(true)
-	c.history.Add(check.Event{Kind: check.EventKilled, Node: inc.id})
-	inc.port.Crash()
-	inc.mount.End()
-	c.modelRun.End(inc.mount, true) // true: the node was killed
-	_ = inc.port.Close()            // never fails; a draining node exits when it loses its socket
+	c.crash(inc)
+	_ = inc.port.Close() // never fails; a draining node exits when it loses its socket
 }
 
 // freeze suspends a node and records that in the history, until each call has been matched by a call to thaw.
