@@ -40,28 +40,17 @@ const timeoutReportGrace = time.Second
 // through a session.Session, which manages the data directory and monitors the run. The pipelineRunner holds the flags,
 // opens the session, and displays what the session reports: its messages, its progress and its summary.
 type pipelineRunner struct {
+	session.Options
+
 	File      string            // the path of the pipeline file
 	Set       map[string]string // the variables of --set
 	HTTP      api.TCP           // the HTTP API's TCP listener, on the first node
-	DataDir   string            // empty means that nothing is persisted
 	KillAfter time.Duration     // --kill-orchestrator: when to kill the Raft leader, to test failover; 0 means never
 	Voters    int
 	Memory    bytesize.Bytes // per node
 	LogLevel  slog.Level
 	JSON      bool
 	Submit    string // the document of a single job to run; empty means run until the taps end
-
-	rerun.Request // --from-start and its confirmations
-
-	RedoMissing bool // --redo-missing: also process the files whose outputs have gone missing
-
-	ReplayDead bool       // --replay-dead: also replay the dead letters of earlier runs
-	Limit      int64      // lines to read from each tap; 0 means all
-	MaxDead    *uint64    // nil without --max-dead
-	FailOnDead bool       // --fail-on-dead
-	Forget     []string   // the roles whose cached responses are deleted first
-	Keep       []string   // the roles whose cached responses outlive their last edit
-	Funcs      node.Funcs // the roles that are implemented as Go functions
 
 	onCluster       bool // the run uses --join or --on
 	resumed         bool // DataDir contains an earlier run
@@ -76,7 +65,7 @@ type pipelineRunner struct {
 }
 
 func newPipelineRunner(funcs node.Funcs) *pipelineRunner {
-	return &pipelineRunner{Funcs: funcs, Memory: defaultNodeMemory, LogLevel: slog.LevelWarn}
+	return &pipelineRunner{Options: session.Options{Funcs: funcs}, Memory: defaultNodeMemory, LogLevel: slog.LevelWarn}
 }
 
 // addFlags adds the flags that "weir run" and "weir up" share.
@@ -181,10 +170,7 @@ func (r *pipelineRunner) withSession(cfg session.Config, fn func(*session.Sessio
 	}
 	// cfg.Verb is the subcommand to which the session reports. It is r, whose Notify, Progress and Summary methods the
 	// session calls.
-	cfg.DataDir, cfg.ReplayDead, cfg.Watchdog, cfg.Verb, cfg.FindSecret = r.DataDir, r.ReplayDead, &r.watchdog, r, r.clusterSecret
-	cfg.Request, cfg.Forget, cfg.Keep = r.Request, r.Forget, r.Keep
-	cfg.Limit, cfg.MaxDead, cfg.FailOnDead = r.Limit, r.MaxDead, r.FailOnDead
-	cfg.RedoMissing, cfg.Funcs = r.RedoMissing, r.Funcs
+	cfg.Options, cfg.Watchdog, cfg.Verb, cfg.FindSecret = r.Options, &r.watchdog, r, r.clusterSecret
 	s, err := session.Open(cfg)
 	if err != nil {
 		return err

@@ -105,12 +105,12 @@ func TestRunSummary(t *testing.T) {
 	b := new(strings.Builder)
 	f := session.StatsFromStatus(sampleStatus(), "gosrc", sampleKill)
 	f.State, f.Seconds, f.Nodes, f.HeldBytesMax = "finished", 9.812, 9, 7_654_321
-	writeRunSummary(b, f, sampleStatus(), sampleKill, &pipelineRunner{DataDir: "d"})
+	writeRunSummary(b, f, sampleStatus(), sampleKill, &pipelineRunner{Options: session.Options{DataDir: "d"}})
 	b.WriteString("\n---\n\n")
 	f = session.RunStats{Pipeline: "p", State: "interrupted", LinesIn: 1, LinesOut: 1, RecordsIn: 1, RecordsOut: 1, Nodes: 1, AtLeast: true}
 	writeRunSummary(b, f, api.Status{}, supervisor.LeaderKill{}, &pipelineRunner{})
 	b.WriteString("\n---\n\n")
-	writeRunSummary(b, session.RunStats{Pipeline: "p", State: "finished", Nodes: 1}, api.Status{}, supervisor.LeaderKill{}, &pipelineRunner{DataDir: "d", resumed: true})
+	writeRunSummary(b, session.RunStats{Pipeline: "p", State: "finished", Nodes: 1}, api.Status{}, supervisor.LeaderKill{}, &pipelineRunner{Options: session.Options{DataDir: "d"}, resumed: true})
 	checkGolden(t, "summary.txt", b.String())
 }
 

@@ -44,32 +44,20 @@ const (
 // startConfig holds the flags and arguments of "weir start". Some are only for "weir up", which runs a cluster on one
 // machine, and executes "weir start" as a child process for each node. Any other node is called standalone.
 type startConfig struct {
+	// Node holds the flags that go to the node as they are. buildNode derives its other fields.
+	Node node.Config
+
 	ID         string
 	File       string
 	Set        map[string]string // the variables of --set
 	Roles      []string
 	Program    []string // the command line after --, which implements the only role
 	Capacity   int
-	Tags       []string
-	Zone       string
-	Ephemeral  bool
 	Relay      bool
-	AllowExec  bool
 	AwaitApply bool // if the file is incompatible with the cluster's pipeline, keep running and wait for "weir apply"
-	Join       []string
-	Expect     int // form a cluster once this many nodes have found each other
-	Listen     string
-	Advertise  string
-	HTTP       api.TCP
-	Socket     string
-	DataDir    string
-	AnswersDir string // the directory of the response cache, which all nodes of "weir up" share
-	Letters    bool   // --dead-letters: store the records that cannot be processed as dead letters
-	SecretFile string
 	Memory     bytesize.Bytes
 	ShipCache  bytesize.Bytes // the disk space for cached shipped files
-	Voters     int
-	Funcs      node.Funcs // the Go functions that roles with the key `go` can run, by name
+	Funcs      node.Funcs     // the Go functions that roles with the key `go` can run, by name
 	LogLevel   slog.Level
 	// HelloFD is the descriptor to which a child of "weir up" writes its hello, a line that gives the parent the child's
 	// address or its startup error. HelloFD is 0 in a standalone node, so the code tests it to tell the two apart.
@@ -127,7 +115,7 @@ systemd with Type=notify, the node reports that it is ready as soon as its API r
 	cfg.addFlags(cmd)
 	cmd.RunE = wrapRunE(func(cmd *cobra.Command, args []string) error {
 		cfg.Program, cfg.serviceManager = args, platform.TakeServiceManager()
-		if cmd.Flags().Changed("expect") && cfg.Expect == 0 {
+		if cmd.Flags().Changed("expect") && cfg.Node.Expect == 0 {
 			return exitcode.Errorf(exitcode.Usage, "--expect 0: give the number of nodes that form the cluster, or leave it out")
 		}
 		if err := cfg.validate(); err != nil {
@@ -147,38 +135,38 @@ func (cfg *startConfig) addFlags(cmd *cobra.Command) {
 	flags := cmd.Flags()
 	cfg.Set = addSetFlag(flags)
 	flags.StringVar(&cfg.ID, "id", "", "`NAME` of the node (default: the name in the data directory, or one derived from the first role)")
-	flags.StringVar(&cfg.DataDir, "data-dir", "", "store the node's name, key, log and dead letters in `DIR`, so that it is the "+
+	flags.StringVar(&cfg.Node.DataDir, "data-dir", "", "store the node's name, key, log and dead letters in `DIR`, so that it is the "+
 		"same node after a restart (default nothing is stored)")
-	flags.BoolVar(&cfg.Letters, "dead-letters", true, "")
+	flags.BoolVar(&cfg.Node.DeadLetters, "dead-letters", true, "")
 	flags.StringVar(&cfg.File, "file", "", "pipeline `FILE` that defines the roles; the cluster gets this pipeline if it "+
 		"has none of that name")
 	flags.StringSliceVar(&cfg.Roles, "role", nil, "serve `ROLE` of the pipeline of --file, or PIPELINE/ROLE; use */ROLE, or give a program "+
 		"after --, to serve that role in every pipeline; with --file, repeat the flag or separate roles with commas")
 	flags.IntVar(&cfg.Capacity, "capacity", 0, "how many `RECORDS` each role processes concurrently, and how many processes a program "+
 		"after -- has (default: the file's setting, or one per CPU)")
-	flags.StringSliceVar(&cfg.Tags, "tag", nil, "this node has `TAG`, which a role may need; may be repeated, or a list with commas")
-	flags.StringVar(&cfg.Zone, "zone", "", "`NAME` of the rack or data center of this node; voters are spread over zones, then over machines")
-	flags.BoolVar(&cfg.Ephemeral, "ephemeral", false, "this node may disappear permanently: it never votes, holds no state that another node "+
+	flags.StringSliceVar(&cfg.Node.Tags, "tag", nil, "this node has `TAG`, which a role may need; may be repeated, or a list with commas")
+	flags.StringVar(&cfg.Node.Zone, "zone", "", "`NAME` of the rack or data center of this node; voters are spread over zones, then over machines")
+	flags.BoolVar(&cfg.Node.Ephemeral, "ephemeral", false, "this node may disappear permanently: it never votes, holds no state that another node "+
 		"could hold, and is removed a minute after it has gone")
 	flags.BoolVar(&cfg.Relay, "relay", true, "forward packets between nodes that have no direct path; --relay=false opts out")
-	flags.BoolVar(&cfg.AllowExec, "allow-exec", false, "run the programs that --join and apply --ship send: any command, from anybody who knows "+
+	flags.BoolVar(&cfg.Node.AllowExec, "allow-exec", false, "run the programs that --join and apply --ship send: any command, from anybody who knows "+
 		"the cluster's secret")
 	flags.BoolVar(&cfg.AwaitApply, "await-apply", false, "stay up if a tap or a sink of --file cannot continue the pipeline, and run "+
 		"that role after weir apply")
-	flags.StringSliceVar(&cfg.Join, "join", nil, "join the cluster of the node at `HOST:PORT`; may be repeated, or a list with commas")
-	flags.IntVar(&cfg.Expect, "expect", 0, "form a cluster when this `NUMBER` of nodes with the flag see each other, unless a cluster exists; "+
+	flags.StringSliceVar(&cfg.Node.Join, "join", nil, "join the cluster of the node at `HOST:PORT`; may be repeated, or a list with commas")
+	flags.IntVar(&cfg.Node.Expect, "expect", 0, "form a cluster when this `NUMBER` of nodes with the flag see each other, unless a cluster exists; "+
 		"it must be more than half of those that start together")
-	flags.StringVar(&cfg.Listen, "listen", ":7411", "`HOST:PORT` of the node's UDP socket")
-	flags.StringVar(&cfg.Advertise, "advertise", "", "`HOST[:PORT]` at which the others reach this node (default the address "+
+	flags.StringVar(&cfg.Node.Listen, "listen", ":7411", "`HOST:PORT` of the node's UDP socket")
+	flags.StringVar(&cfg.Node.Advertise, "advertise", "", "`HOST[:PORT]` at which the others reach this node (default the address "+
 		"from which it reaches the first --join)")
-	addHTTPFlags(flags, &cfg.HTTP)
-	flags.StringVar(&cfg.Socket, "socket", "", "serve the API on the Unix socket `PATH` (default named after the node, where "+
+	addHTTPFlags(flags, &cfg.Node.HTTP)
+	flags.StringVar(&cfg.Node.Socket, "socket", "", "serve the API on the Unix socket `PATH` (default named after the node, where "+
 		"weir status looks)")
-	flags.StringVar(&cfg.SecretFile, "secret-file", "", "read the cluster's secret from `FILE`")
+	flags.StringVar(&cfg.Node.SecretFile, "secret-file", "", "read the cluster's secret from `FILE`")
 	flags.Var(&cfg.Memory, "memory", "the maximum memory that the node uses for records")
 	flags.Var(&cfg.ShipCache, "ship-cache", "the maximum disk space that the node uses to cache shipped files")
-	flags.IntVar(&cfg.Voters, "voters", defaultVoters, "`NUMBER` of nodes that elect the leader, 1 to 5")
-	flags.StringVar(&cfg.AnswersDir, "answers-dir", "", "store responses in this directory, shared with the other nodes")
+	flags.IntVar(&cfg.Node.Voters, "voters", defaultVoters, "`NUMBER` of nodes that elect the leader, 1 to 5")
+	flags.StringVar(&cfg.Node.AnswersDir, "answers-dir", "", "store responses in this directory, shared with the other nodes")
 	flags.IntVar(&cfg.HelloFD, "hello-fd", 0, "write address or error as one JSON line to this descriptor")
 	flags.IntVar(&cfg.SecretFD, "secret-fd", 0, "read the cluster's secret from this descriptor")
 	flags.IntVar(&cfg.Together, "together", 0, "the number of nodes that start together and share a shutdown barrier")
@@ -213,8 +201,8 @@ func (cfg *startConfig) validate() error {
 		return errors.New("the same --role is given twice")
 	case cfg.Capacity < 0 || cfg.Capacity > maxCapacity:
 		return fmt.Errorf("--capacity %d: choose 1 to %d", cfg.Capacity, maxCapacity)
-	case cfg.Voters < 1 || cfg.Voters > maxVoters:
-		return fmt.Errorf("--voters %d: choose 1 to %d", cfg.Voters, maxVoters)
+	case cfg.Node.Voters < 1 || cfg.Node.Voters > maxVoters:
+		return fmt.Errorf("--voters %d: choose 1 to %d", cfg.Node.Voters, maxVoters)
 	}
 	if err := topology.CheckName(cfg.ID); cfg.ID != "" && err != nil {
 		return fmt.Errorf("--id: %w", err)
@@ -257,7 +245,7 @@ func runNode(ctx context.Context, cfg startConfig, stderr io.Writer, running *at
 		}
 		// KeptID reads the node ID that an earlier start stored in the data directory. An error can be ignored here, because
 		// buildNode reads the ID again.
-		storedID, _ := node.KeptID(cfg.DataDir)
+		storedID, _ := node.KeptID(cfg.Node.DataDir)
 		n, generatedSecret, err := buildNode(cfg, stderr, logBuffer, running)
 		if err != nil {
 			return err
@@ -266,7 +254,7 @@ func runNode(ctx context.Context, cfg startConfig, stderr io.Writer, running *at
 			// The node is restarting. In the background, handle a pipeline that had failed before. The deferred call stops that.
 			defer cfg.resumeFailedPipeline(ctx, n, log)()
 		}
-		if cfg.DataDir != "" {
+		if cfg.Node.DataDir != "" {
 			platform.AddSpareProcs() // Raise GOMAXPROCS, so that goroutines that block in fsync leave no core idle.
 		}
 		printStartupBanner(stderr, n, cfg, generatedSecret)
@@ -301,8 +289,8 @@ func printStartupBanner(w io.Writer, n *node.Node, cfg startConfig, generated []
 	var b strings.Builder
 	fmt.Fprintf(&b, "node %s at %s, cluster %s\n", n.ID(), n.Addr(), n.Cluster())
 	switch {
-	case len(cfg.Join) > 0:
-		fmt.Fprintf(&b, "joining through %s\n", strings.Join(cfg.Join, ", "))
+	case len(cfg.Node.Join) > 0:
+		fmt.Fprintf(&b, "joining through %s\n", strings.Join(cfg.Node.Join, ", "))
 	case generated == nil:
 		fmt.Fprintf(&b, "to add a node, run this on another machine with the same secret (the role is optional):\n  weir start --join %s "+
 			"--role ROLE -- PROGRAM ARG...\n", n.Addr())
@@ -310,7 +298,7 @@ func printStartupBanner(w io.Writer, n *node.Node, cfg startConfig, generated []
 		fmt.Fprintf(&b, "to add a node, run this on another machine (the role is optional):\n  %s=%x weir start --join %s --role ROLE -- PROGRAM ARG...\n",
 			secretEnv, generated, n.Addr())
 	}
-	if generated != nil && cfg.DataDir != "" {
+	if generated != nil && cfg.Node.DataDir != "" {
 		fmt.Fprintf(&b, "and keep %s: this node needs it when it starts again\n", secretEnv)
 	}
 	_, _ = io.WriteString(w, b.String()) // If stderr fails, there is nowhere to report that.
@@ -322,36 +310,16 @@ func buildNode(
 	cfg startConfig, stderr io.Writer, logBuffer *admin.Logbook, running *atomic.Pointer[node.Node],
 ) (n *node.Node, generated []byte, err error) {
 	log := slog.New(logBuffer)
-	nc := node.Config{
-		ID:        topology.NodeID(cfg.ID),
-		Machine:   cfg.machineName(os.Hostname),
-		Tags:      cfg.Tags,
-		Zone:      cfg.Zone,
-		Ephemeral: cfg.Ephemeral,
-		NoRelay:   !cfg.Relay,
-		AllowExec: cfg.AllowExec,
-		Memory:    int64(cfg.Memory),
-		ShipCache: int64(cfg.ShipCache),
-		Join:      cfg.Join,
-		Expect:    cfg.Expect,
-		Listen:    cfg.Listen,
-		Advertise: cfg.Advertise,
-		HTTP:      cfg.HTTP,
-		Socket:    cfg.Socket,
-		DataDir:   cfg.DataDir,
-		Voters:    cfg.Voters,
-
-		AnswersDir:  cfg.AnswersDir,
-		SecretFile:  cfg.SecretFile,
-		FixedSecret: cfg.HelloFD != 0, // "weir up" manages the secret, so it cannot be rotated
-		DeadLetters: cfg.Letters,
-		Log:         log,
-		Logbook:     logBuffer,
-		// Broken is called when the data directory can no longer be written.
-		Broken: func(err error) {
-			running.Load().Abandon()
-			exitOnDiskFailure(stderr, err)
-		},
+	nc := cfg.Node
+	nc.Machine = cfg.machineName(os.Hostname)
+	nc.NoRelay = !cfg.Relay
+	nc.Memory, nc.ShipCache = int64(cfg.Memory), int64(cfg.ShipCache)
+	nc.FixedSecret = cfg.HelloFD != 0 // "weir up" manages the secret, so it cannot be rotated
+	nc.Log, nc.Logbook = log, logBuffer
+	// Broken is called when the data directory can no longer be written.
+	nc.Broken = func(err error) {
+		running.Load().Abandon()
+		exitOnDiskFailure(stderr, err)
 	}
 	if cfg.Together > 0 {
 		nc.Together = cfg.Together
@@ -359,11 +327,11 @@ func buildNode(
 		// At shutdown, wait at a barrier until all nodes of "weir up" have drained.
 		nc.Drained = supervisor.InheritBarrier().Arrive
 	}
-	storedID, err := node.KeptID(cfg.DataDir)
+	storedID, err := node.KeptID(cfg.Node.DataDir)
 	if err != nil {
 		return nil, nil, err
 	}
-	nc.ID = cmp.Or(nc.ID, storedID, node.NewID(append(cfg.Roles, "node")[0]))
+	nc.ID = cmp.Or(topology.NodeID(cfg.ID), storedID, node.NewID(append(cfg.Roles, "node")[0]))
 	if nc.Socket == "" && cfg.HelloFD == 0 {
 		nc.Socket = api.SocketOf(string(nc.ID))
 	}
@@ -400,7 +368,7 @@ func buildNode(
 		}
 	}
 	for _, name := range cfg.Roles {
-		role, err := cfg.buildRole(f, name, assemble.Env{Node: nc.ID, DataDir: cfg.DataDir, Log: log, Funcs: cfg.Funcs})
+		role, err := cfg.buildRole(f, name, assemble.Env{Node: nc.ID, DataDir: cfg.Node.DataDir, Log: log, Funcs: cfg.Funcs})
 		if err != nil {
 			return nil, nil, err
 		}
@@ -424,7 +392,7 @@ func (cfg *startConfig) buildRole(f *pipefile.File, name string, env assemble.En
 	}
 	if cfg.HelloFD != 0 {
 		// Place says where the roles run, and Machine describes this machine's resources.
-		mode := plan.RunMode{Place: plan.LocalProcesses, Machine: assemble.ThisMachine(), DataDir: cfg.DataDir != ""}
+		mode := plan.RunMode{Place: plan.LocalProcesses, Machine: assemble.ThisMachine(), DataDir: cfg.Node.DataDir != ""}
 		p := plan.New(f, mode)
 		kind, nodes := p.Kind(nameInFile), f.Roles[nameInFile].Nodes
 		if kind == plan.KindEndpoint && nodes > platform.AvailableCPUs() {
@@ -449,7 +417,7 @@ func (cfg *startConfig) buildRole(f *pipefile.File, name string, env assemble.En
 // longRunningMode returns the run mode of a standalone node.
 func (cfg *startConfig) longRunningMode() plan.RunMode {
 	// Keep makes the sinks rename the file of an earlier run instead of replacing it.
-	return plan.RunMode{Place: plan.LongRunning, Machine: assemble.ThisMachine(), DataDir: cfg.DataDir != "", Keep: true}
+	return plan.RunMode{Place: plan.LongRunning, Machine: assemble.ThisMachine(), DataDir: cfg.Node.DataDir != "", Keep: true}
 }
 
 // resolveSecret returns the cluster's secret. If none is given, and the node neither joins a cluster nor is a member of
@@ -459,15 +427,15 @@ func (cfg *startConfig) resolveSecret(isMember bool, stderr io.Writer) (secret, 
 	if err != nil {
 		return nil, nil, err
 	}
-	secret, err = loadSecret(inherited, cfg.SecretFile, stderr)
+	secret, err = loadSecret(inherited, cfg.Node.SecretFile, stderr)
 	switch {
 	case err != nil || secret != nil:
 		return secret, nil, err
-	case len(cfg.Join) > 0:
+	case len(cfg.Node.Join) > 0:
 		err = fmt.Errorf("--join needs the secret of the cluster: %s in the environment, or --secret-file", secretEnv)
 	case isMember:
 		err = fmt.Errorf("--data-dir %s belongs to a cluster, whose secret is needed: %s in the environment, or --secret-file",
-			cfg.DataDir, secretEnv)
+			cfg.Node.DataDir, secretEnv)
 	default:
 		generated = newSecret()
 		return generated, generated, nil

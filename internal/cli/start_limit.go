@@ -16,8 +16,8 @@ func (cfg *startConfig) openTapQuota(role pipefile.Role) (*linelimit.TapQuota, e
 		return nil, nil
 	}
 	path := ""
-	if cfg.DataDir != "" {
-		path = filepath.Join(cfg.DataDir, linelimit.CapLogName)
+	if cfg.Node.DataDir != "" {
+		path = filepath.Join(cfg.Node.DataDir, linelimit.CapLogName)
 	}
 	limited, err := linelimit.Open(path, cfg.TapLimit, cfg.RecordsInFlight)
 	if limited == nil {

@@ -56,7 +56,7 @@ func (cfg *startConfig) notifyServiceManager(ctx context.Context, n *node.Node, 
 			log.Warn("cannot notify the service manager", "state", state, "err", err)
 		}
 	}
-	addr := "unix:" + cmp.Or(cfg.Socket, api.SocketOf(string(n.ID())))
+	addr := "unix:" + cmp.Or(cfg.Node.Socket, api.SocketOf(string(n.ID())))
 	ctx, cancel := context.WithCancel(ctx)
 	var wg sync.WaitGroup
 	wg.Go(func() { // exits when ctx is done

@@ -48,7 +48,7 @@ func TestServiceSettings(t *testing.T) {
 	if err := cfg.validate(); err != nil {
 		t.Error(err)
 	}
-	if len(cfg.Roles) != 2 || len(cfg.Tags) != 2 || len(cfg.Join) != 3 || len(cfg.Set) != 2 || cfg.Socket != serviceSocket {
+	if len(cfg.Roles) != 2 || len(cfg.Node.Tags) != 2 || len(cfg.Node.Join) != 3 || len(cfg.Set) != 2 || cfg.Node.Socket != serviceSocket {
 		t.Errorf("the lists are not split, or the socket is not where the commands look: %+v", cfg)
 	}
 	if want := fmt.Sprintf("\nRestartPreventExitStatus=%d %d\n", exitcode.Usage, exitcode.Config); !strings.Contains(unit, want) {

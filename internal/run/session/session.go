@@ -26,7 +26,6 @@ import (
 	"weir/internal/run/supervisor"
 	"weir/node"
 	"weir/node/api"
-	"weir/stream"
 )
 
 // failoverTimeout is how long a finished run waits for a new leader after --kill-orchestrator, so that it can report
@@ -43,24 +42,30 @@ type Reporter interface {
 	Summary(RunStats, api.Status, supervisor.LeaderKill) error
 }
 
-// Config holds the options of the subcommand.
-type Config struct {
+// Options holds what the user has chosen for a run.
+type Options struct {
 	rerun.Request // --from-start and its confirmations
 
-	Plan        *plan.Plan
-	Name        string           // the pipeline's name in the file; on a cluster, the plan uses a different one
-	Nodes       []plan.LocalNode // the processes of `weir up`, or the single node of `weir run`
-	Began       time.Time        // start time of the run
-	DataDir     string           // if "", nothing is persisted
-	ReplayDead  bool
-	RedoMissing bool                      // --redo-missing
-	Limit       int64                     // number of lines to read from each tap; 0 means all input
-	MaxDead     *uint64                   // most lines that may become dead letters in this run; nil means no limit
-	FailOnDead  bool                      // a run that has made a dead letter ends with exit code 65
-	Forget      []string                  // roles whose cached responses are deleted
-	Keep        []string                  // roles whose cached responses outlive their last edit
-	Funcs       map[string]stream.Handler // the code of the roles with the key go
-	Watchdog    *Watchdog                 // stops the run when it times out
+	DataDir     string     // if "", nothing is persisted
+	ReplayDead  bool       // --replay-dead: also replay the dead letters of earlier runs
+	RedoMissing bool       // --redo-missing: also process the files whose outputs have gone missing
+	Limit       int64      // number of lines to read from each tap; 0 means all input
+	MaxDead     *uint64    // most lines that may become dead letters in this run; nil means no limit
+	FailOnDead  bool       // a run that has made a dead letter ends with exit code 65
+	Forget      []string   // roles whose cached responses are deleted first
+	Keep        []string   // roles whose cached responses outlive their last edit
+	Funcs       node.Funcs // the code of the roles with the key go
+}
+
+// Config describes the run, and connects it to the subcommand.
+type Config struct {
+	Options
+
+	Plan     *plan.Plan
+	Name     string           // the pipeline's name in the file; on a cluster, the plan uses a different one
+	Nodes    []plan.LocalNode // the processes of `weir up`, or the single node of `weir run`
+	Began    time.Time        // start time of the run
+	Watchdog *Watchdog        // stops the run when it times out
 	// Verb prints the output of the subcommand ("verb") that the session runs for.
 	Verb Reporter
 
