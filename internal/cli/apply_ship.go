@@ -65,17 +65,9 @@ func uploadBundle(cmd *cobra.Command, addr, pipeline string, b *ship.Bundle) err
 }
 
 // streamBundle streams b to the node at addr, leaving out the files whose hashes are in storedHashes.
-func streamBundle(ctx context.Context, addr, pipeline string, b *ship.Bundle, storedHashes []string) (uploaded api.Uploaded, err error) {
-	body, w := io.Pipe()
-	written := make(chan struct{})
-	go func() { // exits when body is closed
-		defer close(written)
+func streamBundle(ctx context.Context, addr, pipeline string, b *ship.Bundle, storedHashes []string) (api.Uploaded, error) {
+	return uploadToNode[api.Uploaded](ctx, addr, api.Path("POST /v1/pipelines/%s/files", pipeline), func(w io.Writer) error {
 		_, err := b.WriteUpload(w, storedHashes)
-		w.CloseWithError(err)
-	}()
-	// The node streams its responses to the upload, and the last one is the result.
-	uploaded, err = lastStreamedValue[api.Uploaded](ctx, addr, api.Path("POST /v1/pipelines/%s/files", pipeline), body)
-	body.Close()
-	<-written
-	return uploaded, err
+		return err
+	})
 }

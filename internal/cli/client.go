@@ -12,6 +12,7 @@ import (
 	"os/signal"
 	"path/filepath"
 	"strings"
+	"sync"
 	"syscall"
 
 	"github.com/spf13/cobra"
@@ -122,6 +123,17 @@ func lastStreamedValue[T any](ctx context.Context, addr, route string, body io.R
 		return nil
 	})
 	return last, err
+}
+
+// uploadToNode sends a request whose body is what write writes. The node streams its responses to the upload, and the
+// last one is the result. write has returned when uploadToNode does.
+func uploadToNode[T any](ctx context.Context, addr, route string, write func(io.Writer) error) (T, error) {
+	body, w := io.Pipe()
+	var writer sync.WaitGroup
+	defer writer.Wait()
+	defer body.Close()
+	writer.Go(func() { w.CloseWithError(write(w)) }) // exits when body is closed
+	return lastStreamedValue[T](ctx, addr, route, body)
 }
 
 // fetchStatus returns the cluster's status from the node that resolveNodeAddr chooses for addr.

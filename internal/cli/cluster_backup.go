@@ -7,7 +7,6 @@ import (
 	"errors"
 	"io"
 	"os"
-	"sync"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -111,19 +110,13 @@ func saveBackup(cmd *cobra.Command, path string, download func(io.Writer) error)
 
 // sendBackup streams backup to the node at addr, which restores it.
 func sendBackup(ctx context.Context, addr string, backup api.Backup) (api.Restored, error) {
-	body, w := io.Pipe()
-	var writer sync.WaitGroup
-	defer writer.Wait()
-	defer body.Close()
-	writer.Go(func() { // exits when body is closed
+	return uploadToNode[api.Restored](ctx, addr, "POST /v1/cluster/restore", func(w io.Writer) error {
 		// Stream writes the backup file format to w. Its callback supplies the section that holds the Raft state.
-		w.CloseWithError(backup.Stream(w, func(state io.Writer) error {
+		return backup.Stream(w, func(state io.Writer) error {
 			_, err := state.Write(backup.State)
 			return err
-		}))
+		})
 	})
-	// The node streams its response as a series of values, of which the last is the result.
-	return lastStreamedValue[api.Restored](ctx, addr, "POST /v1/cluster/restore", body)
 }
 
 // newClusterRestoreCommand returns "weir cluster restore", which loads a backup into a running node or into the data

@@ -2,7 +2,6 @@ package cli
 
 import (
 	"fmt"
-	"io"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -19,8 +18,6 @@ const statusNetworkHelp = `network shows how each pair of nodes that needs a pat
   ROUND TRIP  the time for a packet and its response`
 
 func newStatusNetworkCommand() *cobra.Command {
-	var addr string
-	var asJSON bool
 	cmd := &cobra.Command{
 		Use:     "network",
 		Short:   "Show how the nodes reach each other",
@@ -28,18 +25,13 @@ func newStatusNetworkCommand() *cobra.Command {
 		Example: "  weir status network\n  weir status network --json | jq .paths",
 		Args:    cobra.NoArgs,
 	}
-	addAddrFlag(cmd.Flags(), &addr)
-	cmd.Flags().BoolVar(&asJSON, "json", false, "print JSON")
-	cmd.RunE = wrapRunE(func(cmd *cobra.Command, _ []string) error {
+	client := newNodeClient(cmd, "print JSON")
+	cmd.RunE = wrapRunE(func(*cobra.Command, []string) error {
 		var network api.Network
-		if err := callNode(cmd.Context(), addr, "GET /v1/network", nil, &network); err != nil {
+		if err := client.call("GET /v1/network", nil, &network); err != nil {
 			return err
 		}
-		if asJSON {
-			return writeJSON(cmd.OutOrStdout(), network, true)
-		}
-		_, err := io.WriteString(cmd.OutOrStdout(), formatNetwork(network))
-		return err
+		return client.printResponse(network, formatNetwork(network))
 	})
 	return cmd
 }
