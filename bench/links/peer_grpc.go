@@ -12,6 +12,8 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/credentials"
 	"google.golang.org/grpc/mem"
+
+	"weir/internal/base/wait"
 )
 
 // This file measures how fast gRPC carries records between two processes, for comparison with weir's own links. Each of
@@ -102,9 +104,6 @@ func (p *peer) receiveGRPC(_ any, s grpc.ServerStream) error {
 		if err := s.RecvMsg(onRecord); err != nil {
 			return err
 		}
-		select {
-		case recordArrived <- struct{}{}:
-		default:
-		}
+		wait.Notify(recordArrived)
 	}
 }

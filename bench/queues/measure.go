@@ -12,6 +12,8 @@ import (
 	"time"
 
 	"golang.org/x/sync/errgroup"
+
+	"weir/internal/base/wait"
 )
 
 // This file times one run of the benchmark that compares weir with other job queues. A run starts one queue system with
@@ -121,9 +123,7 @@ func pollUntil(ctx context.Context, condition func() (bool, error)) error {
 		if ok && err == nil {
 			return nil
 		}
-		select {
-		case <-time.After(pollInterval):
-		case <-ctx.Done():
+		if wait.Sleep(ctx, pollInterval) != nil {
 			return errors.Join(ctx.Err(), err)
 		}
 	}
