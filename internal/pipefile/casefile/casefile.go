@@ -124,15 +124,11 @@ func (c *Case) readInput(d *configkey.Decoder, role, n configkey.Node) (err erro
 }
 
 func (m *Mock) keySet() configkey.Set {
-	intUpTo := func(limit int) configkey.Type[int] {
-		return configkey.NewType(configkey.IntegerSchema(1),
-			func(d *configkey.Decoder, n configkey.Node, key string) (int, error) { return d.Int(n, key, 1, limit) })
-	}
 	return configkey.Set{
 		"reply": configkey.NewType(configkey.TextSchema, readText).Bind(&m.Reply, configkey.TuningOnly,
 			"The response to each line or request. An empty one emits nothing."),
-		"status": intUpTo(maxMockStatus).Bind(&m.Status, configkey.TuningOnly, "The HTTP status of an endpoint, or the exit code of a program."),
-		"fail":   intUpTo(maxMockFailures).Bind(&m.Fail, configkey.TuningOnly, "How many calls fail for each record before it gets the reply."),
+		"status": configkey.Count(maxMockStatus).Bind(&m.Status, configkey.TuningOnly, "The HTTP status of an endpoint, or the exit code of a program."),
+		"fail":   configkey.Count(maxMockFailures).Bind(&m.Fail, configkey.TuningOnly, "How many calls fail for each record before it gets the reply."),
 	}
 }
 
