@@ -181,7 +181,8 @@ func (p *Plan) isRecordSource(role string) bool { return p.role(role).Kind().Rea
 
 // MergeReceivesBlocks reports whether blocks of lines reach a merge.
 func (p *Plan) MergeReceivesBlocks(merge string) bool {
-	return p.blockSourceOf(merge) != ""
+	emitsBlocks := func(r *roleInfo) bool { return r.Kind().Reads() && r.Records == Blocks }
+	return p.anyRole(p.index.Upstream(p.isRecordSource, merge), emitsBlocks)
 }
 
 // ReachableVia returns the set of roles that can be reached from a role over the edges for which follow returns true.
