@@ -26,7 +26,7 @@ func (b *roleBuilder) openOperator(stateStore store.Store, shard shardhost.Shard
 	r := b.plan.File().Roles[b.name]
 	// The tracker lists the tap partitions that feed the step, which a window needs in order to compute its watermark.
 	// Its last argument says that all input is bounded: stdin is the only tap that might not end, and it is a regular file.
-	inputTracker := newWindowInputTracker(shard, b.plan, b.plan.EndsWithStdin() && IsRegularFile(cmp.Or[io.Reader](b.Stdin, os.Stdin)))
+	inputTracker := newWindowInputTracker(shard, b.plan, b.plan.EndsWithStdin() && isRegularFile(cmp.Or[io.Reader](b.Stdin, os.Stdin)))
 	raftPipeline, _ := shard.State().Pipeline(shard.Pipeline)
 	cfg := b.plan.StepConfig(b.name)
 	cfg.Log = b.Log
@@ -63,9 +63,9 @@ func (b *roleBuilder) openOperator(stateStore store.Store, shard shardhost.Shard
 	return operator.New(stateStore, op, opConfig)
 }
 
-// IsRegularFile reports whether a reader or writer is a regular file, as opposed to a pipe or a terminal.
-func IsRegularFile(readerOrWriter any) bool {
-	f, ok := readerOrWriter.(*os.File)
+// isRegularFile reports whether r reads from a regular file, as opposed to a pipe or a terminal.
+func isRegularFile(r io.Reader) bool {
+	f, ok := r.(*os.File)
 	if !ok {
 		return false
 	}

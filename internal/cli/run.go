@@ -2,7 +2,9 @@ package cli
 
 import (
 	"context"
+	"io"
 	"log/slog"
+	"os"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -93,6 +95,16 @@ can resume on any cluster.`,
 	return cmd
 }
 
+// isRegularFile reports whether w is a regular file.
+func isRegularFile(w io.Writer) bool {
+	f, ok := w.(*os.File)
+	if !ok {
+		return false
+	}
+	fi, err := f.Stat()
+	return err == nil && fi.Mode().IsRegular()
+}
+
 // run runs the pipeline file to completion, in this process or on the machines that remote names.
 func (r *pipelineRunner) run(ctx context.Context, remote remoteFlags) error {
 	startedAt := time.Now()
@@ -130,7 +142,7 @@ func (r *pipelineRunner) run(ctx context.Context, remote remoteFlags) error {
 		usesStdout, readsTerminal := stdioUsage(s.Plan.File())
 		r.quiet, r.meter.showBars = usesStdout, true
 		// Live enables the progress display. Turn it off if records are typed on the terminal or may appear there.
-		r.con.Live = r.con.Live && !readsTerminal && (!usesStdout || assemble.IsRegularFile(r.stdout))
+		r.con.Live = r.con.Live && !readsTerminal && (!usesStdout || isRegularFile(r.stdout))
 		// The first Ctrl-C cancels ctx, which makes the run drain. The false says that "weir up" has not started this process,
 		// in which case it would have to ignore Ctrl-C.
 		ctx, stop := drainOnSignal(ctx, false, r.cleanUpForExit)
