@@ -146,7 +146,7 @@ func outputPaths(r pipefile.Role) []string {
 	if !strings.Contains(path, "{node}") {
 		return []string{path}
 	}
-	return glob.FindIn("", pipefile.JoinByWildcards(strings.Split(path, "{node}")))
+	return glob.FindIn("", glob.JoinByWildcards(strings.Split(path, "{node}")))
 }
 
 // checkInputIsNotOutput returns an error if a tap reads a file that a sink of the pipeline writes, even under another

@@ -13,7 +13,6 @@ import (
 	"weir/internal/base/glob"
 	"weir/internal/connector"
 	"weir/internal/connector/kinds"
-	"weir/internal/pipefile"
 	"weir/internal/plan"
 )
 
@@ -70,7 +69,7 @@ var namePlaceholder = regexp.MustCompile(`(\{[^}]*\}|%.)+`)
 
 // matchesAnyFile reports whether a file exists whose name fits a sink's template.
 func matchesAnyFile(template string) bool {
-	return template != "" && len(glob.FindIn("", pipefile.JoinByWildcards(namePlaceholder.Split(template, -1)))) > 0
+	return template != "" && len(glob.FindIn("", glob.JoinByWildcards(namePlaceholder.Split(template, -1)))) > 0
 }
 
 // inspect implements runner.Role.Inspect.

@@ -179,16 +179,7 @@ var placeholderPattern = regexp.MustCompile(`\{\w+\}`)
 
 // templateToGlob returns a glob that matches all paths that a sink can generate from a path with placeholders.
 func templateToGlob(path string) string {
-	return JoinByWildcards(placeholderPattern.Split(path, -1))
-}
-
-// JoinByWildcards returns a glob that matches the literals in their order, with a * between each two of them.
-func JoinByWildcards(literals []string) string {
-	quoted := make([]string, len(literals))
-	for i, literal := range literals {
-		quoted[i] = glob.Quote(literal)
-	}
-	return strings.Join(quoted, "*")
+	return glob.JoinByWildcards(placeholderPattern.Split(path, -1))
 }
 
 // ExpandBraces returns the patterns with their {a,b} alternatives expanded.

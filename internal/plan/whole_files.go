@@ -8,7 +8,7 @@ import (
 	"slices"
 	"strings"
 
-	"weir/internal/pipefile"
+	"weir/internal/base/glob"
 	"weir/topology"
 )
 
@@ -36,7 +36,7 @@ func (p *Plan) DirectoryOutputPatterns() (patterns []string) {
 	for _, name := range p.names {
 		if s := p.role(name).sinkTraits; s.Directory != "" {
 			dir, file := strings.Split(s.Directory, "{node}"), placeholderRE.Split(path.Base(s.RecordName), -1)
-			patterns = append(patterns, pipefile.JoinByWildcards(dir)+"/**/"+pipefile.JoinByWildcards(file))
+			patterns = append(patterns, glob.JoinByWildcards(dir)+"/**/"+glob.JoinByWildcards(file))
 		}
 	}
 	return patterns

@@ -35,6 +35,15 @@ func Quote(path string) string {
 	return quoted
 }
 
+// JoinByWildcards returns a pattern that matches the literals in their order, with a * between each two of them.
+func JoinByWildcards(literals []string) string {
+	quoted := make([]string, len(literals))
+	for i, literal := range literals {
+		quoted[i] = Quote(literal)
+	}
+	return strings.Join(quoted, "*")
+}
+
 // Validate checks the syntax of a pattern. It does not access the file system, so the result holds on any machine.
 func Validate(pattern string) error {
 	if pattern == "" {

@@ -11,7 +11,6 @@ import (
 	"weir/internal/connector"
 	"weir/internal/connector/fileseries"
 	"weir/internal/connector/kinds"
-	"weir/internal/pipefile"
 	"weir/internal/plan/rerun"
 )
 
@@ -79,7 +78,7 @@ func sinkOutputPaths(sink connector.SinkTraits) []string {
 
 // globPattern returns a glob pattern for name in which placeholder is the only wildcard.
 func globPattern(name, placeholder string) string {
-	return pipefile.JoinByWildcards(strings.Split(name, placeholder))
+	return glob.JoinByWildcards(strings.Split(name, placeholder))
 }
 
 // warnStaleOutputs warns about the files and objects that a complete run has left unchanged.

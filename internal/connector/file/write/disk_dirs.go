@@ -45,13 +45,8 @@ func (d osDisk) MkdirAll(dir string) error {
 }
 
 func (osDisk) ListSeries(dir string, s fileseries.Series) (names []string) {
-	// Build a glob pattern. s.Shown returns the template with a * in place of each placeholder. Escape the text between
-	// them, so that it matches only itself.
-	literals := strings.Split(s.Shown(), "*")
-	for i := range literals {
-		literals[i] = glob.Quote(literals[i])
-	}
-	for _, path := range glob.FindIn(dir, strings.Join(literals, "*")) {
+	literals := strings.Split(s.Shown(), "*") // Shown returns the template with a * in place of each placeholder.
+	for _, path := range glob.FindIn(dir, glob.JoinByWildcards(literals)) {
 		if name, err := filepath.Rel(dir, path); err == nil {
 			names = append(names, name)
 		}
