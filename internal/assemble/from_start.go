@@ -130,7 +130,7 @@ func (e *ExternalState) ResetFiles(ctx context.Context, keepOutput []string, rep
 func resetAll(ctx context.Context, connectors []resettableConnector, keepOutput []string, report func(string)) error {
 	for _, c := range connectors {
 		reportForRole := func(message string) { report("role " + c.role + " " + message) }
-		if err := c.ClearState(ctx, slices.Contains(keepOutput, c.role), reportForRole); err != nil {
+		if err := connector.ResetState(ctx, c.StateClearer, slices.Contains(keepOutput, c.role), reportForRole); err != nil {
 			return fmt.Errorf("role %s: %w", c.role, err)
 		}
 	}

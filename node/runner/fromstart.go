@@ -48,7 +48,7 @@ func (rn *Runner) ResetOutput(ctx context.Context, pipeline string, roles, keepO
 			return messages, fmt.Errorf("role %s is in use by a pipeline, so its output is kept", name)
 		default:
 			report := func(msg string) { messages = append(messages, "role "+name+" "+msg) }
-			if err := clearer.ClearState(ctx, slices.Contains(keepOutput, name), report); err != nil {
+			if err := connector.ResetState(ctx, clearer, slices.Contains(keepOutput, name), report); err != nil {
 				return messages, fmt.Errorf("role %s: %w", name, err)
 			}
 		}

@@ -75,7 +75,7 @@ func TestPartitionsAddedWhileStoppedAreReadFromTheirStart(t *testing.T) {
 	equal(t, "the second run", run("t*"), []string{"t/0 _", "t/1 _ added", "t2/0 _", "t3/0 _ t3"})
 	equal(t, "the first run of another tap with this group", run("o*"), []string{"other/0 _"})
 
-	check(t, f.newTap(TapConfig{TapSettings: TapSettings{Group: "g"}}).ClearState(testContext(t), false, func(string) {}))
+	check(t, f.newTap(TapConfig{TapSettings: TapSettings{Group: "g"}}).ClearState(testContext(t), func(string) {}))
 	equal(t, "after --from-start", run("^t$"), []string{"t/0 _", "t/1 _"})
 }
 

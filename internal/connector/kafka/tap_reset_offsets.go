@@ -23,7 +23,7 @@ const offsetResetTimeout = 15 * time.Second
 
 // ClearState implements connector.StateClearer. It clears the group's offsets by committing -1, which means "no offset".
 // Deleting the offsets would require an additional permission. report prints a message to the user.
-func (t *Tap) ClearState(ctx context.Context, _ bool, report func(string)) error {
+func (t *Tap) ClearState(ctx context.Context, report func(string)) error {
 	if t.cfg.Group == "" {
 		return nil
 	}
@@ -59,7 +59,7 @@ func (t *Tap) retryOffsetReset(ctx context.Context, attempt func(context.Context
 }
 
 // ClearState implements connector.StateClearer. It clears the group's offsets in every topic that the tap would read.
-func (t *multiTopicTap) ClearState(ctx context.Context, keepOutput bool, report func(string)) error {
+func (t *multiTopicTap) ClearState(ctx context.Context, report func(string)) error {
 	if t.lister.cfg.Group == "" { // lister is the Tap that lists the topics, and has the shared configuration.
 		return nil
 	}
@@ -72,7 +72,7 @@ func (t *multiTopicTap) ClearState(ctx context.Context, keepOutput bool, report 
 		return err
 	}
 	for _, topic := range slices.Sorted(maps.Keys(topics)) {
-		if err := t.tapFor(topic).ClearState(ctx, keepOutput, report); err != nil {
+		if err := t.tapFor(topic).ClearState(ctx, report); err != nil {
 			return err
 		}
 	}

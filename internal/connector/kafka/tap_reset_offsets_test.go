@@ -26,6 +26,6 @@ func TestGroupOffsetsWithoutDownstreamState(t *testing.T) {
 	equal(t, "a dedupe without the position", readToEnd(t, f.newTap(dedupe), "t/0", nil).String(), "_")
 	f.log.assertContains(t, "role=once")
 
-	check(t, f.newTap(total).ClearState(testContext(t), false, func(string) {}))
+	check(t, f.newTap(total).ClearState(testContext(t), func(string) {}))
 	equal(t, "after the remedy", readToEnd(t, f.newTap(total), "t/0", nil).String(), "_ a b c")
 }

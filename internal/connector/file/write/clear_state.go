@@ -57,8 +57,38 @@ func (s *partitionedFileSink) ClaimPreviousOutput(pipeline string) {
 	s.writtenFiles.previousPipeline = pipeline
 }
 
-// ClearState removes the sink's text from the file, and deletes the journal. It implements connector.StateClearer.
-func (s *fileSink) ClearState(_ context.Context, keepOutput bool, report func(string)) (err error) {
+// ClearState implements connector.StateClearer.
+func (s *fileSink) ClearState(ctx context.Context, report func(string)) error {
+	return s.reset(ctx, false, report)
+}
+
+// ArchiveOutput implements connector.OutputArchiver.
+func (s *fileSink) ArchiveOutput(ctx context.Context, report func(string)) error {
+	return s.reset(ctx, true, report)
+}
+
+// ClearState implements connector.StateClearer.
+func (s *rotatingSink) ClearState(ctx context.Context, report func(string)) error {
+	return s.reset(ctx, false, report)
+}
+
+// ArchiveOutput implements connector.OutputArchiver.
+func (s *rotatingSink) ArchiveOutput(ctx context.Context, report func(string)) error {
+	return s.reset(ctx, true, report)
+}
+
+// ClearState implements connector.StateClearer.
+func (s *partitionedFileSink) ClearState(ctx context.Context, report func(string)) error {
+	return s.reset(ctx, false, report)
+}
+
+// ArchiveOutput implements connector.OutputArchiver.
+func (s *partitionedFileSink) ArchiveOutput(ctx context.Context, report func(string)) error {
+	return s.reset(ctx, true, report)
+}
+
+// reset removes the sink's text from the file, and deletes the journal.
+func (s *fileSink) reset(_ context.Context, keepOutput bool, report func(string)) (err error) {
 	defer func() { err = cmp.Or(err, s.Close()) }()
 	if err := cmp.Or(s.Close(), s.openAndLock()); err != nil {
 		return err
@@ -132,8 +162,8 @@ func (s *fileSink) setOwnedFrom(offset int64) {
 	}
 }
 
-// ClearState removes the files that the sink has written, and its journal.
-func (s *rotatingSink) ClearState(ctx context.Context, keepOutput bool, report func(string)) (err error) {
+// reset removes the files that the sink has written, and its journal.
+func (s *rotatingSink) reset(ctx context.Context, keepOutput bool, report func(string)) (err error) {
 	defer func() { err = cmp.Or(err, s.Close()) }()
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -164,9 +194,9 @@ func (s *rotatingSink) inferWrittenFiles() map[string]int64 {
 	return files
 }
 
-// ClearState removes the files that the sink has written, and its manifest, the commit record that serves a
-// partitioned sink as a journal.
-func (s *partitionedFileSink) ClearState(ctx context.Context, keepOutput bool, report func(string)) (err error) {
+// reset removes the files that the sink has written, and its manifest, the
+// commit record that serves a partitioned sink as a journal.
+func (s *partitionedFileSink) reset(ctx context.Context, keepOutput bool, report func(string)) (err error) {
 	defer func() { err = cmp.Or(err, s.Close()) }()
 	if err := s.acquireLock(); err != nil {
 		return err

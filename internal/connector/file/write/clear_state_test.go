@@ -77,7 +77,7 @@ func TestClearStateRemovesOnlyOwnOutput(t *testing.T) {
 				must(os.Remove(lists[0]))
 			}
 			for range 2 { // A killed process calls it again.
-				must(sink.(connector.StateClearer).ClearState(t.Context(), false, func(string) {}))
+				must(sink.(connector.StateClearer).ClearState(t.Context(), func(string) {}))
 			}
 			got := texts{}
 			must(fs.WalkDir(os.DirFS(dir), ".", func(name string, _ fs.DirEntry, err error) error {
