@@ -35,7 +35,10 @@ stream                             <- topology, stream/wire, stream/internal/*
 gossip                             <- topology
 internal/record/sendsplit          <- topology
 consensus/state                    <- topology, internal/record/sendsplit
-consensus                          <- topology, consensus/state
+consensus/internal/wire            <-
+consensus/internal/logstore        <- consensus/state
+consensus/internal/raftnode        <- topology, consensus/state, consensus/internal/logstore, consensus/internal/wire
+consensus                          <- topology, consensus/state, consensus/internal/*
 internal/cluster/positionfile      <- consensus
 internal/base/*                    <-
 internal/state                     <- stream, stream/wire
@@ -168,9 +171,9 @@ func allowedImports(table map[string][]string, pkg string) (allowed []string, kn
 // one package, so that replacing it affects only that package. A new module needs a row, and a good reason.
 const moduleRules = `
 github.com/hashicorp/memberlist    <- gossip
-github.com/hashicorp/raft          <- consensus
+github.com/hashicorp/raft          <- consensus, consensus/internal/logstore, consensus/internal/raftnode
 github.com/hashicorp/go-hclog      <- consensus
-go.etcd.io/bbolt                   <- consensus, node/dead, internal/connector/filetable
+go.etcd.io/bbolt                   <- consensus, consensus/internal/logstore, node/dead, internal/connector/filetable
 github.com/cockroachdb/pebble      <- internal/state/store
 github.com/quic-go/quic-go         <- stream/mux, node/bench, bench/links
 github.com/klauspost/compress      <- internal/backupfile, stream/internal/linkio, internal/worker/endpoint, internal/connector/*, bench/links
