@@ -11,6 +11,7 @@ import (
 	"os"
 	"slices"
 
+	"weir/consensus/internal/logstore"
 	"weir/consensus/state"
 )
 
@@ -128,18 +129,18 @@ func (c *Consensus) Restore(ctx context.Context, backup *State, extraAddrs ...st
 }
 
 // loadStagedBackup reads the backup that was staged next to the store's file. It returns nil if there is none.
-func (s *Store) loadStagedBackup() (*State, error) {
+func loadStagedBackup(s *logstore.Store) (*State, error) {
 	if s == nil {
 		return nil, nil
 	}
 	var backup *State
-	f, err := os.Open(s.path + StagedSuffix)
+	f, err := os.Open(s.Path() + StagedSuffix)
 	if err == nil {
 		defer f.Close()
 		backup, _, err = DecodeBackup(f)
 	}
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
-		return nil, &StoreError{Path: s.path + StagedSuffix, Err: err}
+		return nil, &StoreError{Path: s.Path() + StagedSuffix, Err: err}
 	}
 	return backup, nil
 }
@@ -166,5 +167,5 @@ func (c *Consensus) restoreStagedBackup(ctx context.Context, backup *State) erro
 	default:
 		c.log.Info("the cluster was restored from a backup", "pipelines", len(backup.Pipelines))
 	}
-	return os.Remove(c.store.path + StagedSuffix)
+	return os.Remove(c.store.Path() + StagedSuffix)
 }

@@ -2,7 +2,6 @@ package consensus
 
 import (
 	"context"
-	"encoding/json"
 	"fmt"
 	"math"
 	"slices"
@@ -11,8 +10,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"go.etcd.io/bbolt"
-
+	"weir/consensus/internal/logstore"
 	"weir/internal/base/wait"
 	"weir/topology"
 )
@@ -32,16 +30,12 @@ const (
 	highestInitNonce = math.MaxUint64
 )
 
-// keyPromise is the database key of the node's paxosPromise, which is its state as a Paxos acceptor. Stored data and
-// messages between nodes call the promise a pledge.
-var keyPromise = []byte("pledge")
-
 // formationState is this node's state in the Paxos instance that Form runs.
 type formationState struct {
 	votersChosen chan struct{} // capacity 1; signaled once the initial voters are known
 	expect       atomic.Int64  // the value of --expect, the number of nodes to wait for; 0 if this node does not participate
 	promise      atomic.Pointer[paxosPromise]
-	writeLock    chanMutex // held while the promise is updated
+	writeLock    wait.Mutex // held while the promise is updated
 
 	// The remaining fields are used only by Form.
 	quorumSince time.Time // since when the expected number of nodes has been responding
@@ -49,18 +43,12 @@ type formationState struct {
 }
 
 // loadFormationState reads the node's promise from the store, which may be nil.
-func loadFormationState(id topology.NodeID, s *Store) (*formationState, error) {
+func loadFormationState(id topology.NodeID, s *logstore.Store) (*formationState, error) {
 	own := paxosPromise{Server: randomServerID(id), Disk: s != nil}
-	if s != nil {
-		data, err := s.read(bucketNode, keyPromise)
-		if err == nil {
-			err = decodeStoredJSON(data, &own)
-		}
-		if err != nil && err != errNotFound {
-			return nil, err
-		}
+	if err := s.LoadPromise(&own); err != nil {
+		return nil, err
 	}
-	f := &formationState{votersChosen: make(chan struct{}, 1), writeLock: make(chanMutex, 1)}
+	f := &formationState{votersChosen: make(chan struct{}, 1), writeLock: wait.NewMutex()}
 	f.setPromise(own)
 	return f, nil
 }
@@ -214,7 +202,7 @@ func (t *ballotTally) addPromise(promise paxosPromise, granted bool) {
 // before the response is returned.
 func (c *Consensus) handleBallot(b paxosBallot) watchFrame {
 	f := c.formation
-	defer f.writeLock.acquire()()
+	defer f.writeLock.Acquire()()
 	own := *f.promise.Load()
 	expect := int(f.expect.Load())
 	switch logID := c.State().LogID; {
@@ -229,7 +217,7 @@ func (c *Consensus) handleBallot(b paxosBallot) watchFrame {
 	}
 	next, granted := own.applyBallot(b)
 	if granted {
-		if c.store.savePromise(next) != nil {
+		if c.store.SavePromise(next) != nil {
 			return watchFrame{} // The store's error stops Run.
 		}
 		f.setPromise(next)
@@ -261,14 +249,6 @@ func (c *Consensus) nextServerID() Server {
 		return c.formation.promise.Load().Server
 	}
 	return randomServerID(c.id)
-}
-
-func (s *Store) savePromise(p paxosPromise) error {
-	if s == nil {
-		return nil
-	}
-	data, _ := json.Marshal(p) // cannot fail: p has only strings, numbers and booleans
-	return s.update("store the bootstrap vote", func(tx *bbolt.Tx) error { return putValue(tx, bucketNode, keyPromise, data) })
 }
 
 // elapsedSinceFirstCall returns the time since *since. If *since is zero, it is first set to the current time.

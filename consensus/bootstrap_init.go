@@ -124,9 +124,9 @@ func (c *Consensus) checkNoCluster() error {
 		return fmt.Errorf("%w: this node belongs to log %016x", ErrInitialised, s.LogID)
 	}
 	// While Init advertises its nonce, this node rejects new Paxos proposals. One that it accepted just before may still be
-	// on its way to disk, so wait for that write by locking c.formation, the node's Paxos state. acquire returns the
+	// on its way to disk, so wait for that write by locking c.formation, the node's Paxos state. Acquire returns the
 	// function that unlocks.
-	defer c.formation.writeLock.acquire()()
+	defer c.formation.writeLock.Acquire()()
 	if c.formation.hasAccepted() {
 		return fmt.Errorf("%w: the nodes with --expect are creating it", ErrInitialised)
 	}

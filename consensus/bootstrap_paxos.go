@@ -20,7 +20,7 @@ type paxosBallot struct {
 }
 
 // paxosPromise is an acceptor's state: what it has promised and accepted. It is persisted before another node can rely
-// on it.
+// on it. Stored data and messages between nodes call it a pledge.
 type paxosPromise struct {
 	// Server identifies this node in raft, should it be chosen as an initial voter.
 	Server Server `json:"server"`

@@ -6,8 +6,6 @@ import (
 	"sync"
 
 	"weir/consensus/state"
-
-	"github.com/hashicorp/raft"
 )
 
 // checkpointsPrefix is how an encoded Checkpoints command starts, in every release.
@@ -46,7 +44,9 @@ func (c *Consensus) commitBroadcastLoop(ctx context.Context) {
 			delete(pending, server)
 			inFlight[server] = true
 			calls.Go(func() { // bounded by the RPC's timeout, and by closing the transport
-				c.sendCommitIndex(raft.ServerID(server))
+				if v, s := c.currentVoter(), c.State(); v != nil && s.Leader == c.id {
+					v.SendCommitIndex(server, s.Term)
+				}
 				select {
 				case callDone <- server:
 				case <-ctx.Done():
@@ -54,25 +54,4 @@ func (c *Consensus) commitBroadcastLoop(ctx context.Context) {
 			})
 		}
 	}
-}
-
-// sendCommitIndex sends the commit index to a voter in an empty AppendEntries RPC, if this node is the leader. Raft
-// sends the same RPC later anyway, so it is harmless if this one arrives late or as a duplicate.
-func (c *Consensus) sendCommitIndex(to raft.ServerID) {
-	v, s := c.currentVoter(), c.State()
-	if v == nil || s.Leader != c.id {
-		return
-	}
-	index := v.raft.CommitIndex()
-	// The request below states that the entry at index has the term s.Term. If this node has lost the leadership in the
-	// meantime, that entry may come from a later leader, and the statement would be false.
-	if !v.isRaftLeader() || v.raft.CurrentTerm() != s.Term {
-		return
-	}
-	// Every raft RPC has the same header, which identifies the sender. The transport fills one in for its TimeoutNow
-	// request, so take it from there. That request is not sent.
-	req := raft.AppendEntriesRequest{
-		RPCHeader: v.transport.timeoutNowRequest().RPCHeader, Term: s.Term, PrevLogTerm: s.Term, PrevLogEntry: index, LeaderCommitIndex: index,
-	}
-	_ = v.transport.sendAppend(to, &req, new(raft.AppendEntriesResponse)) // If this fails, raft notifies the voter later.
 }

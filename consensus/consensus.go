@@ -11,6 +11,8 @@
 //	               │                │                  │
 //	               └────────── State, Wait ────────────┘
 //
+// Package internal/raftnode encloses the Raft library, and its comment traces a failover.
+//
 // The package does not use gossip, and does not change the voters on its own: the orchestrator calls AddVoters and
 // RemoveVoter. To promote an observer to a voter, the leader first asks it to start a raft server. An observer accepts
 // that request only from a voter.
@@ -35,13 +37,14 @@ import (
 	"errors"
 	"log/slog"
 	"net"
-	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
 
 	"golang.org/x/sync/errgroup"
 
+	"weir/consensus/internal/logstore"
+	"weir/consensus/internal/raftnode"
 	"weir/consensus/state"
 	"weir/internal/base/wait"
 	"weir/topology"
@@ -66,19 +69,14 @@ type Net interface {
 // Errors of operations that need a leader.
 var (
 	// ErrNoLeader means that the cluster has no leader at the moment. The caller should retry later.
-	ErrNoLeader = errors.New("there is no leader, try again later")
+	ErrNoLeader = raftnode.ErrNoLeader
 	// ErrNotLeader means that this node is not the leader. The caller should send the request to the leader.
-	ErrNotLeader = errors.New("this node is not the leader")
+	ErrNotLeader = raftnode.ErrNotLeader
 )
 
 const (
 	// voterCheckInterval is how often raftLoop calls maintainVoter if nothing else wakes it.
 	voterCheckInterval = 250 * time.Millisecond
-	// unusedVoterTimeout is how long a raft server keeps running while it is not a voter and no leader contacts it. That
-	// gives the orchestrator several chances to promote it.
-	unusedVoterTimeout = 10 * time.Second
-	// leaderEntryRetryDelay is how long a new leader waits for its first entry to commit before it proposes it again.
-	leaderEntryRetryDelay = time.Second
 	// quorumTimeout is how long after the last contact with a leader Quorum starts to report false. It is long enough
 	// for several elections.
 	quorumTimeout = 3 * time.Second
@@ -124,8 +122,8 @@ type Consensus struct {
 	bootstrap     bool
 	seeds         []string
 	net           Net
-	store         *Store // may be nil
-	stagedBackup  *State // the backup file found next to the store, which Run restores; may be nil
+	store         *logstore.Store // may be nil
+	stagedBackup  *State          // the backup file found next to the store, which Run restores; may be nil
 	log           *slog.Logger
 	hooks         *Hooks
 	untilTick     func(time.Duration) time.Duration
@@ -140,13 +138,13 @@ type Consensus struct {
 	// electionWon wakes stepDownLoop, since an election changes the State only once its winner can commit.
 	electionWon chan struct{}
 	// applyLock is held while entries are applied or the State is replaced. It is acquired before mu.
-	applyLock chanMutex
+	applyLock wait.Mutex
 
-	startRequests    chan chan<- raftResponse // asks raftLoop to start raft and respond with the server ID
-	initRequests     chan chan<- error        // asks raftLoop to create a single-node cluster
-	recoverRequests  chan recoverRequest      // asks raftLoop to start a new log
-	fatalErr         chan error               // capacity 1; the reason why the node must stop
-	commandCommitted chan struct{}            // capacity 1; wakes commitBroadcastLoop
+	startRequests    chan chan<- raftnode.Response // asks raftLoop to start raft and respond with the server ID
+	initRequests     chan chan<- error             // asks raftLoop to create a single-node cluster
+	recoverRequests  chan recoverRequest           // asks raftLoop to start a new log
+	fatalErr         chan error                    // capacity 1; the reason why the node must stop
+	commandCommitted chan struct{}                 // capacity 1; wakes commitBroadcastLoop
 	// initNonce is nonzero while the method Init tries to create a cluster. If several nodes try that concurrently, these
 	// random numbers decide which of them succeeds.
 	initNonce      atomic.Uint64
@@ -166,13 +164,13 @@ type Consensus struct {
 	// movedIndex and changedIndex are the State.Index at which each channel last signaled.
 	movedIndex    uint64
 	changedIndex  uint64
-	repairUnsaved bool           // the local State had diverged, and the leader's copy that replaced it is not yet on disk
-	history       entryHistory   // recent entries, for sending to observers
-	awaitedJobs   state.Awaited  // the jobs whose results local clients are waiting for
-	changed       chan struct{}  // closed and replaced whenever changedIndex advances
-	moved         chan struct{}  // closed and replaced whenever movedIndex advances
-	voter         *voter         // the local raft server; nil unless raft is running
-	lastStepDown  stepDownNotice // the last leader that told this node that it steps down, and why
+	repairUnsaved bool            // the local State had diverged, and the leader's copy that replaced it is not yet on disk
+	history       entryHistory    // recent entries, for sending to observers
+	awaitedJobs   state.Awaited   // the jobs whose results local clients are waiting for
+	changed       chan struct{}   // closed and replaced whenever changedIndex advances
+	moved         chan struct{}   // closed and replaced whenever movedIndex advances
+	voter         *raftnode.Voter // the local raft server; nil unless raft is running
+	lastStepDown  stepDownNotice  // the last leader that told this node that it steps down, and why
 	// lastLeaderContact is zero if there has been no contact. A running raft server tracks its own contacts, so the method
 	// Age uses the later of the two times.
 	lastLeaderContact time.Time
@@ -199,27 +197,31 @@ func New(c Config) (*Consensus, error) {
 		startedAt := time.Now()
 		c.UntilTick = func(period time.Duration) time.Duration { return period - time.Since(startedAt)%period }
 	}
-	state, err := c.Store.loadState()
+	var store *logstore.Store
+	if c.Store != nil {
+		store = c.Store.file
+	}
+	state, err := store.LoadState()
 	if err != nil {
 		return nil, err
 	}
-	staged, err := c.Store.loadStagedBackup()
+	staged, err := loadStagedBackup(store)
 	if err != nil {
 		return nil, err
 	}
-	formation, err := loadFormationState(c.ID, c.Store)
+	formation, err := loadFormationState(c.ID, store)
 	if err != nil {
 		return nil, err
 	}
 	return &Consensus{
-		id: c.ID, bootstrap: c.Bootstrap && !c.AwaitsRestore, seeds: c.Seeds, net: c.Net, store: c.Store, stagedBackup: staged,
+		id: c.ID, bootstrap: c.Bootstrap && !c.AwaitsRestore, seeds: c.Seeds, net: c.Net, store: store, stagedBackup: staged,
 		log: c.Log, hooks: c.Hooks, slack: c.Slack, peerSlack: c.PeerSlack,
 		livePeers: c.Others, firstReleaseNodes: c.FirstRelease, progressCount: c.Progress,
 		clusterEnding:    c.ClusterEnds,
 		isLeaving:        c.Leaving,
 		formation:        formation,
-		applyLock:        make(chanMutex, 1),
-		startRequests:    make(chan chan<- raftResponse),
+		applyLock:        wait.NewMutex(),
+		startRequests:    make(chan chan<- raftnode.Response),
 		initRequests:     make(chan chan<- error),
 		recoverRequests:  make(chan recoverRequest),
 		fatalErr:         make(chan error, 1),
@@ -230,7 +232,7 @@ func New(c Config) (*Consensus, error) {
 		history:          entryHistory{baseIndex: state.Index},
 		movedIndex:       state.Index,
 		changedIndex:     state.Index,
-		lastSave:         saveTracker{index: state.Index, logID: state.LogID, hadLargeBacklog: hasLargeBacklog(state)},
+		lastSave:         saveTracker{index: state.Index, logID: state.LogID, hadLargeBacklog: logstore.HasLargeBacklog(state)},
 		changed:          make(chan struct{}),
 		moved:            make(chan struct{}),
 		electionWon:      make(chan struct{}, 1),
@@ -250,188 +252,6 @@ func (c *Consensus) Run(ctx context.Context) error {
 	group.Go(func() error { return c.raftLoop(ctx, willRestore) })
 	group.Go(func() error { return c.restoreStagedBackup(ctx, staged) })
 	return group.Wait()
-}
-
-// raftLoop owns the local raft server. It starts and stops raft on request, and after every wake-up it saves the State
-// and calls maintainVoter. willRestore suppresses the bootstrap, because the restore of a backup creates the log
-// instead.
-func (c *Consensus) raftLoop(ctx context.Context, willRestore bool) (err error) {
-	defer c.lastSave.writer.Wait()
-	defer func() { err = errors.Join(err, c.stopRaft()) }()
-	id, err := c.store.serverID()
-	// Bootstrap only if the State has no log ID, which means that no cluster exists. An empty raft log would not prove
-	// that: the node that created the cluster has one again if it was removed from the voters and later promoted anew.
-	bootstrap := c.bootstrap && c.State().LogID == 0
-	if err == nil && (id != "" || bootstrap && !willRestore) {
-		err = c.startVoter(ctx, bootstrap)
-	}
-	if err != nil {
-		return err
-	}
-	for {
-		v := c.currentVoter()
-		var leaderCh <-chan bool
-		// While the log does not change, raft runs in an idle mode with fewer messages. idleEnded signals the end of that mode.
-		var idleEnded <-chan struct{}
-		if v != nil {
-			leaderCh, idleEnded = v.raft.LeaderCh(), v.transport.idleEnded
-		}
-		select {
-		case <-ctx.Done():
-			return nil
-		case err := <-c.fatalErr:
-			return err
-		case <-c.store.failedChan():
-			return c.store.Err()
-		case reply := <-c.startRequests:
-			reply <- c.handleStartRequest(ctx) // buffered
-		case result := <-c.initRequests:
-			result <- c.handleInitRequest(ctx) // buffered
-		case <-c.formation.votersChosen:
-			if err := c.startInitialVoter(ctx); err != nil {
-				return err
-			}
-		case r := <-c.recoverRequests:
-			r.result <- c.handleRecoverRequest(ctx, r.state) // buffered
-		case isLeader := <-leaderCh:
-			// An overloaded leader is often deposed only because its own process stalled, so it runs for election again.
-			if !isLeader && c.slack() > 0 {
-				v.campaignForReelection()
-			}
-		case <-c.Changed():
-		case <-idleEnded: // maintainVoter, below, restores raft's normal timeouts.
-		case <-time.After(c.tickInterval(voterCheckInterval, c.isRaftIdle())):
-		}
-		now := time.Now()
-		if err := errors.Join(c.maybeSave(now), c.maintainVoter(now)); err != nil {
-			return err
-		}
-	}
-}
-
-// startVoter starts raft unless it is already running. With bootstrap, it creates a single-node cluster.
-func (c *Consensus) startVoter(ctx context.Context, bootstrap bool) error {
-	if c.currentVoter() != nil {
-		return nil
-	}
-	storage, err := c.openRaftStorage()
-	if err != nil {
-		return err
-	}
-	return c.startVoterWith(ctx, storage, bootstrap)
-}
-
-func (c *Consensus) startVoterWith(ctx context.Context, storage raftStorage, bootstrap bool) error {
-	v, err := c.newVoter(ctx, storage, bootstrap)
-	if err != nil {
-		return err
-	}
-	c.mu.Lock()
-	c.voter = v
-	c.mu.Unlock()
-	c.log.Info("this node is ready to vote", "server", v.id)
-	return nil
-}
-
-// handleStartRequest starts raft for a leader that wants to promote this node, and reports how far it has caught up.
-func (c *Consensus) handleStartRequest(ctx context.Context) raftResponse {
-	// If the cluster has gone through a recovery, a raft server for the old log may still run here. maintainVoter discards
-	// it, so that startVoter starts a new one.
-	if err := errors.Join(c.maintainVoter(time.Now()), c.startVoter(ctx, false)); err != nil {
-		return raftResponse{Err: err.Error()}
-	}
-	// A node that is not a voter yet must not become one while it shuts down. A shutdown first makes isLeaving true, and
-	// then calls HasVote to see whether another node must replace this one as a voter. This function works in the opposite
-	// order: it has started raft before it calls isLeaving. If the two race, either HasVote is true or the request fails.
-	if c.isLeaving != nil && c.isLeaving() && !c.State().Votes(c.id) {
-		return raftResponse{Err: "it is leaving"}
-	}
-	v := c.currentVoter()
-	// Behind tells the leader that this server is still catching up from a large snapshot.
-	return raftResponse{Server: v.id, Applied: v.raft.AppliedIndex(), Behind: v.catchUp.inProgress()}
-}
-
-// discardVoter stops raft and deletes its stored log, vote and server ID. The node continues as an observer.
-func (c *Consensus) discardVoter(reason string) error {
-	c.hooks.reportRareBranch("a vote is given up") // lets the simulator count this rare path
-	c.log.Info("this node is no longer a voter", "server", c.currentVoter().id, "why", reason)
-	if err := c.stopRaft(); err != nil {
-		return err
-	}
-	return c.store.deleteRaftState()
-}
-
-// stopRaft stops raft, after trying to transfer leadership. The stored raft state remains, so raft can be restarted.
-func (c *Consensus) stopRaft() error {
-	c.mu.Lock()
-	v := c.voter
-	c.voter = nil
-	c.mu.Unlock()
-	if v == nil {
-		return nil
-	}
-	contact := v.lastContact()
-	if v.isRaftLeader() {
-		contact = time.Now()
-	}
-	c.mu.Lock()
-	// Preserve the time of the last contact with a leader, which Age reports. The node is not yet watching a peer that
-	// would tell it about the leader.
-	if contact.After(c.lastLeaderContact) {
-		c.lastLeaderContact = contact
-	}
-	c.mu.Unlock()
-	if c.clusterEnding == nil || !c.clusterEnding() {
-		v.tryTransferLeadership()
-	}
-	return v.close()
-}
-
-// maintainVoter does the periodic upkeep of the local raft server. It tunes raft's settings, discards a server that is
-// no longer part of the cluster's configuration, and proposes the first entry after winning an election.
-func (c *Consensus) maintainVoter(now time.Time) error {
-	v, s := c.currentVoter(), c.State()
-	if v == nil {
-		return nil
-	}
-	v.setTimeouts(c.isOverloaded(), c.isRaftIdle())
-	v.forgetSilentLeader(now)
-	if err := v.tuneCompaction(s); err != nil {
-		return err
-	}
-	switch {
-	// A recovery from quorum loss has started a new log, in which this server has no part.
-	case v.isSuperseded(s):
-		c.log.Warn("the cluster was recovered without this node's vote: the node follows the new log", "server", v.id, "voters", s.Voters)
-		return c.discardVoter("the cluster was recovered with a new log")
-	case slices.Contains(s.Servers, Server(v.id)):
-		v.wasVoter = true
-		v.isInitial = v.isInitial && s.LogID == 0
-	// A log lists its initial voters from its first entry on. Unless they have removed this one since, the State is from
-	// another log, which a watch has delivered before the first election.
-	case v.isInitial && s.LogID != 0:
-		return c.discardVoter("it has joined an existing cluster")
-	// The State listed this server as a voter and no longer does. But a State that lags behind raft's log may predate the
-	// server's promotion. So believe the State only if it is ahead of that log, or if raft's own configuration agrees.
-	case v.wasVoter && (!v.inRaftConfig() || s.Index > v.raft.LastIndex()):
-		return c.discardVoter("the other voters removed it")
-	// Keep the server while there is no leader. A candidate's log may hold an entry that promotes this server, and that has
-	// not arrived here. The candidate may then need this server's vote to win.
-	case !c.Quorum():
-	// The server was started for a promotion that has not happened.
-	case v.sinceLeaderContact(now) > unusedVoterTimeout && (!v.inRaftConfig() || s.Index > v.raft.LastIndex()):
-		return c.discardVoter("the leader did not finish adding it")
-	}
-	if term := v.raft.CurrentTerm(); v.isRaftLeader() && s.Term < term && (term > v.leaderEntryTerm || now.Sub(v.leaderEntryAt) > leaderEntryRetryDelay) {
-		c.hooks.reportElected(v, term)
-		if term == v.leaderEntryTerm {
-			c.hooks.reportRareBranch("a leader proposes its first entry again")
-		}
-		v.leaderEntryAt, v.leaderEntryTerm = now, term
-		wait.Notify(c.electionWon)
-		return c.proposeLeaderEntry(v)
-	}
-	return nil
 }
 
 // State returns this node's latest State. It is never nil, and must not be modified.
@@ -478,7 +298,14 @@ func (c *Consensus) waitUntil(ctx context.Context, ok func(*State) bool) (*State
 // IsLeader reports whether this node is the leader and has committed an entry in its term.
 func (c *Consensus) IsLeader() bool {
 	v, s := c.currentVoter(), c.State()
-	return v != nil && v.isRaftLeader() && s.Leader == c.id && s.Term == v.raft.CurrentTerm()
+	return v != nil && v.IsLeader() && s.Leader == c.id && s.Term == v.Term()
+}
+
+// ConfirmedLeader reports whether IsLeader is true and a majority of the voters has responded within the lease. Use it
+// to report leadership. Unlike IsLeader, it can become true again without a signal on Changed.
+func (c *Consensus) ConfirmedLeader() bool {
+	v := c.currentVoter()
+	return v != nil && c.IsLeader() && !v.LeaseEnd(c.State(), time.Now()).Before(time.Now())
 }
 
 // HasVote reports whether raft is running on this node, which means that it is a voter or is about to become one.
@@ -487,16 +314,16 @@ func (c *Consensus) HasVote() bool { return c.currentVoter() != nil }
 // Server returns this node's raft server ID, or "" if it has none. Raft need not be running yet.
 func (c *Consensus) Server() Server {
 	if v := c.currentVoter(); v != nil {
-		return Server(v.id)
+		return v.ID()
 	}
-	id, _ := c.store.serverID() // An unreadable store stops the node anyway.
-	return Server(id)
+	id, _ := c.store.ServerID() // An unreadable store stops the node anyway.
+	return id
 }
 
 // Quorum reports whether the cluster is known to have had a leader within the last few seconds.
 func (c *Consensus) Quorum() bool {
 	age := c.Age()
-	return age >= 0 && (age < quorumTimeout || age < quorumTimeout+overloadedTimeouts.silence && c.isOverloaded())
+	return age >= 0 && (age < quorumTimeout || age < quorumTimeout+raftnode.OverloadedSilence && c.isOverloaded())
 }
 
 // Age returns the time since the last contact with a leader, or -1 if there was none. For an observer, that is the last
@@ -507,10 +334,10 @@ func (c *Consensus) Age() time.Duration {
 	v, s, contact := c.voter, c.state, c.lastLeaderContact
 	c.mu.Unlock()
 	if v != nil {
-		last := v.lastContact()
+		last := v.LastContact()
 		// Raft counts its own step-down as a contact, so rely on the lease until another leader has appeared.
-		if leader := v.leaderID(); s.Leader == c.id && (leader == v.id || leader == "" && len(s.Servers) > 1) {
-			last = v.leaseEnd(s, time.Now())
+		if leader := v.Leader(); s.Leader == c.id && (leader == v.ID() || leader == "" && len(s.Servers) > 1) {
+			last = v.LeaseEnd(s, time.Now())
 		}
 		if last.After(contact) {
 			contact = last
@@ -531,7 +358,7 @@ func (c *Consensus) abort(err error) {
 }
 
 // currentVoter returns the running raft server, or nil.
-func (c *Consensus) currentVoter() *voter {
+func (c *Consensus) currentVoter() *raftnode.Voter {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return c.voter

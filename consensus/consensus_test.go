@@ -13,6 +13,7 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 
+	"weir/consensus/internal/wire"
 	"weir/consensus/state"
 	"weir/topology"
 )
@@ -193,7 +194,7 @@ func TestCallOfAThawedNode(t *testing.T) {
 		net.blockDirection(frozen, leader, true)
 		b, err := json.Marshal(Pause("p", "", true, frozen.State().Index))
 		if err == nil {
-			err = writeFrame(stream, proposeRequest{b})
+			err = wire.WriteFrame(stream, proposeRequest{b})
 		}
 		if err != nil {
 			t.Fatal(err)
@@ -206,7 +207,7 @@ func TestCallOfAThawedNode(t *testing.T) {
 		}
 		net.blockDirection(frozen, leader, false)
 		var v proposeResponse
-		if err := readFrame(stream, maxFrameBytes, &v); err != nil {
+		if err := wire.ReadFrame(stream, wire.MaxFrameBytes, &v); err != nil {
 			t.Fatal(err)
 		}
 		if p := leader.State().Pipelines[0]; p.Paused || !strings.Contains(v.Refused, "meanwhile") {
@@ -272,7 +273,7 @@ func TestOneWayPartitionDoesNotRaiseTerm(t *testing.T) {
 		term := old.State().Term
 		net.blockDirection(old, deaf, true)
 		time.Sleep(6 * time.Second) // many election timeouts
-		if got := old.currentVoter().raft.CurrentTerm(); got != term || !old.IsLeader() {
+		if got := old.currentVoter().Term(); got != term || !old.IsLeader() {
 			t.Errorf("term %d, leads %v; want term %d and the same leader", got, old.IsLeader(), term)
 		}
 		net.blockDirection(old, deaf, false)
@@ -280,7 +281,7 @@ func TestOneWayPartitionDoesNotRaiseTerm(t *testing.T) {
 			t.Fatal(err)
 		}
 		awaitState(t, deaf, 3*time.Second, "caught up", func(s *State) bool { _, ok := s.Pipeline("after"); return ok })
-		if got := old.currentVoter().raft.CurrentTerm(); got != term {
+		if got := old.currentVoter().Term(); got != term {
 			t.Errorf("term %d after the cut is mended, want %d", got, term)
 		}
 	})
@@ -294,7 +295,7 @@ func TestVoterIsRemovedAndAddedAgain(t *testing.T) {
 		if err := lead.RemoveVoter(lead.ctx, m.node.ID, stale); err == nil {
 			t.Error("a decision on an old configuration was carried out")
 		}
-		first := m.currentVoter().id
+		first := m.currentVoter().ID()
 		if err := lead.RemoveVoter(lead.ctx, m.node.ID, lead.State().ConfigIndex); err != nil {
 			t.Fatal(err)
 		}
@@ -304,7 +305,7 @@ func TestVoterIsRemovedAndAddedAgain(t *testing.T) {
 		}
 		awaitState(t, m, 3*time.Second, "watching", func(s *State) bool { _, ok := s.Pipeline("p"); return ok })
 		net.addVoter(lead, m)
-		if id := m.currentVoter().id; id == first {
+		if id := m.currentVoter().ID(); id == first {
 			t.Errorf("the lost store's id %s votes again", id)
 		}
 
@@ -335,7 +336,7 @@ func TestVoterRemovedWhilePartitioned(t *testing.T) {
 		}
 		net.isolate(m, false)
 		awaitState(t, m, 5*time.Second, "without a vote", func(s *State) bool { return m.currentVoter() == nil && !s.Votes(m.node.ID) && m.Quorum() })
-		if got := lead.currentVoter().raft.CurrentTerm(); got != term {
+		if got := lead.currentVoter().Term(); got != term {
 			t.Errorf("its return raised the term from %d to %d", term, got)
 		}
 	})
@@ -381,7 +382,7 @@ func TestNoQuorum(t *testing.T) {
 func TestLateVoterReceivesSnapshot(t *testing.T) {
 	withTestNetwork(t, func(t *testing.T, net *testNetwork) {
 		lead := awaitLeader(t, 5*time.Second, net.start(1))
-		for boot := range uint64(defaultSnapshotThreshold + 2*defaultTrailingEntries) {
+		for boot := range uint64(entriesForSnapshot) {
 			n := testNode(1)
 			n.Boot = boot
 			if err := lead.Propose(lead.ctx, Admit(n)); err != nil {
@@ -389,12 +390,13 @@ func TestLateVoterReceivesSnapshot(t *testing.T) {
 			}
 		}
 		time.Sleep(2 * time.Minute)
+		net.addStores(2)
 		late := net.start(2)
 		net.addVoter(lead, late)
 		time.Sleep(time.Second)
-		got := late.currentVoter().raft.Stats()
-		if got["last_snapshot_index"] == "0" || late.currentVoter().raft.AppliedIndex() != lead.currentVoter().raft.AppliedIndex() {
-			t.Errorf("late voter: %v, want a snapshot and all entries", got)
+		snapshot, err := late.store.LoadSnapshot(nil)
+		if got, want := late.currentVoter().AppliedIndex(), lead.currentVoter().AppliedIndex(); snapshot == nil || got != want {
+			t.Errorf("the late voter has applied %d of %d, and has a snapshot: %t (%v)", got, want, snapshot != nil, err)
 		}
 		if d := cmp.Diff(lead.State().Roster, late.State().Roster); d != "" {
 			t.Errorf("late voter differs: %s", d)
@@ -410,7 +412,7 @@ func TestEntryFromNewerReleaseStopsNode(t *testing.T) {
 				t.Errorf("%s is taken from a peer", command)
 			}
 			before := ms[2].State().Index
-			ms[0].currentVoter().raft.Apply([]byte(command), time.Second)
+			_ = ms[0].currentVoter().Apply([]byte(command)) // Run returns the error.
 			time.Sleep(time.Second)
 			if err := ms[0].stop(); !errors.Is(err, state.ErrCannotApply) {
 				t.Errorf("run after %s: %v, want %v", command, err, state.ErrCannotApply)

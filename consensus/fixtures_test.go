@@ -5,7 +5,11 @@ import (
 	"fmt"
 	"strings"
 	"testing"
+	"time"
 
+	"github.com/hashicorp/raft"
+
+	"weir/consensus/internal/raftnode"
 	"weir/consensus/state"
 	"weir/topology"
 )
@@ -42,4 +46,29 @@ var tapAndSink = topology.Pipeline{
 
 func testCheckpoint(claim, gen, next uint64, position string) Checkpoint {
 	return Checkpoint{Pipeline: "p", Role: "a", Partition: "x", Claim: claim, Gen: gen, Next: next, Position: []byte(position)}
+}
+
+// entriesForSnapshot is enough entries to make a voter take a snapshot and delete the start of its log.
+const entriesForSnapshot = 1536
+
+// commitDelay is the longest time for which raft leaves a follower unaware of a commit.
+const commitDelay = 160 * time.Millisecond
+
+func headerOf(sender Server) raft.RPCHeader {
+	return raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax, ID: []byte(sender), Addr: []byte(sender)}
+}
+
+// campaign makes the member start an election.
+func (m *testMember) campaign() {
+	m.currentVoter().Serve(raftnode.Request{To: m.Server(), Timeout: &raft.TimeoutNowRequest{RPCHeader: headerOf(m.Server())}})
+}
+
+// openTestStore opens a store that does not sync. commit may be nil.
+func openTestStore(t testing.TB, path string, commit func(string, func() error) error) *Store {
+	t.Helper()
+	s, err := OpenStore(StoreConfig{Path: path, NoSync: true, Commit: commit})
+	if err != nil {
+		t.Fatal(err)
+	}
+	return s
 }

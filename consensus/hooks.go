@@ -2,9 +2,8 @@ package consensus
 
 import (
 	"context"
-	"time"
 
-	"github.com/hashicorp/raft"
+	"weir/consensus/internal/raftnode"
 )
 
 // Hooks let the cluster simulator observe a voter, and inject a bug that the simulator's checks must detect. No
@@ -29,32 +28,8 @@ type Wraps struct {
 	Disk func()
 }
 
-// wrapFSM applies Wraps.Snapshot to the config and the FSM of a voter that is about to start.
-func (h *Hooks) wrapFSM(conf *raft.Config, f *raftFSM) raft.FSM {
-	if h == nil || h.Snapshot == nil {
-		return f
-	}
-	// Take snapshots early and often, and retain few entries, so that even a short test uses the snapshots.
-	conf.SnapshotThreshold, conf.TrailingLogs, conf.SnapshotInterval = 32, 8, time.Second
-	return wrappedFSM{f, h.Snapshot}
-}
-
-// wrappedFSM passes the State of each snapshot through Wraps.Snapshot.
-type wrappedFSM struct {
-	*raftFSM
-	wrap func(*State) *State
-}
-
-func (f wrappedFSM) Snapshot() (raft.FSMSnapshot, error) {
-	s, err := f.stateForSnapshot()
-	if err != nil {
-		return nil, err
-	}
-	return fsmSnapshot{f.wrap(s)}, nil
-}
-
-func (h *Hooks) reportElected(v *voter, term uint64) {
-	if h != nil && v.raft.CurrentTerm() == term { // The term may have ended since the caller read it.
+func (h *Hooks) reportElected(v *raftnode.Voter, term uint64) {
+	if h != nil && v.Term() == term { // The term may have ended since the caller read it.
 		h.Elected(term)
 	}
 }
@@ -71,20 +46,9 @@ func (h *Hooks) delayDisk() {
 	}
 }
 
-func (h *Hooks) wrapStableStore(s raft.StableStore) raft.StableStore {
-	if h != nil && h.ForgetVotes {
-		return voteForgettingStore{s}
+func (h *Hooks) voterHooks() raftnode.Hooks {
+	if h == nil {
+		return raftnode.Hooks{}
 	}
-	return s
-}
-
-// voteForgettingStore implements Hooks.ForgetVotes.
-type voteForgettingStore struct{ raft.StableStore }
-
-// GetUint64 returns 0 when the raft library looks up the term of its last vote, so that it believes it has not voted yet.
-func (f voteForgettingStore) GetUint64(key []byte) (uint64, error) {
-	if string(key) == keyVoteTerm {
-		return 0, nil
-	}
-	return f.StableStore.GetUint64(key)
+	return raftnode.Hooks{ForgetVotes: h.ForgetVotes, Snapshot: h.Snapshot, Disk: h.Disk}
 }

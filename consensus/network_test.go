@@ -48,6 +48,15 @@ type testMember struct {
 	beforeWrite atomic.Pointer[func()] // if set, called before each write to the log
 	stuck       atomic.Bool            // its orchestrator makes no progress
 	leaving     atomic.Bool
+	diskFull    atomic.Bool
+}
+
+// commit runs a transaction of the member's store.
+func (m *testMember) commit(_ string, next func() error) error {
+	if m.diskFull.Load() {
+		return errors.New("no space")
+	}
+	return next()
 }
 
 func newTestNetwork(t *testing.T) *testNetwork {
@@ -80,7 +89,7 @@ func (f *testNetwork) start(i int) *testMember {
 		c.Bootstrap, c.Seeds = false, f.seeds
 	}
 	if file := f.stores[m.node.ID]; file != "" {
-		c.Store = openTestStore(f.t, file)
+		c.Store = openTestStore(f.t, file, m.commit)
 	}
 	var err error
 	if m.Consensus, err = New(c); err != nil {

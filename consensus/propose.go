@@ -9,8 +9,8 @@ import (
 	"slices"
 	"time"
 
-	"github.com/hashicorp/raft"
-
+	"weir/consensus/internal/raftnode"
+	"weir/consensus/internal/wire"
 	"weir/consensus/state"
 	"weir/internal/base/wait"
 	"weir/topology"
@@ -76,7 +76,7 @@ func (c *Consensus) proposeWithRetry(ctx context.Context, cmd Command) error {
 	}
 	timeout := proposeTimeout
 	if c.isOverloaded() {
-		timeout += overloadedTimeouts.silence // Overloaded voters wait that long before they start an election.
+		timeout += raftnode.OverloadedSilence // Overloaded voters wait that long before they start an election.
 	}
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
@@ -174,11 +174,11 @@ func (c *Consensus) forwardProposal(ctx context.Context, s Server, encoded []byt
 		}
 		conn.Close()
 	})()
-	if err := writeFrame(conn, proposeRequest{encoded}); err != nil {
+	if err := wire.WriteFrame(conn, proposeRequest{encoded}); err != nil {
 		return proposeResponse{}, err
 	}
 	var resp proposeResponse
-	err = readFrame(conn, maxFrameBytes, &resp)
+	err = wire.ReadFrame(conn, wire.MaxFrameBytes, &resp)
 	return resp, err
 }
 
@@ -210,26 +210,13 @@ func (c *Consensus) proposeLocally(encoded []byte) error {
 	if v == nil || !c.IsLeader() {
 		return ErrNotLeader
 	}
-	f := v.raft.Apply(encoded, rpcTimeout)
-	switch err := v.awaitFuture(f); {
-	case err == nil:
-		if rejection, _ := f.Response().(error); rejection != nil {
-			return Refusal(rejection.Error())
-		}
-		// Raft would tell the followers of the commit only with the next entry, or after a delay. A client may be waiting to see
-		// the command on another node, so wake the loop that tells them immediately.
-		if needsCommitBroadcast(encoded) {
-			wait.Notify(c.commandCommitted)
-		}
-		return nil
-	case errors.Is(err, raft.ErrNotLeader):
-		return ErrNotLeader
-	case errors.Is(err, raft.ErrLeadershipLost), errors.Is(err, raft.ErrLeadershipTransferInProgress),
-		errors.Is(err, raft.ErrRaftShutdown), errors.Is(err, raft.ErrEnqueueTimeout):
-		return fmt.Errorf("%w (%v)", ErrNoLeader, err)
-	default:
-		return err
+	err := v.Apply(encoded)
+	// Raft would tell the followers of the commit only with the next entry, or after a delay. A client may be waiting to see
+	// the command on another node, so wake the loop that tells them immediately.
+	if err == nil && needsCommitBroadcast(encoded) {
+		wait.Notify(c.commandCommitted)
 	}
+	return err
 }
 
 // HandlePropose serves a StreamPropose stream. It reads one proposal from another node, appends it if this node is the
@@ -241,7 +228,7 @@ func (c *Consensus) HandlePropose(ctx context.Context, from topology.NodeID, con
 		return // The stream is closed.
 	}
 	var req proposeRequest
-	if err := readFrame(conn, 2*state.EntryBytesMax, &req); err != nil {
+	if err := wire.ReadFrame(conn, 2*state.EntryBytesMax, &req); err != nil {
 		c.log.Debug("cannot read a proposal", "peer", from, "err", err)
 		return
 	}
@@ -252,7 +239,7 @@ func (c *Consensus) HandlePropose(ctx context.Context, from topology.NodeID, con
 	case err != nil:
 		resp.Refused = err.Error()
 	}
-	if err := writeFrame(conn, resp); err != nil {
+	if err := wire.WriteFrame(conn, resp); err != nil {
 		c.log.Debug("cannot respond to a proposal", "peer", from, "err", err)
 	}
 }

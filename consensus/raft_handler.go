@@ -8,8 +8,8 @@ import (
 	"net"
 	"time"
 
-	"github.com/hashicorp/raft"
-
+	"weir/consensus/internal/raftnode"
+	"weir/consensus/internal/wire"
 	"weir/consensus/state"
 	"weir/topology"
 )
@@ -20,14 +20,14 @@ func (c *Consensus) HandleRaft(ctx context.Context, peer topology.NodeID, conn n
 	defer conn.Close()
 	defer context.AfterFunc(ctx, func() { conn.Close() })()
 	for {
-		var req raftRequest
-		if err := readFrame(conn, maxFrameBytes, &req); err != nil {
+		var req raftnode.Request
+		if err := wire.ReadFrame(conn, wire.MaxFrameBytes, &req); err != nil {
 			if err != io.EOF && ctx.Err() == nil {
 				c.log.Debug("raft stream ends", "peer", peer, "err", err)
 			}
 			return
 		}
-		var resp raftResponse
+		var resp raftnode.Response
 		var err error
 		if req.Snapshot == nil {
 			resp = c.dispatchRequest(ctx, peer, req)
@@ -37,40 +37,28 @@ func (c *Consensus) HandleRaft(ctx context.Context, peer topology.NodeID, conn n
 			}
 			return
 		}
-		if err := conn.SetWriteDeadline(time.Now().Add(appendTimeout)); err != nil {
+		if err := conn.SetWriteDeadline(time.Now().Add(raftnode.AppendTimeout)); err != nil {
 			return
 		}
-		if err := writeFrame(conn, resp); err != nil {
+		if err := wire.WriteFrame(conn, resp); err != nil {
 			return
 		}
 	}
 }
 
-// receiveSnapshot reads the encoded State that follows an InstallSnapshot request, and only then passes the request to
-// raft, which would otherwise block for the entire transfer. An error ends the stream.
-func (c *Consensus) receiveSnapshot(ctx context.Context, peer topology.NodeID, conn net.Conn, req raftRequest) (resp raftResponse, err error) {
+// receiveSnapshot serves an InstallSnapshot request, which the encoded State follows on conn. An error ends the stream.
+func (c *Consensus) receiveSnapshot(ctx context.Context, peer topology.NodeID, conn net.Conn, req raftnode.Request) (resp raftnode.Response, err error) {
 	size := req.Snapshot.Size
 	if size < 0 || size > state.EncodedBytesLimit() {
 		return resp, fmt.Errorf("%d bytes is the most", state.EncodedBytesLimit())
 	}
 	server := c.currentVoter() // this node's raft server; nil if none is running
 	// If dispatchRequest is going to reject the request, skip the State without decoding it.
-	if server == nil || server.id != req.To || nodeOfServer(raft.ServerID(req.sender())) != peer || req.validate() != nil {
-		_, err = io.CopyN(io.Discard, transferConn{conn: conn}, size)
+	if server == nil || server.ID() != req.To || req.Check(peer) != nil {
+		_, err = io.CopyN(io.Discard, wire.TransferConn{Conn: conn}, size)
+		resp = c.dispatchRequest(ctx, peer, req)
 	} else {
-		// A large snapshot takes long to transfer. Record that one is in progress, so that this server counts as catching up
-		// with the leader in the meantime.
-		if size > largeBacklogBytes {
-			server.catchUp.beginSnapshot()
-			defer func() { server.catchUp.endSnapshot(resp.Snapshot != nil && resp.Snapshot.Success) }()
-		}
-		// transferConn extends the connection's deadline before each read.
-		if req.state, err = c.receiveState(transferConn{conn: conn}, size); err == nil {
-			// If the State has a large job backlog, that is stored in a separate file. Write the file now, so that raft can store
-			// the snapshot quickly.
-			defer c.store.releaseBacklogFile(req.state)
-			err = c.store.prepareBacklogFile(req.state)
-		}
+		resp, err = server.ReceiveSnapshot(req, func() (*State, error) { return c.receiveState(wire.TransferConn{Conn: conn}, size) })
 	}
 	if errors.Is(err, state.ErrCannotApply) { // The State comes from a newer release, so this node must stop.
 		c.abort(err)
@@ -78,12 +66,12 @@ func (c *Consensus) receiveSnapshot(ctx context.Context, peer topology.NodeID, c
 	if err != nil {
 		return resp, err
 	}
-	return c.dispatchRequest(ctx, peer, req), conn.SetReadDeadline(time.Time{})
+	return resp, conn.SetReadDeadline(time.Time{})
 }
 
 // dispatchRequest handles one request from peer. Raft RPCs are validated, and then passed to the local raft server. The
 // stream also carries three requests that are not part of Raft, which are served here: Start, TestDisk and Resigns.
-func (c *Consensus) dispatchRequest(ctx context.Context, peer topology.NodeID, req raftRequest) raftResponse {
+func (c *Consensus) dispatchRequest(ctx context.Context, peer topology.NodeID, req raftnode.Request) raftnode.Response {
 	if req.Start {
 		return c.serveStart(ctx, peer, req.Began)
 	}
@@ -92,20 +80,13 @@ func (c *Consensus) dispatchRequest(ctx context.Context, peer topology.NodeID, r
 	if req.TestDisk || req.Resigns != "" {
 		return c.serveStepDownRequest(peer, req)
 	}
-	if nodeOfServer(raft.ServerID(req.sender())) != peer {
-		return raftResponse{Err: fmt.Sprintf("node %s calls as server %s", peer, req.sender())}
+	if err := req.Check(peer); err != nil {
+		return raftnode.Response{Err: err.Error()}
 	}
-	if err := req.validate(); err != nil {
-		return raftResponse{Err: err.Error()}
+	if server := c.currentVoter(); server != nil {
+		return server.Serve(req)
 	}
-	server := c.currentVoter()
-	switch {
-	case server != nil:
-		return server.serve(req)
-	case c.Server() == Server(req.To): // The request is addressed to this node's raft server ID.
-		return raftResponse{Err: errNotRunning.Error()} // The node is starting or stopping.
-	}
-	return raftResponse{Err: errUnknownServer.Error()}
+	return req.Reject(c.Server())
 }
 
 // serveStart handles a leader's request to start raft on this node, which the leader is about to make a voter. The
@@ -113,17 +94,17 @@ func (c *Consensus) dispatchRequest(ctx context.Context, peer topology.NodeID, r
 //
 // logStart is the first log index after the last recovery, as the requester knows it. It must match this node's, which
 // is State.Began. Otherwise one of the two is still on a log that a recovery has replaced.
-func (c *Consensus) serveStart(ctx context.Context, peer topology.NodeID, logStart uint64) raftResponse {
+func (c *Consensus) serveStart(ctx context.Context, peer topology.NodeID, logStart uint64) raftnode.Response {
 	if s := c.State(); !s.Votes(peer) || s.Began != logStart {
-		return raftResponse{Err: fmt.Sprintf("%s is not a voter as far as this node knows", peer)}
+		return raftnode.Response{Err: fmt.Sprintf("%s is not a voter as far as this node knows", peer)}
 	}
-	ctx, cancel := context.WithTimeout(ctx, rpcTimeout)
+	ctx, cancel := context.WithTimeout(ctx, raftnode.RPCTimeout)
 	defer cancel()
-	reply := make(chan raftResponse, 1)
+	reply := make(chan raftnode.Response, 1)
 	select {
 	case c.startRequests <- reply:
 		return <-reply // raftLoop responds immediately
 	case <-ctx.Done():
-		return raftResponse{Err: "this node is busy or stopped"}
+		return raftnode.Response{Err: "this node is busy or stopped"}
 	}
 }

@@ -2,7 +2,6 @@ package consensus
 
 import (
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"weir/internal/tier"
@@ -30,37 +29,10 @@ func TestSlowFollowerKeepsLeader(t *testing.T) {
 						}
 					}
 				}
-				if elections := leader.currentVoter().raft.CurrentTerm() - term; elections > 0 || failures > 0 {
+				if elections := leader.currentVoter().Term() - term; elections > 0 || failures > 0 {
 					t.Errorf("%d elections and %d failed commands, want none", elections, failures)
 				}
 			})
 		})
 	}
-}
-
-func TestHeartbeatsWhileRaftIsBusy(t *testing.T) {
-	withFollower(t, func(f *testFollower) {
-		f.append(2, 0, 1, 10, 10)
-		finish := f.beginInstall(2, 100)
-		time.Sleep(time.Second)
-		for _, step := range []struct {
-			term  uint64
-			acked bool
-		}{{1, false}, {2, true}, {3, true}, {2, false}} {
-			if got := f.heartbeat(step.term); got != step.acked {
-				f.t.Errorf("a heartbeat of term %d is acked: %t, want %t", step.term, got, step.acked)
-			}
-		}
-		if term, age := f.raft.CurrentTerm(), f.c.Age(); term != 2 || age != 0 {
-			f.t.Errorf("raft is in term %d, and the last contact was %v ago, want term 2 and 0s", term, age)
-		}
-		finish()
-		if !f.heartbeat(3) || f.raft.CurrentTerm() != 3 {
-			f.t.Errorf("raft is no longer busy, but a heartbeat of term 3 leaves it in term %d", f.raft.CurrentTerm())
-		}
-		f.close()
-		if synctest.Wait(); f.heartbeat(3) {
-			f.t.Error("a voter that has stopped acks a heartbeat")
-		}
-	})
 }

@@ -1,7 +1,9 @@
 package consensus
 
 import (
-	"context"
+	"errors"
+	"fmt"
+	"io"
 	"net"
 	"strings"
 	"testing"
@@ -10,6 +12,9 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"weir/consensus/internal/raftnode"
+	"weir/consensus/internal/wire"
+	"weir/consensus/state"
 	"weir/topology"
 )
 
@@ -17,7 +22,7 @@ func TestInvalidRaftRequestsAreRejected(t *testing.T) {
 	withTestNetwork(t, func(t *testing.T, net *testNetwork) {
 		ms := net.startCluster(3, 2)
 		to := ms[1]
-		id := to.currentVoter().id
+		id := to.currentVoter().ID()
 		from := raft.RPCHeader{ID: []byte("n1/whatever"), Addr: []byte("n1/whatever")}
 		vote := func() *raft.RequestVoteRequest { return &raft.RequestVoteRequest{RPCHeader: from} }
 		appendOf := func(l *raft.Log) *raft.AppendEntriesRequest {
@@ -27,26 +32,26 @@ func TestInvalidRaftRequestsAreRejected(t *testing.T) {
 		for _, tt := range []struct {
 			name string
 			from topology.NodeID
-			in   raftRequest
+			in   raftnode.Request
 			want string
 		}{
-			{"to a store that is gone", "n1", raftRequest{To: "n2/gone", Vote: vote()}, "does not have that vote"},
-			{"in another's name", "n3", raftRequest{To: id, Vote: vote()}, "node n3 calls as server n1/whatever"},
-			{"without a name", "n1", raftRequest{To: id, Vote: &raft.RequestVoteRequest{}}, "node n1 calls as server "},
-			{"of a newer program", "n1", raftRequest{To: id}, "node n1 calls as server "},
-			{"with an empty entry", "n1", raftRequest{To: id, Append: appendOf(nil)}, "an empty entry"},
-			{"with bad voters", "n1", raftRequest{To: id, Append: appendOf(&raft.Log{Type: raft.LogConfiguration, Data: badVoters})},
+			{"to a store that is gone", "n1", raftnode.Request{To: "n2/gone", Vote: vote()}, "does not have that vote"},
+			{"in another's name", "n3", raftnode.Request{To: id, Vote: vote()}, "node n3 calls as server n1/whatever"},
+			{"without a name", "n1", raftnode.Request{To: id, Vote: &raft.RequestVoteRequest{}}, "node n1 calls as server "},
+			{"of a newer program", "n1", raftnode.Request{To: id}, "node n1 calls as server "},
+			{"with an empty entry", "n1", raftnode.Request{To: id, Append: appendOf(nil)}, "an empty entry"},
+			{"with bad voters", "n1", raftnode.Request{To: id, Append: appendOf(&raft.Log{Type: raft.LogConfiguration, Data: badVoters})},
 				"voters that cannot be read"},
 			{"with bad voters in a snapshot", "n1",
-				raftRequest{To: id, Snapshot: &raft.InstallSnapshotRequest{RPCHeader: from, Configuration: badVoters}},
+				raftnode.Request{To: id, Snapshot: &raft.InstallSnapshotRequest{RPCHeader: from, Configuration: badVoters}},
 				"voters that cannot be read"},
-			{"start raft, by no voter", "n3", raftRequest{Start: true}, "n3 is not a voter as far as this node knows"},
+			{"start raft, by no voter", "n3", raftnode.Request{Start: true}, "n3 is not a voter as far as this node knows"},
 		} {
 			if got := to.dispatchRequest(to.ctx, tt.from, tt.in); !strings.Contains(got.Err, tt.want) || got.Err == "" {
 				t.Errorf("%s: %+v, want %q", tt.name, got, tt.want)
 			}
 		}
-		if got := ms[2].dispatchRequest(to.ctx, "n1", raftRequest{To: "n3/x", Vote: vote()}); got.Err != errUnknownServer.Error() {
+		if got := ms[2].dispatchRequest(to.ctx, "n1", raftnode.Request{To: "n3/x", Vote: vote()}); got.Err != "this node does not have that vote" {
 			t.Errorf("a watcher answers %+v", got)
 		}
 	})
@@ -61,64 +66,41 @@ func TestOversizedSnapshotClosesStream(t *testing.T) {
 		ours, theirs := net.Pipe()
 		done := make(chan struct{})
 		go func() { m.HandleRaft(t.Context(), "n2", theirs); close(done) }()
-		if err := writeFrame(ours, raftRequest{To: m.currentVoter().id, Snapshot: &raft.InstallSnapshotRequest{Size: 1 << 60}}); err != nil {
+		if err := wire.WriteFrame(ours, raftnode.Request{To: m.currentVoter().ID(), Snapshot: &raft.InstallSnapshotRequest{Size: 1 << 60}}); err != nil {
 			t.Fatal(err)
 		}
 		<-done
 	})
 }
 
-// A hanging RPC with entries does not delay heartbeats, which use other streams.
-func TestRPCsDoNotBlockEachOther(t *testing.T) {
+func TestSnapshotFromNewerReleaseStopsNode(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		peers := &pipeNet{served: make(chan net.Conn, 10)}
-		tr := newRaftTransport(t.Context(), peers, "n1/a", func() time.Duration { return 0 })
-		call := func(entries ...*raft.Log) chan error {
-			done := make(chan error, 1)
-			go func() {
-				done <- tr.AppendEntries("n2/b", "n2/b", &raft.AppendEntriesRequest{Entries: entries}, new(raft.AppendEntriesResponse))
-			}()
-			return done
+		c, err := New(Config{ID: "n2", Net: &testMember{}, Seeds: []string{testNode(1).Addr}})
+		if err == nil {
+			err = c.startVoter(t.Context(), false)
 		}
-		stuck := call(&raft.Log{})
-		stream := <-peers.served
-		synctest.Wait()
-		beat := call()
-		other := <-peers.served
-		var in raftRequest
-		if err := readFrame(other, maxFrameBytes, &in); err != nil {
+		if err != nil {
 			t.Fatal(err)
 		}
-		if err := writeFrame(other, raftResponse{Append: &raft.AppendEntriesResponse{Success: true}}); err != nil {
-			t.Fatal(err)
+		defer c.stopRaft()
+		stopsNode := func(data string) bool {
+			in := raftnode.Request{To: c.Server(), Snapshot: &raft.InstallSnapshotRequest{
+				RPCHeader: headerOf("n1/a"), SnapshotVersion: raft.SnapshotVersionMax, Term: 1, LastLogIndex: 100, LastLogTerm: 1,
+				Configuration: raft.EncodeConfiguration(raft.Configuration{}), Size: int64(len(data)),
+			}}
+			ours, theirs := net.Pipe()
+			defer ours.Close()
+			go io.WriteString(ours, data)
+			if out, err := c.receiveSnapshot(t.Context(), "n1", theirs, in); err == nil || c.voter.LastIndex() != 0 {
+				t.Fatalf("%s: the response is %+v, and the log ends at %d", data, out, c.voter.LastIndex())
+			}
+			return len(c.fatalErr) > 0 && errors.Is(<-c.fatalErr, state.ErrCannotApply)
 		}
-		if err := <-beat; err != nil {
-			t.Errorf("heartbeat: %v", err)
+		if stopsNode(`{}`) {
+			t.Error("a snapshot without a version stops the node")
 		}
-		start := time.Now()
-		if err := <-stuck; err == nil || time.Since(start) > appendTimeout {
-			t.Errorf("call without an answer: %v after %v", err, time.Since(start))
+		if !stopsNode(fmt.Sprintf(`{"version":%d,"roster":"of another type"}`, state.NewestVersion()+1)) {
+			t.Error("a snapshot of a newer program does not stop the node")
 		}
-		// The idle stream to an unresponsive server is closed too.
-		if tr.mu.Lock(); len(tr.pooledStreams["n2/b"]) != 0 || len(tr.openStreams) != 0 {
-			t.Errorf("%d idle, %d open streams, want none", len(tr.pooledStreams["n2/b"]), len(tr.openStreams))
-		}
-		tr.mu.Unlock()
-		last := call()
-		synctest.Wait()
-		tr.Close()
-		if err := <-last; err == nil {
-			t.Error("a call outlives its transport")
-		}
-		stream.Close()
 	})
-}
-
-// pipeNet is a Net that hands the remote end of every stream to the test.
-type pipeNet struct{ served chan net.Conn }
-
-func (p *pipeNet) Open(context.Context, topology.NodeID, string, Stream) (net.Conn, error) {
-	ours, theirs := net.Pipe()
-	p.served <- theirs
-	return ours, nil
 }

@@ -6,12 +6,10 @@ import (
 	"crypto/rand"
 	"encoding/binary"
 	"errors"
-	"fmt"
 	"strings"
 	"time"
 
-	"github.com/hashicorp/raft"
-
+	"weir/consensus/internal/raftnode"
 	"weir/consensus/state"
 	"weir/topology"
 )
@@ -51,31 +49,7 @@ func (c *Consensus) Newest() (*State, error) {
 	if v == nil {
 		return s, nil
 	}
-	last, err := v.logs.LastIndex()
-	for i := s.Index + 1; err == nil && i <= last; i++ {
-		var l raft.Log
-		if err = v.logs.GetLog(i, &l); errors.Is(err, raft.ErrLogNotFound) {
-			return s, nil // The log of a new voter starts at a later index.
-		} else if err != nil {
-			break
-		}
-		if l.Term < s.Term {
-			return s, nil // The State already includes entries of a later leader, which have replaced the rest of this log.
-		}
-		e := &state.Entry{Index: l.Index, Term: l.Term, Command: l.Data}
-		switch l.Type {
-		case raft.LogCommand:
-		case raft.LogConfiguration:
-			e = configurationEntry(l.Index, raft.DecodeConfiguration(l.Data))
-		default:
-			continue
-		}
-		s, _, err = state.Next(s, e)
-	}
-	if err != nil {
-		return nil, fmt.Errorf("read the log beyond the state: %w", err)
-	}
-	return s, nil
+	return v.WithUnappliedEntries(s)
 }
 
 // NewestOf returns the result of Newest on another node, however large it is. That node must run release 0.4.0 or
@@ -88,7 +62,7 @@ func (c *Consensus) NewestOf(ctx context.Context, id topology.NodeID) (*State, e
 	r.Ask = queryNewest
 	// The State includes the queues of waiting jobs, which can be huge. StoreTime extends the timeout by the time that a
 	// slow disk takes to write them.
-	resp, err := c.queryPeer(ctx, watchTarget{id: id}, r, snapshotAckTimeout+StoreTime(s))
+	resp, err := c.queryPeer(ctx, watchTarget{id: id}, r, raftnode.SnapshotAckTimeout+StoreTime(s))
 	if err == nil && resp.State == nil {
 		err = errors.New(cmp.Or(resp.Err, "it has none"))
 	}
@@ -141,31 +115,12 @@ func (c *Consensus) handleRecoverRequest(ctx context.Context, s *State) error {
 	if err := c.stopRaft(); err != nil {
 		return err
 	}
-	id := raft.ServerID(s.Servers[0])
-	snap := &savedSnapshot{state: s, meta: raft.SnapshotMeta{
-		Version: raft.SnapshotVersionMax, ID: fmt.Sprintf("%d-%d", s.Term, s.Index), Index: s.Index, Term: s.Term,
-		Configuration:      raft.Configuration{Servers: []raft.Server{{ID: id, Address: raft.ServerAddress(id)}}},
-		ConfigurationIndex: s.Index,
-	}}
-	var storage raftStorage
-	var err error
-	if c.store == nil {
-		storage = newMemoryStorage(id, snap)
-		err = storage.stable.SetUint64(keyTerm, s.Term)
-	} else if err = c.store.replaceRaftState(id, snap); err == nil {
-		storage = c.store.raftStorage(id, snap)
-	}
+	v, err := raftnode.StartRecovered(ctx, c.voterConfig(), s)
 	if err != nil {
 		return err
 	}
-	return c.startVoterWith(ctx, storage, false) // false: do not bootstrap, since the snapshot has the configuration
-}
-
-// isSuperseded reports whether s belongs to a log that a recovery has started after this voter's log.
-func (v *voter) isSuperseded(s *State) bool {
-	last := v.raft.LastIndex()
-	// s.Began is the first index after the last recovery. last is 0 for a new server that has no entries yet.
-	return last > 0 && last < s.Began
+	c.setVoter(v)
+	return nil
 }
 
 // checkForNewerLog adopts the State of peer if it belongs to a log that was started by a later recovery. It first

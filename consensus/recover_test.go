@@ -124,7 +124,7 @@ func TestRecoverIncludesUncommittedEntries(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
-		for ms[2].currentVoter().raft.LastIndex() < ms[0].currentVoter().raft.LastIndex() {
+		for ms[2].currentVoter().LastIndex() < ms[0].currentVoter().LastIndex() {
 			time.Sleep(time.Millisecond)
 		}
 		net.crash(ms...)

@@ -13,6 +13,8 @@ import (
 	"github.com/google/go-cmp/cmp"
 	"github.com/hashicorp/raft"
 
+	"weir/consensus/internal/logstore"
+	"weir/consensus/internal/raftnode"
 	"weir/topology"
 )
 
@@ -109,12 +111,12 @@ func TestCrashDuringBootstrapCreatesNoSecondCluster(t *testing.T) {
 func TestPartialBootstrapCompletesAfterRestart(t *testing.T) {
 	withTestNetwork(t, func(t *testing.T, net *testNetwork) {
 		net.addStores(1)
-		s := openTestStore(t, net.stores[testNode(1).ID])
-		if err := errors.Join(s.setServerID("n1/abc"), s.SetUint64(keyTerm, 1), s.Close()); err != nil {
+		s := openTestStore(t, net.stores[testNode(1).ID], nil).file
+		if err := errors.Join(s.SetServerID("n1/abc"), s.SetUint64([]byte(logstore.KeyTerm), 1), s.Close()); err != nil {
 			t.Fatal(err)
 		}
 		m := awaitLeader(t, 2*time.Second, net.start(1))
-		if id, err := m.store.serverID(); id != "n1/abc" || err != nil {
+		if id, err := m.store.ServerID(); id != "n1/abc" || err != nil {
 			t.Errorf("it votes as %s, %v", id, err)
 		}
 	})
@@ -135,7 +137,7 @@ func TestVoterReplacedWhileDown(t *testing.T) {
 		time.Sleep(time.Minute) // Let raft's last RPC to the removed server get lost.
 		away = net.restart(3)
 		time.Sleep(2 * time.Second)
-		if id, err := away.store.serverID(); id != "" || err != nil {
+		if id, err := away.store.ServerID(); id != "" || err != nil {
 			t.Errorf("its store still holds the vote of %s, %v", id, err)
 		}
 		net.addVoter(lead, away)
@@ -151,7 +153,9 @@ func TestVoterStopsOnDiskFailure(t *testing.T) {
 		net.addStores(3)
 		ms := net.startCluster(3, 3)
 		bad := ms[1]
-		_ = bad.store.fail("test", fmt.Errorf("no space"))
+		bad.diskFull.Store(true)
+		_ = bad.Save() // fails the store
+		bad.diskFull.Store(false)
 		if err := bad.store.Set([]byte("LastVoteTerm"), nil); err == nil {
 			t.Error("a vote was written to a store that failed")
 		}
@@ -174,14 +178,14 @@ func TestRestartFromASnapshot(t *testing.T) {
 	withTestNetwork(t, func(t *testing.T, net *testNetwork) {
 		net.addStores(1)
 		m := awaitLeader(t, 2*time.Second, net.start(1))
-		for i := range defaultSnapshotThreshold + 100 {
+		for i := range entriesForSnapshot {
 			n := testNode(2)
 			n.Boot = uint64(i + 1)
 			if err := m.Propose(m.ctx, Admit(n)); err != nil {
 				t.Fatal(err)
 			}
 		}
-		if err := m.currentVoter().raft.Snapshot().Error(); err != nil && err != raft.ErrNothingNewToSnapshot {
+		if err := m.currentVoter().Snapshot(); err != nil && err != raft.ErrNothingNewToSnapshot {
 			t.Fatal(err)
 		}
 		before := m.State()
@@ -205,11 +209,11 @@ func TestCrashDuringPromotion(t *testing.T) {
 		ms := net.startCluster(2, 1)
 		id := addLearner(t, ms[0], ms[1])
 		net.crash(ms[1])
-		ms[0].currentVoter().raft.AddVoter(id, raft.ServerAddress(id), 0, configChangeTimeout)
+		net.handlers.Go(func() { _, _ = ms[0].currentVoter().Promote(id, 0) })
 		synctest.Wait()
 		net.crash(ms[0])
 		second := net.restart(2)
-		time.Sleep(2 * unusedVoterTimeout)
+		time.Sleep(2 * raftnode.UnusedTimeout)
 		awaitLeader(t, 5*time.Second, net.restart(1), second)
 	})
 }
@@ -228,17 +232,17 @@ func TestFirstNodeWithEmptyLogDoesNotBootstrapAgain(t *testing.T) {
 		if err := lead.RemoveVoter(lead.ctx, first.node.ID, lead.State().ConfigIndex); err != nil {
 			t.Fatal(err)
 		}
-		time.Sleep(unusedVoterTimeout)
+		time.Sleep(raftnode.UnusedTimeout)
 		if _, _, err := lead.requestStart(lead.ctx, first.node.ID); err != nil {
 			t.Fatal(err)
 		}
 		net.crash(first)
 		first = net.restart(1)
 		synctest.Wait()
-		if v := first.currentVoter(); v == nil || v.inRaftConfig() {
+		if v := first.currentVoter(); v == nil || v.LastIndex() > 0 {
 			t.Fatal("it has not taken up its empty vote")
 		}
-		time.Sleep(2 * unusedVoterTimeout)
+		time.Sleep(2 * raftnode.UnusedTimeout)
 		if first.HasVote() {
 			t.Error("it keeps a vote that the leader does not ask for")
 		}

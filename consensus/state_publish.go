@@ -3,6 +3,7 @@ package consensus
 import (
 	"time"
 
+	"weir/consensus/internal/logstore"
 	"weir/consensus/state"
 )
 
@@ -38,7 +39,7 @@ func (c *Consensus) publishLocked(next *State, e *state.Entry, elections []Elect
 	// entries it retains.
 	c.history.backlogBytes = s.BacklogBytes()
 	// Go's garbage collector lets the heap grow to twice the live data, which is too much if the backlog is huge.
-	limitHeapForBacklog(c.history.backlogBytes)
+	logstore.LimitHeapForBacklog(c.history.backlogBytes)
 	switch {
 	case e == nil:
 		c.history.reset(s.Index)

@@ -6,6 +6,7 @@ import (
 	"time"
 	"weak"
 
+	"weir/consensus/internal/raftnode"
 	"weir/consensus/state"
 	"weir/internal/base/wait"
 )
@@ -79,7 +80,7 @@ type stateCheck struct {
 	hash            string
 	lastChangeIndex uint64 // index of the last change other than a checkpoint, at the time
 	checkedAt       time.Time
-	needsSnapshot   *voter // the raft server whose State was repaired, until it has taken a snapshot
+	needsSnapshot   *raftnode.Voter // the raft server whose State was repaired, until it has taken a snapshot
 }
 
 // stateCheckLoop keeps this node's State equal to the leader's, until ctx is done.
@@ -90,7 +91,7 @@ func (c *Consensus) stateCheckLoop(ctx context.Context) {
 			c.log.Debug("cannot compare the state with the leader's, retrying", "err", err)
 		}
 		// Without a snapshot, the voter would rebuild the diverged State from its log at the next start.
-		if v := last.needsSnapshot; v != nil && (v != c.currentVoter() || v.raft.Snapshot().Error() == nil) {
+		if v := last.needsSnapshot; v != nil && (v != c.currentVoter() || v.Snapshot() == nil) {
 			last.needsSnapshot = nil
 		}
 	}
@@ -131,7 +132,7 @@ func (c *Consensus) checkState(ctx context.Context, last *stateCheck) error {
 // repairState replaces this node's State with the leader's. No entries are applied in the meantime, so the leader's
 // State cannot be older than the local one when it arrives.
 func (c *Consensus) repairState(ctx context.Context, last *stateCheck) error {
-	defer c.applyLock.acquire()() // acquire takes the lock immediately, and returns the function that releases it.
+	defer c.applyLock.Acquire()() // Acquire takes the lock immediately, and returns the function that releases it.
 	own := c.State()
 	resp, err := c.queryLeader(ctx, own, queryState)
 	switch {
@@ -146,7 +147,7 @@ func (c *Consensus) repairState(ctx context.Context, last *stateCheck) error {
 		"leader", own.Leader, "epoch", own.Epoch, "leader_epoch", resp.State.Epoch, "hash", own.Hash(), "leader_hash", resp.State.Hash())
 	*last = stateCheck{needsSnapshot: c.currentVoter()}
 	if v := last.needsSnapshot; v != nil {
-		v.fsm.state = resp.State
+		v.ReplaceState(resp.State)
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()

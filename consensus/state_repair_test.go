@@ -14,18 +14,18 @@ import (
 // modified State.
 func divergeState(t *testing.T, m *testMember, change func(*State)) {
 	t.Helper()
-	release := m.applyLock.acquire()
+	release := m.applyLock.Acquire()
 	s, v := *m.State(), m.currentVoter()
 	change(&s)
 	if v != nil {
-		v.fsm.state = &s
+		v.ReplaceState(&s)
 	}
 	m.mu.Lock()
 	m.state, m.repairUnsaved = &s, true
 	m.mu.Unlock()
 	release()
 	if v != nil {
-		if err := v.raft.Snapshot().Error(); err != nil {
+		if err := v.Snapshot(); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -115,17 +115,6 @@ func TestStateRepairDuringCommits(t *testing.T) {
 			awaitState(t, m, time.Second, "equal", matchesStateOf(lead))
 		}
 	})
-}
-
-func TestFSMSkipsEntriesCoveredByState(t *testing.T) {
-	f := &raftFSM{applyLock: make(chanMutex, 1), state: &State{Index: 2, Epoch: 1}, publish: func(*State, *state.Entry, []Election) {}}
-	for index, epoch := range []uint64{1, 1, 2} {
-		command := fmt.Appendf(nil, `{"version":1,"kind":"admit","nodes":[{"id":"n%d"}]}`, index)
-		f.apply(&state.Entry{Index: uint64(index + 1), Command: command})
-		if _, err := f.Snapshot(); f.state.Epoch != epoch || (err != nil) != (index == 0) {
-			t.Errorf("after entry %d: epoch %d, want %d; snapshot: %v", index+1, f.state.Epoch, epoch, err)
-		}
-	}
 }
 
 // Observers do not receive checkpoints, and so have lower indexes. That must not count as divergence.

@@ -4,6 +4,8 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"weir/consensus/internal/logstore"
 )
 
 // minSaveInterval is the minimum time between two writes of the State to disk. If many jobs are waiting, maybeSave adds
@@ -48,7 +50,7 @@ func (c *Consensus) maybeSave(now time.Time) error {
 	c.repairUnsaved = false
 	c.mu.Unlock()
 	// Also save once a large backlog has shrunk, so that its file can be deleted.
-	changed := index != last.index || last.hadLargeBacklog && !hasLargeBacklog(s)
+	changed := index != last.index || last.hadLargeBacklog && !logstore.HasLargeBacklog(s)
 	// A change to a shard is saved without delay, because a recovery may start from the saved State. If that State still
 	// named a former owner, the cluster would continue from that node's outdated replica.
 	shardEpoch := newestShardEpoch(s)
@@ -60,14 +62,14 @@ func (c *Consensus) maybeSave(now time.Time) error {
 	last.logID = s.LogID
 	last.shardEpoch = shardEpoch
 	last.savedAt = now
-	last.hadLargeBacklog = hasLargeBacklog(s)
+	last.hadLargeBacklog = logstore.HasLargeBacklog(s)
 	if !last.hadLargeBacklog {
-		return c.store.saveState(s)
+		return c.store.SaveState(s)
 	}
 	last.inProgress.Store(true)
 	last.writer.Go(func() { // raftLoop waits for it
 		defer last.inProgress.Store(false)
-		if err := c.store.saveState(s); err != nil {
+		if err := c.store.SaveState(s); err != nil {
 			c.abort(err)
 		}
 	})
@@ -87,7 +89,7 @@ func newestShardEpoch(s *State) (epoch uint64) {
 // Run has returned, and resumes from that State at its next start.
 func (c *Consensus) Save() error {
 	if s := c.State(); c.store != nil && s.LogID != 0 {
-		return c.store.saveState(s)
+		return c.store.SaveState(s)
 	}
 	return nil
 }

@@ -4,17 +4,17 @@ import (
 	"bytes"
 	"errors"
 	"fmt"
-	"math"
 	"net"
 	"os"
 	"path/filepath"
 	"slices"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/hashicorp/raft"
 
+	"weir/consensus/internal/logstore"
+	"weir/consensus/internal/wire"
 	"weir/consensus/state"
 	"weir/internal/tier"
 	"weir/topology"
@@ -45,13 +45,13 @@ func (f *testNetwork) startWithBacklog(mib int) *testMember {
 func compactAll(t *testing.T, m *testMember) {
 	t.Helper()
 	v := m.currentVoter()
-	if err := errors.Join(v.raft.Snapshot().Error(), v.logs.DeleteRange(0, v.snaps.latestIndex()-1)); err != nil {
+	if err := errors.Join(v.Snapshot(), m.store.DeleteRange(0, v.AppliedIndex()-1)); err != nil {
 		t.Fatal(err)
 	}
 }
 
 func backlogFiles(store string) []string {
-	files, _ := filepath.Glob(store + backlogFileInfix + "*")
+	files, _ := filepath.Glob(store + ".backlog-*")
 	return files
 }
 
@@ -63,8 +63,8 @@ func TestBacklogLargerThanAFrame(t *testing.T) {
 	whole := func(s *State) bool { return s.BacklogBytes() == size }
 	withTestNetwork(t, func(t *testing.T, net *testNetwork) {
 		net.addStores(4)
-		lead := net.startWithBacklog(maxFrameBytes >> 20)
-		if size = lead.State().BacklogBytes(); size <= maxFrameBytes {
+		lead := net.startWithBacklog(wire.MaxFrameBytes >> 20)
+		if size = lead.State().BacklogBytes(); size <= wire.MaxFrameBytes {
 			t.Fatalf("the backlog has only %d bytes", size)
 		}
 		compactAll(t, lead)
@@ -81,7 +81,7 @@ func TestBacklogLargerThanAFrame(t *testing.T) {
 				}
 				return err == nil
 			})
-			if m.currentVoter().snaps.latest.Load().state.Pipelines[0].Jobs.Backlog != watched {
+			if m.State().Pipelines[0].Jobs.Backlog != watched {
 				t.Error("a new voter holds the backlog twice")
 			}
 		}
@@ -137,7 +137,7 @@ func TestBacklogFileLifecycle(t *testing.T) {
 		second = m.State()
 	})
 	path := filepath.Join(t.TempDir(), "log")
-	s := openTestStore(t, path)
+	s := openTestStore(t, path, nil).file
 	defer s.Close()
 	wantFiles := func(after string, err error, want int) {
 		t.Helper()
@@ -145,12 +145,12 @@ func TestBacklogFileLifecycle(t *testing.T) {
 			t.Fatalf("after %s there are %v, want %d files (%v)", after, files, want, err)
 		}
 	}
-	wantFiles("a save", s.saveState(first), 1)
-	wantFiles("a snapshot of the same jobs", s.saveSnapshot(&savedSnapshot{raft.SnapshotMeta{Index: first.Index}, first}), 1)
-	wantFiles("a save of others", s.saveState(second), 2)
-	wantFiles("the end of the vote", s.deleteRaftState(), 1)
-	wantFiles("a crash during a write", os.WriteFile(path+backlogFileInfix+"0.new", nil, 0o600), 2)
-	loaded, err := s.loadState()
+	wantFiles("a save", s.SaveState(first), 1)
+	wantFiles("a snapshot of the same jobs", s.SaveSnapshot(&logstore.Snapshot{Meta: raft.SnapshotMeta{Index: first.Index}, State: first}), 1)
+	wantFiles("a save of others", s.SaveState(second), 2)
+	wantFiles("the end of the vote", s.DeleteRaftState(), 1)
+	wantFiles("a crash during a write", os.WriteFile(path+".backlog-0.new", nil, 0o600), 2)
+	loaded, err := s.LoadState()
 	wantFiles("a start", err, 1)
 	if state.JobsHash(loaded) != state.JobsHash(second) {
 		t.Error("the node starts with other jobs")
@@ -162,11 +162,11 @@ func TestBacklogFileLifecycle(t *testing.T) {
 	flipped[len(flipped)/2] ^= 1
 	for name, damaged := range map[string][]byte{"empty": nil, "short": content[:len(content)-1], "long": append(content, 0), "flipped": flipped} {
 		wantFiles(name, os.WriteFile(file, damaged, 0o600), 1)
-		if _, err := s.loadState(); !errors.Is(err, ErrDamaged) {
+		if _, err := s.LoadState(); !errors.Is(err, ErrDamaged) {
 			t.Errorf("%s file: %v, want damage", name, err)
 		}
 	}
-	wantFiles("a save without jobs", s.saveState(&State{Version: state.VersionNow}), 0)
+	wantFiles("a save without jobs", s.SaveState(&State{Version: state.VersionNow}), 0)
 }
 
 // An observer takes longer than any fixed timeout to read a State, while more entries are committed than the entry
@@ -178,57 +178,22 @@ func TestSlowObserverReceivesStateOnce(t *testing.T) {
 		defer ours.Close()
 		cluster.handlers.Go(func() { lead.HandleWatch(lead.ctx, "n2", theirs) })
 		var f watchFrame
-		if err := errors.Join(writeFrame(ours, newWatchRequest(new(State))), readFrame(ours, maxFrameBytes, &f)); err != nil {
+		if err := errors.Join(wire.WriteFrame(ours, newWatchRequest(new(State))), wire.ReadFrame(ours, wire.MaxFrameBytes, &f)); err != nil {
 			t.Fatal(err)
 		}
 		const entries = maxHistoryEntries + 200
 		for range entries {
 			mustPropose(t, lead, Admit(testNode(1)))
 		}
-		slowly := func() error { time.Sleep(transferStallTimeout / 10); return nil }
-		if _, err := lead.receiveState(transferConn{ours, slowly}, f.StateBytes); err != nil {
+		slowly := func() error { time.Sleep(wire.StallTimeout / 10); return nil }
+		if _, err := lead.receiveState(wire.TransferConn{Conn: ours, CheckAbort: slowly}, f.StateBytes); err != nil {
 			t.Fatal(err)
 		}
 		for got := 0; got < entries; got += len(f.Entries) {
 			f = watchFrame{}
-			if err := readFrame(ours, maxFrameBytes, &f); err != nil || len(f.Entries) == 0 {
+			if err := wire.ReadFrame(ours, wire.MaxFrameBytes, &f); err != nil || len(f.Entries) == 0 {
 				t.Fatalf("after %d entries comes a State of %d bytes (%v)", got, f.StateBytes, err)
 			}
 		}
 	})
-}
-
-func TestLogRetainsEntriesAfterSentSnapshot(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		k := newMemoryStorage("n1/a", &savedSnapshot{meta: raft.SnapshotMeta{Index: 900}})
-		for i := range uint64(1000) {
-			k.logs.StoreLog(&raft.Log{Index: i + 1})
-		}
-		sent := &snapshotReader{&savedSnapshot{raft.SnapshotMeta{Index: 300}, new(State)}, k.snaps}
-		pinningWriter{new(bytes.Buffer), sent}.Write(nil)
-		for _, want := range []uint64{300, 901} {
-			err := compactingLogStore{k.logs, k.snaps}.DeleteRange(1, 900)
-			if first, _ := k.logs.FirstIndex(); first != want || err != nil {
-				t.Errorf("the log begins at %d, want %d (%v)", first, want, err)
-			}
-			time.Sleep(2 * snapshotAckTimeout) // in virtual time
-		}
-	})
-}
-
-func TestCompactionScalesWithBacklog(t *testing.T) {
-	usual := compactionPolicy{defaultSnapshotThreshold, defaultTrailingEntries}
-	for _, c := range []struct {
-		entries, each, backlogs int64
-		want                    compactionPolicy
-	}{
-		{2000, 4 << 10, 0, usual},
-		{20, 1 << 20, 0, compactionPolicy{1, 16}},
-		{2000, 4 << 10, 256 << 20, compactionPolicy{math.MaxUint64, 4096}},
-		{20_000, 4 << 10, 256 << 20, compactionPolicy{1, 4096}},
-	} {
-		if got := usual.scaledFor(c.entries, c.entries*c.each, c.backlogs); got != c.want {
-			t.Errorf("%+v: got %+v", c, got)
-		}
-	}
 }

@@ -2,8 +2,6 @@ package consensus
 
 import (
 	"fmt"
-	"os"
-	"path/filepath"
 	"strings"
 	"testing"
 	"time"
@@ -83,7 +81,7 @@ func TestLeaderStepsDownBeforeFirstCommit(t *testing.T) {
 		defer clearDiskDelays(ms)
 		hung, term := ms[2], ms[0].State().Term
 		hung.diskDelay.Store(int64(time.Hour))
-		hung.currentVoter().campaign()
+		hung.campaign()
 		s := awaitState(t, ms[0], 10*time.Second, "with a new leader", func(s *State) bool { return s.Term > term })
 		if s.Leader == hung.node.ID || s.Term < term+2 {
 			t.Errorf("%s leads in term %d, want a successor of %s after term %d", s.Leader, s.Term, hung.node.ID, term+1)
@@ -111,23 +109,8 @@ func checkFastCommits(t *testing.T, ms []*testMember) {
 		for _, m := range ms {
 			awaitState(t, m, 5*time.Second, "with the pipeline", func(s *State) bool { return len(s.Pipelines) > i })
 		}
-		if took := time.Since(start); took > 3*commitInterval {
+		if took := time.Since(start); took > commitDelay*3/2 {
 			t.Errorf("command %d reaches all nodes after %v", i, took)
 		}
-	}
-}
-
-func TestDiskTestLeavesNoFile(t *testing.T) {
-	dir := t.TempDir()
-	s, err := OpenStore(StoreConfig{Path: filepath.Join(dir, "log")})
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer s.Close()
-	if err := s.testDisk(); err != nil {
-		t.Fatal(err)
-	}
-	if files, err := os.ReadDir(dir); err != nil || len(files) != 1 {
-		t.Errorf("the directory has %v, %v", files, err)
 	}
 }

@@ -4,31 +4,22 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"slices"
 	"time"
 
-	"github.com/hashicorp/raft"
-
+	"weir/consensus/internal/raftnode"
 	"weir/internal/base/wait"
 	"weir/topology"
 )
 
 const (
-	// configChangeTimeout is how long a membership change may wait in raft's queue.
-	configChangeTimeout = time.Second
 	// catchUpTimeout is how long a prospective voter may take to receive the log. If it takes longer, it remains a
 	// learner, and the orchestrator retries later.
 	catchUpTimeout = 2 * time.Second
 	// catchUpPollInterval is how often the leader polls for the progress of a catch-up or a leadership transfer.
 	catchUpPollInterval = 20 * time.Millisecond
-	// leaderTransferTimeout is how long the next leader may take to receive the log, and then again to win the
-	// election. It equals the time for which voters wait for a dead leader.
-	leaderTransferTimeout = electionTimeout
 )
 
 var (
-	// errFailedProbation means that a new voter failed during its probation, the time until its promotion is committed.
-	errFailedProbation = errors.New("it failed before its vote was committed")
 	// errCatchingUp means that a prospective voter is still receiving a large snapshot. What makes a snapshot large is the
 	// backlog of waiting jobs.
 	errCatchingUp = errors.New("it is still getting the backlog of jobs")
@@ -58,24 +49,22 @@ func (c *Consensus) addVoters(ctx context.Context, nodes []topology.NodeID, prev
 	if v == nil || !c.IsLeader() {
 		return "", fmt.Errorf("add voters: %w", ErrNotLeader)
 	}
-	ids := make([]raft.ServerID, len(nodes))
+	ids := make([]Server, len(nodes))
 	for i, n := range nodes {
 		if ids[i], _, err = c.requestStart(ctx, n); err != nil {
 			return n, fmt.Errorf("add voter %s: %w", n, err)
 		}
-		if nodeOfServer(ids[i]) != n {
+		if ids[i].Node() != n {
 			return n, fmt.Errorf("add voter %s: it votes as %s", n, ids[i])
 		}
 	}
-	// Give these servers a shorter heartbeat timeout. The leader must notice that one has failed before raft deposes it for
-	// lack of a majority, so that it can keep the quorum as described at promote.
-	v.transport.probation.setPromoting(ids)
-	defer v.transport.probation.setPromoting(nil)
-	if prevIndex, err = c.removeStaleLearners(ctx, v, ids, prevIndex); err != nil {
+	v.SetPromoting(ids)
+	defer v.SetPromoting(nil)
+	if prevIndex, err = v.RemoveStaleLearners(ids, prevIndex); err != nil {
 		return "", fmt.Errorf("add voters: %w", err)
 	}
 	for _, id := range ids {
-		if prevIndex, err = c.awaitConfig(ctx, v, v.raft.AddNonvoter(id, raft.ServerAddress(id), prevIndex, configChangeTimeout)); err != nil {
+		if prevIndex, err = v.AddLearner(id, prevIndex); err != nil {
 			return "", fmt.Errorf("add voter %s: replicate the log to it: %w", id, err)
 		}
 	}
@@ -85,7 +74,7 @@ func (c *Consensus) addVoters(ctx context.Context, nodes []topology.NodeID, prev
 		}
 	}
 	for i, id := range ids {
-		if prevIndex, err = c.promote(ctx, v, id, prevIndex); errors.Is(err, errFailedProbation) {
+		if prevIndex, err = v.Promote(id, prevIndex); errors.Is(err, raftnode.ErrFailedProbation) {
 			return nodes[i], fmt.Errorf("add voter %s: %w", id, err)
 		} else if err != nil {
 			return "", fmt.Errorf("add voter %s: %w", id, err)
@@ -94,66 +83,9 @@ func (c *Consensus) addVoters(ctx context.Context, nodes []topology.NodeID, prev
 	return "", nil
 }
 
-// promote turns a learner that has caught up into a voter, and returns the new ConfigIndex.
-//
-// A promotion that makes the number of voters even raises the quorum, so the server is put on probation (voterProbation).
-//
-// The raft library can miss the new voter's first ack, and heartbeats do not repeat it. If the change takes long, promote
-// therefore appends an empty entry (a Barrier), whose ack commits the change too.
-func (c *Consensus) promote(ctx context.Context, v *voter, id raft.ServerID, prevIndex uint64) (uint64, error) {
-	term, onProbation := v.raft.CurrentTerm(), v.raisesQuorum(id)
-	if onProbation {
-		v.transport.probation.start(id, term)
-		defer v.transport.probation.clear()
-	}
-	f := v.raft.AddVoter(id, raft.ServerAddress(id), prevIndex, configChangeTimeout)
-	defer time.AfterFunc(configChangeTimeout, func() { v.raft.Barrier(0) }).Stop()
-	if v.awaitFuture(f) == nil && onProbation { // awaitConfig reports the errors
-		// Commit one more entry under the new quorum. Raft may have committed the change itself under the old one, as it
-		// always does with a single voter.
-		_ = v.awaitFuture(v.raft.Barrier(0))
-	}
-	// End the probation. That fails if the server has failed in the meantime.
-	if !v.transport.probation.tryPass() {
-		// The leader has acked entries on the server's behalf, which is safe only as long as the other voters stay the same. The
-		// next membership change must therefore be this removal. It has no timeout, and fails only if the term ends.
-		_, err := c.awaitConfig(ctx, v, v.raft.RemoveServer(id, 0, 0))
-		return 0, errors.Join(errFailedProbation, err)
-	}
-	return c.awaitConfig(ctx, v, f)
-}
-
-// removeStaleLearners removes the learners left over from earlier attempts, except those in keep. It returns the new
-// ConfigIndex.
-func (c *Consensus) removeStaleLearners(ctx context.Context, v *voter, keep []raft.ServerID, prevIndex uint64) (uint64, error) {
-	f := v.raft.GetConfiguration()
-	if err := f.Error(); err != nil {
-		return 0, err
-	}
-	for _, s := range f.Configuration().Servers {
-		if s.Suffrage == raft.Voter || slices.Contains(keep, s.ID) {
-			continue
-		}
-		var err error
-		if prevIndex, err = c.awaitConfig(ctx, v, v.raft.RemoveServer(s.ID, prevIndex, configChangeTimeout)); err != nil {
-			return 0, fmt.Errorf("remove %s, which did not catch up: %w", s.ID, err)
-		}
-	}
-	return prevIndex, nil
-}
-
-// awaitConfig waits until a membership change has been applied to the local State, and returns its index.
-func (c *Consensus) awaitConfig(ctx context.Context, v *voter, f raft.IndexFuture) (uint64, error) {
-	if err := v.awaitFuture(f); err != nil {
-		return 0, err
-	}
-	_, err := c.Wait(ctx, f.Index()-1) // Wait returns once the State's index is greater than its argument.
-	return f.Index(), err
-}
-
 // awaitCaughtUp waits until a server has applied the entry at index. Without this check, raft could transfer leadership
 // to a voter with an empty log, which would leave the cluster without a leader.
-func (c *Consensus) awaitCaughtUp(ctx context.Context, n topology.NodeID, id raft.ServerID, index uint64, timeout time.Duration) error {
+func (c *Consensus) awaitCaughtUp(ctx context.Context, n topology.NodeID, id Server, index uint64, timeout time.Duration) error {
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	for {
@@ -184,7 +116,7 @@ func (c *Consensus) RemoveVoter(ctx context.Context, id topology.NodeID, prevInd
 	if !ok {
 		return fmt.Errorf("remove voter %s: it does not vote", id)
 	}
-	if _, err := c.awaitConfig(ctx, v, v.raft.RemoveServer(raft.ServerID(s), prevIndex, configChangeTimeout)); err != nil {
+	if _, err := v.Remove(s, prevIndex); err != nil {
 		return fmt.Errorf("remove voter %s: %w", s, err)
 	}
 	return nil
@@ -198,8 +130,7 @@ func (c *Consensus) Answered(id topology.NodeID) (respondedAt time.Time, storeLo
 	if v == nil || !ok {
 		return time.Time{}, false
 	}
-	last := v.transport.lastResponse(raft.ServerID(s))
-	return last.receivedAt, last.storeLost
+	return v.LastResponse(s)
 }
 
 // TransferLeadership makes another voter the leader. It succeeds or fails within two election timeouts.
@@ -213,20 +144,19 @@ func (c *Consensus) TransferLeadership(ctx context.Context, to topology.NodeID) 
 	if v == nil || !c.IsLeader() {
 		return fmt.Errorf("transfer leadership to %s: %w", to, ErrNotLeader)
 	}
-	s, ok := c.State().Server(to)
+	id, ok := c.State().Server(to)
 	if !ok {
 		return fmt.Errorf("transfer leadership to %s: it is not a voter", to)
 	}
-	id := raft.ServerID(s)
-	if err := c.awaitCaughtUp(ctx, to, id, v.raft.LastIndex(), leaderTransferTimeout); err != nil {
+	if err := c.awaitCaughtUp(ctx, to, id, v.LastIndex(), raftnode.LeaderTransferTimeout); err != nil {
 		return fmt.Errorf("transfer leadership to %s: %w", id, err)
 	}
-	if err := v.transport.TimeoutNow(id, raft.ServerAddress(s), v.transport.timeoutNowRequest(), &raft.TimeoutNowResponse{}); err != nil {
+	if err := v.RequestCampaign(id); err != nil {
 		return fmt.Errorf("transfer leadership to %s: %w", id, err)
 	}
-	for deadline := time.Now().Add(leaderTransferTimeout); v.isRaftLeader(); {
+	for deadline := time.Now().Add(raftnode.LeaderTransferTimeout); v.IsLeader(); {
 		if time.Now().After(deadline) {
-			return fmt.Errorf("transfer leadership to %s: it is not elected within %v", id, leaderTransferTimeout)
+			return fmt.Errorf("transfer leadership to %s: it is not elected within %v", id, raftnode.LeaderTransferTimeout)
 		}
 		if wait.Sleep(ctx, catchUpPollInterval) != nil {
 			return fmt.Errorf("transfer leadership to %s: %w", id, ctx.Err())
@@ -237,8 +167,8 @@ func (c *Consensus) TransferLeadership(ctx context.Context, to topology.NodeID) 
 
 // requestStart asks a node to start raft unless it is already running, and returns the node's server ID and last
 // applied index. The request is idempotent, so it also serves to poll the node's progress.
-func (c *Consensus) requestStart(ctx context.Context, n topology.NodeID) (id raft.ServerID, applied uint64, err error) {
-	ctx, cancel := context.WithTimeout(ctx, rpcTimeout)
+func (c *Consensus) requestStart(ctx context.Context, n topology.NodeID) (id Server, applied uint64, err error) {
+	ctx, cancel := context.WithTimeout(ctx, raftnode.RPCTimeout)
 	defer cancel()
 	conn, err := c.net.Open(ctx, n, "", StreamRaft)
 	if err != nil {
@@ -247,7 +177,7 @@ func (c *Consensus) requestStart(ctx context.Context, n topology.NodeID) (id raf
 	defer conn.Close()
 	// A recovery from quorum loss starts a new log, and Began is the index at which the current one started. It lets the node
 	// reject a leader that still uses a log from before a recovery.
-	resp, err := roundTrip(conn, rpcTimeout, raftRequest{Start: true, Began: c.State().Began}, nil)
+	resp, err := raftnode.RoundTrip(conn, raftnode.RPCTimeout, raftnode.Request{Start: true, Began: c.State().Began}, nil)
 	switch {
 	case err != nil:
 		return "", 0, fmt.Errorf("ask it to start raft: %w", err)

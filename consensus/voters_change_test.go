@@ -1,7 +1,6 @@
 package consensus
 
 import (
-	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -9,6 +8,7 @@ import (
 	"github.com/hashicorp/go-metrics"
 	"github.com/hashicorp/raft"
 
+	"weir/consensus/internal/raftnode"
 	"weir/topology"
 )
 
@@ -32,7 +32,7 @@ func TestTransferToDeadVoterDoesNotBlock(t *testing.T) {
 			if err := <-done; err == nil || !strings.Contains(err.Error(), "does not catch up") {
 				t.Errorf("hand over to a dead voter: %v", err)
 			}
-			if took := time.Since(start); took > rpcTimeout+leaderTransferTimeout {
+			if took := time.Since(start); took > raftnode.RPCTimeout+raftnode.LeaderTransferTimeout {
 				t.Errorf("the hand-over is given up after %v", took)
 			}
 		}
@@ -53,16 +53,15 @@ func TestElectionWithDivergentConfigurations(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		r, addr := lead.currentVoter().raft, raft.ServerAddress(id)
-		if err := r.AddNonvoter(id, addr, 0, configChangeTimeout).Error(); err != nil {
+		if _, err := lead.currentVoter().AddLearner(id, 0); err != nil {
 			t.Fatal(err)
 		}
 		time.Sleep(100 * time.Millisecond)
 		net.blockDirection(lead, old, true)
-		if _, err := lead.promote(lead.ctx, lead.currentVoter(), id, 0); err != nil {
+		if _, err := lead.currentVoter().Promote(id, 0); err != nil {
 			t.Fatal(err)
 		}
-		time.Sleep(2 * commitInterval)
+		time.Sleep(commitDelay)
 		if old.State().Votes(added.node.ID) || !added.State().Votes(added.node.ID) {
 			t.Fatalf("voters %v and %v, want the older list and the newer", old.State().Voters, added.State().Voters)
 		}
@@ -75,17 +74,18 @@ func TestElectionWithDivergentConfigurations(t *testing.T) {
 
 // sendRemovalEntry sends a voter the entry that removes it, and returns the response. RemoveServer cannot be used,
 // because raft does not always send that entry to the server being removed.
-func sendRemovalEntry(t *testing.T, leader, removed *testMember, committed bool) raftResponse {
+func sendRemovalEntry(t *testing.T, leader, removed *testMember, committed bool) raftnode.Response {
 	t.Helper()
-	lead, id := leader.currentVoter(), removed.currentVoter().id
-	f := lead.raft.GetConfiguration()
-	if err := f.Error(); err != nil {
-		t.Fatal(err)
+	lead, id := leader.currentVoter(), removed.currentVoter().ID()
+	var rest []raft.Server
+	for _, s := range leader.State().Servers {
+		if s != id {
+			rest = append(rest, raft.Server{ID: raft.ServerID(s), Address: raft.ServerAddress(s)})
+		}
 	}
-	rest := slices.DeleteFunc(slices.Clone(f.Configuration().Servers), func(s raft.Server) bool { return s.ID == id })
-	last, term := lead.raft.LastIndex(), lead.raft.CurrentTerm()
-	return removed.dispatchRequest(removed.ctx, leader.node.ID, raftRequest{To: id, Append: &raft.AppendEntriesRequest{
-		RPCHeader: raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax, ID: []byte(lead.id), Addr: []byte(lead.id)},
+	last, term := lead.LastIndex(), lead.Term()
+	return removed.dispatchRequest(removed.ctx, leader.node.ID, raftnode.Request{To: id, Append: &raft.AppendEntriesRequest{
+		RPCHeader: headerOf(lead.ID()),
 		Term:      term, PrevLogEntry: last, PrevLogTerm: term, LeaderCommitIndex: last + uint64(boolToInt(committed)),
 		Entries: []*raft.Log{{Index: last + 1, Term: term, Type: raft.LogConfiguration,
 			Data: raft.EncodeConfiguration(raft.Configuration{Servers: rest})}},
@@ -102,7 +102,7 @@ func TestRemovedVoterStillHelpsElectLeader(t *testing.T) {
 			net.kill(lead)
 			next := awaitLeader(t, 3*time.Second, ms[1:]...)
 			mustPropose(t, next, Create(topology.Pipeline{Name: "p"}))
-			if !gone.currentVoter().inRaftConfig() || !next.State().Votes(gone.node.ID) {
+			if !gone.HasVote() || !next.State().Votes(gone.node.ID) {
 				t.Errorf("it has no vote, of %v", next.State().Voters)
 			}
 		})
@@ -115,12 +115,13 @@ func TestVoterStoresOnlyCommittedRemoval(t *testing.T) {
 		ms := net.startCluster(3, 3)
 		gone := ms[1]
 		server := gone.currentVoter()
+		last := server.LastIndex()
 		for _, committed := range []bool{false, true} {
 			out := sendRemovalEntry(t, ms[0], gone, committed)
 			// A server stops when it applies its own removal, which may be before it has responded.
-			accepted := out.Append != nil && out.Append.Success || out.Err == errClosed.Error()
-			if accepted != committed || server.inRaftConfig() == committed {
-				t.Errorf("the removal is committed: %t; got %+v, and the server is a voter: %t", committed, out, server.inRaftConfig())
+			accepted := out.Append != nil && out.Append.Success || out.Err == "this node has stopped"
+			if stored := server.LastIndex() > last; accepted != committed || stored != committed {
+				t.Errorf("the removal is committed: %t; got %+v, and the server has stored it: %t", committed, out, stored)
 			}
 		}
 	})
@@ -164,7 +165,7 @@ func TestNodeWithoutLogIsNotPromoted(t *testing.T) {
 		}
 		net.kill(dead)
 		// The node has started raft, and then died.
-		if err := lead.currentVoter().raft.AddNonvoter(id, raft.ServerAddress(id), 0, configChangeTimeout).Error(); err != nil {
+		if _, err := lead.currentVoter().AddLearner(id, 0); err != nil {
 			t.Fatal(err)
 		}
 		awaitState(t, lead, time.Second, "teaching", func(s *State) bool { return s.ConfigIndex > 1 })
@@ -178,8 +179,9 @@ func TestNodeWithoutLogIsNotPromoted(t *testing.T) {
 		if _, err := lead.AddVoters(lead.ctx, []topology.NodeID{ms[1].node.ID, ms[2].node.ID}, lead.State().ConfigIndex); err != nil {
 			t.Fatal(err)
 		}
-		if f := lead.currentVoter().raft.GetConfiguration(); len(f.Configuration().Servers) != 3 {
-			t.Errorf("servers %v, want the three that live", f.Configuration().Servers)
+		last := lead.State().ConfigIndex
+		if index, err := lead.currentVoter().RemoveStaleLearners(nil, last); index != last || len(lead.State().Voters) != 3 {
+			t.Errorf("voters %v, and a learner was left: %t (%v); want only the three that live", lead.State().Voters, index != last, err)
 		}
 	})
 }
@@ -208,12 +210,12 @@ func TestPromotionCommitsAfterEarlyAck(t *testing.T) {
 			t.Fatal(err)
 		}
 		v := lead.currentVoter()
-		if err := v.raft.AddNonvoter(id, raft.ServerAddress(id), 0, configChangeTimeout).Error(); err != nil {
+		if _, err := v.AddLearner(id, 0); err != nil {
 			t.Fatal(err)
 		}
 		time.Sleep(time.Second)              // Let it receive the log.
 		net.blockDirection(lead, slow, true) // Otherwise the old voters commit the entry while the leader is stalled.
-		net.handlers.Go(func() { _, _ = lead.promote(lead.ctx, v, id, 0) })
+		net.handlers.Go(func() { _, _ = v.Promote(id, 0) })
 		time.Sleep(20 * time.Millisecond)
 		net.blockDirection(lead, slow, false)
 		awaitState(t, lead, 5*time.Second, "with a fourth voter", func(s *State) bool { return s.Votes(next) })

@@ -7,21 +7,20 @@ import (
 	"testing"
 	"time"
 
-	"github.com/hashicorp/raft"
-
+	"weir/consensus/internal/raftnode"
 	"weir/topology"
 )
 
 // addLearner makes m a non-voting server that has the entire log, as AddVoters does.
-func addLearner(t *testing.T, lead, m *testMember) raft.ServerID {
+func addLearner(t *testing.T, lead, m *testMember) Server {
 	t.Helper()
 	awaitState(t, m, 5*time.Second, "watching", func(s *State) bool { return s.Votes(lead.node.ID) })
 	id, _, err := lead.requestStart(lead.ctx, m.node.ID)
 	if err != nil {
 		t.Fatal(err)
 	}
-	lead.currentVoter().transport.probation.setPromoting([]raft.ServerID{id})
-	if err := lead.currentVoter().raft.AddNonvoter(id, raft.ServerAddress(id), 0, configChangeTimeout).Error(); err != nil {
+	lead.currentVoter().SetPromoting([]Server{id})
+	if _, err := lead.currentVoter().AddLearner(id, 0); err != nil {
 		t.Fatal(err)
 	}
 	time.Sleep(time.Second)
@@ -42,7 +41,7 @@ func TestNewVoterFailsBeforePromotionCommits(t *testing.T) {
 					if restarts {
 						net.restart(voters + 1)
 					}
-					if _, err := lead.promote(lead.ctx, lead.currentVoter(), id, 0); !errors.Is(err, errFailedProbation) {
+					if _, err := lead.currentVoter().Promote(id, 0); !errors.Is(err, raftnode.ErrFailedProbation) {
 						t.Errorf("the vote is given with %v", err)
 					}
 					mustPropose(t, lead, Create(topology.Pipeline{Name: "p"}))
@@ -65,7 +64,7 @@ func TestProbationNeedsMajorityOfOldVoters(t *testing.T) {
 			id := addLearner(t, lead, next)
 			committed := lead.State().Index
 			net.crash(slices.Concat(ms[1:1+dead], []*testMember{next})...)
-			if _, err := lead.promote(lead.ctx, lead.currentVoter(), id, 0); err == nil || lead.State().Index != committed || lead.IsLeader() {
+			if _, err := lead.currentVoter().Promote(id, 0); err == nil || lead.State().Index != committed || lead.IsLeader() {
 				t.Errorf("%d of %d voters are dead: %v, index %d after %d", dead, voters, err, lead.State().Index, committed)
 			}
 		})

@@ -9,6 +9,8 @@ import (
 	"slices"
 	"time"
 
+	"weir/consensus/internal/logstore"
+	"weir/consensus/internal/wire"
 	"weir/consensus/state"
 	"weir/internal/base/wait"
 	"weir/internal/failure/health"
@@ -123,7 +125,7 @@ func (c *Consensus) serveWatch(ctx context.Context, conn net.Conn) error {
 	if err := conn.SetReadDeadline(time.Now().Add(watchWriteTimeout)); err != nil {
 		return err
 	}
-	if err := readFrame(conn, maxWatchRequestBytes, &r); err != nil {
+	if err := wire.ReadFrame(conn, maxWatchRequestBytes, &r); err != nil {
 		return fmt.Errorf("read request: %w", err)
 	}
 	if r.Ballot != nil {
@@ -152,7 +154,7 @@ func (c *Consensus) serveWatch(ctx context.Context, conn net.Conn) error {
 		// add up. The last one would hear of the leader so late that it would conclude that there is none.
 		f.Rests = r.Rests && c.HasVote() && c.isLogIdle()
 		// The observer is catching up if it needs more entries, or is about to receive a State with a large backlog of jobs.
-		if next := f.hasMore || f.State != nil && hasLargeBacklog(f.State); next != catchingUp {
+		if next := f.hasMore || f.State != nil && logstore.HasLargeBacklog(f.State); next != catchingUp {
 			setCatchingUp(next)
 		}
 		if err := sendWatchFrame(conn, f); err != nil {
@@ -256,12 +258,12 @@ func (c *Consensus) queryPeer(ctx context.Context, p watchTarget, r watchRequest
 	}
 	defer conn.Close()
 	defer context.AfterFunc(ctx, func() { conn.Close() })()
-	if err := writeFrame(conn, r); err != nil {
+	if err := wire.WriteFrame(conn, r); err != nil {
 		return f, err
 	}
-	if err = readFrame(conn, maxFrameBytes, &f); err == nil && f.StateBytes > 0 {
+	if err = wire.ReadFrame(conn, wire.MaxFrameBytes, &f); err == nil && f.StateBytes > 0 {
 		timer.Stop()
-		f.State, err = c.receiveState(transferConn{conn: conn}, f.StateBytes)
+		f.State, err = c.receiveState(wire.TransferConn{Conn: conn}, f.StateBytes)
 	}
 	return f, err
 }
@@ -317,7 +319,7 @@ func (c *Consensus) watchPeer(ctx context.Context, p watchTarget) time.Duration 
 func (c *Consensus) isReplicating() bool {
 	v := c.currentVoter()
 	// c.slack() extends each timeout while this machine is overloaded.
-	return v != nil && (v.isRaftLeader() || time.Since(v.lastContact()) < replicationTimeout+c.slack())
+	return v != nil && (v.IsLeader() || time.Since(v.LastContact()) < replicationTimeout+c.slack())
 }
 
 // leaderToWatch returns the leader if this node is a raft follower that should also watch it, and "" otherwise. A
@@ -327,10 +329,10 @@ func (c *Consensus) isReplicating() bool {
 func (c *Consensus) leaderToWatch() topology.NodeID {
 	v := c.currentVoter()
 	// WriteTime is the latency of this node's writes to the raft log.
-	if v == nil || v.isRaftLeader() || c.WriteTime() < health.SlowWriteThreshold && !v.catchUp.inProgress() {
+	if v == nil || v.IsLeader() || c.WriteTime() < health.SlowWriteThreshold && !v.IsCatchingUp() {
 		return ""
 	}
-	return nodeOfServer(v.leaderID())
+	return v.Leader().Node()
 }
 
 // watchCandidates returns the nodes to try, in order: the voters, a few non-voters, and the seeds. The node that was
@@ -393,7 +395,7 @@ func (c *Consensus) runWatch(ctx context.Context, p watchTarget) error {
 	if err := conn.SetDeadline(time.Now().Add(watchReadTimeout + c.slack())); err != nil {
 		return err
 	}
-	if err := writeFrame(conn, newWatchRequest(c.State())); err != nil {
+	if err := wire.WriteFrame(conn, newWatchRequest(c.State())); err != nil {
 		return fmt.Errorf("ask: %w", err)
 	}
 	needed := func() bool { return !c.isReplicating() || p.id != "" && p.id == c.leaderToWatch() }
@@ -402,7 +404,7 @@ func (c *Consensus) runWatch(ctx context.Context, p watchTarget) error {
 			return err
 		}
 		var f watchFrame
-		if err := readFrame(conn, maxFrameBytes, &f); err != nil {
+		if err := wire.ReadFrame(conn, wire.MaxFrameBytes, &f); err != nil {
 			return fmt.Errorf("read: %w", err)
 		}
 		arrivedAt := time.Now()
@@ -427,19 +429,19 @@ func (c *Consensus) readTrailingState(conn net.Conn, f *watchFrame) (err error) 
 	}
 	checkAbort := func() error {
 		// A higher Began means that the sender's log is from a later recovery, so its State is still needed.
-		if f.StateBytes > maxFrameBytes && c.isReplicating() && f.Began <= c.State().Began {
+		if f.StateBytes > wire.MaxFrameBytes && c.isReplicating() && f.Began <= c.State().Began {
 			return errRaftTookOver
 		}
 		return nil
 	}
-	f.State, err = c.receiveState(transferConn{conn, checkAbort}, f.StateBytes)
+	f.State, err = c.receiveState(wire.TransferConn{Conn: conn, CheckAbort: checkAbort}, f.StateBytes)
 	return err
 }
 
 // applyFrame applies the State or the entries in a frame, and updates the time of the last leader contact. After an
 // error, the caller must watch another node.
 func (c *Consensus) applyFrame(f *watchFrame, now time.Time) error {
-	defer c.applyLock.acquire()()
+	defer c.applyLock.Acquire()()
 	s := c.State()
 	switch {
 	case f.Err != "":

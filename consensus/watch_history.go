@@ -4,6 +4,7 @@ import (
 	"slices"
 	"sort"
 
+	"weir/consensus/internal/raftnode"
 	"weir/consensus/state"
 )
 
@@ -44,10 +45,10 @@ func (h *entryHistory) add(e *state.Entry) {
 	h.bytes += e.Size()
 	extra := h.backlogBytes
 	if h.catchingUp == 0 {
-		extra /= trailingDivisor // Divides by 16. A voter retains the same fraction in its Raft log after a snapshot.
+		extra /= raftnode.TrailingDivisor // Divides by 16. A voter retains the same fraction in its Raft log after a snapshot.
 	}
-	// Raise both limits. The limit on the number of entries grows by one for every entryOverheadBytes of extra.
-	for int64(len(h.entries)) > maxHistoryEntries+extra/entryOverheadBytes || int64(h.bytes) > maxHistoryBytes+extra {
+	// Raise both limits. The limit on the number of entries grows by one for every raftnode.EntryOverheadBytes of extra.
+	for int64(len(h.entries)) > maxHistoryEntries+extra/raftnode.EntryOverheadBytes || int64(h.bytes) > maxHistoryBytes+extra {
 		h.baseIndex = h.entries[0].Index
 		h.bytes -= h.entries[0].Size()
 		h.entries[0] = nil

@@ -4,6 +4,8 @@ import (
 	"encoding/json"
 	"io"
 	"net"
+
+	"weir/consensus/internal/wire"
 )
 
 // Peek fetches another node's replicated State once, without joining the cluster. The result omits the job backlogs.
@@ -13,15 +15,15 @@ import (
 // handler for these requests, and the caller closes it. Peek returns nil if that node has no log, or a log that requires
 // a newer release of weir.
 func Peek(conn net.Conn) (*State, error) {
-	if err := writeFrame(conn, newWatchRequest(new(State))); err != nil {
+	if err := wire.WriteFrame(conn, newWatchRequest(new(State))); err != nil {
 		return nil, err
 	}
 	// The response frame either contains the State, or gives in StateBytes the size of a State that is sent after it.
 	var f watchFrame
-	if err := readFrame(conn, maxFrameBytes, &f); err != nil || f.StateBytes == 0 {
+	if err := wire.ReadFrame(conn, wire.MaxFrameBytes, &f); err != nil || f.StateBytes == 0 {
 		return f.State, err
 	}
 	// The encoded State starts with a JSON object that has everything but the backlogs. Decode only that.
 	partialState := new(State)
-	return partialState, json.NewDecoder(io.LimitReader(conn, maxFrameBytes)).Decode(partialState)
+	return partialState, json.NewDecoder(io.LimitReader(conn, wire.MaxFrameBytes)).Decode(partialState)
 }

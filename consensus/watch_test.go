@@ -13,6 +13,8 @@ import (
 
 	"pgregory.net/rapid"
 
+	"weir/consensus/internal/raftnode"
+	"weir/consensus/internal/wire"
 	"weir/consensus/state"
 	"weir/internal/tier"
 	"weir/topology"
@@ -144,7 +146,7 @@ func TestEntryHistory(t *testing.T) {
 
 func TestReadFrame(t *testing.T) {
 	var good bytes.Buffer
-	if err := writeFrame(&good, proposeRequest{Command: json.RawMessage(`{"a":1}`)}); err != nil {
+	if err := wire.WriteFrame(&good, proposeRequest{Command: json.RawMessage(`{"a":1}`)}); err != nil {
 		t.Fatal(err)
 	}
 	for _, tt := range []struct {
@@ -157,12 +159,12 @@ func TestReadFrame(t *testing.T) {
 		{"too long", "\xff\xff\xff\xff", "announces 4294967295 bytes; the limit is 100"},
 		{"no JSON", "\x00\x00\x00\x01{", "decode *consensus.proposeRequest"},
 	} {
-		err := readFrame(strings.NewReader(tt.in), 100, new(proposeRequest))
+		err := wire.ReadFrame(strings.NewReader(tt.in), 100, new(proposeRequest))
 		if got := fmt.Sprint(err); err == nil && tt.want != "" || err != nil && (tt.want == "" || !strings.Contains(got, tt.want)) {
 			t.Errorf("%s: %v, want %q", tt.name, err, tt.want)
 		}
 	}
-	if err := writeFrame(io.Discard, strings.Repeat("x", maxFrameBytes)); err == nil {
+	if err := wire.WriteFrame(io.Discard, strings.Repeat("x", wire.MaxFrameBytes)); err == nil {
 		t.Error("a frame of more than the most is written")
 	}
 }
@@ -171,12 +173,12 @@ func FuzzReadFrame(f *testing.F) {
 	f.Add([]byte("\x00\x00\x00\x02{}"))
 	f.Add([]byte(`....{"append":{"Entries":[null]}}`))
 	f.Fuzz(func(t *testing.T, b []byte) {
-		var in raftRequest
-		if readFrame(bytes.NewReader(b), 1<<16, &in) == nil {
-			_ = in.validate()
+		var in raftnode.Request
+		if wire.ReadFrame(bytes.NewReader(b), 1<<16, &in) == nil {
+			_ = in.Check("")
 		}
 		var w watchFrame
-		if readFrame(bytes.NewReader(b), 1<<16, &w) == nil {
+		if wire.ReadFrame(bytes.NewReader(b), 1<<16, &w) == nil {
 			for _, e := range w.Entries {
 				if e != nil {
 					_, _, _ = state.Next(new(State), e)
