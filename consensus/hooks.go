@@ -26,6 +26,9 @@ type Wraps struct {
 	// Disk is called before a voter writes log entries, and before it checks that its disk works. A test sleeps in Disk
 	// to simulate a slow disk.
 	Disk func()
+	// DiskTest is called only before a voter checks that its disk works. The simulator sleeps in it, and delays all other
+	// writes through StoreConfig.Commit.
+	DiskTest func()
 }
 
 func (h *Hooks) reportElected(v *raftnode.Voter, term uint64) {
@@ -40,9 +43,12 @@ func (h *Hooks) reportRareBranch(name string) {
 	}
 }
 
-func (h *Hooks) delayDisk() {
+func (h *Hooks) beforeDiskTest() {
 	if h != nil && h.Disk != nil {
 		h.Disk()
+	}
+	if h != nil && h.DiskTest != nil {
+		h.DiskTest()
 	}
 }
 

@@ -133,7 +133,7 @@ func (c *Consensus) serveStepDownRequest(from topology.NodeID, req raftnode.Requ
 		c.recordStepDown(from, req.Resigns)
 		return raftnode.Response{}
 	}
-	c.hooks.delayDisk() // lets tests simulate a slow disk
+	c.hooks.beforeDiskTest() // lets tests simulate a slow disk
 	if err := c.store.TestDisk(); err != nil {
 		return raftnode.Response{Err: err.Error()}
 	}

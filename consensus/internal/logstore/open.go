@@ -47,7 +47,7 @@ func Open(c StoreConfig) (*Store, error) {
 		return nil, &StoreError{Path: c.Path, Err: describeDiskError(c.Path, err), Newer: errors.Is(err, errNewerFormat)}
 	}
 	return &Store{db: db, path: c.Path, onFailure: c.Broken, wrapCommit: c.Commit,
-		failed: make(chan struct{}), fileLock: wait.NewMutex(), mayHaveBacklogFiles: true}, nil
+		failed: make(chan struct{}), writeLock: wait.NewMutex(), fileLock: wait.NewMutex(), mayHaveBacklogFiles: true}, nil
 }
 
 // verifyAndRewrite replaces the store's file with a new one that holds the same values, and returns the new database.

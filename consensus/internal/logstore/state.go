@@ -299,9 +299,9 @@ func (s *Store) removeUnusedFiles() {
 	for _, key := range [][]byte{keyState, keySnapshot} {
 		// bbolt makes a write visible to readers before it is synced. Wait for any write in progress, so as not to delete a file
 		// that the database would still refer to after a crash.
-		s.writeMu.Lock()
+		release := s.writeLock.Acquire()
 		hash, err := s.read(bucketNode, fileHashKey(key))
-		s.writeMu.Unlock()
+		release()
 		if err != nil && err != errNotFound {
 			return
 		}

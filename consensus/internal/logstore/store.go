@@ -84,14 +84,14 @@ type Store struct {
 
 	failed chan struct{} // closed on the first error
 
-	// writeMu is held during a write, so that storeWriteTimeout does not include the wait for other writes. An election
+	// writeLock is held during a write, so that storeWriteTimeout does not include the wait for other writes. An election
 	// causes several concurrent writes.
-	writeMu       sync.Mutex
+	writeLock     wait.Mutex
 	reservedBytes int64 // how much disk space has been preallocated for the file
 
 	// A large backlog of waiting jobs is stored outside bbolt, in a backlog file to which the stored State refers by hash.
 	// fileLock is held while such files are written or removed. It guards the next two fields, and is acquired before
-	// writeMu.
+	// writeLock.
 	fileLock            wait.Mutex
 	mayHaveBacklogFiles bool // false only if no backlog file exists
 	// preparedBacklogHash identifies a backlog file that was written ahead of its State, to make storing that State fast.
@@ -152,8 +152,7 @@ func (s *Store) update(op string, f func(*bbolt.Tx) error) error {
 	if err := s.Err(); err != nil {
 		return err
 	}
-	s.writeMu.Lock()
-	defer s.writeMu.Unlock()
+	defer s.writeLock.Acquire()()
 	return s.withWatchdog(op, func() error { return s.runTransaction(f) })
 }
 

@@ -13,6 +13,7 @@ import (
 
 	"weir/consensus/internal/logstore"
 	"weir/consensus/state"
+	"weir/internal/base/wait"
 )
 
 // snapshotStore implements raft.SnapshotStore. It retains only the latest snapshot, in memory and on the node's disk.
@@ -25,7 +26,7 @@ type snapshotStore struct {
 	store *logstore.Store // the node's on-disk Raft storage; nil if the node has no data directory
 	logs  raft.LogStore
 
-	saveMu   sync.Mutex // serializes setLatest: raft finishes local and received snapshots on different goroutines
+	saveLock wait.Mutex // serializes setLatest: raft finishes local and received snapshots on different goroutines
 	latest   atomic.Pointer[logstore.Snapshot]
 	incoming atomic.Pointer[state.State] // the State of the leader's snapshot that raft is installing
 
@@ -38,7 +39,7 @@ type snapshotStore struct {
 
 // newSnapshotStore returns the snapshot store that accompanies logs. latest may be nil.
 func newSnapshotStore(store *logstore.Store, logs raft.LogStore, latest *logstore.Snapshot) *snapshotStore {
-	s := &snapshotStore{store: store, logs: logs, pinnedUntil: make(map[uint64]time.Time)}
+	s := &snapshotStore{store: store, logs: logs, saveLock: wait.NewMutex(), pinnedUntil: make(map[uint64]time.Time)}
 	s.latest.Store(latest)
 	return s
 }
@@ -95,8 +96,7 @@ func (s *snapshotStore) latestIndex() uint64 {
 // setLatest persists snap and makes it the latest snapshot. It rejects an older snapshot, because the log may no longer
 // have the entries between the two.
 func (s *snapshotStore) setLatest(snap *logstore.Snapshot) error {
-	s.saveMu.Lock()
-	defer s.saveMu.Unlock()
+	defer s.saveLock.Acquire()()
 	if latest := s.latestIndex(); snap.Meta.Index < latest {
 		return fmt.Errorf("snapshot %s is older than the latest, which ends at %d", snap.Meta.ID, latest)
 	}
