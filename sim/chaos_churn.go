@@ -110,7 +110,9 @@ func generateOwnerDiskFault(seed uint64) string {
 		return ""
 	}
 	duration := randomMillis(r, 11000, 14000)
-	return fmt.Sprintf("at %v %s for %v\n", randomFaultTime(r, statefulLength-duration), randomChoice(r, "full random owner", "lag random owner 1m"), duration)
+	at := randomFaultTime(r, statefulLength-duration)
+	fault := randomChoice(r, "full random owner", "lag random owner 1m", "lag random owner 1m except log")
+	return fmt.Sprintf("at %v %s for %v\n", at, fault, duration)
 }
 
 // generateStateRecovery simulates quorum loss, and "weir cluster recover" on a voter whose Raft log lags by logLag. That
@@ -139,7 +141,7 @@ const (
 func generateDegradations(seed uint64, cluster generatedCluster) string {
 	r := rand.New(rand.NewPCG(seed, draw.Hash("sickness")))
 	// "lag" delays each sync of a disk, "break" makes a node fail every record, and "lose" powers off a whole machine.
-	faults := []string{"slow random worker 300x", "lag random sink 15s"}
+	faults := []string{"slow random worker 300x", "lag random sink 15s except log"}
 	// These faults need nodes with data directories. Without one, a node stores no dead letters, has no Raft log to sync,
 	// and forgets its vote when it loses power.
 	if cluster.hasDisks {

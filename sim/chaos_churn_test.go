@@ -48,7 +48,7 @@ func TestStateSurvivesChurn(t *testing.T) {
 	tier.Slow(t)
 	for name, steps := range map[string]string{
 		"full":      "at 4s full owner\nat 8s expect 80% within 2s for 5s",
-		"hung":      "length 24s\nat 4s lag owner 1m\nat 18s expect 80% within 2s for 4s",
+		"hung":      "length 24s\nat 4s lag owner 1m except log\nat 18s expect 80% within 2s for 4s",
 		"reinstall": "at 4s reinstall owner for 500ms\nat 11s expect 80% within 2s for 3s",
 		"recover":   "at 4s recover bare-1 for 9s",
 	} {

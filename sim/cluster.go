@@ -89,6 +89,7 @@ type member struct {
 
 	dirName   string // name of the data directory; a member that replaces a wiped one gets a new one
 	ephemeral bool
+	logLags   atomic.Int64 // number of "lag" steps that are slowing down its Raft log
 }
 
 // incarnation is one run of a member's node process, from start to exit. Without a data directory, each incarnation has
@@ -107,7 +108,8 @@ type incarnation struct {
 	stallEndsAt  *atomic.Int64         // when the latest stall of a "starve" step ends, on the network's clock
 	forceStopped atomic.Bool           // the node was killed while it was draining
 
-	secretRejected atomic.Bool // the node has exited because it needs the cluster's new secret
+	secretRejected atomic.Bool  // the node has exited because it needs the cluster's new secret
+	logHung        *atomic.Bool // a "lag" step has made a write to the Raft log time out
 }
 
 // newSimCluster creates a member for each node of the scenario. It starts none of them.
@@ -201,8 +203,9 @@ func (c *simCluster) startNode(m *member) error {
 	workFaults, mount := make(map[string]*load.Pace), m.disk.Mount()
 	// Expose the Raft log and the shard store, which use real files, to the faults of the simulated disk.
 	if c.dataRoot != "" {
-		cfg.Hooks.Log.Disk = mount.AwaitSync  // delays writes to the Raft log by the duration of a sync
-		cfg.Hooks.Commit = mount.Commit       // wraps each Raft log transaction, so that a power cut can tear or lose it
+		cfg.Hooks.Commit = mount.Commit // delays each write of entries, terms, votes or the State, and lets a power cut tear it
+		cfg.Hooks.Log.DiskTest = mount.AwaitLogWrite
+		cfg.Hooks.DeadLetterDisk = mount.AwaitSync
 		cfg.Hooks.StateDisk = mount.StateDisk // fails writes to the shard store while the disk is full or hung
 	}
 	if c.machines > 0 {
@@ -235,6 +238,8 @@ func (c *simCluster) startNode(m *member) error {
 	}
 	stallEndsAt := new(atomic.Int64)
 	cfg.Hooks.StallLeft = func() time.Duration { return time.Duration(stallEndsAt.Load()) - c.net.Now() }
+	logHung := new(atomic.Bool)
+	cfg.Broken = func(error) { logHung.Store(m.logLags.Load() > 0) }
 	if c.injectBug != nil {
 		c.injectBug(m, &cfg)
 	}
@@ -244,7 +249,7 @@ func (c *simCluster) startNode(m *member) error {
 	}
 	ctx, stop := context.WithCancelCause(context.Background()) // canceled by close at the latest
 	inc := &incarnation{id: id, node: n, port: cfg.Conn.(*fault.Port), ctx: ctx, stop: stop, workFaults: workFaults, mount: mount,
-		stallEndsAt: stallEndsAt, done: make(chan struct{})}
+		stallEndsAt: stallEndsAt, logHung: logHung, done: make(chan struct{})}
 	m.current, m.latest = inc, inc
 	// N is an event's numeric argument: here, which start of the member this is.
 	c.history.Add(check.Event{Kind: check.EventStarted, Node: id, N: uint64(m.startCount)})
@@ -252,7 +257,7 @@ func (c *simCluster) startNode(m *member) error {
 		defer close(inc.done)
 		if err := n.Run(ctx); isSecretRejected(err) {
 			inc.secretRejected.Store(true)
-		} else if err != nil && ctx.Err() == nil {
+		} else if err != nil && ctx.Err() == nil && !logHung.Load() {
 			c.mu.Lock()
 			defer c.mu.Unlock()
 			c.errs = append(c.errs, fmt.Errorf("node %s ended by itself: %w", id, err))

@@ -163,7 +163,9 @@ func (d *scenarioDriver) startStep(i int, st scenarioStep) error {
 				d.cluster.workload.Replace(role, m.name)
 			}
 		}
-	case verbFreeze, verbStarve, verbStall, verbSlow, verbBusy, verbFull, verbBreak, verbLag:
+	case verbLag:
+		undo = d.startLag(st, targets)
+	case verbFreeze, verbStarve, verbStall, verbSlow, verbBusy, verbFull, verbBreak:
 		undo = d.degradeNodes(st, targets)
 	// Apply a version of the pipeline that lacks a role.
 	case verbOmit:
@@ -369,6 +371,9 @@ func (d *scenarioDriver) resolveTarget(st scenarioStep, t stepTarget, randomBits
 	losesDisk := slices.Contains(diskLossVerbs, st.action.verb)
 	permanent := stopsNode && st.duration == 0 && st.action.verb != verbRestart && st.action.verb != verbMove && !losesDisk
 	needsNode := stopsNode || st.action.verb == verbRecover || slices.Contains(degradationVerbs, st.action.verb)
+	if st.action.verb == verbLag && !t.random {
+		needsNode = false // A disk can be slow before its node starts.
+	}
 	leader, _ := d.cluster.leader()
 	voters, _ := d.cluster.voters()
 	for _, m := range d.cluster.members {
@@ -443,7 +448,7 @@ func formatChosenNodes(st scenarioStep, groups [][]*member) string {
 	return fmt.Sprintf(" (%s)", strings.Join(chosen, " | "))
 }
 
-// degradeNodes injects a fault that leaves the nodes running: it freezes or starves them, fills or slows their disks, or makes
+// degradeNodes injects a fault that leaves the nodes running: it freezes or starves them, fills their disks, or makes
 // their roles stall, slow down or fail.
 func (d *scenarioDriver) degradeNodes(st scenarioStep, members []*member) (undo func() error) {
 	targets := make([]*incarnation, len(members))
@@ -458,8 +463,6 @@ func (d *scenarioDriver) degradeNodes(st scenarioStep, members []*member) (undo 
 			restores = append(restores, d.starve(m, st.action.delay))
 		case verbFull:
 			m.disk.Fill(1) // the argument 1 adds a disk-full fault and -1 removes one, since they may overlap
-		case verbLag:
-			m.disk.Lag(st.action.delay)
 		default:
 			for _, role := range d.scenario.affectedRoles(st, m.name) {
 				restores = append(restores, applyWorkFault(m.current.workFaults[role], st.action))
@@ -480,8 +483,6 @@ func (d *scenarioDriver) degradeNodes(st scenarioStep, members []*member) (undo 
 				continue
 			case verbFull:
 				members[i].disk.Fill(-1)
-			case verbLag:
-				members[i].disk.Lag(-st.action.delay)
 			}
 			d.cluster.history.Add(check.Event{Kind: check.EventFaultEnd, Node: inc.id, Text: st.text})
 		}

@@ -199,6 +199,7 @@ func (r *simRun) run() error {
 	netGroup.Go(func() { _ = net.Run(ctx) }) // stopped by cancel
 	d.queueScenario()
 	r.publishClock(d)
+	d.runAt(0, d.superviseNodes)
 	d.runAt(0, func() error { return d.sampleProgress(acked) })
 	if r.real != nil {
 		err = r.executeReal(ctx, d)

@@ -78,6 +78,7 @@ import (
 //	at 55s busy work for 3s                           the nodes ask for each record to be retried later
 //	at 10s break work-1 for 30s                       the node fails every record
 //	at 10s lag leader 700ms for 30s                   each sync of the node's disk takes 700 ms
+//	at 10s lag sink-1 1m except log                   its sinks and state hang, but its Raft log works
 //	at 10s starve work-1 2s for 30s                   the node hardly gets the CPU, and stalls for up to 2 s at a time
 //	at 10s lose leader for 30s                        a power cut for all nodes on the leader's machine
 //	at 10s wipe random owner for 2s                   node and disk are lost for good; a fresh node joins after 2 s

@@ -38,7 +38,7 @@ const (
 	verbBusy      = "busy"      // busy NODES: handlers and sinks ask for each record to be retried later
 	verbFull      = "full"      // full NODES: the disks are full for sinks and whole-input roles
 	verbBreak     = "break"     // break NODES: handlers fail every record, as if a local file were missing
-	verbLag       = "lag"       // lag NODES 700ms: each sync of a sink or of the Raft log takes this long
+	verbLag       = "lag"       // lag NODES 700ms [except log]: each sync takes this long, or all but the Raft log's
 	verbLose      = "lose"      // lose NODES: cut the power of their machines, which crashes all nodes there
 	verbWipe      = "wipe"      // wipe NODES: lose nodes and disks for good; fresh nodes join after "for"
 	verbReinstall = "reinstall" // reinstall NODES: like wipe, but the fresh nodes have the old names
@@ -81,6 +81,7 @@ type stepAction struct {
 	bytes         int      // mtu: the packet size; bandwidth: bytes per second
 	queueBytes    int      // bandwidth: the size of the queue
 	factor        float64  // slow: how many times longer the work takes
+	sparesLog     bool     // lag: the Raft log stays fast
 	count         int      // add: the number of new nodes
 	role          string   // add: their role
 	gateway       string   // add: one of gatewayVerbs if the nodes are behind such a gateway for good
@@ -224,7 +225,9 @@ func (p *scenarioParser) parseAction(verb string, words []string) (a stepAction,
 			return a, fmt.Errorf("%q is not a factor above 1x and up to %dx", words[last], maxSlowdown)
 		}
 		a.groups, err = p.parseGroups(words[:last], "|", 1)
-	case verbLag, verbStarve:
+	case verbLag:
+		err = p.parseLag(&a, words)
+	case verbStarve:
 		err = p.parseNodesAndTime(&a, words)
 	case verbExpect:
 		err = p.parseExpect(&a, words)

@@ -118,7 +118,7 @@ func TestUniformSlownessEjectsNoNode(t *testing.T) {
 		cluster = "disks\nlength 10m\nrate 45\nrole work nodes 4 capacity 2 " // The workers manage about 40 records a second.
 		costs   = "takes 100ms varies 100"
 		bad     = "takes 200ms poisons 5% runs 200"
-		disks   = "takes 200ms\nat 10s lag all 700ms\nat 5m lag sink 15s for 1m"
+		disks   = "takes 200ms\nat 10s lag all 700ms\nat 5m lag sink 15s except log for 1m"
 		keyed   = "\nkeys 100"
 	)
 	for name, text := range map[string]string{

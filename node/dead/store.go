@@ -58,6 +58,9 @@ var ErrGone = errors.New("was removed or replaced while its node ran: put it bac
 // record contents are in separate buckets, so that listing does not read the records. All methods are safe for
 // concurrent use.
 type Store struct {
+	// BeforeWrite, if set before the first use, is called before each write. The simulator sleeps in it.
+	BeforeWrite func()
+
 	db       *bbolt.DB
 	fileInfo os.FileInfo // identifies the open file, to detect its removal
 	// alias is optional, and lets a later run find its dead letters although its pipeline has another name. If it is set,
@@ -186,6 +189,7 @@ func (s *Store) PutAll(letters []Letter, contents []Content) (ids []string, err 
 	ids = make([]string, len(letters))
 	isNew := make([]bool, len(letters))
 	letters = s.alias.toStored(letters)
+	s.beforeWrite()
 	err = s.db.Batch(func(tx *bbolt.Tx) (err error) { // bbolt may call this more than once
 		for i := 0; i < len(letters) && err == nil; i++ {
 			ids[i], isNew[i], err = putLetter(tx, letters[i], contents[i])
@@ -346,6 +350,7 @@ func (s *Store) Drop(ids ...string) (int, error) {
 func (s *Store) deleteLetters(ids []string, inSameTx func(*bbolt.Tx) error) (int, error) {
 	var rolesOfDeleted []string
 	var fileHeaders []map[string]string
+	s.beforeWrite()
 	err := s.db.Batch(func(tx *bbolt.Tx) error {
 		rolesOfDeleted, fileHeaders = rolesOfDeleted[:0], fileHeaders[:0]
 		for _, id := range ids {
@@ -434,4 +439,10 @@ func decodeValue[T any](value []byte, v *T) error {
 		return err
 	}
 	return json.Unmarshal(b, v)
+}
+
+func (s *Store) beforeWrite() {
+	if s.BeforeWrite != nil {
+		s.BeforeWrite()
+	}
 }

@@ -30,7 +30,8 @@ type Disk struct {
 	mu           sync.Mutex
 	files        map[string]*inode   // by path, as programs see them
 	dirSnapshots []map[string]*inode // the value of files before each creation, rename or removal that is not yet synced
-	syncDelay    time.Duration       // how long each sync takes
+	syncDelay    time.Duration       // how long each sync takes, except those of the Raft log
+	logSyncDelay time.Duration       // how long each sync of the Raft log takes
 	randCount    uint64              // random numbers generated so far
 	powerCuts    int                 // power cuts so far
 }
@@ -61,6 +62,14 @@ func (d *Disk) Fill(delta int) { d.diskFullFaults.Add(int64(delta)) }
 
 // Lag changes the sync latency by delta. It also affects the syncs that are in progress.
 func (d *Disk) Lag(delta time.Duration) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	d.syncDelay += delta
+	d.logSyncDelay += delta
+}
+
+// LagExceptLog is like Lag, but spares the Raft log, as if that had a device of its own.
+func (d *Disk) LagExceptLog(delta time.Duration) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	d.syncDelay += delta
@@ -162,10 +171,19 @@ func (m *Mount) End() {
 const syncPollInterval = 50 * time.Millisecond
 
 // AwaitSync blocks for as long as a sync takes on this disk, or until the mount is revoked.
-func (m *Mount) AwaitSync() {
+func (m *Mount) AwaitSync() { m.awaitDelay(&m.disk.syncDelay) }
+
+// AwaitLogWrite blocks for the two syncs of a transaction on the Raft log: bbolt syncs its data, and then its meta page.
+func (m *Mount) AwaitLogWrite() {
+	m.awaitDelay(&m.disk.logSyncDelay)
+	m.awaitDelay(&m.disk.logSyncDelay)
+}
+
+// awaitDelay blocks for the time in delay, which is a field of the disk and may change meanwhile.
+func (m *Mount) awaitDelay(delay *time.Duration) {
 	for start := time.Now(); ; {
 		m.disk.mu.Lock()
-		remaining := m.disk.syncDelay - time.Since(start)
+		remaining := *delay - time.Since(start)
 		revoked := m.revoked
 		m.disk.mu.Unlock()
 		if remaining <= 0 || revoked {
@@ -237,6 +255,7 @@ func (m *Mount) Remove(path string) error {
 // SyncDir makes all creations, renames and removals durable. The disk has a single directory, so dir serves only for
 // the error message.
 func (m *Mount) SyncDir(dir string) error {
+	m.AwaitSync()
 	m.disk.mu.Lock()
 	defer m.disk.mu.Unlock()
 	if err := m.checkNotRevoked("sync", dir); err != nil {

@@ -16,9 +16,9 @@ const hungSyncThreshold = 10 * time.Second
 // System returns a sink.Disk that is backed by the operating system's real files.
 //
 // A simulated node normally uses an in-memory Disk, which it accesses through a Mount, but some code needs real files.
-// The only simulated fault that affects them is a full disk, during which they cannot grow. They are never synced, and
-// simulated power cuts do not harm them.
-func (m *Mount) System() sink.Disk { return osDisk{m.disk} }
+// Those cannot grow while the simulated disk is full. Their syncs only wait for its latency, and simulated power cuts
+// do not harm them.
+func (m *Mount) System() sink.Disk { return osDisk{m} }
 
 // StateDisk returns the error, if any, with which the next write to a node's shard store should fail. That store uses
 // real files, so the simulator passes this method to the node as a hook, which the node calls before each such write.
@@ -37,31 +37,35 @@ func (m *Mount) StateDisk() error {
 	return nil
 }
 
-// osDisk implements sink.Disk with real files. It consults the simulated disk only to learn whether that is full.
-type osDisk struct{ disk *Disk }
+// osDisk implements sink.Disk with real files. It consults the simulated disk only to learn whether that is full or slow.
+type osDisk struct{ mount *Mount }
 
 func (d osDisk) Open(path string) (sink.File, error) {
 	f, err := os.OpenFile(path, os.O_RDWR|os.O_CREATE, 0o600)
 	if err != nil {
 		return nil, err
 	}
-	return osFile{f, d.disk}, nil
+	return osFile{f, d.mount}, nil
 }
 
 func (osDisk) Rename(from, to string) error { return os.Rename(from, to) }
 func (osDisk) Remove(path string) error     { return os.Remove(path) }
-func (osDisk) SyncDir(string) error         { return nil }
+
+func (d osDisk) SyncDir(string) error {
+	d.mount.AwaitSync()
+	return nil
+}
 
 // osFile is a real file that was opened through an osDisk.
 type osFile struct {
 	*os.File
-	disk *Disk
+	mount *Mount
 }
 
 // WriteAt writes p at off. If the disk is full and the write would grow the file, it writes half of p and fails, as a
 // real disk may run out of space in the middle of a write.
 func (f osFile) WriteAt(p []byte, off int64) (int, error) {
-	full := f.disk.diskFullFaults.Load() > 0
+	full := f.mount.disk.diskFullFaults.Load() > 0
 	if size, err := f.Size(); !full || err != nil || off+int64(len(p)) <= size {
 		return f.File.WriteAt(p, off)
 	}
@@ -77,7 +81,10 @@ func (f osFile) Size() (int64, error) {
 	return info.Size(), nil
 }
 
-func (osFile) Sync() error { return nil }
+func (f osFile) Sync() error {
+	f.mount.AwaitSync()
+	return nil
+}
 
 // Lock does nothing, because the lock on the data directory keeps other nodes out.
 func (osFile) Lock() error { return nil }

@@ -33,12 +33,13 @@ type tornLog struct {
 	backlogFiles map[string][]byte
 }
 
-// Commit calls write, which must make one transaction on the log at path. Calls must not overlap.
+// Commit waits for the disk and calls write, which must make one transaction on the log at path. Calls must not overlap.
 //
 // A node's goroutines may run on briefly after a simulated power cut. Their first transaction stands for the one that the
 // cut has interrupted: Commit saves a partly written (torn) version of the log. Unmount later restores that version, which
 // also discards any further transactions.
 func (m *Mount) Commit(path string, write func() error) error {
+	m.AwaitLogWrite()
 	m.disk.mu.Lock()
 	powerCuts := m.disk.powerCuts
 	m.disk.mu.Unlock()
