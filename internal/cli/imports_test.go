@@ -51,13 +51,15 @@ node/post                          <- stream
 node/pipes                         <-
 internal/worker/endpoint           <- stream, node/post
 internal/worker/callfilter         <- stream, internal/expr/jq
+sdk                                <-
+internal/worker/function           <- sdk
 internal/worker/docmerge           <- stream
 internal/worker/remember           <- stream
-node/worker                        <- internal/worker/docmerge, internal/worker/remember, internal/ship/largefile, stream, node/post, node/pipes, internal/worker/callfilter, internal/worker/endpoint
+node/worker                        <- internal/worker/docmerge, internal/worker/function, internal/worker/remember, internal/ship/largefile, stream, node/post, node/pipes, internal/worker/callfilter, internal/worker/endpoint
 internal/connector                 <- topology, stream, internal/connector/text, internal/connector/csv, internal/connector/filetable
 internal/connector/*               <- internal/ship/largefile, topology, stream, stream/wire, internal/connector, internal/connector/*, internal/expr/*, internal/worker/endpoint, node/post, node/pipes, node/worker, internal/jobs, consensus/state
 internal/pipefile/casefile         <- internal/expr/jq
-internal/pipefile                  <- topology, internal/pipefile/casefile, internal/connector, internal/connector/*, internal/step, internal/expr/jq, internal/step/kind, internal/step/window, node/worker
+internal/pipefile                  <- topology, internal/worker/function, internal/pipefile/casefile, internal/connector, internal/connector/*, internal/step, internal/expr/jq, internal/step/kind, internal/step/window, node/worker
 internal/plan                      <- internal/step/lookup, topology, stream, internal/pipefile, internal/connector, internal/connector/*, internal/step, internal/step/window, node/worker
 internal/plan/rerun                <- topology, internal/plan, internal/pipefile, internal/connector, internal/connector/*, internal/step, internal/step/window
 node/spec                          <- topology, internal/pipefile, internal/plan, internal/connector, internal/connector/*, internal/step, internal/step/*, internal/expr/parse, node/worker

@@ -1,0 +1,119 @@
+// Package function builds the command that runs a Python or JavaScript function as a program in mode frame.
+//
+// The interpreter gets a one-line script, and the variable WEIR_RUNNER with the role's settings and the source of the
+// language's package in sdk. That package's bootstrap module imports the runner from the variable. The runner loads the
+// user's file, and exchanges frames with weir. Nothing is written to disk, and the runner is no part of the role's
+// fingerprint, so a new release is not an edit.
+package function
+
+import (
+	"encoding/json"
+	"fmt"
+	"io/fs"
+	"path"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strings"
+	"time"
+
+	"weir/sdk"
+)
+
+const (
+	// LoadTimeout is how long a process may take to import its module and build its class, which may download a model.
+	LoadTimeout = 10 * time.Minute
+	// ExitNotLoadable is the exit code of a runner that cannot find or compile its function (EX_CONFIG).
+	ExitNotLoadable = 78
+)
+
+// Settings are what a runner must know about its role.
+type Settings struct {
+	File       string `json:"file"`
+	Name       string `json:"name"`
+	RecordMax  int    `json:"record_max"` // size limit of one result, in bytes
+	OneCall    bool   `json:"one_call"`   // a record with several documents is bad, since a retry would repeat calls
+	Tombstones bool   `json:"tombstones"` // Kafka messages without a value pass unchanged
+}
+
+// A Language says how to start the runner for one kind of source file.
+type Language struct {
+	Interpreter string // the default, which is looked up on PATH
+
+	defaultName string   // the function of a reference without a name; "" if a name is required
+	sourceDir   string   // in sdk.Sources
+	wrapper     []string // the words before the interpreter
+	arguments   []string // the words after it
+}
+
+var python = &Language{
+	Interpreter: "python3",
+	sourceDir:   "python/weir_sdk",
+	// The script first removes the working directory from sys.path, where a user's file could hide a standard module.
+	arguments: []string{"-c", `import sys; sys.path[:] = filter(None, sys.path); import json, os; ` +
+		`exec(json.loads(os.environ["WEIR_RUNNER"])["sources"]["_bootstrap.py"])`},
+}
+
+var javaScript = &Language{
+	Interpreter: "node",
+	defaultName: "default",
+	sourceDir:   "js/src",
+	// Node has no dup2, so a shell moves the protocol to descriptors 3 and 4, where no print can disturb it.
+	wrapper: []string{"/bin/sh", "-c", `exec "$0" "$@" 3<&0 4>&1 </dev/null >&2`},
+	arguments: []string{"-e", `{ const payload = JSON.parse(process.env.WEIR_RUNNER); ` +
+		`import("data:text/javascript," + encodeURIComponent(payload.sources["bootstrap.js"]))` +
+		`.then((bootstrap) => bootstrap.start(payload)) }`},
+}
+
+// LanguageOf returns the language of a source file, by its suffix.
+func LanguageOf(file string) (*Language, error) {
+	switch filepath.Ext(file) {
+	case ".py":
+		return python, nil
+	case ".mjs", ".js", ".cjs":
+		return javaScript, nil
+	}
+	return nil, fmt.Errorf("%.80q does not end in .py, .mjs, .js or .cjs: write FILE:NAME, as in 'tasks.py:score'", file)
+}
+
+var namePattern = regexp.MustCompile(`^[\pL_$][\pL\pN_$]{0,255}$`)
+
+// ParseReference splits the value of the key function, FILE or FILE:NAME.
+func ParseReference(reference string) (file, name string, err error) {
+	file = reference
+	colon := strings.LastIndexByte(reference, ':')
+	hasName := colon > strings.LastIndexByte(reference, '/')
+	if hasName {
+		file, name = reference[:colon], reference[colon+1:]
+	}
+	language, err := LanguageOf(file)
+	switch {
+	case err != nil:
+		return "", "", err
+	case strings.ContainsRune(file, 0):
+		return "", "", fmt.Errorf("%.80q has a NUL character in it", file)
+	case !hasName && language.defaultName == "":
+		return "", "", fmt.Errorf("%.80q names only a file: add its function or class, as in 'tasks.py:score'", file)
+	case !hasName:
+		return file, language.defaultName, nil
+	case !namePattern.MatchString(name):
+		return "", "", fmt.Errorf("%.80q is not the name of a function: write FILE:NAME, as in 'tasks.py:score'", name)
+	}
+	return file, name, nil
+}
+
+// Command returns the arguments that start the runner with an interpreter, and the NAME=VALUE that its environment needs.
+func (l *Language) Command(interpreter []string, settings Settings) (argv []string, variable string) {
+	sources := make(map[string]string)
+	files, _ := fs.Glob(sdk.Sources, l.sourceDir+"/*") // Neither embedded files nor these types can cause an error.
+	for _, file := range files {
+		text, _ := sdk.Sources.ReadFile(file)
+		sources[path.Base(file)] = string(text)
+	}
+	payload, _ := json.Marshal(struct {
+		Sources  map[string]string `json:"sources"`
+		Settings Settings          `json:"settings"`
+	}{sources, settings})
+	label := settings.File + ":" + settings.Name // only for readers of ps
+	return slices.Concat(l.wrapper, interpreter, l.arguments, []string{label}), "WEIR_RUNNER=" + string(payload)
+}

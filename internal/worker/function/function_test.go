@@ -1,0 +1,268 @@
+package function
+
+import (
+	"encoding/json"
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"regexp"
+	"strings"
+	"testing"
+
+	"weir/internal/tier"
+)
+
+// An exchange is a request, and the responses to it. In want, each response is "out BODY", "done", "drop", "heartbeat",
+// or the class of an error and its text, and " | " separates them. * matches any text.
+type exchange struct {
+	body, want string
+	fields     string // further members of the request
+}
+
+const (
+	inBatch     = `"last":false`
+	lastOfBatch = `"last":true`
+)
+
+// conversations must give the same responses in both languages. testdata has their functions.
+var conversations = []struct {
+	name, function string
+	oneCall        bool
+	exchanges      []exchange
+	stderr         string
+	exitCode       int
+}{
+	{name: "documents", function: "act", stderr: "a banner*from print*from a child*module closed*", exchanges: []exchange{
+		{body: `{"a": [1, 2.5, "é"]}`, want: `out {"a":[1,2.5,"é"]} | done`},
+		{body: "\ufeff{\r\n \"a\": 1\r\n}\r\n", want: `out {"a":1} | done`},
+		{body: `0`, want: `out 0 | done`},
+		{body: `""`, want: `out "" | done`},
+		{body: `null`, want: `done`},
+		{body: " \r", want: `done`},
+		{body: `"drop"`, want: `drop | done`},
+		{body: `"print"`, want: `out "print" | done`},
+		{body: `"\ud83d"`, want: `out "\ud83d" | done`},
+		{body: `"values"`, want: `out [null,null,[0.5],"2030-01-02*",1180591620717411303424] | done`},
+		{body: ``, fields: `"header":{"weir-value":"null"}`, want: `out  | done`},
+		{body: `1` + strings.Repeat(" ", 200_000), want: `out 1 | done`},
+	}},
+	{name: "large integers", function: "act", exchanges: []exchange{
+		{body: `[9007199254740993,-9223372036854775809,"\"12345678901234567890"]`,
+			want: `out [9007199254740993,-9223372036854775809,"\"12345678901234567890"] | done`},
+		{body: `{12345678901234567890:1}`, want: `poison *not a JSON document*`},
+	}},
+	{name: "failures", function: "act", exchanges: []exchange{
+		{body: `text`, want: `poison *not a JSON document*`},
+		{body: `NaN`, want: `poison *not a JSON document*`},
+		{body: `"bad"`, want: `poison *no such user*`},
+		{body: `"foreign"`, want: `poison *from another version*`},
+		{body: `"retry"`, want: `retry *later*`},
+		{body: `"fail"`, want: `error *Error: broken*`},
+		{body: `"verbose"`, want: `error *testdata/tasks.*`},
+		{body: `"unencodable"`, want: `poison *cannot be encoded*at .field*`},
+		{body: `"large"`, want: `poison *more than 1024 bytes: raise record-max*`},
+	}},
+	{name: "blocks", function: "act", exchanges: []exchange{
+		{body: "1\n\n\"drop\"\r\nnull\n{}", want: "out 1\n{} | done"},
+		{body: "1\n\"fail\"", want: "error *broken*"},
+		{body: "1\ntext", want: "poison *not a JSON document*"},
+		{body: strings.Repeat("1234\n", 5000), want: "out 1234\n*\n1234 | out 1234\n*\n1234 | done"},
+	}},
+	{name: "side effects", function: "act", oneCall: true, exchanges: []exchange{
+		{body: "1\n2", want: "poison *several documents*"},
+		{body: "[1,\n2]", want: "out [1,2] | done"},
+	}},
+	{name: "out of memory", function: "act", exitCode: 1, exchanges: []exchange{
+		{body: `1`, want: `out 1 | done`}, {body: `"memory"`}, {body: `2`},
+	}},
+	{name: "generator", function: "generate", exchanges: generatorExchanges},
+	{name: "async generator", function: "generate_async", exchanges: generatorExchanges},
+	{name: "async calls overlap", function: "overlap", exchanges: []exchange{
+		{body: `"first"`, want: `out "first" | done`}, {body: `"second"`, want: `out "second" | done`},
+	}},
+	{name: "batches", function: "act_on_all", exchanges: []exchange{
+		{`1`, `out 1 | done`, inBatch}, {`text`, `poison *not a JSON*`, inBatch}, {``, `done`, inBatch},
+		{`null`, `done`, inBatch}, {`"drop"`, `drop | done`, inBatch}, {`[2]`, `out [2] | done`, lastOfBatch},
+		{`1`, `split *no such user*`, inBatch}, {`"bad"`, `split *no such user*`, lastOfBatch},
+		{`"bad"`, `poison *no such user*`, lastOfBatch},
+		{`1`, `retry *`, inBatch}, {`"retry"`, `retry *`, lastOfBatch},
+		{`"skip"`, `split *1 results for a batch of 2*`, inBatch}, {`1`, `split *`, lastOfBatch},
+	}},
+	{name: "batch without a list", function: "optional", exchanges: []exchange{{`1`, `error *must return a list*`, lastOfBatch}}},
+	{name: "context", function: "describe", exchanges: []exchange{
+		{body: `1`, want: `out [2,null,{},null] | done`},
+		{`1`, `out [2,"k",{"weir-job":"j"},"j"] | done`, `"key":"k","header":{"weir-job":"j"}`},
+	}},
+	{name: "context of a batch", function: "describe_all", exchanges: []exchange{
+		{`1`, `out [2,"a"] | done`, inBatch + `,"key":"a"`}, {`1`, `out [2,"b"] | done`, lastOfBatch + `,"key":"b"`},
+	}},
+	{name: "optional parameter", function: "optional", exchanges: []exchange{{body: `1`, want: `out "unset" | done`}}},
+	{name: "heartbeats end with their call", function: "beat", exchanges: []exchange{
+		{body: `1`, want: `heartbeat *done`}, {body: `2`, want: `heartbeat *done`},
+	}},
+	{name: "state and close", function: "Counter", stderr: "*counted 2*module closed*", exchanges: []exchange{
+		{body: `0`, want: `out 1 | done`}, {body: `0`, want: `out 2 | done`},
+	}},
+	{name: "missing name", function: "absent", exitCode: ExitNotLoadable, stderr: "*'absent'*"},
+	{name: "not a function", function: "constant", exitCode: ExitNotLoadable, stderr: "*constant*"},
+}
+
+var generatorExchanges = []exchange{
+	{body: `[1,null,{}]`, want: `out 1 | out {} | done`},
+	{body: `[]`, want: `done`},
+	{body: `[1,"fail"]`, want: `error *broken*`},
+	{body: "[1,2]\n[3]", want: "out 1\n2\n3 | done"},
+	{`[1,2]`, "out 1\n2\n | done", `"header":{"weir-record":"file"}`},
+	{`1`, `out 1 | done`, inBatch}, {`2`, `out 2 | done`, lastOfBatch},
+}
+
+func TestConversations(t *testing.T) {
+	for _, suffix := range []string{"py", "mjs"} {
+		for _, c := range conversations {
+			t.Run(suffix+" "+c.name, func(t *testing.T) {
+				t.Parallel()
+				var requests strings.Builder
+				for i, e := range c.exchanges {
+					body, _ := json.Marshal(e.body)
+					members := fmt.Sprintf(`"id":%d,"attempt":2,"body":%s,%s`, i+1, body, e.fields)
+					fmt.Fprintf(&requests, "{%s}\n", strings.TrimSuffix(members, ","))
+				}
+				settings := Settings{File: "testdata/tasks." + suffix, Name: c.function, RecordMax: 1024, OneCall: c.oneCall, Tombstones: true}
+				stdout, stderr, code := runRunner(t, "", settings, requests.String())
+				if code != c.exitCode || !matches(c.stderr+"*", stderr) {
+					t.Errorf("exit code %d and stderr %q, want %d and %q", code, stderr, c.exitCode, c.stderr)
+				}
+				responses := describeResponses(t, stdout)
+				for i, e := range c.exchanges {
+					got := strings.Join(responses[i+1], " | ")
+					if !strings.Contains(e.want, "heartbeat") { // On a busy machine, any call may send some.
+						got = strings.ReplaceAll(got, "heartbeat | ", "")
+					}
+					if !matches(e.want, got) {
+						t.Errorf("request %.80q got %.600q, want %q", e.body, got, e.want)
+					}
+				}
+			})
+		}
+	}
+}
+
+func TestLoading(t *testing.T) {
+	for _, c := range []struct {
+		reference string
+		files     map[string]string
+		exitCode  int
+		output    string
+	}{
+		{"absent.py:f", nil, ExitNotLoadable, "*No such file*absent.py*"},
+		{"absent.mjs", nil, ExitNotLoadable, "*Cannot find module*absent.mjs*"},
+		{"import.py:f", map[string]string{"import.py": "import no_such"}, ExitNotLoadable, "*line 1*No module named 'no_such'*"},
+		{"import.mjs", map[string]string{"import.mjs": `import "no-such"`}, ExitNotLoadable, "*Cannot find package 'no-such'*"},
+		{"syntax.py:f", map[string]string{"syntax.py": "\ndef f(:"}, ExitNotLoadable, "*line 2*SyntaxError*"},
+		{"syntax.mjs", map[string]string{"syntax.mjs": "\nlet = = 1"}, ExitNotLoadable, "*syntax.mjs:2*SyntaxError*"},
+		{"arity.py:f", map[string]string{"arity.py": "def f(): pass"}, ExitNotLoadable, "f must take a document*"},
+		{"raise.py:f", map[string]string{"raise.py": "raise OSError('no GPU')"}, 1, "*OSError: no GPU*"},
+		{"json.py:f", map[string]string{"json.py": "import json\ndef f(d): return json.loads('7')"}, 0, `*"body":"7"*`},
+		{"lib/a.py:f", map[string]string{"lib/a.py": "from b import f", "lib/b.py": "def f(d): return 7"}, 0, `*"body":"7"*`},
+		{"pkg/a.py:f", map[string]string{"pkg/a.py": "from .b import f", "pkg/b.py": "def f(d): return 7", "pkg/__init__.py": ""}, 0, `*"body":"7"*`},
+		{"guard.py:f", map[string]string{"guard.py": "def f(d): return 7\nassert __name__ != '__main__'"}, 0, `*"body":"7"*`},
+		{"own.py:f", map[string]string{"own.py": "from weir_sdk import f", "weir_sdk.py": "def f(d): return 7"}, 0, `*"body":"7"*`},
+		{"spawn.py:f", map[string]string{"spawn.py": "import multiprocessing\ndef g(): return 7\n" +
+			"def f(d):\n with multiprocessing.get_context('spawn').Pool(1) as pool: return pool.apply(g)"}, 0, `*"body":"7"*`},
+		{"a #$b.cjs:f", map[string]string{"a #$b.cjs": "module.exports = { f: () => 7 }"}, 0, `*"body":"7"*`},
+		{"own.mjs", map[string]string{"own.mjs": `export { default } from "weir-sdk"`,
+			"node_modules/weir-sdk/index.js": "module.exports = () => 7"}, 0, `*"body":"7"*`},
+		{"thread.mjs", map[string]string{"thread.mjs": `import { Worker, parentPort } from "node:worker_threads"; parentPort?.postMessage(7);
+			export default () => new Promise((resolve) => new Worker(new URL(import.meta.url)).on("message", resolve))`}, 0, `*"body":"7"*`},
+	} {
+		t.Run(c.reference, func(t *testing.T) {
+			t.Parallel()
+			dir := t.TempDir()
+			for name, text := range c.files {
+				_ = os.MkdirAll(filepath.Dir(filepath.Join(dir, name)), 0o700) // WriteFile reports a failure.
+				if err := os.WriteFile(filepath.Join(dir, name), []byte(text), 0o600); err != nil {
+					t.Fatal(err)
+				}
+			}
+			file, name, err := ParseReference(c.reference)
+			if err != nil {
+				t.Fatal(err)
+			}
+			stdout, stderr, code := runRunner(t, dir, Settings{File: file, Name: name, RecordMax: 1024}, `{"id":1,"attempt":1,"body":"1"}`+"\n")
+			if code != c.exitCode || !matches(c.output, stdout+stderr) {
+				t.Errorf("exit code %d and output %q, want %d and %q", code, stdout+stderr, c.exitCode, c.output)
+			}
+		})
+	}
+}
+
+func FuzzParseReference(f *testing.F) {
+	for _, seed := range []string{"tasks.py:score", "a:b/fetch.mjs", "tasks.py", "tasks.py:", "tasks:score", "a.js:b.js:größe"} {
+		f.Add(seed)
+	}
+	f.Fuzz(func(t *testing.T, reference string) {
+		file, name, err := ParseReference(reference)
+		if err == nil && reference != file+":"+name && (reference != file || name != "default") {
+			t.Errorf("%q became the file %q and the name %q", reference, file, name)
+		}
+	})
+}
+
+func runRunner(t *testing.T, dir string, settings Settings, requests string) (stdout, stderr string, exitCode int) {
+	language, err := LanguageOf(settings.File)
+	if err != nil {
+		t.Fatal(err)
+	}
+	tier.Need(t, language.Interpreter)
+	argv, variable := language.Command([]string{language.Interpreter}, settings)
+	var out, errOut strings.Builder
+	cmd := exec.CommandContext(t.Context(), argv[0], argv[1:]...)
+	cmd.Dir, cmd.Env = dir, append(os.Environ(), variable)
+	cmd.Stdin, cmd.Stdout, cmd.Stderr = strings.NewReader(requests), &out, &errOut
+	if err := cmd.Run(); cmd.ProcessState == nil {
+		t.Fatal(err)
+	}
+	return out.String(), errOut.String(), cmd.ProcessState.ExitCode()
+}
+
+// describeResponses returns the responses for each ID, in the notation of exchange.
+func describeResponses(t *testing.T, stdout string) map[int][]string {
+	responses := make(map[int][]string)
+	for line := range strings.Lines(stdout) {
+		var r struct {
+			ID                               int
+			Body                             *string
+			Error                            string
+			Done, Drop, Poison, Retry, Split bool
+		}
+		if err := json.Unmarshal([]byte(line), &r); err != nil || len(r.Error) > 4<<10 {
+			t.Fatalf("the response %.200q is invalid or too long: %v", line, err)
+		}
+		add := func(text string) { responses[r.ID] = append(responses[r.ID], text) }
+		switch {
+		case r.Body != nil:
+			add("out " + *r.Body)
+		case r.Drop:
+			add("drop")
+		case r.Poison:
+			add("poison " + r.Error)
+		case r.Retry:
+			add("retry " + r.Error)
+		case r.Split:
+			add("split " + r.Error)
+		case r.Error != "":
+			add("error " + r.Error)
+		case !r.Done:
+			add("heartbeat")
+		}
+		if r.Done {
+			add("done")
+		}
+	}
+	return responses
+}
+
+func matches(pattern, text string) bool {
+	return regexp.MustCompile("(?s)^" + strings.ReplaceAll(regexp.QuoteMeta(pattern), `\*`, ".*") + "$").MatchString(text)
+}

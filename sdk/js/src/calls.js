@@ -1,0 +1,277 @@
+// Calls the user's function for a record or a batch, and responds with its results.
+//
+// A record gets no output until all of its calls have succeeded, so that weir can retry it, or split it into lines.
+
+import { types } from "node:util";
+
+import { decode, encode, isTypedArray } from "./codec.js";
+import { formatError, hasErrorName } from "./failures.js";
+import { Heartbeat, respond } from "./frames.js";
+import { BadDocument, DROP } from "./worker.js";
+
+// The outputs of a block are joined into records of about this length, whose frames fit any record-max.
+const BLOCK_CHARS = 1 << 14;
+// The outputs of a generator wait in memory, so an endless one must fail.
+const MAX_GENERATED_CHARS = 64 << 20;
+
+/** @typedef {import("./frames.js").Frame} Frame */
+/** @typedef {import("./worker.js").Context} Context */
+/** @typedef {(input: unknown, context?: Context) => unknown} WorkerFunction */
+/** @typedef {string | typeof DROP | undefined} Output The JSON of a result, or the reason why there is none. */
+/**
+ * The role's settings. internal/worker/function defines them.
+ * @typedef {{file: string, name: string, record_max: number, one_call: boolean, tombstones: boolean}} Settings
+ */
+
+/** Handles the requests of one process. */
+export class Caller {
+  #function;
+  #settings;
+
+  /**
+   * @param {WorkerFunction} workerFunction
+   * @param {Settings} settings
+   */
+  constructor(workerFunction, settings) {
+    this.#function = workerFunction;
+    this.#settings = settings;
+  }
+
+  /**
+   * Completes or fails each frame of a request.
+   * @param {Frame[]} frames
+   */
+  handle(frames) {
+    return frames[0].last === undefined ? this.#handleRecord(frames[0]) : this.#handleBatch(frames);
+  }
+
+  /** @param {Frame} frame */
+  async #handleRecord(frame) {
+    const heartbeat = new Heartbeat(frame);
+    try {
+      const documents = parseRecord(frame);
+      if (documents.length > 1 && this.#settings.one_call) {
+        throw new BadDocument("the record has several documents, and idempotent: false allows only one call for it");
+      }
+      const context = contextOf(frame, heartbeat);
+      /** @type {Output[]} */
+      const outputs = [];
+      for (const document of documents) {
+        let result = this.#call(document, context);
+        // Without an await, a synchronous function finishes one record before it starts the next.
+        if (isThenable(result)) result = await result;
+        if (isAsyncIterable(result)) {
+          const add = this.#collector(outputs, heartbeat);
+          for await (const item of result) add(item);
+        } else if (types.isGeneratorObject(result)) {
+          const add = this.#collector(outputs, heartbeat);
+          for (const item of result) add(item);
+        } else {
+          outputs.push(this.#toOutput(result));
+        }
+        heartbeat.send();
+      }
+      this.#complete(frame, outputs, documents.length);
+    } catch (error) {
+      fail([frame], error);
+    } finally {
+      heartbeat.stop();
+    }
+  }
+
+  /** @param {Frame[]} received */
+  async #handleBatch(received) {
+    /** @type {Frame[]} */
+    const frames = [];
+    const documents = [];
+    for (const frame of received) {
+      try {
+        const parsed = parseRecord(frame);
+        if (parsed.length > 1) throw new BadDocument("the record has several documents, but is one item of a batch");
+        if (parsed.length === 0) this.#complete(frame, [], 0);
+        else frames.push(frame);
+        documents.push(...parsed);
+      } catch (error) {
+        fail([frame], error);
+      }
+    }
+    if (frames.length === 0) return;
+    try {
+      const outputs = await this.#callBatch(frames, documents);
+      frames.forEach((frame, index) => this.#complete(frame, [outputs[index]], 1));
+    } catch (error) {
+      fail(frames, error);
+    }
+  }
+
+  /**
+   * @param {Frame[]} frames
+   * @param {unknown[]} documents
+   */
+  async #callBatch(frames, documents) {
+    const heartbeat = new Heartbeat(frames[0]);
+    const batch = frames.map((frame) => contextOf(frame, heartbeat));
+    const attempt = Math.max(...frames.map((frame) => frame.attempt));
+    /** @type {Output[]} */
+    const outputs = [];
+    try {
+      const result = await this.#call(documents, { ...contextOf({ attempt }, heartbeat), batch });
+      if (isAsyncIterable(result) || types.isGeneratorObject(result)) {
+        const add = this.#collector(outputs, heartbeat);
+        for await (const item of result) add(item);
+      } else if (Array.isArray(result) || isTypedArray(result)) {
+        for (const item of await Promise.all(result)) outputs.push(this.#toOutput(item));
+      } else {
+        throw new TypeError(`with batch, the function must return a list, not ${typeof result}`);
+      }
+    } finally {
+      heartbeat.stop();
+    }
+    if (outputs.length !== frames.length) {
+      throw new RangeError(`the function returned ${outputs.length} results for a batch of ${frames.length}`);
+    }
+    return outputs;
+  }
+
+  /**
+   * @param {unknown} input
+   * @param {Context} context
+   */
+  #call(input, context) {
+    const workerFunction = this.#function; // A call as a method would pass this object on.
+    return workerFunction.length > 1 ? workerFunction(input, context) : workerFunction(input);
+  }
+
+  /**
+   * Returns a function that adds a generator's item to outputs. It encodes immediately, since the item may be reused.
+   * @param {Output[]} outputs
+   * @param {Heartbeat} heartbeat
+   * @returns {(item: unknown) => void}
+   */
+  #collector(outputs, heartbeat) {
+    let totalChars = 0;
+    return (item) => {
+      const output = this.#toOutput(item);
+      outputs.push(output);
+      totalChars += String(output).length + 1;
+      if (totalChars > MAX_GENERATED_CHARS) {
+        throw new BadDocument(`the generator yielded more than ${MAX_GENERATED_CHARS >> 20} MiB`);
+      }
+      heartbeat.send();
+    };
+  }
+
+  /**
+   * @param {unknown} result
+   * @returns {Output}
+   */
+  #toOutput(result) {
+    if (result === undefined || result === null) return undefined;
+    if (result === DROP) return DROP;
+    let text;
+    try {
+      text = encode(result);
+    } catch (cause) {
+      // The call has been carried out, so a retry would only repeat its effects.
+      throw new BadDocument("the result cannot be encoded", { cause });
+    }
+    this.#checkSize(text);
+    return text;
+  }
+
+  /** @param {string} text */
+  #checkSize(text) {
+    if (Buffer.byteLength(text) > this.#settings.record_max) {
+      throw new BadDocument(`the result has more than ${this.#settings.record_max} bytes: raise record-max`);
+    }
+  }
+
+  /**
+   * @param {Frame} frame
+   * @param {Output[]} outputs
+   * @param {number} documentCount
+   */
+  #complete(frame, outputs, documentCount) {
+    let bodies = outputs.filter((output) => typeof output === "string");
+    if (this.#settings.tombstones && isTombstone(frame)) {
+      bodies = [""];
+    } else if (bodies.length === 0) {
+      respond(frame, { done: true, drop: outputs.includes(DROP) || undefined });
+    } else if (frame.header?.["weir-record"] === "file" && bodies.length > 1) {
+      bodies = [`${bodies.join("\n")}\n`]; // Files of one name would replace each other.
+      this.#checkSize(bodies[0]);
+    } else if (documentCount > 1) {
+      bodies = [...joinIntoBlocks(bodies)];
+    }
+    bodies.forEach((body, index) => respond(frame, { body, done: index === bodies.length - 1 || undefined }));
+  }
+}
+
+/**
+ * @param {Frame[]} frames
+ * @param {unknown} error
+ */
+function fail(frames, error) {
+  /** @type {Record<string, string | boolean>} */
+  const fields = { error: formatError(error) };
+  if (hasErrorName(error, "Retry")) fields.retry = true;
+  else if (frames.length > 1) fields.split = true;
+  else if (hasErrorName(error, "BadDocument")) fields.poison = true;
+  for (const frame of frames) respond(frame, fields);
+}
+
+/**
+ * Returns the documents of a record: its body if that is one JSON value, and otherwise its lines.
+ * @param {Frame} frame
+ */
+function parseRecord({ body }) {
+  if (body === undefined) throw new BadDocument("not a JSON document: the record is not UTF-8");
+  try {
+    return [decode(body)];
+  } catch {
+    const lines = body.split("\n").filter((line) => /[^ \t\r\ufeff]/.test(line));
+    try {
+      return lines.map(decode);
+    } catch (cause) {
+      throw new BadDocument("not a JSON document", { cause });
+    }
+  }
+}
+
+/** @param {Frame} frame */
+function isTombstone({ body, header }) {
+  return body === "" && header?.["weir-value"] === "null";
+}
+
+/**
+ * @param {Omit<Frame, "id">} frame
+ * @param {Heartbeat} heartbeat
+ * @returns {Context}
+ */
+function contextOf({ attempt, key, header = {} }, heartbeat) {
+  const jobId = header["weir-job"] ?? null;
+  return { attempt, key: key ?? null, headers: header, jobId, heartbeat: () => heartbeat.send(), batch: [] };
+}
+
+/** @param {unknown} value */
+function isThenable(value) {
+  return typeof Object(value).then === "function";
+}
+
+/**
+ * @param {unknown} value
+ * @returns {value is AsyncIterable<unknown>}
+ */
+function isAsyncIterable(value) {
+  return Symbol.asyncIterator in Object(value);
+}
+
+/** @param {string[]} lines */
+function* joinIntoBlocks(lines) {
+  const text = `${lines.join("\n")}\n`;
+  for (let start = 0; start < text.length;) {
+    const end = text.indexOf("\n", Math.min(start + BLOCK_CHARS, text.length - 1));
+    yield text.slice(start, end);
+    start = end + 1;
+  }
+}

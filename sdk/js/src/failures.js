@@ -1,0 +1,47 @@
+// Turns what the user's code has thrown into the error of a record.
+
+import { inspect } from "node:util";
+
+// weir keeps 4 KiB of an error.
+const MAX_ERROR_BYTES = 3900;
+// Causes may form a cycle.
+const MAX_CAUSES = 4;
+const INTERNAL_FRAME = /^ {4}at (.*[ (])?(weir:\/|node:|data:|\[eval\]|<anonymous>)/;
+
+/**
+ * Reports whether an error, its class, or a base of that has the given name.
+ * @param {unknown} error
+ * @param {string} name
+ */
+export function hasErrorName(error, name) {
+  for (let object = error; object instanceof Error; object = Object.getPrototypeOf(object)) {
+    if (object.name === name || object.constructor.name === name) return true;
+  }
+  return false;
+}
+
+/**
+ * Returns the message of an error with those of its causes, followed by the user's part of its stack.
+ * @param {unknown} error
+ */
+export function formatError(error) {
+  if (!(error instanceof Error)) return shorten(inspect(error, { breakLength: Infinity }));
+  let message = String(error);
+  let cause = error.cause;
+  for (let depth = 0; cause instanceof Error && depth < MAX_CAUSES; depth++, cause = cause.cause) {
+    message += `: ${cause.message}`;
+  }
+  const lines = String(error.stack).split("\n");
+  const stack = lines.filter((line) => line.startsWith("    at ") && !INTERNAL_FRAME.test(line));
+  return shorten([message, ...stack].join("\n"));
+}
+
+/**
+ * Removes the middle of a long text, and any unpaired surrogate.
+ * @param {string} text
+ */
+function shorten(text) {
+  const bytes = Buffer.from(text);
+  if (bytes.length <= MAX_ERROR_BYTES) return bytes.toString();
+  return `${bytes.subarray(0, MAX_ERROR_BYTES / 2)}…${bytes.subarray(-MAX_ERROR_BYTES / 2)}`;
+}

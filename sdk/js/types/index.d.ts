@@ -1,0 +1,3 @@
+export { Client, Job } from "./client.js";
+export * from "./errors.js";
+export * from "./worker.js";

@@ -1,0 +1,80 @@
+"""Tests the client against the node that internal/cli/testdata/script/sdk_client.txtar starts."""
+
+import http.client
+import http.server
+import itertools
+import os
+import threading
+import unittest
+from unittest import mock
+
+from weir_sdk import Client, JobFailed, RequestRejected, ResultGone, Unreachable
+
+
+class ClientTest(unittest.TestCase):
+    def connect(self, *args, **options):
+        client = Client(*args, **options)
+        self.addCleanup(client.close)
+        return client
+
+    def test_result(self):
+        doc = {"n": 2**70, "text": "é"}
+        job = self.connect().submit("echo", doc, id="..+py", priority=3)
+        self.assertEqual((job.result(), job.done(), job.cancel()), (doc, True, False))
+        with self.assertRaises(RequestRejected):
+            self.connect().submit("echo", "another", id=job.id)
+
+    def test_failure(self):
+        with self.assertRaisesRegex(JobFailed, "(?s)failed in role work: .*no such user"):
+            self.connect().submit("echo", "bad").result()
+
+    def test_timeout_and_cancel(self):
+        job = self.connect().submit("echo", 1, delay=3600)
+        self.assertRaises(TimeoutError, job.result, timeout=0.01)
+        self.assertEqual((job.done(), job.cancel()), (False, True))
+        self.assertRaisesRegex(JobFailed, "cancelled", job.result)
+
+    def test_map_outlasts_the_history(self):
+        client = self.connect()
+        early = client.submit("echo", 1, delay=3600)
+        client.submit("echo", 1, id=early.id).cancel()
+        self.assertEqual(list(client.map("echo", range(80))), list(range(80)))
+        self.assertRaisesRegex(ResultGone, "use map", early.result)
+
+    def test_map_is_bounded(self):
+        docs = itertools.count()
+        self.assertEqual(next(self.connect().map("echo", docs, buffersize=3)), 0)
+        self.assertEqual(next(docs), 3)
+
+    def test_addresses_and_tokens(self):
+        address = os.environ["TEST_HTTP_ADDR"]
+        self.assertEqual(self.connect(["unix:absent", address]).submit("echo", 1).result(), 1)
+        self.assertRaises(RequestRejected, self.connect(address, token="").submit, "echo", 1)
+        self.assertRaises(RequestRejected, self.connect().submit, "echo/jobs?x=", 1)
+        self.assertRaises(ValueError, Client, "ftp://host")
+        with mock.patch.dict(os.environ, WEIR_ADDR="unix:absent"):
+            self.assertRaises(Unreachable, self.connect().submit, "echo", 1)
+
+    def test_lost_response_repeats_the_id(self):
+        paths = []
+
+        class LosingProxy(http.server.BaseHTTPRequestHandler):
+            def do_POST(self):
+                node = http.client.HTTPConnection(os.environ["TEST_HTTP_ADDR"])
+                node.request("POST", self.path, self.rfile.read(int(self.headers["Content-Length"])), self.headers)
+                body = node.getresponse().read()
+                node.close()
+                paths.append(self.path)
+                if len(paths) > 1:
+                    self.wfile.write(b"HTTP/1.0 %d -\r\n\r\n%b" % (503 if len(paths) == 2 else 200, body))
+
+        with http.server.HTTPServer(("127.0.0.1", 0), LosingProxy) as proxy:
+            threading.Thread(target=proxy.serve_forever, args=[0.01], daemon=True).start()
+            job = self.connect(f"127.0.0.1:{proxy.server_port}").submit("echo", 1)
+            proxy.shutdown()
+        self.assertEqual(paths, [paths[0]] * 3)
+        self.assertIn("existed", job._status)
+
+
+if __name__ == "__main__":
+    unittest.main()

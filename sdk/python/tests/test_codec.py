@@ -1,0 +1,78 @@
+"""Tests that values are the same with and without orjson. `.ci/sdk test` installs the libraries."""
+
+import collections
+import dataclasses
+import datetime
+import decimal
+import enum
+import json
+import random
+import unittest
+import uuid
+from unittest import mock
+
+import numpy
+import pydantic
+
+from weir_sdk import _codec
+
+
+@dataclasses.dataclass
+class Point:
+    x: float
+    _hidden: int = 1
+
+
+class Order(pydantic.BaseModel):
+    day: datetime.date
+    price: decimal.Decimal
+    score: float
+
+
+VALUES = [
+    (numpy.float32(0.1), float(numpy.float32(0.1))),
+    ([numpy.float64(0.1), numpy.int64(2**62), numpy.bool_(True), numpy.str_("a")], [0.1, 2**62, True, "a"]),
+    (numpy.array([[1, numpy.nan], [3, numpy.inf]], dtype="float32").T, [[1.0, 3.0], [None, None]]),
+    (numpy.array(["2030-01-02T03:04:05", "NaT"], dtype="datetime64[ns]"), ["2030-01-02T03:04:05", None]),
+    (datetime.datetime(2030, 1, 2, tzinfo=datetime.timezone.utc), "2030-01-02T00:00:00+00:00"),
+    ([decimal.Decimal("0.10"), decimal.Decimal("NaN")], ["0.10", None]),
+    (uuid.UUID(int=1), "00000000-0000-0000-0000-000000000001"),
+    (Point(float("nan")), {"x": None, "_hidden": 1}),
+    (Order(day="2030-01-02", price="1.50", score="nan"), {"day": "2030-01-02", "price": "1.50", "score": None}),
+    (enum.Enum("Color", {"RED": "red"}).RED, "red"),
+    (collections.namedtuple("Pair", "a b")(1, 2), [1, 2]),
+    ({1: 2**70, numpy.int64(2): "\ud83d"}, {"1": 2**70, "2": "\ud83d"}),
+]
+
+
+class CodecTest(unittest.TestCase):
+    def setUp(self):
+        self.assertTrue(_codec._HAS_ORJSON)
+
+    def test_encoding(self):
+        for has_orjson in (False, True):
+            for value, want in VALUES:
+                with self.subTest(value, orjson=has_orjson), mock.patch.object(_codec, "_HAS_ORJSON", has_orjson):
+                    self.assertEqual(repr(json.loads(_codec.encode(value).encode())), repr(want))
+
+    def test_error_names_the_field(self):
+        with self.assertRaisesRegex(TypeError, r"JSON has no bytes, at \.a\[1\]\.b"):
+            _codec.encode({"a": [1, {"b": b""}]})
+
+    def test_random_text_decodes_equally(self):
+        def outcome(decode, text):
+            try:
+                return repr(decode(text))
+            except ValueError:
+                return "invalid"
+
+        tokens = [*'[]{}":,-.e019 ', "922337203", "6854775808", '"\\ud83d"', '"a":', "NaN", "null", "\ufeff"]
+        generator = random.Random(1)
+        for _ in range(50_000):
+            text = "".join(generator.choices(tokens, k=generator.randint(1, 6)))
+            fast = _codec.decoder_for(text.encode())
+            self.assertEqual(outcome(fast, text), outcome(_codec.decode_exactly, text), text)
+
+
+if __name__ == "__main__":
+    unittest.main()

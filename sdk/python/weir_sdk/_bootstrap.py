@@ -1,0 +1,46 @@
+"""The entry point of a worker process, which makes the copy of this package in weir's binary importable.
+
+weir passes the modules' source and the role's settings in the variable WEIR_RUNNER. The runner is imported under a
+private name, so it always matches the binary. `import weir_sdk` finds the same source, unless the package is installed.
+"""
+
+from __future__ import annotations
+
+import json
+import os
+import sys
+from importlib import import_module
+from importlib.machinery import ModuleSpec
+from types import ModuleType
+
+_RUNNER_PACKAGE = "_weir_runner"
+
+
+class _EmbeddedImporter:
+    def __init__(self, sources: dict[str, str]) -> None:
+        self._sources = sources
+
+    def find_spec(self, name: str, _path: object = None, _target: object = None) -> ModuleSpec | None:
+        package, _, module = name.partition(".")
+        if package not in (_RUNNER_PACKAGE, "weir_sdk") or _file_name(name) not in self._sources:
+            return None
+        # Deriving from importlib.abc.Loader would satisfy the type checker, but that module is slow to import.
+        return ModuleSpec(name, self, is_package=not module)  # type: ignore[arg-type]
+
+    def create_module(self, _spec: ModuleSpec) -> None:
+        return None
+
+    def exec_module(self, module: ModuleType) -> None:
+        if module.__name__ != _RUNNER_PACKAGE:  # The runner needs no client, which __init__.py would import.
+            source = self._sources[_file_name(module.__name__)]
+            exec(compile(source, f"<{module.__name__}>", "exec"), vars(module))
+
+
+def _file_name(module_name: str) -> str:
+    return (module_name.partition(".")[2] or "__init__") + ".py"
+
+
+if __name__ == "__main__":
+    _payload = json.loads(os.environ.pop("WEIR_RUNNER"))
+    sys.meta_path.append(_EmbeddedImporter(_payload["sources"]))
+    import_module(f"{_RUNNER_PACKAGE}._runner").main(_payload["settings"])

@@ -1,0 +1,231 @@
+"""Calls the user's function for a record or a batch, and responds with its results.
+
+A record gets no output until all of its calls have succeeded, so that weir can retry it, or split it into lines.
+"""
+
+from __future__ import annotations
+
+import inspect
+import types
+from collections.abc import AsyncIterator, Generator, Iterator
+from typing import TypedDict
+
+from ._codec import Decoder, encode
+from ._failures import format_error, has_class_name
+from ._frames import Channel, Frame, Heartbeat
+from ._loader import Target
+from .worker import BadDocument, Context
+
+# The outputs of a block are joined into records of about this length, whose frames fit any record-max.
+_BLOCK_CHARS = 1 << 14
+# The outputs of a generator wait in memory, so an endless one must fail.
+_MAX_GENERATED_CHARS = 64 << 20
+_MAX_BYTES_PER_CHAR = 4
+
+# An output is the JSON of a result, or one of these two.
+_NOTHING = ""
+_DROPPED = " "
+
+
+class Settings(TypedDict):
+    """The role's settings. internal/worker/function defines them."""
+
+    file: str
+    name: str
+    record_max: int
+    one_call: bool
+    tombstones: bool
+
+
+@types.coroutine
+def require_event_loop() -> Generator[None, None, None]:
+    """Suspend the caller once. The runner resumes it in an event loop, which it starts if there is none."""
+    yield
+
+
+class Caller:
+    """Handles the requests of one process. Its coroutines suspend only if the function is async."""
+
+    def __init__(self, target: Target, channel: Channel, settings: Settings) -> None:
+        self._target = target
+        self._channel = channel
+        self._settings = settings
+        self._always_fitting_chars = settings["record_max"] // _MAX_BYTES_PER_CHAR
+
+    async def handle(self, frames: list[Frame], decode: Decoder) -> None:
+        """Complete or fail each frame of a request."""
+        frame = frames[0]
+        if "last" in frame:
+            return await self._handle_batch(frames, decode)
+        try:
+            documents = _parse_record(frame, decode)
+            if len(documents) != 1 or self._target.takes_context:
+                outputs = await self._call_each(frame, documents)
+            elif type(result := self._target.function(documents[0])) is dict and "header" not in frame:
+                return self._channel.complete(frame, [self._encode(result)])  # The most frequent case.
+            else:
+                with Heartbeat(self._channel, frame) as heartbeat:
+                    outputs = await self._collect_outputs(result, heartbeat)
+            self._complete(frame, outputs, len(documents))
+        except BaseException as error:
+            self._fail([frame], error)
+
+    async def _call_each(self, frame: Frame, documents: list[object]) -> list[str]:
+        if len(documents) > 1 and self._settings["one_call"]:
+            raise BadDocument("the record has several documents, and idempotent: false allows only one call for it")
+        function, outputs = self._target.function, []
+        with Heartbeat(self._channel, frame) as heartbeat:
+            context = _context_of(frame, heartbeat) if self._target.takes_context else None
+            for document in documents:
+                result = function(document) if context is None else function(document, context)
+                if type(result) is dict:
+                    outputs.append(self._encode(result))
+                elif result is not None:
+                    outputs += await self._collect_outputs(result, heartbeat)
+                heartbeat.send()
+        return outputs
+
+    async def _handle_batch(self, received: list[Frame], decode: Decoder) -> None:
+        frames, documents = [], []
+        for frame in received:
+            try:
+                parsed = _parse_record(frame, decode)
+                if len(parsed) > 1:
+                    raise BadDocument("the record has several documents, but is one item of a batch")
+            except BadDocument as error:
+                self._fail([frame], error)
+                continue
+            if parsed:
+                frames.append(frame)
+                documents += parsed
+            else:
+                self._complete(frame, [], 0)
+        if not frames:
+            return
+        try:
+            outputs = await self._call_batch(frames, documents)
+        except BaseException as error:
+            return self._fail(frames, error)
+        for frame, output in zip(frames, outputs):
+            self._complete(frame, [output], 1)
+
+    async def _call_batch(self, frames: list[Frame], documents: list[object]) -> list[str]:
+        with Heartbeat(self._channel, frames[0]) as heartbeat:
+            if self._target.takes_context:
+                contexts = [_context_of(frame, heartbeat) for frame in frames]
+                context = Context(max(item.attempt for item in contexts), heartbeat=heartbeat.send, batch=contexts)
+                result = self._target.function(documents, context)
+            else:
+                result = self._target.function(documents)
+            outputs = await self._collect_outputs(result, heartbeat, is_batch=True)
+        if len(outputs) != len(frames):
+            raise ValueError(f"the function returned {len(outputs)} results for a batch of {len(frames)}")
+        return outputs
+
+    async def _collect_outputs(self, result: object, heartbeat: Heartbeat, is_batch: bool = False) -> list[str]:
+        """Return the outputs of one call. Each is encoded immediately, since a generator may reuse its object."""
+        if inspect.isawaitable(result):
+            await require_event_loop()
+            result = await result
+        if not isinstance(result, (Iterator, AsyncIterator)):
+            return [self._to_output(item) for item in (_batch_items(result) if is_batch else [result])]
+        outputs, total_chars = [], 0
+
+        def add(item: object) -> None:
+            nonlocal total_chars
+            outputs.append(self._to_output(item))
+            total_chars += len(outputs[-1]) + 1
+            if total_chars > _MAX_GENERATED_CHARS:
+                raise BadDocument(f"the generator yielded more than {_MAX_GENERATED_CHARS >> 20} MiB")
+            heartbeat.send()
+
+        if isinstance(result, Iterator):
+            for item in result:
+                add(item)
+        else:
+            await require_event_loop()
+            async for item in result:
+                add(item)
+        return outputs
+
+    def _to_output(self, result: object) -> str:
+        if result is None:
+            return _NOTHING
+        return _DROPPED if type(result).__name__ == "WeirDrop" else self._encode(result)
+
+    def _encode(self, result: object) -> str:
+        try:
+            text = encode(result)
+        except MemoryError:
+            raise
+        except Exception as error:  # The call has been carried out, so a retry would only repeat its effects.
+            raise BadDocument(f"the result cannot be encoded: {error}") from None
+        if len(text) > self._always_fitting_chars:
+            self._check_size(text)
+        return text
+
+    def _check_size(self, text: str) -> None:
+        if len(text.encode()) > self._settings["record_max"]:
+            raise BadDocument(f"the result has more than {self._settings['record_max']} bytes: raise record-max")
+
+    def _complete(self, frame: Frame, outputs: list[str], document_count: int) -> None:
+        bodies = [output for output in outputs if output not in (_NOTHING, _DROPPED)]
+        headers = frame.get("header", {})
+        is_tombstone = frame["body"] == "" and headers.get("weir-value") == "null"
+        if is_tombstone and self._settings["tombstones"]:
+            bodies = [""]
+        elif not bodies:
+            return self._channel.respond(frame, done=True, drop=_DROPPED in outputs)
+        elif headers.get("weir-record") == "file" and len(bodies) > 1:  # Files of one name would replace each other.
+            bodies = ["\n".join(bodies) + "\n"]
+            self._check_size(bodies[0])
+        elif document_count > 1:
+            bodies = list(_join_into_blocks(bodies))
+        self._channel.complete(frame, bodies)
+
+    def _fail(self, frames: list[Frame], error: BaseException) -> None:
+        if isinstance(error, (MemoryError, SystemExit, KeyboardInterrupt, GeneratorExit)):
+            raise error
+        fields: dict[str, str | bool] = {"error": format_error(error)}
+        if has_class_name(error, "Retry"):
+            fields["retry"] = True
+        elif len(frames) > 1:
+            fields["split"] = True
+        elif has_class_name(error, "BadDocument"):
+            fields["poison"] = True
+        for frame in frames:
+            self._channel.respond(frame, **fields)
+
+
+def _parse_record(frame: Frame, decode: Decoder) -> list[object]:
+    """Return the documents of a record: its body if that is one JSON value, and otherwise its lines."""
+    if "body" not in frame:
+        raise BadDocument("not a JSON document: the record is not UTF-8")
+    try:
+        try:
+            return [decode(frame["body"])]
+        except ValueError:
+            return [decode(line) for line in frame["body"].split("\n") if line.strip(" \t\r\ufeff")]
+    except (ValueError, RecursionError) as error:
+        raise BadDocument(f"not a JSON document: {error}") from None
+
+
+def _context_of(frame: Frame, heartbeat: Heartbeat) -> Context:
+    headers = frame.get("header", {})
+    return Context(frame["attempt"], frame.get("key"), headers, headers.get("weir-job"), heartbeat.send)
+
+
+def _batch_items(result: object) -> list[object]:
+    if hasattr(result, "tolist"):
+        result = result.tolist()
+    if not isinstance(result, (list, tuple)):
+        raise TypeError(f"with batch, the function must return a list, not {type(result).__name__}")
+    return list(result)
+
+
+def _join_into_blocks(lines: list[str]) -> Iterator[str]:
+    text, start = "\n".join(lines) + "\n", 0
+    while start < len(text):
+        end = text.index("\n", min(start + _BLOCK_CHARS, len(text) - 1))
+        yield text[start:end]
+        start = end + 1

@@ -1,0 +1,147 @@
+"""Converts between JSON and Python values.
+
+The standard library defines the results. orjson is only a faster way to the same values, and whatever it would reject
+or treat differently goes to the standard library.
+"""
+
+from __future__ import annotations
+
+import json
+import math
+import sys
+from collections.abc import Callable, Mapping
+from enum import Enum
+from typing import Any, NoReturn
+
+try:
+    import orjson
+
+    # orjson's own formats for these types, and for numpy's, differ from those of _convert.
+    _ORJSON_OPTIONS = orjson.OPT_PASSTHROUGH_DATETIME | orjson.OPT_PASSTHROUGH_DATACLASS
+    _HAS_ORJSON = True
+except (ImportError, AttributeError):
+    _HAS_ORJSON = False
+
+Decoder = Callable[[str], Any]
+
+_DIGITS_TO_ZERO = bytes.maketrans(b"123456789", b"000000000")
+# An integer of this length may exceed 64 bits, and orjson would round it.
+_LONG_INTEGER = b"0" * 19
+
+
+def decoder_for(data: bytes) -> Decoder:
+    """Return the fastest function that decodes the documents in data exactly."""
+    if _HAS_ORJSON and _LONG_INTEGER not in data.translate(_DIGITS_TO_ZERO):
+        return _decode_with_orjson
+    return decode_exactly
+
+
+def _decode_with_orjson(text: str) -> object:
+    try:
+        return orjson.loads(text)
+    except ValueError:
+        return decode_exactly(text)
+
+
+def _reject_constant(name: str) -> NoReturn:
+    raise ValueError(f"JSON has no {name}")
+
+
+_decoder = json.JSONDecoder(parse_constant=_reject_constant)
+_scan_value: Callable[[str, int], tuple[object, int]] = _decoder.scan_once  # type: ignore[attr-defined]
+
+
+def decode_exactly(text: str) -> object:
+    """Return the value of a JSON document, or raise ValueError."""
+    try:
+        value, end = _scan_value(text, 0)  # Saves the two searches for white space.
+        if end == len(text):
+            return value
+    except StopIteration:
+        pass
+    return _decoder.decode(text.lstrip("\ufeff"))
+
+
+def encode(value: object) -> str:
+    """Return value as one line of JSON. Raise a TypeError that names the field which has no JSON form."""
+    if _HAS_ORJSON:
+        try:
+            return orjson.dumps(value, _convert, _ORJSON_OPTIONS).decode()
+        except TypeError:
+            pass
+    try:
+        text = "".join(_encode_chunks(value, 0))
+    except (TypeError, ValueError):
+        text = "".join(_encode_chunks(_normalize(value, ""), 0))
+    # An unpaired surrogate is not valid UTF-8, but its escape is valid JSON.
+    return text if text.isascii() else text.encode(errors="backslashreplace").decode()
+
+
+def _is_instance(value: object, module: str, *class_names: str) -> bool:
+    """Test the type of value without an import: nothing has a type from a module that is not loaded."""
+    return any(isinstance(value, getattr(sys.modules.get(module), name, ())) for name in class_names)
+
+
+def _convert(value: Any) -> object:
+    """Return a value that is one step closer to the types of JSON."""
+    if _is_instance(value, "numpy", "ndarray", "generic"):
+        if value.dtype.kind == "M" and value.dtype != "datetime64[D]":
+            value = value.astype("datetime64[us]")  # Nanoseconds would become plain integers.
+        return value.tolist()
+    if _is_instance(value, "array", "array"):
+        return value.tolist()
+    if _is_instance(value, "datetime", "date", "time"):
+        return value.isoformat() if value == value else None  # pandas.NaT differs from itself.
+    if _is_instance(value, "decimal", "Decimal"):
+        return str(value) if value.is_finite() else None
+    if _is_instance(value, "uuid", "UUID"):
+        return str(value)
+    if _is_instance(value, "pydantic", "BaseModel"):
+        return value.model_dump(mode="json") if hasattr(value, "model_dump") else value.dict()
+    if hasattr(type(value), "__dataclass_fields__"):
+        return {field.name: getattr(value, field.name) for field in sys.modules["dataclasses"].fields(value)}
+    if isinstance(value, Enum):
+        return value.value
+    if isinstance(value, Mapping):
+        return dict(value)
+    raise TypeError(f"JSON has no {type(value).__name__}")
+
+
+def _normalize(value: object, path: str) -> object:
+    """Return a copy of value with only the types of JSON, and None for NaN and infinity. This is the slow path."""
+    if isinstance(value, float):
+        return value if math.isfinite(value) else None
+    if value is None or isinstance(value, (str, int)):
+        return value
+    if isinstance(value, dict):
+        return {_normalize(key, path): _normalize(item, f"{path}.{key}") for key, item in value.items()}
+    if isinstance(value, (list, tuple)):
+        return [_normalize(item, f"{path}[{index}]") for index, item in enumerate(value)]
+    try:
+        converted = _convert(value)
+    except TypeError as error:
+        raise TypeError(f"{error}, at {path or '.'}") from None
+    return _normalize(converted, path)
+
+
+def _make_encoder() -> Callable[[object, int], list[str]]:
+    """Return a function that gives the chunks of a value's JSON. json.dumps builds a new one for each call."""
+    try:
+        make: Callable[..., Callable[[object, int], list[str]]] = vars(json.encoder)["c_make_encoder"]
+        return make(
+            markers=None,
+            default=_convert,
+            encoder=json.encoder.encode_basestring,
+            indent=None,
+            key_separator=":",
+            item_separator=",",
+            sort_keys=False,
+            skipkeys=False,
+            allow_nan=False,
+        )
+    except (KeyError, TypeError):  # c_make_encoder is internal to CPython.
+        encoder = json.JSONEncoder(separators=(",", ":"), ensure_ascii=False, allow_nan=False, default=_convert)
+        return lambda value, _level: [encoder.encode(value)]
+
+
+_encode_chunks = _make_encoder()

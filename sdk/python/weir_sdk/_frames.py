@@ -1,0 +1,119 @@
+"""Reads the requests and writes the responses of `mode: frame`."""
+
+from __future__ import annotations
+
+import os
+import sys
+import threading
+from collections import deque
+from json.encoder import encode_basestring as quote
+from time import monotonic
+from typing import TypedDict
+
+from ._codec import Decoder, decode_exactly, decoder_for, encode
+
+_READ_BYTES = 1 << 16
+# Responses share a write, because a system call costs more than a small function. They are written once they
+# represent this much work, and always before the next read.
+_MAX_UNWRITTEN_SECONDS = 0.002
+# Heartbeats are at least this far apart, so that a tight loop may ask for them.
+_HEARTBEAT_SECONDS = 0.02
+
+
+class Frame(TypedDict, total=False):
+    """A record, as weir sends it."""
+
+    id: int
+    attempt: int
+    last: bool
+    body: str
+    key: str
+    header: dict[str, str]
+
+
+class Channel:
+    """The connection to weir. Creating it gives all other code an empty stdin, and stderr as its stdout."""
+
+    def __init__(self) -> None:
+        self.input_fd = os.dup(0)
+        self._output = os.fdopen(os.dup(1), "wb")
+        with open(os.devnull) as empty:
+            os.dup2(empty.fileno(), 0)
+        os.dup2(2, 1)
+        sys.stdout = sys.stderr
+
+        # Each request is one frame or the frames of a batch, with a decoder that is exact for their bodies.
+        self.requests: deque[tuple[list[Frame], Decoder]] = deque()
+        self._batch: list[Frame] = []  # The frames of an incomplete batch.
+        self._unparsed = bytearray()
+        self._unwritten: list[str] = []
+        self._write_at = 0.0
+        self.lock = threading.RLock()  # Serializes writes, since any thread may send a heartbeat.
+
+    def read(self) -> bool:
+        """Read once, and queue the requests that are then complete. Return False at the end of the input."""
+        data = os.read(self.input_fd, _READ_BYTES)
+        self._unparsed += data
+        if b"\n" not in data:
+            return bool(data)
+        end = self._unparsed.rindex(b"\n")
+        lines = bytes(self._unparsed[:end])
+        del self._unparsed[: end + 1]
+        decode: Decoder = decode_exactly if self._batch else decoder_for(lines)
+        for frame in decode("[" + lines.decode().replace("\n", ",") + "]"):
+            self._batch.append(frame)
+            if frame.get("last", True):
+                self.requests.append((self._batch, decode))
+                self._batch = []
+        self._write_at = monotonic() + _MAX_UNWRITTEN_SECONDS
+        return True
+
+    def complete(self, frame: Frame, bodies: list[str]) -> None:
+        """Ack a record, with an output for each of one or more bodies."""
+        if len(bodies) > 1:
+            self._unwritten += [f'{{"id":{frame["id"]},"body":{quote(body)}}}\n' for body in bodies[:-1]]
+        self._unwritten.append(f'{{"id":{frame["id"]},"body":{quote(bodies[-1])},"done":true}}\n')
+        if monotonic() >= self._write_at:
+            self.flush()
+
+    def respond(self, frame: Frame, **fields: str | bool) -> None:
+        """Send a response with the given fields."""
+        self._unwritten.append(encode({"id": frame["id"], **fields}) + "\n")
+        if monotonic() >= self._write_at:
+            self.flush()
+
+    def flush(self) -> None:
+        """Write all responses so far."""
+        with self.lock:
+            count = len(self._unwritten)  # The main thread appends without the lock.
+            self._output.write("".join(self._unwritten[:count]).encode())
+            del self._unwritten[:count]
+            self._output.flush()
+            self._write_at = monotonic() + _MAX_UNWRITTEN_SECONDS
+
+
+class Heartbeat:
+    """Restarts the deadline of a record, but only within `with`: weir rejects a heartbeat for a completed one."""
+
+    def __init__(self, channel: Channel, frame: Frame) -> None:
+        self._channel = channel
+        self._frame = frame
+        self._due_at = monotonic() + _HEARTBEAT_SECONDS
+        self._is_stopped = False
+
+    def send(self) -> None:
+        """Send a heartbeat, unless the last one is very recent."""
+        if monotonic() < self._due_at:
+            return
+        with self._channel.lock:
+            if not self._is_stopped:
+                self._due_at = monotonic() + _HEARTBEAT_SECONDS
+                self._channel.respond(self._frame)
+                self._channel.flush()
+
+    def __enter__(self) -> Heartbeat:
+        return self
+
+    def __exit__(self, *_exception: object) -> None:
+        with self._channel.lock:
+            self._is_stopped = True
