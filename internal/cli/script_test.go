@@ -24,15 +24,15 @@ import (
 // The testscript files in testdata/script use the command line as a user does, with real nodes in real processes. A
 // script that is in neither of these lists runs in the e2e tier.
 var (
-	// smokeScripts run in the default tier. They are cheap, need only a POSIX shell and its utilities, and also pass with
-	// the build tag portable. With -short, only the first three run.
-	smokeScripts = []string{"start", "orchestrator", "sim", "run", "dead", "up", "datadir", "jobs_state", "pipe", "batches"}
+	// smokeScripts run in the default tier. They are cheap, and also pass with the build tag portable. All but sdk_client
+	// need only a POSIX shell and its utilities. With -short, only the first four run.
+	smokeScripts = []string{"start", "orchestrator", "sim", "sdk_client", "run", "dead", "up", "datadir", "jobs_state", "pipe", "batches"}
 	// gateScripts run in the gate tier. They cover important paths that no other test of that tier reaches, according to
 	// "make coverage".
 	gateScripts = []string{
 		"bench", "edit-from-start-once", "edit-remedies-flight", "edit-start", "edit-totals", "files_large", "http", "join", "judge", "lake", "merge_replay",
 		"fail_on_dead", "files_table", "idempotent", "line_audit", "remember", "run_dry", "slow_lines", "test", "verbs",
-		"csv_columns", "quiet",
+		"csv_columns", "quiet", "function",
 	}
 )
 
@@ -47,7 +47,7 @@ func scriptFiles(names []string) (files []string) {
 func TestSmoke(t *testing.T) {
 	names := smokeScripts
 	if testing.Short() {
-		names = names[:3]
+		names = names[:4]
 	}
 	// The only time limit is that of "go test". A script that hangs times out shortly before it, and reports where.
 	runScripts(t, testscript.Params{Files: scriptFiles(names)}, func() time.Duration {
@@ -82,9 +82,14 @@ func TestScripts(t *testing.T) {
 // script has started may outlive it.
 func runScripts(t *testing.T, p testscript.Params, timeout func() time.Duration) {
 	p.UpdateScripts, p.RequireExplicitExec = *update, true
+	repo, err := filepath.Abs(repoRoot)
+	if err != nil {
+		t.Fatal(err)
+	}
 	p.Setup = func(env *testscript.Env) error {
 		tag := rand.Text()
 		env.Setenv(processTagEnv, tag)
+		env.Setenv("REPO", repo)
 		env.Setenv("XDG_RUNTIME_DIR", filepath.Join(env.WorkDir, "run"))
 		env.Setenv("GORACE", "atexit_sleep_ms=0 "+os.Getenv("GORACE")) // Otherwise each command takes an extra second under -race.
 		env.Values[testKey{}] = env.T()

@@ -67,6 +67,8 @@ type Role struct {
 	Tap  *kinds.Tap
 	Sink *kinds.Sink
 
+	Function *worker.Function `json:",omitempty"` // if not nil, Exec is only the source file of this function
+
 	Env map[string]configkey.Secret `json:",omitempty"` // environment of the role's program, or of the program of its tap or sink
 
 	Files []string `json:",omitempty"` // patterns, relative to Dir, of files that the program needs
@@ -259,8 +261,9 @@ func (f *File) ProgramHash(role string) string {
 		Body   string           `json:",omitempty"`
 		Input  bool             `json:",omitempty"`
 		Output bool             `json:",omitempty"`
+		Func   *worker.Function `json:",omitempty"`
 	}{r.Exec, r.Sh, r.Document, r.HTTP, r.Tap, r.Sink, r.Merge, r.Mode, r.Every, r.Zone, r.OK, r.Rate, r.Origin, r.Step, r.Environ(), r.Body,
-		r.InputPath, r.OutputFiles})
+		r.InputPath, r.OutputFiles, r.Function})
 	h := fnv.New64a()
 	_, _ = h.Write(text) // Writing to a hash cannot fail.
 	return hex.EncodeToString(h.Sum(nil))
@@ -283,5 +286,5 @@ func (r Role) Kind() topology.Kind {
 	return r.Mode
 }
 
-// runsProgram reports whether the role has the key exec or sh.
+// runsProgram reports whether the role has the key exec, sh or function.
 func (r Role) runsProgram() bool { return len(r.Exec) > 0 || r.Sh != "" }

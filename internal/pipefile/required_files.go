@@ -117,8 +117,8 @@ func (f *File) isShellGlob(r Role, word string) bool {
 	return r.Sh != "" && found && literal && dir != ".." && strings.Contains(word, "*") && glob.Validate(word) == nil && len(f.expandPattern(word)) > 0
 }
 
-// relativeProgram returns the program in a role's key `exec` if the pipeline file names it by a relative path, and ""
-// otherwise.
+// relativeProgram returns the program in a role's key `exec`, or the file in its key `function`, if the pipeline file
+// names it by a relative path, and "" otherwise.
 func (f *File) relativeProgram(role string) string {
 	r := f.Roles[role]
 	if len(r.Exec) == 0 {
@@ -131,6 +131,8 @@ func (f *File) relativeProgram(role string) string {
 		d := &configkey.Decoder{Lookup: func(name string) (string, bool) { return lookupVariable(f.overrides, name) }}
 		if argv := configkey.ValueOf(source.node, "exec"); argv != nil {
 			program, _ = d.Expand(argv, argv.Content[0].Value) // cannot fail, because the same text was parsed before
+		} else if reference := configkey.ValueOf(source.node, "function"); reference != nil {
+			program = functionFileAsProgram(d, reference)
 		}
 		if len(d.Unset) > 0 { // A variable has no value, so the path is unknown.
 			return ""

@@ -103,7 +103,7 @@ func (r *Role) keySet() configkey.Set {
 		"shared": configkey.Flag.Bind(&r.Shared, configkey.ChangesRecordIDs, "All nodes of the tap see the same files, and divide them."),
 		"takeover": configkey.NewType(text, readTakeover).Bind(&r.Takeover, configkey.TuningOnly,
 			"How long the nodes of a shared tap wait for one that does not respond (default: 10s), or never."),
-	}.With(r.stepKeys()).With(r.mergeAndOrderKeys()).With(r.documentKeys()).With(r.callFilterKeys())
+	}.With(r.stepKeys()).With(r.mergeAndOrderKeys()).With(r.documentKeys()).With(r.callFilterKeys()).With(r.functionKeys())
 }
 
 func readOptionalBool(d *configkey.Decoder, n configkey.Node, key string) (*bool, error) {
@@ -126,7 +126,8 @@ func readRole(d *configkey.Decoder, name string, nameNode, n configkey.Node) (Ro
 		return r, err
 	}
 	keyNodes := configkey.KeyNodes(n)
-	return r, cmp.Or(checkKeyCombination(d, subject, nameNode, keyNodes), checkMergeAndOrderKeys(d, subject, r, keyNodes),
+	return r, cmp.Or(checkKeyCombination(d, subject, nameNode, keyNodes), checkFunctionMode(d, subject, r, keyNodes),
+		checkMergeAndOrderKeys(d, subject, r, keyNodes),
 		checkDocumentKeys(d, subject, r, keyNodes), checkEnvKey(d, subject, r, keyNodes), checkFileKeys(d, subject, r, keyNodes),
 		checkKindSpecificKeys(d, subject, r, keyNodes), checkRememberKey(d, subject, r, keyNodes), checkBodyKey(d, subject, r, keyNodes))
 }
@@ -176,7 +177,7 @@ func checkModeKeys(d *configkey.Decoder, subject string, mode topology.Kind, key
 }
 
 // primaryKeys are the keys that determine what a role does. Each role has exactly one of them.
-var primaryKeys = append([]string{"exec", "sh", "http", "tap", "sink", "merge"}, stepNames...)
+var primaryKeys = append([]string{"exec", "sh", "function", "http", "tap", "sink", "merge"}, stepNames...)
 
 // anyBuiltInStep stands for all of stepNames in restrictedKeys, and appears in error messages.
 const anyBuiltInStep = "a built-in step"
@@ -184,18 +185,20 @@ const anyBuiltInStep = "a built-in step"
 // restrictedKeys lists the keys that are allowed only together with certain primary keys. "go" is not a key of the file,
 // but names a role whose handler is a Go function.
 var restrictedKeys = []struct{ keys, allowedWith []string }{
-	{[]string{"procs"}, []string{"exec", "sh", "go"}},
-	{[]string{"ok", "mode", "files", "input"}, []string{"exec", "sh"}},
+	{[]string{"procs"}, []string{"exec", "sh", "function", "go"}},
+	{[]string{"ok", "input"}, []string{"exec", "sh"}},
+	{[]string{"mode", "files"}, []string{"exec", "sh", "function"}},
+	{[]string{"interpreter"}, []string{"function"}},
 	{[]string{"every"}, []string{"exec", "sh", "aggregate"}},
-	{[]string{"order"}, []string{"exec", "sh", "http", "sink", anyBuiltInStep}},
-	{[]string{"deadline"}, []string{"exec", "sh", "sink", anyBuiltInStep}},
-	{[]string{"rate"}, []string{"exec", "sh", "http", anyBuiltInStep}},
-	{[]string{"output", "under", "requires", "speculate", "idempotent", "batch", "remember", "accept"}, []string{"exec", "sh", "http"}},
+	{[]string{"order"}, []string{"exec", "sh", "function", "http", "sink", anyBuiltInStep}},
+	{[]string{"deadline"}, []string{"exec", "sh", "function", "sink", anyBuiltInStep}},
+	{[]string{"rate"}, []string{"exec", "sh", "function", "http", anyBuiltInStep}},
+	{[]string{"output", "under", "requires", "speculate", "idempotent", "batch", "remember", "accept"}, []string{"exec", "sh", "function", "http"}},
 	{[]string{"body"}, []string{"http"}},
-	{[]string{"attempts", "backoff"}, []string{"exec", "sh", "http", "go", "sink"}},
-	{[]string{"outage"}, []string{"exec", "sh", "http", "sink"}},
+	{[]string{"attempts", "backoff"}, []string{"exec", "sh", "function", "http", "go", "sink"}},
+	{[]string{"outage"}, []string{"exec", "sh", "function", "http", "sink"}},
 	{[]string{"origin", "shared", "takeover"}, []string{"tap"}},
-	{[]string{"send"}, []string{"exec", "sh", "http", "tap", "merge", anyBuiltInStep}},
+	{[]string{"send"}, []string{"exec", "sh", "function", "http", "tap", "merge", anyBuiltInStep}},
 }
 
 // httpRoleHints maps keys that only programs have to a hint that names the equivalent for an http role.

@@ -95,6 +95,10 @@ func (f *File) responseSettings(role string) (settings []responseSetting) {
 	r := f.withoutCredentials(role)
 	add("its mode", "%q ", f.Roles[role].Mode)
 	add("its command", "%q %q\n", r.Exec, r.Sh)
+	if r.Function != nil {
+		add("its function", "function %q\n", r.Function.Name)
+		add("its interpreter", "interpreter %q\n", r.Function.Interpreter)
+	}
 	for _, name := range slices.Sorted(maps.Keys(r.Env)) {
 		if !urltemplate.IsCredentialName(name) {
 			add("env "+name, "env %q %q\n", name, string(r.Env[name]))

@@ -26,7 +26,7 @@ import (
 // nonSettingKeys are the keys of a role that topology.Role.Settings omits. Every other key is a setting, including any
 // key that is added later.
 var nonSettingKeys = []string{
-	"exec", "sh", "http", "body", "tap", "sink", "env", "files", // may contain secrets, or paths on one machine
+	"exec", "sh", "function", "interpreter", "http", "body", "tap", "sink", "env", "files", // may contain secrets, or paths on one machine
 	"nodes", "capacity", "procs", // differ between machines
 	"mode", "order", "needs", "records", "send", "origin", "shared", "takeover", // have their own fields in topology.Role
 }
@@ -248,7 +248,7 @@ func parseClusterSettings(d *configkey.Decoder, local Role, clusterRole topology
 func (r Role) withSettingsOf(settings Role) Role {
 	settings.Exec, settings.Sh, settings.HTTP, settings.Tap, settings.Sink, settings.Env = r.Exec, r.Sh, r.HTTP, r.Tap, r.Sink, r.Env
 	settings.Files, settings.Local = r.Files, r.Local
-	settings.Body = r.Body
+	settings.Body, settings.Function = r.Body, r.Function
 	settings.Expires = r.Expires
 	settings.Feeds = r.Feeds
 	settings.Nodes, settings.Capacity, settings.Procs, settings.Needs, settings.Send = r.Nodes, r.Capacity, r.Procs, r.Needs, r.Send

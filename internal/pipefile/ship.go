@@ -56,7 +56,7 @@ func (f *File) ProjectDir() string {
 
 // keysShippedAsText are the keys whose values may contain variables or paths, which the receiving node must resolve
 // itself. A node rejects a role whose text has a key that its release does not know.
-var keysShippedAsText = slices.Concat([]string{"exec", "sh", "http", "env", "body", "accept"}, builtInStepKeys)
+var keysShippedAsText = slices.Concat([]string{"exec", "sh", "function", "interpreter", "http", "env", "body", "accept"}, builtInStepKeys)
 
 // EncodeSpec returns the topology.Role.Spec of a shippable role. verbatimSinks are the sinks directly downstream that
 // may store the role's output byte for byte.
@@ -108,7 +108,7 @@ func (f *File) toShippedSpec(name string) shippedSpec {
 	}
 	// DeclaredName differs from name only for a role that weir has added, which uses the YAML of the role it was added for.
 	s.Role.Step, s.Variables = nil, f.sources[f.DeclaredName(name)].variables
-	s.Role.Body, s.Role.Accept = "", ""
+	s.Role.Body, s.Role.Accept, s.Role.Function = "", "", nil
 	var lines []string
 	for key, value := range configkey.Pairs(f.sources[f.DeclaredName(name)].node) {
 		if slices.Contains(keysShippedAsText, key.Value) || r.usesFileKey(key.Value) || key.Value == "idempotent" && r.NonIdempotent() {
@@ -209,7 +209,7 @@ func (s shippedSpec) toRole(name, dir string, values map[string]string) (Role, e
 		err = errors.New(fileErr.Text) // The position refers to no real file.
 	}
 	r.Exec, r.Sh, r.HTTP, r.Step, r.Env = parsed.Exec, parsed.Sh, parsed.HTTP, parsed.Step, parsed.Env
-	r.Body, r.Accept = parsed.Body, parsed.Accept
+	r.Body, r.Accept, r.Function = parsed.Body, parsed.Accept, parsed.Function
 	return r, err
 }
 

@@ -43,6 +43,19 @@ func (p *Plan) lintSpeculate(name string) []string {
 	return nil
 }
 
+// lintFunctionPorts returns an error message for each edge that could never get a record from a function.
+func (p *Plan) lintFunctionPorts(name string) (messages []string) {
+	if p.role(name).Function == nil {
+		return nil
+	}
+	for _, e := range p.index.Out(name) {
+		if e.Port != "" && IsResultEdge(e) {
+			messages = append(messages, fmt.Sprintf("is a function, which cannot send to the port %s: add a role with route after it", e.Port))
+		}
+	}
+	return messages
+}
+
 // lintBatch returns an error message if a role has the key "batch", but could not receive several lines per call.
 func (p *Plan) lintBatch(name string) []string {
 	r := p.role(name)

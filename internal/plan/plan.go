@@ -172,7 +172,7 @@ func (p *Plan) role(name string) *roleInfo {
 	return missingRole
 }
 
-// runsProgram reports whether the role has the key "exec" or "sh".
+// runsProgram reports whether the role has the key "exec", "sh" or "function".
 func (r *roleInfo) runsProgram() bool { return len(r.Exec) > 0 || r.Sh != "" }
 
 // inputPatterns returns the glob patterns of the files or objects that the role reads.

@@ -249,10 +249,12 @@ func (p *frameProtocol) handleResponse(ctx context.Context, resp *frameResponse)
 	case isFinal:
 		err = p.pool.emitStderr(ctx, &stderr, t.record(), t.results.To(t.next)) // To returns the emitter for the record's outputs.
 	}
-	if isFinal {
+	// A failed batch says nothing about the process until bisection has found the records that fail alone.
+	hasOutcome := isFinal && !(resp.Split && p.pool.batched)
+	if hasOutcome {
 		p.recordOutcome(t.record(), cmp.Or(err, t.rejection))
 	}
-	if resp.Error != nil || t.isWithheld && isFinal {
+	if hasOutcome && (resp.Error != nil || t.isWithheld) {
 		t.done.Add(1) // for the failed task, which outlives its entry in inFlight
 		p.settleFailure(ctx, failedTask{task: t, firstUnread: t.end, err: err})
 	} else if err != nil {
@@ -317,6 +319,8 @@ func (resp *frameResponse) toError(name string) error {
 		return stream.Retry(0, err) // 0 lets the sender choose the delay
 	case resp.Poison:
 		return stream.Poison(err)
+	case resp.Split:
+		return errors.New(string(err))
 	}
 	return err
 }

@@ -27,6 +27,7 @@ type frameResponse struct {
 	Error  *string           `json:"error"`  // fails the record, and completes it like Done
 	Retry  bool              `json:"retry"`  // with Error: retry later, without counting an attempt
 	Poison bool              `json:"poison"` // with Error: make the record a dead letter immediately
+	Split  bool              `json:"split"`  // with Error: any record of the batch may be the cause, so bisect it
 }
 
 // parseFrameResponse parses a line that a program in `mode: frame` has printed.
@@ -97,6 +98,8 @@ func decodeFrameResponse(text []byte) (*frameResponse, error) {
 		return nil, errors.New("it has a body and an error")
 	case resp.Drop && (!resp.Done || resp.Body != nil || resp.Body64 != nil || resp.Error != nil):
 		return nil, errors.New("it has drop, which needs done, and neither a body nor an error")
+	case resp.Split && (resp.Error == nil || resp.Retry || resp.Poison):
+		return nil, errors.New("it has split, which needs an error, and neither retry nor poison")
 	case resp.Retry && resp.Poison:
 		return nil, errors.New("it has retry and poison")
 	}

@@ -301,6 +301,8 @@ func (p *pooledProcess) onTimer() {
 	p.mu.Lock()
 	var err error
 	switch {
+	case p.isLoadingFunctionLocked():
+		err = p.extendLoadingLocked()
 	case p.ticksLeft > 1:
 		p.ticksLeft--
 		p.timer.Reset(p.timeout / ticksPerDeadline)
@@ -325,6 +327,8 @@ func (p *pooledProcess) exitReason(ctx, procCtx context.Context, ps *os.ProcessS
 		return fmt.Errorf("run %s: %w", p.pool.name, context.Cause(ctx))
 	case procCtx.Err() != nil:
 		return context.Cause(procCtx)
+	case p.hasFailedToLoad():
+		return unusableOnNode(fmt.Errorf("cannot load %s: %s", p.pool.name, p.stderrTail.excerpt()))
 	}
 	err := p.protocol.checkCleanExit()
 	switch {

@@ -49,6 +49,10 @@ type Config struct {
 	Exec []string // program and arguments, run without a shell
 	Sh   string   // a command for /bin/sh -c
 
+	// Function, if not nil, makes Exec the path of a source file, one of whose functions handles each JSON document. It
+	// requires Frame.
+	Function *Function
+
 	// Dir is the program's working directory. A program name that contains a slash is relative to it. Empty means the
 	// node's own working directory.
 	Dir string
@@ -119,6 +123,8 @@ func (c Config) Validate() error {
 		return errors.New("fields Exec and Sh: only one of them may be set")
 	case len(c.Exec) > 0 && c.Exec[0] == "":
 		return errors.New("field Exec: the program's name is empty")
+	case c.Function != nil && (len(c.Exec) != 1 || !c.Frame):
+		return errors.New("field Function: it needs Frame, and only its source file in Exec")
 	case c.Procs < 0:
 		return fmt.Errorf("field Procs: %d is negative", c.Procs)
 	case c.RecordMax < 0:
@@ -178,6 +184,8 @@ type program struct {
 	processSlots       chan struct{} // semaphore with one slot for each concurrent process
 
 	checker *responseChecker // nil without Accept, and with Remember, whose handler checks the responses itself
+
+	loadTimeout time.Duration // for a function, replaces the deadline until a process reads its input; otherwise 0
 
 	audit *lineAudit // nil except in mode line
 
@@ -260,19 +268,15 @@ func newProgram(cfg Config) (*program, error) {
 	if err := cfg.Validate(); err != nil {
 		return nil, fmt.Errorf("worker: %w", err)
 	}
-	p := &program{role: cfg.Role, argv: cfg.Exec, dir: cfg.Dir, gracePeriod: terminationGrace, maxBlockBytes: cfg.BlockMax}
+	p := &program{role: cfg.Role, dir: cfg.Dir, gracePeriod: terminationGrace, maxBlockBytes: cfg.BlockMax}
 	p.deadline, p.attempts = cmp.Or(cfg.Deadline, DeadlineEach), cmp.Or(cfg.Attempts, stream.AttemptsDefault)
 	p.hasDefaultDeadline = cfg.Deadline == 0
 	p.maxOutput = cmp.Or(cfg.RecordMax, stream.RecordBytesMax) + 1
 	if cfg.Deadline == 0 && (cfg.Line || cfg.Frame) {
 		p.deadline = DeadlineDefault
 	}
-	if cfg.Sh != "" {
-		p.argv = []string{"/bin/sh", "-c", cfg.Sh}
-	}
-	p.name = filepath.Base(p.argv[0])
-	var err error
-	if p.path, err = cfg.findExecutable(p.argv[0]); err != nil {
+	err := p.resolveCommand(cfg)
+	if err != nil {
 		return nil, &stream.ConfigError{Err: err}
 	}
 	if p.checker, err = newResponseChecker(cfg.Accept, nil, cfg.Line || cfg.Blocks); err != nil {
@@ -283,7 +287,6 @@ func newProgram(cfg Config) (*program, error) {
 			return checker.check(ctx, r, r.Body, response)
 		}
 	}
-	p.env = buildEnv(cfg)
 	p.okExitCodes[0] = true
 	for _, code := range cfg.OK {
 		p.okExitCodes[code] = true

@@ -74,26 +74,29 @@ func workerConfig(p connector.Program, env connector.Env) worker.Config {
 }
 
 // ArgvType parses the value of the key "exec": a list of a program and its arguments.
-var ArgvType = configkey.NewType(configkey.ListOf(configkey.TextSchema), readArgv)
+var ArgvType = configkey.NewType(configkey.ListOf(configkey.TextSchema),
+	func(d *configkey.Decoder, n configkey.Node, _ string) ([]string, error) {
+		return ReadArgv(d, n, "exec", "[grep, -v, draft]")
+	})
 
-// readArgv expands the variables in each argument. A program path that contains a slash is resolved relative to the
-// pipeline file.
-func readArgv(d *configkey.Decoder, n configkey.Node, _ string) ([]string, error) {
-	return configkey.DecodeList(d, n, "exec", "[grep, -v, draft]", func(a configkey.Node) (string, error) {
+// ReadArgv expands the variables in each argument. A program path that contains a slash is resolved relative to the
+// pipeline file. key and example are for errors.
+func ReadArgv(d *configkey.Decoder, n configkey.Node, key, example string) ([]string, error) {
+	return configkey.DecodeList(d, n, key, example, func(a configkey.Node) (string, error) {
 		s, ok := configkey.Scalar(a)
 		if configkey.IsMapping(a) {
-			return "", d.Errorf(a, "an argument of exec must be text, not a mapping: put one that has { or \": \" in quotes")
+			return "", d.Errorf(a, "an argument of %s must be text, not a mapping: put one that has { or \": \" in quotes", key)
 		} else if !ok {
-			return "", d.Errorf(a, "an argument of exec must be text, not %s", configkey.DescribeNode(a))
+			return "", d.Errorf(a, "an argument of %s must be text, not %s", key, configkey.DescribeNode(a))
 		}
 		s, err := d.Expand(a, s)
 		switch isProgram := a == n.Content[0]; {
 		case err != nil:
 			return "", err
 		case strings.ContainsRune(s, 0):
-			return "", d.Errorf(a, "an argument of exec has a NUL character in it")
+			return "", d.Errorf(a, "an argument of %s has a NUL character in it", key)
 		case isProgram && s == "":
-			return "", d.Errorf(a, "the program of exec is empty")
+			return "", d.Errorf(a, "the program of %s is empty", key)
 		case isProgram && strings.Contains(s, "/"):
 			s = d.ResolvePath(s)
 		}

@@ -104,8 +104,11 @@ func (d *planDiff) mayDuplicateLines(name string) bool {
 // the same line.
 func (d *planDiff) hasChangedLogic(name string) bool {
 	oldRole, newRole := d.oldPlan.Roles[name], d.newPlan.Roles[name]
+	hasNewCommand := slices.ContainsFunc([]string{"exec", "sh", "function", "interpreter"}, func(key string) bool {
+		return oldRole.Keys[key] != newRole.Keys[key]
+	})
 	return newRole.Kind == plan.KindStep && d.changedKey(name, configkey.ChangesResults) != "" ||
-		newRole.Kind == plan.KindProgram && (oldRole.Keys["exec"] != newRole.Keys["exec"] || oldRole.Keys["sh"] != newRole.Keys["sh"] || d.changedScript(name) != "")
+		newRole.Kind == plan.KindProgram && (hasNewCommand || d.changedScript(name) != "")
 }
 
 // idChangingEdit describes the edit of a role that changes the IDs of its records on their path to dest. It returns ""

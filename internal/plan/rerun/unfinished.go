@@ -49,6 +49,9 @@ func upstreamHash(p *plan.Plan, dest string) string {
 	for _, name := range slices.Sorted(maps.Keys(upstream)) {
 		r := p.File().Roles[name]
 		values = append(values, name, r.Send, r.Step, r.Exec, r.Sh)
+		if r.Function != nil {
+			values = append(values, r.Function)
+		}
 		for _, e := range p.File().Pipeline.Graph.Out(name) {
 			if e.To == dest || upstream[e.To] {
 				values = append(values, e.String())

@@ -31,7 +31,8 @@ func BuildMockRole(p *plan.Plan, name string, spec Mock, env assemble.Env) (node
 	r, reply := f.Roles[name], spec.Reply
 	// An endpoint, or a program with `mode: frame`, gets an entire record as one request. Other programs reply to each line.
 	// A program with `mode: line` must print one line for each line that it reads, so even its empty reply is a line.
-	m := mockHandler{reply: []byte(reply), repliesPerLine: r.HTTP == nil && r.Mode != topology.KindFrame, emitsEmptyReply: r.Mode == topology.KindLine}
+	repliesPerRecord := r.HTTP != nil || r.Mode == topology.KindFrame && r.Function == nil
+	m := mockHandler{reply: []byte(reply), repliesPerLine: !repliesPerRecord, emitsEmptyReply: r.Mode == topology.KindLine}
 	m.maxRecordBytes = cmp.Or(f.Pipeline.RecordMax, stream.RecordBytesMax)
 	// spec.Fail is the number of calls that fail for each record before the mock returns its reply.
 	m.failures = &failureInjector{err: mockError(r, spec), numFailures: spec.Fail, calls: make(map[stream.ID]int)}
@@ -54,7 +55,7 @@ func BuildMockRole(p *plan.Plan, name string, spec Mock, env assemble.Env) (node
 	m.emitsFile = r.OutputFiles
 	consumesFileRefs := r.Mode == topology.KindEach && r.Document == nil && r.Remember == nil
 	r.HTTP = nil
-	r.Exec = nil
+	r.Exec, r.Function = nil, nil
 	if r.Mode == topology.KindWhole {
 		// A whole-input role must run a program, so its mock is a shell command that prints the reply.
 		r.Sh = `cat >/dev/null; printf %s "$MOCK_REPLY"`

@@ -1,0 +1,66 @@
+package pipefile
+
+// A role with the key function is a program in mode frame whose command is only the function's source file. That file is
+// therefore shipped, watched for edits and fingerprinted like any script. The interpreter is a setting, and not a file of
+// the role, because a virtualenv does not work on another machine.
+
+import (
+	"cmp"
+	"path/filepath"
+
+	"weir/internal/configkey"
+	"weir/internal/connector/program"
+	"weir/internal/worker/function"
+	"weir/node/worker"
+	"weir/topology"
+)
+
+// functionKeys declares the keys function and interpreter.
+func (r *Role) functionKeys() configkey.Set {
+	readFunction := func(d *configkey.Decoder, n configkey.Node, key string) ([]string, error) {
+		file, name, err := readFunctionReference(d, n, key)
+		r.Function = cmp.Or(r.Function, new(worker.Function))
+		r.Function.Name, r.Mode = name, cmp.Or(r.Mode, topology.KindFrame)
+		return []string{d.ResolvePath(file)}, err
+	}
+	readInterpreter := func(d *configkey.Decoder, n configkey.Node, key string) (_ *worker.Function, err error) {
+		f := cmp.Or(r.Function, new(worker.Function))
+		f.Interpreter, err = program.ReadArgv(d, configkey.AsList(n), key, "[.venv/bin/python]")
+		return f, err
+	}
+	return configkey.Set{
+		"function": configkey.NewType(configkey.TextSchema, readFunction).Bind(&r.Exec, configkey.ChangesResults,
+			"A Python or JavaScript function, as in tasks.py:score."),
+		"interpreter": configkey.NewType(configkey.TextOrListSchema, readInterpreter).Bind(&r.Function, configkey.ChangesResults,
+			"The program that runs the function, and its arguments (default: python3 or node)."),
+	}
+}
+
+// readFunctionReference parses the value of the key function. If a variable has no value, file is the entire text.
+func readFunctionReference(d *configkey.Decoder, n configkey.Node, key string) (file, name string, err error) {
+	text, err := d.ExpandedText(n, key)
+	if err != nil || d.IsUnresolved(text) {
+		return text, "", err
+	}
+	if file, name, err = function.ParseReference(text); err != nil {
+		return "", "", d.Errorf(n, "%s: %v", key, err)
+	}
+	return file, name, nil
+}
+
+// checkFunctionMode verifies that a function has no mode but frame.
+func checkFunctionMode(d *configkey.Decoder, subject string, r Role, keyNodes map[string]configkey.Node) error {
+	if keyNodes["function"] != nil && r.Mode != topology.KindFrame {
+		return d.Errorf(keyNodes["mode"], "%s has mode: %s, but a function always runs in mode: frame: remove mode", subject, r.Mode)
+	}
+	return nil
+}
+
+// functionFileAsProgram returns the file of the key function as the key exec would name it.
+func functionFileAsProgram(d *configkey.Decoder, n configkey.Node) string {
+	file, _, _ := readFunctionReference(d, n, "function") // cannot fail, because the same text was parsed before
+	if filepath.IsAbs(file) {
+		return file
+	}
+	return "./" + file
+}
