@@ -2,7 +2,7 @@
 # Runs the demo: numbers flow through slow workers, and the logger is paused for one second
 # in every three. Backpressure then holds records upstream, as far back as the tap, so none is lost.
 #
-# Needs Go, bash and coreutils; takes about 20 seconds. Exits 0 if every expected number arrived.
+# Needs Go, bash, coreutils and Node.js; takes about 20 seconds. Exits 0 if every expected number arrived.
 # Set WEIR=/path/to/weir to use that binary instead of building one.
 set -eu
 cd "$(dirname "$0")"
@@ -31,7 +31,7 @@ done 2>/dev/null
 "$dir/weir" resume demo/logger >/dev/null 2>&1 || true
 wait "$running" || { cat "$dir/log"; exit 1; }
 running=
-seq 1 "$count" | grep -v '7$' | sed 's/^/number /' | sort >"$dir/want"
+seq 1 "$count" | grep -v '7$' | sed 's/.*/{"number":&}/' | sort >"$dir/want"
 sort -u "$dir/out" | cmp - "$dir/want"
 tail -n +1 "$dir/log"
 echo "all $(wc -l <"$dir/want") numbers that were to arrive did"

@@ -10,7 +10,7 @@ running=
 trap '[ -z "$running" ] || kill "$running"; wait; rm -rf "$dir"' EXIT
 export XDG_RUNTIME_DIR=$dir/run # keeps the API socket apart from those of your other nodes
 mkdir -m 700 "$dir/run"
-cp -r weir.yaml download.py count.py site "$dir"
+cp -r weir.yaml pages.py site "$dir"
 if [ -n "${WEIR:-}" ]; then cp "$WEIR" "$dir/weir"; else go build -o "$dir/weir" ../../cmd/weir; fi
 cd "$dir"
 ./weir up weir.yaml >log 2>&1 &

@@ -1,0 +1,14 @@
+pipeline: embed
+graph: manual -> lines -> long -> embed -> store
+roles:
+  manual: {tap: {glob: '../../docs/**/*.md'}}
+  lines:  {parse: {regex: '(?P<text>.*)'}}
+  long:   {jq: 'select(.text | length >= 80)'}
+  embed:
+    function: 'embed.py:Embed'
+    interpreter: [.venv/bin/python]
+    env: {OMP_NUM_THREADS: 1, TOKENIZERS_PARALLELISM: false}
+    batch: {lines: 32}
+    output: merge
+    under: vector
+  store:  {sink: {file: vectors.parquet, columns: {text: text, vector: 'real[]'}}}
