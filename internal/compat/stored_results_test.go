@@ -109,6 +109,42 @@ func TestStoredFullBackup(t *testing.T) {
 	}
 }
 
+// TestStoredReadHistory restores the full backup of a followed glob. Only the line of a new file may be read.
+func TestStoredReadHistory(t *testing.T) {
+	tier.Slow(t)
+	t.Parallel()
+	const lines = 20
+	for _, release := range releases[7:] {
+		t.Run(release, func(t *testing.T) {
+			s := unpackResultFixture(t, release+"-glob-backup")
+			s.run(currentBinary, "cluster", "restore", "backup", "--data-dir", "d")
+			s.write("part.ac", fmt.Sprintln(lines+1))
+			p := s.start(currentBinary, startArgs...)
+			s.await("the last line", func() bool { return strings.Contains(s.read("out.txt"), byCurrent(lines+1)) })
+			s.stop(p)
+			checkEachLineOnce(t, s.read("out.txt"), lines+1, byReleaseExcept(lines+1))
+			s.checkCalls(lines + 1)
+		})
+	}
+}
+
+// TestStoredDocument replays a dead letter that is a marked document, to a role that would call its program for each line
+// of other text.
+func TestStoredDocument(t *testing.T) {
+	tier.Slow(t)
+	tier.Need(t, "jq")
+	t.Parallel()
+	for _, release := range releases[7:] {
+		t.Run(release, func(t *testing.T) {
+			s := unpackResultFixture(t, release+"-run-document")
+			s.wait(s.start(currentBinary, append(slices.Clone(runArgs), "--replay-dead")...))
+			if got := strings.TrimSpace(s.read("out.txt")); got != "2" {
+				t.Errorf("the calls had %q lines, want one call with 2", got)
+			}
+		})
+	}
+}
+
 // TestStoredSideEffects resumes a run with `idempotent: false`, in which all calls but the first had finished, and no
 // output had reached the sink. Even an edit of the program must not repeat those calls.
 func TestStoredSideEffects(t *testing.T) {

@@ -21,7 +21,8 @@ if [ $# = 0 ]; then
 		case $release in
 		0.4.0 | 0.5.0) ;;
 		0.6.0) set -- "$@" run-files run-breaker ;; # No other release stores the breaker's state.
-		*) set -- "$@" run-files run-side-effects run-endpoint full-backup ;;
+		0.7.0) set -- "$@" run-files run-side-effects run-endpoint full-backup ;;
+		*) set -- "$@" run-files run-side-effects run-endpoint full-backup run-document glob-backup ;;
 		esac
 		;;
 	esac
@@ -512,6 +513,33 @@ for run; do
 		start --role step --role check --role unique
 		await has_lines 20 out.txt
 		await has_lines 19 unique.txt
+		"$weir" cluster backup backup --full
+		halt
+		rm -r d
+		;;
+	run-document) # a dead letter is an HTML page of two lines, which only its mark keeps together
+		echo 1 >in.txt
+		cat >p.yaml <<-'END'
+			pipeline: p
+			graph: in -> page -> work -> out
+			roles:
+			  in: {tap: {file: in.txt}}
+			  page: {exec: [jq, -c, --unbuffered, '{id, body: "<p>\n</p>", header: {"Content-Type": "text/html"}, done: true}'], mode: frame}
+			  work: {sh: 'test ! -e bad || exit 65; wc -l', remember: true}
+			  out: {sink: {file: out.txt}}
+		END
+		touch bad
+		begin run
+		wait "$pid"
+		pid=
+		;;
+	glob-backup) # a backup has the read history of a followed glob; the data directory is lost
+		signed 20 'in -> work -> out' 'mode: line' "in: {tap: {glob: 'part.*', follow: true}}" 'out: {sink: {file: out.txt}}'
+		split -l 10 in.txt part.
+		touch -d @1700000000 part.*
+		start
+		await has_lines 20 out.txt
+		settle
 		"$weir" cluster backup backup --full
 		halt
 		rm -r d
