@@ -42,6 +42,9 @@ const (
 	maxFutileCycles     = 6
 	futileCycleRequests = 50
 	futileSuspension    = 30 * time.Second
+	// A futile cycle does not confirm the limit, so it never lengthens the doubling time. If it measures less than
+	// contradictingShare of its starting rate, the endpoint may only have been busy, and the doubling time starts over.
+	contradictingShare = 0.8
 )
 
 // A pacer spaces requests so that they stay just below an endpoint's rate limit, which it learns from rejections.
@@ -187,11 +190,15 @@ func (p *pacer) updateRate(accepted int, open, closed time.Duration) {
 	default:
 		rate = min(rate, p.rateAt(p.closure.since))
 	}
-	if p.rate > 0 && open+closed >= minSteadyCycle {
+	isFutile := rate < p.rate && accepted < futileCycleRequests
+	switch {
+	case isFutile && rate < contradictingShare*p.rate:
+		p.doublingTime = minDoublingTime
+	case !isFutile && p.rate > 0 && open+closed >= minSteadyCycle:
 		forRequests := time.Duration(doublingRequests / rate * float64(time.Second))
 		p.doublingTime = min(2*p.doublingTime, max(steadyDoublingTime, forRequests, doublingClosures*closed))
 	}
-	if p.futileCycles <<= 1; rate < p.rate && accepted < futileCycleRequests {
+	if p.futileCycles <<= 1; isFutile {
 		p.futileCycles |= 1
 	}
 	if p.rate = max(rateMargin*rate, minRate); bits.OnesCount8(p.futileCycles) == maxFutileCycles {

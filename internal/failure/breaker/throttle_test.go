@@ -165,3 +165,25 @@ func TestThrottleAdapts(t *testing.T) {
 		}
 	}
 }
+
+// A busy endpoint rejects 6 of the first 200 requests, whatever their rate. The concurrency allows 20 a second.
+func TestThrottleRecoversFromAFewRejections(t *testing.T) {
+	for seed := range uint64(100) {
+		rejected := rand.New(rand.NewPCG(seed, 1)).Perm(200)[:6]
+		var requests, recovered int
+		var lastRejection time.Duration
+		sendAll(1000, 6, limited(func(at time.Duration) bool {
+			if requests++; slices.Contains(rejected, requests-1) {
+				lastRejection, recovered = at, 0
+				return false
+			}
+			if since := at - lastRejection; 10*time.Second < since && since <= 20*time.Second {
+				recovered++
+			}
+			return true
+		}, 300*time.Millisecond, time.Millisecond, time.Second))
+		if recovered < 150 {
+			t.Errorf("rejections %v: got %d requests from 10 s to 20 s after the last, want 150 of 200", rejected, recovered)
+		}
+	}
+}
