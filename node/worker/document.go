@@ -25,7 +25,8 @@ type Document struct {
 	Under    string   `json:",omitempty"`
 	Requires []string `json:",omitempty"` // fields that an object must have to be sent to the program
 
-	onePerRecord bool // a record with several objects is bad
+	onePerRecord bool              // a record with several objects is bad
+	overwrites   *overwriteWarning // nil unless the role is an endpoint
 }
 
 // portDrop marks the empty output by which a program in mode frame drops a document, instead of leaving it unchanged. No
@@ -101,6 +102,7 @@ type documentMerger struct {
 
 	// The fields from here to awaitsResponse are set by emitterForResponses.
 	stream.Emitter
+	overwrites          *overwriteWarning
 	responseField, role string     // responseField is Document.Under
 	original            []byte     // the document as it arrived
 	input               stream.Out // the document as the program receives it
@@ -170,6 +172,7 @@ func (doc *documentMerger) emitterForResponses(d *Document, role string, input s
 		return em
 	}
 	doc.Emitter, doc.responseField, doc.role = em, d.Under, role
+	doc.overwrites = d.overwrites
 	doc.input, doc.original, doc.awaitsResponse = input, original, true
 	return doc
 }
@@ -269,6 +272,7 @@ func parseResponses(output *stream.Record, responseField string) ([][]byte, erro
 // of record metadata that tell the merge role which fields have changed.
 func (doc *documentMerger) emitAnnotated(ctx context.Context, o stream.Out, fields *docmerge.Object) error {
 	doc.awaitsResponse = false
+	doc.overwrites.check(&doc.fields, fields)
 	annotator, _ := doc.Emitter.(stream.Noter)
 	capacity, feedsMerge := docmerge.AnnotationCapacity(annotator)
 	if !feedsMerge {

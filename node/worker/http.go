@@ -70,7 +70,7 @@ type HTTPConfig struct {
 //   - A 2xx status acks it.
 //   - An unreachable endpoint, or a response that asks for a later retry (see endpoint.Client.ClassifyResponse), is a
 //     stream.Retry, which blames no record.
-//   - A status in HTTPConfig.Dead is a stream.Poison, and so is 303 after any method but GET and HEAD.
+//   - A status in HTTPConfig.Dead is a stream.Poison, and so is 302 or 303 after any method but GET and HEAD.
 //   - An untrusted certificate is a *stream.ConfigError.
 //   - Everything else is a failed attempt: another status, a redirect that is not followed, a timeout, a truncated or
 //     oversized response, a blank one that claims to be JSON, or one that Accept rejects.
@@ -96,6 +96,7 @@ func HTTP(cfg HTTPConfig) (stream.Handler, error) {
 	if cfg.NonIdempotent {
 		cfg.Document = cfg.Document.forNonIdempotentRole()
 	}
+	cfg.Document = cfg.Document.withOverwriteWarning(cfg.Log.With("role", cfg.Role))
 	h := &httpHandler{cfg: cfg, readsJSON: strings.Contains(cfg.URL, "{json:")}
 	h.limits = &program{role: cfg.Role, name: cfg.Role, maxOutput: cfg.RecordMax + 1, attempts: cfg.Attempts}
 	h.limits.nonIdempotent = cfg.NonIdempotent

@@ -317,3 +317,14 @@ func AnnotateChanges(before, after *Object, beforeText, afterText []byte, capaci
 	c.baseBodyHash, c.newBodyHash, c.baseFieldHashes = hashBody(beforeText), hashBody(afterText), hashFields(before.members, capacity)
 	return c.encodeAnnotation(capacity)
 }
+
+// FirstChangedField returns the name of the first field of before that has another value in after, which must start with
+// the same fields. Another spelling of the same value is no change.
+func FirstChangedField(before, after *Object) (name string, found bool) {
+	for i, m := range before.members {
+		if value := after.members[i].value; value != m.value && canonicalJSON(value) != canonicalJSON(m.value) {
+			return m.key, true
+		}
+	}
+	return "", false
+}
