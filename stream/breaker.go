@@ -178,6 +178,11 @@ func (br *breakerRule) reportDeadLetter(r *Record) {
 // reportFailedRecord reports that record i of b has failed with err, and returns the breaker's decision. It acquires
 // Inlet.mu.
 func (br *breakerRule) reportFailedRecord(ctx context.Context, b *Batch, i int, err error) breaker.Decision {
+	if b.call.skipped {
+		if reason := br.pendingStop(); reason != nil {
+			return breaker.Decision{Action: breaker.Stop, Reason: reason}
+		}
+	}
 	if d, isDecided := breaker.DecisionOf(err); isDecided || br.circuit == nil || ctx.Err() != nil || errors.Is(err, errHalted) {
 		return d
 	}
@@ -189,6 +194,16 @@ func (br *breakerRule) reportFailedRecord(ctx context.Context, b *Batch, i int, 
 	f := br.newFailure(r, err)
 	f.CanSplit, f.StartedAt = f.CanSplit || b.Len() > 1, b.startedAt
 	return br.reportFailure(f, b.Len())
+}
+
+// pendingStop returns why the run must stop at a skipped record, or nil. It acquires Inlet.mu.
+func (br *breakerRule) pendingStop() error {
+	br.lock.mu.Lock()
+	defer br.lock.mu.Unlock()
+	if br.health.status() >= health.Suspect { // Other nodes are making progress.
+		br.circuit.CancelStop()
+	}
+	return br.circuit.PendingStop()
 }
 
 // newFailure describes a failed call for r. A handler that can split a block has done so by the end of the last attempt.
@@ -215,10 +230,11 @@ func (br *breakerRule) reportFailure(f breaker.Failure, records int) breaker.Dec
 		f.InFlight = br.input.state().busyRecords - records
 	}
 	d := br.circuit.Fail(f, now)
-	if d.Action == breaker.Hold || br.circuit.PausedUntil().After(now) {
+	isWaiting := d.Action == breaker.Hold || br.circuit.IsOpen() && errors.Is(f.Err, breaker.ErrUncertain)
+	if isWaiting || br.circuit.PausedUntil().After(now) {
 		br.lastErr = f.Err
 	}
-	shouldLog := d.Action == breaker.Hold && br.circuit.IsProbe(f.ID) && now.Sub(br.loggedAt) >= repeatedLogInterval
+	shouldLog := isWaiting && br.circuit.IsProbe(f.ID) && now.Sub(br.loggedAt) >= repeatedLogInterval
 	if shouldLog {
 		br.loggedAt, br.awaitsLog = now, true
 	}

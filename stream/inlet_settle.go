@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"time"
 
+	"weir/internal/failure/breaker"
 	"weir/stream/internal/acktrack"
 	"weir/stream/internal/retry"
 	"weir/stream/wire"
@@ -49,6 +50,8 @@ func (b *Batch) forbidRepeatedCalls() {
 		if e.nackErr != nil && b.Records[i].Calls.IsUnrepeatable() {
 			e.nackErr = Poison(fmt.Errorf("%v (the call was made, and a replay would repeat it)", e.nackErr))
 			b.addFailureToJournal(i, e.nackErr)
+		} else if errors.Is(e.nackErr, breaker.ErrUncertain) && b.Records[i].Attempt >= b.inlet.cfg.Attempts {
+			b.addFailureToJournal(i, e.nackErr) // A resumed run must not give the record further attempts.
 		}
 	}
 }

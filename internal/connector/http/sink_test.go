@@ -188,7 +188,7 @@ func TestSinkClassifiesResponses(t *testing.T) {
 		"404":                  {status(404), 75, "404 Not Found (check the url): why"},
 		"401":                  {status(401), 75, "401 Unauthorized: why (the credential was rejected)"},
 		"422":                  {status(422), 75, "422 Unprocessable Entity: why"},
-		"a redirect":           {status(302, "Location", "/elsewhere?token=c4nary"), 75, "302 Found: the redirect to URL/elsewhere is not followed, because only GET and HEAD follow redirects"},
+		"a redirect":           {status(301, "Location", "/elsewhere?token=c4nary"), 75, "301 Moved Permanently: the redirect to URL/elsewhere is not followed, because only GET and HEAD follow redirects"},
 		"a hang":               {func(http.ResponseWriter, string) bool { time.Sleep(3 * time.Second); return false }, 75, "no response for 300ms"},
 		"a connection cut":     {raw(""), 75, "the connection was closed without a response"},
 		"no HTTP":              {raw("SSH-2.0-x\r\n\r\n"), 75, `net/http: HTTP/1.x transport connection broken: malformed HTTP response "SSH-2.0-x"`},

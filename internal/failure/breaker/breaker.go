@@ -6,7 +6,10 @@
 // provides the clock and the lock. DESIGN.md gives the reasons.
 package breaker
 
-import "time"
+import (
+	"errors"
+	"time"
+)
 
 const (
 	// WaitDelay is how long a record stays away if the open breaker has skipped it, or has seen it fail.
@@ -30,7 +33,7 @@ func (id ID) precedes(other ID) bool {
 //  2. The breaker opens when more than Limits.After records have failed for the first time, with no success between them.
 //  3. While it is open, the role makes one call at a time, a probe, and failures use no attempts. Probes skip ahead
 //     (probe.go). Any success closes the breaker. The skipped records cannot open it again until an earlier one of them
-//     has succeeded.
+//     has succeeded. A call that must not be repeated freely still uses an attempt (see alwaysUsesAttempt).
 //  4. Once every remaining record of a batch run has been tried, those records use their attempts. A record that has
 //     failed, alone or with others, has been tried once any later record has succeeded.
 //  5. A batch run stops if its records wait, and all calls have failed for Limits.Timeout (stall.go).
@@ -38,6 +41,9 @@ type Breaker struct {
 	cfg       Config
 	maxStreak int
 	records   map[ID]*history // the unfinished records that have failed, or were skipped
+	// neverRepeats is set for a role with a single attempt, unless Limits.After asks for the usual rules. Only
+	// ErrUncertain counts under rule 2 then.
+	neverRepeats bool
 	// skippedBelow makes the records before it exempt too. A successful probe has passed them, but another node may have had them
 	// at the time.
 	skippedBelow ID
@@ -71,7 +77,7 @@ type history struct {
 // New returns a closed Breaker for a role with that many attempts.
 func New(cfg Config, attempts int) *Breaker {
 	return &Breaker{
-		cfg: cfg, maxStreak: cfg.Limits.maxStreak(attempts),
+		cfg: cfg, maxStreak: cfg.Limits.maxStreak(), neverRepeats: attempts == 1 && cfg.Limits.After == 0,
 		records: make(map[ID]*history), furthestSuccess: make(map[uint64]ID),
 	}
 }
@@ -143,7 +149,9 @@ func (b *Breaker) Fail(f Failure, now time.Time) Decision {
 		h.hasDeadLines = true
 		return Decision{}
 	}
-	if isFirst && !h.isExempt && !f.ID.precedes(b.skippedBelow) && !f.IsReplay {
+	isExempt := h.isExempt || f.ID.precedes(b.skippedBelow) || f.IsReplay
+	mayOpen := !b.neverRepeats || errors.Is(f.Err, ErrUncertain)
+	if isFirst && mayOpen && !isExempt {
 		b.streak++
 	}
 	b.search.recordFailure(f.ID)
@@ -155,18 +163,30 @@ func (b *Breaker) Fail(f Failure, now time.Time) Decision {
 
 // decide chooses the action for a failure that has been recorded.
 func (b *Breaker) decide(f Failure, class Class, counts bool, pause time.Duration, now time.Time) Decision {
-	if class == Unavailable || counts && b.IsOpen() {
+	isHeld := counts && b.IsOpen()
+	if isHeld && b.alwaysUsesAttempt(f, class) {
+		// A run that stopped at this record would repeat its call when resumed, so the next probe stops the run instead.
+		b.stall.pendingStop = b.checkTimeout(f, class, pause, now)
+		b.search.costsAttempts = b.stall.pendingStop == nil
+		isHeld = false
+	}
+	if class == Unavailable || isHeld {
 		if reason := b.checkTimeout(f, class, pause, now); reason != nil {
 			return Decision{Action: Stop, Reason: reason}
 		}
 	}
 	switch {
-	case counts && b.IsOpen():
+	case isHeld:
 		return Decision{Action: Hold, Delay: WaitDelay}
 	case class == Failed && !f.IsLastAttempt:
 		return Decision{Action: UseAttempt}
 	}
 	return Decision{}
+}
+
+// alwaysUsesAttempt reports whether a failure uses an attempt even while the breaker is open.
+func (b *Breaker) alwaysUsesAttempt(f Failure, class Class) bool {
+	return class == Failed && (b.neverRepeats || errors.Is(f.Err, ErrUncertain))
 }
 
 // recordFailure records a failure of the record or of one of its lines, and reports whether it is the first.
@@ -202,7 +222,12 @@ func (b *Breaker) Succeed(id ID) {
 	if !id.precedes(b.furthestSuccess[id.Source]) {
 		b.furthestSuccess[id.Source] = id
 	}
-	b.streak, b.hasSucceeded, b.stall = 0, true, stallTimer{}
+	b.hasSucceeded, b.stall = true, stallTimer{}
+	// Each slow call from before the outage would close the breaker again, and cost further records their attempts.
+	if b.search.costsAttempts && b.IsOpen() && !b.search.isProbe(id) {
+		return
+	}
+	b.streak = 0
 	b.search = search{isProbing: b.search.isProbing, probe: b.search.probe}
 }
 

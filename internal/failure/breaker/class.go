@@ -21,6 +21,10 @@ const (
 	Neutral
 )
 
+// ErrUncertain is in the chain of a Failed error that suggests an outage, although the call may have had a side effect.
+// Such a failure uses an attempt even while the breaker is open.
+var ErrUncertain = errors.New("the service may have carried out the request")
+
 type markedError struct {
 	error
 	class    Class

@@ -35,10 +35,9 @@ type Limits struct {
 	Timeout time.Duration // replaces both DefaultTimeout and DefaultFirstTimeout
 }
 
-// maxStreak returns how many records of a role with that many attempts may fail in a row without opening the breaker. A
-// single attempt declares that no failed call may be repeated, which an open breaker would do.
-func (l Limits) maxStreak(attempts int) int {
-	if l.IsOff || l.After == 0 && attempts == 1 {
+// maxStreak returns how many records may fail in a row without opening the breaker.
+func (l Limits) maxStreak() int {
+	if l.IsOff {
 		return math.MaxInt
 	}
 	return cmp.Or(l.After, DefaultAfter)

@@ -18,6 +18,8 @@ const (
 	// The delay between two probes doubles from minProbeDelay to maxProbeDelay.
 	minProbeDelay = 100 * time.Millisecond
 	maxProbeDelay = 2 * time.Second
+	// maxCostlyProbeDelay replaces maxProbeDelay if each failed probe uses an attempt, and may make a dead letter.
+	maxCostlyProbeDelay = 10 * time.Second
 	// The distance grows skipGrowths times, from minSkip to maxSkip: as many records as a sender retains.
 	minSkip     = 16
 	skipGrowths = 4
@@ -34,6 +36,8 @@ type search struct {
 	nextProbeAt  time.Time
 	distantTries int // failed probes that were chosen by their distance
 	reach        int // the most untried lines that one pass over the queue has seen
+
+	costsAttempts bool // failures use attempts, so maxCostlyProbeDelay applies, and only a probe closes the breaker
 
 	// These fields describe the choice of the next probe, or the probe in flight.
 	passStartedAt time.Time // zero until a record is offered
@@ -105,6 +109,9 @@ func (b *Breaker) NextProbe() (at time.Time, ok bool) {
 // Offer offers a record as the probe that is due. Unless the result is Skip, the caller must make the call and then call
 // EndProbe.
 func (b *Breaker) Offer(c Candidate, now time.Time) Choice {
+	if b.stall.pendingStop != nil {
+		return Skip
+	}
 	s, untried := &b.search, b.untriedLines(c.ID, c.Lines)
 	isAllTried := s.advancePass(now)
 	s.reach = max(s.reach, s.passed+untried)
@@ -186,7 +193,11 @@ func (b *Breaker) NextProbeLine(id ID) (line int, ok bool) {
 func (b *Breaker) EndProbe(now time.Time) {
 	s := &b.search
 	if s.hasFailed {
-		s.nextProbeAt = now.Add(min(minProbeDelay<<min(s.failedProbes, 8), maxProbeDelay)) // 8 doublings exceed the limit
+		limit := maxProbeDelay
+		if s.costsAttempts {
+			limit = maxCostlyProbeDelay
+		}
+		s.nextProbeAt = now.Add(min(minProbeDelay<<min(s.failedProbes, 8), limit)) // 8 doublings exceed the limit
 		if s.failedProbes++; !s.isRetry {
 			s.distantTries++
 		}

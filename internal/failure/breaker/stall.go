@@ -23,7 +23,15 @@ type stallTimer struct {
 	// isOverdue is set if the timeout has passed, but calls that may yet succeed were in flight. It keeps the breaker open, so
 	// that they come to an end.
 	isOverdue bool
+	// pendingStop is why the run must stop instead of making its next probe, or nil.
+	pendingStop error
 }
+
+// PendingStop returns why the run must stop at a record that Offer has skipped, or nil.
+func (b *Breaker) PendingStop() error { return b.stall.pendingStop }
+
+// CancelStop allows another probe, because the caller will not stop the run.
+func (b *Breaker) CancelStop() { b.stall.pendingStop = nil }
 
 func (s *stallTimer) record(startedAt time.Time, pause time.Duration, now time.Time) {
 	if s.since.IsZero() || startedAt.Sub(s.retryDueAt) > maxRetryGap {

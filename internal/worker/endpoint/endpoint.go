@@ -91,7 +91,8 @@ func New(cfg Config) (*Client, error) {
 	c.gate.setUp(cfg.Conns)
 	c.statusPolicy = StatusPolicy{
 		Dead: cfg.Dead, Retry: cfg.Retry, SendsCredential: cfg.SendsCredential || urltemplate.HasCredential(cfg.URL, cfg.Header),
-		Secrets: urltemplate.CollectSecrets(cfg.URL, slices.Collect(maps.Values(cfg.Header))...),
+		Secrets:       urltemplate.CollectSecrets(cfg.URL, slices.Collect(maps.Values(cfg.Header))...),
+		NonIdempotent: cfg.NonIdempotent,
 	}
 	c.pooled.MaxConnsPerHost, c.pooled.MaxIdleConns, c.pooled.MaxIdleConnsPerHost = cfg.Conns, cfg.Conns, cfg.Conns
 	c.pooled.Proxy = proxyWithoutResend

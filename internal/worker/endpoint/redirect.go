@@ -20,7 +20,8 @@ var redirectStatuses = []int{
 	http.StatusMovedPermanently, http.StatusFound, http.StatusSeeOther, http.StatusTemporaryRedirect, http.StatusPermanentRedirect,
 }
 
-// ErrSeeOther is the failure of a request other than GET or HEAD that gets status 303. None of its lines may be sent again.
+// ErrSeeOther is the failure of a request other than GET or HEAD that gets status 303, or 302, which most web
+// frameworks send in its place. None of its lines may be sent again.
 var ErrSeeOther = errors.New("the service may have carried out the request")
 
 func onlyReads(method string) bool { return method == http.MethodGet || method == http.MethodHead }

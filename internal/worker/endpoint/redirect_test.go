@@ -36,7 +36,8 @@ func TestRedirects(t *testing.T) {
 	}{
 		{method: "GET", to: "/page/", want: "/page/ k"},
 		{method: "HEAD", to: server.URL + "/page"},
-		{method: "POST", to: "/page?token=t", want: "the redirect to " + server.URL + "/page is not followed, because only GET and HEAD"},
+		{method: "POST", to: "/page?token=t", want: "the redirect to " + server.URL + "/page is not followed, because only GET and HEAD",
+			class: breaker.Bad},
 		{method: "GET", to: otherHost + "/page", want: "the redirect to " + otherHost + "/page is not followed, because it leads to another host"},
 		{method: "GET", to: "http://127.0.0.1:1/page", want: "because it leads to another port"},
 		{method: "GET", to: "ftp://127.0.0.1/page", want: "because it leaves http"},

@@ -176,6 +176,8 @@ type client struct {
 	isKeyed        bool
 	hasOneKey      bool // The role gets one record at a time, as an ordered role does.
 	deadStatuses   []int
+	retryStatuses  []int
+	nonIdempotent  bool
 	limits         breaker.Limits
 	attempts       int // 0 means 3
 	batch          *worker.Batch
@@ -207,7 +209,10 @@ func (c client) inletConfig(t *testing.T) stream.InletConfig {
 		return cfg
 	}
 	var err error
-	if cfg.Handler, err = worker.HTTP(worker.HTTPConfig{URL: url, Dead: c.deadStatuses, Timeout: rigTimeout, Capacity: rigCapacity, Batch: c.batch, Attempts: cfg.Attempts}); err != nil {
+	if cfg.Handler, err = worker.HTTP(worker.HTTPConfig{
+		URL: url, Dead: c.deadStatuses, Timeout: rigTimeout, Capacity: rigCapacity, Batch: c.batch, Attempts: cfg.Attempts,
+		Retry: c.retryStatuses, NonIdempotent: c.nonIdempotent,
+	}); err != nil {
 		t.Fatal(err)
 	}
 	cfg.Breaker = c.breakerFor(cfg.Handler)

@@ -1,6 +1,7 @@
 package endpoint_test
 
 import (
+	"fmt"
 	"math/rand/v2"
 	"strings"
 	"testing"
@@ -188,13 +189,61 @@ func TestBisectionOutlastsRateLimit(t *testing.T) {
 func TestNothingIsSentAgainAfterSeeOther(t *testing.T) {
 	const lines = 90
 	for _, c := range clients {
-		s := &service{outage: outage{lasts: time.Hour, status: 303}}
-		res, sent := c.runAlone(t, s, lines), 0
-		for _, call := range s.calls {
-			sent += len(call.lines)
+		for _, status := range []int{302, 303} {
+			s := &service{outage: outage{lasts: time.Hour, status: status}}
+			res, sent := c.runAlone(t, s, lines), 0
+			for _, call := range s.calls {
+				sent += len(call.lines)
+			}
+			if sent != lines || len(res.dead) != lines {
+				t.Errorf("%s, status %d: %d lines were sent and %d are dead letters, want %d of each: %s",
+					c.name, status, sent, len(res.dead), lines, res.stopped)
+			}
 		}
-		if sent != lines || len(res.dead) != lines {
-			t.Errorf("%s: %d lines were sent and %d are dead letters, want %d of each: %s", c.name, sent, len(res.dead), lines, res.stopped)
+	}
+}
+
+func TestBadGatewayUsesAttemptsOfRoleWithSideEffects(t *testing.T) {
+	tier.Slow(t)
+	const lines = 500
+	downFor := func(d time.Duration) *service {
+		return &service{latency: 30 * time.Millisecond, outage: outage{50, d, 502}}
+	}
+	scattered := func() *service { return badLines(lines, 502, func(n int) bool { return n%50 == 7 }) }
+	for _, tc := range []struct {
+		name     string
+		attempts int
+		retry    []int
+		*service
+		maxDead int
+		stops   bool
+	}{
+		{"single records", 1, nil, scattered(), 10, false},
+		{"single records", 3, nil, scattered(), 10, false},
+		{"a short outage", 1, nil, downFor(time.Minute), 40, false},
+		{"a short outage", 3, nil, downFor(time.Minute), 15, false},
+		{"a long outage", 1, nil, downFor(time.Hour), 65, true},
+		{"502 under retry", 1, []int{502}, downFor(time.Minute), 0, false},
+	} {
+		for _, c := range []client{clients[0], clients[1], clients[6]} {
+			c.nonIdempotent, c.attempts, c.retryStatuses = true, tc.attempts, tc.retry
+			s := &service{latency: tc.latency, outage: tc.outage, bad: tc.bad}
+			res, calls := c.runAlone(t, s, lines), make(map[int]int)
+			name := fmt.Sprintf("%s, %s, %d attempts", tc.name, c.name, tc.attempts)
+			isComplete := len(res.dead)+len(s.served) == lines
+			if len(res.dead) > tc.maxDead || strings.HasSuffix(res.stopped, "(exit 75)") != tc.stops || isComplete == tc.stops {
+				t.Errorf("%s: %d were served and %d are dead letters, want at most %d: %s",
+					name, len(s.served), len(res.dead), tc.maxDead, res.stopped)
+			}
+			for _, call := range s.calls {
+				calls[call.lines[0]]++
+			}
+			for line, n := range calls {
+				isFinished := res.dead[line] || s.served[line] > 0
+				if n > tc.attempts && tc.retry == nil || !isFinished {
+					t.Fatalf("%s: line %d had %d calls, and is finished: %v", name, line, n, isFinished)
+				}
+			}
 		}
 	}
 }

@@ -31,6 +31,8 @@ type StatusPolicy struct {
 	Secrets     urltemplate.Secrets // removed from error messages
 	// SendsCredential makes status 401 an outage, because the credential is the same for every record.
 	SendsCredential bool
+	// NonIdempotent makes status 502 use an attempt, because the server behind the gateway may have done the work.
+	NonIdempotent bool
 }
 
 // Classify returns nil for a 2xx response. Otherwise it returns an error, with secrets redacted, that has the breaker.Class
@@ -49,7 +51,7 @@ func (p StatusPolicy) Classify(resp *http.Response, body []byte) error {
 	}
 	outcome := post.Outcome(redacted, []byte(text), time.Now()) // Outcome adds a hint for a status such as 401.
 	_, asksForRetry := stream.RetryAfter(outcome)
-	mayBeCarriedOut := status == http.StatusSeeOther && !onlyReads(resp.Request.Method)
+	mayBeCarriedOut := (status == http.StatusFound || status == http.StatusSeeOther) && !onlyReads(resp.Request.Method)
 	var err error
 	switch {
 	case mayBeCarriedOut && !slices.Contains(p.Retry, status):
@@ -60,6 +62,8 @@ func (p StatusPolicy) Classify(resp *http.Response, body []byte) error {
 		err = stream.Defer(pause, errors.New(plain)) // Only this record waits; the others proceed.
 	case status == http.StatusUnauthorized && p.SendsCredential:
 		err = stream.Retry(pause, errors.New(plain+" (the credential was rejected)"))
+	case status == http.StatusBadGateway && p.NonIdempotent:
+		err = fmt.Errorf("%s (%w)", plain, breaker.ErrUncertain)
 	case status/100 == 3:
 		return fmt.Errorf("%s: %s", redacted.Status, p.Secrets.Redact(describeRedirect(resp)))
 	case asksForRetry && !post.IsRefusal(status), pause > 0, slices.Contains(outageStatuses, status):
