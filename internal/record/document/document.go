@@ -1,7 +1,8 @@
 // Package document defines the mark that keeps a record with several lines from being split. It does no I/O.
 //
-// A document is a message, request, response or frame that is one JSON value, or whose Content-Type is HTML or XML.
-// Whoever makes such a record calls Mark. Code that would divide a record into lines checks the mark, and not the body.
+// A document is a message, request, response or frame that is one JSON value, or whose Content-Type is HTML, XML or a
+// multipart form. Whoever makes such a record calls Mark. Code that would divide a record into lines checks the mark,
+// and not the body.
 //
 // The mark is a header, so it passes through links, journals, dead letters and older nodes without a change of format.
 // However, outputs inherit the headers of their input, and the rows that a parser prints for a page are no document. The
@@ -38,7 +39,7 @@ func Mark(body []byte, header map[string]string, contentType string) map[string]
 	switch {
 	case IsMarked(body, header):
 		return header
-	case bytes.IndexByte(body, '\n') < 0, !isMarkup(contentType) && !isMultilineJSON(body):
+	case bytes.IndexByte(body, '\n') < 0, !isLabeledDocument(body, contentType) && !isMultilineJSON(body):
 		return Unmark(header)
 	}
 	marked := make(map[string]string, len(header)+1)
@@ -76,11 +77,24 @@ func Compact(body []byte) []byte {
 	return jsonl.ToSingleLine(jsonl.Trim(body))
 }
 
-// isMarkup reports whether a Content-Type is HTML or XML.
-func isMarkup(contentType string) bool {
+// isLabeledDocument reports whether the Content-Type of a body makes it a document.
+func isLabeledDocument(body []byte, contentType string) bool {
 	mediaType, _, _ := strings.Cut(contentType, ";")
 	mediaType = strings.ToLower(strings.TrimSpace(mediaType))
-	return mediaType == "text/html" || strings.HasSuffix(mediaType, "/xml") || strings.HasSuffix(mediaType, "+xml")
+	if mediaType == "text/html" { // Flask and PHP give this label to any body by default.
+		return !isJSONLines(body)
+	}
+	return mediaType == "multipart/form-data" || strings.HasSuffix(mediaType, "/xml") || strings.HasSuffix(mediaType, "+xml")
+}
+
+// isJSONLines reports whether each line of body is blank or one JSON value.
+func isJSONLines(body []byte) bool {
+	for line := range bytes.Lines(body) {
+		if !jsonl.IsBlank(line) && !json.Valid(jsonl.Trim(line)) {
+			return false
+		}
+	}
+	return true
 }
 
 // isMultilineJSON reports whether body is one JSON value that spans several lines. A block of JSON Lines costs only its
