@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strings"
 
+	"weir/internal/base/jsonl"
 	"weir/internal/expr/jq"
 	"weir/internal/record/brokermsg"
 	"weir/stream"
@@ -70,4 +71,12 @@ func (w *worker) Filename() string {
 // AppendMeta implements jq.LineSource. It appends the value of $meta: the metadata of the current line's broker message.
 func (w *worker) AppendMeta(dst []byte) []byte {
 	return w.messages.AppendMeta(dst, w.lineIndex, w.record.Key, w.record.Header)
+}
+
+// isEntireMessage reports whether the current line is all the text of its request or broker message.
+func (w *worker) isEntireMessage(line []byte) bool {
+	if w.messages.IsPerLine() {
+		return w.messages.IsAlone(w.lineIndex)
+	}
+	return len(jsonl.Trim(line)) == len(jsonl.Trim(w.record.Body))
 }

@@ -53,8 +53,10 @@ type parsedLine[LineData any] struct {
 
 func newTwoPassOperator[LineData any](cfg *Config, filters *jq.Program, s kind.Step[LineData]) *twoPassOperator[LineData] {
 	o := &twoPassOperator[LineData]{Step: s, MissingCounter: filters, secondPass: &secondPass[LineData]{step: s}}
+	readsOnlyMeta := filters.SourceUsage().Meta && filters.Reads().IgnoresLine()
 	o.readWorkers = newWorkerGroup(cfg, func() lineProcessor {
-		return &firstPass[LineData]{step: s, doc: kind.Document{Machine: filters.NewMachine(cfg.maxLineOutputBytes())}}
+		doc := kind.Document{Machine: filters.NewMachine(cfg.maxLineOutputBytes())}
+		return &firstPass[LineData]{step: s, doc: doc, readsOnlyMeta: readsOnlyMeta}
 	})
 	o.secondPass.worker = newWorker(cfg, o.secondPass)
 	o.secondPass.line.Output = &o.secondPass.lineOutput
@@ -126,6 +128,7 @@ type firstPass[LineData any] struct {
 	step                 kind.Step[LineData]
 	doc                  kind.Document
 	tx                   *operator.Tx
+	readsOnlyMeta        bool // the filters use $meta, and nothing of the line
 }
 
 // SetSource tells the jq interpreter where to find out about the origin of the current line. Filters read that through
@@ -133,7 +136,9 @@ type firstPass[LineData any] struct {
 func (p *firstPass[LineData]) SetSource(s jq.LineSource) { p.doc.Machine.SetSource(s) }
 
 func (p *firstPass[LineData]) processLine(ctx context.Context, w *worker, line []byte) error {
-	if err := p.doc.Machine.Load(line); err != nil {
+	// A message such as a form need not be JSON if the filters ignore it. That does not hold for a part of a message: all
+	// its lines have the same $meta, so dedupe would silently drop all but the first.
+	if err := p.doc.Machine.Load(line); err != nil && !(p.readsOnlyMeta && w.isEntireMessage(line)) {
 		return err
 	}
 	data, err := p.step.Read(ctx, &p.doc)

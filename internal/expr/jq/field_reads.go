@@ -29,6 +29,9 @@ type FieldUsage struct {
 	Merges bool
 }
 
+// IgnoresLine reports whether the filters are known to need nothing of the line, as when they only read $meta.
+func (u FieldUsage) IgnoresLine() bool { return u.Known && !u.Passes && len(u.Fields) == 0 }
+
 // analyzableBuiltins lists the builtins that read only their input and arguments. Builtins that create objects are left
 // out, because the order of such an object's members would depend on the entire line. _each_ and _each_or_none_ are the
 // internal names of .[] and .[]?.
@@ -171,7 +174,8 @@ func (r *readAnalyzer) visitTerm(t *gojq.Term) (isLine bool) {
 		}
 	case gojq.TermTypeFunc:
 		isLine = t.Func.Name == "select"
-		r.markUnknownUnless(isLine || t.Func.Name == "empty" || isVariable(t.Func.Name)) // Any other function may read the entire line.
+		ignoresInput := t.Func.Name == "empty" || t.Func.Name == "now" || isVariable(t.Func.Name)
+		r.markUnknownUnless(isLine || ignoresInput) // Any other function may read the entire line.
 		r.visitOperands(t.Func.Args...)
 	default:
 		r.markUnknownUnless(false)

@@ -97,6 +97,12 @@ func (m *LineIndex) Parse(header string, lines int) {
 // header.
 func (m *LineIndex) IsPerLine() bool { return len(m.entryEnds) > 0 }
 
+// IsAlone reports whether the line with a 0-based index is the only one of its message. IsPerLine must hold.
+func (m *LineIndex) IsAlone(index int) bool {
+	i, isLast := slices.BinarySearch(m.entryEnds, index+1)
+	return isLast && (index == 0 || i > 0 && m.entryEnds[i-1] == index)
+}
+
 // entryForLine returns the entry for the line with a 0-based index, or "" if there is none.
 func (m *LineIndex) entryForLine(index int) string {
 	if i, _ := slices.BinarySearch(m.entryEnds, index+1); i < len(m.entries) {
