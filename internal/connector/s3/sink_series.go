@@ -134,7 +134,7 @@ func (s *seriesSink) Write(_ context.Context, records []stream.Record, dedupUpda
 			s.sealCurrent()
 		} else {
 			before := len(s.unencodedText)
-			s.unencodedText = write.AppendText(s.unencodedText, r)
+			s.unencodedText = s.format.AppendText(s.unencodedText, r)
 			s.inputOffset += int64(len(s.unencodedText) - before)
 			s.documents.Append(len(s.unencodedText)-before, r.IsDocument())
 		}

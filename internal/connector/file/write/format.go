@@ -4,7 +4,9 @@ import (
 	"bytes"
 	"io"
 	"slices"
+	"strings"
 
+	"weir/internal/record/document"
 	"weir/stream"
 )
 
@@ -23,19 +25,33 @@ const (
 // Format describes how a file or an object stores text: its header line and its compression. It is not safe for
 // concurrent use.
 type Format struct {
-	header     []byte      // includes the newline; nil if there is no header
-	compressor *compressor // nil for plain text
-	hasQuoting bool        // a newline between double quotes does not end a line, as in CSV
+	header      []byte      // includes the newline; nil if there is no header
+	compressor  *compressor // nil for plain text
+	hasQuoting  bool        // a newline between double quotes does not end a line, as in CSV
+	isJSONLines bool        // an indented JSON document is stored as one line
 }
 
 // FormatOf returns the format of a file with the given name and header line. The name's extension selects the
-// compression. header may be empty.
+// compression, and JSON Lines. header may be empty.
 func FormatOf(name, header string) Format {
 	f := Format{compressor: compressorFor(name)}
+	f.isJSONLines = strings.HasSuffix(strings.TrimSuffix(strings.TrimSuffix(name, ".gz"), ".zst"), ".jsonl")
 	if header != "" {
 		f.header = slices.Clip([]byte(header + "\n"))
 	}
 	return f
+}
+
+// AppendText is like the function AppendText, but puts a JSON document on one line if the format requires that.
+func (f Format) AppendText(b []byte, r *stream.Record) []byte {
+	if f.compacts(r) {
+		return append(append(b, document.Compact(r.Body)...), '\n')
+	}
+	return AppendText(b, r)
+}
+
+func (f Format) compacts(r *stream.Record) bool {
+	return f.isJSONLines && r.IsDocument() && !r.IsFile()
 }
 
 // CompressFile compresses the entire content of a file, unless it is already compressed in this format.
@@ -62,7 +78,7 @@ func (s *fileSink) joinLines(prefix []byte, records []stream.Record) (text []byt
 	s.buf = append(slices.Grow(s.buf[:0], len(prefix)+maxTextSize(records)), prefix...)
 	for i := range records {
 		before := len(s.buf)
-		s.buf = AppendText(s.buf, &records[i])
+		s.buf = s.AppendText(s.buf, &records[i])
 		documents.Append(len(s.buf)-before, records[i].IsDocument())
 	}
 	return s.buf, documents

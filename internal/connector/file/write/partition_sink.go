@@ -282,7 +282,7 @@ func (s *partitionedSink) periodEnd(now time.Time) time.Time {
 func (s *partitionedSink) forEachRow(r *stream.Record, now time.Time, add func(name, row []byte) error) (failed stream.FailedLines) {
 	readsJSON := s.encoding != nil || s.readsFields()
 	index := -1
-	for line, text := range linesOf(r, readsJSON) {
+	for line, text := range linesOf(r, readsJSON || s.format.compacts(r)) {
 		index++
 		if readsJSON && jsonl.IsBlank(line) {
 			continue
@@ -299,12 +299,12 @@ func (s *partitionedSink) forEachRow(r *stream.Record, now time.Time, add func(n
 }
 
 // linesOf yields each line of a record twice: as it arrived, for a dead letter, and as the text to store. A document is
-// one line. The two differ only for indented JSON, which a sink that reads JSON stores on a single line.
-func linesOf(r *stream.Record, readsJSON bool) iter.Seq2[[]byte, []byte] {
+// one line. The two differ only for indented JSON, which compactsJSON puts on a single line.
+func linesOf(r *stream.Record, compactsJSON bool) iter.Seq2[[]byte, []byte] {
 	return func(yield func(line, text []byte) bool) {
 		body := r.Body
 		if r.IsDocument() {
-			if readsJSON {
+			if compactsJSON {
 				body = document.Compact(body)
 			}
 			yield(r.Body, body)
