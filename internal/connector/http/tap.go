@@ -34,7 +34,7 @@ import (
 // These limits protect the tap from its clients.
 const (
 	// maxActiveRequests limits the requests that are being read or are waiting for their acks. It equals the number of
-	// unacked records that a link can hold.
+	// unacked records that a link can hold. A low limit on file descriptors lowers it (see connectionBudget).
 	maxActiveRequests = 4096
 	// maxConnections is twice maxActiveRequests, so that a client beyond that limit can still connect and be told to retry.
 	maxConnections = 2 * maxActiveRequests
@@ -156,7 +156,8 @@ func (t *httpTap) serve(ln net.Listener) *tapReader {
 		Handler: r, ReadHeaderTimeout: headerTimeout, IdleTimeout: idleTimeout, MaxHeaderBytes: maxHeaderBytes,
 		ErrorLog: slog.NewLogLogger(text.Logger(t.cfg).Handler(), slog.LevelDebug),
 	}
-	r.serving.Go(func() { _ = r.server.Serve(t.cert.WrapListener(netutil.LimitListener(ln, maxConnections))) }) // Close ends it.
+	ln = processConnections().limit(netutil.LimitListener(ln, maxConnections))
+	r.serving.Go(func() { _ = r.server.Serve(t.cert.WrapListener(ln)) }) // Close ends it.
 	return r
 }
 
@@ -276,7 +277,13 @@ func (r *tapReader) ServeHTTP(w http.ResponseWriter, req *http.Request) {
 		_, _ = io.CopyN(io.Discard, req.Body, int64(r.maxRecordBytes)+1)
 	}
 	_ = http.NewResponseController(w).SetWriteDeadline(time.Now().Add(bodyTimeout))
+	if !processConnections().allowsKeepAlive() {
+		w.Header().Set("Connection", "close")
+	}
 	if status == http.StatusOK {
+		if req.Method == http.MethodGet {
+			r.rejections.addGet()
+		}
 		return // net/http sends 200 by default.
 	}
 	if message != unknownOutcomeMessage {
@@ -323,7 +330,7 @@ func (r *tapReader) admit(req *http.Request) (status int, message string) {
 		return http.StatusServiceUnavailable, "this node is shutting down"
 	case isHealthCheck:
 		return http.StatusOK, ""
-	case r.activeRequests >= maxActiveRequests:
+	case r.activeRequests >= processConnections().maxRequests():
 		return http.StatusTooManyRequests, "too many requests wait for their acks"
 	}
 	r.activeRequests++
