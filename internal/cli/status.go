@@ -253,6 +253,9 @@ func writePipelines(b *strings.Builder, pipelines []api.Pipeline) {
 		}
 		writeUnhealthyNodes(b, p.Name, p.Sick)
 		writeSkippedInput(b, "", p)
+		if p.EmptyGets > 0 {
+			fmt.Fprintf(b, "%s: GET requests, which make no record: %d\n", p.Name, p.EmptyGets)
+		}
 		// Warn of records that may be stored twice, because a retry gave different output.
 		writeNondeterminismWarning(b, p.Name+": ", p.Nondeterministic)
 		for _, m := range p.Missing { // fields that the pipeline reads, but that most lines did not have

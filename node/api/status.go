@@ -203,6 +203,7 @@ type Pipeline struct {
 	Missing      []Missing     `json:"missing,omitempty"` // fields that most lines lack
 
 	RejectedRequests []RejectedRequests `json:"rejected_requests,omitempty" doc:"requests that HTTP taps have rejected since they started"`
+	EmptyGets        uint64             `json:"empty_gets,omitempty" doc:"GET requests that HTTP taps have taken for health checks"`
 
 	ReadsFiles bool `json:"reads_files,omitempty" doc:"all taps have records: file, so its records are files"`
 

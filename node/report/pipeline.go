@@ -38,6 +38,9 @@ func (v Survey) Pipeline(s *consensus.State, p consensus.Pipeline, unreachable [
 	out.ReadsFiles = readsOnlyFiles(p.Pipeline)
 	out.LongestFile = v.longestRunningFile(p.Name)
 	out.RejectedRequests = v.rejectedRequests(p.Name)
+	for _, r := range v.roleReports(p.Name) {
+		out.EmptyGets += r.EmptyGets
+	}
 	out.Schedule = Schedule(p)
 	out.Watermarks = v.roleWatermarks(p)
 	out.Calls = v.roleCalls(p.Pipeline)

@@ -126,6 +126,8 @@ type Role struct {
 
 	// RejectedRequests counts the requests that an HTTP tap has rejected, by status.
 	RejectedRequests map[int]uint64 `json:"rejected_requests,omitempty"`
+	// EmptyGets counts the GET requests that an HTTP tap has taken for health checks.
+	EmptyGets uint64 `json:"empty_gets,omitempty"`
 
 	// LongestFile is the file on which one of its programs has been working longest, and LongestFileTime for how long.
 	LongestFile     string        `json:"longest_file,omitempty"`

@@ -127,6 +127,9 @@ func (rr *roleRunner) report() report.Role {
 	if server, ok := rr.cfg.Tap.(interface{ RejectedRequests() map[int]uint64 }); ok {
 		out.RejectedRequests = server.RejectedRequests()
 	}
+	if server, ok := rr.cfg.Tap.(interface{ EmptyGets() uint64 }); ok {
+		out.EmptyGets = server.EmptyGets()
+	}
 	if rr.caps.Waits != nil {
 		out.Waits = cmp.Or(out.Waits, rr.caps.Waits())
 	}
