@@ -69,7 +69,7 @@ func Run(ctx context.Context, f *pipefile.File, cfg Config) (*Report, error) {
 		defer os.Stdin.Seek(offset, io.SeekStart) // The next command of a shell script may read the same stdin.
 	}
 	report := newReport(p, cfg.Limit)
-	nodeCfg := node.Config{ID: "run", DataDir: dir, DeadLetters: true, Memory: cfg.Memory, Log: cfg.Log, Hooks: report.hooks()}
+	nodeCfg := node.Config{ID: "run", DataDir: dir, DeadLetters: true, Memory: cfg.Memory, Log: cfg.Log, Hooks: report.hooks(ctx)}
 	nodeCfg.Roles, err = buildDryRoles(p, assemble.Env{Node: nodeCfg.ID, DataDir: dir, Log: cfg.Log, Funcs: cfg.Funcs})
 	if err != nil {
 		return nil, err

@@ -3,6 +3,7 @@ package dryrun
 import (
 	"bytes"
 	"cmp"
+	"context"
 	"fmt"
 	"slices"
 	"sort"
@@ -29,7 +30,8 @@ type Report struct {
 	plan        *plan.Plan
 	tapSamples  []*tapSample // for each tap, how much it has read and why it stopped
 	edges       map[topology.Edge]*linePreview
-	deadLetters map[string]*linePreview // by role
+	deadLetters map[string]*linePreview    // by role
+	requests    map[string]*requestPreview // by role; nil for a role without the key body
 	// progressed is set by every emitted record and dead letter. The dry run periodically checks and clears it, to notice
 	// when the pipeline only retries without getting anywhere.
 	progressed atomic.Bool
@@ -37,7 +39,9 @@ type Report struct {
 
 func newReport(p *plan.Plan, limit int) *Report {
 	r := &Report{plan: p, edges: make(map[topology.Edge]*linePreview), deadLetters: make(map[string]*linePreview)}
+	r.requests = make(map[string]*requestPreview)
 	for _, role := range p.Roles() {
+		r.requests[role] = newRequestPreview(p.File(), role, limit)
 		for _, out := range p.OutEdges(role) {
 			r.edges[out.Edge] = &linePreview{limit: limit}
 		}
@@ -48,12 +52,15 @@ func newReport(p *plan.Plan, limit int) *Report {
 
 // hooks returns the callbacks through which the node fills the report. Emitted gets a copy of each record that is sent
 // along an edge, and Letter gets each dead letter. The other callbacks do nothing.
-func (r *Report) hooks() *node.Hooks {
+func (r *Report) hooks(ctx context.Context) *node.Hooks {
 	return &node.Hooks{
 		Hooks: stream.Hooks{
 			Emitted: func(e topology.Edge, p stream.Peeked) {
 				r.progressed.Store(true)
 				r.edges[e].add(p.ID.Seq, p.Out, "")
+				if requests := r.requests[e.To]; requests != nil {
+					requests.addInput(ctx, p)
+				}
 			},
 			Watch:   func(stream.Event) {},
 			Reached: func(string) {},
@@ -75,8 +82,8 @@ func (r *Report) FailedRoles() []string {
 	return slices.DeleteFunc(r.plan.Roles(), func(role string) bool { return r.deadLetters[role].count == 0 })
 }
 
-// String formats the report: first the taps, then the edges as the file declares them, then the skipped roles and the
-// dead letters.
+// String formats the report: first the taps, then the edges as the file declares them, then the requests, the skipped
+// roles and the dead letters.
 func (r *Report) String() string {
 	var b strings.Builder
 	for _, s := range r.tapSamples {
@@ -93,6 +100,9 @@ func (r *Report) String() string {
 		fmt.Fprintf(&b, "%s: %s", declared, r.edges[e])
 	}
 	for _, role := range r.plan.Roles() {
+		if requests := r.requests[role]; requests != nil {
+			fmt.Fprintf(&b, "the requests of %s: %s", role, requests)
+		}
 		if r.plan.File().Roles[role].NonIdempotent() {
 			fmt.Fprintf(&b, "%s was not called, because it has idempotent: false\n", role)
 		}
