@@ -43,6 +43,10 @@ func (s *fieldSchema) appendConverted(dst, value, text []byte, typeDeclared bool
 	case kindInteger:
 		n, ok := parseInt(text)
 		return binary.LittleEndian.AppendUint32(dst, uint32(n)), quotingOK && ok && n == int64(int32(n))
+	case kindReal:
+		f, err := strconv.ParseFloat(string(text), 32)
+		fits = err == nil && (typeDeclared || !quoted && realKeepsDigits(text, f))
+		return binary.LittleEndian.AppendUint32(dst, math.Float32bits(float32(f))), fits
 	case kindDouble:
 		f, err := strconv.ParseFloat(string(text), 64)
 		// losesDigits reports whether f would be read back as a different number than text.

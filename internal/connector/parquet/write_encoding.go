@@ -142,6 +142,8 @@ func (field *fieldSchema) schemaElement() format.SchemaElement {
 		e.Type = thrift.New(format.Int32)
 	case kindBigint:
 		e.Type = thrift.New(format.Int64)
+	case kindReal:
+		e.Type = thrift.New(format.Float)
 	case kindDouble:
 		e.Type = thrift.New(format.Double)
 	case kindText:

@@ -79,7 +79,10 @@ func schemaFromNode(n *schemaNode) *fieldSchema {
 	return s
 }
 
-var kindByPhysicalType = map[format.Type]typeKind{format.Boolean: kindBoolean, format.Int32: kindInteger, format.Int64: kindBigint, format.Double: kindDouble}
+var kindByPhysicalType = map[format.Type]typeKind{
+	format.Boolean: kindBoolean, format.Int32: kindInteger, format.Int64: kindBigint,
+	format.Float: kindReal, format.Double: kindDouble,
+}
 
 func schemaFromLeaf(e *format.SchemaElement) (s fieldSchema) {
 	switch t := logicalType(e).(type) {

@@ -30,6 +30,14 @@ func losesDigits(number []byte, f float64) bool {
 	return !matchesAtPrecision(-1) && !(f != math.Trunc(f) && matchesAtPrecision(16))
 }
 
+// realKeepsDigits reports whether a JSON number is a usual spelling of f, the 32-bit value nearest to it. Programs print
+// such a value either in its shortest form, as 0.1, or as a double, as 0.10000000149011612.
+func realKeepsDigits(number []byte, f float64) bool {
+	written, _ := strconv.ParseFloat(string(number), 64)
+	shortest, _ := strconv.ParseFloat(strconv.FormatFloat(f, 'e', -1, 32), 64)
+	return (written == shortest || written == f) && !losesDigits(number, written)
+}
+
 // appendSignificantDigits appends the digits of a number's mantissa, without leading and trailing zeros.
 func appendSignificantDigits(dst, number []byte) []byte {
 	for _, c := range number {

@@ -39,6 +39,7 @@ const (
 	kindBoolean     typeKind = "boolean"
 	kindInteger     typeKind = "integer"
 	kindBigint      typeKind = "bigint"
+	kindReal        typeKind = "real"
 	kindDouble      typeKind = "double"
 	kindDecimal     typeKind = "decimal"
 	kindText        typeKind = "text"
@@ -53,7 +54,7 @@ const (
 // typeAliases maps the type names of other tools to kinds.
 var typeAliases = map[string]typeKind{
 	"bool": kindBoolean, "int32": kindInteger, "int": kindBigint, "int64": kindBigint, "float": kindDouble, "float64": kindDouble,
-	"string": kindText, "varchar": kindText,
+	"float32": kindReal, "string": kindText, "varchar": kindText,
 }
 
 // fieldSchema is the type of a field that is written to Parquet, along with any nested fields. Every field is nullable.
@@ -86,7 +87,7 @@ func (s *fieldSchema) addField(name string, f *fieldSchema) {
 	s.Fields = append(s.Fields, f)
 }
 
-var errUnknownType = errors.New("use boolean, integer, bigint, double, decimal(18,2), text, date, timestamp, timestamptz, json, " +
+var errUnknownType = errors.New("use boolean, integer, bigint, real, double, decimal(18,2), text, date, timestamp, timestamptz, json, " +
 	"a list such as text[], or struct(name text, ...)")
 
 // CheckType returns an error unless name is a valid column type.

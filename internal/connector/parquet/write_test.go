@@ -71,7 +71,8 @@ var conversions = [][3]string{
 	{"boolean", `"true"`, "true"}, {"boolean", "1", ""},
 	{"integer", "-2147483648", "-2147483648"}, {"integer", "2147483648", ""},
 	{"BIGINT", `"200"`, "200"}, {"bigint", "1.20e2", "120"}, {"bigint", "1.5", ""}, {"bigint", `""`, ""}, {"bigint", "9223372036854775808", ""},
-	{"double", "3", "3.0"}, {"double", "1e999", ""},
+	{"double", "3", "3.0"}, {"double", "1e999", ""}, {"float", "16777217", "16777217.0"},
+	{"real", "16777217", "16777216.0"}, {"real", "1e39", ""}, {"real[]", `[0.5,null,"-2"]`, "[0.5,null,-2.0]"},
 	{"decimal(5,2)", "-0.05", "-0.05"}, {"decimal(5,2)", "1000", ""}, {"decimal(5,2)", "0.001", ""},
 	{"decimal(38, 1)", "-12345678901234567890123.5", "-12345678901234567890123.5"},
 	{"text", "12", `"12"`}, {"json", `[1, {}]`, "[1,{}]"},
@@ -192,4 +193,20 @@ func TestFileWithoutRows(t *testing.T) {
 		t.Fatal(err)
 	}
 	wantLines(t, file, nestedRows...)
+}
+
+func TestAdoptedRealColumnRoundsNothing(t *testing.T) {
+	file := encodeFile(t, NewEncoding([]connector.Column{{Name: "v", Type: "real"}}).NewRowBuffer(), `{"v":1}`)
+	e := new(fileEncoding)
+	schema, err := e.SchemaOf("f", io.NewSectionReader(bytes.NewReader(file), 0, int64(len(file))))
+	if err != nil || e.RestoreSchema(schema) != nil {
+		t.Fatalf("cannot adopt %s: %v", schema, err)
+	}
+	for number, want := range map[string]bool{
+		"0": true, "0.1": true, "0.10000000149011612": true, "16777217": false, "0.123456789": false, "1e-60": false,
+	} {
+		if err := e.NewRowBuffer().Add([]byte(`{"v":` + number + "}")); (err == nil) != want {
+			t.Errorf("%s: got %v, want it to fit: %v", number, err, want)
+		}
+	}
 }
