@@ -92,6 +92,9 @@ type TapEnv struct {
 	VolatileAcks bool     // Acks are not durable: a downstream role acks records that exist only in its temporary files.
 	OwnObjects   []string // addresses of the objects that the pipeline's own sinks write to an object store; the tap must not read them
 
+	// VolatilePositions means that the positions which weir stores for the tap end with the run.
+	VolatilePositions bool
+
 	// The remaining fields are mainly for taps that read from a message broker.
 	//
 	// AnyRecords means that the tap may emit records of either framing, single lines or blocks. The user has not chosen

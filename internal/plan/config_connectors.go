@@ -58,6 +58,7 @@ func (p *Plan) TapConfig(name, framing string) TapConfig {
 		Documents:    cfg.Block && cfg.JSON || p.needsOneLineJSON(name), // Put each JSON document on a single line.
 		Tombstones:   p.PassesTombstones(name),
 	}}
+	result.Env.VolatilePositions = !p.runMode.DataDir && p.runMode.Place != LongRunning
 	for downstream := range p.Downstream(name) {
 		uses := step.SourceUsage(p.role(downstream).Step)
 		result.NamesFiles = result.NamesFiles || uses.Filename

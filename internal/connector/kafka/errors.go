@@ -4,6 +4,7 @@ package kafka
 // user can act. It does no I/O.
 
 import (
+	"cmp"
 	"context"
 	"crypto/tls"
 	"errors"
@@ -21,6 +22,10 @@ var (
 	// errClosedAfterHandshake means that a broker completed Kafka's protocol handshake, the ApiVersions request, and then
 	// closed the connection. Some brokers reject a login in this way.
 	errClosedAfterHandshake = errors.New("the broker closed the connection after the handshake")
+
+	errPortWantsTLS = errors.New("the broker requires TLS at this port: set tls")
+	errPortLacksTLS = errors.New("the broker does not speak TLS at this port")
+	errQuota        = errors.New("the broker delays requests, because the Kafka quota of the user or of the client ID weir is used up")
 )
 
 // classifyError returns a *stream.ConfigError if a retry cannot help. Otherwise it returns a transientError, whose text
@@ -51,7 +56,7 @@ func isPermanent(err error) bool {
 	}
 	_, untrusted := errors.AsType[*tls.CertificateVerificationError](err) // this client does not trust the broker's certificate
 	_, plaintext := errors.AsType[tls.RecordHeaderError](err)             // the broker's port does not use TLS
-	return untrusted || plaintext || isTLSRejection(err)
+	return untrusted || plaintext || isTLSRejection(err) || errors.Is(err, errPortWantsTLS) || errors.Is(err, errPortLacksTLS)
 }
 
 // isTLSRejection reports whether the broker has rejected the TLS handshake with an alert, which crypto/tls reports as a
@@ -59,6 +64,15 @@ func isPermanent(err error) bool {
 func isTLSRejection(err error) bool {
 	op, ok := errors.AsType[*net.OpError](err)
 	return ok && op.Op == "remote error" && op.Err.Error() != "tls: internal error" && op.Err.Error() != "tls: user canceled"
+}
+
+func isDialFailure(err error) bool {
+	op, ok := errors.AsType[*net.OpError](err)
+	return ok && op.Op == "dial" && !errors.Is(err, context.Canceled)
+}
+
+func isTimeout(err error) bool {
+	return errors.Is(err, context.DeadlineExceeded) || errors.Is(err, os.ErrDeadlineExceeded)
 }
 
 func isConnectionClosed(err error) bool {
@@ -73,9 +87,12 @@ func (f *clientFactory) explainError(err error) error {
 	_, plaintext := errors.AsType[tls.RecordHeaderError](err)
 	op, _ := errors.AsType[*net.OpError](err)
 	dnsErr, _ := errors.AsType[*net.DNSError](err)
+	advertisedErr := f.observer.dialError()
 	switch {
+	case advertisedErr != nil && (isDialFailure(err) || isTimeout(err)):
+		return advertisedErr
 	case dnsErr != nil:
-		return fmt.Errorf("the host %s is not found: check brokers, and the advertised.listeners of the cluster", dnsErr.Name)
+		return fmt.Errorf("the host %s is not found: check brokers", dnsErr.Name)
 	case op != nil && op.Op == "dial" && op.Addr != nil:
 		return fmt.Errorf("no broker can be reached at %s: check that it is running, and that the address is right", op.Addr)
 	case code == kerr.SaslAuthenticationFailed, errors.Is(err, errClosedAfterHandshake) && f.usesSASL:
@@ -88,18 +105,23 @@ func (f *clientFactory) explainError(err error) error {
 		return errors.New("the topic does not exist: create it first")
 	case code == kerr.TopicAuthorizationFailed:
 		return errors.New("the user has no permission for the topic")
+	case code == kerr.ClusterAuthorizationFailed: // A producer gets no ID unless it may write to some topic.
+		return errors.New("the user has no permission to write: grant Write on the topic, and before Kafka 2.8 IdempotentWrite")
 	case code == kerr.GroupAuthorizationFailed:
 		return errors.New("the user has no permission for the group")
+	case code == kerr.CoordinatorNotAvailable:
+		return errors.New("the group has no coordinator, because the topic __consumer_offsets is not available: " +
+			"Kafka creates it only once as many brokers run as offsets.topic.replication.factor demands")
 	case untrusted:
 		return fmt.Errorf("%w; check the broker's name, and ca of tls", err)
 	case plaintext:
-		return errors.New("the broker does not speak TLS at this port")
+		return errPortLacksTLS
 	case isTLSRejection(err):
 		return fmt.Errorf("the broker rejects the connection (%w): check cert and key of tls", err)
-	case errors.Is(err, context.DeadlineExceeded), errors.Is(err, os.ErrDeadlineExceeded):
-		return errors.New("the broker does not respond")
+	case isTimeout(err):
+		return cmp.Or(f.observer.quotaError(), errors.New("the broker does not respond"))
 	case isConnectionClosed(err):
-		return errors.New("the broker closed the connection: it is starting or stopping, or tls does not match its port")
+		return errors.New("the broker closed the connection")
 	}
 	return err
 }

@@ -23,6 +23,7 @@ import (
 	"crypto/x509"
 	"errors"
 	"fmt"
+	"log/slog"
 	"os"
 	"strings"
 	"time"
@@ -75,12 +76,15 @@ func isControlHeader(name string) bool {
 type clientFactory struct {
 	topic       string
 	errorPrefix string // describes the brokers and the topic in error messages
+	brokers     []string
+	usesTLS     bool
 	usesSASL    bool
+	observer    *brokerObserver
 	options     []kgo.Opt
 }
 
 // newClientFactory builds the client options for a topic, and reads its TLS files. Any error is a *stream.ConfigError.
-func newClientFactory(t KafkaTopic) (*clientFactory, error) {
+func newClientFactory(t KafkaTopic, log *slog.Logger) (*clientFactory, error) {
 	// Use the versions of OffsetCommit and OffsetFetch that identify a topic by name. Later versions use its ID, and if the
 	// topic has been deleted and created again, the client may still have the old ID in its cache.
 	versions := kversion.Stable()
@@ -90,11 +94,12 @@ func newClientFactory(t KafkaTopic) (*clientFactory, error) {
 	// malformed responses to them.
 	versions.SetMaxKeyVersion(int16(kmsg.ApiVersions), 2)
 	versions.SetMaxKeyVersion(int16(kmsg.ListOffsets), 3)
-	f := &clientFactory{topic: t.Topic, errorPrefix: fmt.Sprintf("kafka at %s, topic %s", strings.Join(t.Brokers, ","), t.Topic), usesSASL: t.SASL != nil}
+	f := &clientFactory{brokers: t.Brokers, usesTLS: t.TLS != nil, usesSASL: t.SASL != nil, observer: &brokerObserver{log: log}}
+	f = f.forTopic(t.Topic)
 	f.options = []kgo.Opt{
 		kgo.SeedBrokers(t.Brokers...), kgo.ClientID("weir"), kgo.MaxVersions(versions), kgo.DisableClientMetrics(),
 		kgo.DialTimeout(requestTimeout), kgo.MetadataMinAge(250 * time.Millisecond), kgo.MetadataMaxAge(30 * time.Second),
-		kgo.MaxDecompressBatchBytes(maxBatchBytes),
+		kgo.MaxDecompressBatchBytes(maxBatchBytes), kgo.WithHooks(f.observer),
 		kgo.RetryBackoffFn(func(fails int) time.Duration { return min(minRetryDelay<<min(max(fails, 0), 8), maxRetryDelay) }),
 	}
 	if t.TLS != nil {
@@ -116,6 +121,13 @@ func newClientFactory(t KafkaTopic) (*clientFactory, error) {
 		return nil, f.configError(fmt.Errorf("%q is not a SASL mechanism", s.Mechanism))
 	}
 	return f, nil
+}
+
+// forTopic returns a copy of f for another topic on the same brokers.
+func (f *clientFactory) forTopic(topic string) *clientFactory {
+	clone := *f
+	clone.topic, clone.errorPrefix = topic, fmt.Sprintf("kafka at %s, topic %s", strings.Join(f.brokers, ","), topic)
+	return &clone
 }
 
 func (t *TLS) loadConfig() (*tls.Config, error) {

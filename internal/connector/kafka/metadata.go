@@ -1,9 +1,12 @@
 package kafka
 
 import (
+	"cmp"
 	"context"
+	"crypto/tls"
 	"encoding/binary"
 	"errors"
+	"fmt"
 	"sync/atomic"
 	"time"
 
@@ -28,14 +31,29 @@ type topicMetadata struct {
 }
 
 type partitionLeader struct {
-	broker      int32 // -1 if the partition has no leader
-	leaderEpoch int32
+	broker                   int32 // -1 if the partition has no leader
+	leaderEpoch              int32
+	replicas, inSyncReplicas int
 }
 
 // topicID folds the topic's UUID into 64 bits. It distinguishes the topic from deleted topics with the same name, and
 // is 0 if the brokers report no UUID.
 func (m *topicMetadata) topicID() uint64 {
 	return binary.BigEndian.Uint64(m.uuid[:]) ^ binary.BigEndian.Uint64(m.uuid[8:])
+}
+
+// replicationError describes a partition that lacks a leader or, failing that, one that lacks a replica. It returns nil if
+// there is none.
+func (m *topicMetadata) replicationError() (err error) {
+	for partition, l := range m.leaders {
+		if l.broker < 0 {
+			return fmt.Errorf("partition %d has no leader", partition)
+		}
+		if err == nil && l.inSyncReplicas < l.replicas {
+			err = fmt.Errorf("partition %d has only %d of %d replicas in sync", partition, l.inSyncReplicas, l.replicas)
+		}
+	}
+	return err
 }
 
 // fetchMetadata requests the metadata of a topic, without creating the topic. If topic is "", it lists all topics.
@@ -76,7 +94,7 @@ func fetchMetadata(ctx context.Context, requestor kmsg.Requestor, topic string) 
 		if p.Partition < 0 || int(p.Partition) >= len(m.leaders) {
 			return nil, errIncompleteResponse
 		}
-		m.leaders[p.Partition] = partitionLeader{p.Leader, p.LeaderEpoch}
+		m.leaders[p.Partition] = partitionLeader{p.Leader, p.LeaderEpoch, len(p.Replicas), len(p.ISR)}
 	}
 	return m, nil
 }
@@ -117,9 +135,13 @@ func (f *clientFactory) checkTopicOnce(ctx context.Context) (*topicMetadata, err
 	defer cancel()
 	bootstrapBrokers := client.SeedBrokers()
 	results := make(chan result)
-	for _, broker := range bootstrapBrokers {
+	for i, broker := range bootstrapBrokers {
 		go func() { // exits on the request's timeout, or on cancel
 			m, err := fetchMetadata(ctx, broker, f.topic)
+			isUnexplained := err != nil && !isPermanent(err) && !isDialFailure(err) && !isTimeout(err)
+			if isUnexplained && !handshake.completed.Load() && !f.observer.hasConnected.Load() {
+				err = cmp.Or(f.checkTLSMismatch(ctx, f.brokers[i]), err)
+			}
 			results <- result{m, err}
 		}()
 	}
@@ -139,6 +161,25 @@ func (f *clientFactory) checkTopicOnce(ctx context.Context) (*topicMetadata, err
 		}
 	}
 	return best.m, best.err
+}
+
+// checkTLSMismatch returns an error if a broker responds to a client with the opposite setting of tls. A port of the wrong
+// kind may just close the connection, as a broker does that is stopping. The check sends no credentials.
+func (f *clientFactory) checkTLSMismatch(ctx context.Context, addr string) error {
+	options, mismatch := []kgo.Opt{kgo.SeedBrokers(addr), kgo.DisableClientMetrics()}, errPortLacksTLS
+	if !f.usesTLS {
+		options, mismatch = append(options, kgo.DialTLS()), errPortWantsTLS
+	}
+	client, err := kgo.NewClient(options...)
+	if err != nil {
+		return nil // The caller reports its own error.
+	}
+	defer client.Close()
+	_, err = requestWithTimeout[kmsg.Response](ctx, client.SeedBrokers()[0], kmsg.NewPtrApiVersionsRequest())
+	if _, untrusted := errors.AsType[*tls.CertificateVerificationError](err); err == nil || untrusted || isTLSRejection(err) {
+		return mismatch
+	}
+	return nil
 }
 
 // handshakeObserver is a client hook that records whether any broker has answered an ApiVersions request. A broker that

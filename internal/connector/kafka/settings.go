@@ -119,6 +119,7 @@ var TapKind = connector.Tap[*TapSettings]{
 			// VolatileAcks means that a downstream role acks records that it has not stored durably, so no offsets may be
 			// committed. Counted names the downstream roles whose results would be wrong if the tap reread or skipped input.
 			TapSettings: *s, NoCommit: env.VolatileAcks, Counted: env.Counted, Log: env.Log,
+			NeedsCommits: env.VolatilePositions,
 			// The remaining fields come from the pipeline's plan:
 			//   - AnyRecords means that the user has not chosen between lines and blocks, so the tap may choose.
 			//   - Documents means that each JSON document must be converted to one line.

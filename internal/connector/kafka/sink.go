@@ -3,7 +3,6 @@ package kafka
 import (
 	"cmp"
 	"context"
-	"fmt"
 	"log/slog"
 	"slices"
 	"time"
@@ -49,13 +48,14 @@ type inflightWrite struct {
 
 // NewSink creates a sink. It does not connect until the first Write.
 func NewSink(cfg SinkSettings, log *slog.Logger) (*Sink, error) {
-	factory, err := newClientFactory(cfg.KafkaTopic)
+	log = cmp.Or(log, slog.New(slog.DiscardHandler))
+	factory, err := newClientFactory(cfg.KafkaTopic, log)
 	if err != nil {
 		return nil, err
 	}
 	// The producer sends a round of messages, of at most maxRoundBytes, and waits for the responses before the next round.
 	s := &Sink{producer: orderedProducer{clientFactory: factory, roundBytesLimit: maxRoundBytes}, lastRejections: make(map[stream.ID]stream.FailedLines)}
-	s.encoder.log = cmp.Or(log, slog.New(slog.DiscardHandler))
+	s.encoder.log = log
 	if cfg.Key != nil {
 		s.encoder.extractKey, s.encoder.keyName = stream.KeyFinder(*cfg.Key), cfg.Key.String()
 	}
@@ -122,17 +122,12 @@ func (s *Sink) awaitWrite(ctx context.Context) error {
 	if retryReason != nil {
 		return stream.Retry(0, *retryReason) // 0 leaves the retry delay to the caller.
 	}
-	var err error
-	if s.producer.router == nil { // A router picks a topic for each message. Without one, there is a single topic to check.
-		_, err = s.producer.checkTopic(ctx)
-	}
+	err := s.producer.explainStall(ctx)
 	switch {
 	case ctx.Err() != nil:
 		return context.Cause(ctx)
 	case isConfigError(err):
 		return err
-	case err == nil:
-		err = fmt.Errorf("%s: records are not acknowledged: a partition lacks a leader or in-sync replicas, or its broker is slow", s.producer.errorPrefix)
 	}
 	return stream.Retry(0, err)
 }

@@ -1,10 +1,12 @@
 package kafka
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 	"sync"
 	"sync/atomic"
 
@@ -12,6 +14,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"weir/internal/base/wait"
+	"weir/internal/configkey"
 )
 
 // maxRoundBytes is the size limit of a round (the messages that are in flight together), unless it consists of a single
@@ -37,6 +40,8 @@ type orderedProducer struct {
 	// retryReason is the error after which produceAll is retrying, or nil. The sink reports it when a write takes long.
 	// Retries within the Kafka client (kgo) do not set it.
 	retryReason atomic.Pointer[error]
+	// roundTopics has the topics of the round in flight, or is nil if there is no round or no router.
+	roundTopics atomic.Pointer[[]string]
 }
 
 // produceAll returns nil once every message has either been acknowledged, or been rejected with the reason stored in its
@@ -51,7 +56,7 @@ func (p *orderedProducer) produceAll(ctx context.Context, messages []outgoingMes
 	for backoff := (wait.Backoff{Min: minRetryDelay, Max: maxRetryDelay}); len(pending) > 0; {
 		err := p.ensureClient(ctx)
 		if err == nil && !topicsAssigned {
-			pending, err = p.router.assignTopics(ctx, p.clientFactory, pending)
+			pending, err = p.router.assignTopics(ctx, p.clientFactory, p.client, pending)
 			topicsAssigned = err == nil
 		}
 		if err == nil && len(pending) > 0 {
@@ -151,6 +156,10 @@ func (p *orderedProducer) sendRound(ctx context.Context, round []*outgoingMessag
 		}
 		outstanding.Done()
 	}
+	if p.router != nil {
+		p.roundTopics.Store(new(topicsOf(round)))
+		defer p.roundTopics.Store(nil)
+	}
 	outstanding.Add(len(round))
 	p.records = slices.Grow(p.records[:0], len(round))[:len(round)]
 	for i, m := range round {
@@ -174,7 +183,7 @@ func (p *orderedProducer) sendRound(ctx context.Context, round []*outgoingMessag
 		case isTooLarge(recordErr), errors.Is(recordErr, kerr.InvalidRecord), errors.Is(recordErr, kerr.CorruptMessage) && round[i].key == nil:
 			rejection = recordErr
 		default:
-			err = recordErr
+			err = p.factoryOf(round[i]).classifyError(recordErr)
 		}
 		failed = append(failed, round[i])
 	}
@@ -187,13 +196,50 @@ func isTooLarge(err error) bool {
 
 // explainRejection returns the reason that is stored in the dead letter of a rejected message.
 func (p *orderedProducer) explainRejection(m *outgoingMessage, err error) error {
+	prefix := p.factoryOf(m).errorPrefix
 	switch {
 	case isTooLarge(err):
-		return fmt.Errorf("%s: a record of %d bytes is above the broker's limit: raise the topic's max.message.bytes", p.errorPrefix, len(m.key)+len(m.value))
+		return fmt.Errorf("%s: a record of %d bytes is above the broker's limit: raise the topic's max.message.bytes", prefix, len(m.key)+len(m.value))
 	case m.key == nil:
-		return fmt.Errorf("%s: the broker rejects the record, which has no key: a compacted topic needs one", p.errorPrefix)
+		return fmt.Errorf("%s: the broker rejects the record, which has no key: a compacted topic needs one", prefix)
 	}
-	return fmt.Errorf("%s: the broker rejects the record: %w", p.errorPrefix, err)
+	return fmt.Errorf("%s: the broker rejects the record: %w", prefix, err)
+}
+
+// factoryOf returns a factory whose errors name the topic of m, and not its placeholders.
+func (p *orderedProducer) factoryOf(m *outgoingMessage) *clientFactory {
+	return p.forTopic(cmp.Or(m.topic, p.topic))
+}
+
+// explainStall returns why the Kafka client has not finished its round. It may be called during produceAll.
+func (p *orderedProducer) explainStall(ctx context.Context) error {
+	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
+	defer cancel()
+	var topics []string
+	if inFlight := p.roundTopics.Load(); inFlight != nil {
+		topics = *inFlight
+	} else if p.router == nil {
+		topics = []string{p.topic}
+	}
+	all := p.forTopic(cmp.Or(configkey.Truncate(strings.Join(topics, ",")), p.topic))
+	if err := cmp.Or(p.observer.quotaError(), p.observer.dialError()); err != nil {
+		return all.classifyError(err)
+	}
+	for _, topic := range topics {
+		factory := p.forTopic(topic)
+		check := factory.checkTopic
+		if p.router != nil { // A deleted topic makes dead letters, and must not stop the run.
+			check = factory.checkTopicOnce
+		}
+		meta, err := check(ctx)
+		if err == nil {
+			err = meta.replicationError()
+		}
+		if err != nil {
+			return factory.classifyError(err)
+		}
+	}
+	return all.classifyError(errors.New("the brokers have not acknowledged the records yet"))
 }
 
 func (p *orderedProducer) closeClient() {

@@ -36,6 +36,9 @@ type TapConfig struct {
 	Meta       bool // include message metadata (offset, time, key, headers) in the header brokermsg.HeaderMessages
 	AnyRecords bool // with Blocks: the tap may still emit one value per record, as it does for a compacted topic
 
+	// NeedsCommits is set if weir's own positions end with the run, so that the group is the only record of progress.
+	NeedsCommits bool
+
 	// Counted names the downstream roles that have state, such as aggregates. Their results would be wrong if the tap
 	// skipped any input.
 	Counted   connector.DownstreamAccumulators
@@ -61,11 +64,13 @@ type Tap struct {
 	// emitMu lets only one partition reader emit at a time, even across the topics of a tap that reads several. Sinks then
 	// get long sequences of records from the same partition, and need only one disk sync for each.
 	emitMu contextMutex
+	// once is shared in the same way, so that a tap does not repeat a warning for each topic.
+	once *tapOnce
 
 	hasOldReleaseNodes  atomic.Bool // nodes of a release before 0.4.0 may read the positions
 	compactionCheck     sync.Once   // runs detectCompaction
 	missingStateWarning sync.Once   // warns that downstream state lacks the records before the group's offsets
-	topicCompacted      atomic.Bool
+	isUncompacted       atomic.Bool // the brokers have reported that the topic is not compacted
 	// topicAddedLater is set if the topic began to match a topic pattern when the consumer group already had offsets in
 	// other topics. The setting `from: latest` does not apply to such a topic.
 	topicAddedLater atomic.Bool
@@ -81,6 +86,8 @@ type Tap struct {
 	cachedRanges  *offsetRanges    // the last offsets queried for Lag
 }
 
+type tapOnce struct{ groupCheck, compactionWarning sync.Once }
+
 // Keys of Tap.waitReasons that are not partition numbers.
 const (
 	waitKeyListing       = -1 // listing partitions or topics is being retried
@@ -89,24 +96,27 @@ const (
 
 // NewTap creates a tap. It does not connect to the brokers yet.
 func NewTap(cfg TapConfig) (*Tap, error) {
-	factory, err := newClientFactory(cfg.KafkaTopic)
+	cfg.Log, cfg.RecordMax = cmp.Or(cfg.Log, slog.New(slog.DiscardHandler)), cmp.Or(cfg.RecordMax, stream.RecordBytesMax)
+	factory, err := newClientFactory(cfg.KafkaTopic, cfg.Log)
 	if err != nil {
 		return nil, err
 	}
-	cfg.Log, cfg.RecordMax = cmp.Or(cfg.Log, slog.New(slog.DiscardHandler)), cmp.Or(cfg.RecordMax, stream.RecordBytesMax)
 	if cfg.NoCommit && cfg.Group != "" {
 		cfg.Log.Warn("offsets are not committed to the group: a role downstream keeps its input only as long as the run", "group", cfg.Group,
 			"topic", cfg.Topic, "remedy", "use --data-dir")
 	}
-	return &Tap{clientFactory: factory, cfg: cfg, emitMu: make(contextMutex, 1), endOffsets: make(map[int32]int64), waitReasons: make(map[int32]string)}, nil
+	return &Tap{
+		clientFactory: factory, cfg: cfg, emitMu: make(contextMutex, 1), once: new(tapOnce),
+		endOffsets: make(map[int32]int64), waitReasons: make(map[int32]string),
+	}, nil
 }
 
-// cloneForTopic returns a tap for another topic on the same brokers. The two taps share emitMu.
+// cloneForTopic returns a tap for another topic on the same brokers. The two taps share emitMu and once.
 func (t *Tap) cloneForTopic(cfg TapConfig) *Tap {
-	factory := *t.clientFactory
-	factory.topic = cfg.Topic
-	factory.errorPrefix = fmt.Sprintf("kafka at %s, topic %s", strings.Join(cfg.Brokers, ","), cfg.Topic)
-	return &Tap{clientFactory: &factory, cfg: cfg, emitMu: t.emitMu, endOffsets: make(map[int32]int64), waitReasons: make(map[int32]string)}
+	return &Tap{
+		clientFactory: t.forTopic(cfg.Topic), cfg: cfg, emitMu: t.emitMu, once: t.once,
+		endOffsets: make(map[int32]int64), waitReasons: make(map[int32]string),
+	}
 }
 
 // Shared implements stream.SharedTap. All nodes see the same partitions, and divide them among themselves.
@@ -147,7 +157,7 @@ func (t *Tap) Partitions(ctx context.Context) (names []string, err error) {
 		return nil, nil
 	}
 	// Compaction changes the contents of blocks between two reads, so a compacted topic is read one value per record.
-	if t.cfg.Blocks && t.cfg.AnyRecords && !t.hasOldReleaseNodes.Load() {
+	if t.choosesFraming() {
 		t.compactionCheck.Do(func() { t.detectCompaction(ctx) })
 	}
 	t.topicID.Store(meta.topicID())
@@ -285,6 +295,9 @@ func (t *Tap) Input(partition string) stream.Input {
 
 // Waits returns why the tap is waiting for the brokers, or "" if it is not.
 func (t *Tap) Waits() string {
+	if err := t.observer.quotaError(); err != nil {
+		return t.errorPrefix + ": " + err.Error()
+	}
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if len(t.waitReasons) == 0 {

@@ -14,9 +14,9 @@ import (
 	"cmp"
 	"context"
 	"encoding/binary"
+	"errors"
 	"fmt"
 	"math/bits"
-	"slices"
 	"strconv"
 	"strings"
 
@@ -46,10 +46,15 @@ const framingWithDocuments = 1 << 5
 // Kafka values are grouped into records. Zero means one record per value. Any other code is the base-2 logarithm of
 // the block size limit in bytes, combined with the flags above.
 func (t *Tap) currentFraming() uint8 {
-	if t.topicCompacted.Load() {
+	if t.choosesFraming() && !t.isUncompacted.Load() {
 		return 0
 	}
 	return t.configuredFraming()
+}
+
+// choosesFraming reports whether the tap decides between blocks and single values, by the topic's compaction.
+func (t *Tap) choosesFraming() bool {
+	return t.cfg.Blocks && t.cfg.AnyRecords && !t.hasOldReleaseNodes.Load()
 }
 
 // canResumeFraming reports whether the tap can continue a generation that was read with the given framing code. That is
@@ -60,7 +65,7 @@ func (t *Tap) canResumeFraming(framing uint8) bool {
 	return framing == configured || framing == configured&^framingWithDocuments || framing == 0 && t.cfg.AnyRecords
 }
 
-// detectCompaction asks the brokers whether the topic is compacted, and sets t.topicCompacted. The blocks of a
+// detectCompaction asks the brokers whether the topic is compacted, and sets t.isUncompacted. The blocks of a
 // compacted topic would change between two reads, and sinks would then fail to detect duplicates.
 func (t *Tap) detectCompaction(ctx context.Context) {
 	const name = "cleanup.policy"
@@ -71,14 +76,24 @@ func (t *Tap) detectCompaction(ctx context.Context) {
 		if err != nil || len(resp.Resources) != 1 {
 			return cmp.Or(err, errIncompleteResponse)
 		}
-		t.topicCompacted.Store(slices.ContainsFunc(resp.Resources[0].Configs, func(c kmsg.DescribeConfigsResponseResourceConfig) bool {
-			return c.Name == name && c.Value != nil && strings.Contains(*c.Value, "compact")
-		}))
-		return kerr.ErrorForCode(resp.Resources[0].ErrorCode)
+		for _, c := range resp.Resources[0].Configs {
+			if c.Name == name && c.Value != nil {
+				t.isUncompacted.Store(!strings.Contains(*c.Value, "compact"))
+				return nil
+			}
+		}
+		return cmp.Or(kerr.ErrorForCode(resp.Resources[0].ErrorCode), errIncompleteResponse)
 	})
-	if err != nil {
-		t.cfg.Log.Info("the brokers do not report whether the topic is compacted: if it is, set records: line", "topic", t.topic, "err", err)
+	if err == nil || ctx.Err() != nil {
+		return
 	}
+	if errors.Is(err, kerr.TopicAuthorizationFailed) {
+		err = errors.New("the user lacks the permission DescribeConfigs")
+	}
+	t.once.compactionWarning.Do(func() {
+		t.cfg.Log.Warn("the topic may be compacted, so a new reading uses lines, which are slower than blocks",
+			"topic", t.topic, "err", t.explainError(err), "remedy", "set records: block if it is not compacted, or else records: line")
+	})
 }
 
 // configuredFraming returns the framing code that the configuration implies, regardless of compaction.

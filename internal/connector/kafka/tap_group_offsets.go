@@ -7,6 +7,7 @@ package kafka
 import (
 	"context"
 	"errors"
+	"fmt"
 	"slices"
 	"strconv"
 	"strings"
@@ -85,6 +86,21 @@ func (s *tapSession) fetchCommittedOffset(ctx context.Context, partition int32) 
 	return offset, epochPlusOne, err
 }
 
+// warnOfInheritedGroup warns if the group has had members, which give it a protocol type. Kafka expires the offsets of such a
+// group by the time since its last member left, however recent the commits are (KIP-211).
+func (s *tapSession) warnOfInheritedGroup(ctx context.Context) {
+	req := kmsg.NewPtrDescribeGroupsRequest()
+	req.Groups = []string{s.tap.cfg.Group}
+	resp, err := requestWithTimeout[*kmsg.DescribeGroupsResponse](ctx, s.client, req)
+	if err != nil {
+		s.tap.cfg.Log.Info("the brokers do not report whether the group has had members", "group", s.tap.cfg.Group, "err", err)
+	} else if len(resp.Groups) == 1 && resp.Groups[0].ProtocolType != "" {
+		s.tap.cfg.Log.Warn("the group has had other consumers, so Kafka deletes its offsets once offsets.retention.minutes have passed "+
+			"since the last one left, despite weir's commits", "group", s.tap.cfg.Group,
+			"remedy", "copy its offsets to a new group, or keep one --data-dir")
+	}
+}
+
 // observeOffsetMetadata records the partition count in the metadata of a committed offset. Any consumer may have
 // written the metadata, so other contents are ignored.
 func (t *Tap) observeOffsetMetadata(metadata *string) {
@@ -150,8 +166,8 @@ func (s *tapSession) commitAndForgetPartition(partition int32) {
 	delete(s.commits, partition)
 }
 
-// commitPending commits the acked offsets that have changed or are due for a refresh. A failure is only logged, because
-// the weir cluster stores the positions too. Of consecutive failures, only the first is logged.
+// commitPending commits the acked offsets that have changed or are due for a refresh. A failure is only logged, unless
+// it sets commitRejection. Of consecutive failures, only the first is logged.
 func (s *tapSession) commitPending(ctx context.Context) {
 	if s.commitMu.lock(ctx) != nil {
 		return
@@ -173,6 +189,9 @@ func (s *tapSession) commitPending(ctx context.Context) {
 	}
 	failure := ""
 	switch err := s.commitOffsets(ctx, pending); {
+	case s.tap.cfg.NeedsCommits && isPermanent(err):
+		s.commitRejection.Store(new(s.tap.configError(fmt.Errorf("cannot commit to group %s, which is the only record of progress: %w; "+
+			"grant Read on the group and the topic, or use --data-dir", s.tap.cfg.Group, s.tap.explainError(err)))))
 	case isGroupInUse(err):
 		failure = "other consumers are members of the group: give the tap a group of its own"
 	case err != nil && s.client.Context().Err() == nil:

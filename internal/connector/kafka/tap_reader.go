@@ -76,7 +76,8 @@ type partitionReader struct {
 	header         map[string]string
 	warnedTrim     bool // the warning about a trimmed key or header has been logged
 
-	generationAcked chan struct{} // signaled when the last position of the generation is acked
+	generationAcked     chan struct{} // signaled when the last position of the generation is acked
+	reportedCommitError bool          // Next has returned that error, so Close need not
 }
 
 // Next returns the record at the next offset, or the next block. It returns stream.ErrGap if there is no record there.
@@ -236,6 +237,12 @@ func (r *partitionReader) resolveStart(ctx context.Context, topic *topicMetadata
 	} else {
 		pos, err = r.session.initialPosition(ctx, r.partition, topic)
 	}
+	// Committing the starting offset reveals a missing permission before any output that the next run would repeat.
+	if err == nil && r.tap.cfg.NeedsCommits {
+		r.session.recordAck(r.partition, pos)
+		r.session.commitPending(ctx)
+		err = r.checkCommits()
+	}
 	if err == nil {
 		r.pos, r.hasPosition = pos, true
 	}
@@ -285,6 +292,9 @@ func (r *partitionReader) fetchBatches(ctx context.Context) error {
 	r.session.releaseBytes(r.decoder.fetchedBytes)
 	r.decoder.reset(fetchResult{})
 	r.records = nil
+	if err := r.checkCommits(); err != nil {
+		return err
+	}
 	var failedAt time.Time
 	return r.tap.retryTransient(ctx, r.partition, func() (err error) {
 		defer func() { failedAt = time.Now() }()
@@ -418,5 +428,17 @@ func (r *partitionReader) Close() error {
 	r.releaseBuffers()
 	r.session.commitAndForgetPartition(r.partition)
 	r.tap.releaseSession()
+	if r.reportedCommitError {
+		return nil
+	}
+	return r.checkCommits()
+}
+
+// checkCommits returns the error that stops the run because its progress cannot be committed, or nil.
+func (r *partitionReader) checkCommits() error {
+	if err := r.session.commitRejection.Load(); err != nil {
+		r.reportedCommitError = true
+		return *err
+	}
 	return nil
 }

@@ -50,12 +50,22 @@ func (t *Tap) ClearState(ctx context.Context, report func(string)) error {
 
 // retryOffsetReset calls attempt until it succeeds, the brokers reject it, or offsetResetTimeout has passed.
 func (t *Tap) retryOffsetReset(ctx context.Context, attempt func(context.Context) error) error {
-	timeoutErr := exitcode.Errorf(exitcode.Busy, "%s: the offsets of group %s cannot be reset, since the brokers do not respond", t.errorPrefix, t.cfg.Group)
-	ctx, cancel := context.WithTimeoutCause(ctx, offsetResetTimeout, timeoutErr)
+	timed, cancel := context.WithTimeout(ctx, offsetResetTimeout)
 	defer cancel()
 	// retryTransient shows the current error in status output, by partition number. waitKeyListing takes the place of that
 	// number for a request that concerns the entire tap.
-	return t.retryTransient(ctx, waitKeyListing, func() error { return attempt(ctx) })
+	lastErr := context.DeadlineExceeded
+	err := t.retryTransient(timed, waitKeyListing, func() error {
+		err := attempt(timed)
+		if timed.Err() == nil {
+			lastErr = err
+		}
+		return err
+	})
+	if errors.Is(err, context.DeadlineExceeded) && ctx.Err() == nil {
+		return exitcode.Errorf(exitcode.Busy, "the offsets of group %s cannot be reset: %v", t.cfg.Group, t.classifyError(lastErr))
+	}
+	return err
 }
 
 // ClearState implements connector.StateClearer. It clears the group's offsets in every topic that the tap would read.

@@ -3,6 +3,7 @@ package kafka
 import (
 	"context"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kgo"
@@ -29,6 +30,8 @@ type tapSession struct {
 	// commitMu serializes offset commits, and protects lastCommitFailure.
 	commitMu          contextMutex
 	lastCommitFailure string // "" if the last commit succeeded
+	// commitRejection stops the readers. It is set if the tap needs its commits, and the brokers do not permit them.
+	commitRejection atomic.Pointer[error]
 
 	mu            sync.Mutex
 	topicID       uint64                    // from the last metadata response
@@ -159,6 +162,9 @@ func (s *tapSession) initialPosition(ctx context.Context, partition int32, topic
 	// also stores Kafka's leader epoch, increased by one so that 0 can mean unknown.
 	pos = partitionPosition{framing: s.tap.currentFraming(), topicID: topic.topicID()}
 	pos.offset, pos.epochPlusOne, err = s.fetchCommittedOffset(ctx, partition)
+	if err == nil && s.tap.cfg.Group != "" {
+		s.tap.once.groupCheck.Do(func() { s.warnOfInheritedGroup(ctx) })
+	}
 	// topic.leaders has one entry for each partition. observePartitionCount records that count, and returns the lowest one
 	// seen so far. Partitions beyond that were added later.
 	initialPartitions := s.tap.observePartitionCount(len(topic.leaders))
