@@ -15,6 +15,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/sasl/scram"
 
+	"weir/internal/tier"
 	"weir/node/servertest"
 )
 
@@ -107,9 +108,13 @@ func (r *connectorRig) startKafka(implementation string) (k kafkaTopic) {
 		s := servertest.KafkaMock(r.t)
 		r.server, r.volatile, k.brokers = s, true, []string{s.Addr}
 	default:
-		if k.brokers = servertest.RealKafka(); k.brokers == nil {
-			r.t.Skip("WEIR_TEST_KAFKA names no broker")
+		if k.brokers = servertest.RealKafka(); k.brokers != nil {
+			break
 		}
+		if tier.Running != tier.E2E && tier.Running != tier.Soak {
+			r.t.Skip("Apache Kafka runs in another tier: make e2e")
+		}
+		k.brokers = []string{servertest.KafkaApache(r.t, nil).Addr}
 	}
 	k.name = servertest.KafkaTopic(r.t, k.brokers, k.login...)
 	k.keys += fmt.Sprintf("brokers: ['%s'], topic: %s", strings.Join(k.brokers, "', '"), k.name)

@@ -1,4 +1,4 @@
-// Package servertest runs third-party servers for tests: Redis, Postgres, MinIO and two Kafka mocks. Each listens on
+// Package servertest runs third-party servers for tests: Redis, Postgres, MinIO, Kafka and two mocks of it. Each listens on
 // loopback, and stores its data in a temporary directory. A server stops when its test ends, or when the test's process
 // exits. Readiness is detected by polling, because these servers do not announce it.
 //
@@ -49,6 +49,8 @@ type Server struct {
 	ready  func() bool         // reports whether the server accepts requests
 	cmd    *exec.Cmd           // nil if the server is not running
 	frozen bool                // suspended with SIGSTOP
+
+	startupTimeout time.Duration
 }
 
 // startupTimeout is how long a server may take to become ready. It is generous, because after kill -9 Postgres waits
@@ -201,7 +203,7 @@ func newServer(t T) *Server {
 	t.Helper()
 	dir, err := os.MkdirTemp("", "weir-server-")
 	must(t, err)
-	s := &Server{t: t, Dir: dir, Addr: FreeAddr()}
+	s := &Server{t: t, Dir: dir, Addr: FreeAddr(), startupTimeout: startupTimeout}
 	t.Cleanup(func() {
 		s.Kill()
 		_ = os.RemoveAll(dir)
@@ -231,7 +233,7 @@ func (s *Server) command(argv ...string) *exec.Cmd {
 func (s *Server) Start() {
 	s.t.Helper()
 	log := filepath.Join(s.Dir, "log")
-	for deadline := time.Now().Add(startupTimeout); time.Now().Before(deadline); {
+	for deadline := time.Now().Add(s.startupTimeout); time.Now().Before(deadline); {
 		out, err := os.OpenFile(log, os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o644)
 		must(s.t, err)
 		s.cmd = s.command(s.argv...)

@@ -27,14 +27,20 @@ func assertRoundTrip(t *testing.T, topic KafkaTopic) {
 	equal(t, "record", readToEnd(t, must(NewTap(TapConfig{TapSettings: TapSettings{KafkaTopic: topic, UntilEnd: true}})), "t/0", nil).bodies[1], "a")
 }
 
+var mechanisms = []string{"plain", "scram-sha-256", "scram-sha-512"}
+
 func TestSASL(t *testing.T) {
 	tier.Slow(t)
 	t.Parallel()
-	mechanisms, options := []string{"plain", "scram-sha-256", "scram-sha-512"}, []kfake.Opt{kfake.EnableSASL(), kfake.NumBrokers(1)}
+	options := []kfake.Opt{kfake.EnableSASL(), kfake.NumBrokers(1)}
 	for _, m := range mechanisms {
 		options = append(options, kfake.Superuser(strings.ToUpper(m), "u", "hunter2"))
 	}
-	topic := newFakeCluster(t, 1, nil, options...).topic()
+	assertSASL(t, newFakeCluster(t, 1, nil, options...).topic())
+}
+
+// assertSASL checks the logins at a broker that has the user u with the password hunter2.
+func assertSASL(t *testing.T, topic KafkaTopic) {
 	var rejections sync.WaitGroup
 	defer rejections.Wait()
 	rejections.Go(func() { assertTapAndSinkRejected(t, topic, "set sasl") })
@@ -50,6 +56,7 @@ func TestSASL(t *testing.T) {
 func writeSelfSignedCert(t *testing.T) (certPath, keyPath string) {
 	key := must(ecdsa.GenerateKey(elliptic.P256(), rand.Reader))
 	template := &x509.Certificate{SerialNumber: big.NewInt(1), NotAfter: time.Now().Add(time.Hour), IPAddresses: []net.IP{{127, 0, 0, 1}}}
+	template.Subject.CommonName = "u"
 	save := func(kind string, der []byte) string {
 		path := filepath.Join(t.TempDir(), "pem")
 		check(t, os.WriteFile(path, pem.EncodeToMemory(&pem.Block{Type: kind, Bytes: der}), 0o600))
@@ -65,7 +72,12 @@ func TestTLS(t *testing.T) {
 	cert, key := writeSelfSignedCert(t)
 	server := must((&TLS{CA: cert, Cert: ca, Key: serverKey}).loadConfig())
 	server.ClientCAs, server.ClientAuth = server.RootCAs, tls.RequireAndVerifyClientCert
-	topic := newFakeCluster(t, 1, nil, kfake.TLS(server), kfake.NumBrokers(1)).topic()
+	assertTLS(t, newFakeCluster(t, 1, nil, kfake.TLS(server), kfake.NumBrokers(1)).topic(), ca, cert, key)
+}
+
+// assertTLS checks the connections to a broker that has the certificate ca, and requires cert of its clients.
+func assertTLS(t *testing.T, topic KafkaTopic, ca, cert, key string) {
+	assertTapAndSinkRejected(t, topic, "requires TLS at this port")
 	topic.TLS = &TLS{CA: ca, Cert: cert, Key: key}
 	assertRoundTrip(t, topic)
 	topic.TLS = &TLS{CA: cert}

@@ -43,7 +43,7 @@ func equal[T any](t testing.TB, what string, got, want T) {
 	}
 }
 
-func eventually(t *testing.T, what string, condition func() bool) {
+func eventually(t testing.TB, what string, condition func() bool) {
 	t.Helper()
 	for end := time.Now().Add(time.Minute); !condition(); time.Sleep(5 * time.Millisecond) {
 		if time.Now().After(end) {
@@ -59,23 +59,66 @@ func testContext(t testing.TB) context.Context {
 	return ctx
 }
 
-// fakeCluster is an in-process Kafka cluster with one topic, named "t".
-type fakeCluster struct {
-	*kfake.Cluster
+// brokerAdmin is what tests can do to both kfake and Apache Kafka.
+type brokerAdmin interface {
+	ListenAddrs() []string
+	CreateTopic(name string, partitions int32, configs map[string]string) error
+	DeleteTopic(name string) error
+	DeleteRecords(topic string, partition int32, before int64) error
+	Compact()
+}
+
+// testCluster is a Kafka cluster that starts with one topic, named "t".
+type testCluster struct {
+	brokerAdmin
 	t   testing.TB
 	log logBuffer
 }
 
-func newFakeCluster(t testing.TB, partitions int32, configs map[string]string, options ...kfake.Opt) *fakeCluster {
-	f := &fakeCluster{Cluster: must(kfake.NewCluster(options...)), t: t}
-	t.Cleanup(f.Close)
-	check(t, f.CreateTopic("t", partitions, configs))
-	return f
+// newCluster returns a cluster for a test that injects no fault. That is kfake with the given options, or Apache Kafka when
+// TestApacheKafka runs the test again.
+func newCluster(t testing.TB, partitions int32, configs map[string]string, options ...kfake.Opt) *testCluster {
+	if *apacheBroker != "" {
+		return newApacheCluster(t, *apacheBroker, partitions, configs)
+	}
+	return newFakeCluster(t, partitions, configs, options...).testCluster
 }
 
-func (f *fakeCluster) topic() KafkaTopic { return KafkaTopic{Brokers: f.ListenAddrs(), Topic: "t"} }
+// fakeCluster is a testCluster in this process, into which a test can inject faults.
+type fakeCluster struct {
+	*kfake.Cluster
+	*testCluster
+}
 
-func (f *fakeCluster) newClient(options ...kgo.Opt) *kgo.Client {
+func newFakeCluster(t testing.TB, partitions int32, configs map[string]string, options ...kfake.Opt) fakeCluster {
+	if *apacheBroker != "" {
+		t.Skip("needs kfake")
+	}
+	c := must(kfake.NewCluster(options...))
+	t.Cleanup(c.Close)
+	check(t, c.CreateTopic("t", partitions, configs))
+	return fakeCluster{c, &testCluster{brokerAdmin: c, t: t}}
+}
+
+// growTopic raises the number of partitions of the topic "t".
+func (f *testCluster) growTopic(partitions int32) {
+	req, client := kmsg.NewPtrCreatePartitionsRequest(), f.newClient()
+	req.Topics = []kmsg.CreatePartitionsRequestTopic{{Topic: "t", Count: partitions}}
+	must(req.RequestWith(testContext(f.t), client))
+	awaitPartitions(f.t, client, "t", partitions)
+}
+
+// awaitPartitions waits until the brokers report that many partitions for a topic. 0 means that it does not exist.
+func awaitPartitions(t testing.TB, client *kgo.Client, topic string, partitions int32) {
+	eventually(t, fmt.Sprintf("topic %s has %d partitions", topic, partitions), func() bool {
+		meta, err := fetchMetadata(t.Context(), client, "")
+		return err == nil && meta.partitionCounts[topic] == int(partitions)
+	})
+}
+
+func (f *testCluster) topic() KafkaTopic { return KafkaTopic{Brokers: f.ListenAddrs(), Topic: "t"} }
+
+func (f *testCluster) newClient(options ...kgo.Opt) *kgo.Client {
 	c := must(kgo.NewClient(append([]kgo.Opt{kgo.SeedBrokers(f.ListenAddrs()...), kgo.DefaultProduceTopic("t"),
 		kgo.RecordPartitioner(kgo.ManualPartitioner()), kgo.ProducerLinger(0)}, options...)...))
 	f.t.Cleanup(c.Close)
@@ -83,7 +126,7 @@ func (f *fakeCluster) newClient(options ...kgo.Opt) *kgo.Client {
 }
 
 // produceWords writes each word as a batch of its own. A word of the form KEY=VALUE becomes a record with a key.
-func (f *fakeCluster) produceWords(partition int32, words string) {
+func (f *testCluster) produceWords(partition int32, words string) {
 	c := f.newClient()
 	for word := range strings.FieldsSeq(words) {
 		r := &kgo.Record{Partition: partition, Value: []byte(word)}
@@ -94,13 +137,13 @@ func (f *fakeCluster) produceWords(partition int32, words string) {
 	}
 }
 
-func (f *fakeCluster) newTap(cfg TapConfig) *Tap {
+func (f *testCluster) newTap(cfg TapConfig) *Tap {
 	cfg.KafkaTopic, cfg.Log = f.topic(), slog.New(slog.NewTextHandler(&f.log, nil))
 	return must(NewTap(cfg))
 }
 
 // groupOffset returns the offset that the group "g" has committed for a partition.
-func (f *fakeCluster) groupOffset(partition int32) int64 {
+func (f *testCluster) groupOffset(partition int32) int64 {
 	req := kmsg.NewPtrOffsetFetchRequest()
 	req.Group, req.Topics = "g", []kmsg.OffsetFetchRequestTopic{{Topic: "t", Partitions: []int32{partition}}}
 	return must(req.RequestWith(testContext(f.t), f.newClient())).Topics[0].Partitions[0].Offset

@@ -44,7 +44,8 @@ func writeWithRetry(t *testing.T, s *Sink, rs []stream.Record) error {
 // A sink writes exactly the bytes that a tap has read.
 func TestTapToSinkCopyIsExact(t *testing.T) {
 	t.Parallel()
-	from, to := newFakeCluster(t, 1, nil), newFakeCluster(t, 1, nil)
+	from := newCluster(t, 1, nil)
+	check(t, from.CreateTopic("copy", 1, nil))
 	want := []*kgo.Record{
 		{Key: []byte("tombstone")},
 		{Key: []byte{}, Value: []byte{}},
@@ -61,8 +62,8 @@ func TestTapToSinkCopyIsExact(t *testing.T) {
 	for i, out := range append(read.records, files.records...) {
 		rs = append(rs, stream.Record{ID: stream.ID{Seq: uint64(i)}, Out: out})
 	}
-	check(t, writeWithRetry(t, newSink(t, to.topic(), nil), rs))
-	c := to.newClient(kgo.ConsumeTopics("t"))
+	check(t, writeWithRetry(t, newSink(t, KafkaTopic{Brokers: from.ListenAddrs(), Topic: "copy"}, nil), rs))
+	c := from.newClient(kgo.ConsumeTopics("copy"))
 	for i, ctx := 0, testContext(t); i < len(rs); i++ {
 		got, w := c.PollRecords(ctx, 1).Records()[0], want[i%len(want)]
 		id := kgo.RecordHeader{Key: HeaderID, Value: fmt.Appendf(nil, "%048x%032x", i, 0)}
@@ -72,7 +73,7 @@ func TestTapToSinkCopyIsExact(t *testing.T) {
 
 func TestRejectedLinesFailAndOthersAreWrittenOnce(t *testing.T) {
 	t.Parallel()
-	f := newFakeCluster(t, 1, map[string]string{"max.message.bytes": "2000"})
+	f := newCluster(t, 1, map[string]string{"max.message.bytes": "2000"})
 	noise := make([]byte, 3000)
 	rand.NewChaCha8([32]byte{}).Read(noise)
 	large := fmt.Sprintf("%x", noise)
@@ -149,7 +150,7 @@ func TestStalledWriteIsReportedAndNotDuplicated(t *testing.T) {
 func TestSinkWritesToRecreatedTopic(t *testing.T) {
 	tier.In(t, tier.E2E)
 	t.Parallel()
-	f := newFakeCluster(t, 1, nil)
+	f := newCluster(t, 1, nil)
 	s := newSink(t, f.topic(), nil)
 	check(t, writeWithRetry(t, s, recordsOf("a")))
 	check(t, errors.Join(f.DeleteTopic("t"), f.CreateTopic("t", 1, nil)))
@@ -160,10 +161,10 @@ func TestSinkWritesToRecreatedTopic(t *testing.T) {
 func TestMissingTopicIsNotCreated(t *testing.T) {
 	tier.Slow(t)
 	t.Parallel()
-	f := newFakeCluster(t, 1, nil, kfake.AllowAutoTopicCreation())
+	f := newCluster(t, 1, nil, kfake.AllowAutoTopicCreation())
 	topic := KafkaTopic{Brokers: f.ListenAddrs(), Topic: "typo"}
 	assertTapAndSinkRejected(t, topic, "topic typo: the topic does not exist")
-	equal(t, "the topic is there", f.TopicInfo("typo") != nil, false)
+	equal(t, "its partitions", must(fetchMetadata(testContext(t), f.newClient(), "")).partitionCounts["typo"], 0)
 }
 
 // assertTapAndSinkRejected checks that a tap and a sink both stop with a configuration error that contains substring.

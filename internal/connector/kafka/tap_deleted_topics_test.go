@@ -3,12 +3,14 @@ package kafka
 import (
 	"testing"
 
+	"github.com/twmb/franz-go/pkg/kfake"
+
 	"weir/internal/connector"
 )
 
 func TestTapDetectsDeletedTopics(t *testing.T) {
 	t.Parallel()
-	f := newFakeCluster(t, 2, nil)
+	f := newCluster(t, 2, nil)
 	check(t, f.CreateTopic("day-1", 1, nil))
 	one := f.newTap(TapConfig{})
 	several := must(newMultiTopicTap(TapConfig{TapSettings: TapSettings{KafkaTopic: KafkaTopic{Brokers: f.ListenAddrs()}, Topics: []string{"t", "day-*"}}}))
@@ -28,6 +30,8 @@ func TestTapDetectsDeletedTopics(t *testing.T) {
 	equal(t, "with fewer partitions", one.confirmDeleted(testContext(t), all, 0), []string{"t/1"})
 	equal(t, "status", one.Idle(), "")
 
-	f.Close()
-	equal(t, "the broker is away", len(one.confirmDeleted(testContext(t), all, 0)), 0)
+	if fake, ok := f.brokerAdmin.(*kfake.Cluster); ok {
+		fake.Close()
+		equal(t, "the broker is away", len(one.confirmDeleted(testContext(t), all, 0)), 0)
+	}
 }

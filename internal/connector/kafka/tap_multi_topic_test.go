@@ -7,7 +7,6 @@ import (
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kgo"
-	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"weir/internal/connector"
 	"weir/internal/record/brokermsg"
@@ -16,7 +15,7 @@ import (
 
 func TestMultiTopicTapReadsNamedAndMatchingTopics(t *testing.T) {
 	t.Parallel()
-	f := newFakeCluster(t, 2, nil)
+	f := newCluster(t, 2, nil)
 	create := func(topic string) {
 		check(t, f.CreateTopic(topic, 1, nil))
 		check(t, f.newClient().ProduceSync(testContext(t), &kgo.Record{Topic: topic, Value: []byte(topic)}).FirstErr())
@@ -49,7 +48,7 @@ func TestMultiTopicTapReadsNamedAndMatchingTopics(t *testing.T) {
 // Without stored positions, only the group's offsets show that the pipeline has run before.
 func TestPartitionsAddedWhileStoppedAreReadFromTheirStart(t *testing.T) {
 	t.Parallel()
-	f := newFakeCluster(t, 1, nil)
+	f := newCluster(t, 1, nil)
 	create := func(topic string) {
 		check(t, f.CreateTopic(topic, 1, nil))
 		check(t, f.newClient().ProduceSync(testContext(t), &kgo.Record{Topic: topic, Value: []byte(topic)}).FirstErr())
@@ -68,9 +67,7 @@ func TestPartitionsAddedWhileStoppedAreReadFromTheirStart(t *testing.T) {
 	equal(t, "the first run", run("t*"), []string{"t/0 _", "t2/0 _"})
 
 	create("t3")
-	grow := kmsg.NewPtrCreatePartitionsRequest()
-	grow.Topics = []kmsg.CreatePartitionsRequestTopic{{Topic: "t", Count: 2}}
-	must(grow.RequestWith(testContext(t), f.newClient()))
+	f.growTopic(2)
 	f.produceWords(1, "added")
 	equal(t, "the second run", run("t*"), []string{"t/0 _", "t/1 _ added", "t2/0 _", "t3/0 _ t3"})
 	equal(t, "the first run of another tap with this group", run("o*"), []string{"other/0 _"})
@@ -81,7 +78,7 @@ func TestPartitionsAddedWhileStoppedAreReadFromTheirStart(t *testing.T) {
 
 func TestTapStartsAtConfiguredTime(t *testing.T) {
 	t.Parallel()
-	f := newFakeCluster(t, 1, nil)
+	f := newCluster(t, 1, nil)
 	c := f.newClient()
 	start := time.Now().UnixMilli()
 	for i := range int64(3) {
@@ -95,7 +92,7 @@ func TestTapStartsAtConfiguredTime(t *testing.T) {
 
 func TestMetaIsTheSameInBlocksAndLines(t *testing.T) {
 	t.Parallel()
-	f := newFakeCluster(t, 1, nil)
+	f := newCluster(t, 1, nil)
 	c := f.newClient(kgo.ManualFlushing())
 	timestamp := time.Now().UTC().Truncate(time.Second)
 	var want []string

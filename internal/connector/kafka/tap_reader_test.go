@@ -19,7 +19,7 @@ var untilEnd = TapSettings{UntilEnd: true}
 
 func TestDocumentsBecomeLines(t *testing.T) {
 	t.Parallel()
-	f := newFakeCluster(t, 1, nil)
+	f := newCluster(t, 1, nil)
 	var values []*kgo.Record
 	for _, value := range []string{"1", "{\"a\":[\n {}\n]}\n", "2\n3", "{\n{}", "[x] y\nz"} {
 		values = append(values, kgo.StringRecord(value))
@@ -54,7 +54,7 @@ func TestMessageWithXMLTypeIsDocument(t *testing.T) {
 
 func TestUnboundedTapSkipsOversizedValue(t *testing.T) {
 	t.Parallel()
-	f := newFakeCluster(t, 1, nil)
+	f := newCluster(t, 1, nil)
 	f.produceWords(0, "much-too-long b")
 	for _, blocks := range []bool{false, true} {
 		r := must(f.newTap(TapConfig{Blocks: blocks, RecordMax: 8}).Open(t.Context(), "t/0", nil))
@@ -92,7 +92,7 @@ func TestTruncationByNewLeaderStartsNewGeneration(t *testing.T) {
 
 func TestCompactedTopicKeepsItsNumbers(t *testing.T) {
 	t.Parallel()
-	f := newFakeCluster(t, 1, map[string]string{"cleanup.policy": "compact"})
+	f := newCluster(t, 1, map[string]string{"cleanup.policy": "compact"})
 	f.produceWords(0, "a=1 b=2 a=3 c=4")
 	begun := readToEnd(t, f.newTap(TapConfig{TapSettings: untilEnd, Blocks: true}), "t/0", nil)
 	tap := f.newTap(TapConfig{TapSettings: untilEnd, Blocks: true, AnyRecords: true})

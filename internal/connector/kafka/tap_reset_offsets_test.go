@@ -1,7 +1,11 @@
 package kafka
 
 import (
+	"strings"
 	"testing"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kgo"
 
 	"weir/internal/connector"
 	"weir/internal/failure/exitcode"
@@ -9,7 +13,7 @@ import (
 
 func TestGroupOffsetsWithoutDownstreamState(t *testing.T) {
 	t.Parallel()
-	f := newFakeCluster(t, 1, nil)
+	f := newCluster(t, 1, nil)
 	f.produceWords(0, "a b")
 	settings := TapSettings{Group: "g", UntilEnd: true}
 	total := TapConfig{TapSettings: settings, Counted: connector.DownstreamAccumulators{Keeper: "count", Replaces: "count"}}
@@ -28,4 +32,17 @@ func TestGroupOffsetsWithoutDownstreamState(t *testing.T) {
 
 	check(t, f.newTap(total).ClearState(testContext(t), func(string) {}))
 	equal(t, "after the remedy", readToEnd(t, f.newTap(total), "t/0", nil).String(), "_ a b c")
+}
+
+func TestGroupThatHadMembersIsReported(t *testing.T) {
+	t.Parallel()
+	f := newCluster(t, 1, nil)
+	f.produceWords(0, "a")
+	member := f.newClient(kgo.ConsumerGroup("inherited"), kgo.ConsumeTopics("t"), kgo.FetchMaxWait(50*time.Millisecond))
+	check(t, member.CommitRecords(testContext(t), member.PollFetches(testContext(t)).Records()...))
+	check(t, member.LeaveGroupContext(testContext(t)))
+	for _, group := range []string{"g", "g", "inherited"} {
+		readToEnd(t, f.newTap(TapConfig{TapSettings: TapSettings{Group: group, UntilEnd: true}}), "t/0", nil)
+		equal(t, "a warning for "+group, strings.Contains(f.log.text.String(), "has had other consumers"), group == "inherited")
+	}
 }

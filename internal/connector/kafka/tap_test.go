@@ -25,7 +25,7 @@ import (
 
 func TestTapResumesFromPositionOrGroupOffset(t *testing.T) {
 	t.Parallel()
-	f := newFakeCluster(t, 2, nil)
+	f := newCluster(t, 2, nil)
 	f.produceWords(1, "a b c")
 	tap := f.newTap(TapConfig{TapSettings: TapSettings{Group: "g", UntilEnd: true}})
 	equal(t, "partitions", must(tap.Partitions(testContext(t))), []string{"t/0", "t/1"})
@@ -51,15 +51,13 @@ func TestTapResumesFromPositionOrGroupOffset(t *testing.T) {
 
 func TestFromLatestKeepsItsOffsetAcrossRestarts(t *testing.T) {
 	t.Parallel()
-	f := newFakeCluster(t, 1, nil)
+	f := newCluster(t, 1, nil)
 	f.produceWords(0, "old")
 	pin := readToEnd(t, f.newTap(TapConfig{TapSettings: TapSettings{Latest: true, UntilEnd: true}}), "t/0", nil)
 	equal(t, "first run", pin.String(), "_")
 
 	f.produceWords(0, "new")
-	grow := kmsg.NewPtrCreatePartitionsRequest()
-	grow.Topics = []kmsg.CreatePartitionsRequestTopic{{Topic: "t", Count: 2}}
-	must(grow.RequestWith(testContext(t), f.newClient()))
+	f.growTopic(2)
 	f.produceWords(1, "added")
 
 	tap := f.newTap(TapConfig{TapSettings: TapSettings{Latest: true, UntilEnd: true}})
@@ -73,7 +71,7 @@ func TestFromLatestKeepsItsOffsetAcrossRestarts(t *testing.T) {
 
 func TestTapReadsOnlyCommittedRecords(t *testing.T) {
 	t.Parallel()
-	f := newFakeCluster(t, 1, nil)
+	f := newCluster(t, 1, nil)
 	c, ctx := f.newClient(kgo.TransactionalID("x")), testContext(t)
 	for _, word := range []string{"no", "yes", "no", "no", "again", "open"} {
 		check(t, c.BeginTransaction())
@@ -94,7 +92,7 @@ func TestTapReadsOnlyCommittedRecords(t *testing.T) {
 
 func TestSequenceNumbersSurviveCompactionAndRetention(t *testing.T) {
 	t.Parallel()
-	f := newFakeCluster(t, 1, map[string]string{"cleanup.policy": "compact"})
+	f := newCluster(t, 1, map[string]string{"cleanup.policy": "compact,delete"})
 	f.produceWords(0, "a=1 b=2 a=3 b=4 c=5")
 	tap := f.newTap(TapConfig{TapSettings: TapSettings{UntilEnd: true}})
 	before := readToEnd(t, tap, "t/0", nil)
@@ -109,7 +107,7 @@ func TestSequenceNumbersSurviveCompactionAndRetention(t *testing.T) {
 
 func TestBlocksAreReproducibleUntilCompaction(t *testing.T) {
 	t.Parallel()
-	f := newFakeCluster(t, 1, map[string]string{"cleanup.policy": "compact"})
+	f := newCluster(t, 1, map[string]string{"cleanup.policy": "compact"})
 	c := f.newClient(kgo.ManualFlushing())
 	f.produceWords(0, "x=0")
 	for _, batch := range []string{"abcdef", "ah"} {
@@ -184,7 +182,10 @@ func TestRecreatedTopicIsReadFromItsStart(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			f := newFakeCluster(t, 2, nil, kfake.MaxVersions(tt.versions))
+			if *apacheBroker != "" && name == "without IDs" {
+				t.Skip("needs an old broker")
+			}
+			f := newCluster(t, 2, nil, kfake.MaxVersions(tt.versions))
 			tap := f.newTap(TapConfig{TapSettings: TapSettings{Latest: true}})
 			r := must(tap.Open(t.Context(), "t/0", nil))
 			defer r.Close()
@@ -210,7 +211,7 @@ func TestRecreatedTopicIsReadFromItsStart(t *testing.T) {
 
 func TestOversizedRecordsFailOrAreTrimmed(t *testing.T) {
 	t.Parallel()
-	f := newFakeCluster(t, 3, nil)
+	f := newCluster(t, 3, nil)
 	large := make([]byte, 5000)
 	headers := []kgo.RecordHeader{{Key: "large", Value: large}, {Key: "h", Value: []byte("v")}, {Key: "weir-job", Value: []byte("j")}}
 	check(t, f.newClient().ProduceSync(testContext(t), &kgo.Record{Value: large}, &kgo.Record{Partition: 1, Key: large, Value: []byte("k")},
@@ -228,7 +229,7 @@ func TestOversizedRecordsFailOrAreTrimmed(t *testing.T) {
 
 func TestNoCommitLeavesGroupOffsetUnchanged(t *testing.T) {
 	t.Parallel()
-	f := newFakeCluster(t, 1, nil, kfake.NumBrokers(1))
+	f := newCluster(t, 1, nil, kfake.NumBrokers(1))
 	f.produceWords(0, "a")
 	readToEnd(t, f.newTap(TapConfig{TapSettings: TapSettings{Group: "g", UntilEnd: true}}), "t/0", nil)
 	f.produceWords(0, "b")
@@ -242,7 +243,7 @@ func TestNoCommitLeavesGroupOffsetUnchanged(t *testing.T) {
 // deliver records. So a finished reader must not hold fetched data.
 func TestFinishedReadersReleaseTheirBuffers(t *testing.T) {
 	t.Parallel()
-	f := newFakeCluster(t, 1, nil, kfake.NumBrokers(1))
+	f := newCluster(t, 1, nil, kfake.NumBrokers(1))
 	f.produceWords(0, "a b")
 	for _, blocks := range []bool{false, true} {
 		r := must(f.newTap(TapConfig{TapSettings: TapSettings{UntilEnd: true}, Blocks: blocks}).Open(t.Context(), "t/0", nil))
@@ -260,7 +261,7 @@ func TestFetchingIsBounded(t *testing.T) {
 	tier.Slow(t)
 	t.Parallel()
 	const partitions, each = 24, 3
-	f := newFakeCluster(t, partitions, nil, kfake.NumBrokers(1))
+	f := newCluster(t, partitions, nil, kfake.NumBrokers(1))
 	c, value := f.newClient(kgo.ProducerBatchCompression(kgo.NoCompression())), make([]byte, 900_000)
 	for i := range partitions * each {
 		check(t, c.ProduceSync(testContext(t), &kgo.Record{Partition: int32(i % partitions), Value: value}).FirstErr())
@@ -323,7 +324,7 @@ func TestReaderSurvivesLeaderChangesAndOutages(t *testing.T) {
 }
 
 func BenchmarkRead(b *testing.B) {
-	f := newFakeCluster(b, 1, nil)
+	f := newCluster(b, 1, nil)
 	c := f.newClient(kgo.ProducerBatchCompression(kgo.NoCompression()), kgo.ProducerLinger(10*time.Millisecond))
 	const records, size = 200_000, 128
 	for range records {
