@@ -59,7 +59,12 @@ func dueCommand(p consensus.Pipeline, now time.Time) (_ consensus.Command, due b
 		return state.Arm(p, schedule.Next(time.UnixMilli(from)).UnixMilli()), true
 	}
 	latest := schedule.Latest(time.UnixMilli(p.Runs.NextMS), now)
-	return state.StartDue(p, latest.UnixMilli(), schedule.Next(latest).UnixMilli(), now.UnixMilli()), true
+	dueMS, nextMS := latest.UnixMilli(), schedule.Next(latest).UnixMilli()
+	// A wrong clock may have moved the schedule back to a time that has had its run.
+	if slices.ContainsFunc(p.Runs.Last, func(r state.Run) bool { return r.DueMS == dueMS }) {
+		return state.Arm(p, nextMS), true
+	}
+	return state.StartDue(p, dueMS, nextMS, now.UnixMilli()), true
 }
 
 // isDueTooLate reports whether the stored start time comes from a clock that was more than maxClockWait ahead.

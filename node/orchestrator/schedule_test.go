@@ -62,3 +62,17 @@ func TestScheduleAfterWrongClock(t *testing.T) {
 		}
 	}
 }
+
+// A node that booted with an old date has moved the next time back. The clock is right again now.
+func TestScheduleSkipsDueTimeInHistory(t *testing.T) {
+	day := func(n int) int64 { return time.Date(2030, 1, n, 0, 0, 0, 0, time.UTC).UnixMilli() }
+	history := []state.Run{{DueMS: day(20), State: state.RunDone}, {DueMS: day(1), State: state.RunDone}}
+	p := consensus.Pipeline{Runs: state.Runs{NextMS: day(2), Last: history}}
+	p.Schedule.Cron, p.Schedule.Zone = "@daily", "UTC"
+	for today, wantDue := range map[int]int64{20: 0, 21: day(21)} {
+		c, due := dueCommand(p, time.UnixMilli(day(today)+1))
+		if !due || c.Run.DueMS != wantDue || c.Run.NextMS != day(today+1) {
+			t.Errorf("day %d: the command has %+v, want the due time %d, and then the next day", today, c.Run, wantDue)
+		}
+	}
+}
