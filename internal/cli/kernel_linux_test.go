@@ -194,7 +194,7 @@ func TestSecretIsInNoEnvironment(t *testing.T) {
 	waitForFile(t, filepath.Join(n.dir, "hangs"))
 	checkEnvirons(t, 3) // the node, the shell and sleep
 	waitForText(t, n.stderr, "with the same secret")
-	n.signal(t, syscall.SIGHUP)
+	n.signal(t, syscall.SIGQUIT)
 	_ = n.cmd.Wait()
 
 	up, _ := startSleepingUp(t)

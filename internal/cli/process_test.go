@@ -91,7 +91,7 @@ const hangingProgram = "if [ -e hang ]; then echo >>hangs; sleep 1000; fi; cat"
 // TestSignalsLeaveNothing checks that each terminating signal stops a node and its programs, and removes its socket.
 func TestSignalsLeaveNothing(t *testing.T) {
 	tier.In(t, tier.E2E)
-	for _, signals := range [][]syscall.Signal{{syscall.SIGHUP}, {syscall.SIGQUIT}, {syscall.SIGTERM, syscall.SIGTERM}} {
+	for _, signals := range [][]syscall.Signal{{syscall.SIGHUP, syscall.SIGTERM}, {syscall.SIGQUIT}, {syscall.SIGTERM, syscall.SIGTERM}} {
 		t.Run(signals[0].String(), func(t *testing.T) {
 			n := startNodeProcess(t, hangingProgram)
 			touch(t, filepath.Join(n.dir, "hang"))

@@ -15,13 +15,14 @@ import (
 // drainOnSignal installs the signal handling of the subcommands that run pipelines. It returns a context, whose
 // cancellation tells the subcommand to drain and exit, and a function that uninstalls the handler.
 //
-//   - The first SIGINT or SIGTERM cancels the context with the cause exitcode.ErrInterrupted.
-//   - A second one calls cleanUp, and immediately terminates this process and all processes that it has started.
-//   - SIGHUP and SIGQUIT terminate in the same way, unless they were ignored at startup, as under nohup. SIGQUIT first
-//     prints the stacks of all goroutines.
+//   - The first SIGINT, SIGTERM or SIGHUP cancels the context with the cause exitcode.ErrInterrupted.
+//   - A second signal calls cleanUp, and immediately terminates this process and all processes that it has started.
+//     SIGHUP never counts as that, because a closing terminal may send two.
+//   - SIGQUIT prints the stacks of all goroutines, and terminates in the same way.
+//   - SIGHUP and SIGQUIT stay ignored if they were ignored at startup, as under nohup.
 //
-// startedByUp is true in a node that is a child process of "weir up". Such a node ignores SIGINT, because its parent
-// decides when the node should drain, and then sends it SIGTERM. If the parent dies, the node receives
+// startedByUp is true in a node that is a child process of "weir up". Such a node ignores SIGINT and SIGHUP, because its
+// parent decides when the node should drain, and then sends it SIGTERM. If the parent dies, the node receives
 // supervisor.ParentDeathSignal, and terminates immediately.
 func drainOnSignal(ctx context.Context, startedByUp bool, cleanUp func()) (context.Context, func()) {
 	ctx, cancel := context.WithCancelCause(ctx)
@@ -46,10 +47,14 @@ func drainOnSignal(ctx context.Context, startedByUp bool, cleanUp func()) (conte
 					if startedByUp {
 						continue
 					}
+				case syscall.SIGHUP:
+					if startedByUp || draining {
+						continue
+					}
 				case syscall.SIGQUIT:
 					_ = pprof.Lookup("goroutine").WriteTo(log.Writer(), 2) // 2 selects the format of a panic.
 				}
-				if draining || s != syscall.SIGINT && s != syscall.SIGTERM {
+				if draining || s == syscall.SIGQUIT || s == supervisor.ParentDeathSignal {
 					cleanUp()
 					exitImmediately(exitcode.Interrupted)
 				}

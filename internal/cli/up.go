@@ -77,6 +77,11 @@ func (r *pipelineRunner) up(ctx context.Context) error {
 	signals := make(chan os.Signal, 2) // buffered, so that a second Ctrl-C is not lost
 	defer signal.Stop(signals)
 	signal.Notify(signals, syscall.SIGINT, syscall.SIGTERM)
+	if !signal.Ignored(syscall.SIGHUP) { // A canceled context drains the run, and never counts as a second signal.
+		var stop context.CancelFunc
+		ctx, stop = signal.NotifyContext(ctx, syscall.SIGHUP)
+		defer stop()
+	}
 	return r.runInProcesses(ctx, f, run.LocalProcesses{Config: r.supervisorConfig(exe), Signals: signals})
 }
 

@@ -29,7 +29,7 @@ const (
 	// its data directory may at first query the others at their addresses from the earlier run, where nobody responds.
 	startupPeriod      = 500 * time.Millisecond
 	startupPollTimeout = 100 * time.Millisecond
-	// drainTimeout is how long the processes may drain after the context is canceled. When the flag --timeout expires, the
+	// drainTimeout is how long the processes may drain after a timeout. When the flag --timeout expires, the
 	// command allows the run five seconds to end, so this leaves one second for cleanup.
 	drainTimeout = 4 * time.Second
 )
@@ -38,8 +38,8 @@ const (
 // Targets that can be passed to this package's function Run. With this target, Run must be called on the main thread.
 // The children are set to die with their parent, and Linux ties that to the thread that started them.
 type LocalProcesses struct {
-	// Config configures the supervisor, which starts and stops the processes. The caller need not set its fields Plan and
-	// Watch, the function that polls the pipeline until it ends. The method run fills them in.
+	// Config configures the supervisor, which starts and stops the processes. The caller need not set its fields Plan,
+	// Drain and Watch. The method run fills them in.
 	supervisor.Config
 	Signals chan os.Signal // The first signal drains the nodes, and the second one kills them.
 
@@ -51,12 +51,13 @@ type LocalProcesses struct {
 
 func (t *LocalProcesses) run(ctx context.Context, cfg Config) error {
 	defer context.AfterFunc(ctx, func() {
-		t.sendInterrupt()
-		timedOut, _ := errors.AsType[TimeoutError](context.Cause(ctx))
-		// If the drain takes too long, kill the nodes with a second interrupt. A timeout may allow extra time (CallWait)
-		// for the calls to programs and endpoints that are in progress.
-		time.AfterFunc(drainTimeout+timedOut.CallWait, t.sendInterrupt)
+		// If the drain after a timeout takes too long, kill the nodes with an interrupt. CallWait is extra time for the calls
+		// to programs and endpoints that are in progress.
+		if timedOut, ok := errors.AsType[TimeoutError](context.Cause(ctx)); ok {
+			time.AfterFunc(drainTimeout+timedOut.CallWait, t.sendInterrupt)
+		}
 	})()
+	t.Drain = ctx.Done()
 	t.Plan = cfg.Plan
 	t.Watch = func(ctx context.Context, sup *supervisor.Supervisor) error {
 		return watchPipeline(ctx, t.statusSource(sup), cfg.pipeline().Name, cfg.Look)

@@ -145,9 +145,8 @@ func (s *Session) RunInChildProcesses(ctx context.Context, target run.LocalProce
 		return err
 	}
 	s.Began = time.Now()
-	drainRequested := make(chan struct{})
-	drain := sync.OnceFunc(func() { close(drainRequested) })
-	target.Drain = drainRequested
+	ctx, drain := context.WithCancel(ctx)
+	defer drain()
 	onStatus := func(st api.Status) error {
 		if s.observeDeadLetters(st) {
 			drain()

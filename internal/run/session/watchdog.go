@@ -101,7 +101,7 @@ func (w *Watchdog) longestCallWait(ctx context.Context) (longest time.Duration) 
 	if s == nil {
 		return 0
 	}
-	ctx, cancel := context.WithTimeout(ctx, time.Second)
+	ctx, cancel := context.WithTimeout(ctx, drainGracePeriod)
 	defer cancel()
 	st, _ := api.Get(ctx, "unix:"+s.Socket) // Without a status, assume that there are no calls.
 	for _, role := range s.filterStatus(st).Roles {
