@@ -12,6 +12,7 @@ import (
 	"weir/consensus"
 	"weir/consensus/state"
 	"weir/internal/base/cron"
+	"weir/internal/base/wait"
 	"weir/internal/cluster/proposal"
 	"weir/internal/failure/reasoncode"
 	"weir/internal/pipefile"
@@ -126,6 +127,9 @@ func (a *Admin) Apply(ctx context.Context, r api.Revision) (api.Plan, error) {
 	if err := a.drainPrunedRecords(ctx, r.Pipeline); err != nil {
 		return plan, err
 	}
+	if err := a.checkCallsFinished(ctx, r.Pipeline.Name); err != nil {
+		return plan, err
+	}
 	s := a.cfg.Consensus.State()
 	old, _ := s.Pipeline(r.Pipeline.Name)
 	r.Pipeline, _ = capShardCounts(s, r.Pipeline)
@@ -148,6 +152,24 @@ func (a *Admin) Apply(ctx context.Context, r api.Revision) (api.Plan, error) {
 		plan.Lacks, plan.LackCodes = a.problemsAfterApply(ctx, r)
 	}
 	return plan, err
+}
+
+// checkCallsFinished returns an error if a failed pipeline still has calls in flight after convergeTimeout. If the
+// pipeline resumed then, another node could repeat them.
+func (a *Admin) checkCallsFinished(ctx context.Context, pipeline string) error {
+	if p, _ := a.cfg.Consensus.State().Pipeline(pipeline); p.Failed == nil {
+		return nil
+	}
+	isFinishing := func(p api.Pipeline) bool { return p.Name == pipeline && p.FinishingCalls }
+	for start := time.Now(); time.Since(start) < convergeTimeout; {
+		if st, err := a.Status(ctx); err != nil || !slices.ContainsFunc(st.Pipelines, isFinishing) {
+			return err
+		}
+		if err := wait.Sleep(ctx, convergePollInterval); err != nil {
+			return err
+		}
+	}
+	return api.Unavailable.Errorf("pipeline %s has failed, and is still finishing its calls: try again", pipeline)
 }
 
 // convergeTimeout is how long Apply waits for the nodes to adopt changed settings, and convergePollInterval is how

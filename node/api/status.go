@@ -178,6 +178,8 @@ type Pipeline struct {
 	Retrying bool `json:"retrying,omitempty"`
 	// Stranded lists the partitions, as "role/partition", that wait for a node which has left the roster.
 	Stranded []string `json:"stranded,omitempty"`
+	// FinishingCalls is set after a failure, until the calls that were in flight have returned and are stored.
+	FinishingCalls bool `json:"finishing_calls,omitempty"`
 	// GoesOn is set after a failure if `weir apply` would resume the pipeline, and not start it over.
 	GoesOn     bool     `json:"goes_on,omitempty"`
 	Paused     []string `json:"paused,omitempty"` // targets for `weir resume`: the pipeline, or pipeline/role

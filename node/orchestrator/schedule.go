@@ -87,6 +87,7 @@ func (o *Orchestrator) endCompletedRuns(ctx context.Context) {
 		switch {
 		// Reads is true if the schedule runs the pipeline's taps.
 		case !p.Schedule.Reads() || !p.Runs.Running():
+		case p.Failed != nil && o.fetchRunReports(ctx, s, p).Pipeline(s, p, nil).FinishingCalls:
 		case p.Failed != nil:
 			o.proposeRunChange(ctx, state.EndRun(p, time.Now().UnixMilli(), "")) // The pipeline's failure serves as the reason.
 		case pollAll || !slices.ContainsFunc(p.Claims, func(c consensus.Claim) bool { return !c.Done }):

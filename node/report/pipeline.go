@@ -98,6 +98,7 @@ func (v Survey) Pipeline(s *consensus.State, p consensus.Pipeline, unreachable [
 	case p.Failed != nil:
 		// GoesOn says whether the next `weir apply` resumes the pipeline from its positions, instead of starting it over.
 		out.State, out.Reason, out.ExitCode, out.GoesOn = "failed", p.Failed.Reason, p.Failed.ExitCode, s.GoesOn(p)
+		out.FinishingCalls = v.isFinishingCalls(p.Name)
 	case len(confirmed) > 0 && len(confirmed) == countSourcesAndSinks(p.Pipeline) && !unfinished && !p.BetweenRuns():
 		out.State = "finished"
 	case p.Removed:
@@ -119,6 +120,16 @@ func (v Survey) Pipeline(s *consensus.State, p consensus.Pipeline, unreachable [
 	addLags(&out)
 	v.refineProgress(&out, p.Pipeline)
 	return out
+}
+
+// isFinishingCalls reports whether a role of a failed pipeline has yet to finish its calls, on a node that responds.
+func (v Survey) isFinishingCalls(pipeline string) bool {
+	for id, r := range v.roleReports(pipeline) {
+		if r.FinishesCalls && !r.Past && v.Answered[id] {
+			return true
+		}
+	}
+	return false
 }
 
 // failingRoles returns the sorted names of the roles in which some lines have failed, and no line has succeeded on any

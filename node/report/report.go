@@ -86,6 +86,8 @@ type Path = mux.Path
 type Role struct {
 	// Halted means that a slow role starts no new calls, because its node or its run is stopping.
 	Halted bool `json:"halted,omitempty"`
+	// FinishesCalls means that the role is running, and finishes its calls before a failure of the pipeline stops it.
+	FinishesCalls bool `json:"finishes_calls,omitempty"`
 	// Ahead means that a sink may have stored the results of records beyond the checkpoint. A restart would read those
 	// records again.
 	Ahead bool `json:"ahead,omitempty"`

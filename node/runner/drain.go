@@ -56,6 +56,7 @@ const (
 // If all nodes stop at the same time, there may be no leader to accept the departure. Drain then returns an error after
 // LeaveTimeout, by which time the nodes that send to this one have stopped too.
 func (rn *Runner) Drain(ctx context.Context) error {
+	defer rn.awaitFailedRoles(ctx)
 	rn.awaitShardsMoved(ctx)
 	// If a role has stored input or results only on this node, they are about to be lost, so mark its pipeline as failed.
 	// The last node skips this: nobody is left to learn of a failure, which would only stop roles that can still finish.

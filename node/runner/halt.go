@@ -36,6 +36,9 @@ type haltState struct {
 	blocked      atomic.Bool
 	callTimeout  atomic.Int64 // how long a drain waits for the calls in flight, in nanoseconds
 	isRestarting atomic.Bool  // the role drains, and will then restart with new settings
+	// protectsCalls is set if the role's results are stored for the next run, or its calls have side effects.
+	protectsCalls atomic.Bool
+	hasFailed     atomic.Bool // the pipeline has failed, and the role only finishes its calls
 
 	mu          sync.Mutex
 	resumeTimer *time.Timer // resumes the role; nil until the first halt request; protected by mu
@@ -215,6 +218,7 @@ func (rr *roleRunner) configureSlowCalls() {
 		journal = rr.Answers.Journal(rr.key.Pipeline, rr.key.Role, rr.slowCalls.fingerprint())
 	}
 	rr.slowCalls.hasJournal = journal != nil
+	rr.halt.protectsCalls.Store(journal != nil || rr.cfg.Remembers || rr.cfg.NonIdempotent)
 	quota, handler := rr.cfg.CallQuota, rr.cfg.Handler
 	// WatchCalls makes the inlet time the handler's calls. It obeys halt requests and uses the journal only while they are
 	// slow. The second argument treats them as slow regardless of their duration. That applies to a role with a response
@@ -239,7 +243,7 @@ func (rr *roleRunner) canJournal() bool {
 func (rr *roleRunner) reportHalt(out *report.Role) {
 	out.Calls = out.Calls.Plus(rr.inlet.Repeats().Calls())
 	out.Calls.Remembered += rr.inlet.Recalled() // calls that were avoided because the output journal had their outputs
-	out.Halted = rr.inlet.Halted()
+	out.Halted, out.FinishesCalls = rr.inlet.Halted(), rr.finishesCalls()
 	// Ahead is set if the role's sink may have stored results beyond the tap's checkpoint, whose records a restart would
 	// read again.
 	out.Ahead = rr.inlet.Ahead()

@@ -25,6 +25,9 @@ func (rn *Runner) reconcileRole(ctx context.Context, s *consensus.State, p conse
 	key := Key{p.Name, r.Name}
 	running, sh := rn.findRole(key), rn.ensureShipment(ctx, p, r)
 	if running != nil && running.ctx.Err() == nil {
+		if running.halt.hasFailed.Load() { // The role wakes Runner.Run when it has finished its calls.
+			return
+		}
 		action, cause := decideRoleAction(rn.updateRunningRole(running, sh, s, p, r))
 		switch action {
 		case keepRunning:

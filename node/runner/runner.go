@@ -17,6 +17,7 @@
 //	health_*      moving work away from unhealthy nodes
 //	recovery_*    repairs after a cluster recovery has lost log entries
 //	drain*        graceful shutdown
+//	halt*         finishing the calls of slow roles when a run is stopped or fails
 //	report*       status reports
 package runner
 
@@ -252,7 +253,7 @@ func (rn *Runner) reconcile(ctx context.Context, s *consensus.State) {
 	for _, p := range s.Pipelines {
 		full := p.Whole() // includes the parts of earlier versions that are still draining
 		if p.Failed != nil {
-			rn.stopPipeline(full, errors.New(p.Failed.Reason))
+			rn.stopFailedPipeline(full, errors.New(p.Failed.Reason))
 			continue
 		}
 		live = append(live, full)

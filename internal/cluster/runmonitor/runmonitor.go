@@ -58,17 +58,19 @@ type StatusSource struct {
 
 // Watch polls src until the named pipeline has finished or failed, and returns the pipeline's final status. If the
 // watch ends for any other reason, it returns the zero Pipeline. Each status is passed to onStatus, which may be nil.
+// A failure is passed on only when the calls in flight have finished.
 //
 // If ctx is canceled, src.Drain decides whether the watch continues. The caller is responsible for stopping the nodes.
 func Watch(ctx context.Context, src StatusSource, pipeline string, onStatus StatusHandler) (api.Pipeline, error) {
 	lastChangeAt, changed := time.Now(), src.nextChange()
+	isFinishingCalls := false // the pipeline has failed, and needs its nodes until its calls are stored
 	for pollNow := src.Ready; ; pollNow = false {
 		if !pollNow {
 			select {
 			case <-src.Ended:
 				return api.Pipeline{}, ErrStoppedEarly
 			case <-ctx.Done():
-				if src.Drain == nil || !src.Drain() {
+				if src.Drain == nil || !isFinishingCalls && !src.Drain() {
 					return api.Pipeline{}, ErrStoppedEarly
 				}
 				ctx = context.WithoutCancel(ctx)
@@ -80,6 +82,9 @@ func Watch(ctx context.Context, src StatusSource, pipeline string, onStatus Stat
 		}
 		st, err := src.Status(ctx)
 		if err != nil {
+			continue
+		}
+		if isFinishingCalls = PipelineOf(st, pipeline).FinishingCalls; isFinishingCalls {
 			continue
 		}
 		if onStatus != nil {

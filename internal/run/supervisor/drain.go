@@ -78,6 +78,9 @@ func (s *Supervisor) onFinalStatus(st api.Status, err error) {
 	if p := runmonitor.PipelineOf(st, s.Plan.File().Pipeline.Name); p.State != "" && err == nil && !s.isStopping() {
 		// Last is the last known status of the run. Exact says whether its record counts are final.
 		s.outcome.Last, s.outcome.Exact = &st, !slices.ContainsFunc(s.children[1:], s.isTap)
+		if p.FinishingCalls {
+			s.Grace = cleanGracePeriod
+		}
 		if p.State == "failed" {
 			s.stop(&node.FailedError{Pipeline: p})
 		}
