@@ -10,6 +10,8 @@ type Inspection struct {
 	Missing []string `json:"missing,omitempty"`
 	// Reread names the replaced files that the tap will read from their start, and that may repeat rows which it has read.
 	Reread []string `json:"-"`
+	// HasNewInput is set if the tap is known to have something to read.
+	HasNewInput bool `json:"-"`
 	// Verified is set if Missing is known to be complete.
 	Verified bool `json:"verified,omitempty"`
 

@@ -7,6 +7,8 @@ package read
 //  3. Drop the text with which some file still starts, as after an append, a copy or a rotation within the pattern.
 //  4. Compare each remaining text with the file that now has its path, by the sample in the catalog. The text is missing
 //     unless that file is a corrected version of it.
+//
+// Which files will be read again is not decided here: the inspection plans the tap's next pass, and asks that.
 
 import (
 	"cmp"
@@ -23,6 +25,7 @@ import (
 // inputInspection is the state of one call of InspectInput.
 type inputInspection struct {
 	historyMigration // collects the stored progress, in any format
+	listing          *fileListing
 	files            []listedFile
 	fileAtPath       map[uint32]listedFile // by departedFile.pathHash
 	storeView        *objectView           // nil for local files
@@ -31,7 +34,6 @@ type inputInspection struct {
 	unmatched map[departedFile]bool
 	unchanged map[uint32]bool // statHash of each file that was read to its end
 	catalog   catalog
-	grown     []string // the files that are one record each, and are read again because they have grown
 }
 
 // InspectInput implements connector.InputInspector. The tap must not be in use, and must have no cfg.LedgerDir.
@@ -47,6 +49,14 @@ func (pm positionMigrator) InspectInput(ctx context.Context, query connector.Inp
 	if len(in.unmatched) > 0 {
 		in.catalog = loadCatalog(query.HistoryDirs)
 	}
+	readsInPasses := pm.format == formatPass && pm.ranges == nil
+	if readsInPasses {
+		next := in.planNextPass(ctx, query.Progress)
+		result.Reread, result.HasNewInput = next.RereadFiles(), isComplete && len(next.tasks) > 0
+		if query.RereadOnly {
+			return result
+		}
+	}
 	// Most text is still at its own path. Looking there first usually saves opening the other files.
 	ownPaths := make(map[uint32]bool)
 	for old := range in.unmatched {
@@ -59,7 +69,6 @@ func (pm positionMigrator) InspectInput(ctx context.Context, query connector.Inp
 			}
 		}
 	}
-	result.Reread = in.grown
 	var rotations rotationFinder
 	unnamed, isMissingAt := 0, make(map[string]bool)
 	for old, isExpected := range in.unmatched {
@@ -70,8 +79,9 @@ func (pm positionMigrator) InspectInput(ctx context.Context, query connector.Inp
 		if hasSuccessor && len(entry.Tail) > 0 && (isExpected || isSameText && !isMissingAt[f.path]) {
 			overlaps, isCorrection = pm.tap.compareLines(ctx, in.storeView, f, entry)
 		}
-		// A followed file is a log, so other lines are new lines. Any other file must show that it was rotated.
-		if isExpected && (overlaps || pm.format == formatPass && !(isSameText && rotations.wasRotated(ctx, pm.tap, f, old))) {
+		// A followed file is a log, so other lines are new lines. A file in ranges must show that it was rotated.
+		needsComparison := isExpected && !readsInPasses
+		if needsComparison && (overlaps || pm.ranges != nil && !(isSameText && rotations.wasRotated(ctx, pm.tap, f, old))) {
 			result.Reread = append(result.Reread, f.path)
 		}
 		switch name := cmp.Or(entry.Path, pm.tap.path); {
@@ -92,6 +102,45 @@ func (pm positionMigrator) InspectInput(ctx context.Context, query connector.Inp
 	return result
 }
 
+// planNextPass returns the pass that the tap would start now, as if all its files were in one partition. It consumes
+// in.byPathHash.
+func (in *inputInspection) planNextPass(ctx context.Context, progress []connector.PartitionProgress) *pass {
+	old := in.nextHistory(ctx, progress)
+	p := &pass{
+		tap: &filesTap{cfg: in.tap.cfg}, storeView: in.storeView, listing: new(fileListing), files: in.files,
+		oldEntries: old.files, history: readHistory{files: make(map[uint64]historyEntry)}, catalog: in.catalog,
+	}
+	p.tap.isGuarded.Store(true)
+	p.selectCandidates(old)
+	_ = p.matchEntries(ctx) // fails only if ctx is done, and addTask then fails too
+	for _, f := range p.candidates {
+		if p.addTask(ctx, f) != nil { // A file that cannot be compared may have been replaced.
+			p.tasks = append(p.tasks, fileTask{listedFile: f, replaced: true})
+		}
+	}
+	return p
+}
+
+// nextHistory returns the history with which the tap would start: the stored one, or after an edit the migrated one.
+func (in *inputInspection) nextHistory(ctx context.Context, progress []connector.PartitionProgress) readHistory {
+	isCurrent := make([]bool, len(progress))
+	for seq := range progress {
+		isCurrent[seq] = in.Classify(progress[seq]) == connector.RelationCurrent
+	}
+	if len(progress) > 0 && !isCurrent[len(progress)-1] {
+		in.moves = nil
+		migrated, _, _ := in.matchFiles(ctx, in.files, in.listing) // The tap would stop with the same error.
+		return migrated
+	}
+	stored := readHistory{files: make(map[uint64]historyEntry)}
+	for pathHash, observations := range in.byPathHash {
+		if newest := observations[len(observations)-1]; isCurrent[newest.seq] {
+			stored.files[pathHash] = newest.historyEntry
+		}
+	}
+	return stored
+}
+
 // listFiles finds the files that a run without positions would read.
 func (in *inputInspection) listFiles(ctx context.Context) error {
 	if in.tap.objects != nil {
@@ -103,6 +152,7 @@ func (in *inputInspection) listFiles(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+	in.listing = listing
 	in.files = slices.DeleteFunc(slices.Concat(listing.buckets[:]...), func(f listedFile) bool {
 		return !f.isRegular || in.format == formatGlob && text.CompressionByName(f.path) != "" // A follower skips compressed files.
 	})
@@ -225,9 +275,6 @@ func (in *inputInspection) matchPrefixes(ctx context.Context, f listedFile) {
 			return
 		}
 		if old.matchesTextUpTo(scanned) {
-			if in.tap.cfg.Files && in.unmatched[old] && f.size > old.size && in.fileAtPath[old.pathHash].path == f.path {
-				in.grown = append(in.grown, f.path)
-			}
 			delete(in.unmatched, old)
 		}
 	}

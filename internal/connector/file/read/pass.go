@@ -132,7 +132,13 @@ func (t *filesTap) newPass(partition string, encoded []byte, fresh bool, current
 	if err := p.loadRows(old); err != nil {
 		return nil, nil, err
 	}
-	for _, f := range files {
+	p.selectCandidates(old)
+	return p, p.candidates, nil
+}
+
+// selectCandidates copies the entries of the listed files to the new history, and fills in p.candidates.
+func (p *pass) selectCandidates(old readHistory) {
+	for _, f := range p.files {
 		if e, known := old.files[f.pathHash]; known {
 			// An object's statHash covers its version and size. If only the time differs, the same content was uploaded again. Store
 			// the new fingerprint, so that the history still covers the object.
@@ -146,7 +152,6 @@ func (t *filesTap) newPass(partition string, encoded []byte, fresh bool, current
 			p.candidates = append(p.candidates, f)
 		}
 	}
-	return p, p.candidates, nil
 }
 
 // matchEntries gives each file that was read before its history entry, even if the file has been rotated or the entry
@@ -263,6 +268,16 @@ func (p *pass) addTask(ctx context.Context, f listedFile) error {
 		p.tasks = append(p.tasks, fileTask{listedFile: f, replaced: true, isNewInput: p.tap.isGuarded.Load() && p.isNewInput(ctx, f, e)})
 	}
 	return nil
+}
+
+// RereadFiles returns the replaced files that the pass reads from their start, and that may repeat earlier lines.
+func (p *pass) RereadFiles() (paths []string) {
+	for _, t := range p.tasks {
+		if t.replaced && !t.isNewInput {
+			paths = append(paths, t.path)
+		}
+	}
+	return paths
 }
 
 // resumeAt makes the pass continue at from. It returns stream.ErrReset if the records after from might differ from those
