@@ -32,7 +32,7 @@ func BuildAdoptingRole(p *plan.Plan, role string, env Env) (runner.Role, error) 
 	// The hook Premises lists the role's startup dependencies: what it reads from the Raft log only at startup.
 	fromFile.Premises = StartupDependencies(p, name)
 	logger := cmp.Or(env.Log, slog.New(slog.DiscardHandler))
-	_, declaredInFile := p.File().Pipeline.Role(name)
+	declared, declaredInFile := p.File().Pipeline.Role(name)
 	result := fromFile
 	// With lists the companion roles, which the node serves together with this one. They must adopt settings too.
 	result.With = nil
@@ -63,8 +63,10 @@ func BuildAdoptingRole(p *plan.Plan, role string, env Env) (runner.Role, error) 
 		case err != nil || adopted == p:
 			return fromFile, err
 		case !settingsChanged: // only the tap's headers have changed, which needs no warning
+		case declaredInFile && !isEditOf(declared, r):
 		case declaredInFile:
-			logger.Warn("the role's settings in this node's file differ from the cluster's, which take precedence: weir plan shows the differences",
+			logger.Warn("the role's settings in the file with which this node started differ from the cluster's, which take precedence: "+
+				"weir plan of that file shows the differences",
 				"pipeline", clusterPipeline.Name, "role", r.Name)
 		case r.Settings == nil && r.Kind != topology.KindGo:
 			logger.Warn("the cluster knows only the mode of this role: if its file has output or other settings, weir apply that file",
@@ -78,6 +80,13 @@ func BuildAdoptingRole(p *plan.Plan, role string, env Env) (runner.Role, error) 
 		return rebuilt, err
 	}
 	return result, nil
+}
+
+// isEditOf reports whether "weir plan" would show that a file's role has other settings than the cluster's. A role that
+// can use either framing keeps the one that it runs with, so that is no difference.
+func isEditOf(inFile, logged topology.Role) bool {
+	hasOtherFraming := inFile.Records != logged.Records && !inFile.AnyRecords
+	return !inFile.SameSettings(logged) || hasOtherFraming
 }
 
 // StartupDependencies returns the hook runner.Role.Premises for a role that the node rebuilds at each start. The hook
