@@ -86,6 +86,9 @@ func (ls *Letters) handleReplay(ctx context.Context, in json.RawMessage, send fu
 	if inUse > 0 {
 		r.warnf("%d are being replayed or dropped already", inUse)
 	}
+	if sel.IDs == nil {
+		claimed = r.skipReplaced(claimed)
+	}
 	if err := send(r.progress()); err != nil { // Report the total now, in case this node exits soon.
 		return err
 	}

@@ -81,6 +81,14 @@ func (dl *DeadLetters) IDs(f dead.Filter) (map[string]int, error) {
 	return storeOf, nil
 }
 
+// MarkReplaced marks the dead letters that r selects in all stores.
+func (dl *DeadLetters) MarkReplaced(r dead.Replacement) (err error) {
+	for _, store := range dl.stores {
+		err = errors.Join(err, store.MarkReplaced(r))
+	}
+	return err
+}
+
 // Each calls visit once for each dead letter that matches f.
 func (dl *DeadLetters) Each(f dead.Filter, visit func(dead.Letter)) error {
 	storeOf, err := dl.IDs(f)

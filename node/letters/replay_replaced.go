@@ -1,0 +1,47 @@
+package letters
+
+// This file keeps a bulk replay from overwriting the rows of a corrected file with the dead letters of its earlier version.
+
+import (
+	"context"
+	"slices"
+
+	"weir/node/api"
+	"weir/node/dead"
+	"weir/node/peers"
+	"weir/topology"
+)
+
+// MarkReplaced marks the dead letters that r selects on all nodes, and warns of the nodes on which that fails.
+func (ls *Letters) MarkReplaced(ctx context.Context, r dead.Replacement) {
+	_, failed := peers.AskAll[struct{}](ctx, ls.Peers, ls.Peers.Roster(), "dead/mark-replaced", r, storeTimeout)
+	failed = slices.DeleteFunc(failed, func(id topology.NodeID) bool { return id != ls.Self && !ls.Keeps(id) })
+	if failed = append(failed, ls.Absent(r.Pipeline)...); len(failed) > 0 && ctx.Err() == nil {
+		ls.Log.Warn("cannot mark the dead letters of replaced input on some nodes: a replay of those may overwrite newer rows",
+			"pipeline", r.Pipeline, "input", r.Input, "nodes", failed)
+	}
+}
+
+func (ls *Letters) handleMarkReplaced(_ context.Context, r dead.Replacement) (struct{}, error) {
+	if ls.Store == nil {
+		return struct{}{}, nil
+	}
+	return struct{}{}, ls.Store.MarkReplaced(r)
+}
+
+// skipReplaced returns letters without the marked ones and the other records of their forks, and reports those.
+func (r *localReplay) skipReplaced(letters []lockedLetter) []lockedLetter {
+	var skipped []lockedLetter
+	skippedForks := make(map[string]bool)
+	for _, l := range letters {
+		if l.replaced != "" {
+			skipped, skippedForks[l.fork] = append(skipped, l), l.fork != ""
+		}
+	}
+	if len(skipped) == 0 {
+		return letters
+	}
+	r.warnf("skipped %s from before %s was replaced, which could overwrite newer rows: "+
+		"drop them, or replay them by ID, such as %s", api.Plural(len(skipped), "dead letter"), skipped[0].replaced, skipped[0].id)
+	return slices.DeleteFunc(slices.Clone(letters), func(l lockedLetter) bool { return l.replaced != "" || skippedForks[l.fork] })
+}
