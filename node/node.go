@@ -45,6 +45,7 @@ import (
 	"weir/internal/state/shardhost"
 	"weir/node/admin"
 	"weir/node/api"
+	"weir/node/dead"
 	"weir/node/internal/fullbackup"
 	"weir/node/internal/netpaths"
 	"weir/node/internal/secretrotation"
@@ -257,8 +258,9 @@ func (n *Node) buildComponents() error {
 		Dead: writeDeadLetter, DeadWaits: func(pipeline, role string) string { return n.deadLetters.WaitsOf(pipeline, role) },
 		DeadBefore: func(pipeline, role string) []stream.Letter { return n.deadLetters.Recent(pipeline, role) },
 		MaxDead:    n.cfg.MaxDead, DeadExists: func(l stream.Letter) bool { return n.deadLetters.Has(l) },
-		InputEnded: func(ctx context.Context, pipeline, role string) bool { return n.Admin.InputEnded(ctx, pipeline, role) },
-		Layout:     n.cfg.Hooks.observeLayout, Hooks: n.cfg.Hooks.streamHooks(), Log: n.log,
+		MarkReplaced: func(ctx context.Context, r dead.Replacement) { n.deadLetters.MarkReplaced(ctx, r) },
+		InputEnded:   func(ctx context.Context, pipeline, role string) bool { return n.Admin.InputEnded(ctx, pipeline, role) },
+		Layout:       n.cfg.Hooks.observeLayout, Hooks: n.cfg.Hooks.streamHooks(), Log: n.log,
 	}))
 	// Kept notifies the simulator of each stored dead letter.
 	n.deadLetters = letters.New(letters.Config{

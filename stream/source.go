@@ -280,7 +280,8 @@ func (s *Source) readLoop(ctx, readCtx context.Context) (err error) {
 // required for bad input (exit code 65). It is also required if the input was reset and a merge or an ordered role is
 // downstream, because those roles cannot order the generations of a source.
 func (s *Source) mustDrainBefore(err error) bool {
-	return ExitCode(err) == 65 || errors.Is(err, ErrReset) && s.cfg.Outlet.feedsAssembler()
+	isRequested := errors.As(err, new(interface{ DrainsFirst() }))
+	return isRequested || ExitCode(err) == 65 || errors.Is(err, ErrReset) && s.cfg.Outlet.feedsAssembler()
 }
 
 // errStopped means that the reading was stopped from outside, and not by the end of the input.

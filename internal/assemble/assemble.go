@@ -33,6 +33,8 @@ type Env struct {
 
 	// RunDir is the data directory of weir run, which contains DataDir. It is "" if the node is not part of such a run.
 	RunDir string
+	// AllowDuplicates is the flag --allow-duplicates of that run.
+	AllowDuplicates bool
 	// Spread, if not nil, is a block size policy. It chooses how many lines a tap puts into each record, so that the
 	// input can be distributed over the workers of a cluster.
 	Spread *tap.Spread

@@ -10,6 +10,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"sync"
 
 	"weir/internal/base/glob"
 	"weir/internal/connector"
@@ -18,8 +19,10 @@ import (
 	"weir/internal/connector/text"
 	"weir/internal/pipefile"
 	"weir/internal/plan"
+	"weir/internal/plan/rerun"
 	"weir/internal/record/fieldprune"
 	"weir/stream"
+	"weir/topology"
 )
 
 // connectorEnv describes the node and the role to the tap or sink that is being opened.
@@ -43,6 +46,7 @@ func (b *roleBuilder) buildTap() error {
 	// Pass on which downstream roles, such as aggregates, accumulate the tap's lines (Counted). Their results would be
 	// wrong if the tap reread or skipped input.
 	b.result.Counted = planned.Env.Counted
+	b.result.HarmOfRepeats = b.harmOfRepeatsFunc()
 	// If the chain of steps after the tap reads only some fields, the tap may omit the others, which is called pruning.
 	// The plan has one such chain for text input (Pruned) and one for Parquet files (Columns). A chain exists if Last, the
 	// name of its final step, is set.
@@ -72,6 +76,24 @@ func (b *roleBuilder) buildTap() error {
 		// must deliver that entire input again. The wrapper then stores a sample of the lines in order to verify that.
 		return b.withInputSampling(opened), nil, nil
 	})
+}
+
+// harmOfRepeatsFunc returns the hook runner.Role.HarmOfRepeats. A cluster's stored plan takes precedence over this node's
+// file, because "weir apply" may have changed the roles downstream.
+func (b *roleBuilder) harmOfRepeatsFunc() func(topology.Pipeline) connector.RepeatHarm {
+	fromFile := sync.OnceValue(func() rerun.Fingerprint { return rerun.FingerprintOf(b.plan) })
+	return func(logged topology.Pipeline) connector.RepeatHarm {
+		fingerprint, isStored := rerun.ParseFingerprint(logged.Basis)
+		if !isStored {
+			fingerprint = fromFile()
+		}
+		harm := fingerprint.HarmOfRepeats(b.name)
+		harm.IsConfirmed = b.AllowDuplicates
+		if b.plan.RunMode().Place == plan.LongRunning {
+			harm.Confirmation = "start over with weir apply --from-start"
+		}
+		return harm
+	}
 }
 
 // textConfig completes the plan's settings for reading text with those that depend on the node: its logger, its host

@@ -10,6 +10,8 @@ import (
 	"net/http"
 	"os"
 	"slices"
+	"strconv"
+	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -30,6 +32,7 @@ import (
 	"weir/internal/run/supervisor"
 	"weir/node"
 	"weir/node/api"
+	"weir/node/dead"
 	"weir/topology"
 )
 
@@ -77,7 +80,8 @@ func (r *pipelineRunner) addFlags(cmd *cobra.Command) {
 	flags.Var(&r.Memory, "memory", "the maximum memory that a node uses for records")
 	flags.BoolVar(&r.JSON, "json", false, "print the statistics as one JSON object, the last line of stdout")
 	flags.StringVar(&r.Submit, "submit", "", "run a job with the document `JSON`, print its result, and exit when no job is left")
-	flags.BoolVar(&r.ReplayDead, "replay-dead", false, "also replay the dead letters that earlier runs have left in --data-dir")
+	flags.VarPF(replayFlag{&r.Options}, "replay-dead", "",
+		"also replay the dead letters that earlier runs have left in --data-dir, or with =ID,... only those").NoOptDefVal = "true"
 	flags.BoolVar(&r.RedoMissing, "redo-missing", false, "also process the files whose outputs have gone missing since an earlier run in --data-dir")
 	flags.Var(optionalCountFlag{&r.MaxDead}, "max-dead", "stop, and exit 65, when more than `NUMBER` lines have become dead letters in this run")
 	flags.BoolVar(&r.FailOnDead, "fail-on-dead", false, "finish the run, and then exit 65 if it has made a dead letter")
@@ -88,6 +92,27 @@ func (r *pipelineRunner) addFlags(cmd *cobra.Command) {
 		"after this `TIME`, stop the run, print what it was waiting for, and exit 124; no environment variable sets this flag")
 	flags.Lookup("timeout").Annotations = map[string][]string{noEnvAnnotation: {"WEIR_TIMEOUT limits jobs, and must not end a run"}}
 	addLogFlags(cmd, &r.LogLevel)
+}
+
+// replayFlag is the pflag.Value of --replay-dead, a boolean that also accepts a list of IDs.
+type replayFlag struct{ options *session.Options }
+
+func (replayFlag) Type() string     { return "bool" }
+func (replayFlag) IsBoolFlag() bool { return true }
+func (f replayFlag) String() string { return strconv.FormatBool(f.options.ReplayDead) }
+
+func (f replayFlag) Set(value string) error {
+	if isOn, err := strconv.ParseBool(value); err == nil {
+		f.options.ReplayDead, f.options.ReplayIDs = isOn, nil
+		return nil
+	}
+	for id := range strings.SplitSeq(value, ",") {
+		if err := dead.CheckPrefix(id); err != nil {
+			return err
+		}
+		f.options.ReplayDead, f.options.ReplayIDs = true, append(f.options.ReplayIDs, id)
+	}
+	return nil
 }
 
 // addFromStartFlags adds --from-start and its confirmations to run, up, plan or apply.

@@ -67,6 +67,7 @@ type startConfig struct {
 
 	MaxDead         *uint64 // the --max-dead of "weir up", or nil
 	TapLimit        int64   // the --limit of "weir up", or 0
+	AllowDuplicates bool    // the --allow-duplicates of "weir up"
 	RecordsInFlight bool    // an earlier run of "weir up" has left records in flight
 
 	// serviceManager is the notification socket of the service manager, such as systemd. It is empty if there is none.
@@ -172,10 +173,14 @@ func (cfg *startConfig) addFlags(cmd *cobra.Command) {
 	flags.IntVar(&cfg.Together, "together", 0, "the number of nodes that start together and share a shutdown barrier")
 	flags.Var(optionalCountFlag{&cfg.MaxDead}, "max-dead", "a role takes no more records after this many lines have become dead letters")
 	flags.Int64Var(&cfg.TapLimit, "tap-limit", 0, "a tap reads only this many lines")
+	flags.BoolVar(&cfg.AllowDuplicates, "allow-duplicates", false, "a tap may repeat input that has had side effects")
 	flags.BoolVar(&cfg.RecordsInFlight, "records-in-flight", false, "a tap must form the same blocks as in the last run")
 	addLogFlags(cmd, &cfg.LogLevel)
 	// Only "weir up" passes these flags.
-	for _, name := range []string{"answers-dir", "dead-letters", "hello-fd", "max-dead", "records-in-flight", "secret-fd", "tap-limit", "together"} {
+	for _, name := range []string{
+		"allow-duplicates", "answers-dir", "dead-letters", "hello-fd", "max-dead", "records-in-flight", "secret-fd",
+		"tap-limit", "together",
+	} {
 		flags.Lookup(name).Hidden = true
 	}
 }
@@ -401,6 +406,7 @@ func (cfg *startConfig) buildRole(f *pipefile.File, name string, env assemble.En
 		if kind == plan.KindProgram || kind == plan.KindEndpoint {
 			platform.ShareCPUs(nodes)
 		}
+		env.AllowDuplicates = cfg.AllowDuplicates
 		role, err := assemble.BuildRole(p, name, env)
 		if err == nil {
 			role.Quota, err = cfg.openTapQuota(p.File().Roles[nameInFile])

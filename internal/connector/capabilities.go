@@ -69,6 +69,9 @@ type TapCapabilities struct {
 	// Replaced returns how many files of a partition the tap has read again from the start, because their content
 	// changed.
 	Replaced func(partition string) int
+	// GuardRestarts is set for a tap that restarts a program. It is called before Open, with a function that the tap must
+	// consult before each restart.
+	GuardRestarts func(harm func() RepeatHarm)
 }
 
 // TapCapabilitiesOf returns the capabilities of a tap. A nil tap has none.
@@ -122,6 +125,9 @@ func TapCapabilitiesOf(tap stream.Tap) TapCapabilities {
 	if t, ok := tap.(interface{ Replaced(string) int }); ok {
 		caps.Replaced = t.Replaced
 	}
+	if t, ok := tap.(interface{ GuardRestarts(func() RepeatHarm) }); ok {
+		caps.GuardRestarts = t.GuardRestarts
+	}
 	return caps
 }
 
@@ -134,6 +140,8 @@ type ReaderCapabilities struct {
 	Ledger stream.LedgerReader
 	// Files counts the files that were read, for the pipeline's status.
 	Files FileCounter
+	// RereadFiles returns the replaced files that the reader is going to read from their start.
+	RereadFiles func() []string
 	// Browse switches the reader to preview mode, in which it must not wait for acks. It is called before the first Next if
 	// no record will ever be acked, as in a dry run.
 	Browse func()
@@ -158,6 +166,9 @@ func ReaderCapabilitiesOf(r stream.Reader) ReaderCapabilities {
 	caps.Acks, _ = r.(stream.AckedReader)
 	caps.Ledger, _ = r.(stream.LedgerReader)
 	caps.Files, _ = r.(FileCounter)
+	if f, ok := r.(interface{ RereadFiles() []string }); ok {
+		caps.RereadFiles = f.RereadFiles
+	}
 	if b, ok := r.(interface{ Browse() }); ok {
 		caps.Browse = b.Browse
 	}

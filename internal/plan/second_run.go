@@ -233,6 +233,11 @@ func (p *Plan) CheckSchedule() error {
 			return fmt.Errorf("role %s cannot have a schedule, since a run's result would replace the totals of earlier runs: "+
 				"leave out upsert, so that each run adds its own rows", name)
 		}
+		hasSideEffects := p.anyRole(p.Downstream(stateOwner), func(r *roleInfo) bool { return r.NonIdempotent() })
+		if hasSideEffects && p.LateInputPolicy(stateOwner) == RerunCumulativeResult {
+			return fmt.Errorf("role %s cannot have a schedule, since each run would send all its totals to a role with idempotent: false again: "+
+				"leave out upsert, so that a run has the totals of only its own lines, or set idempotent: true", name)
+		}
 		for _, tap := range p.names {
 			if p.MayRepeatInput(tap) && p.WouldCountTwice(tap, stateOwner) {
 				return fmt.Errorf("role %s cannot have a schedule, since role %s starts over after a failed run, and its lines would count twice: "+

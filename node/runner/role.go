@@ -79,6 +79,8 @@ type Role struct {
 	// Counted describes the roles downstream of a Tap that accumulate its lines, such as an aggregate. If the Tap reread its
 	// input, they would count those lines twice. It is set by weir.
 	Counted connector.DownstreamAccumulators
+	// HarmOfRepeats says what happens in a pipeline if a Tap delivers lines again. Any goroutine may call it. It is set by weir.
+	HarmOfRepeats func(topology.Pipeline) connector.RepeatHarm
 	// Pruning decides whether the JSON fields that no later step reads may be removed from the blocks of a Tap. If it is
 	// nil, blocks stay complete. It is set by weir.
 	Pruning *fieldprune.Gate

@@ -40,6 +40,7 @@ import (
 	"weir/internal/ship/largefile"
 	"weir/internal/state/cachestore"
 	"weir/internal/state/shardhost"
+	"weir/node/dead"
 	"weir/node/links"
 	"weir/stream"
 	"weir/topology"
@@ -69,6 +70,8 @@ type Config struct {
 	Layout func(epoch uint64, layout topology.Layout)
 	// DeadBefore returns the dead letters that a role produced before it was restarted, oldest first. It may be nil.
 	DeadBefore func(pipeline, role string) []stream.Letter
+	// MarkReplaced marks the dead letters of replaced input on all nodes. It may be nil.
+	MarkReplaced func(context.Context, dead.Replacement)
 	// MaxDead is the limit of --max-dead, or nil. DeadExists reports whether a dead letter is stored already, and is
 	// required if MaxDead is set. See dead_limit.go.
 	MaxDead    *uint64

@@ -110,7 +110,11 @@ func (t *tapRunner) readPartition(run *partitionRun) error {
 	// If a file changes and the reader starts it over, an aggregate downstream may count its lines twice. rereadGuard wraps
 	// the reader to fail the read instead. It is nil if there is no such risk.
 	rereadGuard := t.newRereadGuard(run)
-	err = t.openReader(run, tap, &cfg)
+	if role.caps.GuardRestarts != nil {
+		role.caps.GuardRestarts(role.harmOfRepeats)
+	}
+	harm := role.harmOfRepeats()
+	err = t.openUnlessHarmful(run, tap, &cfg, harm)
 	// A previous generation also ends here if its input was replaced.
 	if run.isPrevious && errors.Is(err, stream.ErrReset) {
 		return t.closePreviousAt(run, from)
@@ -146,6 +150,7 @@ func (t *tapRunner) readPartition(run *partitionRun) error {
 		rereadGuard.Reader = cfg.Reader
 		cfg.Reader = rereadGuard
 	}
+	cfg.Reader = role.guardResentTotals(cfg.Reader, harm)
 	// Publish how far the source has sent records. After a crash, downstream roles can then count the calls that they repeat.
 	defer role.trackHighWater(&cfg, run.readerLost)()
 	source := stream.NewSource(cfg)

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"weir/internal/base/wait"
+	"weir/internal/connector"
 	"weir/internal/connector/text"
 	"weir/node/pipes"
 	"weir/stream"
@@ -57,7 +58,33 @@ type programTap struct {
 	// accumulatingRole names a downstream whole-input role that accumulates the tap's lines, or is "" if there is none. With
 	// such a role, a program that has printed anything cannot be restarted, because its lines would be counted twice.
 	accumulatingRole string
+	harmOfRepeats    func() connector.RepeatHarm // nil unless GuardRestarts was called
 }
+
+// GuardRestarts implements the capability of that name in connector.TapCapabilities.
+func (t *programTap) GuardRestarts(harm func() connector.RepeatHarm) { t.harmOfRepeats = harm }
+
+// roleWithSideEffects returns a role that would repeat its calls for lines that are printed again, or "".
+func (t *programTap) roleWithSideEffects() string {
+	if t.harmOfRepeats == nil {
+		return ""
+	}
+	return t.harmOfRepeats().SideEffect
+}
+
+// A noRestartError ends the tap instead of a restart that may repeat side effects.
+type noRestartError struct {
+	cause error
+	role  string
+}
+
+func (e noRestartError) Error() string {
+	return fmt.Sprintf("its program failed (%v), and a restart may repeat calls of role %s, which has idempotent: false: "+
+		"all lines that it printed are done; if it never prints a line again, restart it in a shell loop", e.cause, e.role)
+}
+
+// DrainsFirst makes the source finish the printed lines before it fails, so that the user knows which had their call.
+func (noRestartError) DrainsFirst() {}
 
 func (t *programTap) Partitions(context.Context) ([]string, error) {
 	return []string{t.name}, nil
@@ -189,6 +216,8 @@ func (s *programSource) waitForExit(ctx context.Context, heldOpen bool) (err err
 	case s.sawOutput && s.tap.accumulatingRole != "":
 		return fmt.Errorf("its program failed (%v), and role %s would count its lines twice if it started again: "+
 			"repeat the run, with --from-start if it has a --data-dir", err, s.tap.accumulatingRole)
+	case s.sawOutput && s.tap.roleWithSideEffects() != "":
+		return noRestartError{err, s.tap.roleWithSideEffects()}
 	case time.Since(s.startedAt) > minHealthyRuntime:
 		s.restartDelay, s.earlyFailures = 0, 0
 	default:

@@ -29,7 +29,7 @@ import (
 // A Request holds the flags that affect a Verdict.
 type Request struct {
 	FromStart       bool // discard all progress, and read all input again
-	AllowDuplicates bool // a table without upsert may get lines that it already has
+	AllowDuplicates bool // a table without upsert, or a role with side effects, may get lines again
 	AllowPartial    bool // totals in a table may be replaced by those of a part of the input
 	IsPreview       bool // the verdict is for weir plan
 }
@@ -80,10 +80,15 @@ type Verdict struct {
 	// be read again. If that fails and MustFlush is set, the pipeline must not start over.
 	Flush     []string
 	MustFlush bool
+	// Replaced lists the inspected files whose dead letters the caller must mark before it replays or keeps them.
+	Replaced []ReplacedInput
 
 	// suggestsStartOver is set if a note of a preview names --from-start as a remedy.
 	suggestsStartOver bool
 }
+
+// ReplacedInput has the files that a tap will read again, and the roles on their way to an upsert table.
+type ReplacedInput struct{ Files, Roles []string }
 
 // MentionsStartOver reports whether the verdict starts over or suggests that. Only then does it depend on missing input.
 func (v Verdict) MentionsStartOver() bool {
@@ -104,15 +109,16 @@ func Decide(f Facts) Verdict {
 		edits = Compare(f.Old, f.Progress, f.New)
 	}
 	edits = edits.checkFraming(f.Old, func(role string) string { return cmp.Or(f.Framings[role], f.New.Roles[role].Records) })
-	v := Verdict{Refusal: edits.Refusal, Notes: edits.Notes, Basis: edits.Basis}
+	v := Verdict{Refusal: edits.Refusal, Notes: edits.Notes, Basis: edits.Basis, Replaced: f.replacedBeforeUpsert()}
 	if f.Directory != nil {
-		f.Directory.applyRules(&v, edits.BeginFiles)
+		_, harms := f.harmByTap()
+		f.Directory.applyRules(&v, edits.BeginFiles, harms)
 	}
 	if v.Refusal = cmp.Or(v.Refusal, f.checkRecount()); v.Refusal != "" {
 		return Verdict{Action: Reject, Refusal: withCaveats(v.Refusal, f.StartOverCaveats())}
 	}
 	rejection, warnings := f.checkReplacedFiles()
-	if rejection = cmp.Or(rejection, f.checkChangedCalls()); rejection != "" {
+	if rejection = cmp.Or(rejection, f.checkChangedCalls(), f.checkResentTotals(), f.checkRestartedTaps()); rejection != "" {
 		return Verdict{Action: Reject, Refusal: rejection}
 	}
 	v.Notes, v.suggestsStartOver = append(v.Notes, warnings...), f.IsPreview && len(edits.Notes)+len(warnings) > 0

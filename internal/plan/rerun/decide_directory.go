@@ -33,25 +33,44 @@ type DirectoryFacts struct {
 
 	NonEmptyOutputs []string // the sinks whose file or database exists and is not empty
 	SpooledRoles    []string // the totaling roles that still hold lines of earlier runs
-	Replaying       bool     // the new run replays dead letters
+	ReplayedRoles   []string // the roles whose dead letters the new run replays
 	HasKeptLetters  bool     // the last --from-start has kept dead letters
 	StdinIsFile     bool     // stdin is a regular file, and so is no live stream
 }
 
+// isReplaying reports whether the new run replays dead letters. f may be nil.
+func (f *DirectoryFacts) isReplaying() bool { return f != nil && len(f.ReplayedRoles) > 0 }
+
 // applyRules adds to v, which holds the result of comparing the plans. replacingSinks is CompareResult.BeginFiles.
-func (f *DirectoryFacts) applyRules(v *Verdict, replacingSinks []string) {
+func (f *DirectoryFacts) applyRules(v *Verdict, replacingSinks []string, harms map[string]connector.RepeatHarm) {
 	v.Refusal = cmp.Or(v.Refusal, orStartOver(cmp.Or(f.CommandObstacle, f.checkLegacyHashes(), f.checkInputInFlight(), f.checkOverwrite(replacingSinks))))
-	if f.Replaying && f.HasKeptLetters {
+	if f.isReplaying() && f.HasKeptLetters {
 		v.Notes = append(v.Notes, "warning: dead letters were kept when the pipeline started over, so the replay duplicates those whose lines were read again")
 	}
 	for _, tap := range repeatingTaps(f.Plan) {
 		risk := f.duplicateRisk(tap)
+		if harms[tap].SideEffect != "" { // checkRestartedTaps has the user confirm that the lines are new.
+			risk = ""
+		}
 		v.DuplicateRisk = cmp.Or(v.DuplicateRisk, risk)
 		v.Refusal = cmp.Or(v.Refusal, f.checkRepeatingTap(tap, risk))
 		if f.Unfinished {
 			v.Notes = append(v.Notes, "warning: role "+tap+" starts over, and the sinks keep what the unfinished run has written")
 		}
 	}
+}
+
+// checkRestartedTaps rejects stdin or a program after an unfinished run, if its lines have had side effects. After a
+// finished run, its lines are new input.
+func (f Facts) checkRestartedTaps() (rejection string) {
+	if f.Directory == nil || !f.Directory.Unfinished {
+		return ""
+	}
+	d := f.diff()
+	for _, tap := range repeatingTaps(f.Directory.Plan) {
+		rejection = cmp.Or(rejection, f.harmOfRepeats(d, tap).RejectRepeat("role "+tap+" starts over after an unfinished run"))
+	}
+	return rejection
 }
 
 func (f *DirectoryFacts) checkLegacyHashes() string {
@@ -107,7 +126,7 @@ func (f *DirectoryFacts) checkRepeatingTap(tap, risk string) string {
 		return risk + ", so lines may arrive twice: start over with --from-start"
 	}
 	for _, name := range downstream {
-		if p.IsTotaling(name) && (f.Replaying || slices.Contains(f.SpooledRoles, name)) {
+		if p.IsTotaling(name) && (f.isReplaying() || slices.Contains(f.SpooledRoles, name)) {
 			return "role " + tap + " starts over, so role " + name + " would count lines twice; give all input to a run with --from-start"
 		}
 	}

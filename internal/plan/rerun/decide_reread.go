@@ -35,6 +35,7 @@ func (f Facts) decideStartOver() Verdict {
 	return Verdict{
 		Action: StartOver, Notes: append(effects.losses, f.Responses.Notes()...), Basis: f.New, KeepOutput: effects.keepOutput,
 		Flush: effects.flush, MustFlush: len(effects.windows) > 0 && !f.AllowPartial, LettersKeptMS: f.Old.LettersKeptMS,
+		Replaced: f.replacedBeforeUpsert(),
 	}
 }
 
@@ -218,19 +219,18 @@ func (f Facts) inputOf(d *planDiff, roles []string) (input earlierInput) {
 // or into a role whose calls for them must not be repeated.
 func (f Facts) checkReplacedFiles() (rejection string, warnings []string) {
 	d := f.diff()
-	for _, tap := range d.names {
+	taps, harms := f.harmByTap()
+	for _, tap := range taps {
 		files := connector.FormatNames(configkey.SortedUnique(f.Inspections[tap].Reread))
 		if files == "" || f.AllowDuplicates {
 			continue
 		}
-		downstream := reachable(tap, d.successors, d.isCompleteDedupe)
-		if i := slices.IndexFunc(downstream, d.mayHaveHadSideEffects); i >= 0 {
-			return fmt.Sprintf("role %s would read the replaced %s again, and may repeat calls of role %s, which has idempotent: false: "+
-				"remove the lines that have had their call, and confirm with --allow-duplicates", tap, files, downstream[i]), nil
+		if rejection := harms[tap].RejectRepeat("role " + tap + " would read the replaced " + files + " again"); rejection != "" {
+			return rejection, nil
 		}
-		for _, sink := range downstream {
+		for _, sink := range harms[tap].Tables {
 			switch table := f.Inspections[sink]; {
-			case table.Table == "" || f.New.Roles[sink].Writes != WriteAppend:
+			case table.Table == "": // The table was not inspected.
 			case table.HasRows:
 				remedy := duplicatesRemedy("empty the table and use --from-start", len(f.inputOf(d, d.newPlan.upstream(sink, neverStop)).missing) > 0)
 				rejection = fmt.Sprintf("role %s would read the replaced %s again, and may duplicate rows in %s: %s", tap, files, describeTable(table), remedy)
@@ -258,16 +258,6 @@ func describeTable(table connector.Inspection) string {
 	return table.Table
 }
 
-// IsHarmedByRereads reports whether a table gets rows without upsert or totals, or a role has `idempotent: false`. Only
-// then does the verdict on a run that continues depend on replaced files.
-func IsHarmedByRereads(p *plan.Plan) bool {
-	return slices.ContainsFunc(p.Roles(), func(name string) bool {
-		s := p.Traits(name).Sink
-		accumulatesInTable := s.Stores == connector.StoresRows && !s.Upserts || p.Kind(name).HasState() && reachesUpsert(p, name)
-		return accumulatesInTable || p.File().Roles[name].NonIdempotent()
-	})
-}
-
 // JoinCaveats joins sentences about --from-start to follow a rejection, and names the flag only once.
 func JoinCaveats(caveats []string) (text string) {
 	for i, caveat := range caveats {
@@ -285,22 +275,43 @@ func withCaveats(rejection string, caveats []string) string {
 
 // checkRecount rejects a run in which the totals for a table would count the lines of a replaced file again.
 func (f Facts) checkRecount() string {
-	d := f.diff()
-	for _, tap := range d.names {
-		files := configkey.SortedUnique(f.Inspections[tap].Reread)
-		if len(files) == 0 {
-			continue
-		}
-		for _, name := range reachable(tap, d.successors, d.isCompleteDedupe) {
-			if r := f.New.Roles[name]; d.resumes(name) && (r.Keeps == RetainAllInput || r.Upserts) {
-				return connector.DownstreamAccumulators{By: name}.Twice("lines of " + connector.FormatNames(files) + " have changed since they were read").Error()
-			}
+	taps, harms := f.harmByTap()
+	for _, tap := range taps {
+		if files := configkey.SortedUnique(f.Inspections[tap].Reread); len(files) > 0 && harms[tap].Total != "" {
+			cause := "lines of " + connector.FormatNames(files) + " have changed since they were read"
+			return connector.DownstreamAccumulators{By: harms[tap].Total}.Twice(cause).Error()
 		}
 	}
 	return ""
 }
 
-// RoleHarmedByRepeats returns a role that would count or store a file twice if a tap sent it again, or "".
+// checkResentTotals rejects new or replayed lines that would make a total repeat the calls for its earlier result.
+func (f Facts) checkResentTotals() string {
+	d := f.diff()
+	for _, name := range d.names {
+		isReplayed := f.Directory.isReplaying() && slices.Contains(f.Directory.ReplayedRoles, name)
+		if !isReplayed && !f.Inspections[name].HasNewInput {
+			continue
+		}
+		if harm := f.harmOfRepeats(d, name); slices.Contains(f.Progress.Emitted, harm.ResentTotal) {
+			return harm.RejectResentTotals()
+		}
+	}
+	return ""
+}
+
+// replacedBeforeUpsert returns Verdict.Replaced.
+func (f Facts) replacedBeforeUpsert() (all []ReplacedInput) {
+	taps, harms := f.harmByTap()
+	for _, tap := range taps {
+		if files, roles := f.Inspections[tap].Reread, harms[tap].BeforeUpsert; len(files) > 0 && len(roles) > 0 {
+			all = append(all, ReplacedInput{files, roles})
+		}
+	}
+	return all
+}
+
+// RoleHarmedByRepeats returns a role that would count, store or act on a file twice if a tap sent it again, or "".
 func RoleHarmedByRepeats(p *plan.Plan, tap string) string {
 	for _, name := range slices.Sorted(maps.Keys(p.Downstream(tap))) {
 		r := p.File().Roles[name]
@@ -308,7 +319,7 @@ func RoleHarmedByRepeats(p *plan.Plan, tap string) string {
 			return p.File().DeclaredName(name)
 		}
 	}
-	return ""
+	return FingerprintOf(p).HarmOfRepeats(tap).SideEffect
 }
 
 // ReplacesResults reports whether some sink downstream of a tap replaces the earlier result of a file.

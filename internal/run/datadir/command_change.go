@@ -64,7 +64,7 @@ func (d *Dir) CommandChangeObstacle() string {
 
 // storedObstacle returns the reason why what the earlier runs have stored cannot be transferred, or "".
 func (d *Dir) storedObstacle(prev resumeState) string {
-	state, name := d.newestClusterState(d.peekClusterState), d.plan.Pipeline().Name
+	state, name := d.newestClusterState(), d.plan.Pipeline().Name
 	logged, _ := state.Pipeline(name)
 	switch {
 	case prev.Basis == nil:

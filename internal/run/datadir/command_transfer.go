@@ -93,7 +93,7 @@ func (d *Dir) storedPositions() (positionfile.Positions, error) {
 	if err != nil || all.Version > 0 {
 		return all, err
 	}
-	logged, _ := d.newestClusterState(d.loadClusterState).Pipeline(d.plan.Pipeline().Name)
+	logged, _ := d.newestClusterState().Pipeline(d.plan.Pipeline().Name)
 	all.Claims, all.Opened = logged.Claims, logged.Opened
 	for _, id := range d.NodeIDs() {
 		// A node still has a positions file if it has not got as far as proposing it.
@@ -101,7 +101,7 @@ func (d *Dir) storedPositions() (positionfile.Positions, error) {
 		if err != nil {
 			return all, err
 		}
-		if pending.Version == 0 && id != callerdir.NodeName && d.loadClusterState(id) == nil {
+		if pending.Version == 0 && id != callerdir.NodeName && !d.hasReadableLog(id) {
 			return all, reasoncode.Errorf(reasoncode.NeedsFromStart,
 				"the log of node %s is unreadable: put it back, or start over with --from-start", id)
 		}

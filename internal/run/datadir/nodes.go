@@ -63,7 +63,7 @@ func (d *Dir) CheckNodes(nodes []plan.LocalNode) error {
 	if len(present) == 0 || !slices.ContainsFunc(nodes, func(n plan.LocalNode) bool { return isMissing(n.ID) }) {
 		return nil
 	}
-	newestState := d.newestClusterState(d.loadClusterState)
+	newestState := d.newestClusterState()
 	first := nodes[0].ID
 	firstInRoster := slices.ContainsFunc(newestState.Roster, func(n topology.Node) bool { return string(n.ID) == first })
 	missingVoters := slices.DeleteFunc(slices.Clone(newestState.Voters), func(id topology.NodeID) bool { return !isMissing(string(id)) })
@@ -88,35 +88,35 @@ func (d *Dir) missingNodeError(node string) error {
 		"put it back, or start over with --from-start", node, filepath.Join(d.Path, node)), true)
 }
 
-// newestClusterState returns the most recent replicated state that any node has, which is empty if there is none.
-func (d *Dir) newestClusterState(read func(node string) *consensus.State) *consensus.State {
-	newest := new(consensus.State)
-	for _, name := range d.NodeIDs() {
-		if s := read(name); s != nil && s.Index > newest.Index {
-			newest = s
-		}
-	}
+// newestClusterState returns the most recent replicated state that any node has, which is empty if there is none. It skips
+// a node whose log cannot be read. That node reports the problem itself when it starts.
+func (d *Dir) newestClusterState() *consensus.State {
+	newest, _ := d.readClusterStates(d.NodeIDs()...)
 	return newest
 }
 
-// loadClusterState returns the replicated state with which a node would start, or nil if it cannot be read. In that
-// case the node reports the problem itself when it starts.
-func (d *Dir) loadClusterState(node string) *consensus.State {
-	path := filepath.Join(d.Path, node, "log")
-	if _, err := os.Stat(path); err != nil || isLocked(filepath.Join(d.Path, node, "lock")) {
-		return nil
+// readClusterStates returns the most recent state with which one of nodes would start, and the first error. It modifies
+// nothing, and skips the nodes that are running or have no log.
+func (d *Dir) readClusterStates(nodes ...string) (newest *consensus.State, firstErr error) {
+	newest = new(consensus.State)
+	for _, node := range nodes {
+		path := filepath.Join(d.Path, node, "log")
+		if _, err := os.Stat(path); os.IsNotExist(err) || isLocked(filepath.Join(d.Path, node, "lock")) {
+			continue
+		}
+		s, err := consensus.ReadState(path)
+		if err == nil && s.Index >= newest.Index {
+			newest = s
+		}
+		firstErr = cmp.Or(firstErr, err)
 	}
-	store, err := consensus.OpenStore(consensus.StoreConfig{Path: path})
-	if err != nil {
-		return nil
-	}
-	defer store.Close()
-	var unused struct{ consensus.Net } // Only Run uses the network.
-	replica, err := consensus.New(consensus.Config{ID: topology.NodeID(node), Bootstrap: true, Net: unused, Store: store})
-	if err != nil {
-		return nil
-	}
-	return replica.State()
+	return newest, firstErr
+}
+
+// hasReadableLog reports whether a node has stopped, and has left a log from which it can start.
+func (d *Dir) hasReadableLog(node string) bool {
+	s, _ := d.readClusterStates(node)
+	return s.Version > 0
 }
 
 // nodeIDPattern matches the IDs that `weir run` and `weir up` give to their nodes.
@@ -170,5 +170,5 @@ func isLocked(path string) bool {
 
 // StoredPipeline returns the pipeline as the nodes of the last run have stored it. They must have stopped.
 func (d *Dir) StoredPipeline() (_ consensus.Pipeline, found bool) {
-	return d.newestClusterState(d.loadClusterState).Pipeline(cmp.Or(d.PreviousPipelineName(), d.plan.File().Pipeline.Name))
+	return d.newestClusterState().Pipeline(cmp.Or(d.PreviousPipelineName(), d.plan.File().Pipeline.Name))
 }

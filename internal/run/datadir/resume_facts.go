@@ -5,8 +5,7 @@ package datadir
 import (
 	"cmp"
 	"context"
-	"errors"
-	"io"
+	"fmt"
 	"maps"
 	"os"
 	"path/filepath"
@@ -16,13 +15,13 @@ import (
 
 	"weir/consensus"
 	"weir/internal/assemble"
-	"weir/internal/base/glob"
 	"weir/internal/cluster/callerdir"
 	"weir/internal/cluster/positionfile"
 	"weir/internal/connector"
 	"weir/internal/connector/kinds"
 	"weir/internal/plan"
 	"weir/internal/plan/rerun"
+	"weir/node/dead"
 )
 
 // inspectionTimeout limits the inspection of one role, which may read changed files or wait for an object store. Input
@@ -51,10 +50,17 @@ func (d *Dir) Decide(request rerun.Request, responses rerun.StoredResponses, rep
 		p := d.planWithPreviousFraming(prev)
 		facts.New, facts.Directory = rerun.FingerprintOf(p), d.directoryFacts(p, prev, initialResumeState(p))
 		facts.Progress.Insertable = rerun.InsertableSteps(p)
-		facts.Directory.Replaying = replayDead && d.countDeadLetters(d.NodeIDs()) > 0
+		if replayDead {
+			facts.Directory.ReplayedRoles = d.rolesWithDeadLetters()
+		}
 	}
-	if rerun.Decide(facts).MentionsStartOver() || d.hasRereadFiles(facts, prev) {
-		facts.Inspections = d.inspectRoles(facts, prev, false)
+	if !request.FromStart && facts.IsHarmedByRereads() {
+		if facts.Inspections, err = d.inspectRoles(facts, prev, true); err != nil {
+			return rerun.Verdict{}, fmt.Errorf("cannot tell which input was read before: %w", err)
+		}
+	}
+	if rerun.Decide(facts).MentionsStartOver() || hasRereadFiles(facts.Inspections) {
+		facts.Inspections, _ = d.inspectRoles(facts, prev, false) // Input without readable progress counts as unverified.
 	}
 	return rerun.Decide(facts), nil
 }
@@ -63,7 +69,7 @@ func (d *Dir) Decide(request rerun.Request, responses rerun.StoredResponses, rep
 func (d *Dir) StartOverCaveats(responses rerun.StoredResponses) []string {
 	state, _ := d.loadResumeState() // --from-start works without it.
 	facts := rerun.Facts{Old: *cmp.Or(state.Basis, new(rerun.Fingerprint)), New: rerun.FingerprintOf(d.plan), Progress: state.roleProgress(), Responses: responses}
-	facts.Inspections = d.inspectRoles(facts, state, false)
+	facts.Inspections, _ = d.inspectRoles(facts, state, false)
 	return facts.StartOverCaveats()
 }
 
@@ -92,23 +98,32 @@ func (d *Dir) directoryFacts(p *plan.Plan, prev, cur resumeState) *rerun.Directo
 	return facts
 }
 
+// rolesWithDeadLetters returns the roles at which a replay would enter. The replay itself reports an unreadable store.
+func (d *Dir) rolesWithDeadLetters() []string {
+	letters, err := d.openDeadLettersOf(d.NodeIDs())
+	if err != nil {
+		return nil
+	}
+	defer letters.Close()
+	roles := make(map[string]bool)
+	_ = letters.Each(dead.Filter{}, func(l dead.Letter) { roles[l.Role] = true })
+	return slices.Sorted(maps.Keys(roles))
+}
+
 func isNonEmptyFile(path string) bool {
 	info, err := os.Stat(path)
 	return err == nil && info.Mode().IsRegular() && info.Size() > 0
 }
 
-// hasRereadFiles reports whether a replaced file will be read again, if that could do harm.
-func (d *Dir) hasRereadFiles(facts rerun.Facts, prev resumeState) bool {
-	if len(prev.Used) == 0 || !rerun.IsHarmedByRereads(d.plan) {
-		return false
-	}
-	inspections := slices.Collect(maps.Values(d.inspectRoles(facts, prev, true)))
-	return slices.ContainsFunc(inspections, func(i connector.Inspection) bool { return len(i.Reread) > 0 })
+// hasRereadFiles reports whether some tap will read a replaced file again.
+func hasRereadFiles(inspections map[string]connector.Inspection) bool {
+	return slices.ContainsFunc(slices.Collect(maps.Values(inspections)), func(i connector.Inspection) bool { return len(i.Reread) > 0 })
 }
 
-// inspectRoles returns Facts.Inspections. With rereadOnly, it only looks for replaced files.
-func (d *Dir) inspectRoles(facts rerun.Facts, prev resumeState, rereadOnly bool) map[string]connector.Inspection {
-	all, hasProgress := d.loadProgress(cmp.Or(facts.Old.Pipeline, facts.New.Pipeline))
+// inspectRoles returns Facts.Inspections, and an error if some stored progress was unreadable. With rereadOnly, it only
+// looks for new and replaced files.
+func (d *Dir) inspectRoles(facts rerun.Facts, prev resumeState, rereadOnly bool) (map[string]connector.Inspection, error) {
+	all, hasProgress, err := d.loadProgress(cmp.Or(facts.Old.Pipeline, facts.New.Pipeline))
 	inspections := make(map[string]connector.Inspection)
 	for name, r := range facts.New.Roles {
 		if r.Kind != plan.KindTap && (r.Kind != plan.KindSink || rereadOnly) {
@@ -126,7 +141,7 @@ func (d *Dir) inspectRoles(facts rerun.Facts, prev resumeState, rereadOnly bool)
 		}
 		inspections[name] = result
 	}
-	return inspections
+	return inspections, err
 }
 
 // vanishedFiles returns the input files of an unfinished run that no longer exist. A run that was killed may have read
@@ -143,49 +158,19 @@ func (s resumeState) vanishedFiles(folder string) (paths []string) {
 	return paths
 }
 
-// loadProgress returns the claims of all taps of a pipeline, and whether the directory has them.
-func (d *Dir) loadProgress(pipeline string) (stored assemble.StoredProgress, found bool) {
-	logged, found := d.newestClusterState(d.peekClusterState).Pipeline(pipeline)
+// loadProgress returns the claims of all taps of a pipeline, and whether the directory has them. After an error, the
+// result has those that could be read.
+func (d *Dir) loadProgress(pipeline string) (stored assemble.StoredProgress, found bool, err error) {
+	state, err := d.readClusterStates(d.NodeIDs()...)
+	logged, found := state.Pipeline(pipeline)
 	stored.Pipeline, stored.Claims = pipeline, slices.Concat(logged.Retired.Claims, logged.Claims)
 	for _, node := range d.NodeIDs() {
 		dir := filepath.Join(d.Path, node)
 		// The node of --join has a file instead of a log. So has a node that has yet to take over from another subcommand.
-		positions, _ := positionfile.Read(callerdir.Dir{Path: dir, Pipeline: pipeline}.PositionsFile()) // The run reports an error.
+		positions, readErr := positionfile.Read(callerdir.Dir{Path: dir, Pipeline: pipeline}.PositionsFile())
+		err = cmp.Or(err, readErr)
 		stored.NodeDirs, stored.Claims = append(stored.NodeDirs, dir), append(stored.Claims, positions.Claims...)
 		found = found || positions.Version > 0
 	}
-	return stored, found
-}
-
-// peekClusterState is loadClusterState for a temporary copy of the node's log. Opening a log rewrites it, which neither
-// weir plan nor a rejected run may do.
-func (d *Dir) peekClusterState(node string) *consensus.State {
-	scratch, err := os.MkdirTemp("", "weir-log-")
-	if err != nil {
-		return nil
-	}
-	defer os.RemoveAll(scratch)
-	if isLocked(filepath.Join(d.Path, node, "lock")) || os.Mkdir(filepath.Join(scratch, node), 0o700) != nil {
-		return nil
-	}
-	for _, path := range glob.FindIn(filepath.Join(d.Path, node), "log*") {
-		if copyFile(filepath.Join(scratch, node, filepath.Base(path)), path) != nil {
-			return nil
-		}
-	}
-	return (&Dir{Path: scratch}).loadClusterState(node)
-}
-
-func copyFile(to, from string) error {
-	src, err := os.Open(from)
-	if err != nil {
-		return err
-	}
-	defer src.Close()
-	dst, err := os.Create(to)
-	if err != nil {
-		return err
-	}
-	_, err = io.Copy(dst, src)
-	return errors.Join(err, dst.Close())
+	return stored, found, err
 }

@@ -11,8 +11,10 @@ import (
 	"time"
 
 	"weir/internal/base/wait"
+	"weir/internal/connector"
 	"weir/internal/failure/exitcode"
 	"weir/internal/plan"
+	"weir/internal/plan/rerun"
 	"weir/internal/run"
 	"weir/internal/run/datadir"
 	"weir/node/api"
@@ -26,6 +28,7 @@ type deadLetterReplay struct {
 	dir, pipeline     string
 	pipelineInCluster string         // the pipeline's name in the cluster, which may differ from that in its file
 	toReplay          map[string]int // the IDs of the dead letters to replay; the values are not used
+	ids               []string       // the prefixes that the user has named; empty in a bulk replay
 	// createdBeforeMS is a Unix time in milliseconds. The dead letters to replay were all created before it, and those that
 	// this run creates are not.
 	createdBeforeMS int64
@@ -61,15 +64,30 @@ func (s *Session) checkReplay() error {
 	return nil
 }
 
+// markReplacedLetters marks the dead letters of the files that this run reads in a new version. A tap does that too, but
+// too late for this run's replay, and not at all once --from-start has deleted its read history.
+func (s *Session) markReplacedLetters(inputs []rerun.ReplacedInput) error {
+	if len(inputs) == 0 || !s.ReplayDead && !s.FromStart {
+		return nil
+	}
+	return withDeadLetters(s.DataDir, func(store *datadir.DeadLetters) (err error) {
+		for _, in := range inputs {
+			r := dead.Replacement{Pipeline: s.Name, Roles: in.Roles, Files: in.Files, Input: connector.FormatNames(in.Files)}
+			err = errors.Join(err, store.MarkReplaced(r))
+		}
+		return err
+	})
+}
+
 // newDeadLetterReplay finds the dead letters to replay. nodes are the nodes of this run. The dead letters of any other
-// node, which only an earlier run had, are moved to one of them.
-func newDeadLetterReplay(dir, pipeline string, nodes []plan.LocalNode) (r *deadLetterReplay, err error) {
+// node, which only an earlier run had, are moved to one of them. ids is Options.ReplayIDs.
+func newDeadLetterReplay(dir, pipeline string, nodes []plan.LocalNode, ids []string) (r *deadLetterReplay, err error) {
 	inUse := func(id string) bool {
 		return slices.ContainsFunc(nodes, func(n plan.LocalNode) bool { return n.ID == id })
 	}
-	r = &deadLetterReplay{dir: dir, pipeline: pipeline, pipelineInCluster: pipeline}
+	r = &deadLetterReplay{dir: dir, pipeline: pipeline, pipelineInCluster: pipeline, ids: ids}
 	err = withDeadLetters(r.dir, func(store *datadir.DeadLetters) error {
-		if r.toReplay, err = store.IDs(dead.Filter{Name: pipeline}); err != nil {
+		if r.toReplay, err = selectLetters(store, pipeline, ids); err != nil {
 			return err
 		}
 		// api.Pick is a filter. List returns the newest first, so this selects the pipeline's newest dead letter.
@@ -80,6 +98,22 @@ func newDeadLetterReplay(dir, pipeline string, nodes []plan.LocalNode) (r *deadL
 		return errors.Join(err, store.MoveFromRemovedNodes(pipeline, inUse))
 	})
 	return r, err
+}
+
+// selectLetters returns the IDs of the dead letters with the given prefixes, or of all in the pipeline if there is none.
+func selectLetters(store *datadir.DeadLetters, pipeline string, prefixes []string) (map[string]int, error) {
+	if len(prefixes) == 0 {
+		return store.IDs(dead.Filter{Name: pipeline})
+	}
+	ids := make(map[string]int)
+	for _, prefix := range prefixes {
+		l, err := store.Show(api.Pick{Name: pipeline, IDs: []string{prefix}})
+		if err != nil {
+			return nil, err
+		}
+		ids[l.ID] = 0
+	}
+	return ids, nil
 }
 
 // withDeadLetters calls f with the dead letters of the data directory, unless no node has a dead letter database.
@@ -114,6 +148,9 @@ func (r *deadLetterReplay) startOrPoll(socket string, nodesReady bool) bool {
 	if r.done == nil && nodesReady {
 		r.done = make(chan struct{})
 		route := api.Path("POST /v1/dead/replay?pipeline=%s&before_ms=%s", r.pipelineInCluster, strconv.FormatInt(r.createdBeforeMS, 10))
+		for _, id := range r.ids {
+			route += "&id=" + id // selectLetters has checked that it is hexadecimal.
+		}
 		go func() { // exits after the last dead letter, or when the node that serves the request stops
 			defer close(r.done)
 			r.progress, r.err = replayAll(len(r.toReplay), func() (last api.Replayed, err error) {

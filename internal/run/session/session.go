@@ -48,6 +48,7 @@ type Options struct {
 
 	DataDir     string     // if "", nothing is persisted
 	ReplayDead  bool       // --replay-dead: also replay the dead letters of earlier runs
+	ReplayIDs   []string   // --replay-dead=ID,...: only the dead letters whose IDs have these prefixes
 	RedoMissing bool       // --redo-missing: also process the files whose outputs have gone missing
 	Limit       int64      // number of lines to read from each tap; 0 means all input
 	MaxDead     *uint64    // most lines that may become dead letters in this run; nil means no limit
@@ -121,6 +122,9 @@ func Open(cfg Config) (s *Session, err error) {
 	}
 	s.prevRowKeys = s.rowKeysBeforeReset()
 	verdict, err := s.decide()
+	if err == nil {
+		err = s.markReplacedLetters(verdict.Replaced)
+	}
 	if err == nil && verdict.Action == rerun.StartOver {
 		err = s.startOver(verdict)
 	}
@@ -137,7 +141,7 @@ func Open(cfg Config) (s *Session, err error) {
 		err = s.dropSupersededLetters()
 	}
 	if err == nil && cfg.ReplayDead {
-		s.replay, err = newDeadLetterReplay(cfg.DataDir, cfg.Name, cfg.Nodes)
+		s.replay, err = newDeadLetterReplay(cfg.DataDir, cfg.Name, cfg.Nodes, cfg.ReplayIDs)
 	}
 	if err == nil {
 		s.secret, err = cfg.FindSecret(s.Dir)
