@@ -13,27 +13,26 @@ import (
 	"weir/internal/pipefile"
 )
 
-// manualEditRows are the rows of the table in the manual that explains what happens after each kind of edit.
+// manualEditRows are the rows of the table in the manual that explains what happens after the edits that have
+// rules of their own. The text above the table covers the other effects.
 var manualEditRows = []struct {
 	effect  configkey.EditEffect
 	outcome string
 }{
-	{configkey.TuningOnly, "It continues, since no result depends on the setting. Roles with state have [rules for `nodes` and `copies`](#roles-and-edges)."},
-	{configkey.ChangesResults, "It continues, and the edit applies to new input."},
-	{configkey.ChangesLocation, "It continues. A tap reads what it has not read yet, and a sink writes new results to the new destination. " +
-		"A tap's setting cannot change while records are in flight."},
-	{configkey.ChangesRecordIDs, "It continues, unless records are in flight."},
+	{configkey.ChangesRecordIDs, "It continues, unless [records are in flight](#records-in-flight)."},
 	{configkey.ChangesStartPosition, "It continues with a warning, since a tap that has a position ignores the setting."},
 	{configkey.ResetsPosition, "It is rejected if a role downstream would get the old input twice."},
-	{configkey.InvalidatesState, "It is rejected while the role has state."},
+	{configkey.InvalidatesState, "It is rejected while the role has state. You can still change `idle`, `late`, `dedupe.time` and `dedupe.within`."},
 	{configkey.ChangesFormat, "It is rejected if the sink has written to the same destination. " +
 		"You can change the columns of numbered Parquet files, and declare the columns that weir had inferred."},
 }
 
-// Every configuration key must declare the effect of editing it, and the manual must list it under that effect.
+// Every configuration key must declare the effect of editing it, and the manual must list it if that effect has a row.
 func TestEditsInManual(t *testing.T) {
 	edits := pipefile.EditEffects()
-	listed := map[configkey.EditEffect][]string{configkey.GroupsKeys: nil}
+	listed := map[configkey.EditEffect][]string{
+		configkey.GroupsKeys: nil, configkey.TuningOnly: nil, configkey.ChangesResults: nil, configkey.ChangesLocation: nil,
+	}
 	for _, row := range manualEditRows {
 		listed[row.effect] = nil
 	}
