@@ -15,23 +15,26 @@ import (
 
 // Each violation is reported under the name of its promise.
 const (
-	documentSplit = "a document was split"
-	callRepeated  = "a call with side effects was repeated"
-	staleLeftover = "an earlier reading was not replaced"
-	stateMismatch = "state and positions disagree"
+	documentSplit  = "a document was split"
+	callRepeated   = "a call with side effects was repeated"
+	staleLeftover  = "an earlier reading was not replaced"
+	rowOverwritten = "a replay may have overwritten a newer row"
+	stateMismatch  = "state and positions disagree"
 )
 
 // asksForLines reports whether the user has asked for the lines of documents.
-func (p promisePipeline) asksForLines() bool { return p.role == "line" && p.format != jsonLines }
+func (p promisePipeline) asksForLines() bool {
+	return p.role == "line" && (p.format == indentedJSON || p.format == htmlPages)
+}
 
 // roleRejectsFormat reports whether all items may become dead letters without a call: a step needs JSON, and a record
 // with side effects cannot have a call for each line.
 func (p promisePipeline) roleRejectsFormat() bool {
-	return p.role == "step" && p.format == htmlPages || p.asksForLines() && p.hasSideEffects()
+	return promiseRoles[p.role].needsJSON && !p.format.isJSON() || p.asksForLines() && p.hasSideEffects()
 }
 
 func (p promisePipeline) sinkRejectsFormat() bool {
-	return p.format == htmlPages && (p.sink.ReadsJSON || p.sink.Results)
+	return !p.format.isJSON() && (p.sink.ReadsJSON || p.sink.Upserts || p.sink.Results)
 }
 
 func (p promisePipeline) stateRejectsFormat() bool { return p.stateful && p.tapFormat() == htmlPages }
@@ -69,6 +72,15 @@ func (s *promiseScenario) carriedOutCalls() (bodies []string) {
 
 // deadLetters returns the bodies of the dead letters by role.
 func (s *promiseScenario) deadLetters() (map[string][]string, error) {
+	letters, err := s.listDeadLetters()
+	bodies := make(map[string][]string)
+	for _, l := range letters {
+		bodies[l.Role] = append(bodies[l.Role], string(l.Body))
+	}
+	return bodies, err
+}
+
+func (s *promiseScenario) listDeadLetters() (letters []api.Letter, _ error) {
 	list := func(api.Pick) (all api.Letters, err error) {
 		return all, s.request(fmt.Sprint("GET /v1/dead?limit=", maxListLimit), &all)
 	}
@@ -85,15 +97,14 @@ func (s *promiseScenario) deadLetters() (map[string][]string, error) {
 	if err != nil {
 		return nil, err
 	}
-	bodies := make(map[string][]string)
 	for _, entry := range all.Letters {
 		letter, err := show(api.Pick{IDs: []string{entry.ID}})
 		if err != nil {
 			return nil, err
 		}
-		bodies[entry.Role] = append(bodies[entry.Role], string(letter.Body))
+		letters = append(letters, letter)
 	}
-	return bodies, nil
+	return letters, nil
 }
 
 // stateOutputs counts the items that the stateful branch has found to be the first with their key, and the others.

@@ -30,7 +30,7 @@ func (s *promiseScenario) connectorCases(t *testing.T) (map[string]tapCase, map[
 		"glob of files": wholeFilesTap, "generate": generateTap, "http": s.httpTap, "put": s.putTap, "jobs": s.jobsTap,
 	})
 	maps.Copy(sinks, map[string]sinkCase{
-		"discard": fileSink("discard"), "result": s.resultSink,
+		"discard": fileSink("discard"), "result": s.resultSink, "upsert": upsertSink,
 		"exec": fileSink("{exec: [perl, -ne, '" + appendBatchScript + "']}"),
 		"sh":   fileSink(fmt.Sprintf("{sh: %q}", "perl -ne '"+appendBatchScript+"'")),
 	})
@@ -48,6 +48,9 @@ func (t *promiseTap) hasClients() bool { return t.Listens || t.Unserved || t.Job
 
 func (t *promiseTap) hasFiles() bool { return t.File != "" || t.Globs != nil || t.Objects != nil }
 
+// feedsAgain reports whether the tap has no position, so that each start delivers all items, as stdin and programs do.
+func (t *promiseTap) feedsAgain() bool { return !t.Resumes && !t.hasClients() }
+
 func wholeFilesTap(r *connectorRig) (string, func(int, int)) {
 	r.must(os.Mkdir(r.path("src"), 0o700))
 	return "{tap: {glob: 'src/*'}, records: file}", func(first, end int) {
@@ -57,20 +60,29 @@ func wholeFilesTap(r *connectorRig) (string, func(int, int)) {
 	}
 }
 
+func upsertSink(r *connectorRig) (string, func() []storedLine) {
+	_, read := sqliteSink(r)
+	return "{sqlite: {file: out.db, table: lines, columns: {n: json:n, body: body}, upsert: [n]}}", read
+}
+
 func generateTap(*connectorRig) (string, func(int, int)) {
 	return fmt.Sprintf("{tap: {generate: {records: %d}}}", boundedItems), func(int, int) {}
 }
 
 func (s *promiseScenario) httpTap(*connectorRig) (string, func(int, int)) {
 	addr := servertest.FreeAddr()
-	return "{tap: {http: '" + addr + "'}}", s.sendWith(func(ctx context.Context, n int) error {
+	return "{tap: {http: {listen: '" + addr + "', headers: [X-Key]}}}", s.sendWith(func(ctx context.Context, n int) error {
 		req, err := http.NewRequestWithContext(ctx, http.MethodPost, "http://"+addr, strings.NewReader(s.format.text(n)))
 		if err != nil {
 			return err
 		}
 		req.Close = true
-		if s.format == htmlPages {
+		switch s.format {
+		case htmlPages:
 			req.Header.Set("Content-Type", "text/html")
+		case forms:
+			req.Header.Set("Content-Type", "application/x-www-form-urlencoded")
+			req.Header.Set("X-Key", fmt.Sprint(n%batchItems))
 		}
 		res, err := http.DefaultClient.Do(req)
 		if err != nil {

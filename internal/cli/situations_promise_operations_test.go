@@ -13,9 +13,14 @@ import (
 )
 
 // promiseOperations has what can happen to the pipeline of a promise scenario. Each operation launches the pipeline,
-// declares which repetitions it justifies, and leaves the pipeline running.
+// declares its exemptions, and leaves the pipeline running.
 var promiseOperations = map[string]func(*promiseScenario){
 	"signal":                 (*promiseScenario).signalDuringCall,
+	"hangup":                 (*promiseScenario).hangUpDuringCall,
+	"failure":                (*promiseScenario).failDuringCall,
+	"tap fails":              (*promiseScenario).failTapProgram,
+	"schedule":               (*promiseScenario).triggerTwice,
+	"more input":             (*promiseScenario).addInputAndResume,
 	"kill":                   (*promiseScenario).killDuringCall,
 	"edit":                   (*promiseScenario).editDuringCall,
 	"drain":                  (*promiseScenario).drainDuringCall,
@@ -31,14 +36,6 @@ var promiseOperations = map[string]func(*promiseScenario){
 // reactionTime is how long a call stays in progress after an operation has begun. A correct weir waits for the call, so
 // there is no state to wait for. This time only gives an incorrect one the chance to abandon it.
 const reactionTime = 300 * time.Millisecond
-
-// allowReread permits one more delivery of all items so far.
-func (s *promiseScenario) allowReread() {
-	for n := 1; n <= s.items; n++ {
-		s.rereads[n]++
-		s.keptRereads[n]++
-	}
-}
 
 // discardSentItems records that the items from first on are gone, if clients have sent them.
 func (s *promiseScenario) discardSentItems(first int) {
@@ -58,6 +55,9 @@ func (s *promiseScenario) launchAndHold() {
 	s.await(s.main, func() error {
 		if s.witness.hasSeen(heldItem) {
 			return nil
+		}
+		if s.roleRejectsFormat() && s.hasFaultTap { // That tap keeps the pipeline from finishing.
+			return s.missingOutcome()
 		}
 		if s.roleRejectsFormat() && !s.isBatch() {
 			return s.pendingWork()
@@ -82,17 +82,117 @@ func (s *promiseScenario) stopDuringCall() {
 
 func (s *promiseScenario) signalDuringCall() {
 	s.stopDuringCall()
+	s.resume("")
+}
+
+// hangUpDuringCall sends SIGHUP twice, as a closing terminal and its shell do.
+func (s *promiseScenario) hangUpDuringCall() {
+	s.launchAndHold()
+	s.signal(s.main, syscall.SIGHUP)
+	time.Sleep(reactionTime)
+	s.signal(s.main, syscall.SIGHUP)
+	s.releaseCall()
+	s.awaitStop()
+	s.resume("")
+}
+
+func (s *promiseScenario) failDuringCall() {
+	s.launchAndHold()
+	s.write("exit-code", "1\n")
+	s.await(s.main, func() error {
+		if p := s.pipelineStatus(); p.State != "failed" {
+			return fmt.Errorf("the pipeline is %s: %s", p.State, p.Reason)
+		}
+		return nil
+	})
+	s.releaseCall()
+	s.awaitFailure()
+	s.write("exit-code", "0\n")
+	s.resumeAfterFailure()
+}
+
+func (s *promiseScenario) resumeAfterFailure() {
+	if s.runMode != "cluster" {
+		s.resume("")
+		return
+	}
+	if s.tap.feedsAgain() {
+		s.exemptAll(asNewInput)
+	}
+	s.expectExit(s.startCommand("apply weir.yaml"), exitcode.OK)
+}
+
+// failTapProgram makes the tap's program fail once, after it has printed all items.
+func (s *promiseScenario) failTapProgram() {
+	s.write("fail-once.sh", "cat in.txt; ! mkdir failed 2>/dev/null\n")
+	s.shell(`perl -pi -e 's/cat(,?) in.txt/sh$1 fail-once.sh/' weir.yaml`)
 	s.launch("")
+	switch {
+	case s.hasTotal():
+		s.awaitFailure()
+		s.startOver(false)
+	case s.hasSideEffects():
+		s.awaitFailure()
+		s.must(s.missingOutcome())
+		s.resumeAfterFailure()
+	default:
+		s.exemptAll(withoutSideEffects)
+	}
+}
+
+// trigger starts a scheduled run, and waits for its end. The status then shows its outcome.
+func (s *promiseScenario) trigger() {
+	s.await(s.main, func() error {
+		if s.pipelineStatus().Schedule == nil {
+			return errors.New("the pipeline has no schedule yet")
+		}
+		return nil
+	})
+	s.expectExit(s.startCommand("trigger p --wait"), exitcode.OK, exitcode.Data, exitcode.Config)
+}
+
+// triggerTwice makes two scheduled runs, and replaces any files in between. If weir must reject those, a third run gets the
+// earlier files back.
+func (s *promiseScenario) triggerTwice() {
+	s.launch("")
+	s.trigger()
+	s.settle()
+	switch {
+	case s.tap.feedsAgain():
+		s.exemptAll(asNewInput)
+	case !s.tap.hasFiles():
+	case s.hasSideEffects() || s.upsertsTotals():
+		s.replaceInput()
+		s.trigger()
+		s.checkPromises()
+		s.awaitFailure()
+		s.replaceInput()
+	default:
+		s.replaceInput()
+		s.exemptAll(withoutSideEffects)
+	}
+	s.trigger()
+}
+
+func (s *promiseScenario) addInputAndResume() {
+	s.runOnce()
+	s.addBatch()
+	if !s.upsertsTotals() {
+		s.launch("")
+		return
+	}
+	if s.hasSideEffects() {
+		s.expectRejectedRun()
+	}
+	s.exemptAll(onRequest)
+	s.launch("--allow-duplicates")
 }
 
 func (s *promiseScenario) killDuringCall() {
 	s.launchAndHold()
 	s.killPipeline()
-	s.allowReread()
-	if s.tap.StableIDs {
-		clear(s.keptRereads)
-	}
-	s.launch("")
+	s.exempt(afterKill, s.allItems(), !s.tap.StableIDs)
+	s.resume("")
 }
 
 func (s *promiseScenario) killPipeline() {
@@ -113,7 +213,7 @@ func (s *promiseScenario) editDuringCall() {
 	if s.runMode != "cluster" {
 		s.stopDuringCall()
 		s.shell(edit)
-		s.launch("")
+		s.resume("")
 		return
 	}
 	s.launchAndHold()
@@ -142,13 +242,13 @@ func (s *promiseScenario) drainDuringCall() {
 	s.releaseCall()
 	if s.runMode == "run" {
 		s.expectExit(s.main, append(s.batchExitCodes(), exitcode.Failed)...)
-		s.launch("")
+		s.resume("")
 	}
 }
 
 // backUpAndRestore takes a full backup while a call is in progress and input arrives. It then loses every disk.
 func (s *promiseScenario) backUpAndRestore() {
-	s.shell("perl -pi -e 's/mode: whole/mode: whole, copies: 2/' weir.yaml") // A backup includes only sharded state.
+	s.shell("perl -pi -e 's/mode: whole|aggregate:/copies: 2, $&/' weir.yaml") // A backup includes only sharded state.
 	s.launchAndHold()
 	var first, later map[int]int
 	s.await(s.main, func() error {
@@ -170,14 +270,10 @@ func (s *promiseScenario) backUpAndRestore() {
 	s.remove("worker")
 	s.expectExit(s.start("cluster restore weir.backup --data-dir main"), exitcode.OK)
 
-	for n := 1; n <= s.items; n++ {
-		if first[n]+later[n] == 0 { // The saved position must be past each item that the saved state has seen.
-			s.rereads[n]++
-			s.keptRereads[n]++
-		}
-	}
+	// The saved position must be past each item that the saved state has seen.
+	s.exempt(afterRestore, slices.DeleteFunc(s.allItems(), func(n int) bool { return first[n]+later[n] > 0 }), true)
 	s.discardSentItems(batchItems + 1)
-	s.launch("")
+	s.resume("")
 }
 
 func (s *promiseScenario) rehearse() {
@@ -206,9 +302,7 @@ func (s *promiseScenario) runOnce() {
 
 func (s *promiseScenario) replayDeadLetters() {
 	s.runOnce()
-	for _, n := range s.badItems() {
-		s.rereads[n]++
-	}
+	s.exempt(onRequest, s.badItems(), s.tap.Jobs != nil)
 	s.witness.setBadItems(nil)
 	switch {
 	case s.tap.Jobs != nil: // Jobs are retried instead, with all their branches.
@@ -217,13 +311,12 @@ func (s *promiseScenario) replayDeadLetters() {
 			s.await(s.main, func() error { return s.request("GET /v1/jobs/1", nil) })
 		}
 		for _, n := range s.badItems() {
-			s.keptRereads[n]++
 			s.expectExit(s.startCommand(fmt.Sprint("jobs retry ", n)), exitcode.OK)
 		}
 	case s.runMode == "cluster":
 		s.expectExit(s.startCommand("dead replay --all"), s.batchExitCodes()...)
 	default:
-		s.launch("--replay-dead")
+		s.resume("--replay-dead")
 	}
 }
 
@@ -234,14 +327,9 @@ func (s *promiseScenario) runTwice() {
 
 // startOver reads the input again. If replaces is set, the new reading must replace what the previous one has left.
 func (s *promiseScenario) startOver(replaces bool) {
-	for n := 1; n <= s.items; n++ {
-		s.rereads[n]++
-		if !replaces {
-			s.keptRereads[n]++
-		}
-	}
+	s.exempt(onRequest, s.allItems(), !replaces)
 	s.discardSentItems(1)
-	const flags = "--from-start --allow-duplicates"
+	const flags = "--from-start --allow-duplicates --allow-partial"
 	if s.runMode == "cluster" {
 		s.expectExit(s.startCommand("apply weir.yaml "+flags), exitcode.OK)
 	} else {
@@ -249,10 +337,11 @@ func (s *promiseScenario) startOver(replaces bool) {
 	}
 }
 
-// replaceInput writes the same items to the same names, with different bytes, as a new export would.
+// replaceInput writes the same items to the same names, with different bytes, as a new export would. A second call
+// restores the first version.
 func (s *promiseScenario) replaceInput() {
 	s.shell("rm -f in.txt in-*.log src/*")
-	s.isReplaced = true
+	s.isReplaced = !s.isReplaced
 	items := s.items
 	for s.items = 0; s.items < items; {
 		s.addBatch()
@@ -261,32 +350,82 @@ func (s *promiseScenario) replaceInput() {
 
 func (s *promiseScenario) replaceAndResume() {
 	s.runOnce()
-	s.replaceInput()
-	if s.hasSideEffects() && s.isBatch() {
-		preview := s.wait(s.start("plan weir.yaml --data-dir data"))
-		s.launch("")
-		if s.wait(s.main).code != exitcode.Config || preview.code != exitcode.Config {
-			s.t.Errorf("%s: after a replaced input, plan exits %d and the run %d, want 78", callRepeated, preview.code, s.main.code)
-		}
-		s.checkPromises()
-	}
-	s.allowReread()
-	if s.runMode == "cluster" {
-		return
-	}
-	if s.tap.name == "glob of files" { // The new versions succeed, so the dead letters of the old ones must go.
+	isWholeFiles := s.tap.name == "glob of files" // A success drops the dead letters of the earlier versions.
+	isReadAgain := s.runMode != "cluster" || s.tap.Endless
+	correctsRows := isReadAgain && s.sink.Upserts && s.format == jsonLines && !s.hasTotal() && !s.tap.Follows && !isWholeFiles
+	if correctsRows || isWholeFiles && isReadAgain {
 		s.witness.setBadItems(nil)
 	}
-	s.launch("--allow-duplicates")
+	s.replaceInput()
+	switch {
+	case !isReadAgain:
+	case s.runMode == "cluster":
+		if isRejected := s.awaitRunningTap(); isRejected {
+			s.startOver(false)
+			return
+		}
+	case s.upsertsTotals():
+		s.expectRejectedRun()
+		s.startOver(false)
+	default:
+		if s.hasSideEffects() && !s.tap.Follows {
+			s.expectRejectedRun()
+		}
+		s.exemptAll(onRequest)
+		s.launch("--allow-duplicates")
+	}
+	if correctsRows {
+		s.replayAfterCorrection()
+	}
+}
+
+// awaitRunningTap waits until a running tap has read its replaced input, or has rejected it because of side effects.
+func (s *promiseScenario) awaitRunningTap() (isRejected bool) {
+	switch {
+	case s.tap.Follows:
+		s.exemptAll(asNewLog)
+	case s.hasSideEffects():
+		s.awaitFailure()
+		return true
+	default:
+		s.exemptAll(withoutSideEffects)
+	}
+	s.catchUp()
+	return false
+}
+
+// replayAfterCorrection checks that the dead letters of an earlier version outlast a bulk replay, and replays them by ID.
+func (s *promiseScenario) replayAfterCorrection() {
+	s.finish()
+	if s.runMode == "cluster" {
+		s.wait(s.startCommand("dead replay --all"))
+	} else if s.isBatch() {
+		s.launch("--replay-dead")
+		s.wait(s.main)
+	}
+	letters, err := s.listDeadLetters()
+	s.must(err)
+	if len(letters) == 0 {
+		s.t.Fatalf("%s: the dead letters of the earlier version are gone", rowOverwritten)
+	}
+	var ids []string
+	for _, l := range letters {
+		ids = append(ids, l.ID)
+	}
+	s.exempt(onRequest, s.badItems(), false)
+	if s.runMode == "cluster" {
+		s.expectExit(s.startCommand("dead replay "+strings.Join(ids, " ")), exitcode.OK)
+	} else {
+		s.launch("--replay-dead=" + strings.Join(ids, ","))
+	}
 }
 
 // replaceAndStartOver starts over twice. Only the first time is input missing, so that weir keeps the dead letters.
 func (s *promiseScenario) replaceAndStartOver() {
 	s.runOnce()
 	s.replaceInput()
-	if s.runMode == "cluster" && s.tap.Endless { // The running tap reads the new version too.
-		s.allowReread()
-		s.catchUp()
+	if s.runMode == "cluster" && s.tap.Endless {
+		s.awaitRunningTap()
 	}
 	s.startOver(false)
 	s.finish()

@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"errors"
 	"fmt"
 	"path/filepath"
 	"slices"
@@ -9,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"weir/internal/cluster/runmonitor"
 	"weir/internal/failure/exitcode"
 	"weir/node/api"
 	"weir/node/servertest"
@@ -112,11 +114,57 @@ func (s *promiseScenario) addBatch() {
 	s.items += batchItems
 }
 
+// resume starts the pipeline again. After an unfinished run, weir must not let a tap without a position repeat side effects.
+func (s *promiseScenario) resume(flags string) {
+	isUnfinished := s.runMode != "cluster" && !slices.Contains(s.batchExitCodes(), s.main.code)
+	switch {
+	case !s.tap.feedsAgain():
+	case !s.hasSideEffects():
+		s.exemptAll(withoutSideEffects)
+	case isUnfinished:
+		s.expectRejectedRun()
+		s.exemptAll(onRequest)
+		flags += " --allow-duplicates"
+	default:
+		s.exemptAll(asNewInput)
+	}
+	s.launch(flags)
+}
+
+// expectRejectedRun checks that weir plan and the next run both exit with code 78, and that no call was repeated.
+func (s *promiseScenario) expectRejectedRun() {
+	s.t.Helper()
+	preview := s.wait(s.start("plan weir.yaml --data-dir data"))
+	s.launch("")
+	if s.wait(s.main).code != exitcode.Config || preview.code != exitcode.Config {
+		s.t.Errorf("weir plan exits %d and the run %d, want 78", preview.code, s.main.code)
+	}
+	s.checkPromises()
+}
+
+// awaitFailure waits until the pipeline has stopped, which must be by a failure, and checks the promises.
+func (s *promiseScenario) awaitFailure() {
+	s.t.Helper()
+	var p api.Pipeline
+	s.await(s.main, func() error {
+		if s.runMode != "cluster" {
+			return errors.New("the run has not ended")
+		}
+		if p = s.pipelineStatus(); !runmonitor.IsTerminal(p) || p.FinishingCalls {
+			return fmt.Errorf("the pipeline is %s: %s", p.State, p.Reason)
+		}
+		return nil
+	})
+	s.checkPromises()
+	if s.runMode != "cluster" {
+		s.expectExit(s.main, exitcode.Failed, exitcode.Config)
+	} else if p.State != "failed" {
+		s.t.Fatalf("the pipeline is %q, want it to fail", p.State)
+	}
+}
+
 // launch starts the pipeline. flags are for a run, and do not apply to a cluster.
 func (s *promiseScenario) launch(flags string) {
-	if s.main != nil && !s.tap.Resumes && !s.tap.hasClients() { // Stdin or a program feeds the same input again.
-		s.allowReread()
-	}
 	if s.runMode == "cluster" {
 		s.main = s.startNode("main", "--file weir.yaml --role "+strings.Join(s.mainRoles(), ",")+s.redirections())
 		if s.worker == nil || s.worker.hasExited() {
@@ -140,7 +188,8 @@ func (s *promiseScenario) redirections() (text string) {
 
 func (p promisePipeline) mainRoles() []string {
 	file := p.file("", "", "")
-	return slices.DeleteFunc([]string{"in", "json", "seen", "first", "later", "documents", "step", "out"}, func(role string) bool {
+	roles := []string{"in", "json", "seen", "first", "later", "documents", "step", "out", "fault", "nowhere"}
+	return slices.DeleteFunc(roles, func(role string) bool {
 		return !strings.Contains(file, "\n  "+role+": ") || role == "in" && p.tap.Unserved
 	})
 }
@@ -248,7 +297,7 @@ func (s *promiseScenario) pendingWork() error {
 	if p.State == "failed" && s.runMode == "cluster" {
 		s.t.Fatalf("the pipeline has failed: %s", p.Reason)
 	}
-	if !s.tap.Endless && p.State != "finished" {
+	if !s.tap.Endless && p.State != "finished" && p.State != "scheduled" {
 		return fmt.Errorf("the pipeline is %s: %s", p.State, p.Reason)
 	}
 	return s.missingOutcome()

@@ -22,26 +22,29 @@ import (
 //	in -> [documents] -> [step] -> work -> out    work is the role under test, and calls the witness
 //	       documents -> out                       if the items are documents, the sink gets them too
 //	in -> seen -> first; seen.duplicate -> later  a stateful branch, which shows whether state and positions agree
+//	fault -> nowhere                              a tap without output, with which the operation "failure" fails the run
 //
 // The other files named situations_promise_* have the operations, the processes, the checks and more connector cases.
 
 // A promiseRole is a kind of role under test.
 type promiseRole struct {
-	keys  string // of the role "work"; URL stands for the witness
-	step  string // a step cannot call the witness, so it precedes "work"
-	keyed bool   // the edge to "work" has a key
+	keys      string // of the role "work"; URL stands for the witness
+	step      string // a step cannot call the witness, so it precedes "work"
+	keyed     bool   // the edge to "work" has a key
+	needsJSON bool   // any other item is a dead letter
 }
 
 const relayEach = "exec: [perl, relay.pl, 'URL/call', all]"
 
 var promiseRoles = map[string]promiseRole{
-	"each":     {keys: relayEach},
-	"line":     {keys: "exec: [perl, relay.pl, 'URL/call', line], mode: line, deadline: 10m"},
-	"frame":    {keys: "exec: [perl, relay.pl, 'URL/call-frame', line], mode: frame, deadline: 10m"},
-	"whole":    {keys: relayEach + ", mode: whole"},
-	"endpoint": {keys: "http: {url: 'URL/call', timeout: 10m}"},
-	"step":     {keys: relayEach, step: "jq: '{n, pad}'"},
-	"keyed":    {keys: relayEach, keyed: true},
+	"each":      {keys: relayEach},
+	"line":      {keys: "exec: [perl, relay.pl, 'URL/call', line], mode: line, deadline: 10m"},
+	"frame":     {keys: "exec: [perl, relay.pl, 'URL/call-frame', line], mode: frame, deadline: 10m"},
+	"whole":     {keys: relayEach + ", mode: whole"},
+	"endpoint":  {keys: "http: {url: 'URL/call', timeout: 10m}"},
+	"step":      {keys: relayEach, step: "jq: '{n, pad}'", needsJSON: true},
+	"aggregate": {keys: relayEach, step: "aggregate: {by: {n: .n}, into: {pad: max(.pad)}}", needsJSON: true},
+	"keyed":     {keys: relayEach, keyed: true},
 }
 
 // promiseSettings has further keys of the role under test. The filter rejects the response to unusableItem.
@@ -66,6 +69,8 @@ type promisePipeline struct {
 	format         itemFormat
 	stateful       bool
 	hasSpareNode   bool // the role under test has a second node, so that weir up can drain one
+	hasFaultTap    bool
+	hasSchedule    bool
 }
 
 type promiseTap struct {
@@ -87,6 +92,17 @@ type promiseCase struct {
 
 func (p promisePipeline) hasSideEffects() bool { return strings.HasPrefix(p.settings, "side effects") }
 
+// hasTotal reports whether a role computes its result from many items.
+func (p promisePipeline) hasTotal() bool { return p.role == "whole" || p.role == "aggregate" }
+
+// upsertsTotals reports whether each result covers all input so far, and replaces the previous one.
+func (p promisePipeline) upsertsTotals() bool {
+	return p.hasTotal() && p.sink.Upserts && !p.tap.Endless
+}
+
+// faultTap exits with the code in the file exit-code, once that exists.
+const faultTap = "fault: {tap: {sh: 'until [ -s exit-code ]; do sleep 0.1; done; exit $(cat exit-code)'}, attempts: 1}"
+
 // tapFormat is the form in which the tap gets the items. Only messages can be documents, and only HTTP has a content type.
 func (p promisePipeline) tapFormat() itemFormat {
 	takesMessages := (p.tap.Messages || p.tap.Brokers != nil) && !strings.HasSuffix(p.tap.name, " script")
@@ -100,6 +116,9 @@ func (p promisePipeline) tapFormat() itemFormat {
 func (p promisePipeline) file(tapYAML, sinkYAML, witnessURL string) string {
 	roles := []string{"in: " + tapYAML, "out: {sink: " + sinkYAML + "}"}
 	var graph []string
+	if p.hasFaultTap {
+		roles, graph = append(roles, faultTap, "nowhere: {sink: discard}"), append(graph, "fault -> nowhere")
+	}
 	last := "in"
 	appendRole := func(name, keys string) {
 		roles = append(roles, fmt.Sprintf("%s: {%s}", name, strings.ReplaceAll(keys, "URL", witnessURL)))
@@ -110,7 +129,11 @@ func (p promisePipeline) file(tapYAML, sinkYAML, witnessURL string) string {
 		appendRole("json", `parse: {regex: '0*(?P<n>\d+) (?P<pad>x+)', numbers: [n]}`)
 	}
 	if p.stateful { // Each batch has each key once, so only the state can tell a later batch from the first.
-		roles = append(roles, fmt.Sprintf("seen: {dedupe: {key: '.n %% %d'}}", batchItems),
+		key := fmt.Sprint(".n % ", batchItems)
+		if p.format == forms {
+			key = `$meta.headers["x-key"]`
+		}
+		roles = append(roles, "seen: {dedupe: {key: '"+key+"'}}",
 			"first: {sink: {file: first.txt}}", "later: {sink: {file: later.txt}}")
 		graph = append(graph, last+" -> seen -> first", "seen.duplicate -> later")
 	}
@@ -121,12 +144,18 @@ func (p promisePipeline) file(tapYAML, sinkYAML, witnessURL string) string {
 		graph = append(graph, last+" -> out")
 	}
 	role := promiseRoles[p.role]
+	if p.role == "aggregate" && p.tap.Endless {
+		role.step += ", every: 1s"
+	}
 	if role.step != "" {
 		appendRole("step", role.step)
 	}
-	var edges string
+	var topLevel string
+	if p.hasSchedule { // Only weir trigger starts a run, except in one minute of a leap year.
+		topLevel = "schedule: '0 3 29 2 *'\n"
+	}
 	if role.keyed || p.hasSpareNode && p.role == "whole" {
-		edges = fmt.Sprintf("edges:\n  %s -> work: {by: key, key: line}\n", last)
+		topLevel += fmt.Sprintf("edges:\n  %s -> work: {by: key, key: line}\n", last)
 	}
 	if role.keyed || p.hasSpareNode {
 		role.keys += ", nodes: 2"
@@ -135,7 +164,7 @@ func (p promisePipeline) file(tapYAML, sinkYAML, witnessURL string) string {
 		role.keys += ", every: 1s"
 	}
 	appendRole("work", role.keys+promiseSettings[p.settings]+", backoff: 10ms")
-	return fmt.Sprintf("pipeline: p\ngraph: %s -> out\nroles:\n  %s\n%s", strings.Join(graph, "; "), strings.Join(roles, "\n  "), edges)
+	return fmt.Sprintf("pipeline: p\ngraph: %s -> out\nroles:\n  %s\n%s", strings.Join(graph, "; "), strings.Join(roles, "\n  "), topLevel)
 }
 
 // lintError returns the first error that lint finds in the pipeline, or "".
@@ -148,6 +177,9 @@ func (p promisePipeline) lintError() string {
 		if problem.Severity == plan.SeverityError {
 			return "lint: " + problem.Text
 		}
+	}
+	if err := plan.New(f, plan.RunMode{Place: plan.LongRunning, DataDir: true}).CheckSchedule(); err != nil {
+		return "lint: " + err.Error()
 	}
 	return ""
 }
@@ -163,15 +195,25 @@ func (c promiseCase) whyImpossible() string {
 		return "a long-running cluster has no --limit"
 	case c.operation == "limit" && (!c.tap.Resumes || c.tap.hasClients()):
 		return "--limit rejects a tap that cannot leave input for the next run"
-	case c.operation == "from-start" && c.runMode == "cluster" && c.tap.Stdin:
+	case (c.operation == "from-start" || c.hasFaultTap || c.hasSchedule) && c.runMode == "cluster" && c.tap.Stdin:
 		return "a running node cannot read its stdin again"
 	case c.operation == "restore" && c.runMode != "cluster":
 		return "a restore creates a long-running cluster"
 	case strings.HasPrefix(c.operation, "replace") && !c.tap.hasFiles():
 		return "only files and objects can be replaced"
+	case c.operation == "more input" && (!c.tap.hasFiles() || !c.isBatch()):
+		return "only a batch of files or objects gets more input between two runs; an unbounded tap gets more in every operation"
+	case c.hasSchedule && (c.runMode != "cluster" || c.tap.Endless):
+		return "a schedule of runs needs a long-running cluster and a bounded tap"
+	case c.operation == "tap fails" && !c.tap.Program.IsSet():
+		return "only the taps exec and sh have a program"
+	case c.format == forms && c.tap.name != "http":
+		return "only the HTTP tap receives forms"
+	case c.sink.Results && c.tap.Jobs == nil:
+		return "only jobs have a result"
 	case c.runMode == "join" && (c.tap.Unserved || c.tap.Jobs != nil):
 		return "--join rejects the taps put and jobs"
-	case c.runMode == "join" && (c.stateful || c.role == "whole"):
+	case c.runMode == "join" && (c.stateful || c.hasTotal()):
 		return "--join with a data directory rejects stateful roles"
 	}
 	return ""
@@ -209,7 +251,7 @@ func loadPromiseFeatures(t *testing.T, pool *serverPool) *promiseFeatures {
 		roleDimension:      slices.Sorted(maps.Keys(promiseRoles)),
 		settingsDimension:  slices.Sorted(maps.Keys(promiseSettings)),
 		runModeDimension:   {"run", "up", "join", "cluster"},
-		formatDimension:    {string(jsonLines), string(indentedJSON), string(htmlPages)},
+		formatDimension:    {string(jsonLines), string(indentedJSON), string(htmlPages), string(forms)},
 		stateDimension:     {"stateless", "stateful"},
 	}}
 	for i, name := range f.names[tapDimension] {
@@ -246,11 +288,13 @@ func (f *promiseFeatures) caseOf(row []int) promiseCase {
 		role: names[roleDimension], settings: names[settingsDimension],
 		format: itemFormat(names[formatDimension]), stateful: names[stateDimension] == "stateful",
 		hasSpareNode: names[runModeDimension] == "up" && names[operationDimension] == "drain",
+		hasFaultTap:  names[operationDimension] == "failure", hasSchedule: names[operationDimension] == "schedule",
 	}}
 }
 
 // cover returns a covering array. It also has larger combinations, since some pairs test a promise only together with
-// a third value: each operation in each run mode has side effects, and each tap is restored with state.
+// a third value: each operation in each run mode has side effects, each tap is restored with state and fails with side
+// effects, and a file changes before side effects and before an upsert.
 func (f *promiseFeatures) cover(seed uint64) *coveringArray {
 	var sizes []int
 	for _, names := range f.names {
@@ -263,14 +307,22 @@ func (f *promiseFeatures) cover(seed uint64) *coveringArray {
 		func(row []int) string { return f.caseOf(row).whyImpossible() },
 		func(row []int) string { return f.caseOf(row).lintError() })
 	restore, stateful := named(operationDimension, "restore"), named(stateDimension, "stateful")
-	lines := named(formatDimension, string(jsonLines))
+	lines, sideEffects := named(formatDimension, string(jsonLines)), named(settingsDimension, "side effects")
 	for _, operation := range f.names[operationDimension] {
 		for _, mode := range f.names[runModeDimension] {
-			a.addRowWith(named(operationDimension, operation), named(runModeDimension, mode), named(settingsDimension, "side effects"), lines)
+			a.addRowWith(named(operationDimension, operation), named(runModeDimension, mode), sideEffects, lines)
 		}
 	}
 	for _, tap := range f.names[tapDimension] {
 		a.addRowWith(named(tapDimension, tap), restore, stateful, lines)
+		a.addRowWith(named(tapDimension, tap), named(operationDimension, "failure"), sideEffects, lines)
+	}
+	file, upsert := named(tapDimension, "file"), named(sinkDimension, "upsert")
+	a.addRowWith(file, named(operationDimension, "schedule"), sideEffects, lines)
+	a.addRowWith(file, named(operationDimension, "more input"), named(roleDimension, "aggregate"), sideEffects, upsert, lines)
+	for _, c := range []struct{ mode, tap string }{{"run", "file"}, {"up", "glob"}, {"join", "directory"}, {"cluster", "s3 watched"}} {
+		a.addRowWith(named(runModeDimension, c.mode), named(tapDimension, c.tap), named(operationDimension, "replace"), upsert,
+			named(roleDimension, "each"), named(settingsDimension, "default"), lines)
 	}
 	a.coverAllPairs()
 	for _, tap := range f.taps {
@@ -282,7 +334,7 @@ func (f *promiseFeatures) cover(seed uint64) *coveringArray {
 	return a
 }
 
-// describe returns the number of pairs, and lists the excluded ones by reason.
+// describe returns the number of pairs, and lists the excluded ones by reason, and the exemptions.
 func (f *promiseFeatures) describe(a *coveringArray) string {
 	label := func(v dimensionValue) string {
 		return dimensionNames[v.dimension] + " " + f.names[v.dimension][v.value]
@@ -297,8 +349,14 @@ func (f *promiseFeatures) describe(a *coveringArray) string {
 	for _, reason := range slices.Sorted(maps.Keys(byReason)) {
 		text += fmt.Sprintf("\n%s\n    %s", reason, strings.Join(byReason[reason], "\n    "))
 	}
+	for _, e := range promiseExemptions {
+		text += fmt.Sprintf("\nitems may repeat %s\n    docs/%s: %q", e.when, e.page, e.sentence)
+	}
 	return text
 }
+
+// excludedPairs is how many pairs no case has. It keeps a new rule of lint from removing cases unnoticed.
+const excludedPairs = 0
 
 // nodesPerCore limits the nodes of all running cases, whatever -parallel says. Starved nodes take each other for dead.
 const nodesPerCore = 7
@@ -315,6 +373,9 @@ func runPromiseScenarios(t *testing.T, binary string) {
 	features := loadPromiseFeatures(t, pool)
 	array := features.cover(*situationSeed)
 	t.Logf("seed %d: %s", *situationSeed, features.describe(array))
+	if len(array.excluded) != excludedPairs {
+		t.Errorf("%d pairs are excluded, want %d: check the list above", len(array.excluded), excludedPairs)
+	}
 	maxNodes := int64(nodesPerCore * runtime.GOMAXPROCS(0))
 	nodeSlots := semaphore.NewWeighted(maxNodes)
 	for i, row := range array.rows {

@@ -33,12 +33,17 @@ const (
 	jsonLines    itemFormat = "lines"
 	indentedJSON itemFormat = "indented JSON"
 	htmlPages    itemFormat = "HTML"
+	forms        itemFormat = "form"
 )
+
+func (f itemFormat) isJSON() bool { return f == jsonLines || f == indentedJSON }
 
 func (f itemFormat) text(n int) string {
 	switch f {
 	case indentedJSON:
 		return fmt.Sprintf("{\n  \"n\": %d,\n  \"pad\": %q\n}", n, padding(n))
+	case forms:
+		return fmt.Sprintf("n=%d&pad=%s", n, padding(n))
 	case htmlPages:
 		return fmt.Sprintf("<html>\n<h1>%d</h1>\n<p>%s</p>\n</html>", n, padding(n))
 	}
@@ -47,8 +52,8 @@ func (f itemFormat) text(n int) string {
 
 // Both patterns match text without whitespace, since weir may compact JSON.
 var (
-	itemNumberPattern    = regexp.MustCompile(`(?:"n":|<h1>)(\d+)`)
-	completeItemsPattern = regexp.MustCompile(`^(\{"n":\d+,"pad":"\w+"\}|<html><h1>\d+</h1><p>\w+</p></html>)*$`)
+	itemNumberPattern    = regexp.MustCompile(`(?:"n":|<h1>|n=)(\d+)`)
+	completeItemsPattern = regexp.MustCompile(`^(\{"n":\d+,"pad":"\w+"\}|<html><h1>\d+</h1><p>\w+</p></html>|n=\d+&pad=\w+)*$`)
 )
 
 func withoutWhitespace(text string) string { return strings.Join(strings.Fields(text), "") }
