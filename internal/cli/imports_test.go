@@ -73,7 +73,7 @@ node/servertest/kfake              <-
 node/servertest/s3cat              <-
 node/servertest/withservers        <- node/servertest
 node/whole                         <- stream, node/sink, node/tap, node/pipes, internal/connector/file/write, internal/state/store
-node/dead                          <-
+node/dead                          <- stream/wire
 internal/jobs/admit                <- topology, stream
 internal/jobs                      <- internal/jobs/admit, topology, stream, consensus, consensus/state
 node/job                           <- internal/jobs
@@ -91,7 +91,7 @@ node/peers                         <- topology, consensus, stream/mux, node/api
 node/orchestrator                  <- node/internal/netpaths, topology, gossip, consensus, node/report, consensus/state, internal/jobs
 node/names                         <- topology, consensus, node/api, node/spec
 node/links                         <- topology, stream, stream/mux, gossip, consensus
-node/runner                        <- internal/connector/filetable, internal/ship/largefile, internal/cluster/positionfile, internal/state/cachestore, internal/record/sendsplit, node/internal/quiesce, internal/jobs/admit, node/internal/healthreport, topology, stream, stream/mux, stream/wire, consensus, consensus/state, node/api, node/report, node/worker, node/links, internal/jobs, internal/connector, internal/state, internal/state/shardhost, internal/state/store, internal/step
+node/runner                        <- node/dead, internal/connector/filetable, internal/ship/largefile, internal/cluster/positionfile, internal/state/cachestore, internal/record/sendsplit, node/internal/quiesce, internal/jobs/admit, node/internal/healthreport, topology, stream, stream/mux, stream/wire, consensus, consensus/state, node/api, node/report, node/worker, node/links, internal/jobs, internal/connector, internal/state, internal/state/shardhost, internal/state/store, internal/step
 internal/cluster/proposal          <- gossip, consensus, node/api
 node/internal/secretrotation       <- topology, gossip, consensus, consensus/state, stream/mux, node/api, node/peers, internal/cluster/proposal
 internal/jobserver/processor       <- internal/cluster/proposal, topology, stream, consensus, node/api, internal/jobs, node/peers, internal/worker/endpoint
