@@ -109,6 +109,8 @@ type Scenario struct {
 	Memory int                  // bytes of unacked records that a node may hold; 0 selects weir's default
 
 	Schedule string // a cron expression; empty if the pipeline has no schedule
+
+	DedupSinks []string // see Shape.DedupSinks
 	Machines int    // number of machines that the nodes share; 0 if each has its own
 
 	// Real is set if the simulator runs the real handlers of a user's pipeline on sample input. If it is nil, the work is
@@ -196,6 +198,9 @@ type Shape struct {
 	Real  *simmodel.Pipeline // the pipeline whose real roles run on sample input; nil if the work is synthetic
 	About []string           // lines for the report of a run, which say which roles are real and which are synthetic
 
+	// DedupSinks names the sinks of a pipeline file that store a resent record once on any node, unlike synthetic sinks.
+	DedupSinks []string
+
 	generatedYAML string // the text of the pipeline file, if the simulator has generated it instead of reading the user's
 }
 
@@ -208,6 +213,7 @@ func ParseScenario(name, text string, shape Shape) (Scenario, error) {
 // for each to have a single role.
 func parseScenario(name, text string, shape Shape, shareRoles bool) (Scenario, error) {
 	p := scenarioParser{shareRoles: shareRoles, s: Scenario{Name: name, text: text, Rate: defaultRate, Length: defaultLength}, bare: -1, nodes: shape.Nodes}
+	p.s.DedupSinks = shape.DedupSinks
 	if shape.Real != nil {
 		p.s.Real = shape.Real
 		p.s.Rate = shape.Real.Rate()

@@ -171,6 +171,9 @@ func ShapeOf(f *spec.File) Shape {
 		if !slices.Contains([]topology.Kind{topology.KindTap, topology.KindSink, topology.KindWhole}, kind) {
 			kind = topology.KindGo
 		}
+		if simmodel.DropsAllResends(roleSpec) {
+			s.DedupSinks = append(s.DedupSinks, name)
+		}
 		role, _ := f.Pipeline.Role(name)
 		if p.Kind(name) == plan.KindOperator { // Like a worker, a stateful role such as dedupe emits while input still arrives.
 			kind = topology.KindGo

@@ -260,3 +260,8 @@ func (s *modelSink) storeBatch(records []stream.Record, seen stream.Seen) (time.
 }
 
 func (s *modelSink) Close() error { return nil }
+
+// DropsAllResends reports whether a role is a sink that stores a resent record once, whichever of its nodes gets it.
+func DropsAllResends(r spec.Role) bool {
+	return r.Sink != nil && kinds.SinkTraits(r.Sink).Repeats == connector.DuplicatesNever
+}

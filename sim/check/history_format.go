@@ -43,7 +43,7 @@ func (h *History) formatEvent(e *Event) string {
 //   - EventKept: a dead letter is still stored at the end of the run.
 //   - EventGivenUp: deprecated, and no longer recorded.
 var eventFormats = map[EventKind]string{
-	EventOpened: "opens %s for the %dth time", EventRead: "reads record %s", EventReadAll: "has read all before record %s",
+	EventOpened: "opens %s (opening %d)", EventRead: "reads record %s", EventReadAll: "has read all before record %s",
 	EventAcked: "gets the ack of record %s", EventHandled: "(%s) gets record %s, attempt %d",
 	EventLate: "(%s) is stopped while it handles record %s", EventCrashed: "is ended by record %s",
 	EventSunk: "(%s) writes record %s, attempt %d", EventStored: "(%s) has record %s in its file",

@@ -77,6 +77,9 @@ type summary struct {
 	Changed      uint64             `json:"changed,omitempty"`       // lines that differ from the reference run
 	Waiting      uint64             `json:"waiting,omitempty"`       // lines that are missing, but would arrive once a node returns or dead letters are replayed
 	Findings     []simmodel.Finding `json:"findings,omitempty"`      // the causes of the differences, with remedies
+
+	emptyRuns  int      // runs that read no record
+	dedupSinks []string // see sim.Shape.DedupSinks
 }
 
 // addSeed calls run for one seed, and records and reports the result. Except in weir-sim, a seed does not control Go's
@@ -118,6 +121,7 @@ func (r *reporter) addSeed(s sim.Scenario, run func() *sim.Result) error {
 func (r *reporter) recordResult(s sim.Scenario, res *sim.Result) {
 	if r.summary.Seeds == 0 {
 		r.summary.Scenario, r.summary.Seed, r.summary.Nodes = s.Name, res.Seed, res.Nodes
+		r.summary.dedupSinks = s.DedupSinks
 	}
 	r.summary.Seeds++
 	r.summary.Runs += len(res.Runs)
@@ -130,6 +134,9 @@ func (r *reporter) recordResult(s sim.Scenario, res *sim.Result) {
 	r.summary.LeaderChanges += res.LeaderChanges
 	r.summary.VirtualSeconds += res.Virtual.Seconds()
 	r.summary.RealSeconds += res.Real.Seconds()
+	if res.Read == 0 {
+		r.summary.emptyRuns++
+	}
 	if res.Outcome != nil { // the comparison with the reference run, if the roles were real
 		r.summary.addOutcome(res)
 	}
@@ -278,6 +285,8 @@ func (s *summary) headline() string {
 	switch {
 	case len(s.FailedSeeds) > 0:
 		return fmt.Sprintf("A guarantee was violated in %d of %d runs.", len(s.FailedSeeds), s.Seeds)
+	case s.emptyRuns > 0:
+		return fmt.Sprintf("No violation was found, but %d of %d runs read no record, and so did not test delivery.", s.emptyRuns, s.Seeds)
 	case len(s.AllowedSeeds) > 0:
 		return fmt.Sprintf("No guarantee was violated, but this pipeline's settings allowed a different result in %d of %d runs.", len(s.AllowedSeeds), s.Seeds)
 	}
@@ -293,6 +302,11 @@ func (s *summary) writeRecordCounts(b *strings.Builder) {
 	fmt.Fprintf(b, "%s records read, %s acked, %s lost, %s, %s dead letters; %s of leader\n",
 		api.Count(s.RecordsRead), api.Count(s.RecordsAcked), api.Count(s.Lost), duplicates,
 		api.Count(s.DeadLetters), api.Plural(s.LeaderChanges, "change"))
+	if s.Duplicates > 0 {
+		for _, name := range s.dedupSinks {
+			fmt.Fprintf(b, "  sink %s is simulated as one file per node; the real one stores a resent record only once\n", name)
+		}
+	}
 	s.writeUnacked(b)
 	if s.Runs > 0 {
 		fmt.Fprintf(b, "the schedule started %s\n", api.Plural(s.Runs, "run"))

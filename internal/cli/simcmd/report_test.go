@@ -11,6 +11,7 @@ import (
 	"weir/internal/base/terminal"
 	"weir/internal/plan"
 	"weir/internal/simmodel"
+	"weir/node/spec"
 	"weir/sim"
 	"weir/sim/check"
 )
@@ -35,16 +36,37 @@ func TestSimReportExplainsDuplicates(t *testing.T) {
 	}
 }
 
+func TestSimReportNamesSinksThatDropDuplicates(t *testing.T) {
+	const text = `graph: in -> table, log
+roles:
+  in: {tap: {file: in.txt}}
+  table: {sink: {postgres: {url: 'postgres://127.0.0.1/weir', table: results}}}
+  log: {sink: {file: out.txt}}
+`
+	f, err := spec.Parse("weir.yaml", []byte(text), nil)
+	if err != nil {
+		t.Fatal(err)
+	}
+	s, b := summary{Duplicates: 3, dedupSinks: sim.ShapeOf(f).DedupSinks}, new(strings.Builder)
+	s.writeRecordCounts(b)
+	if got := b.String(); !strings.Contains(got, "sink table is simulated") || strings.Contains(got, "sink log") {
+		t.Errorf("got %q, want a remark about the table alone", got)
+	}
+}
+
 func TestSimReportStartsWithResult(t *testing.T) {
+	read := check.Tally{Read: 7}
 	loss := simmodel.Finding{Counts: simmodel.Counts{Lost: 3}, Text: "role in reads stdin"}
 	for want, runs := range map[string][]*sim.Result{
 		"All guarantees held: 1,200 records read, 0 lost.":                   {{Tally: check.Tally{Read: 1200}}},
-		"All guarantees held: the sinks have the same 7 lines as without":    {{Outcome: &simmodel.Outcome{Compared: 7}}},
-		"No guarantee was violated, but this pipeline's settings allowed a ": {{Outcome: &simmodel.Outcome{Findings: []simmodel.Finding{loss}}}},
-		"No guarantee was violated, but role in waits.":                      {{Outcome: &simmodel.Outcome{Findings: []simmodel.Finding{{Text: "role in waits"}}}}},
+		"All guarantees held: the sinks have the same 7 lines as without":    {{Tally: read, Outcome: &simmodel.Outcome{Compared: 7}}},
+		"No guarantee was violated, but this pipeline's settings allowed a ": {{Tally: read, Outcome: &simmodel.Outcome{Findings: []simmodel.Finding{loss}}}},
+		"No guarantee was violated, but role in waits.":                      {{Tally: read, Outcome: &simmodel.Outcome{Findings: []simmodel.Finding{{Text: "role in waits"}}}}},
 		"A guarantee was violated at 2.0 s: work-200 was given":              {newViolatedRun(1)},
 		"The simulation failed: stuck.":                                      {{Err: errors.New("stuck:\nstacks")}},
-		"All guarantees held in all 2 runs.":                                 {{}, {}},
+		"All guarantees held in all 2 runs.":                                 {{Tally: read}, {Tally: read}},
+		"No violation was found, but the run read no record":                 {{}},
+		"No violation was found, but 1 of 2 runs read no record":             {{Tally: read}, {}},
 	} {
 		t.Setenv("TMPDIR", t.TempDir())
 		out := new(strings.Builder)

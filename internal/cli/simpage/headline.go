@@ -20,6 +20,8 @@ func Headline(res *sim.Result) string {
 	case len(res.Violations) > 0:
 		first := &res.Violations[0]
 		return fmt.Sprintf("A guarantee was violated at %.1f s: %s.", first.At.Seconds(), first.Text)
+	case res.Read == 0:
+		return "No violation was found, but the run read no record, and so did not test delivery."
 	// Outcome is the comparison with the reference run. It is nil if the run had a synthetic workload, not a user's pipeline.
 	case res.Outcome == nil:
 		return fmt.Sprintf("All guarantees held: %s read, %s lost.", api.Plural(res.Read, "record"), api.Count(res.Lost))
