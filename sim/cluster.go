@@ -90,6 +90,8 @@ type member struct {
 	dirName   string // name of the data directory; a member that replaces a wiped one gets a new one
 	ephemeral bool
 	logLags   atomic.Int64 // number of "lag" steps that are slowing down its Raft log
+
+	isBehindGateway bool // it was added behind a NAT or a firewall, which stays
 }
 
 // incarnation is one run of a member's node process, from start to exit. Without a data directory, each incarnation has
@@ -110,6 +112,7 @@ type incarnation struct {
 
 	secretRejected atomic.Bool  // the node has exited because it needs the cluster's new secret
 	logHung        *atomic.Bool // a "lag" step has made a write to the Raft log time out
+	proposals      *proposalTracker
 }
 
 // newSimCluster creates a member for each node of the scenario. It starts none of them.
@@ -238,6 +241,8 @@ func (c *simCluster) startNode(m *member) error {
 	}
 	stallEndsAt := new(atomic.Int64)
 	cfg.Hooks.StallLeft = func() time.Duration { return time.Duration(stallEndsAt.Load()) - c.net.Now() }
+	proposals := new(proposalTracker)
+	cfg.Hooks.Log.Propose = proposals.intercept
 	logHung := new(atomic.Bool)
 	cfg.Broken = func(error) { logHung.Store(m.logLags.Load() > 0) }
 	if c.injectBug != nil {
@@ -249,7 +254,7 @@ func (c *simCluster) startNode(m *member) error {
 	}
 	ctx, stop := context.WithCancelCause(context.Background()) // canceled by close at the latest
 	inc := &incarnation{id: id, node: n, port: cfg.Conn.(*fault.Port), ctx: ctx, stop: stop, workFaults: workFaults, mount: mount,
-		stallEndsAt: stallEndsAt, logHung: logHung, done: make(chan struct{})}
+		stallEndsAt: stallEndsAt, logHung: logHung, proposals: proposals, done: make(chan struct{})}
 	m.current, m.latest = inc, inc
 	// N is an event's numeric argument: here, which start of the member this is.
 	c.history.Add(check.Event{Kind: check.EventStarted, Node: id, N: uint64(m.startCount)})

@@ -43,10 +43,12 @@ type scenarioDriver struct {
 	maybePaused           bool                       // a pause of the whole pipeline was requested, and no resume has succeeded since
 	rolledBackShardChange bool                       // a recovery from quorum loss has undone a change of a shard's replicas
 	activeReplays         atomic.Int64               // dead-letter replays in progress
+	conditions            conditionTracker
 
 	timeline *Timeline        // the chart in the simulation's report, with a bar for each step
 	schedule *scheduleChecker // nil if the pipeline has no cron schedule
 	leaders  *leaderChecker
+	health   *healthChecker
 	joins    joinChecker
 }
 
@@ -186,12 +188,16 @@ func (d *scenarioDriver) startStep(i int, st scenarioStep) error {
 	d.leaders.observeStep(st.action, groups, d.cluster.members, d.net.Now(), end)
 	d.joins.observeStep(st.action, d.net.Now(), cmp.Or(end, d.scenario.Length)) // end is 0 if nodes stay down
 	faultIndex := d.addToTimeline(st, formatChosenNodes(st, groups), undo == nil)
-	if undo != nil {
-		d.runAt(end, func() error {
-			d.lastFaultEndAt = d.net.Now()
-			d.timeline.Faults[faultIndex].To = d.lastFaultEndAt
-			return undo()
-		})
+	endStep := func() error {
+		d.lastFaultEndAt = d.net.Now()
+		d.timeline.Faults[faultIndex].To = d.lastFaultEndAt
+		return undo()
+	}
+	if isCondition(st.action) && st.duration == 0 {
+		d.lastFaultEndAt = d.net.Now() // Earlier acks show nothing about this condition.
+		d.conditions.standing = append(d.conditions.standing, endStep)
+	} else if undo != nil {
+		d.runAt(end, endStep)
 	}
 	return nil
 }
@@ -277,7 +283,7 @@ func (d *scenarioDriver) addNodes(st scenarioStep) {
 		name := nodeName(st.action.role, n+i+1)
 		m := d.cluster.addMember(name, d.scenario.rolesOf(name))
 		m.ephemeral = d.scenario.isEphemeral(name)
-		if st.action.gateway != "" {
+		if m.isBehindGateway = st.action.gateway != ""; m.isBehindGateway {
 			d.addGateway(st.action.gateway, m) // The gateway is no fault and is never removed, so all guarantees must hold with it.
 		}
 		at := d.net.Now() + time.Duration(i)*maxStartInterval/time.Duration(st.action.count)
@@ -324,10 +330,10 @@ func (d *scenarioDriver) startNetworkFault(st scenarioStep, groups [][]*member) 
 		f = fault.MTU{Bytes: a.bytes}
 	}
 	endFault := d.net.Impose(f, scope)
-	d.cluster.history.Add(check.Event{Kind: check.EventFaultBegin, Text: st.text})
+	d.recordStep(check.EventFaultBegin, st, "")
 	return func() error {
 		endFault()
-		d.cluster.history.Add(check.Event{Kind: check.EventFaultEnd, Text: st.text})
+		d.recordStep(check.EventFaultEnd, st, "")
 		return nil
 	}
 }

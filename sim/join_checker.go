@@ -46,9 +46,8 @@ func (p period) timeout(roles []load.Role, settleTime time.Duration) time.Durati
 func (c *joinChecker) observeStep(a stepAction, now, end time.Duration) {
 	last := len(c.watched) - 1
 	isWatching := last >= 0 && now < c.watched[last].to
-	isMildNetworkFault := slices.Contains(networkVerbs, a.verb) && !hindersElection(a)
 	switch {
-	case a.verb == verbExpect, isMildNetworkFault:
+	case a.verb == verbExpect, isCondition(a):
 	case a.verb == verbAdd:
 		if !isWatching && now >= c.disturbedTo {
 			c.watched = append(c.watched, period{now, end, c.disturbedTo > 0})
@@ -62,10 +61,10 @@ func (c *joinChecker) observeStep(a stepAction, now, end time.Duration) {
 }
 
 // finish checks the watched periods that are longer than their timeout, and adds its findings to a result.
-func (c *joinChecker) finish(res *Result, h *check.History, roles []load.Role, settleTime time.Duration) {
+func (c *joinChecker) finish(res *Result, h *check.History, roles []load.Role, settleTime time.Duration, conditions check.Conditions) {
 	property := check.Property{Rule: "I31", Unit: "join", Promise: "adding a node never stops a pipeline that was flowing"}
 	for _, p := range c.watched {
-		timeout := p.timeout(roles, settleTime)
+		timeout := conditions.Extend(p.timeout(roles, settleTime), check.ElectionExchanges)
 		wasFlowing := slices.ContainsFunc(res.Timeline.Samples, func(s Sample) bool { return s.At <= p.from && s.Acked > 0 })
 		if !wasFlowing || p.to-p.from <= timeout {
 			continue

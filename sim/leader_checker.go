@@ -16,11 +16,24 @@ const (
 	// maxStarvedLeaderlessTime applies instead if several voters are starved at the same time. Each of the round trips of
 	// an election may then take as long as two stalls.
 	maxStarvedLeaderlessTime = 20 * time.Second
-	// A voter still counts towards that majority under faults up to these limits.
+	// maxToleratedStall is the longest stall with which a starved voter still counts towards that majority.
 	maxToleratedStall = 1500 * time.Millisecond
-	maxToleratedLoss  = 0.1 // fraction of packets
-	maxToleratedDelay = 50 * time.Millisecond
 )
+
+// clusterSample is what the running nodes know at one moment.
+type clusterSample struct {
+	at         time.Duration
+	running    []*member
+	views      []node.View      // of each running member
+	conditions check.Conditions // the worst so far
+}
+
+// obstacle is a cut or a gateway, which a relay can bypass.
+type obstacle struct {
+	hit      []*member // the nodes that do not count as connected unless there is a relay
+	involved []*member // the nodes that cannot be that relay
+	until    time.Duration
+}
 
 // leaderChecker checks that a connected majority of the voters has a leader within maxLeaderlessTime. It samples the
 // nodes during the run, because the history does not say which nodes a network fault hits, or when a leader steps down.
@@ -32,12 +45,17 @@ type leaderChecker struct {
 	lastHeldAt time.Duration             // the latest sample with a leader, or without a connected majority
 	limit      time.Duration             // how long after that sample there must be a leader
 	longestGap time.Duration             // the longest time that has been observed without a leader
+
+	mayRelay    bool
+	obstacles   []obstacle
+	hasMajority bool // a majority was connected in the latest sample
 }
 
-func newLeaderChecker() *leaderChecker {
+func newLeaderChecker(mayRelay bool) *leaderChecker {
 	return &leaderChecker{
-		property:  check.Property{Rule: "I30", Unit: "sample", Promise: "a connected majority of the voters has a leader within 10 s, or 20 s if several are starved"},
+		property:  check.Property{Rule: "I30", Unit: "sample", Promise: "a connected majority of the voters has a leader within 10 s, or longer on slow machines"},
 		excusedTo: make(map[*member]time.Duration), starvedTo: make(map[*member]time.Duration), limit: maxLeaderlessTime,
+		mayRelay: mayRelay,
 	}
 }
 
@@ -51,6 +69,9 @@ func (c *leaderChecker) observeStep(a stepAction, groups [][]*member, all []*mem
 	}
 	if a.verb == verbRecover {
 		hit = all
+	}
+	if a.verb == verbCut || slices.Contains(gatewayVerbs, a.verb) {
+		c.obstacles = append(c.obstacles, obstacle{hit, slices.Concat(groups...), end})
 	}
 	for _, m := range hit {
 		overlapsStarvation := a.verb == verbStarve && now < c.starvedTo[m] // Together, two steps may stall a node for good.
@@ -68,24 +89,40 @@ func hindersElection(a stepAction) bool {
 	switch a.verb {
 	case verbStarve:
 		return a.delay > maxToleratedStall
-	case verbLoss:
-		return a.fraction > maxToleratedLoss || a.burst > 0
-	case verbDelay, verbReorder:
-		return a.delay+a.jitter > maxToleratedDelay
-	case verbFreeze, verbLag, verbPartition, verbCut, verbBandwidth, verbMTU, verbRecover, verbNAT, verbFirewall:
+	case verbLoss, verbLag, verbMTU:
+		return !isCondition(a)
+	case verbFreeze, verbPartition, verbRecover:
 		return true
 	}
 	return false
 }
 
-// observe takes a sample. views holds the View of each of the running members.
-func (c *leaderChecker) observe(now time.Duration, running []*member, views []node.View) {
+// isConnected reports whether no fault keeps a running node from the others.
+func (c *leaderChecker) isConnected(m *member, s clusterSample) bool {
+	var hit, involved []*member
+	for _, o := range c.obstacles {
+		if s.at < o.until {
+			hit, involved = append(hit, o.hit...), append(involved, o.involved...)
+		}
+	}
+	canRelay := func(other *member) bool {
+		return c.mayRelay && !other.isBehindGateway && s.at >= c.excusedTo[other] && !slices.Contains(involved, other)
+	}
+	return s.at >= c.excusedTo[m] && (!slices.Contains(hit, m) || slices.ContainsFunc(s.running, canRelay))
+}
+
+// areAllConnected reports whether all running nodes are connected, and none is starved.
+func (c *leaderChecker) areAllConnected(s clusterSample) bool {
+	return !slices.ContainsFunc(s.running, func(m *member) bool { return !c.isConnected(m, s) || s.at < c.starvedTo[m] })
+}
+
+func (c *leaderChecker) observe(s clusterSample) {
+	now, running, views := s.at, s.running, s.views
 	hasLeader := slices.ContainsFunc(views, func(v node.View) bool { return v.Leads })
-	hasMajority := c.hasConnectedMajority(now, running, views)
-	if hasMajority {
+	if c.hasMajority = c.hasConnectedMajority(s); c.hasMajority {
 		c.property.Checks++
 	}
-	if hasLeader || !hasMajority {
+	if hasLeader || !c.hasMajority {
 		c.lastHeldAt, c.limit = now, maxLeaderlessTime
 	}
 	starved := 0
@@ -98,7 +135,7 @@ func (c *leaderChecker) observe(now time.Duration, running []*member, views []no
 		c.limit = maxStarvedLeaderlessTime
 	}
 	c.longestGap = max(c.longestGap, now-c.lastHeldAt)
-	if now-c.lastHeldAt < c.limit {
+	if now-c.lastHeldAt < s.conditions.Extend(c.limit, check.ElectionExchanges) {
 		return
 	}
 	if c.property.Violations++; c.violations == nil {
@@ -110,13 +147,13 @@ func (c *leaderChecker) observe(now time.Duration, running []*member, views []no
 
 // hasConnectedMajority reports whether the nodes that run Raft and are not excused include a majority of the voters. If
 // they disagree about who the voters are, that must hold for each of their lists.
-func (c *leaderChecker) hasConnectedMajority(now time.Duration, running []*member, views []node.View) bool {
+func (c *leaderChecker) hasConnectedMajority(s clusterSample) bool {
 	connected := make(map[topology.NodeID]bool)
 	var lists [][]topology.NodeID
-	for i, m := range running {
-		if views[i].Stands && len(views[i].Voters) > 0 && now >= c.excusedTo[m] {
+	for i, m := range s.running {
+		if v := s.views[i]; v.Stands && len(v.Voters) > 0 && c.isConnected(m, s) {
 			connected[m.current.id] = true
-			lists = append(lists, views[i].Voters)
+			lists = append(lists, v.Voters)
 		}
 	}
 	for _, voters := range lists {

@@ -41,13 +41,18 @@ func TestLeaderChecker(t *testing.T) {
 		"the majority is split":    {2, false, stepAction{verb: verbPartition}, [][]*member{first, others}, false},
 		"some packets are lost":    {3, false, stepAction{verb: verbLoss, fraction: 0.05}, nil, true},
 		"most packets are lost":    {3, false, stepAction{verb: verbLoss, fraction: 0.8}, nil, false},
+		"slow disks":               {3, false, stepAction{verb: verbLag, delay: time.Second}, [][]*member{members}, true},
+		"hung disks":               {3, false, stepAction{verb: verbLag, delay: time.Minute}, [][]*member{members}, false},
+		"long paths":               {3, false, stepAction{verb: verbDelay, delay: time.Second}, nil, true},
+		"firewalls and a relay":    {3, false, stepAction{verb: verbFirewall}, [][]*member{others}, true},
+		"firewalls and no relay":   {3, false, stepAction{verb: verbFirewall}, [][]*member{members}, false},
 		"a fault that spares Raft": {3, false, stepAction{verb: verbStall}, [][]*member{members}, true},
 	} {
-		c := newLeaderChecker()
+		c := newLeaderChecker(true)
 		c.observeStep(test.action, test.groups, members, 0, time.Minute)
 		views := slices.Repeat([]node.View{{Stands: true, Voters: ids, Leads: test.leads}}, test.running)
 		for now := time.Duration(0); now <= maxLeaderlessTime; now += sampleInterval {
-			c.observe(now, members[:test.running], views)
+			c.observe(clusterSample{at: now, running: members[:test.running], views: views})
 		}
 		if (c.violations != nil) != test.violated {
 			t.Errorf("%s: got violations %v, want some: %t", name, c.violations, test.violated)

@@ -192,7 +192,7 @@ func (r *simRun) run() error {
 	}
 	d := &scenarioDriver{
 		scenario: s, cluster: c, net: net, timeline: &r.result.Timeline, requests: make(map[string]*pendingRequest), omitted: make(map[string]bool),
-		schedule: schedule, leaders: newLeaderChecker(),
+		schedule: schedule, leaders: newLeaderChecker(!s.noRelay), health: newHealthChecker(),
 	}
 	ctx, cancel := context.WithCancel(context.Background())
 	var netGroup sync.WaitGroup
@@ -207,6 +207,7 @@ func (r *simRun) run() error {
 		err = r.executeSynthetic(ctx, d)
 	}
 	d.leaders.finish(r.result)
+	d.health.finish(r.result)
 	cancel()
 	netGroup.Wait()
 	if !r.cfg.Realtime {
@@ -222,23 +223,27 @@ func (r *simRun) executeSynthetic(ctx context.Context, d *scenarioDriver) error 
 	if s.wholeInputRoles() != nil {
 		d.runAt(s.Length/2, func() error { work.Stop(); return nil }) // end the input early, so that whole-input roles have time to run their program
 	}
-	d.runAt(s.Length, func() error { work.Stop(); return r.pollUntilSettled(d, work) })
+	d.runAt(s.Length, func() error {
+		work.Stop()
+		return d.liftStandingConditions(func() error { return r.pollUntilSettled(d, work) })
+	})
 	err := d.runTasks(ctx)
 	// Check that any rotation of the cluster's secret has completed. Then simulate a power cut, and add the records that
 	// survive it in the sinks' files to the history.
 	err = errors.Join(err, c.checkRotationDone(), c.recordSinkFiles())
 	r.finishResult(d, history)
-	allUp := len(c.runningMembers()) == len(c.members)
+	canFinishRuns := d.leaders.hasMajority && c.hasNeededNodes(s.Roles)
 	c.close()
 	err = errors.Join(err, c.recordFinalDeadLetters())
 	expect := work.Expect()                   // what the history must show for this workload
 	expect.Flows = s.throughputRequirements() // minimum throughputs
 	expect.Nodes = c.nodesByRole()
+	expect.Readers = work.Readers(expect.Nodes)
 	expect.Ephemeral = c.ephemeralNames()
 	r.result.Tally = check.Count(history, expect.Outcomes)
 	r.result.Violations, r.result.Properties = check.Verify(history, expect)
-	d.joins.finish(r.result, history, s.Roles, expect.Settle)
-	d.schedule.finish(r.result, s.Length, allUp)
+	d.joins.finish(r.result, history, s.Roles, expect.Settle, d.conditions.worst)
+	d.schedule.finish(r.result, s.Length, canFinishRuns)
 	return err
 }
 
@@ -267,8 +272,10 @@ func (d *scenarioDriver) sampleProgress(acked func() uint64) error {
 			t.Elections = append(t.Elections, Election{now, m.name, v.Term})
 		}
 	}
-	d.schedule.observe(views, d.maybePaused) // Let the checker of the cron schedule see the nodes, and whether the pipeline may be paused.
-	d.leaders.observe(now, running, views)
+	d.schedule.observe(views, d.maybePaused, d.conditions.worst)
+	snapshot := clusterSample{now, running, views, d.conditions.worst}
+	d.leaders.observe(snapshot)
+	d.health.observe(snapshot, d.leaders.areAllConnected(snapshot) && (d.leaders.hasMajority || d.cluster.isForming(views)))
 	t.Samples = append(t.Samples, sample)
 	t.End = now
 	if !d.finished {
@@ -288,8 +295,9 @@ func (r *simRun) pollUntilSettled(d *scenarioDriver, work *load.Workload) error 
 		d.lastUnackedAt = now
 	}
 	last := max(d.lastFaultEndAt, d.scenario.Length, now-time.Since(work.LastRead())) // taps may still be catching up
-	// The ack deadline is the timeout work.Settle after the last fault and the last read.
-	if now-d.lastUnackedAt > check.DeliveryMax || now >= last+work.Settle()+ackDeadlineMargin {
+	// The ack deadline counts from the last fault and the last read.
+	isOverdue := now >= last+work.Stall()+ackDeadlineMargin
+	if (now-d.lastUnackedAt > check.DeliveryMax || isOverdue) && !d.health.isWaiting() {
 		d.finished = true
 		return nil
 	}

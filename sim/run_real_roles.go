@@ -120,7 +120,7 @@ func (r *simRun) pollUntilEnded(ctx context.Context, d *scenarioDriver) error {
 	c, now := d.cluster, d.net.Now()
 	p, hasLeader := c.pipelineStatus(ctx)
 	// The cluster has started anew if its only node has restarted without a data directory.
-	r.real.endState = simmodel.FinalState{Leaderless: !hasLeader, Shards: c.shards(),
+	r.real.endState = simmodel.FinalState{Leaderless: !hasLeader && !d.leaders.hasMajority, Shards: c.shards(),
 		Anew: c.dataRoot == "" && len(c.members) == 1 && c.bootstrap.startCount > 1}
 	// The Raft log has been rewound if a recovery from quorum loss has rolled it back to before a change of a shard.
 	r.real.endState.Rewound = d.rolledBackShardChange
@@ -137,7 +137,9 @@ func (r *simRun) pollUntilEnded(ctx context.Context, d *scenarioDriver) error {
 	idle := c.checkRotationDone() == nil && len(c.heldRecordEvents()) == 0 && now > d.lastFaultEndAt
 	// Stop polling if the pipeline has finished with all its input read and acked (Drained), if it has failed, or if it has made
 	// no progress for too long since the faults and the input ended (Stuck).
-	d.finished = p.State == "finished" && idle && c.modelRun.Drained() || p.State == "failed" || c.modelRun.Stuck(now-max(d.lastFaultEndAt, d.scenario.Length))
+	isStuck := c.modelRun.Stuck(now-max(d.lastFaultEndAt, d.scenario.Length), d.conditions.worst)
+	hasEnded := p.State == "finished" && idle && c.modelRun.Drained() || p.State == "failed" || isStuck
+	d.finished = hasEnded && !d.health.isWaiting()
 	if d.finished && !c.modelRun.Drained() {
 		r.real.endState.Stuck = cmp.Or(r.real.endState.Stuck, "some of its input is not delivered")
 	}

@@ -12,6 +12,7 @@ import (
 	"weir/node/api"
 	"weir/sim/check"
 	"weir/sim/load"
+	"weir/topology"
 )
 
 const (
@@ -93,7 +94,7 @@ func newScheduleChecker(cronExpr string, unackedPartition func(time.Time) string
 	dueTimes, err := cron.Parse(cronExpr, "")
 	// Rule is the identifier under which reports list a property, and Promise is its description.
 	return &scheduleChecker{dueTimes: dueTimes, unackedPartition: unackedPartition, startedAt: time.Now(), properties: []check.Property{
-		propertyRunsOnce:      {Rule: "I26", Unit: "run", Promise: "a run is for the latest due time, and no due time runs twice"},
+		propertyRunsOnce:      {Rule: "I36", Unit: "run", Promise: "a run is for the latest due time, and no due time runs twice"},
 		propertyNoOverlap:     {Rule: "I27", Unit: "run", Promise: "runs never overlap"},
 		propertyStartsInTime:  {Rule: "I28", Unit: "sample", Promise: "while there is a quorum, a due run starts as soon as the last one has ended"},
 		propertyDeliversInput: {Rule: "I29", Unit: "run", Promise: "a run ends, and is done only when the input from before its start is acked"},
@@ -115,7 +116,7 @@ func (c *scheduleChecker) checkProperty(property int, ok bool, format string, ar
 }
 
 // observe checks the views of all running nodes at one moment. paused says that the pipeline may be paused.
-func (c *scheduleChecker) observe(views []node.View, paused bool) {
+func (c *scheduleChecker) observe(views []node.View, paused bool, conditions check.Conditions) {
 	if c == nil {
 		return
 	}
@@ -139,8 +140,10 @@ func (c *scheduleChecker) observe(views []node.View, paused bool) {
 	case c.startableSince.IsZero() || term != c.term:
 		c.startableSince, c.term = now, term
 	}
-	c.checkProperty(propertyStartsInTime, c.startableSince.IsZero() || time.Since(c.startableSince) <= maxRunStartDelay,
-		"run %d is overdue, though one node has led for %v", len(c.runs)+1, maxRunStartDelay)
+	if limit := conditions.Extend(maxRunStartDelay, check.ElectionExchanges); !c.startableSince.IsZero() {
+		c.checkProperty(propertyStartsInTime, time.Since(c.startableSince) <= limit,
+			"run %d is overdue, though one node has led for %v", len(c.runs)+1, limit)
+	}
 }
 
 // observeRun checks one run as a node reports it, and records its end.
@@ -163,6 +166,7 @@ func (c *scheduleChecker) observeRun(run api.Run) {
 // checkNewRun checks and records a run that is seen for the first time.
 func (c *scheduleChecker) checkNewRun(run api.Run) {
 	prev := c.latestRun()
+	c.properties[propertyStartsInTime].Checks++ // The sample that shows the run ends the wait for it.
 	due, start := time.UnixMilli(run.DueMS), time.UnixMilli(run.StartedMS)
 	c.nextDueAt, c.startableSince = c.dueTimes.Next(due), time.Time{}
 	isLatestDue := c.dueTimes.Next(due.Add(-time.Millisecond)).Equal(due) && !start.Before(due) && start.Before(c.nextDueAt)
@@ -188,16 +192,29 @@ func (c *scheduleChecker) hasUnfinishedRun(length time.Duration) bool {
 	return c.isRunning() && time.UnixMilli(c.latestRun().StartedMS).Sub(c.startedAt) <= length
 }
 
-// finish adds the runs and the results of the checks to res. An unfinished run is a violation only if all nodes are up,
+// finish adds the runs and the results of the checks to res. An unfinished run is a violation only with canFinish,
 // because a run may legitimately wait for a node that stays down.
-func (c *scheduleChecker) finish(res *Result, length time.Duration, allUp bool) {
+func (c *scheduleChecker) finish(res *Result, length time.Duration, canFinish bool) {
 	if c == nil {
 		return
 	}
-	if allUp && c.hasUnfinishedRun(length) {
+	if canFinish && c.hasUnfinishedRun(length) {
 		c.checkProperty(propertyDeliversInput, false, "run %d does not end, though all faults are over", len(c.runs))
 	}
 	res.Runs = c.runs
 	res.Violations = append(res.Violations, c.violations...)
 	res.Properties = append(res.Properties, c.properties...)
+}
+
+// hasNeededNodes reports whether every role has a running node, and no node is down that has input or state of its own.
+func (c *simCluster) hasNeededNodes(roles []load.Role) bool {
+	for _, r := range roles {
+		serves := func(m *member) bool { return slices.Contains(m.roles, r.Name) }
+		isMissing := func(m *member) bool { return serves(m) && m.current == nil }
+		needsAll := r.Kind == topology.KindTap || r.Kind == topology.KindWhole || r.Tagged > 0
+		if !slices.ContainsFunc(c.runningMembers(), serves) || needsAll && slices.ContainsFunc(c.members, isMissing) {
+			return false
+		}
+	}
+	return true
 }

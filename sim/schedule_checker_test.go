@@ -11,6 +11,7 @@ import (
 	"weir/internal/tier"
 	"weir/node"
 	"weir/node/api"
+	"weir/sim/check"
 )
 
 // The scenario misses two due times: at 50 s the previous run has not finished, and at 80 s all nodes are down.
@@ -80,10 +81,10 @@ func TestScheduleCheckerFindsViolations(t *testing.T) {
 		"in time":     {runs: []seconds{{60, 60, 61}, {120, 120, 121}}},
 		"no quorum":   {runs: []seconds{{60, 60, 61}}, noQuorum: true},
 		"paused":      {runs: []seconds{{60, 60, 61}}, paused: true},
-		"twice":       {runs: []seconds{{120, 120, 121}, {120, 122, 123}}, rule: "I26"},
-		"early":       {runs: []seconds{{120, 119, 121}}, rule: "I26"},
-		"not due":     {runs: []seconds{{121, 121, 122}}, rule: "I26"},
-		"not latest":  {runs: []seconds{{60, 121, 122}, {120, 122, 123}}, rule: "I26"},
+		"twice":       {runs: []seconds{{120, 120, 121}, {120, 122, 123}}, rule: "I36"},
+		"early":       {runs: []seconds{{120, 119, 121}}, rule: "I36"},
+		"not due":     {runs: []seconds{{121, 121, 122}}, rule: "I36"},
+		"not latest":  {runs: []seconds{{60, 121, 122}, {120, 122, 123}}, rule: "I36"},
 		"overlap":     {runs: []seconds{{60, 60, 125}, {120, 120, 126}}, rule: "I27"},
 		"skipped":     {runs: []seconds{{60, 60, 61}}, rule: "I28"},
 		"never armed": {rule: "I28"},
@@ -103,7 +104,7 @@ func TestScheduleCheckerFindsViolations(t *testing.T) {
 			}
 			time.Sleep(130 * time.Second)
 			for range 10 {
-				checker.observe([]node.View{{Leads: true, Quorum: !c.noQuorum, Term: 1, Schedules: map[string]api.Schedule{"p": s}}}, c.paused)
+				checker.observe([]node.View{{Leads: true, Quorum: !c.noQuorum, Term: 1, Schedules: map[string]api.Schedule{"p": s}}}, c.paused, check.Conditions{})
 				time.Sleep(time.Second)
 			}
 			var res Result

@@ -28,8 +28,8 @@ func (d *scenarioDriver) startLag(st scenarioStep, members []*member) (undo func
 		}
 	}
 	changeLag := func(sign int64, kind check.EventKind) {
-		for i, m := range members {
-			d.cluster.history.Add(check.Event{Kind: kind, Node: ids[i], Text: st.text})
+		d.recordStep(kind, st, ids...)
+		for _, m := range members {
 			if delta := time.Duration(sign) * st.action.delay; st.action.sparesLog {
 				m.disk.LagExceptLog(delta)
 			} else {

@@ -333,8 +333,8 @@ func (r *Run) Drained() bool {
 
 // Stuck reports whether the pipeline has made no progress for too long. Only the time since the end of the last fault
 // counts.
-func (r *Run) Stuck(sinceLastFault time.Duration) bool {
+func (r *Run) Stuck(sinceLastFault time.Duration, conditions check.Conditions) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	return min(sinceLastFault, time.Since(r.lastProgressAt)) > r.stuckTimeout
+	return min(sinceLastFault, time.Since(r.lastProgressAt)) > conditions.Extend(r.stuckTimeout, check.FormationExchanges)
 }

@@ -68,6 +68,15 @@ type Expect struct {
 
 	// Ephemeral lists the names of the nodes that must never vote.
 	Ephemeral []string
+
+	// Stall is how long a partition may wait for its next ack while no fault is active, on quick machines.
+	Stall time.Duration
+	// Readers lists, for each partition that must be opened, the names of the nodes that can read it.
+	Readers map[string][]string
+	// Downstream marks, by tap, the roles whose acks its records wait for. A tap without an entry waits for all roles.
+	Downstream map[string]map[string]bool
+	// AfterMerge marks the roles downstream of a merge, which does not keep the order of a key.
+	AfterMerge map[string]bool
 }
 
 // plannedFate returns the planned behavior of the record in a dead-letter event. It returns false if the graph has no
@@ -127,22 +136,24 @@ func Verify(h *History, x Expect) ([]Violation, []Property) {
 	run := newCheckedRun(h, x)
 	faults := newFaultTracker()
 	return run.verify(
-		faults,
+		newProgressChecker(run, faults), newPauseChecker(run, faults), faults,
 		newRecordChecker(run, faults), newAttemptChecker(run), newLowWaterChecker(run), newDedupChecker(run),
 		newLinkChecker(run, faults), newFencingChecker(run),
-		newDetectionChecker(run), newConsensusChecker(run), newTrafficChecker(run, faults),
-		newPauseChecker(run, faults), newOrderChecker(run), newKeyOwnerChecker(run),
+		newDetectionChecker(run, faults), newConsensusChecker(run), newTrafficChecker(run, faults),
+		newOrderChecker(run), newKeyOwnerChecker(run),
 		newLossyEdgeChecker(run, faults), newReplayChecker(run, faults), newThroughputChecker(run),
 	)
 }
 
 // VerifyNodes is like Verify, for runs in which the outcome of each record is not known in advance. It checks fencing,
-// the Raft log and the throughput. It checks the links only if the pipeline has finished, because the links of a
-// waiting pipeline are blocked for good reason. Properties that were never checked are left out of the result.
+// the Raft log, failure detection and the throughput. It checks the links only if the pipeline has finished, because the
+// links of a waiting pipeline are blocked for good reason. Properties that were never checked are left out of the result.
 func VerifyNodes(h *History, x Expect, finished bool) ([]Violation, []Property) {
 	run := newCheckedRun(h, x)
 	faults := newFaultTracker()
-	checkers := []checker{faults, newFencingChecker(run), newConsensusChecker(run), newThroughputChecker(run)}
+	checkers := []checker{
+		faults, newFencingChecker(run), newConsensusChecker(run), newThroughputChecker(run), newDetectionChecker(run, faults),
+	}
 	if finished {
 		checkers = append(checkers, newLinkChecker(run, faults))
 	}

@@ -71,7 +71,6 @@ func (c *dedupChecker) observe(e *Event) {
 // is the sequence number of the newest. That record may have come from any of the readers, so the one with the lowest
 // mark sets the bound.
 func (c *dedupChecker) checkSize(e *Event, readers []*sourceReader) {
-	c.run.checkCounts["I15"]++
 	low, partition := e.M, ""
 	for _, rd := range readers {
 		if e.M > rd.nextSeq || e.M <= rd.marks[0].nextSeq {
@@ -81,6 +80,7 @@ func (c *dedupChecker) checkSize(e *Event, readers []*sourceReader) {
 			low, partition = l, rd.partition
 		}
 	}
+	c.run.countCheckIf("I15", partition != "")
 	if limit := e.M - low + dedupPageSize - 1; partition != "" && uint64(e.Roots) > limit {
 		c.run.report("I15", e.At, nodeFilter(e), "%s remembers %d roots of %s: %d were not acked when it read the newest of them",
 			e.Node, e.Roots, partition, e.M-low)

@@ -177,7 +177,11 @@ func (c *linkChecker) checkDequeued(e *Event, l *linkState) {
 	// The minimum is twice the number of records that the role's handlers can process concurrently.
 	minCredit := min(2*uint64(c.run.expect.Capacity[c.run.history.Life(e.Life).Link.Edge.To]), CreditMax)
 	// The maximum is doubled to allow for the credit of silent links, and each link may have one more record.
-	switch maxCredit := 2*maxHighLatencyCredit + role.links; {
+	maxCredit := 2*CreditMax + role.links
+	if c.faults.hadFault {
+		maxCredit = 2*maxHighLatencyCredit + role.links
+	}
+	switch {
 	case e.N == 0, l.receiverEnded: // the link has carried nothing yet, or is closed
 	case role.unused < minCredit:
 		c.report("I7", e, "the receiver of %s lets %d records be sent over all its links: it has place for %d", role.unused, minCredit)
@@ -226,12 +230,14 @@ func (c *linkChecker) finish(now time.Duration) {
 	for i := range c.links {
 		l := &c.links[i]
 		c.checkEarlyAck(l, now+1) // +1: the run's last instant is over too
-		timeout := DeliveryMax
+		timeout := c.faults.conditions.deliveryTimeout()
 		// faults.changedAt is when the last fault ended. Allow for a late retransmission if the link has been silent since
 		// then, and was still new at that time.
 		if faultEnd := c.faults.changedAt; l.lastEventAt <= faultEnd && faultEnd-l.acceptedAt <= maxRetransmitDelay {
 			timeout = maxRetransmitDelay
 		}
+		// A retransmission waits for the round trip that QUIC has measured, even if the path is shorter by now.
+		timeout = Conditions{RoundTrip: c.faults.worst.RoundTrip}.Extend(timeout, deliveryExchanges)
 		if i == 0 || !l.accepted || l.senderEnded || l.receiverEnded || now-l.lastEventAt < timeout || !c.faults.undisturbedFor(timeout, now) {
 			continue
 		}

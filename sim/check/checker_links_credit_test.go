@@ -18,7 +18,7 @@ func TestGuaranteedCreditBeyondMaximum(t *testing.T) {
 				linkEvent(EventSent, l, 0, 1), linkEvent(EventTaken, l, 1, 1+credit),
 			}
 		}
-		b.add(startupEvents(), grant(silent, 2*maxHighLatencyCredit), grant(b.h.LifeID(other), credit))
+		b.add(startupEvents(), grant(silent, 2*CreditMax), grant(b.h.LifeID(other), credit))
 		if got := slices.ContainsFunc(Check(&b.h, expected()), func(v Violation) bool { return v.Rule == "I7" }); got != want {
 			t.Errorf("credit %d: I7 is violated: %t, want %t", credit, got, want)
 		}

@@ -22,6 +22,8 @@ type lossyEdgeChecker struct {
 	// instead, because it restarts when a scenario replaces the partition's input.
 	opened   map[string]bool
 	reopened bool // some partition was opened a second time
+
+	holdsRecords map[topology.NodeID]bool // nodes with records in flight at the end, which I22 covers
 }
 
 // senderEdge identifies an edge of the graph on one sending node.
@@ -33,7 +35,7 @@ type senderEdge struct {
 func newLossyEdgeChecker(run *checkedRun, faults *faultTracker) *lossyEdgeChecker {
 	return &lossyEdgeChecker{
 		run: run, faults: faults, readCounts: make(map[nodePartition]uint64), acked: make(map[senderEdge]uint64), dropped: make(map[senderEdge]uint64),
-		opened: make(map[string]bool),
+		opened: make(map[string]bool), holdsRecords: make(map[topology.NodeID]bool),
 	}
 }
 
@@ -48,23 +50,27 @@ func (c *lossyEdgeChecker) observe(e *Event) {
 	// incarnation of the link (e.Life), so the edge is looked up in the history.
 	case EventFreed:
 		c.acked[senderEdge{e.Node, c.run.history.Life(e.Life).Link.Edge.String()}] += e.M - e.N
+	case EventLeft:
+		c.holdsRecords[e.Node] = true
 	case EventDropped: // the edge named Text has dropped N records
 		c.dropped[senderEdge{e.Node, e.Text}] += e.N
 	}
 }
 
 func (c *lossyEdgeChecker) finish(now time.Duration) {
-	// Acks may still be in transit until the network has had time to retransmit after the last fault.
-	if c.reopened || !c.faults.undisturbedFor(maxRetransmitDelay, now) {
+	if c.reopened {
 		return
 	}
 	for _, edge := range c.run.expect.Lossy {
-		c.run.checkCounts["I21"]++
 		for nodeAndTap, read := range c.readCounts {
 			id := nodeAndTap.node
 			key := senderEdge{id, edge.String()}
 			acked, dropped := c.acked[key], c.dropped[key]
-			if nodeAndTap == (nodePartition{id, edge.From}) && !c.faults.down[id] && acked+dropped != read {
+			if nodeAndTap.partition != edge.From || c.faults.down[id] || c.holdsRecords[id] {
+				continue
+			}
+			c.run.checkCounts["I21"]++
+			if acked+dropped != read {
 				c.run.report("I21", now, eventFilter{nodes: []topology.NodeID{id}, kinds: []EventKind{EventDropped}},
 					"%s read %d records; of %s %d are acked and %d dropped", id, read, edge, acked, dropped)
 			}

@@ -70,7 +70,8 @@ func (c *orderChecker) observe(e *Event) {
 		c.arrived[current] = true
 	}
 	// Check the first arrival of an output at a sink (EventSunk), or at the handler of an ordered role.
-	if applies := e.Kind == EventSunk && (ordered || c.run.expect.Keys > 0) || e.Kind == EventHandled && ordered; !applies || c.arrived[current] {
+	keyed := c.run.expect.Keys > 0 && !c.run.expect.AfterMerge[e.Text]
+	if applies := e.Kind == EventSunk && (ordered || keyed) || e.Kind == EventHandled && ordered; !applies || c.arrived[current] {
 		return
 	}
 	c.arrived[current] = true

@@ -10,6 +10,8 @@ import (
 // once all nodes know of the pause. It checks only while no fault is active, because a partitioned node cannot learn of
 // the pause. recordChecker checks that the role works again after it is resumed.
 //
+// A paused pipeline may cause no events, so the checker must observe the end of a pause before the faultTracker does.
+//
 // Each property that the simulator checks has a short code, which appears below as a string. Checks are counted, and
 // violations reported, under that code.
 type pauseChecker struct {
@@ -18,6 +20,7 @@ type pauseChecker struct {
 	paused      map[string]bool            // roles that the cluster has paused; "" stands for the entire pipeline
 	dequeued    map[LifeID]uint64          // by incarnation of a link, which a LifeID identifies: records that handlers have dequeued
 	pausedReads map[topology.NodeID]uint64 // by node: records that its tap has read while paused
+	isUncounted bool                       // the latest pause has yet to reach all nodes, and so has not been checked
 }
 
 func newPauseChecker(run *checkedRun, faults *faultTracker) *pauseChecker {
@@ -28,10 +31,13 @@ func newPauseChecker(run *checkedRun, faults *faultTracker) *pauseChecker {
 }
 
 func (c *pauseChecker) observe(e *Event) {
+	if c.isUncounted && len(c.paused) > 0 && c.hasPropagated(e.At) {
+		c.run.checkCounts["A6"]++
+		c.isUncounted = false
+	}
 	switch e.Kind {
 	case EventPaused: // Text is the role, as in EventResumed
-		c.run.checkCounts["A6"]++
-		c.paused[e.Text] = true
+		c.paused[e.Text], c.isUncounted = true, true
 		clear(c.pausedReads)
 	case EventResumed:
 		delete(c.paused, e.Text)
@@ -55,9 +61,9 @@ func (c *pauseChecker) observe(e *Event) {
 }
 
 // hasPropagated reports whether all nodes have had time to learn of a pause. No fault may be active, and no node's
-// process may be frozen. Also, DeliveryMax, the longest time that a message then takes, must have passed since
+// process may be frozen. Also, the longest time that a message then takes must have passed since
 // faults.changedAt. That is the time of the last change of faults, and the pause itself counts as one.
 func (c *pauseChecker) hasPropagated(now time.Duration) bool {
 	f := c.faults
-	return f.activeFaults == 0 && len(f.frozen) == 0 && now-f.changedAt >= DeliveryMax
+	return f.activeFaults == 0 && len(f.frozen) == 0 && now-f.changedAt >= f.worst.deliveryTimeout()
 }

@@ -28,14 +28,14 @@ import (
 // a role's events, Text is the role. Record is the record's number: its partition's index and, in the low RecordBits
 // bits, its offset.
 type recordChecker struct {
-	run         *checkedRun
-	faults      *faultTracker
-	partitions  []*partitionState          // by partition index
-	fileIDs     map[topology.NodeID]uint32 // by node: a number for its sink's file, from 1
-	gens        map[nodePartition]uint64   // the current generation of each source
-	heldAtEnd   []*Event                   // an event for each node that still holds records at the end of the run
-	runEnd      *Event                     // the event that ends the run, once it is observed
-	hadRecovery bool                       // a recovery from quorum loss may have rolled back the Raft log
+	run        *checkedRun
+	faults     *faultTracker
+	partitions []*partitionState          // by partition index
+	fileIDs    map[topology.NodeID]uint32 // by node: a number for its sink's file, from 1
+	gens       map[nodePartition]uint64   // the current generation of each source
+	heldAtEnd  []*Event                   // an event for each node that still holds records at the end of the run
+	runEnd     *Event                     // the event that ends the run, once it is observed
+	logOfNode  map[topology.NodeID]uint64 // the number of the Raft log that each node follows, which grows with each recovery
 }
 
 // partitionState tracks one partition of a tap.
@@ -61,7 +61,8 @@ type recordState struct {
 	ackOpening  uint64 // the last opening that received its ack, or 0
 	// released is set once the record is known to have passed its tap. A tap holds back the first record of a generation,
 	// and reads no further, until the log has accepted that record as the identity of the input.
-	released bool
+	released  bool
+	oldestLog uint64 // the number of the oldest Raft log under which it was read
 }
 
 // storedCopy is one occurrence of a record in a sink's file.
@@ -71,7 +72,10 @@ type storedCopy struct {
 }
 
 func newRecordChecker(run *checkedRun, faults *faultTracker) *recordChecker {
-	return &recordChecker{run: run, faults: faults, fileIDs: make(map[topology.NodeID]uint32), gens: make(map[nodePartition]uint64)}
+	return &recordChecker{
+		run: run, faults: faults, fileIDs: make(map[topology.NodeID]uint32), gens: make(map[nodePartition]uint64),
+		logOfNode: make(map[topology.NodeID]uint64),
+	}
 }
 
 func (c *recordChecker) observe(e *Event) {
@@ -83,10 +87,8 @@ func (c *recordChecker) observe(e *Event) {
 	case EventAppended: // the partition has more input for the next run
 		p, _ := c.lookup(e)
 		p.readAll = false
-	case EventRecovered:
-		c.hadRecovery = true
-	case EventState: // A node that is stopped during its recovery reports none, but starts the new log when it returns.
-		c.hadRecovery = c.hadRecovery || e.State.Index>>logIndexBits > 0
+	case EventState:
+		c.logOfNode[e.Node] = e.State.Index >> logIndexBits
 	case EventSource: // a source starts generation N
 		c.gens[nodePartition{e.Node, e.Text}] = e.N
 	case EventReadAll:
@@ -131,8 +133,14 @@ func (c *recordChecker) observe(e *Event) {
 // checkRead records the generation that read a record. Sinks deduplicate only within a generation, so a tap with a
 // read history (Expect.Ledgers) must not read a record again in another one, unless it has never released it.
 func (c *recordChecker) checkRead(e *Event) {
-	c.run.countCheckIf("I24", c.run.expect.Ledgers && !c.hadRecovery)
 	p, rec := c.lookup(e)
+	if log := c.logOfNode[e.Node]; rec.readOpening == 0 || log < rec.oldestLog {
+		rec.oldestLog = log
+	}
+	// The results of whole-input roles are exempt, and so are the reads that a recovery may have rolled back.
+	mayBeForgotten := rec.oldestLog < c.faults.newestState.Index>>logIndexBits
+	mustReadOnce := c.run.expect.Ledgers && !c.run.expect.Whole[TapOf(e.Text)] && !mayBeForgotten
+	c.run.countCheckIf("I24", mustReadOnce)
 	rec.readOpening, p.lastReadAt = max(rec.readOpening, e.N), e.At
 	if n := e.Record & (1<<RecordBits - 1); n > 0 && p.lastOpen != nil && e.Record != p.lastOpen.Record {
 		rec.released, p.records[n-1].released = true, true
@@ -141,8 +149,7 @@ func (c *recordChecker) checkRead(e *Event) {
 	if slices.Contains(rec.gens, gen) {
 		return
 	}
-	// x.Whole marks the whole-input roles, whose results are exempt.
-	if x := &c.run.expect; x.Ledgers && len(rec.gens) > 0 && !c.hadRecovery && !x.Whole[TapOf(e.Text)] {
+	if mustReadOnce && len(rec.gens) > 0 {
 		if !rec.released {
 			rec.gens = []uint64{gen} // The earlier generation has sent nothing, so it excuses no duplicate either.
 			return
@@ -252,7 +259,7 @@ func (c *recordChecker) checkStoredCopy(e *Event) {
 // checkNoneLost checks that at the end of the run, each output of each acked record is in a sink's file or has a dead
 // letter in its place.
 func (c *recordChecker) checkNoneLost(runEnd *Event) {
-	if runEnd == nil || len(c.fileIDs) == 0 {
+	if runEnd == nil {
 		return // the files were not scanned
 	}
 	for i, p := range c.partitions {
@@ -281,15 +288,10 @@ func (c *recordChecker) checkNoneLost(runEnd *Event) {
 }
 
 // finish checks that no record was lost. It also checks that all records were read and acked within the timeout
-// Expect.Settle after the last fault and the last read, provided that the tap's node is up and every role has a
-// running node.
+// Expect.Settle after the last fault and the last read, provided that the tap's node is up and the roles after it
+// have running nodes.
 func (c *recordChecker) finish(now time.Duration) {
 	c.checkNoneLost(c.runEnd)
-	for role := range c.run.expect.Capacity { // Capacity has an entry for every role, so this visits their names.
-		if !c.faults.hasLiveNode(role, &c.run.expect) {
-			return
-		}
-	}
 	c.checkNoneHeld(now)
 	for _, p := range c.partitions {
 		first, unacked := -1, 0 // first is the offset of the first unacked record, or -1
@@ -309,6 +311,7 @@ func (c *recordChecker) finish(now time.Duration) {
 		// The deadline does not apply while a fault or a pause is active, before the timeout has passed, if the input was
 		// replaced, or if the tap's node is down.
 		deadlineWaived := c.faults.isDisturbed() || now-since < c.run.expect.Settle || p.lastOpen == nil || c.faults.down[p.lastOpen.Node]
+		deadlineWaived = deadlineWaived || !c.faults.hasLiveRoles(TapOf(p.name), &c.run.expect)
 		allAcked := p.readAll && unacked == 0 // If so, the guarantee is met, and the check counts even before the deadline.
 		if c.run.expect.Settle == 0 || deadlineWaived && !allAcked {
 			continue
@@ -333,7 +336,7 @@ func (c *recordChecker) checkNoneHeld(now time.Duration) {
 		since = max(since, p.lastReadAt)
 	}
 	tooEarly := c.faults.isDisturbed() || now-since < c.run.expect.Settle
-	if c.run.expect.Settle == 0 || tooEarly && len(c.heldAtEnd) > 0 {
+	if c.run.expect.Settle == 0 || tooEarly && len(c.heldAtEnd) > 0 || !c.faults.hasLiveRoles("", &c.run.expect) {
 		return
 	}
 	c.run.checkCounts["I22"]++

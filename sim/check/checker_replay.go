@@ -2,13 +2,13 @@ package check
 
 import "time"
 
-// replayChecker checks the calls by which a simulated administrator replays dead letters. It verifies two properties:
+// replayChecker checks the calls by which a simulated administrator replays dead letters. It verifies three properties:
 //
-//   - A replay delivers each dead letter to its role once, however many nodes store a copy.
-//   - A replay ends.
+//   - I23: A replay delivers each dead letter to its role at most once, however many nodes store a copy.
+//   - I35: A replay that reports success has delivered them all.
+//   - I13: A replay ends.
 //
-// The strings "I23" and "I13" below identify these two properties in reports. Another checker verifies that the replayed
-// records then reach their sinks.
+// Another checker verifies that the replayed records then reach their sinks.
 //
 // The checker cannot learn which dead letters exist from the nodes that create them. Such a node may die before another
 // node has stored the dead letter, or just after, without getting the confirmation. The checker therefore relies only on
@@ -102,8 +102,9 @@ func (c *replayChecker) trackStored(e *Event) {
 // records that their replay is complete.
 func (c *replayChecker) verifyComplete(storedBefore []*deadLetterState, at time.Duration) {
 	for _, l := range storedBefore {
+		c.run.countCheckIf("I35", !l.replayCompleted)
 		if !l.replayCompleted && len(l.deliveries) == 0 && !l.failedAgain {
-			c.run.report("I23", at, recordFilter(l.record), "a replay is reported as complete, and has not delivered dead letter %016x of record %s to %s",
+			c.run.report("I35", at, recordFilter(l.record), "a replay is reported as complete, and has not delivered dead letter %016x of record %s to %s",
 				l.id, recordName(l.record), l.role)
 		}
 		l.replayCompleted = true

@@ -59,9 +59,9 @@ func TestReplayDeliversEachDeadLetterOnce(t *testing.T) {
 		t.Run(test.name, func(t *testing.T) {
 			s := new(historyBuilder)
 			s.add(time.Second, startupEvents(), time.Minute, read(0), read(1), test.steps)
-			got := slices.ContainsFunc(Check(&s.h, expectedWithFates()), func(v Violation) bool { return v.Rule == "I23" })
+			got := slices.ContainsFunc(Check(&s.h, expectedWithFates()), func(v Violation) bool { return v.Rule == "I23" || v.Rule == "I35" })
 			if got != test.violated {
-				t.Errorf("I23 is violated: %t, want %t", got, test.violated)
+				t.Errorf("I23 or I35 is violated: %t, want %t", got, test.violated)
 			}
 		})
 	}

@@ -37,9 +37,7 @@ func (c *trafficChecker) observe(e *Event) {
 			c.run.report("I8", e.At, nodeFilter(e), "%s holds %d bytes of records; the limit is %d", e.Node, e.N, limit)
 		}
 	case EventSent: // the records with sequence numbers in [e.N, e.M) were sent, of which e.Again were resends
-		// After a fault, the cluster has the time expect.Settle to get all records acked. Resends are normal during that time,
-		// so counting starts only afterwards.
-		if c.faults.undisturbedFor(max(steadyStateDelay, c.run.expect.Settle), e.At) {
+		if c.faults.undisturbedFor(c.faults.worst.Extend(steadyStateDelay, deliveryExchanges), e.At) {
 			c.sent += e.M - e.N
 			c.resent += uint64(e.Again)
 		}

@@ -109,6 +109,10 @@ type Event struct {
 	N, M   uint64     // numeric arguments, such as an attempt or a range
 	Text   string     // usually the name of a role or a partition
 	State  *StateSeen // set in EventState and EventLayout
+
+	// Conditions is set in an EventFaultBegin or EventFaultEnd whose step is no fault, but only changes the conditions
+	// under which weir must keep working. It holds the conditions from then on.
+	Conditions *Conditions
 }
 
 // LifeID identifies a link incarnation (a Life) within a History. IDs start at 1, and 0 means none.

@@ -51,7 +51,9 @@ var propertySpecs = []struct{ code, unit, description string }{
 	{"I24", "read", "a later run reads no record of an earlier one"},
 	{"I25", "period", "the throughput recovers while a fault lasts, as far as the scenario expects"},
 	{"I26", "state", "an ephemeral node never votes"},
-	{"F3", "outage", "links to a dead node end soon"},
+	{"I32", "sample", "records keep being acked while no fault is active, also on slow disks and long paths"},
+	{"I35", "letter", "a replay that reports success has delivered all dead letters"},
+	{"F3", "link", "links to a dead node end soon"},
 	// A poison record crashes only a few nodes.
 	{"F24", "death", "a record that crashes its node takes down only a few nodes"},
 	{"A6", "pause", "a paused role takes no records"},

@@ -32,6 +32,12 @@ type partition struct {
 	ackedSinceOpen recordSet // records acked to the latest opening
 	startOffset    uint64    // offset at which the latest opening started
 	readEnd        uint64    // offset after the last record read
+	lastAckAt      time.Time
+}
+
+// isFinished reports whether the latest opening has read the partition to its end, and received all acks.
+func (p *partition) isFinished() bool {
+	return p.ended && p.ackedSinceOpen.count+p.startOffset >= p.readEnd
 }
 
 // recordSet is a set of record offsets within one partition.
@@ -255,6 +261,7 @@ func (w *Workload) trackAck(p *partition, opening, n uint64) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	p.acked.add(n)
+	p.lastAckAt = time.Now()
 	if p.openCount == opening {
 		p.ackedSinceOpen.add(n)
 	}

@@ -10,6 +10,7 @@ package load
 
 import (
 	"cmp"
+	"maps"
 	"slices"
 	"sync"
 	"time"
@@ -233,8 +234,7 @@ func (w *Workload) Settled() bool {
 	defer w.mu.Unlock()
 	finishedPartitions := make(map[string]int)
 	for _, p := range w.partitions {
-		// A partition is finished if it was read to its end, and all records from startOffset to readEnd are acked.
-		if !p.ended || p.ackedSinceOpen.count+p.startOffset < p.readEnd {
+		if !p.isFinished() {
 			return false
 		}
 		finishedPartitions[check.TapOf(p.name)]++
@@ -245,7 +245,7 @@ func (w *Workload) Settled() bool {
 			return false
 		}
 	}
-	return true
+	return w.areAllOpenedLocked()
 }
 
 const (
@@ -306,17 +306,17 @@ func (w *Workload) Expect() check.Expect {
 		Ordered:  make(map[string]map[uint64]int),
 		Attempts: maxAttempts, Once: true, Ledgers: w.reruns, Settle: w.Settle(),
 		Memory: w.memoryLimit + edgeOvershootBytes*uint64(len(w.pipeline.Graph.Edges)),
-		Late:   make(map[string]bool), Merges: make(map[string]bool),
+		Late:   make(map[string]bool), Merges: make(map[string]bool), Keys: w.numKeys, Stall: w.Stall(),
+		AfterMerge: make(map[string]bool), Downstream: make(map[string]map[string]bool),
 	}
 	for _, l := range w.pipeline.Lossy {
 		if w.roles[l.From].Kind == topology.KindTap && w.roles[l.To].Kind == topology.KindSink {
 			x.Lossy = append(x.Lossy, l.Edge)
 		}
 	}
-	// Setting Keys enables the check that the records of each key keep their order. A merge does not keep that order,
-	// because the records of one key may be merged on different nodes.
-	if len(w.forkOf) == 0 {
-		x.Keys = w.numKeys
+	for merge := range w.forkOf { // The records of one key may be merged on different nodes.
+		x.AfterMerge[merge] = true
+		w.markDownstream(merge, x.AfterMerge)
 	}
 	for name, r := range w.roles {
 		if r.Gather == topology.GatherOrder {
@@ -333,6 +333,9 @@ func (w *Workload) Expect() check.Expect {
 		switch r.Kind {
 		case topology.KindTap:
 			x.Live[name] = r.Live // the tap cannot read a record twice
+			x.Downstream[name] = make(map[string]bool)
+			w.markDownstream(name, x.Downstream[name])
+			maps.DeleteFunc(x.Downstream[name], func(role string, _ bool) bool { return w.pipeline.BehindLossy(role) })
 		case topology.KindSink, topology.KindWhole:
 			x.Capacity[name] = sinkCapacity
 		default:
@@ -340,4 +343,14 @@ func (w *Workload) Expect() check.Expect {
 		}
 	}
 	return x
+}
+
+// markDownstream marks all roles that the outputs of role can reach.
+func (w *Workload) markDownstream(role string, marked map[string]bool) {
+	for _, e := range w.pipeline.Graph.Out(role) {
+		if !marked[e.To] {
+			marked[e.To] = true
+			w.markDownstream(e.To, marked)
+		}
+	}
 }
