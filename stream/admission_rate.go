@@ -32,6 +32,7 @@ type rateLimiter struct {
 	throttled     bool      // less than one token is available
 	timer         *time.Timer
 	throttledTime time.Duration // total time with less than one token, up to refilledAt
+	nextQueuedAt  time.Time     // when PaceQueued lets the next request start
 }
 
 func (l *rateLimiter) allowance(s intakeState) int {
@@ -122,6 +123,36 @@ func Pace(ctx context.Context, lines int) error {
 	delay := l.reserve(lines)
 	l.lock.mu.Unlock()
 	return Sleep(ctx, delay) // Sleep ends early, with an error, if the role halts
+}
+
+// PaceQueued is like Pace, for a request that has its tokens but has since waited in a queue of the handler. It takes no
+// further tokens, and spaces such requests by the rate limit, so that the queue does not empty in a burst.
+func PaceQueued(ctx context.Context, lines int) error {
+	l, ok := ctx.Value(rateContextKey{}).(*rateLimiter)
+	if err := Sleep(ctx, 0); err != nil || !ok { // A request that is withdrawn must not delay the next.
+		return err
+	}
+	l.lock.mu.Lock()
+	delay := l.reserveQueued(lines)
+	l.lock.mu.Unlock()
+	if delay <= 0 {
+		return nil
+	}
+	return Sleep(ctx, delay)
+}
+
+// reserveQueued returns the delay until a queued request with the given number of lines may start.
+func (l *rateLimiter) reserveQueued(lines int) time.Duration {
+	if l.PerSecond == 0 {
+		return 0
+	}
+	if !l.Lines {
+		lines = 1
+	}
+	now := time.Now()
+	delay := max(l.nextQueuedAt.Sub(now), -maxTokenAccrualTime)
+	l.nextQueuedAt = now.Add(delay + time.Duration(float64(lines)/l.PerSecond*float64(time.Second)))
+	return delay
 }
 
 // reserve takes the tokens for a request with the given number of lines, and returns the delay until the first of them

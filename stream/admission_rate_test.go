@@ -173,3 +173,31 @@ func TestRateChanges(t *testing.T) {
 		r.stop()
 	})
 }
+
+// Records that have queued in a handler, as they do while a program loads, leave it at the rate.
+func TestQueuedRecordsKeepTheRate(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const rate, records, loadingTime = 4, 40, 5 * time.Second
+		r, b := newTestRig(t), NewBudget(0)
+		defer r.stop()
+		var calls callRecorder
+		loadedAt := time.Now().Add(loadingTime)
+		in := r.inlet(InletConfig{Role: "map", Budget: b, Capacity: 64, Handler: Each(func(ctx context.Context, _ Record, _ Emitter) error {
+			time.Sleep(time.Until(loadedAt))
+			err := PaceQueued(ctx, 1)
+			calls.mu.Lock()
+			defer calls.mu.Unlock()
+			calls.at = append(calls.at, time.Now())
+			return err
+		})})
+		in.SetRate(Rate{PerSecond: rate})
+		tap := r.outlet("tap", b, "", "map")
+		r.link(tap, "tap", "map", in, "n1")
+		if _, done := r.source(tap, b, &numberedReader{n: records}); <-done != nil {
+			t.Fatal("the source has failed")
+		}
+		if most, took := calls.maxWithin(time.Second), time.Since(loadedAt); most > rate+1 || took > records/rate*time.Second {
+			t.Errorf("%d records took %v, with up to %d in a second, at a rate of %d", records, took, most, rate)
+		}
+	})
+}

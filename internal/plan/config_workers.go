@@ -48,7 +48,7 @@ func (p *Plan) ProgramConfig(name string) worker.Config {
 	cfg.Batch = r.Batch
 	cfg.NonIdempotent, cfg.WarnsOfReruns, cfg.SplitsOutput = r.NonIdempotent(), r.warnsOfReruns(), p.splitsOutput(name)
 	cfg.Remember = p.responseCacheConfig(name)
-	cfg.Procs = p.processCount(r)
+	cfg.Procs, cfg.Capacity = p.processCount(r), r.Capacity
 	cfg.Tombstones = p.PassesTombstones(name)
 	cfg.RecordMax = p.file.Pipeline.RecordMax
 	cfg.BlockMax = p.largeBlockLimit(name)

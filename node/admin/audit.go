@@ -21,8 +21,9 @@ const (
 	auditRPCTimeout = time.Second
 )
 
-// Audit closes the stdin of a pipeline's programs in mode line on all live nodes, and counts their responses. Call it when
-// a run has no records left, and repeat the call while the result is pending. A later record starts a new process.
+// Audit closes the stdin of a pipeline's long-running programs on all live nodes, lets them finish, and counts the
+// responses of those in mode line. Call it when a run has no records left, and repeat the call while the result is
+// pending. A later record starts a new process.
 func (a *Admin) Audit(ctx context.Context, pipeline string) (sum api.Audit) {
 	s := a.cfg.Consensus.State()
 	p, _ := s.Pipeline(pipeline)
@@ -33,8 +34,10 @@ func (a *Admin) Audit(ctx context.Context, pipeline string) (sum api.Audit) {
 	var group sync.WaitGroup
 	for i, m := range members {
 		n, _ := s.Node(m.ID)
-		runsLineProgram := func(r topology.Role) bool { return r.Kind == topology.KindLine && p.ServedBy(n, r.Name) }
-		if m.State != gossip.StateAlive || !slices.ContainsFunc(p.Roles, runsLineProgram) {
+		runsProgram := func(r topology.Role) bool {
+			return (r.Kind == topology.KindLine || r.Kind == topology.KindFrame) && p.ServedBy(n, r.Name)
+		}
+		if m.State != gossip.StateAlive || !slices.ContainsFunc(p.Roles, runsProgram) {
 			continue
 		}
 		group.Go(func() { // bounded by the timeout

@@ -25,7 +25,8 @@ type callCounter struct {
 	mu sync.Mutex
 	// inFailedGroup holds the IDs of documents that were sent to the program together, as a group that then failed. Each
 	// must be retried alone, and the calls of that retry are repeats. The retry does not increase the record's attempt
-	// number, so only this set shows that the record was tried before. Protected by mu.
+	// number, so only this set shows that the record was tried before. In mode frame, the set holds the records whose
+	// process has died. Protected by mu.
 	inFailedGroup map[stream.ID]bool
 }
 

@@ -33,9 +33,6 @@ func newFramePool(p *program) *processPool {
 	// A task is a group of consecutive records that is sent to one process. WindowRecords is how many records a process may
 	// read ahead of its responses, and one task may take a quarter of that.
 	pool.maxTaskRecords = WindowRecords / 4
-	if p.nonIdempotent {
-		pool.maxTaskRecords = 1
-	}
 	pool.newProtocol = func(proc *pooledProcess) processProtocol { return &frameProtocol{pooledProcess: proc} }
 	return pool
 }
@@ -79,7 +76,7 @@ type frameProtocol struct {
 }
 
 // writeTask writes one request for each of t.records[t.next:t.end], and reports whether the write succeeded.
-func (p *frameProtocol) writeTask(ctx context.Context, w io.Writer, t task) bool {
+func (p *frameProtocol) writeTask(_ context.Context, w io.Writer, t task) bool {
 	p.requestBuf.Reset()
 	enc := json.NewEncoder(&p.requestBuf)
 	enc.SetEscapeHTML(false)
@@ -112,9 +109,6 @@ func (p *frameProtocol) writeTask(ctx context.Context, w io.Writer, t task) bool
 	_, err := w.Write(p.requestBuf.Bytes())
 	if p.requestBuf.Cap() > maxRetainedBufferBytes {
 		p.requestBuf = bytes.Buffer{}
-	}
-	if err == nil && p.pool.nonIdempotent { // A crash would repeat all records that the process has read.
-		return p.waitUntil(ctx, func() bool { return p.inFlightBytes == 0 })
 	}
 	return err == nil // the process's exit will explain the error better
 }

@@ -47,9 +47,10 @@ func (a *lineAudit) err() error {
 
 // Audit closes the stdin of each process in mode line, and waits until its output has ended. It returns an error if
 // responses may have gone to the wrong records, or the cause of ctx. It may be called again to continue the wait.
+// Processes in mode frame have nothing to count, and only get the time to finish.
 func (p *program) Audit(ctx context.Context) error {
 	if p.audit == nil {
-		return nil
+		return p.finishFrameProcesses(ctx)
 	}
 	var pending []*lineProtocol
 	for key := range p.audit.uncounted.Range {
@@ -79,9 +80,6 @@ func (p *lineProtocol) endInput() bool {
 	p.exitTimer = time.AfterFunc(p.handler.deadline, func() {
 		p.kill(fmt.Errorf("%s was still running %v after the end of its input, and was killed", p.handler.name, p.handler.deadline))
 	})
-	if len(p.inFlight) == 0 { // The writer is waiting for a task, and would not notice.
-		_ = p.cmd.watchedStdin.Close() // The writer may have closed it already.
-	}
 	wait.Notify(p.wakeWriter)
 	return true
 }

@@ -334,14 +334,15 @@ func TestUnsentTaskMovesToNextProcess(t *testing.T) {
 	if err := syscall.Mkfifo(tell, 0o600); err != nil {
 		t.Fatal(err)
 	}
-	s, ctx := startFrame(t, Config{Sh: frameScript(`case $line in *bad*) read y <` + tell + `; exit 3;; esac; echo "{\"id\":$id,\"body\":\"good\",\"done\":true}"`)})
+	s, ctx := startFrame(t, Config{Sh: `if head -n 1 | grep -q bad; then read y <` + tell + `; exit 3; fi
+		echo '{"id":1,"body":"good","done":true}'; cat >/dev/null`})
 	s.hasResponded.Store(true)
 	bad, good := newFakeBatch(1), newFakeBatch(1)
 	var done sync.WaitGroup
 	done.Add(2)
 	for _, j := range []task{
-		{results: bad, records: makeRecords("bad"), end: 1, cost: 1, callerCtx: t.Context(), done: &done},
-		{results: good, records: makeRecords("good"), end: 1, cost: maxInFlightBytes, callerCtx: t.Context(), done: &done},
+		{results: bad, records: makeRecords("bad"), end: 1, callerCtx: t.Context(), done: &done},
+		{results: good, records: makeRecords(strings.Repeat("x", maxInFlightBytes)), end: 1, callerCtx: t.Context(), done: &done},
 	} {
 		select {
 		case s.sharedTasks <- j: // the process that has the first task also takes the second

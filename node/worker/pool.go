@@ -33,7 +33,7 @@ const (
 
 // These constants limit how much unanswered input a process may have in flight. A single record may exceed them.
 const (
-	// WindowRecords is how many records a program may read ahead of its responses.
+	// WindowRecords is how many records a program may read ahead of its responses, unless its role sets a capacity.
 	WindowRecords = 64
 	// maxInFlightBytes equals the capacity of the stdin pipe, so that the next records are ready when the program finishes
 	// one.
@@ -45,7 +45,7 @@ const (
 //
 //  1. Handle splits its records into tasks and offers them on unbuffered channels.
 //  2. A process (pooledProcess) takes a task when it is below its in-flight limit. Its processProtocol writes the
-//     records and emits the responses.
+//     records and emits the responses. Mode frame has further rules, in frame_dispatch.go.
 //  3. If a process exits, its unanswered records are nacked, and supervise starts a replacement in the same poolSlot.
 //     Records that are not to blame move to a working process instead (pool_failover.go).
 //
@@ -71,6 +71,9 @@ type processPool struct {
 	greetingLog   *rateLimitedLog
 	failedStarts  failedStarts
 	failovers     sync.WaitGroup // the goroutines that move failed tasks to other slots; Run waits for them
+
+	// In mode frame, a process that is ready leaves those that are loading their share of the submitted records.
+	loadingProcesses, submittedRecords atomic.Int32
 
 	// mayStayBroken is set once a process was replaced for failing everything, until another recovers from a failure by itself.
 	// One record may be breaking each process that handles it, as with a failed assertion on a GPU.
@@ -128,6 +131,8 @@ type task struct {
 
 	stdinOffset int64 // position of its first byte in the input of its process
 	wasRetried  bool  // a suspect process has read it and failed, so its next failure counts
+	isMovable   bool  // any process may run it
+	isCounted   bool  // in mode frame, its calls have been counted
 	taskOutput
 }
 
@@ -176,10 +181,13 @@ func (pool *processPool) TakesGroups() bool { return !pool.lineMode }
 // submit splits records into tasks within the in-flight limits, sends them to queue, and waits until all have a
 // response or were nacked.
 func (pool *processPool) submit(ctx context.Context, queue chan<- task, records []stream.Record, b resultBatch) error {
+	pool.submittedRecords.Add(int32(len(records)))
+	defer pool.submittedRecords.Add(-int32(len(records)))
 	var done sync.WaitGroup
 	defer done.Wait() // the records are valid only until we return
 	for from := 0; from < len(records); {
 		t := task{results: b, records: records, next: from, end: from, done: &done, callerCtx: ctx}
+		t.isMovable = queue == pool.sharedTasks
 		for t.end < len(records) && (pool.maxTaskRecords == 0 || t.end-from < pool.maxTaskRecords) {
 			cost := pool.inFlightCost(&records[t.end])
 			if t.end > from && t.cost+cost > maxInFlightBytes {
@@ -195,7 +203,9 @@ func (pool *processPool) submit(ctx context.Context, queue chan<- task, records 
 			done.Done()
 			return context.Cause(ctx)
 		}
-		pool.countCalls(&t, false)
+		if !pool.dispatchesFrames() {
+			pool.countCalls(&t, false)
+		}
 		from = t.end
 	}
 	return nil
@@ -213,19 +223,43 @@ func (pool *processPool) countCalls(t *task, isRepeat bool) {
 	}
 }
 
-// inFlightCost returns how many bytes a record counts against maxInFlightBytes. A record that has failed before takes
-// the entire limit, so that no other record is blamed if it crashes the process again.
+// inFlightCost returns how many bytes a record counts against maxInFlightBytes. A record that may have crashed a
+// process takes the entire limit, so that no other record is blamed if it does so again.
 func (pool *processPool) inFlightCost(r *stream.Record) int {
-	minCost := maxInFlightBytes / WindowRecords
+	minCost := pool.minFrameCost()
 	switch {
 	case pool.batched: // the program reads an entire batch before it responds, so the limit must not hold back a part
 		return 1
-	case r.Attempt > 1:
+	case r.Attempt > 1 && pool.retriesAlone(r):
 		return maxInFlightBytes
 	case pool.lineMode:
 		minCost = 0
+	case pool.capacity > 0: // the user has asked for that many records, whatever their size
+		return minCost
 	}
 	return min(max(len(r.Body)+1, minCost), maxInFlightBytes)
+}
+
+// minFrameCost returns the cost of a small record in mode frame, and so determines how many a process may have.
+func (pool *processPool) minFrameCost() int {
+	perProcess := (pool.capacity + pool.procs - 1) / pool.procs
+	if pool.nonIdempotent || perProcess == 1 {
+		return maxInFlightBytes
+	}
+	return maxInFlightBytes / max(perProcess, WindowRecords)
+}
+
+// retriesAlone reports whether a further attempt of r needs a process to itself. In mode frame, that takes a process that
+// has died with r, or one that a record has left broken.
+func (pool *processPool) retriesAlone(r *stream.Record) bool {
+	return pool.lineMode || pool.calls.wasInFailedGroup(r.ID) || pool.mayStayBroken.Load()
+}
+
+// isolateRetries has the further attempts of the records of t run alone. Other kinds of pools do that with all retries.
+func (pool *processPool) isolateRetries(t *task) {
+	for i := t.next; i < t.end && pool.dispatchesFrames(); i++ {
+		pool.calls.markGroupFailed(t.records[i].ID)
+	}
 }
 
 // Run runs the pool's processes until ctx is done. Each starts when its first record arrives. At the end their stdin is
@@ -257,6 +291,7 @@ func (pool *processPool) supervise(ctx context.Context, slot *poolSlot) {
 			return
 		}
 		if next == nil {
+			slot.load.wantsTask.Store(true)
 			select {
 			case t := <-pool.sharedTasks:
 				next = &t
@@ -265,8 +300,10 @@ func (pool *processPool) supervise(ctx context.Context, slot *poolSlot) {
 			case <-ctx.Done():
 				return
 			}
+			slot.load.wantsTask.Store(false)
 		}
 		if err := pool.checkRestart(slot, next, crashes); err != nil {
+			pool.isolateRetries(next)
 			next.nack(err)
 			next = nil
 			continue

@@ -63,6 +63,7 @@ func (p *pooledProcess) failInFlight(ctx context.Context, err error) {
 	p.mu.Lock()
 	unanswered := p.inFlight
 	p.inFlight = nil
+	p.slot.load.records.Store(0)
 	if line, ok := p.protocol.(*lineProtocol); ok && len(unanswered) > 0 {
 		line.countUnfinishedTask(&unanswered[0]) // adds the lines that the process had started to the role's call statistics
 	}
@@ -107,8 +108,17 @@ func (p *pooledProcess) failInFlight(ctx context.Context, err error) {
 	}
 	for _, f := range failed {
 		f.err, f.unreadErr = readErr, unreadErr
+		p.pool.isolateRetries(&f.task)
+		if recordsRead > 1 && p.pool.isLastRetry(f.record()) && stream.ExitCode(readErr) == 0 {
+			f.err = breaker.Mark(stream.Doubt(0, readErr), breaker.Neutral) // Another record may be the cause.
+		}
 		p.settleFailure(ctx, f)
 	}
+}
+
+// isLastRetry reports whether r is on the last of several attempts, in a pool where retries may share a process.
+func (pool *processPool) isLastRetry(r *stream.Record) bool {
+	return pool.dispatchesFrames() && pool.attempts > 1 && r.Attempt >= pool.attempts
 }
 
 // hasCarriedOut reports whether a process that has ended with err has read the first record of t, and has then exited with
@@ -187,7 +197,7 @@ func (p *pooledProcess) isToBlame(f *failedTask) bool {
 // records instead once no such process is to be expected.
 func (pool *processPool) failOver(ctx context.Context, slot *poolSlot, f failedTask) {
 	retry := f.task
-	retry.wasRetried = retry.wasRetried || f.wasRead()
+	retry.wasRetried, retry.isMovable = retry.wasRetried || f.wasRead(), false
 	f.done.Add(1) // keeps the records valid until their calls are counted
 	pool.failovers.Go(func() {
 		defer f.done.Done()

@@ -83,7 +83,8 @@ func TestUnreadRecordsUseNoAttempt(t *testing.T) {
 		{Config{Line: true, Sh: "read x; exit 1"}, "frr"},
 		{Config{Line: true, Sh: "read x; echo $x; read x; exit 1", Attempts: 1}, "ffr"},
 		{Config{Frame: true, Sh: "exit 1"}, "rrr"},
-		{Config{Frame: true, Sh: "read x; read x; exit 1"}, "ffr"},
+		// The third record may be left for the next process, which reads nothing.
+		{Config{Frame: true, Sh: "mkdir first && read x && read x; exit 1", Dir: t.TempDir()}, "ffr"},
 		{Config{Line: true, Sh: "exit 1", Batch: &Batch{3, time.Hour}}, "rrr"},
 	} {
 		tc.cfg.Procs = 1

@@ -73,7 +73,8 @@ type writerFunc func([]byte) (int, error)
 func (f writerFunc) Write(text []byte) (int, error) { return f(text) }
 
 // newGreetingWriter returns a writer for the stdin of the process, whose first write waits for the end of the greeting.
-func (p *pooledProcess) newGreetingWriter(ctx context.Context) io.Writer {
+// admit is called when the process is ready. Unless a byte has been sent already, it may return false to skip that write.
+func (p *pooledProcess) newGreetingWriter(ctx context.Context, admit func(canSkip bool) bool) io.Writer {
 	stdin, isFirst := p.cmd.watchedStdin, true
 	return writerFunc(func(text []byte) (int, error) {
 		if !isFirst {
@@ -84,13 +85,17 @@ func (p *pooledProcess) newGreetingWriter(ctx context.Context) io.Writer {
 		if isReady && p.pool.pairsResponses && platform.IsReadingStdin(p.cmd.Process.Pid) {
 			p.pool.blocksOnStdin.Store(true) // so that even the first response is checked for a late surplus
 		}
+		loadingTime := time.Since(p.startedAt)
+		if isReady && !admit(sent == 0) {
+			sent = len(text)
+		}
 		p.greeting.ended <- isReady
 		if sent == 0 && ctx.Err() != nil { // after one byte the rest must follow, or the program would get a truncated line
 			return 0, context.Cause(ctx)
 		}
 		n, err := stdin.Write(text[sent:])
 		if isReady {
-			p.greeting.durationNanos.Store(int64(time.Since(p.startedAt)))
+			p.greeting.durationNanos.Store(int64(loadingTime))
 		}
 		return sent + n, err
 	})

@@ -35,9 +35,11 @@ type pooledProcess struct {
 	isLastTry  bool          // the pool gives up on the program if this process exits before any process has responded
 	wakeWriter chan struct{} // capacity 1; signals that a response has arrived, or that stdin must be closed
 	readerDone chan struct{} // closed when readResponses returns
+	exited     chan struct{} // closed when run returns
+	missedExit atomic.Bool   // the process was killed, because it did not exit in time
 	hasStderr  atomic.Bool   // pendingStderr is not empty
-	// unsentTask was dequeued, but none of it was written. It is set at most once, just before stdin is closed, and
-	// belongs to the pool once run has returned.
+	// unsentTask was dequeued, but none of it was written. It belongs to the writer, and to the pool once run has
+	// returned.
 	unsentTask *task
 	greeting   greeting
 	processHealth
@@ -47,6 +49,7 @@ type pooledProcess struct {
 	mu            sync.Mutex // protects the fields below
 	inFlight      []task     // tasks with unanswered records, oldest first
 	lastTaskID    uint64
+	completions   recentCompletions
 	inFlightBytes int         // total cost of inFlight, in bytes
 	pendingStderr stderrLines // stderr lines, attributed to the oldest unanswered record
 	timer         *time.Timer
@@ -61,7 +64,7 @@ type pooledProcess struct {
 
 func newPooledProcess(pool *processPool, slot *poolSlot) *pooledProcess {
 	p := &pooledProcess{pool: pool, slot: slot, startedAt: time.Now(), stderrTail: new(stderrTail), greeting: newGreeting(),
-		wakeWriter: make(chan struct{}, 1), readerDone: make(chan struct{})}
+		wakeWriter: make(chan struct{}, 1), readerDone: make(chan struct{}), exited: make(chan struct{})}
 	p.pendingStderr.limit = pool.maxOutput
 	p.filesVersion = pool.filesVersion.Load()
 	p.protocol = pool.newProtocol(p)
@@ -73,6 +76,7 @@ func newPooledProcess(pool *processPool, slot *poolSlot) *pooledProcess {
 func (p *pooledProcess) run(ctx context.Context, first task) error {
 	procCtx, kill := context.WithCancelCause(context.WithoutCancel(ctx))
 	defer kill(nil)
+	defer close(p.exited)
 	cmd := p.pool.newProcess(procCtx)
 	cmd.isPooled, cmd.hasSlot, cmd.slot = true, true, p.slot.index
 	p.slot.recordStart(p.startedAt)
@@ -80,7 +84,17 @@ func (p *pooledProcess) run(ctx context.Context, first task) error {
 	p.kill, p.cmd = kill, cmd // set before the timer starts, whose callback reads them
 	p.timer = time.AfterFunc(noTimeout, p.onTimer)
 	defer p.timer.Stop()
+	if p.pool.dispatchesFrames() { // The speed of the process is unknown.
+		p.unsentTask = new(first)
+		first = p.takeUnsent(1)
+	}
 	first = p.addTask(first)
+	onRoleStop := p.startGracePeriod
+	if !p.pool.lineMode {
+		onRoleStop = p.limitTeardown
+		p.pool.frameProcesses.Store(p, nil)
+		defer p.pool.frameProcesses.Delete(p)
+	}
 
 	// The lease is the process's permission to enlarge its pipe buffers.
 	lease := pipes.Take()
@@ -110,10 +124,13 @@ func (p *pooledProcess) run(ctx context.Context, first task) error {
 		p.failInFlight(ctx, err)
 		return err
 	}
-	stop := context.AfterFunc(ctx, p.startGracePeriod)
+	stop := context.AfterFunc(ctx, onRoleStop)
 	_ = p.pool.wait(procCtx, cmd) // exitReason produces a better error
 	stop()
 	p.stderrTail.flush()
+	if !p.pool.lineMode && p.warnOfFailedTeardown(ctx, procCtx) {
+		return context.Cause(ctx)
+	}
 	err := p.exitReason(ctx, procCtx, cmd.ProcessState)
 	if ctx.Err() == nil && p.provesProgramBroken() {
 		err = unusableOnNode(fmt.Errorf("%w; it was restarted repeatedly and never responded: try running it manually, or set attempts: 1 if the first records are bad", err))
@@ -140,45 +157,66 @@ func (p *pooledProcess) graceExpiredFunc() func() bool {
 func (p *pooledProcess) writeLoop(ctx context.Context, t task) {
 	p.pool.running.Store(p, nil)
 	defer p.pool.running.Delete(p)
-	w := p.newGreetingWriter(ctx)
-	for p.protocol.writeTask(ctx, w, t) &&
-		p.waitUntil(ctx, func() bool { return p.inFlightBytes == 0 || !p.pool.lineMode && p.inFlightBytes < maxInFlightBytes }) {
+	if p.pool.dispatchesFrames() {
+		p.writeFramesLoop(ctx, t)
+		return
+	}
+	w := p.newGreetingWriter(ctx, func(bool) bool { return true })
+	for p.protocol.writeTask(ctx, w, t) && p.waitUntil(ctx, func() bool { return p.inFlightBytes == 0 }) {
 		var ok bool
 		if t, ok = p.nextTask(ctx); !ok {
 			return
 		}
-		// Replace this process if it is broken, or if the role's files have changed. A change counts only at the start of a
-		// batch (t.next is 0), because the rest of a batch stays with its process.
-		if p.checkFailsEverything() || t.next == 0 && p.filesVersion != p.pool.filesVersion.Load() {
+		if p.isClosingStdin() || p.closeIfUnfit(ctx, &t) {
 			p.unsentTask = &t
-			p.drainAndClose(ctx)
-			return
-		}
-		if !p.waitUntil(ctx, func() bool { return p.inFlightBytes == 0 || p.inFlightBytes+t.cost <= maxInFlightBytes }) {
-			p.unsentTask = &t
-			return
-		}
-		if p.mayFailUnfairly(&t) {
-			p.unsentTask = &t
-			p.failsEverything.Store(true)
-			p.drainAndClose(ctx)
 			return
 		}
 		t = p.addTask(t)
 	}
 }
 
-// nextTask waits for a further task that this process may run. ok is false if the process exits or ctx is done.
-func (p *pooledProcess) nextTask(ctx context.Context) (t task, ok bool) {
-	select {
-	case t = <-p.pool.sharedTasks:
-	case t = <-p.slot.tasks:
-	case <-p.readerDone:
-		return t, false
-	case <-ctx.Done():
-		return t, false
+// closeIfUnfit ends the input of the process, and returns true, if t needs a new process: this one is broken, or the
+// role's files have changed. A change counts only at the start of a batch, because the rest stays with its process.
+func (p *pooledProcess) closeIfUnfit(ctx context.Context, t *task) bool {
+	switch {
+	case p.checkFailsEverything(), t.next == 0 && p.filesVersion != p.pool.filesVersion.Load():
+	case p.mayFailUnfairly(t):
+		p.failsEverything.Store(true)
+	default:
+		return false
 	}
-	return t, true
+	p.drainAndClose(ctx)
+	return true
+}
+
+func (p *pooledProcess) isClosingStdin() bool {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.closingStdin
+}
+
+// fitsWindowLocked reports whether the in-flight limit allows further records of that cost. The caller must hold p.mu.
+func (p *pooledProcess) fitsWindowLocked(cost int) bool {
+	return p.inFlightBytes == 0 || p.inFlightBytes+cost <= maxInFlightBytes
+}
+
+// nextTask waits for a further task that this process may run. ok is false if the process accepts no more input, or ctx
+// is done.
+func (p *pooledProcess) nextTask(ctx context.Context) (t task, ok bool) {
+	for !p.isClosingStdin() {
+		select {
+		case t = <-p.pool.sharedTasks:
+			return t, true
+		case t = <-p.slot.tasks:
+			return t, true
+		case <-p.wakeWriter:
+		case <-p.readerDone:
+			return t, false
+		case <-ctx.Done():
+			return t, false
+		}
+	}
+	return t, false
 }
 
 // drainAndClose waits for the outstanding responses, and then gives the process the grace period to exit at the end of
@@ -221,18 +259,22 @@ func (p *pooledProcess) addTask(t task) task {
 	if p.lastTaskID > 0 { // the first task is added before the process starts
 		t.stdinOffset = p.cmd.watchedStdin.written.Load()
 	}
-	p.inFlightBytes += t.cost
-	rest := t
-	for ; !p.pool.lineMode && rest.next < rest.end-1; rest.next++ {
-		single := rest
-		single.end, single.cost = single.next+1, p.pool.inFlightCost(single.record())
-		t.done.Add(1)
-		p.inFlight = append(p.inFlight, single)
-		rest.id, rest.cost = rest.id+1, rest.cost-single.cost
+	if p.pool.lineMode {
+		p.appendInFlightLocked(t)
+		return t
 	}
-	p.inFlight = append(p.inFlight, rest)
-	p.lastTaskID = rest.id
+	t.done.Add(t.end - t.next - 1)
+	for single := t; single.next < t.end; single.next++ {
+		single.id, single.end, single.cost = p.lastTaskID+1, single.next+1, p.pool.inFlightCost(single.record())
+		p.appendInFlightLocked(single)
+	}
+	p.slot.load.records.Store(int32(len(p.inFlight)))
 	return t
+}
+
+func (p *pooledProcess) appendInFlightLocked(t task) {
+	p.inFlight, p.lastTaskID = append(p.inFlight, t), t.id
+	p.inFlightBytes += t.cost
 }
 
 // completeTaskLocked removes the task at index i from inFlight and wakes its submitter. The caller must hold p.mu.
@@ -242,6 +284,8 @@ func (p *pooledProcess) completeTaskLocked(i int) {
 		p.pool.respondedProcesses.Add(1)
 	}
 	p.inFlightBytes -= p.inFlight[i].cost
+	p.completions.add(time.Since(p.startedAt))
+	p.slot.load.records.Store(int32(len(p.inFlight) - 1))
 	p.inFlight[i].done.Done()
 	p.pendingStderr.limit = p.pool.maxOutput
 	p.inFlight = slices.Delete(p.inFlight, i, i+1)
@@ -308,6 +352,7 @@ func (p *pooledProcess) onTimer() {
 		p.timer.Reset(p.timeout / ticksPerDeadline)
 	case p.cmd.hasExited(): // a descendant holds the pipes until the grace period ends
 	case p.inGracePeriod:
+		p.missedExit.Store(true)
 		err = fmt.Errorf("%s: closed its output, and was killed because it did not exit", p.pool.name)
 	case p.emitting:
 		p.startTimerLocked(p.pool.deadline)
@@ -330,13 +375,13 @@ func (p *pooledProcess) exitReason(ctx, procCtx context.Context, ps *os.ProcessS
 	case p.hasFailedToLoad():
 		return unusableOnNode(fmt.Errorf("cannot load %s: %s", p.pool.name, p.stderrTail.excerpt()))
 	}
-	err := p.protocol.checkCleanExit()
+	err, wasClosed := p.protocol.checkCleanExit(), p.isClosingStdin()
 	switch {
-	case p.closingStdin && err == nil && p.failsEverything.Load():
+	case wasClosed && err == nil && p.failsEverything.Load():
 		return fmt.Errorf("%s: %w", p.pool.name, errFailsEverything)
-	case p.closingStdin && err == nil:
+	case wasClosed && err == nil:
 		return nil
-	case p.closingStdin && ps.ExitCode() != 0:
+	case wasClosed && ps.ExitCode() != 0:
 		return fmt.Errorf("%w (%w)", err, p.pool.exitError(ps, p.stderrTail))
 	case ps.ExitCode() != 0:
 		return p.pool.exitError(ps, p.stderrTail)

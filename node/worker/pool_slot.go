@@ -34,6 +34,7 @@ var errFailsEverything = errors.New("failed every recent record, and is replaced
 type poolSlot struct {
 	index int       // the value of WEIR_SLOT
 	tasks chan task // unbuffered; tasks for this slot only, such as those with the keys that it owns
+	load  slotLoad
 
 	// isWorking is set if the slot's last record succeeded. It is written under mu, and lets a success skip the lock.
 	isWorking atomic.Bool

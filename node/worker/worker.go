@@ -98,6 +98,9 @@ type Config struct {
 	OK        []int // exit codes besides 0 that ack the record; not allowed with Line or Frame
 	RecordMax int   // bytes that a program may print for one record; 0 means stream.RecordBytesMax
 
+	// Capacity is how many records the processes of mode frame may have together. Zero means WindowRecords for each.
+	Capacity int
+
 	// BlockMax is the size in bytes of the largest block that a tap may send, even if that exceeds RecordMax. Zero
 	// means that RecordMax applies. In mode each, the program may print twice the size of such a large block, and the
 	// output is split into several records.
@@ -127,6 +130,8 @@ func (c Config) Validate() error {
 		return errors.New("field Function: it needs Frame, and only its source file in Exec")
 	case c.Procs < 0:
 		return fmt.Errorf("field Procs: %d is negative", c.Procs)
+	case c.Capacity < 0:
+		return fmt.Errorf("field Capacity: %d is negative", c.Capacity)
 	case c.RecordMax < 0:
 		return fmt.Errorf("field RecordMax: %d is negative", c.RecordMax)
 	case c.Line && c.Frame:
@@ -188,6 +193,9 @@ type program struct {
 	loadTimeout time.Duration // for a function, replaces the deadline until a process reads its input; otherwise 0
 
 	audit *lineAudit // nil except in mode line
+
+	capacity       int      // Config.Capacity
+	frameProcesses sync.Map // a set whose keys are the live *pooledProcess of mode frame
 
 	nonIdempotent, splitsOutput bool         // as in Config
 	rerunLog                    *slog.Logger // nil unless Config.WarnsOfReruns is set
@@ -292,7 +300,7 @@ func newProgram(cfg Config) (*program, error) {
 		p.okExitCodes[code] = true
 	}
 	p.stderrLog = &rateLimitedLog{log: cmp.Or(cfg.Log, slog.New(slog.DiscardHandler)).With("role", cfg.Role)}
-	p.logsAllStderr = cfg.LogAllStderr
+	p.logsAllStderr, p.capacity = cfg.LogAllStderr, cfg.Capacity
 	if cfg.WarnsOfReruns {
 		p.rerunLog = p.stderrLog.log
 	}

@@ -1,0 +1,193 @@
+package worker
+
+import (
+	"context"
+	"errors"
+	"os"
+	"path/filepath"
+	"strconv"
+	"sync"
+	"testing"
+	"time"
+
+	"weir/internal/base/platform"
+	"weir/stream"
+)
+
+// gatedProgram is a pool whose program handles one record at a time, and responds with its slot. For a record X, it
+// creates the file began-X. If X starts with "slow", it then waits for the file release.
+type gatedProgram struct {
+	*processPool
+	t     *testing.T
+	ctx   context.Context
+	calls sync.WaitGroup
+}
+
+func startGated(t *testing.T, cfg Config) *gatedProgram {
+	cfg.Dir = t.TempDir()
+	cfg.Sh += frameScript(`body=${line##*:\"}; body=${body%%\"*}; : >began-$body
+		case $body in slow*) until [ -e release ]; do sleep 0.01; done;; esac
+		echo "{\"id\":$id,\"body\":\"$WEIR_SLOT\",\"done\":true}"`)
+	pool, ctx := startFrame(t, cfg)
+	g := &gatedProgram{processPool: pool, t: t, ctx: ctx}
+	t.Cleanup(g.release)
+	return g
+}
+
+// submitAsync submits records in the background. The result is valid after release.
+func (g *gatedProgram) submitAsync(ctx context.Context, bodies ...string) *fakeBatch {
+	b := newFakeBatch(len(bodies))
+	g.calls.Go(func() {
+		if err := g.handle(ctx, makeRecords(bodies...), b); err != nil {
+			b.Nack(len(bodies)-1, err)
+		}
+	})
+	return b
+}
+
+func (g *gatedProgram) release() {
+	if err := os.WriteFile(filepath.Join(g.dir, "release"), nil, 0o600); err != nil {
+		g.t.Error(err)
+	}
+	g.calls.Wait()
+}
+
+func (g *gatedProgram) began() int {
+	names, _ := filepath.Glob(filepath.Join(g.dir, "began-*"))
+	return len(names)
+}
+
+func (g *gatedProgram) await(what string, isTrue func() bool) {
+	g.t.Helper()
+	for !isTrue() {
+		select {
+		case <-g.ctx.Done():
+			g.t.Fatalf("gave up waiting until %s; %d calls began", what, g.began())
+		case <-time.After(time.Millisecond):
+		}
+	}
+}
+
+func handleOrFail(t *testing.T, ctx context.Context, pool *processPool, records []stream.Record) *fakeBatch {
+	t.Helper()
+	b := newFakeBatch(len(records))
+	if err := pool.handle(ctx, records, b); err != nil {
+		t.Fatal(err)
+	}
+	return b
+}
+
+func TestIdleProcessGetsTheRecord(t *testing.T) {
+	t.Parallel()
+	g := startGated(t, Config{Procs: 2})
+	g.submitAsync(g.ctx, "slow")
+	g.await("the slow call has begun", func() bool { return g.began() == 1 })
+	for _, body := range seq(20) {
+		g.await("both want a task", func() bool { return g.slots[0].load.wantsTask.Load() && g.slots[1].load.wantsTask.Load() })
+		if b := handleOrFail(t, g.ctx, g.processPool, makeRecords(body)); len(b.nacks) > 0 {
+			t.Fatalf("record %s waited behind the slow one: %s", body, b.summary())
+		}
+	}
+}
+
+func TestGroupOfSlowRecordsIsShared(t *testing.T) {
+	t.Parallel()
+	g := startGated(t, Config{Procs: 3})
+	g.submitAsync(g.ctx, "slow1", "slow2", "slow3", "slow4", "slow5", "slow6")
+	g.await("each process has a call", func() bool { return g.began() == 3 })
+}
+
+// Only the record that is in the pipe still starts after its caller has given up.
+func TestWaitingRecordsAreWithdrawn(t *testing.T) {
+	t.Parallel()
+	for name, tc := range map[string]struct {
+		cfg  Config
+		want int
+	}{
+		"by default":         {Config{}, 2},
+		"capacity of procs":  {Config{Capacity: 1}, 1},
+		"not idempotent":     {Config{NonIdempotent: true, Capacity: 10}, 1},
+		"during the loading": {Config{Sh: "until [ -e release ]; do sleep 0.01; done; "}, 0},
+	} {
+		t.Run(name, func(t *testing.T) {
+			if tc.want == 0 && !platform.HasCheapProcessState {
+				t.Skip("this system needs the first byte of a record to see that a program is ready")
+			}
+			g := startGated(t, tc.cfg)
+			ctx, cancel := context.WithCancel(g.ctx)
+			b := g.submitAsync(ctx, "slow", "a", "b", "c", "d")
+			g.await("the process is full", func() bool {
+				load := &g.slots[0].load
+				return int(load.records.Load()) >= max(tc.want, 1) && g.began() == min(tc.want, 1)
+			})
+			cancel()
+			g.release()
+			if g.began() != tc.want || int(g.Calls().Made) != tc.want || !errors.Is(b.nacks[4], context.Canceled) {
+				t.Errorf("%d calls began and %d were counted, want %d: %s", g.began(), g.Calls().Made, tc.want, b.summary())
+			}
+			if got := handleOrFail(t, g.ctx, g.processPool, makeRecords("e")).summary(); got != `"0"` {
+				t.Errorf("the next record: got %s", got)
+			}
+		})
+	}
+}
+
+// gatherScript responds only when it has read $WANT records.
+var gatherScript = frameScript(`set -- "$@" $id
+	if [ $# = $WANT ]; then for id; do echo "{\"id\":$id,\"done\":true}"; done; set --; fi`)
+
+func TestGatheringProgramFillsItsWindow(t *testing.T) {
+	t.Parallel()
+	for name, tc := range map[string]struct {
+		cfg              Config
+		records, attempt int
+	}{
+		"the default window":         {Config{}, WindowRecords, 1},
+		"a larger capacity":          {Config{Capacity: 200}, 200, 1},
+		"a single attempt":           {Config{Attempts: 1}, 8, 1},
+		"retries, without any crash": {Config{}, 8, 3},
+	} {
+		t.Run(name, func(t *testing.T) {
+			tc.cfg.Sh, tc.cfg.Env = gatherScript, []string{"WANT=" + strconv.Itoa(tc.records)}
+			pool, ctx := startFrame(t, tc.cfg)
+			records := makeRecords(seq(tc.records)...)
+			for i := range records {
+				records[i].Attempt = tc.attempt
+			}
+			for range 2 {
+				if b := handleOrFail(t, ctx, pool, records); len(b.nacks) > 0 {
+					t.Fatalf("%d records failed, the first with %v", len(b.nacks), b.nacks[0])
+				}
+			}
+		})
+	}
+}
+
+// Records may reach their last attempt on other nodes, or by errors, and then share a process that one of them kills.
+func TestSharedCrashUsesNoLastAttempt(t *testing.T) {
+	t.Parallel()
+	pool, ctx := startFrame(t, Config{Dir: t.TempDir(), Sh: `if mkdir first; then read -r a; read -r b; exit 3; fi 2>&-; ` +
+		frameScript(`case $line in *bad*) exit 3;; esac; echo "{\"id\":$id,\"done\":true}"`)})
+	records := makeRecords("bad", "good")
+	for i := range records {
+		records[i].ID.Seq, records[i].Attempt = uint64(i), stream.AttemptsDefault
+	}
+	if b := handleOrFail(t, ctx, pool, records); !stream.IsDeferred(b.nacks[0]) || !stream.IsDeferred(b.nacks[1]) {
+		t.Fatalf("got %s, want both deferred", b.summary())
+	}
+	if b := handleOrFail(t, ctx, pool, records); len(b.nacks) != 1 || b.nacks[0] == nil || stream.IsDeferred(b.nacks[0]) {
+		t.Errorf("got %s, want only the first to fail for good", b.summary())
+	}
+}
+
+func TestCompletionsExpire(t *testing.T) {
+	var c recentCompletions
+	c.add(0)
+	c.add(completionPeriod)
+	c.add(completionPeriod)
+	for i, want := range []int{3, 2, 0} {
+		if got := c.count(time.Duration(i+1) * completionPeriod); got != want {
+			t.Errorf("in period %d: got %d, want %d", i+1, got, want)
+		}
+	}
+}

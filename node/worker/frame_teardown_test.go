@@ -1,0 +1,42 @@
+package worker
+
+import (
+	"bytes"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+
+	"weir/internal/tier"
+)
+
+func TestFrameTeardown(t *testing.T) {
+	tier.Slow(t)
+	t.Parallel()
+	for name, tc := range map[string]struct {
+		sh, warning string
+		deadline    time.Duration
+	}{
+		"outlasts the grace period": {sh: "exec >&-; sleep 2.3; : >saved"},
+		"fails":                     {sh: ": >saved; exit 3", warning: "program failed at the end of its input"},
+		"hangs":                     {sh: ": >saved; sleep 600", warning: "program was killed", deadline: 2 * time.Second},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			var log bytes.Buffer
+			pool, ctx := startFrame(t, Config{Dir: t.TempDir(), Log: newLineLogger(&log), Deadline: tc.deadline,
+				Sh: frameScript(`echo "{\"id\":$id,\"done\":true}"`) + "; " + tc.sh})
+			handleOrFail(t, ctx, pool, makeRecords("a"))
+			if err := pool.Audit(ctx); err != nil {
+				t.Fatal(err)
+			}
+			if _, err := os.Stat(filepath.Join(pool.dir, "saved")); err != nil {
+				t.Error(err)
+			}
+			if got := log.String(); !strings.Contains(got, tc.warning) || tc.warning == "" && got != "" {
+				t.Errorf("the log has %q, want %q", got, tc.warning)
+			}
+		})
+	}
+}
