@@ -85,6 +85,26 @@ func (p *Plan) lintBatch(name string) []string {
 	return nil
 }
 
+// lintCapacity warns if a role cannot work on as many records as its key "capacity" asks for.
+func (r *roleInfo) lintCapacity() []string {
+	warn := func(reason string) []string {
+		return []string{fmt.Sprintf("has capacity: %d, but %s", r.Capacity, reason)}
+	}
+	const remedy = ": set procs instead"
+	switch {
+	case r.Capacity <= 1 || r.kind != KindProgram && r.kind != KindEndpoint:
+	case r.Order:
+		return warn("an ordered role handles one record at a time: move order to the next role")
+	case r.kind != KindProgram || r.Capacity <= r.Procs:
+	case r.NonIdempotent():
+		return warn("with idempotent: false, each process has one record at a time" + remedy)
+	// Without procs, the capacity may be meant to limit a node with more cores.
+	case r.Procs > 0 && r.Mode != topology.KindLine && r.Mode != topology.KindFrame:
+		return warn("in mode: each, a process has one record" + remedy)
+	}
+	return nil
+}
+
 // lintMergeAndOrder returns the errors that would keep a merge or an ordered role from collecting its input.
 func (p *Plan) lintMergeAndOrder(name string) (messages []string) {
 	r := p.role(name)
