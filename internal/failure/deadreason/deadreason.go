@@ -3,6 +3,7 @@
 package deadreason
 
 import (
+	"cmp"
 	"regexp"
 	"strings"
 )
@@ -10,10 +11,15 @@ import (
 const ellipsis = "…"
 
 // Shorten returns at most limit bytes of a reason. It keeps the start, which says what has failed, and more of the end,
-// where a traceback has its cause. limit must be at least 16.
+// where a traceback has its cause. An error of Node.js loses its stack instead. limit must be at least 16.
 func Shorten(reason string, limit int) string {
 	if len(reason) <= limit {
 		return reason
+	}
+	if message := nodeMessage(strings.TrimSpace(reason)); message != "" {
+		if reason = reason[:strings.LastIndex(reason, message)+len(message)]; len(reason) <= limit {
+			return reason
+		}
 	}
 	head := limit / 4
 	tail := limit - head - len(ellipsis)
@@ -33,7 +39,7 @@ var (
 
 // Parts are the parts of a reason. Source and Location may be empty.
 type Parts struct {
-	Cause    string // the last line of stderr or of a traceback, a service's message, or else the rest of the reason
+	Cause    string // the message of a traceback or of a service, or else the last line
 	Source   string // what has reported the cause, as in "python3: exit 1"
 	Location string // the failed line, as in "line 7 of in.csv"
 }
@@ -50,6 +56,7 @@ func Split(reason string) (p Parts) {
 		}
 	}
 	reason = strings.TrimSpace(reason)
+	reason = cmp.Or(nodeMessage(reason), reason)
 	p.Cause = strings.TrimSpace(reason[strings.LastIndexAny(reason, "\r\n")+1:])
 	return p
 }

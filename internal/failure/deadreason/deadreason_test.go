@@ -27,7 +27,32 @@ func TestCauseComesFirst(t *testing.T) {
 	}
 }
 
+const (
+	nodeSource  = "node: exit 1: /w.js:1\nthrow e\n      ^\n"
+	nodeStack   = "\n    at f (/w.js:1:7)\n    at node:internal/main:28:49"
+	nodeVersion = "\n\nNode.js v20.20.2\n"
+)
+
+func TestCauseOfNodeIsItsMessage(t *testing.T) {
+	const properties = " {\n  code: 'E1',\n  [cause]: Error: inner\n      at g (/w.js:2:1)\n}"
+	for _, tc := range []struct{ reason, want string }{
+		{nodeSource + "\nError: no user" + nodeStack + nodeVersion, "Error: no user"},
+		{nodeSource + "\nError: no module\nRequire stack:\n- /w.js" + nodeStack + properties + nodeVersion, "Error: no module"},
+		{nodeSource + "a string\n(Use `node --trace-uncaught ...`)" + nodeVersion, "a string"},
+		{Shorten(nodeSource+"\nError: deep"+strings.Repeat(nodeStack, 50)+nodeVersion, 1024), "Error: deep"},
+		{"node: exit 1: starting\nTypeError [E2]: caught\nmore" + nodeStack + properties, "TypeError [E2]: caught"},
+		{"node: Error: in a frame" + nodeStack, "node: Error: in a frame"},
+		{"node: exit 1: Error: earlier" + nodeStack + "\nNotFound: later" + nodeStack, "NotFound: later"},
+		{"node: exit 1: Error: earlier" + nodeStack + "\ngiving up", "giving up"},
+	} {
+		if got := Split(tc.reason).Cause; got != tc.want {
+			t.Errorf("%q:\ngot  %q\nwant %q", tc.reason, got, tc.want)
+		}
+	}
+}
+
 func FuzzReason(f *testing.F) {
+	f.Add(nodeSource+"\nError: é"+nodeStack+nodeVersion, uint8(40))
 	f.Add(traceback, uint8(0))
 	f.Add(strings.Repeat("é", 40), uint8(1))
 	f.Fuzz(func(t *testing.T, reason string, extra uint8) {
