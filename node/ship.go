@@ -71,6 +71,14 @@ func Pack(f *spec.File) (*Shipment, error) {
 	return s, nil
 }
 
+// Warnings returns a sentence for each pattern that has skipped hidden files. s may be nil.
+func (s *Shipment) Warnings() []string {
+	if s == nil || s.bundle == nil {
+		return nil
+	}
+	return s.bundle.Warnings
+}
+
 // Err returns an error once a node has requested a file that has changed since Pack.
 func (s *Shipment) Err() error {
 	if s.bundle == nil {

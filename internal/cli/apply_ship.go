@@ -41,6 +41,9 @@ func packBundle(f *pipefile.File) (*ship.Bundle, error) {
 // uploadBundle sends the node at addr those files of b that it does not have yet. It returns once the node has passed
 // them on to other nodes, and prints any problems with that to stderr.
 func uploadBundle(cmd *cobra.Command, addr, pipeline string, b *ship.Bundle) error {
+	for _, warning := range b.Warnings {
+		fmt.Fprintf(cmd.ErrOrStderr(), "weir: warning: %s\n", warning)
+	}
 	var storedHashes []string
 	for hashes := range slices.Chunk(b.FileHashes(), maxHashesPerRequest) {
 		var resp api.FileHashes

@@ -127,6 +127,9 @@ func (c Cluster) run(ctx context.Context, cfg Config) (err error) {
 		}
 		r.pipeline = packed.Pipeline
 	}
+	for _, warning := range r.Shipment.Warnings() {
+		c.Say("warning: " + warning)
+	}
 	r.stalls = stallDetector{notify: c.Say, usesSSHHosts: c.Hosts != nil}
 	nodeCfg := &cfg.Node
 	nodeCfg.ID, nodeCfg.Tags = topology.NodeID(r.pipeline.Name), []string{topology.TagCaller}

@@ -19,6 +19,8 @@ import (
 type Bundle struct {
 	Hash  string // hash of the manifest, which lists names, sizes, executable bits and file hashes
 	Bytes int64  // total size of the files; identical files count once
+	// Warnings has a sentence for each pattern that has skipped hidden entries.
+	Warnings []string
 
 	dir      string
 	manifest *manifest

@@ -32,6 +32,11 @@ func Pack(dir string, patterns []string) (*Bundle, error) {
 		}
 	}
 	b := &Bundle{dir: abs, localFiles: make(map[string]localFile)}
+	for _, pattern := range patterns {
+		if warning := collector.hiddenEntryWarning(pattern); warning != "" {
+			b.Warnings = append(b.Warnings, warning)
+		}
+	}
 	var entries []manifestEntry
 	for _, name := range slices.Sorted(maps.Keys(collector.entries)) {
 		e := collector.entries[name]

@@ -107,3 +107,22 @@ func TestBadManifestsWriteNothing(t *testing.T) {
 	wantRejection(t, err, "not the hash")
 	fileTree{}.check(t, base)
 }
+
+func TestPackWarnsOfHiddenEntries(t *testing.T) {
+	dir := fileTree{"lib/a.js": "", "lib/.gen/b.js": "", "lib/d/.c": "", "lib/e.py": "", "now": "->lib", ".env": ""}.write(t)
+	for patterns, want := range map[string]string{
+		"lib/**":          `"lib/.gen": if the programs need them, add files: [lib]`,
+		"now/**/*.js":     `"now/.gen/b.js": if the programs need them, add files: [now]`,
+		"*":               `".env": if the programs need them, add files: [.env]`,
+		"lib/** lib/.gen": "",
+		"now/** lib":      "",
+		"**/*.py":         "",
+		"lib/ .":          "",
+	} {
+		b, err := Pack(dir, strings.Fields(patterns))
+		must(t, err)
+		if _, got, _ := strings.Cut(strings.Join(b.Warnings, "\n"), "such as "); got != want {
+			t.Errorf("%s: got %q, want %q", patterns, b.Warnings, want)
+		}
+	}
+}

@@ -67,6 +67,16 @@ func FindIn(dir, pattern string) []string {
 	return slices.DeleteFunc(w.Paths, func(path string) bool { _, err := os.Lstat(path); return err != nil })
 }
 
+// FindWithHidden returns the paths that pattern would match if wildcards also matched hidden names. Errors are ignored.
+func FindWithHidden(pattern string) (paths []string) {
+	words, _ := ExpandBraces(pattern)
+	for _, word := range words {
+		w, _ := (&walker{WordMatches: WordMatches{Text: word}, matchesHidden: true}).find()
+		paths = append(paths, w.Paths...)
+	}
+	return paths
+}
+
 func (w WordMatches) isEmpty() bool { return len(w.Paths)+len(w.Unlisted) == 0 }
 
 // walker walks the directory tree and collects the matches of one word.
@@ -75,15 +85,20 @@ type walker struct {
 	// preferLiteral makes a path segment match only the file of exactly that name, if there is one.
 	preferLiteral bool
 	filterDir     func(dir string) bool // see FindFunc; may be nil
+	matchesHidden bool                  // see FindWithHidden
 }
 
 // findWord returns the matches of one word. See walker for preferLiteral.
 func findWord(word string, preferLiteral bool, filterDir func(dir string) bool) (WordMatches, error) {
-	w, dir := walker{WordMatches{Text: word}, preferLiteral, filterDir}, ""
-	if strings.HasPrefix(word, "/") {
+	return (&walker{WordMatches: WordMatches{Text: word}, preferLiteral: preferLiteral, filterDir: filterDir}).find()
+}
+
+func (w *walker) find() (WordMatches, error) {
+	dir := ""
+	if strings.HasPrefix(w.Text, "/") {
 		dir = "/"
 	}
-	if err := w.walk(dir, strings.Split(word, "/")); err != nil {
+	if err := w.walk(dir, strings.Split(w.Text, "/")); err != nil {
 		return WordMatches{}, err
 	}
 	slices.Sort(w.Paths)
@@ -122,7 +137,7 @@ func (w *walker) walk(dir string, segs []string) error {
 	for _, e := range w.readDir(dir) {
 		// A hidden entry matches only if the segment itself begins with a dot. The doublestar library, which does the matching,
 		// would treat all bytes that are invalid UTF-8 as the same character, so mapInvalidBytes makes them distinct runes.
-		if isHidden(e.Name()) && !isHidden(prefix) || !doublestar.MatchUnvalidated(pattern, mapInvalidBytes(e.Name())) {
+		if w.hides(e.Name()) && !isHidden(prefix) || !doublestar.MatchUnvalidated(pattern, mapInvalidBytes(e.Name())) {
 			continue
 		}
 		if err := w.walk(joinPath(dir, e.Name()), rest); err != nil {
@@ -141,7 +156,7 @@ func (w *walker) walkRecursive(dir string, rest []string) error {
 		return err
 	}
 	for _, e := range w.readDir(dir) {
-		if e.IsDir() && !isHidden(e.Name()) {
+		if e.IsDir() && !w.hides(e.Name()) {
 			if err := w.walkRecursive(joinPath(dir, e.Name()), rest); err != nil {
 				return err
 			}
@@ -184,6 +199,8 @@ func mayExist(path string) bool {
 func isNotExist(err error) bool {
 	return errors.Is(err, fs.ErrNotExist) || errors.Is(err, syscall.ENOTDIR)
 }
+
+func (w *walker) hides(name string) bool { return !w.matchesHidden && isHidden(name) }
 
 func isHidden(name string) bool { return strings.HasPrefix(name, ".") }
 
