@@ -82,6 +82,13 @@ func TestSubmitReportsExistingJob(t *testing.T) {
 		if got := submit(plain); !got.Gone || got.Existed.State != "done" || got.Result != nil {
 			t.Errorf("a late repeat gives %+v", got)
 		}
+		for name, want := range map[string]int{"a": 410, "p/a": 410, "other/a": 404, "random": 404} {
+			askedAt := time.Now()
+			_, err := n.Wait(c.ctx, name)
+			if e, _ := errors.AsType[*api.Error](err); e == nil || e.Status != want || want == 410 && time.Since(askedAt) > 0 {
+				t.Errorf("job %s: got %v after %v, want status %d", name, err, time.Since(askedAt), want)
+			}
+		}
 		again := submit(replacing)
 		finish(again)
 		runs := len(slices.DeleteFunc(s.all(), func(doc string) bool { return doc != "1" }))

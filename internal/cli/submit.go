@@ -325,9 +325,10 @@ func (cfg submitConfig) submitFile(cmd *cobra.Command) error {
 func (cfg submitConfig) printLineResult(out io.Writer, console *terminal.Console, line *lineJob) (ok bool, err error) {
 	report := func(msg any) { console.PrintLine(fmt.Sprintf("weir: line %d: %v", line.number, msg)) }
 	apiErr, _ := errors.AsType[*api.Error](line.err)
+	isMissing := apiErr != nil && (apiErr.Status == http.StatusNotFound || apiErr.Status == http.StatusGone)
 	switch job := line.job; {
 	// These errors affect only this line: its document is invalid, or its job was accepted but can no longer be found.
-	case apiErr != nil && (apiErr.Exit == exitcode.Data || apiErr.Status == http.StatusNotFound && job.ID != ""):
+	case apiErr != nil && apiErr.Exit == exitcode.Data, isMissing && job.ID != "":
 		report(line.err)
 		return false, nil
 	case line.err != nil:

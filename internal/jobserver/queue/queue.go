@@ -19,6 +19,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"net/http"
 	"slices"
 	"strings"
 	"sync/atomic"
@@ -103,7 +104,8 @@ func (m *Manager) Wait(ctx context.Context, name string) (api.Job, error) {
 	if err != nil {
 		return api.Job{}, err
 	}
-	defer m.log.Await(pipeline, job.ID)()
+	id := job.ID
+	defer m.log.Await(pipeline, id)()
 	for !job.Ended() {
 		changed := m.log.Moved() // closed on the next change of the State
 		s := m.log.State()
@@ -117,7 +119,7 @@ func (m *Manager) Wait(ctx context.Context, name string) (api.Job, error) {
 		switch {
 		case pending == nil: // the job has ended, or was opened again under a new number
 			if job = m.findAwaitedJob(s, pipeline, job.ID); job == nil {
-				return api.Job{}, noSuchJobError(name)
+				return api.Job{}, cmp.Or(checkEvicted(s, pipeline+"/"+id), noSuchJobError(name))
 			}
 			continue
 		case ctx.Err() != nil:
@@ -140,12 +142,16 @@ func (m *Manager) lookupJob(ctx context.Context, name string) (pipeline string, 
 	wantPipeline, id := splitJobName(name)
 	for {
 		changed := m.log.Moved()
-		if pipeline, job, err = findJob(m.log.State(), name); job != nil || err != nil {
+		s := m.log.State()
+		if pipeline, job, err = findJob(s, name); job != nil || err != nil {
 			return pipeline, job, err
 		}
+		evictedErr := checkEvicted(s, name)
 		switch job := m.log.Awaited(wantPipeline, id); { // an outcome that Await has captured
 		case job != nil:
 			return wantPipeline, job, nil
+		case evictedErr != nil:
+			return "", nil, evictedErr
 		case !m.log.Quorum():
 			return "", nil, proposal.NoLeaderError(m.log, m.members) // without a leader, the job's absence cannot be confirmed
 		case ctx.Err() != nil:
@@ -237,6 +243,24 @@ func alreadyEndedError(id, state string) error {
 
 func noSuchJobError(name string) error {
 	return api.NotFound.Errorf("there is no job %s, or it ended long ago: weir jobs lists those that are kept", name)
+}
+
+// checkEvicted returns an error if s remembers the ID of a job that has left the history. name is "ID" or "PIPELINE/ID",
+// and must not be that of a job in s.
+func checkEvicted(s *consensus.State, name string) error {
+	wantPipeline, id := splitJobName(name)
+	query := consensus.Job{ID: id, Nonce: 1, AcceptedMS: time.Now().UnixMilli()} // Any nonce marks an ID as chosen.
+	for _, p := range s.Pipelines {
+		if wantPipeline != "" && p.Name != wantPipeline {
+			continue
+		}
+		if job := p.Jobs.Holder(&query); job != nil {
+			// The 1 is the exit code for a command-line client.
+			return api.Errorf(http.StatusGone, 1, "job %s has ended (%s), but its result has left the history: "+
+				"wait for a job when you submit it, or write the results to a sink", id, describeState(job))
+		}
+	}
+	return nil
 }
 
 // splitJobName splits "PIPELINE/ID". For a plain "ID", the pipeline is "".
