@@ -304,7 +304,7 @@ func (in *Inlet) enqueue(rb *receivedBatch) bool {
 	rb.receiver.bufferedBytes += cap(rb.buffer.Data)
 	rb.receiver.claimCache = claimCache{} // the cluster may know a newer claim by now
 	in.queue = append(in.queue, rb)
-	if in.linger.AddQueued(rb.remaining, cap(rb.buffer.Data)); in.linger.Active {
+	if in.linger.AddQueued(rb.remaining, cap(rb.buffer.Data), rb.receivedAt); in.linger.Active {
 		return true
 	}
 	if in.pool.Idle > 0 {

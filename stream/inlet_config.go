@@ -36,7 +36,7 @@ type InletConfig struct {
 	// meant for sinks.
 	Serial bool
 	// Linger is how long a Serial handler waits, from the start of one batch, for the next batch to grow. It applies
-	// only at thousands of records per second. Use it for a sink whose acks no client awaits individually.
+	// while more records keep coming. Use it for a sink whose acks no client awaits individually.
 	Linger time.Duration
 	// BatchRecords and BatchBytes lower the limits on the size of a batch. 0 means the default. No record is acked
 	// before the outputs of its entire batch have been sent.

@@ -43,7 +43,8 @@ func TestLingerCoalescesFastWrites(t *testing.T) {
 		ackedWithin time.Duration // after the last record
 	}{
 		{"a quick flow shares Writes", 2000, 100 * time.Microsecond, 20, 24, linger + 3*time.Millisecond},
-		{"a slow one is not delayed", 200, 2 * time.Millisecond, 200, 200, 1500 * time.Microsecond},
+		{"so does a steady one", 1000, time.Millisecond, 100, 104, linger + 3*time.Millisecond},
+		{"a slow one is not delayed", 200, 12 * time.Millisecond, 200, 200, 1500 * time.Microsecond},
 		{"nor is a flood", 20_000, time.Microsecond, 15, 40, linger + 3*time.Millisecond},
 	} {
 		synctest.Test(t, func(t *testing.T) {
@@ -58,4 +59,33 @@ func TestLingerCoalescesFastWrites(t *testing.T) {
 			}
 		})
 	}
+}
+
+// lockstepReader is an endlessReader that returns a record only when the sink has written all earlier ones.
+type lockstepReader struct {
+	endlessReader
+	sink *fsyncSink
+}
+
+func (r *lockstepReader) Next(ctx context.Context) (Out, Position, error) {
+	for r.sink.writes.Load() < int64(r.at) && ctx.Err() == nil {
+		time.Sleep(250 * time.Microsecond) // virtual time
+	}
+	return r.endlessReader.Next(ctx)
+}
+
+func TestLingerSparesASenderThatWaits(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const records = 1000
+		r, b, sink := newTestRig(t), NewBudget(0), new(fsyncSink)
+		defer r.stop()
+		tap := r.outlet("tap", b, topology.Send(""), "sink")
+		handler := NewSinkHandler(SinkHandlerConfig{Sink: sink})
+		r.link(tap, "tap", "sink", r.inlet(InletConfig{Role: "sink", Handler: handler, Serial: true, Linger: 10 * time.Millisecond}), "n1")
+		source, _ := r.source(tap, b, &lockstepReader{endlessReader{numberedReader{n: records}}, sink})
+		time.Sleep(records * 1100 * time.Microsecond)
+		if acked := source.Stats().Acked; acked != records {
+			t.Errorf("%d of %d records are acked", acked, records)
+		}
+	})
 }
