@@ -1,0 +1,136 @@
+"""Times Python functions in weir, in multiprocessing.Pool, and in Dask and Celery if they are installed.
+
+The tools take turns, each run has a new directory, and every output must equal the pool's. weir runs with --data-dir.
+"""
+
+import argparse
+import os
+import shutil
+import sys
+import tempfile
+from dataclasses import dataclass, field
+from importlib import import_module
+from importlib.util import find_spec
+from pathlib import Path
+from statistics import median
+
+import measure
+from workloads import WORKLOADS, Variant, Workload
+
+_SOURCE = Path(__file__).resolve().parent
+_MODEL = "Xenova/all-MiniLM-L6-v2"
+_MAX_NODE_MIB = 100
+_ROW = "  {:22} {:>7} {:>7} {:>17} {:>8} {:>9}  {}"
+
+
+@dataclass
+class _Tool:
+    name: str
+    command: list[str]
+    runs: int
+    variant: Variant | None = None  # only for weir
+    measurements: list[measure.Measurement] = field(default_factory=list)
+
+
+def _is_installed(subject: str, modules: list[str], program: str = "") -> bool:
+    missing = [module for module in modules if not find_spec(module)]
+    if program and not shutil.which(program):
+        missing.append(program)
+    if missing:
+        print(f"  {subject} is skipped: install {' and '.join(missing)}")
+    return not missing
+
+
+def _choose_tools(workload: Workload, options: argparse.Namespace) -> list[_Tool]:
+    """Return the tools that can run, with the pool first."""
+
+    def other_tool(name: str, runs: int) -> _Tool:
+        arguments = [name, workload.function, str(workload.processes), str(workload.chunk_rows)]
+        return _Tool(name, [sys.executable, str(_SOURCE / "other_tools.py"), *arguments], runs)
+
+    tools = [other_tool("pool", options.runs)]
+    for variant in workload.variants:
+        if not variant.uses_orjson or _is_installed(variant.name, ["orjson"]):
+            tools.append(
+                _Tool(variant.name, [options.weir, "run", "weir.yaml", "--data-dir", "data"], options.runs, variant)
+            )
+    if options.peer_runs > 0 and _is_installed("Dask", ["distributed"]):
+        tools.append(other_tool("Dask", options.peer_runs))
+    if options.peer_runs > 0 and _is_installed("Celery", ["celery", "redis"], "redis-server"):
+        tools.append(other_tool("Celery", options.peer_runs))
+    return tools
+
+
+def _run_once(workload: Workload, tool: _Tool, input_path: Path, checker: measure.OutputChecker) -> None:
+    with tempfile.TemporaryDirectory() as name:
+        directory = Path(name)
+        env = {**os.environ, "OMP_NUM_THREADS": "1", "ORT_DISABLE_TELEMETRY": "1", "PYTHONPATH": name}
+        os.link(input_path, directory / "in.jsonl")
+        if tool.variant:
+            shutil.copy(_SOURCE / "tasks.py", directory)
+            (directory / "weir.yaml").write_text(workload.pipeline(tool.variant))
+            if not tool.variant.uses_orjson:
+                (directory / "orjson.py").write_text("raise ImportError('hidden by the benchmark')\n")
+        try:
+            tool.measurements.append(measure.run(tool.command, directory, env))
+            checker.check(directory / "out.jsonl")
+        except measure.RunError as error:
+            sys.exit(f"{tool.name}: {error}")
+
+
+def _print_row(tool: _Tool, pool: _Tool) -> None:
+    runs = tool.measurements
+    seconds = median(run.seconds for run in runs)
+    # A machine's speed drifts, so each run is compared with the pool's run of the same round.
+    rounds = list(zip(runs, pool.measurements))
+    ratio = median(run.seconds / base.seconds for run, base in rounds)
+    working_ratio = median(run.working_seconds / base.working_seconds for run, base in rounds)
+    total_mib, main_mib = max(run.total_mib for run in runs), max(run.main_mib for run in runs)
+    notes = []
+    if tool.variant and (target := tool.variant.target):
+        notes.append(f"{target}: {'met' if ratio <= target else 'MISSED'}")
+    if tool.variant and main_mib > _MAX_NODE_MIB:
+        notes.append(f"{_MAX_NODE_MIB} MiB: MISSED")
+    cells = [f"{value:.2f}" for value in (seconds, ratio, working_ratio)]
+    print(_ROW.format(tool.name, *cells, round(total_mib), round(main_mib), ", ".join(notes)).rstrip(), flush=True)
+
+
+def _run_workload(workload: Workload, options: argparse.Namespace) -> None:
+    print(f"{workload.title}, on {workload.processes} processes", flush=True)
+    if workload.function == "embed":
+        if not _is_installed("the job", ["huggingface_hub", "onnxruntime", "tokenizers"]):
+            return
+        download = import_module("huggingface_hub").hf_hub_download
+        os.environ["BENCH_TOKENIZER"] = download(_MODEL, "tokenizer.json")
+        os.environ["BENCH_MODEL"] = download(_MODEL, "onnx/model.onnx")
+    tools, checker = _choose_tools(workload, options), measure.OutputChecker(workload.rows)
+    with tempfile.TemporaryDirectory() as directory:
+        input_path = Path(directory, "in.jsonl")
+        workload.write_input(input_path)
+        for round_number in range(options.runs):
+            for tool in tools:
+                if round_number < tool.runs:
+                    _run_once(workload, tool, input_path, checker)
+    for tool in tools:
+        _print_row(tool, tools[0])
+
+
+def _main() -> None:
+    functions = [workload.function for workload in WORKLOADS]
+    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.ArgumentDefaultsHelpFormatter)
+    parser.add_argument("--weir", default="weir", help="the program")
+    parser.add_argument("--jobs", nargs="+", choices=functions, default=functions, help="the functions to run")
+    parser.add_argument("--runs", type=int, default=3, help="rounds, of which the median is printed")
+    parser.add_argument("--peer-runs", type=int, default=1, help="rounds in which Dask and Celery take part")
+    options = parser.parse_args()
+    if options.runs < 1:
+        parser.error("--runs must be at least 1")
+    options.weir = os.path.abspath(shutil.which(options.weir) or parser.error(f"there is no program {options.weir}"))
+    print(_ROW.format("", "seconds", "ratio", "without start-up", "all MiB", "main MiB", "target"))
+    for workload in WORKLOADS:
+        if workload.function in options.jobs:
+            _run_workload(workload, options)
+
+
+if __name__ == "__main__":
+    _main()

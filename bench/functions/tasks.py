@@ -1,0 +1,64 @@
+"""The user's functions, which every tool calls."""
+
+import functools
+import os
+import time
+from importlib import import_module
+from typing import Any
+
+Document = dict[str, Any]
+
+
+@functools.cache
+def record_first_call() -> None:
+    """Append the time of this process's first call to a file. That is where a tool's start-up ends."""
+    with open("first-calls", "a") as file:
+        print(time.time(), file=file)
+
+
+def classify(doc: Document) -> Document:
+    """Add two fields, which takes less time than parsing the document."""
+    record_first_call()
+    return {**doc, "words": len(doc["text"].split()), "slow": doc["ms"] > 500}
+
+
+def compute(doc: Document) -> Document:
+    """Use the CPU for about a millisecond."""
+    record_first_call()
+    state = doc["id"]
+    for step in range(10_000):
+        state = (33 * state + step) % 999_983
+    return {**doc, "state": state}
+
+
+def wait(doc: Document) -> Document:
+    """Sleep, as a call of a slow service does."""
+    record_first_call()
+    time.sleep(doc["ms"] / 1000)
+    return doc
+
+
+def embed(docs: list[Document]) -> list[Document]:
+    """Add the mean of the model's token vectors to each document, as a numpy array."""
+    numpy = import_module("numpy")
+    tokenizer, session = _load_model()
+    record_first_call()
+    encodings = tokenizer.encode_batch([doc["text"] for doc in docs])
+    tokens = numpy.array([encoding.ids for encoding in encodings], dtype="int64")
+    mask = numpy.array([encoding.attention_mask for encoding in encodings], dtype="int64")
+    (vectors,) = session.run(
+        ["last_hidden_state"], {"input_ids": tokens, "attention_mask": mask, "token_type_ids": numpy.zeros_like(tokens)}
+    )
+    return [{**doc, "vector": vectors[i][mask[i] == 1].mean(axis=0)} for i, doc in enumerate(docs)]
+
+
+@functools.cache
+def _load_model() -> tuple[Any, Any]:
+    """Return a tokenizer and a model that use one thread."""
+    tokenizers, onnxruntime = import_module("tokenizers"), import_module("onnxruntime")
+    tokenizers.set_max_threads(1)
+    tokenizer = tokenizers.Tokenizer.from_file(os.environ["BENCH_TOKENIZER"])
+    tokenizer.padding = tokenizers.Padding()
+    options = onnxruntime.SessionOptions()
+    options.intra_op_num_threads = 1
+    return tokenizer.compile(), onnxruntime.InferenceSession(os.environ["BENCH_MODEL"], options)
