@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"weir/consensus/internal/logstore"
+	"weir/internal/base/rto"
 	"weir/internal/base/wait"
 	"weir/topology"
 )
@@ -30,6 +31,14 @@ const (
 	highestInitNonce = math.MaxUint64
 )
 
+var (
+	// An acceptor may have to store a rival's ballot first.
+	awaitBallot = rto.Operation{Base: seedQueryTimeout, RoundTrips: 2, Writes: 2}
+	// awaitRival is the time that another proposer needs for its query and its three ballots. On quick machines, the random
+	// pause between two calls of Form is enough.
+	awaitRival = rto.Operation{RoundTrips: 4, Writes: 3}
+)
+
 // formationState is this node's state in the Paxos instance that Form runs.
 type formationState struct {
 	votersChosen chan struct{} // capacity 1; signaled once the initial voters are known
@@ -38,8 +47,11 @@ type formationState struct {
 	writeLock    wait.Mutex // held while the promise is updated
 
 	// The remaining fields are used only by Form.
-	quorumSince time.Time // since when the expected number of nodes has been responding
-	chosenAt    time.Time // since when the initial voters have been known
+	quorumSince    time.Time     // since when the expected number of nodes has been responding
+	chosenAt       time.Time     // since when the initial voters have been known
+	yieldingSince  time.Time     // since when this node has been leaving the next proposal to others
+	peerWrite      time.Duration // the slowest write that the responses to the last ballot reported
+	ballotTimeouts int           // the number of ballots that a node which was responding before has not responded to
 }
 
 // loadFormationState reads the node's promise from the store, which may be nil.
@@ -94,7 +106,7 @@ func (c *Consensus) Form(ctx context.Context, expect, maxVoters int, addrs []str
 		return ""
 	case chosen >= 0:
 		c.handleBallot(tally.promises[chosen].Accepted)
-		if elapsedSinceFirstCall(&f.chosenAt) < firstElectionGrace {
+		if elapsedSinceFirstCall(&f.chosenAt) < firstElectionGrace+awaitRival.Timeout(c.acceptorLatency(), 0) {
 			return ""
 		}
 		return fmt.Sprintf("a majority of the first voters must elect a leader: %s; if their data is lost, empty the data directories of all nodes",
@@ -103,12 +115,25 @@ func (c *Consensus) Form(ctx context.Context, expect, maxVoters int, addrs []str
 		return fmt.Sprintf("this node has --expect %d, but another has --expect %d: give all nodes the same number", expect, tally.otherExpect)
 	case len(tally.promises) < expect:
 		return fmt.Sprintf("it sees %d of %d nodes with --expect: %s", len(tally.promises), expect, formatNodes(promisedServers(tally.promises)))
-	// Some address has not responded. c.slack() extends the wait while this machine is overloaded.
-	case len(tally.responders) < len(addrs) && elapsedSinceFirstCall(&f.quorumSince) < silentPeerTimeout+c.slack():
+	// Some address has not responded.
+	case len(tally.responders) < len(addrs) && elapsedSinceFirstCall(&f.quorumSince) < c.queryTimeout(watchTarget{}, silentPeerTimeout, 0):
 		return ""
 	}
+	// Overlapping proposals make each other fail, so slow nodes take turns in the order of their IDs.
+	rank := slices.Index(slices.Sorted(slices.Values(promisedServers(tally.promises))), f.promise.Load().Server)
+	if elapsedSinceFirstCall(&f.yieldingSince) < time.Duration(rank)*awaitRival.Timeout(c.acceptorLatency(), 0) {
+		return ""
+	}
+	f.yieldingSince = time.Time{}
 	c.proposeVoters(ctx, paxosBallot{Number: nextBallotNumber(tally.promises)}, maxVoters, tally.responders)
 	return ""
+}
+
+// acceptorLatency returns the latency of the slowest node that takes part in Form.
+func (c *Consensus) acceptorLatency() rto.Latency {
+	l := c.latencies.Slowest("") // The empty ID stands for the most distant peer.
+	l.Write = max(l.Write, c.formation.peerWrite)
+	return l
 }
 
 // proposeVoters runs the prepare and accept phases of Paxos. If both succeed, it announces the decision to all nodes.
@@ -153,23 +178,35 @@ func (c *Consensus) broadcastBallot(ctx context.Context, b paxosBallot, addrs []
 	req.Brief = true
 	// Paxos messages of all phases have the same type. An empty ballot only queries the peer's promise.
 	req.Ballot = &b
+	// Queries and announcements also go to addresses at which no node runs, so silence does not count as a failure for them.
+	f, failures := c.formation, 0
+	isProposal := b.Number > 0 && !b.Chosen
+	if isProposal {
+		failures = f.ballotTimeouts
+	}
+	timeout := awaitBallot.Timeout(c.acceptorLatency(), failures) + c.slack()
 	frames := make([]watchFrame, len(addrs))
 	errs := make([]error, len(addrs))
 	var group sync.WaitGroup
 	for i, addr := range addrs {
 		group.Go(func() {
 			// Each of addrs is a seed, that is, a configured address of a peer.
-			frames[i], errs[i] = c.queryPeer(ctx, watchTarget{addr: addr}, req, seedQueryTimeout+c.slack())
+			frames[i], errs[i] = c.queryPeer(ctx, watchTarget{addr: addr}, req, timeout)
 		}) // bounded by the timeout
 	}
 	own := c.handleBallot(b)
 	t.add(own, own.Expect)
 	group.Wait()
+	f.peerWrite = 0
 	for i, addr := range addrs {
 		if errs[i] == nil {
 			t.responders = append(t.responders, addr)
 			t.add(frames[i], own.Expect)
+			f.peerWrite = max(f.peerWrite, frames[i].Write)
 		}
+	}
+	if isProposal && len(t.responders) < len(addrs) {
+		f.ballotTimeouts++
 	}
 	return t
 }

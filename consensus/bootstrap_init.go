@@ -86,9 +86,10 @@ func (c *Consensus) highestPeerNonce(ctx context.Context, addrs []string, own ui
 	group, groupCtx := errgroup.WithContext(ctx)
 	for i, addr := range addrs {
 		group.Go(func() error { // bounded by seedQueryTimeout
-			queryCtx, cancel := context.WithTimeout(groupCtx, seedQueryTimeout)
+			seed := watchTarget{addr: addr}
+			queryCtx, cancel := context.WithTimeout(groupCtx, c.queryTimeout(seed, seedQueryTimeout, 0))
 			defer cancel()
-			resp, err := c.fetchStatus(queryCtx, watchTarget{addr: addr})
+			resp, err := c.fetchStatus(queryCtx, seed)
 			switch {
 			case err != nil:
 			case resp.LogID != 0:

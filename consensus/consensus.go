@@ -60,7 +60,7 @@ const (
 	StreamPropose                   // HandlePropose
 )
 
-// Net opens streams to other nodes.
+// Net opens streams to other nodes. If it also has a method RoundTrip like that of mux.Mux, timeouts follow the distance.
 type Net interface {
 	// Open opens a stream to a node. With an empty id it is the node at addr.
 	Open(ctx context.Context, id topology.NodeID, addr string, s Stream) (net.Conn, error)
@@ -78,7 +78,7 @@ const (
 	// voterCheckInterval is how often raftLoop calls maintainVoter if nothing else wakes it.
 	voterCheckInterval = 250 * time.Millisecond
 	// quorumTimeout is how long after the last contact with a leader Quorum starts to report false. It is long enough
-	// for several elections.
+	// for several elections on quick machines.
 	quorumTimeout = 3 * time.Second
 )
 
@@ -145,11 +145,18 @@ type Consensus struct {
 	recoverRequests  chan recoverRequest           // asks raftLoop to start a new log
 	fatalErr         chan error                    // capacity 1; the reason why the node must stop
 	commandCommitted chan struct{}                 // capacity 1; wakes commitBroadcastLoop
+	saveFinished     chan struct{}                 // capacity 1; wakes raftLoop, since another save may be due
 	// initNonce is nonzero while the method Init tries to create a cluster. If several nodes try that concurrently, these
 	// random numbers decide which of them succeeds.
 	initNonce      atomic.Uint64
 	restoring      atomic.Bool  // true while Restore runs
 	incomingStates atomic.Int32 // number of States that are being received
+
+	latencies    *raftnode.Latencies
+	watchedWrite atomic.Int64 // watchFrame.Write of the last frame from a watched node, as a time.Duration
+	joinTimeouts int          // how often a seed has not sent its first frame in time; owned by watchLoop
+	promotions   promotionTracker
+	handingOver  atomic.Bool // this leader takes no proposals, so that its successor can catch up
 
 	warnFixedTimeouts sync.Once // logs that raft's timeouts cannot be changed
 
@@ -219,6 +226,8 @@ func New(c Config) (*Consensus, error) {
 		livePeers: c.Others, firstReleaseNodes: c.FirstRelease, progressCount: c.Progress,
 		clusterEnding:    c.ClusterEnds,
 		isLeaving:        c.Leaving,
+		latencies:        raftnode.NewLatencies(store, roundTripsOf(c.Net)),
+		saveFinished:     make(chan struct{}, 1),
 		formation:        formation,
 		applyLock:        wait.NewMutex(),
 		startRequests:    make(chan chan<- raftnode.Response),
@@ -323,7 +332,7 @@ func (c *Consensus) Server() Server {
 // Quorum reports whether the cluster is known to have had a leader within the last few seconds.
 func (c *Consensus) Quorum() bool {
 	age := c.Age()
-	return age >= 0 && (age < quorumTimeout || age < quorumTimeout+raftnode.OverloadedSilence && c.isOverloaded())
+	return age >= 0 && (age < quorumTimeout || age < c.electionWait(quorumTimeout))
 }
 
 // Age returns the time since the last contact with a leader, or -1 if there was none. For an observer, that is the last

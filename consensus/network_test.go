@@ -25,6 +25,7 @@ type testNetwork struct {
 	slack       time.Duration // Config.Slack of members that are started
 	leaderSlack time.Duration // the slack that the first node has reported to its peers
 	seeds       []string      // seeds of all nodes; if nil, the first node bootstraps the cluster
+	slowNodes   sync.Map      // the slowness of each topology.NodeID
 
 	mu      sync.Mutex
 	members map[topology.NodeID]*testMember
@@ -56,7 +57,34 @@ func (m *testMember) commit(_ string, next func() error) error {
 	if m.diskFull.Load() {
 		return errors.New("no space")
 	}
+	time.Sleep(2 * m.network.slownessOf(m.node.ID).sync) // bbolt syncs twice
 	return next()
+}
+
+// slowness describes a node's disk, and its distance from all other nodes.
+type slowness struct{ sync, roundTrip time.Duration }
+
+func (f *testNetwork) slownessOf(id topology.NodeID) slowness {
+	stored, _ := f.slowNodes.Load(id)
+	s, _ := stored.(slowness)
+	return s
+}
+
+func (f *testNetwork) roundTrip(d direction) time.Duration {
+	return max(f.slownessOf(d[0]).roundTrip, f.slownessOf(d[1]).roundTrip)
+}
+
+func (m *testMember) RoundTrip(id topology.NodeID) (longest time.Duration) {
+	if m.network == nil || id == m.node.ID {
+		return 0
+	}
+	if id != "" {
+		return m.network.roundTrip(direction{m.node.ID, id})
+	}
+	for _, s := range m.network.slowNodes.Range {
+		longest = max(longest, s.(slowness).roundTrip)
+	}
+	return longest
 }
 
 func newTestNetwork(t *testing.T) *testNetwork {
@@ -213,9 +241,10 @@ func (m *testMember) Open(ctx context.Context, id topology.NodeID, addr string, 
 
 // streamHalf is one direction of a stream. Protected by testNetwork.mu.
 type streamHalf struct {
-	dir    direction
-	buf    bytes.Buffer
-	closed bool
+	dir      direction
+	buf      bytes.Buffer
+	closed   bool
+	inFlight [][]byte // writes that have not yet reached buf
 }
 
 type testConn struct {
@@ -237,7 +266,7 @@ func (c *testConn) Read(p []byte) (int, error) {
 			defer c.network.mu.Unlock()
 			return c.in.buf.Read(p)
 		}
-		if !cut && c.in.closed {
+		if !cut && c.in.closed && len(c.in.inFlight) == 0 {
 			c.network.mu.Unlock()
 			return 0, io.EOF
 		}
@@ -262,8 +291,21 @@ func (c *testConn) Write(p []byte) (int, error) {
 	if c.closed || c.in.closed && !c.network.blocked[c.in.dir] {
 		return 0, net.ErrClosed
 	}
+	if delay := c.network.roundTrip(c.out.dir) / 2; delay > 0 {
+		c.out.inFlight = append(c.out.inFlight, bytes.Clone(p))
+		time.AfterFunc(delay, c.deliverOldestWrite)
+		return len(p), nil
+	}
 	c.network.notifyLocked()
 	return c.out.buf.Write(p)
+}
+
+func (c *testConn) deliverOldestWrite() {
+	c.network.mu.Lock()
+	defer c.network.mu.Unlock()
+	c.out.buf.Write(c.out.inFlight[0])
+	c.out.inFlight = c.out.inFlight[1:]
+	c.network.notifyLocked()
 }
 
 func (c *testConn) Close() error {

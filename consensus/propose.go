@@ -9,9 +9,9 @@ import (
 	"slices"
 	"time"
 
-	"weir/consensus/internal/raftnode"
 	"weir/consensus/internal/wire"
 	"weir/consensus/state"
+	"weir/internal/base/rto"
 	"weir/internal/base/wait"
 	"weir/topology"
 )
@@ -34,6 +34,12 @@ const (
 	maxProposeBackoff = 5 * time.Second
 )
 
+var (
+	awaitProposeDial = rto.Operation{Base: proposeDialTimeout, RoundTrips: 2}
+	// A forwarded command may wait for the previous entry on the leader, on the path and on the follower.
+	awaitForwarded = rto.Operation{Base: proposeCallTimeout, RoundTrips: 3, Writes: 4}
+)
+
 // proposeRequest carries a command that is forwarded to the leader.
 type proposeRequest struct {
 	Command json.RawMessage `json:"command"`
@@ -50,10 +56,10 @@ type proposeResponse struct {
 //
 //   - nil once the leader has applied the command.
 //   - A Refusal if the state machine rejects the command.
-//   - ErrNoLeader if no leader is found within 3 s, or before ctx is done. An overload extends that time to 6.5 s. The
-//     command may still have been appended.
+//   - ErrNoLeader if no leader is found within 3 s, or before ctx is done. An overload extends that time to 6.5 s, and
+//     slow disks or long paths to at most 20 s. The command may still have been appended.
 //
-// Every command is safe to propose twice. Propose may return up to one election timeout after ctx is done.
+// Every command is safe to propose twice. On the leader, Propose waits for an appended command even after ctx is done.
 func (c *Consensus) Propose(ctx context.Context, cmd Command) error {
 	// Tests and the simulator can intercept proposals.
 	if c.hooks != nil && c.hooks.Propose != nil {
@@ -74,15 +80,12 @@ func (c *Consensus) proposeWithRetry(ctx context.Context, cmd Command) error {
 	if len(b) > state.EntryBytesMax {
 		return fmt.Errorf("propose %s: it holds %d bytes; the limit is %d", cmd.Kind, len(b), state.EntryBytesMax)
 	}
-	timeout := proposeTimeout
-	if c.isOverloaded() {
-		timeout += raftnode.OverloadedSilence // Overloaded voters wait that long before they start an election.
-	}
-	ctx, cancel := context.WithTimeout(ctx, timeout)
+	ctx, cancel := rto.WithTimeout(ctx, func() time.Duration { return c.electionWait(proposeTimeout) })
 	defer cancel()
+	timeouts := make(map[Server]int)
 	for {
 		changed := c.Changed()
-		err := c.proposeOnce(ctx, b)
+		err := c.proposeOnce(ctx, b, timeouts)
 		if err == nil {
 			return nil
 		}
@@ -123,8 +126,9 @@ func (c *Consensus) ProposeUntil(ctx context.Context, cmd Command, done func(*St
 	}
 }
 
-// proposeOnce tries this node, then the last known leader, and then the other voters.
-func (c *Consensus) proposeOnce(ctx context.Context, encoded []byte) error {
+// proposeOnce tries this node, then the last known leader, and then the other voters. timeouts counts, for each voter,
+// the calls with this command that it has not responded to in time.
+func (c *Consensus) proposeOnce(ctx context.Context, encoded []byte, timeouts map[Server]int) error {
 	err := c.proposeLocally(encoded)
 	if !errors.Is(err, ErrNotLeader) {
 		return err
@@ -135,7 +139,13 @@ func (c *Consensus) proposeOnce(ctx context.Context, encoded []byte) error {
 		if server.Node() == c.id {
 			continue
 		}
-		resp, err := c.forwardProposal(ctx, server, encoded)
+		failures := timeouts[server]
+		callCtx, cancel := rto.WithTimeout(ctx, func() time.Duration { return awaitForwarded.Timeout(c.voterLatency(), failures) })
+		resp, err := c.forwardProposal(callCtx, server, encoded)
+		if callCtx.Err() != nil {
+			timeouts[server]++
+		}
+		cancel()
 		switch {
 		case err != nil && c.State().Term != s.Term:
 			return fmt.Errorf("%w (%s: %v)", ErrNoLeader, server.Node(), err) // The next attempt starts with the new leader.
@@ -158,10 +168,10 @@ func serversLeaderFirst(s *State) []Server {
 
 // forwardProposal sends an encoded command to a voter, and returns its response.
 func (c *Consensus) forwardProposal(ctx context.Context, s Server, encoded []byte) (proposeResponse, error) {
-	ctx, cancel := context.WithTimeout(ctx, proposeCallTimeout)
+	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	defer c.cancelOnNewLeader(ctx, s.Node(), cancel)()
-	openCtx, cancelOpen := context.WithTimeout(ctx, proposeDialTimeout)
+	openCtx, cancelOpen := context.WithTimeout(ctx, awaitProposeDial.Timeout(c.latencies.Slowest(s.Node()), 0))
 	conn, err := c.net.Open(openCtx, s.Node(), "", StreamPropose) // With an empty address, the node is found by its ID.
 	cancelOpen()
 	if err != nil {
@@ -207,7 +217,7 @@ func (c *Consensus) cancelOnNewLeader(ctx context.Context, target topology.NodeI
 // this node is the leader.
 func (c *Consensus) proposeLocally(encoded []byte) error {
 	v := c.currentVoter() // this node's Raft instance; nil on an observer
-	if v == nil || !c.IsLeader() {
+	if v == nil || !c.IsLeader() || c.handingOver.Load() {
 		return ErrNotLeader
 	}
 	err := v.Apply(encoded)
@@ -224,7 +234,7 @@ func (c *Consensus) proposeLocally(encoded []byte) error {
 func (c *Consensus) HandlePropose(ctx context.Context, from topology.NodeID, conn net.Conn) {
 	defer conn.Close()
 	defer context.AfterFunc(ctx, func() { conn.Close() })()
-	if err := conn.SetDeadline(time.Now().Add(proposeTimeout)); err != nil {
+	if err := conn.SetDeadline(time.Now().Add(c.queryTimeout(watchTarget{id: from}, proposeTimeout, 0))); err != nil {
 		return // The stream is closed.
 	}
 	var req proposeRequest
@@ -239,6 +249,7 @@ func (c *Consensus) HandlePropose(ctx context.Context, from topology.NodeID, con
 	case err != nil:
 		resp.Refused = err.Error()
 	}
+	_ = conn.SetWriteDeadline(time.Now().Add(proposeTimeout)) // On a closed stream, the write fails too.
 	if err := wire.WriteFrame(conn, resp); err != nil {
 		c.log.Debug("cannot respond to a proposal", "peer", from, "err", err)
 	}

@@ -27,6 +27,7 @@ func (c *Consensus) HandleRaft(ctx context.Context, peer topology.NodeID, conn n
 			}
 			return
 		}
+		c.latencies.RecordWrite(peer, req.Write)
 		var resp raftnode.Response
 		var err error
 		if req.Snapshot == nil {
@@ -40,6 +41,7 @@ func (c *Consensus) HandleRaft(ctx context.Context, peer topology.NodeID, conn n
 		if err := conn.SetWriteDeadline(time.Now().Add(raftnode.AppendTimeout)); err != nil {
 			return
 		}
+		resp.Write = c.latencies.OwnWrite()
 		if err := wire.WriteFrame(conn, resp); err != nil {
 			return
 		}

@@ -127,7 +127,7 @@ func (c *Consensus) handleRecoverRequest(ctx context.Context, s *State) error {
 // requests only the peer's status, which has the index at which its log began. If that is higher than this node's, it
 // requests the State itself.
 func (c *Consensus) checkForNewerLog(ctx context.Context, peer watchTarget) {
-	queryCtx, cancel := context.WithTimeout(ctx, newerLogCheckTimeout)
+	queryCtx, cancel := context.WithTimeout(ctx, c.queryTimeout(peer, newerLogCheckTimeout, 0))
 	defer cancel()
 	resp, err := c.fetchStatus(queryCtx, peer)
 	if s := c.State(); err == nil && resp.Began > s.Began {

@@ -70,8 +70,8 @@ func (c *Consensus) handleLeaderQuery(r watchRequest) watchFrame {
 func (c *Consensus) queryLeader(ctx context.Context, s *State, query string) (watchFrame, error) {
 	r := newWatchRequest(s)
 	r.Ask = query
-	// slack is extra time for timeouts while this machine is overloaded.
-	return c.queryPeer(ctx, watchTarget{id: s.Leader}, r, stateQueryTimeout+c.slack())
+	leader := watchTarget{id: s.Leader}
+	return c.queryPeer(ctx, leader, r, c.queryTimeout(leader, stateQueryTimeout, 0))
 }
 
 // stateCheck records a node's last comparison with the leader.

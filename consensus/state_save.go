@@ -6,11 +6,15 @@ import (
 	"time"
 
 	"weir/consensus/internal/logstore"
+	"weir/internal/base/wait"
 )
 
 // minSaveInterval is the minimum time between two writes of the State to disk. If many jobs are waiting, maybeSave adds
 // the time that a slow disk needs to write them, which the function StoreTime estimates.
 const minSaveInterval = time.Second
+
+// writesBetweenSaves lengthens that interval on a slow disk, which is thus left mostly to raft's log.
+const writesBetweenSaves = 8
 
 // saveTracker describes the last State that was saved. It is owned by raftLoop.
 type saveTracker struct {
@@ -20,7 +24,7 @@ type saveTracker struct {
 	hadLargeBacklog bool   // the waiting jobs exceeded 1 MiB, so they were stored in a separate file
 	shardEpoch      uint64 // highest epoch of any shard
 
-	writer     sync.WaitGroup // tracks the background write of a State with a large backlog
+	writer     sync.WaitGroup // tracks the background write
 	inProgress atomic.Bool
 }
 
@@ -34,11 +38,11 @@ type saveTracker struct {
 //   - The highest shard epoch has changed, which shows that a shard's replicas have changed.
 //   - This node has repaired its State: it differed from the leader's, and was replaced with a copy of the leader's.
 //
-// A State with a large backlog of jobs is written in the background.
-func (c *Consensus) maybeSave(now time.Time) error {
+// The State is written in the background, because raft's timeouts need upkeep while a disk is slow.
+func (c *Consensus) maybeSave(now time.Time) {
 	last := &c.lastSave
 	if c.store == nil || last.inProgress.Load() {
-		return nil
+		return
 	}
 	c.mu.Lock()
 	// index is the log index of the last entry worth saving. The two indexes to choose from both ignore entries that only
@@ -54,26 +58,24 @@ func (c *Consensus) maybeSave(now time.Time) error {
 	// A change to a shard is saved without delay, because a recovery may start from the saved State. If that State still
 	// named a former owner, the cluster would continue from that node's outdated replica.
 	shardEpoch := newestShardEpoch(s)
-	tooSoon := s.LogID == last.logID && shardEpoch == last.shardEpoch && now.Sub(last.savedAt) < minSaveInterval+StoreTime(s)
+	interval := minSaveInterval + StoreTime(s) + writesBetweenSaves*c.latencies.OwnWrite()
+	tooSoon := s.LogID == last.logID && shardEpoch == last.shardEpoch && now.Sub(last.savedAt) < interval
 	if !repaired && (!changed || tooSoon) {
-		return nil
+		return
 	}
 	last.index = index
 	last.logID = s.LogID
 	last.shardEpoch = shardEpoch
 	last.savedAt = now
 	last.hadLargeBacklog = logstore.HasLargeBacklog(s)
-	if !last.hadLargeBacklog {
-		return c.store.SaveState(s)
-	}
 	last.inProgress.Store(true)
 	last.writer.Go(func() { // raftLoop waits for it
+		defer wait.Notify(c.saveFinished)
 		defer last.inProgress.Store(false)
 		if err := c.store.SaveState(s); err != nil {
 			c.abort(err)
 		}
 	})
-	return nil
 }
 
 func newestShardEpoch(s *State) (epoch uint64) {

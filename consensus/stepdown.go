@@ -65,7 +65,7 @@ func (c *Consensus) stepDownLoop(ctx context.Context) {
 				continue
 			}
 			stalled += interval
-			if current := c.progressCount(); current != lastProgress {
+			if current := c.progressCount() + c.promotions.polls.Load(); current != lastProgress {
 				lastProgress, stalled = current, 0
 			}
 		}

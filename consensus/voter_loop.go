@@ -31,10 +31,9 @@ func (c *Consensus) raftLoop(ctx context.Context, willRestore bool) (err error) 
 	for {
 		v := c.currentVoter()
 		var leaderCh <-chan bool
-		// While the log does not change, raft runs in an idle mode with fewer messages. idleEnded signals the end of that mode.
-		var idleEnded <-chan struct{}
+		var maintenanceDue <-chan struct{}
 		if v != nil {
-			leaderCh, idleEnded = v.LeadershipChanged(), v.IdleEnded()
+			leaderCh, maintenanceDue = v.LeadershipChanged(), v.NeedsMaintenance()
 		}
 		select {
 		case <-ctx.Done():
@@ -59,11 +58,13 @@ func (c *Consensus) raftLoop(ctx context.Context, willRestore bool) (err error) 
 				v.CampaignForReelection()
 			}
 		case <-c.Changed():
-		case <-idleEnded: // maintainVoter, below, restores raft's normal timeouts.
+		case <-maintenanceDue:
+		case <-c.saveFinished:
 		case <-time.After(c.tickInterval(voterCheckInterval, c.isRaftIdle())):
 		}
 		now := time.Now()
-		if err := errors.Join(c.maybeSave(now), c.maintainVoter(now)); err != nil {
+		c.maybeSave(now)
+		if err := c.maintainVoter(now); err != nil {
 			return err
 		}
 	}
@@ -74,6 +75,7 @@ func (c *Consensus) startVoter(ctx context.Context, bootstrap bool) error {
 	if c.currentVoter() != nil {
 		return nil
 	}
+	c.lastSave.writer.Wait() // A node that restarts with raft state must know its cluster.
 	origin := raftnode.Origin{NewID: c.nextServerID(), InitialVoters: c.initialVoters(), Bootstrap: bootstrap, Current: c.State()}
 	v, err := raftnode.Start(ctx, c.voterConfig(), origin)
 	if err != nil {
@@ -89,7 +91,8 @@ func (c *Consensus) voterConfig() raftnode.Config {
 		Dial: func(ctx context.Context, id topology.NodeID) (net.Conn, error) {
 			return c.net.Open(ctx, id, "", StreamRaft)
 		},
-		Publish: func(s *State, e *state.Entry) { c.publish(s, e, nil) },
+		Latencies: c.latencies,
+		Publish:   func(s *State, e *state.Entry) { c.publish(s, e, nil) },
 	}
 }
 
@@ -131,6 +134,7 @@ func (c *Consensus) discardVoter(reason string) error {
 	if err := c.stopRaft(); err != nil {
 		return err
 	}
+	c.lastSave.writer.Wait() // With neither a log nor a saved State, a restarted node would create another cluster.
 	return c.store.DeleteRaftState()
 }
 
@@ -177,11 +181,8 @@ func (c *Consensus) maintainVoter(now time.Time) error {
 	if reason != raftnode.Keep {
 		return c.discardVoter(string(reason))
 	}
-	return v.ProposeLeaderEntry(s, now, func(term uint64, isRetry bool) {
+	return v.ProposeLeaderEntry(func(term uint64) {
 		c.hooks.reportElected(v, term)
-		if isRetry {
-			c.hooks.reportRareBranch("a leader proposes its first entry again")
-		}
 		wait.Notify(c.electionWon)
 	})
 }

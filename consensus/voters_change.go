@@ -4,26 +4,40 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"sync/atomic"
 	"time"
 
 	"weir/consensus/internal/raftnode"
+	"weir/internal/base/rto"
 	"weir/internal/base/wait"
 	"weir/topology"
 )
 
 const (
-	// catchUpTimeout is how long a prospective voter may take to receive the log. If it takes longer, it remains a
-	// learner, and the orchestrator retries later.
-	catchUpTimeout = 2 * time.Second
 	// catchUpPollInterval is how often the leader polls for the progress of a catch-up or a leadership transfer.
 	catchUpPollInterval = 20 * time.Millisecond
+	// maxPromotionDoublings limits the growth of the timeouts for a prospective voter, during which the orchestrator waits.
+	maxPromotionDoublings = 2
 )
 
 var (
+	// A node that starts raft stores its server ID and its term.
+	awaitStart = rto.Operation{Base: raftnode.RPCTimeout, RoundTrips: 2, Writes: 3}
+	// A prospective voter that takes longer to receive the log remains a learner, and the orchestrator retries later.
+	awaitCatchUp = rto.Operation{Base: 2 * time.Second, RoundTrips: 4, Writes: 3}
+
 	// errCatchingUp means that a prospective voter is still receiving a large snapshot. What makes a snapshot large is the
 	// backlog of waiting jobs.
 	errCatchingUp = errors.New("it is still getting the backlog of jobs")
 )
+
+// promotionTracker describes a leader's attempts to add voters. It is safe for concurrent use.
+type promotionTracker struct {
+	failures atomic.Int32  // the attempts in a row that have failed because of a node
+	polls    atomic.Uint64 // counts the requests to such nodes, which show that the waiting orchestrator is not stuck
+}
+
+func (p *promotionTracker) doublings() int { return min(int(p.failures.Load()), maxPromotionDoublings) }
 
 // AddVoters promotes nodes to voters. Only the leader can call it. It works in three phases:
 //
@@ -40,6 +54,11 @@ var (
 func (c *Consensus) AddVoters(ctx context.Context, nodes []topology.NodeID, prevIndex uint64) (failed topology.NodeID, err error) {
 	if failed, err = c.addVoters(ctx, nodes, prevIndex); errors.Is(err, errCatchingUp) {
 		failed = ""
+	}
+	if failed == "" {
+		c.promotions.failures.Store(0)
+	} else {
+		c.promotions.failures.Add(1)
 	}
 	return failed, err
 }
@@ -69,7 +88,8 @@ func (c *Consensus) addVoters(ctx context.Context, nodes []topology.NodeID, prev
 		}
 	}
 	for i, n := range nodes {
-		if err := c.awaitCaughtUp(ctx, n, ids[i], prevIndex, catchUpTimeout); err != nil {
+		timeout := awaitCatchUp.Timeout(c.latencies.Slowest(n), c.promotions.doublings())
+		if err := c.awaitCaughtUp(ctx, n, ids[i], prevIndex, timeout); err != nil {
 			return n, fmt.Errorf("add voter %s: %w", ids[i], err)
 		}
 	}
@@ -100,7 +120,7 @@ func (c *Consensus) awaitCaughtUp(ctx context.Context, n topology.NodeID, id Ser
 			return err
 		}
 		if wait.Sleep(ctx, catchUpPollInterval) != nil {
-			return fmt.Errorf("it does not catch up within %v: it has applied %d of %d (%v)", timeout, applied, index, err)
+			return fmt.Errorf("it does not catch up within %v: it has applied %d of %d (%v)", timeout.Round(time.Millisecond), applied, index, err)
 		}
 	}
 }
@@ -133,12 +153,13 @@ func (c *Consensus) Answered(id topology.NodeID) (respondedAt time.Time, storeLo
 	return v.LastResponse(s)
 }
 
-// TransferLeadership makes another voter the leader. It succeeds or fails within two election timeouts.
+// TransferLeadership makes another voter the leader. On quick machines, it succeeds or fails within about a second.
 //
 // It avoids raft's built-in transfer, which rejects all entries until its last RPC to the target has returned. That can
 // take up to 14 s if the target is dead. Instead, the leader checks that the target is alive and has the entire log,
 // sends it TimeoutNow, and keeps leading if the target does not win. An entry appended in between merely makes the
-// target lose the election.
+// target lose the election. On slow machines that is likely and costly, so there the leader holds back proposals once the
+// target has responded.
 func (c *Consensus) TransferLeadership(ctx context.Context, to topology.NodeID) error {
 	v := c.currentVoter()
 	if v == nil || !c.IsLeader() {
@@ -148,15 +169,23 @@ func (c *Consensus) TransferLeadership(ctx context.Context, to topology.NodeID) 
 	if !ok {
 		return fmt.Errorf("transfer leadership to %s: it is not a voter", to)
 	}
-	if err := c.awaitCaughtUp(ctx, to, id, v.LastIndex(), raftnode.LeaderTransferTimeout); err != nil {
+	timeout := raftnode.AwaitTransfer.Timeout(c.latencies.Slowest(to), 0)
+	if err := c.awaitCaughtUp(ctx, to, id, v.LastIndex(), timeout); err != nil {
 		return fmt.Errorf("transfer leadership to %s: %w", id, err)
+	}
+	if isSlow := timeout > raftnode.AwaitTransfer.Base; isSlow {
+		c.handingOver.Store(true)
+		defer c.handingOver.Store(false)
+		if err := errors.Join(v.Flush(), c.awaitCaughtUp(ctx, to, id, v.LastIndex(), timeout)); err != nil {
+			return fmt.Errorf("transfer leadership to %s: %w", id, err)
+		}
 	}
 	if err := v.RequestCampaign(id); err != nil {
 		return fmt.Errorf("transfer leadership to %s: %w", id, err)
 	}
-	for deadline := time.Now().Add(raftnode.LeaderTransferTimeout); v.IsLeader(); {
+	for deadline := time.Now().Add(timeout); v.IsLeader(); {
 		if time.Now().After(deadline) {
-			return fmt.Errorf("transfer leadership to %s: it is not elected within %v", id, raftnode.LeaderTransferTimeout)
+			return fmt.Errorf("transfer leadership to %s: it is not elected within %v", id, timeout)
 		}
 		if wait.Sleep(ctx, catchUpPollInterval) != nil {
 			return fmt.Errorf("transfer leadership to %s: %w", id, ctx.Err())
@@ -168,7 +197,9 @@ func (c *Consensus) TransferLeadership(ctx context.Context, to topology.NodeID) 
 // requestStart asks a node to start raft unless it is already running, and returns the node's server ID and last
 // applied index. The request is idempotent, so it also serves to poll the node's progress.
 func (c *Consensus) requestStart(ctx context.Context, n topology.NodeID) (id Server, applied uint64, err error) {
-	ctx, cancel := context.WithTimeout(ctx, raftnode.RPCTimeout)
+	c.promotions.polls.Add(1)
+	timeout := awaitStart.Timeout(c.latencies.Slowest(n), c.promotions.doublings())
+	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	conn, err := c.net.Open(ctx, n, "", StreamRaft)
 	if err != nil {
@@ -177,10 +208,13 @@ func (c *Consensus) requestStart(ctx context.Context, n topology.NodeID) (id Ser
 	defer conn.Close()
 	// A recovery from quorum loss starts a new log, and Began is the index at which the current one started. It lets the node
 	// reject a leader that still uses a log from before a recovery.
-	resp, err := raftnode.RoundTrip(conn, raftnode.RPCTimeout, raftnode.Request{Start: true, Began: c.State().Began}, nil)
+	req := raftnode.Request{Start: true, Began: c.State().Began, Write: c.latencies.OwnWrite()}
+	resp, err := raftnode.RoundTrip(conn, timeout, req, nil)
+	if err != nil {
+		return "", 0, fmt.Errorf("ask it to start raft within %v: %w", timeout.Round(time.Millisecond), err)
+	}
+	c.latencies.RecordWrite(n, resp.Write)
 	switch {
-	case err != nil:
-		return "", 0, fmt.Errorf("ask it to start raft: %w", err)
 	case resp.Err != "":
 		return "", 0, fmt.Errorf("ask it to start raft: %s", resp.Err)
 	case resp.Behind: // The node is still catching up from a large snapshot.

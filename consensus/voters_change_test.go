@@ -32,7 +32,7 @@ func TestTransferToDeadVoterDoesNotBlock(t *testing.T) {
 			if err := <-done; err == nil || !strings.Contains(err.Error(), "does not catch up") {
 				t.Errorf("hand over to a dead voter: %v", err)
 			}
-			if took := time.Since(start); took > raftnode.RPCTimeout+raftnode.LeaderTransferTimeout {
+			if took := time.Since(start); took > raftnode.RPCTimeout+raftnode.AwaitTransfer.Base {
 				t.Errorf("the hand-over is given up after %v", took)
 			}
 		}

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"net"
+	"os"
 	"slices"
 	"time"
 
@@ -90,6 +91,9 @@ type watchFrame struct {
 	Recent  []Election     `json:"recent,omitempty"` // the recent leader elections; sent with State or Entries
 	Rests   bool           `json:"rests,omitempty"`  // idle mode: the next heartbeat may take idleTickInterval
 
+	// Write is the slowest write among the voters and the sender, or 0 if all are quick. Releases before 0.9.0 send none.
+	Write time.Duration `json:"write,omitempty"`
+
 	Began      uint64 `json:"began,omitempty"`       // first log index after the sender's last recovery; 0 if none
 	StateBytes int64  `json:"state_bytes,omitempty"` // replaces State: size of the encoded State that follows the frame
 	hasMore    bool   // more entries are pending, and Index is that of the last entry in this frame
@@ -129,7 +133,9 @@ func (c *Consensus) serveWatch(ctx context.Context, conn net.Conn) error {
 		return fmt.Errorf("read request: %w", err)
 	}
 	if r.Ballot != nil {
-		return sendWatchFrame(conn, c.handleBallot(*r.Ballot))
+		f := c.handleBallot(*r.Ballot)
+		f.Write = c.latencies.OwnWrite()
+		return sendWatchFrame(conn, f)
 	}
 	if r.Ask == queryNewest {
 		return sendWatchFrame(conn, c.handleNewestQuery())
@@ -150,6 +156,7 @@ func (c *Consensus) serveWatch(ctx context.Context, conn net.Conn) error {
 	for sentIndex := r.Index; ; {
 		changed := c.Moved() // closed on the next change to the State, unless only checkpoints change
 		f := c.nextWatchFrame(r, sentIndex)
+		f.Write = c.voterLatency().Write
 		// Only voters use the slow heartbeats of idle mode. If observers did too, the pauses along a chain of observers would
 		// add up. The last one would hear of the leader so late that it would conclude that there is none.
 		f.Rests = r.Rests && c.HasVote() && c.isLogIdle()
@@ -306,6 +313,10 @@ func (c *Consensus) watchLoop(ctx context.Context) {
 // watchPeer watches p until the watch ends, and returns how long to wait before trying the next node.
 func (c *Consensus) watchPeer(ctx context.Context, p watchTarget) time.Duration {
 	err := c.runWatch(ctx, p)
+	// A member does not wait longer after a timeout, because it has other nodes to watch.
+	if errors.Is(err, os.ErrDeadlineExceeded) && c.State().LogID == 0 {
+		c.joinTimeouts++
+	}
 	if err != nil && ctx.Err() == nil {
 		c.log.Debug("watch ended, trying the next node", "peer", p.id, "addr", p.addr, "err", err)
 	}
@@ -318,8 +329,10 @@ func (c *Consensus) watchPeer(ctx context.Context, p watchTarget) time.Duration 
 // isReplicating reports whether this node is receiving the log through raft, or is the leader.
 func (c *Consensus) isReplicating() bool {
 	v := c.currentVoter()
-	// c.slack() extends each timeout while this machine is overloaded.
-	return v != nil && (v.IsLeader() || time.Since(v.LastContact()) < replicationTimeout+c.slack())
+	if v == nil {
+		return false
+	}
+	return v.IsLeader() || time.Since(v.LastContact()) < c.queryTimeout(watchTarget{id: c.State().Leader}, replicationTimeout, 0)
 }
 
 // leaderToWatch returns the leader if this node is a raft follower that should also watch it, and "" otherwise. A
@@ -383,8 +396,7 @@ func shufflePeers(peers []watchTarget, last watchTarget) {
 
 // runWatch opens a watch stream to p and applies its frames. It returns nil once raft has made the watch unnecessary.
 func (c *Consensus) runWatch(ctx context.Context, p watchTarget) error {
-	// c.slack() extends the timeouts while this machine is overloaded.
-	openCtx, cancel := context.WithTimeout(ctx, watchDialTimeout+c.slack())
+	openCtx, cancel := context.WithTimeout(ctx, c.queryTimeout(p, watchDialTimeout, 0))
 	conn, err := c.net.Open(openCtx, p.id, p.addr, StreamWatch)
 	cancel()
 	if err != nil {
@@ -392,7 +404,7 @@ func (c *Consensus) runWatch(ctx context.Context, p watchTarget) error {
 	}
 	defer conn.Close()
 	defer context.AfterFunc(ctx, func() { conn.Close() })()
-	if err := conn.SetDeadline(time.Now().Add(watchReadTimeout + c.slack())); err != nil {
+	if err := conn.SetDeadline(time.Now().Add(c.queryTimeout(p, watchReadTimeout, 0))); err != nil {
 		return err
 	}
 	if err := wire.WriteFrame(conn, newWatchRequest(c.State())); err != nil {
@@ -400,7 +412,7 @@ func (c *Consensus) runWatch(ctx context.Context, p watchTarget) error {
 	}
 	needed := func() bool { return !c.isReplicating() || p.id != "" && p.id == c.leaderToWatch() }
 	for timeout := watchReadTimeout; needed(); {
-		if err := conn.SetReadDeadline(time.Now().Add(timeout + c.slack())); err != nil {
+		if err := conn.SetReadDeadline(time.Now().Add(c.queryTimeout(p, timeout, c.joinTimeouts))); err != nil {
 			return err
 		}
 		var f watchFrame
@@ -408,6 +420,8 @@ func (c *Consensus) runWatch(ctx context.Context, p watchTarget) error {
 			return fmt.Errorf("read: %w", err)
 		}
 		arrivedAt := time.Now()
+		c.joinTimeouts = 0
+		c.watchedWrite.Store(int64(f.Write))
 		if err := c.readTrailingState(conn, &f); err != nil {
 			return fmt.Errorf("read: %w", err)
 		}
@@ -489,7 +503,7 @@ func (c *Consensus) applyFrame(f *watchFrame, now time.Time) error {
 	case f.Index < c.State().Index:
 		c.hooks.reportRareBranch("a watched node is behind")
 		return errPeerLagging
-	case f.AgeMS < 0 || f.AgeMS > (quorumTimeout+c.slack()).Milliseconds():
+	case f.AgeMS < 0 || f.AgeMS > c.queryTimeout(watchTarget{id: s.Leader}, quorumTimeout, 0).Milliseconds():
 		c.hooks.reportRareBranch("a watched node has not heard of a leader")
 		return errPeerLeaderless
 	}

@@ -38,6 +38,11 @@ type nodeSender interface {
 	SendTo(b []byte, id topology.NodeID, addr string) error
 }
 
+// distanceMeter is a Net that knows how much longer a distant node needs to respond.
+type distanceMeter interface {
+	PathSlack(topology.NodeID) time.Duration
+}
+
 // memberlistTransport implements the transport of hashicorp/memberlist on top of a Net, the node's network endpoint, so
 // that gossip shares the node's UDP port and QUIC connections. It encrypts packets, and bounds the resources that peers
 // can consume.
@@ -189,7 +194,24 @@ func (t *memberlistTransport) DialAddressTimeout(a memberlist.Address, d time.Du
 	if err != nil {
 		return nil, fmt.Errorf("open gossip stream to %s: %w", a.Addr, err)
 	}
+	if meter, ok := t.net.(distanceMeter); ok {
+		c = distantConn{c, meter.PathSlack(nodeIDFromName(a.Name))}
+	}
 	return t.trackStream(c), nil
+}
+
+// distantConn postpones memberlist's deadlines, which cannot be changed while it runs. When a ping by packet times out,
+// memberlist pings over a stream, and awaits the result before it suspects the node.
+type distantConn struct {
+	net.Conn
+	slack time.Duration
+}
+
+func (c distantConn) SetDeadline(deadline time.Time) error {
+	if !deadline.IsZero() {
+		deadline = deadline.Add(c.slack)
+	}
+	return c.Conn.SetDeadline(deadline)
 }
 
 func (t *memberlistTransport) PacketCh() <-chan *memberlist.Packet { return t.packets }

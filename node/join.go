@@ -82,7 +82,7 @@ func (n *Node) monitorJoin(ctx context.Context) error {
 		reason, causes := n.probeSeeds(ctx)
 		logTimeout := time.Duration(0)
 		if errors.Is(causes, errSeedHasNoCluster) {
-			logTimeout = raftLogTimeout
+			logTimeout = raftLogTimeout + n.mux.PathSlack("")
 		}
 		joined = n.waitJoined(ctx, logTimeout)
 		switch {

@@ -124,7 +124,7 @@ func (n *Node) handOffVote(ctx context.Context) {
 		}
 		return
 	}
-	timeout := voteHandoffTimeout + n.slack.extraWait() // extraWait is positive while the machine is overloaded
+	timeout := voteHandoffTimeout + n.slack.extraWait() + n.consensus.CommitSlack()
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	for isNeeded() {
@@ -161,7 +161,7 @@ func (n *Node) hasLiveMajority(ctx context.Context, s *consensus.State, nodes []
 	if 2*len(voters) <= len(s.Voters) {
 		return false
 	}
-	ctx, cancel := context.WithTimeout(ctx, orchestrator.ProbeWait+n.slack.extraWait())
+	ctx, cancel := context.WithTimeout(ctx, orchestrator.ProbeWait+n.slack.extraWait()+n.mux.PathSlack(""))
 	defer cancel()
 	var pings sync.WaitGroup
 	var responses atomic.Int32
@@ -179,7 +179,7 @@ func (n *Node) hasLiveMajority(ctx context.Context, s *consensus.State, nodes []
 // transferLeadership makes another voter the leader if this node leads, so that the cluster does not have to wait for
 // an election timeout when this node stops.
 func (n *Node) transferLeadership(ctx context.Context) {
-	ctx, cancel := context.WithTimeout(ctx, leadershipTransferTimeout)
+	ctx, cancel := context.WithTimeout(ctx, leadershipTransferTimeout+n.consensus.CommitSlack())
 	defer cancel()
 	s := n.consensus.State()
 	for _, id := range s.Voters {

@@ -39,6 +39,9 @@ func (c consensusTransport) Open(ctx context.Context, id topology.NodeID, addr s
 	return c.n.mux.Open(ctx, id, addr, kinds[s])
 }
 
+// RoundTrip lets the timeouts of consensus follow the distance.
+func (c consensusTransport) RoundTrip(id topology.NodeID) time.Duration { return c.n.mux.RoundTrip(id) }
+
 // dialer returns a function that opens a stream of the given kind to a node, at its best known address.
 func (n *Node) dialer(kind mux.Kind) func(context.Context, topology.NodeID) (net.Conn, error) {
 	return func(ctx context.Context, id topology.NodeID) (net.Conn, error) {
@@ -124,7 +127,7 @@ func (n *Node) isSuspectLeader(id topology.NodeID) bool {
 		return false
 	}
 	if s.Leader == id {
-		return n.consensus.Age() > leaderSilenceTimeout // Age is the time since the last contact with a leader
+		return n.consensus.Age() > leaderSilenceTimeout+n.mux.PathSlack(id) // Age is the time since the last contact with a leader
 	}
 	// Recent lists the latest elections, oldest first. Check whether id won the one before the last.
 	last := len(s.Recent) - 1

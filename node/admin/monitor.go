@@ -231,7 +231,7 @@ func (m *monitor) showNode(ctx context.Context, in *nodeParams) (*api.Answer[api
 	if _, known := s.Node(id); !known {
 		return nil, names.NoNode(s, in.Node)
 	}
-	ctx, cancel := context.WithTimeout(ctx, reportTimeout+m.cfg.Slack())
+	ctx, cancel := m.cfg.Peers.WithTimeout(ctx, id, reportTimeout+m.cfg.Slack())
 	defer cancel()
 	detail, err := peers.AskOne[api.NodeDetail](ctx, m.cfg.Peers, id, "node", struct{}{})
 	if err != nil {

@@ -87,7 +87,7 @@ func (p *readinessProbe) awaitsPromotion(s *consensus.State, self topology.Node)
 	cfg := p.monitor.cfg
 	p.admittedAt.CompareAndSwap(nil, new(time.Now()))
 	// cfg.Slack extends the timeout while the machine is overloaded.
-	beforeTimeout := time.Since(*p.admittedAt.Load()) < promotionTimeout+cfg.Slack()
+	beforeTimeout := time.Since(*p.admittedAt.Load()) < promotionTimeout+cfg.Slack()+cfg.Consensus.CommitSlack()
 	var awaits bool
 	if serverID, isVoter := s.Server(self.ID); isVoter {
 		// The state lists this node as a voter. It is not working yet if the listed Raft server ID is that of an earlier

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"weir/consensus"
+	"weir/internal/base/rto"
 	"weir/internal/cluster/proposal"
 	"weir/node/api"
 	"weir/node/peers"
@@ -85,7 +86,7 @@ func (r *quorumRecovery) run(ctx context.Context, req api.Recover) (api.Recovery
 	for _, s := range states {
 		timeout = max(timeout, recoverTimeout+consensus.StoreTime(s))
 	}
-	ctx, cancel := context.WithTimeout(ctx, timeout)
+	ctx, cancel := rto.WithTimeout(ctx, func() time.Duration { return timeout + r.cfg.Consensus.CommitSlack() })
 	defer cancel()
 	if err := r.cfg.Consensus.Recover(ctx, states...); err != nil {
 		return out, fmt.Errorf("recover cluster %s: %w", out.Cluster, err)

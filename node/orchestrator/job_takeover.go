@@ -37,7 +37,7 @@ func (o *Orchestrator) takeOverJobs(ctx context.Context, members map[topology.No
 	alive := func(id topology.NodeID) bool {
 		return id == o.cfg.Self || id != prevLeader && members[id].state == gossip.StateAlive
 	}
-	deadline := time.Now().Add(prevLeaderTimeout + o.cfg.Slack()) // Slack is extra time while this machine is overloaded.
+	deadline := time.Now().Add(prevLeaderTimeout + o.cfg.Slack() + o.cfg.PathSlack(prevLeader))
 	for _, p := range s.Pipelines {
 		// A job partition normally moves to another node once its holder has been down for jobsTakeoverDelay. Plan the claims as
 		// if the previous leader had been down for that long. Then keep only the claims for the job partitions that it held.
@@ -59,7 +59,7 @@ func (o *Orchestrator) takeOverJobs(ctx context.Context, members map[topology.No
 func (o *Orchestrator) respondsBy(ctx context.Context, id topology.NodeID, deadline time.Time) bool {
 	for {
 		// Electorate manages the voters, and its method Answered returns the time of a voter's last response.
-		if respondedAt, _ := o.cfg.Electorate.Answered(id); time.Since(respondedAt) < voterResponseTimeout {
+		if respondedAt, _ := o.cfg.Electorate.Answered(id); time.Since(respondedAt) < voterResponseTimeout+o.cfg.PathSlack(id) {
 			return true
 		}
 		if !time.Now().Before(deadline) || wait.Sleep(ctx, prevLeaderPollInterval) != nil {

@@ -99,6 +99,8 @@ type Config struct {
 	Slack   func() time.Duration // extra time for each timeout while this machine is overloaded; may be nil
 	// PeerSlack returns the extra time that an overloaded node needs for its responses. It may be nil.
 	PeerSlack func(topology.NodeID) time.Duration
+	// PathSlack does the same for a distant node. It may be nil.
+	PathSlack func(topology.NodeID) time.Duration
 	Log       *slog.Logger
 	// Audit counts the responses of a pipeline's programs in mode line, at the end of a scheduled run. It may be nil.
 	Audit func(ctx context.Context, pipeline string) (isPending bool, failure string)
@@ -155,6 +157,9 @@ type Orchestrator struct {
 func New(cfg Config) *Orchestrator {
 	if cfg.Slack == nil {
 		cfg.Slack = func() time.Duration { return 0 }
+	}
+	if cfg.PathSlack == nil {
+		cfg.PathSlack = func(topology.NodeID) time.Duration { return 0 }
 	}
 	if cfg.Places == nil {
 		cfg.Places = func() map[topology.NodeID]topology.Place { return nil }
@@ -282,12 +287,13 @@ func (o *Orchestrator) proposeRosterChange(ctx context.Context, c consensus.Comm
 	o.cfg.Log.Info(logMsg, "nodes", ids, "epoch", o.cfg.Ledger.State().Epoch)
 }
 
-// slackFor returns the extra time to wait for a node, because it or this node is overloaded.
+// slackFor returns the extra time to wait for a node, because it is distant or either node is overloaded.
 func (o *Orchestrator) slackFor(id topology.NodeID) time.Duration {
+	slack := max(o.cfg.Slack(), o.cfg.PathSlack(id))
 	if o.cfg.PeerSlack == nil {
-		return o.cfg.Slack()
+		return slack
 	}
-	return max(o.cfg.Slack(), o.cfg.PeerSlack(id))
+	return max(slack, o.cfg.PeerSlack(id))
 }
 
 // confirmDead probes the nodes in maybeDead concurrently, and returns those that do not respond. Nodes that have

@@ -80,7 +80,7 @@ func (o *Orchestrator) newReachabilityCheck(ctx context.Context) func(topology.N
 	results := map[topology.NodeID]bool{o.cfg.Self: true}
 	return func(id topology.NodeID) bool {
 		if _, probed := results[id]; !probed {
-			ctx, cancel := context.WithTimeout(ctx, ProbeWait+o.cfg.Slack())
+			ctx, cancel := context.WithTimeout(ctx, ProbeWait+o.slackFor(id))
 			defer cancel()
 			// A leader steps down if this counter stops growing. Waiting for a dead node must not look like such a stall.
 			o.progress.Add(1)

@@ -212,18 +212,24 @@ func AskOne[Out any](ctx context.Context, ps *Peers, to topology.NodeID, name st
 	return out, err
 }
 
+// WithTimeout limits a call to a node. A distant node gets more time than timeout. The empty ID stands for the most
+// distant one.
+func (ps *Peers) WithTimeout(ctx context.Context, to topology.NodeID, timeout time.Duration) (context.Context, context.CancelFunc) {
+	return context.WithTimeout(ctx, timeout+ps.cfg.Mux.PathSlack(to))
+}
+
 // AskAll makes a single-response call to several nodes concurrently. It returns the responses by node, and a sorted
-// list of the nodes that failed or did not respond within timeout.
+// list of the nodes that failed or did not respond within timeout, as WithTimeout extends it.
 func AskAll[Out any](ctx context.Context, ps *Peers, ids []topology.NodeID, name string, in any, timeout time.Duration) (
 	responses map[topology.NodeID]Out, failed []topology.NodeID,
 ) {
-	ctx, cancel := context.WithTimeout(ctx, timeout)
-	defer cancel()
 	responses = make(map[topology.NodeID]Out)
 	var mu sync.Mutex
 	var group sync.WaitGroup
 	for _, id := range ids {
 		group.Go(func() { // bounded by timeout
+			ctx, cancel := ps.WithTimeout(ctx, id, timeout)
+			defer cancel()
 			out, err := AskOne[Out](ctx, ps, id, name, in)
 			mu.Lock()
 			defer mu.Unlock()

@@ -190,9 +190,9 @@ func (rr *roleRunner) hasPendingOutput(partition string) bool {
 	return hasInput || hasResults
 }
 
-// failOnDeparture fails the pipeline because this node is leaving. It gives up after LeaveTimeout.
+// failOnDeparture fails the pipeline because this node is leaving. On quick machines, it gives up after LeaveTimeout.
 func (rr *roleRunner) failOnDeparture(ctx context.Context, detail string) {
-	ctx, cancel := context.WithTimeout(ctx, LeaveTimeout)
+	ctx, cancel := context.WithTimeout(ctx, LeaveTimeout+rr.Consensus.CommitSlack())
 	defer cancel()
 	reason := fmt.Sprintf("role %s: node %s has left %s: start the run again, with --data-dir if nodes may leave", rr.key.Role, rr.Self.ID, detail)
 	rr.Log.Warn("a pipeline fails, since this node leaves", "pipeline", rr.key.Pipeline, "reason", reason)

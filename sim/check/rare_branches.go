@@ -21,7 +21,6 @@ var rareBranches = []string{
 	"a heartbeat finds that a peer has started anew",
 	"a last attempt on a sick node is refunded", // the attempt is not counted, because the node is unhealthy
 	"a later start of a peer connects",
-	"a leader proposes its first entry again",
 	"a link ends before its suspect is cleared",
 	"a link has no credit",
 	"a link is drained",

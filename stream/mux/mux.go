@@ -310,14 +310,6 @@ func (m *Mux) Open(ctx context.Context, id topology.NodeID, addr string, k Kind)
 	return s, nil
 }
 
-// slackFor returns the extra time to wait for a peer, because either node is overloaded.
-func (m *Mux) slackFor(id topology.NodeID) time.Duration {
-	if m.cfg.PeerSlack == nil {
-		return m.cfg.Slack()
-	}
-	return max(m.cfg.Slack(), m.cfg.PeerSlack(id))
-}
-
 // Resolve dials a seed address and returns the identity of the node there. That may be this node itself.
 func (m *Mux) Resolve(ctx context.Context, addr string) (Peer, error) {
 	c, err := m.connect(ctx, dialTarget{addr: addr, class: classControl})

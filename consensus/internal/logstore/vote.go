@@ -25,11 +25,15 @@ type atomicVoteStore struct {
 func (s *Store) StableStore() raft.StableStore { return &atomicVoteStore{Store: s} }
 
 func (s *atomicVoteStore) SetUint64(key []byte, n uint64) error {
-	if string(key) != KeyVoteTerm {
-		return s.Store.SetUint64(key, n)
+	if string(key) == KeyVoteTerm {
+		s.voteTerm = n
+		return nil
 	}
-	s.voteTerm = n
-	return nil
+	// Raft sets an unchanged term when it starts, and whenever a candidate hears from a leader.
+	if stored, err := s.GetUint64(key); err != nil || stored == n && n > 0 {
+		return err
+	}
+	return s.Store.SetUint64(key, n)
 }
 
 func (s *atomicVoteStore) Set(key, value []byte) error {

@@ -12,26 +12,21 @@ import (
 	"weir/consensus/state"
 )
 
-// leaderEntryRetryDelay is how long a new leader waits for its first entry to commit before it proposes it again.
-const leaderEntryRetryDelay = time.Second
-
 // LeadershipChanged returns a channel that receives true when this server wins an election, and false when it stops leading.
 func (v *Voter) LeadershipChanged() <-chan bool { return v.raft.LeaderCh() }
 
-// ProposeLeaderEntry proposes the first entry of a new leader, which records the leader in the State, if s lacks it and
-// it is not already on its way. It first calls onElected, and does not wait for the commit.
+// ProposeLeaderEntry proposes the first entry of a new leader, which records the leader in the State, once in each term
+// that this server wins. It first calls onElected, and does not wait for the commit.
 //
 // The entry includes a random log ID, which takes effect only if the log has none yet. The ID distinguishes this log from
 // any that a recovery starts later.
-func (v *Voter) ProposeLeaderEntry(s *state.State, now time.Time, onElected func(term uint64, isRetry bool)) error {
+func (v *Voter) ProposeLeaderEntry(onElected func(term uint64)) error {
 	term := v.raft.CurrentTerm()
-	isRetry := term == v.leaderEntryTerm
-	isPending := isRetry && now.Sub(v.leaderEntryAt) <= leaderEntryRetryDelay
-	if !v.IsLeader() || s.Term >= term || isPending {
+	if !v.IsLeader() || term == v.leaderEntryTerm {
 		return nil
 	}
-	v.leaderEntryAt, v.leaderEntryTerm = now, term
-	onElected(term, isRetry)
+	v.leaderEntryTerm = term
+	onElected(term)
 	var logID [8]byte
 	rand.Read(logID[:])
 	cmd := state.Lead(v.ID().Node(), max(1, binary.BigEndian.Uint64(logID[:])))
@@ -40,7 +35,8 @@ func (v *Voter) ProposeLeaderEntry(s *state.State, now time.Time, onElected func
 	if err != nil {
 		return fmt.Errorf("encode leader entry: %w", err)
 	}
-	v.raft.Apply(b, ElectionTimeout)
+	// Raft takes the entry only after it has written an empty one. From then on, the entry fails only if the term ends.
+	v.leaderEntries.Go(func() { v.raft.Apply(b, 0) }) // returns at the latest when raft shuts down
 	return nil
 }
 
@@ -66,7 +62,7 @@ func (v *Voter) CampaignForReelection() {
 // when a rival wins the same term, but records that leader. Only a follower ever clears that record, so if the leader
 // died, this server would reject all other candidates forever. A TimeoutNow RPC clears it too.
 func (v *Voter) forgetSilentLeader(now time.Time) {
-	if v.raft.State() == raft.Candidate && v.Leader() != "" && v.sinceLeaderContact(now) > v.level.silence {
+	if v.raft.State() == raft.Candidate && v.Leader() != "" && v.sinceLeaderContact(now) > v.timeouts.silence {
 		v.campaign()
 	}
 }
@@ -74,8 +70,8 @@ func (v *Voter) forgetSilentLeader(now time.Time) {
 // TryTransferLeadership hands leadership to another voter, if this one is the leader and another can take over.
 func (v *Voter) TryTransferLeadership() {
 	if v.raft.State() == raft.Leader {
-		// Reset the timeouts to normal (not overloaded, not idle), because raft waits one election timeout for the new leader.
-		v.setTimeouts(false, false)
+		// Raft waits one election timeout for the new leader, and a long one would hold up the shutdown.
+		v.setTimeouts(timeouts{silence: ElectionTimeout, lease: v.timeouts.lease, election: ElectionTimeout}, false)
 		v.raft.LeadershipTransfer().Error() // If this fails, the others hold a normal election.
 	}
 }

@@ -38,13 +38,18 @@ func withFollower(t *testing.T, f func(*testFollower)) {
 	}
 }
 
+func testConfig(t *testing.T, dial DialFunc) Config {
+	return Config{
+		Dial: dial, Slack: func() time.Duration { return 0 }, ApplyLock: wait.NewMutex(), Log: slog.New(slog.DiscardHandler),
+		Publish: func(*state.State, *state.Entry) {}, OnFatal: func(err error) { t.Error(err) },
+		Latencies: NewLatencies(nil, func(topology.NodeID) time.Duration { return 0 }),
+	}
+}
+
 // startScriptedVoter starts n2 from the store at path, or in memory if path is empty.
 func startScriptedVoter(t *testing.T, path string, peers scriptedPeers, beforeRead func(index uint64)) *testFollower {
 	t.Helper()
-	f := &testFollower{t: t, beforeRead: beforeRead, config: Config{
-		Dial: peers.dial, Slack: func() time.Duration { return 0 }, ApplyLock: wait.NewMutex(), Log: slog.New(slog.DiscardHandler),
-		Publish: func(*state.State, *state.Entry) {}, OnFatal: func(err error) { t.Error(err) },
-	}}
+	f := &testFollower{t: t, beforeRead: beforeRead, config: testConfig(t, peers.dial)}
 	if path != "" {
 		store, err := logstore.Open(logstore.StoreConfig{Path: path, NoSync: true, Commit: f.commit})
 		if err != nil {

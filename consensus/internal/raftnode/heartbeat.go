@@ -54,10 +54,6 @@ func (v *Voter) Leader() state.Server {
 	return state.Server(id)
 }
 
-// LastContact returns when a leader last contacted this server, or zero.
-func (v *Voter) LastContact() time.Time {
-	if missed := v.missedHeartbeat.Load(); missed.at.After(v.raft.LastContact()) {
-		return missed.at
-	}
-	return v.raft.LastContact()
-}
+// LastContact returns when a leader last contacted this server, or zero. Raft's method of that name also counts each
+// granted vote, so failing elections would look like a living leader.
+func (v *Voter) LastContact() time.Time { return *v.lastAccepted.Load() }

@@ -31,9 +31,6 @@ const (
 // AllowsIdle reports whether the network and the disks are quick enough for idle mode.
 func (v *Voter) AllowsIdle() bool { return v.transport.allowsIdle() && !v.isWaitingForDisk() }
 
-// IdleEnded returns a channel that is signaled when RPC activity ends idle mode.
-func (v *Voter) IdleEnded() <-chan struct{} { return v.transport.idleEnded }
-
 // isWaitingForDisk reports whether a write is in progress on this voter or a follower, or this voter's disk is slow.
 // Idle mode is unsafe in these cases. An idle leader relies on the responses to its commit index updates, which, unlike
 // heartbeats, queue behind disk writes. If a majority of voters did not respond in time, raft would depose the leader.
@@ -60,7 +57,7 @@ func (t *raftTransport) allowsIdle() bool {
 func (t *raftTransport) markBusyLocked(d time.Duration) {
 	now := time.Now()
 	if now.After(t.busyUntil) {
-		wait.Notify(t.idleEnded)
+		wait.Notify(t.needsMaintenance)
 	}
 	if until := now.Add(d); until.After(t.busyUntil) {
 		t.busyUntil = until

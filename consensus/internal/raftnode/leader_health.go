@@ -7,6 +7,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"weir/consensus/state"
+	"weir/internal/base/rto"
 	"weir/internal/failure/health"
 )
 
@@ -19,7 +20,7 @@ func (v *Voter) MeasureDisks(s *state.State) health.LeaderStats {
 	isHung := own.inProgress >= health.HungWriteThreshold
 	var diskTests map[raft.ServerID]time.Duration
 	if isHung {
-		diskTests = v.callOtherVoters(s, RPCTimeout, Request{TestDisk: true})
+		diskTests = v.callOtherVoters(s, awaitResponse, Request{TestDisk: true})
 		// If all voters share a disk, the tests may have succeeded because it has just recovered. Check whether this node's write
 		// still hangs.
 		own.inProgress = min(own.inProgress, v.writeLatency.stats().inProgress)
@@ -32,24 +33,29 @@ func (v *Voter) MeasureDisks(s *state.State) health.LeaderStats {
 		resp := v.transport.lastResponse(id)
 		latency, diskTestPassed := diskTests[id]
 		// Only a follower that has responded recently, and still has its Raft log on disk, can be the successor.
-		if id == v.id || resp.storeLost || time.Since(resp.receivedAt) > RPCTimeout || isHung && !diskTestPassed {
+		isSilent := time.Since(resp.receivedAt) > awaitResponse.Timeout(v.transport.latencies.Slowest(server.Node()), 0)
+		if id == v.id || resp.storeLost || isSilent || isHung && !diskTestPassed {
 			continue
 		}
-		stats.Followers = append(stats.Followers, health.FollowerStats{
-			Node: string(id), Write: max(latency, v.transport.followerMeter(id).stats().highEstimate),
-		})
+		measured := v.transport.followerMeter(id).stats()
+		if measured.stale && !isHung {
+			latency = own.lowEstimate // A disk that has not been measured is no reason to step down.
+		}
+		latency = max(latency, measured.highEstimate, v.transport.latencies.reportedWrite(server.Node()))
+		stats.Followers = append(stats.Followers, health.FollowerStats{Node: string(id), Write: latency})
 	}
 	return stats
 }
 
 // callOtherVoters sends a request to all other voters concurrently, and returns the latency of each successful call.
-func (v *Voter) callOtherVoters(s *state.State, timeout time.Duration, req Request) map[raft.ServerID]time.Duration {
+func (v *Voter) callOtherVoters(s *state.State, op rto.Operation, req Request) map[raft.ServerID]time.Duration {
 	latencies := make(map[raft.ServerID]time.Duration)
 	start := time.Now()
 	var mu sync.Mutex
 	var calls sync.WaitGroup
 	for _, server := range s.Servers {
 		if id := raft.ServerID(server); id != v.id {
+			timeout := op.Timeout(v.transport.latencies.Slowest(server.Node()), 0)
 			calls.Go(func() { // bounded by timeout
 				if _, err := v.transport.call(id, timeout, req, nil); err == nil {
 					mu.Lock()
@@ -65,7 +71,7 @@ func (v *Voter) callOtherVoters(s *state.State, timeout time.Duration, req Reque
 
 // AnnounceStepDown tells the other voters in s why this leader is about to step down.
 func (v *Voter) AnnounceStepDown(s *state.State, reason string) {
-	v.callOtherVoters(s, LeaderTransferTimeout, Request{Resigns: reason})
+	v.callOtherVoters(s, rto.Operation{Base: leaderTransferTimeout, RoundTrips: 1}, Request{Resigns: reason})
 }
 
 // LastResponse returns when a server last responded to an RPC from this one. storeLost reports that its node has restarted

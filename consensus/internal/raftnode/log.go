@@ -18,7 +18,7 @@ var (
 // Apply appends an encoded command to the log, and waits until it is applied. It returns a state.Refusal if the state
 // machine rejects the command. After ErrNoLeader, the command may still commit.
 func (v *Voter) Apply(encoded []byte) error {
-	f := v.raft.Apply(encoded, RPCTimeout)
+	f := v.raft.Apply(encoded, awaitMainLoop.Timeout(v.transport.latencies.Slowest(), 0))
 	switch err := v.awaitFuture(f); {
 	case err == nil:
 		if rejection, _ := f.Response().(error); rejection != nil {
@@ -34,6 +34,9 @@ func (v *Voter) Apply(encoded []byte) error {
 		return err
 	}
 }
+
+// Flush waits until the entries that raft has taken so far are applied.
+func (v *Voter) Flush() error { return v.awaitFuture(v.raft.Barrier(0)) }
 
 // LastIndex returns the index of the last stored entry, committed or not.
 func (v *Voter) LastIndex() uint64 { return v.raft.LastIndex() }

@@ -9,26 +9,29 @@ import (
 	"github.com/hashicorp/raft"
 
 	"weir/consensus/state"
+	"weir/internal/base/rto"
 )
 
 // The methods in this file change raft's configuration, one server at a time, and work only on the leader. Each waits for
 // the commit, and returns the index of its entry. prevIndex is the index of the last change that the caller knows. If it is
 // out of date, nothing changes.
 
-// configChangeTimeout is how long a membership change may wait in raft's queue.
-const configChangeTimeout = time.Second
+// configChangeTimeout returns how long a membership change may wait in raft's queue.
+func (v *Voter) configChangeTimeout() time.Duration {
+	return rto.Operation{Base: time.Second, Writes: 3}.Timeout(v.transport.latencies.Slowest(), 0)
+}
 
 // ErrFailedProbation means that a new voter failed during its probation, the time until its promotion is committed.
 var ErrFailedProbation = errors.New("it failed before its vote was committed")
 
 // AddLearner starts to replicate the log to a server, without giving it a vote.
 func (v *Voter) AddLearner(server state.Server, prevIndex uint64) (uint64, error) {
-	return v.awaitConfig(v.raft.AddNonvoter(raft.ServerID(server), raft.ServerAddress(server), prevIndex, configChangeTimeout))
+	return v.awaitConfig(v.raft.AddNonvoter(raft.ServerID(server), raft.ServerAddress(server), prevIndex, v.configChangeTimeout()))
 }
 
 // Remove removes a voter or a learner.
 func (v *Voter) Remove(server state.Server, prevIndex uint64) (uint64, error) {
-	return v.awaitConfig(v.raft.RemoveServer(raft.ServerID(server), prevIndex, configChangeTimeout))
+	return v.awaitConfig(v.raft.RemoveServer(raft.ServerID(server), prevIndex, v.configChangeTimeout()))
 }
 
 // Promote turns a learner that has caught up into a voter.
@@ -44,12 +47,12 @@ func (v *Voter) Promote(server state.Server, prevIndex uint64) (uint64, error) {
 		v.transport.probation.start(id, term)
 		defer v.transport.probation.clear()
 	}
-	f := v.raft.AddVoter(id, raft.ServerAddress(id), prevIndex, configChangeTimeout)
-	defer time.AfterFunc(configChangeTimeout, func() { v.raft.Barrier(0) }).Stop()
+	f := v.raft.AddVoter(id, raft.ServerAddress(id), prevIndex, v.configChangeTimeout())
+	defer time.AfterFunc(v.configChangeTimeout(), func() { v.raft.Barrier(0) }).Stop()
 	if v.awaitFuture(f) == nil && onProbation { // awaitConfig reports the errors
 		// Commit one more entry under the new quorum. Raft may have committed the change itself under the old one, as it
 		// always does with a single voter.
-		_ = v.awaitFuture(v.raft.Barrier(0))
+		_ = v.Flush()
 	}
 	// End the probation. That fails if the server has failed in the meantime.
 	if !v.transport.probation.tryPass() {

@@ -45,6 +45,9 @@ type Request struct {
 	// Resigns announces that the leader is about to step down, and holds the reason.
 	Resigns string `json:"resigns,omitempty"`
 
+	// Write is the sender's Latencies.OwnWrite. Releases before 0.9.0 send none.
+	Write time.Duration `json:"write,omitempty"`
+
 	state *state.State // with Snapshot, on the receiver: the decoded State
 }
 
@@ -59,6 +62,7 @@ type Response struct {
 	Server   state.Server                  `json:"stood,omitempty"`   // for Start: the node's server ID
 	Applied  uint64                        `json:"applied,omitempty"` // for Start: the last applied index
 	Behind   bool                          `json:"behind,omitempty"`  // for Start: the node is catching up from a large snapshot
+	Write    time.Duration                 `json:"write,omitempty"`   // as in Request
 }
 
 // RoundTrip sends a request on a stream, and reads the response. If writeBody is not nil, it writes the data that follows

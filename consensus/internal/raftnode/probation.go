@@ -8,12 +8,13 @@ import (
 	"github.com/hashicorp/raft"
 
 	"weir/consensus/state"
+	"weir/internal/base/rto"
 )
 
-// promotionHeartbeatTimeout is how long a server that is being promoted to voter may take to respond to a heartbeat.
-// Raft deposes a leader that has not heard from a majority for ElectionTimeout, so the leader must notice the server's
+// awaitPromotionHeartbeat is how long a server that is being promoted to voter may take to respond to a heartbeat.
+// Raft deposes a leader that has not heard from a majority within its lease, so the leader must notice the server's
 // failure well before that.
-const promotionHeartbeatTimeout = ElectionTimeout / 2
+var awaitPromotionHeartbeat = rto.Operation{Base: ElectionTimeout / 2, RoundTrips: 1}
 
 // voterProbation keeps a failed promotion from costing the cluster its quorum.
 //
@@ -67,7 +68,9 @@ func (p *voterProbation) clear() { p.start("", 0) }
 
 // appendTimeoutFor returns the timeout for an AppendEntries RPC, or 0 if the server has failed its probation and must
 // not be called. extraWait is the additional time that is allowed while this machine is overloaded.
-func (p *voterProbation) appendTimeoutFor(id raft.ServerID, req *raft.AppendEntriesRequest, defaultTimeout, extraWait time.Duration) time.Duration {
+func (p *voterProbation) appendTimeoutFor(
+	id raft.ServerID, req *raft.AppendEntriesRequest, latency rto.Latency, defaultTimeout, extraWait time.Duration,
+) time.Duration {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	onProbation := id == p.id && req.Term == p.term
@@ -75,9 +78,9 @@ func (p *voterProbation) appendTimeoutFor(id raft.ServerID, req *raft.AppendEntr
 	case onProbation && p.failed:
 		return 0
 	case isHeartbeat(req) && (onProbation || slices.Contains(p.promoting, state.Server(id))):
-		return promotionHeartbeatTimeout
+		return awaitPromotionHeartbeat.Timeout(latency, 0)
 	case onProbation:
-		return RPCTimeout + extraWait
+		return awaitMainLoop.Timeout(latency, 0) + extraWait
 	}
 	return defaultTimeout
 }

@@ -2,28 +2,38 @@ package raftnode
 
 import (
 	"slices"
+	"time"
 
 	"github.com/hashicorp/raft"
 
 	"weir/consensus/internal/logstore"
 	"weir/consensus/state"
+	"weir/internal/base/wait"
 )
 
-// Serve handles an RPC from another voter that has passed Request.Check. RPCs that modify the log are serialized, because
-// they are adjusted to the current log before raft sees them. Heartbeats and vote requests do not wait.
-func (v *Voter) Serve(req Request) Response {
-	if req.To != v.ID() {
+// Serve handles an RPC from another voter that has passed Request.Check.
+func (v *Voter) Serve(req Request) (resp Response) {
+	switch {
+	case req.To != v.ID():
 		return Response{Err: errUnknownServer.Error()}
-	}
-	if req.PreVote != nil && v.transport.winsPreVoteTie(req.PreVote) {
-		return Response{Err: errAlsoCandidate.Error()}
-	}
-	if req.Append != nil && isHeartbeat(req.Append) {
-		return v.serveHeartbeat(req.Append)
-	}
-	if req.Snapshot == nil && req.Append == nil {
+	case req.PreVote != nil:
+		return v.servePreVote(req)
+	case req.Snapshot == nil && req.Append == nil:
+		defer wait.Notify(v.transport.needsMaintenance)
 		return v.transport.serve(v.skipMembershipCheck(req))
+	case req.Append != nil && isHeartbeat(req.Append):
+		resp = v.serveHeartbeat(req.Append)
+	default:
+		resp = v.serveLogChange(req)
 	}
+	if resp.Append != nil && resp.Append.Success || resp.Snapshot != nil && resp.Snapshot.Success {
+		v.lastAccepted.Store(new(time.Now()))
+	}
+	return resp
+}
+
+// serveLogChange serializes the RPCs that modify the log, because they are adjusted to the current log before raft sees them.
+func (v *Voter) serveLogChange(req Request) Response {
 	defer v.appendLock.Acquire()() // The RPC that holds the lock returns when the transport closes.
 	if req.Snapshot != nil {
 		return v.serveSnapshot(req)

@@ -17,6 +17,7 @@ import (
 	"weir/consensus/internal/logstore"
 	"weir/consensus/internal/wire"
 	"weir/consensus/state"
+	"weir/internal/base/rto"
 )
 
 const (
@@ -27,9 +28,11 @@ const (
 	// SnapshotAckTimeout is how long a voter may take to respond after the last byte of a snapshot. StoreTime, the
 	// estimated time to write the snapshot to disk, is added.
 	SnapshotAckTimeout = 30 * time.Second
-	// LeaderTransferTimeout is how long the next leader may take to receive the log, and then again to win the
+	// leaderTransferTimeout is how long the next leader may take to receive the log, and then again to win the
 	// election. It equals the time for which voters wait for a dead leader.
-	LeaderTransferTimeout = ElectionTimeout
+	leaderTransferTimeout = ElectionTimeout
+	// extendedBatchBytes is the cost up to which entries are added to an RPC. That allows about 250 small ones.
+	extendedBatchBytes = 512 << 10
 	// maxPooledStreams is the number of unused streams kept open to each server: one each for heartbeats, entries and
 	// votes.
 	maxPooledStreams = 3
@@ -47,17 +50,20 @@ const (
 type raftTransport struct {
 	dial         DialFunc
 	id           raft.ServerID
+	logs         raft.LogStore
+	latencies    *Latencies
 	extraTimeout func() time.Duration // returns the extra time to add to timeouts while a voter is overloaded
 
 	// probation tracks a newly promoted voter. If that voter fails before its promotion has committed, the leader removes
 	// it again.
-	probation voterProbation
-	preVotes  sync.Map                  // by raft.ServerID: the latest *raft.RequestPreVoteRequest to it, while that awaits its response
-	lease     atomic.Int64              // the leader's current lease, as a time.Duration
-	raft      atomic.Pointer[raft.Raft] // the raft instance that uses this transport; nil until it has started
+	probation    voterProbation
+	preVotes     sync.Map                                   // by raft.ServerID: the latest *raft.RequestPreVoteRequest to it, while that awaits its response
+	preVoteRound atomic.Pointer[raft.RequestPreVoteRequest] // the latest, which raft sends to all voters
+	overloaded   atomic.Bool                                // the timeouts of overloaded voters are in force
+	raft         atomic.Pointer[raft.Raft]                  // the raft instance that uses this transport; nil until it has started
 
-	// idleEnded is signaled when RPC activity ends idle mode. It has capacity 1.
-	idleEnded chan struct{}
+	// needsMaintenance is the channel of Voter.NeedsMaintenance. It has capacity 1.
+	needsMaintenance chan struct{}
 
 	incoming chan raft.RPC   // RPCs for the local raft server
 	done     <-chan struct{} // closed by Close
@@ -89,10 +95,10 @@ var (
 	_ raft.WithClose   = (*raftTransport)(nil)
 )
 
-func newRaftTransport(ctx context.Context, dial DialFunc, id raft.ServerID, extraTimeout func() time.Duration) *raftTransport {
+func newRaftTransport(ctx context.Context, c Config, st raftStorage) *raftTransport {
 	ctx, cancel := context.WithCancel(context.WithoutCancel(ctx)) // A leader that is shutting down still has to transfer leadership.
-	t := &raftTransport{
-		dial: dial, id: id, extraTimeout: extraTimeout, idleEnded: make(chan struct{}, 1),
+	return &raftTransport{
+		dial: c.Dial, id: st.id, logs: st.logs, latencies: c.Latencies, extraTimeout: c.Slack, needsMaintenance: make(chan struct{}, 1),
 		incoming: make(chan raft.RPC), done: ctx.Done(), cancel: cancel,
 		withTimeout: func(timeout time.Duration) (context.Context, context.CancelFunc) {
 			return context.WithTimeout(ctx, timeout)
@@ -102,8 +108,11 @@ func newRaftTransport(ctx context.Context, dial DialFunc, id raft.ServerID, extr
 		followerMeters: make(map[raft.ServerID]*latencyMeter),
 		leaseEnds:      make(map[raft.ServerID]time.Time),
 	}
-	t.lease.Store(int64(normalTimeouts.silence))
-	return t
+}
+
+// timeoutFor returns how long to wait for an RPC to a server.
+func (t *raftTransport) timeoutFor(id raft.ServerID, op rto.Operation) time.Duration {
+	return op.Timeout(t.latencies.Slowest(nodeOfServer(id)), 0) + t.extraTimeout()
 }
 
 // Close aborts all RPCs. Raft calls it too.
@@ -140,6 +149,7 @@ func (t *raftTransport) AppendEntriesPipeline(raft.ServerID, raft.ServerAddress)
 func (t *raftTransport) AppendEntries(
 	id raft.ServerID, _ raft.ServerAddress, in *raft.AppendEntriesRequest, out *raft.AppendEntriesResponse,
 ) error {
+	t.extendBatch(in)
 	// Raft may have read these entries while a later leader was replacing them, so that they are a mixture of two logs.
 	if r := t.raft.Load(); r != nil && r.CurrentTerm() != in.Term {
 		return raft.ErrLeadershipLost
@@ -151,23 +161,49 @@ func (t *raftTransport) AppendEntries(
 	return err
 }
 
+// extendBatch adds the following entries to a request that raft has filled. Raft limits their number as if all had the
+// maximum size, and each request costs a round trip and a write, so a slow follower would never catch up. Raft learns from
+// the request itself which entries were sent.
+func (t *raftTransport) extendBatch(in *raft.AppendEntriesRequest) {
+	r := t.raft.Load()
+	if r == nil || len(in.Entries) < maxAppendEntries {
+		return
+	}
+	cost := 0
+	for _, entry := range in.Entries {
+		cost += len(entry.Data) + EntryOverheadBytes
+	}
+	for index := in.Entries[len(in.Entries)-1].Index + 1; index <= r.LastIndex() && cost < extendedBatchBytes; index++ {
+		entry := new(raft.Log)
+		if t.logs.GetLog(index, entry) != nil {
+			return // Raft meets the same error when it builds the next request.
+		}
+		in.Entries = append(in.Entries, entry)
+		cost += len(entry.Data) + EntryOverheadBytes
+	}
+}
+
 // sendAppend makes one AppendEntries call, and measures the follower's write latency. Unlike AppendEntries, it returns
 // a failure without delay. If the follower is on probation and the RPC fails, sendAppend reports success on its behalf,
 // so that the leader keeps its quorum and can remove that voter again (see voterProbation).
 func (t *raftTransport) sendAppend(id raft.ServerID, in *raft.AppendEntriesRequest, out *raft.AppendEntriesResponse) error {
-	timeout := RPCTimeout + t.extraTimeout()
-	if len(in.Entries) > 0 {
-		timeout = AppendTimeout
+	latency, slack := t.latencies.Slowest(nodeOfServer(id)), t.extraTimeout()
+	timeout := awaitMainLoop.Timeout(latency, 0) + slack
+	if isHeartbeat(in) {
+		timeout = awaitResponse.Timeout(latency, 0) + slack
+	} else if len(in.Entries) > 0 {
+		timeout = awaitAppend.Timeout(latency, 0)
 		// No other entries or commit index updates reach the follower while this RPC waits for its disk, so it needs heartbeats.
 		t.markBusy(IdleDelay)
 		meter := t.followerMeter(id)
 		meter.startWrite()
 		defer meter.finishWrite()
 	}
-	sentAt, lease := time.Now(), time.Duration(t.lease.Load())
+	// A response confirms this leader for as long as that follower would wait for it.
+	sentAt, lease := time.Now(), conditions{leader: latency, overloaded: t.overloaded.Load()}.timeouts().silence
 	r, err := Response{}, errUnknownServer
 	// A timeout of 0 means that the server has failed its probation, and is not called.
-	if timeout = t.probation.appendTimeoutFor(id, in, timeout, t.extraTimeout()); timeout > 0 {
+	if timeout = t.probation.appendTimeoutFor(id, in, latency, timeout, slack); timeout > 0 {
 		r, err = t.call(id, timeout, Request{Append: in}, nil)
 	}
 	if err != nil {
@@ -181,35 +217,8 @@ func (t *raftTransport) sendAppend(id raft.ServerID, in *raft.AppendEntriesReque
 	return copyResponse(out, r.Append, err)
 }
 
-func (t *raftTransport) RequestVote(id raft.ServerID, _ raft.ServerAddress, in *raft.RequestVoteRequest, out *raft.RequestVoteResponse) error {
-	r, err := t.call(id, RPCTimeout+t.extraTimeout(), Request{Vote: in}, nil)
-	return copyResponse(out, r.Vote, err)
-}
-
-func (t *raftTransport) RequestPreVote(
-	id raft.ServerID, _ raft.ServerAddress, in *raft.RequestPreVoteRequest, out *raft.RequestPreVoteResponse,
-) error {
-	t.preVotes.Store(id, in)
-	defer t.preVotes.CompareAndDelete(id, in)
-	r, err := t.call(id, RPCTimeout+t.extraTimeout(), Request{PreVote: in}, nil)
-	return copyResponse(out, r.PreVote, err)
-}
-
-// winsPreVoteTie reports whether theirs has crossed an equally good request from this server, and this server has the
-// lower ID. If both were granted, both servers would vote for themselves. That is common after a stall, during which one
-// request waits while the other becomes due.
-func (t *raftTransport) winsPreVoteTie(theirs *raft.RequestPreVoteRequest) bool {
-	rival := raft.ServerID(theirs.ID)
-	pending, _ := t.preVotes.Load(rival)
-	ours, crossed := pending.(*raft.RequestPreVoteRequest)
-	if !crossed || t.id > rival {
-		return false
-	}
-	return ours.Term == theirs.Term && ours.LastLogTerm == theirs.LastLogTerm && ours.LastLogIndex == theirs.LastLogIndex
-}
-
 func (t *raftTransport) TimeoutNow(id raft.ServerID, _ raft.ServerAddress, in *raft.TimeoutNowRequest, out *raft.TimeoutNowResponse) error {
-	r, err := t.call(id, LeaderTransferTimeout, Request{Timeout: in}, nil)
+	r, err := t.call(id, AwaitTransfer.Timeout(t.latencies.Slowest(nodeOfServer(id)), 0), Request{Timeout: in}, nil)
 	return copyResponse(out, r.Timeout, err)
 }
 
@@ -259,12 +268,13 @@ func (t *raftTransport) call(id raft.ServerID, timeout time.Duration, req Reques
 	if err != nil {
 		return Response{}, fmt.Errorf("open raft stream to %s: %w", id, err)
 	}
-	req.To = state.Server(id)
+	req.To, req.Write = state.Server(id), t.latencies.OwnWrite()
 	resp, err := RoundTrip(c, timeout, req, writeBody)
 	if err != nil {
 		t.discardStreams(id, c)
 		return Response{}, fmt.Errorf("raft call to %s: %w", id, err)
 	}
+	t.latencies.RecordWrite(nodeOfServer(id), resp.Write)
 	t.releaseStream(id, c, responseInfo{receivedAt: time.Now(), storeLost: resp.Err == errUnknownServer.Error()})
 	if resp.Err != "" {
 		return Response{}, fmt.Errorf("raft call to %s: %s", id, resp.Err)

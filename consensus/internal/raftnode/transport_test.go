@@ -17,7 +17,7 @@ import (
 func TestRPCsDoNotBlockEachOther(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		peers := &pipeNet{served: make(chan net.Conn, 10)}
-		tr := newRaftTransport(t.Context(), peers.dial, "n1/a", func() time.Duration { return 0 })
+		tr := newRaftTransport(t.Context(), testConfig(t, peers.dial), newMemoryStorage("n1/a", nil))
 		call := func(entries ...*raft.Log) chan error {
 			done := make(chan error, 1)
 			go func() {
@@ -80,7 +80,7 @@ func TestCrossedPreVotes(t *testing.T) {
 	}{{"n3/c", 10, true}, {"n1/a", 10, false}, {"n3/c", 11, false}} {
 		synctest.Test(t, func(t *testing.T) {
 			peers := &pipeNet{served: make(chan net.Conn, 1)}
-			tr := newRaftTransport(t.Context(), peers.dial, "n2/b", func() time.Duration { return 0 })
+			tr := newRaftTransport(t.Context(), testConfig(t, peers.dial), newMemoryStorage("n2/b", nil))
 			go tr.RequestPreVote(raft.ServerID(test.rival), "", request("n2/b", 10), new(raft.RequestPreVoteResponse))
 			synctest.Wait()
 			theirs := request(test.rival, test.lastIndex)

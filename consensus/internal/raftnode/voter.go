@@ -26,7 +26,7 @@ const (
 	ElectionTimeout = 300 * time.Millisecond
 	// logCacheEntries is the number of entries cached in memory, since raft reads each new entry several times.
 	logCacheEntries = 2 * maxAppendEntries
-	// maxAppendEntries is the maximum number of entries in one AppendEntries RPC. That many entries of the maximum size
+	// maxAppendEntries is the most entries that raft puts into one AppendEntries RPC. That many entries of the maximum size
 	// still fit in one message between nodes.
 	maxAppendEntries = 8
 	// defaultSnapshotThreshold is the number of new entries that triggers a snapshot. defaultTrailingEntries is the
@@ -40,8 +40,9 @@ type DialFunc func(context.Context, topology.NodeID) (net.Conn, error)
 
 // Config connects a Voter to the rest of its node.
 type Config struct {
-	Store *logstore.Store // nil keeps the log and the vote in memory
-	Dial  DialFunc
+	Store     *logstore.Store // nil keeps the log and the vote in memory
+	Dial      DialFunc
+	Latencies *Latencies
 	// Slack returns the extra time to add to the timeouts of RPCs while a voter is overloaded.
 	Slack func() time.Duration
 	// ApplyLock is held while an entry or a snapshot is applied.
@@ -83,6 +84,7 @@ type Voter struct {
 	startedAt  time.Time
 
 	missedHeartbeat atomic.Pointer[leaderContact] // the last one that was acked while raft was busy; never nil
+	lastAccepted    atomic.Pointer[time.Time]     // when Serve last accepted an RPC of a leader; never nil
 
 	// compaction holds the initial settings for when raft takes a snapshot and how much of the log it then retains. The
 	// settings in effect are derived from these, because a snapshot costs more when many jobs are waiting.
@@ -93,13 +95,14 @@ type Voter struct {
 	stopped      chan struct{} // closed when raft has shut down
 	stopOnce     sync.Once
 
-	internals *raftInternals // nil if the library lacks them, in which case the timeouts stay normal
-	level     timeoutLevel
+	internals  *raftInternals // nil if the library lacks them, in which case the timeouts stay normal
+	timeouts   timeouts       // in force
+	leaderless leaderlessPeriod
 
-	isInitial       bool      // this server has just started the log of a new cluster, as one of its initial voters
-	wasVoter        bool      // raft's configuration has listed this server as a voter, not only as a learner, at some point
-	leaderEntryAt   time.Time // when ProposeLeaderEntry last proposed an entry
-	leaderEntryTerm uint64    // the term of that entry
+	isInitial       bool           // this server has just started the log of a new cluster, as one of its initial voters
+	wasVoter        bool           // raft's configuration has listed this server as a voter, not only as a learner, at some point
+	leaderEntryTerm uint64         // the last term in which ProposeLeaderEntry has proposed
+	leaderEntries   sync.WaitGroup // the goroutines that pass those entries to raft
 }
 
 // Start starts raft. The caller must call Close.
@@ -140,7 +143,7 @@ func startWithStorage(ctx context.Context, c Config, st raftStorage, origin Orig
 		return nil, fmt.Errorf("start raft as %s: %w", st.id, err)
 	}
 	bootstrap := initial != nil && !hasState
-	conf, trans := raftConfig(st.id, c.Log), newRaftTransport(ctx, c.Dial, st.id, c.Slack)
+	conf, trans := raftConfig(st.id, c.Log), newRaftTransport(ctx, c, st)
 	if bootstrap {
 		var servers raft.Configuration
 		for _, s := range initial {
@@ -160,10 +163,11 @@ func startWithStorage(ctx context.Context, c Config, st raftStorage, origin Orig
 	v := &Voter{
 		stopped: make(chan struct{}),
 		id:      st.id, raft: r, fsm: f, logs: st.logs, snaps: st.snaps, transport: trans, appendLock: wait.NewMutex(),
-		startedAt: time.Now(), internals: findRaftInternals(r), level: normalTimeouts, writeLatency: logs.meter,
-		compaction: compactionPolicy{conf.SnapshotThreshold, conf.TrailingLogs},
+		startedAt: time.Now(), internals: findRaftInternals(r), timeouts: conditions{}.timeouts(), writeLatency: logs.meter,
+		compaction: compactionPolicy{conf.SnapshotThreshold, conf.TrailingLogs}, leaderless: leaderlessPeriod{term: r.CurrentTerm()},
 	}
 	v.missedHeartbeat.Store(new(leaderContact))
+	v.lastAccepted.Store(new(time.Time))
 	v.isInitial = isInitial && bootstrap
 	v.wasVoter = hasState && v.inRaftConfig()
 	if (bootstrap || v.wasVoter) && len(r.GetConfiguration().Configuration().Servers) == 1 { // There is no other voter to wait for.
@@ -179,16 +183,21 @@ func (v *Voter) ID() state.Server { return state.Server(v.id) }
 func (v *Voter) Term() uint64 { return v.raft.CurrentTerm() }
 
 // Maintain adapts raft's settings to the conditions and to s, the node's current State. The owner calls it several times a
-// second, and after each signal of LeadershipChanged and IdleEnded. idle means that the log is not changing.
+// second, and after each signal of LeadershipChanged and NeedsMaintenance. idle means that the log is not changing.
 func (v *Voter) Maintain(s *state.State, overloaded, idle bool, now time.Time) error {
-	v.setTimeouts(overloaded, idle)
+	v.adaptTimeouts(overloaded, idle)
 	v.forgetSilentLeader(now)
 	return v.tuneCompaction(s)
 }
 
+// NeedsMaintenance returns a channel that is signaled when Maintain is due early: idle mode has ended, or an election has
+// yielded new measurements.
+func (v *Voter) NeedsMaintenance() <-chan struct{} { return v.transport.needsMaintenance }
+
 // Close shuts raft down and waits for it. It closes the transport first, because raft waits for its RPCs to dead peers.
 func (v *Voter) Close() error {
 	v.transport.Close()
+	defer v.leaderEntries.Wait()
 	defer v.stopOnce.Do(func() { close(v.stopped) })
 	if err := v.raft.Shutdown().Error(); err != nil {
 		return fmt.Errorf("stop raft as %s: %w", v.id, err)
@@ -196,12 +205,10 @@ func (v *Voter) Close() error {
 	return nil
 }
 
-// sinceLeaderContact returns the time since a leader last contacted this server, or else since raft started.
+// sinceLeaderContact returns the time since a leader last contacted this server, or since the server started, voted or
+// stopped leading, whichever is shortest.
 func (v *Voter) sinceLeaderContact(now time.Time) time.Duration {
-	if last := v.LastContact(); last.After(v.startedAt) {
-		return now.Sub(last)
-	}
-	return now.Sub(v.startedAt)
+	return min(now.Sub(v.startedAt), now.Sub(v.LastContact()), now.Sub(v.raft.LastContact()))
 }
 
 func raftConfig(id raft.ServerID, log *slog.Logger) *raft.Config {

@@ -31,6 +31,8 @@ type Proposer struct {
 	Wait    time.Duration          // how long to wait for a committed change to reach this node
 	// Explain converts an error from Log.Propose to an API error. Proposer.Propose converts most rejections without it.
 	Explain func(error) error
+
+	slack func() time.Duration // added to Wait on slow disks and long paths; may be nil
 }
 
 // Propose appends a command to the log, and waits until isVisible reports that the local State reflects it. If Wait
@@ -47,17 +49,25 @@ func (p Proposer) Propose(ctx context.Context, cmd consensus.Command, isVisible 
 	if err != nil {
 		return p.Explain(err)
 	}
-	ctx, cancel := context.WithTimeout(ctx, p.Wait)
+	ctx, cancel := p.WithTimeout(ctx)
 	defer cancel()
 	_ = wait.Until(ctx, p.Changed, func() bool { return isVisible(p.Log.State()) })
 	return nil
 }
 
+// WithTimeout limits the wait for a committed change to reach this node.
+func (p Proposer) WithTimeout(ctx context.Context) (context.Context, context.CancelFunc) {
+	if p.slack == nil {
+		return context.WithTimeout(ctx, p.Wait)
+	}
+	return context.WithTimeout(ctx, p.Wait+p.slack())
+}
+
 // New returns the Proposer for requests that change jobs, pipelines, nodes or access tokens. It waits up to a second for
-// a change to reach this node, which is ample: that normally takes a network round trip or so.
+// a change to reach this node, and longer if the voters are slow.
 func New(log *consensus.Consensus, members *gossip.Gossip) Proposer {
 	// log.Moved returns a channel that is closed on the next change to the State, other than a new checkpoint.
-	return Proposer{Log: log, Changed: log.Moved, Wait: time.Second, Explain: func(err error) error {
+	return Proposer{Log: log, Changed: log.Moved, Wait: time.Second, slack: log.CommitSlack, Explain: func(err error) error {
 		switch {
 		case errors.Is(err, consensus.ErrBusy):
 			return api.ErrBusy
