@@ -64,7 +64,7 @@ func (n *Node) runsFirstRelease(ctx context.Context, id topology.NodeID) (bool, 
 		return false, nil
 	}
 	// n.slack measures how overloaded this machine is, and the timeout is extended accordingly.
-	ctx, cancel := context.WithTimeout(ctx, releaseProbeTimeout+n.slack.extraWait())
+	ctx, cancel := n.peers.WithTimeout(ctx, id, releaseProbeTimeout+n.slack.extraWait())
 	defer cancel()
 	r, err := peers.AskOne[bootReport](ctx, n.peers, id, "status", struct{}{})
 	if err != nil {

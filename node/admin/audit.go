@@ -27,7 +27,7 @@ const (
 func (a *Admin) Audit(ctx context.Context, pipeline string) (sum api.Audit) {
 	s := a.cfg.Consensus.State()
 	p, _ := s.Pipeline(pipeline)
-	ctx, cancel := context.WithTimeout(ctx, auditRPCTimeout+a.cfg.Slack())
+	ctx, cancel := a.cfg.Peers.WithTimeout(ctx, "", auditRPCTimeout+a.cfg.Slack())
 	defer cancel()
 	members := a.cfg.Gossip.Members()
 	results := make([]api.Audit, len(members))

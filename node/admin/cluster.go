@@ -9,6 +9,7 @@ import (
 
 	"weir/consensus"
 	"weir/gossip"
+	"weir/internal/base/rto"
 	"weir/node/api"
 	"weir/node/names"
 	"weir/node/orchestrator"
@@ -25,7 +26,7 @@ func (a *Admin) Init(ctx context.Context) (api.Cluster, error) {
 	if slices.Contains(a.cfg.Self.Tags, topology.TagEphemeral) {
 		return api.Cluster{}, api.Conflict.Errorf("node %s is ephemeral, so it never votes: create the cluster on another node", a.cfg.Self.ID)
 	}
-	ctx, cancel := context.WithTimeout(ctx, initTimeout)
+	ctx, cancel := rto.WithTimeout(ctx, func() time.Duration { return initTimeout + a.cfg.Consensus.CommitSlack() })
 	defer cancel()
 	raftLogID, err := a.cfg.Consensus.Init(ctx, a.livePeerAddrs()...)
 	// The field Log of the response is the ID of the new Raft log.
@@ -113,7 +114,7 @@ func (a *Admin) Evict(ctx context.Context, req api.Evict) (api.Evicted, error) {
 		}
 	}
 	// An eviction has the same time limit as the recovery of a cluster.
-	ctx, cancel := context.WithTimeout(ctx, recoverTimeout)
+	ctx, cancel := context.WithTimeout(ctx, recoverTimeout+a.cfg.Consensus.CommitSlack())
 	defer cancel()
 	// GaveUp also holds for a node that was evicted once, returned, and has left again with output files.
 	isEvicted := func(s *consensus.State) bool {

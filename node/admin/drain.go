@@ -134,7 +134,7 @@ func unservedRoleWarnings(s *consensus.State, n topology.Node) (warnings []strin
 
 // requestDrain makes a peer start draining, and checks in the peer's report that it has.
 func (a *Admin) requestDrain(ctx context.Context, peer topology.NodeID) error {
-	ctx, cancel := context.WithTimeout(ctx, reportTimeout)
+	ctx, cancel := a.cfg.Peers.WithTimeout(ctx, peer, reportTimeout)
 	defer cancel()
 	r, err := peers.AskOne[report.Node](ctx, a.cfg.Peers, peer, "drain", struct{}{})
 	if err == nil && (r.ID != peer || !r.Draining) {

@@ -405,7 +405,7 @@ func (t *tapRunner) handleRunEnded(ctx context.Context, run *partitionRun) error
 		role.Log.Info("a partition is read by another node, or by a later start of this one",
 			"role", role.key.Role, "partition", part.name, "claim", run.claim.Number)
 	case failed:
-		saveCtx, cancel := context.WithTimeout(ctx, LeaveTimeout)
+		saveCtx, cancel := context.WithTimeout(ctx, LeaveTimeout+role.Consensus.CommitSlack())
 		defer cancel()
 		role.checkpoints.flush(saveCtx) // The nodes may be stopped as soon as the pipeline has failed.
 		role.failOnError(ctx, run.err)

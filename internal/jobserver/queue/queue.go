@@ -137,7 +137,7 @@ func (m *Manager) Wait(ctx context.Context, name string) (api.Job, error) {
 // for an unknown job to appear, and then checks with the leader.
 func (m *Manager) lookupJob(ctx context.Context, name string) (pipeline string, job *consensus.Job, err error) {
 	// proposer.Wait is the time that a committed change may take to reach this node.
-	ctx, cancel := context.WithTimeout(ctx, m.proposer.Wait)
+	ctx, cancel := m.proposer.WithTimeout(ctx)
 	defer cancel()
 	wantPipeline, id := splitJobName(name)
 	for {

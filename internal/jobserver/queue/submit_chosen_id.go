@@ -167,7 +167,7 @@ func (m *Manager) replaceJob(ctx context.Context, sub *submission) error {
 // awaitVersionChange waits briefly for the job with the submission's ID to move on from the given version, and reports
 // whether it did. After a failed compare-and-swap, that happens as soon as this node has caught up with the log.
 func (m *Manager) awaitVersionChange(ctx context.Context, sub *submission, version state.JobVersion) bool {
-	ctx, cancel := context.WithTimeout(ctx, m.proposer.Wait) // Wait is how long this node may lag behind the log.
+	ctx, cancel := m.proposer.WithTimeout(ctx)
 	defer cancel()
 	// Moved signals each change of the State.
 	err := wait.Until(ctx, m.log.Moved, func() bool { return existingJob(m.log.State(), sub).Version() != version })
