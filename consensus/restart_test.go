@@ -248,3 +248,28 @@ func TestFirstNodeWithEmptyLogDoesNotBootstrapAgain(t *testing.T) {
 		}
 	})
 }
+
+// No run lasts until raft first checks the size of its log.
+func TestShortRunsCompactTheLog(t *testing.T) {
+	withTestNetwork(t, func(t *testing.T, net *testNetwork) {
+		net.addStores(1)
+		const pipelinesPerRun, maxEntries = 2, 80
+		for run := range 12 {
+			m := awaitLeader(t, time.Second, net.restart(1))
+			first, _ := m.store.FirstIndex()
+			if entries := m.currentVoter().LastIndex() - first; entries > maxEntries {
+				t.Fatalf("run %d starts with %d entries, want at most %d", run, entries, maxEntries)
+			}
+			if got := len(m.State().Pipelines); got != run*pipelinesPerRun {
+				t.Fatalf("run %d starts with %d pipelines, want %d", run, got, run*pipelinesPerRun)
+			}
+			for i := range pipelinesPerRun {
+				mustPropose(t, m, Create(topology.Pipeline{Name: fmt.Sprintf("p%d-%d", run, i)}))
+			}
+			mustPropose(t, m, slices.Repeat([]Command{Admit(m.node)}, 10)...)
+			if err := m.stop(); err != nil {
+				t.Fatal(err)
+			}
+		}
+	})
+}

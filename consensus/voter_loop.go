@@ -37,6 +37,7 @@ func (c *Consensus) raftLoop(ctx context.Context, willRestore bool) (err error) 
 		}
 		select {
 		case <-ctx.Done():
+			c.compactBeforeExit()
 			return nil
 		case err := <-c.fatalErr:
 			return err
@@ -136,6 +137,15 @@ func (c *Consensus) discardVoter(reason string) error {
 	}
 	c.lastSave.writer.Wait() // With neither a log nor a saved State, a restarted node would create another cluster.
 	return c.store.DeleteRaftState()
+}
+
+// compactBeforeExit shortens the log of a voter whose node is shutting down. If that fails, the log merely stays long.
+func (c *Consensus) compactBeforeExit() {
+	if v := c.currentVoter(); v != nil {
+		if err := v.CompactBeforeExit(c.State()); err != nil {
+			c.log.Debug("log not compacted at exit", "err", err)
+		}
+	}
 }
 
 // stopRaft stops raft, after trying to transfer leadership. The stored raft state remains, so raft can be restarted.

@@ -28,6 +28,10 @@ const (
 	// snapshot, entries that cost at least 1/TrailingDivisor of that size are retained, even if that exceeds maxLogBytes.
 	snapshotGrowthDivisor = 4
 	TrailingDivisor       = 16
+	// minExitSnapshotBytes is the cost of new entries from which a voter takes a snapshot when it exits: at most 64 entries.
+	// exitTrailingEntries remain, for the voters that have exited a moment earlier.
+	minExitSnapshotBytes = 64 * EntryOverheadBytes
+	exitTrailingEntries  = 8
 	// maxDeleteBatch is the maximum number of entries deleted in one write. Appends have to wait for that write.
 	maxDeleteBatch = 256
 )
@@ -112,3 +116,19 @@ func (l compactingLogStore) DeleteRange(from, to uint64) error {
 
 // Snapshot takes a snapshot now, and compacts the log.
 func (v *Voter) Snapshot() error { return v.raft.Snapshot().Error() }
+
+// CompactBeforeExit takes a last snapshot, unless the log has hardly grown. Raft checks the size of its log only every few
+// seconds, so a process that always exits sooner would never compact it, and would copy a longer log at each start.
+func (v *Voter) CompactBeforeExit(s *state.State) error {
+	if v.snaps.store == nil || v.fsm.sinceSnapshot.cost.Load() < max(minExitSnapshotBytes, s.BacklogBytes()/snapshotGrowthDivisor) {
+		return nil
+	}
+	policy := compactionPolicy{threshold: math.MaxUint64, trailing: exitTrailingEntries}
+	if s.BacklogBytes() > logstore.LargeBacklogBytes && len(s.Servers) > 1 {
+		policy.trailing = v.raft.ReloadableConfig().TrailingLogs // A voter that lags should not need such a large snapshot.
+	}
+	if err := v.setCompaction(policy); err != nil {
+		return err
+	}
+	return v.Snapshot()
+}

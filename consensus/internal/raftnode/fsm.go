@@ -13,7 +13,7 @@ import (
 // raftFSM adapts the pure state machine of package state to raft.FSM. It applies committed entries on a voter, and
 // publishes each resulting State to the rest of the node. Raft calls it from a single goroutine.
 type raftFSM struct {
-	// applyLock guards state and lastIndex. Its Acquire method locks it, and returns the function that unlocks it.
+	// applyLock guards state, lastIndex and applyErr. Its Acquire method locks it, and returns the function that unlocks it.
 	applyLock wait.Mutex
 	state     *state.State
 	// lastIndex is the index of the last entry that raft delivered. state can be ahead of it. A node that finds its State to
@@ -21,6 +21,7 @@ type raftFSM struct {
 	// include later entries.
 	lastIndex     uint64
 	sinceSnapshot logGrowth // the number and size of the entries applied since the last snapshot
+	applyErr      error     // set if an entry could not be applied; a snapshot would hide that entry from the next start
 
 	publish func(*state.State, *state.Entry) // Config.Publish
 	onFatal func(error)                      // Config.OnFatal
@@ -57,6 +58,7 @@ func (f *raftFSM) apply(e *state.Entry) any {
 	}
 	next, rejection, err := state.Next(f.state, e)
 	if err != nil {
+		f.applyErr = err
 		f.onFatal(err)
 		return err
 	}
@@ -74,6 +76,9 @@ func (f *raftFSM) Snapshot() (raft.FSMSnapshot, error) {
 // log, because raft would label the snapshot with the wrong index.
 func (f *raftFSM) stateForSnapshot() (*state.State, error) {
 	defer f.applyLock.Acquire()()
+	if f.applyErr != nil {
+		return nil, f.applyErr
+	}
 	if f.lastIndex < f.state.Index {
 		return nil, errors.New("the state is ahead of the log")
 	}

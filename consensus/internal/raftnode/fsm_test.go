@@ -1,6 +1,7 @@
 package raftnode
 
 import (
+	"errors"
 	"fmt"
 	"testing"
 
@@ -16,5 +17,13 @@ func TestFSMSkipsEntriesCoveredByState(t *testing.T) {
 		if _, err := f.Snapshot(); f.state.Epoch != epoch || (err != nil) != (index == 0) {
 			t.Errorf("after entry %d: epoch %d, want %d; snapshot: %v", index+1, f.state.Epoch, epoch, err)
 		}
+	}
+}
+
+func TestNoSnapshotAfterAnEntryThatCannotBeApplied(t *testing.T) {
+	f := &raftFSM{applyLock: wait.NewMutex(), state: new(state.State), onFatal: func(error) {}}
+	f.apply(&state.Entry{Index: 1, Command: []byte(`{"version":1,"kind":"shuffle"}`)})
+	if _, err := f.Snapshot(); !errors.Is(err, state.ErrCannotApply) {
+		t.Errorf("got %v, want %v", err, state.ErrCannotApply)
 	}
 }

@@ -72,7 +72,7 @@ type Origin struct {
 // the node is a voter, or is receiving the log as a non-voting learner in order to become one.
 //
 // One goroutine owns a Voter, and alone calls Maintain, CheckMembership, ProposeLeaderEntry, CampaignForReelection,
-// TryTransferLeadership and Close. The other methods are safe for concurrent use.
+// CompactBeforeExit, TryTransferLeadership and Close. The other methods are safe for concurrent use.
 type Voter struct {
 	id         raft.ServerID
 	raft       *raft.Raft
