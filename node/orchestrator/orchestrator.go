@@ -147,6 +147,9 @@ type Orchestrator struct {
 	nextPlacementAt  time.Time
 	placementBackoff wait.Backoff
 
+	failedPromotions int // the attempts in a row to add voters that have failed
+	warnedOfVotersAt time.Time
+
 	jobTakeoverTerm uint64 // the last Raft term in which takeOverJobs has run
 
 	runReports   report.History // reports from the nodes of scheduled runs
@@ -226,6 +229,7 @@ func (o *Orchestrator) reconcile(ctx context.Context, now time.Time) {
 		o.prevMembers, o.membersChangedAt = nil, time.Time{}
 		o.probedAliveAt = make(map[topology.NodeID]time.Time)
 		o.promotionFailedAt = make(map[topology.NodeID]time.Time)
+		o.failedPromotions = 0
 		o.problemSince, o.offerWaitSince = nil, nil
 		o.evicted = make(map[topology.NodeID]evictedNode)
 		o.ephemerals = make(map[topology.NodeID]ephemeralNode)
@@ -337,10 +341,11 @@ func (o *Orchestrator) reconcileVoters(ctx context.Context, members map[topology
 		switch {
 		case len(c.Add) > 0:
 			if failed, err := o.cfg.Electorate.AddVoters(ctx, c.Add, s.ConfigIndex); err != nil {
-				o.cfg.Log.Info("voters not added, trying again", "nodes", c.Add, "err", err)
+				o.reportFailedPromotion(s, c.Add, err, time.Now())
 				o.promotionFailedAt[failed] = now
 				return
 			}
+			o.failedPromotions = 0
 			o.cfg.Log.Info("voters added", "nodes", c.Add)
 		case c.Remove != "":
 			if err := o.cfg.Electorate.RemoveVoter(ctx, c.Remove, s.ConfigIndex); err != nil {
