@@ -136,6 +136,7 @@ func (cfg *statusConfig) fetchAndFormat(ctx context.Context) (string, error) {
 func (cfg *statusConfig) writeStatus(w io.Writer, st api.Status) error {
 	b := new(strings.Builder)
 	fmt.Fprintf(b, "cluster %.8s, %s\n", st.Cluster, formatLeadership(st))
+	writeReleases(b, st.Nodes)
 	writeStepDownReason(b, st.Elections)
 	writeFailureRisks(b, st.Risks) // machines or zones that are a single point of failure
 	writeUnhealthyDisks(b, st.SickDisks)

@@ -34,8 +34,8 @@ func newStatusLeaderCommand() *cobra.Command {
 	return cmd
 }
 
-// writeLeader prints the leader's node ID or process ID. The cluster's status keeps naming a dead leader until the next
-// election, so writeLeader fails unless the leader has responded. A script may pass the process ID to kill. A dead leader's
+// writeLeader prints the leader's node ID or process ID. The cluster's status may name a dead leader for a
+// moment, so writeLeader fails unless the leader has responded. A script may pass the process ID to kill. A dead leader's
 // would be stale or 0, and kill 0 signals the script's own process group.
 func writeLeader(w io.Writer, st api.Status, printPID bool) error {
 	i := slices.IndexFunc(st.Nodes, func(n api.Node) bool { return n.ID == st.Leader })

@@ -127,7 +127,8 @@ func (m *monitor) clusterStatus(ctx context.Context) (api.Status, error) {
 	}
 	st.Risks = append(st.Risks, voterPathRisks(s.Voters, survey)...)
 	// The quorum may be that of a successor which s does not show yet, as after this node was frozen.
-	if st.Quorum && s.Leader == m.cfg.Self.ID && !m.cfg.Consensus.ConfirmedLeader() {
+	isDeposed := s.Leader == m.cfg.Self.ID && !m.cfg.Consensus.ConfirmedLeader()
+	if st.Quorum && (isDeposed || survey.IsLeaderGone(st, m.cfg.Consensus.Age())) {
 		st.Leader = ""
 	}
 	for i, n := range st.Nodes {

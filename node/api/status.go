@@ -86,6 +86,7 @@ type Node struct {
 	StateHash string `json:"state_hash,omitempty"`
 	Machine   string `json:"machine,omitempty"` // host name and IP address, as far as they are known
 	Zone      string `json:"zone,omitempty"`
+	Version   string `json:"version,omitempty"` // the release of weir that the node runs, or ran last
 	// ClockOffsetMS is how far the node's clock is ahead of the cluster's median. It is set only beyond a minute.
 	ClockOffsetMS int64 `json:"clock_offset_ms,omitempty"`
 }
