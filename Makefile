@@ -1,7 +1,7 @@
 # What is typed often. Nothing here is needed to build: CGO_ENABLED=0 go install ./cmd/weir
 # docs/tasks/testing.md explains the tiers of tests.
 
-.PHONY: build sim-exact dist test race lint gate e2e soak figures bench bench-queues bench-links bench-sick bench-nexmark bench-users page-lib model-check ci ci-full coverage
+.PHONY: build sim-exact dist test race lint gate e2e soak figures bench bench-queues bench-links bench-sick bench-failover bench-nexmark bench-users page-lib model-check ci ci-full coverage
 
 # As in the README's commands, so that all share one build.
 export CGO_ENABLED ?= 0
@@ -76,6 +76,12 @@ bench-sick:
 	go build -o bench/bin/ ./cmd/weir
 	go build -C bench -o bin/ ./sick
 	PATH="$(CURDIR)/bench/bin:$$PATH" sick $(BENCH)
+
+# Failover on slow disks and long paths, beside etcd if that is in the PATH. BENCH has flags, such as -conditions syncs or -weir PROGRAM.
+bench-failover:
+	go build -o bench/bin/ ./cmd/weir
+	go build -C bench -o bin/ ./failover
+	PATH="$(CURDIR)/bench/bin:$$PATH:/usr/sbin" failover $(BENCH)
 
 # The queries of Nexmark in weir and in DuckDB. BENCH has flags, such as -runs 1 or -queries q5.
 bench-nexmark:

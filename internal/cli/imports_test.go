@@ -131,6 +131,7 @@ examples/users, bench/loop         <-
 bench/internal/driver              <-
 bench, bench/links, bench/sick     <- bench/internal/driver
 bench/nexmark, bench/queues        <- bench/internal/driver
+bench/failover                     <- bench/internal/driver
 packaging                          <-
 `
 
@@ -175,7 +176,7 @@ const moduleRules = `
 github.com/hashicorp/memberlist    <- gossip
 github.com/hashicorp/raft          <- consensus, consensus/internal/logstore, consensus/internal/raftnode
 github.com/hashicorp/go-hclog      <- consensus
-go.etcd.io/bbolt                   <- consensus, consensus/internal/logstore, node/dead, internal/connector/filetable
+go.etcd.io/bbolt                   <- consensus/internal/logstore, node/dead, internal/connector/filetable
 github.com/cockroachdb/pebble      <- internal/state/store
 github.com/quic-go/quic-go         <- stream/mux, node/bench, bench/links
 github.com/klauspost/compress      <- internal/backupfile, stream/internal/linkio, internal/worker/endpoint, internal/connector/*, bench/links
