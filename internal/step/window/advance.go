@@ -90,6 +90,7 @@ func (w *Windows) Advance(st Store, input AdvanceInput, output Output) (more boo
 		// state.Closed is the stored watermark, up to which windows are closed.
 		w.state.Closed = max(w.state.Closed, w.computeWatermark(&scan, input.Now.UnixMicro()))
 	}
+	followsClock := scan.minTime > scan.maxPlausible && !input.Ended // see computeWatermark
 	limit := w.state.Closed
 	// At the final end of the input, all windows close. They stay open if the input merely suspends until a later run.
 	ended := input.Ended && (!upstream.Suspends || input.IsLastRun)
@@ -105,9 +106,14 @@ func (w *Windows) Advance(st Store, input AdvanceInput, output Output) (more boo
 	}
 	w.hasPendingRows = out.isFull()
 	if err == nil && !w.hasPendingRows && upstream.FeedsWindow {
-		err = w.propagateWatermark(st, output, scan.minTime == posInfinity) // the last argument is true if no origin is active
+		err = w.propagateWatermark(st, output, followsClock, scan.minTime == posInfinity) // the last argument is true if no origin is active
 	}
-	w.save(st)
+	if followsClock && out.entries == 0 && w.hasOnlyWatermarkMoved() {
+		// No output depends on this move, and it would cost a write on every call. The next row or line stores it.
+		w.origins.save(st)
+	} else {
+		w.save(st)
+	}
 	w.publishStatus(&scan, ended)
 	// If sessions were deleted, only the next transaction can see which one is now the oldest.
 	deletedSessions := w.gap > 0 && out.entries > 0
@@ -160,7 +166,7 @@ func (w *Windows) lastWindowEnd(t int64) int64 {
 
 // propagateWatermark sends the watermark to downstream windows, if it has changed. idle tells them that all input of this
 // role is idle. All rows that are due must have been emitted.
-func (w *Windows) propagateWatermark(st Store, output Output, idle bool) (err error) {
+func (w *Windows) propagateWatermark(st Store, output Output, followsClock, idle bool) (err error) {
 	watermark := w.state.Closed
 	update := watermarkUpdate{Start: watermark, End: watermark, Idle: idle} // lower bounds for the start and the end of all later rows
 	switch {
@@ -170,6 +176,9 @@ func (w *Windows) propagateWatermark(st Store, output Output, idle bool) (err er
 		w.oldestPane, err = firstPane(st, w.oldestPane, posInfinity)
 		if w.oldestPane != posInfinity {
 			update.Start = min(watermark, w.grid.PaneStart(w.oldestPane))
+			if followsClock && err == nil {
+				err = w.roundToPanes(st, &update)
+			}
 		}
 	default:
 		nextPane := w.grid.PaneOf(watermark) + 1
@@ -181,6 +190,26 @@ func (w *Windows) propagateWatermark(st Store, output Output, idle bool) (err er
 		output.Annotate(update.encode())
 	}
 	return err
+}
+
+// roundToPanes replaces the bounds for sessions by ones that change only with the watermark's pane, or when a session ends.
+// Each update is stored, so it must not follow the wall clock.
+func (w *Windows) roundToPanes(st Store, update *watermarkUpdate) error {
+	paneStart := w.grid.PaneStart(w.grid.PaneOf(w.state.Closed))
+	update.Start = max(min(update.Start, paneStart), w.state.Told.Start)
+	// A session with a new line ends a gap after the watermark at the earliest, and any other at one of its timers.
+	update.End = paneStart + w.gap
+	return st.Scan(appendPrefix(nil, prefixTimer, w.state.Closed+1), appendPrefix(nil, prefixTimer, update.End), func(key, _ []byte) bool {
+		update.End = keyNumber(key)
+		return false
+	})
+}
+
+// hasOnlyWatermarkMoved reports whether the state equals the stored one, apart from the watermark.
+func (w *Windows) hasOnlyWatermarkMoved() bool {
+	moved := w.saved
+	moved.Closed = w.state.Closed
+	return w.state == moved
 }
 
 func (w *Windows) publishStatus(scan *originScan, ended bool) {
