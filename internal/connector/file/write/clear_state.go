@@ -216,7 +216,10 @@ func (s *partitionedFileSink) reset(ctx context.Context, keepOutput bool, report
 	// The next run replaces existing files, unless it appends, the files rotate, or an upstream tap (described by Feed)
 	// continues from a position stored outside weir.
 	willReplace := !s.cfg.Append && !s.cfg.Feed.Continues && !s.cfg.Series("").Rotates()
-	return s.writtenFiles.clearOutputs(s.series, s.manifest.path, willReplace, keepOutput, report)
+	if err := s.writtenFiles.clearOutputs(s.series, s.manifest.path, willReplace, keepOutput, report); err != nil {
+		return err
+	}
+	return s.classifyError(removeDurably(s.manifest.logPath(0), s.manifest.logPath(1)))
 }
 
 // inferWrittenFiles reconstructs from the manifest which files the sink has written, and from which offsets, if the list

@@ -32,10 +32,14 @@ import (
 // After a crash, load rolls back step 2 if it was not committed, and the sink repeats step 4.
 //
 // The first line of the file holds the format version and the CRC-32C of the rest, which is a manifestState in JSON.
+// The version is 2 if the tables are in a log of their own, and otherwise 1.
 type manifest struct {
 	manifestState
 	disk diskWithDirs
 	path string // "" if the manifest exists only in memory
+
+	logged    manifestTables // the tables as the log has them
+	alwaysLog bool           // use a log even for small tables; for tests
 
 	// staged and unsyncedPaths accumulate the outputs and the written files of the next commit.
 	staged        []stagedFile
@@ -46,20 +50,28 @@ type manifest struct {
 //
 // The sink names its outputs from a template, in which the placeholder {n} stands for a running number.
 type manifestState struct {
-	Commit int64 `json:"commit"` // the number of commits so far
-	Number int64 `json:"number"` // the last value of {n}
+	Commit  int64            `json:"commit"`            // the number of commits so far
+	Number  int64            `json:"number"`            // the last value of {n}
+	Schema  []byte           `json:"schema,omitempty"`  // the columns, for CSV and Parquet
+	Pending []stagedFile     `json:"pending,omitempty"` // the outputs of the last commit, which may still need their final names
+	Undo    map[string]int64 `json:"undo,omitempty"`    // the previous sizes of the files that the next commit appends to
+
+	// Start applies only if the template has no {n}. A later run then produces the same names again. Start says what this
+	// run does with a file that an earlier one has left, for example rename it or empty it. "" means append to it.
+	Start startPolicy `json:"start,omitempty"`
+
+	manifestTables
+	Log tableLogRef `json:"log,omitzero"`
+}
+
+// manifestTables is the part of a manifest that grows with the sink's history.
+type manifestTables struct {
 	// Seen holds a dedup set for each source, that is, each partition of a tap, by source ID. A dedup set has the IDs of
 	// the records that are already written.
-	Seen    map[uint64]sourceDedupSet `json:"seen,omitempty"`
-	Schema  []byte                    `json:"schema,omitempty"`  // the columns, for CSV and Parquet
-	Pending []stagedFile              `json:"pending,omitempty"` // the outputs of the last commit, which may still need their final names
-	Undo    map[string]int64          `json:"undo,omitempty"`    // the previous sizes of the files that the next commit appends to
+	Seen map[uint64]sourceDedupSet `json:"seen,omitempty"`
 
-	// The fields below apply only if the template has no {n}. A later run then produces the same names again, and has to
-	// deal with the files that an earlier run left under them.
+	// The fields below apply only if the template has no {n}.
 	//
-	// Start says what this run does with such a file, for example rename it or empty it. "" means append to it.
-	Start startPolicy `json:"start,omitempty"`
 	// Files has a key for each file that the sink has written: the hash of its name. The value is true if this run has
 	// written the file, and false if only earlier runs have.
 	Files map[uint64]bool `json:"files,omitempty"`
@@ -85,9 +97,20 @@ type stagedFile struct {
 	Token  string `json:"token,omitempty"`
 }
 
-// manifestHeader returns the first line of a manifest with the given body, without the newline.
-func manifestHeader(body []byte) []byte {
-	return fmt.Appendf(nil, "1 %08x", crc32.Checksum(body, castagnoli()))
+// header returns the first line of the manifest with the given body, without the newline.
+func (m *manifest) header(body []byte) []byte {
+	version := 1
+	if m.hasLog() {
+		version = 2
+	}
+	return fmt.Appendf(nil, "%d %08x", version, crc32.Checksum(body, castagnoli()))
+}
+
+func (m *manifest) hasLog() bool { return m.Log != tableLogRef{} }
+
+func (m *manifest) damagedError() error {
+	return &stream.ConfigError{Err: fmt.Errorf("%s is damaged, so redelivered records would be written twice: "+
+		"start over with --from-start, or remove that file to continue at that risk", m.path)}
 }
 
 func (m *manifest) dir() string { return filepath.Dir(m.path) }
@@ -114,9 +137,14 @@ func (m *manifest) load() error {
 			return err
 		}
 		header, body, _ := bytes.Cut(data, newline)
-		if !bytes.Equal(header, manifestHeader(body)) || json.Unmarshal(body, &m.manifestState) != nil {
-			return &stream.ConfigError{Err: fmt.Errorf("%s is damaged, so redelivered records would be written twice: "+
-				"start over with --from-start, or remove that file to continue at that risk", m.path)}
+		if json.Unmarshal(body, &m.manifestState) != nil || !bytes.Equal(header, m.header(body)) {
+			m.manifestState = manifestState{}
+			return m.damagedError()
+		}
+	}
+	if m.hasLog() {
+		if err := m.loadTables(); err != nil {
+			return err
 		}
 	}
 	if err := m.disk.SyncDir(m.dir()); err != nil { // A killed process may have renamed the manifest without syncing.
@@ -189,14 +217,22 @@ func (m *manifest) mergeDedupUpdates(updates []stream.Seen) {
 	dropOldestSources(m.Seen, func(set sourceDedupSet) int64 { return set.Commit })
 }
 
-// save atomically and durably replaces the manifest file.
-func (m *manifest) save() error {
-	body, _ := json.Marshal(m.manifestState) // Marshaling strings and numbers cannot fail.
+// save atomically and durably replaces the manifest file. After an error, load must precede the next save.
+func (m *manifest) save() (err error) {
+	stored := m.manifestState
+	var unsynced []string
+	if m.hasLog() || m.alwaysLog || m.entries() > maxInlineTableEntries {
+		if unsynced, err = m.logTables(); err != nil {
+			return err
+		}
+		stored.manifestTables, stored.Log = manifestTables{}, m.Log
+	}
+	body, _ := json.Marshal(stored) // Marshaling strings and numbers cannot fail.
 	tempPath := m.path + ".new"
-	if err := m.createFile(tempPath, writeBytes(slices.Concat(manifestHeader(body), newline, body))); err != nil {
+	if err := m.createFile(tempPath, writeBytes(slices.Concat(m.header(body), newline, body))); err != nil {
 		return err
 	}
-	if err := m.syncPaths([]string{tempPath}, nil); err != nil {
+	if err := m.syncPaths(append(unsynced, tempPath), nil); err != nil {
 		return err
 	}
 	if err := m.disk.Rename(tempPath, m.path); err != nil {

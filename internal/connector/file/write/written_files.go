@@ -117,6 +117,11 @@ func (l *writtenFileList) compactIfDue() error {
 	}
 	maps.DeleteFunc(files, func(name string, _ fileOwnership) bool { return !(osDisk{}).Exists(filepath.Join(l.dir, name)) })
 	l.compactionDue = false
+	// Each new process finds a large list due again, so rewrite it only if that halves it.
+	if info, err := os.Stat(l.path); err == nil && 2*int64(len(encodeWrittenFileList(files))) > info.Size() {
+		l.compactAtBytes = 2 * info.Size()
+		return nil
+	}
 	return l.save(files)
 }
 
@@ -126,12 +131,16 @@ func appendListLine(text []byte, name string, o fileOwnership) []byte {
 	return fmt.Appendf(text, "\n%d %q %q", o.ownedFrom, name, o.pipeline)
 }
 
-// save atomically replaces the list.
-func (l *writtenFileList) save(files map[string]fileOwnership) error {
-	var text []byte
+func encodeWrittenFileList(files map[string]fileOwnership) (text []byte) {
 	for _, name := range slices.Sorted(maps.Keys(files)) {
 		text = appendListLine(text, name, files[name])
 	}
+	return text
+}
+
+// save atomically replaces the list.
+func (l *writtenFileList) save(files map[string]fileOwnership) error {
+	text := encodeWrittenFileList(files)
 	l.compactAtBytes = max(minListCompactBytes, 2*int64(len(text)))
 	tempPath := l.path + ".new"
 	if err := os.WriteFile(tempPath, text, 0o666); err != nil {
