@@ -8,14 +8,11 @@ import (
 	"log/slog"
 	"os"
 	"path/filepath"
-	"strings"
-	"sync"
 	"syscall"
 
 	"golang.org/x/sync/errgroup"
 
 	"weir/internal/base/atomicfile"
-	"weir/internal/base/platform"
 	"weir/internal/connector/store"
 	"weir/internal/record/fileref"
 	"weir/internal/ship/largefile"
@@ -61,12 +58,9 @@ func OpenDirectory(cfg DirectoryConfig) (stream.Sink, error) {
 // directorySink writes one file per record. See OpenDirectory.
 type directorySink struct {
 	store.NoDedup
-	cfg        DirectoryConfig
-	collisions CollisionDetector
-
-	// ownTempDirs has an entry for each directory that needs temporary files of its own; see writeFile. The value is a
-	// func() that removes the stale temporary files of that directory on its first call.
-	ownTempDirs sync.Map
+	cfg          DirectoryConfig
+	collisions   CollisionDetector
+	searchedDirs map[string]bool // the subdirectories from which leftovers have been removed
 }
 
 // ConsumesFileRefs implements fileref.Consumer.
@@ -76,6 +70,7 @@ func (*directorySink) ConsumesFileRefs() bool { return true }
 // set (stream.Seen).
 func (s *directorySink) Write(ctx context.Context, records []stream.Record, _ stream.Seen) error {
 	files := make(map[string]*stream.Record, len(records)) // by path; of several records with the same name, the last one wins
+	subdirs := make(map[string]bool)
 	for i := range records {
 		name, err := ExpandFileName(s.cfg.Name, &records[i])
 		if err != nil {
@@ -83,7 +78,11 @@ func (s *directorySink) Write(ctx context.Context, records []stream.Record, _ st
 		}
 		files[filepath.Join(s.cfg.Path, name)] = &records[i]
 		s.collisions.Observe(s.cfg.Path, name, records[i].ID)
+		if dir := filepath.Dir(name); dir != "." {
+			subdirs[dir] = true
+		}
 	}
+	defer s.enterSubdirs(subdirs)()
 	dirs := map[string]bool{s.cfg.Path: true}
 	g, ctx := errgroup.WithContext(ctx)
 	g.SetLimit(maxConcurrentFiles)
@@ -109,9 +108,8 @@ func (s *directorySink) Write(ctx context.Context, records []stream.Record, _ st
 	return nil
 }
 
-// writeFile atomically creates or replaces one file. The temporary file normally goes into the sink's top directory, so
-// that a single scan finds all leftovers. But a rename cannot cross file systems, and a file inherits a default ACL only
-// where it is created. In those cases, the temporary file goes into the path's own directory.
+// writeFile atomically creates or replaces one file. The temporary file is in the same directory, because a file inherits
+// its group and its ACL only where it is created.
 func (s *directorySink) writeFile(ctx context.Context, path string, r *stream.Record) error {
 	dir := filepath.Dir(path)
 	if dir != s.cfg.Path {
@@ -119,20 +117,7 @@ func (s *directorySink) writeFile(ctx context.Context, path string, r *stream.Re
 			return classifyNameError(path, err)
 		}
 	}
-	_, hasOwnTempFiles := s.ownTempDirs.Load(dir)
-	if !hasOwnTempFiles && (dir == s.cfg.Path || platform.DefaultACL(dir) == platform.DefaultACL(s.cfg.Path)) {
-		if err := writeViaTempFile(ctx, s.cfg.Path, path, r); !errors.Is(err, syscall.EXDEV) {
-			return err
-		}
-	}
-	cleanOnce, _ := s.ownTempDirs.LoadOrStore(dir, sync.OnceFunc(func() { removeStaleTempFiles(dir) }))
-	cleanOnce.(func())()
-	return writeViaTempFile(ctx, dir, path, r)
-}
-
-// writeViaTempFile writes the content of r to a temporary file in tempDir, syncs it, and renames it to path.
-func writeViaTempFile(ctx context.Context, tempDir, path string, r *stream.Record) error {
-	f, setModTime, err := createTempFile(tempDir, r)
+	f, setModTime, err := createTempFile(dir, r)
 	if err != nil {
 		return ClassifyDiskError(path, err)
 	}
@@ -177,26 +162,6 @@ func classifyNameError(path string, err error) error {
 		}
 	}
 	return ClassifyDiskError(path, err)
-}
-
-// removeStaleTempFiles removes the unlocked temporary files in dir, which killed sinks have left behind. No data is
-// lost: their records were never acked, so they are redelivered to this sink or to another one.
-func removeStaleTempFiles(dir string) {
-	entries, _ := os.ReadDir(dir) // An error can be ignored: the files that stay behind are hidden, and do no harm.
-	for _, e := range entries {
-		if !strings.HasPrefix(e.Name(), tempFilePrefix) {
-			continue
-		}
-		path := filepath.Join(dir, e.Name())
-		f, err := openForLocking(path)
-		if err != nil {
-			continue
-		}
-		if (osFile{File: f}).Lock() == nil {
-			_ = os.Remove(path)
-		}
-		_ = f.Close() // Nothing was written.
-	}
 }
 
 // Close removes stale temporary files. Every acked record is already durable.

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"errors"
 	"os"
+	"syscall"
 	"testing"
 
 	"weir/stream"
@@ -32,5 +33,19 @@ func TestDirectoryAcrossFileSystems(t *testing.T) {
 	entries, _ := os.ReadDir(other)
 	if got, err := os.ReadFile(other + "/bb"); string(got) != "2" || len(entries) != 2 {
 		t.Errorf("the file has %q, %v; the directory has %v", got, err, entries)
+	}
+}
+
+func TestOutputGetsGroupOfItsDirectory(t *testing.T) {
+	const group = 4321
+	s, path := openTestDirectory(t, "{dir}/{name}", new(bytes.Buffer))
+	dir := path + "/team"
+	if err := errors.Join(os.Mkdir(dir, 0o770), os.Chown(dir, -1, group), os.Chmod(dir, 0o770|os.ModeSetgid)); err != nil {
+		t.Skip(err)
+	}
+	var stat syscall.Stat_t
+	err := errors.Join(s.Write(t.Context(), []stream.Record{fileRecord("team", "a", "1")}, stream.Seen{}), syscall.Stat(dir+"/a", &stat))
+	if err != nil || stat.Gid != group {
+		t.Errorf("got the group %d and %v, want %d", stat.Gid, err, group)
 	}
 }

@@ -154,3 +154,18 @@ func TestOpenDirectoryFailsBelowRegularFile(t *testing.T) {
 		t.Errorf("%v, exit code %d; want %s, 74", err, stream.ExitCode(err), want)
 	}
 }
+
+// A sink is killed while it writes in a subdirectory to which nobody writes again.
+func TestDirectoryRemovesLeftoversInSubdirectories(t *testing.T) {
+	s, path := openTestDirectory(t, "{dir}/{name}", new(bytes.Buffer))
+	leave := s.(*directorySink).enterSubdirs(map[string]bool{"a/b": true})
+	afterKill := t.TempDir() // a copy without the locks
+	err := errors.Join(os.MkdirAll(path+"/a/b", 0o700), os.WriteFile(path+"/a/b/"+tempFilePrefix+"left", nil, 0o600))
+	err = errors.Join(err, os.CopyFS(afterKill, os.DirFS(path)))
+	leave()
+	_, openErr := OpenDirectory(DirectoryConfig{Path: afterKill, Name: "{name}"})
+	err = errors.Join(err, openErr, os.Remove(afterKill+"/a/b"), os.Remove(afterKill+"/a"), os.Remove(afterKill))
+	if err != nil {
+		t.Errorf("want only empty directories: %v", err)
+	}
+}
