@@ -48,6 +48,9 @@ func MainWith(funcs node.Funcs) {
 	// to the main thread, which lives as long as the process.
 	runtime.LockOSThread()
 	gctune.DelayFirstCycle() // Postpone the first garbage collection, which speeds up short runs.
+	if limit, isLimited := platform.MemoryLimit(); isLimited {
+		gctune.StayBelow(limit)
+	}
 	// Remove the cluster's secret from the environment, where child programs could read it.
 	if err := reexecWithoutSecret(); err != nil {
 		fmt.Fprintf(os.Stderr, "weir: %v\n", err)

@@ -4,9 +4,7 @@ import (
 	"io/fs"
 	"math"
 	"os"
-	"path"
 	"runtime"
-	"slices"
 	"strconv"
 	"strings"
 	"sync"
@@ -21,26 +19,14 @@ var AvailableCPUs = sync.OnceValue(func() int { return int(min(float64(runtime.N
 // cpuQuota returns the lowest CPU quota of this process's cgroup and its ancestors, in CPUs. It returns +Inf if there
 // is no quota.
 func cpuQuota(root fs.FS) float64 {
-	readFile := func(names ...string) string {
-		b, _ := fs.ReadFile(root, path.Join(names...)) // A missing file means no quota.
-		return string(b)
-	}
 	quota := math.Inf(1)
-	for line := range strings.Lines(readFile("proc/self/cgroup")) {
-		parts := strings.SplitN(strings.TrimSpace(line), ":", 3)
-		// A line is ID:CONTROLLERS:PATH. Use that of cgroup v2, which lists no controllers, or that of v1's cpu controller.
-		if len(parts) < 3 || parts[1] != "" && !slices.Contains(strings.Split(parts[1], ","), "cpu") {
-			continue
-		}
-		// Walk up to the root cgroup, which is its own parent.
-		for cgroup, child := path.Join("/", parts[2]), ""; cgroup != child; cgroup, child = path.Dir(cgroup), cgroup {
-			dir := path.Join("sys/fs/cgroup", parts[1], cgroup)
-			// cgroup v2 has the quota and the period in one file, and v1 has a file for each.
-			if f := strings.Fields(readFile(dir, "cpu.max") + readFile(dir, "cpu.cfs_quota_us") + readFile(dir, "cpu.cfs_period_us")); len(f) == 2 {
-				cpuTime, _ := strconv.ParseFloat(f[0], 64) // "max" and -1 mean no quota
-				if period, _ := strconv.ParseFloat(f[1], 64); cpuTime > 0 && period > 0 {
-					quota = min(quota, cpuTime/period)
-				}
+	for _, dir := range cgroupDirs(root, "cpu") {
+		read := func(name string) string { return readSetting(root, dir, name) }
+		// cgroup v2 has the quota and the period in one file, and v1 has a file for each.
+		if f := strings.Fields(read("cpu.max") + read("cpu.cfs_quota_us") + read("cpu.cfs_period_us")); len(f) == 2 {
+			cpuTime, _ := strconv.ParseFloat(f[0], 64) // "max" and -1 mean no quota
+			if period, _ := strconv.ParseFloat(f[1], 64); cpuTime > 0 && period > 0 {
+				quota = min(quota, cpuTime/period)
 			}
 		}
 	}

@@ -194,7 +194,7 @@ func runSimulation(ctx context.Context, cfg config, stdout, stderr io.Writer) er
 	}
 	debug.SetGCPercent(simGCPercent)
 	if os.Getenv("GOMEMLIMIT") == "" {
-		debug.SetMemoryLimit(simMemoryLimit)
+		debug.SetMemoryLimit(min(simMemoryLimit, debug.SetMemoryLimit(-1))) // A cgroup's limit may be lower.
 	}
 	useHugePages()
 	if !cfg.Realtime {
