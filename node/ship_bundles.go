@@ -9,6 +9,7 @@ import (
 	"sync"
 	"time"
 
+	"weir/internal/base/tempdir"
 	"weir/internal/base/wait"
 	"weir/internal/ship"
 	"weir/node/api"
@@ -117,6 +118,7 @@ func (sh *shipManager) handlePinRequest(ctx context.Context, hash string) (struc
 func (sh *shipManager) pinBundles(ctx context.Context) error {
 	if !sh.isSimulated() {
 		sh.store.RemoveAbandoned(ctx) // what a crash has left in the cache
+		tempdir.RemoveAbandoned()
 	}
 	var group sync.WaitGroup
 	defer group.Wait()

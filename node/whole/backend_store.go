@@ -13,6 +13,7 @@ import (
 	"slices"
 	"time"
 
+	"weir/internal/base/tempdir"
 	"weir/internal/connector/file/write"
 	"weir/internal/state/store"
 	"weir/node/sink"
@@ -96,7 +97,7 @@ func Over(cfg Config, st store.Store, durable func() bool) (stream.SpoolTap, str
 		return nil, nil, err
 	}
 	if cfg.Dir == "" {
-		r.dir, err = os.MkdirTemp("", "weir-")
+		r.dir, err = tempdir.Make()
 	} else {
 		err = errors.Join(os.RemoveAll(cfg.Dir), os.MkdirAll(cfg.Dir, 0o700))
 	}
@@ -201,7 +202,7 @@ func (s *storeBackend) Close() error {
 	s.role.mu.Lock()
 	defer s.role.mu.Unlock()
 	s.role.stopEagerRunLocked() // An eager run is a run of the program that was started before its input was complete.
-	return os.RemoveAll(s.role.dir)
+	return tempdir.Remove(s.role.dir)
 }
 
 // appendLocked commits the records and the update of the dedup set in one atomic batch.

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"weir/internal/base/atomicfile"
+	"weir/internal/base/tempdir"
 	"weir/node/sink"
 	"weir/stream"
 )
@@ -111,7 +112,7 @@ func (r *wholeRole) setDir(dir string) {
 func (r *wholeRole) prepareDir(fresh bool) (err error) {
 	r.activeInput = -1
 	if r.dir == "" && fresh {
-		dir, err := os.MkdirTemp("", "weir-")
+		dir, err := tempdir.Make()
 		if err != nil {
 			return sink.DiskFailed(os.TempDir(), err)
 		}
@@ -168,7 +169,7 @@ func (in *inputSink) Close() error {
 	// The program may have been started eagerly, before its input was complete. Kill it, and discard its output.
 	r.stopEagerRunLocked()
 	if r.cfg.Dir == "" {
-		err = errors.Join(err, os.RemoveAll(r.dir))
+		err = errors.Join(err, tempdir.Remove(r.dir))
 		r.setDir("")
 	}
 	return err

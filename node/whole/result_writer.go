@@ -130,7 +130,7 @@ func (r nonblockingPipeReader) Read(p []byte) (n int, err error) {
 
 // write writes all of p to the result file. While the disk is full, it waits and retries.
 func (w *resultWriter) write(ctx context.Context, p []byte) error {
-	for len(p) > 0 {
+	for hasWarned := false; len(p) > 0; {
 		n, err := w.file.Write(p)
 		_, _ = w.sum.Write(p[:n]) // Writing to a checksum never fails.
 		if p = p[n:]; err == nil {
@@ -140,6 +140,10 @@ func (w *resultWriter) write(ctx context.Context, p []byte) error {
 		err = sink.DiskFailed(w.path, err)
 		if _, full := stream.RetryAfter(err); !full {
 			return err
+		}
+		if !hasWarned {
+			hasWarned = true
+			w.role.cfg.Log.Warn("the result of a role with mode: whole is waiting", "err", err)
 		}
 		w.role.setStallReason(err)                // shown in the status while the role waits
 		_ = wait.Sleep(ctx, fullDiskPollInterval) // ctx is checked below.

@@ -20,6 +20,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"weir/internal/assemble"
+	"weir/internal/base/tempdir"
 	"weir/internal/connector"
 	"weir/internal/connector/kinds"
 	"weir/internal/failure/exitcode"
@@ -60,11 +61,11 @@ func Run(ctx context.Context, f *pipefile.File, cfg Config) (*Report, error) {
 			return nil, exitcode.Errorf(exitcode.Usage, "--dry: role %s cannot read %s without consuming them: try the pipeline with weir test", name, input)
 		}
 	}
-	dir, err := os.MkdirTemp("", "weir-dry-")
+	dir, err := tempdir.Make()
 	if err != nil {
 		return nil, exitcode.Errorf(exitcode.Disk, "--dry: %w", err)
 	}
-	defer os.RemoveAll(dir)
+	defer tempdir.Remove(dir)
 	if offset, err := os.Stdin.Seek(0, io.SeekCurrent); err == nil {
 		defer os.Stdin.Seek(offset, io.SeekStart) // The next command of a shell script may read the same stdin.
 	}

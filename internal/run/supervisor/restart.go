@@ -2,10 +2,10 @@ package supervisor
 
 import (
 	"fmt"
-	"os"
 	"path/filepath"
 	"syscall"
 
+	"weir/internal/base/tempdir"
 	"weir/internal/failure/exitcode"
 	"weir/internal/plan"
 	"weir/internal/state/cachestore"
@@ -39,7 +39,7 @@ func (s *Supervisor) dataDirArgs(n plan.LocalNode) []string {
 	}
 	if s.tempDir == "" {
 		var err error
-		if s.tempDir, err = os.MkdirTemp("", "weir-up-"); err != nil {
+		if s.tempDir, err = tempdir.Make(); err != nil {
 			s.stop(exitcode.Errorf(exitcode.Disk, "make a directory for partial sums: %w", err))
 		}
 	}

@@ -20,6 +20,7 @@ import (
 	"sync"
 	"time"
 
+	"weir/internal/base/tempdir"
 	"weir/internal/base/terminal"
 	"weir/internal/connector/kinds"
 	"weir/internal/failure/exitcode"
@@ -145,9 +146,9 @@ func Run(cfg Config, signals <-chan os.Signal) Outcome {
 			s.killAll(errUncleanStop)
 		}
 	}
-	s.stop(nil)                 // All nodes may have exited without stop being called.
-	_ = os.RemoveAll(s.tempDir) // does nothing for ""
-	_ = os.Remove(s.Socket)     // Only a killed node leaves its socket behind.
+	s.stop(nil)                   // All nodes may have exited without stop being called.
+	_ = tempdir.Remove(s.tempDir) // does nothing for ""
+	_ = os.Remove(s.Socket)       // Only a killed node leaves its socket behind.
 	s.outcome.Started = len(s.children)
 	return s.outcome
 }

@@ -6,13 +6,13 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
-	"os"
 	"path/filepath"
 	"slices"
 	"strings"
 	"time"
 
 	"weir/internal/assemble"
+	"weir/internal/base/tempdir"
 	"weir/internal/connector/file/write"
 	"weir/internal/connector/kinds"
 	"weir/internal/pipefile"
@@ -118,11 +118,11 @@ func (r *Runner) Run(ctx context.Context, f *pipefile.File, c Case) Result {
 
 // execute runs the pipeline of g to completion, and returns the output for each of g's expectations.
 func (r *Runner) execute(ctx context.Context, g *testGraph) ([]actualOutput, error) {
-	dir, err := os.MkdirTemp("", "weir-test-")
+	dir, err := tempdir.Make()
 	if err != nil {
 		return nil, err
 	}
-	defer os.RemoveAll(dir)
+	defer tempdir.Remove(dir)
 	stripTempDir := strings.NewReplacer(dir+string(filepath.Separator), "")
 	testPlan := g.planForTest()
 	sinks := make(map[string]*collectingSink)

@@ -14,6 +14,8 @@ import (
 	"sync/atomic"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
+
+	"weir/internal/base/tempdir"
 )
 
 // Config specifies where a DB is stored, and how it reacts to disk problems.
@@ -101,7 +103,7 @@ func OpenDB(cfg Config) (*DB, error) {
 	}
 	db.disk = d
 	if db.temporary {
-		dir, err := os.MkdirTemp("", "weir-")
+		dir, err := tempdir.Make()
 		if err != nil {
 			return nil, d.wrapError(err)
 		}
@@ -204,7 +206,7 @@ func (db *DB) removeTemporary() error {
 	if !db.temporary {
 		return nil
 	}
-	return os.RemoveAll(db.disk.dir)
+	return tempdir.Remove(db.disk.dir)
 }
 
 // keyspaceBatch is a batch of changes to one keyspace.

@@ -11,6 +11,7 @@ import (
 	"os"
 	"slices"
 
+	"weir/internal/base/tempdir"
 	"weir/internal/base/varint"
 )
 
@@ -94,7 +95,7 @@ func (s *spillStore) compact(ctx context.Context, n int) error {
 }
 
 func (s *spillStore) writeRun(ctx context.Context, groups groupSource) (r sortedRun, err error) {
-	if r.file, err = os.CreateTemp(s.dir, "weir-aggregate-"); err == nil {
+	if r.file, err = os.CreateTemp(s.dir, tempdir.Prefix+"aggregate-"); err == nil {
 		if err = os.Remove(r.file.Name()); err == nil {
 			r.frames, err = writeFrames(ctx, r.file, groups)
 		}

@@ -12,6 +12,8 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"weir/internal/base/tempdir"
 )
 
 // segmentBytes is the size of a segment, which is one of the files to which buffers are spilled. A larger buffer gets a
@@ -166,6 +168,6 @@ func (s *SpillStore) recordFailure(err error) {
 	s.mu.Unlock()
 	if shouldLog {
 		s.Log.Warn("records that wait for a merge or an order cannot spill to disk, so they stay in memory beyond --memory",
-			"dir", cmp.Or(s.Dir, os.TempDir()), "err", err)
+			"dir", cmp.Or(s.Dir, os.TempDir()), "err", err, "remedy", tempdir.Remedy)
 	}
 }
