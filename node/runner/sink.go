@@ -9,6 +9,7 @@ import (
 
 	"weir/consensus"
 	"weir/internal/base/fieldpath"
+	"weir/internal/base/platform"
 	"weir/internal/base/wait"
 	"weir/stream"
 )
@@ -100,6 +101,9 @@ func (in sinkInput) openFile(sink stream.FileSink) error {
 	// Insist retries the function, with backoff, while the sink's destination is unavailable.
 	err = in.Insist(rr.ctx, func() error {
 		err := sink.Begin(rr.ctx, !opened) // The second argument tells the sink to empty the file.
+		if platform.IsOutOfDescriptors(err) {
+			return stream.Retry(0, err)
+		}
 		// An error from the operating system may be specific to this machine, so let other nodes try. Any other error, such as
 		// damaged output, must fail the run.
 		if _, isOSError := errors.AsType[syscall.Errno](err); isOSError {

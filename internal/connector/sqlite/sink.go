@@ -15,6 +15,7 @@ import (
 	"modernc.org/sqlite"
 	sqlite3 "modernc.org/sqlite/lib"
 
+	"weir/internal/base/platform"
 	"weir/internal/connector/store"
 	"weir/internal/connector/table"
 	"weir/internal/failure/health"
@@ -55,6 +56,9 @@ const busyTimeoutMillis = 1000
 // 4 MiB of records in a Write. A transaction that outgrows the cache syncs its journal early, and locks out readers from
 // then on.
 const pageCacheKiB = 12 << 10
+
+// maxOpenFiles is how many files SQLite opens: the database, its directory, a journal and the journal's index.
+const maxOpenFiles = 4
 
 // sink is the SQLite implementation of table.Database. The embedded table.Writer turns records into rows and decides
 // which rows are bad, and calls back into the sink to run transactions.
@@ -221,6 +225,8 @@ func (s *sink) classifyError(err error) error {
 		}
 	case code == sqlite3.SQLITE_CANTOPEN && s.db != nil: // The file was opened before, so disk space or descriptors have run out.
 		class = store.Transient
+	case code == sqlite3.SQLITE_CANTOPEN && !platform.HasFreeDescriptors(maxOpenFiles): // The driver does not report errno.
+		class, err = store.Transient, fmt.Errorf("%w: too many open files", err)
 	case code == sqlite3.SQLITE_FULL:
 		err = fmt.Errorf("%w: free some disk space, and the sink continues", err)
 	case class == store.Permanent:

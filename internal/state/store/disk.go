@@ -13,6 +13,8 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
+	"weir/internal/base/platform"
+	"weir/internal/base/tempdir"
 	"weir/internal/base/wait"
 	"weir/internal/failure/exitcode"
 	"weir/internal/failure/health"
@@ -114,9 +116,13 @@ func (d *guardedFS) wrapError(err error) error {
 	if path, ok := errors.AsType[*fs.PathError](err); ok {
 		err = path.Err
 	}
+	remedy := "check that disk, and start weir again"
+	if IsDiskFull(err) && tempdir.Contains(d.dir) {
+		remedy = tempdir.Remedy
+	}
 	// MarkLocal tags the error as specific to this machine. After such an error, the pipeline keeps running if another
 	// node can do the work.
-	return health.MarkLocal(diskError{fmt.Errorf("store state in %s: %w: check that disk, and start weir again", d.dir, err)})
+	return health.MarkLocal(diskError{fmt.Errorf("store state in %s: %w: %s", d.dir, err, remedy)})
 }
 
 // diskError gives an error the exit code for disk problems.
@@ -164,7 +170,11 @@ func (d *guardedFS) retryTransient(write func() error) error {
 	if !isTransient(err) {
 		return err
 	}
-	d.log.Warn("state cannot be written until disk space is freed", "err", err)
+	log := d.log
+	if IsDiskFull(err) && tempdir.Contains(d.dir) {
+		log = log.With("remedy", tempdir.Remedy)
+	}
+	log.Warn("state cannot be written until disk space is freed", "err", err)
 	if IsDiskFull(err) {
 		done()
 		done = d.monitor.trackFullDisk(err)
@@ -186,7 +196,7 @@ func IsDiskFull(err error) bool {
 }
 
 func isTransient(err error) bool {
-	return IsDiskFull(err) || errors.Is(err, syscall.EMFILE) || errors.Is(err, syscall.EAGAIN)
+	return IsDiskFull(err) || platform.IsOutOfDescriptors(err) || errors.Is(err, syscall.EAGAIN)
 }
 
 // Infof, Errorf and Fatalf implement Pebble's logger. Informational messages are dropped.

@@ -66,6 +66,16 @@ func (d osDisk) SyncDir(dir string) error {
 	return atomicfile.SyncDir(dir)
 }
 
+// prepareDirSync opens a directory in advance, so that syncing it cannot fail for lack of a file descriptor. The caller must
+// call release.
+func prepareDirSync(disk Disk, path string) (sync func() error, release func(), _ error) {
+	if d, isOSDisk := disk.(osDisk); !isOSDisk || d.skipSync {
+		return func() error { return disk.SyncDir(path) }, func() {}, nil
+	}
+	dir, err := os.Open(path)
+	return dir.Sync, func() { _ = dir.Close() }, err
+}
+
 // osFile is a File on an osDisk. It is locked with flock(2).
 type osFile struct {
 	*os.File

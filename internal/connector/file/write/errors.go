@@ -6,6 +6,8 @@ import (
 	"io/fs"
 	"syscall"
 
+	"weir/internal/base/platform"
+	"weir/internal/base/tempdir"
 	"weir/internal/failure/health"
 	"weir/stream"
 )
@@ -33,7 +35,7 @@ func (e *DiskError) Unwrap() error { return e.Err }
 func (e *DiskError) ExitCode() int { return 74 }
 
 // ClassifyDiskError returns the error that a sink reports for a failed write to path. That is a stream.Retry if the
-// disk is full, and otherwise a *DiskError that stops the run.
+// disk is full or no file descriptor is free, and otherwise a *DiskError that stops the run.
 func ClassifyDiskError(path string, err error) error {
 	diskErr := newDiskError(path, err)
 	if pe, ok := errors.AsType[*fs.PathError](err); ok {
@@ -44,7 +46,14 @@ func ClassifyDiskError(path string, err error) error {
 	diskErr.Err = health.MarkLocal(diskErr.Err)
 	if errors.Is(err, syscall.ENOSPC) || errors.Is(err, syscall.EDQUOT) {
 		diskErr.Err = fmt.Errorf("%w: free some disk space, and the sink continues", diskErr.Err)
+		if tempdir.Contains(diskErr.Path) {
+			diskErr.Err = fmt.Errorf("%w; %s", diskErr.Err, tempdir.Remedy)
+		}
 		return stream.Retry(0, diskErr) // A delay of 0 lets the caller choose when to retry.
+	}
+	if platform.IsOutOfDescriptors(err) {
+		diskErr.Err = fmt.Errorf("%w: the sink continues when others are closed; ulimit -n sets the limit", diskErr.Err)
+		return stream.Retry(0, diskErr)
 	}
 	// Wrapping the cause in a ConfigError tells weir not to retry. The DiskError stays the outer error, so that the process
 	// exits with its code and not with that of the ConfigError.

@@ -311,6 +311,11 @@ func (j *journal) needsCompaction() bool {
 // rewrite atomically replaces the journal with a durable copy of its live entries. The copy states that the output is
 // valid up to endOffset. If the copy cannot be written or renamed, the old journal remains unchanged.
 func (j *journal) rewrite(bootID string, endOffset int64) error {
+	syncDir, releaseDir, err := prepareDirSync(j.disk, filepath.Dir(j.path))
+	if err != nil {
+		return err
+	}
+	defer releaseDir()
 	path := j.path + ".new"
 	f, err := j.disk.Open(path)
 	if err != nil {
@@ -326,7 +331,7 @@ func (j *journal) rewrite(bootID string, endOffset int64) error {
 	}
 	_ = j.close() // The new journal has replaced it.
 	*j = *replacement
-	if err := j.disk.SyncDir(filepath.Dir(j.path)); err != nil {
+	if err := syncDir(); err != nil {
 		// The rename may not be durable. A power failure could bring the old journal back, so nothing more may be acked. The
 		// caller would retry if it recognized the cause as a full disk, so format it with %v, which errors.Is cannot unwrap.
 		return fmt.Errorf("sync the directory of %s: %v", j.path, err)
