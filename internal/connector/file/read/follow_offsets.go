@@ -145,6 +145,9 @@ const (
 // many retired files.
 const maxOffsetStoreBytes = 64 << 20
 
+// entriesPerDeflatePart is the average number of entries that are compressed together, into about 2 KB.
+const entriesPerDeflatePart = 61
+
 // offsetStore holds the offsets of all followed files as of one record. Each record carries the changes that it makes
 // to the entries, and the reader applies them when the record is acked. The encoded store serves as the tap's read
 // history, from which the next generation starts.
@@ -199,13 +202,20 @@ func (s offsetStore) encode() []byte {
 		}
 		return s.recordSerial.appendTo(encoded)
 	}
-	var all keyValueList
-	for _, key := range slices.Sorted(maps.Keys(s.entries)) {
-		all.add(key, []byte(s.entries[key]))
-	}
 	buf := bytes.NewBuffer(s.recordSerial.appendTo([]byte{formatGlob}))
 	w, _ := flate.NewWriter(buf, flate.BestSpeed) // The level is valid, and writing to a buffer cannot fail.
-	_, _ = w.Write(all)
+	var entry keyValueList
+	for _, key := range slices.Sorted(maps.Keys(s.entries)) {
+		entry = entry[:0]
+		entry.add(key, []byte(s.entries[key]))
+		_, _ = w.Write(entry)
+		// Restart the compression after certain keys, like gzip --rsyncable. A new offset then changes only a small part of
+		// the result, which is still one deflate stream. The special keys with long values get a part of their own.
+		if hashPath(key)%entriesPerDeflatePart == 0 || key == keyDeparted || key == keyUnfollowableFiles {
+			_ = w.Flush()
+			w.Reset(buf)
+		}
+	}
 	_ = w.Close()
 	return buf.Bytes()
 }

@@ -2,6 +2,7 @@ package read
 
 import (
 	"bytes"
+	"cmp"
 	"errors"
 	"fmt"
 	"os"
@@ -9,6 +10,8 @@ import (
 	"slices"
 	"sync"
 	"time"
+
+	"weir/internal/base/delta"
 )
 
 // This file recovers from truncated read histories. A read history has an entry for each file that a partition has
@@ -29,7 +32,8 @@ const (
 	maxOlderHistories = 2
 )
 
-// localHistoryStore keeps complete copies of the histories of a tap's partitions. On disk, each is named by its ID.
+// localHistoryStore keeps complete copies of the histories of a tap's partitions. On disk, a small one is a file that is
+// named by its ID. Once a partition has had a large one, its histories are the versions of a delta.File.
 type localHistoryStore struct {
 	dir string // "" keeps them in memory only
 
@@ -40,6 +44,10 @@ type localHistoryStore struct {
 
 func (s *localHistoryStore) path(partition string, id uint64) string {
 	return filepath.Join(s.dir, fmt.Sprintf("%016x", hashPath(partition)), fmt.Sprintf("%016x", id))
+}
+
+func (s *localHistoryStore) versionsPath(partition string) string {
+	return filepath.Join(s.dir, fmt.Sprintf("%016x.versions", hashPath(partition)))
 }
 
 // restore returns the complete history of which stored is a prefix. If this node has no copy, it returns stored.
@@ -56,7 +64,10 @@ func (s *localHistoryStore) restore(partition string, stored []byte) []byte {
 		}
 	}
 	if s.dir != "" {
-		b, _ := os.ReadFile(s.path(partition, id)) // An unreadable copy counts as missing.
+		b, err := delta.ReadVersion(s.versionsPath(partition), id)
+		if err != nil {
+			b, _ = os.ReadFile(s.path(partition, id)) // An unreadable copy counts as missing.
+		}
 		if _, intact := historyID(b); intact && bytes.HasPrefix(b, stored) {
 			return b
 		}
@@ -77,6 +88,17 @@ func (s *localHistoryStore) save(partition string, initial, updated []byte) erro
 	id, _ := historyID(updated)
 	initialID, _ := historyID(initial)
 	path := s.path(partition, id)
+	versions, err := delta.ReadFile(s.versionsPath(partition))
+	if err != nil {
+		return err
+	}
+	if ids := versions.IDs(); len(ids) > 0 || len(updated) >= delta.MinValueBytes {
+		if len(ids) > maxOlderHistories && slices.Contains(ids, initialID) {
+			_ = os.RemoveAll(filepath.Dir(path)) // The separate files are all obsolete.
+		}
+		keep := append([]uint64{initialID}, ids[max(0, len(ids)-maxOlderHistories):]...)
+		return cmp.Or(os.MkdirAll(s.dir, 0o700), versions.Add(id, updated, keep, true))
+	}
 	if err := os.MkdirAll(filepath.Dir(path), 0o700); err != nil {
 		return err
 	}

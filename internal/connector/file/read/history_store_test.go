@@ -1,13 +1,17 @@
 package read
 
 import (
+	"bytes"
 	"errors"
 	"fmt"
+	"maps"
+	"math/rand/v2"
 	"os"
 	"path/filepath"
 	"strings"
 	"testing"
 
+	"weir/internal/base/delta"
 	"weir/internal/connector/taptest"
 	"weir/internal/connector/text"
 	"weir/stream"
@@ -129,5 +133,50 @@ func TestHistoryTruncatedAtAnyLength(t *testing.T) {
 		if _, refused := cut.findFilesWithLostEntries("", append(files, stranger), ""); err != nil || len(lost)+len(cut.files) != len(files) || refused == nil {
 			t.Fatalf("%d of %d bytes: %d entries and %d lost ones, %v; with another old file: %v", n, len(whole), len(cut.files), len(lost), err, refused)
 		}
+	}
+}
+
+// A history grows from a separate file into a delta.File, through compactions. A new process finds the history that a pass
+// started with, even if several later ones have not reached the Raft log.
+func TestLargeHistoriesAreStoredAsChanges(t *testing.T) {
+	dir, rnd := t.TempDir(), rand.New(rand.NewPCG(1, 1))
+	history := readHistory{files: make(map[uint64]historyEntry)}
+	var committed []byte
+	for pass := range 30 {
+		for len(history.files) < 1150+20*pass {
+			fp := fileFingerprint{rnd.Uint64(), int64(len(history.files)), rnd.Uint32()}
+			history.files[fp.pathHash] = historyEntry{fileFingerprint: fp, size: 5}
+		}
+		updated := history.encode()
+		if err := (&localHistoryStore{dir: dir}).save("p", committed, updated); err != nil {
+			t.Fatal(err)
+		}
+		if pass%12 == 0 {
+			committed = updated
+		}
+		for _, want := range [][]byte{committed, updated} {
+			if got := (&localHistoryStore{dir: dir}).restore("p", want[:100]); !bytes.Equal(got, want) {
+				t.Fatalf("pass %d: restored %d bytes, want %d", pass, len(got), len(want))
+			}
+		}
+	}
+	if files, _ := filepath.Glob(dir + "/*"); len(files) != 1 {
+		t.Errorf("got the files %q, want only one", files)
+	}
+}
+
+func TestNewOffsetChangesLittleOfEncodedStore(t *testing.T) {
+	store := offsetStore{format: formatGlob, entries: make(map[string]string)}
+	for i := range 5000 {
+		store.entries[fmt.Sprintf("/var/log/%d.log", i)] = fmt.Sprint(hash64(fmt.Append(nil, i)))
+	}
+	before := store.encode()
+	store.entries["/var/log/1.log"] = "a longer offset than the one before"
+	after := store.encode()
+	if got := decodeOffsetStore(after); got.truncated || !maps.Equal(got.entries, store.entries) {
+		t.Errorf("decoded %d entries, want %d", len(got.entries), len(store.entries))
+	}
+	if patch := delta.Diff(before, after); len(patch) > len(after)/10 {
+		t.Errorf("%d of %d bytes have changed", len(patch), len(after))
 	}
 }
