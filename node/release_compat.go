@@ -95,10 +95,10 @@ func (n *Node) allSupportV040(s *consensus.State, skipUnseen bool) bool {
 	return s.Rules >= consensus.RulesQueue || orchestrator.AllKnow(consensus.RulesQueue, s, n.gossip.Members(), skipUnseen)
 }
 
-// allSupportNewestFeatures reports whether the roster, the voters and all live members support the feature version of
-// this release. Nodes that gossip has not seen are not skipped.
+// allSupportNewestFeatures reports whether the roster, the voters and all live members support the feature version
+// RulesCache. Nodes that gossip has not seen are not skipped.
 func (n *Node) allSupportNewestFeatures(s *consensus.State) bool {
-	return orchestrator.AllKnow(consensus.NewestRules(), s, n.gossip.Members(), false)
+	return orchestrator.AllKnow(consensus.RulesCache, s, n.gossip.Members(), false)
 }
 
 // newFirstReleaseFinder returns a function that lists the nodes of a roster that respond and run the first release.

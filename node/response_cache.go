@@ -24,7 +24,7 @@ func (n *Node) newResponseCache() *cachestore.Service {
 		Self: n.self.ID, Dir: cmp.Or(n.cfg.AnswersDir, cachestore.DirPath(n.cfg.DataDir)), OfRun: n.cfg.AnswersDir != "", NoSync: n.dir.noSync,
 		// Ledger gives the service access to the Raft log, and Stores hosts the cache's replicated shards.
 		Ledger: n.consensus, Stores: n.shards, Log: n.log,
-		// Upgraded reports whether all nodes support the newest feature version. Nodes announce their versions by gossip, and a
+		// Upgraded reports whether all nodes support the cache's feature version. Nodes announce their versions by gossip, and a
 		// node that gossip has not seen is assumed to lack that support.
 		Upgraded: func() bool { return n.allSupportNewestFeatures(n.consensus.State()) },
 		Dial:     n.dialer(mux.KindAnswers),
@@ -35,7 +35,7 @@ func (n *Node) newResponseCache() *cachestore.Service {
 		},
 		// Older reports whether a peer has an earlier feature version.
 		Older: func(id topology.NodeID) bool {
-			return slices.ContainsFunc(n.gossip.Members(), func(m gossip.Member) bool { return m.ID == id && m.Rules < consensus.NewestRules() })
+			return slices.ContainsFunc(n.gossip.Members(), func(m gossip.Member) bool { return m.ID == id && m.Rules < consensus.RulesCache })
 		},
 	})
 	n.mux.Handle(mux.KindAnswers, withPeerID(s.Serve))

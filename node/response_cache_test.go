@@ -86,7 +86,7 @@ func TestCachedResponsesSurviveNodeLoss(t *testing.T) {
 			c.start(id)
 		}
 		c.awaitShard("all nodes", func(s *consensus.State, _ consensus.Shard) bool { return len(s.Roster) == 4 })
-		if c.caller.consensus.State().Rules >= consensus.NewestRules() {
+		if c.caller.consensus.State().Rules >= consensus.RulesCache {
 			t.Error("older nodes are locked out before any answer is remembered")
 		}
 		c.checkResponses("at first")

@@ -42,12 +42,15 @@ func (s *State) setReadHistory(c *Claim, history []byte) bool {
 	if len(history) == 0 || !s.KeepsLedgers() {
 		return false
 	}
+	c.Ledger = s.truncateHistory(c, history)
+	return true
+}
+
+// truncateHistory returns as much of history as fits in place of the claim's current one.
+func (s *State) truncateHistory(c *Claim, history []byte) []byte {
 	free := maxTotalHistoryBytes + len(c.Ledger)
 	for _, p := range s.Pipelines {
-		for _, c := range p.Claims {
-			free -= len(c.Ledger)
-		}
+		free -= HistoryBytes(p.Claims)
 	}
-	c.Ledger = history[:min(len(history), LedgerBytesMax, max(free, minHistoryBytes))]
-	return true
+	return history[:min(len(history), LedgerBytesMax, max(free, minHistoryBytes))]
 }

@@ -42,7 +42,7 @@ func (r Retired) IsZero() bool { return len(r.Claims) == 0 && r.Forgotten == 0 }
 // the meantime, and a node-local partition whose holder has not been declared lost.
 //
 // The command also raises the cluster's feature version to featureRetirement. The caller must first check that all
-// nodes support this release's newest feature version.
+// nodes support RulesCache.
 func Retire(pipeline string, claims ...Claim) Command {
 	c := Command{Version: commandVersion, Kind: kindRetirePartitions, Name: pipeline}
 	for _, claim := range claims {

@@ -149,7 +149,7 @@ func CheckProposal(c Command) error {
 	switch c.Kind {
 	case kindAdmit, kindEvict, kindDeclareLost, kindSetNodeUnfit, kindCreate,
 		kindApply, kindRemove, kindFinishDrain, kindPause, kindFailPipeline, kindOpenSinkFile,
-		kindClaim, kindBeginGeneration, kindCheckpoints, kindResetPartition,
+		kindClaim, kindBeginGeneration, kindCheckpoints, kindResetPartition, kindPatchedCheckpoints, kindPatchedReset,
 		kindSubmitJobs, kindRetryJob, kindJobUpdates, kindRegisterProcessor, kindGrantToken, kindRevokeToken, kindRotateSecret,
 		kindEjectNode, kindReinstateNode, kindOfferShardHost, kindChangeReplicas,
 		kindEnqueueJobs, kindRequeueJobs, kindCancelJobs, kindReleaseJobs,

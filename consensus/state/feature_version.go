@@ -26,11 +26,15 @@ const (
 	RulesKnown = featureBacklog
 	// RulesQueue is the feature version that nodes must support for shards, ejections, job backlogs and schedules.
 	RulesQueue = featureBacklog
+	// RulesCache is the feature version that nodes must support for the response cache, retired partitions, the IDs of past
+	// jobs, and the space that is reserved for each pipeline's jobs.
+	RulesCache = featureResponseCache
 )
 
 // NewestRules returns the newest feature version that this release supports. A cluster adopts it only when it first
-// needs one of its features, so that nodes of older releases can join until then.
-func NewestRules() int { return featureResponseCache }
+// needs one of its features, so that nodes of older releases can join until then. A feature must check for its own
+// version, and not for this one.
+func NewestRules() int { return RulesHistoryPatches }
 
 // NewestVersion returns the highest storage format version (State.Version) that this release can read.
 func NewestVersion() int { return VersionFirst + NewestRules() }

@@ -32,7 +32,7 @@ const (
 )
 
 // RememberIDs returns the command that switches on the remembering of IDs, and the command Replace, by raising the
-// cluster's feature version. All nodes must support the newest feature version (NewestRules).
+// cluster's feature version. All nodes must support RulesCache.
 func RememberIDs() Command { return Command{Version: commandVersion, Kind: kindRememberIDs} }
 
 // RemembersIDs reports whether the cluster has the feature version that RememberIDs enables.

@@ -36,7 +36,7 @@ func (j *Job) Version() JobVersion {
 // The proposer therefore knows what it has replaced, and a delayed duplicate of the command has no effect.
 //
 // Older releases do not know the command, and applying it raises the cluster's feature version. The caller must therefore
-// make sure that all nodes support the newest one, NewestRules.
+// make sure that all nodes support RulesCache.
 func Replace(pipeline string, job Job, expected JobVersion) Command {
 	return Command{Version: commandVersion, Kind: kindReplaceJob, Name: pipeline, Jobs: []Job{job}, Seen: expected}
 }

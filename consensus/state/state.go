@@ -304,6 +304,9 @@ func (s *State) applyCommand(e *Entry, c Command) (rejection, err error) {
 		e.CheckpointsOnly = !s.applyCheckpoints(c.Checkpoints)
 	case kindResetPartition:
 		rejection = s.applyReset(c.Name, c.Claims, c.Gen)
+	case kindPatchedCheckpoints, kindPatchedReset:
+		err = s.raiseFeatureVersion(RulesHistoryPatches)
+		rejection = s.applyPatched(e, c)
 	case kindRetirePartitions:
 		err = s.applyRetire(e, c)
 	case kindSubmitJobs:

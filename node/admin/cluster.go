@@ -157,12 +157,12 @@ func rolesLosingState(s *consensus.State, p consensus.Pipeline, id topology.Node
 	return slices.Compact(roles)
 }
 
-// allNodesUpgraded reports whether every node supports this binary's newest feature version.
+// allNodesUpgraded reports whether every node supports the feature version RulesCache.
 func (a *Admin) allNodesUpgraded(s *consensus.State) bool {
 	// s.Rules is the cluster's feature version, which is raised only after all nodes support the new one. Until then, AllKnow
 	// checks the versions that the nodes announce by gossip. With false as its last argument, it counts a node that gossip
 	// has not seen as not upgraded.
-	return s.Rules >= consensus.NewestRules() || orchestrator.AllKnow(consensus.NewestRules(), s, a.cfg.Gossip.Members(), false)
+	return s.Rules >= consensus.RulesCache || orchestrator.AllKnow(consensus.RulesCache, s, a.cfg.Gossip.Members(), false)
 }
 
 // isAlive probes a node directly, and reports whether it responds in time.

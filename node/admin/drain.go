@@ -97,14 +97,14 @@ func (a *Admin) checkSafeToDrain(ctx context.Context, s *consensus.State, id top
 }
 
 // hasSuccessor reports whether another node can take over the dead letters of n. The successor must be alive, have a
-// data directory, and support the newest feature version. It must not be the temporary node of a CLI command, and it
+// data directory, and support the cache's feature version. It must not be the temporary node of a CLI command, and it
 // may be ephemeral only if n is.
 func (a *Admin) hasSuccessor(s *consensus.State, n topology.Node) bool {
 	return slices.ContainsFunc(a.cfg.Gossip.Members(), func(m gossip.Member) bool {
 		peer, inRoster := s.Node(m.ID)
 		// A successor needs a data directory (Disk), and must lack TagCaller, the tag of a CLI command's node.
 		canStore := inRoster && peer.Disk && !slices.Contains(peer.Tags, topology.TagCaller) && (n.Ephemeral() || !peer.Ephemeral())
-		return canStore && m.ID != n.ID && m.State == gossip.StateAlive && m.Rules >= consensus.NewestRules() // Rules is the feature version.
+		return canStore && m.ID != n.ID && m.State == gossip.StateAlive && m.Rules >= consensus.RulesCache // Rules is the feature version.
 	})
 }
 

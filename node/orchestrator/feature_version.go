@@ -63,12 +63,14 @@ func CheckRelease(p topology.Pipeline, s *consensus.State, members []gossip.Memb
 // whether it supports the version.
 //
 // The State has limited space for jobs. If the jobs of one pipeline use up the space that others need, NeedsReserves is
-// true. The cluster then needs the newest version, which reserves space for each pipeline.
+// true. The cluster then needs RulesCache, which reserves space for each pipeline.
 func targetFeatureVersion(s *consensus.State, members map[topology.NodeID]memberInfo) int {
 	takesJobs := func(p consensus.Pipeline) bool { return jobs.HasJobTap(p.Pipeline) }
 	switch {
-	case s.NeedsReserves() && allSupport(consensus.NewestRules(), s, members):
-		return consensus.NewestRules()
+	case s.Rules < state.RulesHistoryPatches && s.HasLargeHistories() && allSupport(state.RulesHistoryPatches, s, members):
+		return state.RulesHistoryPatches
+	case s.NeedsReserves() && allSupport(state.RulesCache, s, members):
+		return state.RulesCache
 	case s.Rules < consensus.RulesQueue && slices.ContainsFunc(s.Pipelines, takesJobs) && allSupport(consensus.RulesQueue, s, members):
 		return consensus.RulesQueue
 	// RulesNow is the baseline version, which a cluster adopts as soon as all nodes support it.

@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"weir/consensus"
+	"weir/consensus/state"
 	"weir/gossip"
 	"weir/topology"
 )
@@ -85,6 +86,23 @@ func TestOnlyJobsRequireQueueFeatureVersion(t *testing.T) {
 		m.Rules = tt.known
 		if got := targetFeatureVersion(s, clusterMembers([]gossip.Member{m}, 7)); got != tt.want {
 			t.Errorf("%+v: got rules %d", tt, got)
+		}
+	}
+}
+
+// Raising the version ends rollback, so it needs both a large history and the support of all nodes.
+func TestOnlyLargeHistoriesRaiseFeatureVersion(t *testing.T) {
+	for _, c := range []struct{ historyBytes, supported, want int }{
+		{30 << 10, state.RulesHistoryPatches, state.RulesNow},
+		{32 << 10, state.RulesCache, state.RulesNow},
+		{32 << 10, state.RulesHistoryPatches, state.RulesHistoryPatches},
+	} {
+		m := liveMember("a")
+		m.Rules = c.supported
+		p := consensus.Pipeline{Claims: []consensus.Claim{{Ledger: make([]byte, c.historyBytes)}}}
+		s := &consensus.State{Rules: state.RulesNow, Pipelines: []consensus.Pipeline{p}}
+		if got := targetFeatureVersion(s, clusterMembers([]gossip.Member{m}, 7)); got != c.want {
+			t.Errorf("%+v: got version %d", c, got)
 		}
 	}
 }

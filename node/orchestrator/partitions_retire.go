@@ -16,9 +16,9 @@ func (o *Orchestrator) retirePartitions(ctx context.Context, members map[topolog
 	s := o.cfg.Ledger.State() // Ledger is the Raft log.
 	for _, p := range s.Pipelines {
 		claims := claimsToRetire(s, p)
-		// Retiring needs the newest feature version, NewestRules. If the cluster's version, s.Rules, is lower, the command raises
+		// Retiring needs the feature version RulesCache. If the cluster's version, s.Rules, is lower, the command raises
 		// it, so nothing is retired until all nodes support the newest one.
-		if len(claims) == 0 || s.Rules < consensus.NewestRules() && !allSupport(consensus.NewestRules(), s, members) {
+		if len(claims) == 0 || s.Rules < consensus.RulesCache && !allSupport(consensus.RulesCache, s, members) {
 			continue
 		}
 		for batch := range slices.Chunk(claims, consensus.CheckpointsMax) { // The limit for checkpoints in one command applies to claims too.

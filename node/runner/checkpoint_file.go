@@ -44,8 +44,7 @@ type positionFile struct {
 	restoreOnce sync.Once
 	restoreErr  error
 
-	writeMu sync.Mutex // protects written
-	written []byte     // the last content written to the file
+	writeMu sync.Mutex // held while the file is written
 
 	mu       sync.Mutex // protects the fields below
 	restored bool       // the log has everything that the file contained
@@ -229,21 +228,19 @@ func (f *positionFile) save() error {
 	}
 	f.writeMu.Lock()
 	defer f.writeMu.Unlock()
-	text := f.encode()
-	if text == nil || bytes.Equal(text, f.written) {
+	positions := f.current()
+	if positions == nil {
 		return nil
 	}
-	// true: sync the file, so that it survives a power failure.
-	if err := atomicfile.Replace(f.path, text, true); err != nil {
+	if err := positions.Write(f.path); err != nil {
 		return exitcode.Errorf(exitcode.Disk, "--data-dir: %w", err)
 	}
-	f.written = text
 	return nil
 }
 
-// encode returns the new content of the file. It returns nil until restore has succeeded, because saving any earlier
+// current returns the new content of the file. It returns nil until restore has succeeded, because saving any earlier
 // would overwrite positions that this run has not loaded.
-func (f *positionFile) encode() []byte {
+func (f *positionFile) current() *positionfile.Positions {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	p := f.replicatedPipeline()
@@ -263,5 +260,5 @@ func (f *positionFile) encode() []byte {
 	claims := slices.SortedFunc(maps.Values(f.claims), func(a, b consensus.Claim) int {
 		return cmp.Or(cmp.Compare(a.Role, b.Role), cmp.Compare(a.Partition, b.Partition))
 	})
-	return positionfile.Positions{Claims: claims, Opened: f.opened}.Encode()
+	return &positionfile.Positions{Claims: claims, Opened: f.opened}
 }

@@ -60,9 +60,9 @@ func (t *tapRunner) retireDeleted(ctx context.Context, listed []string) {
 // canRetire reports whether all nodes run a release that supports retired partitions.
 func (t *tapRunner) canRetire() bool {
 	s := t.role.Consensus.State()
-	// Retiring needs the newest feature version. Either the cluster has it already (s.Rules), or all nodes support it, which
+	// Retiring needs the feature version RulesCache. Either the cluster has it already (s.Rules), or all nodes support it, which
 	// KnowNewestRules checks.
-	return s.Rules >= consensus.NewestRules() || t.role.KnowNewestRules != nil && t.role.KnowNewestRules(s)
+	return s.Rules >= consensus.RulesCache || t.role.KnowNewestRules != nil && t.role.KnowNewestRules(s)
 }
 
 // retirableClaims returns the claims that this node may retire, and the names of their partitions. Only partitions that

@@ -3,18 +3,28 @@
 package positionfile
 
 import (
+	"bytes"
 	"encoding/json"
 	"errors"
 	"io/fs"
 	"os"
+	"path/filepath"
 
 	"weir/consensus"
+	"weir/consensus/state"
+	"weir/internal/base/atomicfile"
+	"weir/internal/base/delta"
 	"weir/internal/failure/exitcode"
 	"weir/internal/failure/reasoncode"
 )
 
-// formatVersion is the version of the file format.
-const formatVersion = 1
+// The versions of the file format.
+const (
+	versionInline = 1 // the claims include their read histories
+	// versionDetached is for large read histories. They are in a delta.File, whose name has historiesSuffix added.
+	versionDetached = 2
+	historiesSuffix = ".histories"
+)
 
 // Positions is the content of the file. A claim gets a new number when it is restored, so the saved numbers only
 // determine the order in which the claims are restored.
@@ -22,6 +32,8 @@ type Positions struct {
 	Version int                 `json:"version"` // 0 if there is no file
 	Claims  []consensus.Claim   `json:"claims"`
 	Opened  []consensus.Opening `json:"opened"` // the output files that sinks have already truncated, and must now append to
+	// HistoriesID names the version of the detached read histories.
+	HistoriesID uint64 `json:"histories,omitempty"`
 }
 
 // Read returns the content of the file at path, or the zero value if there is none.
@@ -33,19 +45,47 @@ func Read(path string) (p Positions, _ error) {
 	if err == nil {
 		err = json.Unmarshal(text, &p)
 	}
+	if err == nil && p.Version == versionDetached {
+		if text, err = delta.ReadVersion(path+historiesSuffix, p.HistoriesID); err == nil {
+			err = state.ClaimLists{&p.Claims}.AttachHistories(text)
+		}
+	}
 	if err != nil {
 		return p, reasoncode.Wrap(reasoncode.NeedsFromStart,
 			exitcode.Errorf(exitcode.Disk, "read %s: %w: put it back, or start over with --from-start", path, err))
 	}
-	if p.Version > formatVersion {
+	if p.Version > versionDetached {
 		return p, exitcode.Errorf(exitcode.Config, "%s was written by a newer weir", path)
 	}
 	return p, nil
 }
 
-// Encode returns the text of the file.
+// Write durably replaces the file at path, unless it has this content already.
+func (p Positions) Write(path string) error {
+	oldText, err := os.ReadFile(path)
+	if err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return err
+	}
+	var old Positions
+	_ = json.Unmarshal(oldText, &old) // A missing or damaged file refers to no histories.
+	p.Version, p.HistoriesID = versionInline, 0
+	if state.HistoryBytes(p.Claims) >= delta.MinValueBytes {
+		p.Version = versionDetached
+		p.HistoriesID, err = delta.Store(path+historiesSuffix, state.ClaimLists{&p.Claims}.DetachHistories(), true, old.HistoriesID)
+		if err != nil {
+			return err
+		}
+	}
+	text, _ := json.Marshal(p) // cannot fail: only strings and numbers
+	if bytes.Equal(text, oldText) {
+		return atomicfile.SyncDir(filepath.Dir(path)) // The last writer may have failed after its rename.
+	}
+	return atomicfile.Replace(path, text, true)
+}
+
+// Encode returns the text of a file that includes the read histories.
 func (p Positions) Encode() []byte {
-	p.Version = formatVersion
+	p.Version, p.HistoriesID = versionInline, 0
 	text, _ := json.Marshal(p) // cannot fail: only strings and numbers
 	return text
 }

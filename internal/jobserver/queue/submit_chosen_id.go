@@ -97,26 +97,26 @@ func (m *Manager) enableIDRetention(ctx context.Context) (bool, error) {
 	if m.log.State().RemembersIDs() {
 		return true, nil
 	}
-	if !m.awaitNewestFeatureSupport(ctx) {
+	if !m.awaitJobIDSupport(ctx) {
 		return false, nil
 	}
 	err := m.proposer.Propose(ctx, state.RememberIDs(), (*consensus.State).RemembersIDs)
 	return err == nil, err
 }
 
-// awaitNewestFeatureSupport reports whether all nodes support the newest feature version. Nodes announce their version
+// awaitJobIDSupport reports whether all nodes support the feature version RulesCache. Nodes announce their version
 // by gossip, and a node that has just started may not have heard from all the others, so it waits for a while. If one of
 // the others is dead, its announcement never comes. After one timeout, later calls therefore do not wait.
-func (m *Manager) awaitNewestFeatureSupport(ctx context.Context) (supported bool) {
+func (m *Manager) awaitJobIDSupport(ctx context.Context) (supported bool) {
 	ctx, cancel := context.WithTimeout(ctx, featureWaitTimeout)
 	defer cancel()
-	// Rules is the feature version that a node supports, and NewestRules the newest that this release has.
-	isOutdated := func(n gossip.Member) bool { return n.State == gossip.StateAlive && n.Rules < consensus.NewestRules() }
+	// Rules is the feature version that a node supports.
+	isOutdated := func(n gossip.Member) bool { return n.State == gossip.StateAlive && n.Rules < consensus.RulesCache }
 	err := wait.Until(ctx, m.members.Changed, func() bool {
 		members := m.members.Members()
 		// AllKnow reports whether all nodes support the version. The argument false means that a node whose version gossip has
 		// not reported yet counts as not supporting it.
-		supported = orchestrator.AllKnow(consensus.NewestRules(), m.log.State(), members, false)
+		supported = orchestrator.AllKnow(consensus.RulesCache, m.log.State(), members, false)
 		return supported || m.gossipTimedOut.Load() || slices.ContainsFunc(members, isOutdated)
 	})
 	if err != nil {

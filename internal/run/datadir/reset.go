@@ -44,7 +44,7 @@ var (
 	// nodeFilesToDelete holds the glob patterns of what a reset deletes in each node's subdirectory, besides the directories
 	// of taps and sinks. node.json comes last, because it is what identifies a directory as that of a node.
 	nodeFilesToDelete = []string{
-		"log", "log.backlog-*", "state", "whole", "receipts", "high-water", "ship",
+		"log", "log.backlog-*", "log.histories", "log.histories.new", "state", "whole", "receipts", "high-water", "ship",
 		"breaker-*.json", "breaker-*.json.new", limitBlocksFile, limitBlocksFile + ".new",
 		"secrets.json", "secrets.json.new", callerdir.PositionsDirName, "node.json.new", "node.json",
 	}

@@ -44,7 +44,7 @@ type Config struct {
 	Beat func(context.Context, topology.NodeID) error
 	// Older reports whether a node runs a release that predates this package.
 	Older func(topology.NodeID) bool
-	// Upgraded reports whether all nodes are known to support the newest feature version.
+	// Upgraded reports whether all nodes are known to support the cache's feature version.
 	Upgraded func() bool
 	Log      *slog.Logger
 }
