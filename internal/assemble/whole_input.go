@@ -147,6 +147,14 @@ func (b *roleBuilder) warnOnSplitWindows(total step.Total) func(context.Context,
 			log.Warn("new lines continue windows that an earlier run has emitted: each gets another row, of the new lines only",
 				"windows", n, "remedy", "for a file that grows, set follow: true, until: end, and run once with --from-start")
 		}
-		return atomicfile.Write(path, emitted.Bytes())
+		suffix, fits := emitted.Suffix(stored)
+		if !fits || len(stored) == 0 {
+			return atomicfile.Write(path, emitted.Bytes())
+		}
+		f, err := os.OpenFile(path, os.O_WRONLY|os.O_APPEND, 0)
+		if err != nil {
+			return err
+		}
+		return atomicfile.WriteAndClose(f, suffix, true)
 	}
 }

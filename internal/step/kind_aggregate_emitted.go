@@ -11,7 +11,7 @@ import (
 	"sort"
 )
 
-// maxStoredWindows is how many windows are remembered for the next run. Those that end last are kept. Each takes 24 bytes.
+// maxStoredWindows limits the windows that are remembered for the next run. Those that end last are kept. Each takes 24 bytes.
 const maxStoredWindows = 1 << 16
 
 // windowSpan identifies a window as the interval [Start, End). An aggregate has one of two kinds of windows:
@@ -74,8 +74,21 @@ func latestSpans(spans []windowSpan) []windowSpan {
 // NumRepeated returns the number of windows of this run that an earlier run also emitted.
 func (e *EmittedWindows) NumRepeated() int { return e.repeated }
 
-// Bytes returns the stored form: the three fields of each span, as 8 big-endian bytes each.
+// Bytes returns the stored form: the three fields of each span, as 8 big-endian bytes each. It leaves an eighth of
+// maxStoredWindows free, for the next runs to append to.
 func (e *EmittedWindows) Bytes() []byte {
-	stored, _ := binary.Append(nil, binary.BigEndian, latestSpans(slices.Concat(e.previous, e.current))) // cannot fail: spans have a fixed size
+	spans := latestSpans(slices.Concat(e.previous, e.current))
+	return encodeSpans(spans[:min(len(spans), maxStoredWindows-maxStoredWindows/8)])
+}
+
+// Suffix returns the windows of this run, and whether they can be appended to the stored form that e was parsed from.
+func (e *EmittedWindows) Suffix(stored []byte) (_ []byte, fits bool) {
+	e.current = latestSpans(e.current)
+	isIntact := len(stored) == len(e.previous)*encodedSpanBytes
+	return encodeSpans(e.current), isIntact && len(e.previous)+len(e.current) <= maxStoredWindows
+}
+
+func encodeSpans(spans []windowSpan) []byte {
+	stored, _ := binary.Append(nil, binary.BigEndian, spans) // cannot fail: spans have a fixed size
 	return stored
 }

@@ -32,3 +32,19 @@ func FuzzParseEmitted(f *testing.F) {
 		}
 	})
 }
+
+func TestEmittedWindowsAreAppendedWhileTheyFit(t *testing.T) {
+	for size, want := range map[int]bool{encodedSpanBytes: true, encodedSpanBytes + 1: false, maxStoredWindows * encodedSpanBytes: false} {
+		stored := make([]byte, size)
+		e := ParseEmittedWindows(stored)
+		e.add(windowSpan{1, 2, 3})
+		suffix, fits := e.Suffix(stored)
+		if stored = append(stored, suffix...); !fits {
+			stored = e.Bytes()
+		}
+		next := ParseEmittedWindows(stored)
+		if next.add(windowSpan{1, 2, 3}); fits != want || next.NumRepeated() != 1 {
+			t.Errorf("after %d bytes: fits is %v, want %v; the window is repeated %d times, want 1", size, fits, want, next.NumRepeated())
+		}
+	}
+}
