@@ -63,9 +63,9 @@ type proposeResponse struct {
 func (c *Consensus) Propose(ctx context.Context, cmd Command) error {
 	// Tests and the simulator can intercept proposals.
 	if c.hooks != nil && c.hooks.Propose != nil {
-		return c.hooks.Propose(ctx, cmd, c.proposeWithRetry)
+		return c.hooks.Propose(ctx, cmd, c.proposePreferringPatches)
 	}
-	return c.proposeWithRetry(ctx, cmd)
+	return c.proposePreferringPatches(ctx, cmd)
 }
 
 func (c *Consensus) proposeWithRetry(ctx context.Context, cmd Command) error {

@@ -22,7 +22,7 @@ import (
 // A Store is a node's on-disk storage for Raft, a bbolt database. A State is the result of applying the Raft log. The
 // Store holds two States: one that the node saves periodically, and raft's snapshot. Each is stored in two parts:
 //
-//   - The head is everything except the backlogs. It is encoded as JSON, and stored as a bbolt value.
+//   - The head is everything except the backlogs and large read histories. It is a bbolt value in JSON.
 //   - The backlogs, the queues of waiting jobs, are a second value if they are small. If they are large, they go into a
 //     separate file that is named after their hash, and a value holds that hash.
 //
@@ -40,7 +40,7 @@ func backlogsKey(key []byte) []byte { return slices.Concat(key, []byte(" backlog
 func fileHashKey(key []byte) []byte { return slices.Concat(key, []byte(" file")) }
 
 // storedState holds the bbolt values that make up one State. The zero value means that there is no State.
-type storedState struct{ head, backlogs, fileHash []byte }
+type storedState struct{ head, backlogs, fileHash, historiesID []byte }
 
 // put stores the values under key and the keys derived from it. Empty values are deleted.
 func (v storedState) put(tx *bbolt.Tx, key []byte) error {
@@ -50,7 +50,8 @@ func (v storedState) put(tx *bbolt.Tx, key []byte) error {
 		}
 		return putValue(tx, bucketNode, key, value)
 	}
-	return errors.Join(set(key, v.head), set(backlogsKey(key), v.backlogs), set(fileHashKey(key), v.fileHash))
+	return errors.Join(set(key, v.head), set(backlogsKey(key), v.backlogs), set(fileHashKey(key), v.fileHash),
+		set(historiesKey(key), v.historiesID))
 }
 
 func (s *Store) readStoredState(key []byte) (v storedState, err error) {
@@ -61,7 +62,7 @@ func (s *Store) readStoredState(key []byte) (v storedState, err error) {
 		}
 		return value
 	}
-	v = storedState{read(key), read(backlogsKey(key)), read(fileHashKey(key))}
+	v = storedState{read(key), read(backlogsKey(key)), read(fileHashKey(key)), read(historiesKey(key))}
 	return v, err
 }
 
@@ -89,7 +90,7 @@ func (s *Store) decodeState(v storedState, base *state.State) (*state.State, err
 	case err != nil:
 		return nil, &StoreError{Path: path, Err: fmt.Errorf("%w: %v", ErrDamaged, err)}
 	}
-	return loaded, nil
+	return s.attachHistories(loaded, v.historiesID)
 }
 
 // LoadState returns the State that the node starts with: the saved one, or an empty one.
@@ -181,15 +182,23 @@ func (snap *Snapshot) put(tx *bbolt.Tx, v storedState) error {
 // updateWithState encodes the State next, and passes the resulting values to f, which stores them in a bbolt write
 // transaction. op names the operation in errors. Large backlogs are written to their file before the transaction starts,
 // so that they do not block appends to the log.
-func (s *Store) updateWithState(op string, next *state.State, f func(*bbolt.Tx, storedState) error) error {
+func (s *Store) updateWithState(op string, next *state.State, f func(*bbolt.Tx, storedState) error) (err error) {
+	defer s.removeUnusedFiles()
+	if HasLargeBacklog(next) || detachesHistories(next) {
+		defer s.fileLock.Acquire()() // locks now, and unlocks on return
+	}
+	var v storedState
+	if detachesHistories(next) {
+		if next, v.historiesID, err = s.detachHistories(next); err != nil {
+			return err
+		}
+	}
 	encoded, err := state.Encode(next)
 	if err != nil {
 		return err
 	}
-	defer s.removeUnusedFiles()
-	v := storedState{head: encoded.Head}
+	v.head = encoded.Head
 	if HasLargeBacklog(next) {
-		defer s.fileLock.Acquire()() // locks now, and unlocks on return
 		v.fileHash = []byte(encoded.BacklogsHash())
 		err = s.writeBacklogFile(encoded)
 	} else {

@@ -1,0 +1,18 @@
+package consensus
+
+import (
+	"context"
+	"errors"
+)
+
+// proposePreferringPatches proposes only the changes to a command's read histories, if it can. The patches are rejected if
+// this node's State is outdated, or if an earlier attempt has applied them already. It then proposes the command itself.
+func (c *Consensus) proposePreferringPatches(ctx context.Context, cmd Command) error {
+	if patched, ok := c.State().WithPatches(cmd); ok {
+		err := c.proposeWithRetry(ctx, patched)
+		if _, isRejected := errors.AsType[Refusal](err); !isRejected {
+			return err
+		}
+	}
+	return c.proposeWithRetry(ctx, cmd)
+}
