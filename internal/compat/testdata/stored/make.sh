@@ -530,7 +530,7 @@ for run; do
 		END
 		touch bad
 		begin run
-		wait "$pid"
+		wait "$pid" || [ $? = 65 ]
 		pid=
 		;;
 	glob-backup) # a backup has the read history of a followed glob; the data directory is lost
