@@ -11,8 +11,8 @@
 // arrive. To guarantee that, arithmetic is exact until a mean is printed, every number has one canonical form, and
 // merging two states never fails.
 //
-// Groups that do not fit in memory are spilled to sorted files. The package starts no goroutines. DESIGN.md explains
-// the design.
+// Groups that do not fit in memory are spilled to sorted files. The package's only goroutine merges those files while
+// Reduce writes the rows (reduce_prefetch.go). DESIGN.md explains the design.
 package aggregate
 
 import (

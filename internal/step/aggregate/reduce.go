@@ -262,7 +262,7 @@ func (r *reducer) yieldAllGroups(ctx context.Context, yield func(key, item, stat
 		return err
 	}
 	r.releaseMemory()
-	return r.spill.yieldMerged(ctx, split)
+	return prefetchGroups(ctx, r.spill.yieldMerged, split)
 }
 
 // releaseMemory drops the in-memory structures, so that the next stage can use their memory.

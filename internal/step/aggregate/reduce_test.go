@@ -2,6 +2,8 @@ package aggregate
 
 import (
 	"bytes"
+	"context"
+	"errors"
 	"fmt"
 	"io"
 	"math/rand/v2"
@@ -92,5 +94,20 @@ func TestReducerUsesSortBufferOnlyWhileKeysRarelyRepeat(t *testing.T) {
 	}
 	if !slices.Equal(usedSortBuffer, []bool{true, false, true}) {
 		t.Errorf("it had a pile: %v", usedSortBuffer)
+	}
+}
+
+func TestPrefetchStopsProducerAfterError(t *testing.T) {
+	ended := false
+	endless := func(_ context.Context, y yieldFunc) (err error) {
+		for err == nil {
+			err = y([]byte("key"), []byte("states"))
+		}
+		ended = true
+		return err
+	}
+	err := prefetchGroups(t.Context(), endless, func(_, _ []byte) error { return io.ErrShortWrite })
+	if !errors.Is(err, io.ErrShortWrite) || !ended {
+		t.Errorf("got %v, and the source has ended: %v", err, ended)
 	}
 }
