@@ -2,6 +2,7 @@ package kafka
 
 import (
 	"context"
+	"errors"
 	"net/netip"
 	"strings"
 	"testing"
@@ -10,6 +11,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kfake"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"weir/internal/failure/exitcode"
 	"weir/internal/tier"
 	"weir/node/servertest"
 	"weir/stream"
@@ -70,6 +72,10 @@ func TestWaitNamesPartitionWithoutLeader(t *testing.T) {
 		resp.Topics[0].Partitions[0] = kmsg.MetadataResponseTopicPartition{Leader: -1, ErrorCode: kerr.LeaderNotAvailable.Code}
 		return resp, nil, true
 	})
+	f.ControlKey(int16(kmsg.Produce), func(kmsg.Request) (kmsg.Response, error, bool) { // The client tries any broker.
+		f.KeepControl()
+		return nil, kerr.NotLeaderForPartition, true
+	})
 	awaitSinkWait(t, newSink(t, f.topic(), nil), "a", "partition 0 has no leader")
 }
 
@@ -85,5 +91,8 @@ func TestWaitNamesOffsetsTopic(t *testing.T) {
 	})
 	tap := f.newTap(TapConfig{TapSettings: TapSettings{Group: "g"}})
 	awaitTapWait(t, tap, "__consumer_offsets")
-	assertFailsWith(t, tap.ClearState(testContext(t), func(string) {}), 75, "__consumer_offsets")
+	err := tap.ClearState(testContext(t), func(string) {})
+	if e, ok := errors.AsType[*exitcode.Error](err); !ok || e.Code != exitcode.Busy || !strings.Contains(e.Error(), "__consumer_offsets") {
+		t.Errorf("got %v, want exit code 75 and the same cause", err)
+	}
 }
