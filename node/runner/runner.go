@@ -121,6 +121,7 @@ type nodeEnv struct {
 	newDeadLines     atomic.Uint64    // the lines of all roles that were offered to Config.MaxDead
 	checkpoints      *checkpointProposer
 	holds            holdSet
+	unfinishedMarks  sync.Map                          // by Key; see tap_unfinished.go
 	prepareConnector func(context.Context, Key) error  // see Holder.BeforeConnectorStarts; may be nil
 	positionFile     *positionFile                     // nil if only the Raft log stores positions
 	group            sync.WaitGroup                    // goroutines of roles and their proposals

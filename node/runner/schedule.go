@@ -48,9 +48,6 @@ func newRunStartError(p consensus.Pipeline, cause error) error {
 // buildRole creates a role with factory, and attaches its response cache. In a pipeline with scheduled runs, an error
 // becomes a runStartError.
 func (rn *Runner) buildRole(factory Maker, p consensus.Pipeline, r topology.Role) (Role, error) {
-	if err := rn.findRole(Key{p.Name, r.Name}).checkScheduledRestart(p); err != nil {
-		return Role{}, newRunStartError(p, err)
-	}
 	cfg, err := factory(p.Whole(), r) // Whole returns the pipeline including the removed roles that are still draining.
 	if err == nil {
 		err = rn.attachResponseCache(Key{p.Name, r.Name}, cfg)

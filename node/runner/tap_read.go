@@ -114,6 +114,9 @@ func (t *tapRunner) readPartition(run *partitionRun) error {
 		role.caps.GuardRestarts(role.harmOfRepeats)
 	}
 	harm := role.harmOfRepeats()
+	if err := role.guardScheduledProgram(&cfg, harm); err != nil {
+		return err
+	}
 	err = t.openUnlessHarmful(run, tap, &cfg, harm)
 	// A previous generation also ends here if its input was replaced.
 	if run.isPrevious && errors.Is(err, stream.ErrReset) {
@@ -164,6 +167,9 @@ func (t *tapRunner) readPartition(run *partitionRun) error {
 	// After a cluster recovery, a role with state finishes its stored output, and then continues in a new generation. In
 	// that case, limitToStoredOutput ends the read once that output has been read.
 	err = errors.Join(source.Run(run.ctx, t.limitToStoredOutput(readCtx, run)), cfg.Reader.Close())
+	if err == nil && source.Stats().Done {
+		err = role.clearUnfinishedMark()
+	}
 	if err == nil && role.needsNewGeneration(run.part.name) {
 		return t.switchGeneration(run)
 	}

@@ -109,19 +109,3 @@ func (r rejectingReader) Next(ctx context.Context) (stream.Out, stream.Position,
 	}
 	return stream.Out{}, nil, r.err
 }
-
-// checkScheduledRestart returns an error if a scheduled run must not start a tap's program, because the lines of an
-// unfinished run have had side effects. rr is the tap of that run, or nil. Applying the failed pipeline again is the
-// user's confirmation, and gives it a new version.
-func (rr *roleRunner) checkScheduledRestart(p consensus.Pipeline) error {
-	if rr == nil || !rr.caps.ReadsOnce || !p.Schedule.Reads() {
-		return nil
-	}
-	isSameVersion := rr.createdIndex == p.Created && rr.appliedVersion == p.Version
-	if last := rr.report(); !isSameVersion || last.Done || last.Records == 0 {
-		return nil
-	}
-	harm := rr.harmOfRepeats()
-	harm.Confirmation = "confirm with weir apply"
-	return rejectionError(harm.RejectRepeat("it starts over after an unfinished run"))
-}
