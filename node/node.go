@@ -258,7 +258,7 @@ func (n *Node) buildComponents() error {
 		Dead: writeDeadLetter, DeadWaits: func(pipeline, role string) string { return n.deadLetters.WaitsOf(pipeline, role) },
 		DeadBefore: func(pipeline, role string) []stream.Letter { return n.deadLetters.Recent(pipeline, role) },
 		MaxDead:    n.cfg.MaxDead, DeadExists: func(l stream.Letter) bool { return n.deadLetters.Has(l) },
-		MarkReplaced: func(ctx context.Context, r dead.Replacement) { n.deadLetters.MarkReplaced(ctx, r) },
+		MarkReplaced: func(ctx context.Context, r dead.Replacement) error { return n.deadLetters.MarkReplaced(ctx, r) },
 		InputEnded:   func(ctx context.Context, pipeline, role string) bool { return n.Admin.InputEnded(ctx, pipeline, role) },
 		Layout:       n.cfg.Hooks.observeLayout, Hooks: n.cfg.Hooks.streamHooks(), Log: n.log,
 	}))

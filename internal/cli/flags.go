@@ -71,7 +71,9 @@ func explainFlagError(format string, err error) error {
 	case "duration":
 		reason = errors.New("expected a duration, such as 1s or 500ms; the largest unit is h")
 	case "bool":
-		reason = errors.New("expected true or false")
+		if errors.Is(reason, strconv.ErrSyntax) { // --replay-dead also takes IDs, and has its own message.
+			reason = errors.New("expected true or false")
+		}
 	}
 	return fmt.Errorf(format+": %w", invalid.GetFlag().Name, invalid.GetValue(), reason)
 }

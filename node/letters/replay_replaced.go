@@ -4,6 +4,7 @@ package letters
 
 import (
 	"context"
+	"fmt"
 	"slices"
 
 	"weir/node/api"
@@ -12,14 +13,19 @@ import (
 	"weir/topology"
 )
 
-// MarkReplaced marks the dead letters that r selects on all nodes, and warns of the nodes on which that fails.
-func (ls *Letters) MarkReplaced(ctx context.Context, r dead.Replacement) {
+// MarkReplaced marks the dead letters that r selects on all nodes. It returns an error if that fails on this node. Another
+// node that is down or runs an older release causes only a warning, since it may stay so for long.
+func (ls *Letters) MarkReplaced(ctx context.Context, r dead.Replacement) error {
+	if _, err := ls.handleMarkReplaced(ctx, r); err != nil {
+		return fmt.Errorf("mark the dead letters of the replaced %s: %w", r.Input, err)
+	}
 	_, failed := peers.AskAll[struct{}](ctx, ls.Peers, ls.Peers.Roster(), "dead/mark-replaced", r, storeTimeout)
-	failed = slices.DeleteFunc(failed, func(id topology.NodeID) bool { return id != ls.Self && !ls.Keeps(id) })
+	failed = slices.DeleteFunc(failed, func(id topology.NodeID) bool { return id == ls.Self || !ls.Keeps(id) })
 	if failed = append(failed, ls.Absent(r.Pipeline)...); len(failed) > 0 && ctx.Err() == nil {
 		ls.Log.Warn("cannot mark the dead letters of replaced input on some nodes: a replay of those may overwrite newer rows",
 			"pipeline", r.Pipeline, "input", r.Input, "nodes", failed)
 	}
+	return nil
 }
 
 func (ls *Letters) handleMarkReplaced(_ context.Context, r dead.Replacement) (struct{}, error) {

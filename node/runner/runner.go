@@ -71,7 +71,7 @@ type Config struct {
 	// DeadBefore returns the dead letters that a role produced before it was restarted, oldest first. It may be nil.
 	DeadBefore func(pipeline, role string) []stream.Letter
 	// MarkReplaced marks the dead letters of replaced input on all nodes. It may be nil.
-	MarkReplaced func(context.Context, dead.Replacement)
+	MarkReplaced func(context.Context, dead.Replacement) error
 	// MaxDead is the limit of --max-dead, or nil. DeadExists reports whether a dead letter is stored already, and is
 	// required if MaxDead is set. See dead_limit.go.
 	MaxDead    *uint64

@@ -67,7 +67,9 @@ func (t *tapRunner) openUnlessHarmful(run *partitionRun, tap stream.Tap, cfg *st
 	}
 	if len(replaced.Roles) > 0 && rr.MarkReplaced != nil {
 		replaced.ExceptRecords = currentRecordPrefixes(p, rr.key.Role)
-		rr.MarkReplaced(run.ctx, replaced)
+		if err := rr.MarkReplaced(run.ctx, replaced); err != nil {
+			return errors.Join(err, cfg.Reader.Close())
+		}
 	}
 	return nil
 }
