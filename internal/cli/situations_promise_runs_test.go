@@ -73,6 +73,7 @@ func newPromiseScenario(t *testing.T, id uint64, c promiseCase, binary string, p
 	s.env = slices.Concat(s.env, rig.env, []string{pathEnvForSeed(id), "XDG_RUNTIME_DIR=" + s.sockets, "XDG_CACHE_HOME=" + s.sockets})
 	s.logStep("export %s", pathEnvForSeed(id))
 	rig.writeFile("relay.pl", relayScript)
+	rig.writeFile("relay.py", relayFunction)
 	s.write("weir.yaml", c.file(in, out, s.witness.url))
 
 	s.addBatch()

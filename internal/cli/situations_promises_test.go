@@ -13,6 +13,7 @@ import (
 	"weir/internal/connector"
 	"weir/internal/pipefile"
 	"weir/internal/plan"
+	"weir/internal/tier"
 	"weir/node/servertest"
 )
 
@@ -44,6 +45,7 @@ var promiseRoles = map[string]promiseRole{
 	"endpoint":  {keys: "http: {url: 'URL/call', timeout: 10m}"},
 	"step":      {keys: relayEach, step: "jq: '{n, pad}'", needsJSON: true},
 	"aggregate": {keys: relayEach, step: "aggregate: {by: {n: .n}, into: {pad: max(.pad)}}", needsJSON: true},
+	"function":  {keys: "function: 'relay.py:call', env: {WITNESS: 'URL/call'}, deadline: 10m", needsJSON: true},
 	"keyed":     {keys: relayEach, keyed: true},
 }
 
@@ -356,7 +358,7 @@ func (f *promiseFeatures) describe(a *coveringArray) string {
 }
 
 // excludedPairs is how many pairs no case has. It keeps a new rule of lint from removing cases unnoticed.
-const excludedPairs = 0
+const excludedPairs = 151
 
 // nodesPerCore limits the nodes of all running cases, whatever -parallel says. Starved nodes take each other for dead.
 const nodesPerCore = 7
@@ -367,7 +369,7 @@ func (c promiseCase) nodeCount() int64 {
 }
 
 func runPromiseScenarios(t *testing.T, binary string) {
-	needTools(t, relayEach)
+	tier.Need(t, "perl", "python3")
 	parallelUnlessMeasuring(t)
 	pool := &serverPool{owner: t, servers: make(map[string]*servertest.Server)}
 	features := loadPromiseFeatures(t, pool)

@@ -85,6 +85,14 @@ while (<STDIN>) {
 }
 `
 
+// relayFunction is relayScript as a Python function. Any status but 200 raises an exception.
+const relayFunction = `import json, os, urllib.request
+
+def call(doc):
+    opener = urllib.request.build_opener(urllib.request.ProxyHandler({}))
+    return json.load(opener.open(os.environ["WITNESS"], json.dumps(doc).encode()))
+`
+
 // A witness is the service behind the role under test, and logs each call. It also makes documents of lines, for taps
 // that cannot deliver documents themselves.
 type witness struct {
