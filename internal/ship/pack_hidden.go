@@ -3,10 +3,15 @@ package ship
 import (
 	"fmt"
 	"path"
+	"regexp"
+	"slices"
 	"strings"
 
 	"weir/internal/base/glob"
 )
+
+// privatePattern matches the paths of version control and of credentials, which no warning suggests shipping.
+var privatePattern = regexp.MustCompile(`(^|/)\.(git|hg|svn|env(rc|\.[^/]*)?|ssh|aws|netrc)(/|$)`)
 
 // hiddenEntryWarning returns a warning if the bundle lacks a path that pattern would match if it were not hidden, or
 // else "". Package managers such as pnpm keep code in hidden directories. All patterns must have been added.
@@ -14,18 +19,25 @@ func (c entryCollector) hiddenEntryWarning(pattern string) string {
 	prefix := strings.TrimSuffix(c.dir, "/") + "/"
 	for _, found := range glob.FindWithHidden(glob.Quote(prefix) + pattern) {
 		name := path.Clean(strings.TrimPrefix(found, prefix))
-		if _, isShipped := c.entries[c.resolveParent(name)]; isShipped || name == "." {
+		if _, isShipped := c.entries[c.resolveParent(name)]; isShipped || name == "." || privatePattern.MatchString(name) {
 			continue
 		}
-		literalStart, _ := glob.LiteralPrefix(pattern)
-		dir := path.Dir(literalStart)
-		if dir == "." || strings.Contains(dir, "{") { // The entire project may well have secrets.
-			dir, _, _ = strings.Cut(name, "/")
-		}
-		return fmt.Sprintf("the pattern %q skips hidden entries such as %q: if the programs need them, add files: [%s]",
-			pattern, name, glob.Quote(dir))
+		return fmt.Sprintf("the pattern %q skips hidden entries such as %q: if the programs need them, %s",
+			pattern, name, c.hiddenEntryRemedy(pattern))
 	}
 	return ""
+}
+
+// hiddenEntryRemedy advises shipping the directory of a pattern, unless that is the project or has private entries.
+func (c entryCollector) hiddenEntryRemedy(pattern string) string {
+	literalStart, _ := glob.LiteralPrefix(pattern)
+	dir := path.Dir(literalStart)
+	isPrivate := func(found string) bool { return privatePattern.MatchString(path.Base(found)) }
+	if dir == "." || strings.Contains(dir, "{") ||
+		slices.ContainsFunc(glob.FindWithHidden(glob.Quote(path.Join(c.dir, dir))+"/**"), isPrivate) {
+		return "name them under files"
+	}
+	return fmt.Sprintf("add files: [%s]", glob.Quote(dir))
 }
 
 // resolveParent returns name with the collected symlinks among its directories resolved.

@@ -109,11 +109,13 @@ func TestBadManifestsWriteNothing(t *testing.T) {
 }
 
 func TestPackWarnsOfHiddenEntries(t *testing.T) {
-	dir := fileTree{"lib/a.js": "", "lib/.gen/b.js": "", "lib/d/.c": "", "lib/e.py": "", "now": "->lib", ".env": ""}.write(t)
+	dir := fileTree{"lib/a.js": "", "lib/.gen/b.js": "", "lib/d/.c": "", "lib/e.py": "", "now": "->lib", ".env": "",
+		"app/a": "", "app/.gen": "", "app/.git/HEAD": ""}.write(t)
 	for patterns, want := range map[string]string{
 		"lib/**":          `"lib/.gen": if the programs need them, add files: [lib]`,
 		"now/**/*.js":     `"now/.gen/b.js": if the programs need them, add files: [now]`,
-		"*":               `".env": if the programs need them, add files: [.env]`,
+		"*":               "",
+		"app/*":           `"app/.gen": if the programs need them, name them under files`,
 		"lib/** lib/.gen": "",
 		"now/** lib":      "",
 		"**/*.py":         "",
