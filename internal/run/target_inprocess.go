@@ -16,8 +16,9 @@ import (
 )
 
 // inProcessPollInterval is the longest time between two status polls of a node in this process. Polls are more frequent
-// just after the Raft log has changed. A user would not notice a shorter interval, and each poll costs about 0.1 ms.
-const inProcessPollInterval = 20 * time.Millisecond
+// just after the Raft log has changed. A user would not notice a shorter interval, and each poll costs about 0.5 ms
+// while programs keep the cores busy.
+const inProcessPollInterval = 100 * time.Millisecond
 
 // InProcess is a Target, a place where a pipeline runs. It runs all nodes in the current process, as `weir run` does. The
 // first node serves every role and is the only Raft voter. If a role is configured with several nodes, the additional
