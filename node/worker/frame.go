@@ -11,12 +11,16 @@ import (
 	"io"
 	"maps"
 	"slices"
+	"strconv"
 	"strings"
 	"sync/atomic"
+	"time"
 	"unicode/utf8"
 
 	"weir/internal/base/jsonl"
 	"weir/internal/base/pipereader"
+	"weir/internal/base/rawjson"
+	"weir/internal/base/wait"
 	"weir/internal/record/brokermsg"
 	"weir/internal/record/document"
 	"weir/stream"
@@ -31,8 +35,8 @@ const frameOverheadBytes = 64 << 10
 func newFramePool(p *program) *processPool {
 	pool := newProcessPool(p)
 	// A task is a group of consecutive records that is sent to one process. WindowRecords is how many records a process may
-	// read ahead of its responses, and one task may take a quarter of that.
-	pool.maxTaskRecords = WindowRecords / 4
+	// read ahead of its responses, and one task may take half of that.
+	pool.maxTaskRecords = WindowRecords / 2
 	pool.newProtocol = func(proc *pooledProcess) processProtocol { return &frameProtocol{pooledProcess: proc} }
 	return pool
 }
@@ -72,6 +76,10 @@ type frameProtocol struct {
 	requestStarts []int        // offset of each request in requestBuf; owned by writeTask
 	responseBuf   []byte       // the response line being read; owned by readResponses
 
+	// These fields describe the responses since the last finishRead, and are owned by readResponses.
+	oldestHasResponded bool
+	completedInRead    int
+
 	maxBodyBytes atomic.Int64 // the largest maxResponseSize of any record sent so far
 }
 
@@ -85,7 +93,12 @@ func (p *frameProtocol) writeTask(_ context.Context, w io.Writer, t task) bool {
 		r := &t.records[i]
 		p.requestStarts = append(p.requestStarts, p.requestBuf.Len())
 		p.maxBodyBytes.Store(max(p.maxBodyBytes.Load(), int64(p.pool.maxResponseSize(r))))
-		req := frameRequest{ID: t.id + uint64(i-t.next), Attempt: r.Attempt}
+		id := t.id + uint64(i-t.next)
+		if !p.pool.batched && isSimpleRequest(r) {
+			p.requestBuf.Write(appendSimpleRequest(p.requestBuf.AvailableBuffer(), id, r))
+			continue
+		}
+		req := frameRequest{ID: id, Attempt: r.Attempt}
 		if p.pool.batched {
 			req.Last = new(i == t.end-1)
 		}
@@ -111,6 +124,21 @@ func (p *frameProtocol) writeTask(_ context.Context, w io.Writer, t task) bool {
 		p.requestBuf = bytes.Buffer{}
 	}
 	return err == nil // the process's exit will explain the error better
+}
+
+// isSimpleRequest reports whether a record has nothing but text. Unicode's line separators are left to encoding/json,
+// which escapes them, because some programs split their input there.
+func isSimpleRequest(r *stream.Record) bool {
+	hasOnlyBody := r.Parts == nil && r.Key == nil && len(r.Header) == 0
+	return hasOnlyBody && utf8.Valid(r.Body) &&
+		!bytes.Contains(r.Body, []byte("\u2028")) && !bytes.Contains(r.Body, []byte("\u2029"))
+}
+
+// appendSimpleRequest is the fast path for encoding the frameRequest of such a record.
+func appendSimpleRequest(dst []byte, id uint64, r *stream.Record) []byte {
+	dst = strconv.AppendUint(append(dst, `{"id":`...), id, 10)
+	dst = strconv.AppendInt(append(dst, `,"attempt":`...), int64(r.Attempt), 10)
+	return append(rawjson.Normal.AppendQuoted(append(dst, `,"body":`...), r.Body), "}\n"...)
 }
 
 func newFrameContent(o *stream.Out) (c frameContent) {
@@ -148,7 +176,7 @@ func splitHeadersByUTF8(header map[string]string) (map[string]string, map[string
 }
 
 func (p *frameProtocol) readResponses(ctx context.Context, r *pipereader.Reader) {
-	br := bufio.NewReaderSize(stderrSyncedReader{r, p.stderrTail}, initialBufferBytes)
+	br := bufio.NewReaderSize(responseReader{r, p}, initialBufferBytes)
 	for p.readLine(br) {
 		if jsonl.IsBlank(p.responseBuf) {
 			continue
@@ -167,17 +195,34 @@ func (p *frameProtocol) readResponses(ctx context.Context, r *pipereader.Reader)
 	}
 }
 
-// stderrSyncedReader reads responses, but returns them only after everything that the program wrote to stderr before
+// responseReader reads responses, but returns them only after everything that the program wrote to stderr before
 // them has been read. That keeps stderr lines with the right record, although they use another pipe.
-type stderrSyncedReader struct {
-	stdout io.Reader
-	stderr *stderrTail
+type responseReader struct {
+	stdout   io.Reader
+	protocol *frameProtocol
 }
 
-func (r stderrSyncedReader) Read(p []byte) (int, error) {
+func (r responseReader) Read(p []byte) (int, error) {
+	r.protocol.finishRead()
 	n, err := r.stdout.Read(p)
-	r.stderr.readPending()
+	r.protocol.stderrTail.readPending()
 	return n, err
+}
+
+// finishRead does, once for all the responses of a read, what would be too costly for each: it restarts the deadline if
+// they concerned the oldest record, and wakes the writer.
+func (p *frameProtocol) finishRead() {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	switch {
+	case len(p.inFlight) == 0:
+		p.resetTimerLocked(noTimeout)
+	case p.oldestHasResponded:
+		p.resetTimerLocked(p.pool.deadline)
+	}
+	p.completions.add(time.Since(p.startedAt), p.completedInRead)
+	p.emitting, p.oldestHasResponded, p.completedInRead = false, false, 0
+	wait.Notify(p.wakeWriter)
 }
 
 // readLine reads the next line into responseBuf. It returns false at the end of the output, or if the line is too long.
@@ -212,8 +257,11 @@ func (p *frameProtocol) handleResponse(ctx context.Context, resp *frameResponse)
 	t := p.inFlight[i]
 	p.emitting = true
 	p.mu.Unlock()
+	if resp.Concurrent {
+		p.pool.isAsyncFunction.Store(true)
+	}
 	isFinal := resp.Done || resp.Error != nil
-	if isFinal {
+	if isFinal && !p.pool.hasResponded.Load() {
 		p.pool.hasResponded.Store(true)
 	}
 	if resp.Done && resp.Error == nil {
@@ -257,18 +305,13 @@ func (p *frameProtocol) handleResponse(ctx context.Context, resp *frameResponse)
 
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.emitting = false
 	p.inFlight[i].taskOutput = t.taskOutput // i is still valid, because only this goroutine removes tasks
 	if isFinal {
 		p.madeProgress = p.madeProgress || err == nil
-		p.completeTaskLocked(i)
+		p.removeTaskLocked(i)
+		p.completedInRead++
 	}
-	switch {
-	case len(p.inFlight) == 0:
-		p.resetTimerLocked(noTimeout)
-	case i == 0:
-		p.resetTimerLocked(p.pool.deadline)
-	}
+	p.oldestHasResponded = p.oldestHasResponded || i == 0
 	return nil
 }
 

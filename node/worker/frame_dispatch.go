@@ -38,6 +38,21 @@ type slotLoad struct {
 // dispatchesFrames reports whether the rules of this file apply. A batch is formed for one idle process instead.
 func (pool *processPool) dispatchesFrames() bool { return !pool.lineMode && !pool.batched }
 
+// IsSequential reports whether each process is known to work on one record at a time. That holds for a function, until
+// its runner says otherwise. Such a process gets a slow record only when it is idle, so none waits in its pipe.
+func (pool *processPool) IsSequential() bool {
+	isFunction := pool.loadTimeout > 0
+	return isFunction && pool.dispatchesFrames() && !pool.isAsyncFunction.Load()
+}
+
+// wantsInput reports whether the process, which must have started, could soon begin another record.
+func (p *pooledProcess) wantsInput() bool {
+	if load := &p.slot.load; p.pool.IsSequential() {
+		return load.wantsTask.Load() && !load.isFull.Load()
+	}
+	return !p.hasUnreadInput()
+}
+
 // lessLoadedSibling returns the slot with the fewest records among those that could take a task, or nil if none has
 // fewer than the given one.
 func (pool *processPool) lessLoadedSibling(slot *poolSlot) (best *poolSlot) {
@@ -151,8 +166,10 @@ func (p *pooledProcess) awaitWritableRecords(ctx context.Context) int {
 			sharedTasks, ownTasks = p.pool.sharedTasks, p.slot.tasks
 		}
 		var poll <-chan time.Time
-		if space.needsPolling || p.unsentTask != nil {
+		if space.needsPolling || siblingTasks != nil {
 			poll = time.After(pause)
+		} else if p.unsentTask != nil { // Another process may become free before this one responds.
+			poll = time.After(maxPipePoll)
 		}
 		select {
 		case t := <-sharedTasks:
@@ -197,6 +214,9 @@ func (p *pooledProcess) measureSpace() (space inputSpace, isClosing bool) {
 		wanted = t.end - t.next
 	}
 	count := p.pipeSpaceLocked(wanted)
+	if count == 0 && p.pool.IsSequential() {
+		return inputSpace{}, false
+	}
 	if count == 0 || p.hasItsShareLocked() {
 		return inputSpace{needsPolling: true}, false
 	}
@@ -227,6 +247,9 @@ func (p *pooledProcess) pipeSpaceLocked(wanted int) int {
 	if len(p.inFlight) == 0 || len(p.inFlight)+wanted <= limit {
 		return min(wanted, limit)
 	}
+	if p.pool.IsSequential() {
+		return max(limit-len(p.inFlight), 0)
+	}
 	stdin := p.cmd.watchedStdin
 	bytesRead := stdin.written.Load() - int64(stdin.unreadBytes())
 	unread := 0
@@ -256,9 +279,9 @@ type recentCompletions struct {
 	current, previous int
 }
 
-func (c *recentCompletions) add(age time.Duration) {
+func (c *recentCompletions) add(age time.Duration, records int) {
 	c.advance(age)
-	c.current++
+	c.current += records
 }
 
 func (c *recentCompletions) count(age time.Duration) int {

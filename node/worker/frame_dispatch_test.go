@@ -3,6 +3,7 @@ package worker
 import (
 	"context"
 	"errors"
+	"fmt"
 	"os"
 	"path/filepath"
 	"strconv"
@@ -11,6 +12,7 @@ import (
 	"time"
 
 	"weir/internal/base/platform"
+	"weir/internal/tier"
 	"weir/stream"
 )
 
@@ -180,11 +182,52 @@ func TestSharedCrashUsesNoLastAttempt(t *testing.T) {
 	}
 }
 
+func startFunction(t *testing.T, interpreter, file, source string) *gatedProgram {
+	tier.Need(t, interpreter)
+	dir := t.TempDir()
+	if err := os.WriteFile(filepath.Join(dir, file), []byte(source), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	pool, ctx := startFrame(t, Config{Dir: dir, Exec: []string{file}, Function: &Function{Name: "f"}})
+	g := &gatedProgram{processPool: pool, t: t, ctx: ctx}
+	t.Cleanup(g.release)
+	return g
+}
+
+// A synchronous function has no record in its pipe, and the calls of an async one overlap.
+func TestFunctionGetsWhatItCanStart(t *testing.T) {
+	t.Parallel()
+	const python = "import asyncio, os, time\n%s f(n):\n open(f'began-{n}', 'w')\n while not os.path.exists('release'): %s(0.01)"
+	const js = `import fs from "node:fs"; import { setTimeout } from "node:timers/promises";
+		export %s f(n) { fs.writeFileSync("began-" + n, ""); while (!fs.existsSync("release")) %s; }`
+	for _, tc := range []struct {
+		interpreter, file, source string
+		want                      int
+	}{
+		{"python3", "plain.py", fmt.Sprintf(python, "def", "time.sleep"), 1},
+		{"python3", "coroutine.py", fmt.Sprintf(python, "async def", "await asyncio.sleep"), 3},
+		{"node", "plain.mjs", fmt.Sprintf(js, "function", ""), 1},
+		{"node", "promise.mjs", fmt.Sprintf(js, "async function", "await setTimeout(10)"), 3},
+		{"node", "generator.mjs", fmt.Sprintf(js, "async function*", "await setTimeout(10)"), 3},
+	} {
+		t.Run(tc.file, func(t *testing.T) {
+			g := startFunction(t, tc.interpreter, tc.file, tc.source)
+			ctx, cancel := context.WithCancel(g.ctx)
+			b := g.submitAsync(ctx, "1", "2", "3")
+			g.await("the calls have begun", func() bool { return g.began() == tc.want })
+			cancel()
+			g.release()
+			if g.began() != tc.want || len(b.nacks) != 3-tc.want || g.IsSequential() != (tc.want == 1) {
+				t.Errorf("%d calls began, want %d; sequential: %v; %s", g.began(), tc.want, g.IsSequential(), b.summary())
+			}
+		})
+	}
+}
+
 func TestCompletionsExpire(t *testing.T) {
 	var c recentCompletions
-	c.add(0)
-	c.add(completionPeriod)
-	c.add(completionPeriod)
+	c.add(0, 1)
+	c.add(completionPeriod, 2)
 	for i, want := range []int{3, 2, 0} {
 		if got := c.count(time.Duration(i+1) * completionPeriod); got != want {
 			t.Errorf("in period %d: got %d, want %d", i+1, got, want)

@@ -5,10 +5,11 @@ import (
 	"encoding/json"
 	"errors"
 	"strconv"
+	"strings"
 	"unicode/utf8"
 
-	"weir/internal/base/fieldpath"
 	"weir/internal/base/jsonl"
+	"weir/internal/base/rawjson"
 )
 
 // frameResponse is one line printed by a program in `mode: frame`. In that mode, weir sends each record to the program as
@@ -28,6 +29,8 @@ type frameResponse struct {
 	Retry  bool              `json:"retry"`  // with Error: retry later, without counting an attempt
 	Poison bool              `json:"poison"` // with Error: make the record a dead letter immediately
 	Split  bool              `json:"split"`  // with Error: any record of the batch may be the cause, so bisect it
+	// Concurrent is sent by the runner of a function that has turned out to be async. See processPool.IsSequential.
+	Concurrent bool `json:"concurrent"`
 }
 
 // parseFrameResponse parses a line that a program in `mode: frame` has printed.
@@ -38,33 +41,94 @@ func parseFrameResponse(text []byte) (*frameResponse, error) {
 	return decodeFrameResponse(text)
 }
 
-// parseSimpleResponse is the fast path for a valid response that has no fields but id, body and done. It takes a fifth
-// of the time of decodeFrameResponse, and returns nil for any other input.
-//
-// Without it, a run whose Perl program prints one field of each line takes 1.2 times the CPU time.
+// parseSimpleResponse is the fast path for a valid response that has no fields but id, body and done, and no white space
+// but a blank after a colon or a comma. It reads the text once, and returns nil for any other input.
 func parseSimpleResponse(text []byte) *frameResponse {
-	if len(text) == 0 || text[0] != '{' || !jsonl.Valid(text) {
-		return nil
-	}
 	var resp frameResponse
-	for name, value := range fieldpath.Members(text) {
+	scanner := responseScanner{text}
+	for hasField := scanner.skip("{"); hasField; hasField = scanner.skip(",") {
+		isValid := false
 		switch {
-		case string(name) == "id" && resp.ID == 0:
-			id, err := strconv.ParseUint(string(value), 10, 64)
-			if resp.ID = id; err != nil || id == 0 {
-				return nil
-			}
-		// FixUnicode changes a string only if it has invalid UTF-8 or an unpaired surrogate. Such a string is left to
-		// decodeFrameResponse, which rejects it.
-		case string(name) == "body" && resp.Body == nil && value[0] == '"' && bytes.Equal(jsonl.FixUnicode(value), value):
-			resp.Body = new(string(fieldpath.AppendUnquoted(make([]byte, 0, len(value)), value)))
-		case string(name) == "done" && !resp.Done && string(value) == "true":
-			resp.Done = true
-		default:
+		case resp.ID == 0 && scanner.skip(`"id":`):
+			resp.ID = scanner.readID()
+			isValid = resp.ID != 0
+		case resp.Body == nil && scanner.skip(`"body":`):
+			resp.Body = scanner.readString()
+			isValid = resp.Body != nil
+		case !resp.Done && scanner.skip(`"done":`):
+			resp.Done = scanner.skip("true")
+			isValid = resp.Done
+		}
+		if !isValid {
 			return nil
 		}
+		if string(scanner.rest) == "}" {
+			return &resp
+		}
 	}
-	return &resp
+	return nil
+}
+
+// responseScanner reads the tokens of a simple response.
+type responseScanner struct{ rest []byte }
+
+// skip consumes token and an optional blank, and reports whether token was next.
+func (s *responseScanner) skip(token string) bool {
+	if len(s.rest) <= len(token) || string(s.rest[:len(token)]) != token {
+		return false
+	}
+	if s.rest = s.rest[len(token):]; s.rest[0] == ' ' {
+		s.rest = s.rest[1:]
+	}
+	return true
+}
+
+// readID consumes a positive integer, or returns 0.
+func (s *responseScanner) readID() uint64 {
+	end := 0
+	for end < len(s.rest) && '0' <= s.rest[end] && s.rest[end] <= '9' {
+		end++
+	}
+	id, err := strconv.ParseUint(string(s.rest[:end]), 10, 64)
+	if err != nil || s.rest[0] == '0' {
+		return 0
+	}
+	s.rest = s.rest[end:]
+	return id
+}
+
+// readString consumes a JSON string of valid Unicode, or returns nil.
+func (s *responseScanner) readString() *string {
+	text, isQuoted := bytes.CutPrefix(s.rest, []byte{'"'})
+	if !isQuoted || !utf8.Valid(text) {
+		return nil
+	}
+	var value strings.Builder
+	value.Grow(len(text))
+	for {
+		end := rawjson.PlainLength(text)
+		for end < len(text) && text[end] >= ' ' && text[end] != '"' && text[end] != '\\' { // text that is not ASCII
+			end++
+		}
+		value.Write(text[:end])
+		switch text = text[end:]; {
+		case len(text) < 2 || text[0] < ' ':
+			return nil
+		case text[0] == '"':
+			s.rest = text[1:]
+			return new(value.String())
+		case text[1] == '"': // the most frequent escape, since most bodies are JSON
+			value.WriteByte('"')
+			text = text[2:]
+		default:
+			r, size := rawjson.DecodeEscape(text)
+			if r == utf8.RuneError || size == 2 && strings.IndexByte(`\/bfnrt`, text[1]) < 0 {
+				return nil
+			}
+			value.WriteRune(r)
+			text = text[size:]
+		}
+	}
 }
 
 // decodeFrameResponse decodes and validates any response. Its error describes what is wrong with an invalid one.

@@ -60,4 +60,6 @@ func checkStrictJSON(text []byte) error {
 }
 
 // responseKeys lists the JSON field names of frameResponse.
-var responseKeys = []string{"id", "body", "body64", "key", "header", "port", "done", "drop", "error", "retry", "poison", "split"}
+var responseKeys = []string{
+	"id", "body", "body64", "key", "header", "port", "done", "drop", "error", "retry", "poison", "split", "concurrent",
+}

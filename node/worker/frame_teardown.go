@@ -1,8 +1,8 @@
 package worker
 
-// A program in mode frame may have work to do at the end of its input, such as saving an index. Before a run succeeds, it
-// therefore closes the stdin of each process, and gives it one deadline to exit. Any other stop allows only the grace
-// period. All records have their responses by then, so a kill or a failure is a warning.
+// A program in mode frame may have work to do at the end of its input, such as saving an index. A process that has
+// completed its records therefore gets one deadline to exit: before a run succeeds, and when its role stops, as after a
+// drain or an update. No record depends on that, so a kill or a failure is a warning.
 
 import (
 	"context"
@@ -38,13 +38,15 @@ func (p *pooledProcess) beginTeardown() {
 	}
 }
 
-// limitTeardown is called when the role stops, and leaves the process at most the grace period.
-func (p *pooledProcess) limitTeardown() {
+// startExitTimer is called when the role stops, or the process closes its output.
+func (p *pooledProcess) startExitTimer(ctx context.Context) {
 	p.mu.Lock()
-	defer p.mu.Unlock()
-	if !p.inGracePeriod || p.timeout > p.pool.gracePeriod {
-		p.inGracePeriod = true
-		p.startTimerLocked(p.pool.gracePeriod)
+	isIdle := p.completedTask && len(p.inFlight) == 0
+	p.mu.Unlock()
+	if isCleanEnd := isIdle && ctx.Err() != nil; isCleanEnd && !p.pool.lineMode {
+		p.beginTeardown()
+	} else {
+		p.startGracePeriod()
 	}
 }
 

@@ -2,6 +2,7 @@ package worker
 
 import (
 	"bytes"
+	"context"
 	"os"
 	"path/filepath"
 	"strings"
@@ -38,5 +39,22 @@ func TestFrameTeardown(t *testing.T) {
 				t.Errorf("the log has %q, want %q", got, tc.warning)
 			}
 		})
+	}
+}
+
+func TestStoppedRoleAwaitsTeardown(t *testing.T) {
+	t.Parallel()
+	p, ctx := newTestProgram(t, Config{Frame: true, Procs: 1, Dir: t.TempDir(),
+		Sh: frameScript(`echo "{\"id\":$id,\"done\":true}"`) + "; exec >&-; sleep 0.3; : >saved"})
+	p.gracePeriod = 50 * time.Millisecond
+	pool := newFramePool(p)
+	ctx, stop := context.WithCancel(ctx)
+	go func() { // Run returns only after stop.
+		defer stop()
+		_ = pool.handle(ctx, makeRecords("a"), newFakeBatch(1)) // After a failure, nothing is saved.
+	}()
+	_ = pool.Run(ctx)
+	if _, err := os.Stat(filepath.Join(pool.dir, "saved")); err != nil {
+		t.Error(err)
 	}
 }

@@ -74,6 +74,7 @@ type processPool struct {
 
 	// In mode frame, a process that is ready leaves those that are loading their share of the submitted records.
 	loadingProcesses, submittedRecords atomic.Int32
+	isAsyncFunction                    atomic.Bool // see IsSequential
 
 	// mayStayBroken is set once a process was replaced for failing everything, until another recovers from a failure by itself.
 	// One record may be breaking each process that handles it, as with a failed assertion on a GPU.
@@ -263,7 +264,7 @@ func (pool *processPool) isolateRetries(t *task) {
 }
 
 // Run runs the pool's processes until ctx is done. Each starts when its first record arrives. At the end their stdin is
-// closed, and any that has not exited after the grace period is killed.
+// closed, and any that has not exited in time is killed; see startExitTimer.
 func (pool *processPool) Run(ctx context.Context) error {
 	var group sync.WaitGroup
 	pool.failedStarts.reset()
@@ -413,7 +414,7 @@ func (p *program) Hungry() bool { return len(p.processSlots) < cap(p.processSlot
 func (pool *processPool) Hungry() bool {
 	running := false
 	for proc := range pool.running.Range {
-		if !proc.(*pooledProcess).hasUnreadInput() {
+		if proc.(*pooledProcess).wantsInput() {
 			return true
 		}
 		running = true

@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"io"
 	"os"
-	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -48,6 +47,7 @@ type pooledProcess struct {
 
 	mu            sync.Mutex // protects the fields below
 	inFlight      []task     // tasks with unanswered records, oldest first
+	inFlightArray []task     // the array of which inFlight is a part
 	lastTaskID    uint64
 	completions   recentCompletions
 	inFlightBytes int         // total cost of inFlight, in bytes
@@ -89,9 +89,7 @@ func (p *pooledProcess) run(ctx context.Context, first task) error {
 		first = p.takeUnsent(1)
 	}
 	first = p.addTask(first)
-	onRoleStop := p.startGracePeriod
 	if !p.pool.lineMode {
-		onRoleStop = p.limitTeardown
 		p.pool.frameProcesses.Store(p, nil)
 		defer p.pool.frameProcesses.Delete(p)
 	}
@@ -104,7 +102,7 @@ func (p *pooledProcess) run(ctx context.Context, first task) error {
 		p.writeLoop(ctx, first)
 	})
 	cmd.Stdout = stdoutFunc(func(r io.Reader) {
-		defer p.startGracePeriod() // with its output closed, the process must exit
+		defer p.startExitTimer(ctx) // with its output closed, the process must exit
 		defer close(p.readerDone)
 		lease.Grow(r, pipes.Size)
 		responses, err := pipereader.New(r.(pipereader.Pipe), p.pool.gracePeriod/ticksPerDeadline, p.graceExpiredFunc())
@@ -124,7 +122,7 @@ func (p *pooledProcess) run(ctx context.Context, first task) error {
 		p.failInFlight(ctx, err)
 		return err
 	}
-	stop := context.AfterFunc(ctx, onRoleStop)
+	stop := context.AfterFunc(ctx, func() { p.startExitTimer(ctx) })
 	_ = p.pool.wait(procCtx, cmd) // exitReason produces a better error
 	stop()
 	p.stderrTail.flush()
@@ -273,23 +271,36 @@ func (p *pooledProcess) addTask(t task) task {
 }
 
 func (p *pooledProcess) appendInFlightLocked(t task) {
+	if count := len(p.inFlight); count == cap(p.inFlight) { // Reuse the space of the removed tasks.
+		if 2*count >= len(p.inFlightArray) {
+			p.inFlightArray = make([]task, 4*count+1)
+		}
+		p.inFlight = append(p.inFlightArray[:0], p.inFlight...)
+		clear(p.inFlightArray[count:])
+	}
 	p.inFlight, p.lastTaskID = append(p.inFlight, t), t.id
 	p.inFlightBytes += t.cost
 }
 
-// completeTaskLocked removes the task at index i from inFlight and wakes its submitter. The caller must hold p.mu.
+// completeTaskLocked is like removeTaskLocked, and also wakes the writer.
 func (p *pooledProcess) completeTaskLocked(i int) {
+	p.removeTaskLocked(i)
+	wait.Notify(p.wakeWriter)
+}
+
+// removeTaskLocked removes the task at index i from inFlight and wakes its submitter. The caller must hold p.mu.
+func (p *pooledProcess) removeTaskLocked(i int) {
 	if !p.completedTask {
 		p.completedTask = true
 		p.pool.respondedProcesses.Add(1)
 	}
 	p.inFlightBytes -= p.inFlight[i].cost
-	p.completions.add(time.Since(p.startedAt))
 	p.slot.load.records.Store(int32(len(p.inFlight) - 1))
 	p.inFlight[i].done.Done()
 	p.pendingStderr.limit = p.pool.maxOutput
-	p.inFlight = slices.Delete(p.inFlight, i, i+1)
-	wait.Notify(p.wakeWriter)
+	copy(p.inFlight[1:], p.inFlight[:i]) // i is usually 0, so moving the later tasks would cost more.
+	p.inFlight[0] = task{}
+	p.inFlight = p.inFlight[1:]
 }
 
 // addStderrLine buffers a line of stderr for the oldest unanswered record, or for the next record if there is none.

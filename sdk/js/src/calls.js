@@ -6,7 +6,7 @@ import { types } from "node:util";
 
 import { decode, encode, isTypedArray } from "./codec.js";
 import { formatError, hasErrorName } from "./failures.js";
-import { Heartbeat, respond } from "./frames.js";
+import { announceConcurrency, Heartbeat, respond } from "./frames.js";
 import { BadDocument, DROP } from "./worker.js";
 
 // The outputs of a block are joined into records of about this length, whose frames fit any record-max.
@@ -58,6 +58,7 @@ export class Caller {
       const outputs = [];
       for (const document of documents) {
         let result = this.#call(document, context);
+        if (isThenable(result) || isAsyncIterable(result)) announceConcurrency(frame);
         // Without an await, a synchronous function finishes one record before it starts the next.
         if (isThenable(result)) result = await result;
         if (isAsyncIterable(result)) {

@@ -27,6 +27,7 @@ const HEARTBEAT_MS = 20;
 
 let unwritten = "";
 let writeAt = 0;
+let isConcurrent = false;
 
 /**
  * Calls handle with each request, which is one frame or the frames of a batch. Resolves at the end of the input.
@@ -62,6 +63,15 @@ export function respond(frame, fields) {
   if (unwritten === "") process.nextTick(flush);
   unwritten += `${JSON.stringify({ id: frame.id, ...fields })}\n`;
   if (performance.now() >= writeAt) flush();
+}
+
+/**
+ * Tells weir, once, that calls may overlap. Until then, it sends no second slow record.
+ * @param {Frame} frame A record that is not complete.
+ */
+export function announceConcurrency(frame) {
+  if (!isConcurrent) respond(frame, { concurrent: true });
+  isConcurrent = true;
 }
 
 /** Writes all responses so far. */

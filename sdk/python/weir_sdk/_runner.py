@@ -68,8 +68,12 @@ def _serve_synchronously(channel: Channel, caller: Caller) -> _Call | None:
     """Handle requests one by one. Return the first call that suspends, or None at the end of the input."""
     while channel.read():
         while channel.requests:
-            call = caller.handle(*channel.requests.popleft())
+            frames, decode = channel.requests.popleft()
+            call = caller.handle(frames, decode)
             if not _run_until_suspended(call):
+                if "last" not in frames[0]:  # weir sends no second slow record until it knows that calls overlap.
+                    channel.respond(frames[0], concurrent=True)
+                    channel.flush()
                 return call
         channel.flush()
     return None

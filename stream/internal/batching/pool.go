@@ -16,6 +16,10 @@ import (
 // first may pause them later. The method is called with Inlet.mu held, and must not block.
 type BulkHandler interface{ TakesGroups() bool }
 
+// sequentialHandler is implemented by a BulkHandler that may know that its records only queue for a few processes. A
+// finished record that waits for its batch then keeps no call from starting, so batches may be larger, and start sooner.
+type sequentialHandler interface{ IsSequential() bool }
+
 const (
 	// MaxRecords is the maximum number of records in one call of a handler.
 	MaxRecords = 256
@@ -36,6 +40,10 @@ const (
 	// batches start. One slow record would delay its entire batch.
 	minFastRecordsForBulk = 2048
 	maxBulkLatency        = 200 * time.Millisecond
+	// These replace bulkBatchTarget and minFastRecordsForBulk for a sequentialHandler. Calls of a millisecond then share
+	// their acks and the syncs of the output journal.
+	sequentialBatchTarget       = 20 * time.Millisecond
+	minFastRecordsForSequential = 64
 	// maxIdleBulkLoops limits the idle handler loops, the goroutines that call the handler, which retain the large buffers of
 	// a bulk batch. Until bulk batches start, a role runs one loop for each concurrent record. Without a limit, each of these
 	// many loops would sooner or later get a bulk batch, and keep its buffers. Four bulk batches fill the role's capacity,
@@ -125,8 +133,12 @@ func (p *HandlerPool) BatchLimits(maxRecords int) (records, bytes int) {
 	} else if p.LastBatchTime == 0 {
 		n = 1 // no measurement yet
 	}
-	if p.Bulk && p.consecutiveFast >= minFastRecordsForBulk && !p.isBulkPaused() {
-		n = max(n, min(int(bulkBatchTarget/max(p.completionInterval, 1)), p.Config.Capacity/4)) // the other three quarters keep the handler busy
+	bulkTarget, minFastRecords := bulkBatchTarget, minFastRecordsForBulk
+	if h, ok := p.Config.Handler.(sequentialHandler); ok && h.IsSequential() {
+		bulkTarget, minFastRecords = sequentialBatchTarget, minFastRecordsForSequential
+	}
+	if p.Bulk && p.consecutiveFast >= minFastRecords && !p.isBulkPaused() {
+		n = max(n, min(int(bulkTarget/max(p.completionInterval, 1)), p.Config.Capacity/4)) // the other three quarters keep the handler busy
 	}
 	return min(max(n, 1), records, MaxRecords, p.Config.Capacity-p.BusyRecords, maxRecords), bytes
 }

@@ -53,3 +53,18 @@ func TestFewIdleLoopsRetainBulkBuffers(t *testing.T) {
 		}
 	}
 }
+
+type sequentialBulkHandler struct{}
+
+func (sequentialBulkHandler) TakesGroups() bool  { return true }
+func (sequentialBulkHandler) IsSequential() bool { return true }
+
+func TestSequentialHandlerGetsLargerBatchesSooner(t *testing.T) {
+	p := HandlerPool{Config: Config{Capacity: 128, Handler: sequentialBulkHandler{}}, Bulk: true, BusyRecords: 100}
+	for range 2 * minFastRecordsForSequential {
+		p.RecordServiceTime(1, 100*time.Millisecond)
+	}
+	if got, _ := p.BatchLimits(MaxRecords); got != 20 {
+		t.Errorf("got a batch of %d records of a millisecond, want 20", got)
+	}
+}
