@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import inspect
 import types
-from collections.abc import AsyncIterator, Generator, Iterator
+from collections.abc import AsyncIterator, Coroutine, Generator, Iterator
 from typing import TypedDict
 
 from ._codec import Decoder, encode
@@ -52,6 +52,35 @@ class Caller:
         self._settings = settings
         self._always_fitting_chars = settings["record_max"] // _MAX_BYTES_PER_CHAR
 
+    def begin(self, frames: list[Frame], decode: Decoder) -> Coroutine[object, None, None] | None:
+        """Start a request, and return what is left to do.
+
+        The most frequent case, a dict for one document, needs no coroutine, which costs more than a small function.
+        """
+        frame = frames[0]
+        if "last" in frame or "header" in frame or self._target.takes_context:
+            return self.handle(frames, decode)
+        try:
+            document = decode(frame["body"])
+        except (KeyError, ValueError, RecursionError):
+            return self.handle(frames, decode)
+        try:
+            result = self._target.function(document)
+            if type(result) is not dict:
+                return self._finish_call(frame, result)
+            self._channel.complete(frame, self._encode(result))
+        except BaseException as error:
+            self._fail(frames, error)
+        return None
+
+    async def _finish_call(self, frame: Frame, result: object) -> None:
+        try:
+            with Heartbeat(self._channel, frame) as heartbeat:
+                outputs = await self._collect_outputs(result, heartbeat)
+            self._complete(frame, outputs, 1)
+        except BaseException as error:
+            self._fail([frame], error)
+
     async def handle(self, frames: list[Frame], decode: Decoder) -> None:
         """Complete or fail each frame of a request."""
         frame = frames[0]
@@ -59,16 +88,9 @@ class Caller:
             return await self._handle_batch(frames, decode)
         try:
             documents = _parse_record(frame, decode)
-            if len(documents) != 1 or self._target.takes_context:
-                outputs = await self._call_each(frame, documents)
-            elif type(result := self._target.function(documents[0])) is dict and "header" not in frame:
-                return self._channel.complete(frame, [self._encode(result)])  # The most frequent case.
-            else:
-                with Heartbeat(self._channel, frame) as heartbeat:
-                    outputs = await self._collect_outputs(result, heartbeat)
-            self._complete(frame, outputs, len(documents))
+            self._complete(frame, await self._call_each(frame, documents), len(documents))
         except BaseException as error:
-            self._fail([frame], error)
+            self._fail(frames, error)
 
     async def _call_each(self, frame: Frame, documents: list[object]) -> list[str]:
         if len(documents) > 1 and self._settings["one_call"]:
@@ -181,7 +203,9 @@ class Caller:
             self._check_size(bodies[0])
         elif document_count > 1:
             bodies = list(_join_into_blocks(bodies))
-        self._channel.complete(frame, bodies)
+        for body in bodies[:-1]:
+            self._channel.respond(frame, body=body)
+        self._channel.complete(frame, bodies[-1])
 
     def _fail(self, frames: list[Frame], error: BaseException) -> None:
         if isinstance(error, (MemoryError, SystemExit, KeyboardInterrupt, GeneratorExit)):

@@ -15,7 +15,7 @@ from ._codec import Decoder, decode_exactly, decoder_for, encode
 _READ_BYTES = 1 << 16
 # Responses share a write, because a system call costs more than a small function. They are written once they
 # represent this much work, and always before the next read.
-_MAX_UNWRITTEN_SECONDS = 0.002
+_MAX_UNWRITTEN_SECONDS = 0.005
 # Heartbeats are at least this far apart, so that a tight loop may ask for them.
 _HEARTBEAT_SECONDS = 0.02
 
@@ -68,11 +68,9 @@ class Channel:
         self._write_at = monotonic() + _MAX_UNWRITTEN_SECONDS
         return True
 
-    def complete(self, frame: Frame, bodies: list[str]) -> None:
-        """Ack a record, with an output for each of one or more bodies."""
-        if len(bodies) > 1:
-            self._unwritten += [f'{{"id":{frame["id"]},"body":{quote(body)}}}\n' for body in bodies[:-1]]
-        self._unwritten.append(f'{{"id":{frame["id"]},"body":{quote(bodies[-1])},"done":true}}\n')
+    def complete(self, frame: Frame, body: str) -> None:
+        """Ack a record, with its last output."""
+        self._unwritten.append(f'{{"id":{frame["id"]},"body":{quote(body)},"done":true}}\n')
         if monotonic() >= self._write_at:
             self.flush()
 

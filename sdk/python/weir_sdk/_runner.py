@@ -69,8 +69,8 @@ def _serve_synchronously(channel: Channel, caller: Caller) -> _Call | None:
     while channel.read():
         while channel.requests:
             frames, decode = channel.requests.popleft()
-            call = caller.handle(frames, decode)
-            if not _run_until_suspended(call):
+            call = caller.begin(frames, decode)
+            if call and not _run_until_suspended(call):
                 if "last" not in frames[0]:  # weir sends no second slow record until it knows that calls overlap.
                     channel.respond(frames[0], concurrent=True)
                     channel.flush()
