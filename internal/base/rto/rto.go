@@ -45,7 +45,7 @@ func (op Operation) Timeout(l Latency, failures int) time.Duration {
 }
 
 // WithTimeout is like context.WithTimeout, but calls timeout again before it expires, because the first slow operation is
-// often the one that yields the measurement. On expiry, the context's cause is context.DeadlineExceeded.
+// often the one that yields the measurement.
 func WithTimeout(parent context.Context, timeout func() time.Duration) (context.Context, context.CancelFunc) {
 	ctx, cancel := context.WithCancelCause(parent)
 	startedAt := time.Now()
@@ -57,8 +57,19 @@ func WithTimeout(parent context.Context, timeout func() time.Duration) (context.
 			}
 		}
 	})
-	return ctx, func() {
+	return expiringContext{ctx}, func() {
 		timer.Stop()
 		cancel(nil)
 	}
+}
+
+// expiringContext reports its expiry as a context with a fixed deadline does.
+type expiringContext struct{ context.Context }
+
+func (c expiringContext) Err() error {
+	err := c.Context.Err()
+	if err != nil && context.Cause(c.Context) == context.DeadlineExceeded {
+		return context.DeadlineExceeded
+	}
+	return err
 }

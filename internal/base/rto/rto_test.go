@@ -38,8 +38,8 @@ func TestWithTimeoutFollowsALateMeasurement(t *testing.T) {
 		ctx, cancel := WithTimeout(t.Context(), func() time.Duration { return min(time.Second+time.Since(start), 3*time.Second) })
 		defer cancel()
 		<-ctx.Done()
-		if took, cause := time.Since(start), context.Cause(ctx); took != 3*time.Second || cause != context.DeadlineExceeded {
-			t.Errorf("got %v after %v, want an exceeded deadline after 3s", cause, took)
+		if took, err := time.Since(start), ctx.Err(); took != 3*time.Second || err != context.DeadlineExceeded {
+			t.Errorf("got %v after %v, want an exceeded deadline after 3s", err, took)
 		}
 	})
 }
