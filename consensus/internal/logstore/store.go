@@ -87,6 +87,7 @@ type Store struct {
 	// writeLock is held during a write, so that storeWriteTimeout does not include the wait for other writes. An election
 	// causes several concurrent writes.
 	writeLock     wait.Mutex
+	timer         writeTimer
 	reservedBytes int64 // how much disk space has been preallocated for the file
 
 	// A large backlog of waiting jobs is stored outside bbolt, in a backlog file to which the stored State refers by hash.
@@ -98,10 +99,8 @@ type Store struct {
 	// Nothing in bbolt refers to the file yet, but it must not be removed as unused.
 	preparedBacklogHash string
 
-	mu             sync.Mutex
-	err            error         // the first error
-	writeStartedAt time.Time     // zero unless a transaction is in progress
-	lastWrite      time.Duration // how long the last transaction took
+	mu  sync.Mutex
+	err error // the first error
 }
 
 // Path returns the path of the file.
@@ -155,33 +154,8 @@ func (s *Store) update(op string, f func(*bbolt.Tx) error) error {
 		return err
 	}
 	defer s.writeLock.Acquire()()
-	defer s.timeWrite()()
+	defer s.timer.start()()
 	return s.withWatchdog(op, func() error { return s.runTransaction(f) })
-}
-
-// timeWrite records the start of a transaction, and returns the function that records its end.
-func (s *Store) timeWrite() (finish func()) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	s.writeStartedAt = time.Now()
-	return func() {
-		s.mu.Lock()
-		defer s.mu.Unlock()
-		s.lastWrite, s.writeStartedAt = time.Since(s.writeStartedAt), time.Time{}
-	}
-}
-
-// WriteLatency returns how long the last transaction took, or the current one if that is longer. It is 0 for a nil store.
-func (s *Store) WriteLatency() time.Duration {
-	if s == nil {
-		return 0
-	}
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if s.writeStartedAt.IsZero() {
-		return s.lastWrite
-	}
-	return max(s.lastWrite, time.Since(s.writeStartedAt))
 }
 
 // withWatchdog calls write, and marks the store as failed if write fails or takes longer than storeWriteTimeout.

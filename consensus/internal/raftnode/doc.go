@@ -1,6 +1,6 @@
 // Package raftnode encloses hashicorp/raft. A [Voter] is one raft server, with its transport, its state machine and weir's
-// corrections to the library. Package consensus owns the Voter: it passes incoming RPCs to [Voter.Serve], and calls
-// [Voter.Maintain] several times a second. consensus/DESIGN.md has the safety arguments.
+// corrections to the library. Package consensus owns the Voter: its HandleRaft passes incoming RPCs to [Voter.Serve], and its
+// raftLoop calls [Voter.Maintain] several times a second. consensus/DESIGN.md has the safety arguments.
 //
 // # A failover
 //
