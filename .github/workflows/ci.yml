@@ -24,8 +24,11 @@ jobs:
       - name: Install the tools of the next steps
         run: |
           apt-get update
-          apt-get install -y --no-install-recommends bzip2 zstd
+          apt-get install -y --no-install-recommends bzip2 python3-venv zstd
           git config --global --add safe.directory "$GITHUB_WORKSPACE"
+      - uses: actions/setup-node@v4 # ESLint needs a newer Node than Debian has.
+        with:
+          node-version: 22
       - uses: mamba-org/setup-micromamba@v2 # .ci/run installs MinIO and DuckDB with it.
         with:
           init-shell: none
