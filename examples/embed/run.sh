@@ -7,7 +7,7 @@ set -eu
 cd "$(dirname "$0")"
 dir=$(mktemp -d)
 running=
-trap '[ -z "$running" ] || kill "$running"; wait; rm -rf "$dir"' EXIT
+trap '[ -z "$running" ] || kill "$running" || true; wait; rm -rf "$dir"' EXIT
 export XDG_RUNTIME_DIR=$dir/run # keeps the API socket apart from those of your other nodes
 mkdir -p "$dir/run" "$dir/examples/embed" "$dir/docs"
 cp embed.py requirements.txt weir.yaml "$dir/examples/embed"

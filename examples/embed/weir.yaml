@@ -7,7 +7,7 @@ roles:
   embed:
     function: 'embed.py:Embed'
     interpreter: [.venv/bin/python]
-    env: {OMP_NUM_THREADS: 1, TOKENIZERS_PARALLELISM: false}
+    env: {OMP_NUM_THREADS: 1}
     batch: {lines: 32}
     output: merge
     under: vector
