@@ -131,7 +131,9 @@ func pipelineWithKey(key, text string) string {
 	tap := "tap: stdin"
 	program := "sh: cat"
 	switch key {
-	case "exec", "sh", "http", "merge":
+	case "interpreter":
+		program = "function: 'tasks.py:score', " + text
+	case "exec", "sh", "function", "http", "merge":
 		program = text
 	case "wait", "timeout":
 		program = "merge: text, " + text

@@ -39,7 +39,7 @@ consensus/internal/wire            <-
 consensus/internal/logstore        <- consensus/state
 consensus/internal/raftnode        <- topology, consensus/state, consensus/internal/logstore, consensus/internal/wire
 consensus                          <- topology, consensus/state, consensus/internal/*
-internal/cluster/positionfile      <- consensus
+internal/cluster/positionfile      <- consensus, consensus/state
 internal/base/*                    <-
 internal/state                     <- stream, stream/wire
 internal/state/*                   <- stream, stream/wire, internal/state, internal/state/store
