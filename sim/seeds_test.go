@@ -59,6 +59,7 @@ func TestShrunkScenarios(t *testing.T) {
 		"one-way-voter-connection.txt":         {8900774, true},
 		"loss-during-path-probe.txt":           {1, false},
 		"recovery-without-response.txt":        {8900387, false},
+		"recovered-partition-is-done.txt":      {1, false},
 		"credit-beyond-maximum.txt":            {8900745, false},
 	} {
 		t.Run(file, func(t *testing.T) {

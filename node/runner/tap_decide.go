@@ -60,9 +60,12 @@ type partitionFacts struct {
 func decidePartition(f partitionFacts) partitionAction {
 	c, partition := f.claim, f.partition
 	var (
-		// A role with state never counts as finished, because it finds out by itself whether it has more output. Nor does a
-		// partition whose last generation has to be restored after a recovery.
-		finished = f.claimInLog && c.Done && !f.isStatefulRole && !partition.genRolledBack
+		// A claim's number is a log index, and Began is the index at which the log restarted in the last cluster recovery.
+		predatesRecovery = c.Number < f.state.Began
+		// This node restores a generation that a recovery has lost, unless another node has claimed the partition since.
+		mustRestore = partition.genRolledBack && (predatesRecovery || c.Holder == f.self.ID)
+		// A role with state never counts as finished, because it finds out by itself whether it has more output.
+		finished = f.claimInLog && c.Done && !f.isStatefulRole && !mustRestore
 		// A tap has the capability Rereads if its finished partitions may get more input. The node checks for that once, or
 		// continually if the input is Watched, which means that the tap keeps waiting for new files.
 		mayGetMore = f.caps.Rereads != nil && (!partition.checkedForInput || f.input.Watched)
@@ -75,9 +78,7 @@ func decidePartition(f partitionFacts) partitionAction {
 		// lostClaim is the number of the newest claim under which this node had to stop reading, for example because it was
 		// fenced off. It is 0 if there is none.
 		wasFenced = c.Number <= partition.lostClaim
-		// A claim's number is a log index, and Began is the index at which the log restarted in the last cluster recovery.
-		predatesRecovery = c.Number < f.state.Began
-		takenOver        = partition.lostClaim > 0 && isInRoster(f.state, c.Holder) && (c.Holder != f.self.ID || c.Boot > f.self.Boot)
+		takenOver = partition.lostClaim > 0 && isInRoster(f.state, c.Holder) && (c.Holder != f.self.ID || c.Boot > f.self.Boot)
 	)
 	switch {
 	// partition.run is set while this node reads the partition. A tap that cannot reread its input (ReadsOnce) needs no claim.
@@ -103,6 +104,9 @@ func decidePartition(f partitionFacts) partitionAction {
 		return doReadLeaderless
 	// The node has stopped reading under a claim from before the recovery, and needs one in the new log.
 	case ours && predatesRecovery:
+		return doClaim
+	// The leader does not assign a partition that the recovered log shows as finished, so the node claims it itself.
+	case f.caps.Shared && c.Done && mustRestore && predatesRecovery:
 		return doClaim
 	case f.caps.Shared && !f.claimInLog:
 		return doAnnounce

@@ -88,6 +88,10 @@ func TestDecidePartition(t *testing.T) {
 		{"lost to a node that is gone", facts{goneNode, lost}, doClaim},
 		{"the log went back to a lost claim", facts{ours, lost, rolledBack}, doClaim},
 		{"the log has forgotten a generation", facts{ours, done, forgotten}, doRestoreGeneration},
+		{"it shows a shared partition as finished", facts{shared, earlierStart, done, forgotten, rolledBack}, doClaim},
+		{"it shows it as finished by another node", facts{shared, otherNode, done, forgotten, rolledBack}, doClaim},
+		{"it shows it as unfinished", facts{shared, otherNode, forgotten, rolledBack}, doNothing},
+		{"another node has finished it since", facts{shared, otherNode, done, forgotten}, doMarkDone},
 	} {
 		s := partitionFacts{self: topology.Node{ID: "a", Boot: 2}, state: new(consensus.State), partition: new(tapPartition)}
 		s.state.Roster = []topology.Node{s.self, {ID: "b", Boot: 1}}

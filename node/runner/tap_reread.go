@@ -54,6 +54,8 @@ func (t *tapRunner) reconcilePartitionLocked(s *consensus.State, p consensus.Pip
 	// s.Began is the first log index after the latest cluster recovery. A recovery may have rolled the log back to before
 	// the generation that this node read last.
 	if s.Began != part.recoveryIndex {
+		// The recovered log may show a partition as finished that is still being read. Its input must then be checked again.
+		part.checkedForInput = part.checkedForInput && part.done
 		part.recoveryIndex, part.done = s.Began, false
 		// A jobs tap is exempt. Its input is stored in the log itself, so a job that the rollback has lost is never read again.
 		role, _ := p.Role(t.role.key.Role)
