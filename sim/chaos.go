@@ -145,6 +145,8 @@ func Chaos(level Level, seed uint64, nodes int) (string, error) {
 		}
 		b.WriteString(generateStalls(seed))
 		b.WriteString(generateGateways(seed, chaosLength, "work", "worker", "sink", "tap", "voter"))
+		b.WriteString(generateSlowness(seed, c.hasDisks, chaosLength))
+		return addCalmPeriod(seed, b.String()), nil
 	}
 	return b.String(), nil
 }

@@ -177,6 +177,7 @@ func ChaosFor(level Level, seed uint64, shape Shape) (string, error) {
 	}
 	if profile.hasSevereFaults && shape.generatedYAML != "" {
 		text += generateStateChurn(seed, nodes) // Add faults such as a reinstalled node, a failing disk and a recovery.
+		text += generateSlowness(seed, true, statefulLength)
 	}
 	return text, nil
 }

@@ -111,7 +111,7 @@ type Scenario struct {
 	Schedule string // a cron expression; empty if the pipeline has no schedule
 
 	DedupSinks []string // see Shape.DedupSinks
-	Machines int    // number of machines that the nodes share; 0 if each has its own
+	Machines   int      // number of machines that the nodes share; 0 if each has its own
 
 	// Real is set if the simulator runs the real handlers of a user's pipeline on sample input. If it is nil, the work is
 	// synthetic: the simulator generates the records, and models the roles.

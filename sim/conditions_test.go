@@ -1,0 +1,91 @@
+package sim
+
+import (
+	"context"
+	"slices"
+	"testing"
+
+	"weir/consensus"
+	"weir/internal/tier"
+	"weir/node"
+	"weir/sim/check"
+)
+
+// At the limits that the manual states, a cluster forms, acks records and replaces its leader.
+func TestClusterWorksOnSlowMachines(t *testing.T) {
+	tier.Slow(t)
+	t.Parallel()
+	for name, steps := range map[string]string{
+		"slow disks at the start": "length 60s\nlag all 500ms",
+		"long paths at the start": "length 60s\ndelay 600ms",
+		"failover on slow disks":  "length 30s\nat 5s lag all 500ms\nat 25s kill leader",
+		"failover on long paths":  "length 30s\nat 5s delay 600ms\nat 25s kill leader",
+	} {
+		t.Run(name, func(t *testing.T) {
+			checkAllAcked(t, Run(Config{Scenario: mustParse(t, name, threeVoters+steps, Shape{}), Seed: 1}))
+		})
+	}
+}
+
+// The planted bug ends together with its condition, so it is found only if the condition outlasts the short scenario.
+func TestStallUnderAConditionIsFound(t *testing.T) {
+	t.Parallel()
+	plant := func(m *member, cfg *node.Config) {
+		track := cfg.Hooks.Log.Propose
+		cfg.Hooks.Log.Propose = func(ctx context.Context, c consensus.Command, next func(context.Context, consensus.Command) error) error {
+			if m.logLags.Load() > 0 {
+				next = func(context.Context, consensus.Command) error { return consensus.ErrNoLeader }
+			}
+			return track(ctx, c, next)
+		}
+	}
+	s := mustParse(t, "stall", "nodes 1\nrate 1\nlength 2s\nlag all 1ms", Shape{})
+	r := Run(Config{Scenario: s, Seed: 1, injectBug: plant})
+	for _, rule := range []string{"I32", "I33", "I34"} {
+		if !slices.ContainsFunc(r.Violations, func(v check.Violation) bool { return v.Rule == rule }) {
+			t.Errorf("got violations %v, want one of %s", r.Violations, rule)
+		}
+	}
+}
+
+// An excuse that applies to every random scenario would switch a rule off unnoticed.
+func TestRandomScenariosCheckEveryRule(t *testing.T) {
+	tier.In(t, tier.E2E, tier.Soak)
+	t.Parallel()
+	checks := make(map[string]uint64)
+	run := func(s Scenario, seed uint64, counts func(rule string) bool) {
+		r := Run(Config{Scenario: s, Seed: seed})
+		checkHeld(t, r)
+		for _, p := range r.Properties {
+			if !counts(p.Rule) {
+				p.Checks = 0
+			}
+			checks[p.Rule] += p.Checks
+		}
+	}
+	all := func(string) bool { return true }
+	for seed, level := range map[uint64]Level{
+		10400071: LevelHigh, 10400128: LevelHigh, 10400034: LevelHigh, 10400012: LevelLow, 10400111: LevelLow,
+	} {
+		run(mustChaos(t, level, seed, 0), seed, all)
+	}
+	const statefulSeed = 10400001
+	shape, err := StatefulShape(t.Context(), statefulSeed)
+	if err != nil {
+		t.Fatal(err)
+	}
+	text, err := ChaosFor(LevelHigh, statefulSeed, shape)
+	if err != nil {
+		t.Fatal(err)
+	}
+	run(mustParse(t, "stateful", text, shape), statefulSeed, all)
+	// No random scenario has tags, a schedule or an expected throughput. These scenarios count only for those rules.
+	for name, rules := range map[string][]string{"needs": {"A25"}, "schedule": {"I27", "I28", "I29", "I36"}, "slow-disk": {"I25"}} {
+		run(mustBuiltin(t, name), 1, func(rule string) bool { return slices.Contains(rules, rule) })
+	}
+	for rule, n := range checks {
+		if n == 0 {
+			t.Errorf("rule %s was never checked", rule)
+		}
+	}
+}
