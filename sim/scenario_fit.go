@@ -71,7 +71,7 @@ func Fit(text string, shape Shape) string {
 			name := firstRole[class]
 			needsSingleRole := words[i-1] == "role" || i > 1 && words[i-2] == "add" // as in "role NAME" and "add COUNT NAME"
 			switch {
-			case class == "":
+			case class == "", words[i-1] == "except": // In "except log", the log is Raft's.
 			case name == "" && (needsSingleRole || words[i-1] == "pause"):
 				words[0] = "# no " + class + " in this graph: " + words[0]
 			case name == "" && nodeSuffix != "":
