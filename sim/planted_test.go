@@ -331,7 +331,7 @@ at 18s replay
 `
 
 // A replay must also deliver the dead letters whose worker died before their storage was confirmed. No tap has received
-// an ack for those records, so only property I23 (replays are complete) can detect that they are missing.
+// an ack for those records, so only property I35 (replays are complete) can detect that they are missing.
 func TestChecksFindLostUnconfirmedDeadLetters(t *testing.T) {
 	t.Parallel()
 	for name, loses := range map[string]bool{"planted": true, "nothing planted": false} {
@@ -349,8 +349,8 @@ func TestChecksFindLostUnconfirmedDeadLetters(t *testing.T) {
 				t.Fatalf("%d lost dead letters were not noticed; the run's error is %v", watch.replayed.Load(), r.Err)
 			}
 			for i, v := range r.Violations {
-				if v.Rule != "I23" {
-					t.Errorf("want only violations of I23, got %s", r.History.Story(&v))
+				if v.Rule != "I35" {
+					t.Errorf("want only violations of I35, got %s", r.History.Story(&v))
 				} else if i == 0 {
 					t.Log(r.History.Story(&v))
 				}
