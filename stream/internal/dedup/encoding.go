@@ -19,6 +19,10 @@ import (
 const (
 	dedupFormatVersion = 1
 	dedupHeaderBytes   = 1 + 4
+	// maxEncodedPageBytes is the size of a full page without alternate bodies.
+	maxEncodedPageBytes = 8 + binary.MaxVarintLen64 + 8 + 4*seqsPerPage
+	// minObsoleteBytes is how much of the stored segments must be obsolete for an early snapshot.
+	minObsoleteBytes = 1 << 10
 )
 
 // Encode appends one segment. Normally that is a delta with the pending IDs. Once the deltas since the last snapshot
@@ -26,9 +30,9 @@ const (
 func (s *Set) Encode(b []byte) (_ []byte, isSnapshot bool) {
 	start := len(b)
 	b = append(b, dedupFormatVersion, 0, 0, 0, 0)
-	if isSnapshot = s.deltaBytes > s.snapshotBytes; isSnapshot {
+	if isSnapshot = s.deltaBytes > s.snapshotBytes || s.isSnapshotDue; isSnapshot {
 		b = s.encodeSnapshot(b)
-		s.snapshotBytes, s.deltaBytes = len(b)-start, 0
+		s.snapshotBytes, s.deltaBytes, s.isSnapshotDue = len(b)-start, 0, false
 	} else {
 		for refs := s.dirty; len(refs) > 0; {
 			g := refs[0].gen
@@ -43,6 +47,20 @@ func (s *Set) Encode(b []byte) (_ []byte, isSnapshot bool) {
 	}
 	binary.BigEndian.PutUint32(b[start+1:], uint32(len(b)-start-dedupHeaderBytes))
 	return b, isSnapshot
+}
+
+// requestSnapshotIfShrunk makes the next segment a snapshot if that would halve the stored ones. Some sinks rewrite those
+// with each write, and a burst of records, or a series of short runs, would leave them large for a long time.
+func (s *Set) requestSnapshotIfShrunk(storedBytes int) {
+	spareBytes := (storedBytes - minObsoleteBytes) / 2
+	for _, g := range s.generations {
+		for _, set := range g.byPath {
+			if spareBytes -= len(set.pages) * maxEncodedPageBytes; spareBytes <= 0 {
+				return
+			}
+		}
+	}
+	s.isSnapshotDue = s.isSnapshotDue || spareBytes > 0
 }
 
 func (s *Set) encodeSnapshot(b []byte) []byte {
@@ -114,7 +132,7 @@ var (
 // arrive before Load is called. Those are newer than the stored ones, so Load moves them to the end of s.generations,
 // where they are evicted last.
 func (s *Set) Load(b []byte) error {
-	existing := s.generations
+	existing, storedBytes := s.generations, len(b)
 	s.generations, s.lastGen = nil, nil
 	for len(b) > 0 {
 		if b[0] != dedupFormatVersion {
@@ -138,6 +156,7 @@ func (s *Set) Load(b []byte) error {
 		s.generationFor(g.gen).deferredLowWater = g.deferredLowWater
 	}
 	s.Loaded = true
+	s.requestSnapshotIfShrunk(storedBytes)
 	return nil
 }
 

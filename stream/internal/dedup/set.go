@@ -34,6 +34,7 @@ type Set struct {
 	LastUsed      uint64 // when the owner last used the set, on its own clock, for LRU eviction
 	deltaBytes    int    // bytes encoded since the last snapshot
 	snapshotBytes int    // size of the last snapshot
+	isSnapshotDue bool   // most of the stored segments is obsolete
 }
 
 // dedupGeneration is the part of a Set for one generation, which is one numbering of the source's records.
@@ -314,6 +315,7 @@ func (s *Set) ForgetBelow(gen, lowWater uint64) {
 			}
 		}
 	}
+	s.requestSnapshotIfShrunk(s.snapshotBytes + s.deltaBytes)
 }
 
 // IsBelowLowWater reports whether the set has forgotten an ID's sequence number.

@@ -24,3 +24,32 @@ func TestRestartsKeepTheNewestGenerations(t *testing.T) {
 		}
 	}
 }
+
+// The stored segments become small again after a burst, and stay so over runs that each write only once.
+func TestStoredSegmentsStaySmall(t *testing.T) {
+	var stored []byte
+	s, next := new(Set), uint64(0)
+	write := func(records int) {
+		for range records {
+			s.add(&ID{Gen: 1, Seq: next})
+			next++
+		}
+		segment, isSnapshot := s.Encode(nil)
+		if s.Commit(); isSnapshot {
+			stored = nil
+		}
+		stored = append(stored, segment...)
+	}
+	write(5000)
+	write(5000)
+	for run := range 200 {
+		s.ForgetBelow(1, next)
+		if write(1); len(stored) > 2*minObsoleteBytes {
+			t.Fatalf("run %d: %d bytes are stored for one ID", run, len(stored))
+		}
+		s = new(Set)
+		if err := s.Load(stored); err != nil || !s.IsBelowLowWater(&ID{Gen: 1, Seq: next - 2}) {
+			t.Fatalf("run %d: the low-water mark is lost: %v", run, err)
+		}
+	}
+}
