@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"errors"
 	"fmt"
+	"io"
 	"maps"
 	"math/rand/v2"
 	"os"
@@ -165,11 +166,36 @@ func TestLargeHistoriesAreStoredAsChanges(t *testing.T) {
 	}
 }
 
-func TestNewOffsetChangesLittleOfEncodedStore(t *testing.T) {
+func largeOffsetStore() offsetStore {
 	store := offsetStore{format: formatGlob, entries: make(map[string]string)}
 	for i := range 5000 {
 		store.entries[fmt.Sprintf("/var/log/%d.log", i)] = fmt.Sprint(hash64(fmt.Append(nil, i)))
 	}
+	return store
+}
+
+// The journals of two generations share their offsets, and complete a history that the Raft log has truncated.
+func TestJournalRefersToLargeOffsets(t *testing.T) {
+	dir, store := t.TempDir(), largeOffsetStore()
+	for range 2 {
+		store.generationID++
+		j := &recordJournal{dir: dir, generationID: store.generationID}
+		if err := j.appendBatch(0, journalRecord{body: []byte("a")}.appendTo(nil), store.clone); err != nil {
+			t.Fatal(err)
+		}
+		if size, _ := j.file.Seek(0, io.SeekCurrent); size > 100 || j.isWorthEmptying() {
+			t.Errorf("the segment has %d bytes, or would be replaced by all offsets", size)
+		}
+		j.close()
+		got, records := j.recover(decodeOffsetStore(store.encode()[:100]))
+		if got.recordSerial != store.recordSerial || !maps.Equal(got.entries, store.entries) || len(records) != 1 {
+			t.Errorf("recovered %d offsets and %d records, want %d and 1", len(got.entries), len(records), len(store.entries))
+		}
+	}
+}
+
+func TestNewOffsetChangesLittleOfEncodedStore(t *testing.T) {
+	store := largeOffsetStore()
 	before := store.encode()
 	store.entries["/var/log/1.log"] = "a longer offset than the one before"
 	after := store.encode()

@@ -10,6 +10,7 @@ import (
 	"slices"
 
 	"weir/internal/base/atomicfile"
+	"weir/internal/base/delta"
 	"weir/internal/base/glob"
 	"weir/internal/base/varint"
 	"weir/stream"
@@ -35,6 +36,10 @@ const (
 // The journal is a series of segment files, each a list of frames. The first frame holds the offsetStore as it was when
 // the segment started. Every other frame holds a batch of records, and the number of the generation's records before
 // them.
+//
+// Each short run starts a generation, with almost the same offsets as the last. If those are large, the first frame of the
+// generation therefore has no payload, and in place of a count the ID of their version in a delta.File. Releases up to 0.8.0
+// take them from the read history.
 type recordJournal struct {
 	dir          string
 	generationID uint64
@@ -42,7 +47,11 @@ type recordJournal struct {
 	file     *os.File // the current segment; nil if the next write starts a new one
 	size     int      // bytes of records in that segment
 	segments []uint64 // for each live segment, the number of records before it
+
+	offsetsBytes int // size of the offsets with which the current segment started
 }
+
+func (j *recordJournal) offsetsPath() string { return filepath.Join(j.dir, "offsets") }
 
 func (j *recordJournal) segmentPath(recordsBefore uint64) string {
 	return filepath.Join(j.dir, fmt.Sprintf("%016x-%016x.unacked", j.generationID, recordsBefore))
@@ -69,7 +78,7 @@ func (j *recordJournal) startSegment(recordsBefore uint64, ackedOffsets offsetSt
 	if err != nil {
 		return err
 	}
-	if err := errors.Join(j.writeFrame(0, ackedOffsets.encode()), atomicfile.SyncDir(j.dir)); err != nil {
+	if err := errors.Join(j.writeOffsets(recordsBefore == 0, ackedOffsets.encode()), atomicfile.SyncDir(j.dir)); err != nil {
 		j.close()
 		return errors.Join(err, os.Remove(j.segmentPath(recordsBefore)))
 	}
@@ -86,6 +95,23 @@ func (j *recordJournal) startSegment(recordsBefore uint64, ackedOffsets offsetSt
 		}
 	}
 	return nil
+}
+
+// writeOffsets writes the first frame of a segment.
+func (j *recordJournal) writeOffsets(startsGeneration bool, offsets []byte) error {
+	if j.offsetsBytes = len(offsets); !startsGeneration || len(offsets) < delta.MinValueBytes {
+		return j.writeFrame(0, offsets)
+	}
+	id, err := delta.Store(j.offsetsPath(), offsets, true)
+	if err != nil {
+		return err
+	}
+	return j.writeFrame(id, nil)
+}
+
+// isWorthEmptying reports whether a new segment would be small, or smaller than the acked records that it replaces.
+func (j *recordJournal) isWorthEmptying() bool {
+	return len(j.segments) > 1 || j.offsetsBytes < max(j.size, delta.MinValueBytes)
 }
 
 // writeFrame appends and syncs one frame. A failure closes the segment.
@@ -127,7 +153,11 @@ func (j *recordJournal) recover(offsets offsetStore) (_ offsetStore, records []j
 		if len(frames) == 0 {
 			continue
 		}
-		if saved := decodeOffsetStore(frames[0].payload); saved.count > offsets.count || offsets.truncated {
+		encoded := frames[0].payload
+		if len(encoded) == 0 {
+			encoded, _ = delta.ReadVersion(j.offsetsPath(), frames[0].recordsBefore) // Without it, the checkpoint's offsets stay.
+		}
+		if saved := decodeOffsetStore(encoded); saved.count > offsets.count || offsets.truncated && len(encoded) > 0 {
 			offsets = saved
 		}
 		batches = append(batches, frames[1:]...)

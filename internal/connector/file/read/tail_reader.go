@@ -347,7 +347,7 @@ func (r *tailReader) Close() error {
 		r.tailSet.close()
 	}
 	if r.journal != nil && r.journal.file != nil {
-		if acked := r.ackedOffsets(); acked.count == r.lastSerial.count {
+		if acked := r.ackedOffsets(); acked.count == r.lastSerial.count && r.journal.isWorthEmptying() {
 			_ = r.journal.startSegment(acked.count, acked) // Everything is acked, so free the space of the old segments.
 		}
 		r.journal.close()
