@@ -196,17 +196,6 @@ func (d *Dir) openDeadLettersOf(nodes []string) (*DeadLetters, error) {
 	return openDeadLetterFiles(paths)
 }
 
-// countDeadLetters returns the number of dead letters of the given nodes. It returns 0 if a store is damaged.
-func (d *Dir) countDeadLetters(nodes []string) int {
-	letters, err := d.openDeadLettersOf(nodes)
-	if err != nil {
-		return 0
-	}
-	defer letters.Close()
-	ids, _ := letters.IDs(dead.Filter{})
-	return len(ids)
-}
-
 // removeMatching durably deletes the entries of dir that match the glob patterns, in the order of the patterns.
 func removeMatching(dir string, patterns []string) error {
 	for _, pattern := range patterns {
