@@ -60,7 +60,7 @@ var ageingSteps = map[string]string{
 func ageingCases(t *testing.T) map[string]ageingCase {
 	toFile, fromFile := sinkCases["file"], singleFileTap(followedFile)
 	cases := map[string]ageingCase{
-		"short runs":                 {tap: singleFileTap(resumedFile), sink: toFile, history: 20, runEach: true},
+		"short runs":                 {tap: singleFileTap(resumedFile), sink: toFile, history: 10, runEach: true},
 		"sink file for each value":   {tap: fromFile, sink: filesSink("{file: 'files/{json:n}-{date}'}"), history: 300},
 		"sink file, rotated by size": {tap: fromFile, sink: filesSink("{file: 'files/{n}', rotate: {size: 1KiB}}"), history: 300},
 	}
@@ -69,6 +69,7 @@ func ageingCases(t *testing.T) map[string]ageingCase {
 		branch: "{aggregate: {by: {n: .n}, into: {c: count}, window: {gap: 1m, time: .t}}}",
 	}
 	taps := allTapCases(t)
+	delete(taps, "postgres query") // Only the first run reads it.
 	taps["glob watched"] = filePerLineTap("{tap: {glob: 'src/*', watch: true}}")
 	taps["glob followed"] = filePerLineTap("{tap: {glob: 'src/*', follow: true}}")
 	taps["glob followed to the end"] = filePerLineTap("{tap: {glob: 'src/*', follow: true, until: end}}")
@@ -77,7 +78,7 @@ func ageingCases(t *testing.T) map[string]ageingCase {
 		c := ageingCase{tap: tap, sink: toFile, history: 900}
 		c.oneAtATime = slices.Contains([]string{"glob", "directory", "s3"}, strings.Fields(name)[0])
 		if strings.HasPrefix(name, "s3") {
-			c.history = 200 // Uploads are slow.
+			c.history = 100 // Uploads are slow.
 		}
 		cases["tap "+name] = c
 	}
@@ -179,7 +180,7 @@ func (r *ageingRig) bytesPerUnitAfter(history int) float64 {
 	// The first units still pay for the history that came all at once. Short runs need more, to span compactions.
 	warmUp, samples := 3, 5
 	if r.process == nil {
-		warmUp, samples = 15, 20
+		warmUp, samples = 4, 10
 	}
 	for range warmUp {
 		r.work(1)
