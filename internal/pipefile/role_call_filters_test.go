@@ -12,7 +12,7 @@ import (
 func TestInvalidCallFiltersAreRejected(t *testing.T) {
 	for role, want := range map[string]string{
 		"sh: a, body: .":                                             "has body, which is valid only with http",
-		"jq: ., accept: .":                                           "has accept, which is valid only with exec, sh or http",
+		"jq: ., accept: .":                                           "has accept, which is valid only with exec, sh, function or http",
 		"sh: a, accept: '.a |'":                                      "accept: ",
 		"sh: a, accept: $meta":                                       "cannot use $meta",
 		"http: 'http://h', body: ., batch: {lines: 2}":               "remove one of them",

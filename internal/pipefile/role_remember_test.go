@@ -111,7 +111,7 @@ func TestInvalidRememberIsRejected(t *testing.T) {
 	for role, want := range map[string]string{
 		"sh: a, remember: true, mode: whole":     "gives one for all lines",
 		"sh: a, remember: true, speculate: true": "remove one of them",
-		"jq: ., remember: true":                  "is valid only with exec, sh or http",
+		"jq: ., remember: true":                  "is valid only with exec, sh, function or http",
 		"sh: a, remember: 7d":                    "as in 30m or 720h",
 		"sh: a, remember: 0s":                    "but must be 1ms to",
 	} {

@@ -20,7 +20,7 @@ func TestBatchKeyValidation(t *testing.T) {
 		"{wait: 1s}, sh: x, mode: line":                       "needs lines",
 		"{lines: 8, wait: 1m}, sh: x, mode: line":             "1ms to 10s",
 		"{lines: 5000}, sh: x, mode: line":                    "4096",
-		"{lines: 8}, jq: .":                                   "is valid only with exec, sh or http",
+		"{lines: 8}, jq: .":                                   "is valid only with exec, sh, function or http",
 		"{lines: 8}, sh: x":                                   "set mode: line",
 		"{lines: 8}, sh: x, mode: frame, order: source":       "move order",
 		"{lines: 8}, sh: x, mode: frame, attempts: 1":         "at least 2 attempts",

@@ -12,7 +12,7 @@ func TestSpeculateKeyValidation(t *testing.T) {
 	for _, c := range []struct{ role, edges, want string }{
 		{"sh: cat", "", "true []"},
 		{"http: 'http://h'", "", "true []"},
-		{"jq: .", "", "is valid only with exec, sh or http"},
+		{"jq: .", "", "is valid only with exec, sh, function or http"},
 		{"sh: sort, mode: whole", "", "only one node has its input"},
 		{"sh: cat, order: source", "", "an order binds"},
 		{"sh: cat, rate: 1/s", "", "exceed its rate"},
