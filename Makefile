@@ -1,7 +1,7 @@
 # What is typed often. Nothing here is needed to build: CGO_ENABLED=0 go install ./cmd/weir
 # docs/tasks/testing.md explains the tiers of tests.
 
-.PHONY: build sim-exact dist test race lint gate e2e soak figures bench bench-queues bench-links bench-sick bench-failover bench-nexmark bench-users page-lib model-check ci ci-full coverage
+.PHONY: build sim-exact dist test race lint gate e2e soak figures bench bench-functions bench-queues bench-links bench-sick bench-failover bench-nexmark bench-users page-lib model-check ci ci-full coverage
 
 # As in the README's commands, so that all share one build.
 export CGO_ENABLED ?= 0
@@ -57,6 +57,13 @@ bench:
 	go build -C bench -o bin/ . ./loop tool
 	PATH="$(CURDIR)/bench/bin:$$PATH:/usr/sbin" $(if $(BENCH_POSTGRES),,$(if $(shell command -v pg_virtualenv),pg_virtualenv -t -o fsync=on env BENCH_POSTGRES=postgres://localhost/postgres)) withservers bench $(BENCH)
 	$(if $(BENCH),,$(MAKE) bench-queues)
+
+# Python functions in weir, a process pool, Dask and Celery. BENCH has flags, such as --jobs wait or --peer-runs 0.
+bench-functions:
+	go build -o bench/bin/ ./cmd/weir
+	python3 -m venv bench/bin/venv
+	bench/bin/venv/bin/pip install --quiet -r bench/functions/requirements.txt
+	PYTHONDONTWRITEBYTECODE=1 bench/bin/venv/bin/python bench/functions/main.py --weir bench/bin/weir $(BENCH)
 
 # Empty jobs in weir, asynq and River. The rivals need Debian's redis-server and postgresql. BENCH has flags, such as -tools weir.
 bench-queues:
