@@ -92,7 +92,7 @@ roles:
   again:    {tap: {glob: ['a/**/*.txt', "/abs/${WHAT}-*.txt"]}}
   made:     {tap: {generate: {records: 1_000, size: 1KiB, rate: 50}}, send: split}
   typed:    {tap: stdin}
-  facebook: {exec: [./facebook.sh, -n, 1, true, "${WHAT}", '$${WHAT}', './x'], nodes: 2, capacity: 10, procs: 3, ok: [3, 2, 3], needs: [pipe-29, gpu, gpu], rate: 90/m}
+  facebook: {exec: [./facebook.sh, -n, 1, true, "${WHAT}", '$${WHAT}', './x'], nodes: 2, capacity: 2, procs: 3, ok: [3, 2, 3], needs: [pipe-29, gpu, gpu], rate: 90/m}
   twitter:
     sh: |
       grep -v "$X" | # keep
@@ -140,7 +140,7 @@ func TestParse(t *testing.T) {
 				Records: "line", AnyRecords: true, Nodes: 1, Send: topology.SendSplit},
 			"typed": {Tap: &spec.Tap{Stdin: true}, Records: "block", AnyRecords: true, Nodes: 1},
 			"facebook": {Exec: []string{"/etc/weir/facebook.sh", "-n", "1", "true", "this", "${WHAT}", "./x"},
-				Mode: each, Nodes: 2, Capacity: 10, Procs: 3, OK: []int{0, 2, 3}, Needs: []string{"gpu", "pipe-29"}, Rate: 1.5},
+				Mode: each, Nodes: 2, Capacity: 2, Procs: 3, OK: []int{0, 2, 3}, Needs: []string{"gpu", "pipe-29"}, Rate: 1.5},
 			"twitter": {Sh: "grep -v \"$X\" | # keep\ngrep ${Y}\n", Mode: each, Nodes: 1, OK: []int{0, 1}},
 			"out":     {Sink: &spec.Sink{File: "/etc/weir/out-{node}.jsonl"}, Nodes: 2},
 			"nothing": {Sink: &spec.Sink{Discard: true}, Nodes: 1},
