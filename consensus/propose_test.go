@@ -15,7 +15,7 @@ func TestProposeOutlastsOverloadedElection(t *testing.T) {
 			withTestNetwork(t, func(t *testing.T, net *testNetwork) {
 				net.slack = time.Second
 				members := net.startCluster(4, 3)
-				time.Sleep(time.Second) // virtual time, in which the voters select overloadedTimeouts
+				time.Sleep(time.Second) // virtual time, in which the voters select the long timeouts
 				net.kill(members[0])
 				m := members[proposer]
 				if err := m.Propose(m.ctx, Create(topology.Pipeline{Name: "p"})); err != nil {

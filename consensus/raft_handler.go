@@ -49,7 +49,9 @@ func (c *Consensus) HandleRaft(ctx context.Context, peer topology.NodeID, conn n
 }
 
 // receiveSnapshot serves an InstallSnapshot request, which the encoded State follows on conn. An error ends the stream.
-func (c *Consensus) receiveSnapshot(ctx context.Context, peer topology.NodeID, conn net.Conn, req raftnode.Request) (resp raftnode.Response, err error) {
+func (c *Consensus) receiveSnapshot(
+	ctx context.Context, peer topology.NodeID, conn net.Conn, req raftnode.Request,
+) (resp raftnode.Response, err error) {
 	size := req.Snapshot.Size
 	if size < 0 || size > state.EncodedBytesLimit() {
 		return resp, fmt.Errorf("%d bytes is the most", state.EncodedBytesLimit())

@@ -306,7 +306,7 @@ inline tornVote(peer) {
 	server[peer].voted = true
 }
 
-/* heartbeat is one that the library handles. A heartbeat that weir acks for a busy server (voter.serveHeartbeat) changes
+/* heartbeat is one that the library handles. A heartbeat that weir acks for a busy server (Voter.serveHeartbeat) changes
  * nothing on either side, so it is a step that is not taken. */
 inline heartbeat(peer) {
 	server[me].role == LEADER && server[peer].term < server[me].term ->

@@ -23,7 +23,7 @@ const (
 )
 
 // reserveSpace preallocates disk space for the store's file, so that the node survives if something else fills the
-// disk. It runs after every write, so a failure is retried by the next one. The caller holds s.writeMu.
+// disk. It runs after every write, so a failure is retried by the next one. The caller holds s.writeLock.
 func (s *Store) reserveSpace() {
 	var size int64
 	var isVoter bool

@@ -20,6 +20,7 @@ import (
 	"weir/internal/base/rto"
 )
 
+// These timeouts are those of quick machines. timeouts.go extends them.
 const (
 	// RPCTimeout is the timeout of an RPC without entries. After three election timeouts its response is useless.
 	RPCTimeout = 3 * ElectionTimeout
