@@ -150,7 +150,9 @@ func (t *raftTransport) AppendEntriesPipeline(raft.ServerID, raft.ServerAddress)
 func (t *raftTransport) AppendEntries(
 	id raft.ServerID, _ raft.ServerAddress, in *raft.AppendEntriesRequest, out *raft.AppendEntriesResponse,
 ) error {
-	t.extendBatch(in)
+	if timedOut := t.followerMeter(id).stats().last >= AppendTimeout; !timedOut { // The path may be too narrow for more.
+		t.extendBatch(in)
+	}
 	// Raft may have read these entries while a later leader was replacing them, so that they are a mixture of two logs.
 	if r := t.raft.Load(); r != nil && r.CurrentTerm() != in.Term {
 		return raft.ErrLeadershipLost

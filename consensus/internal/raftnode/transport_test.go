@@ -3,6 +3,7 @@ package raftnode
 import (
 	"context"
 	"net"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -94,4 +95,31 @@ func TestCrossedPreVotes(t *testing.T) {
 			}
 		})
 	}
+}
+
+// The path to n3 carries raft's own batches within the timeout, but no larger ones.
+func TestFollowerOnANarrowPathCatchesUp(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var stored atomic.Uint64
+		lead := startScriptedLeader(t, func(req Request) Response {
+			if a := req.Append; req.To == "n3/a" && a != nil && len(a.Entries) > 0 {
+				if len(a.Entries) > maxAppendEntries {
+					time.Sleep(2 * AppendTimeout)
+					return unreachablePeers(req)
+				}
+				time.Sleep(time.Second)
+				stored.Store(a.Entries[len(a.Entries)-1].Index)
+			}
+			return agreeablePeers(req)
+		})
+		for range 3 * maxAppendEntries {
+			if err := lead.Flush(); err != nil { // appends an empty entry
+				t.Fatal(err)
+			}
+		}
+		time.Sleep(30 * time.Second) // virtual time
+		if got, want := stored.Load(), lead.LastIndex(); got != want {
+			t.Errorf("n3 has stored %d of %d entries", got, want)
+		}
+	})
 }
