@@ -52,7 +52,7 @@ var ageingSteps = map[string]string{
 	"dedupe":             "{dedupe: {key: .n}}",
 	"dedupe within":      "{dedupe: {key: .n, within: 1h, time: .t}}",
 	"aggregate window":   "{aggregate: {by: {n: .n}, into: {c: count}, window: {size: 365d, time: .t, idle: 1s}}}",
-	"aggregate sessions": "{aggregate: {by: {n: .n}, into: {c: count}, window: {gap: 365d, time: .t, idle: 1s}}}",
+	"aggregate sessions": "{aggregate: {by: {n: .n}, into: {c: count}, window: {gap: 365d, time: .t, late: 1h, idle: 1s}}}",
 	"remember":           "{exec: [cat], remember: true}",
 }
 
@@ -261,7 +261,7 @@ func filePerLineTap(role string) tapCase {
 // timedTap is a singleFileTap whose lines have the current time in the field t.
 func timedTap(role string) tapCase {
 	return func(r *connectorRig) (string, func(int, int)) {
-		r.formatInput = func(n int) string { return fmt.Sprintf(`{"n":%d,"t":%d}`, n, time.Now().Unix()+2) }
+		r.formatInput = func(n int) string { return fmt.Sprintf(`{"n":%d,"t":%d}`, n, time.Now().Unix()) }
 		return singleFileTap(role)(r)
 	}
 }
