@@ -243,8 +243,8 @@ func (n *Node) buildComponents() error {
 		// weir run --join starts a temporary node, called the caller, which submits one pipeline to the cluster. n.cfg.Caller is
 		// the data directory of such a node, and is empty on any other. Its field Pass is the name under which the cluster runs
 		// that pipeline. DeadOfCaller stores a dead letter on the caller of its pipeline. KnowNewestRules reports whether all
-		// nodes support the newest feature version.
-		PositionsFile: positions.PositionsFile(), OwnPipeline: positions.Pass, KnowNewestRules: n.allSupportNewestFeatures,
+		// nodes support the feature version RulesCache.
+		PositionsFile: positions.PositionsFile(), OwnPipeline: positions.Pass, KnowNewestRules: n.allSupportCacheFeatures,
 		DeadOfCaller: func(ctx context.Context, l stream.Letter) error { return n.deadLetters.Write(ctx, l) },
 		// Owner is the prefix for the names of the partitions that only this node can read, such as local files.
 		Self: n.self, Owner: n.cfg.partitionOwner(n.self.ID), Roles: n.cfg.Roles, Consensus: n.consensus, Budget: n.budget, Slack: n.slack.extraWait,

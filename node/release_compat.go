@@ -95,9 +95,9 @@ func (n *Node) allSupportV040(s *consensus.State, skipUnseen bool) bool {
 	return s.Rules >= consensus.RulesQueue || orchestrator.AllKnow(consensus.RulesQueue, s, n.gossip.Members(), skipUnseen)
 }
 
-// allSupportNewestFeatures reports whether the roster, the voters and all live members support the feature version
+// allSupportCacheFeatures reports whether the roster, the voters and all live members support the feature version
 // RulesCache. Nodes that gossip has not seen are not skipped.
-func (n *Node) allSupportNewestFeatures(s *consensus.State) bool {
+func (n *Node) allSupportCacheFeatures(s *consensus.State) bool {
 	return orchestrator.AllKnow(consensus.RulesCache, s, n.gossip.Members(), false)
 }
 

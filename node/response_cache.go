@@ -26,7 +26,7 @@ func (n *Node) newResponseCache() *cachestore.Service {
 		Ledger: n.consensus, Stores: n.shards, Log: n.log,
 		// Upgraded reports whether all nodes support the cache's feature version. Nodes announce their versions by gossip, and a
 		// node that gossip has not seen is assumed to lack that support.
-		Upgraded: func() bool { return n.allSupportNewestFeatures(n.consensus.State()) },
+		Upgraded: func() bool { return n.allSupportCacheFeatures(n.consensus.State()) },
 		Dial:     n.dialer(mux.KindAnswers),
 		// Beat exchanges heartbeats with a peer to detect its death. None are needed while this node is idle, which means that
 		// it holds no records. BeatUnless then pauses them, until the channel from idleEndedChan is closed.

@@ -91,7 +91,7 @@ type Config struct {
 	// Upgraded reports whether all nodes run a release that supports shards, ejections, job backlogs and schedules. With
 	// skipUnseen, it ignores nodes that gossip has not seen yet. A nil function means false.
 	Upgraded func(s *consensus.State, skipUnseen bool) bool
-	// KnowNewestRules reports whether all nodes support the newest feature version. A nil function means false.
+	// KnowNewestRules reports whether all nodes support the feature version RulesCache. A nil function means false.
 	KnowNewestRules func(*consensus.State) bool
 	// InputEnded reports whether a role has received all of its input.
 	InputEnded func(ctx context.Context, pipeline, role string) bool
