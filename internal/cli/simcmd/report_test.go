@@ -37,7 +37,8 @@ func TestSimReportExplainsDuplicates(t *testing.T) {
 }
 
 func TestSimReportNamesSinksThatDropDuplicates(t *testing.T) {
-	const text = `graph: in -> table, log
+	const text = `pipeline: load
+graph: in -> table, log
 roles:
   in: {tap: {file: in.txt}}
   table: {sink: {postgres: {url: 'postgres://127.0.0.1/weir', table: results}}}
