@@ -89,7 +89,6 @@ type member struct {
 
 	dirName   string // name of the data directory; a member that replaces a wiped one gets a new one
 	ephemeral bool
-	logLags   atomic.Int64 // number of "lag" steps that are slowing down its Raft log
 
 	isBehindGateway bool // it was added behind a NAT or a firewall, which stays
 }
@@ -204,9 +203,14 @@ func (c *simCluster) startNode(m *member) error {
 		}
 	}
 	workFaults, mount := make(map[string]*load.Pace), m.disk.Mount()
+	logHung := new(atomic.Bool)
 	// Expose the Raft log and the shard store, which use real files, to the faults of the simulated disk.
 	if c.dataRoot != "" {
-		cfg.Hooks.Commit = mount.Commit // delays each write of entries, terms, votes or the State, and lets a power cut tear it
+		// Delay each write of entries, terms, votes or the State, and let a power cut tear it.
+		cfg.Hooks.Commit = func(path string, write func() error) error {
+			defer time.AfterFunc(hungLogTimeout, func() { logHung.Store(true) }).Stop()
+			return mount.Commit(path, write)
+		}
 		cfg.Hooks.Log.DiskTest = mount.AwaitLogWrite
 		cfg.Hooks.DeadLetterDisk = mount.AwaitSync
 		cfg.Hooks.StateDisk = mount.StateDisk // fails writes to the shard store while the disk is full or hung
@@ -243,8 +247,6 @@ func (c *simCluster) startNode(m *member) error {
 	cfg.Hooks.StallLeft = func() time.Duration { return time.Duration(stallEndsAt.Load()) - c.net.Now() }
 	proposals := new(proposalTracker)
 	cfg.Hooks.Log.Propose = proposals.intercept
-	logHung := new(atomic.Bool)
-	cfg.Broken = func(error) { logHung.Store(m.logLags.Load() > 0) }
 	if c.injectBug != nil {
 		c.injectBug(m, &cfg)
 	}
@@ -262,7 +264,7 @@ func (c *simCluster) startNode(m *member) error {
 		defer close(inc.done)
 		if err := n.Run(ctx); isSecretRejected(err) {
 			inc.secretRejected.Store(true)
-		} else if err != nil && ctx.Err() == nil && !logHung.Load() {
+		} else if err != nil && ctx.Err() == nil {
 			c.mu.Lock()
 			defer c.mu.Unlock()
 			c.errs = append(c.errs, fmt.Errorf("node %s ended by itself: %w", id, err))

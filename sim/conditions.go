@@ -17,8 +17,8 @@ import (
 const (
 	maxToleratedLoss = 0.1  // fraction of packets
 	minToleratedMTU  = 1228 // bytes: QUIC's smallest packet, with the headers of IPv4 and UDP
-	// fatalSyncDelay makes a write to the Raft log, which has two syncs, take the 5 s after which a node exits.
-	fatalSyncDelay = 2500 * time.Millisecond
+	// fatalSyncDelay makes a write to the Raft log, which has two syncs, take so long that the node exits.
+	fatalSyncDelay = hungLogTimeout / 2
 )
 
 // conditionOf returns what a step adds to the conditions of a run, and whether it is a condition at all.

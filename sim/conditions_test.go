@@ -4,6 +4,7 @@ import (
 	"context"
 	"slices"
 	"testing"
+	"time"
 
 	"weir/consensus"
 	"weir/internal/tier"
@@ -33,7 +34,8 @@ func TestStallUnderAConditionIsFound(t *testing.T) {
 	plant := func(m *member, cfg *node.Config) {
 		track := cfg.Hooks.Log.Propose
 		cfg.Hooks.Log.Propose = func(ctx context.Context, c consensus.Command, next func(context.Context, consensus.Command) error) error {
-			if m.logLags.Load() > 0 {
+			start := time.Now()
+			if m.disk.Mount().AwaitSync(); time.Since(start) > 0 {
 				next = func(context.Context, consensus.Command) error { return consensus.ErrNoLeader }
 			}
 			return track(ctx, c, next)

@@ -11,6 +11,10 @@ import (
 // The step "lag NODES 700ms" delays each sync of the nodes' disks. A write to the Raft log needs two syncs, and a real
 // node exits if it takes 5 s. The suffix "except log" spares that log, so that a node survives a hung sink or state.
 
+// hungLogTimeout is how long a write to the Raft log may take before the simulator kills the node. It must do so before
+// the store fails at 5 s: a real process exits at that moment, but here Raft would run on, and panic.
+const hungLogTimeout = 4800 * time.Millisecond
+
 // parseLag parses the arguments of "lag NODES TIME [except log]".
 func (p *scenarioParser) parseLag(a *stepAction, words []string) error {
 	if n := len(words) - 2; n >= 0 && slices.Equal(words[n:], []string{"except", "log"}) {
@@ -34,7 +38,6 @@ func (d *scenarioDriver) startLag(st scenarioStep, members []*member) (undo func
 				m.disk.LagExceptLog(delta)
 			} else {
 				m.disk.Lag(delta)
-				m.logLags.Add(sign)
 			}
 		}
 	}
@@ -48,8 +51,11 @@ func (d *scenarioDriver) startLag(st scenarioStep, members []*member) (undo func
 // superviseNodes kills the nodes whose Raft log has hung, and restarts them as a process supervisor would. It queues
 // itself again until the run is finished.
 func (d *scenarioDriver) superviseNodes() error {
-	for _, m := range d.cluster.runningMembers() {
-		if m.current.logHung.Load() {
+	for _, m := range d.cluster.members {
+		if m.draining != nil && m.draining.logHung.Load() {
+			d.cluster.forceStop(m)
+		}
+		if m.current != nil && m.current.logHung.Load() {
 			d.cluster.kill(m)
 			d.runAt(d.net.Now()+restartDelay, func() error { return d.restartMember(m) })
 		}
