@@ -67,6 +67,9 @@ func (oj *outputJournal) callAndStore(ctx context.Context, b *Batch, next callFu
 	if ctx.Err() != nil { // the handler may have ignored the cancellation, so its outputs are unreliable
 		return nil
 	}
+	if oj.wasCheapCall(view.Records, time.Since(b.startedAt)) {
+		return nil
+	}
 	for _, j := range view.journaling {
 		j.mu.Lock()
 		if j.oversized && j.calls.IsUnrepeatable() {
@@ -87,6 +90,18 @@ func (oj *outputJournal) callAndStore(ctx context.Context, b *Batch, next callFu
 		j.mu.Unlock()
 	}
 	return nil
+}
+
+// wasCheapCall reports whether the outputs of a finished call are not worth storing. The first blocks of a cheap role
+// start before it is measured, and would otherwise open a store and fill it with megabytes.
+func (oj *outputJournal) wasCheapCall(records []Record, took time.Duration) bool {
+	lines := 0
+	for i := range records {
+		lines += int(records[i].lineCount())
+	}
+	oj.lock.mu.Lock()
+	defer oj.lock.mu.Unlock()
+	return oj.cost.IsCheapCall(lines, took) && !oj.halt.isActive()
 }
 
 // discardOutputs keeps the record's outputs out of the journal. It returns the record's index in the underlying batch.

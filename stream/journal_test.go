@@ -251,3 +251,24 @@ func TestHaltWithinBlock(t *testing.T) {
 		})
 	}
 }
+
+// largeBlockReader is a Reader of blocks with over 2,000 lines.
+type largeBlockReader struct{ numberedReader }
+
+func (r *largeBlockReader) Next(ctx context.Context) (Out, Position, error) {
+	out, position, err := r.numberedReader.Next(ctx)
+	out.Body = append(slices.Repeat([]byte("line\n"), 2000), out.Body...)
+	return out, position, err
+}
+
+func TestFirstBlocksAreJournaledOnlyIfSlow(t *testing.T) {
+	for callTime, want := range map[time.Duration]int{100 * time.Millisecond: 0, 4 * time.Second: 3} {
+		synctest.Test(t, func(t *testing.T) {
+			jr := &expensiveRole{journal: newMapJournal(), callTime: callTime}
+			jr.start(t, &largeBlockReader{numberedReader{n: 3}})
+			if jr.finish(t); len(jr.journal.chunks) != want {
+				t.Errorf("with calls of %v, %d blocks were journaled, want %d", callTime, len(jr.journal.chunks), want)
+			}
+		})
+	}
+}

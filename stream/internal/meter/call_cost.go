@@ -47,6 +47,16 @@ func (c *CallCost) IsSlow() bool {
 	return c.Enabled && (c.AlwaysSlow || *c.RateLimit > 0 || c.totalTime >= time.Duration(c.totalLines)*c.SlowThreshold())
 }
 
+// IsCheapCall reports whether a call with that many lines shows that the role was slow only for lack of a measurement.
+func (c *CallCost) IsCheapCall(lines int, took time.Duration) bool {
+	const minLines = 1000 // Fewer prove little, and cost little to journal.
+	if lines < minLines {
+		return false
+	}
+	isKnownSlow := c.AlwaysSlow || *c.RateLimit > 0 || c.totalLines > 0 && c.IsSlow()
+	return !isKnownSlow && took/time.Duration(lines) < responsecache.SlowLineThreshold
+}
+
 // SlowThreshold returns the time per line at which a role becomes slow.
 func (c *CallCost) SlowThreshold() time.Duration {
 	return max(responsecache.SlowLineThreshold, c.lookupTime)
