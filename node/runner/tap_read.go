@@ -156,20 +156,7 @@ func (t *tapRunner) readPartition(run *partitionRun) error {
 	cfg.Reader = role.guardResentTotals(cfg.Reader, harm)
 	// Publish how far the source has sent records. After a crash, downstream roles can then count the calls that they repeat.
 	defer role.trackHighWater(&cfg, run.readerLost)()
-	source := stream.NewSource(cfg)
-	role.mu.Lock()
-	// The lease expires while no leader is reachable, because another node may then have taken over the partition.
-	source.Pause(role.mustPauseSourcesLocked())
-	run.source, run.checkpoints = source, checkpoints
-	role.mu.Unlock()
-	// Through this context, the reader counts and logs the malformed input that it skips.
-	readCtx := run.part.skipped.NewContext(role.readCtx, role.Log.With("pipeline", role.key.Pipeline, "role", role.key.Role))
-	// After a cluster recovery, a role with state finishes its stored output, and then continues in a new generation. In
-	// that case, limitToStoredOutput ends the read once that output has been read.
-	err = errors.Join(source.Run(run.ctx, t.limitToStoredOutput(readCtx, run)), cfg.Reader.Close())
-	if err == nil && source.Stats().Done {
-		err = role.clearUnfinishedMark()
-	}
+	err = t.runSource(run, cfg, checkpoints)
 	if err == nil && role.needsNewGeneration(run.part.name) {
 		return t.switchGeneration(run)
 	}
@@ -182,6 +169,26 @@ func (t *tapRunner) readPartition(run *partitionRun) error {
 	}
 	if err = t.concludeRead(run, readerCaps.Ledger, from.Position != nil, err); errors.Is(err, stream.ErrReset) && !role.caps.ReadsOnce {
 		return t.handleInputReset(run, t.nextGenerationID(), err)
+	}
+	return err
+}
+
+// runSource sends the records of an open partition until the read ends, and then closes its reader.
+func (t *tapRunner) runSource(run *partitionRun, cfg stream.SourceConfig, checkpoints *runCheckpoints) error {
+	role := t.role
+	source := stream.NewSource(cfg)
+	role.mu.Lock()
+	// The lease expires while no leader is reachable, because another node may then have taken over the partition.
+	source.Pause(role.mustPauseSourcesLocked())
+	run.source, run.checkpoints = source, checkpoints
+	role.mu.Unlock()
+	// Through this context, the reader counts and logs the malformed input that it skips.
+	readCtx := run.part.skipped.NewContext(role.readCtx, role.Log.With("pipeline", role.key.Pipeline, "role", role.key.Role))
+	// After a cluster recovery, a role with state finishes its stored output, and then continues in a new generation. In
+	// that case, limitToStoredOutput ends the read once that output has been read.
+	err := errors.Join(source.Run(run.ctx, t.limitToStoredOutput(readCtx, run)), cfg.Reader.Close())
+	if err == nil && source.Stats().Done {
+		return role.clearUnfinishedMark()
 	}
 	return err
 }
