@@ -87,6 +87,9 @@ func ageingCases(t *testing.T) map[string]ageingCase {
 	}
 	for name, role := range ageingSteps {
 		c := ageingCase{tap: timedTap(followedFile), sink: toFile, branch: role, history: 2000}
+		if name == "remember" {
+			c.history = 100 // Calls are slow.
+		}
 		cases["step "+name] = c
 		c.tap = timedTap(resumedFile)
 		cases["step "+name+" in runs"] = c
@@ -181,6 +184,9 @@ func (r *ageingRig) bytesPerUnitAfter(history int) float64 {
 	warmUp, samples := 3, 5
 	if r.process == nil {
 		warmUp, samples = 4, 10
+		if r.oneAtATime {
+			warmUp = 12 // The log entry with all those files lasts until the second compaction.
+		}
 	}
 	for range warmUp {
 		r.work(1)

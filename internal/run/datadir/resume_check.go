@@ -11,7 +11,6 @@ package datadir
 //     role that may have stored records which the taps will read again, it holds a hash of the graph upstream of it.
 
 import (
-	"encoding/json"
 	"errors"
 	"io/fs"
 	"maps"
@@ -69,7 +68,7 @@ func (d *Dir) loadResumeState() (prev resumeState, err error) {
 	}
 	text, err := os.ReadFile(d.resumeStatePath())
 	if err == nil {
-		err = json.Unmarshal(text, &prev)
+		prev, err = d.decodeResumeState(text)
 	}
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return prev, exitcode.Errorf(exitcode.Disk, "--data-dir: read %s: %w", d.resumeStatePath(), err)

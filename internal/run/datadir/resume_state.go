@@ -2,7 +2,6 @@ package datadir
 
 import (
 	"cmp"
-	"encoding/json"
 	"errors"
 	"maps"
 	"os"
@@ -276,8 +275,11 @@ func (d *Dir) EndRun(outcome RunOutcome, err error) error {
 func (d *Dir) resumeStatePath() string { return filepath.Join(d.Path, assemble.ResumeStateFile) }
 
 func (d *Dir) saveResumeState(s resumeState) error {
-	text, _ := json.Marshal(s)                                                  // Encoding this type cannot fail.
-	if err := atomicfile.Replace(d.resumeStatePath(), text, true); err != nil { // true syncs the file to disk
+	text, err := d.encodeResumeState(s)
+	if err == nil {
+		err = atomicfile.Replace(d.resumeStatePath(), text, true) // true syncs the file to disk
+	}
+	if err != nil {
 		return exitcode.Errorf(exitcode.Disk, "--data-dir: %w", err)
 	}
 	return nil
