@@ -7,9 +7,11 @@ import (
 )
 
 type (
-	// StoreConfig configures a Store.
+	// StoreConfig configures the Store in the file at Path. Broken is called once when a write has failed or timed out,
+	// and should exit the process: raft panics if it cannot store its term. NoSync, which skips fsync, and Commit, which
+	// wraps each write, are for the simulator.
 	StoreConfig = logstore.StoreConfig
-	// StoreError reports why a Store cannot be used.
+	// StoreError reports, in Err, why the Store at Path cannot be used. Newer means that a newer release wrote it.
 	StoreError = logstore.StoreError
 )
 

@@ -1,6 +1,7 @@
 // Package sdk embeds the source of the Python and JavaScript packages in this directory, so that a node can run a
-// function with nothing installed. Go programs have no use for it. It is outside internal only because go:embed cannot
-// reach into another directory.
+// function with nothing installed. It is outside internal only because go:embed cannot reach into another directory.
+//
+// Programs that use weir do not need this package.
 package sdk
 
 import "embed"

@@ -22,7 +22,7 @@ const (
 	maxHandshakeTime = 3 * time.Second
 )
 
-// detectionChecker checks failure detection (property F3): senders must close their links to a dead or frozen node
+// detectionChecker checks failure detection (property "F3"): senders must close their links to a dead or frozen node
 // promptly, so that the records on those links go to other nodes.
 //
 // A sender without records in flight sends no heartbeats, and so cannot notice the failure. A link's deadline therefore
