@@ -137,7 +137,7 @@ func (r *simRun) pollUntilEnded(ctx context.Context, d *scenarioDriver) error {
 	idle := c.checkRotationDone() == nil && len(c.heldRecordEvents()) == 0 && now > d.lastFaultEndAt
 	// Stop polling if the pipeline has finished with all its input read and acked (Drained), if it has failed, or if it has made
 	// no progress for too long since the faults and the input ended (Stuck).
-	isStuck := c.modelRun.Stuck(now-max(d.lastFaultEndAt, d.scenario.Length), d.conditions.worst)
+	isStuck := c.modelRun.StuckUnder(now-max(d.lastFaultEndAt, d.scenario.Length), d.conditions.worst)
 	hasEnded := p.State == "finished" && idle && c.modelRun.Drained() || p.State == "failed" || isStuck
 	d.finished = hasEnded && !d.health.isWaiting()
 	if d.finished && !c.modelRun.Drained() {

@@ -333,7 +333,12 @@ func (r *Run) Drained() bool {
 
 // Stuck reports whether the pipeline has made no progress for too long. Only the time since the end of the last fault
 // counts.
-func (r *Run) Stuck(sinceLastFault time.Duration, conditions check.Conditions) bool {
+func (r *Run) Stuck(sinceLastFault time.Duration) bool {
+	return r.StuckUnder(sinceLastFault, check.Conditions{})
+}
+
+// StuckUnder is like Stuck, but allows for slow disks and long paths.
+func (r *Run) StuckUnder(sinceLastFault time.Duration, conditions check.Conditions) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return min(sinceLastFault, time.Since(r.lastProgressAt)) > conditions.Extend(r.stuckTimeout, check.FormationExchanges)
