@@ -80,7 +80,7 @@ func TestSlowNodesJoinProposeAndTakeOver(t *testing.T) {
 		defer stopLoad()
 		net.handlers.Go(func() {
 			for wait.Sleep(ctx, 200*time.Millisecond) == nil {
-				_ = lead.Propose(ctx, Admit(lead.node)) // It may time out during the transfer.
+				_ = lead.Propose(ctx, Admit(lead.node)) // The proposal may time out during the transfer.
 			}
 		})
 		if err := lead.TransferLeadership(lead.ctx, "n2"); err != nil {

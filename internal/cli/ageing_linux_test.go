@@ -203,7 +203,7 @@ func (r *ageingRig) work(units int) {
 	r.add(r.units, r.units+units)
 	r.units += units
 	if r.process == nil {
-		counters, err := r.command(`"$@" 2>>run.log && cat /proc/$$/io`).Output() // They include the finished child.
+		counters, err := r.command(`"$@" 2>>run.log && cat /proc/$$/io`).Output() // The counters include the finished child.
 		if err != nil {
 			r.failWithLogs("a run to succeed")
 		}

@@ -23,7 +23,7 @@ func writeReleases(b *strings.Builder, nodes []api.Node) {
 		if len(byRelease) > 1 {
 			where = strings.Join(byRelease[release], ", ")
 		}
-		if release != "" { // It is unknown until gossip has seen the node.
+		if release != "" { // The release is unknown until gossip has seen the node.
 			fmt.Fprintf(b, "weir %s on %s\n", terminal.Sanitize(release), where)
 		}
 	}
