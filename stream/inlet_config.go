@@ -16,6 +16,10 @@ const CapacityDefault = 50
 // goroutines that call the role's handler. It is long for a handler that takes microseconds, and imperceptible to a person.
 const maxDispatchDelay = time.Millisecond
 
+// fullRoleDispatchDelay replaces maxDispatchDelay while a role has no capacity for another bulk batch. The loop that frees
+// the capacity normally takes that batch itself.
+const fullRoleDispatchDelay = 20 * time.Millisecond
+
 // InletConfig configures an Inlet. Handler and Budget are required.
 type InletConfig struct {
 	Role      string

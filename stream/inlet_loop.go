@@ -35,7 +35,9 @@ func (in *Inlet) dispatchOnce(ctx context.Context) {
 		return
 	}
 	delay := maxDispatchDelay - time.Since(since)
-	if delay <= 0 || in.pool.JustifiesLoop(in.queue.records()+len(in.keyed.ready)) {
+	if in.pool.SequentialBatchRecords() > 0 && !in.pool.CanStartBatch() {
+		delay = fullRoleDispatchDelay
+	} else if delay <= 0 || in.pool.JustifiesLoop(in.queue.records()+len(in.keyed.ready)) {
 		delay = maxDispatchDelay
 		if in.pool.Idle > 0 {
 			in.workCond.Signal()
@@ -169,7 +171,7 @@ func (in *Inlet) takeBatch(ctx context.Context, b *Batch) bool {
 	for !in.closed {
 		_, hasQueued := in.queuedSince()
 		isBlocked := in.isIntakeBlocked()
-		if !isBlocked && hasQueued && (in.pool.BusyRecords < in.cfg.Capacity || in.cfg.Serial) { // Serial is set for a sink
+		if !isBlocked && hasQueued && in.pool.CanStartBatch() {
 			break
 		}
 		if !isBlocked && !hasQueued && in.pool.BusyRecords == 0 {

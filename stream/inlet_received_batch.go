@@ -123,6 +123,10 @@ func (r *Receiver) canReadBatch() bool {
 func (r *Receiver) shouldFillBatch() bool {
 	in := r.inlet
 	isFast := in.pool.ServiceTime > 0 && in.pool.ServiceTime < responsecache.SlowLineThreshold
+	batchRecords := in.pool.SequentialBatchRecords()
 	// A role with fixed numbers of handler loops and processes passes records to its programs in batches.
-	return isFast && in.cfg.HandlerLoops > 0 && in.cfg.Procs > 0 && r.link.Queued() < batching.MaxRecords && r.bufferedBytes < sinkReadAheadBytes
+	if isFast && in.cfg.HandlerLoops > 0 && in.cfg.Procs > 0 {
+		batchRecords = batching.MaxRecords
+	}
+	return int(r.link.Queued()) < batchRecords && r.bufferedBytes < sinkReadAheadBytes
 }

@@ -145,3 +145,21 @@ func (sw *swappableHandler) Interpreted() []string {
 // BlockMax returns the size in bytes of the largest block that the handler accepts, or 0 if the setting "record-max"
 // applies. The size is the same for all versions.
 func (sw *swappableHandler) BlockMax() int { return maxBlockBytes(sw.oldestHandler().Handler) }
+
+// TakesGroups reports whether the running program may be given several records at a time.
+func (sw *swappableHandler) TakesGroups() bool {
+	h, ok := sw.oldestHandler().Handler.(interface{ TakesGroups() bool })
+	return ok && h.TakesGroups()
+}
+
+// IsSequential reports whether each process of the running program works on one record at a time.
+func (sw *swappableHandler) IsSequential() bool {
+	h, ok := sw.oldestHandler().Handler.(interface{ IsSequential() bool })
+	return ok && h.IsSequential()
+}
+
+// HasDefaultCapacity reports that the settings of the running program leave the number of its records to weir.
+func (sw *swappableHandler) HasDefaultCapacity() bool {
+	h, ok := sw.oldestHandler().Handler.(interface{ HasDefaultCapacity() bool })
+	return ok && h.HasDefaultCapacity()
+}

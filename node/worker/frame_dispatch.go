@@ -45,6 +45,9 @@ func (pool *processPool) IsSequential() bool {
 	return isFunction && pool.dispatchesFrames() && !pool.isAsyncFunction.Load()
 }
 
+// HasDefaultCapacity reports that the role's settings leave the number of its records to weir.
+func (pool *processPool) HasDefaultCapacity() bool { return pool.capacity == 0 && !pool.nonIdempotent }
+
 // wantsInput reports whether the process, which must have started, could soon begin another record.
 func (p *pooledProcess) wantsInput() bool {
 	if load := &p.slot.load; p.pool.IsSequential() {

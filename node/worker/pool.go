@@ -35,6 +35,8 @@ const (
 const (
 	// WindowRecords is how many records a program may read ahead of its responses, unless its role sets a capacity.
 	WindowRecords = 64
+	// maxSequentialWindow replaces WindowRecords for a synchronous function, which only gets what it will soon complete.
+	maxSequentialWindow = 512
 	// maxInFlightBytes equals the capacity of the stdin pipe, so that the next records are ready when the program finishes
 	// one.
 	maxInFlightBytes = pipes.Size
@@ -186,10 +188,14 @@ func (pool *processPool) submit(ctx context.Context, queue chan<- task, records 
 	defer pool.submittedRecords.Add(-int32(len(records)))
 	var done sync.WaitGroup
 	defer done.Wait() // the records are valid only until we return
+	maxRecords := pool.maxTaskRecords
+	if pool.IsSequential() { // A process takes only as much of a task as it will soon complete.
+		maxRecords = 0
+	}
 	for from := 0; from < len(records); {
 		t := task{results: b, records: records, next: from, end: from, done: &done, callerCtx: ctx}
 		t.isMovable = queue == pool.sharedTasks
-		for t.end < len(records) && (pool.maxTaskRecords == 0 || t.end-from < pool.maxTaskRecords) {
+		for t.end < len(records) && (maxRecords == 0 || t.end-from < maxRecords) {
 			cost := pool.inFlightCost(&records[t.end])
 			if t.end > from && t.cost+cost > maxInFlightBytes {
 				break
@@ -246,6 +252,9 @@ func (pool *processPool) minFrameCost() int {
 	perProcess := (pool.capacity + pool.procs - 1) / pool.procs
 	if pool.nonIdempotent || perProcess == 1 {
 		return maxInFlightBytes
+	}
+	if pool.IsSequential() && pool.HasDefaultCapacity() {
+		perProcess = maxSequentialWindow
 	}
 	return maxInFlightBytes / max(perProcess, WindowRecords)
 }

@@ -18,7 +18,11 @@ type BulkHandler interface{ TakesGroups() bool }
 
 // sequentialHandler is implemented by a BulkHandler that may know that its records only queue for a few processes. A
 // finished record that waits for its batch then keeps no call from starting, so batches may be larger, and start sooner.
-type sequentialHandler interface{ IsSequential() bool }
+type sequentialHandler interface {
+	IsSequential() bool
+	// HasDefaultCapacity reports that no setting limits the role's records, so that quick ones may exceed Config.Capacity.
+	HasDefaultCapacity() bool
+}
 
 const (
 	// MaxRecords is the maximum number of records in one call of a handler.
@@ -44,11 +48,12 @@ const (
 	// their acks and the syncs of the output journal.
 	sequentialBatchTarget       = 20 * time.Millisecond
 	minFastRecordsForSequential = 64
+	// concurrentBulkBatches fill a role's capacity. While one is replaced, the others keep the handler busy.
+	concurrentBulkBatches = 4
 	// maxIdleBulkLoops limits the idle handler loops, the goroutines that call the handler, which retain the large buffers of
 	// a bulk batch. Until bulk batches start, a role runs one loop for each concurrent record. Without a limit, each of these
-	// many loops would sooner or later get a bulk batch, and keep its buffers. Four bulk batches fill the role's capacity,
-	// and the limit is twice that.
-	maxIdleBulkLoops = 8
+	// many loops would sooner or later get a bulk batch, and keep its buffers.
+	maxIdleBulkLoops = 2 * concurrentBulkBatches
 )
 
 // Config has a role's settings. stream.InletConfig explains those without a comment.
@@ -133,14 +138,50 @@ func (p *HandlerPool) BatchLimits(maxRecords int) (records, bytes int) {
 	} else if p.LastBatchTime == 0 {
 		n = 1 // no measurement yet
 	}
-	bulkTarget, minFastRecords := bulkBatchTarget, minFastRecordsForBulk
-	if h, ok := p.Config.Handler.(sequentialHandler); ok && h.IsSequential() {
-		bulkTarget, minFastRecords = sequentialBatchTarget, minFastRecordsForSequential
+	bulkRecords, capacity := p.bulkLimits()
+	// The handler may have ceased to be sequential since CanStartBatch, and the capacity may have shrunk with that.
+	return min(max(n, bulkRecords), records, MaxRecords, max(capacity-p.BusyRecords, 1), maxRecords), bytes
+}
+
+// bulkLimits returns the size of a bulk batch, which is 1 while the handler gets none, and the role's current capacity.
+func (p *HandlerPool) bulkLimits() (records, capacity int) {
+	target, minFastRecords := bulkBatchTarget, minFastRecordsForBulk
+	isSequential := p.isSequential()
+	if isSequential {
+		target, minFastRecords = sequentialBatchTarget, minFastRecordsForSequential
 	}
-	if p.Bulk && p.consecutiveFast >= minFastRecords && !p.isBulkPaused() {
-		n = max(n, min(int(bulkTarget/max(p.completionInterval, 1)), p.Config.Capacity/4)) // the other three quarters keep the handler busy
+	if !p.Bulk || p.consecutiveFast < minFastRecords || p.isBulkPaused() {
+		return 1, p.Config.Capacity
 	}
-	return min(max(n, 1), records, MaxRecords, p.Config.Capacity-p.BusyRecords, maxRecords), bytes
+	records, capacity = min(int(target/max(p.completionInterval, 1)), MaxRecords), p.Config.Capacity
+	if isSequential && p.Config.Handler.(sequentialHandler).HasDefaultCapacity() {
+		capacity = max(capacity, concurrentBulkBatches*records)
+	}
+	return max(min(records, capacity/concurrentBulkBatches), 1), capacity
+}
+
+// CanStartBatch reports whether the capacity allows another batch. A sequential handler waits until a complete bulk batch
+// fits. Each finished batch would otherwise be replaced by one of its own size, and batches would never grow.
+func (p *HandlerPool) CanStartBatch() bool {
+	if p.isSequential() {
+		records, capacity := p.bulkLimits()
+		return p.BusyRecords+records <= capacity
+	}
+	return p.Config.Serial || p.BusyRecords < p.Config.Capacity
+}
+
+// SequentialBatchRecords returns the size of a sequential handler's bulk batches, or 0 if there are none.
+func (p *HandlerPool) SequentialBatchRecords() int {
+	if records, _ := p.bulkLimits(); records > 1 && p.isSequential() {
+		return records
+	}
+	return 0
+}
+
+// isSequential reports whether the handler's records only queue for a few processes.
+func (p *HandlerPool) isSequential() bool {
+	h, ok := p.Config.Handler.(sequentialHandler)
+	return ok && h.IsSequential()
 }
 
 func (p *HandlerPool) isBulkPaused() bool {
@@ -156,8 +197,12 @@ func (p *HandlerPool) RecordServiceTime(handled int, took time.Duration) {
 	p.Handled += uint64(handled)
 	p.LastBatchTime = took
 	if p.Bulk {
-		p.completionInterval += (took/time.Duration(max(p.BusyRecords, handled)) - p.completionInterval) / 16
-		if p.consecutiveFast = min(p.consecutiveFast+handled, minFastRecordsForBulk); took >= maxBulkLatency {
+		interval := took / time.Duration(max(p.BusyRecords, handled))
+		p.completionInterval += (interval - p.completionInterval) / 16
+		p.consecutiveFast = min(p.consecutiveFast+handled, minFastRecordsForBulk)
+		// The latency of a sequential handler is mostly time in its queue, so what counts is the time of one call.
+		hasQuickCalls := p.isSequential() && interval*time.Duration(p.Meter.Handlers) < sequentialBatchTarget
+		if took >= maxBulkLatency && !hasQuickCalls {
 			p.consecutiveFast = 0
 		}
 	}

@@ -3,6 +3,8 @@ package batching
 import (
 	"testing"
 	"time"
+
+	"weir/stream/internal/meter"
 )
 
 func TestOnlyFastRecordsGetBulkBatches(t *testing.T) {
@@ -54,17 +56,39 @@ func TestFewIdleLoopsRetainBulkBuffers(t *testing.T) {
 	}
 }
 
-type sequentialBulkHandler struct{}
+type sequentialBulkHandler struct{ hasDefaultCapacity bool }
+
+func (h sequentialBulkHandler) HasDefaultCapacity() bool { return h.hasDefaultCapacity }
 
 func (sequentialBulkHandler) TakesGroups() bool  { return true }
 func (sequentialBulkHandler) IsSequential() bool { return true }
 
-func TestSequentialHandlerGetsLargerBatchesSooner(t *testing.T) {
-	p := HandlerPool{Config: Config{Capacity: 128, Handler: sequentialBulkHandler{}}, Bulk: true, BusyRecords: 100}
-	for range 2 * minFastRecordsForSequential {
-		p.RecordServiceTime(1, 100*time.Millisecond)
-	}
-	if got, _ := p.BatchLimits(MaxRecords); got != 20 {
-		t.Errorf("got a batch of %d records of a millisecond, want 20", got)
+func TestBatchesOfSequentialHandler(t *testing.T) {
+	for name, c := range map[string]struct {
+		hasDefaultCapacity bool
+		procs              int
+		callTime           time.Duration
+		wantBatch          int
+		wantCapacity       int
+	}{
+		"cheap calls":                {true, 2, 20 * time.Microsecond, 256, 1024},
+		"cheap calls, capacity set":  {false, 2, 20 * time.Microsecond, 32, 128},
+		"quick calls":                {true, 2, 2 * time.Millisecond, 20, 128},
+		"quick calls, long in queue": {true, 2, 8 * time.Millisecond, 5, 128},
+		"slow calls, many processes": {true, 64, 200 * time.Millisecond, 1, 128},
+	} {
+		p := HandlerPool{Config: Config{Capacity: 128, Handler: sequentialBulkHandler{c.hasDefaultCapacity}},
+			Meter: meter.NewUtilization(), Bulk: true, BusyRecords: 128}
+		p.Meter.Handlers = c.procs
+		for range 2 * minFastRecordsForSequential {
+			p.RecordServiceTime(1, 128*c.callTime/time.Duration(c.procs))
+		}
+		p.BusyRecords = c.wantCapacity - c.wantBatch
+		if got, _ := p.BatchLimits(MaxRecords); got != c.wantBatch || !p.CanStartBatch() {
+			t.Errorf("%s: got a batch of %d, can start: %v; want %d, true", name, got, p.CanStartBatch(), c.wantBatch)
+		}
+		if p.BusyRecords++; p.CanStartBatch() {
+			t.Errorf("%s: a batch can start beside %d records, where only a part of it fits", name, p.BusyRecords)
+		}
 	}
 }
