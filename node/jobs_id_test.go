@@ -85,7 +85,7 @@ func TestSubmitReportsExistingJob(t *testing.T) {
 		for name, want := range map[string]int{"a": 410, "p/a": 410, "other/a": 404, "random": 404} {
 			askedAt := time.Now()
 			_, err := n.Wait(c.ctx, name)
-			if e, _ := errors.AsType[*api.Error](err); e == nil || e.Status != want || want == 410 && time.Since(askedAt) > 0 {
+			if e, _ := errors.AsType[*api.Error](err); e == nil || e.Status != want || e.Exit != 2 || want == 410 && time.Since(askedAt) > 0 {
 				t.Errorf("job %s: got %v after %v, want status %d", name, err, time.Since(askedAt), want)
 			}
 		}

@@ -256,7 +256,7 @@ func checkEvicted(s *consensus.State, name string) error {
 		}
 		if job := p.Jobs.Holder(&query); job != nil {
 			// The 1 is the exit code for a command-line client.
-			return api.Errorf(http.StatusGone, 1, "job %s has ended (%s), but its result has left the history: "+
+			return api.Errorf(http.StatusGone, 2, "job %s has ended (%s), but its result has left the history: "+
 				"wait for a job when you submit it, or write the results to a sink", id, describeState(job))
 		}
 	}
