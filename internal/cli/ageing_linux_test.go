@@ -75,7 +75,7 @@ func ageingCases(t *testing.T) map[string]ageingCase {
 	taps["glob followed to the end"] = filePerLineTap("{tap: {glob: 'src/*', follow: true, until: end}}")
 	taps["glob of whole files"] = filePerLineTap("{tap: {glob: 'src/*'}, records: file}")
 	for name, tap := range taps {
-		c := ageingCase{tap: tap, sink: toFile, history: 900}
+		c := ageingCase{tap: tap, sink: toFile, history: 1500} // A read history this large is stored as changes.
 		c.oneAtATime = slices.Contains([]string{"glob", "directory", "s3"}, strings.Fields(name)[0])
 		if strings.HasPrefix(name, "s3") {
 			c.history = 100 // Uploads are slow.
