@@ -6,6 +6,7 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
+	"time"
 
 	"weir/internal/tier"
 	"weir/node/api"
@@ -181,4 +182,25 @@ func TestCopiesOfAKeeperThatWasAway(t *testing.T) {
 			dc.checkArrivedOnce(c.arrive)
 		})
 	}
+}
+
+func TestReplaySkipsLettersReplacedWhileTheirNodeWasDown(t *testing.T) {
+	tier.Slow(t)
+	withDeadLetterCluster(t, func(dc *deadLetterCluster) {
+		dc.putDeadLetters(dc.nodes["k1"].deadLetters.Store)
+		dc.checkCount(numDeadLetters)
+		dc.stops["k1"]()
+		replaced := dead.Replacement{Pipeline: "p", Roles: []string{"work"}, Input: "prices.csv"}
+		if err := dc.testCluster.nodes[0].deadLetters.MarkReplaced(context.Background(), replaced); err != nil {
+			dc.t.Fatal(err)
+		}
+		dc.start("k1")
+		later := dead.Letter{Pipeline: "p", Role: "work", Record: "later", TimeMS: time.Now().UnixMilli() + 1}
+		if _, err := dc.nodes["k1"].deadLetters.Store.Put(later, dead.Content{Body: []byte(`{"id":1}`)}); err != nil {
+			dc.t.Fatal(err)
+		}
+		dc.replay(api.Pick{})
+		dc.checkArrivedOnce(1)
+		dc.checkCount(numDeadLetters)
+	})
 }

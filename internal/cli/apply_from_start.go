@@ -65,7 +65,7 @@ func resetPipeline(cmd *cobra.Command, addr string, f *pipefile.File, request re
 	var kept api.Letters
 	// Steps 3 and 4. Dead letters are retained if some input cannot be read again, since they may be its only copy.
 	keepLetters := verdict.KeepsAllDeadLetters(p)
-	resetResp, err := postReset(ctx, nodeAddr, p, resetBody{Keep: verdict.KeepOutput})
+	resetResp, err := postReset(ctx, nodeAddr, p, resetBody{Keep: verdict.KeepOutput, Replaced: verdict.Replaced})
 	if err == nil && !keepLetters {
 		all, newer := encodeFilterQuery(api.Pick{Name: name}), ""
 		if verdict.LettersKeptMS != 0 {
@@ -122,7 +122,7 @@ func decideReset(ctx context.Context, nodeAddr string, p *plan.Plan, request rer
 	}
 	return rerun.Verdict{
 		Action: rerun.StartOver, Notes: response.Said, KeepOutput: response.Keep, Flush: response.Flush, MustFlush: response.MustFlush,
-		LettersKeptMS: response.KeptUntilMS,
+		LettersKeptMS: response.KeptUntilMS, Replaced: response.Replaced,
 	}, nil
 }
 
@@ -136,12 +136,15 @@ type (
 		AllowDuplicates bool              `json:"allow_duplicates,omitempty"`
 		AllowPartial    bool              `json:"allow_partial,omitempty"`
 		Keep            []string          `json:"keep,omitempty"`
+
+		Replaced []rerun.ReplacedInput `json:"replaced,omitempty"`
 	}
 	resetResponse struct {
 		Said, Keep, Flush []string
 		MustFlush         bool  `json:"must_flush"`
 		KeptUntilMS       int64 `json:"kept_until_ms"`
 		Refused           string
+		Replaced          []rerun.ReplacedInput
 	}
 )
 

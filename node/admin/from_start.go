@@ -12,8 +12,10 @@ import (
 	"time"
 
 	"weir/consensus"
+	"weir/internal/connector"
 	"weir/internal/plan/rerun"
 	"weir/node/api"
+	"weir/node/dead"
 	"weir/node/peers"
 	"weir/node/report"
 	"weir/node/runner"
@@ -41,6 +43,8 @@ type forgetRequest struct {
 		AllowDuplicates bool     `json:"allow_duplicates,omitempty" doc:"with basis: a table without upsert may get its rows again"`
 		AllowPartial    bool     `json:"allow_partial,omitempty" doc:"with basis: totals may be replaced although input is missing"`
 		Keep            []string `json:"keep,omitempty" doc:"the sinks that rename their files instead of removing them"`
+
+		Replaced []rerun.ReplacedInput `json:"replaced,omitempty" doc:"the files whose older dead letters a bulk replay must skip"`
 	}
 }
 
@@ -64,6 +68,8 @@ type forgotten struct {
 	MustFlush bool     `json:"must_flush,omitempty" doc:"with basis: the pipeline must not start over if they cannot"`
 
 	KeptUntilMS int64 `json:"kept_until_ms,omitempty" doc:"with basis: the dead letters up to this time must be kept"`
+
+	Replaced []rerun.ReplacedInput `json:"replaced,omitempty" doc:"with basis: the files that reach an upsert table in a new version"`
 }
 
 // resetRoles makes the nodes that serve the given taps and sinks delete their files and offsets. It goes through those
@@ -78,6 +84,9 @@ func (a *Admin) resetRoles(ctx context.Context, in *forgetRequest) (*api.Answer[
 	if !in.Body.Check {
 		if _, exists := s.Pipeline(in.Pipeline); exists {
 			return nil, api.Conflict.Errorf("pipeline %s still exists, perhaps since a node was started with its file: try again", in.Pipeline)
+		}
+		if err := a.markReplacedLetters(ctx, in); err != nil {
+			return nil, err
 		}
 		requests, timeout = []resetRequest{{Pipeline: in.Pipeline}, {in.Pipeline, in.Body.Roles, in.Body.Keep}}, resetTimeout
 	}
@@ -103,6 +112,17 @@ func (a *Admin) resetRoles(ctx context.Context, in *forgetRequest) (*api.Answer[
 		return api.Reply(out, err)
 	}
 	return api.Reply(a.decideReset(ctx, s, in))
+}
+
+// markReplacedLetters marks the dead letters of replaced files. Their tap cannot, because its read history is deleted.
+func (a *Admin) markReplacedLetters(ctx context.Context, in *forgetRequest) error {
+	for _, input := range in.Body.Replaced {
+		r := dead.Replacement{Pipeline: in.Pipeline, Roles: input.Roles, Files: input.Files, Input: connector.FormatNames(input.Files)}
+		if err := a.cfg.Letters.MarkReplaced(ctx, r); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // checkNoneAbsent returns an error if the nodes in the roster cannot reach all output files and external offsets.
@@ -145,7 +165,7 @@ func (a *Admin) decideReset(ctx context.Context, s *consensus.State, in *forgetR
 	verdict := rerun.Decide(facts)
 	return forgotten{
 		Said: append([]string{}, verdict.Notes...), Refused: verdict.Refusal, Keep: verdict.KeepOutput,
-		Flush: verdict.Flush, MustFlush: verdict.MustFlush, KeptUntilMS: verdict.LettersKeptMS,
+		Flush: verdict.Flush, MustFlush: verdict.MustFlush, KeptUntilMS: verdict.LettersKeptMS, Replaced: verdict.Replaced,
 	}, nil
 }
 

@@ -48,6 +48,8 @@ func (ls *Letters) Answers() map[string]peers.Answer {
 		"dead/unite": peers.Once(ls.handleCollect), "dead/inherit": peers.Once(ls.handleHandover),
 		// Mark the dead letters of a file that is read in a new version.
 		"dead/mark-replaced": peers.Once(ls.handleMarkReplaced),
+		// Store such a replacement for a node that is down, or list those stored.
+		"dead/record-missed": peers.Once(ls.handleRecordMissed), "dead/list-missed": peers.Once(ls.handleListMissed),
 	}
 }
 

@@ -60,6 +60,11 @@ func (ls *Letters) handleReplay(ctx context.Context, in json.RawMessage, send fu
 	if ls.Store == nil {
 		return send(api.Replayed{})
 	}
+	if sel.IDs == nil {
+		if err := ls.markMissedReplacements(ctx); err != nil {
+			return err
+		}
+	}
 	// Lock the selected dead letters, and everything else that is stored for their forks. inUse counts the dead letters that
 	// another request has locked.
 	locked, inUse, err := ls.lockSelected(sel, func(dead.Letter) bool { return true })

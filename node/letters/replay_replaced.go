@@ -5,7 +5,9 @@ package letters
 import (
 	"context"
 	"fmt"
+	"maps"
 	"slices"
+	"time"
 
 	"weir/node/api"
 	"weir/node/dead"
@@ -14,15 +16,18 @@ import (
 )
 
 // MarkReplaced marks the dead letters that r selects on all nodes. It returns an error if that fails on this node. Another
-// node that is down or runs an older release causes only a warning, since it may stay so for long.
+// node may stay down for long, so the remaining ones store r for it; see markMissedReplacements.
 func (ls *Letters) MarkReplaced(ctx context.Context, r dead.Replacement) error {
 	if _, err := ls.handleMarkReplaced(ctx, r); err != nil {
 		return fmt.Errorf("mark the dead letters of the replaced %s: %w", r.Input, err)
 	}
-	_, failed := peers.AskAll[struct{}](ctx, ls.Peers, ls.Peers.Roster(), "dead/mark-replaced", r, storeTimeout)
+	replacedAt := time.Now()
+	reached, failed := peers.AskAll[struct{}](ctx, ls.Peers, ls.Peers.Roster(), "dead/mark-replaced", r, storeTimeout)
 	failed = slices.DeleteFunc(failed, func(id topology.NodeID) bool { return id == ls.Self || !ls.Keeps(id) })
 	if failed = append(failed, ls.Absent(r.Pipeline)...); len(failed) > 0 && ctx.Err() == nil {
-		ls.Log.Warn("cannot mark the dead letters of replaced input on some nodes: a replay of those may overwrite newer rows",
+		r.UntilMS = replacedAt.UnixMilli()
+		peers.AskAll[struct{}](ctx, ls.Peers, slices.Sorted(maps.Keys(reached)), "dead/record-missed", r, storeTimeout)
+		ls.Log.Warn("cannot mark the dead letters of replaced input on some nodes: replay only while all nodes are up and upgraded",
 			"pipeline", r.Pipeline, "input", r.Input, "nodes", failed)
 	}
 	return nil
@@ -33,6 +38,32 @@ func (ls *Letters) handleMarkReplaced(_ context.Context, r dead.Replacement) (st
 		return struct{}{}, nil
 	}
 	return struct{}{}, ls.Store.MarkReplaced(r)
+}
+
+func (ls *Letters) handleRecordMissed(_ context.Context, r dead.Replacement) (struct{}, error) {
+	if ls.Store == nil {
+		return struct{}{}, nil
+	}
+	return struct{}{}, ls.Store.RecordMissed(r)
+}
+
+func (ls *Letters) handleListMissed(context.Context, struct{}) ([]dead.Replacement, error) {
+	if ls.Store == nil {
+		return nil, nil
+	}
+	return ls.Store.Missed()
+}
+
+// markMissedReplacements marks this node's dead letters whose input was replaced while their node was down.
+func (ls *Letters) markMissedReplacements(ctx context.Context) error {
+	if len(ls.Store.Counts()) == 0 {
+		return nil
+	}
+	byNode, _ := peers.AskAll[[]dead.Replacement](ctx, ls.Peers, ls.Peers.Roster(), "dead/list-missed", struct{}{}, requestTimeout)
+	if missed := slices.Concat(slices.Collect(maps.Values(byNode))...); len(missed) > 0 {
+		return ls.Store.MarkReplaced(missed...)
+	}
+	return nil
 }
 
 // skipReplaced returns letters without the marked ones and the other records of their forks, and reports those.

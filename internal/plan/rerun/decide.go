@@ -88,7 +88,10 @@ type Verdict struct {
 }
 
 // ReplacedInput has the files that a tap will read again, and the roles on their way to an upsert table.
-type ReplacedInput struct{ Files, Roles []string }
+type ReplacedInput struct {
+	Files []string `json:"files"`
+	Roles []string `json:"roles"`
+}
 
 // MentionsStartOver reports whether the verdict starts over or suggests that. Only then does it depend on missing input.
 func (v Verdict) MentionsStartOver() bool {
