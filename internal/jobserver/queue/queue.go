@@ -255,7 +255,7 @@ func checkEvicted(s *consensus.State, name string) error {
 			continue
 		}
 		if job := p.Jobs.Holder(&query); job != nil {
-			// The 1 is the exit code for a command-line client.
+			// The 2 is the exit code for a command-line client, as for an unknown job.
 			return api.Errorf(http.StatusGone, 2, "job %s has ended (%s), but its result has left the history: "+
 				"wait for a job when you submit it, or write the results to a sink", id, describeState(job))
 		}
