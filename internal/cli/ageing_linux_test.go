@@ -28,6 +28,8 @@ const (
 	settledAfter = 1500 * time.Millisecond
 	// idleAfter is how long an idle pipeline must leave all files alone.
 	idleAfter = 5 * time.Second
+	// flushedAfter exceeds the time after which the state store flushes a burst of input.
+	flushedAfter = 11 * time.Second
 )
 
 // An ageingCase is a pipeline from the role in to the role out. A unit of its work is one line of input.
@@ -78,7 +80,7 @@ func ageingCases(t *testing.T) map[string]ageingCase {
 		c := ageingCase{tap: tap, sink: toFile, history: 1500} // A read history this large is stored as changes.
 		c.oneAtATime = slices.Contains([]string{"glob", "directory", "s3"}, strings.Fields(name)[0])
 		if strings.HasPrefix(name, "s3") {
-			c.history = 100 // Uploads are slow.
+			c.history = 150 // Uploads are slow, so only the aged history is that large.
 		}
 		cases["tap "+name] = c
 	}
@@ -180,6 +182,9 @@ func (r *ageingRig) bytesPerUnitAfter(history int) float64 {
 		r.add(r.units, r.units+1)
 	}
 	r.work(max(history-r.units, 1))
+	if r.process != nil && r.branch != "" {
+		r.awaitNoWrites(flushedAfter)
+	}
 	// The first units still pay for the history that came all at once. Short runs need more, to span compactions.
 	warmUp, samples := 3, 5
 	if r.process == nil {

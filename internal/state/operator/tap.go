@@ -102,13 +102,24 @@ func (t *outboxTap) Holds() (openInput, unreadOutput bool) {
 // its input immediately.
 func (t *outboxTap) Waits() (bytes int64, schedule, failure string) { return 0, "", "" }
 
+// maxSingleDeletes is how many outbox entries are deleted one by one. Deleting a range makes the store flush its memory,
+// which costs a slow flow far more than its lines do.
+const maxSingleDeletes = 16
+
 // Forget deletes the outbox pages before a position, from which no reader will start again.
 func (t *outboxTap) Forget(pos stream.Position) {
 	t.outbox.setAcked(entriesBefore(pos))
 	if from, to := t.outbox.takeDeletableRange(entriesBefore(pos)); from < to {
 		var b store.Batch
-		b.DeleteRange(makeKey(keyOutbox, from+1), makeKey(keyOutbox, to+1)) // A page's key is the number that follows its last entry.
-		_ = t.commitOrStop(&b)                                              // On an error the instance stops, and the sink reports why.
+		// A page's key is the number that follows its last entry.
+		if to-from > maxSingleDeletes {
+			b.DeleteRange(makeKey(keyOutbox, from+1), makeKey(keyOutbox, to+1))
+		} else {
+			for n := from + 1; n <= to; n++ {
+				b.Delete(makeKey(keyOutbox, n))
+			}
+		}
+		_ = t.commitOrStop(&b) // On an error the instance stops, and the sink reports why.
 	}
 }
 

@@ -18,6 +18,9 @@ const (
 	bloomBitsPerKey = 10
 	// targetTableBytes is the size of an sstable. It keeps the filter of each file much smaller than the cache.
 	targetTableBytes = 8 << 20
+	// baseLevelBytes limits the level into which Pebble merges flushed files. It rewrites that level after every second flush,
+	// however small, and each short run makes one. With its default of 64 MiB, that level would be the entire state.
+	baseLevelBytes = 32 << 10
 	// maxOpenFiles leaves most of the usual 1,024 file descriptors to the rest of the node.
 	maxOpenFiles = 256
 	// rangeDeleteFlushDelay is how soon the disk space of a deleted range starts to be reclaimed, even without further
@@ -93,6 +96,9 @@ func pebbleOptions(fs *guardedFS, temporary bool) *pebble.Options {
 				fs.log.Debug("the state store is retrying", "err", err)
 			},
 		},
+	}
+	if !temporary { // The further levels cost a bulk load about a tenth more writes.
+		opt.LBaseMaxBytes = baseLevelBytes
 	}
 	opt.Experimental.ReadSamplingMultiplier = -1 // Reads trigger no compactions, because the Bloom filters make them cheap.
 	opt.ApplyCompressionSettings(func() pebble.DBCompressionSettings { return pebble.DBCompressionNone })
