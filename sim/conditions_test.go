@@ -28,6 +28,24 @@ func TestClusterWorksOnSlowMachines(t *testing.T) {
 	}
 }
 
+// A lost heartbeat delays the following ones by a round trip, which must not pass for the death of a peer.
+func TestLinksSurviveLossOnLongPaths(t *testing.T) {
+	tier.In(t, tier.E2E, tier.Soak)
+	t.Parallel()
+	const from, to = 30 * time.Second, 90 * time.Second
+	r := Run(Config{Scenario: mustParse(t, "lossy", "length 90s\nrate 10\nat 5s delay 400ms\nat 15s loss 9%", Shape{}), Seed: 1})
+	checkAllAcked(t, r)
+	closed := 0
+	for _, e := range r.History.All {
+		if e.Kind == check.EventLinkClose && from < e.At && e.At < to {
+			closed++
+		}
+	}
+	if closed > 2 { // Random loss can outlast any timeout.
+		t.Errorf("%d links were closed between live nodes, want at most 2", closed)
+	}
+}
+
 // The planted bug ends together with its condition, so it is found only if the condition outlasts the short scenario.
 func TestStallUnderAConditionIsFound(t *testing.T) {
 	t.Parallel()

@@ -22,6 +22,9 @@ import (
 // missed the echoes through no fault of the peer, so it resets its count of misses. While either node is overloaded, more
 // misses are allowed (Config.Slack, Config.PeerSlack).
 //
+// Heartbeats share a stream, so a lost one holds up all later ones until QUIC has resent it. On a long path, a few such
+// losses outlast the timeout. Any packet of a distant peer therefore counts as a response, for a limited time.
+//
 // When two nodes monitor each other, only the one with the lower ID sends heartbeats. Each heartbeat includes the
 // sequence number of the last echo that its sender received, which proves to the other node that both directions
 // work. If those heartbeats stop, or that number stops rising, the other node sends its own at its next tick.
@@ -139,8 +142,8 @@ func (m *Mux) monitorPeer(ctx context.Context, s *peerStream, idleUntil func() <
 	defer cancel()
 	tick := time.NewTicker(heartbeatInterval)
 	defer tick.Stop()
-	detector := failureDetector{checkedAt: time.Now()}
-	for {
+	detector, echoDetector := failureDetector{checkedAt: time.Now()}, failureDetector{checkedAt: time.Now()}
+	for packets := uint64(0); ; {
 		wait.Notify(sender.sendDue)
 		select {
 		case <-tick.C:
@@ -153,8 +156,14 @@ func (m *Mux) monitorPeer(ctx context.Context, s *peerStream, idleUntil func() <
 		}
 		m.closeConnsLeftBehind(peer)
 		responded := wait.Poll(sender.peerResponded)
-		if detector.check(time.Now(), responded, m.slackFor(peer)) || m.isDeathConfirmed(peer, detector.misses) {
-			return fmt.Errorf("%w: %d heartbeats without a response", ErrDead, detector.misses)
+		now, packetsBefore := time.Now(), packets
+		if m.PathSlack(peer) > 0 {
+			packets = m.packetsFrom(s.conn.peer)
+		}
+		isSilent := detector.check(now, responded || packets > packetsBefore, m.slackFor(peer))
+		lacksEchoes := echoDetector.check(now, responded, m.streamSlack(peer)) // The path may work in only one direction.
+		if isSilent || lacksEchoes || m.isDeathConfirmed(peer, detector.misses) {
+			return fmt.Errorf("%w: %d heartbeats without a response", ErrDead, echoDetector.misses)
 		}
 		// In idle mode, stop the ticks once the peer has responded, and sleep until there is a reason to continue.
 		if idleEnded := idleUntil(); idleEnded != nil && responded {
@@ -166,10 +175,18 @@ func (m *Mux) monitorPeer(ctx context.Context, s *peerStream, idleUntil func() <
 			case <-ctx.Done():
 			}
 			wait.Poll(sender.peerResponded) // discard a response that may be stale
-			detector.checkedAt = time.Now()
+			detector.checkedAt, echoDetector.checkedAt = time.Now(), time.Now()
 			tick.Reset(heartbeatInterval)
 		}
 	}
+}
+
+// packetsFrom returns how many packets the open connections to one incarnation of a node have received.
+func (m *Mux) packetsFrom(peer Peer) (packets uint64) {
+	for _, c := range m.conns.connsTo(peer.ID, peer.Boot) {
+		packets += c.quicConn.ConnectionStats().PacketsReceived
+	}
+	return packets
 }
 
 // isDeathConfirmed reports whether a peer can be declared dead early: there is other evidence that it has died, and it

@@ -10,6 +10,9 @@ import (
 // maxPathSlack limits PathSlack, so that even the death of a distant peer is detected within 5 s.
 const maxPathSlack = 3600 * time.Millisecond
 
+// retransmissionSlacks is how many times the PathSlack is added for lost packets. Each covers about two retransmissions.
+const retransmissionSlacks = 3
+
 // RoundTrip returns the round-trip time to a peer, or 0 if it has no control connection. The empty ID stands for the most
 // distant peer. Data connections do not count, because they measure their own queues.
 func (m *Mux) RoundTrip(id topology.NodeID) (longest time.Duration) {
@@ -39,4 +42,9 @@ func (m *Mux) slackFor(id topology.NodeID) time.Duration {
 		return slack
 	}
 	return max(slack, m.cfg.PeerSlack(id))
+}
+
+// streamSlack is like slackFor, but also allows for lost packets, each of which holds up its stream for a round trip.
+func (m *Mux) streamSlack(id topology.NodeID) time.Duration {
+	return m.slackFor(id) + retransmissionSlacks*m.PathSlack(id)
 }

@@ -104,7 +104,8 @@ func (s *peerStream) markClosed() bool {
 // RoundTrip returns the minimum round-trip time that the connection has measured.
 func (s *peerStream) RoundTrip() time.Duration { return s.conn.quicConn.ConnectionStats().MinRTT }
 
-// Slack returns the extra time to wait for a response on a stream from Mux.Open, because either node is overloaded.
+// Slack returns the extra time to wait for a response on a stream from Mux.Open, because the peer is distant or either
+// node is overloaded.
 func (s *peerStream) Slack() time.Duration {
 	if s.slack == nil {
 		return 0
