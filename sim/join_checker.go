@@ -53,6 +53,9 @@ func (c *joinChecker) observeStep(a stepAction, now, end time.Duration) {
 			c.watched = append(c.watched, period{now, end, c.disturbedTo > 0})
 		}
 	default:
+		if slices.Contains([]string{verbReplace, verbRotate, verbReplay}, a.verb) { // These have no duration.
+			end = now
+		}
 		c.disturbedTo = max(c.disturbedTo, end)
 		if isWatching {
 			c.watched[last].to = now

@@ -1,6 +1,7 @@
 package check
 
 import (
+	"maps"
 	"time"
 
 	"weir/topology"
@@ -10,20 +11,17 @@ import (
 // property by the code "I21". The check covers the lossy edges that lead directly from a tap to a sink. On these the tap
 // sends each record once, so the records read must equal the records acked plus the records dropped.
 //
-// The check is skipped if any partition was opened twice. Its first reader has then stopped, and a reader that stops does
-// not report the records that it had in flight, so the counts need not add up.
+// The check covers the last process of each node, unless a partition that it has read was opened again. Its reader has then
+// stopped, and a reader that stops does not report the records that it had in flight, so the counts need not add up.
 type lossyEdgeChecker struct {
 	run        *checkedRun
 	faults     *faultTracker
 	readCounts map[nodePartition]uint64 // records read by each tap on each node; the key holds the tap's name in place of a partition
 	acked      map[senderEdge]uint64
 	dropped    map[senderEdge]uint64
-	// opened holds the names of the partitions opened so far. The count of openings in an EventOpened cannot be used
-	// instead, because it restarts when a scenario replaces the partition's input.
-	opened   map[string]bool
-	reopened bool // some partition was opened a second time
-
-	holdsRecords map[topology.NodeID]bool // nodes with records in flight at the end, which I22 covers
+	openedBy   map[string]topology.NodeID // by partition, unless that node has restarted since
+	// excused has the nodes with a reader that has stopped, and those with records in flight at the end, which I22 covers.
+	excused map[topology.NodeID]bool
 }
 
 // senderEdge identifies an edge of the graph on one sending node.
@@ -35,15 +33,19 @@ type senderEdge struct {
 func newLossyEdgeChecker(run *checkedRun, faults *faultTracker) *lossyEdgeChecker {
 	return &lossyEdgeChecker{
 		run: run, faults: faults, readCounts: make(map[nodePartition]uint64), acked: make(map[senderEdge]uint64), dropped: make(map[senderEdge]uint64),
-		opened: make(map[string]bool), holdsRecords: make(map[topology.NodeID]bool),
+		openedBy: make(map[string]topology.NodeID), excused: make(map[topology.NodeID]bool),
 	}
 }
 
 func (c *lossyEdgeChecker) observe(e *Event) {
 	switch e.Kind {
 	case EventOpened: // Text is the name of the partition, as in EventRead
-		c.reopened = c.reopened || c.opened[e.Text]
-		c.opened[e.Text] = true
+		if previous, ok := c.openedBy[e.Text]; ok {
+			c.excused[previous] = true
+		}
+		c.openedBy[e.Text] = e.Node
+	case EventStarted:
+		c.forgetProcess(e.Node)
 	case EventRead:
 		c.readCounts[nodePartition{e.Node, TapOf(e.Text)}]++
 	// A sender has freed the acked records with the sequence numbers [e.N, e.M). The event does not name the edge, only an
@@ -51,22 +53,29 @@ func (c *lossyEdgeChecker) observe(e *Event) {
 	case EventFreed:
 		c.acked[senderEdge{e.Node, c.run.history.Life(e.Life).Link.Edge.String()}] += e.M - e.N
 	case EventLeft:
-		c.holdsRecords[e.Node] = true
+		c.excused[e.Node] = true
 	case EventDropped: // the edge named Text has dropped N records
 		c.dropped[senderEdge{e.Node, e.Text}] += e.N
 	}
 }
 
+// forgetProcess deletes what the previous process of a node has done.
+func (c *lossyEdgeChecker) forgetProcess(id topology.NodeID) {
+	isOfNode := func(key senderEdge, _ uint64) bool { return key.node == id }
+	maps.DeleteFunc(c.acked, isOfNode)
+	maps.DeleteFunc(c.dropped, isOfNode)
+	maps.DeleteFunc(c.readCounts, func(key nodePartition, _ uint64) bool { return key.node == id })
+	maps.DeleteFunc(c.openedBy, func(_ string, node topology.NodeID) bool { return node == id })
+	delete(c.excused, id)
+}
+
 func (c *lossyEdgeChecker) finish(now time.Duration) {
-	if c.reopened {
-		return
-	}
 	for _, edge := range c.run.expect.Lossy {
 		for nodeAndTap, read := range c.readCounts {
 			id := nodeAndTap.node
 			key := senderEdge{id, edge.String()}
 			acked, dropped := c.acked[key], c.dropped[key]
-			if nodeAndTap.partition != edge.From || c.faults.down[id] || c.holdsRecords[id] {
+			if nodeAndTap.partition != edge.From || c.faults.down[id] || c.excused[id] {
 				continue
 			}
 			c.run.checkCounts["I21"]++
