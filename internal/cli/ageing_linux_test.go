@@ -82,6 +82,9 @@ func ageingCases(t *testing.T) map[string]ageingCase {
 		if strings.HasPrefix(name, "s3") {
 			c.history = 150 // Uploads are slow, so only the aged history is that large.
 		}
+		if strings.HasPrefix(name, "glob followed") {
+			c.history = 900 // A tap follows at most 10,000 files.
+		}
 		cases["tap "+name] = c
 	}
 	for name, sink := range allSinkCases(t) {
