@@ -2,6 +2,7 @@ package cli
 
 import (
 	"fmt"
+	"net/http"
 	"os"
 	"slices"
 	"strings"
@@ -99,6 +100,9 @@ func (s *promiseScenario) listDeadLetters() (letters []api.Letter, _ error) {
 	}
 	for _, entry := range all.Letters {
 		letter, err := show(api.Pick{IDs: []string{entry.ID}})
+		if httpStatusOf(err) == http.StatusNotFound { // A replay has deleted it since the list was made.
+			continue
+		}
 		if err != nil {
 			return nil, err
 		}

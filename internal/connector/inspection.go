@@ -3,13 +3,13 @@ package connector
 import "context"
 
 // An Inspection is what weir has found out about the input of a tap or the table of a sink before a run. Nodes exchange
-// it as JSON, without the replaced files: a running tap reads those whether or not an edit is applied.
+// it as JSON.
 type Inspection struct {
 	// Missing names the input that the tap has read, and would not find again: it is gone, rotated away, shorter, or
 	// replaced by other lines.
 	Missing []string `json:"missing,omitempty"`
 	// Reread names the replaced files that the tap will read from their start, and that may repeat rows which it has read.
-	Reread []string `json:"-"`
+	Reread []string `json:"reread,omitempty"`
 	// HasNewInput is set if the tap is known to have something to read.
 	HasNewInput bool `json:"-"`
 	// Verified is set if Missing is known to be complete.
@@ -31,6 +31,7 @@ func (i Inspection) Merge(other Inspection) Inspection {
 		return other
 	}
 	i.Missing = append(i.Missing, other.Missing...)
+	i.Reread = append(i.Reread, other.Reread...)
 	i.HasFiles = i.HasFiles || other.HasFiles
 	i.Verified = i.Verified && other.Verified
 	return i

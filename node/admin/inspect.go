@@ -64,6 +64,9 @@ func (a *Admin) inspectRoles(ctx context.Context, s *consensus.State, facts reru
 			unchecked = slices.DeleteFunc(unchecked, func(c consensus.Claim) bool { return isVisibleTo(id, c) })
 		}
 		merged.Verified = merged.Verified && len(unchecked) == 0
+		if !facts.FromStart { // A running tap reads the replaced files whether or not an edit is applied.
+			merged.Reread = nil
+		}
 		inspections[name] = merged
 	}
 	return inspections, silent
