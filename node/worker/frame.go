@@ -295,6 +295,8 @@ func (p *frameProtocol) handleResponse(ctx context.Context, resp *frameResponse)
 	hasOutcome := isFinal && !(resp.Split && p.pool.batched)
 	if hasOutcome {
 		p.recordOutcome(t.record(), cmp.Or(err, t.rejection))
+	} else if isFinal {
+		p.slot.recordInconclusive()
 	}
 	if hasOutcome && (resp.Error != nil || t.isWithheld) {
 		t.done.Add(1) // for the failed task, which outlives its entry in inFlight

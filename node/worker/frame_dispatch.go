@@ -109,6 +109,7 @@ func (p *pooledProcess) admitFirstTask(t *task, canWithdraw bool) bool {
 	}
 	p.mu.Unlock()
 	if !isAdmitted {
+		p.slot.recordInconclusive()
 		t.nack(err)
 	}
 	return isAdmitted

@@ -127,6 +127,9 @@ func TestWaitingRecordsAreWithdrawn(t *testing.T) {
 			if g.began() != tc.want || int(g.Calls().Made) != tc.want || !errors.Is(b.nacks[4], context.Canceled) {
 				t.Errorf("%d calls began and %d were counted, want %d: %s", g.began(), g.Calls().Made, tc.want, b.summary())
 			}
+			if g.slots[0].isUndecided(time.Time{}) {
+				t.Error("the process is idle, but the failed records of another would wait for its first outcome")
+			}
 			if got := handleOrFail(t, g.ctx, g.processPool, makeRecords("e")).summary(); got != `"0"` {
 				t.Errorf("the next record: got %s", got)
 			}

@@ -105,6 +105,14 @@ func (s *poolSlot) recordUnavailable() {
 	s.hasOutcome = true
 }
 
+// recordInconclusive records that a task has ended without showing whether the slot works. Failed records must not wait
+// for the slot's outcome after that, because it may get no other task.
+func (s *poolSlot) recordInconclusive() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.hasOutcome = true
+}
+
 // history reports whether the slot has ever succeeded, and whether it has failed suspectStreak records since.
 func (s *poolSlot) history() (hasSucceeded, hasStreak bool) {
 	s.mu.Lock()
