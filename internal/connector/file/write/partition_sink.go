@@ -310,6 +310,12 @@ func linesOf(r *stream.Record, compactsJSON bool) iter.Seq2[[]byte, []byte] {
 			yield(r.Body, body)
 			return
 		}
+		if r.IsFile() && compactsJSON {
+			if text := document.Compact(body); len(text) < len(body) { // The file is one indented JSON document.
+				yield(body, text)
+				return
+			}
+		}
 		if r.IsFile() {
 			body = bytes.TrimSuffix(body, newline)
 		}
