@@ -132,7 +132,8 @@ func (s *promiseScenario) missingOutcome() error {
 	discards := s.sink.name == "discard"
 	for n := 1; n <= s.items; n++ {
 		hasResult := stored[n+resultOffset] > 0 || discards && called[n] > 0
-		if s.witness.isBad(n) || s.roleRejectsFormat() && !hasResult {
+		mayFail := s.roleRejectsFormat() || s.sharedRedirectedCall(n)
+		if s.witness.isBad(n) || mayFail && !hasResult {
 			hasResult = failed[n] > 0
 		}
 		hasDocument := discards || stored[n] > 0 || s.sinkRejectsFormat() && unwritten[n] > 0
@@ -147,6 +148,14 @@ func (s *promiseScenario) missingOutcome() error {
 		}
 	}
 	return nil
+}
+
+// sharedRedirectedCall reports whether item n was in a block that got status 303. Such a call is not made again, so all
+// its lines are a dead letter.
+func (s *promiseScenario) sharedRedirectedCall(n int) bool {
+	return s.witness.isBad(redirectedItem) && slices.ContainsFunc(s.carriedOutCalls(), func(body string) bool {
+		return slices.Contains(itemsIn(body), n) && slices.Contains(itemsIn(body), redirectedItem)
+	})
 }
 
 // checkPromises ends the scenario if a promise is broken.
