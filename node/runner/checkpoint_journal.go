@@ -30,6 +30,14 @@ func (cfg Config) checkpointAndTrimJournals(ctx context.Context, cmd consensus.C
 	return nil
 }
 
+// trimOldGenerations deletes the journal entries of a partition's earlier generations, if the role still has the claim c.
+func (rr *roleRunner) trimOldGenerations(ctx context.Context, c consensus.Claim) {
+	p, _ := rr.Consensus.State().Pipeline(rr.key.Pipeline)
+	if logged, _ := p.Claim(c.Role, c.Partition); rr.Answers != nil && logged.Number == c.Number {
+		rr.Answers.BeginGeneration(ctx, p.Name, stream.SourceID(p.Name, c.Role, c.Partition), logged.Gen)
+	}
+}
+
 // Replayed tells the runner that a replay of dead letters has finished, so that it deletes the replay's entries from the
 // output journals. replay is the temporary source that has sent the dead letters into the pipeline again. Call Replayed
 // only after all of them have been removed from the dead letter store.

@@ -379,6 +379,7 @@ func (t *tapRunner) startGeneration(run *partitionRun, gen uint64, history []byt
 		return logged.Number != c.Number || logged.Gen != c.Gen // An earlier incarnation of this node may have been first.
 	})
 	if err == nil {
+		role.trimOldGenerations(ctx, c)
 		run.history, err = nil, errRestartRead
 	}
 	return err

@@ -74,35 +74,50 @@ func (s *Service) Journal(pipeline, role string, digest [16]byte) responsecache.
 
 // Passed is called when a source's checkpoint has passed more records. It deletes the chunks that are no longer needed,
 // in the background. next is the sequence number of the first unacked record of generation gen. The chunks before that
-// record are deleted, and so are those of the other generations.
+// record are deleted. Other generations are left alone, because the request may arrive after the next one has begun.
 func (s *Service) Passed(pipeline string, source, gen, next uint64) {
 	scope := s.scope(pipeline)
-	prefix := journalKey(scope, source)
-	s.sendDeletes(func() storeLocation { return s.locateJournal(pipeline, source, false) },
-		message{op: opDeleteChunks, key: prefix, value: journalKey(scope, source, gen, next)}, // deletes the range [key, value)
-		message{op: opDeleteChunks, key: store.PrefixEnd(journalKey(scope, source, gen)), value: store.PrefixEnd(prefix)})
+	s.deleteInBackground(func() storeLocation { return s.locateJournal(pipeline, source, false) },
+		deleteChunks(journalKey(scope, source, gen), journalKey(scope, source, gen, next)))
 }
+
+// BeginGeneration deletes the chunks of a source's other generations. It waits for that, up to journalTimeout, so that it
+// cannot delete those of a later one.
+func (s *Service) BeginGeneration(ctx context.Context, pipeline string, source, gen uint64) {
+	locate := func() storeLocation { return s.locateJournal(pipeline, source, false) }
+	if locate().node == "" {
+		return
+	}
+	scope := s.scope(pipeline)
+	all, kept := journalKey(scope, source), journalKey(scope, source, gen)
+	s.sendDeletes(ctx, locate, deleteChunks(all, kept), deleteChunks(store.PrefixEnd(kept), store.PrefixEnd(all)))
+}
+
+// deleteChunks returns the request that deletes the keys in [from, to).
+func deleteChunks(from, to []byte) message { return message{op: opDeleteChunks, key: from, value: to} }
 
 // Removed is called when a long-running pipeline has been removed. It deletes this node's chunks for that pipeline, in the
 // background.
 func (s *Service) Removed(pipeline string) {
 	prefix := journalKey(pipeline)
-	s.sendDeletes(func() storeLocation { return storeLocation{node: s.dirStore.findOrBecomeOwner(false)} },
-		message{op: opDeleteChunks, key: prefix, value: store.PrefixEnd(prefix)})
+	s.deleteInBackground(func() storeLocation { return storeLocation{node: s.dirStore.findOrBecomeOwner(false)} },
+		deleteChunks(prefix, store.PrefixEnd(prefix)))
 }
 
-// sendDeletes sends requests to the store that locate returns, in a new goroutine, and ignores failures.
-func (s *Service) sendDeletes(locate func() storeLocation, requests ...message) {
-	if locate().node == "" {
-		return
+// deleteInBackground calls sendDeletes in a new goroutine, if there is a store.
+func (s *Service) deleteInBackground(locate func() storeLocation, request message) {
+	if locate().node != "" {
+		s.spawn(func() { s.sendDeletes(s.ctx, locate, request) })
 	}
-	s.spawn(func() {
-		ctx, cancel := context.WithTimeout(s.ctx, journalTimeout)
-		defer cancel()
-		for _, m := range requests {
-			_, _ = s.sendWithRetry(ctx, locate, m) // the next checkpoint deletes whatever remains
-		}
-	})
+}
+
+// sendDeletes sends requests to the store that locate returns, and ignores failures.
+func (s *Service) sendDeletes(ctx context.Context, locate func() storeLocation, requests ...message) {
+	ctx, cancel := context.WithTimeout(ctx, journalTimeout)
+	defer cancel()
+	for _, m := range requests {
+		_, _ = s.sendWithRetry(ctx, locate, m) // the next checkpoint or generation deletes whatever remains
+	}
 }
 
 func (j *outputJournal) key(r responsecache.Record) []byte {
