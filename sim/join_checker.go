@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	"weir/internal/base/rto"
 	"weir/sim/check"
 	"weir/sim/load"
 )
@@ -21,6 +22,23 @@ const maxJoinPause = 10 * time.Second
 type joinChecker struct {
 	watched     []period      // disjoint, in time order
 	disturbedTo time.Duration // when the steps that may stop the flow have all ended
+	conditions  []timedCondition
+}
+
+type timedCondition struct {
+	check.Conditions
+	period
+}
+
+// conditionsOf returns the sum of the conditions that affect a period. A timeout may outlast its cause by rto.Max.
+func (c *joinChecker) conditionsOf(p period) (sum check.Conditions) {
+	for _, other := range c.conditions {
+		if other.from < p.to && other.to > p.from-rto.Max {
+			sum.RoundTrip += other.RoundTrip
+			sum.Sync += other.Sync
+		}
+	}
+	return sum
 }
 
 type period struct {
@@ -46,8 +64,10 @@ func (p period) timeout(roles []load.Role, settleTime time.Duration) time.Durati
 func (c *joinChecker) observeStep(a stepAction, now, end time.Duration) {
 	last := len(c.watched) - 1
 	isWatching := last >= 0 && now < c.watched[last].to
-	switch {
-	case a.verb == verbExpect, isCondition(a):
+	switch added, isCondition := conditionOf(a); {
+	case a.verb == verbExpect:
+	case isCondition:
+		c.conditions = append(c.conditions, timedCondition{added, period{from: now, to: end}})
 	case a.verb == verbAdd:
 		if !isWatching && now >= c.disturbedTo {
 			c.watched = append(c.watched, period{now, end, c.disturbedTo > 0})
@@ -64,10 +84,10 @@ func (c *joinChecker) observeStep(a stepAction, now, end time.Duration) {
 }
 
 // finish checks the watched periods that are longer than their timeout, and adds its findings to a result.
-func (c *joinChecker) finish(res *Result, h *check.History, roles []load.Role, settleTime time.Duration, conditions check.Conditions) {
+func (c *joinChecker) finish(res *Result, h *check.History, roles []load.Role, settleTime time.Duration) {
 	property := check.Property{Rule: "I31", Unit: "join", Promise: "adding a node never stops a pipeline that was flowing"}
 	for _, p := range c.watched {
-		timeout := conditions.Extend(p.timeout(roles, settleTime), check.ElectionExchanges)
+		timeout := c.conditionsOf(p).Extend(p.timeout(roles, settleTime), check.ElectionExchanges)
 		wasFlowing := slices.ContainsFunc(res.Timeline.Samples, func(s Sample) bool { return s.At <= p.from && s.Acked > 0 })
 		if !wasFlowing || p.to-p.from <= timeout {
 			continue

@@ -242,7 +242,7 @@ func (r *simRun) executeSynthetic(ctx context.Context, d *scenarioDriver) error 
 	expect.Ephemeral = c.ephemeralNames()
 	r.result.Tally = check.Count(history, expect.Outcomes)
 	r.result.Violations, r.result.Properties = check.Verify(history, expect)
-	d.joins.finish(r.result, history, s.Roles, expect.Settle, d.conditions.worst)
+	d.joins.finish(r.result, history, s.Roles, expect.Settle)
 	d.schedule.finish(r.result, s.Length, canFinishRuns)
 	return err
 }

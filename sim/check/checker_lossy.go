@@ -17,9 +17,12 @@ type lossyEdgeChecker struct {
 	run        *checkedRun
 	faults     *faultTracker
 	readCounts map[nodePartition]uint64 // records read by each tap on each node; the key holds the tap's name in place of a partition
-	acked      map[senderEdge]uint64
-	dropped    map[senderEdge]uint64
-	openedBy   map[string]topology.NodeID // by partition, unless that node has restarted since
+	// rereads counts those of readCounts that had been acked before. A source does not send them if it has their receipts.
+	rereads      map[nodePartition]uint64
+	ackedRecords map[uint64]bool
+	acked        map[senderEdge]uint64
+	dropped      map[senderEdge]uint64
+	openedBy     map[string]topology.NodeID // by partition, unless that node has restarted since
 	// excused has the nodes with a reader that has stopped, and those with records in flight at the end, which I22 covers.
 	excused map[topology.NodeID]bool
 }
@@ -34,6 +37,7 @@ func newLossyEdgeChecker(run *checkedRun, faults *faultTracker) *lossyEdgeChecke
 	return &lossyEdgeChecker{
 		run: run, faults: faults, readCounts: make(map[nodePartition]uint64), acked: make(map[senderEdge]uint64), dropped: make(map[senderEdge]uint64),
 		openedBy: make(map[string]topology.NodeID), excused: make(map[topology.NodeID]bool),
+		rereads: make(map[nodePartition]uint64), ackedRecords: make(map[uint64]bool),
 	}
 }
 
@@ -47,7 +51,15 @@ func (c *lossyEdgeChecker) observe(e *Event) {
 	case EventStarted:
 		c.forgetProcess(e.Node)
 	case EventRead:
-		c.readCounts[nodePartition{e.Node, TapOf(e.Text)}]++
+		key := nodePartition{e.Node, TapOf(e.Text)}
+		c.readCounts[key]++
+		if c.ackedRecords[e.Record] {
+			c.rereads[key]++
+		}
+	case EventAcked:
+		if len(c.run.expect.Lossy) > 0 {
+			c.ackedRecords[e.Record] = true
+		}
 	// A sender has freed the acked records with the sequence numbers [e.N, e.M). The event does not name the edge, only an
 	// incarnation of the link (e.Life), so the edge is looked up in the history.
 	case EventFreed:
@@ -64,7 +76,9 @@ func (c *lossyEdgeChecker) forgetProcess(id topology.NodeID) {
 	isOfNode := func(key senderEdge, _ uint64) bool { return key.node == id }
 	maps.DeleteFunc(c.acked, isOfNode)
 	maps.DeleteFunc(c.dropped, isOfNode)
-	maps.DeleteFunc(c.readCounts, func(key nodePartition, _ uint64) bool { return key.node == id })
+	isReadByNode := func(key nodePartition, _ uint64) bool { return key.node == id }
+	maps.DeleteFunc(c.readCounts, isReadByNode)
+	maps.DeleteFunc(c.rereads, isReadByNode)
 	maps.DeleteFunc(c.openedBy, func(_ string, node topology.NodeID) bool { return node == id })
 	delete(c.excused, id)
 }
@@ -79,7 +93,7 @@ func (c *lossyEdgeChecker) finish(now time.Duration) {
 				continue
 			}
 			c.run.checkCounts["I21"]++
-			if acked+dropped != read {
+			if sent := acked + dropped; sent > read || sent < read-c.rereads[nodeAndTap] {
 				c.run.report("I21", now, eventFilter{nodes: []topology.NodeID{id}, kinds: []EventKind{EventDropped}},
 					"%s read %d records; of %s %d are acked and %d dropped", id, read, edge, acked, dropped)
 			}

@@ -10,8 +10,12 @@ func TestLossyCheckerDetectsReopenedPartition(t *testing.T) {
 		for _, name := range []string{testPartition, second} {
 			c.observe(&Event{Kind: EventOpened, Node: tapNode, Text: name, N: 1})
 		}
-		if c.reopened != want {
-			t.Errorf("%s is opened after %s: the tap has ended is %v", second, testPartition, c.reopened)
+		if c.excused[tapNode] != want {
+			t.Errorf("%s is opened after %s: the tap has ended is %v", second, testPartition, c.excused[tapNode])
+		}
+		c.observe(&Event{Kind: EventStarted, Node: tapNode})
+		if c.observe(&Event{Kind: EventOpened, Node: tapNode, Text: testPartition, N: 2}); c.excused[tapNode] {
+			t.Error("a new process is excused at its first opening")
 		}
 	}
 }
