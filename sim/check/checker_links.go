@@ -236,6 +236,10 @@ func (c *linkChecker) finish(now time.Duration) {
 		if faultEnd := c.faults.changedAt; l.lastEventAt <= faultEnd && faultEnd-l.acceptedAt <= maxRetransmitDelay {
 			timeout = maxRetransmitDelay
 		}
+		// A new link may use a connection to an address that a NAT has given up, until that connection times out.
+		if isOpening := l.senderLimit == 0; isOpening && c.faults.hadFault && now-c.faults.changedAt < maxRetransmitDelay {
+			continue
+		}
 		// A retransmission waits for the round trip that QUIC has measured, even if the path is shorter by now.
 		timeout = Conditions{RoundTrip: c.faults.worst.RoundTrip}.Extend(timeout, deliveryExchanges)
 		if i == 0 || !l.accepted || l.senderEnded || l.receiverEnded || now-l.lastEventAt < timeout || !c.faults.undisturbedFor(timeout, now) {
