@@ -187,9 +187,11 @@ func TestCopiesOfAKeeperThatWasAway(t *testing.T) {
 func TestReplaySkipsLettersReplacedWhileTheirNodeWasDown(t *testing.T) {
 	tier.Slow(t)
 	withDeadLetterCluster(t, func(dc *deadLetterCluster) {
+		dc.stops["k1"]()
+		kill := dc.startKillable("k1") // A node that stops in order hands its dead letters over.
 		dc.putDeadLetters(dc.nodes["k1"].deadLetters.Store)
 		dc.checkCount(numDeadLetters)
-		dc.stops["k1"]()
+		kill()
 		replaced := dead.Replacement{Pipeline: "p", Roles: []string{"work"}, Input: "prices.csv"}
 		if err := dc.testCluster.nodes[0].deadLetters.MarkReplaced(context.Background(), replaced); err != nil {
 			dc.t.Fatal(err)

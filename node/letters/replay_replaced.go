@@ -21,9 +21,12 @@ func (ls *Letters) MarkReplaced(ctx context.Context, r dead.Replacement) error {
 	if _, err := ls.handleMarkReplaced(ctx, r); err != nil {
 		return fmt.Errorf("mark the dead letters of the replaced %s: %w", r.Input, err)
 	}
-	replacedAt := time.Now()
+	replacedAt, s := time.Now(), ls.State()
 	reached, failed := peers.AskAll[struct{}](ctx, ls.Peers, ls.Peers.Roster(), "dead/mark-replaced", r, storeTimeout)
-	failed = slices.DeleteFunc(failed, func(id topology.NodeID) bool { return id == ls.Self || !ls.Keeps(id) })
+	failed = slices.DeleteFunc(failed, func(id topology.NodeID) bool {
+		n, _ := s.Node(id)
+		return id == ls.Self || !n.Disk && !ls.Keeps(id) // A node with a disk may have died before it announced its dead letters.
+	})
 	if failed = append(failed, ls.Absent(r.Pipeline)...); len(failed) > 0 && ctx.Err() == nil {
 		r.UntilMS = replacedAt.UnixMilli()
 		peers.AskAll[struct{}](ctx, ls.Peers, slices.Sorted(maps.Keys(reached)), "dead/record-missed", r, storeTimeout)
