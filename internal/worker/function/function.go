@@ -16,6 +16,7 @@ import (
 	"slices"
 	"strings"
 	"time"
+	"unicode/utf8"
 
 	"weir/sdk"
 )
@@ -76,7 +77,10 @@ func LanguageOf(file string) (*Language, error) {
 	return nil, fmt.Errorf("%.80q does not end in .py, .mjs, .js or .cjs: write FILE:NAME, as in 'tasks.py:score'", file)
 }
 
-var namePattern = regexp.MustCompile(`^[\pL_$][\pL\pN_$]{0,255}$`)
+// maxNameRunes is checked apart from namePattern, in which a counted repetition of these classes would take 10 MB.
+const maxNameRunes = 256
+
+var namePattern = regexp.MustCompile(`^[\pL_$][\pL\pN_$]*$`)
 
 // ParseReference splits the value of the key function, FILE or FILE:NAME.
 func ParseReference(reference string) (file, name string, err error) {
@@ -96,7 +100,7 @@ func ParseReference(reference string) (file, name string, err error) {
 		return "", "", fmt.Errorf("%.80q names only a file: add its function or class, as in 'tasks.py:score'", file)
 	case !hasName:
 		return file, language.defaultName, nil
-	case !namePattern.MatchString(name):
+	case utf8.RuneCountInString(name) > maxNameRunes || !namePattern.MatchString(name):
 		return "", "", fmt.Errorf("%.80q is not the name of a function: write FILE:NAME, as in 'tasks.py:score'", name)
 	}
 	return file, name, nil
