@@ -177,11 +177,12 @@ func splitHeadersByUTF8(header map[string]string) (map[string]string, map[string
 
 func (p *frameProtocol) readResponses(ctx context.Context, r *pipereader.Reader) {
 	br := bufio.NewReaderSize(responseReader{r, p}, initialBufferBytes)
+	var scratch []byte // Emitters copy their input, so all bodies share one buffer.
 	for p.readLine(br) {
 		if jsonl.IsBlank(p.responseBuf) {
 			continue
 		}
-		resp, err := parseFrameResponse(jsonl.Trim(p.responseBuf))
+		resp, err := parseFrameResponse(jsonl.Trim(p.responseBuf), scratch)
 		if err == nil {
 			err = p.handleResponse(ctx, resp)
 		}
@@ -191,6 +192,8 @@ func (p *frameProtocol) readResponses(ctx context.Context, r *pipereader.Reader)
 		}
 		if cap(p.responseBuf) > maxRetainedBufferBytes {
 			p.responseBuf = nil
+		} else if resp.text != nil {
+			scratch = resp.text
 		}
 	}
 }
@@ -273,13 +276,13 @@ func (p *frameProtocol) handleResponse(ctx context.Context, resp *frameResponse)
 	}
 
 	var err error
-	if p.pool.screenResponse != nil && resp.Body != nil && resp.Port == "" && t.rejection == nil {
+	if p.pool.screenResponse != nil && resp.text != nil && resp.Port == "" && t.rejection == nil {
 		var withheld *failedTask
-		withheld, t.rejection = p.screen(ctx, t, t.next, []byte(*resp.Body))
+		withheld, t.rejection = p.screen(ctx, t, t.next, bytes.Clone(resp.text))
 		t.isWithheld = withheld != nil
 	}
 	if !t.isWithheld {
-		t.hasOutput = t.hasOutput || resp.Body != nil || resp.Body64 != nil
+		t.hasOutput = t.hasOutput || resp.text != nil || resp.Body64 != nil
 		err = p.emitOutput(ctx, &t, resp)
 	}
 	switch {
@@ -324,8 +327,8 @@ func (p *frameProtocol) emitOutput(ctx context.Context, t *task, resp *frameResp
 	switch {
 	case resp.Drop && p.pool.emitsDrops:
 		out.Port = portDrop
-	case resp.Body != nil:
-		out.Body = []byte(*resp.Body)
+	case resp.text != nil:
+		out.Body = resp.text
 	case resp.Body64 == nil:
 		return nil
 	}

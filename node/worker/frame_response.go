@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"encoding/json"
 	"errors"
+	"slices"
 	"strconv"
 	"strings"
 	"unicode/utf8"
@@ -18,7 +19,7 @@ import (
 // is still working on the record.
 type frameResponse struct {
 	ID     uint64            `json:"id"`
-	Body   *string           `json:"body"`
+	Body   *string           `json:"body"`   // only for the decoder, which moves it to text
 	Body64 []byte            `json:"body64"` // an alternative to Body for binary data, in base64
 	Key    *string           `json:"key"`    // key of the output; defaults to the record's
 	Header map[string]string `json:"header"` // headers of the output; default to the record's
@@ -31,11 +32,13 @@ type frameResponse struct {
 	Split  bool              `json:"split"`  // with Error: any record of the batch may be the cause, so bisect it
 	// Concurrent is sent by the runner of a function that has turned out to be async. See processPool.IsSequential.
 	Concurrent bool `json:"concurrent"`
+
+	text []byte // the value of the field body, or nil if there is none
 }
 
-// parseFrameResponse parses a line that a program in `mode: frame` has printed.
-func parseFrameResponse(text []byte) (*frameResponse, error) {
-	if resp := parseSimpleResponse(text); resp != nil {
+// parseFrameResponse parses a line that a program in `mode: frame` has printed. The result may use the memory of scratch.
+func parseFrameResponse(text, scratch []byte) (*frameResponse, error) {
+	if resp := parseSimpleResponse(text, scratch); resp != nil {
 		return resp, nil
 	}
 	return decodeFrameResponse(text)
@@ -43,7 +46,7 @@ func parseFrameResponse(text []byte) (*frameResponse, error) {
 
 // parseSimpleResponse is the fast path for a valid response that has no fields but id, body and done, and no white space
 // but a blank after a colon or a comma. It reads the text once, and returns nil for any other input.
-func parseSimpleResponse(text []byte) *frameResponse {
+func parseSimpleResponse(text, scratch []byte) *frameResponse {
 	var resp frameResponse
 	scanner := responseScanner{text}
 	for hasField := scanner.skip("{"); hasField; hasField = scanner.skip(",") {
@@ -52,9 +55,9 @@ func parseSimpleResponse(text []byte) *frameResponse {
 		case resp.ID == 0 && scanner.skip(`"id":`):
 			resp.ID = scanner.readID()
 			isValid = resp.ID != 0
-		case resp.Body == nil && scanner.skip(`"body":`):
-			resp.Body = scanner.readString()
-			isValid = resp.Body != nil
+		case resp.text == nil && scanner.skip(`"body":`):
+			resp.text = scanner.readString(scratch)
+			isValid = resp.text != nil
 		case !resp.Done && scanner.skip(`"done":`):
 			resp.Done = scanner.skip("true")
 			isValid = resp.Done
@@ -97,35 +100,34 @@ func (s *responseScanner) readID() uint64 {
 	return id
 }
 
-// readString consumes a JSON string of valid Unicode, or returns nil.
-func (s *responseScanner) readString() *string {
+// readString consumes a JSON string of valid Unicode and decodes it into scratch, or returns nil.
+func (s *responseScanner) readString(scratch []byte) []byte {
 	text, isQuoted := bytes.CutPrefix(s.rest, []byte{'"'})
 	if !isQuoted || !utf8.Valid(text) {
 		return nil
 	}
-	var value strings.Builder
-	value.Grow(len(text))
+	value := slices.Grow(scratch[:0], len(text))
 	for {
 		end := rawjson.PlainLength(text)
 		for end < len(text) && text[end] >= ' ' && text[end] != '"' && text[end] != '\\' { // text that is not ASCII
 			end++
 		}
-		value.Write(text[:end])
+		value = append(value, text[:end]...)
 		switch text = text[end:]; {
 		case len(text) < 2 || text[0] < ' ':
 			return nil
 		case text[0] == '"':
 			s.rest = text[1:]
-			return new(value.String())
+			return value
 		case text[1] == '"': // the most frequent escape, since most bodies are JSON
-			value.WriteByte('"')
+			value = append(value, '"')
 			text = text[2:]
 		default:
 			r, size := rawjson.DecodeEscape(text)
 			if r == utf8.RuneError || size == 2 && strings.IndexByte(`\/bfnrt`, text[1]) < 0 {
 				return nil
 			}
-			value.WriteRune(r)
+			value = utf8.AppendRune(value, r)
 			text = text[size:]
 		}
 	}
@@ -166,6 +168,9 @@ func decodeFrameResponse(text []byte) (*frameResponse, error) {
 		return nil, errors.New("it has split, which needs an error, and neither retry nor poison")
 	case resp.Retry && resp.Poison:
 		return nil, errors.New("it has retry and poison")
+	}
+	if resp.Body != nil {
+		resp.text, resp.Body = []byte(*resp.Body), nil
 	}
 	return &resp, nil
 }

@@ -26,12 +26,12 @@ func TestFrameResponsesAreExactOrRejected(t *testing.T) {
 		{`{"id":1,"body":{}}`, "", "body has a JSON object where a string is expected"},
 		{`{"id":18446744073709551616}`, "", "id has a JSON number 18446744073709551616"},
 	} {
-		a, err := parseFrameResponse([]byte(tc.text))
+		a, err := parseFrameResponse([]byte(tc.text), nil)
 		if !strings.Contains(errText(err), tc.err) || (err == nil) != (tc.err == "") {
 			t.Errorf("%s: error %q, want %q", tc.text, errText(err), tc.err)
 		}
-		if err == nil && *a.Body != tc.body {
-			t.Errorf("%s: %q, want %q", tc.text, *a.Body, tc.body)
+		if err == nil && string(a.text) != tc.body {
+			t.Errorf("%s: %q, want %q", tc.text, string(a.text), tc.body)
 		}
 	}
 }

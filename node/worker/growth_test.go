@@ -54,7 +54,9 @@ func TestCostGrowsLinearly(t *testing.T) {
 		return handles(p.handle, body)
 	}
 	line := func(body string) func() { l, _ := startLine(t, Config{Sh: "cat"}); return handles(l.handleOne, body) }
-	parses := func(answer string) func() { return func() { _, err := parseFrameResponse([]byte(answer)); must(err) } }
+	parses := func(answer string) func() {
+		return func() { _, err := parseFrameResponse([]byte(answer), nil); must(err) }
+	}
 	lines := func(n int) string { return strings.Repeat("{\"a\":1}\n", n) + "{}" }
 	nested := func(n int, v string) string { return strings.Repeat(`{"a":`, n) + v + strings.Repeat("}", n) }
 	for name, of := range map[string]func(n int) func(){
