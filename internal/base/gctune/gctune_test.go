@@ -6,12 +6,21 @@ import (
 	"runtime"
 	"runtime/metrics"
 	"testing"
+	"time"
 )
 
 func TestTargetGCPercent(t *testing.T) {
 	for _, c := range []struct{ liveMiB, scannedMiB, want uint64 }{{0, 0, 100}, {20, 2, 100}, {96, 2, 25}, {900, 2, 20}, {900, 900, 100}} {
-		if got := targetGCPercent(c.liveMiB<<20, c.scannedMiB<<20); got != c.want {
+		if got := targetGCPercent(c.liveMiB<<20, c.scannedMiB<<20, busyHeadroomBytes); got != c.want {
 			t.Errorf("%+v: got %d", c, got)
+		}
+	}
+}
+
+func TestHeadroomFollowsTheRateOfAllocation(t *testing.T) {
+	for elapsed, wantMiB := range map[time.Duration]uint64{0: 24, time.Second / 10: 24, time.Second / 2: 12, time.Hour: 8} {
+		if got := headroomFor(60<<20, elapsed); got != wantMiB<<20 {
+			t.Errorf("60 MiB in %v: got %d bytes, want %d MiB", elapsed, got, wantMiB)
 		}
 	}
 }
@@ -29,7 +38,7 @@ func TestPointerFreeHeapDoesNotDouble(t *testing.T) {
 		return
 	}
 	DelayFirstCycle()
-	records := make([]byte, 4*minHeadroomBytes)
+	records := make([]byte, 4*busyHeadroomBytes)
 	setting := []metrics.Sample{{Name: "/gc/gogc:percent"}}
 	for range 1000 {
 		runtime.GC()
