@@ -59,3 +59,20 @@ func TestSwapLetsEachProgramFinishItsBatches(t *testing.T) {
 		}
 	})
 }
+
+// fakeFunction is a synchronous function with default settings.
+type fakeFunction struct{ fakeProgram }
+
+func (fakeFunction) TakesGroups() bool        { return true }
+func (fakeFunction) IsSequential() bool       { return true }
+func (fakeFunction) HasDefaultCapacity() bool { return true }
+
+func TestShippedFunctionGetsBulkBatches(t *testing.T) {
+	for want, handler := range map[bool]stream.Handler{true: fakeFunction{}, false: fakeProgram{}} {
+		sw := new(swappableHandler)
+		sw.swap(handler)
+		if got := []bool{sw.TakesGroups(), sw.IsSequential(), sw.HasDefaultCapacity()}; slices.Contains(got, !want) {
+			t.Errorf("%T: got %v, want all %v", handler, got, want)
+		}
+	}
+}
