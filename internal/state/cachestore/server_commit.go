@@ -67,6 +67,7 @@ func (s *storeServer) takeWrites() []request {
 // returned to the caller that tried to store another, unless that caller replaces it.
 func (s *storeServer) applyWrites(requests []request) error {
 	var b store.Batch
+	b.Grow(estimateBatchBytes(requests))
 	stored := make(map[string][]byte)
 	existing := make(map[int][]byte) // by request index, the earlier response that wins over it
 	for i, r := range requests {
@@ -118,6 +119,14 @@ func (s *storeServer) applyWrites(requests []request) error {
 		}
 	}
 	return nil
+}
+
+func estimateBatchBytes(requests []request) (size int) {
+	const overheadBytes = 32 // covers the prefix, the lengths and the time of an entry
+	for _, r := range requests {
+		size += len(r.key) + len(r.value) + overheadBytes
+	}
+	return size
 }
 
 // commit writes b durably, and blocks while the disk is full. It then replies to the lookups that missed during a long

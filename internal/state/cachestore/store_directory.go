@@ -154,7 +154,10 @@ func (d *directoryStore) openLocked() error {
 		return err
 	}
 	// The database calls Troubled when a disk problem starts or ends.
-	db, kv, err := openStore(store.Config{Dir: s.cfg.Dir, NoSync: s.cfg.NoSync, Log: s.cfg.Log, Troubled: d.setDiskProblem})
+	db, kv, err := openStore(store.Config{
+		Dir: s.cfg.Dir, NoSync: s.cfg.NoSync, Log: s.cfg.Log, Troubled: d.setDiskProblem,
+		ShortLived: len(catalog.Roles) == 0, // No role remembers its responses, so there are only output journals.
+	})
 	if err != nil {
 		s.cfg.Log.Warn("cannot store responses", "err", err)
 		return err

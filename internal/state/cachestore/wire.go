@@ -132,6 +132,9 @@ type sendQueue struct {
 	queued []byte
 }
 
+// maxReusedBufferBytes limits each of the two buffers that an idle sendQueue keeps.
+const maxReusedBufferBytes = 512 << 10
+
 func newSendQueue() *sendQueue { return &sendQueue{nonEmpty: make(chan struct{}, 1)} }
 
 func (q *sendQueue) send(messages ...message) {
@@ -145,6 +148,7 @@ func (q *sendQueue) send(messages ...message) {
 
 // writeLoop writes queued messages to w until a write fails or done is closed.
 func (q *sendQueue) writeLoop(done <-chan struct{}, w io.Writer) {
+	var spare []byte // the buffer of the previous write
 	for {
 		select {
 		case <-q.nonEmpty:
@@ -153,8 +157,11 @@ func (q *sendQueue) writeLoop(done <-chan struct{}, w io.Writer) {
 		}
 		q.mu.Lock()
 		queued := q.queued
-		q.queued = nil
+		q.queued = spare
 		q.mu.Unlock()
+		if spare = queued[:0]; cap(spare) > maxReusedBufferBytes {
+			spare = nil
+		}
 		if len(queued) == 0 {
 			continue
 		}

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"errors"
 	"fmt"
+	"slices"
 
 	"weir/internal/base/varint"
 )
@@ -57,6 +58,9 @@ func (b *Batch) Bytes() []byte { return b.data }
 
 // Clone returns a batch with the same changes.
 func (b *Batch) Clone() *Batch { return &Batch{bytes.Clone(b.data)} }
+
+// Grow reserves memory for changes of n more bytes.
+func (b *Batch) Grow(n int) { b.data = slices.Grow(b.data, n) }
 
 // Reset empties the batch, and keeps its memory.
 func (b *Batch) Reset() { b.data = b.data[:0] }

@@ -24,6 +24,8 @@ type Config struct {
 	NoSync bool         // for simulations: commits survive a process crash, but not a power failure
 	FS     vfs.FS       // for tests; nil means the real file system
 	Log    *slog.Logger // nil discards the log
+	// ShortLived declares that keys are deleted soon after they are written, so that a large cache would be of no use.
+	ShortLived bool
 
 	// Until is closed to signal a shutdown, and may be nil. If it is set, a write to a full or hung disk ignores its context,
 	// and waits until the disk recovers or the channel is closed. The one exception is opening a temporary DB, which still
@@ -44,6 +46,7 @@ type DB struct {
 	engine        storageEngine
 	disk          *guardedFS // the file system for Pebble, which intercepts disk errors
 	temporary     bool
+	shortLived    bool
 	activeCalls   sync.WaitGroup // counts the calls into Pebble that run without a lock
 	checkingSpace atomic.Bool    // a check for a full disk is running
 
@@ -92,7 +95,7 @@ func (s keyspace) bounds(from, to []byte) (lower, upper []byte) {
 
 // OpenDB opens or creates a DB.
 func OpenDB(cfg Config) (*DB, error) {
-	db := &DB{temporary: cfg.Dir == "", mu: NewChanMutex(), stores: make(map[string]*Local)}
+	db := &DB{temporary: cfg.Dir == "", shortLived: cfg.ShortLived, mu: NewChanMutex(), stores: make(map[string]*Local)}
 	d := &guardedFS{
 		FS:      cmp.Or(cfg.FS, vfs.Default),
 		dir:     cmp.Or(cfg.Dir, os.TempDir()),
@@ -122,7 +125,7 @@ func OpenDB(cfg Config) (*DB, error) {
 
 // open opens Pebble, and loads the catalog of stores.
 func (db *DB) open() (err error) {
-	db.engine, err = openPebble(db.disk, db.temporary)
+	db.engine, err = openPebble(db.disk, db.temporary, db.shortLived)
 	if err != nil {
 		return err
 	}

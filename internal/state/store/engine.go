@@ -14,6 +14,9 @@ const (
 	// of 30 million keys.
 	cacheBytes    = 96 << 20
 	memtableBytes = 16 << 20
+	// shortLivedCacheBytes and shortLivedMemtableBytes replace these two with Config.ShortLived.
+	shortLivedCacheBytes    = 8 << 20
+	shortLivedMemtableBytes = 2 << 20
 	// bloomBitsPerKey gives a false positive rate of 1%: one in a hundred lookups of an absent key reads a block.
 	bloomBitsPerKey = 10
 	// targetTableBytes is the size of an sstable. It keeps the filter of each file much smaller than the cache.
@@ -65,8 +68,12 @@ type pebbleEngine struct{ *pebble.DB }
 // openPebble opens the database in fs.dir. Pebble exits the process if a write fails, so fs never returns such an error
 // to it. Instead fs records the failure, and blocks the calling goroutine forever. If temporary is set, the database has
 // no write-ahead log.
-func openPebble(fs *guardedFS, temporary bool) (storageEngine, error) {
-	db, err := pebble.Open(fs.dir, pebbleOptions(fs, temporary))
+func openPebble(fs *guardedFS, temporary, shortLived bool) (storageEngine, error) {
+	opt := pebbleOptions(fs, temporary)
+	if shortLived {
+		opt.CacheSize, opt.MemTableSize = shortLivedCacheBytes, shortLivedMemtableBytes
+	}
+	db, err := pebble.Open(fs.dir, opt)
 	if err != nil {
 		return nil, err
 	}
