@@ -196,9 +196,6 @@ func (d *dataDir) openStores(cfg Config, clusterName string) error {
 	if err := d.openDeadLetters(); err != nil {
 		return err
 	}
-	if cfg.Hooks != nil {
-		d.deadLetters.BeforeWrite = cfg.Hooks.DeadLetterDisk
-	}
 	if d.Boot == 0 {
 		d.Boot = cfg.firstBoot()
 	} else {

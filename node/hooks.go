@@ -31,8 +31,6 @@ type Hooks struct {
 	// StateDisk, if set, injects disk faults into the store of the shards, and is called before each write to it. While it
 	// returns syscall.ENOSPC the disk is full, and while it returns syscall.EAGAIN the write hangs.
 	StateDisk func() error
-	// DeadLetterDisk, if set, is called before each write to the store of dead letters, and may sleep like a slow disk.
-	DeadLetterDisk func()
 	// StallLeft, if set, returns how much longer the node's process gets no CPU. Simulated timers are never late, so the
 	// node waits this long when it measures its timer delay.
 	StallLeft func() time.Duration

@@ -185,10 +185,11 @@ func (c *simCluster) startNode(m *member) error {
 	if m.secret == nil || c.dataRoot == "" {
 		m.secret = c.secret
 	}
+	port := c.net.Listen(m.name, m.addr)
 	cfg := node.Config{
 		ID: id, Secret: m.secret, Log: c.log, Pipelines: []topology.Pipeline{c.pipeline},
 		Memory: c.workload.Memory(), DeadLetters: true, Ephemeral: m.ephemeral, NoRelay: c.noRelay,
-		Conn: c.net.Listen(m.name, m.addr), Hooks: c.workload.Hooks(id),
+		Conn: port, Hooks: c.workload.Hooks(id),
 	}
 	if m != c.bootstrap || m.startCount > 1 {
 		cfg.Join = c.joinAddrs(m)
@@ -203,18 +204,6 @@ func (c *simCluster) startNode(m *member) error {
 		}
 	}
 	workFaults, mount := make(map[string]*load.Pace), m.disk.Mount()
-	logHung := new(atomic.Bool)
-	// Expose the Raft log and the shard store, which use real files, to the faults of the simulated disk.
-	if c.dataRoot != "" {
-		// Delay each write of entries, terms, votes or the State, and let a power cut tear it.
-		cfg.Hooks.Commit = func(path string, write func() error) error {
-			defer time.AfterFunc(hungLogTimeout, func() { logHung.Store(true) }).Stop()
-			return mount.Commit(path, write)
-		}
-		cfg.Hooks.Log.DiskTest = mount.AwaitLogWrite
-		cfg.Hooks.DeadLetterDisk = mount.AwaitSync
-		cfg.Hooks.StateDisk = mount.StateDisk // fails writes to the shard store while the disk is full or hung
-	}
 	if c.machines > 0 {
 		cfg.Hooks.Machine = nodeName("machine", m.machine)
 	}
@@ -247,21 +236,26 @@ func (c *simCluster) startNode(m *member) error {
 	cfg.Hooks.StallLeft = func() time.Duration { return time.Duration(stallEndsAt.Load()) - c.net.Now() }
 	proposals := new(proposalTracker)
 	cfg.Hooks.Log.Propose = proposals.intercept
+	diskFaults := &dataDirFaults{mount: mount, dir: cfg.DataDir}
+	detachDisk := diskFaults.attach(cfg.Hooks)
 	if c.injectBug != nil {
 		c.injectBug(m, &cfg)
 	}
 	n, err := node.New(cfg)
 	if err != nil {
+		detachDisk()
 		return fmt.Errorf("start %s: %w", id, err)
 	}
+	diskFaults.isRunning.Store(true)
 	ctx, stop := context.WithCancelCause(context.Background()) // canceled by close at the latest
-	inc := &incarnation{id: id, node: n, port: cfg.Conn.(*fault.Port), ctx: ctx, stop: stop, workFaults: workFaults, mount: mount,
-		stallEndsAt: stallEndsAt, logHung: logHung, proposals: proposals, done: make(chan struct{})}
+	inc := &incarnation{id: id, node: n, port: port, ctx: ctx, stop: stop, workFaults: workFaults, mount: mount,
+		stallEndsAt: stallEndsAt, logHung: &diskFaults.logHung, proposals: proposals, done: make(chan struct{})}
 	m.current, m.latest = inc, inc
 	// N is an event's numeric argument: here, which start of the member this is.
 	c.history.Add(check.Event{Kind: check.EventStarted, Node: id, N: uint64(m.startCount)})
 	m.goroutines.Go(func() { // stopped by stop; joined by close
 		defer close(inc.done)
+		defer detachDisk()
 		if err := n.Run(ctx); isSecretRejected(err) {
 			inc.secretRejected.Store(true)
 		} else if err != nil && ctx.Err() == nil {

@@ -54,7 +54,7 @@ func (ri roleInstance) observeShards(open shardhost.Open) shardhost.Open {
 		ri.run.mu.Lock()
 		defer ri.run.mu.Unlock()
 		ri.node.ownedShard[ri.role] = true
-		input := &observedInput{Sink: sink, roleInstance: ri, sharded: true}
+		input := &observedInput{Sink: sink, roleInstance: ri}
 		if ri.run.pipeline.plan.Kind(ri.role) != plan.KindOperator {
 			return tap, input, nil
 		}

@@ -107,18 +107,12 @@ func (ri roleInstance) observeStatefulRole(nodeRole *node.Role) {
 type observedInput struct {
 	stream.Sink
 	roleInstance
-	sharded bool // the input goes to a shard's store, whose files are not on the simulated disk
 }
 
 // Write records the input before passing it on. Even a write that fails may leave some records in the role's state, so
 // all of them must count as input.
 func (in *observedInput) Write(ctx context.Context, records []stream.Record, seen stream.Seen) error {
 	return in.faults.Work(ctx, func() error {
-		// The shard's store bypasses the simulated disk, so imitate the delay of a sync here. Skip that if the disk is full or
-		// hung, in which case StateDisk returns an error. The store calls StateDisk too, and handles those faults itself.
-		if in.sharded && in.node.disk.StateDisk() == nil {
-			in.node.disk.AwaitSync()
-		}
 		r := in.run
 		r.mu.Lock()
 		for i := range records {

@@ -65,6 +65,7 @@ func (s *Store) MarkReplaced(replacements ...Replacement) error {
 	if err != nil || len(inputs) == 0 {
 		return err
 	}
+	s.awaitSimulatedCommit()
 	return s.db.Update(func(tx *bbolt.Tx) error {
 		for id, input := range inputs {
 			if err := markLetter(tx, []byte(id), input); err != nil && !errors.Is(err, ErrNone) {
@@ -94,6 +95,7 @@ func (s *Store) RecordMissed(r Replacement) error {
 	if err != nil {
 		return err
 	}
+	s.awaitSimulatedCommit()
 	return s.db.Update(func(tx *bbolt.Tx) error {
 		missed, err := tx.CreateBucketIfNotExists(bucketMissed)
 		if err != nil {

@@ -22,6 +22,7 @@ import (
 	bbolterrors "go.etcd.io/bbolt/errors"
 
 	"weir/internal/base/atomicfile"
+	"weir/internal/base/simdisk"
 	"weir/internal/record/fileref"
 )
 
@@ -58,9 +59,6 @@ var ErrGone = errors.New("was removed or replaced while its node ran: put it bac
 // record contents are in separate buckets, so that listing does not read the records. All methods are safe for
 // concurrent use.
 type Store struct {
-	// BeforeWrite, if set before the first use, is called before each write. The simulator sleeps in it.
-	BeforeWrite func()
-
 	db       *bbolt.DB
 	fileInfo os.FileInfo // identifies the open file, to detect its removal
 	// alias is optional, and lets a later run find its dead letters although its pipeline has another name. If it is set,
@@ -86,6 +84,7 @@ func Open(path string, noSync bool) (s *Store, err error) {
 			s, err = nil, fmt.Errorf("%w: %v", ErrDamaged, r)
 		}
 	}()
+	noSync = noSync || simdisk.Contains(path)
 	options := &bbolt.Options{Timeout: fileLockTimeout, NoSync: noSync, FreelistType: bbolt.FreelistMapType, NoStatistics: true}
 	if _, err := os.Lstat(path); errors.Is(err, fs.ErrNotExist) {
 		if err := createFile(path, options); err != nil {
@@ -189,7 +188,7 @@ func (s *Store) PutAll(letters []Letter, contents []Content) (ids []string, err 
 	ids = make([]string, len(letters))
 	isNew := make([]bool, len(letters))
 	letters = s.alias.toStored(letters)
-	s.beforeWrite()
+	s.awaitSimulatedCommit()
 	err = s.db.Batch(func(tx *bbolt.Tx) (err error) { // bbolt may call this more than once
 		for i := 0; i < len(letters) && err == nil; i++ {
 			ids[i], isNew[i], err = putLetter(tx, letters[i], contents[i])
@@ -350,7 +349,7 @@ func (s *Store) Drop(ids ...string) (int, error) {
 func (s *Store) deleteLetters(ids []string, inSameTx func(*bbolt.Tx) error) (int, error) {
 	var rolesOfDeleted []string
 	var fileHeaders []map[string]string
-	s.beforeWrite()
+	s.awaitSimulatedCommit()
 	err := s.db.Batch(func(tx *bbolt.Tx) error {
 		rolesOfDeleted, fileHeaders = rolesOfDeleted[:0], fileHeaders[:0]
 		for _, id := range ids {
@@ -441,8 +440,8 @@ func decodeValue[T any](value []byte, v *T) error {
 	return json.Unmarshal(b, v)
 }
 
-func (s *Store) beforeWrite() {
-	if s.BeforeWrite != nil {
-		s.BeforeWrite()
-	}
+// awaitSimulatedCommit stands for the two syncs of a transaction on a simulated disk.
+func (s *Store) awaitSimulatedCommit() {
+	simdisk.AwaitSync(s.filesDir)
+	simdisk.AwaitSync(s.filesDir)
 }

@@ -29,7 +29,7 @@ type letterWithTicket struct {
 // Issue assigns tickets with consecutive sequence numbers, starting with first, to the dead letters in letterIDs. It
 // returns once the tickets are durable. The sequence number for a dead letter that no longer exists is left unused.
 func (s *Store) Issue(first Ticket, letterIDs []string) error {
-	s.beforeWrite()
+	s.awaitSimulatedCommit()
 	return s.db.Update(func(tx *bbolt.Tx) error {
 		for i, id := range letterIDs {
 			l, err := readLetter(tx, []byte(id))

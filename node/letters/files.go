@@ -60,7 +60,7 @@ func (ls *Letters) saveFile(ctx context.Context, w wireLetter, header map[string
 	defer os.Remove(f.Name()) // fails after the rename
 	scope := ls.Files.NewScope(w.Letter.Pipeline)
 	defer scope.Close()
-	switch err := cmp.Or(scope.SaveAs(ctx, header, f), f.Sync(), f.Close()); {
+	switch err := cmp.Or(scope.SaveAs(ctx, header, f), atomicfile.Sync(f), f.Close()); {
 	case stream.IsPoison(err) && w.FileHolder == "":
 		ls.Log.Warn("a dead letter is stored without its file, and cannot be replayed", "pipeline", w.Letter.Pipeline, "err", err)
 		return nil

@@ -175,9 +175,12 @@ func (m *Mount) AwaitSync() { m.awaitDelay(&m.disk.syncDelay) }
 
 // AwaitLogWrite blocks for the two syncs of a transaction on the Raft log: bbolt syncs its data, and then its meta page.
 func (m *Mount) AwaitLogWrite() {
-	m.awaitDelay(&m.disk.logSyncDelay)
-	m.awaitDelay(&m.disk.logSyncDelay)
+	m.AwaitLogSync()
+	m.AwaitLogSync()
 }
+
+// AwaitLogSync is like AwaitSync, for a file of the Raft log.
+func (m *Mount) AwaitLogSync() { m.awaitDelay(&m.disk.logSyncDelay) }
 
 // awaitDelay blocks for the time in delay, which is a field of the disk and may change meanwhile.
 func (m *Mount) awaitDelay(delay *time.Duration) {

@@ -38,7 +38,7 @@ func (s *Store) detachHistories(complete *state.State) (rest *state.State, encod
 	}
 	rest, lists := complete.CopyWithClaimLists()
 	err := s.withWatchdog("write the read histories", func() error {
-		id, err := delta.Store(s.historiesPath(), lists.DetachHistories(), !s.db.NoSync, committed...)
+		id, err := delta.Store(s.historiesPath(), lists.DetachHistories(), !s.noSync, committed...)
 		if errors.Is(err, syscall.ENOSPC) || errors.Is(err, syscall.EDQUOT) || platform.IsOutOfDescriptors(err) {
 			rest = complete // The store's own file is open, and has reserved space.
 			return nil

@@ -15,6 +15,7 @@ import (
 	"go.etcd.io/bbolt"
 
 	"weir/internal/base/atomicfile"
+	"weir/internal/base/simdisk"
 	"weir/internal/base/wait"
 )
 
@@ -46,7 +47,7 @@ func Open(c StoreConfig) (*Store, error) {
 	if err != nil {
 		return nil, &StoreError{Path: c.Path, Err: describeDiskError(c.Path, err), Newer: errors.Is(err, errNewerFormat)}
 	}
-	return &Store{db: db, path: c.Path, onFailure: c.Broken, wrapCommit: c.Commit,
+	return &Store{db: db, path: c.Path, noSync: c.NoSync, onFailure: c.Broken, wrapCommit: c.Commit,
 		failed: make(chan struct{}), writeLock: wait.NewMutex(), fileLock: wait.NewMutex(), mayHaveBacklogFiles: true}, nil
 }
 
@@ -57,7 +58,8 @@ func verifyAndRewrite(c StoreConfig) (*bbolt.DB, error) {
 		return nil, err
 	}
 	db, err := bbolt.Open(tmpPath, 0o600, &bbolt.Options{
-		Timeout: flockTimeout, NoSync: c.NoSync, NoFreelistSync: true, FreelistType: bbolt.FreelistMapType, NoStatistics: true,
+		NoSync:  c.NoSync || simdisk.Contains(c.Path), // The simulator waits in c.Commit.
+		Timeout: flockTimeout, NoFreelistSync: true, FreelistType: bbolt.FreelistMapType, NoStatistics: true,
 	})
 	if err != nil {
 		return nil, err

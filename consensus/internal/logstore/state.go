@@ -254,7 +254,7 @@ func (s *Store) writeBacklogFile(encoded *state.Encoded) error {
 	file := &periodicSyncFile{store: s, file: f}
 	err = errors.Join(encoded.StreamBacklogs(file), file.sync(), f.Close())
 	if err == nil {
-		err = atomicfile.Rename(f.Name(), path, !s.db.NoSync)
+		err = atomicfile.Rename(f.Name(), path, !s.noSync)
 	}
 	return s.failOnFileError(err)
 }
@@ -286,10 +286,10 @@ func (f *periodicSyncFile) Write(p []byte) (int, error) {
 
 func (f *periodicSyncFile) sync() error {
 	f.unsyncedBytes = 0
-	if f.store.db.NoSync {
+	if f.store.noSync {
 		return nil
 	}
-	return f.store.withWatchdog(opWriteBacklog, f.file.Sync)
+	return f.store.withWatchdog(opWriteBacklog, func() error { return atomicfile.Sync(f.file) })
 }
 
 // removeUnusedFiles deletes the backlog files that no stored value refers to. If an error occurs or a file is being

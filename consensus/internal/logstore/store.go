@@ -78,6 +78,7 @@ func (e *StoreError) ExitCode() int {
 type Store struct {
 	db        *bbolt.DB
 	path      string
+	noSync    bool
 	onFailure func(error) // called once, with the first error; may be nil
 	// wrapCommit, if not nil, runs each write transaction by calling next. The simulator uses it to inject torn writes.
 	wrapCommit func(path string, next func() error) error

@@ -10,6 +10,8 @@ import (
 	"os"
 	"path/filepath"
 	"syscall"
+
+	"weir/internal/base/simdisk"
 )
 
 // Write atomically replaces the file at path, or its target if path is a symbolic link. If path is a pipe or a device,
@@ -97,7 +99,7 @@ func CreateIfAbsent(path string, data []byte) error {
 func WriteAndClose(f *os.File, data []byte, sync bool) error {
 	_, err := f.Write(data)
 	if err == nil && sync {
-		err = f.Sync()
+		err = Sync(f)
 	}
 	return errors.Join(err, f.Close())
 }
@@ -107,7 +109,23 @@ func Rename(from, to string, sync bool) error {
 	if err := os.Rename(from, to); err != nil || !sync {
 		return err
 	}
-	return SyncDir(filepath.Dir(to))
+	return SyncParent(to)
+}
+
+// Sync is like f.Sync, except on a simulated disk. A node syncs the files of its data directory with it.
+func Sync(f *os.File) error {
+	if simdisk.AwaitSync(f.Name()) {
+		return nil
+	}
+	return f.Sync()
+}
+
+// SyncParent makes the name of the file at path durable.
+func SyncParent(path string) error {
+	if simdisk.AwaitSync(path) {
+		return nil
+	}
+	return SyncDir(filepath.Dir(path))
 }
 
 // SyncDir makes the entries of a directory durable.
@@ -116,5 +134,5 @@ func SyncDir(path string) error {
 	if err != nil {
 		return err
 	}
-	return errors.Join(dir.Sync(), dir.Close())
+	return errors.Join(Sync(dir), dir.Close())
 }

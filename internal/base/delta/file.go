@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"io/fs"
 	"os"
-	"path/filepath"
 	"slices"
 
 	"weir/internal/base/atomicfile"
@@ -120,7 +119,7 @@ func (f *File) Add(id uint64, value []byte, keep []uint64, sync bool) error {
 	if err := atomicfile.WriteAndClose(file, frame, sync); err != nil || !sync {
 		return err
 	}
-	return atomicfile.SyncDir(filepath.Dir(f.path)) // The same goes for the rename of a compaction.
+	return atomicfile.SyncParent(f.path) // The same goes for the rename of a compaction.
 }
 
 // needsCompaction reports whether the file cannot be appended to, or its changes are as large as the value.

@@ -20,6 +20,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"weir/internal/base/wait"
 	"weir/internal/state/shardhost"
 	"weir/internal/state/store"
 	"weir/topology"
@@ -73,7 +74,7 @@ type Service struct {
 func New(cfg Config) *Service {
 	s := &Service{cfg: cfg, clients: make(map[storeLocation]*storeClient)}
 	s.ctx, s.cancel = context.WithCancelCause(context.Background())
-	s.dirStore = &directoryStore{service: s}
+	s.dirStore = &directoryStore{service: s, mu: wait.NewMutex()}
 	s.shardStore = &shardStore{service: s, creationNeeded: make(chan struct{}, 1)}
 	return s
 }

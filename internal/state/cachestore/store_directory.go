@@ -7,10 +7,10 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
-	"sync"
 	"sync/atomic"
 	"syscall"
 
+	"weir/internal/base/wait"
 	"weir/internal/failure/exitcode"
 	"weir/internal/state/store"
 	"weir/topology"
@@ -42,7 +42,7 @@ type directoryStore struct {
 	service     *Service                         // this node's service for the response cache and the output journal, which uses the store
 	diskProblem atomic.Pointer[store.DiskStatus] // such as a full disk; "" or nil if there is none
 
-	mu      sync.Mutex // protects the fields below; held while the store opens, which all callers must wait for
+	mu      wait.Mutex // protects the fields below; held while the store opens, which all callers must wait for
 	lock    *os.File   // nil unless this node is the owner
 	db      *store.DB
 	server  *storeServer // executes the requests of all nodes on db; nil until the store is open
@@ -52,8 +52,7 @@ type directoryStore struct {
 // findOrBecomeOwner returns the node that owns the store, and makes this node the owner if there is none. It returns "" if
 // there is no store and create is false, if the disk is full, or if another node is in the middle of taking over.
 func (d *directoryStore) findOrBecomeOwner(create bool) topology.NodeID {
-	d.mu.Lock()
-	defer d.mu.Unlock()
+	defer d.mu.Acquire()()
 	return d.findOrBecomeOwnerLocked(create)
 }
 
@@ -125,8 +124,7 @@ func lockDir(dir string, self topology.NodeID) (*os.File, error) {
 // stops this node's Service with it, because the roles that need the cache would otherwise wait forever.
 func (d *directoryStore) serverFor(op opcode) (*storeServer, error) {
 	s := d.service
-	d.mu.Lock()
-	defer d.mu.Unlock()
+	defer d.mu.Acquire()()
 	if !op.createsStore() && !d.exists() {
 		return nil, nil
 	}
@@ -184,8 +182,7 @@ func openStore(cfg store.Config) (*store.DB, *store.Local, error) {
 
 // close releases the store, so that another node can take it over. The service's goroutines must have exited.
 func (d *directoryStore) close() {
-	d.mu.Lock()
-	defer d.mu.Unlock()
+	defer d.mu.Acquire()()
 	if d.db != nil {
 		_ = d.db.Close() // every commit was already synced
 	}

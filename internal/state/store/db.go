@@ -15,6 +15,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
+	"weir/internal/base/simdisk"
 	"weir/internal/base/tempdir"
 )
 
@@ -99,7 +100,7 @@ func OpenDB(cfg Config) (*DB, error) {
 	d := &guardedFS{
 		FS:      cmp.Or(cfg.FS, vfs.Default),
 		dir:     cmp.Or(cfg.Dir, os.TempDir()),
-		noSync:  cfg.NoSync || db.temporary,
+		noSync:  cfg.NoSync || db.temporary || simdisk.Contains(cfg.Dir),
 		log:     cmp.Or(cfg.Log, slog.New(slog.DiscardHandler)),
 		monitor: diskMonitor{onChange: cfg.Troubled},
 		failed:  make(chan struct{}),
@@ -227,6 +228,9 @@ func deleteAll(s keyspace) keyspaceBatch {
 
 // prepareCommit copies the batches, and returns a function that applies them atomically.
 func (db *DB) prepareCommit(durable bool, batches ...keyspaceBatch) func() error {
+	if durable {
+		db.disk.awaitSimulatedSync()
+	}
 	return db.engine.prepareCommit(durable && !db.temporary, batches)
 }
 

@@ -14,6 +14,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"weir/internal/base/platform"
+	"weir/internal/base/simdisk"
 	"weir/internal/base/tempdir"
 	"weir/internal/base/wait"
 	"weir/internal/failure/exitcode"
@@ -85,6 +86,13 @@ func (d *guardedFS) runWrite(ctx context.Context, call func() error) error {
 				d.fail(err)
 			}
 		}
+	}
+}
+
+// awaitSimulatedSync stands for the sync of a commit on a simulated disk. If that is full or hung, runWrite waits instead.
+func (d *guardedFS) awaitSimulatedSync() {
+	if d.injectFault == nil || d.injectFault() == nil {
+		simdisk.AwaitSync(d.dir)
 	}
 }
 

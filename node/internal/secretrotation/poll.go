@@ -41,8 +41,7 @@ func (r *Rotator) handleConfirm(_ context.Context, req confirmRequest) (confirmR
 		resp.Names = append(resp.Names, secretName(secret))
 	}
 	resp.Unproved = r.cfg.Mux.Unproved()
-	r.mu.Lock()
-	defer r.mu.Unlock()
+	defer r.mu.Acquire()()
 	resp.Volatile, resp.Trouble = !r.cfg.Store.isDurable(), r.storeError
 	return resp, nil
 }

@@ -22,12 +22,12 @@ import (
 	"context"
 	"log/slog"
 	"slices"
-	"sync"
 	"time"
 
 	"weir/consensus"
 	"weir/consensus/state"
 	"weir/gossip"
+	"weir/internal/base/wait"
 	"weir/node/peers"
 	"weir/stream/mux"
 	"weir/topology"
@@ -60,14 +60,14 @@ type Config struct {
 type Rotator struct {
 	cfg Config
 
-	mu                  sync.Mutex // also guards cfg.Store
+	mu                  wait.Mutex // also guards cfg.Store
 	retiredFingerprints []string   // fingerprints of the secrets that rotations have dropped, as last passed to the mux
 	storeError          string     // why the last change of secrets could not be stored; "" after a success
 }
 
 // New returns the Rotator for a node, and installs the Store's secrets in the node's mux and gossip.
 func New(cfg Config) (*Rotator, error) {
-	r := &Rotator{cfg: cfg, retiredFingerprints: cfg.Log.State().Rotation.Retired}
+	r := &Rotator{cfg: cfg, mu: wait.NewMutex(), retiredFingerprints: cfg.Log.State().Rotation.Retired}
 	// Given is the secret that the node was started with.
 	if secrets := cfg.Store.Secrets; len(secrets) == 1 && bytes.Equal(secrets[0], cfg.Store.cfg.Given) && r.retiredFingerprints == nil {
 		return r, nil // the mux and gossip were created with this very secret
@@ -79,8 +79,7 @@ func New(cfg Config) (*Rotator, error) {
 // the user has given a wrong secret, or the cluster was rotated to it while this node was down. Call AdoptSecret only
 // after a peer has accepted the secret, which proves that it is the right one.
 func (r *Rotator) AdoptSecret() error {
-	r.mu.Lock()
-	defer r.mu.Unlock()
+	defer r.mu.Acquire()()
 	return r.cfg.Store.save(r.cfg.Store.Secrets)
 }
 
@@ -133,8 +132,7 @@ func (r *Rotator) advancePhase(ctx context.Context, rot state.Rotation) {
 // pendingSecret returns the new secret during the spread phase. It returns nil in other phases, or if this node does
 // not have that secret.
 func (r *Rotator) pendingSecret(rot state.Rotation) []byte {
-	r.mu.Lock()
-	defer r.mu.Unlock()
+	defer r.mu.Acquire()()
 	// rot.To is the name of the new secret.
 	if secret := r.cfg.Store.newestSecret(); rot.Phase == state.PhaseSpread && secretName(secret) == rot.To {
 		return secret
@@ -149,8 +147,7 @@ func (r *Rotator) pendingSecret(rot state.Rotation) []byte {
 // The new secret is never dropped merely because the log does not mention it. After a restart, this node may have the
 // secret on disk, but not yet have caught up with the log entry that started the rotation.
 func (r *Rotator) reconcileSecrets(offered []byte) (_ [][]byte, err error) {
-	r.mu.Lock()
-	defer r.mu.Unlock()
+	defer r.mu.Acquire()()
 	rot, store := r.cfg.Log.State().Rotation, r.cfg.Store
 	secrets := store.Secrets
 	// InUse returns the name of the old secret during the spread phase, and that of the new one afterwards. Once it names the
