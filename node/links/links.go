@@ -234,7 +234,11 @@ func (op *Opener) connectAndServe(ctx context.Context, o *stream.Outlet, l topol
 	})
 	// Hello is the link's first message. The receiver uses Boot and Generation to reject an outdated attempt.
 	hello := stream.Hello{Link: l, Boot: op.cfg.Self.Boot, Generation: op.generation.Add(1), Epoch: s.Epoch, FirstRelease: isFirstRelease}
-	return o.Serve(ctx, conn, hello, drain)
+	err = o.Serve(ctx, conn, hello, drain)
+	if remote, ok := conn.(interface{ RetireConn() }); ok && errors.Is(err, stream.ErrSilent) {
+		remote.RetireConn()
+	}
+	return err
 }
 
 // FirstRelease reports whether a peer runs release 0.1.0, using Config.FirstRelease.

@@ -5,6 +5,7 @@ import (
 	"math/big"
 	"time"
 
+	"weir/stream"
 	"weir/topology"
 )
 
@@ -236,9 +237,9 @@ func (c *linkChecker) finish(now time.Duration) {
 		if faultEnd := c.faults.changedAt; l.lastEventAt <= faultEnd && faultEnd-l.acceptedAt <= maxRetransmitDelay {
 			timeout = maxRetransmitDelay
 		}
-		// A new link may use a connection to an address that a NAT has given up, until that connection times out.
+		// A new link may use a connection to an address that a NAT has given up, and finds that out by its silence.
 		if isOpening := l.senderLimit == 0; isOpening && c.faults.hadFault && now-c.faults.changedAt < maxRetransmitDelay {
-			continue
+			timeout = max(timeout, stream.Silence+time.Second)
 		}
 		// A retransmission waits for the round trip that QUIC has measured, even if the path is shorter by now.
 		timeout = Conditions{RoundTrip: c.faults.worst.RoundTrip}.Extend(timeout, deliveryExchanges)

@@ -20,3 +20,13 @@ func (m *Mux) closeConnsLeftBehind(peer topology.NodeID) {
 		}
 	}
 }
+
+// RetireConn makes later streams use a new connection, and is called when s has stalled. A node cannot always see that an
+// address has changed, and each retry on the same connection would then stall too, until the idle timeout. Other open
+// streams continue, because the connection may be healthy.
+func (s *peerStream) RetireConn() {
+	// Retired connections that are still in use must leave capacity for the current ones.
+	if s.table != nil && len(s.table.connsTo(s.conn.peer.ID, s.conn.peer.Boot)) < maxConnsPerPeer/2 {
+		s.table.markDraining(s.conn)
+	}
+}

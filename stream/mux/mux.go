@@ -306,6 +306,7 @@ func (m *Mux) Open(ctx context.Context, id topology.NodeID, addr string, k Kind)
 	if err != nil {
 		return nil, fmt.Errorf("open stream %d to %s: %w", k, describeNode(id, addr), err)
 	}
+	s.table = m.conns
 	s.slack = func() time.Duration { return m.streamSlack(s.conn.peer.ID) }
 	return s, nil
 }

@@ -24,6 +24,7 @@ type peerStream struct {
 	conn          *peerConn
 	openedLocally bool
 	slack         func() time.Duration // set by Mux.Open; nil on other streams
+	table         *connTable           // likewise
 
 	activeWrites atomic.Int32 // number of Write calls in progress
 	closed       atomic.Bool
