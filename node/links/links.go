@@ -150,12 +150,12 @@ func (s *Set) DrainAll(ctx context.Context) {
 	}
 }
 
-// Beat exchanges heartbeats with exactly these peers until ctx is done. When a peer is found dead, the mux closes its
-// connections. That breaks its links, and their records go to other nodes.
+// Beat exchanges heartbeats with these peers until ctx is done, and with earlier ones until their links have drained.
+// When a peer is found dead, the mux closes its connections. That breaks its links, and their records go to other nodes.
 func (s *Set) Beat(ctx context.Context, peers map[topology.NodeID]bool) {
 	for id, stop := range s.heartbeats {
 		if !peers[id] {
-			stop()
+			s.afterDrainsTo(id, stop)
 			delete(s.heartbeats, id)
 		}
 	}
@@ -167,6 +167,23 @@ func (s *Set) Beat(ctx context.Context, peers map[topology.NodeID]bool) {
 		s.heartbeats[id] = stop
 		s.group.Go(func() { s.opener.Beat(ctx, id) }) // runs until stop is called or ctx is done
 	}
+}
+
+// afterDrainsTo calls stop once the draining links to a peer have closed. The heartbeats that such a link starts have
+// missed none yet, and would alone take up to twice as long to find a dead peer.
+func (s *Set) afterDrainsTo(peer topology.NodeID, stop context.CancelFunc) {
+	var draining []*managedLink
+	for l, ml := range s.links {
+		if l.To == peer && ml.draining {
+			draining = append(draining, ml)
+		}
+	}
+	s.group.Go(func() { // runs until the links are drained or their contexts are done
+		defer stop()
+		for _, ml := range draining {
+			<-ml.done
+		}
+	})
 }
 
 // reconnectLoop reopens a link whenever it breaks, each time with a new generation, until it is drained or ctx is done.
@@ -226,7 +243,7 @@ func (op *Opener) connectAndServe(ctx context.Context, o *stream.Outlet, l topol
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	heartbeats.Go(func() { // runs until cancel
-		// The Set stops its heartbeats with a peer as soon as it wants no link to it. A draining link still waits for acks, and
+		// The heartbeats of the Set pause in idle mode, and have another context. A draining link still waits for acks, and
 		// must notice if the peer dies, so it runs heartbeats of its own.
 		if wait.For(ctx, drain) == nil {
 			_ = op.cfg.Mux.Beat(ctx, l.To, op.cfg.AddrOf(l.To)) // If the peer is dead, this breaks the link.

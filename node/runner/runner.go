@@ -299,7 +299,7 @@ func (rn *Runner) reconcile(ctx context.Context, s *consensus.State) {
 	for _, l := range layout.Links {
 		peers[l.From], peers[l.To] = true, true
 	}
-	rn.links.Beat(ctx, peers) // exchanges heartbeats with exactly these peers
+	rn.links.Beat(ctx, peers) // exchanges heartbeats with these peers
 }
 
 // openLink opens a link. It reports false if the role at which the link starts is not running here.
