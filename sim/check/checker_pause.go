@@ -43,7 +43,9 @@ func (c *pauseChecker) observe(e *Event) {
 		delete(c.paused, e.Text)
 	case EventRead: // Text is the partition
 		tap := TapOf(e.Text)
-		if !c.hasPropagated(e.At) || !c.paused[tap] && !c.paused[""] {
+		// The result of a whole-input role is read like a tap, but it is in flight, and a paused pipeline delivers it.
+		isPaused := c.paused[tap] || c.paused[""] && !c.run.expect.Whole[tap]
+		if !c.hasPropagated(e.At) || !isPaused {
 			return
 		}
 		// One record is allowed, because the tap may have been in the middle of a read when it was paused.

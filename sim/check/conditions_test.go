@@ -18,6 +18,7 @@ func TestOnlyFaultsExcuse(t *testing.T) {
 	kill := func(id topology.NodeID) Event { return Event{Kind: EventKilled, Node: id} }
 	start := func(id topology.NodeID) Event { return Event{Kind: EventStarted, Node: id} }
 	pause := []any{Event{Kind: EventPauseAsked}, Event{Kind: EventPaused}, 2 * time.Second}
+	result := Event{Kind: EventRead, Node: workNode, Text: "sort/result", N: 1}
 	resends := []any{time.Minute, Event{Kind: EventSent, Node: workNode, Life: link, M: 2000, Again: 300}}
 	emptyReplay := []any{time.Minute, Event{Kind: EventKept, N: 7}, Event{Kind: EventReplayAsked}, Event{Kind: EventReplayEnded}}
 	voter := Event{Kind: EventState, Node: tapNode, State: &StateSeen{Index: 1, Voters: []topology.NodeID{"bare-1"}}}
@@ -31,6 +32,8 @@ func TestOnlyFaultsExcuse(t *testing.T) {
 		"resends with a delay":        {"I16", violated, []any{mild, resends}},
 		"resends during a fault":      {"I16", skipped, []any{fault, resends}},
 		"ignored pause with a delay":  {"A6", violated, []any{mild, pause, read(0), read(1)}},
+		"result of a paused pipeline": {"A6", passed, []any{pause, result, result}},
+		"result of a paused role":     {"A6", violated, []any{Event{Kind: EventPaused, Text: "sort"}, pause, result, result}},
 		"silent pause":                {"A6", passed, []any{mild, pause, Event{Kind: EventResumed}}},
 		"pause during a fault":        {"A6", skipped, []any{fault, pause, read(0), read(1)}},
 		"empty replay with a delay":   {"I35", violated, []any{mild, emptyReplay}},
@@ -54,6 +57,7 @@ func TestOnlyFaultsExcuse(t *testing.T) {
 		b.add(startupEvents(), test.steps, Event{Kind: EventOver, N: 1})
 		x := expected()
 		x.Stall, x.Ledgers, x.Capacity["other"] = 10*time.Second, true, 1
+		x.Whole = map[string]bool{"sort": true}
 		x.Readers = map[string][]string{testPartition: {"source-1"}, "source/source-2": {"source-2"}}
 		x.Downstream = map[string]map[string]bool{"source": {"work": true, "sink": true}}
 		_, properties := Verify(&b.h, x)
