@@ -145,12 +145,16 @@ func (j *outputJournal) findStored(ctx context.Context, r responsecache.Record) 
 	locate := func() storeLocation { return s.locateJournal(j.pipeline, r.Source, false) }
 	// If no node owns a store, there is nothing to find. The exception is a store that exists in this run's directory. It
 	// has no owner only while a node is taking it over, and the request waits for that.
-	if locate().node == "" && !(s.cfg.OfRun && s.dirStore.exists()) {
+	location, key := locate(), j.key(r)
+	if location.node == "" && !(s.cfg.OfRun && s.dirStore.exists()) {
+		return nil
+	}
+	if location == (storeLocation{node: s.cfg.Self}) && s.dirStore.lacksChunks(key) {
 		return nil
 	}
 	timeoutCtx, cancel := context.WithTimeout(ctx, journalTimeout)
 	defer cancel()
-	reply, err := s.sendWithRetry(timeoutCtx, locate, message{op: opFindChunks, key: j.key(r)})
+	reply, err := s.sendWithRetry(timeoutCtx, locate, message{op: opFindChunks, key: key})
 	if err != nil && ctx.Err() == nil {
 		j.mu.Lock()
 		j.skipUntil[r.Source] = time.Now().Add(unreachableSkipPeriod)

@@ -29,12 +29,13 @@ const commitStallThreshold = 50 * time.Millisecond
 //  3. The lock is released when the response is committed, the owner unlocks it, or the session ends. The waiting
 //     lookups then run again.
 type storeServer struct {
-	store       store.Store
-	writeQueued chan struct{}   // signals that writes is not empty
-	ctx         context.Context // done at the store's first error, which is its cause
-	cancel      context.CancelCauseFunc
-	aliases     map[Namespace]Namespace // Catalog.Aliases; immutable, and nil for a shard
-	storedKeys  keyFilter
+	store        store.Store
+	writeQueued  chan struct{}   // signals that writes is not empty
+	ctx          context.Context // done at the store's first error, which is its cause
+	cancel       context.CancelCauseFunc
+	aliases      map[Namespace]Namespace // Catalog.Aliases; immutable, and nil for a shard
+	storedKeys   keyFilter
+	storedChunks journalBound // unknown for a shard
 
 	mu              sync.Mutex // protects the fields below
 	keyLocks        map[string]*keyLock

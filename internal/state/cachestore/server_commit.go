@@ -95,6 +95,7 @@ func (s *storeServer) applyWrites(requests []request) error {
 				err = deleteResponse(s.store, &b, r.key)
 			}
 		case opAddChunk:
+			s.storedChunks.add(r.key)
 			b.Set(prefixJournal.key(r.key), r.value)
 		case opDeleteChunks:
 			err = deleteRange(s.store, &b, prefixJournal.key(r.key), prefixJournal.key(r.value))

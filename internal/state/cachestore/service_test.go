@@ -351,6 +351,9 @@ func TestJournal(t *testing.T) {
 			j.Add(r, pieces[0])
 		}
 		expect(t, "Flush", j.Flush(t.Context()), nil)
+		expect(t, "the highest key", j.Find(t.Context(), responsecache.Record{Source: 8}), pieces)
+		expect(t, "a lower key", j.Find(t.Context(), record(4, 9)), pieces)
+		expect(t, "a higher key needs no request", a.dirStore.lacksChunks(journalKey("", 8, 0, 1)), true)
 		_ = a.stop()
 		j = b.Journal("renamed", "model", [16]byte{1})
 		expect(t, "on another node", j.Find(t.Context(), record(5, 1)), pieces)

@@ -145,6 +145,12 @@ func (d *directoryStore) serverFor(op opcode) (*storeServer, error) {
 	return d.server, err
 }
 
+// lacksChunks reports whether this node has the store open, and knows without a read that a record has no chunks in it.
+func (d *directoryStore) lacksChunks(recordKey []byte) bool {
+	defer d.mu.Acquire()()
+	return d.server != nil && d.server.storedChunks.excludes(recordKey)
+}
+
 func (d *directoryStore) openLocked() error {
 	s := d.service
 	catalog, err := LoadCatalog(s.cfg.Dir)
@@ -163,6 +169,7 @@ func (d *directoryStore) openLocked() error {
 	d.db = db
 	d.server = newStoreServer(s.ctx, kv)
 	d.server.aliases = catalog.Aliases
+	d.server.storedChunks.initialize(kv)
 	s.spawn(d.server.commitLoop)
 	return nil
 }
