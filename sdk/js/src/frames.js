@@ -10,7 +10,7 @@ const INPUT_FD = 3;
 const OUTPUT_FD = 4;
 // Responses share a write, because a system call costs more than a small function. They are written once they
 // represent this much work, and always before the next read.
-const MAX_UNWRITTEN_MS = 5;
+const MAX_UNWRITTEN_MS = 10;
 // Heartbeats are at least this far apart, so that a tight loop may ask for them.
 const HEARTBEAT_MS = 20;
 

@@ -15,7 +15,7 @@ from ._codec import Decoder, decode_exactly, decoder_for, encode
 _READ_BYTES = 1 << 16
 # Responses share a write, because a system call costs more than a small function. They are written once they
 # represent this much work, and always before the next read.
-_MAX_UNWRITTEN_SECONDS = 0.005
+_MAX_UNWRITTEN_SECONDS = 0.01
 # Heartbeats are at least this far apart, so that a tight loop may ask for them.
 _HEARTBEAT_SECONDS = 0.02
 

@@ -46,8 +46,10 @@ const (
 	maxBulkLatency        = 200 * time.Millisecond
 	// These replace bulkBatchTarget and minFastRecordsForBulk for a sequentialHandler. Calls of a millisecond then share
 	// their acks and the syncs of the output journal.
-	sequentialBatchTarget       = 20 * time.Millisecond
+	sequentialBatchTarget       = 50 * time.Millisecond
 	minFastRecordsForSequential = 64
+	// maxQuickCallTime is the duration from which a call of a sequentialHandler is worth an ack of its own.
+	maxQuickCallTime = 20 * time.Millisecond
 	// concurrentBulkBatches fill a role's capacity. While one is replaced, the others keep the handler busy.
 	concurrentBulkBatches = 4
 	// maxIdleBulkLoops limits the idle handler loops, the goroutines that call the handler, which retain the large buffers of
@@ -201,7 +203,7 @@ func (p *HandlerPool) RecordServiceTime(handled int, took time.Duration) {
 		p.completionInterval += (interval - p.completionInterval) / 16
 		p.consecutiveFast = min(p.consecutiveFast+handled, minFastRecordsForBulk)
 		// The latency of a sequential handler is mostly time in its queue, so what counts is the time of one call.
-		hasQuickCalls := p.isSequential() && interval*time.Duration(p.Meter.Handlers) < sequentialBatchTarget
+		hasQuickCalls := p.isSequential() && interval*time.Duration(p.Meter.Handlers) < maxQuickCallTime
 		if took >= maxBulkLatency && !hasQuickCalls {
 			p.consecutiveFast = 0
 		}

@@ -73,8 +73,8 @@ func TestBatchesOfSequentialHandler(t *testing.T) {
 	}{
 		"cheap calls":                {true, 2, 20 * time.Microsecond, 256, 1024},
 		"cheap calls, capacity set":  {false, 2, 20 * time.Microsecond, 32, 128},
-		"quick calls":                {true, 2, 2 * time.Millisecond, 20, 128},
-		"quick calls, long in queue": {true, 2, 8 * time.Millisecond, 5, 128},
+		"quick calls":                {true, 2, 2 * time.Millisecond, 50, 200},
+		"quick calls, long in queue": {true, 2, 8 * time.Millisecond, 12, 128},
 		"slow calls, many processes": {true, 64, 200 * time.Millisecond, 1, 128},
 	} {
 		p := HandlerPool{Config: Config{Capacity: 128, Handler: sequentialBulkHandler{c.hasDefaultCapacity}},
