@@ -63,7 +63,7 @@ type lagMeter struct {
 
 	// mu protects the fields below.
 	mu        sync.Mutex
-	running   bool          // the tap has listed its partitions, and run has started
+	running   bool          // the tap has listed its partitions, and run is active
 	startedAt time.Time     // start of the last round
 	duration  time.Duration // how long a round takes: the shorter of the last two, so that a single stall is ignored
 	roundDone chan struct{} // closed when the current round ends; nil between rounds
@@ -77,6 +77,7 @@ func (m *lagMeter) run(ctx context.Context, round func(context.Context) error) {
 	m.mu.Lock()
 	m.running = true
 	m.mu.Unlock()
+	defer m.markStopped()
 	for prev := time.Duration(0); wait.For(ctx, m.requested) == nil; {
 		start := time.Now()
 		roundCtx, cancel := context.WithTimeout(ctx, lagTimeout)
@@ -92,6 +93,17 @@ func (m *lagMeter) run(ctx context.Context, round func(context.Context) error) {
 		m.roundDone = nil
 		m.mu.Unlock()
 	}
+}
+
+// markStopped abandons a round that was requested, so that no report waits for it.
+func (m *lagMeter) markStopped() {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if m.roundDone != nil {
+		close(m.roundDone)
+	}
+	m.running, m.roundDone = false, nil
+	wait.Poll(m.requested)
 }
 
 // request starts a round, unless the last one is too recent. It returns a channel that is closed when the current round

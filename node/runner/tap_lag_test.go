@@ -131,3 +131,14 @@ func TestLagInFlight(t *testing.T) {
 		}
 	}
 }
+
+// The summary of a run requests a status after its node has stopped.
+func TestNobodyWaitsForAStoppedLagMeter(t *testing.T) {
+	m := &lagMeter{requested: make(chan struct{}, 1)}
+	ctx, cancel := context.WithCancel(t.Context())
+	cancel()
+	m.run(ctx, nil)
+	if m.request(0, time.Second) != nil {
+		t.Error("got a round to wait for, want none")
+	}
+}
