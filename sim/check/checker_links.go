@@ -5,7 +5,6 @@ import (
 	"math/big"
 	"time"
 
-	"weir/stream"
 	"weir/topology"
 )
 
@@ -72,6 +71,9 @@ const DeliveryMax = time.Second
 // overestimates its round-trip time (RFC 9002, 5.3 and 6.2.1). Of 8,300 connections in 60 seeds, 31 would have waited
 // 1 to 7 s to retransmit. The constant equals QUIC's idle timeout, after which the connection would be closed.
 const maxRetransmitDelay = 10 * time.Second
+
+// maxLinkSilence is how long a sender may wait on a link that carries nothing: its timeout of 2.5 s, and two checks.
+const maxLinkSilence = 3500 * time.Millisecond
 
 func newLinkChecker(run *checkedRun, faults *faultTracker) *linkChecker {
 	return &linkChecker{run: run, faults: faults, roleCredits: make(map[receiverKey]*roleCredit)}
@@ -239,7 +241,7 @@ func (c *linkChecker) finish(now time.Duration) {
 		}
 		// A new link may use a connection to an address that a NAT has given up, and finds that out by its silence.
 		if isOpening := l.senderLimit == 0; isOpening && c.faults.hadFault && now-c.faults.changedAt < maxRetransmitDelay {
-			timeout = max(timeout, stream.Silence+time.Second)
+			timeout = max(timeout, maxLinkSilence)
 		}
 		// A retransmission waits for the round trip that QUIC has measured, even if the path is shorter by now.
 		timeout = Conditions{RoundTrip: c.faults.worst.RoundTrip}.Extend(timeout, deliveryExchanges)
