@@ -58,12 +58,14 @@ func TestElectionWithDivergentConfigurations(t *testing.T) {
 		}
 		time.Sleep(100 * time.Millisecond)
 		net.blockDirection(lead, old, true)
-		if _, err := lead.currentVoter().Promote(id, 0); err != nil {
+		promotion, err := lead.currentVoter().Promote(id, 0)
+		if err != nil {
 			t.Fatal(err)
 		}
-		time.Sleep(commitDelay)
-		if old.State().Votes(added.node.ID) || !added.State().Votes(added.node.ID) {
-			t.Fatalf("voters %v and %v, want the older list and the newer", old.State().Voters, added.State().Voters)
+		awaitState(t, added, time.Second, "with its own vote", func(s *State) bool { return s.Votes(added.node.ID) })
+		// Only the log matters to an election. The isolated voter may have got the newer State by watching another node.
+		if last := old.currentVoter().LastIndex(); last >= promotion {
+			t.Fatalf("the isolated voter's log ends at %d, want it to lack the promotion at %d", last, promotion)
 		}
 		net.kill(lead)
 		if next := awaitLeader(t, 2*time.Second, old, added); next != added {
