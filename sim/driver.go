@@ -50,6 +50,8 @@ type scenarioDriver struct {
 	leaders  *leaderChecker
 	health   *healthChecker
 	joins    joinChecker
+
+	packetsBySample []uint64 // how many packets had been sent at each sample of the timeline
 }
 
 // timedTask is a function that the driver calls at a given time.

@@ -2,6 +2,7 @@ package sim
 
 import (
 	"testing"
+	"time"
 
 	"weir/internal/tier"
 	"weir/sim/check"
@@ -14,9 +15,12 @@ func TestCrashLoopIsCheap(t *testing.T) {
 	text := "length 15s\nrate 20\nrole work nodes 3\nbare 3\nevery 400ms from 5s until 12s restart work-1"
 	r := Run(Config{Scenario: mustParse(t, "crash loop", text, Shape{}), Seed: 1})
 	checkHeld(t, r)
-	t.Log(r.Packets, "packets")
-	if limit := uint64(23_000); r.Packets > limit {
-		t.Errorf("%d packets, want at most %d", r.Packets, limit)
+	// The period is fixed, because a run continues for as long as its checks wait for something.
+	const period = 16500 * time.Millisecond
+	packets := r.packetsBySample[min(int(period/sampleInterval), len(r.packetsBySample)-1)]
+	t.Log(packets, "packets")
+	if limit := uint64(23_000); packets > limit {
+		t.Errorf("%d packets in %v, want at most %d", packets, period, limit)
 	}
 }
 

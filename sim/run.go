@@ -83,6 +83,7 @@ type Result struct {
 	Err           error // a panic, a deadlock, or a node that stopped unexpectedly
 
 	longestLeaderless time.Duration // for tests: the longest time for which a connected majority had no leader
+	packetsBySample   []uint64      // for tests: the value of Packets at each of Timeline.Samples
 }
 
 // Held reports whether the run completed and all guarantees held.
@@ -277,6 +278,7 @@ func (d *scenarioDriver) sampleProgress(acked func() uint64) error {
 	d.leaders.observe(snapshot)
 	d.health.observe(snapshot, d.leaders.areAllConnected(snapshot) && (d.leaders.hasMajority || d.cluster.isForming(views)))
 	t.Samples = append(t.Samples, sample)
+	d.packetsBySample = append(d.packetsBySample, d.net.Packets())
 	t.End = now
 	if !d.finished {
 		d.runAt(now+sampleInterval, func() error { return d.sampleProgress(acked) })
@@ -310,6 +312,7 @@ func (r *simRun) finishResult(d *scenarioDriver, h *check.History) {
 	res := r.result
 	res.Virtual = d.net.Now()
 	res.Nodes, res.Packets = len(d.cluster.members), d.net.Packets()
+	res.packetsBySample = d.packetsBySample
 	res.LeaderChanges = max(len(res.Timeline.Elections)-1, 0)
 	res.Timeline.End = res.Virtual
 	for i := range res.Timeline.Faults {
