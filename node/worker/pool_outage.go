@@ -66,7 +66,7 @@ func (pool *processPool) checkRestart(slot *poolSlot, t *task, crashes crashStre
 	cause := notSentError(crashes.lastErr.Error())
 	switch guard, _ := breaker.GuardOf[stream.Record](t.callerCtx); {
 	case guard.HoldsBack(t.record()):
-		return breaker.MarkDecided(stream.Retry(breaker.WaitDelay, cause), breaker.Decision{Action: breaker.Hold, Delay: breaker.WaitDelay})
+		return heldByBreaker(cause)
 	case crashes.count > maxCrashesInRow && crashes.mayBeRecord && t.record().Attempt == 1:
 		// Doubt has each record come back alone, so that the breaker counts each further crash.
 		return breaker.Mark(stream.Doubt(0, cause), breaker.Neutral)

@@ -14,6 +14,7 @@ type fixedGuard struct {
 }
 
 func (g fixedGuard) HoldsBack(*stream.Record) bool { return g.isOpen }
+func (fixedGuard) Succeeded(*stream.Record)        {}
 
 func TestCrashingPoolReturnsItsRecords(t *testing.T) {
 	for _, tc := range []struct {
@@ -36,5 +37,35 @@ func TestCrashingPoolReturnsItsRecords(t *testing.T) {
 		if class, _ := breaker.Classify(err); wasNotSent(err) != tc.isReturned || class != tc.class {
 			t.Errorf("%+v: got %v of class %v", tc, err, class)
 		}
+	}
+}
+
+// With remember, a role takes many more records than it makes calls, so most of them are waiting when its breaker opens.
+func TestOpenBreakerHoldsCacheMisses(t *testing.T) {
+	for name, cfg := range map[string]Config{
+		"each":  {Sh: "cat"},
+		"line":  {Sh: "cat", Line: true},
+		"frame": {Sh: `while read -r l; do echo "$l" | sed 's/"attempt":[0-9]*/"done":true/'; done`, Frame: true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			cfg.Remember = fixedRemember(1)
+			handler, err := New(cfg)
+			h := runCachingHandler(t, handler, err, newMapCache().open)
+			handleAndSummarize(t, h, makeRecord("stored"))
+
+			ctx := breaker.WithGuard[stream.Record](t.Context(), fixedGuard{isOpen: true})
+			if err := h.handle(ctx, makeRecord("stored"), new(responseCollector)); err != nil {
+				t.Errorf("a stored response: got %v, want no error", err)
+			}
+			for _, body := range []string{"new", "stored\nother"} {
+				err := h.handle(ctx, makeRecord(body), new(responseCollector))
+				if d, _ := breaker.DecisionOf(err); d.Action != breaker.Hold || h.Calls().Made != 1 {
+					t.Errorf("%q: got %v after %d calls, want it held after 1", body, err, h.Calls().Made)
+				}
+			}
+			if got := handleAndSummarize(t, h, makeRecord("new")); got != `"new"` {
+				t.Errorf(`after the outage: got %s, want "new"`, got)
+			}
+		})
 	}
 }

@@ -542,12 +542,15 @@ func (h *cachingHandler) finishCall(startedAt time.Time, releaseSlots func()) {
 }
 
 // awaitCallAllowed blocks until a line that holds a slot may be sent: the rate limit allows it, and the cache is
-// reachable to store the response. It fails if the role has halted.
+// reachable to store the response. It fails if the role has halted, or if its breaker has opened in the meantime.
 func (l *lineRequest) awaitCallAllowed(ctx context.Context) error {
 	if l.version == nil {
 		return nil
 	}
 	if err := stream.Pace(ctx, 1); err != nil { // wait for the role's rate limit
+		return err
+	}
+	if err := checkBreaker(ctx, &l.record); err != nil {
 		return err
 	}
 	return l.version.AwaitCache(ctx)

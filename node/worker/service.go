@@ -35,6 +35,19 @@ func (h *cachingHandler) CalledService() (breaker.Service, bool) {
 	return s, true
 }
 
+// heldByBreaker returns the error with which a record waits for an open breaker, without having had a call.
+func heldByBreaker(cause error) error {
+	return breaker.MarkDecided(stream.Retry(breaker.WaitDelay, cause), breaker.Decision{Action: breaker.Hold, Delay: breaker.WaitDelay})
+}
+
+// checkBreaker fails if a call for r must not start, because the role's breaker is open and r is not its probe.
+func checkBreaker(ctx context.Context, r *stream.Record) error {
+	if guard, _ := breaker.GuardOf[stream.Record](ctx); guard.HoldsBack(r) {
+		return heldByBreaker(errors.New("not sent, because other calls are failing"))
+	}
+	return nil
+}
+
 // checkAndReportCall sets l.err if the key accept rejects the response to a line's call, and tells the role's breaker of a
 // success. It must precede the storing of the response, during which later calls may fail and open the breaker.
 func (h *cachingHandler) checkAndReportCall(ctx context.Context, l *lineRequest) {
