@@ -139,7 +139,7 @@ func (s *Sender) hasUntriedRecord() bool {
 		return s.pending != nil || e.requeuedCount() > 0
 	}
 	isUntried := func(u unassignedRecord) bool { return !u.failure.isTriedRecord() }
-	for _, queue := range [...][]unassignedRecord{e.plain.unassigned, e.plain.nacked, e.plain.retries} {
+	for _, queue := range [...][]unassignedRecord{e.plain.unassigned, e.plain.nacked, e.plain.retries, e.quarantine.readyToSend} {
 		if slices.ContainsFunc(queue, isUntried) {
 			return true
 		}
@@ -151,7 +151,7 @@ func (s *Sender) hasUntriedRecord() bool {
 			}
 		}
 	}
-	return e.quarantine.queuedCount() > 0
+	return len(e.quarantine.pendingSuspects) > 0
 }
 
 // isTriedRecord reports whether a breaker has said that nothing is left to try of the record whose latest failure is f,

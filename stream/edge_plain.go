@@ -221,6 +221,13 @@ func (p *plainEdge) handleLinkClosed(s *Sender, peerMayBeDead bool) {
 	})
 }
 
+// queueNacked queues a nacked record whose retry is due. A suspect returns to the quarantine.
+func (p *plainEdge) queueNacked(u unassignedRecord) {
+	if !p.edge.quarantine.admitIfSuspect(&u, p.edge.senders) {
+		p.nacked = append(p.nacked, u)
+	}
+}
+
 // scheduleRetry queues a record for another attempt after the given delay.
 func (p *plainEdge) scheduleRetry(u *unassignedRecord, delay time.Duration) {
 	now := time.Now()
@@ -229,14 +236,14 @@ func (p *plainEdge) scheduleRetry(u *unassignedRecord, delay time.Duration) {
 	p.edge.outlet.timer.schedule(u.notBefore, now)
 }
 
-// releaseDueRetries moves the retries that are due to nacked, and schedules the outlet's timer for the others.
+// releaseDueRetries queues the retries that are due, and schedules the outlet's timer for the others.
 func (p *plainEdge) releaseDueRetries(now time.Time) {
 	p.retries = slices.DeleteFunc(p.retries, func(u unassignedRecord) bool {
 		if u.notBefore.After(now) {
 			p.edge.outlet.timer.schedule(now.Add(max(u.notBefore.Sub(now), minRetryScanInterval)), now)
 			return false
 		}
-		p.nacked = append(p.nacked, u)
+		p.queueNacked(u)
 		return true
 	})
 }

@@ -16,8 +16,8 @@ import (
 //
 //  1. When a link's peer dies, each record that one of its handlers may have had becomes a suspect. The other records
 //     that were sent to it are only marked as exposed, and become suspects if their next node dies too.
-//  2. Suspects are resent a few at a time, alongside ordinary records. A suspect whose handler returns, with any
-//     result, is an ordinary record again.
+//  2. Suspects are resent a few at a time, alongside ordinary records. A suspect whose handler returns is an ordinary
+//     record again, unless it is only postponed (Retry).
 //  3. A suspect whose node dies again is isolated, which means that it is sent only to a node without other suspects.
 //  4. Once a record has been the only suspect on as many lost nodes as the role allows attempts, it is pending. A pending
 //     suspect is not sent anywhere until it is clear whether those nodes died, or were only unreachable. On the last of

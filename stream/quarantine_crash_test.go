@@ -11,6 +11,8 @@ import (
 	"testing/synctest"
 	"time"
 
+	"errors"
+	"sync/atomic"
 	"weir/internal/tier"
 	"weir/stream/internal/link"
 	"weir/topology"
@@ -392,4 +394,35 @@ func TestIsolatedSuspectIsAloneOnItsNode(t *testing.T) {
 		}
 		r.stop()
 	})
+}
+
+// A record is postponed between its crashes, as by an open breaker or a halted role. That must not clear its history.
+func TestPostponedRecordRemainsSuspect(t *testing.T) {
+	for name, reason := range map[string]error{"skipped": errSkipped, "halted": errHalted, "busy": Retry(time.Second, errors.New("busy"))} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				var deliveries atomic.Int32
+				cr, _ := newCrashingRole(t, 3, func(_ topology.NodeID, kill func()) Handler {
+					return Each(func(context.Context, Record, Emitter) error {
+						switch n := deliveries.Add(1); {
+						case n > 40: // ends the test if the quarantine does not
+						case n%2 == 0:
+							return reason
+						default:
+							kill()
+						}
+						return nil
+					})
+				})
+				_, done := cr.rig.source(cr.tap, cr.budget, &numberedReader{n: 1})
+				if err := <-done; err != nil {
+					t.Fatal(err)
+				}
+				cr.rig.stop()
+				if letters := cr.deadLetters.all(); len(letters) != 1 || cr.crashes > 5 {
+					t.Errorf("got the dead letters %q after %d crashes, want one after at most 5", letters, cr.crashes)
+				}
+			})
+		})
+	}
 }

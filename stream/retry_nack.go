@@ -112,6 +112,10 @@ func (s *Sender) requeueNacked(n wire.Nack) (stop bool) {
 	requeued := o.copyFromWindow(entry, stage, n.Seq)
 	s.releaseCopied(entry) // frees the record's space in the window's buffer
 	requeued.avoidNode = s.peer
+	// A record that is only postponed, as by an open breaker, may have had no call. It could still crash the next node.
+	if n.Code == wire.CodeRetry {
+		requeued.crashes = entry.crashes
+	}
 	requeued.rec.Lineage.OutputsRedelivered = max(requeued.rec.Lineage.OutputsRedelivered, n.OutputsSent)
 	requeued.failure = s.health.recordFailure(n, requeued.failure)
 	switch {
@@ -133,7 +137,7 @@ func (s *Sender) requeueNacked(n wire.Nack) (stop bool) {
 	}
 	// Unless a retry is scheduled for later, queue the record immediately. edge.plain routes the records that have no key.
 	if requeued.notBefore.IsZero() {
-		s.edge.plain.nacked = append(s.edge.plain.nacked, requeued)
+		s.edge.plain.queueNacked(requeued)
 	}
 	s.edge.resume()
 	return stop

@@ -29,8 +29,8 @@ type attemptChecker struct {
 	openedAt    map[uint64]time.Duration // by partition index: when it was last opened
 	crashedNode topology.NodeID          // the node that a record has just crashed, whose EventKilled is still to come
 	replayed    map[uint64]bool          // records that a dead-letter replay has delivered
-	// busyFaults counts the active "busy" faults, which make nodes ask for records to be retried later. Any reply from a
-	// handler ends a record's quarantine, so a record that crashes nodes can then start over and exceed the usual bound.
+	// busyFaults counts the active "busy" faults, which make nodes ask for records to be retried later. A keyed record
+	// gets no exclusive run while it waits for a retry, so a record that crashes nodes can then exceed the usual bound.
 	// Crashes are therefore not counted while such a fault is active.
 	busyFaults  int
 	brokenNodes *brokenNodeTracker // tracks the broken nodes: those that a fault makes fail every record
