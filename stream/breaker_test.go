@@ -12,6 +12,7 @@ import (
 
 	"weir/internal/base/wait"
 	"weir/internal/failure/breaker"
+	"weir/topology"
 )
 
 // gappedReader returns ten records, waits for gap, and returns ten more.
@@ -101,5 +102,20 @@ func TestStretchOfBadRecordsInGroupsFinishes(t *testing.T) {
 				t.Errorf("bad records from %d: got %d dead letters, want %d", firstBad, got, badRecords)
 			}
 		})
+	}
+}
+
+// A postponed suspect keeps returning to the quarantine. Once it has been tried, it must not keep a batch waiting.
+func TestQuarantinedRecordCountsAsTried(t *testing.T) {
+	for _, isTried := range []bool{false, true} {
+		o := NewOutlet(OutletConfig{Pipeline: "p", Role: "a", Budget: NewBudget(0)})
+		o.Revise([]topology.Edge{{From: "a", To: "b"}}, "")
+		s := &Sender{outlet: o, edge: o.edges[0]}
+		var suspect unassignedRecord
+		suspect.failure = &deliveryFailure{isTried: isTried}
+		s.edge.quarantine.readyToSend = []unassignedRecord{suspect}
+		if got := s.hasUntriedRecord(); got == isTried {
+			t.Errorf("isTried is %v: got hasUntriedRecord %v, want %v", isTried, got, !isTried)
+		}
 	}
 }

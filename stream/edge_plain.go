@@ -27,7 +27,7 @@ type plainEdge struct {
 
 	unassigned []unassignedRecord // records whose link has closed, or that have had no link yet
 	nacked     []unassignedRecord // records that should go to a node other than the one that nacked them
-	retries    []unassignedRecord // records in backoff, which move to nacked when they are due
+	retries    []unassignedRecord // records in backoff, which move to nacked or the quarantine when they are due
 }
 
 // emitRecord sends r, and waits if no link has capacity. It reports false if the edge closes first. parent is the input
