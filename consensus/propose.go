@@ -47,8 +47,10 @@ type proposeRequest struct {
 
 // proposeResponse is the result of a proposeRequest. The zero value means that the leader has applied the command.
 type proposeResponse struct {
-	NotLeader bool   `json:"not_leader,omitempty"`
-	Refused   string `json:"refused,omitempty"` // the reason why the command was rejected
+	// NotLeader means that this node could not commit the command, so the proposer must try another one.
+	NotLeader bool `json:"not_leader,omitempty"`
+	// Refused is the reason why the command was rejected. It is never a failure of the responding node.
+	Refused string `json:"refused,omitempty"`
 }
 
 // Propose appends a command to the replicated log. It may be called on any node, and forwards the command to the
@@ -243,11 +245,12 @@ func (c *Consensus) HandlePropose(ctx context.Context, from topology.NodeID, con
 		return
 	}
 	var resp proposeResponse
-	switch err := c.proposeForPeer(ctx, req.Command); {
-	case errors.Is(err, ErrNotLeader), errors.Is(err, ErrNoLeader):
+	err := c.proposeForPeer(ctx, req.Command)
+	if rejection, isRejected := errors.AsType[Refusal](err); isRejected {
+		resp.Refused = string(rejection)
+	} else if err != nil { // This node does not lead, or has failed, as when its disk does.
+		c.log.Debug("cannot commit a proposal", "peer", from, "err", err)
 		resp.NotLeader = true
-	case err != nil:
-		resp.Refused = err.Error()
 	}
 	_ = conn.SetWriteDeadline(time.Now().Add(proposeTimeout)) // On a closed stream, the write fails too.
 	if err := wire.WriteFrame(conn, resp); err != nil {
@@ -256,17 +259,17 @@ func (c *Consensus) HandlePropose(ctx context.Context, from topology.NodeID, con
 }
 
 // proposeForPeer validates a command from a peer and appends it. The validation is essential, because a log entry that
-// cannot be applied stops every node.
+// cannot be applied stops every node. The error is a Refusal if, and only if, the command is at fault.
 func (c *Consensus) proposeForPeer(ctx context.Context, encoded []byte) error {
 	var cmd Command
 	if err := json.Unmarshal(encoded, &cmd); err != nil {
-		return fmt.Errorf("decode proposal: %w", err)
+		return Refusal(fmt.Sprintf("decode proposal: %v", err))
 	}
 	if len(encoded) > state.EntryBytesMax {
-		return fmt.Errorf("the proposal holds %d bytes; the limit is %d", len(encoded), state.EntryBytesMax)
+		return Refusal(fmt.Sprintf("the proposal holds %d bytes; the limit is %d", len(encoded), state.EntryBytesMax))
 	}
 	if err := state.CheckProposal(cmd); err != nil {
-		return err
+		return Refusal(err.Error())
 	}
 	if !c.IsLeader() {
 		return ErrNotLeader

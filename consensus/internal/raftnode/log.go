@@ -21,10 +21,11 @@ func (v *Voter) Apply(encoded []byte) error {
 	f := v.raft.Apply(encoded, awaitMainLoop.Timeout(v.transport.latencies.Slowest(), 0))
 	switch err := v.awaitFuture(f); {
 	case err == nil:
-		if rejection, _ := f.Response().(error); rejection != nil {
-			return state.Refusal(rejection.Error())
+		result, _ := f.Response().(error)
+		if result == nil || errors.Is(result, state.ErrCannotApply) { // The latter stops this node, and is no rejection.
+			return result
 		}
-		return nil
+		return state.Refusal(result.Error())
 	case errors.Is(err, raft.ErrNotLeader):
 		return ErrNotLeader
 	case errors.Is(err, raft.ErrLeadershipLost), errors.Is(err, raft.ErrLeadershipTransferInProgress),
