@@ -55,6 +55,29 @@ func TestStoredResponseCache(t *testing.T) {
 	}
 }
 
+// TestStoredFunctionResponses starts over with one more line. The release has stored the responses of a Python function
+// and of a JavaScript function, so only the new line may reach them, even if their runners have changed.
+func TestStoredFunctionResponses(t *testing.T) {
+	tier.Slow(t)
+	tier.Need(t, "python3", "node")
+	t.Parallel()
+	const lines = 20
+	for _, release := range releases[8:] {
+		t.Run(release, func(t *testing.T) {
+			s := unpackResultFixture(t, release+"-run-function")
+			s.write("in.txt", s.read("in.txt")+fmt.Sprintln(lines+1))
+			s.wait(s.start(currentBinary, append(slices.Clone(runArgs), "--from-start")...))
+			outputs := make(map[string]string)
+			for line := range strings.Lines(s.read("out.txt")) {
+				language, output, _ := strings.Cut(line, " ")
+				outputs[language] += output
+			}
+			checkEachLineOnce(t, outputs["python"], lines+1, byReleaseExcept(lines+1))
+			checkEachLineOnce(t, outputs["js"], lines+1, byReleaseExcept(lines+1))
+		})
+	}
+}
+
 // TestStoredEndpointResponses starts over with one more document. The release has stored the responses to requests
 // that it built with `body`, so only the new document may get a response from the current server.
 func TestStoredEndpointResponses(t *testing.T) {

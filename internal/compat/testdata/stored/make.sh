@@ -1,7 +1,7 @@
 #!/bin/sh
 # make.sh RELEASE PROGRAM [RUN...] has the program of a release begin some runs, kills each half way, and packs what it left as
-# RELEASE-RUN.tar.gz beside this script. It needs Linux, GNU tar, curl and sqlite3. Nothing that the program wrote is edited.
-# The runs with a server also need Go, python3, minio, kcat and Debian's pg_virtualenv.
+# RELEASE-RUN.tar.gz beside this script. It needs Linux, GNU tar, curl, sqlite3, python3 and node.
+# Nothing that the program wrote is edited. The runs with a server also need Go, minio, kcat and Debian's pg_virtualenv.
 #
 # The log names inputs and outputs by their absolute paths. So the pipeline file is given as /proc/self/cwd/p.yaml, which is the
 # same path in every directory. With a data directory a partition has the name of its node, not of the host.
@@ -22,7 +22,11 @@ if [ $# = 0 ]; then
 		0.4.0 | 0.5.0) ;;
 		0.6.0) set -- "$@" run-files run-breaker ;; # No other release stores the breaker's state.
 		0.7.0) set -- "$@" run-files run-side-effects run-endpoint full-backup ;;
-		*) set -- "$@" run-files run-side-effects run-endpoint full-backup run-document glob-backup ;;
+		0.8.0) set -- "$@" run-files run-side-effects run-endpoint full-backup run-document glob-backup ;;
+		*)
+			set -- "$@" run-files run-side-effects run-endpoint full-backup run-document glob-backup \
+				run-function run-patches watch-patches follow-patches
+			;;
 		esac
 		;;
 	esac
@@ -120,6 +124,14 @@ signed() {
 		done
 	END
 	echo release >author
+}
+
+# add_files FIRST LAST adds a file with its own number to the directory in, for each number in that range.
+add_files() {
+	mkdir -p in new
+	for n in $(seq "$1" "$2"); do echo "$n" >"new/$n"; done
+	touch -d @1700000000 new/*
+	mv new/* in
 }
 
 # has_lines N FILE succeeds if the file has N lines.
@@ -543,6 +555,64 @@ for run; do
 		"$weir" cluster backup backup --full
 		halt
 		rm -r d
+		;;
+	run-function) # the run has finished, and remembers the responses of a Python function and of a JavaScript function
+		seq 20 >in.txt
+		cat >p.yaml <<-'END'
+			pipeline: p
+			graph: in -> python, js; python, js -> text -> out
+			roles:
+			  in: {tap: {file: in.txt}}
+			  python: {function: 'work.py:sign', remember: true}
+			  js: {function: work.mjs, remember: true}
+			  text: {jq: .text, raw: true}
+			  out: {sink: {file: out.txt}}
+		END
+		cat >work.py <<-'END'
+			def sign(n):
+			    with open("author") as author:
+			        return {"text": f"python {n} {author.read().strip()}"}
+		END
+		cat >work.mjs <<-'END'
+			import { readFileSync } from "node:fs";
+			export default (n) => ({ text: `js ${n} ${readFileSync("author", "utf8").trim()}` });
+		END
+		echo release >author
+		begin run
+		wait "$pid"
+		pid=
+		;;
+	run-patches) # two runs have finished, and the third waits at file 1; the sink's manifest has a log, and the list of input files patches
+		signed 0 'in -> work -> json -> out' 'mode: line' "in: {tap: {glob: 'in/*'}}" "json: {parse: {regex: '(?P<n>[0-9]+) (?P<by>.*)'}}" \
+			"out: {sink: {file: 'out/{json:n}.txt'}}"
+		for range in '2 1500' '1501 1510'; do
+			add_files $range
+			begin run
+			wait "$pid"
+		done
+		add_files 1 1
+		touch held
+		begin run
+		await grep -qx 1 worked
+		settle
+		;;
+	watch-patches | follow-patches) # the snapshot refers to a patched read history, and more files follow it
+		signed 0 'in -> work -> out' 'mode: line' "in: {tap: {glob: 'in/*', ${run%-*}: true}}" 'out: {sink: {file: out.txt}}'
+		files=1500
+		[ "$run" = watch-patches ] || files=2000 # The entries of followed files are smaller.
+		add_files 1 $files
+		start
+		await has_lines $files out.txt
+		for added in 10 20 30; do
+			settle
+			add_files $((files + added - 9)) $((files + added))
+			await has_lines $((files + added)) out.txt
+			settle
+			case $added in
+			10) kill "$pid" && wait "$pid" && start ;; # A followed glob stores its offsets apart when a generation starts.
+			20) snapshot ;;
+			esac
+		done
 		;;
 	*)
 		echo "make.sh: there is no run $run" >&2
