@@ -116,7 +116,10 @@ func TestWritesDoNotGrow(t *testing.T) {
 	if _, err := os.Stat("/proc/self/io"); err != nil {
 		t.Skip("this kernel does not count writes")
 	}
-	for name, c := range ageingCases(t) {
+	const shares = 8
+	cases := ageingCases(t)
+	for _, name := range tier.Share(t, shares, slices.Sorted(maps.Keys(cases))) {
+		c := cases[name]
 		t.Run(name, func(t *testing.T) {
 			r := newAgeingRig(t, c)
 			young, aged := r.bytesPerUnitAfter(c.history), r.bytesPerUnitAfter(10*c.history)

@@ -159,7 +159,7 @@ func newDocsEnv(t *testing.T, snippets []snippet) docsEnv {
 		all += s.script
 	}
 	needTools(t, all)
-	parallelUnlessMeasuring(t)
+	parallelWithNodes(t, nodesInScript(all))
 	e := docsEnv{dir: t.TempDir(), ports: make(map[string]string), env: append(os.Environ(), "XDG_RUNTIME_DIR="+shortTempDir(t))}
 	if err := os.CopyFS(filepath.Join(e.dir, "examples"), os.DirFS(filepath.Join(repoRoot, "examples"))); err != nil {
 		t.Fatal(err)

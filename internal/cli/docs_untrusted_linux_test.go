@@ -33,7 +33,7 @@ echo 7 | ssh b 'WEIR_SECRET=$(../weir cluster secret) ../weir run ../borrowed.ya
 // TestUntrustedMachineRecipes follows the section "A machine that you do not trust" of the manual.
 func TestUntrustedMachineRecipes(t *testing.T) {
 	tier.In(t, tier.E2E)
-	parallelUnlessMeasuring(t)
+	parallelWithNodes(t, 3)
 	lab := newSSHLab(t, buildWeir(t))
 	names := strings.NewReplacer("gpu-box$ ", "", "gpu-box", "a", "tunnel@your-node", "b")
 	files := map[string]string{"yaml": "borrowed.yaml", "console": "tunnel.sh"}

@@ -30,7 +30,7 @@ func TestExamples(t *testing.T) {
 				t.Fatal(err)
 			}
 			needTools(t, string(text))
-			parallelUnlessMeasuring(t)
+			parallelWithNodes(t, nodesInScript(string(text)))
 			tag := rand.Text()
 			awaitTaggedOnCleanup(t, tag)
 			_, port, _ := strings.Cut(servertest.FreeAddr(), ":")

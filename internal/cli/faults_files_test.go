@@ -26,7 +26,7 @@ roles:
 // writer. The output must have one complete file for each input, under the same name, and nothing else.
 func TestFileRecordsSurviveKills(t *testing.T) {
 	tier.In(t, tier.E2E)
-	parallelUnlessMeasuring(t)
+	parallelWithNodes(t, nodesOfUp)
 	const n = 500
 	in, want := t.TempDir(), make(map[string]string)
 	random := rand.NewChaCha8([32]byte{})

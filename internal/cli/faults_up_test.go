@@ -143,7 +143,7 @@ roles:
 // 2.5 s, and none may be lost.
 func TestWorkerKilled(t *testing.T) {
 	tier.In(t, tier.E2E, tier.Figures)
-	parallelUnlessMeasuring(t)
+	parallelWithNodes(t, nodesOfUp)
 	const rate = 500
 	r, dir := startUpRun(t, fmt.Sprintf(fourWorkerPipeline, counterRole(rate)))
 	st := r.awaitStatus("records at the sink", func(st api.Status) bool {
@@ -174,7 +174,7 @@ func TestWorkerKilled(t *testing.T) {
 // must arrive exactly once.
 func TestOrchestratorKilled(t *testing.T) {
 	tier.In(t, tier.E2E)
-	parallelUnlessMeasuring(t)
+	parallelWithNodes(t, nodesOfUp)
 	r, dir := startUpRun(t, fmt.Sprintf(fourWorkerPipeline, counterRole(1000)), "--kill-orchestrator", "1s")
 	r.awaitStatus("a leader that has buried the last one", func(st api.Status) bool {
 		return st.Quorum && slices.ContainsFunc(st.Nodes, func(n api.Node) bool { return n.State == "dead" && n.ID != st.Leader })

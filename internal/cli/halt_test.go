@@ -347,7 +347,7 @@ func TestEditAfterHalt(t *testing.T) {
 	setRuntimeDir(t)
 	for name, throttles := range map[string]bool{"in order": false, "one line waits": true} {
 		t.Run(name, func(t *testing.T) {
-			t.Parallel()
+			parallelWithNodes(t, 2)
 			r := newMeteredRun(t, "retry")
 			r.defersFirst = throttles
 			args := []string{"run", "p.yaml", "--data-dir", "d"}
@@ -377,7 +377,7 @@ func TestDrainedNodeRepeatsNoCall(t *testing.T) {
 	setRuntimeDir(t)
 	for _, leaver := range []string{"worker", "only"} {
 		t.Run(leaver, func(t *testing.T) {
-			t.Parallel()
+			parallelWithNodes(t, 2)
 			r, addr := newMeteredRun(t, "jq"), loopbackAddr(t)
 			first := []string{"start", "--id", leaver + "1", "--file", "p.yaml", "--listen", addr, "--data-dir", "d",
 				"--role", "in", "--role", "ask", "--role", "out"}
@@ -407,7 +407,7 @@ func TestLimitAfterHalt(t *testing.T) {
 	setRuntimeDir(t)
 	for name, first := range map[string][]string{"blocks": nil, "remember": {"--limit", "140"}} {
 		t.Run(name, func(t *testing.T) {
-			t.Parallel()
+			parallelWithNodes(t, 2)
 			r := newMeteredRun(t, name)
 			args := []string{"run", "p.yaml", "--data-dir", "d"}
 			r.runAndStop(t, "interrupt", slices.Concat(args, first)...)

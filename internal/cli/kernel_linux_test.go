@@ -28,7 +28,7 @@ import (
 // --http.
 func TestNodeUsesOneUDPSocket(t *testing.T) {
 	tier.In(t, tier.E2E)
-	parallelUnlessMeasuring(t)
+	parallelWithNodes(t, nodesOfUp)
 	r, _ := startUpRun(t, fmt.Sprintf(fourWorkerPipeline, generatorRole(1_000_000, 200)))
 	st := r.awaitStatus("records at the sink", isDelivering)
 	for _, n := range st.Nodes {
@@ -92,7 +92,7 @@ roles:
 // space, and write each line exactly once.
 func TestDiskFull(t *testing.T) {
 	tier.In(t, tier.E2E, tier.Figures)
-	parallelUnlessMeasuring(t)
+	parallelWithNodes(t, nodesOfUp)
 	if os.Getuid() != 0 {
 		t.Skip("it mounts a file system of its own: root alone may")
 	}

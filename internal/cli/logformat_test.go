@@ -92,7 +92,7 @@ func TestJSONLogOfErrors(t *testing.T) {
 // runs programs to completion.
 func TestJSONLogOfRuns(t *testing.T) {
 	tier.In(t, tier.E2E)
-	parallelUnlessMeasuring(t)
+	parallelWithNodes(t, nodesOfUp)
 	const program = "echo said >&2; cat"
 	dir := t.TempDir()
 	for name, text := range map[string]string{

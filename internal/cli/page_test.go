@@ -245,7 +245,7 @@ roles:
 // it reports the death of the leader.
 func TestPage(t *testing.T) {
 	tier.In(t, tier.E2E, tier.Figures)
-	parallelUnlessMeasuring(t)
+	parallelWithNodes(t, nodesOfUp)
 	input := filepath.Join(t.TempDir(), "<img src=x>.txt")
 	if err := os.WriteFile(input, []byte(strings.Repeat("fifteen letters\n", 1<<18)), 0o600); err != nil {
 		t.Fatal(err)
@@ -283,7 +283,7 @@ func TestPage(t *testing.T) {
 // TestPageReconnectsAfterRestart checks that an open page recovers by itself when its node restarts.
 func TestPageReconnectsAfterRestart(t *testing.T) {
 	tier.In(t, tier.E2E)
-	parallelUnlessMeasuring(t)
+	parallelWithNodes(t, 1)
 	dir, addr := t.TempDir(), servertest.FreeAddr()
 	if err := os.WriteFile(filepath.Join(dir, "p.yaml"), []byte("pipeline: p\ngraph: in -> out\n"+
 		"roles: {in: {tap: {generate: {rate: 50, size: 10}}, records: line}, out: {sink: {discard: true}}}\n"), 0o600); err != nil {

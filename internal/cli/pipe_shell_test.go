@@ -100,9 +100,10 @@ func TestPipeEqualsShell(t *testing.T) {
 	tier.In(t, tier.E2E, tier.Soak)
 	tier.Need(t, "sh", "awk", "jq", "perl", "gzip", "iconv", "rev", "column", "numfmt", "timeout")
 	seed := append(tier.FreshSeeds(t, 1), 1)[0]
-	for i := range *shellPipelineCount {
+	const shares = 2
+	for _, i := range tier.Share(t, shares, tier.Range(0, *shellPipelineCount)) {
 		t.Run(fmt.Sprint(i), func(t *testing.T) {
-			t.Parallel()
+			parallelWithNodes(t, 1)
 			checkPipeEqualsShell(t, seed, i)
 		})
 	}

@@ -131,7 +131,7 @@ func TestNohupIgnoresSIGHUP(t *testing.T) {
 // reads stdin, which is in the terminal's process group.
 func TestNohupUpSurvivesHangup(t *testing.T) {
 	tier.In(t, tier.E2E)
-	parallelUnlessMeasuring(t)
+	parallelWithNodes(t, nodesOfUp)
 	n := &nodeProcess{dir: t.TempDir()}
 	file := "pipeline: p\ngraph: in -> out\nroles: {in: {tap: stdin}, out: {sink: {file: out.txt}}}\n"
 	if err := os.WriteFile(filepath.Join(n.dir, "p.yaml"), []byte(file), 0o600); err != nil {

@@ -39,9 +39,10 @@ const randomRunTimeout = 2 * time.Minute
 func TestRandomPipelines(t *testing.T) {
 	tier.In(t, tier.E2E, tier.Soak)
 	parallelUnlessMeasuring(t)
-	for seed := *randomSeed; seed < *randomSeed+uint64(*randomRuns); seed++ {
+	const shares = 2
+	for _, seed := range tier.Share(t, shares, tier.Range(*randomSeed, uint64(*randomRuns))) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
-			parallelUnlessMeasuring(t)
+			parallelWithNodes(t, 1)
 			p := generatePipeline(t, seed)
 			if err := p.runAndCheck(pathEnvForSeed(seed)); err != nil {
 				t.Errorf("%v\n%s\nrun it again: go test -tags soak ./internal/cli -run TestRandomPipelines -random-runs 1 -random-seed %d", err, p.yaml, seed)

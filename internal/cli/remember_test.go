@@ -55,7 +55,7 @@ func (s *countingService) count() int {
 // and several edits.
 func TestResponseCacheAvoidsRepeatedCalls(t *testing.T) {
 	tier.In(t, tier.E2E)
-	parallelUnlessMeasuring(t)
+	parallelWithNodes(t, 1)
 	const lines, responded, inFlight = 200, 120, 4
 	service := &countingService{limit: responded}
 	server := httptest.NewServer(service)

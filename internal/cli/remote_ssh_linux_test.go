@@ -195,7 +195,7 @@ func TestOn(t *testing.T) {
 	}
 	for name, try := range sshCases {
 		t.Run(name, func(t *testing.T) {
-			parallelUnlessMeasuring(t)
+			parallelWithNodes(t, 3)
 			try(newUppercaseLab(t, weir))
 		})
 	}

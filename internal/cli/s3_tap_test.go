@@ -39,7 +39,7 @@ func putObjects(t *testing.T, s *servertest.Server, texts map[string]string) {
 // read only what is new.
 func TestS3ManyObjects(t *testing.T) {
 	tier.In(t, tier.E2E)
-	parallelUnlessMeasuring(t)
+	parallelWithNodes(t, 1)
 	server, dir := servertest.MinIO(t, "bucket"), t.TempDir()
 	texts := make(map[string]string)
 	for _, name := range []string{"a b", "a+b", "a%20b", "100%", "ä/日本語", "q?x=1&y#z", "<tag>", "[1]", "tab\there", " edge "} {

@@ -7,6 +7,7 @@ import (
 	"net"
 	"os"
 	"os/exec"
+	"path"
 	"path/filepath"
 	"regexp"
 	"slices"
@@ -87,6 +88,12 @@ func runScripts(t *testing.T, p testscript.Params, timeout func() time.Duration)
 		t.Fatal(err)
 	}
 	p.Setup = func(env *testscript.Env) error {
+		test := env.T().(testing.TB)
+		script, err := os.ReadFile(scriptFiles([]string{path.Base(test.Name())})[0])
+		if err != nil {
+			return err
+		}
+		tier.ReserveNodes(test, nodesInScript(string(script)))
 		tag := rand.Text()
 		env.Setenv(processTagEnv, tag)
 		env.Setenv("REPO", repo)

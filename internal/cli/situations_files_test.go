@@ -46,9 +46,9 @@ type fileScenario struct {
 }
 
 func runFileScenarios(t *testing.T, binary string, count uint64) {
-	for seed := *situationSeed; seed < *situationSeed+count; seed++ {
+	for _, seed := range situationSeeds(t, count) {
 		t.Run(fmt.Sprint(seed, ",files"), func(t *testing.T) {
-			parallelUnlessMeasuring(t)
+			parallelWithNodes(t, nodesPerSituation)
 			s := &fileScenario{t: t, random: rand.New(rand.NewPCG(seed, 0)), dir: t.TempDir(), command: "run", finished: make(map[string]string)}
 			if seed%4 == 3 {
 				s.command = "up"

@@ -3,12 +3,9 @@ package cli
 import (
 	"fmt"
 	"maps"
-	"runtime"
 	"slices"
 	"strings"
 	"testing"
-
-	"golang.org/x/sync/semaphore"
 
 	"weir/internal/connector"
 	"weir/internal/pipefile"
@@ -360,12 +357,12 @@ func (f *promiseFeatures) describe(a *coveringArray) string {
 // excludedPairs is how many pairs no case has. It keeps a new rule of lint from removing cases unnoticed.
 const excludedPairs = 151
 
-// nodesPerCore limits the nodes of all running cases, whatever -parallel says. Starved nodes take each other for dead.
-const nodesPerCore = 7
+// promiseShares is how many runs of make ci-full it takes to cover the array.
+const promiseShares = 10
 
 // nodeCount estimates how many nodes a case runs at a time. weir up has one for each role, a voter and its supervisor.
-func (c promiseCase) nodeCount() int64 {
-	return map[string]int64{"run": 1, "cluster": 2, "join": 3, "up": int64(len(c.mainRoles())) + 3}[c.runMode]
+func (c promiseCase) nodeCount() int {
+	return map[string]int{"run": 1, "cluster": 2, "join": 3, "up": len(c.mainRoles()) + 3}[c.runMode]
 }
 
 func runPromiseScenarios(t *testing.T, binary string) {
@@ -378,19 +375,11 @@ func runPromiseScenarios(t *testing.T, binary string) {
 	if len(array.excluded) != excludedPairs {
 		t.Errorf("%d pairs are excluded, want %d: check the list above", len(array.excluded), excludedPairs)
 	}
-	maxNodes := int64(nodesPerCore * runtime.GOMAXPROCS(0))
-	nodeSlots := semaphore.NewWeighted(maxNodes)
-	for i, row := range array.rows {
-		names := features.namesOf(row)
+	for _, i := range tier.Share(t, promiseShares, tier.Range(0, uint64(len(array.rows)))) {
+		names, c := features.namesOf(array.rows[i]), features.caseOf(array.rows[i])
 		t.Run(fmt.Sprintf("%d,%s", i, strings.Join(names[:], ",")), func(t *testing.T) {
-			parallelUnlessMeasuring(t)
-			c := features.caseOf(row)
-			nodes := min(c.nodeCount(), maxNodes)
-			if err := nodeSlots.Acquire(t.Context(), nodes); err != nil {
-				t.Fatal(err)
-			}
-			t.Cleanup(func() { nodeSlots.Release(nodes) })
-			s := newPromiseScenario(t, uint64(i), c, binary, pool)
+			parallelWithNodes(t, c.nodeCount())
+			s := newPromiseScenario(t, i, c, binary, pool)
 			defer s.logStatusIfFailed()
 			promiseOperations[s.operation](s)
 			s.finish()

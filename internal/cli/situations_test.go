@@ -91,12 +91,20 @@ func TestSituations(t *testing.T) {
 	}
 }
 
+// nodesPerSituation is an average: most situations use weir run, and some weir up.
+const nodesPerSituation = 3
+
+func situationSeeds(t *testing.T, count uint64) []uint64 {
+	const shares = 4
+	return tier.Share(t, shares, tier.Range(*situationSeed, count))
+}
+
 func runRemedyScenarios(t *testing.T, binary string, count uint64) {
 	tier.Need(t, "perl")
 	cluster := startExecCluster(t, binary, fastPathEnv)
-	for seed := *situationSeed; seed < *situationSeed+count; seed++ {
+	for _, seed := range situationSeeds(t, count) {
 		t.Run(fmt.Sprint(seed, ",remedies"), func(t *testing.T) {
-			parallelUnlessMeasuring(t)
+			parallelWithNodes(t, nodesPerSituation)
 			runRemedyScenario(t, seed, binary, cluster)
 		})
 	}
@@ -104,9 +112,9 @@ func runRemedyScenarios(t *testing.T, binary string, count uint64) {
 
 func runEditScenarios(t *testing.T, binary string, count uint64) {
 	tier.Need(t, "perl")
-	for seed := *situationSeed; seed < *situationSeed+count; seed++ {
+	for _, seed := range situationSeeds(t, count) {
 		t.Run(fmt.Sprint(seed, ",edits"), func(t *testing.T) {
-			parallelUnlessMeasuring(t)
+			parallelWithNodes(t, nodesPerSituation)
 			runEditScenario(t, seed, binary)
 		})
 	}
@@ -144,11 +152,11 @@ func runFaultScenarios(t *testing.T, binary string, count uint64) {
 	sinkChoices := weightedNames(sinks, "file", "file", "file", "file", "sqlite upsert", "sqlite upsert")
 	pool := &serverPool{owner: t, servers: make(map[string]*servertest.Server)}
 	clusters := map[string]execCluster{fastPathEnv: startExecCluster(t, binary, fastPathEnv), slowPathEnv: startExecCluster(t, binary, slowPathEnv)}
-	for seed := *situationSeed; seed < *situationSeed+count; seed++ {
+	for _, seed := range situationSeeds(t, count) {
 		rng := rand.New(rand.NewPCG(seed, 0))
 		tap, sink := tapChoices[rng.IntN(len(tapChoices))], sinkChoices[rng.IntN(len(sinkChoices))]
 		t.Run(fmt.Sprintf("%d,%s,%s", seed, tap, sink), func(t *testing.T) {
-			s := &faultScenario{connectorRig: newConnectorRig(t, "unused"), Rand: rng, seed: seed, binary: binary, cluster: clusters[pathEnvForSeed(seed)]}
+			s := &faultScenario{connectorRig: newConnectorRig(t, slices.Repeat([]string{"unused"}, nodesPerSituation)...), Rand: rng, seed: seed, binary: binary, cluster: clusters[pathEnvForSeed(seed)]}
 			s.pool = pool
 			s.env = append(s.env, pathEnvForSeed(seed))
 			s.script = new(strings.Builder)

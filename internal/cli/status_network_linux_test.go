@@ -31,7 +31,7 @@ roles:
 // A tap and a sink behind separate NATs work through the only node that both reach, also after one changes its address.
 func TestNodesBehindNATs(t *testing.T) {
 	tier.In(t, tier.E2E)
-	parallelUnlessMeasuring(t)
+	parallelWithNodes(t, 3)
 	weir, err := exec.LookPath("weir")
 	if err != nil {
 		t.Fatal(err)

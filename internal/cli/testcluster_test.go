@@ -46,7 +46,7 @@ type testNode struct {
 // "name=roles". The first node creates the cluster. The test is run in parallel with others, since it mostly waits.
 func newTestCluster(t *testing.T, pipeline string, nodeSpecs ...string) *testCluster {
 	needTools(t, pipeline)
-	parallelUnlessMeasuring(t)
+	parallelWithNodes(t, len(nodeSpecs))
 	tc := &testCluster{t: t, waitTimeout: testWaitTimeout, dir: t.TempDir(), socketDir: shortTempDir(t), secret: fmt.Sprintf("%064x", rand.Uint64())}
 	tc.writeFile("weir.yaml", pipeline)
 	for _, nodeSpec := range nodeSpecs {

@@ -101,7 +101,7 @@ func TestUpInterruptedTwice(t *testing.T) {
 // read.
 func TestUpInterruptedAtTheTerminal(t *testing.T) {
 	tier.In(t, tier.E2E)
-	parallelUnlessMeasuring(t)
+	parallelWithNodes(t, nodesOfUp)
 	dir := t.TempDir()
 	path := filepath.Join(dir, "s.yaml")
 	text := `

@@ -36,6 +36,28 @@ func parallelUnlessMeasuring(t *testing.T) {
 	}
 }
 
+// parallelWithNodes is parallelUnlessMeasuring for a test that starts about n nodes at a time. It waits until the
+// machine's budget has them. The test must have no parallel subtests.
+func parallelWithNodes(t *testing.T, n int) {
+	t.Helper()
+	parallelUnlessMeasuring(t)
+	tier.ReserveNodes(t, n)
+}
+
+// nodesOfUp estimates the processes of a "weir up": one for each role, a spare voter and the supervisor.
+const nodesOfUp = 6
+
+var startsCluster = regexp.MustCompile(`(?i)weir"? (up|start) `)
+
+// nodesInScript estimates how many nodes a script runs on average. Few keep a cluster running for all their time.
+func nodesInScript(text string) int {
+	const nodesOfCluster = 4
+	if startsCluster.MatchString(text) {
+		return nodesOfCluster
+	}
+	return 1
+}
+
 // optionalTools matches the programs that tests and examples use, but that a POSIX system may lack.
 var optionalTools = regexp.MustCompile(`\b(curl|ip|jq|nft|perl|python3)\b`)
 

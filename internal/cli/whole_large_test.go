@@ -81,7 +81,7 @@ roles:
 // input.
 func TestLargeOrderedPipeMatchesShell(t *testing.T) {
 	tier.In(t, tier.E2E, tier.Soak)
-	parallelUnlessMeasuring(t)
+	parallelWithNodes(t, 1)
 	tc := &testCluster{t: t, dir: t.TempDir()}
 	numbers := fmt.Sprintf("seq 1 inf | head -c %d | ", tier.Size(16<<20, gibibyte))
 	const filter = "grep 7 | sed s/7/x/"

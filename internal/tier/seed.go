@@ -8,6 +8,53 @@ import (
 	"testing"
 )
 
+// seedText is the value of WEIR_SEED. The variable is removed, since a weir that a test starts would take it for --seed.
+var seedText = os.Getenv("WEIR_SEED")
+
+func init() { os.Unsetenv("WEIR_SEED") }
+
+// givenSeed returns the seed in WEIR_SEED, if there is one.
+func givenSeed(t testing.TB) (seed uint64, ok bool) {
+	t.Helper()
+	if seedText == "" {
+		return 0, false
+	}
+	seed, err := strconv.ParseUint(seedText, 10, 64)
+	if err != nil {
+		t.Fatalf("WEIR_SEED is %q, which is not a seed", seedText)
+	}
+	return seed, true
+}
+
+// Share returns the generated cases to run. In the e2e tier, WEIR_SEED selects one in every n, so that n consecutive
+// seeds cover them all; make ci-full sets it from the commit. Without it, and in other tiers, all cases run.
+func Share[Case any](t testing.TB, n int, cases []Case) []Case {
+	t.Helper()
+	seed, ok := givenSeed(t)
+	if !ok || Running != E2E {
+		return cases
+	}
+	share := everyNth(cases, n, seed)
+	t.Logf("WEIR_SEED=%d selects %d of %d cases", seed, len(share), len(cases))
+	return share
+}
+
+func everyNth[Case any](cases []Case, n int, seed uint64) (share []Case) {
+	for i := int(seed % uint64(n)); i < len(cases); i += n {
+		share = append(share, cases[i])
+	}
+	return share
+}
+
+// Range returns count numbers from first on, such as the seeds of a test's cases.
+func Range(first, count uint64) []uint64 {
+	numbers := make([]uint64, count)
+	for i := range numbers {
+		numbers[i] = first + uint64(i)
+	}
+	return numbers
+}
+
 // FreshSeeds returns n random seeds if the soak tier is running, and none otherwise. A tier is a set of tests that run
 // together, and the soak tier is the long one of `make soak`. To reproduce a failure, set WEIR_SEED=N, which makes N the
 // only seed.
@@ -16,11 +63,7 @@ func FreshSeeds(t testing.TB, n int) []uint64 {
 	if Running != Soak { // Running is the tier that this test binary was built for.
 		return nil
 	}
-	if text := os.Getenv("WEIR_SEED"); text != "" {
-		seed, err := strconv.ParseUint(text, 10, 64)
-		if err != nil {
-			t.Fatalf("WEIR_SEED is %q, which is not a seed", text)
-		}
+	if seed, ok := givenSeed(t); ok {
 		return []uint64{seed}
 	}
 	seeds := make([]uint64, n)
