@@ -1,7 +1,7 @@
 # What is typed often. Nothing here is needed to build: CGO_ENABLED=0 go install ./cmd/weir
 # docs/tasks/testing.md explains the tiers of tests.
 
-.PHONY: build sim-exact dist test race lint gate e2e soak figures bench bench-functions bench-queues bench-links bench-sick bench-failover bench-nexmark bench-users page-lib model-check ci ci-full coverage
+.PHONY: build sim-exact dist test quick race lint gate e2e soak figures bench bench-functions bench-queues bench-links bench-sick bench-failover bench-nexmark bench-users page-lib model-check ci ci-full coverage
 
 # As in the README's commands, so that all share one build.
 export CGO_ENABLED ?= 0
@@ -25,6 +25,10 @@ dist:
 
 test:
 	go test ./...
+
+# Vets and tests the packages that differ from the last commit.
+quick:
+	.ci/quick
 
 # The whole default tier. CI runs a part of it: .ci/race, which also gives the reason for -cpu 1.
 race:
@@ -115,8 +119,9 @@ model-check:
 ci:
 	.ci/run
 
+# STAGES names some stages to run instead of all, such as STAGES='scripts browser'.
 ci-full:
-	.ci/run full
+	.ci/run $(or $(STAGES),full)
 
 # The share of each package's statements that the gate reaches, beside that of all tests of ci-full.
 coverage:
