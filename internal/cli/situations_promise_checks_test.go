@@ -18,6 +18,7 @@ import (
 const (
 	documentSplit  = "a document was split"
 	callRepeated   = "a call with side effects was repeated"
+	resultNotSaved = "a call that had finished before a kill was repeated"
 	staleLeftover  = "an earlier reading was not replaced"
 	rowOverwritten = "a replay may have overwritten a newer row"
 	stateMismatch  = "state and positions disagree"
@@ -168,6 +169,9 @@ func (s *promiseScenario) checkPromises() {
 	if s.hasSideEffects() {
 		s.checkCopies(callRepeated, "the witness", s.carriedOutCalls(), s.rereads)
 	}
+	if s.isSlow {
+		s.checkSavedCalls()
+	}
 	for role, bodies := range letters {
 		s.checkCopies(staleLeftover, "the dead letters of "+role, bodies, s.keptRereads)
 	}
@@ -213,6 +217,21 @@ func (s *promiseScenario) checkCopies(promise, where string, texts []string, rer
 	}
 	if excess != nil {
 		s.t.Errorf("%s: %s got %s", promise, where, strings.Join(excess, "; "))
+	}
+}
+
+// checkSavedCalls checks that an item whose call had finished before a kill gets another only as new input.
+func (s *promiseScenario) checkSavedCalls() {
+	counts := make(map[int]int)
+	for _, call := range s.witness.loggedCalls()[s.callsBeforeKill:] {
+		for _, n := range itemsIn(call.body) {
+			counts[n]++
+		}
+	}
+	for n := 1; n <= s.items; n++ {
+		if limit := s.rereads[n] + s.clients.resends(n); s.savedItems[n] && counts[n] > limit {
+			s.t.Errorf("%s: item %d has had %d calls since, want at most %d", resultNotSaved, n, counts[n], limit)
+		}
 	}
 }
 

@@ -11,8 +11,8 @@ import (
 type promiseExemption struct{ when, page, sentence string }
 
 var (
-	afterKill = promiseExemption{"after kill -9", "explanation/guarantees.md",
-		"is made again only if a node or a connection was lost"}
+	afterKill = promiseExemption{"after kill -9, unless their calls had finished", "tasks/resume.md",
+		"The calls in progress, and those that finished in the last 100 ms"}
 	onRequest = promiseExemption{"after --from-start, --allow-duplicates or a replay", "explanation/guarantees.md",
 		"or if you ask for it"}
 	afterRestore = promiseExemption{"after a restore, unless the saved state has seen them", "tasks/recover.md",

@@ -188,10 +188,20 @@ func (s *promiseScenario) addInputAndResume() {
 	s.launch("--allow-duplicates")
 }
 
+// savingTime is how long before a kill a call must have finished, so that it may not be repeated. The manual promises
+// 100 ms, and the rest is for a busy machine. The promise is one of time, so there is no state to wait for.
+const savingTime = 2 * time.Second
+
 func (s *promiseScenario) killDuringCall() {
 	s.launchAndHold()
+	time.Sleep(reactionTime) // Later items may overtake the held one.
+	s.savedItems = s.witness.finishedItems()
+	time.Sleep(savingTime)
 	s.killPipeline()
-	s.exempt(afterKill, s.allItems(), !s.tap.StableIDs)
+	s.callsBeforeKill = len(s.witness.loggedCalls())
+	if s.tap.Resumes { // Any other tap gets its items again as new input.
+		s.exempt(afterKill, slices.DeleteFunc(s.allItems(), func(n int) bool { return s.savedItems[n] }), false)
+	}
 	s.resume("")
 }
 

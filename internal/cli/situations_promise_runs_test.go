@@ -45,11 +45,16 @@ type promiseScenario struct {
 	// rereads counts, by item, the events after which weir may deliver it again. keptRereads counts only those whose
 	// outputs and dead letters may exist beside the earlier ones.
 	rereads, keptRereads map[int]int
+
+	isSlow          bool         // weir must save the results of the role under test as they arrive
+	savedItems      map[int]bool // the items whose calls had finished savingTime before a kill
+	callsBeforeKill int
 }
 
 func newPromiseScenario(t *testing.T, id uint64, c promiseCase, binary string, pool *serverPool) *promiseScenario {
 	s := &promiseScenario{
 		promiseCase: c, projectDir: newProjectDir(t, binary), sockets: shortTempDir(t),
+		isSlow:    pathEnvForSeed(id) == slowPathEnv || c.settings != "default",
 		nodeAddrs: make(map[string]string),
 		clients:   itemClients{resent: make(map[int]int)},
 		lostItems: make(map[int]bool), rereads: make(map[int]int), keptRereads: make(map[int]int),

@@ -223,6 +223,18 @@ func (w *witness) loggedCalls() []witnessedCall {
 	return w.calls
 }
 
+// finishedItems reports, by item, whether its last call was carried out and is not being held.
+func (w *witness) finishedItems() map[int]bool {
+	finished := make(map[int]bool)
+	for _, call := range w.loggedCalls() {
+		items := itemsIn(call.body)
+		for _, n := range items {
+			finished[n] = call.carriedOut && !slices.Contains(items, heldItem)
+		}
+	}
+	return finished
+}
+
 func (w *witness) hasSeen(n int) bool {
 	return slices.ContainsFunc(w.loggedCalls(), func(c witnessedCall) bool { return slices.Contains(itemsIn(c.body), n) })
 }
