@@ -5,6 +5,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"fmt"
 	"path/filepath"
 	"regexp"
 	"slices"
@@ -29,6 +30,7 @@ type realPipelineCase struct {
 	tap, work, sink string // YAML; the defaults are a file, a jq step and a file
 	steps           string
 	hasSecondSink   bool // work also sends to the sink "twin", on a fourth node
+	hasDeadPort     bool // the dead letters of work go to the sink "failed", on a fourth node
 }
 
 func (c realPipelineCase) scenario(t *testing.T) (Scenario, error) {
@@ -41,6 +43,10 @@ func (c realPipelineCase) scenario(t *testing.T) (Scenario, error) {
 	if c.hasSecondSink {
 		text = strings.Replace(text, "-> out", "-> out, twin", 1) + "  twin: {sink: {file: twin.jsonl}}\n"
 		nodes += "node d roles twin\n"
+	}
+	if c.hasDeadPort {
+		text = strings.Replace(text, "-> out", "-> out; work.dead -> failed", 1) + "  failed: {sink: {file: failed.jsonl}}\n"
+		nodes += "node d roles failed\n"
 	}
 	f, err := spec.Parse(filepath.Join(t.TempDir(), "p.yaml"), []byte(text), nil)
 	if err != nil {
@@ -186,6 +192,75 @@ func TestRealRolesCheckPerSetting(t *testing.T) {
 		if res.Err != nil || res.Held() != (c.want == "") || !res.Held() && !strings.HasPrefix(res.Violations[0].Text, c.want) {
 			t.Errorf("%s: %v, %v; want %q", name, res.Err, res.Violations, c.want)
 		}
+	}
+}
+
+// failingHandler is a planted bug: it fails record 7 without an attempt of the role.
+type failingHandler struct {
+	stream.Handler
+	err error
+}
+
+func (h failingHandler) Handle(ctx context.Context, b *stream.Batch) error {
+	if slices.ContainsFunc(b.Records, func(r stream.Record) bool { return r.ID.Seq == 7 }) {
+		return h.err
+	}
+	return h.Handler.Handle(ctx, b)
+}
+
+// earlyPoisonHandler is a planted bug: the first failure of a record makes it a dead letter.
+type earlyPoisonHandler struct{ stream.Handler }
+
+func (h earlyPoisonHandler) Handle(ctx context.Context, b *stream.Batch) error {
+	if err := h.Handler.Handle(ctx, b); err != nil {
+		return stream.Poison(err)
+	}
+	return nil
+}
+
+// A dead letter that the reference run lacks is allowed only if its attempts were used up.
+func TestRealRolesCheckNewDeadLetters(t *testing.T) {
+	tier.Slow(t)
+	const broken = "length 16s\nat 3s break b for 12s" // Three attempts take about 5 s.
+	const usedUp = "faults have used up the attempts"
+	failOne := func(h stream.Handler) stream.Handler { return failingHandler{h, errors.New("planted")} }
+	poisonEarly := func(h stream.Handler) stream.Handler { return earlyPoisonHandler{h} }
+	// This program fails its 45th call, which is the fifth after those of the reference run.
+	unreliable := fmt.Sprintf(`{sh: 'echo >>%[1]s; test $(wc -l <%[1]s) != 45 || exit 65; cat', procs: 1}`, filepath.Join(t.TempDir(), "calls"))
+	for name, c := range map[string]struct {
+		realPipelineCase
+		plant   func(stream.Handler) stream.Handler // nil if the run must hold
+		finding string
+	}{
+		"broken node":             {realPipelineCase{steps: broken}, nil, usedUp},
+		"broken node, dead port":  {realPipelineCase{steps: broken, hasDeadPort: true}, nil, usedUp},
+		"one attempt":             {realPipelineCase{work: "{http: 'http://127.0.0.1/stub', attempts: 1}", steps: broken}, nil, usedUp},
+		"unreliable program":      {realPipelineCase{work: unreliable}, nil, "a role fails records"},
+		"no fault":                {realPipelineCase{}, failOne, ""},
+		"no fault, dead port":     {realPipelineCase{hasDeadPort: true}, failOne, ""},
+		"faults of other records": {realPipelineCase{steps: broken}, failOne, ""},
+		"too few attempts":        {realPipelineCase{steps: broken}, poisonEarly, ""},
+	} {
+		t.Run(name, func(t *testing.T) {
+			c.steps = "disks\n" + c.steps
+			res := c.run(t, func(m *member, cfg *node.Config) {
+				if m.name == "b" && c.plant != nil {
+					cfg.Roles[0].Handler = c.plant(cfg.Roles[0].Handler)
+				}
+			})
+			if res.Err != nil {
+				t.Fatal(res.Err)
+			}
+			findings := res.Outcome.Findings
+			switch {
+			case c.plant != nil:
+				if !slices.ContainsFunc(res.Violations, func(v check.Violation) bool { return v.Rule == "U1" }) {
+					t.Errorf("violations %v, findings %v; want a violation of U1", res.Violations, findings)
+				}
+			case !res.Held() || len(findings) != 1 || !strings.HasPrefix(findings[0].Text, c.finding):
+				t.Errorf("violations %v, findings %v; want only the finding %q", res.Violations, findings, c.finding)
+			}
+		})
 	}
 }
 

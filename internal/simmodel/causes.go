@@ -80,7 +80,7 @@ func (r *Run) possibleCauses(differences []difference) []*differenceCause {
 		all = append(all, r.timingCauses(role)...)
 		all = append(all, r.stateTimingCause(role))
 	}
-	all = append(all, r.deadLetterCause(differences))
+	all = append(all, r.deadLetterCauses(differences)...)
 	// With the option Exact, the only acceptable excuse for a difference is a cause that loses data, marked by Loses.
 	all = slices.DeleteFunc(all, func(c *differenceCause) bool { return c == nil || r.pipeline.opt.Exact && !c.Loses })
 	for _, c := range all {
@@ -310,20 +310,4 @@ func (r *Run) sendSplitCause(role string) *differenceCause {
 		}
 	}
 	return c
-}
-
-// deadLetterCause allows differences for the records that have become dead letters, but did not in the reference run.
-func (r *Run) deadLetterCause(differences []difference) *differenceCause {
-	deadLettered := make(map[sourceRecord]bool)
-	afterDeadPort := make(map[string]bool)
-	for _, name := range r.pipeline.plan.Roles() {
-		maps.Copy(afterDeadPort, r.pipeline.plan.DownstreamOfPort(name, topology.PortDead))
-	}
-	for _, d := range differences {
-		if d.unexpected && (d.dead || afterDeadPort[d.role]) {
-			deadLettered[d.sourceRecord] = true
-		}
-	}
-	finding := Finding{Text: "faults have used up the attempts of records, which are dead letters", Remedy: "run weir dead replay, or raise attempts"}
-	return &differenceCause{Finding: finding, countsLossAsWaiting: true, allows: func(d *difference) bool { return deadLettered[d.sourceRecord] }}
 }

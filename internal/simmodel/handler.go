@@ -81,8 +81,7 @@ func (h *instrumentedHandler) CalledService() (breaker.Service, bool) {
 }
 
 func (h *instrumentedHandler) Handle(ctx context.Context, b *stream.Batch) error {
-	// Run the batch under the faults that the scenario currently injects into this role.
-	return h.faults.Work(ctx, func() error {
+	return h.runAttempts(ctx, b.Records, func(attempts []*attempt) error {
 		// For the report, count each line as a first call, a repeated call, or a hit in the response cache.
 		h.countCalls(b.Records)
 		if err := wait.Sleep(ctx, h.serviceTime); err != nil {
@@ -91,13 +90,13 @@ func (h *instrumentedHandler) Handle(ctx context.Context, b *stream.Batch) error
 		if h.faults.Broken() {
 			return errInjectedFailure
 		}
-		return h.handleAndRecord(ctx, b)
+		return h.handleAndRecord(ctx, b, attempts)
 	})
 }
 
 // handleAndRecord calls the inner handler with a recordingEmitter for each record, and checks the outputs of the
 // records that succeed.
-func (h *instrumentedHandler) handleAndRecord(ctx context.Context, b *stream.Batch) (err error) {
+func (h *instrumentedHandler) handleAndRecord(ctx context.Context, b *stream.Batch, attempts []*attempt) (err error) {
 	recorders := make([]recordingEmitter, b.Len())
 	emitters := make([]stream.Emitter, b.Len())
 	for i := range recorders {
@@ -113,9 +112,13 @@ func (h *instrumentedHandler) handleAndRecord(ctx context.Context, b *stream.Bat
 		}
 	})
 	for i := range recorders {
-		if flushErr := recorders[i].flush(ctx); flushErr != nil {
+		switch flushErr := recorders[i].flush(ctx); {
+		case flushErr != nil:
 			b.Nack(i, flushErr)
-		} else if err == nil && ctx.Err() == nil && !nacked[i] {
+		case ctx.Err() != nil:
+		case nacked[i], err != nil && b.Len() == 1: // The error of a larger batch may be due to another record.
+			h.run.recordRejection(attempts[i])
+		case err == nil:
 			h.recordHandled(&b.Records[i], recorders[i].text)
 		}
 		// The check for duplicates needs to know whether the result of a source record can consist of several records.
@@ -136,9 +139,8 @@ func (h *instrumentedHandler) recordHandled(record *stream.Record, output []byte
 	r := h.run
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	src := r.sourceRecordLocked(record.ID)
-	r.addEventLocked(check.EventHandled, h.node, h.role, src, record)
-	key := deliveryKey{h.role, src, record.ID.Path, hashRecord(record)}
+	key := h.deliveryKeyLocked(record)
+	r.addEventLocked(check.EventHandled, h.node, h.role, key.sourceRecord, record)
 	h.cacheResponseLocked(key) // models the response cache, so that a redelivery counts as a hit
 	prev, known := r.outputs[key]
 	if !known && r.cfg.Reference != nil {

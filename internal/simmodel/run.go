@@ -64,6 +64,8 @@ type Run struct {
 	wholeResults     map[string]map[string]string   // by whole-input role, then node or shard: the last result
 	nondeterministic map[string]string              // by role: an example of two outputs for the same input
 	highestSeq       map[orderedSource]uint64       // the highest sequence number that has arrived at an ordered role from each source
+	attempts         map[deliveryKey][]*attempt     // the attempts of each role at each record, oldest first
+	linksClosedAt    map[roleOnNode][]time.Time     // when a sender saw a link to that receiver close
 	// splitDeliveries holds the records that each role has received, for the roles downstream of a "send: split". Such a
 	// split sends each record along only one of its edges.
 	splitDeliveries map[string]map[deliveryKey]bool
@@ -116,6 +118,7 @@ func (p *Pipeline) NewRun(cfg Config) *Run {
 		interned: make(map[string]string), outputs: make(map[deliveryKey]string), nondeterministic: make(map[string]string),
 		wholeResults: make(map[string]map[string]string), highestSeq: make(map[orderedSource]uint64), splitDeliveries: make(map[string]map[deliveryKey]bool),
 		callIsCached: make(map[deliveryKey]bool), calls: make(map[string]api.RoleCalls),
+		attempts: make(map[deliveryKey][]*attempt), linksClosedAt: make(map[roleOnNode][]time.Time),
 	}
 	r.inputs = p.createInputs(cfg.Load)
 	for name, role := range p.File.Roles {
@@ -195,8 +198,11 @@ func (r *Run) Equip(cfg *node.Config, faults map[string]*load.Pace, disk *fault.
 	prevWatch := cfg.Hooks.Watch
 	// The Watch hook receives the node's trace events. EventSource announces that a source has started a generation.
 	cfg.Hooks.Watch = func(e stream.Event) {
-		if e.Kind == stream.EventSource {
+		switch e.Kind {
+		case stream.EventSource:
 			r.registerSource(inc, e)
+		case stream.EventClose:
+			r.recordLinkClose(e.Link)
 		}
 		prevWatch(e)
 	}

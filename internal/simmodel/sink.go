@@ -80,9 +80,10 @@ type destination struct {
 
 // storedLines holds the lines that have arrived at one destination.
 type storedLines struct {
-	lines       []string
-	ids         map[stream.ID]string // by record: the name of the first sinkStore that received it
-	firstSource sourceGen            // the partition and generation in the ID of the first record that arrived
+	lines         []string
+	ids           map[stream.ID]string // by record: the name of the first sinkStore that received it
+	firstSource   sourceGen            // the partition and generation in the ID of the first record that arrived
+	lastArrivalAt time.Time            // when lines were last added
 
 	redelivered       int  // lines of records whose ID was already there
 	inOtherStore      int  // those redelivered lines that went to a different store
@@ -122,6 +123,7 @@ func (r *Run) storeRecordLocked(dest destination, record *stream.Record, store s
 	for _, line := range lines {
 		stored.lines = append(stored.lines, r.internLocked(line))
 	}
+	stored.lastArrivalAt = time.Now()
 	r.storedLineCount += len(lines)
 	stored.hasSeveralSources = stored.hasSeveralSources || stored.firstSource != source && dest.input > 0
 	if !known {
@@ -189,8 +191,7 @@ func (s *modelSink) Load(_ context.Context, source uint64) ([]byte, error) {
 // and sends the records to another. If they were already stored, Write still succeeds, because it cannot take them back.
 func (s *modelSink) Write(ctx context.Context, records []stream.Record, seen stream.Seen) error {
 	stored := false
-	// Work runs the function under the faults that the scenario currently injects into this role.
-	err := s.faults.Work(ctx, func() error {
+	err := s.runAttempts(ctx, records, func([]*attempt) error {
 		if t := s.traits(); cmp.Or(t.File, t.Directory, t.Database) != "" { // the real sink writes to the local disk
 			if err := s.touchDisk(); err != nil {
 				return stream.Retry(0, err) // 0 lets the sender choose the delay

@@ -112,7 +112,7 @@ type observedInput struct {
 // Write records the input before passing it on. Even a write that fails may leave some records in the role's state, so
 // all of them must count as input.
 func (in *observedInput) Write(ctx context.Context, records []stream.Record, seen stream.Seen) error {
-	return in.faults.Work(ctx, func() error {
+	return in.runAttempts(ctx, records, func([]*attempt) error {
 		r := in.run
 		r.mu.Lock()
 		for i := range records {
