@@ -3,9 +3,11 @@ package sim
 import (
 	"os"
 	"path/filepath"
+	"slices"
 	"testing"
 
 	"weir/internal/tier"
+	"weir/sim/check"
 )
 
 // TestSeeds repeats runs that have found a bug. A seed does not determine the order of goroutines, so such a run may
@@ -73,6 +75,22 @@ func TestShrunkScenarios(t *testing.T) {
 			}
 			checkHeld(t, Run(Config{Scenario: mustParse(t, file, string(text), shape), Seed: c.seed}))
 		})
+	}
+}
+
+// A record that crashes nodes is stopped in time, even while another node postpones all its records.
+func TestQuarantineBesideBusyNode(t *testing.T) {
+	tier.In(t, tier.E2E, tier.Soak)
+	const text = "disks\nrate 10\nlength 40s\nat 0s delay 5ms jitter 10ms\n" +
+		"role work nodes 3 takes 50ms kills 1%\nat 1s busy work-1 for 38s\n"
+	for name, keys := range map[string]string{"plain": "", "keyed": "keys 3"} {
+		for seed := range tier.Size[uint64](1, 20) {
+			r := Run(Config{Scenario: mustParse(t, name, text+keys, Shape{}), Seed: seed + 1})
+			checkHeld(t, r)
+			if seed == 0 && !slices.ContainsFunc(r.Properties, func(p check.Property) bool { return p.Rule == "F24" && p.Checks > 0 }) {
+				t.Errorf("%s: no crash was checked", name)
+			}
+		}
 	}
 }
 

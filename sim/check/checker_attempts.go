@@ -3,7 +3,6 @@ package check
 import (
 	"cmp"
 	"maps"
-	"strings"
 	"time"
 
 	"weir/topology"
@@ -29,11 +28,7 @@ type attemptChecker struct {
 	openedAt    map[uint64]time.Duration // by partition index: when it was last opened
 	crashedNode topology.NodeID          // the node that a record has just crashed, whose EventKilled is still to come
 	replayed    map[uint64]bool          // records that a dead-letter replay has delivered
-	// busyFaults counts the active "busy" faults, which make nodes ask for records to be retried later. A keyed record
-	// gets no exclusive run while it waits for a retry, so a record that crashes nodes can then exceed the usual bound.
-	// Crashes are therefore not counted while such a fault is active.
-	busyFaults  int
-	brokenNodes *brokenNodeTracker // tracks the broken nodes: those that a fault makes fail every record
+	brokenNodes *brokenNodeTracker       // tracks the broken nodes: those that a fault makes fail every record
 }
 
 func newAttemptChecker(run *checkedRun) *attemptChecker {
@@ -60,7 +55,7 @@ func (c *attemptChecker) observe(e *Event) {
 		// A record may crash limit+2 nodes, because its first two crashes need not count as attempts. The first only makes
 		// it a suspect, and at the second the node may have held other suspects too.
 		c.crashedNode = e.Node
-		if c.busyFaults > 0 || c.mayBeAbandonedCopy(c.lastReceipt(e)) {
+		if c.mayBeAbandonedCopy(c.lastReceipt(e)) {
 			return
 		}
 		c.run.checkCounts["F24"]++
@@ -71,9 +66,6 @@ func (c *attemptChecker) observe(e *Event) {
 		c.openedAt[e.Record>>RecordBits] = e.At
 		maps.DeleteFunc(c.crashCounts, func(record, _ uint64) bool { return record>>RecordBits == e.Record>>RecordBits })
 	case EventFaultBegin, EventFaultEnd, EventFrozen, EventKilled, EventStopped: // attempt counts may be lost with a node
-		if strings.HasPrefix(e.Text, "busy ") {
-			c.busyFaults += map[EventKind]int{EventFaultBegin: 1, EventFaultEnd: -1}[e.Kind]
-		}
 		// Start counting afresh, unless the event only reports the crash that has just been counted.
 		if e.Kind != EventKilled || e.Node != c.crashedNode {
 			clear(c.crashCounts)

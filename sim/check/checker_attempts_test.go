@@ -137,7 +137,7 @@ func TestAttemptAndDeadLetterViolations(t *testing.T) {
 		{"a killer ends six nodes, while one is busy", []any{
 			read(3), Event{Kind: EventFaultBegin, Node: workNode, Text: "busy work for 9s"}, crashed(3), crashed(3), crashed(3), crashed(3), crashed(3), crashed(3),
 			Event{Kind: EventFaultEnd, Node: workNode, Text: "busy work for 9s"}, letter(3, 4), acked(3),
-		}, nil},
+		}, []string{"F24"}},
 		{"a killer ends six nodes after one was busy", []any{
 			read(3), Event{Kind: EventFaultBegin, Node: workNode, Text: "busy work for 9s"}, Event{Kind: EventFaultEnd, Node: workNode, Text: "busy work for 9s"},
 			crashed(3), crashed(3), crashed(3), crashed(3), crashed(3), crashed(3), letter(3, 4), acked(3),
