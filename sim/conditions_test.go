@@ -68,9 +68,29 @@ func TestStallUnderAConditionIsFound(t *testing.T) {
 	}
 }
 
+// A chaosSeed identifies a random scenario.
+type chaosSeed struct {
+	level Level
+	seed  uint64
+}
+
+// coveringSeeds together check each rule that random scenarios with synthetic work can reach.
+var coveringSeeds = []chaosSeed{
+	{LevelHigh, 10400071}, {LevelHigh, 10400128}, {LevelHigh, 10400034}, {LevelLow, 10400012}, {LevelLow, 10400111},
+}
+
+// The e2e tier has time for only a share of the scenarios of TestRandomScenariosCheckEveryRule.
+func TestRandomScenariosHold(t *testing.T) {
+	tier.In(t, tier.E2E)
+	t.Parallel()
+	for _, c := range coveringSeeds[2:4] {
+		checkHeld(t, Run(Config{Scenario: mustChaos(t, c.level, c.seed, 0), Seed: c.seed}))
+	}
+}
+
 // An excuse that applies to every random scenario would switch a rule off unnoticed.
 func TestRandomScenariosCheckEveryRule(t *testing.T) {
-	tier.In(t, tier.E2E, tier.Soak)
+	tier.In(t, tier.Soak)
 	t.Parallel()
 	checks := make(map[string]uint64)
 	run := func(s Scenario, seed uint64, counts func(rule string) bool) {
@@ -84,10 +104,8 @@ func TestRandomScenariosCheckEveryRule(t *testing.T) {
 		}
 	}
 	all := func(string) bool { return true }
-	for seed, level := range map[uint64]Level{
-		10400071: LevelHigh, 10400128: LevelHigh, 10400034: LevelHigh, 10400012: LevelLow, 10400111: LevelLow,
-	} {
-		run(mustChaos(t, level, seed, 0), seed, all)
+	for _, c := range coveringSeeds {
+		run(mustChaos(t, c.level, c.seed, 0), c.seed, all)
 	}
 	const statefulSeed = 10400001
 	shape, err := StatefulShape(t.Context(), statefulSeed)
