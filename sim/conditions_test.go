@@ -83,7 +83,7 @@ var coveringSeeds = []chaosSeed{
 func TestRandomScenariosHold(t *testing.T) {
 	tier.In(t, tier.E2E)
 	t.Parallel()
-	for _, c := range coveringSeeds[2:4] {
+	for _, c := range tier.Share(t, 3, coveringSeeds) {
 		checkHeld(t, Run(Config{Scenario: mustChaos(t, c.level, c.seed, 0), Seed: c.seed}))
 	}
 }
