@@ -4,6 +4,16 @@
 // language's package in sdk. That package's bootstrap module imports the runner from the variable. The runner loads the
 // user's file, and exchanges frames with weir. Nothing is written to disk, and the runner is no part of the role's
 // fingerprint, so a new release is not an edit.
+//
+// A runner adds messages about itself to the frame protocol. Each is a line that starts with {"runner":
+//
+//   - "started", with interpreter and version, comes first, even from an interpreter that is too old.
+//   - "ready" follows once the function is loaded. weir sends no record before.
+//   - "closed" follows the end of the input, once every close has succeeded. The exit may then take 10 s more.
+//   - "failed", with error, replaces "ready" or "closed".
+//
+// Once a runner has announced concurrent calls, weir may send {"cancel":ID}. If that call is open, the runner
+// immediately fails it with the error "cancelled", and sends nothing more about it.
 package function
 
 import (
@@ -52,7 +62,8 @@ var python = &Language{
 	sourceDir:   "python/weir_sdk",
 	// The script first removes the working directory from sys.path, where a user's file could hide a standard module.
 	arguments: []string{"-c", `import sys; sys.path[:] = filter(None, sys.path); import json, os; ` +
-		`exec(json.loads(os.environ["WEIR_RUNNER"])["sources"]["_bootstrap.py"])`},
+		`_sources = json.loads(os.environ["WEIR_RUNNER"])["sources"]; ` +
+		`exec(_sources["_greeting.py"]); exec(_sources["_bootstrap.py"])`},
 }
 
 var javaScript = &Language{
@@ -61,7 +72,7 @@ var javaScript = &Language{
 	sourceDir:   "js/src",
 	// Node has no dup2, so a shell moves the protocol to descriptors 3 and 4, where no print can disturb it.
 	wrapper: []string{"/bin/sh", "-c", `exec "$0" "$@" 3<&0 4>&1 </dev/null >&2`},
-	arguments: []string{"-e", `{ const payload = JSON.parse(process.env.WEIR_RUNNER); ` +
+	arguments: []string{"-e", `{ const payload = JSON.parse(process.env.WEIR_RUNNER); eval(payload.sources["greeting.js"]); ` +
 		`import("data:text/javascript," + encodeURIComponent(payload.sources["bootstrap.js"]))` +
 		`.then((bootstrap) => bootstrap.start(payload)) }`},
 }

@@ -31,6 +31,7 @@ var conversations = []struct {
 	oneCall        bool
 	exchanges      []exchange
 	stderr         string
+	failure        string // the error of the message "failed"
 	exitCode       int
 }{
 	{name: "documents", function: "act", stderr: "a banner*from print*from a child*module closed*", exchanges: []exchange{
@@ -104,8 +105,8 @@ var conversations = []struct {
 	{name: "state and close", function: "Counter", stderr: "*counted 2*module closed*", exchanges: []exchange{
 		{body: `0`, want: `out 1 | done`}, {body: `0`, want: `out 2 | done`},
 	}},
-	{name: "missing name", function: "absent", exitCode: ExitNotLoadable, stderr: "*'absent'*"},
-	{name: "not a function", function: "constant", exitCode: ExitNotLoadable, stderr: "*constant*"},
+	{name: "missing name", function: "absent", exitCode: ExitNotLoadable, failure: "*'absent'*"},
+	{name: "not a function", function: "constant", exitCode: ExitNotLoadable, failure: "*constant*"},
 }
 
 var generatorExchanges = []exchange{
@@ -132,6 +133,9 @@ func TestConversations(t *testing.T) {
 				stdout, stderr, code := runRunner(t, "", settings, requests.String())
 				if code != c.exitCode || !matches(c.stderr+"*", stderr) {
 					t.Errorf("exit code %d and stderr %q, want %d and %q", code, stderr, c.exitCode, c.stderr)
+				}
+				if got := failureOf(t, stdout); !matches(c.failure, got) {
+					t.Errorf("the runner failed with %q, want %q", got, c.failure)
 				}
 				responses := describeResponses(t, stdout)
 				for i, e := range c.exchanges {
@@ -161,7 +165,7 @@ func TestLoading(t *testing.T) {
 		{"import.mjs", map[string]string{"import.mjs": `import "no-such"`}, ExitNotLoadable, "*Cannot find package 'no-such'*"},
 		{"syntax.py:f", map[string]string{"syntax.py": "\ndef f(:"}, ExitNotLoadable, "*line 2*SyntaxError*"},
 		{"syntax.mjs", map[string]string{"syntax.mjs": "\nlet = = 1"}, ExitNotLoadable, "*syntax.mjs:2*SyntaxError*"},
-		{"arity.py:f", map[string]string{"arity.py": "def f(): pass"}, ExitNotLoadable, "f must take a document*"},
+		{"arity.py:f", map[string]string{"arity.py": "def f(): pass"}, ExitNotLoadable, "*f must take a document*"},
 		{"raise.py:f", map[string]string{"raise.py": "raise OSError('no GPU')"}, 1, "*OSError: no GPU*"},
 		{"json.py:f", map[string]string{"json.py": "import json\ndef f(d): return json.loads('7')"}, 0, `*"body":"7"*`},
 		{"lib/a.py:f", map[string]string{"lib/a.py": "from b import f", "lib/b.py": "def f(d): return 7"}, 0, `*"body":"7"*`},
@@ -178,13 +182,7 @@ func TestLoading(t *testing.T) {
 	} {
 		t.Run(c.reference, func(t *testing.T) {
 			t.Parallel()
-			dir := t.TempDir()
-			for name, text := range c.files {
-				_ = os.MkdirAll(filepath.Dir(filepath.Join(dir, name)), 0o700) // WriteFile reports a failure.
-				if err := os.WriteFile(filepath.Join(dir, name), []byte(text), 0o600); err != nil {
-					t.Fatal(err)
-				}
-			}
+			dir := writeFiles(t, c.files)
 			file, name, err := ParseReference(c.reference)
 			if err != nil {
 				t.Fatal(err)
@@ -209,16 +207,40 @@ func FuzzParseReference(f *testing.F) {
 	})
 }
 
-func runRunner(t *testing.T, dir string, settings Settings, requests string) (stdout, stderr string, exitCode int) {
+// writeFiles returns a new directory with the given files.
+func writeFiles(t *testing.T, files map[string]string) string {
+	dir := t.TempDir()
+	for name, text := range files {
+		_ = os.MkdirAll(filepath.Dir(filepath.Join(dir, name)), 0o700) // WriteFile reports a failure.
+		if err := os.WriteFile(filepath.Join(dir, name), []byte(text), 0o600); err != nil {
+			t.Fatal(err)
+		}
+	}
+	return dir
+}
+
+// runnerCommand returns the command of a runner, with the default interpreter unless one is given.
+func runnerCommand(t *testing.T, dir string, settings Settings, interpreter ...string) *exec.Cmd {
 	language, err := LanguageOf(settings.File)
 	if err != nil {
 		t.Fatal(err)
 	}
+	if len(interpreter) == 0 {
+		interpreter = []string{language.Interpreter}
+	}
 	tier.Need(t, language.Interpreter)
-	argv, variable := language.Command([]string{language.Interpreter}, settings)
-	var out, errOut strings.Builder
+	argv, variable := language.Command(interpreter, settings)
 	cmd := exec.CommandContext(t.Context(), argv[0], argv[1:]...)
 	cmd.Dir, cmd.Env = dir, append(os.Environ(), variable)
+	return cmd
+}
+
+func runRunner(t *testing.T, dir string, settings Settings, requests string) (stdout, stderr string, exitCode int) {
+	return runCommand(t, runnerCommand(t, dir, settings), requests)
+}
+
+func runCommand(t *testing.T, cmd *exec.Cmd, requests string) (stdout, stderr string, exitCode int) {
+	var out, errOut strings.Builder
 	cmd.Stdin, cmd.Stdout, cmd.Stderr = strings.NewReader(requests), &out, &errOut
 	if err := cmd.Run(); cmd.ProcessState == nil {
 		t.Fatal(err)
@@ -230,6 +252,9 @@ func runRunner(t *testing.T, dir string, settings Settings, requests string) (st
 func describeResponses(t *testing.T, stdout string) map[int][]string {
 	responses := make(map[int][]string)
 	for line := range strings.Lines(stdout) {
+		if line == "\n" || strings.HasPrefix(line, runnerPrefix) {
+			continue
+		}
 		var r struct {
 			ID                               int
 			Body                             *string

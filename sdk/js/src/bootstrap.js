@@ -7,8 +7,6 @@ import module from "node:module";
 import { resolve as resolvePath } from "node:path";
 
 const BASE_URL = "weir:/sdk/";
-// EX_CONFIG tells weir that another start on this node would fail too.
-const EXIT_NOT_LOADABLE = 78;
 
 /** @typedef {{sources: Record<string, string>, isInstalled: boolean}} Embedded */
 /** @type {Embedded} */
@@ -47,11 +45,8 @@ export async function start({ sources, settings }) {
   initialize({ sources, isInstalled: isInstalledFor(settings.file) });
   if (module.registerHooks) {
     module.registerHooks({ resolve, load });
-  } else if (module.register) {
-    module.register(import.meta.url, { data: embedded });
   } else {
-    console.error(`a function needs Node.js 18.19, 20.6 or later, and this is ${process.version}`);
-    process.exit(EXIT_NOT_LOADABLE);
+    module.register(import.meta.url, { data: embedded });
   }
   /** @type {typeof import("./runner.js")} */
   const runner = await import(`${BASE_URL}runner.js`);

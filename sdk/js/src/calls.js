@@ -6,7 +6,7 @@ import { types } from "node:util";
 
 import { decode, encode, isTypedArray } from "./codec.js";
 import { formatError, hasErrorName } from "./failures.js";
-import { announceConcurrency, Heartbeat, respond } from "./frames.js";
+import { announceConcurrency, Call, respond } from "./frames.js";
 import { BadDocument, DROP } from "./worker.js";
 
 // The outputs of a block are joined into records of about this length, whose frames fit any record-max.
@@ -27,6 +27,8 @@ const MAX_GENERATED_CHARS = 64 << 20;
 export class Caller {
   #function;
   #settings;
+  /** @type {Map<number, Call>} The calls that weir may cancel, by the ID of their record. */
+  #suspended = new Map();
 
   /**
    * @param {WorkerFunction} workerFunction
@@ -45,38 +47,57 @@ export class Caller {
     return frames[0].last === undefined ? this.#handleRecord(frames[0]) : this.#handleBatch(frames);
   }
 
+  /**
+   * Cancels the call for a record, and reports whether it was still open.
+   * @param {number} id
+   */
+  cancel(id) {
+    this.#suspended.get(id)?.cancel();
+    return this.#suspended.delete(id);
+  }
+
   /** @param {Frame} frame */
   async #handleRecord(frame) {
-    const heartbeat = new Heartbeat(frame);
+    const call = new Call(frame);
+    let hasSuspended = false;
     try {
       const documents = parseRecord(frame);
       if (documents.length > 1 && this.#settings.one_call) {
         throw new BadDocument("the record has several documents, and idempotent: false allows only one call for it");
       }
-      const context = contextOf(frame, heartbeat);
+      const context = new CallContext(frame, call);
       /** @type {Output[]} */
       const outputs = [];
       for (const document of documents) {
         let result = this.#call(document, context);
-        if (isThenable(result) || isAsyncIterable(result)) announceConcurrency(frame);
+        if (!hasSuspended && (isThenable(result) || isAsyncIterable(result))) {
+          hasSuspended = true;
+          this.#suspended.set(frame.id, call);
+          announceConcurrency(frame);
+        }
         // Without an await, a synchronous function finishes one record before it starts the next.
         if (isThenable(result)) result = await result;
         if (isAsyncIterable(result)) {
-          const add = this.#collector(outputs, heartbeat);
-          for await (const item of result) add(item);
+          const add = this.#collector(outputs, call);
+          for await (const item of result) {
+            if (call.isCancelled) break;
+            add(item);
+          }
         } else if (types.isGeneratorObject(result)) {
-          const add = this.#collector(outputs, heartbeat);
+          const add = this.#collector(outputs, call);
           for (const item of result) add(item);
         } else {
           outputs.push(this.#toOutput(result));
         }
-        heartbeat.send();
+        if (call.isCancelled) return;
+        call.heartbeat();
       }
       this.#complete(frame, outputs, documents.length);
     } catch (error) {
-      fail([frame], error);
+      if (!call.isCancelled) fail([frame], error);
     } finally {
-      heartbeat.stop();
+      call.end();
+      if (hasSuspended) this.#suspended.delete(frame.id);
     }
   }
 
@@ -110,15 +131,15 @@ export class Caller {
    * @param {unknown[]} documents
    */
   async #callBatch(frames, documents) {
-    const heartbeat = new Heartbeat(frames[0]);
-    const batch = frames.map((frame) => contextOf(frame, heartbeat));
+    const call = new Call(frames[0]);
+    const batch = frames.map((frame) => new CallContext(frame, call));
     const attempt = Math.max(...frames.map((frame) => frame.attempt));
     /** @type {Output[]} */
     const outputs = [];
     try {
-      const result = await this.#call(documents, { ...contextOf({ attempt }, heartbeat), batch });
+      const result = await this.#call(documents, new CallContext({ attempt }, call, batch));
       if (isAsyncIterable(result) || types.isGeneratorObject(result)) {
-        const add = this.#collector(outputs, heartbeat);
+        const add = this.#collector(outputs, call);
         for await (const item of result) add(item);
       } else if (Array.isArray(result) || isTypedArray(result)) {
         for (const item of await Promise.all(result)) outputs.push(this.#toOutput(item));
@@ -126,7 +147,7 @@ export class Caller {
         throw new TypeError(`with batch, the function must return a list, not ${typeof result}`);
       }
     } finally {
-      heartbeat.stop();
+      call.end();
     }
     if (outputs.length !== frames.length) {
       throw new RangeError(`the function returned ${outputs.length} results for a batch of ${frames.length}`);
@@ -146,10 +167,10 @@ export class Caller {
   /**
    * Returns a function that adds a generator's item to outputs. It encodes immediately, since the item may be reused.
    * @param {Output[]} outputs
-   * @param {Heartbeat} heartbeat
+   * @param {Call} call
    * @returns {(item: unknown) => void}
    */
-  #collector(outputs, heartbeat) {
+  #collector(outputs, call) {
     let totalChars = 0;
     return (item) => {
       const output = this.#toOutput(item);
@@ -158,7 +179,7 @@ export class Caller {
       if (totalChars > MAX_GENERATED_CHARS) {
         throw new BadDocument(`the generator yielded more than ${MAX_GENERATED_CHARS >> 20} MiB`);
       }
-      heartbeat.send();
+      call.heartbeat();
     };
   }
 
@@ -244,14 +265,28 @@ function isTombstone({ body, header }) {
   return body === "" && header?.["weir-value"] === "null";
 }
 
-/**
- * @param {Omit<Frame, "id">} frame
- * @param {Heartbeat} heartbeat
- * @returns {Context}
- */
-function contextOf({ attempt, key, header = {} }, heartbeat) {
-  const jobId = header["weir-job"] ?? null;
-  return { attempt, key: key ?? null, headers: header, jobId, heartbeat: () => heartbeat.send(), batch: [] };
+/** @implements {Context} */
+class CallContext {
+  #call;
+
+  /**
+   * @param {Omit<Frame, "id">} frame
+   * @param {Call} call
+   * @param {Context[]} batch
+   */
+  constructor({ attempt, key, header = {} }, call, batch = []) {
+    this.#call = call;
+    this.attempt = attempt;
+    this.key = key ?? null;
+    this.headers = header;
+    this.jobId = header["weir-job"] ?? null;
+    this.heartbeat = () => call.heartbeat();
+    this.batch = batch;
+  }
+
+  get signal() {
+    return this.#call.signal;
+  }
 }
 
 /** @param {unknown} value */

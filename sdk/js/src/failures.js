@@ -15,7 +15,8 @@ const INTERNAL_FRAME = /^ {4}at (.*[ (])?(weir:\/|node:|data:|\[eval\]|<anonymou
  */
 export function hasErrorName(error, name) {
   for (let object = error; object instanceof Error; object = Object.getPrototypeOf(object)) {
-    if (object.name === name || object.constructor.name === name) return true;
+    // The name of a DOMException is a getter, which throws unless it is applied to the error itself.
+    if (Reflect.get(object, "name", error) === name || object.constructor.name === name) return true;
   }
   return false;
 }
@@ -40,7 +41,7 @@ export function formatError(error) {
  * Removes the middle of a long text, and any unpaired surrogate.
  * @param {string} text
  */
-function shorten(text) {
+export function shorten(text) {
   const bytes = Buffer.from(text);
   if (bytes.length <= MAX_ERROR_BYTES) return bytes.toString();
   return `${bytes.subarray(0, MAX_ERROR_BYTES / 2)}…${bytes.subarray(-MAX_ERROR_BYTES / 2)}`;

@@ -30,11 +30,12 @@ let writeAt = 0;
 let isConcurrent = false;
 
 /**
- * Calls handle with each request, which is one frame or the frames of a batch. Resolves at the end of the input.
- * @param {(frames: Frame[]) => void} handle
+ * Calls handle with each request, which is one frame or the frames of a batch, and cancel with the ID of each call that
+ * weir finds overdue. Resolves at the end of the input.
+ * @param {{handle: (frames: Frame[]) => void, cancel: (id: number) => void}} handlers
  * @returns {Promise<void>}
  */
-export function readRequests(handle) {
+export function readRequests({ handle, cancel }) {
   const input = new Socket({ fd: INPUT_FD, readable: true, writable: false }).setEncoding("utf8");
   let partialLine = "";
   /** @type {Frame[]} */
@@ -45,8 +46,12 @@ export function readRequests(handle) {
     partialLine = lines.pop() ?? "";
     writeAt = performance.now() + MAX_UNWRITTEN_MS;
     for (const line of lines) {
-      /** @type {Frame} */
+      /** @type {Frame | {cancel: number}} */
       const frame = JSON.parse(line);
+      if ("cancel" in frame) {
+        cancel(frame.cancel);
+        continue;
+      }
       batch.push(frame);
       if (frame.last ?? true) handle(batch.splice(0));
     }
@@ -74,6 +79,16 @@ export function announceConcurrency(frame) {
   isConcurrent = true;
 }
 
+/**
+ * Sends a message about the runner itself, immediately.
+ * @param {string} event
+ * @param {Record<string, unknown>} [fields]
+ */
+export function report(event, fields) {
+  unwritten += `${JSON.stringify({ runner: event, ...fields })}\n`;
+  flush();
+}
+
 /** Writes all responses so far. */
 export function flush() {
   if (unwritten !== "") writeFileSync(OUTPUT_FD, unwritten);
@@ -81,24 +96,43 @@ export function flush() {
   writeAt = performance.now() + MAX_UNWRITTEN_MS;
 }
 
-/** Restarts the deadline of a record until it is stopped: weir rejects a heartbeat for a completed one. */
-export class Heartbeat {
+/** A call that has begun. weir rejects any response for a completed record, so a call sends none once it has ended. */
+export class Call {
+  isCancelled = false;
   #frame;
-  #dueAt = performance.now() + HEARTBEAT_MS;
+  #heartbeatDueAt = performance.now() + HEARTBEAT_MS;
+  /** @type {AbortController | undefined} Created on demand, because it costs more than a small function. */
+  #controller;
 
-  /** @param {Frame} frame */
+  /** @param {Frame} frame For a batch, the first. */
   constructor(frame) {
     this.#frame = frame;
   }
 
-  send() {
-    if (performance.now() < this.#dueAt) return;
-    this.#dueAt = performance.now() + HEARTBEAT_MS;
+  get signal() {
+    this.#controller ??= new AbortController();
+    if (this.isCancelled) this.#controller.abort();
+    return this.#controller.signal;
+  }
+
+  /** Restarts the deadline, unless the last heartbeat is very recent. */
+  heartbeat() {
+    if (performance.now() < this.#heartbeatDueAt) return;
+    this.#heartbeatDueAt = performance.now() + HEARTBEAT_MS;
     respond(this.#frame, {});
     flush();
   }
 
-  stop() {
-    this.#dueAt = Infinity;
+  /** Fails the record, and then aborts the signal, whose listeners are the user's code. */
+  cancel() {
+    this.isCancelled = true;
+    this.end();
+    respond(this.#frame, { error: "cancelled" });
+    flush();
+    this.#controller?.abort();
+  }
+
+  end() {
+    this.#heartbeatDueAt = Infinity;
   }
 }

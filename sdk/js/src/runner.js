@@ -1,16 +1,17 @@
-// The main function of a worker process. A synchronous function blocks the event loop, so nothing is read while it
-// works, and weir sees that the process is busy. Calls of an async function overlap, and weir limits their number.
-
-import { spawnSync } from "node:child_process";
-import { pathToFileURL } from "node:url";
+// The life of a worker process: load the function, serve requests, close it, and exit. weir is told of each step.
+//
+// A synchronous function blocks the event loop, so nothing is read while it works, and weir sees that the process is
+// busy. Calls of an async function overlap, and weir limits their number.
 
 import { Caller } from "./calls.js";
-import { formatError } from "./failures.js";
-import { flush, readRequests } from "./frames.js";
+import { formatError, shorten } from "./failures.js";
+import { flush, readRequests, report } from "./frames.js";
+import { loadTarget, NotLoadable } from "./loader.js";
 
 // EX_CONFIG tells weir that another start on this node would fail too.
 const EXIT_NOT_LOADABLE = 78;
-const MISSING_MODULE_CODES = ["ERR_MODULE_NOT_FOUND", "MODULE_NOT_FOUND", "ERR_UNKNOWN_FILE_EXTENSION"];
+// EX_TEMPFAIL tells weir to try again later, without counting an attempt.
+const EXIT_TRY_LATER = 75;
 
 /**
  * Serves the role's function until weir closes the input, and then ends the process.
@@ -18,57 +19,117 @@ const MISSING_MODULE_CODES = ["ERR_MODULE_NOT_FOUND", "MODULE_NOT_FOUND", "ERR_U
  */
 export async function main(settings) {
   process.on("exit", flush);
-  const exports = await loadModule(settings.file);
-  const target = exports[settings.name];
-  if (typeof target !== "function" || /^class\b/.test(Function.prototype.toString.call(target))) {
-    const names = Object.keys(exports).join(", ") || "nothing";
-    return exit(EXIT_NOT_LOADABLE, `${settings.file} exports no function as '${settings.name}': it exports ${names}`);
+  let target;
+  try {
+    target = await catchEverything(() => loadTarget(settings), reportExitWhileLoading);
+  } catch (error) {
+    const isNotLoadable = error instanceof NotLoadable;
+    report("failed", { error: isNotLoadable ? shorten(error.message) : formatError(error) });
+    return exit(isNotLoadable ? EXIT_NOT_LOADABLE : 1);
   }
-  const caller = new Caller(/** @type {import("./calls.js").WorkerFunction} */ (target), settings);
-  /** @type {Set<Promise<unknown>>} */
-  const calls = new Set();
-  await readRequests((frames) => {
-    /** @type {Promise<unknown>} */
-    const call = caller.handle(frames).then(() => calls.delete(call));
-    calls.add(call);
-  });
-  await Promise.all(calls);
-  flush();
-  const method = "close" in target ? target.close : undefined;
-  for (const close of new Set([method, exports.close])) {
-    if (typeof close === "function" && close !== target) await close.call(target);
+  report("ready");
+
+  await serve(new Caller(target.workerFunction, settings));
+
+  const errors = [];
+  for (const close of target.closeFunctions()) {
+    try {
+      await catchEverything(close, reportExitWhileClosing);
+    } catch (error) {
+      errors.push(formatError(error));
+    }
   }
-  return exit(0, "");
+  if (errors.length > 0) report("failed", { error: shorten(errors.join("\n")) });
+  else report("closed");
+  return exit(errors.length > 0 ? 1 : 0);
 }
 
 /**
- * Returns the exports of a module. Those of CommonJS are the properties of its default export.
- * @param {string} file
- * @returns {Promise<Record<string, unknown>>}
+ * Resolves once the input has ended, and every call is complete or cancelled.
+ * @param {Caller} caller
  */
-async function loadModule(file) {
+async function serve(caller) {
+  /** @type {Map<number, Promise<unknown>>} */
+  const calls = new Map();
+  await readRequests({
+    handle(frames) {
+      const { id } = frames[0];
+      const call = caller.handle(frames).then(() => calls.delete(id), crash);
+      calls.set(id, call);
+    },
+    cancel(id) {
+      if (!caller.cancel(id)) return;
+      calls.delete(id);
+      // The call may have started promises that it will now never await. Nothing shows which call a promise is from.
+      process.off("unhandledRejection", printRejection).on("unhandledRejection", printRejection);
+    },
+  });
+  await Promise.all(calls.values());
+  flush();
+}
+
+/**
+ * Ends the process if a call could not even be failed, as when its error throws while it is being read.
+ * @param {unknown} error
+ */
+function crash(error) {
+  console.error(error);
+  return exit(1);
+}
+
+/** @param {unknown} reason */
+function printRejection(reason) {
+  if (Object(reason).name !== "AbortError") console.error(`unhandled rejection: ${formatError(reason)}`);
+}
+
+/**
+ * Runs a step of the user's code. The promise also rejects where Node would otherwise end the process: if a callback
+ * throws, or if the step waits for something that can no longer happen.
+ * @template T
+ * @param {() => T | Promise<T>} step
+ * @param {(code: number) => void} onExit Runs if the step calls process.exit.
+ * @returns {Promise<T>}
+ */
+async function catchEverything(step, onExit) {
+  /** @type {(error: unknown) => void} */
+  let reject = () => {};
+  /** @param {unknown} error */
+  const onUncaught = (error) => {
+    if (process.listenerCount("uncaughtException") === 1) reject(error); // Otherwise, the user's code handles it.
+  };
+  // The user's own listeners may still find work to do.
+  const onIdle = () => setImmediate(reject, new Error("it awaits a promise that nothing can settle"));
+  process.on("uncaughtException", onUncaught).on("beforeExit", onIdle).on("exit", onExit);
   try {
-    /** @type {Record<string, unknown>} */
-    const namespace = await import(pathToFileURL(file).href);
-    return { ...Object(namespace.default), ...namespace };
-  } catch (error) {
-    if (error instanceof SyntaxError) {
-      // The error of an import lacks the line, which only Node's own report has.
-      const report = spawnSync(process.execPath, ["--check", file], { encoding: "utf8" }).stderr;
-      return exit(EXIT_NOT_LOADABLE, report?.includes(error.message) ? report : formatError(error));
-    }
-    return exit(MISSING_MODULE_CODES.includes(Object(error).code) ? EXIT_NOT_LOADABLE : 1, formatError(error));
+    return await new Promise((resolve, rejectStep) => {
+      reject = rejectStep;
+      Promise.resolve(step()).then(resolve, reject);
+    });
+  } finally {
+    process.off("uncaughtException", onUncaught).off("beforeExit", onIdle).off("exit", onExit);
   }
+}
+
+/** @param {number} code */
+function reportExitWhileLoading(code) {
+  report("failed", { error: formatError(new Error(`process.exit(${code}) was called`)) });
+  if (code !== EXIT_TRY_LATER && code !== EXIT_NOT_LOADABLE) process.exitCode = 1;
+}
+
+/** @param {number} code */
+function reportExitWhileClosing(code) {
+  if (code === 0) return report("closed");
+  report("failed", { error: formatError(new Error(`process.exit(${code}) was called`)) });
+  process.exitCode = 1;
 }
 
 /**
  * Ends the process once its prints are written, even if the user's code has left timers or connections open.
  * @param {number} code
- * @param {string} message
  * @returns {Promise<never>}
  */
-async function exit(code, message) {
+async function exit(code) {
   await new Promise((resolve) => process.stdout.write("", resolve));
-  await new Promise((resolve) => process.stderr.write(message, resolve));
+  await new Promise((resolve) => process.stderr.write("", resolve));
   process.exit(code);
 }

@@ -26,5 +26,6 @@ export const DROP = Symbol.for("weir.drop");
  * @property {Record<string, string>} headers
  * @property {string | null} jobId
  * @property {() => void} heartbeat Restarts the role's deadline.
+ * @property {AbortSignal} signal Aborts when weir cancels an overdue async call. Pass it on, as to fetch.
  * @property {Context[]} batch For a batch, the context of each document. The batch has no key, headers or job ID.
  */

@@ -19,6 +19,10 @@ export type Context = {
      */
     heartbeat: () => void;
     /**
+     * Aborts when weir cancels an overdue async call. Pass it on, as to fetch.
+     */
+    signal: AbortSignal;
+    /**
      * For a batch, the context of each document. The batch has no key, headers or job ID.
      */
     batch: Context[];
@@ -31,5 +35,6 @@ export type Context = {
  * @property {Record<string, string>} headers
  * @property {string | null} jobId
  * @property {() => void} heartbeat Restarts the role's deadline.
+ * @property {AbortSignal} signal Aborts when weir cancels an overdue async call. Pass it on, as to fetch.
  * @property {Context[]} batch For a batch, the context of each document. The batch has no key, headers or job ID.
  */

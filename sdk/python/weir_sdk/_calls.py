@@ -8,7 +8,7 @@ from __future__ import annotations
 import inspect
 import types
 from collections.abc import AsyncIterator, Coroutine, Generator, Iterator
-from typing import TypedDict
+from typing import NamedTuple, TypedDict
 
 from ._codec import Decoder, encode
 from ._failures import format_error, has_class_name
@@ -35,6 +35,13 @@ class Settings(TypedDict):
     record_max: int
     one_call: bool
     tombstones: bool
+
+
+class Call(NamedTuple):
+    """A request that is not complete."""
+
+    frame: Frame  # For a batch, the first.
+    coroutine: Coroutine[object, None, None]
 
 
 @types.coroutine
@@ -104,6 +111,8 @@ class Caller:
                     outputs.append(self._encode(result))
                 elif result is not None:
                     outputs += await self._collect_outputs(result, heartbeat)
+                    if "is_cancelled" in frame:
+                        break
                 heartbeat.send()
         return outputs
 
@@ -191,6 +200,8 @@ class Caller:
             raise BadDocument(f"the result has more than {self._settings['record_max']} bytes: raise record-max")
 
     def _complete(self, frame: Frame, outputs: list[str], document_count: int) -> None:
+        if "is_cancelled" in frame:
+            return
         bodies = [output for output in outputs if output not in (_NOTHING, _DROPPED)]
         headers = frame.get("header", {})
         is_tombstone = frame["body"] == "" and headers.get("weir-value") == "null"
@@ -208,6 +219,8 @@ class Caller:
         self._channel.complete(frame, bodies[-1])
 
     def _fail(self, frames: list[Frame], error: BaseException) -> None:
+        if "is_cancelled" in frames[0]:
+            return
         if isinstance(error, (MemoryError, SystemExit, KeyboardInterrupt, GeneratorExit)):
             raise error
         fields: dict[str, str | bool] = {"error": format_error(error)}

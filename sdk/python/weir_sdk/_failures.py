@@ -19,14 +19,15 @@ def format_error(error: BaseException) -> str:
     while stack is not None and stack.tb_frame.f_globals.get("__package__") == __package__:
         stack = stack.tb_next
     if stack is None and not isinstance(error, SyntaxError):  # The runner itself has raised the error.
-        return _shorten(str(error) or type(error).__name__)
+        return shorten(str(error) or type(error).__name__)
     text = "".join(traceback.format_exception(type(error), error, stack))
-    if _shorten(text) != text:
+    if shorten(text) != text:
         text = "".join(traceback.format_exception(type(error), error, stack, chain=False))
-    return _shorten(text.rstrip())
+    return shorten(text.rstrip())
 
 
-def _shorten(text: str) -> str:
+def shorten(text: str) -> str:
+    """Remove the middle of a text that is too long for an error, and any unpaired surrogate."""
     data = text.encode(errors="replace")
     if len(data) > _MAX_ERROR_BYTES:
         half = _MAX_ERROR_BYTES // 2

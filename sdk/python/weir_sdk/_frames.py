@@ -21,7 +21,7 @@ _HEARTBEAT_SECONDS = 0.02
 
 
 class Frame(TypedDict, total=False):
-    """A record, as weir sends it."""
+    """A record, as weir sends it, or a request to cancel the call for one."""
 
     id: int
     attempt: int
@@ -29,6 +29,8 @@ class Frame(TypedDict, total=False):
     body: str
     key: str
     header: dict[str, str]
+    cancel: int
+    is_cancelled: bool  # The runner adds this key once it has responded to a cancel. Nothing more may be sent then.
 
 
 class Channel:
@@ -80,6 +82,11 @@ class Channel:
         if monotonic() >= self._write_at:
             self.flush()
 
+    def report(self, event: str, **fields: object) -> None:
+        """Send a message about the runner itself, immediately."""
+        self._unwritten.append(encode({"runner": event, **fields}) + "\n")
+        self.flush()
+
     def flush(self) -> None:
         """Write all responses so far."""
         with self.lock:
@@ -104,7 +111,7 @@ class Heartbeat:
         if monotonic() < self._due_at:
             return
         with self._channel.lock:
-            if not self._is_stopped:
+            if not self._is_stopped and "is_cancelled" not in self._frame:
                 self._due_at = monotonic() + _HEARTBEAT_SECONDS
                 self._channel.respond(self._frame)
                 self._channel.flush()

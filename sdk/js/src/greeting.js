@@ -1,0 +1,17 @@
+// Tells weir which interpreter has started, and rejects one that is too old. This is a script for `node --eval`, and
+// Node.js 10 must be able to run it.
+
+/* global require */
+{
+  const OUTPUT_FD = 4;
+  const EXIT_NOT_LOADABLE = 78;
+  const { writeSync } = require("fs");
+  const version = `Node.js ${process.versions.node}`;
+  // A launcher may have printed half a line.
+  writeSync(OUTPUT_FD, `\n${JSON.stringify({ runner: "started", interpreter: process.execPath, version })}\n`);
+  if (!require("module").register) {
+    const error = `${version} is too old: a function needs Node.js 18.19, 20.6 or later`;
+    writeSync(OUTPUT_FD, `${JSON.stringify({ runner: "failed", error })}\n`);
+    process.exit(EXIT_NOT_LOADABLE);
+  }
+}
