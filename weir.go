@@ -19,6 +19,7 @@ import (
 	"time"
 
 	"weir/internal/assemble"
+	"weir/internal/base/plainlog"
 	"weir/internal/base/terminal"
 	"weir/internal/cli"
 	"weir/internal/pipefile"
@@ -171,7 +172,7 @@ type currentStderr struct{}
 func (currentStderr) Write(p []byte) (int, error) { return os.Stderr.Write(p) }
 
 func (p Pipeline) logger() *slog.Logger {
-	return cmp.Or(p.Log, slog.New(slog.NewTextHandler(stderrQueue, &slog.HandlerOptions{Level: slog.LevelWarn})))
+	return cmp.Or(p.Log, slog.New(plainlog.NewHandler(stderrQueue, slog.LevelWarn)))
 }
 
 // loadFile parses the pipeline and lints it. It returns the errors that weir lint would report, and logs the warnings.

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"weir/internal/base/wait"
+	"weir/internal/record/takeover"
 )
 
 // Halting stops a slow role without wasting expensive calls, for example when a node leaves or a run is interrupted. A
@@ -137,10 +138,16 @@ func Sleep(ctx context.Context, d time.Duration) error {
 	return context.Cause(ctx)
 }
 
-// wasHalted reports whether a halt has kept the handler from finishing some record of the batch.
-func (b *Batch) wasHalted() bool {
+// isUnstarted reports whether a handler has returned a record because the role has halted, or is still loading. That is no
+// failure of the record, the node or the role's service.
+func isUnstarted(err error) bool {
+	return errors.Is(err, errHalted) || errors.Is(err, takeover.ErrLoading)
+}
+
+// hasUnstarted reports whether isUnstarted is true of some record of the batch.
+func (b *Batch) hasUnstarted() bool {
 	for _, e := range b.emitters[:b.Len()] {
-		if e.nackErr != nil && errors.Is(e.nackErr, errHalted) {
+		if e.nackErr != nil && isUnstarted(e.nackErr) {
 			return true
 		}
 	}

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"weir/internal/base/jsonl"
+	"weir/internal/base/plainlog"
 	"weir/internal/failure/breaker"
 	"weir/internal/failure/exitcode"
 	"weir/internal/failure/health"
@@ -29,6 +30,8 @@ import (
 const (
 	exitHeld      = exitcode.Unreachable
 	exitHeldTried = exitHeld + 1
+	// exitLoading marks a record that a handler has returned with takeover.ErrLoading.
+	exitLoading = exitHeld + 2
 )
 
 // errSkipped is the nack reason for a record that an open breaker has skipped.
@@ -183,7 +186,7 @@ func (br *breakerRule) reportFailedRecord(ctx context.Context, b *Batch, i int, 
 			return breaker.Decision{Action: breaker.Stop, Reason: reason}
 		}
 	}
-	if d, isDecided := breaker.DecisionOf(err); isDecided || br.circuit == nil || ctx.Err() != nil || errors.Is(err, errHalted) {
+	if d, isDecided := breaker.DecisionOf(err); isDecided || br.circuit == nil || ctx.Err() != nil || isUnstarted(err) {
 		return d
 	}
 	r := &b.Records[i]
@@ -234,17 +237,22 @@ func (br *breakerRule) reportFailure(f breaker.Failure, records int) breaker.Dec
 	if isWaiting || br.circuit.PausedUntil().After(now) {
 		br.lastErr = f.Err
 	}
-	shouldLog := isWaiting && br.circuit.IsProbe(f.ID) && now.Sub(br.loggedAt) >= repeatedLogInterval
+	isFirstOutage := isWaiting && br.loggedAt.IsZero()
+	shouldLog := isFirstOutage || isWaiting && br.circuit.IsProbe(f.ID) && now.Sub(br.loggedAt) >= repeatedLogInterval
 	if shouldLog {
 		br.loggedAt, br.awaitsLog = now, true
 	}
+	timeout := br.circuit.Timeout()
 	if !br.isPolling {
 		br.pollInputEnd()
 	}
 	br.wakeForNextCall()
 	br.lock.mu.Unlock()
-	if shouldLog {
-		br.cfg.Log.Warn("role is waiting, because all its calls are failing", "role", br.cfg.Role, "err", f.Err)
+	const message = "role is waiting, because all its calls are failing"
+	if isFirstOutage {
+		br.cfg.Log.Warn(message, "role", br.cfg.Role, "err", f.Err, plainlog.Key, fmt.Sprintf("%v\n%s", f.Err, describeWait(timeout)))
+	} else if shouldLog {
+		br.cfg.Log.Warn(message, "role", br.cfg.Role, "err", f.Err)
 	}
 	if d.Action == breaker.Stop && br.health.status() >= health.Suspect { // Other nodes are making progress.
 		d = breaker.Decision{Action: breaker.Hold, Delay: breaker.WaitDelay}
@@ -252,6 +260,14 @@ func (br *breakerRule) reportFailure(f breaker.Failure, records int) breaker.Dec
 	retryAfter, _ := RetryAfter(f.Err)
 	d.Delay = max(d.Delay, retryAfter)
 	return d
+}
+
+// describeWait tells the user what follows an outage that stops the run after timeout, or never if that is 0.
+func describeWait(timeout time.Duration) string {
+	if timeout == 0 {
+		return "weir keeps trying until a call succeeds. Ctrl-C loses nothing."
+	}
+	return fmt.Sprintf("weir keeps trying for up to %v, and then exits 75. Ctrl-C loses nothing.", timeout)
 }
 
 // isTried reports whether nothing of a record is left to try. It acquires Inlet.mu.

@@ -20,7 +20,9 @@ type unassignedRecord struct {
 	avoidNode topology.NodeID // the node that nacked it
 	notBefore time.Time       // it must not be sent before this time
 	crashes   *crashHistory   // nil unless a node died while it had the record
-	neverSent bool            // sending it does not count as a redelivery
+	// isPostponed is set if the record came back only to wait, as for an open breaker. Sending it continues its delivery.
+	isPostponed bool
+	neverSent   bool // sending it does not count as a redelivery
 }
 
 // copyFromWindow copies a record from a send window into a buffer of its own. It cannot take the old buffer along,
@@ -96,7 +98,9 @@ func (s *Sender) sendUnassigned(u *unassignedRecord, size int) {
 	entry := s.link.At(s.link.Next() - 1)
 	entry.redelivered, entry.crashes = !u.neverSent, u.crashes
 	s.edge.quarantine.recordSent(s, u.crashes)
-	if !u.neverSent {
+	if u.isPostponed {
+		s.edge.deliveries--
+	} else if !u.neverSent {
 		s.edge.redelivered++
 	}
 	if u.buffer.Unacked--; u.buffer.Unacked == 0 {

@@ -67,7 +67,7 @@ type healthTracker struct {
 // recordCall counts one call of the handler. A call is a success if it handled at least one record, or identified one
 // as bad.
 func (h *healthTracker) recordCall(b *Batch) {
-	if b.rejectionReason() != nil || b.call.skipped || b.wasHalted() { // the handler did not get the batch, or could not finish it
+	if b.rejectionReason() != nil || b.call.skipped || b.hasUnstarted() { // the handler did not get the batch, or could not finish it
 		return
 	}
 	var failure error

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"weir/internal/failure/breaker"
+	"weir/internal/record/takeover"
 	"weir/stream/internal/batching"
 	"weir/stream/internal/link"
 	"weir/stream/internal/memory"
@@ -190,6 +191,7 @@ func (in *Inlet) Run(ctx context.Context) error {
 	defer stop()
 	ctx = breaker.WithPauseRelay(ctx, pauseRelay{in})
 	ctx = context.WithValue(context.WithValue(ctx, rateContextKey{}, &in.rate), haltContextKey{}, &in.halt)
+	ctx = takeover.WithCheck(ctx, in.stealer.isEnabled)
 	if in.cfg.Breaker != nil {
 		ctx = breaker.WithGuard[Record](ctx, &in.breaker)
 	}

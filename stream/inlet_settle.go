@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"weir/internal/failure/breaker"
+	"weir/internal/record/takeover"
 	"weir/stream/internal/acktrack"
 	"weir/stream/internal/retry"
 	"weir/stream/wire"
@@ -80,7 +81,7 @@ func (in *Inlet) settleBatch(ctx context.Context, b *Batch) (handled int, retryE
 		}
 		nacked := reason != nil && !in.handleFailedRecord(ctx, b, i, reason)
 		if nacked {
-			if _, retry := RetryAfter(reason); retry && !b.call.skipped {
+			if _, retry := RetryAfter(reason); retry && !b.call.skipped && !errors.Is(reason, takeover.ErrLoading) {
 				retryErr = reason
 			}
 		}
@@ -146,6 +147,9 @@ func (in *Inlet) handleFailedRecord(ctx context.Context, b *Batch, i int, err er
 	receiver, seq := inboundLink(t)
 	// CodeRetry uses no attempt, which is right for retry.ActionWait.
 	n := wire.Nack{Seq: seq, Code: wire.CodeRetry, Exit: uint64(ExitCode(err)), Reason: err.Error(), After: uint64(step.Delay.Milliseconds())}
+	if errors.Is(err, takeover.ErrLoading) {
+		n.Exit = exitLoading
+	}
 	switch step.Action {
 	case retry.ActionRetry, retry.ActionSplit:
 		n.Code, n.After = wire.CodeAttempt, uint64(in.cfg.Backoff.Pause(rec.Attempt).Milliseconds())

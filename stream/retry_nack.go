@@ -116,9 +116,16 @@ func (s *Sender) requeueNacked(n wire.Nack) (stop bool) {
 	if n.Code == wire.CodeRetry {
 		requeued.crashes = entry.crashes
 	}
+	if n.Code == wire.CodeRetry && n.OutputsSent == 0 {
+		requeued.isPostponed, requeued.neverSent = true, !entry.redelivered
+	}
 	requeued.rec.Lineage.OutputsRedelivered = max(requeued.rec.Lineage.OutputsRedelivered, n.OutputsSent)
-	requeued.failure = s.health.recordFailure(n, requeued.failure)
+	isLoading := n.Code == wire.CodeRetry && n.Exit == exitLoading
+	if !isLoading {
+		requeued.failure = s.health.recordFailure(n, requeued.failure)
+	}
 	switch {
+	case isLoading: // The record has already waited at the receiver, and nothing has failed.
 	case isLocalStop(n) && s.edge.keyed == nil && s.edge.health.retryOnOtherNode(&requeued, nackDelay(n)):
 	case n.Code == wire.CodeStop:
 		stop = !o.failed

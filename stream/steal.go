@@ -134,6 +134,13 @@ func (in *Inlet) Share(on bool) {
 	in.dispatchCond.Signal()
 }
 
+// isEnabled reports whether the role has other nodes that could take its records. It acquires Inlet.mu.
+func (ws *workStealer) isEnabled() bool {
+	ws.inlet.mu.Lock()
+	defer ws.inlet.mu.Unlock()
+	return ws.enabled
+}
+
 // concurrency returns the number of batches that the role can work on at a time.
 func (ws *workStealer) concurrency() int { return ws.inlet.pool.Meter.Handlers }
 

@@ -14,6 +14,7 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
+	"weir/internal/base/plainlog"
 	"weir/internal/base/terminal"
 	"weir/internal/run/supervisor"
 )
@@ -109,7 +110,7 @@ func newLogHandler(stderr io.Writer, level slog.Level) slog.Handler {
 	if logsJSON(stderr) {
 		return slog.NewJSONHandler(stderr, &slog.HandlerOptions{Level: level, ReplaceAttr: formatAttrAsText})
 	}
-	return slog.NewTextHandler(stderr, &slog.HandlerOptions{Level: level})
+	return plainlog.NewHandler(stderr, level)
 }
 
 // formatAttrAsText makes the JSON log spell a value as the text log does: a duration becomes "1.5s" instead of a number

@@ -47,16 +47,24 @@ type stallError struct{ error }
 // ExitCode returns EX_TEMPFAIL, because the next run may continue.
 func (stallError) ExitCode() int { return exitcode.Busy }
 
+// Timeout returns how long all calls may fail before rule 5 stops the run, or 0 if it never does.
+func (b *Breaker) Timeout() time.Duration {
+	if !b.isBatch() || b.cfg.Limits.IsOff {
+		return 0
+	}
+	return b.cfg.Limits.timeout(b.hasSucceeded)
+}
+
 // checkTimeout applies rule 5 to the failure of a record that would wait. It returns why the run must stop, or nil.
 func (b *Breaker) checkTimeout(f Failure, class Class, pause time.Duration, now time.Time) error {
-	if !b.isBatch() || b.cfg.Limits.IsOff {
+	timeout := b.Timeout()
+	if timeout == 0 {
 		return nil
 	}
 	if pause > maxPause {
 		return stallError{fmt.Errorf("its endpoint asks for a pause of %v (%s): run this again after that",
 			pause.Round(time.Second), oneLine(f.Err))}
 	}
-	timeout := b.cfg.Limits.timeout(b.hasSucceeded)
 	b.stall.isOverdue = now.Sub(b.stall.since) >= timeout
 	maySucceed := f.InFlight > 0 && pause == 0 // After a pause, the other records would only wait for its end.
 	if !b.stall.isOverdue || maySucceed {

@@ -15,6 +15,7 @@ import (
 	"sync"
 	"time"
 
+	"weir/internal/base/plainlog"
 	"weir/internal/base/terminal"
 	"weir/node"
 )
@@ -68,7 +69,7 @@ func serve(ctx context.Context, stdin io.Reader, stdout io.Writer, idleTimeout t
 		// The user's machine gives up on a node that has not joined within absenceTimeout. Keep trying for longer than that,
 		// so that the user sees that machine's report of the failure first.
 		JoinWait: 2 * absenceTimeout,
-		Log:      slog.New(slog.NewTextHandler(log, &slog.HandlerOptions{Level: s.LogLevel})),
+		Log:      slog.New(plainlog.NewHandler(log, s.LogLevel)),
 	})
 	if err != nil {
 		return err
