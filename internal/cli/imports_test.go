@@ -49,13 +49,19 @@ internal/expr/*                    <- internal/expr/pattern
 internal/step, internal/step/*     <- topology, stream, internal/expr/*, internal/step/*, internal/state, internal/state/operator, internal/state/store, internal/connector/*
 node/post                          <- stream
 node/pipes                         <-
-internal/worker/endpoint           <- stream, node/post
+internal/worker/blame              <-
+internal/worker/calls              <- stream
+internal/worker/proc               <- stream, node/pipes
+internal/worker/pool               <- stream, node/pipes, internal/worker/blame, internal/worker/calls, internal/worker/proc
+internal/worker/line               <- stream, internal/worker/calls, internal/worker/proc, internal/worker/pool
+internal/worker/frame              <- stream, internal/worker/calls, internal/worker/proc, internal/worker/pool
+internal/worker/endpoint           <- stream, node/post, internal/worker/calls
 internal/worker/callfilter         <- stream, internal/expr/jq
 sdk                                <-
 internal/worker/function           <- sdk
 internal/worker/docmerge           <- stream
 internal/worker/remember           <- stream
-node/worker                        <- internal/worker/docmerge, internal/worker/function, internal/worker/remember, internal/ship/largefile, stream, node/post, node/pipes, internal/worker/callfilter, internal/worker/endpoint
+node/worker                        <- internal/worker/*, internal/ship/largefile, stream, node/post, node/pipes
 internal/connector                 <- topology, stream, internal/connector/text, internal/connector/csv, internal/connector/filetable
 internal/connector/*               <- internal/ship/largefile, topology, stream, stream/wire, internal/connector, internal/connector/*, internal/expr/*, internal/worker/endpoint, node/post, node/pipes, node/worker, internal/jobs, consensus/state
 internal/pipefile/casefile         <- internal/expr/jq
@@ -91,7 +97,7 @@ node/peers                         <- topology, consensus, stream/mux, node/api
 node/orchestrator                  <- node/internal/netpaths, topology, gossip, consensus, node/report, consensus/state, internal/jobs
 node/names                         <- topology, consensus, node/api, node/spec
 node/links                         <- topology, stream, stream/mux, gossip, consensus
-node/runner                        <- node/dead, internal/connector/filetable, internal/ship/largefile, internal/cluster/positionfile, internal/state/cachestore, internal/record/sendsplit, node/internal/quiesce, internal/jobs/admit, node/internal/healthreport, topology, stream, stream/mux, stream/wire, consensus, consensus/state, node/api, node/report, node/worker, node/links, internal/jobs, internal/connector, internal/state, internal/state/shardhost, internal/state/store, internal/step
+node/runner                        <- internal/worker/frame, node/dead, internal/connector/filetable, internal/ship/largefile, internal/cluster/positionfile, internal/state/cachestore, internal/record/sendsplit, node/internal/quiesce, internal/jobs/admit, node/internal/healthreport, topology, stream, stream/mux, stream/wire, consensus, consensus/state, node/api, node/report, node/worker, node/links, internal/jobs, internal/connector, internal/state, internal/state/shardhost, internal/state/store, internal/step
 internal/cluster/proposal          <- gossip, consensus, node/api
 node/internal/secretrotation       <- topology, gossip, consensus, consensus/state, stream/mux, node/api, node/peers, internal/cluster/proposal
 internal/jobserver/processor       <- internal/cluster/proposal, topology, stream, consensus, node/api, internal/jobs, node/peers, internal/worker/endpoint
@@ -141,7 +147,7 @@ const leafPackages = `
 internal/connector/badinput, internal/cli/benchharness, internal/failure/breaker, internal/record/brokermsg, internal/cluster/callerdir, internal/record/chunksize
 internal/configkey, internal/connector/fileseries, internal/failure/exitcode, internal/record/fieldprune, internal/record/fileref, internal/failure/health
 internal/backupfile, internal/failure/reasoncode, internal/record/linelimit, internal/record/outputsplit, internal/responsecache, internal/cluster/secretfile
-internal/failure/deadreason, internal/expr/urltemplate, internal/record/document
+internal/failure/deadreason, internal/expr/urltemplate, internal/record/document, internal/record/takeover
 `
 
 // matchesPackage reports whether list includes pkg. The entry DIR/* matches all packages below DIR.

@@ -49,6 +49,7 @@ func (a *Admin) Audit(ctx context.Context, pipeline string) (sum api.Audit) {
 	group.Wait()
 	for _, result := range results {
 		sum.Pending, sum.Failure = sum.Pending || result.Pending, cmp.Or(sum.Failure, result.Failure)
+		sum.CloseFailure = cmp.Or(sum.CloseFailure, result.CloseFailure)
 	}
 	return sum
 }

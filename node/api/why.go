@@ -56,6 +56,7 @@ const (
 	CauseSlowVoter   Cause = "slow-voter" // jobs wait for the disks of the leader or of most voters
 	CauseMemory      Cause = "memory"     // a node's memory budget for records is too small
 	CauseRetry       Cause = "retry"      // a program or endpoint has asked for a retry
+	CauseLoading     Cause = "loading"    // a function is still importing its module or building its class
 	CauseRate        Cause = "rate"       // a role is at its rate limit
 	CauseQuarantine  Cause = "quarantine" // records that were on a crashed node are being retried one at a time
 	CauseBranch      Cause = "branch"     // a merge or an ordered role waits for slow records upstream

@@ -114,7 +114,7 @@ func (v Survey) Pipeline(s *consensus.State, p consensus.Pipeline, unreachable [
 		// Explain what a running pipeline is doing. Among other things, a whole-input role may be collecting its input, and a
 		// sink may be buffering records for an upload.
 		out.Reason = cmp.Or(v.describeNotRunning(s, lossy), strings.Join(harmlessWaits, "; "), v.describeStartFailures(s, p), v.describeLongWrites(s, p.Name),
-			v.describeRateLimited(p), v.describeCollecting(p), v.describeBuffering(p))
+			v.describeLoading(p), v.describeRateLimited(p), v.describeCollecting(p), v.describeBuffering(p))
 	}
 	out.InSinceMS, out.OutSinceMS = v.countedSince(p)
 	addLags(&out)
@@ -255,6 +255,18 @@ func countSourcesAndSinks(p topology.Pipeline) (n int) {
 		}
 	}
 	return n
+}
+
+// describeLoading names the functions that are loading, with their nodes. It returns "" if there are none.
+func (v Survey) describeLoading(p consensus.Pipeline) string {
+	var loading []string
+	for id, r := range v.roleReports(p.Name) {
+		if r.Loading > 0 && !r.Past && v.Answered[id] {
+			loading = append(loading, fmt.Sprintf("role %s is loading on %s", r.Role, id))
+		}
+	}
+	slices.Sort(loading)
+	return strings.Join(loading, "; ")
 }
 
 // describeRateLimited names the roles whose rate limit is delaying records. It returns "" if there are none.

@@ -126,6 +126,9 @@ type Role struct {
 
 	Hung time.Duration `json:"hung,omitempty"` // sink: duration of the current write, once that reaches 1 s
 
+	// Loading is how long a process of the role's function has been loading, if one is.
+	Loading time.Duration `json:"loading,omitempty"`
+
 	// RejectedRequests counts the requests that an HTTP tap has rejected, by status.
 	RejectedRequests map[int]uint64 `json:"rejected_requests,omitempty"`
 	// EmptyGets counts the GET requests that an HTTP tap has taken for health checks.

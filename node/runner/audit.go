@@ -6,10 +6,11 @@ import (
 	"errors"
 	"fmt"
 
+	"weir/internal/worker/frame"
 	"weir/node/api"
 )
 
-// auditor is a handler that can end its processes, to check that they have printed one response for each line.
+// auditor is a handler that can end its processes, and report whether their results can be trusted.
 type auditor interface{ Audit(context.Context) error }
 
 // Audit audits the roles of a pipeline on this node, and waits for the result until ctx is done.
@@ -23,6 +24,8 @@ func (rn *Runner) Audit(ctx context.Context, pipeline string) (result api.Audit)
 		case err == nil:
 		case errors.Is(err, context.Cause(ctx)):
 			result.Pending = true
+		case errors.Is(err, frame.ErrCloseFailed):
+			result.CloseFailure = cmp.Or(result.CloseFailure, fmt.Sprintf("role %s: %v", rr.key.Role, err))
 		default:
 			result.Failure = cmp.Or(result.Failure, fmt.Sprintf("role %s: %v", rr.key.Role, err))
 		}

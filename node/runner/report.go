@@ -60,6 +60,9 @@ func (rn *Runner) reportIdleRoles(r *report.Node) {
 	}
 }
 
+// loadingReporter is a handler that knows for how long one of its processes has been loading. 0 means that none is.
+type loadingReporter interface{ LoadingTime() time.Duration }
+
 // successReporter is a handler that knows whether it has processed any line without an error.
 type successReporter interface{ Succeeded() bool }
 
@@ -90,6 +93,9 @@ func (rr *roleRunner) report() report.Role {
 	}
 	if h, ok := rr.cfg.Handler.(stream.HandlerWaiter); ok {
 		out.Waits = h.Waits()
+	}
+	if h, ok := rr.cfg.Handler.(loadingReporter); ok {
+		out.Loading = h.LoadingTime()
 	}
 	if h, ok := rr.cfg.Handler.(successReporter); ok {
 		out.NoSuccess = !h.Succeeded()

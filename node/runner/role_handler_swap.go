@@ -3,6 +3,7 @@ package runner
 import (
 	"context"
 	"sync"
+	"time"
 
 	"weir/internal/base/fieldpath"
 	"weir/internal/base/wait"
@@ -110,6 +111,14 @@ func (sw *swappableHandler) Waits() string {
 		return h.Waits()
 	}
 	return ""
+}
+
+// LoadingTime forwards to the running handler. It implements loadingReporter.
+func (sw *swappableHandler) LoadingTime() time.Duration {
+	if h, ok := sw.oldestHandler().Handler.(loadingReporter); ok {
+		return h.LoadingTime()
+	}
+	return 0
 }
 
 // CalledService describes what the running handler calls. It implements breaker.Caller.

@@ -89,7 +89,7 @@ func (p *pipelineLoad) findBottleneck(status api.Pipeline) api.Limit {
 		roles []*roleLoad
 		rules []bottleneckRule
 	}{
-		{p.blockingRoles, []bottleneckRule{p.checkPaused, p.checkLostInputNode, p.checkNoNode, checkUnhealthyDisk, checkEjectedKeyOwner, checkHungWrite}},
+		{p.blockingRoles, []bottleneckRule{p.checkPaused, p.checkLostInputNode, p.checkNoNode, checkUnhealthyDisk, checkEjectedKeyOwner, checkHungWrite, checkLoading}},
 		{candidates, []bottleneckRule{checkLinkMemory, p.checkSaturated, p.checkRateLimit}},
 		// Kind.Reads is true of the sources: taps and whole-input roles.
 		{p.rolesWhere(func(r *roleLoad) bool { return r.isUnderPressure() || r.holdsRecords() || r.Kind.Reads() }),
@@ -293,6 +293,17 @@ func checkReportedWait(r *roleLoad) *api.Limit {
 	}
 	if e, ok := find(r.in, func(e *edgeLoad) bool { return e.retries > 0 }); ok {
 		return r.blame(api.CauseRetry, logs, "It has asked to retry %s later.", api.Plural(e.retries, "record"))
+	}
+	return nil
+}
+
+// checkLoading detects a function that has been loading on some node throughout the sample.
+func checkLoading(r *roleLoad) *api.Limit {
+	for _, inst := range r.instances {
+		if inst.before.Loading > 0 && inst.after.Loading > inst.before.Loading {
+			return r.blame(api.CauseLoading, "Wait, or download its data in advance.",
+				"On %s its function has been loading for %s.", inst.nodeID(), formatDuration(inst.after.Loading))
+		}
 	}
 	return nil
 }

@@ -6,7 +6,7 @@ package worker
 //	with Remember            cachingHandler.lookUpOrCall, which also checks cached responses
 //	with Batch               batchingHandler.tryBatch
 //	mode each                program.runInSlot, so that bisection finds the rejected lines of a block
-//	mode line and frame      processPool.handle
+//	mode line and frame      poolHandler.handle
 //	mode whole               Reads
 //	an endpoint              httpHandler.post, likewise within bisection
 
@@ -19,6 +19,9 @@ import (
 	"weir/internal/base/jsonl"
 	"weir/internal/expr/urltemplate"
 	"weir/internal/worker/callfilter"
+	"weir/internal/worker/calls"
+	"weir/internal/worker/pool"
+	"weir/internal/worker/proc"
 	"weir/stream"
 )
 
@@ -91,14 +94,14 @@ func (c *responseChecker) checkBatch(ctx context.Context, lines []*batchLine) {
 			continue
 		}
 		if err := c.checkOutputs(ctx, &l.record, l.outs); err != nil {
-			l.err = singleRecordError(err.Error())
+			l.err = calls.SingleRecordError(err.Error())
 		}
 	}
 }
 
-// holdForCheck returns a resultBatch that buffers the results for records, in place of b. Once the records are complete,
+// holdForCheck returns a pool.Results that buffers the results for records, in place of b. Once the records are complete,
 // release checks their responses, and passes the outputs or the error of each to b.
-func (p *program) holdForCheck(ctx context.Context, records []stream.Record, b resultBatch) (held resultBatch, release func()) {
+func (p *program) holdForCheck(ctx context.Context, records []stream.Record, b pool.Results) (held pool.Results, release func()) {
 	results := make(heldResults, len(records))
 	for i := range results {
 		results[i].stderrCollector = p.newStderrCollector()
@@ -125,10 +128,10 @@ func (p *program) emitIfAccepted(ctx context.Context, r *stream.Record, result *
 	if err := result.emitTo(ctx, em); err != nil {
 		return err
 	}
-	return p.emitStderr(ctx, &result.stderr, r, em)
+	return p.EmitStderr(ctx, &result.stderr, r, em)
 }
 
-// heldResults implements resultBatch by buffering the outputs and the error of each record.
+// heldResults implements pool.Results by buffering the outputs and the error of each record.
 type heldResults []lineResult
 
 func (rs heldResults) To(i int) stream.Emitter { return &rs[i] }
@@ -141,7 +144,7 @@ func (p *program) runOnceChecked(ctx context.Context, stdin, stdout *os.File) er
 	err := p.runOnce(ctx, stdin, &output, nil)
 	if output.overflowed {
 		return &stream.ConfigError{Err: fmt.Errorf("%s printed more than %d bytes, which accept cannot check: use a jq step downstream instead",
-			p.name, maxBufferedResponseBytes)}
+			p.Name, proc.MaxBufferedResponseBytes)}
 	}
 	if err != nil {
 		return err
@@ -153,14 +156,14 @@ func (p *program) runOnceChecked(ctx context.Context, stdin, stdout *os.File) er
 	return err
 }
 
-// limitedBuffer is an io.Writer that collects up to maxBufferedResponseBytes.
+// limitedBuffer is an io.Writer that collects up to proc.MaxBufferedResponseBytes.
 type limitedBuffer struct {
 	text       []byte
 	overflowed bool
 }
 
 func (b *limitedBuffer) Write(p []byte) (int, error) {
-	if b.overflowed = len(b.text)+len(p) > maxBufferedResponseBytes; b.overflowed {
+	if b.overflowed = len(b.text)+len(p) > proc.MaxBufferedResponseBytes; b.overflowed {
 		return 0, bytes.ErrTooLarge
 	}
 	b.text = append(b.text, p...)

@@ -51,7 +51,7 @@ func runRecordFunc(t *testing.T, handler stream.Handler, err error) recordFunc {
 	case *lineHandler:
 		return h.handleOne
 	}
-	return handler.(*processPool).handleOne
+	return handler.(*frameHandler).handleOne
 }
 
 // Each target responds to a line with that line.

@@ -11,6 +11,8 @@ import (
 	"weir/internal/base/jsonl"
 	"weir/internal/base/wait"
 	"weir/internal/record/document"
+	"weir/internal/worker/pool"
+	"weir/internal/worker/proc"
 	"weir/stream"
 )
 
@@ -32,6 +34,7 @@ type Batch struct {
 // holds the records that the inlet delivers together.
 type batchingHandler struct {
 	*program // for an endpoint, holds only the names and limits
+	poolControl
 
 	target     batchTarget
 	queue      *batchQueue
@@ -50,8 +53,9 @@ type batchingHandler struct {
 // batchTarget is a program or an endpoint that responds to batches.
 type batchTarget interface {
 	stream.HandlerRunner
-	// sendBatch sends lines to the process with the given index, and stores the outputs or the error in each line.
-	sendBatch(ctx context.Context, process int, lines []*batchLine)
+	// sendBatch sends lines to the process with the given index, and stores the outputs or the error in each line. It
+	// calls countCalls whenever the target really gets the lines.
+	sendBatch(ctx context.Context, process int, lines []*batchLine, countCalls func())
 	// awaitsFirstResponse reports whether the target is a program that has never responded. A few consecutive failures
 	// of such a program stop the role, because the program is then presumed to be broken.
 	awaitsFirstResponse() bool
@@ -73,14 +77,6 @@ func (h *batchingHandler) Run(ctx context.Context) error {
 		})
 	}
 	return h.target.Run(ctx)
-}
-
-// Waits returns the reason why the target cannot process records at the moment, or "" if it can.
-func (h *batchingHandler) Waits() string {
-	if waiter, ok := h.target.(stream.HandlerWaiter); ok {
-		return waiter.Waits()
-	}
-	return ""
 }
 
 // resolveBatch obtains a result for every line of a batch. A line that failed an earlier attempt is sent alone, so that
@@ -139,10 +135,13 @@ func (h *batchingHandler) tryBatch(ctx context.Context, process int, lines []*ba
 	}
 	for _, l := range lines {
 		l.lineResult = lineResult{stderrCollector: h.newStderrCollector()}
-		h.calls.addCalls(&l.record, 1, l.sent) // count one call, as a repetition if the line was sent before
-		l.sent = true
 	}
-	h.target.sendBatch(ctx, process, lines)
+	h.target.sendBatch(ctx, process, lines, func() {
+		for _, l := range lines {
+			h.calls.Add(&l.record, 1, l.sent) // count one call, as a repetition if the line was sent before
+			l.sent = true
+		}
+	})
 	h.checker.checkBatch(ctx, lines)
 	countIsSuspect := len(lines) > 1 && h.hadCountMismatch.Load() // a concurrent batch may have had the wrong count
 	for _, l := range lines {
@@ -154,7 +153,7 @@ func (h *batchingHandler) tryBatch(ctx context.Context, process int, lines []*ba
 		}
 		l.needsBisect = len(lines) > 1 && ctx.Err() == nil && isBatchWideError(l.err)
 		if l.needsBisect {
-			h.warnOfRerun(ctx)
+			h.calls.WarnOfRerun(ctx)
 		} else {
 			close(l.done)
 		}
@@ -164,18 +163,16 @@ func (h *batchingHandler) tryBatch(ctx context.Context, process int, lines []*ba
 
 // warnOfSingleLines tells the user, once, why the role has become slow. An endpoint has no logger.
 func (h *batchingHandler) warnOfSingleLines() {
-	if h.stderrLog != nil {
+	if h.StderrLog != nil {
 		h.singleLinesWarning.Do(func() {
-			h.stderrLog.log.Warn("a batch got a response with the wrong number of lines, so each batch now has one line: fix the program, or use mode: frame")
+			h.StderrLog.Log.Warn("a batch got a response with the wrong number of lines, so each batch now has one line: fix the program, or use mode: frame")
 		})
 	}
 }
 
 // Handle processes all records of b concurrently, so that they can share a batch.
 func (h *batchingHandler) Handle(ctx context.Context, b *stream.Batch) error {
-	if s, ok := h.target.(*processPool); ok {
-		s.beingProbed.Store(b.Probe()) // Probe is true while senders consider this node unhealthy
-	}
+	h.beginBatch(b)
 	handle := withTombstoneBypass(h.tombstones, h.handle)
 	var others sync.WaitGroup
 	defer others.Wait()
@@ -200,7 +197,7 @@ func (h *batchingHandler) Handle(ctx context.Context, b *stream.Batch) error {
 func (h *batchingHandler) TakesGroups() bool { return true }
 
 // handleLines queues records that are one line each, waits for their results, and emits their outputs.
-func (h *batchingHandler) handleLines(ctx context.Context, records []stream.Record, b resultBatch) error {
+func (h *batchingHandler) handleLines(ctx context.Context, records []stream.Record, b pool.Results) error {
 	lines := make([]*batchLine, len(records))
 	for i, r := range records {
 		lines[i] = newBatchLine(ctx, r)
@@ -213,7 +210,7 @@ func (h *batchingHandler) handleLines(ctx context.Context, records []stream.Reco
 	for i, l := range lines {
 		err := l.emitTo(ctx, b.To(i))
 		if err == nil {
-			err = h.emitStderr(ctx, &l.stderr, &records[i], b.To(i))
+			err = h.EmitStderr(ctx, &l.stderr, &records[i], b.To(i))
 		}
 		if err != nil {
 			b.Nack(i, err)
@@ -226,8 +223,8 @@ func (h *batchingHandler) handleLines(ctx context.Context, records []stream.Reco
 // so that they can share batches: first to queue them all, and then to emit their responses.
 func (h *batchingHandler) handle(ctx context.Context, r stream.Record, em stream.Emitter) error {
 	if h.document == nil && !r.IsFile() && bytes.Contains(r.Body, newline) {
-		switch pool, isProgram := h.target.(*processPool); {
-		case !r.IsDocument(), isProgram && pool.lineMode:
+		switch isProgram := h.pool != nil; {
+		case !r.IsDocument(), isProgram && !h.frameMode:
 			return h.handleBlock(ctx, &r, em)
 		case !isProgram: // An endpoint gets one line for each record.
 			if r.Body = document.Compact(r.Body); bytes.Contains(r.Body, newline) {
@@ -265,7 +262,7 @@ func (h *batchingHandler) handle(ctx context.Context, r stream.Record, em stream
 		if err := l.emitTo(ctx, em); err != nil {
 			return err
 		}
-		return h.emitStderr(ctx, &l.stderr, &r, em)
+		return h.EmitStderr(ctx, &l.stderr, &r, em)
 	})(ctx, r, em)
 }
 
@@ -284,7 +281,7 @@ func (h *batchingHandler) handleBlock(ctx context.Context, r *stream.Record, em 
 	}
 	// The type bisector is used here only for its output side, which joins the lines' outputs into one block and collects
 	// their dead letters.
-	joiner := bisector{prog: h.program, record: r, em: em, stdout: new(stdoutBuffer), stderr: &stderrLines{limit: h.maxOutput}}
+	joiner := bisector{prog: h.program, record: r, em: em, stdout: new(stdoutBuffer), stderr: &proc.StderrLines{Limit: h.MaxOutput}}
 	retrier := lineRetrier{batchingHandler: h}
 	journal := stream.PartsOf(ctx, r) // the output journal for this block's lines
 	// queued holds the lines of the previous iteration. The next lines are queued before these are awaited, because
@@ -322,7 +319,7 @@ func (h *batchingHandler) handleBlock(ctx context.Context, r *stream.Record, em 
 	if err := joiner.finish(ctx); err != nil {
 		return err
 	}
-	return h.emitStderr(ctx, joiner.stderr, r, em)
+	return h.EmitStderr(ctx, joiner.stderr, r, em)
 }
 
 // addLineResult adds the result of one line to the output of its block. A line that failed permanently becomes a dead
@@ -331,8 +328,8 @@ func (b *bisector) addLineResult(ctx context.Context, line *stream.Record, numbe
 	if b.prog.isPermanentFailure(ctx, result.err, line.Attempt) {
 		return b.failLine(ctx, line.Body, number, result.err)
 	}
-	for stderrLine := range bytes.Lines(result.stderr.text) {
-		b.stderr.add(bytes.TrimSuffix(stderrLine, newline))
+	for stderrLine := range bytes.Lines(result.stderr.Text) {
+		b.stderr.Add(bytes.TrimSuffix(stderrLine, newline))
 	}
 	if emitSeparately || result.err != nil || len(result.outs) == 0 {
 		return result.emitTo(ctx, b.em)

@@ -6,12 +6,15 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"math"
 	"slices"
 	"sync"
 	"time"
 
 	"weir/internal/base/wait"
+	"weir/internal/worker/calls"
 	"weir/internal/worker/endpoint"
+	"weir/internal/worker/proc"
 	"weir/stream"
 )
 
@@ -89,7 +92,7 @@ func (q *batchQueue) tryDequeue(process int) (lines []*batchLine, untilDue time.
 	defer q.mu.Unlock()
 	n := min(len(q.shared)+len(q.perProcess[process]), q.limits.Lines)
 	if n == 0 {
-		return nil, noTimeout
+		return nil, math.MaxInt64
 	}
 	if untilDue := time.Until((*q.oldestListLocked(process))[0].dueAt); untilDue > 0 && n < q.limits.Lines {
 		return nil, untilDue
@@ -156,7 +159,7 @@ func linesToBisect(lines []*batchLine) []*batchLine {
 // isBatchWideError reports whether a line's error may have been caused by any line of its batch. That excludes an error
 // that the target attributed to this line, and one that blames no line at all, such as a request to retry later.
 func isBatchWideError(err error) bool {
-	if _, perLine := errors.AsType[singleRecordError](err); perLine || err == nil || endpoint.IsOutage(err) {
+	if _, perLine := errors.AsType[calls.SingleRecordError](err); perLine || err == nil || endpoint.IsOutage(err) {
 		return false
 	}
 	if errors.Is(err, endpoint.ErrSeeOther) { // The halves of the batch must not be sent again.
@@ -180,8 +183,8 @@ const outputOverheadBytes = 128
 // Emit buffers an output with a copy of its body. The key and headers need no copy: they belong to the line, or were
 // decoded for this output.
 func (r *lineResult) Emit(_ context.Context, out stream.Out) error {
-	if r.size > maxBufferedResponseBytes {
-		return singleRecordError(fmt.Sprintf("the outputs of one line of a batch have more than %d bytes", maxBufferedResponseBytes))
+	if r.size > proc.MaxBufferedResponseBytes {
+		return calls.SingleRecordError(fmt.Sprintf("the outputs of one line of a batch have more than %d bytes", proc.MaxBufferedResponseBytes))
 	}
 	out.Body = bytes.Clone(out.Body)
 	r.outs = append(r.outs, out)

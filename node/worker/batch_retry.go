@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"weir/internal/base/wait"
+	"weir/internal/worker/pool"
 	"weir/stream"
 )
 
@@ -30,7 +31,7 @@ type lineRetrier struct {
 
 // awaitWithRetries blocks until every line has its result. Lines that it resends are replaced in the slice.
 func (lr *lineRetrier) awaitWithRetries(ctx context.Context, lines []*batchLine) error {
-	backoff := wait.Backoff{Min: minBackoff, Max: maxBackoff}
+	backoff := wait.Backoff{Min: pool.MinBackoff, Max: pool.MaxBackoff}
 	pending, retries := lines, 0
 	for {
 		if err := awaitLines(ctx, pending); err != nil {
@@ -39,7 +40,7 @@ func (lr *lineRetrier) awaitWithRetries(ctx context.Context, lines []*batchLine)
 		needsRetry, delay := false, time.Duration(0)
 		for _, l := range pending {
 			requestedDelay, retry := stream.RetryAfter(l.err)
-			needsRetry = needsRetry || retry && !wasNotSent(l.err)
+			needsRetry = needsRetry || retry && !pool.WasNotSent(l.err)
 			delay = max(delay, requestedDelay)
 			if l.err == nil || lr.isPermanentFailure(ctx, l.err, l.record.Attempt) {
 				lr.madeProgress = true

@@ -10,6 +10,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"weir/internal/worker/proc"
 	"weir/stream"
 )
 
@@ -22,7 +23,8 @@ type rateLimitedTarget struct {
 
 func (*rateLimitedTarget) Run(context.Context) error { return nil }
 
-func (f *rateLimitedTarget) sendBatch(ctx context.Context, _ int, lines []*batchLine) {
+func (f *rateLimitedTarget) sendBatch(ctx context.Context, _ int, lines []*batchLine, countCalls func()) {
+	countCalls()
 	f.calls++
 	for _, l := range lines {
 		if f.rejects(f.calls) {
@@ -57,7 +59,7 @@ func TestRecordOfManyBatchesOutlastsARateLimit(t *testing.T) {
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			target := &rateLimitedTarget{rejects: c.rejects}
-			h := newBatchingHandler(&program{maxOutput: 1 << 10, attempts: 3}, target, Batch{2, time.Millisecond}, 1)
+			h := newBatchingHandler(&program{Program: proc.Program{MaxOutput: 1 << 10, Attempts: 3}}, target, Batch{2, time.Millisecond}, 1)
 			h.document = c.document
 			runBatcher(t, h)
 			began := time.Now()

@@ -9,30 +9,27 @@ import (
 	"encoding/binary"
 	"fmt"
 	"hash/fnv"
-	"sync"
 
 	"weir/internal/base/fieldpath"
 	"weir/internal/failure/breaker"
+	"weir/internal/worker/calls"
+	"weir/internal/worker/proc"
 	"weir/stream"
 )
 
-// newProgramBatcher returns the handler of a long-running program that receives batches. In `mode: line` the program
-// exchanges lines of text, and in `mode: frame` it exchanges framed records.
-func newProgramBatcher(p *program, cfg Config) *batchingHandler {
-	pool := newFramePool(p)
-	if cfg.Line {
-		pool = newLineHandler(p, cfg).processPool
-	}
-	pool.batched = true
-	h := newBatchingHandler(p, pool, *cfg.Batch, pool.procs)
-	h.document, h.frameMode = cfg.Document, cfg.Frame
-	// With h.tombstones, Kafka messages without a value bypass the program. Only a program in mode frame that receives
+// newBatcher returns the handler of a long-running program that receives batches. In `mode: line` the program exchanges
+// lines of text, and in `mode: frame` it exchanges framed records.
+func (h *poolHandler) newBatcher(cfg Config) *batchingHandler {
+	b := newBatchingHandler(h.program, h, *cfg.Batch, cap(h.processSlots))
+	b.poolControl = h.poolControl
+	b.document, b.frameMode = cfg.Document, cfg.Frame
+	// With b.tombstones, Kafka messages without a value bypass the program. Only a program in mode frame that receives
 	// plain records, and not documents, gets to see them.
-	h.tombstones = cfg.Tombstones && (cfg.Line || cfg.Document != nil)
-	return h
+	b.tombstones = cfg.Tombstones && (cfg.Line || cfg.Document != nil)
+	return b
 }
 
-// batchLineResults implements resultBatch by storing each response or error in its batchLine.
+// batchLineResults implements pool.Results by storing each response or error in its batchLine.
 type batchLineResults []*batchLine
 
 func (ls batchLineResults) To(i int) stream.Emitter { return ls[i] }
@@ -40,24 +37,15 @@ func (ls batchLineResults) To(i int) stream.Emitter { return ls[i] }
 func (ls batchLineResults) Nack(i int, err error) { ls[i].err = err }
 
 // awaitsFirstResponse reports whether no process of the program has responded yet.
-func (pool *processPool) awaitsFirstResponse() bool { return !pool.hasResponded.Load() }
+func (h *poolHandler) awaitsFirstResponse() bool { return !h.pool.HasResponded() }
 
-// sendBatch submits a batch to one process, as a single task, and waits for the responses.
-func (pool *processPool) sendBatch(ctx context.Context, process int, lines []*batchLine) {
+// sendBatch submits a batch to one process, and waits for the responses.
+func (h *poolHandler) sendBatch(ctx context.Context, process int, lines []*batchLine, countCalls func()) {
 	records := make([]stream.Record, len(lines))
 	for i, l := range lines {
 		records[i] = l.record
 	}
-	var done sync.WaitGroup
-	done.Add(1)
-	t := task{results: batchLineResults(lines), records: records, end: len(lines), cost: len(lines), done: &done} // see inFlightCost
-	t.callerCtx = lines[0].callerCtx
-	select {
-	case pool.slots[process].tasks <- t:
-	case <-ctx.Done():
-		t.nack(context.Cause(ctx))
-	}
-	done.Wait()
+	h.pool.SubmitBatch(ctx, lines[0].callerCtx, process, records, batchLineResults(lines), countCalls)
 }
 
 // newBatcher returns the handler of an endpoint that receives batches.
@@ -73,7 +61,8 @@ func (h *httpHandler) newBatcher() *batchingHandler {
 func (h *httpHandler) awaitsFirstResponse() bool { return false }
 
 // sendBatch posts the lines in one request. The response must have one line for each, or be empty.
-func (h *httpHandler) sendBatch(ctx context.Context, _ int, lines []*batchLine) {
+func (h *httpHandler) sendBatch(ctx context.Context, _ int, lines []*batchLine, countCalls func()) {
+	countCalls()
 	guard, _ := breaker.GuardOf[stream.Record](lines[0].callerCtx)
 	ctx = breaker.WithPauseRelay(breaker.WithGuard(ctx, guard), breaker.PauseRelayOf(lines[0].callerCtx))
 	response, err := h.client.DeliverBatch(ctx, h.joinRequest(lines), len(lines))
@@ -89,7 +78,7 @@ func (h *httpHandler) sendBatch(ctx context.Context, _ int, lines []*batchLine) 
 		case err != nil || len(response) == 0:
 			l.err = err
 		case len(body) > h.cfg.RecordMax:
-			l.err = singleRecordError(fmt.Sprintf("returned more than %d bytes for one record: raise record-max", h.cfg.RecordMax))
+			l.err = calls.SingleRecordError(fmt.Sprintf("returned more than %d bytes for one record: raise record-max", h.cfg.RecordMax))
 		default:
 			l.err = l.Emit(ctx, stream.Out{Body: body, Key: l.record.Key, Header: l.record.Header})
 		}
@@ -119,5 +108,5 @@ func (h *httpHandler) maxResponseSize(r *stream.Record) int {
 	if h.cfg.Batch == nil {
 		return h.cfg.RecordMax
 	}
-	return int(min(int64(bytes.Count(r.Body, newline))*int64(h.cfg.RecordMax+1)-1, maxBufferedResponseBytes))
+	return int(min(int64(bytes.Count(r.Body, newline))*int64(h.cfg.RecordMax+1)-1, proc.MaxBufferedResponseBytes))
 }

@@ -104,7 +104,7 @@ func BenchmarkLine(b *testing.B) {
 	}
 }
 
-// discardBatch is a resultBatch that drops all outputs and errors.
+// discardBatch is a pool.Results that drops all outputs and errors.
 type discardBatch struct{}
 
 func (discardBatch) To(int) stream.Emitter { return discardEmitter{} }
@@ -118,7 +118,7 @@ func BenchmarkFrame(b *testing.B) {
 	if err != nil {
 		b.Fatal(err)
 	}
-	s := newFramePool(p)
+	s := newFrameHandler(p, cfg)
 	ctx, cancel := context.WithCancel(b.Context())
 	ran := make(chan struct{})
 	go func() { defer close(ran); _ = s.Run(ctx) }() // stopped by cancel

@@ -15,6 +15,7 @@ import (
 	"weir/internal/base/jsonl"
 	"weir/internal/failure/breaker"
 	"weir/internal/failure/deadreason"
+	"weir/internal/worker/proc"
 	"weir/stream"
 )
 
@@ -55,7 +56,7 @@ type bisector struct {
 	record *stream.Record
 	em     stream.Emitter
 	stdout *stdoutBuffer // output of the current chunk
-	stderr *stderrLines
+	stderr *proc.StderrLines
 
 	failedChunks  int // excludes exit code 65 (bad data) and excess output, which do not suggest a broken program
 	anySucceeded  bool
@@ -67,13 +68,13 @@ type bisector struct {
 // run bisects the record, which has the given number of lines and has failed with blockErr. As soon as it has no more
 // processes to run, it calls releaseSlot, which frees the caller's slot in the semaphore for concurrent processes.
 func (b *bisector) run(ctx context.Context, blockErr error, lines int, releaseSlot func()) error {
-	if b.prog.nonIdempotent { // The record is one message, and not a block.
+	if b.prog.calls.NonIdempotent { // The record is one message, and not a block.
 		releaseSlot()
 		return blockErr
 	}
-	*b.stderr = stderrLines{limit: b.stderr.limit} // discard the block's stderr, which the chunks will print again
+	*b.stderr = proc.StderrLines{Limit: b.stderr.Limit} // discard the block's stderr, which the chunks will print again
 	// The record may itself be a chunk of a larger block, so its lines are numbered from stream.FirstLine.
-	err := b.splitAndTry(ctx, b.record.Body, stream.FirstLine(ctx), lines, b.prog.deadline)
+	err := b.splitAndTry(ctx, b.record.Body, stream.FirstLine(ctx), lines, b.prog.Deadline)
 	releaseSlot()
 	allFailed := err == nil && !b.anySucceeded && b.failedChunks > 0
 	if b.anySucceeded || allFailed {
@@ -93,7 +94,7 @@ func (b *bisector) run(ctx context.Context, blockErr error, lines int, releaseSl
 // and emitted as several dead letters.
 func (b *bisector) deadLetterBlock(ctx context.Context, blockErr error) error {
 	blockErr = breaker.Mark(blockErr, breaker.Bad)
-	if len(b.record.Body) < b.prog.maxOutput {
+	if len(b.record.Body) < b.prog.MaxOutput {
 		return blockErr
 	}
 	b.deadLetters = nil
@@ -181,11 +182,11 @@ func (b *bisector) tryChunk(ctx context.Context, chunk []byte, firstLine, lines 
 	case !b.prog.isPermanentFailure(ctx, err, b.record.Attempt):
 		return err
 	}
-	if stream.ExitCode(err) != exitDataErr && !errors.Is(err, errOutputTooLarge) {
+	if stream.ExitCode(err) != proc.ExitDataErr && !errors.Is(err, proc.ErrOutputTooLarge) {
 		b.failedChunks++
 	}
 	_, isGuarded := breaker.GuardOf[stream.Record](ctx)
-	if b.failedChunks >= maxFailedChunks && !b.anySucceeded && b.prog.presumedBroken.Load() && (!isGuarded || b.prog.attempts == 1) {
+	if b.failedChunks >= maxFailedChunks && !b.anySucceeded && b.prog.presumedBroken.Load() && (!isGuarded || b.prog.Attempts == 1) {
 		return errAllChunksFail
 	}
 	if lines > 1 {
@@ -215,7 +216,7 @@ func (b *bisector) appendOutput(ctx context.Context) error {
 	if len(printed) == 0 {
 		return nil
 	}
-	if len(b.pendingOutput)+len(printed)+1 > b.prog.maxOutput {
+	if len(b.pendingOutput)+len(printed)+1 > b.prog.MaxOutput {
 		if err := b.flush(ctx); err != nil {
 			return err
 		}
@@ -234,10 +235,10 @@ func (b *bisector) appendLargeOutput(ctx context.Context) error {
 	if len(b.pendingOutput) > 0 && !bytes.HasSuffix(b.pendingOutput, newline) {
 		b.pendingOutput = append(b.pendingOutput, '\n')
 	}
-	for len(b.pendingOutput) > b.prog.maxOutput {
+	for len(b.pendingOutput) > b.prog.MaxOutput {
 		head, rest := b.prog.splitOffRecord(b.pendingOutput)
 		if head == nil {
-			return b.prog.outputLimitError()
+			return b.prog.OutputLimitError()
 		}
 		if err := b.em.Emit(ctx, stream.Out{Body: head, Key: b.record.Key, Header: b.record.Header}); err != nil {
 			return err
@@ -256,7 +257,7 @@ func (b *bisector) flush(ctx context.Context) error {
 
 // addDeadLetter stores a line on which the program fails. finish later emits it on port dead.
 func (b *bisector) addDeadLetter(text []byte, line int, lineErr error) {
-	if n := len(b.deadLetters); n > maxSeparateDeadLetters && len(b.deadLetters[n-1].Body)+1+len(text) < b.prog.maxOutput {
+	if n := len(b.deadLetters); n > maxSeparateDeadLetters && len(b.deadLetters[n-1].Body)+1+len(text) < b.prog.MaxOutput {
 		last := &b.deadLetters[n-1]
 		if numbers := last.Header[stream.HeaderLine]; !strings.HasSuffix(numbers, ",...") {
 			last.Header[stream.HeaderLine] = numbers + ",..."
@@ -280,5 +281,5 @@ func (p *program) isPermanentFailure(ctx context.Context, err error, attempt int
 	}
 	// This is weir's own exit code for the error's class: 65 for a poison record, and 0 for an unclassified failure.
 	code := stream.ExitCode(err)
-	return code == exitDataErr || errors.Is(err, errOutputTooLarge) || code == 0 && attempt >= p.attempts
+	return code == proc.ExitDataErr || errors.Is(err, proc.ErrOutputTooLarge) || code == 0 && attempt >= p.Attempts
 }

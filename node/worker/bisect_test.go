@@ -229,7 +229,7 @@ func TestStderrFollowsOutputOnErrPort(t *testing.T) {
 		if got := formatOutputs(&em); got != tc.want {
 			t.Errorf("%s: emitted %.200s, want %.200s", tc.sh, got, tc.want)
 		}
-		if got := p.lostStderrLines.Load(); got != tc.lost {
+		if got := p.ErrLost(); got != tc.lost {
 			t.Errorf("%s: %d lines are lost, want %d", tc.sh, got, tc.lost)
 		}
 	}

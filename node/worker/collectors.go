@@ -4,17 +4,9 @@ import (
 	"context"
 	"errors"
 
+	"weir/internal/worker/proc"
 	"weir/stream"
 )
-
-// handleOne sends a single record to a process of the pool, and returns the record's error.
-func (pool *processPool) handleOne(ctx context.Context, r stream.Record, em stream.Emitter) error {
-	b := singleRecordBatch{em: em}
-	if err := pool.handle(ctx, []stream.Record{r}, &b); err != nil {
-		return err
-	}
-	return b.err
-}
 
 // singleRecordBatch lets a pool, which works on batches, process a single record. The pool calls To for the emitter of
 // each record's outputs, and Nack for each record that fails. Both take the record's index, which is ignored here.
@@ -36,9 +28,9 @@ type responseCollector struct {
 }
 
 // collect sends r to a process of the pool and returns the record's error. The response replaces c.text.
-func (c *responseCollector) collect(ctx context.Context, pool *processPool, r stream.Record) error {
+func (c *responseCollector) collect(ctx context.Context, h *poolHandler, r stream.Record) error {
 	c.text = nil
-	return pool.handleOne(ctx, r, c)
+	return h.handleOne(ctx, r, c)
 }
 
 // Emit appends a copy of the body to c.text.
@@ -50,17 +42,17 @@ func (c *responseCollector) Emit(_ context.Context, out stream.Out) error {
 // stderrCollector is embedded in emitters that buffer their output. It collects a program's stderr lines, which later go
 // to the role's port `err`. This package sends a program's responses with Emit and its stderr lines with EmitBatch, so
 // every line that arrives through EmitBatch is from stderr.
-type stderrCollector struct{ stderr stderrLines }
+type stderrCollector struct{ stderr proc.StderrLines }
 
 // newStderrCollector returns a collector with the same size limit as the program's output records.
 func (p *program) newStderrCollector() stderrCollector {
-	return stderrCollector{stderrLines{limit: p.maxOutput}}
+	return stderrCollector{proc.StderrLines{Limit: p.MaxOutput}}
 }
 
 // EmitBatch stores a copy of each body.
 func (c *stderrCollector) EmitBatch(_ context.Context, outs []stream.Out) error {
 	for i := range outs {
-		c.stderr.add(outs[i].Body)
+		c.stderr.Add(outs[i].Body)
 	}
 	return nil
 }

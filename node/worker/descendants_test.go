@@ -111,17 +111,17 @@ func TestOnlyItsOwnDescendantsAreKilled(t *testing.T) {
 func TestLeftoverDaemonDoesNotTriggerDeadline(t *testing.T) {
 	tier.Slow(t)
 	p, ctx := newTestProgram(t, Config{Sh: "sleep 600 >/dev/null &"})
-	cmd := p.newProcess(ctx)
+	cmd := p.NewProcess(ctx, 0)
 	cmd.Stderr = io.Discard
-	if err := p.start(cmd); err != nil {
+	if err := cmd.Start(); err != nil {
 		t.Fatal(err)
 	}
 	done := make(chan error, 1) // buffered, because a failed test does not read it
-	go func() { done <- p.wait(ctx, cmd) }()
-	for !cmd.hasExited() {
+	go func() { done <- cmd.Wait(ctx) }()
+	for !cmd.HasExited() {
 		time.Sleep(time.Millisecond) // there is no event to wait for
 	}
-	stop := cmd.startWatchdog(time.Millisecond, func() int64 { return 0 }, func(err error) { t.Errorf("it has exited, and: %v", err) })
+	stop := cmd.StartWatchdog(time.Millisecond, func() int64 { return 0 }, func(err error) { t.Errorf("it has exited, and: %v", err) })
 	defer stop()
 	if err := <-done; !strings.Contains(errText(err), "WaitDelay") {
 		t.Errorf("the wait ended with %v", err)

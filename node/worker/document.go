@@ -10,6 +10,7 @@ import (
 	"weir/internal/base/jsonl"
 	"weir/internal/failure/breaker"
 	"weir/internal/worker/docmerge"
+	"weir/internal/worker/frame"
 	"weir/stream"
 )
 
@@ -28,10 +29,6 @@ type Document struct {
 	onePerRecord bool              // a record with several objects is bad
 	overwrites   *overwriteWarning // nil unless the role is an endpoint
 }
-
-// portDrop marks the empty output by which a program in mode frame drops a document, instead of leaving it unchanged. No
-// role can have a port of that name. It is part of the format of cached responses.
-const portDrop = "(drop)"
 
 // recordFunc processes one record and emits its outputs.
 type recordFunc func(context.Context, stream.Record, stream.Emitter) error
@@ -223,7 +220,7 @@ func (e *multiDocumentEmitter) flush(ctx context.Context) error {
 // Emit merges an output of the program into the document. Each JSON value in the output is a separate response, and
 // produces one merged document.
 func (doc *documentMerger) Emit(ctx context.Context, o stream.Out) error {
-	if o.Port == portDrop {
+	if o.Port == frame.PortDrop {
 		doc.awaitsResponse = false
 		return nil
 	}

@@ -114,10 +114,7 @@ func TestSlowDocumentsGoAloneUnlessTheProgramIsSeenReading(t *testing.T) {
 		{slowDocumentThreshold, true, false},
 		{targetTaskDuration, true, true},
 	} {
-		h := &documentHandler{processPool: new(processPool)}
-		h.nanosPerDocument.Store(int64(c.took))
-		h.blocksOnStdin.Store(c.reads)
-		if got := h.isGroupFull(1); got != c.alone {
+		if got := isGroupFull(1, c.took, c.reads); got != c.alone {
 			t.Errorf("a document of %v, seen reading %t: goes alone = %t, want %t", c.took, c.reads, got, c.alone)
 		}
 	}

@@ -68,7 +68,7 @@ func (run *fileRun) publish(ctx context.Context, em stream.Emitter, outputs []la
 		err = stream.Poison(errors.New("this role cannot send it"))
 	}
 	if stream.IsPoison(err) {
-		err = fmt.Errorf("%s: an output exceeds record-max: %w", run.prog.name, err)
+		err = fmt.Errorf("%s: an output exceeds record-max: %w", run.prog.Name, err)
 	}
 	return refs, err
 }
@@ -77,14 +77,14 @@ func (run *fileRun) publish(ctx context.Context, em stream.Emitter, outputs []la
 func (run *fileRun) emitOutputDir(ctx context.Context, em stream.Emitter) error {
 	entries, err := listOutputDir(run.outputDir, int64(run.prog.maxFileBytes()))
 	if err != nil {
-		return stream.Poison(fmt.Errorf("%s: %w", run.prog.name, err))
+		return stream.Poison(fmt.Errorf("%s: %w", run.prog.Name, err))
 	}
 	if len(entries) == 0 {
 		if err := run.checkForDiscardedWork(ctx); err != nil {
 			return err
 		}
 		run.prog.noOutputWarning.Do(func() {
-			run.prog.stderrLog.log.Warn("a program with output: files has succeeded without any output: write its results into $WEIR_OUTPUT",
+			run.prog.StderrLog.Log.Warn("a program with output: files has succeeded without any output: write its results into $WEIR_OUTPUT",
 				"input", cmp.Or(fileref.Describe(run.record.Header), "a line"))
 		})
 	}

@@ -17,6 +17,7 @@ import (
 	"weir/internal/base/wait"
 	"weir/internal/record/fileref"
 	"weir/internal/ship/largefile"
+	"weir/internal/worker/proc"
 	"weir/stream"
 )
 
@@ -27,14 +28,14 @@ const backlogPerProcess = 2
 type fileProgram struct {
 	*program
 	inputPath, outputFiles bool
-	stdoutLog              *rateLimitedLog // with outputFiles, stdout is logged like stderr
+	stdoutLog              *proc.OutputLog // with outputFiles, stdout is logged like stderr
 	noOutputWarning        sync.Once
 	buffersOutput          bool // accept or remember needs stdout in memory
 }
 
 func newFileProgram(p *program, cfg Config) *fileProgram {
 	return &fileProgram{
-		program: p, inputPath: cfg.InputPath, outputFiles: cfg.OutputFiles, stdoutLog: &rateLimitedLog{log: p.stderrLog.log, isStdout: true},
+		program: p, inputPath: cfg.InputPath, outputFiles: cfg.OutputFiles, stdoutLog: &proc.OutputLog{Log: p.StderrLog.Log, IsStdout: true},
 		buffersOutput: cfg.Accept != "" || cfg.Remember != nil,
 	}
 }
@@ -57,7 +58,7 @@ type fileRun struct {
 	stdinFeed       *stdinFeed           // nil unless input goes to stdin
 	outputDir       string               // $WEIR_OUTPUT, or ""
 
-	stdoutTail stderrTail       // with outputDir
+	stdoutTail proc.Tail        // with outputDir
 	spilled    largefile.Output // stdout, if that has exceeded record-max
 	spillErr   error
 }
@@ -81,14 +82,14 @@ func (p *fileProgram) handle(ctx context.Context, r stream.Record, em stream.Emi
 	}
 	out := p.stdoutBuffers.Get().(*stdoutBuffer)
 	defer p.recycle(out)
-	stderr := stderrLines{limit: p.maxPrintedBytes(&r)}
+	stderr := proc.StderrLines{Limit: p.maxPrintedBytes(&r)}
 	if err := wait.Acquire(ctx, p.processSlots); err != nil {
 		return err
 	}
 	err := stream.Sleep(ctx, 0) // fails if the role has halted
 	if err == nil {
 		out.files = run
-		err = p.runProcess(ctx, &r, r.Body, p.deadline, out, &stderr)
+		err = p.runProcess(ctx, &r, r.Body, p.Deadline, out, &stderr)
 	}
 	<-p.processSlots
 	if err == nil {
@@ -97,7 +98,7 @@ func (p *fileProgram) handle(ctx context.Context, r stream.Record, em stream.Emi
 	if err != nil {
 		return err
 	}
-	return p.emitStderr(ctx, &stderr, &r, em)
+	return p.EmitStderr(ctx, &stderr, &r, em)
 }
 
 // prepareInput gets the record's content. Outputs inherit the record's headers, so it removes those that describe the content.
@@ -140,7 +141,7 @@ func (run *fileRun) ensureWorkspace(ctx context.Context) (err error) {
 }
 
 // attach connects a process that is about to start to the files. A record may get a second process. run may be nil.
-func (run *fileRun) attach(ctx context.Context, cmd *process, out *stdoutBuffer) (err error) {
+func (run *fileRun) attach(ctx context.Context, cmd *proc.Process, out *stdoutBuffer) (err error) {
 	switch {
 	case run == nil:
 		return nil
@@ -149,7 +150,7 @@ func (run *fileRun) attach(ctx context.Context, cmd *process, out *stdoutBuffer)
 			return err
 		}
 		cmd.Stdin, cmd.Env = nil, append(cmd.Env, "WEIR_INPUT="+run.inputCopy.Path)
-		cmd.mayHaveStartedWork = run.prog.attempts == 1
+		cmd.MayHaveStartedWork = run.prog.Attempts == 1
 	case run.input != nil:
 		if err := run.feedStdin(ctx, cmd, out.lease); err != nil {
 			return err
@@ -167,8 +168,8 @@ func (run *fileRun) attach(ctx context.Context, cmd *process, out *stdoutBuffer)
 		return err
 	}
 	run.outputDir, err = run.workspace.NewOutputDir()
-	run.stdoutTail.prepare(run.prog.stdoutLog, func([]byte) {})
-	run.stdoutTail.file = fileNameOf(run.record)
+	run.stdoutTail.Prepare(run.prog.stdoutLog, func([]byte) {})
+	run.stdoutTail.File = fileNameOf(run.record)
 	cmd.Stdout, cmd.Env = &run.stdoutTail, append(cmd.Env, "WEIR_OUTPUT="+run.outputDir)
 	return cmp.Or(err, run.workspace.CheckSpace(false))
 }
@@ -182,7 +183,7 @@ func fileNameOf(r *stream.Record) string {
 }
 
 // maxFileBytes returns the size of the largest file that fits into a record.
-func (p *fileProgram) maxFileBytes() int { return p.maxOutput - len(newline) }
+func (p *fileProgram) maxFileBytes() int { return p.MaxOutput - len(newline) }
 
 func (run *fileRun) spillStdout(ctx context.Context, content io.Reader) error {
 	if run.spillErr = run.ensureWorkspace(ctx); run.spillErr == nil {
@@ -192,32 +193,32 @@ func (run *fileRun) spillStdout(ctx context.Context, content io.Reader) error {
 }
 
 // progress returns a number that changes while the process reads its stdin or writes output files. run may be nil.
-func (run *fileRun) progress(cmd *process) (sum int64) {
+func (run *fileRun) progress(cmd *proc.Process) (sum int64) {
 	if run == nil {
 		return 0
 	}
 	if run.stdinFeed != nil {
-		sum = cmd.watchedStdin.written.Load() - int64(cmd.watchedStdin.unreadBytes())
+		sum = cmd.WatchedStdin.BytesRead()
 	}
 	if run.outputDir != "" {
-		sum += run.stdoutTail.bytesRead.Load() + outputDirProgress(run.outputDir)
+		sum += run.stdoutTail.BytesRead.Load() + outputDirProgress(run.outputDir)
 	}
 	return sum
 }
 
 // finish is called when the process has exited. It returns an error if the input or the scratch disk has failed, whatever
 // the exit code says. run may be nil.
-func (run *fileRun) finish(cmd *process, stderr *stderrTail) error {
+func (run *fileRun) finish(cmd *proc.Process, stderr *proc.Tail) error {
 	if run == nil {
 		return nil
 	}
-	run.stdoutTail.flush()
+	run.stdoutTail.Flush()
 	if err := run.stdinFeed.check(cmd); err != nil || run.outputDir == "" {
 		return cmp.Or(err, run.spillErr)
 	}
 	// Many tools delete their partial output, so the disk has space again.
-	reportsFullDisk := strings.Contains(strings.ToLower(stderr.excerpt()), syscall.ENOSPC.Error())
-	return run.workspace.CheckSpace(reportsFullDisk && !cmd.ProcessState.Success() && cmd.ProcessState.ExitCode() != exitDataErr)
+	reportsFullDisk := strings.Contains(strings.ToLower(stderr.Excerpt()), syscall.ENOSPC.Error())
+	return run.workspace.CheckSpace(reportsFullDisk && !cmd.ProcessState.Success() && cmd.ProcessState.ExitCode() != proc.ExitDataErr)
 }
 
 func (run *fileRun) close() {

@@ -12,6 +12,7 @@ import (
 	"strings"
 
 	"weir/internal/record/fileref"
+	"weir/internal/worker/proc"
 	"weir/node/pipes"
 	"weir/stream"
 )
@@ -55,7 +56,7 @@ func (run *fileRun) checkForDiscardedWork(ctx context.Context) error {
 	}
 	work, err := run.inputCopy.FindWork(ctx)
 	if err != nil {
-		return fmt.Errorf("%s: check $WEIR_INPUT for changes: %w", run.prog.name, err)
+		return fmt.Errorf("%s: check $WEIR_INPUT for changes: %w", run.prog.Name, err)
 	} else if work == "" {
 		return nil
 	}
@@ -63,7 +64,7 @@ func (run *fileRun) checkForDiscardedWork(ctx context.Context) error {
 	if !run.prog.outputFiles {
 		remedy = "print the result, or set output: files and " + remedy
 	}
-	return stream.Poison(fmt.Errorf("%s has %s, a temporary copy, but gave no output: %s", run.prog.name, work, remedy))
+	return stream.Poison(fmt.Errorf("%s has %s, a temporary copy, but gave no output: %s", run.prog.Name, work, remedy))
 }
 
 // stdinFeed writes a large file to the stdin of one process. It stops early if the file changes. Its fields belong to the
@@ -77,15 +78,15 @@ type stdinFeed struct {
 
 // feedStdin connects a process that is about to start to the input. The first chunk is read beforehand, so that a program
 // that ignores stdin may change the original immediately.
-func (run *fileRun) feedStdin(ctx context.Context, cmd *process, lease *pipes.Lease) error {
+func (run *fileRun) feedStdin(ctx context.Context, cmd *proc.Process, lease *pipes.Lease) error {
 	feed := &stdinFeed{content: run.input.NewReader(ctx), chunk: make([]byte, stdinChunkBytes)}
 	feed.readChunk()
-	run.stdinFeed, cmd.needsWatchedStdin = feed, true
-	cmd.Stdin = stdinFunc(func(pipe io.Writer) {
+	run.stdinFeed, cmd.WatchesStdin = feed, true
+	cmd.Stdin = proc.StdinFunc(func(pipe io.Writer) {
 		lease.Grow(pipe, pipes.Size)
 		feed.writeTo(pipe)
 	})
-	return ignoreEOF(feed.readErr)
+	return proc.IgnoreEOF(feed.readErr)
 }
 
 func (feed *stdinFeed) readChunk() {
@@ -104,9 +105,9 @@ func (feed *stdinFeed) writeTo(pipe io.Writer) {
 
 // check returns an error if the feed has stopped early, and the process has read up to that point. The process has then
 // taken it for the end of the file. feed may be nil.
-func (feed *stdinFeed) check(cmd *process) error {
-	if feed == nil || cmd.stdinBytesRead < feed.written {
+func (feed *stdinFeed) check(cmd *proc.Process) error {
+	if feed == nil || cmd.StdinBytesRead < feed.written {
 		return nil
 	}
-	return ignoreEOF(feed.readErr)
+	return proc.IgnoreEOF(feed.readErr)
 }

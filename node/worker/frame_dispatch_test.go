@@ -12,14 +12,13 @@ import (
 	"time"
 
 	"weir/internal/base/platform"
-	"weir/internal/tier"
 	"weir/stream"
 )
 
 // gatedProgram is a pool whose program handles one record at a time, and responds with its slot. For a record X, it
 // creates the file began-X. If X starts with "slow", it then waits for the file release.
 type gatedProgram struct {
-	*processPool
+	*frameHandler
 	t     *testing.T
 	ctx   context.Context
 	calls sync.WaitGroup
@@ -31,7 +30,7 @@ func startGated(t *testing.T, cfg Config) *gatedProgram {
 		case $body in slow*) until [ -e release ]; do sleep 0.01; done;; esac
 		echo "{\"id\":$id,\"body\":\"$WEIR_SLOT\",\"done\":true}"`)
 	pool, ctx := startFrame(t, cfg)
-	g := &gatedProgram{processPool: pool, t: t, ctx: ctx}
+	g := &gatedProgram{frameHandler: pool, t: t, ctx: ctx}
 	t.Cleanup(g.release)
 	return g
 }
@@ -48,14 +47,14 @@ func (g *gatedProgram) submitAsync(ctx context.Context, bodies ...string) *fakeB
 }
 
 func (g *gatedProgram) release() {
-	if err := os.WriteFile(filepath.Join(g.dir, "release"), nil, 0o600); err != nil {
+	if err := os.WriteFile(filepath.Join(g.Dir, "release"), nil, 0o600); err != nil {
 		g.t.Error(err)
 	}
 	g.calls.Wait()
 }
 
 func (g *gatedProgram) began() int {
-	names, _ := filepath.Glob(filepath.Join(g.dir, "began-*"))
+	names, _ := filepath.Glob(filepath.Join(g.Dir, "began-*"))
 	return len(names)
 }
 
@@ -70,7 +69,7 @@ func (g *gatedProgram) await(what string, isTrue func() bool) {
 	}
 }
 
-func handleOrFail(t *testing.T, ctx context.Context, pool *processPool, records []stream.Record) *fakeBatch {
+func handleOrFail(t *testing.T, ctx context.Context, pool *frameHandler, records []stream.Record) *fakeBatch {
 	t.Helper()
 	b := newFakeBatch(len(records))
 	if err := pool.handle(ctx, records, b); err != nil {
@@ -85,8 +84,8 @@ func TestIdleProcessGetsTheRecord(t *testing.T) {
 	g.submitAsync(g.ctx, "slow")
 	g.await("the slow call has begun", func() bool { return g.began() == 1 })
 	for _, body := range seq(20) {
-		g.await("both want a task", func() bool { return g.slots[0].load.wantsTask.Load() && g.slots[1].load.wantsTask.Load() })
-		if b := handleOrFail(t, g.ctx, g.processPool, makeRecords(body)); len(b.nacks) > 0 {
+		g.await("both want a task", func() bool { return g.pool.SlotsWantingTasks() == 2 })
+		if b := handleOrFail(t, g.ctx, g.frameHandler, makeRecords(body)); len(b.nacks) > 0 {
 			t.Fatalf("record %s waited behind the slow one: %s", body, b.summary())
 		}
 	}
@@ -119,18 +118,17 @@ func TestWaitingRecordsAreWithdrawn(t *testing.T) {
 			ctx, cancel := context.WithCancel(g.ctx)
 			b := g.submitAsync(ctx, "slow", "a", "b", "c", "d")
 			g.await("the process is full", func() bool {
-				load := &g.slots[0].load
-				return int(load.records.Load()) >= max(tc.want, 1) && g.began() == min(tc.want, 1)
+				if tc.want == 0 {
+					return !g.Hungry() // The process has started.
+				}
+				return int(g.Calls().Made) >= tc.want && g.began() == 1
 			})
 			cancel()
 			g.release()
 			if g.began() != tc.want || int(g.Calls().Made) != tc.want || !errors.Is(b.nacks[4], context.Canceled) {
 				t.Errorf("%d calls began and %d were counted, want %d: %s", g.began(), g.Calls().Made, tc.want, b.summary())
 			}
-			if g.slots[0].isUndecided(time.Time{}) {
-				t.Error("the process is idle, but the failed records of another would wait for its first outcome")
-			}
-			if got := handleOrFail(t, g.ctx, g.processPool, makeRecords("e")).summary(); got != `"0"` {
+			if got := handleOrFail(t, g.ctx, g.frameHandler, makeRecords("e")).summary(); got != `"0"` {
 				t.Errorf("the next record: got %s", got)
 			}
 		})
@@ -185,36 +183,24 @@ func TestSharedCrashUsesNoLastAttempt(t *testing.T) {
 	}
 }
 
-func startFunction(t *testing.T, interpreter, file, source string) *gatedProgram {
-	tier.Need(t, interpreter)
-	dir := t.TempDir()
-	if err := os.WriteFile(filepath.Join(dir, file), []byte(source), 0o600); err != nil {
-		t.Fatal(err)
-	}
-	pool, ctx := startFrame(t, Config{Dir: dir, Exec: []string{file}, Function: &Function{Name: "f"}})
-	g := &gatedProgram{processPool: pool, t: t, ctx: ctx}
-	t.Cleanup(g.release)
-	return g
-}
-
 // A synchronous function has no record in its pipe, and the calls of an async one overlap.
 func TestFunctionGetsWhatItCanStart(t *testing.T) {
 	t.Parallel()
-	const python = "import asyncio, os, time\n%s f(n):\n open(f'began-{n}', 'w')\n while not os.path.exists('release'): %s(0.01)"
+	const python = "%s f(n):\n open(f'began-{n}', 'w')\n while not os.path.exists('release'): %s(0.01)"
 	const js = `import fs from "node:fs"; import { setTimeout } from "node:timers/promises";
 		export %s f(n) { fs.writeFileSync("began-" + n, ""); while (!fs.existsSync("release")) %s; }`
 	for _, tc := range []struct {
-		interpreter, file, source string
-		want                      int
+		name, source string
+		want         int
 	}{
-		{"python3", "plain.py", fmt.Sprintf(python, "def", "time.sleep"), 1},
-		{"python3", "coroutine.py", fmt.Sprintf(python, "async def", "await asyncio.sleep"), 3},
-		{"node", "plain.mjs", fmt.Sprintf(js, "function", ""), 1},
-		{"node", "promise.mjs", fmt.Sprintf(js, "async function", "await setTimeout(10)"), 3},
-		{"node", "generator.mjs", fmt.Sprintf(js, "async function*", "await setTimeout(10)"), 3},
+		{"plain.py", fmt.Sprintf(python, "def", "time.sleep"), 1},
+		{"coroutine.py", fmt.Sprintf(python, "async def", "await asyncio.sleep"), 3},
+		{"plain.mjs", fmt.Sprintf(js, "function", ""), 1},
+		{"promise.mjs", fmt.Sprintf(js, "async function", "await setTimeout(10)"), 3},
+		{"generator.mjs", fmt.Sprintf(js, "async function*", "await setTimeout(10)"), 3},
 	} {
-		t.Run(tc.file, func(t *testing.T) {
-			g := startFunction(t, tc.interpreter, tc.file, tc.source)
+		t.Run(tc.name, func(t *testing.T) {
+			g := startFunctionRole(t, Config{}, tc.source)
 			ctx, cancel := context.WithCancel(g.ctx)
 			b := g.submitAsync(ctx, "1", "2", "3")
 			g.await("the calls have begun", func() bool { return g.began() == tc.want })
@@ -224,16 +210,5 @@ func TestFunctionGetsWhatItCanStart(t *testing.T) {
 				t.Errorf("%d calls began, want %d; sequential: %v; %s", g.began(), tc.want, g.IsSequential(), b.summary())
 			}
 		})
-	}
-}
-
-func TestCompletionsExpire(t *testing.T) {
-	var c recentCompletions
-	c.add(0, 1)
-	c.add(completionPeriod, 2)
-	for i, want := range []int{3, 2, 0} {
-		if got := c.count(time.Duration(i+1) * completionPeriod); got != want {
-			t.Errorf("in period %d: got %d, want %d", i+1, got, want)
-		}
 	}
 }

@@ -4,38 +4,31 @@ import (
 	"bytes"
 	"context"
 
+	"weir/internal/worker/pool"
 	"weir/stream"
 )
 
 // frameBlockHandler is the handler of a program in mode frame that receives blocks. One frame then carries many
 // independent lines, which is much faster than a frame for each. So that a bad line does not take the others with it, a
 // block that has failed permanently is sent again line by line, unless the program has already printed an output for it.
-type frameBlockHandler struct{ *processPool }
-
-// newFrameHandler returns the handler of mode frame for a role without documents, batches or a response cache.
-func newFrameHandler(p *program, cfg Config) stream.Handler {
-	if cfg.Blocks {
-		return frameBlockHandler{newFramePool(p)}
-	}
-	return newFramePool(p)
-}
+type frameBlockHandler struct{ *frameHandler }
 
 // Handle returns when every record has a response or was nacked.
 func (h frameBlockHandler) Handle(ctx context.Context, b *stream.Batch) error {
-	h.beingProbed.Store(b.Probe())
+	h.beginBatch(b)
 	return h.handle(ctx, b.Records, b)
 }
 
-func (h frameBlockHandler) handle(ctx context.Context, records []stream.Record, b resultBatch) error {
+func (h frameBlockHandler) handle(ctx context.Context, records []stream.Record, b pool.Results) error {
 	results := make(blockResults, len(records))
 	for i := range results {
 		results[i].Emitter = b.To(i)
 	}
-	batchErr := h.processPool.handle(ctx, records, results)
+	batchErr := h.poolHandler.handle(ctx, records, results)
 	for i, result := range results {
 		r, err := &records[i], result.err
 		if err != nil && hasIndependentLines(r) {
-			h.warnOfRerun(ctx)
+			h.calls.WarnOfRerun(ctx)
 		}
 		if !result.hasOutput && h.isPermanentFailure(ctx, err, r.Attempt) && hasIndependentLines(r) {
 			err = h.handleLineByLine(ctx, r, b.To(i))
@@ -77,10 +70,10 @@ func (h frameBlockHandler) handleLineByLine(ctx context.Context, r *stream.Recor
 	if err := outputs.emitTo(ctx, em); err != nil {
 		return err
 	}
-	return h.emitStderr(ctx, &outputs.stderr, r, em)
+	return h.EmitStderr(ctx, &outputs.stderr, r, em)
 }
 
-// blockResults is a resultBatch that passes outputs on, but holds errors back.
+// blockResults is a pool.Results that passes outputs on, but holds errors back.
 type blockResults []blockResult
 
 func (rs blockResults) To(i int) stream.Emitter { return &rs[i] }

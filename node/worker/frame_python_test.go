@@ -60,7 +60,7 @@ func TestPythonFrameHelper(t *testing.T) {
 			t.Errorf("%s:\ngot  %.200s\nwant %.200s", tc.name, got, tc.want)
 		}
 	}
-	pool.emitsDrops = true
+	pool, ctx = startFrame(t, Config{Exec: []string{"python3", "-Bc", misbehavingFunction}, Dir: dir, Document: &Document{Merge: true}})
 	merged := new(fakeEmitter)
 	if err := withDocuments(&Document{Merge: true}, "r", pool.handleOne)(ctx, makeRecord(`{"is":"spam"}`+"\n"+`{"is":"same"}`), merged); err != nil {
 		t.Fatal(err)

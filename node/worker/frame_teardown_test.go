@@ -32,7 +32,7 @@ func TestFrameTeardown(t *testing.T) {
 			if err := pool.Audit(ctx); err != nil {
 				t.Fatal(err)
 			}
-			if _, err := os.Stat(filepath.Join(pool.dir, "saved")); err != nil {
+			if _, err := os.Stat(filepath.Join(pool.Dir, "saved")); err != nil {
 				t.Error(err)
 			}
 			if got := log.String(); !strings.Contains(got, tc.warning) || tc.warning == "" && got != "" {
@@ -44,17 +44,18 @@ func TestFrameTeardown(t *testing.T) {
 
 func TestStoppedRoleAwaitsTeardown(t *testing.T) {
 	t.Parallel()
-	p, ctx := newTestProgram(t, Config{Frame: true, Procs: 1, Dir: t.TempDir(),
-		Sh: frameScript(`echo "{\"id\":$id,\"done\":true}"`) + "; exec >&-; sleep 0.3; : >saved"})
-	p.gracePeriod = 50 * time.Millisecond
-	pool := newFramePool(p)
+	cfg := Config{Frame: true, Procs: 1, Dir: t.TempDir(),
+		Sh: frameScript(`echo "{\"id\":$id,\"done\":true}"`) + "; exec >&-; sleep 0.3; : >saved"}
+	p, ctx := newTestProgram(t, cfg)
+	p.GracePeriod = 50 * time.Millisecond
+	pool := newFrameHandler(p, cfg)
 	ctx, stop := context.WithCancel(ctx)
 	go func() { // Run returns only after stop.
 		defer stop()
 		_ = pool.handle(ctx, makeRecords("a"), newFakeBatch(1)) // After a failure, nothing is saved.
 	}()
 	_ = pool.Run(ctx)
-	if _, err := os.Stat(filepath.Join(pool.dir, "saved")); err != nil {
+	if _, err := os.Stat(filepath.Join(pool.Dir, "saved")); err != nil {
 		t.Error(err)
 	}
 }

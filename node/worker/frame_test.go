@@ -16,14 +16,14 @@ import (
 )
 
 // startFrame runs a program in mode frame until the test ends.
-func startFrame(t *testing.T, cfg Config) (*processPool, context.Context) {
+func startFrame(t *testing.T, cfg Config) (*frameHandler, context.Context) {
 	t.Helper()
 	cfg.Frame = true
 	if cfg.Procs == 0 {
 		cfg.Procs = 1
 	}
 	p, ctx := newTestProgram(t, cfg)
-	s := newFramePool(p)
+	s := newFrameHandler(p, cfg)
 	ctx, cancel := context.WithCancel(ctx)
 	ran := make(chan struct{})
 	go func() { defer close(ran); _ = s.Run(ctx) }() // stopped by cancel
@@ -300,14 +300,15 @@ func (e backpressuredEmitter) Emit(ctx context.Context, o stream.Out) error {
 func TestDeadlinePausesWhileWaitingForCredit(t *testing.T) {
 	tier.In(t, tier.E2E)
 	t.Parallel()
-	for name, start := range map[string]func() (*processPool, context.Context){
-		"line": func() (*processPool, context.Context) {
+	for name, start := range map[string]func() (*poolHandler, context.Context){
+		"line": func() (*poolHandler, context.Context) {
 			l, ctx := startLine(t, Config{Exec: []string{"cat"}, Deadline: time.Second})
-			l.hasResponded.Store(true)
-			return l.processPool, ctx
+			l.pool.MarkResponded()
+			return l.poolHandler, ctx
 		},
-		"frame": func() (*processPool, context.Context) {
-			return startFrame(t, Config{Sh: frameScript(`echo "{\"id\":$id,\"body\":\"$id\",\"done\":true}"`), Deadline: time.Second})
+		"frame": func() (*poolHandler, context.Context) {
+			f, ctx := startFrame(t, Config{Sh: frameScript(`echo "{\"id\":$id,\"body\":\"$id\",\"done\":true}"`), Deadline: time.Second})
+			return f.poolHandler, ctx
 		},
 	} {
 		s, ctx := start()
@@ -413,7 +414,7 @@ func TestFrameRestartsBackOff(t *testing.T) {
 	t.Parallel()
 	var log bytes.Buffer
 	s, ctx := startFrame(t, Config{Sh: `read -r line; exit 3`, Log: newLineLogger(&log)})
-	s.hasResponded.Store(true)
+	s.pool.MarkResponded()
 	begin := time.Now()
 	for range 4 {
 		if err := s.handle(ctx, makeRecords("a"), newFakeBatch(1)); err != nil {

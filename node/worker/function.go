@@ -5,7 +5,6 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
-	"time"
 
 	"weir/internal/worker/function"
 )
@@ -18,15 +17,15 @@ type Function struct {
 
 // resolveCommand finds the executable of the role, and sets the arguments and the environment of its processes.
 func (p *program) resolveCommand(cfg Config) (err error) {
-	p.argv, p.env = cfg.Exec, buildEnv(cfg)
+	p.Argv, p.Env = cfg.Exec, buildEnv(cfg)
 	if cfg.Sh != "" {
-		p.argv = []string{"/bin/sh", "-c", cfg.Sh}
+		p.Argv = []string{"/bin/sh", "-c", cfg.Sh}
 	}
-	p.name = filepath.Base(p.argv[0])
+	p.Name = filepath.Base(p.Argv[0])
 	if cfg.Function != nil {
 		return p.resolveFunction(cfg)
 	}
-	p.path, err = cfg.findExecutable(p.argv[0])
+	p.Path, err = cfg.findExecutable(p.Argv[0])
 	return err
 }
 
@@ -48,38 +47,10 @@ func (p *program) resolveFunction(cfg Config) error {
 	}
 	interpreter[0] = path
 	argv, variable := language.Command(interpreter, function.Settings{
-		File: cfg.Exec[0], Name: cfg.Function.Name, RecordMax: p.maxOutput - 1,
+		File: cfg.Exec[0], Name: cfg.Function.Name, RecordMax: p.MaxOutput - 1,
 		OneCall: cfg.NonIdempotent, Tombstones: cfg.Tombstones,
 	})
-	p.name += ":" + cfg.Function.Name
-	p.path, p.argv, p.env = argv[0], argv, slices.Clip(append(p.env, variable))
-	p.loadTimeout = function.LoadTimeout
-	return nil
-}
-
-// hasFailedToLoad reports whether the process, which has exited, was a runner that could not find or compile its function.
-func (p *pooledProcess) hasFailedToLoad() bool {
-	isRunner := p.pool.loadTimeout > 0
-	return isRunner && p.cmd.stdinBytesRead == 0 && p.cmd.ProcessState.ExitCode() == function.ExitNotLoadable
-}
-
-// isLoadingFunctionLocked reports whether the process is a runner that has read nothing yet. The caller must hold p.mu.
-func (p *pooledProcess) isLoadingFunctionLocked() bool {
-	if p.pool.loadTimeout == 0 || p.completedTask {
-		return false
-	}
-	isRunning, stdin := !p.inGracePeriod && !p.cmd.hasExited(), p.cmd.watchedStdin
-	return isRunning && stdin.written.Load() <= int64(stdin.unreadBytes())
-}
-
-// extendLoadingLocked restarts the deadline of a process that is loading, or returns the reason to kill it. The caller
-// must hold p.mu.
-func (p *pooledProcess) extendLoadingLocked() error {
-	if time.Since(p.startedAt) >= p.pool.loadTimeout {
-		return unusableOnNode(fmt.Errorf("cannot load %s: it took more than %v, and was killed: download its data in advance",
-			p.pool.name, p.pool.loadTimeout))
-	}
-	p.startTimerLocked(p.pool.deadline)
-	p.ticksLeft++ // Loading may end just before the next tick.
+	p.Name += ":" + cfg.Function.Name
+	p.Path, p.Argv, p.Env = argv[0], argv, slices.Clip(append(p.Env, variable))
 	return nil
 }

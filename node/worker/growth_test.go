@@ -3,6 +3,8 @@ package worker
 import (
 	"context"
 	"fmt"
+	"os"
+	"path/filepath"
 	"slices"
 	"strings"
 	"syscall"
@@ -55,7 +57,10 @@ func TestCostGrowsLinearly(t *testing.T) {
 	}
 	line := func(body string) func() { l, _ := startLine(t, Config{Sh: "cat"}); return handles(l.handleOne, body) }
 	parses := func(answer string) func() {
-		return func() { _, err := parseFrameResponse([]byte(answer), nil); must(err) }
+		dir := t.TempDir()
+		must(os.WriteFile(filepath.Join(dir, "rest"), []byte(strings.TrimPrefix(answer, `{"id":1,`)+"\n"), 0o600))
+		frames, _ := startFrame(t, Config{Dir: dir, RecordMax: 64 << 20, Sh: frameScript(`printf '{"id":%s,"done":true,' $id; cat rest`)})
+		return handles(frames.handleOne, "a")
 	}
 	lines := func(n int) string { return strings.Repeat("{\"a\":1}\n", n) + "{}" }
 	nested := func(n int, v string) string { return strings.Repeat(`{"a":`, n) + v + strings.Repeat("}", n) }

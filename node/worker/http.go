@@ -17,8 +17,10 @@ import (
 	"weir/internal/base/fieldpath"
 	"weir/internal/base/jsonl"
 	"weir/internal/record/document"
+	"weir/internal/responsecache"
 	"weir/internal/worker/callfilter"
 	"weir/internal/worker/endpoint"
+	"weir/internal/worker/proc"
 	"weir/stream"
 )
 
@@ -98,10 +100,10 @@ func HTTP(cfg HTTPConfig) (stream.Handler, error) {
 	}
 	cfg.Document = cfg.Document.withOverwriteWarning(cfg.Log.With("role", cfg.Role))
 	h := &httpHandler{cfg: cfg, readsJSON: strings.Contains(cfg.URL, "{json:")}
-	h.limits = &program{role: cfg.Role, name: cfg.Role, maxOutput: cfg.RecordMax + 1, attempts: cfg.Attempts}
-	h.limits.nonIdempotent = cfg.NonIdempotent
+	h.limits = &program{role: cfg.Role, Program: proc.Program{Name: cfg.Role, MaxOutput: cfg.RecordMax + 1, Attempts: cfg.Attempts}}
+	h.limits.calls.NonIdempotent = cfg.NonIdempotent
 	if cfg.WarnsOfReruns {
-		h.limits.rerunLog = cfg.Log.With("role", cfg.Role)
+		h.limits.calls.RerunLog = cfg.Log.With("role", cfg.Role)
 	}
 	for name, value := range cfg.Header {
 		h.readsJSON = h.readsJSON || strings.EqualFold(name, "Content-Type") && strings.Contains(value, "json")
@@ -198,9 +200,9 @@ func (h *httpHandler) handle(ctx context.Context, r stream.Record, em stream.Emi
 func (h *httpHandler) countRequest(ctx context.Context, req *endpoint.Request) {
 	// req.Part is the range of lines that the request covers, or "" for the entire record.
 	isRepeat := req.Part != "" && !strings.Contains(h.cfg.URL, "{json:")
-	h.limits.calls.addCalls(req.Record, 1, isRepeat)
+	h.limits.calls.Add(req.Record, 1, isRepeat)
 	if isRepeat {
-		h.limits.warnOfRerun(ctx)
+		h.limits.calls.WarnOfRerun(ctx)
 	}
 }
 
@@ -241,7 +243,7 @@ func (h *httpHandler) roundTrip(ctx context.Context, req *endpoint.Request) ([]b
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	// req.Moved counts the body bytes transferred in both directions. Cancel the request if it stops growing.
-	defer startWatchdog(h.cfg.Timeout, req.Moved.Load, func() { cancel(fmt.Errorf("no data was sent or received for %v", h.cfg.Timeout)) })()
+	defer proc.Watch(h.cfg.Timeout, req.Moved.Load, func() { cancel(fmt.Errorf("no data was sent or received for %v", h.cfg.Timeout)) })()
 
 	r, id := req.Record, req.Record.ID
 	req.Header = map[string]string{
@@ -288,3 +290,6 @@ func (h *httpHandler) roundTrip(ctx context.Context, req *endpoint.Request) ([]b
 	}
 	return body, nil
 }
+
+// Calls returns how many requests were made, and how many the response cache saved.
+func (h *httpHandler) Calls() responsecache.Calls { return h.limits.Calls() }

@@ -4,13 +4,13 @@ import (
 	"bytes"
 	"context"
 
-	"weir/internal/record/outputsplit"
+	"weir/internal/worker/pool"
 	"weir/stream"
 )
 
 // Handle implements stream.Handler for mode line. It returns when every record has a response or was nacked.
 func (h *lineHandler) Handle(ctx context.Context, b *stream.Batch) error {
-	h.beingProbed.Store(b.Probe()) // Probe is true if the batch only tests whether this node, which senders consider unhealthy, has recovered.
+	h.beginBatch(b)
 	// This forwards broker messages without a value (tombstones) directly, and passes the other records to handle.
 	return h.handleWithTombstones(ctx, b.Records, b)
 }
@@ -18,13 +18,13 @@ func (h *lineHandler) Handle(ctx context.Context, b *stream.Batch) error {
 // handle sends records to the long-running program. In mode line the program must respond to each line with one line,
 // so a single bad line fails its entire block. A block that arrives alone, and is being retried or has only one
 // attempt, therefore goes to handleLineByLine, which can isolate the bad lines.
-func (h *lineHandler) handle(ctx context.Context, records []stream.Record, b resultBatch) error {
-	if h.nonIdempotent {
+func (h *lineHandler) handle(ctx context.Context, records []stream.Record, b pool.Results) error {
+	if h.calls.NonIdempotent {
 		return h.handleSingleLines(ctx, records, b)
 	}
 	r := &records[0]
-	if len(records) > 1 || r.Attempt == 1 && h.attempts > 1 || bytes.IndexByte(r.Body, '\n') < 0 {
-		return h.processPool.handle(ctx, records, b)
+	if len(records) > 1 || r.Attempt == 1 && h.Attempts > 1 || bytes.IndexByte(r.Body, '\n') < 0 {
+		return h.poolHandler.handle(ctx, records, b)
 	}
 	if err := h.handleLineByLine(ctx, r, b.To(0)); err != nil {
 		b.Nack(0, err)
@@ -33,19 +33,19 @@ func (h *lineHandler) handle(ctx context.Context, records []stream.Record, b res
 }
 
 // handleSingleLines is handle for a role that is not idempotent. Records with several lines become dead letters unsent.
-func (h *lineHandler) handleSingleLines(ctx context.Context, records []stream.Record, b resultBatch) error {
-	singles := subBatch{parent: b}
+func (h *lineHandler) handleSingleLines(ctx context.Context, records []stream.Record, b pool.Results) error {
+	singles := &pool.Subset{Parent: b}
 	for i, r := range records {
 		if bytes.Contains(r.Body, newline) {
 			b.Nack(i, stream.Poison(errSeveralCalls))
 		} else {
-			singles.records, singles.indexes = append(singles.records, r), append(singles.indexes, i)
+			singles.Add(records, i)
 		}
 	}
-	if len(singles.records) == 0 {
+	if len(singles.Records) == 0 {
 		return nil
 	}
-	return h.processPool.handle(ctx, singles.records, singles)
+	return h.poolHandler.handle(ctx, singles.Records, singles)
 }
 
 // handleLineByLine first tries the entire block. If that fails permanently, it sends the lines to the program one at a
@@ -53,14 +53,14 @@ func (h *lineHandler) handleSingleLines(ctx context.Context, records []stream.Re
 func (h *lineHandler) handleLineByLine(ctx context.Context, r *stream.Record, em stream.Emitter) error {
 	// A responseCollector runs records through the program, and buffers its responses and its stderr instead of emitting them.
 	block := responseCollector{stderrCollector: h.newStderrCollector()}
-	if err := block.collect(ctx, h.processPool, *r); !h.isPermanentFailure(ctx, err, r.Attempt) {
+	if err := block.collect(ctx, h.poolHandler, *r); !h.isPermanentFailure(ctx, err, r.Attempt) {
 		if err == nil {
-			err = h.emitResponses(ctx, block.text, r, em)
+			err = h.protocol.EmitResponses(ctx, block.text, r, em)
 		}
 		if err != nil {
 			return err
 		}
-		return h.emitStderr(ctx, &block.stderr, r, em)
+		return h.EmitStderr(ctx, &block.stderr, r, em)
 	}
 	// The block's results are dropped. Calls counts the lines that the program has processed for r, and Discard reports
 	// them as repeated work in the role's statistics.
@@ -76,7 +76,7 @@ func (h *lineHandler) handleLineByLine(ctx context.Context, r *stream.Record, em
 		if err := stream.Pace(ctx, 1); err != nil { // wait for the role's rate limit
 			return err
 		}
-		err := responses.collect(ctx, h.processPool, line)
+		err := responses.collect(ctx, h.poolHandler, line)
 		switch {
 		case err == nil:
 			joiner.passLines(ctx, line.Body)
@@ -95,16 +95,5 @@ func (h *lineHandler) handleLineByLine(ctx context.Context, r *stream.Record, em
 	if err := joiner.finish(ctx); err != nil {
 		return err
 	}
-	return h.emitStderr(ctx, &responses.stderr, r, em)
-}
-
-// emitResponses emits the responses to the lines of a block. It splits them into records at the same points as
-// handleLineByLine, so both paths produce identical records.
-func (h *lineHandler) emitResponses(ctx context.Context, text []byte, r *stream.Record, em stream.Emitter) error {
-	for body := range outputsplit.Records(text, h.maxOutput-1) { // maxOutput includes a final newline
-		if err := em.Emit(ctx, stream.Out{Body: body, Key: r.Key, Header: r.Header}); err != nil {
-			return err
-		}
-	}
-	return nil
+	return h.EmitStderr(ctx, &responses.stderr, r, em)
 }

@@ -40,7 +40,7 @@ func TestLockstepShiftsNoResponse(t *testing.T) {
 func TestLockstepSendsRecordsOfAnySize(t *testing.T) {
 	t.Parallel()
 	_, handle := startPool(t, Config{Line: true, Procs: 1, Exec: []string{"cat"}, Remember: &Remember{}})
-	bodies := []string{"a", strings.Repeat("x", 300_000), "", strings.Repeat("y", maxDirectWriteBytes-1), "b\nc", "d"}
+	bodies := []string{"a", strings.Repeat("x", 300_000), "", strings.Repeat("y", 4<<10-1), "b\nc", "d"}
 	b := handle(makeRecords(bodies...))
 	for i, body := range bodies {
 		if outs := b.emitters[i].outs; len(outs) != 1 || string(outs[0].Body) != body || b.nacks[i] != nil {
@@ -65,7 +65,7 @@ func TestLineSlowFirstResponse(t *testing.T) {
 	tier.Slow(t)
 	t.Parallel()
 	l, ctx := startLine(t, Config{Sh: `while read x; do sleep 0.2; echo "$x"; done`})
-	l.firstResponseLimit = 20 * time.Millisecond
+	l.protocol.FirstResponseTimeout = 20 * time.Millisecond
 	b := newFakeBatch(1)
 	if err := l.handle(ctx, makeRecords("a"), b); err != nil || b.summary() != `"a"` {
 		t.Errorf("got %s, %v", b.summary(), err)

@@ -15,7 +15,7 @@ func TestLineSlowProcessGetsFullDeadlineOnceRoleResponds(t *testing.T) {
 	tier.In(t, tier.E2E)
 	t.Parallel()
 	l, ctx := startLine(t, Config{Procs: 2, Sh: `while read x; do test "$x" = slow && sleep 3; echo "$x"; done`})
-	l.firstResponseLimit = time.Second
+	l.protocol.FirstResponseTimeout = time.Second
 	slow, fast := newFakeBatch(1), newFakeBatch(1)
 	var done sync.WaitGroup
 	done.Go(func() { _ = l.handle(ctx, makeRecords("slow"), slow) })
@@ -31,7 +31,7 @@ func TestLineSlowProcessGetsFullDeadlineOnceRoleResponds(t *testing.T) {
 func TestLineExit65BlamesOnlyIsolatedLines(t *testing.T) {
 	t.Parallel()
 	l, ctx := startLine(t, Config{Sh: `while read x; do test "$x" = bad && exit 65; echo "$x"; done`})
-	l.silenceTimeoutNanos.Store(int64(time.Minute)) // so that a slow program is not suspected of skipping a line
+	l.protocol.SilenceTimeout = time.Minute // so that a slow program is not suspected of skipping a line
 	for _, tc := range []struct {
 		body    string
 		attempt int

@@ -9,16 +9,16 @@ import (
 	"path/filepath"
 	"strings"
 	"sync"
-	"syscall"
 	"testing"
 	"time"
 
 	"weir/internal/tier"
+	"weir/internal/worker/pool"
 	"weir/node/pipes"
 	"weir/stream"
 )
 
-// fakeBatch is a resultBatch that records the outputs and the nack of each record.
+// fakeBatch is a pool.Results that records the outputs and the nack of each record.
 type fakeBatch struct {
 	emitters []fakeEmitter
 	mu       sync.Mutex
@@ -62,7 +62,7 @@ func startLine(t *testing.T, cfg Config) (*lineHandler, context.Context) {
 	}
 	p, ctx := newTestProgram(t, cfg)
 	l := newLineHandler(p, cfg)
-	l.idleTimeout = 2 * time.Second // on a busy machine, a shell may wait long for a CPU between two lines
+	l.protocol.IdleTimeout = 2 * time.Second // on a busy machine, a shell may wait long for a CPU between two lines
 	ctx, cancel := context.WithCancel(ctx)
 	ran := make(chan struct{})
 	go func() { defer close(ran); _ = l.Run(ctx) }()
@@ -149,9 +149,9 @@ func TestLineErrors(t *testing.T) {
 			t.Parallel()
 			l, ctx := startLine(t, Config{Sh: tc.sh})
 			if strings.Contains(tc.want, "for 1s") {
-				l.firstResponseLimit = time.Second
+				l.protocol.FirstResponseTimeout = time.Second
 			}
-			l.silenceTimeoutNanos.Store(int64(time.Minute)) // so that a slow program is not suspected of skipping a line
+			l.protocol.SilenceTimeout = time.Minute // so that a slow program is not suspected of skipping a line
 			b := newFakeBatch(len(tc.in))
 			if err := l.handle(ctx, makeRecords(tc.in...), b); err != nil {
 				t.Fatal(err)
@@ -211,9 +211,9 @@ func TestLineSlowPrograms(t *testing.T) {
 			l, ctx := startLine(t, Config{Sh: tc.sh, Deadline: max(tc.deadline, 0)})
 			switch tc.deadline {
 			case 0:
-				l.firstResponseLimit = 500 * time.Millisecond
+				l.protocol.FirstResponseTimeout = 500 * time.Millisecond
 			case -1:
-				l.firstResponseLimit = 50 * time.Millisecond
+				l.protocol.FirstResponseTimeout = 50 * time.Millisecond
 			}
 			b := newFakeBatch(3)
 			if err := l.handle(ctx, makeRecords("a", "b", "c"), b); err != nil {
@@ -232,7 +232,7 @@ func TestLineLargeVolumeStaysInOrder(t *testing.T) {
 	t.Parallel()
 	for _, procs := range []int{1, 3} {
 		l, ctx := startLine(t, Config{Exec: []string{"cat"}, Procs: procs, RecordMax: 8 << 20})
-		l.hasResponded.Store(true)
+		l.pool.MarkResponded()
 		var group sync.WaitGroup
 		for g := range 4 {
 			group.Go(func() {
@@ -306,7 +306,7 @@ func TestLineRestarts(t *testing.T) {
 func TestLineRetriedRecordRunsAlone(t *testing.T) {
 	t.Parallel()
 	l, ctx := startLine(t, Config{Sh: `while read x; do test "$x" = bad && exit 3; echo "$x"; done`})
-	l.silenceTimeoutNanos.Store(int64(time.Minute)) // so that a slow program is not suspected of skipping a line
+	l.protocol.SilenceTimeout = time.Minute // so that a slow program is not suspected of skipping a line
 	rs := makeRecords("a", "bad", "b", "c")
 	b := newFakeBatch(len(rs))
 	if err := l.handle(ctx, rs, b); err != nil {
@@ -327,34 +327,14 @@ func TestLineRetriedRecordRunsAlone(t *testing.T) {
 	}
 }
 
-// A record that a process dequeued but had no capacity for is not blamed for its exit. The next process receives it.
+// A record that a process has no space for is not blamed for its exit. The next process receives it.
 func TestUnsentTaskMovesToNextProcess(t *testing.T) {
 	t.Parallel()
-	tell := filepath.Join(t.TempDir(), "tell")
-	if err := syscall.Mkfifo(tell, 0o600); err != nil {
-		t.Fatal(err)
-	}
-	s, ctx := startFrame(t, Config{Sh: `if head -n 1 | grep -q bad; then read y <` + tell + `; exit 3; fi
+	s, ctx := startFrame(t, Config{Sh: `if head -n 1 | grep -q bad; then exit 3; fi
 		echo '{"id":1,"body":"good","done":true}'; cat >/dev/null`})
-	s.hasResponded.Store(true)
-	bad, good := newFakeBatch(1), newFakeBatch(1)
-	var done sync.WaitGroup
-	done.Add(2)
-	for _, j := range []task{
-		{results: bad, records: makeRecords("bad"), end: 1, callerCtx: t.Context(), done: &done},
-		{results: good, records: makeRecords(strings.Repeat("x", maxInFlightBytes)), end: 1, callerCtx: t.Context(), done: &done},
-	} {
-		select {
-		case s.sharedTasks <- j: // the process that has the first task also takes the second
-		case <-ctx.Done():
-			t.Fatal(ctx.Err())
-		}
-	}
-	if err := os.WriteFile(tell, []byte("end\n"), 0); err != nil {
-		t.Fatal(err)
-	}
-	done.Wait()
-	if got, want := bad.summary()+good.summary(), `!sh: exit 3 "good"`; got != want {
+	s.pool.MarkResponded()
+	b := handleOrFail(t, ctx, s, makeRecords("bad", strings.Repeat("x", pool.MaxInFlightBytes)))
+	if got, want := b.summary(), `!sh: exit 3 "good"`; got != want {
 		t.Errorf("got %s, want %s", got, want)
 	}
 }

@@ -43,7 +43,7 @@ func TestEndlessResponseUsesBoundedMemory(t *testing.T) {
 			}
 		}
 	})})
-	stays := func(s *processPool) error {
+	stays := func(s *poolHandler) error {
 		b := newFakeBatch(1)
 		if err := s.handle(ctx, makeRecords("a"), b); err != nil {
 			return err
@@ -56,8 +56,8 @@ func TestEndlessResponseUsesBoundedMemory(t *testing.T) {
 		err  string
 	}{
 		{"each", func() error { return each.handle(ctx, makeRecord("a"), discardEmitter{}) }, "printed more than 1048576 bytes for one record"},
-		{"line", func() error { return stays(line.processPool) }, "printed more than 1048576 bytes for one record"},
-		{"frame", func() error { return stays(frame) }, "is longer than 3211267 bytes"},
+		{"line", func() error { return stays(line.poolHandler) }, "printed more than 1048576 bytes for one record"},
+		{"frame", func() error { return stays(frame.poolHandler) }, "is longer than 3211267 bytes"},
 		{"http", func() error { return post.handle(ctx, makeRecord("a"), discardEmitter{}) }, "returned more than 1048576 bytes for one record"},
 		{"stderr", func() error { return stderr.handle(ctx, makeRecord("a"), &fakeEmitter{hasErrEdge: true}) }, ""},
 	} {

@@ -5,6 +5,7 @@ import (
 	"context"
 
 	"weir/internal/worker/docmerge"
+	"weir/internal/worker/proc"
 	"weir/stream"
 )
 
@@ -39,7 +40,7 @@ func Merge(cfg MergeConfig) stream.Handler {
 		case err != nil:
 			return stream.Poison(err)
 		case cfg.Lines:
-			return emitSplit(ctx, out, cmp.Or(cfg.RecordMax, stream.RecordBytesMax), e)
+			return proc.EmitSplit(ctx, out, cmp.Or(cfg.RecordMax, stream.RecordBytesMax), e)
 		case annotation != nil:
 			return annotator.EmitNoted(ctx, out, annotation)
 		}

@@ -4,18 +4,21 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"os"
+	"path/filepath"
 	"strings"
 	"sync"
 	"testing"
 	"time"
 
 	"weir/internal/tier"
+	"weir/internal/worker/pool"
 	"weir/stream"
 )
 
 // startPool runs a long-running program until the test ends. It returns its pool, and a function that handles records.
 // The pool expects the role to reject the response "rejected".
-func startPool(t *testing.T, cfg Config) (*processPool, func([]stream.Record) *fakeBatch) {
+func startPool(t *testing.T, cfg Config) (*poolHandler, func([]stream.Record) *fakeBatch) {
 	t.Helper()
 	p, ctx := newTestProgram(t, cfg)
 	p.screenResponse = func(_ context.Context, _ *stream.Record, response []byte) error {
@@ -24,20 +27,20 @@ func startPool(t *testing.T, cfg Config) (*processPool, func([]stream.Record) *f
 		}
 		return nil
 	}
-	pool := newFramePool(p)
+	h := newFrameHandler(p, cfg).poolHandler
 	if cfg.Line {
-		pool = newLineHandler(p, cfg).processPool
+		h = newLineHandler(p, cfg).poolHandler
 	}
-	run, handle := pool.Run, pool.handle
+	run, handle := h.Run, h.handle
 	if cfg.Batch != nil {
-		batcher := newProgramBatcher(p, cfg)
-		pool, run, handle = batcher.target.(*processPool), batcher.Run, batcher.handleLines
+		batcher := h.newBatcher(cfg)
+		run, handle = batcher.Run, batcher.handleLines
 	}
 	ctx, cancel := context.WithCancel(ctx)
 	var running sync.WaitGroup
 	running.Go(func() { _ = run(ctx) })
 	t.Cleanup(func() { cancel(); running.Wait() })
-	return pool, func(records []stream.Record) *fakeBatch {
+	return h, func(records []stream.Record) *fakeBatch {
 		b := newFakeBatch(len(records))
 		if err := handle(ctx, records, b); err != nil {
 			t.Fatal(err)
@@ -114,10 +117,11 @@ func TestBrokenProcessCostsNoAttempts(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			tc.cfg.Procs, tc.cfg.Sh = 2, `if [ $WEIR_SLOT = 1 ]; then `+tc.broken+"; fi; "+tc.cfg.Sh
-			pool, handle := startPool(t, tc.cfg)
+			tc.cfg.Procs, tc.cfg.Dir = 2, t.TempDir()
+			tc.cfg.Sh = `if [ $WEIR_SLOT = 1 ]; then : >started; ` + tc.broken + "; fi; " + tc.cfg.Sh
+			_, handle := startPool(t, tc.cfg)
 			handle(makeKeyedRecord("first", 2))
-			for i := 0; i < 4 || !pool.slots[1].hasFailed(); i++ {
+			for i := 0; i < 4 || !exists(tc.cfg.Dir, "started"); i++ {
 				if got := handle(makeRecords(fmt.Sprint(i))).summary(); got != `"0"` {
 					t.Fatalf("record %d: %s", i, got)
 				}
@@ -133,10 +137,9 @@ func TestBrokenProcessCostsNoAttempts(t *testing.T) {
 	}
 }
 
-func (s *poolSlot) hasFailed() bool {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	return s.hasOutcome && !s.hasSucceeded
+func exists(dir, name string) bool {
+	_, err := os.Stat(filepath.Join(dir, name))
+	return err == nil
 }
 
 // A record that also fails in a working process is to blame itself.
@@ -158,7 +161,7 @@ func TestProcessThatFailsEverythingIsReplaced(t *testing.T) {
 	_, handle := startPool(t, Config{Frame: true, Procs: 1, Dir: t.TempDir(),
 		Sh: "if mkdir first 2>/dev/null; then " + failAllFrames + "; exit; fi; " + printSlotFrames})
 	for i := 0; handle(makeRecords(fmt.Sprint(i))).summary() != `"0"`; i++ {
-		time.Sleep(minBackoff) // only to save CPU
+		time.Sleep(pool.MinBackoff) // only to save CPU
 	}
 }
 
@@ -172,10 +175,10 @@ func TestProgramThatNeverStartsStopsRun(t *testing.T) {
 		if errors.As(b.nacks[0], new(*stream.ConfigError)) {
 			return
 		}
-		if b.outcomes() != "r" || starts > 2*maxFailedStarts {
+		if b.outcomes() != "r" || starts > 2*pool.MaxFailedStarts {
 			t.Fatalf("start %d: %s", starts, b.summary())
 		}
-		time.Sleep(firstResponseTimeout / 4) // as the sender would
+		time.Sleep(pool.MinStartingTime / 4) // as the sender would
 	}
 }
 

@@ -1,7 +1,6 @@
 package worker
 
 import (
-	"errors"
 	"testing"
 
 	"weir/internal/failure/breaker"
@@ -15,30 +14,6 @@ type fixedGuard struct {
 
 func (g fixedGuard) HoldsBack(*stream.Record) bool { return g.isOpen }
 func (fixedGuard) Succeeded(*stream.Record)        {}
-
-func TestCrashingPoolReturnsItsRecords(t *testing.T) {
-	for _, tc := range []struct {
-		crashes, attempt                     int
-		wasRead, isOpen, isProbe, isReturned bool
-		class                                breaker.Class
-	}{
-		{crashes: 8, attempt: 1, wasRead: true},
-		{crashes: 9, attempt: 1, wasRead: true, isReturned: true, class: breaker.Neutral},
-		{crashes: 9, attempt: 2, wasRead: true},
-		{crashes: 9, attempt: 2},
-		{crashes: 1, attempt: 2, isOpen: true, isReturned: true, class: breaker.Neutral},
-		{crashes: 9, attempt: 1, isOpen: true, isProbe: true},
-	} {
-		pool := &processPool{program: &program{attempts: 3}, slots: []*poolSlot{{}}}
-		pool.hasResponded.Store(true)
-		pool.beingProbed.Store(tc.isProbe)
-		next := &task{records: []stream.Record{{Attempt: tc.attempt}}, callerCtx: breaker.WithGuard[stream.Record](t.Context(), fixedGuard{isOpen: tc.isOpen})}
-		err := pool.checkRestart(pool.slots[0], next, crashStreak{tc.crashes, errors.New("exit 1"), tc.wasRead})
-		if class, _ := breaker.Classify(err); wasNotSent(err) != tc.isReturned || class != tc.class {
-			t.Errorf("%+v: got %v of class %v", tc, err, class)
-		}
-	}
-}
 
 // With remember, a role takes many more records than it makes calls, so most of them are waiting when its breaker opens.
 func TestOpenBreakerHoldsCacheMisses(t *testing.T) {

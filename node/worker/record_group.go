@@ -7,6 +7,7 @@ import (
 	"sync"
 
 	"weir/internal/base/jsonl"
+	"weir/internal/worker/pool"
 	"weir/stream"
 )
 
@@ -14,7 +15,7 @@ import (
 // than a call for each. Every record in it is a single line, and also a single JSON document if the role takes
 // documents.
 //
-// The group also receives the results. Its methods To and Nack, which make up the interface resultBatch, take a record's
+// The group also receives the results. Its methods To and Nack, which make up the interface pool.Results, take a record's
 // index within the group, and pass the record's outputs and error on to the parent batch.
 type recordGroup struct {
 	parent    *stream.Batch
@@ -73,8 +74,11 @@ func (g *recordGroup) tryAdd(i int) bool {
 	return true
 }
 
+// groupFunc processes several records. Its error applies to all that have none of their own.
+type groupFunc func(context.Context, []stream.Record, pool.Results) error
+
 // flush passes the records to handle, and then empties the group. Each record that failed is nacked in the parent batch.
-func (g *recordGroup) flush(ctx context.Context, handle func(context.Context, []stream.Record, resultBatch) error) {
+func (g *recordGroup) flush(ctx context.Context, handle groupFunc) {
 	if len(g.records) == 0 {
 		return
 	}

@@ -3,6 +3,7 @@ package worker
 import (
 	"bytes"
 	"context"
+	"errors"
 	"iter"
 	"log/slog"
 	"slices"
@@ -12,7 +13,11 @@ import (
 	"weir/internal/base/wait"
 	"weir/internal/record/document"
 	"weir/internal/responsecache"
+	"weir/internal/worker/calls"
 	"weir/internal/worker/endpoint"
+	"weir/internal/worker/frame"
+	"weir/internal/worker/line"
+	"weir/internal/worker/proc"
 	"weir/internal/worker/remember"
 	"weir/stream"
 )
@@ -49,17 +54,18 @@ const storeWaitDivisor = 16
 //	                   └─────────────────────── hit ──────────────────────────────────┘
 type cachingHandler struct {
 	*program // for an endpoint, holds only the names, limits and call counts
+	poolControl
 
-	inner          stream.Handler           // gets no document or tombstone settings, because cachingHandler applies those itself
-	call           recordFunc               // sends one line to inner
-	pool           *processPool             // nil unless inner is a long-running program
-	document       *Document                // the settings of a role that treats records as JSON documents; may be nil
-	tombstones     bool                     // Kafka tombstones (messages without a value) are emitted unchanged
-	cacheKeyFields remember.VisibleFields   // which parts of a record go into the cache key
-	projectDir     string                   // cache keys have the paths of input files relative to this directory
-	batched        bool                     // the role sends lines to its program or endpoint in batches
-	coalescer      *lineCoalescer           // groups waiting lines into one write to the program; nil if each is sent alone
-	versions       *remember.VersionTracker // tracks edits of the role's files, each of which starts a new version; nil if nothing is cached
+	inner           stream.Handler           // gets no document or tombstone settings, because cachingHandler applies those itself
+	call            recordFunc               // sends one line to inner
+	document        *Document                // the settings of a role that treats records as JSON documents; may be nil
+	tombstones      bool                     // Kafka tombstones (messages without a value) are emitted unchanged
+	cacheKeyFields  remember.VisibleFields   // which parts of a record go into the cache key
+	projectDir      string                   // cache keys have the paths of input files relative to this directory
+	splitsDocuments bool                     // the program takes lines, even those of a document
+	batched         bool                     // the role sends lines to its program or endpoint in batches
+	coalescer       *lineCoalescer           // groups waiting lines into one write to the program; nil if each is sent alone
+	versions        *remember.VersionTracker // tracks edits of the role's files, each of which starts a new version; nil if nothing is cached
 
 	// responses checks new and cached responses against the key accept. inner does not, so a rejection fails only its own
 	// line, also in a shared task. May be nil.
@@ -83,27 +89,19 @@ type cachingHandler struct {
 
 // newProgramCachingHandler returns the handler of a program with Remember.
 func newProgramCachingHandler(p *program, cfg Config) *cachingHandler {
-	h := newCachingHandler(p, *cfg.Remember, cfg.Document, p.stderrLog.log)
+	h := newCachingHandler(p, *cfg.Remember, cfg.Document, p.StderrLog.Log)
 	h.tombstones = cfg.Tombstones && (!cfg.Frame || cfg.Document != nil)
 	cfg.Document, cfg.Tombstones = nil, false
 	switch {
-	case cfg.Batch != nil:
-		b := newProgramBatcher(p, cfg)
-		h.inner = b
-		h.call = b.handle
-		h.pool = b.target.(*processPool)
 	case cfg.Line:
-		h.pool = newLineHandler(p, cfg).processPool
-		if !cfg.Remember.Rated && !p.nonIdempotent && p.attempts > 1 && h.versions != nil {
-			h.coalescer = &lineCoalescer{pool: h.pool, waiting: make(chan waitingLine)}
+		lines := newLineHandler(p, cfg)
+		h.usePool(lines.poolHandler, cfg)
+		h.splitsDocuments, lines.protocol.TrackResponses = true, h.trackResponses
+		if mayShareTasks := cfg.Batch == nil && !cfg.Remember.Rated && !cfg.NonIdempotent; mayShareTasks && p.Attempts > 1 && h.versions != nil {
+			h.coalescer = &lineCoalescer{target: lines.poolHandler, waiting: make(chan waitingLine)}
 		}
-		h.inner, h.call = h.pool, h.pool.handleOne
 	case cfg.Frame:
-		h.pool = newFramePool(p)
-		if !p.nonIdempotent { // Only quick lines come in groups, so their frames can share one write.
-			h.pool.maxTaskRecords = WindowRecords
-		}
-		h.inner, h.call = h.pool, h.pool.handleOne
+		h.usePool(newFrameHandler(p, cfg).poolHandler, cfg)
 	default:
 		h.call = p.handle
 	}
@@ -111,16 +109,22 @@ func newProgramCachingHandler(p *program, cfg Config) *cachingHandler {
 	// In mode line the program receives no headers, and only in mode frame does it receive the record's key.
 	h.cacheKeyFields = remember.VisibleFields{Headers: !cfg.Line, Key: cfg.Frame}
 	if h.versions != nil {
-		if h.pool != nil {
-			h.versions.Pool = &remember.ProcessVersions{Responded: &h.pool.respondedProcesses, MarkOutdated: func() { h.pool.filesVersion.Add(1) }}
-		}
-		if p.audit != nil {
-			p.audit.trackResponses = h.trackResponses
-		}
 		h.allowsGroups = h.coalescer != nil || cfg.Frame && !h.batched && !cfg.Remember.Rated
 		h.slotsLock = make(chan struct{}, 1)
 	}
 	return h
+}
+
+// usePool directs the calls to a long-running program.
+func (h *cachingHandler) usePool(target *poolHandler, cfg Config) {
+	h.poolControl, h.inner, h.call = target.poolControl, target, target.handleOne
+	if cfg.Batch != nil {
+		batcher := target.newBatcher(cfg)
+		h.inner, h.call = batcher, batcher.handle
+	}
+	if h.versions != nil {
+		h.versions.Pool = &remember.ProcessVersions{Responded: &h.pool.RespondedProcesses, MarkOutdated: h.pool.MarkOutdated}
+	}
 }
 
 // newCachingHandler returns the handler of an endpoint with Remember.
@@ -163,14 +167,6 @@ func (h *cachingHandler) Run(ctx context.Context) error {
 	return context.Cause(ctx)
 }
 
-// Waits returns the reason why the program cannot process records at the moment, or "" if it can.
-func (h *cachingHandler) Waits() string {
-	if h.pool == nil {
-		return ""
-	}
-	return h.pool.Waits()
-}
-
 // Hungry reports whether the handler is waiting for input, which means that another call could start immediately.
 func (h *cachingHandler) Hungry() bool {
 	return len(h.callSlots) < cap(h.callSlots) && (h.pool == nil || h.batched || h.pool.Hungry())
@@ -182,10 +178,7 @@ func (h *cachingHandler) mustRunInOrder(r *stream.Record) bool { return r.KeySlo
 
 // Handle processes the records of b concurrently, except that records with the same key run in order.
 func (h *cachingHandler) Handle(ctx context.Context, b *stream.Batch) error {
-	if h.pool != nil {
-		// b.Probe is true if senders consider this node unhealthy, and are testing it with these records.
-		h.pool.beingProbed.Store(b.Probe())
-	}
+	h.beginBatch(b)
 	handle := withTombstoneBypass(h.tombstones, h.handle)
 	work := func(indexes []int) {
 		for _, i := range indexes {
@@ -238,7 +231,7 @@ type lineRequest struct {
 // first to resolve them all concurrently, and then to emit their responses.
 func (h *cachingHandler) handle(ctx context.Context, r stream.Record, em stream.Emitter) error {
 	if h.document == nil && !r.IsFile() && bytes.Contains(r.Body, newline) {
-		if !r.IsDocument() || h.pool != nil && h.pool.lineMode {
+		if !r.IsDocument() || h.splitsDocuments {
 			return h.handleBlock(ctx, &r, em)
 		}
 		r.Body = document.Compact(r.Body) // The cache key does not depend on the indentation.
@@ -280,14 +273,14 @@ func (h *cachingHandler) emitDocuments(ctx context.Context, r stream.Record, lin
 		if err := l.emitTo(ctx, em); err != nil {
 			return err
 		}
-		return h.emitStderr(ctx, &l.stderr, &r, em)
+		return h.EmitStderr(ctx, &l.stderr, &r, em)
 	})(ctx, r, em)
 }
 
 // handleBlock resolves each line of a block. Lines that fail permanently go to port dead as dead letters. Any other
 // failure fails the entire block.
 func (h *cachingHandler) handleBlock(ctx context.Context, r *stream.Record, em stream.Emitter) error {
-	if h.nonIdempotent {
+	if h.calls.NonIdempotent {
 		return stream.Poison(errSeveralCalls)
 	}
 	lines := func(yield func(*lineRequest) bool) {
@@ -308,7 +301,7 @@ func (h *cachingHandler) handleBlock(ctx context.Context, r *stream.Record, em s
 	}
 	// A bisector normally searches a failed block for its bad lines. Here it only joins the lines' outputs and collects
 	// their dead letters.
-	joiner := bisector{prog: h.program, record: r, em: em, stdout: new(stdoutBuffer), stderr: &stderrLines{limit: h.maxOutput}}
+	joiner := bisector{prog: h.program, record: r, em: em, stdout: new(stdoutBuffer), stderr: &proc.StderrLines{Limit: h.MaxOutput}}
 	followsFailure := false
 	err := h.resolveAll(ctx, lines, func(l *lineRequest) error {
 		// The breaker learns of failed lines only here, so it must learn again of a call that has succeeded between them.
@@ -325,7 +318,7 @@ func (h *cachingHandler) handleBlock(ctx context.Context, r *stream.Record, em s
 	if err != nil {
 		return err
 	}
-	return h.emitStderr(ctx, joiner.stderr, r, em)
+	return h.EmitStderr(ctx, joiner.stderr, r, em)
 }
 
 // resolveAll resolves lines concurrently, and passes them to consume in order until it returns an error. If that error
@@ -398,7 +391,7 @@ func (h *cachingHandler) beginLine(l *lineRequest) {
 func (h *cachingHandler) endLine(l *lineRequest, err error) {
 	l.err = err
 	if h.document == nil || !h.document.Merge { // Only a merge has a document to drop.
-		l.outs = slices.DeleteFunc(l.outs, func(o stream.Out) bool { return o.Port == portDrop })
+		l.outs = slices.DeleteFunc(l.outs, func(o stream.Out) bool { return o.Port == frame.PortDrop })
 	}
 	if l.releaseSlot != nil {
 		l.releaseSlot()
@@ -453,7 +446,8 @@ func (h *cachingHandler) callAndStore(ctx context.Context, l *lineRequest, rejec
 func (h *cachingHandler) responseToStore(ctx context.Context, l *lineRequest) []byte {
 	h.checkAndReportCall(ctx, l)
 	isUsable := l.err == nil && !h.causesDeadLetter(l.outs) && !l.record.Calls.IsUncacheable()
-	if isUsable && h.audit.err() == nil && h.versions.IsStillCurrent(l.version) {
+	mayBeShifted := h.pool != nil && errors.Is(h.pool.Failure(), line.ErrSurplus)
+	if isUsable && !mayBeShifted && h.versions.IsStillCurrent(l.version) {
 		response := remember.EncodeResponse(l.outs, &l.record)
 		if len(response) <= responsecache.MaxResponseBytes {
 			return response
@@ -478,7 +472,7 @@ func (h *cachingHandler) lookUp(ctx context.Context, l *lineRequest) (hit bool, 
 			return false, nil, err
 		}
 		if !h.mustCallForReplay(l) && h.responses.checkOutputs(ctx, &l.record, l.outs) == nil {
-			h.calls.cacheHits.Add(1)
+			h.calls.AddCacheHit()
 			return true, nil, nil
 		}
 		isSecondLookup := rejected != nil
@@ -519,7 +513,7 @@ func (h *cachingHandler) callWithSlot(ctx context.Context, l *lineRequest) error
 		}
 		l.lineResult = lineResult{stderrCollector: h.newStderrCollector()}
 		l.record.Calls.Discard() // count the calls of the failed attempt as repeated
-		h.warnOfRerun(ctx)
+		h.calls.WarnOfRerun(ctx)
 	}
 	if err := wait.Acquire(ctx, h.callSlots); err != nil {
 		return err
@@ -550,7 +544,7 @@ func (l *lineRequest) awaitCallAllowed(ctx context.Context) error {
 	if err := stream.Pace(ctx, 1); err != nil { // wait for the role's rate limit
 		return err
 	}
-	if err := checkBreaker(ctx, &l.record); err != nil {
+	if err := calls.Admit(ctx, &l.record, calls.ErrOthersFailing); err != nil {
 		return err
 	}
 	return l.version.AwaitCache(ctx)

@@ -19,7 +19,7 @@ const targetTaskDuration = 20 * time.Millisecond
 // Coalescing works like a group commit. Every call must acquire the semaphore cachingHandler.callSlots. A line that
 // acquires it becomes the leader of a task, and takes along the lines that are still waiting for the semaphore.
 type lineCoalescer struct {
-	pool         *processPool
+	target       *poolHandler
 	waiting      chan waitingLine // unbuffered; whoever receives a line must report its outcome
 	nanosPerLine atomic.Int64     // time per line in the last task; 0 if unknown
 }
@@ -49,7 +49,7 @@ func (c *lineCoalescer) callWithWaiters(ctx context.Context, leader *lineRequest
 		records[i] = l.record
 	}
 	startedAt := time.Now()
-	err = c.pool.handle(ctx, records, lines)
+	err = c.target.handle(ctx, records, lines)
 	c.nanosPerLine.Store(int64(time.Since(startedAt)) / int64(len(lines)))
 	for _, l := range lines {
 		if err == nil {

@@ -8,6 +8,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"weir/internal/responsecache"
+	"weir/internal/worker/line"
 	"weir/stream"
 )
 
@@ -21,8 +22,7 @@ const (
 )
 
 // storedResponses lists the cache keys of the lines that one process in mode line has responded to, so that its responses
-// can be deleted if it fails the audit (line_audit.go). Only the goroutine that reads the process's output uses it. A
-// nil *storedResponses lists nothing.
+// can be deleted if it fails the audit. It implements line.StoredResponses.
 type storedResponses struct {
 	handler *cachingHandler
 	cache   responsecache.Deleter
@@ -30,7 +30,10 @@ type storedResponses struct {
 }
 
 // trackResponses returns the list for a new process, which runs the newest version of the role's files.
-func (h *cachingHandler) trackResponses() *storedResponses {
+func (h *cachingHandler) trackResponses() line.StoredResponses {
+	if h.versions == nil {
+		return nil
+	}
 	if v := h.versions.Newest(); v != nil {
 		if cache, ok := v.Cache.(responsecache.Deleter); ok {
 			return &storedResponses{handler: h, cache: cache}
@@ -39,17 +42,15 @@ func (h *cachingHandler) trackResponses() *storedResponses {
 	return nil
 }
 
-func (s *storedResponses) add(ctx context.Context, r *stream.Record) {
-	if s != nil && len(s.keys) < maxTrackedResponses {
+// Add lists the response to r.
+func (s *storedResponses) Add(ctx context.Context, r *stream.Record) {
+	if len(s.keys) < maxTrackedResponses {
 		s.keys = append(s.keys, s.handler.requestKey(ctx, *r))
 	}
 }
 
-// discard deletes the listed responses, even if ctx is done.
-func (s *storedResponses) discard(ctx context.Context) error {
-	if s == nil {
-		return nil
-	}
+// Discard deletes the listed responses, even if ctx is done.
+func (s *storedResponses) Discard(ctx context.Context) error {
 	if len(s.keys) == maxTrackedResponses {
 		return errors.New("there are too many")
 	}

@@ -23,6 +23,7 @@ import (
 	"weir/internal/base/wait"
 	"weir/internal/record/brokermsg"
 	"weir/internal/responsecache"
+	"weir/internal/worker/pool"
 	"weir/internal/worker/remember"
 	"weir/stream"
 )
@@ -64,7 +65,7 @@ func (h *cachingHandler) recordCallTime(took time.Duration) {
 	if !h.allowsGroups {
 		return
 	}
-	perLine := int64(took) / int64(max(1, len(h.callSlots)/h.pool.procs))
+	perLine := int64(took) / int64(max(1, len(h.callSlots)/h.pool.Procs))
 	if previous := h.nanosPerFrame.Load(); previous > 0 {
 		perLine = previous + (perLine-previous)/8
 	}
@@ -78,7 +79,7 @@ func (h *cachingHandler) canJoinGroup(r *stream.Record) bool {
 }
 
 // handleGroup processes the records at the given indexes, for which canJoinGroup is true.
-func (h *cachingHandler) handleGroup(ctx context.Context, records []stream.Record, indexes []int, b resultBatch) {
+func (h *cachingHandler) handleGroup(ctx context.Context, records []stream.Record, indexes []int, b pool.Results) {
 	linesOf, errs := make([][]*lineRequest, len(indexes)), make([]error, len(indexes))
 	group := make([]*lineRequest, 0, len(indexes))
 	for n, i := range indexes {
@@ -149,7 +150,7 @@ func (h *cachingHandler) lookUpGroup(ctx context.Context, lines []*lineRequest) 
 	for i, l := range lines {
 		switch status := lookups[i].Status; {
 		case status == responsecache.Hit && h.decodeInto(l, lookups[i].Response) == nil && h.responses.checkOutputs(ctx, &l.record, l.outs) == nil:
-			h.calls.cacheHits.Add(1)
+			h.calls.AddCacheHit()
 			h.endLine(l, nil)
 		case status != responsecache.Miss:
 			l.outs, others = nil, append(others, l)
@@ -197,7 +198,7 @@ func (h *cachingHandler) callFrames(ctx context.Context, lines taskLines) error 
 		return err
 	}
 	startedAt := time.Now()
-	err = h.pool.handle(ctx, records, lines)
+	err = h.pool.Submit(ctx, records, lines)
 	h.finishCall(startedAt, release)
 	return err
 }

@@ -8,6 +8,7 @@ import (
 	"os"
 
 	"weir/internal/base/platform"
+	"weir/internal/worker/proc"
 )
 
 // Prints prepares a program that only produces data, as for a tap. It returns a function that runs the program once,
@@ -48,35 +49,37 @@ func Reads(cfg Config) (func(ctx context.Context, stdin, stdout *os.File) error,
 
 // runOnce runs one process to completion. stdin and readRemaining may be nil. See Prints for readRemaining.
 func (p *program) runOnce(ctx context.Context, stdin io.Reader, stdout io.Writer, readRemaining func() bool) error {
-	tail := p.stderrTails.Get().(*stderrTail) // keeps the end of the program's stderr, for error messages
+	tail := p.stderrTails.Get().(*proc.Tail) // keeps the end of the program's stderr, for error messages
 	defer p.stderrTails.Put(tail)
-	cmd := p.newProcess(ctx)
+	slot := p.slotNumbers.acquire()
+	defer p.slotNumbers.release(slot)
+	cmd := p.NewProcess(ctx, slot)
 	cmd.Stdin, cmd.Stdout, cmd.Stderr = stdin, stdout, tail
 	if p.logsAllStderr {
-		tail.prepare(nil, func(line []byte) { p.logStderrLine(ctx, line) })
+		tail.Prepare(nil, func(line []byte) { p.logStderrLine(ctx, line) })
 	} else {
-		tail.prepare(p.stderrLog, func([]byte) {})
+		tail.Prepare(p.StderrLog, func([]byte) {})
 	}
-	if err := p.start(cmd); err != nil {
+	if err := cmd.Start(); err != nil {
 		return err
 	}
 	if readRemaining != nil {
 		platform.AwaitExit(cmd.Process.Pid)
 		if readRemaining() {
-			cmd.tree.Kill()
+			cmd.Tree.Kill()
 		}
 	}
 	if p.logsAllStderr { // wait would close stderr after the grace period, although a slow log has not taken all lines yet.
 		platform.AwaitExit(cmd.Process.Pid)
-		tail.readPending()
+		tail.ReadPending()
 	}
-	_ = p.wait(ctx, cmd) // ProcessState has the same information
-	tail.flush()
+	_ = cmd.Wait(ctx) // ProcessState has the same information
+	tail.Flush()
 	switch code := cmd.ProcessState.ExitCode(); {
 	case ctx.Err() != nil:
-		return fmt.Errorf("run %s: %w", p.name, context.Cause(ctx))
-	case code < 0 || !p.okExitCodes[code]:
-		return p.exitError(cmd.ProcessState, tail)
+		return fmt.Errorf("run %s: %w", p.Name, context.Cause(ctx))
+	case code < 0 || !p.OKExitCodes[code]:
+		return p.FailureOf(cmd.ProcessState, tail)
 	}
 	return nil
 }
@@ -84,7 +87,7 @@ func (p *program) runOnce(ctx context.Context, stdin io.Reader, stdout io.Writer
 // logStderrLine logs a line without a rate limit. The log's handler may block until ctx is done.
 func (p *program) logStderrLine(ctx context.Context, line []byte) {
 	if len(line) > 0 {
-		p.stderrLog.log.WarnContext(ctx, "stderr", "line", string(bytes.TrimRight(line, "\r")))
+		p.StderrLog.Log.WarnContext(ctx, "stderr", "line", string(bytes.TrimRight(line, "\r")))
 	}
 }
 

@@ -14,11 +14,6 @@ import (
 // CalledService describes a program.
 func (*program) CalledService() (breaker.Service, bool) { return breaker.Service{}, true }
 
-// CalledService describes a long-running program.
-func (*processPool) CalledService() (breaker.Service, bool) {
-	return breaker.Service{KeepsState: true}, true
-}
-
 // CalledService describes an endpoint.
 func (h *httpHandler) CalledService() (breaker.Service, bool) {
 	// With batches or a response cache, the client never gets a block.
@@ -33,19 +28,6 @@ func (h *cachingHandler) CalledService() (breaker.Service, bool) {
 	s, _ := breaker.ServiceOf(h.inner) // inner is nil in mode each.
 	s.Caches = true
 	return s, true
-}
-
-// heldByBreaker returns the error with which a record waits for an open breaker, without having had a call.
-func heldByBreaker(cause error) error {
-	return breaker.MarkDecided(stream.Retry(breaker.WaitDelay, cause), breaker.Decision{Action: breaker.Hold, Delay: breaker.WaitDelay})
-}
-
-// checkBreaker fails if a call for r must not start, because the role's breaker is open and r is not its probe.
-func checkBreaker(ctx context.Context, r *stream.Record) error {
-	if guard, _ := breaker.GuardOf[stream.Record](ctx); guard.HoldsBack(r) {
-		return heldByBreaker(errors.New("not sent, because other calls are failing"))
-	}
-	return nil
 }
 
 // checkAndReportCall sets l.err if the key accept rejects the response to a line's call, and tells the role's breaker of a

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strconv"
 
+	"weir/internal/worker/proc"
 	"weir/stream"
 )
 
@@ -27,7 +28,7 @@ func NewSink(cfg Config) (stream.Sink, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &programSink{program: p, stdoutLog: &rateLimitedLog{log: p.stderrLog.log, isStdout: true}}, nil
+	return &programSink{program: p, stdoutLog: &proc.OutputLog{Log: p.StderrLog.Log, IsStdout: true}}, nil
 }
 
 // maxRetainedSinkBytes is the size of the largest batch buffer that is reused for the next batch.
@@ -36,12 +37,12 @@ const maxRetainedSinkBytes = 4 << 20
 // programSink implements stream.Sink by piping records into a new process for each write.
 type programSink struct {
 	*program
-	stdoutLog *rateLimitedLog
+	stdoutLog *proc.OutputLog
 
 	buf []byte
 	// These log what the program prints, and retain its last lines for error messages. Stdout is treated like stderr, so
 	// both have the same type.
-	stdoutTail, stderrTail stderrTail
+	stdoutTail, stderrTail proc.Tail
 }
 
 // Load returns no stored dedup set, because a program cannot be queried for the records that it has already written.
@@ -92,31 +93,31 @@ func (s *programSink) runProcess(ctx context.Context, r *stream.Record, stdin *s
 	ctx, kill := context.WithCancelCause(ctx)
 	defer kill(nil)
 	// A sink has no port to forward printed lines to, so the callbacks for them do nothing.
-	s.stdoutTail.prepare(s.stdoutLog, func([]byte) {})
-	s.stderrTail.prepare(s.stderrLog, func([]byte) {})
-	cmd := s.newProcess(ctx)
-	cmd.Env = append(appendHeaderEnv(s.env, r.Header), "WEIR_ATTEMPT="+strconv.Itoa(r.Attempt))
-	cmd.killDescendants = forJob // nothing that a job started may outlive its run
+	s.stdoutTail.Prepare(s.stdoutLog, func([]byte) {})
+	s.stderrTail.Prepare(s.StderrLog, func([]byte) {})
+	cmd := s.NewProcess(ctx, 0) // A sink has one process at a time.
+	cmd.Env = append(appendHeaderEnv(s.Env, r.Header), "WEIR_ATTEMPT="+strconv.Itoa(r.Attempt))
+	cmd.KillDescendants = forJob // nothing that a job started may outlive its run
 	cmd.Stdin, cmd.Stdout, cmd.Stderr = stdin, &s.stdoutTail, &s.stderrTail
-	if err := s.start(cmd); err != nil {
+	if err := cmd.Start(); err != nil {
 		return err
 	}
-	stopWatchdog := cmd.startWatchdog(s.deadline, func() int64 {
-		return stdin.bytesConsumed() + s.stdoutTail.bytesRead.Load() + s.stderrTail.bytesRead.Load()
+	stopWatchdog := cmd.StartWatchdog(s.Deadline, func() int64 {
+		return stdin.bytesConsumed() + s.stdoutTail.BytesRead.Load() + s.stderrTail.BytesRead.Load()
 	}, kill)
-	err := s.wait(ctx, cmd)
+	err := cmd.Wait(ctx)
 	stopWatchdog()
-	s.stdoutTail.flush()
-	s.stderrTail.flush()
+	s.stdoutTail.Flush()
+	s.stderrTail.Flush()
 	switch code := cmd.ProcessState.ExitCode(); {
 	case ctx.Err() != nil:
-		return fmt.Errorf("run %s: %w", s.name, context.Cause(ctx))
-	case code == exitDataErr:
-		return stream.Poison(s.exitError(cmd.ProcessState, &s.stderrTail))
+		return fmt.Errorf("run %s: %w", s.Name, context.Cause(ctx))
+	case code == proc.ExitDataErr:
+		return stream.Poison(s.FailureOf(cmd.ProcessState, &s.stderrTail))
 	case code != 0:
-		return s.exitError(cmd.ProcessState, &s.stderrTail)
+		return s.FailureOf(cmd.ProcessState, &s.stderrTail)
 	}
-	return s.pipeError(err)
+	return s.PipeError(err)
 }
 
 // Close does nothing, because no process runs between writes.

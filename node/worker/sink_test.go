@@ -98,7 +98,7 @@ func TestSinkProgramCancelled(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	s.(*programSink).gracePeriod = 200 * time.Millisecond
+	s.(*programSink).GracePeriod = 200 * time.Millisecond
 	why := errors.New("why")
 	ctx, cancel := context.WithCancelCause(t.Context())
 	defer cancel(nil)

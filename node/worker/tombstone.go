@@ -8,6 +8,7 @@ import (
 	"slices"
 
 	"weir/internal/record/brokermsg"
+	"weir/internal/worker/pool"
 	"weir/stream"
 )
 
@@ -36,21 +37,20 @@ func withTombstoneBypass(enabled bool, handle recordFunc) recordFunc {
 // handleWithTombstones is the equivalent of withTombstoneBypass for a batch. If h.tombstones is set, it emits the
 // tombstones directly, and sends only the other records to the program. The outputs of records[i] go to the emitter
 // b.To(i).
-func (h *lineHandler) handleWithTombstones(ctx context.Context, records []stream.Record, b resultBatch) error {
+func (h *lineHandler) handleWithTombstones(ctx context.Context, records []stream.Record, b pool.Results) error {
 	if !h.tombstones || !slices.ContainsFunc(records, func(r stream.Record) bool { return brokermsg.IsTombstone(r.Body, r.Header) }) {
 		return h.handle(ctx, records, b)
 	}
-	nonTombstones := subBatch{parent: b} // maps the indexes of the remaining records back to those in b
+	nonTombstones := &pool.Subset{Parent: b} // maps the indexes of the remaining records back to those in b
 	for i, r := range records {
 		if !brokermsg.IsTombstone(r.Body, r.Header) {
-			nonTombstones.records = append(nonTombstones.records, r)
-			nonTombstones.indexes = append(nonTombstones.indexes, i)
+			nonTombstones.Add(records, i)
 		} else if err := b.To(i).Emit(ctx, stream.Out{Key: r.Key, Header: r.Header}); err != nil {
 			return err
 		}
 	}
-	if len(nonTombstones.records) == 0 {
+	if len(nonTombstones.Records) == 0 {
 		return nil
 	}
-	return h.handle(ctx, nonTombstones.records, nonTombstones)
+	return h.handle(ctx, nonTombstones.Records, nonTombstones)
 }

@@ -13,8 +13,10 @@
 // responses to the lines of a block form one record. In mode frame, the process reads and prints JSON Lines. Each
 // request has an ID, and may get any number of outputs, in any order and on any port.
 //
-//	Handle ──task──> writeLoop ──stdin──> program ──stdout──> readResponses ──> Emit; Handle returns
-//	                     └── at most a window of records await a response
+//	Handle ──> pool ──task──> session (line or frame) ──stdin──> program ──stdout──> session ──> Emit
+//
+// This package turns a role's records into calls: it splits documents and blocks, forms batches, and caches responses. The
+// packages proc, pool, line, frame and blame below internal/worker run the processes.
 //
 // Retrying a failed record is left to its sender, and the package never interprets stderr. Run starts a goroutine for
 // each process of mode line or frame. The goroutines of os/exec have finished when Handle or Run returns. All
@@ -41,6 +43,10 @@ import (
 	"time"
 
 	"weir/internal/base/platform"
+	"weir/internal/responsecache"
+	"weir/internal/worker/calls"
+	"weir/internal/worker/frame"
+	"weir/internal/worker/proc"
 	"weir/stream"
 )
 
@@ -150,75 +156,54 @@ func (c Config) Validate() error {
 		return fmt.Errorf("field Attempts: %d is negative", c.Attempts)
 	}
 	for _, code := range c.OK {
-		if code < 0 || code > maxExitCode {
-			return fmt.Errorf("OK: %d is not an exit code: 0 to %d", code, maxExitCode)
+		if code < 0 || code > proc.MaxExitCode {
+			return fmt.Errorf("OK: %d is not an exit code: 0 to %d", code, proc.MaxExitCode)
 		}
 	}
 	return nil
 }
 
-// maxExitCode is the highest possible exit code, since wait(2) reports only the low 8 bits.
-const maxExitCode = 255
+// These constants are defaults for long-running programs.
+const (
+	// DeadlineDefault is how long a long-running program may stay silent about its oldest unanswered record.
+	DeadlineDefault = 30 * time.Second
+	// WindowRecords is how many records a program may read ahead of its responses, unless its role sets a capacity.
+	WindowRecords = frame.WindowRecords
+)
 
-// niceness lowers the priority of programs (see nice(2)), so that a busy program cannot delay the node's heartbeats.
-const niceness = 5
-
-// terminationGrace is how long a program may keep running after SIGTERM. It is also how long a leftover descendant may
-// keep the program's standard output open.
+// terminationGrace is the default of proc.Program.GracePeriod.
 const terminationGrace = 2 * time.Second
+
+// ExitError describes how a failed program exited.
+type ExitError = proc.ExitError
 
 // program holds what all processes of a role share: the resolved command, the limits and the counters. The handler of
 // each mode embeds it, and its own handle method implements mode each. The settings are immutable after newProgram, and
 // all other fields are safe for concurrent use.
 type program struct {
+	proc.Program
+	calls              calls.Tracker
 	role               string
-	name               string // base name of argv[0], for error messages
-	path               string // absolute path of the executable
-	argv               []string
-	dir                string
-	env                []string // clipped to its length, so that append copies it
-	okExitCodes        [maxExitCode + 1]bool
-	maxOutput          int           // size limit of an output record in bytes, including the final newline
 	maxBlockBytes      int           // Config.BlockMax
-	gracePeriod        time.Duration // terminationGrace, except in tests
-	deadline           time.Duration
-	hasDefaultDeadline bool // the role sets no deadline
-	attempts           int
-	stderrLog          *rateLimitedLog
+	hasDefaultDeadline bool          // the role sets no deadline
 	logsAllStderr      bool          // Config.LogAllStderr
+	splitsOutput       bool          // Config.SplitsOutput
 	processSlots       chan struct{} // semaphore with one slot for each concurrent process
 
 	checker *responseChecker // nil without Accept, and with Remember, whose handler checks the responses itself
+	// screenResponse becomes pool.Config.Screen. Unlike checker, it also applies with Remember.
+	screenResponse func(ctx context.Context, r *stream.Record, response []byte) error
 
-	loadTimeout time.Duration // for a function, replaces the deadline until a process reads its input; otherwise 0
-
-	audit *lineAudit // nil except in mode line
-
-	capacity       int      // Config.Capacity
-	frameProcesses sync.Map // a set whose keys are the live *pooledProcess of mode frame
-
-	nonIdempotent, splitsOutput bool         // as in Config
-	rerunLog                    *slog.Logger // nil unless Config.WarnsOfReruns is set
-	rerunWarning                sync.Once
-	// emitsDrops is set if the field drop of a frame may have an effect: responses are merged now, or cached for later.
-	emitsDrops bool
-
-	slotNumbers slotNumbers // the values of WEIR_SLOT that are in use, except in a processPool
+	slotNumbers slotNumbers // the values of WEIR_SLOT that are in use, except in a pool
 	// hadCountMismatch is set once the program or endpoint has responded to some lines with more or fewer lines. Equal
 	// counts then no longer prove that each response belongs to its line.
 	hadCountMismatch atomic.Bool
 	// presumedBroken is set if no line succeeded when a failed block was last bisected to find its bad lines. The program
 	// itself is then probably at fault, so the next bisection gives up early.
-	presumedBroken  atomic.Bool
-	lostStderrLines atomic.Uint64 // stderr lines that were dropped because they exceeded the limit for the output port named err
-	calls           callCounter
-
-	// screenResponse, if not nil, predicts whether the role will reject the response to a single line. A processPool uses it
-	// to tell whether a process works.
-	screenResponse func(ctx context.Context, r *stream.Record, response []byte) error
+	presumedBroken atomic.Bool
 
 	stdoutBuffers sync.Pool // of *stdoutBuffer
-	stderrTails   sync.Pool // of *stderrTail
+	stderrTails   sync.Pool // of *proc.Tail
 }
 
 // New resolves the program's executable and returns the handler for the configured mode. If the program is missing or
@@ -238,16 +223,18 @@ func New(cfg Config) (stream.Handler, error) {
 			h.call = newFileProgram(p, cfg).handle
 		}
 		return h, nil
+	case cfg.Batch != nil && cfg.Line:
+		return newLineHandler(p, cfg).newBatcher(cfg), nil
 	case cfg.Batch != nil:
-		return newProgramBatcher(p, cfg), nil
-	case cfg.Document != nil && (cfg.Line || cfg.Frame):
-		pool := newFramePool(p)
-		if cfg.Line {
-			pool = newLineHandler(p, cfg).processPool
-		}
-		return newDocumentHandler(pool, cfg), nil
+		return newFrameHandler(p, cfg).newBatcher(cfg), nil
+	case cfg.Line && cfg.Document != nil:
+		return newLineDocumentHandler(newLineHandler(p, cfg), cfg), nil
 	case cfg.Line:
 		return newLineHandler(p, cfg), nil
+	case cfg.Frame && cfg.Document != nil:
+		return newFrameDocumentHandler(newFrameHandler(p, cfg), cfg), nil
+	case cfg.Frame && cfg.Blocks:
+		return frameBlockHandler{newFrameHandler(p, cfg)}, nil
 	case cfg.Frame:
 		return newFrameHandler(p, cfg), nil
 	case cfg.Document == nil:
@@ -269,19 +256,23 @@ type eachHandler struct {
 // ConsumesFileRefs implements fileref.Consumer.
 func (h *eachHandler) ConsumesFileRefs() bool { return h.consumesFileRefs }
 
-// ErrLost returns the number of stderr lines that were dropped instead of being sent to port err.
-func (p *program) ErrLost() uint64 { return p.lostStderrLines.Load() }
+// Calls returns how many calls were made, and how many the response cache saved, since the handler was created.
+func (p *program) Calls() responsecache.Calls { return p.calls.Totals() }
+
+// Hungry reports whether the handler is waiting for input: another process could start immediately.
+func (p *program) Hungry() bool { return len(p.processSlots) < cap(p.processSlots) }
 
 func newProgram(cfg Config) (*program, error) {
 	if err := cfg.Validate(); err != nil {
 		return nil, fmt.Errorf("worker: %w", err)
 	}
-	p := &program{role: cfg.Role, dir: cfg.Dir, gracePeriod: terminationGrace, maxBlockBytes: cfg.BlockMax}
-	p.deadline, p.attempts = cmp.Or(cfg.Deadline, DeadlineEach), cmp.Or(cfg.Attempts, stream.AttemptsDefault)
+	p := &program{role: cfg.Role, maxBlockBytes: cfg.BlockMax}
+	p.Dir, p.GracePeriod = cfg.Dir, terminationGrace
+	p.Deadline, p.Attempts = cmp.Or(cfg.Deadline, DeadlineEach), cmp.Or(cfg.Attempts, stream.AttemptsDefault)
 	p.hasDefaultDeadline = cfg.Deadline == 0
-	p.maxOutput = cmp.Or(cfg.RecordMax, stream.RecordBytesMax) + 1
+	p.MaxOutput = cmp.Or(cfg.RecordMax, stream.RecordBytesMax) + 1
 	if cfg.Deadline == 0 && (cfg.Line || cfg.Frame) {
-		p.deadline = DeadlineDefault
+		p.Deadline = DeadlineDefault
 	}
 	err := p.resolveCommand(cfg)
 	if err != nil {
@@ -295,20 +286,20 @@ func newProgram(cfg Config) (*program, error) {
 			return checker.check(ctx, r, r.Body, response)
 		}
 	}
-	p.okExitCodes[0] = true
+	p.OKExitCodes[0] = true
 	for _, code := range cfg.OK {
-		p.okExitCodes[code] = true
+		p.OKExitCodes[code] = true
 	}
-	p.stderrLog = &rateLimitedLog{log: cmp.Or(cfg.Log, slog.New(slog.DiscardHandler)).With("role", cfg.Role)}
-	p.logsAllStderr, p.capacity = cfg.LogAllStderr, cfg.Capacity
+	p.StderrLog = &proc.OutputLog{Log: cmp.Or(cfg.Log, slog.New(slog.DiscardHandler)).With("role", cfg.Role)}
+	p.GreetingLog = &proc.OutputLog{Log: p.StderrLog.Log, IsGreeting: true}
+	p.logsAllStderr = cfg.LogAllStderr
 	if cfg.WarnsOfReruns {
-		p.rerunLog = p.stderrLog.log
+		p.calls.RerunLog = p.StderrLog.Log
 	}
-	p.nonIdempotent, p.splitsOutput = cfg.NonIdempotent, cfg.SplitsOutput
-	p.emitsDrops = cfg.Remember != nil || cfg.Document != nil && cfg.Document.Merge
+	p.calls.NonIdempotent, p.splitsOutput = cfg.NonIdempotent, cfg.SplitsOutput
 	p.processSlots = make(chan struct{}, cmp.Or(cfg.Procs, platform.AvailableCPUs()))
 	p.stdoutBuffers.New = func() any { return new(stdoutBuffer) }
-	p.stderrTails.New = func() any { return new(stderrTail) }
+	p.stderrTails.New = func() any { return new(proc.Tail) }
 	return p, nil
 }
 

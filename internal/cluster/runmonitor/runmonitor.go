@@ -112,14 +112,23 @@ type AuditError string
 
 func (e AuditError) Error() string { return string(e) }
 
+// A CloseError is the failure of a function's close, which may end in a traceback.
+type CloseError string
+
+func (e CloseError) Error() string {
+	return string(e) + "\nits records are acked, so a plain rerun skips them: fix the cause, and start over with --from-start"
+}
+
 // AwaitAudit is the last step of a successful run. It returns an error if a program in mode line has printed more lines
-// than it read, so that the output is suspect.
+// than it read, or the close of a function has failed, so that the output is suspect.
 func (src StatusSource) AwaitAudit(ctx context.Context, pipeline string) error {
 	for src.Audit != nil {
 		switch result := src.Audit(ctx, pipeline); {
 		case result.Pending: // After a failure too, the other processes must finish deleting their stored responses.
 		case result.Failure != "":
 			return exitcode.Wrap(exitcode.Config, AuditError(result.Failure))
+		case result.CloseFailure != "":
+			return exitcode.Wrap(exitcode.Failed, CloseError(result.CloseFailure))
 		default:
 			return nil
 		}

@@ -69,6 +69,8 @@ type resumeState struct {
 	// AuditFailed is set if the count of responses at the end of a run has shown that its output is suspect. No later run
 	// counts as a success until --from-start.
 	AuditFailed bool `json:"audit_failed,omitempty"`
+	// CloseFailed is set if the close of a function has failed after its records were acked. It lasts like AuditFailed.
+	CloseFailed bool `json:"close_failed,omitempty"`
 	// PartlySucceeded is set if the run was stopped after lines were written. Bad lines finish last, so only those may be left.
 	PartlySucceeded bool `json:"partly_succeeded,omitempty"`
 }
@@ -198,7 +200,7 @@ func (d *Dir) BeginRun(verdict rerun.Verdict) error {
 	// If the previous run is unfinished, keep splitting the input into the same records, so that their IDs stay the same.
 	d.plan = d.planWithPreviousFraming(prev)
 	cur := initialResumeState(d.plan)
-	cur.Basis, cur.AuditFailed = &verdict.Basis, prev.AuditFailed
+	cur.Basis, cur.AuditFailed, cur.CloseFailed = &verdict.Basis, prev.AuditFailed, prev.CloseFailed
 	// Keep only the roles that still exist in the new plan.
 	cur.Emitted = prev.retainedRoles(verdict.Basis, prev.Emitted)
 	d.previous, d.current, d.duplicateRisk = prev, cur, verdict.DuplicateRisk
@@ -264,6 +266,11 @@ func (d *Dir) EndRun(outcome RunOutcome, err error) error {
 	if next.AuditFailed = auditFailed || d.previous.AuditFailed; next.AuditFailed && err == nil {
 		err = exitcode.Errorf(exitcode.Config, "the output of an earlier run is suspect, because a program in mode: line printed "+
 			"more lines than it read: start over with --from-start")
+	}
+	_, closeFailed := errors.AsType[runmonitor.CloseError](err)
+	if next.CloseFailed = closeFailed || d.previous.CloseFailed; next.CloseFailed && err == nil {
+		err = exitcode.Errorf(exitcode.Failed, "the results of an earlier run may be incomplete, because the close of a function "+
+			"failed: start over with --from-start")
 	}
 	if err == nil && d.duplicateRisk != "" && readInput {
 		err = exitcode.Errorf(exitcode.Config,

@@ -10,6 +10,7 @@ import (
 
 	"weir/internal/base/wait"
 	"weir/internal/failure/breaker"
+	"weir/internal/worker/calls"
 	"weir/stream"
 )
 
@@ -24,9 +25,7 @@ const (
 
 var errRelayedPause = errors.New("another node of the role has received Retry-After")
 
-// errBreakerOpen returns a record whose request was not sent, because the role's breaker has opened.
-var errBreakerOpen = breaker.MarkDecided(stream.Retry(breaker.WaitDelay, errors.New("not sent, because other requests are failing")),
-	breaker.Decision{Action: breaker.Hold, Delay: breaker.WaitDelay})
+var errOthersFailing = errors.New("not sent, because other requests are failing")
 
 // A requestGate makes the requests of a Client wait for a breaker.Throttle. It is safe for concurrent use.
 type requestGate struct {
@@ -71,18 +70,14 @@ func (g *requestGate) setUp(capacity int) {
 // endpoint has asked for a long pause.
 func (g *requestGate) admit(ctx context.Context, record *stream.Record, part string) (admittedRequest, error) {
 	key := idempotencyKey{record.ID, part}
-	guard, _ := breaker.GuardOf[stream.Record](ctx)
 	if err := wait.Acquire(ctx, g.head); err != nil {
 		return admittedRequest{}, err
 	}
 	defer func() { <-g.head }()
 	relay := breaker.PauseRelayOf(ctx)
 	for {
-		if err := stream.Sleep(ctx, 0); err != nil { // A sleep of zero length fails if ctx is done or the role has halted.
+		if err := calls.Admit(ctx, record, errOthersFailing); err != nil {
 			return admittedRequest{}, err
-		}
-		if guard.HoldsBack(record) {
-			return admittedRequest{}, errBreakerOpen
 		}
 		relayedUntil := relay.PausedUntil()
 		g.mu.Lock()

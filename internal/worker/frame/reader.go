@@ -1,0 +1,234 @@
+package frame
+
+import (
+	"bufio"
+	"bytes"
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"time"
+
+	"weir/internal/base/jsonl"
+	"weir/internal/base/pipereader"
+	"weir/internal/record/brokermsg"
+	"weir/internal/record/document"
+	"weir/internal/worker/proc"
+	"weir/stream"
+)
+
+// overheadBytes is the space that a response may use besides its body: a key and headers of at most 4 KiB each, with JSON
+// escapes.
+const overheadBytes = 64 << 10
+
+var errBadFrame = errors.New("printed a line that is not a valid response in mode: frame")
+
+// readerState is what only the reader of a session uses, until the process has exited.
+type readerState struct {
+	line            []byte // the line being read
+	completedInRead int    // final responses since the last finishRead
+	runner          runnerReport
+}
+
+// readResponses reads and emits responses until the program closes its output or violates the protocol.
+func (s *session) readResponses(ctx context.Context, stdout *pipereader.Reader) {
+	if s.cfg.Runner == nil && !s.conn.SkipGreeting(stdout) {
+		return
+	}
+	lines := bufio.NewReaderSize(syncedStdout{stdout, s}, proc.InitialBufferBytes)
+	var scratch []byte // Emitters copy their input, so all bodies share one buffer.
+	for r := &s.reader; s.readLine(lines); {
+		var err error
+		switch {
+		case jsonl.IsBlank(r.line):
+		case s.cfg.Runner != nil && bytes.HasPrefix(r.line, runnerPrefix):
+			err = s.handleRunnerMessage(r.line)
+		case s.isLoadingFunction(): // A launcher or a start-up file of the interpreter has printed something.
+			_, _ = s.conn.NewGreetingLogger().Write(append(r.line, '\n'))
+		default:
+			var resp *response
+			if resp, err = parseResponse(jsonl.Trim(r.line), scratch); err == nil {
+				err = s.handleResponse(ctx, resp)
+			}
+			if err == nil && resp.text != nil {
+				scratch = resp.text
+			}
+		}
+		if err != nil {
+			s.killForBadResponse(err)
+			return
+		}
+		if cap(r.line) > proc.MaxRetainedBufferBytes {
+			r.line, scratch = nil, nil
+		}
+	}
+}
+
+// syncedStdout reads responses, but returns them only after everything that the program wrote to stderr before them has
+// been read. That keeps stderr lines with the right record, although they use another pipe.
+type syncedStdout struct {
+	stdout  io.Reader
+	session *session
+}
+
+func (r syncedStdout) Read(p []byte) (int, error) {
+	r.session.finishRead()
+	n, err := r.stdout.Read(p)
+	r.session.conn.Stderr.ReadPending()
+	return n, err
+}
+
+// finishRead does, once for all the responses of a read, what would be too costly for each.
+func (s *session) finishRead() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.completions.add(time.Since(s.conn.StartedAt), s.reader.completedInRead)
+	s.isEmitting, s.reader.completedInRead = false, 0
+	s.killIfStuckLocked() // The last call that an overdue one was waiting for may have finished.
+	s.conn.WakeWriter()
+}
+
+// readLine reads the next line, without its newline. It returns false at the end of the output, or if the line is too long.
+func (s *session) readLine(lines *bufio.Reader) bool {
+	r := &s.reader
+	r.line = r.line[:0]
+	for {
+		fragment, err := lines.ReadSlice('\n')
+		r.line = append(r.line, fragment...)
+		// Python's json.dumps can triple the size of UTF-8 text.
+		limit := 3*max(s.cfg.MaxOutput, int(s.maxBodyBytes.Load())) + overheadBytes
+		switch {
+		case len(r.line) > limit:
+			s.killForBadResponse(fmt.Errorf("it is longer than %d bytes", limit))
+			return false
+		case err == nil:
+			r.line = r.line[:len(r.line)-1]
+			return true
+		case err != bufio.ErrBufferFull:
+			return false
+		}
+	}
+}
+
+// handleResponse emits a response's output, and ends the call if the response is its last. It returns an error only if the
+// response violates the protocol.
+func (s *session) handleResponse(ctx context.Context, resp *response) error {
+	s.mu.Lock()
+	i := s.window.find(resp.ID) // stays valid, because only this goroutine removes calls
+	if i < 0 {
+		s.mu.Unlock()
+		return fmt.Errorf("no record with id %d waits for a response", resp.ID)
+	}
+	c := s.window.calls[i]
+	s.isEmitting = true
+	s.mu.Unlock()
+	if resp.Concurrent && s.cfg.Runner != nil {
+		s.isConcurrent.Store(true)
+		s.isAsyncFunction.Store(true)
+	}
+	isFinal := resp.Done || resp.Error != nil
+	if resp.Done && resp.Error == nil {
+		s.cfg.Calls.MarkCarriedOut(c.record())
+	}
+	err := s.emitOutput(ctx, &c, resp)
+	if isFinal {
+		s.Pool.MarkResponded()
+		s.endCall(ctx, &c, resp, i == 0, err)
+	} else if err != nil {
+		c.Nack(0, err)
+	}
+
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.window.calls[i].callOutput = c.callOutput
+	if s.window.recordResponse(i); isFinal {
+		s.window.remove(i)
+		s.queue.SetInFlight(len(s.window.calls))
+		s.health.CompleteTask(&c.Task)
+		s.reader.completedInRead++
+	}
+	return nil
+}
+
+// endCall records the result of a call that has its final response. emitErr is the error of that response's output.
+func (s *session) endCall(ctx context.Context, c *call, resp *response, isOldest bool, emitErr error) {
+	var stderr proc.StderrLines
+	if isOldest { // stderr lines are attributed to the oldest unanswered record
+		stderr = s.conn.Stderr.Take()
+	}
+	err := emitErr
+	switch {
+	case err != nil:
+	case resp.Error != nil && c.overdueAt != 0 && s.cancelsCalls():
+		s.health.RecordOverdue(&c.Task)
+		s.health.Fail(ctx, c.Slice(0, 1), c.hasOutput, s.cancelledError())
+		return
+	case resp.Error != nil:
+		err = resp.toError(s.cfg.Name)
+	case c.isWithheld:
+		err = c.rejection
+	default:
+		err = s.cfg.EmitStderr(ctx, &stderr, c.record(), c.Emitter(0))
+	}
+	// A failed batch says nothing about the process until bisection has found the records that fail alone.
+	if resp.Split && s.cfg.Batched {
+		s.health.RecordInconclusive()
+		c.Nack(0, err)
+		return
+	}
+	s.health.RecordResult(c.record(), cmp.Or(err, c.rejection))
+	switch {
+	case err == nil:
+		s.health.RecordProgress()
+	case resp.Error != nil || c.isWithheld:
+		s.health.Fail(ctx, c.Slice(0, 1), c.hasOutput, err)
+	default:
+		c.Nack(0, err)
+	}
+}
+
+// emitOutput emits the output of a response, if it has one and the process is not to blame for it.
+func (s *session) emitOutput(ctx context.Context, c *call, resp *response) error {
+	if s.cfg.Screen != nil && resp.text != nil && resp.Port == "" && c.rejection == nil {
+		c.isWithheld, c.rejection = s.health.Screen(ctx, &c.Task, 0, c.hasOutput, bytes.Clone(resp.text))
+	}
+	if c.isWithheld {
+		return nil
+	}
+	c.hasOutput = c.hasOutput || resp.text != nil || resp.Body64 != nil
+	r := c.record()
+	out := stream.Out{Body: resp.Body64, Key: r.Key, Header: r.Header, Port: resp.Port}
+	switch {
+	case resp.Drop && s.cfg.EmitsDrops:
+		out.Port = PortDrop
+	case resp.text != nil:
+		out.Body = resp.text
+	case resp.Body64 == nil:
+		return nil
+	}
+	if resp.Key != nil {
+		out.Key = []byte(*resp.Key)
+	}
+	if resp.Header != nil {
+		out.Header = resp.Header
+		for name, value := range r.Header {
+			if brokermsg.IsOriginHeader(name) { // headers that say where the record came from are always kept
+				out.Header[name] = value
+			}
+		}
+		out.Header = document.Mark(out.Body, out.Header, document.ContentType(resp.Header))
+	}
+	return proc.EmitSplit(ctx, out, s.cfg.MaxOutput-1, c.Emitter(0)) // MaxOutput includes a final newline
+}
+
+// killForBadResponse kills the process because it printed a line that is not a valid response. If the role has never
+// had a valid one, the program probably does not speak this protocol, which is a configuration error.
+func (s *session) killForBadResponse(cause error) {
+	prefix := s.reader.line[:min(len(s.reader.line), 80)]
+	err := fmt.Errorf("%s %w, and was killed: %w: %q", s.cfg.Name, errBadFrame, cause, prefix)
+	if !s.Pool.HasResponded() {
+		err = &stream.ConfigError{Err: err}
+	}
+	s.conn.Kill(err)
+}

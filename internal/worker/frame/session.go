@@ -1,0 +1,191 @@
+package frame
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"weir/internal/base/pipereader"
+	"weir/internal/worker/calls"
+	"weir/internal/worker/pool"
+	"weir/internal/worker/proc"
+	"weir/stream"
+)
+
+// session talks to one process. This file has its writer, and reader.go its reader.
+type session struct {
+	*Protocol
+	conn   *proc.Conn
+	queue  *pool.Queue
+	health *pool.Health
+	ended  chan struct{} // closed when Serve returns
+
+	// The writer owns these three.
+	requestBuf bytes.Buffer
+	newCalls   []call
+	lastID     uint64
+
+	reader       readerState
+	isConcurrent atomic.Bool  // the process is a runner that has reported that its calls overlap
+	maxBodyBytes atomic.Int64 // the largest response that any record so far may have
+
+	mu           sync.Mutex
+	window       window
+	completions  recentCompletions
+	isEmitting   bool // an output may be waiting for credit, which does not count against the process
+	loadDeadline *proc.Deadline
+	ticker       *time.Timer // calls onTick; nil unless it is running
+}
+
+// Serve implements pool.Session.
+func (s *session) Serve(ctx context.Context) ([]pool.Unanswered, error) {
+	defer close(s.ended)
+	err := s.conn.Run(ctx, proc.Handlers{
+		Write: func() { s.writeRequests(ctx) },
+		Read:  func(stdout *pipereader.Reader) { s.readResponses(ctx, stdout) },
+		OnEnd: func() { s.expectExit(ctx) },
+	})
+	if err != nil {
+		return nil, err
+	}
+	s.mu.Lock()
+	left := s.window.calls
+	s.window = window{}
+	if s.ticker != nil {
+		s.ticker.Stop()
+	}
+	s.mu.Unlock()
+	switch inputHasEnded := s.conn.IsClosing() || ctx.Err() != nil; {
+	case s.isLoadingFunction(), s.conn.KillReason() == errNotNeeded:
+		return nil, s.loadFailure(ctx)
+	case inputHasEnded && len(left) == 0 && s.hasWorkToFinish() && s.reportFailedTeardown(ctx):
+		return nil, nil
+	}
+	err = s.conn.ExitReason(ctx, func() error {
+		if len(left) == 0 {
+			return nil
+		}
+		return fmt.Errorf("%s: exited with %d of its records unanswered: in mode: frame it must read until its input ends",
+			s.cfg.Name, len(left))
+	})
+	return s.describeUnanswered(left, err), err
+}
+
+// describeUnanswered returns the facts about the calls of a process that has exited with err.
+func (s *session) describeUnanswered(left []call, err error) []pool.Unanswered {
+	unanswered := make([]pool.Unanswered, len(left))
+	for i, c := range left {
+		unanswered[i] = pool.Unanswered{Task: c.Task, HasOutput: c.hasOutput}
+		if c.stdinOffset < s.conn.StdinBytesRead {
+			unanswered[i].ReadRecords = 1
+		}
+	}
+	hasFinished := errors.Is(err, errBadFrame) || s.cfg.ExitedOK(s.conn.ProcessState)
+	if len(left) > 0 && unanswered[0].ReadRecords > 0 && hasFinished {
+		s.cfg.Calls.MarkCarriedOut(left[0].record())
+	}
+	return unanswered
+}
+
+// WantsInput implements pool.Session.
+func (s *session) WantsInput() bool {
+	if s.IsSequential() {
+		return s.queue.IsWaitingForTask()
+	}
+	return s.conn.LoadTime() > 0 && s.conn.WatchedStdin.UnreadBytes() == 0
+}
+
+// writeRequests writes records as the process has space for them. No step waits for a response, so a program that works on
+// many records, or gathers them, gets one after another until its window is full.
+func (s *session) writeRequests(ctx context.Context) {
+	for isOpen := s.awaitReady(ctx); isOpen; {
+		count := s.queue.AwaitRecords(ctx, s.measureSpace)
+		if count == 0 {
+			return
+		}
+		if s.queue.NeedsNewProcess() {
+			s.retire(ctx)
+			return
+		}
+		t := s.queue.Take(count)
+		if err := t.AwaitCallAllowed(); err != nil {
+			s.health.RecordInconclusive()
+			t.NackAll(err)
+		} else {
+			isOpen = s.write(t, 0)
+		}
+	}
+}
+
+// requestPrefix is how every request starts.
+var requestPrefix = []byte(`{"id":`)
+
+// awaitReady waits until the process has loaded, and reports whether it accepts input.
+func (s *session) awaitReady(ctx context.Context) bool {
+	s.startingProcesses.Add(1)
+	defer s.startingProcesses.Add(-1)
+	stop := s.startLoadDeadline()
+	if s.cfg.Runner != nil {
+		defer stop()
+		return s.queue.AwaitReady(ctx)
+	}
+	sent, isReady := s.conn.AwaitFirstRead(ctx, requestPrefix)
+	stop()
+	// A byte that was sent must be followed by its record. A program that has exited must explain that to a record too.
+	if sent > 0 || !isReady && ctx.Err() == nil {
+		t := s.queue.Take(s.measureSpace(s.queue.Pending()).Records)
+		_ = t.AwaitCallAllowed() // The record can no longer be withdrawn.
+		return s.write(t, sent) && isReady
+	}
+	return isReady
+}
+
+// write writes one request for each record of t, except for the first skip bytes. It returns false if the process accepts no
+// more input, which its exit will explain better than the error.
+func (s *session) write(t pool.Task, skip int) bool {
+	s.Pool.CountCalls(&t, len(t.Records), func(r *stream.Record) uint64 { return calls.Needed(r, r.Body) })
+	added, minCost := s.newCalls[:0], s.minCost()
+	taskOffset := s.conn.WatchedStdin.BytesWritten() - int64(skip)
+	s.requestBuf.Reset()
+	for i := range t.Records {
+		r := &t.Records[i]
+		s.lastID++
+		c := call{Task: t.Slice(i, i+1), id: s.lastID, cost: s.cost(r, minCost), stdinOffset: taskOffset}
+		c.isRetry = r.Attempt > 1
+		var last *bool
+		if s.cfg.Batched { // The records of a batch are read together or not at all.
+			last = new(i == len(t.Records)-1)
+		} else {
+			c.stdinOffset += int64(s.requestBuf.Len())
+		}
+		writeRequest(&s.requestBuf, c.id, r, last)
+		s.maxBodyBytes.Store(max(s.maxBodyBytes.Load(), int64(s.cfg.MaxResponseSize(r))))
+		added = append(added, c)
+	}
+	t.Done()
+	s.mu.Lock()
+	s.window.add(added)
+	s.queue.SetInFlight(len(s.window.calls))
+	if s.ticker == nil {
+		s.ticker = time.AfterFunc(proc.TickOf(s.cfg.Deadline), s.onTick)
+	}
+	s.mu.Unlock()
+	clear(added)
+	s.newCalls = added
+	_, err := s.conn.WatchedStdin.Write(s.requestBuf.Bytes()[skip:])
+	if s.requestBuf.Cap() > proc.MaxRetainedBufferBytes {
+		s.requestBuf = bytes.Buffer{}
+	}
+	return err == nil
+}
+
+// isIdle reports whether every record has its final response.
+func (s *session) isIdle() bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return len(s.window.calls) == 0
+}

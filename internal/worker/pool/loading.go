@@ -1,0 +1,88 @@
+package pool
+
+// A process that reports when it is ready gets no record before. It may load a model for minutes, so the task for which
+// it was started must not depend on it:
+//
+//  1. If another process of the pool works, the task goes there.
+//  2. Otherwise, if other nodes could take the task, it goes back to its sender after maxLoadingWait.
+//  3. If the role halts or the task's job ends, the task is withdrawn.
+//
+// The process keeps loading, and takes tasks as usual once it is ready.
+
+import (
+	"context"
+	"errors"
+	"time"
+
+	"weir/internal/record/takeover"
+	"weir/stream"
+)
+
+// maxLoadingWait is how long a record waits for a loading process if other nodes could take it. Most functions load sooner.
+const maxLoadingWait = 500 * time.Millisecond
+
+// ErrCannotLoad is in the chain of the exit reason of a process that never reported that it was ready. No record can be
+// the cause.
+var ErrCannotLoad = errors.New("cannot load")
+
+// AwaitReady blocks the writer until the reader has called MarkReady and WakeWriter. It returns false if the process
+// accepts no more input, or ctx is done.
+func (q *Queue) AwaitReady(ctx context.Context) bool {
+	q.slot.isLoading.Store(true)
+	defer q.slot.isLoading.Store(false)
+	poll := time.NewTicker(maxPipePoll)
+	defer poll.Stop()
+	for q.conn.LoadTime() == 0 {
+		if q.conn.IsClosing() || ctx.Err() != nil {
+			return false
+		}
+		var moves taskMoves
+		switch sibling := q.pool.readySibling(q.slot); {
+		case q.pending == nil:
+			if moves.own = q.slot.tasks; sibling == nil { // The tasks that wait for any process need the same checks.
+				moves.shared = q.pool.sharedTasks
+			}
+		case q.withdrawPending(sibling == nil):
+			continue
+		case !q.pending.hasKey():
+			moves.offerTo = sibling
+		}
+		switch q.awaitChange(ctx, moves, poll.C) {
+		case taskGivenAway:
+			q.health.RecordInconclusive()
+		case outputEnded:
+			return false
+		}
+	}
+	return true
+}
+
+// readySibling returns a slot whose process is ready and seems to work, or nil. A failed record may be waiting to be tried
+// in a loading process, so that keeps its own task until another slot has had an outcome.
+func (p *Pool) readySibling(loading *slot) *slot {
+	for _, s := range p.slots {
+		live, history := s.live.Load(), s.history()
+		if isReady := s != loading && live != nil && live.conn.LoadTime() > 0; isReady && history.HasOutcome && !history.IsSuspect() {
+			return s
+		}
+	}
+	return nil
+}
+
+// withdrawPending applies rules 2 and 3, and reports whether it has nacked the pending task.
+func (q *Queue) withdrawPending(mayLeaveNode bool) bool {
+	t := q.pending
+	err := stream.Sleep(t.callerCtx, 0)
+	if t.isBatch() && t.callerCtx.Err() != nil { // Only the caller of one record has given up.
+		err = nil
+	}
+	isOverdue := time.Since(t.submittedAt) >= maxLoadingWait
+	if err == nil && mayLeaveNode && isOverdue && !t.hasKey() && takeover.IsPossible(t.callerCtx) {
+		err = stream.Retry(0, takeover.ErrLoading)
+	}
+	if err != nil {
+		q.nackPending(err)
+		q.health.RecordInconclusive()
+	}
+	return err != nil
+}

@@ -1,0 +1,239 @@
+package worker
+
+import (
+	"context"
+	"errors"
+	"os"
+	"path/filepath"
+	"regexp"
+	"strconv"
+	"strings"
+	"testing"
+	"time"
+
+	"weir/internal/record/takeover"
+	"weir/internal/tier"
+	"weir/internal/worker/frame"
+	"weir/stream"
+)
+
+// pythonPrelude gives a test's function mark, which adds a line to a file, and await_file.
+const pythonPrelude = `import asyncio, os, time
+def mark(name):
+    with open(name, "a") as file: print(file=file)
+def await_file(name):
+    while not os.path.exists(name): time.sleep(0.01)
+`
+
+// startFunctionRole runs the function f of a Python or JavaScript source until the test ends.
+func startFunctionRole(t *testing.T, cfg Config, source string) *gatedProgram {
+	file, interpreter := "tasks.mjs", "node"
+	if !strings.Contains(source, "export ") {
+		file, interpreter, source = "tasks.py", "python3", pythonPrelude+source
+	}
+	tier.Need(t, interpreter)
+	cfg.Dir, cfg.Exec, cfg.Node = t.TempDir(), []string{file}, "n1"
+	if cfg.Function == nil {
+		cfg.Function = &Function{Name: "f"}
+	}
+	if err := os.WriteFile(filepath.Join(cfg.Dir, file), []byte(source), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	h, ctx := startFrame(t, cfg)
+	g := &gatedProgram{frameHandler: h, t: t, ctx: ctx}
+	t.Cleanup(g.release)
+	return g
+}
+
+func (g *gatedProgram) marks(name string) int {
+	text, _ := os.ReadFile(filepath.Join(g.Dir, name))
+	return len(text)
+}
+
+func (g *gatedProgram) call(attempt int, bodies ...string) *fakeBatch {
+	records := makeRecords(bodies...)
+	for i := range records {
+		records[i].Attempt = attempt
+	}
+	return handleOrFail(g.t, g.ctx, g.frameHandler, records)
+}
+
+func TestLoadingFunctionHoldsNoRecord(t *testing.T) {
+	tier.Slow(t)
+	t.Parallel()
+	g := startFunctionRole(t, Config{Procs: 2}, `
+try: os.mkdir("first")
+except FileExistsError: mark("second")
+else: mark("slow"); time.sleep(600)
+def f(n): return n`)
+	first := g.submitAsync(g.ctx, "1")
+	g.await("the first process loads", func() bool { return g.marks("slow") > 0 && g.LoadingTime() > 0 })
+	second := g.submitAsync(g.ctx, "2")
+	g.calls.Wait()
+	if got := first.summary() + second.summary(); got != `"1""2"` || g.Calls().Made != 2 {
+		t.Errorf("got %s in %d calls, want both results in 2", got, g.Calls().Made)
+	}
+	if err := g.Audit(g.ctx); err != nil || g.LoadingTime() > 0 {
+		t.Errorf("the end of the run: got %v, and a process that has been loading for %v", err, g.LoadingTime())
+	}
+}
+
+// The first failure of a process waits for the outcome of another, unless that has lost its task.
+func TestFailureDoesNotWaitForIdleLoader(t *testing.T) {
+	tier.Slow(t)
+	t.Parallel()
+	g := startFunctionRole(t, Config{Procs: 2}, "if os.environ['WEIR_SLOT'] == '1': time.sleep(600)\ndef f(n): raise ValueError")
+	ctx, cancel := context.WithCancel(g.ctx)
+	g.calls.Go(func() { _ = g.handle(ctx, makeKeyedRecord("1", 1), newFakeBatch(1)) })
+	g.await("slot 1 loads", func() bool { return g.LoadingTime() > 0 })
+	cancel()
+	g.calls.Wait()
+	if b := handleOrFail(t, g.ctx, g.frameHandler, makeKeyedRecord("2", 2)); b.outcomes() != "f" {
+		t.Errorf("got %s, want a failed attempt", b.summary())
+	}
+}
+
+func TestLoadingFunctionReturnsRecords(t *testing.T) {
+	tier.Slow(t)
+	t.Parallel()
+	g := startFunctionRole(t, Config{}, "await_file('release')\ndef f(n): return n")
+	ctx := takeover.WithCheck(g.ctx, func() bool { return true })
+	for _, body := range []string{"1", "2"} {
+		if err := g.handleOne(ctx, makeRecord(body), new(fakeEmitter)); !errors.Is(err, takeover.ErrLoading) {
+			t.Errorf("with other nodes: got %v, want the record returned", err)
+		}
+	}
+	ctx, cancel := context.WithCancel(g.ctx)
+	withdrawn := g.submitAsync(ctx, "3")
+	cancel()
+	if g.calls.Wait(); !errors.Is(withdrawn.nacks[0], context.Canceled) {
+		t.Errorf("a cancelled record: got %s", withdrawn.summary())
+	}
+	last := g.submitAsync(g.ctx, "4")
+	if g.release(); last.summary() != `"4"` || g.Calls().Made != 1 {
+		t.Errorf("without other nodes: got %s after %d calls", last.summary(), g.Calls().Made)
+	}
+}
+
+func TestFailureToLoadBlamesNoRecord(t *testing.T) {
+	tier.Slow(t)
+	t.Parallel()
+	for name, tc := range map[string]struct {
+		source, want string
+		isRestarted  bool
+	}{
+		"a missing module":   {"import shop_missing", `(?s)Python 3\S+ \(/\S+\): Traceback.*No module named 'shop_missing'$`, false},
+		"a missing variable": {"os.environ['SHOP_KEY']", `(?s)Python 3\S+ \(/\S+\): Traceback.*KeyError: 'SHOP_KEY'$`, true},
+		"a crash":            {"os._exit(3)", `Python 3\S+ \(/\S+\): tasks.py:f: exit 3$`, true},
+		"JavaScript":         {"throw new Error('no key'); export function f() {}", `(?s)Node.js \S+ \(/\S+\): Error: no key`, true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			g := startFunctionRole(t, Config{}, tc.source)
+			b, starts := g.call(1, "1"), 1
+			for ; b.outcomes() == "r"; starts++ {
+				b = g.call(1, "1")
+			}
+			err := b.nacks[0]
+			want := regexp.MustCompile(`^cannot load tasks.\w+:f on node n1 with ` + tc.want)
+			if !errors.As(err, new(*stream.ConfigError)) || !want.MatchString(err.Error()) || (starts > 1) != tc.isRestarted {
+				t.Errorf("after %d starts: got %v, want a ConfigError that matches %v", starts, err, want)
+			}
+		})
+	}
+}
+
+func TestFailedRetriesKeepTheProcess(t *testing.T) {
+	tier.Slow(t)
+	t.Parallel()
+	g := startFunctionRole(t, Config{}, "mark('loads')\ndef f(n):\n    if n: time.sleep(0.2); raise ValueError(n)")
+	g.call(1, "0")
+	for attempt := 2; attempt <= 3; attempt++ {
+		if got := g.call(attempt, seq(8)...).outcomes(); got != "ffffffff" {
+			t.Fatalf("attempt %d: got %s", attempt, got)
+		}
+	}
+	if got := g.marks("loads"); got != 1 {
+		t.Errorf("the module was loaded %d times, want once", got)
+	}
+}
+
+// Slot 1 breaks so late that only retries are left, which do not make it suspect.
+func TestLastAttemptAvoidsFailingProcess(t *testing.T) {
+	tier.Slow(t)
+	t.Parallel()
+	g := startFunctionRole(t, Config{Procs: 2}, "def f(n):\n    assert n == 0 or os.environ['WEIR_SLOT'] == '0'")
+	for _, records := range [][]stream.Record{makeKeyedRecord("0", 1), makeKeyedRecord("0", 2), makeKeyedRecord("1", 1)} {
+		handleOrFail(t, g.ctx, g.frameHandler, records)
+	}
+	if got := g.call(stream.AttemptsDefault, seq(20)...).outcomes(); strings.Trim(got, "s") != "" {
+		t.Errorf("got %s, want only successes", got)
+	}
+}
+
+func TestOverdueAsyncCall(t *testing.T) {
+	tier.Slow(t)
+	t.Parallel()
+	const python = "mark('loads')\nlock = None\nasync def f(n):\n    global lock\n    lock = lock or asyncio.Lock()\n    "
+	for name, tc := range map[string]struct {
+		cfg          Config
+		source, want string
+		loads        int
+	}{
+		"is cancelled":     {Config{}, python + "await asyncio.sleep(600 if n == 1 else 0)", "was cancelled", 1},
+		"holds a lock":     {Config{}, python + "async with lock: await asyncio.sleep(600 if n == 1 else 0)", "was cancelled", 1},
+		"has side effects": {Config{NonIdempotent: true}, python + "await asyncio.sleep(600 if n == 1 else 0)", "was killed", 2},
+		"blocks its loop":  {Config{Capacity: 1}, python + "time.sleep(600 if n == 1 else 0)", "was killed", 2},
+		"in JavaScript": {Config{}, `import fs from "node:fs"; fs.appendFileSync("loads", "\n");
+			export async function f(n) { if (n === 1) await new Promise(() => {}); }`, "was cancelled", 1},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			tc.cfg.Deadline = 2 * time.Second
+			g := startFunctionRole(t, tc.cfg, tc.source)
+			b := g.call(1, "1", "2", "3")
+			if b.outcomes() != "fss" || !strings.Contains(b.summary(), tc.want) {
+				t.Errorf("got %s: %s; want only the first to fail, with %q", b.outcomes(), b.summary(), tc.want)
+			}
+			if got := g.marks("loads"); got != tc.loads {
+				t.Errorf("the module was loaded %d times, want %d", got, tc.loads)
+			}
+		})
+	}
+}
+
+// JavaScript cannot cancel the first call, which keeps the lock. Only a new process helps.
+func TestProcessWhoseCallsKeepHangingIsReplaced(t *testing.T) {
+	tier.Slow(t)
+	t.Parallel()
+	g := startFunctionRole(t, Config{Deadline: 400 * time.Millisecond}, `let lock = Promise.resolve();
+		export const f = (n) => (lock = lock.then(() => (n === 0 ? new Promise(() => {}) : n)));`)
+	for n := 0; g.call(1, strconv.Itoa(n)).outcomes() != "s"; n++ {
+	}
+}
+
+func TestFailingCloseFailsTheAudit(t *testing.T) {
+	tier.Slow(t)
+	t.Parallel()
+	for name, tc := range map[string]struct {
+		body, want string
+		deadline   time.Duration
+	}{
+		"succeeds": {"pass", "", 0},
+		"raises":   {"raise OSError('no bucket')", "OSError: no bucket", 0},
+		"crashes":  {"os._exit(3)", "exit 3", 0},
+		"hangs":    {"time.sleep(600)", "did not finish within 2s", 2 * time.Second},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			g := startFunctionRole(t, Config{Deadline: tc.deadline}, "def f(n): pass\ndef close(): "+tc.body)
+			g.call(1, "1")
+			for range 2 { // The failure lasts, because the request may be repeated.
+				err := g.Audit(g.ctx)
+				if errors.Is(err, frame.ErrCloseFailed) != (tc.want != "") || !strings.Contains(errText(err), tc.want) {
+					t.Errorf("got %v, want %q", err, tc.want)
+				}
+			}
+		})
+	}
+}

@@ -1,0 +1,46 @@
+package worker
+
+import (
+	"bytes"
+	"io"
+	"log/slog"
+	"strings"
+	"testing"
+	"time"
+)
+
+// newLineLogger returns a logger that writes one line per entry, with only the attributes that this package sets.
+func newLineLogger(w io.Writer) *slog.Logger {
+	return slog.New(slog.NewTextHandler(w, &slog.HandlerOptions{
+		ReplaceAttr: func(_ []string, a slog.Attr) slog.Attr {
+			if a.Key == slog.TimeKey || a.Key == slog.LevelKey {
+				return slog.Attr{}
+			}
+			return a
+		},
+	}))
+}
+
+// A program that floods stderr neither blocks nor fills the log.
+func TestStderrFlood(t *testing.T) {
+	var log bytes.Buffer
+	p, ctx := newTestProgram(t, Config{Sh: "yes something is wrong | head -c 20000000 >&2; echo fine", Role: "parser", Log: newLineLogger(&log)})
+	began := time.Now()
+	var em fakeEmitter
+	if err := p.handle(ctx, makeRecord(""), &em); err != nil {
+		t.Fatal(err)
+	}
+	if got := formatOutputs(&em); got != `"fine"` {
+		t.Errorf("emitted %s", got)
+	}
+	seconds := int(time.Since(began)/time.Second) + 1
+	if limit := seconds * 2 * 64 << 10; log.Len() > limit { // one second may span two windows
+		t.Errorf("logged %d bytes in %d s, want at most %d", log.Len(), seconds, limit)
+	}
+	if !strings.HasPrefix(log.String(), `msg=stderr role=parser line="something is wrong"`) {
+		t.Errorf("log begins %.100q", log.String())
+	}
+	if !strings.Contains(log.String(), `msg="stderr was too much for the log" role=parser dropped_bytes=`) {
+		t.Error("the log does not say what it left out")
+	}
+}
