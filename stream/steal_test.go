@@ -16,6 +16,7 @@ import (
 
 	"weir/internal/base/wait"
 	"weir/internal/failure/health"
+	"weir/internal/record/takeover"
 	"weir/internal/tier"
 	"weir/topology"
 )
@@ -258,6 +259,21 @@ func TestSlowNodeIsReported(t *testing.T) {
 	}}
 	if varied.run(t); len(varied.stats.Sick) > 0 {
 		t.Errorf("findings with costly records: %+v", varied.stats.Sick)
+	}
+}
+
+// A node that is loading returns its records after a while. That is neither a failure nor a redelivery.
+func TestLoadingNodeHoldsNoRecord(t *testing.T) {
+	c := stealScenario{cfg: eachModeConfig, lineTimes: []time.Duration{100, 100}, lines: 40}
+	c.before = func(node int, _ string) error {
+		if node == 0 {
+			return nil
+		}
+		time.Sleep(500 * time.Millisecond) // virtual time
+		return Retry(0, takeover.ErrLoading)
+	}
+	if c.run(t); c.took > 5*time.Second || c.stats.Redelivered > 0 {
+		t.Errorf("it took %v, with %d redeliveries; want at most 5s, and none", c.took, c.stats.Redelivered)
 	}
 }
 
