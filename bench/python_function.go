@@ -47,5 +47,5 @@ func pythonFunctionJob(name, records string, tools ...tool) benchJob {
 	files["remember.yaml"] = pipeline(", remember: true")["weir.yaml"]
 	files["worker.py"], files["pool.py"] = functionWorker, functionPool
 	return benchJob{name: name, isJSON: true, requiredProgram: "python3", files: files, tools: tools,
-		setup: `cp "$EXAMPLES/frame/weir_frames.py" .; head -n $(((N + 1) / 2)) in.jsonl >half.jsonl`, beforeRun: "rm -rf function-data"}
+		setup: `cp "$EXAMPLES/../internal/compat/testdata/frames/weir_frames.py" .; head -n $(((N + 1) / 2)) in.jsonl >half.jsonl`, beforeRun: "rm -rf function-data"}
 }

@@ -29,7 +29,7 @@ serve(handle)`
 func TestPythonFrameHelper(t *testing.T) {
 	tier.In(t, tier.E2E)
 	tier.Need(t, "python3")
-	dir, err := filepath.Abs("../../examples/frame")
+	dir, err := filepath.Abs("../../internal/compat/testdata/frames")
 	if err != nil {
 		t.Fatal(err)
 	}

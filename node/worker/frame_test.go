@@ -45,7 +45,6 @@ func TestFrameExamples(t *testing.T) {
 	}{
 		{"upper.py", "python3", "a\nhé \"<\"\nthis line has more than twenty letters\n\x00", `"A""HÉ \"<\"""THIS LINE HAS MORE THAN TWENTY LETTERS"big"THIS LINE HAS MORE THAN TWENTY LETTERS""\x00"`},
 		{"upper.py", "python3", "\nb", `!upper.py: ValueError('an empty line') "B"`},
-		{"score.py", "python3", `{"id":1,"ms":501}` + "\n{}", `"{\"id\":1,\"slow\":true}"!score.py: the field ms is missing `},
 		{"length.mjs", "node", "a\nhé\n", `"1 a""2 hé""0 "`},
 		{"words.sh", "jq", "one two\n3, 4\nfive", `"one""two"!words.sh: no words in it "five"`},
 	} {
