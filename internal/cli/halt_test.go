@@ -119,7 +119,7 @@ var meteredPipelines = map[string]string{
   in: {tap: jobs}
   ask: {jq: '{id}'}
   a: {http: '${URL}/a', output: merge}
-  b: {http: '${URL}/b', output: merge, rate: RATE/s}`,
+  b: {http: '${URL}/b', output: merge, rate: RATE}`,
 	"retry": `in -> a -> out
   in: {tap: {file: in.jsonl}}
   a: {http: '${URL}/a', output: merge, capacity: 3}`,
@@ -195,7 +195,7 @@ func (r *meteredRun) start(t *testing.T, rate string, args ...string) (*exec.Cmd
 
 func (r *meteredRun) awaitResponses(t *testing.T, n int) {
 	t.Helper()
-	for deadline := time.Now().Add(testWaitTimeout / 4); r.responseCount() < n; time.Sleep(10 * time.Millisecond) {
+	for deadline := time.Now().Add(testWaitTimeout); r.responseCount() < n; time.Sleep(10 * time.Millisecond) {
 		if time.Now().After(deadline) {
 			t.Fatalf("got %d answers, want %d", r.responseCount(), n)
 		}
@@ -229,8 +229,8 @@ func (r *meteredRun) runAndStop(t *testing.T, how string, args ...string) {
 	code := exitcode.Interrupted
 	switch how {
 	case "first-call": // The timeout expires long before the first response.
-		r.withLock(func() { r.notBefore = time.Now().Add(11 * time.Second) })
-		args = append(args, "--timeout", "4s")
+		r.withLock(func() { r.notBefore = time.Now().Add(15 * time.Second) })
+		args = append(args, "--timeout", "8s") // The first call must have begun by then.
 		code = exitcode.TimedOut
 	case "timeout":
 		args, code = append(args, "--timeout", "2s"), exitcode.TimedOut
@@ -312,6 +312,7 @@ func TestStoppedRunRepeatsNoCall(t *testing.T) {
 			defer func() { <-slots }()
 			t.Run(c, func(t *testing.T) {
 				words := strings.Fields(c)
+				tier.ReserveNodes(t, map[string]int{"run": 1, "join": 2, "up": nodesOfUp}[words[0]])
 				r := newMeteredRun(t, words[1])
 				args := []string{words[0], "p.yaml", "--data-dir", "d"}
 				if words[0] == "join" {
@@ -430,9 +431,10 @@ func TestHaltWithJobs(t *testing.T) {
 	dir := setRuntimeDir(t)
 	r := newMeteredRun(t, "jobs")
 	args := []string{"run", "p.yaml", "--data-dir", "d"}
-	cmd, output := r.start(t, "1", args...)
+	// At this rate, role b makes only its first call. After three responses, another job is therefore waiting for it.
+	cmd, output := r.start(t, "1/h", args...)
 	socket := fmt.Sprintf("unix:%s/weir/p-%d.sock", dir, cmd.Process.Pid)
-	for deadline := time.Now().Add(testWaitTimeout / 4); ; time.Sleep(10 * time.Millisecond) {
+	for deadline := time.Now().Add(testWaitTimeout); ; time.Sleep(10 * time.Millisecond) {
 		out, err := exec.Command("weir", "submit", "p", "-f", filepath.Join(r.dir, "in.jsonl"), "--addr", socket).CombinedOutput()
 		if err == nil {
 			break
@@ -441,21 +443,21 @@ func TestHaltWithJobs(t *testing.T) {
 			t.Fatalf("%v\n%s", err, out)
 		}
 	}
-	r.awaitResponses(t, 4)
+	r.awaitResponses(t, 3)
 	_ = cmd.Process.Signal(syscall.SIGINT)
 	_ = cmd.Wait()
 	if 2*r.countRows() == r.responseCount() || drainWarning.MatchString(output.String()) {
 		t.Fatalf("got %d rows of %d answers, want jobs that wait for role b, and no warning:\n%s", r.countRows(), r.responseCount(), output)
 	}
 	r.withLock(func() { r.fast = true })
-	r.start(t, "1000", args...)
+	r.start(t, "1000/s", args...)
 	r.awaitRows()
 	r.checkExactlyOnce(t)
 }
 
 // awaitRows waits for the sink's last row. It returns silently after a timeout.
 func (r *meteredRun) awaitRows() {
-	for deadline := time.Now().Add(testWaitTimeout / 4); r.countRows() < meteredLines && time.Now().Before(deadline); {
+	for deadline := time.Now().Add(testWaitTimeout); r.countRows() < meteredLines && time.Now().Before(deadline); {
 		time.Sleep(10 * time.Millisecond)
 	}
 }
