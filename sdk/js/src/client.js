@@ -84,7 +84,7 @@ export class Job {
    */
   async #update(request, query) {
     const path = `/v1/jobs/${escapeName(this.id)}?${new URLSearchParams({ pipeline: this.pipeline, ...query })}`;
-    const status = await requestStatus(this.#transport, { ...request, path });
+    const status = await requestStatus(this.#transport, this.id, { ...request, path });
     if (!this.#hasEnded()) this.#status = status; // A concurrent request may have brought the end.
   }
 }
@@ -159,20 +159,22 @@ export class Client {
    */
   async #submit(pipeline, body, query, signal) {
     const path = `/v1/pipelines/${escapeName(pipeline)}/jobs?${new URLSearchParams(query)}`;
-    const status = await requestStatus(this.#transport, { method: "POST", path, body, signal });
+    const status = await requestStatus(this.#transport, query.id, { method: "POST", path, body, signal });
     return new Job(this.#transport, pipeline, query.id, status);
   }
 }
 
 /**
  * @param {Transport} transport
+ * @param {string} id
  * @param {import("./transport.js").Request} request
  * @returns {Promise<JobStatus>}
  */
-async function requestStatus(transport, request) {
+async function requestStatus(transport, id, request) {
   try {
     const status = await transport.request(request);
     if (typeof status.state !== "string") throw new WeirError("the response about a job is not that of a weir node");
+    if (status.id !== id) throw new WeirError(`the response about job ${id} is about another job`);
     return /** @type {JobStatus} */ (status);
   } catch (error) {
     if (hasStatus(error, STATUS_GONE)) return { state: "done", gone: true };

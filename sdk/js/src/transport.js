@@ -39,6 +39,8 @@ export class Transport {
   #token;
   #retryMs;
   #workingAddress = "";
+  /** @type {Map<string, number>} The node whose failure is the most recent is tried last. */
+  #failedAt = new Map();
   #localCluster = ""; // The ID of the first cluster found, so that a retry never goes to another.
   /** @type {Promise<string[]> | undefined} */
   #discovery; // The search in progress, which concurrent requests share.
@@ -83,8 +85,9 @@ export class Transport {
       this.#discovery ??= this.#findLocalNodes().finally(() => (this.#discovery = undefined));
       addresses = await this.#discovery;
     }
+    const failedAt = (/** @type {string} */ address) => this.#failedAt.get(address) ?? 0;
     let failure;
-    for (const address of addresses) {
+    for (const address of [...addresses].sort((a, b) => failedAt(a) - failedAt(b))) {
       try {
         const response = await this.#send(address, request);
         this.#workingAddress = address;
@@ -92,6 +95,7 @@ export class Transport {
       } catch (error) {
         if (!isTransient(error)) throw error;
         this.#workingAddress = "";
+        this.#failedAt.set(address, performance.now());
         failure = error;
       }
     }

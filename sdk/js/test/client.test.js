@@ -61,6 +61,20 @@ test("addresses and tokens", async () => {
   assert.throws(() => new Client({ addr: "ftp://host" }), TypeError);
 });
 
+test("a failed node is tried last", async (t) => {
+  const requests = [];
+  const node = http.createServer(async (request, response) => {
+    if (requests.push(await text(request)) > 1) response.destroy();
+    else response.writeHead(200, { Connection: "close" }).end('{"id": "another", "state": "done"}');
+  });
+  await once(node.listen(0, "127.0.0.1"), "listening");
+  t.after(() => node.close());
+  const twoNodes = new Client({ addr: [`127.0.0.1:${node.address().port}`, address] });
+  await assert.rejects(twoNodes.submit("echo", 1), /about another job/);
+  assert.equal(await (await twoNodes.submit("echo", 2)).result(), 2);
+  assert.deepEqual(requests, ["1", "2"]);
+});
+
 test("a lost response repeats the ID", async (t) => {
   const ids = [];
   const proxy = http.createServer(async (request, response) => {

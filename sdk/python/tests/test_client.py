@@ -3,12 +3,13 @@
 import http.client
 import http.server
 import itertools
+import multiprocessing
 import os
 import threading
 import unittest
 from unittest import mock
 
-from weir_sdk import Client, JobFailed, RequestRejected, ResultGone, Unreachable
+from weir_sdk import Client, JobFailed, RequestRejected, ResultGone, Unreachable, WeirError
 
 
 class ClientTest(unittest.TestCase):
@@ -54,6 +55,46 @@ class ClientTest(unittest.TestCase):
         self.assertRaises(ValueError, Client, "ftp://host")
         with mock.patch.dict(os.environ, WEIR_ADDR="unix:absent"):
             self.assertRaises(Unreachable, self.connect().submit, "echo", 1)
+
+    def test_forked_children_get_their_own_results(self):
+        client = self.connect()
+        client.submit("echo", 0).result()  # Leaves an idle connection.
+
+        def work(first):
+            for n in range(first, first + 2):
+                self.assertEqual(list(client.map("echo", [n])), [n])
+            self.assertNotIn(inherited, client._transport._idle[address])
+
+        ((address, [inherited]),) = client._transport._idle.items()
+        children = [multiprocessing.get_context("fork").Process(target=work, args=[first]) for first in (10, 20)]
+        for child in children:
+            child.start()
+        for child in children:
+            child.join()
+        self.assertEqual([child.exitcode for child in children], [0, 0])
+        self.assertEqual(client.submit("echo", 1).result(), 1)
+
+    def test_large_document_is_rejected(self):
+        with self.assertRaises(RequestRejected) as raised:
+            self.connect(retry_timeout=0).submit("echo", "x" * 8_000_000)
+        self.assertEqual(raised.exception.status, 413)
+
+    def test_failed_node_is_tried_last(self):
+        requests = []
+
+        class FailingNode(http.server.BaseHTTPRequestHandler):
+            def do_POST(self):
+                requests.append(self.rfile.read(int(self.headers["Content-Length"])))
+                if len(requests) == 1:
+                    self.wfile.write(b'HTTP/1.0 200 -\r\n\r\n{"id": "another", "state": "done"}')
+
+        with http.server.HTTPServer(("127.0.0.1", 0), FailingNode) as node:
+            threading.Thread(target=node.serve_forever, args=[0.01], daemon=True).start()
+            client = self.connect([f"127.0.0.1:{node.server_port}", os.environ["TEST_HTTP_ADDR"]])
+            self.assertRaisesRegex(WeirError, "about another job", client.submit, "echo", 1)
+            self.assertEqual(client.submit("echo", 2).result(), 2)
+            node.shutdown()
+        self.assertEqual(requests, [b"1", b"2"])
 
     def test_lost_response_repeats_the_id(self):
         paths = []

@@ -5,10 +5,12 @@ from __future__ import annotations
 import contextlib
 import json
 import math
+import os
 import socket
 import time
 from collections import defaultdict
 from http.client import HTTPConnection, HTTPException, HTTPSConnection
+from ssl import SSLEOFError
 from typing import Any
 from urllib.parse import SplitResult, urlsplit
 
@@ -50,9 +52,11 @@ class Transport:
         self._token = token
         self._retry_seconds = retry_seconds
         self._working_address = ""
+        self._failed_at: dict[str, float] = {}  # The node whose failure is the most recent is tried last.
         self._local_cluster = ""  # The ID of the first cluster found, so that a retry never goes to another.
         self._has_connected = False
         self._idle: defaultdict[str, list[HTTPConnection]] = defaultdict(list)
+        self._idle_owner = os.getpid()
 
     def request(self, method: str, path: str, body: bytes | None = None, deadline: float = math.inf) -> Any:
         """Return the JSON response to a request that is safe to repeat. deadline is a time of time.monotonic."""
@@ -76,7 +80,8 @@ class Transport:
     def _try_nodes(self, method: str, path: str, body: bytes | None, deadline: float) -> Any:
         working = self._working_address
         failure: WeirError | None = None
-        for address in [working] if working else self._addresses or self._find_local_nodes():
+        addresses = [working] if working else self._addresses or self._find_local_nodes()
+        for address in sorted(addresses, key=lambda address: self._failed_at.get(address, -math.inf)):
             timeout = min(_RESPONSE_SECONDS, max(deadline - time.monotonic(), 0) + _MIN_RESPONSE_SECONDS)
             try:
                 response = self._send(address, method, path, body, timeout)
@@ -84,6 +89,7 @@ class Transport:
                 if not _is_transient(error):
                     raise
                 self._working_address, failure = "", error
+                self._failed_at[address] = time.monotonic()
             else:
                 self._working_address = address
                 return response
@@ -106,6 +112,15 @@ class Transport:
                 clusters[address] = self._send(address, "GET", "/v1/status", None, POLL_SECONDS)["cluster"]
         return clusters
 
+    def _take_idle(self, address: str) -> HTTPConnection | None:
+        if self._idle_owner != os.getpid():  # After a fork, parent and child would read each other's responses.
+            self.close()
+            self._idle_owner = os.getpid()
+        try:
+            return self._idle[address].pop()
+        except IndexError:
+            return None
+
     def _send(self, address: str, method: str, path: str, body: bytes | None, timeout: float) -> Any:
         url = _parse_address(address)
         headers = {"Content-Type": "application/json"}
@@ -113,17 +128,16 @@ class Transport:
             path = url.path.rstrip("/") + path
             if self._token:
                 headers["Authorization"] = f"Bearer {self._token}"
-        try:
-            connection = self._idle[address].pop()
-        except IndexError:
-            connection = _new_connection(url)
+        connection = self._take_idle(address) or _new_connection(url)
         try:
             connection.timeout = timeout
             if connection.sock is None:
                 connection.connect()
                 self._has_connected = True
             connection.sock.settimeout(timeout)
-            connection.request(method, path, body, headers)
+            # A node rejects a large document without reading all of it, and its response says why.
+            with contextlib.suppress(ConnectionError, SSLEOFError):
+                connection.request(method, path, body, headers)
             response = connection.getresponse()
             data = response.read(_MAX_RESPONSE_BYTES)
             if response.length:

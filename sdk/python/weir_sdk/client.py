@@ -25,6 +25,7 @@ _MAX_BUFFER_SIZE = 512
 
 
 class _JobStatus(TypedDict, total=False):
+    id: str
     state: str
     result: object
     failure: dict[str, object]
@@ -100,14 +101,16 @@ class Job:
         except RequestRejected as error:
             if error.status != HTTPStatus.GONE:
                 raise
-            status = {"state": "done", "gone": True}
+            status = {"id": self.id, "state": "done", "gone": True}
         if "state" not in status:
             raise WeirError(f"the response about job {self.id} is not that of a weir node")
+        if status.get("id") != self.id:
+            raise WeirError(f"the response about job {self.id} is about another job")
         self._status = status
 
 
 class Client:
-    """A client for the jobs of one cluster. Threads may share it.
+    """A client for the jobs of one cluster. Threads and forked processes may share it.
 
     addr is unix:PATH or [https://]HOST:PORT, or a list of the addresses of several nodes. It defaults to WEIR_ADDR, and
     then to your nodes on this machine. token defaults to WEIR_TOKEN. A request is repeated for retry_timeout seconds
