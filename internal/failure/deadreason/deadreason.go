@@ -11,12 +11,13 @@ import (
 const ellipsis = "…"
 
 // Shorten returns at most limit bytes of a reason. It keeps the start, which says what has failed, and more of the end,
-// where a traceback has its cause. An error of Node.js loses its stack instead. limit must be at least 16.
+// where a traceback has its cause. An exception first loses what follows the first line of its message. limit must be at
+// least 16.
 func Shorten(reason string, limit int) string {
 	if len(reason) <= limit {
 		return reason
 	}
-	if message := nodeMessage(strings.TrimSpace(reason)); message != "" {
+	if message := cmp.Or(pythonMessage(reason), nodeMessage(strings.TrimSpace(reason))); message != "" {
 		if reason = reason[:strings.LastIndex(reason, message)+len(message)]; len(reason) <= limit {
 			return reason
 		}
@@ -56,7 +57,7 @@ func Split(reason string) (p Parts) {
 		}
 	}
 	reason = strings.TrimSpace(reason)
-	reason = cmp.Or(nodeMessage(reason), reason)
+	reason = cmp.Or(pythonMessage(reason), nodeMessage(reason), reason)
 	p.Cause = strings.TrimSpace(reason[strings.LastIndexAny(reason, "\r\n")+1:])
 	return p
 }

@@ -27,6 +27,23 @@ func TestCauseComesFirst(t *testing.T) {
 	}
 }
 
+func TestCauseOfPythonIsTheFirstLineOfItsException(t *testing.T) {
+	const (
+		stack = "Traceback (most recent call last):\n  File \"w.py\", line 3\n    check(doc)\n    ^^^^^\n"
+		want  = "ValidationError: bad Review"
+	)
+	for _, reason := range []string{
+		"w.py:check: " + stack + want + "\nprice\n  is not a number\n    See https://docs.example",
+		"w.py:check: " + stack + "KeyError: 1\n\nDuring handling of the above exception:\n\n" + stack + want + "\nmore",
+		Shorten("w.py:check: "+stack+want+strings.Repeat("\nanother field", 200), 1024),
+		"python3: exit 1: retrying\n" + stack + "OSError: handled\n" + want,
+	} {
+		if got := Split(reason).Cause; got != want {
+			t.Errorf("%.200q:\ngot  %q\nwant %q", reason, got, want)
+		}
+	}
+}
+
 const (
 	nodeSource  = "node: exit 1: /w.js:1\nthrow e\n      ^\n"
 	nodeStack   = "\n    at f (/w.js:1:7)\n    at node:internal/main:28:49"
