@@ -44,6 +44,7 @@ var conversations = []struct {
 		{body: `"drop"`, want: `drop | done`},
 		{body: `"print"`, want: `out "print" | done`},
 		{body: `"\ud83d"`, want: `out "\ud83d" | done`},
+		{body: `"iterator"`, want: `out 1 | out 2 | done`},
 		{body: `"values"`, want: `out [null,null,[0.5],"2030-01-02*",1180591620717411303424] | done`},
 		{body: ``, fields: `"header":{"weir-value":"null"}`, want: `out  | done`},
 		{body: `1` + strings.Repeat(" ", 200_000), want: `out 1 | done`},
@@ -55,13 +56,16 @@ var conversations = []struct {
 	}},
 	{name: "failures", function: "act", exchanges: []exchange{
 		{body: `text`, want: `poison *not a JSON document*`},
-		{body: `NaN`, want: `poison *not a JSON document*`},
 		{body: `"bad"`, want: `poison *no such user*`},
 		{body: `"foreign"`, want: `poison *from another version*`},
 		{body: `"retry"`, want: `retry *later*`},
 		{body: `"fail"`, want: `error *Error: broken*`},
 		{body: `"verbose"`, want: `error *testdata/tasks.*`},
 		{body: `"unencodable"`, want: `poison *cannot be encoded*at .field*`},
+		{body: `"opaque"`, want: `poison *JSON has no Opaque, at .list[1].field*`},
+		{body: `"exception"`, want: `poison *JSON has no *Error, at .field*`},
+		{body: `"retry group"`, want: `retry *later*`},
+		{body: `"mixed group"`, want: `error *later*`},
 		{body: `"large"`, want: `poison *more than 1024 bytes: raise record-max*`},
 	}},
 	{name: "blocks", function: "act", exchanges: []exchange{
@@ -192,6 +196,26 @@ func TestLoading(t *testing.T) {
 				t.Errorf("exit code %d and output %q, want %d and %q", code, stdout+stderr, c.exitCode, c.output)
 			}
 		})
+	}
+}
+
+func TestNaNReachesOnlyPython(t *testing.T) {
+	for suffix, want := range map[string]string{"py": "out [null,null] | done", "mjs": "poison *not a JSON document*"} {
+		settings := Settings{File: "testdata/tasks." + suffix, Name: "act", RecordMax: 1024}
+		stdout, _, _ := runRunner(t, "", settings, `{"id":1,"attempt":1,"body":"[NaN, -Infinity]"}`+"\n")
+		if got := strings.Join(describeResponses(t, stdout)[1], " | "); !matches("*"+want, got) {
+			t.Errorf("%s: got %q, want %q", suffix, got, want)
+		}
+	}
+}
+
+func TestASCIILocale(t *testing.T) {
+	dir := writeFiles(t, map[string]string{"büro/f.py": "def größe(d):\n print(d)\n return d"})
+	cmd := runnerCommand(t, dir, Settings{File: "büro/f.py", Name: "größe", RecordMax: 1024})
+	cmd.Env = append(cmd.Env, "LC_ALL=C", "PYTHONCOERCECLOCALE=0", "PYTHONUTF8=0")
+	stdout, stderr, code := runCommand(t, cmd, `{"id":1,"attempt":1,"body":"[\"é\"]"}`+"\n")
+	if code != 0 || !strings.Contains(stdout, `"body":"[\"é\"]"`) {
+		t.Errorf("exit code %d and output %q, want 0 and the document", code, stdout+stderr)
 	}
 }
 

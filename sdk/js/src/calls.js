@@ -2,8 +2,6 @@
 //
 // A record gets no output until all of its calls have succeeded, so that weir can retry it, or split it into lines.
 
-import { types } from "node:util";
-
 import { decode, encode, isTypedArray } from "./codec.js";
 import { formatError, hasErrorName } from "./failures.js";
 import { announceConcurrency, Call, respond } from "./frames.js";
@@ -83,7 +81,7 @@ export class Caller {
             if (call.isCancelled) break;
             add(item);
           }
-        } else if (types.isGeneratorObject(result)) {
+        } else if (isIterator(result)) {
           const add = this.#collector(outputs, call);
           for (const item of result) add(item);
         } else {
@@ -138,7 +136,7 @@ export class Caller {
     const outputs = [];
     try {
       const result = await this.#call(documents, new CallContext({ attempt }, call, batch));
-      if (isAsyncIterable(result) || types.isGeneratorObject(result)) {
+      if (isAsyncIterable(result) || isIterator(result)) {
         const add = this.#collector(outputs, call);
         for await (const item of result) add(item);
       } else if (Array.isArray(result) || isTypedArray(result)) {
@@ -300,6 +298,15 @@ function isThenable(value) {
  */
 function isAsyncIterable(value) {
   return Symbol.asyncIterator in Object(value);
+}
+
+/**
+ * Reports whether a value is a generator or another iterator, as opposed to a collection.
+ * @param {unknown} value
+ * @returns {value is Iterable<unknown>}
+ */
+function isIterator(value) {
+  return typeof Object(value).next === "function" && Symbol.iterator in Object(value);
 }
 
 /** @param {string[]} lines */

@@ -3,6 +3,7 @@
 // Node 20's JSON cannot do that itself. Such an integer therefore passes through it as a string with a random prefix.
 
 import { randomUUID } from "node:crypto";
+import { types } from "node:util";
 
 const BIGINT_PREFIX = randomUUID();
 const QUOTED_BIGINT = new RegExp(`"${BIGINT_PREFIX}(-?\\d+)"`, "g");
@@ -31,30 +32,77 @@ export function decode(json) {
   );
 }
 
+/** A value has no JSON form. */
+class Unrepresentable extends TypeError {}
+
 /**
- * Returns a value as one line of JSON, or throws a TypeError.
+ * Returns a value as one line of JSON, or throws a TypeError that names the field which has no JSON form.
  * @param {unknown} value
  * @returns {string}
  */
 export function encode(value) {
   /** @type {string | undefined} */
-  const text = JSON.stringify(value, convert);
+  let text;
+  try {
+    text = JSON.stringify(value, convert);
+  } catch (error) {
+    throw error instanceof Unrepresentable ? new TypeError(`${error.message}, at ${pathOfFailure(value)}`) : error;
+  }
   if (text === undefined) throw new TypeError(`JSON has no ${typeof value}`);
   return text.includes(BIGINT_PREFIX) ? text.replace(QUOTED_BIGINT, "$1") : text;
 }
 
 /**
- * @param {string} key
+ * Returns a value that is one step closer to the types of JSON. JSON.stringify has already called any toJSON.
+ * @param {string} _key
  * @param {unknown} value
  * @returns {unknown}
  */
-function convert(key, value) {
+function convert(_key, value) {
   if (typeof value === "bigint") return `${BIGINT_PREFIX}${value}`;
-  if (typeof value !== "object") return value;
-  if (isTypedArray(value) || value instanceof Set) return Array.from(value);
-  if (value instanceof Map) return Object.fromEntries(value);
-  if (value instanceof Promise) throw new TypeError(`JSON has no Promise, at .${key}: await it`);
+  if (typeof value !== "object" || value === null || Array.isArray(value) || isPlainObject(value)) return value;
+  if (isTypedArray(value) || types.isSet(value)) return [...value];
+  if (types.isMap(value)) {
+    if ([...value.keys()].some((key) => Object(key) === key)) throw new Unrepresentable("JSON has no object as a key");
+    return Object.fromEntries(value);
+  }
+  // JSON.stringify sees only enumerable properties, so it would turn such objects into {}.
+  const hidesItsContent = value instanceof Error || types.isPromise(value) || Object.keys(value).length === 0;
+  if (hidesItsContent && !types.isBoxedPrimitive(value)) {
+    const tag = Reflect.get(value, Symbol.toStringTag);
+    throw new Unrepresentable(`JSON has no ${tag ?? value.constructor?.name}`);
+  }
   return value;
+}
+
+/**
+ * Reports whether a value is an object literal, possibly from another realm, or has no prototype.
+ * @param {object} value
+ */
+function isPlainObject(value) {
+  const prototype = Object.getPrototypeOf(value);
+  return prototype === Object.prototype || prototype === null || Object.getPrototypeOf(prototype) === null;
+}
+
+/**
+ * Encodes a value again, and returns the path at which that fails. This is the slow path.
+ * @param {unknown} value
+ */
+function pathOfFailure(value) {
+  /** @type {Map<unknown, string>} */
+  const paths = new Map();
+  let path = "";
+  try {
+    JSON.stringify(value, function (key, /** @type {unknown} */ item) {
+      if (paths.has(this)) path = paths.get(this) + (Array.isArray(this) ? `[${key}]` : `.${key}`);
+      const converted = convert(key, item);
+      paths.set(converted, path);
+      return converted;
+    });
+  } catch {
+    return path || ".";
+  }
+  return "."; // A getter has returned something else this time.
 }
 
 /**

@@ -9,16 +9,27 @@ const MAX_CAUSES = 4;
 const INTERNAL_FRAME = /^ {4}at (.*[ (])?(weir:\/|node:|data:|\[eval\]|<anonymous>)/;
 
 /**
- * Reports whether an error, its class, or a base of that has the given name.
+ * Reports whether an error, its class, or a base of that has the given name. In an AggregateError, all must have it.
  * @param {unknown} error
  * @param {string} name
+ * @returns {boolean}
  */
 export function hasErrorName(error, name) {
+  const members = membersOf(error);
+  if (members.length > 0 && members.every((member) => hasErrorName(member, name))) return true;
   for (let object = error; object instanceof Error; object = Object.getPrototypeOf(object)) {
     // The name of a DOMException is a getter, which throws unless it is applied to the error itself.
     if (Reflect.get(object, "name", error) === name || object.constructor.name === name) return true;
   }
   return false;
+}
+
+/**
+ * @param {unknown} error
+ * @returns {unknown[]}
+ */
+function membersOf(error) {
+  return error instanceof AggregateError && Array.isArray(error.errors) ? error.errors : [];
 }
 
 /**
@@ -28,9 +39,10 @@ export function hasErrorName(error, name) {
 export function formatError(error) {
   if (!(error instanceof Error)) return shorten(inspect(error, { breakLength: Infinity }));
   let message = String(error);
-  let cause = error.cause;
-  for (let depth = 0; cause instanceof Error && depth < MAX_CAUSES; depth++, cause = cause.cause) {
+  let cause = error.cause ?? membersOf(error)[0];
+  for (let depth = 0; cause instanceof Error && depth < MAX_CAUSES; depth++) {
     message += `: ${cause.message}`;
+    cause = cause.cause ?? membersOf(cause)[0];
   }
   const lines = String(error.stack).split("\n");
   const stack = lines.filter((line) => line.startsWith("    at ") && !INTERNAL_FRAME.test(line));

@@ -5,7 +5,7 @@
  */
 export declare function decode(json: string): unknown;
 /**
- * Returns a value as one line of JSON, or throws a TypeError.
+ * Returns a value as one line of JSON, or throws a TypeError that names the field which has no JSON form.
  * @param {unknown} value
  * @returns {string}
  */

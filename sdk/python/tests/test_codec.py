@@ -29,7 +29,13 @@ class Order(pydantic.BaseModel):
     score: float
 
 
+REORDERED = collections.OrderedDict(a=1, b=2)
+REORDERED.move_to_end("a")
+
 VALUES = [
+    (REORDERED, {"b": 2, "a": 1}),
+    (numpy.array([(1, "2030-01-02")], dtype="int8,datetime64[ns]"), [[1, "2030-01-02T00:00:00"]]),
+    ([numpy.datetime64("2030-01-02"), numpy.timedelta64("NaT"), numpy.longdouble(0.5)], ["2030-01-02", None, 0.5]),
     (numpy.float32(0.1), float(numpy.float32(0.1))),
     ([numpy.float64(0.1), numpy.int64(2**62), numpy.bool_(True), numpy.str_("a")], [0.1, 2**62, True, "a"]),
     (numpy.array([[1, numpy.nan], [3, numpy.inf]], dtype="float32").T, [[1.0, 3.0], [None, None]]),
@@ -58,6 +64,17 @@ class CodecTest(unittest.TestCase):
     def test_error_names_the_field(self):
         with self.assertRaisesRegex(TypeError, r"JSON has no bytes, at \.a\[1\]\.b"):
             _codec.encode({"a": [1, {"b": b""}]})
+        with self.assertRaisesRegex(TypeError, r"JSON has no tuple as a key, at \.a"):
+            _codec.encode({"a": {(1, 2): 3}})
+
+    def test_times_never_become_numbers(self):
+        for value in (numpy.timedelta64(1, "ns"), numpy.timedelta64(1, "s"), numpy.datetime64("12000-01-01")):
+            with self.subTest(value), self.assertRaisesRegex(TypeError, r"at \.a\[0\]"):
+                _codec.encode({"a": numpy.array([value])})
+
+    def test_items_of_a_batch_are_converted_alike(self):
+        times = numpy.array(["2030-01-02T03:04:05"], dtype="datetime64[ns]")
+        self.assertEqual(_codec.encode(_codec.to_list(times)), '["2030-01-02T03:04:05"]')
 
     def test_random_text_decodes_equally(self):
         def outcome(decode, text):

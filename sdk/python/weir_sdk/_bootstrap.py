@@ -41,6 +41,6 @@ def _file_name(module_name: str) -> str:
 
 
 if __name__ == "__main__":
-    _payload = json.loads(os.environ.pop("WEIR_RUNNER"))
+    _payload = json.loads(os.environb.pop(b"WEIR_RUNNER"))  # The text is UTF-8, whatever the locale.
     sys.meta_path.append(_EmbeddedImporter(_payload["sources"]))
     import_module(f"{_RUNNER_PACKAGE}._runner").main(_payload["settings"])

@@ -10,7 +10,7 @@ import types
 from collections.abc import AsyncIterator, Coroutine, Generator, Iterator
 from typing import NamedTuple, TypedDict
 
-from ._codec import Decoder, encode
+from ._codec import Decoder, encode, to_list
 from ._failures import format_error, has_class_name
 from ._frames import Channel, Frame, Heartbeat
 from ._loader import Target
@@ -253,11 +253,10 @@ def _context_of(frame: Frame, heartbeat: Heartbeat) -> Context:
 
 
 def _batch_items(result: object) -> list[object]:
-    if hasattr(result, "tolist"):
-        result = result.tolist()
-    if not isinstance(result, (list, tuple)):
+    items = to_list(result)
+    if items is None:
         raise TypeError(f"with batch, the function must return a list, not {type(result).__name__}")
-    return list(result)
+    return items
 
 
 def _join_into_blocks(lines: list[str]) -> Iterator[str]:

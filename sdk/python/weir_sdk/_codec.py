@@ -11,13 +11,15 @@ import math
 import sys
 from collections.abc import Callable, Mapping
 from enum import Enum
-from typing import Any, NoReturn
+from typing import Any
 
 try:
     import orjson
 
     # orjson's own formats for these types, and for numpy's, differ from those of _convert.
-    _ORJSON_OPTIONS = orjson.OPT_PASSTHROUGH_DATETIME | orjson.OPT_PASSTHROUGH_DATACLASS
+    _ORJSON_OPTIONS = (
+        orjson.OPT_PASSTHROUGH_DATETIME | orjson.OPT_PASSTHROUGH_DATACLASS | orjson.OPT_PASSTHROUGH_SUBCLASS
+    )
     _HAS_ORJSON = True
 except (ImportError, AttributeError):
     _HAS_ORJSON = False
@@ -43,16 +45,12 @@ def _decode_with_orjson(text: str) -> object:
         return decode_exactly(text)
 
 
-def _reject_constant(name: str) -> NoReturn:
-    raise ValueError(f"JSON has no {name}")
-
-
-_decoder = json.JSONDecoder(parse_constant=_reject_constant)
+_decoder = json.JSONDecoder()
 _scan_value: Callable[[str, int], tuple[object, int]] = _decoder.scan_once  # type: ignore[attr-defined]
 
 
 def decode_exactly(text: str) -> object:
-    """Return the value of a JSON document, or raise ValueError."""
+    """Return the value of a JSON document, or raise ValueError. NaN and Infinity are valid, as in json.loads."""
     try:
         value, end = _scan_value(text, 0)  # Saves the two searches for white space.
         if end == len(text):
@@ -85,9 +83,7 @@ def _is_instance(value: object, module: str, *class_names: str) -> bool:
 def _convert(value: Any) -> object:
     """Return a value that is one step closer to the types of JSON."""
     if _is_instance(value, "numpy", "ndarray", "generic"):
-        if value.dtype.kind == "M" and value.dtype != "datetime64[D]":
-            value = value.astype("datetime64[us]")  # Nanoseconds would become plain integers.
-        return value.tolist()
+        return _convert_numpy(value)
     if _is_instance(value, "array", "array"):
         return value.tolist()
     if _is_instance(value, "datetime", "date", "time"):
@@ -103,8 +99,41 @@ def _convert(value: Any) -> object:
     if isinstance(value, Enum):
         return value.value
     if isinstance(value, Mapping):
-        return dict(value)
+        return dict(value.items())
     raise TypeError(f"JSON has no {type(value).__name__}")
+
+
+def _convert_numpy(value: Any) -> object:
+    """Do what tolist does, except where that would turn a time into a bare number."""
+    dtype = value.dtype
+    if dtype.kind not in "MmV":
+        return (value.astype(float) if dtype.char == "g" else value).tolist()  # Python has no long double.
+    if value.ndim > 0:
+        return list(value)
+    if dtype.names:
+        return [value[name] for name in dtype.names]
+    if value.tolist() is None:  # NaT
+        return None
+    # Python's dates end with the year 9999, and have no nanoseconds.
+    if dtype.kind == "M" and not isinstance(value.astype("datetime64[D]").tolist(), int):
+        return (value if dtype == "datetime64[D]" else value.astype("datetime64[us]")).tolist()
+    raise TypeError(f"JSON has no {value!r}")
+
+
+def to_list(values: Any) -> list[object] | None:
+    """Return the items of a list, a tuple or an array. Return None for anything else."""
+    if _is_instance(values, "numpy", "ndarray"):
+        values = _convert_numpy(values)
+    elif hasattr(values, "tolist"):
+        values = values.tolist()
+    return list(values) if isinstance(values, (list, tuple)) else None
+
+
+def _normalize_key(key: object, path: str) -> object:
+    normalized = _normalize(key, path)
+    if isinstance(normalized, (dict, list)):
+        raise TypeError(f"JSON has no {type(key).__name__} as a key, at {path or '.'}")
+    return normalized
 
 
 def _normalize(value: object, path: str) -> object:
@@ -114,7 +143,7 @@ def _normalize(value: object, path: str) -> object:
     if value is None or isinstance(value, (str, int)):
         return value
     if isinstance(value, dict):
-        return {_normalize(key, path): _normalize(item, f"{path}.{key}") for key, item in value.items()}
+        return {_normalize_key(key, path): _normalize(item, f"{path}.{key}") for key, item in value.items()}
     if isinstance(value, (list, tuple)):
         return [_normalize(item, f"{path}[{index}]") for index, item in enumerate(value)]
     try:

@@ -9,27 +9,43 @@ _MAX_ERROR_BYTES = 3900
 
 
 def has_class_name(error: BaseException, name: str) -> bool:
-    """Report whether the class of error, or one of its bases, has the given name."""
-    return any(base.__name__ == name for base in type(error).__mro__)
+    """Report whether the class of error, or one of its bases, has the given name. In a group, all must have it."""
+    return all(_is_a(member, name) for member in _ungroup(error))
+
+
+def _is_a(error: BaseException, class_name: str) -> bool:
+    return any(base.__name__ == class_name for base in type(error).__mro__)
+
+
+def _ungroup(error: BaseException) -> list[BaseException]:
+    """Return the exceptions within a group, such as a TaskGroup raises, or else the error itself."""
+    members = getattr(error, "exceptions", ()) if _is_a(error, "BaseExceptionGroup") else ()
+    return [leaf for member in members for leaf in _ungroup(member)] or [error]
 
 
 def format_error(error: BaseException) -> str:
-    """Return a traceback that starts in the user's code. A long one loses its causes, and then its middle."""
+    """Return a traceback that starts in the user's code. For a group, it is that of the first exception.
+
+    A long one loses its causes, and then the middles of its stack and its message.
+    """
+    error = _ungroup(error)[0]
     stack = error.__traceback__
     while stack is not None and stack.tb_frame.f_globals.get("__package__") == __package__:
         stack = stack.tb_next
     if stack is None and not isinstance(error, SyntaxError):  # The runner itself has raised the error.
         return shorten(str(error) or type(error).__name__)
-    text = "".join(traceback.format_exception(type(error), error, stack))
-    if shorten(text) != text:
-        text = "".join(traceback.format_exception(type(error), error, stack, chain=False))
-    return shorten(text.rstrip())
+    text = "".join(traceback.format_exception(type(error), error, stack)).rstrip()
+    if shorten(text) == text:
+        return text
+    calls = "Traceback (most recent call last):\n" + "".join(traceback.format_tb(stack))
+    message = "".join(traceback.format_exception_only(type(error), error)).rstrip()
+    return shorten(calls, _MAX_ERROR_BYTES // 2) + shorten(message, _MAX_ERROR_BYTES // 2)
 
 
-def shorten(text: str) -> str:
+def shorten(text: str, max_bytes: int = _MAX_ERROR_BYTES) -> str:
     """Remove the middle of a text that is too long for an error, and any unpaired surrogate."""
     data = text.encode(errors="replace")
-    if len(data) > _MAX_ERROR_BYTES:
-        half = _MAX_ERROR_BYTES // 2
+    if len(data) > max_bytes:
+        half = max_bytes // 2
         data = data[:half] + "…".encode() + data[-half:]
     return data.decode(errors="ignore")

@@ -33,6 +33,11 @@ class Frame(TypedDict, total=False):
     is_cancelled: bool  # The runner adds this key once it has responded to a cancel. Nothing more may be sent then.
 
 
+def to_os_path(text: str) -> str:
+    """Return a path from weir, which is UTF-8, in the form that the current locale requires."""
+    return os.fsdecode(text.encode())
+
+
 class Channel:
     """The connection to weir. Creating it gives all other code an empty stdin, and stderr as its stdout."""
 

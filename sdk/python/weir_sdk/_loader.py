@@ -9,12 +9,14 @@ from collections.abc import Callable
 from importlib.machinery import ModuleSpec
 from types import ModuleType
 
+from ._frames import to_os_path
+
 
 class Target:
     """The function or class that a role names. ImportError and SyntaxError mean that it does not exist as named."""
 
     def __init__(self, path: str, name: str) -> None:
-        self._module = _load_module(os.path.abspath(path))
+        self._module = _load_module(os.path.abspath(to_os_path(path)))
         try:
             self.function: Callable[..., object] = getattr(self._module, name)
         except AttributeError as error:

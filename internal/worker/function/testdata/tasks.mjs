@@ -21,6 +21,11 @@ export function act(doc) {
   }
   if (doc === "values") return [NaN, -Infinity, new Float32Array([0.5]), new Date("2030-01-02"), 2n ** 70n];
   if (doc === "unencodable") return { field: Promise.resolve() };
+  if (doc === "opaque") return { list: [{}, { field: new (class Opaque {})() }] };
+  if (doc === "exception") return { field: Object.assign(new Error("broken"), { code: 1 }) };
+  if (doc === "retry group") throw new AggregateError([new Retry("later"), new AggregateError([new Retry("later")])]);
+  if (doc === "mixed group") throw new AggregateError([new Retry("later"), new Error("broken")]);
+  if (doc === "iterator") return new Set([1, 2]).values();
   if (doc === "large") return "é".repeat(600);
   return doc === "drop" ? DROP : doc;
 }

@@ -12,6 +12,16 @@ from weir_sdk import DROP, BadDocument, Retry
 print("a banner")
 
 
+class BaseExceptionGroup(Exception):
+    """Stands in for the class of Python 3.11, as the package exceptiongroup does."""
+
+    def __init__(self, *exceptions):
+        self.exceptions = exceptions
+
+
+Group = BaseExceptionGroup
+
+
 def act(doc):
     if doc == "bad":
         raise BadDocument("no such user")
@@ -32,6 +42,16 @@ def act(doc):
         return [float("nan"), -float("inf"), array.array("f", [0.5]), datetime.date(2030, 1, 2), 2**70]
     if doc == "unencodable":
         return {"field": object()}
+    if doc == "opaque":
+        return {"list": [{}, {"field": type("Opaque", (), {})()}]}
+    if doc == "exception":
+        return {"field": ValueError("broken")}
+    if doc == "retry group":
+        raise Group(Retry("later"), Group(Retry("later")))
+    if doc == "mixed group":
+        raise Group(Retry("later"), ValueError("broken"))
+    if doc == "iterator":
+        return iter([1, 2])
     if doc == "large":
         return "é" * 600
     return DROP if doc == "drop" else doc
