@@ -45,6 +45,9 @@ type Settings struct {
 	RecordMax  int    `json:"record_max"` // size limit of one result, in bytes
 	OneCall    bool   `json:"one_call"`   // a record with several documents is bad, since a retry would repeat calls
 	Tombstones bool   `json:"tombstones"` // Kafka messages without a value pass unchanged
+	// StdoutPipe means that the process gets a pipe as descriptor 3, for what the user's code prints to stdout.
+	// Otherwise, that goes to stderr.
+	StdoutPipe bool `json:"stdout_pipe"`
 }
 
 // A Language says how to start the runner for one kind of source file.
@@ -53,8 +56,8 @@ type Language struct {
 
 	defaultName string   // the function of a reference without a name; "" if a name is required
 	sourceDir   string   // in sdk.Sources
-	wrapper     []string // the words before the interpreter
-	arguments   []string // the words after it
+	arguments   []string // the words after the interpreter
+	needsShell  bool     // the runner cannot move its own descriptors
 }
 
 var python = &Language{
@@ -70,8 +73,7 @@ var javaScript = &Language{
 	Interpreter: "node",
 	defaultName: "default",
 	sourceDir:   "js/src",
-	// Node has no dup2, so a shell moves the protocol to descriptors 3 and 4, where no print can disturb it.
-	wrapper: []string{"/bin/sh", "-c", `exec "$0" "$@" 3<&0 4>&1 </dev/null >&2`},
+	needsShell:  true, // Node has no dup2.
 	arguments: []string{"-e", `{ const payload = JSON.parse(process.env.WEIR_RUNNER); eval(payload.sources["greeting.js"]); ` +
 		`import("data:text/javascript," + encodeURIComponent(payload.sources["bootstrap.js"]))` +
 		`.then((bootstrap) => bootstrap.start(payload)) }`},
@@ -130,5 +132,17 @@ func (l *Language) Command(interpreter []string, settings Settings) (argv []stri
 		Settings Settings          `json:"settings"`
 	}{sources, settings})
 	label := settings.File + ":" + settings.Name // only for readers of ps
-	return slices.Concat(l.wrapper, interpreter, l.arguments, []string{label}), "WEIR_RUNNER=" + string(payload)
+	return slices.Concat(l.wrapper(settings), interpreter, l.arguments, []string{label}), "WEIR_RUNNER=" + string(payload)
+}
+
+// wrapper returns the words before the interpreter: a shell that moves the protocol to descriptors 3 and 4, where no
+// print can disturb it.
+func (l *Language) wrapper(settings Settings) []string {
+	switch {
+	case !l.needsShell:
+		return nil
+	case settings.StdoutPipe:
+		return []string{"/bin/sh", "-c", `exec "$0" "$@" 4>&1 >&3 3<&0 </dev/null`}
+	}
+	return []string{"/bin/sh", "-c", `exec "$0" "$@" 4>&1 >&2 3<&0 </dev/null`}
 }

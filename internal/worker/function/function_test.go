@@ -3,6 +3,7 @@ package function
 import (
 	"encoding/json"
 	"fmt"
+	"io"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -205,6 +206,24 @@ func TestNaNReachesOnlyPython(t *testing.T) {
 		stdout, _, _ := runRunner(t, "", settings, `{"id":1,"attempt":1,"body":"[NaN, -Infinity]"}`+"\n")
 		if got := strings.Join(describeResponses(t, stdout)[1], " | "); !matches("*"+want, got) {
 			t.Errorf("%s: got %q, want %q", suffix, got, want)
+		}
+	}
+}
+
+func TestPrintsHaveTheirOwnPipe(t *testing.T) {
+	for _, suffix := range []string{"py", "mjs"} {
+		reader, writer, err := os.Pipe()
+		if err != nil {
+			t.Fatal(err)
+		}
+		cmd := runnerCommand(t, "", Settings{File: "testdata/tasks." + suffix, Name: "act", RecordMax: 1024, StdoutPipe: true})
+		cmd.ExtraFiles = []*os.File{writer}
+		_, stderr, _ := runCommand(t, cmd, `{"id":1,"attempt":1,"body":"\"print\""}`+"\n")
+		writer.Close()
+		prints, _ := io.ReadAll(reader)
+		reader.Close()
+		if want := "a banner\nfrom print\nfrom a child\nmodule closed\n"; string(prints) != want || stderr != "" {
+			t.Errorf("%s: the pipe has %q and stderr %q, want %q and nothing", suffix, prints, stderr, want)
 		}
 	}
 }

@@ -1,7 +1,7 @@
 // Reads the requests and writes the responses of `mode: frame`.
 //
 // Node cannot move a descriptor, so weir starts it with the protocol on two of its own. All other code has an empty
-// stdin, and stderr as its stdout.
+// stdin, and a stdout that goes to the log.
 
 import { writeFileSync } from "node:fs";
 import { Socket } from "node:net";

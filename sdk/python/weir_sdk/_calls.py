@@ -35,6 +35,7 @@ class Settings(TypedDict):
     record_max: int
     one_call: bool
     tombstones: bool
+    stdout_pipe: bool
 
 
 class Call(NamedTuple):

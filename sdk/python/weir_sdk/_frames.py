@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
+import io
 import os
+import stat
 import sys
 import threading
 from collections import deque
@@ -12,6 +14,7 @@ from typing import TypedDict
 
 from ._codec import Decoder, decode_exactly, decoder_for, encode
 
+_STDOUT_PIPE_FD = 3
 _READ_BYTES = 1 << 16
 # Responses share a write, because a system call costs more than a small function. They are written once they
 # represent this much work, and always before the next read.
@@ -38,16 +41,29 @@ def to_os_path(text: str) -> str:
     return os.fsdecode(text.encode())
 
 
-class Channel:
-    """The connection to weir. Creating it gives all other code an empty stdin, and stderr as its stdout."""
+def _is_pipe(fd: int) -> bool:
+    try:
+        return stat.S_ISFIFO(os.fstat(fd).st_mode)
+    except OSError:
+        return False
 
-    def __init__(self) -> None:
+
+class Channel:
+    """The connection to weir. Creating it gives all other code an empty stdin, and a stdout that goes to the log."""
+
+    def __init__(self, has_stdout_pipe: bool) -> None:
+        has_stdout_pipe = has_stdout_pipe and _is_pipe(_STDOUT_PIPE_FD)  # A launcher may have closed it.
         self.input_fd = os.dup(0)
         self._output = os.fdopen(os.dup(1), "wb")
         with open(os.devnull) as empty:
             os.dup2(empty.fileno(), 0)
-        os.dup2(2, 1)
-        sys.stdout = sys.stderr
+        if has_stdout_pipe and isinstance(sys.stdout, io.TextIOWrapper):
+            os.dup2(_STDOUT_PIPE_FD, 1)
+            os.close(_STDOUT_PIPE_FD)
+            sys.stdout.reconfigure(line_buffering=True, errors="backslashreplace")  # As stderr is configured.
+        else:
+            os.dup2(2, 1)
+            sys.stdout = sys.stderr
 
         # Each request is one frame or the frames of a batch, with a decoder that is exact for their bodies.
         self.requests: deque[tuple[list[Frame], Decoder]] = deque()

@@ -27,7 +27,7 @@ _EXIT_TRY_LATER = 75
 
 def main(settings: Settings) -> NoReturn:
     """Serve the role's function until weir closes the input."""
-    channel, shutdown = Channel(), Shutdown()
+    channel, shutdown = Channel(settings["stdout_pipe"]), Shutdown()
     try:
         serving = _serve(channel, shutdown, settings)
         if not _run_until_suspended(serving):
@@ -83,6 +83,7 @@ def _fail_to_load(channel: Channel, error: BaseException) -> NoReturn:
         code = int(error.code)
     try:
         channel.report("failed", error=format_error(error))
+        sys.stdout.flush()
         sys.stderr.flush()
     finally:
         os._exit(code)
