@@ -17,9 +17,9 @@ import (
 // systemDirs lists the path prefixes of system programs, which are allowed to differ between machines.
 var systemDirs = []string{"/bin/", "/sbin/", "/usr/bin/", "/usr/sbin/", "/usr/lib", "/etc/", "/dev/", "/proc/", "/sys/", "/nix/", "/opt/homebrew/"}
 
-// FileDigests returns content hashes of the files that a role's program needs. RequiredFiles lists those files as glob
-// patterns relative to the pipeline file, and each pattern gets one hash. So does a program or script that the role's
-// command names by an absolute path outside systemDirs. Files that are missing or unreadable have no entry.
+// FileDigests returns content hashes of the files that a role's program needs. namedFiles lists those files as glob
+// patterns relative to the pipeline file, and each pattern gets one hash. So does a function's module, and a program or
+// script that the role's command names by an absolute path outside systemDirs. Missing or unreadable files have no entry.
 func (f *File) FileDigests(role string) map[string]string {
 	digests, r := make(map[string]string), f.Roles[role]
 	add := func(key string, names []string) {
@@ -27,7 +27,10 @@ func (f *File) FileDigests(role string) map[string]string {
 			digests[key] = digest
 		}
 	}
-	for _, pattern := range f.RequiredFiles(role) {
+	if r.namesModule() {
+		add(r.Exec[0], f.moduleFiles(role))
+	}
+	for _, pattern := range f.namedFiles(role) {
 		add(pattern, slices.DeleteFunc(f.expandPattern(pattern), func(name string) bool { return strings.Contains(name, "__pycache__/") }))
 	}
 	commandPaths := r.Exec[:min(len(r.Exec), 2)] // The second word may be the script of an interpreter.

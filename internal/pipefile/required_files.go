@@ -41,8 +41,18 @@ func readFilePatterns(d *configkey.Decoder, n configkey.Node, _ string) ([]strin
 // the pipeline file. They cover what the key `files` lists, at the top level or in the role, and each file that the role's
 // command or its `env` names by a relative path. The inputs of taps and the outputs of sinks are always excluded.
 //
-// A role without a program needs files only if it is a `lookup` step, which reads a table from a file.
-func (f *File) RequiredFiles(role string) (patterns []string) {
+// A function also needs its loaderFiles. A role without a program needs files only if it is a `lookup` step, which reads a
+// table from a file.
+func (f *File) RequiredFiles(role string) []string {
+	patterns := f.namedFiles(role)
+	for _, name := range f.loaderFiles(role) {
+		patterns = append(patterns, glob.Quote(name))
+	}
+	return configkey.SortedUnique(patterns)
+}
+
+// namedFiles returns the RequiredFiles that the pipeline file names.
+func (f *File) namedFiles(role string) (patterns []string) {
 	r := f.Roles[role]
 	if !r.runsProgram() {
 		return f.lookupTableFiles(r)

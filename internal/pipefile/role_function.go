@@ -1,8 +1,8 @@
 package pipefile
 
-// A role with the key function is a program in mode frame whose command is only the function's source file. That file is
-// therefore shipped, watched for edits and fingerprinted like any script. The interpreter is a setting, and not a file of
-// the role, because a virtualenv does not work on another machine.
+// A role with the key function is a program in mode frame whose command is only the function's source file, or the name
+// of its Python module. That file is therefore shipped, watched for edits and fingerprinted like any script. The interpreter
+// is a setting, and not a file of the role, because a virtualenv does not work on another machine.
 
 import (
 	"cmp"
@@ -21,6 +21,9 @@ func (r *Role) functionKeys() configkey.Set {
 		file, name, err := readFunctionReference(d, n, key)
 		r.Function = cmp.Or(r.Function, new(worker.Function))
 		r.Function.Name, r.Mode = name, cmp.Or(r.Mode, topology.KindFrame)
+		if function.IsModule(file) {
+			return []string{file}, err
+		}
 		return []string{d.ResolvePath(file)}, err
 	}
 	readInterpreter := func(d *configkey.Decoder, n configkey.Node, key string) (_ *worker.Function, err error) {
@@ -30,7 +33,7 @@ func (r *Role) functionKeys() configkey.Set {
 	}
 	return configkey.Set{
 		"function": configkey.NewType(configkey.TextSchema, readFunction).Bind(&r.Exec, configkey.ChangesResults,
-			"A Python or JavaScript function, as in tasks.py:score."),
+			"A Python or JavaScript function, as in shop.tasks:score or tasks.py:score."),
 		"interpreter": configkey.NewType(configkey.TextOrListSchema, readInterpreter).Bind(&r.Function, configkey.ChangesResults,
 			"The program that runs the function, and its arguments (default: python3 or node)."),
 	}
@@ -59,7 +62,7 @@ func checkFunctionMode(d *configkey.Decoder, subject string, r Role, keyNodes ma
 // functionFileAsProgram returns the file of the key function as the key exec would name it.
 func functionFileAsProgram(d *configkey.Decoder, n configkey.Node) string {
 	file, _, _ := readFunctionReference(d, n, "function") // cannot fail, because the same text was parsed before
-	if filepath.IsAbs(file) {
+	if filepath.IsAbs(file) || function.IsModule(file) {
 		return file
 	}
 	return "./" + file

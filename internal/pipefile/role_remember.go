@@ -192,11 +192,12 @@ func stripURLCredentials(url string) string {
 	return scheme + "://" + host + "/" + path + "?" + strings.Join(parameters, "&")
 }
 
-// fingerprintedFiles returns the files that are part of a role's fingerprint: those that would be shipped with the role
-// (RequiredFiles), and any program or script of the user that the command names by an absolute path. It omits files
-// that programs are known to write. relativeToProject makes absolute paths within f.Dir relative.
-func (f *File) fingerprintedFiles(role string, relativeToProject bool) (names []string) {
-	for _, pattern := range f.RequiredFiles(role) {
+// fingerprintedFiles returns the files that are part of a role's fingerprint: its namedFiles and moduleFiles, and any
+// program or script of the user that the command names by an absolute path. It omits files that programs are known to
+// write. relativeToProject makes absolute paths within f.Dir relative.
+func (f *File) fingerprintedFiles(role string, relativeToProject bool) []string {
+	names := f.moduleFiles(role)
+	for _, pattern := range f.namedFiles(role) {
 		names = append(names, f.expandPattern(pattern)...)
 	}
 	relativeProgram := filepath.Join(f.Dir, f.relativeProgram(role)) // as the parser has resolved it

@@ -97,7 +97,7 @@ func (f *File) toShippedSpec(name string) shippedSpec {
 	s := shippedSpec{Role: r, Variables: slices.Sorted(maps.Keys(f.Variables(name)))}
 	s.Role.Exec, s.Role.Sh, s.Role.HTTP, s.Role.Env, s.Role.Files = nil, "", nil, nil, nil
 	if r.Remember != nil { // The files are part of the fingerprint that keys the response cache.
-		s.Role.Files = f.RequiredFiles(name)
+		s.Role.Files = f.namedFiles(name)
 	}
 	if f.sources == nil {
 		s.Sh, s.Env = []byte(r.Sh), s.Variables

@@ -149,7 +149,7 @@ func (p *Plan) lintCrossLineCommands(name string) (messages []string) {
 		}
 		return nil
 	}
-	if p.getsOnlyWholeFiles(name) || r.Mode == topology.KindWhole || r.OutputFiles {
+	if p.getsOnlyWholeFiles(name) || r.Mode == topology.KindWhole || r.OutputFiles || r.Function != nil {
 		return nil
 	}
 	for _, c := range shellcmd.Commands(r.Exec, r.Sh) {
@@ -190,7 +190,7 @@ func (r *roleInfo) lintProgram() []string {
 				"add accept: '. != null', or write exec: [bash, -o, pipefail, -c, COMMAND]", name))
 		}
 	}
-	if !isLongRunning {
+	if !isLongRunning || r.Function != nil { // The name of a module may equal that of a tool.
 		return messages
 	}
 	commands := shellcmd.Commands(r.Exec, r.Sh)

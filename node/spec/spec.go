@@ -25,7 +25,7 @@ import (
 type File pipefile.File
 
 // A Role is the configuration of one vertex of the pipeline's graph. Exactly one of Exec, Sh, HTTP, Step, Tap, Sink and
-// Merge is set, except that a role with a program may also have a Merge. With a Function, Exec is only its source file.
+// Merge is set, except that a role with a program may also have a Merge. With a Function, Exec is only its file or module.
 //
 // Env, Files, Document, Order, Mode, Nodes, Capacity, Procs, OK, Every, Zone, Deadline, Attempts, Backoff, Rate, Needs,
 // Records, Send, Origin, Shared, Takeover, Batch, Speculate, Idempotent, Remember, Body, Accept, InputPath, OutputFiles,

@@ -36,11 +36,13 @@ const (
 	LoadTimeout = 10 * time.Minute
 	// ExitNotLoadable is the exit code of a runner that cannot find or compile its function (EX_CONFIG).
 	ExitNotLoadable = 78
+	// ShippedFileHint is the Settings.MissingFileHint of a role that another machine has sent.
+	ShippedFileHint = "if it lies beside the pipeline file, list it under files, so that weir ships it to this node"
 )
 
 // Settings are what a runner must know about its role.
 type Settings struct {
-	File       string `json:"file"`
+	File       string `json:"file"` // or the name of a Python module
 	Name       string `json:"name"`
 	RecordMax  int    `json:"record_max"` // size limit of one result, in bytes
 	OneCall    bool   `json:"one_call"`   // a record with several documents is bad, since a retry would repeat calls
@@ -48,6 +50,8 @@ type Settings struct {
 	// StdoutPipe means that the process gets a pipe as descriptor 3, for what the user's code prints to stdout.
 	// Otherwise, that goes to stderr.
 	StdoutPipe bool `json:"stdout_pipe"`
+	// MissingFileHint is added to the error about a missing module, or a missing file of the project.
+	MissingFileHint string `json:"missing_file_hint"`
 }
 
 // A Language says how to start the runner for one kind of source file.
@@ -79,15 +83,29 @@ var javaScript = &Language{
 		`.then((bootstrap) => bootstrap.start(payload)) }`},
 }
 
-// LanguageOf returns the language of a source file, by its suffix.
+var languageBySuffix = map[string]*Language{
+	".py": python,
+	".js": javaScript, ".mjs": javaScript, ".cjs": javaScript,
+	".ts": javaScript, ".mts": javaScript, ".cts": javaScript, ".tsx": javaScript,
+}
+
+// LanguageOf returns the language of a source file or a module.
 func LanguageOf(file string) (*Language, error) {
-	switch filepath.Ext(file) {
-	case ".py":
+	if IsModule(file) {
 		return python, nil
-	case ".mjs", ".js", ".cjs":
-		return javaScript, nil
 	}
-	return nil, fmt.Errorf("%.80q does not end in .py, .mjs, .js or .cjs: write FILE:NAME, as in 'tasks.py:score'", file)
+	if language := languageBySuffix[filepath.Ext(file)]; language != nil {
+		return language, nil
+	}
+	return nil, fmt.Errorf("%.80q is neither a Python module nor a file of Python, JavaScript or TypeScript: "+
+		"write MODULE:NAME or FILE:NAME, as in 'shop.tasks:score' or 'tasks.py:score'", file)
+}
+
+var modulePattern = regexp.MustCompile(`^[\pL_][\pL\pN_]*(\.[\pL_][\pL\pN_]*)*$`)
+
+// IsModule reports whether the first part of a reference is the name of a Python module, and not that of a file.
+func IsModule(file string) bool {
+	return languageBySuffix[filepath.Ext(file)] == nil && modulePattern.MatchString(file)
 }
 
 // maxNameRunes is checked apart from namePattern, in which a counted repetition of these classes would take 10 MB.
@@ -95,7 +113,7 @@ const maxNameRunes = 256
 
 var namePattern = regexp.MustCompile(`^[\pL_$][\pL\pN_$]*$`)
 
-// ParseReference splits the value of the key function, FILE or FILE:NAME.
+// ParseReference splits the value of the key function, FILE, FILE:NAME or MODULE:NAME.
 func ParseReference(reference string) (file, name string, err error) {
 	file = reference
 	colon := strings.LastIndexByte(reference, ':')
@@ -110,7 +128,7 @@ func ParseReference(reference string) (file, name string, err error) {
 	case strings.ContainsRune(file, 0):
 		return "", "", fmt.Errorf("%.80q has a NUL character in it", file)
 	case !hasName && language.defaultName == "":
-		return "", "", fmt.Errorf("%.80q names only a file: add its function or class, as in 'tasks.py:score'", file)
+		return "", "", fmt.Errorf("%.80q names only a file or module: add its function or class, as in 'tasks.py:score'", file)
 	case !hasName:
 		return file, language.defaultName, nil
 	case utf8.RuneCountInString(name) > maxNameRunes || !namePattern.MatchString(name):

@@ -175,6 +175,10 @@ func TestLoading(t *testing.T) {
 		{"json.py:f", map[string]string{"json.py": "import json\ndef f(d): return json.loads('7')"}, 0, `*"body":"7"*`},
 		{"lib/a.py:f", map[string]string{"lib/a.py": "from b import f", "lib/b.py": "def f(d): return 7"}, 0, `*"body":"7"*`},
 		{"pkg/a.py:f", map[string]string{"pkg/a.py": "from .b import f", "pkg/b.py": "def f(d): return 7", "pkg/__init__.py": ""}, 0, `*"body":"7"*`},
+		{"json:f", map[string]string{"json/__init__.py": "from .b import f", "json/b.py": "def f(d): return 7"}, 0, `*"body":"7"*`},
+		{"pkg/a.v2.py:f", map[string]string{"pkg/a.v2.py": "def f(d): return 7", "pkg/__init__.py": ""}, 0, `*"body":"7"*`},
+		{"pkg/__init__.py:f", map[string]string{"pkg/__init__.py": "def f(d): return __name__"}, 0, `*"body":"\"pkg\""*`},
+		{"absent.mod:f", nil, ExitNotLoadable, "*No module named 'absent'*"},
 		{"guard.py:f", map[string]string{"guard.py": "def f(d): return 7\nassert __name__ != '__main__'"}, 0, `*"body":"7"*`},
 		{"own.py:f", map[string]string{"own.py": "from weir_sdk import f", "weir_sdk.py": "def f(d): return 7"}, 0, `*"body":"7"*`},
 		{"spawn.py:f", map[string]string{"spawn.py": "import multiprocessing\ndef g(): return 7\n" +
@@ -197,6 +201,54 @@ func TestLoading(t *testing.T) {
 				t.Errorf("exit code %d and output %q, want %d and %q", code, stdout+stderr, c.exitCode, c.output)
 			}
 		})
+	}
+}
+
+func TestEditInTheSameSecondIsLoaded(t *testing.T) {
+	dir := writeFiles(t, map[string]string{"f.py": "from rates import RATE\ndef f(d): return RATE", "rates.py": "RATE = 1"})
+	tier.Need(t, "python3")
+	// Python caches the bytecode, and then takes the edited file for the same, since its size and time are equal.
+	edit := exec.Command("python3", "-c", `import os, py_compile; py_compile.compile("rates.py"); t = os.stat("rates.py").st_mtime; `+
+		`open("rates.py", "w").write("RATE = 2"); os.utime("rates.py", (t, t))`)
+	if edit.Dir = dir; edit.Run() != nil {
+		t.Fatal("cannot edit the module")
+	}
+	stdout, _, _ := runRunner(t, dir, Settings{File: "f.py", Name: "f", RecordMax: 1024}, `{"id":1,"attempt":1,"body":"1"}`+"\n")
+	if !strings.Contains(stdout, `"body":"2"`) {
+		t.Errorf("the output is %q, want the result of the edited module", stdout)
+	}
+}
+
+func TestMissingFileGetsTheHint(t *testing.T) {
+	for file, c := range map[string]struct {
+		source   string
+		wantHint bool
+	}{
+		"module.py":  {"import helpers", true},
+		"module.mjs": {"import './helpers.mjs'", true},
+		"late.py":    {"def f(d): open('model.bin')", true},
+		"late.mjs":   {"import fs from 'fs'; export const f = () => fs.readFileSync('model.bin')", true},
+		"system.py":  {"open('/absent/model.bin')", false},
+		"system.mjs": {"import fs from 'fs'; fs.readFileSync('/absent/model.bin')", false},
+	} {
+		t.Run(file, func(t *testing.T) {
+			t.Parallel()
+			settings := Settings{File: file, Name: "f", MissingFileHint: ShippedFileHint}
+			stdout, _, _ := runRunner(t, writeFiles(t, map[string]string{file: c.source}), settings, `{"id":1,"attempt":1,"body":"1"}`+"\n")
+			if !strings.Contains(stdout, `"error"`) || strings.Contains(stdout, ShippedFileHint) != c.wantHint {
+				t.Errorf("the output is %q, want an error, and the hint to be present: %v", stdout, c.wantHint)
+			}
+		})
+	}
+}
+
+func TestLauncherThatLosesTheProtocolIsRejected(t *testing.T) {
+	dir := writeFiles(t, map[string]string{
+		"launch.cjs": `process.exit(require("child_process").spawnSync(process.execPath, process.argv.slice(2), {stdio: "inherit"}).status)`,
+	})
+	_, stderr, code := runCommand(t, runnerCommand(t, dir, Settings{File: "f.mjs"}, "node", "launch.cjs"), "")
+	if code != ExitNotLoadable || !matches("the interpreter is a launcher *tsx]\n", stderr) {
+		t.Errorf("exit code %d and stderr %.300q, want 78 and one sentence about the interpreter", code, stderr)
 	}
 }
 
@@ -239,7 +291,7 @@ func TestASCIILocale(t *testing.T) {
 }
 
 func FuzzParseReference(f *testing.F) {
-	for _, seed := range []string{"tasks.py:score", "a:b/fetch.mjs", "tasks.py", "tasks.py:", "tasks:score", "a.js:b.js:größe"} {
+	for _, seed := range []string{"tasks.py:score", "a:b/fetch.mjs", "tasks.py", "tasks.py:", "shop.tasks:score", "a.js:b.js:größe"} {
 		f.Add(seed)
 	}
 	f.Fuzz(func(t *testing.T, reference string) {

@@ -1,12 +1,15 @@
 // The entry point of a worker process, which makes the copy of this package in weir's binary importable.
 //
 // weir passes the modules' source and the role's settings in the variable WEIR_RUNNER, and imports this file from a data
-// URL. Its module hooks serve the other files. An import of weir-sdk finds those too, unless the package is installed.
+// URL. Its resolve hook turns the other files into data URLs too. An import of weir-sdk finds those, unless the package is
+// installed. There is no load hook, because some releases of Node give CommonJS a reduced require as soon as one exists.
 
 import module from "node:module";
 import { resolve as resolvePath } from "node:path";
 
+// Stack traces show the embedded files below this URL.
 const BASE_URL = "weir:/sdk/";
+const DATA_URL_PREFIX = "data:text/javascript,/*weir*/";
 
 /** @typedef {{sources: Record<string, string>, isInstalled: boolean}} Embedded */
 /** @type {Embedded} */
@@ -20,37 +23,40 @@ export function initialize(data) {
 /** @type {import("node:module").ResolveHookSync} */
 export function resolve(specifier, context, next) {
   if (specifier === "weir-sdk" && !embedded.isInstalled) {
-    return { url: `${BASE_URL}index.js`, shortCircuit: true };
+    return { url: dataURLOf("index.js"), shortCircuit: true };
   }
-  const isSibling = specifier.startsWith("./") && context.parentURL?.startsWith(BASE_URL);
-  if (isSibling || specifier.startsWith(BASE_URL)) {
-    return { url: new URL(specifier, BASE_URL).href, shortCircuit: true };
+  if (specifier.startsWith("./") && context.parentURL?.startsWith(DATA_URL_PREFIX)) {
+    return { url: dataURLOf(specifier.slice("./".length)), shortCircuit: true };
   }
   return next(specifier, context);
 }
 
-/** @type {import("node:module").LoadHookSync} */
-export function load(url, context, next) {
-  if (!url.startsWith(BASE_URL)) return next(url, context);
-  return { format: "module", source: embedded.sources[url.slice(BASE_URL.length)], shortCircuit: true };
+/** @param {string} name */
+function dataURLOf(name) {
+  return DATA_URL_PREFIX + encodeURIComponent(`${embedded.sources[name]}\n//# sourceURL=${BASE_URL}${name}`);
 }
 
 /** @param {{sources: Record<string, string>, settings: import("./calls.js").Settings}} payload */
 export async function start({ sources, settings }) {
+  removeTracesOfEval();
+  initialize({ sources, isInstalled: isInstalledFor(settings.file) });
+  if (module.registerHooks) module.registerHooks({ resolve });
+  else module.register(import.meta.url, { data: embedded });
+  /** @type {typeof import("./runner.js")} */
+  const runner = await import(dataURLOf("runner.js"));
+  await runner.main(settings);
+}
+
+/** Makes the process look as if Node had started it with a file. */
+function removeTracesOfEval() {
   delete process.env.WEIR_RUNNER;
-  // `node --eval` defines these globals, by which a library would take an ES module for CommonJS.
+  // A library would take an ES module for CommonJS by these globals.
   for (const name of ["module", "exports", "require", "__filename", "__dirname"]) {
     Reflect.deleteProperty(globalThis, name);
   }
-  initialize({ sources, isInstalled: isInstalledFor(settings.file) });
-  if (module.registerHooks) {
-    module.registerHooks({ resolve, load });
-  } else {
-    module.register(import.meta.url, { data: embedded });
-  }
-  /** @type {typeof import("./runner.js")} */
-  const runner = await import(`${BASE_URL}runner.js`);
-  await runner.main(settings);
+  // The last two arguments are -e and its script, which a child with a copy of them would run instead of its own file.
+  process.execArgv.splice(-2);
+  Reflect.deleteProperty(process, "_eval");
 }
 
 /** @param {string} file */

@@ -18,7 +18,13 @@ const MAX_GENERATED_CHARS = 64 << 20;
 /** @typedef {string | typeof DROP | undefined} Output The JSON of a result, or the reason why there is none. */
 /**
  * The role's settings. internal/worker/function defines them.
- * @typedef {{file: string, name: string, record_max: number, one_call: boolean, tombstones: boolean}} Settings
+ * @typedef {object} Settings
+ * @property {string} file
+ * @property {string} name
+ * @property {number} record_max
+ * @property {boolean} one_call
+ * @property {boolean} tombstones
+ * @property {string} missing_file_hint
  */
 
 /** Handles the requests of one process. */
@@ -92,7 +98,7 @@ export class Caller {
       }
       this.#complete(frame, outputs, documents.length);
     } catch (error) {
-      if (!call.isCancelled) fail([frame], error);
+      if (!call.isCancelled) this.#fail([frame], error);
     } finally {
       call.end();
       if (hasSuspended) this.#suspended.delete(frame.id);
@@ -112,7 +118,7 @@ export class Caller {
         else frames.push(frame);
         documents.push(...parsed);
       } catch (error) {
-        fail([frame], error);
+        this.#fail([frame], error);
       }
     }
     if (frames.length === 0) return;
@@ -120,7 +126,7 @@ export class Caller {
       const outputs = await this.#callBatch(frames, documents);
       frames.forEach((frame, index) => this.#complete(frame, [outputs[index]], 1));
     } catch (error) {
-      fail(frames, error);
+      this.#fail(frames, error);
     }
   }
 
@@ -225,19 +231,19 @@ export class Caller {
     }
     bodies.forEach((body, index) => respond(frame, { body, done: index === bodies.length - 1 || undefined }));
   }
-}
 
-/**
- * @param {Frame[]} frames
- * @param {unknown} error
- */
-function fail(frames, error) {
-  /** @type {Record<string, string | boolean>} */
-  const fields = { error: formatError(error) };
-  if (hasErrorName(error, "Retry")) fields.retry = true;
-  else if (frames.length > 1) fields.split = true;
-  else if (hasErrorName(error, "BadDocument")) fields.poison = true;
-  for (const frame of frames) respond(frame, fields);
+  /**
+   * @param {Frame[]} frames
+   * @param {unknown} error
+   */
+  #fail(frames, error) {
+    /** @type {Record<string, string | boolean>} */
+    const fields = { error: formatError(error, this.#settings.missing_file_hint) };
+    if (hasErrorName(error, "Retry")) fields.retry = true;
+    else if (frames.length > 1) fields.split = true;
+    else if (hasErrorName(error, "BadDocument")) fields.poison = true;
+    for (const frame of frames) respond(frame, fields);
+  }
 }
 
 /**

@@ -1,5 +1,6 @@
 // Turns what the user's code has thrown into the error of a record.
 
+import { isAbsolute } from "node:path";
 import { inspect } from "node:util";
 
 // weir keeps 4 KiB of an error.
@@ -35,8 +36,9 @@ function membersOf(error) {
 /**
  * Returns the message of an error with those of its causes, followed by the user's part of its stack.
  * @param {unknown} error
+ * @param {string} [missingFileHint] Follows the message if a module, or a file of the project, is missing.
  */
-export function formatError(error) {
+export function formatError(error, missingFileHint) {
   if (!(error instanceof Error)) return shorten(inspect(error, { breakLength: Infinity }));
   let message = String(error);
   let cause = error.cause ?? membersOf(error)[0];
@@ -44,9 +46,21 @@ export function formatError(error) {
     message += `: ${cause.message}`;
     cause = cause.cause ?? membersOf(cause)[0];
   }
+  if (missingFileHint && isMissingFile(error)) message += `; ${missingFileHint}`;
   const lines = String(error.stack).split("\n");
   const stack = lines.filter((line) => line.startsWith("    at ") && !INTERNAL_FRAME.test(line));
   return shorten([message, ...stack].join("\n"));
+}
+
+/** @param {NodeJS.ErrnoException} error */
+function isMissingFile({ code, path }) {
+  if (code !== "ENOENT") return isMissingModule({ code });
+  return typeof path === "string" && (!isAbsolute(path) || path.startsWith(`${process.cwd()}/`));
+}
+
+/** @param {unknown} error */
+export function isMissingModule(error) {
+  return ["ERR_MODULE_NOT_FOUND", "MODULE_NOT_FOUND"].includes(Object(error).code);
 }
 
 /**

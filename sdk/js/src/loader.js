@@ -1,11 +1,12 @@
 // Loads the user's module, and finds its function.
 
 import { spawnSync } from "node:child_process";
+import { existsSync } from "node:fs";
 import { pathToFileURL } from "node:url";
 
-import { formatError } from "./failures.js";
+import { formatError, isMissingModule } from "./failures.js";
 
-const MISSING_MODULE_CODES = ["ERR_MODULE_NOT_FOUND", "MODULE_NOT_FOUND", "ERR_UNKNOWN_FILE_EXTENSION"];
+const TYPESCRIPT_REMEDY = "TypeScript needs Node.js 22.18, or interpreter: [node, --import, tsx]";
 
 /** The function does not exist as named, or does not compile. The message is the complete report. */
 export class NotLoadable extends Error {}
@@ -14,8 +15,9 @@ export class NotLoadable extends Error {}
  * Returns the function that a role names.
  * @param {import("./calls.js").Settings} settings
  */
-export async function loadTarget({ file, name }) {
-  const exports = await loadModule(file);
+export async function loadTarget(settings) {
+  const { file, name } = settings;
+  const exports = await loadModule(settings);
   const target = exports[name];
   if (typeof target !== "function" || /^class\b/.test(Function.prototype.toString.call(target))) {
     const names = Object.keys(exports).join(", ") || "nothing";
@@ -38,20 +40,28 @@ export async function loadTarget({ file, name }) {
 
 /**
  * Returns the exports of a module. Those of CommonJS are the properties of its default export.
- * @param {string} file
+ * @param {import("./calls.js").Settings} settings
  * @returns {Promise<Record<string, unknown>>}
  */
-async function loadModule(file) {
+async function loadModule({ file, missing_file_hint }) {
+  // Node's own error would quote the data URL of this module.
+  if (!existsSync(file)) throw new NotLoadable(`Cannot find module '${file}'`);
   try {
     /** @type {Record<string, unknown>} */
     const namespace = await import(pathToFileURL(file).href);
-    return { ...Object(namespace.default), ...namespace };
+    /** @type {Record<string, unknown>} */
+    const commonJS = Object(namespace.default);
+    // A compiler marks the CommonJS that it has made from an ES module, whose own default export is then a property.
+    return commonJS.__esModule ? { ...namespace, ...commonJS } : { ...commonJS, ...namespace };
   } catch (error) {
     if (error instanceof SyntaxError) {
       // The error of an import lacks the line, which only Node's own report has.
       const report = spawnSync(process.execPath, ["--check", file], { encoding: "utf8" }).stderr;
       throw new NotLoadable(report?.includes(error.message) ? report.trimEnd() : formatError(error));
     }
-    throw MISSING_MODULE_CODES.includes(Object(error).code) ? new NotLoadable(formatError(error)) : error;
+    if (Object(error).code === "ERR_UNKNOWN_FILE_EXTENSION") {
+      throw new NotLoadable(/\.[cm]?tsx?$/.test(file) ? `${error}; ${TYPESCRIPT_REMEDY}` : formatError(error));
+    }
+    throw isMissingModule(error) ? new NotLoadable(formatError(error, missing_file_hint)) : error;
   }
 }

@@ -24,7 +24,9 @@ export async function main(settings) {
     target = await catchEverything(() => loadTarget(settings), reportExitWhileLoading);
   } catch (error) {
     const isNotLoadable = error instanceof NotLoadable;
-    report("failed", { error: isNotLoadable ? shorten(error.message) : formatError(error) });
+    report("failed", {
+      error: isNotLoadable ? shorten(error.message) : formatError(error, settings.missing_file_hint),
+    });
     return exit(isNotLoadable ? EXIT_NOT_LOADABLE : 1);
   }
   report("ready");

@@ -36,6 +36,7 @@ class Settings(TypedDict):
     one_call: bool
     tombstones: bool
     stdout_pipe: bool
+    missing_file_hint: str
 
 
 class Call(NamedTuple):
@@ -224,7 +225,7 @@ class Caller:
             return
         if isinstance(error, (MemoryError, SystemExit, KeyboardInterrupt, GeneratorExit)):
             raise error
-        fields: dict[str, str | bool] = {"error": format_error(error)}
+        fields: dict[str, str | bool] = {"error": format_error(error, self._settings["missing_file_hint"])}
         if has_class_name(error, "Retry"):
             fields["retry"] = True
         elif len(frames) > 1:

@@ -2,10 +2,11 @@
 
 from __future__ import annotations
 
+import os
 import traceback
 
-# weir keeps 4 KiB of an error.
-_MAX_ERROR_BYTES = 3900
+# weir keeps 4 KiB of an error, which must leave space for a hint.
+_MAX_ERROR_BYTES = 3800
 
 
 def has_class_name(error: BaseException, name: str) -> bool:
@@ -23,14 +24,27 @@ def _ungroup(error: BaseException) -> list[BaseException]:
     return [leaf for member in members for leaf in _ungroup(member)] or [error]
 
 
-def format_error(error: BaseException) -> str:
+def format_error(error: BaseException, missing_file_hint: str = "") -> str:
     """Return a traceback that starts in the user's code. For a group, it is that of the first exception.
 
-    A long one loses its causes, and then the middles of its stack and its message.
+    missing_file_hint follows it if a module, or a file of the project, is missing.
     """
     error = _ungroup(error)[0]
+    text = _format_traceback(error)
+    return f"{text}; {missing_file_hint}" if missing_file_hint and _is_missing_file(error) else text
+
+
+def _is_missing_file(error: BaseException) -> bool:
+    if isinstance(error, FileNotFoundError):
+        path = str(error.filename)
+        return not os.path.isabs(path) or path.startswith(os.getcwd() + os.sep)
+    return isinstance(error, ModuleNotFoundError)
+
+
+def _format_traceback(error: BaseException) -> str:
+    """A long traceback loses its causes, and then the middles of its stack and its message."""
     stack = error.__traceback__
-    while stack is not None and stack.tb_frame.f_globals.get("__package__") == __package__:
+    while stack is not None and stack.tb_frame.f_globals.get("__package__") in (__package__, "importlib"):
         stack = stack.tb_next
     if stack is None and not isinstance(error, SyntaxError):  # The runner itself has raised the error.
         return shorten(str(error) or type(error).__name__)

@@ -16,6 +16,7 @@ from typing import NoReturn
 from ._calls import Call, Caller, Settings, require_event_loop
 from ._failures import format_error, shorten
 from ._frames import Channel
+from ._imports import compile_own_modules_from_source
 from ._loader import Target
 from ._shutdown import Shutdown
 
@@ -53,13 +54,14 @@ def _run_until_suspended(call: Coroutine[object, None, None]) -> bool:
 
 
 async def _serve(channel: Channel, shutdown: Shutdown, settings: Settings) -> None:
+    compile_own_modules_from_source()
     try:
         target = Target(settings["file"], settings["name"])
         if target.is_async_class():
             await require_event_loop()
         target.prepare()
     except BaseException as error:
-        _fail_to_load(channel, error)
+        _fail_to_load(channel, error, settings)
     channel.report("ready")
 
     caller = Caller(target, channel, settings)
@@ -76,13 +78,13 @@ async def _serve(channel: Channel, shutdown: Shutdown, settings: Settings) -> No
         channel.report("closed")
 
 
-def _fail_to_load(channel: Channel, error: BaseException) -> NoReturn:
+def _fail_to_load(channel: Channel, error: BaseException, settings: Settings) -> NoReturn:
     """Report the error, and end the process without waiting for the threads that the user's code has started."""
     code = _EXIT_NOT_LOADABLE if isinstance(error, (ImportError, SyntaxError)) else 1
     if isinstance(error, SystemExit) and error.code in (_EXIT_TRY_LATER, _EXIT_NOT_LOADABLE):
         code = int(error.code)
     try:
-        channel.report("failed", error=format_error(error))
+        channel.report("failed", error=format_error(error, settings["missing_file_hint"]))
         sys.stdout.flush()
         sys.stderr.flush()
     finally:

@@ -1,0 +1,110 @@
+package pipefile
+
+// This file finds the files that the loader of a function's language needs beyond those that the role names.
+
+import (
+	"io/fs"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+
+	"weir/internal/worker/function"
+)
+
+// moduleRoots are the directories, relative to the pipeline file, in which the runner looks for a Python module.
+var moduleRoots = []string{".", "src"}
+
+// namesModule reports whether the role is a function that is given by the name of its Python module.
+func (r Role) namesModule() bool {
+	return r.Function != nil && len(r.Exec) > 0 && function.IsModule(r.Exec[0])
+}
+
+// loaderFiles returns the Python package around a role's function, or the package.json that decides whether its
+// JavaScript file is an ES module. The names are relative to Dir.
+func (f *File) loaderFiles(role string) []string {
+	file := f.relativeProgram(role)
+	switch r := f.Roles[role]; {
+	case r.namesModule():
+		return f.moduleFiles(role)
+	case r.Function == nil || !filepath.IsLocal(file):
+		return nil
+	case filepath.Ext(file) == ".py":
+		return f.enclosingPackageFiles(file)
+	case slices.Contains([]string{".js", ".ts", ".tsx"}, filepath.Ext(file)): // The other suffixes state their type.
+		return f.nearestPackageJSON(file)
+	}
+	return nil
+}
+
+// moduleFiles returns the files of the top-level package or module that a role names. It returns nil if the role names
+// a file, or if only the interpreter can find the module. The order of the search is Python's.
+func (f *File) moduleFiles(role string) (names []string) {
+	r := f.Roles[role]
+	if !r.namesModule() {
+		return nil
+	}
+	top, _, _ := strings.Cut(r.Exec[0], ".")
+	for _, root := range moduleRoots {
+		if path := filepath.Join(root, top); f.hasFile(path + "/__init__.py") {
+			return f.packageFiles(path)
+		} else if f.hasFile(path + ".py") {
+			return []string{path + ".py"}
+		}
+	}
+	for _, root := range moduleRoots { // A namespace package has no __init__.py.
+		if path := filepath.Join(root, strings.ReplaceAll(r.Exec[0], ".", "/")); f.hasFile(path+".py") || f.hasFile(path+"/__init__.py") {
+			return f.packageFiles(filepath.Join(root, top))
+		}
+	}
+	return nil
+}
+
+// enclosingPackageFiles returns the files of the outermost package below Dir that contains a file, if there is one.
+func (f *File) enclosingPackageFiles(file string) []string {
+	outermost := ""
+	for dir := filepath.Dir(file); dir != "." && f.hasFile(dir+"/__init__.py"); dir = filepath.Dir(dir) {
+		outermost = dir
+	}
+	if outermost == "" {
+		return nil
+	}
+	return f.packageFiles(outermost)
+}
+
+func (f *File) nearestPackageJSON(file string) []string {
+	for dir := file; dir != "."; {
+		dir = filepath.Dir(dir)
+		if name := filepath.Join(dir, "package.json"); f.hasFile(name) {
+			return []string{name}
+		}
+	}
+	return nil
+}
+
+// packageFiles returns the source and the data of a Python package. It omits what is hidden, what programs and weir
+// write, and installed packages.
+func (f *File) packageFiles(dir string) (names []string) {
+	// An entry that cannot be read is reported when a node misses it.
+	_ = fs.WalkDir(os.DirFS(filepath.Join(f.Dir, dir)), ".", func(path string, entry fs.DirEntry, err error) error {
+		if err != nil || path == "." {
+			return nil
+		}
+		name, isHidden := filepath.Join(dir, path), strings.HasPrefix(entry.Name(), ".")
+		isFileOrLink := entry.Type().IsRegular() || entry.Type()&fs.ModeSymlink != 0
+		switch {
+		case entry.IsDir() && (isHidden || isToolDirectory(filepath.Join(f.Dir, name))):
+			return fs.SkipDir
+		case isFileOrLink && !isHidden && !isByproduct(name) && !f.isInputOrOutput(name):
+			names = append(names, name)
+		}
+		return nil
+	})
+	return names
+}
+
+// hasFile reports whether a name below Dir leads to a regular file.
+func (f *File) hasFile(name string) bool {
+	info, err := os.Stat(filepath.Join(f.Dir, name))
+	return err == nil && info.Mode().IsRegular()
+}

@@ -1,0 +1,82 @@
+"""Imports the user's module through Python's own machinery, under the name that the user's tests would give it."""
+
+from __future__ import annotations
+
+import os
+import sys
+from importlib import import_module
+from importlib.machinery import SourceFileLoader
+from importlib.util import module_from_spec, spec_from_file_location
+from types import CodeType, ModuleType
+
+_STANDARD_LIBRARY = os.path.dirname(os.__file__) + os.sep
+_PACKAGE_DIRECTORIES = {"site-packages", "dist-packages"}
+
+
+def compile_own_modules_from_source() -> None:
+    """Ignore the cached bytecode of the user's own modules, which hides an edit that keeps a file's size and second.
+
+    This replaces a method of the loader, because editable installs create that loader without asking any path hook.
+    """
+    get_cached_code = SourceFileLoader.get_code
+
+    def get_code(self: SourceFileLoader, fullname: str) -> CodeType | None:
+        path = os.path.abspath(self.get_filename(fullname))
+        if path.startswith(_STANDARD_LIBRARY) or _PACKAGE_DIRECTORIES.intersection(path.split(os.sep)):
+            return get_cached_code(self, fullname)
+        return self.source_to_code(self.get_data(path), path)
+
+    SourceFileLoader.get_code = get_code  # type: ignore[method-assign,assignment]
+
+
+def import_reference(reference: str) -> ModuleType:
+    """Import a file, or a module by its name. The working directory is that of the pipeline."""
+    sys.argv = [reference]
+    return _import_file(os.path.abspath(reference)) if reference.endswith(".py") else _import_name(reference)
+
+
+def _import_name(name: str) -> ModuleType:
+    roots = [root for root in (os.getcwd(), os.path.abspath("src")) if os.path.isdir(root)]
+    sys.path[:0] = roots
+    top, *rest = name.split(".")
+    if top in sys.modules:  # An import would return that module, whatever the project has.
+        for root in roots:
+            for path in (os.path.join(root, top, "__init__.py"), os.path.join(root, top + ".py")):
+                if os.path.isfile(path):
+                    return _import_below(top, path, rest)
+    return import_module(name)
+
+
+def _import_file(path: str) -> ModuleType:
+    try:
+        os.stat(path)
+    except OSError as error:
+        raise ModuleNotFoundError(error) from None
+    directory, file_name = os.path.split(path)
+    root, top_path, names = directory, path, [file_name.removesuffix(".py")]
+    while _is_package(root) and "." not in names[0]:
+        top_path = os.path.join(root, "__init__.py")
+        root, package = os.path.split(root)
+        names.insert(0, package)
+    sys.path.insert(0, root)
+    if root != directory:  # For `import helpers`. In front, a package's email.py would hide the standard one.
+        sys.path.append(directory)
+    return _import_below(names[0], top_path, [name for name in names[1:] if name != "__init__"])
+
+
+def _is_package(directory: str) -> bool:
+    """The pipeline's own directory does not count, because it has another name on other nodes."""
+    has_init = os.path.isfile(os.path.join(directory, "__init__.py"))
+    return has_init and os.path.basename(directory) != "" and not os.path.samefile(directory, os.curdir)
+
+
+def _import_below(top: str, top_path: str, rest: list[str]) -> ModuleType:
+    """Import the top-level module or package at top_path, and then its submodule."""
+    if getattr(sys.modules.get(top), "__file__", None) != top_path:
+        if top in sys.modules or "." in top:  # A file such as token.py must not replace what others have imported.
+            top = top.replace(".", "_") + "_function"
+        spec = spec_from_file_location(top, top_path)
+        assert spec and spec.loader  # The name ends in .py.
+        module = sys.modules[top] = module_from_spec(spec)
+        spec.loader.exec_module(module)
+    return import_module(".".join([top, *rest]))
