@@ -36,6 +36,8 @@ const (
 	LoadTimeout = 10 * time.Minute
 	// ExitNotLoadable is the exit code of a runner that cannot find or compile its function (EX_CONFIG).
 	ExitNotLoadable = 78
+	// MaxArgsBytes limits Settings.Args. Linux allows 128 KiB for the variable, which also has the runner's source.
+	MaxArgsBytes = 8 << 10
 	// ShippedFileHint is the Settings.MissingFileHint of a role that another machine has sent.
 	ShippedFileHint = "if it lies beside the pipeline file, list it under files, so that weir ships it to this node"
 )
@@ -52,6 +54,16 @@ type Settings struct {
 	StdoutPipe bool `json:"stdout_pipe"`
 	// MissingFileHint is added to the error about a missing module, or a missing file of the project.
 	MissingFileHint string `json:"missing_file_hint"`
+
+	Args string `json:"args"` // the role's args as a JSON object of at most MaxArgsBytes, or ""
+	// VariableArgs names the texts in Args that come from variables. Python converts them to their parameters' types.
+	VariableArgs []string `json:"variable_args"`
+	// Threads, if above 1, is how many calls a Python runner makes concurrently. It neither announces that nor accepts
+	// a cancel.
+	Threads int `json:"threads"`
+	// OutputFiles means that each request has the field directory, and that results are ignored. Independently of it, a
+	// request may have the field path instead of a body.
+	OutputFiles bool `json:"output_files"`
 }
 
 // A Language says how to start the runner for one kind of source file.

@@ -14,7 +14,7 @@ const MAX_GENERATED_CHARS = 64 << 20;
 
 /** @typedef {import("./frames.js").Frame} Frame */
 /** @typedef {import("./worker.js").Context} Context */
-/** @typedef {(input: unknown, context?: Context) => unknown} WorkerFunction */
+/** @typedef {(...parameters: unknown[]) => unknown} WorkerFunction */
 /** @typedef {string | typeof DROP | undefined} Output The JSON of a result, or the reason why there is none. */
 /**
  * The role's settings. internal/worker/function defines them.
@@ -25,12 +25,16 @@ const MAX_GENERATED_CHARS = 64 << 20;
  * @property {boolean} one_call
  * @property {boolean} tombstones
  * @property {string} missing_file_hint
+ * @property {string} args
+ * @property {boolean} output_files
  */
 
 /** Handles the requests of one process. */
 export class Caller {
   #function;
   #settings;
+  #args;
+  #takesContext;
   /** @type {Map<number, Call>} The calls that weir may cancel, by the ID of their record. */
   #suspended = new Map();
 
@@ -41,6 +45,9 @@ export class Caller {
   constructor(workerFunction, settings) {
     this.#function = workerFunction;
     this.#settings = settings;
+    this.#args = /** @type {Context["args"]} */ (decode(settings.args || "{}"));
+    // length does not count a parameter with a default, as in (doc, { args } = {}).
+    this.#takesContext = workerFunction.length > (settings.output_files ? 2 : 1) || settings.args !== "";
   }
 
   /**
@@ -69,11 +76,11 @@ export class Caller {
       if (documents.length > 1 && this.#settings.one_call) {
         throw new BadDocument("the record has several documents, and idempotent: false allows only one call for it");
       }
-      const context = new CallContext(frame, call);
+      const context = new CallContext(frame, call, this.#args);
       /** @type {Output[]} */
       const outputs = [];
       for (const document of documents) {
-        let result = this.#call(document, context);
+        let result = this.#call(document, context, frame.directory);
         if (!hasSuspended && (isThenable(result) || isAsyncIterable(result))) {
           hasSuspended = true;
           this.#suspended.set(frame.id, call);
@@ -136,12 +143,12 @@ export class Caller {
    */
   async #callBatch(frames, documents) {
     const call = new Call(frames[0]);
-    const batch = frames.map((frame) => new CallContext(frame, call));
+    const batch = frames.map((frame) => new CallContext(frame, call, this.#args));
     const attempt = Math.max(...frames.map((frame) => frame.attempt));
     /** @type {Output[]} */
     const outputs = [];
     try {
-      const result = await this.#call(documents, new CallContext({ attempt }, call, batch));
+      const result = await this.#call(documents, new CallContext({ attempt }, call, this.#args, batch));
       if (isAsyncIterable(result) || isIterator(result)) {
         const add = this.#collector(outputs, call);
         for await (const item of result) add(item);
@@ -162,10 +169,12 @@ export class Caller {
   /**
    * @param {unknown} input
    * @param {Context} context
+   * @param {string} [directory]
    */
-  #call(input, context) {
+  #call(input, context, directory) {
     const workerFunction = this.#function; // A call as a method would pass this object on.
-    return workerFunction.length > 1 ? workerFunction(input, context) : workerFunction(input);
+    if (directory === undefined) return this.#takesContext ? workerFunction(input, context) : workerFunction(input);
+    return this.#takesContext ? workerFunction(input, directory, context) : workerFunction(input, directory);
   }
 
   /**
@@ -193,6 +202,7 @@ export class Caller {
    */
   #toOutput(result) {
     if (result === undefined || result === null) return undefined;
+    if (this.#settings.output_files) return undefined; // Only the files count.
     if (result === DROP) return DROP;
     let text;
     try {
@@ -247,10 +257,11 @@ export class Caller {
 }
 
 /**
- * Returns the documents of a record: its body if that is one JSON value, and otherwise its lines.
+ * Returns the documents of a record: its path, or its body if that is one JSON value, or else its lines.
  * @param {Frame} frame
  */
-function parseRecord({ body }) {
+function parseRecord({ body, path }) {
+  if (path !== undefined) return [path];
   if (body === undefined) throw new BadDocument("not a JSON document: the record is not UTF-8");
   try {
     return [decode(body)];
@@ -276,10 +287,12 @@ class CallContext {
   /**
    * @param {Omit<Frame, "id">} frame
    * @param {Call} call
+   * @param {Context["args"]} args
    * @param {Context[]} batch
    */
-  constructor({ attempt, key, header = {} }, call, batch = []) {
+  constructor({ attempt, key, header = {} }, call, args, batch = []) {
     this.#call = call;
+    this.args = args;
     this.attempt = attempt;
     this.key = key ?? null;
     this.headers = header;

@@ -21,6 +21,8 @@ const HEARTBEAT_MS = 20;
  * @property {number} attempt
  * @property {boolean} [last]
  * @property {string} [body]
+ * @property {string} [path] With `input: path`, instead of the body.
+ * @property {string} [directory] With `output: files`.
  * @property {string} [key]
  * @property {Record<string, string>} [header]
  */

@@ -19,8 +19,9 @@ export class Retry extends Error {
 export const DROP = Symbol.for("weir.drop");
 
 /**
- * The second argument of a function that requires one.
+ * The last argument of a function that requires one.
  * @typedef {object} Context
+ * @property {Record<string, unknown>} args The role's args.
  * @property {number} attempt The number of this attempt. For a batch, the highest of its documents.
  * @property {string | null} key
  * @property {Record<string, string>} headers

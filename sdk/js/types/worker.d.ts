@@ -8,6 +8,10 @@ export declare class Retry extends Error {
 export declare const DROP: unique symbol;
 export type Context = {
     /**
+     * The role's args.
+     */
+    args: Record<string, unknown>;
+    /**
      * The number of this attempt. For a batch, the highest of its documents.
      */
     attempt: number;
@@ -28,8 +32,9 @@ export type Context = {
     batch: Context[];
 };
 /**
- * The second argument of a function that requires one.
+ * The last argument of a function that requires one.
  * @typedef {object} Context
+ * @property {Record<string, unknown>} args The role's args.
  * @property {number} attempt The number of this attempt. For a batch, the highest of its documents.
  * @property {string | null} key
  * @property {Record<string, string>} headers

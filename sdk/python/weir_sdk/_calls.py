@@ -8,12 +8,13 @@ from __future__ import annotations
 import inspect
 import types
 from collections.abc import AsyncIterator, Coroutine, Generator, Iterator
-from typing import NamedTuple, TypedDict
+from typing import NamedTuple
 
 from ._codec import Decoder, encode, to_list
 from ._failures import format_error, has_class_name
-from ._frames import Channel, Frame, Heartbeat
+from ._frames import Channel, Frame, Heartbeat, to_os_path
 from ._loader import Target
+from ._settings import Settings
 from .worker import BadDocument, Context
 
 # The outputs of a block are joined into records of about this length, whose frames fit any record-max.
@@ -27,18 +28,6 @@ _NOTHING = ""
 _DROPPED = " "
 
 
-class Settings(TypedDict):
-    """The role's settings. internal/worker/function defines them."""
-
-    file: str
-    name: str
-    record_max: int
-    one_call: bool
-    tombstones: bool
-    stdout_pipe: bool
-    missing_file_hint: str
-
-
 class Call(NamedTuple):
     """A request that is not complete."""
 
@@ -50,6 +39,13 @@ class Call(NamedTuple):
 def require_event_loop() -> Generator[None, None, None]:
     """Suspend the caller once. The runner resumes it in an event loop, which it starts if there is none."""
     yield
+
+
+def run_until_suspended(coroutine: Coroutine[object, None, None]) -> bool:
+    """Run a coroutine, and report whether it has finished."""
+    for _ in coroutine.__await__():
+        return False
+    return True
 
 
 class Caller:
@@ -106,9 +102,11 @@ class Caller:
             raise BadDocument("the record has several documents, and idempotent: false allows only one call for it")
         function, outputs = self._target.function, []
         with Heartbeat(self._channel, frame) as heartbeat:
-            context = _context_of(frame, heartbeat) if self._target.takes_context else None
+            further: list[object] = [to_os_path(frame["directory"])] if "directory" in frame else []
+            if self._target.takes_context:
+                further.append(_context_of(frame, heartbeat))
             for document in documents:
-                result = function(document) if context is None else function(document, context)
+                result = function(document, *further) if further else function(document)
                 if type(result) is dict:
                     outputs.append(self._encode(result))
                 elif result is not None:
@@ -206,7 +204,7 @@ class Caller:
             return
         bodies = [output for output in outputs if output not in (_NOTHING, _DROPPED)]
         headers = frame.get("header", {})
-        is_tombstone = frame["body"] == "" and headers.get("weir-value") == "null"
+        is_tombstone = frame.get("body") == "" and headers.get("weir-value") == "null"
         if is_tombstone and self._settings["tombstones"]:
             bodies = [""]
         elif not bodies:
@@ -236,8 +234,20 @@ class Caller:
             self._channel.respond(frame, **fields)
 
 
+class FileCaller(Caller):
+    """Handles the requests of a role with `output: files`. Only the files count, so any result is ignored."""
+
+    def begin(self, frames: list[Frame], decode: Decoder) -> Coroutine[object, None, None]:
+        return self.handle(frames, decode)
+
+    def _encode(self, result: object) -> str:
+        return _NOTHING
+
+
 def _parse_record(frame: Frame, decode: Decoder) -> list[object]:
-    """Return the documents of a record: its body if that is one JSON value, and otherwise its lines."""
+    """Return the documents of a record: its path, or its body if that is one JSON value, or else its lines."""
+    if "path" in frame:
+        return [to_os_path(frame["path"])]
     if "body" not in frame:
         raise BadDocument("not a JSON document: the record is not UTF-8")
     try:

@@ -30,6 +30,8 @@ class Frame(TypedDict, total=False):
     attempt: int
     last: bool
     body: str
+    path: str  # With `input: path`, instead of the body.
+    directory: str  # With `output: files`.
     key: str
     header: dict[str, str]
     cancel: int
@@ -111,7 +113,7 @@ class Channel:
     def flush(self) -> None:
         """Write all responses so far."""
         with self.lock:
-            count = len(self._unwritten)  # The main thread appends without the lock.
+            count = len(self._unwritten)  # Responses are appended without the lock.
             self._output.write("".join(self._unwritten[:count]).encode())
             del self._unwritten[:count]
             self._output.flush()

@@ -10,14 +10,15 @@ from __future__ import annotations
 import inspect
 import os
 import sys
-from collections.abc import Coroutine
+from functools import partial
 from typing import NoReturn
 
-from ._calls import Call, Caller, Settings, require_event_loop
+from ._calls import Call, Caller, FileCaller, require_event_loop, run_until_suspended
 from ._failures import format_error, shorten
 from ._frames import Channel
 from ._imports import compile_own_modules_from_source
 from ._loader import Target
+from ._settings import Settings
 from ._shutdown import Shutdown
 
 # EX_CONFIG tells weir that another start on this node would fail too.
@@ -31,32 +32,34 @@ def main(settings: Settings) -> NoReturn:
     channel, shutdown = Channel(settings["stdout_pipe"]), Shutdown()
     try:
         serving = _serve(channel, shutdown, settings)
-        if not _run_until_suspended(serving):
+        if not run_until_suspended(serving):
             from ._event_loop import run  # Only here, because the import of asyncio delays the start.
 
             run(serving, shutdown)
     except Exception as error:
-        try:
-            channel.flush()
-            print(format_error(error), file=sys.stderr, flush=True)
-        finally:  # After a MemoryError, even the report may fail.
-            os._exit(1)
+        _crash(channel, error)
     finally:
         channel.flush()
     shutdown.exit()
 
 
-def _run_until_suspended(call: Coroutine[object, None, None]) -> bool:
-    """Run a coroutine, and report whether it has finished."""
-    for _ in call.__await__():
-        return False
-    return True
+def _crash(channel: Channel, error: BaseException) -> NoReturn:
+    """End the process without waiting for other threads."""
+    code = 1
+    try:
+        channel.flush()
+        if isinstance(error, SystemExit) and not isinstance(error.code, str):
+            code = error.code or 0
+        else:
+            print(format_error(error), file=sys.stderr, flush=True)
+    finally:  # After a MemoryError, even the report may fail.
+        os._exit(code)
 
 
 async def _serve(channel: Channel, shutdown: Shutdown, settings: Settings) -> None:
     compile_own_modules_from_source()
     try:
-        target = Target(settings["file"], settings["name"])
+        target = Target(settings)
         if target.is_async_class():
             await require_event_loop()
         target.prepare()
@@ -64,8 +67,12 @@ async def _serve(channel: Channel, shutdown: Shutdown, settings: Settings) -> No
         _fail_to_load(channel, error, settings)
     channel.report("ready")
 
-    caller = Caller(target, channel, settings)
-    if suspended := _serve_synchronously(channel, caller):
+    caller = (FileCaller if settings["output_files"] else Caller)(target, channel, settings)
+    if settings["threads"] > 1:
+        from ._threads import serve_with_threads
+
+        serve_with_threads(channel, caller, settings["threads"], partial(_crash, channel))
+    elif suspended := _serve_synchronously(channel, caller):
         from ._event_loop import ConcurrentCalls
 
         await require_event_loop()
@@ -97,7 +104,7 @@ def _serve_synchronously(channel: Channel, caller: Caller) -> Call | None:
         while channel.requests:
             frames, decode = channel.requests.popleft()
             coroutine = caller.begin(frames, decode)
-            if coroutine and not _run_until_suspended(coroutine):
+            if coroutine and not run_until_suspended(coroutine):
                 if "last" not in frames[0]:  # weir sends no second slow record until it knows that calls overlap.
                     channel.respond(frames[0], concurrent=True)
                     channel.flush()

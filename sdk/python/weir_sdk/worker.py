@@ -31,7 +31,7 @@ DROP: Final = WeirDrop()
 
 
 class Context(NamedTuple):
-    """The second argument of a function that requires one. A unit test can build its own."""
+    """The argument for a required parameter that the role's args leave open. A unit test can build its own."""
 
     attempt: int = 1
     """The number of this attempt. For a batch, the highest of its documents."""

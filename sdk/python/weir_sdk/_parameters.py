@@ -1,0 +1,115 @@
+"""Matches the role's args and the context to the parameters of the user's function.
+
+The errors are ImportErrors, because the function does not exist as the role describes it.
+"""
+
+from __future__ import annotations
+
+import inspect
+import json
+import re
+import sys
+from collections.abc import Callable
+from functools import partial
+from typing import Any
+
+_SCALAR_ANNOTATION = re.compile(r"(?:(?:typing\.)?Optional\[|None \| )?(int|float|bool)(?:\]| \| None)?")
+_BOOLEANS = {"true": True, "1": True, "false": False, "0": False}
+_PARSERS: dict[str, Callable[[str], object]] = {
+    "int": int,
+    "float": float,
+    "bool": lambda text: _BOOLEANS[text.lower()],
+}
+
+
+class Parameters:
+    """The parameters of a function or a constructor. name is for errors."""
+
+    def __init__(self, function: Callable[..., object], name: str) -> None:
+        self._function = function
+        self._name = name
+        self._signature, self._is_decorated = _signature_of(function)
+
+    def are_optional(self) -> bool:
+        """Report whether a call needs no argument."""
+        return not self._unfilled(0, {})
+
+    def keywords(self, args: str, variable_args: list[str], positional_count: int) -> dict[str, object]:
+        """Return the keyword arguments for args, a JSON object. Those in variable_args get their parameter's type."""
+        keywords: dict[str, object] = json.loads(args or "{}")
+        try:
+            self._signature.bind_partial(*range(min(positional_count, len(self._signature.parameters))), **keywords)
+        except TypeError as error:
+            if keywords:
+                raise ImportError(f"args do not fit {self._name}: {error}") from None
+        for key in variable_args:
+            type_name = _scalar_type_of(self._signature.parameters.get(key))
+            try:
+                keywords[key] = _PARSERS.get(type_name, str)(str(keywords[key]))
+            except (KeyError, ValueError):  # The message omits the value, which may be secret.
+                raise ImportError(f"{self._name} takes {key} as {type_name}, but its variable is not one") from None
+        return keywords
+
+    def bind(self, positional: list[str], keywords: dict[str, object]) -> tuple[Callable[..., object], bool]:
+        """Return a function that takes the positional arguments, and whether the context must follow them."""
+        usage = f"{self._name} must take {' and '.join(positional)}, and may then take a context"
+        try:
+            unfilled = self._unfilled(len(positional), keywords)
+        except TypeError:
+            raise ImportError(usage) from None
+        if self._is_decorated:  # The decorator may supply the others.
+            unfilled = list(filter(_declares_context, unfilled))
+        missing = [parameter.name for parameter in unfilled if not _declares_context(parameter)]
+        if len(unfilled) > 1 or (missing and unfilled[0].kind is inspect.Parameter.KEYWORD_ONLY):
+            raise ImportError(f"{usage}: give {', '.join(missing) or 'the rest'} a value under args")
+        function = partial(self._function, **keywords) if keywords else self._function
+        if unfilled and not self._follows(len(positional), unfilled[0]):
+            key = unfilled[0].name
+            return lambda *arguments: function(*arguments[:-1], **{key: arguments[-1]}), True
+        return function, bool(unfilled)
+
+    def _follows(self, positional_count: int, parameter: inspect.Parameter) -> bool:
+        index = list(self._signature.parameters).index(parameter.name)
+        return index == positional_count and parameter.kind is not parameter.KEYWORD_ONLY
+
+    def _unfilled(self, positional_count: int, keywords: dict[str, object]) -> list[inspect.Parameter]:
+        """Return the parameters that still need a value. Raise TypeError if the arguments do not fit."""
+        bound = self._signature.bind_partial(*range(positional_count), **keywords).arguments
+        return [
+            parameter
+            for parameter in self._signature.parameters.values()
+            if parameter.name not in bound
+            and parameter.default is parameter.empty
+            and parameter.kind not in (parameter.VAR_POSITIONAL, parameter.VAR_KEYWORD)
+        ]
+
+
+def _signature_of(function: Callable[..., object]) -> tuple[inspect.Signature, bool]:
+    """Return the signature, and whether it is that of a function behind a decorator which takes any arguments."""
+    options: dict[str, Any] = {}
+    if sys.version_info >= (3, 14):  # An annotation may name a type that only a type checker imports.
+        from annotationlib import Format
+
+        options["annotation_format"] = Format.STRING
+    try:
+        outer = inspect.signature(function, follow_wrapped=False, **options)
+        if all(parameter.kind is not parameter.VAR_POSITIONAL for parameter in outer.parameters.values()):
+            return outer, False
+        inner = inspect.signature(function, **options)
+        return inner, list(inner.parameters) != list(outer.parameters)
+    except ValueError:  # Some built-in functions have no signature.
+        return inspect.signature(lambda *_arguments, **_keywords: None), False
+
+
+def _declares_context(parameter: inspect.Parameter) -> bool:
+    return parameter.name.lstrip("_") in ("context", "ctx") or "Context" in str(parameter.annotation)
+
+
+def _scalar_type_of(parameter: inspect.Parameter | None) -> str:
+    """Return the name of the type that a parameter's annotation states, or else that of its default."""
+    if parameter is None:
+        return "str"
+    annotation = parameter.annotation
+    text = annotation.__name__ if isinstance(annotation, type) else str(annotation).strip("'\"")
+    match = _SCALAR_ANNOTATION.fullmatch(text)
+    return match[1] if match else type(parameter.default).__name__
