@@ -192,6 +192,8 @@ github.com/pierrec/lz4             <- internal/connector/parquet
 github.com/goccy/go-yaml           <- internal/configkey
 go.yaml.in/yaml                    <- internal/configkey
 github.com/DataDog/sketches-go     <- internal/step/aggregate
+github.com/compose-spec            <- internal/pipefile
+github.com/sirupsen/logrus         <- internal/pipefile
 github.com/itchyny/gojq            <- internal/expr/jq
 github.com/itchyny/timefmt-go      <- internal/expr/jq
 github.com/robfig/cron             <- internal/base/cron

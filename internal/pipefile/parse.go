@@ -1,6 +1,6 @@
 package pipefile
 
-// This file parses the top-level sections of a pipeline file. Its only inputs are the text and environment variables.
+// This file parses the top-level sections of a pipeline file. Its only inputs are the text and the values of variables.
 
 import (
 	"bytes"
@@ -8,7 +8,6 @@ import (
 	"encoding/json"
 	"errors"
 	"maps"
-	"os"
 	"slices"
 	"strings"
 
@@ -31,8 +30,8 @@ type fileDecoder struct {
 type Resolver func(*File) error
 
 // Parse parses text as the pipeline file called name. Relative paths are resolved against that file's directory. The
-// value of ${NAME} comes from overrides, the variables given with --set, or else from the environment. A missing value
-// is no error here. File.CheckVariables reports it.
+// value of ${NAME} comes from overrides, the variables given with --set, from the environment, or else from the file .env
+// in that directory. A missing value is no error here. File.CheckVariables reports it.
 func Parse(name string, text []byte, overrides map[string]string, resolve Resolver) (*File, error) {
 	return configkey.Parse(name, text, func(d *configkey.Decoder, doc configkey.Node) (*File, error) {
 		return parseDocument(d, doc, overrides, resolve)
@@ -62,10 +61,10 @@ func Schema() []byte {
 // parseDocument converts a YAML document to a File. It rejects a variable in overrides that the document does not use,
 // because that is probably a typo.
 func parseDocument(d *configkey.Decoder, doc configkey.Node, overrides map[string]string, resolve Resolver) (*File, error) {
-	unused := maps.Clone(overrides)
+	unused, variables := maps.Clone(overrides), newVariableSources(d.Dir, overrides)
 	d.Lookup = func(name string) (string, bool) {
 		delete(unused, name)
-		return lookupVariable(overrides, name)
+		return variables.lookup(name)
 	}
 	f, err := (&fileDecoder{Decoder: d}).decodeFile(withoutExtensionKeys(doc), resolve)
 	if err != nil {
@@ -78,7 +77,10 @@ func parseDocument(d *configkey.Decoder, doc configkey.Node, overrides map[strin
 		}
 		return nil, d.Errorf(doc, "--set %s: the file has no ${%s}", names[0], names[0])
 	}
-	f.overrides = maps.Clone(overrides)
+	f.overrides = variables.overrides
+	if variables.dotEnvErr != nil {
+		f.dotEnvErr = d.Errorf(doc, "%v", variables.dotEnvErr)
+	}
 	return f, nil
 }
 
@@ -96,14 +98,6 @@ func withoutExtensionKeys(doc configkey.Node) configkey.Node {
 		}
 	}
 	return &rest
-}
-
-// lookupVariable returns the value of a variable from overrides, or else from the environment.
-func lookupVariable(overrides map[string]string, name string) (string, bool) {
-	if v, ok := overrides[name]; ok {
-		return v, true
-	}
-	return os.LookupEnv(name)
 }
 
 // topLevelKeys declares the top-level keys of a pipeline file.

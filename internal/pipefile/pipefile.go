@@ -3,7 +3,7 @@
 //
 //	enrich.yaml ── Load ──> File ── plan.New ──> Plan ── assemble.BuildRole ──> the roles of a node
 //
-// Parsing reads only the pipeline file and environment variables. The package never runs a program that the file names,
+// Parsing reads only the pipeline file, environment variables and .env. The package never runs a program that the file names,
 // starts no goroutine and has no mutable global state. Only File.RequiredFiles, File.FileDigests and
 // File.RoleFingerprint access other files, in order to list or hash the files that a program uses.
 //
@@ -54,7 +54,8 @@ type File struct {
 	asWritten      map[string]Role          // the roles before variables and Dir were substituted; nil for a File built in Go
 	unsetVarErrors map[string][]error       // for each role, an error for each variable that has no value
 	warnings       []configkey.Error        // text that YAML interprets differently from how it looks
-	overrides      map[string]string        // variable values from --set, which take precedence over the environment
+	overrides      map[string]string        // variable values from --set and .env
+	dotEnvErr      error                    // why the file .env could not be used
 }
 
 // A Role is the configuration of one vertex of the pipeline's graph. Exactly one of Exec, Sh, HTTP, Step, Tap, Sink and
@@ -209,6 +210,9 @@ func (f *File) CheckVariables(roles ...string) error {
 	var errs []error
 	for _, role := range roles {
 		errs = append(errs, f.unsetVarErrors[role]...)
+	}
+	if len(errs) > 0 {
+		errs = append(errs, f.dotEnvErr)
 	}
 	return errors.Join(errs...)
 }

@@ -75,7 +75,8 @@ func Load(path string, overrides map[string]string) (*File, error) {
 }
 
 // Parse parses text as the pipeline file called name. Relative paths are resolved against that file's directory. The
-// value of ${NAME} comes from overrides or else from the environment; a missing value is reported only by File.Unset.
+// value of ${NAME} comes from overrides, from the environment, or else from the file .env in that directory; a missing
+// value is reported only by File.Unset.
 func Parse(name string, text []byte, overrides map[string]string) (*File, error) {
 	return toPublicFile(pipefile.Parse(name, text, overrides, plan.Resolve))
 }
