@@ -11,6 +11,9 @@
 //   - "ready" follows once the function is loaded. weir sends no record before.
 //   - "closed" follows the end of the input, once every close has succeeded. The exit may then take 10 s more.
 //   - "failed", with error, replaces "ready" or "closed".
+//   - "imported" has modules, a list of {path, sha256} for the user's own modules that were not reported yet. It precedes
+//     "ready", or the response of the call that has imported them. A path is relative to the working directory, and may
+//     lead out of it. Modules in site-packages, node_modules and the standard library are not the user's own.
 //
 // Once a runner has announced concurrent calls, weir may send {"cancel":ID}. If that call is open, the runner
 // immediately fails it with the error "cancelled", and sends nothing more about it.
@@ -64,6 +67,8 @@ type Settings struct {
 	// OutputFiles means that each request has the field directory, and that results are ignored. Independently of it, a
 	// request may have the field path instead of a body.
 	OutputFiles bool `json:"output_files"`
+	// ReportsImports asks for the messages "imported".
+	ReportsImports bool `json:"reports_imports"`
 }
 
 // A Language says how to start the runner for one kind of source file.

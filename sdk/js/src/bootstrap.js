@@ -4,16 +4,29 @@
 // URL. Its resolve hook turns the other files into data URLs too. An import of weir-sdk finds those, unless the package is
 // installed. There is no load hook, because some releases of Node give CommonJS a reduced require as soon as one exists.
 
+import { createHash } from "node:crypto";
+import { readFileSync } from "node:fs";
 import module from "node:module";
-import { resolve as resolvePath } from "node:path";
+import { relative, resolve as resolvePath } from "node:path";
+import { fileURLToPath } from "node:url";
+import { MessageChannel } from "node:worker_threads";
 
 // Stack traces show the embedded files below this URL.
 const BASE_URL = "weir:/sdk/";
 const DATA_URL_PREFIX = "data:text/javascript,/*weir*/";
 
-/** @typedef {{sources: Record<string, string>, isInstalled: boolean}} Embedded */
+/**
+ * The state of the hook, which older releases of Node run on a thread of its own.
+ * @typedef {object} Embedded
+ * @property {Record<string, string>} sources
+ * @property {boolean} isInstalled
+ * @property {import("node:worker_threads").MessagePort} [imports] Gets the user's modules, if weir wants to know them.
+ */
 /** @type {Embedded} */
 let embedded = { sources: {}, isInstalled: false };
+const projectDirectory = process.cwd();
+/** @type {Set<string>} */
+const seenPaths = new Set();
 
 /** @param {Embedded} data */
 export function initialize(data) {
@@ -28,7 +41,42 @@ export function resolve(specifier, context, next) {
   if (specifier.startsWith("./") && context.parentURL?.startsWith(DATA_URL_PREFIX)) {
     return { url: dataURLOf(specifier.slice("./".length)), shortCircuit: true };
   }
-  return next(specifier, context);
+  const resolved = next(specifier, context);
+  if (!embedded.imports) return resolved;
+  /** @param {import("node:module").ResolveFnOutput} result */
+  const observe = (result) => {
+    if (result.url.startsWith("file:")) postImport(fileURLToPath(result.url));
+    return result;
+  };
+  // On the hook's own thread, next is async.
+  return resolved instanceof Promise ? /** @type {never} */ (resolved.then(observe)) : observe(resolved);
+}
+
+/**
+ * Posts the hash of a file that Node is about to load, unless it is part of an installed package. If the file is edited in
+ * between, the hash is that of the older text, so weir still finds that the file has changed.
+ * @param {string} file
+ */
+function postImport(file) {
+  if (seenPaths.has(file)) return;
+  seenPaths.add(file);
+  const path = relative(projectDirectory, file);
+  if (path.split("/").includes("node_modules")) return;
+  try {
+    embedded.imports?.postMessage({ path, sha256: createHash("sha256").update(readFileSync(file)).digest("hex") });
+  } catch {
+    seenPaths.delete(file); // Node reports a file that it cannot read.
+  }
+}
+
+/** Before registerHooks, require passed no hook. */
+function observeRequire() {
+  const prototype = /** @type {{load(file: string): void}} */ (/** @type {unknown} */ (module.prototype));
+  const { load } = prototype;
+  prototype.load = function (file) {
+    postImport(file);
+    return load.call(this, file);
+  };
 }
 
 /** @param {string} name */
@@ -39,12 +87,23 @@ function dataURLOf(name) {
 /** @param {{sources: Record<string, string>, settings: import("./calls.js").Settings}} payload */
 export async function start({ sources, settings }) {
   removeTracesOfEval();
-  initialize({ sources, isInstalled: isInstalledFor(settings.file) });
-  if (module.registerHooks) module.registerHooks({ resolve });
-  else module.register(import.meta.url, { data: embedded });
+  const isInstalled = isInstalledFor(settings.file);
+  const imports = settings.reports_imports ? new MessageChannel() : undefined;
+  const threadImports = settings.reports_imports && !module.registerHooks ? new MessageChannel() : undefined;
+  initialize({ sources, isInstalled, imports: imports?.port1 });
+  if (module.registerHooks) {
+    module.registerHooks({ resolve });
+  } else {
+    const port = threadImports?.port1;
+    module.register(import.meta.url, { data: { ...embedded, imports: port }, transferList: port ? [port] : [] });
+    if (imports) observeRequire();
+  }
   /** @type {typeof import("./runner.js")} */
   const runner = await import(dataURLOf("runner.js"));
-  await runner.main(settings);
+  await runner.main(
+    settings,
+    [imports, threadImports].flatMap((channel) => channel?.port2 ?? []),
+  );
 }
 
 /** Makes the process look as if Node had started it with a file. */

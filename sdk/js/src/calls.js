@@ -27,6 +27,7 @@ const MAX_GENERATED_CHARS = 64 << 20;
  * @property {string} missing_file_hint
  * @property {string} args
  * @property {boolean} output_files
+ * @property {boolean} reports_imports
  */
 
 /** Handles the requests of one process. */

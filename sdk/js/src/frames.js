@@ -6,6 +6,8 @@
 import { writeFileSync } from "node:fs";
 import { Socket } from "node:net";
 
+import { takeNewImports } from "./imports.js";
+
 const INPUT_FD = 3;
 const OUTPUT_FD = 4;
 // Responses share a write, because a system call costs more than a small function. They are written once they
@@ -91,9 +93,12 @@ export function report(event, fields) {
   flush();
 }
 
-/** Writes all responses so far. */
+/** Writes all responses so far, after the modules that may have produced them. */
 export function flush() {
-  if (unwritten !== "") writeFileSync(OUTPUT_FD, unwritten);
+  if (unwritten !== "") {
+    const lines = takeNewImports().map((module) => `${JSON.stringify({ runner: "imported", modules: [module] })}\n`);
+    writeFileSync(OUTPUT_FD, lines.join("") + unwritten);
+  }
   unwritten = "";
   writeAt = performance.now() + MAX_UNWRITTEN_MS;
 }

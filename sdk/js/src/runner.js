@@ -6,6 +6,7 @@
 import { Caller } from "./calls.js";
 import { formatError, shorten } from "./failures.js";
 import { flush, readRequests, report } from "./frames.js";
+import { watchImports } from "./imports.js";
 import { loadTarget, NotLoadable } from "./loader.js";
 
 // EX_CONFIG tells weir that another start on this node would fail too.
@@ -16,8 +17,10 @@ const EXIT_TRY_LATER = 75;
 /**
  * Serves the role's function until weir closes the input, and then ends the process.
  * @param {import("./calls.js").Settings} settings
+ * @param {import("node:worker_threads").MessagePort[]} importPorts
  */
-export async function main(settings) {
+export async function main(settings, importPorts) {
+  watchImports(importPorts);
   process.on("exit", flush);
   let target;
   try {

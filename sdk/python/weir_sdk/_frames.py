@@ -107,8 +107,12 @@ class Channel:
 
     def report(self, event: str, **fields: object) -> None:
         """Send a message about the runner itself, immediately."""
-        self._unwritten.append(encode({"runner": event, **fields}) + "\n")
+        self.queue_report(event, **fields)
         self.flush()
+
+    def queue_report(self, event: str, **fields: object) -> None:
+        """Add a message to the next write. A forked child never writes, so it may call this too."""
+        self._unwritten.append(encode({"runner": event, **fields}) + "\n")
 
     def flush(self) -> None:
         """Write all responses so far."""

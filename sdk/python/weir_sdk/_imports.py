@@ -4,19 +4,23 @@ from __future__ import annotations
 
 import os
 import sys
+from collections.abc import Callable
 from importlib import import_module
 from importlib.machinery import SourceFileLoader
 from importlib.util import module_from_spec, spec_from_file_location
 from types import CodeType, ModuleType
 
+from ._frames import Channel
+
 _STANDARD_LIBRARY = os.path.dirname(os.__file__) + os.sep
 _PACKAGE_DIRECTORIES = {"site-packages", "dist-packages"}
 
 
-def compile_own_modules_from_source() -> None:
+def compile_own_modules_from_source(on_load: Callable[[str, bytes], None] | None) -> None:
     """Ignore the cached bytecode of the user's own modules, which hides an edit that keeps a file's size and second.
 
-    This replaces a method of the loader, because editable installs create that loader without asking any path hook.
+    on_load gets the path and the source of each. This replaces a method of the loader, because editable installs create
+    that loader without asking any path hook.
     """
     get_cached_code = SourceFileLoader.get_code
 
@@ -24,9 +28,31 @@ def compile_own_modules_from_source() -> None:
         path = os.path.abspath(self.get_filename(fullname))
         if path.startswith(_STANDARD_LIBRARY) or _PACKAGE_DIRECTORIES.intersection(path.split(os.sep)):
             return get_cached_code(self, fullname)
-        return self.source_to_code(self.get_data(path), path)
+        source = self.get_data(path)
+        if on_load:
+            on_load(path, source)
+        return self.source_to_code(source, path)
 
     SourceFileLoader.get_code = get_code  # type: ignore[method-assign,assignment]
+
+
+def import_reporter(channel: Channel) -> Callable[[str, bytes], None]:
+    """Return an on_load that tells weir of each module, ahead of the response of the call that has imported it."""
+    from hashlib import sha256
+
+    project = os.getcwd()
+    reported: set[tuple[str, str]] = set()
+
+    def report(path: str, source: bytes) -> None:
+        directory, name = os.path.split(path)
+        relative = os.path.relpath(os.path.join(os.path.realpath(directory), name), project)
+        digest = sha256(source).hexdigest()
+        if (relative, digest) not in reported:
+            module = {"path": os.fsencode(relative).decode(errors="replace"), "sha256": digest}
+            channel.queue_report("imported", modules=[module])
+            reported.add((relative, digest))
+
+    return report
 
 
 def import_reference(reference: str) -> ModuleType:

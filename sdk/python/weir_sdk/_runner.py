@@ -16,7 +16,7 @@ from typing import NoReturn
 from ._calls import Call, Caller, FileCaller, require_event_loop, run_until_suspended
 from ._failures import format_error, shorten
 from ._frames import Channel
-from ._imports import compile_own_modules_from_source
+from ._imports import compile_own_modules_from_source, import_reporter
 from ._loader import Target
 from ._settings import Settings
 from ._shutdown import Shutdown
@@ -57,7 +57,7 @@ def _crash(channel: Channel, error: BaseException) -> NoReturn:
 
 
 async def _serve(channel: Channel, shutdown: Shutdown, settings: Settings) -> None:
-    compile_own_modules_from_source()
+    compile_own_modules_from_source(import_reporter(channel) if settings["reports_imports"] else None)
     try:
         target = Target(settings)
         if target.is_async_class():

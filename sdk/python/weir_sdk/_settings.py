@@ -19,3 +19,4 @@ class Settings(TypedDict):
     variable_args: list[str] | None
     threads: int
     output_files: bool
+    reports_imports: bool
