@@ -131,7 +131,7 @@ func pipelineWithKey(key, text string) string {
 	tap := "tap: stdin"
 	program := "sh: cat"
 	switch key {
-	case "interpreter":
+	case "interpreter", "args", "threads":
 		program = "function: 'tasks.py:score', " + text
 	case "exec", "sh", "function", "http", "merge":
 		program = text

@@ -135,14 +135,7 @@ func shipRole(t *testing.T, f *pipefile.File) *pipefile.File {
 	if patterns := f.RequiredFiles("m"); len(patterns) > 0 {
 		dir = unpackBundle(t, f.Dir, patterns)
 	}
-	if err := plan.Ship(f); err != nil {
-		t.Fatal(err)
-	}
-	shipped, err := pipefile.FromShippedRole(f.Pipeline, "m", dir, func([]string) (map[string]string, error) { return f.Variables("m"), nil })
-	if err != nil {
-		t.Fatal(err)
-	}
-	return shipped
+	return shippedCopy(t, f, dir)
 }
 
 func unpackBundle(t *testing.T, project string, patterns []string) string {

@@ -9,6 +9,7 @@ import (
 	"sync"
 
 	"weir/internal/configkey"
+	"weir/internal/expr/urltemplate"
 )
 
 // A KeyValue is one configuration key that a role sets.
@@ -48,7 +49,13 @@ func (f *File) KeyValues(role string) (result []KeyValue) {
 		if key.Value != nil { // nil for a key that only contains other keys, which are listed separately
 			kv.Written = formatValue(key)
 		}
-		kv.Value = variablePattern.ReplaceAllStringFunc(kv.Written, func(v string) string { return values[strings.Trim(v, "${}")] })
+		kv.Value = variablePattern.ReplaceAllStringFunc(kv.Written, func(variable string) string {
+			name := strings.Trim(variable, "${}")
+			if key.Path == "args" && urltemplate.IsCredentialName(name) { // A new credential is no edit.
+				return variable
+			}
+			return values[name]
+		})
 		if strings.HasSuffix(key.Path, ".url") {
 			kv.Written = urlAccessPattern.ReplaceAllString(kv.Written, "")
 			kv.Value = urlAccessPattern.ReplaceAllString(kv.Value, "")
@@ -60,6 +67,9 @@ func (f *File) KeyValues(role string) (result []KeyValue) {
 
 // formatValue returns the value of a key as a single line.
 func formatValue(key configkey.PresentKey) string {
+	if key.Path == "args" {
+		return argsToFlowYAML(key.Value)
+	}
 	if text, ok := configkey.Scalar(key.Value); ok {
 		return text
 	}

@@ -68,7 +68,8 @@ type Role struct {
 	Tap  *kinds.Tap
 	Sink *kinds.Sink
 
-	Function *worker.Function `json:",omitempty"` // if not nil, Exec is only the source file of this function
+	Function *worker.Function `json:",omitempty"` // if not nil, Exec is only the source file or module of this function
+	Threads  int              `json:",omitempty"` // concurrent calls of a synchronous Python function in each process; 0 means 1
 
 	Env map[string]configkey.Secret `json:",omitempty"` // environment of the role's program, or of the program of its tap or sink
 

@@ -126,7 +126,7 @@ func readRole(d *configkey.Decoder, name string, nameNode, n configkey.Node) (Ro
 		return r, err
 	}
 	keyNodes := configkey.KeyNodes(n)
-	return r, cmp.Or(checkKeyCombination(d, subject, nameNode, keyNodes), checkFunctionMode(d, subject, r, keyNodes),
+	return r, cmp.Or(checkKeyCombination(d, subject, nameNode, keyNodes), checkFunctionKeys(d, subject, r, keyNodes),
 		checkMergeAndOrderKeys(d, subject, r, keyNodes),
 		checkDocumentKeys(d, subject, r, keyNodes), checkEnvKey(d, subject, r, keyNodes), checkFileKeys(d, subject, r, keyNodes),
 		checkKindSpecificKeys(d, subject, r, keyNodes), checkRememberKey(d, subject, r, keyNodes), checkBodyKey(d, subject, r, keyNodes))
@@ -186,9 +186,9 @@ const anyBuiltInStep = "a built-in step"
 // but names a role whose handler is a Go function.
 var restrictedKeys = []struct{ keys, allowedWith []string }{
 	{[]string{"procs"}, []string{"exec", "sh", "function", "go"}},
-	{[]string{"ok", "input"}, []string{"exec", "sh"}},
-	{[]string{"mode", "files"}, []string{"exec", "sh", "function"}},
-	{[]string{"interpreter"}, []string{"function"}},
+	{[]string{"ok"}, []string{"exec", "sh"}},
+	{[]string{"mode", "files", "input"}, []string{"exec", "sh", "function"}},
+	{[]string{"interpreter", "args", "threads"}, []string{"function"}},
 	{[]string{"every"}, []string{"exec", "sh", "aggregate"}},
 	{[]string{"order"}, []string{"exec", "sh", "function", "http", "sink", anyBuiltInStep}},
 	{[]string{"deadline"}, []string{"exec", "sh", "function", "sink", anyBuiltInStep}},

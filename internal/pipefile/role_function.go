@@ -15,7 +15,10 @@ import (
 	"weir/topology"
 )
 
-// functionKeys declares the keys function and interpreter.
+// maxThreads limits the key threads. Python gains nothing from more.
+const maxThreads = 1024
+
+// functionKeys declares the keys of a function.
 func (r *Role) functionKeys() configkey.Set {
 	readFunction := func(d *configkey.Decoder, n configkey.Node, key string) ([]string, error) {
 		file, name, err := readFunctionReference(d, n, key)
@@ -31,7 +34,16 @@ func (r *Role) functionKeys() configkey.Set {
 		f.Interpreter, err = program.ReadArgv(d, configkey.AsList(n), key, "[.venv/bin/python]")
 		return f, err
 	}
+	readArguments := func(d *configkey.Decoder, n configkey.Node, key string) (_ *worker.Function, err error) {
+		f := cmp.Or(r.Function, new(worker.Function))
+		f.Args, f.VariableArgs, err = readArgs(d, n, key)
+		return f, err
+	}
 	return configkey.Set{
+		"args": configkey.NewType(configkey.Schema{"type": "object"}, readArguments).Bind(&r.Function, configkey.ChangesResults,
+			"Keyword arguments for the function or its class. A value may use ${NAME}."),
+		"threads": configkey.Count(maxThreads).Bind(&r.Threads, configkey.TuningOnly,
+			"How many calls of a synchronous Python function each process makes concurrently (default: 1)."),
 		"function": configkey.NewType(configkey.TextSchema, readFunction).Bind(&r.Exec, configkey.ChangesResults,
 			"A Python or JavaScript function, as in shop.tasks:score or tasks.py:score."),
 		"interpreter": configkey.NewType(configkey.TextOrListSchema, readInterpreter).Bind(&r.Function, configkey.ChangesResults,
@@ -51,12 +63,30 @@ func readFunctionReference(d *configkey.Decoder, n configkey.Node, key string) (
 	return file, name, nil
 }
 
-// checkFunctionMode verifies that a function has no mode but frame.
-func checkFunctionMode(d *configkey.Decoder, subject string, r Role, keyNodes map[string]configkey.Node) error {
-	if keyNodes["function"] != nil && r.Mode != topology.KindFrame {
+// checkFunctionKeys verifies that a function has no mode but frame, and can use its threads.
+func checkFunctionKeys(d *configkey.Decoder, subject string, r Role, keyNodes map[string]configkey.Node) error {
+	switch {
+	case keyNodes["function"] == nil:
+	case r.Mode != topology.KindFrame:
 		return d.Errorf(keyNodes["mode"], "%s has mode: %s, but a function always runs in mode: frame: remove mode", subject, r.Mode)
+	case r.Threads > 0 && function.IsJavaScript(r.Exec[0]):
+		return d.Errorf(keyNodes["threads"], "%s has threads, which a JavaScript function cannot use: make it async, and set capacity", subject)
+	case r.Threads > 0 && r.Batch != nil:
+		return d.Errorf(keyNodes["threads"], "%s has threads, which cannot be combined with batch: set procs instead", subject)
 	}
 	return nil
+}
+
+// FunctionWithoutCredentials returns the function of a role, or nil. Its arguments have a placeholder for each variable
+// that is a credential.
+func (f *File) FunctionWithoutCredentials(role string) *worker.Function {
+	original := f.Roles[role].Function
+	if original == nil || original.Args == "" {
+		return original
+	}
+	redacted := *original
+	redacted.Args = f.withoutCredentials(role).Function.Args
+	return &redacted
 }
 
 // functionFileAsProgram returns the file of the key function as the key exec would name it.

@@ -98,6 +98,9 @@ func (f *File) responseSettings(role string) (settings []responseSetting) {
 	if r.Function != nil {
 		add("its function", "function %q\n", r.Function.Name)
 		add("its interpreter", "interpreter %q\n", r.Function.Interpreter)
+		if r.Function.Args != "" {
+			add("its args", "args %q %q\n", r.Function.Args, r.Function.VariableArgs)
+		}
 	}
 	for _, name := range slices.Sorted(maps.Keys(r.Env)) {
 		if !urltemplate.IsCredentialName(name) {

@@ -26,8 +26,8 @@ import (
 // nonSettingKeys are the keys of a role that topology.Role.Settings omits. Every other key is a setting, including any
 // key that is added later.
 var nonSettingKeys = []string{
-	"exec", "sh", "function", "interpreter", "http", "body", "tap", "sink", "env", "files", // may contain secrets, or paths on one machine
-	"nodes", "capacity", "procs", // differ between machines
+	"exec", "sh", "function", "interpreter", "args", "http", "body", "tap", "sink", "env", "files", // may contain secrets, or paths on one machine
+	"nodes", "capacity", "procs", "threads", // differ between machines
 	"mode", "order", "needs", "records", "send", "origin", "shared", "takeover", // have their own fields in topology.Role
 }
 
@@ -213,6 +213,8 @@ func parseClusterSettings(d *configkey.Decoder, local Role, clusterRole topology
 		text.WriteString("sink: {sh: x}\n")
 	case local.HTTP != nil:
 		text.WriteString("http: 'http://x'\n")
+	case local.Function != nil && clusterRole.Kind == topology.KindFrame:
+		text.WriteString("function: 'x:x'\n")
 	case local.runsProgram():
 		text.WriteString("sh: x\n")
 		if slices.Contains([]topology.Kind{topology.KindLine, topology.KindFrame, topology.KindWhole}, clusterRole.Kind) {
@@ -248,7 +250,7 @@ func parseClusterSettings(d *configkey.Decoder, local Role, clusterRole topology
 func (r Role) withSettingsOf(settings Role) Role {
 	settings.Exec, settings.Sh, settings.HTTP, settings.Tap, settings.Sink, settings.Env = r.Exec, r.Sh, r.HTTP, r.Tap, r.Sink, r.Env
 	settings.Files, settings.Local = r.Files, r.Local
-	settings.Body, settings.Function = r.Body, r.Function
+	settings.Body, settings.Function, settings.Threads = r.Body, r.Function, r.Threads
 	settings.Expires = r.Expires
 	settings.Feeds = r.Feeds
 	settings.Nodes, settings.Capacity, settings.Procs, settings.Needs, settings.Send = r.Nodes, r.Capacity, r.Procs, r.Needs, r.Send

@@ -56,7 +56,7 @@ func (f *File) ProjectDir() string {
 
 // keysShippedAsText are the keys whose values may contain variables or paths, which the receiving node must resolve
 // itself. A node rejects a role whose text has a key that its release does not know.
-var keysShippedAsText = slices.Concat([]string{"exec", "sh", "function", "interpreter", "http", "env", "body", "accept"}, builtInStepKeys)
+var keysShippedAsText = slices.Concat([]string{"exec", "sh", "function", "interpreter", "threads", "http", "env", "body", "accept"}, builtInStepKeys)
 
 // EncodeSpec returns the topology.Role.Spec of a shippable role. verbatimSinks are the sinks directly downstream that
 // may store the role's output byte for byte.
@@ -111,7 +111,9 @@ func (f *File) toShippedSpec(name string) shippedSpec {
 	s.Role.Body, s.Role.Accept, s.Role.Function = "", "", nil
 	var lines []string
 	for key, value := range configkey.Pairs(f.sources[f.DeclaredName(name)].node) {
-		if slices.Contains(keysShippedAsText, key.Value) || r.usesFileKey(key.Value) || key.Value == "idempotent" && r.NonIdempotent() {
+		if key.Value == "args" {
+			lines = append(lines, "args: "+argsToFlowYAML(value)+"\n")
+		} else if slices.Contains(keysShippedAsText, key.Value) || r.usesFileKey(key.Value) || key.Value == "idempotent" && r.NonIdempotent() {
 			lines = append(lines, key.Value+": "+toFlowYAML(key.Value, value)+"\n")
 		}
 	}

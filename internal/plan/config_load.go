@@ -68,8 +68,9 @@ func (p *Plan) baseLoadLimits(name string) LoadLimits {
 			l.HandlerLoops = l.Procs // A process handles one batch at a time.
 		// In `mode: frame`, a long-running program exchanges records together with their metadata.
 		case topology.KindFrame:
-			if !r.NonIdempotent() {
-				defaultCapacity *= worker.WindowRecords // how many records a process may read ahead of its responses
+			defaultCapacity = l.Procs * r.frameRecordsPerProcess()
+			if r.Threads > 1 {
+				defaultCapacity = min(defaultCapacity, pipefile.MaxCapacity)
 			}
 		}
 		l.Capacity = cmp.Or(r.Capacity, defaultCapacity)
@@ -82,6 +83,15 @@ func (p *Plan) baseLoadLimits(name string) LoadLimits {
 		l.adjustForBatches(r)
 	}
 	return l
+}
+
+// frameRecordsPerProcess returns how many records a process in mode frame has by default: one for each thread, or as many
+// as it may read ahead of its responses.
+func (r *roleInfo) frameRecordsPerProcess() int {
+	if r.NonIdempotent() {
+		return max(r.Threads, 1)
+	}
+	return max(r.Threads, worker.WindowRecords)
 }
 
 // requestTimeout returns the timeout that the file sets for the requests of an endpoint or an HTTP sink, or 0.

@@ -34,7 +34,11 @@ func (p *Plan) ProgramConfig(name string) worker.Config {
 	r := p.role(name)
 	// OK lists the exit codes that count as success.
 	cfg := worker.Config{Exec: r.Exec, Sh: r.Sh, Dir: p.file.Dir, Env: r.Environ(), OK: r.OK, Pipeline: p.file.Pipeline.Name, Role: name}
-	cfg.Accept, cfg.Function = r.Accept, r.Function
+	cfg.Accept = r.Accept
+	if r.Function != nil {
+		cfg.Function = new(*r.Function)
+		cfg.Function.Threads, cfg.Function.Shipped = r.Threads, p.file.IsShipped()
+	}
 	if r.kind == KindWhole {
 		return cfg
 	}

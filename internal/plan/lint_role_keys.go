@@ -95,7 +95,9 @@ func (r *roleInfo) lintCapacity() []string {
 	case r.Capacity <= 1 || r.kind != KindProgram && r.kind != KindEndpoint:
 	case r.Order:
 		return warn("an ordered role handles one record at a time: move order to the next role")
-	case r.kind != KindProgram || r.Capacity <= r.Procs:
+	case r.kind != KindProgram || r.Capacity <= r.Procs*max(r.Threads, 1):
+	case r.NonIdempotent() && r.Threads > 1:
+		return warn("with idempotent: false, each thread has one record at a time: set threads instead")
 	case r.NonIdempotent():
 		return warn("with idempotent: false, each process has one record at a time" + remedy)
 	// Without procs, the capacity may be meant to limit a node with more cores.

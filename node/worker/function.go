@@ -9,10 +9,18 @@ import (
 	"weir/internal/worker/function"
 )
 
-// Function selects a Python or JavaScript function in the source file that Config.Exec names.
+// Function selects a Python or JavaScript function in the source file or Python module that Config.Exec names.
 type Function struct {
 	Name        string   // a function, a Python class, or "default" for the default export of a JavaScript module
 	Interpreter []string `json:",omitempty"` // program and arguments; empty means python3 or node
+
+	// Args is a JSON object of keyword arguments, or "". VariableArgs names those of its texts that a Python function gets
+	// as an int, a float or a bool, if their parameter has that type.
+	Args         string   `json:",omitempty"`
+	VariableArgs []string `json:",omitempty"`
+
+	Threads int  `json:",omitempty"` // concurrent calls of a synchronous Python function in each process; 0 means 1
+	Shipped bool `json:",omitempty"` // Config.Dir has only the files that another machine has sent
 }
 
 // resolveCommand finds the executable of the role, and sets the arguments and the environment of its processes.
@@ -46,10 +54,16 @@ func (p *program) resolveFunction(cfg Config) error {
 		return fmt.Errorf("%w; install it, or set interpreter", err)
 	}
 	interpreter[0] = path
-	argv, variable := language.Command(interpreter, function.Settings{
+	settings := function.Settings{
 		File: cfg.Exec[0], Name: cfg.Function.Name, RecordMax: p.MaxOutput - 1,
 		OneCall: cfg.NonIdempotent, Tombstones: cfg.Tombstones,
-	})
+		Args: cfg.Function.Args, VariableArgs: cfg.Function.VariableArgs, Threads: cfg.Function.Threads,
+		OutputFiles: cfg.OutputFiles,
+	}
+	if cfg.Function.Shipped {
+		settings.MissingFileHint = function.ShippedFileHint
+	}
+	argv, variable := language.Command(interpreter, settings)
 	p.Name += ":" + cfg.Function.Name
 	p.Path, p.Argv, p.Env = argv[0], argv, slices.Clip(append(p.Env, variable))
 	return nil

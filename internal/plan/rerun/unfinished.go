@@ -50,7 +50,7 @@ func upstreamHash(p *plan.Plan, dest string) string {
 		r := p.File().Roles[name]
 		values = append(values, name, r.Send, r.Step, r.Exec, r.Sh)
 		if r.Function != nil {
-			values = append(values, r.Function)
+			values = append(values, p.File().FunctionWithoutCredentials(name))
 		}
 		for _, e := range p.File().Pipeline.Graph.Out(name) {
 			if e.To == dest || upstream[e.To] {

@@ -53,7 +53,7 @@ func BuildMockRole(p *plan.Plan, name string, spec Mock, env assemble.Env) (node
 		r.Batch = nil // The mock gets the lines directly, without batching.
 	}
 	m.emitsFile = r.OutputFiles
-	consumesFileRefs := r.Mode == topology.KindEach && r.Document == nil && r.Remember == nil
+	consumesFileRefs := r.InputPath || r.Mode == topology.KindEach && r.Document == nil && r.Remember == nil
 	r.HTTP = nil
 	r.Exec, r.Function = nil, nil
 	if r.Mode == topology.KindWhole {

@@ -118,6 +118,9 @@ func LanguageOf(file string) (*Language, error) {
 		"write MODULE:NAME or FILE:NAME, as in 'shop.tasks:score' or 'tasks.py:score'", file)
 }
 
+// IsJavaScript reports whether a file is for Node.js.
+func IsJavaScript(file string) bool { return languageBySuffix[filepath.Ext(file)] == javaScript }
+
 var modulePattern = regexp.MustCompile(`^[\pL_][\pL\pN_]*(\.[\pL_][\pL\pN_]*)*$`)
 
 // IsModule reports whether the first part of a reference is the name of a Python module, and not that of a file.
