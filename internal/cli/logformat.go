@@ -120,6 +120,8 @@ func formatAttrAsText(_ []string, a slog.Attr) slog.Attr {
 		return a
 	}
 	switch v := a.Value.Any().(type) {
+	case slog.Level:
+		return slog.String(a.Key, plainlog.ShownLevel(v).String())
 	case fmt.Stringer:
 		return slog.String(a.Key, fmt.Sprint(v))
 	case []byte:

@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strings"
 
+	"weir/internal/base/plainlog"
 	"weir/node/api"
 	"weir/node/names"
 	"weir/node/peers"
@@ -42,7 +43,7 @@ func (l *Logbook) Enabled(ctx context.Context, level slog.Level) bool {
 // other attributes are appended to the text.
 func (l *Logbook) Handle(ctx context.Context, r slog.Record) error {
 	if r.Level >= slog.LevelInfo {
-		line := api.LogLine{Time: r.Time, Level: r.Level.String()}
+		line := api.LogLine{Time: r.Time, Level: plainlog.ShownLevel(r.Level).String()}
 		var text strings.Builder
 		text.WriteString(r.Message)
 		add := func(a slog.Attr) bool {

@@ -24,10 +24,14 @@ import (
 // backlogPerProcess is for how many runs of each process large outputs may wait until a downstream role reads them.
 const backlogPerProcess = 2
 
-// fileProgram is a program in mode each that has no documents, and so can work on files of any size.
+var errFilesNeedNode = &stream.ConfigError{Err: errors.New("input: path and output: files work only in a node")}
+
+// fileProgram is a program in mode each that has no documents, or a function, and so can work on files of any size.
 type fileProgram struct {
 	*program
 	inputPath, outputFiles bool
+	tombstones             bool            // Config.Tombstones
+	needsTextPaths         bool            // paths travel in JSON, so they must be UTF-8
 	stdoutLog              *proc.OutputLog // with outputFiles, stdout is logged like stderr
 	noOutputWarning        sync.Once
 	buffersOutput          bool // accept or remember needs stdout in memory
@@ -35,8 +39,8 @@ type fileProgram struct {
 
 func newFileProgram(p *program, cfg Config) *fileProgram {
 	return &fileProgram{
-		program: p, inputPath: cfg.InputPath, outputFiles: cfg.OutputFiles, stdoutLog: &proc.OutputLog{Log: p.StderrLog.Log, IsStdout: true},
-		buffersOutput: cfg.Accept != "" || cfg.Remember != nil,
+		program: p, inputPath: cfg.InputPath, outputFiles: cfg.OutputFiles, stdoutLog: &proc.OutputLog{Log: p.StderrLog.Log, Name: "stdout"},
+		needsTextPaths: cfg.Function != nil, tombstones: cfg.Tombstones, buffersOutput: cfg.Accept != "" || cfg.Remember != nil,
 	}
 }
 
@@ -68,7 +72,7 @@ func (p *fileProgram) handle(ctx context.Context, r stream.Record, em stream.Emi
 	scope, hasFileKeys := largefile.ScopeOf(ctx), p.inputPath || p.outputFiles
 	switch {
 	case hasFileKeys && scope == nil:
-		return &stream.ConfigError{Err: errors.New("input: path and output: files work only in a node")}
+		return errFilesNeedNode
 	case scope == nil, !hasFileKeys && !r.IsFile():
 		return p.program.handle(ctx, r, em)
 	}
@@ -141,14 +145,15 @@ func (run *fileRun) ensureWorkspace(ctx context.Context) (err error) {
 }
 
 // attach connects a process that is about to start to the files. A record may get a second process. run may be nil.
-func (run *fileRun) attach(ctx context.Context, cmd *proc.Process, out *stdoutBuffer) (err error) {
-	switch {
-	case run == nil:
+func (run *fileRun) attach(ctx context.Context, cmd *proc.Process, out *stdoutBuffer) error {
+	if run == nil {
 		return nil
+	}
+	if err := run.createFiles(ctx); err != nil {
+		return err
+	}
+	switch {
 	case run.prog.inputPath:
-		if err := run.placeInput(ctx); err != nil {
-			return err
-		}
 		cmd.Stdin, cmd.Env = nil, append(cmd.Env, "WEIR_INPUT="+run.inputCopy.Path)
 		cmd.MayHaveStartedWork = run.prog.Attempts == 1
 	case run.input != nil:
@@ -164,13 +169,24 @@ func (run *fileRun) attach(ctx context.Context, cmd *proc.Process, out *stdoutBu
 		}
 		return nil
 	}
+	run.stdoutTail.Prepare(run.prog.stdoutLog, func([]byte) {})
+	run.stdoutTail.File = fileNameOf(run.record)
+	cmd.Stdout, cmd.Env = &run.stdoutTail, append(cmd.Env, "WEIR_OUTPUT="+run.outputDir)
+	return nil
+}
+
+// createFiles creates the copy of the input and the directory for the outputs, where the role has them.
+func (run *fileRun) createFiles(ctx context.Context) (err error) {
+	if run.prog.inputPath {
+		err = run.placeInput(ctx)
+	}
+	if err != nil || !run.prog.outputFiles {
+		return err
+	}
 	if err := run.ensureWorkspace(ctx); err != nil {
 		return err
 	}
 	run.outputDir, err = run.workspace.NewOutputDir()
-	run.stdoutTail.Prepare(run.prog.stdoutLog, func([]byte) {})
-	run.stdoutTail.File = fileNameOf(run.record)
-	cmd.Stdout, cmd.Env = &run.stdoutTail, append(cmd.Env, "WEIR_OUTPUT="+run.outputDir)
 	return cmp.Or(err, run.workspace.CheckSpace(false))
 }
 

@@ -33,6 +33,9 @@ func (run *fileRun) placeInput(ctx context.Context) (err error) {
 	if name == "" || name == "." || name == ".." || len(name) > maxInputNameBytes || strings.ContainsRune(name, 0) {
 		name = defaultInputName
 	}
+	if run.prog.needsTextPaths {
+		name = strings.ToValidUTF8(name, "_")
+	}
 	body := r.Body
 	if !r.IsFile() {
 		body = append(bytes.Clone(body), '\n')

@@ -14,13 +14,13 @@ type Function struct {
 	Name        string   // a function, a Python class, or "default" for the default export of a JavaScript module
 	Interpreter []string `json:",omitempty"` // program and arguments; empty means python3 or node
 
-	// Args is a JSON object of keyword arguments, or "". VariableArgs names those of its texts that a Python function gets
-	// as an int, a float or a bool, if their parameter has that type.
+	// Args is a JSON object of keyword arguments, or "". VariableArgs names the texts in it that come from variables.
 	Args         string   `json:",omitempty"`
 	VariableArgs []string `json:",omitempty"`
-
-	Threads int  `json:",omitempty"` // concurrent calls of a synchronous Python function in each process; 0 means 1
-	Shipped bool `json:",omitempty"` // Config.Dir has only the files that another machine has sent
+	// Threads, if above 1, is how many calls of a synchronous Python function each process makes concurrently.
+	Threads int `json:"-"`
+	// Shipped is set if the role's files come from another machine, so that a missing one may not have been shipped.
+	Shipped bool `json:"-"`
 }
 
 // resolveCommand finds the executable of the role, and sets the arguments and the environment of its processes.
@@ -55,10 +55,9 @@ func (p *program) resolveFunction(cfg Config) error {
 	}
 	interpreter[0] = path
 	settings := function.Settings{
-		File: cfg.Exec[0], Name: cfg.Function.Name, RecordMax: p.MaxOutput - 1,
-		OneCall: cfg.NonIdempotent, Tombstones: cfg.Tombstones,
+		File: cfg.Exec[0], Name: cfg.Function.Name, RecordMax: p.MaxOutput - 1, OneCall: cfg.NonIdempotent, Tombstones: cfg.Tombstones,
 		Args: cfg.Function.Args, VariableArgs: cfg.Function.VariableArgs, Threads: cfg.Function.Threads,
-		OutputFiles: cfg.OutputFiles,
+		OutputFiles: cfg.OutputFiles, StdoutPipe: true,
 	}
 	if cfg.Function.Shipped {
 		settings.MissingFileHint = function.ShippedFileHint

@@ -14,6 +14,7 @@ import (
 	"weir/internal/record/takeover"
 	"weir/internal/tier"
 	"weir/internal/worker/frame"
+	"weir/internal/worker/pool"
 	"weir/stream"
 )
 
@@ -235,5 +236,48 @@ func TestFailingCloseFailsTheAudit(t *testing.T) {
 				}
 			}
 		})
+	}
+}
+
+func TestThreadsMakeConcurrentCalls(t *testing.T) {
+	tier.Slow(t)
+	t.Parallel()
+	for _, isNonIdempotent := range []bool{false, true} {
+		cfg := Config{Function: &Function{Name: "f", Threads: 4}, NonIdempotent: isNonIdempotent}
+		g := startFunctionRole(t, cfg, "def f(n):\n    mark(f'began-{n}'); await_file('release')")
+		ctx, cancel := context.WithCancel(g.ctx)
+		b := g.submitAsync(ctx, seq(9)...)
+		g.await("each thread has a call", func() bool { return g.began() == 4 })
+		cancel()
+		if g.release(); g.began() != 4 || !strings.HasPrefix(b.outcomes(), "ssss") {
+			t.Errorf("%d calls began, with the outcomes %s; want the others withdrawn", g.began(), b.outcomes())
+		}
+	}
+}
+
+// The second call outlasts the deadline of the first by its heartbeats, and still finishes.
+func TestOverdueThreadLetsOthersFinish(t *testing.T) {
+	tier.Slow(t)
+	t.Parallel()
+	g := startFunctionRole(t, Config{Function: &Function{Name: "f", Threads: 2}, Deadline: 2 * time.Second}, `mark('loads')
+def f(n, context):
+    mark(f'began-{n}')
+    if n == 1: time.sleep(600)
+    for _ in range(40 if n == 2 else 0): time.sleep(0.1); context.heartbeat()`)
+	if b := g.call(1, "1", "2", "3"); b.outcomes() != "fss" || g.marks("loads") != 2 || g.marks("began-2") != 1 {
+		t.Errorf("got %s, %d loads and %d calls for the second record; want fss, 2 and 1", b.outcomes(), g.marks("loads"), g.marks("began-2"))
+	}
+}
+
+func TestLoadMakesNoCall(t *testing.T) {
+	tier.Slow(t)
+	t.Parallel()
+	g := startFunctionRole(t, Config{}, "mark('loads')\ndef f(n): mark('calls')")
+	if err := errors.Join(g.pool.Load(g.ctx), g.pool.Load(g.ctx)); err != nil || g.marks("loads") != 1 || g.marks("calls") != 0 {
+		t.Errorf("got %v after %d loads and %d calls, want one load", err, g.marks("loads"), g.marks("calls"))
+	}
+	broken := startFunctionRole(t, Config{}, "import shop_missing")
+	if err := broken.pool.Load(broken.ctx); !errors.Is(err, pool.ErrCannotLoad) {
+		t.Errorf("got %v, want a failure to load", err)
 	}
 }

@@ -4,12 +4,14 @@ import (
 	"context"
 	"time"
 
+	"weir/internal/base/plainlog"
 	"weir/internal/base/shellcmd"
 	"weir/internal/failure/breaker"
 	"weir/internal/worker/frame"
 	"weir/internal/worker/function"
 	"weir/internal/worker/line"
 	"weir/internal/worker/pool"
+	"weir/internal/worker/proc"
 	"weir/stream"
 )
 
@@ -131,7 +133,11 @@ func newFrameHandler(p *program, cfg Config) *frameHandler {
 		settings.MaxTaskRecords = WindowRecords
 	}
 	if cfg.Function != nil {
-		settings.Runner = &frame.Runner{Node: cfg.Node, LoadTimeout: function.LoadTimeout}
+		settings.Runner = &frame.Runner{
+			Node: cfg.Node, LoadTimeout: function.LoadTimeout, UsesFiles: cfg.usesFiles(),
+			Threads: cfg.Function.Threads, AllowsThreads: !function.IsJavaScript(cfg.Exec[0]),
+			PrintLog: &proc.OutputLog{Log: p.StderrLog.Log, Name: "stdout", Level: plainlog.LevelPrint},
+		}
 	}
 	protocol := frame.New(settings)
 	return &frameHandler{&poolHandler{p, poolControl{protocol.Pool}}, protocol}

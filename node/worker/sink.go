@@ -28,7 +28,7 @@ func NewSink(cfg Config) (stream.Sink, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &programSink{program: p, stdoutLog: &proc.OutputLog{Log: p.StderrLog.Log, IsStdout: true}}, nil
+	return &programSink{program: p, stdoutLog: &proc.OutputLog{Log: p.StderrLog.Log, Name: "stdout"}}, nil
 }
 
 // maxRetainedSinkBytes is the size of the largest batch buffer that is reused for the next batch.

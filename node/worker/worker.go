@@ -71,7 +71,8 @@ type Config struct {
 	Frame bool // mode frame: a long-running program reads and prints JSON Lines
 
 	// InputPath passes each record as the file $WEIR_INPUT instead of on stdin. OutputFiles emits the files that the program
-	// leaves in the directory $WEIR_OUTPUT instead of its stdout. Both need mode each, without Document or Remember.
+	// leaves in the directory $WEIR_OUTPUT instead of its stdout. Both need mode each or a Function, which gets the paths as
+	// arguments. They exclude Batch, Document and Remember.
 	InputPath, OutputFiles bool
 
 	// Batch, if not nil, sends lines in batches and marks where each batch ends. It requires Line or Frame.
@@ -123,6 +124,8 @@ type Config struct {
 	LogAllStderr bool
 }
 
+func (c Config) usesFiles() bool { return c.InputPath || c.OutputFiles }
+
 // Validate returns an error that names the first invalid field, or nil.
 func (c Config) Validate() error {
 	switch {
@@ -148,8 +151,8 @@ func (c Config) Validate() error {
 		return errors.New("field Batch: it needs at least one line, and Line or Frame")
 	case c.Batch != nil && c.NonIdempotent:
 		return errors.New("fields Batch and NonIdempotent: only one of them may be set")
-	case (c.InputPath || c.OutputFiles) && (c.Line || c.Frame || c.Document != nil || c.Remember != nil):
-		return errors.New("fields InputPath and OutputFiles: they cannot be combined with Line, Frame, Document or Remember")
+	case c.usesFiles() && (c.Line || c.Frame && c.Function == nil || c.Batch != nil || c.Document != nil || c.Remember != nil):
+		return errors.New("fields InputPath and OutputFiles: they need mode each or a Function, without Batch, Document or Remember")
 	case c.Deadline < 0:
 		return fmt.Errorf("field Deadline: %v is negative", c.Deadline)
 	case c.Attempts < 0:
@@ -223,6 +226,8 @@ func New(cfg Config) (stream.Handler, error) {
 			h.call = newFileProgram(p, cfg).handle
 		}
 		return h, nil
+	case cfg.Function != nil && cfg.usesFiles():
+		return newFileFunctionHandler(p, cfg), nil
 	case cfg.Batch != nil && cfg.Line:
 		return newLineHandler(p, cfg).newBatcher(cfg), nil
 	case cfg.Batch != nil:
@@ -271,7 +276,7 @@ func newProgram(cfg Config) (*program, error) {
 	p.Deadline, p.Attempts = cmp.Or(cfg.Deadline, DeadlineEach), cmp.Or(cfg.Attempts, stream.AttemptsDefault)
 	p.hasDefaultDeadline = cfg.Deadline == 0
 	p.MaxOutput = cmp.Or(cfg.RecordMax, stream.RecordBytesMax) + 1
-	if cfg.Deadline == 0 && (cfg.Line || cfg.Frame) {
+	if cfg.Deadline == 0 && (cfg.Line || cfg.Frame) && !cfg.usesFiles() {
 		p.Deadline = DeadlineDefault
 	}
 	err := p.resolveCommand(cfg)
@@ -290,11 +295,12 @@ func newProgram(cfg Config) (*program, error) {
 	for _, code := range cfg.OK {
 		p.OKExitCodes[code] = true
 	}
-	p.StderrLog = &proc.OutputLog{Log: cmp.Or(cfg.Log, slog.New(slog.DiscardHandler)).With("role", cfg.Role)}
-	p.GreetingLog = &proc.OutputLog{Log: p.StderrLog.Log, IsGreeting: true}
+	log := cmp.Or(cfg.Log, slog.New(slog.DiscardHandler)).With("role", cfg.Role)
+	p.StderrLog = &proc.OutputLog{Log: log, Name: "stderr", Level: slog.LevelWarn}
+	p.GreetingLog = &proc.OutputLog{Log: log, Name: "stdout before the first read", Level: slog.LevelWarn}
 	p.logsAllStderr = cfg.LogAllStderr
 	if cfg.WarnsOfReruns {
-		p.calls.RerunLog = p.StderrLog.Log
+		p.calls.RerunLog = log
 	}
 	p.calls.NonIdempotent, p.splitsOutput = cfg.NonIdempotent, cfg.SplitsOutput
 	p.processSlots = make(chan struct{}, cmp.Or(cfg.Procs, platform.AvailableCPUs()))

@@ -13,6 +13,17 @@ import (
 // it like any other attribute.
 const Key = "detail"
 
+// LevelPrint is the level of what the user's own code prints. It is shown wherever warnings are, but is named INFO.
+const LevelPrint = slog.LevelWarn + 1
+
+// ShownLevel returns the level under whose name an entry appears.
+func ShownLevel(level slog.Level) slog.Level {
+	if level == LevelPrint {
+		return slog.LevelInfo
+	}
+	return level
+}
+
 // indent starts each line of a passage, so that no text from a program can pass for a log entry or a message of weir.
 const indent = "    "
 
@@ -28,6 +39,7 @@ type handler struct {
 }
 
 func (h handler) Handle(ctx context.Context, r slog.Record) error {
+	r.Level = ShownLevel(r.Level)
 	var passage string
 	for a := range r.Attrs {
 		if a.Key == Key {

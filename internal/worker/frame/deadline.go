@@ -5,8 +5,8 @@ package frame
 //   - A program, and a function that works on one call at a time, is killed immediately.
 //   - The runner of an async function is asked to cancel the call, which then fails alone. If the runner does not confirm
 //     that, something is blocking its event loop, and it is killed.
-//   - With side effects, a retry must not overlap its call, which a cancellation cannot ensure. The process gets no further
-//     records, and is killed once the other calls have finished.
+//   - With side effects, a retry must not overlap its call, which a cancellation cannot ensure, and a thread cannot be
+//     cancelled at all. The process then gets no further records, and is killed once the other calls have finished.
 
 import (
 	"fmt"
@@ -17,6 +17,7 @@ import (
 
 // onTick runs once for each tick of the deadline, for as long as the process has calls.
 func (s *session) onTick() {
+	s.recordFileProgress()
 	s.mu.Lock()
 	var cancellations []byte
 	if len(s.window.calls) == 0 || s.conn.IsExiting() {
@@ -47,7 +48,7 @@ func (s *session) killIfStuckLocked() {
 	case s.cancelsCalls():
 		isStuck = time.Duration(w.longestOverdue())*proc.TickOf(s.cfg.Deadline) >= s.cfg.GracePeriod
 	default:
-		isStuck = w.overdue == len(w.calls) || !s.isConcurrent.Load()
+		isStuck = w.overdue == len(w.calls) || !s.isConcurrent.Load() && s.threads() == 1
 	}
 	if isStuck {
 		s.conn.Kill(s.noProgressError(len(s.window.calls)))

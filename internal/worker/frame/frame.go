@@ -6,6 +6,7 @@
 package frame
 
 import (
+	"sync"
 	"sync/atomic"
 
 	"weir/internal/worker/pool"
@@ -45,6 +46,7 @@ type Protocol struct {
 	cfg               Config
 	startingProcesses atomic.Int32 // processes that are not ready for input yet
 	isAsyncFunction   atomic.Bool  // see IsSequential
+	capacityWarning   sync.Once
 }
 
 // New returns a pool without processes.
@@ -57,7 +59,25 @@ func New(cfg Config) *Protocol {
 // IsSequential reports whether each process is known to work on one record at a time. That holds for a function, until
 // its runner says otherwise. Such a process gets a slow record only when it is idle, so none waits in its pipe.
 func (p *Protocol) IsSequential() bool {
-	return p.cfg.Runner != nil && !p.cfg.Batched && !p.isAsyncFunction.Load()
+	return p.cfg.Runner != nil && !p.cfg.Batched && !p.isAsyncFunction.Load() && p.threads() == 1
+}
+
+// threads returns on how many threads each process calls its function, or 1.
+func (p *Protocol) threads() int {
+	if p.cfg.Runner == nil {
+		return 1
+	}
+	return max(p.cfg.Runner.Threads, 1)
+}
+
+// warnOfUnusedCapacity is called when a call has succeeded, which shows whether the function is async.
+func (p *Protocol) warnOfUnusedCapacity() {
+	expectsConcurrency := p.cfg.Capacity > p.cfg.Procs && !p.cfg.Calls.NonIdempotent // Lint warns of the other case.
+	if expectsConcurrency && p.IsSequential() && p.cfg.Runner.AllowsThreads {
+		p.capacityWarning.Do(func() {
+			p.cfg.StderrLog.Log.Warn("capacity gives a synchronous function no concurrent calls: set threads", "function", p.cfg.Name)
+		})
+	}
 }
 
 // HasDefaultCapacity reports that the role's settings leave the number of its records to weir.
@@ -85,7 +105,7 @@ func (p *Protocol) cost(r *stream.Record, minCost int) int {
 	switch {
 	case p.Pool.MayHarmProcess(r):
 		return pool.MaxInFlightBytes
-	case p.cfg.Capacity > 0: // The user has asked for that many records, whatever their size.
+	case p.cfg.Capacity > 0, p.threads() > 1: // The user has asked for that many records, whatever their size.
 		return minCost
 	}
 	return min(max(len(r.Body)+1, minCost), pool.MaxInFlightBytes)
@@ -93,6 +113,9 @@ func (p *Protocol) cost(r *stream.Record, minCost int) int {
 
 // minCost returns the cost of a small record, and so determines how many a process may have.
 func (p *Protocol) minCost() int {
+	if threads := p.threads(); threads > 1 { // A further record would only wait in the process.
+		return pool.MaxInFlightBytes / threads
+	}
 	perProcess := (p.cfg.Capacity + p.cfg.Procs - 1) / p.cfg.Procs
 	if p.cfg.Calls.NonIdempotent || perProcess == 1 {
 		return pool.MaxInFlightBytes

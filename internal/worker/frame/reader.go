@@ -181,6 +181,7 @@ func (s *session) endCall(ctx context.Context, c *call, resp *response, isOldest
 	switch {
 	case err == nil:
 		s.health.RecordProgress()
+		s.warnOfUnusedCapacity()
 	case resp.Error != nil || c.isWithheld:
 		s.health.Fail(ctx, c.Slice(0, 1), c.hasOutput, err)
 	default:

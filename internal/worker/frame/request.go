@@ -17,7 +17,9 @@ type request struct {
 	Attempt int    `json:"attempt"`
 	Last    *bool  `json:"last,omitempty"` // only if the role passes records in batches: whether this record is the last of its batch
 	content
-	Parts []part `json:"parts,omitempty"`
+	Path      string `json:"path,omitempty"` // only for a function; see Attachment
+	Directory string `json:"directory,omitempty"`
+	Parts     []part `json:"parts,omitempty"`
 }
 
 // part is one input of a program that merges the branches of a fork.
@@ -37,15 +39,21 @@ type content struct {
 	Header64 map[string][]byte `json:"header64,omitempty"`
 }
 
-// writeRequest appends the line for a record to buf. last is the field of that name, and nil outside a batch.
-func writeRequest(buf *bytes.Buffer, id uint64, r *stream.Record, last *bool) {
-	if last == nil && isSimpleRequest(r) {
+// writeRequest appends the line for a record to buf. last is the field of that name, and nil outside a batch. files may be
+// nil.
+func writeRequest(buf *bytes.Buffer, id uint64, r *stream.Record, last *bool, files *attachedFiles) {
+	if last == nil && files == nil && isSimpleRequest(r) {
 		buf.Write(appendSimpleRequest(buf.AvailableBuffer(), id, r))
 		return
 	}
 	req := request{ID: id, Attempt: r.Attempt, Last: last}
 	if r.Parts == nil {
 		req.content = newContent(&r.Out)
+	}
+	if files != nil {
+		if req.Path, req.Directory = files.Path, files.Directory; req.Path != "" {
+			req.Body, req.Body64 = nil, nil
+		}
 	}
 	for k := range r.Parts {
 		req.Parts = append(req.Parts, part{r.Parts[k].From, newContent(&r.Parts[k].Out)})

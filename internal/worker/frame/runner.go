@@ -3,6 +3,7 @@ package frame
 // The runner of a function reports what weir cannot observe in a program. Its messages are lines without an ID:
 //
 //	{"runner":"started","interpreter":PATH,"version":TEXT}  before it loads anything
+//	{"runner":"imported","modules":[MODULE...]}             before ready, or before the response of the importing call
 //	{"runner":"ready"}                                      the function is loaded; no record is sent before
 //	{"runner":"closed"}                                     after the end of the input, every close has succeeded
 //	{"runner":"failed","error":TRACEBACK}                   instead of ready or closed
@@ -25,8 +26,21 @@ import (
 
 // Runner describes the runner of a function.
 type Runner struct {
-	Node        string        // where it runs, for messages
-	LoadTimeout time.Duration // for importing the module and building its class
+	Node        string          // where it runs, for messages
+	LoadTimeout time.Duration   // for importing the module and building its class
+	PrintLog    *proc.OutputLog // for what the function prints to stdout
+	// Threads, if above 1, is how many calls each process makes concurrently. AllowsThreads is set if the role could have them.
+	Threads       int
+	AllowsThreads bool
+	UsesFiles     bool // each record is submitted alone, with a context from WithFiles
+	// OnImports, if not nil, gets the modules that a process has loaded, before any later response of that process is handled.
+	OnImports func([]Module)
+}
+
+// A Module is a source file of the user that a runner has imported.
+type Module struct {
+	Path   string `json:"path"` // relative to the working directory
+	SHA256 string `json:"sha256"`
 }
 
 // threadWait is how long a runner may wait for the user's threads after close.
@@ -36,10 +50,11 @@ var runnerPrefix = []byte(`{"runner":`)
 
 // runnerReport has the fields of a runner's messages. A session keeps the latest value of each.
 type runnerReport struct {
-	Event       string `json:"runner"`
-	Interpreter string `json:"interpreter"`
-	Version     string `json:"version"`
-	Error       string `json:"error"`
+	Event       string   `json:"runner"`
+	Interpreter string   `json:"interpreter"`
+	Version     string   `json:"version"`
+	Error       string   `json:"error"`
+	Modules     []Module `json:"modules"`
 }
 
 // The reasons to kill a process that is loading.
@@ -49,10 +64,18 @@ var (
 )
 
 func (s *session) handleRunnerMessage(line []byte) error {
-	if err := json.Unmarshal(line, &s.reader.runner); err != nil {
+	report := s.reader.runner
+	if err := json.Unmarshal(line, &report); err != nil {
 		return err
 	}
-	switch event := s.reader.runner.Event; event {
+	if report.Event == "imported" { // A late import must not hide how the function has closed.
+		if s.cfg.Runner.OnImports != nil {
+			s.cfg.Runner.OnImports(report.Modules)
+		}
+		return nil
+	}
+	s.reader.runner = report
+	switch event := report.Event; event {
 	case "started":
 	case "ready":
 		s.conn.MarkReady()

@@ -30,7 +30,7 @@ type session struct {
 	lastID     uint64
 
 	reader       readerState
-	isConcurrent atomic.Bool  // the process is a runner that has reported that its calls overlap
+	isConcurrent atomic.Bool  // the process is a runner that has reported that its calls are async
 	maxBodyBytes atomic.Int64 // the largest response that any record so far may have
 
 	mu           sync.Mutex
@@ -44,6 +44,9 @@ type session struct {
 // Serve implements pool.Session.
 func (s *session) Serve(ctx context.Context) ([]pool.Unanswered, error) {
 	defer close(s.ended)
+	if s.cfg.Runner != nil {
+		s.conn.LogPrints(s.cfg.Runner.PrintLog)
+	}
 	err := s.conn.Run(ctx, proc.Handlers{
 		Write: func() { s.writeRequests(ctx) },
 		Read:  func(stdout *pipereader.Reader) { s.readResponses(ctx, stdout) },
@@ -112,11 +115,16 @@ func (s *session) writeRequests(ctx context.Context) {
 			return
 		}
 		t := s.queue.Take(count)
-		if err := t.AwaitCallAllowed(); err != nil {
+		var files *attachedFiles
+		err := t.AwaitCallAllowed()
+		if err == nil {
+			files, err = s.attachFiles(&t)
+		}
+		if err != nil {
 			s.health.RecordInconclusive()
 			t.NackAll(err)
 		} else {
-			isOpen = s.write(t, 0)
+			isOpen = s.write(t, files, 0)
 		}
 	}
 }
@@ -139,14 +147,14 @@ func (s *session) awaitReady(ctx context.Context) bool {
 	if sent > 0 || !isReady && ctx.Err() == nil {
 		t := s.queue.Take(s.measureSpace(s.queue.Pending()).Records)
 		_ = t.AwaitCallAllowed() // The record can no longer be withdrawn.
-		return s.write(t, sent) && isReady
+		return s.write(t, nil, sent) && isReady
 	}
 	return isReady
 }
 
 // write writes one request for each record of t, except for the first skip bytes. It returns false if the process accepts no
 // more input, which its exit will explain better than the error.
-func (s *session) write(t pool.Task, skip int) bool {
+func (s *session) write(t pool.Task, files *attachedFiles, skip int) bool {
 	s.Pool.CountCalls(&t, len(t.Records), func(r *stream.Record) uint64 { return calls.Needed(r, r.Body) })
 	added, minCost := s.newCalls[:0], s.minCost()
 	taskOffset := s.conn.WatchedStdin.BytesWritten() - int64(skip)
@@ -154,7 +162,7 @@ func (s *session) write(t pool.Task, skip int) bool {
 	for i := range t.Records {
 		r := &t.Records[i]
 		s.lastID++
-		c := call{Task: t.Slice(i, i+1), id: s.lastID, cost: s.cost(r, minCost), stdinOffset: taskOffset}
+		c := call{Task: t.Slice(i, i+1), id: s.lastID, cost: s.cost(r, minCost), stdinOffset: taskOffset, files: files}
 		c.isRetry = r.Attempt > 1
 		var last *bool
 		if s.cfg.Batched { // The records of a batch are read together or not at all.
@@ -162,7 +170,7 @@ func (s *session) write(t pool.Task, skip int) bool {
 		} else {
 			c.stdinOffset += int64(s.requestBuf.Len())
 		}
-		writeRequest(&s.requestBuf, c.id, r, last)
+		writeRequest(&s.requestBuf, c.id, r, last, files)
 		s.maxBodyBytes.Store(max(s.maxBodyBytes.Load(), int64(s.cfg.MaxResponseSize(r))))
 		added = append(added, c)
 	}

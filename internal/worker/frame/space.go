@@ -46,6 +46,9 @@ func (s *session) hasItsShareLocked() bool {
 // pipeSpaceLocked returns how many of the wanted records the pipe of the process may take.
 func (s *session) pipeSpaceLocked(wanted int) int {
 	limit, inFlight := 1, len(s.window.calls)
+	if s.threads() > 1 {
+		return min(wanted, s.threads()-inFlight)
+	}
 	// A program reads all that is in its pipe. With a single attempt, a crash would make dead letters of all of it.
 	mayPipeline := s.cfg.Attempts > 1
 	if mayPipeline {

@@ -12,8 +12,9 @@ import (
 type call struct {
 	pool.Task   // has only this record
 	id          uint64
-	cost        int   // bytes that it counts against pool.MaxInFlightBytes
-	stdinOffset int64 // position of its first byte in the input of its process
+	cost        int            // bytes that it counts against pool.MaxInFlightBytes
+	stdinOffset int64          // position of its first byte in the input of its process
+	files       *attachedFiles // nil unless the function works on files
 	callOutput
 	callTimes
 }

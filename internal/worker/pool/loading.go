@@ -25,6 +25,29 @@ const maxLoadingWait = 500 * time.Millisecond
 // the cause.
 var ErrCannotLoad = errors.New("cannot load")
 
+// Load waits until some process is ready, and starts one if necessary. It makes no call. Its error is the one that a record
+// would have got. ctx is the context of a handler.
+func (p *Pool) Load(ctx context.Context) error {
+	var result loadResult
+	s := &submission{results: &result, callerCtx: ctx, submittedAt: time.Now(), isLoadOnly: true}
+	s.open.Add(1)
+	select {
+	case p.sharedTasks <- Task{Records: []stream.Record{{Attempt: 1}}, submission: s}:
+	case <-ctx.Done():
+		return context.Cause(ctx)
+	}
+	s.open.Wait()
+	return result.err
+}
+
+// loadResult implements Results for the task of Load, which has no outputs.
+type loadResult struct {
+	Results
+	err error
+}
+
+func (r *loadResult) Nack(_ int, err error) { r.err = err }
+
 // AwaitReady blocks the writer until the reader has called MarkReady and WakeWriter. It returns false if the process
 // accepts no more input, or ctx is done.
 func (q *Queue) AwaitReady(ctx context.Context) bool {

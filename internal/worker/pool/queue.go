@@ -54,6 +54,10 @@ func SpaceForAll(pending *Task) Space {
 func (q *Queue) AwaitRecords(ctx context.Context, measure func(pending *Task) Space) int {
 	defer q.slot.wantsTask.Store(false)
 	for pause := minPipePoll; !q.conn.IsClosing() && ctx.Err() == nil; {
+		if q.pending != nil && q.pending.isLoadOnly {
+			q.health.RecordInconclusive()
+			new(q.Take(1)).Done()
+		}
 		space := measure(q.pending)
 		q.slot.isFull.Store(space.Records == 0)
 		q.slot.wantsTask.Store(q.pending == nil)

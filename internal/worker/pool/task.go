@@ -36,6 +36,7 @@ type submission struct {
 	callerCtx   context.Context
 	submittedAt time.Time
 	countBatch  func() // counts the calls of a batch; nil for any other task
+	isLoadOnly  bool   // the task needs a process that is ready, but no call
 }
 
 // Unanswered is a task that a process has not completed.
@@ -69,6 +70,9 @@ func (t *Task) Slice(from, to int) Task {
 	t.open.Add(1)
 	return part
 }
+
+// Context returns the context with which the task was submitted.
+func (t *Task) Context() context.Context { return t.callerCtx }
 
 // isBatch reports whether the task comes from SubmitBatch.
 func (t *Task) isBatch() bool { return t.countBatch != nil }

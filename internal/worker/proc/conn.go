@@ -81,6 +81,11 @@ func (c *Conn) Run(ctx context.Context, h Handlers) error {
 		h.Read(stdout)
 	})
 	c.Cmd.Stderr, c.WatchesStdin = &c.Stderr.Tail, true
+	finishPrints, err := c.openPrints()
+	if err != nil {
+		return err
+	}
+	defer finishPrints()
 	if err := c.Start(); err != nil {
 		return err
 	}

@@ -9,6 +9,7 @@ import (
 // there is none. It is safe for concurrent use.
 type RecordStderr struct {
 	Tail
+	prints      *Tail       // nil without Conn.LogPrints
 	maxBytes    int         // for one task
 	hasLines    atomic.Bool // lets Take skip the lock
 	isLimitUsed atomic.Bool // lets RenewLimit skip the lock
@@ -19,12 +20,29 @@ type RecordStderr struct {
 
 func (s *RecordStderr) prepare(p *Program) {
 	s.maxBytes, s.pending.Limit = p.MaxOutput, p.MaxOutput
-	s.Prepare(p.StderrLog, func(line []byte) {
-		s.pendingMu.Lock()
-		defer s.pendingMu.Unlock()
-		s.pending.Add(line)
-		s.hasLines.Store(true)
-	})
+	s.Prepare(p.StderrLog, s.addLine)
+}
+
+func (s *RecordStderr) addLine(line []byte) {
+	s.pendingMu.Lock()
+	defer s.pendingMu.Unlock()
+	s.pending.Add(line)
+	s.hasLines.Store(true)
+}
+
+// ReadPending reads everything that the process has printed so far.
+func (s *RecordStderr) ReadPending() {
+	if s.Tail.ReadPending(); s.prints != nil {
+		s.prints.ReadPending()
+	}
+}
+
+// BytesPrinted returns how much the process has printed, apart from its responses.
+func (s *RecordStderr) BytesPrinted() int64 {
+	if s.prints == nil {
+		return s.BytesRead.Load()
+	}
+	return s.BytesRead.Load() + s.prints.BytesRead.Load()
 }
 
 // Take returns the lines since the previous call. Call it when the oldest record has its response.

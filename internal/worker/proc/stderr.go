@@ -71,23 +71,18 @@ func (t *Tail) Excerpt() string {
 
 // ReadFrom is called by os/exec, and reads until stderr is closed.
 func (t *Tail) ReadFrom(r io.Reader) (n int64, err error) {
-	if t.buf == nil {
-		t.buf = make([]byte, 0, tailBufferBytes)
-	}
 	sc, ok := r.(syscall.Conn)
 	if !ok {
+		t.allocate()
 		for m := 0; err == nil; n += int64(m) {
 			m, err = t.readOnce(r.Read)
 		}
 		return n, IgnoreEOF(err)
 	}
-	rc, err := sc.SyscallConn()
-	if err != nil {
+	if err := t.attach(sc); err != nil {
 		return 0, err
 	}
-	t.mu.Lock()
-	t.conn = rc
-	t.mu.Unlock()
+	rc := t.conn
 	for m := 0; err == nil; n += int64(m) {
 		var readErr error
 		err = rc.Read(func(fd uintptr) bool {
@@ -97,6 +92,21 @@ func (t *Tail) ReadFrom(r io.Reader) (n int64, err error) {
 		err = cmp.Or(err, readErr)
 	}
 	return n, IgnoreEOF(err)
+}
+
+func (t *Tail) allocate() {
+	if t.buf == nil {
+		t.buf = make([]byte, 0, tailBufferBytes)
+	}
+}
+
+// attach lets ReadPending read from pipe.
+func (t *Tail) attach(pipe syscall.Conn) (err error) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.allocate()
+	t.conn, err = pipe.SyscallConn()
+	return err
 }
 
 // IgnoreEOF returns nil for io.EOF, and otherwise err.
@@ -238,11 +248,11 @@ func (p *Program) EmitStderr(ctx context.Context, lines *StderrLines, r *stream.
 	return nil
 }
 
-// OutputLog logs the stderr of all processes of a role, up to logBytesPerSecond, and reports how much it dropped.
+// OutputLog logs one output, such as stderr, of all processes of a role, up to logBytesPerSecond, and reports how much it dropped.
 type OutputLog struct {
-	Log        *slog.Logger
-	IsStdout   bool // the lines are standard output, and are logged as Info instead of Warn
-	IsGreeting bool // the lines are what a long-running program printed before it read any input
+	Log   *slog.Logger
+	Name  string // of the output, and the message of each line
+	Level slog.Level
 
 	mu          sync.Mutex // protects the fields below
 	periodStart time.Time  // start of the current one-second period
@@ -253,22 +263,15 @@ type OutputLog struct {
 // logLine logs line, or counts it as dropped. file is the one that the program works on, or "".
 func (l *OutputLog) logLine(line []byte, file string) {
 	allowed, dropped := l.reserve(len(line), time.Now())
-	name, log := "stderr", l.Log.Warn
-	if l.IsStdout {
-		name, log = "stdout", l.Log.Info
-	}
-	if l.IsGreeting {
-		name = "stdout before the first read"
-	}
 	if dropped > 0 {
-		l.Log.Warn(name+" was too much for the log", "dropped_bytes", dropped)
+		l.Log.Warn(l.Name+" was too much for the log", "dropped_bytes", dropped)
 	}
 	switch {
 	case !allowed || len(line) == 0:
 	case file != "":
-		log(name, "file", file, "line", string(bytes.TrimRight(line, "\r")))
+		l.Log.Log(context.Background(), l.Level, l.Name, "file", file, "line", string(bytes.TrimRight(line, "\r")))
 	default:
-		log(name, "line", string(bytes.TrimRight(line, "\r")))
+		l.Log.Log(context.Background(), l.Level, l.Name, "line", string(bytes.TrimRight(line, "\r")))
 	}
 }
 

@@ -41,7 +41,7 @@ func TestTailLogsLines(t *testing.T) {
 		} {
 			var log bytes.Buffer
 			var tl Tail
-			tl.Prepare(&OutputLog{Log: newLineLogger(&log)}, func([]byte) {})
+			tl.Prepare(&OutputLog{Name: "stderr", Log: newLineLogger(&log)}, func([]byte) {})
 			if _, err := tl.ReadFrom(r); err != nil {
 				t.Fatal(err)
 			}
@@ -104,7 +104,7 @@ func TestTailRetainsLastBytes(t *testing.T) {
 func TestLogRateLimit(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var log bytes.Buffer
-		l := &OutputLog{Log: newLineLogger(&log)}
+		l := &OutputLog{Name: "stderr", Log: newLineLogger(&log)}
 		full := bytes.Repeat([]byte("x"), logBytesPerSecond-1-2*logLineOverheadBytes)
 		for _, step := range []struct {
 			line []byte
