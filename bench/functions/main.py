@@ -15,7 +15,8 @@ from pathlib import Path
 from statistics import median
 
 import measure
-from workloads import WORKLOADS, Variant, Workload
+import thumbnails
+from workloads import CORES, WORKLOADS, Variant, Workload
 
 _SOURCE = Path(__file__).resolve().parent
 _MODEL = "Xenova/all-MiniLM-L6-v2"
@@ -115,8 +116,34 @@ def _run_workload(workload: Workload, options: argparse.Namespace) -> None:
         _print_row(tool, tools[0])
 
 
+def _run_thumbnails(options: argparse.Namespace) -> None:
+    print(f"{thumbnails.IMAGES} thumbnails, on {CORES} processes", flush=True)
+    if not _is_installed("the job", ["PIL"]):
+        return
+    pool = _Tool("ProcessPoolExecutor", [sys.executable, str(_SOURCE / "thumbnails.py")], options.runs)
+    weir = _Tool("weir", [options.weir, "run", "weir.yaml", "--data-dir", "data"], options.runs, Variant("weir", 1.3))
+    outputs = set()
+    with tempfile.TemporaryDirectory() as images:
+        thumbnails.write_images(Path(images))
+        for tool in [pool, weir] * options.runs:
+            with tempfile.TemporaryDirectory() as name:
+                directory = Path(name)
+                shutil.copytree(images, directory / "in", copy_function=os.link)
+                shutil.copy(_SOURCE / "tasks.py", directory)
+                (directory / "weir.yaml").write_text(thumbnails.pipeline())
+                try:
+                    tool.measurements.append(measure.run(tool.command, directory, dict(os.environ), "out"))
+                except measure.RunError as error:
+                    sys.exit(f"{tool.name}: {error}")
+                outputs.add(frozenset((path.name, path.read_bytes()) for path in (directory / "out").glob("*.jpg")))
+    if [len(files) for files in outputs] != [thumbnails.IMAGES]:
+        sys.exit("the runs have written different thumbnails, or too few")
+    for tool in (pool, weir):
+        _print_row(tool, pool)
+
+
 def _main() -> None:
-    functions = [workload.function for workload in WORKLOADS]
+    functions = [workload.function for workload in WORKLOADS] + ["thumbnail"]
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.ArgumentDefaultsHelpFormatter)
     parser.add_argument("--weir", default="weir", help="the program")
     parser.add_argument("--jobs", nargs="+", choices=functions, default=functions, help="the functions to run")
@@ -130,6 +157,8 @@ def _main() -> None:
     for workload in WORKLOADS:
         if workload.function in options.jobs:
             _run_workload(workload, options)
+    if "thumbnail" in options.jobs:
+        _run_thumbnails(options)
 
 
 if __name__ == "__main__":

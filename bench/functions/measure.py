@@ -34,8 +34,8 @@ class Measurement:
     main_mib: float  # of the first process alone, which for weir is the node
 
 
-def run(command: list[str], directory: Path, env: dict[str, str]) -> Measurement:
-    """Run a command that writes out.jsonl, and then kill what it has left in its process group."""
+def run(command: list[str], directory: Path, env: dict[str, str], output: str = "out.jsonl") -> Measurement:
+    """Run a command that writes the file or directory output, and then kill what it has left in its process group."""
     total_mib = main_mib = 0.0
     with (directory / "log").open("w") as log, ThreadPoolExecutor(1) as executor:
         started_at = time.monotonic()
@@ -52,7 +52,7 @@ def run(command: list[str], directory: Path, env: dict[str, str]) -> Measurement
     if code != 0:
         raise RunError(f"exit code {code}:\n{(directory / 'log').read_text()[-2000:]}")
     first_call_at = min(map(float, (directory / "first-calls").read_text().split()))
-    working_seconds = (directory / "out.jsonl").stat().st_mtime - first_call_at
+    working_seconds = (directory / output).stat().st_mtime - first_call_at
     return Measurement(exited_at - started_at, working_seconds, total_mib, main_mib)
 
 

@@ -52,6 +52,14 @@ def embed(docs: list[Document]) -> list[Document]:
     return [{**doc, "vector": vectors[i][mask[i] == 1].mean(axis=0)} for i, doc in enumerate(docs)]
 
 
+def thumbnail(source: str, directory: str) -> None:
+    """Shrink an image file into the directory."""
+    record_first_call()
+    with import_module("PIL.Image").open(source) as image:
+        image.thumbnail((256, 256))
+        image.save(os.path.join(directory, os.path.basename(source)))
+
+
 @functools.cache
 def _load_model() -> tuple[Any, Any]:
     """Return a tokenizer and a model that use one thread."""

@@ -9,6 +9,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strings"
 	"syscall"
@@ -34,12 +35,34 @@ roles:
   out: {sink: {directory: out}}
 `
 
+// fileScenarioFunction does the same as the program of fileScenarioPipeline.
+const fileScenarioFunction = `import os, time
+from pathlib import Path
+
+def work(source, directory, context):
+    root, version = Path(os.environ["DIR"]), Path(source).read_text().strip()
+    line = f"{context.headers['path'].split('/in/', 1)[-1]} {version}\n"
+    with open(root / "calls", "a") as calls:
+        calls.write(line)
+    while is_stuck(root, version):
+        (root / "waiting").touch()
+        time.sleep(0.05)
+    Path(directory, Path(source).name).write_text(line)
+
+def is_stuck(root, version):
+    try:
+        return version in (root / "stuck").read_text().split()
+    except FileNotFoundError:
+        return False
+`
+
 // fileScenario changes the inputs and outputs of a pipeline with `records: file` between runs that stop early.
 type fileScenario struct {
 	t        *testing.T
 	random   *rand.Rand
 	dir      string
-	command  string            // run or up
+	command  string // run or up
+	pipeline string
 	versions int               // how many contents were generated
 	finished map[string]string // by input, the version whose result a run has stored before it stopped cleanly
 	steps    []string
@@ -53,13 +76,18 @@ func runFileScenarios(t *testing.T, binary string, count uint64) {
 			if seed%4 == 3 {
 				s.command = "up"
 			}
+			s.pipeline = fileScenarioPipeline
+			if seed%3 == 2 && *situationEarlier == "" {
+				s.pipeline = regexp.MustCompile(`sh: \|\n(      .*\n)+`).ReplaceAllString(s.pipeline, "function: work.py:work\n")
+				s.must(os.WriteFile(s.path("work.py"), []byte(fileScenarioFunction), 0o600))
+			}
 			s.play(binary)
 		})
 	}
 }
 
 func (s *fileScenario) play(binary string) {
-	s.must(os.WriteFile(s.path("p.yaml"), []byte(fileScenarioPipeline), 0o600))
+	s.must(os.WriteFile(s.path("p.yaml"), []byte(s.pipeline), 0o600))
 	for _, name := range []string{"away/a/1", "away/a/2", "away/z/1", "in/keep", "in/m/1", "in/m/2", "in/m/3", "in/n/1", "in/n/2"} {
 		s.writeVersion(name + ".dat")
 	}

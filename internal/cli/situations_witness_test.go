@@ -86,11 +86,11 @@ while (<STDIN>) {
 `
 
 // relayFunction is relayScript as a Python function. Any status but 200 raises an exception.
-const relayFunction = `import json, os, urllib.request
+const relayFunction = `import json, urllib.request
 
-def call(doc):
+def call(doc, witness):
     opener = urllib.request.build_opener(urllib.request.ProxyHandler({}))
-    return json.load(opener.open(os.environ["WITNESS"], json.dumps(doc).encode()))
+    return json.load(opener.open(witness, json.dumps(doc).encode()))
 `
 
 // A witness is the service behind the role under test, and logs each call. It also makes documents of lines, for taps
