@@ -147,7 +147,7 @@ const leafPackages = `
 internal/connector/badinput, internal/cli/benchharness, internal/failure/breaker, internal/record/brokermsg, internal/cluster/callerdir, internal/record/chunksize
 internal/configkey, internal/connector/fileseries, internal/failure/exitcode, internal/record/fieldprune, internal/record/fileref, internal/failure/health
 internal/backupfile, internal/failure/reasoncode, internal/record/linelimit, internal/record/outputsplit, internal/responsecache, internal/cluster/secretfile
-internal/failure/deadreason, internal/expr/urltemplate, internal/record/document, internal/record/takeover
+internal/failure/deadreason, internal/expr/urltemplate, internal/record/document, internal/record/takeover, internal/responsecache/importlist
 `
 
 // matchesPackage reports whether list includes pkg. The entry DIR/* matches all packages below DIR.

@@ -42,7 +42,7 @@ func (w *noticeWriter) release() {
 	}
 }
 
-// hasIncompleteResult reports whether some input has no result, or possibly two, although the run may exit 0.
+// hasIncompleteResult reports whether some input has no result, possibly two, or one from other code, although the run may exit 0.
 func hasIncompleteResult(stats session.RunStats) bool {
-	return stats.DeadLetters+len(stats.MissingOutputs) > 0 || stats.FailedLines+stats.SetAside+stats.Nondeterministic > 0
+	return stats.DeadLetters+len(stats.MissingOutputs)+len(stats.ChangedCode) > 0 || stats.FailedLines+stats.SetAside+stats.Nondeterministic > 0
 }

@@ -306,7 +306,7 @@ func (r *pipelineRunner) Summary(stats session.RunStats, st api.Status, kill sup
 			return fmt.Errorf("write the statistics: %w", err)
 		}
 	case r.Submit != "", stats.State != "finished" && stats.LinesOut == 0: // The result or the error is all that matters.
-	case r.quiet && stats.DeadLetters == 0 && stats.Replayed == nil:
+	case r.quiet && stats.DeadLetters+len(stats.ChangedCode) == 0 && stats.Replayed == nil:
 	default:
 		writeRunSummary(&r.notices, stats, st, kill, r)
 		writePendingWork(&r.notices, s.Plan, findPipeline(st, stats.Pipeline))

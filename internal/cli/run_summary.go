@@ -143,6 +143,10 @@ func formatOutputProblems(stats session.RunStats) (text string) {
 		text += fmt.Sprintf("  stale  %s that only an earlier version of the input has made: %s\n",
 			formatPlural(uint64(n), "output"), formatLocations(stats.StaleOutputs))
 	}
+	for _, c := range stats.ChangedCode {
+		text += fmt.Sprintf("  mixed  role %s has loaded other code than the run began with: %s\n         to use one version for all input, add --from-start\n",
+			c.Role, formatLocations(c.Files))
+	}
 	return text
 }
 

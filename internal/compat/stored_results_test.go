@@ -56,7 +56,8 @@ func TestStoredResponseCache(t *testing.T) {
 }
 
 // TestStoredFunctionResponses starts over with one more line. The release has stored the responses of a Python function
-// and of a JavaScript function, so only the new line may reach them, even if their runners have changed.
+// and of a JavaScript function, so only the new line may reach them, even if their runners and an interpreter
+// have changed.
 func TestStoredFunctionResponses(t *testing.T) {
 	tier.Slow(t)
 	tier.Need(t, "python3", "node")
@@ -65,6 +66,7 @@ func TestStoredFunctionResponses(t *testing.T) {
 	for _, release := range releases[8:] {
 		t.Run(release, func(t *testing.T) {
 			s := unpackResultFixture(t, release+"-run-function")
+			s.write("p.yaml", strings.Replace(s.read("p.yaml"), "work.py:sign',", "work.py:sign', interpreter: [python3, -B],", 1))
 			s.write("in.txt", s.read("in.txt")+fmt.Sprintln(lines+1))
 			s.wait(s.start(currentBinary, append(slices.Clone(runArgs), "--from-start")...))
 			outputs := make(map[string]string)

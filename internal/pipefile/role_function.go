@@ -46,7 +46,7 @@ func (r *Role) functionKeys() configkey.Set {
 			"How many calls of a synchronous Python function each process makes concurrently (default: 1)."),
 		"function": configkey.NewType(configkey.TextSchema, readFunction).Bind(&r.Exec, configkey.ChangesResults,
 			"A Python or JavaScript function, as in shop.tasks:score or tasks.py:score."),
-		"interpreter": configkey.NewType(configkey.TextOrListSchema, readInterpreter).Bind(&r.Function, configkey.ChangesResults,
+		"interpreter": configkey.NewType(configkey.TextOrListSchema, readInterpreter).Bind(&r.Function, configkey.TuningOnly,
 			"The program that runs the function, and its arguments (default: python3 or node)."),
 	}
 }

@@ -65,16 +65,22 @@ var interpreterPattern = regexp.MustCompile(`^((ba|da|z)?sh|python[0-9.]*|node|d
 // that has changed since, or "". Credentials are excluded, so rotating one does not invalidate the cache. The hash must
 // be identical on every machine and in every release.
 func (f *File) RoleFingerprint(role string) responsecache.Decider {
-	if s := f.shippedFrom; s != nil && s.Caller.Fingerprint != [16]byte{} {
-		return responsecache.Decider{Digest: s.Caller.Fingerprint, Changed: func() string { return "" }}
-	}
 	return f.fingerprint(role, f.fingerprintedFiles(role, true))
+}
+
+// RunFingerprint is RoleFingerprint for a run whose data directory lists the modules of its functions.
+func (f *File) RunFingerprint(role string) responsecache.Decider {
+	if f.IsShipped() { // Unless the caller has shipped its own fingerprint, it cannot match the modules to a version.
+		return f.RoleFingerprint(role)
+	}
+	return f.fingerprint(role, f.withoutPackageSource(role, f.fingerprintedFiles(role, true)))
 }
 
 // RunFingerprints returns the fingerprints that the nodes of a run may have for a role. There is a second one if the command
 // names a script of the project by its absolute path, which the nodes of a cluster do not see as part of the project.
 func (f *File) RunFingerprints(role string) [][16]byte {
-	local, remote := f.fingerprintedFiles(role, true), f.fingerprintedFiles(role, false)
+	local := f.withoutPackageSource(role, f.fingerprintedFiles(role, true))
+	remote := f.withoutPackageSource(role, f.fingerprintedFiles(role, false))
 	fingerprints := [][16]byte{f.fingerprint(role, local).Digest}
 	if !slices.Equal(local, remote) {
 		fingerprints = append(fingerprints, f.fingerprint(role, remote).Digest)
@@ -82,8 +88,12 @@ func (f *File) RunFingerprints(role string) [][16]byte {
 	return fingerprints
 }
 
-// SettingBody is the name of the key body among the Settings of a RoleSnapshot.
-const SettingBody = "its body"
+// The versions of a role that differ only in one of these settings share their responses. The fingerprints that releases have
+// stored cover both, so each is left out of the role's family instead.
+const (
+	SettingBody        = "its body"        // the name of the key body among the Settings of a RoleSnapshot
+	SettingInterpreter = "its interpreter" // only in a snapshot of release 0.9.0
+)
 
 // A responseSetting is a setting on which responses depend. name is for messages, and text is what the fingerprint hashes.
 type responseSetting struct{ name, text string }
@@ -97,7 +107,7 @@ func (f *File) responseSettings(role string) (settings []responseSetting) {
 	add("its command", "%q %q\n", r.Exec, r.Sh)
 	if r.Function != nil {
 		add("its function", "function %q\n", r.Function.Name)
-		add("its interpreter", "interpreter %q\n", r.Function.Interpreter)
+		add(SettingInterpreter, "interpreter %q\n", r.Function.Interpreter)
 		if r.Function.Args != "" {
 			add("its args", "args %q %q\n", r.Function.Args, r.Function.VariableArgs)
 		}
@@ -122,24 +132,27 @@ func (f *File) responseSettings(role string) (settings []responseSetting) {
 	return settings
 }
 
-// fingerprint hashes the settings of a role and the given files.
+// fingerprint hashes the settings of a role and the given files, unless the calling command has shipped its own hash.
 func (f *File) fingerprint(role string, files []string) responsecache.Decider {
-	sum, withoutBody := sha256.New(), sha256.New()
+	if s := f.shippedFrom; s != nil && s.Caller.Fingerprint != [16]byte{} {
+		return responsecache.Decider{Digest: s.Caller.Fingerprint, Changed: func() string { return "" }}
+	}
+	sum, familySum := sha256.New(), sha256.New()
 	for _, s := range f.responseSettings(role) {
 		fmt.Fprint(sum, s.text)
-		if s.name != SettingBody {
-			fmt.Fprint(withoutBody, s.text)
+		if s.name != SettingBody && s.name != SettingInterpreter {
+			fmt.Fprint(familySum, s.text)
 		}
 	}
 	versions := make(map[string]fileVersion)
 	for _, name := range files {
 		versions[name] = f.statFile(name) // taken before hashing, so that no concurrent edit goes unnoticed
 		digest, _ := f.hashFiles([]string{name})
-		fmt.Fprintf(io.MultiWriter(sum, withoutBody), "file %q %s\n", name, digest)
+		fmt.Fprintf(io.MultiWriter(sum, familySum), "file %q %s\n", name, digest)
 	}
 	var family []byte
-	if f.Roles[role].Body != "" {
-		family = withoutBody.Sum(nil)[:16]
+	if r := f.Roles[role]; r.Body != "" || r.Function != nil {
+		family = familySum.Sum(nil)[:16]
 	}
 	return responsecache.Decider{Digest: [16]byte(sum.Sum(nil)), Family: family, Changed: func() string {
 		for name, before := range versions {

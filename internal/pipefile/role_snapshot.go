@@ -34,13 +34,14 @@ func (f *File) RoleSnapshot(role string) responsecache.Snapshot {
 		sum := sha256.Sum256([]byte(strings.ReplaceAll(s.text, f.Dir+"/", "./")))
 		settings[s.name] = fmt.Sprintf("%x", sum[:16])
 	}
+	delete(settings, SettingInterpreter)
 	return responsecache.Snapshot{Settings: settings, Program: f.programDigests(role), Surroundings: f.RoleSurroundings(role)}
 }
 
-// programDigests returns the content hashes of ProgramFiles.
+// programDigests returns the content hashes of ProgramFiles, without the source of a package.
 func (f *File) programDigests(role string) responsecache.Digests {
 	digests := make(responsecache.Digests)
-	for _, name := range f.ProgramFiles(role) {
+	for _, name := range f.withoutPackageSource(role, f.ProgramFiles(role)) {
 		digests[name], _ = f.hashFiles([]string{name})
 	}
 	return digests
@@ -51,6 +52,11 @@ func (f *File) programDigests(role string) responsecache.Digests {
 func (f *File) ProgramFiles(role string) []string {
 	scripts, _ := f.commandPaths(role)
 	return slices.DeleteFunc(configkey.SortedUnique(append(scripts, f.fingerprintedFiles(role, true)...)), isInterpreter)
+}
+
+// LacksProgramFile reports whether one of a role's ProgramFiles does not exist on this machine.
+func (f *File) LacksProgramFile(role string) bool {
+	return slices.ContainsFunc(f.ProgramFiles(role), func(name string) bool { return f.statFile(name) == fileVersion{} })
 }
 
 // RoleSurroundings hashes the files and directories that a role's command names, and the files beside its scripts. It leaves

@@ -65,8 +65,8 @@ func (f *File) EncodeSpec(name string, verbatimSinks []string) (string, error) {
 	s.Writers = verbatimSinks
 	if f.shipsCallerView && s.Role.Remember != nil {
 		s.Caller.Dir = f.Dir
-		if !slices.ContainsFunc(f.ProgramFiles(name), func(file string) bool { return f.statFile(file) == fileVersion{} }) {
-			s.Caller.Fingerprint = f.RoleFingerprint(name).Digest
+		if !f.LacksProgramFile(name) {
+			s.Caller.Fingerprint = f.RunFingerprint(name).Digest
 		}
 	}
 	text, err := json.Marshal(s)

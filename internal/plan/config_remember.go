@@ -49,6 +49,7 @@ func (p *Plan) responseCacheConfig(name string) *worker.Remember {
 		// The hook Decide computes the role's fingerprint, a hash of its command and files. Responses are cached under the
 		// fingerprint, so that an edit invalidates them.
 		cfg.Decide = func() responsecache.Decider { return p.file.RoleFingerprint(name) }
+		cfg.DecideInRun = func() responsecache.Decider { return p.file.RunFingerprint(name) }
 		cfg.ProjectDir, cfg.KeyBody = p.file.ProjectDir(), p.file.BodyWithoutCredentials(name)
 	}
 	return cfg

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"weir/internal/responsecache"
+	"weir/internal/responsecache/importlist"
 )
 
 // errNoCacheNode explains why a role with `remember` cannot start. Its response cache needs at least one node with a data
@@ -13,8 +14,11 @@ import (
 var errNoCacheNode = errors.New("it has remember, which needs a node with --data-dir, and none of an older release")
 
 // attachResponseCache gives the handler of a role with `remember` access to its response cache, which lets it reuse the
-// response to an earlier, identical request. It does nothing for other roles.
+// response to an earlier, identical request. The handler of a function also gets the reporter for its modules.
 func (env *nodeEnv) attachResponseCache(key Key, cfg Role) error {
+	if h, ok := cfg.Handler.(interface{ ReportImports(importlist.Reporter) }); ok && env.Answers != nil {
+		h.ReportImports(env.Answers.ImportReporter(key.Pipeline, key.Role))
+	}
 	h, ok := cfg.Handler.(interface{ Remember(responsecache.Opener) })
 	if !ok || !cfg.Remembers {
 		return nil

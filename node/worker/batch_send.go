@@ -46,6 +46,7 @@ func (h *poolHandler) sendBatch(ctx context.Context, process int, lines []*batch
 		records[i] = l.record
 	}
 	h.pool.SubmitBatch(ctx, lines[0].callerCtx, process, records, batchLineResults(lines), countCalls)
+	_, _ = h.imports.Sync(ctx) // An error means that the role is ending, or has too many modules to list.
 }
 
 // newBatcher returns the handler of an endpoint that receives batches.

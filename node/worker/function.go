@@ -1,12 +1,16 @@
 package worker
 
 import (
+	"encoding/hex"
 	"fmt"
 	"path/filepath"
 	"slices"
 	"strings"
 
+	"weir/internal/responsecache/importlist"
+	"weir/internal/worker/frame"
 	"weir/internal/worker/function"
+	"weir/internal/worker/remember"
 )
 
 // Function selects a Python or JavaScript function in the source file or Python module that Config.Exec names.
@@ -57,7 +61,7 @@ func (p *program) resolveFunction(cfg Config) error {
 	settings := function.Settings{
 		File: cfg.Exec[0], Name: cfg.Function.Name, RecordMax: p.MaxOutput - 1, OneCall: cfg.NonIdempotent, Tombstones: cfg.Tombstones,
 		Args: cfg.Function.Args, VariableArgs: cfg.Function.VariableArgs, Threads: cfg.Function.Threads,
-		OutputFiles: cfg.OutputFiles, StdoutPipe: true,
+		OutputFiles: cfg.OutputFiles, StdoutPipe: true, ReportsImports: true,
 	}
 	if cfg.Function.Shipped {
 		settings.MissingFileHint = function.ShippedFileHint
@@ -66,4 +70,18 @@ func (p *program) resolveFunction(cfg Config) error {
 	p.Name += ":" + cfg.Function.Name
 	p.Path, p.Argv, p.Env = argv[0], argv, slices.Clip(append(p.Env, variable))
 	return nil
+}
+
+// importHook returns the frame.Runner.OnImports that passes the modules of a function to its tracker.
+func importHook(cfg Config, tracker *remember.ImportTracker) func([]frame.Module) {
+	return func(modules []frame.Module) {
+		for _, m := range modules {
+			if cfg.Function.Shipped && !filepath.IsLocal(m.Path) { // The way from the shipped files means nothing to the caller.
+				dir, _ := filepath.EvalSymlinks(cfg.Dir) // The process runs there.
+				m.Path = filepath.Join(dir, m.Path)
+			}
+			sum, _ := hex.DecodeString(m.SHA256) // A malformed hash matches no file.
+			tracker.Add(importlist.Module{Path: m.Path, Digest: importlist.DigestOf(sum)})
+		}
+	}
 }

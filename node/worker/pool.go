@@ -2,22 +2,35 @@ package worker
 
 import (
 	"context"
+	"sync"
 	"time"
 
 	"weir/internal/base/plainlog"
 	"weir/internal/base/shellcmd"
 	"weir/internal/failure/breaker"
+	"weir/internal/responsecache/importlist"
 	"weir/internal/worker/frame"
 	"weir/internal/worker/function"
 	"weir/internal/worker/line"
 	"weir/internal/worker/pool"
 	"weir/internal/worker/proc"
+	"weir/internal/worker/remember"
 	"weir/stream"
 )
 
 // poolControl has the methods by which a node runs and inspects a handler's long-running processes. The zero value has no
 // processes.
-type poolControl struct{ pool *pool.Pool }
+type poolControl struct {
+	pool    *pool.Pool
+	imports *remember.ImportTracker // nil unless the program is a function
+}
+
+// ReportImports connects a function to the data directory of its run. The node calls it before each start of the role.
+func (c poolControl) ReportImports(reporter importlist.Reporter) {
+	if c.imports != nil {
+		c.imports.Reset(reporter)
+	}
+}
 
 // Waits returns the reason why a process of the role is waiting to be restarted, or "" if none is.
 func (c poolControl) Waits() string {
@@ -41,6 +54,9 @@ func (c poolControl) LoadingTime() time.Duration {
 func (c poolControl) Audit(ctx context.Context) error {
 	if c.pool == nil {
 		return nil
+	}
+	if _, err := c.imports.SyncLoaded(ctx); err != nil && ctx.Err() != nil { // Records have carried any other error.
+		return context.Cause(ctx)
 	}
 	return c.pool.Finish(ctx)
 }
@@ -75,7 +91,11 @@ func (h *poolHandler) handle(ctx context.Context, records []stream.Record, resul
 		results, release = h.holdForCheck(ctx, records, results)
 		defer release()
 	}
-	return h.pool.Submit(ctx, records, results)
+	if err := h.pool.Submit(ctx, records, results); err != nil {
+		return err
+	}
+	_, err := h.imports.Sync(ctx)
+	return err
 }
 
 // handleOne sends a single record to a process, and returns the record's error.
@@ -88,7 +108,12 @@ func (h *poolHandler) handleOne(ctx context.Context, r stream.Record, em stream.
 }
 
 // Run runs the processes until ctx is done.
-func (h *poolHandler) Run(ctx context.Context) error { return h.pool.Run(ctx) }
+func (h *poolHandler) Run(ctx context.Context) error {
+	var reporter sync.WaitGroup
+	defer reporter.Wait()
+	reporter.Go(func() { h.imports.Run(ctx, h.pool.Load) })
+	return h.pool.Run(ctx)
+}
 
 // Hungry reports whether the pool is waiting for input.
 func (h *poolHandler) Hungry() bool { return h.pool.Hungry() }
@@ -110,7 +135,7 @@ func newLineHandler(p *program, cfg Config) *lineHandler {
 		Config: p.poolConfig(), Role: cfg.Role, Batched: cfg.Batch != nil, PairsResponses: cfg.pairsResponses(),
 		UnbufferedCommand: shellcmd.UnbufferedHint(cfg.Exec, cfg.Sh), HadCountMismatch: &p.hadCountMismatch,
 	})
-	return &lineHandler{&poolHandler{p, poolControl{protocol.Pool}}, protocol, cfg.Tombstones}
+	return &lineHandler{&poolHandler{p, poolControl{pool: protocol.Pool}}, protocol, cfg.Tombstones}
 }
 
 // pairsResponses reports whether each response is merged into its record, or stored under that record.
@@ -132,15 +157,18 @@ func newFrameHandler(p *program, cfg Config) *frameHandler {
 	if cfg.Remember != nil { // Only quick lines come in groups, so their frames can share one write.
 		settings.MaxTaskRecords = WindowRecords
 	}
+	var imports *remember.ImportTracker
 	if cfg.Function != nil {
+		imports = remember.NewImportTracker(p.StderrLog.Log)
 		settings.Runner = &frame.Runner{
 			Node: cfg.Node, LoadTimeout: function.LoadTimeout, UsesFiles: cfg.usesFiles(),
 			Threads: cfg.Function.Threads, AllowsThreads: !function.IsJavaScript(cfg.Exec[0]),
-			PrintLog: &proc.OutputLog{Log: p.StderrLog.Log, Name: "stdout", Level: plainlog.LevelPrint},
+			PrintLog:  &proc.OutputLog{Log: p.StderrLog.Log, Name: "stdout", Level: plainlog.LevelPrint},
+			OnImports: importHook(cfg, imports),
 		}
 	}
 	protocol := frame.New(settings)
-	return &frameHandler{&poolHandler{p, poolControl{protocol.Pool}}, protocol}
+	return &frameHandler{&poolHandler{p, poolControl{protocol.Pool, imports}}, protocol}
 }
 
 // TakesGroups reports that the handler may be given several records at a time, because a process can work on the others

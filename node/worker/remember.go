@@ -32,6 +32,8 @@ type Remember struct {
 	// Decide computes the role's fingerprint, a digest of its definition and current files under which responses are
 	// cached. If it is nil, nothing is cached, and the inlet applies the rate limit instead of the handler.
 	Decide func() responsecache.Decider
+	// DecideInRun, if not nil, replaces Decide for a function whose modules the data directory of a run lists.
+	DecideInRun func() responsecache.Decider
 	// ProjectDir is the directory of the pipeline file. Cache keys have the paths of input files relative to it.
 	ProjectDir string
 	// KeyBody, if not empty, replaces HTTPConfig.Body in cache keys, so that they need not depend on credentials.
@@ -124,6 +126,7 @@ func (h *cachingHandler) usePool(target *poolHandler, cfg Config) {
 	}
 	if h.versions != nil {
 		h.versions.Pool = &remember.ProcessVersions{Responded: &h.pool.RespondedProcesses, MarkOutdated: h.pool.MarkOutdated}
+		h.versions.Imports = h.imports
 	}
 }
 
@@ -149,7 +152,10 @@ func newCachingHandler(p *program, cfg Remember, d *Document, log *slog.Logger) 
 	h := &cachingHandler{program: p, document: d, callSlots: make(chan struct{}, max(cfg.Calls, 1)), largeBlockLock: make(chan struct{}, 1)}
 	h.responses, p.checker = p.checker, nil
 	if cfg.Decide != nil {
-		h.versions = &remember.VersionTracker{Fingerprint: cfg.Decide, MaxAge: cfg.MaxAge, Log: log}
+		h.versions = &remember.VersionTracker{Fingerprint: cfg.Decide, RunFingerprint: cfg.Decide, MaxAge: cfg.MaxAge, Log: log}
+		if cfg.DecideInRun != nil {
+			h.versions.RunFingerprint = cfg.DecideInRun
+		}
 		h.projectDir = cfg.ProjectDir
 	}
 	return h
@@ -405,7 +411,7 @@ func (h *cachingHandler) lookUpOrCall(ctx context.Context, l *lineRequest) error
 	if h.versions == nil {
 		return h.callAndCheck(ctx, l)
 	}
-	v, err := h.versions.Current()
+	v, err := h.versions.Current(ctx)
 	if err != nil {
 		return err
 	}
@@ -447,7 +453,7 @@ func (h *cachingHandler) responseToStore(ctx context.Context, l *lineRequest) []
 	h.checkAndReportCall(ctx, l)
 	isUsable := l.err == nil && !h.causesDeadLetter(l.outs) && !l.record.Calls.IsUncacheable()
 	mayBeShifted := h.pool != nil && errors.Is(h.pool.Failure(), line.ErrSurplus)
-	if isUsable && !mayBeShifted && h.versions.IsStillCurrent(l.version) {
+	if isUsable && !mayBeShifted && h.versions.IsStillCurrent(ctx, l.version) {
 		response := remember.EncodeResponse(l.outs, &l.record)
 		if len(response) <= responsecache.MaxResponseBytes {
 			return response

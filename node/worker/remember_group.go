@@ -129,7 +129,7 @@ func (h *cachingHandler) resolveGroup(ctx context.Context, lines []*lineRequest)
 // lookUpGroup completes the lines that have a usable response in the cache. The caller holds the key locks of misses.
 // others must be looked up separately, which also reports any error.
 func (h *cachingHandler) lookUpGroup(ctx context.Context, lines []*lineRequest) (misses, others []*lineRequest) {
-	v, err := h.versions.Current()
+	v, err := h.versions.Current(ctx)
 	if err != nil {
 		return nil, lines
 	}

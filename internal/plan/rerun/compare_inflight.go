@@ -104,7 +104,7 @@ func (d *planDiff) mayDuplicateLines(name string) bool {
 // the same line.
 func (d *planDiff) hasChangedLogic(name string) bool {
 	oldRole, newRole := d.oldPlan.Roles[name], d.newPlan.Roles[name]
-	hasNewCommand := slices.ContainsFunc([]string{"exec", "sh", "function", "args", "interpreter"}, func(key string) bool {
+	hasNewCommand := slices.ContainsFunc([]string{"exec", "sh", "function", "args"}, func(key string) bool {
 		return oldRole.Keys[key] != newRole.Keys[key]
 	})
 	return newRole.Kind == plan.KindStep && d.changedKey(name, configkey.ChangesResults) != "" ||

@@ -14,7 +14,7 @@ import (
 )
 
 // requestKeys lists the keys of a role that are part of its responses' cache keys.
-var requestKeys = []string{"args", "body", "env", "exec", "function", "http", "interpreter", "mode", "sh"}
+var requestKeys = []string{"args", "body", "env", "exec", "function", "http", "mode", "sh"}
 
 // responsesFromEdits stands in for Facts.Responses where the stored responses cannot be counted.
 func (f Facts) responsesFromEdits() (responses StoredResponses) {

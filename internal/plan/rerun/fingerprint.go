@@ -41,7 +41,8 @@ type StoredRole struct {
 	Kind plan.Kind `json:"kind"`
 	// Keys maps the dotted path of each configuration key that affects results to a digest of its value.
 	Keys map[string]string `json:"keys,omitempty"`
-	// Scripts maps each script that the role's command names to a digest of its content.
+	// Scripts maps each script that the role's command names to a digest of its content. In a data directory, it also
+	// has the modules that were listed for a function when the run began, and the data of its package.
 	Scripts map[string]string `json:"scripts,omitempty"`
 	// Remembers is true for a role with a response cache.
 	Remembers bool `json:"remembers,omitempty"`
@@ -161,7 +162,11 @@ func storedRole(p *plan.Plan, index *topology.Index, name string) StoredRole {
 	stored := StoredRole{Kind: p.Kind(name), Keys: make(map[string]string), Records: r.Records, AnyRecords: r.AnyRecords, Keeps: retention(p, name)}
 	stored.Remembers, stored.Transient = t.Remembers, t.Transient
 	stored.NonIdempotent = r.NonIdempotent()
-	stored.Scripts = p.File().ScriptDigests(name)
+	if p.RunMode().Place == plan.LongRunning {
+		stored.Scripts = p.File().ScriptDigests(name)
+	} else {
+		stored.Scripts = p.File().RunScriptDigests(name)
+	}
 	for script, digest := range stored.Scripts {
 		stored.Scripts[script] = shortDigest(digest)
 	}
@@ -221,6 +226,21 @@ func storedRole(p *plan.Plan, index *topology.Index, name string) StoredRole {
 		stored.Splits = stored.Splits || r.Nodes > 1 || strings.Contains(t.Sink.RecordName, "{id}")
 	}
 	return stored
+}
+
+// AddScripts adds files to the Scripts of a role, if f has that role. It takes digests in the form of File.ScriptDigests.
+func (f Fingerprint) AddScripts(name string, digests map[string]string) {
+	role, exists := f.Roles[name]
+	if !exists {
+		return
+	}
+	if role.Scripts == nil {
+		role.Scripts = make(map[string]string)
+	}
+	for script, digest := range digests {
+		role.Scripts[script] = shortDigest(digest)
+	}
+	f.Roles[name] = role
 }
 
 // addEdgeInfo fills in the fields of stored that depend on the role's edges.

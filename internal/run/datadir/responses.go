@@ -36,11 +36,18 @@ type Responses struct {
 	plan    *plan.Plan
 	options ResponseOptions
 	catalog cachestore.Catalog
-	copies  []pendingCopy // the responses that --keep has yet to copy
+	copies  []pendingCopy // the responses that --keep or mergeEqualVersions has yet to copy
 	busyErr error         // set if a node has the store open, which prevents a run, but not weir plan
+
+	imports       *cachestore.ImportLists
+	moduleDigests responsecache.Digests         // the present digests of all modules in imports
+	catalogued    map[cachestore.Namespace]bool // the namespaces that the catalog had before this run's changes
 }
 
-type pendingCopy struct{ from, to cachestore.Namespace }
+type pendingCopy struct {
+	role     string
+	from, to cachestore.Namespace
+}
 
 // InspectResponses compares the roles of p with the stored responses in the data directory at path. It changes none.
 func InspectResponses(path string, p *plan.Plan, options ResponseOptions) (r *Responses, err error) {
@@ -50,6 +57,9 @@ func InspectResponses(path string, p *plan.Plan, options ResponseOptions) (r *Re
 		return r, nil
 	}
 	if r.catalog, err = cachestore.LoadCatalog(r.dir); err != nil {
+		return nil, err
+	}
+	if err := r.loadImports(); err != nil {
 		return nil, err
 	}
 	for _, role := range roles {
@@ -79,6 +89,7 @@ func (r *Responses) inspectRole(role string) error {
 	versions := r.catalog.Roles[role]
 	current := &versions[0]
 	facts.Suspects = append(facts.Suspects, changedSurroundings(current.Surroundings, now)...)
+	facts.Suspects = r.withoutModules(facts.Suspects, current.Namespace)
 	if edited { // The role's other versions have written to its outputs in the meantime.
 		facts.Suspects = slices.DeleteFunc(facts.Suspects, func(name string) bool { return slices.Contains(current.Outputs, name) })
 	}
@@ -120,7 +131,11 @@ func (r *Responses) selectVersion(role string, now responsecache.Snapshot, finge
 		current.Outputs = versions[0].Outputs
 	}
 	matches := func(v cachestore.RoleVersion) bool {
-		return len(v.Edits(now, slices.Concat(v.Outputs, current.Outputs))) == 0
+		return len(v.Edits(now, slices.Concat(v.Outputs, current.Outputs))) == 0 && len(r.editedModules(v.Namespace)) == 0
+	}
+	if r.isFunction(role) {
+		r.mergeEqualVersions(role, now, matches)
+		versions = r.catalog.Roles[role]
 	}
 	candidates := slices.Clone(versions)
 	for _, other := range slices.Sorted(maps.Keys(r.catalog.Roles)) { // The role may have been renamed.
@@ -129,6 +144,7 @@ func (r *Responses) selectVersion(role string, now responsecache.Snapshot, finge
 	i := slices.IndexFunc(candidates, matches)
 	// Responses are stored under their request, so those of another body can be shared. Without a body, the key is the line.
 	otherBody := slices.IndexFunc(versions, func(v cachestore.RoleVersion) bool { return differsOnlyInBody(v.Snapshot, now) })
+	ofLastEdit := r.namespaceOfLastEdit(role, now, fingerprints)
 	switch _, aliased := r.catalog.Aliases[fingerprints[0]]; {
 	case i == 0 && len(versions) > 0:
 		return false, nil
@@ -137,6 +153,8 @@ func (r *Responses) selectVersion(role string, now responsecache.Snapshot, finge
 		versions = slices.DeleteFunc(versions, matches)
 	case otherBody >= 0:
 		current.Namespace = versions[otherBody].Namespace
+	case ofLastEdit != cachestore.Namespace{}:
+		current.Namespace = ofLastEdit
 	case aliased: // The fingerprint does not cover what has changed.
 		_, _ = rand.Read(current.Namespace[:]) // never fails
 	default: // Any responses under the fingerprint itself, such as those of release 0.5.0, now belong to this version.
@@ -204,11 +222,13 @@ func (r *Responses) countStale(facts *rerun.RoleResponses, versions []cachestore
 			pastPrevious, facts.Stale, v.Superseded = true, counts[i], facts.Keep
 			if v.Settings != nil {
 				facts.Edits = v.Edits(current.Snapshot, current.Outputs)
+				isNamed := func(name string) bool { return slices.Contains(facts.Edits, name) }
+				facts.Edits = append(facts.Edits, slices.DeleteFunc(r.editedModules(v.Namespace), isNamed)...)
 			}
-			if facts.Keep && counts[0] == 0 {
+			if facts.Keep && counts[0] == 0 && !r.isFunction(facts.Role) { // A namespace has only one list of modules.
 				current.Namespace = v.Namespace
 			} else if facts.Keep {
-				r.copies = append(r.copies, pendingCopy{v.Namespace, current.Namespace})
+				r.copies = append(r.copies, pendingCopy{facts.Role, v.Namespace, current.Namespace})
 			}
 		}
 	}
@@ -251,17 +271,25 @@ func (r *Responses) BeginRun() error {
 	if r.busyErr != nil {
 		return r.busyErr
 	}
-	for _, c := range r.copies {
-		if err := cachestore.CopyResponses(r.dir, c.from, c.to); err != nil {
-			return err
-		}
-	}
 	for _, role := range r.options.Forget {
 		namespaces := r.plan.File().RunFingerprints(role)
 		for _, v := range r.catalog.Roles[role] {
 			namespaces = append(namespaces, v.Namespace)
 		}
+		for _, c := range r.copies {
+			if c.role == role {
+				namespaces = append(namespaces, c.from)
+			}
+		}
 		if err := cachestore.DeleteResponses(r.dir, role, namespaces...); err != nil {
+			return err
+		}
+	}
+	if err := r.beginImportLists(); err != nil {
+		return err
+	}
+	for _, c := range r.copies {
+		if err := cachestore.CopyResponses(r.dir, c.from, c.to); err != nil {
 			return err
 		}
 	}

@@ -54,6 +54,9 @@ func (d *Dir) Decide(request rerun.Request, responses rerun.StoredResponses, rep
 			facts.Directory.ReplayedRoles = d.rolesWithDeadLetters()
 		}
 	}
+	if err := d.addListedModules(facts); err != nil {
+		return rerun.Verdict{}, err
+	}
 	if !request.FromStart && facts.IsHarmedByRereads() {
 		if facts.Inspections, err = d.inspectRoles(facts, prev, true); err != nil {
 			return rerun.Verdict{}, fmt.Errorf("cannot tell which input was read before: %w", err)

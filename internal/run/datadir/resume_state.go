@@ -204,6 +204,9 @@ func (d *Dir) BeginRun(verdict rerun.Verdict) error {
 	// Keep only the roles that still exist in the new plan.
 	cur.Emitted = prev.retainedRoles(verdict.Basis, prev.Emitted)
 	d.previous, d.current, d.duplicateRisk = prev, cur, verdict.DuplicateRisk
+	if err := d.beginImportLists(); err != nil {
+		return err
+	}
 	return d.saveResumeState(cur)
 }
 

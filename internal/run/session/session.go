@@ -248,6 +248,8 @@ func (s *Session) finishRun(out supervisor.Outcome) error {
 	st, stats := s.outcome.Status, s.finalStats(out)
 	replayErr := s.replay.finish(&stats, s.Verb.Notify)
 	s.applyFileTable(&stats)
+	var importsErr error
+	stats.ChangedCode, importsErr = s.Dir.ChangedCode()
 	if err := s.Verb.Summary(stats, st, out.Kill); err != nil {
 		return err
 	}
@@ -272,7 +274,8 @@ func (s *Session) finishRun(out supervisor.Outcome) error {
 		s.warnStaleOutputs(s.prevOutputs)
 		staleRowsErr = s.checkStaleRows(st)
 	}
-	return cmp.Or(out.Err, s.checkSchemaMismatches(p), replayErr, unreadErr, allFailedErr, staleRowsErr, s.reportLimit(), s.checkFailOnDead(st))
+	return cmp.Or(out.Err, s.checkSchemaMismatches(p), replayErr, importsErr, unreadErr, allFailedErr, staleRowsErr,
+		s.reportLimit(), s.checkFailOnDead(st))
 }
 
 // finalStats returns the statistics of a run that has ended.

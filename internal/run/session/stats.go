@@ -5,6 +5,7 @@ import (
 	"strings"
 
 	"weir/internal/cluster/runmonitor"
+	"weir/internal/run/datadir"
 	"weir/internal/run/supervisor"
 	"weir/node/api"
 	"weir/topology"
@@ -57,6 +58,8 @@ type RunStats struct {
 	MissingOutputs []string `json:"missing_outputs,omitempty"`
 	// StaleOutputs lists the files and objects that only an earlier version of their input has made.
 	StaleOutputs []string `json:"stale_outputs,omitempty"`
+	// ChangedCode lists the functions of which a process has loaded other code than the run began with.
+	ChangedCode []datadir.ChangedCode `json:"changed_code,omitempty"`
 }
 
 // electionAfterKill returns the first election after the kill of the leader. ok is false if there has been none yet.

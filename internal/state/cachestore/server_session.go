@@ -56,6 +56,12 @@ func (s *Service) serveRequests(ctx context.Context, ses *session, r io.Reader, 
 		if err != nil {
 			return err
 		}
+		if m.reportsImports() { // needs no database
+			if err := s.serveImports(ctx, request{message: m, session: ses}); err != nil {
+				return err
+			}
+			continue
+		}
 		// The header selects either the replicated store, which is a shard, or the one in this node's data directory.
 		if ses.server == nil {
 			if storeKind(head[1]) == storeShard {

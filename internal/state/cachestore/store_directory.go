@@ -1,6 +1,7 @@
 package cachestore
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"io/fs"
@@ -10,6 +11,7 @@ import (
 	"sync/atomic"
 	"syscall"
 
+	"weir/internal/base/varint"
 	"weir/internal/base/wait"
 	"weir/internal/failure/exitcode"
 	"weir/internal/state/store"
@@ -213,6 +215,21 @@ func DeleteResponses(dir, role string, fingerprints ...[digestBytes]byte) error 
 func DeleteJournal(dir string) error {
 	all := prefixJournal.key(nil)
 	return updateOffline(dir, func(s store.Store, b *store.Batch) error { return deleteRange(s, b, all, store.PrefixEnd(all)) })
+}
+
+// DeleteRoleJournal is DeleteJournal for the chunks of one role.
+func DeleteRoleJournal(dir, role string) error {
+	const recordIDFields = 5
+	all, name := prefixJournal.key(nil), varint.AppendBytes(nil, role)
+	nameOffset := len(all) + len(journalKey("", make([]uint64, recordIDFields)...)) + digestBytes
+	return updateOffline(dir, func(s store.Store, b *store.Batch) error {
+		return s.Scan(all, store.PrefixEnd(all), func(key, _ []byte) bool {
+			if len(key) > nameOffset && bytes.HasPrefix(key[nameOffset:], name) {
+				b.Delete(key)
+			}
+			return true
+		})
+	})
 }
 
 func concatFingerprints(fingerprints [][digestBytes]byte) (all []byte) {

@@ -41,12 +41,13 @@ const (
 	opEnd                            // one past the last valid opcode
 )
 
-// Two requests have a variant, which needs no opcode of its own, because a store of release 0.5.0 would close the stream
+// Three requests have a variant, which needs no opcode of its own, because a store of release 0.5.0 would close the stream
 // at an unknown one. That release ignores the additional field:
 //
 //   - An opLookup with a value treats the response with that digest as a miss, and the opStore that follows replaces it.
 //     A value of only digestBytes is the role's family instead (server_family.go), which matches no response.
 //   - An opDeleteRole with a key, and without a role, deletes only the response for that key.
+//   - An opFindChunks with importsKey reports the modules of a function (import_reports.go).
 
 // deletesRole reports whether m deletes all responses of a role.
 func (m *message) deletesRole() bool { return m.op == opDeleteRole && len(m.key) == 0 }

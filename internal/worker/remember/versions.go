@@ -1,5 +1,6 @@
 // Package remember defines what a role with `remember` stores, and when that applies: the cache key of a line, the
-// encoding of its response, and the versions of the role's files. Package worker makes the calls.
+// encoding of its response, the versions of the role's files, and the modules that a function has imported. Package worker
+// makes the calls.
 package remember
 
 import (
@@ -68,9 +69,12 @@ func (v *Version) AwaitCache(ctx context.Context) error {
 // The methods are safe for concurrent use.
 type VersionTracker struct {
 	Fingerprint func() responsecache.Decider // computes the fingerprint of the files
-	MaxAge      time.Duration                // age at which a cached response expires; 0 means never
-	Log         *slog.Logger
-	Pool        *ProcessVersions // nil if every call reads the files again
+	// RunFingerprint replaces Fingerprint while Imports, which may be nil, is reporting.
+	RunFingerprint func() responsecache.Decider
+	Imports        *ImportTracker
+	MaxAge         time.Duration // age at which a cached response expires; 0 means never
+	Log            *slog.Logger
+	Pool           *ProcessVersions // nil if every call reads the files again
 
 	mu               sync.Mutex // protects the fields below; held while files are read, since calls must wait for that
 	openCache        responsecache.Opener
@@ -91,7 +95,33 @@ func (t *VersionTracker) Reset(openCache responsecache.Opener) {
 }
 
 // Current returns the version to use for the next line.
-func (t *VersionTracker) Current() (*Version, error) {
+func (t *VersionTracker) Current(ctx context.Context) (*Version, error) {
+	for {
+		v, err := t.currentByFiles()
+		if err != nil || !t.Imports.IsReporting() {
+			return v, err
+		}
+		conflict, err := t.Imports.SyncLoaded(ctx)
+		if err != nil {
+			return nil, err
+		}
+		if t.survives(v, conflict) {
+			return v, nil
+		}
+	}
+}
+
+// survives reports whether v is still the newest version. If conflict names a module, it starts a new one instead.
+func (t *VersionTracker) survives(v *Version, conflict string) bool {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if v == t.newestVersion && conflict != "" {
+		t.handleEditLocked(conflict)
+	}
+	return v == t.newestVersion
+}
+
+func (t *VersionTracker) currentByFiles() (*Version, error) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	switch {
@@ -101,7 +131,7 @@ func (t *VersionTracker) Current() (*Version, error) {
 		return nil, &stream.ConfigError{Err: fmt.Errorf("its file %s changes with each call, so no response can be stored: "+
 			"if the program writes that file, leave its name out of the role", t.changedFile)}
 	case t.newestVersion == nil || t.newestVersion.Cache == nil:
-		t.newVersionLocked()
+		t.newVersionLocked(false)
 	default:
 		t.checkFilesLocked(time.Now().Add(-fileCheckInterval))
 	}
@@ -111,9 +141,13 @@ func (t *VersionTracker) Current() (*Version, error) {
 	return t.newestVersion, nil
 }
 
-// IsStillCurrent reports whether a call that has just returned was served by the files of version v.
-func (t *VersionTracker) IsStillCurrent(v *Version) bool {
+// IsStillCurrent reports whether a call that has just returned was served by the files of version v. If so, the data
+// directory lists every module that the call has imported.
+func (t *VersionTracker) IsStillCurrent(ctx context.Context, v *Version) bool {
 	endedAt := time.Now()
+	if conflict, err := t.Imports.Sync(ctx); err != nil || conflict != "" && !t.survives(v, conflict) {
+		return false
+	}
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if v != t.newestVersion {
@@ -140,21 +174,44 @@ func (t *VersionTracker) checkFilesLocked(asOf time.Time) {
 	}
 	t.checkedAt = time.Now()
 	if file := t.newestVersion.Changed(); file != "" {
-		t.Log.Warn("a file of the role has changed, so its stored responses no longer apply", "file", file)
-		t.unusedVersions++
-		t.changedFile = file
-		t.newVersionLocked()
+		t.handleEditLocked(file)
 	}
 }
 
+func (t *VersionTracker) handleEditLocked(file string) {
+	t.Log.Warn("a file of the role has changed, so its stored responses no longer apply", "file", file)
+	t.unusedVersions++
+	t.changedFile = file
+	t.newVersionLocked(true)
+}
+
 // newVersionLocked fingerprints the files, opens the matching cache, and marks all running processes as outdated.
-func (t *VersionTracker) newVersionLocked() {
+func (t *VersionTracker) newVersionLocked(isEdit bool) {
 	t.checkedAt = time.Now()
-	fingerprint := t.Fingerprint()
+	var fingerprint responsecache.Decider
+	listsModules := t.Imports.IsReporting()
+	if listsModules {
+		fingerprint = t.beginListedVersion(isEdit)
+	} else {
+		fingerprint = t.Fingerprint()
+	}
 	t.newestVersion = &Version{Decider: fingerprint, Cache: t.openCache(fingerprint, t.MaxAge)}
-	if t.Pool != nil {
+	if t.Pool != nil && (isEdit || !listsModules) { // The list vouches for a process that was started only to make it.
 		t.Pool.MarkOutdated()
 	}
+}
+
+// beginListedVersion returns the fingerprint for a function whose modules are listed. Its Digest is random after an edit,
+// because a fingerprint does not cover modules, and may thus have the responses of other code.
+func (t *VersionTracker) beginListedVersion(isEdit bool) responsecache.Decider {
+	fingerprint := t.RunFingerprint()
+	ofFiles, namespace := fingerprint.Digest, [16]byte{}
+	if isEdit {
+		_, _ = rand.Read(namespace[:]) // never fails
+		fingerprint.Digest, fingerprint.Family = namespace, nil
+	}
+	t.Imports.beginVersion(ofFiles, namespace)
+	return fingerprint
 }
 
 // ProcessVersions connects a VersionTracker to the processes of a long-running program.
