@@ -96,7 +96,7 @@ func (f fileRefCalls) divertFrom(next callFunc) callFunc {
 func (f fileRefCalls) run(ctx context.Context, b *Batch, first *Record) error {
 	if !f.cfg.ConsumesFileRefs || b.Records[0].Parts != nil {
 		return Poison(fmt.Errorf("%s has %d bytes, more than record-max: only programs in mode: each without documents, "+
-			"and sinks with a file or an object for each record, take such files", fileref.Describe(first.Header), first.countedBytes()))
+			"functions with input: path, and sinks with a file or an object for each record, take such files", fileref.Describe(first.Header), first.countedBytes()))
 	}
 	if f.hasOrphan(b) {
 		return errHalted // like a halt, this uses no attempt, and says nothing about the role or the node
