@@ -130,7 +130,7 @@ func (s *Session) applyEditInChildren(ctx context.Context, target run.LocalProce
 		hasRoles := func(n api.Node) bool { return len(n.Roles) > 0 && n.State != "left" }
 		switch p := runmonitor.PipelineOf(st, s.Name); {
 		case time.Since(start) > ResumeTimeout:
-			return s.Dir.CannotResumeError("its nodes did not accept the changed file", false)
+			return s.Dir.CannotResumeError(fmt.Sprintf("its nodes were not ready for the changed file within %v", ResumeTimeout), false)
 		// target.Seen.Missing is true while one of the node processes is not in the member list. Wait until all of them are
 		// listed, and none is listed with roles.
 		case s.isReadyToApply(st) && !target.Seen.Missing && !slices.ContainsFunc(st.Nodes, hasRoles):
