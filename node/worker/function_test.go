@@ -94,6 +94,24 @@ func TestFailureDoesNotWaitForIdleLoader(t *testing.T) {
 	}
 }
 
+// A process whose first record was withdrawn has loaded the files of that time too.
+func TestUnusedProcessIsReplacedAfterEdit(t *testing.T) {
+	tier.Slow(t)
+	t.Parallel()
+	g := startFunctionRole(t, Config{},
+		"is_old = not os.path.exists('release')\nmark('loading')\nawait_file('release')\ndef f(n): return is_old")
+	ctx, cancel := context.WithCancel(g.ctx)
+	g.submitAsync(ctx, "1")
+	g.await("the process loads", func() bool { return g.marks("loading") > 0 })
+	cancel()
+	g.calls.Wait()
+	g.pool.MarkOutdated()
+	next := g.submitAsync(g.ctx, "2")
+	if g.release(); next.summary() != `"false"` {
+		t.Errorf("got %s, want the response of a new process", next.summary())
+	}
+}
+
 func TestLoadingFunctionReturnsRecords(t *testing.T) {
 	tier.Slow(t)
 	t.Parallel()

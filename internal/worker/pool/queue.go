@@ -157,7 +157,7 @@ func (q *Queue) LeaveToNextProcess(rest Task) {
 // have changed. A change counts only at the start of a submission, because the rest stays with its process.
 func (q *Queue) NeedsNewProcess() bool {
 	isOutdated := q.pending.offset == 0 && q.filesVersion != q.pool.filesVersion.Load()
-	return q.hasTaken && (isOutdated || q.health.needsReplacement(q.pending))
+	return isOutdated || q.hasTaken && q.health.needsReplacement(q.pending)
 }
 
 // SetInFlight tells the other slots how many records the process has. It may be called from any goroutine.
