@@ -95,8 +95,9 @@ type Config struct {
 	// attempt is bisected to find the bad lines. Zero means stream.AttemptsDefault.
 	Attempts int
 
-	// NonIdempotent means that no record may be run again because of another. A process then has one record at a time, and
-	// a failed record is not bisected. It excludes Batch. WarnsOfReruns logs a warning when that first happens without it.
+	// NonIdempotent means that no record may be run again because of another. A process then has one record at a time, or one
+	// for each of Function.Threads, which a crash may all repeat. A failed record is not bisected. It excludes Batch.
+	// WarnsOfReruns logs a warning when that first happens without it.
 	NonIdempotent, WarnsOfReruns bool
 	// SplitsOutput makes a record of each line that a program in mode each prints.
 	SplitsOutput bool

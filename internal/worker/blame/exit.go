@@ -97,7 +97,8 @@ func AfterExit(c Context, cause Cause, tasks []Task) Exit {
 func outcomeOfExit(c Context, cause Cause, recordsRead int) Outcome {
 	switch {
 	case recordsRead > 0:
-		return OfError(cause, 1)
+		const asFirstAttempt = 1
+		return OfError(cause, asFirstAttempt)
 	case c.ProcessHasSucceeded: // The process has exited between two records.
 		return None
 	}
@@ -135,7 +136,7 @@ func penaltyOfUnread(c Context, cause Cause, recordsRead int) Penalty {
 // already includes the failure.
 func Route(c Context, t Task, penalty Penalty) Destination {
 	switch {
-	case !c.SiblingMayWork || !isProcessSuspect(c, t, penalty):
+	case !c.SiblingMayWork || !shouldBlameProcess(c, t, penalty):
 		return ToSender
 	case t.HasKey:
 		return ToNextProcess
@@ -143,9 +144,9 @@ func Route(c Context, t Task, penalty Penalty) Destination {
 	return ToSibling
 }
 
-// isProcessSuspect reports whether the process is a likelier cause of the failure than the records are, and whether the
+// shouldBlameProcess reports whether the process is a likelier cause of the failure than the records are, and whether the
 // records may be run again to find out.
-func isProcessSuspect(c Context, t Task, penalty Penalty) bool {
+func shouldBlameProcess(c Context, t Task, penalty Penalty) bool {
 	mayHaveKeyState := t.HasKey && c.ProcessHasSucceeded
 	switch {
 	case t.IsUnrepeatable, mayHaveKeyState:

@@ -7,7 +7,7 @@
 //  1. A record that a dead process has not read is not at fault, and uses no attempt.
 //  2. A record that it has read uses an attempt, unless rule 3 or 4 spares it.
 //  3. If the slot is suspect and another one works, the record is tried there, and only that result counts (Route).
-//  4. If the process has read several records, none of them uses its last attempt.
+//  4. If the process has read several records, none of them uses its last attempt, unless they are a batch or have only one.
 //
 // AfterExit applies the rules to a process that has died, and NextStart decides when it is replaced.
 package blame

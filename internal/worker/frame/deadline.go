@@ -5,8 +5,9 @@ package frame
 //   - A program, and a function that works on one call at a time, is killed immediately.
 //   - The runner of an async function is asked to cancel the call, which then fails alone. If the runner does not confirm
 //     that, something is blocking its event loop, and it is killed.
-//   - With side effects, a retry must not overlap its call, which a cancellation cannot ensure, and a thread cannot be
-//     cancelled at all. The process then gets no further records, and is killed once the other calls have finished.
+//   - With side effects, a retry must not overlap its call, which a cancellation cannot ensure. An async function then has
+//     one call at a time, and is killed.
+//   - A thread cannot be cancelled. Its process gets no further records, and is killed once the other calls have finished.
 
 import (
 	"fmt"

@@ -77,7 +77,7 @@ func (h *Health) RecordInconclusive() { h.slot.observe(blame.Inconclusive, 0) }
 // slot.
 func (h *Health) RecordSlotWorks() { h.slot.observe(blame.Succeeded, 0) }
 
-// RecordProgress records that the process has responded to something, so that its restart needs no backoff.
+// RecordProgress records that the process has responded, or was crashed by its records, so that its restart needs no backoff.
 func (h *Health) RecordProgress() { setOnce(&h.madeProgress) }
 
 // CompleteTask ends a task to which the process has responded.
