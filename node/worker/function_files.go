@@ -90,9 +90,12 @@ type functionFiles struct {
 	markFinished func() // removes the file from the role's status
 }
 
-// Attach implements frame.Files. A second process gets new files, since the first may have changed them.
+// Attach implements frame.Files. A second process gets new files at new paths, since the first may have changed them, or may
+// still be writing there.
 func (f *functionFiles) Attach(process *proc.Conn) (a frame.Attachment, err error) {
 	if f.wasAttached {
+		f.close()
+		f.workspace, f.outputDir = nil, ""
 		if err := f.createFiles(f.ctx); err != nil {
 			return a, err
 		}
@@ -112,7 +115,7 @@ func (f *functionFiles) Attach(process *proc.Conn) (a frame.Attachment, err erro
 		if directory != "" {
 			sum = outputDirProgress(directory)
 		}
-		return sum + process.Stderr.BytesPrinted() + cpu.sample()
+		return sum + cpu.sample()
 	}
 	return a, nil
 }

@@ -266,6 +266,7 @@ func TestThreadsMakeConcurrentCalls(t *testing.T) {
 		ctx, cancel := context.WithCancel(g.ctx)
 		b := g.submitAsync(ctx, seq(9)...)
 		g.await("each thread has a call", func() bool { return g.began() == 4 })
+		g.await("the node wants no more records", func() bool { return !g.Hungry() })
 		cancel()
 		if g.release(); g.began() != 4 || !strings.HasPrefix(b.outcomes(), "ssss") {
 			t.Errorf("%d calls began, with the outcomes %s; want the others withdrawn", g.began(), b.outcomes())

@@ -7,7 +7,8 @@ package frame
 //     that, something is blocking its event loop, and it is killed.
 //   - With side effects, a retry must not overlap its call, which a cancellation cannot ensure. An async function then has
 //     one call at a time, and is killed.
-//   - A thread cannot be cancelled. Its process gets no further records, and is killed once the other calls have finished.
+//   - A thread cannot be cancelled, and a cancelled call could still write to its files. Such a process gets no further records,
+//     and is killed once the other calls have finished.
 
 import (
 	"fmt"
@@ -37,7 +38,9 @@ func (s *session) onTick() {
 	}
 }
 
-func (s *session) cancelsCalls() bool { return s.isConcurrent.Load() && !s.cfg.Calls.NonIdempotent }
+func (s *session) cancelsCalls() bool {
+	return s.isConcurrent.Load() && !s.cfg.Calls.NonIdempotent && !s.usesFiles()
+}
 
 // isDrainingLocked reports whether the process has an overdue call that only a kill can end.
 func (s *session) isDrainingLocked() bool { return s.window.overdue > 0 && !s.cancelsCalls() }

@@ -36,9 +36,11 @@ type attachedFiles struct {
 	lastProgress atomic.Int64
 }
 
+func (p *Protocol) usesFiles() bool { return p.cfg.Runner != nil && p.cfg.Runner.UsesFiles }
+
 // attachFiles returns the files of a task, or nil if it has none.
 func (s *session) attachFiles(t *pool.Task) (*attachedFiles, error) {
-	if s.cfg.Runner == nil || !s.cfg.Runner.UsesFiles {
+	if !s.usesFiles() {
 		return nil, nil
 	}
 	attachment, err := t.Context().Value(filesKey{}).(Files).Attach(s.conn)
@@ -48,10 +50,18 @@ func (s *session) attachFiles(t *pool.Task) (*attachedFiles, error) {
 	return &attachedFiles{Attachment: attachment}, nil
 }
 
-// recordFileProgress restarts the deadlines of the calls that have made progress with their files.
+// recordFileProgress restarts the deadlines of the calls that have made progress with their files. A print counts too,
+// unless it may come from another call.
 func (s *session) recordFileProgress() {
-	attached := make(map[uint64]*attachedFiles)
+	if !s.usesFiles() {
+		return
+	}
+	attached, printed := make(map[uint64]*attachedFiles), s.conn.Stderr.BytesPrinted()
 	s.mu.Lock()
+	if count := len(s.window.calls); printed != s.bytesPrinted && (count == 1 || count > 1 && s.IsSequential()) {
+		s.window.recordResponse(0)
+	}
+	s.bytesPrinted = printed
 	for i := range s.window.calls {
 		if c := &s.window.calls[i]; c.files != nil {
 			attached[c.id] = c.files

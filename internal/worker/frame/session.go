@@ -36,7 +36,8 @@ type session struct {
 	mu           sync.Mutex
 	window       window
 	completions  recentCompletions
-	isEmitting   bool // an output may be waiting for credit, which does not count against the process
+	isEmitting   bool  // an output may be waiting for credit, which does not count against the process
+	bytesPrinted int64 // at the last tick, if the function works on files
 	loadDeadline *proc.Deadline
 	ticker       *time.Timer // calls onTick; nil unless it is running
 }
@@ -96,7 +97,7 @@ func (s *session) describeUnanswered(left []call, err error) []pool.Unanswered {
 
 // WantsInput implements pool.Session.
 func (s *session) WantsInput() bool {
-	if s.IsSequential() {
+	if s.IsSequential() || s.threads() > 1 {
 		return s.queue.IsWaitingForTask()
 	}
 	return s.conn.LoadTime() > 0 && s.conn.WatchedStdin.UnreadBytes() == 0
