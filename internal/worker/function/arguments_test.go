@@ -11,6 +11,10 @@ func TestArguments(t *testing.T) {
 	const (
 		path      = `"path":"/in/ä.png"`
 		directory = `"body":"1","directory":"/out"`
+
+		passOn      = "import functools\n@lambda f: functools.wraps(f)(lambda *a: f(*a))\n"
+		supply      = "import functools\n@lambda f: functools.wraps(f)(lambda *a: f(*a, c=0))\n"
+		passOnAsync = "import functools\ndef log(f):\n async def call(*a): return await f(*a)\n return functools.wraps(f)(call)\n@log\n"
 	)
 	for _, c := range []struct {
 		file, source    string
@@ -35,6 +39,9 @@ func TestArguments(t *testing.T) {
 		{file: "missing_keyword.py", source: "def f(d, *, limit): pass", want: "cannot load *give limit a value under args"},
 		{file: "context_last.py", source: "def f(d, a, c): return [a, c.attempt]", args: `{"a":2}`, want: `out [2,1] | done`},
 		{file: "context_first.py", source: "def f(d, c, a): return [a, c.attempt]", args: `{"a":2}`, want: `out [2,1] | done`},
+		{file: "decorated.py", source: passOn + "def f(d, c): return c.attempt", want: `out 1 | done`},
+		{file: "decorated_async.py", source: passOnAsync + "async def f(d, c): return c.attempt", want: `out 1 | done`},
+		{file: "decorated_error.py", source: supply + "def f(d, c): (lambda: f.__wrapped__(d))()", want: "error *missing 1 required*"},
 		{file: "args.mjs", source: "export const f = (d, { args } = {}) => args", args: `{"a":"5","b":12345678901234567890}`, variables: "a",
 			want: `out {"a":"5","b":12345678901234567890} | done`},
 		{file: "no_args.mjs", source: "export const f = (d, { args }) => args", want: `out {} | done`},

@@ -9,7 +9,8 @@ import inspect
 import json
 import re
 import sys
-from collections.abc import Callable
+import traceback
+from collections.abc import Awaitable, Callable
 from functools import partial
 from typing import Any
 
@@ -57,12 +58,15 @@ class Parameters:
             unfilled = self._unfilled(len(positional), keywords)
         except TypeError:
             raise ImportError(usage) from None
-        if self._is_decorated:  # The decorator may supply the others.
-            unfilled = list(filter(_declares_context, unfilled))
+        function = partial(self._function, **keywords) if keywords else self._function
+        if self._is_decorated:  # The decorator may supply any parameter that is not declared as the context.
+            declared = list(filter(_declares_context, unfilled))
+            if not declared and len(unfilled) == 1 and self._follows(len(positional), unfilled[0]):
+                return _ContextOnDemand(function, unfilled[0].name), True
+            unfilled = declared
         missing = [parameter.name for parameter in unfilled if not _declares_context(parameter)]
         if len(unfilled) > 1 or (missing and unfilled[0].kind is inspect.Parameter.KEYWORD_ONLY):
             raise ImportError(f"{usage}: give {', '.join(missing) or 'the rest'} a value under args")
-        function = partial(self._function, **keywords) if keywords else self._function
         if unfilled and not self._follows(len(positional), unfilled[0]):
             key = unfilled[0].name
             return lambda *arguments: function(*arguments[:-1], **{key: arguments[-1]}), True
@@ -82,6 +86,42 @@ class Parameters:
             and parameter.default is parameter.empty
             and parameter.kind not in (parameter.VAR_POSITIONAL, parameter.VAR_KEYWORD)
         ]
+
+
+class _ContextOnDemand:
+    """Calls a decorated function without its last argument, the context, until Python reports that one is missing."""
+
+    def __init__(self, function: Callable[..., Any], parameter_name: str) -> None:
+        self._function = function
+        self._missing = re.compile(rf"(\w+)\(\) missing 1 required positional argument: '{parameter_name}'")
+        self._needs_context = False
+
+    def __call__(self, *arguments: object) -> object:
+        if not self._needs_context:
+            try:
+                result = self._function(*arguments[:-1])
+                return self._finish(result, arguments) if inspect.iscoroutine(result) else result
+            except TypeError as error:
+                if not self._lacks_context(error):
+                    raise
+        return self._function(*arguments)
+
+    async def _finish(self, call: Awaitable[object], arguments: tuple[object, ...]) -> object:
+        try:
+            return await call
+        except TypeError as error:
+            if not self._lacks_context(error):
+                raise
+        return await self._function(*arguments)
+
+    def _lacks_context(self, error: TypeError) -> bool:
+        """Report whether the error has kept the function from starting, and remember that."""
+        match = self._missing.search(str(error))
+        started = [frame.f_code.co_name for frame, _ in traceback.walk_tb(error.__traceback__)]
+        if match is None or match[1] in started:
+            return False
+        self._needs_context = True
+        return True
 
 
 def _signature_of(function: Callable[..., object]) -> tuple[inspect.Signature, bool]:
