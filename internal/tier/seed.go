@@ -9,9 +9,12 @@ import (
 )
 
 // seedText is the value of WEIR_SEED. The variable is removed, since a weir that a test starts would take it for --seed.
-var seedText = os.Getenv("WEIR_SEED")
+var seedText = takeVariable("WEIR_SEED")
 
-func init() { os.Unsetenv("WEIR_SEED") }
+func takeVariable(name string) string {
+	defer os.Unsetenv(name)
+	return os.Getenv(name)
+}
 
 // givenSeed returns the seed in WEIR_SEED, if there is one.
 func givenSeed(t testing.TB) (seed uint64, ok bool) {
