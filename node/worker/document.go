@@ -26,8 +26,9 @@ type Document struct {
 	Under    string   `json:",omitempty"`
 	Requires []string `json:",omitempty"` // fields that an object must have to be sent to the program
 
-	onePerRecord bool              // a record with several objects is bad
-	overwrites   *overwriteWarning // nil unless the role is an endpoint
+	onePerRecord     bool              // a record with several objects is bad
+	acceptsNonFinite bool              // an object may have NaN and Infinity
+	overwrites       *overwriteWarning // nil unless the role is an endpoint
 }
 
 // recordFunc processes one record and emits its outputs.
@@ -94,8 +95,9 @@ func withDocuments(d *Document, role string, handle recordFunc) recordFunc {
 // documentMerger holds one JSON object of a record. It is also an emitter that merges each response of the program into
 // that object, and forwards the result.
 type documentMerger struct {
-	text   []byte
-	fields docmerge.Object
+	text           []byte
+	fields         docmerge.Object
+	mayBeNonFinite bool // text may have NaN or Infinity where fields has null
 
 	// The fields from here to awaitsResponse are set by emitterForResponses.
 	stream.Emitter
@@ -127,14 +129,21 @@ func appendDocuments(docs []*documentMerger, r *stream.Record, d *Document, role
 		docs = append(docs, doc)
 	} else {
 		texts, err := docmerge.ParseObjects(r)
-		if err != nil {
+		var isNonFinite bool
+		if err != nil && d.acceptsNonFinite {
+			texts, isNonFinite = splitNonFiniteObjects(r.Body)
+		}
+		if err != nil && !isNonFinite {
 			return docs, err
 		}
 		if d.onePerRecord && len(texts) > 1 {
 			return docs, errSeveralCalls
 		}
 		for _, text := range texts {
-			doc := &documentMerger{text: text}
+			doc := &documentMerger{text: text, mayBeNonFinite: isNonFinite}
+			if isNonFinite {
+				text = nonFiniteToNull(text)
+			}
 			doc.fields.AddMembers(text)
 			docs = append(docs, doc)
 		}
@@ -170,6 +179,9 @@ func (doc *documentMerger) emitterForResponses(d *Document, role string, input s
 	}
 	doc.Emitter, doc.responseField, doc.role = em, d.Under, role
 	doc.overwrites = d.overwrites
+	if doc.mayBeNonFinite {
+		input.Body = nonFiniteToNull(input.Body)
+	}
 	doc.input, doc.original, doc.awaitsResponse = input, original, true
 	return doc
 }

@@ -46,6 +46,7 @@ import (
 	"weir/internal/responsecache"
 	"weir/internal/worker/calls"
 	"weir/internal/worker/frame"
+	"weir/internal/worker/function"
 	"weir/internal/worker/proc"
 	"weir/stream"
 )
@@ -219,6 +220,9 @@ func New(cfg Config) (stream.Handler, error) {
 	}
 	if cfg.NonIdempotent {
 		cfg.Document = cfg.Document.forNonIdempotentRole()
+	}
+	if cfg.Function != nil && !function.IsJavaScript(cfg.Exec[0]) {
+		cfg.Document = cfg.Document.forPythonFunction()
 	}
 	switch {
 	case cfg.Remember != nil:
