@@ -15,7 +15,7 @@ func TestFileKeys(t *testing.T) {
 		"sh: x, input: path, mode: line":       "input: path, which needs exec or sh in mode: each",
 		"sh: x, output: files, mode: whole":    "output: files, which needs exec or sh in mode: each",
 		"http: 'http://x', output: files":      "output: files, which needs exec or sh in mode: each",
-		"jq: ., input: path":                   "input, which is valid only with exec or sh",
+		"jq: ., input: path":                   "input, which is valid only with exec, sh or function",
 		"sh: x, input: path, remember: true":   "cannot be combined with remember",
 		"sh: x, input: path, output: merge":    "cannot be combined with output: merge",
 		"sh: x, requires: [a], output: files":  "cannot be combined with requires",
