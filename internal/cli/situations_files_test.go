@@ -52,7 +52,7 @@ def work(source, directory, context):
 def is_stuck(root, version):
     try:
         return version in (root / "stuck").read_text().split()
-    except FileNotFoundError:
+    except OSError:
         return False
 `
 

@@ -179,7 +179,8 @@ const (
 // terminationGrace is the default of proc.Program.GracePeriod.
 const terminationGrace = 2 * time.Second
 
-// ExitError describes how a failed program exited.
+// ExitError describes how a failed program exited. Name is the program's name. Code is its exit code, or -1 if Signal killed
+// it. Last is the end of its stderr, at most 4 KiB.
 type ExitError = proc.ExitError
 
 // program holds what all processes of a role share: the resolved command, the limits and the counters. The handler of
