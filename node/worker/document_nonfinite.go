@@ -38,7 +38,9 @@ func nonFiniteToNull(text []byte) []byte {
 
 // splitNonFiniteObjects returns body if it is one object, or else its lines. ok is false unless those are objects or blank.
 func splitNonFiniteObjects(body []byte) (texts [][]byte, ok bool) {
-	isObject := func(text []byte) bool { return bytes.HasPrefix(text, []byte("{")) && jsonl.Valid(nonFiniteToNull(text)) }
+	isObject := func(text []byte) bool {
+		return bytes.HasPrefix(text, []byte("{")) && jsonl.Valid(nonFiniteToNull(text))
+	}
 	if whole := bytes.TrimSpace(body); isObject(whole) {
 		return [][]byte{whole}, true
 	}
