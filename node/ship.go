@@ -225,6 +225,11 @@ func (sh *shipManager) loadShippedPlan(ctx context.Context, p topology.Pipeline,
 	// built its pipeline in Go. The sinks of such a pipeline are not in the shipped definition, so the planner must be told
 	// how they behave. Together means that they write the records of each source contiguously, without interleaving them.
 	mode := plan.RunMode{Machine: assemble.ThisMachine(), DataDir: p.Owner == "" && sh.cfg.DataDir != "", Together: r.Settings == nil}
+	for _, other := range p.Roles {
+		if other.Lacks(sh.self) == "" {
+			mode.ServedRoles = append(mode.ServedRoles, other.Name)
+		}
+	}
 	return plan.New(f, mode), release, nil
 }
 

@@ -12,6 +12,7 @@ import (
 	"strings"
 
 	"weir/internal/base/platform"
+	"weir/internal/base/resources"
 	"weir/internal/failure/exitcode"
 	"weir/internal/plan"
 	"weir/node/runner"
@@ -46,7 +47,10 @@ type Env struct {
 
 // ThisMachine returns the size of this machine, for use in a plan.RunMode.
 func ThisMachine() plan.Machine {
-	return plan.Machine{CPUs: platform.AvailableCPUs(), Threads: platform.WorkerCount()}
+	return plan.Machine{
+		CPUs: platform.AvailableCPUs(), Threads: platform.WorkerCount(),
+		TotalMemory: platform.AvailableMemory(), ListGPUs: resources.VisibleGPUs,
+	}
 }
 
 // A usageError reports that a node was told to serve a role that it cannot serve.
@@ -106,6 +110,9 @@ func nameInPlan(p *plan.Plan, role string) string {
 
 // build creates the role's tap, sink or handler, depending on its kind.
 func (b *roleBuilder) build() (err error) {
+	if err := b.plan.CheckResources(b.name); err != nil {
+		return &stream.ConfigError{Err: err}
+	}
 	switch p := b.plan; p.Kind(b.name) {
 	case plan.KindTap:
 		return b.buildTap()

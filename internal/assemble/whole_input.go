@@ -103,6 +103,9 @@ func (b *roleBuilder) wholeConfig(dir, framing string) (whole.Config, error) {
 
 // WholeProgramRunner returns a function that runs the program of a whole-input role once.
 func WholeProgramRunner(p *plan.Plan, name string, env Env) (whole.Run, error) {
+	if err := p.CheckResources(name); err != nil {
+		return nil, &stream.ConfigError{Err: err}
+	}
 	return worker.Reads((&roleBuilder{Env: env, plan: p, name: name}).programConfig())
 }
 

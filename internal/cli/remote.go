@@ -36,7 +36,7 @@ type remoteFlags struct {
 // addRemoteFlags adds --on, --join and the flags for the cluster's secret.
 func (rf *remoteFlags) addRemoteFlags(flags *pflag.FlagSet) {
 	rf.flags = flags
-	flags.StringSliceVar(&rf.On, "on", nil, "run the work on these `HOSTS`, separated by commas; they need ssh access, but no weir installation")
+	flags.StringSliceVar(&rf.On, "on", nil, "run the work on these `HOSTS`, separated by commas; they need only ssh access, and 4/HOST uses four cores")
 	flags.StringVar(&rf.Join, "join", "", "run the work on the nodes of the cluster at `HOST:PORT` that were started with --allow-exec")
 	flags.StringVar(&rf.SecretFile, "secret-file", "", "read the secret of that cluster from `FILE`")
 	flags.IntVar(&rf.SecretFD, "secret-fd", 0, "read the cluster's secret from this descriptor")

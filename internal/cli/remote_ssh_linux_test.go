@@ -138,6 +138,29 @@ var sshCases = map[string]func(l *sshLab){
 		l.expectExit(cmd, stderr, exitcode.OK, "host "+busy+" is lost")
 		l.checkFiles("out", manyFiles)
 	},
+	"a lost host returns": func(l *sshLab) {
+		l.writeInputFiles(manyFiles)
+		cmd, busy, stderr := l.startAndBlock("a,b")
+		if !eventually(func() bool { marks, _ := os.ReadDir(l.path("marks")); return len(marks) == 2 }) {
+			l.t.Error("only one host runs the script")
+		}
+		l.killNode(busy)
+		l.awaitIdle(busy)
+		l.sh(`rm "$LAB/marks/` + busy + `"`)
+		if !eventually(func() bool { _, err := os.Stat(l.path("marks", busy)); return err == nil }) {
+			l.t.Errorf("host %s has not returned", busy)
+		}
+		l.sh(`rm "$LAB/hold"`)
+		l.expectExit(cmd, stderr, exitcode.OK, "host "+busy+" is lost", "host "+busy+" has joined the run", "  host   a: ", "  host   b: ")
+		l.checkFiles("out", manyFiles)
+	},
+	"a host has a number of cores, and a home": func(l *sshLab) {
+		l.write("cores.py", "import os, sys\ndef describe(n): return os.environ['OMP_NUM_THREADS'] + sys.executable.replace(os.environ['HOME'], ' ~')\n")
+		l.write("cores.yaml", `{pipeline: p, graph: in -> work -> out, roles: {in: {tap: stdin}, out: {sink: stdout},
+  work: {function: 'cores.py:describe', cpus: 300, interpreter: ~/python}}}`)
+		l.sh(`ln -s /usr/bin/python3 "$LAB/a/python"`)
+		l.expectOutput(`echo 1 | weir run cores.yaml --on 300/a`, "\"300 ~/python\"\n")
+	},
 	"the run is ended": func(l *sshLab) {
 		cmd, _, stderr := l.startAndBlock("a,b")
 		_ = cmd.Process.Kill()

@@ -122,7 +122,7 @@ func (r *pipelineRunner) run(ctx context.Context, remote remoteFlags) error {
 			return err
 		}
 		mode = plan.RunMode{Place: plan.RemoteCluster, Machine: mode.Machine, DataDir: mode.DataDir}
-		r.onCluster = true
+		r.onCluster, r.onHosts = true, len(remote.On) > 0
 		local.ID = callerdir.NodeName // the temporary node with which this process joins the cluster
 		// A run without a data directory is never resumed, so nothing has to find it again by name. It gets a unique name,
 		// which lets several runs of one file share a cluster. Spread makes its taps choose a block size that gives work to all

@@ -56,6 +56,7 @@ type pipelineRunner struct {
 	Submit    string // the document of a single job to run; empty means run until the taps end
 
 	onCluster       bool // the run uses --join or --on
+	onHosts         bool // the run uses --on
 	resumed         bool // DataDir contains an earlier run
 	recordsAreFiles bool // each record is an entire file, so there are no lines to count
 	quiet           bool // print the summary only if it concerns dead letters

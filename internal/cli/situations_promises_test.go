@@ -42,7 +42,7 @@ var promiseRoles = map[string]promiseRole{
 	"endpoint":  {keys: "http: {url: 'URL/call', timeout: 10m}"},
 	"step":      {keys: relayEach, step: "jq: '{n, pad}'", needsJSON: true},
 	"aggregate": {keys: relayEach, step: "aggregate: {by: {n: .n}, into: {pad: max(.pad)}}", needsJSON: true},
-	"function":  {keys: "function: 'relay.py:call', args: {witness: 'URL/call'}, deadline: 10m", needsJSON: true},
+	"function":  {keys: "function: 'relay.py:call', args: {witness: 'URL/call', leak: 10}, cpus: 1, memory: 64MiB, deadline: 10m", needsJSON: true},
 	"threads":   {keys: "function: 'relay:call', args: {witness: 'URL/call'}, threads: 3, deadline: 10m", needsJSON: true},
 	"keyed":     {keys: relayEach, keyed: true},
 }

@@ -88,7 +88,10 @@ while (<STDIN>) {
 // relayFunction is relayScript as a Python function. Any status but 200 raises an exception.
 const relayFunction = `import json, urllib.request
 
-def call(doc, witness):
+leaked = []
+
+def call(doc, witness, leak=0):
+    leaked.append(b"x" * (leak << 20))
     opener = urllib.request.build_opener(urllib.request.ProxyHandler({}))
     return json.load(opener.open(witness, json.dumps(doc).encode()))
 `

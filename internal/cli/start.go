@@ -398,6 +398,7 @@ func (cfg *startConfig) buildRole(f *pipefile.File, name string, env assemble.En
 	if cfg.HelloFD != 0 {
 		// Place says where the roles run, and Machine describes this machine's resources.
 		mode := plan.RunMode{Place: plan.LocalProcesses, Machine: assemble.ThisMachine(), DataDir: cfg.Node.DataDir != ""}
+		mode.NodeIndex = plan.LocalNodeIndex(string(env.Node))
 		p := plan.New(f, mode)
 		kind, nodes := p.Kind(nameInFile), f.Roles[nameInFile].Nodes
 		if kind == plan.KindEndpoint && nodes > platform.AvailableCPUs() {
@@ -413,7 +414,11 @@ func (cfg *startConfig) buildRole(f *pipefile.File, name string, env assemble.En
 		}
 		return role, err
 	}
-	p := plan.New(f, cfg.longRunningMode())
+	mode := cfg.longRunningMode()
+	for _, served := range cfg.Roles {
+		mode.ServedRoles = append(mode.ServedRoles, strings.TrimPrefix(served, f.Pipeline.Name+"/"))
+	}
+	p := plan.New(f, mode)
 	if warning := rerun.UntrackedFilesWarning(p, nameInFile); warning != "" {
 		env.Log.Warn("stored responses may become stale", "reason", warning)
 	}

@@ -155,9 +155,12 @@ func (d *Decoder) ExpandFunc(n Node, s string, format func(before, value, after 
 		out.WriteString(before)
 		d.Used = append(d.Used, name)
 		value, ok := d.Lookup(name)
-		if ok {
+		switch {
+		case ok:
 			value = format(out.String(), value, rest)
-		} else {
+		case name == "WEIR_SLOT":
+			return "", d.Errorf(n, "${WEIR_SLOT} differs between processes, and so works only in env: in a shell command, write $WEIR_SLOT")
+		default:
 			value = "${" + name + "}"
 			d.Unset = append(d.Unset, d.Errorf(n, "the variable %s is not set: use --set %s=VALUE or the environment", name, name))
 		}
@@ -165,6 +168,9 @@ func (d *Decoder) ExpandFunc(n Node, s string, format func(before, value, after 
 		s = rest
 	}
 }
+
+// SlotMarker stands for ${WEIR_SLOT} in a value of the key env, until a process starts. No user's value has a NUL character.
+const SlotMarker = "\x00WEIR_SLOT\x00"
 
 // IsVariableName reports whether s is a valid name for an environment variable.
 func IsVariableName(s string) bool {

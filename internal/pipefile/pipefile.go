@@ -23,6 +23,7 @@ import (
 	"slices"
 	"time"
 
+	"weir/internal/base/resources"
 	"weir/internal/base/shellcmd"
 	"weir/internal/base/stablejson"
 	"weir/internal/configkey"
@@ -72,6 +73,8 @@ type Role struct {
 	Threads  int              `json:",omitempty"` // concurrent calls of a synchronous Python function in each process; 0 means 1
 
 	Env map[string]configkey.Secret `json:",omitempty"` // environment of the role's program, or of the program of its tap or sink
+
+	Resources resources.Needs `json:",omitzero"` // what one process of the program needs
 
 	Files []string `json:",omitempty"` // patterns, relative to Dir, of files that the program needs
 

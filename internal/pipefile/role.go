@@ -103,7 +103,8 @@ func (r *Role) keySet() configkey.Set {
 		"shared": configkey.Flag.Bind(&r.Shared, configkey.ChangesRecordIDs, "All nodes of the tap see the same files, and divide them."),
 		"takeover": configkey.NewType(text, readTakeover).Bind(&r.Takeover, configkey.TuningOnly,
 			"How long the nodes of a shared tap wait for one that does not respond (default: 10s), or never."),
-	}.With(r.stepKeys()).With(r.mergeAndOrderKeys()).With(r.documentKeys()).With(r.callFilterKeys()).With(r.functionKeys())
+	}.With(r.stepKeys()).With(r.mergeAndOrderKeys()).With(r.documentKeys()).With(r.callFilterKeys()).With(r.functionKeys()).
+		With(r.resourceKeys())
 }
 
 func readOptionalBool(d *configkey.Decoder, n configkey.Node, key string) (*bool, error) {
@@ -127,7 +128,7 @@ func readRole(d *configkey.Decoder, name string, nameNode, n configkey.Node) (Ro
 	}
 	keyNodes := configkey.KeyNodes(n)
 	return r, cmp.Or(checkKeyCombination(d, subject, nameNode, keyNodes), checkFunctionKeys(d, subject, r, keyNodes),
-		checkMergeAndOrderKeys(d, subject, r, keyNodes),
+		checkMergeAndOrderKeys(d, subject, r, keyNodes), checkResourceKeys(d, subject, r, keyNodes),
 		checkDocumentKeys(d, subject, r, keyNodes), checkEnvKey(d, subject, r, keyNodes), checkFileKeys(d, subject, r, keyNodes),
 		checkKindSpecificKeys(d, subject, r, keyNodes), checkRememberKey(d, subject, r, keyNodes), checkBodyKey(d, subject, r, keyNodes))
 }
@@ -186,6 +187,7 @@ const anyBuiltInStep = "a built-in step"
 // but names a role whose handler is a Go function.
 var restrictedKeys = []struct{ keys, allowedWith []string }{
 	{[]string{"procs"}, []string{"exec", "sh", "function", "go"}},
+	{resourceKeyNames, []string{"exec", "sh", "function"}},
 	{[]string{"ok"}, []string{"exec", "sh"}},
 	{[]string{"mode", "files", "input"}, []string{"exec", "sh", "function"}},
 	{[]string{"interpreter", "args", "threads"}, []string{"function"}},

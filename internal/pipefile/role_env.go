@@ -34,7 +34,7 @@ func readEnv(d *configkey.Decoder, n configkey.Node, _ string) (map[string]confi
 		case strings.ContainsRune(raw, 0):
 			return d.Errorf(valueNode, "%s has a NUL character in it", name)
 		}
-		value, err := d.Expand(valueNode, raw) // replaces each ${NAME} with the value of that variable
+		value, err := d.Expand(valueNode, markSlots(raw)) // replaces each ${NAME} with the value of that variable
 		env[name], size = configkey.Secret(value), size+len(name)+len(value)
 		return err
 	})
@@ -44,6 +44,11 @@ func readEnv(d *configkey.Decoder, n configkey.Node, _ string) (map[string]confi
 		err = d.Errorf(n, "env has %d bytes; the limit is %d: give the program the path of a file instead", size, maxEnvBytes)
 	}
 	return env, err
+}
+
+// markSlots replaces ${WEIR_SLOT}, but not its escaped form, with configkey.SlotMarker.
+func markSlots(value string) string {
+	return strings.NewReplacer("$${", "$${", "${WEIR_SLOT}", configkey.SlotMarker).Replace(value)
 }
 
 // checkEnvKey verifies that a role with the key "env" runs a program. subject names the role in errors, and keyNodes has

@@ -7,6 +7,7 @@ package pipefile
 import (
 	"cmp"
 	"path/filepath"
+	"strings"
 
 	"weir/internal/configkey"
 	"weir/internal/connector/program"
@@ -32,7 +33,13 @@ func (r *Role) functionKeys() configkey.Set {
 	readInterpreter := func(d *configkey.Decoder, n configkey.Node, key string) (_ *worker.Function, err error) {
 		f := cmp.Or(r.Function, new(worker.Function))
 		f.Interpreter, err = program.ReadArgv(d, configkey.AsList(n), key, "[.venv/bin/python]")
-		return f, err
+		if err != nil {
+			return nil, err
+		}
+		if inHome, hasTilde := strings.CutPrefix(f.Interpreter[0], d.ResolvePath("~")+"/"); hasTilde { // The node knows its home.
+			f.Interpreter[0] = "~/" + inHome
+		}
+		return f, nil
 	}
 	readArguments := func(d *configkey.Decoder, n configkey.Node, key string) (_ *worker.Function, err error) {
 		f := cmp.Or(r.Function, new(worker.Function))

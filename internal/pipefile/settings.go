@@ -27,7 +27,7 @@ import (
 // key that is added later.
 var nonSettingKeys = []string{
 	"exec", "sh", "function", "interpreter", "args", "http", "body", "tap", "sink", "env", "files", // may contain secrets, or paths on one machine
-	"nodes", "capacity", "procs", "threads", // differ between machines
+	"nodes", "capacity", "procs", "threads", "cpus", "memory", "gpus", // differ between machines
 	"mode", "order", "needs", "records", "send", "origin", "shared", "takeover", // have their own fields in topology.Role
 }
 
@@ -251,7 +251,7 @@ func (r Role) withSettingsOf(settings Role) Role {
 	settings.Exec, settings.Sh, settings.HTTP, settings.Tap, settings.Sink, settings.Env = r.Exec, r.Sh, r.HTTP, r.Tap, r.Sink, r.Env
 	settings.Files, settings.Local = r.Files, r.Local
 	settings.Body, settings.Function, settings.Threads = r.Body, r.Function, r.Threads
-	settings.Expires = r.Expires
+	settings.Resources, settings.Expires = r.Resources, r.Expires
 	settings.Feeds = r.Feeds
 	settings.Nodes, settings.Capacity, settings.Procs, settings.Needs, settings.Send = r.Nodes, r.Capacity, r.Procs, r.Needs, r.Send
 	settings.Records, settings.AnyRecords, settings.Block, settings.Origin, settings.Shared, settings.Takeover = r.Records,

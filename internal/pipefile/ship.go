@@ -56,7 +56,8 @@ func (f *File) ProjectDir() string {
 
 // keysShippedAsText are the keys whose values may contain variables or paths, which the receiving node must resolve
 // itself. A node rejects a role whose text has a key that its release does not know.
-var keysShippedAsText = slices.Concat([]string{"exec", "sh", "function", "interpreter", "threads", "http", "env", "body", "accept"}, builtInStepKeys)
+var keysShippedAsText = slices.Concat([]string{"exec", "sh", "function", "interpreter", "threads", "http", "env", "body", "accept"},
+	resourceKeyNames, builtInStepKeys)
 
 // EncodeSpec returns the topology.Role.Spec of a shippable role. verbatimSinks are the sinks directly downstream that
 // may store the role's output byte for byte.
@@ -149,13 +150,12 @@ func (f *File) Variables(role string) map[string]string {
 // called once to get them.
 func FromShippedRole(logged topology.Pipeline, name, dir string, fetchValues func(names []string) (map[string]string, error)) (*File, error) {
 	role, _ := logged.Role(name)
-	var s shippedSpec
-	if err := json.Unmarshal([]byte(strings.TrimPrefix(role.Spec, rememberPrefix)), &s); err != nil {
+	s, err := decodeSpec(role.Spec)
+	if err != nil {
 		return nil, fmt.Errorf("this node cannot read the role: %w", err)
 	}
 	var values map[string]string
 	if len(s.Variables) > 0 {
-		var err error
 		if values, err = fetchValues(s.Variables); err != nil {
 			return nil, err
 		}
@@ -169,7 +169,12 @@ func FromShippedRole(logged topology.Pipeline, name, dir string, fetchValues fun
 	}
 	f := &File{Pipeline: logged, Dir: dir, Roles: make(map[string]Role, len(logged.Roles)), shippedFrom: &s, overrides: values}
 	for _, other := range logged.Roles {
-		f.Roles[other.Name] = stubRole(other, slices.Contains(s.Writers, other.Name))
+		stub := stubRole(other, slices.Contains(s.Writers, other.Name))
+		if shippedRole.Resources.GPUs > 0 { // The roles divide the node's GPUs.
+			otherSpec, _ := decodeSpec(other.Spec) // A role without a spec does not run here.
+			stub.Resources, stub.Procs = otherSpec.Role.Resources, otherSpec.Role.Procs
+		}
+		f.Roles[other.Name] = stub
 	}
 	// Take the framing from the log, which may retain the one that the pipeline started with. Records is the framing (lines
 	// or blocks), and AnyRecords says that either would work.
@@ -181,6 +186,11 @@ func FromShippedRole(logged topology.Pipeline, name, dir string, fetchValues fun
 	}
 	f.Roles[name] = shippedRole
 	return f, nil
+}
+
+func decodeSpec(spec string) (s shippedSpec, err error) {
+	err = json.Unmarshal([]byte(strings.TrimPrefix(spec, rememberPrefix)), &s)
+	return s, err
 }
 
 // toRole reconstructs the role, with the given values for its variables.

@@ -60,7 +60,7 @@ func (p *Plan) baseLoadLimits(name string) LoadLimits {
 		l.HandlerLoops = cmp.Or(r.Procs, p.runMode.Threads)
 		l.Capacity = cmp.Or(r.Capacity, min(stepRecordsPerCore*l.HandlerLoops, pipefile.MaxCapacity))
 	case KindProgram:
-		l.Procs = p.processCount(r)
+		l.Procs = p.processCount(name)
 		defaultCapacity := l.Procs
 		switch r.Mode {
 		case topology.KindLine:
@@ -123,9 +123,6 @@ func (p *Plan) lingerOf(name string) time.Duration {
 	}
 	return sinkLinger
 }
-
-// processCount returns how many processes of a role's program a node runs concurrently.
-func (p *Plan) processCount(r *roleInfo) int { return cmp.Or(r.Procs, p.runMode.CPUs) }
 
 // adjustForBatches raises the capacity of a role with the key batch, so that its batches can fill even if each record
 // is a single line.

@@ -35,6 +35,10 @@ func (p *Plan) ProgramConfig(name string) worker.Config {
 	// OK lists the exit codes that count as success.
 	cfg := worker.Config{Exec: r.Exec, Sh: r.Sh, Dir: p.file.Dir, Env: r.Environ(), OK: r.OK, Pipeline: p.file.Pipeline.Name, Role: name}
 	cfg.Accept = r.Accept
+	cfg.LibraryThreads, cfg.MaxMemory = p.threadsPerProcess(name), r.Resources.Memory
+	if r.Resources.GPUs > 0 {
+		cfg.GPUs = p.nodeGrant(name).GPUs
+	}
 	if r.Function != nil {
 		cfg.Function = new(*r.Function)
 		cfg.Function.Threads, cfg.Function.Shipped = r.Threads, p.file.IsShipped()
@@ -52,7 +56,7 @@ func (p *Plan) ProgramConfig(name string) worker.Config {
 	cfg.Batch = r.Batch
 	cfg.NonIdempotent, cfg.WarnsOfReruns, cfg.SplitsOutput = r.NonIdempotent(), r.warnsOfReruns(), p.splitsOutput(name)
 	cfg.Remember = p.responseCacheConfig(name)
-	cfg.Procs, cfg.Capacity = p.processCount(r), r.Capacity
+	cfg.Procs, cfg.Capacity = p.processCount(name), r.Capacity
 	cfg.Tombstones = p.PassesTombstones(name)
 	cfg.RecordMax = p.file.Pipeline.RecordMax
 	cfg.BlockMax = p.largeBlockLimit(name)

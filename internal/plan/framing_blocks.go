@@ -43,7 +43,7 @@ func (p *Plan) blockSizing(name string) (workers, maxBlockBytes int) {
 	// records.
 	for downstream := range index.Downstream(p.isRecordSource, name) {
 		r := p.role(downstream)
-		concurrency := p.processCount(r)
+		concurrency := p.processCount(downstream)
 		if r.HTTP != nil {
 			concurrency = cmp.Or(r.Capacity, stream.CapacityDefault) // Capacity is the number of records in flight.
 		}

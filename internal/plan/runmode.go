@@ -4,6 +4,8 @@ import (
 	"cmp"
 	"fmt"
 	"slices"
+	"strconv"
+	"strings"
 
 	"weir/internal/pipefile"
 	"weir/topology"
@@ -31,6 +33,10 @@ type RunMode struct {
 	// Place says where the roles run.
 	Place ExecutionTarget
 	Machine
+	// ServedRoles, if not nil, lists the only roles among which this node divides its GPUs.
+	ServedRoles []string
+	// NodeIndex is the number of this node among those that LocalProcesses starts for its role, from 0.
+	NodeIndex int
 	// RunName, if set, replaces the pipeline's name, because a cluster may host several runs of one file.
 	RunName string
 	// DataDir is true if the nodes have data directories.
@@ -59,6 +65,10 @@ type Machine struct {
 	CPUs int
 	// Threads is the number of goroutines that should compute concurrently.
 	Threads int
+	// TotalMemory is how many bytes all processes may use, or 0 if that is unknown.
+	TotalMemory int64
+	// ListGPUs returns the machine's GPUs. If it is nil, there are none.
+	ListGPUs func() []string
 }
 
 // adaptFile modifies f so that it can run in this mode.
@@ -93,7 +103,7 @@ func AdaptToSingleNode(f *pipefile.File, cpus int) {
 		case kind == KindEndpoint:
 			r.Capacity = min(r.Nodes*r.Requests(), pipefile.MaxCapacity) // Requests is the number of concurrent requests of one node.
 		case kind == KindProgram && (r.Mode == topology.KindEach || !keyed):
-			r.Procs = min(r.Nodes*cmp.Or(r.Procs, cpus), pipefile.MaxProcs)
+			r.Procs = min(r.Nodes*processLimit(r, cpus), pipefile.MaxProcs)
 			r.Capacity = min(r.Nodes*r.Capacity, pipefile.MaxCapacity)
 		}
 		r.Nodes, r.Needs = 1, nil // Needs lists the tags that a node must have to serve the role.
@@ -136,6 +146,12 @@ func CapNodeCounts(p *topology.Pipeline, available func(topology.Role) int) {
 type LocalNode struct {
 	ID   string
 	Role string // "" for a node that serves no role and exists only as a potential voter
+}
+
+// LocalNodeIndex returns the RunMode.NodeIndex of the LocalNode with the given ID.
+func LocalNodeIndex(id string) int {
+	number, _ := strconv.Atoi(id[strings.LastIndexByte(id, '-')+1:])
+	return max(number-1, 0)
 }
 
 // LocalNodes lists the processes that `weir up` starts: the requested number for each role, with taps first. It then adds

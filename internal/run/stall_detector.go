@@ -94,8 +94,8 @@ func (d *stallDetector) check(p topology.Pipeline, st api.Status, now time.Time)
 	return nil
 }
 
-// unstartableRoleReason describes a role that none of its nodes can start, quoting the first node's error. It returns
-// "" if there is no such role.
+// unstartableRoleReason describes a role that none of its nodes can start, quoting their errors. It returns ""
+// if there is no such role.
 func unstartableRoleReason(p topology.Pipeline, st api.Status) string {
 	for _, r := range p.Roles {
 		// A role with shards has started on some node. Its other nodes do not run it because they own no shard, which is no error.
@@ -109,7 +109,11 @@ func unstartableRoleReason(p topology.Pipeline, st api.Status) string {
 		}
 		// NotRunning gives, for each role, the reason why the node does not run it.
 		if len(nodes) > 0 && !slices.ContainsFunc(nodes, func(n api.Node) bool { return !reasoncode.IsPermanent(n.NotRunningCode(key)) }) {
-			return "no node can start role " + r.Name + ": on " + nodes[0].ID + ": " + strings.TrimPrefix(nodes[0].NotRunning[key], "role "+r.Name+": ")
+			reasons := make(map[string]string)
+			for _, n := range nodes {
+				reasons[n.ID] = n.NotRunning[key]
+			}
+			return reasoncode.DescribeUnstartable(r.Name, reasons)
 		}
 	}
 	return ""

@@ -228,6 +228,8 @@ type Pipeline struct {
 	Watermarks []Watermark `json:"watermarks,omitempty" doc:"one for each window over unbounded input"`
 
 	Calls []RoleCalls `json:"calls,omitempty" doc:"one for each program or endpoint that has remember or a rate, or is slow"`
+	// NodeCalls includes the nodes that have died, with their last report.
+	NodeCalls map[string]uint64 `json:"node_calls,omitempty" doc:"how many calls each node has made to programs and endpoints"`
 
 	Shards []Shard `json:"shards,omitempty" doc:"where the state of its roles is"`
 	// NoCopy has the warnings about under-replicated state.

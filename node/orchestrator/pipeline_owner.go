@@ -3,7 +3,6 @@ package orchestrator
 import (
 	"cmp"
 	"context"
-	"fmt"
 	"slices"
 	"time"
 
@@ -113,7 +112,11 @@ func (o *Orchestrator) unstartableReason(ctx context.Context, s *consensus.State
 		// Idle maps "pipeline/role" to the reason why that role is not running on the node.
 		name := p.Name + "/" + r.Name
 		if !slices.ContainsFunc(ids, func(id topology.NodeID) bool { return !reasoncode.IsPermanent(reports[id].IdleCode(name)) }) {
-			return fmt.Sprintf("no node can start role %s: on %s: %s", r.Name, ids[0], reports[ids[0]].Idle[name])
+			reasons := make(map[string]string)
+			for _, id := range ids {
+				reasons[string(id)] = reports[id].Idle[name]
+			}
+			return reasoncode.DescribeUnstartable(r.Name, reasons)
 		}
 	}
 	return ""

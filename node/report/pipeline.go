@@ -43,7 +43,7 @@ func (v Survey) Pipeline(s *consensus.State, p consensus.Pipeline, unreachable [
 	}
 	out.Schedule = Schedule(p)
 	out.Watermarks = v.roleWatermarks(p)
-	out.Calls = v.roleCalls(p.Pipeline)
+	out.Calls, out.NodeCalls = v.roleCalls(p.Pipeline), v.nodeCalls(p.Pipeline)
 	out.Shards = Shards(s, p)
 	out.NoCopy = describeUnderReplicated(p, out.Shards) // the shards that lack a backup
 	// The pipeline has finished once every tap, sink and whole-input role is in confirmed, and nothing has set unfinished.

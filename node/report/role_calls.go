@@ -47,6 +47,19 @@ func (survey Survey) roleCalls(p topology.Pipeline) (all []api.RoleCalls) {
 	return all
 }
 
+// nodeCalls returns the number of calls of each node that runs a program or an endpoint of p, or nil if there is none.
+func (survey Survey) nodeCalls(p topology.Pipeline) (calls map[string]uint64) {
+	for node, r := range survey.roleReports(p.Name) {
+		if role, _ := p.Role(r.Role); MakesCalls(role.Kind) {
+			if calls == nil {
+				calls = make(map[string]uint64)
+			}
+			calls[string(node)] += r.Calls.Made
+		}
+	}
+	return calls
+}
+
 // MakesCalls reports whether roles of kind k call a program or an HTTP endpoint.
 func MakesCalls(k topology.Kind) bool {
 	// The first three are programs: one process per record, and long-running ones that exchange lines or frames.

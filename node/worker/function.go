@@ -3,6 +3,7 @@ package worker
 import (
 	"encoding/hex"
 	"fmt"
+	"os"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -51,9 +52,16 @@ func (p *program) resolveFunction(cfg Config) error {
 	if len(interpreter) == 0 {
 		interpreter = []string{language.Interpreter}
 	}
+	if inHome, hasTilde := strings.CutPrefix(interpreter[0], "~/"); hasTilde {
+		home, err := os.UserHomeDir()
+		if err != nil {
+			return fmt.Errorf("find the interpreter %s: %w", interpreter[0], err)
+		}
+		interpreter[0] = filepath.Join(home, inHome)
+	}
 	path, err := cfg.findExecutable(interpreter[0])
 	if err != nil && strings.Contains(interpreter[0], "/") {
-		return fmt.Errorf("%w; weir ships no interpreter, so other nodes need it at an absolute path or on their PATH", err)
+		return fmt.Errorf("%w; weir ships no interpreter, so other nodes need it at an absolute path, below ~ or on their PATH", err)
 	} else if err != nil {
 		return fmt.Errorf("%w; install it, or set interpreter", err)
 	}

@@ -31,7 +31,6 @@ import (
 	"fmt"
 	"io/fs"
 	"log/slog"
-	"maps"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -106,6 +105,13 @@ type Config struct {
 	Procs     int   // number of concurrent processes; 0 means one per CPU
 	OK        []int // exit codes besides 0 that ack the record; not allowed with Line or Frame
 	RecordMax int   // bytes that a program may print for one record; 0 means stream.RecordBytesMax
+
+	// GPUs has the devices of each process, by its WEIR_SLOT. They become its CUDA_VISIBLE_DEVICES.
+	GPUs [][]string
+	// LibraryThreads, if not 0, becomes OMP_NUM_THREADS and its like, unless one of them is set.
+	LibraryThreads int
+	// MaxMemory, if not 0, is the size in bytes beyond which a long-running process is replaced between calls.
+	MaxMemory int64
 
 	// Capacity is how many records the processes of mode frame may have together. Zero means WindowRecords for each.
 	Capacity int
@@ -279,6 +285,7 @@ func newProgram(cfg Config) (*program, error) {
 	}
 	p := &program{role: cfg.Role, maxBlockBytes: cfg.BlockMax}
 	p.Dir, p.GracePeriod = cfg.Dir, terminationGrace
+	p.SlotEnv, p.MaxMemory = slotEnvFunc(cfg), cfg.MaxMemory
 	p.Deadline, p.Attempts = cmp.Or(cfg.Deadline, DeadlineEach), cmp.Or(cfg.Attempts, stream.AttemptsDefault)
 	p.hasDefaultDeadline = cfg.Deadline == 0
 	p.MaxOutput = cmp.Or(cfg.RecordMax, stream.RecordBytesMax) + 1
@@ -373,41 +380,4 @@ func notOnPathHint(name, dir string) string {
 		return ": give the program and each argument separately, as in exec: [PROGRAM, ARG], or use sh: 'COMMAND'"
 	}
 	return ""
-}
-
-// buildEnv returns the environment of a role's processes. It is based on the node's own, without the cluster's secret
-// and the user's token.
-func buildEnv(cfg Config) []string {
-	env := slices.DeleteFunc(os.Environ(), func(kv string) bool {
-		return strings.HasPrefix(kv, "WEIR_SECRET=") || strings.HasPrefix(kv, "WEIR_TOKEN=")
-	})
-	env = append(env,
-		"WEIR_PIPELINE="+cfg.Pipeline,
-		"WEIR_ROLE="+cfg.Role,
-		"WEIR_NODE="+cfg.Node,
-		"PYTHONUNBUFFERED=1", // otherwise Python loses its buffered output when it crashes
-	)
-	return slices.Clip(append(env, cfg.Env...)) // for duplicate names, os/exec uses the last value
-}
-
-// appendHeaderEnv adds a record's headers to an environment. For example, header mtime becomes WEIR_HEADER_MTIME. It
-// skips values that contain a zero byte, which an environment cannot hold.
-func appendHeaderEnv(env []string, header map[string]string) []string {
-	for _, name := range slices.Sorted(maps.Keys(header)) {
-		if !strings.ContainsRune(header[name], 0) {
-			env = append(env, "WEIR_HEADER_"+strings.Map(envNameRune, name)+"="+header[name])
-		}
-	}
-	return env
-}
-
-// envNameRune maps a character of a header name to one that is valid in the name of an environment variable.
-func envNameRune(r rune) rune {
-	switch {
-	case r >= 'a' && r <= 'z':
-		return r - 'a' + 'A'
-	case r >= 'A' && r <= 'Z', r >= '0' && r <= '9':
-		return r
-	}
-	return '_'
 }

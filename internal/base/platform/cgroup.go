@@ -8,10 +8,17 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"sync"
 )
 
 // MemoryLimit returns the lowest memory limit of this process's cgroup and its ancestors, and whether there is one.
 func MemoryLimit() (bytes int64, isLimited bool) { return memoryLimit(os.DirFS("/")) }
+
+// AvailableMemory returns how many bytes this process and its children may use together, or 0 if that is unknown.
+var AvailableMemory = sync.OnceValue(func() int64 {
+	limit, _ := MemoryLimit()
+	return min(limit, physicalMemory())
+})
 
 func memoryLimit(root fs.FS) (bytes int64, isLimited bool) {
 	const unlimited = math.MaxInt64 / 2 // cgroup v1 has a greater number in place of "max"

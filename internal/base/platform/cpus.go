@@ -1,6 +1,7 @@
 package platform
 
 import (
+	"cmp"
 	"io/fs"
 	"math"
 	"os"
@@ -14,7 +15,20 @@ import (
 // AvailableCPUs returns how many CPUs this process can keep busy: the number that it may run on, or its container's
 // CPU quota rounded up, whichever is lower. runtime.GOMAXPROCS also follows the quota, but is no substitute, because it
 // never drops below 2 and users set it for other reasons.
-var AvailableCPUs = sync.OnceValue(func() int { return int(min(float64(runtime.NumCPU()), math.Ceil(cpuQuota(os.DirFS("/"))))) })
+func AvailableCPUs() int { return cmp.Or(int(declaredCPUs.Load()), detectedCPUs()) }
+
+var detectedCPUs = sync.OnceValue(func() int { return int(min(float64(runtime.NumCPU()), math.Ceil(cpuQuota(os.DirFS("/"))))) })
+
+// declaredCPUs is the argument of DeclareCPUs, or 0.
+var declaredCPUs atomic.Int32
+
+// DeclareCPUs makes AvailableCPUs return the number that the user has chosen, and WorkerCount no more than that.
+func DeclareCPUs(count int) {
+	declaredCPUs.Store(int32(count))
+	if count < WorkerCount() {
+		runtime.GOMAXPROCS(count + int(addedProcs.Load()))
+	}
+}
 
 // cpuQuota returns the lowest CPU quota of this process's cgroup and its ancestors, in CPUs. It returns +Inf if there
 // is no quota.

@@ -110,3 +110,22 @@ func WatchProcess(pid int) (hasExited func() bool, stop func(), err error) {
 
 // ResidentBytes returns the resident set size of this process, or 0 if it is unknown.
 func ResidentBytes() int64 { return int64(procStat(os.Getpid()).RSS) * int64(os.Getpagesize()) }
+
+// TreeResidentBytes adds up the resident set sizes of a process and its descendants.
+func TreeResidentBytes(pid int) int64 {
+	stat := procStat(pid)
+	size, threads := int64(stat.RSS)*int64(os.Getpagesize()), []int{pid}
+	if stat.NumThreads > 1 { // Each thread has its own list of children.
+		entries, _ := os.ReadDir(fmt.Sprintf("/proc/%d/task", pid)) // A process that has exited has none.
+		threads = nil
+		for _, entry := range entries {
+			threads = append(threads, parsePIDs(entry.Name())...)
+		}
+	}
+	for _, thread := range threads {
+		for _, child := range ChildPIDs(pid, thread) {
+			size += TreeResidentBytes(child)
+		}
+	}
+	return size
+}

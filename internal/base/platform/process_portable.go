@@ -104,3 +104,21 @@ func WatchProcess(pid int) (hasExited func() bool, stop func(), err error) {
 // ResidentBytes approximates the resident set size of this process by its peak, because POSIX has no call for the current
 // size. The Linux version returns the current size.
 func ResidentBytes() int64 { return PeakResidentBytes() }
+
+// TreeResidentBytes adds up the resident set sizes of a process and its descendants.
+func TreeResidentBytes(pid int) (size int64) {
+	children, tree := make(map[int][]Process), []Process{}
+	for _, p := range Processes() {
+		if p.PID == pid {
+			tree = append(tree, p)
+		} else {
+			children[p.Parent] = append(children[p.Parent], p)
+		}
+	}
+	for i := 0; i < len(tree); i++ {
+		size += tree[i].RSSBytes
+		tree = append(tree, children[tree[i].PID]...)
+		delete(children, tree[i].PID)
+	}
+	return size
+}

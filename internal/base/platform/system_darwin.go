@@ -64,3 +64,9 @@ func AwaitExit(pid int) {
 		_, err = unix.Kevent(queue, exitEvent, make([]unix.Kevent_t, 1), nil)
 	}
 }
+
+// physicalMemory returns the size of the machine's memory in bytes, or 0 if it is unknown.
+func physicalMemory() int64 {
+	size, _ := unix.SysctlUint64("hw.memsize")
+	return int64(size)
+}

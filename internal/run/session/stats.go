@@ -54,6 +54,9 @@ type RunStats struct {
 	Sick     []api.SickNode  `json:"sick_nodes,omitempty"` // unhealthy nodes
 	Calls    []api.RoleCalls `json:"calls,omitempty"`      // call counts of the programs and endpoints that are slow or cached
 
+	// NodeCalls counts the calls that each node has made to programs and endpoints.
+	NodeCalls map[string]uint64 `json:"node_calls,omitempty"`
+
 	// MissingOutputs lists the files and objects that the pipeline has made of its present input files, and that no longer exist.
 	MissingOutputs []string `json:"missing_outputs,omitempty"`
 	// StaleOutputs lists the files and objects that only an earlier version of their input has made.
@@ -98,7 +101,7 @@ func StatsFromStatus(st api.Status, pipeline string, kill supervisor.LeaderKill)
 	stats.FailedLines = p.FailedLines
 	stats.Nondeterministic = p.Nondeterministic
 	stats.Sick = p.Sick
-	stats.Calls = p.Calls
+	stats.Calls, stats.NodeCalls = p.Calls, p.NodeCalls
 	stats.RejectedRequests = p.RejectedRequests
 	for _, t := range p.Taps {
 		stats.Files = stats.Files.Plus(t.Files)

@@ -26,6 +26,8 @@ type executable struct {
 	file *os.File
 	size int64
 	hash string
+
+	goos, goarch string
 }
 
 // openExecutable opens and hashes the running binary. The hash names the cached copy and detects corruption. It need
@@ -38,13 +40,18 @@ func openExecutable() (*executable, error) {
 			return nil, fmt.Errorf("read this program: %w", err)
 		}
 	}
+	return hashExecutable(file, file)
+}
+
+// hashExecutable reads the content of a binary of this platform, and closes its file on failure.
+func hashExecutable(file *os.File, content io.Reader) (*executable, error) {
 	sum := xxh3.New()
-	n, err := io.Copy(sum, file)
+	n, err := io.Copy(sum, content)
 	if err != nil {
 		file.Close()
 		return nil, fmt.Errorf("read this program: %w", err)
 	}
-	return &executable{file: file, size: n, hash: fmt.Sprintf("%x", sum.Sum128().Bytes())}, nil
+	return &executable{file: file, size: n, hash: fmt.Sprintf("%x", sum.Sum128().Bytes()), goos: runtime.GOOS, goarch: runtime.GOARCH}, nil
 }
 
 // ExecutableHash returns the hash under which hosts cache the running binary.
@@ -64,12 +71,12 @@ var unamePatterns = map[string]string{"amd64": "*x86_64 | *amd64", "arm64": "*aa
 // stores the uploaded binary if necessary, and starts it with the subcommand @VERB@. It prefixes its messages with
 // @MARKER@, which sets them apart from other output of the host. None of the values is user input, so none is escaped.
 func (e *executable) renderInstallScript() string {
-	machine, known := unamePatterns[runtime.GOARCH]
+	machine, known := unamePatterns[e.goarch]
 	if !known {
 		machine = "*"
 	}
 	return strings.NewReplacer(
 		"@HASH@", e.hash, "@BYTES@", strconv.FormatInt(e.size, 10), "@VERB@", Subcommand, "@MARKER@", messagePrefix,
-		"@SYSTEM@", strings.ToUpper(runtime.GOOS[:1])+runtime.GOOS[1:], "@MACHINE@", machine, "@TARGET@", runtime.GOOS+"/"+runtime.GOARCH,
+		"@SYSTEM@", strings.ToUpper(e.goos[:1])+e.goos[1:], "@MACHINE@", machine,
 	).Replace(installScript)
 }

@@ -22,6 +22,7 @@
 package ssh
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -29,7 +30,9 @@ import (
 	"net"
 	"net/netip"
 	"os/exec"
+	"regexp"
 	"slices"
+	"strconv"
 	"strings"
 	"sync"
 	"time"
@@ -54,34 +57,37 @@ const (
 
 // Config configures a Fleet.
 type Config struct {
-	Hosts    []string // destination arguments for ssh
+	Hosts    []string // destination arguments for ssh, each optionally after a number of cores, as in 4/a
 	Secret   []byte   // secret of the new cluster, 32 bytes
 	Memory   int64    // memory budget of each node, as in node.Config
 	LogLevel slog.Level
 	Log      func(line string) // receives the logs of the hosts' nodes; called from any goroutine
+	// ReconnectInterval is the pause before a host that is down or lost is tried again. Zero means 10 s.
+	ReconnectInterval time.Duration
 
-	// Warn is called with a one-sentence message for each host that fails while another one works. It may be called from
-	// any goroutine.
+	// Warn is called with a one-sentence message for each host that fails while another one works, or returns. It may be
+	// called from any goroutine.
 	Warn func(msg string)
 }
 
 // Fleet manages the hosts of one command, and their hub. A host is pending until its node joins the cluster, and then
-// working until it fails. Failures are warnings as long as some host works. If none does, Err combines them into one
+// working until it fails. A host that is being tried again is neither. Failures are warnings as long as some host works. If none does, Err combines them into one
 // error. A Fleet is safe for concurrent use.
 type Fleet struct {
-	cfg         Config
-	binary      *executable
-	conn        *net.UDPConn            // the hub's socket
-	cancelHosts context.CancelCauseFunc // stops the goroutines of the hosts
-	hostsWG     sync.WaitGroup
-	hubOnce     sync.Once     // starts the hub
-	hubStarted  chan struct{} // closed once the next three fields are set
-	hub         *node.Node
-	hubAddr     netip.AddrPort
-	hubErr      error
-	allLost     chan struct{} // closed when no host is working or pending
-	nonePending chan struct{} // closed when no host is pending
-	stopHub     func() error
+	cfg           Config
+	binary        *executable
+	otherBinaries otherBinaries
+	conn          *net.UDPConn            // the hub's socket
+	cancelHosts   context.CancelCauseFunc // stops the goroutines of the hosts
+	hostsWG       sync.WaitGroup
+	hubOnce       sync.Once     // starts the hub
+	hubStarted    chan struct{} // closed once the next three fields are set
+	hub           *node.Node
+	hubAddr       netip.AddrPort
+	hubErr        error
+	allLost       chan struct{} // closed when no host is working or pending
+	nonePending   chan struct{} // closed when no host is pending
+	stopHub       func() error
 
 	mu sync.Mutex
 	// logins limits the concurrent ssh logins. Its key is the server that ssh contacts first, which may be a jump host.
@@ -89,6 +95,7 @@ type Fleet struct {
 	pendingDeadline    time.Time // when to stop waiting for pending hosts
 	numPending         int
 	workingNodes       []topology.NodeID // the nodes that are in the cluster
+	isAllLost          bool              // allLost is closed, or about to be
 	everWorked         bool              // some node has joined the cluster
 	unreportedFailures []string          // host failures that neither Warn nor Err has reported yet
 	err                error             // cached result of Err
@@ -104,6 +111,11 @@ func Start(ctx context.Context, cfg Config) (*Fleet, error) {
 	if len(cfg.Hosts) == 0 || len(cfg.Hosts) > maxHosts {
 		return nil, exitcode.Errorf(exitcode.Usage, "--on has %d hosts: give 1 to %d", len(cfg.Hosts), maxHosts)
 	}
+	names, cpus, err := splitCoreCounts(cfg.Hosts)
+	if err != nil {
+		return nil, err
+	}
+	cfg.ReconnectInterval = cmp.Or(cfg.ReconnectInterval, reconnectInterval)
 	if _, err := exec.LookPath("ssh"); err != nil {
 		return nil, exitcode.Errorf(exitcode.Unreachable, "--on needs the program ssh, which is not on the PATH")
 	}
@@ -111,7 +123,6 @@ func Start(ctx context.Context, cfg Config) (*Fleet, error) {
 		cfg: cfg, pendingDeadline: time.Now().Add(slowHostTimeout), numPending: len(cfg.Hosts), logins: make(map[string]*semaphore.Weighted),
 		hubStarted: make(chan struct{}), allLost: make(chan struct{}), nonePending: make(chan struct{}),
 	}
-	var err error
 	if f.binary, err = openExecutable(); err != nil {
 		return nil, err
 	}
@@ -121,9 +132,9 @@ func Start(ctx context.Context, cfg Config) (*Fleet, error) {
 	f.stopHub = f.conn.Close
 	hostsCtx, cancel := context.WithCancelCause(context.WithoutCancel(ctx))
 	f.cancelHosts = cancel
-	for i, id := range nodeIDs(cfg.Hosts) {
-		h := &remoteHost{fleet: f, name: cfg.Hosts[i], id: id}
-		f.hostsWG.Go(func() { f.markEnded(hostsCtx, h, h.run(hostsCtx)) }) // stopped by Close
+	for i, id := range nodeIDs(names) {
+		h := &remoteHost{fleet: f, name: names[i], cpus: cpus[i], id: id}
+		f.hostsWG.Go(func() { f.keepConnected(hostsCtx, h) }) // stopped by Close
 	}
 	select {
 	case <-f.hubStarted:
@@ -186,7 +197,7 @@ func (f *Fleet) Close(ctx context.Context) error {
 	f.cancelHosts(errFleetClosed)
 	f.hostsWG.Wait()
 	f.warn(f.unreportedFailures) // These failures were never reported, and the command has finished without those hosts.
-	return errors.Join(f.stopHub(), f.binary.file.Close())
+	return errors.Join(f.stopHub(), f.binary.file.Close(), f.otherBinaries.close())
 }
 
 // loginLimiter returns the semaphore that limits the concurrent logins through server.
@@ -221,7 +232,15 @@ func (f *Fleet) ensureHub(ctx context.Context, host netip.AddrPort) error {
 // it reports the earlier failures of other hosts as warnings.
 func (f *Fleet) markJoined(h *remoteHost) {
 	f.mu.Lock()
-	f.decPendingLocked()
+	switch {
+	case !h.isReconnect:
+		f.decPendingLocked()
+	case f.isAllLost: // The run is ending.
+		f.mu.Unlock()
+		return
+	default:
+		f.unreportedFailures = append(f.unreportedFailures, fmt.Sprintf("host %s has joined the run", h.name))
+	}
 	f.workingNodes = append(f.workingNodes, h.id)
 	if !f.everWorked {
 		f.pendingDeadline = time.Now().Add(slowHostTimeout)
@@ -243,6 +262,9 @@ func (f *Fleet) decPendingLocked() {
 // markEnded records that the goroutine of h has ended for the given reason, before or after its node joined. That counts
 // as a failure of the host, unless ctx shows that the fleet itself is stopping.
 func (f *Fleet) markEnded(ctx context.Context, h *remoteHost, reason error) {
+	if h.isReconnect && !h.admitted { // The host's failure has been reported.
+		return
+	}
 	if cause := context.Cause(ctx); cause != nil {
 		if cause == errFleetClosed && !h.admitted {
 			f.warn([]string{fmt.Sprintf("host %s was not used: %v", h.name, reason)})
@@ -262,6 +284,7 @@ func (f *Fleet) markEnded(ctx context.Context, h *remoteHost, reason error) {
 		warnings, f.unreportedFailures = f.unreportedFailures, nil
 	}
 	noneLeft := len(f.workingNodes)+f.numPending == 0
+	f.isAllLost = noneLeft
 	f.mu.Unlock()
 	f.warn(warnings)
 	if noneLeft {
@@ -273,6 +296,24 @@ func (f *Fleet) warn(msgs []string) {
 	for _, s := range msgs {
 		f.cfg.Warn(s)
 	}
+}
+
+// coreCountPattern matches a host after a number of cores, as GNU parallel writes it.
+var coreCountPattern = regexp.MustCompile(`^(\d+)/(.*)$`)
+
+// splitCoreCounts separates each host from its number of cores, which is 0 if it has none.
+func splitCoreCounts(hosts []string) (names []string, cpus []int, err error) {
+	const maxCores = 4096
+	names, cpus = slices.Clone(hosts), make([]int, len(hosts))
+	for i, host := range hosts {
+		if match := coreCountPattern.FindStringSubmatch(host); match != nil {
+			cpus[i], _ = strconv.Atoi(match[1]) // An overflow gives the largest int.
+			if names[i] = match[2]; cpus[i] < 1 || cpus[i] > maxCores || names[i] == "" {
+				return nil, nil, exitcode.Errorf(exitcode.Usage, "--on has %.80q: write 1 to %d cores and then the host, as in 4/a", host, maxCores)
+			}
+		}
+	}
+	return names, cpus, nil
 }
 
 // nodeIDs derives a unique node ID from each host name, so that users can recognize the host in the log.

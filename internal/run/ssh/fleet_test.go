@@ -42,13 +42,17 @@ while [ "$1" != -- ]; do shift; done
 host=$2
 export HOME="$HOSTS/$host" SSH_CONNECTION='127.0.0.1 1 127.0.0.1 22'
 unset XDG_CACHE_HOME
-mkdir -p "$HOME/bin" && PATH=$HOME/bin:$PATH && echo $$ >"$HOME/pid"
+mkdir -p "$HOME/bin" && PATH=$HOME/bin:$PATH && echo $$ >"$HOME/pid" && echo >>"$HOME/logins"
+if [ -e "$HOME/is-down" ]; then echo "ssh: connect to host $host port 22: Connection refused" >&2; exit 255; fi
 if [ "$host" = busy ] && mkdir "$HOME/dropped" 2>/dev/null; then echo 'kex_exchange_identification: read: Connection reset by peer' >&2; exit 255; fi
 echo 'Welcome' >&2
 printf 'a banner without a newline'
 program() { printf '#!/bin/sh\n%s\n' "$2" >"$HOME/bin/$1" && chmod +x "$HOME/bin/$1"; }
 case $host in
 down | -*) echo "ssh: no route to $host" >&2; echo 'Connection closed by UNKNOWN port 65535' >&2; exit 255 ;;
+denied) echo 'me@jump: Permission denied (publickey).' >&2; echo 'Connection closed by UNKNOWN port 65535' >&2; exit 255 ;;
+changed) echo 'Host key verification failed.' >&2; exit 255 ;;
+mainframe) program uname 'echo Linux s390x' ;;
 silent) exec sleep 1000 ;;
 other) program uname 'echo Plan9 mips' ;;
 full) program head 'echo "head: error writing: No space left on device" >&2; exit 1' ;;
@@ -59,15 +63,16 @@ exec "$3"
 
 // fleetFixture starts fleets with fakeSSH, and collects their warnings.
 type fleetFixture struct {
-	t   *testing.T
-	dir string
+	t                 *testing.T
+	dir               string
+	reconnectInterval time.Duration
 
 	mu       sync.Mutex
 	warnings []string
 }
 
 func newFleetFixture(t *testing.T) *fleetFixture {
-	fx := &fleetFixture{t: t, dir: filepath.Join(t.TempDir(), "a b")}
+	fx := &fleetFixture{t: t, reconnectInterval: time.Hour, dir: filepath.Join(t.TempDir(), "a b")}
 	fx.write("ssh", fakeSSH)
 	t.Setenv("HOSTS", fx.dir)
 	t.Setenv("PATH", fx.dir+":"+os.Getenv("PATH"))
@@ -85,7 +90,7 @@ func (fx *fleetFixture) write(name, text string) {
 func (fx *fleetFixture) start(hosts ...string) (*Fleet, error) {
 	fx.warnings = nil
 	return Start(fx.t.Context(), Config{
-		Hosts: hosts, Secret: make([]byte, 32), Log: func(string) {},
+		Hosts: hosts, Secret: make([]byte, 32), Log: func(string) {}, ReconnectInterval: fx.reconnectInterval,
 		Warn: func(s string) { fx.mu.Lock(); defer fx.mu.Unlock(); fx.warnings = append(fx.warnings, s) },
 	})
 }
@@ -222,4 +227,84 @@ func TestNodeIDs(t *testing.T) {
 	if !slices.Equal(got, want) {
 		t.Errorf("got %q, want %q", got, want)
 	}
+}
+
+// While one host works, another is tried until it is up, and again after its loss. A rejected login is never repeated.
+func TestFleetReconnects(t *testing.T) {
+	tier.Slow(t)
+	fx := newFleetFixture(t)
+	fx.reconnectInterval = 10 * time.Millisecond
+	fx.write("rebooting/is-down", "")
+	f, err := fx.start("a", "3/rebooting", "denied", "changed", "other")
+	if err != nil {
+		t.Fatal(err)
+	}
+	fx.awaitCounts(f, 1, 0)
+	if err := os.Remove(filepath.Join(fx.dir, "rebooting/is-down")); err != nil {
+		t.Fatal(err)
+	}
+	fx.awaitCounts(f, 2, 0)
+	_ = fx.signal("rebooting", syscall.SIGKILL)
+	for ids, _ := f.Nodes(); !slices.Contains(ids, "rebooting_2"); ids, _ = f.Nodes() {
+		time.Sleep(5 * time.Millisecond) // poll interval
+	}
+	if err := f.Close(t.Context()); err != nil {
+		t.Error(err)
+	}
+	got := slices.DeleteFunc(fx.warnings, func(warning string) bool { return !strings.HasPrefix(warning, "host rebooting") })
+	want := []string{
+		"host rebooting is left out: ssh: connect to host rebooting port 22: Connection refused", "host rebooting has joined the run",
+		"host rebooting is lost: its node has died", "host rebooting has joined the run",
+	}
+	if !slices.Equal(got, want) {
+		t.Errorf("got %q, want %q", got, want)
+	}
+	for _, host := range []string{"denied", "changed", "other"} {
+		if logins, _ := os.ReadFile(filepath.Join(fx.dir, host, "logins")); len(logins) != 1 {
+			t.Errorf("host %s has had %d logins, want 1", host, len(logins))
+		}
+	}
+}
+
+// The host only claims another platform, so the running binary can stand in for that one's.
+func TestFleetCopiesBinaryOfOtherPlatform(t *testing.T) {
+	tier.Slow(t)
+	fx := newFleetFixture(t)
+	self, _ := os.Executable()
+	path := filepath.Join(filepath.Dir(self), "weir-linux-s390x")
+	defer os.Remove(path)
+	if _, err := fx.start("mainframe"); !strings.Contains(fmt.Sprint(err), "no weir-linux-s390x beside this program") ||
+		!strings.Contains(err.Error(), "GOOS=linux GOARCH=s390x go build -o '"+path+"' ./cmd/weir") {
+		t.Errorf("without the binary: %v", err)
+	}
+	_ = os.WriteFile(path, []byte("\x00weir release 0.0.1\x00"), 0o700)
+	if _, err := fx.start("mainframe"); !strings.Contains(fmt.Sprint(err), path+" is not of this release") {
+		t.Errorf("with another release: %v", err)
+	}
+	if err := errors.Join(os.Remove(path), os.Symlink(self, path)); err != nil {
+		t.Fatal(err)
+	}
+	f, err := fx.start("mainframe")
+	if err != nil {
+		t.Fatal(err)
+	}
+	fx.awaitCounts(f, 1, 0)
+	if err := f.Close(t.Context()); err != nil {
+		t.Error(err)
+	}
+}
+
+func FuzzSplitCoreCounts(f *testing.F) {
+	for _, host := range []string{"4/a", "0/a", "4/", "ssh://a:22", "99999999999999999999/a"} {
+		f.Add(host)
+	}
+	f.Fuzz(func(t *testing.T, host string) {
+		names, cpus, err := splitCoreCounts([]string{host})
+		if err != nil || names[0] == host && cpus[0] == 0 {
+			return
+		}
+		if again := fmt.Sprint(cpus[0], "/", names[0]); again != strings.TrimLeft(host, "0") || cpus[0] < 1 {
+			t.Errorf("%q becomes %q", host, again)
+		}
+	})
 }

@@ -47,12 +47,15 @@ const (
 // keeps it alive. These nodes form a temporary cluster with one node in this process, which is called the hub and is
 // the only Raft voter. A remoteHost is used by a single goroutine.
 type remoteHost struct {
-	fleet    *Fleet // all hosts of this command, and their hub
-	name     string // the destination argument of ssh
-	id       topology.NodeID
-	config   hostConfig
-	session  *sshSession
-	admitted bool // the node has been in the roster at some point
+	fleet       *Fleet // all hosts of this command, and their hub
+	name        string // the destination argument of ssh
+	cpus        int    // the number before the name, or 0
+	id          topology.NodeID
+	config      hostConfig
+	session     *sshSession
+	admitted    bool // the node has been in the roster at some point
+	isReconnect bool // an earlier session of this host has failed
+	isUnusable  bool // there is no binary for the host's platform
 }
 
 // run starts a node on the host, and keeps it alive until ctx is canceled or the node is lost:
@@ -70,7 +73,18 @@ func (h *remoteHost) run(ctx context.Context) error {
 		return err
 	}
 	defer h.session.close()
-	if binary := h.fleet.binary; m.kind == kindNeedBinary {
+	binary := h.fleet.binary
+	if m.kind == kindPlatform {
+		if binary, err = h.fleet.otherBinaries.find(m.text); err != nil {
+			h.isUnusable = true
+			return err
+		}
+		_, _ = io.WriteString(h.session.stdin, binary.renderInstallScript()) // If this fails, the next read reports why.
+		if m, err = h.awaitMessage(ctx, loginTimeout, "its shell has not responded"); err != nil {
+			return err
+		}
+	}
+	if m.kind == kindNeedBinary {
 		_, _ = io.Copy(h.session.stdin, io.NewSectionReader(binary.file, 0, binary.size)) // If this fails, the next read reports why.
 		if m, err = h.awaitMessage(ctx, loginTimeout, "the copy of this program is not complete"); err != nil {
 			return err
@@ -96,7 +110,7 @@ func (h *remoteHost) run(ctx context.Context) error {
 	// (From).
 	s := nodeSetup{
 		ID: h.id, Secret: cfg.Secret, Addr: probeAck.To, Hub: cmp.Or(probeAck.From, h.fleet.hubAddr),
-		Memory: cfg.Memory, LogLevel: cfg.LogLevel,
+		Memory: cfg.Memory, CPUs: h.cpus, LogLevel: cfg.LogLevel,
 	}
 	// If the host is this machine, other hosts could not reach its node at a loopback address. The node then advertises the
 	// hub's IP address, with its own port.
@@ -123,8 +137,12 @@ func (h *remoteHost) login(ctx context.Context) (m hostMessage, err error) {
 		return m, fmt.Errorf("%s yet", timeoutMsg)
 	}
 	defer logins.Release(1)
+	flags := h.config.sshFlags()
+	if h.isReconnect { // Nobody expects a prompt in the middle of a run.
+		flags = append(flags, "-o", "BatchMode=yes")
+	}
 	for attempt := 1; ; attempt++ {
-		if h.session, err = startSession(ctx, h.name, h.config.sshFlags(), h.fleet.cfg.Log); err != nil {
+		if h.session, err = startSession(ctx, h.name, flags, h.fleet.cfg.Log); err != nil {
 			return m, err
 		}
 		_, _ = io.WriteString(h.session.stdin, h.fleet.binary.renderInstallScript()) // If this fails, the next read reports why.
@@ -134,7 +152,7 @@ func (h *remoteHost) login(ctx context.Context) (m hostMessage, err error) {
 		h.session.close()
 		pause := time.Duration(attempt)*loginBackoffStep + rand.N(loginBackoffStep)
 		// Retry only if the server dropped the connection before the login.
-		if !h.session.loginDropped || h.session.gotMessage.Load() || attempt == maxLoginAttempts || wait.Sleep(ctx, pause) != nil {
+		if !h.session.loginDropped || h.session.wasRejected || h.session.gotMessage.Load() || attempt == maxLoginAttempts || wait.Sleep(ctx, pause) != nil {
 			return m, err
 		}
 	}

@@ -13,7 +13,11 @@
 	case $system in
 	@SYSTEM@*) case $system in @MACHINE@) ;; *) false ;; esac ;;
 	*) false ;;
-	esac || fail "it has another system or architecture, $system, and this program is built for @TARGET@"
+	esac || {
+		# The new shell reads this script again, with the values for another binary.
+		say platform "$system"
+		exec sh
+	}
 
 	case $system:${XDG_CACHE_HOME-} in
 	Darwin*) cache=$HOME/Library/Caches/weir/bin ;;

@@ -11,7 +11,7 @@ import (
 )
 
 // With the flag --on, weir starts temporary nodes on other hosts through ssh. This file defines the line protocol between
-// the local process and such a host, which runs over the stdin and stdout of ssh. Both ends are the same binary, so the
+// the local process and such a host, which runs over the stdin and stdout of ssh. Both ends are the same release, so the
 // protocol has no version.
 //
 // Nodes prefer UDP, so a session first tests whether UDP packets reach the host:
@@ -29,11 +29,12 @@ const messagePrefix = "weir-on: "
 
 // The kinds of messages that a host sends.
 const (
-	kindNeedBinary = "need"  // the host has no cached copy of the weir binary
-	kindPort       = "port"  // the text is a portMessage
-	kindProbeAck   = "heard" // the text is a probeAckMessage
-	kindLog        = "log"   // the text is a line of the node's log
-	kindFail       = "fail"  // the text says why the host is ending the session
+	kindNeedBinary = "need"     // the host has no cached copy of the weir binary
+	kindPlatform   = "platform" // the binary cannot run there; the text is the output of uname -sm
+	kindPort       = "port"     // the text is a portMessage
+	kindProbeAck   = "heard"    // the text is a probeAckMessage
+	kindLog        = "log"      // the text is a line of the node's log
+	kindFail       = "fail"     // the text says why the host is ending the session
 )
 
 const (
@@ -73,5 +74,6 @@ type nodeSetup struct {
 	Addr     netip.AddrPort // the address that the new node advertises
 	Hub      netip.AddrPort // the address at which the host reaches the hub, if UDP works
 	Memory   int64          // memory budget of the node, in bytes
+	CPUs     int            // how many cores the node may use; 0 means all
 	LogLevel slog.Level
 }

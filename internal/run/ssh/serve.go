@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"weir/internal/base/plainlog"
+	"weir/internal/base/platform"
 	"weir/internal/base/terminal"
 	"weir/node"
 )
@@ -57,6 +58,9 @@ func serve(ctx context.Context, stdin io.Reader, stdout io.Writer, idleTimeout t
 	s, err := awaitSetup(ctx, conn, setupLine, stdout)
 	if err != nil {
 		return err
+	}
+	if s.CPUs > 0 {
+		platform.DeclareCPUs(s.CPUs)
 	}
 	// Send each log line to the user's machine, through a queue.
 	log := &terminal.LogQueue{Out: &terminal.LineWriter{BytesMax: maxLineBytes, Each: func(line string) { sendMessage(stdout, kindLog, line) }}}

@@ -25,8 +25,8 @@ const (
 	// maxLineBytes is the length at which a line from a host is cut off.
 	maxLineBytes = 16 << 10
 	// maxQueuedMessages is the capacity of sshSession.messages. Apart from log and failure messages, which are not queued,
-	// a host sends only three messages in total.
-	maxQueuedMessages = 4
+	// a host sends only four messages in total.
+	maxQueuedMessages = 5
 )
 
 // errNoMessage means that a host sent no message within the timeout.
@@ -50,7 +50,10 @@ type sshSession struct {
 	// loginDropped is set if the server closed the connection before it sent its SSH banner. sshd does so when more logins
 	// are in progress than its setting MaxStartups allows.
 	loginDropped bool
-	waitErr      error // result of waiting for the process
+	// wasUnreachable and wasRejected are set if a line before the login has matched the pattern of that name.
+	wasUnreachable, wasRejected bool
+	hasLoggedIn                 bool  // the install script has started
+	waitErr                     error // result of waiting for the process
 }
 
 // startSession starts ssh. The process is stopped when ctx is canceled, when close is called, or when this process
@@ -152,8 +155,12 @@ func (s *sshSession) handleStderr(line string) {
 	// When weir's script starts on the host, it writes one message to stderr as a marker. The lines before that marker came
 	// from a login that has succeeded, and so explain no failure.
 	if _, _, isMessage := strings.Cut(line, messagePrefix); isMessage {
-		s.stderrReason = ""
+		s.stderrReason, s.wasRejected, s.hasLoggedIn = "", false, true
 		return
+	}
+	if !s.hasLoggedIn {
+		s.wasUnreachable = s.wasUnreachable || unreachablePattern.MatchString(line)
+		s.wasRejected = s.wasRejected || rejectedPattern.MatchString(line)
 	}
 	if s.stderrReason == "" {
 		s.loginDropped = droppedLoginPattern.MatchString(line)

@@ -32,6 +32,7 @@ type Health struct {
 	wasBlamed        atomic.Bool               // a failure was attributed to the process instead of its record
 	wasBlamedForKey  atomic.Bool               // the process is counted in blame.Slot.KeyFailures
 	mustBeReplaced   atomic.Bool
+	memory           processMemory
 }
 
 // RecordResult records how the process has ended r. err is nil, or has the class that the program has chosen.
@@ -84,6 +85,7 @@ func (h *Health) RecordProgress() { setOnce(&h.madeProgress) }
 func (h *Health) CompleteTask(t *Task) {
 	if !h.hasCompletedTask.Load() && !h.hasCompletedTask.Swap(true) {
 		h.pool.RespondedProcesses.Add(1)
+		h.measureFirstTask(t)
 	}
 	h.conn.Stderr.RenewLimit()
 	t.Done()

@@ -73,6 +73,7 @@ type Pool struct {
 	failedStarts     failedStarts
 	crashedRecords   calls.RecordSet // records that were unanswered when their process died
 	failure          atomic.Pointer[roleFailure]
+	memoryLimit      memoryLimit
 
 	// mayStayBroken is set once a process was replaced for failing everything, until another recovers from a failure by
 	// itself. One record may be breaking each process that handles it, as with a failed assertion on a GPU.

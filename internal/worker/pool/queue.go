@@ -153,11 +153,11 @@ func (q *Queue) LeaveToNextProcess(rest Task) {
 	q.pending = &rest
 }
 
-// NeedsNewProcess reports whether the pending task must not go to the current process: that is broken, or the role's files
-// have changed. A change counts only at the start of a submission, because the rest stays with its process.
+// NeedsNewProcess reports whether the pending task must not go to the current process: that is broken or too large, or the
+// role's files have changed. A change counts only at the start of a submission, because the rest stays with its process.
 func (q *Queue) NeedsNewProcess() bool {
 	isOutdated := q.pending.offset == 0 && q.filesVersion != q.pool.filesVersion.Load()
-	return isOutdated || q.hasTaken && q.health.needsReplacement(q.pending)
+	return isOutdated || q.hasTaken && (q.health.needsReplacement(q.pending) || q.health.hasOutgrownMemory(q.pending))
 }
 
 // SetInFlight tells the other slots how many records the process has. It may be called from any goroutine.

@@ -30,7 +30,9 @@ type Program struct {
 	Path        string // absolute path of the executable
 	Argv        []string
 	Dir         string
-	Env         []string // clipped to its length, so that append copies it
+	Env         []string                // clipped to its length, so that append copies it
+	SlotEnv     func(slot int) []string // returns further variables for one process; may be nil
+	MaxMemory   int64                   // the size in bytes beyond which a pool replaces a process; 0 means no limit
 	OKExitCodes [MaxExitCode + 1]bool
 	MaxOutput   int // size limit of an output record in bytes, including the final newline
 	Attempts    int
@@ -92,6 +94,9 @@ func (cmd *Process) Start() error {
 // startWithLowPriority starts the process, and lowers its priority for both CPU and memory.
 func (cmd *Process) startWithLowPriority() error {
 	cmd.Env = append(slices.Clip(cmd.Env), "WEIR_SLOT="+strconv.Itoa(cmd.slot))
+	if cmd.program.SlotEnv != nil {
+		cmd.Env = append(cmd.Env, cmd.program.SlotEnv(cmd.slot)...)
+	}
 	if err := cmd.Tree.Start(cmd.Cmd); err != nil {
 		return err
 	}

@@ -1,10 +1,10 @@
-"""The exceptions of the client."""
+"""The exceptions of the client and of map."""
 
 from __future__ import annotations
 
 
 class WeirError(Exception):
-    """The base class of the client's exceptions."""
+    """The base class of the client's exceptions, and the error of map."""
 
 
 class Unreachable(WeirError):

@@ -1,0 +1,87 @@
+package worker
+
+// This file builds the environment variables of a role's processes.
+
+import (
+	"maps"
+	"os"
+	"slices"
+	"strconv"
+	"strings"
+
+	"weir/internal/base/resources"
+	"weir/internal/configkey"
+)
+
+// threadVariables set the size of the thread pools of OpenMP and the common BLAS libraries.
+var threadVariables = []string{"OMP_NUM_THREADS", "OPENBLAS_NUM_THREADS", "MKL_NUM_THREADS"}
+
+// slotEnvFunc returns the proc.Program.SlotEnv for the variables that differ between the processes of a role.
+func slotEnvFunc(cfg Config) func(slot int) []string {
+	templates := slices.DeleteFunc(slices.Clone(cfg.Env), func(entry string) bool { return !dependsOnSlot(entry) })
+	return func(slot int) (env []string) {
+		for _, template := range templates {
+			env = append(env, strings.ReplaceAll(template, configkey.SlotMarker, strconv.Itoa(slot)))
+		}
+		if len(cfg.GPUs) > 0 {
+			env = append(env, resources.GPUVariable+"="+strings.Join(cfg.GPUs[slot%len(cfg.GPUs)], ","))
+		}
+		return env
+	}
+}
+
+func dependsOnSlot(entry string) bool { return strings.Contains(entry, configkey.SlotMarker) }
+
+// appendThreadEnv sets all threadVariables, unless env has one of them. The libraries fall back on each other's variables, so
+// setting the rest would override the user.
+func appendThreadEnv(env []string, threads int) []string {
+	isThreadVariable := func(entry string) bool {
+		name, value, _ := strings.Cut(entry, "=")
+		return value != "" && slices.Contains(threadVariables, name)
+	}
+	if threads == 0 || slices.ContainsFunc(env, isThreadVariable) {
+		return env
+	}
+	for _, name := range threadVariables {
+		env = append(env, name+"="+strconv.Itoa(threads))
+	}
+	return env
+}
+
+// buildEnv returns the environment of a role's processes. It is based on the node's own, without the cluster's secret
+// and the user's token.
+func buildEnv(cfg Config) []string {
+	env := slices.DeleteFunc(os.Environ(), func(kv string) bool {
+		return strings.HasPrefix(kv, "WEIR_SECRET=") || strings.HasPrefix(kv, "WEIR_TOKEN=")
+	})
+	env = append(env,
+		"WEIR_PIPELINE="+cfg.Pipeline,
+		"WEIR_ROLE="+cfg.Role,
+		"WEIR_NODE="+cfg.Node,
+		"PYTHONUNBUFFERED=1", // otherwise Python loses its buffered output when it crashes
+	)
+	env = append(env, cfg.Env...) // for duplicate names, os/exec uses the last value
+	return slices.Clip(slices.DeleteFunc(appendThreadEnv(env, cfg.LibraryThreads), dependsOnSlot))
+}
+
+// appendHeaderEnv adds a record's headers to an environment. For example, header mtime becomes WEIR_HEADER_MTIME. It
+// skips values that contain a zero byte, which an environment cannot hold.
+func appendHeaderEnv(env []string, header map[string]string) []string {
+	for _, name := range slices.Sorted(maps.Keys(header)) {
+		if !strings.ContainsRune(header[name], 0) {
+			env = append(env, "WEIR_HEADER_"+strings.Map(envNameRune, name)+"="+header[name])
+		}
+	}
+	return env
+}
+
+// envNameRune maps a character of a header name to one that is valid in the name of an environment variable.
+func envNameRune(r rune) rune {
+	switch {
+	case r >= 'a' && r <= 'z':
+		return r - 'a' + 'A'
+	case r >= 'A' && r <= 'Z', r >= '0' && r <= '9':
+		return r
+	}
+	return '_'
+}

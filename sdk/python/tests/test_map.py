@@ -1,0 +1,98 @@
+"""Tests weir_sdk.map with the weir on the PATH. internal/cli/testdata/script/sdk_map.txtar runs it in an empty directory."""
+
+import itertools
+import os
+import subprocess
+import sys
+import time
+import unittest
+from pathlib import Path
+
+import weir_sdk
+from weir_sdk import DROP, WeirError
+
+
+def identity(item):
+    return item
+
+
+def slow_first(n):
+    time.sleep(0.3 if n == 0 else 0)
+    return DROP if n % 3 == 2 else n
+
+
+def invert(n):
+    return 1 / n
+
+
+def log_call(n, log):
+    with open(log, "a") as file:
+        print(n, file=file)
+    return os.getpid()
+
+
+class Scale:
+    def __init__(self, factor, label):
+        self.factor, self.label = factor, label
+
+    def __call__(self, batch):
+        return [[self.label, self.factor * n] for n in batch]
+
+
+class MapTest(unittest.TestCase):
+    def test_values(self):
+        items = [None, "", "text", "7", "a\nb", 1.0, 2**70, False, [], {}, {"result": None, "error": "é"}, None]
+        self.assertEqual(repr(list(weir_sdk.map(identity, items))), repr(items))
+        self.assertEqual(list(weir_sdk.map(identity, [])), [])
+        self.assertNotIn("map", weir_sdk.__all__)
+
+    def test_order(self):
+        self.assertEqual(list(weir_sdk.map(slow_first, range(6), procs=2)), [0, 1, None, 3, 4, None])
+
+    def test_settings(self):
+        results = weir_sdk.map(Scale, [1, 2, 3], batch={"lines": 2}, args={"factor": 2, "label": "${HOME} 😀"})
+        self.assertEqual(list(results), [["${HOME} 😀", n] for n in (2, 4, 6)])
+        with self.assertRaisesRegex(WeirError, "code 78.*prcs"):
+            list(weir_sdk.map(identity, [1], prcs=2))
+
+    def test_failure_follows_the_earlier_results(self):
+        results = weir_sdk.map(invert, [1, 2, 0, 4], attempts=1)
+        self.assertEqual([next(results), next(results)], [1, 0.5])
+        with self.assertRaisesRegex(WeirError, r"(?s)item 2 failed: .*in invert\n.*ZeroDivisionError"):
+            next(results)
+        results = weir_sdk.map(identity, [1, object()])
+        self.assertEqual(next(results), 1)
+        self.assertRaises(TypeError, next, results)
+
+    def test_second_call_computes_only_what_is_missing(self):
+        for items in ([1, 2], [3, 2, 1]):
+            self.assertEqual(len(list(weir_sdk.map(log_call, items, data_dir="state", args={"log": "calls"}))), len(items))
+        self.assertEqual(sorted(Path("calls").read_text().split()), ["1", "2", "3"])
+
+    def test_leaving_stops_an_endless_run(self):
+        items = itertools.count()
+        for pid in weir_sdk.map(log_call, items, args={"log": os.devnull}, procs=1):
+            break
+        self.assertRaises(ProcessLookupError, os.kill, pid, 0)
+
+    def test_closure(self):
+        def adder(amount):
+            return lambda n: n + amount
+
+        try:
+            import cloudpickle  # noqa: F401
+        except ImportError:
+            self.assertRaisesRegex(WeirError, "install cloudpickle", weir_sdk.map, adder(1), [1])
+            return
+        for amount in (1, 2):
+            self.assertEqual(list(weir_sdk.map(adder(amount), [1], data_dir="state")), [1 + amount])
+        self.assertEqual(list(Path().glob(".weir-map-*")), [])
+
+    def test_unguarded_script(self):
+        Path("unguarded.py").write_text("import weir_sdk\ndef f(n): return n\nlist(weir_sdk.map(f, [1]))\n")
+        result = subprocess.run([sys.executable, "unguarded.py"], capture_output=True, text=True, check=False)
+        self.assertRegex(result.stderr, '(?s)WeirError: .*call it under if __name__ == "__main__"')
+
+
+if __name__ == "__main__":
+    unittest.main()
