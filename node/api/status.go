@@ -230,6 +230,8 @@ type Pipeline struct {
 	Calls []RoleCalls `json:"calls,omitempty" doc:"one for each program or endpoint that has remember or a rate, or is slow"`
 	// NodeCalls includes the nodes that have died, with their last report.
 	NodeCalls map[string]uint64 `json:"node_calls,omitempty" doc:"how many calls each node has made to programs and endpoints"`
+	// EditedModules has no entry for most roles.
+	EditedModules map[string][]string `json:"edited_modules,omitempty" doc:"by role, the modules of which a node has loaded different versions"`
 
 	Shards []Shard `json:"shards,omitempty" doc:"where the state of its roles is"`
 	// NoCopy has the warnings about under-replicated state.

@@ -44,6 +44,7 @@ func (v Survey) Pipeline(s *consensus.State, p consensus.Pipeline, unreachable [
 	out.Schedule = Schedule(p)
 	out.Watermarks = v.roleWatermarks(p)
 	out.Calls, out.NodeCalls = v.roleCalls(p.Pipeline), v.nodeCalls(p.Pipeline)
+	out.EditedModules = v.editedModules(p.Name)
 	out.Shards = Shards(s, p)
 	out.NoCopy = describeUnderReplicated(p, out.Shards) // the shards that lack a backup
 	// The pipeline has finished once every tap, sink and whole-input role is in confirmed, and nothing has set unfinished.
@@ -255,6 +256,20 @@ func countSourcesAndSinks(p topology.Pipeline) (n int) {
 		}
 	}
 	return n
+}
+
+// editedModules merges the Role.EditedModules of all nodes, by role. It returns nil if there are none.
+func (v Survey) editedModules(pipeline string) (byRole map[string][]string) {
+	for _, r := range v.roleReports(pipeline) {
+		if len(r.EditedModules) == 0 {
+			continue
+		}
+		if byRole == nil {
+			byRole = make(map[string][]string)
+		}
+		byRole[r.Role] = slices.Compact(slices.Sorted(slices.Values(slices.Concat(byRole[r.Role], r.EditedModules))))
+	}
+	return byRole
 }
 
 // describeLoading names the functions that are loading, with their nodes. It returns "" if there are none.

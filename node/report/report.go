@@ -128,6 +128,8 @@ type Role struct {
 
 	// Loading is how long a process of the role's function has been loading, if one is.
 	Loading time.Duration `json:"loading,omitempty"`
+	// EditedModules lists the modules of which the function's processes have loaded different versions.
+	EditedModules []string `json:"edited_modules,omitempty"`
 
 	// RejectedRequests counts the requests that an HTTP tap has rejected, by status.
 	RejectedRequests map[int]uint64 `json:"rejected_requests,omitempty"`

@@ -60,8 +60,11 @@ func (rn *Runner) reportIdleRoles(r *report.Node) {
 	}
 }
 
-// loadingReporter is a handler that knows for how long one of its processes has been loading. 0 means that none is.
-type loadingReporter interface{ LoadingTime() time.Duration }
+// loadingReporter is a handler that knows how its processes load their code.
+type loadingReporter interface {
+	LoadingTime() time.Duration // 0 if no process is loading
+	EditedModules() []string
+}
 
 // successReporter is a handler that knows whether it has processed any line without an error.
 type successReporter interface{ Succeeded() bool }
@@ -95,7 +98,7 @@ func (rr *roleRunner) report() report.Role {
 		out.Waits = h.Waits()
 	}
 	if h, ok := rr.cfg.Handler.(loadingReporter); ok {
-		out.Loading = h.LoadingTime()
+		out.Loading, out.EditedModules = h.LoadingTime(), h.EditedModules()
 	}
 	if h, ok := rr.cfg.Handler.(successReporter); ok {
 		out.NoSuccess = !h.Succeeded()

@@ -121,6 +121,14 @@ func (sw *swappableHandler) LoadingTime() time.Duration {
 	return 0
 }
 
+// EditedModules forwards to the running handler. It implements loadingReporter.
+func (sw *swappableHandler) EditedModules() []string {
+	if h, ok := sw.oldestHandler().Handler.(loadingReporter); ok {
+		return h.EditedModules()
+	}
+	return nil
+}
+
 // CalledService describes what the running handler calls. It implements breaker.Caller.
 func (sw *swappableHandler) CalledService() (breaker.Service, bool) {
 	return breaker.ServiceOf(sw.oldestHandler().Handler)

@@ -48,6 +48,9 @@ func (c poolControl) LoadingTime() time.Duration {
 	return c.pool.LoadingTime()
 }
 
+// EditedModules returns the modules of which the processes of a function have loaded different versions.
+func (c poolControl) EditedModules() []string { return c.imports.EditedModules() }
+
 // Audit ends the input of each process, and waits until its responses are final. It returns an error if responses may have
 // gone to the wrong records, or if the close of a function has failed, or else the cause of ctx. It may be called again to
 // continue the wait.

@@ -249,7 +249,9 @@ func (s *Session) finishRun(out supervisor.Outcome) error {
 	replayErr := s.replay.finish(&stats, s.Verb.Notify)
 	s.applyFileTable(&stats)
 	var importsErr error
-	stats.ChangedCode, importsErr = s.Dir.ChangedCode()
+	if s.DataDir != "" { // The directory also knows of different versions on different nodes.
+		stats.ChangedCode, importsErr = s.Dir.ChangedCode()
+	}
 	if err := s.Verb.Summary(stats, st, out.Kill); err != nil {
 		return err
 	}

@@ -1,6 +1,7 @@
 package session
 
 import (
+	"maps"
 	"slices"
 	"strings"
 
@@ -103,6 +104,9 @@ func StatsFromStatus(st api.Status, pipeline string, kill supervisor.LeaderKill)
 	stats.Sick = p.Sick
 	stats.Calls, stats.NodeCalls = p.Calls, p.NodeCalls
 	stats.RejectedRequests = p.RejectedRequests
+	for _, role := range slices.Sorted(maps.Keys(p.EditedModules)) {
+		stats.ChangedCode = append(stats.ChangedCode, datadir.ChangedCode{Role: role, Files: p.EditedModules[role]})
+	}
 	for _, t := range p.Taps {
 		stats.Files = stats.Files.Plus(t.Files)
 		stats.SetAside += t.SetAside

@@ -18,6 +18,8 @@ import (
 const (
 	// maxModules limits the modules of one role. Only a function that generates code has as many.
 	maxModules = 100_000
+	// maxEditedModules limits the list of EditedModules, which travels in each status report.
+	maxEditedModules = 16
 	// loadPollInterval is how often a line that waits for the function to load checks again. Loading happens at most once.
 	loadPollInterval = 20 * time.Millisecond
 )
@@ -41,6 +43,7 @@ type ImportTracker struct {
 	mu       sync.Mutex          // protects the fields below
 	reporter importlist.Reporter // nil outside a run with a data directory
 	digests  map[string]string   // of each module, as it was last loaded
+	edited   []string            // the modules that were loaded in two versions
 	next     importlist.Report
 	// changes counts the changes of next, and reportedChanges those for which a reply has arrived.
 	changes, reportedChanges int
@@ -92,6 +95,9 @@ func (t *ImportTracker) Add(m importlist.Module) {
 		t.err = errTooManyModules
 	default:
 		t.digests[m.Path] = m.Digest
+		if isKnown && len(t.edited) < maxEditedModules && !slices.Contains(t.edited, m.Path) {
+			t.edited = append(t.edited, m.Path)
+		}
 		if t.reporter != nil {
 			t.next.Modules = append(t.next.Modules, m)
 			t.changes++
@@ -101,6 +107,16 @@ func (t *ImportTracker) Add(m importlist.Module) {
 	if isKnown && previous != m.Digest {
 		t.log.Warn("a module has changed since an earlier process loaded it, so the results come from both versions", "file", m.Path)
 	}
+}
+
+// EditedModules returns the modules of which processes have loaded different versions. t may be nil.
+func (t *ImportTracker) EditedModules() []string {
+	if t == nil {
+		return nil
+	}
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return slices.Clone(t.edited)
 }
 
 // beginVersion makes further reports apply to another version of the role, which inherits the known modules.

@@ -1,4 +1,4 @@
-"""Tests weir_sdk.map with the weir on the PATH. internal/cli/testdata/script/sdk_map.txtar runs it in an empty directory."""
+"""Tests weir_sdk.map with the weir on the PATH. sdk_map.txtar runs it in an empty directory."""
 
 import itertools
 import os
@@ -66,13 +66,14 @@ class MapTest(unittest.TestCase):
 
     def test_second_call_computes_only_what_is_missing(self):
         for items in ([1, 2], [3, 2, 1]):
-            self.assertEqual(len(list(weir_sdk.map(log_call, items, data_dir="state", args={"log": "calls"}))), len(items))
+            self.assertEqual(
+                len(list(weir_sdk.map(log_call, items, data_dir="state", args={"log": "calls"}))), len(items)
+            )
         self.assertEqual(sorted(Path("calls").read_text().split()), ["1", "2", "3"])
 
     def test_leaving_stops_an_endless_run(self):
         items = itertools.count()
-        for pid in weir_sdk.map(log_call, items, args={"log": os.devnull}, procs=1):
-            break
+        pid = next(weir_sdk.map(log_call, items, args={"log": os.devnull}, procs=1))
         self.assertRaises(ProcessLookupError, os.kill, pid, 0)
 
     def test_closure(self):

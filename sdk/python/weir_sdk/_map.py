@@ -77,7 +77,7 @@ def map(
 
 
 def _build_pipeline(role: dict[str, object], project_keys: dict[str, Any]) -> bytes:
-    """Return the pipeline file. Each line has its item's index, which the function and the stored responses never see."""
+    """Return the pipeline file. Each line has its item's index, which is hidden from the function and remember."""
     for key in _EXPANDED_SETTINGS.intersection(role):
         role[key] = json.loads(encode(role[key]).replace("${", "$${"))
     pipeline: dict[str, object] = {

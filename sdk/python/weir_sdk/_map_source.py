@@ -83,7 +83,9 @@ def locate(function: Callable[..., object], project_dir: str | None, is_remote: 
         return _pickled(function, directory, name)
     if is_remote and not project_dir and not _is_below(path, directory):  # weir ships only what is below.
         directory = root
-    return Source(directory, f"{os.path.relpath(path, directory) if _is_below(path, directory) else path}:{name}", file_name)
+    return Source(
+        directory, f"{os.path.relpath(path, directory) if _is_below(path, directory) else path}:{name}", file_name
+    )
 
 
 def _pickled(function: Callable[..., object], directory: str, name: str) -> Source:
