@@ -20,7 +20,7 @@ var patchReleases = releases[8:]
 
 // TestStoredPatchesOfCluster adds a file to those that a node has read. Only that file may be read.
 func TestStoredPatchesOfCluster(t *testing.T) {
-	tier.Slow(t)
+	tier.In(t, tier.E2E)
 	t.Parallel()
 	for _, release := range patchReleases {
 		for name, c := range map[string]struct {
@@ -58,7 +58,7 @@ func TestStoredPatchesOfCluster(t *testing.T) {
 
 // TestStoredPatchesOfRun finishes a third run, whose only new input is file 1. Its sink has an output file for each number.
 func TestStoredPatchesOfRun(t *testing.T) {
-	tier.Slow(t)
+	tier.In(t, tier.E2E)
 	t.Parallel()
 	const files = 1510
 	for _, release := range patchReleases {

@@ -18,7 +18,7 @@ import (
 
 // TestStoredBacklog finishes the jobs in a stored backlog file. Every tenth job has a delay of several years.
 func TestStoredBacklog(t *testing.T) {
-	tier.Slow(t)
+	tier.In(t, tier.E2E)
 	t.Parallel()
 	const jobs, delay = 32, 80_000 * time.Hour
 	for _, release := range stateReleases {
@@ -59,7 +59,7 @@ func TestStoredBacklog(t *testing.T) {
 
 // TestStoredSchedule finishes the second run of a stored schedule, and triggers another run.
 func TestStoredSchedule(t *testing.T) {
-	tier.Slow(t)
+	tier.In(t, tier.E2E)
 	t.Parallel()
 	r := storedRun{lines: 60}
 	for _, release := range stateReleases {

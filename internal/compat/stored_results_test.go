@@ -83,7 +83,7 @@ func TestStoredFunctionResponses(t *testing.T) {
 // TestStoredEndpointResponses starts over with one more document. The release has stored the responses to requests
 // that it built with `body`, so only the new document may get a response from the current server.
 func TestStoredEndpointResponses(t *testing.T) {
-	tier.Slow(t)
+	tier.In(t, tier.E2E)
 	t.Parallel()
 	const lines, endpointAddr = 20, "127.0.7.1:17480" // The address is fixed, because the keys of the responses cover it.
 	for _, release := range releases[6:] {
@@ -113,7 +113,7 @@ func respondAsCurrent(w http.ResponseWriter, r *http.Request) {
 // TestStoredFullBackup restores a full backup, and appends the release's input a second time, plus one new line. The output
 // of role work shows the restored position and responses. That of a dedupe shows its keys, and the dead letter.
 func TestStoredFullBackup(t *testing.T) {
-	tier.Slow(t)
+	tier.In(t, tier.E2E)
 	t.Parallel()
 	const lines = 20
 	for _, release := range releases[6:] {
@@ -136,7 +136,7 @@ func TestStoredFullBackup(t *testing.T) {
 
 // TestStoredReadHistory restores the full backup of a followed glob. Only the line of a new file may be read.
 func TestStoredReadHistory(t *testing.T) {
-	tier.Slow(t)
+	tier.In(t, tier.E2E)
 	t.Parallel()
 	const lines = 20
 	for _, release := range releases[7:] {
@@ -156,7 +156,7 @@ func TestStoredReadHistory(t *testing.T) {
 // TestStoredDocument replays a dead letter that is a marked document, to a role that would call its program for each line
 // of other text.
 func TestStoredDocument(t *testing.T) {
-	tier.Slow(t)
+	tier.In(t, tier.E2E)
 	tier.Need(t, "jq")
 	t.Parallel()
 	for _, release := range releases[7:] {
@@ -173,7 +173,7 @@ func TestStoredDocument(t *testing.T) {
 // TestStoredSideEffects resumes a run with `idempotent: false`, in which all calls but the first had finished, and no
 // output had reached the sink. Even an edit of the program must not repeat those calls.
 func TestStoredSideEffects(t *testing.T) {
-	tier.Slow(t)
+	tier.In(t, tier.E2E)
 	t.Parallel()
 	const lines = 20
 	for _, release := range releases[6:] {
@@ -193,7 +193,7 @@ func TestStoredSideEffects(t *testing.T) {
 
 // TestStoredJournal finishes runs in which a slow role had journaled all its outputs, but none had reached the sink.
 func TestStoredJournal(t *testing.T) {
-	tier.Slow(t)
+	tier.In(t, tier.E2E)
 	t.Parallel()
 	const lines = 40
 	finishRun := map[string]func(*sandbox){
@@ -223,7 +223,7 @@ func TestStoredJournal(t *testing.T) {
 // TestStoredReceipts finishes a run whose checkpoint is before line 1, while all other lines have ack receipts. The
 // tap must send only line 1.
 func TestStoredReceipts(t *testing.T) {
-	tier.Slow(t)
+	tier.In(t, tier.E2E)
 	t.Parallel()
 	const lines = 20
 	for _, release := range resultReleases {
@@ -243,7 +243,7 @@ func TestStoredReceipts(t *testing.T) {
 // neither ack receipts nor an output journal, so every line gets a second result. The table's unique key would accept
 // that result, so only the chain can make the sink drop it.
 func TestStoredProgressChain(t *testing.T) {
-	tier.Slow(t)
+	tier.In(t, tier.E2E)
 	tier.Need(t, "sqlite3")
 	t.Parallel()
 	const lines, minChainRows = 4000, 3
@@ -274,7 +274,7 @@ func TestStoredProgressChain(t *testing.T) {
 // TestStoredFileBatch finishes a batch of six files above record-max, which travel by reference. The release had
 // finished the odd ones, and made a dead letter of the second. The output of the third is then deleted.
 func TestStoredFileBatch(t *testing.T) {
-	tier.Slow(t)
+	tier.In(t, tier.E2E)
 	t.Parallel()
 	for _, release := range releases[5:] {
 		t.Run(release, func(t *testing.T) {
@@ -313,7 +313,7 @@ func TestStoredFileBatch(t *testing.T) {
 // TestStoredBreakerState finishes a run that was killed during an outage, after its first ten lines. Release 0.6.0 stored
 // the breaker's state in a file, which must not turn any line into a dead letter now that the outage is over.
 func TestStoredBreakerState(t *testing.T) {
-	tier.Slow(t)
+	tier.In(t, tier.E2E)
 	t.Parallel()
 	const lines, linesBeforeOutage = 40, 10
 	s := unpackResultFixture(t, "0.6.0-run-breaker")

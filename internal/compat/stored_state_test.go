@@ -123,7 +123,7 @@ func TestStoredStateOfUp(t *testing.T) {
 // TestStoredWindow continues an open window. The 60 documents are one second apart, and one more closes their last
 // window.
 func TestStoredWindow(t *testing.T) {
-	tier.Slow(t)
+	tier.In(t, tier.E2E)
 	t.Parallel()
 	var rows []string
 	for start := 0; start <= 60; start += 11 {

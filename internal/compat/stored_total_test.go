@@ -22,7 +22,7 @@ const (
 
 // TestStoredTotalOfRun finishes the second run of weir run, and adds a third.
 func TestStoredTotalOfRun(t *testing.T) {
-	tier.Slow(t)
+	tier.In(t, tier.E2E)
 	tier.Need(t, "sqlite3")
 	t.Parallel()
 	for _, release := range stateReleases {
@@ -47,7 +47,7 @@ func TestStoredTotalOfRun(t *testing.T) {
 
 // TestStoredTotalOfCluster finishes the second run of a schedule, and triggers a third.
 func TestStoredTotalOfCluster(t *testing.T) {
-	tier.Slow(t)
+	tier.In(t, tier.E2E)
 	tier.Need(t, "sqlite3")
 	t.Parallel()
 	for _, release := range stateReleases {

@@ -232,9 +232,13 @@ func (run *fileRun) finish(cmd *proc.Process, stderr *proc.Tail) error {
 	if err := run.stdinFeed.check(cmd); err != nil || run.outputDir == "" {
 		return cmp.Or(err, run.spillErr)
 	}
-	// Many tools delete their partial output, so the disk has space again.
-	reportsFullDisk := strings.Contains(strings.ToLower(stderr.Excerpt()), syscall.ENOSPC.Error())
-	return run.workspace.CheckSpace(reportsFullDisk && !cmd.ProcessState.Success() && cmd.ProcessState.ExitCode() != proc.ExitDataErr)
+	return run.workspace.CheckSpace(reportsFullDisk(stderr.Excerpt()) && !cmd.ProcessState.Success() && cmd.ProcessState.ExitCode() != proc.ExitDataErr)
+}
+
+// reportsFullDisk reports whether a program's error names a full disk. The disk itself may not show that, because many tools
+// delete their partial output.
+func reportsFullDisk(message string) bool {
+	return strings.Contains(strings.ToLower(message), syscall.ENOSPC.Error())
 }
 
 func (run *fileRun) close() {

@@ -6,8 +6,6 @@ package worker
 import (
 	"cmp"
 	"context"
-	"strings"
-	"syscall"
 
 	"weir/internal/base/wait"
 	"weir/internal/ship/largefile"
@@ -67,9 +65,8 @@ func (h *fileFunctionHandler) handleFile(ctx context.Context, r stream.Record, e
 	err := h.handleOne(frame.WithFiles(ctx, call), r, &result)
 	call.markFinished()
 	if call.outputDir != "" {
-		// Many libraries delete their partial output, so the disk has space again.
-		reportsFullDisk := err != nil && !stream.IsPoison(err) && strings.Contains(strings.ToLower(err.Error()), syscall.ENOSPC.Error())
-		err = cmp.Or(call.workspace.CheckSpace(reportsFullDisk), err)
+		blamesDisk := err != nil && !stream.IsPoison(err) && reportsFullDisk(err.Error())
+		err = cmp.Or(call.workspace.CheckSpace(blamesDisk), err)
 	}
 	switch {
 	case err != nil:

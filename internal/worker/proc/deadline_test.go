@@ -25,7 +25,7 @@ func TestDeadlineExpiresAfterLastReset(t *testing.T) {
 		startedAt, expired := time.Now(), make(chan struct{})
 		d := NewDeadline(&mu, func() { close(expired) })
 		for range 3 {
-			time.Sleep(7 * time.Second)
+			time.Sleep(7 * time.Second) // virtual time
 			mu.Lock()
 			d.Reset(8 * time.Second)
 			mu.Unlock()
