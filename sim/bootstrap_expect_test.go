@@ -172,7 +172,7 @@ func TestExpectTooLow(t *testing.T) {
 // to their store, when the others either have not received their response or already rely on it. Only one cluster may
 // form.
 func TestExpectUnderFaults(t *testing.T) {
-	tier.Slow(t)
+	tier.In(t, tier.E2E)
 	for seed := range *expectSeeds {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			rng := rand.New(rand.NewPCG(seed, 54))

@@ -45,7 +45,7 @@ func TestEphemeralNodesNeverVote(t *testing.T) {
 // A windowed aggregate emits exactly the right rows despite disk faults, a reinstall or a recovery, and records keep
 // flowing while the fault lasts.
 func TestStateSurvivesChurn(t *testing.T) {
-	tier.Slow(t)
+	tier.In(t, tier.E2E)
 	for name, steps := range map[string]string{
 		"full":      "at 4s full owner\nat 8s expect 80% within 2s for 5s",
 		"hung":      "length 24s\nat 4s lag owner 1m except log\nat 18s expect 80% within 2s for 4s",

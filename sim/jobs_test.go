@@ -386,7 +386,7 @@ func (j *jobHistory) findProblems() (problems []string) {
 // Jobs are processed without faults, and also when the node that reads them dies. One seed uses two branches and a
 // merge.
 func TestJobsSurviveReaderDeath(t *testing.T) {
-	tier.Slow(t)
+	tier.In(t, tier.E2E)
 	for seed := range uint64(2) {
 		for _, problem := range runJobs(t, seed, 100, nil, func(r *jobHarness) {
 			time.Sleep(3 * time.Second)

@@ -71,7 +71,7 @@ func (c realPipelineCase) run(t *testing.T, plant func(*member, *node.Config)) *
 
 // A pipeline whose settings allow lost, repeated or changed lines gets a finding. Its corrected form gets none.
 func TestRealRolesReportUnsafeSettings(t *testing.T) {
-	tier.Slow(t)
+	tier.In(t, tier.E2E)
 	const sum = "{aggregate: {by: {n: .n}, into: {lines: count}}}"
 	restart := func(node string) string { return "disks\nat 5s kill " + node + " for 1s" }
 	for name, c := range map[string]struct {
@@ -220,7 +220,7 @@ func (h earlyPoisonHandler) Handle(ctx context.Context, b *stream.Batch) error {
 
 // A dead letter that the reference run lacks is allowed only if its attempts were used up.
 func TestRealRolesCheckNewDeadLetters(t *testing.T) {
-	tier.Slow(t)
+	tier.In(t, tier.E2E)
 	const broken = "length 16s\nat 3s break b for 12s" // Three attempts take about 5 s.
 	const usedUp = "faults have used up the attempts"
 	failOne := func(h stream.Handler) stream.Handler { return failingHandler{h, errors.New("planted")} }

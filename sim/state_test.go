@@ -96,7 +96,7 @@ func TestStateSurvivesNodeLoss(t *testing.T) {
 
 // Under these settings and faults the output may differ from the reference run, and a finding must explain why.
 func TestStateRisksAreReported(t *testing.T) {
-	tier.Slow(t)
+	tier.In(t, tier.E2E)
 	for name, c := range map[string]struct{ work, steps, finding string }{
 		"one copy":    {dedupeIDs + ", copies: 1", "at 5s wipe owner", "has its state only on the disk of .*copies: 2"},
 		"both copies": {liveWindow, "bare 3\nat 5s wipe b c", "has lost the last copy"},
@@ -121,7 +121,7 @@ var stateBugs = map[stream.Bug]string{
 }
 
 func TestPlantedStateBugs(t *testing.T) {
-	tier.Slow(t)
+	tier.In(t, tier.E2E)
 	for bug, steps := range stateBugs {
 		t.Run(string(bug), func(t *testing.T) {
 			checkExact(t, runStatefulRole(t, liveWindow, steps, ""))
