@@ -21,12 +21,13 @@ import (
 	"weir/internal/base/filelock"
 )
 
-// cacheDir is the absolute path of a node's cache of shipped files. The cache has two subdirectories:
+// cacheDir is the absolute path of a node's cache of shipped files. The cache has three subdirectories:
 //
 //   - files/ holds verified files and manifests, each named by the hash of its content. They may be deleted when the cache
 //     is full.
 //   - work/ holds private copies of bundles, in which roles run. It also has a lease file for each bundle that is in use,
 //     which keeps that bundle's files from being deleted.
+//   - environments/ holds the installed packages of projects.
 //
 // Several processes may share a cache, so all of its state is in file names and flock(2) locks. DESIGN.md has the details.
 type cacheDir string

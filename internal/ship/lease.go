@@ -91,13 +91,18 @@ func (s *Store) acquireLease(ctx context.Context, c cacheDir, m *manifest, needs
 
 // lock waits for the cache-wide lock.
 func (c cacheDir) lock(ctx context.Context) (*os.File, error) {
-	cacheLock, err := tryLockFile(filepath.Join(string(c), "lock"), os.O_CREATE)
+	return awaitFileLock(ctx, filepath.Join(string(c), "lock"))
+}
+
+// awaitFileLock creates a file if necessary, and waits for its exclusive lock.
+func awaitFileLock(ctx context.Context, path string) (*os.File, error) {
+	f, err := tryLockFile(path, os.O_CREATE)
 	for errors.Is(err, errLocked) {
 		if err = waitForLockRetry(ctx); err == nil {
-			cacheLock, err = tryLockFile(filepath.Join(string(c), "lock"), os.O_CREATE)
+			f, err = tryLockFile(path, os.O_CREATE)
 		}
 	}
-	return cacheLock, err
+	return f, err
 }
 
 // collectLeases garbage-collects the leases and working copies of dead processes. It returns the sizes of the files that

@@ -17,7 +17,10 @@ import (
 // the patterns match. A pattern is a relative path or a glob. A directory includes all of its contents, and a
 // symlink includes its target. Every error is one sentence for the user, and matches ErrRejected, which tells the caller
 // that a retry would not help.
-func Pack(dir string, patterns []string) (*Bundle, error) {
+func Pack(dir string, patterns []string) (*Bundle, error) { return PackWithNames(dir, patterns, nil) }
+
+// PackWithNames is like Pack, but also includes the given paths. A directory among them includes none of its contents.
+func PackWithNames(dir string, patterns, names []string) (*Bundle, error) {
 	abs, err := filepath.Abs(dir)
 	if err == nil {
 		abs, err = filepath.EvalSymlinks(abs)
@@ -28,6 +31,14 @@ func Pack(dir string, patterns []string) (*Bundle, error) {
 	collector := entryCollector{abs, make(map[string]manifestEntry), make(map[string]bool)}
 	for _, pattern := range patterns {
 		if err := collector.addPattern(pattern); err != nil {
+			return nil, err
+		}
+	}
+	for _, name := range names {
+		if err := validatePath(name); err != nil {
+			return nil, err
+		}
+		if _, err := collector.addPath(path.Clean(name)); err != nil {
 			return nil, err
 		}
 	}
