@@ -61,17 +61,19 @@ type Shipment struct {
 func Pack(f *spec.File) (*Shipment, error) {
 	patterns, err := f.Ship()
 	s := &Shipment{file: f}
-	if err != nil || len(patterns) == 0 {
+	if err != nil {
 		return s, err
 	}
-	if s.bundle, err = ship.Pack(f.Dir, patterns); err != nil {
+	if s.bundle, err = assemble.PackBundle((*pipefile.File)(f), patterns); err != nil {
 		return nil, &stream.ConfigError{Err: err}
 	}
-	f.Pipeline.Bundle = s.bundle.Hash
+	if s.bundle != nil {
+		f.Pipeline.Bundle = s.bundle.Hash
+	}
 	return s, nil
 }
 
-// Warnings returns a sentence for each pattern that has skipped hidden files. s may be nil.
+// Warnings returns sentences about files that were left out, but may be needed. s may be nil.
 func (s *Shipment) Warnings() []string {
 	if s == nil || s.bundle == nil {
 		return nil
@@ -114,6 +116,9 @@ type shipManager struct {
 
 	files *largefile.Service // serves the files above record-max that records refer to
 
+	failedBuilds sync.Map               // buildID -> error, for each build of an environment that has failed recently
+	offerUV      func() (string, error) // see newUVOffer
+
 	warnings warningStore // what shipped roles have logged, until the command that shipped them fetches it
 
 	mu   sync.Mutex
@@ -146,6 +151,7 @@ func newShipManager(n *Node) *shipManager {
 		return sh.files.OpenForPeer(ctx, key, from)
 	}
 	sh.store = ship.New(cfg)
+	sh.offerUV = newUVOffer(sh.store)
 	sh.files = largefile.NewService(largefile.Config{
 		Self: n.self.ID, Store: sh.store, Roster: n.peers.Roster, OlderNode: n.nodeWithoutFileRefs, DeadLetterPath: n.deadLetterFilePath,
 	})
@@ -167,11 +173,11 @@ func (sh *shipManager) prepareRole(ctx context.Context, p topology.Pipeline, r t
 	if cmdchain.IsPipeSpec(r.Spec) { // The role runs the commands of weir pipe, and has no pipeline file.
 		return sh.preparePipeRole(ctx, p, r)
 	}
+	env := assemble.Env{Node: sh.self.ID, Log: sh.warnings.loggerFor(sh.Node, p, false)}
 	rolePlan, release, err := sh.loadShippedPlan(ctx, p, r)
 	if err != nil {
 		return nil, nil, err
 	}
-	env := assemble.Env{Node: sh.self.ID, Log: sh.warnings.loggerFor(sh.Node, p, false)}
 	// A pipeline without an Owner is long-running, unlike one that a command has started. Its roles may therefore store data
 	// in the node's data directory, and an update may replace their programs. WholeRun makes a whole-input role run the
 	// latest version of its program.
@@ -210,15 +216,19 @@ func unwrapConfigError(err error) error {
 }
 
 // loadShippedPlan returns the plan for a shipped role (one with a Spec), rooted in the working directory of its
-// bundle, and a function that releases the directory. It is called only on nodes with AllowExec.
+// bundle, and a function that releases the directory and the project's environment. It is called only on nodes with AllowExec.
 func (sh *shipManager) loadShippedPlan(ctx context.Context, p topology.Pipeline, r topology.Role) (*plan.Plan, func(), error) {
-	dir, release, err := sh.acquireWorkDir(ctx, workDirKey{p.Name, p.BundleOf(r)})
+	root, releaseDir, err := sh.acquireWorkDir(ctx, workDirKey{p.Name, p.BundleOf(r)})
 	if err != nil {
 		return nil, nil, err
 	}
+	dir := filepath.Join(root, pipefile.ShippedWorkDir(r))
 	f, err := pipefile.FromShippedRole(p, r.Name, dir, func(names []string) (map[string]string, error) { return sh.resolveVariables(ctx, p, r.Name, names) })
+	if err == nil {
+		err = os.MkdirAll(dir, 0o700) // The bundle may have no file there.
+	}
 	if err != nil {
-		release()
+		releaseDir()
 		return nil, nil, err
 	}
 	// r.Settings holds keys from the pipeline file, such as "output". It is nil if a command such as weir mapreduce has
@@ -230,7 +240,13 @@ func (sh *shipManager) loadShippedPlan(ctx context.Context, p topology.Pipeline,
 			mode.ServedRoles = append(mode.ServedRoles, other.Name)
 		}
 	}
-	return plan.New(f, mode), release, nil
+	rolePlan := plan.New(f, mode)
+	releaseEnvironment, err := sh.openEnvironment(ctx, p, r, rolePlan)
+	if err != nil {
+		releaseDir()
+		return nil, nil, err
+	}
+	return rolePlan, func() { releaseEnvironment(); releaseDir() }, nil
 }
 
 // acquireWorkDir returns the working directory for key, and fetches the bundle on first use. The directory remains

@@ -95,6 +95,7 @@ func (n *Node) registerHandlers() {
 	handlers[lastBootCall] = peers.Once(n.handleLastBoot)
 	handlers[tapProgressCall] = peers.Once(n.runner.AnswerFlow)
 	handlers["ship/variables"] = peers.Once(n.shipping.handleVariables)
+	handlers["ship/uv"] = peers.Once(n.shipping.handleUVRequest)
 	handlers["ship/leftovers"] = peers.Once(n.shipping.handleLeftovers)
 	handlers["ship/warnings"] = n.shipping.warnings.rpcHandler(n.self.ID)
 	handlers["ship/keep"] = peers.Once(n.shipping.handlePinRequest)

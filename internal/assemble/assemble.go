@@ -15,6 +15,7 @@ import (
 	"weir/internal/base/resources"
 	"weir/internal/failure/exitcode"
 	"weir/internal/plan"
+	"weir/internal/project"
 	"weir/node/runner"
 	"weir/node/tap"
 	"weir/node/whole"
@@ -43,6 +44,8 @@ type Env struct {
 	Whole interface{ Adapt(*whole.Config) }
 	// WholeRun, if not nil, replaces the program of a role in mode: whole.
 	WholeRun whole.Run
+	// WithoutProject is set for a mock, which needs no environment.
+	WithoutProject bool
 }
 
 // ThisMachine returns the size of this machine, for use in a plan.RunMode.
@@ -67,6 +70,8 @@ type roleBuilder struct {
 	plan   *plan.Plan
 	name   string // the role's name, without the pipeline prefix
 	result runner.Role
+
+	project *project.Environment // nil unless the role runs a program of a project
 }
 
 // BuildRole builds one role of a plan. role has the form "role" or "pipeline/role". If a program cannot be run, the
@@ -113,6 +118,9 @@ func (b *roleBuilder) build() (err error) {
 	if err := b.plan.CheckResources(b.name); err != nil {
 		return &stream.ConfigError{Err: err}
 	}
+	if err := b.openProject(); err != nil {
+		return err
+	}
 	switch p := b.plan; p.Kind(b.name) {
 	case plan.KindTap:
 		return b.buildTap()
@@ -141,6 +149,7 @@ func (b *roleBuilder) programConfig() worker.Config {
 	cfg := b.plan.ProgramConfig(b.name)
 	cfg.Node = string(b.Node)
 	cfg.Log = b.Log
+	cfg.Env = b.project.Apply(cfg.Env)
 	return cfg
 }
 

@@ -106,7 +106,11 @@ func WholeProgramRunner(p *plan.Plan, name string, env Env) (whole.Run, error) {
 	if err := p.CheckResources(name); err != nil {
 		return nil, &stream.ConfigError{Err: err}
 	}
-	return worker.Reads((&roleBuilder{Env: env, plan: p, name: name}).programConfig())
+	b := &roleBuilder{Env: env, plan: p, name: name}
+	if err := b.openProject(); err != nil {
+		return nil, err
+	}
+	return worker.Reads(b.programConfig())
 }
 
 // configureTotal makes a whole-input role add up the partial sums of an aggregate in this process, instead of running a

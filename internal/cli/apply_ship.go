@@ -8,6 +8,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"weir/internal/assemble"
 	"weir/internal/failure/exitcode"
 	"weir/internal/pipefile"
 	"weir/internal/ship"
@@ -27,14 +28,16 @@ func packBundle(f *pipefile.File) (*ship.Bundle, error) {
 	// Ship sends nothing yet. It embeds the role definitions in f.Pipeline, and returns the glob patterns of the files that
 	// the roles need.
 	patterns, err := (*spec.File)(f).Ship()
-	if err != nil || len(patterns) == 0 {
+	if err != nil {
 		return nil, err
 	}
-	b, err := ship.Pack(f.Dir, patterns)
+	b, err := assemble.PackBundle(f, patterns)
 	if err != nil {
 		return nil, exitcode.Wrap(exitcode.Config, err)
 	}
-	f.Pipeline.Bundle = b.Hash
+	if b != nil {
+		f.Pipeline.Bundle = b.Hash
+	}
 	return b, nil
 }
 

@@ -136,6 +136,9 @@ func (r *pipelineRunner) run(ctx context.Context, remote remoteFlags) error {
 	if err := reportProblems(&r.notices, rerun.ResumeProblems(cfg.Plan)); err != nil {
 		return err
 	}
+	if err := r.openProject(ctx, f); err != nil {
+		return err
+	}
 	return r.withSession(cfg, func(s *session.Session) error {
 		// Progress and summary must not get mixed up with records on the terminal. If a sink writes to stdout, r.quiet
 		// suppresses the summary unless there are dead letters.

@@ -54,6 +54,9 @@ func (d *dryRunFlags) run(ctx context.Context, r *pipelineRunner) error {
 	if err != nil {
 		return err
 	}
+	if err := r.openProject(ctx, f); err != nil {
+		return err
+	}
 	// Install the signal handling of a normal run, in which the first SIGINT or SIGTERM cancels ctx. The arguments say that
 	// this process is not a child of "weir up", and has nothing to clean up.
 	ctx, stop := drainOnSignal(ctx, false, func() {})

@@ -1,11 +1,13 @@
 package cli
 
 import (
+	"context"
 	"fmt"
 	"io"
 	"io/fs"
 	"os"
 
+	"weir/internal/assemble"
 	"weir/internal/connector/kinds"
 	"weir/internal/pipefile"
 	"weir/internal/plan"
@@ -76,4 +78,16 @@ func isReadOnce(path string) bool {
 	fi, err := os.Stat(path)
 	// A path such as /dev/stdin also counts, because it names each process's own stream, whatever kind of file that is.
 	return err == nil && (spec.OwnStream(path) || fi.Mode()&(fs.ModeNamedPipe|fs.ModeSocket) != 0)
+}
+
+// openProject builds the environment of the pipeline's project, if it is missing and a role needs it on this machine. Call it before
+// signals are handled, so that Ctrl-C ends a build immediately.
+func (r *pipelineRunner) openProject(ctx context.Context, f *pipefile.File) error {
+	for role := range f.Roles {
+		if runsHere := !r.onCluster || !f.IsShippable(role); runsHere && f.NeedsEnvironment(role) {
+			_, err := assemble.OpenProject(ctx, f, func() { r.Notify("building the project's environment") })
+			return err
+		}
+	}
+	return nil
 }

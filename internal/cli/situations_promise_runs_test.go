@@ -79,6 +79,9 @@ func newPromiseScenario(t *testing.T, id uint64, c promiseCase, binary string, p
 	s.logStep("export %s", pathEnvForSeed(id))
 	rig.writeFile("relay.pl", relayScript)
 	rig.writeFile("relay.py", relayFunction)
+	if promiseRoles[c.role].inProject {
+		s.shell("mkdir testdata && cp relay.py testdata/in_project.py")
+	}
 	s.write("weir.yaml", c.file(in, out, s.witness.url))
 
 	s.addBatch()

@@ -30,6 +30,7 @@ type promiseRole struct {
 	step      string // a step cannot call the witness, so it precedes "work"
 	keyed     bool   // the edge to "work" has a key
 	needsJSON bool   // any other item is a dead letter
+	inProject bool   // the pipeline has promiseProject
 }
 
 const relayEach = "exec: [perl, relay.pl, 'URL/call', all]"
@@ -44,8 +45,14 @@ var promiseRoles = map[string]promiseRole{
 	"aggregate": {keys: relayEach, step: "aggregate: {by: {n: .n}, into: {pad: max(.pad)}}", needsJSON: true},
 	"function":  {keys: "function: 'relay.py:call', args: {witness: 'URL/call', leak: 10}, cpus: 1, memory: 64MiB, deadline: 10m", needsJSON: true},
 	"threads":   {keys: "function: 'relay:call', args: {witness: 'URL/call'}, threads: 3, deadline: 10m", needsJSON: true},
-	"keyed":     {keys: relayEach, keyed: true},
+	"project": {keys: "function: 'in_project:call', interpreter: built-python, args: {witness: 'URL/call'}, deadline: 10m",
+		needsJSON: true, inProject: true},
+	"keyed": {keys: relayEach, keyed: true},
 }
+
+// promiseProject has the function of the role "project", and builds its interpreter. Lint needs the folder to exist.
+const promiseProject = `project: {dir: testdata, setup: 'mkdir "$WEIR_ENV/bin" && ln -s "$(python3 -c "import sys; print(sys.executable)")" ` +
+	`"$WEIR_ENV/bin/built-python"'}` + "\n"
 
 // promiseSettings has further keys of the role under test. The filter rejects the response to unusableItem.
 var promiseSettings = map[string]string{
@@ -153,6 +160,9 @@ func (p promisePipeline) file(tapYAML, sinkYAML, witnessURL string) string {
 	var topLevel string
 	if p.hasSchedule { // Only weir trigger starts a run, except in one minute of a leap year.
 		topLevel = "schedule: '0 3 29 2 *'\n"
+	}
+	if role.inProject {
+		topLevel += promiseProject
 	}
 	if role.keyed || p.hasSpareNode && p.role == "whole" {
 		topLevel += fmt.Sprintf("edges:\n  %s -> work: {by: key, key: line}\n", last)

@@ -70,6 +70,9 @@ func (r *pipelineRunner) up(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+	if err := r.openProject(ctx, f); err != nil { // The nodes then find the environment in the cache.
+		return err
+	}
 	exe, err := os.Executable()
 	if err != nil {
 		return fmt.Errorf("find the program to run nodes with: %w", err)

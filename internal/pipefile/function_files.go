@@ -12,9 +12,6 @@ import (
 	"weir/internal/worker/function"
 )
 
-// moduleRoots are the directories, relative to the pipeline file, in which the runner looks for a Python module.
-var moduleRoots = []string{".", "src"}
-
 // namesModule reports whether the role is a function that is given by the name of its Python module.
 func (r Role) namesModule() bool {
 	return r.Function != nil && len(r.Exec) > 0 && function.IsModule(r.Exec[0])
@@ -31,10 +28,15 @@ func (f *File) loaderFiles(role string) []string {
 		return nil
 	case filepath.Ext(file) == ".py":
 		return f.enclosingPackageFiles(file)
-	case slices.Contains([]string{".js", ".ts", ".tsx"}, filepath.Ext(file)): // The other suffixes state their type.
-		return f.nearestPackageJSON(file)
+	case takesTypeFromPackageJSON(file) && filepath.IsLocal(f.nearestPackageJSON(file)): // BundleFiles adds one from above Dir.
+		return []string{f.nearestPackageJSON(file)}
 	}
 	return nil
+}
+
+// takesTypeFromPackageJSON reports whether a file is for Node.js, and its suffix does not state whether it is an ES module.
+func takesTypeFromPackageJSON(file string) bool {
+	return slices.Contains([]string{".js", ".ts", ".tsx"}, filepath.Ext(file))
 }
 
 // moduleFiles returns the files of the top-level package or module that a role names. It returns nil if the role names
@@ -45,14 +47,14 @@ func (f *File) moduleFiles(role string) (names []string) {
 		return nil
 	}
 	top, _, _ := strings.Cut(r.Exec[0], ".")
-	for _, root := range moduleRoots {
+	for _, root := range f.moduleRoots() {
 		if path := filepath.Join(root, top); f.hasFile(path + "/__init__.py") {
 			return f.packageFiles(path)
 		} else if f.hasFile(path + ".py") {
 			return []string{path + ".py"}
 		}
 	}
-	for _, root := range moduleRoots { // A namespace package has no __init__.py.
+	for _, root := range f.moduleRoots() { // A namespace package has no __init__.py.
 		if path := filepath.Join(root, strings.ReplaceAll(r.Exec[0], ".", "/")); f.hasFile(path+".py") || f.hasFile(path+"/__init__.py") {
 			return f.packageFiles(filepath.Join(root, top))
 		}
@@ -72,14 +74,15 @@ func (f *File) enclosingPackageFiles(file string) []string {
 	return f.packageFiles(outermost)
 }
 
-func (f *File) nearestPackageJSON(file string) []string {
-	for dir := file; dir != "."; {
+// nearestPackageJSON returns the package.json that Node.js reads for a file, or "". Both names are relative to Dir.
+func (f *File) nearestPackageJSON(file string) string {
+	for dir := filepath.Join(f.Dir, file); dir != filepath.Dir(dir); {
 		dir = filepath.Dir(dir)
-		if name := filepath.Join(dir, "package.json"); f.hasFile(name) {
-			return []string{name}
+		if name, err := filepath.Rel(f.Dir, filepath.Join(dir, "package.json")); err == nil && f.hasFile(name) {
+			return name
 		}
 	}
-	return nil
+	return ""
 }
 
 // packageFiles returns the source and the data of a Python package. It omits what is hidden, what programs and weir

@@ -116,6 +116,7 @@ func (d *fileDecoder) topLevelKeys() configkey.Set {
 		"zone":     configkey.Zone.Bind(&p.Schedule.Zone, configkey.TuningOnly, "The time zone of schedule, as in Europe/Berlin (default: UTC)."),
 		"files": configkey.NewType(configkey.TextOrListSchema, readFilePatterns).Bind(&d.file.Files, configkey.TuningOnly,
 			"Files that are sent to other nodes with the programs, as in [model.bin, 'lib/**']."),
+		"project": d.projectKey(),
 		"roles": {Schema: configkey.MapOf(new(Role).keySet().Schema()), Read: d.readRoles, Edit: configkey.GroupsKeys,
 			Doc: "What each role of the graph does."},
 		"tests": casefile.TestsKey(new([]casefile.Case)), // Test cases are only checked for their form here. A File does not retain them.
@@ -171,7 +172,7 @@ func (d *fileDecoder) decodeFile(doc configkey.Node, resolve Resolver) (*File, e
 			return nil, err
 		}
 	}
-	if err := d.checkSchedule(doc); err != nil {
+	if err := cmp.Or(d.checkSchedule(doc), d.checkFilePatterns(doc)); err != nil {
 		return nil, err
 	}
 	if err := resolve(f); err != nil {

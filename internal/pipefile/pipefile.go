@@ -45,6 +45,8 @@ type File struct {
 
 	Files []string // patterns, relative to Dir, of files that all programs need; see RequiredFiles
 
+	project *fileProject // nil without the key project
+
 	sources         map[string]roleSource // the YAML of each role; nil for a File built in Go
 	shippedFrom     *shippedSpec          // the spec from which FromShippedRole built the File; otherwise nil
 	shipsCallerView bool                  // set by ShipCallerView

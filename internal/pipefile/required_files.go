@@ -16,19 +16,24 @@ import (
 	"weir/internal/configkey"
 )
 
-// readFilePatterns parses the value of the key `files` in a pipeline file. Its glob patterns must stay within the directory
-// of that file.
+// parentPrefixPattern matches the ../ at the start of a name, as often as it occurs.
+var parentPrefixPattern = regexp.MustCompile(`^(\.\./)+`)
+
+const outsideFilesFormat = "files has %s, which is not within the directory of the pipeline file: write a relative name without .."
+
+// readFilePatterns parses the value of the key `files` in a pipeline file. Its glob patterns may leave the directory of that
+// file only at their start, which checkFilePatterns compares with the project.
 func readFilePatterns(d *configkey.Decoder, n configkey.Node, _ string) ([]string, error) {
 	return configkey.DecodeList(d, configkey.AsList(n), "files", "[model.bin, 'lib/**']", func(v configkey.Node) (string, error) {
 		pattern, err := d.Text(v, "an entry of files")
+		below := parentPrefixPattern.ReplaceAllString(pattern, "")
 		switch {
 		case err != nil:
 			return "", err
 		case strings.Contains(pattern, "${"):
 			return "", d.Errorf(v, "files does not support variables: write the name as it is in the directory of the pipeline file")
-		case !filepath.IsLocal(pattern) || slices.Contains(strings.Split(pattern, "/"), ".."):
-			return "", d.Errorf(v, "files has %s, which is not within the directory of the pipeline file: write a relative name without ..",
-				configkey.Truncate(pattern))
+		case !filepath.IsLocal(below) || slices.Contains(strings.Split(below, "/"), ".."):
+			return "", d.Errorf(v, outsideFilesFormat, configkey.Truncate(pattern))
 		}
 		if err := glob.Validate(pattern); err != nil {
 			return "", d.Errorf(v, "files: %v", err)
@@ -46,7 +51,9 @@ func readFilePatterns(d *configkey.Decoder, n configkey.Node, _ string) ([]strin
 func (f *File) RequiredFiles(role string) []string {
 	patterns := f.namedFiles(role)
 	for _, name := range f.loaderFiles(role) {
-		patterns = append(patterns, glob.Quote(name))
+		if !f.isInProject(name) { // There, the project's rules decide.
+			patterns = append(patterns, glob.Quote(name))
+		}
 	}
 	return configkey.SortedUnique(patterns)
 }

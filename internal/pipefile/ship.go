@@ -6,12 +6,14 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"path/filepath"
 	"slices"
 	"strings"
 	"time"
 
 	"weir/internal/configkey"
 	"weir/internal/connector/kinds"
+	"weir/internal/project"
 	"weir/internal/step"
 	"weir/topology"
 )
@@ -33,6 +35,9 @@ type shippedSpec struct {
 	Writers   []string `json:",omitempty"` // the sinks directly downstream that store the role's output byte for byte, in one file or on stdout
 
 	Caller callerView `json:",omitzero"`
+
+	Project *project.Settings `json:",omitempty"`
+	WorkDir string            `json:",omitempty"` // the directory of the pipeline file within the bundle; "" for its root
 }
 
 // A callerView tells the nodes of a run on a cluster how the calling command sees a role with remember, so that they use the
@@ -70,11 +75,41 @@ func (f *File) EncodeSpec(name string, verbatimSinks []string) (string, error) {
 			s.Caller.Fingerprint = f.RunFingerprint(name).Digest
 		}
 	}
+	if f.HasProject() {
+		s.Project = &f.project.Settings
+	}
+	if s.WorkDir = f.workDirInBundle(); s.Project != nil || s.WorkDir != "" {
+		s.Text += projectMarker
+	}
 	text, err := json.Marshal(s)
 	if s.Role.Remember != nil {
 		return rememberPrefix + string(text), err
 	}
 	return string(text), err
+}
+
+// projectMarker ends the Text of a spec with Project or WorkDir. A release that would ignore those fields rejects this key.
+const projectMarker = "project: true\n"
+
+// ShippedWorkDir returns the directory in which a shipped role runs, relative to the root of its bundle.
+func ShippedWorkDir(r topology.Role) string {
+	s, _ := decodeSpec(r.Spec) // FromShippedRole reports the error.
+	return s.WorkDir
+}
+
+// decodeSpec decodes the Spec of a role, and verifies that its directories lie within the bundle.
+func decodeSpec(spec string) (s shippedSpec, _ error) {
+	if err := json.Unmarshal([]byte(strings.TrimPrefix(spec, rememberPrefix)), &s); err != nil {
+		return shippedSpec{}, err
+	}
+	workDir := cmp.Or(s.WorkDir, ".")
+	if !filepath.IsLocal(workDir) || s.Project != nil && !filepath.IsLocal(filepath.Join(workDir, s.Project.Dir)) {
+		return shippedSpec{}, errors.New("its directory is not within its files")
+	}
+	if s.Project != nil || s.WorkDir != "" {
+		s.Text = strings.TrimSuffix(s.Text, projectMarker)
+	}
+	return s, nil
 }
 
 // rememberPrefix precedes the spec of a role with a response cache (the key remember). It makes the spec invalid JSON,
@@ -168,6 +203,9 @@ func FromShippedRole(logged topology.Pipeline, name, dir string, fetchValues fun
 		return nil, fmt.Errorf("the pipeline has it as a %s, and ships another kind of role", role.Kind)
 	}
 	f := &File{Pipeline: logged, Dir: dir, Roles: make(map[string]Role, len(logged.Roles)), shippedFrom: &s, overrides: values}
+	if s.Project != nil {
+		f.project = &fileProject{Settings: *s.Project}
+	}
 	for _, other := range logged.Roles {
 		stub := stubRole(other, slices.Contains(s.Writers, other.Name))
 		if shippedRole.Resources.GPUs > 0 { // The roles divide the node's GPUs.
@@ -186,11 +224,6 @@ func FromShippedRole(logged topology.Pipeline, name, dir string, fetchValues fun
 	}
 	f.Roles[name] = shippedRole
 	return f, nil
-}
-
-func decodeSpec(spec string) (s shippedSpec, err error) {
-	err = json.Unmarshal([]byte(strings.TrimPrefix(spec, rememberPrefix)), &s)
-	return s, err
 }
 
 // toRole reconstructs the role, with the given values for its variables.

@@ -20,6 +20,9 @@ func CheckFile(f *pipefile.File) []Problem {
 	if err := p.CheckSchedule(); err != nil {
 		problems = append(problems, Problem{Pos: configkey.Pos{File: f.Position(p.DeclaredRoles()[0]).File}, Severity: SeverityError, Text: err.Error()})
 	}
+	if err := f.CheckProject(); err != nil {
+		problems = append(problems, Problem{Pos: err.Pos, Severity: SeverityError, Text: err.Text})
+	}
 	return problems
 }
 

@@ -24,7 +24,8 @@ func (v Survey) describeStartFailures(s *consensus.State, p consensus.Pipeline) 
 			// Some roles run on only a fixed number of nodes. MayServe returns an error for all other nodes, which are not expected
 			// to run the role.
 			last, name := v.Last[n.ID], p.Name+"/"+r.Name
-			if reason := last.Idle[name]; r.Spec != "" && reasoncode.IsPermanent(last.IdleCode(name)) && p.MayServe(r, n.ID) == nil {
+			isLeftOut := reasoncode.IsPermanent(last.IdleCode(name)) || last.IdleCode(name) == reasoncode.Building
+			if reason := last.Idle[name]; r.Spec != "" && isLeftOut && p.MayServe(r, n.ID) == nil {
 				reasons = append(reasons, fmt.Sprintf("role %s does not run on %s: %s", r.Name, n.ID, reason))
 			}
 		}

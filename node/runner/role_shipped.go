@@ -15,6 +15,7 @@ import (
 	"weir/consensus"
 	"weir/internal/base/wait"
 	"weir/internal/failure/reasoncode"
+	"weir/internal/project"
 	"weir/node/report"
 	"weir/topology"
 )
@@ -34,6 +35,7 @@ type Maker = func(topology.Pipeline, topology.Role) (Role, error)
 
 var (
 	errStillFetching   = reasoncode.Errorf(reasoncode.AwaitingFiles, report.Arriving)
+	errStillBuilding   = reasoncode.Errorf(reasoncode.Building, "it is building the project's environment")
 	errProgramReplaced = errors.New("the pipeline has a different program for it")
 )
 
@@ -49,6 +51,13 @@ type shipment struct {
 	cancel context.CancelFunc          // called when the runner no longer wants this version
 	result atomic.Pointer[fetchResult] // nil until the first attempt has returned
 	refs   atomic.Int32                // held by the runner and by each handler built from it
+
+	isBuilding atomic.Bool // Config.Receive has had to build the environment of a project
+}
+
+// isStillPreparing reports whether err only means that a shipped role's files or environment are not there yet.
+func isStillPreparing(err error) bool {
+	return errors.Is(err, errStillFetching) || errors.Is(err, errStillBuilding)
 }
 
 // fetchResult is what Config.Receive returned.
@@ -65,9 +74,11 @@ func (sh *shipment) unref() {
 	}
 }
 
-// build builds the role, or returns errStillFetching if its files have not arrived yet.
+// build builds the role, or returns why that is not possible yet.
 func (sh *shipment) build(p topology.Pipeline, r topology.Role) (Role, error) {
 	switch res := sh.result.Load(); {
+	case res == nil && sh.isBuilding.Load():
+		return Role{}, errStillBuilding
 	case res == nil:
 		return Role{}, errStillFetching
 	case res.err != nil:
@@ -113,11 +124,20 @@ func (rn *Runner) ensureShipment(ctx context.Context, p consensus.Pipeline, r to
 	ctx, sh.cancel = context.WithCancel(ctx)
 	sh.refs.Store(1)
 	rn.shipments[key] = sh
+	// Other nodes take over the keys of a node that builds, unless it runs an earlier version of the role meanwhile.
+	yieldsKeys := r.Kind != topology.KindWhole && rn.findRole(key) == nil
+	receiveCtx := project.WithBuildListener(ctx, func() {
+		sh.isBuilding.Store(true)
+		wait.Notify(rn.reconcileDue)
+		if yieldsKeys {
+			rn.proposeCanStart(ctx, key, false)
+		}
+	})
 	rn.group.Go(func() { // runs until sh.cancel
 		defer sh.unref()
 		for backoff := (wait.Backoff{Min: minFetchRetryDelay, Max: maxFetchRetryDelay}); ctx.Err() == nil; {
 			// p.Whole is the complete pipeline, including the roles that are still draining.
-			maker, release, err := receive(ctx, p.Whole(), r)
+			maker, release, err := receive(receiveCtx, p.Whole(), r)
 			if err != nil && ctx.Err() != nil {
 				return
 			}

@@ -58,7 +58,7 @@ func (rn *Runner) reconcileRole(ctx context.Context, s *consensus.State, p conse
 	rejection := cmp.Or(p.MayServe(r, rn.Self.ID), checkEphemeralMayClaim(s, p, r, rn.Self))
 	built, err := rn.prepareRole(build, s, p, r, rejection)
 	if err != nil {
-		harmless := errors.Is(err, rejection) || errors.Is(err, errStillFetching) || errors.Is(err, errShardsUnplaced)
+		harmless := errors.Is(err, rejection) || isStillPreparing(err) || errors.Is(err, errShardsUnplaced)
 		// The failure of a shipped role is not noted here, because the goroutine that fetches it records that in the Raft log.
 		rn.startFailed[key] = !harmless && sh == nil
 		rn.setIdleReason(ctx, key, err, harmless)

@@ -53,7 +53,7 @@ func (rn *Runner) buildRole(factory Maker, p consensus.Pipeline, r topology.Role
 		err = rn.attachResponseCache(Key{p.Name, r.Name}, cfg)
 	}
 	switch {
-	case !p.Schedule.Reads(), errors.Is(err, errStillFetching): // errStillFetching only means that the role's shipped files have not arrived yet.
+	case !p.Schedule.Reads(), isStillPreparing(err):
 	case err != nil:
 		err = newRunStartError(p, err)
 	case r.Kind == topology.KindWhole && !rn.Self.Disk: // a whole-input role on a node without a data directory

@@ -172,7 +172,7 @@ func TestUnprintableInputErrors(t *testing.T) {
 		"pipeline: \"p\\0\"\n":           "f.yaml:1:11: pipeline has a NUL character in it",
 		"pipeline: p\nroles:\n\ta: b\n":  "f.yaml:3:1: a tab cannot indent YAML: use spaces",
 		"roles:\r\n  a:\r\n  \t- b\r\n":  "f.yaml:3:3: a tab cannot indent YAML: use spaces",
-		"pipeline: p\r\nx: 1\r\n":        "f.yaml:2:1: the file has no setting \"x\": the valid settings are edges, files, graph, pipeline, record-max, roles, schedule, tests or zone",
+		"pipeline: p\r\nx: 1\r\n":        "f.yaml:2:1: the file has no setting \"x\": the valid settings are edges, files, graph, pipeline, project, record-max, roles, schedule, tests or zone",
 		"a: " + strings.Repeat("[", 5e4): "f.yaml:1:1: lists and mappings are nested more than 100 deep",
 		"\n" + strings.Repeat("- ", 5e4): "f.yaml:2:1: lists and mappings are nested more than 100 deep",
 		strings.Repeat("x", 1e5):         "f.yaml:1:1: the file must be a mapping, as in key: value, not \"" + strings.Repeat("x", 449) + "…",

@@ -26,6 +26,8 @@ type Function struct {
 	Threads int `json:"-"`
 	// Shipped is set if the role's files come from another machine, so that a missing one may not have been shipped.
 	Shipped bool `json:"-"`
+	// ProjectDir, if not "", is the absolute path of a further folder whose Python modules come before installed ones.
+	ProjectDir string `json:"-"`
 }
 
 // resolveCommand finds the executable of the role, and sets the arguments and the environment of its processes.
@@ -69,7 +71,7 @@ func (p *program) resolveFunction(cfg Config) error {
 	settings := function.Settings{
 		File: cfg.Exec[0], Name: cfg.Function.Name, RecordMax: p.MaxOutput - 1, OneCall: cfg.NonIdempotent, Tombstones: cfg.Tombstones,
 		Args: cfg.Function.Args, VariableArgs: cfg.Function.VariableArgs, Threads: cfg.Function.Threads,
-		OutputFiles: cfg.OutputFiles, StdoutPipe: true, ReportsImports: true,
+		OutputFiles: cfg.OutputFiles, StdoutPipe: true, ReportsImports: true, ProjectDir: cfg.Function.ProjectDir,
 	}
 	if cfg.Function.Shipped {
 		settings.MissingFileHint = function.ShippedFileHint
@@ -84,7 +86,7 @@ func (p *program) resolveFunction(cfg Config) error {
 func importHook(cfg Config, tracker *remember.ImportTracker) func([]frame.Module) {
 	return func(modules []frame.Module) {
 		for _, m := range modules {
-			if cfg.Function.Shipped && !filepath.IsLocal(m.Path) { // The way from the shipped files means nothing to the caller.
+			if cfg.Function.Shipped && !isShippedModule(cfg, m.Path) { // The way from the shipped files means nothing to the caller.
 				dir, _ := filepath.EvalSymlinks(cfg.Dir) // The process runs there.
 				m.Path = filepath.Join(dir, m.Path)
 			}
@@ -92,4 +94,10 @@ func importHook(cfg Config, tracker *remember.ImportTracker) func([]frame.Module
 			tracker.Add(importlist.Module{Path: m.Path, Digest: importlist.DigestOf(sum)})
 		}
 	}
+}
+
+// isShippedModule reports whether a path, relative to the working directory, stays within that directory or the project.
+func isShippedModule(cfg Config, path string) bool {
+	project := cfg.Function.ProjectDir
+	return filepath.IsLocal(path) || project != "" && strings.HasPrefix(filepath.Join(cfg.Dir, path), project+"/")
 }

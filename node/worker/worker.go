@@ -333,7 +333,11 @@ func (c Config) findExecutable(name string) (string, error) {
 			return path, nil
 		}
 	}
-	return "", fmt.Errorf("run %s: no program of that name on the PATH that env sets%s", name, notOnPathHint(name, c.Dir))
+	searched := "the PATH that env sets"
+	if slices.ContainsFunc(c.Env, func(kv string) bool { return strings.HasPrefix(kv, "WEIR_ENV=") }) {
+		searched = "PATH or in the project's environment"
+	}
+	return "", fmt.Errorf("run %s: no program of that name on %s%s", name, searched, notOnPathHint(name, c.Dir))
 }
 
 // lookUpExecutable returns the path of the file to run. A name with a slash is relative to dir. Any other name is

@@ -19,6 +19,7 @@ const Other Code = "other"
 // Reasons why a role is not running on a node that serves it.
 const (
 	AwaitingFiles     Code = "awaiting_files"     // The pipeline's shipped files have not reached the node yet.
+	Building          Code = "building"           // The node is building the environment of the pipeline's project.
 	AwaitingPlacement Code = "awaiting_placement" // The leader has not chosen the nodes for the role's state yet.
 	Standby           Code = "standby"            // The role runs elsewhere, and the node may take it over later.
 	FixedNodeSet      Code = "fixed_node_set"     // The role keeps the nodes that it started with.
@@ -37,7 +38,7 @@ const (
 // IsPermanent reports whether waiting cannot make a role run on the node that reports c. The zero code means that the
 // role is running.
 func IsPermanent(c Code) bool {
-	return c != "" && c != AwaitingFiles && c != AwaitingPlacement && c != Standby
+	return c != "" && c != AwaitingFiles && c != Building && c != AwaitingPlacement && c != Standby
 }
 
 // IsNodeFault reports whether somebody has to fix the node that reports c before a role can run there.

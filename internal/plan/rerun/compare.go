@@ -64,6 +64,9 @@ func Compare(oldPlan Fingerprint, progress Progress, newPlan Fingerprint) Compar
 	if result.Refusal != "" {
 		return CompareResult{Refusal: orStartOver(result.Refusal)}
 	}
+	if name := d.changedLockFile(); name != "" {
+		result.Notes = append(result.Notes, fmt.Sprintf("the project's %s has changed, which applies only to new calls: stored results and responses stay", name))
+	}
 	result.Basis.Roles = d.rolesToStore()
 	// A later edit may restore a tap that this one removes, or point a sink back at a file that it no longer writes. So
 	// store the removed taps, as Retired, and those files, as LeftFiles.
@@ -190,6 +193,19 @@ func (d *planDiff) changedScript(name string) string {
 	for _, script := range slices.Sorted(maps.Keys(newDigests)) {
 		if oldDigests[script] != "" && oldDigests[script] != newDigests[script] {
 			return script
+		}
+	}
+	return ""
+}
+
+// changedLockFile returns the name of a lock file of the project that is new or edited since some role has run, or "".
+func (d *planDiff) changedLockFile() string {
+	if len(d.oldPlan.LockFiles) == 0 || len(d.progress.Used) == 0 {
+		return ""
+	}
+	for _, name := range slices.Sorted(maps.Keys(d.newPlan.LockFiles)) {
+		if d.oldPlan.LockFiles[name] != d.newPlan.LockFiles[name] {
+			return name
 		}
 	}
 	return ""

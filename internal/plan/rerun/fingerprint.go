@@ -26,6 +26,8 @@ import (
 type Fingerprint struct {
 	Pipeline string                `json:"pipeline"`
 	Roles    map[string]StoredRole `json:"roles"`
+	// LockFiles maps each lock file of the project to a digest of its content.
+	LockFiles map[string]string `json:"lock_files,omitempty"`
 	// Retired lists the removed taps: those that an edit took out of the file. Their positions are lost, but their
 	// lines are still in the output.
 	Retired []RetiredTap `json:"retired,omitempty"`
@@ -152,6 +154,12 @@ func FingerprintOf(p *plan.Plan) Fingerprint {
 	index := p.File().Pipeline.Index()
 	for name := range p.File().Roles {
 		fingerprint.Roles[name] = storedRole(p, index, name)
+	}
+	for name, digest := range p.File().LockFileDigests() {
+		if fingerprint.LockFiles == nil {
+			fingerprint.LockFiles = make(map[string]string)
+		}
+		fingerprint.LockFiles[name] = shortDigest(digest)
 	}
 	return fingerprint
 }

@@ -56,6 +56,7 @@ func BuildMockRole(p *plan.Plan, name string, spec Mock, env assemble.Env) (node
 	consumesFileRefs := r.InputPath || r.Mode == topology.KindEach && r.Document == nil && r.Remember == nil
 	r.HTTP = nil
 	r.Exec, r.Function = nil, nil
+	env.WithoutProject = true
 	if r.Mode == topology.KindWhole {
 		// A whole-input role must run a program, so its mock is a shell command that prints the reply.
 		r.Sh = `cat >/dev/null; printf %s "$MOCK_REPLY"`

@@ -55,6 +55,8 @@ type Settings struct {
 	// StdoutPipe means that the process gets a pipe as descriptor 3, for what the user's code prints to stdout.
 	// Otherwise, that goes to stderr.
 	StdoutPipe bool `json:"stdout_pipe"`
+	// ProjectDir, if not "", is searched for Python modules after the working directory, and so is its src.
+	ProjectDir string `json:"project_dir"`
 	// MissingFileHint is added to the error about a missing module, or a missing file of the project.
 	MissingFileHint string `json:"missing_file_hint"`
 

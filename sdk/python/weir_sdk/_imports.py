@@ -55,15 +55,18 @@ def import_reporter(channel: Channel) -> Callable[[str, bytes], None]:
     return report
 
 
-def import_reference(reference: str) -> ModuleType:
-    """Import a file, or a module by its name. The working directory is that of the pipeline."""
+def import_reference(reference: str, project_dir: str) -> ModuleType:
+    """Import a file, or a module by its name. The working directory is that of the pipeline. project_dir may be ""."""
     sys.argv = [reference]
-    return _import_file(os.path.abspath(reference)) if reference.endswith(".py") else _import_name(reference)
-
-
-def _import_name(name: str) -> ModuleType:
-    roots = [root for root in (os.getcwd(), os.path.abspath("src")) if os.path.isdir(root)]
+    is_file = reference.endswith(".py")
+    folders = ([] if is_file else [os.getcwd()]) + ([os.path.realpath(project_dir)] if project_dir else [])
+    candidates = [root for folder in folders for root in (folder, os.path.join(folder, "src"))]
+    roots = [root for root in dict.fromkeys(candidates) if os.path.isdir(root)]
     sys.path[:0] = roots
+    return _import_file(os.path.abspath(reference)) if is_file else _import_name(reference, roots)
+
+
+def _import_name(name: str, roots: list[str]) -> ModuleType:
     top, *rest = name.split(".")
     if top in sys.modules:  # An import would return that module, whatever the project has.
         for root in roots:

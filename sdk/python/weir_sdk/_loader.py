@@ -16,7 +16,7 @@ class Target:
 
     def __init__(self, settings: Settings) -> None:
         self._settings = settings
-        self._module = import_reference(to_os_path(settings["file"]))
+        self._module = import_reference(to_os_path(settings["file"]), to_os_path(settings["project_dir"]))
         try:
             self._callable: Callable[..., object] = getattr(self._module, settings["name"])
         except AttributeError as error:

@@ -14,6 +14,7 @@ class Settings(TypedDict):
     one_call: bool
     tombstones: bool
     stdout_pipe: bool
+    project_dir: str
     missing_file_hint: str
     args: str
     variable_args: list[str] | None

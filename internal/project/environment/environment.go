@@ -1,0 +1,133 @@
+// Package environment builds the environment of a project in a node's cache, or finds the one that exists. ../DESIGN.md has the
+// rules.
+package environment
+
+import (
+	"context"
+	"crypto/rand"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"time"
+
+	"weir/internal/project"
+	"weir/internal/ship"
+)
+
+const (
+	// envDirName and sourceDirName are $WEIR_ENV and the copy of the project, within a directory of the cache.
+	envDirName, sourceDirName = "env", "source"
+	// versionTimeout is how long an interpreter may take to print its version on a busy machine.
+	versionTimeout = time.Minute
+)
+
+// Config describes a project on this machine.
+type Config struct {
+	Settings project.Settings
+	Dir      string      // absolute path of the project's folder, or of its working copy
+	Cache    *ship.Store // holds the environments
+
+	// IsUsersFolder means that Dir is not a working copy, so that its .venv and node_modules are used if they exist.
+	IsUsersFolder bool
+	// CopyFiles fills a new directory with the project's shipped files. Only a build calls it.
+	CopyFiles func(dest string) error
+	// FetchUV returns a directory with the program uv, for a machine that has none. It may be nil.
+	FetchUV func(context.Context) (dir string, release func(), err error)
+}
+
+// Open returns the project's environment. If that has to be built first, Open calls project.AnnounceBuild.
+func Open(ctx context.Context, cfg Config) (*project.Environment, error) {
+	recipe, err := project.RecipeOf(os.DirFS(cfg.Dir), cfg.Settings)
+	if err != nil {
+		return nil, fmt.Errorf("project: %w", err)
+	}
+	env := &project.Environment{ProjectDir: cfg.Dir, Release: func() {}}
+	if venv := filepath.Join(cfg.Dir, ".venv"); cfg.IsUsersFolder && isDirectory(venv) {
+		env.Dir, recipe = venv, recipe.Without(project.UV, project.Pip, project.Setup)
+	}
+	link := filepath.Join(cfg.Dir, project.NodeModules)
+	hasOwnModules := isDirectory(link) && !isLinkIntoCache(link)
+	if cfg.IsUsersFolder && hasOwnModules {
+		recipe = recipe.Without(project.NPM, project.Setup)
+	}
+	if len(recipe) == 0 {
+		return env, nil
+	}
+	dir, release, err := cfg.Cache.AcquireEnvironment(ctx, ship.EnvironmentRequest{
+		Key:      recipe.Key(func(interpreter string) string { return describeInterpreter(ctx, cfg.Dir, interpreter) }),
+		IsUsable: hasItsInterpreter,
+		OnMiss:   func() { project.AnnounceBuild(ctx) },
+		Build:    func(dir string) error { return build(ctx, cfg, recipe, dir) },
+	})
+	if err != nil {
+		return nil, fmt.Errorf("cannot build the project's environment: %w", err)
+	}
+	if env.Release = release; env.Dir == "" {
+		env.Dir = filepath.Join(dir, envDirName)
+	}
+	if modules := filepath.Join(dir, envDirName, project.NodeModules); !hasOwnModules && isDirectory(modules) {
+		if err := replaceLink(link, modules); err != nil {
+			release()
+			return nil, fmt.Errorf("link node_modules into the project: %w", err)
+		}
+	}
+	return env, nil
+}
+
+// versionArguments make each interpreter print what a build depends on.
+var versionArguments = map[string][]string{
+	"python3": {"-I", "-S", "-c", "import os, sys; print(os.path.realpath(sys.executable), sys.version)"},
+	"node":    {"--version"},
+}
+
+// describeInterpreter returns "" for an interpreter that does not run, which a build either does not need or reports. It runs in
+// dir, where a version manager finds its settings.
+func describeInterpreter(ctx context.Context, dir, name string) string {
+	ctx, cancel := context.WithTimeout(ctx, versionTimeout)
+	defer cancel()
+	cmd := exec.CommandContext(ctx, name, versionArguments[name]...)
+	cmd.Dir, cmd.Env, cmd.WaitDelay = dir, inheritedVariables(), outputGrace
+	version, _ := cmd.Output()
+	return string(version)
+}
+
+// hasItsInterpreter reports false for a virtualenv whose Python has been uninstalled. uv may have chosen another one than
+// that in the key.
+func hasItsInterpreter(dir string) bool {
+	_, err := os.Stat(filepath.Join(dir, envDirName, "bin", "python"))
+	return err == nil || !project.IsVirtualenv(filepath.Join(dir, envDirName))
+}
+
+func isDirectory(path string) bool {
+	info, err := os.Stat(path)
+	return err == nil && info.IsDir()
+}
+
+// isLinkIntoCache reports whether an earlier Open has made the link, which may then lead to an outdated environment.
+func isLinkIntoCache(path string) bool {
+	target, _ := os.Readlink(path) // "" for anything but a link
+	dir, isModules := strings.CutSuffix(target, "/"+envDirName+"/"+project.NodeModules)
+	return isModules && ship.IsEnvironmentDir(dir)
+}
+
+// replaceLink makes path a symbolic link to target. Other roles may be using the link, or making it too.
+func replaceLink(path, target string) error {
+	if old, _ := os.Readlink(path); old == target {
+		return nil
+	}
+	if info, err := os.Lstat(path); err == nil && info.Mode()&fs.ModeSymlink == 0 {
+		return fmt.Errorf("%s is a file", path)
+	}
+	temporary := filepath.Join(filepath.Dir(path), ".weir-"+rand.Text())
+	if err := os.Symlink(target, temporary); err != nil {
+		return err
+	}
+	if err := os.Rename(temporary, path); err != nil {
+		return errors.Join(err, os.Remove(temporary))
+	}
+	return nil
+}

@@ -1,0 +1,133 @@
+package node
+
+// A shipped role of a project starts only once this node has the project's environment. The command that owns the pipeline
+// lends its own uv to the nodes that have none.
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"os"
+	"runtime"
+	"sync"
+	"time"
+
+	"weir/internal/pipefile"
+	"weir/internal/plan"
+	"weir/internal/project"
+	"weir/internal/project/environment"
+	"weir/internal/ship"
+	"weir/node/peers"
+	"weir/node/spec"
+	"weir/topology"
+)
+
+const (
+	// rebuildDelay is how long a node waits before it repeats a failed build, which may have taken many minutes.
+	rebuildDelay = time.Minute
+	// uvRequestTimeout is how long the owner may take to hash its uv.
+	uvRequestTimeout = time.Minute
+)
+
+// buildID identifies the builds that would fail alike: those for the roles of one version of a pipeline.
+type buildID struct {
+	pipeline, bundle string
+	owner            topology.NodeID
+	version          uint64
+}
+
+// openEnvironment opens the environment of a shipped role's project, which rolePlan then has. The caller must call release.
+func (sh *shipManager) openEnvironment(ctx context.Context, p topology.Pipeline, r topology.Role, rolePlan *plan.Plan) (release func(), _ error) {
+	f := rolePlan.File()
+	if !f.NeedsEnvironment(r.Name) {
+		return func() {}, nil
+	}
+	if err := rolePlan.CheckResources(r.Name); err != nil { // A node that cannot run the role builds nothing.
+		return nil, err
+	}
+	id := buildID{p.Name, p.BundleOf(r), p.Owner, p.Version}
+	cfg := environment.Config{Cache: sh.store}
+	cfg.Settings, cfg.Dir = f.ProjectSettings()
+	cfg.CopyFiles = func(dest string) error {
+		if err, hasFailed := sh.failedBuilds.Load(id); hasFailed { // Another role's build has failed while this one has waited.
+			return err.(error)
+		}
+		return os.CopyFS(dest, os.DirFS(cfg.Dir))
+	}
+	if p.Owner != "" {
+		cfg.FetchUV = func(ctx context.Context) (string, func(), error) { return sh.fetchUV(ctx, p) }
+	}
+	if err, hasFailed := sh.failedBuilds.Load(id); hasFailed {
+		return nil, err.(error)
+	}
+	env, err := f.ProjectEnvironment(func() (*project.Environment, error) { return environment.Open(ctx, cfg) })
+	if err == nil {
+		return env.Release, nil
+	}
+	if ctx.Err() == nil {
+		err = sh.recordFailedBuild(id, err)
+	}
+	return nil, err
+}
+
+// recordFailedBuild makes err the result of the same build for rebuildDelay, and passes it on to the pipeline's owner. It returns
+// the error that is recorded, which may be an earlier one.
+func (sh *shipManager) recordFailedBuild(id buildID, err error) error {
+	if earlier, hasFailed := sh.failedBuilds.LoadOrStore(id, err); hasFailed {
+		return earlier.(error)
+	}
+	time.AfterFunc(rebuildDelay, func() { sh.failedBuilds.Delete(id) })
+	if buffer := sh.warnings.bufferOf(id.pipeline); buffer != nil { // The runner writes to this node's own log.
+		slog.New(warningHandler{buffer: buffer}).Warn("the node is left out", "err", err)
+	}
+	return err
+}
+
+// uvRequest requests the hash of a bundle that holds the owner's uv.
+type uvRequest struct {
+	Pipeline string `json:"pipeline"`
+	Platform string `json:"platform"` // of the requesting node
+}
+
+const thisPlatform = runtime.GOOS + "/" + runtime.GOARCH
+
+// fetchUV implements environment.Config.FetchUV.
+func (sh *shipManager) fetchUV(ctx context.Context, p topology.Pipeline) (dir string, release func(), err error) {
+	requestCtx, cancel := context.WithTimeout(ctx, uvRequestTimeout)
+	defer cancel()
+	hash, err := peers.AskOne[string](requestCtx, sh.peers, p.Owner, "ship/uv", uvRequest{p.Name, thisPlatform})
+	if err != nil {
+		return "", nil, err
+	}
+	return sh.store.Fetch(ctx, hash)
+}
+
+// handleUVRequest serves the peer call of fetchUV.
+func (sh *shipManager) handleUVRequest(_ context.Context, req uvRequest) (hash string, _ error) {
+	f, isOffered := sh.offers.Load(topology.FirstPass(req.Pipeline))
+	switch {
+	case !isOffered || !(*pipefile.File)(f.(*spec.File)).HasProject():
+		return "", errors.New("the calling command has no such project")
+	case req.Platform != thisPlatform:
+		return "", fmt.Errorf("the calling machine is %s, and this one is %.40s", thisPlatform, req.Platform)
+	}
+	return sh.offerUV()
+}
+
+// newUVOffer returns a function that offers this machine's uv to the other nodes for as long as store lives, and returns the hash
+// of its bundle.
+func newUVOffer(store *ship.Store) func() (string, error) {
+	return sync.OnceValues(func() (string, error) {
+		dir, err := environment.FindUV()
+		if err != nil {
+			return "", err
+		}
+		bundle, err := ship.PackWithNames(dir, nil, []string{"uv"})
+		if err != nil {
+			return "", err
+		}
+		store.Offer(bundle)
+		return bundle.Hash, nil
+	})
+}
