@@ -9,8 +9,9 @@ export CGO_ENABLED ?= 0
 # As in .ci/run: with -trimpath, the build cache serves a clone at any path.
 export GOFLAGS := $(shell go env GOFLAGS) -trimpath
 
-# Where .ci/run installs MinIO and DuckDB.
-export PATH := $(PATH):$(or $(XDG_CACHE_HOME),$(HOME)/.cache)/weir/minio/bin:$(or $(XDG_CACHE_HOME),$(HOME)/.cache)/weir/duckdb/bin
+# Where .ci/run installs MinIO, DuckDB and uv.
+tools_dir := $(or $(XDG_CACHE_HOME),$(HOME)/.cache)/weir
+export PATH := $(PATH):$(tools_dir)/minio/bin:$(tools_dir)/duckdb/bin:$(tools_dir)/uv/bin
 
 build:
 	go build -o weir ./cmd/weir

@@ -29,7 +29,7 @@ jobs:
       - uses: actions/setup-node@v4 # ESLint needs a newer Node than Debian has.
         with:
           node-version: 22
-      - uses: mamba-org/setup-micromamba@v2 # .ci/run installs MinIO and DuckDB with it.
+      - uses: mamba-org/setup-micromamba@v2 # .ci/run installs MinIO, DuckDB and uv with it.
         with:
           init-shell: none
       - uses: actions/cache@v4

@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
-# Runs both commands of README.md in a temporary directory. It kills the first run, and checks the vectors of the second.
+# Runs the command of README.md twice in a temporary directory. It kills the first run, and checks the vectors of the second.
 #
-# Needs Go, bash, duckdb, jq, python3 with venv, and access to PyPI and Hugging Face; takes about a minute.
+# Needs Go, bash, duckdb, jq, python3, uv, and access to PyPI and Hugging Face; takes about a minute.
 # Set WEIR=/path/to/weir to use that binary instead of building one.
 set -eu
 cd "$(dirname "$0")"
@@ -10,13 +10,12 @@ running=
 trap '[ -z "$running" ] || kill "$running" || true; wait; rm -rf "$dir"' EXIT
 export XDG_RUNTIME_DIR=$dir/run # keeps the API socket apart from those of your other nodes
 mkdir -p "$dir/run" "$dir/examples/embed" "$dir/docs"
-cp embed.py requirements.txt weir.yaml "$dir/examples/embed"
+cp embed.py pyproject.toml uv.lock weir.yaml "$dir/examples/embed"
 cp -r ../../docs/reference "$dir/docs"
 if [ -n "${WEIR:-}" ]; then cp "$WEIR" "$dir/weir"; else go build -o "$dir/weir" ../../cmd/weir; fi
-{ read -r install && read -r run; } < <(sed -n 's/^\$ //p' README.md)
+run=$(sed -n 's/^\$ //p' README.md)
 PATH=$dir:$PATH
 cd "$dir/examples/embed"
-bash -c "$install" >install.log || { cat install.log; exit 1; }
 
 # The copy of the function also logs a line for each document.
 cat >>embed.py <<'PYTHON'

@@ -1,4 +1,5 @@
 pipeline: embed
+project: .
 graph: manual -> lines -> long -> embed -> store
 roles:
   manual: {tap: {glob: '../../docs/**/*.md'}}
@@ -6,8 +7,7 @@ roles:
   long:   {jq: 'select(.text | length >= 80)'}
   embed:
     function: 'embed.py:Embed'
-    interpreter: [.venv/bin/python]
-    env: {OMP_NUM_THREADS: 1}
+    cpus: 1
     batch: {lines: 32}
     output: merge
     under: vector
