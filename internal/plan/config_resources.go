@@ -111,8 +111,11 @@ func (p *Plan) CheckResources(name string) error {
 
 // threadsPerProcess returns how many threads the numeric libraries of one process should start, or 0 to leave that to them.
 func (p *Plan) threadsPerProcess(name string) int {
-	if cpus := p.role(name).Resources.CPUs; cpus > 0 {
-		return max(int(cpus/resources.One), 1)
+	switch r := p.role(name); {
+	case r.Resources.CPUs > 0:
+		return max(int(r.Resources.CPUs/resources.One), 1)
+	case r.Function != nil && p.file.HasProject():
+		return max(p.runMode.CPUs/(p.processCount(name)*p.nodesOnMachine(r)), 1)
 	}
 	return 0
 }

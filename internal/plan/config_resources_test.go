@@ -46,3 +46,16 @@ roles: {in: {tap: {file: in}}, a: {exec: [./a], %s}, b: {exec: [./b], %s}, out: 
 		}
 	}
 }
+
+func TestFunctionOfProjectGetsItsShareOfCores(t *testing.T) {
+	for keys, want := range map[string]int{"function: 't.py:f'": 1, "function: 't.py:f', procs: 2": 4, "function: 't.py:f', procs: 2, cpus: 1": 1, "exec: [./f]": 0} {
+		p := New(mustParse(t, fmt.Sprintf(`
+pipeline: p
+project: .
+graph: in -> work -> out
+roles: {in: {tap: {file: in}}, work: {%s}, out: {sink: stdout}}`, keys)), RunMode{Machine: Machine{CPUs: 8, Threads: 8}})
+		if got := p.ProgramConfig("work").LibraryThreads; got != want {
+			t.Errorf("%s: got %d threads, want %d", keys, got, want)
+		}
+	}
+}
