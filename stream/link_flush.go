@@ -44,6 +44,7 @@ type flushSender struct {
 	blockedAtSeq   uint64 // the next number when an emit last blocked; if a record was sent since, the wait is over
 	requestedBelow uint64 // something is waiting for the acks of the records below this
 	handledBelow   uint64 // all records below this have been handled
+	isForInputEnd  bool   // the only reason for requestedBelow is that the sources have ended
 }
 
 // sourceCounts counts the sources that emit into an outlet, by state. A source reads one partition of a tap. Protected
@@ -84,15 +85,16 @@ func (s *Sender) requestFlush() {
 	if s.flush.requestedBelow <= s.link.Base() {
 		s.flush.requestedBelow = s.link.Next()
 	}
+	s.flush.isForInputEnd = false
 	wait.Notify(s.wakeWriter)
 }
 
 // hasAckWaiter reports whether something other than a blocked emit is waiting for the link's acks. That may be a drain,
-// a removed edge, a source that is blocked or has ended, or a slot of a keyed edge that is moving to another node. If
+// a removed edge, a source that is blocked, or a slot of a keyed edge that is moving to another node. If
 // cfg.Awaited is set, a client of the tap waits for the ack of every record.
 func (s *Sender) hasAckWaiter() bool {
 	sources, k := s.outlet.sources, s.edge.keyed
-	if s.draining || s.edge.closed || s.outlet.cfg.Awaited || sources.blocked > 0 || sources.ended > 0 && sources.ended == sources.running {
+	if s.draining || s.edge.closed || s.outlet.cfg.Awaited || sources.blocked > 0 {
 		return true
 	}
 	// An emit never blocks on a lossy edge, but drops its record. The link therefore needs acks as soon as its window is
@@ -106,15 +108,35 @@ func (s *Sender) hasAckWaiter() bool {
 
 func (f *flushSender) MayHaveFrames() bool { return f.sender.feedsBufferedSink() }
 
+// updateRequest requests a FLUSH if something waits for the link's acks. Sources that have ended do, but not before every
+// failed record has had its next attempt. A sink that infers its columns would otherwise do so without that record.
+func (f *flushSender) updateRequest() {
+	s, sources := f.sender, f.sender.outlet.sources
+	isComplete := sources.ended > 0 && sources.ended == sources.running && !s.edge.plain.awaitsAnotherAttempt()
+	if f.isForInputEnd && !isComplete {
+		f.requestedBelow, f.isForInputEnd = 0, false
+	}
+	if f.requestedBelow > s.link.Base() {
+		return
+	}
+	if hasWaiter := s.hasAckWaiter(); hasWaiter || isComplete {
+		f.requestedBelow, f.isForInputEnd = s.link.Next(), !hasWaiter
+	}
+}
+
+// awaitsAnotherAttempt reports whether a record is in the backoff after a failed attempt. Unlike the wait for an unavailable
+// service, that has an end.
+func (p *plainEdge) awaitsAnotherAttempt() bool {
+	return slices.ContainsFunc(p.retries, func(u unassignedRecord) bool { return !u.isPostponed && u.failure != nil && u.failure.usedAttempt })
+}
+
 // AppendFrames appends FLUSH if it is due, and then clears the request.
 func (f *flushSender) AppendFrames(frames []byte) []byte {
 	s := f.sender
 	if !s.feedsBufferedSink() {
 		return frames
 	}
-	if f.requestedBelow <= s.link.Base() && s.hasAckWaiter() {
-		f.requestedBelow = s.link.Next()
-	}
+	f.updateRequest()
 	for f.handledBelow = max(f.handledBelow, s.link.Base()); f.handledBelow < s.link.Next(); f.handledBelow++ {
 		if s.link.Stage(f.handledBelow) == link.Unhandled {
 			break
