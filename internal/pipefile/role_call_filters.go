@@ -7,13 +7,14 @@ import (
 	"weir/internal/configkey"
 	"weir/internal/expr/jq"
 	"weir/internal/step/kind"
+	"weir/topology"
 )
 
 // callFilterKeys declares the jq filters that surround a call of a program or an endpoint.
 func (r *Role) callFilterKeys() configkey.Set {
 	filter := kind.Filter.WithCheck(checkCallFilter)
 	return configkey.Set{
-		"body":   filter.Bind(&r.Body, configkey.ChangesResults, "A jq filter that builds an endpoint's JSON request from the document."),
+		"body":   filter.Bind(&r.Body, configkey.ChangesResults, "A jq filter that builds what an endpoint, a function or a program gets from each document."),
 		"accept": filter.Bind(&r.Accept, configkey.ChangesResults, "A jq filter for each response. The attempt fails if it returns false or null."),
 	}
 }
@@ -30,7 +31,12 @@ func checkCallFilter(d *configkey.Decoder, n configkey.Node, text string) error 
 // role in errors, and keyNodes has the YAML node of each key that is present.
 func checkBodyKey(d *configkey.Decoder, subject string, r Role, keyNodes map[string]configkey.Node) error {
 	n := keyNodes["body"]
-	if n == nil || r.HTTP == nil {
+	switch {
+	case n == nil:
+		return nil
+	case r.Mode == topology.KindWhole || r.Merge != nil && r.HTTP == nil:
+		return d.Errorf(n, "%s has body, which is valid only with a program that gets one document at a time", subject)
+	case r.HTTP == nil:
 		return nil
 	}
 	switch method := r.HTTP.Method; {

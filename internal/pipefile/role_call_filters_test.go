@@ -11,7 +11,8 @@ import (
 
 func TestInvalidCallFiltersAreRejected(t *testing.T) {
 	for role, want := range map[string]string{
-		"sh: a, body: .":                                             "has body, which is valid only with http",
+		"sh: a, mode: whole, body: .":                                "has body, which is valid only with a program that gets one document at a time",
+		"sh: a, input: path, body: .":                                "cannot be combined with body",
 		"jq: ., accept: .":                                           "has accept, which is valid only with exec, sh, function or http",
 		"sh: a, accept: '.a |'":                                      "accept: ",
 		"sh: a, accept: $meta":                                       "cannot use $meta",

@@ -34,6 +34,8 @@ func checkFileKeys(d *configkey.Decoder, subject string, r Role, keyNodes map[st
 		conflict = "output: merge"
 	case r.Document != nil:
 		conflict = "requires"
+	case r.Body != "":
+		conflict = "body"
 	case r.OutputFiles && r.Accept != "":
 		conflict = "accept"
 	default:

@@ -54,7 +54,7 @@ func (p *Plan) ProgramConfig(name string) worker.Config {
 	cfg.Frame = r.Mode == topology.KindFrame
 	cfg.Deadline = r.Deadline
 	cfg.Attempts = r.Attempts
-	cfg.Document = r.Document
+	cfg.Document, cfg.Body = r.Document, r.Body
 	cfg.InputPath, cfg.OutputFiles = r.InputPath, r.OutputFiles
 	cfg.Batch = r.Batch
 	cfg.NonIdempotent, cfg.WarnsOfReruns, cfg.SplitsOutput = r.NonIdempotent(), r.warnsOfReruns(), p.splitsOutput(name)

@@ -124,9 +124,12 @@ func (p *Plan) lintMergeAndOrder(name string) (messages []string) {
 	return messages
 }
 
-// lintDocuments returns an error message if a role expects one JSON document per record, but receives blocks.
+// lintDocuments returns an error message if a role expects one JSON document per record, but receives blocks. A
+// function can take them, except within a fork: the merge needs to know what has changed in each document.
 func (p *Plan) lintDocuments(role string) (messages []string) {
-	if p.role(role).Document != nil {
+	r := p.role(role)
+	isMerge := func(other *roleInfo) bool { return other.Merge != nil }
+	if r.Document != nil && (r.Function == nil || p.anyRole(p.index.Downstream(p.isRecordSource, role), isMerge)) {
 		if from := p.blockSourceOf(role); from != "" {
 			messages = append(messages, "gets documents, and role "+from+" emits blocks of many lines: set records: line there")
 		}

@@ -130,6 +130,9 @@ type Role struct {
 	Loading time.Duration `json:"loading,omitempty"`
 	// EditedModules lists the modules of which the function's processes have loaded different versions.
 	EditedModules []string `json:"edited_modules,omitempty"`
+	// IsFunction is set if the role calls a function for JSON documents, and HasBody if the role has the key body.
+	IsFunction bool `json:"is_function,omitempty"`
+	HasBody    bool `json:"has_body,omitempty"`
 
 	// RejectedRequests counts the requests that an HTTP tap has rejected, by status.
 	RejectedRequests map[int]uint64 `json:"rejected_requests,omitempty"`

@@ -72,6 +72,11 @@ type successReporter interface{ Succeeded() bool }
 // interpretedReporter is a handler that knows which parts of its jq filters are interpreted instead of compiled.
 type interpretedReporter interface{ Interpreted() []string }
 
+// functionReporter is a handler that may call a function. See report.Role.IsFunction.
+type functionReporter interface {
+	DescribeFunction() (isFunction, hasBody bool)
+}
+
 // report returns the status of one role on this node. Here and below, each field or method whose name ends in Waits
 // gives the reason why something is waiting or retrying, or "" if nothing is.
 func (rr *roleRunner) report() report.Role {
@@ -102,6 +107,9 @@ func (rr *roleRunner) report() report.Role {
 	}
 	if h, ok := rr.cfg.Handler.(successReporter); ok {
 		out.NoSuccess = !h.Succeeded()
+	}
+	if h, ok := rr.cfg.Handler.(functionReporter); ok {
+		out.IsFunction, out.HasBody = h.DescribeFunction()
 	}
 	if h, ok := rr.cfg.Handler.(interpretedReporter); ok {
 		out.Interpreted = h.Interpreted()

@@ -113,6 +113,14 @@ func (sw *swappableHandler) Waits() string {
 	return ""
 }
 
+// DescribeFunction forwards to the running handler. It implements functionReporter.
+func (sw *swappableHandler) DescribeFunction() (isFunction, hasBody bool) {
+	if h, ok := sw.oldestHandler().Handler.(functionReporter); ok {
+		return h.DescribeFunction()
+	}
+	return false, false
+}
+
 // LoadingTime forwards to the running handler. It implements loadingReporter.
 func (sw *swappableHandler) LoadingTime() time.Duration {
 	if h, ok := sw.oldestHandler().Handler.(loadingReporter); ok {

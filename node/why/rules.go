@@ -237,9 +237,13 @@ func (p *pipelineLoad) checkSaturated(r *roleLoad) *api.Limit {
 	}
 	limit := cmp.Or(checkReportedWait(r), checkSlowNode(r), checkHotNode(r), checkAvoidedNode(r),
 		checkCPU(r), checkSlowSink(r), checkFewHandlers(r), blameProgram(r))
-	if tap, ok := p.findLineTap(r); ok && slices.Contains([]api.Cause{api.CauseCPU, api.CauseFewHandlers, api.CauseSlowProgram}, limit.Cause) {
+	isComputing := slices.Contains([]api.Cause{api.CauseCPU, api.CauseFewHandlers, api.CauseSlowProgram}, limit.Cause)
+	if tap, ok := p.findLineTap(r); ok && isComputing && r.Kind == topology.KindEach { // only KindEach starts a process per record
 		limit.Advice += fmt.Sprintf(" Its program starts for each line: if %s follows a file or reads other text, records: block there "+
 			"gives it many lines per process.", tap.Name)
+	}
+	if isComputing {
+		limit.Advice += p.adviseQuickFunction(r)
 	}
 	// Mention a merge (GatherParts) that is waiting for r.
 	if m, waits := find(p.blockingRoles, func(m *roleLoad) bool { return m.Gather == topology.GatherParts && m.awaitsBranchOf(r) }); waits {
@@ -248,12 +252,9 @@ func (p *pipelineLoad) checkSaturated(r *roleLoad) *api.Limit {
 	return limit
 }
 
-// findLineTap finds an upstream tap whose single-line records make r start its program once per line, and which might
-// emit blocks of lines instead. Whether it really can depends on its input, which the cluster's state does not describe.
+// findLineTap finds an upstream tap that sends r single lines, and might emit blocks of lines instead.
+// Whether it really can depends on its input, which the cluster's state does not describe.
 func (p *pipelineLoad) findLineTap(r *roleLoad) (tap *roleLoad, ok bool) {
-	if r.Kind != topology.KindEach { // only KindEach starts a process per record
-		return nil, false
-	}
 	return find(r.upstream(), func(tap *roleLoad) bool {
 		isDownstreamMerge := func(m *roleLoad) bool { return m.Gather == topology.GatherParts && slices.Contains(m.upstream(), tap) }
 		return tap.Kind == topology.KindTap && tap.Records == "line" && tap.Jobs == nil && !slices.ContainsFunc(p.allRoles, isDownstreamMerge)

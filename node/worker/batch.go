@@ -180,7 +180,7 @@ func (h *batchingHandler) Handle(ctx context.Context, b *stream.Batch) error {
 	// Single-line records are collected in singleLines and queued together. Every other record gets a goroutine of its own.
 	defer singleLines.returnToPool()
 	for i, r := range b.Records {
-		if !singleLines.tryAdd(i) {
+		if !singleLines.tryAdd(ctx, i) {
 			others.Go(func() { // exits when the record has its responses, or when ctx is done
 				if err := handle(ctx, r, b.To(i)); err != nil { // b.To(i) is the emitter for the outputs of record i
 					b.Nack(i, err)
@@ -222,6 +222,9 @@ func (h *batchingHandler) handleLines(ctx context.Context, records []stream.Reco
 // handle processes one record and returns once its outputs are emitted. It iterates over the record's documents twice,
 // so that they can share batches: first to queue them all, and then to emit their responses.
 func (h *batchingHandler) handle(ctx context.Context, r stream.Record, em stream.Emitter) error {
+	if h.document.isBlock(&r) {
+		return h.handleBlock(ctx, &r, em)
+	}
 	if h.document == nil && !r.IsFile() && bytes.Contains(r.Body, newline) {
 		switch isProgram := h.pool != nil; {
 		case !r.IsDocument(), isProgram && !h.frameMode:
@@ -293,9 +296,12 @@ func (h *batchingHandler) handleBlock(ctx context.Context, r *stream.Record, em 
 			line := *r
 			line.Body, text = splitAfterLines(text, 1)
 			line.ID.Sum += uint64(number) // give each line its own ID, by which an endpoint distinguishes requests
-			if !h.readsJSON || !jsonl.IsBlank(line.Body) {
+			if readsJSON := h.readsJSON || h.document != nil; !readsJSON || !jsonl.IsBlank(line.Body) {
+				request, err := h.document.requestForLine(ctx, h.role, line)
+				blockLine := line.Body
+				line.Body = request
 				l := newBatchLine(ctx, line)
-				l.number = number
+				l.number, l.blockLine, l.err = number, blockLine, err
 				lines = append(lines, l)
 			}
 		}
@@ -307,10 +313,13 @@ func (h *batchingHandler) handleBlock(ctx context.Context, r *stream.Record, em 
 			return err
 		}
 		for _, l := range queued {
-			if l.err == nil && l.sent { // A line from the journal does not show that the service works.
-				joiner.passLines(ctx, l.record.Body)
+			line, result := l.record, l.lineResult
+			line.Body = l.blockLine
+			h.mergeLineResult(ctx, h.document, line, &result)
+			if result.err == nil && l.sent { // A line from the journal does not show that the service works.
+				joiner.passLines(ctx, line.Body)
 			}
-			if err := joiner.addLineResult(ctx, &l.record, l.number, &l.lineResult, h.frameMode); err != nil {
+			if err := joiner.addLineResult(ctx, &line, l.number, &result, h.frameMode && h.document == nil); err != nil {
 				return err
 			}
 		}

@@ -123,6 +123,7 @@ type batchLine struct {
 
 	record    stream.Record
 	number    int       // line number within its block, starting at 1
+	blockLine []byte    // the line as it is in its block, from which record.Body was built; only for the line's handler
 	dueAt     time.Time // when the line stops waiting for its batch to fill
 	sendAlone bool      // the line failed an earlier attempt
 	sent      bool      // the line has already been sent to the target in this attempt

@@ -74,7 +74,7 @@ func replaceLines(ctx context.Context, lines []*batchLine, isSelected func(*batc
 			continue
 		}
 		l := newBatchLine(ctx, old.record)
-		l.number = old.number
+		l.number, l.blockLine = old.number, old.blockLine
 		l.journal = old.journal
 		l.sent = old.sent
 		lines[i] = l

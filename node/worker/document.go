@@ -28,6 +28,8 @@ type Document struct {
 
 	onePerRecord     bool              // a record with several objects is bad
 	acceptsNonFinite bool              // an object may have NaN and Infinity
+	takesBlocks      bool              // the lines of a record are independent documents
+	body             *requestBuilder   // nil if a program gets the entire document, and for an endpoint
 	overwrites       *overwriteWarning // nil unless the role is an endpoint
 }
 
@@ -52,10 +54,14 @@ func withDocuments(d *Document, role string, handle recordFunc) recordFunc {
 	handleDoc := func(ctx context.Context, doc *documentMerger, r stream.Record, em stream.Emitter, rawDoc []byte, isOnlyDocument bool) error {
 		// The program gets the document on one line. Only a file that is a single document, and whose response replaces it,
 		// is passed on unchanged.
-		if d.Merge || !r.IsFile() || !isOnlyDocument {
-			r.Body = jsonl.ToSingleLine(doc.text)
-		}
 		em = doc.emitterForResponses(d, role, r.Out, rawDoc, em)
+		if d.Merge || d.body != nil || !r.IsFile() || !isOnlyDocument {
+			request, err := d.request(ctx, doc, nil)
+			if err != nil {
+				return err
+			}
+			r.Body = request
+		}
 		if err := handle(ctx, r, em); err != nil {
 			return err
 		}
@@ -104,7 +110,7 @@ type documentMerger struct {
 	overwrites          *overwriteWarning
 	responseField, role string     // responseField is Document.Under
 	original            []byte     // the document as it arrived
-	input               stream.Out // the document as the program receives it
+	input               stream.Out // the output if there is no response: the document on one line
 	awaitsResponse      bool       // Document.Merge is set, and nothing has been emitted yet
 
 	merged     docmerge.Object // the document merged with the latest response
@@ -179,9 +185,10 @@ func (doc *documentMerger) emitterForResponses(d *Document, role string, input s
 	}
 	doc.Emitter, doc.responseField, doc.role = em, d.Under, role
 	doc.overwrites = d.overwrites
-	if doc.mayBeNonFinite {
+	if input.Body = doc.text; doc.mayBeNonFinite {
 		input.Body = nonFiniteToNull(input.Body)
 	}
+	input.Body = jsonl.ToSingleLine(input.Body)
 	doc.input, doc.original, doc.awaitsResponse = input, original, true
 	return doc
 }
@@ -238,6 +245,7 @@ func (doc *documentMerger) Emit(ctx context.Context, o stream.Out) error {
 	}
 	// Fast path: the output is exactly one JSON object, whose fields are added to a copy of the document.
 	if doc.merged.CopyFrom(&doc.fields); doc.responseField == "" && doc.merged.TryAddMembers(o.Body) {
+		doc.merged.RestoreNumbers(&doc.fields)
 		doc.mergedText = doc.merged.AppendEncoded(doc.mergedText[:0])
 		o.Body = doc.mergedText
 		return doc.emitAnnotated(ctx, o, &doc.merged)
@@ -253,6 +261,7 @@ func (doc *documentMerger) Emit(ctx context.Context, o stream.Out) error {
 		} else {
 			doc.merged.SetField(doc.responseField, text)
 		}
+		doc.merged.RestoreNumbers(&doc.fields)
 		doc.mergedText = doc.merged.AppendEncoded(doc.mergedText[:0])
 		o.Body = doc.mergedText
 		if len(texts) > 1 && o.Header[stream.HeaderRecord] == stream.RecordFile { // the results for a file remain one file

@@ -38,7 +38,7 @@ func newDocumentGroups(h *poolHandler, cfg Config) documentGroups {
 
 // addOrHandle adds record i of a batch to g. If it cannot, it sends the group, and then handles the record by itself.
 func (d documentGroups) addOrHandle(ctx context.Context, g *recordGroup, i int, send groupFunc) {
-	if g.tryAdd(i) {
+	if g.tryAdd(ctx, i) {
 		return
 	}
 	g.flush(ctx, send)
@@ -51,10 +51,11 @@ func (d documentGroups) addOrHandle(ctx context.Context, g *recordGroup, i int, 
 type frameDocumentHandler struct {
 	*frameHandler
 	documents documentGroups
+	blocks    frameBlockHandler
 }
 
 func newFrameDocumentHandler(h *frameHandler, cfg Config) *frameDocumentHandler {
-	return &frameDocumentHandler{h, newDocumentGroups(h.poolHandler, cfg)}
+	return &frameDocumentHandler{h, newDocumentGroups(h.poolHandler, cfg), frameBlockHandler{h, cfg.Document}}
 }
 
 // Handle sends the documents of b to the program in order.
@@ -63,8 +64,22 @@ func (h *frameDocumentHandler) Handle(ctx context.Context, b *stream.Batch) erro
 	g := newRecordGroup(b, h.documents.config, h.role)
 	defer g.returnToPool()
 	send := h.handle
-	for i := range b.Records {
-		h.documents.addOrHandle(ctx, g, i, send)
+	for i := 0; i < len(b.Records); {
+		blocks := pool.Subset{Parent: b}
+		for ; i < len(b.Records) && h.documents.config.isBlock(&b.Records[i]); i++ {
+			blocks.Add(b.Records, i)
+		}
+		if len(blocks.Records) == 0 {
+			h.documents.addOrHandle(ctx, g, i, send)
+			i++
+			continue
+		}
+		g.flush(ctx, send)
+		if err := h.blocks.handle(ctx, blocks.Records, &blocks); err != nil {
+			for n := range blocks.Records {
+				blocks.Nack(n, err)
+			}
+		}
 	}
 	g.flush(ctx, send)
 	return nil

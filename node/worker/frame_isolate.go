@@ -11,7 +11,10 @@ import (
 // frameBlockHandler is the handler of a program in mode frame that receives blocks. One frame then carries many
 // independent lines, which is much faster than a frame for each. So that a bad line does not take the others with it, a
 // block that has failed permanently is sent again line by line, unless the program has already printed an output for it.
-type frameBlockHandler struct{ *frameHandler }
+type frameBlockHandler struct {
+	*frameHandler
+	document *Document // nil unless each line is a document; see document_block.go
+}
 
 // Handle returns when every record has a response or was nacked.
 func (h frameBlockHandler) Handle(ctx context.Context, b *stream.Batch) error {
@@ -24,10 +27,14 @@ func (h frameBlockHandler) handle(ctx context.Context, records []stream.Record, 
 	for i := range results {
 		results[i].Emitter = b.To(i)
 	}
-	batchErr := h.poolHandler.handle(ctx, records, results)
+	send := h.poolHandler.handle
+	if h.document != nil {
+		send = h.sendDocuments
+	}
+	batchErr := send(ctx, records, results)
 	for i, result := range results {
 		r, err := &records[i], result.err
-		if err != nil && hasIndependentLines(r) {
+		if err != nil && err != errNeedsSingleLines && hasIndependentLines(r) {
 			h.calls.WarnOfRerun(ctx)
 		}
 		if !result.hasOutput && h.isPermanentFailure(ctx, err, r.Attempt) && hasIndependentLines(r) {
@@ -56,7 +63,12 @@ func (h frameBlockHandler) handleLineByLine(ctx context.Context, r *stream.Recor
 		if err := stream.Pace(ctx, 1); err != nil { // wait for the role's rate limit
 			return err
 		}
-		if result.err = h.handleOne(ctx, line, &result); result.err == nil {
+		request := line
+		request.Body, result.err = h.document.requestForLine(ctx, h.role, line)
+		if result.err == nil && (request.Body != nil || h.document == nil) {
+			result.err = h.handleOne(ctx, request, &result)
+		}
+		if h.mergeLineResult(ctx, h.document, line, &result); result.err == nil {
 			joiner.passLines(ctx, line.Body)
 		}
 		if err := joiner.addLineResult(ctx, &line, number, &result, true); err != nil { // true: outputs are not joined

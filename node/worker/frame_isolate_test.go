@@ -28,7 +28,7 @@ func TestFailedFrameBlockIsRetriedLineByLine(t *testing.T) {
 	} {
 		records, b := makeRecords(tc.body), newFakeBatch(1)
 		records[0].Attempt, records[0].Header = tc.attempt, document.Mark(records[0].Body, nil, "")
-		err := frameBlockHandler{pool}.handle(ctx, records, b)
+		err := frameBlockHandler{frameHandler: pool}.handle(ctx, records, b)
 		if got := formatOutputs(&b.emitters[0]); err != nil || got != tc.want || (b.nacks[0] != nil) != tc.isNacked {
 			t.Errorf("%+v: got %s, nack %v, error %v", tc, got, b.nacks[0], err)
 		}

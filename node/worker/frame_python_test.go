@@ -53,7 +53,7 @@ func TestPythonFrameHelper(t *testing.T) {
 	} {
 		records := makeRecords(strings.Split(tc.records, "|")...)
 		b := newFakeBatch(len(records))
-		if err := (frameBlockHandler{pool}).handle(ctx, records, b); err != nil {
+		if err := (frameBlockHandler{frameHandler: pool}).handle(ctx, records, b); err != nil {
 			t.Fatal(err)
 		}
 		if got := b.summary(); got != tc.want {

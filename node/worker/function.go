@@ -30,6 +30,9 @@ type Function struct {
 	ProjectDir string `json:"-"`
 }
 
+// DescribeFunction reports whether the role calls a function for JSON documents, and whether it has the key body.
+func (p *program) DescribeFunction() (isFunction, hasBody bool) { return p.callsFunction, p.hasBody }
+
 // resolveCommand finds the executable of the role, and sets the arguments and the environment of its processes.
 func (p *program) resolveCommand(cfg Config) (err error) {
 	p.Argv, p.Env = cfg.Exec, buildEnv(cfg)
@@ -72,6 +75,7 @@ func (p *program) resolveFunction(cfg Config) error {
 		File: cfg.Exec[0], Name: cfg.Function.Name, RecordMax: p.MaxOutput - 1, OneCall: cfg.NonIdempotent, Tombstones: cfg.Tombstones,
 		Args: cfg.Function.Args, VariableArgs: cfg.Function.VariableArgs, Threads: cfg.Function.Threads,
 		OutputFiles: cfg.OutputFiles, StdoutPipe: true, ReportsImports: true, ProjectDir: cfg.Function.ProjectDir,
+		AlignsResults: cfg.getsDocumentBlocks(),
 	}
 	if cfg.Function.Shipped {
 		settings.MissingFileHint = function.ShippedFileHint

@@ -68,14 +68,18 @@ func emitJournaled(ctx context.Context, outs []stream.Out, em stream.Emitter) er
 }
 
 // enqueueUnjournaled looks up each line of a record in the journal, by its line number. A line with an entry gets its
-// outputs from there, and is done immediately. The others are queued, to be sent to the program or endpoint in a batch.
+// outputs from there, and is done immediately, as is one that has already failed. The others are queued, to be sent to the
+// program or endpoint in a batch.
 func (h *batchingHandler) enqueueUnjournaled(journal *stream.Parts, lines []*batchLine) {
-	h.queue.add(slices.DeleteFunc(slices.Clone(lines), func(l *batchLine) (found bool) {
+	h.queue.add(slices.DeleteFunc(slices.Clone(lines), func(l *batchLine) (isDone bool) {
 		l.journal = journal
-		if l.outs, found = journal.Find(l.number, 1); found {
+		if isDone = l.err != nil; !isDone {
+			l.outs, isDone = journal.Find(l.number, 1)
+		}
+		if isDone {
 			close(l.done)
 		}
-		return found
+		return isDone
 	}))
 }
 

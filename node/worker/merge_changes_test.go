@@ -143,7 +143,7 @@ func TestMergeKeepsEachChange(t *testing.T) {
 		"a program that rewrites": {doc, replacingRole(changed), score, both},
 		"rewrites after both":     {doc, chain(update, replacingRole(changed+" ")), chain(score, replacingRole(`{"m":"old","s":5}`)), both},
 		"null":                    {`{"m":1}`, mergingRoles(`{"m":null}`), score, `{"m":null,"s":5}`},
-		"only another spelling":   {`{"n":2}`, mergingRoles(`{"n":2.0}`), score, `{"n":2.0,"s":5}`},
+		"only another spelling":   {`{"n":2}`, mergingRoles(`{"n":2.0}`), score, `{"n":2,"s":5}`},
 		"an echo in other words":  {doc, mergingRoles(`{"n":2,"o":{}}`), mergingRoles(`{"n":1.5,"o":{"y": "\u00e9", "x": 1}}`), `{"m":"old","n":2,"o":{}}`},
 		"a fork within":           {doc, nestedFork(update, score), mergingRoles(""), both},
 		"a change before a fork":  {doc, chain(update, nestedFork(score, cat)), cat, both},

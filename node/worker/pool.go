@@ -94,6 +94,11 @@ func (h *poolHandler) handle(ctx context.Context, records []stream.Record, resul
 		results, release = h.holdForCheck(ctx, records, results)
 		defer release()
 	}
+	return h.submit(ctx, records, results)
+}
+
+// submit is handle without the check of the key accept.
+func (h *poolHandler) submit(ctx context.Context, records []stream.Record, results pool.Results) error {
 	if err := h.pool.Submit(ctx, records, results); err != nil {
 		return err
 	}

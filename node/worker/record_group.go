@@ -53,7 +53,7 @@ func (g *recordGroup) returnToPool() {
 // tryAdd adds record i of the parent batch to the group. It returns false if the record is a file or multi-line, or is
 // not exactly one document that the role accepts. It also returns false for a blank record, such as one that was read
 // from a Kafka message without a value.
-func (g *recordGroup) tryAdd(i int) bool {
+func (g *recordGroup) tryAdd(ctx context.Context, i int) bool {
 	r := &g.parent.Records[i]
 	if r.IsFile() || jsonl.IsBlank(r.Body) || bytes.IndexByte(r.Body, '\n') >= 0 {
 		return false
@@ -65,8 +65,10 @@ func (g *recordGroup) tryAdd(i int) bool {
 			return false
 		}
 		doc := docs[len(g.docs)]
+		if input.Body, err = g.docConfig.request(ctx, doc, nil); err != nil {
+			return false
+		}
 		g.docs = docs
-		input.Body = jsonl.ToSingleLine(doc.text)
 		em = doc.emitterForResponses(g.docConfig, g.role, input.Out, r.Body, em) // input.Out is the record's body, key and headers
 	}
 	g.records = append(g.records, input)

@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"context"
 	"errors"
-	"iter"
 	"log/slog"
 	"slices"
 	"sync"
@@ -17,7 +16,6 @@ import (
 	"weir/internal/worker/endpoint"
 	"weir/internal/worker/frame"
 	"weir/internal/worker/line"
-	"weir/internal/worker/proc"
 	"weir/internal/worker/remember"
 	"weir/stream"
 )
@@ -36,7 +34,7 @@ type Remember struct {
 	DecideInRun func() responsecache.Decider
 	// ProjectDir is the directory of the pipeline file. Cache keys have the paths of input files relative to it.
 	ProjectDir string
-	// KeyBody, if not empty, replaces HTTPConfig.Body in cache keys, so that they need not depend on credentials.
+	// KeyBody, if not empty, replaces the role's Body in cache keys, so that they need not depend on credentials.
 	KeyBody string
 }
 
@@ -77,6 +75,8 @@ type cachingHandler struct {
 
 	// requestContent reduces a line to what an endpoint receives of it. It is nil for programs and batches.
 	requestContent func(ctx context.Context, line []byte) []byte
+	// keyDocument is document with Remember.KeyBody as its body. It is nil unless a program's body has a credential.
+	keyDocument *Document
 
 	callSlots chan struct{} // semaphore with one slot for each concurrent call
 	// largeBlockLock is held while the lines of a large block are being started. Without it, all such blocks would
@@ -223,6 +223,8 @@ func (h *cachingHandler) Handle(ctx context.Context, b *stream.Batch) error {
 type lineRequest struct {
 	lineResult
 	record      stream.Record
+	blockLine   []byte            // the line as it is in its block, from which record.Body was built
+	keyRequest  []byte            // replaces record.Body in the cache key; nil without cachingHandler.keyDocument
 	calledAt    time.Time         // when the line began to wait for its call; zero after a cache hit
 	number      int               // line number within its block, starting at 1
 	version     *remember.Version // the role version whose cache was searched; nil if nothing is cached
@@ -236,6 +238,9 @@ type lineRequest struct {
 // handle processes one record and returns once its outputs are emitted. It iterates over the record's documents twice:
 // first to resolve them all concurrently, and then to emit their responses.
 func (h *cachingHandler) handle(ctx context.Context, r stream.Record, em stream.Emitter) error {
+	if h.document.isBlock(&r) {
+		return h.handleBlock(ctx, &r, em)
+	}
 	if h.document == nil && !r.IsFile() && bytes.Contains(r.Body, newline) {
 		if !r.IsDocument() || h.splitsDocuments {
 			return h.handleBlock(ctx, &r, em)
@@ -265,6 +270,12 @@ func (h *cachingHandler) splitDocuments(ctx context.Context, r stream.Record) ([
 	if err := collect(ctx, r, new(responseCollector)); err != nil {
 		return nil, err
 	}
+	if remaining := lines; h.keyDocument != nil {
+		_ = withDocuments(h.keyDocument, h.role, func(_ context.Context, r stream.Record, _ stream.Emitter) error {
+			remaining[0].keyRequest, remaining = r.Body, remaining[1:]
+			return nil
+		})(ctx, r, new(responseCollector)) // After an error, the request itself is the key.
+	}
 	return lines, nil
 }
 
@@ -281,101 +292,6 @@ func (h *cachingHandler) emitDocuments(ctx context.Context, r stream.Record, lin
 		}
 		return h.EmitStderr(ctx, &l.stderr, &r, em)
 	})(ctx, r, em)
-}
-
-// handleBlock resolves each line of a block. Lines that fail permanently go to port dead as dead letters. Any other
-// failure fails the entire block.
-func (h *cachingHandler) handleBlock(ctx context.Context, r *stream.Record, em stream.Emitter) error {
-	if h.calls.NonIdempotent {
-		return stream.Poison(errSeveralCalls)
-	}
-	lines := func(yield func(*lineRequest) bool) {
-		if stream.Lines(r.Body) > uint64(cap(h.callSlots)) && !h.mustRunInOrder(r) {
-			if wait.Acquire(ctx, h.largeBlockLock) != nil {
-				return
-			}
-			defer func() { <-h.largeBlockLock }()
-		}
-		for text, number := r.Body, 1; text != nil; number++ {
-			l := &lineRequest{record: *r, number: number}
-			l.record.Body, text = splitAfterLines(text, 1)
-			l.record.ID.Sum += uint64(number) // give each line its own ID, by which an endpoint distinguishes requests
-			if !yield(l) {
-				return
-			}
-		}
-	}
-	// A bisector normally searches a failed block for its bad lines. Here it only joins the lines' outputs and collects
-	// their dead letters.
-	joiner := bisector{prog: h.program, record: r, em: em, stdout: new(stdoutBuffer), stderr: &proc.StderrLines{Limit: h.MaxOutput}}
-	followsFailure := false
-	err := h.resolveAll(ctx, lines, func(l *lineRequest) error {
-		// The breaker learns of failed lines only here, so it must learn again of a call that has succeeded between them.
-		if followsFailure = followsFailure || l.err != nil; followsFailure && l.err == nil && !l.calledAt.IsZero() {
-			joiner.passLines(ctx, l.record.Body)
-			followsFailure = false
-		}
-		// cacheKeyFields.Key is set only in mode frame, where a line may have several outputs that are not joined.
-		return joiner.addLineResult(ctx, &l.record, l.number, &l.lineResult, h.cacheKeyFields.Key)
-	})
-	if err == nil {
-		err = joiner.finish(ctx)
-	}
-	if err != nil {
-		return err
-	}
-	return h.EmitStderr(ctx, joiner.stderr, r, em)
-}
-
-// resolveAll resolves lines concurrently, and passes them to consume in order until it returns an error. If that error
-// concerns only one line, the later lines are still resolved, so that the record's next attempt finds them in the
-// cache.
-func (h *cachingHandler) resolveAll(ctx context.Context, lines iter.Seq[*lineRequest], consume func(*lineRequest) error) (err error) {
-	var pending []chan []*lineRequest // each has capacity 1, so that its goroutine never blocks
-	var group []*lineRequest          // lines that are not started yet
-	unconsumed := 0
-	startGroup := func() {
-		started, done := group, make(chan []*lineRequest, 1)
-		pending, group = append(pending, done), nil
-		go func() {
-			h.resolveGroup(ctx, started)
-			done <- started
-		}()
-	}
-	consumeOldest := func() {
-		for _, l := range <-pending[0] {
-			if unconsumed--; err == nil {
-				err = consume(l)
-			}
-		}
-		pending = pending[1:]
-	}
-	for l := range lines {
-		group = append(group, l)
-		unconsumed++
-		if len(group) >= cap(h.callSlots)/2 || !h.TakesGroups() || !h.canJoinGroup(&l.record) { // Four groups are in flight.
-			startGroup()
-		}
-		if unconsumed > 2*cap(h.callSlots) || h.mustRunInOrder(&l.record) {
-			consumeOldest()
-		}
-		// An error concerns only one line if it has no exit code, or if it merely postpones that line to a later attempt.
-		isLineError := stream.ExitCode(err) == 0 || stream.IsDeferred(err)
-		if ctx.Err() != nil || err != nil && (!isLineError || h.mustRunInOrder(&l.record)) {
-			group = nil
-			break
-		}
-	}
-	if len(group) > 0 {
-		startGroup()
-	}
-	for len(pending) > 0 {
-		consumeOldest()
-	}
-	if ctx.Err() != nil {
-		return context.Cause(ctx)
-	}
-	return err
 }
 
 // resolve obtains the result of a line, from the cache or by a call.
@@ -415,7 +331,7 @@ func (h *cachingHandler) lookUpOrCall(ctx context.Context, l *lineRequest) error
 	if err != nil {
 		return err
 	}
-	l.version, l.key = v, h.requestKey(ctx, l.record)
+	l.version, l.key = v, h.requestKey(ctx, l)
 	hit, rejected, err := h.lookUp(ctx, l)
 	if hit || err != nil {
 		return err

@@ -45,7 +45,7 @@ func (h *cachingHandler) trackResponses() line.StoredResponses {
 // Add lists the response to r.
 func (s *storedResponses) Add(ctx context.Context, r *stream.Record) {
 	if len(s.keys) < maxTrackedResponses {
-		s.keys = append(s.keys, s.handler.requestKey(ctx, *r))
+		s.keys = append(s.keys, s.handler.requestKey(ctx, &lineRequest{record: *r}))
 	}
 }
 

@@ -139,7 +139,7 @@ func (h *cachingHandler) lookUpGroup(ctx context.Context, lines []*lineRequest) 
 	}
 	keys := make([]responsecache.Key, len(lines))
 	for i, l := range lines {
-		l.version, l.key = v, h.requestKey(ctx, l.record)
+		l.version, l.key = v, h.requestKey(ctx, l)
 		keys[i] = l.key
 	}
 	lookups, err := cache.RecallGroup(ctx, keys)

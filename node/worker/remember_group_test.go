@@ -53,7 +53,7 @@ func TestOnlyQuickResponsesAreStoredInGroups(t *testing.T) {
 				h := runCachingHandler(t, handler, err, cache.open)
 				records := makeRecords("hit", "stale", "bad", "a", "b", "a")
 				for i, response := range []string{"\x00\x03old", "\x00\x03bad"} {
-					cache.responses[h.requestKey(t.Context(), records[i])] = []byte(response)
+					cache.responses[h.requestKey(t.Context(), &lineRequest{record: records[i]})] = []byte(response)
 				}
 				h.setTimePerLine(perLine)
 				b := newFakeBatch(len(records))

@@ -46,7 +46,7 @@ func (h *cachingHandler) tagWithCacheEntry(l *lineRequest, r *stream.Record) {
 	// If a line has several outputs, a second call would duplicate those that have not failed.
 	if h.document != nil && h.document.Merge && len(l.outs) == 1 && jsonl.Valid(l.outs[0].Body) {
 		var input docmerge.Object
-		input.AddMembers(nonFiniteToNull(l.record.Body))
+		input.AddMembers(nonFiniteToNull(jsonl.Trim(r.Body)))
 		l.outs[0].Header = withOptionalHeader(l.outs[0].Header, name+responsecache.InputMarkerSuffix, responsecache.InputMarker(input.Encode()))
 	}
 }

@@ -13,7 +13,6 @@ import (
 	"weir/internal/base/varint"
 	"weir/internal/responsecache"
 	"weir/internal/worker/callfilter"
-	"weir/stream"
 )
 
 const (
@@ -23,8 +22,12 @@ const (
 	requestKeyPrefix = "\nrequest\x00"
 )
 
-// requestKey returns the cache key of a record.
-func (h *cachingHandler) requestKey(ctx context.Context, r stream.Record) responsecache.Key {
+// requestKey returns the cache key of a line.
+func (h *cachingHandler) requestKey(ctx context.Context, l *lineRequest) responsecache.Key {
+	r := l.record
+	if l.keyRequest != nil {
+		r.Body = l.keyRequest
+	}
 	if h.requestContent != nil {
 		r.Body = h.requestContent(ctx, r.Body)
 	}
@@ -33,6 +36,14 @@ func (h *cachingHandler) requestKey(ctx context.Context, r stream.Record) respon
 		r.Parts[i].Header = h.withRelativePath(r.Parts[i].Header)
 	}
 	return h.cacheKeyFields.CacheKey(&r)
+}
+
+// useKeyBody keeps the credentials in a program's body out of its cache keys. That is not possible in mode line, where
+// storedResponses must derive each key from what the process has received.
+func (h *cachingHandler) useKeyBody(cfg Config) {
+	if text := cfg.Remember.KeyBody; text != "" && text != cfg.Body && !cfg.Line {
+		h.keyDocument, _ = h.document.withBody(text) // If the placeholder is invalid there, the requests are the keys.
+	}
 }
 
 // withRelativePath returns header with a path that stays the same when the project's folder moves.

@@ -54,7 +54,7 @@ func TestResponseUnderLineKeyStaysValid(t *testing.T) {
 func TestRequestKeyIgnoresProjectDir(t *testing.T) {
 	keyOf := func(dir, name string) [16]byte {
 		h := cachingHandler{cacheKeyFields: remember.VisibleFields{Headers: true}, projectDir: dir}
-		return h.requestKey(t.Context(), stream.Record{Out: stream.Out{Header: map[string]string{headerPath: dir + name}}})
+		return h.requestKey(t.Context(), &lineRequest{record: stream.Record{Out: stream.Out{Header: map[string]string{headerPath: dir + name}}}})
 	}
 	if key := keyOf("/old", "/a"); key != keyOf("/new", "/a") || key == keyOf("/old", "/b") {
 		t.Error("the key must depend on the path within the project, and on nothing else")

@@ -80,11 +80,14 @@ type Config struct {
 
 	Remember *Remember // configures the response cache; nil disables it
 
+	// Body, if not empty, is a jq filter that builds what the program gets from each document. It implies a Document.
+	Body string
 	// Accept, if not empty, is a jq filter for each response. The attempt fails if it gives false, null or no value. The
 	// filter sees text that is not JSON as a string, and a missing response as null.
 	Accept string
 	// Blocks means that the lines of a record are independent. For Accept, an output with fewer lines then lacks a response.
-	// With Frame, a failed record is retried line by line. Line implies both.
+	// With Frame, a failed record is retried line by line. Line implies both. A Function with a Document gets the documents
+	// of a record in one frame.
 	Blocks bool
 
 	// Deadline is how long the program may go without progress. With Line or Frame, progress means a response, and the
@@ -133,6 +136,8 @@ type Config struct {
 }
 
 func (c Config) usesFiles() bool { return c.InputPath || c.OutputFiles }
+
+func (c Config) getsDocumentBlocks() bool { return c.Function != nil && c.Blocks && c.Document != nil }
 
 // Validate returns an error that names the first invalid field, or nil.
 func (c Config) Validate() error {
@@ -200,6 +205,8 @@ type program struct {
 	hasDefaultDeadline bool          // the role sets no deadline
 	logsAllStderr      bool          // Config.LogAllStderr
 	splitsOutput       bool          // Config.SplitsOutput
+	callsFunction      bool          // Config.Function is set, and gets no files
+	hasBody            bool          // Config.Body is set
 	processSlots       chan struct{} // semaphore with one slot for each concurrent process
 
 	checker *responseChecker // nil without Accept, and with Remember, whose handler checks the responses itself
@@ -221,9 +228,16 @@ type program struct {
 // New resolves the program's executable and returns the handler for the configured mode. If the program is missing or
 // not executable, the error is a *stream.ConfigError.
 func New(cfg Config) (stream.Handler, error) {
+	var err error
+	if cfg.Document, err = cfg.Document.withBody(cfg.Body); err != nil {
+		return nil, err
+	}
 	p, err := newProgram(cfg)
 	if err != nil {
 		return nil, err
+	}
+	if cfg.getsDocumentBlocks() {
+		cfg.Document = cfg.Document.forBlocks()
 	}
 	if cfg.NonIdempotent {
 		cfg.Document = cfg.Document.forNonIdempotentRole()
@@ -234,6 +248,7 @@ func New(cfg Config) (stream.Handler, error) {
 	switch {
 	case cfg.Remember != nil:
 		h := newProgramCachingHandler(p, cfg)
+		h.useKeyBody(cfg)
 		if h.ConsumesFileRefs() {
 			h.call = newFileProgram(p, cfg).handle
 		}
@@ -251,7 +266,7 @@ func New(cfg Config) (stream.Handler, error) {
 	case cfg.Frame && cfg.Document != nil:
 		return newFrameDocumentHandler(newFrameHandler(p, cfg), cfg), nil
 	case cfg.Frame && cfg.Blocks:
-		return frameBlockHandler{newFrameHandler(p, cfg)}, nil
+		return frameBlockHandler{frameHandler: newFrameHandler(p, cfg)}, nil
 	case cfg.Frame:
 		return newFrameHandler(p, cfg), nil
 	case cfg.Document == nil:
@@ -312,6 +327,7 @@ func newProgram(cfg Config) (*program, error) {
 	p.StderrLog = &proc.OutputLog{Log: log, Name: "stderr", Level: slog.LevelWarn}
 	p.GreetingLog = &proc.OutputLog{Log: log, Name: "stdout before the first read", Level: slog.LevelWarn}
 	p.logsAllStderr = cfg.LogAllStderr
+	p.callsFunction, p.hasBody = cfg.Function != nil && !cfg.usesFiles(), cfg.Body != ""
 	if cfg.WarnsOfReruns {
 		p.calls.RerunLog = log
 	}

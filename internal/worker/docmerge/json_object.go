@@ -211,3 +211,11 @@ func (o *Object) SetField(name string, value []byte) {
 	rawName, _ := json.Marshal(name) // encoding a string cannot fail
 	o.put(jsonMember{name, string(rawName), string(value)})
 }
+
+// AppendValue appends the JSON text of a field's value, which is null if there is no such field.
+func (o *Object) AppendValue(dst []byte, key string) []byte {
+	if i := o.IndexOf(key); i >= 0 {
+		return append(dst, o.members[i].value...)
+	}
+	return append(dst, "null"...)
+}

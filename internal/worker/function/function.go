@@ -71,7 +71,18 @@ type Settings struct {
 	OutputFiles bool `json:"output_files"`
 	// ReportsImports asks for the messages "imported".
 	ReportsImports bool `json:"reports_imports"`
+	// AlignsResults means that a body of several lines, unless it is a file, has one valid JSON value on each. The response
+	// then has a line for each value: its first result, NoResult or DroppedResult. Each further result follows on a line that
+	// starts with FurtherResult.
+	AlignsResults bool `json:"aligns_results"`
 }
+
+// These mark the lines of a response with Settings.AlignsResults. No JSON value starts with any of them.
+const (
+	NoResult      = "="
+	DroppedResult = "!"
+	FurtherResult = "+"
+)
 
 // A Language says how to start the runner for one kind of source file.
 type Language struct {

@@ -11,6 +11,10 @@ import { BadDocument, DROP } from "./worker.js";
 const BLOCK_CHARS = 1 << 14;
 // The outputs of a generator wait in memory, so an endless one must fail.
 const MAX_GENERATED_CHARS = 64 << 20;
+// With the setting aligns_results, these mark the lines of a block's response.
+const NO_RESULT = "=";
+const DROPPED_RESULT = "!";
+const FURTHER_RESULT = "+";
 
 /** @typedef {import("./frames.js").Frame} Frame */
 /** @typedef {import("./worker.js").Context} Context */
@@ -28,6 +32,7 @@ const MAX_GENERATED_CHARS = 64 << 20;
  * @property {string} args
  * @property {boolean} output_files
  * @property {boolean} reports_imports
+ * @property {boolean} aligns_results
  */
 
 /** Handles the requests of one process. */
@@ -80,7 +85,9 @@ export class Caller {
       const context = new CallContext(frame, call, this.#args);
       /** @type {Output[]} */
       const outputs = [];
+      const isAligned = this.#settings.aligns_results && documents.length > 1;
       for (const document of documents) {
+        const firstOutput = outputs.length;
         let result = this.#call(document, context, frame.directory);
         if (!hasSuspended && (isThenable(result) || isAsyncIterable(result))) {
           hasSuspended = true;
@@ -102,6 +109,7 @@ export class Caller {
           outputs.push(this.#toOutput(result));
         }
         if (call.isCancelled) return;
+        if (isAligned) for (const line of align(outputs.splice(firstOutput))) outputs.push(line);
         call.heartbeat();
       }
       this.#complete(frame, outputs, documents.length);
@@ -274,6 +282,16 @@ function parseRecord({ body, path }) {
       throw new BadDocument("not a JSON document", { cause });
     }
   }
+}
+
+/**
+ * Returns the lines that stand for the outputs of one call in the response to a block.
+ * @param {Output[]} outputs
+ */
+function align(outputs) {
+  const bodies = outputs.filter((output) => typeof output === "string");
+  if (bodies.length === 0) return [outputs.includes(DROP) ? DROPPED_RESULT : NO_RESULT];
+  return bodies.map((body, index) => (index === 0 ? body : FURTHER_RESULT + body));
 }
 
 /** @param {Frame} frame */

@@ -6,6 +6,7 @@ private name, so it always matches the binary. `import weir_sdk` finds the same 
 
 from __future__ import annotations
 
+import gc
 import json
 import os
 import sys
@@ -43,4 +44,9 @@ def _file_name(module_name: str) -> str:
 if __name__ == "__main__":
     _payload = json.loads(os.environb.pop(b"WEIR_RUNNER"))  # The text is UTF-8, whatever the locale.
     sys.meta_path.append(_EmbeddedImporter(_payload["sources"]))
-    import_module(f"{_RUNNER_PACKAGE}._runner").main(_payload["settings"])
+    # The runner's modules are never garbage, so no collection needs to visit them: neither now, nor at the exit.
+    gc.disable()
+    _runner = import_module(f"{_RUNNER_PACKAGE}._runner")
+    gc.freeze()
+    gc.enable()
+    _runner.main(_payload["settings"])

@@ -8,9 +8,10 @@ from __future__ import annotations
 import inspect
 import types
 from collections.abc import AsyncIterator, Coroutine, Generator, Iterator
+from time import monotonic
 from typing import NamedTuple
 
-from ._codec import Decoder, encode, to_list
+from ._codec import Decoder, decode_lines, encode, to_list
 from ._failures import format_error, has_class_name
 from ._frames import Channel, Frame, Heartbeat, to_os_path
 from ._loader import Target
@@ -26,6 +27,10 @@ _MAX_BYTES_PER_CHAR = 4
 # An output is the JSON of a result, or one of these two.
 _NOTHING = ""
 _DROPPED = " "
+# With the setting aligns_results, these mark the lines of a block's response.
+_NO_RESULT = "="
+_DROPPED_RESULT = "!"
+_FURTHER_RESULT = "+"
 
 
 class Call(NamedTuple):
@@ -92,12 +97,13 @@ class Caller:
         if "last" in frame:
             return await self._handle_batch(frames, decode)
         try:
-            documents = _parse_record(frame, decode)
-            self._complete(frame, await self._call_each(frame, documents), len(documents))
+            is_aligned = self._settings["aligns_results"] and _is_block(frame)
+            documents = _parse_valid_lines(frame["body"], decode) if is_aligned else _parse_record(frame, decode)
+            self._complete(frame, await self._call_each(frame, documents, is_aligned), len(documents))
         except BaseException as error:
             self._fail(frames, error)
 
-    async def _call_each(self, frame: Frame, documents: list[object]) -> list[str]:
+    async def _call_each(self, frame: Frame, documents: list[object], is_aligned: bool) -> list[str]:
         if len(documents) > 1 and self._settings["one_call"]:
             raise BadDocument("the record has several documents, and idempotent: false allows only one call for it")
         function, outputs = self._target.function, []
@@ -110,10 +116,14 @@ class Caller:
                 if type(result) is dict:
                     outputs.append(self._encode(result))
                 elif result is not None:
-                    outputs += await self._collect_outputs(result, heartbeat)
+                    collected = await self._collect_outputs(result, heartbeat)
+                    outputs += _align(collected) if is_aligned else collected
                     if "is_cancelled" in frame:
                         break
-                heartbeat.send()
+                elif is_aligned:
+                    outputs.append(_NO_RESULT)
+                if monotonic() >= heartbeat.due_at:  # A call of send would cost as much as a small function.
+                    heartbeat.send()
         return outputs
 
     async def _handle_batch(self, received: list[Frame], decode: Decoder) -> None:
@@ -202,7 +212,7 @@ class Caller:
     def _complete(self, frame: Frame, outputs: list[str], document_count: int) -> None:
         if "is_cancelled" in frame:
             return
-        bodies = [output for output in outputs if output not in (_NOTHING, _DROPPED)]
+        bodies = _results_among(outputs)
         headers = frame.get("header", {})
         is_tombstone = frame.get("body") == "" and headers.get("weir-value") == "null"
         if is_tombstone and self._settings["tombstones"]:
@@ -254,9 +264,34 @@ def _parse_record(frame: Frame, decode: Decoder) -> list[object]:
         try:
             return [decode(frame["body"])]
         except ValueError:
-            return [decode(line) for line in frame["body"].split("\n") if line.strip(" \t\r\ufeff")]
+            return decode_lines(frame["body"], decode)
     except (ValueError, RecursionError) as error:
         raise BadDocument(f"not a JSON document: {error}") from None
+
+
+def _is_block(frame: Frame) -> bool:
+    return "\n" in frame.get("body", "") and frame.get("header", {}).get("weir-record") != "file"
+
+
+def _parse_valid_lines(body: str, decode: Decoder) -> list[object]:
+    """Return the documents of a block whose lines weir has checked. One call of the decoder is faster than many."""
+    try:
+        documents: list[object] = decode("[" + body.replace("\n", ",") + "]")
+    except (ValueError, RecursionError) as error:
+        raise BadDocument(f"not a JSON document: {error}") from None
+    return documents
+
+
+def _results_among(outputs: list[str]) -> list[str]:
+    return list(filter(str.strip, outputs))  # _NOTHING and _DROPPED are blank.
+
+
+def _align(outputs: list[str]) -> list[str]:
+    """Return the lines that stand for the outputs of one call in the response to a block."""
+    bodies = _results_among(outputs)
+    if not bodies:
+        return [_DROPPED_RESULT if _DROPPED in outputs else _NO_RESULT]
+    return [bodies[0], *(_FURTHER_RESULT + body for body in bodies[1:])]
 
 
 def _context_of(frame: Frame, heartbeat: Heartbeat) -> Context:

@@ -26,14 +26,17 @@ except (ImportError, AttributeError):
 
 Decoder = Callable[[str], Any]
 
-_DIGITS_TO_ZERO = bytes.maketrans(b"123456789", b"000000000")
-# An integer of this length may exceed 64 bits, and orjson would round it.
-_LONG_INTEGER = b"0" * 19
+# Turns each digit into 0, keeps the decimal point, and turns any other byte into a space.
+_NUMBER_SHAPES = bytes(
+    ord("0") if byte in b"0123456789" else byte if byte == ord(".") else ord(" ") for byte in range(256)
+)
+# An integer of this length may exceed 64 bits, and orjson would round it. The digits after a point do not matter.
+_LONG_INTEGER = b" " + b"0" * 19
 
 
 def decoder_for(data: bytes) -> Decoder:
     """Return the fastest function that decodes the documents in data exactly."""
-    if _HAS_ORJSON and _LONG_INTEGER not in data.translate(_DIGITS_TO_ZERO):
+    if _HAS_ORJSON and _LONG_INTEGER not in (b" " + data).translate(_NUMBER_SHAPES):
         return _decode_with_orjson
     return decode_exactly
 
@@ -43,6 +46,17 @@ def _decode_with_orjson(text: str) -> object:
         return orjson.loads(text)
     except ValueError:
         return decode_exactly(text)
+
+
+def decode_lines(text: str, decode: Decoder) -> list[object]:
+    """Return the value of each line that is not blank, or raise ValueError."""
+    lines = text.split("\n")
+    if decode is _decode_with_orjson:
+        try:
+            return list(map(orjson.loads, lines))  # Saves a call of a Python function for each line.
+        except ValueError:
+            pass
+    return [decode(line) for line in lines if line.strip(" \t\r\ufeff")]
 
 
 _decoder = json.JSONDecoder()

@@ -130,16 +130,16 @@ class Heartbeat:
     def __init__(self, channel: Channel, frame: Frame) -> None:
         self._channel = channel
         self._frame = frame
-        self._due_at = monotonic() + _HEARTBEAT_SECONDS
+        self.due_at = monotonic() + _HEARTBEAT_SECONDS
         self._is_stopped = False
 
     def send(self) -> None:
         """Send a heartbeat, unless the last one is very recent."""
-        if monotonic() < self._due_at:
+        if monotonic() < self.due_at:
             return
         with self._channel.lock:
             if not self._is_stopped and "is_cancelled" not in self._frame:
-                self._due_at = monotonic() + _HEARTBEAT_SECONDS
+                self.due_at = monotonic() + _HEARTBEAT_SECONDS
                 self._channel.respond(self._frame)
                 self._channel.flush()
 

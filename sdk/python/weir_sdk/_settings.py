@@ -21,3 +21,4 @@ class Settings(TypedDict):
     threads: int
     output_files: bool
     reports_imports: bool
+    aligns_results: bool

@@ -82,6 +82,7 @@ def _remaining_threads() -> list[str]:
 
 
 def _flush_open_files() -> None:
+    gc.unfreeze()  # get_objects leaves out what _bootstrap has frozen, such as sys.stdout.
     for candidate in gc.get_objects():
         with suppress(Exception):  # The file may be closed. isinstance would run the code of proxy objects.
             if issubclass(type(candidate), io.IOBase) and candidate.writable():

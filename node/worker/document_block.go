@@ -1,0 +1,233 @@
+package worker
+
+// A function may get its documents in blocks, which saves a frame for each:
+//
+//  1. The requests for the documents of a block travel as one frame, one on each line.
+//  2. The runner responds with at least one line for each request, in order. See function.Settings.AlignsResults.
+//  3. Each result is merged into its own document, and the documents are emitted as a block.
+//
+// Nothing is emitted unless all of that succeeds. Otherwise frameBlockHandler sends the lines one by one, so that a bad
+// line fails alone. With batch or remember, each line is a call of its own anyway, and only the outputs are joined.
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"sync"
+
+	"weir/internal/base/jsonl"
+	"weir/internal/worker/docmerge"
+	"weir/internal/worker/function"
+	"weir/internal/worker/pool"
+	"weir/stream"
+)
+
+// errNeedsSingleLines makes a block go line by line before any call.
+var errNeedsSingleLines = stream.Poison(errors.New("the block has a line that is not one document"))
+
+// forBlocks returns a copy of d for which a record of several lines is a block. d may be nil.
+func (d *Document) forBlocks() *Document {
+	if d == nil {
+		return nil
+	}
+	extended := *d
+	extended.takesBlocks = true
+	return &extended
+}
+
+// isBlock reports whether each line of r is a document that succeeds or fails by itself. d may be nil.
+func (d *Document) isBlock(r *stream.Record) bool {
+	return d != nil && d.takesBlocks && hasIndependentLines(r) && !jsonl.Valid(r.Body)
+}
+
+// requestForLine returns what the program gets for one line of a block, or nil for a blank line. If d is nil, that is the
+// line itself.
+func (d *Document) requestForLine(ctx context.Context, role string, line stream.Record) (request []byte, _ error) {
+	if d == nil {
+		return line.Body, nil
+	}
+	err := withDocuments(d, role, func(_ context.Context, r stream.Record, _ stream.Emitter) error {
+		if request != nil {
+			return stream.Poison(errors.New("a line of a block has several documents"))
+		}
+		request = r.Body
+		return nil
+	})(ctx, line, new(responseCollector))
+	return request, err
+}
+
+// mergeLineResult replaces the responses to one line of a block by the line's outputs. d may be nil.
+func (p *program) mergeLineResult(ctx context.Context, d *Document, line stream.Record, result *lineResult) {
+	if d == nil || result.err != nil {
+		return
+	}
+	responses := lineResult{outs: result.outs}
+	result.outs, result.size = nil, 0
+	result.err = withDocuments(d, p.role, func(ctx context.Context, _ stream.Record, em stream.Emitter) error {
+		return responses.emitTo(ctx, em)
+	})(ctx, line, result)
+	for _, out := range result.outs {
+		if len(out.Body) >= p.MaxOutput {
+			result.err = p.mergedTooLargeError()
+		}
+	}
+}
+
+func (p *program) mergedTooLargeError() error {
+	return stream.Poison(fmt.Errorf("the merged document has more than %d bytes: raise record-max", p.MaxOutput-1))
+}
+
+// A documentBlock is a block whose requests are in flight. It is also the emitter that collects their responses.
+type documentBlock struct {
+	stream.Emitter
+	documents docmerge.Block // empty without Document.Merge
+	count     int            // of the requests
+	requests  []byte         // newline-terminated, as are responses and output
+	responses []byte
+	output    []byte
+	response  docmerge.Object // scratch space
+	err       error
+}
+
+var documentBlockPool = sync.Pool{New: func() any { return new(documentBlock) }}
+
+func (b *documentBlock) Emit(_ context.Context, out stream.Out) error {
+	b.responses = append(append(b.responses, out.Body...), '\n')
+	return nil
+}
+
+func (b *documentBlock) release() {
+	b.documents.Reset()
+	b.Emitter, b.count, b.err = nil, 0, nil
+	b.requests, b.responses, b.output = b.requests[:0], b.responses[:0], b.output[:0]
+	documentBlockPool.Put(b)
+}
+
+// documentBlocks implements pool.Results.
+type documentBlocks []*documentBlock
+
+func (bs documentBlocks) To(i int) stream.Emitter { return bs[i] }
+
+func (bs documentBlocks) Nack(i int, err error) { bs[i].err = err }
+
+// sendDocuments is poolHandler.handle for blocks of documents.
+func (h frameBlockHandler) sendDocuments(ctx context.Context, records []stream.Record, results pool.Results) error {
+	blocks := make(documentBlocks, len(records))
+	requests := pool.Subset{Parent: blocks}
+	for i := range records {
+		b := documentBlockPool.Get().(*documentBlock)
+		defer b.release()
+		blocks[i], b.Emitter = b, results.To(i)
+		if b.err = h.addDocuments(ctx, b, records[i]); b.err == nil {
+			requests.Add(records, i)
+			requests.Records[len(requests.Records)-1].Body = bytes.TrimSuffix(b.requests, newline)
+		}
+	}
+	if len(requests.Records) > 0 {
+		if err := h.submit(ctx, requests.Records, &requests); err != nil {
+			return err
+		}
+	}
+	for i, b := range blocks {
+		if b.err == nil {
+			b.err = h.mergeResponses(ctx, b, &records[i])
+		}
+		if b.err == nil {
+			b.err = h.emitLines(ctx, b.output, &records[i], b.Emitter)
+		}
+		if b.err != nil {
+			results.Nack(i, b.err)
+		}
+	}
+	return nil
+}
+
+// addDocuments parses the lines of r into b, and builds their requests.
+func (h frameBlockHandler) addDocuments(ctx context.Context, b *documentBlock, r stream.Record) error {
+	if h.document.Merge {
+		b.documents.Grow(len(r.Body))
+	}
+	var storage [1]*documentMerger
+	for line := range bytes.SplitSeq(r.Body, newline) {
+		r.Body = line
+		docs, err := appendDocuments(storage[:0], &r, h.document, h.role)
+		if err != nil || len(docs) > 1 {
+			return errNeedsSingleLines
+		}
+		for _, doc := range docs {
+			request, err := h.document.request(ctx, doc, b.requests[len(b.requests):])
+			if err != nil {
+				return errNeedsSingleLines
+			}
+			b.requests = append(append(b.requests, request...), '\n')
+			if b.count++; h.document.Merge {
+				b.documents.Add(&doc.fields)
+			}
+		}
+		releaseDocuments(docs)
+	}
+	if b.count < 2 { // The runner would not recognize the frame as a block.
+		return errNeedsSingleLines
+	}
+	return nil
+}
+
+// mergeResponses fills b.output with the outputs of all documents.
+func (h frameBlockHandler) mergeResponses(ctx context.Context, b *documentBlock, r *stream.Record) error {
+	index := -1
+	b.output = slices.Grow(b.output, len(r.Body)+len(b.responses))
+	for line := range bytes.SplitSeq(bytes.TrimSuffix(b.responses, newline), newline) {
+		response, isFurther := bytes.CutPrefix(line, []byte(function.FurtherResult))
+		if !isFurther {
+			index++
+		}
+		if index < 0 || index >= b.count {
+			break
+		}
+		if err := h.mergeResponse(ctx, b, index, response); err != nil {
+			return err
+		}
+	}
+	if index != b.count-1 || len(b.responses) == 0 {
+		return fmt.Errorf("%s did not respond to each of the %d documents of a block from role %s", h.Name, b.count, r.From)
+	}
+	return nil
+}
+
+// mergeResponse appends the output for one line of the runner's response, which belongs to the document at index.
+func (h frameBlockHandler) mergeResponse(ctx context.Context, b *documentBlock, index int, response []byte) error {
+	d, start := h.document, len(b.output)
+	if string(response) == function.DroppedResult && d.Merge {
+		return nil
+	}
+	if string(response) == function.DroppedResult || string(response) == function.NoResult {
+		response = nil
+	}
+	if h.checker != nil {
+		if err := h.checker.accept.Check(ctx, response); err != nil {
+			return err
+		}
+	}
+	switch b.response.Reset(); {
+	case !d.Merge && response == nil:
+		return nil
+	case !d.Merge:
+		b.output = append(b.output, response...)
+	case response == nil:
+		b.output = append(b.output, b.documents.Text(index)...)
+	case d.Under != "" && jsonl.Valid(response):
+		b.response.SetField(d.Under, response)
+		b.output = b.documents.AppendMerged(b.output, index, &b.response)
+	case d.Under == "" && b.response.TryAddMembers(response):
+		b.output = b.documents.AppendMerged(b.output, index, &b.response)
+	default:
+		return stream.Poison(fmt.Errorf("role %s gave no JSON object: %.80q", h.role, response))
+	}
+	if len(b.output)-start >= h.MaxOutput {
+		return h.mergedTooLargeError()
+	}
+	b.output = append(b.output, '\n')
+	return nil
+}

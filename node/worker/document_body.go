@@ -1,0 +1,58 @@
+package worker
+
+// With the key body, a program gets only a part of each document. The request takes the document's place before anything
+// else sees it, so batches and the response cache need no special case. A merge still uses the entire document.
+
+import (
+	"cmp"
+	"context"
+
+	"weir/internal/base/jsonl"
+	"weir/internal/worker/callfilter"
+	"weir/internal/worker/docmerge"
+	"weir/stream"
+)
+
+// A requestBuilder is the compiled key body of a program.
+type requestBuilder struct {
+	filter *callfilter.Body
+	picked []callfilter.PickedField // nil unless the filter only picks fields, whose bytes are then copied
+}
+
+// withBody returns a copy of d that builds each request by a filter, or d itself if the filter is empty. d may be nil.
+func (d *Document) withBody(text string) (*Document, error) {
+	filter, err := callfilter.CompileBody(text)
+	switch {
+	case err != nil:
+		return nil, &stream.ConfigError{Err: err}
+	case filter == nil:
+		return d, nil
+	}
+	extended := *cmp.Or(d, new(Document))
+	extended.body = &requestBuilder{filter, callfilter.PickedFields(text)}
+	return &extended, nil
+}
+
+// request returns the line that the program gets for a document. It may use the memory of scratch, which must be empty. An
+// error of the filter is a stream.Poison.
+func (d *Document) request(ctx context.Context, doc *documentMerger, scratch []byte) ([]byte, error) {
+	switch {
+	case d.body == nil:
+		return jsonl.ToSingleLine(doc.text), nil
+	case d.body.picked == nil && doc.mayBeNonFinite:
+		return d.body.filter.Build(ctx, nonFiniteToNull(doc.text))
+	case d.body.picked == nil:
+		return d.body.filter.Build(ctx, doc.text)
+	}
+	fields := &doc.fields
+	if doc.mayBeNonFinite { // doc.fields has null instead.
+		fields = new(docmerge.Object)
+		fields.AddMembers(doc.text)
+	}
+	separator := byte('{')
+	for _, p := range d.body.picked {
+		scratch = append(append(append(scratch, separator, '"'), p.Name...), `":`...)
+		scratch, separator = fields.AppendValue(scratch, p.Field), ','
+	}
+	return jsonl.ToSingleLine(append(scratch, '}')), nil
+}
