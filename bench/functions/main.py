@@ -4,24 +4,29 @@ The tools take turns, each run has a new directory, and every output must equal 
 """
 
 import argparse
+import json
 import os
 import shutil
 import sys
 import tempfile
-from dataclasses import dataclass, field
+from collections.abc import Callable
+from dataclasses import dataclass, field, replace
 from importlib import import_module
 from importlib.util import find_spec
 from pathlib import Path
 from statistics import median
+from typing import Any
 
 import measure
+import tables
 import thumbnails
 from workloads import CORES, WORKLOADS, Variant, Workload
 
 _SOURCE = Path(__file__).resolve().parent
 _MODEL = "Xenova/all-MiniLM-L6-v2"
 _MAX_NODE_MIB = 100
-_ROW = "  {:22} {:>7} {:>7} {:>17} {:>8} {:>9}  {}"
+_MAX_TABLE_NODE_MIB = 200
+_ROW = "  {:22} {:>7} {:>7} {:>17} {:>10} {:>8} {:>9}  {}"
 
 
 @dataclass
@@ -30,6 +35,7 @@ class _Tool:
     command: list[str]
     runs: int
     variant: Variant | None = None  # only for weir
+    pipeline: str = ""  # only for weir, in a job over Parquet
     measurements: list[measure.Measurement] = field(default_factory=list)
 
 
@@ -62,16 +68,20 @@ def _choose_tools(workload: Workload, options: argparse.Namespace) -> list[_Tool
     return tools
 
 
+def _write_project(directory: Path, pipeline: str, variant: Variant) -> None:
+    shutil.copy(_SOURCE / "tasks.py", directory)
+    (directory / "weir.yaml").write_text(pipeline)
+    if not variant.uses_orjson:
+        (directory / "orjson.py").write_text("raise ImportError('hidden by the benchmark')\n")
+
+
 def _run_once(workload: Workload, tool: _Tool, input_path: Path, checker: measure.OutputChecker) -> None:
     with tempfile.TemporaryDirectory() as name:
         directory = Path(name)
         env = {**os.environ, "OMP_NUM_THREADS": "1", "ORT_DISABLE_TELEMETRY": "1", "PYTHONPATH": name}
         os.link(input_path, directory / "in.jsonl")
         if tool.variant:
-            shutil.copy(_SOURCE / "tasks.py", directory)
-            (directory / "weir.yaml").write_text(workload.pipeline(tool.variant))
-            if not tool.variant.uses_orjson:
-                (directory / "orjson.py").write_text("raise ImportError('hidden by the benchmark')\n")
+            _write_project(directory, workload.pipeline(tool.variant), tool.variant)
         try:
             tool.measurements.append(measure.run(tool.command, directory, env))
             checker.check(directory / "out.jsonl")
@@ -79,25 +89,27 @@ def _run_once(workload: Workload, tool: _Tool, input_path: Path, checker: measur
             sys.exit(f"{tool.name}: {error}")
 
 
-def _print_row(tool: _Tool, pool: _Tool) -> None:
+def _print_row(tool: _Tool, pool: _Tool, max_node_mib: int = _MAX_NODE_MIB) -> None:
     runs = tool.measurements
     seconds = median(run.seconds for run in runs)
     # A machine's speed drifts, so each run is compared with the pool's run of the same round.
     rounds = list(zip(runs, pool.measurements))
     ratio = median(run.seconds / base.seconds for run, base in rounds)
     working_ratio = median(run.working_seconds / base.working_seconds for run, base in rounds)
+    cpu_ratio = median(run.cpu_seconds / base.cpu_seconds for run, base in rounds)
     total_mib, main_mib = max(run.total_mib for run in runs), max(run.main_mib for run in runs)
     notes = []
     if tool.variant and (target := tool.variant.target):
         notes.append(f"{target}: {'met' if ratio <= target else 'MISSED'}")
-    if tool.variant and main_mib > _MAX_NODE_MIB:
-        notes.append(f"{_MAX_NODE_MIB} MiB: MISSED")
-    cells = [f"{value:.2f}" for value in (seconds, ratio, working_ratio)]
+    if tool.variant and main_mib > max_node_mib:
+        notes.append(f"{max_node_mib} MiB: MISSED")
+    cells = [f"{value:.2f}" for value in (seconds, ratio, working_ratio, cpu_ratio)]
     print(_ROW.format(tool.name, *cells, round(total_mib), round(main_mib), ", ".join(notes)).rstrip(), flush=True)
 
 
 def _run_workload(workload: Workload, options: argparse.Namespace) -> None:
-    print(f"{workload.title}, on {workload.processes} processes", flush=True)
+    scale = f", times {options.scale:g}" if options.scale != 1 else ""
+    print(f"{workload.title}{scale}, on {workload.processes} processes", flush=True)
     if workload.function == "embed":
         if not _is_installed("the job", ["huggingface_hub", "onnxruntime", "tokenizers"]):
             return
@@ -142,23 +154,95 @@ def _run_thumbnails(options: argparse.Namespace) -> None:
         _print_row(tool, pool)
 
 
+def _run_over_parquet(
+    tools: list[_Tool], write_input: Callable[[Path], None], output: str, check: Callable[[_Tool, Path], bool]
+) -> None:
+    """Time tools that read in.parquet. check reports whether an output is right, and sees the first tool's first."""
+    with tempfile.TemporaryDirectory() as inputs:
+        write_input(Path(inputs, "in.parquet"))
+        for tool in tools * tools[0].runs:
+            with tempfile.TemporaryDirectory() as name:
+                directory = Path(name)
+                os.link(Path(inputs, "in.parquet"), directory / "in.parquet")
+                if tool.variant:
+                    _write_project(directory, tool.pipeline, tool.variant)
+                try:
+                    env = {**os.environ, "PYTHONPATH": name}
+                    tool.measurements.append(measure.run(tool.command, directory, env, output))
+                except measure.RunError as error:
+                    sys.exit(f"{tool.name}: {error}")
+                if not check(tool, directory / output):
+                    sys.exit(f"{tool.name}: the output differs from that of {tools[0].name}")
+    for tool in tools:
+        _print_row(tool, tools[0], _MAX_TABLE_NODE_MIB)
+
+
+def _weir_tool(variant: Variant, pipeline: str, options: argparse.Namespace) -> _Tool:
+    command = [options.weir, "run", "weir.yaml", "--data-dir", "data"]
+    return _Tool(variant.name, command, options.runs, variant, pipeline)
+
+
+def _run_table(options: argparse.Namespace) -> None:
+    rows = round(tables.ROWS * options.scale)
+    print(f"two columns added to {rows:,} rows of Parquet, on {CORES} processes", flush=True)
+    if not _is_installed("the job", ["pyarrow", "orjson"]):
+        return
+    tools = [
+        _Tool("pool with pyarrow", [sys.executable, str(_SOURCE / "tables.py"), str(CORES)], options.runs),
+        _weir_tool(Variant("weir, tuned", 1.1, "block", True), tables.score_pipeline(CORES, is_tuned=True), options),
+        _weir_tool(Variant("weir", 2.2, "line", True), tables.score_pipeline(CORES, is_tuned=False), options),
+    ]
+    expected: list[Any] = []
+
+    def check(tool: _Tool, path: Path) -> bool:
+        table = tables.read_scored(path)
+        if not expected:
+            expected.append(table)
+        keeps_types = tool.variant is None or tool.variant.records == "block"
+        names = expected[0].column_names if keeps_types else ["id", "words", "slow"]
+        return bool(table.select(names).equals(expected[0].select(names)))
+
+    _run_over_parquet(tools, lambda path: tables.write_orders(path, rows), "out.parquet", check)
+
+
+def _run_sum(options: argparse.Namespace) -> None:
+    rows = round(tables.REQUESTS * options.scale)
+    print(f"count and sum over {rows:,} rows of Parquet", flush=True)
+    if not _is_installed("the job", ["pyarrow"], "duckdb"):
+        return
+    tools = [
+        _Tool("DuckDB", ["duckdb", "-init", os.devnull, "-c", tables.SUM_SQL], options.runs),
+        _weir_tool(Variant("weir", 4), tables.sum_pipeline(), options),
+    ]
+    outputs = set()
+
+    def check(_tool: _Tool, path: Path) -> bool:
+        outputs.add(frozenset(tuple(json.loads(line).items()) for line in path.read_text().splitlines()))
+        return len(outputs) == 1
+
+    _run_over_parquet(tools, lambda path: tables.write_requests(path, rows), "out.jsonl", check)
+
+
 def _main() -> None:
-    functions = [workload.function for workload in WORKLOADS] + ["thumbnail"]
+    other_jobs = {"thumbnail": _run_thumbnails, "table": _run_table, "sum": _run_sum}
+    functions = [workload.name or workload.function for workload in WORKLOADS] + list(other_jobs)
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.ArgumentDefaultsHelpFormatter)
     parser.add_argument("--weir", default="weir", help="the program")
-    parser.add_argument("--jobs", nargs="+", choices=functions, default=functions, help="the functions to run")
+    parser.add_argument("--jobs", nargs="+", choices=functions, default=functions, help="the jobs to run")
+    parser.add_argument("--scale", type=float, default=1, help="a factor for the number of rows")
     parser.add_argument("--runs", type=int, default=3, help="rounds, of which the median is printed")
     parser.add_argument("--peer-runs", type=int, default=1, help="rounds in which Dask and Celery take part")
     options = parser.parse_args()
     if options.runs < 1:
         parser.error("--runs must be at least 1")
     options.weir = os.path.abspath(shutil.which(options.weir) or parser.error(f"there is no program {options.weir}"))
-    print(_ROW.format("", "seconds", "ratio", "without start-up", "all MiB", "main MiB", "target"))
+    print(_ROW.format("", "seconds", "ratio", "without start-up", "CPU ratio", "all MiB", "main MiB", "target"))
     for workload in WORKLOADS:
-        if workload.function in options.jobs:
-            _run_workload(workload, options)
-    if "thumbnail" in options.jobs:
-        _run_thumbnails(options)
+        if (workload.name or workload.function) in options.jobs:
+            _run_workload(replace(workload, rows=max(1, round(workload.rows * options.scale))), options)
+    for name, run_job in other_jobs.items():
+        if name in options.jobs:
+            run_job(options)
 
 
 if __name__ == "__main__":

@@ -4,6 +4,7 @@ import contextlib
 import json
 import math
 import os
+import resource
 import signal
 import subprocess
 import time
@@ -16,6 +17,8 @@ from tasks import Document
 _TIMEOUT_SECONDS = 300
 # Sampling walks the page tables of each process, which takes CPU time from the command.
 _SAMPLE_SECONDS = 0.5
+# The kernel dates files by a coarse clock, so a write may seem to precede the call that has caused it.
+_FILE_TIME_STEP_SECONDS = 0.004
 # Floating-point results depend slightly on which texts share a batch.
 _VECTOR_TOLERANCE = 1e-4
 
@@ -30,6 +33,7 @@ class Measurement:
 
     seconds: float  # from the start of the command to its exit
     working_seconds: float  # from the first call of the function to the last write of the output
+    cpu_seconds: float  # user and system, of all processes that the command has waited for
     total_mib: float
     main_mib: float  # of the first process alone, which for weir is the node
 
@@ -37,6 +41,7 @@ class Measurement:
 def run(command: list[str], directory: Path, env: dict[str, str], output: str = "out.jsonl") -> Measurement:
     """Run a command that writes the file or directory output, and then kill what it has left in its process group."""
     total_mib = main_mib = 0.0
+    cpu_before = _children_cpu_seconds()
     with (directory / "log").open("w") as log, ThreadPoolExecutor(1) as executor:
         started_at = time.monotonic()
         process = subprocess.Popen(command, cwd=directory, env=env, stdout=log, stderr=log, start_new_session=True)
@@ -51,9 +56,16 @@ def run(command: list[str], directory: Path, env: dict[str, str], output: str = 
     code, exited_at = exited.result()
     if code != 0:
         raise RunError(f"exit code {code}:\n{(directory / 'log').read_text()[-2000:]}")
-    first_call_at = min(map(float, (directory / "first-calls").read_text().split()))
-    working_seconds = (directory / output).stat().st_mtime - first_call_at
-    return Measurement(exited_at - started_at, working_seconds, total_mib, main_mib)
+    working_seconds = seconds = exited_at - started_at
+    if (directory / "first-calls").exists():  # A job without a function has none.
+        first_call_at = min(map(float, (directory / "first-calls").read_text().split()))
+        working_seconds = max((directory / output).stat().st_mtime - first_call_at, _FILE_TIME_STEP_SECONDS)
+    return Measurement(seconds, working_seconds, _children_cpu_seconds() - cpu_before, total_mib, main_mib)
+
+
+def _children_cpu_seconds() -> float:
+    usage = resource.getrusage(resource.RUSAGE_CHILDREN)
+    return usage.ru_utime + usage.ru_stime
 
 
 def _tree_mib(pid: int) -> list[float]:

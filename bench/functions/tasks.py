@@ -22,6 +22,12 @@ def classify(doc: Document) -> Document:
     return {**doc, "words": len(doc["text"].split()), "slow": doc["ms"] > 500}
 
 
+def score(doc: Document) -> Document:
+    """Return only the two fields that classify adds, for `output: merge`."""
+    record_first_call()
+    return {"words": len(doc["text"].split()), "slow": doc["ms"] > 500}
+
+
 def compute(doc: Document) -> Document:
     """Use the CPU for about a millisecond."""
     record_first_call()

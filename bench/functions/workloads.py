@@ -19,6 +19,7 @@ class Variant:
     target: float | None  # the wanted time, relative to the pool
     records: str = "line"
     uses_orjson: bool = False
+    merges: bool = False  # score gets two fields of each row, and its result is merged into the row
 
 
 @dataclass(frozen=True)
@@ -31,6 +32,7 @@ class Workload:
     chunk_rows: int  # the other tools send this many rows to a process together
     variants: list[Variant]
     processes: int = CORES
+    name: str = ""  # for --jobs; the default is the function's name
 
     def write_input(self, path: Path) -> None:
         """Write the same rows on every call. Of six values of ms, one is far above the others."""
@@ -49,6 +51,8 @@ class Workload:
         }
         if self.function == "embed":
             work["batch"] = {"lines": self.chunk_rows}
+        if variant.merges:
+            work.update(function="tasks.py:score", output="merge", body="{text, ms}")
         roles = {
             "read": {"tap": {"file": "in.jsonl"}, "records": variant.records},
             "work": work,
@@ -69,6 +73,18 @@ WORKLOADS = [
             Variant("weir, blocks, orjson", 0.75, records="block", uses_orjson=True),
         ],
     ),
+    Workload(
+        "500,000 cheap rows, merged in blocks with body",
+        "classify",
+        rows=500_000,
+        chunk_rows=2000,
+        variants=[
+            Variant("weir", None, records="block", merges=True),
+            Variant("weir, orjson", 0.7, records="block", merges=True, uses_orjson=True),
+        ],
+        name="merge",
+    ),
+    Workload("ten rows", "classify", rows=10, chunk_rows=2000, variants=[Variant("weir", 1.3)], name="ten"),
     Workload("5,000 calls of 1 ms", "compute", rows=5000, chunk_rows=100, variants=[Variant("weir", 1.2)]),
     Workload(
         "3,000 embeddings, 32 at a time",
