@@ -150,6 +150,7 @@ func (b *roleBuilder) openSink() (stream.Sink, error) {
 	env.Env = b.connectorEnv()
 	env.FileTable, env.FileTaps = b.fileTable(), b.plan.FileTaps()
 	b.result.FileTable = env.FileTable
+	env.InputTables = b.inputTablesFunc()
 	env.Stdout = cmp.Or[io.Writer](b.Stdout, os.Stdout)
 	sink, err := kinds.OpenSink(b.plan.File().Roles[b.name].Sink, env)
 	if err != nil {

@@ -3,6 +3,7 @@ package assemble
 import (
 	"cmp"
 	"context"
+	"fmt"
 	"os"
 	"path/filepath"
 	"regexp"
@@ -14,6 +15,7 @@ import (
 	"weir/internal/connector"
 	"weir/internal/connector/kinds"
 	"weir/internal/plan"
+	"weir/stream"
 )
 
 // StoredProgress is what earlier runs have stored about the input of one tap.
@@ -35,12 +37,7 @@ func Inspect(ctx context.Context, p *plan.Plan, name string, stored StoredProgre
 	if t := kinds.TapTraits(r.Tap); t.File == "" && len(t.Globs)+len(t.Objects) == 0 {
 		return connector.Inspection{Verified: !t.Remote} // A server may have deleted old messages or rows.
 	}
-	// Open a tap without a data directory, so that it cannot disturb the files of one that runs.
-	b, cfg := &roleBuilder{plan: p, name: name}, p.TapConfig(name, r.Records)
-	cfg.Env.Env = b.connectorEnv()
-	cfg.Env.DataDir = os.DevNull // "until: end" demands a data directory, but these taps write only to Text.LedgerDir.
-	cfg.Env.Text = b.textConfig(plan.TapConfig{Env: cfg.Env})
-	tap, err := kinds.OpenTap(r.Tap, cfg.Env)
+	tap, err := openForInspection(p, name)
 	if err != nil {
 		return connector.Inspection{} // The run reports the error.
 	}
@@ -62,6 +59,48 @@ func Inspect(ctx context.Context, p *plan.Plan, name string, stored StoredProgre
 		query.Progress = append(query.Progress, connector.PartitionProgress{Partition: c.Partition, Ledger: c.Ledger, Position: c.Position, Acked: c.Next > 0})
 	}
 	return inspector.InspectInput(ctx, query)
+}
+
+// openForInspection opens a tap without a data directory, so that it cannot disturb the files of one that runs.
+func openForInspection(p *plan.Plan, name string) (stream.Tap, error) {
+	r := p.File().Roles[name]
+	b, cfg := &roleBuilder{plan: p, name: name}, p.TapConfig(name, r.Records)
+	cfg.Env.Env = b.connectorEnv()
+	cfg.Env.DataDir = os.DevNull // "until: end" demands a data directory, but a tap that reads no records writes nothing there.
+	cfg.Env.Text = b.textConfig(plan.TapConfig{Env: cfg.Env})
+	return kinds.OpenTap(r.Tap, cfg.Env)
+}
+
+// inputTablesFunc returns connector.SinkEnv.InputTables for the role.
+func (b *roleBuilder) inputTablesFunc() func(context.Context, int) ([]connector.InputTable, error) {
+	taps := b.plan.TypedTapsOf(b.name)
+	if len(taps) == 0 {
+		return nil
+	}
+	return func(ctx context.Context, maxFiles int) (all []connector.InputTable, _ error) {
+		for _, name := range taps {
+			tables, err := describeTables(ctx, b.plan, name, maxFiles)
+			if err != nil {
+				return nil, fmt.Errorf("role %s: %w", name, err)
+			}
+			all = append(all, tables...)
+		}
+		return all, nil
+	}
+}
+
+func describeTables(ctx context.Context, p *plan.Plan, name string, maxFiles int) ([]connector.InputTable, error) {
+	if err := p.File().CheckVariables(name); err != nil {
+		return nil, err
+	}
+	tap, err := openForInspection(p, name)
+	if err != nil {
+		return nil, err
+	}
+	if describe := connector.TapCapabilitiesOf(tap).DescribeTables; describe != nil {
+		return describe(ctx, maxFiles)
+	}
+	return nil, nil
 }
 
 // namePlaceholder matches a placeholder in the name of a sink's file, such as {json:day} or %Y.

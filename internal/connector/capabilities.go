@@ -72,6 +72,9 @@ type TapCapabilities struct {
 	// GuardRestarts is set for a tap that restarts a program. It is called before Open, with a function that the tap must
 	// consult before each restart.
 	GuardRestarts func(harm func() RepeatHarm)
+	// DescribeTables returns the columns of the tap's table, or of the Parquet files among its first maxFiles files. It reads
+	// no rows, and may be called on any node that sees the input.
+	DescribeTables func(ctx context.Context, maxFiles int) ([]InputTable, error)
 }
 
 // TapCapabilitiesOf returns the capabilities of a tap. A nil tap has none.
@@ -127,6 +130,11 @@ func TapCapabilitiesOf(tap stream.Tap) TapCapabilities {
 	}
 	if t, ok := tap.(interface{ GuardRestarts(func() RepeatHarm) }); ok {
 		caps.GuardRestarts = t.GuardRestarts
+	}
+	if t, ok := tap.(interface {
+		DescribeTables(context.Context, int) ([]InputTable, error)
+	}); ok {
+		caps.DescribeTables = t.DescribeTables
 	}
 	return caps
 }

@@ -7,6 +7,7 @@
 package connector
 
 import (
+	"context"
 	"fmt"
 	"io"
 	"log/slog"
@@ -111,6 +112,8 @@ type SinkEnv struct {
 	SinkOptions
 	Stdout io.Writer
 	Feed   UpstreamTaps // describes the upstream taps, which feed this sink
+	// InputTables describes the input of the upstream taps, up to maxFiles files of each. It is nil if no tap has types.
+	InputTables func(ctx context.Context, maxFiles int) ([]InputTable, error)
 
 	// FileTable records the outputs of a sink that names them. If it is nil, the sink keeps a table in memory.
 	FileTable *filetable.Table

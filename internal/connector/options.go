@@ -103,6 +103,11 @@ func (o *TapOptions) CheckText(d *configkey.Decoder, n configkey.Node) error {
 // expectsParquet reports whether the options are valid only for Parquet files.
 func (o *TapOptions) expectsParquet() bool { return o.Columns != nil && !o.CSV }
 
+// MayReadParquet reports whether a tap of files or objects with these options would accept a Parquet file.
+func (o TapOptions) MayReadParquet() bool {
+	return !o.Follow && !o.CSV && o.Events == nil && o.JSON == "" && o.Encoding == ""
+}
+
 // checkEncoding rejects options that cannot be combined with the key "encoding".
 func (o *TapOptions) checkEncoding(d *configkey.Decoder, n configkey.Node) error {
 	if o.Encoding == "" {
@@ -136,6 +141,7 @@ type SinkOptions struct {
 	CSV          bool
 	KeepFormulas bool // Do not escape CSV cells that a spreadsheet would treat as formulas.
 	Columns      []Column
+	InputTypes   bool // Take the columns from the taps upstream. Columns then overrides single ones.
 	Hive         bool // Omit the columns that appear as key=value directories in the file's path.
 }
 
@@ -157,6 +163,8 @@ func (o *SinkOptions) Keys() configkey.Set {
 			"With guard, a cell of CSV that a spreadsheet would take for a formula gets a leading apostrophe (default: guard)."),
 		"columns": columnsType().Bind(&o.Columns, configkey.ChangesFormat,
 			"The columns of a Parquet file and their types (default: inferred from the first rows)."),
+		"types": configkey.EnumBool("input", "input").Bind(&o.InputTypes, configkey.ChangesFormat,
+			"With input, a Parquet file gets the column types of the Parquet or Postgres taps upstream, and columns overrides single ones."),
 		"hive": configkey.Bool.Bind(&o.Hive, configkey.ChangesFormat, "Omits from the files the fields that already appear in key=value directories of the name."),
 	}
 }

@@ -1,6 +1,9 @@
 package connector
 
-import "io"
+import (
+	"io"
+	"log/slog"
+)
 
 // An Encoding converts JSON lines to the rows of a file format with fixed columns, such as CSV or Parquet. File and
 // object sinks use it. All files of one sink have the same columns, which are declared, inferred from the first lines,
@@ -55,6 +58,9 @@ type ChunkedRowBuffer interface {
 // files cannot simply be concatenated, so the encoding provides methods that combine them.
 type FileEncoding interface {
 	Encoding
+	// ChooseSchema is InferSchema for the sink's final columns. It takes types from inputs if the sink has `types: input`,
+	// and otherwise warns of those that change. It fails if inputs disagree.
+	ChooseSchema(lines [][]byte, inputs []InputTable, log *slog.Logger) error
 	// Join writes one file with the rows of all the given files. It fails if their columns differ and it cannot convert
 	// them.
 	Join(w io.Writer, files []*io.SectionReader) error
@@ -65,3 +71,10 @@ type FileEncoding interface {
 
 // A Column is the name and type of a declared Parquet column.
 type Column struct{ Name, Type string }
+
+// An InputTable describes a Parquet file or a Postgres table that a tap reads. Either Schema or Columns is set.
+type InputTable struct {
+	Name    string   // for messages
+	Schema  []byte   // in the form of Encoding.Schema
+	Columns []Column // a column whose Type is "" has no counterpart in Parquet
+}

@@ -40,6 +40,7 @@ type TapTraits struct {
 	WholeFiles bool // The tap can make one record of each file.
 	Follows    bool // The tap reads growing files. Reading one again may group its lines into different blocks.
 	Journals   bool // The tap needs a journal in the data directory to give a reread line the same ID, even without blocks.
+	HasTypes   bool // The input may have typed columns, which TapCapabilities.DescribeTables reports.
 	Trickles   bool // The input is slow: lines arrive more or less one at a time, and should reach a sink that way.
 
 	Program Program        // the program whose output the tap reads

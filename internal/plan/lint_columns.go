@@ -4,6 +4,8 @@ package plan
 
 import (
 	"fmt"
+	"maps"
+	"slices"
 
 	"weir/internal/connector/kinds"
 )
@@ -15,7 +17,7 @@ func (p *Plan) lintInferredColumns(name string) []string {
 	// columnsKey is the YAML key under which the user could list the columns. It is "" unless the role is a sink that infers
 	// them.
 	columnsKey := kinds.ColumnDeclarationKey(r.Sink)
-	if columnsKey == "" {
+	if columnsKey == "" || r.Sink.InputTypes && (r.Sink.Columns != nil || !p.mayGetNewFields(name)) {
 		return nil
 	}
 	if tap := p.unboundedTapOf(name); tap != "" {
@@ -26,4 +28,45 @@ func (p *Plan) lintInferredColumns(name string) []string {
 		return []string{fmt.Sprintf("has %d nodes that each guess their columns, so the files may differ: list them under %s on the sink", r.Nodes, columnsKey)}
 	}
 	return nil
+}
+
+// mayGetNewFields reports whether the rows that reach a sink may have fields that no typed tap describes.
+func (p *Plan) mayGetNewFields(sink string) bool {
+	return slices.ContainsFunc(p.upstreamRoles(sink), func(name string) bool {
+		return !p.role(name).tapTraits.HasTypes && !p.role(name).passesLinesUnchanged()
+	})
+}
+
+// upstreamRoles returns the roles whose records reach a role, sorted by name.
+func (p *Plan) upstreamRoles(role string) []string {
+	return slices.DeleteFunc(slices.Sorted(maps.Keys(p.index.Upstream(nil, role))), func(name string) bool { return name == role })
+}
+
+// TypedTapsOf returns the taps upstream of a sink whose input may have typed columns, sorted by name.
+func (p *Plan) TypedTapsOf(sink string) []string {
+	return slices.DeleteFunc(p.upstreamRoles(sink), func(name string) bool {
+		return !p.role(name).tapTraits.HasTypes || p.role(name).Records == Files
+	})
+}
+
+// lintInputTypes returns an error message if a sink has `types: input`, and no tap could provide them.
+func (p *Plan) lintInputTypes(name string) []string {
+	if s := p.role(name).Sink; s != nil && s.InputTypes && len(p.TypedTapsOf(name)) == 0 {
+		return []string{"has types: input, but no tap upstream reads rows of Parquet or Postgres: replace types with columns"}
+	}
+	return nil
+}
+
+// lintRoundedDecimals warns about each function that writes entire rows for a sink with `types: input`.
+func (p *Plan) lintRoundedDecimals(name string) (messages []string) {
+	if s := p.role(name).Sink; s == nil || !s.InputTypes {
+		return nil
+	}
+	for _, from := range p.upstreamRoles(name) {
+		if r := p.role(from); r.Function != nil && (r.Document == nil || !r.Document.Merge) {
+			messages = append(messages, fmt.Sprintf("has types: input, but the function of role %s gets decimals as doubles, which keep only 15 digits: "+
+				"set output: merge there", from))
+		}
+	}
+	return messages
 }

@@ -39,8 +39,8 @@ type (
 	Tap = kinds.Tap
 	// Sink configures where records are written: one of File, Directory, Stdout, Discard, Result (back to a job's
 	// submitter), Postgres, SQLite, Redis, HTTP, S3, Kafka, Exec and Sh. Append, Header, Rotate, Name, Time, Zone, CSV,
-	// KeepFormulas, Columns and Hive control how files are written. Only a pipeline file can set Other, which is as in Tap,
-	// and ByLine, which marks a sink that routes or encodes each line.
+	// KeepFormulas, Columns, InputTypes and Hive control how files are written. Only a pipeline file can set Other, which is as in
+	// Tap, and ByLine, which marks a sink that routes or encodes each line.
 	Sink = kinds.Sink
 	// Dialect describes a CSV format: the separator (Sep), the number of lines to Skip above the table, the character
 	// Encoding, the column Names, the columns that are Numbers, their Decimal mark, and how Quotes are escaped. Ragged says

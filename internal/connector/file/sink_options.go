@@ -22,7 +22,11 @@ func NewPartitionedConfig(name string, env connector.SinkEnv) write.PartitionedC
 	}
 	// Template names this node's files. OnAllNodes keeps the placeholder {node}, so that it matches the files of every node.
 	cfg := write.PartitionedConfig{SinkEnv: env, Template: env.ExpandNode(name), OnAllNodes: name}
-	if connector.IsParquet(name) {
+	switch {
+	case !connector.IsParquet(name):
+	case env.InputTypes:
+		cfg.Encoding = func() connector.FileEncoding { return parquet.NewInputEncoding(env.Columns) }
+	default:
 		cfg.Encoding = func() connector.FileEncoding { return parquet.NewEncoding(env.Columns) }
 	}
 	return cfg
@@ -45,6 +49,8 @@ func CheckPartitionedOptions(d *configkey.Decoder, n configkey.Node, name string
 	case connector.IsParquet(name), d.IsUnresolved(name):
 	case connector.IsParquet(strings.TrimSuffix(strings.TrimSuffix(name, ".gz"), ".zst")):
 		return d.Errorf(n, "Parquet is compressed already: end the name with .parquet")
+	case o.InputTypes:
+		return d.Errorf(keyNodes["types"], "sink has types, which needs a name that ends with .parquet")
 	case o.Columns != nil:
 		return d.Errorf(keyNodes["columns"], "sink has columns, which needs a name that ends with .parquet: those of CSV go in header")
 	}
@@ -62,7 +68,7 @@ func checkHive(d *configkey.Decoder, n configkey.Node, name string, o connector.
 	switch {
 	case len(columns) == 0:
 		return d.Errorf(configkey.KeyNodes(n)["hive"], "sink has hive, which needs a directory such as app={json:app} in the name")
-	case len(o.Columns) > 0 && len(remaining.Columns) == 0, o.Header != "" && remaining.Header == "":
+	case len(o.Columns) > 0 && len(remaining.Columns) == 0 && !o.InputTypes, o.Header != "" && remaining.Header == "":
 		return d.Errorf(configkey.KeyNodes(n)["hive"], "sink has hive, which leaves the files no column: name one that the directories lack")
 	}
 	return nil

@@ -21,7 +21,7 @@ var SinkKind = connector.Sink[string]{
 	Doc:  "A file to write. The name may have placeholders; .gz and .zst are compressed, and .parquet is Parquet.",
 	// A path such as /dev/stdout is rejected, with an error that suggests `sink: stdout` instead.
 	Type:    pathType("sink: stdout").WithCheck(checkFileName),
-	Options: []string{"append", "header", "rotate", "time", "zone", "csv", "formulas", "columns", "hive"},
+	Options: []string{"append", "header", "rotate", "time", "zone", "csv", "formulas", "columns", "types", "hive"},
 	Check: func(d *configkey.Decoder, n configkey.Node, path string, o *connector.SinkOptions) error {
 		// o.Series combines the name with the options for rotating files. Check that they fit together, unless the name is not
 		// final because it still refers to a variable that has no value.

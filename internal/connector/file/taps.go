@@ -142,7 +142,7 @@ func tapTraits(path string, patterns []string, o connector.TapOptions) connector
 	return connector.TapTraits{
 		Endless: unbounded, Suspends: o.UntilEnd, Resumes: true, Rereadable: !unbounded, StableIDs: true, Ordered: !o.Watch && !interleavesFiles,
 		Sharable: true, Origin: true, WholeFiles: !o.Follow, Follows: o.Follow, Journals: interleavesFiles || o.UntilEnd || o.Follow && o.Events != nil,
-		File: path, Globs: patterns, Exclude: o.Exclude, SkipsOld: o.FromEnd,
+		File: path, Globs: patterns, Exclude: o.Exclude, SkipsOld: o.FromEnd, HasTypes: o.MayReadParquet(),
 		Size: func() int64 { return read.InputSize(path, patterns, o.Exclude) },
 	}
 }

@@ -15,7 +15,7 @@ func ColumnDeclarationKey(s *Sink) string {
 		return ""
 	case s.CSV && s.Header == "":
 		return "header"
-	case s.Columns == nil && connector.IsParquet(cmp.Or(t.File, t.Objects)):
+	case (s.Columns == nil || s.InputTypes) && connector.IsParquet(cmp.Or(t.File, t.Objects)):
 		return "columns"
 	}
 	return ""

@@ -50,6 +50,7 @@ type Sink struct {
 	Columns      []connector.Column `json:",omitempty"` // for a File or S3 sink that writes Parquet
 	Hive         bool               `json:",omitempty"` // for File or S3: omit the columns that key=value directories hold
 	KeepFormulas bool               `json:",omitempty"` // for CSV: do not escape cells that spreadsheets treat as formulas
+	InputTypes   bool               `json:",omitempty"` // for Parquet: take the column types from the taps upstream
 	// ByLine is set for a sink that chooses a file for each line, or encodes each line. Its only purpose is to change the
 	// program hash, so that releases before 0.4.0 do not run such a sink. They would take its name template literally.
 	ByLine bool `json:",omitempty"`
@@ -66,7 +67,7 @@ func (s *Sink) Series() fileseries.Series {
 func (s *Sink) options() connector.SinkOptions {
 	return connector.SinkOptions{
 		Append: s.Append, Header: s.Header, Rotate: s.Rotate, Name: s.Name, Time: s.Time, Zone: s.Zone, CSV: s.CSV,
-		KeepFormulas: s.KeepFormulas, Columns: s.Columns, Hive: s.Hive,
+		KeepFormulas: s.KeepFormulas, Columns: s.Columns, Hive: s.Hive, InputTypes: s.InputTypes,
 	}
 }
 
@@ -98,6 +99,7 @@ func SinkType() configkey.Type[*Sink] {
 		s.KeepFormulas = o.KeepFormulas
 		s.Columns = o.Columns
 		s.Hive = o.Hive
+		s.InputTypes = o.InputTypes
 		if err == nil {
 			// Reject the key "formulas", which sets KeepFormulas, unless the sink writes CSV.
 			err = o.CheckFormulas(d, n)

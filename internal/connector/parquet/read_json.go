@@ -55,8 +55,11 @@ func logicalType(e *format.SchemaElement) format.LogicalTypeValue {
 		return &format.TimeType{Unit: unit}
 	case hasConvertedType(e, deprecated.TimestampMillis, deprecated.TimestampMicros):
 		return &format.TimestampType{Unit: unit}
-	case hasConvertedType(e, deprecated.Uint8, deprecated.Uint16, deprecated.Uint32, deprecated.Uint64):
-		return new(format.IntType) // IsSigned is false
+	}
+	for _, t := range integerTypes {
+		if hasConvertedType(e, t.legacy) {
+			return &t.IntType
+		}
 	}
 	return nil
 }

@@ -6,14 +6,15 @@ package parquet
 import (
 	"bytes"
 	"encoding/binary"
+	"encoding/hex"
 	"math"
 	"math/big"
 	"strconv"
 	"strings"
-	"time"
+
+	"github.com/parquet-go/parquet-go/format"
 
 	"weir/internal/base/rawjson"
-	"weir/internal/base/timeparse"
 )
 
 // appendConverted appends a non-null JSON value in Parquet's PLAIN encoding for the column type that s describes, and
@@ -21,14 +22,14 @@ import (
 // same as value.
 //
 // If the user declared the type, a number or a boolean may also be given as a string, because logs and CSV provide only
-// strings. If the type was inferred from earlier lines, a value fits only if the conversion loses nothing, not even its
-// quotes.
+// strings. If the type was inferred from earlier lines or comes from the input, a value fits only if the conversion loses
+// nothing, not even its quotes.
 func (s *fieldSchema) appendConverted(dst, value, text []byte, typeDeclared bool) (_ []byte, fits bool) {
 	quoted := value[0] == '"'
 	// A number or a boolean may be quoted only if its type was declared.
 	quotingOK := typeDeclared || !quoted
 	switch s.Kind {
-	case kindText:
+	case kindText, kindEnum:
 		return appendLengthPrefixed(dst, text), typeDeclared || quoted
 	case kindJSON:
 		return appendLengthPrefixed(dst, value), true
@@ -43,26 +44,132 @@ func (s *fieldSchema) appendConverted(dst, value, text []byte, typeDeclared bool
 	case kindInteger:
 		n, ok := parseInt(text)
 		return binary.LittleEndian.AppendUint32(dst, uint32(n)), quotingOK && ok && n == int64(int32(n))
-	case kindReal:
-		f, err := strconv.ParseFloat(string(text), 32)
-		fits = err == nil && (typeDeclared || !quoted && realKeepsDigits(text, f))
-		return binary.LittleEndian.AppendUint32(dst, math.Float32bits(float32(f))), fits
-	case kindDouble:
-		f, err := strconv.ParseFloat(string(text), 64)
-		// losesDigits reports whether f would be read back as a different number than text.
-		return binary.LittleEndian.AppendUint64(dst, math.Float64bits(f)), err == nil && (typeDeclared || !quoted && !losesDigits(text, f))
+	case kindTinyint, kindSmallint, kindUTinyint, kindUSmallint, kindUInteger, kindUBigint:
+		dst, fits = appendSizedInteger(dst, text, integerTypeOf(s.Kind).IntType)
+		return dst, quotingOK && fits
+	case kindDouble, kindReal, kindFloat16:
+		return s.appendFloatValue(dst, value, text, typeDeclared)
 	case kindDecimal:
 		dst, fits = s.appendDecimal(dst, text)
-		return dst, quotingOK && fits
+		return dst, fits && (quotingOK || s.Origin == originInput) // A function returns a Decimal as a string.
 	case kindDate:
-		t, err := time.Parse(time.DateOnly, string(text))
-		return binary.LittleEndian.AppendUint32(dst, uint32(t.Unix()/secondsPerDay)), err == nil
+		return appendDateValue(dst, text)
 	case kindTimestamp, kindTimestampTZ:
-		t, err := timeparse.Parse(string(text))
-		// The column holds microseconds.
-		return binary.LittleEndian.AppendUint64(dst, uint64(t.UnixMicro())), err == nil && (typeDeclared || t.Nanosecond()%1000 == 0)
+		return s.appendTimestampValue(dst, text, typeDeclared)
+	case kindInt96:
+		return appendInt96Value(dst, text)
+	case kindTime, kindTimeTZ:
+		return s.appendTimeValue(dst, text, typeDeclared)
+	case kindInterval:
+		return appendIntervalValue(dst, string(text))
+	case kindUUID:
+		bytesOfID, err := hex.AppendDecode(dst, bytes.ReplaceAll(text, []byte("-"), nil))
+		return bytesOfID, quoted && err == nil && len(bytesOfID) == len(dst)+16
+	case kindBytea:
+		digits, hasPrefix := bytes.CutPrefix(text, []byte(`\x`))
+		data, err := hex.AppendDecode(nil, digits)
+		return appendLengthPrefixed(dst, data), hasPrefix && err == nil
+	case kindBlob:
+		data := unescapeBlob(text)
+		if s.Width > 0 {
+			return append(dst, data...), quoted && len(data) == s.Width
+		}
+		return appendLengthPrefixed(dst, data), quoted
 	}
 	return dst, false
+}
+
+// isSpelledAsString reports whether a tap gives all values of the type as JSON strings.
+func (s *fieldSchema) isSpelledAsString() bool {
+	switch s.Kind {
+	case kindText, kindEnum, kindUUID, kindBlob, kindBytea, kindDate, kindTime, kindTimeTZ, kindTimestamp, kindTimestampTZ, kindInt96, kindInterval:
+		return true
+	}
+	return false
+}
+
+// unescapeBlob reverses appendBlob. Anything but \xNN stands for itself.
+func unescapeBlob(text []byte) []byte {
+	data := make([]byte, 0, len(text))
+	for len(text) > 0 {
+		if len(text) >= 4 && text[0] == '\\' && text[1] == 'x' {
+			if longer, err := hex.AppendDecode(data, text[2:4]); err == nil {
+				data, text = longer, text[4:]
+				continue
+			}
+		}
+		data, text = append(data, text[0]), text[1:]
+	}
+	return data
+}
+
+// appendSizedInteger appends an integer that must be within the range of t.
+func appendSizedInteger(dst, text []byte, t format.IntType) ([]byte, bool) {
+	if t.BitWidth == 64 { // The only such type here is unsigned.
+		n, err := strconv.ParseUint(shiftDecimalPoint(text, 0, int128Precision), 10, 64)
+		return binary.LittleEndian.AppendUint64(dst, n), err == nil
+	}
+	lowest := int64(0)
+	if t.IsSigned {
+		lowest = -1 << (t.BitWidth - 1)
+	}
+	n, ok := parseInt(text)
+	return binary.LittleEndian.AppendUint32(dst, uint32(n)), ok && n >= lowest && n < lowest+1<<t.BitWidth
+}
+
+// quietNaN is the NaN that numpy, Arrow and DuckDB produce. Go's own has one more bit set.
+var quietNaN = math.Float64frombits(0x7ff8 << 48)
+
+// isNonFinite reports whether a JSON value is the string by which a tap spells NaN or an infinity.
+func isNonFinite(value []byte) bool {
+	return string(value) == `"NaN"` || string(value) == `"Infinity"` || string(value) == `"-Infinity"`
+}
+
+// appendFloatValue is appendConverted for the floating-point types.
+func (s *fieldSchema) appendFloatValue(dst, value, text []byte, typeDeclared bool) (_ []byte, fits bool) {
+	bitSize := 64
+	if s.Kind == kindReal {
+		bitSize = 32
+	}
+	f, err := strconv.ParseFloat(string(text), bitSize)
+	if math.IsNaN(f) {
+		f = quietNaN
+	}
+	switch {
+	case err != nil:
+	case typeDeclared || value[0] == '"':
+		fits = typeDeclared || isNonFinite(value)
+	case s.Kind == kindReal:
+		fits = realKeepsDigits(text, f)
+	default:
+		fits = !losesDigits(text, f)
+	}
+	switch s.Kind {
+	case kindReal:
+		return binary.LittleEndian.AppendUint32(dst, math.Float32bits(float32(f))), fits
+	case kindFloat16:
+		half, isExact := toFloat16(f)
+		return binary.LittleEndian.AppendUint16(dst, half), fits && isExact
+	}
+	return binary.LittleEndian.AppendUint64(dst, math.Float64bits(f)), fits
+}
+
+// toFloat16 returns the bits of the half-precision float that equals f, if there is one. See appendFloat16 for the layout.
+func toFloat16(f float64) (half uint16, isExact bool) {
+	const infinity, nan, largest, smallestExponent = 0x7c00, 0x7e00, 65504, -13
+	sign := uint16(math.Float64bits(f)>>48) & 0x8000
+	switch f = math.Abs(f); {
+	case math.IsNaN(f):
+		return nan, true
+	case f > largest:
+		return sign | infinity, math.IsInf(f, 0)
+	case f == 0:
+		return sign, true
+	}
+	_, exponent := math.Frexp(f)
+	exponent = max(exponent, smallestExponent)
+	significand := math.Ldexp(f, 11-exponent) // Its leading bit, if it has 11, adds one to the exponent below.
+	return sign | (uint16(exponent-smallestExponent)<<10 + uint16(significand)), significand == math.Trunc(significand)
 }
 
 func appendLengthPrefixed(dst, data []byte) []byte {
@@ -74,7 +181,7 @@ func parseInt(text []byte) (int64, bool) {
 	if n, err := strconv.Atoi(string(text)); err == nil {
 		return int64(n), true
 	}
-	n, err := strconv.ParseInt(shiftDecimalPoint(text, 0, maxDecimalPrecision), 10, 64)
+	n, err := strconv.ParseInt(shiftDecimalPoint(text, 0, int128Precision), 10, 64)
 	return n, err == nil
 }
 
@@ -109,8 +216,11 @@ func shiftDecimalPoint(number []byte, shift, precision int) string {
 }
 
 // appendDecimal appends a decimal as Parquet stores it: multiplied by 10^Scale, which makes it an integer. That is written
-// as an int64 if the column's precision allows, and otherwise as 16 big-endian bytes.
+// as an int64 if the column's precision allows, and otherwise as 16 or 32 big-endian bytes.
 func (s *fieldSchema) appendDecimal(dst, text []byte) ([]byte, bool) {
+	if n, ok := parseShortDecimal(text, s.Scale, s.Precision); ok {
+		return binary.LittleEndian.AppendUint64(dst, uint64(n)), true
+	}
 	digits := shiftDecimalPoint(text, s.Scale, s.Precision)
 	if s.Precision <= int64Precision {
 		n, err := strconv.ParseInt(digits, 10, 64)
@@ -120,8 +230,40 @@ func (s *fieldSchema) appendDecimal(dst, text []byte) ([]byte, bool) {
 	if !ok {
 		return dst, false
 	}
+	width := wideDecimalBytes(s.Precision)
 	if n.Sign() < 0 { // Convert to two's complement.
-		n.Add(n, new(big.Int).Lsh(big.NewInt(1), 128))
+		n.Add(n, new(big.Int).Lsh(big.NewInt(1), uint(8*width)))
 	}
-	return append(dst, n.FillBytes(make([]byte, 16))...), true
+	return append(dst, n.FillBytes(make([]byte, width))...), true
+}
+
+// parseShortDecimal is the fast path of appendDecimal, for a number without an exponent whose digits all fit into an int64
+// column. ok is false for anything else.
+func parseShortDecimal(text []byte, scale, precision int) (n int64, ok bool) {
+	digits, isNegative := bytes.CutPrefix(text, []byte("-"))
+	integer, fraction, _ := bytes.Cut(digits, []byte("."))
+	isShort := precision <= int64Precision && len(integer) <= precision-scale && len(fraction) <= scale
+	if !isShort || len(text) == 0 || rawjson.NumberLength(text) < len(text) || bytes.ContainsAny(text, "eE") {
+		return 0, false
+	}
+	for _, c := range digits {
+		if c != '.' {
+			n = 10*n + int64(c-'0')
+		}
+	}
+	for range scale - len(fraction) {
+		n *= 10
+	}
+	if isNegative {
+		n = -n
+	}
+	return n, true
+}
+
+// wideDecimalBytes returns the size of a decimal that does not fit into an int64.
+func wideDecimalBytes(precision int) int {
+	if precision > int128Precision {
+		return 32
+	}
+	return 16
 }

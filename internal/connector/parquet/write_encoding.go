@@ -5,12 +5,10 @@ import (
 	"errors"
 	"slices"
 
-	"github.com/parquet-go/parquet-go/deprecated"
 	"github.com/parquet-go/parquet-go/encoding/thrift"
 	"github.com/parquet-go/parquet-go/format"
 
 	"weir/internal/base/fieldpath"
-	"weir/internal/base/jsonl"
 	"weir/internal/connector"
 )
 
@@ -25,6 +23,11 @@ type fileEncoding struct {
 	schemaJSON      []byte                 // root as JSON, which the sink stores so that it uses the same columns after a restart
 	schema          []format.SchemaElement // root as the schema of a Parquet footer
 	leafColumns     []leafColumn
+
+	// usesInputTypes is set for `types: input`. overrides then has the declared columns, and earlier may have the columns of
+	// an existing output, which take the place of inference.
+	usesInputTypes     bool
+	overrides, earlier *fieldSchema
 }
 
 // leafColumn describes a column of primitive values in the files that are written.
@@ -32,14 +35,20 @@ type leafColumn struct {
 	// levels holds the column's maximum definition level (how many fields on its path are optional or repeated) and
 	// repetition level (how many lists enclose it).
 	levels
-	typ  format.Type
-	path []string
+	typ       format.Type
+	path      []string
+	hasBounds bool // the values sort as signed integers, so the statistics include their minimum and maximum
 }
 
 // NewEncoding returns an encoding for the given columns. The caller must have validated their types with CheckType. If
 // there are no columns, they are inferred later.
 func NewEncoding(columns []connector.Column) connector.FileEncoding {
 	e := &fileEncoding{columnsDeclared: len(columns) > 0}
+	e.setSchema(parseColumns(columns))
+	return e
+}
+
+func parseColumns(columns []connector.Column) *fieldSchema {
 	root := &fieldSchema{Kind: kindStruct}
 	for _, c := range columns {
 		s, err := parseType(c.Type, 0) // at nesting depth 0
@@ -48,35 +57,33 @@ func NewEncoding(columns []connector.Column) connector.FileEncoding {
 		}
 		root.addField(c.Name, s)
 	}
-	e.setSchema(root)
-	return e
+	return root
 }
 
 // Schema returns the columns in the form that RestoreSchema accepts, or nil while they are not known.
 func (e *fileEncoding) Schema() []byte { return e.schemaJSON }
 
-// InferSchema derives the columns from sample lines. Lines that are not JSON objects are ignored.
+// InferSchema derives the columns from sample lines alone. Lines that are not JSON objects are ignored.
 func (e *fileEncoding) InferSchema(lines [][]byte) {
-	root := new(fieldSchema)
-	for _, line := range lines {
-		if line = jsonl.Trim(line); json.Valid(line) && line[0] == '{' {
-			// Widen the inferred types so that they also fit this line. 0 is the nesting depth.
-			root.observe(jsonl.FixUnicode(line), 0)
-		}
-	}
+	root := observeLines(lines)
 	for _, f := range root.Fields {
 		f.finishInference()
 	}
 	e.setSchema(root)
 }
 
-// RestoreSchema adopts the columns that Schema returned before a restart.
+// RestoreSchema adopts the columns that Schema returned before a restart. With `types: input`, columns that were chosen
+// without the input's types only serve ChooseSchema.
 func (e *fileEncoding) RestoreSchema(schema []byte) error {
 	root := new(fieldSchema)
 	if json.Unmarshal(schema, root) != nil || root.Kind != kindStruct || !root.isValid(0) { // 0 is the nesting depth.
 		return errors.New("the stored columns are not those of a Parquet sink")
 	}
-	e.setSchema(root)
+	if e.usesInputTypes && root.Origin != originInput {
+		e.earlier = root
+		return nil
+	}
+	e.setSchema(e.withOverrides(root))
 	return nil
 }
 
@@ -89,8 +96,9 @@ func (e *fileEncoding) setSchema(root *fieldSchema) {
 	}
 	e.root = root
 	e.schemaJSON, _ = json.Marshal(root) // Marshaling strings, numbers and lists cannot fail.
+	root.isDeclared = e.columnsDeclared
 	e.addToSchema(root, []string{"schema"}, levels{})
-	e.schema[0].RepetitionType = thrift.New(format.Required) // All fields are optional, except for the root.
+	e.schema[0].RepetitionType = thrift.New(format.Required) // All fields are optional, except for the root and the keys of maps.
 }
 
 // addToSchema appends a field and its descendants to e.schema and e.leafColumns, depth first. In each fieldSchema, it
@@ -104,11 +112,13 @@ func (e *fileEncoding) addToSchema(field *fieldSchema, path []string, lv levels)
 	field.levels = lv
 	field.firstColumn = len(e.leafColumns)
 	e.schema = append(e.schema, element)
+	for _, f := range field.Fields {
+		f.isDeclared = field.isDeclared || f.Origin == originColumns
+	}
 	switch field.Kind {
 	case kindStruct:
-		field.indexByName = make(map[string]int)
-		for i, f := range field.Fields {
-			field.indexByName[f.Name] = i
+		field.indexFields()
+		for _, f := range field.Fields {
 			f.displayPath = field.displayPath + fieldpath.JQSelector(f.Name)
 			e.addToSchema(f, append(path, f.Name), levels{lv.def + 1, lv.rep})
 		}
@@ -116,59 +126,17 @@ func (e *fileEncoding) addToSchema(field *fieldSchema, path []string, lv levels)
 		e.schema = append(e.schema, format.SchemaElement{Name: "list", RepetitionType: thrift.New(format.Repeated), NumChildren: thrift.New[int32](1)})
 		field.Fields[0].displayPath = field.displayPath + "[]"
 		e.addToSchema(field.Fields[0], append(path, "list", "element"), levels{lv.def + 2, lv.rep + 1})
+	case kindMap:
+		e.schema = append(e.schema, format.SchemaElement{Name: "key_value", RepetitionType: thrift.New(format.Repeated), NumChildren: thrift.New[int32](2)})
+		key, value := field.Fields[0], field.Fields[1]
+		key.displayPath, value.displayPath = "a key of "+field.displayPath, field.displayPath+"[]"
+		e.addToSchema(key, append(path, "key_value", "key"), levels{lv.def + 1, lv.rep + 1})
+		e.schema[key.id].RepetitionType = thrift.New(format.Required)
+		e.addToSchema(value, append(path, "key_value", "value"), levels{lv.def + 2, lv.rep + 1})
 	default:
-		e.leafColumns = append(e.leafColumns, leafColumn{lv, element.Type.V, slices.Clone(path[1:])})
+		typ := element.Type.V
+		hasBounds := typ == format.Int32 && field.Kind != kindUInteger || typ == format.Int64 && field.Kind != kindUBigint
+		e.leafColumns = append(e.leafColumns, leafColumn{lv, typ, slices.Clone(path[1:]), hasBounds})
 	}
 	field.endColumn = len(e.leafColumns)
-}
-
-// schemaElement returns the field's entry in a Parquet schema. Its Type stays unset for a struct, a list, an unknown kind,
-// and a decimal without a precision.
-func (field *fieldSchema) schemaElement() format.SchemaElement {
-	e := format.SchemaElement{RepetitionType: thrift.New(format.Optional)}
-	annotate := func(logical format.LogicalTypeValue, legacy deprecated.ConvertedType) {
-		e.LogicalType.Value = logical
-		e.ConvertedType = thrift.New(legacy)
-	}
-	switch field.Kind {
-	case kindStruct:
-		e.NumChildren = thrift.New(int32(len(field.Fields)))
-	case kindList:
-		e.NumChildren = thrift.New[int32](1)
-		annotate(new(format.ListType), deprecated.List)
-	case kindBoolean:
-		e.Type = thrift.New(format.Boolean)
-	case kindInteger:
-		e.Type = thrift.New(format.Int32)
-	case kindBigint:
-		e.Type = thrift.New(format.Int64)
-	case kindReal:
-		e.Type = thrift.New(format.Float)
-	case kindDouble:
-		e.Type = thrift.New(format.Double)
-	case kindText:
-		e.Type = thrift.New(format.ByteArray)
-		annotate(new(format.StringType), deprecated.UTF8)
-	case kindJSON:
-		e.Type = thrift.New(format.ByteArray)
-		annotate(new(format.JsonType), deprecated.Json)
-	case kindDate:
-		e.Type = thrift.New(format.Int32)
-		annotate(new(format.DateType), deprecated.Date)
-	case kindTimestamp, kindTimestampTZ:
-		e.Type = thrift.New(format.Int64)
-		micros := format.TimeUnit{Value: new(format.MicroSeconds)}
-		annotate(&format.TimestampType{IsAdjustedToUTC: field.Kind == kindTimestampTZ, Unit: micros}, deprecated.TimestampMicros)
-	case kindDecimal:
-		if field.Precision > int64Precision { // more digits than fit into an int64
-			e.Type = thrift.New(format.FixedLenByteArray)
-			e.TypeLength = thrift.New[int32](16)
-		} else if field.Precision > 0 {
-			e.Type = thrift.New(format.Int64)
-		}
-		e.Precision = thrift.New(int32(field.Precision))
-		e.Scale = thrift.New(int32(field.Scale))
-		annotate(&format.DecimalType{Precision: e.Precision.V, Scale: e.Scale.V}, deprecated.Decimal)
-	}
-	return e
 }

@@ -15,6 +15,7 @@ import (
 	"fmt"
 	"io"
 	"iter"
+	"reflect"
 	"slices"
 
 	"github.com/parquet-go/parquet-go/format"
@@ -37,10 +38,19 @@ func (e *fileEncoding) SchemaOf(_ string, file *io.SectionReader) ([]byte, error
 		return nil, err
 	}
 	root, err := schemaFromFile(meta.Schema)
-	if err != nil {
+	switch {
+	case err != nil:
 		return nil, err
+	case e.writesTypesOf(root): // The sink's own schema has more than a file can tell, such as the origins of the types.
+		return e.schemaJSON, nil
 	}
 	return json.Marshal(root)
+}
+
+// writesTypesOf reports whether the sink's files have the same columns as a file for which schemaFromFile returned root.
+func (e *fileEncoding) writesTypesOf(root *fieldSchema) bool {
+	own, err := schemaFromFile(e.schema)
+	return err == nil && reflect.DeepEqual(own, root)
 }
 
 // schemaFromFile translates the schema in a Parquet footer into a fieldSchema. It fails if weir cannot write one of the
@@ -64,49 +74,25 @@ func schemaFromFile(schema []format.SchemaElement) (*fieldSchema, error) {
 func schemaFromNode(n *schemaNode) *fieldSchema {
 	s := new(fieldSchema)
 	switch {
-	case n.hasVariant: // weir cannot write Parquet's VARIANT type, so Kind stays empty.
+	case n.form == formPrimitive && n.element == nil: // The value comes from the file's path, and has no type.
 	case n.form == formObject:
 		s.Kind = kindStruct
 		for _, child := range n.children {
-			s.addField(child.name, schemaFromNode(child))
+			field := schemaFromNode(child)
+			if child.hasVariant { // weir cannot write Parquet's VARIANT type.
+				field = new(fieldSchema)
+			}
+			s.addField(child.name, field)
 		}
 	case n.form == formList:
 		s.Kind = kindList
 		s.addField("", schemaFromNode(n.children[0]))
-	case n.form == formPrimitive:
+	case n.form == formMap:
+		s.Kind = kindMap
+		s.addField("key", schemaFromNode(n.children[0].children[0]))
+		s.addField("value", schemaFromNode(n.children[0].children[1]))
+	default:
 		*s = schemaFromLeaf(n.element)
-	}
-	return s
-}
-
-var kindByPhysicalType = map[format.Type]typeKind{
-	format.Boolean: kindBoolean, format.Int32: kindInteger, format.Int64: kindBigint,
-	format.Float: kindReal, format.Double: kindDouble,
-}
-
-func schemaFromLeaf(e *format.SchemaElement) (s fieldSchema) {
-	switch t := logicalType(e).(type) {
-	case nil:
-		s.Kind = kindByPhysicalType[e.Type.V]
-	case *format.IntType:
-		if t.IsSigned && t.BitWidth >= 32 {
-			s.Kind = kindByPhysicalType[e.Type.V]
-		}
-	case *format.StringType:
-		s.Kind = kindText
-	case *format.JsonType:
-		s.Kind = kindJSON
-	case *format.DateType:
-		s.Kind = kindDate
-	case *format.DecimalType:
-		s = fieldSchema{Kind: kindDecimal, Precision: int(t.Precision), Scale: int(t.Scale)}
-	case *format.TimestampType:
-		_, micros := t.Unit.Value.(*format.MicroSeconds)
-		if micros && t.IsAdjustedToUTC {
-			s.Kind = kindTimestampTZ
-		} else if micros {
-			s.Kind = kindTimestamp
-		}
 	}
 	return s
 }
@@ -157,7 +143,7 @@ func (e *fileEncoding) convertFile(file *io.SectionReader, oldSchema []format.Sc
 
 // convertNextRowGroup encodes the next lines as a file with one row group, and reports whether more lines may follow.
 func (e *fileEncoding) convertNextRowGroup(lines *bufio.Reader) (file []byte, more bool, _ error) {
-	rows := e.NewRowBuffer()
+	rows := &rowBuffer{fileEncoding: e, readsParquet: true}
 	for rows.Size() < convertedRowGroupBytes {
 		line, err := lines.ReadBytes('\n')
 		if err == io.EOF {

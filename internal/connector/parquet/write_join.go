@@ -2,7 +2,6 @@ package parquet
 
 import (
 	"bytes"
-	"encoding/json"
 	"errors"
 	"io"
 	"io/fs"
@@ -61,12 +60,11 @@ func (e *fileEncoding) withDeclaredColumns(files []*io.SectionReader) iter.Seq2[
 
 // needsConversion reports whether a file has rows whose columns differ from the declared ones.
 func (e *fileEncoding) needsConversion(meta *format.FileMetaData) bool {
-	if !e.columnsDeclared || meta.NumRows == 0 {
+	if !e.columnsDeclared && !e.usesInputTypes || meta.NumRows == 0 {
 		return false
 	}
 	root, err := schemaFromFile(meta.Schema)
-	schemaJSON, _ := json.Marshal(root) // Marshaling strings, numbers and lists cannot fail.
-	return err != nil || !bytes.Equal(schemaJSON, e.schemaJSON)
+	return err != nil || !e.writesTypesOf(root)
 }
 
 // AppendableSuffix returns the row groups of newFiles and a new footer, to be appended to file. The old footer remains

@@ -149,7 +149,7 @@ func packBits(dst, booleans []byte) []byte {
 func pageStatistics(leaf leafColumn, c *columnBuffer) format.Statistics {
 	present := bytes.Count(c.defs, []byte{leaf.def}) // Only entries at the maximum definition level have a value.
 	s := format.Statistics{NullCount: int64(len(c.defs) - present)}
-	if present == 0 || leaf.typ != format.Int32 && leaf.typ != format.Int64 {
+	if present == 0 || !leaf.hasBounds {
 		return s
 	}
 	for v := range slices.Chunk(c.data, len(c.data)/present) {

@@ -27,6 +27,8 @@ type rowBuffer struct {
 	numRows int64
 	size    int // uncompressed bytes of all rows
 	writer  pageWriter
+	// readsParquet is set if the lines are the rows of an existing output, which spell all bytes as a blob.
+	readsParquet bool
 
 	unparsed   []byte // the rest of the line that is being added
 	numObjects int64  // JSON objects started so far; gives each one an ID
@@ -155,6 +157,8 @@ func (b *rowBuffer) parseValue(s *fieldSchema, rep uint8) error {
 		return b.parseObject(s, rep)
 	case s.Kind == kindList && b.consume('['):
 		return b.parseList(s, rep)
+	case s.Kind == kindMap && b.consume('{'):
+		return b.parseMap(s, rep)
 	}
 	value, text := b.scanValue()
 	switch {
@@ -164,8 +168,11 @@ func (b *rowBuffer) parseValue(s *fieldSchema, rep uint8) error {
 		b.appendLevels(s, s.def-1, rep) // A definition level of s.def-1 says that the parent of s is present, but s is not.
 		return nil
 	}
-	c := &b.columns[s.firstColumn]
-	data, fits := s.appendConverted(c.data, value, text, b.columnsDeclared)
+	c, converter := &b.columns[s.firstColumn], s
+	if b.readsParquet && s.Kind == kindBytea {
+		converter = &fieldSchema{Kind: kindBlob}
+	}
+	data, fits := converter.appendConverted(c.data, value, text, s.isDeclared)
 	if !fits {
 		return b.typeMismatchError(s, value)
 	}
@@ -176,11 +183,15 @@ func (b *rowBuffer) parseValue(s *fieldSchema, rep uint8) error {
 
 func (b *rowBuffer) typeMismatchError(s *fieldSchema, value []byte) error {
 	name := string(s.Kind)
-	if s.Kind == kindDecimal {
-		name = fmt.Sprintf("decimal(%d,%d)", s.Precision, s.Scale)
+	if len(s.Fields) == 0 {
+		name = s.typeName()
 	}
-	if b.columnsDeclared {
+	switch {
+	case s.isDeclared:
 		return fmt.Errorf("%s is %.60s, which does not fit the type %s: convert it with jq, or change columns", s.displayPath, value, name)
+	case s.Origin == originInput:
+		return reasoncode.Errorf(reasoncode.InferredSchema, "%s is %.60s, but %s %s: set another type with columns on the sink",
+			s.displayPath, value, reasoncode.InputTypePhrase, name)
 	}
 	return reasoncode.Errorf(reasoncode.InferredSchema,
 		"%s is %.60s, but %s gave it the type %s: set the types with columns on the sink",
@@ -202,6 +213,41 @@ func (b *rowBuffer) parseList(s *fieldSchema, rep uint8) error {
 		}
 		rep = s.rep + 1 // Further elements continue this list.
 	}
+}
+
+// parseMap consumes a JSON object whose opening brace has been read, and whose members are the entries of a map.
+func (b *rowBuffer) parseMap(s *fieldSchema, rep uint8) error {
+	if b.consume('}') {
+		b.appendLevels(s, s.def, rep)
+		return nil
+	}
+	for {
+		quoted, text := b.scanValue()
+		if quoted == nil || quoted[0] != '"' || !b.consume(':') {
+			return errNotRow
+		}
+		if err := b.addMapKey(s.Fields[0], quoted, text, rep); err != nil {
+			return err
+		}
+		if err := b.parseValue(s.Fields[1], rep); err != nil || b.consume('}') {
+			return err
+		}
+		if !b.consume(',') {
+			return errNotRow
+		}
+		rep = s.rep + 1 // Further entries continue this map.
+	}
+}
+
+// addMapKey appends the name of a member as a key. The name of a key that is not a string is its JSON text.
+func (b *rowBuffer) addMapKey(key *fieldSchema, quoted, text []byte, rep uint8) error {
+	rest := b.unparsed
+	defer func() { b.unparsed = rest }()
+	b.unparsed = quoted
+	if !key.isSpelledAsString() && json.Valid(text) && string(jsonl.Trim(text)) != "null" {
+		b.unparsed = text
+	}
+	return b.parseValue(key, rep)
 }
 
 // parseObject consumes a JSON object whose opening brace has been read. Missing fields become null.
@@ -262,10 +308,13 @@ func (b *rowBuffer) parseMemberName(s *fieldSchema, expected int) (int, error) {
 	switch value, _ := b.scanValue(); {
 	case value == nil:
 		return 0, errNotRow
-	case b.columnsDeclared || value[0] == 'n':
+	case s.isDeclared || value[0] == 'n':
 		return -1, nil
 	}
-	return 0, reasoncode.Errorf(reasoncode.InferredSchema,
-		"%s%.100s is not among the columns of %s: list them all under columns on the sink",
-		s.displayPath, fieldpath.JQSelector(string(name)), reasoncode.InferredSchemaPhrase)
+	remedy := "list them all"
+	if b.usesInputTypes {
+		remedy = "add it"
+	}
+	return 0, reasoncode.Errorf(reasoncode.InferredSchema, "%s%.100s is not among the columns of %s: %s under columns on the sink",
+		s.displayPath, fieldpath.JQSelector(string(name)), reasoncode.InferredSchemaPhrase, remedy)
 }

@@ -1,7 +1,7 @@
 package parquet
 
-// This file defines the types of the columns that a Parquet sink writes. They are either parsed from the user's
-// declarations or inferred from sample rows. The file does no I/O.
+// This file defines the types of the columns that a Parquet sink writes, and parses the user's declarations of them. It
+// does no I/O.
 //
 // Parquet stores only primitive values. A field that is a struct or a list is therefore stored as one "leaf column" for
 // each primitive field nested within it.
@@ -12,21 +12,14 @@ import (
 	"regexp"
 	"strconv"
 	"strings"
-
-	"weir/internal/base/fieldpath"
 )
 
 const (
 	// maxNestingDepth is how deeply lists and structs may nest. Anything deeper is inferred as JSON.
 	maxNestingDepth = 16
-	// maxInferredFields is the most fields that are inferred for one JSON object. Further ones are ignored.
-	maxInferredFields = 2000
-	// maxColumnsPerField is the most leaf columns that are inferred for one field. An object with more is most likely a
-	// map, and is stored as JSON.
-	maxColumnsPerField = 200
-	// maxDecimalPrecision is the most decimal digits that fit into 16 bytes, and int64Precision the most that fit into
-	// 8.
-	maxDecimalPrecision = 38
+	// These are the most decimal digits that fit into 32, 16 and 8 bytes.
+	maxDecimalPrecision = 76
+	int128Precision     = 38
 	int64Precision      = 18
 	// doublePrecision is the most decimal digits that a double always preserves.
 	doublePrecision = 15
@@ -49,6 +42,33 @@ const (
 	kindJSON        typeKind = "json"
 	kindList        typeKind = "list"
 	kindStruct      typeKind = "struct"
+
+	kindTinyint   typeKind = "tinyint"
+	kindSmallint  typeKind = "smallint"
+	kindUTinyint  typeKind = "utinyint"
+	kindUSmallint typeKind = "usmallint"
+	kindUInteger  typeKind = "uinteger"
+	kindUBigint   typeKind = "ubigint"
+	kindFloat16   typeKind = "float16"
+	kindEnum      typeKind = "enum"
+	kindUUID      typeKind = "uuid"
+	kindBlob      typeKind = "blob"  // bytes, spelled as a Parquet tap spells them
+	kindBytea     typeKind = "bytea" // bytes, spelled as a Postgres tap spells them
+	kindTime      typeKind = "time"
+	kindTimeTZ    typeKind = "timetz"
+	kindInt96     typeKind = "int96" // the legacy timestamp of Spark and Impala
+	kindInterval  typeKind = "interval"
+	kindNull      typeKind = "null" // holds no value; pyarrow gives this type to the elements of empty lists
+	kindMap       typeKind = "map"
+)
+
+// typeOrigin says where a field's type comes from, which decides what fits it. The values appear in stored schemas.
+type typeOrigin string
+
+const (
+	originSample  typeOrigin = ""
+	originInput   typeOrigin = "input"
+	originColumns typeOrigin = "columns"
 )
 
 // typeAliases maps the type names of other tools to kinds.
@@ -62,17 +82,24 @@ var typeAliases = map[string]typeKind{
 type fieldSchema struct {
 	Name   string         `json:"name,omitempty"`
 	Kind   typeKind       `json:"kind"`             // "" during inference, while only nulls have been seen
-	Fields []*fieldSchema `json:"fields,omitempty"` // the fields of a struct, or the one element of a list
+	Fields []*fieldSchema `json:"fields,omitempty"` // the fields of a struct, the one element of a list, or a map's key and value
 
 	Precision int `json:"precision,omitempty"` // the total digits of a decimal
 	Scale     int `json:"scale,omitempty"`     // the digits after its point
 
+	SecondDigits int `json:"second_digits,omitempty"` // 3 or 9 for a time in milliseconds or nanoseconds; 0 means microseconds
+	Width        int `json:"width,omitempty"`         // the bytes of each value of a blob; 0 if that varies
+
+	// Origin is set only in a sink with `types: input`, where the root has originInput too.
+	Origin typeOrigin `json:"origin,omitempty"`
+
 	indexByName map[string]int // index into Fields
-	numbers     numberStats    // what inference has seen of the field's numbers, such as whether a double preserves them
+	observed    observations   // what inference has seen of the field's values
 
 	// The fields below are set when the schema is prepared for writing a file, by fileEncoding.addToSchema.
 	jsonKey                string // the name as a JSON key, with its colon
 	displayPath            string // the field's path, for error messages
+	isDeclared             bool   // the user has declared the type, of this field or of one around it
 	id                     int    // index into fileEncoding.schema
 	levels                        // Parquet's definition and repetition levels, which encode nesting, for a non-null value
 	firstColumn, endColumn int    // the half-open range of the field's leaf columns
@@ -96,7 +123,10 @@ func CheckType(name string) error {
 	return err
 }
 
-var decimalType = regexp.MustCompile(`^decimal\( *(\d+) *, *(\d+) *\)$`)
+var (
+	decimalType     = regexp.MustCompile(`^decimal\( *(\d+) *, *(\d+) *\)$`)
+	preciseTimeType = regexp.MustCompile(`^(time(?:stamp)?(?:tz)?)\(([369])\)$`)
+)
 
 // parseType parses a declared type, such as "text[]" or "decimal(18,2)". depth is its nesting depth.
 func parseType(text string, depth int) (*fieldSchema, error) {
@@ -120,6 +150,9 @@ func parseType(text string, depth int) (*fieldSchema, error) {
 			return nil, fmt.Errorf("a decimal has 1 to %d digits, of which some follow the point, as in decimal(18,2)", maxDecimalPrecision)
 		}
 		return s, nil
+	}
+	if m := preciseTimeType.FindStringSubmatch(lower); m != nil {
+		return &fieldSchema{Kind: typeKind(m[1]), SecondDigits: map[string]int{"3": 3, "9": 9}[m[2]]}, nil
 	}
 	if k, ok := typeAliases[lower]; ok {
 		return &fieldSchema{Kind: k}, nil
@@ -161,81 +194,12 @@ func parseStruct(fields string, depth int) (*fieldSchema, error) {
 	return s, nil
 }
 
-// kindOf returns the kind of a valid, non-null JSON value. finishInference decides later whether a double preserves the
-// digits of the field's numbers.
-func kindOf(value []byte) typeKind {
-	switch value[0] {
-	case '{':
-		return kindStruct
-	case '[':
-		return kindList
-	case '"':
-		return kindText
-	case 't', 'f':
-		return kindBoolean
-	}
-	if _, err := strconv.ParseInt(string(value), 10, 64); err == nil {
-		return kindBigint
-	}
-	return kindDouble
-}
-
-// observe widens the inferred type so that it also holds value, which must be valid JSON. Conflicting types widen to
-// JSON.
-func (s *fieldSchema) observe(value []byte, depth int) {
-	if value[0] == 'n' { // null
-		return
-	}
-	k := kindOf(value)
-	if k == kindBigint || k == kindDouble {
-		s.numbers.observe(value)
-	}
-	mixesIntAndFloat := k == kindBigint && s.Kind == kindDouble || k == kindDouble && s.Kind == kindBigint
-	switch {
-	case mixesIntAndFloat:
-		s.Kind = kindDouble
-	case s.Kind != "" && s.Kind != k, depth > maxNestingDepth:
-		*s = fieldSchema{Name: s.Name, Kind: kindJSON}
-		return
-	default:
-		s.Kind = k
-	}
-	// For an array, Members yields all elements with an empty name, so they widen the list's single element type.
-	for name, child := range fieldpath.Members(value) {
-		i, known := s.indexByName[string(name)]
-		if !known && len(s.Fields) == maxInferredFields {
-			continue
-		}
-		if !known {
-			i = len(s.Fields)
-			s.addField(string(name), new(fieldSchema))
-		}
-		s.Fields[i].observe(child, depth+1)
-	}
-}
-
-// finishInference chooses the final type of a field, and returns its number of leaf columns. If the samples revealed no
-// type, the field becomes JSON, which accepts any value.
-func (s *fieldSchema) finishInference() (columns int) {
-	if s.Kind == kindDouble && s.numbers.exceedsDouble {
-		name := s.Name
-		*s = s.numbers.losslessType()
-		s.Name = name
-	}
-	for _, f := range s.Fields {
-		columns += f.finishInference()
-	}
-	// A field without leaf columns that is not primitive itself was null or empty in all samples.
-	if columns > maxColumnsPerField || columns == 0 && !s.schemaElement().Type.Valid {
-		*s = fieldSchema{Name: s.Name, Kind: kindJSON}
-		return 1
-	}
-	return max(columns, 1)
-}
-
 // isValid reports whether the field can be written. It checks schemas that come from storage or from existing files.
 func (s *fieldSchema) isValid(depth int) bool {
 	if s == nil || depth > maxNestingDepth+1 || s.Precision > maxDecimalPrecision || s.Scale < 0 || s.Scale > s.Precision {
+		return false
+	}
+	if s.Width < 0 || s.Width > maxPageBytes {
 		return false
 	}
 	for _, f := range s.Fields {
@@ -246,5 +210,45 @@ func (s *fieldSchema) isValid(depth int) bool {
 	if len(s.Fields) == 0 {
 		return s.schemaElement().Type.Valid
 	}
-	return s.Kind == kindStruct || s.Kind == kindList && len(s.Fields) == 1
+	return s.Kind == kindStruct || s.Kind == kindList && len(s.Fields) == 1 || s.Kind == kindMap && len(s.Fields) == 2
+}
+
+// typeName returns the field's type for a message, in the syntax of a declaration where there is one.
+func (s *fieldSchema) typeName() string {
+	switch {
+	case s.Kind == kindDecimal:
+		return fmt.Sprintf("decimal(%d,%d)", s.Precision, s.Scale)
+	case s.SecondDigits > 0 || s.Width > 0:
+		return fmt.Sprintf("%s(%d)", s.Kind, s.SecondDigits+s.Width)
+	case s.Kind == kindList:
+		return s.Fields[0].typeName() + "[]"
+	case len(s.Fields) == 0:
+		return string(s.Kind)
+	}
+	var fields []string
+	for _, f := range s.Fields {
+		fields = append(fields, f.Name+" "+f.typeName())
+	}
+	return fmt.Sprintf("%s(%s)", s.Kind, strings.Join(fields, ", "))
+}
+
+// field returns the field of a struct that has the given name, or nil. s may be nil.
+func (s *fieldSchema) field(name string) *fieldSchema {
+	if s == nil {
+		return nil
+	}
+	if s.indexByName == nil { // The schema was decoded from JSON.
+		s.indexFields()
+	}
+	if i, found := s.indexByName[name]; found {
+		return s.Fields[i]
+	}
+	return nil
+}
+
+func (s *fieldSchema) indexFields() {
+	s.indexByName = make(map[string]int, len(s.Fields))
+	for i, f := range s.Fields {
+		s.indexByName[f.Name] = i
+	}
 }

@@ -92,7 +92,7 @@ func TestDeclaredTypes(t *testing.T) {
 			wantLines(t, encodeFile(t, rows), `{"v":`+c[2]+"}")
 		}
 	}
-	for _, name := range []string{"", "list", "struct", "decimal", "decimal(39,0)", "struct()", "struct(a int, a int)", "struct((a int)", "x[]"} {
+	for _, name := range []string{"", "list", "struct", "decimal", "decimal(77,0)", "struct()", "struct(a int, a int)", "struct((a int)", "x[]"} {
 		if CheckType(name) == nil {
 			t.Errorf("the type %q is accepted", name)
 		}

@@ -56,7 +56,7 @@ var TapKind = connector.Tap[*TapSettings]{
 	Traits: func(s *TapSettings, _ connector.TapOptions) connector.TapTraits {
 		// The tap is unbounded if it polls, and it can resume from a stored position. Remote says that its input is on a server
 		// that all nodes can reach.
-		t := connector.TapTraits{Endless: s.Poll > 0, Resumes: true, StableIDs: true, Ordered: true, Remote: true}
+		t := connector.TapTraits{Endless: s.Poll > 0, Resumes: true, StableIDs: true, Ordered: true, Remote: true, HasTypes: true}
 		t.Rereadable = s.Query == "" && s.Poll == 0 // checkRowCount notices a row that would come twice.
 		if s.Query != "" {
 			// The first run uses up a query, so a second run would read nothing. Spent is the message that tells the user so.

@@ -48,6 +48,7 @@ func jsonFormatOf(oid uint32) jsonFormat {
 type resultColumn struct {
 	name       string
 	typeOID    uint32
+	typeMod    int32 // pg_attribute.atttypmod, such as the digits of a numeric
 	format     jsonFormat
 	jsonPrefix []byte // the JSON that precedes the value: a brace or comma, the quoted name and a colon
 }
@@ -81,7 +82,8 @@ func (s *session) newRowEncoder(ctx context.Context, sql string) (e rowEncoder, 
 		if e.columnIndex(f.Name) >= 0 {
 			return nil, configErrorf("it has two columns named %s: rename one with AS", f.Name)
 		}
-		e = append(e, resultColumn{f.Name, f.DataTypeOID, jsonFormatOf(f.DataTypeOID), append(rawjson.Normal.AppendQuoted([]byte{','}, []byte(f.Name)), ':')})
+		prefix := append(rawjson.Normal.AppendQuoted([]byte{','}, []byte(f.Name)), ':')
+		e = append(e, resultColumn{f.Name, f.DataTypeOID, f.TypeModifier, jsonFormatOf(f.DataTypeOID), prefix})
 	}
 	if why := text.MissingUpsertedField(s.text, "schema", e.describeColumns()); why != "" {
 		return nil, text.BadDataErrorf("it %s", why)

@@ -3,6 +3,7 @@ package postgres
 // This file reads a table's definition from the system catalog, and chooses the order in which the tap reads it.
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"fmt"
@@ -66,21 +67,27 @@ const partitionTreeCTE = `WITH RECURSIVE tree (oid) AS (SELECT $1::regclass::oid
 
 func quoteIdent(name string) string { return pgx.Identifier{name}.Sanitize() }
 
-// loadTableInfo reads the definition of the configured table from the catalog. It first looks for the schema and table
-// names exactly as they are written, and then in lower case.
-func (s *session) loadTableInfo(ctx context.Context) (*tableInfo, error) {
+// resolveTable returns the quoted name of the configured table. It first looks for the schema and table names exactly as
+// they are written, and then in lower case.
+func (s *session) resolveTable(ctx context.Context) (string, error) {
 	quoteName := func(name string) []byte { return []byte(pgx.Identifier(strings.Split(name, ".")).Sanitize()) }
-	info := &tableInfo{quotedName: string(quoteName(s.Table))}
 	dot := strings.IndexByte(s.Table, '.') + 1
 	schema, name := s.Table[:dot], s.Table[dot:]
 	found, err := s.queryRow(ctx, `SELECT coalesce(to_regclass($1), to_regclass($2), to_regclass($3), to_regclass($4))`, quoteName(s.Table),
 		quoteName(schema+strings.ToLower(name)), quoteName(strings.ToLower(schema)+name), quoteName(strings.ToLower(s.Table)))
 	if err != nil {
+		return "", err
+	}
+	return cmp.Or(found[0], string(quoteName(s.Table))), nil // If there is no such table, the next statement fails with the server's own message.
+}
+
+// loadTableInfo reads the definition of the configured table from the catalog.
+func (s *session) loadTableInfo(ctx context.Context) (*tableInfo, error) {
+	quotedName, err := s.resolveTable(ctx)
+	if err != nil {
 		return nil, err
 	}
-	if found[0] != "" { // otherwise the next statement fails with the server's own message
-		info.quotedName = found[0]
-	}
+	info := &tableInfo{quotedName: quotedName}
 	// This SELECT locks the table, so that no other table can take its name while the catalog is read.
 	if _, err := s.queryRows(ctx, "SELECT FROM "+info.quotedName+" LIMIT 0"); err != nil {
 		return nil, err

@@ -37,7 +37,7 @@ var TapKind = connector.Tap[*TapSettings]{
 		return connector.TapTraits{
 			Endless: o.Watch, Resumes: true, Rereadable: !o.Watch, StableIDs: true, Ordered: !o.Watch,
 			Sharable: true, Remote: true, Origin: true, WholeFiles: true,
-			Objects: s.Patterns,
+			Objects: s.Patterns, HasTypes: o.MayReadParquet(),
 		}
 	},
 	Open: func(s *TapSettings, env connector.TapEnv) (stream.Tap, error) {
@@ -94,7 +94,7 @@ var SinkKind = connector.Sink[*SinkSettings]{
 	Name:    "s3",
 	Doc:     "Objects in S3, as in 's3://bucket/out/{date}/part-{n}.gz'. With {name} or {id} instead of {n}, each record is an object.",
 	Type:    configkey.NewType(configkey.TextSchema, decodeAddress),
-	Options: []string{"header", "rotate", "time", "zone", "csv", "formulas", "columns", "hive"},
+	Options: []string{"header", "rotate", "time", "zone", "csv", "formulas", "columns", "types", "hive"},
 	Check:   validateSinkOptions,
 	Traits: func(s *SinkSettings, o connector.SinkOptions) connector.SinkTraits {
 		// Without {n}, the address is the template for the name of each record's object (RecordName). A redelivered record
@@ -175,7 +175,7 @@ func validateKeyTemplate(key string) error {
 // validateSinkOptions rejects the sink options that do not work with the address or with S3.
 func validateSinkOptions(d *configkey.Decoder, n configkey.Node, s *SinkSettings, o *connector.SinkOptions) error {
 	present := configkey.KeyNodes(n)
-	for _, key := range []string{"header", "rotate", "csv", "formulas", "columns", "hive"} {
+	for _, key := range []string{"header", "rotate", "csv", "formulas", "columns", "types", "hive"} {
 		if present[key] != nil && !s.isNumbered() && !d.IsUnresolved(s.Address) {
 			return d.Errorf(present[key], "sink has %s, which needs {n} in the address: without it each record is an object", key)
 		}

@@ -67,9 +67,12 @@ func OfStoredFailure(text string) Code {
 // type ...", because a dead letter stores only the message.
 const InferredSchemaPhrase = "the first rows"
 
+// InputTypePhrase replaces InferredSchemaPhrase in the message about a type that a sink has taken from its input.
+const InputTypePhrase = "types: input gave it the type"
+
 // OfDeadLetter returns the code for the stored reason of a dead letter.
 func OfDeadLetter(text string) Code {
-	if strings.Contains(text, InferredSchemaPhrase) {
+	if strings.Contains(text, InferredSchemaPhrase) || strings.Contains(text, InputTypePhrase) {
 		return InferredSchema
 	}
 	return Other

@@ -230,7 +230,9 @@ func (d *planDiff) checkOutputDamage(name string) string {
 		key := d.changedKey(name, configkey.ChangesFormat)
 		// It is allowed to add the key "columns" to a sink that has inferred its columns so far. That is how the user fixes
 		// rows whose fields do not match the inferred columns.
-		wasInferred := key == "sink.columns" && d.oldPlan.Roles[name].Keys[key] == ""
+		// With `types: input`, the key only overrides single columns, so it may be edited for the same purpose.
+		oldKeys := d.oldPlan.Roles[name].Keys
+		wasInferred := key == "sink.columns" && (oldKeys[key] == "" || oldKeys["sink.types"] != "" && newRole.Keys["sink.types"] != "")
 		if key != "" && !wasInferred {
 			return fmt.Sprintf("role %s has a different %s, and would add to output of the old format: undo that edit, write to another location", name, key)
 		}

@@ -25,6 +25,10 @@ func (s *Session) checkSchemaMismatches(p api.Pipeline) error {
 		if err != nil {
 			return fmt.Errorf("read the dead letters: %w", err)
 		}
+		if count > 0 && sink.InputTypes {
+			return exitcode.Errorf(exitcode.Data, "role %s has %s that did not fit its columns (%s): %s",
+				d.Role, api.Plural(count, "dead letter"), reason[:max(0, strings.LastIndex(reason, ": "))], schemaMismatchRemedy(sink))
+		}
 		if count > 0 {
 			// Shorten the reason: keep it up to the first colon after the phrase that marks a schema mismatch.
 			beforePhrase, _, _ := strings.Cut(reason, reasoncode.InferredSchemaPhrase)
@@ -61,6 +65,9 @@ func schemaMismatchRemedy(sink *kinds.Sink) string {
 	// the sink does not infer any.
 	columnsKey := kinds.ColumnDeclarationKey(sink)
 	prefix := "list all columns under " + columnsKey + " on the sink, and "
+	if sink.InputTypes {
+		prefix = "set the type of that field under columns on the sink, and "
+	}
 	switch {
 	case columnsKey == "":
 		return "run again with --replay-dead"

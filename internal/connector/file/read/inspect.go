@@ -143,20 +143,14 @@ func (in *inputInspection) nextHistory(ctx context.Context, progress []connector
 
 // listFiles finds the files that a run without positions would read.
 func (in *inputInspection) listFiles(ctx context.Context) error {
-	if in.tap.objects != nil {
-		if err := (objectsTap{incrementalTap{filesTap: in.tap}}).refreshListing(ctx, false); err != nil {
-			return err
-		}
-	}
-	listing, err := in.tap.currentListing(false)
+	files, listing, err := in.tap.listRegularFiles(ctx)
 	if err != nil {
 		return err
 	}
 	in.listing = listing
-	in.files = slices.DeleteFunc(slices.Concat(listing.buckets[:]...), func(f listedFile) bool {
-		return !f.isRegular || in.format == formatGlob && text.CompressionByName(f.path) != "" // A follower skips compressed files.
+	in.files = slices.DeleteFunc(files, func(f listedFile) bool {
+		return in.format == formatGlob && text.CompressionByName(f.path) != "" // A follower skips compressed files.
 	})
-	slices.SortFunc(in.files, func(a, b listedFile) int { return cmp.Compare(a.path, b.path) })
 	if in.storeView = in.tap.newObjectView(in.files); in.storeView != nil {
 		in.storeView.ctx = ctx
 	}

@@ -114,6 +114,9 @@ func (s *partitionedFileSink) finalizeOutputs(ctx context.Context) error {
 	if m.Files[xxh3.HashString(s.singleName)] {
 		return nil
 	}
+	if s.cfg.InputTypes && s.inferringColumns && s.loadInputTables(ctx) == nil {
+		_ = s.chooseSchema(nil) // Without rows, inputs that disagree do no harm.
+	}
 	empty, err := s.newRowBuffer().Finish() // No row has arrived.
 	if err != nil {
 		return err

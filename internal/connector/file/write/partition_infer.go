@@ -10,6 +10,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"weir/internal/base/jsonl"
@@ -22,10 +23,20 @@ const (
 	maxSampleLines = 10_000
 	// unboundedSampleTimeout is how long the first CSV rows wait for more to arrive if the input is unbounded.
 	unboundedSampleTimeout = 5 * time.Second
+	// boundedSampleTimeout stands for never: the sample of a bounded input ends when it is full, or when a Flush is needed.
+	boundedSampleTimeout = 100 * 365 * 24 * time.Hour
+	// maxDescribedFiles is how many files of each tap give their types to a sink with `types: input`. Each costs a read of
+	// its footer. The rows of further files must fit those types.
+	maxDescribedFiles = 1000
+	// typeWarningTimeout limits how long a sink without that key waits for the input's types, which only serve a warning.
+	typeWarningTimeout = 5 * time.Second
 )
 
 // rowSample holds the lines that wait for the columns to be inferred, and the partition name of each.
-type rowSample struct{ partitionNames, lines [][]byte }
+type rowSample struct {
+	partitionNames, lines [][]byte
+	provisional           connector.Encoding // what newValidator has last inferred; may be nil
+}
 
 // newEncoding returns a new encoding for the sink, or nil for plain text. The encoding holds the columns, which the
 // code also calls the schema.
@@ -40,6 +51,43 @@ func (s *partitionedSink) newEncoding() connector.Encoding {
 		e.onFormulaEscaped = s.warnFormulaEscaped
 		return e
 	}
+	return nil
+}
+
+// loadInputTables finds out the types of the input, if a Parquet sink has yet to choose its columns. The manifest stores
+// the chosen columns, so a resumed run does not need the input for that.
+func (s *partitionedSink) loadInputTables(ctx context.Context) (err error) {
+	if !s.inferringColumns || s.hasInputTables || s.cfg.Encoding == nil || s.cfg.InputTables == nil {
+		return nil
+	}
+	if !s.cfg.InputTypes {
+		ctx, cancel := context.WithTimeout(ctx, typeWarningTimeout)
+		defer cancel()
+		s.inputTables, _ = s.cfg.InputTables(ctx, 1) // This node need not be able to see the input.
+		s.hasInputTables = true
+		return nil
+	}
+	s.inputTables, err = s.cfg.InputTables(ctx, maxDescribedFiles)
+	switch {
+	case ctx.Err() != nil:
+		return context.Cause(ctx)
+	case err != nil:
+		return &stream.ConfigError{Err: fmt.Errorf("types: input needs to see the input from the sink's node (%v): "+
+			"run the sink on a node that can, or replace types with columns", err)}
+	case len(s.inputTables) == 0:
+		return &stream.ConfigError{Err: errors.New("types: input finds no Parquet file among the input: remove types, or replace it with columns")}
+	}
+	s.hasInputTables = true
+	return nil
+}
+
+// chooseSchema gives the sink its final columns.
+func (s *partitionedSink) chooseSchema(lines [][]byte) error {
+	defer s.refreshSchema()
+	if e, ok := s.encoding.(connector.FileEncoding); ok {
+		return e.ChooseSchema(lines, s.inputTables, s.cfg.Log.With("role", s.cfg.Role))
+	}
+	s.encoding.InferSchema(lines)
 	return nil
 }
 
@@ -70,9 +118,18 @@ func (s *partitionedSink) newValidator(r *stream.Record) connector.RowBuffer {
 			lines = append(lines, line)
 		}
 	}
-	e := s.newEncoding()
-	e.InferSchema(lines)
-	return e.NewRowBuffer()
+	if e := s.sample.provisional; e == nil || !areFlatRowsOf(e, lines[min(1, len(s.sample.lines)):]) {
+		s.sample.provisional = s.newEncoding()
+		s.sample.provisional.InferSchema(lines)
+	}
+	return s.sample.provisional.NewRowBuffer()
+}
+
+// areFlatRowsOf reports whether all lines fit an encoding, and so need no inference to prove that they are valid. Nested
+// objects always do, because a provisional JSON column would hide a duplicate field in them.
+func areFlatRowsOf(e connector.Encoding, lines [][]byte) bool {
+	rows := e.NewRowBuffer()
+	return !slices.ContainsFunc(lines, func(line []byte) bool { return bytes.Count(line, []byte("{")) != 1 || rows.Add(line) != nil })
 }
 
 // addToSample validates a line and adds it to the sample. A full sample triggers the inference. An error means that the
@@ -102,21 +159,31 @@ func (s *partitionedSink) inferAndDrainSample() {
 	s.sample = rowSample{}
 	s.bufferedBytes = 0
 	if s.inferringColumns {
-		s.encoding.InferSchema(sample.lines)
-		s.refreshSchema()
+		if err := s.chooseSchema(sample.lines); err != nil {
+			s.fatalErr = &stream.ConfigError{Err: err}
+			return
+		}
 	}
-	// While the sink was collecting the sample, it used a long flush deadline. CSV files can be appended to, so from here
-	// on their rows get a much shorter one. Parquet files and objects are immutable, and keep the long deadline.
-	if !s.immutableFiles {
+	// Only for Parquet files and objects with unbounded input did the sample have the usual flush deadline.
+	if !s.immutableFiles || !s.cfg.Endless {
 		s.flushAt = s.flushDeadline(now)
 	}
 	for i, line := range sample.lines {
 		if err := s.addLine(sample.partitionNames[i], line, now); err != nil {
 			s.fatalErr = &stream.ConfigError{Err: s.explainSampleMismatch(err)}
+			if s.cfg.InputTypes {
+				s.fatalErr = badRowError{s.fatalErr}
+			}
 			return
 		}
 	}
 }
+
+// badRowError gives the error for a sampled row the exit code that a later row would cause: EX_DATAERR.
+type badRowError struct{ error }
+
+func (e badRowError) Unwrap() error { return e.error }
+func (badRowError) ExitCode() int   { return 65 }
 
 // needsSampleToChooseSchema reports whether the sink must see the sample before it can adopt the columns of an existing
 // file. The sink prefers that to inferring the columns, but the file must not be one that this run overwrites. Some runs
@@ -129,7 +196,7 @@ func (s *partitionedSink) needsSampleToChooseSchema() bool {
 // explainSampleMismatch explains why a sampled row does not fit the columns that were finally chosen.
 func (s *partitionedSink) explainSampleMismatch(err error) error {
 	switch {
-	case s.adoptedSchemaFrom != "": // The columns were copied from an existing output.
+	case s.adoptedSchemaFrom != "", s.cfg.InputTypes && !s.inferringColumns: // The types were not inferred from the sample.
 		return s.withSchemaAdvice(err)
 	// There are still no columns. With the key "hive", a field that appears in a directory name, as in app=web, is left out of
 	// the files, and that applied to all fields.

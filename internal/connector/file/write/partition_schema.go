@@ -69,6 +69,7 @@ func (s *partitionedSink) adoptExistingSchema(ctx context.Context) error {
 	s.adoptedSchemaFrom = name
 	err = s.encoding.RestoreSchema(schema)
 	s.refreshSchema()
+	s.matchesExistingSchema = !s.inferringColumns // With `types: input`, the input's types still take precedence.
 	return err
 }
 

@@ -41,7 +41,7 @@ const (
 	// at most this multiple of its content.
 	maxSpareBufferRatio = 4
 	// defaultFlushInterval is how long lines are buffered by default for Parquet files and objects, which cannot be
-	// appended to. It also applies while the sink collects a sample of lines, from which it infers the columns.
+	// appended to.
 	defaultFlushInterval = time.Minute
 )
 
@@ -105,6 +105,9 @@ type partitionedSink struct {
 	adoptedSchemaFrom     string // the existing output from which the columns were taken; "" if none
 	matchesExistingSchema bool   // the columns have been compared with those of existing outputs, and agree
 	schemaChecked         bool   // checkSchema has run
+
+	inputTables    []connector.InputTable // what the taps upstream read; see loadInputTables
+	hasInputTables bool                   // inputTables is loaded
 
 	warnings encodingWarnings
 
@@ -222,6 +225,9 @@ func (s *partitionedSink) Write(ctx context.Context, records []stream.Record, se
 	if err := s.ensureStarted(ctx); err != nil {
 		return err
 	}
+	if err := s.loadInputTables(ctx); err != nil {
+		return err
+	}
 	now := time.Now()
 	if len(s.dedupUpdates) == 0 {
 		s.flushAt = s.flushDeadline(now)
@@ -263,9 +269,11 @@ func (s *partitionedSink) flushDeadline(now time.Time) time.Time {
 	switch {
 	case !s.immutableFiles && !s.inferringColumns:
 		return now.Add(s.linger)
-	case !s.immutableFiles && s.cfg.Endless: // The input is unbounded, so do not wait long for a full sample.
+	case s.inferringColumns && !s.cfg.Endless: // The columns must not depend on how quickly the rows arrive.
+		return now.Add(boundedSampleTimeout)
+	case !s.immutableFiles: // The input is unbounded, so do not wait long for a full sample.
 		return now.Add(unboundedSampleTimeout)
-	case !s.immutableFiles || s.cfg.Rotate.Every == 0:
+	case s.cfg.Rotate.Every == 0:
 		return now.Add(defaultFlushInterval)
 	}
 	return s.periodEnd(now)

@@ -8,6 +8,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"log/slog"
 	"maps"
 	"math/rand/v2"
 	"os"
@@ -58,6 +59,10 @@ func (e fakeFileEncoding) AppendableSuffix(file *io.SectionReader, more []*io.Se
 	var tail bytes.Buffer
 	err := e.Join(&tail, more)
 	return tail.Bytes(), err
+}
+
+func (fakeFileEncoding) ChooseSchema([][]byte, []connector.InputTable, *slog.Logger) error {
+	return nil
 }
 
 func (fakeFileEncoding) Join(w io.Writer, files []*io.SectionReader) error {

@@ -1,0 +1,208 @@
+package parquet
+
+// This file translates between weir's column types and the schema elements of a Parquet footer. It does no I/O.
+
+import (
+	"slices"
+	"time"
+
+	"github.com/parquet-go/parquet-go/deprecated"
+	"github.com/parquet-go/parquet-go/encoding/thrift"
+	"github.com/parquet-go/parquet-go/format"
+)
+
+// An integerType is an integer that needs an annotation, because its physical type has another range.
+type integerType struct {
+	kind typeKind
+	format.IntType
+	legacy deprecated.ConvertedType
+}
+
+var integerTypes = []integerType{
+	{kindTinyint, format.IntType{BitWidth: 8, IsSigned: true}, deprecated.Int8},
+	{kindSmallint, format.IntType{BitWidth: 16, IsSigned: true}, deprecated.Int16},
+	{kindUTinyint, format.IntType{BitWidth: 8}, deprecated.Uint8},
+	{kindUSmallint, format.IntType{BitWidth: 16}, deprecated.Uint16},
+	{kindUInteger, format.IntType{BitWidth: 32}, deprecated.Uint32},
+	{kindUBigint, format.IntType{BitWidth: 64}, deprecated.Uint64},
+}
+
+// integerTypeOf returns the entry of integerTypes for a kind, which must have one.
+func integerTypeOf(kind typeKind) *integerType {
+	return &integerTypes[slices.IndexFunc(integerTypes, func(t integerType) bool { return t.kind == kind })]
+}
+
+// kindByPhysicalType has the kind of a column that has no annotation.
+var kindByPhysicalType = map[format.Type]typeKind{
+	format.Boolean: kindBoolean, format.Int32: kindInteger, format.Int64: kindBigint, format.Int96: kindInt96,
+	format.Float: kindReal, format.Double: kindDouble, format.ByteArray: kindBlob, format.FixedLenByteArray: kindBlob,
+}
+
+// schemaFromLeaf returns the type that holds the values of a column. It is the inverse of schemaElement.
+func schemaFromLeaf(e *format.SchemaElement) fieldSchema {
+	switch t := logicalType(e).(type) {
+	case *format.IntType:
+		if i := slices.IndexFunc(integerTypes, func(known integerType) bool { return known.IntType == *t }); i >= 0 {
+			return fieldSchema{Kind: integerTypes[i].kind}
+		}
+	case *format.StringType:
+		return fieldSchema{Kind: kindText}
+	case *format.EnumType:
+		return fieldSchema{Kind: kindEnum}
+	case *format.JsonType:
+		return fieldSchema{Kind: kindJSON}
+	case *format.UUIDType:
+		return fieldSchema{Kind: kindUUID}
+	case *format.Float16Type:
+		return fieldSchema{Kind: kindFloat16}
+	case *format.NullType:
+		return fieldSchema{Kind: kindNull}
+	case *format.DateType:
+		return fieldSchema{Kind: kindDate}
+	case *format.DecimalType:
+		return fieldSchema{Kind: kindDecimal, Precision: int(t.Precision), Scale: int(t.Scale)}
+	case *format.TimeType:
+		return timeSchema(kindTime, kindTimeTZ, t.IsAdjustedToUTC, t.Unit)
+	case *format.TimestampType:
+		return timeSchema(kindTimestamp, kindTimestampTZ, t.IsAdjustedToUTC, t.Unit)
+	}
+	switch {
+	case hasConvertedType(e, deprecated.Interval):
+		return fieldSchema{Kind: kindInterval}
+	case e.Type.V == format.FixedLenByteArray:
+		return fieldSchema{Kind: kindBlob, Width: int(e.TypeLength.V)}
+	}
+	return fieldSchema{Kind: kindByPhysicalType[e.Type.V]}
+}
+
+func timeSchema(localKind, utcKind typeKind, isUTC bool, unit format.TimeUnit) fieldSchema {
+	s := fieldSchema{Kind: localKind}
+	if isUTC {
+		s.Kind = utcKind
+	}
+	switch unit.Value.(type) {
+	case *format.MilliSeconds:
+		s.SecondDigits = 3
+	case *format.NanoSeconds:
+		s.SecondDigits = 9
+	}
+	return s
+}
+
+// tick returns the unit in which a column counts time.
+func (s *fieldSchema) tick() time.Duration {
+	switch s.SecondDigits {
+	case 3:
+		return time.Millisecond
+	case 9:
+		return time.Nanosecond
+	}
+	return time.Microsecond
+}
+
+// elementBuilder sets the optional fields of a schema element.
+type elementBuilder struct{ format.SchemaElement }
+
+func (e *elementBuilder) store(t format.Type) *elementBuilder {
+	e.Type = thrift.New(t)
+	return e
+}
+
+func (e *elementBuilder) storeFixed(width int) *elementBuilder {
+	e.TypeLength = thrift.New(int32(width))
+	return e.store(format.FixedLenByteArray)
+}
+
+// annotate sets the logical type, and the legacy converted type if there is one.
+func (e *elementBuilder) annotate(logical format.LogicalTypeValue, legacy ...deprecated.ConvertedType) {
+	e.LogicalType.Value = logical
+	if len(legacy) > 0 {
+		e.ConvertedType = thrift.New(legacy[0])
+	}
+}
+
+// schemaElement returns the field's entry in a Parquet schema. Its Type stays unset for a struct, a list, a map, an unknown
+// kind, and a decimal without a precision.
+func (s *fieldSchema) schemaElement() format.SchemaElement {
+	e := elementBuilder{format.SchemaElement{RepetitionType: thrift.New(format.Optional)}}
+	switch s.Kind {
+	case kindStruct:
+		e.NumChildren = thrift.New(int32(len(s.Fields)))
+	case kindList:
+		e.NumChildren = thrift.New[int32](1)
+		e.annotate(new(format.ListType), deprecated.List)
+	case kindMap:
+		e.NumChildren = thrift.New[int32](1)
+		e.annotate(new(format.MapType), deprecated.Map)
+	case kindBoolean:
+		e.store(format.Boolean)
+	case kindInteger:
+		e.store(format.Int32)
+	case kindBigint:
+		e.store(format.Int64)
+	case kindTinyint, kindSmallint, kindUTinyint, kindUSmallint, kindUInteger:
+		e.store(format.Int32).annotate(&integerTypeOf(s.Kind).IntType, integerTypeOf(s.Kind).legacy)
+	case kindUBigint:
+		e.store(format.Int64).annotate(&integerTypeOf(s.Kind).IntType, deprecated.Uint64)
+	case kindFloat16:
+		e.storeFixed(2).annotate(new(format.Float16Type))
+	case kindReal:
+		e.store(format.Float)
+	case kindDouble:
+		e.store(format.Double)
+	case kindText:
+		e.store(format.ByteArray).annotate(new(format.StringType), deprecated.UTF8)
+	case kindEnum:
+		e.store(format.ByteArray).annotate(new(format.EnumType), deprecated.Enum)
+	case kindJSON:
+		e.store(format.ByteArray).annotate(new(format.JsonType), deprecated.Json)
+	case kindBlob, kindBytea:
+		if e.store(format.ByteArray); s.Width > 0 {
+			e.storeFixed(s.Width)
+		}
+	case kindUUID:
+		e.storeFixed(16).annotate(new(format.UUIDType))
+	case kindNull:
+		e.store(format.Int32).annotate(new(format.NullType))
+	case kindDate:
+		e.store(format.Int32).annotate(new(format.DateType), deprecated.Date)
+	case kindInt96:
+		e.store(format.Int96)
+	case kindInterval:
+		e.storeFixed(12).annotate(nil, deprecated.Interval)
+	case kindTime, kindTimeTZ, kindTimestamp, kindTimestampTZ:
+		e.describeTime(s)
+	case kindDecimal:
+		if s.Precision > int64Precision {
+			e.storeFixed(wideDecimalBytes(s.Precision))
+		} else if s.Precision > 0 {
+			e.store(format.Int64)
+		}
+		e.Precision = thrift.New(int32(s.Precision))
+		e.Scale = thrift.New(int32(s.Scale))
+		e.annotate(&format.DecimalType{Precision: e.Precision.V, Scale: e.Scale.V}, deprecated.Decimal)
+	}
+	return e.SchemaElement
+}
+
+// describeTime makes e the element of a time of day or a timestamp.
+func (e *elementBuilder) describeTime(s *fieldSchema) {
+	var unit format.TimeUnit
+	var legacyTime, legacyTimestamp []deprecated.ConvertedType // Nanoseconds have no converted type.
+	timeStorage := format.Int64
+	switch s.tick() {
+	case time.Millisecond:
+		unit.Value, timeStorage = new(format.MilliSeconds), format.Int32
+		legacyTime, legacyTimestamp = append(legacyTime, deprecated.TimeMillis), append(legacyTimestamp, deprecated.TimestampMillis)
+	case time.Microsecond:
+		unit.Value = new(format.MicroSeconds)
+		legacyTime, legacyTimestamp = append(legacyTime, deprecated.TimeMicros), append(legacyTimestamp, deprecated.TimestampMicros)
+	default:
+		unit.Value = new(format.NanoSeconds)
+	}
+	if s.Kind == kindTime || s.Kind == kindTimeTZ {
+		e.store(timeStorage).annotate(&format.TimeType{IsAdjustedToUTC: s.Kind == kindTimeTZ, Unit: unit}, legacyTime...)
+	} else {
+		e.store(format.Int64).annotate(&format.TimestampType{IsAdjustedToUTC: s.Kind == kindTimestampTZ, Unit: unit}, legacyTimestamp...)
+	}
+}

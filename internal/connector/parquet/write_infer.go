@@ -1,0 +1,153 @@
+package parquet
+
+// This file infers the types of columns from sample rows. It does no I/O.
+
+import (
+	"fmt"
+	"log/slog"
+	"strconv"
+
+	"weir/internal/base/fieldpath"
+	"weir/internal/base/jsonl"
+)
+
+const (
+	// maxInferredFields is the most fields that are inferred for one JSON object. Further ones are ignored.
+	maxInferredFields = 2000
+	// maxColumnsPerField is the most leaf columns that are inferred for one field. An object with more is most likely a
+	// map, and is stored as JSON.
+	maxColumnsPerField = 200
+	// maxFallbackWarnings is how many columns are named in a warning of their own for having become JSON.
+	maxFallbackWarnings = 20
+)
+
+// observations is what inference has seen of a field. The values are slices of the sample.
+type observations struct {
+	numbers   numberStats
+	first     []byte // the value that gave the field its kind
+	nonFinite []byte // a string that spells NaN or an infinity, and so fits both text and a double
+	// fallbackReason says why the field has become JSON.
+	fallbackReason string
+}
+
+// observeLines returns a struct with the fields of those lines that are JSON objects. Each field needs finishInference.
+func observeLines(lines [][]byte) *fieldSchema {
+	root := &fieldSchema{Kind: kindStruct}
+	for _, line := range lines {
+		if line = jsonl.FixUnicode(jsonl.Trim(line)); jsonl.Valid(line) && line[0] == '{' {
+			root.observe(line, 0) // 0 is the nesting depth.
+		}
+	}
+	return root
+}
+
+// kindOf returns the kind of a valid, non-null JSON value. finishInference decides later whether a double preserves the
+// digits of the field's numbers.
+func kindOf(value []byte) typeKind {
+	switch value[0] {
+	case '{':
+		return kindStruct
+	case '[':
+		return kindList
+	case '"':
+		return kindText
+	case 't', 'f':
+		return kindBoolean
+	}
+	if _, err := strconv.ParseInt(string(value), 10, 64); err == nil {
+		return kindBigint
+	}
+	return kindDouble
+}
+
+// observe widens the inferred type so that it also holds value, which must be valid JSON. Conflicting types widen to
+// JSON.
+func (s *fieldSchema) observe(value []byte, depth int) {
+	if value[0] == 'n' || s.Kind == kindJSON { // null
+		return
+	}
+	if isNonFinite(value) {
+		s.observed.nonFinite = value
+		return
+	}
+	k := kindOf(value)
+	if k == kindBigint || k == kindDouble {
+		s.observed.numbers.observe(value)
+	}
+	switch mixesIntAndFloat := k == kindBigint && s.Kind == kindDouble || k == kindDouble && s.Kind == kindBigint; {
+	case depth > maxNestingDepth:
+		s.fallBackToJSON(fmt.Sprintf("it is nested more than %d deep", maxNestingDepth))
+		return
+	case s.Kind == "":
+		s.Kind, s.observed.first = k, value
+	case mixesIntAndFloat:
+		s.Kind = kindDouble
+	case s.Kind != k:
+		s.fallBackToJSON(describeConflict(s.observed.first, value))
+		return
+	}
+	// For an array, Members yields all elements with an empty name, so they widen the list's single element type.
+	for name, child := range fieldpath.Members(value) {
+		i, known := s.indexByName[string(name)]
+		if !known && len(s.Fields) == maxInferredFields {
+			continue
+		}
+		if !known {
+			i = len(s.Fields)
+			s.addField(string(name), new(fieldSchema))
+		}
+		s.Fields[i].observe(child, depth+1)
+	}
+}
+
+func describeConflict(a, b []byte) string { return fmt.Sprintf("it has both %.60s and %.60s", a, b) }
+
+func (s *fieldSchema) fallBackToJSON(reason string) {
+	*s = fieldSchema{Name: s.Name, Kind: kindJSON, observed: observations{fallbackReason: reason}}
+}
+
+// finishInference chooses the final type of a field, and returns its number of leaf columns. If the samples revealed no
+// type, the field becomes JSON, which accepts any value.
+func (s *fieldSchema) finishInference() (columns int) {
+	seen := s.observed
+	switch {
+	case seen.nonFinite != nil && (s.Kind == "" || s.Kind == kindText):
+		s.Kind = kindText
+	case seen.nonFinite != nil && (s.Kind == kindBigint || s.Kind == kindDouble) && !seen.numbers.exceedsDouble:
+		s.Kind = kindDouble
+	case seen.nonFinite != nil:
+		s.fallBackToJSON(describeConflict(seen.first, seen.nonFinite))
+	case s.Kind == kindDouble && seen.numbers.exceedsDouble:
+		name := s.Name
+		*s = seen.numbers.losslessType()
+		s.Name = name
+		if s.Kind == kindJSON {
+			s.fallBackToJSON(fmt.Sprintf("its numbers need more than %d digits", int128Precision))
+		}
+	}
+	for _, f := range s.Fields {
+		columns += f.finishInference()
+	}
+	switch {
+	case columns > maxColumnsPerField:
+		s.fallBackToJSON(fmt.Sprintf("it has more than %d nested fields", maxColumnsPerField))
+	case columns == 0 && !s.schemaElement().Type.Valid:
+		s.fallBackToJSON("it is null or empty in all of the first rows")
+	default:
+		return max(columns, 1)
+	}
+	return 1
+}
+
+// warnOfFallbacks names the fields within s that inference has made JSON. warnings counts those named so far, and
+// the result is the new count.
+func (s *fieldSchema) warnOfFallbacks(log *slog.Logger, warnings int) int {
+	if reason := s.observed.fallbackReason; reason != "" && warnings < maxFallbackWarnings {
+		log.Warn("a column is stored as JSON text: set its type with columns on the sink", "column", s.displayPath, "reason", reason)
+		return warnings + 1
+	}
+	for _, f := range s.Fields {
+		warnings = f.warnOfFallbacks(log, warnings)
+	}
+	return warnings
+}

@@ -1,0 +1,196 @@
+package parquet
+
+// Rows travel as JSON, which cannot tell a date from a text. With `types: input`, a sink therefore gets the columns of the
+// taps' files and tables, and combines them with its sample of rows. Each field takes its type from the first of these
+// that has one:
+//
+//  1. the key `columns`,
+//  2. the inputs, which must agree,
+//  3. an existing output of the sink,
+//  4. the sample.
+//
+// A type never changes a value: one that does not fit exactly is rejected. The file does no I/O.
+
+import (
+	"cmp"
+	"encoding/json"
+	"fmt"
+	"io"
+	"log/slog"
+	"slices"
+	"strings"
+
+	"weir/internal/connector"
+)
+
+// NewInputEncoding returns the encoding of a sink with `types: input`. overrides are its declared columns, whose types the
+// caller must have validated with CheckType.
+func NewInputEncoding(overrides []connector.Column) connector.FileEncoding {
+	e := &fileEncoding{usesInputTypes: true, overrides: parseColumns(overrides)}
+	for _, f := range e.overrides.Fields {
+		f.Origin = originColumns
+	}
+	return e
+}
+
+// Schema returns the columns of the rows in the form of connector.InputTable.Schema, or nil if the file has none. It must
+// be called before Read.
+func (r *Reader) Schema() ([]byte, error) {
+	switch r.ensureOpen(); {
+	case r.err == io.EOF:
+		return nil, nil
+	case r.err != nil:
+		return nil, r.err
+	}
+	return json.Marshal(schemaFromNode(r.root))
+}
+
+// ChooseSchema implements connector.FileEncoding. Without lines, a sink with `types: input` gets all columns of the inputs.
+func (e *fileEncoding) ChooseSchema(lines [][]byte, inputs []connector.InputTable, log *slog.Logger) error {
+	var tables []*fieldSchema
+	for _, input := range inputs {
+		tables = append(tables, parseInputTable(input))
+	}
+	if e.usesInputTypes {
+		root, err := e.combineTypes(observeLines(lines), tables, inputs)
+		if err != nil {
+			return err
+		}
+		e.setSchema(e.withOverrides(root))
+	} else if e.InferSchema(lines); e.root != nil {
+		e.warnOfChangedTypes(tables, log)
+	}
+	if e.root != nil {
+		e.root.warnOfFallbacks(log, 0)
+	}
+	return nil
+}
+
+// parseInputTable returns the columns of an input. One that weir cannot write has an empty Kind.
+func parseInputTable(input connector.InputTable) *fieldSchema {
+	root := &fieldSchema{Kind: kindStruct}
+	_ = json.Unmarshal(input.Schema, root) // Reader.Schema has encoded it, unless it is empty.
+	for i, f := range root.Fields {
+		if !f.isValid(1) { // Top-level fields are at depth 1.
+			root.Fields[i] = &fieldSchema{Name: f.Name}
+		}
+	}
+	for _, c := range input.Columns {
+		f, err := parseType(c.Type, 0)
+		if err != nil {
+			f = new(fieldSchema)
+		}
+		root.addField(c.Name, f)
+	}
+	return root
+}
+
+// combineTypes returns the columns for the fields of sample. tables is parallel to inputs.
+func (e *fileEncoding) combineTypes(sample *fieldSchema, tables []*fieldSchema, inputs []connector.InputTable) (*fieldSchema, error) {
+	// If the sample has all columns of some input, then nothing has removed columns, and the others are yet to come.
+	keepsAll := len(sample.Fields) == 0 || slices.ContainsFunc(tables, func(table *fieldSchema) bool {
+		return !slices.ContainsFunc(table.Fields, func(f *fieldSchema) bool { return sample.field(f.Name) == nil })
+	})
+	union, firstInput := &fieldSchema{Kind: kindStruct}, make(map[string]string)
+	for i, table := range tables {
+		for _, f := range table.Fields {
+			switch known := union.field(f.Name); {
+			case sample.field(f.Name) == nil && !keepsAll:
+			case known == nil:
+				union.addField(f.Name, f)
+				firstInput[f.Name] = inputs[i].Name
+			case e.overrides.field(f.Name) == nil && !known.unify(f):
+				return nil, fmt.Errorf("the column %.60q is %.100s in %s, but %.100s in %s: choose its type with columns on the sink",
+					f.Name, known.typeName(), firstInput[f.Name], f.typeName(), inputs[i].Name)
+			}
+		}
+	}
+	root := &fieldSchema{Kind: kindStruct, Origin: originInput}
+	root.addCombinedFields(union.Fields, sample, e.earlier)
+	return root, nil
+}
+
+// unify reports whether two inputs agree about the type of a field. Where s has no type, it takes that of other.
+func (s *fieldSchema) unify(other *fieldSchema) bool {
+	switch {
+	case other.Kind == "" || other.Kind == kindNull:
+		return true
+	case s.Kind == "" || s.Kind == kindNull:
+		*s = *other
+		return true
+	case len(s.Fields) == 0:
+		return s.typeName() == other.typeName()
+	}
+	return s.Kind == other.Kind && slices.EqualFunc(s.Fields, other.Fields, func(a, b *fieldSchema) bool { return a.Name == b.Name && a.unify(b) })
+}
+
+// addCombinedFields adds the typed fields to s, followed by the other fields of sample. earlier may be nil.
+func (s *fieldSchema) addCombinedFields(typed []*fieldSchema, sample, earlier *fieldSchema) {
+	for _, f := range typed {
+		s.addField(f.Name, combineField(f, cmp.Or(sample.field(f.Name), new(fieldSchema)), earlier.field(f.Name)))
+	}
+	for _, f := range slices.Concat(cmp.Or(earlier, sample).Fields, sample.Fields) { // An existing output decides the order.
+		if seen := sample.field(f.Name); seen != nil && s.field(f.Name) == nil {
+			s.addField(f.Name, combineField(new(fieldSchema), seen, earlier.field(f.Name)))
+		}
+	}
+}
+
+// combineField returns the type of a field from its type in the input, whose Kind may be empty, and its values in the sample.
+// earlier may be nil.
+func combineField(input, sample, earlier *fieldSchema) *fieldSchema {
+	hasValues := sample.Kind != "" || sample.observed.nonFinite != nil
+	switch isUntyped := input.Kind == "" || input.Kind == kindNull && hasValues; {
+	case isUntyped && earlier != nil && earlier.Kind != kindNull:
+		return earlier
+	case isUntyped:
+		sample.finishInference()
+		return sample
+	case input.Kind == sample.Kind && len(sample.Fields) > 0: // Roles may have added or removed nested fields too.
+		combined := &fieldSchema{Kind: input.Kind, Origin: originInput}
+		remaining := slices.DeleteFunc(slices.Clone(input.Fields), func(f *fieldSchema) bool { return sample.field(f.Name) == nil })
+		combined.addCombinedFields(remaining, sample, earlier)
+		return combined
+	}
+	input.markAsInput()
+	return input
+}
+
+func (s *fieldSchema) markAsInput() {
+	s.Origin = originInput
+	for _, f := range s.Fields {
+		f.markAsInput()
+	}
+}
+
+// withOverrides applies the key `columns` of a sink with `types: input` to root. A column that root lacks comes last.
+func (e *fileEncoding) withOverrides(root *fieldSchema) *fieldSchema {
+	if e.overrides == nil {
+		return root
+	}
+	for _, f := range e.overrides.Fields {
+		if known := root.field(f.Name); known != nil {
+			*known = *f
+		} else {
+			root.addField(f.Name, f)
+		}
+	}
+	return root
+}
+
+// warnOfChangedTypes tells the user of a sink without `types: input` which columns of the input have got another type.
+func (e *fileEncoding) warnOfChangedTypes(tables []*fieldSchema, log *slog.Logger) {
+	var changes []string
+	for _, f := range e.root.Fields {
+		for _, table := range tables {
+			if before := table.field(f.Name); before != nil && !before.unify(f) {
+				changes = append(changes, fmt.Sprintf("%s from %s to %s", f.Name, before.typeName(), f.typeName()))
+				break
+			}
+		}
+	}
+	if len(changes) > 0 {
+		log.Warn("the types of some columns differ from those in the input: to keep them, set types: input on the sink",
+			"changes", fmt.Sprintf("%.500s", strings.Join(changes, ", ")))
+	}
+}

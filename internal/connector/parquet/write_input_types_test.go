@@ -1,0 +1,206 @@
+package parquet
+
+import (
+	"bytes"
+	"io"
+	"log/slog"
+	"math"
+	"math/rand/v2"
+	"strings"
+	"testing"
+
+	"weir/internal/base/fieldpath"
+	"weir/internal/connector"
+	"weir/internal/connector/taptest"
+	"weir/internal/failure/reasoncode"
+)
+
+// fixedWidthTypes are the types of which every bit pattern, except a NaN with a payload, is a value.
+var fixedWidthTypes = strings.Fields("integer bigint uinteger ubigint float16 real double uuid date timestamp timestamp(3) timestamptz(9) interval blob")
+
+// checkValueSurvives renders raw bytes as a tap does, and expects the same bytes from the sink.
+func checkValueSurvives(t *testing.T, typeIndex uint8, raw []byte) {
+	s := taptest.Must(parseType(fixedWidthTypes[int(typeIndex)%len(fixedWidthTypes)], 0))
+	render, width := rendererOf(new(s.schemaElement()))
+	want := appendLengthPrefixed(nil, raw)
+	if width > 0 {
+		raw = append(bytes.Clone(raw), make([]byte, width)...)[:width]
+		want = raw
+	}
+	value := render(nil, raw)
+	got, fits := s.appendConverted(nil, value, fieldpath.AppendUnquoted(nil, value), false)
+	if string(value) == `"NaN"` {
+		got, want = render(nil, got), value
+	}
+	if !fits || !bytes.Equal(got, want) {
+		t.Fatalf("%s: %x is read as %s, and written as %x; fits: %v", s.typeName(), want, value, got, fits)
+	}
+}
+
+func TestEveryValueSurvives(t *testing.T) {
+	rng := rand.New(rand.NewPCG(1, 0))
+	for i := range 30_000 {
+		raw := make([]byte, 16)
+		for k := range raw {
+			raw[k] = []byte{0, 0xff, 0x7f, 0x80, '\\', byte(rng.Uint32()), byte(rng.Uint32())}[rng.IntN(7)]
+		}
+		checkValueSurvives(t, uint8(i), raw)
+	}
+	for i := range fixedWidthTypes {
+		for _, n := range []int64{math.MinInt64, -math.MaxInt64, math.MaxInt64, math.MaxInt64 - 1, math.MinInt32, math.MaxInt32, -1, 0} {
+			checkValueSurvives(t, uint8(i), []byte{byte(n), byte(n >> 8), byte(n >> 16), byte(n >> 24), byte(n >> 32), byte(n >> 40), byte(n >> 48), byte(n >> 56)})
+		}
+	}
+}
+
+func FuzzValueSurvives(f *testing.F) {
+	f.Add(uint8(9), []byte("12345678"))
+	f.Fuzz(checkValueSurvives)
+}
+
+// FuzzConvertedText checks that arbitrary text gives a value of the type's size, or none.
+func FuzzConvertedText(f *testing.F) {
+	for _, text := range []string{"0044-03-15 (BC) 12:00:00.5+00", "1 year 2 days 00:00:01", `\x00`, "23:59:59"} {
+		f.Add(text)
+	}
+	f.Fuzz(func(t *testing.T, text string) {
+		for _, name := range append([]string{"time", "time(3)", "int96", "bytea", "tinyint", "decimal(50,2)"}, fixedWidthTypes...) {
+			s := taptest.Must(parseType(name, 0))
+			_, width := rendererOf(new(s.schemaElement()))
+			if got, fits := s.appendConverted(nil, appendString(nil, []byte(text)), []byte(text), true); fits && width > 0 && len(got) != width {
+				t.Fatalf("%q as %s has %d bytes, want %d", text, name, len(got), width)
+			}
+		}
+	})
+}
+
+// columnsOf parses "a bigint; b text".
+func columnsOf(list string) (columns []connector.Column) {
+	for column := range strings.SplitSeq(list, "; ") {
+		if name, typ, _ := strings.Cut(column, " "); name != "" {
+			columns = append(columns, connector.Column{Name: name, Type: typ})
+		}
+	}
+	return columns
+}
+
+// chooseSchema returns the columns that e chooses for the lines and inputs, or its error, and what it has logged.
+func chooseSchema(e connector.FileEncoding, lines string, inputs ...string) (columns, log string) {
+	var tables []connector.InputTable
+	for i, input := range inputs {
+		tables = append(tables, connector.InputTable{Name: string(rune('A' + i)), Columns: columnsOf(input)})
+	}
+	var logged bytes.Buffer
+	if err := e.ChooseSchema(bytes.Fields([]byte(lines)), tables, slog.New(slog.NewTextHandler(&logged, nil))); err != nil {
+		return err.Error(), logged.String()
+	}
+	return e.(*fileEncoding).root.typeName(), logged.String()
+}
+
+func TestColumnsFollowInput(t *testing.T) {
+	for _, c := range []struct {
+		name, overrides, lines, want string
+		inputs                       []string
+	}{
+		{"order of the input", "", `{"new":1,"b":null,"a":1}`, "struct(a tinyint, b date, new bigint)", []string{"a tinyint; b date"}},
+		{"removed column", "", `{"b":null}`, "struct(b date)", []string{"a tinyint; b date"}},
+		{"no rows", "", "", "struct(a tinyint, b date)", []string{"a tinyint; b date"}},
+		{"overrides", "z real; a text", `{"a":1,"b":null}`, "struct(a text, b date, z real)", []string{"a tinyint; b date"}},
+		{"untyped column", "", `{"b":null,"a":1.5}`, "struct(a double, b date)", []string{"a; b date"}},
+		{"filled column", "", `{"a":1.5,"b":null}`, "struct(a double, b null)", []string{"a null; b null"}},
+		{"nested fields", "", `{"s":[{"z":1,"y":null}]}`, "struct(s struct(y date, z bigint)[])", []string{"s struct(x text, y date)[]"}},
+		{"column of a later file", "", `{"a":1}`, "struct(a tinyint, b date)", []string{"a tinyint", "a tinyint; b date"}},
+		{"empty lists", "", `{"a":[]}`, "struct(a date[])", []string{"a null[]", "a date[]"}},
+		{"disagreement", "", `{"a":null}`, `the column "a" is timestamp in A, but timestamp(9) in B: choose its type with columns on the sink`,
+			[]string{"a timestamp", "a timestamp(9)"}},
+		{"settled disagreement", "a bigint", `{"a":1}`, "struct(a bigint)", []string{"a tinyint", "a integer"}},
+		{"removed disagreement", "", `{"b":1}`, "struct(b integer)", []string{"a text; b integer", "a date; b integer"}},
+	} {
+		if got, _ := chooseSchema(NewInputEncoding(columnsOf(c.overrides)), c.lines, c.inputs...); got != c.want {
+			t.Errorf("%s: got %s, want %s", c.name, got, c.want)
+		}
+	}
+}
+
+func TestInputTypeChangesNoValue(t *testing.T) {
+	for _, c := range [][3]string{
+		{"tinyint", "128", ""}, {"utinyint", "-1", ""}, {"ubigint", "18446744073709551616", ""}, {"smallint", `"1"`, ""}, {"text", "1", ""},
+		{"real", "0.30000000000000004", ""}, {"float16", "0.1", ""}, {"double", `"1"`, ""}, {"double", `"NaN"`, `"NaN"`},
+		{"decimal(4,2)", "0.125", ""}, {"decimal(4,2)", `"12.50"`, "12.5"}, {"null[]", "[1]", ""},
+		{"timestamp(3)", `"2026-01-02T03:04:05.0001"`, ""}, {"timestamp(9)", `"2263-01-01T00:00:00"`, ""}, {"time", `"24:00:01"`, ""},
+		{"timestamptz", `"0044-03-15T12:00:00+00:00_BC"`, `"0044-03-15 (BC) 12:00:00+00"`}, {"date", `"infinity"`, `"infinity"`},
+		{"bytea", `"\\x41ff"`, `"A\\xFF"`}, {"bytea", `"A"`, ""}, {"uuid", `"abc"`, ""},
+	} {
+		e := NewInputEncoding(nil)
+		chooseSchema(e, `{"v":null}`, "v "+c[0])
+		rows := e.NewRowBuffer()
+		switch err := rows.Add([]byte(`{"v":` + strings.ReplaceAll(c[1], "_", " ") + "}")); {
+		case c[2] != "" && err == nil:
+			wantLines(t, encodeFile(t, rows), `{"v":`+c[2]+"}")
+		case c[2] != "" || err == nil:
+			t.Errorf("%s as %s: %v", c[1], c[0], err)
+		case !strings.HasPrefix(err.Error(), ".v") || !strings.Contains(err.Error(), "columns") || reasoncode.OfDeadLetter(err.Error()) != reasoncode.InferredSchema:
+			t.Errorf("%s as %s: the error lacks the column, the remedy or its class: %v", c[1], c[0], err)
+		}
+	}
+}
+
+func TestMapKeysKeepTheirTypes(t *testing.T) {
+	for key, row := range map[string]string{
+		"integer": `{"m":{"1":1,"-2":null}}`, "text": `{"m":{"1":1,"null":2}}`, "double": `{"m":{"NaN":1,"0.5":2}}`,
+		"date": `{"m":{"2026-01-02":1}}`, "integer[]": `{"m":{"[1,2]":1,"[]":2}}`,
+	} {
+		e, root := new(fileEncoding), &fieldSchema{Kind: kindStruct}
+		root.addField("m", &fieldSchema{Kind: kindMap, Fields: []*fieldSchema{taptest.Must(parseType(key, 0)), {Kind: kindBigint}}})
+		e.setSchema(root)
+		wantLines(t, encodeFile(t, e.NewRowBuffer(), row, `{"m":{}}`, `{}`), row, `{"m":{}}`, `{"m":null}`)
+	}
+}
+
+// A resumed sink needs no input, and converts its file when the user has overridden a column.
+func TestStoredInputTypesAcceptOverrides(t *testing.T) {
+	first := NewInputEncoding(nil)
+	chooseSchema(first, `{"n":1,"b":null}`, "n tinyint; b bytea")
+	old := encodeFile(t, first.NewRowBuffer(), `{"n":1,"b":"\\x016162"}`)
+	second := NewInputEncoding(columnsOf("n bigint"))
+	if err := second.RestoreSchema(first.Schema()); err != nil {
+		t.Fatal(err)
+	}
+	var sections []*io.SectionReader
+	for _, f := range [][]byte{old, encodeFile(t, second.NewRowBuffer(), `{"n":300,"b":"\\x02"}`)} {
+		sections = append(sections, io.NewSectionReader(bytes.NewReader(f), 0, int64(len(f))))
+	}
+	var joined bytes.Buffer
+	if err := second.Join(&joined, sections); err != nil {
+		t.Fatal(err)
+	}
+	wantLines(t, joined.Bytes(), `{"n":1,"b":"\\x01ab"}`, `{"n":300,"b":"\\x02"}`)
+}
+
+func TestExistingOutputGivesTypesOfNewFields(t *testing.T) {
+	e := NewInputEncoding(nil)
+	if err := e.RestoreSchema(NewEncoding(columnsOf("at text; x double; y text")).Schema()); err != nil {
+		t.Fatal(err)
+	}
+	if got, _ := chooseSchema(e, `{"y":null,"x":1,"at":null}`, "at date"); got != "struct(at date, x double, y text)" {
+		t.Errorf("got %s", got)
+	}
+}
+
+func TestInferenceWarnings(t *testing.T) {
+	for _, c := range []struct{ lines, input, want, warning string }{
+		{`{"a":1.5} {"a":"NaN"}`, "a double", "struct(a double)", ""},
+		{`{"a":"-Infinity"} {"a":1}`, "", "struct(a double)", ""},
+		{`{"a":"NaN"} {"a":"x"}`, "", "struct(a text)", ""},
+		{`{"a":"NaN"} {"a":true}`, "", "struct(a json)", `column=.a reason="it has both true and \"NaN\""`},
+		{`{"a":{"b":1}} {"a":{"b":[2]}} {"a":{"b":3}}`, "", "struct(a struct(b json))", `column=.a.b reason="it has both 1 and [2]"`},
+		{`{"a":null}`, "", "struct(a json)", "null or empty in all of the first rows"},
+		{`{"a":"2026-01-02","b":1,"c":1}`, "a date; b integer; c bigint", "struct(a text, b bigint, c bigint)",
+			`set types: input on the sink" changes="a from date to text, b from integer to bigint"`},
+	} {
+		got, log := chooseSchema(NewEncoding(nil), c.lines, c.input)
+		if got != c.want || !strings.Contains(log, c.warning) || strings.Count(log, "\n") != min(len(c.warning), 1) {
+			t.Errorf("%s: got %s and %q, want %s and %q", c.lines, got, log, c.want, c.warning)
+		}
+	}
+}
