@@ -90,6 +90,7 @@ type Language struct {
 
 	defaultName string   // the function of a reference without a name; "" if a name is required
 	sourceDir   string   // in sdk.Sources
+	commentMark string   // starts the lines that are left out of the runner's source; "" keeps all
 	arguments   []string // the words after the interpreter
 	needsShell  bool     // the runner cannot move its own descriptors
 }
@@ -97,6 +98,7 @@ type Language struct {
 var python = &Language{
 	Interpreter: "python3",
 	sourceDir:   "python/weir_sdk",
+	commentMark: "# ",
 	// The script first removes the working directory from sys.path, where a user's file could hide a standard module.
 	arguments: []string{"-c", `import sys; sys.path[:] = filter(None, sys.path); import json, os; ` +
 		`_sources = json.loads(os.environ["WEIR_RUNNER"])["sources"]; ` +
@@ -176,14 +178,29 @@ func (l *Language) Command(interpreter []string, settings Settings) (argv []stri
 	files, _ := fs.Glob(sdk.Sources, l.sourceDir+"/*") // Neither embedded files nor these types can cause an error.
 	for _, file := range files {
 		text, _ := sdk.Sources.ReadFile(file)
-		sources[path.Base(file)] = string(text)
+		sources[path.Base(file)] = withoutCommentLines(string(text), l.commentMark)
 	}
-	payload, _ := json.Marshal(struct {
+	var payload strings.Builder
+	encoder := json.NewEncoder(&payload)
+	encoder.SetEscapeHTML(false)
+	_ = encoder.Encode(struct {
 		Sources  map[string]string `json:"sources"`
 		Settings Settings          `json:"settings"`
 	}{sources, settings})
 	label := settings.File + ":" + settings.Name // only for readers of ps
-	return slices.Concat(l.wrapper(settings), interpreter, l.arguments, []string{label}), "WEIR_RUNNER=" + string(payload)
+	return slices.Concat(l.wrapper(settings), interpreter, l.arguments, []string{label}), "WEIR_RUNNER=" + strings.TrimSpace(payload.String())
+}
+
+// withoutCommentLines empties the lines that have only a comment, because the size of a variable is limited. The other lines
+// keep their numbers.
+func withoutCommentLines(source, commentMark string) string {
+	lines := strings.Split(source, "\n")
+	for i, line := range lines {
+		if commentMark != "" && strings.HasPrefix(strings.TrimLeft(line, " "), commentMark) {
+			lines[i] = ""
+		}
+	}
+	return strings.Join(lines, "\n")
 }
 
 // wrapper returns the words before the interpreter: a shell that moves the protocol to descriptors 3 and 4, where no
