@@ -17,6 +17,7 @@ import (
 type requestBuilder struct {
 	filter *callfilter.Body
 	picked []callfilter.PickedField // nil unless the filter only picks fields, whose bytes are then copied
+	field  string                   // "" unless the filter is only this field, whose bytes are then the request, even if they are null
 }
 
 // withBody returns a copy of d that builds each request by a filter, or d itself if the filter is empty. d may be nil.
@@ -29,25 +30,30 @@ func (d *Document) withBody(text string) (*Document, error) {
 		return d, nil
 	}
 	extended := *cmp.Or(d, new(Document))
-	extended.body = &requestBuilder{filter, callfilter.PickedFields(text)}
+	extended.body = &requestBuilder{filter, callfilter.PickedFields(text), callfilter.SingleField(text)}
 	return &extended, nil
 }
 
 // request returns the line that the program gets for a document. It may use the memory of scratch, which must be empty. An
 // error of the filter is a stream.Poison.
 func (d *Document) request(ctx context.Context, doc *documentMerger, scratch []byte) ([]byte, error) {
-	switch {
-	case d.body == nil:
+	if d.body == nil {
 		return jsonl.ToSingleLine(doc.text), nil
-	case d.body.picked == nil && doc.mayBeNonFinite:
+	}
+	isSingleField := d.body.field != "" && doc.fields.IndexOf(d.body.field) >= 0
+	switch copiesBytes := isSingleField || d.body.picked != nil; {
+	case !copiesBytes && doc.mayBeNonFinite:
 		return d.body.filter.Build(ctx, nonFiniteToNull(doc.text))
-	case d.body.picked == nil:
+	case !copiesBytes:
 		return d.body.filter.Build(ctx, doc.text)
 	}
 	fields := &doc.fields
 	if doc.mayBeNonFinite { // doc.fields has null instead.
 		fields = new(docmerge.Object)
 		fields.AddMembers(doc.text)
+	}
+	if isSingleField {
+		return jsonl.ToSingleLine(fields.AppendValue(scratch, d.body.field)), nil
 	}
 	separator := byte('{')
 	for _, p := range d.body.picked {

@@ -15,6 +15,17 @@ type PickedField struct {
 // pickPattern matches one member of a jq object that only copies a field: text, "my text", or input: .text.
 var pickPattern = regexp.MustCompile(`^\s*(?:([A-Za-z_]\w*)|"([^"\\\x00-\x1f]*)")\s*(?::\s*\.([A-Za-z_]\w*)\s*)?$`)
 
+// singleFieldPattern matches a filter that is only a top-level field.
+var singleFieldPattern = regexp.MustCompile(`^\s*\.([A-Za-z_]\w*)\s*$`)
+
+// SingleField returns the name in a filter such as .text, or "" for any other filter.
+func SingleField(filter string) string {
+	if m := singleFieldPattern.FindStringSubmatch(filter); m != nil {
+		return m[1]
+	}
+	return ""
+}
+
 // PickedFields returns the members of a valid filter such as {text, ms}, or nil if the filter does anything but pick
 // fields.
 func PickedFields(filter string) (picked []PickedField) {
