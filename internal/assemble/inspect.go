@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"math"
 	"os"
 	"path/filepath"
 	"regexp"
@@ -101,6 +102,11 @@ func describeTables(ctx context.Context, p *plan.Plan, name string, maxFiles int
 		return describe(ctx, maxFiles)
 	}
 	return nil, nil
+}
+
+// CountRows returns the number of rows in the table of a sink.
+func CountRows(ctx context.Context, p *plan.Plan, sink string) (int64, error) {
+	return kinds.CountRows(ctx, p.File().Roles[sink].Sink, outputPaths(p.File().Roles[sink]), math.MaxInt64)
 }
 
 // namePlaceholder matches a placeholder in the name of a sink's file, such as {json:day} or %Y.

@@ -43,7 +43,9 @@ func (b *roleBuilder) withRowTracking(sink stream.Sink) stream.Sink {
 		b.connectorEnv().Log.Warn("upsert never deletes rows: if the totals of a later run lack one, as when a filter drops it, the old row stays",
 			"role", b.name, "remedy", "let all rows through, and filter in the query")
 	}
-	if b.runDir() == "" || inputs.Totals == nil { // Totals is nil if the sink upserts no totals.
+	// Totals is nil if the sink upserts no totals. An update that has started over needs the rows in any case.
+	isRequested := b.plan.Traits(b.name).Sink.Upserts && upsertcheck.AreRowsRequested(upsertcheck.Dir(b.runDir()), b.name)
+	if b.runDir() == "" || inputs.Totals == nil && !isRequested {
 		return sink
 	}
 	rowLog, keyOf := UpsertedRows(b.plan, b.name, b.runDir())

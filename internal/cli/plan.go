@@ -3,6 +3,7 @@ package cli
 import (
 	"cmp"
 	"fmt"
+	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -11,6 +12,7 @@ import (
 	"weir/internal/base/terminal"
 	"weir/internal/failure/exitcode"
 	"weir/internal/pipefile"
+	"weir/internal/plan"
 	"weir/internal/plan/rerun"
 	"weir/internal/run/datadir"
 	"weir/internal/run/session"
@@ -34,7 +36,8 @@ With --data-dir, plan needs no cluster. It reports whether weir run or weir up c
 file, and exits 0 or 78.
 
 With --from-start, plan reports what starting over would do: which input is missing, which calls are repeated, and
-whether a table prevents it. It exits 0 or 78.`,
+whether a table prevents it. With --update, it reports whether a run with that flag would resume or start over, and
+why. Both exit 0 or 78.`,
 		Example: "  weir plan enrich.yaml\n  weir plan enrich.yaml --data-dir state",
 	}
 	dataDir := cmd.Flags().String("data-dir", "", "compare with the earlier runs in `DIR`; no environment variable sets this flag")
@@ -42,6 +45,7 @@ whether a table prevents it. It exits 0 or 78.`,
 	var request rerun.Request
 	var keep []string
 	addKeepFlag(cmd.Flags(), &keep)
+	addUpdateFlags(cmd.Flags(), &request)
 	variables := addSetFlag(cmd.Flags())
 	// setUpRevisionCommand adds the flags and the RunE that plan has in common with apply. That RunE loads the file, and
 	// calls this function with the revision rev, which is the proposed new definition of the pipeline.
@@ -60,8 +64,8 @@ whether a table prevents it. It exits 0 or 78.`,
 		return planAgainstDataDir(cmd, args[0], *dataDir, variables, request, keep)
 	})
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
-		// --set or --keep without --data-dir also takes the second path, which rejects it.
-		if *dataDir == "" && len(variables)+len(keep) == 0 {
+		// --set, --keep or --update without --data-dir also takes the second path, which rejects it.
+		if *dataDir == "" && len(variables)+len(keep) == 0 && !request.Update {
 			return runOnCluster(cmd, args)
 		}
 		return runOnDataDir(cmd, args)
@@ -71,6 +75,9 @@ whether a table prevents it. It exits 0 or 78.`,
 
 // planAgainstDataDir reports whether "weir run" or "weir up" could resume from dataDir with the pipeline file at path.
 func planAgainstDataDir(cmd *cobra.Command, path, dataDir string, variables map[string]string, request rerun.Request, keep []string) error {
+	if dataDir == "" && request.Update {
+		return exitcode.Errorf(exitcode.Usage, "--update, --redo-file and --redo-where need the --data-dir of the earlier runs")
+	}
 	if dataDir == "" && len(keep) > 0 {
 		return exitcode.Errorf(exitcode.Usage, "--keep needs the --data-dir that has the responses")
 	}
@@ -82,7 +89,7 @@ func planAgainstDataDir(cmd *cobra.Command, path, dataDir string, variables map[
 	if err != nil {
 		return err
 	}
-	if err := checkKeepFlag(f, keep, nil); err != nil {
+	if err := cmp.Or(checkKeepFlag(f, keep, nil), session.CheckUpdate(plan.New(f, plan.RunMode{DataDir: true}), request)); err != nil {
 		return err
 	}
 	request.IsPreview = true
@@ -108,6 +115,9 @@ func printVerdict(cmd *cobra.Command, pipeline, dataDir string, request rerun.Re
 		text = fmt.Sprintf("pipeline %s can start over in %s\n", pipeline, location)
 	case rerun.Reject:
 		err = session.RejectionError(dataDir, request, verdict)
+	}
+	if verdict.Summary != "" {
+		verdict.Notes = slices.Insert(verdict.Notes, 0, "update: "+verdict.Summary)
 	}
 	for _, note := range verdict.Notes {
 		text += "  " + terminal.Sanitize(note) + "\n"

@@ -36,8 +36,11 @@ acknowledged. The first Ctrl-C stops the taps and finishes the records in flight
 
 A record that a role cannot process stops the run. With --data-dir the record becomes a dead letter instead, and the
 run continues. The next run with that directory resumes where this one ended, even after a failure or kill -9: it
-reads only new files, replaced files and appended lines. With --from-start it reads all input again instead: it deletes
-positions, state and the offsets of a Kafka group, and replaces the files that the pipeline has written.
+reads only new files, replaced files and appended lines. With --update it starts over if that is needed to give the
+output of a fresh run, as after an edit, a new variable, a replaced input or a deleted output.
+
+With --from-start, run reads all input again in any case: it deletes positions, state and the offsets of a Kafka
+group, and replaces the files that the pipeline has written.
 
 A summary goes to stderr. A pipeline with sink: stdout prints one only if there are dead letters. FILE may be a
 pipe; its paths are then relative to the current directory.

@@ -44,5 +44,8 @@ func (w *noticeWriter) release() {
 
 // hasIncompleteResult reports whether some input has no result, possibly two, or one from other code, although the run may exit 0.
 func hasIncompleteResult(stats session.RunStats) bool {
+	if len(stats.StaleOutputs) > 0 && stats.RecordsIn > 0 {
+		return true
+	}
 	return stats.DeadLetters+len(stats.MissingOutputs)+len(stats.ChangedCode) > 0 || stats.FailedLines+stats.SetAside+stats.Nondeterministic > 0
 }

@@ -87,6 +87,7 @@ func (r *pipelineRunner) addFlags(cmd *cobra.Command) {
 	flags.Var(optionalCountFlag{&r.MaxDead}, "max-dead", "stop, and exit 65, when more than `NUMBER` lines have become dead letters in this run")
 	flags.BoolVar(&r.FailOnDead, "fail-on-dead", false, "finish the run, and then exit 65 if it has made a dead letter")
 	addFromStartFlags(flags, &r.Request)
+	addUpdateFlags(flags, &r.Request)
 	addForgetFlag(flags, &r.Forget)
 	addKeepFlag(flags, &r.Keep)
 	flags.DurationVar(&r.watchdog.Timeout, "timeout", 0,
@@ -283,6 +284,11 @@ func (r *pipelineRunner) printJobResult(job api.Job) error {
 
 // Notify prints a message above the progress line.
 func (r *pipelineRunner) Notify(msg string) { fmt.Fprintln(&r.notices, "weir: "+msg) }
+
+// Warn prints a warning above the progress line, even if notices are held back.
+func (r *pipelineRunner) Warn(msg string) {
+	fmt.Fprintln(r.con, "weir: warning: "+terminal.Sanitize(msg))
+}
 
 // Progress updates the progress display from a new status.
 func (r *pipelineRunner) Progress(st api.Status, p api.Pipeline, nodes int, elapsed time.Duration) {

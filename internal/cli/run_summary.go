@@ -7,6 +7,7 @@ import (
 	"path/filepath"
 	"strings"
 
+	"weir/internal/base/glob"
 	"weir/internal/base/terminal"
 	"weir/internal/connector"
 	"weir/internal/connector/kinds"
@@ -51,7 +52,7 @@ func writeRunSummary(w io.Writer, stats session.RunStats, status api.Status, lea
 	fmt.Fprintf(b, "%s %s after %.1f s on %s\n", stats.Pipeline, stats.State, stats.Seconds, formatRunLocation(stats.Nodes, command.onCluster))
 	if stats.RecordsIn == 0 && stats.State == "finished" && command.resumed {
 		b.WriteString("  read   0 lines: all of it was read by an earlier run")
-		if !command.ReplayDead && stats.DeadLetters == 0 && len(stats.MissingOutputs) == 0 { // --from-start would also delete the dead letters.
+		if !command.ReplayDead && !command.Update && stats.DeadLetters == 0 && len(stats.MissingOutputs) == 0 { // --from-start would also delete the dead letters.
 			b.WriteString("; --from-start reads it again")
 		}
 		b.WriteByte('\n')
@@ -139,15 +140,15 @@ func formatFileCounts(stats session.RunStats) string {
 // formatOutputProblems returns the lines of the summary about outputs that no longer exist, or are out of date.
 func formatOutputProblems(stats session.RunStats) (text string) {
 	if n := len(stats.MissingOutputs); n > 0 {
-		text = fmt.Sprintf("  missing %s of earlier runs: %s\n         to make %s again, add --redo-missing\n",
+		text = fmt.Sprintf("  missing %s of earlier runs: %s\n         to make %s again, add --update\n",
 			formatPlural(uint64(n), "output"), formatLocations(stats.MissingOutputs), []string{"it", "them"}[min(n, 2)-1])
 	}
 	if n := len(stats.StaleOutputs); n > 0 {
-		text += fmt.Sprintf("  stale  %s that only an earlier version of the input has made: %s\n",
-			formatPlural(uint64(n), "output"), formatLocations(stats.StaleOutputs))
+		text += fmt.Sprintf("  stale  %s that only an earlier version of the input has made: %s\n         to remove %s, add --update\n",
+			formatPlural(uint64(n), "output"), formatLocations(stats.StaleOutputs), []string{"it", "them"}[min(n, 2)-1])
 	}
 	for _, c := range stats.ChangedCode {
-		text += fmt.Sprintf("  mixed  role %s has loaded other code than the run began with: %s\n         to use one version for all input, add --from-start\n",
+		text += fmt.Sprintf("  mixed  role %s has loaded other code than the run began with: %s\n         to use one version for all input, add --update\n",
 			c.Role, formatLocations(c.Files))
 	}
 	return text
@@ -166,7 +167,7 @@ func formatLocations(locations []string) string {
 	return terminal.Sanitize(connector.FormatNames(names))
 }
 
-// writeOutputPaths prints the output path of each sink that writes files.
+// writeOutputPaths prints the output path of each sink that writes objects, or has files.
 func writeOutputPaths(w io.Writer, f *pipefile.File, nodes []plan.LocalNode) {
 	for _, name := range f.Pipeline.Graph.Roles() {
 		path := kinds.SinkTraits(f.Roles[name].Sink).Shown // the sink's output path as users see it; empty if it has none
@@ -175,6 +176,9 @@ func writeOutputPaths(w io.Writer, f *pipefile.File, nodes []plan.LocalNode) {
 		}
 		if len(nodes) == 1 {
 			path = strings.ReplaceAll(path, "{node}", nodes[0].ID)
+		}
+		if filepath.IsAbs(path) && len(glob.FindIn("", glob.JoinByWildcards(strings.Split(strings.ReplaceAll(path, "{node}", "*"), "*")))) == 0 {
+			continue
 		}
 		if cwd, err := os.Getwd(); err == nil {
 			if rel, err := filepath.Rel(cwd, path); err == nil && !strings.HasPrefix(rel, "..") {

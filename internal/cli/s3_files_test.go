@@ -63,3 +63,25 @@ func TestS3FilesAboveRecordMax(t *testing.T) {
 		}
 	}
 }
+
+func TestUpdateRemovesOutdatedObjects(t *testing.T) {
+	tier.In(t, tier.E2E)
+	r := newConnectorRig(t, "unused")
+	server := servertest.MinIO(t, "bucket")
+	r.env = server.Env()
+	putObjects(t, server, map[string]string{"in/a": "a"})
+	for _, suffix := range []string{"old", "new"} {
+		r.writeFile("weir.yaml", "pipeline: p\ngraph: in -> name -> out\nroles:\n  in: {tap: {s3: 's3://bucket/in/*'}, records: file}\n"+
+			`  name: {sh: 'cat >"$WEIR_OUTPUT/a.`+suffix+`"', output: files}`+"\n  out: {sink: {s3: 's3://bucket/out/{name}'}}\n")
+		if output, code := r.runWeir("run", "weir.yaml", "--data-dir", "d", "--update"); code != 0 {
+			t.Fatalf("exit code %d:\n%s", code, output)
+		}
+	}
+	var keys []string
+	for object := range server.S3().ListObjects(t.Context(), "bucket", minio.ListObjectsOptions{Prefix: "out/"}) {
+		keys = append(keys, object.Key)
+	}
+	if got := strings.Join(keys, " "); got != "out/a.new" {
+		t.Errorf("the bucket has %q, want only out/a.new", got)
+	}
+}

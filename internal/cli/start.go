@@ -258,6 +258,7 @@ func runNode(ctx context.Context, cfg startConfig, stderr io.Writer, running *at
 		if storedID != "" && cfg.File != "" {
 			// The node is restarting. In the background, handle a pipeline that had failed before. The deferred call stops that.
 			defer cfg.resumeFailedPipeline(ctx, n, log)()
+			defer cfg.reportFileDifferences(ctx, n, log)()
 		}
 		if cfg.Node.DataDir != "" {
 			platform.AddSpareProcs() // Raise GOMAXPROCS, so that goroutines that block in fsync leave no core idle.

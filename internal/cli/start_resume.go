@@ -11,6 +11,7 @@ import (
 	"sync"
 	"time"
 
+	"weir/internal/base/wait"
 	"weir/internal/pipefile"
 	"weir/internal/plan"
 	"weir/internal/plan/rerun"
@@ -97,14 +98,60 @@ func (cfg *startConfig) resumeFailedPipeline(ctx context.Context, n *node.Node, 
 	return func() { cancel(); wg.Wait() }
 }
 
-// logResumeCommand logs that the pipeline has failed, with the command that resumes it. applyErr is the reason why this
-// node could not resume it, or nil if the node has not tried.
-func (cfg *startConfig) logResumeCommand(log *slog.Logger, p api.Pipeline, applyErr error) {
+// reportFileDifferences logs in the background how the file of a restarted node differs from the cluster's pipeline, as
+// `weir plan` would show it. The returned function stops that and waits for it.
+func (cfg *startConfig) reportFileDifferences(ctx context.Context, n *node.Node, log *slog.Logger) (stop func()) {
+	if isReadOnce(cfg.File) {
+		return func() {}
+	}
+	f, err := cfg.loadPipelineFile()
+	if err != nil {
+		return func() {}
+	}
+	rev := session.NewRevision(f)
+	rev.Pipeline.Basis = rerun.EncodedFingerprint(f)
+	ctx, cancel := context.WithCancel(ctx)
+	var wg sync.WaitGroup
+	wg.Go(func() { // exits when ctx is done
+		for wait.Sleep(ctx, run.MaxPollInterval) == nil {
+			st, err := n.Status(ctx)
+			// A failed pipeline is left to resumeFailedPipeline, which may apply the file.
+			if err != nil || !st.Quorum || findPipeline(st, f.Pipeline.Name).State == "failed" {
+				continue
+			}
+			if change, err := n.Plan(ctx, rev); err == nil && change.Version > 0 {
+				if differences := listDifferences(change); len(differences) > 0 {
+					log.Warn("this node's file differs from the cluster's pipeline: to change the pipeline, run the command",
+						"pipeline", f.Pipeline.Name, "differences", strings.Join(differences, "; "), "command", cfg.applyCommand())
+				}
+			}
+			return
+		}
+	})
+	return func() { cancel(); wg.Wait() }
+}
+
+// listDifferences returns what a plan says about the edits in its file.
+func listDifferences(change api.Plan) []string {
+	if change.Refused != "" {
+		return slices.Concat(change.Changes, []string{change.Refused})
+	}
+	return slices.Concat(change.Changes, change.Notes)
+}
+
+// applyCommand returns the command that applies this node's file.
+func (cfg *startConfig) applyCommand() string {
 	command := "weir apply " + cfg.File
 	for _, name := range slices.Sorted(maps.Keys(cfg.Set)) {
 		command += " --set " + name + "=..." // The value may be a secret.
 	}
-	args := []any{"pipeline", p.Name, "reason", p.Reason, "command", command}
+	return command
+}
+
+// logResumeCommand logs that the pipeline has failed, with the command that resumes it. applyErr is the reason why this
+// node could not resume it, or nil if the node has not tried.
+func (cfg *startConfig) logResumeCommand(log *slog.Logger, p api.Pipeline, applyErr error) {
+	args := []any{"pipeline", p.Name, "reason", p.Reason, "command", cfg.applyCommand()}
 	if applyErr != nil {
 		args = append(args, "err", applyErr)
 	}

@@ -119,11 +119,12 @@ type SinkEnv struct {
 	FileTable *filetable.Table
 	FileTaps  []string // the taps that have rows in FileTable
 
-	Keep     bool          // Keep the output file of an earlier run: rename it instead of replacing it.
-	Endless  bool          // The pipeline has an unbounded tap.
-	Ordered  bool          // The role has the setting "order: source".
-	Attempts int           // the maximum number of attempts per record; at least 1
-	Deadline time.Duration // the time limit for the program, if the sink writes to one; 0 means the default
+	Keep         bool          // Keep the output file of an earlier run: rename it instead of replacing it.
+	IsRepeatable bool          // The run cannot be resumed, and its taps can read all their input again.
+	Endless      bool          // The pipeline has an unbounded tap.
+	Ordered      bool          // The role has the setting "order: source".
+	Attempts     int           // the maximum number of attempts per record; at least 1
+	Deadline     time.Duration // the time limit for the program, if the sink writes to one; 0 means the default
 }
 
 // UpstreamTaps describes where the taps that feed a sink start when weir has no stored positions for them.

@@ -15,6 +15,9 @@ type Inspection struct {
 	// Verified is set if Missing is known to be complete.
 	Verified bool `json:"verified,omitempty"`
 
+	// Changes is for the results of a data directory, so nodes do not exchange it.
+	Changes InputChanges `json:"-"`
+
 	// HasFiles is set if any file has a name that a file sink writes.
 	HasFiles bool `json:"has_files,omitempty"`
 
@@ -23,6 +26,23 @@ type Inspection struct {
 	// HasRows is set unless the table is known to be empty or absent. TableError says why the table could not be queried.
 	HasRows    bool   `json:"has_rows,omitempty"`
 	TableError string `json:"table_error,omitempty"`
+}
+
+// InputChanges describes how the files of a tap differ from those that it has read. Each list holds paths.
+type InputChanges struct {
+	// IsComplete is set if the tap has compared all its input. ListError says why it could not list that.
+	IsComplete bool
+	ListError  string
+	// HasUnread is set unless the tap is known to have nothing to read.
+	HasUnread bool
+	// Revised lists the files that the tap reads again, or whose last line or event has grown since it was read.
+	Revised []string
+	// Misplaced lists the files with new lines that come before lines which were already read.
+	Misplaced []string
+	// Renamed lists the files that were read under another name.
+	Renamed []string
+	// Deleted is the part of Inspection.Missing that was neither replaced in place, nor has only left the tap's pattern.
+	Deleted []string
 }
 
 // Merge combines the inspections that two nodes have made of the same role.

@@ -103,6 +103,9 @@ type SinkTraits struct {
 	// whenever the object is written. Stored is nil if Objects is empty.
 	Stored func(context.Context) (map[string]string, error)
 
+	// Remove deletes the objects at addresses that Stored has returned. It is nil unless each record is an object.
+	Remove func(ctx context.Context, addresses []string) error
+
 	// The remaining fields say where the sink writes. They may contain placeholders such as {node}.
 	//
 	// File is the path of a file of lines.

@@ -109,12 +109,13 @@ func (p *Plan) NumberedObjectOutputs() (addresses []string) {
 func (p *Plan) SinkConfig(name string) connector.SinkEnv {
 	r := p.role(name)
 	return connector.SinkEnv{
-		Feed:     p.upstreamTaps(name), // where the upstream taps start in a second run
-		Keep:     p.runMode.Keep,       // Rename the file of an earlier run instead of replacing it.
-		Endless:  p.Endless(),
-		Ordered:  r.Order,
-		Attempts: cmp.Or(r.Attempts, stream.AttemptsDefault),
-		Deadline: r.Deadline,
+		Feed:         p.upstreamTaps(name), // where the upstream taps start in a second run
+		Keep:         p.runMode.Keep,       // Rename the file of an earlier run instead of replacing it.
+		Endless:      p.Endless(),
+		IsRepeatable: p.runMode.Place != LongRunning && !p.runMode.DataDir && !p.anyRole(p.Upstream(name), (*roleInfo).readsOnce),
+		Ordered:      r.Order,
+		Attempts:     cmp.Or(r.Attempts, stream.AttemptsDefault),
+		Deadline:     r.Deadline,
 	}
 }
 

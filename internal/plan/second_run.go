@@ -268,6 +268,11 @@ func (p *Plan) HasUnrepeatableInput(role string) bool {
 	})
 }
 
+// readsOnce reports whether the role is a tap that a run without a data directory may be unable to read again.
+func (r *roleInfo) readsOnce() bool {
+	return r.kind == KindTap && (!r.tapTraits.Resumes || r.tapTraits.Endless || r.tapTraits.Commits || r.hasTransientInput())
+}
+
 // hasTransientInput reports whether the role is a tap that never delivers a line again: one of submitted jobs, one that
 // starts at the current end of its input, or one that never ends and cannot resume from a stored position.
 func (r *roleInfo) hasTransientInput() bool {

@@ -59,7 +59,14 @@ func (in sinkInput) Missing() []fieldpath.Count {
 	return nil
 }
 
-func (in sinkInput) Close() error { return in.role.cfg.Sink.Close() }
+// Close closes the sink. One that holds its output back until then first learns whether the pipeline has failed.
+func (in sinkInput) Close() error {
+	p, _ := in.role.Consensus.State().Pipeline(in.role.key.Pipeline)
+	if sink, ok := in.role.cfg.Sink.(interface{ AbandonOutput() }); ok && p.Failed != nil {
+		sink.AbandonOutput()
+	}
+	return in.role.cfg.Sink.Close()
+}
 
 // openFile starts a file sink. The first start in a run of the pipeline must empty the file, and later starts must not, so
 // the Raft log records which files the run has opened. That entry is written after the sink has emptied the file, and

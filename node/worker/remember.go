@@ -7,6 +7,7 @@ import (
 	"log/slog"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"weir/internal/base/wait"
@@ -72,6 +73,8 @@ type cachingHandler struct {
 	responses    *responseChecker
 	flattensJSON bool                  // an endpoint's cached responses may be indented, if release 0.5.0 stored them
 	replayed     remember.ReplayedKeys // the lines that a replay of dead letters has requested again
+
+	redo atomic.Pointer[pendingRedo] // nil until the store was asked for it
 
 	// requestContent reduces a line to what an endpoint receives of it. It is nil for programs and batches.
 	requestContent func(ctx context.Context, line []byte) []byte
@@ -223,7 +226,7 @@ func (h *cachingHandler) Handle(ctx context.Context, b *stream.Batch) error {
 type lineRequest struct {
 	lineResult
 	record      stream.Record
-	blockLine   []byte            // the line as it is in its block, from which record.Body was built
+	blockLine   []byte            // the line from which record.Body was built, in a block or during a redo
 	keyRequest  []byte            // replaces record.Body in the cache key; nil without cachingHandler.keyDocument
 	calledAt    time.Time         // when the line began to wait for its call; zero after a cache hit
 	number      int               // line number within its block, starting at 1
@@ -270,6 +273,7 @@ func (h *cachingHandler) splitDocuments(ctx context.Context, r stream.Record) ([
 	if err := collect(ctx, r, new(responseCollector)); err != nil {
 		return nil, err
 	}
+	h.keepInputsForRedo(ctx, r, lines)
 	if remaining := lines; h.keyDocument != nil {
 		_ = withDocuments(h.keyDocument, h.role, func(_ context.Context, r stream.Record, _ stream.Emitter) error {
 			remaining[0].keyRequest, remaining = r.Body, remaining[1:]

@@ -134,7 +134,7 @@ func (h *cachingHandler) lookUpGroup(ctx context.Context, lines []*lineRequest) 
 		return nil, lines
 	}
 	cache, servesGroups := v.Cache.(responsecache.GroupMemory)
-	if !servesGroups {
+	if redo, err := h.loadRedo(ctx, v); !servesGroups || redo != nil || err != nil {
 		return nil, lines
 	}
 	keys := make([]responsecache.Key, len(lines))

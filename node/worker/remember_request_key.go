@@ -83,8 +83,12 @@ func (h *httpHandler) requestContentFunc() func(context.Context, []byte) []byte 
 	}
 }
 
-// recall looks up l.key, as Memory.Recall does. If only the key of release 0.5.0 has a response, that key becomes l.key.
+// recall looks up l.key, as Memory.Recall does, after any redo. If only the key of release 0.5.0 has a response, that key
+// becomes l.key.
 func (h *cachingHandler) recall(ctx context.Context, l *lineRequest) (stored []byte, found bool, err error) {
+	if err := h.applyRedo(ctx, l); err != nil {
+		return nil, false, err
+	}
 	cache := l.version.Cache
 	if stored, found, err = cache.Recall(ctx, l.key); found || err != nil {
 		return stored, found, err

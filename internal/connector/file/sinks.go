@@ -50,6 +50,30 @@ var SinkKind = connector.Sink[string]{
 	},
 }
 
+// InspectWritten describes the files that a file sink has written. nodes has the values that {node} may have had.
+func InspectWritten(template string, o connector.SinkOptions, pipeline string, nodes []string) (all connector.WrittenFiles, _ error) {
+	if !strings.Contains(template, "{node}") {
+		nodes = []string{""}
+	}
+	for _, node := range nodes {
+		var written connector.WrittenFiles
+		var err error
+		switch path := strings.ReplaceAll(template, "{node}", node); {
+		case o.ProcessesEachLine(template):
+			written, err = write.InspectPartitioned(path, pipeline)
+		case o.Series(path).Rotates():
+			written, err = write.InspectSeries(path, pipeline)
+		default:
+			written, err = write.InspectFile(path)
+		}
+		if err != nil {
+			return all, err
+		}
+		all = connector.WrittenFiles{HasRecord: all.HasRecord || written.HasRecord, Missing: append(all.Missing, written.Missing...), Bytes: all.Bytes + written.Bytes}
+	}
+	return all, nil
+}
+
 // fileSinkTraits describes a file sink to the planner and to lint, without opening it.
 func fileSinkTraits(path string, o connector.SinkOptions) connector.SinkTraits {
 	// The sink stores a record twice (Repeats) only if another node takes over, and it holds a lock on its file while it is

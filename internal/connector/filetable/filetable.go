@@ -7,6 +7,7 @@
 //   - A tap does not read an output.
 //   - A sink keeps the output of one input from another input, and from an older version of its own.
 //   - A run finds the outputs that have gone missing, and marks their inputs Redo.
+//   - An update marks outputs as obsolete, and finally removes those that no sink has claimed again.
 //
 // Paths within the directory of the pipeline file are stored relative to it, so that the directory can be moved.
 package filetable
@@ -88,6 +89,8 @@ type Output struct {
 	Version    // of the input
 	// ContentDigest is the digest of the output itself. It is set only if the output replaces its own input.
 	ContentDigest uint64
+	// IsObsolete is set from when the input is due again until a sink claims the name. Any input may do that.
+	IsObsolete bool
 }
 
 // FoldName returns the same string for all names that a disk may take for one, because it ignores letter case or the
@@ -216,15 +219,24 @@ func decodeInput(b []byte) Input {
 	return in
 }
 
-// encodeOutputs returns, for each output, ReadAt, Digest, ContentDigest and IsFromFile as uvarints, and then Location and
+// The stored flags of an Output.
+const (
+	flagFromFile = 1 << iota
+	flagObsolete
+)
+
+// encodeOutputs returns, for each output, ReadAt, Digest, ContentDigest and the flags as uvarints, and then Location and
 // Source with their lengths.
 func (t *Table) encodeOutputs(outputs []Output) (b []byte) {
 	for _, out := range outputs {
-		var isFromFile uint64
+		var flags uint64
 		if out.IsFromFile {
-			isFromFile = 1
+			flags |= flagFromFile
 		}
-		for _, n := range [...]uint64{uint64(out.ReadAt), out.Digest, out.ContentDigest, isFromFile} {
+		if out.IsObsolete {
+			flags |= flagObsolete
+		}
+		for _, n := range [...]uint64{uint64(out.ReadAt), out.Digest, out.ContentDigest, flags} {
 			b = binary.AppendUvarint(b, n)
 		}
 		b = varint.AppendBytes(varint.AppendBytes(b, t.storedPath(out.Location)), t.storedPath(out.Source))
@@ -234,7 +246,9 @@ func (t *Table) encodeOutputs(outputs []Output) (b []byte) {
 
 func (t *Table) decodeOutputs(b []byte) (outputs []Output) {
 	for r := (varint.Reader{Rest: b}); len(r.Rest) > 0; {
-		out := Output{Version: Version{int64(r.Uvarint()), r.Uvarint()}, ContentDigest: r.Uvarint(), IsFromFile: r.Uvarint() == 1}
+		out := Output{Version: Version{int64(r.Uvarint()), r.Uvarint()}, ContentDigest: r.Uvarint()}
+		flags := r.Uvarint()
+		out.IsFromFile, out.IsObsolete = flags&flagFromFile != 0, flags&flagObsolete != 0
 		out.Location = t.loadedPath(string(r.Bytes()))
 		out.Source = t.loadedPath(string(r.Bytes()))
 		if !r.Short {

@@ -85,6 +85,18 @@ func (t *Table) View(read func(*Tx)) error {
 	return t.Update(read)
 }
 
+// UpdateIfExists is Update, but does not create the table. It deletes one that is damaged.
+func (t *Table) UpdateIfExists(change func(*Tx)) error {
+	if _, err := os.Stat(t.path); err != nil {
+		return nil
+	}
+	err := t.Update(change)
+	if errors.Is(err, errDamaged) {
+		return os.Remove(t.path)
+	}
+	return err
+}
+
 // Update calls change with a transaction, and returns once its writes are durable. change must not start another one.
 func (t *Table) Update(change func(*Tx)) error {
 	if t.path == "" {
@@ -169,7 +181,7 @@ func openLocked(path string) (*os.File, error) {
 func ReleaseNames(dataDir string) error {
 	for _, path := range glob.FindIn(filepath.Join(dataDir, DirName), "*.db") {
 		err := (&Table{path: path, maxRows: maxRows}).Update(func(tx *Tx) {
-			for _, out := range tx.AllOutputs(func(out Output) bool { return out.Source != "" }) {
+			for _, out := range tx.AllOutputs(func(out Output) bool { return out.Source != "" && !out.IsObsolete }) {
 				if out.Source == out.Location { // The output has replaced its own input, which is to be read again.
 					tx.DeleteOutput(out.Location)
 				} else {

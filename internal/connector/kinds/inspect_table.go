@@ -15,24 +15,29 @@ const tableQueryTimeout = 10 * time.Second
 // InspectTable finds out whether the table of a sink has rows. databaseFiles lists the files of a SQLite sink, which
 // may have one for each node. The result is zero for a sink without a table.
 func InspectTable(ctx context.Context, s *Sink, databaseFiles []string) (result connector.Inspection) {
-	ctx, cancel := context.WithTimeout(ctx, tableQueryTimeout)
-	defer cancel()
-	var err error
-	switch {
-	case s.Postgres != nil:
-		result.HasRows, err = postgres.HasRows(ctx, string(s.Postgres.URL), s.Postgres.Table)
-	case s.SQLite != nil:
-		for _, path := range databaseFiles {
-			if result.HasRows, err = sqlite.HasRows(ctx, path, s.SQLite.Table); result.HasRows || err != nil {
-				break
-			}
-		}
-	default:
+	if s.Postgres == nil && s.SQLite == nil {
 		return result
 	}
-	result.Table = DescribeDestination(s)
+	ctx, cancel := context.WithTimeout(ctx, tableQueryTimeout)
+	defer cancel()
+	rows, err := CountRows(ctx, s, databaseFiles, 1)
+	result.Table, result.HasRows = DescribeDestination(s), rows > 0
 	if err != nil {
 		result.HasRows, result.TableError = true, err.Error()
 	}
 	return result
+}
+
+// CountRows counts the rows in the table of a sink, up to limit in each database. A table that does not exist has none.
+func CountRows(ctx context.Context, s *Sink, databaseFiles []string, limit int64) (total int64, _ error) {
+	if s.Postgres != nil {
+		return postgres.CountRows(ctx, string(s.Postgres.URL), s.Postgres.Table, limit)
+	}
+	for _, path := range databaseFiles {
+		rows, err := sqlite.CountRows(ctx, path, s.SQLite.Table, limit)
+		if total += rows; err != nil {
+			return total, err
+		}
+	}
+	return total, nil
 }

@@ -23,37 +23,38 @@ import (
 // row returns a pointer to that field. A new kind needs no field: pass nil instead of a function, and its settings go to
 // the general-purpose field Tap.Other.
 //
-// Each row also declares what the kind keeps in its node's data directory, even if that is nothing.
+// Each row also declares what the kind keeps in its node's data directory, even if that is nothing, and what
+// --update does with it.
 var Taps = tapRegistry{
-	NewTapRow(file.TapKind, func(t *Tap) *string { return &t.File }).keeps(fileTapDirs...),
-	NewTapRow(file.GlobTapKind, func(t *Tap) *[]string { return &t.Glob }).keeps(fileTapDirs...),
-	NewTapRow(file.DirectoryTapKind, func(t *Tap) *[]string { return &t.Glob }).keeps(fileTapDirs...), // stores its patterns in the same field as the glob tap
-	NewTapRow(stdio.StdinKind, func(t *Tap) *bool { return &t.Stdin }).keeps(),
-	NewTapRow(generate.TapKind, func(t *Tap) **generate.TapSettings { return &t.Generate }).keeps(),
-	NewTapRow(http.TapKind, func(t *Tap) **http.TapSettings { return &t.HTTP }).keeps(),
-	NewTapRow(redis.TapKind, func(t *Tap) **redis.TapSettings { return &t.Redis }).keeps(),
-	NewTapRow(s3.TapKind, func(t *Tap) **s3.TapSettings { return &t.S3 }).keeps(fileTapDirs...),
-	NewTapRow(kafka.TapKind, func(t *Tap) **kafka.TapSettings { return &t.Kafka }).keeps(),
-	NewTapRow(postgres.TapKind, func(t *Tap) **postgres.TapSettings { return &t.Postgres }).keeps(connector.PostgresJournals),
-	NewTapRow(program.ExecTapKind, func(t *Tap) *[]string { return &t.Exec }).keeps(),
-	NewTapRow(program.ShTapKind, func(t *Tap) *string { return &t.Sh }).keeps(),
-	NewTapRow(stdio.PutKind, func(t *Tap) *bool { return &t.Put }).keeps(), // the lines that "weir put" sends
-	NewTapRow(jobs.TapKind, func(t *Tap) **jobs.TapSettings { return &t.Jobs }).keeps(),
+	NewTapRow(file.TapKind, func(t *Tap) *string { return &t.File }).keeps(fileTapDirs...).updates(connector.InputCompared),
+	NewTapRow(file.GlobTapKind, func(t *Tap) *[]string { return &t.Glob }).keeps(fileTapDirs...).updates(connector.InputCompared),
+	NewTapRow(file.DirectoryTapKind, func(t *Tap) *[]string { return &t.Glob }).keeps(fileTapDirs...).updates(connector.InputCompared), // stores its patterns in the same field as the glob tap
+	NewTapRow(stdio.StdinKind, func(t *Tap) *bool { return &t.Stdin }).keeps().updates(connector.InputRepeated),
+	NewTapRow(generate.TapKind, func(t *Tap) **generate.TapSettings { return &t.Generate }).keeps().updates(connector.InputGenerated),
+	NewTapRow(http.TapKind, func(t *Tap) **http.TapSettings { return &t.HTTP }).keeps().updates(connector.InputStreamed),
+	NewTapRow(redis.TapKind, func(t *Tap) **redis.TapSettings { return &t.Redis }).keeps().updates(connector.InputStreamed),
+	NewTapRow(s3.TapKind, func(t *Tap) **s3.TapSettings { return &t.S3 }).keeps(fileTapDirs...).updates(connector.InputCompared),
+	NewTapRow(kafka.TapKind, func(t *Tap) **kafka.TapSettings { return &t.Kafka }).keeps().updates(connector.InputStreamed),
+	NewTapRow(postgres.TapKind, func(t *Tap) **postgres.TapSettings { return &t.Postgres }).keeps(connector.PostgresJournals).updates(connector.InputContinued),
+	NewTapRow(program.ExecTapKind, func(t *Tap) *[]string { return &t.Exec }).keeps().updates(connector.InputRepeated),
+	NewTapRow(program.ShTapKind, func(t *Tap) *string { return &t.Sh }).keeps().updates(connector.InputRepeated),
+	NewTapRow(stdio.PutKind, func(t *Tap) *bool { return &t.Put }).keeps().updates(connector.InputStreamed), // the lines that "weir put" sends
+	NewTapRow(jobs.TapKind, func(t *Tap) **jobs.TapSettings { return &t.Jobs }).keeps().updates(connector.InputStreamed),
 }
 
 // Sinks registers every kind of sink, in the same manner as Taps.
 var Sinks = sinkRegistry{
-	NewSinkRow(file.SinkKind, func(s *Sink) *string { return &s.File }).keeps(),
-	NewSinkRow(file.DirectorySinkKind, func(s *Sink) *string { return &s.Directory }).keeps(namingSinkDirs...),
-	NewSinkRow(stdio.StdoutKind, func(s *Sink) *bool { return &s.Stdout }).keeps(),
-	NewSinkRow(stdio.DiscardKind, func(s *Sink) *bool { return &s.Discard }).keeps(),
-	NewSinkRow(jobs.SinkKind, func(s *Sink) *bool { return &s.Result }).keeps(), // stores the result of a job
-	NewSinkRow(postgres.SinkKind, func(s *Sink) **postgres.SinkSettings { return &s.Postgres }).keeps(),
-	NewSinkRow(sqlite.SinkKind, func(s *Sink) **sqlite.SinkSettings { return &s.SQLite }).keeps(),
-	NewSinkRow(redis.SinkKind, func(s *Sink) **redis.SinkSettings { return &s.Redis }).keeps(),
-	NewSinkRow(s3.SinkKind, func(s *Sink) **s3.SinkSettings { return &s.S3 }).keeps(objectSinkDirs...),
-	NewSinkRow(kafka.SinkKind, func(s *Sink) **kafka.SinkSettings { return &s.Kafka }).keeps(),
-	NewSinkRow(http.SinkKind, func(s *Sink) **http.Endpoint { return &s.HTTP }).keeps(),
-	NewSinkRow(program.ExecSinkKind, func(s *Sink) *[]string { return &s.Exec }).keeps(),
-	NewSinkRow(program.ShSinkKind, func(s *Sink) *string { return &s.Sh }).keeps(),
+	NewSinkRow(file.SinkKind, func(s *Sink) *string { return &s.File }).keeps().updates(connector.OutputRewritten),
+	NewSinkRow(file.DirectorySinkKind, func(s *Sink) *string { return &s.Directory }).keeps(namingSinkDirs...).updates(connector.OutputNamed),
+	NewSinkRow(stdio.StdoutKind, func(s *Sink) *bool { return &s.Stdout }).keeps().updates(connector.OutputPrinted),
+	NewSinkRow(stdio.DiscardKind, func(s *Sink) *bool { return &s.Discard }).keeps().updates(connector.OutputDiscarded),
+	NewSinkRow(jobs.SinkKind, func(s *Sink) *bool { return &s.Result }).keeps().updates(connector.OutputSent), // stores the result of a job
+	NewSinkRow(postgres.SinkKind, func(s *Sink) **postgres.SinkSettings { return &s.Postgres }).keeps().updates(connector.OutputTabled),
+	NewSinkRow(sqlite.SinkKind, func(s *Sink) **sqlite.SinkSettings { return &s.SQLite }).keeps().updates(connector.OutputTabled),
+	NewSinkRow(redis.SinkKind, func(s *Sink) **redis.SinkSettings { return &s.Redis }).keeps().updates(connector.OutputSent),
+	NewSinkRow(s3.SinkKind, func(s *Sink) **s3.SinkSettings { return &s.S3 }).keeps(objectSinkDirs...).updates(connector.OutputNamed),
+	NewSinkRow(kafka.SinkKind, func(s *Sink) **kafka.SinkSettings { return &s.Kafka }).keeps().updates(connector.OutputSent),
+	NewSinkRow(http.SinkKind, func(s *Sink) **http.Endpoint { return &s.HTTP }).keeps().updates(connector.OutputSent),
+	NewSinkRow(program.ExecSinkKind, func(s *Sink) *[]string { return &s.Exec }).keeps().updates(connector.OutputSent),
+	NewSinkRow(program.ShSinkKind, func(s *Sink) *string { return &s.Sh }).keeps().updates(connector.OutputSent),
 }

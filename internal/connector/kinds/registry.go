@@ -27,6 +27,7 @@ type registryRow[Config, Options, Traits, Env, Instance any] struct {
 	Options []string
 
 	nodeDirs       []connector.NodeDir         // nil until keeps has declared them
+	update         connector.UpdateBehavior    // "" until updates has declared it
 	ignoredOptions []string                    // options that have no effect, but that an earlier release accepted
 	key            func(*Config) configkey.Key // declares the pipeline file key that selects the kind
 	setDefaults    func(*Config)               // applies if the kind is named without settings; nil if it requires them

@@ -7,22 +7,23 @@ import (
 	"github.com/jackc/pgx/v5"
 )
 
-// HasRows reports whether the table that a sink would write exists and has a row. It creates nothing.
-func HasRows(ctx context.Context, url, table string) (found bool, _ error) {
+// CountRows counts up to limit rows of the table that a sink would write, if that exists. It creates nothing.
+func CountRows(ctx context.Context, url, table string, limit int64) (rows int64, _ error) {
 	cfg, err := ParseURL(url, "weir")
 	if err != nil {
-		return false, err
+		return 0, err
 	}
 	s := &sink{configuredTable: table, log: slog.New(slog.DiscardHandler)}
 	if s.conn, err = pgx.ConnectConfig(ctx, cfg); err != nil {
-		return false, describeConnectionError(err)
+		return 0, describeConnectionError(err)
 	}
 	defer s.disconnect()
 	if err := s.resolveTableName(ctx); err != nil {
-		return false, err
+		return 0, err
 	}
+	var found bool
 	if err = s.conn.QueryRow(ctx, `SELECT to_regclass($1) IS NOT NULL`, s.quotedTable).Scan(&found); found {
-		err = s.conn.QueryRow(ctx, `SELECT EXISTS (SELECT 1 FROM `+s.quotedTable+`)`).Scan(&found)
+		err = s.conn.QueryRow(ctx, `SELECT count(*) FROM (SELECT 1 FROM `+s.quotedTable+` LIMIT $1) AS counted`, limit).Scan(&rows)
 	}
-	return found, err
+	return rows, err
 }

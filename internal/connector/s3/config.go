@@ -102,7 +102,7 @@ var SinkKind = connector.Sink[*SinkSettings]{
 		// address as the destination (Shown), and Stored is the function that lists the objects which exist there.
 		if !s.isNumbered() {
 			return connector.SinkTraits{Repeats: connector.DuplicatesNever, Objects: s.Address, RecordName: s.Address,
-				Shown: s.Address, Stored: s.listStoredObjects}
+				Shown: s.Address, Stored: s.listStoredObjects, Remove: s.removeObjects}
 		}
 		// With {n}, the sink collects lines, and acks their records only when the object is uploaded (HoldsAcks). ByLine is set
 		// for a partitioned sink, which chooses an object for each line or encodes it, instead of copying blocks unchanged.

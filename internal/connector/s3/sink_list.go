@@ -6,6 +6,8 @@ import (
 	"regexp"
 	"strings"
 
+	sdk "github.com/aws/aws-sdk-go-v2/service/s3"
+
 	"weir/internal/connector/file/read"
 	"weir/internal/connector/file/write"
 	"weir/internal/connector/fileseries"
@@ -65,4 +67,24 @@ func newKeyMatcher(template string) func(key string) bool {
 	_ = write.WalkNameTemplate(template, writePlaceholder, writeLiteral) // validateKeyTemplate has checked that each brace is closed.
 	// A placeholder for a directory may be empty, and then the slash after it is omitted too.
 	return regexp.MustCompile("(?s)^" + strings.ReplaceAll(pattern.String(), ".*/", "(.*/)?") + "$").MatchString
+}
+
+// removeObjects implements the trait Remove.
+func (s *SinkSettings) removeObjects(ctx context.Context, addresses []string) error {
+	bucket, _, err := openBucket(s.Address, false)
+	if err != nil {
+		return err
+	}
+	defer bucket.Client.Close()
+	for _, address := range addresses {
+		key := strings.TrimPrefix(address, "s3://"+bucket.Name+"/")
+		err := bucket.Client.callInBucketRegion(ctx, bucket.Name, func(signing signingOption) error {
+			_, err := bucket.Client.api.DeleteObject(ctx, &sdk.DeleteObjectInput{Bucket: &bucket.Name, Key: &key}, signing)
+			return err
+		})
+		if err != nil {
+			return fmt.Errorf("delete %s: %w", address, err)
+		}
+	}
+	return nil
 }

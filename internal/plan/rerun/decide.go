@@ -7,7 +7,7 @@
 //  2. Before the next run, the caller collects Facts: the stored and the new fingerprint, how far each role got, and
 //     what has happened to the input, the tables and the stored responses.
 //  3. Decide returns a Verdict: continue, start over or reject. Compare has its rules for edits of the file, and the
-//     files named decide_* have those for the other facts.
+//     files named decide_* have those for the other facts. With --update, Decide itself chooses whether to start over.
 //  4. The caller acts on the verdict, and stores Verdict.Basis for the next decision.
 //
 // No verdict lets a run silently lose a line, count one twice, or delete output that cannot be made again. It either
@@ -32,6 +32,10 @@ type Request struct {
 	AllowDuplicates bool // a table without upsert, or a role with side effects, may get lines again
 	AllowPartial    bool // totals in a table may be replaced by those of a part of the input
 	IsPreview       bool // the verdict is for weir plan
+
+	Update    bool     // resume or start over, whichever gives the output of a fresh run
+	RedoFiles []string // the absolute patterns of --redo-file, which needs Update
+	RedoWhere string   // the filter of --redo-where, which needs Update
 }
 
 // Facts is everything that a Verdict depends on.
@@ -49,6 +53,8 @@ type Facts struct {
 	Inspections map[string]connector.Inspection
 	// Responses describes the response cache of a data directory.
 	Responses StoredResponses
+	// Results is nil unless the run has a data directory.
+	Results *ResultFacts
 }
 
 // An Action is what a Verdict tells its caller to do.
@@ -83,6 +89,25 @@ type Verdict struct {
 	// Replaced lists the inspected files whose dead letters the caller must mark before it replays or keeps them.
 	Replaced []ReplacedInput
 
+	// LacksInput is set if StartOver cannot make all earlier results again, because they are from a deleted file or a stream.
+	LacksInput bool
+
+	// The next two fields are set only with Facts.Results.
+	//
+	// Provenance is what the data directory must store before the run starts.
+	Provenance Provenance
+	// Findings lists what the output of a run that continues will be wrong about.
+	Findings []Finding
+
+	// The next three fields are set only with Update.
+	//
+	// Summary tells the user what was decided, and why.
+	Summary string
+	// RedoesMissing is set if Continue must process the files that lack an output.
+	RedoesMissing bool
+	// UpsertTables lists the sinks with upsert whose tables have rows, which StartOver may not replace.
+	UpsertTables []string
+
 	// suggestsStartOver is set if a note of a preview names --from-start as a remedy.
 	suggestsStartOver bool
 }
@@ -104,9 +129,16 @@ func Decide(f Facts) Verdict {
 	if f.Responses == nil {
 		f.Responses = f.responsesFromEdits()
 	}
-	if f.FromStart {
+	switch {
+	case f.FromStart:
 		return f.decideStartOver()
+	case f.Update:
+		return f.decideUpdate()
 	}
+	return f.decideResume()
+}
+
+func (f Facts) decideResume() Verdict {
 	edits := CompareResult{Basis: f.New}
 	if f.Old.Roles != nil {
 		edits = Compare(f.Old, f.Progress, f.New)
@@ -129,6 +161,8 @@ func Decide(f Facts) Verdict {
 		v.Notes = append(v.Notes, f.StartOverCaveats()...)
 	}
 	v.Notes = append(v.Notes, f.Responses.Notes()...)
+	v.Findings = f.findings()
+	v.Provenance = f.Results.provenanceAfter(v.Findings)
 	return v
 }
 

@@ -35,7 +35,7 @@ func (f Facts) decideStartOver() Verdict {
 	return Verdict{
 		Action: StartOver, Notes: append(effects.losses, f.Responses.Notes()...), Basis: f.New, KeepOutput: effects.keepOutput,
 		Flush: effects.flush, MustFlush: len(effects.windows) > 0 && !f.AllowPartial, LettersKeptMS: f.Old.LettersKeptMS,
-		Replaced: f.replacedBeforeUpsert(),
+		Replaced: f.replacedBeforeUpsert(), LacksInput: f.lostInput() != "", Provenance: f.Results.freshProvenance(),
 	}
 }
 

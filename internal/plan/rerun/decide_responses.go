@@ -42,6 +42,11 @@ func (s StoredResponses) Notes() (notes []string) {
 	return notes
 }
 
+// HasSuspects reports whether some role reuses responses that may depend on a changed file.
+func (s StoredResponses) HasSuspects() bool {
+	return slices.ContainsFunc(s, func(r RoleResponses) bool { return len(r.Suspects) > 0 })
+}
+
 // RepeatsCalls reports whether a role with `remember` would make calls for lines that have had a response.
 func (s StoredResponses) RepeatsCalls(role string) bool {
 	return slices.ContainsFunc(s, func(r RoleResponses) bool {

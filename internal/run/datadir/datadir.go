@@ -16,6 +16,7 @@ import (
 	"weir/internal/failure/exitcode"
 	"weir/internal/failure/reasoncode"
 	"weir/internal/plan"
+	"weir/internal/plan/rerun"
 )
 
 // RunNodeID is the ID of the single node of `weir run`. It cannot collide with the nodes of `weir up`, whose IDs end in
@@ -40,6 +41,14 @@ type Dir struct {
 	// earlier run, but may also be a live stream that delivers only new lines. EndRun therefore reports the risk only if
 	// the input has ended, which shows that it was no live stream.
 	duplicateRisk string
+
+	// provenance is stored with each resume state from BeginRun on. findings is what this run continues in spite of, and versions
+	// has the roles as Decide has found them.
+	provenance *rerun.Provenance
+	findings   []rerun.Finding
+	versions   map[string]rerun.RoleVersion
+	// restorable replaces provenance if the nodes reject the file. It is nil if even such a run could hide a finding.
+	restorable *rerun.Provenance
 }
 
 // New returns the data directory at path for a run of p, without modifying it. It rejects the directory of a long-running

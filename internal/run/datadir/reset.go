@@ -7,6 +7,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"strings"
 	"time"
 
 	"weir/internal/base/atomicfile"
@@ -26,7 +27,7 @@ import (
 // have stored in the data directory, so that the next run reads all input again.
 const resetMarkerFile = "from-start"
 
-// resetMarkerText is the content of the marker. It distinguishes the marker from a user's file with the same name.
+// resetMarkerText is the start of the marker. It distinguishes the marker from a user's file with the same name.
 const resetMarkerText = "weir is starting over. The next run completes that.\n"
 
 // keptLettersFile holds the time of the last reset that has kept all dead letters, because their input may be gone. Later
@@ -51,13 +52,13 @@ var (
 	}
 	// topFilesToKeep lists the files of weir at the top level that survive a reset. Any other file that remains there is
 	// reported to the user as unknown.
-	topFilesToKeep = []string{"secret", "pipeline.json", resetMarkerFile, keptLettersFile, cachestore.DirName, filetable.DirName}
+	topFilesToKeep = []string{"secret", "pipeline.json", resetMarkerFile, pendingUpdateFile, keptLettersFile, cachestore.DirName, filetable.DirName}
 )
 
 // ResetPending reports whether an earlier run stopped in the middle of --from-start.
 func (d *Dir) ResetPending() bool {
 	text, _ := os.ReadFile(filepath.Join(d.Path, resetMarkerFile)) // The marker usually does not exist.
-	return d.Path != "" && string(text) == resetMarkerText
+	return d.Path != "" && strings.HasPrefix(string(text), resetMarkerText)
 }
 
 // PreviousPipelineName returns the name that the pipeline had in the last run, or "" if that is unknown.
@@ -69,21 +70,23 @@ func (d *Dir) PreviousPipelineName() string {
 }
 
 // BeginReset writes the reset marker. From then on, no run resumes the earlier one, even if this process is killed.
-// undo removes the marker again. The directory must be locked.
-func (d *Dir) BeginReset() (undo func(), _ error) {
-	if d.Path == "" || d.ResetPending() {
+// pending is the work that outlasts the reset. undo removes the marker again. The directory must be locked.
+func (d *Dir) BeginReset(pending PendingUpdate) (undo func(), _ error) {
+	path := filepath.Join(d.Path, resetMarkerFile)
+	if d.Path == "" {
 		return func() {}, nil
+	} else if d.ResetPending() {
+		return func() {}, atomicfile.Replace(path, pending.encode(), true)
 	}
 	for _, name := range d.NodeIDs() {
 		if isLocked(filepath.Join(d.Path, name, "lock")) {
 			return nil, exitcode.Errorf(exitcode.Busy, "node %s still runs in data directory %s: stop it first", name, d.Path)
 		}
 	}
-	path := filepath.Join(d.Path, resetMarkerFile)
 	if _, err := os.Lstat(path); err == nil {
 		return nil, exitcode.Errorf(exitcode.Config, "--from-start needs the name %s for a file of its own: move yours away", path)
 	}
-	if err := atomicfile.Replace(path, []byte(resetMarkerText), true); err != nil { // true syncs the file to disk
+	if err := atomicfile.Replace(path, pending.encode(), true); err != nil { // true syncs the file to disk
 		return nil, exitcode.Errorf(exitcode.Disk, "--data-dir: %w", err)
 	}
 	return func() { _ = os.Remove(path) }, nil // If the marker stays, the next run performs the reset.
@@ -143,7 +146,7 @@ func (d *Dir) FinishReset(keepDeadLetters bool) (res ResetResult, err error) {
 		}
 	}
 	if err == nil {
-		err = errors.Join(atomicfile.SyncDir(d.Path), removeMatching(d.Path, []string{resetMarkerFile}))
+		err = errors.Join(atomicfile.SyncDir(d.Path), d.endResetMarker())
 	}
 	if err != nil {
 		return res, exitcode.Errorf(exitcode.Disk, "--from-start: %w", err)

@@ -296,6 +296,9 @@ func (r *Responses) BeginRun() error {
 	return r.saveCatalog()
 }
 
+// StartOver has the effect of ResponseOptions.FromStart on EndRun, for an update that has decided to start over.
+func (r *Responses) StartOver() { r.options.FromStart = true }
+
 // EndRun records which files the programs have written, and passes a warning about unexpected ones to notify. complete means
 // that the run has reached the end of its input.
 func (r *Responses) EndRun(complete bool, notify func(string)) error {

@@ -31,7 +31,7 @@ import (
 func PreviewResume(path string, f *pipefile.File, machine plan.Machine, request rerun.Request, keep []string) (rerun.Verdict, error) {
 	d := &Dir{Path: path}
 	nodes := d.NodeIDs()
-	if len(nodes) == 0 {
+	if len(nodes) == 0 && !request.Update {
 		return rerun.Verdict{}, exitcode.Errorf(exitcode.Usage, "--data-dir %s: neither weir run nor weir up has run there", path)
 	}
 	// Work out where the earlier runs ran, from the node directories that they have left.

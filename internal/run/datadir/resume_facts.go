@@ -4,7 +4,6 @@ package datadir
 
 import (
 	"cmp"
-	"context"
 	"fmt"
 	"maps"
 	"os"
@@ -13,7 +12,6 @@ import (
 	"strings"
 	"time"
 
-	"weir/consensus"
 	"weir/internal/assemble"
 	"weir/internal/cluster/callerdir"
 	"weir/internal/cluster/positionfile"
@@ -27,6 +25,9 @@ import (
 // inspectionTimeout limits the inspection of one role, which may read changed files or wait for an object store. Input
 // that was not verified by then counts as possibly missing.
 const inspectionTimeout = time.Minute
+
+// updateInspectionTimeout replaces inspectionTimeout for --update, which would otherwise start over whenever its input is large.
+const updateInspectionTimeout = 24 * time.Hour
 
 // Decide returns the verdict on a run of d's plan. replayDead is the flag --replay-dead.
 func (d *Dir) Decide(request rerun.Request, responses rerun.StoredResponses, replayDead bool) (rerun.Verdict, error) {
@@ -44,11 +45,13 @@ func (d *Dir) Decide(request rerun.Request, responses rerun.StoredResponses, rep
 		return rerun.Verdict{}, err
 	}
 	facts := rerun.Facts{Request: request, Old: *cmp.Or(prev.Basis, new(rerun.Fingerprint)), Progress: prev.roleProgress(), Responses: responses}
-	if request.FromStart {
-		facts.New = rerun.FingerprintOf(d.plan)
-	} else {
-		p := d.planWithPreviousFraming(prev)
-		facts.New, facts.Directory = rerun.FingerprintOf(p), d.directoryFacts(p, prev, initialResumeState(p))
+	p := d.plan
+	if !request.FromStart {
+		p = d.planWithPreviousFraming(prev)
+	}
+	cur := initialResumeState(p)
+	if facts.New = rerun.FingerprintOf(p); !request.FromStart {
+		facts.Directory = d.directoryFacts(p, prev, cur)
 		facts.Progress.Insertable = rerun.InsertableSteps(p)
 		if replayDead {
 			facts.Directory.ReplayedRoles = d.rolesWithDeadLetters()
@@ -62,10 +65,21 @@ func (d *Dir) Decide(request rerun.Request, responses rerun.StoredResponses, rep
 			return rerun.Verdict{}, fmt.Errorf("cannot tell which input was read before: %w", err)
 		}
 	}
-	if rerun.Decide(facts).MentionsStartOver() || hasRereadFiles(facts.Inspections) {
-		facts.Inspections, _ = d.inspectRoles(facts, prev, false) // Input without readable progress counts as unverified.
+	if d.Path != "" {
+		if facts.Results, err = d.resultFacts(facts, prev, slices.Sorted(maps.Keys(cur.Files))); err != nil {
+			return rerun.Verdict{}, err
+		}
 	}
-	return rerun.Decide(facts), nil
+	verdict := rerun.Decide(facts)
+	if verdict.MentionsStartOver() || hasRereadFiles(facts.Inspections) || facts.Results.SelectionChanged() {
+		facts.Inspections, _ = d.inspectRoles(facts, prev, false) // Input without readable progress counts as unverified.
+		verdict = rerun.Decide(facts)
+	}
+	if request.Update && verdict.Action == rerun.StartOver {
+		facts.New = rerun.FingerprintOf(d.plan) // without the framing of the earlier runs
+		verdict.Basis, err = facts.New, cmp.Or(d.addListedModules(facts), assemble.CheckInputsExist(d.plan))
+	}
+	return verdict, err
 }
 
 // StartOverCaveats returns what a user must know before using --from-start in this directory. The nodes must have stopped.
@@ -132,15 +146,12 @@ func (d *Dir) inspectRoles(facts rerun.Facts, prev resumeState, rereadOnly bool)
 		if r.Kind != plan.KindTap && (r.Kind != plan.KindSink || rereadOnly) {
 			continue
 		}
-		stored, owners := all, facts.ProgressOwners(name)
-		stored.Claims = slices.DeleteFunc(slices.Clone(all.Claims), func(c consensus.Claim) bool { return !slices.Contains(owners, c.Role) })
-		ctx, cancel := context.WithTimeout(context.Background(), inspectionTimeout)
-		result := assemble.Inspect(ctx, d.plan, name, stored, rereadOnly)
-		cancel()
+		result := d.inspectRole(facts, name, all, rereadOnly)
 		// Without a data directory, each run replaces the output anyway.
 		result.Verified = result.Verified && (hasProgress || d.Path == "" || len(r.Inputs) == 0)
 		if len(r.Inputs) > 0 {
-			result.Missing = append(result.Missing, prev.vanishedFiles(d.plan.File().Dir)...)
+			vanished := prev.vanishedFiles(d.plan.File().Dir)
+			result.Missing, result.Changes.Deleted = append(result.Missing, vanished...), append(result.Changes.Deleted, vanished...)
 		}
 		inspections[name] = result
 	}

@@ -36,6 +36,8 @@ type resumeState struct {
 	// Basis is the fingerprint of the run's plan, with which the next run compares its own. It is never left over from an
 	// older run, because a release before 0.5.0, which does not know the field, drops it when it rewrites the file.
 	Basis *rerun.Fingerprint `json:"basis,omitempty"`
+	// Provenance records what has made the results. A release before 0.10.0 drops it likewise.
+	Provenance *rerun.Provenance `json:"provenance,omitempty"`
 	// Used lists the roles that may have processed a line. Emitted lists those that have emitted their result for the entire
 	// input. The next run needs both to decide which edits are safe.
 	Used    []string `json:"used,omitempty"`
@@ -204,10 +206,12 @@ func (d *Dir) BeginRun(verdict rerun.Verdict) error {
 	// Keep only the roles that still exist in the new plan.
 	cur.Emitted = prev.retainedRoles(verdict.Basis, prev.Emitted)
 	d.previous, d.current, d.duplicateRisk = prev, cur, verdict.DuplicateRisk
-	if err := d.beginImportLists(); err != nil {
+	d.provenance, d.findings = &verdict.Provenance, verdict.Findings
+	// The lists forget an edited module, so the provenance must have it first.
+	if err := d.saveResumeState(cur); err != nil {
 		return err
 	}
-	return d.saveResumeState(cur)
+	return d.beginImportLists()
 }
 
 // AllFailed reports whether every line failed in the most recent run that had any input.
@@ -221,9 +225,10 @@ type RunOutcome struct {
 	Status   api.Status // the last status that included the pipeline
 	Complete bool       // all readable input is acked, although some of it may have failed
 	// Cut is set if the run was cut short: a second Ctrl-C killed the nodes before they had drained.
-	Cut       bool
-	Unstarted bool // the pipeline was never submitted to a cluster
-	AllFailed bool // the value that Dir.AllFailed will return in the next run
+	Cut         bool
+	Unstarted   bool // the pipeline was never submitted to a cluster
+	HasReplayed bool // the run had dead letters to replay
+	AllFailed   bool // the value that Dir.AllFailed will return in the next run
 }
 
 // EndRun saves the resume state of a run that ended with err. It returns the error that the subcommand should report.
@@ -246,6 +251,7 @@ func (d *Dir) EndRun(outcome RunOutcome, err error) error {
 	// If the pipeline never started, or its configuration was rejected before it read anything, the nodes may not have applied
 	// this pipeline file. Restore the state that the previous run left. d.Again is set if the directory has had such a run.
 	case outcome.Unstarted && d.Again, configError && !pipelineFailed && !readInput && d.Again:
+		d.provenance = cmp.Or(d.restorable, d.provenance)
 		return cmp.Or(err, d.saveResumeState(d.previous))
 	case outcome.Unstarted, (pipelineFailed || configError) && !readInput:
 		next = d.previous
@@ -285,6 +291,7 @@ func (d *Dir) EndRun(outcome RunOutcome, err error) error {
 func (d *Dir) resumeStatePath() string { return filepath.Join(d.Path, assemble.ResumeStateFile) }
 
 func (d *Dir) saveResumeState(s resumeState) error {
+	s.Provenance = d.provenance
 	text, err := d.encodeResumeState(s)
 	if err == nil {
 		err = atomicfile.Replace(d.resumeStatePath(), text, true) // true syncs the file to disk

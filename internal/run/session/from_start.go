@@ -36,14 +36,28 @@ func (s *Session) decide() (verdict rerun.Verdict, err error) {
 	if verdict.Action == rerun.Reject {
 		err = RejectionError(s.DataDir, s.Request, verdict)
 	}
+	if err == nil && verdict.Summary != "" {
+		s.notifyRelative("update: " + verdict.Summary)
+	}
 	for _, note := range verdict.Notes {
-		s.notifyRelative(note)
+		if warning, isWarning := strings.CutPrefix(note, "warning: "); isWarning && s.Update && s.responses.Facts.HasSuspects() {
+			s.Verb.Warn(s.relativePaths(warning)) // The output may come from responses that a fresh run would not get.
+		} else {
+			s.notifyRelative(note)
+		}
+	}
+	if s.Update && verdict.Action == rerun.StartOver { // The lines of the dead letters are read again.
+		s.FromStart, s.ReplayDead, s.RedoMissing = !s.Dir.ResetPending(), false, false
+		s.responses.StartOver()
 	}
 	return verdict, err
 }
 
 // RejectionError returns the error for a verdict that rejects a run in dataDir.
 func RejectionError(dataDir string, request rerun.Request, verdict rerun.Verdict) error {
+	if request.Update {
+		return exitcode.Errorf(exitcode.Config, "cannot update, so nothing was changed: %s", verdict.Refusal)
+	}
 	if request.FromStart {
 		return exitcode.Errorf(exitcode.Config, "nothing was changed: %s", verdict.Refusal)
 	}
@@ -96,7 +110,7 @@ func (s *Session) startOver(verdict rerun.Verdict) error {
 	defer external.Close()
 	// If the pipeline was renamed, make the sinks treat what it wrote under its old name as their own, so that it is reset too.
 	external.ClaimPreviousOutput(s.Dir.PreviousPipelineName())
-	removeMark, err := s.Dir.BeginReset()
+	removeMark, err := s.Dir.BeginReset(s.pending)
 	if err != nil {
 		return err
 	}
@@ -111,6 +125,11 @@ func (s *Session) startOver(verdict rerun.Verdict) error {
 	}
 	if err := external.ResetFiles(ctx, verdict.KeepOutput, notify); err != nil {
 		return err
+	}
+	if !verdict.LacksInput {
+		if err := s.Dir.MarkOutputsObsolete(); err != nil {
+			return err
+		}
 	}
 	keepsAllLetters := verdict.KeepsAllDeadLetters(s.Plan)
 	result, err := s.Dir.FinishReset(keepsAllLetters)
@@ -131,17 +150,21 @@ func (s *Session) startOver(verdict rerun.Verdict) error {
 	}
 	// Tell the user about output that a reset cannot undo, such as rows in a table or messages in a topic.
 	for _, msg := range rerun.IrreversibleOutputs(s.Plan) {
-		notify(msg)
+		if !s.Update || s.AllowDuplicates { // Otherwise an update removes or reports what remains.
+			notify(msg)
+		}
 	}
 	return nil
 }
 
 // notifyRelative prints a message in which paths below the current directory are made relative.
-func (s *Session) notifyRelative(msg string) {
+func (s *Session) notifyRelative(msg string) { s.Verb.Notify(s.relativePaths(msg)) }
+
+func (s *Session) relativePaths(msg string) string {
 	if cwd, err := os.Getwd(); err == nil {
 		msg = strings.NewReplacer(" "+cwd+"/", " ", "("+cwd+"/", "(").Replace(msg)
 	}
-	s.Verb.Notify(msg)
+	return msg
 }
 
 // nodeIDsForRole returns the nodes that may have served a role, in this run or in an earlier one.

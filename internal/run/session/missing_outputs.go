@@ -3,17 +3,9 @@ package session
 // This file applies the pipeline's table of files before and after a run, while no node uses it.
 
 import (
-	"context"
-	"errors"
 	"fmt"
-	"io/fs"
-	"os"
-	"path/filepath"
 	"slices"
-	"strings"
-	"syscall"
 
-	"weir/internal/base/glob"
 	"weir/internal/configkey"
 	"weir/internal/connector"
 	"weir/internal/connector/filetable"
@@ -25,10 +17,6 @@ import (
 	"weir/node/api"
 	"weir/node/dead"
 )
-
-func (s *Session) fileTable() *filetable.Table {
-	return filetable.New(s.DataDir, s.Name, s.Plan.File().Dir)
-}
 
 // namingSinksOf returns the sinks downstream of a tap that store each record as a file or an object.
 func (s *Session) namingSinksOf(tap string) []string {
@@ -59,112 +47,82 @@ func (s *Session) checkRedoMissing() error {
 	return nil
 }
 
-// missingOutput is an output that no longer exists, although tap still has the input from which it was made.
-type missingOutput struct {
-	filetable.Output
-	tap string
-}
-
-// checkOutputs returns the missing outputs, and the locations of those that only an earlier version of their input has made.
-func (s *Session) checkOutputs() (missing []missingOutput, stale []string, _ error) {
+// namingSinks returns the sinks whose outputs the file table can check. Without an update, those are only the sinks of files.
+func (s *Session) namingSinks() (sinks []string) {
 	for _, tap := range s.Plan.FileTaps() {
-		reads := kinds.TapTraits(s.Plan.File().Roles[tap].Tap).FileMatcher()
-		for _, sink := range s.namingSinksOf(tap) {
-			belongs, isAbsent, err := s.outputTests(sink)
-			if err != nil {
-				return nil, nil, fmt.Errorf("list the output of role %s: %w", sink, err)
-			}
-			err = s.fileTable().View(func(tx *filetable.Tx) {
-				for _, out := range tx.AllOutputs(func(out filetable.Output) bool { return out.IsFromFile && belongs(out.Location) }) {
-					row := tx.Input(tap, out.Source)
-					if !isAbsent(out.Location) {
-						if tx.IsStale(tap, out) {
-							stale = append(stale, out.Location)
-						}
-						continue
-					}
-					isCurrent := row.Status == 0 || row.Status == filetable.Done && row.Digest == out.Digest
-					// An object is not looked up, so only its row shows that it belongs to the tap.
-					hasInput := reads(out.Source) && !isAbsentFile(out.Source) || !filepath.IsAbs(out.Source) && row.Status != 0
-					if isCurrent && hasInput {
-						missing = append(missing, missingOutput{out, tap})
-					}
-				}
-			})
-			if err != nil {
-				return nil, nil, err
-			}
+		sinks = append(sinks, s.namingSinksOf(tap)...)
+	}
+	for _, name := range s.Plan.Roles() {
+		if s.Update && kinds.SinkUpdate(s.Plan.File().Roles[name].Sink) == connector.OutputNamed {
+			sinks = append(sinks, name)
 		}
 	}
-	return missing, stale, nil
+	return configkey.SortedUnique(sinks)
 }
 
-// outputTests returns functions that report whether a location belongs to a sink, and whether it has no file or object.
-func (s *Session) outputTests(role string) (belongs, isAbsent func(location string) bool, _ error) {
-	sink := kinds.SinkTraits(s.Plan.File().Roles[role].Sink)
-	if sink.Stored == nil {
-		return glob.NewSubtrees([]string{globPattern(filepath.Clean(sink.Directory), "{node}")}).Contains, isAbsentFile, nil
-	}
-	prefix, _, _ := strings.Cut(sink.Objects, "{")
-	belongs = func(address string) bool {
-		// Without {dir}, the listing omits the outputs that a program has put into subdirectories.
-		isListable := strings.Contains(sink.Objects, "{dir}") || strings.Count(address, "/") == strings.Count(sink.Objects, "/")
-		return strings.HasPrefix(address, prefix) && isListable
-	}
-	objects, err := sink.Stored(context.Background())
-	return belongs, func(address string) bool { return objects[address] == "" }, err
-}
-
-func isAbsentFile(path string) bool {
-	_, err := os.Lstat(path)
-	return errors.Is(err, fs.ErrNotExist) || errors.Is(err, syscall.ENOTDIR)
-}
-
-// applyFileTable drops the dead letters that the run has superseded. It also adds the missing and the stale
-// outputs to stats, unless the run has stopped before the end of its input.
-func (s *Session) applyFileTable(stats *RunStats) {
+// applyFileTable drops the dead letters that the run has superseded. Unless the run has stopped before the end of its input, it
+// also adds the missing and the stale outputs to stats. An update removes the stale ones instead.
+func (s *Session) applyFileTable(stats *RunStats) error {
 	if s.DataDir == "" {
-		return
+		return nil
 	}
 	dropped, err := s.dropLettersOfOlderVersions(false)
 	if err != nil {
 		s.Verb.Notify("warning: cannot drop the dead letters of older versions of files: " + err.Error())
 	}
 	stats.DeadLetters = max(0, stats.DeadLetters-dropped)
-	if isComplete := s.Dir.Again && stats.State == "finished"; !isComplete && !s.Plan.Endless() {
-		return
+	removesStale := s.outcome.Complete && (s.Update || !s.pending.Redo.IsEmpty())
+	if isComplete := s.Dir.Again && stats.State == "finished"; !isComplete && !s.Plan.Endless() && !removesStale {
+		return nil
 	}
-	missing, stale, err := s.checkOutputs()
-	if err != nil {
-		s.Verb.Notify("warning: cannot check for missing outputs: " + err.Error())
-	}
-	stats.StaleOutputs = configkey.SortedUnique(stale)
-	if stats.State != "finished" { // A sink may have claimed a name, and not written it yet.
-		return
-	}
-	for _, out := range missing {
-		stats.MissingOutputs = append(stats.MissingOutputs, out.Location)
+	for _, sink := range s.namingSinks() {
+		check, err := s.Dir.CheckNamedOutputs(sink)
+		switch {
+		case err != nil && removesStale:
+			return err
+		case err != nil:
+			s.Verb.Notify("warning: cannot check for missing outputs: " + err.Error())
+		case removesStale:
+			if err := s.removeOutdatedOutputs(sink, check); err != nil {
+				return err
+			}
+		case s.outcome.Complete:
+			check.Stale = append(check.Stale, check.Obsolete...)
+			fallthrough
+		default:
+			stats.StaleOutputs = configkey.SortedUnique(append(stats.StaleOutputs, check.Stale...))
+		}
+		for _, out := range check.Missing {
+			if stats.State == "finished" && out.Tap != "" { // Before that, a sink may have claimed a name, and not written it yet.
+				stats.MissingOutputs = append(stats.MissingOutputs, out.Location)
+			}
+		}
 	}
 	stats.MissingOutputs = configkey.SortedUnique(stats.MissingOutputs)
+	return nil
 }
 
 // markMissingForRedo implements --redo-missing. The marks are durable, so any later run completes one that is interrupted.
 func (s *Session) markMissingForRedo() error {
-	missing, _, err := s.checkOutputs()
-	if err == nil && len(missing) > 0 {
-		err = s.fileTable().Update(func(tx *filetable.Tx) {
-			for _, out := range missing {
-				row := tx.Input(out.tap, out.Source)
-				row.Status, row.Version = filetable.Redo, out.Version
-				tx.PutInput(out.tap, out.Source, row)
-				tx.DeleteOutput(out.Location) // The program may choose another name this time.
-			}
-		})
+	var missing []datadir.MissingOutput
+	for _, sink := range s.namingSinks() {
+		check, err := s.Dir.CheckNamedOutputs(sink)
+		if err != nil {
+			return exitcode.Errorf(exitcode.Failed, "find the missing outputs: %w", err)
+		}
+		missing = append(missing, slices.DeleteFunc(check.Missing, func(out datadir.MissingOutput) bool { return out.Tap == "" })...)
 	}
-	if err != nil {
-		return exitcode.Errorf(exitcode.Failed, "--redo-missing: %w", err)
+	if len(missing) == 0 {
+		return nil
 	}
-	return nil
+	return s.Dir.FileTable().Update(func(tx *filetable.Tx) {
+		for _, out := range missing {
+			row := tx.Input(out.Tap, out.Source)
+			row.Status, row.Version = filetable.Redo, out.Version
+			tx.PutInput(out.Tap, out.Source, row)
+			tx.DeleteOutput(out.Location) // The program may choose another name this time.
+		}
+	})
 }
 
 // dropSupersededLetters prepares a replay.
@@ -191,7 +149,7 @@ func (s *Session) dropLettersOfOlderVersions(beforeReplay bool) (dropped int, er
 			failedDigests[path] = append(failedDigests[path], filetable.VersionOf(l.Header).Digest)
 		}
 		var ids, paths []string
-		err = s.fileTable().View(func(tx *filetable.Tx) {
+		err = s.Dir.FileTable().View(func(tx *filetable.Tx) {
 			for _, l := range letters {
 				path, version := l.Header[fileref.HeaderPath], filetable.VersionOf(l.Header)
 				if slices.ContainsFunc(taps, func(tap string) bool {

@@ -36,6 +36,8 @@ const failoverTimeout = 3 * time.Second
 type Reporter interface {
 	// Notify prints a message that does not end the run. It may be called from any goroutine.
 	Notify(msg string)
+	// Warn prints a warning that even a run with --log-level error shows.
+	Warn(msg string)
 	// Progress is called with each status that includes the pipeline p, the number of nodes, and the age of the run.
 	Progress(st api.Status, p api.Pipeline, nodes int, elapsed time.Duration)
 	// Summary is called with the last status after all nodes have stopped.
@@ -44,7 +46,7 @@ type Reporter interface {
 
 // Options holds what the user has chosen for a run.
 type Options struct {
-	rerun.Request // --from-start and its confirmations
+	rerun.Request // --from-start or --update, and their confirmations
 
 	DataDir     string     // if "", nothing is persisted
 	ReplayDead  bool       // --replay-dead: also replay the dead letters of earlier runs
@@ -92,6 +94,8 @@ type Session struct {
 	limit       limitState         // the progress towards --limit
 	tooManyDead atomic.Bool        // a status has exceeded --max-dead
 
+	pending datadir.PendingUpdate // what an update has left to the end of the input
+
 	prevDeadLetters int  // how many dead letters the data directory had before the run; only set with --fail-on-dead
 	jobMadeDead     bool // the status at the end of the job of `weir up --submit` showed a dead letter
 
@@ -113,15 +117,20 @@ func Open(cfg Config) (s *Session, err error) {
 	if s.Dir, err = datadir.New(cfg.DataDir, cfg.Plan); err != nil {
 		return nil, err
 	}
-	if err := cmp.Or(s.checkLimit(), s.checkMaxDead(), s.checkReplay(), s.checkRedoMissing(), s.checkResponseCache(), s.checkFromStart()); err != nil {
+	if err := cmp.Or(CheckUpdate(s.Plan, s.Request), s.checkLimit(), s.checkMaxDead(), s.checkReplay(), s.checkRedoMissing(),
+		s.checkResponseCache(), s.checkFromStart()); err != nil {
 		return nil, err
 	}
 	cfg.Watchdog.session.Store(s)
 	if err := s.Dir.Lock(); err != nil {
 		return nil, err
 	}
-	s.prevRowKeys = s.rowKeysBeforeReset()
 	verdict, err := s.decide()
+	s.prevRowKeys = s.rowKeysBeforeReset()
+	var hasNewRedo bool
+	if err == nil {
+		hasNewRedo, err = s.planPendingUpdate(verdict)
+	}
 	if err == nil {
 		err = s.markReplacedLetters(verdict.Replaced)
 	}
@@ -134,13 +143,13 @@ func Open(cfg Config) (s *Session, err error) {
 	if err == nil {
 		err = s.withStartOverCaveats(cmp.Or(s.Dir.CheckShardStores(cfg.Nodes), s.Dir.CheckNodes(cfg.Nodes)))
 	}
-	if err == nil && cfg.RedoMissing {
-		err = s.markMissingForRedo()
+	if err == nil {
+		err = s.beginUpdate(verdict, hasNewRedo)
 	}
-	if err == nil && cfg.ReplayDead {
+	if err == nil && s.ReplayDead {
 		err = s.dropSupersededLetters()
 	}
-	if err == nil && cfg.ReplayDead {
+	if err == nil && s.ReplayDead {
 		s.replay, err = newDeadLetterReplay(cfg.DataDir, cfg.Name, cfg.Nodes, cfg.ReplayIDs)
 	}
 	if err == nil {
@@ -247,13 +256,15 @@ func (s *Session) finishRun(out supervisor.Outcome) error {
 	s.observeDeadLetters(s.outcome.Status)
 	st, stats := s.outcome.Status, s.finalStats(out)
 	replayErr := s.replay.finish(&stats, s.Verb.Notify)
-	s.applyFileTable(&stats)
+	fileTableErr := s.applyFileTable(&stats)
 	var importsErr error
 	if s.DataDir != "" { // The directory also knows of different versions on different nodes.
 		stats.ChangedCode, importsErr = s.Dir.ChangedCode()
 	}
-	if err := s.Verb.Summary(stats, st, out.Kill); err != nil {
-		return err
+	summaryErr := s.Verb.Summary(stats, st, out.Kill)
+	resultsErr := s.endResults(stats)
+	if summaryErr != nil {
+		return summaryErr
 	}
 	p := runmonitor.PipelineOf(st, s.Name)
 	// The run fails if the taps have skipped files that they could not read.
@@ -271,13 +282,14 @@ func (s *Session) finishRun(out supervisor.Outcome) error {
 	if s.Job == nil && s.outcome.AllFailed {
 		allFailedErr = exitcode.Errorf(exitcode.Data, "every line has failed: weir dead list --data-dir %s shows why", s.DataDir)
 	}
-	var staleRowsErr error
+	var staleRowsErr, updateErr error
 	if s.outcome.Complete {
 		s.warnStaleOutputs(s.prevOutputs)
 		staleRowsErr = s.checkStaleRows(st)
+		updateErr = s.finishUpdate()
 	}
 	return cmp.Or(out.Err, s.checkSchemaMismatches(p), replayErr, importsErr, unreadErr, allFailedErr, staleRowsErr,
-		s.reportLimit(), s.checkFailOnDead(st))
+		fileTableErr, resultsErr, updateErr, s.reportLimit(), s.checkFailOnDead(st))
 }
 
 // finalStats returns the statistics of a run that has ended.

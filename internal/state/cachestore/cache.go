@@ -18,6 +18,8 @@ type roleCache struct {
 	role        string
 	fingerprint responsecache.Decider // its Digest is the prefix of all cache keys
 	maxAge      time.Duration
+
+	isLongRunning bool // the store is a shard
 }
 
 // Memory is OpenCache for a fingerprint without a family.
@@ -35,7 +37,8 @@ func (s *Service) OpenCache(pipeline, role string, fingerprint responsecache.Dec
 	if route == nil {
 		return nil
 	}
-	return &roleCache{service: s, route: route, role: scopedRoleName(s.scope(pipeline), role), fingerprint: fingerprint, maxAge: maxAge}
+	return &roleCache{service: s, route: route, role: scopedRoleName(s.scope(pipeline), role), fingerprint: fingerprint, maxAge: maxAge,
+		isLongRunning: s.scope(pipeline) != ""}
 }
 
 // cacheRoute returns a function that locates a pipeline's response cache, or nil if it cannot have one. A long-running

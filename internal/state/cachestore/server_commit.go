@@ -89,10 +89,13 @@ func (s *storeServer) applyWrites(requests []request) error {
 			s.storedKeys.add(r.key)
 			b.Set(prefixResponses.key(r.key), encodeResponse(time.Now(), r.value))
 		case opDeleteRole:
-			if r.deletesRole() {
+			switch _, isJustStored := stored[string(r.key)]; {
+			case r.deletesRole():
 				err = deleteRoleResponses(s.store, &b, r.role, r.value)
-			} else {
+			case len(r.value) == 0:
 				err = deleteResponse(s.store, &b, r.key)
+			case !isJustStored:
+				err = deleteOlderResponse(s.store, &b, r.message)
 			}
 		case opAddChunk:
 			s.storedChunks.add(r.key)

@@ -62,6 +62,12 @@ func (s *Service) serveRequests(ctx context.Context, ses *session, r io.Reader, 
 			}
 			continue
 		}
+		if m.asksForRedo() {
+			if err := s.serveRedo(request{message: m, session: ses}); err != nil {
+				return err
+			}
+			continue
+		}
 		// The header selects either the replicated store, which is a shard, or the one in this node's data directory.
 		if ses.server == nil {
 			if storeKind(head[1]) == storeShard {

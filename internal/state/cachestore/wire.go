@@ -46,8 +46,10 @@ const (
 //
 //   - An opLookup with a value treats the response with that digest as a miss, and the opStore that follows replaces it.
 //     A value of only digestBytes is the role's family instead (server_family.go), which matches no response.
-//   - An opDeleteRole with a key, and without a role, deletes only the response for that key.
-//   - An opFindChunks with importsKey reports the modules of a function (import_reports.go).
+//   - An opDeleteRole with a key, and without a role, deletes only the response for that key. With a value, it does so
+//     only if the response is older than that time (redo.go).
+//   - An opFindChunks with importsKey reports the modules of a function (import_reports.go). One with redoKey asks for the
+//     redo of the run.
 
 // deletesRole reports whether m deletes all responses of a role.
 func (m *message) deletesRole() bool { return m.op == opDeleteRole && len(m.key) == 0 }

@@ -17,6 +17,7 @@ import (
 
 	"weir/internal/base/atomicfile"
 	"weir/internal/base/fieldpath"
+	"weir/internal/base/glob"
 	"weir/stream"
 )
 
@@ -271,4 +272,27 @@ func (s *rowLoggingSink) Close() error {
 		s.file = nil
 	}
 	return s.Sink.Close()
+}
+
+// requestSuffix ends the name of the empty file that makes a sink log its rows although they are no totals.
+const requestSuffix = ".requested"
+
+// RequestRows makes exactly the given sinks log all their rows in the next run.
+func RequestRows(dir string, sinks []string) (err error) {
+	for _, path := range glob.FindIn(dir, "*"+requestSuffix) {
+		err = errors.Join(err, os.Remove(path))
+	}
+	for _, sink := range sinks {
+		err = errors.Join(err, os.MkdirAll(dir, 0o700), os.WriteFile(filepath.Join(dir, sink+requestSuffix), nil, 0o600))
+	}
+	if err != nil {
+		return wrapDiskError(err)
+	}
+	return nil
+}
+
+// AreRowsRequested reports whether RequestRows has named a sink.
+func AreRowsRequested(dir, sink string) bool {
+	_, err := os.Lstat(filepath.Join(dir, sink+requestSuffix))
+	return err == nil
 }

@@ -18,8 +18,8 @@ const growingFileRemedy = "for a file that grows, set follow: true, until: end"
 
 // warnIfContinued warns if text that was appended to a file continues its last line, CSV row or event. An earlier run
 // has read readSize bytes of the file. Reading now resumes at resumeOffset, which is less than readSize if the last line
-// has grown. objectStore is nil for a local file.
-func warnIfContinued(cfg text.Config, objectStore *objectView, path string, readSize, resumeOffset int64) {
+// has grown. objectStore is nil for a local file. The result says whether it has warned.
+func warnIfContinued(cfg text.Config, objectStore *objectView, path string, readSize, resumeOffset int64) bool {
 	args := []any{"file", path}
 	// Give the advice only where it works: objects, compressed files and files that are parsed as JSON cannot be followed.
 	if objectStore == nil && text.CompressionByName(path) == "" && cfg.JSONPath == "" {
@@ -30,7 +30,10 @@ func warnIfContinued(cfg text.Config, objectStore *objectView, path string, read
 		text.Logger(cfg).Warn("the last line of a file had no newline, and is longer now: it is read again", args...)
 	case cfg.Events != nil && objectStore == nil && splitsEvent(cfg, path, resumeOffset):
 		text.Logger(cfg).Warn("the last event of a file has gained more lines since it was read: they form a separate event", args...)
+	default:
+		return false
 	}
+	return true
 }
 
 // continueAfterPass is called when a follower starts where a pass ended (fl.pos.atPassEnd), and the file has grown. That

@@ -40,7 +40,8 @@ type inputInspection struct {
 func (pm positionMigrator) InspectInput(ctx context.Context, query connector.InputQuery) (result connector.Inspection) {
 	in := inputInspection{historyMigration: historyMigration{positionMigrator: pm, pipelineDir: query.Dir, byPathHash: make(map[uint64][]fileObservation),
 		byInode: make(map[uint64]fileObservation), globMetadata: make(map[string]string)}}
-	if in.listFiles(ctx) != nil {
+	if err := in.listFiles(ctx); err != nil {
+		result.Changes.ListError = err.Error()
 		return result
 	}
 	isComplete := in.loadProgress(ctx, query)
@@ -53,7 +54,8 @@ func (pm positionMigrator) InspectInput(ctx context.Context, query connector.Inp
 	if readsInPasses {
 		next := in.planNextPass(ctx, query.Progress)
 		result.Reread, result.HasNewInput = next.RereadFiles(), isComplete && len(next.tasks) > 0
-		if query.RereadOnly {
+		result.Changes = next.changes(ctx, in.departed)
+		if result.Changes.IsComplete = isComplete && ctx.Err() == nil; query.RereadOnly {
 			return result
 		}
 	}
@@ -89,14 +91,25 @@ func (pm positionMigrator) InspectInput(ctx context.Context, query connector.Inp
 		case hasSuccessor:
 			isMissingAt[f.path] = true
 			result.Missing = append(result.Missing, "the earlier content of "+f.path)
+			if pm.format != formatPass && !overlaps || rotations.wasRotated(ctx, pm.tap, f, old) {
+				result.Changes.Deleted = append(result.Changes.Deleted, "the earlier content of "+f.path)
+			}
 		case name != "":
 			result.Missing = append(result.Missing, name)
+			if in.isDeleted(name) {
+				result.Changes.Deleted = append(result.Changes.Deleted, name)
+			}
 		default:
 			unnamed++
 		}
 	}
 	if unnamed > 0 {
 		result.Missing = append(result.Missing, fmt.Sprintf("%d of the files that matched %s", unnamed, connector.FormatNames(in.patterns)))
+		result.Changes.Deleted = append(result.Changes.Deleted, result.Missing[len(result.Missing)-1])
+	}
+	if !readsInPasses {
+		result.Changes.Revised, result.Changes.IsComplete = result.Reread, ctx.Err() == nil
+		result.Changes.HasUnread = slices.ContainsFunc(in.files, func(f listedFile) bool { return !in.unchanged[f.statHash] })
 	}
 	result.Verified = isComplete && !query.RereadOnly && ctx.Err() == nil
 	return result
@@ -228,6 +241,7 @@ func (in *inputInspection) collectChangedText(ctx context.Context, expectedOnly 
 			case listed[o.statHash]:
 				in.unchanged[o.statHash] = true
 			case o.fileRange != nil && exists && hasRanges():
+			case exists && in.hasFollowedText(ctx, f, o.asDeparted()):
 			default:
 				if in.storeView != nil {
 					o.size = max(o.size, 1) // The entry of an object may lack its size.

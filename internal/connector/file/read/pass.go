@@ -66,11 +66,12 @@ type pass struct {
 // fileTask is a file that a pass reads. The zero value is a gap, which only uses up a sequence number.
 type fileTask struct {
 	listedFile
-	from       checksummedOffset // where reading starts
-	replaced   bool              // the file has other content than its history entry records
-	isNewInput bool              // the file is replaced, but repeats no lines
-	skipped    bool              // the file could not be opened
-	started    bool              // the file has been opened and counted
+	from        checksummedOffset // where reading starts
+	replaced    bool              // the file has other content than its history entry records
+	isNewInput  bool              // the file is replaced, but repeats no lines
+	isContinued bool              // the new text extends the last line or event that was read
+	skipped     bool              // the file could not be opened
+	started     bool              // the file has been opened and counted
 	// jsonUnsplit turns off the conversion of JSON input to one document per line. It is set if a release before 0.4.0, which
 	// lacked that conversion, began to read this file, because the position then refers to the unconverted text.
 	jsonUnsplit bool
@@ -259,9 +260,9 @@ func (p *pass) addTask(ctx context.Context, f listedFile) error {
 	// The file has grown. That counts as a replacement if each file is one record (cfg.Files).
 	case prefix.matches(e) && !p.tap.cfg.Files:
 		from := prefix.resumeOffset()
-		warnIfContinued(p.tap.cfg, p.storeView, f.path, e.size, from.offset) // Warn if the new text extends the last line that was read.
+		isContinued := warnIfContinued(p.tap.cfg, p.storeView, f.path, e.size, from.offset)
 		from.eventOverlap = e.eventOverlap
-		p.tasks = append(p.tasks, fileTask{listedFile: f, from: from})
+		p.tasks = append(p.tasks, fileTask{listedFile: f, from: from, isContinued: isContinued})
 	default:
 		// Remember the old content, in case it reappears under another path.
 		p.addDeparted(e)

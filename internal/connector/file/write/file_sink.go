@@ -271,8 +271,13 @@ func (s *fileSink) handleExternalChange(actualSize, expectedSize int64) {
 // truncateAndRewriteJournal truncates the file to size, syncs it, and rewrites the journal to match. It returns the new
 // size. That is larger than requested for an empty compressed file, which needs one empty frame to be valid.
 func (s *fileSink) truncateAndRewriteJournal(size int64) (int64, error) {
-	if err := s.f.Truncate(size); err != nil {
+	// Even a truncation that changes nothing would set the modification time, which tools such as make rely on.
+	if length, err := s.f.Size(); err != nil {
 		return 0, err
+	} else if length != size {
+		if err := s.f.Truncate(size); err != nil {
+			return 0, err
+		}
 	}
 	if s.compressor != nil && size == 0 {
 		s.compressed = s.compressor.compress(s.compressed[:0], nil)

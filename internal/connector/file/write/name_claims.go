@@ -182,7 +182,7 @@ func (s *claimingSink) claim(ctx context.Context, tx *filetable.Tx, c nameClaim)
 		if err := s.checkLegacyOwner(ctx, c); err != nil {
 			return err
 		}
-	case previous.Source == "", isRenamed:
+	case previous.Source == "", previous.IsObsolete, isRenamed:
 	case previous.Location != c.Location:
 		return fmt.Errorf("%s would replace %s, since this disk takes them for one name: make the names differ in more than letter case",
 			c.Location, previous.Location)

@@ -56,6 +56,7 @@ type partitionedFileSink struct {
 	lock              File          // the lock file; nil when closed
 	warnedSlowCopy    bool          // the warning about slowCopyWarnBytes has been logged
 	workerCompressors []*compressor // one for each goroutine of appendInParallel
+	hasFailed         bool          // AbandonOutput was called
 	// spellings holds the names in use, by their filetable.FoldName. It is nil unless the disk ignores letter case.
 	spellings map[string]string
 }
@@ -121,7 +122,9 @@ func (s *partitionedFileSink) Begin(ctx context.Context, fresh bool) error {
 	err := s.recoverOutputs(ctx)
 	// The Parquet rows of a bounded run accumulate in hidden files until Close. Give any such files their final names,
 	// unless this run resumes and goes on filling them.
-	if err == nil && (fresh || !s.hidesUntilClose()) {
+	if err == nil && fresh && s.keepsPreviousFiles() {
+		err = s.discardHidden() // They are from a run that was killed.
+	} else if err == nil && (fresh || !s.hidesUntilClose()) {
 		err = s.publishHidden()
 	}
 	if err == nil {
@@ -174,7 +177,7 @@ func (s *partitionedFileSink) beginFreshRun() error {
 		s.markWritten(s.singleName)
 		// The sink owns the file from offset 0.
 		return cmp.Or(s.writtenFiles.add(s.singleName, 0), m.createFile(path, writeBytes(nil)), m.syncPaths([]string{path}, nil))
-	case m.disk.Exists(path):
+	case m.disk.Exists(path) && !s.keepsPreviousFiles():
 		return m.disk.Remove(path)
 	}
 	return nil

@@ -30,6 +30,36 @@ func (s *partitionedFileSink) hidesUntilClose() bool {
 	return s.immutableFiles && !s.hasRunningNumber && !s.cfg.Endless && !s.cfg.Keep
 }
 
+// keepsPreviousFiles reports whether the files of an earlier run stay until this one has succeeded. The rows of a failed run
+// may then be dropped, because the next run makes them again.
+func (s *partitionedFileSink) keepsPreviousFiles() bool {
+	return s.hidesUntilClose() && s.cfg.IsRepeatable && !s.cfg.Append
+}
+
+// AbandonOutput tells the sink before Close that its pipeline has failed.
+func (s *partitionedFileSink) AbandonOutput() { s.hasFailed = true }
+
+// hasPreviousFile reports whether a file of an earlier run has a name that this run writes.
+func (s *partitionedFileSink) hasPreviousFile() bool {
+	exists := func(name string) bool { return name != "" && s.manifest.disk.Exists(s.pathOf(name)) }
+	return exists(s.singleName) || slices.ContainsFunc(slices.Collect(maps.Keys(s.manifest.Hidden)), exists)
+}
+
+// discardHidden deletes the hidden files. The caller must first have called recoverOutputs.
+func (s *partitionedFileSink) discardHidden() error {
+	m := &s.manifest
+	for name := range m.Hidden {
+		if path := s.pathOf(s.hiddenName(name)); m.disk.Exists(path) {
+			if err := m.disk.Remove(path); err != nil {
+				return err
+			}
+		}
+		m.Schema = nil // It describes the discarded rows.
+	}
+	m.Hidden = nil
+	return m.save()
+}
+
 // hiddenName returns the name under which a file is stored while it is hidden.
 func (s *partitionedFileSink) hiddenName(name string) string {
 	return fmt.Sprintf("%s.%x", filepath.Base(s.manifest.path), xxh3.HashString128(name).Bytes())
@@ -78,7 +108,8 @@ func (s *partitionedFileSink) publishHidden() error {
 	return m.save()
 }
 
-// Close publishes the hidden files. It does so even after a failure, because their rows have been acked.
+// Close publishes the hidden files. It does so even after a failure, because their rows have been acked, unless
+// keepsPreviousFiles applies.
 func (s *partitionedFileSink) Close() (err error) {
 	// The sink holds its lock file only while it is open, so a second Close skips this step.
 	if m := &s.manifest; s.lock != nil && s.immutableFiles && !s.hasRunningNumber && m.disk.Exists(m.path) {
@@ -96,6 +127,9 @@ func (s *partitionedFileSink) finalizeOutputs(ctx context.Context) error {
 	if err := s.recoverOutputs(ctx); err != nil {
 		return err
 	}
+	if s.hasFailed && s.keepsPreviousFiles() && s.hasPreviousFile() {
+		return s.discardHidden()
+	}
 	if err := s.publishHidden(); err != nil {
 		return err
 	}
@@ -105,8 +139,8 @@ func (s *partitionedFileSink) finalizeOutputs(ctx context.Context) error {
 	//   - The sink has started.
 	//   - No rows are waiting for a Flush. Every Write adds an element to dedupUpdates, which stays there until then.
 	//   - The template has no placeholders, and so yields just one file name, singleName.
-	//   - No file of that name exists.
-	if !s.started || len(s.dedupUpdates) > 0 || s.singleName == "" || m.disk.Exists(s.pathOf(s.singleName)) {
+	//   - No file of that name exists, except for one that this run has yet to replace.
+	if !s.started || len(s.dedupUpdates) > 0 || s.singleName == "" || m.disk.Exists(s.pathOf(s.singleName)) && !s.keepsPreviousFiles() {
 		return nil
 	}
 	// m.Files tells, by the hash of a name, whether the sink has written that file in this run. If so, the output was not
@@ -123,7 +157,8 @@ func (s *partitionedFileSink) finalizeOutputs(ctx context.Context) error {
 	}
 	// Record that the sink wrote all of this file, from offset 0, so that --from-start knows what to remove. Then write it
 	// under a temporary name.
-	if err := cmp.Or(s.writtenFiles.add(s.singleName, 0), m.stage(stagedFile{Name: s.singleName}, writeBytes(empty))); err != nil {
+	file := stagedFile{Name: s.singleName, Replace: s.keepsPreviousFiles()}
+	if err := cmp.Or(s.writtenFiles.add(s.singleName, 0), m.stage(file, writeBytes(empty))); err != nil {
 		return err
 	}
 	// There are no records, so the commit does not update the dedup set.

@@ -130,6 +130,17 @@ func (m *manifest) load() error {
 	if err := m.disk.MkdirAll(m.dir()); err != nil {
 		return err
 	}
+	if err := m.read(); err != nil {
+		return err
+	}
+	if err := m.disk.SyncDir(m.dir()); err != nil { // A killed process may have renamed the manifest without syncing.
+		return err
+	}
+	return m.rollBackUncommitted()
+}
+
+// read is load without any change on the disk.
+func (m *manifest) read() error {
 	m.manifestState = manifestState{}
 	if m.disk.Exists(m.path) {
 		data, err := m.readFile(m.path)
@@ -143,14 +154,9 @@ func (m *manifest) load() error {
 		}
 	}
 	if m.hasLog() {
-		if err := m.loadTables(); err != nil {
-			return err
-		}
+		return m.loadTables()
 	}
-	if err := m.disk.SyncDir(m.dir()); err != nil { // A killed process may have renamed the manifest without syncing.
-		return err
-	}
-	return m.rollBackUncommitted()
+	return nil
 }
 
 // rollBackUncommitted truncates the files in Undo to their previous sizes, and removes the uncommitted staged files.

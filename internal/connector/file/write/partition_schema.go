@@ -137,7 +137,7 @@ func (s *partitionedFileSink) inspectNewest(_ context.Context, inspect InspectFu
 	m := &s.manifest
 	// A sink that writes only one file has its name in singleName. Appending to that file compares the columns anyway, so
 	// there is only one reason to inspect it here: to adopt its columns instead of inferring them.
-	if s.singleName != "" && (!s.inferringColumns || !m.disk.Exists(s.pathOf(s.singleName))) {
+	if s.singleName != "" && (!s.inferringColumns || s.keepsPreviousFiles() || !m.disk.Exists(s.pathOf(s.singleName))) {
 		return nil
 	}
 	// In cfg.Template, {node} has been replaced with this node's name, whereas cfg.OnAllNodes still has that placeholder.

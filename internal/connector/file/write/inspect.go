@@ -1,0 +1,102 @@
+package write
+
+// This file compares the records that the file sinks keep of their output with what is on the disk. It takes no lock and
+// modifies nothing, so it also serves a preview. A file that a killed sink has yet to publish does not count as missing.
+
+import (
+	"cmp"
+	"maps"
+	"os"
+	"path/filepath"
+	"slices"
+
+	"github.com/zeebo/xxh3"
+
+	"weir/internal/connector"
+	"weir/internal/connector/fileseries"
+)
+
+// InspectFile describes the output of a sink with a single file.
+func InspectFile(path string) (written connector.WrittenFiles, _ error) {
+	info, statErr := os.Stat(path)
+	if statErr == nil && !info.Mode().IsRegular() {
+		return connector.WrittenFiles{HasRecord: true}, nil
+	} else if statErr == nil {
+		written.HasRecord, written.Bytes = true, info.Size()
+	}
+	target, _ := filepath.EvalSymlinks(path) // fails if the file is missing
+	j := newJournal(osDisk{}, cmp.Or(target, path))
+	if !(osDisk{}).Exists(j.path) {
+		return written, nil
+	}
+	defer j.close() // The journal is only read.
+	_, lastEntry, confirmedBytes, err := j.replay()
+	// A crash may leave the last entry without its text, and the sink then discards that entry.
+	if lastEntry != nil && lastEntry.dataLen == 0 {
+		confirmedBytes = lastEntry.endOffset
+	}
+	if statErr != nil || written.Bytes < confirmedBytes {
+		written.Missing = []string{path}
+	}
+	return written, err
+}
+
+// InspectSeries describes the output of a sink with rotating files.
+func InspectSeries(template, pipeline string) (connector.WrittenFiles, error) {
+	dir, series := fileseries.Series{Name: template}.Split()
+	list := newWrittenFileList(osDisk{}, dir, series.Name, sinkRemovalInfo{pipeline: pipeline})
+	return list.inspect(func(name string) string { return name })
+}
+
+// InspectPartitioned describes the output of a sink that OpenPartitioned returns.
+func InspectPartitioned(template, pipeline string) (connector.WrittenFiles, error) {
+	if info, err := os.Stat(template); err == nil && !info.Mode().IsRegular() {
+		return connector.WrittenFiles{HasRecord: true}, nil
+	}
+	dir, relName := splitTemplate(fileseries.Series{Name: template})
+	s := partitionedFileSink{partitionedSink: &partitionedSink{manifest: manifest{disk: osDisk{}, path: filepath.Join(dir, manifestName(relName))}}}
+	m, series := &s.manifest, fileseries.Series{Name: relName}
+	if err := m.read(); err != nil {
+		return connector.WrittenFiles{}, err
+	}
+	numberOf, pending := series.Numbers(), make(map[string]string)
+	for i, file := range m.Pending {
+		pending[file.Name] = filepath.Base(m.stagedPath(m.Commit, i))
+	}
+	list := newWrittenFileList(osDisk{}, dir, relName, sinkRemovalInfo{pipeline: pipeline})
+	return list.inspect(func(name string) string {
+		isCommitted := m.Files[xxh3.HashString(name)] || m.Files == nil && m.Commit > 0
+		if series.Numbered() {
+			isCommitted = numberOf(name) <= m.Number
+		}
+		candidates := []string{name, pending[name]}
+		if m.Hidden[name] {
+			candidates = []string{s.hiddenName(name), pending[s.hiddenName(name)], name}
+		}
+		if i := slices.IndexFunc(candidates, func(c string) bool { return c != "" && m.disk.Exists(filepath.Join(dir, c)) }); i >= 0 {
+			return candidates[i]
+		} else if isCommitted {
+			return name
+		}
+		return ""
+	})
+}
+
+// inspect checks the listed files of the pipeline. storedName returns the name under which one must exist, or "" if the sink
+// has not committed it.
+func (l *writtenFileList) inspect(storedName func(name string) string) (connector.WrittenFiles, error) {
+	files, err := l.load()
+	written := connector.WrittenFiles{HasRecord: files != nil}
+	for _, name := range slices.Sorted(maps.Keys(files)) {
+		stored := storedName(name)
+		if owner := files[name].pipeline; stored == "" || owner != l.pipeline && owner != "" {
+			continue
+		}
+		if info, err := os.Stat(filepath.Join(l.dir, stored)); err == nil {
+			written.Bytes += info.Size()
+		} else {
+			written.Missing = append(written.Missing, filepath.Join(l.dir, name))
+		}
+	}
+	return written, err
+}

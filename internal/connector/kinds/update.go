@@ -1,0 +1,43 @@
+package kinds
+
+import (
+	"strings"
+
+	"weir/internal/connector"
+	"weir/internal/connector/file"
+)
+
+// updates declares what --update does with a kind.
+func (r registryRow[C, O, T, Env, Instance]) updates(behavior connector.UpdateBehavior) registryRow[C, O, T, Env, Instance] {
+	r.update = behavior
+	return r
+}
+
+// TapUpdate returns what --update does with a tap, or "" for nil.
+func TapUpdate(t *Tap) connector.UpdateBehavior {
+	switch row := Taps.find(t); {
+	case row == nil:
+		return ""
+	case row.update == connector.InputContinued && TapTraits(t).Spent != "": // A query has no position to continue from.
+		return connector.InputRepeated
+	default:
+		return row.update
+	}
+}
+
+// SinkUpdate returns what --update does with a sink, or "" for nil.
+func SinkUpdate(s *Sink) connector.UpdateBehavior {
+	switch row, name := Sinks.find(s), SinkTraits(s).RecordName; {
+	case row == nil:
+		return ""
+	case row.update == connector.OutputNamed && (name == "" || strings.Contains(name, "{id}")): // A repeat gets another name.
+		return connector.OutputSent
+	default:
+		return row.update
+	}
+}
+
+// InspectWrittenFiles describes the files that a file sink has written on the given nodes. It modifies nothing.
+func InspectWrittenFiles(s *Sink, pipeline string, nodes []string) (connector.WrittenFiles, error) {
+	return file.InspectWritten(s.File, s.options(), pipeline, nodes)
+}

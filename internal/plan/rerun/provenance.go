@@ -1,0 +1,268 @@
+package rerun
+
+// The fingerprint describes the last run, but the output may be from many. A data directory therefore also stores the
+// provenance of its results:
+//
+//  1. A first run or a start over records the version of each role.
+//  2. Before each later run, findings compares that, the input and the output with the present.
+//  3. A run that continues in spite of a finding stores it as the defect, before it changes anything.
+//
+// Only a start over replaces the versions or clears the defect. So neither a plain run nor a kill hides a change from --update.
+
+import (
+	"cmp"
+	"fmt"
+	"maps"
+	"os"
+	"slices"
+
+	"weir/internal/configkey"
+	"weir/internal/connector"
+	"weir/internal/connector/kinds"
+	"weir/internal/pipefile"
+	"weir/internal/plan"
+	"weir/internal/responsecache"
+)
+
+// maxReportedFindings limits Provenance.Reported. A finding that has dropped out is merely reported again.
+const maxReportedFindings = 32
+
+// edgesSetting is the name under which the edges of a role count as one of its settings.
+const edgesSetting = "place in the graph"
+
+// selectionKeys choose the files of a tap. The tap's read history shows whether an edit of them matters.
+var selectionKeys = []string{"tap.file", "tap.glob", "tap.directory", "tap.s3", "tap.exclude"}
+
+// Provenance records what has made the results in a data directory. Its JSON form may only gain fields.
+type Provenance struct {
+	Pipeline string                 `json:"pipeline"`
+	Roles    map[string]RoleVersion `json:"roles"`
+	// Defect says why the output is stale, doubled or incomplete. Doubt says why it may differ from that of a fresh run.
+	Defect string `json:"defect,omitempty"`
+	Doubt  string `json:"doubt,omitempty"`
+	// DefectIfRead becomes the Defect, unless the run that has stored it ends without reading anything.
+	DefectIfRead string `json:"defect_if_read,omitempty"`
+	// Reported has the IDs of the findings that a run has warned of, the newest last.
+	Reported []string `json:"reported,omitempty"`
+	// OutputBytes has the size of each file sink's output at the end of the last finished run.
+	OutputBytes map[string]int64 `json:"output_bytes,omitempty"`
+	// Listing describes the input files at the start of the last run.
+	Listing Listing `json:"listing,omitzero"`
+}
+
+// A RoleVersion has digests of what the results of a role depend on.
+type RoleVersion struct {
+	responsecache.Snapshot
+	// Modules has those that a function is known to have imported. The present version has the names of the recorded one.
+	Modules responsecache.Digests `json:"modules,omitempty"`
+	// Selection is a digest of a tap's selectionKeys, which are then not among the Settings.
+	Selection string `json:"selection,omitempty"`
+	// Outputs lists the Surroundings that have changed during a run, which the role is therefore taken to write.
+	Outputs []string `json:"outputs,omitempty"`
+}
+
+// A Listing identifies a sorted list of paths.
+type Listing struct {
+	Last   string `json:"last"`
+	Digest string `json:"digest"`
+}
+
+// ListingOf returns the Listing of sorted paths.
+func ListingOf(paths []string) Listing {
+	if len(paths) == 0 {
+		return Listing{}
+	}
+	return Listing{paths[len(paths)-1], shortDigest(paths...)}
+}
+
+// VersionsOf returns the present version of each role, without the modules of functions. It reads their files.
+func VersionsOf(p *plan.Plan) map[string]RoleVersion {
+	versions, index := make(map[string]RoleVersion), p.File().Pipeline.Index()
+	for _, name := range p.Roles() {
+		v := RoleVersion{Snapshot: p.File().ResultFiles(name)}
+		v.Settings = p.File().ResultSettings(name)
+		var stored StoredRole
+		addEdgeInfo(p, index, name, &stored)
+		v.Settings[edgesSetting] = stored.Edges
+		// With `records: file`, the pattern also determines the names of the outputs.
+		if r := p.File().Roles[name]; kinds.TapUpdate(r.Tap) == connector.InputCompared && r.Records != plan.Files {
+			for _, key := range selectionKeys {
+				v.Selection = shortDigest(v.Selection, v.Settings[key])
+				delete(v.Settings, key)
+			}
+		}
+		if slices.Contains(p.GoRoles(), name) {
+			executable, _ := os.Executable() // Without it, only the settings count.
+			v.Program["the executable"] = p.File().ModuleDigests(responsecache.Digests{executable: ""})[executable]
+		}
+		versions[name] = v
+	}
+	return versions
+}
+
+// edit describes the first difference between v and now, or returns "".
+func (v RoleVersion) edit(role string, now RoleVersion) string {
+	if keys := v.Settings.ChangedIn(now.Settings); len(keys) > 0 {
+		return fmt.Sprintf("role %s has a different %s", role, keys[len(keys)-1]) // the most specific of nested keys
+	}
+	files := slices.DeleteFunc(v.Edits(now.Snapshot, v.Outputs), func(name string) bool { return slices.Contains(v.Outputs, name) })
+	files = append(files, v.Modules.ChangedIn(now.Modules)...)
+	for _, name := range v.Neighbors.ChangedIn(now.Neighbors) { // The recorded code cannot have loaded a new neighbor.
+		if v.Neighbors[name] != "" && now.Program[name] == "" && !slices.Contains(v.Outputs, name) {
+			files = append(files, name)
+		}
+	}
+	if len(files) > 0 {
+		return fmt.Sprintf("%s of role %s has changed", files[0], role)
+	}
+	return ""
+}
+
+// ResultFacts describes the results in a data directory, and what has changed since they were made.
+type ResultFacts struct {
+	Plan *plan.Plan
+	// IsFirstRun is set if there are no results. Otherwise Recorded is nil only if an older release has made the last run.
+	IsFirstRun bool
+	Recorded   *Provenance
+	Versions   map[string]RoleVersion // the result of VersionsOf, with the modules that are recorded or listed
+	Paths      []string               // the local input files, sorted
+	// Failure says why the last run has left results that cannot be trusted, or is "".
+	Failure string
+	// Inputs has the changes of each tap with InputCompared.
+	Inputs map[string]connector.InputChanges
+	// Outputs describes the output of each sink that can be examined.
+	Outputs map[string]OutputFacts
+	// Emitting lists the roles that have begun to emit their totals.
+	Emitting []string
+	// PendingFilters has the filters of --redo-where whose redo was interrupted.
+	PendingFilters []string
+}
+
+// OutputFacts describes what has become of the output of a sink.
+type OutputFacts struct {
+	Missing []string // what the sink has written, and no longer exists
+	Bytes   int64    // the size of a file sink's output
+	// HasReplacedInput is set if the sink has written over the input that it was made from.
+	HasReplacedInput bool
+	// IsEmpty is set if a bucket is known to have none of the sink's objects.
+	IsEmpty bool
+}
+
+// A Finding is a reason why resuming would not give the output of a fresh run.
+type Finding struct {
+	Reason string // completes a sentence after "because"
+	ID     string // differs for each change that deserves a warning
+	// IsDoubt is set if the output may differ, but is not known to be stale, doubled or incomplete.
+	IsDoubt bool
+	// IsUndoable is set for an edit that leaves no trace if no input is read before it is undone.
+	IsUndoable bool
+	// IfRead, unless nil, lists taps. The finding then applies only if one of them turns out to have input.
+	IfRead []string
+	// IsUnexpected is set with IfRead if those taps have nothing to read at present.
+	IsUnexpected bool
+}
+
+func newFinding(format string, args ...any) Finding {
+	reason := fmt.Sprintf(format, args...)
+	return Finding{Reason: reason, ID: shortDigest(reason)}
+}
+
+func (f Finding) asDoubt() Finding {
+	f.IsDoubt = true
+	return f
+}
+
+// freshProvenance returns the provenance of results that the present version makes from nothing. r may be nil.
+func (r *ResultFacts) freshProvenance() Provenance {
+	if r == nil {
+		return Provenance{}
+	}
+	return Provenance{Pipeline: r.Plan.File().Pipeline.Name, Roles: maps.Clone(r.Versions), Listing: ListingOf(r.Paths)}
+}
+
+// provenanceAfter returns what a run must store if it continues in spite of findings. r may be nil.
+func (r *ResultFacts) provenanceAfter(findings []Finding) Provenance {
+	next := r.freshProvenance()
+	if r != nil && r.Recorded != nil {
+		next = *r.Recorded
+		next.Defect, next.DefectIfRead, next.Listing = cmp.Or(next.Defect, next.DefectIfRead), "", ListingOf(r.Paths)
+		next.Roles = make(map[string]RoleVersion)
+		for name, now := range r.Versions { // A role that is left out misses input, and so is new if it returns.
+			if v, isRecorded := r.Recorded.Roles[name]; isRecorded {
+				v.Selection = now.Selection
+				next.Roles[name] = v
+			}
+		}
+	}
+	for _, finding := range findings {
+		switch {
+		case finding.IfRead != nil:
+		case finding.IsUndoable && !finding.IsDoubt:
+			next.DefectIfRead = cmp.Or(next.DefectIfRead, finding.Reason)
+		default:
+			next.add(finding)
+		}
+	}
+	return next
+}
+
+func (p *Provenance) add(finding Finding) {
+	if finding.IsDoubt {
+		p.Doubt = cmp.Or(p.Doubt, finding.Reason)
+	} else {
+		p.Defect = cmp.Or(p.Defect, finding.Reason)
+	}
+}
+
+// EndRun updates p after a run that has continued in spite of findings, and in which the roles in readers may have read
+// input. It returns why the output is now wrong, if it is known to be, and whether no earlier run has reported that.
+// reports is false if the run has stopped early, and so leaves the warning to the next one.
+func (p *Provenance) EndRun(findings []Finding, readers []string, reports bool) (defect string, isNew bool) {
+	p.DefectIfRead = ""
+	for _, finding := range findings {
+		if finding.IfRead != nil && !slices.ContainsFunc(finding.IfRead, func(tap string) bool { return slices.Contains(readers, tap) }) {
+			continue
+		}
+		if len(readers) > 0 || !finding.IsUndoable {
+			p.add(finding)
+		}
+		if finding.IsDoubt || !reports {
+			continue
+		}
+		if !slices.Contains(p.Reported, finding.ID) {
+			p.Reported = append(p.Reported[max(len(p.Reported)+1-maxReportedFindings, 0):], finding.ID)
+			if !isNew {
+				defect, isNew = finding.Reason, true
+			}
+		}
+		defect = cmp.Or(defect, finding.Reason)
+	}
+	if !reports {
+		return "", false
+	}
+	if defect == "" && p.Defect != "" { // A run that was stopped early may have seen the change.
+		if defect, isNew = p.Defect, len(p.Reported) == 0; isNew {
+			p.Reported = []string{shortDigest(defect)}
+		}
+	}
+	return defect, isNew
+}
+
+// LearnOutputs adds the data files that differ between two versions from the same run to the Outputs of their roles. It returns
+// a warning for each that has existed before, and so may have been edited by the user.
+func (p *Provenance) LearnOutputs(atStart, atEnd map[string]RoleVersion) (warnings []string) {
+	for _, role := range slices.Sorted(maps.Keys(p.Roles)) {
+		v, start, end := p.Roles[role], atStart[role], atEnd[role]
+		for _, name := range configkey.SortedUnique(append(start.Named.ChangedIn(end.Named), start.Neighbors.ChangedIn(end.Neighbors)...)) {
+			if pipefile.IsSourceFile(name) || slices.Contains(v.Outputs, name) {
+				continue
+			}
+			if v.Outputs = append(slices.Clip(v.Outputs), name); start.Named[name]+start.Neighbors[name] != "" {
+				warnings = append(warnings, fmt.Sprintf("%s changed during the run, so --update takes it for output of role %s; "+
+					"if the role only reads it, list it under files", name, role))
+			}
+		}
+		p.Roles[role] = v
+	}
+	return warnings
+}

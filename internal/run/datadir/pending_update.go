@@ -1,0 +1,80 @@
+package datadir
+
+import (
+	"bytes"
+	"encoding/json"
+	"errors"
+	"io/fs"
+	"os"
+	"path/filepath"
+
+	"weir/internal/base/atomicfile"
+	"weir/internal/failure/exitcode"
+	"weir/internal/responsecache"
+)
+
+// pendingUpdateFile holds the PendingUpdate, after resetMarkerText. A reset marker with that content is renamed to it, so that
+// an update either has both its reset and its pending work, or neither.
+const pendingUpdateFile = "weir-update"
+
+// A PendingUpdate is what an update leaves to whichever run reaches the end of the input.
+type PendingUpdate struct {
+	Redo responsecache.Redo `json:"redo,omitzero"`
+	// Tables lists the sinks with upsert whose tables had rows when the update started over, and may keep some of those.
+	Tables []string `json:"tables,omitempty"`
+}
+
+func (u PendingUpdate) isEmpty() bool { return u.Redo.IsEmpty() && len(u.Tables) == 0 }
+
+// encode returns the content of pendingUpdateFile, or of a reset marker.
+func (u PendingUpdate) encode() []byte {
+	if u.isEmpty() {
+		return []byte(resetMarkerText)
+	}
+	text, _ := json.Marshal(u) // cannot fail for these types
+	return append([]byte(resetMarkerText), text...)
+}
+
+// PendingUpdate returns the work that an update has left, which may be none.
+func (d *Dir) PendingUpdate() (u PendingUpdate, _ error) {
+	if d.Path == "" {
+		return u, nil
+	}
+	path := filepath.Join(d.Path, pendingUpdateFile)
+	if d.ResetPending() {
+		path = filepath.Join(d.Path, resetMarkerFile)
+	}
+	text, err := os.ReadFile(path)
+	if text = bytes.TrimPrefix(text, []byte(resetMarkerText)); err == nil && len(text) > 0 {
+		err = json.Unmarshal(text, &u)
+	}
+	if err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return u, exitcode.Errorf(exitcode.Disk, "--data-dir: read %s: %w: delete it, and repeat the update", path, err)
+	}
+	return u, nil
+}
+
+// SavePendingUpdate durably replaces the work that an update has left.
+func (d *Dir) SavePendingUpdate(u PendingUpdate) (err error) {
+	if u.isEmpty() {
+		err = removeMatching(d.Path, []string{pendingUpdateFile})
+	} else {
+		err = atomicfile.Replace(filepath.Join(d.Path, pendingUpdateFile), u.encode(), true)
+	}
+	if err != nil {
+		return exitcode.Errorf(exitcode.Disk, "--data-dir: %w", err)
+	}
+	return nil
+}
+
+// endResetMarker removes the reset marker, and makes its content the PendingUpdate.
+func (d *Dir) endResetMarker() error {
+	u, err := d.PendingUpdate()
+	if err != nil {
+		return err
+	}
+	if u.isEmpty() {
+		return removeMatching(d.Path, []string{pendingUpdateFile, resetMarkerFile})
+	}
+	return atomicfile.Rename(filepath.Join(d.Path, resetMarkerFile), filepath.Join(d.Path, pendingUpdateFile), true)
+}

@@ -1,0 +1,213 @@
+package datadir
+
+// This file collects rerun.ResultFacts before a run, and completes the rerun.Provenance after it. The provenance is a part of
+// unfinished.json, so a reset deletes it, and so does a run of a release that would not keep it up to date.
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"maps"
+	"slices"
+	"sync"
+
+	"weir/consensus"
+	"weir/internal/assemble"
+	"weir/internal/cluster/callerdir"
+	"weir/internal/cluster/runmonitor"
+	"weir/internal/configkey"
+	"weir/internal/connector"
+	"weir/internal/connector/kinds"
+	"weir/internal/plan/rerun"
+	"weir/internal/responsecache"
+	"weir/node/api"
+)
+
+// resultFacts compares the results in the directory with the present. prev is the state that the last run left, and paths are
+// the local input files. For --from-start, it only takes the present versions.
+func (d *Dir) resultFacts(facts rerun.Facts, prev resumeState, paths []string) (*rerun.ResultFacts, error) {
+	r := &rerun.ResultFacts{Plan: d.plan, Versions: rerun.VersionsOf(d.plan), Paths: paths, IsFirstRun: len(prev.Used) == 0 && prev.Basis == nil}
+	d.versions = r.Versions
+	if r.IsFirstRun || facts.FromStart {
+		return r, nil
+	}
+	r.Recorded, r.Failure = prev.Provenance, prev.failure()
+	pending, err := d.PendingUpdate()
+	if r.PendingFilters = pending.Redo.Filters; err == nil {
+		err = d.addModules(r)
+	}
+	if err != nil {
+		return nil, err
+	}
+	stored, hasProgress, progressErr := d.loadProgress(cmp.Or(facts.Old.Pipeline, facts.New.Pipeline))
+	for _, c := range stored.Claims {
+		r.Emitting = append(r.Emitting, c.Role)
+	}
+	var inputs sync.WaitGroup // Both parts mostly wait for the file system.
+	inputs.Go(func() { r.Inputs = d.inputChanges(facts, stored, progressErr == nil && (hasProgress || prev.Open)) })
+	defer inputs.Wait()
+	r.Outputs, d.restorable = make(map[string]rerun.OutputFacts), r.Recorded
+	for _, name := range d.plan.Roles() {
+		if r.Outputs[name], err = d.outputFacts(facts, name, len(stored.Claims) > 0); err != nil {
+			return nil, fmt.Errorf("examine the output of role %s: %w", name, err)
+		}
+		if len(r.Outputs[name].Missing) > 0 || r.Failure != "" {
+			d.restorable = nil
+		}
+	}
+	return r, nil
+}
+
+// failure returns rerun.ResultFacts.Failure.
+func (s resumeState) failure() string {
+	switch {
+	case s.CloseFailed:
+		return "the close of a function failed"
+	case s.AuditFailed:
+		return "a program in mode: line printed more lines than it read"
+	}
+	return ""
+}
+
+// addModules adds the listed modules of each function to its recorded version, and their present digests to its present one.
+// A list describes only the last run, so a digest that is already recorded stays.
+func (d *Dir) addModules(r *rerun.ResultFacts) error {
+	lists, err := d.loadRoleImports()
+	if err != nil || r.Recorded == nil {
+		return err
+	}
+	for _, role := range d.functionRoles() {
+		if changed := lists[role].Changed; len(changed) > 0 {
+			r.Failure = cmp.Or(r.Failure, fmt.Sprintf("%s of role %s changed during a run", changed[0], role))
+		}
+		recorded, isRecorded := r.Recorded.Roles[role]
+		if !isRecorded {
+			continue
+		}
+		modules, now := make(responsecache.Digests), r.Versions[role]
+		maps.Copy(modules, lists[role].Modules)
+		maps.Copy(modules, recorded.Modules)
+		now.Modules, recorded.Modules = d.plan.File().ModuleDigests(modules), withoutTemporary(modules, d.plan.File())
+		r.Recorded.Roles[role], r.Versions[role] = recorded, now
+	}
+	return nil
+}
+
+// inputChanges returns rerun.ResultFacts.Inputs. isComplete means that stored has all that the taps have read.
+func (d *Dir) inputChanges(facts rerun.Facts, stored assemble.StoredProgress, isComplete bool) map[string]connector.InputChanges {
+	all := make(map[string]connector.InputChanges)
+	for _, tap := range d.plan.Roles() {
+		if kinds.TapUpdate(d.plan.File().Roles[tap].Tap) != connector.InputCompared {
+			continue
+		}
+		inspection, isInspected := facts.Inspections[tap]
+		if !isInspected {
+			inspection = d.inspectRole(facts, tap, stored, true)
+		}
+		inspection.Changes.IsComplete = inspection.Changes.IsComplete && isComplete
+		all[tap] = inspection.Changes
+	}
+	return all
+}
+
+// inspectRole inspects a tap or a sink. all has the progress of every role.
+func (d *Dir) inspectRole(facts rerun.Facts, name string, all assemble.StoredProgress, rereadOnly bool) connector.Inspection {
+	stored, owners := all, facts.ProgressOwners(name)
+	stored.Claims = slices.DeleteFunc(slices.Clone(all.Claims), func(c consensus.Claim) bool { return !slices.Contains(owners, c.Role) })
+	timeout := inspectionTimeout
+	if facts.Update {
+		timeout = updateInspectionTimeout
+	}
+	ctx, cancel := context.WithTimeout(context.Background(), timeout)
+	defer cancel()
+	return assemble.Inspect(ctx, d.plan, name, stored, rereadOnly)
+}
+
+// outputFacts examines the output of a role. hasClaims means that some tap has begun to read.
+func (d *Dir) outputFacts(facts rerun.Facts, role string, hasClaims bool) (output rerun.OutputFacts, _ error) {
+	sink := d.plan.File().Roles[role].Sink
+	traits := kinds.SinkTraits(sink)
+	switch behavior := kinds.SinkUpdate(sink); {
+	case behavior == connector.OutputRewritten:
+		written, err := d.writtenFiles(role)
+		output.Missing, output.Bytes = written.Missing, written.Bytes
+		// The sink reports a damaged record itself, and a start over removes it.
+		if _, wasInPlan := facts.Old.Roles[role]; wasInPlan && len(written.Missing) == 0 && (err != nil || hasClaims && !written.HasRecord) {
+			output.Missing = []string{traits.Shown}
+		}
+		for i, path := range output.Missing {
+			output.Missing[i] = relativeToFolder(d.plan.File().Dir, path)
+		}
+	case behavior == connector.OutputTabled && slices.Contains(facts.Progress.Emitted, role):
+		if table := assemble.Inspect(context.Background(), d.plan, role, assemble.StoredProgress{}, false); !table.HasRows {
+			output.Missing = []string{table.Table}
+		}
+	case !facts.Update: // The file table keeps the other facts, so a plain run cannot hide them.
+	case behavior == connector.OutputNamed:
+		check, err := d.CheckNamedOutputs(role)
+		for _, out := range check.Missing {
+			output.Missing = append(output.Missing, out.Location)
+		}
+		output.HasReplacedInput = check.HasReplacedInput
+		return output, err
+	case traits.Stored != nil:
+		objects, err := traits.Stored(context.Background())
+		if output.IsEmpty = err == nil && len(objects) == 0; output.IsEmpty && slices.Contains(facts.Progress.Emitted, role) {
+			output.Missing = []string{traits.Shown}
+		}
+	}
+	return output, nil
+}
+
+// writtenFiles describes the files of a file sink, on all nodes that any subcommand may have had.
+func (d *Dir) writtenFiles(role string) (connector.WrittenFiles, error) {
+	nodes := append(d.NodeIDs(), RunNodeID, callerdir.NodeName)
+	for i := range max(d.plan.File().Roles[role].Nodes, 1) {
+		nodes = append(nodes, fmt.Sprint(role, "-", i+1))
+	}
+	return kinds.InspectWrittenFiles(d.plan.File().Roles[role].Sink, d.plan.File().Pipeline.Name, configkey.SortedUnique(nodes))
+}
+
+// A ResultReport is what EndResults has to tell the user.
+type ResultReport struct {
+	Defect   string // why the output is stale, doubled or incomplete; "" if that is not known
+	IsNew    bool   // no earlier run has reported Defect
+	Warnings []string
+}
+
+// EndResults updates the provenance after the nodes have stopped, and must precede EndRun, which stores it. isSuspect means that
+// the run has seen a role give different results for the same record. reports has the meaning that it has for
+// rerun.Provenance.EndRun.
+func (d *Dir) EndResults(outcome RunOutcome, isSuspect, reports bool) (report ResultReport) {
+	if d.provenance == nil {
+		return report
+	}
+	var readers []string
+	p := runmonitor.PipelineOf(outcome.Status, d.plan.File().Pipeline.Name)
+	for _, name := range d.plan.Roles() {
+		hasRead := func(t api.Tap) bool { return t.Role == name && t.Read > 0 }
+		hasReceived := func(e api.Edge) bool { return e.From == name && e.DeliveriesTotal > 0 }
+		if outcome.Cut || outcome.HasReplayed || slices.ContainsFunc(p.Taps, hasRead) || slices.ContainsFunc(outcome.Status.Edges, hasReceived) {
+			readers = append(readers, name)
+		}
+	}
+	if isSuspect {
+		d.provenance.Doubt = cmp.Or(d.provenance.Doubt, "a role has given different results for the same input, so lines may be there twice")
+	}
+	report.Defect, report.IsNew = d.provenance.EndRun(d.findings, readers, reports)
+	if len(readers) > 0 {
+		report.Warnings = d.provenance.LearnOutputs(d.versions, rerun.VersionsOf(d.plan))
+	}
+	if outcome.Complete {
+		d.provenance.OutputBytes = make(map[string]int64)
+		for _, role := range d.plan.Roles() {
+			if kinds.SinkUpdate(d.plan.File().Roles[role].Sink) != connector.OutputRewritten {
+				continue
+			}
+			if written, err := d.writtenFiles(role); err == nil {
+				d.provenance.OutputBytes[role] = written.Bytes
+			}
+		}
+	}
+	return report
+}

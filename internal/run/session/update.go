@@ -1,0 +1,197 @@
+package session
+
+// This file carries out the verdict on --update, --redo-file and --redo-where, apart from the start over itself. It also warns of
+// the output that a run without them leaves.
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"time"
+
+	"weir/internal/assemble"
+	"weir/internal/configkey"
+	"weir/internal/connector"
+	"weir/internal/connector/filetable"
+	"weir/internal/connector/kinds"
+	"weir/internal/failure/exitcode"
+	"weir/internal/plan"
+	"weir/internal/plan/rerun"
+	"weir/internal/responsecache"
+	"weir/internal/run/datadir"
+	"weir/internal/state/cachestore"
+	"weir/internal/state/upsertcheck"
+	"weir/internal/worker/callfilter"
+	"weir/node/api"
+)
+
+// CheckUpdate rejects the flags of an update that cannot work with a plan.
+func CheckUpdate(p *plan.Plan, request rerun.Request) error {
+	remembers := func(role string) bool { return p.File().Roles[role].Remember != nil }
+	_, filterErr := callfilter.CompileAccept(request.RedoWhere, nil)
+	switch {
+	case !request.Update && (request.RedoWhere != "" || len(request.RedoFiles) > 0):
+		return exitcode.Errorf(exitcode.Usage, "--redo-file and --redo-where imply --update: remove --update=false")
+	case !request.Update:
+	case request.FromStart:
+		return exitcode.Errorf(exitcode.Usage, "--from-start cannot be combined with --update, --redo-file or --redo-where: remove one of them")
+	case !p.RunMode().DataDir:
+		return exitcode.Errorf(exitcode.Usage, "--update, --redo-file and --redo-where need --data-dir, which records what has made the output")
+	case len(request.RedoFiles) > 0 && len(p.FileTaps()) == 0:
+		return exitcode.Errorf(exitcode.Usage, "--redo-file needs a tap with records: file")
+	case filterErr != nil:
+		return exitcode.Errorf(exitcode.Usage, "--redo-where: %w", errors.Unwrap(filterErr))
+	case request.RedoWhere != "" && !slices.ContainsFunc(p.Roles(), remembers):
+		return exitcode.Errorf(exitcode.Usage, "--redo-where needs a role with remember: to repeat all calls, use --from-start")
+	}
+	return nil
+}
+
+// planPendingUpdate adds what this run leaves to its end to the work that earlier updates have left. It reports whether that has
+// changed.
+func (s *Session) planPendingUpdate(verdict rerun.Verdict) (hasChanged bool, err error) {
+	if s.pending, err = s.Dir.PendingUpdate(); err != nil {
+		return false, err
+	}
+	redo := &s.pending.Redo
+	filters := configkey.SortedUnique(slices.DeleteFunc(append(slices.Clone(redo.Filters), s.RedoWhere), func(text string) bool { return text == "" }))
+	files := configkey.SortedUnique(slices.Concat(redo.Files, s.RedoFiles))
+	if hasChanged = len(filters)+len(files) > len(redo.Filters)+len(redo.Files); hasChanged {
+		*redo = responsecache.Redo{Filters: filters, Files: files, SinceMS: time.Now().UnixMilli()}
+	}
+	if verdict.Action == rerun.StartOver && !s.Dir.ResetPending() {
+		s.pending.Tables = verdict.UpsertTables
+	}
+	return hasChanged, nil
+}
+
+// beginUpdate prepares the file table, the response cache and the sinks for an update, or for a run that continues one.
+func (s *Session) beginUpdate(verdict rerun.Verdict, hasNewRedo bool) error {
+	if s.DataDir == "" {
+		return nil
+	}
+	if hasNewRedo && verdict.Action == rerun.Continue {
+		if err := s.Dir.SavePendingUpdate(s.pending); err != nil {
+			return err
+		}
+	}
+	if len(s.RedoFiles) > 0 && verdict.Action == rerun.Continue {
+		if err := s.Dir.MarkFilesForRedo(responsecache.Redo{Files: s.RedoFiles}.HasFile); err != nil {
+			return err
+		}
+	}
+	if s.RedoMissing || s.Update && verdict.RedoesMissing {
+		if err := s.markMissingForRedo(); err != nil {
+			return err
+		}
+	}
+	return cmp.Or(cachestore.SetRedo(cachestore.DirPath(s.DataDir), s.pending.Redo),
+		upsertcheck.RequestRows(upsertcheck.Dir(s.DataDir), s.pending.Tables))
+}
+
+// finishUpdate completes the pending work after a run that has reached the end of its input.
+func (s *Session) finishUpdate() error {
+	if s.pending.Redo.IsEmpty() && len(s.pending.Tables) == 0 {
+		return nil
+	}
+	matchErr := s.checkRedoMatched(s.pending.Redo)
+	s.pending.Redo = responsecache.Redo{}
+	tablesErr := s.checkLeftoverRows()
+	if tablesErr == nil {
+		s.pending.Tables = nil
+	} else if !s.Update {
+		s.Verb.Warn(tablesErr.Error())
+		tablesErr = nil
+	}
+	return cmp.Or(s.Dir.SavePendingUpdate(s.pending), tablesErr, matchErr)
+}
+
+// checkRedoMatched returns an error if a flag of this run has selected nothing.
+func (s *Session) checkRedoMatched(redo responsecache.Redo) error {
+	if len(redo.Filters) > 0 && !cachestore.HasRedoMatch(cachestore.DirPath(s.DataDir)) {
+		return exitcode.Errorf(exitcode.Failed, "--redo-where %q matched no input of a role with remember, so no call was repeated", redo.Filters[0])
+	}
+	var paths []string
+	err := s.Dir.FileTable().View(func(tx *filetable.Tx) {
+		for _, tap := range s.Plan.FileTaps() {
+			paths = append(paths, tx.InputPaths(tap)...)
+		}
+	})
+	for _, pattern := range redo.Files {
+		isMatch := func(path string) bool { return responsecache.MatchesFile(pattern, path) && !filetable.IsGone(path) }
+		if err == nil && !slices.ContainsFunc(paths, isMatch) {
+			return exitcode.Errorf(exitcode.Failed, "--redo-file %s matched no input file, so nothing was redone for it", pattern)
+		}
+	}
+	return err
+}
+
+// checkLeftoverRows returns an error if a table with upsert has more rows than were written since the update started over.
+func (s *Session) checkLeftoverRows() error {
+	written, sinkOf := make(map[string]int64), make(map[string]string) // by table
+	for _, name := range s.pending.Tables {
+		if !s.Plan.Traits(name).Sink.Upserts { // The role was edited since.
+			continue
+		}
+		table := kinds.DescribeDestination(s.Plan.File().Roles[name].Sink)
+		rows, _ := assemble.UpsertedRows(s.Plan, name, s.DataDir)
+		switch _, err := rows.FinishRun(nil); {
+		case errors.Is(err, upsertcheck.ErrTooManyRows):
+			s.Verb.Warn(table + " may keep rows that the new results lack, and is not checked, since " + err.Error())
+		case err != nil:
+			return err
+		default:
+			written[table], sinkOf[table] = written[table]+int64(len(rows.NonStaleKeys())), name
+		}
+	}
+	for _, table := range slices.Sorted(maps.Keys(written)) {
+		rows, err := assemble.CountRows(context.Background(), s.Plan, sinkOf[table])
+		if err != nil {
+			return fmt.Errorf("count the rows of %s: %w", table, err)
+		}
+		if rows > written[table] {
+			return exitcode.Errorf(exitcode.Config, "%s has %s that the new results lack, since upsert deletes none: "+
+				"empty the table and update again, or keep them with --from-start", table, api.Plural(int(rows-written[table]), "row"))
+		}
+	}
+	return nil
+}
+
+// removeOutdatedOutputs deletes the outputs of a sink that a fresh run would not write.
+func (s *Session) removeOutdatedOutputs(sink string, check datadir.NamedOutputs) error {
+	locations := configkey.SortedUnique(slices.Concat(check.Stale, check.Obsolete))
+	if len(locations) == 0 {
+		return nil
+	}
+	s.notifyRelative(fmt.Sprintf("role %s removes %s that only earlier runs have made: %s",
+		sink, api.Plural(len(locations), "output"), connector.FormatNames(locations)))
+	if err := s.Dir.RemoveOutputs(sink, locations); err != nil {
+		return exitcode.Errorf(exitcode.Failed, "role %s cannot remove an outdated output: %w", sink, err)
+	}
+	return nil
+}
+
+// endResults records what the run has done to the results, and reports output that is stale, doubled or incomplete.
+func (s *Session) endResults(stats RunStats) error {
+	s.outcome.HasReplayed = s.replay.hasWork()
+	report := s.Dir.EndResults(s.outcome, stats.Nondeterministic > 0, s.outcome.Complete || s.limit.reached)
+	for _, warning := range report.Warnings {
+		if s.Update {
+			s.Verb.Warn(warning)
+		}
+	}
+	switch message := "the output is not what a fresh run would write, because " + report.Defect; {
+	case report.Defect == "":
+	case s.Update: // The input has changed since the decision.
+		return exitcode.Errorf(exitcode.Failed, "%s: run --update again", message)
+	case !rerun.WarnsOfDefects(s.Plan, report.IsNew):
+	case report.IsNew:
+		s.Verb.Warn(s.relativePaths(message) + "; to fix that, add --update")
+	default:
+		s.notifyRelative("warning: " + message + "; to fix that, add --update")
+	}
+	return nil
+}
