@@ -292,7 +292,10 @@ func (s *updateScenario) update() {
 		if after := s.outputVersions(); !maps.Equal(before, after) {
 			s.violate("a rejected update has changed the output from %v to %v", before, after)
 		}
-		if len(s.deleted) == 0 && !slices.Contains(s.design.sinks, "table") {
+		// Like --from-start, an update protects the totals in a table from a replaced file that lacks earlier lines.
+		protectsTotals := s.design.reducer == "aggregate" && slices.Contains(s.design.sinks, "upsert") &&
+			strings.Contains(output, "the earlier content of") && strings.Contains(output, "--allow-partial")
+		if len(s.deleted) == 0 && !slices.Contains(s.design.sinks, "table") && !protectsTotals {
 			s.violate("the update is rejected without a reason:\n%s", output)
 		}
 		s.logf("rm -r out/*")
