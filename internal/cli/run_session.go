@@ -304,6 +304,9 @@ func (r *pipelineRunner) Progress(st api.Status, p api.Pipeline, nodes int, elap
 // --kill-orchestrator has killed, if any.
 func (r *pipelineRunner) Summary(stats session.RunStats, st api.Status, kill supervisor.LeaderKill) error {
 	r.con.SetProgress("")
+	if !r.onHosts {
+		stats.NodeCalls = nil
+	}
 	if hasIncompleteResult(stats) {
 		r.notices.release()
 	}

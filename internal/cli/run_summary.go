@@ -75,9 +75,7 @@ func writeRunSummary(w io.Writer, stats session.RunStats, status api.Status, lea
 	}
 	// Calls counts the calls that slow roles made to their programs and endpoints.
 	b.WriteString(formatCallStats(stats.Calls))
-	if command.onHosts {
-		b.WriteString(formatHostCalls(stats.NodeCalls))
-	}
+	b.WriteString(formatHostCalls(stats.NodeCalls))
 	b.WriteString(formatDeadLetterSummary(stats, command))
 	if leaderKill.Node != "" {
 		fmt.Fprintf(b, "  killed %s, the leader\n", leaderKill.Node)

@@ -55,7 +55,7 @@ type RunStats struct {
 	Sick     []api.SickNode  `json:"sick_nodes,omitempty"` // unhealthy nodes
 	Calls    []api.RoleCalls `json:"calls,omitempty"`      // call counts of the programs and endpoints that are slow or cached
 
-	// NodeCalls counts the calls that each node has made to programs and endpoints.
+	// NodeCalls counts the calls that each node has made to programs and endpoints. Only --on reports it.
 	NodeCalls map[string]uint64 `json:"node_calls,omitempty"`
 
 	// MissingOutputs lists the files and objects that the pipeline has made of its present input files, and that no longer exist.
