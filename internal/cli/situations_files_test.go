@@ -40,7 +40,7 @@ const fileScenarioFunction = `import os, time
 from pathlib import Path
 
 def work(source, directory, context):
-    root, version = Path(os.environ["DIR"]), Path(source).read_text().strip()
+    root, version = Path(os.environ["DIR"]), Path(source).read_text().split()[0]
     line = f"{context.headers['path'].split('/in/', 1)[-1]} {version}\n"
     with open(root / "calls", "a") as calls:
         calls.write(line)

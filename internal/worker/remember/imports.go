@@ -22,6 +22,8 @@ const (
 	maxEditedModules = 16
 	// loadPollInterval is how often a line that waits for the function to load checks again. Loading happens at most once.
 	loadPollInterval = 20 * time.Millisecond
+	// loadRecheckInterval is how often a node that is loading finds out whether another node's load has made that unnecessary.
+	loadRecheckInterval = 500 * time.Millisecond
 )
 
 var errTooManyModules = &stream.ConfigError{Err: fmt.Errorf("it has imported more than %d modules that are not installed: "+
@@ -176,12 +178,17 @@ func (t *ImportTracker) Run(ctx context.Context, load func(context.Context) erro
 	}
 	var loader sync.WaitGroup
 	defer loader.Wait()
+	loadCtx, cancelLoad := context.WithCancel(ctx)
+	defer cancelLoad()
 	needsLoad, err := t.sendReport(ctx, true)
 	if needsLoad {
-		loader.Go(func() { t.finishLoad(ctx, load(ctx)) })
+		loader.Go(func() { t.finishLoad(loadCtx, load(loadCtx)) })
 	}
 	for err == nil {
-		if err = wait.For(ctx, t.syncStarted); err == nil {
+		if !t.awaitsLoad() { // A load that is no longer needed would keep records from leaving this node.
+			cancelLoad()
+		}
+		if err = t.awaitReportDue(ctx); err == nil {
 			_, err = t.sendReport(ctx, false)
 		}
 	}
@@ -189,6 +196,29 @@ func (t *ImportTracker) Run(ctx context.Context, load func(context.Context) erro
 	defer t.mu.Unlock()
 	t.err = err
 	t.wakeWaitersLocked()
+}
+
+func (t *ImportTracker) awaitsLoad() bool {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return t.isLoading
+}
+
+// awaitReportDue waits for a Sync. During a load, an empty report is also due periodically.
+func (t *ImportTracker) awaitReportDue(ctx context.Context) error {
+	var recheck <-chan time.Time
+	if t.awaitsLoad() {
+		recheck = time.After(loadRecheckInterval)
+	}
+	select {
+	case <-t.syncStarted:
+	case <-recheck:
+		t.mu.Lock()
+		t.changes++
+		t.mu.Unlock()
+	case <-ctx.Done():
+	}
+	return context.Cause(ctx)
 }
 
 // sendReport sends what has changed, and reports whether the caller must now load the function.
@@ -210,7 +240,7 @@ func (t *ImportTracker) sendReport(ctx context.Context, mayLoad bool) (mustLoad 
 		t.conflict = cmp.Or(t.conflict, reply.Conflict)
 	}
 	mustLoad = mayLoad && reply.NeedsLoad
-	t.reportedChanges, t.isLoading = changes, t.isLoading || mustLoad
+	t.reportedChanges, t.isLoading = changes, reply.NeedsLoad && (t.isLoading || mustLoad)
 	t.wakeWaitersLocked()
 	return mustLoad, nil
 }
