@@ -273,7 +273,7 @@ func (s *updateScenario) runAndKill(flag string) {
 	s.must(os.Remove(s.path("project-control/hold")))
 	s.must(awaitTaggedExit(s.root, time.Minute))
 	s.must(os.RemoveAll(s.path("project-control/held")))
-	s.takeCalls() // Their responses may not have been stored.
+	s.takeCalls() // The killed run may not have stored the responses of its calls.
 }
 
 // update runs an update, and follows weir's advice if that is rejected.
@@ -371,7 +371,7 @@ func (s *updateScenario) compareWithFreshRun(when string) {
 	}
 	got, want := s.readOutputs("project"), s.readOutputs("fresh")
 	for name := range maps.Keys(mergeMaps(got, want)) {
-		isOfDeletedInput := s.deleted[strings.TrimSuffix(filepath.Base(name), filepath.Ext(name))] != "" // It cannot be made again.
+		isOfDeletedInput := s.deleted[strings.TrimSuffix(filepath.Base(name), filepath.Ext(name))] != "" // No fresh run can make that output.
 		if !slices.Equal(got[name], want[name]) && !isOfDeletedInput {
 			s.violate("%s, out/%s has\n%s\nbut a fresh run writes\n%s", when, name, strings.Join(got[name], "\n"), strings.Join(want[name], "\n"))
 		}

@@ -168,7 +168,7 @@ func toFloat16(f float64) (half uint16, isExact bool) {
 	}
 	_, exponent := math.Frexp(f)
 	exponent = max(exponent, smallestExponent)
-	significand := math.Ldexp(f, 11-exponent) // Its leading bit, if it has 11, adds one to the exponent below.
+	significand := math.Ldexp(f, 11-exponent) // A significand of 11 bits carries its leading bit into the exponent below.
 	return sign | (uint16(exponent-smallestExponent)<<10 + uint16(significand)), significand == math.Trunc(significand)
 }
 

@@ -123,7 +123,7 @@ func (s *partitionedFileSink) Begin(ctx context.Context, fresh bool) error {
 	// The Parquet rows of a bounded run accumulate in hidden files until Close. Give any such files their final names,
 	// unless this run resumes and goes on filling them.
 	if err == nil && fresh && s.keepsPreviousFiles() {
-		err = s.discardHidden() // They are from a run that was killed.
+		err = s.discardHidden() // Only a killed run can have left hidden files.
 	} else if err == nil && (fresh || !s.hidesUntilClose()) {
 		err = s.publishHidden()
 	}

@@ -54,7 +54,7 @@ func (s *partitionedFileSink) discardHidden() error {
 				return err
 			}
 		}
-		m.Schema = nil // It describes the discarded rows.
+		m.Schema = nil // The schema belongs to the discarded rows.
 	}
 	m.Hidden = nil
 	return m.save()
