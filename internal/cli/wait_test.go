@@ -15,8 +15,9 @@ import (
 // Tests with real processes share their machine with other tests. They therefore wait for conditions rather than for
 // fixed times, and keep their input flowing until they have observed what they are testing.
 
-// testWaitTimeout is how long a test waits for a condition. Its only purpose is to end a test that hangs.
-const testWaitTimeout = 2 * time.Minute
+// testWaitTimeout is how long a test waits for a condition. Its only purpose is to end a test that hangs. The longest
+// wait is for the build of a virtualenv, which needs about 20 s of a core that a dozen processes may share.
+const testWaitTimeout = 5 * time.Minute
 
 // eventually reports whether ok returns true within testWaitTimeout.
 func eventually(ok func() bool) bool {
