@@ -297,6 +297,7 @@ func (b *Batch) closeEmitters(err error) (deferredBytes int64) {
 	if poison, ok := errors.AsType[*poisonError](err); ok && len(b.Records) > 1 {
 		err = poison.error
 	}
+	freesOutputs := b.defersOutputs
 	for i, e := range b.emitters[:len(b.Records)] {
 		e.closed = true
 		if e.nackErr == nil {
@@ -306,6 +307,7 @@ func (b *Batch) closeEmitters(err error) (deferredBytes int64) {
 		// takes many records at a time (bulk).
 		if (i > 0 || b.inlet.pool.Bulk) && cap(e.buf)+cap(e.spareBuf) > maxRetainedBufferBytes {
 			e.buf, e.spareBuf, e.pendingOutput = nil, nil, Out{}
+			freesOutputs = true
 		}
 		if len(e.deferred) > 1 {
 			e.deferred = nil
@@ -319,7 +321,7 @@ func (b *Batch) closeEmitters(err error) (deferredBytes int64) {
 	}
 	if b.heldOutputs = nil; len(b.items) > batching.MaxRecords {
 		b.items = nil
-	} else if b.defersOutputs {
+	} else if freesOutputs {
 		clear(b.items) // drop the references to the outputs
 	}
 	return deferredBytes

@@ -17,7 +17,7 @@ import (
 
 const (
 	// inflightRecordOverhead is about twice the memory, in bytes, that the bookkeeping for a record in flight needs.
-	inflightRecordOverhead = 256
+	inflightRecordOverhead = 512
 	// memoryLimitedReportDuration is how long Outlet.Stats keeps reporting that a distant link was limited by memory.
 	memoryLimitedReportDuration = 2 * time.Second
 )
