@@ -5,7 +5,6 @@ import (
 	"slices"
 	"time"
 
-	"weir/internal/base/wait"
 	"weir/stream/internal/link"
 	"weir/stream/wire"
 	"weir/topology"
@@ -239,9 +238,6 @@ func (p *plainEdge) scheduleRetry(u *unassignedRecord, delay time.Duration) {
 
 // releaseDueRetries queues the retries that are due, and schedules the outlet's timer for the others.
 func (p *plainEdge) releaseDueRetries(now time.Time) {
-	if len(p.retries) > 0 && p.edge.outlet.sources.ended > 0 { // A FLUSH may be waiting for them.
-		p.edge.outlet.forEachLinkAwaitingFlush(func(s *Sender) { wait.Notify(s.wakeWriter) })
-	}
 	p.retries = slices.DeleteFunc(p.retries, func(u unassignedRecord) bool {
 		if u.notBefore.After(now) {
 			p.edge.outlet.timer.schedule(now.Add(max(u.notBefore.Sub(now), minRetryScanInterval)), now)

@@ -83,7 +83,7 @@ type Inlet struct {
 	marks             watermark.Low  // the low-water mark of each generation; the assembler shares this map
 	wg                sync.WaitGroup // handler loops and other goroutines that Run waits for
 
-	flushPending bool // a request to flush a buffered sink is postponed until the handlers are idle
+	postponedFlush flushReason // a request to flush a buffered sink that waits until the handlers are idle
 
 	repeats repeatTracker // needs no lock
 }

@@ -320,11 +320,11 @@ func (in *Inlet) finishBatch(ctx context.Context, b *Batch, err error, took time
 		in.keyed.backoff.reset()
 	}
 	in.releaseBatch(b)
-	shouldLog, flush := in.retryStatus.record(retryErr), in.flushPending
+	shouldLog, flush := in.retryStatus.record(retryErr), in.postponedFlush
 	in.mu.Unlock()
 	// An assembling role postpones a FLUSH frame from upstream while its handlers are busy, so try to pass it on now.
-	if flush {
-		in.handleFlush()
+	if flush != noFlush {
+		in.handleFlush(flush)
 	}
 	if shouldLog && !errors.Is(retryErr, context.Canceled) { // cancellation only means that the role is stopping
 		in.cfg.Log.Warn("role tries again", "role", in.cfg.Role, "err", retryErr)

@@ -21,6 +21,9 @@ import (
 //     in question, and then sends FLUSH.
 //  3. A role that receives FLUSH forwards it under the same rule, until it reaches the sink.
 //
+// A FLUSH whose only reason is the end of the input says so, and waits at each edge until all records of that edge are
+// handled. A sink that infers its columns would otherwise do so without a record that is slow, or that needs a retry.
+//
 // A sender repeats FLUSH for as long as it waits, so no node needs to remember one. Links that lead to no BufferedSink
 // never send it.
 
@@ -44,8 +47,21 @@ type flushSender struct {
 	blockedAtSeq   uint64 // the next number when an emit last blocked; if a record was sent since, the wait is over
 	requestedBelow uint64 // something is waiting for the acks of the records below this
 	handledBelow   uint64 // all records below this have been handled
-	isForInputEnd  bool   // the only reason for requestedBelow is that the sources have ended
+	upstreamEnded  bool   // the link has yet to forward a FLUSH for the end of the input
+	awaitsEdge     bool   // such a FLUSH waits for pending records of the edge
 }
+
+// A flushReason says why a role has received FLUSH. A greater one is more urgent.
+type flushReason uint8
+
+const (
+	noFlush flushReason = iota
+	flushForInputEnd
+	flushForAcks
+)
+
+// inputEndFlush is the FLUSH frame for flushForInputEnd. It differs by having a body, which older nodes ignore.
+var inputEndFlush = []byte{byte(wire.TypeFlush), 0, 0, 0, 1, 1}
 
 // sourceCounts counts the sources that emit into an outlet, by state. A source reads one partition of a tap. Protected
 // by Outlet.mu.
@@ -85,7 +101,6 @@ func (s *Sender) requestFlush() {
 	if s.flush.requestedBelow <= s.link.Base() {
 		s.flush.requestedBelow = s.link.Next()
 	}
-	s.flush.isForInputEnd = false
 	wait.Notify(s.wakeWriter)
 }
 
@@ -108,26 +123,50 @@ func (s *Sender) hasAckWaiter() bool {
 
 func (f *flushSender) MayHaveFrames() bool { return f.sender.feedsBufferedSink() }
 
-// updateRequest requests a FLUSH if something waits for the link's acks. Sources that have ended do, but not before every
-// failed record has had its next attempt. A sink that infers its columns would otherwise do so without that record.
-func (f *flushSender) updateRequest() {
-	s, sources := f.sender, f.sender.outlet.sources
-	isComplete := sources.ended > 0 && sources.ended == sources.running && !s.edge.plain.awaitsAnotherAttempt()
-	if f.isForInputEnd && !isComplete {
-		f.requestedBelow, f.isForInputEnd = 0, false
-	}
-	if f.requestedBelow > s.link.Base() {
-		return
-	}
-	if hasWaiter := s.hasAckWaiter(); hasWaiter || isComplete {
-		f.requestedBelow, f.isForInputEnd = s.link.Next(), !hasWaiter
+// advanceHandled brings handledBelow up to date.
+func (f *flushSender) advanceHandled() {
+	s := f.sender
+	f.handledBelow = max(f.handledBelow, s.link.Base())
+	for f.handledBelow < s.link.Next() && s.link.Stage(f.handledBelow) != link.Unhandled {
+		f.handledBelow++
 	}
 }
 
-// awaitsAnotherAttempt reports whether a record is in the backoff after a failed attempt. Unlike the wait for an unavailable
-// service, that has an end.
-func (p *plainEdge) awaitsAnotherAttempt() bool {
-	return slices.ContainsFunc(p.retries, func(u unassignedRecord) bool { return !u.isPostponed && u.failure != nil && u.failure.usedAttempt })
+// appendInputEnd appends the FLUSH for the end of the input, if it is due. The link that finishes last sends it first,
+// because on another link it could overtake the last outputs. The others follow when that link has its acks, or else
+// after their next keepalive.
+func (f *flushSender) appendInputEnd(frames []byte) []byte {
+	s, sources := f.sender, f.sender.outlet.sources
+	if s.link.Unacked() == 0 {
+		f.upstreamEnded, f.awaitsEdge = false, false
+		for _, other := range s.edge.senders {
+			if other.flush.awaitsEdge {
+				wait.Notify(other.wakeWriter)
+			}
+		}
+		return frames
+	}
+	hasEnded := f.upstreamEnded || sources.ended > 0 && sources.ended == sources.running
+	f.awaitsEdge = hasEnded && s.edge.hasPendingRecords()
+	if !hasEnded || f.awaitsEdge {
+		return frames
+	}
+	f.upstreamEnded = false
+	return append(frames, inputEndFlush...)
+}
+
+// hasPendingRecords reports whether a record is unhandled on some link, or is in the backoff after a failed attempt.
+// Unlike the wait for an unavailable service, that backoff has an end.
+func (e *outboundEdge) hasPendingRecords() bool {
+	for _, s := range e.senders {
+		s.flush.advanceHandled()
+		if s.flush.handledBelow < s.link.Next() {
+			return true
+		}
+	}
+	return slices.ContainsFunc(e.plain.retries, func(u unassignedRecord) bool {
+		return !u.isPostponed && u.failure != nil && u.failure.usedAttempt
+	})
 }
 
 // AppendFrames appends FLUSH if it is due, and then clears the request.
@@ -136,21 +175,19 @@ func (f *flushSender) AppendFrames(frames []byte) []byte {
 	if !s.feedsBufferedSink() {
 		return frames
 	}
-	f.updateRequest()
-	for f.handledBelow = max(f.handledBelow, s.link.Base()); f.handledBelow < s.link.Next(); f.handledBelow++ {
-		if s.link.Stage(f.handledBelow) == link.Unhandled {
-			break
-		}
+	if f.requestedBelow <= s.link.Base() && s.hasAckWaiter() {
+		f.requestedBelow = s.link.Next()
 	}
+	f.advanceHandled()
 	// FLUSH is due if the records for which it was requested are handled but not yet acked. It is also due if an emit is
 	// still blocked, and all unacked records are handled.
 	due := f.requestedBelow > s.link.Base() && f.handledBelow >= f.requestedBelow ||
 		f.blockedAtSeq == s.link.Next() && f.handledBelow == s.link.Next() && s.link.Unacked() > 0
 	if due {
 		f.requestedBelow, f.blockedAtSeq = 0, 0
-		frames = wire.AppendFlush(frames)
+		return wire.AppendFlush(frames)
 	}
-	return frames
+	return f.appendInputEnd(frames)
 }
 
 // forEachLinkAwaitingFlush calls fn for each link that has unacked records for a BufferedSink. The caller must hold
@@ -193,26 +230,47 @@ type flushReceiver struct {
 
 func (flushReceiver) Handles(t wire.Type) bool { return t == wire.TypeFlush }
 
-func (f flushReceiver) HandleFrame(wire.Type, []byte) error {
-	f.inlet.handleFlush()
+func (f flushReceiver) HandleFrame(_ wire.Type, body []byte) error {
+	reason := flushForAcks
+	if len(body) > 0 {
+		reason = flushForInputEnd
+	}
+	f.inlet.handleFlush(reason)
 	return nil
 }
 
 // handleFlush passes a received FLUSH to the role's sink, and forwards it through the outlet. A merge or an ordered
 // role reports records as handled as soon as it has taken them, so it postpones the FLUSH until its handlers are idle.
-func (in *Inlet) handleFlush() {
+func (in *Inlet) handleFlush(reason flushReason) {
 	in.mu.Lock()
 	_, hasQueued := in.queuedSince()
 	postpone := in.assembly != nil && (hasQueued && !in.pause.isOn || in.pool.BusyRecords > 0)
-	in.flushPending = postpone
+	reason, in.postponedFlush = max(reason, in.postponedFlush), noFlush
+	if postpone {
+		in.postponedFlush = reason
+	}
 	in.mu.Unlock()
 	if postpone {
 		return
 	}
 	in.FlushBuffer()
-	if o := in.cfg.Outlet; o != nil { // a sink may have an outlet too, for its dead letters
+	switch o := in.cfg.Outlet; { // a sink may have an outlet too, for its dead letters
+	case o == nil:
+	case reason == flushForInputEnd:
+		o.forwardInputEnd()
+	default:
 		o.requestFlush()
 	}
+}
+
+// forwardInputEnd is requestFlush for the end of the input.
+func (o *Outlet) forwardInputEnd() {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	o.forEachLinkAwaitingFlush(func(s *Sender) {
+		s.flush.upstreamEnded = true
+		wait.Notify(s.wakeWriter)
+	})
 }
 
 // announceDownstreamRTT wakes the ack writers of all inbound links, so that they send a WINDOW frame if the downstream

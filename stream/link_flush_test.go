@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"slices"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -117,6 +118,44 @@ func TestBufferedSink(t *testing.T) {
 				}
 			})
 		})
+	}
+}
+
+// A sink that infers its columns from its first flush must have the late record by then.
+func TestInputEndWaitsForALateRecord(t *testing.T) {
+	for _, graph := range []string{"tap -> late -> sink", "tap -> a -> late -> sink", "tap -> a -> order -> late -> b -> sink"} {
+		for _, nodes := range []int{1, 2} {
+			for _, failure := range []error{nil, errors.New("planted")} {
+				synctest.Test(t, func(t *testing.T) {
+					const records = 40
+					var calls atomic.Int64
+					late := Each(func(ctx context.Context, r Record, e Emitter) error {
+						call := calls.Add(1)
+						if call == records && failure != nil {
+							return failure
+						}
+						if call >= records {
+							time.Sleep(3 * time.Second)
+						}
+						time.Sleep(10 * time.Millisecond) // Both nodes get records.
+						return e.Emit(ctx, Out{Body: r.Body})
+					})
+					s := &countingBufferedSink{Sink: discardSink{}, interval: neverDue}
+					cl := newTestCluster(t, graph, map[string]testRole{
+						"a": {handler: passThrough}, "b": {handler: passThrough}, "late": {handler: late, capacity: 1},
+						"order": {handler: passThrough, gather: &Gather{Order: true}}, "sink": sinkRole(s, nil),
+					})
+					cl.startAll()
+					if nodes == 2 {
+						cl.start("late2")
+					}
+					cl.waitForSource(cl.startSource(1, &numberedReader{n: records}))
+					if !slices.Equal(s.objects, []int{records}) {
+						t.Errorf("%s on %d nodes, failure %v: objects of %v records, want one of %d", graph, nodes, failure, s.objects, records)
+					}
+				})
+			}
+		}
 	}
 }
 

@@ -34,7 +34,7 @@ func (in *Inlet) Quiesce() (records int) {
 	switch {
 	case records > 0:
 	case in.halt.intakeStopped.Load():
-		in.handleFlush()
+		in.handleFlush(flushForAcks)
 	case paused:
 		in.FlushBuffer()
 	}
