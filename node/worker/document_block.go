@@ -86,12 +86,15 @@ type documentBlock struct {
 	count     int            // of the requests
 	requests  []byte         // newline-terminated, as are responses and output
 	responses []byte
-	output    []byte
+	output    []byte          // borrowed from outputBufferPool during emitMerged
 	response  docmerge.Object // scratch space
 	err       error
 }
 
 var documentBlockPool = sync.Pool{New: func() any { return new(documentBlock) }}
+
+// outputBufferPool is separate, because dozens of blocks wait for a process while only a few are being merged.
+var outputBufferPool = sync.Pool{New: func() any { return new([]byte) }}
 
 func (b *documentBlock) Emit(_ context.Context, out stream.Out) error {
 	b.responses = append(append(b.responses, out.Body...), '\n')
@@ -101,7 +104,7 @@ func (b *documentBlock) Emit(_ context.Context, out stream.Out) error {
 func (b *documentBlock) release() {
 	b.documents.Reset()
 	b.Emitter, b.count, b.err = nil, 0, nil
-	b.requests, b.responses, b.output = b.requests[:0], b.responses[:0], b.output[:0]
+	b.requests, b.responses = b.requests[:0], b.responses[:0]
 	documentBlockPool.Put(b)
 }
 
@@ -132,10 +135,7 @@ func (h frameBlockHandler) sendDocuments(ctx context.Context, records []stream.R
 	}
 	for i, b := range blocks {
 		if b.err == nil {
-			b.err = h.mergeResponses(ctx, b, &records[i])
-		}
-		if b.err == nil {
-			b.err = h.emitLines(ctx, b.output, &records[i], b.Emitter)
+			b.err = h.emitMerged(ctx, b, &records[i])
 		}
 		if b.err != nil {
 			results.Nack(i, b.err)
@@ -146,10 +146,8 @@ func (h frameBlockHandler) sendDocuments(ctx context.Context, records []stream.R
 
 // addDocuments parses the lines of r into b, and builds their requests.
 func (h frameBlockHandler) addDocuments(ctx context.Context, b *documentBlock, r stream.Record) error {
-	if h.document.Merge {
-		b.documents.Grow(len(r.Body))
-	}
 	var storage [1]*documentMerger
+	blockBytes := len(r.Body)
 	for line := range bytes.SplitSeq(r.Body, newline) {
 		r.Body = line
 		docs, err := appendDocuments(storage[:0], &r, h.document, h.role)
@@ -161,9 +159,17 @@ func (h frameBlockHandler) addDocuments(ctx context.Context, b *documentBlock, r
 			if err != nil {
 				return errNeedsSingleLines
 			}
+			if cap(b.requests) == 0 { // Growing step by step would allocate five times as much.
+				b.requests = make([]byte, 0, min(len(request)*(blockBytes/len(line)+1), blockBytes))
+			}
 			b.requests = append(append(b.requests, request...), '\n')
-			if b.count++; h.document.Merge {
-				b.documents.Add(&doc.fields)
+			b.count++
+			switch {
+			case !h.document.Merge:
+			case doc.mayBeNonFinite: // The fields were parsed from another text.
+				b.documents.Add(&doc.fields, nil)
+			default:
+				b.documents.Add(&doc.fields, doc.text)
 			}
 		}
 		releaseDocuments(docs)
@@ -172,6 +178,20 @@ func (h frameBlockHandler) addDocuments(ctx context.Context, b *documentBlock, r
 		return errNeedsSingleLines
 	}
 	return nil
+}
+
+// emitMerged emits the outputs of a block that has its responses.
+func (h frameBlockHandler) emitMerged(ctx context.Context, b *documentBlock, r *stream.Record) error {
+	buffer := outputBufferPool.Get().(*[]byte)
+	b.output = (*buffer)[:0]
+	defer func() {
+		*buffer, b.output = b.output, nil
+		outputBufferPool.Put(buffer)
+	}()
+	if err := h.mergeResponses(ctx, b, r); err != nil {
+		return err
+	}
+	return h.emitLines(ctx, b.output, r, b.Emitter)
 }
 
 // mergeResponses fills b.output with the outputs of all documents.

@@ -30,7 +30,7 @@ func ScalarLength(text []byte) int {
 // unescapedStringLength returns the length, including both quotes, of the string at the start of s. It returns 0 if the
 // string is unterminated, or contains an escape, a control character or invalid UTF-8.
 func unescapedStringLength(s []byte) int {
-	n, seenBits := 1, byte(0) // seenBits is the OR of all bytes; its top bit reveals non-ASCII text.
+	n, seenBits := 1+PlainLength(s[1:]), byte(0) // seenBits is the OR of all bytes; its top bit reveals non-ASCII text.
 	for n < len(s) && s[n] >= ' ' && s[n] != '"' && s[n] != '\\' {
 		seenBits |= s[n]
 		n++

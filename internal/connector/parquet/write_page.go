@@ -28,7 +28,8 @@ const minEarlyPageBytes = 32 << 10
 // zstdEncoder is shared by all sinks, so its memory does not grow with the number of files being written. It compresses at
 // most one page per core at a time, and its small compression window keeps the memory for each of them low.
 var zstdEncoder = sync.OnceValue(func() *zstd.Encoder {
-	e, _ := zstd.NewWriter(nil, zstd.WithEncoderLevel(zstd.SpeedFastest), zstd.WithWindowSize(512<<10)) // The options are valid.
+	e, _ := zstd.NewWriter(nil, zstd.WithEncoderLevel(zstd.SpeedFastest), zstd.WithWindowSize(512<<10),
+		zstd.WithLowerEncoderMem(true)) // The options are valid.
 	return e
 })
 
@@ -68,7 +69,7 @@ func (b *rowBuffer) MoveFrom(chunk connector.ChunkedRowBuffer) {
 		dst.defs = append(dst.defs, src.defs...)
 		dst.reps = append(dst.reps, src.reps...)
 		dst.data = append(dst.data, src.data...)
-		// committedEntries and committedBytes mark the end of the last complete row. If adding a row fails halfway, the column is
+		// completeEntries and completeBytes mark the end of the last complete row. If adding a row fails halfway, the column is
 		// truncated to them. The moved entries all belong to complete rows.
 		dst.completeEntries = len(dst.defs)
 		dst.completeBytes = len(dst.data)

@@ -1,13 +1,12 @@
 package docmerge
 
-import "slices"
+import "weir/internal/base/jsonl"
 
 // A Block holds the documents of one record while they wait for their responses. It keeps only their text, which needs much
 // less memory than an Object for each. A response that has only new fields is appended to that text, without parsing the
 // document again. The zero value is empty.
 type Block struct {
-	text []byte // the documents as AppendEncoded writes them, one after the other
-	ends []int  // the offset in text after each
+	texts [][]byte // the documents as Encode returns them
 
 	keys     map[string]struct{} // the keys of all documents
 	lastKeys []string            // those of the last document, which the next one usually shares
@@ -16,16 +15,12 @@ type Block struct {
 	encoded          []byte // scratch space
 }
 
-// Len returns the number of documents.
-func (b *Block) Len() int { return len(b.ends) }
-
-// Grow makes capacity for documents of the given total size.
-func (b *Block) Grow(bytes int) { b.text = slices.Grow(b.text, bytes) }
-
-// Add appends a copy of a document.
-func (b *Block) Add(document *Object) {
-	b.text = append(b.text, document.AppendEncoded(b.text[len(b.text):])...)
-	b.ends = append(b.ends, len(b.text))
+// Add appends a document. source is the text from which it was parsed, or nil, and must not change until Reset.
+func (b *Block) Add(document *Object, source []byte) {
+	if len(source) != document.encodedSize() { // The source has white space, or a name twice.
+		source = document.Encode()
+	}
+	b.texts = append(b.texts, jsonl.ToSingleLine(source))
 	if b.keys == nil {
 		b.keys = make(map[string]struct{})
 	}
@@ -38,12 +33,7 @@ func (b *Block) Add(document *Object) {
 }
 
 // Text returns document i.
-func (b *Block) Text(i int) []byte {
-	if i == 0 {
-		return b.text[:b.ends[0]]
-	}
-	return b.text[b.ends[i-1]:b.ends[i]]
-}
+func (b *Block) Text(i int) []byte { return b.texts[i] }
 
 // AppendMerged appends document i with the fields of response.
 func (b *Block) AppendMerged(dst []byte, i int, response *Object) []byte {
@@ -76,5 +66,6 @@ func (b *Block) mayOverwrite(response *Object) bool {
 // Reset empties the block, and keeps its buffers.
 func (b *Block) Reset() {
 	clear(b.keys)
-	b.text, b.ends, b.lastKeys = b.text[:0], b.ends[:0], b.lastKeys[:0]
+	clear(b.texts)
+	b.texts, b.lastKeys = b.texts[:0], b.lastKeys[:0]
 }

@@ -23,6 +23,9 @@ type jsonMember struct {
 type Object struct {
 	members []jsonMember
 	index   map[string]int // maps a key to its position in members; nil while there are at most maxLinearSearchMembers
+	// knownNames counts the members whose names are still in the capacity of members after a Reset. The next object usually
+	// has the same names, which then need neither parsing nor a search for duplicates. Any other name sets it to 0.
+	knownNames int
 }
 
 // maxLinearSearchMembers is the number of members up to which a linear search is faster than building a map.
@@ -119,23 +122,48 @@ func (o *Object) scan(text []byte, isValid func([]byte) bool) bool {
 		return pos == len(text)-1
 	}
 	for {
-		var m jsonMember
-		if m.rawName = nextValue(); m.rawName == "" || m.rawName[0] != '"' || peekNonSpace() != ':' {
+		peekNonSpace()
+		rawName := o.expectedName()
+		isExpected := rawName != "" && strings.HasPrefix(textString[pos:], rawName)
+		if isExpected {
+			pos += len(rawName)
+		} else {
+			rawName = nextValue()
+		}
+		if rawName == "" || rawName[0] != '"' || peekNonSpace() != ':' {
 			return false
 		}
 		pos++
-		if m.value = nextValue(); m.value == "" {
+		switch value := nextValue(); {
+		case value == "":
 			return false
+		case isExpected:
+			o.members = o.members[:len(o.members)+1]
+			o.members[len(o.members)-1].value = value
+		default:
+			o.put(jsonMember{decodeName(rawName), rawName, value})
 		}
-		if m.key = m.rawName[1 : len(m.rawName)-1]; strings.IndexByte(m.key, '\\') >= 0 {
-			m.key = string(fieldpath.AppendUnquoted(nil, []byte(m.rawName)))
-		}
-		o.put(m)
 		if c := peekNonSpace(); c != ',' {
 			return c == '}' && pos == len(text)-1
 		}
 		pos++
 	}
+}
+
+// expectedName returns the raw name that the next member had before the last Reset, or "" if that is not known.
+func (o *Object) expectedName() string {
+	if next := len(o.members); next < o.knownNames {
+		return o.members[:next+1][next].rawName
+	}
+	return ""
+}
+
+// decodeName returns the key for the raw name of a member.
+func decodeName(rawName string) string {
+	if strings.IndexByte(rawName, '\\') >= 0 {
+		return string(fieldpath.AppendUnquoted(nil, []byte(rawName)))
+	}
+	return rawName[1 : len(rawName)-1]
 }
 
 // initialMemberCapacity is the capacity with which an object's members are first allocated.
@@ -161,7 +189,7 @@ func (o *Object) put(m jsonMember) int {
 		o.members[i] = m
 		return i
 	}
-	o.members = append(o.members, m)
+	o.members, o.knownNames = append(o.members, m), 0
 	if len(o.members) > maxLinearSearchMembers {
 		if o.index == nil {
 			o.index = make(map[string]int, 2*maxLinearSearchMembers)
@@ -176,16 +204,19 @@ func (o *Object) put(m jsonMember) int {
 
 // CopyFrom replaces the contents of o with a copy of other.
 func (o *Object) CopyFrom(other *Object) {
-	o.members, o.index = append(o.members[:0], other.members...), maps.Clone(other.index)
+	*o = Object{members: append(o.members[:0], other.members...), index: maps.Clone(other.index)}
 }
 
 // Encode returns the object as one line of JSON.
-func (o *Object) Encode() []byte {
-	size := 2
+func (o *Object) Encode() []byte { return o.AppendEncoded(make([]byte, 0, o.encodedSize())) }
+
+// encodedSize returns the length of the members and their punctuation.
+func (o *Object) encodedSize() int {
+	size := 1
 	for i := range o.members {
 		size += len(o.members[i].rawName) + len(o.members[i].value) + 2
 	}
-	return o.AppendEncoded(make([]byte, 0, size))
+	return max(size, len("{}"))
 }
 
 // AppendEncoded is like Encode, but uses the buffer out, which must be empty.
@@ -204,7 +235,9 @@ func (o *Object) AppendEncoded(out []byte) []byte {
 const SplitDocumentsHint = "put a step {jq: .} before the fork, which makes a record of each"
 
 // Reset empties the object, and keeps its buffer.
-func (o *Object) Reset() { *o = Object{members: o.members[:0]} }
+func (o *Object) Reset() {
+	*o = Object{members: o.members[:0], knownNames: min(len(o.members), maxLinearSearchMembers)}
+}
 
 // SetField adds or replaces a member, whose value is JSON text.
 func (o *Object) SetField(name string, value []byte) {

@@ -53,6 +53,25 @@ func FuzzObject(f *testing.F) {
 	})
 }
 
+// FuzzReusedObject checks that an object's earlier content has no effect after Reset.
+func FuzzReusedObject(f *testing.F) {
+	texts := []string{`{"a":1,"b":2}`, `{"b":3,"b":4}`, `{"a":5,"a":6,"b":7}`, `{"\u0061":8, "b" :9}`, `{"a""b":1}`, `{"a":1,"b":}`}
+	for _, earlier := range texts {
+		for _, text := range texts {
+			f.Add([]byte(earlier), []byte(text))
+		}
+	}
+	f.Fuzz(func(t *testing.T, earlier, text []byte) {
+		var reused, fresh Object
+		reused.TryAddMembers(earlier)
+		reused.Reset()
+		got, want := reused.TryAddMembers(text), fresh.TryAddMembers(text)
+		if got != want || !slices.Equal(reused.members, fresh.members) {
+			t.Errorf("%q after %q: got %q and %t, want %q and %t", text, earlier, reused.members, got, fresh.members, want)
+		}
+	})
+}
+
 // writeReferenceCanonical writes the canonical encoding by which nodes of release 0.4.0 compare values.
 func writeReferenceCanonical(b *strings.Builder, value any) {
 	switch v := value.(type) {

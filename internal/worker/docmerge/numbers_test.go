@@ -15,7 +15,7 @@ func mergeBothWays(t *testing.T, document, response string) string {
 	merged.AddMembers([]byte(response))
 	merged.RestoreNumbers(&original)
 	var block Block
-	block.Add(&original)
+	block.Add(&original, []byte(document))
 	if inBlock := block.AppendMerged(nil, 0, &result); string(inBlock) != string(merged.Encode()) {
 		t.Fatalf("%s with %s gives %s in a block, but %s alone", document, response, inBlock, merged.Encode())
 	}

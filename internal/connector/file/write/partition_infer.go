@@ -28,6 +28,8 @@ const (
 	// maxDescribedFiles is how many files of each tap give their types to a sink with `types: input`. Each costs a read of
 	// its footer. The rows of further files must fit those types.
 	maxDescribedFiles = 1000
+	// maxValidatorBytes is the size up to which a validator serves further records. A new one costs more than a row does.
+	maxValidatorBytes = 4 << 20
 	// typeWarningTimeout limits how long a sink without that key waits for the input's types, which only serve a warning.
 	typeWarningTimeout = 5 * time.Second
 )
@@ -35,7 +37,7 @@ const (
 // rowSample holds the lines that wait for the columns to be inferred, and the partition name of each.
 type rowSample struct {
 	partitionNames, lines [][]byte
-	provisional           connector.Encoding // what newValidator has last inferred; may be nil
+	validator             connector.RowBuffer // what newValidator has last returned; may be nil
 }
 
 // newEncoding returns a new encoding for the sink, or nil for plain text. The encoding holds the columns, which the
@@ -118,17 +120,19 @@ func (s *partitionedSink) newValidator(r *stream.Record) connector.RowBuffer {
 			lines = append(lines, line)
 		}
 	}
-	if e := s.sample.provisional; e == nil || !areFlatRowsOf(e, lines[min(1, len(s.sample.lines)):]) {
-		s.sample.provisional = s.newEncoding()
-		s.sample.provisional.InferSchema(lines)
+	last := s.sample.validator
+	isReusable := last != nil && last.Size() < maxValidatorBytes
+	if !isReusable || !areFlatRowsOf(last, lines[min(1, len(s.sample.lines)):]) {
+		provisional := s.newEncoding()
+		provisional.InferSchema(lines)
+		s.sample.validator = provisional.NewRowBuffer()
 	}
-	return s.sample.provisional.NewRowBuffer()
+	return s.sample.validator
 }
 
-// areFlatRowsOf reports whether all lines fit an encoding, and so need no inference to prove that they are valid. Nested
+// areFlatRowsOf reports whether all lines fit a validator, and so need no inference to prove that they are valid. Nested
 // objects always do, because a provisional JSON column would hide a duplicate field in them.
-func areFlatRowsOf(e connector.Encoding, lines [][]byte) bool {
-	rows := e.NewRowBuffer()
+func areFlatRowsOf(rows connector.RowBuffer, lines [][]byte) bool {
 	return !slices.ContainsFunc(lines, func(line []byte) bool { return bytes.Count(line, []byte("{")) != 1 || rows.Add(line) != nil })
 }
 
