@@ -46,6 +46,9 @@ class MapTest(unittest.TestCase):
         self.assertEqual(list(weir_sdk.map(identity, [])), [])
         self.assertNotIn("map", weir_sdk.__all__)
 
+    def test_large_item(self):
+        self.assertEqual([len(text) for text in weir_sdk.map(identity, ["x" * 2**20], record_max="4MiB")], [2**20])
+
     def test_order(self):
         self.assertEqual(list(weir_sdk.map(slow_first, range(6), procs=2)), [0, 1, None, 3, 4, None])
 

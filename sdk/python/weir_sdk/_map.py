@@ -33,11 +33,13 @@ def map(
     on: str | Sequence[str] | None = None,
     data_dir: PathText | None = None,
     project: PathText | dict[str, Any] | None = None,
+    record_max: str | None = None,
     **settings: object,
 ) -> Generator[Any, None, None]:
     """Yield the result of function for each item, in order. Items and results must have a JSON form.
 
     on names ssh hosts, and data_dir remembers results. project and all other keywords are those of a pipeline file.
+    record_max, as in "16MiB", is its key record-max, which limits an item together with its result.
     A failed item raises a WeirError with its traceback. Closing the generator stops the run.
     """
     if os.environ.get("WEIR_PIPELINE", "").startswith(_PIPELINE_NAME):
@@ -64,7 +66,7 @@ def map(
     if data_dir is not None:  # Each function has its own directory, so that one map can feed another.
         role["remember"] = True
         command += ["--from-start", "--data-dir=" + os.path.join(os.path.abspath(data_dir), source.name)]
-    pipeline = _build_pipeline({**role, **settings}, project_keys)
+    pipeline = _build_pipeline({**role, **settings}, project_keys, record_max)
 
     def run() -> Generator[Any, None, None]:
         with ExitStack() as cleanup:
@@ -76,7 +78,7 @@ def map(
     return run()
 
 
-def _build_pipeline(role: dict[str, object], project_keys: dict[str, Any]) -> bytes:
+def _build_pipeline(role: dict[str, object], project_keys: dict[str, Any], record_max: str | None) -> bytes:
     """Return the pipeline file. Each line has its item's index, which is hidden from the function and remember."""
     for key in _EXPANDED_SETTINGS.intersection(role):
         role[key] = json.loads(encode(role[key]).replace("${", "$${"))
@@ -92,6 +94,8 @@ def _build_pipeline(role: dict[str, object], project_keys: dict[str, Any]) -> by
     }
     if project_keys:
         pipeline["project"] = {**project_keys, "dir": "."}
+    if record_max:
+        pipeline["record-max"] = record_max
     return json.dumps(pipeline, default=os.fspath, ensure_ascii=False).encode()
 
 
