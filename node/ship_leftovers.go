@@ -9,9 +9,12 @@ import (
 	"io/fs"
 	"maps"
 	"os"
+	"path/filepath"
 	"slices"
+	"strings"
 	"sync"
 
+	"weir/internal/project"
 	"weir/node/api"
 	"weir/node/peers"
 	"weir/topology"
@@ -53,15 +56,23 @@ func (sh *shipManager) watchWorkDir(pipeline, dir string, remove func()) func() 
 
 type fileVersion struct{ size, modTimeNanos int64 }
 
-// listFileVersions returns the readable files below dir by their relative paths, without Python's cache of bytecode.
+// listFileVersions returns the readable files below dir by their relative paths, without Python's cache of bytecode and
+// the outputs of a project's build.
 func listFileVersions(dir string) map[string]fileVersion {
-	files := make(map[string]fileVersion)
+	files, isBuilt := make(map[string]fileVersion), make(map[string]bool)
 	_ = fs.WalkDir(os.DirFS(dir), ".", func(name string, entry fs.DirEntry, err error) error { // The callback returns no error.
-		switch {
+		switch isOurs := isBuilt[name] || strings.HasPrefix(filepath.Base(name), project.ReservedPrefix); {
 		case len(files) == maxListedFiles:
 			return fs.SkipAll
-		case err != nil, entry.Name() == "__pycache__":
+		case err != nil, entry.Name() == "__pycache__", entry.IsDir() && isOurs:
 			return fs.SkipDir
+		case isOurs:
+			return nil
+		case entry.IsDir():
+			_, installed := project.ReadInstallation(filepath.Join(dir, name))
+			for output := range installed {
+				isBuilt[filepath.Join(name, output)] = true
+			}
 		}
 		if info, err := entry.Info(); err == nil && info.Mode().IsRegular() {
 			files[name] = fileVersion{info.Size(), info.ModTime().UnixNano()}

@@ -47,7 +47,7 @@ func (sh *shipManager) openEnvironment(ctx context.Context, p topology.Pipeline,
 		return nil, err
 	}
 	id := buildID{p.Name, p.BundleOf(r), p.Owner, p.Version}
-	cfg := environment.Config{Cache: sh.store}
+	cfg := environment.Config{Cache: sh.store, HashFiles: func() string { return id.bundle }}
 	cfg.Settings, cfg.Dir = f.ProjectSettings()
 	cfg.CopyFiles = func(dest string) error {
 		if err, hasFailed := sh.failedBuilds.Load(id); hasFailed { // Another role's build has failed while this one has waited.

@@ -4,6 +4,7 @@ package assemble
 
 import (
 	"context"
+	"sync"
 
 	"weir/internal/pipefile"
 	"weir/internal/project"
@@ -32,7 +33,20 @@ func OpenProject(ctx context.Context, f *pipefile.File, onBuild func()) (*projec
 	env, err := f.ProjectEnvironment(func() (*project.Environment, error) {
 		cfg := environment.Config{Cache: ship.New(ship.Config{}), IsUsersFolder: true}
 		cfg.Settings, cfg.Dir = f.ProjectSettings()
-		cfg.CopyFiles = func(dest string) error { return copyBuildFiles(f, dest) }
+		pack := sync.OnceValues(func() (*ship.Bundle, error) { return packBuildFiles(f) })
+		cfg.CopyFiles = func(dest string) error {
+			bundle, err := pack()
+			if err != nil {
+				return err
+			}
+			return bundle.CopyTo(dest)
+		}
+		cfg.HashFiles = func() string {
+			if bundle, err := pack(); err == nil {
+				return bundle.Hash
+			}
+			return ""
+		}
 		return environment.Open(project.WithBuildListener(ctx, onBuild), cfg)
 	})
 	if err != nil && ctx.Err() == nil {
@@ -41,16 +55,12 @@ func OpenProject(ctx context.Context, f *pipefile.File, onBuild func()) (*projec
 	return env, err
 }
 
-func copyBuildFiles(f *pipefile.File, dest string) error {
+func packBuildFiles(f *pipefile.File) (*ship.Bundle, error) {
 	files, err := f.BuildFiles()
 	if err != nil {
-		return err
+		return nil, err
 	}
-	bundle, err := ship.PackWithNames(files.Root, nil, files.Names)
-	if err != nil {
-		return err
-	}
-	return bundle.CopyTo(dest)
+	return ship.PackWithNames(files.Root, nil, files.Names)
 }
 
 // openProject sets b.project if the role runs a program of a project. A command that can be interrupted has called OpenProject

@@ -43,12 +43,13 @@ type Listing struct {
 
 // A lister collects the Listing of one folder.
 type lister struct {
-	dir        string
-	isExcluded func(name string, info fs.FileInfo) bool
-	ignored    *gitignore.Matcher
-	repoPrefix string // the path of dir in its Git repository, to which the names in ignored are relative
-	entries    []Entry
-	links      []string
+	dir         string
+	isExcluded  func(name string, info fs.FileInfo) bool
+	isInstalled map[string]bool // see ReadInstallation
+	ignored     *gitignore.Matcher
+	repoPrefix  string // the path of dir in its Git repository, to which the names in ignored are relative
+	entries     []Entry
+	links       []string
 }
 
 // List returns what the project in dir ships by default. isExcluded reports the files that belong to the run instead, such
@@ -59,6 +60,7 @@ func List(dir string, isExcluded func(name string, info fs.FileInfo) bool) (List
 		return Listing{}, err
 	}
 	l := &lister{dir: realDir, isExcluded: isExcluded}
+	_, l.isInstalled = ReadInstallation(realDir)
 	if err := l.readEnclosingIgnoreFiles(); err != nil {
 		return Listing{}, err
 	}
@@ -137,7 +139,7 @@ func (l *lister) isLeftOut(name string, info fs.FileInfo) bool {
 	switch {
 	case strings.HasPrefix(base, ".") && base != pythonVersionFile, base == NodeModules, base == "__pycache__":
 		return true
-	case l.ignored.MatchPath(filepath.Join(l.repoPrefix, name), info.IsDir()):
+	case l.isInstalled[name], l.ignored.MatchPath(filepath.Join(l.repoPrefix, name), info.IsDir()):
 		return true
 	case info.IsDir():
 		return IsVirtualenv(path) || isDataDirectory(path)

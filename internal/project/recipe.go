@@ -9,8 +9,10 @@ import (
 	"fmt"
 	"io/fs"
 	"maps"
+	"path"
 	"regexp"
 	"slices"
+	"strings"
 	"syscall"
 )
 
@@ -44,6 +46,8 @@ type Step struct {
 	LockFiles map[string]string
 	// Obstacle says why the step cannot give a usable environment, or is "".
 	Obstacle string
+	// CopiesCode means that the step installs a copy of one of the project's folders.
+	CopiesCode bool
 }
 
 // A Recipe has the steps that build an environment. It is empty for a project without one.
@@ -84,7 +88,7 @@ func RecipeOf(files fs.FS, settings Settings) (Recipe, error) {
 	switch {
 	case settings.Setup != "":
 		step := Step{Tool: Setup, Command: settings.Setup, Interpreters: []string{"python3", "node"}}
-		add(step, slices.Concat(pythonFiles, r.requirementFiles(), []string{"package.json"})...)
+		add(step, slices.Concat(pythonFiles, r.requirementFiles(), []string{"uv.lock", "uv.toml", "package.json", "package-lock.json"})...)
 		return recipe, r.err
 	case r.has("uv.lock"):
 		add(Step{Tool: UV, Command: uvCommand, Interpreters: []string{"python3"}}, append(pythonFiles, "uv.lock", "uv.toml")...)
@@ -92,8 +96,8 @@ func RecipeOf(files fs.FS, settings Settings) (Recipe, error) {
 		add(Step{Tool: Pip, Command: r.pipCommand(), Interpreters: []string{"python3"}}, append(pythonFiles, r.requirementFiles()...)...)
 	}
 	if r.has("package-lock.json") {
-		step := Step{Tool: NPM, Command: npmCommand, Interpreters: []string{"node"}, Obstacle: linkedPackageObstacle(r.read("package-lock.json"))}
-		add(step, "package.json", "package-lock.json")
+		step, lockFiles := r.npmStep()
+		add(step, lockFiles...)
 	}
 	return recipe, r.err
 }
@@ -109,19 +113,30 @@ func (r *recipeReader) pipCommand() string {
 	return pipCommand
 }
 
-// linkedPackageObstacle returns the Step.Obstacle for a package-lock.json. npm itself reports a malformed one.
-func linkedPackageObstacle(lockFile []byte) string {
+// npmStep returns the step for a package-lock.json. Its lock files include the package.json of each workspace.
+func (r *recipeReader) npmStep() (step Step, lockFiles []string) {
 	var lock struct {
-		Packages map[string]struct{ Link bool }
-	}
-	_ = json.Unmarshal(lockFile, &lock)
-	for _, name := range slices.Sorted(maps.Keys(lock.Packages)) {
-		if lock.Packages[name].Link {
-			return fmt.Sprintf("package-lock.json links %q to a folder, as for a workspace, but a shared environment cannot "+
-				"point into one run's files: depend on the result of npm pack, or import the folder by its path", name)
+		Packages map[string]struct {
+			Link     bool
+			Resolved string
 		}
 	}
-	return ""
+	_ = json.Unmarshal(r.read("package-lock.json"), &lock) // npm reports a malformed file.
+	step = Step{Tool: NPM, Command: npmCommand, Interpreters: []string{"node"}}
+	for _, name := range slices.Sorted(maps.Keys(lock.Packages)) {
+		entry := lock.Packages[name]
+		location, isFile := strings.CutPrefix(entry.Resolved, "file:")
+		switch manifest := path.Join(location, "package.json"); {
+		case !entry.Link && !isFile:
+		case !fs.ValidPath(manifest):
+			step.Obstacle = fmt.Sprintf("package-lock.json depends on %q, which is outside the project: move it into the folder", location)
+		case entry.Link:
+			lockFiles = append(lockFiles, manifest)
+		case r.has(manifest): // npm's setting install-links
+			step.CopiesCode = true
+		}
+	}
+	return step, append(lockFiles, "package.json", "package-lock.json")
 }
 
 func (r *recipeReader) has(name string) bool { return len(r.digests([]string{name})) > 0 }

@@ -35,7 +35,10 @@ func TestRecipeOf(t *testing.T) {
 			"req/a b.txt":      "", "c.txt": "", "no.txt": "", "lib/pyproject.toml": "", "lib/code.py": "", "w/x.whl": "", "six": "",
 		}},
 		"setup": {files: map[string]string{"uv.lock": "", "env.yml": "", "package.json": ""}, settings: Settings{Setup: "make", Lock: []string{"env.yml"}},
-			want: "[setup] [env.yml package.json]"},
+			want: "[setup] [env.yml package.json uv.lock]"},
+		"a workspace": {want: "[npm] [lib/package.json package-lock.json]", files: map[string]string{
+			"package-lock.json": `{"packages":{"node_modules/lib":{"link":true,"resolved":"lib"}}}`, "lib/package.json": "", "lib/a.js": "",
+		}},
 		"a missing lock file": {settings: Settings{Setup: "make", Lock: []string{"env.yml"}}, want: `lock names "env.yml", which is no file of the project`},
 	} {
 		recipe, err := RecipeOf(mapFS(c.files), c.settings)
@@ -76,10 +79,18 @@ func TestKey(t *testing.T) {
 	}
 }
 
-func TestLinkedNodePackageIsAnObstacle(t *testing.T) {
-	recipe, _ := RecipeOf(mapFS(map[string]string{"package-lock.json": `{"packages":{"node_modules/lib":{"link":true}}}`}), Settings{})
-	if got := recipe[0].Obstacle; !strings.Contains(got, `"node_modules/lib"`) {
-		t.Errorf("got %q, want it to name the package", got)
+func TestLocalNodePackages(t *testing.T) {
+	for entry, want := range map[string]struct{ isOutside, isCopied bool }{
+		`"link":true,"resolved":"lib"`:    {},
+		`"resolved":"file:lib.tgz"`:       {},
+		`"resolved":"file:lib"`:           {isCopied: true},
+		`"link":true,"resolved":"../lib"`: {isOutside: true},
+	} {
+		files := map[string]string{"package-lock.json": `{"packages":{"node_modules/lib":{` + entry + `}}}`, "lib/package.json": ""}
+		recipe, err := RecipeOf(mapFS(files), Settings{})
+		if err != nil || strings.Contains(recipe[0].Obstacle, "outside") != want.isOutside || recipe[0].CopiesCode != want.isCopied {
+			t.Errorf("%s: got %+v, %v, want %+v", entry, recipe, err, want)
+		}
 	}
 }
 

@@ -34,19 +34,33 @@ func build(ctx context.Context, cfg Config, recipe project.Recipe, dir string) e
 	if err := cfg.CopyFiles(source); err != nil {
 		return err
 	}
+	shipped, err := listModTimes(source)
+	if err != nil {
+		return err
+	}
 	for _, step := range recipe {
 		if err := runStep(ctx, cfg, step, envDir, source); err != nil {
 			return err
 		}
 	}
-	built, kept := filepath.Join(source, project.NodeModules), filepath.Join(envDir, project.NodeModules)
-	if isDirectory(built) && !isDirectory(kept) {
-		if err := os.Rename(built, kept); err != nil {
+	retainsCode, err := detachFromSource(envDir, source)
+	if err != nil {
+		return err
+	}
+	// A lock file that the build has written is no output, since it would change the key.
+	recipeAfter, err := project.RecipeOf(os.DirFS(source), project.Settings{Setup: cfg.Settings.Setup})
+	if err != nil {
+		return err
+	}
+	hasGeneratedFiles, err := saveOutputs(dir, shipped, slices.Concat(recipe, recipeAfter).LockFiles())
+	if err != nil {
+		return err
+	}
+	copiesCode := slices.ContainsFunc(recipe, func(step project.Step) bool { return step.CopiesCode })
+	if retainsCode || hasGeneratedFiles || copiesCode {
+		if err := os.WriteFile(filepath.Join(dir, sourceHashFileName), []byte(cfg.HashFiles()), 0o600); err != nil {
 			return err
 		}
-	}
-	if err := detachFromSource(envDir, source); err != nil {
-		return err
 	}
 	return os.RemoveAll(source)
 }
@@ -74,6 +88,8 @@ func runStep(ctx context.Context, cfg Config, step project.Step, envDir, source 
 	var tree platform.ProcessTree
 	cmd := exec.CommandContext(stepCtx, "/bin/sh", "-c", step.Command)
 	cmd.Env = append(inheritedVariables(), "WEIR_ENV="+envDir, "PATH="+searchPath, "PWD="+source)
+	// Before 25.3, pip may otherwise run setup.py itself, which records no origin and leaves the metadata in source.
+	cmd.Env = slices.Insert(cmd.Env, 0, "PIP_USE_PEP517=1")
 	cmd.Dir, cmd.Stdout, cmd.Stderr = source, &output, &output
 	cmd.Cancel, cmd.WaitDelay = tree.Terminate, outputGrace
 	if err := tree.Start(cmd); err != nil {

@@ -4,7 +4,6 @@ package environment
 
 import (
 	"context"
-	"crypto/rand"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -21,6 +20,10 @@ import (
 const (
 	// envDirName and sourceDirName are $WEIR_ENV and the copy of the project, within a directory of the cache.
 	envDirName, sourceDirName = "env", "source"
+	// outputsDirName holds the outputs that belong among the project's files.
+	outputsDirName = "outputs"
+	// sourceHashFileName holds the Config.HashFiles of an environment that serves only that version of the project.
+	sourceHashFileName = "source-hash"
 	// versionTimeout is how long an interpreter may take to print its version on a busy machine.
 	versionTimeout = time.Minute
 )
@@ -35,6 +38,8 @@ type Config struct {
 	IsUsersFolder bool
 	// CopyFiles fills a new directory with the project's shipped files. Only a build calls it.
 	CopyFiles func(dest string) error
+	// HashFiles identifies the contents of those files. The result is "" if CopyFiles would fail.
+	HashFiles func() string
 	// FetchUV returns a directory with the program uv, for a machine that has none. It may be nil.
 	FetchUV func(context.Context) (dir string, release func(), err error)
 }
@@ -51,6 +56,9 @@ func Open(ctx context.Context, cfg Config) (*project.Environment, error) {
 	}
 	link := filepath.Join(cfg.Dir, project.NodeModules)
 	hasOwnModules := isDirectory(link) && !isLinkIntoCache(link)
+	if _, isInstalled := project.ReadInstallation(cfg.Dir); isInstalled[project.NodeModules] {
+		hasOwnModules = false
+	}
 	if cfg.IsUsersFolder && hasOwnModules {
 		recipe = recipe.Without(project.NPM, project.Setup)
 	}
@@ -59,7 +67,7 @@ func Open(ctx context.Context, cfg Config) (*project.Environment, error) {
 	}
 	dir, release, err := cfg.Cache.AcquireEnvironment(ctx, ship.EnvironmentRequest{
 		Key:      recipe.Key(func(interpreter string) string { return describeInterpreter(ctx, cfg.Dir, interpreter) }),
-		IsUsable: hasItsInterpreter,
+		IsUsable: func(dir string) bool { return hasItsInterpreter(dir) && servesFiles(dir, cfg) },
 		OnMiss:   func() { project.AnnounceBuild(ctx) },
 		Build:    func(dir string) error { return build(ctx, cfg, recipe, dir) },
 	})
@@ -68,6 +76,10 @@ func Open(ctx context.Context, cfg Config) (*project.Environment, error) {
 	}
 	if env.Release = release; env.Dir == "" {
 		env.Dir = filepath.Join(dir, envDirName)
+	}
+	if err := installOutputs(cfg, dir); err != nil {
+		release()
+		return nil, fmt.Errorf("put the files of the build into the project: %w", err)
 	}
 	if modules := filepath.Join(dir, envDirName, project.NodeModules); !hasOwnModules && isDirectory(modules) {
 		if err := replaceLink(link, modules); err != nil {
@@ -102,6 +114,17 @@ func hasItsInterpreter(dir string) bool {
 	return err == nil || !project.IsVirtualenv(filepath.Join(dir, envDirName))
 }
 
+// servesFiles reports false for an environment that holds code from another version of the project.
+func servesFiles(dir string, cfg Config) bool {
+	hash, err := os.ReadFile(filepath.Join(dir, sourceHashFileName))
+	return errors.Is(err, fs.ErrNotExist) || err == nil && string(hash) == cfg.HashFiles()
+}
+
+func exists(path string) bool {
+	_, err := os.Lstat(path)
+	return err == nil
+}
+
 func isDirectory(path string) bool {
 	info, err := os.Stat(path)
 	return err == nil && info.IsDir()
@@ -122,7 +145,7 @@ func replaceLink(path, target string) error {
 	if info, err := os.Lstat(path); err == nil && info.Mode()&fs.ModeSymlink == 0 {
 		return fmt.Errorf("%s is a file", path)
 	}
-	temporary := filepath.Join(filepath.Dir(path), ".weir-"+rand.Text())
+	temporary := temporaryBeside(path)
 	if err := os.Symlink(target, temporary); err != nil {
 		return err
 	}

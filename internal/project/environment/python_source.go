@@ -6,6 +6,8 @@ package environment
 //   - An editable install has the path of the source in a .pth file, or in a module beside it. That path is replaced by an
 //     expression that reads the variable project.DirVariable.
 //   - A package that was copied from the source, as by "pip install .", loses its files. Its folder joins sys.path instead.
+//
+// A file that the source lacks, such as a compiled extension, has to stay. outputs.go has the rule for those.
 
 import (
 	"bytes"
@@ -15,6 +17,8 @@ import (
 	"net/url"
 	"os"
 	"path/filepath"
+	"regexp"
+	"slices"
 	"strings"
 
 	"weir/internal/base/glob"
@@ -24,26 +28,32 @@ import (
 // projectDirExpression is Python for the project's folder. Without the variable, it names one that does not exist.
 const projectDirExpression = `__import__("os").environ.get("` + project.DirVariable + `", "/dev/null")`
 
-// detachFromSource rewrites the Python packages in envDir that were installed from the directory source.
-func detachFromSource(envDir, source string) error {
+// editableHookPattern matches the files with which an editable install only points to its source.
+var editableHookPattern = regexp.MustCompile(`\.(pth|pyc)$|^_[^/]*\.py$`)
+
+// detachFromSource rewrites the Python packages in envDir that were installed from the directory source. retainsCode
+// means that one has a file which the source cannot replace.
+func detachFromSource(envDir, source string) (retainsCode bool, _ error) {
 	realSource, err := filepath.EvalSymlinks(source)
 	if err != nil {
-		return err
+		return false, err
 	}
 	sources := []string{realSource, source} // A tool may have recorded either.
 	for _, sitePackages := range glob.FindIn(envDir, "lib/python*/site-packages") {
 		for _, metadataDir := range glob.FindIn(sitePackages, "*.dist-info") {
-			if err := replaceCopiedPackage(metadataDir, sources); err != nil {
-				return err
+			retains, err := detachPackage(metadataDir, sources)
+			if err != nil {
+				return false, err
 			}
+			retainsCode = retainsCode || retains
 		}
 		for _, path := range append(glob.FindIn(sitePackages, "*.pth"), glob.FindIn(sitePackages, "_*.py")...) {
 			if err := redirectFile(path, sources); err != nil {
-				return err
+				return false, err
 			}
 		}
 	}
-	return nil
+	return retainsCode, nil
 }
 
 // directURL is the file direct_url.json, which says where a package was installed from (PEP 610).
@@ -52,36 +62,57 @@ type directURL struct {
 	DirInfo *struct{ Editable bool } `json:"dir_info"`
 }
 
-// replaceCopiedPackage replaces the files of a package by a .pth file, if they were copied from a folder of the source.
-func replaceCopiedPackage(metadataDir string, sources []string) error {
+// detachPackage replaces the files of a package by a .pth file, if they were copied from a folder of the source.
+func detachPackage(metadataDir string, sources []string) (retainsCode bool, _ error) {
 	var origin directURL
 	text, _ := os.ReadFile(filepath.Join(metadataDir, "direct_url.json")) // A package from an index has none.
-	if json.Unmarshal(text, &origin) != nil || origin.DirInfo == nil || origin.DirInfo.Editable {
-		return nil
+	if json.Unmarshal(text, &origin) != nil || origin.DirInfo == nil {
+		return false, nil
 	}
 	location, err := url.Parse(origin.URL)
 	if err != nil {
-		return nil
+		return false, nil
 	}
 	if _, isInSource := cutSource(location.Path, sources); !isInSource {
-		return nil
+		return false, nil
 	}
 	text, err = os.ReadFile(filepath.Join(metadataDir, "RECORD"))
 	if err != nil {
-		return err
+		return false, err
 	}
 	rows, err := csv.NewReader(bytes.NewReader(text)).ReadAll()
 	if err != nil {
-		return fmt.Errorf("read the RECORD in %s: %w", metadataDir, err)
+		return false, fmt.Errorf("read the RECORD in %s: %w", metadataDir, err)
 	}
 	sitePackages, metadataName := filepath.Split(metadataDir)
+	roots := []string{filepath.Join(location.Path, "src"), location.Path}
+	rootWith := func(name string) int {
+		return slices.IndexFunc(roots, func(root string) bool { return exists(filepath.Join(root, name)) })
+	}
 	for _, row := range rows {
-		if name := row[0]; filepath.IsLocal(name) && !strings.HasPrefix(name, metadataName+"/") { // The package's commands lie outside.
+		name := row[0]
+		switch top, _, _ := strings.Cut(name, "/"); {
+		case !filepath.IsLocal(name), top == metadataName: // The package's commands lie outside.
+		case origin.DirInfo.Editable:
+			retainsCode = retainsCode || !editableHookPattern.MatchString(name)
+		case rootWith(name) >= 0, filepath.Ext(name) == ".pyc":
 			removeWithEmptyParents(sitePackages, name)
+		case rootWith(top) >= 0: // Python looks for the file beside the rest of its package.
+			if err := moveWithParents(filepath.Join(sitePackages, name), filepath.Join(roots[rootWith(top)], name)); err != nil {
+				return false, err
+			}
+			removeWithEmptyParents(sitePackages, filepath.Dir(name))
+		default:
+			retainsCode = true
 		}
 	}
-	roots := location.Path + "\n" + filepath.Join(location.Path, "src") + "\n"
-	return os.WriteFile(strings.TrimSuffix(metadataDir, ".dist-info")+"-source.pth", []byte(roots), 0o600)
+	if origin.DirInfo.Editable {
+		return retainsCode, nil
+	}
+	for _, staged := range append(glob.FindIn(location.Path, "build/lib"), glob.FindIn(location.Path, "build/*.*-*")...) {
+		_ = os.RemoveAll(staged) // The copies of setuptools would only count as generated files.
+	}
+	return retainsCode, os.WriteFile(strings.TrimSuffix(metadataDir, ".dist-info")+"-source.pth", []byte(strings.Join(roots, "\n")), 0o600)
 }
 
 // removeWithEmptyParents also removes the directories, which Python would take for namespace packages.
