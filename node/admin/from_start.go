@@ -7,6 +7,7 @@ package admin
 import (
 	"cmp"
 	"context"
+	"errors"
 	"math"
 	"slices"
 	"time"
@@ -19,6 +20,7 @@ import (
 	"weir/node/peers"
 	"weir/node/report"
 	"weir/node/runner"
+	"weir/stream"
 	"weir/topology"
 )
 
@@ -191,15 +193,22 @@ func (a *Admin) requestReset(ctx context.Context, id topology.NodeID, req resetR
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	msgs, err := peers.AskOne[[]string](ctx, a.cfg.Peers, id, "forget", req)
-	switch {
+	return msgs, explainResetError(id, req, err)
+}
+
+// explainResetError gives the error of a "forget" request its exit code. err may be nil.
+func explainResetError(id topology.NodeID, req resetRequest, err error) error {
+	switch failure, hasResponded := errors.AsType[*api.Error](err); {
+	case err == nil:
+		return nil
 	case peers.Unknown(err): // the peer does not support this RPC
-		return nil, api.Conflict.Errorf("node %s runs an older release, which cannot start over: upgrade it first", id)
-	case err != nil && req.Pipeline == "":
-		return nil, unreachableNodeError(id)
-	case err != nil:
-		return nil, api.Conflict.Errorf("node %s: %v", id, err)
+		return api.Conflict.Errorf("node %s runs an older release, which cannot start over: upgrade it first", id)
+	case hasResponded:
+		return api.Errorf(api.Conflict.Status, failure.Exit, "node %s: %v", id, err)
+	case req.Pipeline == "":
+		return unreachableNodeError(id)
 	}
-	return msgs, nil
+	return api.NoAnswer.Errorf("node %s does not respond: %v", id, err)
 }
 
 // handleReset handles a peer's "forget" request.
@@ -211,5 +220,8 @@ func (a *Admin) handleReset(ctx context.Context, req resetRequest) ([]string, er
 	ctx, cancel := context.WithTimeout(ctx, resetTimeout)
 	defer cancel()
 	more, err := a.cfg.Runner.ResetOutput(ctx, req.Pipeline, req.Roles, req.KeepOutput)
+	if code := stream.ExitCode(err); code != 0 { // Only an api.Error brings its exit code to the peer.
+		err = api.Errorf(api.Conflict.Status, code, "%v", err)
+	}
 	return append(msgs, more...), err
 }

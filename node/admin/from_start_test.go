@@ -1,11 +1,14 @@
 package admin
 
 import (
+	"context"
 	"fmt"
 	"strings"
 	"testing"
 
 	"weir/consensus"
+	"weir/node/api"
+	"weir/stream"
 	"weir/topology"
 )
 
@@ -42,6 +45,27 @@ func TestStartOverNeedsNodes(t *testing.T) {
 		err := checkNoneAbsent(&consensus.State{Pipelines: []consensus.Pipeline{p}, Roster: c.roster, AbsentSinks: c.absent}, request)
 		if got := fmt.Sprint(err); !strings.HasPrefix(got, c.want) {
 			t.Errorf("%s: got %q, want %q", c.name, got, c.want)
+		}
+	}
+}
+
+func TestFailureOfResetIsNoRejection(t *testing.T) {
+	ping, reset := resetRequest{}, resetRequest{Pipeline: "p"}
+	for _, c := range []struct {
+		request resetRequest
+		err     error
+		want    string
+	}{
+		{reset, nil, "0 <nil>"},
+		{ping, context.DeadlineExceeded, "1 node n has a tap or a sink"},
+		{ping, api.Unavailable.Errorf("busy"), "75 node n: busy"},
+		{reset, context.DeadlineExceeded, "69 node n does not respond"},
+		{reset, &api.Error{Exit: 1, Text: "in use"}, "1 node n: in use"},
+		{reset, &api.Error{Exit: 74, Text: "read-only"}, "74 node n: read-only"},
+	} {
+		err := explainResetError("n", c.request, c.err)
+		if got := fmt.Sprint(stream.ExitCode(err), " ", err); !strings.HasPrefix(got, c.want) {
+			t.Errorf("%v: got %q, want %q", c.err, got, c.want)
 		}
 	}
 }

@@ -203,11 +203,19 @@ func ReadState(f io.ReaderAt) (saved *consensus.State, summary api.Restored, _ e
 	case errors.Is(err, consensus.ErrCannotApply):
 		return nil, summary, backupfile.ErrNewer
 	case err != errDone:
-		return nil, summary, fmt.Errorf("%w (%v)", backupfile.ErrDamaged, cmp.Or(err, io.ErrUnexpectedEOF))
+		return nil, summary, classifyReadError(cmp.Or(err, io.ErrUnexpectedEOF))
 	}
 	summary = api.Restored{Pipelines: len(saved.Pipelines), Tokens: len(saved.Tokens), TakenMS: header.TakenMS}
 	_, summary.Notes = state.RestoredInFull(saved, 0, func(_ string, sh consensus.Shard) (consensus.Replica, uint64) { return sh.Owner, sh.Born })
 	return saved, summary, nil
+}
+
+// classifyReadError blames the backup for a failure to decode it, unless the disk has failed.
+func classifyReadError(err error) error {
+	if _, isFileErr := errors.AsType[*fs.PathError](err); isFileErr {
+		return exitcode.Wrap(exitcode.Disk, err)
+	}
+	return fmt.Errorf("%w (%v)", backupfile.ErrDamaged, err)
 }
 
 // loader stores the sections of one backup on this node.
@@ -312,7 +320,7 @@ func (l *loader) loadShard(ctx context.Context, pipeline string, sh consensus.Sh
 		}
 		batch, parseErr := store.ParseBatch(data)
 		if err := cmp.Or(err, parseErr); err != nil {
-			return api.BadData.Errorf("cannot read %s from the backup: %v", describeShard(pipeline, sh), err)
+			return classifyReadError(fmt.Errorf("%s: %w", describeShard(pipeline, sh), err))
 		}
 		if err := local.WriteStaging(ctx, batch); err != nil {
 			return err
