@@ -4,8 +4,9 @@
 // A bad record fails in every process. A broken process, such as one on a broken GPU, fails every record. One failure
 // cannot tell the two apart, so each slot keeps a short history (Slot), and these rules apply:
 //
-//  1. A record that a dead process has not read is not at fault, and uses no attempt.
-//  2. A record that it has read uses an attempt, unless rule 3 or 4 spares it.
+//  1. A record that a dead process has not read is not at fault, and uses no attempt. In a slot with a streak of
+//     failures it does use one, though never its last, so that it comes back alone.
+//  2. A record that it has read uses an attempt, unless rule 3 or 4 spares it, or the exit code states a Cause.
 //  3. If the slot is suspect and another one works, the record is tried there, and only that result counts (Route).
 //  4. If the process has read several records, none of them uses its last attempt, unless they are a batch or have only one.
 //
