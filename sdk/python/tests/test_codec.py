@@ -66,6 +66,8 @@ class CodecTest(unittest.TestCase):
             _codec.encode({"a": [1, {"b": b""}]})
         with self.assertRaisesRegex(TypeError, r"JSON has no tuple as a key, at \.a"):
             _codec.encode({"a": {(1, 2): 3}})
+        with self.assertRaisesRegex(TypeError, r"at \.a"):
+            _codec.encode({"a": pydantic.create_model("Opaque", b=(object, ...))(b=object())})
 
     def test_times_never_become_numbers(self):
         for value in (numpy.timedelta64(1, "ns"), numpy.timedelta64(1, "s"), numpy.datetime64("12000-01-01")):

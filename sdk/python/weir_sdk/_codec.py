@@ -162,7 +162,7 @@ def _normalize(value: object, path: str) -> object:
         return [_normalize(item, f"{path}[{index}]") for index, item in enumerate(value)]
     try:
         converted = _convert(value)
-    except TypeError as error:
+    except (TypeError, ValueError) as error:  # pydantic raises the latter.
         raise TypeError(f"{error}, at {path or '.'}") from None
     return _normalize(converted, path)
 
