@@ -107,8 +107,8 @@ func callPlainly(t *testing.T, f *pipefile.File, importStatement string) string 
 func callThroughRunner(t *testing.T, f *pipefile.File) string {
 	language, interpreter := interpreterOf(t, f)
 	r := f.Roles["m"]
-	argv, variable := language.Command(interpreter, function.Settings{File: r.Exec[0], Name: r.Function.Name, RecordMax: 1024})
-	stdout := output(t, f.Dir, argv, `{"id":1,"attempt":1,"body":"1"}`+"\n", variable)
+	argv, env := language.Command(interpreter, function.Settings{File: r.Exec[0], Name: r.Function.Name, RecordMax: 1024})
+	stdout := output(t, f.Dir, argv, `{"id":1,"attempt":1,"body":"1"}`+"\n", env...)
 	for line := range strings.Lines(stdout) {
 		var response struct{ Body string }
 		if json.Unmarshal([]byte(line), &response) == nil && response.Body != "" {
@@ -118,10 +118,10 @@ func callThroughRunner(t *testing.T, f *pipefile.File) string {
 	return stdout
 }
 
-func output(t *testing.T, dir string, argv []string, stdin, variable string) string {
+func output(t *testing.T, dir string, argv []string, stdin string, env ...string) string {
 	var stderr strings.Builder
 	cmd := exec.CommandContext(t.Context(), argv[0], argv[1:]...)
-	cmd.Dir, cmd.Env, cmd.Stdin, cmd.Stderr = dir, append(os.Environ(), variable), strings.NewReader(stdin), &stderr
+	cmd.Dir, cmd.Env, cmd.Stdin, cmd.Stderr = dir, append(os.Environ(), env...), strings.NewReader(stdin), &stderr
 	stdout, err := cmd.Output()
 	if err != nil {
 		t.Fatalf("%s has failed with %v: %s%s", argv[len(argv)-1], err, stdout, &stderr)

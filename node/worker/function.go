@@ -80,9 +80,9 @@ func (p *program) resolveFunction(cfg Config) error {
 	if cfg.Function.Shipped {
 		settings.MissingFileHint = function.ShippedFileHint
 	}
-	argv, variable := language.Command(interpreter, settings)
+	argv, env := language.Command(interpreter, settings)
 	p.Name += ":" + cfg.Function.Name
-	p.Path, p.Argv, p.Env = argv[0], argv, slices.Clip(append(p.Env, variable))
+	p.Path, p.Argv, p.Env = argv[0], argv, slices.Clip(append(p.Env, env...))
 	return nil
 }
 

@@ -37,6 +37,9 @@ func TestArguments(t *testing.T) {
 		{file: "document.py", source: "def f(d): pass", args: `{"d":1}`, want: "cannot load args do not fit f: *'d'*"},
 		{file: "missing.py", source: "def f(d, limit, context): pass", want: "cannot load *give limit a value under args"},
 		{file: "missing_keyword.py", source: "def f(d, *, limit): pass", want: "cannot load *give limit a value under args"},
+		{file: "missing_flag.py", source: "def f(d, strict: bool): pass", want: "cannot load *give strict a value under args"},
+		{file: "missing_text.py", source: "def f(d, context: str): pass", want: "cannot load *give context a value under args"},
+		{file: "missing_decorated.py", source: passOn + "def f(d, strict: bool): pass", want: "error *missing 1 required*'strict'"},
 		{file: "context_last.py", source: "def f(d, a, c): return [a, c.attempt]", args: `{"a":2}`, want: `out [2,1] | done`},
 		{file: "context_first.py", source: "def f(d, c, a): return [a, c.attempt]", args: `{"a":2}`, want: `out [2,1] | done`},
 		{file: "decorated.py", source: passOn + "def f(d, c): return c.attempt", want: `out 1 | done`},
@@ -75,11 +78,14 @@ func TestArguments(t *testing.T) {
 
 func TestLargestVariableFitsTheLimitOfLinux(t *testing.T) {
 	const maxVariableBytes, pathBytes = 128 << 10, 4 << 10
-	settings := Settings{File: strings.Repeat("a", pathBytes), Args: strings.Repeat(`"`, MaxArgsBytes), MissingFileHint: ShippedFileHint,
-		VariableArgs: []string{strings.Repeat("a", MaxArgsBytes)}}
+	settings := Settings{File: strings.Repeat("a", pathBytes), Args: strings.Repeat("<", MaxArgsBytes), MissingFileHint: ShippedFileHint,
+		VariableArgs: []string{strings.Repeat("<", MaxArgsBytes)}, ProjectDir: strings.Repeat("a", pathBytes)}
 	for _, language := range []*Language{python, javaScript} {
-		if _, variable := language.Command(nil, settings); len(variable) >= maxVariableBytes {
-			t.Errorf("the variable for %s has %d bytes, want fewer than %d", language.Interpreter, len(variable), maxVariableBytes)
+		_, env := language.Command(nil, settings)
+		for _, variable := range env {
+			if len(variable) >= maxVariableBytes {
+				t.Errorf("%.20s for %s has %d bytes, want fewer than %d", variable, language.Interpreter, len(variable), maxVariableBytes)
+			}
 		}
 	}
 }

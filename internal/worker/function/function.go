@@ -1,9 +1,9 @@
 // Package function builds the command that runs a Python or JavaScript function as a program in mode frame.
 //
-// The interpreter gets a one-line script, and the variable WEIR_RUNNER with the role's settings and the source of the
-// language's package in sdk. That package's bootstrap module imports the runner from the variable. The runner loads the
-// user's file, and exchanges frames with weir. Nothing is written to disk, and the runner is no part of the role's
-// fingerprint, so a new release is not an edit.
+// The interpreter gets a one-line script, the source of the language's package in sdk in the variable WEIR_RUNNER, and
+// the role's settings in WEIR_RUNNER_SETTINGS. That package's bootstrap module imports the runner from the variable. The
+// runner loads the user's file, and exchanges frames with weir. Nothing is written to disk, and the runner is no part of
+// the role's fingerprint, so a new release is not an edit.
 //
 // A runner adds messages about itself to the frame protocol. Each is a line that starts with {"runner":
 //
@@ -39,7 +39,7 @@ const (
 	LoadTimeout = 10 * time.Minute
 	// ExitNotLoadable is the exit code of a runner that cannot find or compile its function (EX_CONFIG).
 	ExitNotLoadable = 78
-	// MaxArgsBytes limits Settings.Args. Linux allows 128 KiB for the variable, which also has the runner's source.
+	// MaxArgsBytes limits Settings.Args. Linux allows 128 KiB for a variable, and an escape takes up to six bytes.
 	MaxArgsBytes = 8 << 10
 	// ShippedFileHint is the Settings.MissingFileHint of a role that another machine has sent.
 	ShippedFileHint = "if it lies beside the pipeline file, list it under files, so that weir ships it to this node"
@@ -90,7 +90,6 @@ type Language struct {
 
 	defaultName string   // the function of a reference without a name; "" if a name is required
 	sourceDir   string   // in sdk.Sources
-	commentMark string   // starts the lines that are left out of the runner's source; "" keeps all
 	arguments   []string // the words after the interpreter
 	needsShell  bool     // the runner cannot move its own descriptors
 }
@@ -98,10 +97,9 @@ type Language struct {
 var python = &Language{
 	Interpreter: "python3",
 	sourceDir:   "python/weir_sdk",
-	commentMark: "# ",
 	// The script first removes the working directory from sys.path, where a user's file could hide a standard module.
 	arguments: []string{"-c", `import sys; sys.path[:] = filter(None, sys.path); import json, os; ` +
-		`_sources = json.loads(os.environ["WEIR_RUNNER"])["sources"]; ` +
+		`_sources = json.loads(os.environ["WEIR_RUNNER"]); ` +
 		`exec(_sources["_greeting.py"]); exec(_sources["_bootstrap.py"])`},
 }
 
@@ -110,9 +108,9 @@ var javaScript = &Language{
 	defaultName: "default",
 	sourceDir:   "js/src",
 	needsShell:  true, // Node has no dup2.
-	arguments: []string{"-e", `{ const payload = JSON.parse(process.env.WEIR_RUNNER); eval(payload.sources["greeting.js"]); ` +
-		`import("data:text/javascript," + encodeURIComponent(payload.sources["bootstrap.js"]))` +
-		`.then((bootstrap) => bootstrap.start(payload)) }`},
+	arguments: []string{"-e", `{ const sources = JSON.parse(process.env.WEIR_RUNNER); eval(sources["greeting.js"]); ` +
+		`import("data:text/javascript," + encodeURIComponent(sources["bootstrap.js"]))` +
+		`.then((bootstrap) => bootstrap.start(sources)) }`},
 }
 
 var languageBySuffix = map[string]*Language{
@@ -172,35 +170,19 @@ func ParseReference(reference string) (file, name string, err error) {
 	return file, name, nil
 }
 
-// Command returns the arguments that start the runner with an interpreter, and the NAME=VALUE that its environment needs.
-func (l *Language) Command(interpreter []string, settings Settings) (argv []string, variable string) {
+// Command returns the arguments that start the runner with an interpreter, and the variables that its environment needs.
+func (l *Language) Command(interpreter []string, settings Settings) (argv, env []string) {
 	sources := make(map[string]string)
 	files, _ := fs.Glob(sdk.Sources, l.sourceDir+"/*") // Neither embedded files nor these types can cause an error.
 	for _, file := range files {
 		text, _ := sdk.Sources.ReadFile(file)
-		sources[path.Base(file)] = withoutCommentLines(string(text), l.commentMark)
+		sources[path.Base(file)] = string(text)
 	}
-	var payload strings.Builder
-	encoder := json.NewEncoder(&payload)
-	encoder.SetEscapeHTML(false)
-	_ = encoder.Encode(struct {
-		Sources  map[string]string `json:"sources"`
-		Settings Settings          `json:"settings"`
-	}{sources, settings})
+	sourcesJSON, _ := json.Marshal(sources)
+	settingsJSON, _ := json.Marshal(settings)
+	env = []string{"WEIR_RUNNER=" + string(sourcesJSON), "WEIR_RUNNER_SETTINGS=" + string(settingsJSON)}
 	label := settings.File + ":" + settings.Name // only for readers of ps
-	return slices.Concat(l.wrapper(settings), interpreter, l.arguments, []string{label}), "WEIR_RUNNER=" + strings.TrimSpace(payload.String())
-}
-
-// withoutCommentLines empties the lines that have only a comment, because the size of a variable is limited. The other lines
-// keep their numbers.
-func withoutCommentLines(source, commentMark string) string {
-	lines := strings.Split(source, "\n")
-	for i, line := range lines {
-		if commentMark != "" && strings.HasPrefix(strings.TrimLeft(line, " "), commentMark) {
-			lines[i] = ""
-		}
-	}
-	return strings.Join(lines, "\n")
+	return slices.Concat(l.wrapper(settings), interpreter, l.arguments, []string{label}), env
 }
 
 // wrapper returns the words before the interpreter: a shell that moves the protocol to descriptors 3 and 4, where no

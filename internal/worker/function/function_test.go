@@ -11,6 +11,7 @@ import (
 	"strings"
 	"testing"
 
+	"weir/internal/failure/deadreason"
 	"weir/internal/tier"
 )
 
@@ -63,6 +64,8 @@ var conversations = []struct {
 		{body: `"fail"`, want: `error *Error: broken*`},
 		{body: `"verbose"`, want: `error *testdata/tasks.*`},
 		{body: `"unencodable"`, want: `poison *cannot be encoded*at .field*`},
+		{body: `"function"`, want: `poison *JSON has no function, at .field*`},
+		{body: `"nested drop"`, want: `poison *JSON has no *, at .field*`},
 		{body: `"opaque"`, want: `poison *JSON has no Opaque, at .list[1].field*`},
 		{body: `"exception"`, want: `poison *JSON has no *Error, at .field*`},
 		{body: `"retry group"`, want: `retry *later*`},
@@ -314,6 +317,35 @@ func writeFiles(t *testing.T, files map[string]string) string {
 	return dir
 }
 
+func TestCauseOfJavaScriptErrorHasItsTypeAndFirstLine(t *testing.T) {
+	t.Parallel()
+	const source = `const changes = [{}, { toString() { return this.message } }, { stack: "" }];
+export function f(i) { throw Object.assign(new Error("first\n\nTypeError: last"), { name: "Invalid" }, changes[i]) }`
+	var requests strings.Builder
+	for i := range 3 {
+		fmt.Fprintf(&requests, `{"id":%d,"attempt":1,"body":"%d"}`+"\n", i+1, i)
+	}
+	dir := writeFiles(t, map[string]string{"f.mjs": source})
+	stdout, _, _ := runRunner(t, dir, Settings{File: "f.mjs", Name: "f"}, requests.String())
+	responses := describeResponses(t, stdout)
+	for i, want := range []string{"Invalid: first", "Invalid: first", "Invalid: first*"} {
+		reason := strings.TrimPrefix(strings.Join(responses[i+1], ""), "error ")
+		if got := deadreason.Split(reason).Cause; !matches(want, got) {
+			t.Errorf("the cause of %q is %q, want %q", reason, got, want)
+		}
+	}
+}
+
+func TestMethodsOfCommonJSKeepTheirObject(t *testing.T) {
+	t.Parallel()
+	const source = `module.exports = { rate: 2, f(d, c) { return this.rate * c.attempt }, close() { console.log(this.rate) } }`
+	dir, settings := writeFiles(t, map[string]string{"f.cjs": source}), Settings{File: "f.cjs", Name: "f", RecordMax: 1024}
+	stdout, stderr, _ := runRunner(t, dir, settings, `{"id":1,"attempt":3,"body":"1"}`+"\n")
+	if !strings.Contains(stdout, `"body":"6"`) || stderr != "2\n" {
+		t.Errorf("got %q and the print %q, want the result 6 and the print 2", stdout, stderr)
+	}
+}
+
 // runnerCommand returns the command of a runner, with the default interpreter unless one is given.
 func runnerCommand(t *testing.T, dir string, settings Settings, interpreter ...string) *exec.Cmd {
 	language, err := LanguageOf(settings.File)
@@ -324,9 +356,9 @@ func runnerCommand(t *testing.T, dir string, settings Settings, interpreter ...s
 		interpreter = []string{language.Interpreter}
 	}
 	tier.Need(t, language.Interpreter)
-	argv, variable := language.Command(interpreter, settings)
+	argv, env := language.Command(interpreter, settings)
 	cmd := exec.CommandContext(t.Context(), argv[0], argv[1:]...)
-	cmd.Dir, cmd.Env = dir, append(os.Environ(), variable)
+	cmd.Dir, cmd.Env = dir, append(os.Environ(), env...)
 	return cmd
 }
 

@@ -1,6 +1,6 @@
 // The entry point of a worker process, which makes the copy of this package in weir's binary importable.
 //
-// weir passes the modules' source and the role's settings in the variable WEIR_RUNNER, and imports this file from a data
+// weir passes the modules' source and the role's settings in two variables, and imports this file from a data
 // URL. Its resolve hook turns the other files into data URLs too. An import of weir-sdk finds those, unless the package is
 // installed. There is no load hook, because some releases of Node give CommonJS a reduced require as soon as one exists.
 
@@ -84,8 +84,10 @@ function dataURLOf(name) {
   return DATA_URL_PREFIX + encodeURIComponent(`${embedded.sources[name]}\n//# sourceURL=${BASE_URL}${name}`);
 }
 
-/** @param {{sources: Record<string, string>, settings: import("./calls.js").Settings}} payload */
-export async function start({ sources, settings }) {
+/** @param {Record<string, string>} sources */
+export async function start(sources) {
+  /** @type {import("./calls.js").Settings} */
+  const settings = JSON.parse(String(process.env.WEIR_RUNNER_SETTINGS));
   removeTracesOfEval();
   const isInstalled = isInstalledFor(settings.file);
   const imports = settings.reports_imports ? new MessageChannel() : undefined;
@@ -109,6 +111,9 @@ export async function start({ sources, settings }) {
 /** Makes the process look as if Node had started it with a file. */
 function removeTracesOfEval() {
   delete process.env.WEIR_RUNNER;
+  delete process.env.WEIR_RUNNER_SETTINGS;
+  // A module resolves this path to find out whether it is the main one, so the path must exist, and must not be its own.
+  process.argv[1] = process.execPath;
   // A library would take an ES module for CommonJS by these globals.
   for (const name of ["module", "exports", "require", "__filename", "__dirname"]) {
     Reflect.deleteProperty(globalThis, name);

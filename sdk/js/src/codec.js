@@ -60,6 +60,9 @@ export function encode(value) {
  */
 function convert(_key, value) {
   if (typeof value === "bigint") return `${BIGINT_PREFIX}${value}`;
+  if (typeof value === "function" || typeof value === "symbol") {
+    throw new Unrepresentable(`JSON has no ${typeof value}`);
+  }
   if (typeof value !== "object" || value === null || Array.isArray(value) || isPlainObject(value)) return value;
   if (isTypedArray(value) || types.isSet(value)) return [...value];
   if (types.isMap(value)) {

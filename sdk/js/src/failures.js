@@ -41,6 +41,7 @@ function membersOf(error) {
 export function formatError(error, missingFileHint) {
   if (!(error instanceof Error)) return shorten(inspect(error, { breakLength: Infinity }));
   let message = String(error);
+  if (!message.startsWith(error.name)) message = `${error.name}: ${message}`; // The class has its own toString.
   let cause = error.cause ?? membersOf(error)[0];
   for (let depth = 0; cause instanceof Error && depth < MAX_CAUSES; depth++) {
     message += `: ${cause.message}`;
@@ -49,6 +50,8 @@ export function formatError(error, missingFileHint) {
   if (missingFileHint && isMissingFile(error)) message += `; ${missingFileHint}`;
   const lines = String(error.stack).split("\n");
   const stack = lines.filter((line) => line.startsWith("    at ") && !INTERNAL_FRAME.test(line));
+  // As the cause, weir shows the last line that is not indented, or without a stack the last line.
+  message = message.replaceAll(/\r?\n/g, stack.length > 0 ? "\n  " : " ");
   return shorten([message, ...stack].join("\n"));
 }
 

@@ -23,8 +23,11 @@ export async function loadTarget(settings) {
     const names = Object.keys(exports).join(", ") || "nothing";
     throw new NotLoadable(`${file} exports no function as '${name}': it exports ${names}`);
   }
+  // A function of CommonJS is a method of its exports, and may use them as this.
+  const commonJS = Object(exports.default);
   return {
-    workerFunction: /** @type {import("./calls.js").WorkerFunction} */ (target),
+    /** @type {import("./calls.js").WorkerFunction} */
+    workerFunction: target.bind(commonJS[name] === target ? commonJS : undefined),
     /**
      * Returns the method `close` of the function and the export `close` of the module, where they exist.
      * @returns {(() => unknown)[]}
@@ -32,7 +35,9 @@ export async function loadTarget(settings) {
     closeFunctions() {
       const candidates = new Set(["close" in target ? target.close : undefined, exports.close]);
       return [...candidates].flatMap((close) =>
-        typeof close === "function" && close !== target ? [() => close.call(target)] : [],
+        typeof close === "function" && close !== target
+          ? [() => close.call(commonJS.close === close ? commonJS : target)]
+          : [],
       );
     },
   };

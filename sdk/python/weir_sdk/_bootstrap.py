@@ -1,6 +1,6 @@
 """The entry point of a worker process, which makes the copy of this package in weir's binary importable.
 
-weir passes the modules' source and the role's settings in the variable WEIR_RUNNER. The runner is imported under a
+weir passes the modules' source and the role's settings in two variables. The runner is imported under a
 private name, so it always matches the binary. `import weir_sdk` finds the same source, unless the package is installed.
 """
 
@@ -42,11 +42,11 @@ def _file_name(module_name: str) -> str:
 
 
 if __name__ == "__main__":
-    _payload = json.loads(os.environb.pop(b"WEIR_RUNNER"))  # The text is UTF-8, whatever the locale.
-    sys.meta_path.append(_EmbeddedImporter(_payload["sources"]))
+    _settings = json.loads(os.environb.pop(b"WEIR_RUNNER_SETTINGS"))  # The text is UTF-8, whatever the locale.
+    sys.meta_path.append(_EmbeddedImporter(json.loads(os.environb.pop(b"WEIR_RUNNER"))))
     # The runner's modules are never garbage, so no collection needs to visit them: neither now, nor at the exit.
     gc.disable()
     _runner = import_module(f"{_RUNNER_PACKAGE}._runner")
     gc.freeze()
     gc.enable()
-    _runner.main(_payload["settings"])
+    _runner.main(_settings)

@@ -14,9 +14,10 @@ from collections.abc import Awaitable, Callable
 from functools import partial
 from typing import Any
 
-_SCALAR_ANNOTATION = re.compile(r"(?:(?:typing\.)?Optional\[|None \| )?(int|float|bool)(?:\]| \| None)?")
+_SCALAR_ANNOTATION = re.compile(r"(?:(?:typing\.)?Optional\[|None \| )?(int|float|bool|str)(?:\]| \| None)?")
 _BOOLEANS = {"true": True, "1": True, "false": False, "0": False}
 _PARSERS: dict[str, Callable[[str], object]] = {
+    "str": str,
     "int": int,
     "float": float,
     "bool": lambda text: _BOOLEANS[text.lower()],
@@ -59,13 +60,14 @@ class Parameters:
         except TypeError:
             raise ImportError(usage) from None
         function = partial(self._function, **keywords) if keywords else self._function
+        may_take_context = len(unfilled) == 1 and _may_be_context(unfilled[0])
         if self._is_decorated:  # The decorator may supply any parameter that is not declared as the context.
             declared = list(filter(_declares_context, unfilled))
-            if not declared and len(unfilled) == 1 and self._follows(len(positional), unfilled[0]):
+            if not declared and may_take_context and self._follows(len(positional), unfilled[0]):
                 return _ContextOnDemand(function, unfilled[0].name), True
             unfilled = declared
         missing = [parameter.name for parameter in unfilled if not _declares_context(parameter)]
-        if len(unfilled) > 1 or (missing and unfilled[0].kind is inspect.Parameter.KEYWORD_ONLY):
+        if len(unfilled) > 1 or (missing and not may_take_context):
             raise ImportError(f"{usage}: give {', '.join(missing) or 'the rest'} a value under args")
         if unfilled and not self._follows(len(positional), unfilled[0]):
             key = unfilled[0].name
@@ -142,7 +144,13 @@ def _signature_of(function: Callable[..., object]) -> tuple[inspect.Signature, b
 
 
 def _declares_context(parameter: inspect.Parameter) -> bool:
-    return parameter.name.lstrip("_") in ("context", "ctx") or "Context" in str(parameter.annotation)
+    has_name = parameter.name.lstrip("_") in ("context", "ctx") or "Context" in str(parameter.annotation)
+    return has_name and _scalar_type_of(parameter) not in _PARSERS
+
+
+def _may_be_context(parameter: inspect.Parameter) -> bool:
+    """Report whether a parameter gets the context without declaring it. As a bool, the context would be true."""
+    return parameter.kind is not parameter.KEYWORD_ONLY and _scalar_type_of(parameter) not in _PARSERS
 
 
 def _scalar_type_of(parameter: inspect.Parameter | None) -> str:

@@ -21,6 +21,8 @@ export function act(doc) {
   }
   if (doc === "values") return [NaN, -Infinity, new Float32Array([0.5]), new Date("2030-01-02"), 2n ** 70n];
   if (doc === "unencodable") return { field: Promise.resolve() };
+  if (doc === "function") return { field: doc.trim };
+  if (doc === "nested drop") return { field: DROP };
   if (doc === "opaque") return { list: [{}, { field: new (class Opaque {})() }] };
   if (doc === "exception") return { field: Object.assign(new Error("broken"), { code: 1 }) };
   if (doc === "retry group") throw new AggregateError([new Retry("later"), new AggregateError([new Retry("later")])]);

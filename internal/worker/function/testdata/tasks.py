@@ -42,6 +42,10 @@ def act(doc):
         return [float("nan"), -float("inf"), array.array("f", [0.5]), datetime.date(2030, 1, 2), 2**70]
     if doc == "unencodable":
         return {"field": object()}
+    if doc == "function":
+        return {"field": act}
+    if doc == "nested drop":
+        return {"field": DROP}
     if doc == "opaque":
         return {"list": [{}, {"field": type("Opaque", (), {})()}]}
     if doc == "exception":
