@@ -155,11 +155,12 @@ func Open(cfg Config) (s *Session, err error) {
 	if err == nil {
 		s.secret, err = cfg.FindSecret(s.Dir)
 	}
-	if err == nil && cfg.Plan.RunMode().Place == plan.RemoteCluster {
-		s.callerDir, err = s.Dir.CreateCallerDir(s.secret)
-	}
 	if err == nil {
 		err = s.Dir.BeginRun(verdict)
+	}
+	// BeginRun comes first, because it would take the caller's directory for that of an earlier run.
+	if err == nil && cfg.Plan.RunMode().Place == plan.RemoteCluster {
+		s.callerDir, err = s.Dir.CreateCallerDir(s.secret)
 	}
 	if err == nil {
 		err = s.prepareUpsertCheck() // At the end, checkStaleRows looks for rows of earlier runs that this one did not replace.
