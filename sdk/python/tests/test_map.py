@@ -21,6 +21,10 @@ def slow_first(n):
     return DROP if n % 3 == 2 else n
 
 
+def iterate(n):
+    return iter(range(n))
+
+
 def invert(n):
     return 1 / n
 
@@ -48,6 +52,9 @@ class MapTest(unittest.TestCase):
 
     def test_large_item(self):
         self.assertEqual([len(text) for text in weir_sdk.map(identity, ["x" * 2**20], record_max="4MiB")], [2**20])
+
+    def test_iterator_fails_before_its_first_value(self):
+        self.assertRaisesRegex(WeirError, "(?s)item 0 failed.*return a list", next, weir_sdk.map(iterate, [2]))
 
     def test_order(self):
         self.assertEqual(list(weir_sdk.map(slow_first, range(6), procs=2)), [0, 1, None, 3, 4, None])

@@ -6,6 +6,7 @@ A record gets no output until all of its calls have succeeded, so that weir can 
 from __future__ import annotations
 
 import inspect
+import os
 import types
 from collections.abc import AsyncIterator, Coroutine, Generator, Iterator
 from time import monotonic
@@ -170,6 +171,8 @@ class Caller:
             result = await result
         if not isinstance(result, (Iterator, AsyncIterator)):
             return [self._to_output(item) for item in (_batch_items(result) if is_batch else [result])]
+        if not is_batch and os.environ.get("WEIR_PIPELINE", "").startswith("weir-sdk-map"):
+            raise BadDocument("map needs one result for each item: return a list instead of an iterator")
         outputs, total_chars = [], 0
 
         def add(item: object) -> None:
