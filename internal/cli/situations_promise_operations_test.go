@@ -188,8 +188,8 @@ func (s *promiseScenario) addInputAndResume() {
 	s.launch("--allow-duplicates")
 }
 
-// savingTime is how long before a kill a call must have finished, so that it may not be repeated. The manual promises
-// 100 ms, and the rest is for a busy machine. The promise is one of time, so there is no state to wait for.
+// savingTime is how long before a kill a call must have finished, so that it may not be repeated. The manual's
+// promise (afterKill) is one of time, so there is no state to wait for.
 const savingTime = 2 * time.Second
 
 func (s *promiseScenario) killDuringCall() {
