@@ -50,6 +50,7 @@ func (d *Dir) Decide(request rerun.Request, responses rerun.StoredResponses, rep
 		p = d.planWithPreviousFraming(prev)
 	}
 	cur := initialResumeState(p)
+	d.current = cur
 	if facts.New = rerun.FingerprintOf(p); !request.FromStart {
 		facts.Directory = d.directoryFacts(p, prev, cur)
 		facts.Progress.Insertable = rerun.InsertableSteps(p)

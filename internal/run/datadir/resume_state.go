@@ -201,7 +201,10 @@ func (d *Dir) BeginRun(verdict rerun.Verdict) error {
 	}
 	// If the previous run is unfinished, keep splitting the input into the same records, so that their IDs stay the same.
 	d.plan = d.planWithPreviousFraming(prev)
-	cur := initialResumeState(d.plan)
+	cur := d.current
+	if verdict.Action != rerun.Continue || !cur.Open { // Otherwise Decide has just listed the same files.
+		cur = initialResumeState(d.plan)
+	}
 	cur.Basis, cur.AuditFailed, cur.CloseFailed = &verdict.Basis, prev.AuditFailed, prev.CloseFailed
 	// Keep only the roles that still exist in the new plan.
 	cur.Emitted = prev.retainedRoles(verdict.Basis, prev.Emitted)

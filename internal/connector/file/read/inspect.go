@@ -33,7 +33,7 @@ type inputInspection struct {
 	// will therefore read the file there again.
 	unmatched map[departedFile]bool
 	unchanged map[uint32]bool // statHash of each file that was read to its end
-	catalog   catalog
+	catalog   func() catalog  // loads it on the first call
 }
 
 // InspectInput implements connector.InputInspector. The tap must not be in use, and must have no cfg.LedgerDir.
@@ -45,12 +45,12 @@ func (pm positionMigrator) InspectInput(ctx context.Context, query connector.Inp
 		return result
 	}
 	isComplete := in.loadProgress(ctx, query)
-	in.addPathsBeforeMove()
-	in.collectChangedText(ctx, query.RereadOnly)
-	if len(in.unmatched) > 0 {
-		in.catalog = loadCatalog(query.HistoryDirs)
-	}
+	in.catalog = sync.OnceValue(func() catalog { return loadCatalog(query.HistoryDirs) })
 	readsInPasses := pm.format == formatPass && pm.ranges == nil
+	if !readsInPasses || !query.RereadOnly {
+		in.indexFilesByPath()
+		in.collectChangedText(ctx, query.RereadOnly)
+	}
 	if readsInPasses {
 		next := in.planNextPass(ctx, query.Progress)
 		result.Reread, result.HasNewInput = next.RereadFiles(), isComplete && len(next.tasks) > 0
@@ -74,7 +74,7 @@ func (pm positionMigrator) InspectInput(ctx context.Context, query connector.Inp
 	var rotations rotationFinder
 	unnamed, isMissingAt := 0, make(map[string]bool)
 	for old, isExpected := range in.unmatched {
-		entry, isSameText := in.catalog.find(old)
+		entry, isSameText := in.catalog().find(old)
 		f, hasSuccessor := in.fileAtPath[old.pathHash]
 		var overlaps, isCorrection bool
 		// A log may have been rotated a thousand times, and one missing version is enough.
@@ -121,12 +121,15 @@ func (in *inputInspection) planNextPass(ctx context.Context, progress []connecto
 	old := in.nextHistory(ctx, progress)
 	p := &pass{
 		tap: &filesTap{cfg: in.tap.cfg}, storeView: in.storeView, listing: new(fileListing), files: in.files,
-		oldEntries: old.files, history: readHistory{files: make(map[uint64]historyEntry)}, catalog: in.catalog,
+		oldEntries: old.files, history: readHistory{files: make(map[uint64]historyEntry)},
 	}
 	p.tap.isGuarded.Store(true)
 	p.selectCandidates(old)
 	_ = p.matchEntries(ctx) // fails only if ctx is done, and addTask then fails too
 	for _, f := range p.candidates {
+		if _, isKnown := p.history.files[f.pathHash]; isKnown {
+			p.catalog = in.catalog()
+		}
 		if p.addTask(ctx, f) != nil { // A file that cannot be compared may have been replaced.
 			p.tasks = append(p.tasks, fileTask{listedFile: f, replaced: true})
 		}
@@ -167,10 +170,6 @@ func (in *inputInspection) listFiles(ctx context.Context) error {
 	if in.storeView = in.tap.newObjectView(in.files); in.storeView != nil {
 		in.storeView.ctx = ctx
 	}
-	in.fileAtPath = make(map[uint32]listedFile, len(in.files))
-	for _, f := range in.files {
-		in.fileAtPath[uint32(f.pathHash)] = f
-	}
 	return nil
 }
 
@@ -191,14 +190,14 @@ func (in *inputInspection) loadProgress(ctx context.Context, query connector.Inp
 	return isComplete
 }
 
-// addPathsBeforeMove also lists each file in in.fileAtPath under the path that it had before its folder was moved.
-func (in *inputInspection) addPathsBeforeMove() {
+// indexFilesByPath fills in.fileAtPath, where each file also has the path that it had before its folder was moved.
+func (in *inputInspection) indexFilesByPath() {
+	in.fileAtPath, in.listedPaths = make(map[uint32]listedFile, len(in.files)), make(map[uint64]bool, len(in.files))
+	for _, f := range in.files {
+		in.fileAtPath[uint32(f.pathHash)], in.listedPaths[f.pathHash] = f, true
+	}
 	if in.storeView != nil {
 		return
-	}
-	in.listedPaths = make(map[uint64]bool)
-	for _, f := range in.files {
-		in.listedPaths[f.pathHash] = true
 	}
 	in.inferDirMoves(in.files)
 	for _, move := range in.moves {
@@ -263,7 +262,7 @@ func (in *inputInspection) matchPrefixes(ctx context.Context, f listedFile) {
 	mayBeCopy := f.object == nil && (!in.unchanged[f.statHash] || len(in.baseDirs) > 1)
 	candidates := slices.DeleteFunc(slices.Collect(maps.Keys(in.unmatched)), func(old departedFile) bool {
 		isSameFile := old.pathHash == uint32(f.pathHash) || old.inodeHash != 0 && old.inodeHash == identity.inodeHash
-		wasReadSeparately := in.catalog.byPath[uint32(f.pathHash)].To == old.textID() && old.pathHash != uint32(f.pathHash) &&
+		wasReadSeparately := in.catalog().byPath[uint32(f.pathHash)].To == old.textID() && old.pathHash != uint32(f.pathHash) &&
 			!(in.tap.cfg.Files && isSameFile) // A whole file is read again after a rename.
 		return wasReadSeparately || !mayBeCopy && !isSameFile && old.size != f.size && old.pathHash != identity.logPathHash
 	})
