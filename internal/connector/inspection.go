@@ -41,6 +41,9 @@ type InputChanges struct {
 	Misplaced []string
 	// Renamed lists the files that were read under another name.
 	Renamed []string
+	// Copied lists the files that the tap takes for new, although they start with the text of one that it no longer lists.
+	// InputQuery.RereadOnly leaves it incomplete.
+	Copied []string
 	// Deleted is the part of Inspection.Missing that was neither replaced in place, nor has only left the tap's pattern.
 	Deleted []string
 }

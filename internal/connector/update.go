@@ -39,4 +39,6 @@ type WrittenFiles struct {
 	HasRecord bool     // the sink's own record of them exists
 	Missing   []string // the paths of those that are gone, or are known to be truncated
 	Bytes     int64    // the total size of the others
+	// JournalDigest changes whenever any run writes the files. It is 0 if there is no journal, or if runs only add files.
+	JournalDigest uint64
 }

@@ -7,6 +7,7 @@ import (
 	"crypto/sha256"
 	"fmt"
 	"maps"
+	"path/filepath"
 	"slices"
 	"strings"
 
@@ -47,17 +48,47 @@ func (f *File) ResultSettings(role string) responsecache.Digests {
 			}
 		}
 	}
+	if f.NeedsEnvironment(role) && f.project.Setup != "" {
+		add("project.setup", f.project.Setup)
+	}
+	return digests
+}
+
+// CredentialDigests returns a digest of each variable of a program or an endpoint that is named like a credential. The digests
+// are too short to identify a secret.
+func (f *File) CredentialDigests(role string) responsecache.Digests {
+	r, values, digests := f.Roles[role], f.Variables(role), make(responsecache.Digests)
+	for name, value := range r.Env {
+		values[name] = string(value)
+	}
+	for name, value := range values {
+		if (r.runsProgram() || r.HTTP != nil) && urltemplate.IsCredentialName(name) {
+			sum := sha256.Sum256([]byte(value))
+			digests[name] = fmt.Sprintf("%x", sum[:2])
+		}
+	}
 	return digests
 }
 
 // ResultFiles hashes the files that a role's results may depend on, except for the modules of a function. Program has those
-// that the role certainly does not write: its source files, its lookup table, and the files that it lists.
+// that the role certainly does not write: its source files, its lookup table, the project's lock files, and the files that it lists.
 func (f *File) ResultFiles(role string) responsecache.Snapshot {
 	r, files := f.Roles[role], responsecache.Snapshot{Program: make(responsecache.Digests)}
 	if table := r.stepTraits().Table; table != nil && table.Path != "" && !(table.Database && f.isInputOrOutput(table.Path)) {
 		files.Program[table.Path] = f.versionDigest(table.Path)
 		if wal := table.Path + "-wal"; table.Database && f.statFile(wal).size > 0 { // SQLite keeps its newest rows there.
 			files.Program[wal] = f.versionDigest(wal)
+		}
+	}
+	if f.NeedsEnvironment(role) {
+		for name, digest := range f.LockFileDigests() {
+			files.Program[filepath.Join(f.project.Dir, name)] = digest
+		}
+	}
+	if program := r.sinkTraits().Program; program.IsSet() { // Any other file that a sink names may be its output.
+		scripts, _ := f.WithRole(role, Role{Exec: program.Exec, Sh: program.Sh}).commandPaths(role)
+		for _, name := range scripts {
+			files.Program[name] = f.versionDigest(name)
 		}
 	}
 	if !r.runsProgram() {

@@ -5,6 +5,7 @@ package pipefile
 
 import (
 	"crypto/sha256"
+	"encoding/json"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -89,7 +90,7 @@ func (f *File) UntrackedFiles(role string) []string {
 	})
 }
 
-// commandPaths returns the existing scripts, and the other files and directories, that a role's command or env names. The
+// commandPaths returns the existing scripts, and the other files and directories, that a role's command, env or args names. The
 // names have the form that responsecache.Digests describes.
 func (f *File) commandPaths(role string) (scripts, others []string) {
 	r, dir := f.Roles[role], f.Dir
@@ -105,6 +106,13 @@ func (f *File) commandPaths(role string) (scripts, others []string) {
 	}
 	for _, value := range r.Env {
 		add(string(value), false)
+	}
+	if r.Function != nil {
+		var args any
+		_ = json.Unmarshal([]byte(r.Function.Args), &args) // fails only if there are none
+		for _, text := range stringsIn(args) {
+			add(text, false)
+		}
 	}
 	for _, match := range assignmentPattern.FindAllStringSubmatch(r.Sh, -1) { // Shell assignments count like env.
 		if !namesCredential(match[1]) && !excluded["$"+match[1]] {
@@ -139,6 +147,25 @@ func (f *File) commandPaths(role string) (scripts, others []string) {
 		}
 	}
 	return configkey.SortedUnique(scripts), configkey.SortedUnique(others)
+}
+
+// stringsIn returns the strings at any depth of a JSON value, except under the name of a credential.
+func stringsIn(value any) (all []string) {
+	switch value := value.(type) {
+	case string:
+		return []string{value}
+	case []any:
+		for _, item := range value {
+			all = append(all, stringsIn(item)...)
+		}
+	case map[string]any:
+		for name, item := range value {
+			if !namesCredential(name) {
+				all = append(all, stringsIn(item)...)
+			}
+		}
+	}
+	return all
 }
 
 // commandWords returns the words of each program in the role's command.

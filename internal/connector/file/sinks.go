@@ -69,7 +69,8 @@ func InspectWritten(template string, o connector.SinkOptions, pipeline string, n
 		if err != nil {
 			return all, err
 		}
-		all = connector.WrittenFiles{HasRecord: all.HasRecord || written.HasRecord, Missing: append(all.Missing, written.Missing...), Bytes: all.Bytes + written.Bytes}
+		all.HasRecord, all.Missing = all.HasRecord || written.HasRecord, append(all.Missing, written.Missing...)
+		all.Bytes, all.JournalDigest = all.Bytes+written.Bytes, all.JournalDigest+written.JournalDigest
 	}
 	return all, nil
 }

@@ -144,3 +144,13 @@ func TestPlainRunRecordsEditOnlyIfItReads(t *testing.T) {
 		}
 	}
 }
+
+func TestPlainRunRecordsForgottenResponses(t *testing.T) {
+	f := factsAfterRun(t, copyPipeline, copyPipeline)
+	f.Responses = StoredResponses{{Role: "pick", Forget: true}}
+	f.Results.Recorded = new(Decide(f).Provenance)
+	f.Update, f.Responses = true, StoredResponses{}
+	if v := Decide(f); v.Action != StartOver {
+		t.Errorf("got %q, want a start over, since the output still has the forgotten responses", v.Summary)
+	}
+}

@@ -38,6 +38,11 @@ func (f Facts) findings() (all []Finding) {
 			all = append(all, find(name)...)
 		}
 	}
+	for _, responses := range f.Responses {
+		if responses.Forget {
+			all = append(all, newFinding("--forget repeats the calls of role %s", responses.Role).asDoubt())
+		}
+	}
 	// After a run that has failed before its first result, only lines that were filtered out may be affected.
 	for i := range all {
 		all[i].IsDoubt = all[i].IsDoubt || f.Directory.Unfinished && !f.hasUsed(func(r StoredRole) bool { return r.Kind == plan.KindSink || r.Keeps != "" })
@@ -98,7 +103,7 @@ func (f Facts) findChangedInput(tap string) (all []Finding) {
 	ordered, usesNames := orderedRole(p, tap), p.File().Roles[tap].Origin || p.TapConfig(tap, p.File().Roles[tap].Records).NamesFiles ||
 		r.Versions[tap].Settings["tap.hive"] != ""
 	if inspection := f.Inspections[tap]; r.hasOtherSelection(tap) {
-		if finding := newFinding("role %s reads other files than before", tap); len(inspection.Missing) > 0 {
+		if finding := newFinding("role %s reads other files than before", tap); len(inspection.Missing)+len(inspection.Changes.Copied) > 0 {
 			all = append(all, finding)
 		} else if !inspection.Verified || ordered != "" || usesNames {
 			all = append(all, finding.asDoubt())
@@ -153,13 +158,18 @@ func (f Facts) findChangedOutput(sink string) []Finding {
 	r, p, output := f.Results, f.Results.Plan, f.Results.Outputs[sink]
 	recordedBytes, isMeasured := r.Recorded.OutputBytes[sink]
 	// A run that is not finished has added to the output, and so may others with append. Merging can shrink a Parquet file.
-	mayHaveGrown := f.Directory.Unfinished || isMeasured && p.File().Roles[sink].Sink != nil && p.File().Roles[sink].Sink.Append
+	appends := p.File().Roles[sink].Sink != nil && p.File().Roles[sink].Sink.Append
+	mayHaveGrown := f.Directory.Unfinished || appends
 	mayHaveShrunk := f.Directory.Unfinished && p.Traits(sink).Sink.HoldsAcks
+	recordedJournal := r.Recorded.JournalDigests[sink]
+	hasOtherJournal := recordedJournal != 0 && output.JournalDigest != 0 && output.JournalDigest != recordedJournal
 	switch {
 	case len(output.Missing) > 0 && !isRedoneByFile(p, sink):
 		return []Finding{newFinding("output of role %s is missing from %s", sink, formatSorted(output.Missing))}
 	case isMeasured && (output.Bytes < recordedBytes && !mayHaveShrunk || output.Bytes > recordedBytes && !mayHaveGrown):
 		return []Finding{newFinding("the output of role %s was modified", sink)}
+	case hasOtherJournal && !appends:
+		return []Finding{newFinding("another run has written the output of role %s", sink)}
 	}
 	return nil
 }

@@ -46,6 +46,10 @@ type Provenance struct {
 	Reported []string `json:"reported,omitempty"`
 	// OutputBytes has the size of each file sink's output at the end of the last finished run.
 	OutputBytes map[string]int64 `json:"output_bytes,omitempty"`
+	// JournalDigests has each file sink's connector.WrittenFiles.JournalDigest at the end of the last run, unless that was killed.
+	JournalDigests map[string]uint64 `json:"journal_digests,omitempty"`
+	// Filled lists the sinks that have written to a table or a bucket, which must therefore not be empty.
+	Filled []string `json:"filled,omitempty"`
 	// Listing describes the input files at the start of the last run.
 	Listing Listing `json:"listing,omitzero"`
 }
@@ -57,6 +61,9 @@ type RoleVersion struct {
 	Modules responsecache.Digests `json:"modules,omitempty"`
 	// Selection is a digest of a tap's selectionKeys, which are then not among the Settings.
 	Selection string `json:"selection,omitempty"`
+	// Credentials has the values that the Settings leave out because of their names. An update warns of the first change
+	// of each, and then forgets it.
+	Credentials responsecache.Digests `json:"credentials,omitempty"`
 	// Outputs lists the Surroundings that have changed during a run, which the role is therefore taken to write.
 	Outputs []string `json:"outputs,omitempty"`
 }
@@ -79,7 +86,7 @@ func ListingOf(paths []string) Listing {
 func VersionsOf(p *plan.Plan) map[string]RoleVersion {
 	versions, index := make(map[string]RoleVersion), p.File().Pipeline.Index()
 	for _, name := range p.Roles() {
-		v := RoleVersion{Snapshot: p.File().ResultFiles(name)}
+		v := RoleVersion{Snapshot: p.File().ResultFiles(name), Credentials: p.File().CredentialDigests(name)}
 		v.Settings = p.File().ResultSettings(name)
 		var stored StoredRole
 		addEdgeInfo(p, index, name, &stored)
@@ -107,8 +114,9 @@ func (v RoleVersion) edit(role string, now RoleVersion) string {
 	}
 	files := slices.DeleteFunc(v.Edits(now.Snapshot, v.Outputs), func(name string) bool { return slices.Contains(v.Outputs, name) })
 	files = append(files, v.Modules.ChangedIn(now.Modules)...)
-	for _, name := range v.Neighbors.ChangedIn(now.Neighbors) { // The recorded code cannot have loaded a new neighbor.
-		if v.Neighbors[name] != "" && now.Program[name] == "" && !slices.Contains(v.Outputs, name) {
+	for _, name := range v.Neighbors.ChangedIn(now.Neighbors) {
+		isNewSource := v.Neighbors[name] == "" && pipefile.IsSourceFile(name) // The recorded code cannot have needed it.
+		if !isNewSource && now.Program[name] == "" && !slices.Contains(v.Outputs, name) {
 			files = append(files, name)
 		}
 	}
@@ -142,6 +150,8 @@ type ResultFacts struct {
 type OutputFacts struct {
 	Missing []string // what the sink has written, and no longer exists
 	Bytes   int64    // the size of a file sink's output
+	// JournalDigest is that of connector.WrittenFiles.
+	JournalDigest uint64
 	// HasReplacedInput is set if the sink has written over the input that it was made from.
 	HasReplacedInput bool
 	// IsEmpty is set if a bucket is known to have none of the sink's objects.
@@ -246,6 +256,19 @@ func (p *Provenance) EndRun(findings []Finding, readers []string, reports bool) 
 		}
 	}
 	return defect, isNew
+}
+
+// AdoptNewNeighbors stands in for LearnOutputs after a kill: it takes the data files that have appeared beside a role's scripts
+// for its output.
+func (p *Provenance) AdoptNewNeighbors(now map[string]RoleVersion) {
+	for role, v := range p.Roles {
+		for name := range now[role].Neighbors {
+			if v.Neighbors[name] == "" && !pipefile.IsSourceFile(name) {
+				v.Outputs = configkey.SortedUnique(append(v.Outputs, name))
+			}
+		}
+		p.Roles[role] = v
+	}
 }
 
 // LearnOutputs adds the data files that differ between two versions from the same run to the Outputs of their roles. It returns

@@ -32,6 +32,9 @@ func (d *Dir) resultFacts(facts rerun.Facts, prev resumeState, paths []string) (
 		return r, nil
 	}
 	r.Recorded, r.Failure = prev.Provenance, prev.failure()
+	if prev.Open && r.Recorded != nil {
+		r.Recorded.AdoptNewNeighbors(r.Versions)
+	}
 	pending, err := d.PendingUpdate()
 	if r.PendingFilters = pending.Redo.Filters; err == nil {
 		err = d.addModules(r)
@@ -46,12 +49,13 @@ func (d *Dir) resultFacts(facts rerun.Facts, prev resumeState, paths []string) (
 	var inputs sync.WaitGroup // Both parts mostly wait for the file system.
 	inputs.Go(func() { r.Inputs = d.inputChanges(facts, stored, progressErr == nil && (hasProgress || prev.Open)) })
 	defer inputs.Wait()
+	recorded := cmp.Or(r.Recorded, new(rerun.Provenance))
 	r.Outputs, d.restorable = make(map[string]rerun.OutputFacts), r.Recorded
 	for _, name := range d.plan.Roles() {
-		if r.Outputs[name], err = d.outputFacts(facts, name, len(stored.Claims) > 0); err != nil {
+		if r.Outputs[name], err = d.outputFacts(facts, name, len(stored.Claims) > 0, recorded); err != nil {
 			return nil, fmt.Errorf("examine the output of role %s: %w", name, err)
 		}
-		if len(r.Outputs[name].Missing) > 0 || r.Failure != "" {
+		if len(r.Outputs[name].Missing) > 0 || r.Outputs[name].JournalDigest != recorded.JournalDigests[name] || r.Failure != "" {
 			d.restorable = nil
 		}
 	}
@@ -123,14 +127,15 @@ func (d *Dir) inspectRole(facts rerun.Facts, name string, all assemble.StoredPro
 	return assemble.Inspect(ctx, d.plan, name, stored, rereadOnly)
 }
 
-// outputFacts examines the output of a role. hasClaims means that some tap has begun to read.
-func (d *Dir) outputFacts(facts rerun.Facts, role string, hasClaims bool) (output rerun.OutputFacts, _ error) {
+// outputFacts examines the output of a role. hasClaims means that some tap has begun to read. A killed run may not have
+// recorded its first rows, so this completes recorded.Filled.
+func (d *Dir) outputFacts(facts rerun.Facts, role string, hasClaims bool, recorded *rerun.Provenance) (output rerun.OutputFacts, _ error) {
 	sink := d.plan.File().Roles[role].Sink
-	traits := kinds.SinkTraits(sink)
+	traits, wasFilled := kinds.SinkTraits(sink), slices.Contains(recorded.Filled, role)
 	switch behavior := kinds.SinkUpdate(sink); {
 	case behavior == connector.OutputRewritten:
 		written, err := d.writtenFiles(role)
-		output.Missing, output.Bytes = written.Missing, written.Bytes
+		output.Missing, output.Bytes, output.JournalDigest = written.Missing, written.Bytes, written.JournalDigest
 		// The sink reports a damaged record itself, and a start over removes it.
 		if _, wasInPlan := facts.Old.Roles[role]; wasInPlan && len(written.Missing) == 0 && (err != nil || hasClaims && !written.HasRecord) {
 			output.Missing = []string{traits.Shown}
@@ -138,9 +143,12 @@ func (d *Dir) outputFacts(facts rerun.Facts, role string, hasClaims bool) (outpu
 		for i, path := range output.Missing {
 			output.Missing[i] = relativeToFolder(d.plan.File().Dir, path)
 		}
-	case behavior == connector.OutputTabled && slices.Contains(facts.Progress.Emitted, role):
-		if table := assemble.Inspect(context.Background(), d.plan, role, assemble.StoredProgress{}, false); !table.HasRows {
+	case behavior == connector.OutputTabled && (wasFilled || facts.Directory.Unfinished):
+		table := assemble.Inspect(context.Background(), d.plan, role, assemble.StoredProgress{}, false)
+		if wasFilled && !table.HasRows {
 			output.Missing = []string{table.Table}
+		} else if !wasFilled && table.HasRows && table.TableError == "" {
+			recorded.Filled = append(recorded.Filled, role)
 		}
 	case !facts.Update: // The file table keeps the other facts, so a plain run cannot hide them.
 	case behavior == connector.OutputNamed:
@@ -152,7 +160,7 @@ func (d *Dir) outputFacts(facts rerun.Facts, role string, hasClaims bool) (outpu
 		return output, err
 	case traits.Stored != nil:
 		objects, err := traits.Stored(context.Background())
-		if output.IsEmpty = err == nil && len(objects) == 0; output.IsEmpty && slices.Contains(facts.Progress.Emitted, role) {
+		if output.IsEmpty = err == nil && len(objects) == 0; output.IsEmpty && wasFilled {
 			output.Missing = []string{traits.Shown}
 		}
 	}
@@ -198,16 +206,33 @@ func (d *Dir) EndResults(outcome RunOutcome, isSuspect, reports bool) (report Re
 	if len(readers) > 0 {
 		report.Warnings = d.provenance.LearnOutputs(d.versions, rerun.VersionsOf(d.plan))
 	}
-	if outcome.Complete {
-		d.provenance.OutputBytes = make(map[string]int64)
-		for _, role := range d.plan.Roles() {
-			if kinds.SinkUpdate(d.plan.File().Roles[role].Sink) != connector.OutputRewritten {
-				continue
-			}
-			if written, err := d.writtenFiles(role); err == nil {
-				d.provenance.OutputBytes[role] = written.Bytes
-			}
+	d.RecordFilled(outcome.Status)
+	sizes, journals := make(map[string]int64), make(map[string]uint64)
+	for _, role := range d.plan.Roles() {
+		if kinds.SinkUpdate(d.plan.File().Roles[role].Sink) != connector.OutputRewritten {
+			continue
+		}
+		if written, err := d.writtenFiles(role); err == nil {
+			sizes[role], journals[role] = written.Bytes, written.JournalDigest
 		}
 	}
+	if d.provenance.JournalDigests = journals; outcome.Complete {
+		d.provenance.OutputBytes = sizes
+	}
 	return report
+}
+
+// RecordFilled stores which tables and buckets have got their first results according to a status of the run.
+func (d *Dir) RecordFilled(st api.Status) {
+	for _, r := range st.Roles {
+		if d.provenance == nil || r.Pipeline != d.plan.File().Pipeline.Name || r.RecordsTotal == 0 {
+			continue
+		}
+		sink := d.plan.File().Roles[r.Role].Sink
+		isTableOrBucket := kinds.SinkUpdate(sink) == connector.OutputTabled || kinds.SinkTraits(sink).Stored != nil
+		if isTableOrBucket && !slices.Contains(d.provenance.Filled, r.Role) {
+			d.provenance.Filled = append(d.provenance.Filled, r.Role)
+			_ = d.saveResumeState(d.current) // EndRun stores the provenance again, and reports an error.
+		}
+	}
 }

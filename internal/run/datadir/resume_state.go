@@ -210,6 +210,7 @@ func (d *Dir) BeginRun(verdict rerun.Verdict) error {
 	cur.Emitted = prev.retainedRoles(verdict.Basis, prev.Emitted)
 	d.previous, d.current, d.duplicateRisk = prev, cur, verdict.DuplicateRisk
 	d.provenance, d.findings = &verdict.Provenance, verdict.Findings
+	d.provenance.JournalDigests = nil // A sink may rewrite its journal as soon as it opens.
 	// The lists forget an edited module, so the provenance must have it first.
 	if err := d.saveResumeState(cur); err != nil {
 		return err
@@ -255,6 +256,7 @@ func (d *Dir) EndRun(outcome RunOutcome, err error) error {
 	// this pipeline file. Restore the state that the previous run left. d.Again is set if the directory has had such a run.
 	case outcome.Unstarted && d.Again, configError && !pipelineFailed && !readInput && d.Again:
 		d.provenance = cmp.Or(d.restorable, d.provenance)
+		d.provenance.JournalDigests = nil
 		return cmp.Or(err, d.saveResumeState(d.previous))
 	case outcome.Unstarted, (pipelineFailed || configError) && !readInput:
 		next = d.previous

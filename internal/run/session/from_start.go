@@ -39,9 +39,11 @@ func (s *Session) decide() (verdict rerun.Verdict, err error) {
 	if err == nil && verdict.Summary != "" {
 		s.notifyRelative("update: " + verdict.Summary)
 	}
+	// An update's warnings then mean that it keeps results or responses which a fresh run might not get.
+	mayBeStale := s.Update && (verdict.Action == rerun.Continue || s.responses.Facts.HasSuspects())
 	for _, note := range verdict.Notes {
-		if warning, isWarning := strings.CutPrefix(note, "warning: "); isWarning && s.Update && s.responses.Facts.HasSuspects() {
-			s.Verb.Warn(s.relativePaths(warning)) // The output may come from responses that a fresh run would not get.
+		if warning, isWarning := strings.CutPrefix(note, "warning: "); isWarning && mayBeStale {
+			s.Verb.Warn(s.relativePaths(warning))
 		} else {
 			s.notifyRelative(note)
 		}

@@ -204,6 +204,7 @@ func (s *Session) Close(err error) error {
 func (s *Session) recordStatus(st api.Status, p api.Pipeline) {
 	s.outcome.Status, s.polledAt = st, time.Now()
 	s.trackHeldBytes(st)
+	s.Dir.RecordFilled(st)
 	s.Verb.Progress(st, p, s.nodeCount, s.polledAt.Sub(s.Began))
 }
 

@@ -51,10 +51,12 @@ func (pm positionMigrator) InspectInput(ctx context.Context, query connector.Inp
 		in.indexFilesByPath()
 		in.collectChangedText(ctx, query.RereadOnly)
 	}
+	isRecognized := func(f listedFile) bool { return in.byInode[f.inode].followerOffset != nil }
 	if readsInPasses {
 		next := in.planNextPass(ctx, query.Progress)
+		isRecognized = func(f listedFile) bool { return next.history.files[f.pathHash].size > 0 }
 		result.Reread, result.HasNewInput = next.RereadFiles(), isComplete && len(next.tasks) > 0
-		result.Changes = next.changes(ctx, in.departed)
+		result.Changes = in.changesOf(ctx, next)
 		if result.Changes.IsComplete = isComplete && ctx.Err() == nil; query.RereadOnly {
 			return result
 		}
@@ -66,8 +68,12 @@ func (pm positionMigrator) InspectInput(ctx context.Context, query connector.Inp
 	}
 	for _, atOwnPath := range []bool{true, false} {
 		for _, f := range in.files {
+			before := len(in.unmatched)
 			if ownPaths[uint32(f.pathHash)] == atOwnPath {
 				in.matchPrefixes(ctx, f)
+			}
+			if len(in.unmatched) < before && !atOwnPath && !isRecognized(f) {
+				result.Changes.Copied = append(result.Changes.Copied, f.path)
 			}
 		}
 	}

@@ -5,15 +5,17 @@ package read
 import (
 	"cmp"
 	"context"
+	"maps"
 	"os"
 	"slices"
+	"strings"
 
 	"weir/internal/base/glob"
 	"weir/internal/connector"
 )
 
-// changes describes the input of a planned pass. departed has the files that earlier passes have seen disappear.
-func (p *pass) changes(ctx context.Context, departed []departedFile) connector.InputChanges {
+// changesOf describes the input of a planned pass.
+func (in *inputInspection) changesOf(ctx context.Context, p *pass) connector.InputChanges {
 	changes := connector.InputChanges{HasUnread: len(p.tasks) > 0}
 	readingOrder := func(a, b listedFile) int { return cmp.Or(cmp.Compare(a.rank, b.rank), cmp.Compare(a.path, b.path)) }
 	var lastRead listedFile
@@ -22,15 +24,22 @@ func (p *pass) changes(ctx context.Context, departed []departedFile) connector.I
 			lastRead = f
 		}
 	}
-	departedAt := make(map[uint32]departedFile)
-	for _, old := range departed {
-		departedAt[old.pathHash] = old
+	departedAt, departedInodes := make(map[uint32]departedFile), make(map[uint32]bool)
+	migrated := slices.Concat(slices.Collect(maps.Values(in.departedByPathHash))...) // A migration removes some from in.departed.
+	for _, old := range slices.Concat(migrated, in.departed, p.history.departed) {
+		departedAt[old.pathHash], departedInodes[old.inodeHash] = old, old.inodeHash != 0
 	}
 	for _, t := range p.tasks {
 		_, isKnown := p.history.files[t.pathHash]
 		old, hasDeparted := departedAt[uint32(t.pathHash)]
-		// A file that returns after a run has missed it is read like a new one.
-		hasReturned := !isKnown && hasDeparted && !p.rotations.wasRotated(ctx, p.tap, t.listedFile, old)
+		for _, m := range in.moves {
+			if rest, isBelow := strings.CutPrefix(t.path, m.to); isBelow && !hasDeparted {
+				old, hasDeparted = departedAt[uint32(hashPath(m.from+rest))]
+			}
+		}
+		// A file that returns after a run has missed it is read like a new one. So is one that was replaced in a moved
+		// folder, or renamed with `records: file`.
+		hasReturned := !isKnown && (departedInodes[t.inodeHash] || hasDeparted && !p.rotations.wasRotated(ctx, p.tap, t.listedFile, old))
 		switch {
 		case t.replaced && !t.isNewInput, t.isContinued, hasReturned:
 			changes.Revised = append(changes.Revised, t.path)
@@ -42,6 +51,10 @@ func (p *pass) changes(ctx context.Context, departed []departedFile) connector.I
 		old, wasAtPath := p.oldEntries[f.pathHash]
 		if e, isKnown := p.history.files[f.pathHash]; isKnown && (!wasAtPath || old.crc != e.crc) {
 			changes.Renamed = append(changes.Renamed, f.path)
+			// Unless it is a rotation, a rename over another input replaces that one.
+			if old.size > 0 && departedAt[uint32(f.pathHash)].crc == old.crc && f.logPathHash == 0 {
+				changes.Revised = append(changes.Revised, f.path)
+			}
 		}
 	}
 	return changes

@@ -29,6 +29,7 @@ func InspectFile(path string) (written connector.WrittenFiles, _ error) {
 	if !(osDisk{}).Exists(j.path) {
 		return written, nil
 	}
+	written.JournalDigest = digestOfFile(j.path)
 	defer j.close() // The journal is only read.
 	_, lastEntry, confirmedBytes, err := j.replay()
 	// A crash may leave the last entry without its text, and the sink then discards that entry.
@@ -64,7 +65,7 @@ func InspectPartitioned(template, pipeline string) (connector.WrittenFiles, erro
 		pending[file.Name] = filepath.Base(m.stagedPath(m.Commit, i))
 	}
 	list := newWrittenFileList(osDisk{}, dir, relName, sinkRemovalInfo{pipeline: pipeline})
-	return list.inspect(func(name string) string {
+	written, err := list.inspect(func(name string) string {
 		isCommitted := m.Files[xxh3.HashString(name)] || m.Files == nil && m.Commit > 0
 		if series.Numbered() {
 			isCommitted = numberOf(name) <= m.Number
@@ -80,6 +81,19 @@ func InspectPartitioned(template, pipeline string) (connector.WrittenFiles, erro
 		}
 		return ""
 	})
+	if !series.Numbered() {
+		written.JournalDigest = digestOfFile(m.path)
+	}
+	return written, err
+}
+
+// digestOfFile returns a hash of a small file, or 0 if it cannot be read.
+func digestOfFile(path string) uint64 {
+	content, err := os.ReadFile(path)
+	if err != nil {
+		return 0
+	}
+	return xxh3.Hash(content)
 }
 
 // inspect checks the listed files of the pipeline. storedName returns the name under which one must exist, or "" if the sink
