@@ -51,6 +51,8 @@ update() { weir run p.yaml --data-dir ../d --update "$@" 2>../log; }
 		{name: "overwritten at the same size", role: variable, script: "update; X=b weir run p.yaml; update", want: "another run"},
 		{name: "overwritten Parquet", role: `jq: '{x: "${X}"}'`, sink: "file: o.parquet",
 			script: "update; weir run p.yaml; update", want: "another run"},
+		{name: "size of the files", sink: "file: 'o-{n}.txt', rotate: {size: 1MiB}",
+			script: "update; sed -i.old s/1MiB/2MiB/ p.yaml; update", want: "different sink.rotate"},
 		{name: "table of an unfinished run", sink: table, script: "update --limit 2; rm o.db*; update", want: "missing from table t"},
 		{name: "table without rows after a kill", role: `sh: 'if mkdir "../$X"; then kill -9 $PPID; fi', mode: each, procs: 1`, sink: table,
 			script: "update && exit 1; update; update", want: "nothing to do"},

@@ -33,6 +33,8 @@ func (f *File) ResultSettings(role string) responsecache.Digests {
 	makesCalls := r.runsProgram() || r.HTTP != nil
 	for _, kv := range f.KeyValues(role) {
 		switch {
+		case strings.HasPrefix(kv.Path, "sink.rotate"): // A resumed run may tune it, but it decides which files there are.
+			add(kv.Path, kv.Value)
 		case kv.Edit == configkey.TuningOnly, kv.Edit == configkey.GroupsKeys:
 		case makesCalls && slices.Contains([]string{"env", "http", "http.url", "http.header"}, kv.Path): // added below
 		case r.Step != nil, kv.Edit == configkey.ChangesLocation, kv.Edit == configkey.ResetsPosition: // Here, a "key" is data.
