@@ -59,6 +59,9 @@ const maxStatefulBatchBytes = 1 << 20
 // Jobs need small batches. No record is acked before the outputs of its entire batch have been sent, so no job in the
 // batch can finish until then. Meanwhile the Raft log has to hold the results of those unfinished jobs, and it has space
 // for only a few. A handler therefore gets one job at a time, and the result sink as many as fit into one Raft command.
+//
+// A role with side effects also gets one record at a time. Outputs are journaled when their batch ends, so a kill during
+// one slow call would repeat the finished calls of its batch.
 func batchLimits(p consensus.Pipeline, r topology.Role, cfg Role) (records, bytes int) {
 	if step.KindOfRole(r).Stateful {
 		return 0, maxStatefulBatchBytes
@@ -66,7 +69,7 @@ func batchLimits(p consensus.Pipeline, r topology.Role, cfg Role) (records, byte
 	if _, isResultSink := cfg.Sink.(*jobs.Sink); isResultSink {
 		return consensus.NewsMax, jobs.WriteBytes // the most job results that one Raft command can hold, and their total size
 	}
-	if cfg.Handler != nil && jobs.HasJobTap(p.Pipeline) {
+	if cfg.Handler != nil && (cfg.NonIdempotent || jobs.HasJobTap(p.Pipeline)) {
 		return 1, 0
 	}
 	return 0, 0
