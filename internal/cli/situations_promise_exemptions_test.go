@@ -12,7 +12,8 @@ type promiseExemption struct{ when, page, sentence string }
 
 var (
 	afterKill = promiseExemption{"after kill -9, unless their calls had finished", "tasks/resume.md",
-		"The calls in progress, and those that finished in the last 100 ms, or 2 s on a busy machine"}
+		"The calls in progress, and those that finished in the last 100 ms, or 2 s on a busy machine. " +
+			"Without `idempotent: false`, quick calls finish in groups of up to 200 ms"}
 	onRequest = promiseExemption{"after --from-start, --allow-duplicates or a replay", "explanation/guarantees.md",
 		"or if you ask for it"}
 	afterRestore = promiseExemption{"after a restore, unless the saved state has seen them", "tasks/recover.md",

@@ -196,6 +196,11 @@ func (s *promiseScenario) killDuringCall() {
 	s.launchAndHold()
 	time.Sleep(reactionTime) // Later items may overtake the held one.
 	s.savedItems = s.witness.finishedItems()
+	if s.role == "line" && !s.hasSideEffects() { // No response of a group counts before the last has arrived.
+		for _, n := range s.witness.itemsOfHeldProcess() {
+			delete(s.savedItems, n)
+		}
+	}
 	time.Sleep(savingTime)
 	s.killPipeline()
 	s.callsBeforeKill = len(s.witness.loggedCalls())

@@ -79,7 +79,7 @@ undef $/ if $unit eq "all";
 $| = 1;
 while (<STDIN>) {
   socket(S, AF_INET, SOCK_STREAM, 0) && connect(S, sockaddr_in($port, INADDR_LOOPBACK)) or die $!;
-  syswrite S, "POST $path HTTP/1.0\r\nContent-Length: " . length . "\r\n\r\n$_";
+  syswrite S, "POST $path HTTP/1.0\r\nX-Process: $$\r\nContent-Length: " . length . "\r\n\r\n$_";
   join("", <S>) =~ /^\S+ 200 .*?\r\n\r\n(.*)/s or exit 1;
   print $1;
 }
@@ -109,7 +109,8 @@ type witness struct {
 
 type witnessedCall struct {
 	body       string
-	carriedOut bool // the response is 2xx, 3xx or exit code 0
+	process    string // the PID of relayScript, or ""
+	carriedOut bool   // the response is 2xx, 3xx or exit code 0
 }
 
 // A witnessFrame is a message of mode: frame.
@@ -126,8 +127,13 @@ type witnessHandler func(body string) (status int, response string)
 func startWitness(t *testing.T) *witness {
 	w := new(witness)
 	mux := http.NewServeMux()
-	mux.Handle("/call", witnessHandler(w.call).serveAs("application/json"))
-	mux.Handle("/call-frame", witnessHandler(w.call).framed().serveAs("application/json"))
+	callFrom := func(process string) witnessHandler {
+		return func(body string) (int, string) { return w.call(body, process) }
+	}
+	mux.HandleFunc("/call", func(response http.ResponseWriter, req *http.Request) {
+		callFrom(req.Header.Get("X-Process")).serveAs("application/json")(response, req)
+	})
+	mux.Handle("/call-frame", callFrom("").framed().serveAs("application/json"))
 	mux.Handle("/page", convertTo(htmlPages).serveAs("text/html"))
 	mux.Handle("/indent-frame", convertTo(indentedJSON).framed().serveAs("application/json"))
 	server := httptest.NewServer(mux)
@@ -189,11 +195,11 @@ func convertTo(format itemFormat) witnessHandler {
 
 // call logs a call of the role under test, and responds with a result for each item. A call has its effect on arrival, so
 // one that weir abandons while it is held still counts.
-func (w *witness) call(body string) (status int, response string) {
+func (w *witness) call(body, process string) (status int, response string) {
 	items := itemsIn(body)
 	w.mu.Lock()
 	status, response = respondToItems(items, w.badItems)
-	w.calls = append(w.calls, witnessedCall{body: body, carriedOut: status < http.StatusBadRequest})
+	w.calls = append(w.calls, witnessedCall{body: body, process: process, carriedOut: status < http.StatusBadRequest})
 	released := w.released
 	w.mu.Unlock()
 	if released != nil && slices.Contains(items, heldItem) {
@@ -236,6 +242,18 @@ func (w *witness) finishedItems() map[int]bool {
 		}
 	}
 	return finished
+}
+
+// itemsOfHeldProcess returns the items that the process which has heldItem has called for.
+func (w *witness) itemsOfHeldProcess() (items []int) {
+	byProcess := make(map[string][]int)
+	for _, call := range w.loggedCalls() {
+		byProcess[call.process] = append(byProcess[call.process], itemsIn(call.body)...)
+		if slices.Contains(itemsIn(call.body), heldItem) {
+			items = byProcess[call.process]
+		}
+	}
+	return items
 }
 
 func (w *witness) hasSeen(n int) bool {
