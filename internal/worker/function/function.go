@@ -99,7 +99,7 @@ var python = &Language{
 	sourceDir:   "python/weir_sdk",
 	// The script first removes the working directory from sys.path, where a user's file could hide a standard module.
 	arguments: []string{"-c", `import sys; sys.path[:] = filter(None, sys.path); import json, os; ` +
-		`_sources = json.loads(os.environ["WEIR_RUNNER"]); ` +
+		`_sources = json.loads(os.environ["WEIR_RUNNER"])["sources"]; ` +
 		`exec(_sources["_greeting.py"]); exec(_sources["_bootstrap.py"])`},
 }
 
@@ -108,7 +108,7 @@ var javaScript = &Language{
 	defaultName: "default",
 	sourceDir:   "js/src",
 	needsShell:  true, // Node has no dup2.
-	arguments: []string{"-e", `{ const sources = JSON.parse(process.env.WEIR_RUNNER); eval(sources["greeting.js"]); ` +
+	arguments: []string{"-e", `{ const { sources } = JSON.parse(process.env.WEIR_RUNNER); eval(sources["greeting.js"]); ` +
 		`import("data:text/javascript," + encodeURIComponent(sources["bootstrap.js"]))` +
 		`.then((bootstrap) => bootstrap.start(sources)) }`},
 }
@@ -178,8 +178,12 @@ func (l *Language) Command(interpreter []string, settings Settings) (argv, env [
 		text, _ := sdk.Sources.ReadFile(file)
 		sources[path.Base(file)] = string(text)
 	}
-	sourcesJSON, _ := json.Marshal(sources)
-	settingsJSON, _ := json.Marshal(settings)
+	sourcesJSON, _ := json.Marshal(struct {
+		Sources map[string]string `json:"sources"`
+	}{sources})
+	settingsJSON, _ := json.Marshal(struct {
+		Settings Settings `json:"settings"`
+	}{settings})
 	env = []string{"WEIR_RUNNER=" + string(sourcesJSON), "WEIR_RUNNER_SETTINGS=" + string(settingsJSON)}
 	label := settings.File + ":" + settings.Name // only for readers of ps
 	return slices.Concat(l.wrapper(settings), interpreter, l.arguments, []string{label}), env

@@ -87,7 +87,7 @@ function dataURLOf(name) {
 /** @param {Record<string, string>} sources */
 export async function start(sources) {
   /** @type {import("./calls.js").Settings} */
-  const settings = JSON.parse(String(process.env.WEIR_RUNNER_SETTINGS));
+  const settings = JSON.parse(String(process.env.WEIR_RUNNER_SETTINGS)).settings;
   removeTracesOfEval();
   const isInstalled = isInstalledFor(settings.file);
   const imports = settings.reports_imports ? new MessageChannel() : undefined;

@@ -42,8 +42,9 @@ def _file_name(module_name: str) -> str:
 
 
 if __name__ == "__main__":
-    _settings = json.loads(os.environb.pop(b"WEIR_RUNNER_SETTINGS"))  # The text is UTF-8, whatever the locale.
-    sys.meta_path.append(_EmbeddedImporter(json.loads(os.environb.pop(b"WEIR_RUNNER"))))
+    # Both texts are UTF-8, whatever the locale.
+    _settings = json.loads(os.environb.pop(b"WEIR_RUNNER_SETTINGS"))["settings"]
+    sys.meta_path.append(_EmbeddedImporter(json.loads(os.environb.pop(b"WEIR_RUNNER"))["sources"]))
     # The runner's modules are never garbage, so no collection needs to visit them: neither now, nor at the exit.
     gc.disable()
     _runner = import_module(f"{_RUNNER_PACKAGE}._runner")
