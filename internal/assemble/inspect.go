@@ -90,6 +90,24 @@ func (b *roleBuilder) inputTablesFunc() func(context.Context, int) ([]connector.
 	}
 }
 
+// InputSchemas returns the schemas of the Parquet files from which a sink with `types: input` would now take its columns. It
+// leaves out a tap that cannot describe its files, because the run reports that.
+func InputSchemas(ctx context.Context, p *plan.Plan, sink string) (schemas [][]byte) {
+	if s := p.File().Roles[sink].Sink; s == nil || !s.InputTypes {
+		return nil
+	}
+	for _, tap := range p.TypedTapsOf(sink) {
+		if kinds.TapUpdate(p.File().Roles[tap].Tap) != connector.InputCompared {
+			continue
+		}
+		tables, _ := describeTables(ctx, p, tap, connector.MaxDescribedFiles)
+		for _, table := range tables {
+			schemas = append(schemas, table.Schema)
+		}
+	}
+	return schemas
+}
+
 func describeTables(ctx context.Context, p *plan.Plan, name string, maxFiles int) ([]connector.InputTable, error) {
 	if err := p.File().CheckVariables(name); err != nil {
 		return nil, err

@@ -72,6 +72,10 @@ type FileEncoding interface {
 // A Column is the name and type of a declared Parquet column.
 type Column struct{ Name, Type string }
 
+// MaxDescribedFiles is how many files of each tap give their types to a sink with `types: input`. Each costs a read of
+// its footer. The rows of further files must fit those types.
+const MaxDescribedFiles = 1000
+
 // An InputTable describes a Parquet file or a Postgres table that a tap reads. Either Schema or Columns is set.
 type InputTable struct {
 	Name    string   // for messages

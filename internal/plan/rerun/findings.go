@@ -33,7 +33,7 @@ func (f Facts) findings() (all []Finding) {
 			all = append(all, newFinding("role %s is new", r.Plan.File().DeclaredName(name)))
 		}
 	}
-	for _, find := range []func(role string) []Finding{f.findEdit, f.findChangedInput, f.findChangedOutput, f.findLateInput} {
+	for _, find := range []func(role string) []Finding{f.findEdit, f.findChangedInput, f.findNewSchema, f.findChangedOutput, f.findLateInput} {
 		for _, name := range r.Plan.Roles() {
 			all = append(all, find(name)...)
 		}
@@ -116,6 +116,17 @@ func (f Facts) findChangedInput(tap string) (all []Finding) {
 		all = append(all, newFinding("role %s depends on the order of its input, and new lines come before old ones", ordered).asDoubt())
 	}
 	return all
+}
+
+// findNewSchema covers what the comparison of lines misses: a file can have the same rows in other types, and a sink chooses its
+// columns only once.
+func (f Facts) findNewSchema(sink string) []Finding {
+	recorded := f.Results.Recorded.Roles[sink].InputSchemas
+	isNew := func(digest string) bool { return !slices.Contains(recorded, digest) }
+	if !slices.ContainsFunc(f.Results.Versions[sink].InputSchemas, isNew) {
+		return nil
+	}
+	return []Finding{newFinding("the input of role %s has other columns or types", sink).asDoubt()}
 }
 
 func formatSorted(names []string) string { return connector.FormatNames(configkey.SortedUnique(names)) }

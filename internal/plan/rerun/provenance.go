@@ -66,6 +66,18 @@ type RoleVersion struct {
 	Credentials responsecache.Digests `json:"credentials,omitempty"`
 	// Outputs lists the Surroundings that have changed during a run, which the role is therefore taken to write.
 	Outputs []string `json:"outputs,omitempty"`
+	// InputSchemas has a digest of each distinct schema from which a sink with `types: input` takes its columns. The present
+	// version has none in a plain rerun.
+	InputSchemas []string `json:"input_schemas,omitempty"`
+}
+
+// WithInputSchemas returns v with the digests of schemas.
+func (v RoleVersion) WithInputSchemas(schemas [][]byte) RoleVersion {
+	for _, schema := range schemas {
+		v.InputSchemas = append(v.InputSchemas, shortDigest(string(schema)))
+	}
+	v.InputSchemas = configkey.SortedUnique(v.InputSchemas)
+	return v
 }
 
 // A Listing identifies a sorted list of paths.

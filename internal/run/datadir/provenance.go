@@ -28,6 +28,9 @@ import (
 func (d *Dir) resultFacts(facts rerun.Facts, prev resumeState, paths []string) (*rerun.ResultFacts, error) {
 	r := &rerun.ResultFacts{Plan: d.plan, Versions: rerun.VersionsOf(d.plan), Paths: paths, IsFirstRun: len(prev.Used) == 0 && prev.Basis == nil}
 	d.versions = r.Versions
+	if r.IsFirstRun || facts.FromStart || facts.Update { // Any other run keeps the recorded versions, and so hides nothing.
+		d.addInputSchemas(facts, r.Versions)
+	}
 	if r.IsFirstRun || facts.FromStart {
 		return r, nil
 	}
@@ -97,6 +100,15 @@ func (d *Dir) addModules(r *rerun.ResultFacts) error {
 	return nil
 }
 
+// addInputSchemas completes the version of each sink with `types: input`.
+func (d *Dir) addInputSchemas(facts rerun.Facts, versions map[string]rerun.RoleVersion) {
+	ctx, cancel := inspectionContext(facts)
+	defer cancel()
+	for role, v := range versions {
+		versions[role] = v.WithInputSchemas(assemble.InputSchemas(ctx, d.plan, role))
+	}
+}
+
 // inputChanges returns rerun.ResultFacts.Inputs. isComplete means that stored has all that the taps have read.
 func (d *Dir) inputChanges(facts rerun.Facts, stored assemble.StoredProgress, isComplete bool) map[string]connector.InputChanges {
 	all := make(map[string]connector.InputChanges)
@@ -118,13 +130,17 @@ func (d *Dir) inputChanges(facts rerun.Facts, stored assemble.StoredProgress, is
 func (d *Dir) inspectRole(facts rerun.Facts, name string, all assemble.StoredProgress, rereadOnly bool) connector.Inspection {
 	stored, owners := all, facts.ProgressOwners(name)
 	stored.Claims = slices.DeleteFunc(slices.Clone(all.Claims), func(c consensus.Claim) bool { return !slices.Contains(owners, c.Role) })
+	ctx, cancel := inspectionContext(facts)
+	defer cancel()
+	return assemble.Inspect(ctx, d.plan, name, stored, rereadOnly)
+}
+
+func inspectionContext(facts rerun.Facts) (context.Context, context.CancelFunc) {
 	timeout := inspectionTimeout
 	if facts.Update {
 		timeout = updateInspectionTimeout
 	}
-	ctx, cancel := context.WithTimeout(context.Background(), timeout)
-	defer cancel()
-	return assemble.Inspect(ctx, d.plan, name, stored, rereadOnly)
+	return context.WithTimeout(context.Background(), timeout)
 }
 
 // outputFacts examines the output of a role. hasClaims means that some tap has begun to read. A killed run may not have

@@ -25,9 +25,6 @@ const (
 	unboundedSampleTimeout = 5 * time.Second
 	// boundedSampleTimeout stands for never: the sample of a bounded input ends when it is full, or when a Flush is needed.
 	boundedSampleTimeout = 100 * 365 * 24 * time.Hour
-	// maxDescribedFiles is how many files of each tap give their types to a sink with `types: input`. Each costs a read of
-	// its footer. The rows of further files must fit those types.
-	maxDescribedFiles = 1000
 	// maxValidatorBytes is the size up to which a validator serves further records. A new one costs more than a row does.
 	maxValidatorBytes = 4 << 20
 	// typeWarningTimeout limits how long a sink without that key waits for the input's types, which only serve a warning.
@@ -69,7 +66,7 @@ func (s *partitionedSink) loadInputTables(ctx context.Context) (err error) {
 		s.hasInputTables = true
 		return nil
 	}
-	s.inputTables, err = s.cfg.InputTables(ctx, maxDescribedFiles)
+	s.inputTables, err = s.cfg.InputTables(ctx, connector.MaxDescribedFiles)
 	switch {
 	case ctx.Err() != nil:
 		return context.Cause(ctx)
