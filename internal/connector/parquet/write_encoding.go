@@ -65,7 +65,7 @@ func (e *fileEncoding) Schema() []byte { return e.schemaJSON }
 
 // InferSchema derives the columns from sample lines alone. Lines that are not JSON objects are ignored.
 func (e *fileEncoding) InferSchema(lines [][]byte) {
-	root := observeLines(lines)
+	root := e.observeLines(lines)
 	for _, f := range root.Fields {
 		f.finishInference()
 	}

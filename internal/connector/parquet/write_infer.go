@@ -3,6 +3,7 @@ package parquet
 // This file infers the types of columns from sample rows. It does no I/O.
 
 import (
+	"cmp"
 	"fmt"
 	"log/slog"
 	"strconv"
@@ -14,6 +15,8 @@ import (
 const (
 	// maxInferredFields is the most fields that are inferred for one JSON object. Further ones are ignored.
 	maxInferredFields = 2000
+	// maxInputColumns replaces maxInferredFields for the rows of a sink with `types: input`, which must have all of a table.
+	maxInputColumns = 50_000
 	// maxColumnsPerField is the most leaf columns that are inferred for one field. An object with more is most likely a
 	// map, and is stored as JSON.
 	maxColumnsPerField = 200
@@ -26,13 +29,17 @@ type observations struct {
 	numbers   numberStats
 	first     []byte // the value that gave the field its kind
 	nonFinite []byte // a string that spells NaN or an infinity, and so fits both text and a double
+	maxFields int    // replaces maxInferredFields, unless it is 0
 	// fallbackReason says why the field has become JSON.
 	fallbackReason string
 }
 
 // observeLines returns a struct with the fields of those lines that are JSON objects. Each field needs finishInference.
-func observeLines(lines [][]byte) *fieldSchema {
+func (e *fileEncoding) observeLines(lines [][]byte) *fieldSchema {
 	root := &fieldSchema{Kind: kindStruct}
+	if e.usesInputTypes {
+		root.observed.maxFields = maxInputColumns
+	}
 	for _, line := range lines {
 		if line = jsonl.FixUnicode(jsonl.Trim(line)); jsonl.Valid(line) && line[0] == '{' {
 			root.observe(line, 0) // 0 is the nesting depth.
@@ -89,7 +96,7 @@ func (s *fieldSchema) observe(value []byte, depth int) {
 	// For an array, Members yields all elements with an empty name, so they widen the list's single element type.
 	for name, child := range fieldpath.Members(value) {
 		i, known := s.indexByName[string(name)]
-		if !known && len(s.Fields) == maxInferredFields {
+		if !known && len(s.Fields) == cmp.Or(s.observed.maxFields, maxInferredFields) {
 			continue
 		}
 		if !known {

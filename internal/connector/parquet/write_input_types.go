@@ -52,7 +52,7 @@ func (e *fileEncoding) ChooseSchema(lines [][]byte, inputs []connector.InputTabl
 		tables = append(tables, parseInputTable(input))
 	}
 	if e.usesInputTypes {
-		root, err := e.combineTypes(observeLines(lines), tables, inputs)
+		root, err := e.combineTypes(e.observeLines(lines), tables, inputs)
 		if err != nil {
 			return err
 		}

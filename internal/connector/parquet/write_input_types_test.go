@@ -2,6 +2,7 @@ package parquet
 
 import (
 	"bytes"
+	"fmt"
 	"io"
 	"log/slog"
 	"math"
@@ -142,6 +143,20 @@ func TestInputTypeChangesNoValue(t *testing.T) {
 		case !strings.HasPrefix(err.Error(), ".v") || !strings.Contains(err.Error(), "columns") || reasoncode.OfDeadLetter(err.Error()) != reasoncode.InferredSchema:
 			t.Errorf("%s as %s: the error lacks the column, the remedy or its class: %v", c[1], c[0], err)
 		}
+	}
+}
+
+func TestInputMayHaveMoreColumnsThanAreInferred(t *testing.T) {
+	var columns, members []string
+	for i := range maxInferredFields + 1 {
+		columns, members = append(columns, fmt.Sprintf("c%d tinyint", i)), append(members, fmt.Sprintf(`"c%d":1`, i))
+	}
+	row := "{" + strings.Join(members, ",") + "}"
+	provisional, final := NewInputEncoding(nil), NewInputEncoding(nil)
+	provisional.InferSchema([][]byte{[]byte(row)})
+	chooseSchema(final, row, strings.Join(columns, "; "))
+	for _, e := range []connector.FileEncoding{provisional, final} {
+		wantLines(t, encodeFile(t, e.NewRowBuffer(), row), row)
 	}
 }
 
