@@ -60,7 +60,7 @@ func Open(ctx context.Context, cfg Config) (*project.Environment, error) {
 		hasOwnModules = false
 	}
 	if cfg.IsUsersFolder && hasOwnModules {
-		recipe = recipe.Without(project.NPM, project.Setup)
+		recipe = recipe.Without(project.NPM) // A setup command may fill $WEIR_ENV too.
 	}
 	if len(recipe) == 0 {
 		return env, nil
