@@ -160,14 +160,14 @@ func (f *File) workDirInBundle() string {
 	return strings.TrimPrefix(strings.TrimPrefix(f.Dir, f.bundleRoot()), "/")
 }
 
-// packageJSONsAbove returns each package.json above Dir that gives the file of a function its type, relative to Dir.
+// packageJSONsAbove returns each package.json above Dir that gives the files of a function their type, relative to Dir.
 func (f *File) packageJSONsAbove() (names []string) {
 	for role, r := range f.Roles {
-		if r.Function == nil {
+		if r.Function == nil || r.namesModule() {
 			continue
 		}
 		file := f.relativeProgram(role)
-		if !takesTypeFromPackageJSON(file) {
+		if filepath.Ext(file) == ".py" {
 			continue
 		}
 		if name := f.nearestPackageJSON(file); strings.HasPrefix(name, "../") && f.declaresModuleType(name) {

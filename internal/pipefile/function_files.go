@@ -6,7 +6,6 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
-	"slices"
 	"strings"
 
 	"weir/internal/worker/function"
@@ -17,8 +16,8 @@ func (r Role) namesModule() bool {
 	return r.Function != nil && len(r.Exec) > 0 && function.IsModule(r.Exec[0])
 }
 
-// loaderFiles returns the Python package around a role's function, or the package.json that decides whether its
-// JavaScript file is an ES module. The names are relative to Dir.
+// loaderFiles returns the Python package around a role's function, or the package.json that decides which of its
+// JavaScript files are ES modules. The names are relative to Dir.
 func (f *File) loaderFiles(role string) []string {
 	file := f.relativeProgram(role)
 	switch r := f.Roles[role]; {
@@ -28,15 +27,10 @@ func (f *File) loaderFiles(role string) []string {
 		return nil
 	case filepath.Ext(file) == ".py":
 		return f.enclosingPackageFiles(file)
-	case takesTypeFromPackageJSON(file) && filepath.IsLocal(f.nearestPackageJSON(file)): // BundleFiles adds one from above Dir.
+	case filepath.IsLocal(f.nearestPackageJSON(file)): // BundleFiles adds one from above Dir.
 		return []string{f.nearestPackageJSON(file)}
 	}
 	return nil
-}
-
-// takesTypeFromPackageJSON reports whether a file is for Node.js, and its suffix does not state whether it is an ES module.
-func takesTypeFromPackageJSON(file string) bool {
-	return slices.Contains([]string{".js", ".ts", ".tsx"}, filepath.Ext(file))
 }
 
 // moduleFiles returns the files of the top-level package or module that a role names. It returns nil if the role names
