@@ -46,6 +46,10 @@ func (s *session) hasItsShareLocked() bool {
 // pipeSpaceLocked returns how many of the wanted records the pipe of the process may take.
 func (s *session) pipeSpaceLocked(wanted int) int {
 	limit, inFlight := 1, len(s.window.calls)
+	// The size of a function's process after its first call decides whether the role's memory applies to it.
+	if s.cfg.Runner != nil && s.cfg.MaxMemory > 0 && !s.health.HasCompletedTask() {
+		return min(wanted, max(1-inFlight, 0))
+	}
 	if s.threads() > 1 {
 		return min(wanted, s.threads()-inFlight)
 	}
