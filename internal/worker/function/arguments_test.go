@@ -30,6 +30,12 @@ func TestArguments(t *testing.T) {
 			"def f(d, a: int, b=0.5, c=True, e: 'float | None' = None, g: Optional[int] = None, h='', i=0, **k): return [a, b, c, e, g, h, i, k]",
 			args: `{"a":"007","b":"1","c":"False","e":"2","g":"3","h":"4","i":"5","j":"6"}`, variables: "a b c e g h j",
 			want: `out [7,1.0,false,2.0,3,"4","5",{"j":"6"}] | done`},
+		{file: "cached.py", source: "import functools\n@functools.lru_cache\ndef f(d, a=True): return a", args: `{"a":"false"}`, variables: "a",
+			want: `out false | done`},
+		{file: "wrapped.py", source: "import functools\n@lambda f: functools.wraps(f)(lambda d, **k: f(d, **k))\ndef f(d, a: int): return a",
+			args: `{"a":"2"}`, variables: "a", want: `out 2 | done`},
+		{file: "subclass.py", source: "class Base:\n def __init__(self, a=0): self.a = a\n def __call__(self, d): return self.a\n" +
+			"class f(Base):\n def __init__(self, **k): super().__init__(**k)", args: `{"a":"2"}`, variables: "a", want: `out 2 | done`},
 		{file: "wrong_type.py", source: "def f(d, a=1): pass", args: `{"a":"secret"}`, variables: "a",
 			want: "cannot load f takes a as int, but its variable is not one"},
 		{file: "unknown.py", source: "def f(d, limit=1): pass", args: `{"limt":1}`, want: "cannot load args do not fit f: *'limt'*"},

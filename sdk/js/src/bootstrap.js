@@ -46,6 +46,10 @@ export function resolve(specifier, context, next) {
   /** @param {import("node:module").ResolveFnOutput} result */
   const observe = (result) => {
     if (result.url.startsWith("file:")) postImport(fileURLToPath(result.url));
+    // Node has resolved any link on the way, which may get another target later.
+    if (specifier.startsWith(".") && context.parentURL?.startsWith("file:")) {
+      postImport(resolvePath(fileURLToPath(context.parentURL), "..", specifier));
+    }
     return result;
   };
   // On the hook's own thread, next is async.

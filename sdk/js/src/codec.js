@@ -71,7 +71,7 @@ function convert(_key, value) {
   }
   // JSON.stringify sees only enumerable properties, so it would turn such objects into {}.
   const hidesItsContent = value instanceof Error || types.isPromise(value) || Object.keys(value).length === 0;
-  if (hidesItsContent && !types.isBoxedPrimitive(value)) {
+  if (hidesItsContent && (!types.isBoxedPrimitive(value) || types.isSymbolObject(value))) {
     const tag = Reflect.get(value, Symbol.toStringTag);
     throw new Unrepresentable(`JSON has no ${tag ?? value.constructor?.name}`);
   }

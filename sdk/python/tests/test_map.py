@@ -98,6 +98,19 @@ class MapTest(unittest.TestCase):
         for amount in (1, 2):
             self.assertEqual(list(weir_sdk.map(adder(amount), [1], data_dir="state")), [1 + amount])
         self.assertEqual(list(Path().glob(".weir-map-*")), [])
+        Path("model.py").write_text(
+            "import os, weir_sdk\nclass Model:\n def __call__(self, n): return os.getpid()\n"
+            "print(list(weir_sdk.map(Model(), [1], data_dir='state')))\n"
+        )
+        first, second = (subprocess.check_output([sys.executable, "model.py"]) for _ in range(2))
+        self.assertEqual(first, second, "the second run has not remembered the result")
+
+    def test_script_keeps_its_arguments(self):
+        Path("scaled.py").write_text(
+            "import sys, weir_sdk\nFACTOR = int(sys.argv[1])\ndef f(n): return n * FACTOR\n"
+            "if __name__ == '__main__': print(list(weir_sdk.map(f, [3], env={'A': '${B}'})))\n"
+        )
+        self.assertEqual(subprocess.check_output([sys.executable, "scaled.py", "10", "${C}"], text=True), "[30]\n")
 
     def test_unguarded_script(self):
         Path("unguarded.py").write_text("import weir_sdk\ndef f(n): return n\nlist(weir_sdk.map(f, [1]))\n")

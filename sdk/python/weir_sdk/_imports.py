@@ -2,11 +2,12 @@
 
 from __future__ import annotations
 
+import json
 import os
 import sys
 from collections.abc import Callable
 from importlib import import_module
-from importlib.machinery import SourceFileLoader
+from importlib.machinery import ExtensionFileLoader, ModuleSpec, SourceFileLoader
 from importlib.util import module_from_spec, spec_from_file_location
 from types import CodeType, ModuleType
 
@@ -14,6 +15,12 @@ from ._frames import Channel
 
 _STANDARD_LIBRARY = os.path.dirname(os.__file__) + os.sep
 _PACKAGE_DIRECTORIES = {"site-packages", "dist-packages"}
+# map passes the arguments of a script in this variable, as JSON. Its name makes weir treat them as a credential.
+ARGV_VARIABLE = "MAP_ARGV_SECRET"
+
+
+def _is_installed(path: str) -> bool:
+    return path.startswith(_STANDARD_LIBRARY) or not _PACKAGE_DIRECTORIES.isdisjoint(path.split(os.sep))
 
 
 def compile_own_modules_from_source(on_load: Callable[[str, bytes], None] | None) -> None:
@@ -26,7 +33,7 @@ def compile_own_modules_from_source(on_load: Callable[[str, bytes], None] | None
 
     def get_code(self: SourceFileLoader, fullname: str) -> CodeType | None:
         path = os.path.abspath(self.get_filename(fullname))
-        if path.startswith(_STANDARD_LIBRARY) or _PACKAGE_DIRECTORIES.intersection(path.split(os.sep)):
+        if _is_installed(path):
             return get_cached_code(self, fullname)
         source = self.get_data(path)
         if on_load:
@@ -34,6 +41,30 @@ def compile_own_modules_from_source(on_load: Callable[[str, bytes], None] | None
         return self.source_to_code(source, path)
 
     SourceFileLoader.get_code = get_code  # type: ignore[method-assign,assignment]
+
+
+def watch_own_extensions(on_load: Callable[[str, bytes], None], project_dir: str) -> None:
+    """Pass the user's compiled modules to on_load, except those of a project's build, which differ between nodes."""
+    create_unwatched = ExtensionFileLoader.create_module
+    built = _built_files(project_dir)
+
+    def create_module(self: ExtensionFileLoader, spec: ModuleSpec) -> ModuleType | None:
+        path = os.path.abspath(self.path)
+        if not _is_installed(path) and os.path.realpath(path) not in built:
+            with open(path, "rb") as file:
+                on_load(path, file.read())
+        return create_unwatched(self, spec)
+
+    ExtensionFileLoader.create_module = create_module  # type: ignore[method-assign,assignment]
+
+
+def _built_files(project_dir: str) -> set[str]:
+    """Return the real paths of the files that weir's build has added to a project."""
+    try:
+        with open(os.path.join(project_dir, ".weir-built"), "rb") as record:
+            return {os.path.realpath(os.path.join(project_dir, name)) for name in json.load(record)["Names"] or []}
+    except (OSError, ValueError):
+        return set()
 
 
 def import_reporter(channel: Channel) -> Callable[[str, bytes], None]:
@@ -45,7 +76,10 @@ def import_reporter(channel: Channel) -> Callable[[str, bytes], None]:
 
     def report(path: str, source: bytes) -> None:
         directory, name = os.path.split(path)
-        relative = os.path.relpath(os.path.join(os.path.realpath(directory), name), project)
+        # A link in the project may get another target later, so its path is listed as it was imported.
+        if not path.startswith(project + os.sep):
+            path = os.path.join(os.path.realpath(directory), name)
+        relative = os.path.relpath(path, project)
         digest = sha256(source).hexdigest()
         if (relative, digest) not in reported:
             module = {"path": os.fsencode(relative).decode(errors="replace"), "sha256": digest}
@@ -57,13 +91,16 @@ def import_reporter(channel: Channel) -> Callable[[str, bytes], None]:
 
 def import_reference(reference: str, project_dir: str) -> ModuleType:
     """Import a file, or a module by its name. The working directory is that of the pipeline. project_dir may be ""."""
-    sys.argv = [reference]
+    sys.argv = [reference, *json.loads(os.environ.pop(ARGV_VARIABLE, "[]"))]
     is_file = reference.endswith(".py")
     folders = ([] if is_file else [os.getcwd()]) + ([os.path.realpath(project_dir)] if project_dir else [])
     candidates = [root for folder in folders for root in (folder, os.path.join(folder, "src"))]
     roots = [root for root in dict.fromkeys(candidates) if os.path.isdir(root)]
     sys.path[:0] = roots
-    return _import_file(os.path.abspath(reference)) if is_file else _import_name(reference, roots)
+    if not is_file:
+        return _import_name(reference, roots)
+    is_in_project = bool(project_dir) and os.getcwd().startswith(folders[-1] + os.sep)
+    return _import_file(os.path.abspath(reference), project_dir if is_in_project else os.curdir)
 
 
 def _import_name(name: str, roots: list[str]) -> ModuleType:
@@ -76,14 +113,14 @@ def _import_name(name: str, roots: list[str]) -> ModuleType:
     return import_module(name)
 
 
-def _import_file(path: str) -> ModuleType:
+def _import_file(path: str, shipped_root: str) -> ModuleType:
     try:
         os.stat(path)
     except OSError as error:
         raise ModuleNotFoundError(error) from None
     directory, file_name = os.path.split(path)
     root, top_path, names = directory, path, [file_name.removesuffix(".py")]
-    while _is_package(root) and "." not in names[0]:
+    while _is_package(root, shipped_root) and "." not in names[0]:
         top_path = os.path.join(root, "__init__.py")
         root, package = os.path.split(root)
         names.insert(0, package)
@@ -93,10 +130,10 @@ def _import_file(path: str) -> ModuleType:
     return _import_below(names[0], top_path, [name for name in names[1:] if name != "__init__"])
 
 
-def _is_package(directory: str) -> bool:
-    """The pipeline's own directory does not count, because it has another name on other nodes."""
+def _is_package(directory: str, shipped_root: str) -> bool:
+    """The outermost shipped directory does not count, because it has another name on other nodes."""
     has_init = os.path.isfile(os.path.join(directory, "__init__.py"))
-    return has_init and os.path.basename(directory) != "" and not os.path.samefile(directory, os.curdir)
+    return has_init and os.path.basename(directory) != "" and not os.path.samefile(directory, shipped_root)
 
 
 def _import_below(top: str, top_path: str, rest: list[str]) -> ModuleType:

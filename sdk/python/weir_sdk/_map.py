@@ -13,6 +13,7 @@ from contextlib import ExitStack, suppress
 from typing import Any
 
 from ._codec import decode_exactly, encode
+from ._imports import ARGV_VARIABLE
 from ._map_source import PathText, locate
 from .errors import WeirError
 
@@ -22,6 +23,8 @@ _RESERVED_SETTINGS = {"function", "body", "output", "under", "input", "requires"
 # weir replaces ${NAME} in these settings.
 _EXPANDED_SETTINGS = {"args", "env", "interpreter", "function"}
 _CHUNK_BYTES = 1 << 16
+# Longer arguments of a script, as after a large wildcard, do not reach its workers. Linux limits a variable to 128 KiB.
+_MAX_ARGV_BYTES = 32 << 10
 # The time that calls in progress get after the caller has left, so that their results are remembered.
 _STOP_SECONDS = 2
 
@@ -54,7 +57,7 @@ def map(
     project_dir = os.fspath(project_keys.get("dir", ".")) if project_keys else None
     source = locate(function, project_dir, is_remote=bool(on), takes_batches="batch" in settings)
 
-    role: dict[str, object] = {"function": source.reference, "outage": "off"}
+    role: dict[str, Any] = {"function": source.reference, "outage": "off"}
     command = [os.path.abspath(executable), "run"]
     # Variables such as WEIR_LIMIT would set flags.
     environment = {name: value for name, value in os.environ.items() if not name.startswith("WEIR_")}
@@ -66,7 +69,12 @@ def map(
     if data_dir is not None:  # Each function has its own directory, so that one map can feed another.
         role["remember"] = True
         command += ["--from-start", "--data-dir=" + os.path.join(os.path.abspath(data_dir), source.name)]
-    pipeline = _build_pipeline({**role, **settings}, project_keys, record_max)
+    role = _escape_variables({**role, **settings})
+    argv = json.dumps(sys.argv[1:])
+    if getattr(function, "__module__", "") == "__main__" and len(argv) <= _MAX_ARGV_BYTES:
+        environment[ARGV_VARIABLE] = argv  # The workers import the script, which may read its arguments then.
+        role["env"] = {**role.get("env", {}), ARGV_VARIABLE: "${" + ARGV_VARIABLE + "}"}
+    pipeline = _build_pipeline(role, project_keys, record_max)
 
     def run() -> Generator[Any, None, None]:
         with ExitStack() as cleanup:
@@ -78,10 +86,14 @@ def map(
     return run()
 
 
+def _escape_variables(role: dict[str, Any]) -> dict[str, Any]:
+    """Return the role with settings in which weir replaces nothing."""
+    escaped = {key: encode(role[key]).replace("${", "$${") for key in _EXPANDED_SETTINGS.intersection(role)}
+    return {**role, **{key: json.loads(text) for key, text in escaped.items()}}
+
+
 def _build_pipeline(role: dict[str, object], project_keys: dict[str, Any], record_max: str | None) -> bytes:
     """Return the pipeline file. Each line has its item's index, which is hidden from the function and remember."""
-    for key in _EXPANDED_SETTINGS.intersection(role):
-        role[key] = json.loads(encode(role[key]).replace("${", "$${"))
     pipeline: dict[str, object] = {
         "pipeline": _PIPELINE_NAME,
         "graph": "items -> map -> results\nmap.dead -> errors -> results",

@@ -5,17 +5,19 @@ from __future__ import annotations
 import fcntl
 import hashlib
 import inspect
+import io
 import os
 import re
 import sys
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
-from typing import NamedTuple, Union
+from typing import Any, NamedTuple, Union
 
 from .errors import WeirError
 
 PathText = Union[str, "os.PathLike[str]"]
 
+_CLASS_ID = re.compile("[0-9a-f]{32}")
 # The module that holds a pickled function. weir treats it as the role's code, and ships it like any other.
 _PICKLE_MODULE = """import pickle, sys
 if sys.version_info[:2] != {version}:
@@ -93,7 +95,24 @@ def _pickled(function: Callable[..., object], directory: str, name: str) -> Sour
         import cloudpickle
     except ImportError:
         raise WeirError(f"{name} cannot be imported from a file: install cloudpickle, or move it to a module") from None
-    text = _PICKLE_MODULE.format(version=sys.version_info[:2], data=cloudpickle.dumps(function))
+    class_ids: dict[str, str] = {}
+
+    def number_class(argument: object) -> object:
+        is_random_id = isinstance(argument, str) and _CLASS_ID.fullmatch(argument)
+        return class_ids.setdefault(str(argument), f"class-{len(class_ids)}") if is_random_id else argument
+
+    class StablePickler(cloudpickle.Pickler):  # type: ignore[misc]
+        """Numbers the classes to which cloudpickle gives random IDs, so that the same code has the same pickle."""
+
+        def reducer_override(self, value: object) -> Any:
+            reduced = super().reducer_override(value)
+            if isinstance(value, type) and isinstance(reduced, tuple):
+                return (reduced[0], tuple(map(number_class, reduced[1])), *reduced[2:])
+            return reduced
+
+    data = io.BytesIO()
+    StablePickler(data).dump(function)
+    text = _PICKLE_MODULE.format(version=sys.version_info[:2], data=data.getvalue())
     digest = hashlib.sha256(text.encode()).hexdigest()[:32]
     return Source(directory, f".weir-map-{digest}.py:function", f"{_to_file_name(name)}-{digest}", text)
 

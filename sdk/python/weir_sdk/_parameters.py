@@ -11,6 +11,7 @@ import re
 import sys
 import traceback
 from collections.abc import Awaitable, Callable
+from contextlib import suppress
 from functools import partial
 from typing import Any
 
@@ -45,7 +46,7 @@ class Parameters:
             if keywords:
                 raise ImportError(f"args do not fit {self._name}: {error}") from None
         for key in variable_args:
-            type_name = _scalar_type_of(self._signature.parameters.get(key))
+            type_name = _scalar_type_of(_find_parameter(self._function, key))
             try:
                 keywords[key] = _PARSERS.get(type_name, str)(str(keywords[key]))
             except (KeyError, ValueError):  # The message omits the value, which may be secret.
@@ -126,18 +127,34 @@ class _ContextOnDemand:
         return True
 
 
-def _signature_of(function: Callable[..., object]) -> tuple[inspect.Signature, bool]:
-    """Return the signature, and whether it is that of a function behind a decorator which takes any arguments."""
+def _inspect(function: Callable[..., object], follow_wrapped: bool) -> inspect.Signature:
     options: dict[str, Any] = {}
     if sys.version_info >= (3, 14):  # An annotation may name a type that only a type checker imports.
         from annotationlib import Format
 
         options["annotation_format"] = Format.STRING
+    return inspect.signature(function, follow_wrapped=follow_wrapped, **options)
+
+
+def _find_parameter(function: Callable[..., object], name: str) -> inspect.Parameter | None:
+    """Return the parameter that a keyword reaches, possibly through a decorator or a subclass that passes it on."""
+    layers = [function]
+    if isinstance(function, type):
+        layers += [vars(base)["__init__"] for base in function.__mro__ if "__init__" in vars(base)]
+    for layer in layers:
+        for follow_wrapped in (False, True):
+            with suppress(ValueError, KeyError):  # Some built-in functions have no signature.
+                return _inspect(layer, follow_wrapped).parameters[name]
+    return None
+
+
+def _signature_of(function: Callable[..., object]) -> tuple[inspect.Signature, bool]:
+    """Return the signature, and whether it is that of a function behind a decorator which takes any arguments."""
     try:
-        outer = inspect.signature(function, follow_wrapped=False, **options)
+        outer = _inspect(function, follow_wrapped=False)
         if all(parameter.kind is not parameter.VAR_POSITIONAL for parameter in outer.parameters.values()):
             return outer, False
-        inner = inspect.signature(function, **options)
+        inner = _inspect(function, follow_wrapped=True)
         return inner, list(inner.parameters) != list(outer.parameters)
     except ValueError:  # Some built-in functions have no signature.
         return inspect.signature(lambda *_arguments, **_keywords: None), False

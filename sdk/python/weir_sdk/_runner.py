@@ -15,8 +15,8 @@ from typing import NoReturn
 
 from ._calls import Call, Caller, FileCaller, require_event_loop, run_until_suspended
 from ._failures import format_error, shorten
-from ._frames import Channel
-from ._imports import compile_own_modules_from_source, import_reporter
+from ._frames import Channel, to_os_path
+from ._imports import compile_own_modules_from_source, import_reporter, watch_own_extensions
 from ._loader import Target
 from ._settings import Settings
 from ._shutdown import Shutdown
@@ -57,7 +57,10 @@ def _crash(channel: Channel, error: BaseException) -> NoReturn:
 
 
 async def _serve(channel: Channel, shutdown: Shutdown, settings: Settings) -> None:
-    compile_own_modules_from_source(import_reporter(channel) if settings["reports_imports"] else None)
+    report_import = import_reporter(channel) if settings["reports_imports"] else None
+    compile_own_modules_from_source(report_import)
+    if report_import:
+        watch_own_extensions(report_import, to_os_path(settings["project_dir"]))
     try:
         target = Target(settings)
         if target.is_async_class():
