@@ -3,6 +3,7 @@ package spec
 import (
 	"encoding/binary"
 	"fmt"
+	"regexp"
 	"slices"
 	"strings"
 	"testing"
@@ -139,7 +140,9 @@ func TestEnvKeyIsParsedAndRedacted(t *testing.T) {
 	if got, want := f.Roles["b"].Environ(), []string{"EMPTY=", "K=a c4nary", "N=007"}; !slices.Equal(got, want) {
 		t.Errorf("got %q, want %q", got, want)
 	}
-	if shown := fmt.Sprintf("%+v %+v", f.Pipeline, f.Roles); strings.Contains(shown, "c4nary") || strings.Contains(shown, "007") {
+	pointers := regexp.MustCompile(`0x[0-9a-f]+`) // An address may have the digits 007.
+	shown := pointers.ReplaceAllString(fmt.Sprintf("%+v %+v", f.Pipeline, f.Roles), "")
+	if strings.Contains(shown, "c4nary") || strings.Contains(shown, "007") {
 		t.Errorf("a value is shown: %s", shown)
 	}
 	t.Setenv("KEY", "other")
