@@ -3,6 +3,8 @@ package endpoint_test
 import (
 	"fmt"
 	"math/rand/v2"
+	"net/http"
+	"slices"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -203,6 +205,21 @@ func TestNothingIsSentAgainAfterSeeOther(t *testing.T) {
 	}
 }
 
+// failuresBeforeStreak counts the failures of an outage that calls from before it have kept from opening the breaker, because
+// each success starts its count again. Their number depends on the order in which the concurrent calls end.
+func (s *service) failuresBeforeStreak() (failures int) {
+	const breakerThreshold = 8 // the default of outage.after
+	streak := 0
+	for _, c := range slices.SortedFunc(slices.Values(s.calls), func(a, b *call) int { return a.endedAt.Compare(b.endedAt) }) {
+		if c.status == http.StatusOK {
+			failures, streak = failures+streak, 0
+		} else if streak++; streak > breakerThreshold {
+			return failures
+		}
+	}
+	return 0
+}
+
 func TestBadGatewayUsesAttemptsOfRoleWithSideEffects(t *testing.T) {
 	tier.Slow(t)
 	const lines = 500
@@ -220,9 +237,9 @@ func TestBadGatewayUsesAttemptsOfRoleWithSideEffects(t *testing.T) {
 	}{
 		{"single records", 1, nil, scattered(), 10, false},
 		{"single records", 3, nil, scattered(), 10, false},
-		{"a short outage", 1, nil, downFor(time.Minute), 40, false},
+		{"a short outage", 1, nil, downFor(time.Minute), 9 + rigCapacity + 12, false}, // with the probes of one minute
 		{"a short outage", 3, nil, downFor(time.Minute), 15, false},
-		{"a long outage", 1, nil, downFor(time.Hour), 65, true},
+		{"a long outage", 1, nil, downFor(time.Hour), 9 + rigCapacity + 36, true},
 		{"502 under retry", 1, []int{502}, downFor(time.Minute), 0, false},
 	} {
 		for _, c := range []client{clients[0], clients[1], clients[6]} {
@@ -231,9 +248,13 @@ func TestBadGatewayUsesAttemptsOfRoleWithSideEffects(t *testing.T) {
 			res, calls := c.runAlone(t, s, lines), make(map[int]int)
 			name := fmt.Sprintf("%s, %s, %d attempts", tc.name, c.name, tc.attempts)
 			isComplete := len(res.dead)+len(s.served) == lines
-			if len(res.dead) > tc.maxDead || strings.HasSuffix(res.stopped, "(exit 75)") != tc.stops || isComplete == tc.stops {
+			maxDead := tc.maxDead
+			if tc.attempts == 1 && tc.retry == nil {
+				maxDead += s.failuresBeforeStreak()
+			}
+			if len(res.dead) > maxDead || strings.HasSuffix(res.stopped, "(exit 75)") != tc.stops || isComplete == tc.stops {
 				t.Errorf("%s: %d were served and %d are dead letters, want at most %d: %s",
-					name, len(s.served), len(res.dead), tc.maxDead, res.stopped)
+					name, len(s.served), len(res.dead), maxDead, res.stopped)
 			}
 			for _, call := range s.calls {
 				calls[call.lines[0]]++
