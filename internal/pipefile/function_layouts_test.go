@@ -174,12 +174,12 @@ func listFiles(dir string) string {
 
 // Release 0.9.0 shipped neither, and the responses that it has stored must stay valid.
 func TestFingerprintHasOnlyThePackageOfAModule(t *testing.T) {
-	for reference, wantChange := range map[string]bool{"shop.score:f": true, "shop/score.py:f": false, "shop/score.js": false} {
+	for reference, wantChange := range map[string]bool{"shop.score:f": true, "shop/score.py:f": false, "shop/score.js": false, "shop/score.mjs": false} {
 		dir := t.TempDir()
 		text := "pipeline: p\ngraph: in -> m -> out\nroles: {in: {tap: stdin}, out: {sink: stdout}, m: {function: '" + reference + "'}}"
 		var digests [][16]byte
 		for _, version := range []string{"1", "2"} {
-			project := "-- shop/__init__.py --\n-- shop/score.py --\n-- shop/score.js --\n-- shop/package.json --\n" + version
+			project := "-- shop/__init__.py --\n-- shop/score.py --\n-- shop/score.js --\n-- shop/score.mjs --\n-- shop/package.json --\n" + version
 			if err := os.RemoveAll(filepath.Join(dir, "shop")); err != nil {
 				t.Fatal(err)
 			}

@@ -20,6 +20,7 @@ ARGV_VARIABLE = "MAP_ARGV_SECRET"
 
 
 def _is_installed(path: str) -> bool:
+    """Report whether a file belongs to the standard library or to an installed package."""
     return path.startswith(_STANDARD_LIBRARY) or not _PACKAGE_DIRECTORIES.isdisjoint(path.split(os.sep))
 
 
@@ -76,7 +77,7 @@ def import_reporter(channel: Channel) -> Callable[[str, bytes], None]:
 
     def report(path: str, source: bytes) -> None:
         directory, name = os.path.split(path)
-        # A link in the project may get another target later, so its path is listed as it was imported.
+        # Only links outside the project are resolved. One inside may get another target later, which is an edit.
         if not path.startswith(project + os.sep):
             path = os.path.join(os.path.realpath(directory), name)
         relative = os.path.relpath(path, project)

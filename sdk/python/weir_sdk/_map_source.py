@@ -17,6 +17,7 @@ from .errors import WeirError
 
 PathText = Union[str, "os.PathLike[str]"]
 
+# The form of the random ID that cloudpickle gives each class which it pickles by value.
 _CLASS_ID = re.compile("[0-9a-f]{32}")
 # The module that holds a pickled function. weir treats it as the role's code, and ships it like any other.
 _PICKLE_MODULE = """import pickle, sys
