@@ -1,7 +1,7 @@
 // Package function builds the command that runs a Python or JavaScript function as a program in mode frame.
 //
-// The interpreter gets a one-line script, the source of the language's package in sdk in the variable WEIR_RUNNER, and
-// the role's settings in WEIR_RUNNER_SETTINGS. That package's bootstrap module imports the runner from the variable. The
+// The interpreter gets a one-line script, and variables with the source of the language's package in sdk and with the
+// role's settings (WEIR_RUNNER_SETTINGS). That package's bootstrap module imports the runner from the variables. The
 // runner loads the user's file, and exchanges frames with weir. Nothing is written to disk, and the runner is no part of
 // the role's fingerprint, so a new release is not an edit.
 //
@@ -23,6 +23,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"io/fs"
+	"maps"
 	"path"
 	"path/filepath"
 	"regexp"
@@ -92,15 +93,17 @@ type Language struct {
 	sourceDir   string   // in sdk.Sources
 	arguments   []string // the words after the interpreter
 	needsShell  bool     // the runner cannot move its own descriptors
+	// sourceVariables returns the variables in which the runner expects its source files, which are keyed by name.
+	sourceVariables func(sources map[string]string) []string
 }
 
 var python = &Language{
 	Interpreter: "python3",
 	sourceDir:   "python/weir_sdk",
 	// The script first removes the working directory from sys.path, where a user's file could hide a standard module.
-	arguments: []string{"-c", `import sys; sys.path[:] = filter(None, sys.path); import json, os; ` +
-		`_sources = json.loads(os.environ["WEIR_RUNNER"])["sources"]; ` +
-		`exec(_sources["_greeting.py"]); exec(_sources["_bootstrap.py"])`},
+	arguments: []string{"-c", `import sys; sys.path[:] = filter(None, sys.path); import os; ` +
+		`exec(os.environ["WEIR_RUNNER_MODULE__greeting"]); exec(os.environ["WEIR_RUNNER_MODULE__bootstrap"])`},
+	sourceVariables: variableForEachModule,
 }
 
 var javaScript = &Language{
@@ -111,6 +114,20 @@ var javaScript = &Language{
 	arguments: []string{"-e", `{ const { sources } = JSON.parse(process.env.WEIR_RUNNER); eval(sources["greeting.js"]); ` +
 		`import("data:text/javascript," + encodeURIComponent(sources["bootstrap.js"]))` +
 		`.then((bootstrap) => bootstrap.start(sources)) }`},
+	sourceVariables: oneVariable,
+}
+
+// variableForEachModule passes Python's modules, which together exceed the 128 KiB that Linux allows for a variable.
+func variableForEachModule(sources map[string]string) (env []string) {
+	for _, file := range slices.Sorted(maps.Keys(sources)) {
+		env = append(env, "WEIR_RUNNER_MODULE_"+strings.TrimSuffix(file, ".py")+"="+sources[file])
+	}
+	return env
+}
+
+func oneVariable(sources map[string]string) []string {
+	sourcesJSON, _ := json.Marshal(map[string]any{"sources": sources}) // Strings cannot cause an error.
+	return []string{"WEIR_RUNNER=" + string(sourcesJSON)}
 }
 
 var languageBySuffix = map[string]*Language{
@@ -178,13 +195,10 @@ func (l *Language) Command(interpreter []string, settings Settings) (argv, env [
 		text, _ := sdk.Sources.ReadFile(file)
 		sources[path.Base(file)] = string(text)
 	}
-	sourcesJSON, _ := json.Marshal(struct {
-		Sources map[string]string `json:"sources"`
-	}{sources})
 	settingsJSON, _ := json.Marshal(struct {
 		Settings Settings `json:"settings"`
 	}{settings})
-	env = []string{"WEIR_RUNNER=" + string(sourcesJSON), "WEIR_RUNNER_SETTINGS=" + string(settingsJSON)}
+	env = append(l.sourceVariables(sources), "WEIR_RUNNER_SETTINGS="+string(settingsJSON))
 	label := settings.File + ":" + settings.Name // only for readers of ps
 	return slices.Concat(l.wrapper(settings), interpreter, l.arguments, []string{label}), env
 }

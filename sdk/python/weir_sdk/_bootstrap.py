@@ -1,6 +1,6 @@
 """The entry point of a worker process, which makes the copy of this package in weir's binary importable.
 
-weir passes the modules' source and the role's settings in two variables. The runner is imported under a
+weir passes each module's source in a variable, and the role's settings in another. The runner is imported under a
 private name, so it always matches the binary. `import weir_sdk` finds the same source, unless the package is installed.
 """
 
@@ -15,6 +15,7 @@ from importlib.machinery import ModuleSpec
 from types import ModuleType
 
 _RUNNER_PACKAGE = "_weir_runner"
+_MODULE_VARIABLE_PREFIX = b"WEIR_RUNNER_MODULE_"
 
 
 class _EmbeddedImporter:
@@ -41,10 +42,19 @@ def _file_name(module_name: str) -> str:
     return (module_name.partition(".")[2] or "__init__") + ".py"
 
 
+def _take_sources() -> dict[str, str]:
+    """Return the source of each module by its file name, and remove the variables, which no child should inherit."""
+    variables = [name for name in os.environb if name.startswith(_MODULE_VARIABLE_PREFIX)]
+    return {
+        name.removeprefix(_MODULE_VARIABLE_PREFIX).decode() + ".py": os.environb.pop(name).decode()
+        for name in variables
+    }
+
+
 if __name__ == "__main__":
-    # Both texts are UTF-8, whatever the locale.
+    # The variables are UTF-8, whatever the locale.
     _settings = json.loads(os.environb.pop(b"WEIR_RUNNER_SETTINGS"))["settings"]
-    sys.meta_path.append(_EmbeddedImporter(json.loads(os.environb.pop(b"WEIR_RUNNER"))["sources"]))
+    sys.meta_path.append(_EmbeddedImporter(_take_sources()))
     # The runner's modules are never garbage, so no collection needs to visit them: neither now, nor at the exit.
     gc.disable()
     _runner = import_module(f"{_RUNNER_PACKAGE}._runner")
