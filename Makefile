@@ -1,5 +1,5 @@
 # What is typed often. Nothing here is needed to build: CGO_ENABLED=0 go install ./cmd/weir
-# docs/tasks/testing.md explains the tiers of tests.
+# contributing/testing.md explains the tiers of tests.
 
 .PHONY: build sim-exact dist test quick race lint gate e2e soak figures bench bench-functions bench-queues bench-links bench-sick bench-failover bench-nexmark bench-users page-lib model-check ci ci-full coverage
 

@@ -24,7 +24,7 @@ const (
 // included. Their files are listed by name or by extension, so that output left by running an example is not installed.
 var docPatterns = []string{
 	"README.md", "CHANGELOG.md", "CONTRIBUTING.md", "LICENSE", "examples/README.md", "examples/gosrc/top.yaml",
-	"docs/*.md", "docs/*/*.md", "docs/*/*/*.md", "docs/*.json", "docs/*/*.png", "docs/*/*.svg",
+	"docs/*.md", "docs/*/*.md", "docs/*/*/*.md", "docs/*.json", "docs/*/*.png", "docs/*/*.svg", "contributing/*.md",
 	"examples/csv/weir.yaml", "examples/csv/orders.csv", "examples/csv/schema.sql",
 	"examples/frame/weir.yaml", "examples/frame/*.mjs", "examples/frame/*.py", "examples/frame/*.sh",
 	"examples/kubernetes/*.yaml",

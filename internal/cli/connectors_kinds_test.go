@@ -60,7 +60,7 @@ func casesForKind[Case any](t *testing.T, side, kind string, inGo map[string]Cas
 		cases[kind+" script"] = scripted(script)
 	}
 	if len(cases) == 0 && exemptKinds[side+" "+kind] == "" {
-		t.Errorf("no suite tests the %s %s: write %s, as docs/tasks/testing.md describes", side, kind, script)
+		t.Errorf("no suite tests the %s %s: write %s, as contributing/testing.md describes", side, kind, script)
 	}
 	return cases
 }

@@ -16,11 +16,11 @@ import (
 // repoRoot is the path of the repository's root, relative to this package.
 var repoRoot = filepath.Join("..", "..")
 
-// readDocPages returns the text of the README, the contributors' guide, the list of examples and every page under docs,
-// keyed by its path from repoRoot.
+// readDocPages returns the text of the README, the contributors' guide, the list of examples and every page under docs
+// and contributing, keyed by its path from repoRoot.
 func readDocPages(t *testing.T) map[string]string {
 	t.Helper()
-	var paths []string
+	paths, _ := filepath.Glob(filepath.Join(repoRoot, "contributing", "*.md")) // The pattern is valid.
 	err := filepath.WalkDir(filepath.Join(repoRoot, "docs"), func(path string, _ os.DirEntry, err error) error {
 		if filepath.Ext(path) == ".md" {
 			paths = append(paths, path)

@@ -8,7 +8,7 @@ import (
 	"testing"
 )
 
-// TestAreaOrder checks that areas import each other only in the order of the picture in docs/design.md, and that the
+// TestAreaOrder checks that areas import each other only in the order of the picture in contributing/design.md, and that the
 // picture has each area once.
 func TestAreaOrder(t *testing.T) {
 	order := readAreaOrder(t)
@@ -18,18 +18,18 @@ func TestAreaOrder(t *testing.T) {
 		existing[area] = true
 		position := slices.Index(order, area)
 		if position < 0 {
-			t.Fatalf("%s: the picture in docs/design.md lacks the area %s", f.path, area)
+			t.Fatalf("%s: the picture in contributing/design.md lacks the area %s", f.path, area)
 		}
 		for _, imp := range f.imports {
 			pkg, isOurs := strings.CutPrefix(imp+"/", "weir/")
 			if isOurs && !f.isTest && slices.Contains(order[:position], areaOf(pkg)) {
-				t.Errorf("%s imports %s, but docs/design.md has %s before %s", f.path, imp, areaOf(pkg), area)
+				t.Errorf("%s imports %s, but contributing/design.md has %s before %s", f.path, imp, areaOf(pkg), area)
 			}
 		}
 	}
 	for i, area := range order {
 		if !existing[area] || slices.Index(order, area) != i {
-			t.Errorf("the picture in docs/design.md has the area %s twice, or it does not exist", area)
+			t.Errorf("the picture in contributing/design.md has the area %s twice, or it does not exist", area)
 		}
 	}
 }
@@ -37,7 +37,7 @@ func TestAreaOrder(t *testing.T) {
 // readAreaOrder returns the areas in the picture of the layers, from the top left to the bottom right.
 func readAreaOrder(t *testing.T) (order []string) {
 	t.Helper()
-	page, err := os.ReadFile("../../docs/design.md")
+	page, err := os.ReadFile("../../contributing/design.md")
 	if err != nil {
 		t.Fatal(err)
 	}

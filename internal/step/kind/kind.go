@@ -6,7 +6,7 @@
 //
 // One commit stores the step's state, its output, and the IDs of the input records, by which redeliveries are recognized.
 //
-// Code outside the steps depends only on a step's Traits, never on its kind. See docs/design/add-a-step.md.
+// Code outside the steps depends only on a step's Traits, never on its kind. See contributing/add-a-step.md.
 package kind
 
 import (

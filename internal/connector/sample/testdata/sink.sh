@@ -1,4 +1,4 @@
-# How the suites reach the sink: see docs/tasks/testing.md.
+# How the suites reach the sink: see contributing/testing.md.
 case $1 in
 yaml) echo "{sample: '$ADDR'}" ;;
 serve)

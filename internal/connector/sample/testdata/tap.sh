@@ -1,4 +1,4 @@
-# How the suites reach the tap: see docs/tasks/testing.md.
+# How the suites reach the tap: see contributing/testing.md.
 case $1 in
 yaml) echo '{sample: in.txt}' ;;
 add) cat >>in.txt ;;
