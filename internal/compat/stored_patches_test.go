@@ -68,7 +68,9 @@ func TestStoredPatchesOfRun(t *testing.T) {
 			s.checkHasVersions("d/run/log.histories", 1)
 			s.checkHasVersions("d/run/ledgers/p/in/*.versions", 2)
 			s.checkHasVersions("d/unfinished.files", 2)
-			s.onlyMatch("out/.weir.*.seen-log?") // the log of the sink's manifest
+			if logs, _ := filepath.Glob(s.path("out/.weir.*.seen-log?")); len(logs) == 0 { // A manifest alternates between two.
+				t.Fatal("the fixture lacks the log of the sink's manifest")
+			}
 			s.wait(s.start(currentBinary, runArgs...))
 			s.checkCalls(1)
 			for i := 1; i <= files; i++ {

@@ -26,6 +26,7 @@ if [ $# = 0 ]; then
 		*)
 			set -- "$@" run-files run-side-effects run-endpoint full-backup run-document glob-backup \
 				run-function run-patches watch-patches follow-patches
+			[ "$release" = 0.9.0 ] || set -- "$@" run-update run-stale run-restart
 			;;
 		esac
 		;;
@@ -86,10 +87,10 @@ start() {
 	pid=$!
 }
 
-# begin run|up runs the pipeline with that verb. These note the time of their input, of which tar keeps only whole seconds.
+# begin run|up FLAG... runs the pipeline with that verb. These note the time of their input, of which tar keeps only whole seconds.
 begin() {
 	touch -d @1700000000 in.txt
-	"$weir" "$1" /proc/self/cwd/p.yaml --data-dir d &
+	"$weir" "$@" /proc/self/cwd/p.yaml --data-dir d &
 	pid=$!
 }
 
@@ -581,6 +582,51 @@ for run; do
 		begin run
 		wait "$pid"
 		pid=
+		;;
+	run-update | run-stale | run-restart) # an update has finished; the directory has its provenance, and the import lists of work
+		seq 20 >in.txt
+		cat >p.yaml <<-'END'
+			pipeline: p
+			graph: in -> work -> text -> out
+			roles:
+			  in: {tap: {file: in.txt}, records: line}
+			  work: {function: 'work.py:sign', remember: true, procs: 2}
+			  text: {jq: .text, raw: true}
+			  out: {sink: {file: out.txt}}
+		END
+		cat >work.py <<-'END'
+			import importlib, os, time
+			def sign(n):
+			    with open("worked", "a") as worked:
+			        print(n, file=worked)
+			    while n == 1 and os.path.exists("held"):
+			        time.sleep(1)
+			    with open("author") as author:
+			        return {"text": importlib.import_module("word" + "ing").FORM.format(n, author.read().strip())}
+		END
+		echo 'FORM = "{} {}"' >wording.py
+		echo release >author
+		[ "$run" = run-update ] || sed -i "s/jq: .text/jq: '.text + \"?\"'/" p.yaml
+		[ "$run" != run-restart ] || echo 'FORM = "old {} {}"' >wording.py
+		begin run --update
+		wait "$pid"
+		pid=
+		sed -i "s/jq: '.*'/jq: .text/" p.yaml
+		case $run in
+		run-stale) # a plain run has followed an edit, so only the provenance shows that the output is stale
+			begin run
+			wait "$pid"
+			pid=
+			;;
+		run-restart) # the next update has started over, and has stored the responses to all lines but the first
+			echo 'FORM = "{} {}"' >wording.py
+			rm worked
+			touch held
+			begin run --update
+			await has_lines 20 worked
+			settle
+			;;
+		esac
 		;;
 	run-patches) # two runs have finished, and the third waits at file 1; the sink's manifest has a log, and the list of input files patches
 		signed 0 'in -> work -> json -> out' 'mode: line' "in: {tap: {glob: 'in/*'}}" "json: {parse: {regex: '(?P<n>[0-9]+) (?P<by>.*)'}}" \
