@@ -6,6 +6,7 @@ import (
 	"github.com/zeebo/xxh3"
 
 	"weir/internal/record/document"
+	"weir/internal/record/tableslice"
 	"weir/internal/responsecache"
 	"weir/stream/internal/retry"
 	"weir/topology"
@@ -47,8 +48,10 @@ func (o *Out) IsFile() bool { return o.Header != nil && o.Header[HeaderRecord] =
 // IsDocument reports whether the body has several lines that belong together, such as indented JSON or an HTML page.
 func (o *Out) IsDocument() bool { return document.IsMarked(o.Body, o.Header) }
 
-// IsIndivisible reports whether the body is a file or a document, and so must not be split into lines.
-func (o *Out) IsIndivisible() bool { return o.IsFile() || o.IsDocument() }
+// IsIndivisible reports whether the body is a file, a document or a slice of a table, and so must not be split into lines.
+func (o *Out) IsIndivisible() bool {
+	return o.IsFile() || o.IsDocument() || tableslice.IsMarked(o.Body, o.Header)
+}
 
 // markedHeader returns the record's headers, with a mark if it is a JSON document, and without one that it has inherited
 // from another body.
@@ -59,8 +62,15 @@ func (o *Out) markedHeader() map[string]string {
 	return document.Mark(o.Body, o.Header, "")
 }
 
-// lineCount returns the number of lines in the body. A file or a document counts as one line.
+// lineCount returns the number of lines in the body. A file or a document counts as one line, and so does each row of
+// a slice.
 func (o *Out) lineCount() uint64 {
+	if o.Header == nil {
+		return Lines(o.Body)
+	}
+	if slice, ok := tableslice.Of(o.Body, o.Header); ok {
+		return uint64(slice.Rows)
+	}
 	if o.IsIndivisible() {
 		return 1
 	}

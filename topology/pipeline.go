@@ -163,9 +163,9 @@ func (p Pipeline) validateRoles(problems *Problems) {
 			problems.add(r.Name, "role %s has send %q: it must be copy or split", r.Name, r.Send)
 		}
 		switch r.Records { // the role's framing
-		case "", "line", "block", "file":
+		case "", "line", "block", "file", "table":
 		default:
-			problems.add(r.Name, "role %s has records %q: it must be line, block or file", r.Name, r.Records)
+			problems.add(r.Name, "role %s has records %q: it must be line, block, file or table", r.Name, r.Records)
 		}
 		switch {
 		case len(r.Sh) > maxCommandBytes:

@@ -45,11 +45,11 @@ func TestValidateFields(t *testing.T) {
 		"": func(p *topology.Pipeline) {
 			p.RecordMax, p.Roles[0].Records, p.Roles[0].Send = 64<<20, "block", topology.SendSplit
 		},
-		"record-max is -1 bytes, but must be at most 67108864":       func(p *topology.Pipeline) { p.RecordMax = -1 },
-		"record-max is 67108865 bytes, but must be at most 67108864": func(p *topology.Pipeline) { p.RecordMax = 64<<20 + 1 },
-		`role a has send "all": it must be copy or split`:            func(p *topology.Pipeline) { p.Roles[0].Send = "all" },
-		`role a has records "word": it must be line, block or file`:  func(p *topology.Pipeline) { p.Roles[0].Records = "word" },
-		"role b is a sink and has a command":                         func(p *topology.Pipeline) { p.Roles[1].Sh = "true" },
+		"record-max is -1 bytes, but must be at most 67108864":             func(p *topology.Pipeline) { p.RecordMax = -1 },
+		"record-max is 67108865 bytes, but must be at most 67108864":       func(p *topology.Pipeline) { p.RecordMax = 64<<20 + 1 },
+		`role a has send "all": it must be copy or split`:                  func(p *topology.Pipeline) { p.Roles[0].Send = "all" },
+		`role a has records "word": it must be line, block, file or table`: func(p *topology.Pipeline) { p.Roles[0].Records = "word" },
+		"role b is a sink and has a command":                               func(p *topology.Pipeline) { p.Roles[1].Sh = "true" },
 		"the command of role b has 65537 bytes, at most 65536 are allowed": func(p *topology.Pipeline) {
 			p.Roles[1].Sh = strings.Repeat("x", 64<<10+1)
 		},

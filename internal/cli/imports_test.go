@@ -150,6 +150,7 @@ internal/connector/badinput, internal/cli/benchharness, internal/failure/breaker
 internal/configkey, internal/connector/fileseries, internal/failure/exitcode, internal/record/fieldprune, internal/record/fileref, internal/failure/health
 internal/backupfile, internal/failure/reasoncode, internal/record/linelimit, internal/record/outputsplit, internal/responsecache, internal/cluster/secretfile
 internal/failure/deadreason, internal/expr/urltemplate, internal/record/document, internal/record/takeover, internal/responsecache/importlist
+internal/record/tableslice
 `
 
 // matchesPackage reports whether list includes pkg. The entry DIR/* matches all packages below DIR.
@@ -213,7 +214,7 @@ github.com/jackc/pgx               <- internal/connector/postgres, bench/queues
 github.com/redis/rueidis           <- internal/connector/redis, node/servertest
 modernc.org/sqlite                 <- internal/connector/sqlite
 github.com/google/btree            <- consensus/state
-github.com/zeebo/xxh3              <- internal/record/document, stream/internal/*, internal/worker/docmerge, internal/ship/largefile, consensus/state, stream, stream/wire, internal/assemble, node, node/runner, node/worker, internal/connector/*, internal/run/ssh, internal/state/upsertcheck, internal/step, internal/step/dedupe
+github.com/zeebo/xxh3              <- internal/record/document, internal/record/tableslice, stream/internal/*, internal/worker/docmerge, internal/ship/largefile, consensus/state, stream, stream/wire, internal/assemble, node, node/runner, node/worker, internal/connector/*, internal/run/ssh, internal/state/upsertcheck, internal/step, internal/step/dedupe
 github.com/tidwall/gjson           <- stream, internal/expr/urltemplate, internal/base/jsonl
 github.com/danielgtaylor/huma      <- node/api
 github.com/prometheus              <- node/metrics, node/host, internal/base/platform
