@@ -204,7 +204,9 @@ func (s *promiseScenario) killDuringCall() {
 	time.Sleep(savingTime)
 	s.killPipeline()
 	s.callsBeforeKill = len(s.witness.loggedCalls())
-	if s.tap.Resumes { // Any other tap gets its items again as new input.
+	// A tap that cannot resume gets its items again as new input. But a client does not resend what a total has stored and
+	// acked, so there weir itself repeats the call that was in progress.
+	if s.tap.Resumes || s.tap.Endless && s.hasTotal() {
 		s.exempt(afterKill, slices.DeleteFunc(s.allItems(), func(n int) bool { return s.savedItems[n] }), false)
 	}
 	s.resume("")
