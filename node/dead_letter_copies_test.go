@@ -11,6 +11,7 @@ import (
 	"weir/internal/tier"
 	"weir/node/api"
 	"weir/node/dead"
+	"weir/stream"
 	"weir/topology"
 )
 
@@ -204,5 +205,64 @@ func TestReplaySkipsLettersReplacedWhileTheirNodeWasDown(t *testing.T) {
 		dc.replay(api.Pick{})
 		dc.checkArrivedOnce(1)
 		dc.checkCount(numDeadLetters)
+	})
+}
+
+// The owner k1 is outside the roster, and no node knows that it has dead letters, as after a restart of the whole cluster.
+// The node that has marked them is gone when k1 returns.
+func TestReplaySkipsLettersOfAnUnknownOwner(t *testing.T) {
+	tier.Slow(t)
+	withDeadLetterCluster(t, func(dc *deadLetterCluster) {
+		dc.stops["k1"]()
+		s, err := dead.Open(dc.dirs["k1"]+"/dead.db", true)
+		if err != nil {
+			dc.t.Fatal(err)
+		}
+		dc.putDeadLetters(s)
+		s.Close()
+		replaced := dead.Replacement{Pipeline: "p", Roles: []string{"work"}, Input: "prices.csv"}
+		if err := dc.nodes["k2"].deadLetters.MarkReplaced(context.Background(), replaced); err != nil {
+			dc.t.Fatal(err)
+		}
+		dc.start("k1")
+		dc.waitFor("k1 has copied the replacement", func(api.Status) bool {
+			missed, _ := dc.nodes["k1"].deadLetters.Store.Missed()
+			return len(missed) == 1
+		})
+		dc.stops["k2"]()
+		if result := dc.replay(api.Pick{}); result.Letters != 0 || len(result.Notes) != 1 {
+			dc.t.Errorf("replayed %+v, want nothing and one note", result)
+		}
+		dc.checkArrivedOnce(0)
+		dc.checkCount(numDeadLetters)
+	})
+}
+
+// A tap sends a corrected file when MarkReplaced returns, so the old rows of a replay in progress must have arrived by then.
+func TestReplacementWaitsForAReplay(t *testing.T) {
+	tier.Slow(t)
+	withCluster(t, "a -> work -> b", func(t *testing.T, c *testCluster) {
+		dc := &deadLetterCluster{testCluster: c, got: newCountingSink()}
+		var hasStarted atomic.Bool
+		slow := stream.Each(func(ctx context.Context, r stream.Record, e stream.Emitter) error {
+			hasStarted.Store(true)
+			time.Sleep(time.Second) // in virtual time
+			return e.Emit(ctx, stream.Out{Body: r.Body})
+		})
+		tapNode, _ := c.addNode(Role{Name: "a", Tap: numberedTap{0}})
+		c.addNode(Role{Name: "b", Sink: dc.got})
+		owner, _ := c.addNode(Role{Name: "work", Handler: slow}, func(cfg *Config) { cfg.DataDir = t.TempDir() })
+		c.waitFor("the pipeline has finished", isFinished)
+		dc.putDeadLetters(owner.deadLetters.Store)
+
+		var group sync.WaitGroup
+		defer group.Wait()
+		group.Go(func() { dc.replay(api.Pick{}) })
+		c.waitFor("the replay has started", func(api.Status) bool { return hasStarted.Load() })
+		replaced := dead.Replacement{Pipeline: "p", Roles: []string{"work"}, Input: "prices.csv"}
+		if err := tapNode.deadLetters.MarkReplaced(context.Background(), replaced); err != nil {
+			t.Fatal(err)
+		}
+		dc.checkArrivedOnce(numDeadLetters)
 	})
 }

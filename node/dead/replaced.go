@@ -4,6 +4,7 @@ package dead
 // because they may be the only copy of their lines. But replaying them could overwrite those rows, so they are marked.
 
 import (
+	"crypto/sha256"
 	"encoding/binary"
 	"encoding/json"
 	"errors"
@@ -28,11 +29,12 @@ type Replacement struct {
 	UntilMS int64 `json:"until_ms,omitempty"`
 }
 
-// bucketMissed has the replacements that some node has missed: big-endian sequence number -> Replacement as JSON.
+// bucketMissed has the replacements that some node may have missed: big-endian UntilMS and a digest -> Replacement as JSON.
+// The keys of releases up to 0.10.0 are sequence numbers, which sort as the oldest.
 var bucketMissed = []byte("missed-replacements")
 
-// maxMissedReplacements bounds bucketMissed. The oldest entry is evicted.
-const maxMissedReplacements = 4096
+// maxMissedReplacements and maxMissedBytes bound bucketMissed, which must fit into one message between nodes.
+const maxMissedReplacements, maxMissedBytes = 4096, 32 << 20
 
 // matches reports whether l may stem from the replaced input. That includes a dead letter that does not name its file.
 func (r Replacement) matches(l Letter) bool {
@@ -53,6 +55,9 @@ func (r Replacement) matches(l Letter) bool {
 
 // MarkReplaced durably sets Letter.Replaced in the dead letters that a replacement selects, unless it is set already.
 func (s *Store) MarkReplaced(replacements ...Replacement) error {
+	if len(replacements) == 0 {
+		return nil
+	}
 	inputs := make(map[string]string) // by dead letter ID
 	err := s.Each(Filter{}, func(l Letter) {
 		if l.Replaced != "" {
@@ -89,11 +94,13 @@ func markLetter(tx *bbolt.Tx, id []byte, input string) error {
 	return tx.Bucket(bucketLetters).Put(id, prependChecksum(encoded))
 }
 
-// RecordMissed stores a replacement for the nodes that could not be told of it.
-func (s *Store) RecordMissed(r Replacement) error {
-	encoded, err := json.Marshal(r)
-	if err != nil {
-		return err
+// RecordMissed stores a replacement for the nodes that may not have been told of it.
+func (s *Store) RecordMissed(r Replacement) error { return s.RecordAllMissed([]Replacement{r}) }
+
+// RecordAllMissed is RecordMissed for several replacements, of which the store may have some already.
+func (s *Store) RecordAllMissed(replacements []Replacement) error {
+	if len(replacements) == 0 {
+		return nil
 	}
 	s.awaitSimulatedCommit()
 	return s.db.Update(func(tx *bbolt.Tx) error {
@@ -101,12 +108,40 @@ func (s *Store) RecordMissed(r Replacement) error {
 		if err != nil {
 			return err
 		}
-		seq, err := missed.NextSequence()
-		if err == nil && seq > maxMissedReplacements {
-			err = missed.Delete(binary.BigEndian.AppendUint64(nil, seq-maxMissedReplacements))
+		for _, r := range replacements {
+			encoded, err := json.Marshal(r)
+			if err != nil {
+				return err
+			}
+			digest := sha256.Sum256(encoded)
+			key := append(binary.BigEndian.AppendUint64(nil, uint64(r.UntilMS)), digest[:8]...)
+			if missed.Get(key) != nil {
+				continue
+			}
+			if err := missed.Put(key, prependChecksum(encoded)); err != nil {
+				return err
+			}
 		}
-		return errors.Join(err, missed.Put(binary.BigEndian.AppendUint64(nil, seq), prependChecksum(encoded)))
+		return evictOldestMissed(missed)
 	})
+}
+
+// evictOldestMissed keeps the newest entry, and as many further ones as the limits allow.
+func evictOldestMissed(missed *bbolt.Bucket) error {
+	var evicted [][]byte
+	cursor, entries, bytes := missed.Cursor(), 0, 0
+	for key, value := cursor.Last(); key != nil; key, value = cursor.Prev() {
+		entries, bytes = entries+1, bytes+len(value)
+		if entries > maxMissedReplacements || entries > 1 && bytes > maxMissedBytes {
+			evicted = append(evicted, key)
+		}
+	}
+	for _, key := range evicted {
+		if err := missed.Delete(key); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // Missed returns the replacements that RecordMissed has stored.

@@ -71,9 +71,14 @@ type pendingComparisons struct {
 	handedOverAll  bool // the next such announcement says that all dead letters have moved to another node
 }
 
-// Run removes duplicates between this node and the others until ctx is done. changed returns a channel that signals the
-// next change of the cluster state.
+// Run removes duplicates between this node and the others, and learns of the replacements that it has missed, until ctx is
+// done. changed returns a channel that signals the next change of the cluster state.
 func (ls *Letters) Run(ctx context.Context, changed func() <-chan struct{}) error {
+	var group sync.WaitGroup
+	defer group.Wait()
+	if ls.Store != nil {
+		group.Go(func() { ls.syncReplacementsOnJoin(ctx, changed) })
+	}
 	for epoch := uint64(0); ctx.Err() == nil; {
 		stateChanged := changed()
 		if s := ls.State(); s.Epoch != epoch {

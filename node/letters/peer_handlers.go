@@ -96,9 +96,8 @@ func (ls *Letters) handleDrop(_ context.Context, sel letterSelector) (resp api.D
 // lockedLetter describes a dead letter that a drop or a replay has locked. It holds only a few fields, because entire
 // dead letters are large.
 type lockedLetter struct {
-	id       string
-	role     runner.Key
-	replaced string // see dead.Letter.Replaced
+	id   string
+	role runner.Key
 
 	// The remaining fields are set only for a record from within a fork: a dead letter of one branch, or the output of
 	// another branch that was stored with it.
@@ -108,7 +107,7 @@ type lockedLetter struct {
 }
 
 func newLockedLetter(l dead.Letter) lockedLetter {
-	return lockedLetter{l.ID, runner.Key{Pipeline: l.Pipeline, Role: l.Role}, l.Replaced, l.Fork, l.Trail, l.Part}
+	return lockedLetter{l.ID, runner.Key{Pipeline: l.Pipeline, Role: l.Role}, l.Fork, l.Trail, l.Part}
 }
 
 // lockSelected locks the selected dead letters, so that nobody else replays or drops them, and returns them oldest first.

@@ -60,11 +60,6 @@ func (ls *Letters) handleReplay(ctx context.Context, in json.RawMessage, send fu
 	if ls.Store == nil {
 		return send(api.Replayed{})
 	}
-	if sel.IDs == nil {
-		if err := ls.markMissedReplacements(ctx); err != nil {
-			return err
-		}
-	}
 	// Lock the selected dead letters, and everything else that is stored for their forks. inUse counts the dead letters that
 	// another request has locked.
 	locked, inUse, err := ls.lockSelected(sel, func(dead.Letter) bool { return true })
@@ -92,7 +87,9 @@ func (ls *Letters) handleReplay(ctx context.Context, in json.RawMessage, send fu
 		r.warnf("%d are being replayed or dropped already", inUse)
 	}
 	if sel.IDs == nil {
-		claimed = r.skipReplaced(claimed)
+		if claimed, err = r.skipReplaced(ctx, claimed); err != nil {
+			return err
+		}
 	}
 	if err := send(r.progress()); err != nil { // Report the total now, in case this node exits soon.
 		return err

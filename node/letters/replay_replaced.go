@@ -1,46 +1,112 @@
 package letters
 
 // This file keeps a bulk replay from overwriting the rows of a corrected file with the dead letters of its earlier version.
+// A tap cannot know that all owners are present: after a restart, it may be the only node in the roster. So:
+//
+//  1. Before the tap sends the new version, all nodes in the roster mark their dead letters, and store the replacement.
+//     The tap waits for a replay that had claimed such a dead letter before, so that the new rows arrive last.
+//  2. An owner or a voter that joins the roster copies the replacements that the others have stored, and applies them.
+//  3. An owner does that again before a bulk replay, which then skips the marked dead letters.
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"maps"
 	"slices"
+	"sync"
 	"time"
 
+	"weir/internal/base/wait"
 	"weir/node/api"
 	"weir/node/dead"
 	"weir/node/peers"
 	"weir/topology"
 )
 
-// MarkReplaced marks the dead letters that r selects on all nodes. It returns an error if that fails on this node. Another
-// node may stay down for long, so the remaining ones store r for it; see markMissedReplacements.
+// replayPollInterval is how often a tap checks whether a replay of the replaced input has ended.
+const replayPollInterval = 250 * time.Millisecond
+
+// markResponse is the response to "dead/mark-replaced". It is empty from releases up to 0.10.0.
+type markResponse struct {
+	IsReplaying bool `json:"replaying,omitempty"` // a replay has claimed a marked dead letter of the pipeline
+}
+
+// MarkReplaced marks the dead letters that r selects on all nodes, and returns once none of them is being replayed. It returns
+// an error if that fails on this node. The other nodes that it cannot reach learn of r later.
 func (ls *Letters) MarkReplaced(ctx context.Context, r dead.Replacement) error {
-	if _, err := ls.handleMarkReplaced(ctx, r); err != nil {
-		return fmt.Errorf("mark the dead letters of the replaced %s: %w", r.Input, err)
+	wrapErr := func(err error) error { return fmt.Errorf("mark the dead letters of the replaced %s: %w", r.Input, err) }
+	// Each round also marks the dead letters that have resulted from the replay.
+	for round := 0; ; round++ {
+		isReplaying, err := ls.markOnAllNodes(ctx, r)
+		if err != nil {
+			return wrapErr(err)
+		}
+		if !isReplaying {
+			break
+		}
+		if round == 0 {
+			ls.Log.Info("replaced input waits for the replay of its older dead letters", "pipeline", r.Pipeline, "input", r.Input)
+		}
+		if err := wait.Sleep(ctx, replayPollInterval); err != nil {
+			return wrapErr(err)
+		}
 	}
-	replacedAt, s := time.Now(), ls.State()
-	reached, failed := peers.AskAll[struct{}](ctx, ls.Peers, ls.Peers.Roster(), "dead/mark-replaced", r, storeTimeout)
-	failed = slices.DeleteFunc(failed, func(id topology.NodeID) bool {
-		n, _ := s.Node(id)
-		return id == ls.Self || !n.Disk && !ls.Keeps(id) // A node with a disk may have died before it announced its dead letters.
-	})
+	r.UntilMS = time.Now().UnixMilli()
+	if _, err := ls.handleRecordMissed(ctx, r); err != nil {
+		return wrapErr(err)
+	}
+	_, failed := peers.AskAll[struct{}](ctx, ls.Peers, ls.otherNodesWithDisk(), "dead/record-missed", r, requestTimeout)
 	if failed = append(failed, ls.Absent(r.Pipeline)...); len(failed) > 0 && ctx.Err() == nil {
-		r.UntilMS = replacedAt.UnixMilli()
-		peers.AskAll[struct{}](ctx, ls.Peers, slices.Sorted(maps.Keys(reached)), "dead/record-missed", r, storeTimeout)
 		ls.Log.Warn("cannot mark the dead letters of replaced input on some nodes: replay only while all nodes are up and upgraded",
 			"pipeline", r.Pipeline, "input", r.Input, "nodes", failed)
 	}
 	return nil
 }
 
-func (ls *Letters) handleMarkReplaced(_ context.Context, r dead.Replacement) (struct{}, error) {
-	if ls.Store == nil {
-		return struct{}{}, nil
+// markOnAllNodes marks the dead letters on the nodes that respond, and reports whether any of them is being replayed.
+func (ls *Letters) markOnAllNodes(ctx context.Context, r dead.Replacement) (isReplaying bool, _ error) {
+	own, err := ls.handleMarkReplaced(ctx, r)
+	if err != nil {
+		return false, err
 	}
-	return struct{}{}, ls.Store.MarkReplaced(r)
+	others, _ := peers.AskAll[markResponse](ctx, ls.Peers, ls.otherNodesWithDisk(), "dead/mark-replaced", r, storeTimeout)
+	for _, response := range others {
+		isReplaying = isReplaying || response.IsReplaying
+	}
+	return isReplaying || own.IsReplaying, nil
+}
+
+// otherNodesWithDisk returns the other nodes in the roster that may have a store of dead letters. At feature version 0, a
+// node may not report its disk.
+func (ls *Letters) otherNodesWithDisk() (ids []topology.NodeID) {
+	s := ls.State()
+	for _, n := range s.Roster {
+		if n.ID != ls.Self && (n.Disk || s.Rules == 0 || ls.Keeps(n.ID)) {
+			ids = append(ids, n.ID)
+		}
+	}
+	return ids
+}
+
+// handleMarkReplaced writes the marks before it reads the claims, and a replay does the reverse. So at least one sees the other.
+func (ls *Letters) handleMarkReplaced(_ context.Context, r dead.Replacement) (response markResponse, _ error) {
+	if ls.Store == nil {
+		return response, nil
+	}
+	if err := ls.Store.MarkReplaced(r); err != nil {
+		return response, err
+	}
+	ls.mu.Lock()
+	claimed := maps.Clone(ls.replaying)
+	ls.mu.Unlock()
+	if len(claimed) == 0 {
+		return response, nil
+	}
+	err := ls.Store.Each(dead.Filter{Name: r.Pipeline}, func(l dead.Letter) {
+		response.IsReplaying = response.IsReplaying || claimed[l.ID] && l.Replaced != ""
+	})
+	return response, err
 }
 
 func (ls *Letters) handleRecordMissed(_ context.Context, r dead.Replacement) (struct{}, error) {
@@ -57,31 +123,95 @@ func (ls *Letters) handleListMissed(context.Context, struct{}) ([]dead.Replaceme
 	return ls.Store.Missed()
 }
 
-// markMissedReplacements marks this node's dead letters whose input was replaced while their node was down.
-func (ls *Letters) markMissedReplacements(ctx context.Context) error {
-	if len(ls.Store.Counts()) == 0 {
-		return nil
-	}
-	byNode, _ := peers.AskAll[[]dead.Replacement](ctx, ls.Peers, ls.Peers.Roster(), "dead/list-missed", struct{}{}, requestTimeout)
-	if missed := slices.Concat(slices.Collect(maps.Values(byNode))...); len(missed) > 0 {
-		return ls.Store.MarkReplaced(missed...)
-	}
-	return nil
-}
-
-// skipReplaced returns letters without the marked ones and the other records of their forks, and reports those.
-func (r *localReplay) skipReplaced(letters []lockedLetter) []lockedLetter {
-	var skipped []lockedLetter
-	skippedForks := make(map[string]bool)
-	for _, l := range letters {
-		if l.replaced != "" {
-			skipped, skippedForks[l.fork] = append(skipped, l), l.fork != ""
+// syncReplacementsOnJoin calls syncReplacements whenever this node has become an owner or a voter in the roster, until ctx
+// is done. The voters thus keep a replacement after the tap's node has left.
+func (ls *Letters) syncReplacementsOnJoin(ctx context.Context, changed func() <-chan struct{}) {
+	for isSynced := false; ctx.Err() == nil; {
+		stateChanged := changed()
+		s := ls.State()
+		self, inRoster := s.Node(ls.Self)
+		needsReplacements := inRoster && self.Boot == ls.Boot && (s.Votes(ls.Self) || ls.storedCount() > 0)
+		var retry <-chan time.Time
+		if !needsReplacements {
+			isSynced = false
+		} else if !isSynced {
+			if isSynced = ls.syncReplacements(ctx) == nil; !isSynced { // A replay reports the error.
+				retry = time.After(compareRetryDelay)
+			}
+		}
+		select {
+		case <-stateChanged:
+		case <-retry:
+		case <-ctx.Done():
 		}
 	}
-	if len(skipped) == 0 {
-		return letters
+}
+
+// syncReplacements copies the replacements that the other nodes have stored, and marks this node's dead letters accordingly.
+// It fails if one of peersWithDisk does not respond, which may be the only node that knows of a replacement.
+func (ls *Letters) syncReplacements(ctx context.Context) error {
+	nodes, required := ls.otherNodesWithDisk(), ls.peersWithDisk()
+	errs := make([]error, len(nodes))
+	var group sync.WaitGroup
+	for i, id := range nodes {
+		group.Go(func() { // bounded by the timeout
+			ctx, cancel := ls.Peers.WithTimeout(ctx, id, requestTimeout)
+			defer cancel()
+			theirs, err := peers.AskOne[[]dead.Replacement](ctx, ls.Peers, id, "dead/list-missed", struct{}{})
+			switch {
+			case err == nil:
+				errs[i] = ls.Store.RecordAllMissed(theirs)
+			case !peers.Unknown(err) && slices.Contains(required, id):
+				errs[i] = api.Unavailable.Errorf("node %s does not respond, and may know of replaced input: replay again", id)
+			}
+		})
 	}
-	r.warnf("skipped %s from before %s was replaced, which could overwrite newer rows: "+
-		"drop them, or replay them by ID, such as %s", api.Plural(len(skipped), "dead letter"), skipped[0].replaced, skipped[0].id)
-	return slices.DeleteFunc(slices.Clone(letters), func(l lockedLetter) bool { return l.replaced != "" || skippedForks[l.fork] })
+	group.Wait()
+	all, err := ls.Store.Missed()
+	if err != nil {
+		return err
+	}
+	return cmp.Or(ls.Store.MarkReplaced(all...), cmp.Or(errs...))
+}
+
+// skipReplaced returns the claimed dead letters without the marked ones and the other records of their forks. It reports
+// those, and gives up their claims.
+func (r *localReplay) skipReplaced(ctx context.Context, claimed []lockedLetter) (kept []lockedLetter, _ error) {
+	ls := r.letters
+	if len(claimed) == 0 {
+		return nil, nil
+	}
+	if err := ls.syncReplacements(ctx); err != nil {
+		return nil, err
+	}
+	replacedInput := make(map[string]string) // by dead letter ID
+	err := ls.Store.Each(dead.Filter{}, func(l dead.Letter) {
+		if l.Replaced != "" {
+			replacedInput[l.ID] = l.Replaced
+		}
+	})
+	if err != nil {
+		return nil, err
+	}
+	var markedIDs []string
+	markedForks := make(map[string]bool)
+	for _, l := range claimed {
+		if replacedInput[l.id] != "" {
+			markedIDs, markedForks[l.fork] = append(markedIDs, l.id), l.fork != ""
+		}
+	}
+	if len(markedIDs) > 0 {
+		r.warnf("skipped %s from before %s was replaced, which could overwrite newer rows: drop them, or replay them by ID, such as %s",
+			api.Plural(len(markedIDs), "dead letter"), replacedInput[markedIDs[0]], markedIDs[0])
+	}
+	ls.mu.Lock()
+	defer ls.mu.Unlock()
+	for _, l := range claimed {
+		if replacedInput[l.id] != "" || markedForks[l.fork] {
+			delete(ls.replaying, l.id)
+		} else {
+			kept = append(kept, l)
+		}
+	}
+	return kept, nil
 }

@@ -89,6 +89,18 @@ func (dl *DeadLetters) MarkReplaced(r dead.Replacement) (err error) {
 	return err
 }
 
+// MarkMissed applies the replacements that any store has recorded to all, since the next run may lack that store's node.
+func (dl *DeadLetters) MarkMissed() (err error) {
+	for _, recorder := range dl.stores {
+		missed, readErr := recorder.Missed()
+		err = errors.Join(err, readErr)
+		for _, store := range dl.stores {
+			err = errors.Join(err, store.MarkReplaced(missed...))
+		}
+	}
+	return err
+}
+
 // Each calls visit once for each dead letter that matches f.
 func (dl *DeadLetters) Each(f dead.Filter, visit func(dead.Letter)) error {
 	storeOf, err := dl.IDs(f)

@@ -64,10 +64,10 @@ func (s *Session) checkReplay() error {
 	return nil
 }
 
-// markReplacedLetters marks the dead letters of the files that this run reads in a new version. A tap does that too, but
-// too late for this run's replay, and not at all once --from-start has deleted its read history.
+// markReplacedLetters marks the dead letters of the files that this run reads in a new version, before any node starts. A tap
+// does that too, but too late for this run's replay, and not at all once --from-start has deleted its read history.
 func (s *Session) markReplacedLetters(inputs []rerun.ReplacedInput) error {
-	if len(inputs) == 0 || !s.ReplayDead && !s.FromStart {
+	if len(inputs) == 0 {
 		return nil
 	}
 	return withDeadLetters(s.DataDir, func(store *datadir.DeadLetters) (err error) {
@@ -95,7 +95,7 @@ func newDeadLetterReplay(dir, pipeline string, nodes []plan.LocalNode, ids []str
 		for _, l := range newest.Letters {
 			r.createdBeforeMS = max(time.Now().UnixMilli(), l.TimeMS+1) // The clock may have been set back.
 		}
-		return errors.Join(err, store.MoveFromRemovedNodes(pipeline, inUse))
+		return errors.Join(err, store.MarkMissed(), store.MoveFromRemovedNodes(pipeline, inUse))
 	})
 	return r, err
 }
