@@ -59,7 +59,11 @@ func Inspect(ctx context.Context, p *plan.Plan, name string, stored StoredProgre
 		}
 		query.Progress = append(query.Progress, connector.PartitionProgress{Partition: c.Partition, Ledger: c.Ledger, Position: c.Position, Acked: c.Next > 0})
 	}
-	return inspector.InspectInput(ctx, query)
+	result := inspector.InspectInput(ctx, query)
+	if r.Tap.Deleted == connector.DropDeleted {
+		result.DropMissing()
+	}
+	return result
 }
 
 // openForInspection opens a tap without a data directory, so that it cannot disturb the files of one that runs.

@@ -99,6 +99,11 @@ func OneOf[T ~string](words ...T) Type[T] {
 	})
 }
 
+// Enum returns the type of a string that must be one of words.
+func Enum(words ...string) Type[string] {
+	return NewType(Schema{"enum": words}, func(d *Decoder, n Node, key string) (string, error) { return d.Enum(n, key, words) })
+}
+
 // EnumBool returns the type of a string that must be one of words, and is parsed to true if it equals trueWord.
 func EnumBool(trueWord string, words ...string) Type[bool] {
 	return NewType(Schema{"enum": words}, func(d *Decoder, n Node, key string) (bool, error) {

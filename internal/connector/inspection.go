@@ -46,6 +46,20 @@ type InputChanges struct {
 	Copied []string
 	// Deleted is the part of Inspection.Missing that was neither replaced in place, nor has only left the tap's pattern.
 	Deleted []string
+	// Dropped replaces Inspection.Missing and Deleted for a tap with `deleted: drop`.
+	Dropped []string
+	// MayLackInput is set unless the tap is known to find all that it has read. InputQuery.RereadOnly does not affect it.
+	MayLackInput bool
+	// Listed has all files that the tap would read in a first run. Unlisted says why some pattern has found no file, or may
+	// have missed some.
+	Listed   []string
+	Unlisted string
+}
+
+// DropMissing applies `deleted: drop`: the input that is gone was withdrawn, so no result may depend on it.
+func (i *Inspection) DropMissing() {
+	i.Changes.Dropped = append(i.Changes.Dropped, i.Missing...)
+	i.Missing, i.Changes.Deleted = nil, nil
 }
 
 // Merge combines the inspections that two nodes have made of the same role.

@@ -26,7 +26,14 @@ type TapOptions struct {
 	Columns           []string     // the Parquet or CSV columns to read; nil means all
 	Hive              bool         // Add the key=value directories of a file's path to its rows, as columns.
 	Exclude           []string     // the patterns of the paths that a glob leaves out
+	Deleted           string       // DropDeleted, KeepDeleted or ""
 }
+
+// The values of the key "deleted", which says what an update does about input that a tap has read and no longer finds.
+const (
+	DropDeleted = "drop" // The input was withdrawn, so its results must go.
+	KeepDeleted = "keep" // The input has expired, so its results must stay.
+)
 
 // Keys declares the options, and binds them to the fields of o. Each declaration starts with the type of the value. For
 // example, EnumBool("end", "start", "end") accepts "start" or "end", and sets a bool if it is "end", the first argument.
@@ -51,6 +58,8 @@ func (o *TapOptions) Keys() configkey.Set {
 		"hive":    configkey.Bool.Bind(&o.Hive, configkey.ResetsPosition, "Adds a field to each row for each key=value directory in the path of its file."),
 		"exclude": configkey.NewType(configkey.TextOrListSchema, readExclude).Bind(&o.Exclude, configkey.ChangesResults,
 			"The patterns of the files and directories that a glob or directory tap leaves out, as in '*.tmp'."),
+		"deleted": configkey.Enum(DropDeleted, KeepDeleted).Bind(&o.Deleted, configkey.TuningOnly,
+			"Whether --update drops or keeps the results of input that was read and no longer exists (default: keeps them, with a warning)."),
 	}.With(text.EventKeys(&o.Events))
 }
 

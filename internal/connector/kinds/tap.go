@@ -46,6 +46,9 @@ type Tap struct {
 	Columns  []string              `json:",omitempty"` // for Parquet or CSV: read only these columns
 	Hive     bool                  `json:",omitempty"` // for File, Glob or S3: add key=value directories as columns
 	Exclude  []string              `json:",omitempty"` // for Glob: leave out the paths that match, and those below them
+	// Deleted is "drop" or "keep", for File, Glob or S3: what an update does with the results of deleted input. Nodes need not
+	// agree on it.
+	Deleted string `json:"-"`
 
 	Other settingsByKind `json:",omitempty"` // a kind without a field of its own; only a pipeline file can set it
 }
@@ -54,7 +57,7 @@ func (t *Tap) options() connector.TapOptions {
 	return connector.TapOptions{
 		Follow: t.Follow, FromEnd: t.FromEnd, UntilEnd: t.UntilEnd, Watch: t.Watch,
 		CSV: t.CSV, Dialect: t.Dialect, Events: t.Events, Encoding: t.Encoding, JSON: t.JSON, Columns: t.Columns, Hive: t.Hive,
-		Exclude: t.Exclude,
+		Exclude: t.Exclude, Deleted: t.Deleted,
 	}
 }
 
@@ -88,6 +91,7 @@ func TapType() configkey.Type[*Tap] {
 		t.Columns = o.Columns
 		t.Hive = o.Hive
 		t.Exclude = o.Exclude
+		t.Deleted = o.Deleted
 		if err == nil {
 			err = o.CheckText(d, n) // rejects options that ask for conflicting interpretations of the input
 		}

@@ -41,3 +41,11 @@ func SinkUpdate(s *Sink) connector.UpdateBehavior {
 func InspectWrittenFiles(s *Sink, pipeline string, nodes []string) (connector.WrittenFiles, error) {
 	return file.InspectWritten(s.File, s.options(), pipeline, nodes)
 }
+
+// TapDeleted returns the value of a tap's key "deleted", or "" for nil.
+func TapDeleted(t *Tap) string {
+	if t == nil {
+		return ""
+	}
+	return t.Deleted
+}

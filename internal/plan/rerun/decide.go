@@ -99,7 +99,7 @@ type Verdict struct {
 	// Findings lists what the output of a run that continues will be wrong about.
 	Findings []Finding
 
-	// The next three fields are set only with Update.
+	// The next fields are set only with Update.
 	//
 	// Summary tells the user what was decided, and why.
 	Summary string
@@ -107,6 +107,10 @@ type Verdict struct {
 	RedoesMissing bool
 	// UpsertTables lists the sinks with upsert whose tables have rows, which StartOver may not replace.
 	UpsertTables []string
+	// DroppedInputs and KeptInputs list the deleted files that have outputs of their own, which the run must remove or leave.
+	DroppedInputs, KeptInputs []string
+	// Reminders has the warnings that an earlier run has already given, which a quiet run leaves out.
+	Reminders []string
 
 	// suggestsStartOver is set if a note of a preview names --from-start as a remedy.
 	suggestsStartOver bool

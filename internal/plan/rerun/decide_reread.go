@@ -188,7 +188,9 @@ func (f Facts) inputOf(d *planDiff, roles []string) (input earlierInput) {
 		case r.Kind != plan.KindTap:
 		case !r.Transient:
 			input.isRepeated = true
-			input.missing = append(input.missing, f.Inspections[name].Missing...)
+			if !f.Update || !keepsOwnOutputs(f.Results.Plan, name) {
+				input.missing = append(input.missing, f.Inspections[name].Missing...)
+			}
 			// Stdin or a program cannot check the input that the role read as another kind of tap.
 			old := f.Old.Roles[name]
 			if !f.Inspections[name].Verified || d.hasProgress(name) && (old.Transient || len(old.Inputs) > 0 && len(r.Inputs) == 0) {

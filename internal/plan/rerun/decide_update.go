@@ -24,11 +24,14 @@ func (f Facts) decideUpdate() Verdict {
 		if problem := f.Results.Inputs[tap].ListError; problem != "" {
 			return Verdict{Action: Reject, Refusal: "role " + tap + " cannot list its input: " + problem}
 		}
+		if rejection := f.checkDroppingTap(tap); rejection != "" {
+			return Verdict{Action: Reject, Refusal: rejection}
+		}
 	}
 	v := f.decideResume()
 	reason := f.reasonToStartOver()
 	if reason == "" && v.Action == Continue {
-		return f.resumeForUpdate(v)
+		return f.applyDeletedKeys(f.resumeForUpdate(v))
 	}
 	reason = cmp.Or(reason, f.reasonForRejection())
 	if harm := f.harmOfStartingOver(); harm != "" {
@@ -55,7 +58,7 @@ func (f Facts) decideUpdate() Verdict {
 	for i, note := range v.Notes {
 		v.Notes[i] = strings.Replace(note, "--from-start", "the update", 1)
 	}
-	return v
+	return f.applyDeletedKeys(v)
 }
 
 // reasonToStartOver returns the first reason why an update must not resume, or "".
@@ -196,7 +199,7 @@ func (f Facts) lostInput() string {
 			continue
 		}
 		for _, tap := range tapsOf(p, name) {
-			if deleted := f.Inspections[tap].Changes.Deleted; len(deleted) > 0 {
+			if deleted := f.Inspections[tap].Changes.Deleted; len(deleted) > 0 && !keepsOwnOutputs(p, tap) {
 				return "the deleted input " + formatSorted(deleted)
 			}
 		}

@@ -33,7 +33,7 @@ func (f Facts) findings() (all []Finding) {
 			all = append(all, newFinding("role %s is new", r.Plan.File().DeclaredName(name)))
 		}
 	}
-	for _, find := range []func(role string) []Finding{f.findEdit, f.findChangedInput, f.findNewSchema, f.findChangedOutput, f.findLateInput} {
+	for _, find := range []func(role string) []Finding{f.findEdit, f.findChangedInput, f.findDroppedInput, f.findNewSchema, f.findChangedOutput, f.findLateInput} {
 		for _, name := range r.Plan.Roles() {
 			all = append(all, find(name)...)
 		}

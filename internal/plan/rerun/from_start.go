@@ -47,7 +47,7 @@ func IrreversibleOutputs(p *plan.Plan) (messages []string) {
 
 // KeepsAllDeadLetters reports whether StartOver drops no dead letter of p, because any may be the only copy of a line.
 func (v Verdict) KeepsAllDeadLetters(p *plan.Plan) bool {
-	return len(v.KeepOutput) > 0 || slices.ContainsFunc(p.Roles(), p.HasUnrepeatableInput)
+	return len(v.KeepOutput)+len(v.KeptInputs) > 0 || slices.ContainsFunc(p.Roles(), p.HasUnrepeatableInput)
 }
 
 // DeadLetterNotice returns the message that reports what --from-start did with the dead letters of earlier runs.

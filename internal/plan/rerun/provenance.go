@@ -44,6 +44,8 @@ type Provenance struct {
 	DefectIfRead string `json:"defect_if_read,omitempty"`
 	// Reported has the IDs of the findings that a run has warned of, the newest last.
 	Reported []string `json:"reported,omitempty"`
+	// WarnedOfDeleted lists the taps of whose deleted input an update has warned.
+	WarnedOfDeleted []string `json:"warned_of_deleted,omitempty"`
 	// OutputBytes has the size of each file sink's output at the end of the last finished run.
 	OutputBytes map[string]int64 `json:"output_bytes,omitempty"`
 	// JournalDigests has each file sink's connector.WrittenFiles.JournalDigest at the end of the last run, unless that was killed.
@@ -150,6 +152,10 @@ type ResultFacts struct {
 	Failure string
 	// Inputs has the changes of each tap with InputCompared.
 	Inputs map[string]connector.InputChanges
+	// HasVanishedFiles is set if an input file of an unfinished run no longer exists.
+	HasVanishedFiles bool
+	// AbsentInputs has, in an update, the files in the file table that no longer exist, by tap.
+	AbsentInputs map[string][]AbsentInput
 	// Outputs describes the output of each sink that can be examined.
 	Outputs map[string]OutputFacts
 	// Emitting lists the roles that have begun to emit their totals.

@@ -49,6 +49,8 @@ type Dir struct {
 	versions   map[string]rerun.RoleVersion
 	// restorable replaces provenance if the nodes reject the file. It is nil if even such a run could hide a finding.
 	restorable *rerun.Provenance
+	// listedByKeepingTaps has the files that the taps with `deleted: keep` find at present. Decide sets it for an update.
+	listedByKeepingTaps map[string]bool
 }
 
 // New returns the data directory at path for a run of p, without modifying it. It rejects the directory of a long-running

@@ -113,12 +113,16 @@ func isAbsentFile(path string) bool {
 }
 
 // MarkOutputsObsolete prepares the file table for a start over that lacks no input. It skips the outputs of the files that were
-// deleted before an earlier start over, which are those without a row.
-func (d *Dir) MarkOutputsObsolete() error {
+// deleted before an earlier start over, which are those without a row, and those of keptInputs.
+func (d *Dir) MarkOutputsObsolete(keptInputs []string) error {
+	isKept, isListed := setOf(keptInputs), d.listedByKeepingTaps
+	isMadeAgain := func(out filetable.Output) bool {
+		return out.Source != "" && out.Source != out.Location && !isKept[out.Source]
+	}
 	return d.FileTable().UpdateIfExists(func(tx *filetable.Tx) {
-		for _, out := range tx.AllOutputs(func(out filetable.Output) bool { return out.Source != "" && out.Source != out.Location }) {
+		for _, out := range tx.AllOutputs(isMadeAgain) {
 			hasRow := slices.ContainsFunc(d.plan.FileTaps(), func(tap string) bool { return tx.Input(tap, out.Source).Status != 0 })
-			if isPresent := filepath.IsAbs(out.Source) && !filetable.IsGone(out.Source); out.IsFromFile && !isPresent {
+			if isPresent := filepath.IsAbs(out.Source) && !filetable.IsGone(out.Source); out.IsFromFile && !isPresent && !isListed[out.Source] {
 				if !hasRow {
 					continue
 				}

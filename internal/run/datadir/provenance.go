@@ -51,6 +51,7 @@ func (d *Dir) resultFacts(facts rerun.Facts, prev resumeState, paths []string) (
 	}
 	var inputs sync.WaitGroup // Both parts mostly wait for the file system.
 	inputs.Go(func() { r.Inputs = d.inputChanges(facts, stored, progressErr == nil && (hasProgress || prev.Open)) })
+	r.HasVanishedFiles = len(prev.vanishedFiles(d.plan.File().Dir)) > 0
 	defer inputs.Wait()
 	recorded := cmp.Or(r.Recorded, new(rerun.Provenance))
 	r.Outputs, d.restorable = make(map[string]rerun.OutputFacts), r.Recorded

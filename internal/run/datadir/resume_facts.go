@@ -70,9 +70,12 @@ func (d *Dir) Decide(request rerun.Request, responses rerun.StoredResponses, rep
 		if facts.Results, err = d.resultFacts(facts, prev, slices.Sorted(maps.Keys(cur.Files))); err != nil {
 			return rerun.Verdict{}, err
 		}
+		if facts.Results.AbsentInputs, err = d.absentInputs(facts); err != nil {
+			return rerun.Verdict{}, err
+		}
 	}
 	verdict := rerun.Decide(facts)
-	if verdict.MentionsStartOver() || hasRereadFiles(facts.Inspections) || facts.Results.SelectionChanged() {
+	if verdict.MentionsStartOver() || hasRereadFiles(facts.Inspections) || facts.Results.SelectionChanged() || facts.MustFindDeleted() {
 		facts.Inspections, _ = d.inspectRoles(facts, prev, false) // Input without readable progress counts as unverified.
 		verdict = rerun.Decide(facts)
 	}
@@ -153,6 +156,10 @@ func (d *Dir) inspectRoles(facts rerun.Facts, prev resumeState, rereadOnly bool)
 		if len(r.Inputs) > 0 {
 			vanished := prev.vanishedFiles(d.plan.File().Dir)
 			result.Missing, result.Changes.Deleted = append(result.Missing, vanished...), append(result.Changes.Deleted, vanished...)
+		}
+		if kinds.TapDeleted(d.plan.File().Roles[name].Tap) == connector.DropDeleted {
+			result.DropMissing()
+			result.Verified = result.Verified || !rereadOnly && result.Changes.IsComplete
 		}
 		inspections[name] = result
 	}

@@ -48,6 +48,9 @@ func (s *Session) decide() (verdict rerun.Verdict, err error) {
 			s.notifyRelative(note)
 		}
 	}
+	for _, reminder := range verdict.Reminders {
+		s.notifyRelative(reminder)
+	}
 	if s.Update && verdict.Action == rerun.StartOver { // The lines of the dead letters are read again.
 		s.FromStart, s.ReplayDead, s.RedoMissing = !s.Dir.ResetPending(), false, false
 		s.responses.StartOver()
@@ -129,11 +132,18 @@ func (s *Session) startOver(verdict rerun.Verdict) error {
 		return err
 	}
 	if !verdict.LacksInput {
-		if err := s.Dir.MarkOutputsObsolete(); err != nil {
+		if err := s.Dir.MarkOutputsObsolete(verdict.KeptInputs); err != nil {
 			return err
 		}
 	}
 	keepsAllLetters := verdict.KeepsAllDeadLetters(s.Plan)
+	keepsOwnLetters := len(verdict.KeptInputs) > 0 && len(verdict.KeepOutput) == 0
+	if keepsOwnLetters {
+		isKept := func(path string) bool { _, found := slices.BinarySearch(verdict.KeptInputs, path); return found }
+		if err := s.dropLettersOfFiles(func(path string) bool { return !isKept(path) }); err != nil {
+			return err
+		}
+	}
 	result, err := s.Dir.FinishReset(keepsAllLetters)
 	if err != nil {
 		return err
@@ -144,7 +154,7 @@ func (s *Session) startOver(verdict rerun.Verdict) error {
 	if result.Nodes > 0 && slices.ContainsFunc(s.Plan.Roles(), s.Plan.ReceivesJobs) {
 		notify("jobs that were still waiting there are dropped")
 	}
-	if result.DroppedLetters+result.KeptLetters > 0 {
+	if result.DroppedLetters+result.KeptLetters > 0 && !keepsOwnLetters {
 		notify(rerun.DeadLetterNotice(result.DroppedLetters, result.KeptLetters, keepsAllLetters))
 	}
 	if len(result.Others) > 0 { // Others lists the files that weir does not know.

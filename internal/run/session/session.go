@@ -95,6 +95,8 @@ type Session struct {
 	tooManyDead atomic.Bool        // a status has exceeded --max-dead
 
 	pending datadir.PendingUpdate // what an update has left to the end of the input
+	// keepsDeletedOutputs is set if the update leaves the outputs of deleted files in place, as `deleted: keep` demands.
+	keepsDeletedOutputs bool
 
 	prevDeadLetters int  // how many dead letters the data directory had before the run; only set with --fail-on-dead
 	jobMadeDead     bool // the status at the end of the job of `weir up --submit` showed a dead letter

@@ -31,10 +31,10 @@ type outputSnapshot struct {
 }
 
 // snapshotOutputs lists the existing output of the sinks that write several files or objects and will receive all
-// their lines again. The result is empty for a run that resumes or is unbounded.
+// their lines again. The result is empty for a run that resumes, is unbounded, or keeps the outputs of deleted files.
 func (s *Session) snapshotOutputs() outputSnapshots {
 	all := make(outputSnapshots)
-	if s.Dir.IsResuming() || s.Plan.Endless() {
+	if s.Dir.IsResuming() || s.Plan.Endless() || s.keepsDeletedOutputs {
 		return all
 	}
 	// The plan calls a sink's output a snapshot too, if it is meant to hold the result of exactly one pass over the entire

@@ -83,6 +83,9 @@ func (s *Session) beginUpdate(verdict rerun.Verdict, hasNewRedo bool) error {
 			return err
 		}
 	}
+	if err := s.settleDeletedInputs(verdict); err != nil {
+		return err
+	}
 	if s.RedoMissing || s.Update && verdict.RedoesMissing {
 		if err := s.markMissingForRedo(); err != nil {
 			return err

@@ -52,11 +52,15 @@ func (pm positionMigrator) InspectInput(ctx context.Context, query connector.Inp
 		in.collectChangedText(ctx, query.RereadOnly)
 	}
 	isRecognized := func(f listedFile) bool { return in.byInode[f.inode].followerOffset != nil }
+	mayLackInput := !readsInPasses || in.hasUnlistedHistory()
+	defer func() { in.describeListing(&result.Changes, mayLackInput) }()
 	if readsInPasses {
 		next := in.planNextPass(ctx, query.Progress)
 		isRecognized = func(f listedFile) bool { return next.history.files[f.pathHash].size > 0 }
 		result.Reread, result.HasNewInput = next.RereadFiles(), isComplete && len(next.tasks) > 0
 		result.Changes = in.changesOf(ctx, next)
+		mayLackInput = mayLackInput || slices.ContainsFunc(next.tasks, func(t fileTask) bool { return t.replaced }) ||
+			len(next.history.departed) > 0
 		if result.Changes.IsComplete = isComplete && ctx.Err() == nil; query.RereadOnly {
 			return result
 		}

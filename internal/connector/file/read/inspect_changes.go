@@ -5,6 +5,7 @@ package read
 import (
 	"cmp"
 	"context"
+	"fmt"
 	"maps"
 	"os"
 	"slices"
@@ -77,4 +78,30 @@ func (in *inputInspection) isDeleted(path string) bool {
 	}
 	_, err := os.Stat(path)
 	return err != nil
+}
+
+// hasUnlistedHistory reports whether the stored progress has a file that is no longer at its path.
+func (in *inputInspection) hasUnlistedHistory() bool {
+	stillListed := 0
+	for _, f := range in.files {
+		if len(in.byPathHash[f.pathHash]) > 0 {
+			stillListed++
+		}
+	}
+	return len(in.departed) > 0 || stillListed < len(in.byPathHash)
+}
+
+// describeListing fills in the fields of changes that say which files exist.
+func (in *inputInspection) describeListing(changes *connector.InputChanges, mayLackInput bool) {
+	changes.MayLackInput = mayLackInput
+	for _, f := range in.files {
+		changes.Listed = append(changes.Listed, f.path)
+	}
+	if paths := slices.Sorted(maps.Keys(in.listing.unreadable)); len(paths) > 0 {
+		changes.Unlisted = fmt.Sprintf("%s: %v", paths[0], in.listing.unreadable[paths[0]])
+	} else if in.listing.noMatchErr != nil {
+		changes.Unlisted = in.listing.noMatchErr.Error()
+	} else if len(in.files) == 0 {
+		changes.Unlisted = "there is no file"
+	}
 }

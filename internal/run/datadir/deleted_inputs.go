@@ -1,0 +1,109 @@
+package datadir
+
+// This file applies a tap's key "deleted" to the file table. No node may use the table meanwhile.
+
+import (
+	"maps"
+	"path/filepath"
+	"slices"
+
+	"weir/internal/assemble"
+	"weir/internal/connector"
+	"weir/internal/connector/filetable"
+	"weir/internal/connector/kinds"
+	"weir/internal/plan/rerun"
+)
+
+func setOf(paths []string) map[string]bool {
+	set := make(map[string]bool, len(paths))
+	for _, path := range paths {
+		set[path] = true
+	}
+	return set
+}
+
+// absentInputs returns rerun.ResultFacts.AbsentInputs. A start over deletes the rows of the inputs, so an output whose input has
+// no row belongs to the first tap that does not drop deleted input, if there is one.
+func (d *Dir) absentInputs(facts rerun.Facts) (map[string][]rerun.AbsentInput, error) {
+	taps := d.plan.FileTaps()
+	if !facts.Update || len(taps) == 0 {
+		return nil, nil
+	}
+	isListed, defaultTap := make(map[string]bool), ""
+	d.listedByKeepingTaps = make(map[string]bool)
+	for _, tap := range taps {
+		changes, isCompared := facts.Results.Inputs[tap]
+		if !isCompared {
+			changes = d.inspectListing(facts, tap)
+		}
+		key := kinds.TapDeleted(d.plan.File().Roles[tap].Tap)
+		if maps.Copy(isListed, setOf(changes.Listed)); key == connector.KeepDeleted {
+			maps.Copy(d.listedByKeepingTaps, setOf(changes.Listed))
+		}
+		if changes.ListError != "" {
+			return nil, nil
+		}
+		if defaultTap == "" && key != connector.DropDeleted {
+			defaultTap = tap
+		}
+	}
+	if defaultTap == "" {
+		defaultTap = taps[0]
+	}
+	absent := make(map[string][]rerun.AbsentInput)
+	err := d.FileTable().View(func(tx *filetable.Tx) {
+		outputs := make(map[string][]string) // by input
+		for _, out := range tx.AllOutputs(func(out filetable.Output) bool { return out.IsFromFile && !isListed[out.Source] }) {
+			if out.Source != out.Location { // A tap does not list an output that has replaced its own input.
+				outputs[out.Source] = append(outputs[out.Source], out.Location)
+			}
+		}
+		for _, tap := range taps {
+			for _, path := range tx.InputPaths(tap) {
+				_, isOutput := tx.Output(path)
+				wasDropped := tx.Input(tap, path).Status == filetable.Redo && outputs[path] == nil
+				if !isListed[path] && !isOutput && !wasDropped {
+					absent[tap] = append(absent[tap], rerun.AbsentInput{Path: path, Outputs: outputs[path]})
+					delete(outputs, path)
+				}
+			}
+		}
+		for _, path := range slices.Sorted(maps.Keys(outputs)) {
+			absent[defaultTap] = append(absent[defaultTap], rerun.AbsentInput{Path: path, Outputs: outputs[path]})
+		}
+	})
+	for tap, inputs := range absent { // A file that exists but is not listed is not deleted, although a fresh run lacks it too.
+		if kinds.TapDeleted(d.plan.File().Roles[tap].Tap) != connector.DropDeleted {
+			absent[tap] = slices.DeleteFunc(inputs, func(in rerun.AbsentInput) bool { return filepath.IsAbs(in.Path) && !filetable.IsGone(in.Path) })
+		}
+	}
+	return absent, err
+}
+
+// SettleDeletedInputs prepares the file table for an update. The outputs of the dropped files become obsolete, so that another
+// input may take their names, and the end of the run removes the rest. Those of the kept files stop being obsolete, as they are
+// if their input was deleted while it was due.
+func (d *Dir) SettleDeletedInputs(dropped, kept []string) error {
+	isDropped, isKept := setOf(dropped), setOf(kept)
+	return d.FileTable().UpdateIfExists(func(tx *filetable.Tx) {
+		for _, out := range tx.AllOutputs(func(out filetable.Output) bool { return isDropped[out.Source] || isKept[out.Source] && out.IsObsolete }) {
+			if out.IsObsolete = isDropped[out.Source]; out.IsObsolete {
+				out.Source, out.IsFromFile = "", false
+			}
+			tx.PutOutput(out)
+		}
+		for _, tap := range d.plan.FileTaps() {
+			for _, path := range dropped {
+				if row := tx.Input(tap, path); row.Status != 0 { // The file is processed again if it returns.
+					row.Status = filetable.Redo
+					tx.PutInput(tap, path, row)
+				}
+			}
+		}
+	})
+}
+
+// inspectListing returns the files of a tap, without comparing them with any progress.
+func (d *Dir) inspectListing(facts rerun.Facts, tap string) connector.InputChanges {
+	return d.inspectRole(facts, tap, assemble.StoredProgress{}, true).Changes
+}
