@@ -10,6 +10,7 @@ import (
 	"strings"
 	"unicode/utf8"
 
+	"weir/internal/base/colname"
 	"weir/internal/base/rawjson"
 )
 
@@ -234,7 +235,7 @@ func (f *FileFormat) detectColumns(text []byte, rows []sampledRow, headerIndex i
 	width := commonFieldCount(rows[headerIndex:])
 	names, linesAboveFirst := dialect.Names, f.CountLines(text[:first.start])
 	f.Size = first.start
-	if names == nil || slices.Equal(names, first.fields) {
+	if names == nil || f.isHeaderOf(first.fields, names) {
 		var r rawRow
 		var buf []byte
 		if _, err := f.splitRow(&r, text[first.start:first.end], true); err != nil {
@@ -250,7 +251,9 @@ func (f *FileFormat) detectColumns(text []byte, rows []sampledRow, headerIndex i
 		for k := 1; k < len(r.ends); k++ {
 			f.trimsLeadingSpace = f.trimsLeadingSpace && f.charAt(r.field(k), 0) == ' '
 		}
-		names = first.fields
+		if names == nil || f.legacy {
+			names = first.fields
+		}
 		data = data[1:]
 		f.Size = first.end
 		f.header = bytes.Clone(text[first.start:first.end])
@@ -269,7 +272,8 @@ func (f *FileFormat) detectColumns(text []byte, rows []sampledRow, headerIndex i
 	if headerIndex > 0 {
 		f.Notes = append(f.Notes, fmt.Sprintf("the names are in line %d, and the lines above are skipped (set skip to override)", linesAboveFirst+1))
 	}
-	f.buildColumns(names, dialect)
+	f.buildColumns(names)
+	_, respellErr := f.respellColumns(dialect.Numbers, nil)
 	f.sampledDataRows, f.maxFields = len(data), len(names)
 	// If more than 3/4 of the data rows have the most common number of fields (width), accept that many. consistencyScore
 	// counts +1 for each such row and -1 for any other, so 3/4 of the rows give a score of half their number.
@@ -285,6 +289,9 @@ func (f *FileFormat) detectColumns(text []byte, rows []sampledRow, headerIndex i
 	// A short sample may hold only titles, which look like a table without a header row. More rows could resolve that
 	// ambiguity, so an ambiguous result is reliable only once maxSampleRows rows have been sampled.
 	f.Sure = f.Sure && (f.Unclear == "" || len(rows) == maxSampleRows)
+	if respellErr != nil && len(data) > 0 {
+		return respellErr
+	}
 	for _, name := range dialect.Numbers {
 		if !slices.ContainsFunc(f.columns, func(c column) bool { return c.name == name }) && len(data) > 0 {
 			return &RowError{Why: fmt.Sprintf("has no column %q, which is listed in numbers: it has %.300s", name, strings.Join(names, ", "))}
@@ -293,9 +300,39 @@ func (f *FileFormat) detectColumns(text []byte, rows []sampledRow, headerIndex i
 	return nil
 }
 
+// isHeaderOf reports whether a row repeats the setting "names", in any letter case.
+func (f *FileFormat) isHeaderOf(fields, names []string) bool {
+	return slices.Equal(fields, names) || !f.legacy && slices.EqualFunc(fields, names, strings.EqualFold)
+}
+
+// respellColumns gives the columns that names match in another letter case the spelling of those names. It returns the
+// resulting names of the file's columns, followed by those of others.
+func (f *FileFormat) respellColumns(names, others []string) ([]string, error) {
+	respelled, err := colname.Respell(append(f.ColumnNames(), others...), names)
+	if err != nil {
+		return nil, &RowError{Why: err.Error()}
+	}
+	for i := range f.columns {
+		c := &f.columns[i]
+		if c.name == respelled[i] {
+			continue
+		}
+		c.setName(respelled[i], f.dialect)
+		if f.fastPathColumns != nil {
+			f.fastPathColumns[i] = newFastPathColumn(*c)
+		}
+	}
+	return respelled, nil
+}
+
+func (c *column) setName(name string, dialect Dialect) {
+	c.name, c.key = name, append(rawjson.CSVField.AppendQuoted(nil, []byte(name)), ':')
+	c.numeric = c.numeric || slices.Contains(dialect.Numbers, name)
+}
+
 // buildColumns creates the columns from their names. An unnamed column is called after its position, as in column_3.
 // The second use of a name gets the suffix _2.
-func (f *FileFormat) buildColumns(names []string, dialect Dialect) {
+func (f *FileFormat) buildColumns(names []string) {
 	used := make(map[string]bool)
 	counts := make(map[string]int)
 	canUseFastPath := f.unitBytes == 1 && f.decoder == nil && !f.crEndsLine && !f.trimsLeadingSpace && f.quotes == ""
@@ -321,7 +358,7 @@ func (f *FileFormat) buildColumns(names []string, dialect Dialect) {
 			}
 			used[c.name], renamed = true, append(renamed, c.name)
 		}
-		c.key, c.numeric = append(rawjson.CSVField.AppendQuoted(nil, []byte(c.name)), ':'), slices.Contains(dialect.Numbers, c.name)
+		c.setName(c.name, f.dialect)
 		f.columns = append(f.columns, c)
 		if canUseFastPath {
 			f.fastPathColumns = append(f.fastPathColumns, newFastPathColumn(c))

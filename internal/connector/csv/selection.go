@@ -10,6 +10,7 @@ import (
 	"strings"
 
 	"weir/internal/base/hivepath"
+	"weir/internal/base/rawjson"
 )
 
 // A selectedMember is one member of the current row's object.
@@ -24,9 +25,16 @@ func (f *FileFormat) SelectColumns(names []string, pathColumns []hivepath.Column
 	if len(f.columns) == 0 { // The file is empty.
 		return nil
 	}
-	available := f.ColumnNames()
+	var pathNames []string
+	var added []hivepath.Column
 	for _, c := range pathColumns {
-		available = append(available, c.Name)
+		if !slices.Contains(f.ColumnNames(), c.Name) {
+			pathNames, added = append(pathNames, c.Name), append(added, c)
+		}
+	}
+	available, err := f.respellColumns(names, pathNames)
+	if err != nil {
+		return err
 	}
 	for position, name := range names {
 		member := &selectedMember{name: name}
@@ -36,7 +44,10 @@ func (f *FileFormat) SelectColumns(names []string, pathColumns []hivepath.Column
 		case slices.Contains(names[:position], name):
 			continue
 		case i >= len(f.columns):
-			c := pathColumns[i-len(f.columns)]
+			c := added[i-len(f.columns)]
+			if c.Name != name {
+				c.Key = rawjson.CSVField.AppendQuoted(nil, []byte(name))
+			}
 			member.text = fmt.Appendf(nil, ",%s:%s", c.Key, c.Value)
 		default:
 			f.columns[i].member = member

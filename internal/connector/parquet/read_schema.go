@@ -9,6 +9,7 @@ import (
 	"github.com/parquet-go/parquet-go/deprecated"
 	"github.com/parquet-go/parquet-go/format"
 
+	"weir/internal/base/colname"
 	"weir/internal/base/hivepath"
 )
 
@@ -163,12 +164,16 @@ func (n *schemaNode) addPathColumns(columns []hivepath.Column) {
 	}
 }
 
-// selectFields returns a root with only the named fields, in the given order, or n itself if there are no names. It
-// rejects unknown names, and selected fields that contain a VARIANT.
+// selectFields returns a root with only the named fields, in the given order, or n itself if there are no names. The
+// fields take the letter case of the names. It rejects unknown names, and selected fields that contain a VARIANT.
 func (n *schemaNode) selectFields(names []string) (*schemaNode, error) {
 	var available []string
 	for _, child := range n.children {
 		available = append(available, child.name)
+	}
+	available, err := colname.Respell(available, names)
+	if err != nil {
+		return nil, rejectionError(err.Error())
 	}
 	root := n
 	if len(names) > 0 {
@@ -180,6 +185,7 @@ func (n *schemaNode) selectFields(names []string) (*schemaNode, error) {
 			return nil, rejectionError(fmt.Sprintf("has no column %q: choose columns from %.300q", name, strings.Join(available, ", ")))
 		}
 		if !slices.Contains(root.children, n.children[i]) {
+			n.children[i].rename(name)
 			root.addChild(n.children[i])
 		}
 	}
@@ -189,6 +195,12 @@ func (n *schemaNode) selectFields(names []string) (*schemaNode, error) {
 		}
 	}
 	return root, nil
+}
+
+func (n *schemaNode) rename(name string) {
+	if name != n.name {
+		n.name, n.jsonKey = name, append(appendString(nil, []byte(name)), ':')
+	}
 }
 
 // appendJSON consumes the node's next value from its columns, and appends it as JSON.

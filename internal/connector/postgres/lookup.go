@@ -13,6 +13,7 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 	"github.com/jackc/pgx/v5/pgtype"
 
+	"weir/internal/base/colname"
 	"weir/internal/configkey"
 	"weir/internal/connector"
 	"weir/internal/connector/store"
@@ -79,7 +80,10 @@ func (l *Lookup) query(ctx context.Context, texts []string, yield func(textIndex
 	if err != nil {
 		return err
 	}
-	keyColumn := encoder.columnIndex(l.column)
+	keyColumn, err := colname.Index(encoder.names(), l.column)
+	if err != nil {
+		return configErrorf("it %v", err)
+	}
 	if keyColumn < 0 {
 		return configErrorf("it has no column %s", l.column)
 	}

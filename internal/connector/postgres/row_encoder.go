@@ -47,6 +47,7 @@ func jsonFormatOf(oid uint32) jsonFormat {
 // resultColumn describes one column of a statement's result.
 type resultColumn struct {
 	name       string
+	field      string // the name in a row's JSON, which may have another letter case
 	typeOID    uint32
 	typeMod    int32 // pg_attribute.atttypmod, such as the digits of a numeric
 	format     jsonFormat
@@ -82,14 +83,27 @@ func (s *session) newRowEncoder(ctx context.Context, sql string) (e rowEncoder, 
 		if e.columnIndex(f.Name) >= 0 {
 			return nil, configErrorf("it has two columns named %s: rename one with AS", f.Name)
 		}
-		prefix := append(rawjson.Normal.AppendQuoted([]byte{','}, []byte(f.Name)), ':')
-		e = append(e, resultColumn{f.Name, f.DataTypeOID, f.TypeModifier, jsonFormatOf(f.DataTypeOID), prefix})
+		e = append(e, resultColumn{name: f.Name, typeOID: f.DataTypeOID, typeMod: f.TypeModifier, format: jsonFormatOf(f.DataTypeOID)})
+	}
+	fields, _, err := respellForCursor(e.names(), s.Cursor)
+	if err != nil {
+		return nil, err
+	}
+	for i, field := range fields {
+		e[i].field, e[i].jsonPrefix = field, append(rawjson.Normal.AppendQuoted([]byte{','}, []byte(field)), ':')
 	}
 	if why := text.MissingUpsertedField(s.text, "schema", e.describeColumns()); why != "" {
 		return nil, text.BadDataErrorf("it %s", why)
 	}
 	e[0].jsonPrefix[0] = '{'
 	return e, nil
+}
+
+func (e rowEncoder) names() (names []string) {
+	for _, c := range e {
+		names = append(names, c.name)
+	}
+	return names
 }
 
 func (e rowEncoder) columnIndex(name string) int {
@@ -160,7 +174,7 @@ func appendSingleLineJSON(b, v []byte) []byte {
 func (e rowEncoder) describeColumns() []text.SchemaColumn {
 	columns := make([]text.SchemaColumn, len(e))
 	for i, c := range e {
-		columns[i].Name = c.name
+		columns[i].Name = c.field
 		if c.format != formatJSON && c.format != formatViaToJSON {
 			columns[i].Sample = ""
 		}

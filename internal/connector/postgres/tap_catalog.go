@@ -12,6 +12,8 @@ import (
 	"strings"
 
 	"github.com/jackc/pgx/v5"
+
+	"weir/internal/base/colname"
 )
 
 // tableInfo describes how the tap pages through a table. The tap reads rows in the order of a sort key, and remembers the
@@ -159,14 +161,34 @@ func (s *session) loadIndexes(ctx context.Context, table string) (indexes []tabl
 	return indexes, err
 }
 
+// respellForCursor returns the names that the columns and the cursor have in a row's JSON. As in SQL, a name in the cursor
+// may stand for its lower-case form, which the field then keeps. Any other letter case gives way to that of the cursor.
+func respellForCursor(columns, cursor []string) (fields, cursorFields []string, err error) {
+	for _, name := range cursor {
+		if lower := strings.ToLower(name); !slices.Contains(columns, name) && slices.Contains(columns, lower) {
+			name = lower
+		}
+		cursorFields = append(cursorFields, name)
+	}
+	if fields, err = colname.Respell(columns, cursorFields); err != nil {
+		return nil, nil, configErrorf("it %v", err)
+	}
+	return fields, cursorFields, nil
+}
+
 // chooseSortKey sets sortKey, keyIsUnique and indexedPrefixLen. It extends the cursor by the columns of a unique
 // index, unless the cursor is unique by itself.
 func (info *tableInfo) chooseSortKey(cursor []string, columns []tableColumn, indexes []tableIndex) error {
-	for _, name := range cursor {
-		i := slices.IndexFunc(columns, func(col tableColumn) bool { return col.name == name })
-		if i < 0 {
-			i = slices.IndexFunc(columns, func(col tableColumn) bool { return col.name == strings.ToLower(name) })
-		}
+	var names []string
+	for _, col := range columns {
+		names = append(names, col.name)
+	}
+	fields, cursorFields, err := respellForCursor(names, cursor)
+	if err != nil {
+		return err
+	}
+	for _, name := range cursorFields {
+		i := slices.Index(fields, name)
 		if i < 0 {
 			return configErrorf("it has no column %s, which is listed in cursor", name)
 		}

@@ -7,6 +7,7 @@ import (
 	"strings"
 	"time"
 
+	"weir/internal/connector"
 	"weir/internal/connector/badinput"
 	"weir/stream"
 )
@@ -186,6 +187,27 @@ func testOperatorsOutsideSearchPath(d *testDatabase) {
 	for _, order := range []string{"code", "label,n", "parity,code"} {
 		lines, _ := d.openAndRead(Config{Table: "cased", Cursor: strings.Split(order, ",")}, nil, 601)
 		d.expectRows(lines, d.queryStrings(`SELECT n::text AS t FROM cased ORDER BY `+order)...)
+	}
+}
+
+func testLetterCaseOfColumns(d *testDatabase) {
+	d.exec(`CREATE TABLE spelled ("Id" int PRIMARY KEY, n int NOT NULL, "Ab" int, "AB" int); INSERT INTO spelled VALUES (7, 1, 0, 0)`)
+	// A name that has always matched its lower-case form leaves the field as it is.
+	lines, _ := d.openAndRead(Config{Table: "spelled", Cursor: []string{"N", "id"}}, nil, 1)
+	if want := `{"id":7,"n":1,"Ab":0,"AB":0}`; !slices.Equal(lines, []string{want}) {
+		d.Errorf("got %q, want %s", lines, want)
+	}
+	settings := &LookupSettings{URL: connector.URL("postgres://reader:hidden@" + d.server.Addr + "/postgres"), Table: "spelled"}
+	for column, want := range map[string]string{"ID": `{"Id":7,`, "ab": `it has the columns "Ab" and "AB", which both match "ab"`} {
+		lookup, err := NewLookup(settings, column)
+		d.must(err)
+		var got string
+		if err := lookup.Select(d.Context(), []string{"7"}, func(_ int, row []byte) error { got = string(row); return nil }); err != nil {
+			got = err.Error()
+		}
+		if lookup.Close(); !strings.Contains(got, want) {
+			d.Errorf("a lookup by %s got %s, want %s", column, got, want)
+		}
 	}
 }
 

@@ -40,7 +40,7 @@ func (s *dataSource) DescribeTables(ctx context.Context, _ int) ([]connector.Inp
 	})
 	table, builtInTypes := connector.InputTable{Name: s.displayName}, pgtype.NewMap()
 	for _, c := range columns {
-		table.Columns = append(table.Columns, connector.Column{Name: c.name, Type: parquetType(builtInTypes, c.typeOID, c.typeMod)})
+		table.Columns = append(table.Columns, connector.Column{Name: c.field, Type: parquetType(builtInTypes, c.typeOID, c.typeMod)})
 	}
 	return []connector.InputTable{table}, err
 }

@@ -9,11 +9,11 @@ import (
 	"net/url"
 	"os"
 	"path/filepath"
-	"slices"
 	"strings"
 
 	"modernc.org/sqlite"
 
+	"weir/internal/base/colname"
 	"weir/internal/configkey"
 	"weir/internal/connector/store"
 	"weir/stream"
@@ -145,14 +145,18 @@ func (l *Lookup) buildQuery(ctx context.Context, db *sql.DB) (string, error) {
 	if err != nil {
 		return "", err
 	}
-	if !slices.Contains(columns, l.column) {
+	keyIndex, err := colname.Index(columns, l.column)
+	if err != nil {
+		return "", fmt.Errorf("it %w", err)
+	}
+	if keyIndex < 0 {
 		return "", fmt.Errorf("it has no column %s, only %s", l.column, strings.Join(columns, ", "))
 	}
 	var jsonObjectArgs []string
 	for _, name := range columns {
 		jsonObjectArgs = append(jsonObjectArgs, fmt.Sprintf("%s, iif(typeof(%[2]s) = 'blob', lower(hex(%[2]s)), %[2]s)", quoteWith(name, "'"), quoteWith(name, `"`)))
 	}
-	return fmt.Sprintf(lookupQuery, strings.Join(jsonObjectArgs, ", "), table, quoteWith(l.column, `"`)), nil
+	return fmt.Sprintf(lookupQuery, strings.Join(jsonObjectArgs, ", "), table, quoteWith(columns[keyIndex], `"`)), nil
 }
 
 // quoteWith encloses text in quote, and doubles any quotes inside it.

@@ -27,7 +27,8 @@ type databaseTable interface {
 // is too large, or older than the step's `refresh` interval. Misses are not cached, so a row that is inserted later is
 // found.
 type cachedTable struct {
-	spec *Spec
+	spec      *Spec
+	keyFields keyFields
 
 	// mu protects the fields below. It is held during a query, so that two goroutines do not query the same keys.
 	mu        sync.Mutex
@@ -63,6 +64,10 @@ func (c *cachedTable) Find(ctx context.Context, keys []string) (Rows, error) {
 		key := uncached[i]
 		if selected[key] != "" {
 			return duplicateKeyError(key)
+		}
+		row, err := c.keyFields.respell(row)
+		if err != nil {
+			return newTableError("it %w", err)
 		}
 		selected[key] = string(row)
 		selectedBytes += len(key) + len(row) + entryOverheadBytes

@@ -9,6 +9,7 @@ import (
 	"io"
 	"log/slog"
 	"os"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -182,7 +183,9 @@ func (f *fileTable) readRows(ctx context.Context) (Rows, error) {
 	// Read blocks of JSON lines, to which the tap also converts CSV.
 	cfg := text.Config{Block: true, CSV: f.spec.CSV, Dialect: f.spec.Dialect, JSON: !f.spec.CSV, RecordMax: f.maxRecordBytes, Log: f.log}
 	if f.spec.upserted != nil {
-		cfg = text.WithUpsertedFields(cfg, *f.spec.upserted)
+		// The header may spell a field of the key differently. If it lacks that field, no row has the key.
+		isOfKey := func(field text.UpsertedField) bool { return field.Path == f.spec.Column() }
+		cfg = text.WithUpsertedFields(cfg, slices.DeleteFunc(slices.Clone(*f.spec.upserted), isOfKey))
 	}
 	tap, err := read.NewFileTap(f.path, cfg)
 	if err != nil {

@@ -1,6 +1,7 @@
 package lookup
 
 import (
+	"bytes"
 	"context"
 	"fmt"
 
@@ -24,18 +25,27 @@ const (
 type indexBuilder struct {
 	spec         *Spec
 	filterRunner *jq.Machine // runs the key filter
+	keyFields    keyFields
 	rows         Rows
 	sizeBytes    int
 }
 
 func newIndexBuilder(s *Spec, key *jq.Program) *indexBuilder {
-	return &indexBuilder{spec: s, filterRunner: key.NewMachine(maxKeyBytes), rows: Rows{byKey: make(map[string]string)}}
+	return &indexBuilder{spec: s, filterRunner: key.NewMachine(maxKeyBytes), keyFields: keyFieldsOf(s, key),
+		rows: Rows{byKey: make(map[string]string)}}
 }
 
 // add indexes a row. A row without a key is skipped.
 func (b *indexBuilder) add(ctx context.Context, row []byte) error {
 	if err := b.filterRunner.Load(row); err != nil {
 		return newTableError("%w", err)
+	}
+	respelled, err := b.keyFields.respell(row)
+	if err != nil {
+		return newTableError("it %w", err)
+	}
+	if !bytes.Equal(respelled, row) {
+		return b.add(ctx, respelled)
 	}
 	values, err := b.filterRunner.Run(ctx, 0) // 0 is the index of the only filter
 	switch {

@@ -97,5 +97,5 @@ func Open(s *Spec, dir string, maxRecordBytes int, log *slog.Logger) (Table, err
 		f := &fileTable{spec: s, keyFilter: key, path: s.Path(dir), maxRecordBytes: maxRecordBytes, log: log}
 		return f, f.open()
 	}
-	return &cachedTable{spec: s, db: source}, err
+	return &cachedTable{spec: s, keyFields: keyFields{s.Column()}, db: source}, err
 }

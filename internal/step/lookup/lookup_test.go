@@ -120,7 +120,7 @@ func TestSmallFractionsMatchTheirCells(t *testing.T) {
 func TestInvalidFilesAreRejected(t *testing.T) {
 	for text, want := range map[string]string{
 		"{\"id\":1}\n{\"id\":1.0}\n": "two rows have the key 1",
-		"{\"ID\":1}\n":               "has the key .id",
+		"{\"no\":1}\n":               "has the key .id",
 		"id,n\n1,2\n":                "add csv: true",
 		"{\"id\":1}\n{\"id\":":       "row 2 of",
 	} {
