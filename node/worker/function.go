@@ -22,6 +22,9 @@ type Function struct {
 	// Args is a JSON object of keyword arguments, or "". VariableArgs names the texts in it that come from variables.
 	Args         string   `json:",omitempty"`
 	VariableArgs []string `json:",omitempty"`
+	// Input is the library whose table the function takes with Config.Slices: arrow, pandas or polars. If it is empty, the
+	// function takes rows.
+	Input string `json:",omitempty"`
 	// Threads, if above 1, is how many calls of a synchronous Python function each process makes concurrently.
 	Threads int `json:"-"`
 	// Shipped is set if the role's files come from another machine, so that a missing one may not have been shipped.
@@ -75,7 +78,7 @@ func (p *program) resolveFunction(cfg Config) error {
 		File: cfg.Exec[0], Name: cfg.Function.Name, RecordMax: p.MaxOutput - 1, OneCall: cfg.NonIdempotent, Tombstones: cfg.Tombstones,
 		Args: cfg.Function.Args, VariableArgs: cfg.Function.VariableArgs, Threads: cfg.Function.Threads,
 		OutputFiles: cfg.OutputFiles, StdoutPipe: true, ReportsImports: true, ProjectDir: cfg.Function.ProjectDir,
-		AlignsResults: cfg.getsDocumentBlocks(),
+		AlignsResults: cfg.getsDocumentBlocks(), Table: tableSettings(cfg, p.Attempts, p.Deadline),
 	}
 	if cfg.Function.Shipped {
 		settings.MissingFileHint = function.ShippedFileHint

@@ -169,7 +169,7 @@ func newFrameHandler(p *program, cfg Config) *frameHandler {
 	if cfg.Function != nil {
 		imports = remember.NewImportTracker(p.StderrLog.Log)
 		settings.Runner = &frame.Runner{
-			Node: cfg.Node, LoadTimeout: function.LoadTimeout, UsesFiles: cfg.usesFiles(),
+			Node: cfg.Node, LoadTimeout: function.LoadTimeout, UsesFiles: cfg.usesFiles(), TakesSlices: cfg.Slices != nil,
 			Threads: cfg.Function.Threads, AllowsThreads: !function.IsJavaScript(cfg.Exec[0]),
 			PrintLog:  &proc.OutputLog{Log: p.StderrLog.Log, Name: "stdout", Level: plainlog.LevelPrint},
 			OnImports: importHook(cfg, imports),

@@ -43,6 +43,7 @@ import (
 
 	"weir/internal/base/platform"
 	"weir/internal/responsecache"
+	"weir/internal/worker/callfilter"
 	"weir/internal/worker/calls"
 	"weir/internal/worker/frame"
 	"weir/internal/worker/function"
@@ -58,6 +59,9 @@ type Config struct {
 	// Function, if not nil, makes Exec the path of a source file, one of whose functions handles each JSON document. It
 	// requires Frame.
 	Function *Function
+	// Slices, if not nil, means that the records are slices of a table. It requires a Python Function, and excludes
+	// InputPath, OutputFiles, Remember, Accept and NonIdempotent. Body may only pick fields.
+	Slices *Slices
 
 	// Dir is the program's working directory. A program name that contains a slash is relative to it. Empty means the
 	// node's own working directory.
@@ -150,6 +154,12 @@ func (c Config) Validate() error {
 		return errors.New("field Exec: the program's name is empty")
 	case c.Function != nil && (len(c.Exec) != 1 || !c.Frame):
 		return errors.New("field Function: it needs Frame, and only its source file in Exec")
+	case c.Slices != nil && (c.Function == nil || function.IsJavaScript(c.Exec[0])):
+		return errors.New("field Slices: it needs a Function in Python")
+	case c.Slices != nil && (c.usesFiles() || c.Remember != nil || c.Accept != "" || c.NonIdempotent):
+		return errors.New("field Slices: it excludes InputPath, OutputFiles, Remember, Accept and NonIdempotent")
+	case c.Slices != nil && c.Body != "" && callfilter.PickedFields(c.Body) == nil && callfilter.SingleField(c.Body) == "":
+		return errors.New("field Body: with Slices, it may only pick fields")
 	case c.Procs < 0:
 		return fmt.Errorf("field Procs: %d is negative", c.Procs)
 	case c.Capacity < 0:
@@ -246,6 +256,8 @@ func New(cfg Config) (stream.Handler, error) {
 		cfg.Document = cfg.Document.forPythonFunction()
 	}
 	switch {
+	case cfg.Slices != nil:
+		return newSliceFunctionHandler(p, cfg), nil
 	case cfg.Remember != nil:
 		h := newProgramCachingHandler(p, cfg)
 		h.useKeyBody(cfg)

@@ -1,5 +1,5 @@
 // Package calls has the rules for every call of a role's program or endpoint, in any mode: when one may start, how it is
-// counted, and whether it may be repeated. A call is the processing of one line, or of one file or document.
+// counted, and whether it may be repeated. A call is the processing of one line or row, or of one file or document.
 package calls
 
 import (
@@ -10,6 +10,7 @@ import (
 	"sync/atomic"
 
 	"weir/internal/failure/breaker"
+	"weir/internal/record/tableslice"
 	"weir/internal/responsecache"
 	"weir/stream"
 )
@@ -38,6 +39,9 @@ func (e SingleRecordError) Error() string { return string(e) }
 
 // Needed returns the number of calls that body takes, which is r's body or a slice of it.
 func Needed(r *stream.Record, body []byte) uint64 {
+	if slice, isSlice := tableslice.Of(r.Body, r.Header); isSlice {
+		return uint64(slice.Rows)
+	}
 	if r.IsIndivisible() {
 		return 1
 	}

@@ -42,6 +42,8 @@ func (s *session) readResponses(ctx context.Context, stdout *pipereader.Reader) 
 		var err error
 		switch {
 		case jsonl.IsBlank(r.line):
+		case s.takesSlices() && bytes.HasPrefix(r.line, runnerPrefix):
+			err = s.handleSliceMessage(r.line, lines)
 		case s.cfg.Runner != nil && bytes.HasPrefix(r.line, runnerPrefix):
 			err = s.handleRunnerMessage(r.line)
 		case s.isLoadingFunction(): // A launcher or a start-up file of the interpreter has printed something.
@@ -128,6 +130,9 @@ func (s *session) handleResponse(ctx context.Context, resp *response) error {
 		s.isAsyncFunction.Store(true)
 	}
 	isFinal := resp.Done || resp.Error != nil
+	if isFinal && s.takesSlices() {
+		sliceCallOf(&c.Task).IsAnswered = true
+	}
 	if resp.Done && resp.Error == nil {
 		s.cfg.Calls.MarkCarriedOut(c.record())
 	}

@@ -20,6 +20,8 @@ type request struct {
 	Path      string `json:"path,omitempty"` // only for a function; see Attachment
 	Directory string `json:"directory,omitempty"`
 	Parts     []part `json:"parts,omitempty"`
+
+	Table *SliceRequest `json:"table,omitempty"` // only for a function; see slices.go
 }
 
 // part is one input of a program that merges the branches of a fork.

@@ -33,6 +33,7 @@ type Runner struct {
 	Threads       int
 	AllowsThreads bool
 	UsesFiles     bool // each record is submitted alone, with a context from WithFiles
+	TakesSlices   bool // likewise, with a context from WithSliceCall
 	// OnImports, if not nil, gets the modules that a process has loaded, before any later response of that process is handled.
 	OnImports func([]Module)
 }

@@ -160,6 +160,7 @@ func (s *session) write(t pool.Task, files *attachedFiles, skip int) bool {
 	added, minCost := s.newCalls[:0], s.minCost()
 	taskOffset := s.conn.WatchedStdin.BytesWritten() - int64(skip)
 	s.requestBuf.Reset()
+	var slice []byte // A task has at most one.
 	for i := range t.Records {
 		r := &t.Records[i]
 		s.lastID++
@@ -171,7 +172,11 @@ func (s *session) write(t pool.Task, files *attachedFiles, skip int) bool {
 		} else {
 			c.stdinOffset += int64(s.requestBuf.Len())
 		}
-		writeRequest(&s.requestBuf, c.id, r, last, files)
+		if s.takesSlices() {
+			slice = s.writeSliceRequest(&c)
+		} else {
+			writeRequest(&s.requestBuf, c.id, r, last, files)
+		}
 		s.maxBodyBytes.Store(max(s.maxBodyBytes.Load(), int64(s.cfg.MaxResponseSize(r))))
 		added = append(added, c)
 	}
@@ -186,6 +191,9 @@ func (s *session) write(t pool.Task, files *attachedFiles, skip int) bool {
 	clear(added)
 	s.newCalls = added
 	_, err := s.conn.WatchedStdin.Write(s.requestBuf.Bytes()[skip:])
+	if err == nil && slice != nil { // The record stays valid, because no response can precede the last of these bytes.
+		_, err = s.conn.WatchedStdin.Write(slice)
+	}
 	if s.requestBuf.Cap() > proc.MaxRetainedBufferBytes {
 		s.requestBuf = bytes.Buffer{}
 	}

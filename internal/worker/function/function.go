@@ -76,6 +76,34 @@ type Settings struct {
 	// then has a line for each value: its first result, NoResult or DroppedResult. Each further result follows on a line that
 	// starts with FurtherResult.
 	AlignsResults bool `json:"aligns_results"`
+	// Table, if not nil, means that each request is followed by a slice of a table. Only Python can take those.
+	Table *TableSettings `json:"table"`
+}
+
+// TableSettings say how a runner calls its function for the rows of a slice. Times are in seconds.
+type TableSettings struct {
+	Input  string `json:"input"` // arrow, pandas or polars; "" for a dict for each row
+	Merges bool   `json:"merges"`
+	Under  string `json:"under"`
+	// Picked, if not empty, are the only columns that the function gets. With PicksValue, it gets the value of the only one.
+	Picked     []PickedColumn `json:"picked"`
+	PicksValue bool           `json:"picks_value"`
+
+	Batch       int `json:"batch"`       // rows in the list of one call; 0 for a single row without a list
+	Concurrency int `json:"concurrency"` // calls that overlap, with threads or in an async function
+
+	Attempts       int     `json:"attempts"`
+	MinBackoff     float64 `json:"min_backoff"`
+	MaxBackoff     float64 `json:"max_backoff"`
+	Deadline       float64 `json:"deadline"`
+	DetectsOutages bool    `json:"detects_outages"` // a long run of failing rows makes the slice wait
+	MaxSliceBytes  int     `json:"max_slice_bytes"` // a larger result is divided
+}
+
+// A PickedColumn is a column of a slice, and the name under which a function gets it.
+type PickedColumn struct {
+	Name   string `json:"name"`
+	Column string `json:"column"`
 }
 
 // These mark the lines of a response with Settings.AlignsResults. No JSON value starts with any of them.
@@ -93,8 +121,8 @@ type Language struct {
 	sourceDir   string   // in sdk.Sources
 	arguments   []string // the words after the interpreter
 	needsShell  bool     // the runner cannot move its own descriptors
-	// sourceVariables returns the variables in which the runner expects its source files, which are keyed by name.
-	sourceVariables func(sources map[string]string) []string
+	// hasModuleVariables gives each source file a variable of its own. Together they exceed the 128 KiB that Linux allows.
+	hasModuleVariables bool
 }
 
 var python = &Language{
@@ -103,7 +131,7 @@ var python = &Language{
 	// The script first removes the working directory from sys.path, where a user's file could hide a standard module.
 	arguments: []string{"-c", `import sys; sys.path[:] = filter(None, sys.path); import os; ` +
 		`exec(os.environ["WEIR_RUNNER_MODULE__greeting"]); exec(os.environ["WEIR_RUNNER_MODULE__bootstrap"])`},
-	sourceVariables: variableForEachModule,
+	hasModuleVariables: true,
 }
 
 var javaScript = &Language{
@@ -114,20 +142,6 @@ var javaScript = &Language{
 	arguments: []string{"-e", `{ const { sources } = JSON.parse(process.env.WEIR_RUNNER); eval(sources["greeting.js"]); ` +
 		`import("data:text/javascript," + encodeURIComponent(sources["bootstrap.js"]))` +
 		`.then((bootstrap) => bootstrap.start(sources)) }`},
-	sourceVariables: oneVariable,
-}
-
-// variableForEachModule passes Python's modules, which together exceed the 128 KiB that Linux allows for a variable.
-func variableForEachModule(sources map[string]string) (env []string) {
-	for _, file := range slices.Sorted(maps.Keys(sources)) {
-		env = append(env, "WEIR_RUNNER_MODULE_"+strings.TrimSuffix(file, ".py")+"="+sources[file])
-	}
-	return env
-}
-
-func oneVariable(sources map[string]string) []string {
-	sourcesJSON, _ := json.Marshal(map[string]any{"sources": sources}) // Strings cannot cause an error.
-	return []string{"WEIR_RUNNER=" + string(sourcesJSON)}
 }
 
 var languageBySuffix = map[string]*Language{
@@ -195,10 +209,20 @@ func (l *Language) Command(interpreter []string, settings Settings) (argv, env [
 		text, _ := sdk.Sources.ReadFile(file)
 		sources[path.Base(file)] = string(text)
 	}
+	if l.hasModuleVariables {
+		for _, file := range slices.Sorted(maps.Keys(sources)) {
+			env = append(env, "WEIR_RUNNER_MODULE_"+strings.TrimSuffix(file, ".py")+"="+sources[file])
+		}
+	} else {
+		sourcesJSON, _ := json.Marshal(struct {
+			Sources map[string]string `json:"sources"`
+		}{sources})
+		env = append(env, "WEIR_RUNNER="+string(sourcesJSON))
+	}
 	settingsJSON, _ := json.Marshal(struct {
 		Settings Settings `json:"settings"`
 	}{settings})
-	env = append(l.sourceVariables(sources), "WEIR_RUNNER_SETTINGS="+string(settingsJSON))
+	env = append(env, "WEIR_RUNNER_SETTINGS="+string(settingsJSON))
 	label := settings.File + ":" + settings.Name // only for readers of ps
 	return slices.Concat(l.wrapper(settings), interpreter, l.arguments, []string{label}), env
 }

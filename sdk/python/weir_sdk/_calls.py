@@ -111,7 +111,7 @@ class Caller:
         with Heartbeat(self._channel, frame) as heartbeat:
             further: list[object] = [to_os_path(frame["directory"])] if "directory" in frame else []
             if self._target.takes_context:
-                further.append(_context_of(frame, heartbeat))
+                further.append(context_of(frame, heartbeat))
             for document in documents:
                 result = function(document, *further) if further else function(document)
                 if type(result) is dict:
@@ -154,7 +154,7 @@ class Caller:
     async def _call_batch(self, frames: list[Frame], documents: list[object]) -> list[str]:
         with Heartbeat(self._channel, frames[0]) as heartbeat:
             if self._target.takes_context:
-                contexts = [_context_of(frame, heartbeat) for frame in frames]
+                contexts = [context_of(frame, heartbeat) for frame in frames]
                 context = Context(max(item.attempt for item in contexts), heartbeat=heartbeat.send, batch=contexts)
                 result = self._target.function(documents, context)
             else:
@@ -297,7 +297,8 @@ def _align(outputs: list[str]) -> list[str]:
     return [bodies[0], *(_FURTHER_RESULT + body for body in bodies[1:])]
 
 
-def _context_of(frame: Frame, heartbeat: Heartbeat) -> Context:
+def context_of(frame: Frame, heartbeat: Heartbeat) -> Context:
+    """Return the context of a record."""
     headers = frame.get("header", {})
     return Context(frame["attempt"], frame.get("key"), headers, headers.get("weir-job"), heartbeat.send)
 

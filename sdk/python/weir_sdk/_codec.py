@@ -89,24 +89,24 @@ def encode(value: object) -> str:
     return text if text.isascii() else text.encode(errors="backslashreplace").decode()
 
 
-def _is_instance(value: object, module: str, *class_names: str) -> bool:
+def is_instance(value: object, module: str, *class_names: str) -> bool:
     """Test the type of value without an import: nothing has a type from a module that is not loaded."""
     return any(isinstance(value, getattr(sys.modules.get(module), name, ())) for name in class_names)
 
 
 def _convert(value: Any) -> object:
     """Return a value that is one step closer to the types of JSON."""
-    if _is_instance(value, "numpy", "ndarray", "generic"):
+    if is_instance(value, "numpy", "ndarray", "generic"):
         return _convert_numpy(value)
-    if _is_instance(value, "array", "array"):
+    if is_instance(value, "array", "array"):
         return value.tolist()
-    if _is_instance(value, "datetime", "date", "time"):
+    if is_instance(value, "datetime", "date", "time"):
         return value.isoformat() if value == value else None  # pandas.NaT differs from itself.
-    if _is_instance(value, "decimal", "Decimal"):
+    if is_instance(value, "decimal", "Decimal"):
         return str(value) if value.is_finite() else None
-    if _is_instance(value, "uuid", "UUID"):
+    if is_instance(value, "uuid", "UUID"):
         return str(value)
-    if _is_instance(value, "pydantic", "BaseModel"):
+    if is_instance(value, "pydantic", "BaseModel"):
         return value.model_dump(mode="json") if hasattr(value, "model_dump") else value.dict()
     if hasattr(type(value), "__dataclass_fields__"):
         return {field.name: getattr(value, field.name) for field in sys.modules["dataclasses"].fields(value)}
@@ -136,7 +136,7 @@ def _convert_numpy(value: Any) -> object:
 
 def to_list(values: Any) -> list[object] | None:
     """Return the items of a list, a tuple or an array. Return None for anything else."""
-    if _is_instance(values, "numpy", "ndarray"):
+    if is_instance(values, "numpy", "ndarray"):
         values = _convert_numpy(values)
     elif hasattr(values, "tolist"):
         values = values.tolist()

@@ -3,24 +3,45 @@
 from __future__ import annotations
 
 import io
+import json
 import os
 import stat
 import sys
 import threading
 from collections import deque
+from contextlib import suppress
 from json.encoder import encode_basestring as quote
 from time import monotonic
-from typing import TypedDict
+from typing import BinaryIO, TypedDict
 
 from ._codec import Decoder, decode_exactly, decoder_for, encode
 
 _STDOUT_PIPE_FD = 3
 _READ_BYTES = 1 << 16
+# A slice has megabytes. With the default of 64 KiB, both processes would wake up for each such amount.
+_SLICE_PIPE_BYTES = 1 << 20
 # Responses share a write, because a system call costs more than a small function. They are written once they
 # represent this much work, and always before the next read.
 _MAX_UNWRITTEN_SECONDS = 0.01
 # Heartbeats are at least this far apart, so that a tight loop may ask for them.
 _HEARTBEAT_SECONDS = 0.02
+
+
+class Crash(TypedDict):
+    """A call during which a process has died."""
+
+    rows: list[int]  # The first, and the one after the last.
+    error: str
+
+
+class SliceRequest(TypedDict):
+    """What a request says about its slice. internal/worker/frame defines and explains these."""
+
+    bytes: int
+    first_row: int
+    reports_calls: bool
+    crashes: list[Crash] | None
+    suspects: list[list[int]] | None
 
 
 class Frame(TypedDict, total=False):
@@ -32,6 +53,7 @@ class Frame(TypedDict, total=False):
     body: str
     path: str  # With `input: path`, instead of the body.
     directory: str  # With `output: files`.
+    table: SliceRequest  # With `records: table`, instead of the body.
     key: str
     header: dict[str, str]
     cancel: int
@@ -48,6 +70,14 @@ def _is_pipe(fd: int) -> bool:
         return stat.S_ISFIFO(os.fstat(fd).st_mode)
     except OSError:
         return False
+
+
+def _enlarge_pipes(*fds: int) -> None:
+    import fcntl
+
+    for fd in fds:
+        with suppress(AttributeError, OSError):  # Only Linux can, and only within the user's quota.
+            fcntl.fcntl(fd, fcntl.F_SETPIPE_SZ, _SLICE_PIPE_BYTES)
 
 
 class Channel:
@@ -71,6 +101,7 @@ class Channel:
         self.requests: deque[tuple[list[Frame], Decoder]] = deque()
         self._batch: list[Frame] = []  # The frames of an incomplete batch.
         self._unparsed = bytearray()
+        self._slice_input: BinaryIO | None = None
         self._unwritten: list[str] = []
         self._write_at = 0.0
         self.lock = threading.RLock()  # Serializes writes, since any thread may send a heartbeat.
@@ -92,6 +123,24 @@ class Channel:
                 self._batch = []
         self._write_at = monotonic() + _MAX_UNWRITTEN_SECONDS
         return True
+
+    def read_slice(self) -> tuple[Frame, bytes] | None:
+        """Return a request and the slice that follows it, or None at the end of the input. This replaces read."""
+        if self._slice_input is None:
+            self._slice_input = os.fdopen(self.input_fd, "rb")
+            _enlarge_pipes(self.input_fd, self._output.fileno())
+        line = self._slice_input.readline()
+        if not line.endswith(b"\n"):
+            return None
+        frame: Frame = json.loads(line)
+        data = self._slice_input.read(frame["table"]["bytes"])
+        return (frame, data) if len(data) == frame["table"]["bytes"] else None
+
+    def send_slice(self, event: str, data: bytes, **fields: object) -> None:
+        """Send a message about a request, followed by a slice."""
+        with self.lock:
+            self.report(event, bytes=len(data), **fields)
+            self._output.write(data)
 
     def complete(self, frame: Frame, body: str) -> None:
         """Ack a record, with its last output."""

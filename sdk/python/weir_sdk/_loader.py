@@ -23,6 +23,7 @@ class Target:
             raise ImportError(error) from None
         self.function = self._callable  # After prepare, it takes only positional arguments.
         self.takes_context = False
+        self.is_async = False  # After prepare, whether the function is known to be async.
 
     def is_async_class(self) -> bool:
         """Report whether the constructor may need a running event loop, as that of an HTTP session does."""
@@ -37,7 +38,8 @@ class Target:
         )
         if not callable(self._callable):
             raise ImportError(f"{name} is neither a function nor a class with __call__")
-        if self._settings["threads"] > 1 and (self.is_async_class() or _is_async(self._callable)):
+        self.is_async = self.is_async_class() or _is_async(self._callable)
+        if self._settings["threads"] > 1 and self.is_async:
             raise ImportError(f"{name} is async, so its calls overlap without threads: set capacity instead")
         if isinstance(self._callable, type):
             self._callable = self._callable(**Parameters(self._callable, name).keywords(args, variable_args, 0))

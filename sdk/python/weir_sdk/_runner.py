@@ -11,6 +11,7 @@ import inspect
 import os
 import sys
 from functools import partial
+from importlib import import_module
 from typing import NoReturn
 
 from ._calls import Call, Caller, FileCaller, require_event_loop, run_until_suspended
@@ -25,6 +26,8 @@ from ._shutdown import Shutdown
 _EXIT_NOT_LOADABLE = 78
 # EX_TEMPFAIL tells weir to try again later, without counting an attempt.
 _EXIT_TRY_LATER = 75
+# The first release that reads and writes Parquet's types UUID and JSON, and the last one for Python 3.9.
+_MIN_PYARROW_VERSION = 21
 
 
 def main(settings: Settings) -> NoReturn:
@@ -63,6 +66,8 @@ async def _serve(channel: Channel, shutdown: Shutdown, settings: Settings) -> No
         watch_own_extensions(report_import, to_os_path(settings["project_dir"]))
     try:
         target = Target(settings)
+        if table_settings := settings["table"]:
+            _import_table_libraries(table_settings["input"])
         if target.is_async_class():
             await require_event_loop()
         target.prepare()
@@ -71,7 +76,11 @@ async def _serve(channel: Channel, shutdown: Shutdown, settings: Settings) -> No
     channel.report("ready")
 
     caller = (FileCaller if settings["output_files"] else Caller)(target, channel, settings)
-    if settings["threads"] > 1:
+    if table_settings:
+        from ._table_calls import serve_slices
+
+        await serve_slices(target, channel, settings, table_settings)
+    elif settings["threads"] > 1:
         from ._threads import serve_with_threads
 
         serve_with_threads(channel, caller, settings["threads"], partial(_crash, channel))
@@ -86,6 +95,22 @@ async def _serve(channel: Channel, shutdown: Shutdown, settings: Settings) -> No
         channel.report("failed", error=shorten("\n".join(errors)))
     else:
         channel.report("closed")
+
+
+def _import_table_libraries(input_name: str) -> None:
+    """Raise an ImportError that names a library which a function needs for its slices."""
+    needs = [("pyarrow.parquet", "records: table")]
+    if input_name in ("pandas", "polars"):
+        needs.append((input_name, f"input: {input_name}"))
+    for module, setting in needs:
+        try:
+            import_module(module)
+        except ImportError as error:
+            package = module.partition(".")[0]
+            raise ImportError(f"{setting} needs the package {package}: install it ({error})") from None
+    version = sys.modules["pyarrow"].__version__
+    if int(version.partition(".")[0]) < _MIN_PYARROW_VERSION:
+        raise ImportError(f"records: table needs pyarrow {_MIN_PYARROW_VERSION} or later, not {version}: upgrade it")
 
 
 def _fail_to_load(channel: Channel, error: BaseException, settings: Settings) -> NoReturn:

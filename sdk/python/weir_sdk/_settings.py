@@ -5,6 +5,31 @@ from __future__ import annotations
 from typing import TypedDict
 
 
+class PickedColumn(TypedDict):
+    """A member of the role's body."""
+
+    name: str
+    column: str
+
+
+class TableSettings(TypedDict):
+    """The further settings of a role that gets slices. Times are in seconds."""
+
+    input: str
+    merges: bool
+    under: str
+    picked: list[PickedColumn] | None
+    picks_value: bool
+    batch: int
+    concurrency: int
+    attempts: int
+    min_backoff: float
+    max_backoff: float
+    deadline: float
+    detects_outages: bool
+    max_slice_bytes: int
+
+
 class Settings(TypedDict):
     """internal/worker/function defines and explains these."""
 
@@ -22,3 +47,4 @@ class Settings(TypedDict):
     output_files: bool
     reports_imports: bool
     aligns_results: bool
+    table: TableSettings | None

@@ -1,0 +1,155 @@
+package frame
+
+// A function with `records: table` gets slices, which are Parquet files of several megabytes. They travel as raw bytes,
+// since base64 in JSON would cost more than the function. A request is a line with the field table, followed by as many
+// bytes as that says. Before its final response, the runner sends these messages, each with the request's id:
+//
+//	{"runner":"result","bytes":N,"rows":N,"first_row":N}           followed by a slice of results
+//	{"runner":"bad",... ,"error":TRACEBACK,"attempts":N}           likewise, with input rows that have failed for good
+//	{"runner":"unusable","error":TEXT}                             no retry can help, and no single row is at fault
+//	{"runner":"calling","call":[FROM,TO]} and "called"             around each call, if the request has reports_calls
+
+import (
+	"bufio"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+
+	"weir/internal/record/tableslice"
+	"weir/internal/worker/pool"
+)
+
+// RowRange is the index of a row within its slice, and the index after the last row. It identifies a call.
+type RowRange [2]int
+
+// A Crash is a call during which a process has died, or has missed its deadline.
+type Crash struct {
+	Rows  RowRange `json:"rows"`
+	Error string   `json:"error"`
+}
+
+// SliceRequest is the field table of a request.
+type SliceRequest struct {
+	Bytes        int     `json:"bytes"`
+	FirstRow     int64   `json:"first_row"`
+	ReportsCalls bool    `json:"reports_calls"`
+	Crashes      []Crash `json:"crashes"` // the runner treats these calls as failed, without making them
+	// Suspects are calls that were running concurrently when a process died. The runner makes each of them alone.
+	Suspects []RowRange `json:"suspects"`
+}
+
+// An OutputSlice is a slice that a runner has sent.
+type OutputSlice struct {
+	Body []byte `json:"-"`
+	Rows int64  `json:"rows"`
+	// FirstRow is the index of its first row in the tap's file, or nil if a function has made rows of unknown origin.
+	FirstRow *int64 `json:"first_row"`
+	Error    string `json:"error"` // only for bad rows, as is Attempts
+	Attempts int    `json:"attempts"`
+}
+
+// A SliceCall is the exchange about one slice. The session fills in the response, which the submitter may read once the
+// record has ended. If the pool passes the record to a second process, only that one's response remains.
+type SliceCall struct {
+	Request SliceRequest
+	SliceResponse
+}
+
+// SliceResponse is what a runner has sent about a slice. Outputs wait here, because a retry would repeat them.
+type SliceResponse struct {
+	Results, BadRows []OutputSlice
+	Unusable         string
+	OpenCalls        map[RowRange]bool // those that have begun, and not ended
+	IsAnswered       bool              // the process has sent its final response
+
+	bytes int // of all outputs
+}
+
+// maxResponseBytes limits the memory for the outputs of one slice.
+const maxResponseBytes = 1 << 30
+
+type sliceCallKey struct{}
+
+// WithSliceCall returns the context with which to submit a single record that is a slice.
+func WithSliceCall(ctx context.Context, call *SliceCall) context.Context {
+	return context.WithValue(ctx, sliceCallKey{}, call)
+}
+
+func (p *Protocol) takesSlices() bool { return p.cfg.Runner != nil && p.cfg.Runner.TakesSlices }
+
+func sliceCallOf(t *pool.Task) *SliceCall { return t.Context().Value(sliceCallKey{}).(*SliceCall) }
+
+// writeSliceRequest adds the line for a call to the request buffer, and returns the bytes that must follow it.
+func (s *session) writeSliceRequest(c *call) (body []byte) {
+	r, exchange := c.record(), sliceCallOf(&c.Task)
+	exchange.SliceResponse, exchange.Request.Bytes = SliceResponse{OpenCalls: make(map[RowRange]bool)}, len(r.Body)
+	header, _ := splitHeadersByUTF8(tableslice.Unmark(r.Header))
+	req := request{ID: c.id, Attempt: r.Attempt, content: content{Header: header}, Table: &exchange.Request}
+	_ = json.NewEncoder(&s.requestBuf).Encode(&req) // cannot fail for this type and a bytes.Buffer
+	return r.Body
+}
+
+// sliceMessage has the fields of all messages about a slice.
+type sliceMessage struct {
+	Event string   `json:"runner"`
+	ID    uint64   `json:"id"` // 0 in a message about the runner itself
+	Bytes int      `json:"bytes"`
+	Call  RowRange `json:"call"`
+	OutputSlice
+}
+
+// handleSliceMessage handles any message of a runner that takes slices. output has the bytes that follow the line.
+func (s *session) handleSliceMessage(line []byte, output *bufio.Reader) error {
+	var m sliceMessage
+	if err := json.Unmarshal(line, &m); err != nil || m.ID == 0 {
+		return s.handleRunnerMessage(line)
+	}
+	s.mu.Lock()
+	i := s.window.find(m.ID)
+	if i < 0 {
+		s.mu.Unlock()
+		return fmt.Errorf("no record with id %d waits for a response", m.ID)
+	}
+	response := &sliceCallOf(&s.window.calls[i].Task).SliceResponse
+	s.window.recordResponse(i)
+	s.mu.Unlock()
+
+	switch m.Event {
+	case "calling":
+		response.OpenCalls[m.Call] = true
+		s.Pool.MarkResponded() // The runner works, so further crashes are the fault of the slice's rows.
+		s.health.RecordProgress()
+	case "called":
+		delete(response.OpenCalls, m.Call)
+	case "unusable":
+		response.Unusable = m.Error
+	case "result", "bad":
+		return response.readOutput(&m, output)
+	default:
+		return fmt.Errorf("unknown event %q", m.Event)
+	}
+	return nil
+}
+
+func (r *SliceResponse) readOutput(m *sliceMessage, output io.Reader) error {
+	if m.Bytes <= 0 || m.Bytes > tableslice.MaxBytes || m.Rows <= 0 {
+		return errors.New("it announces an empty slice, or one that is too large")
+	}
+	// An error of these reads means that the process has exited, which the next read finds too.
+	if r.bytes += m.Bytes; r.bytes > maxResponseBytes {
+		r.Results, r.BadRows = nil, nil
+		r.Unusable = fmt.Sprintf("the results have more than %d MiB: lower rows on the tap", maxResponseBytes>>20)
+		_, _ = io.CopyN(io.Discard, output, int64(m.Bytes))
+		return nil
+	}
+	m.Body = make([]byte, m.Bytes)
+	_, _ = io.ReadFull(output, m.Body)
+	if m.Event == "bad" {
+		r.BadRows = append(r.BadRows, m.OutputSlice)
+	} else {
+		r.Results = append(r.Results, m.OutputSlice)
+	}
+	return nil
+}

@@ -1,0 +1,174 @@
+package worker
+
+// This file gives a Python function the slices of `records: table`. The runner decodes them, retries and bisects their
+// rows, and encodes the results (sdk/python/weir_sdk/_table_attempts.py). The handler only adds what a process cannot do
+// for itself: it finds the rows that kill the process.
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"strconv"
+	"time"
+
+	"weir/internal/base/platform"
+	"weir/internal/failure/breaker"
+	"weir/internal/failure/deadreason"
+	"weir/internal/record/tableslice"
+	"weir/internal/worker/callfilter"
+	"weir/internal/worker/frame"
+	"weir/internal/worker/function"
+	"weir/stream"
+)
+
+// maxCrashesPerSlice limits the search for rows that kill their process, since each crash repeats the calls before it.
+const maxCrashesPerSlice = 100
+
+// Slices makes a Python function take records that are slices of a table. Config.Batch, Config.Capacity and
+// Function.Threads then count the rows of a slice, and a process works on one slice at a time.
+type Slices struct {
+	// Backoff is the delay between the attempts of a row. The process waits meanwhile, so zero means no delay.
+	Backoff stream.Backoff
+	// IgnoresOutages makes dead letters of failing rows, however many follow one another.
+	IgnoresOutages bool
+}
+
+// tableSettings returns what the runner must know about a role that takes slices, or nil for any other role.
+func tableSettings(cfg Config, attempts int, deadline time.Duration) *function.TableSettings {
+	if cfg.Slices == nil {
+		return nil
+	}
+	document := cmp.Or(cfg.Document, new(Document))
+	settings := &function.TableSettings{
+		Input: cfg.Function.Input, Merges: document.Merge, Under: document.Under, Concurrency: WindowRecords,
+		Attempts: attempts, MinBackoff: cfg.Slices.Backoff.Min.Seconds(), MaxBackoff: cfg.Slices.Backoff.Max.Seconds(),
+		Deadline: deadline.Seconds(), DetectsOutages: !cfg.Slices.IgnoresOutages, MaxSliceBytes: tableslice.MaxUncompressedBytes,
+	}
+	switch {
+	case cfg.Function.Threads > 1:
+		settings.Concurrency = cfg.Function.Threads
+	case cfg.Capacity > 0:
+		procs := cmp.Or(cfg.Procs, platform.AvailableCPUs())
+		settings.Concurrency = (cfg.Capacity + procs - 1) / procs
+	}
+	if cfg.Batch != nil {
+		settings.Batch, settings.Concurrency = cfg.Batch.Lines, 1
+	}
+	for _, picked := range callfilter.PickedFields(cfg.Body) {
+		settings.Picked = append(settings.Picked, function.PickedColumn{Name: picked.Name, Column: picked.Field})
+	}
+	if column := callfilter.SingleField(cfg.Body); column != "" {
+		settings.Picked, settings.PicksValue = []function.PickedColumn{{Name: column, Column: column}}, true
+	}
+	return settings
+}
+
+// sliceFunctionHandler is the handler of a function that takes slices.
+type sliceFunctionHandler struct{ *poolHandler }
+
+func newSliceFunctionHandler(p *program, cfg Config) *sliceFunctionHandler {
+	sequential := *cfg.Function
+	sequential.Threads = 0
+	cfg.Function, cfg.Batch, cfg.Capacity = &sequential, nil, 0
+	return &sliceFunctionHandler{newFrameHandler(p, cfg).poolHandler}
+}
+
+// CalledService keeps the breaker from probing with a line of a slice, which has none.
+func (*sliceFunctionHandler) CalledService() (breaker.Service, bool) {
+	return breaker.Service{KeepsState: true, ProbesBlocks: true}, true
+}
+
+// Handle passes each slice to a process.
+func (h *sliceFunctionHandler) Handle(ctx context.Context, b *stream.Batch) error {
+	h.beginBatch(b)
+	return stream.Each(h.handleSlice).Handle(ctx, b)
+}
+
+func (h *sliceFunctionHandler) handleSlice(ctx context.Context, r stream.Record, em stream.Emitter) error {
+	input, isSlice := tableslice.Of(r.Body, r.Header)
+	if !isSlice {
+		return stream.Poison(fmt.Errorf("role %s takes slices of a table, and this record is none", h.role))
+	}
+	// A report of each call costs more than a small function, so only a slice that has failed before gets them.
+	call := &frame.SliceCall{Request: frame.SliceRequest{FirstRow: input.FirstRow, ReportsCalls: r.Attempt > 1}}
+	for range maxCrashesPerSlice {
+		err := h.handleOne(frame.WithSliceCall(ctx, call), r, em)
+		switch {
+		case err == nil && call.Unusable != "":
+			return &stream.ConfigError{Err: fmt.Errorf("%s: %s: %s", h.Name, input, call.Unusable)}
+		case err == nil:
+			return h.emitSlices(ctx, &r, input, &call.SliceResponse, em)
+		case call.IsAnswered || !h.isPermanentFailure(ctx, err, r.Attempt) || !narrowDownCrash(call, err):
+			return fmt.Errorf("%s: %w", input, err)
+		}
+		r.Calls.Discard() // The calls so far count as repeated.
+	}
+	return &stream.ConfigError{Err: fmt.Errorf("%s: %s have ended %d processes: fix the function, or have it skip such rows",
+		h.Name, input, maxCrashesPerSlice)}
+}
+
+// narrowDownCrash changes the request of a slice whose process has died with err, so that the next process gets further.
+// It reports false if no call was at fault.
+func narrowDownCrash(call *frame.SliceCall, err error) bool {
+	request, open := &call.Request, slices.Collect(maps.Keys(call.OpenCalls))
+	switch {
+	case !request.ReportsCalls:
+		request.ReportsCalls = true
+	case len(open) == 0:
+		return false
+	case len(open) == 1:
+		request.Crashes = append(request.Crashes, frame.Crash{Rows: open[0], Error: deadreason.Shorten(err.Error(), maxReasonBytes)})
+	default:
+		request.Suspects = append(request.Suspects, open...)
+	}
+	return true
+}
+
+// emitSlices emits the results of a slice, and then its bad rows on port dead.
+func (h *sliceFunctionHandler) emitSlices(ctx context.Context, r *stream.Record, input tableslice.Info, response *frame.SliceResponse,
+	em stream.Emitter,
+) error {
+	for _, result := range response.Results {
+		header := tableslice.Mark(result.Body, r.Header, describeOutput(input, result))
+		if err := em.Emit(ctx, stream.Out{Body: result.Body, Key: r.Key, Header: header}); err != nil {
+			return err
+		}
+	}
+	if len(response.BadRows) == 0 {
+		return nil
+	}
+	letters := make([]stream.Out, len(response.BadRows))
+	for i, bad := range response.BadRows {
+		letters[i] = h.deadLetterOf(r, input, bad)
+	}
+	err := em.EmitBatch(ctx, letters)
+	if errors.Is(err, stream.ErrNoEdge) { // Port dead has no edge, and dead letters are not stored.
+		return breaker.Mark(stream.Poison(errors.New(letters[0].Header[stream.HeaderReason])), breaker.Bad)
+	}
+	return err
+}
+
+func describeOutput(input tableslice.Info, output frame.OutputSlice) tableslice.Info {
+	return tableslice.Info{Rows: output.Rows, FirstRow: *cmp.Or(output.FirstRow, &input.FirstRow), File: input.File}
+}
+
+// deadLetterOf returns the dead letter for bad rows. Its body is a slice, so that a replay has their types.
+func (h *sliceFunctionHandler) deadLetterOf(r *stream.Record, input tableslice.Info, bad frame.OutputSlice) stream.Out {
+	info := describeOutput(input, bad)
+	header := tableslice.Mark(bad.Body, r.Header, info)
+	location := tableslice.Info{Rows: 1, FirstRow: info.FirstRow, File: info.File}.String()
+	if bad.FirstRow == nil {
+		location = "a row that a function has made of those from " + location + " on"
+	} else {
+		header[stream.HeaderLine] = strconv.FormatInt(info.FirstRow+1, 10)
+	}
+	if bad.Rows > 1 {
+		location += fmt.Sprintf(", and %d later ones", bad.Rows-1)
+	}
+	header[stream.HeaderReason] = deadreason.Shorten(location+": "+h.Name+": "+bad.Error, maxReasonBytes)
+	header[stream.HeaderRole], header[stream.HeaderAttempts] = h.role, strconv.Itoa(bad.Attempts)
+	return stream.Out{Body: bad.Body, Key: r.Key, Header: header, Port: stream.PortDead}
+}

@@ -1,0 +1,425 @@
+"""Tests the runner with the slices of `records: table`. Needs pyarrow, pandas and polars.
+
+Each test plays weir's part of the protocol. The runner imports its function from this file.
+"""
+
+import asyncio
+import dataclasses
+import io
+import json
+import os
+import subprocess
+import sys
+import threading
+import unittest
+import uuid
+from datetime import date, datetime, time, timedelta, timezone
+from decimal import Decimal
+
+import pyarrow as pa
+import pyarrow.parquet as pq
+
+from weir_sdk import DROP, BadDocument, Retry
+
+FORMS = ("", "arrow", "pandas", "polars")
+FIRST_ROW = 1000
+NAN = float("nan")
+
+
+def hard_table():
+    """Return three rows of values that some library changes."""
+    return pa.table(
+        {
+            "id": pa.array([0, 1, 2], pa.int32()),
+            "big": [2**62 + 1, None, 3],
+            "unsigned": pa.array([2**64 - 1, None, 0], pa.uint64()),
+            "float": pa.array([NAN, None, -0.0], pa.float32()),
+            "bytes": [b"\xff\x00", None, b""],
+            "price": pa.array([Decimal("1.234567890123456789"), None, 0], pa.decimal128(38, 18)),
+            "at": pa.array([1_700_000_000_123_456_789, None, -1], pa.timestamp("ns", "Europe/Berlin")),
+            "local": pa.array([1, None, -1], pa.timestamp("ms")),
+            "day": [date(1, 1, 1), None, date(9999, 12, 31)],
+            "clock": pa.array([1, None, 86_399_999_999_999], pa.time64("ns")).cast(pa.time64("us"), safe=False),
+            "waited": pa.array([3600 * 10**9 + 1, None, 0], pa.duration("ns")),
+            "size": pa.DictionaryArray.from_arrays(pa.array([1, None, 0], pa.int8()), ["s", "m", "l"], ordered=True),
+            "flag": [True, None, False],
+            "uuid": pa.array([uuid.UUID(int=1).bytes, None, bytes(16)], pa.binary(16)).cast(pa.uuid()),
+            "tags": pa.array([[2**62 + 1, None], None, []], pa.large_list(pa.int64())),
+            "vector": pa.array([[NAN, 1], [2, 3], [4, 5]], pa.list_(pa.float32(), 2)),
+            "point": pa.array([{"x": 2**62 + 1, "ys": [1]}, None, {"x": None, "ys": None}]),
+            "counts": pa.array([[("a", 1), ("b", None)], None, []], pa.map_(pa.string(), pa.int8())),
+            "nothing": pa.nulls(3),
+        }
+    )
+
+
+def numbers(count):
+    return pa.table({"id": pa.array(range(count), pa.int32())})
+
+
+def to_parquet(table):
+    file = io.BytesIO()
+    pq.write_table(table, file)
+    return file.getvalue()
+
+
+def from_parquet(data):
+    return pq.ParquetFile(pa.BufferReader(data), pre_buffer=False).read(use_threads=False)
+
+
+def canonical(column):
+    """Return bytes that are equal for equal columns. Table.equals would find NaN different from itself."""
+    file = io.BytesIO()
+    pq.write_table(column.replace_schema_metadata(), file, use_dictionary=False, compression="none")
+    return file.getvalue()
+
+
+@dataclasses.dataclass
+class Response:
+    results: list = dataclasses.field(default_factory=list)  # Parquet files
+    bad: dict = dataclasses.field(default_factory=dict)  # the messages, by the number of their row
+    unusable: str = ""
+    final: dict = dataclasses.field(default_factory=dict)
+    calls: list = dataclasses.field(default_factory=list)
+
+    @property
+    def table(self):
+        if not self.final.get("done") or self.unusable:
+            raise AssertionError(f"the slice has failed: {self.final} {self.unusable}")
+        return pa.concat_tables(from_parquet(data) for data in self.results)
+
+
+def run(function, table, *, request=(), attempt=1, threads=0, **table_settings):
+    """Pass a table, or a Parquet file, through a function of this module."""
+    defaults = dict.fromkeys(["input", "under"], "") | dict.fromkeys(["batch", "min_backoff", "max_backoff"], 0)
+    defaults |= {"merges": True, "picked": None, "picks_value": False, "concurrency": threads or 8, "attempts": 3}
+    defaults |= {"deadline": 30, "detects_outages": True, "max_slice_bytes": 64 << 20}
+    settings = dict.fromkeys(["project_dir", "missing_file_hint", "args"], "")
+    settings |= dict.fromkeys(["stdout_pipe", "output_files", "reports_imports", "variable_args"], False)
+    settings |= {"file": __file__, "name": function.__name__, "threads": threads, "record_max": 1024}
+    settings["table"] = defaults | table_settings
+    data = table if isinstance(table, bytes) else to_parquet(table)
+    fields = {"bytes": len(data), "first_row": FIRST_ROW, "reports_calls": False, "crashes": None, "suspects": None}
+    line = json.dumps({"id": 1, "attempt": attempt, "table": fields | dict(request)})
+    script = "import json, sys; from weir_sdk._runner import main; main(json.loads(sys.argv[1]))"
+    command = [sys.executable, "-c", script, json.dumps(settings)]
+    output = io.BytesIO(subprocess.run(command, input=line.encode() + b"\n" + data, stdout=subprocess.PIPE).stdout)
+    response = Response()
+    for message in map(json.loads, iter(output.readline, b"")):
+        event, body = message.get("runner"), output.read(message.get("bytes", 0))
+        if event == "result":
+            response.results.append(body)
+        elif event == "bad":
+            response.bad[message["first_row"]] = message | {"body": body}
+        elif event == "unusable":
+            response.unusable = message["error"]
+        elif event in ("calling", "called"):
+            response.calls.append((event, *message["call"]))
+        elif "done" in message or "error" in message:
+            response.final = message
+    return response
+
+
+def same(value):
+    return value
+
+
+def describe(row):
+    return {"text": repr(row)}
+
+
+def change_first_row(row):
+    if row["id"] == 0:
+        row["tags"].append(7)
+        return {"at": datetime(2030, 1, 1, tzinfo=timezone.utc), "size": "l", "counts": {"z": 2}, "tags": row["tags"]}
+
+
+def retype(row):
+    return {"id": row["id"] * 2.0, "big": str(row["big"]), "float": 0.1, "price": 7, "flag": 1}
+
+
+def make_values(row):
+    import numpy
+
+    @dataclasses.dataclass
+    class Point:
+        x: Decimal
+
+    return {
+        "mixed": [1, 2.5][row["id"]],
+        "huge": [2**63, 1][row["id"]],
+        "vector": numpy.ones(2, "float32"),
+        "scalar": numpy.int8(1),
+        "point": Point(Decimal("0.10")),
+        "by_number": {1: timedelta(hours=1)},
+        "clock": time(1, 2),
+    }
+
+
+def make_unusable(row):
+    return {"value": {1: object(), 2: [1, "a"], 3: Decimal("NaN"), 4: "\ud800"}.get(row["id"], 1)}
+
+
+def mix_types(row):
+    return {"when": [date(2030, 1, 1), datetime(2030, 1, 1, 12)][row["id"]]}
+
+
+def repeat(row):
+    reused = {"copies": []}
+    for _ in range(row["id"]):
+        reused["copies"].append(1)
+        yield reused
+    if row["id"] == 1:
+        raise BadDocument("after an output")
+
+
+def drop_odd(row):
+    return DROP if row["id"] % 2 else None
+
+
+def fail_some(row, context):
+    number = row.pop("id")  # A retry must get the row again.
+    if number % 100 == 1 or number % 100 == 2 and context.attempt < 3:
+        raise ValueError(number)
+    if number % 100 == 3:
+        raise BadDocument(number)
+    return {"attempt": context.attempt}
+
+
+async def fail_some_async(row, context):
+    return fail_some(row, context)
+
+
+def fail_in_batch(rows):
+    if any(row.pop("id") == 5 for row in rows):
+        raise ValueError("five")
+    return [{"size": len(rows)}] * len(rows)
+
+
+def fail_from_ten(row):
+    return {"ratio": 1 / (row["id"] < 10)}
+
+
+def fail_always(_):
+    raise ValueError("always")
+
+
+_retried = set()
+
+
+def retry_once(row):
+    if row["id"] % 2 and row["id"] not in _retried:
+        _retried.add(row["id"])
+        raise Retry
+    return {"ok": True}
+
+
+_barrier = threading.Barrier(4)
+_waiting = []
+
+
+def meet(_):
+    return {"met": _barrier.wait(20) >= 0}
+
+
+async def meet_async(row):
+    _waiting.append(row)
+    while len(_waiting) < 4:
+        await asyncio.sleep(0)
+    if row["id"] == 2:
+        await asyncio.Event().wait()
+    return {"met": True}
+
+
+def exit_at_five(row):
+    if row["id"] == 5:
+        os._exit(1)
+
+
+def ids_of(frame):
+    import numpy
+
+    return numpy.asarray(frame["id"])
+
+
+def add_twice(frame):
+    if 5 in ids_of(frame) or 77 in ids_of(frame):
+        raise ValueError("five")
+    return {"twice": ids_of(frame) * 2, "matrix": ids_of(frame).repeat(2).reshape(-1, 2)}
+
+
+def edit_in_pandas(frame):
+    frame["big"] = frame["big"].fillna(0)
+    frame.loc[2, "float"] = 5
+    frame["point"][0]["x"] = 1
+    return frame
+
+
+def reverse(frame):
+    return frame[::-1]
+
+
+def keep_even(frame):
+    return frame[frame["id"] % 2 == 0]
+
+
+def count_by_parity(frame):
+    return frame.groupby((frame["id"] % 2).rename("parity")).count()
+
+
+class ValuesTest(unittest.TestCase):
+    def assert_same_columns(self, got, want, names):
+        want = from_parquet(to_parquet(want))
+        for name in names:
+            self.assertEqual(got.schema.field(name), want.schema.field(name))
+            self.assertTrue(canonical(got.select([name])) == canonical(want.select([name])), (got[name], want[name]))
+
+    def test_unchanged_columns_stay_exact(self):
+        for form, merges in [*((form, True) for form in FORMS), ("", False), ("arrow", False)]:
+            with self.subTest(form=form, merges=merges):
+                got = run(same, hard_table(), input=form, merges=merges).table
+                self.assertEqual(got.column_names, hard_table().column_names)
+                self.assert_same_columns(got, hard_table(), got.column_names)
+
+    def test_rows_have_own_values_of_python(self):
+        names = ["float", "bytes", "price", "local", "waited", "counts", "absent"]
+        got = run(describe, hard_table(), picked=[{"name": name, "column": name} for name in names]).table
+        values = [NAN, b"\xff\x00", Decimal("1.234567890123456789"), datetime(1970, 1, 1, 0, 0, 0, 1000)]
+        values += [timedelta(hours=1), {"a": 1, "b": None}, None]
+        self.assertEqual(got["text"].to_pylist()[:2], [repr(dict(zip(names, values))), repr(dict.fromkeys(names))])
+
+    def test_conversion_agrees_with_pyarrow(self):
+        from weir_sdk._table_values import to_python
+
+        table = hard_table().drop_columns(["at", "waited", "counts"])
+        for name in table.column_names:
+            for column in table[name], table[name].slice(1):
+                self.assertEqual(repr(to_python(column)), repr(column.to_pylist()))
+
+    def test_other_cells_of_a_changed_column_stay_exact(self):
+        got = run(change_first_row, hard_table()).table
+        self.assert_same_columns(got.slice(1), hard_table().slice(1), got.column_names)
+        first = got.select(["at", "size", "counts", "tags"]).to_pylist()[0]
+        want = [datetime(2030, 1, 1, tzinfo=timezone.utc), "l", [("z", 2)], [2**62 + 1, None, 7]]
+        self.assertEqual(list(first.values()), want)
+
+    def test_replaced_column_keeps_its_type_only_if_all_values_fit(self):
+        schema = run(retype, hard_table()).table.schema
+        got = [str(schema.field(name).type) for name in ("id", "big", "float", "price", "flag")]
+        self.assertEqual(got, ["int32", "string", "double", "decimal128(38, 18)", "int64"])
+
+    def test_changes_in_pandas_do_not_round_other_cells(self):
+        got = run(edit_in_pandas, hard_table(), input="pandas").table
+        self.assertEqual(got["big"].to_pylist(), [2**62 + 1, 0, 3])
+        self.assertEqual(repr(got["float"].to_pylist()), "[nan, None, 5.0]")
+        self.assertEqual(got["point"][0]["x"].as_py(), 1)
+
+    def test_types_of_new_columns(self):
+        got = run(make_values, numbers(2), merges=False).table
+        want = ["double", "uint64", "list<element: float>", "int64", "struct<x: decimal128(2, 2)>"]
+        self.assertEqual([str(each) for each in got.schema.types[:5]], want)
+        self.assertEqual(got["by_number"].to_pylist()[0], [(1, timedelta(hours=1))])
+
+    def test_value_that_no_column_holds_fails_alone(self):
+        response = run(make_unusable, numbers(6))
+        self.assertEqual(response.table["id"].to_pylist(), [0, 5])
+        self.assertEqual([".value" in message["error"] for message in response.bad.values()], [True] * 4)
+
+    def test_value_that_python_lacks_fails_alone(self):
+        response = run(same, numbers(3).append_column("day", pa.array([0, 2**31 - 1, 0], pa.date32())))
+        self.assertEqual((len(response.table), list(response.bad)), (2, [FIRST_ROW + 1]))
+
+    def test_mixed_types_name_the_column(self):
+        self.assertRegex(run(mix_types, numbers(2)).unusable, "'when'.*date and datetime")
+
+    def test_large_result_is_divided(self):
+        response = run(same, numbers(20_000), max_slice_bytes=20_000)
+        self.assertLessEqual(max(map(len, response.results)), 20_000)
+        self.assertEqual(response.table, numbers(20_000))
+
+
+class RowsTest(unittest.TestCase):
+    def test_generator_may_reuse_its_objects(self):
+        got = run(repeat, numbers(3)).table
+        self.assertEqual(got.to_pydict(), {"id": [0, 2, 2], "copies": [None, [1], [1, 1]]})
+
+    def test_each_row_has_its_own_attempts(self):
+        for function, threads in (fail_some, 0), (fail_some, 4), (fail_some_async, 0):
+            response = run(function, numbers(9000), threads=threads)
+            good = [number for number in range(9000) if number % 100 not in (1, 3)]
+            want = {"id": good, "attempt": [3 if number % 100 == 2 else 1 for number in good]}
+            self.assertEqual(response.table.to_pydict(), want)
+            attempts = {row - FIRST_ROW: message["attempts"] for row, message in response.bad.items()}
+            self.assertEqual(attempts, {row: 3 if row % 100 == 1 else 1 for row in set(range(9000)) - set(good)})
+
+    def test_later_role_knows_the_numbers_of_rows(self):
+        (even,) = run(drop_odd, numbers(200)).results
+        response = run(fail_from_ten, even)
+        self.assertEqual(list(response.bad), list(range(FIRST_ROW + 10, FIRST_ROW + 200, 2)))
+        self.assertEqual(from_parquet(response.bad[FIRST_ROW + 10]["body"]), numbers(11)[10:])
+
+    def test_failing_batch_is_bisected(self):
+        response = run(fail_in_batch, numbers(10), batch=4)
+        self.assertEqual(response.table["size"].to_pylist(), [4, 4, 4, 4, 1, 2, 2, 2, 2])
+        self.assertEqual(list(response.bad), [FIRST_ROW + 5])
+
+    def test_retry_uses_no_attempt(self):
+        self.assertEqual(run(retry_once, numbers(30), attempts=1).table["ok"].to_pylist(), [True] * 30)
+
+    def test_slice_without_a_success_goes_back_until_its_last_attempt(self):
+        self.assertEqual(run(fail_always, numbers(5)).final["retry"], False)
+        self.assertEqual(len(run(fail_always, numbers(5), attempt=3).bad), 5)
+
+    def test_long_run_of_failures_is_an_outage(self):
+        self.assertEqual(run(fail_from_ten, numbers(1010)).final["retry"], True)
+        self.assertEqual(len(run(fail_from_ten, numbers(1009)).bad), 999)
+        self.assertEqual(len(run(fail_from_ten, numbers(1010), detects_outages=False).bad), 1000)
+
+    def test_calls_overlap_on_threads(self):
+        self.assertEqual(run(meet, numbers(8), threads=4).table["met"].to_pylist(), [True] * 8)
+
+    def test_overdue_async_call_fails_alone(self):
+        response = run(meet_async, numbers(8), deadline=0.5, attempts=1)
+        self.assertEqual(len(response.table), 7)
+        self.assertIn("was cancelled", response.bad[FIRST_ROW + 2]["error"])
+
+    def test_call_that_ends_the_process_is_reported_and_then_skipped(self):
+        response = run(exit_at_five, numbers(8), request={"reports_calls": True, "suspects": [[4, 5], [5, 6]]})
+        self.assertEqual(response.calls, [("calling", 4, 5), ("called", 4, 5), ("calling", 5, 6)])
+        request = {"reports_calls": True, "crashes": [{"rows": [5, 6], "error": "exit 1"}]}
+        response = run(exit_at_five, numbers(8), request=request)
+        self.assertEqual((len(response.table), response.bad[FIRST_ROW + 5]["error"]), (7, "exit 1"))
+
+
+class FramesTest(unittest.TestCase):
+    def test_bad_rows_are_found_by_bisection(self):
+        for form in FORMS[1:]:
+            response = run(add_twice, numbers(100), input=form)
+            good = [number for number in range(100) if number not in (5, 77)]
+            want = {"id": good, "twice": [2 * number for number in good], "matrix": [[number] * 2 for number in good]}
+            self.assertEqual(response.table.to_pydict(), want)
+            self.assertEqual(list(response.bad), [FIRST_ROW + 5, FIRST_ROW + 77])
+
+    def test_hundred_bad_rows_stop_the_run(self):
+        self.assertEqual(len(run(fail_always, numbers(99), input="arrow", attempt=3).bad), 99)
+        self.assertRegex(run(fail_always, numbers(5000), input="arrow", attempt=3).unusable, "(?s)100 rows.*always")
+
+    def test_merge_needs_the_same_rows(self):
+        self.assertIn("another pandas index", run(reverse, numbers(4), input="pandas").unusable)
+        self.assertIn("2 rows for 4", run(keep_even, numbers(4), input="pandas").unusable)
+
+    def test_only_a_named_index_becomes_a_column(self):
+        got = run(keep_even, numbers(9).take([0, 2, 8, 1]), input="pandas", merges=False).table
+        self.assertEqual(got.to_pydict(), {"id": [0, 2, 8]})
+        got = run(count_by_parity, numbers(3), input="pandas", merges=False).table
+        self.assertEqual(got.to_pydict(), {"id": [2, 1], "parity": [0, 1]})
+
+    def test_body_picks_columns(self):
+        for form in FORMS[1:]:
+            picked = [{"name": "copy", "column": "id"}, {"name": "absent", "column": "absent"}]
+            got = run(same, hard_table(), input=form, picked=picked, merges=False).table
+            self.assertEqual(got.to_pydict(), {"copy": [0, 1, 2], "absent": [None] * 3})
+
+
+if __name__ == "__main__":
+    unittest.main()

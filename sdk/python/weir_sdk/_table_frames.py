@@ -1,0 +1,225 @@
+"""Passes a slice to a function as a table of pyarrow, pandas or polars, and takes any of those back."""
+
+from __future__ import annotations
+
+import io
+import json
+import pickle
+from collections.abc import Mapping, Sequence
+from typing import Any
+
+import pyarrow as pa
+from pyarrow import types
+
+from ._codec import is_instance
+from ._settings import TableSettings
+from ._table_attempts import Result
+from ._table_columns import UnusableResult, fit, replace_cells, single_array, with_columns
+from ._table_slices import Slice, select_rows, visible_columns
+from ._table_values import CONVERSION_ERRORS, from_python, snapshot
+
+_RESULT_TYPES = "a table of pyarrow, a DataFrame of pandas or polars, a dict of arrays, or None"
+_SAME_ROWS = "with output: merge, it must return the same rows in the same order"
+
+
+class FramePart:
+    """An entire slice, for a function with the key input. See Part for the methods."""
+
+    limits_bad_rows = True
+
+    def __init__(self, source: Slice, settings: TableSettings) -> None:
+        self._source = source
+        self._settings = settings
+        self._results: dict[int, Result] = {}  # By the first row of the call.
+        self._frame: Any = None  # The slice in pandas or polars. The function gets only copies of it.
+
+    def calls(self) -> list[range]:
+        return [range(len(self._source.table))]
+
+    def prepare(self, calls: Sequence[range]) -> None:
+        pass
+
+    def argument(self, rows: range) -> object:
+        if self._settings["input"] == "arrow":
+            return select_rows(visible_columns(self._source.table, self._settings), rows)
+        if self._settings["input"] == "polars":
+            return self._read_polars().slice(rows.start, len(rows))
+        return self._to_pandas(rows)
+
+    def _read_polars(self) -> Any:
+        import polars
+
+        if self._frame is None:
+            frame = polars.read_parquet(self._source.data)
+            if picked := self._settings["picked"]:
+                missing = polars.Series([None] * len(frame))
+                columns = {each["name"]: frame.get_column(each["column"], default=missing) for each in picked}
+                frame = polars.DataFrame(columns)
+            self._frame = frame
+        return self._frame
+
+    def _to_pandas(self, rows: range) -> Any:
+        """Convert the entire slice, so that the dtypes and the index of a call do not depend on its rows."""
+        if self._frame is None:
+            table, picked = self._source.table, self._settings["picked"]
+            if picked:
+                needed = {each["column"] for each in picked}.union(_stored_index_of(table))
+                table = table.select([name for name in table.column_names if name in needed])
+            frame = table.to_pandas(use_threads=False)
+            if picked:
+                frame = frame[[]].assign(**{each["name"]: _column_or_level(frame, each["column"]) for each in picked})
+            self._frame = frame
+        frame = self._frame.iloc[rows.start : rows.stop].copy()
+        for name in frame.columns[frame.dtypes == "object"]:
+            if (column := self._source_column(name)) is not None and types.is_nested(column.type):
+                frame[name] = column.slice(rows.start, len(rows)).to_pandas().to_numpy()  # Its cells are mutable.
+        return frame
+
+    def _source_column(self, visible_name: object) -> pa.ChunkedArray | None:
+        names = {each["name"]: each["column"] for each in self._settings["picked"] or []}
+        name = names.get(str(visible_name), str(visible_name))
+        return self._source.table[name] if name in self._source.table.column_names else None
+
+    def capture(self, result: object) -> object:
+        raise UnusableResult(f"the function returned an iterator: return {_RESULT_TYPES}")
+
+    def accept_generated(self, rows: range, results: list[object]) -> None:
+        self.capture(results)
+
+    def accept(self, rows: range, result: Any) -> None:
+        if is_instance(result, "polars", "LazyFrame"):
+            result = result.collect()
+        if type(result).__name__ == "WeirDrop":
+            return
+        if self._settings["merges"]:
+            self._results[rows.start] = Result(self._merge(rows, {} if result is None else result), rows)
+        elif result is not None and len(table := self._to_table(result)):
+            self._results[rows.start] = Result(table, None)
+
+    def results(self, bad_rows: dict[int, BaseException]) -> list[Result]:
+        return [self._results[start] for start in sorted(self._results)]
+
+    def _to_table(self, result: Any) -> pa.Table:
+        if is_instance(result, "pandas", "DataFrame"):
+            is_stored = bool(_stored_index_of(self._source.table))
+            is_row_count = result.index.names == [None] and result.index.dtype.kind in "iu" and not is_stored
+            return pa.Table.from_pandas(result, preserve_index=not is_row_count, nthreads=1)
+        if isinstance(result, pa.Table):
+            return with_columns(result, {})
+        columns = {name: _to_column(values) for name, values in _columns_of(result).items()}
+        if len(lengths := set(map(len, columns.values()))) > 1:
+            raise UnusableResult(f"the function returned columns of {min(lengths)} and of {max(lengths)} rows")
+        return pa.table(columns)
+
+    def _merge(self, rows: range, result: object) -> pa.Table:
+        table, columns = select_rows(self._source.table, rows), {}
+        for name, values in _columns_of(result).items():
+            if len(values) != len(rows):
+                raise UnusableResult(f"the function returned {len(values)} rows for {len(rows)}: {_SAME_ROWS}")
+            if is_instance(values, "pandas", "Series") and not self._has_index_of(rows, values):
+                raise UnusableResult(f"the function returned another pandas index than it got: {_SAME_ROWS}")
+            if name not in table.column_names:
+                columns[name] = _to_column(values)
+            elif (column := self._replace_column(rows, table[name], name, values)) is not None:
+                columns[name] = column
+        return with_columns(table, columns)
+
+    def _has_index_of(self, rows: range, series: Any) -> bool:
+        """A new frame counts from 0, which is right wherever the index of the input is only a count too."""
+        import pandas
+
+        got = self._frame.index[rows.start : rows.stop] if self._settings["input"] == "pandas" else None
+        is_count = got is None or isinstance(got, pandas.RangeIndex)
+        if got is not None and series.index.equals(got):
+            return True
+        return is_count and bool(series.index.equals(pandas.RangeIndex(len(rows))))
+
+    def _replace_column(self, rows: range, old: pa.ChunkedArray, name: str, values: Any) -> Any:
+        """Return None for a column that is unchanged. The libraries' conversions lose types, and pandas' values too."""
+        input_name = self._settings["input"]
+        is_renamed = any(each["name"] == name != each["column"] for each in self._settings["picked"] or [])
+        if input_name == "arrow" or name not in self._frame.columns or is_renamed:
+            return fit(_to_column(values), old.type)
+        if input_name == "polars":
+            given = self._frame[name].slice(rows.start, len(rows))
+            is_same = is_instance(values, "polars", "Series") and values.equals(given, check_dtypes=True)
+            return None if is_same else fit(_to_column(values), old.type)
+        given = self._frame[name].iloc[rows.start : rows.stop]
+        if is_instance(values, "numpy", "ndarray") and values.ndim == 1:
+            values = type(given)(values, index=given.index)
+        if not is_instance(values, "pandas", "Series"):
+            return fit(_to_column(values), old.type)
+        if _is_same_series(values.set_axis(given.index), given, old.type):
+            return None
+        if given.dtype == values.dtype and str(given.dtype).startswith("float"):  # pandas has no null there.
+            before, after = given.to_numpy(), values.to_numpy()
+            is_changed = before.view(f"i{before.itemsize}") != after.view(f"i{after.itemsize}")
+            column = replace_cells(old, is_changed.tolist(), pa.array(after[is_changed], from_pandas=True))
+            if column is not None:
+                return column
+        return fit(_to_column(values, old.type), old.type)
+
+
+def _stored_index_of(table: pa.Table) -> list[str]:
+    """Return the columns that pandas reads as its index."""
+    described = json.loads((table.schema.metadata or {}).get(b"pandas", "{}"))
+    return [name for name in described.get("index_columns", []) if isinstance(name, str)]
+
+
+def _column_or_level(frame: Any, name: str) -> object:
+    return frame.index.get_level_values(name) if name in frame.index.names else frame.get(name)
+
+
+def _is_same_series(series: Any, given: Any, arrow_type: pa.DataType) -> bool:
+    if series.dtype != given.dtype:
+        return False
+    if series.dtype != "object" or not types.is_nested(arrow_type):
+        return bool(series.equals(given))
+    try:  # pandas cannot compare cells that have arrays in them.
+        return _pickled(series) == _pickled(given)
+    except (pickle.PicklingError, AttributeError, *CONVERSION_ERRORS):
+        return False
+
+
+def _pickled(series: Any) -> bytes:
+    file = io.BytesIO()
+    pickler = pickle.Pickler(file, 5)
+    pickler.fast = True  # Otherwise, the bytes depend on which objects are shared.
+    pickler.dump(series.tolist())
+    return file.getvalue()
+
+
+def _columns_of(result: Any) -> dict[str, Any]:
+    if isinstance(result, (pa.Table, pa.RecordBatch)):
+        columns = list(zip(result.schema.names, result.columns))
+    elif is_instance(result, "polars", "DataFrame"):
+        columns = [(column.name, column) for column in result.get_columns()]
+    elif isinstance(result, Mapping) or is_instance(result, "pandas", "DataFrame"):
+        columns = [(str(name), values) for name, values in result.items()]
+    else:
+        raise UnusableResult(f"the function returned a {type(result).__name__}: return {_RESULT_TYPES}")
+    for name, values in columns:
+        if isinstance(values, (str, bytes, Mapping)) or not hasattr(values, "__len__"):
+            raise UnusableResult(
+                f"the function returned a {type(values).__name__} as the column {name!r}: return an array"
+            )
+    if len(by_name := dict(columns)) < len(columns):
+        raise UnusableResult("the function returned two columns of the same name")
+    return by_name
+
+
+def _to_column(values: Any, hint: pa.DataType | None = None) -> pa.Array | pa.ChunkedArray:
+    if isinstance(values, (pa.Array, pa.ChunkedArray)):
+        return values
+    if is_instance(values, "polars", "Series"):
+        return values.to_arrow()
+    if is_instance(values, "numpy", "ndarray") and values.ndim > 1:  # Each row of a matrix, such as an embedding.
+        items = _to_column(values.reshape(-1, *values.shape[2:]))
+        return pa.FixedSizeListArray.from_arrays(single_array(items), values.shape[1])
+    is_pandas = is_instance(values, "pandas", "Series", "Index")
+    if getattr(values, "dtype", "object") != "object":
+        return pa.array(values, from_pandas=is_pandas)
+    if is_pandas and hint is not None and types.is_map(hint):  # pandas has a map as a list of pairs.
+        values = values.map(lambda cell: dict(cell) if isinstance(cell, list) else cell)
+    cells = values.where(values.notna(), None).tolist() if is_pandas else list(values)
+    return from_python(snapshot(cells), hint)

@@ -1,0 +1,211 @@
+"""Passes the rows of a slice to a function as dicts, and builds a table of its results."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Sequence
+from itertools import chain, compress
+from typing import Any
+
+import pyarrow as pa
+from pyarrow import types
+
+from ._codec import to_list
+from ._settings import TableSettings
+from ._table_attempts import Result
+from ._table_columns import UnusableResult, replace_cells, with_columns
+from ._table_slices import Slice, select_rows, visible_columns
+from ._table_values import CONVERSION_ERRORS, from_python, snapshot, to_dicts, to_python
+from .worker import BadDocument
+
+# Python's values take many times the memory of Arrow's, so only a part of a slice is converted at a time. A part
+# is still large enough that few of its calls wait for the slowest, and that its fixed costs do not matter.
+_MAX_PART_ROWS = 8192
+_MIN_PART_ROWS = 512
+_PART_BYTES = 2 << 20
+
+_ABSENT: Any = object()  # Stands for a column that a result lacks, and for a document that has been used.
+
+Row = dict[str, Any]
+
+
+def row_parts(source: Slice, settings: TableSettings) -> Iterable[RowPart]:
+    """Divide a slice into parts, each of which has whole batches."""
+    table, batch = source.table, max(settings["batch"], 1)
+    rows = _PART_BYTES * len(table) // max(visible_columns(table, settings).nbytes, 1)
+    rows = max(min(rows, _MAX_PART_ROWS), _MIN_PART_ROWS, 4 * settings["concurrency"])
+    rows = max(rows // batch, 1) * batch
+    for start in range(0, len(table), rows):
+        yield RowPart(table, range(start, min(start + rows, len(table))), settings)
+
+
+class RowPart:
+    """The rows of a slice that are Python values at the same time. See Part for the methods."""
+
+    limits_bad_rows = False
+
+    def __init__(self, table: pa.Table, rows: range, settings: TableSettings) -> None:
+        self._table = select_rows(table, rows)
+        self._visible = visible_columns(self._table, settings)
+        self._rows = rows
+        self._settings = settings
+        self._start, self._is_batched = rows.start, settings["batch"] > 0
+        # The argument for each row, or the error of its conversion. A function may change it, so it is used only once.
+        self._documents: list[Any] = [_ABSENT] * len(rows)
+        # For each row: None if it has no output, or else a Row, or a list of them.
+        self._outputs: list[Any] = [None] * len(rows)
+
+    def calls(self) -> list[range]:
+        start, stop, size = self._rows.start, self._rows.stop, max(self._settings["batch"], 1)
+        return list(map(range, range(start, stop, size), chain(range(start + size, stop, size), [stop])))
+
+    def prepare(self, calls: Sequence[range]) -> None:
+        if sum(map(len, calls)) == len(self._rows):
+            self._documents = self._convert(self._visible)
+            return
+        indexes = [row - self._start for rows in calls for row in rows]
+        for index, document in zip(indexes, self._convert(select_rows(self._visible, indexes))):
+            self._documents[index] = document
+
+    def _convert(self, table: pa.Table) -> list[Any]:
+        columns = []
+        for name, column in zip(table.column_names, table.columns):
+            try:
+                columns.append(to_python(column))
+            except CONVERSION_ERRORS as error:
+                if len(table) == 1:
+                    return [BadDocument(f"Python cannot hold the value of {name!r} ({error}): omit it with body")]
+                half = len(table) // 2
+                return self._convert(table.slice(0, half)) + self._convert(table.slice(half))
+        return columns[0] if self._settings["picks_value"] else to_dicts(table.column_names, columns)
+
+    def argument(self, rows: range) -> object:
+        index = rows.start - self._start
+        if self._documents[index] is _ABSENT:  # The rows were in a batch that has failed.
+            self.prepare([rows])
+        if self._is_batched:
+            return [self._take_document(row - self._start) for row in rows]
+        return self._take_document(index)
+
+    def _take_document(self, index: int) -> object:
+        document, self._documents[index] = self._documents[index], _ABSENT
+        if type(document) is BadDocument:
+            raise document
+        return document
+
+    def capture(self, result: object) -> object:
+        if result is None or type(result).__name__ == "WeirDrop":
+            return result
+        under = self._settings["under"]
+        try:
+            row = snapshot({under: result} if under else result)
+        except (*CONVERSION_ERRORS, RecursionError) as error:
+            raise BadDocument(f"the result cannot be encoded: {error}") from None
+        if type(row) is not dict:
+            raise BadDocument(f"with records: table, a result must be a dict, not {type(result).__name__}")
+        return row
+
+    def accept(self, rows: range, result: object) -> None:
+        if not self._is_batched:
+            self._outputs[rows.start - self._start] = self._outputs_of(self.capture(result))
+            return
+        items = to_list(result)
+        if items is None:
+            raise TypeError(f"with batch, the function must return a list, not {type(result).__name__}")
+        self.accept_generated(rows, list(map(self.capture, items)))
+
+    def accept_generated(self, rows: range, results: list[object]) -> None:
+        index = rows.start - self._start
+        if self._is_batched:
+            if len(results) != len(rows):
+                raise ValueError(f"the function returned {len(results)} results for a batch of {len(rows)}")
+            self._outputs[index : index + len(rows)] = map(self._outputs_of, results)
+        elif outputs := [result for result in results if type(result) is dict]:
+            self._outputs[index] = outputs
+        elif all(result is None for result in results):
+            self._outputs[index] = self._outputs_of(None)
+
+    def _outputs_of(self, result: object) -> Row | None:
+        if type(result) is dict:
+            return result
+        return {} if result is None and self._settings["merges"] else None
+
+    def results(self, bad_rows: dict[int, BaseException]) -> list[Result]:
+        sources, outputs = self._flatten_outputs()
+        if not outputs:
+            return []
+        original = select_rows(self._table, sources)
+        columns = {}
+        for name in dict.fromkeys(chain.from_iterable(outputs)):
+            values = [output.get(name, _ABSENT) for output in outputs]
+            try:
+                columns[name] = self._build_column(name, values, original)
+            except CONVERSION_ERRORS as error:
+                if not self._reject_unencodable(name, sources, values, bad_rows):
+                    raise UnusableResult(f"no type fits the column {name!r} of the results: {error}") from None
+                return self.results(bad_rows)
+        if not columns and not self._settings["merges"]:
+            raise UnusableResult("the results have no columns: return None for a row that has no output")
+        table = with_columns(original, columns) if self._settings["merges"] else pa.table(columns)
+        return [Result(table, self._rows if isinstance(sources, range) else [self._start + i for i in sources])]
+
+    def _flatten_outputs(self) -> tuple[Sequence[int], list[Row]]:
+        """Return all outputs, and the index of the row from which each one comes."""
+        if set(map(type, self._outputs)) == {dict}:
+            return range(len(self._rows)), self._outputs
+        sources, outputs = [], []
+        for index, output in enumerate(self._outputs):
+            for row in output if type(output) is list else [] if output is None else [output]:
+                sources.append(index)
+                outputs.append(row)
+        return sources, outputs
+
+    def _build_column(self, name: object, values: list[Any], original: pa.Table) -> pa.Array | pa.ChunkedArray:
+        """A cell that is unchanged keeps its Arrow value, which may have more precision than Python's."""
+        if not isinstance(name, str):
+            raise TypeError("its name is not a str")
+        merges = self._settings["merges"]
+        if name not in original.column_names:
+            return from_python(_fill_absent(values))
+        old = original[name]
+        try:
+            old_values = to_python(old)
+        except CONVERSION_ERRORS:  # The function cannot have seen this column.
+            old_values = [_ABSENT] * len(old)
+        if not merges:
+            values = _fill_absent(values)
+        is_changed = _find_changes(values, old_values, old.type)
+        column = replace_cells(old, is_changed, from_python(list(compress(values, is_changed)), old.type))
+        if column is not None:
+            return column
+        return from_python([was if value is _ABSENT else value for value, was in zip(values, old_values)], old.type)
+
+    def _reject_unencodable(
+        self, name: object, sources: Sequence[int], values: list[Any], bad_rows: dict[int, BaseException]
+    ) -> bool:
+        """Fail the rows whose value no column can hold, and report whether there were any."""
+        count_before = len(bad_rows)
+        for index, value in zip(sources, values):
+            try:
+                if value is not _ABSENT:
+                    pa.field(name, from_python([value]).type)
+            except CONVERSION_ERRORS as error:
+                self._outputs[index] = None
+                bad_rows[self._start + index] = BadDocument(f"the result cannot be encoded: {error}, at .{name}")
+        return len(bad_rows) > count_before
+
+
+def _fill_absent(values: list[Any]) -> list[Any]:
+    return [None if value is _ABSENT else value for value in values]
+
+
+def _find_changes(values: list[Any], old_values: list[Any], arrow_type: pa.DataType) -> list[bool]:
+    if types.is_floating(arrow_type):  # == overlooks the sign of zero, and a float loses nothing on its way back.
+        return [value is not _ABSENT for value in values]
+    return [value is not _ABSENT and not _is_same(value, old) for value, old in zip(values, old_values)]
+
+
+def _is_same(value: object, old: object) -> bool:
+    try:
+        return type(value) is type(old) and value == old
+    except ValueError:  # A list has an array of numpy, whose comparison is no bool.
+        return False
