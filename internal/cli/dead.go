@@ -94,7 +94,7 @@ func newDeadShowCommand() *cobra.Command {
 		Use:   "show ID",
 		Short: "Show one dead letter, or only its record",
 		Long: `show prints the reason, the end of stderr, and the record of a dead letter. With --body it prints only the record,
-byte for byte. Any unique prefix of an id will do.`,
+byte for byte, or a row of records: table as JSON. Any unique prefix of an id will do.`,
 		Example: "  weir dead show 3f2a\n  weir dead show 3f2a --body | ./facebook.sh",
 		Args:    argsBetween(1, 1, "the id of a dead letter, not %d arguments"),
 	}

@@ -12,6 +12,7 @@ import (
 	"sync"
 	"time"
 
+	"weir/internal/connector/deadrow"
 	"weir/node/api"
 	"weir/node/dead"
 	"weir/node/names"
@@ -147,7 +148,7 @@ func (ls *Letters) Show(ctx context.Context, p api.Pick) (api.Letter, error) {
 			return api.Letter{}, err
 		}
 		c, err := dead.Decode(got.Record) // the key, headers and body
-		return api.Letter{Letter: got.Letter, Body: c.Body}, err
+		return api.Letter{Letter: got.Letter, Body: deadrow.ShownBody(c)}, err
 	}
 	return api.Letter{}, dead.ErrNone // unreachable: resolveIDs returns an error if there is no owner
 }

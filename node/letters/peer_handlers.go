@@ -6,6 +6,7 @@ import (
 	"errors"
 	"slices"
 
+	"weir/internal/connector/deadrow"
 	"weir/node/api"
 	"weir/node/dead"
 	"weir/node/peers"
@@ -64,7 +65,7 @@ func (ls *Letters) handleList(ctx context.Context, f dead.Filter) (resp listResp
 	resp.Letters, resp.More, err = ls.Store.List(f)
 	for i := range resp.Letters {
 		resp.Letters[i].Keeper = string(ls.Self) // the node that stores it
-		resp.Letters[i].Excerpt = ls.Store.Excerpt(resp.Letters[i].ID)
+		resp.Letters[i].Excerpt = deadrow.Excerpt(ls.Store, resp.Letters[i])
 	}
 	return resp, err
 }

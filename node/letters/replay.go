@@ -17,6 +17,7 @@ import (
 	"weir/internal/base/wait"
 	"weir/internal/jobs"
 	"weir/internal/record/brokermsg"
+	"weir/internal/record/tableslice"
 	"weir/internal/step"
 	"weir/node/api"
 	"weir/node/dead"
@@ -215,7 +216,7 @@ func (r *localReplay) checkReplayable(id string, maxRecordBytes int) bool {
 		r.warnf("dead letter %s was emitted by role %s on port %s, which has no edge: there is no role to replay it into", id, l.Role, l.Port)
 	case c.Header[jobs.HeaderJob] != "": // Roles drop the records of a job that has finished.
 		r.warnf("dead letter %s belongs to a job: run weir jobs retry %s, and drop the dead letter", id, c.Header[jobs.HeaderJob])
-	case len(c.Body) > cmp.Or(max(maxRecordBytes, 0), stream.RecordBytesMax):
+	case len(c.Body) > cmp.Or(max(maxRecordBytes, 0), stream.RecordBytesMax) && !tableslice.IsMarked(c.Body, c.Header):
 		r.warnf("dead letter %s has %d bytes, more than a record of the pipeline may have: raise record-max", id, len(c.Body))
 	default:
 		return true

@@ -29,7 +29,7 @@ func Shorten(reason string, limit int) string {
 
 var (
 	// locationPattern matches the prefix that names the failed line.
-	locationPattern = regexp.MustCompile(`^(line \d+ of .*?|the line (?:which begins )?"(?:[^"\\]|\\.)*"): `)
+	locationPattern = regexp.MustCompile(`^((?:line|row|rows \d+ to) \d+ of .*?|the line (?:which begins )?"(?:[^"\\]|\\.)*"): `)
 	// sourcePatterns match the text that weir puts before a foreign message. Group 1 is that text, and group 2 the message.
 	sourcePatterns = []*regexp.Regexp{
 		regexp.MustCompile(`(?s)^([^\n]*?: (?:exit \d+|killed by \w+)[^:\n]*): (.*)`), // a program's stderr

@@ -9,6 +9,7 @@ import (
 	"strings"
 
 	"weir/internal/base/glob"
+	"weir/internal/connector/deadrow"
 	"weir/internal/failure/exitcode"
 	"weir/node/api"
 	"weir/node/dead"
@@ -153,7 +154,7 @@ func (dl *DeadLetters) List(filter api.Pick) (api.Letters, error) {
 		out.Letters, out.More = out.Letters[:filter.Limit], out.More+excess
 	}
 	for i, l := range out.Letters {
-		out.Letters[i].Excerpt = dl.stores[storeOf[l.ID]].Excerpt(l.ID)
+		out.Letters[i].Excerpt = deadrow.Excerpt(dl.stores[storeOf[l.ID]], l)
 	}
 	return out, nil
 }
@@ -184,7 +185,7 @@ func (dl *DeadLetters) Show(filter api.Pick) (out api.Letter, err error) {
 	}
 	l, content, err := dl.stores[i].Get(id)
 	l.Keeper = dl.nodes[i]
-	return api.Letter{Letter: l, Body: content.Body}, err
+	return api.Letter{Letter: l, Body: deadrow.ShownBody(content)}, err
 }
 
 // Drop removes the dead letters that filter selects.
