@@ -319,6 +319,7 @@ func (r *pipelineRunner) Summary(stats session.RunStats, st api.Status, kill sup
 	case r.quiet && stats.DeadLetters+len(stats.ChangedCode) == 0 && stats.Replayed == nil:
 	default:
 		writeRunSummary(&r.notices, stats, st, kill, r)
+		writeFewSlices(&r.notices, s.Plan, st, stats.Pipeline)
 		writePendingWork(&r.notices, s.Plan, findPipeline(st, stats.Pipeline))
 		writeOutputPaths(&r.notices, s.Plan.File(), s.Nodes)
 	}

@@ -63,8 +63,8 @@ func (r *Role) keySet() configkey.Set {
 
 		"mode": modes.Bind(&r.Mode, configkey.ChangesResults,
 			"How the program runs: once per record (each), long-running (line, frame), or once over all input (whole)."),
-		"input": configkey.EnumBool("path", "stdin", "path").Bind(&r.InputPath, configkey.ChangesResults,
-			"Whether the program gets a record on stdin or as the file $WEIR_INPUT (default: stdin)."),
+		"input": r.inputType().Bind(&r.InputPath, configkey.ChangesResults,
+			"How a record arrives: on stdin (default), as the file $WEIR_INPUT, or for a function as a table of that library."),
 		"every": configkey.Duration(maxPeriod).Bind(&r.Every, configkey.ChangesResults, "The period of mode: whole or of an aggregate, as in 1m."),
 		"zone": configkey.NewType(text, readZone).Bind(&r.Zone, configkey.ChangesResults,
 			"The time zone to which the periods of every are aligned (default: UTC)."),

@@ -1,14 +1,33 @@
 package pipefile
 
 import (
+	"cmp"
+
 	"weir/internal/configkey"
+	"weir/node/worker"
 	"weir/topology"
 )
 
-// usesFileKey reports whether the role has the given key as `input: path` or `output: files`. Such a key is shipped as text,
-// so that a release without it rejects the role.
+// inputType parses the key input to Role.InputPath. The name of a library goes into Role.Function.
+func (r *Role) inputType() configkey.Type[bool] {
+	words := []string{"stdin", "path", "arrow", "pandas", "polars"}
+	return configkey.NewType(configkey.Schema{"enum": words}, func(d *configkey.Decoder, n configkey.Node, key string) (bool, error) {
+		word, err := d.Enum(n, key, words)
+		if err == nil && word != "stdin" && word != "path" {
+			r.Function = cmp.Or(r.Function, new(worker.Function))
+			r.Function.Input = word
+		}
+		return word == "path", err
+	})
+}
+
+// takesFrames reports whether the key input names a library.
+func (r Role) takesFrames() bool { return r.Function != nil && r.Function.Input != "" }
+
+// usesFileKey reports whether the role has the given key as an input other than stdin, or as `output: files`. Such a key is
+// shipped as text, so that a release without it rejects the role.
 func (r Role) usesFileKey(key string) bool {
-	return key == "input" && r.InputPath || key == "output" && r.OutputFiles
+	return key == "input" && (r.InputPath || r.takesFrames()) || key == "output" && r.OutputFiles
 }
 
 // checkFileKeys verifies that a role with `input: path` or `output: files` starts a program or calls a function for
@@ -20,7 +39,9 @@ func checkFileKeys(d *configkey.Decoder, subject string, r Role, keyNodes map[st
 	}
 	conflict, runsOncePerRecord := "", r.runsProgram() && (r.Mode == "" || r.Mode == topology.KindEach)
 	switch {
-	case !r.usesFileKey(key):
+	case r.takesFrames() && keyNodes["function"] == nil:
+		return d.Errorf(keyNodes["input"], "%s has input: %s, which needs a Python function", subject, r.Function.Input)
+	case !r.InputPath && !r.OutputFiles:
 		return nil
 	case r.Function == nil && !runsOncePerRecord:
 		return d.Errorf(keyNodes[key], "%s has %s, which needs exec or sh in mode: each, or a function", subject, setting)

@@ -79,7 +79,9 @@ func (p *Plan) baseLoadLimits(name string) LoadLimits {
 	if r.NonIdempotent() { // A lost helper's chunk would be run again.
 		l.Sharing = stream.Sharing{}
 	}
-	if r.Batch != nil {
+	if r.callsFunctionOnSlices() { // The keys capacity, threads and batch count the rows within a slice.
+		l.Capacity = min(slicesPerProcess*l.Procs, pipefile.MaxCapacity)
+	} else if r.Batch != nil {
 		l.adjustForBatches(r)
 	}
 	return l

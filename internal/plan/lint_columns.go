@@ -63,7 +63,7 @@ func (p *Plan) lintRoundedDecimals(name string) (messages []string) {
 		return nil
 	}
 	for _, from := range p.upstreamRoles(name) {
-		if r := p.role(from); r.Function != nil && (r.Document == nil || !r.Document.Merge) {
+		if r := p.role(from); r.Function != nil && !r.callsFunctionOnSlices() && (r.Document == nil || !r.Document.Merge) {
 			messages = append(messages, fmt.Sprintf("has types: input, but the function of role %s gets decimals as doubles, which keep only 15 digits: "+
 				"set output: merge there", from))
 		}

@@ -89,7 +89,8 @@ func (p *pipelineLoad) findBottleneck(status api.Pipeline) api.Limit {
 		roles []*roleLoad
 		rules []bottleneckRule
 	}{
-		{p.blockingRoles, []bottleneckRule{p.checkPaused, p.checkLostInputNode, p.checkNoNode, checkUnhealthyDisk, checkEjectedKeyOwner, checkHungWrite, checkLoading}},
+		{p.blockingRoles, []bottleneckRule{p.checkPaused, p.checkLostInputNode, p.checkNoNode, checkUnhealthyDisk, checkEjectedKeyOwner, checkHungWrite, checkLoading,
+			checkFewSlices}},
 		{candidates, []bottleneckRule{checkLinkMemory, p.checkSaturated, p.checkRateLimit}},
 		// Kind.Reads is true of the sources: taps and whole-input roles.
 		{p.rolesWhere(func(r *roleLoad) bool { return r.isUnderPressure() || r.holdsRecords() || r.Kind.Reads() }),
