@@ -8,6 +8,7 @@ import (
 	"os"
 	"path/filepath"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"weir/internal/assemble"
@@ -15,6 +16,7 @@ import (
 	"weir/internal/base/wait"
 	"weir/internal/pipefile"
 	"weir/internal/plan"
+	"weir/internal/project"
 	"weir/internal/ship"
 	"weir/internal/ship/largefile"
 	"weir/node/api"
@@ -116,8 +118,9 @@ type shipManager struct {
 
 	files *largefile.Service // serves the files above record-max that records refer to
 
-	failedBuilds sync.Map               // buildID -> error, for each build of an environment that has failed recently
-	offerUV      func() (string, error) // see newUVOffer
+	failedBuilds     sync.Map               // buildID -> error, for each build of an environment that has failed recently
+	reportedWarnings sync.Map               // the set of each recent reportedWarning
+	offerUV          func() (string, error) // see newUVOffer
 
 	warnings warningStore // what shipped roles have logged, until the command that shipped them fetches it
 
@@ -296,7 +299,14 @@ func (sh *shipManager) acquireWorkDir(ctx context.Context, key workDirKey) (dir 
 // latestProgramRunner returns the function that runs the program of a role in `mode: whole`. The function looks up
 // the program in the cluster state each time it is called, so the program can change without the role restarting and
 // losing its stored input. If the role has been removed or has changed its kind, the initial definition is used.
+// If the environment of the latest version cannot be built, the version that has run last is used.
 func (sh *shipManager) latestProgramRunner(initial topology.Pipeline, initialRole topology.Role) whole.Run {
+	type version struct {
+		pipeline topology.Pipeline
+		role     topology.Role
+	}
+	var lastBuilt atomic.Pointer[version]
+	lastBuilt.Store(&version{initial, initialRole})
 	return func(ctx context.Context, stdin, stdout *os.File) error {
 		stored, _ := sh.consensus.State().Pipeline(initial.Name)
 		p := stored.Whole() // includes removed roles that are still draining; unrelated to `mode: whole`
@@ -305,6 +315,12 @@ func (sh *shipManager) latestProgramRunner(initial topology.Pipeline, initialRol
 			p, r = initial, initialRole
 		}
 		rolePlan, release, err := sh.loadShippedPlan(ctx, p, r)
+		if _, hasFailedToBuild := errors.AsType[*project.BuildError](err); hasFailedToBuild {
+			previous := lastBuilt.Load()
+			rolePlan, release, err = sh.loadShippedPlan(ctx, previous.pipeline, previous.role)
+		} else if err == nil {
+			lastBuilt.Store(&version{p, r})
+		}
 		if err != nil {
 			return stream.Retry(time.Second, err)
 		}

@@ -23,12 +23,8 @@ import (
 	"weir/topology"
 )
 
-const (
-	// rebuildDelay is how long a node waits before it repeats a failed build, which may have taken many minutes.
-	rebuildDelay = time.Minute
-	// uvRequestTimeout is how long the owner may take to hash its uv.
-	uvRequestTimeout = time.Minute
-)
+// uvRequestTimeout is how long the owner may take to hash its uv.
+const uvRequestTimeout = time.Minute
 
 // buildID identifies the builds that would fail alike: those for the roles of one version of a pipeline.
 type buildID struct {
@@ -63,6 +59,7 @@ func (sh *shipManager) openEnvironment(ctx context.Context, p topology.Pipeline,
 	}
 	env, err := f.ProjectEnvironment(func() (*project.Environment, error) { return environment.Open(ctx, cfg) })
 	if err == nil {
+		sh.warnOfEnvironment(id, p, env)
 		return env.Release, nil
 	}
 	if ctx.Err() == nil {
@@ -71,13 +68,29 @@ func (sh *shipManager) openEnvironment(ctx context.Context, p topology.Pipeline,
 	return nil, err
 }
 
-// recordFailedBuild makes err the result of the same build for rebuildDelay, and passes it on to the pipeline's owner. It returns
-// the error that is recorded, which may be an earlier one.
+// warnOfEnvironment passes on the warnings of a build, once for all the roles that open the environment at about the same time.
+func (sh *shipManager) warnOfEnvironment(id buildID, p topology.Pipeline, env *project.Environment) {
+	for _, warning := range env.Warnings {
+		key := reportedWarning{id, warning}
+		if _, isReported := sh.reportedWarnings.LoadOrStore(key, nil); !isReported {
+			time.AfterFunc(environment.RebuildDelay, func() { sh.reportedWarnings.Delete(key) })
+			sh.warnings.loggerFor(sh.Node, p, false).Warn("the project's packages may not be the expected ones", "pipeline", p.Name, "reason", warning)
+		}
+	}
+}
+
+type reportedWarning struct {
+	buildID
+	text string
+}
+
+// recordFailedBuild makes err the result of the same build for environment.RebuildDelay, and passes it on to the pipeline's
+// owner. It returns the error that is recorded, which may be an earlier one.
 func (sh *shipManager) recordFailedBuild(id buildID, err error) error {
 	if earlier, hasFailed := sh.failedBuilds.LoadOrStore(id, err); hasFailed {
 		return earlier.(error)
 	}
-	time.AfterFunc(rebuildDelay, func() { sh.failedBuilds.Delete(id) })
+	time.AfterFunc(environment.RebuildDelay, func() { sh.failedBuilds.Delete(id) })
 	if buffer := sh.warnings.bufferOf(id.pipeline); buffer != nil { // The runner writes to this node's own log.
 		slog.New(warningHandler{buffer: buffer}).Warn("the node is left out", "err", err)
 	}
@@ -123,7 +136,10 @@ func newUVOffer(store *ship.Store) func() (string, error) {
 		if err != nil {
 			return "", err
 		}
-		bundle, err := ship.PackWithNames(dir, nil, []string{"uv"})
+		bundle, err := ship.PackWithNames(dir, nil, []string{"uv", "uvx"}, nil)
+		if err != nil { // Some packages of uv lack uvx.
+			bundle, err = ship.PackWithNames(dir, nil, []string{"uv"}, nil)
+		}
 		if err != nil {
 			return "", err
 		}

@@ -24,6 +24,7 @@ func BuildAdoptingRole(p *plan.Plan, role string, env Env) (runner.Role, error) 
 	if err := cmp.Or(p.CheckScheduledRole(name), p.CheckStatePersists(name), p.CheckResponseCache(name)); err != nil {
 		return runner.Role{}, &stream.ConfigError{Err: err}
 	}
+	env.followsProjectEdits = true
 	fromFile, err := BuildRole(p, role, env)
 	if err != nil {
 		return runner.Role{}, err

@@ -46,6 +46,8 @@ type Env struct {
 	WholeRun whole.Run
 	// WithoutProject is set for a mock, which needs no environment.
 	WithoutProject bool
+
+	followsProjectEdits bool // set by BuildAdoptingRole; see roleBuilder.beforeStart
 }
 
 // ThisMachine returns the size of this machine, for use in a plan.RunMode.
@@ -149,7 +151,7 @@ func (b *roleBuilder) programConfig() worker.Config {
 	cfg := b.plan.ProgramConfig(b.name)
 	cfg.Node = string(b.Node)
 	cfg.Log = b.Log
-	cfg.Env = b.project.Apply(cfg.Env)
+	cfg.Env, cfg.BeforeStart = b.project.Apply(cfg.Env), b.beforeStart()
 	return cfg
 }
 

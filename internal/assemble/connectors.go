@@ -30,7 +30,7 @@ func (b *roleBuilder) connectorEnv() connector.Env {
 	f := b.plan.File()
 	return connector.Env{
 		Pipeline: f.Pipeline.Name, Role: b.name, Node: string(b.Node),
-		Dir: f.Dir, DataDir: b.DataDir, Environ: b.project.Apply(f.Roles[b.name].Environ()),
+		Dir: f.Dir, DataDir: b.DataDir, Environ: b.project.Apply(f.Roles[b.name].Environ()), BeforeStart: b.beforeStart(),
 		Log: cmp.Or(b.Log, slog.New(slog.DiscardHandler)),
 	}
 }

@@ -3,7 +3,11 @@ package assemble
 // This file packs the files of a pipeline, and opens the environment of its project on the user's own machine.
 
 import (
+	"cmp"
 	"context"
+	"log/slog"
+	"os/exec"
+	"slices"
 	"sync"
 
 	"weir/internal/pipefile"
@@ -20,34 +24,41 @@ func PackBundle(f *pipefile.File, patterns []string) (*ship.Bundle, error) {
 	if err != nil || len(files.Patterns)+len(files.Names) == 0 {
 		return nil, err
 	}
-	bundle, err := ship.PackWithNames(files.Root, files.Patterns, files.Names)
+	bundle, err := ship.PackWithNames(files.Root, files.Patterns, files.Names, files.Substitutes)
 	if err == nil {
 		bundle.Warnings = append(bundle.Warnings, files.Warnings...)
 	}
 	return bundle, err
 }
 
+// ProjectOptions say how OpenProject reports to the user.
+type ProjectOptions struct {
+	OnBuild func()       // is called before a build
+	Warn    func(string) // gets each warning about the environment
+	// IsShipped means that the command also ships the project, and so warns of the lock files that no step uses.
+	IsShipped bool
+}
+
 // OpenProject returns the environment of the project of f, which must have one. Unless the environment is open already,
-// OpenProject builds it if necessary, and first calls onBuild.
-func OpenProject(ctx context.Context, f *pipefile.File, onBuild func()) (*project.Environment, error) {
+// OpenProject builds it if necessary, and reports as options say.
+func OpenProject(ctx context.Context, f *pipefile.File, options ProjectOptions) (*project.Environment, error) {
 	env, err := f.ProjectEnvironment(func() (*project.Environment, error) {
-		cfg := environment.Config{Cache: ship.New(ship.Config{}), IsUsersFolder: true}
-		cfg.Settings, cfg.Dir = f.ProjectSettings()
-		pack := sync.OnceValues(func() (*ship.Bundle, error) { return packBuildFiles(f) })
-		cfg.CopyFiles = func(dest string) error {
-			bundle, err := pack()
-			if err != nil {
-				return err
-			}
-			return bundle.CopyTo(dest)
+		cfg := localEnvironmentConfig(f)
+		cfg.WarnsOfGaps = !options.IsShipped
+		env, err := environment.Open(project.WithBuildListener(ctx, options.OnBuild), cfg)
+		if err != nil {
+			return nil, err
 		}
-		cfg.HashFiles = func() string {
-			if bundle, err := pack(); err == nil {
-				return bundle.Hash
-			}
-			return ""
+		for _, warning := range env.Warnings {
+			options.Warn(warning)
 		}
-		return environment.Open(project.WithBuildListener(ctx, onBuild), cfg)
+		follower := &environment.Follower{
+			First: env, OnBuild: options.OnBuild, Warn: options.Warn,
+			NewConfig: func() environment.Config { return localEnvironmentConfig(f) },
+			ListCode:  func() []string { return listCode(f) },
+		}
+		env.BeforeStart = follower.BeforeStart
+		return env, nil
 	})
 	if err != nil && ctx.Err() == nil {
 		err = &stream.ConfigError{Err: err}
@@ -55,23 +66,61 @@ func OpenProject(ctx context.Context, f *pipefile.File, onBuild func()) (*projec
 	return env, err
 }
 
+// localEnvironmentConfig describes the project of f in the user's folder. The result packs the files at most once.
+func localEnvironmentConfig(f *pipefile.File) environment.Config {
+	cfg := environment.Config{Cache: ship.New(ship.Config{}), IsUsersFolder: true}
+	cfg.Settings, cfg.Dir = f.ProjectSettings()
+	pack := sync.OnceValues(func() (*ship.Bundle, error) { return packBuildFiles(f) })
+	cfg.CopyFiles = func(dest string) error {
+		bundle, err := pack()
+		if err != nil {
+			return err
+		}
+		return bundle.CopyTo(dest)
+	}
+	cfg.HashFiles = func() string {
+		if bundle, err := pack(); err == nil {
+			return bundle.Hash
+		}
+		return ""
+	}
+	return cfg
+}
+
+// listCode returns the source files of the project of f, relative to its folder.
+func listCode(f *pipefile.File) []string {
+	files, _ := f.BuildFiles() // A build reports the error.
+	return slices.DeleteFunc(files.Names, func(name string) bool { return !pipefile.IsSourceFile(name) })
+}
+
 func packBuildFiles(f *pipefile.File) (*ship.Bundle, error) {
 	files, err := f.BuildFiles()
 	if err != nil {
 		return nil, err
 	}
-	return ship.PackWithNames(files.Root, nil, files.Names)
+	return ship.PackWithNames(files.Root, nil, files.Names, files.Substitutes)
 }
 
 // openProject sets b.project if the role runs a program of a project. A command that can be interrupted has called OpenProject
 // before.
 func (b *roleBuilder) openProject() (err error) {
 	if f := b.plan.File(); f.NeedsEnvironment(b.name) && !b.WithoutProject {
-		b.project, err = OpenProject(context.Background(), f, func() {
-			if b.Log != nil {
-				b.Log.Info("building the project's environment", "pipeline", f.Pipeline.Name)
-			}
+		log := cmp.Or(b.Log, slog.New(slog.DiscardHandler)).With("pipeline", f.Pipeline.Name)
+		b.project, err = OpenProject(context.Background(), f, ProjectOptions{
+			OnBuild: func() { log.Info("building the project's environment") },
+			Warn: func(warning string) {
+				log.Warn("the project's packages may not be the expected ones", "reason", warning)
+			},
 		})
 	}
 	return err
+}
+
+// beforeStart returns the worker.Config.BeforeStart of the role, or nil. Only a long-running node needs one: a run keeps the
+// environment with which it has started.
+func (b *roleBuilder) beforeStart() func(*exec.Cmd) error {
+	if b.project == nil || !b.followsProjectEdits {
+		return nil
+	}
+	return b.project.BeforeStart
 }

@@ -204,7 +204,8 @@ github.com/itchyny/timefmt-go      <- internal/expr/jq
 github.com/robfig/cron             <- internal/base/cron
 mvdan.cc/sh                        <- internal/base/shellcmd
 github.com/bmatcuk/doublestar      <- internal/base/glob
-golang.org/x/text                  <- internal/configkey, internal/connector/csv, internal/connector/text, internal/connector/filetable
+github.com/pelletier/go-toml       <- internal/project
+golang.org/x/text                  <- internal/project, internal/configkey, internal/connector/csv, internal/connector/text, internal/connector/filetable
 github.com/spf13/cobra             <- internal/cli, internal/cli/simcmd
 github.com/spf13/pflag             <- internal/cli
 github.com/minio/minio-go          <- node/servertest, node/servertest/s3cat

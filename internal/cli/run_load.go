@@ -85,7 +85,11 @@ func isReadOnce(path string) bool {
 func (r *pipelineRunner) openProject(ctx context.Context, f *pipefile.File) error {
 	for role := range f.Roles {
 		if runsHere := !r.onCluster || !f.IsShippable(role); runsHere && f.NeedsEnvironment(role) {
-			_, err := assemble.OpenProject(ctx, f, func() { r.Notify("building the project's environment") })
+			_, err := assemble.OpenProject(ctx, f, assemble.ProjectOptions{
+				OnBuild:   func() { r.Notify("building the project's environment") },
+				Warn:      func(warning string) { r.Notify("warning: " + warning) },
+				IsShipped: r.onCluster,
+			})
 			return err
 		}
 	}

@@ -11,6 +11,7 @@ import (
 	"fmt"
 	"io"
 	"log/slog"
+	"os/exec"
 	"strings"
 	"time"
 
@@ -72,6 +73,8 @@ type Env struct {
 	DataDir string       // the node's data directory; "" if it has none
 	Environ []string     // the value of the role's key "env", as NAME=VALUE entries
 	Log     *slog.Logger // never nil
+
+	BeforeStart func(*exec.Cmd) error // the worker.Config.BeforeStart of a program; may be nil
 }
 
 // ExpandNode replaces the placeholder {node} in name with the node's ID.

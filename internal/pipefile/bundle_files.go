@@ -27,7 +27,9 @@ type BundleFiles struct {
 	Root     string   // absolute
 	Patterns []string // relative to Root; a directory stands for everything in it
 	Names    []string // relative to Root; each stands only for itself
-	Warnings []string
+	// Substitutes has what is shipped in place of some files, unless Patterns or Names include them. The keys are relative to Root.
+	Substitutes map[string][]byte
+	Warnings    []string
 }
 
 // BundleFiles returns what the shipped roles need. patterns are their RequiredFiles.
@@ -50,7 +52,7 @@ func (f *File) BundleFiles(patterns []string) (files BundleFiles, err error) {
 	for _, name := range append(names, ".") {
 		files.Names = append(files.Names, filepath.Join(workDir, f.project.Dir, name))
 	}
-	files.Warnings = warnings
+	files.Substitutes, files.Warnings = f.npmSettingsIn(filepath.Join(workDir, f.project.Dir)), warnings
 	return files, err
 }
 
@@ -59,7 +61,17 @@ func (f *File) BuildFiles() (files BundleFiles, err error) {
 	_, files.Root = f.ProjectSettings()
 	files.Names, _, err = f.projectFiles()
 	files.Names = slices.AppendSeq(files.Names, maps.Keys(f.projectFilesMatching(f.listedPatterns())))
+	files.Substitutes = f.npmSettingsIn(".")
 	return files, err
+}
+
+// npmSettingsIn returns the BundleFiles.Substitutes for a bundle that has the project at dir.
+func (f *File) npmSettingsIn(dir string) map[string][]byte {
+	_, folder := f.ProjectSettings()
+	if settings := project.ReadNPMSettings(os.DirFS(folder)); len(settings) > 0 {
+		return map[string][]byte{filepath.Join(dir, project.NPMSettingsFile): settings}
+	}
+	return nil
 }
 
 // listedPatterns returns the entries of all keys files.
@@ -96,34 +108,49 @@ func (f *File) runFileFilter() func(name string, info fs.FileInfo) bool {
 
 // projectFiles returns the names that the project ships, relative to its folder.
 func (f *File) projectFiles() (names, warnings []string, err error) {
-	_, folder := f.ProjectSettings()
+	settings, folder := f.ProjectSettings()
 	recipe, err := f.projectRecipe()
 	if err != nil {
 		return nil, nil, fmt.Errorf("project: %w", err)
 	}
-	listing, err := project.List(folder, f.runFileFilter())
-	patterns := f.listedPatterns()
-	for role := range f.Roles {
-		patterns = append(patterns, f.namedFiles(role)...)
-	}
-	isNamed := f.projectFilesMatching(patterns)
-	if err == nil {
-		err = project.CheckSize(slices.DeleteFunc(slices.Clone(listing.Entries), func(e project.Entry) bool { return isNamed[e.Name] }))
-	}
+	listing, warnings, err := f.listProject()
 	if err != nil {
 		return nil, nil, fmt.Errorf("project %s: %w", folder, err)
 	}
 	for _, entry := range listing.Entries {
 		names = append(names, entry.Name)
 	}
+	gaps := project.GapsOf(os.DirFS(folder), settings)
+	for _, gap := range gaps {
+		warnings = append(warnings, gap.Warning)
+	}
+	if len(recipe)+len(gaps) == 0 && f.hasFile(filepath.Join(f.project.Dir, "pyproject.toml")) {
+		warnings = append(warnings, "the project has neither uv.lock nor requirements.txt, so the nodes install nothing: run uv lock, or set setup")
+	}
+	return append(names, recipe.RequiredFiles()...), warnings, nil
+}
+
+// listProject returns what the project ships by default, within its size limit.
+func (f *File) listProject() (listing project.Listing, warnings []string, err error) {
+	_, folder := f.ProjectSettings()
+	if listing, err = project.List(folder, f.runFileFilter()); err != nil {
+		return listing, nil, err
+	}
+	patterns := f.listedPatterns()
+	for role := range f.Roles {
+		patterns = append(patterns, f.namedFiles(role)...)
+	}
+	isNamed := f.projectFilesMatching(patterns)
+	dropped, err := listing.FitSize(func(name string) bool { return !isNamed[name] })
+	if len(dropped) > 0 {
+		warnings = append(warnings, fmt.Sprintf("%q is not shipped although Git tracks it, because %s: list it under files if the programs need it",
+			dropped[0], listing.RuleAgainst(dropped[0])))
+	}
 	if links := slices.DeleteFunc(listing.SkippedLinks, func(name string) bool { return isNamed[name] }); len(links) > 0 {
 		warnings = append(warnings, fmt.Sprintf("the link %q is not shipped, since its target is not: "+
 			"add it to .gitignore if the programs do not need it", links[0]))
 	}
-	if len(recipe) == 0 && f.hasFile(filepath.Join(f.project.Dir, "pyproject.toml")) {
-		warnings = append(warnings, "the project has neither uv.lock nor requirements.txt, so the nodes install nothing: run uv lock, or set setup")
-	}
-	return slices.AppendSeq(names, maps.Keys(recipe.LockFiles())), warnings, nil // .gitignore may name a lock file.
+	return listing, warnings, err
 }
 
 // projectFilesMatching returns the set of the project's files that patterns match. The patterns are relative to Dir, and the

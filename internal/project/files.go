@@ -11,8 +11,6 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/git-pkgs/gitignore"
-
 	"weir/internal/base/bytesize"
 	"weir/internal/cluster/secretfile"
 )
@@ -32,6 +30,8 @@ const (
 type Entry struct {
 	Name  string // relative to the project's folder
 	Bytes int64  // 0 unless it is a regular file
+	// MatchesIgnoreRule means that the entry is listed only because Git tracks it.
+	MatchesIgnoreRule bool
 }
 
 // A Listing has the entries that a project ships.
@@ -39,6 +39,19 @@ type Listing struct {
 	Entries []Entry
 	// SkippedLinks names the symbolic links that are left out because their targets are.
 	SkippedLinks []string
+	// rules says why an entry is left out, by its name. It lacks the contents of a directory that is left out.
+	rules map[string]string
+}
+
+// RuleAgainst returns the rule that leaves out name or a directory above it, as a clause that follows "because". The result is
+// "" if there is none.
+func (l Listing) RuleAgainst(name string) string {
+	for ; name != "." && filepath.IsLocal(name); name = filepath.Dir(name) {
+		if rule := l.rules[name]; rule != "" {
+			return rule
+		}
+	}
+	return ""
 }
 
 // A lister collects the Listing of one folder.
@@ -46,10 +59,10 @@ type lister struct {
 	dir         string
 	isExcluded  func(name string, info fs.FileInfo) bool
 	isInstalled map[string]bool // see ReadInstallation
-	ignored     *gitignore.Matcher
-	repoPrefix  string // the path of dir in its Git repository, to which the names in ignored are relative
+	ignored     *ignoreRules
 	entries     []Entry
 	links       []string
+	rules       map[string]string
 }
 
 // List returns what the project in dir ships by default. isExcluded reports the files that belong to the run instead, such
@@ -59,9 +72,9 @@ func List(dir string, isExcluded func(name string, info fs.FileInfo) bool) (List
 	if err != nil {
 		return Listing{}, err
 	}
-	l := &lister{dir: realDir, isExcluded: isExcluded}
+	l := &lister{dir: realDir, isExcluded: isExcluded, rules: make(map[string]string)}
 	_, l.isInstalled = ReadInstallation(realDir)
-	if err := l.readEnclosingIgnoreFiles(); err != nil {
+	if l.ignored, err = newIgnoreRules(realDir); err != nil {
 		return Listing{}, err
 	}
 	if err := fs.WalkDir(os.DirFS(realDir), ".", l.visit); err != nil {
@@ -70,87 +83,66 @@ func List(dir string, isExcluded func(name string, info fs.FileInfo) bool) (List
 	return l.withLinks(), nil
 }
 
-// readEnclosingIgnoreFiles starts l.ignored with the .gitignore files above the project, up to the top of its repository. They
-// do not apply to a project that they ignore completely, which is no part of that repository.
-func (l *lister) readEnclosingIgnoreFiles() error {
-	l.ignored = gitignore.New("")
-	var parents []string
-	for dir := l.dir; !exists(filepath.Join(dir, ".git")); {
-		if dir == filepath.Dir(dir) {
-			return nil
-		}
-		dir = filepath.Dir(dir)
-		parents = slices.Insert(parents, 0, dir)
-	}
-	if len(parents) == 0 {
-		return nil
-	}
-	for _, dir := range parents {
-		scope, _ := filepath.Rel(parents[0], dir) // Both paths are absolute.
-		if err := l.readIgnoreFile(dir, scope); err != nil {
-			return err
-		}
-	}
-	if l.repoPrefix, _ = filepath.Rel(parents[0], l.dir); l.ignored.MatchPath(l.repoPrefix, true) {
-		l.ignored, l.repoPrefix = gitignore.New(""), ""
-	}
-	return nil
-}
-
-// readIgnoreFile adds the .gitignore of dir, whose path in the repository is scope.
-func (l *lister) readIgnoreFile(dir, scope string) error {
-	text, _, err := readOptionalFile(os.DirFS(dir), ".gitignore")
-	if scope == "." {
-		scope = ""
-	}
-	l.ignored.AddPatterns(text, scope)
-	return err
-}
-
 func (l *lister) visit(name string, entry fs.DirEntry, err error) error {
 	if err != nil {
 		return fmt.Errorf("%w: add it to .gitignore if the programs do not need it", err)
 	}
 	info, err := entry.Info()
-	switch {
-	case err != nil: // The entry has just been removed.
+	if err != nil { // The entry has just been removed.
 		return nil
-	case name == ".":
-		return l.readIgnoreFile(l.dir, l.repoPrefix)
-	case l.isLeftOut(name, info):
-		if info.IsDir() {
+	} else if name == "." {
+		return l.ignored.enterDirectory(name)
+	}
+	ignoreRule := l.ignored.match(name, info.IsDir())
+	rule := ignoreRule
+	if rule == "" || l.ignored.isTracked[name] {
+		rule = l.ownRuleAgainst(name, info)
+	}
+	switch {
+	case rule != "":
+		if l.rules[name] = rule; info.IsDir() {
 			return fs.SkipDir
 		}
 	case len(l.entries)+len(l.links) == maxEntries:
 		return fmt.Errorf("it has more than %d files: add those that the programs do not need to .gitignore", maxEntries)
 	case info.IsDir():
 		l.entries = append(l.entries, Entry{Name: name})
-		return l.readIgnoreFile(filepath.Join(l.dir, name), filepath.Join(l.repoPrefix, name))
+		return l.ignored.enterDirectory(name)
 	case info.Mode().IsRegular():
-		l.entries = append(l.entries, Entry{name, info.Size()})
+		l.entries = append(l.entries, Entry{name, info.Size(), ignoreRule != ""})
 	case info.Mode()&fs.ModeSymlink != 0:
 		l.links = append(l.links, name)
 	}
 	return nil
 }
 
-func (l *lister) isLeftOut(name string, info fs.FileInfo) bool {
+// ownRuleAgainst returns the rule of weir that leaves out an entry whatever Git does, or "".
+func (l *lister) ownRuleAgainst(name string, info fs.FileInfo) string {
 	path, base := filepath.Join(l.dir, name), info.Name()
 	switch {
-	case strings.HasPrefix(base, ".") && base != pythonVersionFile, base == NodeModules, base == "__pycache__":
-		return true
-	case l.isInstalled[name], l.ignored.MatchPath(filepath.Join(l.repoPrefix, name), info.IsDir()):
-		return true
+	case strings.HasPrefix(base, ".") && base != pythonVersionFile:
+		return "hidden entries are left out"
+	case base == NodeModules, base == "__pycache__":
+		return base + " is left out"
+	case l.isInstalled[name]:
+		return "a build has generated it"
+	case info.IsDir() && IsVirtualenv(path):
+		return "virtualenvs are left out"
+	case info.IsDir() && isDataDirectory(path):
+		return "data directories are left out"
 	case info.IsDir():
-		return IsVirtualenv(path) || isDataDirectory(path)
+		return ""
+	case l.isExcluded(name, info):
+		return "it is input or output of the run"
+	case info.Mode().IsRegular() && info.Size() <= maxSecretFileBytes && secretfile.TryLoad(path) != nil:
+		return "it holds a cluster's secret"
 	}
-	holdsSecret := info.Mode().IsRegular() && info.Size() <= maxSecretFileBytes && secretfile.TryLoad(path) != nil
-	return holdsSecret || l.isExcluded(name, info)
+	return ""
 }
 
 // withLinks returns the entries, and those links that lead to one of them. Any other link would bring in what was left out.
 func (l *lister) withLinks() Listing {
-	listing, isListed := Listing{Entries: l.entries}, map[string]bool{l.dir: true}
+	listing, isListed := Listing{Entries: l.entries, rules: l.rules}, map[string]bool{l.dir: true}
 	for _, entry := range l.entries {
 		isListed[filepath.Join(l.dir, entry.Name)] = true
 	}
@@ -159,6 +151,7 @@ func (l *lister) withLinks() Listing {
 			listing.Entries = append(listing.Entries, Entry{Name: name})
 		} else {
 			listing.SkippedLinks = append(listing.SkippedLinks, name)
+			listing.rules[name] = "it is a link to something that is not shipped"
 		}
 	}
 	return listing
@@ -178,16 +171,32 @@ func exists(path string) bool {
 	return err == nil
 }
 
-// CheckSize returns an error that names the largest of the entries if they have more than MaxBytes together.
-func CheckSize(entries []Entry) error {
+// FitSize makes the entries that count towards MaxBytes fit into it. To that end it leaves out the largest of those that are listed
+// only because Git tracks them, and returns their names. If that is not enough, the error names the largest of the rest.
+func (l *Listing) FitSize(counts func(name string) bool) (dropped []string, _ error) {
 	var total int64
-	for _, entry := range entries {
-		total += entry.Bytes
+	var bySize []Entry
+	for _, entry := range l.Entries {
+		if counts(entry.Name) {
+			total, bySize = total+entry.Bytes, append(bySize, entry)
+		}
 	}
-	if total <= MaxBytes {
-		return nil
+	slices.SortStableFunc(bySize, func(a, b Entry) int { return cmp.Compare(b.Bytes, a.Bytes) })
+	for _, entry := range bySize {
+		if total > MaxBytes && entry.MatchesIgnoreRule {
+			total, dropped = total-entry.Bytes, append(dropped, entry.Name)
+			l.rules[entry.Name] = fmt.Sprintf("an ignore rule names it, and the project would exceed %s", bytesize.Bytes(MaxBytes))
+		}
 	}
-	bySize := slices.SortedStableFunc(slices.Values(entries), func(a, b Entry) int { return cmp.Compare(b.Bytes, a.Bytes) })
+	isDropped := func(entry Entry) bool { return l.rules[entry.Name] != "" }
+	if l.Entries = slices.DeleteFunc(l.Entries, isDropped); total > MaxBytes {
+		return nil, sizeError(slices.DeleteFunc(bySize, isDropped), total)
+	}
+	return dropped, nil
+}
+
+// sizeError names the first of bySize, which is sorted by descending size.
+func sizeError(bySize []Entry, total int64) error {
 	var largest []string
 	for _, entry := range bySize[:min(len(bySize), largestFilesNamed)] {
 		if entry.Bytes >= bySize[0].Bytes/100 { // Removing a much smaller file would not help.

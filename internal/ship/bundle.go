@@ -2,6 +2,7 @@ package ship
 
 import (
 	"bufio"
+	"bytes"
 	"errors"
 	"io"
 	"io/fs"
@@ -35,6 +36,8 @@ type Bundle struct {
 type localFile struct {
 	name string
 	info fs.FileInfo
+
+	substitute []byte // if not nil, the content, which is in no file
 }
 
 // Err returns nil until a node needs a file that has changed since Pack, and cannot get it from any other node. From
@@ -111,6 +114,9 @@ func (b *Bundle) sendFile(out *bufio.Writer, req fileRequest, isIntact func() bo
 	if !ok {
 		return out.WriteByte(statusMissing)
 	}
+	if src.substitute != nil {
+		return writeFileContent(out, bytes.NewReader(src.substitute), req, func() bool { return true })
+	}
 	if !isIntact() {
 		return out.WriteByte(statusChanged)
 	}
@@ -132,7 +138,7 @@ func (b *Bundle) lookupFile(hash string) (localFile, bool) {
 // isUnchanged reports whether the file with the given hash still has the metadata that it had when it was hashed.
 func (b *Bundle) isUnchanged(hash string) bool {
 	src, ok := b.lookupFile(hash)
-	return ok && b.statMatches(src)
+	return ok && (src.substitute != nil || b.statMatches(src))
 }
 
 // statMatches reports whether a file's inode, size, mtime and ctime are still those recorded in src.
@@ -148,7 +154,7 @@ func (b *Bundle) rehash(hash string) error {
 	b.rehashMu.Lock()
 	defer b.rehashMu.Unlock()
 	src, ok := b.lookupFile(hash)
-	if err := b.Err(); err != nil || !ok {
+	if err := b.Err(); err != nil || !ok || src.substitute != nil {
 		return err
 	}
 	current, got, err := b.hashFile(src.name)
@@ -180,7 +186,7 @@ func (b *Bundle) hashFile(name string) (localFile, string, error) {
 	if err != nil {
 		return localFile{}, "", unreadableError(name, err)
 	}
-	src := localFile{name, info}
+	src := localFile{name: name, info: info}
 	if size != info.Size() || !b.statMatches(src) {
 		return localFile{}, "", fileChangedError(name)
 	}

@@ -23,9 +23,9 @@ func (b *Bundle) CopyTo(dest string) error {
 			target, _ := filepath.Rel(path.Dir(e.name), e.target) // cannot fail: both paths are relative to the bundle's root
 			err = os.Symlink(target, destPath)
 		case kindExecutable:
-			err = b.copyFile(e.name, destPath, 0o700)
+			err = b.copyFile(e, destPath, 0o700)
 		default:
-			err = b.copyFile(e.name, destPath, 0o600)
+			err = b.copyFile(e, destPath, 0o600)
 		}
 		if err != nil {
 			return err
@@ -34,10 +34,13 @@ func (b *Bundle) CopyTo(dest string) error {
 	return nil
 }
 
-func (b *Bundle) copyFile(name, destPath string, mode fs.FileMode) error {
-	src, err := b.openFile(name)
+func (b *Bundle) copyFile(e manifestEntry, destPath string, mode fs.FileMode) error {
+	if local, _ := b.lookupFile(e.hash); local.substitute != nil {
+		return os.WriteFile(destPath, local.substitute, mode)
+	}
+	src, err := b.openFile(e.name)
 	if err != nil {
-		return unreadableError(name, err)
+		return unreadableError(e.name, err)
 	}
 	defer src.Close()
 	dest, err := os.OpenFile(destPath, os.O_WRONLY|os.O_CREATE|os.O_EXCL, mode)

@@ -1,6 +1,7 @@
 package ship
 
 import (
+	"bytes"
 	"errors"
 	"io/fs"
 	"maps"
@@ -17,10 +18,13 @@ import (
 // the patterns match. A pattern is a relative path or a glob. A directory includes all of its contents, and a
 // symlink includes its target. Every error is one sentence for the user, and matches ErrRejected, which tells the caller
 // that a retry would not help.
-func Pack(dir string, patterns []string) (*Bundle, error) { return PackWithNames(dir, patterns, nil) }
+func Pack(dir string, patterns []string) (*Bundle, error) {
+	return PackWithNames(dir, patterns, nil, nil)
+}
 
 // PackWithNames is like Pack, but also includes the given paths. A directory among them includes none of its contents.
-func PackWithNames(dir string, patterns, names []string) (*Bundle, error) {
+// substitutes has contents by name, each of which is shipped instead of that file unless the file itself is included.
+func PackWithNames(dir string, patterns, names []string, substitutes map[string][]byte) (*Bundle, error) {
 	abs, err := filepath.Abs(dir)
 	if err == nil {
 		abs, err = filepath.EvalSymlinks(abs)
@@ -43,6 +47,11 @@ func PackWithNames(dir string, patterns, names []string) (*Bundle, error) {
 		}
 	}
 	b := &Bundle{dir: abs, localFiles: make(map[string]localFile)}
+	for name, content := range substitutes {
+		if err := b.addSubstitute(collector, name, content); err != nil {
+			return nil, err
+		}
+	}
 	for _, pattern := range patterns {
 		if warning := collector.hiddenEntryWarning(pattern); warning != "" {
 			b.Warnings = append(b.Warnings, warning)
@@ -51,7 +60,7 @@ func PackWithNames(dir string, patterns, names []string) (*Bundle, error) {
 	var entries []manifestEntry
 	for _, name := range slices.Sorted(maps.Keys(collector.entries)) {
 		e := collector.entries[name]
-		if e.kind == kindFile || e.kind == kindExecutable {
+		if isSubstitute := e.hash != ""; !isSubstitute && (e.kind == kindFile || e.kind == kindExecutable) {
 			file, hash, err := b.hashFile(name)
 			if err != nil {
 				return nil, err
@@ -70,6 +79,19 @@ func PackWithNames(dir string, patterns, names []string) (*Bundle, error) {
 	}
 	b.Hash = b.manifest.hash
 	return b, nil
+}
+
+// addSubstitute adds a file with the given content, unless the collector has that name.
+func (b *Bundle) addSubstitute(collector entryCollector, name string, content []byte) error {
+	parent, err := collector.addPath(path.Dir(name))
+	name = path.Join(parent, path.Base(name))
+	if _, isIncluded := collector.entries[name]; isIncluded || err != nil {
+		return err
+	}
+	hash, size, _ := hashReader(bytes.NewReader(content)) // cannot fail
+	collector.entries[name] = manifestEntry{kind: kindFile, name: name, hash: hash, size: size}
+	b.localFiles[hash], b.Bytes = localFile{name: name, substitute: content}, b.Bytes+size
+	return nil
 }
 
 // entryCollector collects the entries of a bundle's manifest, which lists its files, directories and symlinks. Each entry

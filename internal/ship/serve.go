@@ -171,7 +171,7 @@ func (c cacheDir) sendFile(out *bufio.Writer, req fileRequest) error {
 
 // writeFileContent writes statusOK and the requested range of f, and then a final status that depends on isIntact.
 // It does not hash the content, because the receiver does.
-func writeFileContent(out *bufio.Writer, f *os.File, req fileRequest, isIntact func() bool) error {
+func writeFileContent(out *bufio.Writer, f io.ReaderAt, req fileRequest, isIntact func() bool) error {
 	_ = out.WriteByte(statusOK) // the next write returns the error
 	if _, err := io.CopyN(out, io.NewSectionReader(f, req.From, req.Size-req.From), req.Size-req.From); err != nil {
 		return err

@@ -70,6 +70,8 @@ type Config struct {
 	// Env lists variables, as NAME=VALUE, that extend or override the node's environment. If it sets PATH, the program
 	// is looked up on that PATH.
 	Env []string
+	// BeforeStart, if not nil, may adapt the command of each process. If it fails, the record waits and uses no attempt.
+	BeforeStart func(*exec.Cmd) error
 
 	Line  bool // mode line: a long-running program prints one line for each line that it reads
 	Frame bool // mode frame: a long-running program reads and prints JSON Lines
@@ -311,7 +313,7 @@ func newProgram(cfg Config) (*program, error) {
 		return nil, fmt.Errorf("worker: %w", err)
 	}
 	p := &program{role: cfg.Role, maxBlockBytes: cfg.BlockMax}
-	p.Dir, p.GracePeriod = cfg.Dir, terminationGrace
+	p.Dir, p.GracePeriod, p.BeforeStart = cfg.Dir, terminationGrace, cfg.BeforeStart
 	p.SlotEnv, p.MaxMemory = slotEnvFunc(cfg), cfg.MaxMemory
 	p.Deadline, p.Attempts = cmp.Or(cfg.Deadline, DeadlineEach), cmp.Or(cfg.Attempts, stream.AttemptsDefault)
 	p.hasDefaultDeadline = cfg.Deadline == 0

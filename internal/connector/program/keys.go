@@ -70,7 +70,10 @@ func newSinkKind[S any](name, doc string, value configkey.Type[S], toProgram fun
 }
 
 func workerConfig(p connector.Program, env connector.Env) worker.Config {
-	return worker.Config{Exec: p.Exec, Sh: p.Sh, Dir: env.Dir, Env: env.Environ, Pipeline: env.Pipeline, Role: env.Role, Node: env.Node, Log: env.Log}
+	return worker.Config{
+		Exec: p.Exec, Sh: p.Sh, Dir: env.Dir, Env: env.Environ, BeforeStart: env.BeforeStart,
+		Pipeline: env.Pipeline, Role: env.Role, Node: env.Node, Log: env.Log,
+	}
 }
 
 // ArgvType parses the value of the key "exec": a list of a program and its arguments.

@@ -3,6 +3,7 @@ package environment
 import (
 	"bytes"
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"os"
@@ -38,8 +39,9 @@ func build(ctx context.Context, cfg Config, recipe project.Recipe, dir string) e
 	if err != nil {
 		return err
 	}
+	b := &builder{cfg: cfg, envDir: envDir, source: source}
 	for _, step := range recipe {
-		if err := runStep(ctx, cfg, step, envDir, source); err != nil {
+		if err := b.runStep(ctx, step); err != nil {
 			return err
 		}
 	}
@@ -52,45 +54,104 @@ func build(ctx context.Context, cfg Config, recipe project.Recipe, dir string) e
 	if err != nil {
 		return err
 	}
-	hasGeneratedFiles, err := saveOutputs(dir, shipped, slices.Concat(recipe, recipeAfter).LockFiles())
+	hasGeneratedFiles, err := saveOutputs(dir, shipped, slices.Concat(recipe, recipeAfter).RequiredFiles())
 	if err != nil {
 		return err
 	}
-	copiesCode := slices.ContainsFunc(recipe, func(step project.Step) bool { return step.CopiesCode })
-	if retainsCode || hasGeneratedFiles || copiesCode {
+	if retainsCode || hasGeneratedFiles || b.mayHaveReadCode {
 		if err := os.WriteFile(filepath.Join(dir, sourceHashFileName), []byte(cfg.HashFiles()), 0o600); err != nil {
 			return err
 		}
 	}
+	if hasGeneratedFiles {
+		if err := addPythonViewHook(envDir); err != nil {
+			return err
+		}
+	}
+	if err := writeWarnings(dir, b.warnings); err != nil {
+		return err
+	}
 	return os.RemoveAll(source)
 }
 
-// runStep runs one command in source. No process that it starts outlives it, or this process.
-func runStep(ctx context.Context, cfg Config, step project.Step, envDir, source string) error {
+// writeWarnings stores the warnings of a build, so that each later user of the environment gets them too.
+func writeWarnings(dir string, warnings []string) error {
+	text, _ := json.Marshal(warnings) // cannot fail for this type
+	return os.WriteFile(filepath.Join(dir, warningsFileName), text, 0o600)
+}
+
+func readWarnings(dir string) (warnings []string) {
+	text, _ := os.ReadFile(filepath.Join(dir, warningsFileName))
+	_ = json.Unmarshal(text, &warnings) // Each complete environment has the file.
+	return warnings
+}
+
+// A builder runs the steps of one build in source, the copy of the project.
+type builder struct {
+	cfg            Config
+	envDir, source string
+
+	searchPath      string // of the current step
+	warnings        []string
+	mayHaveReadCode bool // the result may depend on any file of the project
+}
+
+func (b *builder) runStep(ctx context.Context, step project.Step) error {
 	if step.Obstacle != "" {
 		return errors.New(step.Obstacle)
 	}
-	searchPath := filepath.Join(envDir, "bin") + ":" + os.Getenv("PATH")
-	if _, err := exec.LookPath("uv"); err != nil && step.Tool == project.UV {
-		if cfg.FetchUV == nil {
-			return errors.New("the project has a uv.lock, but uv is not on the PATH: install it")
+	b.searchPath = filepath.Join(b.envDir, "bin") + ":" + os.Getenv("PATH")
+	if step.Tool == project.UV || step.Tool == project.Setup {
+		release, err := b.provideUV(ctx)
+		if err == nil {
+			defer release()
+		} else if step.Tool == project.UV { // A setup command may not need it.
+			return err
 		}
-		uvDir, release, err := cfg.FetchUV(ctx)
-		if err != nil {
-			return fmt.Errorf("uv is not on the PATH, and cannot be copied here: %w: install it", err)
-		}
-		defer release()
-		searchPath += ":" + uvDir
 	}
+	err := b.runCommand(ctx, step.Tool, step.Command)
+	if err != nil && step.Fallback.Command != "" && b.runCommand(ctx, step.Tool, step.Fallback.Command) == nil {
+		b.warnings = append(b.warnings, fmt.Sprintf("%s; the next edit tries again: %v", step.Fallback.Warning, err))
+		b.mayHaveReadCode, err = true, nil
+	}
+	if err != nil {
+		return err
+	}
+	if step.Check.Command != "" && b.runCommand(ctx, step.Tool, step.Check.Command) != nil {
+		b.warnings = append(b.warnings, step.Check.Warning)
+	}
+	hasInstalledModules := exists(filepath.Join(b.source, project.NodeModules)) // A setup command may serve only Python.
+	b.mayHaveReadCode = b.mayHaveReadCode || hasInstalledModules && (step.CopiesCode || step.HasInstallScripts)
+	return context.Cause(ctx)
+}
+
+// provideUV puts a borrowed uv on b.searchPath, unless this machine has its own.
+func (b *builder) provideUV(ctx context.Context) (release func(), _ error) {
+	if _, err := exec.LookPath("uv"); err == nil {
+		return func() {}, nil
+	}
+	if b.cfg.FetchUV == nil {
+		return nil, errors.New("the project has a uv.lock, but uv is not on the PATH: install it")
+	}
+	dir, release, err := b.cfg.FetchUV(ctx)
+	if err != nil {
+		return nil, fmt.Errorf("uv is not on the PATH, and cannot be copied here: %w: install it", err)
+	}
+	b.searchPath += ":" + dir
+	return release, nil
+}
+
+// runCommand runs one command of a tool. No process that it starts outlives it, or this process.
+func (b *builder) runCommand(ctx context.Context, tool project.Tool, command string) error {
 	stepCtx, cancel := context.WithTimeout(ctx, buildTimeout)
 	defer cancel()
 	var output outputTail
 	var tree platform.ProcessTree
-	cmd := exec.CommandContext(stepCtx, "/bin/sh", "-c", step.Command)
-	cmd.Env = append(inheritedVariables(), "WEIR_ENV="+envDir, "PATH="+searchPath, "PWD="+source)
+	cmd := exec.CommandContext(stepCtx, "/bin/sh", "-c", command)
+	cmd.Env = append(inheritedVariables(), "WEIR_ENV="+b.envDir, "PATH="+b.searchPath, "PWD="+b.source)
 	// Before 25.3, pip may otherwise run setup.py itself, which records no origin and leaves the metadata in source.
 	cmd.Env = slices.Insert(cmd.Env, 0, "PIP_USE_PEP517=1")
-	cmd.Dir, cmd.Stdout, cmd.Stderr = source, &output, &output
+	cmd.Dir, cmd.Stdout, cmd.Stderr = b.source, &output, &output
 	cmd.Cancel, cmd.WaitDelay = tree.Terminate, outputGrace
 	if err := tree.Start(cmd); err != nil {
 		return err
@@ -101,9 +162,9 @@ func runStep(ctx context.Context, cfg Config, step project.Step, envDir, source 
 	case ctx.Err() != nil:
 		return context.Cause(ctx)
 	case stepCtx.Err() != nil:
-		return fmt.Errorf("%s has not finished in %v%s", step.Tool, buildTimeout, output.asSuffix())
+		return fmt.Errorf("%s has not finished in %v%s", tool, buildTimeout, output.asSuffix())
 	case err != nil && !errors.Is(err, exec.ErrWaitDelay):
-		return fmt.Errorf("%s failed with %w%s", step.Tool, err, output.asSuffix())
+		return fmt.Errorf("%s failed with %w%s", tool, err, output.asSuffix())
 	}
 	return nil
 }

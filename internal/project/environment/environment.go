@@ -3,6 +3,7 @@
 package environment
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -11,6 +12,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"strings"
+	"syscall"
 	"time"
 
 	"weir/internal/project"
@@ -24,6 +26,8 @@ const (
 	outputsDirName = "outputs"
 	// sourceHashFileName holds the Config.HashFiles of an environment that serves only that version of the project.
 	sourceHashFileName = "source-hash"
+	// warningsFileName holds the warnings of the build, as JSON.
+	warningsFileName = "warnings"
 	// versionTimeout is how long an interpreter may take to print its version on a busy machine.
 	versionTimeout = time.Minute
 )
@@ -36,6 +40,8 @@ type Config struct {
 
 	// IsUsersFolder means that Dir is not a working copy, so that its .venv and node_modules are used if they exist.
 	IsUsersFolder bool
+	// WarnsOfGaps adds the warnings of project.GapsOf. A command that ships the project has printed those already.
+	WarnsOfGaps bool
 	// CopyFiles fills a new directory with the project's shipped files. Only a build calls it.
 	CopyFiles func(dest string) error
 	// HashFiles identifies the contents of those files. The result is "" if CopyFiles would fail.
@@ -44,8 +50,17 @@ type Config struct {
 	FetchUV func(context.Context) (dir string, release func(), err error)
 }
 
-// Open returns the project's environment. If that has to be built first, Open calls project.AnnounceBuild.
+// Open returns the project's environment. If that has to be built first, Open calls project.AnnounceBuild. Its error is a
+// *project.BuildError.
 func Open(ctx context.Context, cfg Config) (*project.Environment, error) {
+	env, err := open(ctx, cfg)
+	if err != nil {
+		return nil, &project.BuildError{Err: err}
+	}
+	return env, nil
+}
+
+func open(ctx context.Context, cfg Config) (*project.Environment, error) {
 	recipe, err := project.RecipeOf(os.DirFS(cfg.Dir), cfg.Settings)
 	if err != nil {
 		return nil, fmt.Errorf("project: %w", err)
@@ -54,13 +69,15 @@ func Open(ctx context.Context, cfg Config) (*project.Environment, error) {
 	if venv := filepath.Join(cfg.Dir, ".venv"); cfg.IsUsersFolder && isDirectory(venv) {
 		env.Dir, recipe = venv, recipe.Without(project.UV, project.Pip, project.Setup)
 	}
-	link := filepath.Join(cfg.Dir, project.NodeModules)
-	hasOwnModules := isDirectory(link) && !isLinkIntoCache(link)
-	if _, isInstalled := project.ReadInstallation(cfg.Dir); isInstalled[project.NodeModules] {
-		hasOwnModules = false
-	}
-	if cfg.IsUsersFolder && hasOwnModules {
+	usesOwnModules := cfg.IsUsersFolder && hasOwnModules(cfg.Dir)
+	if usesOwnModules {
 		recipe = recipe.Without(project.NPM) // A setup command may fill $WEIR_ENV too.
+	}
+	for _, gap := range project.GapsOf(os.DirFS(cfg.Dir), cfg.Settings) {
+		isFilled := gap.IsPython && env.Dir != "" || !gap.IsPython && usesOwnModules
+		if cfg.WarnsOfGaps && !isFilled {
+			env.Warnings = append(env.Warnings, gap.Warning)
+		}
 	}
 	if len(recipe) == 0 {
 		return env, nil
@@ -74,20 +91,24 @@ func Open(ctx context.Context, cfg Config) (*project.Environment, error) {
 	if err != nil {
 		return nil, fmt.Errorf("cannot build the project's environment: %w", err)
 	}
-	if env.Release = release; env.Dir == "" {
-		env.Dir = filepath.Join(dir, envDirName)
+	env.Dir, env.Release = cmp.Or(env.Dir, filepath.Join(dir, envDirName)), release
+	env.Warnings, env.ServesOneVersion = append(env.Warnings, readWarnings(dir)...), exists(filepath.Join(dir, sourceHashFileName))
+	err = installOutputs(cfg, dir)
+	if cfg.IsUsersFolder && (errors.Is(err, fs.ErrPermission) || errors.Is(err, syscall.EROFS)) {
+		err = openView(ctx, cfg, dir, env)
 	}
-	if err := installOutputs(cfg, dir); err != nil {
+	if err != nil {
 		release()
 		return nil, fmt.Errorf("put the files of the build into the project: %w", err)
 	}
-	if modules := filepath.Join(dir, envDirName, project.NodeModules); !hasOwnModules && isDirectory(modules) {
-		if err := replaceLink(link, modules); err != nil {
-			release()
-			return nil, fmt.Errorf("link node_modules into the project: %w", err)
-		}
-	}
 	return env, nil
+}
+
+// hasOwnModules reports whether dir has a node_modules that does not come from weir.
+func hasOwnModules(dir string) bool {
+	_, isInstalled := project.ReadInstallation(dir)
+	path := filepath.Join(dir, project.NodeModules)
+	return isDirectory(path) && !isLinkIntoCache(path) && !isInstalled[project.NodeModules]
 }
 
 // versionArguments make each interpreter print what a build depends on.
@@ -135,22 +156,4 @@ func isLinkIntoCache(path string) bool {
 	target, _ := os.Readlink(path) // "" for anything but a link
 	dir, isModules := strings.CutSuffix(target, "/"+envDirName+"/"+project.NodeModules)
 	return isModules && ship.IsEnvironmentDir(dir)
-}
-
-// replaceLink makes path a symbolic link to target. Other roles may be using the link, or making it too.
-func replaceLink(path, target string) error {
-	if old, _ := os.Readlink(path); old == target {
-		return nil
-	}
-	if info, err := os.Lstat(path); err == nil && info.Mode()&fs.ModeSymlink == 0 {
-		return fmt.Errorf("%s is a file", path)
-	}
-	temporary := temporaryBeside(path)
-	if err := os.Symlink(target, temporary); err != nil {
-		return err
-	}
-	if err := os.Rename(temporary, path); err != nil {
-		return errors.Join(err, os.Remove(temporary))
-	}
-	return nil
 }

@@ -69,7 +69,7 @@ func openUsersFolder(t *testing.T, dir, setup string, onBuild func()) *project.E
 	for _, entry := range listing.Entries {
 		names = append(names, entry.Name)
 	}
-	bundle, err := ship.PackWithNames(dir, nil, names)
+	bundle, err := ship.PackWithNames(dir, nil, names, nil)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -6,6 +6,9 @@ package environment
 //  1. The build moves these outputs from its copy of the project to the cache.
 //  2. Open installs them at the same paths in the working copy, or in the user's folder.
 //
+// Any other node_modules is shared: a working copy only links to it. The user's folder gets a real copy of every output, because
+// npm would write into the cache through a symbolic link, and patch-package through a hard one.
+//
 // No tool reports what it has generated a file from. An environment with generated files therefore serves only the version
 // of the project that it was built from.
 
@@ -58,7 +61,7 @@ func isToolState(path string) bool {
 
 // saveOutputs moves what a build has written in its copy of the project to the other directories of dir. before is the result
 // of listModTimes for the new copy.
-func saveOutputs(dir string, before map[string]time.Time, lockFiles map[string]string) (hasGeneratedFiles bool, _ error) {
+func saveOutputs(dir string, before map[string]time.Time, lockFiles []string) (hasGeneratedFiles bool, _ error) {
 	source, sharedModules := filepath.Join(dir, sourceDirName), filepath.Join(dir, envDirName, project.NodeModules)
 	after, err := listModTimes(source)
 	if err != nil {
@@ -67,7 +70,7 @@ func saveOutputs(dir string, before map[string]time.Time, lockFiles map[string]s
 	for name, modTime := range after {
 		from, to := filepath.Join(source, name), filepath.Join(dir, outputsDirName, name)
 		switch {
-		case modTime.Equal(before[name]), lockFiles[name] != "", name == project.NodeModules && exists(sharedModules):
+		case modTime.Equal(before[name]), slices.Contains(lockFiles, name), name == project.NodeModules && exists(sharedModules):
 			continue
 		case name == project.NodeModules && !hasLinkToOutside(from):
 			to = sharedModules
@@ -100,6 +103,27 @@ func hasLinkToOutside(dir string) (found bool) {
 	return found
 }
 
+// listOutputs returns the path of each output of the build in buildDir, by its name in the project. It includes the shared
+// node_modules.
+func listOutputs(buildDir string) (map[string]string, error) {
+	found, err := listModTimes(filepath.Join(buildDir, outputsDirName))
+	if err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return nil, err
+	}
+	outputs := make(map[string]string)
+	for name := range found {
+		outputs[name] = filepath.Join(buildDir, outputsDirName, name)
+	}
+	if shared := sharedModulesOf(buildDir); isDirectory(shared) {
+		outputs[project.NodeModules] = shared
+	}
+	return outputs, nil
+}
+
+func sharedModulesOf(buildDir string) string {
+	return filepath.Join(buildDir, envDirName, project.NodeModules)
+}
+
 // installOutputs replaces the outputs of any other build in cfg.Dir by those of buildDir. The user's own files stay.
 func installOutputs(cfg Config, buildDir string) error {
 	lock, err := os.Open(cfg.Dir)
@@ -108,33 +132,49 @@ func installOutputs(cfg Config, buildDir string) error {
 	}
 	defer lock.Close()
 	_ = syscall.Flock(int(lock.Fd()), syscall.LOCK_EX) // for other roles and runs; some file systems have no locks
-	outputs, err := listModTimes(filepath.Join(buildDir, outputsDirName))
-	if err != nil && !errors.Is(err, fs.ErrNotExist) {
+	outputs, err := listOutputs(buildDir)
+	if err != nil {
 		return err
 	}
+	if hasOwnModules(cfg.Dir) {
+		delete(outputs, project.NodeModules)
+	}
 	record, isInstalled := project.ReadInstallation(cfg.Dir)
-	if record.BuildDir != buildDir && len(outputs)+len(record.Names) > 0 {
+	names := slices.Sorted(maps.Keys(outputs))
+	if !slices.Equal(record.Names, names) || record.BuildDir != buildDir && len(names) > 0 {
 		for name := range isInstalled {
 			if err := removeAtomically(filepath.Join(cfg.Dir, name)); err != nil {
 				return err
 			}
 		}
 		clear(isInstalled)
-		record = project.Installation{BuildDir: buildDir, Names: slices.Sorted(maps.Keys(outputs)), ModTime: time.Now().Truncate(time.Second)}
+		record = project.Installation{BuildDir: buildDir, Names: names, ModTime: time.Now().Truncate(time.Second)}
 		text, _ := json.Marshal(record) // cannot fail for this type
 		if err := atomicfile.Write(filepath.Join(cfg.Dir, project.InstallationFile), text); err != nil {
 			return err
 		}
 	}
-	for name := range outputs {
+	for name, from := range outputs {
 		path := filepath.Join(cfg.Dir, name)
-		if isLinkIntoCache(path) {
-			_ = os.Remove(path) // The folder is writable, since it has taken the record.
-		}
-		if isKept := isInstalled[name] || isDirectory(path) || cfg.IsUsersFolder && exists(path); isKept {
+		if isInstalled[name] {
 			continue
 		}
-		if err := installOutput(filepath.Join(buildDir, outputsDirName, name), path, record.ModTime); err != nil {
+		if isLinkIntoCache(path) {
+			if err := os.Remove(path); err != nil {
+				return err
+			}
+		}
+		if isUsers := isDirectory(path) || cfg.IsUsersFolder && exists(path); isUsers {
+			continue
+		}
+		mode := linkFiles
+		// A setup command may have filled $WEIR_ENV with packages that link to its other directories.
+		if from == sharedModulesOf(buildDir) && (!cfg.IsUsersFolder || hasLinkToOutside(from)) {
+			mode = linkDirectory
+		} else if cfg.IsUsersFolder {
+			mode = copyFiles
+		}
+		if err := installOutput(from, path, mode, record.ModTime); err != nil {
 			return err
 		}
 	}
@@ -151,26 +191,28 @@ func temporaryBeside(path string) string {
 	return filepath.Join(filepath.Dir(path), project.ReservedPrefix+rand.Text())
 }
 
-// installOutput copies a file or a node_modules atomically. The many files of the latter become hard links where possible.
-func installOutput(from, to string, modTime time.Time) error {
+// An installMode says how a node_modules gets from the cache to a project. Any other output is always copied.
+type installMode int
+
+const (
+	copyFiles     installMode = iota
+	linkFiles                 // hard links, where possible
+	linkDirectory             // one symbolic link
+)
+
+// installOutput creates a file or a node_modules atomically.
+func installOutput(from, to string, mode installMode, modTime time.Time) error {
 	if err := os.MkdirAll(filepath.Dir(to), 0o777); err != nil {
 		return err
 	}
 	temporary := temporaryBeside(to)
 	defer os.RemoveAll(temporary)
-	err := filepath.Walk(from, func(path string, info fs.FileInfo, err error) error {
-		switch dest := temporary + strings.TrimPrefix(path, from); {
-		case err != nil:
-			return err
-		case info.IsDir():
-			return os.Mkdir(dest, 0o777)
-		case !info.Mode().IsRegular():
-			target, err := os.Readlink(path)
-			return errors.Join(err, os.Symlink(target, dest))
-		default:
-			return copyFile(path, dest, info.Mode(), path != from)
-		}
-	})
+	var err error
+	if mode == linkDirectory {
+		err = os.Symlink(from, temporary)
+	} else {
+		err = copyTree(from, temporary, mode == linkFiles)
+	}
 	if stamp := unix.NsecToTimeval(modTime.UnixNano()); err == nil {
 		err = unix.Lutimes(temporary, []unix.Timeval{stamp, stamp})
 	}
@@ -178,6 +220,29 @@ func installOutput(from, to string, modTime time.Time) error {
 		return err
 	}
 	return os.Rename(temporary, to)
+}
+
+// copyTree copies a file, a link, or a node_modules, to which it adds the project.ModulesMarker.
+func copyTree(from, to string, mayLink bool) error {
+	isModules := false
+	err := filepath.Walk(from, func(path string, info fs.FileInfo, err error) error {
+		switch dest := to + strings.TrimPrefix(path, from); {
+		case err != nil:
+			return err
+		case info.IsDir():
+			isModules = true
+			return os.Mkdir(dest, 0o777)
+		case !info.Mode().IsRegular():
+			target, err := os.Readlink(path)
+			return errors.Join(err, os.Symlink(target, dest))
+		default:
+			return copyFile(path, dest, info.Mode(), mayLink && isModules)
+		}
+	})
+	if err != nil || !isModules {
+		return err
+	}
+	return os.WriteFile(filepath.Join(to, project.ModulesMarker), nil, 0o666)
 }
 
 func copyFile(from, to string, mode fs.FileMode, mayLink bool) error {

@@ -5,6 +5,7 @@ package proc
 import (
 	"context"
 	"errors"
+	"fmt"
 	"os"
 	"os/exec"
 	"slices"
@@ -14,6 +15,7 @@ import (
 	"time"
 
 	"weir/internal/base/platform"
+	"weir/stream"
 )
 
 // MaxExitCode is the highest possible exit code, since wait(2) reports only the low 8 bits.
@@ -22,17 +24,22 @@ const MaxExitCode = 255
 // niceness lowers the priority of programs (see nice(2)), so that a busy program cannot delay the node's heartbeats.
 const niceness = 5
 
+// postponedStartDelay is how long a record waits after Program.BeforeStart has failed.
+const postponedStartDelay = time.Second
+
 var newline = []byte{'\n'}
 
 // Program holds what all processes of a role share. Its exported fields are immutable once a process has started.
 type Program struct {
-	Name        string // for error messages
-	Path        string // absolute path of the executable
-	Argv        []string
-	Dir         string
-	Env         []string                // clipped to its length, so that append copies it
-	SlotEnv     func(slot int) []string // returns further variables for one process; may be nil
-	MaxMemory   int64                   // the size in bytes beyond which a pool replaces a process; 0 means no limit
+	Name    string // for error messages
+	Path    string // absolute path of the executable
+	Argv    []string
+	Dir     string
+	Env     []string                // clipped to its length, so that append copies it
+	SlotEnv func(slot int) []string // returns further variables for one process; may be nil
+	// BeforeStart, if not nil, may adapt the command of each process. Its error postpones the start.
+	BeforeStart func(*exec.Cmd) error
+	MaxMemory   int64 // the size in bytes beyond which a pool replaces a process; 0 means no limit
 	OKExitCodes [MaxExitCode + 1]bool
 	MaxOutput   int // size limit of an output record in bytes, including the final newline
 	Attempts    int
@@ -81,6 +88,11 @@ func (p *Program) NewProcess(ctx context.Context, slot int) *Process {
 
 // Start starts the process. Its error is a *stream.ConfigError if it is permanent, and otherwise a stream.Retry.
 func (cmd *Process) Start() error {
+	if cmd.program.BeforeStart != nil {
+		if err := cmd.program.BeforeStart(cmd.Cmd); err != nil {
+			return stream.Retry(postponedStartDelay, fmt.Errorf("run %s: %w", cmd.program.Name, err))
+		}
+	}
 	start := cmd.startWithLowPriority
 	if cmd.WatchesStdin {
 		start = cmd.startWithWatchedStdin

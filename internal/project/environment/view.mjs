@@ -1,0 +1,62 @@
+// Makes Node.js resolve the imports of a read-only project from its view. view.go explains why.
+
+import { realpathSync } from "node:fs";
+import Module from "node:module";
+import { dirname } from "node:path";
+import { fileURLToPath, pathToFileURL } from "node:url";
+
+const view = dirname(fileURLToPath(import.meta.url));
+const folder = realpathSync(process.env.WEIR_PROJECT ?? view);
+
+/** Returns the place of a path in the view, or undefined for one outside the project. */
+function inView(path) {
+  return path?.startsWith(`${folder}/`) && !path.startsWith(`${view}/`) ? view + path.slice(folder.length) : undefined;
+}
+
+/** Returns the URL from which the imports of a module are resolved first. */
+function parentInView({ parentURL }) {
+  const path = parentURL?.startsWith("file:") && inView(fileURLToPath(parentURL));
+  return path ? pathToFileURL(path).href : parentURL;
+}
+
+// Each hook repeats a failed resolution without the view, so that the error names the user's own file.
+
+/** The hook for ES modules before Node.js 22.15, which runs in a thread of its own. */
+export async function resolve(specifier, context, next) {
+  const { parentURL } = context;
+  try {
+    return await next(specifier, { ...context, parentURL: parentInView(context) });
+  } catch {
+    return next(specifier, { ...context, parentURL });
+  }
+}
+
+function resolveSync(specifier, context, next) {
+  const { parentURL } = context;
+  try {
+    return next(specifier, { ...context, parentURL: parentInView(context) });
+  } catch {
+    return next(specifier, { ...context, parentURL });
+  }
+}
+
+function hookRequire() {
+  const resolveFilename = Module._resolveFilename;
+  Module._resolveFilename = function (request, parent, isMain, options) {
+    const file = inView(parent?.filename);
+    try {
+      if (file && !options?.paths) {
+        return resolveFilename.call(this, request, parent, isMain, { ...options, paths: [dirname(file)] });
+      }
+    } catch {
+      // The next call reports the error.
+    }
+    return resolveFilename.call(this, request, parent, isMain, options);
+  };
+}
+
+if (!import.meta.url.endsWith("?thread")) {
+  hookRequire();
+  if (Module.registerHooks) Module.registerHooks({ resolve: resolveSync });
+  else Module.register(`${import.meta.url}?thread`);
+}
