@@ -117,6 +117,9 @@ func (v Survey) Pipeline(s *consensus.State, p consensus.Pipeline, unreachable [
 		out.Reason = cmp.Or(v.describeNotRunning(s, lossy), strings.Join(harmlessWaits, "; "), v.describeStartFailures(s, p), v.describeLongWrites(s, p.Name),
 			v.describeLoading(p), v.describeRateLimited(p), v.describeCollecting(p), v.describeBuffering(p))
 	}
+	if outdated := v.describeOutdated(s, p); outdated != "" {
+		out.Reason = strings.TrimPrefix(out.Reason+"; "+outdated, "; ")
+	}
 	out.InSinceMS, out.OutSinceMS = v.countedSince(p)
 	addLags(&out)
 	v.refineProgress(&out, p.Pipeline)

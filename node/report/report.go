@@ -59,6 +59,8 @@ type Node struct {
 	// failed to start. Nodes up to release 0.6.0 send neither.
 	IdleCodes map[string]reasoncode.Code `json:"idle_codes,omitempty"`
 	IdleRuns  map[string]uint64          `json:"idle_runs,omitempty"`
+	// Outdated says, by "pipeline/role", why a shipped role keeps an earlier version than the pipeline has.
+	Outdated map[string]string `json:"outdated,omitempty"`
 
 	Paths   map[topology.NodeID]Path `json:"paths,omitempty"`    // network stats for each peer that it has links to
 	NoRelay bool                     `json:"no_relay,omitempty"` // the node forwards no packets for other nodes

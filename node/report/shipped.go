@@ -33,6 +33,19 @@ func (v Survey) describeStartFailures(s *consensus.State, p consensus.Pipeline) 
 	return strings.Join(reasons, "; ")
 }
 
+// describeOutdated describes the nodes on which a role keeps an earlier version, and why. It returns "" if there are none.
+func (v Survey) describeOutdated(s *consensus.State, p consensus.Pipeline) string {
+	var reasons []string
+	for _, r := range p.Roles {
+		for _, n := range s.Roster {
+			if reason := v.Last[n.ID].Outdated[p.Name+"/"+r.Name]; reason != "" {
+				reasons = append(reasons, fmt.Sprintf("role %s keeps its previous version on %s: %s", r.Name, n.ID, reason))
+			}
+		}
+	}
+	return strings.Join(reasons, "; ")
+}
+
 // rolesOfNode returns the roles that a node was started with, followed by those that it runs because they were shipped
 // to it.
 func (v Survey) rolesOfNode(s *consensus.State, n topology.Node) []string {

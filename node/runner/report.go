@@ -46,11 +46,15 @@ func (rn *Runner) Report(r *report.Node) {
 	r.Roles = append(r.Roles, rn.injections.report()...)
 }
 
-// reportIdleRoles adds the reason for each role that this node serves but is not running.
+// reportIdleRoles adds the reason for each role that this node serves but is not running, or not in its current version.
 func (rn *Runner) reportIdleRoles(r *report.Node) {
 	rn.mu.Lock()
 	defer rn.mu.Unlock()
 	r.Idle, r.IdleCodes, r.IdleRuns = make(map[string]string), make(map[string]reasoncode.Code), make(map[string]uint64)
+	r.Outdated = make(map[string]string)
+	for key, reason := range rn.outdatedReasons {
+		r.Outdated[key.Pipeline+"/"+key.Role] = reason.Error()
+	}
 	for key, reason := range rn.idleReasons {
 		name := key.Pipeline + "/" + key.Role
 		r.Idle[name], r.IdleCodes[name] = reason.Error(), reasoncode.Of(reason)

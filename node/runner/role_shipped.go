@@ -24,6 +24,9 @@ import (
 // by calling Config.Receive. The node therefore needs no pipeline file of its own. This file fetches such roles in the
 // background, and switches a running role over when a new version is shipped. Each version is tracked by a shipment.
 //
+// A version whose project has to be built takes over only when that has succeeded. Until then, and after a failed build, its
+// shipment holds on to the last one that was ready, from which the role keeps running and restarts.
+//
 // Except for Digests, only the goroutine of Runner.Run calls the Runner methods in this file.
 
 // A node that cannot start a shipped role retries with this backoff, because someone may install what is missing.
@@ -53,6 +56,35 @@ type shipment struct {
 	refs   atomic.Int32                // held by the runner and by each handler built from it
 
 	isBuilding atomic.Bool // Config.Receive has had to build the environment of a project
+
+	// previous is the last version that was ready, or nil. releasePrevious drops the reference to it.
+	previous        *shipment
+	releasePrevious func()
+	inUse           *shipment // this shipment or previous: what ensureShipment has last returned
+}
+
+// buildDelay returns why the shipment waits for the environment of its project, or nil.
+func (sh *shipment) buildDelay() error {
+	res := sh.result.Load()
+	if res == nil && sh.isBuilding.Load() {
+		return errStillBuilding
+	} else if res != nil && isBuildError(res.err) {
+		return res.err
+	}
+	return nil
+}
+
+func isBuildError(err error) bool {
+	_, is := errors.AsType[*project.BuildError](err)
+	return is
+}
+
+// lastReady returns sh if it is ready, and otherwise its previous, which may be nil.
+func (sh *shipment) lastReady() *shipment {
+	if res := sh.result.Load(); res != nil && res.err == nil {
+		return sh
+	}
+	return sh.previous
 }
 
 // isStillPreparing reports whether err only means that a shipped role's files or environment are not there yet.
@@ -106,26 +138,65 @@ func (rn *Runner) usesShippedRole(p consensus.Pipeline, r topology.Role) bool {
 	return r.Spec != "" && rn.Receive != nil && p.Home == "" && r.Lacks(rn.Self) == ""
 }
 
-// ensureShipment returns the shipment for the current version of a role, and starts fetching it if it is new. It
+// ensureShipment returns the shipment from which a role should run, and starts fetching its current version if that is new. It
 // returns nil if the role is not shipped to this node.
 func (rn *Runner) ensureShipment(ctx context.Context, p consensus.Pipeline, r topology.Role) *shipment {
 	// r.Records is the role's framing: whether its records are lines or blocks.
 	key, wanted := Key{p.Name, r.Name}, shipmentID{p.Created, r.Spec, p.BundleOf(r), r.Records}
-	if sh := rn.shipments[key]; sh != nil && sh.shipmentID == wanted && rn.usesShippedRole(p, r) {
-		return sh
-	} else if sh != nil {
-		sh.cancel()
+	sh := rn.shipments[key]
+	if sh != nil && (sh.shipmentID != wanted || !rn.usesShippedRole(p, r)) {
+		defer sh.cancel() // The new shipment may first take a reference.
 		delete(rn.shipments, key)
 	}
 	if !rn.usesShippedRole(p, r) {
+		rn.setOutdatedReason(key, nil)
 		return nil
 	}
-	sh, receive := &shipment{shipmentID: wanted}, rn.Receive
+	if sh == nil || sh.shipmentID != wanted {
+		sh = rn.startShipment(ctx, p, r, wanted, sh)
+	}
+	delay := sh.buildDelay()
+	if sh.inUse = sh.previous; delay == nil || sh.previous == nil {
+		sh.inUse, delay = sh, nil
+	}
+	if sh.lastReady() == sh {
+		sh.releasePrevious()
+		sh.previous = nil
+	}
+	rn.setOutdatedReason(key, delay)
+	return sh.inUse
+}
+
+// setOutdatedReason records why a role runs an earlier version than the pipeline has. reason is nil if it does not.
+func (rn *Runner) setOutdatedReason(key Key, reason error) {
+	rn.mu.Lock()
+	logged := rn.outdatedReasons[key]
+	if rn.outdatedReasons[key] = reason; reason == nil {
+		delete(rn.outdatedReasons, key)
+	}
+	rn.mu.Unlock()
+	if isBuildError(reason) && (logged == nil || logged.Error() != reason.Error()) {
+		rn.Log.Error("role keeps its previous version", "pipeline", key.Pipeline, "role", key.Role, "err", reason)
+	}
+}
+
+// startShipment starts fetching the version id of a role. replaced is the shipment of the version before, or nil.
+func (rn *Runner) startShipment(ctx context.Context, p consensus.Pipeline, r topology.Role, id shipmentID, replaced *shipment) *shipment {
+	key, receive := Key{p.Name, r.Name}, rn.Receive
+	sh := &shipment{shipmentID: id, releasePrevious: func() {}}
+	if replaced != nil && replaced.createdIndex == id.createdIndex {
+		sh.previous = replaced.lastReady()
+	}
+	hasPrevious := sh.previous != nil
+	if hasPrevious {
+		sh.previous.refs.Add(1)
+		sh.releasePrevious = sync.OnceFunc(sh.previous.unref)
+	}
 	ctx, sh.cancel = context.WithCancel(ctx)
 	sh.refs.Store(1)
 	rn.shipments[key] = sh
 	// Other nodes take over the keys of a node that builds, unless it runs an earlier version of the role meanwhile.
-	yieldsKeys := r.Kind != topology.KindWhole && rn.findRole(key) == nil
+	yieldsKeys := r.Kind != topology.KindWhole && rn.findRole(key) == nil && !hasPrevious
 	receiveCtx := project.WithBuildListener(ctx, func() {
 		sh.isBuilding.Store(true)
 		wait.Notify(rn.reconcileDue)
@@ -134,6 +205,7 @@ func (rn *Runner) ensureShipment(ctx context.Context, p consensus.Pipeline, r to
 		}
 	})
 	rn.group.Go(func() { // runs until sh.cancel
+		defer sh.releasePrevious()
 		defer sh.unref()
 		for backoff := (wait.Backoff{Min: minFetchRetryDelay, Max: maxFetchRetryDelay}); ctx.Err() == nil; {
 			// p.Whole is the complete pipeline, including the roles that are still draining.
@@ -149,7 +221,7 @@ func (rn *Runner) ensureShipment(ctx context.Context, p consensus.Pipeline, r to
 			// Other nodes take over the work of a node that cannot start the role. A whole-input role is exempt, because it stays on
 			// the nodes that first claimed it.
 			if r.Kind != topology.KindWhole {
-				rn.proposeCanStart(ctx, key, err == nil)
+				rn.proposeCanStart(ctx, key, err == nil || hasPrevious && isBuildError(err))
 			}
 			if err == nil {
 				<-ctx.Done()
@@ -179,6 +251,8 @@ func (env *nodeEnv) proposeCanStart(ctx context.Context, key Key, canStart bool)
 func (rn *Runner) switchProgram(rr *roleRunner, sh *shipment, p consensus.Pipeline, r topology.Role) error {
 	switch {
 	case rr.shipment == sh, rr.cfg.Handler == nil, rn.draining.Load():
+		return nil
+	case sh != nil && sh.previous != nil && sh.buildDelay() != nil: // The build has failed since ensureShipment.
 		return nil
 	// The role is no longer shipped, and this node's own pipeline file does not have it either.
 	case sh == nil && rn.configuredIndex(p, r) < 0:
@@ -238,6 +312,7 @@ func (rn *Runner) cancelUnusedShipments(s *consensus.State) {
 		_, has := p.Whole().Role(key.Role)
 		if !has || p.Failed != nil {
 			sh.cancel()
+			rn.setOutdatedReason(key, nil)
 		}
 		return !has || p.Failed != nil
 	})

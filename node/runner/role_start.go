@@ -201,7 +201,7 @@ func (rn *Runner) makerFor(p consensus.Pipeline, r topology.Role) func(topology.
 	case p.Home != "":
 		return nil
 	case rn.usesShippedRole(p, r):
-		return rn.shipments[Key{p.Name, r.Name}].build
+		return rn.shipments[Key{p.Name, r.Name}].inUse.build
 	// The pipeline belongs to a command such as `weir run` on another node, its Owner. A local role with the same name is
 	// unrelated, so this node takes part only if the log holds the role's shell command (r.Sh).
 	case p.Owner != "" && p.Owner != rn.Self.ID && r.Sh == "":

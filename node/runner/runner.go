@@ -153,10 +153,11 @@ type Runner struct {
 	// mu protects the fields in this group.
 	mu sync.Mutex
 	// roles includes stopped roles, whose stats are reported until their pipeline is removed.
-	roles        map[Key]*roleRunner
-	rolesChanged chan struct{}             // closed and replaced when a role starts
-	idleReasons  map[Key]error             // why a role that this node serves is not running
-	settings     map[Key]settingsSnapshots // for the roles that take their settings from the cluster's copy of the pipeline
+	roles           map[Key]*roleRunner
+	rolesChanged    chan struct{}             // closed and replaced when a role starts
+	idleReasons     map[Key]error             // why a role that this node serves is not running
+	outdatedReasons map[Key]error             // why a shipped role runs an earlier version than the pipeline has
+	settings        map[Key]settingsSnapshots // for the roles that take their settings from the cluster's copy of the pipeline
 	// shardOffers has the roles whose shards this node can host, each with the pipeline version that was checked.
 	shardOffers map[Key]uint64
 
@@ -189,7 +190,8 @@ func New(cfg Config) *Runner {
 	return &Runner{
 		nodeEnv: env, injections: newInjectionRegistry(env), links: cfg.Links.NewSet(),
 		drainRequests: make(chan Key), roles: make(map[Key]*roleRunner), rolesChanged: make(chan struct{}), idleReasons: make(map[Key]error),
-		settings: make(map[Key]settingsSnapshots), shipments: make(map[Key]*shipment), startFailed: make(map[Key]bool), backoffs: make(map[Key]ejectionBackoff),
+		outdatedReasons: make(map[Key]error),
+		settings:        make(map[Key]settingsSnapshots), shipments: make(map[Key]*shipment), startFailed: make(map[Key]bool), backoffs: make(map[Key]ejectionBackoff),
 		shardOffers: make(map[Key]uint64), offersChanged: make(chan struct{}, 1), checkedVersions: make(map[Key]uint64),
 		lastState: jobs.StripJobs(cfg.Consensus.State()),
 	}
