@@ -157,7 +157,11 @@ func (r *pipelineRunner) run(ctx context.Context, remote remoteFlags) error {
 			return s.RunInProcess(ctx, r.localNodeConfig())
 		}
 		defer s.NotifyOnInterrupt(ctx)()
-		return remote.withCluster(ctx, r.con, func(cluster *run.Cluster) error { return s.RunOnCluster(ctx, r.localNodeConfig(), *cluster) })
+		err := remote.withCluster(ctx, r.con, func(cluster *run.Cluster) error { return s.RunOnCluster(ctx, r.localNodeConfig(), *cluster) })
+		for _, advice := range s.ExplainMissing(err) {
+			r.Notify(advice)
+		}
+		return err
 	})
 }
 

@@ -29,6 +29,8 @@ type Function struct {
 	Threads int `json:"-"`
 	// Shipped is set if the role's files come from another machine, so that a missing one may not have been shipped.
 	Shipped bool `json:"-"`
+	// CallerExplains is set if the command that has shipped the role says why a file is missing, so that no hint is needed.
+	CallerExplains bool `json:"-"`
 	// ProjectDir, if not "", is the absolute path of a further folder whose Python modules come before installed ones.
 	ProjectDir string `json:"-"`
 }
@@ -80,7 +82,7 @@ func (p *program) resolveFunction(cfg Config) error {
 		OutputFiles: cfg.OutputFiles, StdoutPipe: true, ReportsImports: true, ProjectDir: cfg.Function.ProjectDir,
 		AlignsResults: cfg.getsDocumentBlocks(), Table: tableSettings(cfg, p.Attempts, p.Deadline),
 	}
-	if cfg.Function.Shipped {
+	if cfg.Function.Shipped && !cfg.Function.CallerExplains {
 		settings.MissingFileHint = function.ShippedFileHint
 	}
 	argv, env := language.Command(interpreter, settings)
