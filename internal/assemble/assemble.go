@@ -37,6 +37,11 @@ type Env struct {
 	RunDir string
 	// AllowDuplicates is the flag --allow-duplicates of that run.
 	AllowDuplicates bool
+	// HeldSinks lists the file sinks whose output that run publishes itself. With a data directory, they write to hidden
+	// directories. Without one, they leave earlier Parquet files in place.
+	HeldSinks []string
+	// HidesCopies is connector.SinkEnv.HidesCopies.
+	HidesCopies bool
 	// Spread, if not nil, is a block size policy. It chooses how many lines a tap puts into each record, so that the
 	// input can be distributed over the workers of a cluster.
 	Spread *tap.Spread

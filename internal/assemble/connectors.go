@@ -151,6 +151,8 @@ func (b *roleBuilder) openSink() (stream.Sink, error) {
 	env.FileTable, env.FileTaps = b.fileTable(), b.plan.FileTaps()
 	b.result.FileTable = env.FileTable
 	env.InputTables = b.inputTablesFunc()
+	env.IsHeld, env.HidesCopies = slices.Contains(b.HeldSinks, b.name), b.HidesCopies
+	env.IsStaged = env.IsHeld && b.plan.RunMode().DataDir
 	env.Stdout = cmp.Or[io.Writer](b.Stdout, os.Stdout)
 	sink, err := kinds.OpenSink(b.plan.File().Roles[b.name].Sink, env)
 	if err != nil {

@@ -34,8 +34,8 @@ type resettableConnector struct {
 // OpenExternalState opens the taps that commit their offsets outside weir, as to Kafka. It also opens the sinks that
 // write files, which locks those files. nodeIDs returns the nodes of a role, because a sink whose file name contains the
 // placeholder `{node}` has a file for each. OpenExternalState deletes nothing, and returns an error if a run could not
-// open them. Call CheckInputsExist first.
-func OpenExternalState(p *plan.Plan, nodeIDs func(role string) []string) (_ *ExternalState, err error) {
+// open them. It leaves out env.HeldSinks. Call CheckInputsExist first.
+func OpenExternalState(p *plan.Plan, env Env, nodeIDs func(role string) []string) (_ *ExternalState, err error) {
 	state, f := new(ExternalState), p.File()
 	defer func() {
 		if err != nil {
@@ -48,7 +48,7 @@ func OpenExternalState(p *plan.Plan, nodeIDs func(role string) []string) (_ *Ext
 		if err := checkInputIsNotOutput(f, r); err != nil {
 			return nil, err
 		}
-		if !tapTraits.Commits && sinkTraits.File == "" {
+		if !tapTraits.Commits && sinkTraits.File == "" || slices.Contains(env.HeldSinks, name) {
 			continue
 		}
 		// Leave special files alone. If the sink opened and closed a named pipe, the pipe's reader would see the end of its
@@ -61,7 +61,8 @@ func OpenExternalState(p *plan.Plan, nodeIDs func(role string) []string) (_ *Ext
 			ids = []string{""}
 		}
 		for _, id := range ids {
-			builtRole, err := BuildRole(p, name, Env{Node: topology.NodeID(id)})
+			env.Node = topology.NodeID(id)
+			builtRole, err := BuildRole(p, name, env)
 			if err != nil {
 				return nil, err
 			}

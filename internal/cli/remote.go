@@ -31,6 +31,8 @@ type remoteFlags struct {
 	SecretFile string
 	SecretFD   int      // 0 means that the secret comes from the environment or from SecretFile
 	Ship       []string // glob patterns of additional files to send along with the programs
+	// inheritedSecret, unless nil, replaces takeInheritedSecret for a command that reaches its cluster more than once.
+	inheritedSecret func() (string, error)
 }
 
 // addRemoteFlags adds --on, --join and the flags for the cluster's secret.
@@ -64,7 +66,10 @@ func (rf remoteFlags) remoteFlagName() string {
 func (rf remoteFlags) withCluster(ctx context.Context, stderr io.Writer, fn func(*run.Cluster) error) error {
 	// Consume the secret that was passed in the environment or on a descriptor. Do so even without a cluster, so that no
 	// program inherits it.
-	inherited, err := takeInheritedSecret(rf.SecretFD)
+	if rf.inheritedSecret == nil {
+		rf.inheritedSecret = func() (string, error) { return takeInheritedSecret(rf.SecretFD) }
+	}
+	inherited, err := rf.inheritedSecret()
 	if err != nil {
 		return err
 	}

@@ -5,6 +5,7 @@ import (
 	"io"
 	"log/slog"
 	"os"
+	"sync"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -20,6 +21,7 @@ import (
 	"weir/internal/run/session"
 	"weir/node"
 	"weir/node/admin"
+	"weir/node/api"
 )
 
 // newRunCommand returns "weir run", which runs an entire pipeline until its input ends. By default a single node in
@@ -142,6 +144,8 @@ func (r *pipelineRunner) run(ctx context.Context, remote remoteFlags) error {
 	if err := r.openProject(ctx, f); err != nil {
 		return err
 	}
+	remote.inheritedSecret = sync.OnceValues(func() (string, error) { return takeInheritedSecret(remote.SecretFD) })
+	cfg.WithTarget = r.loadCheckTarget(ctx, remote)
 	return r.withSession(cfg, func(s *session.Session) error {
 		// Progress and summary must not get mixed up with records on the terminal. If a sink writes to stdout, r.quiet
 		// suppresses the summary unless there are dead letters.
@@ -163,6 +167,23 @@ func (r *pipelineRunner) run(ctx context.Context, remote remoteFlags) error {
 		}
 		return err
 	})
+}
+
+// loadCheckTarget returns session.Config.WithTarget, for this machine or for those that remote names.
+func (r *pipelineRunner) loadCheckTarget(ctx context.Context, remote remoteFlags) func(session.LoadCheck) error {
+	return func(check session.LoadCheck) error {
+		ctx, stop := drainOnSignal(ctx, false, r.cleanUpForExit)
+		defer stop()
+		cfg := r.localNodeConfig()
+		cfg.Node.HTTP = api.TCP{}
+		if remote.remoteFlagName() == "" {
+			return check(ctx, cfg, run.InProcess{})
+		}
+		return remote.withCluster(ctx, r.con, func(cluster *run.Cluster) error {
+			cluster.Say, cluster.Sick, cluster.JoinWait = func(string) {}, nil, r.watchdog.Timeout // The run itself reports the same.
+			return check(ctx, cfg, *cluster)
+		})
+	}
 }
 
 // localNodeConfig returns the configuration of the node in this process, as the flags specify it.

@@ -15,6 +15,7 @@ type updateDesign struct {
 	tap      string // a key of updateTaps
 	signer   string // "program" or "function"
 	remember bool
+	deleted  string   // the tap's key
 	reducer  string   // a key of updateReducers
 	sinks    []string // keys of updateSinks
 
@@ -23,6 +24,7 @@ type updateDesign struct {
 	unusedModule   int // the version of a module that nothing imports
 	label          int // the version of the lookup table
 	procs          int
+	fault          string // a line that breaks the signer's script
 }
 
 const perFileTap = "whole files"
@@ -129,7 +131,12 @@ func (d updateDesign) files() map[string]string {
 		"py/version.py":  fmt.Sprintf("NUMBER = %d\n", d.module),
 		"py/unused.py":   fmt.Sprintf("NUMBER = %d\n", d.unusedModule),
 	}
-	f := &fileBuilder{roles: []string{"in: " + updateTaps[d.tap]}, last: "in"}
+	files["py/sign.py"] += d.fault
+	tap := updateTaps[d.tap]
+	if d.deleted != "" && strings.Contains(tap, "glob:") {
+		tap = strings.Replace(tap, "{glob:", "{deleted: "+d.deleted+", glob:", 1)
+	}
+	f := &fileBuilder{roles: []string{"in: " + tap}, last: "in"}
 	if d.tap == perFileTap {
 		f.appendRole("sign", "exec: [perl, files/files.pl, '${MINIMUM}'], output: files, procs: %d", d.procs)
 	} else {

@@ -35,6 +35,8 @@ type updateScenario struct {
 	env     []string
 	// afterPlainRun may plant a bug in the data directory.
 	afterPlainRun func(dataDir string)
+	// failingFlags are added to the updates that fail or are killed, and may plant a bug.
+	failingFlags []string
 
 	design  updateDesign
 	lines   int               // how many input lines were generated
@@ -104,6 +106,7 @@ func (s *updateScenario) play() (violation string) {
 		}
 	}()
 	s.design = newUpdateDesign(s.rng, slices.Contains(s.command, "--join"))
+	s.design.deleted = []string{"", "keep", "drop", "drop"}[s.rng.IntN(4)]
 	s.writeProject("project", nil)
 	s.setInput("50.jsonl", s.newLines(12))
 	if s.readsSeveralFiles() {
@@ -112,11 +115,17 @@ func (s *updateScenario) play() (violation string) {
 	for round := range updateRounds {
 		for range min(round, 1) + s.rng.IntN(2) {
 			s.change()
-			switch s.rng.IntN(6) {
+			switch s.rng.IntN(9) {
 			case 0, 1:
 				s.plainRun()
 			case 2:
-				s.runAndKill([]string{"--update=false", "--update"}[s.rng.IntN(2)])
+				s.runAndKill("--update=false")
+			case 3:
+				s.checkAllOldOrAllNew(func() string { return s.runAndKill("--update") })
+			case 4:
+				s.checkAllOldOrAllNew(s.updateWithBrokenSigner)
+			case 5:
+				s.checkAllOldOrAllNew(s.updateAndKillWhilePublishing)
 			}
 		}
 		s.update()
@@ -151,7 +160,8 @@ func (s *updateScenario) change() {
 	unusedName := fmt.Sprintf("%d-%d.jsonl", 40+s.rng.IntN(40), len(s.steps))
 	// A followed file is a log, and a program's files are unknown to weir.
 	isLog, isCompared := d.tap == "followed", d.tap != "program"
-	switch roll := s.rng.IntN(15); {
+	isRead := isCompared && !isLog && s.readsSeveralFiles() && s.read[name] == s.inputs[name]
+	switch roll := s.rng.IntN(18); {
 	case roll < 2:
 		s.setInput(name, s.inputs[name]+s.newLines(4))
 	case roll < 4 && s.readsSeveralFiles():
@@ -161,11 +171,13 @@ func (s *updateScenario) change() {
 		s.setInput(name, rest[min(len(rest), strings.Index(rest, "\n")+1):]+s.newLines(1))
 	case roll == 5 && !isLog:
 		s.setInput(name, s.newLines(7))
-	case roll == 6 && isCompared && len(names) > 1 && s.read[name] == s.inputs[name] && s.rng.IntN(2) == 0:
-		s.logf("rm in/%s", name)
-		s.must(os.Remove(s.path("project/in/" + name)))
-		s.deleted[name] = s.inputs[name]
-		delete(s.inputs, name)
+	case roll == 6 && len(names) > 1 && (isRead || s.dropsDeleted()):
+		s.deleteInput(name)
+	case roll == 15 && s.dropsDeleted(), roll == 15 && isRead && d.tap != perFileTap:
+		s.renameInput(name, unusedName)
+	case roll > 15 && s.dropsDeleted(): // an export under a new name, with or without a change
+		s.setInput(unusedName, s.inputs[name]+s.newLines(s.rng.IntN(2)))
+		s.deleteInput(name)
 	case roll == 7, roll == 8:
 		s.damageOutput()
 	default:
@@ -249,7 +261,8 @@ func (s *updateScenario) plainRun() {
 	if code != 0 && code != exitcode.Config {
 		s.violate("the plain run has failed:\n%s", output)
 	}
-	if code == 0 && !strings.Contains(output, "--update") && !s.design.dependsOnOrder() && s.afterPlainRun == nil {
+	leavesOwnOutputs := s.dropsDeleted() && s.design.tap == perFileTap // Only an update removes those of deleted files.
+	if code == 0 && !strings.Contains(output, "--update") && !s.design.dependsOnOrder() && s.afterPlainRun == nil && !leavesOwnOutputs {
 		s.compareWithFreshRun("after a plain run that does not name --update")
 	}
 	if s.afterPlainRun != nil {
@@ -258,10 +271,12 @@ func (s *updateScenario) plainRun() {
 }
 
 // runAndKill kills a run at its gate, or a few moments after its start, unless it ends first.
-func (s *updateScenario) runAndKill(flag string) {
+func (s *updateScenario) runAndKill(flag string) (output string) {
 	s.write("project-control/hold", "")
-	cmd, polls := s.newCommand(s.t.Context(), "project", s.projectArgs(flag)...), []int{s.rng.IntN(40), -1, -1}[s.rng.IntN(3)]
+	cmd, polls := s.newCommand(s.t.Context(), "project", s.projectArgs(append(s.failingFlags, flag)...)...), []int{s.rng.IntN(40), -1, -1}[s.rng.IntN(3)]
 	s.logf("weir %s %s, killed after %d polls or at the gate", s.command[0], flag, polls)
+	var stderr strings.Builder
+	cmd.Stderr = &stderr
 	s.must(cmd.Start())
 	exited := make(chan error, 1)
 	go func() { exited <- cmd.Wait() }()
@@ -274,6 +289,7 @@ func (s *updateScenario) runAndKill(flag string) {
 	s.must(awaitTaggedExit(s.root, time.Minute))
 	s.must(os.RemoveAll(s.path("project-control/held")))
 	s.takeCalls() // The killed run may not have stored the responses of its calls.
+	return stderr.String()
 }
 
 // update runs an update, and follows weir's advice if that is rejected.
@@ -293,9 +309,10 @@ func (s *updateScenario) update() {
 			s.violate("a rejected update has changed the output from %v to %v", before, after)
 		}
 		// Like --from-start, an update protects the totals in a table from a replaced file that lacks earlier lines.
-		protectsTotals := s.design.reducer == "aggregate" && slices.Contains(s.design.sinks, "upsert") &&
+		protectsTotals := !s.dropsDeleted() && s.design.reducer == "aggregate" && slices.Contains(s.design.sinks, "upsert") &&
 			strings.Contains(output, "the earlier content of") && strings.Contains(output, "--allow-partial")
-		if len(s.deleted) == 0 && !slices.Contains(s.design.sinks, "table") && !protectsTotals {
+		mayLackInput := len(s.deleted) > 0 && !(s.design.deleted == "keep" && s.design.tap == perFileTap)
+		if !mayLackInput && !slices.Contains(s.design.sinks, "table") && !protectsTotals {
 			s.violate("the update is rejected without a reason:\n%s", output)
 		}
 		s.logf("rm -r out/*")
@@ -312,6 +329,9 @@ func (s *updateScenario) update() {
 	}
 	s.compareWithFreshRun("after the update")
 	s.read = maps.Clone(s.inputs)
+	if copies := s.copiesKept(); s.dropsDeleted() && len(copies) > 0 {
+		s.violate("an update with deleted: drop has kept %v", copies)
+	}
 }
 
 func (s *updateScenario) requireSuccess(code int, output string) {
@@ -361,7 +381,8 @@ func (s *updateScenario) outputVersions() map[string]string {
 	return versions
 }
 
-func (s *updateScenario) compareWithFreshRun(when string) {
+// freshOutputs returns what a fresh run writes.
+func (s *updateScenario) freshOutputs() map[string][]string {
 	s.must(os.RemoveAll(s.path("fresh")))
 	inputs := maps.Clone(s.inputs)
 	maps.Copy(inputs, s.deleted)
@@ -369,7 +390,11 @@ func (s *updateScenario) compareWithFreshRun(when string) {
 	if output, err := s.newCommand(s.t.Context(), "fresh", "run", "p.yaml", "--data-dir", "state").CombinedOutput(); err != nil {
 		s.violate("the fresh run has failed: %v\n%s", err, output)
 	}
-	got, want := s.readOutputs("project"), s.readOutputs("fresh")
+	return s.readOutputs("fresh")
+}
+
+func (s *updateScenario) compareWithFreshRun(when string) {
+	got, want := s.readOutputs("project"), s.freshOutputs()
 	for name := range maps.Keys(mergeMaps(got, want)) {
 		isOfDeletedInput := s.deleted[strings.TrimSuffix(filepath.Base(name), filepath.Ext(name))] != "" // No fresh run can make that output.
 		if !slices.Equal(got[name], want[name]) && !isOfDeletedInput {

@@ -65,10 +65,11 @@ type startConfig struct {
 	SecretFD int // 0 means that the secret comes from the environment or from SecretFile
 	Together int // how many nodes "weir up" starts together; 0 in a standalone node
 
-	MaxDead         *uint64 // the --max-dead of "weir up", or nil
-	TapLimit        int64   // the --limit of "weir up", or 0
-	AllowDuplicates bool    // the --allow-duplicates of "weir up"
-	RecordsInFlight bool    // an earlier run of "weir up" has left records in flight
+	MaxDead         *uint64  // the --max-dead of "weir up", or nil
+	TapLimit        int64    // the --limit of "weir up", or 0
+	AllowDuplicates bool     // the --allow-duplicates of "weir up"
+	HeldSinks       []string // the sinks whose output "weir up" publishes itself
+	RecordsInFlight bool     // an earlier run of "weir up" has left records in flight
 
 	// serviceManager is the notification socket of the service manager, such as systemd. It is empty if there is none.
 	serviceManager platform.ServiceManager
@@ -175,11 +176,12 @@ func (cfg *startConfig) addFlags(cmd *cobra.Command) {
 	flags.Int64Var(&cfg.TapLimit, "tap-limit", 0, "a tap reads only this many lines")
 	flags.BoolVar(&cfg.AllowDuplicates, "allow-duplicates", false, "a tap may repeat input that has had side effects")
 	flags.BoolVar(&cfg.RecordsInFlight, "records-in-flight", false, "a tap must form the same blocks as in the last run")
+	flags.StringSliceVar(&cfg.HeldSinks, "held-sinks", nil, "these file sinks leave it to their run to publish their output")
 	addLogFlags(cmd, &cfg.LogLevel)
 	// Only "weir up" passes these flags.
 	for _, name := range []string{
-		"allow-duplicates", "answers-dir", "dead-letters", "hello-fd", "max-dead", "records-in-flight", "secret-fd",
-		"tap-limit", "together",
+		"allow-duplicates", "answers-dir", "dead-letters", "held-sinks", "hello-fd", "max-dead", "records-in-flight",
+		"secret-fd", "tap-limit", "together",
 	} {
 		flags.Lookup(name).Hidden = true
 	}
@@ -408,7 +410,7 @@ func (cfg *startConfig) buildRole(f *pipefile.File, name string, env assemble.En
 		if kind == plan.KindProgram || kind == plan.KindEndpoint {
 			platform.ShareCPUs(nodes)
 		}
-		env.AllowDuplicates = cfg.AllowDuplicates
+		env.AllowDuplicates, env.HeldSinks = cfg.AllowDuplicates, cfg.HeldSinks
 		role, err := assemble.BuildRole(p, name, env)
 		if err == nil {
 			role.Quota, err = cfg.openTapQuota(p.File().Roles[nameInFile])

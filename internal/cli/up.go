@@ -92,7 +92,8 @@ func (r *pipelineRunner) up(ctx context.Context) error {
 func (r *pipelineRunner) runInProcesses(ctx context.Context, f *pipefile.File, procs run.LocalProcesses) error {
 	p := plan.New(f, plan.RunMode{Place: plan.LocalProcesses, Machine: assemble.ThisMachine(), DataDir: r.DataDir != ""})
 	// A session holds what one run of the pipeline needs, and withSession opens and closes it around the callback.
-	return r.withSession(session.Config{Plan: p, Name: f.Pipeline.Name, Nodes: p.LocalNodes(r.Voters)}, func(s *session.Session) error {
+	cfg := session.Config{Plan: p, Name: f.Pipeline.Name, Nodes: p.LocalNodes(r.Voters), WithTarget: r.loadCheckTarget(ctx, remoteFlags{})}
+	return r.withSession(cfg, func(s *session.Session) error {
 		usesStdout, readsTerminal := stdioUsage(p.File())
 		// The meter displays the progress of the run. It draws no bars if records are printed to stdout or typed on the
 		// terminal, because redrawing the bars would overwrite those lines.

@@ -122,6 +122,15 @@ type SinkEnv struct {
 	FileTable *filetable.Table
 	FileTaps  []string // the taps that have rows in FileTable
 
+	// IsStaged makes a file sink write to a hidden directory, from which its run publishes the files. PublishedName is then the
+	// name that the sink has in the pipeline file, which the connector fills in.
+	IsStaged      bool
+	PublishedName string
+	// IsHeld makes a sink that IsRepeatable leave it to its run to replace the Parquet files of an earlier one.
+	IsHeld bool
+	// HidesCopies makes a start over keep the output of lost input as .NAME.1, and not as NAME.1.
+	HidesCopies bool
+
 	Keep         bool          // Keep the output file of an earlier run: rename it instead of replacing it.
 	IsRepeatable bool          // The run cannot be resumed, and its taps can read all their input again.
 	Endless      bool          // The pipeline has an unbounded tap.

@@ -47,6 +47,8 @@ type Config struct {
 	// Adapt is a hook that may modify each role of Plan that this process serves, before the role starts. It may be nil.
 	Adapt func(name string, role *node.Role)
 
+	// OnlyRoles, unless nil, lists the only roles of Plan that this process may serve, on a single node.
+	OnlyRoles []string
 	// Hasty means "abort on interrupt": an interrupt ends the run without draining the records in flight. Set it if a
 	// partial result is useless.
 	Hasty bool
@@ -79,10 +81,10 @@ func (cfg Config) pipeline() topology.Pipeline {
 	return cfg.Pipeline
 }
 
-// roleNames returns the names of the plan's roles, or nil if there is no plan.
+// roleNames returns the names of the roles that this process may serve, or nil if there is no plan.
 func (cfg Config) roleNames() []string {
-	if cfg.Plan == nil {
-		return nil
+	if cfg.Plan == nil || cfg.OnlyRoles != nil {
+		return cfg.OnlyRoles
 	}
 	return cfg.Plan.Roles()
 }

@@ -64,7 +64,9 @@ func (t InProcess) run(ctx context.Context, cfg Config) (err error) {
 	}
 	p, startedNodes, wantedNodes := cfg.pipeline(), 1, 1
 	for _, name := range cfg.roleNames() {
-		wantedNodes = max(wantedNodes, cfg.Plan.File().Roles[name].Nodes)
+		if cfg.OnlyRoles == nil {
+			wantedNodes = max(wantedNodes, cfg.Plan.File().Roles[name].Nodes)
+		}
 	}
 	cfg.Node = StandaloneConfig(p, cfg.Node)
 	cfg.Node.Pipelines, cfg.Node.Join = nil, []string{t.Node.Addr()} // The additional nodes join the first one.

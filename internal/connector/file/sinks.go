@@ -37,6 +37,10 @@ var SinkKind = connector.Sink[string]{
 		if err := rejectPerProcessStream(path, "sink: stdout"); err != nil {
 			return nil, err
 		}
+		if env.IsStaged {
+			env.PublishedName = env.ExpandNode(path)
+			path = write.Output{Template: env.PublishedName, Options: env.SinkOptions}.StagedTemplate()
+		}
 		// A sink that chooses a file for each line, or encodes lines as CSV or Parquet, cannot copy blocks unchanged. It is
 		// called a partitioned sink, and NewPartitionedConfig returns its configuration.
 		if env.ProcessesEachLine(path) {
@@ -50,22 +54,24 @@ var SinkKind = connector.Sink[string]{
 	},
 }
 
-// InspectWritten describes the files that a file sink has written. nodes has the values that {node} may have had.
-func InspectWritten(template string, o connector.SinkOptions, pipeline string, nodes []string) (all connector.WrittenFiles, _ error) {
+// Outputs returns the output of a file sink on each node, or its only one. nodes has the values that {node} may have had.
+func Outputs(template string, o connector.SinkOptions, pipeline string, nodes []string) (outputs []write.Output) {
 	if !strings.Contains(template, "{node}") {
 		nodes = []string{""}
 	}
 	for _, node := range nodes {
-		var written connector.WrittenFiles
-		var err error
-		switch path := strings.ReplaceAll(template, "{node}", node); {
-		case o.ProcessesEachLine(template):
-			written, err = write.InspectPartitioned(path, pipeline)
-		case o.Series(path).Rotates():
-			written, err = write.InspectSeries(path, pipeline)
-		default:
-			written, err = write.InspectFile(path)
+		outputs = append(outputs, write.Output{Template: strings.ReplaceAll(template, "{node}", node), Options: o, Pipeline: pipeline})
+	}
+	return outputs
+}
+
+// InspectWritten describes the files that a file sink has written, or with isStaged, those in its hidden directories.
+func InspectWritten(outputs []write.Output, isStaged bool) (all connector.WrittenFiles, _ error) {
+	for _, output := range outputs {
+		if isStaged {
+			output.Template = output.StagedTemplate()
 		}
+		written, err := output.Inspect()
 		if err != nil {
 			return all, err
 		}

@@ -5,6 +5,7 @@ import (
 
 	"weir/internal/connector"
 	"weir/internal/connector/file"
+	"weir/internal/connector/file/write"
 )
 
 // updates declares what --update does with a kind.
@@ -37,9 +38,15 @@ func SinkUpdate(s *Sink) connector.UpdateBehavior {
 	}
 }
 
-// InspectWrittenFiles describes the files that a file sink has written on the given nodes. It modifies nothing.
-func InspectWrittenFiles(s *Sink, pipeline string, nodes []string) (connector.WrittenFiles, error) {
-	return file.InspectWritten(s.File, s.options(), pipeline, nodes)
+// FileOutputs returns the output of a file sink on each of the given nodes, or its only one.
+func FileOutputs(s *Sink, pipeline string, nodes []string) []write.Output {
+	return file.Outputs(s.File, s.options(), pipeline, nodes)
+}
+
+// InspectWrittenFiles describes the files that a file sink has written on the given nodes, or with isStaged, those that it has
+// not published yet. It modifies nothing.
+func InspectWrittenFiles(s *Sink, pipeline string, nodes []string, isStaged bool) (connector.WrittenFiles, error) {
+	return file.InspectWritten(FileOutputs(s, pipeline, nodes), isStaged)
 }
 
 // TapDeleted returns the value of a tap's key "deleted", or "" for nil.

@@ -51,6 +51,9 @@ type Facts struct {
 	// Inspections describes the input of each tap of New, and the table of each sink. Collecting them takes time, so a
 	// caller may first decide without them; see Verdict.MentionsStartOver.
 	Inspections map[string]connector.Inspection
+	// Published describes the input of each tap as the runs before an unfinished update have read it. Their output is still the
+	// published one. Published is nil if there is no such update.
+	Published map[string]connector.Inspection
 	// Responses describes the response cache of a data directory.
 	Responses StoredResponses
 	// Results is nil unless the run has a data directory.

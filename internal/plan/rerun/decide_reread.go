@@ -189,7 +189,7 @@ func (f Facts) inputOf(d *planDiff, roles []string) (input earlierInput) {
 		case !r.Transient:
 			input.isRepeated = true
 			if !f.Update || !keepsOwnOutputs(f.Results.Plan, name) {
-				input.missing = append(input.missing, f.Inspections[name].Missing...)
+				input.missing = slices.Concat(input.missing, f.Inspections[name].Missing, f.Published[name].Missing)
 			}
 			// Stdin or a program cannot check the input that the role read as another kind of tap.
 			old := f.Old.Roles[name]

@@ -56,7 +56,7 @@ func (f Facts) decideUpdate() Verdict {
 		return p.Endless() || !p.Traits(name).Sink.Upserts || !f.Inspections[name].HasRows
 	})
 	for i, note := range v.Notes {
-		v.Notes[i] = strings.Replace(note, "--from-start", "the update", 1)
+		v.Notes[i] = strings.Replace(strings.Replace(note, "--from-start", "the update", 1), " as NAME.1", " as .NAME.1", 1)
 	}
 	return f.applyDeletedKeys(v)
 }

@@ -113,3 +113,17 @@ func (v *Verdict) warnOfDeleted(tap string, deleted, outputs []string) {
 	v.Notes = append(v.Notes, warning)
 	v.Provenance.WarnedOfDeleted = append(slices.Clip(v.Provenance.WarnedOfDeleted), tap)
 }
+
+// CheckPublishedInput returns why an unfinished update must not replace the published output, or "". published is
+// Facts.Published.
+func CheckPublishedInput(p *plan.Plan, published map[string]connector.Inspection) string {
+	for _, name := range p.Roles() {
+		for _, tap := range tapsOf(p, name) {
+			if deleted := published[tap].Changes.Deleted; len(deleted) > 0 && storesOutput(p, name) && !keepsOwnOutputs(p, tap) {
+				return "the unfinished update would replace the last good output by one that lacks the deleted input " + formatSorted(deleted) +
+					": restore that input, or to accept the loss, use --from-start instead of --update"
+			}
+		}
+	}
+	return ""
+}

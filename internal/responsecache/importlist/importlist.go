@@ -27,6 +27,8 @@ type Report struct {
 	Modules []Module `json:"modules,omitempty"` // in the order of loading; an edit may make a path occur twice
 	// IsLoaded means that the load which a Reply has requested is complete, and that its modules are all reported.
 	IsLoaded bool `json:"is_loaded,omitempty"`
+	// LoadError says why the load has failed, if a Reply had IsLoadCheck. Only one report of a node has it.
+	LoadError string `json:"load_error,omitempty"`
 	// Fingerprint is that of the role on the node. It is zero until the node needs a stored response.
 	Fingerprint [16]byte `json:"fingerprint,omitzero"`
 	// Namespace is where the node stores responses since an edit during the run. It is zero if there was none.
@@ -40,6 +42,8 @@ type Reply struct {
 	Conflict string `json:"conflict,omitempty"`
 	// NeedsLoad means that the directory has results whose modules are unknown.
 	NeedsLoad bool `json:"needs_load,omitempty"`
+	// IsLoadCheck means that the only purpose of the run is to find out whether the function loads.
+	IsLoadCheck bool `json:"is_load_check,omitempty"`
 }
 
 // A Reporter sends the reports of one role. It blocks while the directory is unreachable or its disk is full.

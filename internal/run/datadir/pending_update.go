@@ -22,9 +22,13 @@ type PendingUpdate struct {
 	Redo responsecache.Redo `json:"redo,omitzero"`
 	// Tables lists the sinks with upsert whose tables had rows when the update started over, and may keep some of those.
 	Tables []string `json:"tables,omitempty"`
+	// Rebuild is nil unless the update has started over, and has yet to publish its output.
+	Rebuild *Rebuild `json:"rebuild,omitempty"`
 }
 
-func (u PendingUpdate) isEmpty() bool { return u.Redo.IsEmpty() && len(u.Tables) == 0 }
+func (u PendingUpdate) isEmpty() bool {
+	return u.Redo.IsEmpty() && len(u.Tables) == 0 && u.Rebuild == nil
+}
 
 // encode returns the content of pendingUpdateFile, or of a reset marker.
 func (u PendingUpdate) encode() []byte {

@@ -190,7 +190,12 @@ func (d *Dir) writtenFiles(role string) (connector.WrittenFiles, error) {
 	for i := range max(d.plan.File().Roles[role].Nodes, 1) {
 		nodes = append(nodes, fmt.Sprint(role, "-", i+1))
 	}
-	return kinds.InspectWrittenFiles(d.plan.File().Roles[role].Sink, d.plan.File().Pipeline.Name, configkey.SortedUnique(nodes))
+	pending, err := d.PendingUpdate()
+	if err != nil {
+		return connector.WrittenFiles{}, err
+	}
+	isStaged := slices.Contains(d.StagedSinks(pending.Rebuild), role)
+	return kinds.InspectWrittenFiles(d.plan.File().Roles[role].Sink, d.plan.File().Pipeline.Name, configkey.SortedUnique(nodes), isStaged)
 }
 
 // A ResultReport is what EndResults has to tell the user.

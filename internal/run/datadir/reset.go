@@ -52,7 +52,8 @@ var (
 	}
 	// topFilesToKeep lists the files of weir at the top level that survive a reset. Any other file that remains there is
 	// reported to the user as unknown.
-	topFilesToKeep = []string{"secret", "pipeline.json", resetMarkerFile, pendingUpdateFile, keptLettersFile, cachestore.DirName, filetable.DirName}
+	topFilesToKeep = []string{"secret", "pipeline.json", resetMarkerFile, pendingUpdateFile, keptLettersFile, cachestore.DirName, filetable.DirName,
+		publishedDir, LoadCheckDir}
 )
 
 // ResetPending reports whether an earlier run stopped in the middle of --from-start.

@@ -34,6 +34,13 @@ func (d *Dir) Decide(request rerun.Request, responses rerun.StoredResponses, rep
 	if d.Path == "" && !request.FromStart {
 		return rerun.Verdict{}, nil
 	}
+	published, err := d.InspectPublishedInput()
+	if err != nil && !request.FromStart {
+		return rerun.Verdict{}, err
+	}
+	if rejection := rerun.CheckPublishedInput(d.plan, published); rejection != "" && !request.FromStart {
+		return rerun.Verdict{Action: rerun.Reject, Refusal: rejection}, nil
+	}
 	if d.ResetPending() { // The run that began the reset has passed the checks.
 		request = rerun.Request{FromStart: true, AllowDuplicates: true, AllowPartial: true}
 	}
@@ -45,6 +52,7 @@ func (d *Dir) Decide(request rerun.Request, responses rerun.StoredResponses, rep
 		return rerun.Verdict{}, err
 	}
 	facts := rerun.Facts{Request: request, Old: *cmp.Or(prev.Basis, new(rerun.Fingerprint)), Progress: prev.roleProgress(), Responses: responses}
+	facts.Published = published
 	p := d.plan
 	if !request.FromStart {
 		p = d.planWithPreviousFraming(prev)

@@ -221,6 +221,9 @@ func (d *Dir) BeginRun(verdict rerun.Verdict) error {
 // AllFailed reports whether every line failed in the most recent run that had any input.
 func (d *Dir) AllFailed() bool { return d.previous.AllFailed }
 
+// HasSuspectResults reports whether an earlier run has left results that only a start over can make good.
+func (d *Dir) HasSuspectResults() bool { return d.previous.failure() != "" }
+
 // PartlySucceeded reports whether this run continues one that was stopped after lines were written.
 func (d *Dir) PartlySucceeded() bool { return d.previous.PartlySucceeded }
 

@@ -1,6 +1,7 @@
 package session
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -94,10 +95,10 @@ func (s *Session) withStartOverCaveats(err error) error {
 //     output files. The files are locked.
 //  2. Mark the data directory as being reset.
 //  3. Reset the offsets that are stored on servers, such as Kafka brokers.
-//  4. Reset the output files.
+//  4. Reset the output files, except those that a rebuild replaces at its end.
 //  5. Clear the data directory, and remove the mark.
 func (s *Session) startOver(verdict rerun.Verdict) error {
-	if !s.FromStart {
+	if !s.FromStart && s.pending.Rebuild == nil {
 		// s.Verb is the running subcommand, and its Notify prints a message for the user.
 		s.Verb.Notify("the last run was stopped in the middle of --from-start, so this one starts over")
 	}
@@ -108,13 +109,22 @@ func (s *Session) startOver(verdict rerun.Verdict) error {
 			return err
 		}
 	}
-	external, err := assemble.OpenExternalState(s.Plan, s.nodeIDsForRole)
+	if err := s.lockPublishedOutputs(); err != nil {
+		return err
+	}
+	env := assemble.Env{HeldSinks: s.Dir.StagedSinks(s.pending.Rebuild), HidesCopies: s.Update || s.pending.Rebuild != nil}
+	external, err := assemble.OpenExternalState(s.Plan, env, func(role string) []string { return s.nodesOfOutput(role, s.previousRebuild) })
 	if err != nil {
 		return err
 	}
 	defer external.Close()
 	// If the pipeline was renamed, make the sinks treat what it wrote under its old name as their own, so that it is reset too.
-	external.ClaimPreviousOutput(s.Dir.PreviousPipelineName())
+	external.ClaimPreviousOutput(cmp.Or(s.previousRebuild, &datadir.Rebuild{Pipeline: s.Dir.PreviousPipelineName()}).Pipeline)
+	if s.pending.Rebuild != nil && s.previousRebuild == nil {
+		if err := s.Dir.SavePublishedProgress(); err != nil {
+			return err
+		}
+	}
 	removeMark, err := s.Dir.BeginReset(s.pending)
 	if err != nil {
 		return err
@@ -129,6 +139,9 @@ func (s *Session) startOver(verdict rerun.Verdict) error {
 		return err
 	}
 	if err := external.ResetFiles(ctx, verdict.KeepOutput, notify); err != nil {
+		return err
+	}
+	if err := s.discardStaging(); err != nil {
 		return err
 	}
 	if !verdict.LacksInput {
@@ -147,6 +160,11 @@ func (s *Session) startOver(verdict rerun.Verdict) error {
 	result, err := s.Dir.FinishReset(keepsAllLetters)
 	if err != nil {
 		return err
+	}
+	if s.pending.Rebuild == nil {
+		if err := s.Dir.RemoveRebuildFiles(); err != nil {
+			return err
+		}
 	}
 	if result.Nodes > 0 { // the number of nodes whose positions and state were deleted
 		notify(fmt.Sprintf("deleted the read positions and state in data directory %q", s.DataDir))

@@ -95,7 +95,7 @@ func (s *Session) startStoredNodes(ctx context.Context, group *errgroup.Group, r
 		if len(nodes) > 0 {
 			cfg.Join = []string{nodes[0].Addr()}
 		}
-		env := assemble.Env{Node: cfg.ID, DataDir: cfg.DataDir, RunDir: s.DataDir, Funcs: s.Funcs}
+		env := assemble.Env{Node: cfg.ID, DataDir: cfg.DataDir, RunDir: s.DataDir, Funcs: s.Funcs, HeldSinks: s.Dir.StagedSinks(s.previousRebuild)}
 		for _, name := range roles {
 			if !slices.Contains(s.nodeIDsForRole(name), id) {
 				continue

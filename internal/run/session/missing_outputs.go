@@ -53,7 +53,7 @@ func (s *Session) namingSinks() (sinks []string) {
 		sinks = append(sinks, s.namingSinksOf(tap)...)
 	}
 	for _, name := range s.Plan.Roles() {
-		if s.Update && kinds.SinkUpdate(s.Plan.File().Roles[name].Sink) == connector.OutputNamed {
+		if (s.Update || s.hasPublished) && kinds.SinkUpdate(s.Plan.File().Roles[name].Sink) == connector.OutputNamed {
 			sinks = append(sinks, name)
 		}
 	}
@@ -71,7 +71,7 @@ func (s *Session) applyFileTable(stats *RunStats) error {
 		s.Verb.Notify("warning: cannot drop the dead letters of older versions of files: " + err.Error())
 	}
 	stats.DeadLetters = max(0, stats.DeadLetters-dropped)
-	removesStale := s.outcome.Complete && (s.Update || !s.pending.Redo.IsEmpty())
+	removesStale := s.outcome.Complete && s.pending.Rebuild == nil && (s.Update || s.hasPublished || !s.pending.Redo.IsEmpty())
 	if isComplete := s.Dir.Again && stats.State == "finished"; !isComplete && !s.Plan.Endless() && !removesStale {
 		return nil
 	}

@@ -11,7 +11,9 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"os"
+	"slices"
 	"sync/atomic"
 	"time"
 
@@ -76,6 +78,8 @@ type Config struct {
 	Job func(context.Context) error
 	// FindSecret returns the secret of the run's cluster. With a data directory, the secret is stored there.
 	FindSecret func(*datadir.Dir) ([]byte, error)
+	// WithTarget calls check with a target on which the plan's functions can run.
+	WithTarget func(check LoadCheck) error
 }
 
 // Session is one invocation of `weir run` or `weir up`. Call Open, then one of RunInProcess, RunInChildProcesses and
@@ -95,6 +99,12 @@ type Session struct {
 	tooManyDead atomic.Bool        // a status has exceeded --max-dead
 
 	pending datadir.PendingUpdate // what an update has left to the end of the input
+	// previousRebuild is the pending.Rebuild that the last run has left.
+	previousRebuild *datadir.Rebuild
+	// heldSinks is assemble.Env.HeldSinks, and outputLocks are the locks on the published output of those that are staged.
+	heldSinks    []string
+	outputLocks  []io.Closer
+	hasPublished bool // this run has ended a rebuild
 	// keepsDeletedOutputs is set if the update leaves the outputs of deleted files in place, as `deleted: keep` demands.
 	keepsDeletedOutputs bool
 
@@ -127,23 +137,35 @@ func Open(cfg Config) (s *Session, err error) {
 	if err := s.Dir.Lock(); err != nil {
 		return nil, err
 	}
+	if err := s.Dir.FinishPublication(); err != nil {
+		s.Dir.Unlock()
+		return nil, err
+	}
 	verdict, err := s.decide()
 	s.prevRowKeys = s.rowKeysBeforeReset()
 	var hasNewRedo bool
 	if err == nil {
 		hasNewRedo, err = s.planPendingUpdate(verdict)
 	}
+	if err == nil && s.Update && verdict.Action == rerun.StartOver && !s.Dir.ResetPending() {
+		err = s.checkFunctionsLoad()
+	}
 	if err == nil {
 		err = s.markReplacedLetters(verdict.Replaced)
 	}
 	if err == nil && verdict.Action == rerun.StartOver {
 		err = s.startOver(verdict)
+	} else if err == nil {
+		err = s.lockPublishedOutputs()
 	}
 	if err == nil {
 		err = s.withStartOverCaveats(s.Dir.TransferPositions(cfg.Nodes))
 	}
 	if err == nil {
 		err = s.withStartOverCaveats(cmp.Or(s.Dir.CheckShardStores(cfg.Nodes), s.Dir.CheckNodes(cfg.Nodes)))
+	}
+	if err == nil {
+		err = s.holdOutputs()
 	}
 	if err == nil {
 		err = s.beginUpdate(verdict, hasNewRedo)
@@ -174,7 +196,7 @@ func Open(cfg Config) (s *Session, err error) {
 		err = s.openLimit()
 	}
 	if err != nil {
-		s.Dir.Unlock()
+		s.unlock()
 		return nil, err
 	}
 	s.Plan = s.Dir.Plan()
@@ -191,7 +213,7 @@ func Open(cfg Config) (s *Session, err error) {
 // Close saves the state for the next run, and unlocks the data directory. It takes the error of the run, and returns
 // the error that the subcommand should report.
 func (s *Session) Close(err error) error {
-	defer s.Dir.Unlock()
+	defer s.unlock()
 	s.Dir.RecordShardStores()
 	err = s.translateDeadLimit(s.saveResumeState(err))
 	// A role's error has lost its code on the way through the Raft log.
@@ -251,6 +273,9 @@ func (s *Session) checkStatus(st api.Status, procs supervisor.ProcessInfo) error
 
 // finishRun prints the summary and the warnings of a run whose nodes have all stopped, and returns the run's error.
 func (s *Session) finishRun(out supervisor.Outcome) error {
+	if s.DataDir == "" {
+		out.Err = cmp.Or(out.Err, s.settleHeldOutputs(out.Err == nil))
+	}
 	out.Err = cmp.Or(out.Err, s.checkSinksDelivered())
 	if out.Last != nil {
 		s.outcome.Status = *out.Last
@@ -260,6 +285,11 @@ func (s *Session) finishRun(out supervisor.Outcome) error {
 	s.observeDeadLetters(s.outcome.Status)
 	st, stats := s.outcome.Status, s.finalStats(out)
 	replayErr := s.replay.finish(&stats, s.Verb.Notify)
+	p := runmonitor.PipelineOf(st, s.Name)
+	// The run fails if the taps have skipped files that they could not read.
+	unreadErr := node.Unreadable(p)
+	s.outcome.AllFailed = s.hasAllFailed(st, stats)
+	publishErr := s.endRebuild(s.outcome.Complete && unreadErr == nil && !s.outcome.AllFailed && !s.Dir.HasSuspectResults())
 	fileTableErr := s.applyFileTable(&stats)
 	var importsErr error
 	if s.DataDir != "" { // The directory also knows of different versions on different nodes.
@@ -270,30 +300,33 @@ func (s *Session) finishRun(out supervisor.Outcome) error {
 	if summaryErr != nil {
 		return summaryErr
 	}
-	p := runmonitor.PipelineOf(st, s.Name)
-	// The run fails if the taps have skipped files that they could not read.
-	unreadErr := node.Unreadable(p)
 	if unreadErr != nil && s.DataDir != "" {
 		unreadErr = fmt.Errorf("%w, and the next run with --data-dir %s reads the input that you fix", unreadErr, s.DataDir)
 	}
-	// A run without new input also counts as failed if all lines of the previous run failed and are still dead letters.
-	onlyOldDeadLetters := stats.LinesIn == 0 && stats.LinesOut == 0 && stats.DeadLetters > 0
-	// The number of failed lines may be lower than the number read, because blank lines are skipped, and a filter or an
-	// aggregate may be upstream. So also check whether every path to a sink passes through a failing role.
-	allFailedNow := allLinesFailed(st, s.Name) || s.Plan.AllPathsPassThrough(p.FailingRoles)
-	s.outcome.AllFailed = s.Dir.AllFailed() && onlyOldDeadLetters || allFailedNow && !s.Dir.PartlySucceeded()
 	var allFailedErr error
 	if s.Job == nil && s.outcome.AllFailed {
 		allFailedErr = exitcode.Errorf(exitcode.Data, "every line has failed: weir dead list --data-dir %s shows why", s.DataDir)
 	}
 	var staleRowsErr, updateErr error
-	if s.outcome.Complete {
+	if s.outcome.Complete && s.pending.Rebuild == nil {
 		s.warnStaleOutputs(s.prevOutputs)
+	}
+	if s.outcome.Complete {
 		staleRowsErr = s.checkStaleRows(st)
 		updateErr = s.finishUpdate()
 	}
-	return cmp.Or(out.Err, s.checkSchemaMismatches(p), replayErr, importsErr, unreadErr, allFailedErr, staleRowsErr,
+	return cmp.Or(out.Err, publishErr, s.checkSchemaMismatches(p), replayErr, importsErr, unreadErr, allFailedErr, staleRowsErr,
 		fileTableErr, resultsErr, updateErr, s.reportLimit(), s.checkFailOnDead(st))
+}
+
+// hasAllFailed reports whether every line has become a dead letter.
+func (s *Session) hasAllFailed(st api.Status, stats RunStats) bool {
+	// A run without new input also counts as failed if all lines of the previous run failed and are still dead letters.
+	onlyOldDeadLetters := stats.LinesIn == 0 && stats.LinesOut == 0 && stats.DeadLetters > 0
+	// The number of failed lines may be lower than the number read, because blank lines are skipped, and a filter or an
+	// aggregate may be upstream. So also check whether every path to a sink passes through a failing role.
+	allFailedNow := allLinesFailed(st, s.Name) || s.Plan.AllPathsPassThrough(runmonitor.PipelineOf(st, s.Name).FailingRoles)
+	return s.Dir.AllFailed() && onlyOldDeadLetters || allFailedNow && !s.Dir.PartlySucceeded()
 }
 
 // finalStats returns the statistics of a run that has ended.
@@ -320,7 +353,7 @@ func (s *Session) finalStats(out supervisor.Outcome) RunStats {
 func (s *Session) checkSinksDelivered() error {
 	for _, name := range s.Plan.Roles() {
 		check := kinds.SinkTraits(s.Plan.File().Roles[name].Sink).Delivered
-		if check == nil {
+		if check == nil || s.DataDir != "" && slices.Contains(s.heldSinks, name) { // Publishing checks the staged files.
 			continue
 		}
 		for _, n := range s.Nodes {

@@ -28,7 +28,7 @@ import (
 func (s *Session) RunInProcess(ctx context.Context, cfg run.Config) error {
 	cfg.Plan = s.Plan
 	cfg.Adapt = s.limit.attachQuota // gives each role its quota for --limit
-	cfg.Env.RunDir, cfg.Env.AllowDuplicates = s.DataDir, s.AllowDuplicates
+	cfg.Env.RunDir, cfg.Env.AllowDuplicates, cfg.Env.HeldSinks = s.DataDir, s.AllowDuplicates, s.heldSinks
 	nodeCfg := &cfg.Node
 	nodeCfg.MaxDead = s.MaxDead
 	nodeCfg.AnswersDir = cachestore.DirPath(s.DataDir) // the directory of the response cache and the output journals
@@ -139,6 +139,9 @@ func (s *Session) RunInChildProcesses(ctx context.Context, target run.LocalProce
 	target.Nodes = s.nodesWithOldVoters()
 	target.Args = append(slices.Clip(target.Args), fmt.Sprint("--tap-limit=", s.Limit), fmt.Sprint("--records-in-flight=", s.limit.inFlight))
 	target.Args = append(target.Args, fmt.Sprint("--allow-duplicates=", s.AllowDuplicates))
+	for _, sink := range s.heldSinks {
+		target.Args = append(target.Args, "--held-sinks="+sink)
+	}
 	target.Secret = hex.EncodeToString(s.secret)
 	target.Socket, target.DataDir = s.Socket, s.DataDir
 	target.Task = s.jobWithFinalCount() // runs the job of --submit, if there is one

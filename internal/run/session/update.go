@@ -65,6 +65,9 @@ func (s *Session) planPendingUpdate(verdict rerun.Verdict) (hasChanged bool, err
 	if verdict.Action == rerun.StartOver && !s.Dir.ResetPending() {
 		s.pending.Tables = verdict.UpsertTables
 	}
+	if s.previousRebuild = s.pending.Rebuild; verdict.Action == rerun.StartOver {
+		s.pending.Rebuild = s.planRebuild(verdict, s.previousRebuild)
+	}
 	return hasChanged, nil
 }
 

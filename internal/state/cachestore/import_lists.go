@@ -50,6 +50,9 @@ type RoleImports struct {
 	// Namespace has the responses of that run, whose nodes must have one of the Fingerprints. It is zero without remember.
 	Namespace    Namespace   `json:"namespace,omitzero"`
 	Fingerprints []Namespace `json:"fingerprints,omitempty"`
+	// IsLoadCheck is that of importlist.Reply. LoadErrors then has an entry for each node on which the function did not load.
+	IsLoadCheck bool     `json:"is_load_check,omitempty"`
+	LoadErrors  []string `json:"load_errors,omitempty"`
 }
 
 // NamespaceImports lists the modules on which the responses in a namespace may depend.
@@ -88,7 +91,13 @@ func (lists *ImportLists) apply(roleName string, report importlist.Report) (repl
 	}
 	role.Changed = slices.Compact(slices.Sorted(slices.Values(append(role.Changed, role.add(report.Modules)...))))
 	role.NeedsLoad = role.NeedsLoad && !report.IsLoaded
+	if role.IsLoadCheck && report.LoadError != "" {
+		role.LoadErrors = append(role.LoadErrors, report.LoadError)
+	}
 	lists.Roles[roleName] = role
+	if role.IsLoadCheck {
+		return importlist.Reply{NeedsLoad: role.NeedsLoad, IsLoadCheck: true}
+	}
 
 	hasOtherFingerprint := report.Fingerprint != [16]byte{} && !slices.Contains(role.Fingerprints, report.Fingerprint)
 	switch {

@@ -52,6 +52,7 @@ type ImportTracker struct {
 	replied                  chan struct{} // closed and replaced when reportedChanges or err changes
 	conflict                 string        // the first Reply.Conflict for next.Namespace
 	isLoading                bool          // the load that the directory has requested is in progress
+	isLoadCheck              bool          // importlist.Reply.IsLoadCheck
 	err                      error         // why nothing more can be reported
 }
 
@@ -225,7 +226,7 @@ func (t *ImportTracker) awaitReportDue(ctx context.Context) error {
 func (t *ImportTracker) sendReport(ctx context.Context, mayLoad bool) (mustLoad bool, _ error) {
 	t.mu.Lock()
 	reporter, report, changes, isReported := t.reporter, t.next, t.changes, t.reportedChanges == t.changes
-	t.next.Modules = nil
+	t.next.Modules, t.next.LoadError = nil, ""
 	t.mu.Unlock()
 	if isReported {
 		return false, nil
@@ -239,7 +240,7 @@ func (t *ImportTracker) sendReport(ctx context.Context, mayLoad bool) (mustLoad 
 	if report.Namespace == t.next.Namespace {
 		t.conflict = cmp.Or(t.conflict, reply.Conflict)
 	}
-	mustLoad = mayLoad && reply.NeedsLoad
+	mustLoad, t.isLoadCheck = mayLoad && reply.NeedsLoad, reply.IsLoadCheck
 	t.reportedChanges, t.isLoading = changes, reply.NeedsLoad && (t.isLoading || mustLoad)
 	t.wakeWaitersLocked()
 	return mustLoad, nil
@@ -248,13 +249,18 @@ func (t *ImportTracker) sendReport(ctx context.Context, mayLoad bool) (mustLoad 
 // finishLoad records the result of the requested load. A failure is left to the records that need a call, because stored
 // responses are useful even where the function cannot run.
 func (t *ImportTracker) finishLoad(ctx context.Context, err error) {
-	if err != nil && ctx.Err() == nil {
-		t.log.Warn("cannot tell which modules the function imports, so an edit of one may go unnoticed", "err", err)
-	}
+	hasFailed := err != nil && ctx.Err() == nil
 	t.mu.Lock()
-	defer t.mu.Unlock()
+	isLoadCheck := t.isLoadCheck
+	if hasFailed && isLoadCheck {
+		t.next.LoadError = err.Error()
+	}
 	t.isLoading, t.next.IsLoaded = false, err == nil
 	t.changes++
+	t.mu.Unlock()
+	if hasFailed && !isLoadCheck {
+		t.log.Warn("cannot tell which modules the function imports, so an edit of one may go unnoticed", "err", err)
+	}
 	wait.Notify(t.syncStarted)
 }
 

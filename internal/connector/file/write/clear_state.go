@@ -108,18 +108,18 @@ func (s *fileSink) reset(_ context.Context, keepOutput bool, report func(string)
 	case ownedFrom == length && !willReplace:
 		report("leaves the text of " + s.cfg.Path + ", which it has not written")
 	case s.cfg.upstream.Fleeting && ownedFrom != length: // Fleeting: a tap cannot replay its input.
-		err = renameToBackup(s.cfg.Path, bytesToRestore(ownedFrom, willReplace), reasonNotReplayable, report)
+		err = renameToBackup(s.cfg.Path, bytesToRestore(ownedFrom, willReplace), reasonNotReplayable, s.cfg.hidesCopies, report)
 	case keepOutput:
-		err = renameToBackup(s.cfg.Path, bytesToRestore(ownedFrom, willReplace), reasonInputMissing, report)
+		err = renameToBackup(s.cfg.Path, bytesToRestore(ownedFrom, willReplace), reasonInputMissing, s.cfg.hidesCopies, report)
 	// The sink owns the entire file, or has no record of ownership and would replace the file in a first run too.
 	case ownedFrom == 0, !hasMetadata && !s.cfg.Append:
 		report("empties " + s.cfg.Path)
 		err = errors.Join(s.f.Truncate(0), s.f.Sync())
 	case ownedFrom == mixedOwnership:
-		err = renameToBackup(s.cfg.Path, 0, reasonMixedOwnership, report)
+		err = renameToBackup(s.cfg.Path, 0, reasonMixedOwnership, false, report)
 	default:
 		if err = truncateOwnText(s.cfg.Path, ownedFrom, report); err == nil && willReplace {
-			err = renameToBackup(s.cfg.Path, 0, reasonNoLongerAppends, report)
+			err = renameToBackup(s.cfg.Path, 0, reasonNoLongerAppends, false, report)
 		}
 	}
 	if err = cmp.Or(err, removeDurably(s.journal.path)); err != nil {
@@ -270,7 +270,7 @@ func (l *writtenFileList) clearOutputs(series fileseries.Series, statePath strin
 			continue
 		}
 		if reason := l.reasonToPreserve(ownedFrom, willReplace, keepOutput); reason != "" {
-			err = renameToBackup(path, bytesToRestore(ownedFrom, willReplace), reason, report)
+			err = renameToBackup(path, bytesToRestore(ownedFrom, willReplace), reason, l.hidesCopies && keepOutput, report)
 			continue
 		}
 		if ownedFrom > 0 {
@@ -338,13 +338,10 @@ func bytesToRestore(ownedFrom int64, willReplace bool) int64 {
 	return max(ownedFrom, 0)
 }
 
-// renameToBackup renames a file to PATH.N, with the first free N. It then copies the first restoreBytes bytes, if any,
+// renameToBackup renames a file to its backupPath. It then copies the first restoreBytes bytes, if any,
 // back to the original path.
-func renameToBackup(path string, restoreBytes int64, reason string, report func(string)) error {
-	backup := path + ".1"
-	for i := 2; (osDisk{}).Exists(backup); i++ {
-		backup = fmt.Sprintf("%s.%d", path, i)
-	}
+func renameToBackup(path string, restoreBytes int64, reason string, isHidden bool, report func(string)) error {
+	backup := backupPath(path, isHidden, osDisk{}.Exists)
 	report(fmt.Sprintf("renames %s to %s, since %s", path, backup, reason))
 	if err := atomicfile.Rename(path, backup, true); err != nil || restoreBytes == 0 { // true: sync the directory
 		return err

@@ -41,6 +41,9 @@ type FileConfig struct {
 	// would then lose records that are not read again.
 	upstream connector.UpstreamTaps
 	pipeline string
+	// published and hidesCopies are connector.SinkEnv.PublishedName and HidesCopies.
+	published   string
+	hidesCopies bool
 }
 
 // OpenFile returns a sink for the file at cfg.Path, which it creates if necessary. The file is locked until Close, so a
@@ -138,7 +141,7 @@ func (s *fileSink) openAndLock() error {
 
 // Path returns the file's path. The node records the paths that a run has started to write, and so can tell Begin whether
 // the run is fresh.
-func (s *fileSink) Path() string { return s.cfg.Path }
+func (s *fileSink) Path() string { return cmp.Or(s.cfg.published, s.cfg.Path) }
 
 // Begin prepares the file for a run of its pipeline. A fresh run replaces, renames or appends to the existing content,
 // depending on the configuration. A run that resumes after its node has restarted continues after the last acked

@@ -16,6 +16,17 @@ import (
 	"weir/internal/connector/fileseries"
 )
 
+// Inspect describes the files of the output.
+func (o Output) Inspect() (connector.WrittenFiles, error) {
+	switch {
+	case o.isPartitioned():
+		return InspectPartitioned(o.Template, o.Pipeline)
+	case o.isRotating():
+		return InspectSeries(o.Template, o.Pipeline)
+	}
+	return InspectFile(o.Template)
+}
+
 // InspectFile describes the output of a sink with a single file.
 func InspectFile(path string) (written connector.WrittenFiles, _ error) {
 	info, statErr := os.Stat(path)

@@ -111,7 +111,7 @@ func (s *partitionedFileSink) acquireLock() (err error) {
 }
 
 // Path returns the path template, with its placeholders.
-func (s *partitionedFileSink) Path() string { return s.cfg.Template }
+func (s *partitionedFileSink) Path() string { return cmp.Or(s.cfg.PublishedName, s.cfg.Template) }
 
 // Begin recovers the files after any earlier crash. A fresh run, which starts from the beginning instead of resuming,
 // also discards the dedup sets, by which redelivered records are recognized.

@@ -127,8 +127,11 @@ func (s *partitionedFileSink) finalizeOutputs(ctx context.Context) error {
 	if err := s.recoverOutputs(ctx); err != nil {
 		return err
 	}
-	if s.hasFailed && s.keepsPreviousFiles() && s.hasPreviousFile() {
+	switch isReplacing := s.keepsPreviousFiles() && s.hasPreviousFile(); {
+	case isReplacing && s.hasFailed:
 		return s.discardHidden()
+	case isReplacing && s.cfg.IsHeld: // Only the run knows whether it was interrupted, and it closes the sink once more.
+		return nil
 	}
 	if err := s.publishHidden(); err != nil {
 		return err

@@ -33,6 +33,7 @@ type SeriesConfig struct {
 	bootID       string          // identifies the machine's current boot; a change means that unsynced writes may be lost
 	pipelineInfo sinkRemovalInfo // the pipeline that the written files belong to; set by SeriesConfigFor
 	zone         fileseries.Zone // the time zone of {date} and of the rotation periods; set by SeriesConfigFor
+	published    string          // connector.SinkEnv.PublishedName
 }
 
 // OpenSeries returns a sink that writes rotating files, and locks the series until Close. The sink creates directories
@@ -50,9 +51,9 @@ func OpenSeries(cfg SeriesConfig) (stream.Sink, error) {
 		cfg.disk = osDisk{}
 		cfg.bootID = platform.BootID()
 	}
-	s := &rotatingSink{template: cfg.Path, disk: cfg.disk, maxFileBytes: cmp.Or(cfg.Size, math.MaxInt64)}
+	s := &rotatingSink{template: cfg.Path, published: cfg.published, disk: cfg.disk, maxFileBytes: cmp.Or(cfg.Size, math.MaxInt64)}
 	s.dir, s.series = fullSeries.Split()
-	s.hiddenPrefix = filepath.Join(s.dir, "."+strings.ReplaceAll(s.series.Name, "/", "%"))
+	s.hiddenPrefix = filepath.Join(s.dir, seriesPrefix(s.series))
 	s.current = newFileSink(FileConfig{Path: cfg.Path, Header: cfg.Header, Disk: cfg.disk, Log: cfg.Log, bootID: cfg.bootID})
 	s.writtenFiles = newWrittenFileList(cfg.disk, s.dir, s.series.Name, cfg.pipelineInfo)
 	s.current.ownedByRotatingSink = true
@@ -61,6 +62,11 @@ func OpenSeries(cfg SeriesConfig) (stream.Sink, error) {
 		return nil, err
 	}
 	return s, nil
+}
+
+// seriesPrefix returns how the names of a rotating sink's journal, lock file and staged files start.
+func seriesPrefix(series fileseries.Series) string {
+	return "." + strings.ReplaceAll(series.Name, "/", "%")
 }
 
 // rotatingSink writes to one file at a time, and starts the next one when a size or time limit is reached. Like
@@ -72,6 +78,7 @@ func OpenSeries(cfg SeriesConfig) (stream.Sink, error) {
 // commits the staged files in the journal, and finally renames them to their final names, which publishes them.
 type rotatingSink struct {
 	template     string            // the path with its placeholders
+	published    string            // SeriesConfig.published
 	dir          string            // the directory that contains all files
 	series       fileseries.Series // the template, relative to dir
 	hiddenPrefix string            // the common prefix of the paths of the journal, the lock file and the staged files
@@ -132,7 +139,7 @@ func lockSeries(disk diskWithDirs, hiddenPrefix, template string) (File, error) 
 }
 
 // Path returns the path template, with its placeholders.
-func (s *rotatingSink) Path() string { return s.template }
+func (s *rotatingSink) Path() string { return cmp.Or(s.published, s.template) }
 
 // Begin recovers from the previous process. It truncates the file that was left open to the size that the journal has
 // recorded, and finalizes that file. A fresh run, which starts from the beginning instead of resuming, also discards the

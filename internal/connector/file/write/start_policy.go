@@ -41,7 +41,10 @@ func chooseStartPolicy(cfg FileConfig, isFreshRun, hasContent bool) startPolicy 
 // FileConfigFor returns the configuration of a pipeline's sink that writes a single file.
 func FileConfigFor(path string, env connector.SinkEnv) FileConfig {
 	// env.Feed describes where the taps that feed the sink start reading.
-	return FileConfig{Path: path, Append: env.Append, Keep: env.Keep, Header: env.Header, Log: env.Log, upstream: env.Feed, pipeline: env.Pipeline}
+	return FileConfig{
+		Path: path, Append: env.Append, Keep: env.Keep, Header: env.Header, Log: env.Log,
+		upstream: env.Feed, pipeline: env.Pipeline, published: env.PublishedName, hidesCopies: env.HidesCopies,
+	}
 }
 
 // SeriesConfigFor returns the configuration of a pipeline's sink that writes rotating files.
@@ -50,5 +53,6 @@ func SeriesConfigFor(path string, env connector.SinkEnv) SeriesConfig {
 		// A later run with --from-start deletes the pipeline's output. owner tells it which pipeline wrote these files, and
 		// whether deleting them is safe. zone is the time zone of the dates in the files' names.
 		Path: path, Size: env.Rotate.Size, Every: env.Rotate.Every, Header: env.Header, Log: env.Log, pipelineInfo: newSinkRemovalInfo(env), zone: env.NameZone(),
+		published: env.PublishedName,
 	}
 }

@@ -51,11 +51,12 @@ type sinkRemovalInfo struct {
 	previousPipeline string // the pipeline's name before it was renamed, if it was
 	appendMode       bool   // the sink has `append: true`, so other processes may have appended to its files too
 	notReplayable    bool   // a tap cannot replay its input, so the output may be the only copy
+	hidesCopies      bool   // connector.SinkEnv.HidesCopies
 }
 
 func newSinkRemovalInfo(env connector.SinkEnv) sinkRemovalInfo {
 	// env.Feed describes the taps upstream of the sink. Its field Fleeting is set if one of them cannot replay its input.
-	return sinkRemovalInfo{pipeline: env.Pipeline, appendMode: env.Append, notReplayable: env.Feed.Fleeting}
+	return sinkRemovalInfo{pipeline: env.Pipeline, appendMode: env.Append, notReplayable: env.Feed.Fleeting, hidesCopies: env.HidesCopies}
 }
 
 // fileOwnership records from which offset on a file holds the text of a pipeline.
@@ -69,8 +70,12 @@ func newWrittenFileList(disk diskWithDirs, dir, template string, sinkInfo sinkRe
 	if _, isOSDisk := disk.(osDisk); !isOSDisk {
 		return writtenFileList{}
 	}
-	return writtenFileList{sinkRemovalInfo: sinkInfo, dir: dir, path: filepath.Join(dir, fmt.Sprintf(".weir.%016x.made", xxh3.HashString(template))),
+	return writtenFileList{sinkRemovalInfo: sinkInfo, dir: dir, path: filepath.Join(dir, writtenFileListName(template)),
 		compactAtBytes: minListCompactBytes}
+}
+
+func writtenFileListName(template string) string {
+	return fmt.Sprintf(".weir.%016x.made", xxh3.HashString(template))
 }
 
 // createIfMissing creates the list unless it exists. Releases up to 0.4.0 kept no list, so the sink may have written

@@ -1,0 +1,343 @@
+package write
+
+// An update that starts over must not harm the output of the last good run, so it builds the new output beside the old:
+//
+//  1. PrepareStaging creates a hidden directory next to the sink's files.
+//  2. The unchanged sink writes there, under StagedTemplate, in as many runs as it takes.
+//  3. PlanPublication lists the renames and removals that replace the old files and their journal by the new ones.
+//  4. The caller stores that Publication, and applies it. After a crash, it applies it again.
+//
+// Nothing outside the hidden directory changes before step 4.
+
+import (
+	"cmp"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"maps"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+
+	"github.com/zeebo/xxh3"
+
+	"weir/internal/base/atomicfile"
+	"weir/internal/base/glob"
+	"weir/internal/connector"
+	"weir/internal/connector/fileseries"
+	"weir/stream"
+)
+
+// maxSymlinks is the longest chain of symbolic links that is followed, as in the kernel.
+const maxSymlinks = 40
+
+// An Output is the published output of a file sink on one node.
+type Output struct {
+	Template string // with {node} filled in
+	Options  connector.SinkOptions
+	// Pipeline is the name of the pipeline, and PreviousPipeline the one under which it has written the files.
+	Pipeline, PreviousPipeline string
+}
+
+// outputLayout says where the files of an Output are.
+type outputLayout struct {
+	dir, stagingDir string
+	series          fileseries.Series // the template, relative to either directory
+	hasFixedName    bool
+}
+
+func (o Output) isPartitioned() bool { return o.Options.ProcessesEachLine(o.Template) }
+func (o Output) isRotating() bool {
+	return !o.isPartitioned() && o.Options.Series(o.Template).Rotates()
+}
+
+func (o Output) layout() (l outputLayout) {
+	full := fileseries.Series{Name: o.Template}
+	if l.hasFixedName = full.Prefix() == o.Template || !o.isPartitioned() && !o.isRotating(); l.hasFixedName {
+		path := followLinks(o.Template)
+		l.dir, l.series.Name = filepath.Dir(path), filepath.Base(path)
+	} else {
+		l.dir, l.series = full.Split()
+	}
+	l.stagingDir = filepath.Join(l.dir, fmt.Sprintf(".weir.%016x.next", xxh3.HashString(l.series.Name)))
+	return l
+}
+
+// followLinks returns the file to which a symbolic link leads, even if that does not exist.
+func followLinks(path string) string {
+	for range maxSymlinks {
+		target, err := os.Readlink(path)
+		if err != nil {
+			break // The path is not a link.
+		}
+		if dir, err := filepath.EvalSymlinks(filepath.Dir(path)); err == nil && !filepath.IsAbs(target) {
+			target = filepath.Join(dir, target)
+		}
+		path = target
+	}
+	return path
+}
+
+// StagedTemplate returns the template under which the sink writes while it is staged.
+func (o Output) StagedTemplate() string {
+	l := o.layout()
+	return filepath.Join(l.stagingDir, l.series.Name)
+}
+
+// lockName returns the name of the file by which a sink locks its output.
+func (o Output) lockName(l outputLayout) string {
+	switch {
+	case o.isPartitioned():
+		return strings.TrimSuffix(manifestName(l.series.Name), ".seen") + ".lock"
+	case o.isRotating():
+		return seriesPrefix(l.series) + ".lock"
+	}
+	return l.series.Name
+}
+
+// Lock keeps other runs from writing the published output until the result is closed.
+func (o Output) Lock() (io.Closer, error) {
+	l := o.layout()
+	path := filepath.Join(l.dir, o.lockName(l))
+	if o.isPartitioned() || o.isRotating() {
+		return lockSeries(osDisk{}, strings.TrimSuffix(path, ".lock"), o.Template)
+	}
+	f, err := os.Open(path)
+	if errors.Is(err, fs.ErrNotExist) {
+		return io.NopCloser(nil), nil
+	} else if err != nil {
+		return nil, newDiskError(path, err)
+	}
+	file := osFile{File: f}
+	if err := file.Lock(); err != nil {
+		_ = f.Close() // Nothing was written.
+		return nil, err
+	}
+	return file, nil
+}
+
+// DiscardStaging removes what an update has built and not published.
+func (o Output) DiscardStaging() error { return os.RemoveAll(o.layout().stagingDir) }
+
+// IsStaged reports whether the hidden directory exists.
+func (o Output) IsStaged() bool { return isDirectory(o.layout().stagingDir) }
+
+// PrepareStaging creates the hidden directory, which must not exist. Only its owner can enter it, because the new files get the
+// permissions of the old ones only when they are published.
+func (o Output) PrepareStaging() error {
+	l := o.layout()
+	if !o.isPartitioned() && !o.isRotating() { // Like the sink, fail if the directory is missing.
+		return cmp.Or(os.Mkdir(l.stagingDir, 0o700), atomicfile.SyncDir(l.dir))
+	}
+	if err := cmp.Or(osDisk{}.MkdirAll(l.dir), os.Mkdir(l.stagingDir, 0o700), atomicfile.SyncDir(l.dir)); err != nil {
+		return err
+	}
+	if !l.series.Numbered() {
+		return nil
+	}
+	// A link to each file of others makes the sink skip its number, as it would in place.
+	own, _, err := o.publishedFiles(l)
+	for _, name := range matchingFiles(l.dir, l.series) {
+		if _, isOwn := own[name]; !isOwn && err == nil {
+			link := filepath.Join(l.stagingDir, name)
+			err = cmp.Or(osDisk{}.MkdirAll(filepath.Dir(link)), os.Symlink(filepath.Join(l.dir, name), link))
+		}
+	}
+	return err
+}
+
+// publishedFiles returns the offset from which each file of the pipeline is its own, and the listed files of other pipelines.
+func (o Output) publishedFiles(l outputLayout) (own map[string]int64, others map[string]fileOwnership, err error) {
+	own = make(map[string]int64)
+	if !o.isPartitioned() && !o.isRotating() {
+		own[l.series.Name], err = o.singleFileOwnedFrom(filepath.Join(l.dir, l.series.Name))
+		return own, nil, err
+	}
+	list := newWrittenFileList(osDisk{}, l.dir, l.series.Name, sinkRemovalInfo{})
+	listed, err := list.load()
+	if listed == nil && err == nil {
+		own = o.inferPublishedFiles(l)
+	}
+	others = make(map[string]fileOwnership)
+	for name, file := range listed {
+		switch {
+		case slices.Contains([]string{"", o.Pipeline, o.PreviousPipeline}, file.pipeline):
+			own[name] = file.ownedFrom
+		case l.hasFixedName:
+			own[name] = mixedOwnership
+		default:
+			others[name] = file
+		}
+	}
+	if _, isListed := own[l.series.Name]; l.hasFixedName && !isListed {
+		own[l.series.Name] = 0 // Any first run replaces the file that the user has named.
+	}
+	return own, others, err
+}
+
+// singleFileOwnedFrom returns fileSink.ownedFrom. A file without a journal counts as the sink's own, as in a first run.
+func (o Output) singleFileOwnedFrom(path string) (int64, error) {
+	s := &fileSink{cfg: FileConfig{Path: path, pipeline: cmp.Or(o.PreviousPipeline, o.Pipeline)}, journal: newJournal(osDisk{}, path)}
+	info, err := os.Stat(path)
+	if err != nil || info.Size() == 0 || !(osDisk{}).Exists(s.journal.path) {
+		return 0, nil
+	}
+	defer s.journal.close() // The journal is only read.
+	ownedFrom, err := s.ownedFrom(info.Size())
+	if len(s.journal.metadata) == 0 {
+		return 0, err
+	}
+	return ownedFrom, err
+}
+
+// inferPublishedFiles covers the output of the releases that kept no list of written files.
+func (o Output) inferPublishedFiles(l outputLayout) map[string]int64 {
+	if o.isPartitioned() {
+		s := partitionedFileSink{dir: l.dir, series: l.series, partitionedSink: &partitionedSink{manifest: publishedManifest(l)}}
+		s.cfg.SinkOptions = o.Options
+		return s.inferWrittenFiles()
+	}
+	j := &journal{disk: osDisk{}, path: filepath.Join(l.dir, seriesPrefix(l.series)+".seen")}
+	s := rotatingSink{dir: l.dir, series: l.series, current: &fileSink{journal: j}}
+	if (osDisk{}).Exists(j.path) {
+		defer j.close()                          // The journal is only read.
+		_, _, _, _ = j.replay()                  // A damaged journal names no files.
+		_ = json.Unmarshal(j.metadata, &s.state) // Neither does one without metadata.
+	}
+	return s.inferWrittenFiles()
+}
+
+// publishedManifest returns the manifest of a partitioned sink, which is empty if it is missing or damaged.
+func publishedManifest(l outputLayout) manifest {
+	m := manifest{disk: osDisk{}, path: filepath.Join(l.dir, manifestName(l.series.Name))}
+	_ = m.read()
+	return m
+}
+
+// stateFiles returns the names of the journal or manifest in dir, and of the temporary files that belong to it.
+func (o Output) stateFiles(l outputLayout, dir string) (names []string) {
+	var paths []string
+	switch {
+	case o.isPartitioned():
+		paths = glob.FindIn(dir, manifestName(l.series.Name)+"*")
+	case o.isRotating():
+		prefix := glob.Quote(seriesPrefix(l.series))
+		paths = append(glob.FindIn(dir, prefix+".seen*"), glob.FindIn(dir, prefix+".[0-9]*")...)
+	default:
+		paths = glob.FindIn(dir, glob.Quote(journalPath(l.series.Name)))
+	}
+	for _, path := range paths {
+		names = append(names, filepath.Base(path))
+	}
+	return names
+}
+
+// stagedFiles returns the sorted names of the regular files in the hidden directory, apart from the sink's own records.
+func (o Output) stagedFiles(l outputLayout) (names []string, _ error) {
+	records := append(o.stateFiles(l, l.stagingDir), o.lockName(l), writtenFileListName(l.series.Name))
+	err := filepath.WalkDir(l.stagingDir, func(path string, entry fs.DirEntry, err error) error {
+		if err != nil || !entry.Type().IsRegular() {
+			return err
+		}
+		name, err := filepath.Rel(l.stagingDir, path)
+		if name == l.series.Name || !l.hasFixedName && !slices.Contains(records, name) {
+			names = append(names, name)
+		}
+		return err
+	})
+	slices.Sort(names)
+	return names, err
+}
+
+// PlanPublication returns what replaces the published output by the staged one. It changes no published file. If keepsCopies is
+// set, the old files are renamed to .NAME.1 instead of being removed, as are in any case those that may have others' lines.
+func (o Output) PlanPublication(keepsCopies bool) (p Publication, _ error) {
+	l := o.layout()
+	own, others, err := o.publishedFiles(l)
+	staged, listErr := o.stagedFiles(l)
+	if err = cmp.Or(err, listErr); err != nil {
+		return p, ClassifyDiskError(o.Template, err)
+	}
+	if err := CheckNoHiddenOutput(o.StagedTemplate()); err != nil {
+		return p, err
+	}
+	for _, name := range staged {
+		path := filepath.Join(l.dir, name)
+		if _, isOwn := own[name]; !isOwn && (osDisk{}).Exists(path) || isDirectory(path) {
+			return p, &stream.ConfigError{Err: fmt.Errorf("%s exists, and this pipeline has not written it: move it away, and run again", path)}
+		}
+		if blocking := nonDirectoryParent(path, l.dir); blocking != "" {
+			return p, &stream.ConfigError{Err: fmt.Errorf("%s is not a directory, so it cannot hold %s: move it away, and run again", blocking, name)}
+		}
+	}
+	// Within each list, no step may undo an earlier one, because Apply may start again after any of them.
+	var removals []Step
+	for _, name := range slices.Sorted(maps.Keys(own)) {
+		path := filepath.Join(l.dir, name)
+		info, err := os.Stat(path)
+		if err != nil || !info.Mode().IsRegular() {
+			continue
+		}
+		_, isReplaced := slices.BinarySearch(staged, name)
+		if isReplaced {
+			_ = os.Chmod(filepath.Join(l.stagingDir, name), info.Mode().Perm()) // Some file systems have no permissions.
+		}
+		switch {
+		case keepsCopies && info.Size() > 0:
+			p.keepCopy(path, path, reasonInputMissing)
+		case own[name] != 0:
+			p.keepCopy(path, path, reasonMixedOwnership)
+		case !isReplaced:
+			removals = append(removals, Step{From: path, Root: l.dir})
+		}
+	}
+	if o.isPartitioned() && keepsCopies { // A killed run has left acked rows in hidden files.
+		s := partitionedFileSink{partitionedSink: &partitionedSink{manifest: publishedManifest(l)}}
+		for _, name := range slices.Sorted(maps.Keys(s.manifest.Hidden)) {
+			p.keepCopy(filepath.Join(l.dir, s.hiddenName(name)), filepath.Join(l.dir, name), reasonInputMissing)
+		}
+	}
+	if len(removals) > 0 {
+		p.Notes = append(p.Notes, fmt.Sprintf("removes the files that only earlier runs have written as %s, %d in all",
+			filepath.Join(l.dir, l.series.Shown()), len(removals)))
+	}
+	records := o.stateFiles(l, l.stagingDir)
+	for _, name := range o.stateFiles(l, l.dir) {
+		if !slices.Contains(records, name) {
+			removals = append(removals, Step{From: filepath.Join(l.dir, name), Root: l.dir})
+		}
+	}
+	if o.isPartitioned() || o.isRotating() {
+		list := newWrittenFileList(osDisk{}, l.stagingDir, l.series.Name, sinkRemovalInfo{})
+		for _, name := range staged {
+			others[name] = fileOwnership{pipeline: o.Pipeline}
+		}
+		if err := cmp.Or(list.save(others), withFile(osDisk{}, list.path, func(f File, _ int64) error { return f.Sync() })); err != nil {
+			return p, ClassifyDiskError(o.Template, err)
+		}
+		records = append(records, filepath.Base(list.path))
+	}
+	for _, name := range slices.Concat(staged, records) {
+		p.Steps = append(p.Steps, Step{From: filepath.Join(l.stagingDir, name), To: filepath.Join(l.dir, name)})
+	}
+	p.Steps, p.StagingDirs = append(p.Steps, removals...), []string{l.stagingDir}
+	return p, atomicfile.SyncDir(l.stagingDir)
+}
+
+func isDirectory(path string) bool {
+	info, err := os.Stat(path)
+	return err == nil && info.IsDir()
+}
+
+// nonDirectoryParent returns the ancestor of path below root that exists and is not a directory, or "".
+func nonDirectoryParent(path, root string) string {
+	for dir := filepath.Dir(path); len(dir) > len(root); dir = filepath.Dir(dir) {
+		if (osDisk{}).Exists(dir) && !isDirectory(dir) {
+			return dir
+		}
+	}
+	return ""
+}

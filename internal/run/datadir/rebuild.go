@@ -1,0 +1,169 @@
+package datadir
+
+// This file stores what an update needs from when it starts over until it has published its output. The session carries out the
+// steps, which internal/run/session/rebuild.go lists.
+
+import (
+	"cmp"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"slices"
+	"strconv"
+
+	"weir/consensus"
+	"weir/internal/assemble"
+	"weir/internal/base/atomicfile"
+	"weir/internal/base/glob"
+	"weir/internal/connector"
+	"weir/internal/connector/file/write"
+	"weir/internal/connector/kinds"
+	"weir/internal/failure/exitcode"
+	"weir/internal/plan/rerun"
+)
+
+const (
+	// publishedDir holds a copy of the read histories from which the published output was made, since the reset deletes them.
+	publishedDir = "weir-published"
+	// publishedProgressFile is the publishedProgress in publishedDir.
+	publishedProgressFile = "progress.json"
+	// publicationFile holds the write.Publication while it is applied.
+	publicationFile = "weir-publication"
+	// LoadCheckDir is the temporary data directory of the run that loads the functions before an update starts over.
+	LoadCheckDir = "weir-load-check"
+)
+
+// A Rebuild is an update that has started over, and has not published its output yet.
+type Rebuild struct {
+	// Staged has the names of the file sinks' outputs that are built in hidden directories, relative to the pipeline file if they
+	// are below it. KeepsCopies has those among them whose published files must be kept.
+	Staged      []string `json:"staged,omitempty"`
+	KeepsCopies []string `json:"keeps_copies,omitempty"`
+	// Nodes has the nodes that have written each of the published outputs, since a reset deletes their directories.
+	Nodes map[string][]string `json:"nodes,omitempty"`
+	// Pipeline is the name under which the pipeline has written the published output.
+	Pipeline string `json:"pipeline,omitempty"`
+}
+
+// publishedProgress is the progress of the last run before a Rebuild.
+type publishedProgress struct {
+	Basis  rerun.Fingerprint `json:"basis"`
+	Claims []consensus.Claim `json:"claims"`
+}
+
+// OutputName returns how a Rebuild names the output of a file sink.
+func (d *Dir) OutputName(sink string) string {
+	return relativeToFolder(d.plan.File().Dir, d.plan.Traits(sink).Sink.File)
+}
+
+// StagedSinks returns the sinks of the plan whose output r builds in a hidden directory. r may be nil.
+func (d *Dir) StagedSinks(r *Rebuild) []string {
+	return slices.DeleteFunc(slices.Clone(d.plan.Roles()), func(name string) bool {
+		isRewritten := kinds.SinkUpdate(d.plan.File().Roles[name].Sink) == connector.OutputRewritten
+		return r == nil || !isRewritten || !slices.Contains(r.Staged, d.OutputName(name))
+	})
+}
+
+// HasProgress reports whether some role may have processed a line since the last reset.
+func (d *Dir) HasProgress() bool {
+	prev, err := d.loadResumeState()
+	return err != nil || len(prev.Used) > 0
+}
+
+// SavePublishedProgress copies what the taps have read, before a reset deletes it.
+func (d *Dir) SavePublishedProgress() error {
+	prev, _ := d.loadResumeState() // Without it, the verdict has already found the input unverified.
+	basis := *cmp.Or(prev.Basis, new(rerun.Fingerprint))
+	stored, _, _ := d.loadProgress(cmp.Or(basis.Pipeline, d.plan.File().Pipeline.Name))
+	basis.Pipeline = stored.Pipeline
+	dir := filepath.Join(d.Path, publishedDir)
+	err := cmp.Or(os.RemoveAll(dir), os.Mkdir(dir, 0o700))
+	for _, histories := range glob.FindIn(d.Path, "*/"+connector.ReadHistories.Name) {
+		node := filepath.Base(filepath.Dir(histories))
+		err = cmp.Or(err, os.CopyFS(filepath.Join(dir, node, connector.ReadHistories.Name), os.DirFS(histories)))
+	}
+	text, _ := json.Marshal(publishedProgress{basis, stored.Claims}) // cannot fail for these types
+	if err = cmp.Or(err, atomicfile.Replace(filepath.Join(dir, publishedProgressFile), text, true)); err != nil {
+		return exitcode.Errorf(exitcode.Disk, "--data-dir: %w", err)
+	}
+	return nil
+}
+
+// InspectPublishedInput compares the input from which the published output was made with the present, by tap. The result is nil
+// unless a Rebuild is pending.
+func (d *Dir) InspectPublishedInput() (map[string]connector.Inspection, error) {
+	pending, err := d.PendingUpdate()
+	if err != nil || pending.Rebuild == nil {
+		return nil, err
+	}
+	var progress publishedProgress
+	dir := filepath.Join(d.Path, publishedDir)
+	text, err := os.ReadFile(filepath.Join(dir, publishedProgressFile))
+	if err = cmp.Or(err, json.Unmarshal(text, &progress)); err != nil {
+		return nil, exitcode.Errorf(exitcode.Disk, "--data-dir: cannot tell from which input the output was made (%w): "+
+			"start over with --from-start", err)
+	}
+	facts := rerun.Facts{Request: rerun.Request{Update: true}, Old: progress.Basis, New: rerun.FingerprintOf(d.plan)}
+	stored := assemble.StoredProgress{Pipeline: progress.Basis.Pipeline, Claims: progress.Claims, NodeDirs: glob.FindIn(dir, "*")}
+	inspections := make(map[string]connector.Inspection)
+	for _, name := range d.plan.Roles() {
+		if kinds.TapUpdate(d.plan.File().Roles[name].Tap) == connector.InputCompared {
+			inspections[name] = d.inspectRole(facts, name, stored, false)
+		}
+	}
+	return inspections, nil
+}
+
+// Publish stores p, applies it, and ends the Rebuild.
+func (d *Dir) Publish(p write.Publication) error {
+	text, _ := json.Marshal(p.MapPaths(func(path string) string { // cannot fail for these types
+		return strconv.Quote(relativeToFolder(d.plan.File().Dir, path)) // JSON would replace invalid UTF-8.
+	}))
+	if err := atomicfile.Replace(filepath.Join(d.Path, publicationFile), text, true); err != nil {
+		return exitcode.Errorf(exitcode.Disk, "--data-dir: %w", err)
+	}
+	return d.FinishPublication()
+}
+
+// FinishPublication applies the stored publication, if there is one, and ends the Rebuild. The directory must be locked.
+func (d *Dir) FinishPublication() error {
+	var p write.Publication
+	text, err := os.ReadFile(filepath.Join(d.Path, publicationFile))
+	if d.Path == "" || errors.Is(err, fs.ErrNotExist) {
+		return nil
+	}
+	err = cmp.Or(err, json.Unmarshal(text, &p))
+	p = p.MapPaths(func(quoted string) string {
+		path, quoteErr := strconv.Unquote(quoted)
+		if err = cmp.Or(err, quoteErr); filepath.IsAbs(path) {
+			return path
+		}
+		return filepath.Join(d.plan.File().Dir, path)
+	})
+	if err != nil {
+		return exitcode.Errorf(exitcode.Disk, "--data-dir: read %s: %w: delete it, and start over with --from-start", publicationFile, err)
+	}
+	if err := p.Apply(); err != nil {
+		return exitcode.Wrap(exitcode.Disk, fmt.Errorf("cannot move the new output into place: %w: fix that, and run again", err))
+	}
+	pending, err := d.PendingUpdate()
+	if err != nil {
+		return err
+	}
+	pending.Rebuild = nil
+	if err := d.SavePendingUpdate(pending); err != nil {
+		return err
+	}
+	return d.RemoveRebuildFiles()
+}
+
+// RemoveRebuildFiles deletes the files of a Rebuild that has ended.
+func (d *Dir) RemoveRebuildFiles() error {
+	if d.Path == "" {
+		return nil
+	}
+	return removeMatching(d.Path, []string{publicationFile, publishedDir})
+}
