@@ -67,9 +67,10 @@ internal/connector/*               <- internal/ship/largefile, topology, stream,
 internal/project                   <-
 internal/project/environment       <- internal/project, internal/ship
 internal/pipefile/casefile         <- internal/expr/jq
-internal/pipefile                  <- topology, internal/project, internal/worker/function, internal/pipefile/casefile, internal/connector, internal/connector/*, internal/step, internal/expr/jq, internal/step/kind, internal/step/window, node/worker
+internal/pipefile/roleversion      <-
+internal/pipefile                  <- topology, internal/project, internal/worker/function, internal/pipefile/casefile, internal/pipefile/roleversion, internal/connector, internal/connector/*, internal/step, internal/expr/jq, internal/step/kind, internal/step/window, node/worker
 internal/plan                      <- internal/worker/callfilter, internal/worker/function, internal/step/lookup, topology, stream, internal/pipefile, internal/connector, internal/connector/*, internal/step, internal/step/window, node/worker
-internal/plan/rerun                <- topology, internal/plan, internal/pipefile, internal/connector, internal/connector/*, internal/step, internal/step/window
+internal/plan/rerun                <- topology, internal/plan, internal/pipefile, internal/pipefile/roleversion, internal/connector, internal/connector/*, internal/step, internal/step/window
 node/spec                          <- topology, internal/pipefile, internal/plan, internal/connector, internal/connector/*, internal/step, internal/step/*, internal/expr/parse, node/worker
 node/tap, node/sink                <- stream, internal/connector/*, node/spec
 node/bench                         <- stream

@@ -39,7 +39,7 @@ func (t Type[T]) WithCheck(check func(d *Decoder, n Node, value T) error) Type[T
 // Bind declares a key whose value is parsed into dest. effect is what a change of the value means for a pipeline that
 // has already run. doc describes the key to users, in complete sentences.
 func (t Type[T]) Bind(dest *T, effect EditEffect, doc string) Key {
-	return Key{t.Schema, effect, doc, func(d *Decoder, n Node, key string) (err error) {
+	return Key{Schema: t.Schema, Edit: effect, Doc: doc, Read: func(d *Decoder, n Node, key string) (err error) {
 		*dest, err = t.Read(d, n, key)
 		return err
 	}}
@@ -51,15 +51,34 @@ type Key struct {
 	Edit   EditEffect // the effect of changing the key between runs
 	Doc    string
 	Read   func(d *Decoder, n Node, key string) error
+
+	// IsUnlogged and IsShippedAsText apply only to the keys of a role. Unlogged and ShippedAsText set them.
+	IsUnlogged, IsShippedAsText bool
+}
+
+// Unlogged returns a copy of k that the settings of a role in the Raft log omit. That is for a key whose value may be secret
+// or differ between machines, or has a field of its own there.
+func (k Key) Unlogged() Key {
+	k.IsUnlogged = true
+	return k
+}
+
+// ShippedAsText returns a copy of k that is sent to other nodes as written. They then resolve its variables and paths
+// themselves, and a node whose release does not know the key rejects the role.
+func (k Key) ShippedAsText() Key {
+	k.IsShippedAsText = true
+	return k
 }
 
 // OnPresent returns a copy of k that calls callback after it has parsed a value. The caller thereby learns that the
 // pipeline file contains the key.
 func (k Key) OnPresent(callback func()) Key {
-	return Key{k.Schema, k.Edit, k.Doc, func(d *Decoder, n Node, key string) error {
+	read := k.Read
+	k.Read = func(d *Decoder, n Node, key string) error {
 		defer callback()
-		return k.Read(d, n, key)
-	}}
+		return read(d, n, key)
+	}
+	return k
 }
 
 // A Set declares the keys that a mapping may contain, indexed by name.

@@ -12,19 +12,20 @@ import (
 	"slices"
 	"strings"
 	"sync"
+
+	"weir/internal/pipefile/roleversion"
 )
 
 // systemDirs lists the path prefixes of system programs, which are allowed to differ between machines.
 var systemDirs = []string{"/bin/", "/sbin/", "/usr/bin/", "/usr/sbin/", "/usr/lib", "/etc/", "/dev/", "/proc/", "/sys/", "/nix/", "/opt/homebrew/"}
 
-// FileDigests returns content hashes of the files that a role's program needs. namedFiles lists those files as glob
-// patterns relative to the pipeline file, and each pattern gets one hash. So does a function's module, and a program or
-// script that the role's command names by an absolute path outside systemDirs. Missing or unreadable files have no entry.
-func (f *File) FileDigests(role string) map[string]string {
-	digests, r := make(map[string]string), f.Roles[role]
+// fileGroups hashes the files of each pattern in namedFiles. A function's module gets a hash too, and so does a program or
+// script that the role's command names by an absolute path outside systemDirs. Missing or unreadable files have no item.
+func (f *File) fileGroups(role string) (list roleversion.List) {
+	r := f.Roles[role]
 	add := func(key string, names []string) {
 		if digest, ok := f.hashFiles(names); ok {
-			digests[key] = digest
+			list = append(list, roleversion.Item{Kind: roleversion.FileGroup, Name: key, Value: digest})
 		}
 	}
 	if r.namesModule() {
@@ -45,7 +46,7 @@ func (f *File) FileDigests(role string) map[string]string {
 			add(filepath.Base(path), []string{path})
 		}
 	}
-	return digests
+	return list
 }
 
 // hashFiles hashes the contents of the named files in order, skipping all but regular files. It returns false if names

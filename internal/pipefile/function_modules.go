@@ -6,7 +6,6 @@ package pipefile
 import (
 	"os"
 	"path/filepath"
-	"slices"
 	"strings"
 
 	"weir/internal/responsecache"
@@ -16,23 +15,6 @@ import (
 // IsModuleFile reports whether a function could import the named file.
 func IsModuleFile(name string) bool {
 	return filepath.Ext(name) == ".py" || function.IsJavaScript(name)
-}
-
-// withoutPackageSource removes from names the source files of the package that a role names, unless files lists them.
-func (f *File) withoutPackageSource(role string, names []string) []string {
-	ignored := make(map[string]bool)
-	for _, name := range f.moduleFiles(role) {
-		ignored[name] = filepath.Ext(name) == ".py"
-	}
-	if len(ignored) == 0 {
-		return names
-	}
-	for _, pattern := range f.namedFiles(role) {
-		for _, name := range f.expandPattern(pattern) {
-			delete(ignored, name)
-		}
-	}
-	return slices.DeleteFunc(names, func(name string) bool { return ignored[name] })
 }
 
 // ModuleDigests returns the present digests of the listed modules, including those that are missing. It omits temporary

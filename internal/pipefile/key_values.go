@@ -22,7 +22,10 @@ type KeyValue struct {
 	Written, Value string
 }
 
-var roleSchema = sync.OnceValue(func() configkey.Schema { return new(Role).keySet().Schema() })
+// roleKeys returns the declarations of a role's keys. They share one Role, so the caller must not call their Read.
+var roleKeys = sync.OnceValue(func() configkey.Set { return new(Role).keySet() })
+
+var roleSchema = sync.OnceValue(func() configkey.Schema { return roleKeys().Schema() })
 
 // RoleEditEffects returns the effect of editing each key of a role, indexed by path. The caller must not modify the
 // map.

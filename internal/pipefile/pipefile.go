@@ -4,8 +4,8 @@
 //	enrich.yaml ── Load ──> File ── plan.New ──> Plan ── assemble.BuildRole ──> the roles of a node
 //
 // Parsing reads only the pipeline file, environment variables and .env. The package never runs a program that the file names,
-// starts no goroutine and has no mutable global state. Only File.RequiredFiles, File.FileDigests and
-// File.RoleFingerprint access other files, in order to list or hash the files that a program uses.
+// starts no goroutine and has no mutable global state. Only File.RequiredFiles, File.Version and the functions that use them
+// access other files, in order to list or hash the files that a program uses.
 //
 // An invalid file is rejected with a *configkey.Error, which has the file name, line and column. Package node/spec
 // exports File and Role to Go programs, so their exported fields and the methods of Role are a stable API.
@@ -30,6 +30,7 @@ import (
 	"weir/internal/connector/http"
 	"weir/internal/connector/kinds"
 	"weir/internal/failure/breaker"
+	"weir/internal/pipefile/roleversion"
 	"weir/internal/step"
 	"weir/internal/step/window"
 	"weir/node/worker"
@@ -239,16 +240,13 @@ func (r *Role) fillModeDefaults() {
 	}
 }
 
-// ProgramHash returns a hash of the parts of a role that the cluster's Raft log does not contain: its program, step,
-// tap or sink, and how a program is run. The result has 16 hex digits, or is "" if the file has no such role.
-//
-// The hash is computed from the file as written, without the values of variables and without the file's directory.
-// Machines that store their files in different locations therefore compute the same hash.
-func (f *File) ProgramHash(role string) string {
+// definition hashes the role as written, without the values of variables and without the file's directory. Machines that store
+// their files in different locations therefore compute the same hash.
+func (f *File) definition(role string) roleversion.List {
 	r, ok := f.asWritten[role]
 	if !ok {
 		if r, ok = f.Roles[role]; !ok {
-			return ""
+			return nil
 		}
 	}
 	r.fillModeDefaults()
@@ -276,7 +274,7 @@ func (f *File) ProgramHash(role string) string {
 		r.InputPath, r.OutputFiles, r.Function})
 	h := fnv.New64a()
 	_, _ = h.Write(text) // Writing to a hash cannot fail.
-	return hex.EncodeToString(h.Sum(nil))
+	return roleversion.List{{Kind: roleversion.Definition, Name: role, Value: hex.EncodeToString(h.Sum(nil))}}
 }
 
 // Kind returns the role's kind as the cluster's Raft log represents it.

@@ -14,8 +14,10 @@ import (
 func (r *Role) callFilterKeys() configkey.Set {
 	filter := kind.Filter.WithCheck(checkCallFilter)
 	return configkey.Set{
-		"body":   filter.Bind(&r.Body, configkey.ChangesResults, "A jq filter that builds what an endpoint, a function or a program gets from each document."),
-		"accept": filter.Bind(&r.Accept, configkey.ChangesResults, "A jq filter for each response. The attempt fails if it returns false or null."),
+		"body": filter.Bind(&r.Body, configkey.ChangesResults,
+			"A jq filter that builds what an endpoint, a function or a program gets from each document.").Unlogged().ShippedAsText(),
+		"accept": filter.Bind(&r.Accept, configkey.ChangesResults,
+			"A jq filter for each response. The attempt fails if it returns false or null.").ShippedAsText(),
 	}
 }
 

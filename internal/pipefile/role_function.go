@@ -48,13 +48,13 @@ func (r *Role) functionKeys() configkey.Set {
 	}
 	return configkey.Set{
 		"args": configkey.NewType(configkey.Schema{"type": "object"}, readArguments).Bind(&r.Function, configkey.ChangesResults,
-			"Keyword arguments for the function or its class. A value may use ${NAME}."),
+			"Keyword arguments for the function or its class. A value may use ${NAME}.").Unlogged().ShippedAsText(),
 		"threads": configkey.Count(maxThreads).Bind(&r.Threads, configkey.TuningOnly,
-			"How many calls of a synchronous Python function each process makes concurrently (default: 1)."),
+			"How many calls of a synchronous Python function each process makes concurrently (default: 1).").Unlogged().ShippedAsText(),
 		"function": configkey.NewType(configkey.TextSchema, readFunction).Bind(&r.Exec, configkey.ChangesResults,
-			"A Python or JavaScript function, as in shop.tasks:score or tasks.py:score."),
+			"A Python or JavaScript function, as in shop.tasks:score or tasks.py:score.").Unlogged().ShippedAsText(),
 		"interpreter": configkey.NewType(configkey.TextOrListSchema, readInterpreter).Bind(&r.Function, configkey.TuningOnly,
-			"The program that runs the function, and its arguments (default: python3 or node)."),
+			"The program that runs the function, and its arguments (default: python3 or node).").Unlogged().ShippedAsText(),
 	}
 }
 

@@ -16,6 +16,7 @@ import (
 
 	"weir/internal/configkey"
 	"weir/internal/expr/urltemplate"
+	"weir/internal/pipefile/roleversion"
 	"weir/internal/responsecache"
 	"weir/topology"
 )
@@ -65,7 +66,7 @@ var interpreterPattern = regexp.MustCompile(`^((ba|da|z)?sh|python[0-9.]*|node|d
 // that has changed since, or "". Credentials are excluded, so rotating one does not invalidate the cache. The hash must
 // be identical on every machine and in every release.
 func (f *File) RoleFingerprint(role string) responsecache.Decider {
-	return f.fingerprint(role, f.fingerprintedFiles(role, true))
+	return f.fingerprint(role, roleversion.Fingerprinted, 0)
 }
 
 // RunFingerprint is RoleFingerprint for a run whose data directory lists the modules of its functions.
@@ -73,17 +74,16 @@ func (f *File) RunFingerprint(role string) responsecache.Decider {
 	if f.IsShipped() { // Unless the caller has shipped its own fingerprint, it cannot match the modules to a version.
 		return f.RoleFingerprint(role)
 	}
-	return f.fingerprint(role, f.withoutPackageSource(role, f.fingerprintedFiles(role, true)))
+	return f.fingerprint(role, roleversion.Fingerprinted, roleversion.PackageSource)
 }
 
 // RunFingerprints returns the fingerprints that the nodes of a run may have for a role. There is a second one if the command
 // names a script of the project by its absolute path, which the nodes of a cluster do not see as part of the project.
 func (f *File) RunFingerprints(role string) [][16]byte {
-	local := f.withoutPackageSource(role, f.fingerprintedFiles(role, true))
-	remote := f.withoutPackageSource(role, f.fingerprintedFiles(role, false))
-	fingerprints := [][16]byte{f.fingerprint(role, local).Digest}
-	if !slices.Equal(local, remote) {
-		fingerprints = append(fingerprints, f.fingerprint(role, remote).Digest)
+	const local, remote = roleversion.Fingerprinted, roleversion.Shipped | roleversion.Package | roleversion.ExecutableOnNode
+	fingerprints, list := [][16]byte{f.fingerprint(role, local, roleversion.PackageSource).Digest}, f.Version(role, local)
+	if !slices.Equal(list.Names(local, roleversion.PackageSource), list.Names(remote, roleversion.PackageSource)) {
+		fingerprints = append(fingerprints, f.fingerprint(role, remote, roleversion.PackageSource).Digest)
 	}
 	return fingerprints
 }
@@ -95,12 +95,11 @@ const (
 	SettingInterpreter = "its interpreter" // only in a snapshot of release 0.9.0
 )
 
-// A responseSetting is a setting on which responses depend. name is for messages, and text is what the fingerprint hashes.
-type responseSetting struct{ name, text string }
-
-func (f *File) responseSettings(role string) (settings []responseSetting) {
+// responseSettings returns the settings on which responses depend. Their names are for messages, and their order is part of
+// the fingerprint.
+func (f *File) responseSettings(role string) (settings roleversion.List) {
 	add := func(name, format string, args ...any) {
-		settings = append(settings, responseSetting{name, fmt.Sprintf(format, args...)})
+		settings = append(settings, roleversion.Item{Kind: roleversion.Request, Name: name, Value: fmt.Sprintf(format, args...)})
 	}
 	r := f.withoutCredentials(role)
 	add("its mode", "%q ", f.Roles[role].Mode)
@@ -132,20 +131,20 @@ func (f *File) responseSettings(role string) (settings []responseSetting) {
 	return settings
 }
 
-// fingerprint hashes the settings of a role and the given files, unless the calling command has shipped its own hash.
-func (f *File) fingerprint(role string, files []string) responsecache.Decider {
+// fingerprint hashes the settings of a role and its files of some kinds, unless the calling command has shipped its own hash.
+func (f *File) fingerprint(role string, kinds, except roleversion.Kind) responsecache.Decider {
 	if s := f.shippedFrom; s != nil && s.Caller.Fingerprint != [16]byte{} {
 		return responsecache.Decider{Digest: s.Caller.Fingerprint, Changed: func() string { return "" }}
 	}
 	sum, familySum := sha256.New(), sha256.New()
-	for _, s := range f.responseSettings(role) {
-		fmt.Fprint(sum, s.text)
-		if s.name != SettingBody && s.name != SettingInterpreter {
-			fmt.Fprint(familySum, s.text)
+	for _, s := range f.Version(role, roleversion.Request) {
+		fmt.Fprint(sum, s.Value)
+		if s.Name != SettingBody && s.Name != SettingInterpreter {
+			fmt.Fprint(familySum, s.Value)
 		}
 	}
 	versions := make(map[string]fileVersion)
-	for _, name := range files {
+	for _, name := range f.Version(role, kinds).Names(kinds, except) {
 		versions[name] = f.statFile(name) // taken before hashing, so that no concurrent edit goes unnoticed
 		digest, _ := f.hashFiles([]string{name})
 		fmt.Fprintf(io.MultiWriter(sum, familySum), "file %q %s\n", name, digest)
@@ -206,28 +205,6 @@ func stripURLCredentials(url string) string {
 	host = host[strings.LastIndexByte(host, '@')+1:]
 	parameters := slices.DeleteFunc(strings.Split(query, "&"), urltemplate.IsCredentialParameter)
 	return scheme + "://" + host + "/" + path + "?" + strings.Join(parameters, "&")
-}
-
-// fingerprintedFiles returns the files that are part of a role's fingerprint: its namedFiles and moduleFiles, and any
-// program or script of the user that the command names by an absolute path. It omits files that programs are known to
-// write. relativeToProject makes absolute paths within f.Dir relative.
-func (f *File) fingerprintedFiles(role string, relativeToProject bool) []string {
-	names := f.moduleFiles(role)
-	for _, pattern := range f.namedFiles(role) {
-		names = append(names, f.expandPattern(pattern)...)
-	}
-	relativeProgram := filepath.Join(f.Dir, f.relativeProgram(role)) // as the parser has resolved it
-	for _, words := range f.Roles[role].commandWords() {
-		for _, path := range programAndScript(words) {
-			name, isInDir := strings.CutPrefix(path, filepath.Clean(f.Dir)+"/")
-			if isInDir && (relativeToProject || path == relativeProgram) {
-				names = append(names, name)
-			} else if filepath.IsAbs(path) && !isSystemPath(path) {
-				names = append(names, path)
-			}
-		}
-	}
-	return slices.DeleteFunc(configkey.SortedUnique(names), isByproduct)
 }
 
 // programAndScript returns the first word of a command. If that is an interpreter, it also returns the first argument

@@ -21,10 +21,10 @@ var resourceKeyNames = []string{"cpus", "memory", "gpus"}
 func (r *Role) resourceKeys() configkey.Set {
 	amount := configkey.NewType(configkey.Schema{"type": "number", "exclusiveMinimum": 0}, readAmount)
 	return configkey.Set{
-		"cpus": amount.Bind(&r.Resources.CPUs, configkey.TuningOnly, "How many cores one process uses."),
+		"cpus": amount.Bind(&r.Resources.CPUs, configkey.TuningOnly, "How many cores one process uses.").Unlogged().ShippedAsText(),
 		"memory": configkey.Size(maxProcessMemory).Bind(&r.Resources.Memory, configkey.TuningOnly,
-			"How much memory one process uses, as in 8GiB. A long-running process that passes it is replaced."),
-		"gpus": amount.Bind(&r.Resources.GPUs, configkey.TuningOnly, "How many GPUs one process gets. A fraction shares one."),
+			"How much memory one process uses, as in 8GiB. A long-running process that passes it is replaced.").Unlogged().ShippedAsText(),
+		"gpus": amount.Bind(&r.Resources.GPUs, configkey.TuningOnly, "How many GPUs one process gets. A fraction shares one.").Unlogged().ShippedAsText(),
 	}
 }
 

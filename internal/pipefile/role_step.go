@@ -11,16 +11,12 @@ import (
 	"weir/internal/step"
 )
 
-// stepNames are the keys that make a role a step, such as "jq". builtInStepKeys are all configuration keys of the steps
-// that weir implements itself. That excludes the step that calls a Go function of the user, which has UserCode set.
-var stepNames, builtInStepKeys = func() (names, builtIn []string) {
+// stepNames are the keys that make a role a step, such as "jq".
+var stepNames = func() (names []string) {
 	for _, k := range step.Kinds {
 		names = append(names, k.Name)
-		if !k.UserCode {
-			builtIn = slices.AppendSeq(builtIn, maps.Keys(k.Keys(new(step.Settings))))
-		}
 	}
-	return names, builtIn
+	return names
 }()
 
 // stepTraits returns the traits of the role's step, or the zero value if the role is not a step.
@@ -31,7 +27,10 @@ func (r *Role) stepKeys() configkey.Set {
 	var s step.Settings
 	set := make(configkey.Set)
 	for _, k := range step.Kinds {
-		set.With(k.Keys(&s))                                        // With adds the step's keys to set in place.
+		for name, key := range k.Keys(&s) {
+			key.IsShippedAsText = !k.UserCode // A Go function of the user cannot be shipped.
+			set[name] = key
+		}
 		set[k.Name] = set[k.Name].OnPresent(func() { r.Step = &s }) // OnPresent runs the function if the file has the key.
 	}
 	return set

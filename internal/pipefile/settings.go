@@ -23,20 +23,12 @@ import (
 	"weir/topology"
 )
 
-// nonSettingKeys are the keys of a role that topology.Role.Settings omits. Every other key is a setting, including any
-// key that is added later.
-var nonSettingKeys = []string{
-	"exec", "sh", "function", "interpreter", "args", "http", "body", "tap", "sink", "env", "files", // may contain secrets, or paths on one machine
-	"nodes", "capacity", "procs", "threads", "cpus", "memory", "gpus", // differ between machines
-	"mode", "order", "needs", "records", "send", "origin", "shared", "takeover", // have their own fields in topology.Role
-}
-
 // extractSettings returns the settings of a role that was parsed without error. They are taken as written, so they
-// never contain the value of a variable.
+// never contain the value of a variable. Each key is a setting unless it is declared Unlogged.
 func extractSettings(role configkey.Node) map[string]string {
 	settings := make(map[string]string)
 	for key, value := range configkey.Pairs(role) {
-		if !slices.Contains(nonSettingKeys, key.Value) {
+		if !roleKeys()[key.Value].IsUnlogged {
 			settings[key.Value] = toFlowYAML(key.Value, value)
 		}
 	}

@@ -23,7 +23,7 @@ import (
 // the log is stored on disk.
 type shippedSpec struct {
 	Role Role   // without the fields that Text, Exec, Sh or Env carry
-	Text string `json:",omitempty"` // YAML of the keys in keysShippedAsText, as the file has them
+	Text string `json:",omitempty"` // YAML of the keys that are declared ShippedAsText, as the file has them
 
 	// A File built in Go has no source text, and uses the next three fields instead. Its commands may be arbitrary
 	// bytes.
@@ -58,11 +58,6 @@ func (f *File) ProjectDir() string {
 	}
 	return f.Dir
 }
-
-// keysShippedAsText are the keys whose values may contain variables or paths, which the receiving node must resolve
-// itself. A node rejects a role whose text has a key that its release does not know.
-var keysShippedAsText = slices.Concat([]string{"exec", "sh", "function", "interpreter", "threads", "http", "env", "body", "accept"},
-	resourceKeyNames, builtInStepKeys)
 
 // EncodeSpec returns the topology.Role.Spec of a shippable role. verbatimSinks are the sinks directly downstream that
 // may store the role's output byte for byte.
@@ -149,7 +144,7 @@ func (f *File) toShippedSpec(name string) shippedSpec {
 	for key, value := range configkey.Pairs(f.sources[f.DeclaredName(name)].node) {
 		if key.Value == "args" {
 			lines = append(lines, "args: "+argsToFlowYAML(value)+"\n")
-		} else if slices.Contains(keysShippedAsText, key.Value) || r.usesFileKey(key.Value) || key.Value == "idempotent" && r.NonIdempotent() {
+		} else if roleKeys()[key.Value].IsShippedAsText || r.usesFileKey(key.Value) || key.Value == "idempotent" && r.NonIdempotent() {
 			lines = append(lines, key.Value+": "+toFlowYAML(key.Value, value)+"\n")
 		}
 	}

@@ -20,6 +20,7 @@ import (
 	"weir/internal/connector"
 	"weir/internal/connector/kinds"
 	"weir/internal/pipefile"
+	"weir/internal/pipefile/roleversion"
 	"weir/internal/plan"
 	"weir/internal/responsecache"
 )
@@ -100,8 +101,7 @@ func ListingOf(paths []string) Listing {
 func VersionsOf(p *plan.Plan) map[string]RoleVersion {
 	versions, index := make(map[string]RoleVersion), p.File().Pipeline.Index()
 	for _, name := range p.Roles() {
-		v := RoleVersion{Snapshot: p.File().ResultFiles(name), Credentials: p.File().CredentialDigests(name)}
-		v.Settings = p.File().ResultSettings(name)
+		v := RoleVersion{Snapshot: p.File().ResultSnapshot(name), Credentials: p.File().VersionValues(name, roleversion.Credential)}
 		var stored StoredRole
 		addEdgeInfo(p, index, name, &stored)
 		v.Settings[edgesSetting] = stored.Edges

@@ -1,12 +1,10 @@
 package pipefile
 
-// This file finds the files on which the responses of a program may depend. It knows no program's flags, and so errs in
+// This file finds the files that the command of a role names. It knows no program's flags, and so errs in
 // both directions: the key files adds what it misses, and --keep overrides what it should not have counted.
 
 import (
-	"crypto/sha256"
 	"encoding/json"
-	"fmt"
 	"os"
 	"path/filepath"
 	"regexp"
@@ -16,7 +14,6 @@ import (
 	"weir/internal/base/shellcmd"
 	"weir/internal/configkey"
 	"weir/internal/expr/urltemplate"
-	"weir/internal/responsecache"
 )
 
 var (
@@ -27,68 +24,6 @@ var (
 	// assignmentPattern matches NAME=VALUE in a shell command, and captures both.
 	assignmentPattern = regexp.MustCompile(`(?:^|[\s;&|(])([A-Za-z_]\w*)=["']?([^\s"';&|)]+)`)
 )
-
-// RoleSnapshot returns what currently determines the responses of a program or an endpoint.
-func (f *File) RoleSnapshot(role string) responsecache.Snapshot {
-	settings := make(responsecache.Digests)
-	for _, s := range f.responseSettings(role) {
-		sum := sha256.Sum256([]byte(strings.ReplaceAll(s.text, f.Dir+"/", "./")))
-		settings[s.name] = fmt.Sprintf("%x", sum[:16])
-	}
-	delete(settings, SettingInterpreter)
-	return responsecache.Snapshot{Settings: settings, Program: f.programDigests(role), Surroundings: f.RoleSurroundings(role)}
-}
-
-// programDigests returns the content hashes of ProgramFiles, without the source of a package.
-func (f *File) programDigests(role string) responsecache.Digests {
-	digests := make(responsecache.Digests)
-	for _, name := range f.withoutPackageSource(role, f.ProgramFiles(role)) {
-		digests[name], _ = f.hashFiles([]string{name})
-	}
-	return digests
-}
-
-// ProgramFiles returns the scripts of a role, and the files that are shipped with it. Interpreters are left out, because
-// they differ between machines.
-func (f *File) ProgramFiles(role string) []string {
-	scripts, _ := f.commandPaths(role)
-	return slices.DeleteFunc(configkey.SortedUnique(append(scripts, f.fingerprintedFiles(role, true)...)), isInterpreter)
-}
-
-// LacksProgramFile reports whether one of a role's ProgramFiles does not exist on this machine.
-func (f *File) LacksProgramFile(role string) bool {
-	return slices.ContainsFunc(f.ProgramFiles(role), func(name string) bool { return f.statFile(name) == fileVersion{} })
-}
-
-// RoleSurroundings hashes the files and directories that a role's command names, and the files beside its scripts. It leaves
-// out ProgramFiles.
-func (f *File) RoleSurroundings(role string) responsecache.Surroundings {
-	s := responsecache.Surroundings{Named: make(responsecache.Digests), Neighbors: make(responsecache.Digests)}
-	scripts, others := f.commandPaths(role)
-	for _, name := range others {
-		s.Named[name] = f.sampledDigest(name)
-	}
-	for _, name := range f.neighborFiles(role, scripts) {
-		if s.Named[name] == "" {
-			s.Neighbors[name] = f.sampledDigest(name)
-		}
-	}
-	for _, name := range f.ProgramFiles(role) {
-		delete(s.Named, name)
-		delete(s.Neighbors, name)
-	}
-	return s
-}
-
-// UntrackedFiles returns the files and directories of a role's snapshot that RoleFingerprint does not cover.
-func (f *File) UntrackedFiles(role string) []string {
-	scripts, others := f.commandPaths(role)
-	tracked := f.fingerprintedFiles(role, true)
-	return slices.DeleteFunc(configkey.SortedUnique(slices.Concat(scripts, others, f.neighborFiles(role, scripts))), func(name string) bool {
-		i, found := slices.BinarySearch(tracked, name)
-		return found || strings.HasSuffix(name, "/") && i < len(tracked) && strings.HasPrefix(tracked[i], name)
-	})
-}
 
 // commandPaths returns the existing scripts, and the other files and directories, that a role's command, env or args names. The
 // names have the form that responsecache.Digests describes.

@@ -1,6 +1,6 @@
 package pipefile
 
-// This file lists and hashes the directories of a RoleSnapshot. Every run does that twice, so the cost is bounded.
+// This file lists and hashes the directories in the version of a role. Every run does that twice, so the cost is bounded.
 
 import (
 	"crypto/sha256"
@@ -11,6 +11,8 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+
+	"weir/internal/pipefile/roleversion"
 )
 
 const (
@@ -52,7 +54,8 @@ func (f *File) filesBelow(dir string, enter func(base string) bool) (names []str
 
 // neighborFiles returns the files that a role's scripts may load from their own directories: source files, and any file whose
 // name a script mentions. Subdirectories and the scripts of other roles count only if they are mentioned.
-func (f *File) neighborFiles(role string, scripts []string) (names []string) {
+func (f *File) neighborFiles(role string) (list roleversion.List) {
+	scripts, _ := f.commandPaths(role)
 	var otherScripts []string
 	for other := range f.Roles {
 		if other != role {
@@ -78,9 +81,9 @@ func (f *File) neighborFiles(role string, scripts []string) (names []string) {
 			}
 			return slices.Contains(otherScripts, name) && !mentions(strings.TrimSuffix(base, filepath.Ext(base)))
 		})
-		names = append(names, found[:min(len(found), maxNeighbors)]...)
+		list.AddFiles(roleversion.Neighbor, found[:min(len(found), maxNeighbors)]...)
 	}
-	return names
+	return list
 }
 
 // readScript returns as much of the start of a file as can be read.
@@ -114,6 +117,14 @@ func (f *File) sampledDigest(name string) string {
 		fmt.Fprintf(sum, "%q %s\n", file, hashFile(file))
 	}
 	return fmt.Sprintf("%x", sum.Sum(nil)[:16])
+}
+
+// versionDigest is sampledDigest, with the modification time of a file that is too large to be read entirely.
+func (f *File) versionDigest(name string) string {
+	if version := f.statFile(name); version.size > maxHashedBytes {
+		return fmt.Sprint(f.sampledDigest(name), "-", version.modTimeNanos)
+	}
+	return f.sampledDigest(name)
 }
 
 // hashSamples hashes samples of a large file, including its start and its end. It returns "" if the file cannot be read.

@@ -1,0 +1,116 @@
+// Package roleversion defines what counts as a change of a role.
+//
+// A role's version is a List of what its results depend on, besides its input. A role has changed if an item has another
+// digest, has appeared or has gone. For `weir run --update`, these count:
+//
+//  1. Its keys, with the values of their variables, and its edges. Keys that are declared configkey.TuningOnly do not count,
+//     and neither do variables that are named like credentials.
+//  2. The files that the pipeline file names for it: its program or scripts, what `files` lists, a lookup table, and the
+//     files and directories in its command, env or args.
+//  3. The files beside its scripts that those mention by name. Beside a program's script, all source files count.
+//  4. The modules that a function has imported, which its processes report, and the data files of its package.
+//  5. The lock files of its project.
+//
+// Nothing else counts: weir does not guess what a program reads. Input, output, logs and credentials' files are never part of
+// a version, and neither is a data file that has changed while the role ran, unless `files` lists it.
+//
+// pipefile.File.Version collects the list. Each other answer to "has this role changed?" selects some kinds from it:
+//
+//	ProgramHash        Definition                        do two nodes have the same role?
+//	FileDigests        FileGroup                         do they have the same files?
+//	RoleFingerprint    Request, Fingerprinted            which stored responses apply?
+//	RoleSnapshot       Request, Program, Surroundings    which edit has outdated them?
+//	rerun.Fingerprint  the scripts in Program, LockFile  what must a resumed run warn of?
+//	rerun.Provenance   all in the numbered list          would a fresh run give other results?
+package roleversion
+
+import "slices"
+
+// A Kind says why an item belongs to a version. Kinds are bits, so that one value can select several.
+type Kind uint32
+
+// The items of these kinds have a Value.
+const (
+	Definition Kind = 1 << iota // the role as written, without the values of variables
+	Setting                     // a key that affects results
+	Credential                  // a variable that is named like a credential, which only causes a warning
+	Request                     // a setting that each call depends on; the Value is its text, since fingerprints hash that
+	FileGroup                   // the files of one pattern that is shipped
+	LockFile                    // a file from which the project's environment is built
+
+	// The items of the other kinds are files, and have no Value. List.Hash reads only those that a caller needs.
+
+	Shipped          // a file that `files` lists, or that the command names by a relative path
+	Listed           // a file that `files` lists
+	Package          // a file of the Python package that a function is named by
+	PackageSource    // a .py file in Package that is not Shipped; in a run, it counts only if it is imported
+	Executable       // a program or script that the command names by an absolute path
+	ExecutableOnNode // the same as a node of a cluster sees it, for which that path lies outside the project
+	Script           // a source file in the command, env or args
+	Argument         // any other file or directory in those
+	Neighbor         // a file beside a Script that is source code, or that the script mentions
+	Table            // the table of a lookup step
+	SinkScript       // a Script of a sink's program; any other file that it names may be its output
+)
+
+// The sets of kinds that several answers share.
+const (
+	Fingerprinted = Shipped | Package | Executable
+	Program       = Fingerprinted | Script
+	Surroundings  = Argument | Neighbor
+)
+
+// An Item is a setting or a file that a role's results depend on.
+type Item struct {
+	Kind Kind
+	// Name is a key's path, a description, or a file. A file within the pipeline's directory is relative to that, and the name
+	// of a directory ends in a slash.
+	Name string
+	// Value is a digest, unless the kind says otherwise.
+	Value string
+}
+
+// A List is the version of a role. A file has an item for each kind that applies to it.
+type List []Item
+
+// AddFiles appends an item for each name.
+func (l *List) AddFiles(kind Kind, names ...string) {
+	for _, name := range names {
+		*l = append(*l, Item{Kind: kind, Name: name})
+	}
+}
+
+// Names returns the sorted names that have one of kinds, and none of except.
+func (l List) Names(kinds, except Kind) (names []string) {
+	kindsByName := make(map[string]Kind)
+	for _, item := range l {
+		kindsByName[item.Name] |= item.Kind
+	}
+	for name, has := range kindsByName {
+		if has&kinds != 0 && has&except == 0 {
+			names = append(names, name)
+		}
+	}
+	slices.Sort(names)
+	return names
+}
+
+// Hash returns the digests of the files that Names selects.
+func (l List) Hash(kinds, except Kind, digest func(name string) string) map[string]string {
+	digests := make(map[string]string)
+	for _, name := range l.Names(kinds, except) {
+		digests[name] = digest(name)
+	}
+	return digests
+}
+
+// Values returns the Value of each item of kinds, by name.
+func (l List) Values(kinds Kind) map[string]string {
+	values := make(map[string]string)
+	for _, item := range l {
+		if item.Kind&kinds != 0 {
+			values[item.Name] = item.Value
+		}
+	}
+	return values
+}
