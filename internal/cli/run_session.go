@@ -140,7 +140,7 @@ func (r *pipelineRunner) runWithTimeout(cmd *cobra.Command, file string, fn func
 	if err != nil {
 		r.notices.release()
 	}
-	return err
+	return withFlagsToDrop(err, cmd.Flags())
 }
 
 func checkTimeout(timeout time.Duration) error {

@@ -113,7 +113,8 @@ func (cfg *startConfig) reportFileDifferences(ctx context.Context, n *node.Node,
 	ctx, cancel := context.WithCancel(ctx)
 	var wg sync.WaitGroup
 	wg.Go(func() { // exits when ctx is done
-		for wait.Sleep(ctx, run.MaxPollInterval) == nil {
+		// The first polls are quick, so that the warning comes before the results that lack the edit.
+		for delay := time.Millisecond; wait.Sleep(ctx, delay) == nil; delay = min(2*delay, run.MaxPollInterval) {
 			st, err := n.Status(ctx)
 			// A failed pipeline is left to resumeFailedPipeline, which may apply the file.
 			if err != nil || !st.Quorum || findPipeline(st, f.Pipeline.Name).State == "failed" {
@@ -121,8 +122,12 @@ func (cfg *startConfig) reportFileDifferences(ctx context.Context, n *node.Node,
 			}
 			if change, err := n.Plan(ctx, rev); err == nil && change.Version > 0 {
 				if differences := listDifferences(change); len(differences) > 0 {
+					command := cfg.applyCommand()
+					if change.NeedsFromStart {
+						command += " --from-start"
+					}
 					log.Warn("this node's file differs from the cluster's pipeline: to change the pipeline, run the command",
-						"pipeline", f.Pipeline.Name, "differences", strings.Join(differences, "; "), "command", cfg.applyCommand())
+						"pipeline", f.Pipeline.Name, "differences", strings.Join(differences, "; "), "command", command)
 				}
 			}
 			return
