@@ -12,7 +12,7 @@ import (
 	"weir/internal/plan/rerun"
 )
 
-// addUpdateFlags adds --update, and the two flags that imply it, to run, up or plan.
+// addUpdateFlags adds --update, and the flags that imply it, to run, up or plan.
 func addUpdateFlags(flags *pflag.FlagSet, request *rerun.Request) {
 	const noEnv = "; no environment variable sets this flag"
 	flags.BoolVar(&request.Update, "update", false, "resume or start over, so that the output is what a fresh run would write"+noEnv)
@@ -28,6 +28,11 @@ func addUpdateFlags(flags *pflag.FlagSet, request *rerun.Request) {
 		request.Update, request.RedoWhere = true, filter
 		return nil
 	})
+	flags.Func("keep-results", "like --update, and keep the results that `ROLE` made before its edit; may be repeated"+noEnv, func(roles string) error {
+		request.Update, request.KeepResults = true, append(request.KeepResults, strings.Split(roles, ",")...)
+		return nil
+	})
+	flags.Lookup("keep-results").Annotations = map[string][]string{noEnvAnnotation: {"a variable would hide every later edit"}}
 	for _, name := range []string{"update", "redo-file", "redo-where"} {
 		flags.Lookup(name).Annotations = map[string][]string{noEnvAnnotation: {"WEIR_UPDATE belongs to weir test, and a redo must not repeat"}}
 	}

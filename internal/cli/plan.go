@@ -61,7 +61,7 @@ why. Both exit 0 or 78.`,
 	})
 	runOnCluster := cmd.RunE
 	runOnDataDir := wrapRunE(func(cmd *cobra.Command, args []string) error {
-		return planAgainstDataDir(cmd, args[0], *dataDir, variables, request, keep)
+		return withFlagsToDrop(planAgainstDataDir(cmd, args[0], *dataDir, variables, request, keep), cmd.Flags())
 	})
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		// --set, --keep or --update without --data-dir also takes the second path, which rejects it.
@@ -76,7 +76,7 @@ why. Both exit 0 or 78.`,
 // planAgainstDataDir reports whether "weir run" or "weir up" could resume from dataDir with the pipeline file at path.
 func planAgainstDataDir(cmd *cobra.Command, path, dataDir string, variables map[string]string, request rerun.Request, keep []string) error {
 	if dataDir == "" && request.Update {
-		return exitcode.Errorf(exitcode.Usage, "--update, --redo-file and --redo-where need the --data-dir of the earlier runs")
+		return exitcode.Errorf(exitcode.Usage, "--update, --keep-results, --redo-file and --redo-where need the --data-dir of the earlier runs")
 	}
 	if dataDir == "" && len(keep) > 0 {
 		return exitcode.Errorf(exitcode.Usage, "--keep needs the --data-dir that has the responses")
@@ -118,6 +118,9 @@ func printVerdict(cmd *cobra.Command, pipeline, dataDir string, request rerun.Re
 	}
 	if verdict.Summary != "" {
 		verdict.Notes = slices.Insert(verdict.Notes, 0, "update: "+verdict.Summary)
+	}
+	for _, warning := range verdict.Warnings {
+		verdict.Notes = append(verdict.Notes, "warning: "+warning)
 	}
 	for _, note := range verdict.Notes {
 		text += "  " + terminal.Sanitize(note) + "\n"

@@ -3,11 +3,13 @@ package pipefile
 // This file collects the version of a role, which package roleversion describes. version_filters.go has its uses.
 
 import (
+	"os"
 	"path/filepath"
 	"slices"
 	"strings"
 
 	"weir/internal/pipefile/roleversion"
+	"weir/internal/project"
 )
 
 // Version returns the items of a role that have one of kinds. It may have others too, but skips the work that only those need.
@@ -22,10 +24,11 @@ func (f *File) Version(role string, kinds roleversion.Kind) (list roleversion.Li
 		{roleversion.Request, f.responseSettings},
 		{roleversion.FileGroup, f.fileGroups},
 		{roleversion.LockFile, f.lockFiles},
+		{roleversion.Environment, f.environmentFiles},
 		{roleversion.Fingerprinted | roleversion.PackageSource | roleversion.ExecutableOnNode, f.fingerprintedFiles},
 		{roleversion.Listed, f.listedFiles},
 		{roleversion.Script | roleversion.Argument, f.commandFiles},
-		{roleversion.Neighbor, f.neighborFiles},
+		{roleversion.Neighbor | roleversion.Mentioned, f.neighborFiles},
 		{roleversion.Table | roleversion.SinkScript, f.tableAndSinkFiles},
 	} {
 		if kinds&source.kinds != 0 {
@@ -35,14 +38,33 @@ func (f *File) Version(role string, kinds roleversion.Kind) (list roleversion.Li
 	return list
 }
 
-func (f *File) lockFiles(role string) (list roleversion.List) {
+func (f *File) lockFiles(role string) roleversion.List {
+	return f.projectItems(role, roleversion.LockFile, f.LockFileDigests)
+}
+
+func (f *File) environmentFiles(role string) roleversion.List {
+	return f.projectItems(role, roleversion.Environment, f.EnvironmentDigests)
+}
+
+// projectItems converts digests by name in the project, if the role runs there.
+func (f *File) projectItems(role string, kind roleversion.Kind, digests func() map[string]string) (list roleversion.List) {
 	if !f.NeedsEnvironment(role) {
 		return nil
 	}
-	for name, digest := range f.LockFileDigests() {
-		list = append(list, roleversion.Item{Kind: roleversion.LockFile, Name: filepath.Join(f.project.Dir, name), Value: digest})
+	for name, digest := range digests() {
+		list = append(list, roleversion.Item{Kind: kind, Name: filepath.Join(f.project.Dir, name), Value: digest})
 	}
 	return list
+}
+
+// EnvironmentDigests returns a digest of each file that decides the packages of the project's programs, by name in the project.
+func (f *File) EnvironmentDigests() map[string]string {
+	if !f.HasProject() {
+		return nil
+	}
+	settings, folder := f.ProjectSettings()
+	recipe, _ := f.projectRecipe() // CheckProject reports the error.
+	return project.ResultDigests(os.DirFS(folder), settings, recipe)
 }
 
 // fingerprintedFiles omits the files that programs are known to write.

@@ -116,14 +116,19 @@ func (f *File) digestScripts(role string, included, except roleversion.Kind) map
 // ResultSnapshot returns what a role's results may depend on, except for the modules of a function. It covers more than
 // RoleSnapshot does for responses: every kind of role, and every key that is not for tuning. Program has the files that the
 // role certainly does not write: its source files, its lookup table, the project's lock files, and the files that it lists.
-func (f *File) ResultSnapshot(role string) responsecache.Snapshot {
-	r, kinds := f.Roles[role], roleversion.Setting|roleversion.LockFile|roleversion.Table|roleversion.SinkScript
+func (f *File) ResultSnapshot(role string, rule roleversion.Rule) responsecache.Snapshot {
+	lockFiles, mentioned := roleversion.Environment, roleversion.Mentioned
+	if rule == roleversion.RuleOf010 {
+		lockFiles, mentioned = roleversion.LockFile, 0
+	}
+	r, kinds := f.Roles[role], roleversion.Setting|lockFiles|roleversion.Table|roleversion.SinkScript
 	if r.runsProgram() {
 		kinds |= roleversion.Program | roleversion.Listed | roleversion.Surroundings
 	}
 	list := f.Version(role, kinds)
-	s := responsecache.Snapshot{Settings: list.Values(roleversion.Setting), Program: list.Values(roleversion.LockFile), Surroundings: f.surroundings(list)}
+	s := responsecache.Snapshot{Settings: list.Values(roleversion.Setting), Program: list.Values(lockFiles), Surroundings: f.surroundings(list)}
 	maps.Copy(s.Program, list.Hash(roleversion.Table|roleversion.SinkScript, 0, f.versionDigest))
+	maps.Copy(s.Named, list.Hash(mentioned, roleversion.Program, f.versionDigest)) // The function may write them.
 	listed := list.Values(roleversion.Listed)
 	for _, name := range programFiles(list, roleversion.PackageSource) {
 		if _, isListed := listed[name]; isListed || IsSourceFile(name) {

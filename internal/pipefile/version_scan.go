@@ -83,7 +83,28 @@ func (f *File) neighborFiles(role string) (list roleversion.List) {
 		})
 		list.AddFiles(roleversion.Neighbor, found[:min(len(found), maxNeighbors)]...)
 	}
+	mentioned := f.mentionedSources(role, list.Names(roleversion.Neighbor, 0))
+	list.AddFiles(roleversion.Neighbor, mentioned...) // Stored responses then get a warning too.
+	list.AddFiles(roleversion.Mentioned, mentioned...)
 	return list
+}
+
+// mentionedSources returns the source files that a function's script mentions, and that it cannot import. They are among its
+// neighbors, or the mention is their path from the script's directory or from the pipeline's.
+func (f *File) mentionedSources(role string, neighbors []string) []string {
+	script := f.functionScript(role)
+	if script == "" {
+		return nil
+	}
+	text := readScript(script)
+	names := slices.DeleteFunc(neighbors, func(name string) bool { return !strings.Contains(text, filepath.Base(name)) })
+	words := slices.DeleteFunc(fileNamePattern.FindAllString(text, -1), func(word string) bool { return !IsSourceFile(word) })
+	for _, word := range words[:min(len(words), maxNeighbors)] {
+		for _, dir := range []string{filepath.Dir(script), f.Dir} {
+			names = append(names, f.dependencyName(resolvePath(dir, word)), f.dependencyName(filepath.Join(dir, filepath.Base(word))))
+		}
+	}
+	return slices.DeleteFunc(names, func(name string) bool { return !IsSourceFile(name) || moduleLanguage(name) == moduleLanguage(script) })
 }
 
 // readScript returns as much of the start of a file as can be read.

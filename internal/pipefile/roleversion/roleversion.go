@@ -8,35 +8,48 @@
 //  2. The files that the pipeline file names for it: its program or scripts, what `files` lists, a lookup table, and the
 //     files and directories in its command, env or args.
 //  3. The files beside its scripts that those mention by name. Beside a program's script, all source files count.
+//     A function's script may also mention source files of another language, such as query.sql, in the pipeline's directory.
 //  4. The modules that a function has imported, which its processes report, and the data files of its package.
-//  5. The lock files of its project.
+//  5. The lock files of its project, without what only serves Python's dev group.
 //
-// Nothing else counts: weir does not guess what a program reads. Input, output, logs and credentials' files are never part of
-// a version, and neither is a data file that has changed while the role ran, unless `files` lists it.
+// Nothing else counts: weir does not guess what a program reads, and an update instead warns of other files that have changed.
+// Input, output, logs and the files of credentials are never part of a version. Neither is a data file that has changed while
+// the role ran, unless `files` lists it. Upgrading weir is no change, even if it changes this list: see Rule.
 //
 // pipefile.File.Version collects the list. Each other answer to "has this role changed?" selects some kinds from it:
 //
-//	ProgramHash        Definition                        do two nodes have the same role?
-//	FileDigests        FileGroup                         do they have the same files?
-//	RoleFingerprint    Request, Fingerprinted            which stored responses apply?
-//	RoleSnapshot       Request, Program, Surroundings    which edit has outdated them?
-//	rerun.Fingerprint  the scripts in Program, LockFile  what must a resumed run warn of?
-//	rerun.Provenance   all in the numbered list          would a fresh run give other results?
+//	ProgramHash        Definition                      do two nodes have the same role?
+//	FileDigests        FileGroup                       do they have the same files?
+//	RoleFingerprint    Request, Fingerprinted          which stored responses apply?
+//	RoleSnapshot       Request, Program, Surroundings  which edit has outdated them?
+//	rerun.Fingerprint  the scripts in Program          what must a resumed run warn of?
+//	rerun.Provenance   all in the numbered list        would a fresh run give other results?
 package roleversion
 
 import "slices"
+
+// A Rule numbers the definitions of what counts. A stored version has its Rule, and is compared by that one once more.
+type Rule int
+
+const (
+	// RuleOf010 is that of release 0.10.0. It has LockFile instead of Environment, and lacks Mentioned.
+	RuleOf010 Rule = iota
+	// PresentRule is the one that the package comment describes.
+	PresentRule
+)
 
 // A Kind says why an item belongs to a version. Kinds are bits, so that one value can select several.
 type Kind uint32
 
 // The items of these kinds have a Value.
 const (
-	Definition Kind = 1 << iota // the role as written, without the values of variables
-	Setting                     // a key that affects results
-	Credential                  // a variable that is named like a credential, which only causes a warning
-	Request                     // a setting that each call depends on; the Value is its text, since fingerprints hash that
-	FileGroup                   // the files of one pattern that is shipped
-	LockFile                    // a file from which the project's environment is built
+	Definition  Kind = 1 << iota // the role as written, without the values of variables
+	Setting                      // a key that affects results
+	Credential                   // a variable that is named like a credential, which only causes a warning
+	Request                      // a setting that each call depends on; the Value is its text, since fingerprints hash that
+	FileGroup                    // the files of one pattern that is shipped
+	LockFile                     // a file from which release 0.10.0 built the project's environment
+	Environment                  // a file that decides the packages of the project's programs
 
 	// The items of the other kinds are files, and have no Value. List.Hash reads only those that a caller needs.
 
@@ -49,6 +62,7 @@ const (
 	Script           // a source file in the command, env or args
 	Argument         // any other file or directory in those
 	Neighbor         // a file beside a Script that is source code, or that the script mentions
+	Mentioned        // a source file of another language that a function's script mentions
 	Table            // the table of a lookup step
 	SinkScript       // a Script of a sink's program; any other file that it names may be its output
 )

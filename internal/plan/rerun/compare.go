@@ -200,11 +200,15 @@ func (d *planDiff) changedScript(name string) string {
 
 // changedLockFile returns the name of a lock file of the project that is new or edited since some role has run, or "".
 func (d *planDiff) changedLockFile() string {
-	if len(d.oldPlan.LockFiles) == 0 || len(d.progress.Used) == 0 {
+	before, now := d.oldPlan.Environment, d.newPlan.Environment
+	if before == nil || now == nil {
+		before, now = d.oldPlan.LockFiles, d.newPlan.LockFiles
+	}
+	if len(before) == 0 || len(d.progress.Used) == 0 {
 		return ""
 	}
-	for _, name := range slices.Sorted(maps.Keys(d.newPlan.LockFiles)) {
-		if d.oldPlan.LockFiles[name] != d.newPlan.LockFiles[name] {
+	for _, name := range slices.Sorted(maps.Keys(now)) {
+		if before[name] != now[name] {
 			return name
 		}
 	}

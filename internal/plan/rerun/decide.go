@@ -36,6 +36,8 @@ type Request struct {
 	Update    bool     // resume or start over, whichever gives the output of a fresh run
 	RedoFiles []string // the absolute patterns of --redo-file, which needs Update
 	RedoWhere string   // the filter of --redo-where, which needs Update
+
+	KeepResults []string // the declared roles whose edits an update accepts
 }
 
 // Facts is everything that a Verdict depends on.
@@ -76,6 +78,8 @@ type Verdict struct {
 	Refusal string
 	// Notes lists the consequences, which the user must see before the run starts. A surprising one starts with "warning: ".
 	Notes []string
+	// Warnings has those that even a quiet run must show. Only an update has any.
+	Warnings []string
 	// Basis is the fingerprint to store. The next edit is compared with it.
 	Basis Fingerprint
 	// DuplicateRisk explains why a run that continues has stored lines twice if its input ends, or is "".
@@ -140,7 +144,7 @@ func Decide(f Facts) Verdict {
 	case f.FromStart:
 		return f.decideStartOver()
 	case f.Update:
-		return f.decideUpdate()
+		return f.warnOfUncounted(f.decideKeepingResults())
 	}
 	return f.decideResume()
 }

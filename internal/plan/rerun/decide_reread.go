@@ -48,8 +48,14 @@ func (f Facts) StartOverCaveats() []string {
 func (f Facts) startOverEffects() (effects startOverEffects) {
 	d := f.diff()
 	if missing := f.inputOf(d, d.names).missing; len(missing) > 0 {
-		effects.losses = append(effects.losses, "--from-start cannot read the input that is missing ("+connector.FormatNames(missing)+
-			"), so the new results lack its lines, and old output files are kept as NAME.1")
+		loss := "--from-start cannot read the input that is missing (" + connector.FormatNames(missing) + "), so the new results lack its lines"
+		keepsCopy := func(name string) bool {
+			return f.New.Roles[name].Keys["sink.file"] != "" && len(f.inputOfOutput(d, name).missing) > 0
+		}
+		if slices.ContainsFunc(d.names, keepsCopy) {
+			loss += ", and old output files are kept as NAME.1"
+		}
+		effects.losses = append(effects.losses, loss)
 	}
 	if effects.flush, effects.windows = f.rolesToFlush(d); len(effects.windows) > 0 {
 		effects.losses = append(effects.losses, "--from-start first emits the open windows of role "+

@@ -137,7 +137,7 @@ func (f Facts) resumeForUpdate(v Verdict) Verdict {
 	case hasUnread:
 		v.Summary = "resuming, because the earlier results are still valid, and new ones can be added"
 	default:
-		v.Summary = "nothing to do, because the results are up to date"
+		v.Summary = idleSummary
 	}
 	return v
 }

@@ -30,7 +30,9 @@ func (f Facts) findings() (all []Finding) {
 	// A new role explains why its neighbors have another place in the graph, so it comes first.
 	for _, name := range r.Plan.Roles() {
 		if _, isRecorded := r.Recorded.Roles[name]; !isRecorded {
-			all = append(all, newFinding("role %s is new", r.Plan.File().DeclaredName(name)))
+			finding := newFinding("role %s is new", r.Plan.File().DeclaredName(name))
+			finding.EditedRole = name
+			all = append(all, finding)
 		}
 	}
 	for _, find := range []func(role string) []Finding{f.findEdit, f.findChangedInput, f.findDroppedInput, f.findNewSchema, f.findChangedOutput, f.findLateInput} {
@@ -63,7 +65,7 @@ func (f Facts) findEdit(role string) []Finding {
 		return nil
 	}
 	isStateless := slices.Contains([]plan.Kind{plan.KindProgram, plan.KindEndpoint, plan.KindStep}, p.Kind(role))
-	return []Finding{{Reason: reason, ID: shortDigest(reason, fmt.Sprint(now.Settings, now.Program, now.Modules)),
+	return []Finding{{Reason: reason, ID: shortDigest(reason, fmt.Sprint(now.Settings, now.Program, now.Modules)), EditedRole: role,
 		IsUndoable: isStateless && old.Settings[edgesSetting] == now.Settings[edgesSetting]}}
 }
 

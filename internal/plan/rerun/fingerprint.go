@@ -28,6 +28,8 @@ type Fingerprint struct {
 	Roles    map[string]StoredRole `json:"roles"`
 	// LockFiles maps each lock file of the project to a digest of its content.
 	LockFiles map[string]string `json:"lock_files,omitempty"`
+	// Environment replaces LockFiles if both fingerprints have it. Release 0.10.0 stored none.
+	Environment map[string]string `json:"environment,omitempty"`
 	// Retired lists the removed taps: those that an edit took out of the file. Their positions are lost, but their
 	// lines are still in the output.
 	Retired []RetiredTap `json:"retired,omitempty"`
@@ -155,13 +157,19 @@ func FingerprintOf(p *plan.Plan) Fingerprint {
 	for name := range p.File().Roles {
 		fingerprint.Roles[name] = storedRole(p, index, name)
 	}
-	for name, digest := range p.File().LockFileDigests() {
-		if fingerprint.LockFiles == nil {
-			fingerprint.LockFiles = make(map[string]string)
-		}
-		fingerprint.LockFiles[name] = shortDigest(digest)
-	}
+	fingerprint.LockFiles, fingerprint.Environment = shortDigests(p.File().LockFileDigests()), shortDigests(p.File().EnvironmentDigests())
 	return fingerprint
+}
+
+// shortDigests shortens the values of digests in place. It returns nil if there are none.
+func shortDigests(digests map[string]string) map[string]string {
+	if len(digests) == 0 {
+		return nil
+	}
+	for name, digest := range digests {
+		digests[name] = shortDigest(digest)
+	}
+	return digests
 }
 
 // storedRole returns the fingerprint entry of one role.
@@ -171,12 +179,9 @@ func storedRole(p *plan.Plan, index *topology.Index, name string) StoredRole {
 	stored.Remembers, stored.Transient = t.Remembers, t.Transient
 	stored.NonIdempotent = r.NonIdempotent()
 	if p.RunMode().Place == plan.LongRunning {
-		stored.Scripts = p.File().ScriptDigests(name)
+		stored.Scripts = shortDigests(p.File().ScriptDigests(name))
 	} else {
-		stored.Scripts = p.File().RunScriptDigests(name)
-	}
-	for script, digest := range stored.Scripts {
-		stored.Scripts[script] = shortDigest(digest)
+		stored.Scripts = shortDigests(p.File().RunScriptDigests(name))
 	}
 	stored.LinesFor = p.OrderLossReason(name)
 	stored.Divides = p.Kind(name) == plan.KindStep && r.Records == plan.Lines && slices.Contains(p.InputFramings(name), plan.Blocks)

@@ -7,7 +7,8 @@ package rerun
 //  2. Before each later run, findings compares that, the input and the output with the present.
 //  3. A run that continues in spite of a finding stores it as the defect, before it changes anything.
 //
-// Only a start over replaces the versions or clears the defect. So neither a plain run nor a kill hides a change from --update.
+// Only a start over or --keep-results replaces a version or clears the defect. So neither a plain run nor a kill hides a change
+// from --update.
 
 import (
 	"cmp"
@@ -23,6 +24,7 @@ import (
 	"weir/internal/pipefile/roleversion"
 	"weir/internal/plan"
 	"weir/internal/responsecache"
+	"weir/topology"
 )
 
 // maxReportedFindings limits Provenance.Reported. A finding that has dropped out is merely reported again.
@@ -43,6 +45,8 @@ type Provenance struct {
 	Doubt  string `json:"doubt,omitempty"`
 	// DefectIfRead becomes the Defect, unless the run that has stored it ends without reading anything.
 	DefectIfRead string `json:"defect_if_read,omitempty"`
+	// Causes has all that has led to those three: the first edit of each role by its name, and the first other reason by "".
+	Causes map[string]string `json:"causes,omitempty"`
 	// Reported has the IDs of the findings that a run has warned of, the newest last.
 	Reported []string `json:"reported,omitempty"`
 	// WarnedOfDeleted lists the taps of whose deleted input an update has warned.
@@ -55,11 +59,15 @@ type Provenance struct {
 	Filled []string `json:"filled,omitempty"`
 	// Listing describes the input files at the start of the last run.
 	Listing Listing `json:"listing,omitzero"`
+	// Uncounted describes the files that are part of no version.
+	Uncounted Uncounted `json:"uncounted,omitzero"`
 }
 
 // A RoleVersion has digests of what the results of a role depend on.
 type RoleVersion struct {
 	responsecache.Snapshot
+	// Rule has decided what the Snapshot covers.
+	Rule roleversion.Rule `json:"rule,omitempty"`
 	// Modules has those that a function is known to have imported. The present version has the names of the recorded one.
 	Modules responsecache.Digests `json:"modules,omitempty"`
 	// Selection is a digest of a tap's selectionKeys, which are then not among the Settings.
@@ -101,43 +109,28 @@ func ListingOf(paths []string) Listing {
 func VersionsOf(p *plan.Plan) map[string]RoleVersion {
 	versions, index := make(map[string]RoleVersion), p.File().Pipeline.Index()
 	for _, name := range p.Roles() {
-		v := RoleVersion{Snapshot: p.File().ResultSnapshot(name), Credentials: p.File().VersionValues(name, roleversion.Credential)}
-		var stored StoredRole
-		addEdgeInfo(p, index, name, &stored)
-		v.Settings[edgesSetting] = stored.Edges
-		// With `records: file`, the pattern also determines the names of the outputs.
-		if r := p.File().Roles[name]; kinds.TapUpdate(r.Tap) == connector.InputCompared && r.Records != plan.Files {
-			for _, key := range selectionKeys {
-				v.Selection = shortDigest(v.Selection, v.Settings[key])
-				delete(v.Settings, key)
-			}
-		}
-		if slices.Contains(p.GoRoles(), name) {
-			executable, _ := os.Executable() // Without it, only the settings count.
-			v.Program["the executable"] = p.File().ModuleDigests(responsecache.Digests{executable: ""})[executable]
-		}
-		versions[name] = v
+		versions[name] = versionOf(p, index, name, roleversion.PresentRule)
 	}
 	return versions
 }
 
-// edit describes the first difference between v and now, or returns "".
-func (v RoleVersion) edit(role string, now RoleVersion) string {
-	if keys := v.Settings.ChangedIn(now.Settings); len(keys) > 0 {
-		return fmt.Sprintf("role %s has a different %s", role, keys[len(keys)-1]) // the most specific of nested keys
-	}
-	files := slices.DeleteFunc(v.Edits(now.Snapshot, v.Outputs), func(name string) bool { return slices.Contains(v.Outputs, name) })
-	files = append(files, v.Modules.ChangedIn(now.Modules)...)
-	for _, name := range v.Neighbors.ChangedIn(now.Neighbors) {
-		isNewSource := v.Neighbors[name] == "" && pipefile.IsSourceFile(name) // The recorded code cannot have needed it.
-		if !isNewSource && now.Program[name] == "" && !slices.Contains(v.Outputs, name) {
-			files = append(files, name)
+func versionOf(p *plan.Plan, index *topology.Index, name string, rule roleversion.Rule) RoleVersion {
+	v := RoleVersion{Snapshot: p.File().ResultSnapshot(name, rule), Rule: rule, Credentials: p.File().VersionValues(name, roleversion.Credential)}
+	var stored StoredRole
+	addEdgeInfo(p, index, name, &stored)
+	v.Settings[edgesSetting] = stored.Edges
+	// With `records: file`, the pattern also determines the names of the outputs.
+	if r := p.File().Roles[name]; kinds.TapUpdate(r.Tap) == connector.InputCompared && r.Records != plan.Files {
+		for _, key := range selectionKeys {
+			v.Selection = shortDigest(v.Selection, v.Settings[key])
+			delete(v.Settings, key)
 		}
 	}
-	if len(files) > 0 {
-		return fmt.Sprintf("%s of role %s has changed", files[0], role)
+	if slices.Contains(p.GoRoles(), name) {
+		executable, _ := os.Executable() // Without it, only the settings count.
+		v.Program["the executable"] = p.File().ModuleDigests(responsecache.Digests{executable: ""})[executable]
 	}
-	return ""
+	return v
 }
 
 // ResultFacts describes the results in a data directory, and what has changed since they were made.
@@ -162,6 +155,8 @@ type ResultFacts struct {
 	Emitting []string
 	// PendingFilters has the filters of --redo-where whose redo was interrupted.
 	PendingFilters []string
+	// Uncounted is the result of FindUncounted.
+	Uncounted Uncounted
 }
 
 // OutputFacts describes what has become of the output of a sink.
@@ -180,6 +175,8 @@ type OutputFacts struct {
 type Finding struct {
 	Reason string // completes a sentence after "because"
 	ID     string // differs for each change that deserves a warning
+	// EditedRole is set if the finding is that this role is edited or new, which --keep-results can accept.
+	EditedRole string
 	// IsDoubt is set if the output may differ, but is not known to be stale, doubled or incomplete.
 	IsDoubt bool
 	// IsUndoable is set for an edit that leaves no trace if no input is read before it is undone.
@@ -205,7 +202,8 @@ func (r *ResultFacts) freshProvenance() Provenance {
 	if r == nil {
 		return Provenance{}
 	}
-	return Provenance{Pipeline: r.Plan.File().Pipeline.Name, Roles: maps.Clone(r.Versions), Listing: ListingOf(r.Paths)}
+	return Provenance{Pipeline: r.Plan.File().Pipeline.Name, Roles: maps.Clone(r.Versions), Listing: ListingOf(r.Paths),
+		Uncounted: r.Uncounted}
 }
 
 // provenanceAfter returns what a run must store if it continues in spite of findings. r may be nil.
@@ -214,7 +212,7 @@ func (r *ResultFacts) provenanceAfter(findings []Finding) Provenance {
 	if r != nil && r.Recorded != nil {
 		next = *r.Recorded
 		next.Defect, next.DefectIfRead, next.Listing = cmp.Or(next.Defect, next.DefectIfRead), "", ListingOf(r.Paths)
-		next.Roles = make(map[string]RoleVersion)
+		next.Roles, next.Uncounted = make(map[string]RoleVersion), r.Uncounted
 		for name, now := range r.Versions { // A role that is left out misses input, and so is new if it returns.
 			if v, isRecorded := r.Recorded.Roles[name]; isRecorded {
 				v.Selection = now.Selection
@@ -226,6 +224,7 @@ func (r *ResultFacts) provenanceAfter(findings []Finding) Provenance {
 		switch {
 		case finding.IfRead != nil:
 		case finding.IsUndoable && !finding.IsDoubt:
+			next.addCause(finding)
 			next.DefectIfRead = cmp.Or(next.DefectIfRead, finding.Reason)
 		default:
 			next.add(finding)
@@ -234,7 +233,11 @@ func (r *ResultFacts) provenanceAfter(findings []Finding) Provenance {
 	return next
 }
 
+// AddDoubt records a reason why the output may differ from that of a fresh run.
+func (p *Provenance) AddDoubt(reason string) { p.add(Finding{Reason: reason, IsDoubt: true}) }
+
 func (p *Provenance) add(finding Finding) {
+	p.addCause(finding)
 	if finding.IsDoubt {
 		p.Doubt = cmp.Or(p.Doubt, finding.Reason)
 	} else {
@@ -246,7 +249,9 @@ func (p *Provenance) add(finding Finding) {
 // input. It returns why the output is now wrong, if it is known to be, and whether no earlier run has reported that.
 // reports is false if the run has stopped early, and so leaves the warning to the next one.
 func (p *Provenance) EndRun(findings []Finding, readers []string, reports bool) (defect string, isNew bool) {
-	p.DefectIfRead = ""
+	if p.DefectIfRead = ""; p.Defect == "" && p.Doubt == "" {
+		p.Causes = nil
+	}
 	for _, finding := range findings {
 		if finding.IfRead != nil && !slices.ContainsFunc(finding.IfRead, func(tap string) bool { return slices.Contains(readers, tap) }) {
 			continue
@@ -295,7 +300,8 @@ func (p *Provenance) LearnOutputs(atStart, atEnd map[string]RoleVersion) (warnin
 	for _, role := range slices.Sorted(maps.Keys(p.Roles)) {
 		v, start, end := p.Roles[role], atStart[role], atEnd[role]
 		for _, name := range configkey.SortedUnique(append(start.Named.ChangedIn(end.Named), start.Neighbors.ChangedIn(end.Neighbors)...)) {
-			if pipefile.IsSourceFile(name) || slices.Contains(v.Outputs, name) {
+			isCode := pipefile.IsSourceFile(name) && start.Named[name]+end.Named[name] == "" // A function may write dump.sql.
+			if isCode || slices.Contains(v.Outputs, name) {
 				continue
 			}
 			if v.Outputs = append(slices.Clip(v.Outputs), name); start.Named[name]+start.Neighbors[name] != "" {

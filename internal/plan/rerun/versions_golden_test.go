@@ -2,18 +2,17 @@ package rerun
 
 import (
 	"encoding/json"
-	"flag"
 	"fmt"
+	"maps"
 	"os"
 	"path/filepath"
 	"strings"
 	"testing"
 
 	"weir/internal/pipefile"
+	"weir/internal/pipefile/roleversion"
 	"weir/internal/plan"
 )
-
-var writeGolden = flag.Bool("write-0.10.0", false, "write testdata/versions-0.10.0.txt; valid only in a checkout of that release")
 
 // versionedPipeline has a role for each way in which a setting or a file can count.
 const versionedPipeline = `pipeline: p
@@ -64,15 +63,24 @@ func writeFiles(t *testing.T, dir string, files map[string]string) {
 	}
 }
 
+// planIn returns the plan of a run of a pipeline file in dir.
+func planIn(t *testing.T, dir, text string) *plan.Plan {
+	t.Helper()
+	variables := map[string]string{"MODE": "fast", "API_KEY": "secret", "MIN": "3", "ROOT": dir}
+	maps.DeleteFunc(variables, func(name, _ string) bool { return !strings.Contains(text, "${"+name+"}") })
+	f, err := pipefile.Parse(filepath.Join(dir, "p.yaml"), []byte(text), variables, plan.Resolve)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return plan.New(f, plan.RunMode{Place: plan.SingleNode, DataDir: true})
+}
+
 // Data directories, response caches and Raft logs hold these digests, so a new value would make an upgrade look like an edit.
 func TestVersionsMatchRelease010(t *testing.T) {
 	dir := t.TempDir()
 	writeFiles(t, dir, versionedFiles)
-	variables := map[string]string{"MODE": "fast", "API_KEY": "secret", "MIN": "3", "ROOT": dir}
-	f, err := pipefile.Parse(filepath.Join(dir, "p.yaml"), []byte(versionedPipeline), variables, plan.Resolve)
-	if err != nil {
-		t.Fatal(err)
-	}
+	p := planIn(t, dir, versionedPipeline)
+	f := p.File()
 	var got []string
 	add := func(role, what string, value any) {
 		text, err := json.Marshal(value)
@@ -81,8 +89,7 @@ func TestVersionsMatchRelease010(t *testing.T) {
 		}
 		got = append(got, fmt.Sprintf("%s %s %s", role, what, strings.ReplaceAll(string(text), dir, "DIR")))
 	}
-	p := plan.New(f, plan.RunMode{Place: plan.SingleNode, DataDir: true})
-	inRun, inCluster, versions := FingerprintOf(p), FingerprintOf(plan.New(f, plan.RunMode{})), VersionsOf(p)
+	inRun, inCluster := FingerprintOf(p), FingerprintOf(plan.New(f, plan.RunMode{}))
 	add("pipeline", "lock files", inRun.LockFiles)
 	for _, role := range p.Roles() {
 		logged, _ := f.Pipeline.Role(role)
@@ -90,7 +97,7 @@ func TestVersionsMatchRelease010(t *testing.T) {
 		add(role, "program hash", f.ProgramHash(role))
 		add(role, "file digests", f.FileDigests(role))
 		add(role, "cluster", []any{inCluster.Roles[role].Keys, inCluster.Roles[role].Scripts})
-		add(role, "provenance", versions[role])
+		add(role, "provenance", versionOf(p, f.Pipeline.Index(), role, roleversion.RuleOf010))
 		if f.IsShippable(role) {
 			spec, _ := f.EncodeSpec(role, nil)
 			var shipped struct{ Text string }
@@ -111,11 +118,7 @@ func TestVersionsMatchRelease010(t *testing.T) {
 		add(role, "fingerprints", fmt.Sprintf("%x %x %x %x", f.RoleFingerprint(role).Digest, f.RoleFingerprint(role).Family,
 			f.RunFingerprint(role).Digest, f.RunFingerprints(role)))
 	}
-	const path = "testdata/versions-0.10.0.txt"
-	if *writeGolden {
-		writeFiles(t, ".", map[string]string{path: strings.Join(got, "\n") + "\n"})
-	}
-	text, err := os.ReadFile(path)
+	text, err := os.ReadFile("testdata/versions-0.10.0.txt") // This test has written it in a checkout of that release.
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -32,9 +32,13 @@ func (d *Dir) resultFacts(facts rerun.Facts, prev resumeState, paths []string) (
 		d.addInputSchemas(facts, r.Versions)
 	}
 	if r.IsFirstRun || facts.FromStart {
+		r.FindUncounted()
 		return r, nil
 	}
 	r.Recorded, r.Failure = prev.Provenance, prev.failure()
+	if r.Recorded != nil {
+		r.Recorded.AdoptPresentRule(d.plan, r.Versions)
+	}
 	if prev.Open && r.Recorded != nil {
 		r.Recorded.AdoptNewNeighbors(r.Versions)
 	}
@@ -45,6 +49,7 @@ func (d *Dir) resultFacts(facts rerun.Facts, prev resumeState, paths []string) (
 	if err != nil {
 		return nil, err
 	}
+	r.FindUncounted()
 	stored, hasProgress, progressErr := d.loadProgress(cmp.Or(facts.Old.Pipeline, facts.New.Pipeline))
 	for _, c := range stored.Claims {
 		r.Emitting = append(r.Emitting, c.Role)
@@ -222,12 +227,13 @@ func (d *Dir) EndResults(outcome RunOutcome, isSuspect, reports bool) (report Re
 		}
 	}
 	if isSuspect {
-		d.provenance.Doubt = cmp.Or(d.provenance.Doubt, "a role has given different results for the same input, so lines may be there twice")
+		d.provenance.AddDoubt("a role has given different results for the same input, so lines may be there twice")
 	}
 	report.Defect, report.IsNew = d.provenance.EndRun(d.findings, readers, reports)
 	if len(readers) > 0 {
 		report.Warnings = d.provenance.LearnOutputs(d.versions, rerun.VersionsOf(d.plan))
 	}
+	d.provenance.Uncounted.Scan = d.plan.File().ScanFolder()
 	d.RecordFilled(outcome.Status)
 	sizes, journals := make(map[string]int64), make(map[string]uint64)
 	for _, role := range d.plan.Roles() {

@@ -40,6 +40,9 @@ func (s *Session) decide() (verdict rerun.Verdict, err error) {
 	if err == nil && verdict.Summary != "" {
 		s.notifyRelative("update: " + verdict.Summary)
 	}
+	for _, warning := range verdict.Warnings {
+		s.Verb.Warn(warning)
+	}
 	// An update's warnings then mean that it keeps results or responses which a fresh run might not get.
 	mayBeStale := s.Update && (verdict.Action == rerun.Continue || s.responses.Facts.HasSuspects())
 	for _, note := range verdict.Notes {

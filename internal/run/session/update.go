@@ -32,7 +32,12 @@ import (
 func CheckUpdate(p *plan.Plan, request rerun.Request) error {
 	remembers := func(role string) bool { return p.File().Roles[role].Remember != nil }
 	_, filterErr := callfilter.CompileAccept(request.RedoWhere, nil)
+	unknown := slices.IndexFunc(request.KeepResults, func(role string) bool { return !slices.Contains(p.File().DeclaredRoles(), role) })
 	switch {
+	case unknown >= 0:
+		return exitcode.Errorf(exitcode.Usage, "--keep-results: the pipeline has no role %q", request.KeepResults[unknown])
+	case len(request.KeepResults) > 0 && (!request.Update || request.FromStart || !p.RunMode().DataDir):
+		return exitcode.Errorf(exitcode.Usage, "--keep-results is an update: it needs --data-dir, and cannot be combined with --from-start or --update=false")
 	case !request.Update && (request.RedoWhere != "" || len(request.RedoFiles) > 0):
 		return exitcode.Errorf(exitcode.Usage, "--redo-file and --redo-where imply --update: remove --update=false")
 	case !request.Update:

@@ -1,0 +1,87 @@
+package rerun
+
+// This file compares the recorded version of a role with the present one. Package roleversion says what counts.
+
+import (
+	"cmp"
+	"fmt"
+	"maps"
+	"slices"
+
+	"weir/internal/pipefile"
+	"weir/internal/pipefile/roleversion"
+	"weir/internal/plan"
+	"weir/internal/responsecache"
+)
+
+// edit describes the first difference between v and now, or returns "".
+func (v RoleVersion) edit(role string, now RoleVersion) string {
+	if keys := v.Settings.ChangedIn(now.Settings); len(keys) > 0 {
+		return fmt.Sprintf("role %s has a different %s", role, keys[len(keys)-1]) // the most specific of nested keys
+	}
+	// A file that the role was taken to write counts again once `files` lists it.
+	isOutput := func(name string) bool { return slices.Contains(v.Outputs, name) && now.Program[name] == "" }
+	files := slices.DeleteFunc(v.Edits(now.Snapshot, v.Outputs), isOutput)
+	for _, name := range v.Neighbors.ChangedIn(now.Neighbors) {
+		isNewSource := v.Neighbors[name] == "" && pipefile.IsSourceFile(name) // The recorded code cannot have needed it.
+		if !isNewSource && now.Program[name] == "" && !isOutput(name) {
+			files = append(files, name)
+		}
+	}
+	changed, addedOrRemoved := v.Modules.ChangedIn(now.Modules), ""
+	for _, name := range slices.Backward(files) {
+		switch before, after := v.fileDigest(name), now.fileDigest(name); {
+		case before == after && !slices.Contains(v.Outputs, name): // It only counts for another reason now.
+		case before == "" || before == after:
+			addedOrRemoved = fmt.Sprintf("%s of role %s is new, or counts for the first time", name, role)
+		case after == "":
+			addedOrRemoved = fmt.Sprintf("%s of role %s is gone, or no longer counts", name, role)
+		default:
+			changed = slices.Insert(changed, 0, name)
+		}
+	}
+	if len(changed) > 0 {
+		return fmt.Sprintf("%s of role %s has changed", changed[0], role)
+	}
+	return addedOrRemoved
+}
+
+func (v RoleVersion) fileDigest(name string) string {
+	return cmp.Or(v.Program[name], v.Named[name], v.Neighbors[name], v.Modules[name])
+}
+
+// AdoptPresentRule converts the versions that an earlier release has recorded, so that upgrading weir is no edit. It reads the
+// files by that release's rule. Each digest on which the rules disagree gets its present value if the earlier rule finds it
+// unchanged. Otherwise it stays, and is converted if the edit is undone.
+func (p *Provenance) AdoptPresentRule(current *plan.Plan, now map[string]RoleVersion) {
+	for role, v := range p.Roles {
+		present, exists := now[role]
+		if !exists || v.Rule >= roleversion.PresentRule {
+			continue
+		}
+		former := versionOf(current, current.File().Pipeline.Index(), role, v.Rule)
+		v.Rule = present.Rule
+		convert := func(recorded, before, after responsecache.Digests) responsecache.Digests {
+			converted := make(responsecache.Digests)
+			maps.Copy(converted, recorded)
+			for _, name := range before.ChangedIn(after) {
+				if recorded[name] == before[name] {
+					converted[name] = after[name]
+				} else if recorded[name] != after[name] {
+					v.Rule = former.Rule
+				}
+			}
+			return converted
+		}
+		v.Program, v.Named = convert(v.Program, former.Program, present.Program), convert(v.Named, former.Named, present.Named)
+		v.Outputs = slices.DeleteFunc(slices.Clone(v.Outputs), func(name string) bool {
+			return present.Program[name] != "" && former.Rule == roleversion.RuleOf010
+		})
+		for _, name := range p.Roles[role].Outputs { // Release 0.10.0 ignored these even if `files` listed them.
+			if !slices.Contains(v.Outputs, name) {
+				v.Program[name] = present.Program[name]
+			}
+		}
+		p.Roles[role] = v
+	}
+}

@@ -1,0 +1,213 @@
+package rerun
+
+import (
+	"cmp"
+	"encoding/json"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+
+	"weir/internal/connector"
+	"weir/internal/pipefile/roleversion"
+)
+
+// workPipeline returns a pipeline whose role work has the given keys.
+func workPipeline(keys string) string {
+	return "pipeline: p\nproject: .\ngraph: in -> work -> out\nroles:\n  in: {tap: {glob: 'in/*'}}\n  out: {sink: {file: out.txt}}\n  work: {" + keys + "}\n"
+}
+
+var workFiles = map[string]string{
+	"f.py": "open('query.sql'), open('words.txt'), run('sub' / 'step.sh'), 'helper.py'", "helper.py": "1", "query.sql": "1", "unused.sql": "1",
+	"sub/step.sh": "1", "words.txt": "1", "models/m.json": "1", "in/a": "1", "out.txt": "1", "p.yaml": "1",
+	"src/shop/__init__.py": "", "src/shop/g.py": "open(f'{ROOT}/query.sql')",
+	"pyproject.toml": "[project]\nname = 'a'\n", "uv.lock": "version = 1\n",
+}
+
+const (
+	workFunction = "function: 'f.py:f'"
+	withDevGroup = "[project]\nname = 'a'\n[dependency-groups]\ndev = ['ruff']\n"
+)
+
+// changeFiles writes files, and removes those whose text is "".
+func changeFiles(t *testing.T, dir string, files map[string]string) {
+	t.Helper()
+	writeFiles(t, dir, files)
+	for name, text := range files {
+		if text == "" {
+			if err := os.Remove(filepath.Join(dir, name)); err != nil {
+				t.Fatal(err)
+			}
+		}
+	}
+}
+
+func TestEditGivesTrueReason(t *testing.T) {
+	type files = map[string]string
+	for _, c := range []struct {
+		name, before, now string
+		outputs           []string
+		change            files
+		want              string
+	}{
+		{name: "script", change: files{"f.py": workFiles["f.py"] + "\n"}, want: "f.py of role work has changed"},
+		{name: "mentioned query", change: files{"query.sql": "2"}, want: "query.sql of role work has changed"},
+		{name: "mentioned script below", change: files{"sub/step.sh": "2"}, want: "sub/step.sh of role work has changed"},
+		{name: "query of a module", before: "function: 'shop.g:g'", change: files{"query.sql": "2"}, want: "query.sql of role work has changed"},
+		{name: "other query", change: files{"unused.sql": "2"}},
+		{name: "module that was not imported", change: files{"helper.py": "2"}},
+		{name: "deleted query", change: files{"query.sql": ""}, want: "query.sql of role work is gone, or no longer counts"},
+		{name: "query that the role writes", outputs: []string{"query.sql"}, change: files{"query.sql": "2"}},
+		{name: "dev group", change: files{"pyproject.toml": withDevGroup}},
+		{name: "listed dev group", before: workFunction + ", files: [pyproject.toml]", change: files{"pyproject.toml": withDevGroup},
+			want: "pyproject.toml of role work has changed"},
+		{name: "newly listed", now: workFunction + ", files: [models]", want: "models/m.json of role work is new, or counts for the first time"},
+		{name: "newly listed, and an edit", now: workFunction + ", files: [models]", change: files{"words.txt": "2"}, want: "words.txt of role work has changed"},
+		{name: "no longer listed", before: workFunction + ", files: [models]", now: workFunction, want: "models/m.json of role work is gone, or no longer counts"},
+		{name: "listed, and counted before", now: workFunction + ", files: [query.sql, words.txt]"},
+		{name: "listed, and taken for output before", now: workFunction + ", files: [words.txt]", outputs: []string{"words.txt"},
+			change: files{"words.txt": "2"}, want: "words.txt of role work has changed"},
+	} {
+		dir, keys := t.TempDir(), cmp.Or(c.before, workFunction)
+		writeFiles(t, dir, workFiles)
+		recorded := VersionsOf(planIn(t, dir, workPipeline(keys)))["work"]
+		recorded.Outputs = c.outputs
+		changeFiles(t, dir, c.change)
+		if got := recorded.edit("work", VersionsOf(planIn(t, dir, workPipeline(cmp.Or(c.now, keys))))["work"]); got != c.want {
+			t.Errorf("%s: got %q, want %q", c.name, got, c.want)
+		}
+	}
+}
+
+// Each step of a case changes files, and is followed by a run of this release that continues with the results of 0.10.0.
+func TestUpgradeIsNoEdit(t *testing.T) {
+	type step struct{ file, text, want string }
+	const changed = "pyproject.toml of role work has changed"
+	for name, steps := range map[string][]step{
+		"later edits count by the new rule": {{}, {"pyproject.toml", withDevGroup, ""}, {"query.sql", "2", "query.sql of role work has changed"}},
+		"edit that did not count":           {{"query.sql", "2", ""}},
+		"edit that counted, and is undone":  {{"pyproject.toml", "[project]\nname = 'b'\n", changed}, {want: changed}, {"pyproject.toml", workFiles["pyproject.toml"], ""}},
+	} {
+		dir := t.TempDir()
+		writeFiles(t, dir, workFiles)
+		p := planIn(t, dir, workPipeline(workFunction))
+		recorded := Provenance{Roles: map[string]RoleVersion{"work": versionOf(p, p.File().Pipeline.Index(), "work", roleversion.RuleOf010)}}
+		for i, s := range steps {
+			if s.file != "" {
+				writeFiles(t, dir, map[string]string{s.file: s.text})
+			}
+			recorded = storedAndLoaded(t, recorded)
+			now := VersionsOf(p)
+			recorded.AdoptPresentRule(p, now)
+			if got := recorded.Roles["work"].edit("work", now["work"]); got != s.want {
+				t.Errorf("%s, step %d: got %q, want %q", name, i, got, s.want)
+			}
+		}
+	}
+}
+
+func storedAndLoaded(t *testing.T, p Provenance) (loaded Provenance) {
+	t.Helper()
+	text, err := json.Marshal(p)
+	if err = cmp.Or(err, json.Unmarshal(text, &loaded)); err != nil {
+		t.Fatal(err)
+	}
+	return loaded
+}
+
+func TestUncountedFiles(t *testing.T) {
+	unseen := map[string]string{"in/b": "22", "in/a": "", "out.txt": "22", "out.txt.1": "22", "p.yaml": "22", ".env": "22", ".git/index": "22",
+		"run.log": "22", "venv/pyvenv.cfg": "22", "node_modules/a/data": "22", "conda/conda-meta/a": "22", "__pycache__/f.pyc": "22",
+		"state/pipeline.json": "22", "state/secret": "22", "words.txt": "22", "pyproject.toml": withDevGroup, "lib/unused.py": "22"}
+	for _, c := range []struct {
+		name, keys string
+		change     map[string]string
+		want       []string
+	}{
+		{name: "nothing"},
+		{name: "what is left out", change: unseen},
+		{name: "changed, new and deleted", change: map[string]string{"models/m.json": "22", "models/n.json": "1", "unused.sql": "", ".gitignore": "models"},
+			want: []string{"models/m.json", "models/n.json", "unused.sql"}},
+		{name: "listed", keys: workFunction + ", files: [models]", change: map[string]string{"models/m.json": "22"}},
+		{name: "directory in args", keys: workFunction + ", args: {d: models}", change: map[string]string{"models/m.json": "22"}},
+		{name: "module of a program", keys: "exec: [python3, f.py]", change: map[string]string{"lib/unused.py": "22"}, want: []string{"lib/unused.py"}},
+		{name: "no program", keys: "jq: .", change: map[string]string{"models/m.json": "22"}},
+	} {
+		dir := t.TempDir()
+		writeFiles(t, dir, workFiles)
+		p := planIn(t, dir, workPipeline(cmp.Or(c.keys, workFunction)))
+		r := &ResultFacts{Plan: p, Versions: VersionsOf(p)}
+		r.FindUncounted()
+		recorded := storedAndLoaded(t, r.freshProvenance())
+		changeFiles(t, dir, c.change)
+		r = &ResultFacts{Plan: p, Versions: VersionsOf(p), Recorded: &recorded}
+		if r.FindUncounted(); !slices.Equal(r.Uncounted.Changed, c.want) {
+			t.Errorf("%s: got %q, want %q", c.name, r.Uncounted.Changed, c.want)
+		}
+	}
+}
+
+func TestUpdateWarnsOfUncountedOnce(t *testing.T) {
+	f := factsAfterRun(t, copyPipeline, copyPipeline)
+	f.Results.Uncounted.Changed, f.Results.Uncounted.Scan.Unread = []string{"m.json"}, []string{"big"}
+	if v := Decide(f); len(v.Warnings) > 0 || len(v.Provenance.Uncounted.Changed) != 1 {
+		t.Errorf("a plain run: got the warnings %q and %+v, want the file passed on", v.Warnings, v.Provenance.Uncounted)
+	}
+	f.Update = true
+	v := Decide(f)
+	if len(v.Warnings) != 2 || !strings.HasPrefix(v.Warnings[0], "m.json changed") || !strings.Contains(v.Warnings[1], "cut short at directory big") {
+		t.Errorf("an update: got the warnings %q", v.Warnings)
+	}
+	f.Results.Uncounted = v.Provenance.Uncounted
+	if v = Decide(f); len(v.Warnings) > 0 {
+		t.Errorf("the next update: got the warnings %q, want none", v.Warnings)
+	}
+}
+
+func TestKeepResults(t *testing.T) {
+	edited := applyEdits(t, copyPipeline, ".ok", ".fine")
+	plainRun := func(f *Facts) {
+		v := Decide(*f)
+		v.Provenance.EndRun(v.Findings, []string{"in"}, true)
+		f.Old, f.Results.Recorded = v.Basis, new(storedAndLoaded(t, v.Provenance))
+	}
+	replaceInput := func(f *Facts) {
+		f.Results.Inputs["in"] = connector.InputChanges{IsComplete: true, Revised: []string{"a"}}
+	}
+	deleteInput := func(f *Facts) {
+		f.Inspections["in"] = connector.Inspection{Verified: true, Missing: []string{"a"}, Changes: connector.InputChanges{Deleted: []string{"a"}}}
+	}
+	forgetInput := func(f *Facts) { f.Results.Inputs["in"] = connector.InputChanges{IsComplete: true} }
+	for _, c := range []struct {
+		name, before, now, keep string
+		steps                   []func(*Facts)
+		action                  Action
+		message                 string // the end of the summary or of the rejection
+	}{
+		{name: "edit", keep: "pick", action: Continue, message: "nothing else that counts has changed"},
+		{name: "edit of another role", keep: "out", action: StartOver, message: "role pick has a different jq"},
+		{name: "after a plain run", keep: "pick", steps: []func(*Facts){plainRun}, action: Continue, message: "has changed"},
+		{name: "after a plain run with another defect", keep: "pick", steps: []func(*Facts){replaceInput, plainRun, forgetInput},
+			action: StartOver, message: "lines of a have changed since they were read"},
+		{name: "advised", steps: []func(*Facts){deleteInput}, action: Reject, message: "add --keep-results pick"},
+		{name: "as advised", keep: "pick", steps: []func(*Facts){deleteInput}, action: Continue, message: "has changed"},
+		{name: "not advised in vain", steps: []func(*Facts){deleteInput, replaceInput}, action: Reject, message: "use --from-start"},
+		{name: "edit that cannot resume", before: applyEdits(t, copyPipeline, "jq: 'select(.ok)'", "dedupe: {key: .a}"),
+			now: applyEdits(t, copyPipeline, "jq: 'select(.ok)'", "dedupe: {key: .b}"), keep: "pick", action: Reject, message: "--from-start"},
+	} {
+		f := factsAfterRun(t, cmp.Or(c.before, copyPipeline), cmp.Or(c.now, edited))
+		for _, step := range c.steps {
+			step(&f)
+		}
+		f.Update, f.KeepResults = true, strings.Fields(c.keep)
+		v := Decide(f)
+		if v.Action != c.action || !strings.HasSuffix(v.Summary+v.Refusal, c.message) {
+			t.Errorf("%s: got action %d and %q, want %d and %q", c.name, v.Action, v.Summary+v.Refusal, c.action, c.message)
+		}
+		f.Old, f.Results.Recorded, f.KeepResults = v.Basis, new(storedAndLoaded(t, v.Provenance)), nil
+		if next := Decide(f); v.Action == Continue && next.Summary != idleSummary {
+			t.Errorf("%s: the next update got %q", c.name, next.Summary+next.Refusal)
+		}
+	}
+}
