@@ -8,6 +8,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"io/fs"
+	"maps"
 	"path"
 	"slices"
 	"sync"
@@ -22,6 +23,7 @@ type tomlTable = map[string]any
 // group is left out, unless a setup command may install it or the key lock names the file.
 func ResultDigests(files fs.FS, settings Settings, recipe Recipe) map[string]string {
 	digests := recipe.LockFiles()
+	maps.Copy(digests, recipe.FurtherInputs())
 	if settings.Setup != "" {
 		return digests
 	}
