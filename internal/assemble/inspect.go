@@ -90,6 +90,10 @@ func (b *roleBuilder) inputTablesFunc() func(context.Context, int) ([]connector.
 			}
 			all = append(all, tables...)
 		}
+		sums := b.plan.SumsUpstreamOf(b.name)
+		for i := range all {
+			all[i].Sums = sums
+		}
 		return all, nil
 	}
 }

@@ -81,4 +81,9 @@ type InputTable struct {
 	Name    string   // for messages
 	Schema  []byte   // in the form of Encoding.Schema
 	Columns []Column // a column whose Type is "" has no counterpart in Parquet
+
+	// The fields below are apart from Schema, because a data directory stores its digest.
+	LegacyTimestamps []string          // the paths of the timestamps that have only a converted type
+	LostTypes        map[string]string // by column, a type that Schema cannot express
+	Sums             []string          // the names that an aggregate has given to its sums, on the way to the sink
 }

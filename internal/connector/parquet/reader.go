@@ -165,6 +165,7 @@ func (r *Reader) readMetadata() error {
 	if err != nil {
 		return err
 	}
+	r.watchInexactValues()
 	if why := text.MissingUpsertedField(r.in.Text, "schema", r.root.describeColumns()); why != "" && rows > 0 {
 		return rejectionError(why)
 	}

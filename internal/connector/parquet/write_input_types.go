@@ -45,6 +45,15 @@ func (r *Reader) Schema() ([]byte, error) {
 	return json.Marshal(schemaFromNode(r.root))
 }
 
+// Describe returns the file as one table, or as none if it has no columns. It must be called before Read.
+func (r *Reader) Describe() ([]connector.InputTable, error) {
+	schema, err := r.Schema()
+	if schema == nil {
+		return nil, err
+	}
+	return []connector.InputTable{{Name: r.in.Name, Schema: schema, LegacyTimestamps: r.root.legacyTimestampPaths("")}}, nil
+}
+
 // ChooseSchema implements connector.FileEncoding. Without lines, a sink with `types: input` gets all columns of the inputs.
 func (e *fileEncoding) ChooseSchema(lines [][]byte, inputs []connector.InputTable, log *slog.Logger) error {
 	var tables []*fieldSchema
@@ -75,6 +84,13 @@ func parseInputTable(input connector.InputTable) *fieldSchema {
 			root.Fields[i] = &fieldSchema{Name: f.Name}
 		}
 	}
+	if len(input.LegacyTimestamps) > 0 {
+		paths := make(map[string]bool)
+		for _, path := range input.LegacyTimestamps {
+			paths[path] = true
+		}
+		root.markLegacyTimestamps("", paths)
+	}
 	for _, c := range input.Columns {
 		f, err := parseType(c.Type, 0)
 		if err != nil {
@@ -94,6 +110,9 @@ func (e *fileEncoding) combineTypes(sample *fieldSchema, tables []*fieldSchema, 
 	union, firstInput := &fieldSchema{Kind: kindStruct}, make(map[string]string)
 	for i, table := range tables {
 		for _, f := range table.Fields {
+			if slices.Contains(inputs[i].Sums, f.Name) {
+				f.widenForSum(e.earlier.field(f.Name))
+			}
 			switch known := union.field(f.Name); {
 			case sample.field(f.Name) == nil && !keepsAll:
 			case known == nil:
@@ -105,6 +124,7 @@ func (e *fileEncoding) combineTypes(sample *fieldSchema, tables []*fieldSchema, 
 			}
 		}
 	}
+	union.resolveLegacyTimestamps(e.earlier)
 	root := &fieldSchema{Kind: kindStruct, Origin: originInput}
 	root.addCombinedFields(union.Fields, sample, e.earlier)
 	return root, nil
@@ -115,9 +135,11 @@ func (s *fieldSchema) unify(other *fieldSchema) bool {
 	switch {
 	case other.Kind == "" || other.Kind == kindNull:
 		return true
-	case s.Kind == "" || s.Kind == kindNull:
+	case s.Kind == "" || s.Kind == kindNull, s.isLegacyTimestamp && s.agreesWithLegacyTimestamp(other):
 		*s = *other
 		return true
+	case other.isLegacyTimestamp:
+		return other.agreesWithLegacyTimestamp(s)
 	case len(s.Fields) == 0:
 		return s.typeName() == other.typeName()
 	}

@@ -95,6 +95,8 @@ type fieldSchema struct {
 
 	indexByName map[string]int // index into Fields
 	observed    observations   // what inference has seen of the field's values
+	// isLegacyTimestamp is set if the type is from an input that marks the column only with a converted type.
+	isLegacyTimestamp bool
 
 	// The fields below are set when the schema is prepared for writing a file, by fileEncoding.addToSchema.
 	jsonKey                string // the name as a JSON key, with its colon

@@ -121,6 +121,7 @@ type Config struct {
 	exclude        glob.Subtrees      // the paths that globs leave out
 	tracking       FileTracking
 	upsertedFields []UpsertedField
+	functionFields FunctionFields
 }
 
 // Validate returns an error that names the first invalid field.

@@ -73,9 +73,5 @@ func describeFile(cfg text.Config, objects *objectView, path string) ([]connecto
 	if in.parquetReader() == nil {
 		return nil, nil
 	}
-	schema, err := in.parquetReader().Schema()
-	if schema == nil {
-		return nil, err
-	}
-	return []connector.InputTable{{Name: in.Name(), Schema: schema}}, err
+	return in.parquetReader().Describe()
 }

@@ -1,0 +1,66 @@
+package plan
+
+// Rows travel as JSON, which has fewer types than a table. This file finds the fields for which that matters.
+
+import (
+	"slices"
+
+	"weir/internal/connector/text"
+	"weir/internal/step"
+)
+
+// functionFieldsOf returns the fields of a tap's rows that may reach a function. It errs towards more fields, since a program
+// or a filter that cannot be analyzed may pass on any.
+func (p *Plan) functionFieldsOf(tap string) (fields text.FunctionFields) {
+	functions := slices.DeleteFunc(slices.Clone(p.names), func(name string) bool { return p.role(name).Function == nil })
+	leadsToFunction, visited := p.index.Upstream(nil, functions...), make(map[string]bool)
+	for queue := []string{tap}; len(queue) > 0; queue = queue[1:] {
+		for _, e := range p.index.Out(queue[0]) {
+			to := p.role(e.To)
+			if visited[e.To] || to.Function == nil && !leadsToFunction[e.To] {
+				continue
+			}
+			visited[e.To] = true
+			names, isKnown := to.usedFields()
+			fields.Names = append(fields.Names, names...)
+			fields.All = fields.All || !isKnown && !to.forwardsFields()
+			if to.forwardsFields() {
+				queue = append(queue, e.To)
+			}
+		}
+	}
+	return fields
+}
+
+// usedFields returns the fields from which a role builds its calls or its outputs, if a filter shows that these are all.
+func (r *roleInfo) usedFields() (names []string, isKnown bool) {
+	settings := r.Step
+	if r.Body != "" {
+		settings = &step.Settings{JQ: r.Body}
+	}
+	if settings == nil {
+		return nil, false
+	}
+	if reads := step.FieldsRead(settings); reads.Known && !reads.Passes {
+		return reads.Fields, true
+	}
+	return nil, false
+}
+
+// forwardsFields reports whether the role's output has the fields of its input, which no function of its own has seen.
+func (r *roleInfo) forwardsFields() bool {
+	_, picksFields := r.usedFields()
+	merges := r.Document != nil && r.Document.Merge
+	return r.passesLinesUnchanged() || r.Step != nil && r.Step.Lookup != nil || merges && picksFields
+}
+
+// SumsUpstreamOf returns the fields in which the aggregates upstream of a sink have added up or counted values.
+func (p *Plan) SumsUpstreamOf(sink string) (names []string) {
+	for _, name := range p.upstreamRoles(sink) {
+		if s := p.role(name).Step; s != nil && s.Aggregate != nil {
+			names = append(names, s.Aggregate.SumFields()...)
+		}
+	}
+	slices.Sort(names)
+	return slices.Compact(names)
+}
