@@ -69,6 +69,36 @@ type FileEncoding interface {
 	AppendableSuffix(file *io.SectionReader, otherFiles []*io.SectionReader) ([]byte, error)
 }
 
+// A SliceEncoding is the FileEncoding of a sink that receives slices of tables. Its row buffers take no lines. They get their
+// rows through Divide and Combine, and their columns from those rows.
+type SliceEncoding interface {
+	FileEncoding
+	// Divide returns a copy of a slice's rows for each file that gets some. name describes the slice in errors.
+	Divide(slice []byte, name string, router RowRouter) ([]NamedRows, error)
+	// Combine moves the rows of src, which Divide has returned, to the end of dst. It fails if their types conflict.
+	Combine(dst, src RowBuffer) error
+	// LineEncoding returns a new encoding that makes a slice of lines, such as replayed dead letters.
+	LineEncoding() Encoding
+	// ForPublishedFile returns the encoding for adding rows to a file whose types must not change.
+	ForPublishedFile() FileEncoding
+}
+
+// A RowRouter says where the rows of a slice go.
+type RowRouter struct {
+	// NameOf returns the name of the file for a row, given as a JSON line. If NameOf is nil, all rows have Name.
+	NameOf func(line []byte) (string, error)
+	Name   string
+	// Reject is called for each row that has no name, or does not fit the declared columns. It may retain line.
+	Reject func(index int, line []byte, err error)
+}
+
+// NamedRows holds the rows of a slice that go to one file.
+type NamedRows struct {
+	Name  string
+	Count int64
+	Rows  RowBuffer
+}
+
 // A Column is the name and type of a declared Parquet column.
 type Column struct{ Name, Type string }
 

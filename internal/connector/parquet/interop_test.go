@@ -18,10 +18,6 @@ import (
 	"weir/internal/connector/text"
 )
 
-func sectionOf(file []byte) *io.SectionReader {
-	return io.NewSectionReader(bytes.NewReader(file), 0, int64(len(file)))
-}
-
 func TestInferredTypeKeepsAllDigits(t *testing.T) {
 	for _, c := range []struct{ values, kind, read string }{
 		{"123456789012345678.91 -5", "decimal", "123456789012345678.91 -5.00"},

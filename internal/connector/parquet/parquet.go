@@ -1,4 +1,5 @@
-// Package parquet converts the rows of Parquet files into JSON lines, and JSON lines into Parquet files.
+// Package parquet converts the rows of Parquet files into JSON lines, and JSON lines into Parquet files. For
+// `records: table`, it also splits files into slices and joins those again, which DESIGN.md describes.
 //
 // A Parquet file divides its rows into row groups. Each column of a row group is stored as a column chunk, which is a
 // sequence of compressed pages. A page has the column's values, along with small integers, called levels, that record
@@ -56,8 +57,9 @@ func describeError(name string, err error) error {
 }
 
 // readFooter returns the metadata of a file, and the offset at which the metadata starts. T is format.FileMetaData for
-// all of the metadata, or fileFooter for only the fields that are needed to read the rows.
-func readFooter[T fileFooter | format.FileMetaData](f io.ReaderAt, size int64) (*T, int64, error) {
+// all of the metadata, fileFooter for only the fields that are needed to read the rows, or tableFooter for those that are
+// needed to copy them.
+func readFooter[T fileFooter | tableFooter | format.FileMetaData](f io.ReaderAt, size int64) (*T, int64, error) {
 	var trailer [trailerBytes]byte
 	if size > trailerBytes {
 		if err := readFullAt(f, trailer[:], size-trailerBytes); err != nil {
@@ -88,7 +90,7 @@ func readFooter[T fileFooter | format.FileMetaData](f io.ReaderAt, size int64) (
 }
 
 // appendFooter appends the end of a file: the metadata, its length, and the magic number.
-func appendFooter(dst []byte, meta *format.FileMetaData) ([]byte, error) {
+func appendFooter[T tableFooter | format.FileMetaData](dst []byte, meta *T) ([]byte, error) {
 	footer, err := thrift.Marshal(new(thrift.CompactProtocol), meta)
 	dst = append(dst, footer...)
 	dst = binary.LittleEndian.AppendUint32(dst, uint32(len(footer)))
@@ -109,9 +111,9 @@ func readFullAt(f io.ReaderAt, p []byte, offset int64) error {
 
 // unmarshalThrift decodes the start of data into dst, and returns the number of bytes consumed. The decoded fields may
 // point into data.
-func unmarshalThrift[T fileFooter | format.FileMetaData | format.PageHeader](data []byte, dst *T) (_ int, err error) {
+func unmarshalThrift[T fileFooter | tableFooter | format.FileMetaData | format.PageHeader | format.LogicalType](data []byte, dst *T) (_ int, err error) {
 	defer recoverAsError(&err)
-	r := &boundedThriftReader{BytesReader: new(thrift.CompactProtocol).NewReaderFromBytes(data), size: len(data)}
+	r := &boundedThriftReader{BytesReader: new(thrift.CompactProtocol).NewReaderFromBytes(data), data: data}
 	err = thrift.NewDecoder(r).Decode(dst)
 	return r.BytesRead(), err
 }
@@ -130,12 +132,12 @@ const maxListLength = 1 << 18
 // boundedThriftReader rejects an implausibly long list before the decoder allocates memory for it.
 type boundedThriftReader struct {
 	thrift.BytesReader
-	size int // of the input, in bytes
+	data []byte // the entire input
 }
 
 func (r *boundedThriftReader) ReadList() (thrift.List, error) {
 	list, err := r.BytesReader.ReadList()
-	if int(list.Size) > min(maxListLength, r.size-r.BytesRead()) { // Each element takes at least one byte.
+	if int(list.Size) > min(maxListLength, len(r.data)-r.BytesRead()) { // Each element takes at least one byte.
 		return thrift.List{}, io.ErrUnexpectedEOF
 	}
 	return list, err

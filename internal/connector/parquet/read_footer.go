@@ -15,6 +15,7 @@ type fileFooter struct {
 type rowGroup struct {
 	Columns []columnChunk `thrift:"1,required"`
 	NumRows int64         `thrift:"3,required"`
+	index   int           // among all row groups of the file; not stored
 }
 
 // columnChunk describes the values of one column in one row group.

@@ -204,8 +204,10 @@ func appendFloat(dst []byte, f float64) []byte {
 	return strconv.AppendFloat(dst, f, 'f', -1, 64)
 }
 
-// appendFloat16 appends a half-precision float, which has a sign bit, five exponent bits and ten fraction bits.
-func appendFloat16(dst, v []byte) []byte {
+func appendFloat16(dst, v []byte) []byte { return appendFloat(dst, decodeFloat16(v)) }
+
+// decodeFloat16 decodes a half-precision float, which has a sign bit, five exponent bits and ten fraction bits.
+func decodeFloat16(v []byte) float64 {
 	half := binary.LittleEndian.Uint16(v)
 	exponent, fraction := int(half>>10&31), float64(half&1023)
 	f := math.Ldexp(1024+fraction, exponent-25)
@@ -217,7 +219,7 @@ func appendFloat16(dst, v []byte) []byte {
 	case exponent == 31:
 		f = math.NaN()
 	}
-	return appendFloat(dst, math.Copysign(f, float64(int16(half)))) // int16(half) is negative if the sign bit is set.
+	return math.Copysign(f, float64(int16(half))) // int16(half) is negative if the sign bit is set.
 }
 
 // appendBigInt appends a big-endian two's complement integer in decimal.

@@ -31,6 +31,8 @@ type Input struct {
 	Hive []hivepath.Column
 	// Text has the fields that an upsert stores, and that the file must therefore have.
 	Text text.Config
+	// SliceRows, if positive, makes the Reader output frames with slices of at most that many rows, instead of lines.
+	SliceRows int
 }
 
 // A RowPosition is a position in the output of a Reader: the number of rows before it, and the total bytes of their
@@ -54,6 +56,8 @@ type Reader struct {
 	// switches it on again.
 	fullRoot, prunedRoot *schemaNode
 	recheckPruningAt     int64 // the output offset at which to choose again between fullRoot and prunedRoot
+
+	splitter *splitter // nil unless the output is slices
 
 	lines         []byte // buffered output
 	returnedBytes int    // bytes of lines that Read has already returned
@@ -145,7 +149,8 @@ func (r *Reader) readMetadata() error {
 		return err
 	}
 	rows := int64(0)
-	for _, g := range meta.RowGroups {
+	for i, g := range meta.RowGroups {
+		g.index = i
 		if len(g.Columns) != len(root.columns) || g.NumRows < 0 {
 			return errors.New("a row group does not fit the schema")
 		}
@@ -170,15 +175,21 @@ func (r *Reader) readMetadata() error {
 		return rejectionError(why)
 	}
 	r.planPruning() // sets fullRoot and prunedRoot
-	return nil
+	if r.in.SliceRows > 0 {
+		r.splitter, err = newSplitter(r.in, r.root)
+	}
+	return err
 }
 
-// appendNextRow appends the next row to r.lines.
+// appendNextRow appends the next row to r.lines, or the next slice of rows.
 func (r *Reader) appendNextRow() error {
 	if r.rowsLeft == 0 {
 		if err := r.startNextGroup(); err != nil {
 			return err
 		}
+	}
+	if r.splitter != nil {
+		return r.appendNextSlice()
 	}
 	if r.pos.Offset >= r.recheckPruningAt {
 		if err := r.choosePrunedOrFullSchema(); err != nil {
@@ -209,6 +220,9 @@ func (r *Reader) startNextGroup() error {
 	r.pendingGroups = r.pendingGroups[1:]
 	r.rowsLeft = r.group.NumRows
 	r.groupStarts = append(r.groupStarts, r.pos)
+	if r.splitter != nil {
+		return r.splitter.startGroup(r.group.index)
+	}
 	return r.rewindColumns()
 }
 

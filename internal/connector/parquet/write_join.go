@@ -166,7 +166,7 @@ func copyRowGroups(w io.Writer, offset int64, merged *format.FileMetaData, files
 		return err
 	}
 	if len(footer) > maxFooterBytes || len(merged.RowGroups) > math.MaxInt16 {
-		return text.BadDataErrorf("the Parquet file has no room for more row groups: put {n} in the name")
+		return errFileFull
 	}
 	_, err = w.Write(footer)
 	return err

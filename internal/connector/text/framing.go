@@ -66,6 +66,8 @@ const (
 	FramePlannedBlocks
 	// FramePlannedPerFile is like FramePlannedBlocks, and also ends a record at the end of each file.
 	FramePlannedPerFile
+	// FrameSlices makes one record of each slice of a Parquet file. FramingRule.Block is the most rows in a slice.
+	FrameSlices
 )
 
 // Hash returns a checksum of the rule and of any other settings that determine the records. Taps store it in their

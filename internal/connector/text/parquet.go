@@ -45,6 +45,8 @@ func CheckParquet(c Config, name string, isParquet bool) error {
 		return BadDataErrorf("%s is Parquet, whose rows become JSON by themselves: leave csv, json, format and multiline out", name)
 	case isParquet && c.Encoding != "":
 		return BadDataErrorf("%s is Parquet, whose text is always UTF-8: remove encoding", name)
+	case !isParquet && c.sliceRows > 0:
+		return BadDataErrorf("%s is not a Parquet file, and its tap has records: table: convert the file to Parquet, or remove that key", name)
 	case !isParquet && !c.CSV && len(c.Columns) > 0:
 		return BadDataErrorf("%s is not a Parquet file, and its tap has columns: choose the fields with jq instead, or add csv: true", name)
 	}

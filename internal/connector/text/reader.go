@@ -55,6 +55,7 @@ type Reader struct {
 	blockLimiter *BlockSizeLimiter
 	origin       *Origin           // adds headers that tell where a record came from; may be nil
 	numberer     *lineNumberer     // nil if records get no line numbers
+	sliceNames   *lineNumberer     // shortens the names of files for the marks of slices; nil for text
 	pruneMarker  *pruneMarker      // marks the blocks that later roles may prune; may be nil
 	columnGate   *fieldprune.Gate  // knows which Parquet rows were pruned of unused columns; nil if none are
 	hive         *hivePartitioning // handles Hive-style columns, which are key=value directories in a path; may be nil
@@ -89,7 +90,9 @@ func NewReader(c Config, src Source, r FramingRule, bytesBefore int64) *Reader {
 		reader.decoder = &charsetDecoder{cfg: WithSharedWarnings(c), readRaw: src.Read, src: src}
 		reader.readDecoded = reader.decoder.read
 	}
-	if c.Numbered {
+	if r.Cut == FrameSlices {
+		reader.sliceNames = newLineNumberer(nil)
+	} else if c.Numbered {
 		reader.numberer = newLineNumberer(reader.decoder)
 	}
 	if s, ok := src.(UnboundedSource); ok {
@@ -140,6 +143,9 @@ func (r *Reader) Source() Source { return r.src }
 
 // Next returns the next record. The body and the position are valid until the next call.
 func (r *Reader) Next(ctx context.Context) (stream.Out, stream.Position, error) {
+	if r.rule.Cut == FrameSlices {
+		return r.nextSlice(ctx)
+	}
 	if r.skippingLine {
 		return r.skipLine(ctx, plainLineLen)
 	}
@@ -251,6 +257,9 @@ func (r *Reader) fill(ctx context.Context) error {
 		r.rule.Block = in.targetBlockBytes()
 	}
 	size := r.rule.readSize(len(pending), r.bytesBefore)
+	if r.rule.Cut == FrameSlices { // Reading any further would make the next slice before this one is sent.
+		size = sliceFrameLen(pending) - len(pending)
+	}
 	if cap(pending)-len(pending) < size {
 		dst := r.buf[:0]
 		if cap(dst) < len(pending)+size {

@@ -122,6 +122,7 @@ type Config struct {
 	tracking       FileTracking
 	upsertedFields []UpsertedField
 	functionFields FunctionFields
+	sliceRows      int // the most rows in a slice of a Parquet file; 0 unless the records are slices
 }
 
 // Validate returns an error that names the first invalid field.
@@ -174,6 +175,9 @@ func (s PartitionScope) Replayable() bool { return s.replayable }
 // NewFramingRule returns the rule that decides where the tap's records end: one record per line, or blocks in blockMode
 // if c.Block is set.
 func NewFramingRule(c Config, blockMode FramingMode) FramingRule {
+	if c.sliceRows > 0 {
+		return FramingRule{Cut: FrameSlices, Block: c.sliceRows}
+	}
 	r := FramingRule{RecordMax: MaxRecordBytes(c)}
 	if c.Block {
 		r.Cut = blockMode // Cut is the framing mode.

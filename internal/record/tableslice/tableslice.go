@@ -110,3 +110,10 @@ func (i Info) String() string {
 	}
 	return fmt.Sprintf("rows %d to %d of %s", i.FirstRow+1, i.FirstRow+i.Rows, i.File)
 }
+
+// IsLarge reports whether a slice with the given rows and compressed bytes is worth a row group of its own. Smaller row
+// groups compress noticeably worse, and enlarge the footer.
+func IsLarge(rows, bytes int64) bool {
+	const minRows, minBytes = 16 << 10, 1 << 20
+	return rows >= minRows || bytes >= minBytes
+}

@@ -1,0 +1,223 @@
+package parquet
+
+// This file implements the encoding of a sink that receives slices. Each flush turns the buffered slices into one file,
+// which the sink then joins with the file that it has written so far. Both steps merge the schemas and copy large row groups.
+
+import (
+	"bytes"
+	"cmp"
+	"errors"
+	"io"
+	"io/fs"
+	"log/slog"
+	"sync"
+	"sync/atomic"
+
+	"weir/internal/connector"
+)
+
+// SliceOptions configures the encoding of a sink that receives slices.
+type SliceOptions struct {
+	Columns     []connector.Column // the declared columns, whose types the caller has validated with CheckType
+	KeepsOthers bool               // Columns overrides single types, and does not list all columns
+	Omitted     []string           // the columns that the names of directories hold instead
+	IsSeries    bool               // All files belong to one table, and each is published when it is written.
+}
+
+// sliceEncoding implements connector.SliceEncoding.
+type sliceEncoding struct {
+	SliceOptions
+	declared func() (*tableSchema, error) // returns the schema of Columns
+	// series is the merged schema of all slices, if IsSeries is set. It is nil until the first has arrived.
+	series *tableSchema
+	// isPublished says that readers may have seen the types of series, or without that of the first file given to Join.
+	isPublished atomic.Bool
+	newest      *tableSchema           // of the last slice; may be nil
+	empty       connector.FileEncoding // writes a file without any slice
+}
+
+// NewSliceEncoding returns the encoding of a sink that receives slices.
+func NewSliceEncoding(o SliceOptions) connector.SliceEncoding {
+	return &sliceEncoding{SliceOptions: o, empty: NewEncoding(o.Columns),
+		declared: sync.OnceValues(func() (*tableSchema, error) { return declaredSchema(o.Columns) })}
+}
+
+// ForPublishedFile implements connector.SliceEncoding.
+func (e *sliceEncoding) ForPublishedFile() connector.FileEncoding {
+	published := &sliceEncoding{SliceOptions: e.SliceOptions, declared: e.declared}
+	published.isPublished.Store(true)
+	return published
+}
+
+// LineEncoding implements connector.SliceEncoding.
+func (e *sliceEncoding) LineEncoding() connector.Encoding {
+	if e.KeepsOthers {
+		return NewEncoding(nil)
+	}
+	return NewEncoding(e.Columns)
+}
+
+// Schema returns the columns of a series, as a file without rows. Any other file has the columns of its own slices.
+func (e *sliceEncoding) Schema() []byte {
+	if e.series == nil {
+		return nil
+	}
+	file, _ := encodeTable(e.series) // A file without rows is never full.
+	return file
+}
+
+// RestoreSchema ignores the columns that a sink of lines has stored, and those that declared columns have replaced.
+func (e *sliceEncoding) RestoreSchema(schema []byte) error {
+	if restored, _, err := openTable(sectionOf(schema), ""); err == nil && e.IsSeries && len(e.Columns) == 0 {
+		e.series = restored
+		e.isPublished.Store(true)
+	}
+	return nil
+}
+
+// SchemaOf implements connector.SeriesEncoding. It returns the sink's own schema if the file has the same types.
+func (e *sliceEncoding) SchemaOf(_ string, file *io.SectionReader) ([]byte, error) {
+	existing, _, err := openTable(file, "")
+	switch {
+	case e.series == nil || err != nil || existing == nil:
+		return nil, err
+	case existing.root.hasTypeOf(e.series.root):
+		return e.Schema(), nil
+	}
+	return encodeTable(existing)
+}
+
+func (e *sliceEncoding) HasColumn(column string) bool {
+	return e.newest != nil && e.newest.root.child(column, 0) != nil
+}
+
+// InferSchema has nothing to do, because slices have types.
+func (*sliceEncoding) InferSchema([][]byte) {}
+
+// ChooseSchema takes the columns of a file without any slice from inputs.
+func (e *sliceEncoding) ChooseSchema(_ [][]byte, inputs []connector.InputTable, log *slog.Logger) error {
+	e.empty = NewInputEncoding(e.Columns)
+	return e.empty.ChooseSchema(nil, inputs, log)
+}
+
+// A sliceBuffer holds the parts for one file.
+type sliceBuffer struct {
+	encoding *sliceEncoding
+	parts    []tablePart
+	schema   *tableSchema // of those parts that have rows; nil if there are none
+	size     int          // of the files that the parts retain
+}
+
+func (e *sliceEncoding) NewRowBuffer() connector.RowBuffer { return &sliceBuffer{encoding: e} }
+
+func (*sliceBuffer) Add([]byte) error { return errors.New("a buffer of slices takes no lines") }
+func (b *sliceBuffer) Size() int      { return b.size }
+
+// Combine implements connector.SliceEncoding.
+func (e *sliceEncoding) Combine(dst, src connector.RowBuffer) error {
+	to, from := dst.(*sliceBuffer), src.(*sliceBuffer)
+	for _, p := range from.parts {
+		// The types of a slice without rows are only what a library assumes for no values, such as float64.
+		if p.rows == 0 {
+			continue
+		}
+		schema, isPublished := &to.schema, false
+		if e.IsSeries {
+			schema, isPublished = &e.series, e.isPublished.Load()
+		}
+		merged, err := mergeSchemas(*schema, p.schema, isPublished)
+		if err != nil {
+			return err
+		}
+		*schema, e.newest = merged, p.schema
+	}
+	to.parts, to.size = append(to.parts, from.parts...), to.size+from.size
+	return nil
+}
+
+// Finish implements connector.RowBuffer.
+func (b *sliceBuffer) Finish() ([]byte, error) {
+	schema := cmp.Or(b.encoding.series, b.schema)
+	if schema == nil && len(b.parts) == 0 {
+		return b.encoding.empty.NewRowBuffer().Finish()
+	}
+	if b.encoding.series != nil {
+		b.encoding.isPublished.Store(true)
+	}
+	if schema == nil {
+		schema = b.parts[0].schema
+	}
+	return encodeTable(schema, b.parts...)
+}
+
+// Join implements connector.FileEncoding.
+func (e *sliceEncoding) Join(w io.Writer, files []*io.SectionReader) error {
+	schema, parts, err := e.openFiles(nil, files)
+	if err != nil {
+		return err
+	}
+	return writeTable(w, schema, parts...)
+}
+
+// openFiles returns the parts of files that weir has written, with the declared columns, and merges their schemas into
+// schema. If that is nil and no file has rows, the result is the schema of the last file.
+func (e *sliceEncoding) openFiles(schema *tableSchema, files []*io.SectionReader) (_ *tableSchema, all []tablePart, _ error) {
+	var last *tableSchema
+	for _, file := range files {
+		footer, err := readLinkedFooters(file)
+		if err != nil {
+			return nil, nil, err
+		}
+		var parts []tablePart
+		if last, parts, err = openParts(file, footer, "the file"); err != nil || last == nil {
+			return nil, nil, errForeignFile
+		}
+		for _, p := range parts {
+			if p, err = e.convertStoredPart(p); err != nil {
+				return nil, nil, err
+			}
+			if p.schema != schema { // The parts of a file usually share their schema.
+				if schema, err = mergeSchemas(schema, p.schema, e.isPublished.Load()); err != nil {
+					return nil, nil, err
+				}
+			}
+			all = append(all, p)
+		}
+	}
+	return cmp.Or(schema, last), all, nil
+}
+
+// AppendableSuffix implements connector.FileEncoding. The file then ends in a linked footer, and needs a SealingSuffix
+// before it is published. The result is nil if the file is small, or if its rows need other types.
+func (e *sliceEncoding) AppendableSuffix(file *io.SectionReader, newFiles []*io.SectionReader) ([]byte, error) {
+	if file.Size() < minAppendInPlaceBytes {
+		return nil, nil
+	}
+	footer, link, err := readLastFooter(file)
+	if err != nil {
+		return nil, err
+	}
+	stored, _, err := openParts(file, footer, "the file")
+	if err != nil || stored == nil {
+		return nil, errForeignFile
+	}
+	if !e.hasDeclaredTypes(stored) {
+		return nil, nil
+	}
+	schema, parts, err := e.openFiles(stored, newFiles)
+	if err != nil || !schema.hasLayoutOf(stored) {
+		return nil, err
+	}
+	suffix := bytes.NewBuffer(make([]byte, 0, fileBytesFor(parts)))
+	t := newTableWriter(suffix, file.Size(), schema)
+	if err := t.writeParts(parts); err != nil {
+		return nil, err
+	}
+	return appendLinkedFooter(suffix.Bytes(), t.footer, link)
+}
+
+// isIOError reports whether an error comes from the disk or the object store, and not from a file's content.
+func isIOError(err error) bool {
+	_, ok := errors.AsType[*fs.PathError](err)
+	return ok
+}

@@ -1,0 +1,137 @@
+package parquet
+
+// pandas stores a JSON object in the footer, from which it restores the index of a frame, and types such as nullable
+// integers. This file keeps that object true when rows or columns change.
+
+import (
+	"bytes"
+	"encoding/json"
+	"maps"
+)
+
+const pandasKey = "pandas"
+
+// pandasMetadata has the members of the object, except for "columns", whose entries are in tableField.pandasEntry.
+type pandasMetadata map[string]json.RawMessage
+
+var emptyJSONList = json.RawMessage("[]")
+
+// rangeIndex is an entry of "index_columns" for an index that is not stored in a column. Any other entry is a column's name.
+type rangeIndex struct {
+	Kind  string          `json:"kind"`
+	Name  json.RawMessage `json:"name"`
+	Start int64           `json:"start"`
+	Stop  int64           `json:"stop"`
+	Step  int64           `json:"step"`
+}
+
+func (s *tableSchema) adoptPandasMetadata(text string) {
+	var members pandasMetadata
+	var entries []json.RawMessage
+	if json.Unmarshal([]byte(text), &members) != nil || json.Unmarshal(members["columns"], &entries) != nil {
+		return
+	}
+	for i, entry := range entries {
+		var names struct {
+			Name      any     `json:"name"`
+			FieldName *string `json:"field_name"` // Early releases of pyarrow omit it.
+		}
+		var compact bytes.Buffer
+		if json.Unmarshal(entry, &names) != nil || json.Compact(&compact, entry) != nil {
+			continue
+		}
+		name, _ := names.Name.(string)
+		if names.FieldName != nil {
+			name = *names.FieldName
+		}
+		if f := s.root.child(name, i); f != nil {
+			f.pandasEntry = compact.String()
+		}
+	}
+	delete(members, "columns")
+	for key, value := range members {
+		members[key] = marshalVerbatim(value) // Equal values must have equal text.
+	}
+	s.pandas = members
+}
+
+// marshalVerbatim returns compact JSON, in which the strings of a json.RawMessage are spelled as they were.
+func marshalVerbatim(value any) json.RawMessage {
+	var text bytes.Buffer
+	encoder := json.NewEncoder(&text)
+	encoder.SetEscapeHTML(false)
+	_ = encoder.Encode(value) // All values come from valid JSON.
+	return bytes.TrimSpace(text.Bytes())
+}
+
+// rangeIndex returns the index of the frame, if that is a range.
+func (m pandasMetadata) rangeIndex() (_ rangeIndex, ok bool) {
+	var indexes []rangeIndex
+	if json.Unmarshal(m["index_columns"], &indexes) != nil || len(indexes) != 1 || indexes[0].Kind != "range" {
+		return rangeIndex{}, false
+	}
+	return indexes[0], true
+}
+
+func (m pandasMetadata) with(key string, value json.RawMessage) pandasMetadata {
+	changed := maps.Clone(m)
+	changed[key] = value
+	return changed
+}
+
+// forRows returns the metadata for some of the rows of a file with fileRows rows.
+func (m pandasMetadata) forRows(first, rows, fileRows int64) pandasMetadata {
+	index, ok := m.rangeIndex()
+	if !ok {
+		return m
+	}
+	if index.Step == 0 || (index.Stop-index.Start+index.Step-index.Step/max(index.Step, -index.Step))/index.Step != fileRows {
+		index = rangeIndex{Kind: index.Kind, Step: 1} // pandas ignores a range of the wrong length.
+	}
+	index.Start += first * index.Step
+	index.Stop = index.Start + rows*index.Step
+	return m.with("index_columns", marshalVerbatim([]rangeIndex{index}))
+}
+
+// withoutRangeIndex returns the metadata for a file that holds the rows of any number of frames, in any order.
+func (m pandasMetadata) withoutRangeIndex() pandasMetadata {
+	if _, ok := m.rangeIndex(); ok {
+		return m.with("index_columns", emptyJSONList)
+	}
+	return m
+}
+
+// mergePandasMetadata returns the members that are true of both frames.
+func mergePandasMetadata(a, b pandasMetadata) pandasMetadata {
+	if a == nil || b == nil {
+		return nil
+	}
+	merged := pandasMetadata{"index_columns": emptyJSONList, "column_indexes": emptyJSONList}
+	for key, value := range a {
+		if bytes.Equal(value, b[key]) {
+			merged[key] = value
+		}
+	}
+	return merged
+}
+
+func (s *tableSchema) encodePandasMetadata() string {
+	entries := []json.RawMessage{}
+	for _, f := range s.root.children {
+		if f.pandasEntry != "" {
+			entries = append(entries, json.RawMessage(f.pandasEntry))
+		}
+	}
+	members := s.pandas.with("columns", marshalVerbatim(entries))
+	if len(entries) < len(s.root.children) { // The labels of the other columns may have a type that does not fit these.
+		members["column_indexes"] = emptyJSONList
+	}
+	var indexColumns []string
+	_ = json.Unmarshal(members["index_columns"], &indexColumns) // A range leaves an empty name.
+	for _, name := range indexColumns {
+		if f := s.root.child(name, 0); name != "" && (f == nil || f.pandasEntry == "") {
+			members["index_columns"] = emptyJSONList
+		}
+	}
+	return string(marshalVerbatim(members))
+}

@@ -1,0 +1,209 @@
+package parquet
+
+// This file makes a Reader present a file as slices instead of lines. A row group that fits into a slice is copied without
+// decoding it. A larger one is split into ranges of rows, with a cursor for each column that holds one page at a time.
+
+import (
+	"bytes"
+	"encoding/binary"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"math"
+	"slices"
+	"strconv"
+
+	"weir/internal/connector/text"
+	"weir/internal/record/tableslice"
+)
+
+// splitTargetBytes is the average size, before compression, of the slices of a group that is split because of its size.
+// The margin to the limit allows for rows of uneven sizes.
+const splitTargetBytes = tableslice.MaxUncompressedBytes / 2
+
+// A splitter makes the slices of one file.
+type splitter struct {
+	maxRows   int64
+	selection *schemaNode // the columns that the slices have
+	parts     []tablePart // all row groups of the file
+	firstRows []int64     // the number of rows before each of them, and then that of all rows
+
+	part         tablePart // the current row group, with the selected columns
+	firstRow     int64     // of that group in the file
+	doneRows     int64     // of that group
+	rowsPerSlice int64
+	leaves       []tableLeaf
+	cursors      []*chunkCursor // one for each leaf, at doneRows; nil while none is needed
+}
+
+func newSplitter(in Input, selection *schemaNode) (*splitter, error) {
+	_, parts, err := openTable(io.NewSectionReader(in.File, 0, in.Size), "")
+	s := &splitter{maxRows: int64(in.SliceRows), selection: selection, parts: parts, firstRows: []int64{0}}
+	for i, p := range parts {
+		s.firstRows = append(s.firstRows, s.firstRows[i]+p.rows)
+	}
+	return s, err
+}
+
+// appendNextSlice appends the frame of the current row group's next slice to r.lines.
+func (r *Reader) appendNextSlice() error {
+	start := len(r.lines)
+	file, info, err := r.splitter.appendSlice(text.StartSliceFrame(r.lines))
+	if err != nil {
+		return err
+	}
+	r.lines = text.FinishSliceFrame(file, start, info)
+	r.rowsLeft -= info.Rows
+	r.pos.Row += info.Rows
+	r.pos.Offset += int64(len(r.lines) - start)
+	return nil
+}
+
+// startGroup moves to the first row of the row group with the given index.
+func (s *splitter) startGroup(index int) error {
+	if index >= len(s.parts) {
+		return errors.New("it has changed while it was read")
+	}
+	s.part, s.firstRow, s.doneRows, s.cursors = s.parts[index], s.firstRows[index], 0, nil
+	if err := s.selectColumns(); err != nil {
+		return err
+	}
+	s.leaves, s.rowsPerSlice = s.part.schema.leaves(), s.maxRows
+	if _, size := s.part.size(); size > tableslice.MaxUncompressedBytes {
+		ranges := (size-1)/splitTargetBytes + 1
+		s.rowsPerSlice = min(s.maxRows, (s.part.rows-1)/ranges+1)
+	}
+	return nil
+}
+
+// selectColumns gives the current part the columns of s.selection.
+func (s *splitter) selectColumns() error {
+	byFirstChunk := make(map[int]*tableField)
+	for _, f := range s.part.schema.root.children {
+		byFirstChunk[f.firstLeaf().chunkIndex] = f
+	}
+	var columns []*tableField
+	for _, n := range s.selection.children {
+		if n.constant != nil {
+			columns = append(columns, s.part.addConstantColumn(n.name, n.constant))
+			continue
+		}
+		column := byFirstChunk[n.columns[0].index]
+		if column == nil {
+			return errors.New("it has changed while it was read")
+		}
+		if column.name != n.name { // The pipeline spells the name differently.
+			column = new(*column)
+			column.name, column.pandasEntry = n.name, ""
+		}
+		columns = append(columns, column)
+	}
+	s.part.schema = s.part.schema.withColumns(columns)
+	return nil
+}
+
+// addConstantColumn adds the chunk for a column in which each row has value, a JSON string, integer or null.
+func (p *tablePart) addConstantColumn(name string, value []byte) *tableField {
+	kind, plain := kindNull, []byte(nil)
+	var asText string
+	if n, err := strconv.ParseInt(string(value), 10, 64); err == nil {
+		kind, plain = kindBigint, binary.LittleEndian.AppendUint64(nil, uint64(n))
+	} else if value[0] == '"' && json.Unmarshal(value, &asText) == nil {
+		kind, plain = kindText, []byte(asText)
+	}
+	column := newPrimitiveField(name, valueType{kind: kind})
+	b := newChunkBuilder(appendLeaves(nil, tableLeaf{tableField: &tableField{children: []*tableField{column}}})[0], math.MaxInt64)
+	if kind != kindNull {
+		b.dictionary = valueBuffer{data: plain, offsets: []uint32{0, uint32(len(plain))}}
+	}
+	for rows := p.rows; rows > 0; rows -= tableslice.DefaultRows {
+		n := int(min(rows, tableslice.DefaultRows))
+		if b.addNullRows(n); kind != kindNull {
+			b.defs, b.indexes = bytes.Repeat([]byte{1}, n), make([]uint32, n)
+		}
+		b.flushPage()
+	}
+	column.chunkIndex, p.chunks = len(p.chunks), append(slices.Clip(p.chunks), b.finish())
+	return column
+}
+
+// appendSlice appends the file with the next rows of the current group.
+func (s *splitter) appendSlice(dst []byte) ([]byte, tableslice.Info, error) {
+	slice, err := s.nextPart()
+	if err != nil {
+		return nil, tableslice.Info{}, err
+	}
+	info := tableslice.Info{Rows: slice.rows, FirstRow: s.firstRow + s.doneRows}
+	s.doneRows += slice.rows
+	schema := *slice.schema
+	schema.pandas = schema.pandas.forRows(info.FirstRow, info.Rows, s.firstRows[len(s.parts)])
+	stored, _ := slice.size()
+	file := bytes.NewBuffer(slices.Grow(dst, int(stored)+bytes.MinRead))
+	if err := writeTable(file, &schema, slice); err != nil {
+		return nil, info, err
+	}
+	if file.Len()-len(dst) > tableslice.MaxBytes {
+		return nil, info, rejectionError("has so much metadata that it does not fit into a slice: name fewer columns, or remove records: table")
+	}
+	return file.Bytes(), info, nil
+}
+
+// nextPart returns the rows of the next slice. If the next rows are much larger than the average, it tries half as many.
+func (s *splitter) nextPart() (tablePart, error) {
+	if _, size := s.part.size(); s.part.rows <= s.rowsPerSlice && size <= tableslice.MaxUncompressedBytes {
+		return s.part, nil
+	}
+	for {
+		rows := min(s.rowsPerSlice, s.part.rows-s.doneRows)
+		slice, err := s.encodeRows(rows)
+		switch {
+		case !errors.Is(err, errChunkTooLarge):
+			return slice, err
+		case rows == 1:
+			return slice, rejectionError(fmt.Sprintf("has more than %d MiB in row %d: name its smaller columns in columns",
+				tableslice.MaxUncompressedBytes>>20, s.firstRow+s.doneRows+1))
+		}
+		s.rowsPerSlice, s.cursors = rows/2, nil
+	}
+}
+
+// encodeRows encodes the given number of rows from doneRows on. After an error, the cursors are void.
+func (s *splitter) encodeRows(rows int64) (tablePart, error) {
+	if err := s.ensureCursors(); err != nil {
+		return tablePart{}, err
+	}
+	slice := tablePart{schema: s.part.schema, rows: rows, chunks: make([]storedChunk, len(s.part.chunks))}
+	remainingBytes := int64(tableslice.MaxUncompressedBytes)
+	for i, leaf := range s.leaves {
+		b := newChunkBuilder(leaf, remainingBytes)
+		err := s.cursors[i].copyRows(b, rows)
+		if err == nil && s.doneRows+rows == s.part.rows {
+			err = s.cursors[i].checkEnd()
+		}
+		if err != nil {
+			return slice, err
+		}
+		slice.chunks[leaf.chunkIndex] = b.finish()
+		if remainingBytes -= b.metadata.TotalUncompressedSize; remainingBytes < 0 {
+			return slice, errChunkTooLarge
+		}
+	}
+	return slice, nil
+}
+
+func (s *splitter) ensureCursors() error {
+	stored, _ := s.part.size()
+	for _, leaf := range s.leaves[len(s.cursors):] {
+		c, err := s.part.newCursor(leaf)
+		if err != nil {
+			return err
+		}
+		c.reader.chunk.readAheadBytes = c.reader.chunk.unreadBytes / (1 + stored/readAheadBudgetBytes)
+		if err := c.copyRows(nil, s.doneRows); err != nil {
+			return err
+		}
+		s.cursors = append(s.cursors, c)
+	}
+	return nil
+}
