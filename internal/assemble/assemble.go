@@ -112,6 +112,9 @@ func BuildRole(p *plan.Plan, role string, env Env) (runner.Role, error) {
 	if err := b.build(); err != nil {
 		return runner.Role{}, fmt.Errorf("role %s: %w", name, err)
 	}
+	if err := b.addConverters(); err != nil {
+		return runner.Role{}, err
+	}
 	return b.result, nil
 }
 
@@ -169,7 +172,7 @@ func (b *roleBuilder) openWithFraming(open func(framing string) (stream.Tap, str
 	current := r.Records // Records is the role's framing.
 	tap, sink, err := open(current)
 	b.result.Tap, b.result.Sink = tap, sink
-	if err != nil || tap == nil || current == plan.Files {
+	if err != nil || tap == nil || current == plan.Files || current == plan.Tables {
 		return err
 	}
 	b.result.Cut = func(framing string) (stream.Tap, stream.Sink, error) {

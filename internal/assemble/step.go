@@ -28,6 +28,10 @@ func (Lines) Handle(context.Context, *stream.Batch) error {
 // buildStep creates the handler of a stateless built-in step or of a Go function. An aggregate runs as two roles: this
 // one computes partial sums, and a generated second role, its total, adds them up. buildStep builds both.
 func (b *roleBuilder) buildStep() (err error) {
+	if b.plan.ConvertsSlices(b.name) {
+		b.buildConverter()
+		return nil
+	}
 	if err := b.configureInsertedStep(); err != nil {
 		return err
 	}

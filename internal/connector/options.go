@@ -1,6 +1,7 @@
 package connector
 
 import (
+	"math"
 	"slices"
 	"strings"
 	"time"
@@ -25,6 +26,7 @@ type TapOptions struct {
 	JSON              string       // the jq path given by the key "json"
 	Columns           []string     // the Parquet or CSV columns to read; nil means all
 	Hive              bool         // Add the key=value directories of a file's path to its rows, as columns.
+	Rows              int          // the most rows in a slice, with `records: table`; 0 if it is not set here
 	Exclude           []string     // the patterns of the paths that a glob leaves out
 	Deleted           string       // DropDeleted, KeepDeleted or ""
 }
@@ -60,7 +62,14 @@ func (o *TapOptions) Keys() configkey.Set {
 			"The patterns of the files and directories that a glob or directory tap leaves out, as in '*.tmp'."),
 		"deleted": configkey.Enum(DropDeleted, KeepDeleted).Bind(&o.Deleted, configkey.TuningOnly,
 			"Whether --update drops or keeps the results of input that was read and no longer exists (default: keeps them, with a warning)."),
+		"rows": BindSliceRows(&o.Rows),
 	}.With(text.EventKeys(&o.Events))
+}
+
+// BindSliceRows declares the key "rows", which a pipeline file may have beside the key "tap" or within it.
+func BindSliceRows(rows *int) configkey.Key {
+	return configkey.Count(math.MaxInt32).Bind(rows, configkey.ChangesRecordIDs,
+		"With records: table, the most rows in a slice. A larger row group is split (default: 131072).")
 }
 
 // readExclude parses the value of the key "exclude", which is a pattern or a list of them.

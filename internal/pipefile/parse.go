@@ -185,6 +185,7 @@ func (d *fileDecoder) decodeFile(doc configkey.Node, resolve Resolver) (*File, e
 			d.settingsByRole[name], d.settingsByRole[total] = splitSettings(f.Roles[name].stepTraits().Name, d.settingsByRole[name])
 		}
 	}
+	f.addConverterSettings(d.settingsByRole)
 	for i, r := range p.Roles {
 		// The settings of a tap whose input comes from `weir put` also get its CSV options, such as the delimiter. Any node
 		// may receive that input, including one that does not have the pipeline file.

@@ -101,12 +101,14 @@ type Role struct {
 	Backoff  Backoff       // delay between attempts
 	Rate     float64       // limit per second across all nodes, in requests for HTTP and otherwise in lines; 0 means no limit
 	Needs    []string      // tags that a node must have to serve the role, sorted
-	Records  string        // output framing of a tap, a step or a role in mode: whole: line, block or file; otherwise ""
+	Records  string        // output framing of a tap, a step or a role in mode: whole: line, block, file or table; otherwise ""
 	Block    int           // fixed size of a tap's blocks in bytes; 0 lets them grow with the input; not settable in YAML
 	Send     topology.Send // whether each record goes to every downstream role (copy) or to only one (split); "" means copy
 	Origin   bool          // a tap adds headers that identify where each record came from
 	Shared   bool          // all nodes of a tap see the same input
 	Takeover time.Duration // for a Shared tap, how long a partition waits for an unresponsive reader before another node resumes it
+
+	Rows int `json:",omitempty"` // the most rows in a slice of a tap with `records: table`; 0 means Tap.Rows, or the default
 
 	Batch *worker.Batch `json:",omitempty"` // nil if a program or an endpoint gets records as they arrive
 

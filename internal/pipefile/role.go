@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"weir/internal/configkey"
+	"weir/internal/connector"
 	"weir/internal/connector/http"
 	"weir/internal/connector/kinds"
 	"weir/internal/connector/program"
@@ -99,8 +100,9 @@ func (r *Role) keySet() configkey.Set {
 		"send": configkey.OneOf(topology.SendCopy, topology.SendSplit).Bind(&r.Send, configkey.ChangesRecordIDs,
 			"Whether a record goes to all roles downstream or to one of them (default: copy).").Unlogged(),
 
-		"records": configkey.OneOf("line", "block", "file").Bind(&r.Records, configkey.ChangesRecordIDs,
-			"What one record is: a line, many lines or a whole file.").Unlogged(),
+		"records": configkey.OneOf("line", "block", "file", "table").Bind(&r.Records, configkey.ChangesRecordIDs,
+			"What one record is: a line, many lines, a whole file, or a slice of the rows of a Parquet file.").Unlogged(),
+		"rows":   connector.BindSliceRows(&r.Rows).Unlogged(),
 		"origin": configkey.Flag.Bind(&r.Origin, configkey.ChangesResults, "Adds headers that identify the source of each record.").Unlogged(),
 		"shared": configkey.Flag.Bind(&r.Shared, configkey.ChangesRecordIDs, "All nodes of the tap see the same files, and divide them.").Unlogged(),
 		"takeover": configkey.NewType(text, readTakeover).Bind(&r.Takeover, configkey.TuningOnly,
@@ -156,7 +158,7 @@ func checkKindSpecificKeys(d *configkey.Decoder, subject string, r Role, keyNode
 		// rules of that mode.
 		r.Mode = topology.KindWhole
 	}
-	if n := keyNodes["records"]; n != nil && (r.Mode != topology.KindWhole && r.Step == nil || r.Records == "file") {
+	if n := keyNodes["records"]; n != nil && (r.Mode != topology.KindWhole && r.Step == nil || r.Records == "file" || r.Records == "table") {
 		return d.Errorf(n, "%s has records, which is valid only with tap, or as line or block with mode: whole or a built-in step", subject)
 	}
 	if n := keyNodes["deadline"]; n != nil && r.Sink != nil && !r.sinkTraits().Program.IsSet() {
@@ -200,7 +202,7 @@ var restrictedKeys = []struct{ keys, allowedWith []string }{
 	{[]string{"output", "under", "requires", "speculate", "idempotent", "batch", "remember", "body", "accept"}, []string{"exec", "sh", "function", "http"}},
 	{[]string{"attempts", "backoff"}, []string{"exec", "sh", "function", "http", "go", "sink"}},
 	{[]string{"outage"}, []string{"exec", "sh", "function", "http", "sink"}},
-	{[]string{"origin", "shared", "takeover"}, []string{"tap"}},
+	{[]string{"origin", "shared", "takeover", "rows"}, []string{"tap"}},
 	{[]string{"send"}, []string{"exec", "sh", "function", "http", "tap", "merge", anyBuiltInStep}},
 }
 

@@ -20,6 +20,9 @@ func (r Role) sinkTraits() connector.SinkTraits { return kinds.SinkTraits(r.Sink
 // checkTapKeys verifies that a tap supports the other keys of its role. subject names the role in errors, and keyNodes
 // has the YAML node of each key that is present.
 func checkTapKeys(d *configkey.Decoder, subject string, r Role, keyNodes map[string]configkey.Node) error {
+	if err := checkTableKeys(d, subject, r, keyNodes); err != nil {
+		return err
+	}
 	switch t := r.tapTraits(); {
 	// The key "origin" asks for headers that say where each record came from. The trait Origin says that the tap can supply
 	// them.

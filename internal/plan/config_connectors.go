@@ -28,7 +28,7 @@ type TapConfig struct {
 	Pruned, Columns PruningChain
 }
 
-// TapConfig returns the configuration of a tap for a framing (Lines, Blocks or Files). That is either the tap's own
+// TapConfig returns the configuration of a tap for a framing (Lines, Blocks, Files or Tables). That is either the tap's own
 // framing, or the one that it started with according to the cluster's Raft log.
 func (p *Plan) TapConfig(name, framing string) TapConfig {
 	r := p.role(name)
@@ -39,6 +39,9 @@ func (p *Plan) TapConfig(name, framing string) TapConfig {
 		Numbered: p.EmitsLineNumbers(name), JSON: p.FeedsJSONReader(name), SkipBlank: p.SkipsBlankLines(name),
 	}
 	cfg.Workers, cfg.BlockMax = p.blockSizing(name)
+	if framing == Tables {
+		cfg = text.WithSlices(cfg, r.sliceRows())
+	}
 	cfg = text.WithUpsertedFields(cfg, p.UpsertedFields(name))
 	cfg = text.WithFunctionFields(cfg, p.functionFieldsOf(name))
 	for _, other := range p.names {
@@ -115,6 +118,7 @@ func (p *Plan) SinkConfig(name string) connector.SinkEnv {
 		Endless:      p.Endless(),
 		IsRepeatable: p.runMode.Place != LongRunning && !p.runMode.DataDir && !p.anyRole(p.Upstream(name), (*roleInfo).readsOnce),
 		Ordered:      r.Order,
+		GetsSlices:   p.GetsSlices(name),
 		Attempts:     cmp.Or(r.Attempts, stream.AttemptsDefault),
 		Deadline:     r.Deadline,
 	}

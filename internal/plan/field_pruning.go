@@ -118,7 +118,7 @@ func (p *Plan) columnChain(name string) PruningChain {
 // edge from a named port, such as the one for failed lines.
 func (p *Plan) nextChainStep(name string) string {
 	out := p.index.Out(name)
-	if len(out) != 1 || p.role(name).Records == Lines || p.role(name).Records == Files { // Records is the role's framing
+	if len(out) != 1 || p.role(name).Records == Lines || p.role(name).Records == Files || p.EmitsSlices(name) { // Records is the role's framing
 		return ""
 	}
 	e := out[0]

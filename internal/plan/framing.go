@@ -56,6 +56,9 @@ func (p *Plan) framingReason(name string) string {
 	if p.role(name).Records == "" {
 		return ""
 	}
+	if p.EmitsSlices(name) {
+		return "its function gets slices of a table"
+	}
 	return p.defaultFraming(name).reason
 }
 
@@ -75,7 +78,7 @@ func (p *Plan) InputFramings(name string) (framings []string) {
 				framings = append(framings, Files)
 			case p.splitsOutput(e.From):
 				framings = append(framings, Lines)
-			case p.isRecordSource(e.From) || from.Records == Lines:
+			case p.isRecordSource(e.From) || from.Records == Lines || from.Records == Tables || p.ConvertsSlices(e.From):
 				framings = append(framings, from.Records)
 			case !seen[e.From]:
 				seen[e.From] = true

@@ -13,7 +13,8 @@ import (
 //
 //  1. Windowed aggregates over unbounded input, called live windows, become stateful steps.
 //  2. Every other aggregate is split into two roles, one for partial sums and one for the total.
-//  3. Each role gets its defaults, including its framing: one record per line, or blocks of lines.
+//  3. Each role gets its defaults, including its framing: one record per line, blocks of lines, or slices of tables. A role
+//     that cannot take slices gets a converter before it.
 //  4. Each stateful step is told whether its input is unbounded, and how event time advances in its upstream roles.
 //  5. Pipeline.Roles is filled in, and the pipeline is validated.
 //
@@ -23,6 +24,9 @@ func Resolve(f *pipefile.File) error {
 		f.MakeStateful(name)
 	}
 	if problems := splitAggregates(f); len(problems) > 0 {
+		return problems
+	}
+	if problems := resolveTables(f); len(problems) > 0 {
 		return problems
 	}
 	f.FillDefaults()
@@ -75,7 +79,7 @@ func (r *roleInfo) toTopologyRole(name string) topology.Role {
 func (p *Plan) validate() error {
 	graphProblems, _ := errors.AsType[topology.Problems](p.file.Pipeline.Validate())
 	var problems topology.Problems
-	for _, problem := range slices.Concat(graphProblems, p.checkPorts()) {
+	for _, problem := range slices.Concat(graphProblems, p.checkPorts(), p.checkTables()) {
 		// Report the problem under the role names that the user wrote, and not those that splitting an aggregate has generated.
 		problem = topology.Problem{Role: p.file.DeclaredName(problem.Role), Text: p.withDeclaredNames(problem.Text)}
 		if !slices.Contains(problems, problem) {

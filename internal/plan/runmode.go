@@ -164,8 +164,8 @@ func (p *Plan) LocalNodes(minSafeVoters int) []LocalNode {
 	for _, name := range p.Roles() {
 		r := p.role(name)
 		// Two kinds of role need no node of their own. One is a tap whose records clients send to any node with `weir put`
-		// (Unserved). The other is the total of an aggregate, which the aggregate's nodes serve.
-		if r.tapTraits.Unserved || r.kind == KindTotal {
+		// (Unserved). The other is the total of an aggregate, or a converter of slices, which the nodes of the role before it serve.
+		if r.tapTraits.Unserved || r.kind == KindTotal || p.ConvertsSlices(name) {
 			continue
 		}
 		n := max(r.Nodes, 1)

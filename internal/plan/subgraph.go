@@ -78,7 +78,7 @@ func (p *Plan) InjectedInput(name string) (framing string, key topology.Key, key
 	// Any other role either emits lines or keeps the framing of its input, and in the latter case the answer lies further
 	// upstream.
 	framing = p.role(in[0].From).Records
-	if !p.isRecordSource(in[0].From) && framing != Lines {
+	if !p.isRecordSource(in[0].From) && framing != Lines && !p.ConvertsSlices(in[0].From) {
 		framing, _, _ = p.InjectedInput(in[0].From)
 	}
 	return framing, key, keyed

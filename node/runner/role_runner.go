@@ -17,6 +17,7 @@ import (
 	"weir/consensus"
 	"weir/internal/connector"
 	"weir/internal/record/sendsplit"
+	"weir/internal/record/tableslice"
 	"weir/internal/ship/largefile"
 	"weir/internal/state"
 	"weir/stream"
@@ -112,6 +113,14 @@ func maxBlockBytes(h stream.Handler) int {
 	return 0
 }
 
+// maxSliceBytes returns the size of the largest slice of a table that one of the roles may emit, or 0 if none emits any.
+func maxSliceBytes(roles ...topology.Role) int {
+	if slices.ContainsFunc(roles, func(r topology.Role) bool { return r.Records == tableslice.Framing }) {
+		return tableslice.MaxBytes
+	}
+	return 0
+}
+
 // newRoleRunner builds the inlet and outlet of a role, without starting it. The role stops when ctx is done, when its
 // pipeline fails, or when a new version of the pipeline removes it.
 func newRoleRunner(ctx context.Context, env *nodeEnv, s *consensus.State, p consensus.Pipeline, r topology.Role, cfg Role) *roleRunner {
@@ -148,7 +157,7 @@ func newRoleRunner(ctx context.Context, env *nodeEnv, s *consensus.State, p cons
 			Slack:    env.Slack, // extends timeouts while this process is starved of CPU
 			Pipeline: p.Name, Role: r.Name, Twin: sendsplit.CanonicalRole(p.Pipeline, r.Name), Budget: env.Budget,
 			// Share is the outlet's memory limit. Stamp adds a header to a job's records, which says that it has passed this role.
-			Share: rr.memoryShare(), RecordMax: p.RecordMax, BlockMax: caps.BlockMax, Hooks: env.Hooks, Stamp: stamp,
+			Share: rr.memoryShare(), RecordMax: p.RecordMax, BlockMax: max(caps.BlockMax, maxSliceBytes(r)), Hooks: env.Hooks, Stamp: stamp,
 			// Awaited means that a client waits for each ack, as for a job, so sinks must not delay acks by buffering.
 			Awaited: caps.Awaited || r.Jobs != nil, Fail: rr.failPipeline, OnHealth: env.healthCallback(p.Name), OnDeadLetter: rr.deadPortCallback(),
 		})
@@ -163,7 +172,7 @@ func newRoleRunner(ctx context.Context, env *nodeEnv, s *consensus.State, p cons
 		Role: r.Name, Handler: env.wrapJobHandler(p, r.Name, cfg.Handler), Capacity: cfg.Capacity, HandlerLoops: cfg.HandlerLoops, Procs: cfg.Procs,
 		Outlet: rr.outlet, Attempts: cfg.Attempts, Backoff: cfg.Backoff.OrDefault(), Deadline: cfg.Deadline, Claim: env.claimNumber, Gather: cfg.Gather,
 		Dead: rr.countFailedLines(env.deadLetterFunc(p)), Budget: env.Budget,
-		RecordMax: max(cmp.Or(p.RecordMax, stream.RecordBytesMax), maxBlockBytes(cfg.Handler)),
+		RecordMax: max(cmp.Or(p.RecordMax, stream.RecordBytesMax), maxBlockBytes(cfg.Handler), maxSliceBytes(p.Roles...)),
 		Sharing:   cfg.Sharing, Linger: cfg.Linger, Breaker: breakerConfig(cfg), Log: env.Log, Hooks: env.Hooks,
 	}
 	if r.Kind.Ends() { // a sink, or a role that stores its input

@@ -24,12 +24,26 @@ func NewPartitionedConfig(name string, env connector.SinkEnv) write.PartitionedC
 	cfg := write.PartitionedConfig{SinkEnv: env, Template: env.ExpandNode(name), OnAllNodes: name}
 	switch {
 	case !connector.IsParquet(name):
+	case env.GetsSlices:
+		cfg.Encoding = func() connector.FileEncoding { return parquet.NewSliceEncoding(sliceOptions(name, env)) }
 	case env.InputTypes:
 		cfg.Encoding = func() connector.FileEncoding { return parquet.NewInputEncoding(env.Columns) }
 	default:
 		cfg.Encoding = func() connector.FileEncoding { return parquet.NewEncoding(env.Columns) }
 	}
+	if cfg.Encoding != nil { // An earlier run with slices may have left a hidden file.
+		cfg.SealingSuffix = parquet.SealingSuffix
+	}
 	return cfg
+}
+
+func sliceOptions(name string, env connector.SinkEnv) parquet.SliceOptions {
+	o := parquet.SliceOptions{Columns: env.Columns, KeepsOthers: env.InputTypes,
+		IsSeries: fileseries.Series{Name: name}.Numbered() && !strings.Contains(name, "{input}")}
+	if env.Hive {
+		o.Omitted = write.HiveKeys(env.Dir, name)
+	}
+	return o
 }
 
 // CheckPartitionedOptions rejects sink options that do not fit name, the template for the names of the files or objects.

@@ -45,6 +45,7 @@ type Tap struct {
 	JSON     string                `json:",omitempty"` // for text: parse JSON, and emit the values at this path
 	Columns  []string              `json:",omitempty"` // for Parquet or CSV: read only these columns
 	Hive     bool                  `json:",omitempty"` // for File, Glob or S3: add key=value directories as columns
+	Rows     int                   `json:",omitempty"` // for Parquet: the most rows in a slice, unless the role says so
 	Exclude  []string              `json:",omitempty"` // for Glob: leave out the paths that match, and those below them
 	// Deleted is "drop" or "keep", for File, Glob or S3: what an update does with the results of deleted input. Nodes need not
 	// agree on it.
@@ -57,7 +58,7 @@ func (t *Tap) options() connector.TapOptions {
 	return connector.TapOptions{
 		Follow: t.Follow, FromEnd: t.FromEnd, UntilEnd: t.UntilEnd, Watch: t.Watch,
 		CSV: t.CSV, Dialect: t.Dialect, Events: t.Events, Encoding: t.Encoding, JSON: t.JSON, Columns: t.Columns, Hive: t.Hive,
-		Exclude: t.Exclude, Deleted: t.Deleted,
+		Exclude: t.Exclude, Rows: t.Rows, Deleted: t.Deleted,
 	}
 }
 
@@ -90,6 +91,7 @@ func TapType() configkey.Type[*Tap] {
 		t.JSON = o.JSON
 		t.Columns = o.Columns
 		t.Hive = o.Hive
+		t.Rows = o.Rows
 		t.Exclude = o.Exclude
 		t.Deleted = o.Deleted
 		if err == nil {

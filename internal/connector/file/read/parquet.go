@@ -37,7 +37,8 @@ func newParquetReader(f text.InputFile, cfg text.Config) *parquet.Reader {
 	}
 	// Columns lists the columns that the user has selected. Hive adds columns that are not in the file, but in the names of its
 	// directories, as in Apache Hive: a directory app=web gives each row the column app with the value web.
-	in := parquet.Input{File: f, Name: f.Name(), Columns: cfg.Columns, Hive: text.HiveColumns(cfg, f.Name()), Text: cfg}
+	in := parquet.Input{File: f, Name: f.Name(), Columns: cfg.Columns, Hive: text.HiveColumns(cfg, f.Name()), Text: cfg,
+		SliceRows: text.SliceRows(cfg)}
 	// Set the file's size, and the byte range from First to End in which the row groups to read must start.
 	if isObject {
 		in.File = objectReaderAt{o}

@@ -19,7 +19,6 @@ import (
 	"github.com/zeebo/xxh3"
 	"golang.org/x/sync/errgroup"
 
-	"weir/internal/connector"
 	"weir/internal/connector/fileseries"
 	"weir/stream"
 )
@@ -418,7 +417,7 @@ func (s *partitionedFileSink) mergeIntoFile(p *partition) error {
 // footer in place, but f is unreadable meanwhile, so it does that only to a hidden file. Otherwise it stages a merged
 // copy, which replaces f. It also copies if AppendableSuffix returns nil, as it does for a small file.
 func (s *partitionedFileSink) extendOrCopy(p *partition, f File, size int64, newFiles []*io.SectionReader) error {
-	m, encoding, old := &s.manifest, s.encoding.(connector.FileEncoding), io.NewSectionReader(f, 0, size)
+	m, encoding, old := &s.manifest, s.encodingFor(p), io.NewSectionReader(f, 0, size)
 	// Only a hidden Parquet file has its size recorded for rollback.
 	if _, undoable := m.Undo[p.appendFile]; undoable {
 		tail, err := encoding.AppendableSuffix(old, newFiles)

@@ -101,6 +101,9 @@ func (s *partitionedFileSink) publishHidden() error {
 	for _, name := range slices.Sorted(maps.Keys(m.Hidden)) {
 		files = append(files, stagedFile{Name: name, Replace: true})
 	}
+	if err := s.sealHidden(); err != nil {
+		return err
+	}
 	if err := s.renameIntoPlace(files, func(i int) string { return s.pathOf(s.hiddenName(files[i].Name)) }); err != nil {
 		return err
 	}
@@ -154,7 +157,7 @@ func (s *partitionedFileSink) finalizeOutputs(ctx context.Context) error {
 	if s.cfg.InputTypes && s.inferringColumns && s.loadInputTables(ctx) == nil {
 		_ = s.chooseSchema(nil) // Without rows, inputs that disagree do no harm.
 	}
-	empty, err := s.newRowBuffer().Finish() // No row has arrived.
+	empty, err := s.emptyFile(ctx) // No row has arrived.
 	if err != nil {
 		return err
 	}

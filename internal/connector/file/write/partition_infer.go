@@ -92,7 +92,7 @@ func (s *partitionedSink) chooseSchema(lines [][]byte) error {
 
 // refreshSchema updates inferringColumns and the CSV header. Call it whenever the encoding may have gained its columns.
 func (s *partitionedSink) refreshSchema() {
-	s.inferringColumns = s.encoding != nil && s.encoding.Schema() == nil
+	s.inferringColumns = s.encoding != nil && !s.cfg.GetsSlices && s.encoding.Schema() == nil
 	if e, ok := s.encoding.(*csvEncoding); ok {
 		s.format.header = FormatOf("", e.headerLine()).header // the column names as the first line of each file
 		s.format.hasQuoting = true                            // A newline between double quotes does not end a row.

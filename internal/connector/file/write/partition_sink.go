@@ -6,6 +6,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"iter"
 	"log/slog"
 	"maps"
@@ -54,6 +55,8 @@ type PartitionedConfig struct {
 	// OnAllNodes is the template with {node} left in, by which the sink finds the files that other nodes have written. It
 	// is empty if the template has no {node}.
 	OnAllNodes string
+	// SealingSuffix returns the bytes that a hidden Parquet file needs at its end before it is published. It may be nil.
+	SealingSuffix func(file *io.SectionReader) ([]byte, error)
 
 	disk diskWithDirs // nil means the operating system's file system
 }
@@ -232,6 +235,21 @@ func (s *partitionedSink) Write(ctx context.Context, records []stream.Record, se
 	if len(s.dedupUpdates) == 0 {
 		s.flushAt = s.flushDeadline(now)
 	}
+	if s.cfg.GetsSlices {
+		s.addSlices(records, now)
+	} else {
+		s.addLines(records, now)
+	}
+	seen.Bytes = slices.Clone(seen.Bytes)
+	s.dedupUpdates = append(s.dedupUpdates, seen)
+	return s.fatalErr
+}
+
+// addLines buffers the lines of the records, and records which lines were rejected.
+func (s *partitionedSink) addLines(records []stream.Record, now time.Time) {
+	if s.fatalErr = cmp.Or(s.fatalErr, rejectSlices(records)); s.fatalErr != nil {
+		return
+	}
 	s.warnInvalidUTF8(records)
 	for ; s.inferringColumns && len(records) > 0; records = records[1:] {
 		s.addSequentially(records[:1], now)
@@ -241,9 +259,6 @@ func (s *partitionedSink) Write(ctx context.Context, records []stream.Record, se
 	} else {
 		s.addSequentially(records, now)
 	}
-	seen.Bytes = slices.Clone(seen.Bytes)
-	s.dedupUpdates = append(s.dedupUpdates, seen)
-	return s.fatalErr
 }
 
 // addSequentially buffers the lines of the records on the calling goroutine, and records which lines were rejected.
@@ -340,6 +355,10 @@ func linesOf(r *stream.Record, compactsJSON bool) iter.Seq2[[]byte, []byte] {
 // see such a record, so its lines are validated here.
 func (s *partitionedSink) Refused(r *stream.Record) stream.FailedLines {
 	if failed, inBatch := s.rejectedLines[r.ID]; inBatch {
+		return failed
+	}
+	if s.cfg.GetsSlices {
+		_, failed, _ := s.divideRecord(r, time.Now()) // The record was divided before.
 		return failed
 	}
 	validator := s.newValidator(r)
