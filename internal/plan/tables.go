@@ -60,7 +60,7 @@ func (r *roleInfo) sliceRows() int { return cmp.Or(r.Rows, r.Tap.Rows, tableslic
 // canTakeSlices reports whether a role would take slices if it got nothing else.
 func (r *roleInfo) canTakeSlices() bool {
 	isParquetSink := connector.IsParquet(r.sinkTraits.File) || connector.IsParquet(r.sinkTraits.Objects) && r.sinkTraits.Rotates
-	return isParquetSink || r.Function != nil && r.Merge == nil && !r.InputPath && !r.OutputFiles && r.Mode != topology.KindWhole
+	return isParquetSink || r.Function != nil
 }
 
 // takesSlices reports whether the edges into a role need no converter. Dead letters are always converted.
@@ -136,16 +136,16 @@ func moveEdge(p *topology.Pipeline, e topology.Edge, converter string) topology.
 	return moved
 }
 
-// checkTables rejects what works on single lines, and would get slices.
+// checkTables rejects what works on single lines, and would get slices. lintTableFunction does that for functions.
 func (p *Plan) checkTables() (problems topology.Problems) {
 	for _, k := range p.file.Pipeline.Keys {
-		if !k.Key.Gathers() && p.carriesSlices(k.Edge) {
+		if !k.Key.Gathers() && p.carriesSlices(k.Edge) && p.role(k.To).Function == nil {
 			problems = append(problems, topology.Problem{Role: k.To, Text: "the edge " + k.Edge.String() +
 				" has a key, but carries the slices of records: table, whose rows have different keys: remove the key, or use records: block"})
 		}
 	}
 	for _, name := range p.names {
-		if p.role(name).Merge == nil {
+		if p.role(name).Merge == nil || p.EmitsSlices(name) {
 			continue
 		}
 		if fork := p.file.Pipeline.ForkOf(name); p.EmitsSlices(fork) {
