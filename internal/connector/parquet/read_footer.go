@@ -9,6 +9,7 @@ type fileFooter struct {
 	Schema    []format.SchemaElement `thrift:"2,required"`
 	NumRows   int64                  `thrift:"3,required"`
 	RowGroups []rowGroup             `thrift:"4,required"`
+	KeyValues []keyValue             `thrift:"5,optional"`
 }
 
 // rowGroup describes a group of consecutive rows, which are stored column by column.

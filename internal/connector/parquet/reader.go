@@ -43,6 +43,7 @@ type RowPosition struct{ Row, Offset int64 }
 // it like any other file. The tap's checkpoints count the bytes of these lines, so their format must never change.
 type Reader struct {
 	in            Input
+	footer        fileFooter    // without its row groups
 	root          *schemaNode   // the fields that are output; nil until the footer has been read
 	pendingGroups []rowGroup    // the row groups that have not been started
 	group         *rowGroup     // the current row group
@@ -144,6 +145,7 @@ func (r *Reader) readMetadata() error {
 	if len(meta.Schema) == 1 && meta.NumRows == 0 { // pandas writes such a file, without columns, for an empty data frame.
 		return io.EOF
 	}
+	r.footer = fileFooter{Schema: meta.Schema, KeyValues: meta.KeyValues}
 	root, err := buildSchemaTree(meta.Schema)
 	if err != nil {
 		return err

@@ -51,7 +51,8 @@ func (r *Reader) Describe() ([]connector.InputTable, error) {
 	if schema == nil {
 		return nil, err
 	}
-	return []connector.InputTable{{Name: r.in.Name, Schema: schema, LegacyTimestamps: r.root.legacyTimestampPaths("")}}, nil
+	table := connector.InputTable{Name: r.in.Name, Schema: schema, LegacyTimestamps: r.root.legacyTimestampPaths(""), LostTypes: r.lostTypes()}
+	return []connector.InputTable{table}, nil
 }
 
 // ChooseSchema implements connector.FileEncoding. Without lines, a sink with `types: input` gets all columns of the inputs.
@@ -66,6 +67,7 @@ func (e *fileEncoding) ChooseSchema(lines [][]byte, inputs []connector.InputTabl
 			return err
 		}
 		e.setSchema(e.withOverrides(root))
+		e.warnOfLostTypes(inputs, log)
 	} else if e.InferSchema(lines); e.root != nil {
 		e.warnOfChangedTypes(tables, log)
 	}

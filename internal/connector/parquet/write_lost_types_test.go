@@ -1,0 +1,62 @@
+package parquet
+
+import (
+	"bytes"
+	"log/slog"
+	"regexp"
+	"slices"
+	"testing"
+
+	"github.com/parquet-go/parquet-go/format"
+
+	"weir/internal/connector/taptest"
+)
+
+// fileWithArrowTypes returns a file whose metadata has a type for each column that Parquet's schema cannot express, except
+// for those named plain and utc.
+func fileWithArrowTypes(t *testing.T) []byte {
+	file := fileWithRows(t, "waited bigint; zoned timestamptz; utc timestamptz; kind text; plain text; nested struct(d bigint)[]; period bigint", "{}")
+	schema, _, err := openTable(sectionOf(file), "in")
+	if err != nil {
+		t.Fatal(err)
+	}
+	column := func(name string) *tableField { return schema.root.child(name, 0) }
+	duration := arrowStorage{id: arrowDuration, parameters: [3]int32{2}}
+	column("waited").arrow.arrowStorage, column("nested").firstLeaf().arrow.arrowStorage = duration, duration
+	column("zoned").arrow.timeZone = "Europe/Berlin"
+	column("kind").arrow.dictionary = arrowDictionary{indexBits: 8, isSigned: true}
+	column("plain").arrow.id = arrowLargeUTF8
+	column("period").arrow.metadata = []keyValue{{arrowExtensionPrefix + "name", "pandas.period"}}
+
+	meta, footerOffset, err := readFooter[format.FileMetaData](bytes.NewReader(file), int64(len(file)))
+	if err != nil {
+		t.Fatal(err)
+	}
+	meta.KeyValueMetadata = []format.KeyValue{
+		{Key: arrowSchemaKey, Value: encodeArrowSchema(schema.root, nil)},
+		{Key: pandasKey, Value: `{"columns":[],"index_columns":[{"kind":"range","name":"row","start":0,"stop":1,"step":1}]}`},
+	}
+	return taptest.Must(appendFooter(bytes.Clone(file[:footerOffset]), meta))
+}
+
+func TestLostTypesAreReportedOncePerColumn(t *testing.T) {
+	file := fileWithArrowTypes(t)
+	for _, c := range []struct {
+		selected        []string
+		overrides, line string
+		want            []string
+	}{
+		{nil, "", "{}", []string{"column=kind type=categorical", "column=nested type=duration", "column=period type=pandas.period",
+			"column=row", "column=waited type=duration", `column=zoned type="timestamp in Europe/Berlin"`}},
+		{nil, "zoned timestamptz", `{"row":0,"zoned":null,"waited":1}`, []string{"column=waited type=duration"}},
+		{[]string{"WAITED"}, "", "{}", []string{"column=WAITED type=duration", "column=row"}},
+	} {
+		inputs := taptest.Must(NewReader(Input{File: bytes.NewReader(file), Size: int64(len(file)), Columns: c.selected}).Describe())
+		var log bytes.Buffer
+		err := NewInputEncoding(columnsOf(c.overrides)).ChooseSchema([][]byte{[]byte(c.line)}, append(inputs, inputs...), slog.New(slog.NewTextHandler(&log, nil)))
+		got := regexp.MustCompile(`column=\w+( type=("[^"]*"|\S+))?`).FindAllString(log.String(), -1)
+		if err != nil || !slices.Equal(got, c.want) {
+			t.Errorf("%+v: got %q and %v", c, got, err)
+		}
+	}
+}
