@@ -7,11 +7,13 @@ import (
 	"context"
 	"crypto/rand"
 	"errors"
+	"fmt"
 	"os"
 	"path/filepath"
 	"slices"
 	"time"
 
+	"weir/internal/assemble"
 	"weir/internal/cluster/runmonitor"
 	"weir/internal/failure/exitcode"
 	"weir/internal/plan"
@@ -33,8 +35,15 @@ var errFunctionsLoaded = errors.New("all functions have loaded")
 // supplies the logger and the memory budget of the node in this process.
 type LoadCheck func(ctx context.Context, cfg run.Config, target run.Target) error
 
-// checkFunctionsLoad returns an error if some function cannot be loaded.
+// checkFunctionsLoad returns an error if some function cannot be loaded, or this machine lacks a program that it must run.
 func (s *Session) checkFunctionsLoad() error {
+	for _, name := range s.Plan.Roles() {
+		if s.Plan.Kind(name) == plan.KindProgram && s.Plan.RunMode().Place != plan.RemoteCluster {
+			if _, err := assemble.BuildRole(s.Plan, name, assemble.Env{}); err != nil {
+				return fmt.Errorf("cannot update, so nothing was changed: %w", err)
+			}
+		}
+	}
 	functions := slices.DeleteFunc(slices.Clone(s.Plan.Roles()), func(name string) bool { return s.Plan.File().Roles[name].Function == nil })
 	if len(functions) == 0 {
 		return nil
