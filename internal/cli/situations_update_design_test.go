@@ -12,12 +12,13 @@ import (
 
 // An updateDesign is one version of a project: tap -> gate -> filter -> lookup -> sign -> reducer -> sinks.
 type updateDesign struct {
-	tap      string // a key of updateTaps
-	signer   string // "program" or "function"
-	remember bool
-	deleted  string   // the tap's key
-	reducer  string   // a key of updateReducers
-	sinks    []string // keys of updateSinks
+	tap         string // a key of updateTaps
+	signer      string // "program" or "function"
+	remember    bool
+	isOnCluster bool
+	deleted     string   // the tap's key
+	reducer     string   // a key of updateReducers
+	sinks       []string // keys of updateSinks
 
 	minimum        int // the variable of the filter
 	script, module int // the versions of the signer's code
@@ -64,7 +65,7 @@ func pickKey(rng *rand.Rand, choices map[string]string, more ...string) string {
 // newUpdateDesign generates a design. A run on a cluster cannot have a role with state.
 func newUpdateDesign(rng *rand.Rand, isOnCluster bool) updateDesign {
 	d := updateDesign{tap: pickKey(rng, updateTaps, "glob", "glob", perFileTap), signer: []string{"program", "function"}[rng.IntN(2)],
-		remember: rng.IntN(2) == 0, procs: 1}
+		remember: rng.IntN(2) == 0, procs: 1, isOnCluster: isOnCluster}
 	if d.tap == perFileTap {
 		d.remember, d.sinks = false, []string{"directory"}
 		return d
@@ -144,6 +145,9 @@ func (d updateDesign) files() map[string]string {
 		f.appendRole("filter", "jq: 'select(.n %% 10 >= ${MINIMUM})'")
 		f.appendRole("label", "lookup: {file: labels.csv, csv: true, key: .k, match: '.k | tostring', into: row}")
 		command := map[string]string{"program": "exec: [perl, perl/sign.pl], mode: line", "function": "function: 'py/sign.py:sign'"}[d.signer]
+		if d.isOnCluster && d.signer == "function" {
+			command += ", files: [py/version.py]"
+		}
 		f.appendRole("sign", "%s, procs: %d, remember: %t", command, d.procs, d.remember)
 	}
 	if d.reducer != "" {

@@ -311,7 +311,9 @@ func (s *updateScenario) update() {
 		// Like --from-start, an update protects the totals in a table from a replaced file that lacks earlier lines.
 		protectsTotals := !s.dropsDeleted() && s.design.reducer == "aggregate" && slices.Contains(s.design.sinks, "upsert") &&
 			strings.Contains(output, "the earlier content of") && strings.Contains(output, "--allow-partial")
-		mayLackInput := len(s.deleted) > 0 && !(s.design.deleted == "keep" && s.design.tap == perFileTap)
+		// Rotating files collect the lines of all runs of a program, which may differ.
+		collectsRuns := s.design.tap == "program" && slices.Contains(s.design.sinks, "rotating")
+		mayLackInput := collectsRuns || len(s.deleted) > 0 && !(s.design.deleted == "keep" && s.design.tap == perFileTap)
 		if !mayLackInput && !slices.Contains(s.design.sinks, "table") && !protectsTotals {
 			s.violate("the update is rejected without a reason:\n%s", output)
 		}
