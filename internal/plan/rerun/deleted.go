@@ -100,12 +100,12 @@ func (f Facts) applyDeletedKeys(v Verdict) Verdict {
 }
 
 func (v *Verdict) warnOfDeleted(tap string, deleted, outputs []string) {
-	results := "its results stay in the output"
+	results := "the results stay in the output"
 	if len(outputs) > 0 {
-		results = "its results stay in " + formatSorted(outputs)
+		results = "the results stay in " + formatSorted(outputs)
 	}
-	warning := fmt.Sprintf("warning: %s was deleted after role %s had read it, and %s: "+
-		"give the tap deleted: drop to remove them, or deleted: keep", formatSorted(deleted), tap, results)
+	warning := fmt.Sprintf("warning: role %s no longer finds %s, which it has read, and %s: "+
+		"give the tap deleted: drop to remove them, or deleted: keep", tap, formatSorted(deleted), results)
 	if slices.Contains(v.Provenance.WarnedOfDeleted, tap) {
 		v.Reminders = append(v.Reminders, warning)
 		return
