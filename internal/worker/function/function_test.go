@@ -255,6 +255,19 @@ func TestLauncherThatLosesTheProtocolIsRejected(t *testing.T) {
 	}
 }
 
+func TestReturnedDataFrameIsBadAndNamesTheSetting(t *testing.T) {
+	t.Parallel()
+	dir := writeFiles(t, map[string]string{"pandas.py": "class DataFrame: pass", "f.py": "import pandas\ndef f(d): return pandas.DataFrame()"})
+	requests := `{"id":1,"attempt":1,"body":"1"}` + "\n" + `{"id":2,"attempt":1,"body":"1","last":true}` + "\n"
+	stdout, _, _ := runRunner(t, dir, Settings{File: "f.py", Name: "f"}, requests)
+	for _, id := range []int{1, 2} {
+		const want = "*poison *DataFrame*records: table*input: pandas*"
+		if got := strings.Join(describeResponses(t, stdout)[id], " | "); !matches(want, got) {
+			t.Errorf("request %d got %q, want %q", id, got, want)
+		}
+	}
+}
+
 func TestNaNReachesOnlyPython(t *testing.T) {
 	for suffix, want := range map[string]string{"py": "out [null,null] | done", "mjs": "poison *not a JSON document*"} {
 		settings := Settings{File: "testdata/tasks." + suffix, Name: "act", RecordMax: 1024}

@@ -12,7 +12,7 @@ from collections.abc import AsyncIterator, Coroutine, Generator, Iterator
 from time import monotonic
 from typing import NamedTuple
 
-from ._codec import Decoder, decode_lines, encode, to_list
+from ._codec import Decoder, decode_lines, encode, frame_hint, to_list
 from ._failures import format_error, has_class_name
 from ._frames import Channel, Frame, Heartbeat, to_os_path
 from ._loader import Target
@@ -170,7 +170,7 @@ class Caller:
             await require_event_loop()
             result = await result
         if not isinstance(result, (Iterator, AsyncIterator)):
-            return [self._to_output(item) for item in (_batch_items(result) if is_batch else [result])]
+            return [self._to_output(item) for item in (batch_items(result) if is_batch else [result])]
         if not is_batch and os.environ.get("WEIR_PIPELINE", "").startswith("weir-sdk-map"):
             raise BadDocument("map needs one result for each item: return a list instead of an iterator")
         outputs, total_chars = [], 0
@@ -303,10 +303,12 @@ def context_of(frame: Frame, heartbeat: Heartbeat) -> Context:
     return Context(frame["attempt"], frame.get("key"), headers, headers.get("weir-job"), heartbeat.send)
 
 
-def _batch_items(result: object) -> list[object]:
+def batch_items(result: object) -> list[object]:
+    """Return the results in what a function with batch has returned."""
     items = to_list(result)
     if items is None:
-        raise TypeError(f"with batch, the function must return a list, not {type(result).__name__}")
+        message, hint = f"with batch, the function must return a list, not {type(result).__name__}", frame_hint(result)
+        raise BadDocument(message + hint) if hint else TypeError(message)  # A table is no sign of an outage.
     return items
 
 

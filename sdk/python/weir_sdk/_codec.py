@@ -114,7 +114,15 @@ def _convert(value: Any) -> object:
         return value.value
     if isinstance(value, Mapping):
         return dict(value.items())
-    raise TypeError(f"JSON has no {type(value).__name__}")
+    raise TypeError(f"JSON has no {type(value).__name__}{frame_hint(value)}")
+
+
+def frame_hint(value: object) -> str:
+    """Return the settings with which a function may return value, if that is a library's table, and otherwise ""."""
+    for module, input_name in ("pandas", "pandas"), ("polars", "polars"), ("pyarrow", "arrow"):
+        if is_instance(value, module, "DataFrame", "LazyFrame", "Table", "RecordBatch"):
+            return f" (to return one, set records: table on the tap, and input: {input_name} on the function)"
+    return ""
 
 
 def _convert_numpy(value: Any) -> object:
