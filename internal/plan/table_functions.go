@@ -5,6 +5,7 @@ package plan
 import (
 	"fmt"
 
+	"weir/internal/connector/parquet"
 	"weir/internal/record/tableslice"
 	"weir/internal/worker/callfilter"
 	"weir/internal/worker/function"
@@ -28,7 +29,8 @@ func (r *roleInfo) sliceSettings() *worker.Slices {
 		return nil
 	}
 	backoff := stream.Backoff(r.Backoff)
-	return &worker.Slices{Backoff: stream.Backoff{Min: backoff.Min, Max: max(backoff.Min, backoff.Max)}, IgnoresOutages: r.Outage.IsOff}
+	backoff.Max = max(backoff.Min, backoff.Max)
+	return &worker.Slices{Backoff: backoff, IgnoresOutages: r.Outage.IsOff, Open: parquet.OpenSlice}
 }
 
 // lintTableFunction returns an error message if a function has a setting that does not work with the records that it gets.

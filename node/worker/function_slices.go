@@ -1,8 +1,8 @@
 package worker
 
 // This file gives a Python function the slices of `records: table`. The runner decodes them, retries and bisects their
-// rows, and encodes the results (sdk/python/weir_sdk/_table_attempts.py). The handler only adds what a process cannot do
-// for itself: it finds the rows that kill the process.
+// rows, and encodes the results (sdk/python/weir_sdk/_table_attempts.py). The handler finds the rows that kill the
+// process, and has the input's own columns copied into the outputs and the dead letters.
 
 import (
 	"cmp"
@@ -24,8 +24,12 @@ import (
 	"weir/stream"
 )
 
-// maxCrashesPerSlice limits the search for rows that kill their process, since each crash repeats the calls before it.
-const maxCrashesPerSlice = 100
+const (
+	// maxCrashesPerSlice limits the search for rows that kill their process, since each crash repeats the calls before it.
+	maxCrashesPerSlice = 100
+	// badRowsPerPass is how many dead letters are built together. Each pass reads the slice again.
+	badRowsPerPass = 2048
+)
 
 // Slices makes a Python function take records that are slices of a table. Config.Batch, Config.Capacity and
 // Function.Threads then count the rows of a slice, and a process works on one slice at a time.
@@ -34,6 +38,8 @@ type Slices struct {
 	Backoff stream.Backoff
 	// IgnoresOutages makes dead letters of failing rows, however many follow one another.
 	IgnoresOutages bool
+	// Open parses a slice. Package plan supplies it, because this package knows no file formats.
+	Open func(body []byte, info tableslice.Info) (tableslice.Source, error)
 }
 
 // tableSettings returns what the runner must know about a role that takes slices, or nil for any other role.
@@ -57,6 +63,9 @@ func tableSettings(cfg Config, attempts int, deadline time.Duration) *function.T
 	if cfg.Batch != nil {
 		settings.Batch, settings.Concurrency = cfg.Batch.Lines, 1
 	}
+	if settings.Input != "" { // The calls that bisect a frame do not overlap.
+		settings.Concurrency = 1
+	}
 	for _, picked := range callfilter.PickedFields(cfg.Body) {
 		settings.Picked = append(settings.Picked, function.PickedColumn{Name: picked.Name, Column: picked.Field})
 	}
@@ -67,13 +76,17 @@ func tableSettings(cfg Config, attempts int, deadline time.Duration) *function.T
 }
 
 // sliceFunctionHandler is the handler of a function that takes slices.
-type sliceFunctionHandler struct{ *poolHandler }
+type sliceFunctionHandler struct {
+	*poolHandler
+	open   func([]byte, tableslice.Info) (tableslice.Source, error)
+	merges bool
+}
 
 func newSliceFunctionHandler(p *program, cfg Config) *sliceFunctionHandler {
 	sequential := *cfg.Function
 	sequential.Threads = 0
 	cfg.Function, cfg.Batch, cfg.Capacity = &sequential, nil, 0
-	return &sliceFunctionHandler{newFrameHandler(p, cfg).poolHandler}
+	return &sliceFunctionHandler{newFrameHandler(p, cfg).poolHandler, cfg.Slices.Open, cfg.Document != nil && cfg.Document.Merge}
 }
 
 // CalledService keeps the breaker from probing with a line of a slice, which has none.
@@ -93,12 +106,12 @@ func (h *sliceFunctionHandler) handleSlice(ctx context.Context, r stream.Record,
 		return stream.Poison(fmt.Errorf("role %s takes slices of a table, and this record is none", h.role))
 	}
 	// A report of each call costs more than a small function, so only a slice that has failed before gets them.
-	call := &frame.SliceCall{Request: frame.SliceRequest{FirstRow: input.FirstRow, ReportsCalls: r.Attempt > 1}}
+	call := &frame.SliceCall{Request: frame.SliceRequest{ReportsCalls: r.Attempt > 1}}
 	for range maxCrashesPerSlice {
 		err := h.handleOne(frame.WithSliceCall(ctx, call), r, em)
 		switch {
 		case err == nil && call.Unusable != "":
-			return &stream.ConfigError{Err: fmt.Errorf("%s: %s: %s", h.Name, input, call.Unusable)}
+			return h.stopRun(input, errors.New(call.Unusable))
 		case err == nil:
 			return h.emitSlices(ctx, &r, input, &call.SliceResponse, em)
 		case call.IsAnswered || !h.isPermanentFailure(ctx, err, r.Attempt) || !narrowDownCrash(call, err):
@@ -106,8 +119,12 @@ func (h *sliceFunctionHandler) handleSlice(ctx context.Context, r stream.Record,
 		}
 		r.Calls.Discard() // The calls so far count as repeated.
 	}
-	return &stream.ConfigError{Err: fmt.Errorf("%s: %s have ended %d processes: fix the function, or have it skip such rows",
-		h.Name, input, maxCrashesPerSlice)}
+	return h.stopRun(input, fmt.Errorf("they have ended %d processes: fix the function, or have it skip such rows", maxCrashesPerSlice))
+}
+
+// stopRun returns the error for a failure that neither a retry nor a dead letter would resolve.
+func (h *sliceFunctionHandler) stopRun(input tableslice.Info, err error) error {
+	return &stream.ConfigError{Err: fmt.Errorf("%s: %s: %w", h.Name, input, err)}
 }
 
 // narrowDownCrash changes the request of a slice whose process has died with err, so that the next process gets further.
@@ -131,44 +148,71 @@ func narrowDownCrash(call *frame.SliceCall, err error) bool {
 func (h *sliceFunctionHandler) emitSlices(ctx context.Context, r *stream.Record, input tableslice.Info, response *frame.SliceResponse,
 	em stream.Emitter,
 ) error {
+	source, err := h.open(r.Body, input)
+	if err != nil {
+		return h.stopRun(input, err)
+	}
 	for _, result := range response.Results {
-		header := tableslice.Mark(result.Body, r.Header, describeOutput(input, result))
-		if err := em.Emit(ctx, stream.Out{Body: result.Body, Key: r.Key, Header: header}); err != nil {
+		result.Merges = h.merges
+		outputs, err := source.Derive(result)
+		if err != nil {
+			return h.stopRun(input, err)
+		}
+		for _, o := range outputs {
+			if err := em.Emit(ctx, stream.Out{Body: o.Body, Key: r.Key, Header: tableslice.Mark(o.Body, r.Header, o.Info)}); err != nil {
+				return err
+			}
+		}
+	}
+	for badRows, count := response.BadRows, 0; len(badRows) > 0; {
+		var letters []stream.Out
+		if count < maxSeparateDeadLetters {
+			pass := badRows[:min(len(badRows), badRowsPerPass)]
+			letters, err = h.deadLettersFor(r, pass, source.Separate)
+			badRows, count = badRows[len(pass):], count+len(pass)
+		} else {
+			letters, err = h.deadLettersFor(r, badRows, func(rows []int32) ([]tableslice.Output, error) {
+				return source.Derive(tableslice.Result{Sources: rows, Merges: true})
+			})
+			badRows = nil
+		}
+		if err != nil {
+			return h.stopRun(input, err)
+		}
+		switch err := em.EmitBatch(ctx, letters); {
+		case errors.Is(err, stream.ErrNoEdge): // Port dead has no edge, and dead letters are not stored.
+			return breaker.Mark(stream.Poison(errors.New(letters[0].Header[stream.HeaderReason])), breaker.Bad)
+		case err != nil:
 			return err
 		}
 	}
-	if len(response.BadRows) == 0 {
-		return nil
-	}
-	letters := make([]stream.Out, len(response.BadRows))
-	for i, bad := range response.BadRows {
-		letters[i] = h.deadLetterOf(r, input, bad)
-	}
-	err := em.EmitBatch(ctx, letters)
-	if errors.Is(err, stream.ErrNoEdge) { // Port dead has no edge, and dead letters are not stored.
-		return breaker.Mark(stream.Poison(errors.New(letters[0].Header[stream.HeaderReason])), breaker.Bad)
-	}
-	return err
+	return nil
 }
 
-func describeOutput(input tableslice.Info, output frame.OutputSlice) tableslice.Info {
-	return tableslice.Info{Rows: output.Rows, FirstRow: *cmp.Or(output.FirstRow, &input.FirstRow), File: input.File}
-}
-
-// deadLetterOf returns the dead letter for bad rows. Its body is a slice, so that a replay has their types.
-func (h *sliceFunctionHandler) deadLetterOf(r *stream.Record, input tableslice.Info, bad frame.OutputSlice) stream.Out {
-	info := describeOutput(input, bad)
-	header := tableslice.Mark(bad.Body, r.Header, info)
-	location := tableslice.Info{Rows: 1, FirstRow: info.FirstRow, File: info.File}.String()
-	if bad.FirstRow == nil {
-		location = "a row that a function has made of those from " + location + " on"
-	} else {
-		header[stream.HeaderLine] = strconv.FormatInt(info.FirstRow+1, 10)
+// deadLettersFor returns a dead letter for each slice into which extract puts the bad rows. A replay then has their types.
+func (h *sliceFunctionHandler) deadLettersFor(r *stream.Record, badRows []frame.BadRow,
+	extract func(rows []int32) ([]tableslice.Output, error),
+) (letters []stream.Out, _ error) {
+	rows := make([]int32, len(badRows))
+	for i, bad := range badRows {
+		rows[i] = bad.Row
 	}
-	if bad.Rows > 1 {
-		location += fmt.Sprintf(", and %d later ones", bad.Rows-1)
+	outputs, err := extract(rows)
+	for _, o := range outputs {
+		header, first := tableslice.Mark(o.Body, r.Header, o.Info), badRows[0]
+		location := tableslice.Info{Rows: 1, FirstRow: o.Info.FirstRow, File: o.Info.File}.String()
+		if o.IsNumbered {
+			header[stream.HeaderLine] = strconv.FormatInt(o.Info.FirstRow+1, 10)
+		} else {
+			location += " or a later one, as another function has changed it"
+		}
+		if o.Info.Rows > 1 {
+			location += fmt.Sprintf(", and %d more", o.Info.Rows-1)
+		}
+		header[stream.HeaderReason] = deadreason.Shorten(location+": "+h.Name+": "+first.Error, maxReasonBytes)
+		header[stream.HeaderRole], header[stream.HeaderAttempts] = h.role, strconv.Itoa(first.Attempts)
+		letters = append(letters, stream.Out{Body: o.Body, Key: r.Key, Header: header, Port: stream.PortDead})
+		badRows = badRows[o.Info.Rows:]
 	}
-	header[stream.HeaderReason] = deadreason.Shorten(location+": "+h.Name+": "+bad.Error, maxReasonBytes)
-	header[stream.HeaderRole], header[stream.HeaderAttempts] = h.role, strconv.Itoa(bad.Attempts)
-	return stream.Out{Body: bad.Body, Key: r.Key, Header: header, Port: stream.PortDead}
+	return letters, err
 }

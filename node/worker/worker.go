@@ -156,8 +156,8 @@ func (c Config) Validate() error {
 		return errors.New("field Exec: the program's name is empty")
 	case c.Function != nil && (len(c.Exec) != 1 || !c.Frame):
 		return errors.New("field Function: it needs Frame, and only its source file in Exec")
-	case c.Slices != nil && (c.Function == nil || function.IsJavaScript(c.Exec[0])):
-		return errors.New("field Slices: it needs a Function in Python")
+	case c.Slices != nil && (c.Function == nil || function.IsJavaScript(c.Exec[0]) || c.Slices.Open == nil):
+		return errors.New("field Slices: it needs Open, and a Function in Python")
 	case c.Slices != nil && (c.usesFiles() || c.Remember != nil || c.Accept != "" || c.NonIdempotent):
 		return errors.New("field Slices: it excludes InputPath, OutputFiles, Remember, Accept and NonIdempotent")
 	case c.Slices != nil && c.Body != "" && callfilter.PickedFields(c.Body) == nil && callfilter.SingleField(c.Body) == "":

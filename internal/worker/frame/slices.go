@@ -4,14 +4,15 @@ package frame
 // since base64 in JSON would cost more than the function. A request is a line with the field table, followed by as many
 // bytes as that says. Before its final response, the runner sends these messages, each with the request's id:
 //
-//	{"runner":"result","bytes":N,"rows":N,"first_row":N}           followed by a slice of results
-//	{"runner":"bad",... ,"error":TRACEBACK,"attempts":N}           likewise, with input rows that have failed for good
-//	{"runner":"unusable","error":TEXT}                             no retry can help, and no single row is at fault
-//	{"runner":"calling","call":[FROM,TO]} and "called"             around each call, if the request has reports_calls
+//	{"runner":"result","bytes":N,"sources":N}              followed by the File and the Sources of a tableslice.Result
+//	{"runner":"bad","row":N,"error":TEXT,"attempts":N}     the row with this index has failed for good
+//	{"runner":"unusable","error":TEXT}                     no retry can help, and no single row is at fault
+//	{"runner":"calling","call":[FROM,TO]} and "called"     around each call, if the request has reports_calls
 
 import (
 	"bufio"
 	"context"
+	"encoding/binary"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -33,20 +34,16 @@ type Crash struct {
 // SliceRequest is the field table of a request.
 type SliceRequest struct {
 	Bytes        int     `json:"bytes"`
-	FirstRow     int64   `json:"first_row"`
 	ReportsCalls bool    `json:"reports_calls"`
 	Crashes      []Crash `json:"crashes"` // the runner treats these calls as failed, without making them
 	// Suspects are calls that were running concurrently when a process died. The runner makes each of them alone.
 	Suspects []RowRange `json:"suspects"`
 }
 
-// An OutputSlice is a slice that a runner has sent.
-type OutputSlice struct {
-	Body []byte `json:"-"`
-	Rows int64  `json:"rows"`
-	// FirstRow is the index of its first row in the tap's file, or nil if a function has made rows of unknown origin.
-	FirstRow *int64 `json:"first_row"`
-	Error    string `json:"error"` // only for bad rows, as is Attempts
+// A BadRow is a row of a slice that has failed for good.
+type BadRow struct {
+	Row      int32  `json:"row"`
+	Error    string `json:"error"`
 	Attempts int    `json:"attempts"`
 }
 
@@ -59,15 +56,16 @@ type SliceCall struct {
 
 // SliceResponse is what a runner has sent about a slice. Outputs wait here, because a retry would repeat them.
 type SliceResponse struct {
-	Results, BadRows []OutputSlice
-	Unusable         string
-	OpenCalls        map[RowRange]bool // those that have begun, and not ended
-	IsAnswered       bool              // the process has sent its final response
+	Results    []tableslice.Result // without Merges
+	BadRows    []BadRow
+	Unusable   string
+	OpenCalls  map[RowRange]bool // those that have begun, and not ended
+	IsAnswered bool              // the process has sent its final response
 
-	bytes int // of all outputs
+	bytes int // of all results
 }
 
-// maxResponseBytes limits the memory for the outputs of one slice.
+// maxResponseBytes limits the memory for the results of one slice.
 const maxResponseBytes = 1 << 30
 
 type sliceCallKey struct{}
@@ -93,11 +91,12 @@ func (s *session) writeSliceRequest(c *call) (body []byte) {
 
 // sliceMessage has the fields of all messages about a slice.
 type sliceMessage struct {
-	Event string   `json:"runner"`
-	ID    uint64   `json:"id"` // 0 in a message about the runner itself
-	Bytes int      `json:"bytes"`
-	Call  RowRange `json:"call"`
-	OutputSlice
+	Event   string   `json:"runner"`
+	ID      uint64   `json:"id"` // 0 in a message about the runner itself
+	Bytes   int      `json:"bytes"`
+	Call    RowRange `json:"call"`
+	Sources int      `json:"sources"` // how many follow, with four bytes each in the machine's order
+	BadRow
 }
 
 // handleSliceMessage handles any message of a runner that takes slices. output has the bytes that follow the line.
@@ -125,31 +124,35 @@ func (s *session) handleSliceMessage(line []byte, output *bufio.Reader) error {
 		delete(response.OpenCalls, m.Call)
 	case "unusable":
 		response.Unusable = m.Error
-	case "result", "bad":
-		return response.readOutput(&m, output)
+	case "bad":
+		response.BadRows = append(response.BadRows, m.BadRow)
+	case "result":
+		return response.readResult(&m, output)
 	default:
 		return fmt.Errorf("unknown event %q", m.Event)
 	}
 	return nil
 }
 
-func (r *SliceResponse) readOutput(m *sliceMessage, output io.Reader) error {
-	if m.Bytes <= 0 || m.Bytes > tableslice.MaxBytes || m.Rows <= 0 {
-		return errors.New("it announces an empty slice, or one that is too large")
+func (r *SliceResponse) readResult(m *sliceMessage, output io.Reader) error {
+	const sourceBytes = 4
+	if m.Bytes < 0 || m.Bytes > tableslice.MaxBytes || m.Sources < 0 || m.Sources > tableslice.MaxBytes/sourceBytes {
+		return errors.New("it announces a result that is too large")
 	}
 	// An error of these reads means that the process has exited, which the next read finds too.
-	if r.bytes += m.Bytes; r.bytes > maxResponseBytes {
-		r.Results, r.BadRows = nil, nil
+	size := m.Bytes + sourceBytes*m.Sources
+	if r.bytes += size; r.bytes > maxResponseBytes {
+		r.Results = nil
 		r.Unusable = fmt.Sprintf("the results have more than %d MiB: lower rows on the tap", maxResponseBytes>>20)
-		_, _ = io.CopyN(io.Discard, output, int64(m.Bytes))
+		_, _ = io.CopyN(io.Discard, output, int64(size))
 		return nil
 	}
-	m.Body = make([]byte, m.Bytes)
-	_, _ = io.ReadFull(output, m.Body)
-	if m.Event == "bad" {
-		r.BadRows = append(r.BadRows, m.OutputSlice)
-	} else {
-		r.Results = append(r.Results, m.OutputSlice)
+	result := tableslice.Result{File: make([]byte, m.Bytes)}
+	_, _ = io.ReadFull(output, result.File)
+	if m.Sources > 0 {
+		result.Sources = make([]int32, m.Sources)
+		_ = binary.Read(output, binary.NativeEndian, result.Sources)
 	}
+	r.Results = append(r.Results, result)
 	return nil
 }

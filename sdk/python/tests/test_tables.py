@@ -3,6 +3,7 @@
 Each test plays weir's part of the protocol. The runner imports its function from this file.
 """
 
+import array
 import asyncio
 import dataclasses
 import io
@@ -22,7 +23,6 @@ import pyarrow.parquet as pq
 from weir_sdk import DROP, BadDocument, Retry
 
 FORMS = ("", "arrow", "pandas", "polars")
-FIRST_ROW = 1000
 NAN = float("nan")
 
 
@@ -76,7 +76,8 @@ def canonical(column):
 
 @dataclasses.dataclass
 class Response:
-    results: list = dataclasses.field(default_factory=list)  # Parquet files
+    results: list = dataclasses.field(default_factory=list)  # tables, after their merge
+    sent_columns: set = dataclasses.field(default_factory=set)
     bad: dict = dataclasses.field(default_factory=dict)  # the messages, by the number of their row
     unusable: str = ""
     final: dict = dataclasses.field(default_factory=dict)
@@ -86,7 +87,7 @@ class Response:
     def table(self):
         if not self.final.get("done") or self.unusable:
             raise AssertionError(f"the slice has failed: {self.final} {self.unusable}")
-        return pa.concat_tables(from_parquet(data) for data in self.results)
+        return pa.concat_tables(self.results)
 
 
 def run(function, table, *, request=(), attempt=1, threads=0, **table_settings):
@@ -99,7 +100,7 @@ def run(function, table, *, request=(), attempt=1, threads=0, **table_settings):
     settings |= {"file": __file__, "name": function.__name__, "threads": threads, "record_max": 1024}
     settings["table"] = defaults | table_settings
     data = table if isinstance(table, bytes) else to_parquet(table)
-    fields = {"bytes": len(data), "first_row": FIRST_ROW, "reports_calls": False, "crashes": None, "suspects": None}
+    fields = {"bytes": len(data), "reports_calls": False, "crashes": None, "suspects": None}
     line = json.dumps({"id": 1, "attempt": attempt, "table": fields | dict(request)})
     script = "import json, sys; from weir_sdk._runner import main; main(json.loads(sys.argv[1]))"
     command = [sys.executable, "-c", script, json.dumps(settings)]
@@ -108,9 +109,13 @@ def run(function, table, *, request=(), attempt=1, threads=0, **table_settings):
     for message in map(json.loads, iter(output.readline, b"")):
         event, body = message.get("runner"), output.read(message.get("bytes", 0))
         if event == "result":
-            response.results.append(body)
+            made, sources = from_parquet(body) if body else pa.table({}), output.read(4 * message["sources"])
+            response.sent_columns.update(made.column_names)
+            if settings["table"]["merges"]:
+                made = merge(from_parquet(data).take(array.array("i", sources).tolist()), made)
+            response.results.append(made)
         elif event == "bad":
-            response.bad[message["first_row"]] = message | {"body": body}
+            response.bad[message["row"]] = message
         elif event == "unusable":
             response.unusable = message["error"]
         elif event in ("calling", "called"):
@@ -118,6 +123,13 @@ def run(function, table, *, request=(), attempt=1, threads=0, **table_settings):
         elif "done" in message or "error" in message:
             response.final = message
     return response
+
+
+def merge(table, made):
+    for field, column in zip(made.schema, made.columns):
+        index = table.schema.get_field_index(field.name)
+        table = table.set_column(index, field, column) if index >= 0 else table.append_column(field, column)
+    return table
 
 
 def same(value):
@@ -173,7 +185,9 @@ def repeat(row):
         raise BadDocument("after an output")
 
 
-def drop_odd(row):
+def change_last(row):
+    if row["id"] == 8999:
+        return {"id": -1, "new": 1}
     return DROP if row["id"] % 2 else None
 
 
@@ -277,7 +291,10 @@ class ValuesTest(unittest.TestCase):
     def test_unchanged_columns_stay_exact(self):
         for form, merges in [*((form, True) for form in FORMS), ("", False), ("arrow", False)]:
             with self.subTest(form=form, merges=merges):
-                got = run(same, hard_table(), input=form, merges=merges).table
+                response = run(same, hard_table(), input=form, merges=merges)
+                got = response.table
+                if merges:  # weir copies the others, whose Parquet types pyarrow may not know.
+                    self.assertLessEqual(response.sent_columns, {"float", "vector"})
                 self.assertEqual(got.column_names, hard_table().column_names)
                 self.assert_same_columns(got, hard_table(), got.column_names)
 
@@ -326,15 +343,21 @@ class ValuesTest(unittest.TestCase):
         self.assertEqual([".value" in message["error"] for message in response.bad.values()], [True] * 4)
 
     def test_value_that_python_lacks_fails_alone(self):
-        response = run(same, numbers(3).append_column("day", pa.array([0, 2**31 - 1, 0], pa.date32())))
-        self.assertEqual((len(response.table), list(response.bad)), (2, [FIRST_ROW + 1]))
+        for form in "", "pandas":
+            response = run(same, numbers(3).append_column("day", pa.array([0, 2**31 - 1, 0], pa.date32())), input=form)
+            self.assertEqual((len(response.table), list(response.bad)), (2, [1]))
+
+    def test_old_timestamps_do_not_overflow(self):
+        file, late = io.BytesIO(), datetime(9999, 12, 31)
+        pq.write_table(pa.table({"at": [late]}), file, use_deprecated_int96_timestamps=True, store_schema=False)
+        self.assertEqual(run(describe, file.getvalue()).table["text"].to_pylist(), [repr({"at": late})])
 
     def test_mixed_types_name_the_column(self):
         self.assertRegex(run(mix_types, numbers(2)).unusable, "'when'.*date and datetime")
 
     def test_large_result_is_divided(self):
         response = run(same, numbers(20_000), max_slice_bytes=20_000)
-        self.assertLessEqual(max(map(len, response.results)), 20_000)
+        self.assertLessEqual(max(table.nbytes for table in response.results), 20_000)
         self.assertEqual(response.table, numbers(20_000))
 
 
@@ -349,19 +372,17 @@ class RowsTest(unittest.TestCase):
             good = [number for number in range(9000) if number % 100 not in (1, 3)]
             want = {"id": good, "attempt": [3 if number % 100 == 2 else 1 for number in good]}
             self.assertEqual(response.table.to_pydict(), want)
-            attempts = {row - FIRST_ROW: message["attempts"] for row, message in response.bad.items()}
+            attempts = {row: message["attempts"] for row, message in response.bad.items()}
             self.assertEqual(attempts, {row: 3 if row % 100 == 1 else 1 for row in set(range(9000)) - set(good)})
 
-    def test_later_role_knows_the_numbers_of_rows(self):
-        (even,) = run(drop_odd, numbers(200)).results
-        response = run(fail_from_ten, even)
-        self.assertEqual(list(response.bad), list(range(FIRST_ROW + 10, FIRST_ROW + 200, 2)))
-        self.assertEqual(from_parquet(response.bad[FIRST_ROW + 10]["body"]), numbers(11)[10:])
+    def test_column_that_only_some_parts_change(self):
+        got = run(change_last, numbers(9000)).table
+        self.assertEqual(got.to_pydict(), {"id": [*range(0, 8999, 2), -1], "new": [None] * 4500 + [1]})
 
     def test_failing_batch_is_bisected(self):
         response = run(fail_in_batch, numbers(10), batch=4)
         self.assertEqual(response.table["size"].to_pylist(), [4, 4, 4, 4, 1, 2, 2, 2, 2])
-        self.assertEqual(list(response.bad), [FIRST_ROW + 5])
+        self.assertEqual(list(response.bad), [5])
 
     def test_retry_uses_no_attempt(self):
         self.assertEqual(run(retry_once, numbers(30), attempts=1).table["ok"].to_pylist(), [True] * 30)
@@ -381,14 +402,14 @@ class RowsTest(unittest.TestCase):
     def test_overdue_async_call_fails_alone(self):
         response = run(meet_async, numbers(8), deadline=0.5, attempts=1)
         self.assertEqual(len(response.table), 7)
-        self.assertIn("was cancelled", response.bad[FIRST_ROW + 2]["error"])
+        self.assertIn("was cancelled", response.bad[2]["error"])
 
     def test_call_that_ends_the_process_is_reported_and_then_skipped(self):
         response = run(exit_at_five, numbers(8), request={"reports_calls": True, "suspects": [[4, 5], [5, 6]]})
         self.assertEqual(response.calls, [("calling", 4, 5), ("called", 4, 5), ("calling", 5, 6)])
         request = {"reports_calls": True, "crashes": [{"rows": [5, 6], "error": "exit 1"}]}
         response = run(exit_at_five, numbers(8), request=request)
-        self.assertEqual((len(response.table), response.bad[FIRST_ROW + 5]["error"]), (7, "exit 1"))
+        self.assertEqual((len(response.table), response.bad[5]["error"]), (7, "exit 1"))
 
 
 class FramesTest(unittest.TestCase):
@@ -398,7 +419,7 @@ class FramesTest(unittest.TestCase):
             good = [number for number in range(100) if number not in (5, 77)]
             want = {"id": good, "twice": [2 * number for number in good], "matrix": [[number] * 2 for number in good]}
             self.assertEqual(response.table.to_pydict(), want)
-            self.assertEqual(list(response.bad), [FIRST_ROW + 5, FIRST_ROW + 77])
+            self.assertEqual(list(response.bad), [5, 77])
 
     def test_hundred_bad_rows_stop_the_run(self):
         self.assertEqual(len(run(fail_always, numbers(99), input="arrow", attempt=3).bad), 99)

@@ -8,7 +8,9 @@ import os
 import stat
 import sys
 import threading
+from array import array
 from collections import deque
+from collections.abc import Sequence
 from contextlib import suppress
 from json.encoder import encode_basestring as quote
 from time import monotonic
@@ -38,7 +40,6 @@ class SliceRequest(TypedDict):
     """What a request says about its slice. internal/worker/frame defines and explains these."""
 
     bytes: int
-    first_row: int
     reports_calls: bool
     crashes: list[Crash] | None
     suspects: list[list[int]] | None
@@ -136,11 +137,12 @@ class Channel:
         data = self._slice_input.read(frame["table"]["bytes"])
         return (frame, data) if len(data) == frame["table"]["bytes"] else None
 
-    def send_slice(self, event: str, data: bytes, **fields: object) -> None:
-        """Send a message about a request, followed by a slice."""
+    def send_result(self, frame: Frame, file: bytes, sources: Sequence[int]) -> None:
+        """Send a Parquet file of results for a slice, and the index of the input row for each of its rows."""
         with self.lock:
-            self.report(event, bytes=len(data), **fields)
-            self._output.write(data)
+            self.report("result", id=frame["id"], bytes=len(file), sources=len(sources))
+            self._output.write(file)
+            self._output.write(array("i", sources))
 
     def complete(self, frame: Frame, body: str) -> None:
         """Ack a record, with its last output."""

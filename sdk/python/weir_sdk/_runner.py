@@ -77,9 +77,9 @@ async def _serve(channel: Channel, shutdown: Shutdown, settings: Settings) -> No
 
     caller = (FileCaller if settings["output_files"] else Caller)(target, channel, settings)
     if table_settings:
-        from ._table_calls import serve_slices
+        from ._table_calls import SliceServer
 
-        await serve_slices(target, channel, settings, table_settings)
+        await SliceServer(target, channel, settings, table_settings).serve()
     elif settings["threads"] > 1:
         from ._threads import serve_with_threads
 

@@ -19,7 +19,7 @@ import time
 from collections import deque
 from collections.abc import AsyncIterator, Iterator, Sequence
 from time import monotonic
-from typing import TYPE_CHECKING, Any, NamedTuple, Protocol
+from typing import TYPE_CHECKING, Protocol
 
 from ._calls import context_of, require_event_loop, run_until_suspended
 from ._failures import format_error, has_class_name
@@ -27,6 +27,7 @@ from ._frames import Channel, Frame, Heartbeat
 from ._loader import Target
 from ._settings import TableSettings
 from ._table_columns import UnusableResult
+from ._table_results import Result
 from .worker import BadDocument, Context
 
 if TYPE_CHECKING:
@@ -44,13 +45,6 @@ _RETRY_SECONDS = (0.1, 0.2, 0.4, 0.8, 1.6, 3.2, 5.0, 5.0, 5.0, 5.0, 10.0, 10.0, 
 _MAX_GENERATED_ROWS = 1 << 20
 _HEARTBEATS_PER_DEADLINE = 8
 _ENDS_PROCESS = (MemoryError, SystemExit, KeyboardInterrupt, GeneratorExit)
-
-
-class Result(NamedTuple):
-    """Rows that the function has made."""
-
-    table: Any
-    sources: Sequence[int] | None  # For each, the index of the row in the slice from which it comes, if that is known.
 
 
 class Part(Protocol):

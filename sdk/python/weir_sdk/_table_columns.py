@@ -159,13 +159,13 @@ def with_columns(table: pa.Table, columns: Mapping[str, pa.Array | pa.ChunkedArr
     return table.replace_schema_metadata(metadata)
 
 
-def concatenate(first: pa.Table, second: pa.Table) -> pa.Table | None:
-    """Return the rows of both tables, or None if no schema holds them exactly. A missing column is null."""
-    if first.schema == second.schema:
-        return pa.concat_tables([first, second])
+def concatenate(tables: list[pa.Table]) -> pa.Table | None:
+    """Return the rows of all tables, or None if no schema holds them exactly. A missing column is null."""
+    if all(table.schema == tables[0].schema for table in tables):
+        return pa.concat_tables(tables)
     try:
-        schema = pa.unify_schemas([first.schema, second.schema], promote_options="permissive")
-        return pa.concat_tables([_conform(first, schema), _conform(second, schema)], promote_options="default")
+        schema = pa.unify_schemas([table.schema for table in tables], promote_options="permissive")
+        return pa.concat_tables([_conform(table, schema) for table in tables], promote_options="default")
     except CONVERSION_ERRORS:
         return None
 

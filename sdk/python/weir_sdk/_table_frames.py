@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import io
-import json
 import pickle
 from collections.abc import Mapping, Sequence
 from typing import Any
@@ -13,9 +12,9 @@ from pyarrow import types
 
 from ._codec import is_instance
 from ._settings import TableSettings
-from ._table_attempts import Result
 from ._table_columns import UnusableResult, fit, replace_cells, single_array, with_columns
-from ._table_slices import Slice, select_rows, visible_columns
+from ._table_results import Result
+from ._table_slices import Slice, select_rows
 from ._table_values import CONVERSION_ERRORS, from_python, snapshot
 
 _RESULT_TYPES = "a table of pyarrow, a DataFrame of pandas or polars, a dict of arrays, or None"
@@ -32,44 +31,64 @@ class FramePart:
         self._settings = settings
         self._results: dict[int, Result] = {}  # By the first row of the call.
         self._frame: Any = None  # The slice in pandas or polars. The function gets only copies of it.
+        self._given: Any = None  # Likewise, the rows of the current call. Calls for one slice never overlap.
+        self._has_unconvertible_rows = False
 
     def calls(self) -> list[range]:
-        return [range(len(self._source.table))]
+        return [range(self._source.row_count)]
 
     def prepare(self, calls: Sequence[range]) -> None:
         pass
 
     def argument(self, rows: range) -> object:
         if self._settings["input"] == "arrow":
-            return select_rows(visible_columns(self._source.table, self._settings), rows)
+            return select_rows(self._source.visible(), rows)
         if self._settings["input"] == "polars":
-            return self._read_polars().slice(rows.start, len(rows))
-        return self._to_pandas(rows)
+            self._given = self._read_polars().slice(rows.start, len(rows))
+            return self._given.clone()
+        return self._copy_pandas(rows)
 
     def _read_polars(self) -> Any:
         import polars
 
-        if self._frame is None:
-            frame = polars.read_parquet(self._source.data)
-            if picked := self._settings["picked"]:
-                missing = polars.Series([None] * len(frame))
-                columns = {each["name"]: frame.get_column(each["column"], default=missing) for each in picked}
-                frame = polars.DataFrame(columns)
-            self._frame = frame
-        return self._frame
+        if self._frame is not None:
+            return self._frame
+        picked = self._settings["picked"] or []
+        names = sorted(self._source.column_names.intersection(each["column"] for each in picked))
+        try:
+            frame = polars.read_parquet(self._source.data, columns=names or None)
+        except (polars.exceptions.PolarsError, polars.exceptions.PanicException) as error:
+            raise UnusableResult(f"polars cannot read them: {error}: set columns on the tap") from None
+        if picked:
+            missing = polars.Series([None] * len(frame))
+            frame = polars.DataFrame(
+                {each["name"]: frame.get_column(each["column"], default=missing) for each in picked}
+            )
+        self._frame = frame
+        return frame
 
-    def _to_pandas(self, rows: range) -> Any:
-        """Convert the entire slice, so that the dtypes and the index of a call do not depend on its rows."""
-        if self._frame is None:
-            table, picked = self._source.table, self._settings["picked"]
-            if picked:
-                needed = {each["column"] for each in picked}.union(_stored_index_of(table))
-                table = table.select([name for name in table.column_names if name in needed])
-            frame = table.to_pandas(use_threads=False)
-            if picked:
-                frame = frame[[]].assign(**{each["name"]: _column_or_level(frame, each["column"]) for each in picked})
-            self._frame = frame
-        frame = self._frame.iloc[rows.start : rows.stop].copy()
+    def _read_pandas(self, rows: range) -> Any:
+        """Convert the entire slice if possible, so that the dtypes and the index do not depend on the call."""
+        if self._frame is None and not self._has_unconvertible_rows:
+            try:
+                self._frame = self._convert_to_pandas(range(self._source.row_count))
+            except CONVERSION_ERRORS:
+                self._has_unconvertible_rows = True
+        if self._frame is not None:
+            return self._frame.iloc[rows.start : rows.stop]
+        return self._convert_to_pandas(rows)
+
+    def _convert_to_pandas(self, rows: range) -> Any:
+        source, picked = self._source, self._settings["picked"]
+        needed = [each["column"] for each in picked] + source.stored_index() if picked else source.column_names
+        frame = select_rows(source.read(needed), rows).to_pandas(use_threads=False)
+        if picked:
+            return frame[[]].assign(**{each["name"]: _column_or_level(frame, each["column"]) for each in picked})
+        return frame
+
+    def _copy_pandas(self, rows: range) -> Any:
+        self._given = self._read_pandas(rows)
+        frame = self._given.copy()
         for name in frame.columns[frame.dtypes == "object"]:
             if (column := self._source_column(name)) is not None and types.is_nested(column.type):
                 frame[name] = column.slice(rows.start, len(rows)).to_pandas().to_numpy()  # Its cells are mutable.
@@ -78,7 +97,7 @@ class FramePart:
     def _source_column(self, visible_name: object) -> pa.ChunkedArray | None:
         names = {each["name"]: each["column"] for each in self._settings["picked"] or []}
         name = names.get(str(visible_name), str(visible_name))
-        return self._source.table[name] if name in self._source.table.column_names else None
+        return self._source.column(name) if name in self._source.column_names else None
 
     def capture(self, result: object) -> object:
         raise UnusableResult(f"the function returned an iterator: return {_RESULT_TYPES}")
@@ -101,7 +120,7 @@ class FramePart:
 
     def _to_table(self, result: Any) -> pa.Table:
         if is_instance(result, "pandas", "DataFrame"):
-            is_stored = bool(_stored_index_of(self._source.table))
+            is_stored = bool(self._source.stored_index())
             is_row_count = result.index.names == [None] and result.index.dtype.kind in "iu" and not is_stored
             return pa.Table.from_pandas(result, preserve_index=not is_row_count, nthreads=1)
         if isinstance(result, pa.Table):
@@ -112,47 +131,55 @@ class FramePart:
         return pa.table(columns)
 
     def _merge(self, rows: range, result: object) -> pa.Table:
-        table, columns = select_rows(self._source.table, rows), {}
+        columns = {}
         for name, values in _columns_of(result).items():
             if len(values) != len(rows):
                 raise UnusableResult(f"the function returned {len(values)} rows for {len(rows)}: {_SAME_ROWS}")
             if is_instance(values, "pandas", "Series") and not self._has_index_of(rows, values):
                 raise UnusableResult(f"the function returned another pandas index than it got: {_SAME_ROWS}")
-            if name not in table.column_names:
+            if name not in self._source.column_names:
                 columns[name] = _to_column(values)
-            elif (column := self._replace_column(rows, table[name], name, values)) is not None:
-                columns[name] = column
-        return with_columns(table, columns)
+            elif not self._is_unchanged(rows, name, values):
+                columns[name] = self._replace_column(rows, name, values)
+        return pa.table(columns)
 
     def _has_index_of(self, rows: range, series: Any) -> bool:
         """A new frame counts from 0, which is right wherever the index of the input is only a count too."""
         import pandas
 
-        got = self._frame.index[rows.start : rows.stop] if self._settings["input"] == "pandas" else None
+        got = self._given.index if self._settings["input"] == "pandas" else None
         is_count = got is None or isinstance(got, pandas.RangeIndex)
         if got is not None and series.index.equals(got):
             return True
         return is_count and bool(series.index.equals(pandas.RangeIndex(len(rows))))
 
-    def _replace_column(self, rows: range, old: pa.ChunkedArray, name: str, values: Any) -> Any:
-        """Return None for a column that is unchanged. The libraries' conversions lose types, and pandas' values too."""
-        input_name = self._settings["input"]
-        is_renamed = any(each["name"] == name != each["column"] for each in self._settings["picked"] or [])
-        if input_name == "arrow" or name not in self._frame.columns or is_renamed:
-            return fit(_to_column(values), old.type)
-        if input_name == "polars":
-            given = self._frame[name].slice(rows.start, len(rows))
-            is_same = is_instance(values, "polars", "Series") and values.equals(given, check_dtypes=True)
-            return None if is_same else fit(_to_column(values), old.type)
-        given = self._frame[name].iloc[rows.start : rows.stop]
-        if is_instance(values, "numpy", "ndarray") and values.ndim == 1:
-            values = type(given)(values, index=given.index)
-        if not is_instance(values, "pandas", "Series"):
-            return fit(_to_column(values), old.type)
-        if _is_same_series(values.set_axis(given.index), given, old.type):
+    def _given_column(self, rows: range, name: str) -> Any:
+        """Return an input column as the function has got it, or None if it has not got it under that name."""
+        picked = self._settings["picked"]
+        if picked and {"name": name, "column": name} not in picked:
             return None
-        if given.dtype == values.dtype and str(given.dtype).startswith("float"):  # pandas has no null there.
-            before, after = given.to_numpy(), values.to_numpy()
+        if self._settings["input"] == "arrow":
+            return select_rows(self._source.column(name), rows)
+        return self._given[name] if name in self._given.columns else None
+
+    def _is_unchanged(self, rows: range, name: str, values: Any) -> bool:
+        """Compare in the function's library, whose conversions lose types, and in pandas also values."""
+        given = self._given_column(rows, name)
+        if is_instance(given, "pandas", "Series"):
+            series = _as_series(values, given)
+            return series is not None and _is_same_series(series, given, self._source.schema.field(name).type)
+        if is_instance(given, "polars", "Series"):
+            return is_instance(values, "polars", "Series") and bool(values.equals(given, check_dtypes=True))
+        # Arrow's comparison overlooks the sign of zero, and a float loses nothing on its way back.
+        is_comparable = given is not None and isinstance(values, pa.ChunkedArray) and not types.is_floating(given.type)
+        return is_comparable and bool(values.equals(given))
+
+    def _replace_column(self, rows: range, name: str, values: Any) -> pa.Array | pa.ChunkedArray:
+        old, given = select_rows(self._source.column(name), rows), self._given_column(rows, name)
+        series = _as_series(values, given) if is_instance(given, "pandas", "Series") else None
+        if series is not None and series.dtype == given.dtype and str(given.dtype).startswith("float"):
+            # These floats may be rounded integers, or stand for null, so unchanged cells keep the old value.
+            before, after = given.to_numpy(), series.to_numpy()
             is_changed = before.view(f"i{before.itemsize}") != after.view(f"i{after.itemsize}")
             column = replace_cells(old, is_changed.tolist(), pa.array(after[is_changed], from_pandas=True))
             if column is not None:
@@ -160,10 +187,12 @@ class FramePart:
         return fit(_to_column(values, old.type), old.type)
 
 
-def _stored_index_of(table: pa.Table) -> list[str]:
-    """Return the columns that pandas reads as its index."""
-    described = json.loads((table.schema.metadata or {}).get(b"pandas", "{}"))
-    return [name for name in described.get("index_columns", []) if isinstance(name, str)]
+def _as_series(values: Any, given: Any) -> Any:
+    """Return values with the index of a Series, or None if they are neither a Series nor a vector of numpy."""
+    if is_instance(values, "pandas", "Series"):
+        return values.set_axis(given.index)
+    is_vector = is_instance(values, "numpy", "ndarray") and values.ndim == 1
+    return type(given)(values, index=given.index) if is_vector else None
 
 
 def _column_or_level(frame: Any, name: str) -> object:

@@ -9,11 +9,11 @@ from typing import Any
 import pyarrow as pa
 from pyarrow import types
 
-from ._codec import to_list
+from ._calls import batch_items
 from ._settings import TableSettings
-from ._table_attempts import Result
-from ._table_columns import UnusableResult, replace_cells, with_columns
-from ._table_slices import Slice, select_rows, visible_columns
+from ._table_columns import UnusableResult, replace_cells
+from ._table_results import Result
+from ._table_slices import Slice, select_rows
 from ._table_values import CONVERSION_ERRORS, from_python, snapshot, to_dicts, to_python
 from .worker import BadDocument
 
@@ -30,12 +30,12 @@ Row = dict[str, Any]
 
 def row_parts(source: Slice, settings: TableSettings) -> Iterable[RowPart]:
     """Divide a slice into parts, each of which has whole batches."""
-    table, batch = source.table, max(settings["batch"], 1)
-    rows = _PART_BYTES * len(table) // max(visible_columns(table, settings).nbytes, 1)
+    table, batch = source.visible(), max(settings["batch"], 1)
+    rows = _PART_BYTES * len(table) // max(table.nbytes, 1)
     rows = max(min(rows, _MAX_PART_ROWS), _MIN_PART_ROWS, 4 * settings["concurrency"])
     rows = max(rows // batch, 1) * batch
     for start in range(0, len(table), rows):
-        yield RowPart(table, range(start, min(start + rows, len(table))), settings)
+        yield RowPart(source, table, range(start, min(start + rows, len(table))), settings)
 
 
 class RowPart:
@@ -43,9 +43,9 @@ class RowPart:
 
     limits_bad_rows = False
 
-    def __init__(self, table: pa.Table, rows: range, settings: TableSettings) -> None:
-        self._table = select_rows(table, rows)
-        self._visible = visible_columns(self._table, settings)
+    def __init__(self, source: Slice, visible: pa.Table, rows: range, settings: TableSettings) -> None:
+        self._source = source
+        self._visible = select_rows(visible, rows)
         self._rows = rows
         self._settings = settings
         self._start, self._is_batched = rows.start, settings["batch"] > 0
@@ -108,10 +108,7 @@ class RowPart:
         if not self._is_batched:
             self._outputs[rows.start - self._start] = self._outputs_of(self.capture(result))
             return
-        items = to_list(result)
-        if items is None:
-            raise TypeError(f"with batch, the function must return a list, not {type(result).__name__}")
-        self.accept_generated(rows, list(map(self.capture, items)))
+        self.accept_generated(rows, list(map(self.capture, batch_items(result))))
 
     def accept_generated(self, rows: range, results: list[object]) -> None:
         index = rows.start - self._start
@@ -133,40 +130,39 @@ class RowPart:
         sources, outputs = self._flatten_outputs()
         if not outputs:
             return []
-        original = select_rows(self._table, sources)
         columns = {}
         for name in dict.fromkeys(chain.from_iterable(outputs)):
             values = [output.get(name, _ABSENT) for output in outputs]
             try:
-                columns[name] = self._build_column(name, values, original)
+                if (column := self._build_column(name, values, sources)) is not None:
+                    columns[name] = column
             except CONVERSION_ERRORS as error:
                 if not self._reject_unencodable(name, sources, values, bad_rows):
                     raise UnusableResult(f"no type fits the column {name!r} of the results: {error}") from None
                 return self.results(bad_rows)
         if not columns and not self._settings["merges"]:
             raise UnusableResult("the results have no columns: return None for a row that has no output")
-        table = with_columns(original, columns) if self._settings["merges"] else pa.table(columns)
-        return [Result(table, self._rows if isinstance(sources, range) else [self._start + i for i in sources])]
+        return [Result(pa.table(columns), sources)]
 
     def _flatten_outputs(self) -> tuple[Sequence[int], list[Row]]:
         """Return all outputs, and the index of the row from which each one comes."""
         if set(map(type, self._outputs)) == {dict}:
-            return range(len(self._rows)), self._outputs
+            return self._rows, self._outputs
         sources, outputs = [], []
-        for index, output in enumerate(self._outputs):
+        for index, output in enumerate(self._outputs, self._start):
             for row in output if type(output) is list else [] if output is None else [output]:
                 sources.append(index)
                 outputs.append(row)
         return sources, outputs
 
-    def _build_column(self, name: object, values: list[Any], original: pa.Table) -> pa.Array | pa.ChunkedArray:
-        """A cell that is unchanged keeps its Arrow value, which may have more precision than Python's."""
+    def _build_column(self, name: object, values: list[Any], sources: Sequence[int]) -> Any:
+        """Return None for a column that weir copies. An unchanged cell keeps its exact value from Arrow."""
         if not isinstance(name, str):
             raise TypeError("its name is not a str")
         merges = self._settings["merges"]
-        if name not in original.column_names:
+        if name not in self._source.column_names:
             return from_python(_fill_absent(values))
-        old = original[name]
+        old = select_rows(self._source.column(name), sources)
         try:
             old_values = to_python(old)
         except CONVERSION_ERRORS:  # The function cannot have seen this column.
@@ -174,6 +170,8 @@ class RowPart:
         if not merges:
             values = _fill_absent(values)
         is_changed = _find_changes(values, old_values, old.type)
+        if merges and not any(is_changed):
+            return None
         column = replace_cells(old, is_changed, from_python(list(compress(values, is_changed)), old.type))
         if column is not None:
             return column
@@ -184,13 +182,13 @@ class RowPart:
     ) -> bool:
         """Fail the rows whose value no column can hold, and report whether there were any."""
         count_before = len(bad_rows)
-        for index, value in zip(sources, values):
+        for row, value in zip(sources, values):
             try:
                 if value is not _ABSENT:
                     pa.field(name, from_python([value]).type)
             except CONVERSION_ERRORS as error:
-                self._outputs[index] = None
-                bad_rows[self._start + index] = BadDocument(f"the result cannot be encoded: {error}, at .{name}")
+                self._outputs[row - self._start] = None
+                bad_rows[row] = BadDocument(f"the result cannot be encoded: {error}, at .{name}")
         return len(bad_rows) > count_before
 
 

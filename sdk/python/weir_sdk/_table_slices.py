@@ -2,89 +2,91 @@
 
 from __future__ import annotations
 
-import base64
-import zlib
-from array import array
-from collections.abc import Sequence
-from itertools import accumulate, chain
-from operator import sub
+import json
+from collections.abc import Iterable, Sequence
 
 import pyarrow as pa
 import pyarrow.parquet as pq
 
 from ._settings import TableSettings
-
-# weir knows the number of a slice's first row. If the others do not follow it one by one, the footer has their
-# numbers under this key, so that a later role can name a bad row. The value is empty if they are unknown.
-_ROW_NUMBERS_KEY = b"weir.rows"
+from ._table_columns import UnusableResult
 
 
 class Slice:
-    """The rows that a request carries."""
+    """The rows that a request carries. A column is decoded only if it is needed, since weir copies the others."""
 
-    def __init__(self, data: bytes, first_row: int) -> None:
+    def __init__(self, data: bytes, settings: TableSettings) -> None:
         self.data = data
-        file = pq.ParquetFile(pa.BufferReader(data), pre_buffer=False)
-        table = file.read(use_threads=False)  # Each core has a process.
-        metadata = {key: value for key, value in (table.schema.metadata or {}).items() if key != _ROW_NUMBERS_KEY}
-        self.table = table.replace_schema_metadata(metadata)
-        # The index of each row in the tap's file, or None after a function that has returned frames of its own.
-        self.row_numbers: Sequence[int] | None = range(first_row, first_row + len(table))
-        if (encoded := (file.metadata.metadata or {}).get(_ROW_NUMBERS_KEY)) is not None:
-            self.row_numbers = _decode_row_numbers(encoded)
+        self._picked = settings["picked"]
+        try:
+            self._file = pq.ParquetFile(pa.BufferReader(data), pre_buffer=False)
+            self.schema: pa.Schema = self._file.schema_arrow
+        except (OSError, ValueError, NotImplementedError) as error:
+            raise UnusableResult(f"pyarrow cannot read them: {error}") from None
+        self.row_count: int = self._file.metadata.num_rows
+        self.column_names = set(self.schema.names)
+        self._columns: dict[str, pa.ChunkedArray] = {}
 
-    def numbers_of(self, indexes: Sequence[int] | None) -> Sequence[int] | None:
-        """Return the numbers that some of the rows have in the tap's file."""
-        numbers = self.row_numbers
-        if numbers is None or indexes is None:
-            return None
-        if isinstance(indexes, range):
-            return numbers[indexes.start : indexes.stop]
-        return [numbers[index] for index in indexes]
+    def read(self, names: Iterable[str]) -> pa.Table:
+        """Return those of the named columns that exist, in the order of the file and with its metadata."""
+        wanted = set(names)
+        fields = [field for field in self.schema if field.name in wanted]
+        if missing := [field.name for field in fields if field.name not in self._columns]:
+            try:
+                table = self._decode(missing)
+            except (OSError, ValueError, NotImplementedError) as error:
+                raise UnusableResult(f"pyarrow cannot read them: {error}") from None
+            self._columns.update((name, table[name]) for name in missing)
+        columns = [self._columns[field.name] for field in fields]
+        fields = [field.with_type(column.type) for field, column in zip(fields, columns)]
+        return pa.Table.from_arrays(columns, schema=pa.schema(fields, self.schema.metadata))
 
-
-def visible_columns(table: pa.Table, settings: TableSettings) -> pa.Table:
-    """Return the columns that the role's body picks. As in jq, a missing one is null."""
-    if not settings["picked"]:
+    def _decode(self, names: list[str]) -> pa.Table:
+        table = self._file.read(names, use_threads=False)  # Each core has a process.
+        if not any(column.physical_type == "INT96" for column in self._file.schema):
+            return table
+        # pyarrow reads such timestamps as nanoseconds, which overflow silently beyond the years 1678 to 2261.
+        file = pq.ParquetFile(pa.BufferReader(self.data), pre_buffer=False, coerce_int96_timestamp_unit="us")
+        for index, column in enumerate(file.read(names, use_threads=False).columns):
+            try:
+                column.cast(table.field(index).type)
+            except pa.ArrowInvalid:
+                table = table.set_column(index, table.field(index).with_type(column.type), column)
         return table
-    present = set(table.column_names)
-    return pa.table(
-        {
-            each["name"]: table[each["column"]] if each["column"] in present else pa.nulls(len(table))
-            for each in settings["picked"]
-        }
-    )
+
+    def column(self, name: str) -> pa.ChunkedArray:
+        """Return a column that exists."""
+        if name not in self._columns:
+            self.read([name])
+        return self._columns[name]
+
+    def visible(self) -> pa.Table:
+        """Return the columns that the role's body picks. As in jq, a missing one is null."""
+        if not self._picked:
+            return self.read(self.column_names)
+        table, missing = self.read(each["column"] for each in self._picked), pa.nulls(self.row_count)
+        names = [each["column"] for each in self._picked]
+        columns = [table[name] if name in self.column_names else missing for name in names]
+        return pa.table(columns, names=[each["name"] for each in self._picked])
+
+    def stored_index(self) -> list[str]:
+        """Return the columns that pandas reads as its index."""
+        described = json.loads((self.schema.metadata or {}).get(b"pandas", "{}"))
+        return [name for name in described.get("index_columns", []) if isinstance(name, str)]
 
 
-def select_rows(table: pa.Table, indexes: Sequence[int]) -> pa.Table:
-    """Return some rows of a table."""
+def select_rows(table: pa.Table | pa.ChunkedArray, indexes: Sequence[int]) -> pa.Table | pa.ChunkedArray:
+    """Return some rows of a table or a column."""
     if isinstance(indexes, range):
         return table.slice(indexes.start, len(indexes))
     return table.take(pa.array(indexes, pa.int64()))
 
 
-def write_slice(table: pa.Table, row_numbers: Sequence[int] | None) -> pa.Buffer:
+def write_slice(table: pa.Table) -> pa.Buffer:
     """Return a table as a Parquet file. A sink copies its pages, so they are compressed as the output should be."""
-    output, has_many_rows = pa.BufferOutputStream(), len(table) > 1
-    with pq.ParquetWriter(
-        output, table.schema, compression="zstd" if has_many_rows else "none", write_statistics=has_many_rows
-    ) as writer:
-        writer.write_table(table, row_group_size=len(table))
-        if row_numbers is None:
-            writer.add_key_value_metadata({_ROW_NUMBERS_KEY: b""})
-        elif not _are_consecutive(row_numbers):
-            writer.add_key_value_metadata({_ROW_NUMBERS_KEY: _encode_row_numbers(row_numbers)})
+    output = pa.BufferOutputStream()
+    try:
+        pq.write_table(table, output, row_group_size=len(table), compression="zstd")
+    except (ValueError, NotImplementedError) as error:
+        raise UnusableResult(f"Parquet cannot hold the results: {error}") from None
     return output.getvalue()
-
-
-def _are_consecutive(numbers: Sequence[int]) -> bool:
-    return isinstance(numbers, range) or list(numbers) == list(range(numbers[0], numbers[0] + len(numbers)))
-
-
-def _encode_row_numbers(numbers: Sequence[int]) -> bytes:
-    steps = array("q", map(sub, numbers, chain([0], numbers)))
-    return base64.b64encode(zlib.compress(steps, 1))
-
-
-def _decode_row_numbers(encoded: bytes) -> list[int] | None:
-    return list(accumulate(array("q", zlib.decompress(base64.b64decode(encoded))))) if encoded else None

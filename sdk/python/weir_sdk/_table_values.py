@@ -18,7 +18,7 @@ from uuid import UUID
 import pyarrow as pa
 from pyarrow import types
 
-from ._codec import is_instance
+from ._codec import frame_hint, is_instance
 
 _EPOCH = datetime(1970, 1, 1)
 _MICROSECONDS_PER_UNIT = {"s": 1_000_000, "ms": 1000, "us": 1}
@@ -160,7 +160,7 @@ def _simplify(value: Any, path: str) -> object:
     if isinstance(value, datetime):
         return datetime.combine(value.date(), value.timetz())
     what = repr(value) if isinstance(value, (Decimal, time)) else type(value).__name__
-    raise TypeError(f"a table has no {what}, at {path or '.'}")
+    raise TypeError(f"a table has no {what}{frame_hint(value)}, at {path or '.'}")
 
 
 def from_python(values: Sequence[Any], hint: pa.DataType | None = None) -> pa.Array:
