@@ -5,12 +5,14 @@ The tools take turns, each run has a new directory, and every output must equal 
 
 import argparse
 import json
+import math
 import os
 import shutil
 import sys
 import tempfile
 from collections.abc import Callable
 from dataclasses import dataclass, field, replace
+from functools import partial
 from importlib import import_module
 from importlib.util import find_spec
 from pathlib import Path
@@ -20,12 +22,15 @@ from typing import Any
 import measure
 import tables
 import thumbnails
+import vectorized
 from workloads import CORES, WORKLOADS, Variant, Workload
 
 _SOURCE = Path(__file__).resolve().parent
 _MODEL = "Xenova/all-MiniLM-L6-v2"
 _MAX_NODE_MIB = 100
 _MAX_TABLE_NODE_MIB = 200
+_MAX_SLICE_NODE_MIB = 300
+_BAD_ROWS = "weir, table, 1 % bad"
 _ROW = "  {:22} {:>7} {:>7} {:>17} {:>10} {:>8} {:>9}  {}"
 
 
@@ -174,7 +179,8 @@ def _run_over_parquet(
                 if not check(tool, directory / output):
                     sys.exit(f"{tool.name}: the output differs from that of {tools[0].name}")
     for tool in tools:
-        _print_row(tool, tools[0], _MAX_TABLE_NODE_MIB)
+        has_slices = tool.variant is not None and tool.variant.records == "table"
+        _print_row(tool, tools[0], _MAX_SLICE_NODE_MIB if has_slices else _MAX_TABLE_NODE_MIB)
 
 
 def _weir_tool(variant: Variant, pipeline: str, options: argparse.Namespace) -> _Tool:
@@ -191,6 +197,8 @@ def _run_table(options: argparse.Namespace) -> None:
         _Tool("pool with pyarrow", [sys.executable, str(_SOURCE / "tables.py"), str(CORES)], options.runs),
         _weir_tool(Variant("weir, tuned", 1.1, "block", True), tables.score_pipeline(CORES, is_tuned=True), options),
         _weir_tool(Variant("weir", 2.2, "line", True), tables.score_pipeline(CORES, is_tuned=False), options),
+        _weir_tool(Variant("weir, table", 1.15, "table", True), tables.slices_pipeline(CORES, "score"), options),
+        _weir_tool(Variant(_BAD_ROWS, None, "table", True), tables.slices_pipeline(CORES, "score_or_fail"), options),
     ]
     expected: list[Any] = []
 
@@ -198,11 +206,33 @@ def _run_table(options: argparse.Namespace) -> None:
         table = tables.read_scored(path)
         if not expected:
             expected.append(table)
-        keeps_types = tool.variant is None or tool.variant.records == "block"
+        keeps_types = tool.variant is None or tool.variant.records != "line"
         names = expected[0].column_names if keeps_types else ["id", "words", "slow"]
-        return bool(table.select(names).equals(expected[0].select(names)))
+        wanted = expected[0].filter([row % 100 > 0 for row in range(rows)]) if tool.name == _BAD_ROWS else expected[0]
+        return bool(table.select(names).equals(wanted.select(names)))
 
     _run_over_parquet(tools, lambda path: tables.write_orders(path, rows), "out.parquet", check)
+
+
+def _run_vectorized(job: vectorized.Job, options: argparse.Namespace) -> None:
+    rows = round(job.rows * options.scale)
+    print(f"a column added to {rows:,} {job.title} with pyarrow, on {CORES} processes", flush=True)
+    if not _is_installed("the job", ["pyarrow", "numpy"]):
+        return
+    arguments = [str(CORES), job.function, str(math.ceil(rows / job.group_rows))]
+    tools = [
+        _Tool("pool with pyarrow", [sys.executable, str(_SOURCE / "vectorized.py"), *arguments], options.runs),
+        _weir_tool(Variant("weir", job.target, "table", True), job.pipeline(CORES), options),
+    ]
+    expected: list[Any] = []
+
+    def check(_tool: _Tool, path: Path) -> bool:
+        table = tables.read_scored(path)
+        if not expected:
+            expected.append(table)
+        return bool(table.equals(expected[0]))
+
+    _run_over_parquet(tools, lambda path: job.write_input(path, options.scale), "out", check)
 
 
 def _run_sum(options: argparse.Namespace) -> None:
@@ -224,7 +254,8 @@ def _run_sum(options: argparse.Namespace) -> None:
 
 
 def _main() -> None:
-    other_jobs = {"thumbnail": _run_thumbnails, "table": _run_table, "sum": _run_sum}
+    other_jobs: dict[str, Callable[[argparse.Namespace], None]] = {"thumbnail": _run_thumbnails, "table": _run_table}
+    other_jobs |= {name: partial(_run_vectorized, job) for name, job in vectorized.JOBS.items()} | {"sum": _run_sum}
     functions = [workload.name or workload.function for workload in WORKLOADS] + list(other_jobs)
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.ArgumentDefaultsHelpFormatter)
     parser.add_argument("--weir", default="weir", help="the program")

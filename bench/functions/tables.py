@@ -70,6 +70,14 @@ def score_pipeline(processes: int, is_tuned: bool) -> str:
     return json.dumps({"pipeline": "bench", "graph": "read -> work -> write", "roles": roles})
 
 
+def slices_pipeline(processes: int, function: str) -> str:
+    """Return the pipeline file that adds two columns, and differs from the plain one only by `records: table`."""
+    pipeline = json.loads(score_pipeline(processes, is_tuned=False))
+    pipeline["roles"]["read"]["records"] = "table"
+    pipeline["roles"]["work"]["function"] = f"tasks.py:{function}"
+    return json.dumps(pipeline)
+
+
 def sum_pipeline() -> str:
     """Return the pipeline file that does what SUM_SQL does."""
     roles = {

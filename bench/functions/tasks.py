@@ -28,6 +28,28 @@ def score(doc: Document) -> Document:
     return {"words": len(doc["text"].split()), "slow": doc["ms"] > 500}
 
 
+def score_or_fail(doc: Document) -> Document:
+    """Do what score does, but fail for one row in a hundred."""
+    if doc["id"] % 100 == 0:
+        raise ValueError("a bad row")
+    return score(doc)
+
+
+def score_table(table: Any) -> Any:
+    """Return a column with the number of spaces in text, plus ms."""
+    record_first_call()
+    arrow, compute = import_module("pyarrow"), import_module("pyarrow.compute")
+    return arrow.table({"result": compute.add(compute.count_substring(table["text"], " "), table["ms"])})
+
+
+def project_table(table: Any) -> Any:
+    """Return a column with the product of each row's vector and a fixed one."""
+    record_first_call()
+    arrow, numpy = import_module("pyarrow"), import_module("numpy")
+    matrix = table["vector"].combine_chunks().flatten().to_numpy().reshape(len(table), -1)
+    return arrow.table({"result": matrix @ (numpy.arange(matrix.shape[1], dtype="float32") % 3)})
+
+
 def compute(doc: Document) -> Document:
     """Use the CPU for about a millisecond."""
     record_first_call()
