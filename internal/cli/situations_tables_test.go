@@ -24,7 +24,8 @@ import (
 // The kind "tables" of TestSituations sends a random table from Parquet through a function to Parquet. A first run stops at
 // a limit, a second is killed, and a third finishes. Some calls fail once. Every type and value must survive.
 
-var situationPyarrow = flag.String("situation-pyarrow", "", "a Python with pyarrow, with which TestSituations also compares its tables in pyarrow and DuckDB")
+var situationPyarrow = flag.String("situation-pyarrow", "",
+	"a Python with the packages of .ci/tables, with which TestSituations also tests records: table, and compares tables in other programs")
 
 const (
 	tableRows    = 400
@@ -73,7 +74,11 @@ type randomType struct {
 	Width        int           `json:"width,omitempty"`
 }
 
-type tableGenerator struct{ *rand.Rand }
+type tableGenerator struct {
+	*rand.Rand
+	fitsPython bool // dates are within the years 1 to 9999, and times of day have no nanoseconds
+	fitsPolars bool // decimals have at most 38 digits
+}
 
 func (g tableGenerator) pick(texts ...string) string { return texts[g.IntN(len(texts))] }
 
@@ -86,9 +91,14 @@ func (g tableGenerator) newType(name string, depth int) *randomType {
 	switch t.Kind {
 	case "decimal":
 		t.Precision = 1 + g.IntN([]int{18, 38, 76}[g.IntN(3)])
+		if g.fitsPolars {
+			t.Precision = min(t.Precision, 38)
+		}
 		t.Scale = g.IntN(t.Precision + 1)
 	case "time", "timestamp", "timestamptz":
-		t.SecondDigits = []int{0, 3, 9}[g.IntN(3)]
+		if t.SecondDigits = []int{0, 3, 9}[g.IntN(3)]; g.fitsPython && t.Kind == "time" {
+			t.SecondDigits %= 9
+		}
 	case "blob":
 		t.Width = 3 * g.IntN(2)
 	case "list":
@@ -163,6 +173,9 @@ func (g tableGenerator) scalar(t *randomType) string {
 	case "uuid":
 		return fmt.Sprintf(`"%016x%016x"`, bits, g.Uint64())
 	case "date":
+		if g.fitsPython {
+			return strconv.Quote(moment.Format(time.DateOnly))
+		}
 		return strconv.Quote(g.pick(moment.Format(time.DateOnly), "0044-03-15 (BC)", "12345-01-01"))
 	case "time":
 		return strconv.Quote(moment.Format(time.TimeOnly + fraction))
@@ -226,11 +239,17 @@ func runTableScenarios(t *testing.T, binary string, count uint64) {
 			parallelWithNodes(t, nodesPerSituation)
 			runTableScenario(t, seed, binary)
 		})
+		if *situationPyarrow != "" {
+			t.Run(fmt.Sprint(seed, ",slices"), func(t *testing.T) {
+				parallelWithNodes(t, nodesPerSituation)
+				runSliceScenario(t, seed, binary)
+			})
+		}
 	}
 }
 
 func runTableScenario(t *testing.T, seed uint64, binary string) {
-	g, p := tableGenerator{rand.New(rand.NewPCG(seed, 0))}, newProjectDir(t, binary)
+	g, p := tableGenerator{Rand: rand.New(rand.NewPCG(seed, 0))}, newProjectDir(t, binary)
 	p.must(os.WriteFile(p.path("in/a.parquet"), g.newTable(p), 0o600))
 	pipeline := g.newPipeline(seed)
 	command := g.pick("run", "run", "run", "up --voters 1") + " weir.yaml --data-dir data --fail-on-dead"
@@ -242,25 +261,31 @@ func runTableScenario(t *testing.T, seed uint64, binary string) {
 	if *situationPyarrow != "" && seed&8 != 0 {
 		runTableScript(p, "rewrite")
 	}
-	mustSucceed := func(args string) {
-		if c := p.wait(p.start(args)); c.code != 0 {
-			t.Fatalf("weir %s: exit code %d\n%s", args, c.code, c.output())
-		}
-	}
-	mustSucceed(command + " --limit 50")
-	killed := p.start(command)
-	p.await(killed, func() error { _, err := os.Stat(p.path("held")); return err })
-	if killed.hasExited() {
-		t.Fatalf("the run has ended before the kill:\n%s", killed.output())
-	}
-	supervisor.KillDescendants(killed.cmd.Process.Pid)
-	_ = killed.cmd.Process.Kill() // The process may have exited already.
-	p.wait(killed)
-	mustSucceed(command)
+	mustSucceed(p, command+" --limit 50")
+	runKilledAndResumed(p, command)
 	compareTables(p)
 	if *situationPyarrow != "" {
 		runTableScript(p, "compare")
 	}
+}
+
+func mustSucceed(p *projectDir, args string) {
+	if c := p.wait(p.start(args)); c.code != 0 {
+		p.t.Fatalf("weir %s: exit code %d\n%s", args, c.code, c.output())
+	}
+}
+
+// runKilledAndResumed kills a run once its function has made the directory "held", and finishes it with a second one.
+func runKilledAndResumed(p *projectDir, command string) {
+	killed := p.start(command)
+	p.await(killed, func() error { _, err := os.Stat(p.path("held")); return err })
+	if killed.hasExited() {
+		p.t.Fatalf("the run has ended before the kill:\n%s", killed.output())
+	}
+	supervisor.KillDescendants(killed.cmd.Process.Pid)
+	_ = killed.cmd.Process.Kill() // The process may have exited already.
+	p.wait(killed)
+	mustSucceed(p, command)
 }
 
 // readTable returns the columns of a file, and its rows in sorted order.
@@ -295,11 +320,11 @@ func compareTables(p *projectDir) {
 	}
 }
 
-func runTableScript(p *projectDir, action string) {
+func runTableScript(p *projectDir, args ...string) {
 	tier.Need(p.t, "duckdb")
 	script, err := filepath.Abs("testdata/tables.py")
 	p.must(err)
-	cmd := exec.Command(*situationPyarrow, script, action)
+	cmd := exec.Command(*situationPyarrow, append([]string{script}, args...)...)
 	cmd.Dir = p.dir
 	if out, err := cmd.CombinedOutput(); err != nil {
 		p.t.Fatalf("%s: %v\n%s", cmd, err, out)
