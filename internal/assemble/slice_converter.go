@@ -13,6 +13,7 @@ import (
 	"strings"
 
 	"weir/internal/connector/parquet"
+	"weir/internal/connector/text"
 	"weir/internal/failure/exitcode"
 	"weir/internal/record/tableslice"
 	"weir/stream"
@@ -40,6 +41,8 @@ func (b *roleBuilder) addConverters() error {
 func (b *roleBuilder) buildConverter() {
 	cfg := b.plan.StepConfig(b.name)
 	c := sliceConverter{recordMax: cmp.Or(cfg.RecordMax, stream.RecordBytesMax), numbersRows: !cfg.Unnumbered && b.plan.ConvertsTapSlices(b.name)}
+	c.text = text.WithSharedWarnings(b.plan.ConverterTextConfig(b.name))
+	c.text.Log = b.Log
 	if !cfg.OneToOne {
 		c.blockBytes = min(convertedBlockBytes, c.recordMax)
 	}
@@ -50,8 +53,9 @@ func (b *roleBuilder) buildConverter() {
 // A sliceConverter emits the rows of each slice as a Parquet tap would. It forwards any other record.
 type sliceConverter struct {
 	recordMax   int
-	blockBytes  int  // the most that a record of several lines has; 0 if each line is a record
-	numbersRows bool // add stream.HeaderAt
+	blockBytes  int         // the most that a record of several lines has; 0 if each line is a record
+	numbersRows bool        // add stream.HeaderAt
+	text        text.Config // for warnings
 }
 
 func (c sliceConverter) convert(ctx context.Context, r stream.Record, e stream.Emitter) error {
@@ -74,7 +78,7 @@ func (c sliceConverter) convert(ctx context.Context, r stream.Record, e stream.E
 		return err
 	}
 	name := "the slice with " + info.String()
-	lines := bufio.NewScanner(parquet.NewReader(parquet.Input{File: bytes.NewReader(r.Body), Name: name, Size: int64(len(r.Body))}))
+	lines := bufio.NewScanner(parquet.NewReader(parquet.Input{File: bytes.NewReader(r.Body), Name: name, Size: int64(len(r.Body)), Text: c.text}))
 	lines.Buffer(make([]byte, min(bufio.MaxScanTokenSize, c.recordMax)), c.recordMax+1)
 	for ; lines.Scan(); nextRow++ {
 		if len(block) > 0 && len(block)+len(lines.Bytes()) > c.blockBytes {

@@ -9,12 +9,12 @@ import (
 	"weir/internal/step"
 )
 
-// functionFieldsOf returns the fields of a tap's rows that may reach a function. It errs towards more fields, since a program
+// functionFieldsOf returns the fields of a role's rows that may reach a function. It errs towards more fields, since a program
 // or a filter that cannot be analyzed may pass on any.
-func (p *Plan) functionFieldsOf(tap string) (fields text.FunctionFields) {
+func (p *Plan) functionFieldsOf(role string) (fields text.FunctionFields) {
 	functions := slices.DeleteFunc(slices.Clone(p.names), func(name string) bool { return p.role(name).Function == nil })
 	leadsToFunction, visited := p.index.Upstream(nil, functions...), make(map[string]bool)
-	for queue := []string{tap}; len(queue) > 0; queue = queue[1:] {
+	for queue := []string{role}; len(queue) > 0; queue = queue[1:] {
 		for _, e := range p.index.Out(queue[0]) {
 			to := p.role(e.To)
 			if visited[e.To] || to.Function == nil && !leadsToFunction[e.To] {
@@ -30,6 +30,11 @@ func (p *Plan) functionFieldsOf(tap string) (fields text.FunctionFields) {
 		}
 	}
 	return fields
+}
+
+// ConverterTextConfig returns the configuration with which a converter of slices reads their rows.
+func (p *Plan) ConverterTextConfig(name string) text.Config {
+	return text.WithFunctionFields(text.Config{}, p.functionFieldsOf(name))
 }
 
 // usedFields returns the fields from which a role builds its calls or its outputs, if a filter shows that these are all.

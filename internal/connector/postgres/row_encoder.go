@@ -51,7 +51,8 @@ type resultColumn struct {
 	typeOID    uint32
 	typeMod    int32 // pg_attribute.atttypmod, such as the digits of a numeric
 	format     jsonFormat
-	jsonPrefix []byte // the JSON that precedes the value: a brace or comma, the quoted name and a colon
+	jsonPrefix []byte            // the JSON that precedes the value: a brace or comma, the quoted name and a colon
+	check      *text.NumberCheck // nil unless the column has numbers that may reach a function
 }
 
 // selectExpr returns the expression that selects the column. The caller must give the table or subquery in the FROM
@@ -62,6 +63,8 @@ func (c resultColumn) selectExpr() string {
 	}
 	return "r." + quoteIdent(c.name)
 }
+
+const textRemedy = "cast the column to text in a view or a query, and parse that in the function"
 
 // rowEncoder encodes a result row as a JSON object, with one member for each of its columns. A caller may select more
 // values after those columns for its own use, such as a sort key. The encoder ignores them.
@@ -91,6 +94,9 @@ func (s *session) newRowEncoder(ctx context.Context, sql string) (e rowEncoder, 
 	}
 	for i, field := range fields {
 		e[i].field, e[i].jsonPrefix = field, append(rawjson.Normal.AppendQuoted([]byte{','}, []byte(field)), ':')
+		if e[i].format == formatNumber {
+			e[i].check = text.NewNumberCheck(s.text, field, e[i].typeOID == pgtype.NumericOID, textRemedy)
+		}
 	}
 	if why := text.MissingUpsertedField(s.text, "schema", e.describeColumns()); why != "" {
 		return nil, text.BadDataErrorf("it %s", why)
@@ -122,6 +128,7 @@ func (e rowEncoder) selectList() (list []string) {
 func (e rowEncoder) appendRow(b []byte, values [][]byte) []byte {
 	for i := range e {
 		b = append(b, e[i].jsonPrefix...)
+		start := len(b)
 		switch v, format := values[i], e[i].format; {
 		case v == nil:
 			b = append(b, "null"...)
@@ -138,6 +145,9 @@ func (e rowEncoder) appendRow(b []byte, values [][]byte) []byte {
 			b = appendSingleLineJSON(b, v)
 		default:
 			b = rawjson.Normal.AppendQuoted(b, v) // The server has already checked that v is valid UTF-8.
+		}
+		if values[i] != nil {
+			e[i].check.Check(b[start:])
 		}
 	}
 	return append(b, '}')

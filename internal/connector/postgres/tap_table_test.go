@@ -3,12 +3,14 @@ package postgres
 import (
 	"fmt"
 	"log/slog"
+	"regexp"
 	"slices"
 	"strings"
 	"time"
 
 	"weir/internal/connector"
 	"weir/internal/connector/badinput"
+	"weir/internal/connector/text"
 	"weir/stream"
 )
 
@@ -208,6 +210,17 @@ func testLetterCaseOfColumns(d *testDatabase) {
 		if lookup.Close(); !strings.Contains(got, want) {
 			d.Errorf("a lookup by %s got %s, want %s", column, got, want)
 		}
+	}
+}
+
+func testInexactNumbersAreReported(d *testDatabase) {
+	d.exec(`CREATE TABLE inexact (n bigint PRIMARY KEY, nan float8, long numeric, short numeric, tiny float8);
+		INSERT INTO inexact SELECT 9007199254740993 + i, 'NaN', 1.234567890123456789, 1.25, 1e-300 FROM generate_series(0, 1) i`)
+	cfg := text.WithFunctionFields(text.Config{Log: slog.New(slog.NewTextHandler(&d.log, nil))}, text.FunctionFields{All: true})
+	d.openAndRead(Config{Table: "inexact", text: text.WithSharedWarnings(cfg)}, nil, 2)
+	got, want := regexp.MustCompile(`column=\w+`).FindAllString(d.log.String(), -1), []string{"column=nan", "column=long"}
+	if !slices.Equal(got, want) {
+		d.Errorf("got warnings of %q, want %q", got, want)
 	}
 }
 
