@@ -7,50 +7,85 @@ import (
 	"path/filepath"
 	"regexp"
 	"slices"
+	"strings"
 
 	"weir/internal/base/dirscan"
-	"weir/internal/connector/fileseries"
+	"weir/internal/base/glob"
 	"weir/internal/project"
 )
 
-// copySuffixPattern matches the end of the name of a rotated input, or of an output that a start over has kept.
-var copySuffixPattern = regexp.MustCompile(`\.\d+$`)
+var (
+	// copySuffixPattern matches the end of the name of a rotated input, or of an output that a start over has kept.
+	copySuffixPattern = regexp.MustCompile(`\.\d+$`)
+	// sinkPlaceholderPattern matches any placeholder in the path of a sink, including a field of the line.
+	sinkPlaceholderPattern = regexp.MustCompile(`\{[^{}]+\}`)
+)
 
 // A FolderScan lists the files that a pipeline's programs may read without naming them. Data directories store it.
 type FolderScan struct {
 	// Root is the project's folder, or else the pipeline's directory, relative to the latter. It is "" if nothing was scanned.
 	Root string `json:"root,omitempty"`
+	// RunFiles has the patterns of the input and the output, which the Listing lacks.
+	RunFiles []string `json:"run_files,omitempty"`
 	dirscan.Listing
 }
 
 // ScanFolder lists the folder, including what Git ignores. It leaves out input, output, logs, environments and data
 // directories, and scans nothing unless some role can have the key files.
 func (f *File) ScanFolder() FolderScan {
-	var templates []string
-	hasProgram, root := false, "."
-	for _, r := range f.Roles {
-		hasProgram = hasProgram || r.runsProgram()
-		if template := r.sinkTraits().File; template != "" {
-			templates = append(templates, template)
-		}
-	}
+	scan := FolderScan{Root: "."}
 	if f.HasProject() {
-		root = f.project.Dir
+		scan.Root = f.project.Dir
 	}
-	folder, isSinkFile := filepath.Join(f.Dir, root), fileseries.Matcher(templates...)
+	hasProgram, folder := false, filepath.Join(f.Dir, scan.Root)
+	for _, r := range f.Roles {
+		hasProgram, scan.RunFiles = hasProgram || r.runsProgram(), append(scan.RunFiles, f.runFilePatterns(r)...)
+	}
 	if !hasProgram || isToolDirectory(folder) {
 		return FolderScan{}
 	}
+	slices.Sort(scan.RunFiles)
 	_, isInstalled := project.ReadInstallation(folder)
-	isRunFile := func(name string) bool { return f.isInputOrOutput(name) || isSinkFile(filepath.Join(f.Dir, name)) }
-	return FolderScan{root, dirscan.Scan(folder, func(nameInFolder string, isDir bool) bool {
-		name := filepath.Join(root, nameInFolder)
+	scan.Listing = dirscan.Scan(folder, func(name string, isDir bool) bool {
+		path := filepath.Join(folder, name)
 		if isDir {
-			return isInstalled[nameInFolder] || f.holdsNoUserFiles(filepath.Join(f.Dir, name))
+			return isInstalled[name] || f.holdsNoUserFiles(path)
 		}
-		original := copySuffixPattern.ReplaceAllString(name, "")
-		return isInstalled[nameInFolder] || isByproduct(original) || isRunFile(name) || original != name && isRunFile(original)
-	})}
+		return isInstalled[name] || scan.leavesOut(path)
+	})
+	return scan
+}
+
+// runFilePatterns returns the patterns of the files that a tap reads, or a sink writes.
+func (f *File) runFilePatterns(r Role) (patterns []string) {
+	tap, sink := r.tapTraits(), r.sinkTraits()
+	add := func(template, suffix string) {
+		if template == "" {
+			return
+		}
+		toGlob := func(text string) string { return glob.JoinByWildcards(sinkPlaceholderPattern.Split(text, -1)) }
+		if dir, rest, hasInput := strings.Cut(template, "/{input}"); hasInput { // The name of an input may have directories.
+			patterns = append(patterns, toGlob(dir)+"/**/*"+toGlob(rest))
+		}
+		patterns = append(patterns, toGlob(template)+suffix)
+	}
+	add(sink.File, "")
+	add(sink.Database, "*") // includes the database's journal files
+	if sink.Directory != f.Dir {
+		add(sink.Directory, "/**")
+	}
+	if tap.File != "" {
+		patterns = append(patterns, glob.Quote(tap.File))
+	}
+	return append(patterns, ExpandBraces(tap.Globs)...)
+}
+
+// leavesOut reports whether the file at path is input, output or a log, or a numbered copy of one.
+func (s FolderScan) leavesOut(path string) bool {
+	original := copySuffixPattern.ReplaceAllString(path, "")
+	return isByproduct(original) || slices.ContainsFunc(s.RunFiles, func(pattern string) bool {
+		return glob.Match(pattern, path) || original != path && glob.Match(pattern, original)
+	})
 }
 
 // holdsNoUserFiles reports whether a directory is an environment, a cache, a data directory or that of a sink.
@@ -71,11 +106,10 @@ func (f *File) ChangedFiles(before, now FolderScan) (names []string) {
 		return nil
 	}
 	changed, missing := before.ChangedIn(now.Listing)
-	for _, name := range changed {
-		names = append(names, filepath.Join(now.Root, name))
-	}
-	for _, name := range missing {
-		if name = filepath.Join(now.Root, name); !f.hasFile(name) { // Otherwise it has become input or output.
+	isStillThere := func(name string) bool { return f.hasFile(filepath.Join(now.Root, name)) } // but is now left out
+	for _, name := range slices.Concat(changed, slices.DeleteFunc(missing, isStillThere)) {
+		// A file that was input or output before an edit is not new.
+		if name = filepath.Join(now.Root, name); !before.leavesOut(filepath.Join(f.Dir, name)) {
 			names = append(names, name)
 		}
 	}

@@ -13,8 +13,10 @@
 //  5. The lock files of its project, without what only serves Python's dev group.
 //
 // Nothing else counts: weir does not guess what a program reads, and an update instead warns of other files that have changed.
-// Input, output, logs and the files of credentials are never part of a version. Neither is a data file that has changed while
-// the role ran, unless `files` lists it. Upgrading weir is no change, even if it changes this list: see Rule.
+// Input, output and logs are never part of a version. Neither is a data file that has changed while the role ran, unless `files`
+// lists it. Upgrading weir is no change, even if it changes this list: see Rule.
+//
+// Less outdates the responses that `remember` has stored: the keys that make a call, and items 2 and 4. Item 3 causes a warning.
 //
 // pipefile.File.Version collects the list. Each other answer to "has this role changed?" selects some kinds from it:
 //
