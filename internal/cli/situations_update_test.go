@@ -356,6 +356,7 @@ func (s *updateScenario) idleUpdate() {
 	if after := s.outputVersions(); !maps.Equal(before, after) || strings.Contains(output, "starting over") {
 		s.violate("an update with nothing to do has changed the output from %v to %v:\n%s", before, after, output)
 	}
+	s.keepResults()
 }
 
 // outputNames lists the outputs of the project in dir, without hidden files and the copies that a start over keeps.

@@ -46,6 +46,13 @@ func (v RoleVersion) edit(role string, now RoleVersion) string {
 	return addedOrRemoved
 }
 
+// EditDuringRun returns the finding that some process of a run has loaded another version of a module.
+func EditDuringRun(role, module string) Finding {
+	finding := newFinding("%s of role %s changed during a run", module, role)
+	finding.EditedRole = role
+	return finding
+}
+
 func (v RoleVersion) fileDigest(name string) string {
 	return cmp.Or(v.Program[name], v.Named[name], v.Neighbors[name], v.Modules[name])
 }

@@ -122,6 +122,7 @@ func TestUncountedFiles(t *testing.T) {
 		"state/pipeline.json": "22", "state/secret": "22", "words.txt": "22", "pyproject.toml": withDevGroup, "lib/unused.py": "22"}
 	for _, c := range []struct {
 		name, keys string
+		edit       []string
 		change     map[string]string
 		want       []string
 	}{
@@ -132,6 +133,7 @@ func TestUncountedFiles(t *testing.T) {
 		{name: "listed", keys: workFunction + ", files: [models]", change: map[string]string{"models/m.json": "22"}},
 		{name: "directory in args", keys: workFunction + ", args: {d: models}", change: map[string]string{"models/m.json": "22"}},
 		{name: "module of a program", keys: "exec: [python3, f.py]", change: map[string]string{"lib/unused.py": "22"}, want: []string{"lib/unused.py"}},
+		{name: "earlier input and output", edit: []string{"in/*", "models/*", "out.txt", "words.txt"}},
 		{name: "no program", keys: "jq: .", change: map[string]string{"models/m.json": "22"}},
 	} {
 		dir := t.TempDir()
@@ -141,6 +143,7 @@ func TestUncountedFiles(t *testing.T) {
 		r.FindUncounted()
 		recorded := storedAndLoaded(t, r.freshProvenance())
 		changeFiles(t, dir, c.change)
+		p = planIn(t, dir, applyEdits(t, workPipeline(cmp.Or(c.keys, workFunction)), c.edit...))
 		r = &ResultFacts{Plan: p, Versions: VersionsOf(p), Recorded: &recorded}
 		if r.FindUncounted(); !slices.Equal(r.Uncounted.Changed, c.want) {
 			t.Errorf("%s: got %q, want %q", c.name, r.Uncounted.Changed, c.want)
@@ -190,6 +193,8 @@ func TestKeepResults(t *testing.T) {
 		{name: "after a plain run", keep: "pick", steps: []func(*Facts){plainRun}, action: Continue, message: "has changed"},
 		{name: "after a plain run with another defect", keep: "pick", steps: []func(*Facts){replaceInput, plainRun, forgetInput},
 			action: StartOver, message: "lines of a have changed since they were read"},
+		{name: "edit during a run", keep: "pick", action: Continue, message: "has changed",
+			steps: []func(*Facts){func(f *Facts) { f.Results.EditedInRun = []Finding{EditDuringRun("pick", "m.py")} }}},
 		{name: "advised", steps: []func(*Facts){deleteInput}, action: Reject, message: "add --keep-results pick"},
 		{name: "as advised", keep: "pick", steps: []func(*Facts){deleteInput}, action: Continue, message: "has changed"},
 		{name: "not advised in vain", steps: []func(*Facts){deleteInput, replaceInput}, action: Reject, message: "use --from-start"},
@@ -205,7 +210,7 @@ func TestKeepResults(t *testing.T) {
 		if v.Action != c.action || !strings.HasSuffix(v.Summary+v.Refusal, c.message) {
 			t.Errorf("%s: got action %d and %q, want %d and %q", c.name, v.Action, v.Summary+v.Refusal, c.action, c.message)
 		}
-		f.Old, f.Results.Recorded, f.KeepResults = v.Basis, new(storedAndLoaded(t, v.Provenance)), nil
+		f.Old, f.Results.Recorded, f.Results.EditedInRun, f.KeepResults = v.Basis, new(storedAndLoaded(t, v.Provenance)), nil, nil
 		if next := Decide(f); v.Action == Continue && next.Summary != idleSummary {
 			t.Errorf("%s: the next update got %q", c.name, next.Summary+next.Refusal)
 		}

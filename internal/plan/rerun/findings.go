@@ -27,6 +27,7 @@ func (f Facts) findings() (all []Finding) {
 	case r.Failure != "":
 		all = append(all, newFinding("%s", r.Failure))
 	}
+	all = append(all, r.EditedInRun...)
 	// A new role explains why its neighbors have another place in the graph, so it comes first.
 	for _, name := range r.Plan.Roles() {
 		if _, isRecorded := r.Recorded.Roles[name]; !isRecorded {

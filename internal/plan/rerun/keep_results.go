@@ -57,6 +57,9 @@ func (f Facts) acceptEdits(declared []string) (_ Facts, accepted []string) {
 		if isRecorded {
 			edit = old.edit(name, now)
 		}
+		if i := slices.IndexFunc(results.EditedInRun, func(finding Finding) bool { return finding.EditedRole == role }); i >= 0 {
+			edit, results.EditedInRun = results.EditedInRun[i].Reason, slices.Delete(slices.Clone(results.EditedInRun), i, i+1)
+		}
 		if edit = cmp.Or(edit, recorded.Causes[role]); edit != "" && !slices.Contains(accepted, edit) {
 			accepted = append(accepted, edit)
 		}

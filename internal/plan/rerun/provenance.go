@@ -143,6 +143,8 @@ type ResultFacts struct {
 	Paths      []string               // the local input files, sorted
 	// Failure says why the last run has left results that cannot be trusted, or is "".
 	Failure string
+	// EditedInRun has an EditDuringRun for each function of which the last run has loaded two versions.
+	EditedInRun []Finding
 	// Inputs has the changes of each tap with InputCompared.
 	Inputs map[string]connector.InputChanges
 	// HasVanishedFiles is set if an input file of an unfinished run no longer exists.

@@ -64,7 +64,7 @@ func (d *Dir) resultFacts(facts rerun.Facts, prev resumeState, paths []string) (
 		if r.Outputs[name], err = d.outputFacts(facts, name, len(stored.Claims) > 0, recorded); err != nil {
 			return nil, fmt.Errorf("examine the output of role %s: %w", name, err)
 		}
-		if len(r.Outputs[name].Missing) > 0 || r.Outputs[name].JournalDigest != recorded.JournalDigests[name] || r.Failure != "" {
+		if len(r.Outputs[name].Missing) > 0 || r.Outputs[name].JournalDigest != recorded.JournalDigests[name] || r.Failure != "" || len(r.EditedInRun) > 0 {
 			d.restorable = nil
 		}
 	}
@@ -91,7 +91,7 @@ func (d *Dir) addModules(r *rerun.ResultFacts) error {
 	}
 	for _, role := range d.functionRoles() {
 		if changed := lists[role].Changed; len(changed) > 0 {
-			r.Failure = cmp.Or(r.Failure, fmt.Sprintf("%s of role %s changed during a run", changed[0], role))
+			r.EditedInRun = append(r.EditedInRun, rerun.EditDuringRun(role, changed[0]))
 		}
 		recorded, isRecorded := r.Recorded.Roles[role]
 		if !isRecorded {

@@ -36,8 +36,12 @@ func CheckUpdate(p *plan.Plan, request rerun.Request) error {
 	switch {
 	case unknown >= 0:
 		return exitcode.Errorf(exitcode.Usage, "--keep-results: the pipeline has no role %q", request.KeepResults[unknown])
-	case len(request.KeepResults) > 0 && (!request.Update || request.FromStart || !p.RunMode().DataDir):
-		return exitcode.Errorf(exitcode.Usage, "--keep-results is an update: it needs --data-dir, and cannot be combined with --from-start or --update=false")
+	case len(request.KeepResults) > 0 && !p.RunMode().DataDir:
+		return exitcode.Errorf(exitcode.Usage, "--keep-results needs --data-dir, which records what has made the output")
+	case len(request.KeepResults) > 0 && request.FromStart:
+		return exitcode.Errorf(exitcode.Usage, "--keep-results cannot be combined with --from-start: remove one of them")
+	case len(request.KeepResults) > 0 && !request.Update:
+		return exitcode.Errorf(exitcode.Usage, "--keep-results implies --update: remove --update=false")
 	case !request.Update && (request.RedoWhere != "" || len(request.RedoFiles) > 0):
 		return exitcode.Errorf(exitcode.Usage, "--redo-file and --redo-where imply --update: remove --update=false")
 	case !request.Update:
