@@ -131,15 +131,16 @@ func (b *roleBuilder) textConfig(tapConfig plan.TapConfig) text.Config {
 	}
 	return text.WithFileTracking(cfg, text.FileTracking{
 		Table: cmp.Or(b.result.FileTable, b.fileTable()), Tap: b.name, SkipsFinished: cfg.Files && b.plan.FilesAreIndependent(b.name),
-		OutputPatterns: b.plan.DirectoryOutputPatterns(), IsComplete: b.runDir() != "",
+		OutputPatterns: b.plan.DirectoryOutputPatterns(), IsComplete: b.runDir() != "", PerInput: perInputSinks(b.plan, b.name),
 	})
 }
 
-// fileTable returns the pipeline's table of files, or nil without a data directory. The nodes of a run share one table.
+// fileTable returns the pipeline's table of files, which the nodes of a run share. Without a data directory, it returns nil
+// unless the role needs one for {input}.
 func (b *roleBuilder) fileTable() *filetable.Table {
 	dir, f := cmp.Or(b.runDir(), b.DataDir), b.plan.File()
 	if dir == "" {
-		return nil
+		return b.scratchTable()
 	}
 	return filetable.New(dir, f.Pipeline.Name, f.Dir)
 }
@@ -154,6 +155,9 @@ func (b *roleBuilder) openSink() (stream.Sink, error) {
 	env.IsHeld, env.HidesCopies = slices.Contains(b.HeldSinks, b.name), b.HidesCopies
 	env.IsStaged = env.IsHeld && b.plan.RunMode().DataDir
 	env.Stdout = cmp.Or[io.Writer](b.Stdout, os.Stdout)
+	if err := b.connectToInputTap(&env); err != nil {
+		return nil, err
+	}
 	sink, err := kinds.OpenSink(b.plan.File().Roles[b.name].Sink, env)
 	if err != nil {
 		return nil, err

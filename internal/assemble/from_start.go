@@ -48,7 +48,8 @@ func OpenExternalState(p *plan.Plan, env Env, nodeIDs func(role string) []string
 		if err := checkInputIsNotOutput(f, r); err != nil {
 			return nil, err
 		}
-		if !tapTraits.Commits && sinkTraits.File == "" || slices.Contains(env.HeldSinks, name) {
+		// A sink with {input} replaces each output when its successor is complete.
+		if !tapTraits.Commits && sinkTraits.File == "" || sinkTraits.PerInput || slices.Contains(env.HeldSinks, name) {
 			continue
 		}
 		// Leave special files alone. If the sink opened and closed a named pipe, the pipe's reader would see the end of its

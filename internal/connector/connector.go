@@ -121,6 +121,9 @@ type SinkEnv struct {
 	// FileTable records the outputs of a sink that names them. If it is nil, the sink keeps a table in memory.
 	FileTable *filetable.Table
 	FileTaps  []string // the taps that have rows in FileTable
+	// InputTap is the tap of a sink with {input}, and InputSettingsDigest is that tap's text.PerInputSinks.SettingsDigest.
+	InputTap            string
+	InputSettingsDigest uint64
 
 	// IsStaged makes a file sink write to a hidden directory, from which its run publishes the files. PublishedName is then the
 	// name that the sink has in the pipeline file, which the connector fills in.

@@ -83,6 +83,7 @@ type SinkTraits struct {
 	Columns   map[string]string
 	ByLine    bool // The sink routes or encodes each line, so its output differs from its input bytes.
 	ReadsJSON bool // The sink parses each line as JSON in order to route or encode it.
+	PerInput  bool // File has {input}: the sink writes a file for each file that its tap reads.
 
 	Stdout  bool    // The sink writes to the command's standard output.
 	Posts   bool    // The sink sends one request per record, even if the record is a block.

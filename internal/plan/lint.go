@@ -89,12 +89,13 @@ func (p *Plan) Lint() (problems []Problem) {
 		}
 		for _, text := range slices.Concat(p.lintWholeInput(name), p.lintFiles(name), p.lintMergeAndOrder(name), p.lintDocuments(name), p.lintSpeculate(name),
 			p.lintMeta(name), p.lintWindow(name), p.lintBatch(name), p.lintRejoin(name), p.lintIdempotent(name), p.lintFunctionPorts(name),
-			p.lintInputTypes(name), p.lintTableFunction(name)) {
+			p.lintInputTypes(name), p.lintTableFunction(name), p.lintPerInput(name)) {
 			add(SeverityError, "%s", text)
 		}
 		for _, text := range slices.Concat(p.lintCrossLineCommands(name), r.lintProgram(), p.lintInput(name),
 			p.lintDedupe(name), r.lintIdleTimeout(), p.lintStateBypass(name), p.lintHeaderCase(name),
-			r.lintFileVariables(), r.lintURL(), p.lintWildcardInPath(name), p.lintInferredColumns(name), r.lintCapacity(), p.lintRoundedDecimals(name)) {
+			r.lintFileVariables(), r.lintURL(), p.lintWildcardInPath(name), p.lintInferredColumns(name), r.lintCapacity(), p.lintRoundedDecimals(name),
+			p.lintPerInputNeighbors(name)) {
 			add(SeverityWarning, "%s", text)
 		}
 	}

@@ -73,7 +73,7 @@ func (p *Plan) rerunBehavior(name string) RerunBehavior {
 		return RerunUpserts
 	case r.kind != KindSink, r.Sink.Discard, r.sinkTraits.Results: // A Results sink only returns each record to the submitter of its job.
 		return RerunStateless
-	case r.sinkTraits.RecordName != "": // The sink writes a file or object for each record.
+	case r.sinkTraits.RecordName != "", r.sinkTraits.PerInput: // The sink writes a file or object for each record, or for each input.
 		return RerunAddsFiles
 	case r.sinkTraits.File == "", r.sinkTraits.Rotates, r.Sink.Append, p.runMode.DataDir:
 		return RerunAppends

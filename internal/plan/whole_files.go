@@ -1,6 +1,6 @@
 package plan
 
-// This file says what the file table may do for a tap with `records: file`.
+// This file says what the file table may do for a tap with `records: file`, or with a sink that has {input}.
 
 import (
 	"path"
@@ -12,11 +12,11 @@ import (
 	"weir/topology"
 )
 
-// FileTaps returns the taps that make a record of each file or object.
+// FileTaps returns the taps that have rows in the file table: those that make a record of each file or object, and PerInputTaps.
 func (p *Plan) FileTaps() []string {
 	return slices.DeleteFunc(slices.Clone(p.names), func(name string) bool {
 		r := p.role(name)
-		return r.Records != Files || !r.tapTraits.WholeFiles
+		return (r.Records != Files || !r.tapTraits.WholeFiles) && len(p.PerInputSinksOf(name)) == 0
 	})
 }
 

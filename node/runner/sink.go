@@ -7,10 +7,13 @@ import (
 	"path/filepath"
 	"syscall"
 
+	"golang.org/x/sync/errgroup"
+
 	"weir/consensus"
 	"weir/internal/base/fieldpath"
 	"weir/internal/base/platform"
 	"weir/internal/base/wait"
+	"weir/internal/connector"
 	"weir/stream"
 )
 
@@ -44,7 +47,12 @@ func (in sinkInput) Begin(context.Context) error {
 
 // Run runs the sink's background work. If that fails and other nodes can take over, this node withdraws from the role.
 func (in sinkInput) Run(ctx context.Context) error {
-	err := in.SinkHandler.Run(ctx)
+	group, ctx := errgroup.WithContext(ctx)
+	group.Go(func() error { return in.SinkHandler.Run(ctx) })
+	if sink, ok := in.role.cfg.Sink.(connector.Publisher); ok {
+		group.Go(func() error { return sink.PublishOutputs(ctx) })
+	}
+	err := group.Wait()
 	in.role.tryWithdraw(err)
 	return err
 }

@@ -195,10 +195,11 @@ func (t *tapRunner) runSource(run *partitionRun, cfg stream.SourceConfig, checkp
 
 // openReader opens the partition at the position in cfg, and sets cfg.Reader.
 func (t *tapRunner) openReader(run *partitionRun, tap stream.Tap, cfg *stream.SourceConfig) (err error) {
+	ctx := connector.WithFirstID(run.ctx, stream.ID{Source: cfg.ID, Gen: cfg.Gen, Seq: cfg.Next})
 	// If nothing is acked yet, the position is the end of the first record. Start at the beginning, after checking that the
 	// first record still ends there.
 	if cfg.Next == 0 && cfg.Position != nil {
-		cfg.Reader, err = t.reopenAndVerify(cfg.Quota.Opening(run.ctx), tap, run.part.localName, cfg.Position)
+		cfg.Reader, err = t.reopenAndVerify(cfg.Quota.Opening(ctx), tap, run.part.localName, cfg.Position)
 		return err
 	}
 	if !t.role.caps.ReadsOnce && cfg.Next == 0 {
@@ -208,7 +209,7 @@ func (t *tapRunner) openReader(run *partitionRun, tap stream.Tap, cfg *stream.So
 	if t.role.caps.Growing != nil && cfg.Position == nil {
 		t.passStoredPositions() // gives the tap the positions in the Raft log, to choose where a new partition starts
 	}
-	cfg.Reader, err = tap.Open(run.ctx, run.part.localName, cfg.Position)
+	cfg.Reader, err = tap.Open(ctx, run.part.localName, cfg.Position)
 	return err
 }
 

@@ -80,7 +80,7 @@ func checkHive(d *configkey.Decoder, n configkey.Node, name string, o connector.
 	columns, remaining := write.HiveKeys(d.Dir, name), o
 	remaining.RemoveColumns(columns)
 	switch {
-	case len(columns) == 0:
+	case len(columns) == 0 && !fileseries.HasInput(name): // With {input}, the directories of each input are in the name.
 		return d.Errorf(configkey.KeyNodes(n)["hive"], "sink has hive, which needs a directory such as app={json:app} in the name")
 	case len(o.Columns) > 0 && len(remaining.Columns) == 0 && !o.InputTypes, o.Header != "" && remaining.Header == "":
 		return d.Errorf(configkey.KeyNodes(n)["hive"], "sink has hive, which leaves the files no column: name one that the directories lack")
@@ -108,7 +108,7 @@ func rejectURL(d *configkey.Decoder, n configkey.Node, key string) error {
 // as written, with each ${VARIABLE} masked. The expanded name includes the pipeline's directory and the values of
 // variables, whose braces could be mistaken for placeholders.
 func checkFileName(d *configkey.Decoder, n configkey.Node, _ string) error {
-	if err := fileseries.CheckName(variableRE.ReplaceAllString(n.Value, "x")); err != nil {
+	if err := fileseries.CheckFileName(variableRE.ReplaceAllString(n.Value, "x")); err != nil {
 		return d.Errorf(n, "file: %v", err)
 	}
 	return rejectURL(d, n, "file")

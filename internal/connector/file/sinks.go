@@ -23,6 +23,9 @@ var SinkKind = connector.Sink[string]{
 	Type:    pathType("sink: stdout").WithCheck(checkFileName),
 	Options: []string{"append", "header", "rotate", "time", "zone", "csv", "formulas", "columns", "types", "hive"},
 	Check: func(d *configkey.Decoder, n configkey.Node, path string, o *connector.SinkOptions) error {
+		if fileseries.HasInput(path) { // Lint rejects rotate, with the other keys that depend on the graph.
+			return CheckPartitionedOptions(d, n, path, o)
+		}
 		// o.Series combines the name with the options for rotating files. Check that they fit together, unless the name is not
 		// final because it still refers to a variable that has no value.
 		if err := o.Series(path).Check(); err != nil && !d.IsUnresolved(path) {
@@ -36,6 +39,9 @@ var SinkKind = connector.Sink[string]{
 		// Reject a path such as /dev/stdout, which means a different stream in each process, or a symbolic link to one.
 		if err := rejectPerProcessStream(path, "sink: stdout"); err != nil {
 			return nil, err
+		}
+		if fileseries.HasInput(path) {
+			return write.OpenPerInput(path, func(name string) write.PartitionedConfig { return NewPartitionedConfig(name, env) })
 		}
 		if env.IsStaged {
 			env.PublishedName = env.ExpandNode(path)
@@ -91,6 +97,10 @@ func fileSinkTraits(path string, o connector.SinkOptions) connector.SinkTraits {
 	t.ReadsJSON = o.ReadsJSON(path)
 	// A Parquet sink buffers records, and acks them long after it receives them.
 	t.HoldsAcks = connector.IsParquet(path)
+	if t.PerInput = fileseries.HasInput(path); t.PerInput {
+		t.ByLine, t.Sample, t.Shown = true, fileseries.SampleName(path, time.Time{}), o.Series(path).Shown()
+		return t
+	}
 	if t.HoldsAcks {
 		// A Parquet sink collects rows in a hidden file before it publishes them. Acked rows remain there if the sink is killed
 		// after its last ack. weir calls the function Delivered after the sink has closed, and it reports such rows as an error.

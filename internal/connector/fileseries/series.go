@@ -142,6 +142,8 @@ func (s Series) nameRegexp() *regexp.Regexp {
 			tokens[i] = strings.Repeat(`\d`, len(timeLayouts[t]))
 		case isFieldPlaceholder(t):
 			tokens[i] = `[^/]*`
+		case t == inputPlaceholder:
+			tokens[i] = `(?s:.+)`
 		default:
 			tokens[i] = regexp.QuoteMeta(t)
 		}

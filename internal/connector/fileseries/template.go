@@ -3,6 +3,7 @@ package fileseries
 import (
 	"cmp"
 	"fmt"
+	"path/filepath"
 	"slices"
 	"strings"
 	"time"
@@ -19,6 +20,27 @@ var timeLayouts = map[string]string{datePlaceholder: time.DateOnly, "{year}": "2
 var simplePlaceholders = []string{datePlaceholder, "{year}", "{month}", "{day}", "{hour}", numberPlaceholder, nodePlaceholder}
 
 const fieldPrefix = "{json:"
+
+// inputPlaceholder stands for the input file from which a line descends, and so may span directories. Only a file sink has it.
+const inputPlaceholder = "{input}"
+
+// HasInput reports whether a name template has {input}.
+func HasInput(template string) bool { return strings.Contains(template, inputPlaceholder) }
+
+// WithInput replaces {input} with the name of an input.
+func WithInput(template, name string) string {
+	return filepath.Clean(strings.ReplaceAll(template, inputPlaceholder, name))
+}
+
+// OtherPlaceholder returns the first placeholder of a template that is not {input}, or "".
+func OtherPlaceholder(template string) string {
+	for _, t := range tokenize(template) {
+		if isFieldPlaceholder(t) || slices.Contains(simplePlaceholders, t) {
+			return t
+		}
+	}
+	return ""
+}
 
 // tokenize splits a name template into placeholders, with their braces, and the literal text between them.
 func tokenize(template string) (tokens []string) {
@@ -78,12 +100,17 @@ func CheckName(template string) error {
 	return nil
 }
 
+// CheckFileName is CheckName for a file sink, which may also have {input}.
+func CheckFileName(template string) error {
+	return CheckName(strings.ReplaceAll(template, inputPlaceholder, "x"))
+}
+
 // SampleName returns an example of what a name template could expand to at the given time. It leaves {node} and unknown
 // placeholders unchanged.
 func SampleName(template string, now time.Time) string {
 	tokens := tokenize(WithNumber(template, 1))
 	for i, t := range tokens {
-		if isFieldPlaceholder(t) {
+		if isFieldPlaceholder(t) || t == inputPlaceholder {
 			tokens[i] = "x"
 		} else if isTimePlaceholder(t) {
 			tokens[i] = now.UTC().Format(timeLayouts[t])
@@ -101,7 +128,7 @@ func WithNumber(template string, n int64) string {
 func maskPlaceholders(template, replacement string) string {
 	tokens := tokenize(template)
 	for i, t := range tokens {
-		if isFieldPlaceholder(t) || isTimePlaceholder(t) || t == numberPlaceholder {
+		if isFieldPlaceholder(t) || isTimePlaceholder(t) || t == numberPlaceholder || t == inputPlaceholder {
 			tokens[i] = replacement
 		}
 	}

@@ -1,4 +1,5 @@
-// Package filetable records what a pipeline has done with each file of `records: file`.
+// Package filetable records what a pipeline has done with each file of `records: file`, or of a tap whose rows go
+// to a sink with {input}.
 //
 // A tap keeps a row for each input, and a sink that names its outputs adds each name to the table before it writes that
 // output. The rest follows from those facts:
@@ -91,6 +92,8 @@ type Output struct {
 	ContentDigest uint64
 	// IsObsolete is set from when the input is due again until a sink claims the name. Any input may do that.
 	IsObsolete bool
+	// IsPerInput is set for the output of a sink with {input}. HasNoFile is set if its input has yielded no file.
+	IsPerInput, HasNoFile bool
 }
 
 // FoldName returns the same string for all names that a disk may take for one, because it ignores letter case or the
@@ -223,6 +226,8 @@ func decodeInput(b []byte) Input {
 const (
 	flagFromFile = 1 << iota
 	flagObsolete
+	flagPerInput
+	flagNoFile
 )
 
 // encodeOutputs returns, for each output, ReadAt, Digest, ContentDigest and the flags as uvarints, and then Location and
@@ -235,6 +240,12 @@ func (t *Table) encodeOutputs(outputs []Output) (b []byte) {
 		}
 		if out.IsObsolete {
 			flags |= flagObsolete
+		}
+		if out.IsPerInput {
+			flags |= flagPerInput
+		}
+		if out.HasNoFile {
+			flags |= flagNoFile
 		}
 		for _, n := range [...]uint64{uint64(out.ReadAt), out.Digest, out.ContentDigest, flags} {
 			b = binary.AppendUvarint(b, n)
@@ -249,6 +260,7 @@ func (t *Table) decodeOutputs(b []byte) (outputs []Output) {
 		out := Output{Version: Version{int64(r.Uvarint()), r.Uvarint()}, ContentDigest: r.Uvarint()}
 		flags := r.Uvarint()
 		out.IsFromFile, out.IsObsolete = flags&flagFromFile != 0, flags&flagObsolete != 0
+		out.IsPerInput, out.HasNoFile = flags&flagPerInput != 0, flags&flagNoFile != 0
 		out.Location = t.loadedPath(string(r.Bytes()))
 		out.Source = t.loadedPath(string(r.Bytes()))
 		if !r.Short {

@@ -177,11 +177,11 @@ func openLocked(path string) (*os.File, error) {
 }
 
 // ReleaseNames lets any input replace the outputs in all tables of a data directory. The outputs stay in the tables, so
-// that they do not become input. A damaged table is deleted.
+// that they do not become input. A name that {input} has given stays with its input. A damaged table is deleted.
 func ReleaseNames(dataDir string) error {
 	for _, path := range glob.FindIn(filepath.Join(dataDir, DirName), "*.db") {
 		err := (&Table{path: path, maxRows: maxRows}).Update(func(tx *Tx) {
-			for _, out := range tx.AllOutputs(func(out Output) bool { return out.Source != "" && !out.IsObsolete }) {
+			for _, out := range tx.AllOutputs(func(out Output) bool { return out.Source != "" && !out.IsObsolete && !out.IsPerInput }) {
 				if out.Source == out.Location { // The output has replaced its own input, which is to be read again.
 					tx.DeleteOutput(out.Location)
 				} else {

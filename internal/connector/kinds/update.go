@@ -31,6 +31,8 @@ func SinkUpdate(s *Sink) connector.UpdateBehavior {
 	switch row, name := Sinks.find(s), SinkTraits(s).RecordName; {
 	case row == nil:
 		return ""
+	case SinkTraits(s).PerInput:
+		return connector.OutputNamed
 	case row.update == connector.OutputNamed && (name == "" || strings.Contains(name, "{id}")): // A repeat gets another name.
 		return connector.OutputSent
 	default:

@@ -25,7 +25,23 @@ type FileTracking struct {
 	OutputPatterns []string
 	// IsComplete is set if the pipeline's taps and sinks use this Table on all nodes.
 	IsComplete bool
+	// PerInput describes the sinks with {input} that the tap's rows reach. It is nil if there are none.
+	PerInput *PerInputSinks
 }
+
+// PerInputSinks describes the sinks that write an output for each file of a tap.
+type PerInputSinks struct {
+	Roles, Templates []string // the names of the sinks, and the name template of each
+	// SettingsDigest changes with the settings of the tap or of those sinks. Unfinished files then start over.
+	SettingsDigest uint64
+	NeedSchemas    bool // some sink has `types: input`
+	// FreesNames lets a file take the output of one that the tap no longer finds, as `deleted: drop` does.
+	FreesNames bool
+}
+
+// TracksEachFile reports whether results belong to single files. A file that has grown or was renamed is then read from
+// its start.
+func TracksEachFile(c Config) bool { return c.Files || c.tracking.PerInput != nil }
 
 // WithFileTracking returns a copy of c with the given tracking.
 func WithFileTracking(c Config, tracking FileTracking) Config {

@@ -335,4 +335,6 @@ func ReplacesResults(p *plan.Plan, tap string) bool {
 	return slices.ContainsFunc(slices.Collect(maps.Keys(p.Downstream(tap))), func(name string) bool { return replacesResults(p.Traits(name).Sink) })
 }
 
-func replacesResults(s connector.SinkTraits) bool { return s.RecordName != "" || s.Upserts }
+func replacesResults(s connector.SinkTraits) bool {
+	return s.RecordName != "" || s.PerInput || s.Upserts
+}

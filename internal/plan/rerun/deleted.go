@@ -7,6 +7,9 @@ package rerun
 //	drop     a finding, so an update starts over  they are removed
 //	keep     they stay, and prevent a start over  they stay, also in a start over
 //	not set  they stay, and prevent a start over, with a warning
+//
+// The outputs of a sink with {input} stay in a start over unless the key is drop. So do those of a file that has only left the
+// tap's pattern.
 
 import (
 	"fmt"
@@ -28,7 +31,8 @@ func deletedKey(p *plan.Plan, tap string) string { return kinds.TapDeleted(p.Fil
 
 // keepsOwnOutputs reports whether a start over leaves the outputs of a tap's deleted files in place.
 func keepsOwnOutputs(p *plan.Plan, tap string) bool {
-	return deletedKey(p, tap) == connector.KeepDeleted && RedoesFiles(p, tap)
+	key := deletedKey(p, tap)
+	return (key == connector.KeepDeleted || key == "" && len(p.PerInputSinksOf(tap)) > 0) && RedoesFiles(p, tap)
 }
 
 // MustFindDeleted reports whether the verdict depends on which input is gone, and so on Facts.Inspections.
@@ -87,7 +91,9 @@ func (f Facts) applyDeletedKeys(v Verdict) Verdict {
 		case key == connector.DropDeleted && RedoesFiles(p, tap):
 			v.DroppedInputs = append(v.DroppedInputs, deleted...)
 		case keepsOwnOutputs(p, tap):
-			v.KeptInputs = append(v.KeptInputs, deleted...)
+			if v.KeptInputs = append(v.KeptInputs, deleted...); key == "" {
+				v.warnOfDeleted(tap, deleted, outputs)
+			}
 		case key == "" && v.Action == Continue:
 			v.warnOfDeleted(tap, deleted, outputs)
 		}

@@ -126,7 +126,8 @@ func (f Facts) findChangedInput(tap string) (all []Finding) {
 func (f Facts) findNewSchema(sink string) []Finding {
 	recorded := f.Results.Recorded.Roles[sink].InputSchemas
 	isNew := func(digest string) bool { return !slices.Contains(recorded, digest) }
-	if !slices.ContainsFunc(f.Results.Versions[sink].InputSchemas, isNew) {
+	// With {input}, each output has the columns of its own input, which is redone if they change.
+	if !slices.ContainsFunc(f.Results.Versions[sink].InputSchemas, isNew) || isRedoneByFile(f.Results.Plan, sink) {
 		return nil
 	}
 	return []Finding{newFinding("the input of role %s has other columns or types", sink).asDoubt()}

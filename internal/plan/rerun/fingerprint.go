@@ -369,7 +369,7 @@ func writeMode(r pipefile.Role, s connector.SinkTraits) WriteMode {
 	// of a sink that writes a file per record; without {id} in it, a repeated record overwrites the same file.
 	case s.Upserts, s.Stdout, s.Results, r.Sink.Discard, s.RecordName != "" && !strings.Contains(s.RecordName, "{id}"):
 		return WriteIdempotent
-	case s.File != "" && !s.Rotates && !r.Sink.Append:
+	case s.File != "" && !s.Rotates && !r.Sink.Append && !s.PerInput:
 		return WriteOwnedFile
 	}
 	return WriteAppend

@@ -73,7 +73,7 @@ func (d *Dir) absentInputs(facts rerun.Facts) (map[string][]rerun.AbsentInput, e
 		}
 	})
 	for tap, inputs := range absent { // A file that exists but is not listed is not deleted, although a fresh run lacks it too.
-		if kinds.TapDeleted(d.plan.File().Roles[tap].Tap) != connector.DropDeleted {
+		if kinds.TapDeleted(d.plan.File().Roles[tap].Tap) != connector.DropDeleted && len(d.plan.PerInputSinksOf(tap)) == 0 {
 			absent[tap] = slices.DeleteFunc(inputs, func(in rerun.AbsentInput) bool { return filepath.IsAbs(in.Path) && !filetable.IsGone(in.Path) })
 		}
 	}

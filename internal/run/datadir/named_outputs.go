@@ -41,6 +41,9 @@ type NamedOutputs struct {
 
 // CheckNamedOutputs compares the outputs of a sink in the file table with what exists.
 func (d *Dir) CheckNamedOutputs(sink string) (check NamedOutputs, _ error) {
+	if d.plan.Traits(sink).Sink.PerInput {
+		return d.checkPerInputOutputs(sink)
+	}
 	belongs, isAbsent, err := d.outputTests(sink)
 	if err != nil {
 		return check, err
@@ -52,7 +55,7 @@ func (d *Dir) CheckNamedOutputs(sink string) (check NamedOutputs, _ error) {
 		reads[tap] = kinds.TapTraits(d.plan.File().Roles[tap].Tap).FileMatcher()
 	}
 	err = d.FileTable().View(func(tx *filetable.Tx) {
-		for _, out := range tx.AllOutputs(func(out filetable.Output) bool { return belongs(out.Location) }) {
+		for _, out := range tx.AllOutputs(func(out filetable.Output) bool { return !out.IsPerInput && belongs(out.Location) }) {
 			check.HasReplacedInput = check.HasReplacedInput || out.Source == out.Location
 			if out.IsObsolete {
 				isDue := func(tap string) bool { // as after a failure to open the file
@@ -113,11 +116,12 @@ func isAbsentFile(path string) bool {
 }
 
 // MarkOutputsObsolete prepares the file table for a start over that lacks no input. It skips the outputs of the files that were
-// deleted before an earlier start over, which are those without a row, and those of keptInputs.
+// deleted before an earlier start over, which are those without a row, those of keptInputs, and those of {input},
+// which are stale only once their input has another output.
 func (d *Dir) MarkOutputsObsolete(keptInputs []string) error {
 	isKept, isListed := setOf(keptInputs), d.listedByKeepingTaps
 	isMadeAgain := func(out filetable.Output) bool {
-		return out.Source != "" && out.Source != out.Location && !isKept[out.Source]
+		return out.Source != "" && out.Source != out.Location && !isKept[out.Source] && !out.IsPerInput
 	}
 	return d.FileTable().UpdateIfExists(func(tx *filetable.Tx) {
 		for _, out := range tx.AllOutputs(isMadeAgain) {
@@ -134,11 +138,11 @@ func (d *Dir) MarkOutputsObsolete(keptInputs []string) error {
 	})
 }
 
-// MarkFilesForRedo makes the taps send the files that match again, and their outputs obsolete.
+// MarkFilesForRedo makes the taps with `records: file` send the files that match again, and their outputs obsolete.
 func (d *Dir) MarkFilesForRedo(matches func(path string) bool) error {
 	return d.FileTable().UpdateIfExists(func(tx *filetable.Tx) {
 		marked := make(map[string]bool)
-		for _, tap := range d.plan.FileTaps() {
+		for _, tap := range slices.DeleteFunc(d.plan.FileTaps(), func(tap string) bool { return len(d.plan.PerInputSinksOf(tap)) > 0 }) {
 			for _, path := range tx.InputPaths(tap) {
 				if row := tx.Input(tap, path); matches(path) && !filetable.IsGone(path) {
 					row.Status, marked[path] = filetable.Redo, true
@@ -146,7 +150,9 @@ func (d *Dir) MarkFilesForRedo(matches func(path string) bool) error {
 				}
 			}
 		}
-		for _, out := range tx.AllOutputs(func(out filetable.Output) bool { return marked[out.Source] && out.Source != out.Location }) {
+		for _, out := range tx.AllOutputs(func(out filetable.Output) bool {
+			return marked[out.Source] && out.Source != out.Location && !out.IsPerInput
+		}) {
 			out.IsObsolete = true
 			tx.PutOutput(out)
 		}
@@ -161,7 +167,7 @@ func (d *Dir) RemoveOutputs(role string, locations []string) error {
 			return err
 		}
 	}
-	rootDepth := strings.Count(filepath.Clean(sink.Directory), "/")
+	rootDepth := strings.Count(d.outputRoot(role), "/")
 	for _, path := range slices.DeleteFunc(slices.Clone(locations), func(location string) bool { return !filepath.IsAbs(location) }) {
 		if err := os.Remove(path); err != nil && !isAbsentFile(path) {
 			return err

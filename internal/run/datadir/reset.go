@@ -119,7 +119,7 @@ func (d *Dir) FinishReset(keepDeadLetters bool) (res ResetResult, err error) {
 		err = errors.Join(removeMatching(d.Path, topFilesToDelete), d.pipelineFile.Truncate(0), d.pipelineFile.Sync())
 	}
 	// The output journal shares a directory with the response cache. Delete the journal, but keep the cache.
-	err = errors.Join(err, cachestore.DeleteJournal(cachestore.DirPath(d.Path)))
+	err = errors.Join(err, cachestore.DeleteJournal(cachestore.DirPath(d.Path)), d.FileTable().AbandonInputs())
 	if !keepDeadLetters { // If input is gone, its results cannot be made again, so their names stay protected.
 		err = errors.Join(err, filetable.ReleaseNames(d.Path))
 	}

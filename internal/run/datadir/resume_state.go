@@ -132,11 +132,18 @@ func (s resumeState) changedFile(p *plan.Plan, cur resumeState) (changed, added 
 }
 
 // isIndependentFile reports whether only taps with `records: file` read the file at path, and no result depends on several
-// files. Such a tap keeps the IDs of its other files when one is changed or removed.
+// files. Such a tap keeps the IDs of its other files when one is changed or removed. A tap all of whose sinks have {input} counts
+// too, because it then starts its unfinished files over.
 func isIndependentFile(p *plan.Plan, path string) bool {
 	fileTaps := p.FileTaps()
+	isIndependent := func(tap string) bool {
+		if len(p.PerInputSinksOf(tap)) > 0 {
+			return rerun.RedoesFiles(p, tap)
+		}
+		return slices.Contains(fileTaps, tap) && p.FilesAreIndependent(tap)
+	}
 	return len(fileTaps) > 0 && !slices.ContainsFunc(p.Roles(), func(name string) bool {
-		return kinds.TapTraits(p.File().Roles[name].Tap).FileMatcher()(path) && !(slices.Contains(fileTaps, name) && p.FilesAreIndependent(name))
+		return kinds.TapTraits(p.File().Roles[name].Tap).FileMatcher()(path) && !isIndependent(name)
 	})
 }
 

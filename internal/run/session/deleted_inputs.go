@@ -29,6 +29,9 @@ func (s *Session) settleDeletedInputs(verdict rerun.Verdict) error {
 
 // dropLettersOfFiles drops the dead letters that descend from the input files which satisfy matches.
 func (s *Session) dropLettersOfFiles(matches func(path string) bool) error {
+	if _, err := s.dropPerInputLetters(func(in datadir.LetterInput) bool { return matches(in.Path) }); err != nil {
+		return err
+	}
 	return withDeadLetters(s.DataDir, func(store *datadir.DeadLetters) error {
 		var ids []string
 		err := store.Each(dead.Filter{Name: s.Name}, func(l dead.Letter) {

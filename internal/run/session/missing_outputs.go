@@ -18,11 +18,12 @@ import (
 	"weir/node/dead"
 )
 
-// namingSinksOf returns the sinks downstream of a tap that store each record as a file or an object.
+// namingSinksOf returns the sinks downstream of a tap that store each record as a file or an object, or have {input}.
 func (s *Session) namingSinksOf(tap string) []string {
 	downstream := s.Plan.Downstream(tap)
 	return slices.DeleteFunc(s.Plan.Roles(), func(name string) bool {
-		return !downstream[name] || kinds.SinkTraits(s.Plan.File().Roles[name].Sink).RecordName == ""
+		sink := s.Plan.Traits(name).Sink
+		return !downstream[name] || sink.RecordName == "" && !sink.PerInput
 	})
 }
 
@@ -36,7 +37,8 @@ func (s *Session) checkRedoMissing() error {
 	case s.DataDir == "":
 		return exitcode.Errorf(exitcode.Usage, "--redo-missing needs --data-dir: use the directory of the earlier runs")
 	case len(taps) == 0:
-		return exitcode.Errorf(exitcode.Usage, "--redo-missing needs a tap with records: file, and a sink that writes a file or an object for each record")
+		return exitcode.Errorf(exitcode.Usage, "--redo-missing needs a tap with records: file, and a sink that writes a file or an object for each record, "+
+			"or else a sink with {input}")
 	}
 	for _, tap := range taps {
 		if role := rerun.RoleHarmedByRepeats(s.Plan, tap); role != "" && !s.AllowDuplicates && !s.FromStart {
@@ -70,7 +72,11 @@ func (s *Session) applyFileTable(stats *RunStats) error {
 	if err != nil {
 		s.Verb.Notify("warning: cannot drop the dead letters of older versions of files: " + err.Error())
 	}
-	stats.DeadLetters = max(0, stats.DeadLetters-dropped)
+	replaced, err := s.dropLettersOfRedoneFiles()
+	if err != nil {
+		s.Verb.Notify("warning: cannot drop the dead letters of the files that were redone: " + err.Error())
+	}
+	stats.DeadLetters = max(0, stats.DeadLetters-dropped-replaced)
 	removesStale := s.outcome.Complete && s.pending.Rebuild == nil && (s.Update || s.hasPublished || !s.pending.Redo.IsEmpty())
 	if isComplete := s.Dir.Again && stats.State == "finished"; !isComplete && !s.Plan.Endless() && !removesStale {
 		return nil

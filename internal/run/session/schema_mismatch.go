@@ -73,7 +73,7 @@ func schemaMismatchRemedy(sink *kinds.Sink) string {
 		return "run again with --replay-dead"
 	// The sink writes a single file if it does not rotate, and if the destination that it displays to the user (Shown) is
 	// exactly its File.
-	case traits.Stdout, columnsKey == "columns" && traits.File != "" && traits.Shown == traits.File && !traits.Rotates:
+	case traits.Stdout, traits.PerInput, columnsKey == "columns" && traits.File != "" && traits.Shown == traits.File && !traits.Rotates:
 		return prefix + "run again with --replay-dead"
 	case traits.Objects != "": // The sink writes to an object store.
 		return prefix + "run again with --replay-dead and a new prefix, since written objects keep their columns"

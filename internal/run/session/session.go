@@ -107,6 +107,8 @@ type Session struct {
 	hasPublished bool // this run has ended a rebuild
 	// keepsDeletedOutputs is set if the update leaves the outputs of deleted files in place, as `deleted: keep` demands.
 	keepsDeletedOutputs bool
+	// replayedByFile has the dead letters for which --replay-dead redoes a file, by ID.
+	replayedByFile map[string]letterOfFile
 
 	prevDeadLetters int  // how many dead letters the data directory had before the run; only set with --fail-on-dead
 	jobMadeDead     bool // the status at the end of the job of `weir up --submit` showed a dead letter
@@ -141,7 +143,10 @@ func Open(cfg Config) (s *Session, err error) {
 		s.Dir.Unlock()
 		return nil, err
 	}
-	verdict, err := s.decide()
+	var verdict rerun.Verdict
+	if err = s.planReplayByFile(); err == nil {
+		verdict, err = s.decide()
+	}
 	s.prevRowKeys = s.rowKeysBeforeReset()
 	var hasNewRedo bool
 	if err == nil {
@@ -215,6 +220,7 @@ func Open(cfg Config) (s *Session, err error) {
 func (s *Session) Close(err error) error {
 	defer s.unlock()
 	s.Dir.RecordShardStores()
+	s.removeScratchTables()
 	err = s.translateDeadLimit(s.saveResumeState(err))
 	// A role's error has lost its code on the way through the Raft log.
 	if err != nil && reasoncode.OfStoredFailure(err.Error()) == reasoncode.NeedsFromStart {
@@ -291,6 +297,7 @@ func (s *Session) finishRun(out supervisor.Outcome) error {
 	s.outcome.AllFailed = s.hasAllFailed(st, stats)
 	publishErr := s.endRebuild(s.outcome.Complete && unreadErr == nil && !s.outcome.AllFailed && !s.Dir.HasSuspectResults())
 	fileTableErr := s.applyFileTable(&stats)
+	replayErr = cmp.Or(s.finishReplayByFile(&stats), replayErr)
 	var importsErr error
 	if s.DataDir != "" { // The directory also knows of different versions on different nodes.
 		stats.ChangedCode, importsErr = s.Dir.ChangedCode()

@@ -9,6 +9,7 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"math"
 	"slices"
 	"time"
 
@@ -50,7 +51,7 @@ func CheckUpdate(p *plan.Plan, request rerun.Request) error {
 	case !p.RunMode().DataDir:
 		return exitcode.Errorf(exitcode.Usage, "--update, --redo-file and --redo-where need --data-dir, which records what has made the output")
 	case len(request.RedoFiles) > 0 && len(p.FileTaps()) == 0:
-		return exitcode.Errorf(exitcode.Usage, "--redo-file needs a tap with records: file")
+		return exitcode.Errorf(exitcode.Usage, "--redo-file needs a tap with records: file, or a file sink with {input} in its name")
 	case filterErr != nil:
 		return exitcode.Errorf(exitcode.Usage, "--redo-where: %w", errors.Unwrap(filterErr))
 	case request.RedoWhere != "" && !slices.ContainsFunc(p.Roles(), remembers):
@@ -91,9 +92,16 @@ func (s *Session) beginUpdate(verdict rerun.Verdict, hasNewRedo bool) error {
 		}
 	}
 	if len(s.RedoFiles) > 0 && verdict.Action == rerun.Continue {
-		if err := s.Dir.MarkFilesForRedo(responsecache.Redo{Files: s.RedoFiles}.HasFile); err != nil {
+		matches, sinceNS := responsecache.Redo{Files: s.RedoFiles}.HasFile, int64(math.MaxInt64)
+		if !hasNewRedo && len(s.KeepResults) == 0 { // The same command resumes its redo, unless it may bring another edit.
+			sinceNS = time.UnixMilli(s.pending.Redo.SinceMS).UnixNano()
+		}
+		if err := cmp.Or(s.Dir.MarkFilesForRedo(matches), s.Dir.RedoPerInputFiles(matches, sinceNS)); err != nil {
 			return err
 		}
+	}
+	if err := s.beginReplayByFile(verdict); err != nil {
+		return err
 	}
 	if err := s.settleDeletedInputs(verdict); err != nil {
 		return err

@@ -95,6 +95,9 @@ func (g *testGraph) buildStubTap(testPlan *plan.Plan, name, dir string, env asse
 	if realRole.Tap == nil {
 		edges = append(edges, topology.Edge{From: name, To: input.Role})
 	}
+	for _, sink := range testPlan.PerInputSinksOf(name) { // The tap would wait for the real sinks to publish its files.
+		testPlan = testPlan.WithDiscardSink(sink)
+	}
 	role, err := assemble.BuildRole(testPlan.WithRole(name, stub, edges...), name, env)
 	// Cut is a function with which the node could rebuild the tap for another framing. The stub must keep the framing that
 	// was chosen above.

@@ -150,7 +150,10 @@ func (t *filesTap) listPartition(partition string, fresh, mustMatch bool) ([]lis
 // Open lists the files and opens the first one to read. It resumes from a position only if the input before that is
 // still what was read. Otherwise it returns stream.ErrReset with the reason. ../DESIGN.md describes which changes are
 // tolerated.
-func (t *filesTap) Open(_ context.Context, partition string, position stream.Position) (stream.Reader, error) {
+func (t *filesTap) Open(ctx context.Context, partition string, position stream.Position) (stream.Reader, error) {
+	if t.logsInputs() {
+		return incrementalTap{filesTap: t}.Open(ctx, partition, position)
+	}
 	from, err := t.parsePosition(position)
 	if err != nil {
 		return nil, err
@@ -163,6 +166,9 @@ func (t *filesTap) Open(_ context.Context, partition string, position stream.Pos
 // returns stream.ErrReset. The new reader uses the same framing settings as the earlier one, which first identifies by a
 // hash (ruleHash).
 func (t *filesTap) Again(ctx context.Context, partition string, first stream.Position) (stream.Reader, error) {
+	if t.logsInputs() {
+		return incrementalTap{filesTap: t}.Again(ctx, partition, first)
+	}
 	firstPos, err := t.parsePosition(first)
 	if err != nil {
 		return nil, err
@@ -218,9 +224,9 @@ func (t *filesTap) newTextReader(src *multiFileSource, from filePosition) (strea
 		return nil, err
 	}
 	src.tap = t
-	// A record must not span two files if the input is CSV, has multi-line events, or is converted to UTF-8. The same holds
-	// if the framing mode, rule.Cut, plans blocks for each file, or makes fixed-size blocks that carry the name of their file.
-	src.splitAtFileEnd = t.cfg.CSV || t.cfg.Events != nil || text.DecodesLines(t.cfg) ||
+	// A record must not span two files for {input}, or if the input is CSV, has multi-line events, or is converted to UTF-8. The
+	// same holds if the framing mode, rule.Cut, plans blocks for each file, or makes fixed-size blocks that carry the name of their file.
+	src.splitAtFileEnd = t.hasPerInputSinks() || t.cfg.CSV || t.cfg.Events != nil || text.DecodesLines(t.cfg) ||
 		rule.Cut == text.FramePlannedPerFile || rule.Cut == text.FrameFixedBlocks && text.NamesFiles(t.cfg)
 	src.atLineEnd = true
 	if err := src.startAt(from); err != nil {

@@ -11,6 +11,7 @@ import (
 	"weir/internal/connector"
 	"weir/internal/connector/file/logrotate"
 	"weir/internal/connector/filetable"
+	"weir/internal/connector/text"
 	"weir/stream"
 )
 
@@ -206,7 +207,7 @@ func (hm *historyMigration) matchFiles(ctx context.Context, files []listedFile, 
 		return history, nil, err
 	}
 	hm.inferDirMoves(files)
-	if hm.tap.cfg.Files {
+	if text.TracksEachFile(hm.tap.cfg) {
 		history, err := hm.matchWholeFiles(ctx, files)
 		return history, nil, err
 	}

@@ -8,6 +8,8 @@ import (
 	"slices"
 	"strings"
 	"sync"
+
+	"weir/internal/connector/text"
 )
 
 // The partitions of a file tap are named after its paths, so they get new names if the user edits those paths or moves
@@ -61,7 +63,7 @@ func (hm *historyMigration) previousPathHash(m dirMove, path string) (pathHash u
 		return pathHash, false
 	}
 	// Whole files are not matched by inode or text, so only a move can explain them, even within the pipeline's directory.
-	return pathHash, mayHaveMoved(hm.pipelineDir, m.from+rest, path) || hm.tap.cfg.Files && isMissing(m.from+rest)
+	return pathHash, mayHaveMoved(hm.pipelineDir, m.from+rest, path) || text.TracksEachFile(hm.tap.cfg) && isMissing(m.from+rest)
 }
 
 // maxSearchedBaseDirs limits the search for moved files to this many of the most recent base directories. A base

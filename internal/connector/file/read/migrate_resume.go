@@ -34,7 +34,8 @@ func (pm positionMigrator) ResumePrevious(ctx context.Context, pipelineDir strin
 	// it, because it never splits the same text again.
 	case format == formatGlob, format == formatFileAcked && pos.ruleHash == 0:
 		return pm.followTapFor(previous)
-	case !mayBeSameInput, len(oldPaths.patterns) != max(len(t.patterns), 1):
+	// With {input}, the unfinished files start over, and so their records need not keep their IDs.
+	case !mayBeSameInput, t.hasPerInputSinks(), len(oldPaths.patterns) != max(len(t.patterns), 1):
 		return nil
 	// A single followed file without a journal: finish its generation at the current end of the moved file.
 	case format == formatFileAcked:

@@ -51,6 +51,8 @@ type pass struct {
 	rows      map[string]tableRow
 	rowWriter *rowWriter
 	isResumed bool // an earlier reader has started the generation
+	// logged is the pass's reader if its rows go to a sink with {input}. Such a pass has rows too.
+	logged *loggingReader
 
 	catalog   catalog // loaded by the first call of isNewInput
 	rotations rotationFinder
@@ -69,6 +71,7 @@ type fileTask struct {
 	from        checksummedOffset // where reading starts
 	replaced    bool              // the file has other content than its history entry records
 	isNewInput  bool              // the file is replaced, but repeats no lines
+	isRepeated  bool              // the file is not known to be replaced, but some of its lines were sent before
 	isContinued bool              // the new text extends the last line or event that was read
 	skipped     bool              // the file could not be opened
 	started     bool              // the file has been opened and counted
@@ -257,8 +260,9 @@ func (p *pass) addTask(ctx context.Context, f listedFile) error {
 	// failure to decompress them (damaged). So only the file's metadata has changed.
 	case prefix.matches(e) && len(prefix.lookahead) == 0 && !prefix.damaged:
 		p.history.files[f.pathHash], p.metadataChanged = f.newEntry(e.size, e.crc), append(p.metadataChanged, f)
-	// The file has grown. That counts as a replacement if each file is one record (cfg.Files).
-	case prefix.matches(e) && !p.tap.cfg.Files:
+	// The file has grown. That counts as a replacement if results belong to single files. A file that has not changed since a
+	// reader stopped in it has not grown.
+	case prefix.matches(e) && (!text.TracksEachFile(p.tap.cfg) || p.tap.hasPerInputSinks() && e.statHash == 0 && f.ctime <= e.ctime):
 		from := prefix.resumeOffset()
 		isContinued := warnIfContinued(p.tap.cfg, p.storeView, f.path, e.size, from.offset)
 		from.eventOverlap = e.eventOverlap
@@ -266,7 +270,8 @@ func (p *pass) addTask(ctx context.Context, f listedFile) error {
 	default:
 		// Remember the old content, in case it reappears under another path.
 		p.addDeparted(e)
-		p.tasks = append(p.tasks, fileTask{listedFile: f, replaced: true, isNewInput: p.tap.isGuarded.Load() && p.isNewInput(ctx, f, e)})
+		isNewInput := p.tap.isGuarded.Load() && !p.tap.hasPerInputSinks() && p.isNewInput(ctx, f, e)
+		p.tasks = append(p.tasks, fileTask{listedFile: f, replaced: true, isNewInput: isNewInput})
 	}
 	return nil
 }
@@ -274,7 +279,7 @@ func (p *pass) addTask(ctx context.Context, f listedFile) error {
 // RereadFiles returns the replaced files that the pass reads from their start, and that may repeat earlier lines.
 func (p *pass) RereadFiles() (paths []string) {
 	for _, t := range p.tasks {
-		if t.replaced && !t.isNewInput {
+		if t.replaced && !t.isNewInput || t.isRepeated {
 			paths = append(paths, t.path)
 		}
 	}
@@ -391,6 +396,11 @@ func (p *pass) finishTask(i int, size int64, crc uint32) {
 // Ledger returns the encoded read history, including the files that were finished before position, or all files of the
 // pass if done is set. It implements stream.LedgerReader.
 func (p *pass) Ledger(ctx context.Context, position stream.Position, done bool) ([]byte, error) {
+	if done && p.logged != nil {
+		if err := p.logged.finishGeneration(ctx); err != nil {
+			return nil, err
+		}
+	}
 	acked, _ := decodePosition(position) // Without a position, no file is before it.
 	for _, t := range p.tasks {
 		if t.result != nil && (done || t.name < acked.name) {

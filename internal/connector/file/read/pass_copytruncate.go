@@ -28,7 +28,7 @@ func (t incrementalTap) newPassAfterRotation(ctx context.Context, partition, cur
 		p, candidates, err := t.newPass(partition, t.history, true, currentName)
 		// There is no need to wait if the tap reads a single file instead of patterns, or reads an object store. Nor is there if
 		// it watches for new files, since it then reads only files that have stopped changing. Whole files are not logs.
-		if err != nil || t.patterns == nil || t.objects != nil || t.cfg.Watch || t.cfg.Files || time.Since(startedAt) > copyTruncateTimeout {
+		if err != nil || t.patterns == nil || t.objects != nil || t.cfg.Watch || text.TracksEachFile(t.cfg) || time.Since(startedAt) > copyTruncateTimeout {
 			return p, candidates, err
 		}
 		hasCopyInProgress := func(files []listedFile) bool {

@@ -82,8 +82,8 @@ func (p *pass) matchRotatedFiles(ctx context.Context) error {
 	if len(m.unmatched) == 0 {
 		return nil
 	}
-	// A tap that makes one record of each file treats each new path as new input, since its output may be named after it.
-	if !m.cfg.Files {
+	// If results belong to single files, each new path is new input, since its output may be named after it.
+	if !text.TracksEachFile(m.cfg) {
 		candidates = m.matchRenames(candidates)
 		if p.tap.isPartitioned() {
 			p.retainMovedEntries(m) // Keep the entries whose files now belong to another partition.

@@ -46,8 +46,8 @@ func (t *filesTap) Unread(_ context.Context, partition string, history []byte) (
 	}
 	// Find the candidates. As above, a recent listing will do. The empty file name says that no file is partly read.
 	nextPass, candidates, err := t.newPass(partition, history, false, "")
-	// An empty file yields a record only if each file is one record (cfg.Files).
-	unread := slices.ContainsFunc(candidates, func(f listedFile) bool { return (t.cfg.Files || !f.isEmpty) && t.isReady(f) })
+	// An empty file has a result only if results belong to single files.
+	unread := slices.ContainsFunc(candidates, func(f listedFile) bool { return (text.TracksEachFile(t.cfg) || !f.isEmpty) && t.isReady(f) })
 	if _, isTruncated := errors.AsType[*truncatedHistoryError](err); isTruncated {
 		unread, err = true, nil // The truncated history cannot tell, but the node that reads the partition may have the complete one.
 	} else if err == nil && t.cfg.Watch && len(nextPass.filesWithLostEntries) > 0 {
@@ -174,6 +174,11 @@ func (t incrementalTap) openPass(ctx context.Context, partition string, position
 	from, err := t.parsePosition(position)
 	if err != nil {
 		return nil, err
+	}
+	if t.logsInputs() && len(position) == 0 {
+		return t.startLoggedPass(ctx, partition, from)
+	} else if t.logsInputs() {
+		return t.resumeLoggedPass(ctx, partition, from, fromStart)
 	}
 	// List the files, after waiting for any log rotation in progress, and match them with their history entries.
 	p, candidates, err := t.newPassAfterRotation(ctx, partition, from.name)
@@ -304,7 +309,10 @@ func (t incrementalTap) newPassReader(p *pass, from filePosition) (r stream.Read
 	if t.cfg.Files {
 		r = &wholeFileReader{tap: t.filesTap, names: names, pos: from, pass: p, storeView: view, stopRowWriter: p.rowWriter.start()}
 	} else {
-		r, err = t.newTextReader(&multiFileSource{paths: paths, names: names, pass: p, storeView: view}, from)
+		src := &multiFileSource{paths: paths, names: names, pass: p, storeView: view}
+		if r, err = t.newTextReader(src, from); err == nil && p.logged != nil {
+			p.logged.Reader, p.logged.src, r = r, src, p.logged
+		}
 	}
 	switch {
 	case err != nil && view != nil:

@@ -33,11 +33,13 @@ type tableRow struct {
 	writtenDigest uint64
 	// overridesHistory is set if the file is due whatever the read history says.
 	overridesHistory bool
+	// hasOutputs is set if each sink with {input} has published this version of the file.
+	hasOutputs bool
 }
 
 // table returns the table in which the tap keeps its rows, or nil.
 func (t *filesTap) table() (_ *filetable.Table, role string) {
-	if tracking := text.TrackingOf(t.cfg); t.cfg.Files {
+	if tracking := text.TrackingOf(t.cfg); text.TracksEachFile(t.cfg) {
 		return tracking.Table, tracking.Tap
 	}
 	return nil, ""
@@ -70,6 +72,9 @@ func (p *pass) loadRows(old readHistory) error {
 		return nil
 	}
 	p.rows = make(map[string]tableRow)
+	if p.tap.hasPerInputSinks() {
+		return table.View(p.loadPerInputRows)
+	}
 	isCurrent := !p.tap.cfg.Shared || text.TrackingOf(p.tap.cfg).IsComplete // Otherwise another node may have newer rows.
 	return table.View(func(tx *filetable.Tx) {
 		for _, f := range p.files {

@@ -1,0 +1,202 @@
+package session
+
+// The output of a sink with {input} is replaced as a whole, so a dead letter cannot be replayed into it. Instead, its file is
+// redone, and a file's dead letters are dropped once it has a newer output.
+
+import (
+	"fmt"
+	"maps"
+	"math"
+	"os"
+	"slices"
+
+	"weir/internal/assemble"
+	"weir/internal/configkey"
+	"weir/internal/connector"
+	"weir/internal/connector/filetable"
+	"weir/internal/failure/exitcode"
+	"weir/internal/plan/rerun"
+	"weir/internal/run/datadir"
+	"weir/node/api"
+	"weir/node/dead"
+)
+
+// letterOfFile is a dead letter with its input. The input is the zero value unless the tap has a sink with {input}.
+type letterOfFile struct {
+	id, role string
+	datadir.LetterInput
+}
+
+// lettersWithInputs returns all dead letters of the pipeline.
+func (s *Session) lettersWithInputs() (letters []letterOfFile, _ error) {
+	var all []dead.Letter
+	err := withDeadLetters(s.DataDir, func(store *datadir.DeadLetters) error {
+		return store.Each(dead.Filter{Name: s.Name}, func(l dead.Letter) {
+			all = append(all, dead.Letter{ID: l.ID, Role: l.Role, Record: l.Record})
+		})
+	})
+	if err != nil {
+		return nil, err
+	}
+	inputs, err := s.Dir.LetterInputs(all)
+	for _, l := range all {
+		letters = append(letters, letterOfFile{l.ID, l.Role, inputs[l.ID]})
+	}
+	return letters, err
+}
+
+// dropPerInputLetters drops the dead letters of the taps with {input} for which matches returns true.
+func (s *Session) dropPerInputLetters(matches func(datadir.LetterInput) bool) (dropped int, _ error) {
+	if len(s.Plan.PerInputTaps()) == 0 {
+		return 0, nil
+	}
+	letters, err := s.lettersWithInputs()
+	var ids []string
+	for _, l := range letters {
+		if l.Path != "" && matches(l.LetterInput) {
+			ids = append(ids, l.id)
+		}
+	}
+	if err != nil || len(ids) == 0 {
+		return 0, err
+	}
+	err = withDeadLetters(s.DataDir, func(store *datadir.DeadLetters) error {
+		result, err := store.Drop(api.Pick{Name: s.Name, IDs: ids})
+		dropped = result.Letters
+		return err
+	})
+	return dropped, err
+}
+
+func (s *Session) dropLettersOfRedoneFiles() (dropped int, _ error) {
+	return s.dropPerInputLetters(func(in datadir.LetterInput) bool { return in.IsSuperseded })
+}
+
+// planReplayByFile takes the dead letters that would reach a sink with {input} out of --replay-dead, and into s.replayedByFile.
+// It changes nothing that a later run would notice.
+func (s *Session) planReplayByFile() error {
+	if !s.ReplayDead || len(s.Plan.PerInputTaps()) == 0 {
+		return nil
+	}
+	var selected map[string]int
+	_, err := s.dropLettersOfRedoneFiles()
+	if err == nil {
+		err = withDeadLetters(s.DataDir, func(store *datadir.DeadLetters) (err error) {
+			selected, err = selectLetters(store, s.Name, s.ReplayIDs)
+			return err
+		})
+	}
+	if err != nil {
+		return err
+	}
+	letters, err := s.lettersWithInputs()
+	s.replayedByFile = make(map[string]letterOfFile)
+	for _, l := range letters {
+		if _, isSelected := selected[l.id]; isSelected && s.perInputTapOf(l.role) != "" {
+			s.replayedByFile[l.id] = l
+			delete(selected, l.id)
+		}
+	}
+	if len(s.replayedByFile) > 0 {
+		s.ReplayDead, s.ReplayIDs = len(selected) > 0, slices.Sorted(maps.Keys(selected))
+	}
+	return err
+}
+
+// perInputTapOf returns the tap of a sink with {input} that a role's records reach, or "".
+func (s *Session) perInputTapOf(role string) string {
+	for _, tap := range s.Plan.PerInputTaps() {
+		reaches := func(sink string) bool { return sink == role || s.Plan.Upstream(sink)[role] }
+		if slices.ContainsFunc(s.Plan.PerInputSinksOf(tap), reaches) {
+			return tap
+		}
+	}
+	return ""
+}
+
+// beginReplayByFile marks the files of s.replayedByFile for a redo, unless the run starts over anyway.
+func (s *Session) beginReplayByFile(verdict rerun.Verdict) error {
+	if verdict.Action == rerun.StartOver {
+		s.replayedByFile = nil
+	}
+	isDue, roles := make(map[string]bool), make(map[string]bool)
+	for _, l := range s.replayedByFile {
+		if l.Path != "" && !filetable.IsGone(l.Path) {
+			isDue[l.Path], roles[l.role] = true, true
+		}
+	}
+	if len(isDue) == 0 {
+		return nil
+	}
+	files := connector.FormatNames(slices.Sorted(maps.Keys(isDue)))
+	for _, role := range slices.Sorted(maps.Keys(roles)) {
+		tap := s.perInputTapOf(role)
+		switch harmed := rerun.RoleHarmedByRepeats(s.Plan, tap); {
+		case !rerun.RedoesFiles(s.Plan, tap):
+			return exitcode.Errorf(exitcode.Config, "%s", s.relativePaths(fmt.Sprintf("--replay-dead must redo %s, and role %s has a sink "+
+				"without {input}, which would get those lines twice: start over with --update --redo-file and that name", files, tap)))
+		case harmed != "" && !s.AllowDuplicates:
+			return exitcode.Errorf(exitcode.Config, "%s", s.relativePaths(fmt.Sprintf("--replay-dead must redo %s, which would repeat "+
+				"the side effects of role %s: confirm with --allow-duplicates", files, harmed)))
+		}
+	}
+	s.notifyRelative("--replay-dead redoes all of " + files + ", which repeats the calls for the other lines too, unless they are remembered")
+	return s.Dir.RedoPerInputFiles(func(path string) bool { return isDue[path] }, math.MaxInt64)
+}
+
+// finishReplayByFile adds the results to stats. It returns an error unless the files were redone without a dead letter. The
+// dead letters of the redone files must have been dropped.
+func (s *Session) finishReplayByFile(stats *RunStats) error {
+	if len(s.replayedByFile) == 0 {
+		return nil
+	}
+	letters, err := s.lettersWithInputs()
+	if err != nil {
+		return err
+	}
+	isRedone := make(map[string]bool)
+	for _, l := range s.replayedByFile {
+		isRedone[l.Path] = l.Path != ""
+	}
+	var again int
+	var remaining []string // the input of each dead letter that stays
+	for _, l := range letters {
+		if _, isOld := s.replayedByFile[l.id]; isOld {
+			remaining = append(remaining, l.Path)
+		} else if isRedone[l.Path] {
+			again++
+		}
+	}
+	if stats.Replayed == nil {
+		stats.Replayed = new(ReplayStats)
+	}
+	stats.Replayed.Of += len(s.replayedByFile)
+	stats.Replayed.Letters += len(s.replayedByFile) - len(remaining)
+	stats.Replayed.Again += again
+	stats.DeadLetters = len(letters)
+	list := "weir dead list --data-dir " + s.DataDir
+	switch inputs := slices.DeleteFunc(configkey.SortedUnique(slices.Clone(remaining)), func(path string) bool { return path == "" }); {
+	case len(inputs) > 0:
+		return exitcode.Errorf(exitcode.Failed, "%s", s.relativePaths(fmt.Sprintf("%s could not be replayed, because the tap no longer reads %s: %s",
+			api.Plural(len(remaining), "dead letter"), connector.FormatNames(inputs), list)))
+	case len(remaining) > 0:
+		return exitcode.Errorf(exitcode.Failed, "%s could not be replayed, because their input file is unknown: %s",
+			api.Plural(len(remaining), "dead letter"), list)
+	case again > 0:
+		return exitcode.Errorf(exitcode.Data, "%s resulted from the replay: %s", api.Plural(again, "dead letter"), list)
+	}
+	return nil
+}
+
+// removeScratchTables deletes what the sinks with {input} have kept in place of a data directory. A table that remains does no
+// harm, because the next run ignores its rows.
+func (s *Session) removeScratchTables() {
+	if s.outcome.Status.Roles == nil { // The run has not started, perhaps because another one has locked the outputs.
+		return
+	}
+	for _, tap := range s.Plan.PerInputTaps() {
+		if dir := assemble.ScratchTableDir(s.Plan, tap); dir != "" {
+			_ = os.RemoveAll(dir)
+		}
+	}
+}
