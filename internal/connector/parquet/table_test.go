@@ -1,0 +1,599 @@
+package parquet
+
+import (
+	"bytes"
+	"encoding/base64"
+	"encoding/binary"
+	"fmt"
+	"io"
+	"math/rand/v2"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/parquet-go/parquet-go/encoding/thrift"
+	"github.com/parquet-go/parquet-go/format"
+	"github.com/zeebo/xxh3"
+
+	"weir/internal/base/hivepath"
+	"weir/internal/connector"
+	"weir/internal/connector/taptest"
+	"weir/internal/connector/text"
+	"weir/internal/record/tableslice"
+	"weir/internal/tier"
+	"weir/stream"
+)
+
+// declaredFile returns a file with the given lines. columns has the form "name type; name type".
+func declaredFile(t testing.TB, columns string, lines ...string) []byte {
+	return encodeFile(t, NewEncoding(parseTestColumns(columns)).NewRowBuffer(), lines...)
+}
+
+func parseTestColumns(text string) (columns []connector.Column) {
+	for column := range strings.SplitSeq(text, "; ") {
+		if name, typ, ok := strings.Cut(column, " "); ok {
+			columns = append(columns, connector.Column{Name: name, Type: typ})
+		}
+	}
+	return columns
+}
+
+// rewritten returns file with the changes that edit makes to its footer.
+func rewritten(file []byte, edit func(*tableFooter)) []byte {
+	footer, start, _ := readFooter[tableFooter](sectionOf(file), int64(len(file)))
+	edit(footer)
+	return taptest.Must(appendFooter(slices.Clone(file[:start]), footer))
+}
+
+// withSchema returns file with the changes that edit makes to its metadata.
+func withSchema(file []byte, edit func(*tableSchema)) []byte {
+	schema, parts, _ := openTable(sectionOf(file), "")
+	edit(schema)
+	return taptest.Must(encodeTable(schema, parts...))
+}
+
+// dictionaryFile returns a file whose column v has indexes into a dictionary of strings, which weir's own writer never makes.
+func dictionaryFile(dictionary arrowDictionary, values []string, indexes ...uint32) []byte {
+	column := newPrimitiveField("v", valueType{kind: kindText})
+	column.arrow.dictionary = dictionary
+	schema := &tableSchema{root: &tableField{form: formObject, children: []*tableField{column}}, hasArrow: true}
+	b := newChunkBuilder(schema.leaves()[0], tableslice.MaxBytes)
+	for _, v := range values {
+		b.dictionary.data = append(b.dictionary.data, v...)
+		b.dictionary.offsets = append(b.dictionary.offsets, uint32(len(b.dictionary.data)))
+	}
+	b.defs, b.indexes = bytes.Repeat([]byte{1}, len(indexes)), indexes
+	return taptest.Must(encodeTable(schema, tablePart{schema: schema, rows: int64(len(indexes)), chunks: []storedChunk{b.finish()}}))
+}
+
+// split returns the slices of a file.
+func split(file []byte, in Input) (all [][]byte, _ error) {
+	in.File, in.Size, in.Name = bytes.NewReader(file), int64(len(file)), "f"
+	frames, err := io.ReadAll(io.LimitReader(NewReader(in), 8*tableslice.MaxBytes))
+	for len(frames) > 0 {
+		n := len(text.StartSliceFrame(nil)) + int(binary.LittleEndian.Uint64(frames)) + 1
+		all, frames = append(all, text.SliceInFrame(frames[:n])), frames[n:]
+	}
+	return all, err
+}
+
+// flush returns the file that a sink makes of slices in one flush.
+func flush(e connector.SliceEncoding, slices ...[]byte) ([]byte, error) {
+	buffer := e.NewRowBuffer()
+	for _, slice := range slices {
+		var rejected error
+		outputs, err := e.Divide(slice, "the slice", connector.RowRouter{Reject: func(_ int, _ []byte, err error) { rejected = err }})
+		for i := 0; i < len(outputs) && err == nil; i++ {
+			err = e.Combine(buffer, outputs[i].Rows)
+		}
+		if err != nil {
+			return nil, err
+		}
+		if rejected != nil {
+			return nil, text.BadDataErrorf("%w", rejected)
+		}
+	}
+	return buffer.Finish()
+}
+
+// joinSeparately flushes each slice by itself, and joins the result with the file so far.
+func joinSeparately(e connector.SliceEncoding, slices ...[]byte) (file []byte, _ error) {
+	for _, slice := range slices {
+		next, err := flush(e, slice)
+		if err == nil && file != nil {
+			var joined bytes.Buffer
+			err = e.Join(&joined, []*io.SectionReader{sectionOf(file), sectionOf(next)})
+			next = joined.Bytes()
+		}
+		if err != nil {
+			return nil, err
+		}
+		file = next
+	}
+	return file, nil
+}
+
+func newSliceSink() connector.SliceEncoding { return NewSliceEncoding(SliceOptions{}) }
+
+func schemaOf(file []byte) *tableSchema {
+	schema, _, _ := openTable(sectionOf(file), "")
+	return schema
+}
+
+func footerOf(file []byte) *tableFooter {
+	footer, _, _ := readFooter[tableFooter](sectionOf(file), int64(len(file)))
+	return footer
+}
+
+// sampleFile returns a file with several pages in each column, which end at different rows.
+func sampleFile(t testing.TB, rows int) []byte {
+	random := rand.New(rand.NewPCG(1, 2))
+	b := NewEncoding(parseTestColumns("id bigint; ok boolean; s text; l struct(a integer[], b double)[]")).NewRowBuffer().(*rowBuffer)
+	for i := range rows {
+		list := []string{"null", "[]", "[null]", `[{"a":[]},{"a":[1,null,3],"b":0.5}]`}[random.IntN(4)]
+		if err := b.Add(fmt.Appendf(nil, `{"id":%d,"ok":%v,"s":"%s","l":%s}`, i, i%3 == 0, strings.Repeat("x", i%9), list)); err != nil {
+			t.Fatal(err)
+		}
+		if k := random.IntN(100); k < len(b.columns) {
+			b.writer.flushPage(b.leafColumns[k], &b.columns[k])
+		}
+	}
+	return taptest.Must(b.Finish())
+}
+
+func TestSplitAndJoinKeepAllRows(t *testing.T) {
+	const rows = 3000
+	file := sampleFile(t, rows)
+	want := taptest.Must(readLines(file))
+	for _, limit := range []int{7, 1024, 1025, rows - 1, rows, tableslice.DefaultRows} {
+		parts := taptest.Must(split(file, Input{SliceRows: limit}))
+		var got strings.Builder
+		for i, slice := range parts {
+			if n, wantRows := footerOf(slice).NumRows, int64(min(limit, rows-i*limit)); n != wantRows {
+				t.Fatalf("rows: %d: slice %d has %d rows, want %d", limit, i, n, wantRows)
+			}
+			got.WriteString(taptest.Must(readLines(slice)))
+		}
+		joined := taptest.Must(flush(newSliceSink(), parts...))
+		if got.String() != want || taptest.Must(readLines(joined)) != want || len(footerOf(joined).RowGroups) != 1 {
+			t.Errorf("rows: %d: the slices or their %d joined groups differ from the file", limit, len(footerOf(joined).RowGroups))
+		}
+	}
+}
+
+// Positions and record IDs depend on the bytes of slices. If a new release of a compressor changes them, a run that an
+// earlier release of weir has started would read its files again.
+func TestSlicesNeverChange(t *testing.T) {
+	file := withSchema(sampleFile(t, 3000), func(s *tableSchema) { s.hasArrow = true })
+	parts := taptest.Must(split(file, Input{SliceRows: 1000, Hive: hivepath.ParseColumns("year=2024/f")}))
+	if got, want := xxh3.Hash(slices.Concat(parts...)), uint64(0x71e09de3d2378c3a); got != want {
+		t.Errorf("the slices have the hash %#x, want %#x", got, want)
+	}
+}
+
+func TestLargeGroupsAreCopiedUndecoded(t *testing.T) {
+	file := sampleFile(t, 20_000)
+	chunk := footerOf(file).RowGroups[0].Columns[2].MetaData
+	pages := file[chunk.DataPageOffset:][:chunk.TotalCompressedSize]
+	slice := taptest.Must(split(file, Input{SliceRows: tableslice.DefaultRows}))[0]
+	other := declaredFile(t, "id double; extra text", `{"id":0.5}`)
+	joined := taptest.Must(flush(newSliceSink(), other, slice, other, other))
+	if groups := len(footerOf(joined).RowGroups); !bytes.Contains(slice, pages) || !bytes.Contains(joined, pages) || groups != 3 {
+		t.Errorf("the pages were not copied, or the output has %d groups instead of 3", groups)
+	}
+}
+
+func TestUnevenRowsAreSplitBySize(t *testing.T) {
+	tier.Slow(t)
+	const largeRows = 5
+	large := `{"v":"` + strings.Repeat("x", tableslice.MaxUncompressedBytes/4) + `"}`
+	file := declaredFile(t, "v text", append(slices.Repeat([]string{large}, largeRows), slices.Repeat([]string{"{}"}, 95)...)...)
+	rows := int64(0)
+	for _, slice := range taptest.Must(split(file, Input{SliceRows: tableslice.DefaultRows})) {
+		group := footerOf(slice).RowGroups[0]
+		if rows += group.NumRows; group.TotalByteSize > tableslice.MaxUncompressedBytes {
+			t.Errorf("a slice has %d bytes", group.TotalByteSize)
+		}
+	}
+	if rows != 100 {
+		t.Errorf("the slices have %d rows, want 100", rows)
+	}
+}
+
+func TestSlicesHaveSelectedAndHiveColumns(t *testing.T) {
+	const pandas = `{"columns":[{"name":"a"},{"name":"b"}],"index_columns":[{"kind":"range","name":null,"start":10,"stop":16,"step":2}]}`
+	file := withSchema(declaredFile(t, "a bigint; b bigint", `{"a":1,"b":2}`, `{"a":3}`, `{"b":4}`), func(s *tableSchema) {
+		s.hasArrow, s.root.children[1].arrow = true, arrowType{arrowStorage: arrowStorage{id: arrowDuration}}
+		s.metadata = []keyValue{{"k", "v"}, {sparkSchemaKey, "{}"}}
+		s.adoptPandasMetadata(pandas)
+	})
+	hive := hivepath.ParseColumns("app=web/n=7/none=__HIVE_DEFAULT_PARTITION__/f")
+	last := taptest.Must(split(file, Input{SliceRows: 2, Columns: []string{"n", "b", "none", "app"}, Hive: hive}))[1]
+	wantLines(t, last, `{"n":7,"b":4,"none":null,"app":"web"}`)
+	schema := schemaOf(last)
+	index, _ := schema.pandas.rangeIndex()
+	got := fmt.Sprint(schema.root.typeName(), schema.metadata, index.Start, index.Stop, schema.root.children[1].pandasEntry)
+	if want := `struct(n bigint, b duration(0), none null, app text)[{k v}] 14 16{"name":"b"}`; got != want {
+		t.Errorf("got %s, want %s", got, want)
+	}
+	if _, hasRange := schemaOf(taptest.Must(flush(newSliceSink(), last))).pandas.rangeIndex(); hasRange {
+		t.Error("the output has the index of one slice")
+	}
+}
+
+func TestUnknownLogicalTypeSurvives(t *testing.T) {
+	const future rawStruct = "\x0c\xc8\x01\x18\x01x\x00\x00" // Member 100 of the union has one string.
+	file := rewritten(declaredFile(t, "v blob", `{"v":"a"}`, `{"v":"b"}`), func(f *tableFooter) {
+		f.Schema[1].LogicalType, f.Schema[1].FieldID = future, thrift.New[int32](0)
+	})
+	joined := taptest.Must(flush(newSliceSink(), taptest.Must(split(file, Input{SliceRows: 1}))...))
+	if got, want := footerOf(joined).Schema[1], footerOf(file).Schema[1]; got != want {
+		t.Errorf("got %+v, want %+v", got, want)
+	}
+	if _, err := flush(newSliceSink(), file, declaredFile(t, "v blob", "{}")); err == nil {
+		t.Error("the type was merged with plain bytes")
+	}
+}
+
+func TestLegacyListIsJoinedWithStandardOne(t *testing.T) {
+	// A bare repeated field is a required list of required elements.
+	standard := declaredFile(t, "v integer[]", `{"v":[1,null]}`, `{"v":null}`)
+	column := newPrimitiveField("v", valueType{kind: kindInteger})
+	column.isOptional = false
+	schema := &tableSchema{root: &tableField{form: formObject, children: []*tableField{{name: "v", form: formList, children: []*tableField{column}}}}}
+	b := newChunkBuilder(schema.leaves()[0], tableslice.MaxBytes)
+	// The first page ends inside the first row.
+	b.defs, b.reps, b.plain = []uint8{1}, []uint8{0}, []byte{7, 0, 0, 0}
+	b.flushPage()
+	b.defs, b.reps, b.plain = []uint8{1, 0}, []uint8{1, 0}, []byte{8, 0, 0, 0}
+	legacy := rewritten(taptest.Must(encodeTable(schema, tablePart{schema: schema, rows: 2, chunks: []storedChunk{b.finish()}})), func(f *tableFooter) {
+		f.Schema = []tableElement{f.Schema[0], f.Schema[3]}
+		f.Schema[1].Repetition = thrift.New(format.Repeated)
+	})
+	parts := taptest.Must(split(legacy, Input{SliceRows: 1}))
+	wantLines(t, parts[0], `{"v":[7,8]}`)
+	wantLines(t, taptest.Must(flush(newSliceSink(), append(parts, standard)...)), `{"v":[7,8]}`, `{"v":[]}`, `{"v":[1,null]}`, `{"v":null}`)
+}
+
+func TestCategoriesKeepTheirOrder(t *testing.T) {
+	narrow := arrowDictionary{indexBits: 8, isSigned: true, isOrdered: true}
+	categoriesOf := func(file []byte) string {
+		_, parts, _ := openTable(sectionOf(file), "")
+		c := taptest.Must(parts[0].newCursor(parts[0].schema.leaves()[0]))
+		if err := c.reader.ensureEntry(); err != nil {
+			t.Fatal(err)
+		}
+		return string(c.reader.dictionary.data)
+	}
+	for dictionary, want := range map[arrowDictionary]string{narrow: "zba", {}: "ab"} {
+		parts := taptest.Must(split(dictionaryFile(dictionary, []string{"z", "b", "a"}, 2, 1, 2), Input{SliceRows: 1}))
+		joined := taptest.Must(flush(newSliceSink(), parts...))
+		wantLines(t, joined, `{"v":"a"}`, `{"v":"b"}`, `{"v":"a"}`)
+		if got := categoriesOf(joined); got != want || schemaOf(joined).root.children[0].arrow.dictionary != dictionary {
+			t.Errorf("%+v: the dictionary is %q, want %q", dictionary, got, want)
+		}
+	}
+	var parts [][]byte
+	for i := range 200 {
+		parts = append(parts, dictionaryFile(narrow, []string{fmt.Sprint(i)}, 0))
+	}
+	if groups := len(footerOf(taptest.Must(flush(newSliceSink(), parts...))).RowGroups); groups != 2 {
+		t.Errorf("200 categories with indexes of 8 bits are in %d row groups, want 2", groups)
+	}
+}
+
+// permutations returns all orders of items.
+func permutations(items [][]byte) (all [][][]byte) {
+	for i := range items {
+		for _, rest := range permutations(slices.Delete(slices.Clone(items), i, i+1)) {
+			all = append(all, append(rest, items[i]))
+		}
+	}
+	if all == nil {
+		return [][][]byte{nil}
+	}
+	return all
+}
+
+func TestTypesDoNotDependOnOrder(t *testing.T) {
+	for _, c := range []struct {
+		slices     []string // the columns of each, and its one row
+		want, rows string   // the types and the sorted rows, or an error
+	}{
+		{[]string{`v tinyint={"v":-1}`, `v utinyint={"v":255}`, `v null={}`}, "v smallint", `{"v":-1} {"v":255} {"v":null}`},
+		{[]string{`v integer={"v":-1}`, `v uinteger={"v":4294967295}`}, "v bigint", `{"v":-1} {"v":4294967295}`},
+		{[]string{`v tinyint={"v":-1}`, `v ubigint={"v":18446744073709551615}`}, "v decimal(20,0)", `{"v":-1} {"v":18446744073709551615}`},
+		{[]string{`v decimal(3,1)={"v":-1.5}`, `v decimal(30,2)={"v":0.25}`, `v tinyint={"v":7}`}, "v decimal(30,2)", `{"v":-1.50} {"v":0.25} {"v":7.00}`},
+		{[]string{`v float16={"v":0.5}`, `v real={"v":"NaN"}`}, "v real", `{"v":"NaN"} {"v":0.5}`},
+		{[]string{`v bigint={"v":1152921504606846976}`, `v real={"v":0.5}`, `v decimal(3,2)={"v":1.25}`}, "v double", `{"v":0.5} {"v":1.25} {"v":1152921504606847000.0}`},
+		{[]string{`a text; c text={"c":"x"}`, `a text; b date; c text={}`, `c text={}`}, "a text, b date, c text",
+			`{"a":null,"b":null,"c":"x"} {"a":null,"b":null,"c":null} {"a":null,"b":null,"c":null}`},
+		{[]string{`v null[]={"v":[null,null]}`, `v struct(a integer[])[]={"v":[{"a":[1,2]},null]}`, `v struct(b text)[]={"v":[{"b":"x"}]}`},
+			"v struct(a integer[], b text)[]", `{"v":[null,null]} {"v":[{"a":[1,2],"b":null},null]} {"v":[{"a":null,"b":"x"}]}`},
+		{[]string{`v bigint={"v":9007199254740993}`, `v double={}`}, "cannot hold 9007199254740993 exactly: declare its type with columns", ""},
+		{[]string{`v decimal(2,1)={"v":0.1}`, `v real={}`}, "cannot hold 0.1 exactly", ""},
+		{[]string{`v bigint[]={}`, `v text[]={}`}, `the column "v" is`, ""},
+		{[]string{`v timestamp={}`, `v timestamptz={}`}, "timestamptz", ""},
+		{[]string{`v decimal(76,0)={}`, `v decimal(2,1)={}`}, "decimal(76,0)", ""},
+	} {
+		var files [][]byte
+		for _, slice := range c.slices {
+			columns, row, _ := strings.Cut(slice, "=")
+			files = append(files, declaredFile(t, columns, row))
+		}
+		for _, order := range permutations(files) {
+			for _, join := range []func(connector.SliceEncoding, ...[]byte) ([]byte, error){flush, joinSeparately} {
+				file, err := join(newSliceSink(), order...)
+				if err != nil {
+					if c.rows != "" || !strings.Contains(err.Error(), c.want) || stream.ExitCode(err) != 78 {
+						t.Errorf("%q: got %v, want %s", c.slices, err, c.want)
+					}
+					continue
+				}
+				rows := strings.Join(slices.Sorted(strings.FieldsSeq(taptest.Must(readLines(file)))), " ")
+				if got := schemaOf(file).root.typeName(); got != "struct("+c.want+")" || rows != c.rows {
+					t.Errorf("%q: got %s with %s, want %s with %s", c.slices, got, rows, c.want, c.rows)
+				}
+			}
+		}
+	}
+}
+
+func TestMergingIsCommutativeAndAssociative(t *testing.T) {
+	var fields []*tableField
+	for _, typ := range strings.Fields("null tinyint utinyint smallint usmallint integer uinteger bigint ubigint float16 real double " +
+		"decimal(3,1) decimal(25,4) text int96 timestamp(9) timestamptz null[] text[] real[]") {
+		fields = append(fields, schemaOf(declaredFile(t, "v "+typ)).root.children[0])
+	}
+	for typ, arrows := range map[string][]arrowType{
+		"text": {{arrowStorage: arrowStorage{id: arrowLargeUTF8}}, {arrowStorage: arrowStorage{id: arrowUTF8View}},
+			{arrowStorage{id: arrowUTF8}, arrowDictionary{8, true, true}, []keyValue{{"k", "v"}}}, {arrowStorage{id: arrowUTF8}, arrowDictionary{32, false, false}, nil}},
+		"bigint":      {{arrowStorage: arrowStorage{id: arrowDuration}}},
+		"timestamptz": {{arrowStorage: arrowStorage{arrowTimestamp, [3]int32{2}, "Europe/Berlin"}}},
+		"real[]":      {{arrowStorage: arrowStorage{id: arrowFixedList, parameters: [3]int32{2}}}},
+	} {
+		for _, arrow := range arrows {
+			f := schemaOf(declaredFile(t, "v "+typ)).root.children[0]
+			f.arrow, fields = arrow, append(fields, f)
+		}
+	}
+	merge := func(a, b, c *tableField) string {
+		if a = mergeFields(a, b); a != nil {
+			a = mergeFields(a, c)
+		}
+		if a == nil {
+			return "conflict"
+		}
+		return fmt.Sprint(a.typeName(), a.arrow, a.element)
+	}
+	for _, a := range fields {
+		for _, b := range fields {
+			for _, c := range fields {
+				if x, y, z := merge(a, b, c), merge(b, a, c), merge(b, c, a); x != y || x != z {
+					t.Fatalf("%s, %s and %s give %s, %s or %s", a.typeName(), b.typeName(), c.typeName(), x, y, z)
+				}
+			}
+		}
+	}
+}
+
+func TestPublishedTypesAreFinal(t *testing.T) {
+	first := declaredFile(t, "v bigint; w text", `{"v":1}`)
+	for columns, wantErr := range map[string]bool{"v integer": false, "w null": false, "v double": true, "x text": true} {
+		next := declaredFile(t, columns, "{}")
+		series, restored := NewSliceEncoding(SliceOptions{IsSeries: true}), NewSliceEncoding(SliceOptions{IsSeries: true})
+		taptest.Must(flush(series, first))
+		if err := restored.RestoreSchema(series.Schema()); err != nil {
+			t.Fatal(err)
+		}
+		for _, write := range []func() ([]byte, error){
+			func() ([]byte, error) { return flush(series, next) },
+			func() ([]byte, error) { return flush(restored, next) },
+			func() ([]byte, error) {
+				var joined bytes.Buffer
+				err := newSliceSink().ForPublishedFile().Join(&joined, []*io.SectionReader{sectionOf(first), sectionOf(next)})
+				return joined.Bytes(), err
+			},
+		} {
+			switch file, err := write(); {
+			case wantErr != (err != nil), wantErr && !strings.Contains(err.Error(), "a published file cannot be widened"):
+				t.Errorf("%s: got %v", columns, err)
+			case !wantErr && schemaOf(file).root.typeName() != "struct(v bigint, w text)":
+				t.Errorf("%s: got %s", columns, schemaOf(file).root.typeName())
+			}
+		}
+	}
+}
+
+func TestDivideAppliesColumnsAndNames(t *testing.T) {
+	slice := declaredFile(t, "app text; n double; at timestamp", `{"app":"a","n":1}`, `{"app":"b","n":2.5}`, `{"n":3}`, `{"app":"b","n":4}`, `{"app":"a"}`)
+	e := NewSliceEncoding(SliceOptions{Columns: parseTestColumns("n integer; new date"), KeepsOthers: true, Omitted: []string{"app"}})
+	var rejected []int
+	outputs := taptest.Must(e.Divide(slice, "the slice", connector.RowRouter{
+		NameOf: func(line []byte) (string, error) {
+			if bytes.HasPrefix(line, []byte(`{"app":null`)) {
+				return "", errNotRow
+			}
+			return string(line[8:9]), nil
+		},
+		Reject: func(index int, _ []byte, _ error) { rejected = append(rejected, index) },
+	}))
+	if len(outputs) != 2 || outputs[0].Name != "a" || !slices.Equal(rejected, []int{1, 2}) {
+		t.Fatalf("got %+v, and the rejected rows %v", outputs, rejected)
+	}
+	file := taptest.Must(outputs[0].Rows.Finish())
+	wantLines(t, file, `{"n":1,"at":null,"new":null}`, `{"n":null,"at":null,"new":null}`)
+	if got, want := schemaOf(file).root.typeName(), "struct(n integer, at timestamp, new date)"; got != want {
+		t.Errorf("got %s, want %s", got, want)
+	}
+	listed := NewSliceEncoding(SliceOptions{Columns: parseTestColumns("n text")})
+	if err := listed.Join(io.Discard, []*io.SectionReader{sectionOf(slice)}); err == nil || !strings.Contains(err.Error(), `has the column "app"`) {
+		t.Errorf("joining a file with unlisted columns: got %v", err)
+	}
+}
+
+func TestAppendedFileIsUnreadableUntilSealed(t *testing.T) {
+	noise := make([]byte, minAppendInPlaceBytes)
+	_, _ = rand.NewChaCha8([32]byte{}).Read(noise)
+	first := fmt.Sprintf(`{"v":"%x"}`, noise)
+	e, file, want := newSliceSink(), declaredFile(t, "v text", first), []string{first}
+	file = taptest.Must(flush(e, file))
+	var sizes []int
+	for i := range 5 {
+		want = append(want, fmt.Sprintf(`{"v":"%d"}`, i))
+		suffix := taptest.Must(e.AppendableSuffix(sectionOf(file), []*io.SectionReader{sectionOf(declaredFile(t, "v text", want[i+1]))}))
+		file, sizes = append(file, suffix...), append(sizes, len(suffix))
+	}
+	if _, err := readLines(file); err == nil || sizes[0] == 0 || sizes[4] > sizes[0]+4 {
+		t.Errorf("reading gives %v, and the suffixes have %v bytes", err, sizes)
+	}
+	sealed := append(slices.Clone(file), taptest.Must(SealingSuffix(sectionOf(file)))...)
+	wantLines(t, sealed, want...)
+	if again := taptest.Must(SealingSuffix(sectionOf(sealed))); again != nil {
+		t.Error("a complete file is sealed again")
+	}
+	wider := []*io.SectionReader{sectionOf(declaredFile(t, "v text; w text", "{}"))}
+	if suffix := taptest.Must(e.AppendableSuffix(sectionOf(file), wider)); suffix != nil {
+		t.Error("a new column was appended in place")
+	}
+	var joined bytes.Buffer
+	if err := e.Join(&joined, append([]*io.SectionReader{sectionOf(file)}, wider...)); err != nil || footerOf(joined.Bytes()).NumRows != 7 {
+		t.Errorf("joining a file with linked footers: %v", err)
+	}
+}
+
+func fuzzSeeds(t testing.TB) [][]byte {
+	nested := withSchema(sampleFile(t, 6), func(s *tableSchema) {
+		s.hasArrow = true
+		s.adoptPandasMetadata(`{"columns":[{"name":"id"}],"index_columns":[{"kind":"range","start":0,"stop":6,"step":1}]}`)
+	})
+	// Without compression and checksums, a changed byte reaches the levels and the values.
+	plain := declaredFile(t, "id integer; l struct(a real[])[]", `{"id":1,"l":[{"a":[1,2]},null]}`, `{"l":[]}`, `{"id":3}`)
+	return [][]byte{nested, uncompressed(plain), uncompressed(dictionaryFile(arrowDictionary{8, true, false}, []string{"a", "bc"}, 1, 0, 1))}
+}
+
+// uncompressed returns a file of one row group with pages that have neither compression nor checksums.
+func uncompressed(file []byte) []byte {
+	footer, out := footerOf(file), []byte(magic)
+	for i := range footer.RowGroups[0].Columns {
+		m := &footer.RowGroups[0].Columns[i].MetaData
+		location, start := m.location(), int64(len(out))
+		r := chunkReader{file: bytes.NewReader(file), codec: m.Codec, offset: firstPageOffset(&location), unreadBytes: m.TotalCompressedSize}
+		for r.unreadBytes > 0 || r.pos < len(r.buf) {
+			h, data, _ := r.nextPage()
+			data = taptest.Must(r.decompress(data, int(h.UncompressedPageSize)))
+			h.CompressedPageSize, h.CRC = h.UncompressedPageSize, 0
+			out = slices.Concat(out, taptest.Must(thrift.Marshal(new(thrift.CompactProtocol), h)), data)
+		}
+		m.Codec, m.DataPageOffset, m.DictionaryPageOffset, m.TotalCompressedSize = format.Uncompressed, start, 0, int64(len(out))-start
+	}
+	return taptest.Must(appendFooter(out, footer))
+}
+
+// maxFuzzedRows keeps a footer that claims billions of nulls from taking minutes.
+const maxFuzzedRows = 1000
+
+func claimsManyRows(file []byte) bool {
+	footer := footerOf(file)
+	return footer != nil && slices.ContainsFunc(footer.RowGroups, func(g tableGroup) bool { return g.NumRows > maxFuzzedRows })
+}
+
+// checkSplitsSafely checks that arbitrary bytes give an error for bad data, or slices with the same rows.
+func checkSplitsSafely(t *testing.T, file []byte) {
+	if claimsManyRows(file) {
+		return
+	}
+	want, readErr := readLines(file)
+	for _, limit := range []int{2, tableslice.DefaultRows} {
+		parts, err := split(file, Input{SliceRows: limit})
+		if err != nil && stream.ExitCode(err) != 65 {
+			t.Fatal(err)
+		}
+		if err != nil || readErr != nil {
+			continue
+		}
+		var got strings.Builder
+		for _, slice := range parts {
+			lines, err := readLines(slice)
+			if got.WriteString(lines); err != nil {
+				t.Fatalf("rows: %d: a slice of a readable file: %v", limit, err)
+			}
+		}
+		if got.String() != want {
+			t.Fatalf("rows: %d: got %q, want %q", limit, got.String(), want)
+		}
+	}
+}
+
+// checkJoinsSafely checks that two arbitrary slices give an error for bad data or for their types, or a file with all rows.
+func checkJoinsSafely(t *testing.T, a, b []byte) {
+	if claimsManyRows(a) || claimsManyRows(b) {
+		return
+	}
+	joined, err := flush(newSliceSink(), a, b)
+	if code := stream.ExitCode(err); err != nil && code != 65 && code != 78 {
+		t.Fatal(err)
+	}
+	first, errA := readLines(a)
+	second, errB := readLines(b)
+	if err != nil || errA != nil || errB != nil {
+		return
+	}
+	if got, err := readLines(joined); err != nil || strings.Count(got, "\n") != strings.Count(first+second, "\n") {
+		t.Fatalf("got %q, %v from %q and %q", got, err, first, second)
+	}
+}
+
+func TestDamagedTablesAreHandledSafely(t *testing.T) {
+	for _, file := range fuzzSeeds(t)[1:] {
+		for i := range file {
+			damaged := bytes.Clone(file)
+			damaged[i] ^= 0x02
+			checkSplitsSafely(t, damaged)
+			checkJoinsSafely(t, file, damaged)
+		}
+	}
+}
+
+func FuzzSplitter(f *testing.F) {
+	for _, file := range fuzzSeeds(f) {
+		f.Add(file)
+	}
+	f.Fuzz(checkSplitsSafely)
+}
+
+func FuzzJoiner(f *testing.F) {
+	seeds := fuzzSeeds(f)
+	for i, file := range seeds {
+		f.Add(file, file)
+		f.Add(file, seeds[(i+1)%len(seeds)])
+	}
+	f.Fuzz(checkJoinsSafely)
+}
+
+// FuzzArrowSchema checks that whatever is adopted from a schema survives encoding.
+func FuzzArrowSchema(f *testing.F) {
+	file := fuzzSeeds(f)[0]
+	f.Add(taptest.Must(base64.StdEncoding.DecodeString(encodeArrowSchema(schemaOf(file).root, []keyValue{{"k", "v"}}))))
+	f.Fuzz(func(t *testing.T, message []byte) {
+		first, second := schemaOf(file), schemaOf(file)
+		want := encodeArrowSchema(first.root, first.adoptArrowSchema(base64.StdEncoding.EncodeToString(message)))
+		if got := encodeArrowSchema(second.root, second.adoptArrowSchema(want)); got != want {
+			t.Errorf("got %s, want %s", got, want)
+		}
+	})
+}
+
+func FuzzRuns(f *testing.F) {
+	f.Add([]byte("aaaaaaaaaaaabcdefghhhhhhhhhhhhhhhhhhi"), uint8(19))
+	f.Fuzz(func(t *testing.T, data []byte, bitWidth uint8) {
+		bitWidth = bitWidth%32 + 1
+		var want []uint32
+		for _, b := range data {
+			want = append(want, uint32(b)*0x9e3779b1>>(32-bitWidth))
+		}
+		if got, err := decodeRLE[uint32](nil, appendRuns(nil, want, int(bitWidth)), int(bitWidth), len(want)); err != nil || !slices.Equal(got, want) {
+			t.Errorf("got %v, %v; want %v", got, err, want)
+		}
+	})
+}
