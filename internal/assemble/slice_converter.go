@@ -77,8 +77,7 @@ func (c sliceConverter) convert(ctx context.Context, r stream.Record, e stream.E
 		block, firstRow = block[:0], nextRow
 		return err
 	}
-	name := "the slice with " + info.String()
-	lines := bufio.NewScanner(parquet.NewReader(parquet.Input{File: bytes.NewReader(r.Body), Name: name, Size: int64(len(r.Body)), Text: c.text}))
+	lines := bufio.NewScanner(newSliceReader(r.Body, info, c.text))
 	lines.Buffer(make([]byte, min(bufio.MaxScanTokenSize, c.recordMax)), c.recordMax+1)
 	for ; lines.Scan(); nextRow++ {
 		if len(block) > 0 && len(block)+len(lines.Bytes()) > c.blockBytes {
@@ -97,6 +96,11 @@ func (c sliceConverter) convert(ctx context.Context, r stream.Record, e stream.E
 		return emitBlock()
 	}
 	return nil
+}
+
+// newSliceReader returns the rows of a slice as JSON lines.
+func newSliceReader(body []byte, info tableslice.Info, cfg text.Config) *parquet.Reader {
+	return parquet.NewReader(parquet.Input{File: bytes.NewReader(body), Name: "the slice with " + info.String(), Size: int64(len(body)), Text: cfg})
 }
 
 // badSliceError stops the run, as the same rows would stop a tap of lines.

@@ -23,5 +23,5 @@ func (cfg *startConfig) openTapQuota(role pipefile.Role) (*linelimit.TapQuota, e
 	if limited == nil {
 		return nil, err
 	}
-	return limited.NewTapQuota(role.Records == plan.Blocks, kinds.TapTraits(role.Tap).Endless), err
+	return limited.NewTapQuota(role.Records == plan.Blocks || role.Records == plan.Tables, kinds.TapTraits(role.Tap).Endless), err
 }

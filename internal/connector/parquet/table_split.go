@@ -207,3 +207,15 @@ func (s *splitter) ensureCursors() error {
 	}
 	return nil
 }
+
+// FirstRows returns a file with at most limit rows from the start of a slice that has rows. name describes it in errors.
+func FirstRows(slice []byte, name string, limit int) ([]byte, error) {
+	r := NewReader(Input{File: bytes.NewReader(slice), Name: name, Size: int64(len(slice)), SliceRows: limit})
+	if r.ensureOpen(); r.err == nil {
+		r.setErr(r.appendNextRow())
+	}
+	if r.err != nil {
+		return nil, r.err
+	}
+	return text.SliceInFrame(r.lines), nil
+}

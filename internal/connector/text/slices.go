@@ -38,6 +38,9 @@ func FinishSliceFrame(dst []byte, start int, info tableslice.Info) []byte {
 	return append(dst, '\n')
 }
 
+// SliceInFrame returns the slice that a complete frame holds.
+func SliceInFrame(frame []byte) []byte { return frame[sliceHeaderBytes : len(frame)-1] }
+
 // sliceFrameLen returns the size of the frame with which pending starts, or that of a header if pending is shorter.
 func sliceFrameLen(pending []byte) int {
 	if len(pending) < sliceHeaderBytes {
@@ -65,7 +68,7 @@ func (r *Reader) nextSlice(ctx context.Context) (stream.Out, stream.Position, er
 // sliceIn returns the record for the next frame.
 func (r *Reader) sliceIn(frame []byte) stream.Out {
 	path, offset := r.src.Location()
-	body := frame[sliceHeaderBytes : len(frame)-1]
+	body := SliceInFrame(frame)
 	info := tableslice.Info{FirstRow: int64(binary.LittleEndian.Uint64(frame[8:])), Rows: int64(binary.LittleEndian.Uint64(frame[16:])),
 		File: strings.TrimPrefix(r.sliceNames.formatName(path), " ")}
 	return stream.Out{Body: body, Header: tableslice.Mark(body, OriginHeader(r.origin, path, offset), info)}

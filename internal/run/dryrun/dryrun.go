@@ -123,6 +123,9 @@ func buildDryRoles(p *plan.Plan, env assemble.Env) (roles []node.Role, _ error) 
 			return nil, fmt.Errorf("role %s: %w", name, err)
 		}
 		role.Sink = validator.WrapStub(role.Sink) // Lines that fail the checks become dead letters.
+		if p.Kind(name) == plan.KindSink && p.GetsSlices(name) {
+			role.Sink = linesSink{role.Sink}
+		}
 		if p.Kind(name) == plan.KindSink {
 			role.Sink = kinds.WithFileRefsOf(p.File().Roles[name].Sink, role.Sink)
 		}
@@ -132,6 +135,17 @@ func buildDryRoles(p *plan.Plan, env assemble.Env) (roles []node.Role, _ error) 
 		roles = append(roles, role)
 	}
 	return roles, nil
+}
+
+// linesSink gives the rows of slices to a sink as lines, which its checks expect.
+type linesSink struct{ stream.Sink }
+
+func (s linesSink) Write(ctx context.Context, records []stream.Record, seen stream.Seen) error {
+	records, err := assemble.RecordsAsLines(records)
+	if err != nil {
+		return err
+	}
+	return s.Sink.Write(ctx, records, seen)
 }
 
 // discardHandler replaces a role that a dry run must not call. It emits nothing, because any output would be a guess.

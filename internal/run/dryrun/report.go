@@ -11,6 +11,7 @@ import (
 	"sync"
 	"sync/atomic"
 
+	"weir/internal/assemble"
 	"weir/internal/base/terminal"
 	"weir/internal/plan"
 	"weir/internal/record/fileref"
@@ -57,6 +58,7 @@ func (r *Report) hooks(ctx context.Context) *node.Hooks {
 		Hooks: stream.Hooks{
 			Emitted: func(e topology.Edge, p stream.Peeked) {
 				r.progressed.Store(true)
+				p.Out = withRowsAsLines(p.Out)
 				r.edges[e].add(p.ID.Seq, p.Out, "")
 				if requests := r.requests[e.To]; requests != nil {
 					requests.addInput(ctx, p)
@@ -67,13 +69,22 @@ func (r *Report) hooks(ctx context.Context) *node.Hooks {
 		},
 		Letter: func(l stream.Letter) {
 			r.progressed.Store(true)
-			r.deadLetters[l.Role].add(l.Record.ID.Seq, l.Record.Out, "\n    "+strings.Join(strings.Fields(l.Reason), " "))
+			r.deadLetters[l.Role].add(l.Record.ID.Seq, withRowsAsLines(l.Record.Out), "\n    "+strings.Join(strings.Fields(l.Reason), " "))
 		},
 		NoSync:  true, // The node's files are temporary, so skip fsync.
 		Elected: func(uint64) {},
 		State:   func(node.StateSeen) {},
 		Layout:  func(uint64, []topology.Link) {},
 	}
+}
+
+// withRowsAsLines returns the form in which the report shows a record.
+func withRowsAsLines(record stream.Out) stream.Out {
+	lines, err := assemble.AsLines(record)
+	if err != nil {
+		lines.Body = []byte("(" + err.Error() + ")")
+	}
+	return lines
 }
 
 // FailedRoles returns the roles that produced dead letters. Records that a role sends along an edge from its `dead`

@@ -12,10 +12,12 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"weir/internal/assemble"
 	"weir/internal/base/wait"
 	"weir/internal/connector"
 	"weir/internal/connector/badinput"
 	"weir/internal/failure/exitcode"
+	"weir/internal/record/tableslice"
 	"weir/internal/ship/largefile"
 	"weir/stream"
 )
@@ -67,7 +69,9 @@ func (s *tapSample) readSample(ctx context.Context, cfg Config) error {
 				s.stopReason = "that is all its input"
 				return cmp.Or(context.Cause(ctx), g.Wait())
 			}
-			s.add(out, cfg)
+			if err := s.add(out, cfg); err != nil {
+				return err
+			}
 			timeout = nextRecordTimeout
 		case <-time.After(timeout):
 			// The tap's optional method Waits returns why it is blocked, such as by an unreachable server.
@@ -92,9 +96,14 @@ func callOptional(f func() string) string {
 	return f()
 }
 
-// add appends a record to the sample. A block is truncated to the number of lines that the limit still allows.
-func (s *tapSample) add(out stream.Out, cfg Config) {
+// add appends a record to the sample. A block or a slice is truncated to the number of lines that the limit still allows.
+func (s *tapSample) add(out stream.Out, cfg Config) (err error) {
 	lines := 1
+	if tableslice.IsMarked(out.Body, out.Header) {
+		if out, lines, err = assemble.FirstRows(out, cfg.Limit-s.lines); err != nil {
+			return err
+		}
+	}
 	if s.emitsBlocks {
 		remaining := cfg.Limit - s.lines
 		first := bytes.SplitN(out.Body, newline, remaining+1)
@@ -110,6 +119,7 @@ func (s *tapSample) add(out stream.Out, cfg Config) {
 	case s.bytes >= cfg.Memory:
 		s.stopReason = "that fills the --memory"
 	}
+	return nil
 }
 
 // readAll sends the records of all partitions to dst. Bounded partitions are read one after another, so that every dry

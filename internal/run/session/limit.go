@@ -105,7 +105,7 @@ func (s *Session) openLimit() (err error) {
 	l.tapQuotas = make(map[string]*linelimit.TapQuota)
 	for name, r := range roles {
 		if r.Tap != nil {
-			l.tapQuotas[name] = l.quotaFactory.NewTapQuota(r.Records == plan.Blocks, kinds.TapTraits(r.Tap).Endless)
+			l.tapQuotas[name] = l.quotaFactory.NewTapQuota(r.Records == plan.Blocks || r.Records == plan.Tables, kinds.TapTraits(r.Tap).Endless)
 		}
 	}
 	return cmp.Or(err, s.checkQueuedOutput())
@@ -192,7 +192,9 @@ func (s *Session) reportLimit() (err error) {
 		}
 		linesRead, oversizeLines := stop.Lines, stop.OversizeLines
 		reason := fmt.Sprintf("the next record of role %s has %d lines and cannot be split", name, oversizeLines)
-		if s.limit.inFlight {
+		if s.Plan.EmitsSlices(name) {
+			reason = fmt.Sprintf("the next slice of role %s has %d rows, and only its key rows makes slices smaller", name, oversizeLines)
+		} else if s.limit.inFlight {
 			reason += ", since an earlier run has left it in flight"
 		}
 		switch {

@@ -69,6 +69,9 @@ func BuildMockRole(p *plan.Plan, name string, spec Mock, env assemble.Env) (node
 		env.Funcs = node.Funcs{name: worker.Func(r.Document, name, m.handle)}
 	}
 	role, err := assemble.BuildRole(p.WithRole(name, r), name, env)
+	if p.GetsSlices(name) {
+		role.Handler = linesMock{role.Handler}
+	}
 	if consumesFileRefs {
 		role.Handler = fileRefMock{role.Handler}
 	}

@@ -88,7 +88,7 @@ func (g *testGraph) buildStubTap(testPlan *plan.Plan, name, dir string, env asse
 		stub.Tap.File = path
 		err = os.WriteFile(path, []byte(joinLines(lines)), 0o600)
 	}
-	if err != nil {
+	if err := cmp.Or(err, adaptStubToSlices(&stub, realRole, dir)); err != nil {
 		return node.Role{}, err
 	}
 	var edges []topology.Edge
@@ -152,6 +152,10 @@ type validatingSink struct {
 
 // Write checks the records, and passes them on with seen, the update to the dedup set.
 func (s validatingSink) Write(ctx context.Context, records []stream.Record, seen stream.Seen) error {
+	records, err := assemble.RecordsAsLines(records)
+	if err != nil {
+		return err
+	}
 	for i := range records {
 		if lines := s.rejectedLines(&records[i]); len(lines) > 0 {
 			return &stream.ConfigError{Err: fmt.Errorf("the sink rejects the line %#.80q: %w", lines[0].Body, lines[0].Err)}
@@ -179,6 +183,10 @@ type fileRecord struct {
 }
 
 func (c *collectingSink) Write(ctx context.Context, records []stream.Record, _ stream.Seen) error {
+	records, err := assemble.RecordsAsLines(records)
+	if err != nil {
+		return err
+	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	for _, r := range records {
