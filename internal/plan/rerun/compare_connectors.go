@@ -84,6 +84,9 @@ func (d *planDiff) checkRereads(tap string) string {
 // one framing. A bounded tap may switch once it has read all its input. Only the Raft log shows whether it has, so such
 // taps are not checked here.
 func (d *planDiff) checkFramingChange(tap string) string {
+	if rejection := d.checkSlicingChange(tap); rejection != "" {
+		return rejection
+	}
 	oldRole, newRole := d.oldPlan.Roles[tap], d.newPlan.Roles[tap]
 	// Feed describes the tap's input. Streams and followed files never end, unless "until: end" makes the tap stop at
 	// their current end (Suspends).
@@ -95,6 +98,22 @@ func (d *planDiff) checkFramingChange(tap string) string {
 	}
 	return fmt.Sprintf("role %s would have records: %s instead of %s, and read its input again: write records: %[3]s there",
 		tap, newRole.Records, oldRole.Records)
+}
+
+// checkSlicingChange rejects an edit that changes the slices of a tap with `records: table` before it has finished. Its
+// position counts the bytes of slices, so it would read the current file again.
+func (d *planDiff) checkSlicingChange(tap string) string {
+	oldRole, newRole := d.oldPlan.Roles[tap], d.newPlan.Roles[tap]
+	hasSlices := newRole.Kind == plan.KindTap && (oldRole.Records == plan.Tables || newRole.Records == plan.Tables)
+	if !hasSlices || !d.resumes(tap) || !slices.Contains(d.progress.Pending, tap) {
+		return ""
+	}
+	for _, key := range []string{"records", "rows", "tap.rows", "tap.columns"} {
+		if oldRole.Keys[key] != newRole.Keys[key] || key == "records" && oldRole.Records != newRole.Records {
+			return fmt.Sprintf("role %s has a different %s in the middle of its input, and would read a file again: undo that edit until the run has finished", tap, key)
+		}
+	}
+	return ""
 }
 
 // positionLosingEdit describes the edit that would make a tap read input that was read before, and the remedy. edit is
