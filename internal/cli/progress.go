@@ -21,7 +21,7 @@ type runProgress struct {
 	api.Pipeline
 	Status    api.Status
 	Nodes     int           // nodes started so far
-	PerSecond float64       // input lines per second
+	PerSecond float64       // finished lines per second
 	Took      time.Duration // time since the run started
 	// There are two ways to tell how much input is left. Input is the lag that the taps report, summed over all of them, and
 	// is preferred. Otherwise the bytes read so far are compared with Total, the size of the input in bytes as measured
@@ -47,7 +47,7 @@ func (p runProgress) formatLine(width int) string {
 	parts := []string{
 		p.Name, in, out, elapsed + p.formatRemaining(),
 		// "buffered" is the memory that unacked records take up.
-		formatCount(uint64(p.PerSecond)) + "/s", "buffered " + api.Size(totalHeldBytes(p.Status)), "leader " + leader,
+		formatRate(p.PerSecond), "buffered " + api.Size(totalHeldBytes(p.Status)), "leader " + leader,
 	}
 	for len(parts) > 1 && utf8.RuneCountInString(strings.Join(parts, "  ")) > width {
 		parts = parts[:len(parts)-1]
@@ -140,6 +140,10 @@ type progressMeter struct {
 	runProgress
 	showBars bool         // below the line, show a bar for each role that indicates how busy it is
 	recent   []api.Status // the statuses of the last second, oldest first
+
+	// Both rates count finished lines. Acks come only for complete blocks, and a filter or an aggregate writes little, so the
+	// display has the higher one.
+	ackRate, outputRate float64
 }
 
 // update records a new status st. p is the run's pipeline in st.
@@ -147,12 +151,34 @@ func (m *progressMeter) update(st api.Status, p api.Pipeline, elapsed time.Durat
 	if p.LinesIn < m.LinesIn { // The counters were reset, because the run has started to read its input again.
 		m.recent = nil
 	} else if len(m.recent) > 0 {
-		m.PerSecond += rateSmoothing * (float64(p.LinesIn-m.LinesIn)/(elapsed-m.Took).Seconds() - m.PerSecond)
+		smooth := func(rate, lines float64) float64 {
+			return rate + rateSmoothing*(max(lines, 0)/(elapsed-m.Took).Seconds()-rate)
+		}
+		m.ackRate = smooth(m.ackRate, ackedLines(p)-ackedLines(m.Pipeline))
+		m.outputRate = smooth(m.outputRate, float64(p.LinesOut)-float64(m.LinesOut))
+		m.PerSecond = max(m.ackRate, m.outputRate)
 	}
 	m.Status, m.Pipeline, m.Took = st, p, elapsed
 	m.Input = totalInputLag(p)
 	// A status arrives about once per run.MaxPollInterval, so this keeps those of the last second.
 	m.recent = append(m.recent[max(0, len(m.recent)-int(time.Second/run.MaxPollInterval)):], st)
+}
+
+// ackedLines estimates how many lines of the input are acked. Taps count their acks in records.
+func ackedLines(p api.Pipeline) float64 {
+	var read, acked uint64
+	for _, t := range p.Taps {
+		read, acked = read+t.Read, acked+t.Acked
+	}
+	return float64(p.LinesIn) * float64(acked) / float64(max(read, 1))
+}
+
+// formatRate has a decimal for slow work, which would otherwise seem to have stopped.
+func formatRate(perSecond float64) string {
+	if perSecond >= 0.05 && perSecond < 1 {
+		return fmt.Sprintf("%.1f/s", perSecond)
+	}
+	return formatCount(uint64(perSecond)) + "/s"
 }
 
 // render shows the current progress on console.

@@ -60,3 +60,23 @@ func TestNumberFormatting(t *testing.T) {
 		}
 	}
 }
+
+func TestRateCountsFinishedWork(t *testing.T) {
+	for name, c := range map[string]struct {
+		acked, out uint64 // in each step
+		want       string
+	}{
+		"all is read, but nothing is done": {want: "0/s"},
+		"a filter":                         {acked: 1, want: "49/s"},
+		"a block that is not complete":     {out: 3, want: "14/s"},
+	} {
+		var m progressMeter
+		for step := range uint64(50) {
+			p := api.Pipeline{LinesIn: 1000, LinesOut: step * c.out, Taps: []api.Tap{{Read: 100, Acked: step * c.acked}}}
+			m.update(api.Status{}, p, time.Duration(step)*200*time.Millisecond)
+		}
+		if got := formatRate(m.PerSecond); got != c.want {
+			t.Errorf("%s: got %s, want %s", name, got, c.want)
+		}
+	}
+}
