@@ -3,7 +3,9 @@ package configkey
 import (
 	"errors"
 	"fmt"
+	"hash/crc32"
 	"path/filepath"
+	"regexp"
 	"strings"
 )
 
@@ -19,9 +21,11 @@ type Decoder struct {
 	// Lookup returns the value of a ${NAME} variable, and whether it is set.
 	Lookup func(variable string) (value string, ok bool)
 
-	Unset    []error  // an error for each variable that has no value
-	Used     []string // names of all variables encountered
-	Warnings []Error  // text that YAML interprets differently from how it looks, and similar hazards
+	Unset []error  // an error for each variable that has no value
+	Used  []string // names of all variables encountered
+	// HasDefaults is set once a variable has a default, as in ${NAME:-text}.
+	HasDefaults bool
+	Warnings    []Error // text that YAML interprets differently from how it looks, and similar hazards
 
 	// lenientMayDiffer is set if the more lenient YAML parser that release 0.1.0 used may read this text differently.
 	lenientMayDiffer bool
@@ -127,8 +131,14 @@ func (d *Decoder) ResolvePath(path string) string {
 	return filepath.Join(d.Dir, path)
 }
 
-// Expand replaces each ${NAME} in s with the variable's value, and each $${ with ${. A variable without a value is left
-// as written, and recorded in d.Unset. Errors point at n.
+// VariableSyntax is a regular expression for ${NAME} and ${NAME:-default}. The braces of a default must be balanced, and may
+// be nested twice.
+const VariableSyntax = `\$\{[A-Za-z_]\w*(?::-(?:[^{}]|\{(?:[^{}]|\{[^{}]*\})*\})*)?\}`
+
+var leadingVariablePattern = regexp.MustCompile("^" + VariableSyntax)
+
+// Expand replaces each ${NAME} in s with the variable's value, and each $${ with ${. ${NAME:-default} takes the default if that
+// value is missing or empty. Any other variable without a value is left as written, and recorded in d.Unset. Errors point at n.
 func (d *Decoder) Expand(n Node, s string) (string, error) {
 	return d.ExpandFunc(n, s, func(_, value, _ string) string { return value })
 }
@@ -148,13 +158,22 @@ func (d *Decoder) ExpandFunc(n Node, s string, format func(before, value, after 
 			s = after
 			continue
 		}
-		name, rest, closed := strings.Cut(after, "}")
-		if !closed || !IsVariableName(name) {
+		variable := leadingVariablePattern.FindString(s[len(before):])
+		if variable == "" {
 			return "", d.Errorf(n, "${ begins a variable, as in ${NAME}: write $${ for a literal ${")
 		}
+		rest := s[len(before)+len(variable):]
+		name, defaultText, hasDefault := strings.Cut(variable[2:len(variable)-1], ":-")
 		out.WriteString(before)
 		d.Used = append(d.Used, name)
 		value, ok := d.Lookup(name)
+		if hasDefault && name != "WEIR_SLOT" {
+			var err error
+			if value, err = d.valueOrDefault(n, value, defaultText); err != nil {
+				return "", err
+			}
+			ok = true
+		}
 		switch {
 		case ok:
 			value = format(out.String(), value, rest)
@@ -167,6 +186,19 @@ func (d *Decoder) ExpandFunc(n Node, s string, format func(before, value, after 
 		out.WriteString(value)
 		s = rest
 	}
+}
+
+// valueOrDefault expands defaultText in any case, since another machine may need its variables.
+func (d *Decoder) valueOrDefault(n Node, value, defaultText string) (string, error) {
+	unsetBefore := d.Unset
+	fallback, err := d.Expand(n, defaultText)
+	if d.HasDefaults = true; value == "" {
+		return fallback, err
+	}
+	if d.Unset = unsetBefore; strings.HasPrefix(value, Placeholder) { // The default is a part of the file as written.
+		value += fmt.Sprintf("_%08x", crc32.ChecksumIEEE([]byte(defaultText)))
+	}
+	return value, err
 }
 
 // SlotMarker stands for ${WEIR_SLOT} in a value of the key env, until a process starts. No user's value has a NUL character.

@@ -52,7 +52,7 @@ func (f *File) KeyValues(role string) (result []KeyValue) {
 		if key.Value != nil { // nil for a key that only contains other keys, which are listed separately
 			kv.Written = formatValue(key)
 		}
-		kv.Value = variablePattern.ReplaceAllStringFunc(kv.Written, func(variable string) string {
+		kv.Value = variablePattern.ReplaceAllStringFunc(f.chooseDefaults(role, kv.Written), func(variable string) string {
 			name := strings.Trim(variable, "${}")
 			if key.Path == "args" && urltemplate.IsCredentialName(name) { // A new credential is no edit.
 				return variable

@@ -134,7 +134,7 @@ func (d *fileDecoder) readRoles(_ *configkey.Decoder, n configkey.Node, key stri
 	return d.ForEachPair(n, key, func(name string, nameNode, value configkey.Node) error {
 		// Collect the variables that are unset, and all that are used, for each role separately.
 		d.Unset = nil
-		d.Used = nil
+		d.Used, d.HasDefaults = nil, false
 		r, err := readRole(d.Decoder, name, nameNode, value)
 		if err != nil {
 			return err
@@ -142,7 +142,7 @@ func (d *fileDecoder) readRoles(_ *configkey.Decoder, n configkey.Node, key stri
 		d.file.Roles[name] = r
 		d.file.positions[name] = d.Pos(nameNode)
 		d.file.unsetVarErrors[name] = d.Unset
-		d.file.sources[name] = roleSource{value, configkey.SortedUnique(d.Used)}
+		d.file.sources[name] = roleSource{value, configkey.SortedUnique(d.Used), d.HasDefaults, len(d.Unset) > 0}
 		d.file.asWritten[name], _ = readRole(asWritten, name, nameNode, value) // A placeholder may fail a check, which is not an error in the file.
 		d.settingsByRole[name] = extractSettings(value)
 		return nil

@@ -154,8 +154,10 @@ func (f *File) toShippedSpec(name string) shippedSpec {
 
 // A roleSource is the YAML that a file has for one role.
 type roleSource struct {
-	node      configkey.Node
-	variables []string // the variable names that the role uses, sorted
+	node        configkey.Node
+	variables   []string // the variable names that the role uses, sorted
+	hasDefaults bool     // one of them has a default
+	lacksValues bool     // one of them needs a value that this process does not have
 }
 
 // Variables returns the values that this process has for the variables of a role. They may be secret.
@@ -166,8 +168,10 @@ func (f *File) Variables(role string) map[string]string {
 			values[name] = string(value)
 		}
 	}
-	for _, name := range f.sources[f.DeclaredName(role)].variables {
-		if value, ok := lookupVariable(f.overrides, name); ok {
+	source := f.sources[f.DeclaredName(role)]
+	for _, name := range source.variables {
+		// A variable that the role can do without is empty, so that other nodes take its default too.
+		if value, ok := lookupVariable(f.overrides, name); ok || source.hasDefaults && !source.lacksValues {
 			values[name] = value
 		}
 	}
@@ -223,10 +227,15 @@ func FromShippedRole(logged topology.Pipeline, name, dir string, fetchValues fun
 
 // toRole reconstructs the role, with the given values for its variables.
 func (s shippedSpec) toRole(name, dir string, values map[string]string) (Role, error) {
-	for _, variable := range s.Variables {
-		if _, ok := values[variable]; !ok {
-			return Role{}, fmt.Errorf("the variable %s is not set: start this node with it in its environment", variable)
+	var unsetErr error
+	for _, variable := range slices.Backward(s.Variables) {
+		needsValue := s.Text == "" || strings.Contains(s.Text, "${"+variable+"}")
+		if _, ok := values[variable]; !ok && needsValue {
+			unsetErr = fmt.Errorf("the variable %s is not set: start this node with it in its environment", variable)
 		}
+	}
+	if unsetErr != nil && s.Text == "" {
+		return Role{}, unsetErr
 	}
 	r := s.Role
 	r.Sh, r.Env = string(s.Sh), make(map[string]configkey.Secret)
@@ -244,6 +253,9 @@ func (s shippedSpec) toRole(name, dir string, values map[string]string) (Role, e
 	doc, err := d.ParseDocument()
 	if err == nil {
 		parsed, err = readRole(d, name, doc, doc)
+	}
+	if len(d.Unset) > 0 { // Only the decoder knows whether a variable within a default is needed.
+		return Role{}, cmp.Or(unsetErr, d.Unset[0])
 	}
 	if fileErr, ok := errors.AsType[*configkey.Error](err); ok {
 		err = errors.New(fileErr.Text) // The position refers to no real file.

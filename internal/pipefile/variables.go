@@ -9,10 +9,14 @@ import (
 	"maps"
 	"os"
 	"path/filepath"
+	"regexp"
+	"strings"
 	"sync"
 
 	"github.com/compose-spec/compose-go/v2/dotenv"
 	"github.com/sirupsen/logrus"
+
+	"weir/internal/configkey"
 )
 
 // maxDotEnvBytes limits the file .env, which is parsed in memory.
@@ -93,4 +97,24 @@ func lookupVariable(overrides map[string]string, name string) (string, bool) {
 		return v, true
 	}
 	return os.LookupEnv(name)
+}
+
+var variableWithDefaultPattern = regexp.MustCompile(configkey.VariableSyntax)
+
+// chooseDefaults replaces each ${NAME:-default} in the text of one of a role's keys by ${NAME} or by the default, whichever
+// applies. In a role that expands no such variable, the text belongs to a shell, and stays.
+func (f *File) chooseDefaults(role, text string) string {
+	if !f.sources[f.DeclaredName(role)].hasDefaults {
+		return text
+	}
+	values := f.Variables(role)
+	return variableWithDefaultPattern.ReplaceAllStringFunc(text, func(variable string) string {
+		name, defaultText, hasDefault := strings.Cut(variable[2:len(variable)-1], ":-")
+		if value, isUsed := values[name]; !hasDefault || !isUsed {
+			return variable
+		} else if value != "" {
+			return "${" + name + "}"
+		}
+		return f.chooseDefaults(role, defaultText)
+	})
 }

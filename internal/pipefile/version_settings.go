@@ -35,7 +35,7 @@ func (f *File) resultSettings(role string) (list roleversion.List) {
 		case r.Step != nil, kv.Edit == configkey.ChangesLocation, kv.Edit == configkey.ResetsPosition: // Here, a "key" is data.
 			add(kv.Path, kv.Value)
 		default:
-			add(kv.Path, variablePattern.ReplaceAllStringFunc(kv.Written, withoutCredential))
+			add(kv.Path, variablePattern.ReplaceAllStringFunc(f.chooseDefaults(role, kv.Written), withoutCredential))
 		}
 	}
 	if makesCalls {

@@ -90,7 +90,7 @@ func checkHive(d *configkey.Decoder, n configkey.Node, name string, o connector.
 
 var (
 	urlSchemeRE = regexp.MustCompile(`^([a-zA-Z][a-zA-Z0-9+.-]+)://`)
-	variableRE  = regexp.MustCompile(`\$\{[^}]*\}`)
+	variableRE  = regexp.MustCompile(configkey.VariableSyntax + `|\$\{[^}]*\}`)
 )
 
 // rejectURL returns an error if the path of a sink is a URL. The error shows only the scheme, since the rest may

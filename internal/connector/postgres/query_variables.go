@@ -4,6 +4,7 @@ package postgres
 // string constants, in a way that rules out SQL injection. It does no I/O.
 
 import (
+	"cmp"
 	"fmt"
 	"regexp"
 	"strings"
@@ -13,12 +14,14 @@ import (
 
 var (
 	// variablePattern matches ${NAME}, and also $${NAME}, which is the escape for a literal ${NAME}.
-	variablePattern = regexp.MustCompile(`\$?\$\{[A-Za-z_]\w*\}`)
+	variablePattern = regexp.MustCompile(`\$?` + configkey.VariableSyntax)
 	// escapeOrVariablePattern also matches a backslash escape, so that the escaped character cannot start a variable.
-	escapeOrVariablePattern = regexp.MustCompile(`(?s)\\.|` + variablePattern.String())
+	escapeOrVariablePattern    = regexp.MustCompile(`(?s)\\.|` + variablePattern.String())
+	backslashOrVariablePattern = regexp.MustCompile(`\\|` + variablePattern.String())
 	// tokenPattern matches a string, a quoted identifier, a line comment, a variable, the tag of a dollar quote, a word,
 	// or else a single character (PostgreSQL manual, "Lexical Structure").
-	tokenPattern = regexp.MustCompile(`(?s)^(?:[eE]'(?:[^'\\]|\\.|'')*'|'(?:[^']|'')*'|"[^"]*"|--[^\r\n]*|\$\{\w+\}|\$(?:[\pL_][\pL\w]*)?\$|[\pL\w]+(?:\$+[\pL\w]+)*|.)`)
+	tokenPattern = regexp.MustCompile(`(?s)^(?:[eE]'(?:[^'\\]|\\.|'')*'|'(?:[^']|'')*'|"[^"]*"|--[^\r\n]*|` +
+		configkey.VariableSyntax + `|\$(?:[\pL_][\pL\w]*)?\$|[\pL\w]+(?:\$+[\pL\w]+)*|.)`)
 )
 
 // decodeQuery decodes a query from a pipeline file. Each variable becomes a string constant, or a part of the string
@@ -35,9 +38,9 @@ func decodeQuery(d *configkey.Decoder, n configkey.Node, key string) (string, er
 		if text[0] == '\\' {
 			return text // a backslash escape, and not a variable
 		}
-		// ExpandFunc looks up the variable, and replaces it with what the callback makes of its value. That cannot fail, since
-		// the pattern only matches well-formed variables.
-		text, _ = d.ExpandFunc(n, text, func(_, value, _ string) string { return escapeAllRunes(value) })
+		// ExpandFunc looks up the variable, and replaces it with what the callback makes of its value.
+		text, expandErr := d.ExpandFunc(n, text, func(_, value, _ string) string { return escapeAllRunes(value) })
+		err = cmp.Or(err, expandErr)
 		return text
 	}
 	var out strings.Builder
@@ -50,7 +53,7 @@ func decodeQuery(d *configkey.Decoder, n configkey.Node, key string) (string, er
 			continue
 		case token[0] == '\'':
 			// Turn a plain string into an escape string, E'...', which can hold the output of escapeAllRunes.
-			token = "E" + strings.ReplaceAll(token, `\`, `\\`)
+			token = "E" + backslashOrVariablePattern.ReplaceAllStringFunc(token, doubleBackslash)
 		case strings.HasPrefix(token, "${"):
 			token = "E'" + token + "'" // a variable outside any quotes becomes a string of its own
 		case token[0] == '"', token[0] == '$':
@@ -60,7 +63,15 @@ func decodeQuery(d *configkey.Decoder, n configkey.Node, key string) (string, er
 		// The spaces keep the string, with its new prefix E, from merging with an adjacent token.
 		out.WriteString(" " + escapeOrVariablePattern.ReplaceAllStringFunc(token, expand) + " ")
 	}
-	return out.String(), nil
+	return out.String(), err
+}
+
+// doubleBackslash leaves a variable as it is, whose default is no SQL.
+func doubleBackslash(match string) string {
+	if match == `\` {
+		return `\\`
+	}
+	return match
 }
 
 // nextToken returns the first token of sql, which must not be empty, and the part of that token to search for

@@ -94,9 +94,10 @@ func existingYAMLFiles(stem string) (paths []string) {
 
 func trimExt(path string) string { return strings.TrimSuffix(path, filepath.Ext(path)) }
 
-// ReferencesVariable reports whether the text of the pipeline file at path contains ${variable}.
+// ReferencesVariable reports whether the text of the pipeline file at path contains ${variable}, with or without a default.
 func ReferencesVariable(path, variable string) bool {
 	source, _ := readYAMLFile(path) // The error is reported when the file is loaded.
 	// If the file is UTF-16, removing its NUL bytes leaves ASCII text that can be searched.
-	return bytes.Contains(bytes.ReplaceAll(source, []byte{0}, nil), []byte("${"+variable+"}"))
+	source = bytes.ReplaceAll(source, []byte{0}, nil)
+	return bytes.Contains(source, []byte("${"+variable+"}")) || bytes.Contains(source, []byte("${"+variable+":-"))
 }
