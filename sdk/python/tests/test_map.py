@@ -1,11 +1,16 @@
 """Tests weir_sdk.map with the weir on the PATH. sdk_map.txtar runs it in an empty directory."""
 
+import dataclasses
+import importlib.util
 import itertools
 import os
 import subprocess
 import sys
+import textwrap
 import time
 import unittest
+import warnings
+from decimal import Decimal
 from pathlib import Path
 
 import weir_sdk
@@ -33,6 +38,27 @@ def log_call(n, log):
     with open(log, "a") as file:
         print(n, file=file)
     return os.getpid()
+
+
+def describe(item):
+    return type(item).__name__, item
+
+
+async def stack(batch):
+    return [(item, len(batch)) for item in batch]
+
+
+def run_script(text, *arguments, **variables):
+    """Return the stdout and the stderr of a script."""
+    Path("script.py").write_text("import sys, weir_sdk\n" + textwrap.dedent(text))
+    command, environment = [sys.executable, "script.py", *arguments], {**os.environ, **variables}
+    result = subprocess.run(command, capture_output=True, text=True, check=False, env=environment)
+    return result.stdout.strip(), result.stderr
+
+
+@dataclasses.dataclass(frozen=True)
+class Point:
+    x: int
 
 
 class Scale:
@@ -111,6 +137,64 @@ class MapTest(unittest.TestCase):
             "if __name__ == '__main__': print(list(weir_sdk.map(f, [3], env={'A': '${B}'})))\n"
         )
         self.assertEqual(subprocess.check_output([sys.executable, "scaled.py", "10", "${C}"], text=True), "[30]\n")
+
+    def test_pickle(self):
+        shared = {"a", "b"}
+        items = [Path("a"), b"\xff" * 2**20, Decimal("1.5"), {7: (float("inf"),)}, Point(1), {Point(2), 3}, None]
+        *results, (_, pair) = weir_sdk.map(describe, [*items, [shared, shared]], pickle=True)
+        self.assertEqual(results, [describe(item) for item in items])
+        self.assertIs(pair[0], pair[1])
+        results = weir_sdk.map(stack, [b"a"], pickle=True, batch={"lines": 2})
+        self.assertEqual(list(results), [(b"a", 1)])
+
+    def test_changed_values_warn_once(self):
+        for function, items, want in (
+            (identity, [[1.5, {"a": None}]], []),
+            (identity, [{7: 1}, Decimal(1)], ["an item, which had a key of type int"]),
+            (describe, [1, 2, 3], ["a result, which had a value of type tuple"]),
+        ):
+            with warnings.catch_warnings(record=True) as caught:
+                warnings.simplefilter("always")
+                list(weir_sdk.map(function, items, procs=2))
+            advice = "pass pickle=True to weir_sdk.map to keep such values"
+            self.assertEqual([str(each.message) for each in caught], [f"JSON has changed {w}: {advice}" for w in want])
+
+    def test_return_exceptions(self):
+        failed, result = weir_sdk.map(invert, [0, 2], attempts=1, return_exceptions=True)
+        self.assertEqual((type(failed), result), (WeirError, 0.5))
+        (failed,) = weir_sdk.map(time.sleep, [60], attempts=1, deadline="1s", return_exceptions=True)
+        self.assertIn("deadline=", str(failed))
+
+    def test_forget_and_keep(self):
+        script = """
+            def scale(n): return n * int(sys.argv[1]) * %d
+            if __name__ == "__main__": print(*weir_sdk.map(scale, [1], data_dir="kept", **{%s}))
+        """
+        self.assertEqual(run_script(script % (1, ""), "2"), ("2", ""))
+        self.assertEqual(run_script(script % (1, ""), "2"), ("2", ""))
+        result, messages = run_script(script % (1, ""), "3")
+        self.assertRegex(result + messages, "^2.*Warning: .*arguments.*forget=True")
+        self.assertEqual(run_script(script % (10, "'keep': True"), "2")[0], "2")
+        self.assertEqual(run_script(script % (10, "'forget': True"), "3")[0], "30")
+
+    @unittest.skipUnless(importlib.util.find_spec("cloudpickle"), "needs cloudpickle")
+    def test_closure_keeps_its_results(self):
+        script = """
+            import dataclasses, os
+            @dataclasses.dataclass(frozen=True)
+            class Word:
+                text: str
+            def main(words, others):
+                def f(word):
+                    return Word(str((word.text in words, word in others, word.text in {"x", "y"}, os.getpid(), %d)))
+                (result,) = weir_sdk.map(f, [Word("a")], data_dir="sets", pickle=True, keep=%s)
+                print(type(result) is Word, result.text)
+            main(set("abcdef"), {Word(text) for text in "abcdef"})
+        """
+        first = run_script(script % (1, False), PYTHONHASHSEED="1")
+        self.assertRegex(first[0], r"^True \(True, True, False, \d+, 1\)$", first[1])
+        self.assertEqual(run_script(script % (1, False), PYTHONHASHSEED="2"), first)
+        self.assertEqual(run_script(script % (2, True))[0], first[0])
 
     def test_unguarded_script(self):
         Path("unguarded.py").write_text("import weir_sdk\ndef f(n): return n\nlist(weir_sdk.map(f, [1]))\n")

@@ -23,6 +23,7 @@ class Target:
             raise ImportError(error) from None
         self.function = self._callable  # After prepare, it takes only positional arguments.
         self.takes_context = False
+        self.module_name = self._module.__name__
         self.is_async = False  # After prepare, whether the function is known to be async.
 
     def is_async_class(self) -> bool:

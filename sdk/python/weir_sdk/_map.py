@@ -4,17 +4,22 @@ from __future__ import annotations
 
 import json
 import os
+import re
 import selectors
 import shutil
 import subprocess
 import sys
+import warnings
 from collections.abc import Callable, Generator, Iterable, Iterator, Sequence
 from contextlib import ExitStack, suppress
 from typing import Any
 
 from ._codec import decode_exactly, encode
 from ._imports import ARGV_VARIABLE
-from ._map_source import PathText, locate
+from ._map_pickle import StablePickler
+from ._map_results import ScriptArguments, inherit_results
+from ._map_source import FunctionPickler, PathText, locate
+from ._map_values import CHANGE_WARNING, PICKLE_FIELD, PICKLE_VARIABLE, find_json_change, to_text, unpickle
 from .errors import WeirError
 
 _PIPELINE_NAME = "weir-sdk-map"
@@ -27,6 +32,21 @@ _CHUNK_BYTES = 1 << 16
 _MAX_ARGV_BYTES = 32 << 10
 # The time that calls in progress get after the caller has left, so that their results are remembered.
 _STOP_SECONDS = 2
+# The default of record_max with pickle, whose users send arrays and tables.
+_PICKLE_RECORD_MAX = "64MiB"
+# weir's notices about --from-start, which map passes by itself.
+_NEEDLESS_NOTICE = re.compile(
+    r"weir: (deleted the read positions|--from-start repeats the calls|the last run was stopped)"
+)
+_WORKER_WARNING = re.compile(re.escape(CHANGE_WARNING).replace(r"\{\}", ".*?"))
+# weir's advice, in the terms of map.
+_ADVICE = {
+    "raise deadline if it is slow": "if it is slow, pass a longer one, as in deadline='10m'",
+    "raise record-max": "pass a larger limit, as in record_max='64MiB'",
+    "--keep map": "keep=True",
+    "--forget map": "forget=True",
+    "the result cannot be encoded": "the result cannot be encoded without pickle=True",
+}
 
 
 def map(
@@ -37,25 +57,41 @@ def map(
     data_dir: PathText | None = None,
     project: PathText | dict[str, Any] | None = None,
     record_max: str | None = None,
+    pickle: bool = False,
+    forget: bool = False,
+    keep: bool = False,
+    return_exceptions: bool = False,
     **settings: object,
 ) -> Generator[Any, None, None]:
-    """Yield the result of function for each item, in order. Items and results must have a JSON form.
+    """Yield the result of function for each item, in order. Items and results travel as JSON, unless pickle is set.
 
-    on names ssh hosts, and data_dir remembers results. project and all other keywords are those of a pipeline file.
+    on names ssh hosts, and data_dir remembers results. forget deletes those first, and keep uses them despite an edit.
+    project and all other keywords are those of a pipeline file.
     record_max, as in "16MiB", is its key record-max, which limits an item together with its result.
-    A failed item raises a WeirError with its traceback. Closing the generator stops the run.
+    A failed item raises a WeirError with its traceback, which return_exceptions yields instead.
+    Closing the generator stops the run.
     """
     if os.environ.get("WEIR_PIPELINE", "").startswith(_PIPELINE_NAME):
         # weir does not restart a process after an ImportError.
         raise ImportError('weir_sdk.map cannot run in its own workers: call it under if __name__ == "__main__":')
     if reserved := _RESERVED_SETTINGS.intersection(settings):
         raise TypeError(f"map does not take {', '.join(sorted(reserved))}")
+    if pickle and "accept" in settings:
+        raise TypeError("accept cannot read a pickled result: raise an exception in the function instead")
+    if keep and (forget or data_dir is None):
+        raise ValueError("keep needs data_dir, and cannot be combined with forget")
+    if keep and getattr(function, "__name__", "") == "<lambda>":
+        raise ValueError("keep finds the earlier results by the function's name: replace the lambda by a def")
     executable = shutil.which("weir")
     if executable is None:
         raise WeirError("weir_sdk.map needs the program weir, which is not on the PATH")
     project_keys = dict(project) if isinstance(project, dict) else {"dir": project} if project else {}
     project_dir = os.fspath(project_keys.get("dir", ".")) if project_keys else None
-    source = locate(function, project_dir, is_remote=bool(on), takes_batches="batch" in settings)
+    data_dir = None if data_dir is None else os.path.abspath(data_dir)
+    pickler = FunctionPickler(data_dir, pickles_items=pickle)
+    source = locate(function, project_dir, bool(on), "batch" in settings, pickler)
+    is_script = getattr(function, "__module__", "") == "__main__" and not source.module_text
+    warn = _Warner()
 
     role: dict[str, Any] = {"function": source.reference, "outage": "off"}
     command = [os.path.abspath(executable), "run"]
@@ -66,24 +102,88 @@ def map(
     elif not project_keys:
         role["interpreter"] = sys.executable
         environment["PYTHONPATH"] = os.pathsep.join(os.path.abspath(path) for path in sys.path)
-    if data_dir is not None:  # Each function has its own directory, so that one map can feed another.
+    arguments = None
+    if data_dir is not None:
         role["remember"] = True
-        command += ["--from-start", "--data-dir=" + os.path.join(os.path.abspath(data_dir), source.name)]
+        command += ["--from-start", "--data-dir=" + os.path.join(data_dir, source.name)]
+        command += ["--forget=map"] * forget + ["--keep=map"] * keep
+        if keep and source.module_text:
+            inherit_results(data_dir, source)
+        if is_script:
+            arguments = ScriptArguments(data_dir, source, starts_over=forget, keeps_results=keep)
+    if arguments and arguments.have_changed():
+        warn("the stored results come from other arguments of this script: if those affect them, pass forget=True")
     role = _escape_variables({**role, **settings})
     argv = json.dumps(sys.argv[1:])
     if getattr(function, "__module__", "") == "__main__" and len(argv) <= _MAX_ARGV_BYTES:
         environment[ARGV_VARIABLE] = argv  # The workers import the script, which may read its arguments then.
         role["env"] = {**role.get("env", {}), ARGV_VARIABLE: "${" + ARGV_VARIABLE + "}"}
-    pipeline = _build_pipeline(role, project_keys, record_max)
+    if pickle:
+        role["env"] = {**role.get("env", {}), PICKLE_VARIABLE: "script" if is_script else "module"}
+    pipeline = _build_pipeline(role, project_keys, record_max or (_PICKLE_RECORD_MAX if pickle else None))
+    codec = _Codec(pickler.for_items(is_script) if pickle else None, warn)
 
     def run() -> Generator[Any, None, None]:
         with ExitStack() as cleanup:
             cleanup.enter_context(source.written())
             process = _start(command, pipeline, source.directory, environment)
             cleanup.callback(_stop, process)
-            yield from _Exchange(process, iter(items)).results()
+            exchange = _Exchange(process, iter(items), codec, return_exceptions)
+            for result in exchange.results():
+                if arguments:
+                    arguments.record()
+                yield result
 
     return run()
+
+
+class _Warner:
+    """Issues warnings that point at the line which has called map."""
+
+    def __init__(self) -> None:
+        caller = sys._getframe(2)
+        self._file, self._line = caller.f_code.co_filename, caller.f_lineno
+        self._registry = caller.f_globals.setdefault("__warningregistry__", {})
+
+    def __call__(self, message: str) -> None:
+        warnings.warn_explicit(message, UserWarning, self._file, self._line, registry=self._registry)
+
+
+class _Codec:
+    """Converts items and results. Without a pickler, it warns of the first one that JSON changes."""
+
+    def __init__(self, pickler: StablePickler | None, warn: _Warner) -> None:
+        self._pickler, self._warn = pickler, warn
+        self._has_warned = False
+
+    def encode_item(self, item: object) -> str:
+        if self._pickler:
+            return f'"{to_text(self._pickler.dumps(item))}"'
+        try:
+            text = encode(item)
+        except TypeError as error:
+            raise TypeError(f"{error}: pass pickle=True to send such an item") from None
+        if not self._has_warned and (change := find_json_change(item)):
+            self.warn_of_change(CHANGE_WARNING.format("an item", change))
+        return text
+
+    def decode_result(self, result: object) -> object:
+        if not self._pickler or result is None:
+            return result
+        if not isinstance(result, dict) or PICKLE_FIELD not in result:
+            raise WeirError("pickle=True needs weir 0.11.0 or later on each node")
+        return unpickle(result[PICKLE_FIELD])
+
+    def warn_of_change(self, message: str) -> None:
+        if not self._has_warned:
+            self._has_warned = True
+            self._warn(message)
+
+
+def _reword(message: str) -> str:
+    for advice, for_map in _ADVICE.items():
+        message = message.replace(advice, for_map)
+    return message
 
 
 def _escape_variables(role: dict[str, Any]) -> dict[str, Any]:
@@ -153,16 +253,19 @@ def _discard_output(process: subprocess.Popen[bytes]) -> None:
 class _Exchange:
     """Writes items and reads results in the caller's thread. weir's backpressure bounds how far the items run ahead."""
 
-    def __init__(self, process: subprocess.Popen[bytes], items: Iterator[object]) -> None:
+    def __init__(
+        self, process: subprocess.Popen[bytes], items: Iterator[object], codec: _Codec, yields_errors: bool
+    ) -> None:
         assert process.stdin and process.stdout and process.stderr
         self._process = process
         self._stdin, self._stdout, self._stderr = process.stdin, process.stdout, process.stderr
-        self._items = items
+        self._items, self._codec, self._yields_errors = items, codec, yields_errors
         self._items_error: Exception | None = None  # is raised after the results of the earlier items
         self._sent = self._yielded = 0
         self._unwritten = memoryview(b"")
         self._partial_line = bytearray()
-        self._stderr_tail = b""
+        self._partial_message = b""
+        self._stderr_tail = ""
 
     def results(self) -> Iterator[object]:
         os.set_blocking(self._stdin.fileno(), False)
@@ -181,20 +284,29 @@ class _Exchange:
                     elif key.fileobj is self._stdout:
                         yield from self._parse_results(chunk)
                     else:
-                        sys.stderr.write(chunk.decode(errors="replace"))
-                        self._stderr_tail = (self._stderr_tail + chunk)[-8192:]
+                        self._relay_messages(chunk)
+        self._relay_messages(b"\n" if self._partial_message else b"")
         if self._process.wait() != 0:
-            message = self._stderr_tail.decode(errors="replace").strip()
-            raise WeirError(f"weir run exited with code {self._process.returncode}: {message}")
+            raise WeirError(f"weir run exited with code {self._process.returncode}: {self._stderr_tail.strip()}")
         yield from self._dropped_before(self._sent)
         if self._items_error:
             raise self._items_error
+
+    def _relay_messages(self, chunk: bytes) -> None:
+        *lines, self._partial_message = (self._partial_message + chunk).split(b"\n")
+        for line in lines:
+            message = _reword(line.decode(errors="replace")) + "\n"
+            if change := _WORKER_WARNING.search(message):
+                self._codec.warn_of_change(change[0])
+            elif not _NEEDLESS_NOTICE.match(message):
+                sys.stderr.write(message)
+                self._stderr_tail = (self._stderr_tail + message)[-8192:]
 
     def _write_item(self) -> bool:
         """Write what fits of the next item, and report whether more may follow."""
         if not self._unwritten:
             try:
-                line = f'{{"index":{self._sent},"item":{encode(next(self._items))}}}\n'
+                line = f'{{"index":{self._sent},"item":{self._codec.encode_item(next(self._items))}}}\n'
             except StopIteration:
                 return False
             except Exception as error:
@@ -219,10 +331,14 @@ class _Exchange:
             if index < self._yielded:
                 raise WeirError(f"item {index} has several results: return a list instead of an iterator")
             yield from self._dropped_before(index)
-            if "error" in document:
-                raise WeirError(f"item {index} failed: {document['error']}")
             self._yielded += 1
-            yield document.get("result")
+            if "error" not in document:
+                yield self._codec.decode_result(document.get("result"))
+                continue
+            error = WeirError(f"item {index} failed: {_reword(document['error'])}")
+            if not self._yields_errors:
+                raise error
+            yield error
 
     def _dropped_before(self, index: int) -> Iterator[None]:
         """Yield None for each earlier item whose function has returned DROP."""

@@ -5,25 +5,35 @@ from __future__ import annotations
 import fcntl
 import hashlib
 import inspect
-import io
 import os
+import pickle
 import re
 import sys
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
-from typing import Any, NamedTuple, Union
+from typing import NamedTuple, Union
 
+from ._map_pickle import StablePickler
+from ._map_values import PICKLE_PROTOCOL
 from .errors import WeirError
 
 PathText = Union[str, "os.PathLike[str]"]
 
-# The form of the random ID that cloudpickle gives each class which it pickles by value.
-_CLASS_ID = re.compile("[0-9a-f]{32}")
+# The name of a pickled function ends in this many hex digits.
+DIGEST_LENGTH = 32
 # The module that holds a pickled function. weir treats it as the role's code, and ships it like any other.
 _PICKLE_MODULE = """import pickle, sys
 if sys.version_info[:2] != {version}:
     raise ImportError("the function was pickled, and so needs Python {version[0]}.{version[1]} on each node")
-function = pickle.loads({data!r})
+"""
+_LOAD_PICKLE = """function = pickle.loads({data!r})
+"""
+_LOAD_PICKLE_WITH_SETS = """import io
+class Unpickler(pickle.Unpickler):
+    sets = {{}}
+    def persistent_load(self, pid):
+        return self.sets.setdefault(id(pid), (pid, pid[0](pid[1])))[1]
+function = Unpickler(io.BytesIO({data!r})).load()
 """
 
 
@@ -59,7 +69,13 @@ class Source(NamedTuple):
                 return
 
 
-def locate(function: Callable[..., object], project_dir: str | None, is_remote: bool, takes_batches: bool) -> Source:
+def locate(
+    function: Callable[..., object],
+    project_dir: str | None,
+    is_remote: bool,
+    takes_batches: bool,
+    pickler: FunctionPickler,
+) -> Source:
     """Return the source of a function, which runs in project_dir or else in the current directory."""
     if not callable(function):
         raise TypeError(f"map needs a function or a class, not {type(function).__name__}")
@@ -70,7 +86,7 @@ def locate(function: Callable[..., object], project_dir: str | None, is_remote: 
     name = getattr(function, "__qualname__", type(function).__name__)
     path = getattr(module, "__file__", None) or ""
     if module is None or getattr(module, name, None) is not function or not os.path.isfile(path):
-        return _pickled(function, directory, name)
+        return pickler.source_of(function, directory, name)
 
     path = os.path.join(os.path.realpath(os.path.dirname(path)), os.path.basename(path))
     stem = os.path.splitext(os.path.basename(path))[0]
@@ -83,7 +99,7 @@ def locate(function: Callable[..., object], project_dir: str | None, is_remote: 
     if module.__spec__ and (is_installed or root in (directory, os.path.join(directory, "src")) or path[-3:] != ".py"):
         return Source(directory, f"{module_name}:{name}", file_name)
     if not path.endswith(".py"):  # Python cannot import a script without that suffix.
-        return _pickled(function, directory, name)
+        return pickler.source_of(function, directory, name)
     if is_remote and not project_dir and not _is_below(path, directory):  # weir ships only what is below.
         directory = root
     return Source(
@@ -91,30 +107,45 @@ def locate(function: Callable[..., object], project_dir: str | None, is_remote: 
     )
 
 
-def _pickled(function: Callable[..., object], directory: str, name: str) -> Source:
-    try:
+class FunctionPickler:
+    """Pickles a function that cannot be imported, and with pickles_items also the items, whose classes it may share."""
+
+    def __init__(self, data_dir: str | None, pickles_items: bool) -> None:
+        self._data_dir, self._pickles_items = data_dir, pickles_items
+        self._by_value: StablePickler | None = None
+
+    def _cloudpickler(self, sorts_sets: bool = True) -> StablePickler:
         import cloudpickle
-    except ImportError:
-        raise WeirError(f"{name} cannot be imported from a file: install cloudpickle, or move it to a module") from None
-    class_ids: dict[str, str] = {}
 
-    def number_class(argument: object) -> object:
-        is_random_id = isinstance(argument, str) and _CLASS_ID.fullmatch(argument)
-        return class_ids.setdefault(str(argument), f"class-{len(class_ids)}") if is_random_id else argument
+        return StablePickler(cloudpickle.Pickler, None, self._pickles_items, sorts_sets)
 
-    class StablePickler(cloudpickle.Pickler):  # type: ignore[misc]
-        """Numbers the classes to which cloudpickle gives random IDs, so that the same code has the same pickle."""
+    def for_items(self, is_script: bool) -> StablePickler:
+        """Return the pickler of the items. Unless the workers import the script, its classes must travel by value."""
+        with suppress(ImportError):
+            if not is_script:
+                return self._by_value or self._cloudpickler()
+        return StablePickler(pickle.Pickler, PICKLE_PROTOCOL, names_classes=True)
 
-        def reducer_override(self, value: object) -> Any:
-            reduced = super().reducer_override(value)
-            if isinstance(value, type) and isinstance(reduced, tuple):
-                return (reduced[0], tuple(map(number_class, reduced[1])), *reduced[2:])
-            return reduced
+    def source_of(self, function: Callable[..., object], directory: str, name: str) -> Source:
+        """Return the module that holds the function."""
+        try:
+            self._by_value = self._cloudpickler()
+        except ImportError:
+            problem = f"{name} cannot be imported from a file: install cloudpickle, or move it to a module"
+            raise WeirError(problem) from None
+        data = self._by_value.dumps(function)
+        if not self._by_value.has_sorted_sets:
+            return _module_source(_LOAD_PICKLE, data, directory, name)
+        if self._data_dir:  # Release 0.10.0 did not sort, and has stored results that count wherever the order repeats.
+            unsorted = _module_source(_LOAD_PICKLE, self._cloudpickler(False).dumps(function), directory, name)
+            if os.path.isdir(os.path.join(self._data_dir, unsorted.name)):
+                return unsorted
+        return _module_source(_LOAD_PICKLE_WITH_SETS, data, directory, name)
 
-    data = io.BytesIO()
-    StablePickler(data).dump(function)
-    text = _PICKLE_MODULE.format(version=sys.version_info[:2], data=data.getvalue())
-    digest = hashlib.sha256(text.encode()).hexdigest()[:32]
+
+def _module_source(loader: str, data: bytes, directory: str, name: str) -> Source:
+    text = (_PICKLE_MODULE + loader).format(version=sys.version_info[:2], data=data)
+    digest = hashlib.sha256(text.encode()).hexdigest()[:DIGEST_LENGTH]
     return Source(directory, f".weir-map-{digest}.py:function", f"{_to_file_name(name)}-{digest}", text)
 
 

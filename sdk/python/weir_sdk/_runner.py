@@ -76,6 +76,10 @@ async def _serve(channel: Channel, shutdown: Shutdown, settings: Settings) -> No
     channel.report("ready")
 
     caller = (FileCaller if settings["output_files"] else Caller)(target, channel, settings)
+    if os.environ.get("WEIR_PIPELINE", "").startswith("weir-sdk-map"):
+        from ._map_calls import make_caller
+
+        caller = make_caller(target, channel, settings)
     if table_settings:
         from ._table_calls import SliceServer
 

@@ -1,0 +1,91 @@
+"""Pickles a function or an item so that equal ones have the same bytes in each process, as stored results require."""
+
+from __future__ import annotations
+
+import io
+import pickle
+import re
+from typing import Any
+
+# The form of the random ID that cloudpickle gives each class which it pickles by value.
+_CLASS_ID = re.compile("[0-9a-f]{32}")
+
+
+class _SetContainsItself(Exception):
+    """A set cannot be sorted, since one of its elements leads back to it."""
+
+
+class StablePickler:
+    """Pickles with base, which is the Pickler of pickle or of cloudpickle.
+
+    A set becomes the persistent ID (type, sorted elements), since its own order differs between processes.
+    Classes that are pickled by value get a number instead of a random ID. With names_classes they get their name,
+    so that several pickles agree.
+    """
+
+    def __init__(self, base: Any, protocol: int | None, names_classes: bool, sorts_sets: bool = True) -> None:
+        self.has_sorted_sets = False
+        self._protocol, self._names_classes = protocol, names_classes
+        self._open_sets: set[int] = set()  # the ids of those that are being sorted
+        self._ids_by_name: dict[str, list[str]] = {}
+        owner = self
+
+        class Pickler(base):  # type: ignore[misc]
+            class_ids: dict[str, str]
+            sets: dict[int, tuple[object, object]]  # by id, each set and its persistent ID
+
+            def reducer_override(self, value: object) -> Any:
+                reduced = NotImplemented if base is pickle.Pickler else super().reducer_override(value)
+                if isinstance(value, type) and isinstance(reduced, tuple):
+                    arguments = tuple(owner._replace_class_id(each, value, self.class_ids) for each in reduced[1])
+                    return (reduced[0], arguments, *reduced[2:])
+                return reduced
+
+            def persistent_id(self, value: Any) -> object:
+                if not sorts_sets or type(value) not in (set, frozenset) or len(value) < 2:
+                    return None
+                if id(value) not in self.sets:
+                    self.sets[id(value)] = (value, owner._sort(value))
+                return self.sets[id(value)][1]
+
+        self._pickler_class = Pickler
+
+    def dumps(self, value: object) -> bytes:
+        """Return the pickle of value."""
+        data = io.BytesIO()
+        pickler = self._pickler_class(data, self._protocol)
+        pickler.class_ids, pickler.sets = {}, {}
+        pickler.dump(value)
+        return data.getvalue()
+
+    def _replace_class_id(self, argument: object, cls: type, ids: dict[str, str]) -> object:
+        if not isinstance(argument, str) or not _CLASS_ID.fullmatch(argument):
+            return argument
+        name = f"{cls.__module__}.{cls.__qualname__}"
+        if self._names_classes:  # Classes of one name, as from a factory, must stay apart.
+            return ids.setdefault(argument, f"{name}-{self._namesakes(name, argument)}")
+        return ids.setdefault(argument, f"class-{len(ids)}")
+
+    def _namesakes(self, name: str, class_id: str) -> int:
+        """Return how many other classes of that name were pickled before this one."""
+        known = self._ids_by_name.setdefault(name, [])
+        if class_id not in known:
+            known.append(class_id)
+        return known.index(class_id)
+
+    def _sort(self, elements: Any) -> object:
+        """Return the persistent ID of a set, or None if it must be pickled as it is."""
+        if id(elements) in self._open_sets:
+            raise _SetContainsItself
+        is_outermost = not self._open_sets
+        self._open_sets.add(id(elements))
+        try:
+            ordered = sorted(elements, key=None if set(map(type, elements)) in ({str}, {int}) else self.dumps)
+        except _SetContainsItself:
+            if is_outermost:
+                return None
+            raise
+        finally:
+            self._open_sets.remove(id(elements))
+        self.has_sorted_sets = True
+        return (type(elements), ordered)
