@@ -29,11 +29,13 @@ type layout struct {
 	// Needs names what the default interpreters may lack. The layout runs only if WEIR_TEST_LAYOUTS contains that word,
 	// as .ci/sdk-layouts arranges.
 	Needs string
+	// Project, if set, makes the files a project, whose packages are installed. Import and Shipped then do not apply.
+	Project *projectLayout
 }
 
 // TestLayouts shows that a function gives the same result under a plain import and under weir, locally and shipped.
 func TestLayouts(t *testing.T) {
-	archives, _ := filepath.Glob("testdata/layouts/*.txtar")
+	archives, _ := filepath.Glob("testdata/layouts/??_*.txtar") // py_ and js_
 	for _, path := range archives {
 		t.Run(strings.TrimSuffix(filepath.Base(path), ".txtar"), func(t *testing.T) {
 			t.Parallel()
@@ -104,11 +106,11 @@ func callPlainly(t *testing.T, f *pipefile.File, importStatement string) string 
 }
 
 // callThroughRunner returns the body of the runner's response, or else all that it has printed.
-func callThroughRunner(t *testing.T, f *pipefile.File) string {
+func callThroughRunner(t *testing.T, f *pipefile.File, variables ...string) string {
 	language, interpreter := interpreterOf(t, f)
 	r := f.Roles["m"]
 	argv, env := language.Command(interpreter, function.Settings{File: r.Exec[0], Name: r.Function.Name, RecordMax: 1024})
-	stdout := output(t, f.Dir, argv, `{"id":1,"attempt":1,"body":"1"}`+"\n", env...)
+	stdout := output(t, f.Dir, argv, `{"id":1,"attempt":1,"body":"1"}`+"\n", append(env, variables...)...)
 	for line := range strings.Lines(stdout) {
 		var response struct{ Body string }
 		if json.Unmarshal([]byte(line), &response) == nil && response.Body != "" {
@@ -139,12 +141,17 @@ func shipRole(t *testing.T, f *pipefile.File) *pipefile.File {
 }
 
 func unpackBundle(t *testing.T, project string, patterns []string) string {
-	var upload bytes.Buffer
 	bundle, err := ship.Pack(project, patterns)
-	if err == nil {
-		_, err = bundle.WriteUpload(&upload, nil)
-	}
 	if err != nil {
+		t.Fatal(err)
+	}
+	return unpack(t, bundle)
+}
+
+// unpack returns the working copy that a node makes of a bundle.
+func unpack(t *testing.T, bundle *ship.Bundle) string {
+	var upload bytes.Buffer
+	if _, err := bundle.WriteUpload(&upload, nil); err != nil {
 		t.Fatal(err)
 	}
 	store := ship.New(ship.Config{Dir: filepath.Join(t.TempDir(), "cache")})

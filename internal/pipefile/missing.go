@@ -21,7 +21,7 @@ import (
 var (
 	missingPythonModulePattern = regexp.MustCompile(`No module named '([\w.]+)'|cannot import name '(\w+)' from '([\w.]+)'`)
 	missingNodeModulePattern   = regexp.MustCompile(`Cannot find (?:module|package) '([^']+)'`)
-	missingFilePattern         = regexp.MustCompile(`(?i)no such file or directory(?:, \w+|:) '([^']+)'|([^\s:']+)'?: (?:No such file|not found)`)
+	missingFilePattern         = regexp.MustCompile(`[Nn]o such file or directory(?:, \w+|:) '([^']+)'|([^\s:']+)'?: (?:No such file|not found)`)
 	// workingCopyPattern matches the root of a node's working copy, at the start of a path.
 	workingCopyPattern = regexp.MustCompile(`^/.*/work/[A-Z2-7]{26}/`)
 	wordPattern        = regexp.MustCompile(`\w+`)

@@ -25,7 +25,7 @@ type otherTool struct {
 // otherTools has the lines that docs/reference/project.md lists.
 var otherTools = []otherTool{
 	{"poetry.lock", "", true, inVirtualenv + "poetry install --only main"},
-	{"pdm.lock", "", true, inVirtualenv + "pdm sync --prod"},
+	{"pdm.lock", "", true, inVirtualenv + `"pdm[locked]" sync --prod`},
 	{"Pipfile.lock", "", true, inVirtualenv + "pipenv sync"},
 	{"pnpm-lock.yaml", "", false, "npx --yes pnpm@10 install --frozen-lockfile"},
 	{"yarn.lock", "\n__metadata:", false, "YARN_NODE_LINKER=node-modules npx --yes @yarnpkg/cli-dist@4 install --immutable"},

@@ -30,6 +30,8 @@ func TestOutputsFollowEdits(t *testing.T) {
 		builds            int
 	}{
 		"workspace":        {"mkdir node_modules; ln -s ../shop node_modules", "cat node_modules/shop/code", "old new", 1},
+		"a tool's cache":   {"mkdir node_modules; cp shop/code node_modules; touch shop/a", "cat node_modules/code; mkdir node_modules/.cache; touch -t 200001010000 node_modules", "old new", 2},
+		"npm ci":           {"mkdir node_modules; echo x >node_modules/x", "cat node_modules/x; echo y >node_modules/x; rm -r node_modules/* node_modules", "x x", 1},
 		"nested packages":  {"mkdir shop/node_modules; echo x >shop/node_modules/x", "cat shop/node_modules/x", "x x", 1},
 		"generated file":   {"cp shop/code shop/a.so", "cat shop/a.so", "old new", 2},
 		"obsolete file":    {"touch shop/$(cat shop/code)", "ls shop", "code old code new", 2},

@@ -8,51 +8,63 @@ import { fileURLToPath, pathToFileURL } from "node:url";
 const view = dirname(fileURLToPath(import.meta.url));
 const folder = realpathSync(process.env.WEIR_PROJECT ?? view);
 
-/** Returns the place of a path in the view, or undefined for one outside the project. */
+/**
+ * Returns the place of a path in the view, or undefined for one outside the project.
+ * @param {string | undefined} path
+ */
 function inView(path) {
   return path?.startsWith(`${folder}/`) && !path.startsWith(`${view}/`) ? view + path.slice(folder.length) : undefined;
 }
 
-/** Returns the URL from which the imports of a module are resolved first. */
-function parentInView({ parentURL }) {
+/**
+ * Returns the URL from which the imports of a module are resolved first.
+ * @param {string | undefined} parentURL
+ */
+function parentInView(parentURL) {
   const path = parentURL?.startsWith("file:") && inView(fileURLToPath(parentURL));
   return path ? pathToFileURL(path).href : parentURL;
 }
 
 // Each hook repeats a failed resolution without the view, so that the error names the user's own file.
 
-/** The hook for ES modules before Node.js 22.15, which runs in a thread of its own. */
+/**
+ * The hook for ES modules before Node.js 22.15, which runs in a thread of its own.
+ * @type {import("node:module").ResolveHook}
+ */
 export async function resolve(specifier, context, next) {
   const { parentURL } = context;
   try {
-    return await next(specifier, { ...context, parentURL: parentInView(context) });
+    return await next(specifier, { ...context, parentURL: parentInView(parentURL) });
   } catch {
     return next(specifier, { ...context, parentURL });
   }
 }
 
+/** @type {import("node:module").ResolveHookSync} */
 function resolveSync(specifier, context, next) {
   const { parentURL } = context;
   try {
-    return next(specifier, { ...context, parentURL: parentInView(context) });
+    return next(specifier, { ...context, parentURL: parentInView(parentURL) });
   } catch {
     return next(specifier, { ...context, parentURL });
   }
 }
 
 function hookRequire() {
-  const resolveFilename = Module._resolveFilename;
-  Module._resolveFilename = function (request, parent, isMain, options) {
+  const resolveFilename = Reflect.get(Module, "_resolveFilename");
+  /** @type {(request: string, parent?: Module, isMain?: boolean, options?: { paths?: string[] }) => string} */
+  const resolveInView = (request, parent, isMain, options) => {
     const file = inView(parent?.filename);
     try {
       if (file && !options?.paths) {
-        return resolveFilename.call(this, request, parent, isMain, { ...options, paths: [dirname(file)] });
+        return resolveFilename.call(Module, request, parent, isMain, { ...options, paths: [dirname(file)] });
       }
     } catch {
       // The next call reports the error.
     }
-    return resolveFilename.call(this, request, parent, isMain, options);
+    return resolveFilename.call(Module, request, parent, isMain, options);
   };
+  Reflect.set(Module, "_resolveFilename", resolveInView);
 }
 
 if (!import.meta.url.endsWith("?thread")) {
