@@ -73,6 +73,18 @@ func OpenExternalState(p *plan.Plan, env Env, nodeIDs func(role string) []string
 	return state, nil
 }
 
+// A NoInputError reports that a tap finds no input at all.
+type NoInputError struct {
+	Role string
+	Err  error
+}
+
+func (e *NoInputError) Error() string {
+	return fmt.Sprintf("role %s has no input, so --from-start changed nothing: %v", e.Role, e.Err)
+}
+
+func (e *NoInputError) Unwrap() error { return e.Err }
+
 // CheckInputsExist returns an error if a run that starts over would fail because a tap has no input at all.
 func CheckInputsExist(p *plan.Plan) error {
 	for _, name := range p.Roles() {
@@ -80,7 +92,7 @@ func CheckInputsExist(p *plan.Plan) error {
 			return err
 		}
 		if err := checkInputExists(kinds.TapTraits(p.File().Roles[name].Tap)); err != nil {
-			return exitcode.Errorf(exitcode.Failed, "role %s has no input, so --from-start changed nothing: %w", name, err)
+			return exitcode.Wrap(exitcode.Failed, &NoInputError{name, err})
 		}
 	}
 	return nil

@@ -17,7 +17,7 @@ import (
 
 // FileOutputs returns the output of a file sink on each of the given nodes, or its only one.
 func FileOutputs(p *plan.Plan, sink string, nodes []string) []write.Output {
-	return kinds.FileOutputs(p.File().Roles[sink].Sink, p.File().Pipeline.Name, nodes)
+	return kinds.FileOutputs(p.File().Roles[sink].Sink, p.File().Pipeline.Name, p.File().Dir, nodes)
 }
 
 // SettleHeldOutput gives the hidden Parquet files of a held sink their final names, or deletes them. The run must have had no data

@@ -45,7 +45,7 @@ var SinkKind = connector.Sink[string]{
 		}
 		if env.IsStaged {
 			env.PublishedName = env.ExpandNode(path)
-			path = write.Output{Template: env.PublishedName, Options: env.SinkOptions}.StagedTemplate()
+			path = write.Output{Template: env.PublishedName, Options: env.SinkOptions, PipelineDir: env.Dir}.StagedTemplate()
 		}
 		// A sink that chooses a file for each line, or encodes lines as CSV or Parquet, cannot copy blocks unchanged. It is
 		// called a partitioned sink, and NewPartitionedConfig returns its configuration.
@@ -61,12 +61,13 @@ var SinkKind = connector.Sink[string]{
 }
 
 // Outputs returns the output of a file sink on each node, or its only one. nodes has the values that {node} may have had.
-func Outputs(template string, o connector.SinkOptions, pipeline string, nodes []string) (outputs []write.Output) {
+func Outputs(template string, o connector.SinkOptions, pipeline, dir string, nodes []string) (outputs []write.Output) {
 	if !strings.Contains(template, "{node}") {
 		nodes = []string{""}
 	}
 	for _, node := range nodes {
-		outputs = append(outputs, write.Output{Template: strings.ReplaceAll(template, "{node}", node), Options: o, Pipeline: pipeline})
+		name := strings.ReplaceAll(template, "{node}", node)
+		outputs = append(outputs, write.Output{Template: name, Options: o, Pipeline: pipeline, PipelineDir: dir})
 	}
 	return outputs
 }

@@ -40,15 +40,15 @@ func SinkUpdate(s *Sink) connector.UpdateBehavior {
 	}
 }
 
-// FileOutputs returns the output of a file sink on each of the given nodes, or its only one.
-func FileOutputs(s *Sink, pipeline string, nodes []string) []write.Output {
-	return file.Outputs(s.File, s.options(), pipeline, nodes)
+// FileOutputs returns the output of a file sink on each of the given nodes, or its only one. dir is that of the pipeline file.
+func FileOutputs(s *Sink, pipeline, dir string, nodes []string) []write.Output {
+	return file.Outputs(s.File, s.options(), pipeline, dir, nodes)
 }
 
 // InspectWrittenFiles describes the files that a file sink has written on the given nodes, or with isStaged, those that it has
 // not published yet. It modifies nothing.
-func InspectWrittenFiles(s *Sink, pipeline string, nodes []string, isStaged bool) (connector.WrittenFiles, error) {
-	return file.InspectWritten(FileOutputs(s, pipeline, nodes), isStaged)
+func InspectWrittenFiles(s *Sink, pipeline, dir string, nodes []string, isStaged bool) (connector.WrittenFiles, error) {
+	return file.InspectWritten(FileOutputs(s, pipeline, dir, nodes), isStaged)
 }
 
 // TapDeleted returns the value of a tap's key "deleted", or "" for nil.

@@ -199,7 +199,7 @@ func (f Facts) lostInput() string {
 			continue
 		}
 		for _, tap := range tapsOf(p, name) {
-			if deleted := f.Inspections[tap].Changes.Deleted; len(deleted) > 0 && !keepsOwnOutputs(p, tap) {
+			if deleted := f.Inspections[tap].Changes.Deleted; len(deleted) > 0 && !(f.Update && keepsOwnOutputs(p, tap)) {
 				return "the deleted input " + formatSorted(deleted)
 			}
 		}

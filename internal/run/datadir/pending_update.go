@@ -55,6 +55,7 @@ func (d *Dir) PendingUpdate() (u PendingUpdate, _ error) {
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return u, exitcode.Errorf(exitcode.Disk, "--data-dir: read %s: %w: delete it, and repeat the update", path, err)
 	}
+	d.followMove(u.Rebuild)
 	return u, nil
 }
 

@@ -49,6 +49,9 @@ func (d *Dir) resultFacts(facts rerun.Facts, prev resumeState, paths []string) (
 	if err != nil {
 		return nil, err
 	}
+	if pending.Rebuild != nil && pending.Rebuild.HasAllFailed && len(facts.Directory.ReplayedRoles) == 0 {
+		r.Failure = cmp.Or(r.Failure, "every line of the last update has failed")
+	}
 	r.FindUncounted()
 	stored, hasProgress, progressErr := d.loadProgress(cmp.Or(facts.Old.Pipeline, facts.New.Pipeline))
 	for _, c := range stored.Claims {
@@ -200,7 +203,8 @@ func (d *Dir) writtenFiles(role string) (connector.WrittenFiles, error) {
 		return connector.WrittenFiles{}, err
 	}
 	isStaged := slices.Contains(d.StagedSinks(pending.Rebuild), role)
-	return kinds.InspectWrittenFiles(d.plan.File().Roles[role].Sink, d.plan.File().Pipeline.Name, configkey.SortedUnique(nodes), isStaged)
+	f := d.plan.File()
+	return kinds.InspectWrittenFiles(f.Roles[role].Sink, f.Pipeline.Name, f.Dir, configkey.SortedUnique(nodes), isStaged)
 }
 
 // A ResultReport is what EndResults has to tell the user.

@@ -38,14 +38,37 @@ const (
 
 // A Rebuild is an update that has started over, and has not published its output yet.
 type Rebuild struct {
-	// Staged has the names of the file sinks' outputs that are built in hidden directories, relative to the pipeline file if they
-	// are below it. KeepsCopies has those among them whose published files must be kept.
+	// Folder is the directory of the pipeline file when the Rebuild was stored.
+	Folder string `json:"folder,omitempty"`
+	// Staged has the name templates of the file sinks that write to hidden directories. KeepsCopies has those among them whose published files must be kept.
 	Staged      []string `json:"staged,omitempty"`
 	KeepsCopies []string `json:"keeps_copies,omitempty"`
 	// Nodes has the nodes that have written each of the published outputs, since a reset deletes their directories.
 	Nodes map[string][]string `json:"nodes,omitempty"`
 	// Pipeline is the name under which the pipeline has written the published output.
 	Pipeline string `json:"pipeline,omitempty"`
+	// HasAllFailed is set once every line has become a dead letter. Later input alone must not replace the published output.
+	HasAllFailed bool `json:"has_all_failed,omitempty"`
+}
+
+// followMove renames the outputs in r that have moved together with the pipeline file.
+func (d *Dir) followMove(r *Rebuild) {
+	folder := d.plan.File().Dir
+	if r == nil || r.Folder == folder {
+		return
+	}
+	for i, old := range r.Staged {
+		rel, _ := filepath.Rel(r.Folder, old) // Both paths are absolute.
+		moved := filepath.Join(folder, rel)
+		if !slices.ContainsFunc(d.plan.Roles(), func(name string) bool { return d.OutputName(name) == moved }) {
+			continue
+		}
+		if k := slices.Index(r.KeepsCopies, old); k >= 0 {
+			r.KeepsCopies[k] = moved
+		}
+		r.Staged[i], r.Nodes[moved] = moved, r.Nodes[old]
+	}
+	r.Folder = folder
 }
 
 // publishedProgress is the progress of the last run before a Rebuild.
@@ -55,9 +78,7 @@ type publishedProgress struct {
 }
 
 // OutputName returns how a Rebuild names the output of a file sink.
-func (d *Dir) OutputName(sink string) string {
-	return relativeToFolder(d.plan.File().Dir, d.plan.Traits(sink).Sink.File)
-}
+func (d *Dir) OutputName(sink string) string { return filepath.Clean(d.plan.Traits(sink).Sink.File) }
 
 // StagedSinks returns the sinks of the plan whose output r builds in a hidden directory. r may be nil.
 func (d *Dir) StagedSinks(r *Rebuild) []string {
@@ -71,6 +92,13 @@ func (d *Dir) StagedSinks(r *Rebuild) []string {
 func (d *Dir) HasProgress() bool {
 	prev, err := d.loadResumeState()
 	return err != nil || len(prev.Used) > 0
+}
+
+// hasFinishedWell reports whether the last run has read all input, and has results for it. The read histories then tell which
+// input a further start over would lack.
+func (d *Dir) hasFinishedWell() bool {
+	prev, err := d.loadResumeState()
+	return err == nil && len(prev.Used) > 0 && !prev.Open && !prev.AllFailed && !d.ResetPending()
 }
 
 // SavePublishedProgress copies what the taps have read, before a reset deletes it.

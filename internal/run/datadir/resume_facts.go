@@ -4,6 +4,7 @@ package datadir
 
 import (
 	"cmp"
+	"errors"
 	"fmt"
 	"maps"
 	"os"
@@ -38,7 +39,7 @@ func (d *Dir) Decide(request rerun.Request, responses rerun.StoredResponses, rep
 	if err != nil && !request.FromStart {
 		return rerun.Verdict{}, err
 	}
-	if rejection := rerun.CheckPublishedInput(d.plan, published); rejection != "" && !request.FromStart {
+	if rejection := rerun.CheckPublishedInput(d.plan, published); rejection != "" && !request.FromStart && !d.hasFinishedWell() {
 		return rerun.Verdict{Action: rerun.Reject, Refusal: rejection}, nil
 	}
 	if d.ResetPending() { // The run that began the reset has passed the checks.
@@ -89,7 +90,14 @@ func (d *Dir) Decide(request rerun.Request, responses rerun.StoredResponses, rep
 	}
 	if request.Update && verdict.Action == rerun.StartOver {
 		facts.New = rerun.FingerprintOf(d.plan) // without the framing of the earlier runs
-		verdict.Basis, err = facts.New, cmp.Or(d.addListedModules(facts), assemble.CheckInputsExist(d.plan))
+		verdict.Basis, err = facts.New, d.addListedModules(facts)
+		if missing, isMissing := errors.AsType[*assemble.NoInputError](assemble.CheckInputsExist(d.plan)); isMissing {
+			return rerun.Verdict{Action: rerun.Reject, Refusal: fmt.Sprintf("it would start over, but role %s has no input (%v): "+
+				"update again once it has some", missing.Role, missing.Err)}, nil
+		}
+		for _, name := range d.plan.Roles() {
+			err = cmp.Or(err, d.plan.File().CheckVariables(name))
+		}
 	}
 	return verdict, err
 }

@@ -49,7 +49,7 @@ func (s *Session) planRebuild(verdict rerun.Verdict, previous *datadir.Rebuild) 
 	case s.Limit > 0 || s.Plan.Endless():
 		return nil
 	}
-	r := &datadir.Rebuild{Pipeline: s.Dir.PreviousPipelineName(), Nodes: make(map[string][]string)}
+	r := &datadir.Rebuild{Folder: s.Plan.File().Dir, Pipeline: s.Dir.PreviousPipelineName(), Nodes: make(map[string][]string)}
 	if previous != nil {
 		r.Pipeline, r.KeepsCopies = previous.Pipeline, previous.KeepsCopies
 	}
@@ -167,10 +167,18 @@ func (s *Session) settleHeldOutputs(hasSucceeded bool) error {
 func (s *Session) endRebuild(isGood bool) error {
 	switch {
 	case s.pending.Rebuild == nil:
-	case isGood:
+		return nil
+	case isGood && (!s.pending.Rebuild.HasAllFailed || s.replay.hasWork()):
 		return s.publish()
 	case len(s.heldSinks) > 0:
 		s.Verb.Notify("the files of the last good run are unchanged, since the update has not finished")
+	}
+	if s.outcome.Complete && s.outcome.AllFailed {
+		s.pending.Rebuild.HasAllFailed = true
+		return s.Dir.SavePendingUpdate(s.pending)
+	}
+	if isGood {
+		return exitcode.Errorf(exitcode.Data, "the new output is not published, because every line of its update has failed: add --update")
 	}
 	return nil
 }

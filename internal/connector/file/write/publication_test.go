@@ -36,7 +36,7 @@ func TestPublicationSurvivesACrashAfterEachStep(t *testing.T) {
 	} {
 		for done, steps := 0, 0; done <= steps; done++ {
 			dir := t.TempDir()
-			output := Output{Template: dir + "/{json:k}/x.txt", Options: connector.SinkOptions{}, Pipeline: "p"}
+			output := Output{Template: dir + "/{json:k}/x.txt", Options: connector.SinkOptions{}, Pipeline: "p", PipelineDir: filepath.Dir(dir)}
 			l := output.layout()
 			check := func(err error) {
 				t.Helper()
@@ -54,6 +54,9 @@ func TestPublicationSurvivesACrashAfterEachStep(t *testing.T) {
 			list := newWrittenFileList(osDisk{}, dir, l.series.Name, sinkRemovalInfo{})
 			check(list.save(map[string]fileOwnership{"a/x.txt": {0, "p"}, "b/x.txt": {0, "p"}}))
 			check(output.PrepareStaging())
+			if l = output.layout(); strings.HasPrefix(l.stagingDir, dir+"/") {
+				t.Fatalf("a reader of %s/** would enter %s", dir, l.stagingDir)
+			}
 			put(l.stagingDir, "b", "new")
 			put(l.stagingDir, "c", "new")
 			p, err := output.PlanPublication(keepsCopies)

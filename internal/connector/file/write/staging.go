@@ -2,7 +2,7 @@ package write
 
 // An update that starts over must not harm the output of the last good run, so it builds the new output beside the old:
 //
-//  1. PrepareStaging creates a hidden directory next to the sink's files.
+//  1. PrepareStaging creates a hidden directory next to the directory of the sink's files, or else in it.
 //  2. The unchanged sink writes there, under StagedTemplate, in as many runs as it takes.
 //  3. PlanPublication lists the renames and removals that replace the old files and their journal by the new ones.
 //  4. The caller stores that Publication, and applies it. After a crash, it applies it again.
@@ -40,13 +40,18 @@ type Output struct {
 	Options  connector.SinkOptions
 	// Pipeline is the name of the pipeline, and PreviousPipeline the one under which it has written the files.
 	Pipeline, PreviousPipeline string
+	PipelineDir                string // the directory of the pipeline file
 }
 
 // outputLayout says where the files of an Output are.
 type outputLayout struct {
-	dir, stagingDir string
-	series          fileseries.Series // the template, relative to either directory
-	hasFixedName    bool
+	dir          string
+	series       fileseries.Series // the template, relative to dir or stagingDir
+	hasFixedName bool
+	// hiddenDir is the hidden directory, which is or contains stagingDir.
+	hiddenDir, stagingDir string
+	// siblingDir is the preferred hiddenDir, and siblingStagingDir the stagingDir in it. Both are "" if there is none.
+	siblingDir, siblingStagingDir string
 }
 
 func (o Output) isPartitioned() bool { return o.Options.ProcessesEachLine(o.Template) }
@@ -62,7 +67,23 @@ func (o Output) layout() (l outputLayout) {
 	} else {
 		l.dir, l.series = full.Split()
 	}
-	l.stagingDir = filepath.Join(l.dir, fmt.Sprintf(".weir.%016x.next", xxh3.HashString(l.series.Name)))
+	hiddenName := func(template string) string { return fmt.Sprintf(".weir.%016x.next", xxh3.HashString(template)) }
+	l.hiddenDir = filepath.Join(l.dir, hiddenName(l.series.Name))
+	l.stagingDir = l.hiddenDir
+	// Some readers, such as DuckDB with out/**/*.parquet, enter hidden directories. So prefer a place outside the table's root,
+	// which is above its key=value directories, unless that would leave the pipeline's directory.
+	root := l.dir
+	for strings.Contains(filepath.Base(root), "=") {
+		root = filepath.Dir(root)
+	}
+	if fromRoot, err := filepath.Rel(root, o.PipelineDir); err != nil || filepath.IsLocal(fromRoot) {
+		return l
+	}
+	fromParent, _ := filepath.Rel(filepath.Dir(root), l.dir) // Both paths are absolute.
+	l.siblingDir = filepath.Join(filepath.Dir(root), hiddenName(filepath.Join(fromParent, l.series.Name)))
+	if l.siblingStagingDir = filepath.Join(l.siblingDir, fromParent); isDirectory(l.siblingDir) {
+		l.hiddenDir, l.stagingDir = l.siblingDir, l.siblingStagingDir
+	}
 	return l
 }
 
@@ -120,23 +141,33 @@ func (o Output) Lock() (io.Closer, error) {
 }
 
 // DiscardStaging removes what an update has built and not published.
-func (o Output) DiscardStaging() error { return os.RemoveAll(o.layout().stagingDir) }
+func (o Output) DiscardStaging() error { return os.RemoveAll(o.layout().hiddenDir) }
 
 // IsStaged reports whether the hidden directory exists.
 func (o Output) IsStaged() bool { return isDirectory(o.layout().stagingDir) }
 
-// PrepareStaging creates the hidden directory, which must not exist. Only its owner can enter it, because the new files get the
+// PrepareStaging creates an empty hidden directory. Only its owner can enter it, because the new files get the
 // permissions of the old ones only when they are published.
 func (o Output) PrepareStaging() error {
-	l := o.layout()
-	if !o.isPartitioned() && !o.isRotating() { // Like the sink, fail if the directory is missing.
-		return cmp.Or(os.Mkdir(l.stagingDir, 0o700), atomicfile.SyncDir(l.dir))
-	}
-	if err := cmp.Or(osDisk{}.MkdirAll(l.dir), os.Mkdir(l.stagingDir, 0o700), atomicfile.SyncDir(l.dir)); err != nil {
+	if err := o.DiscardStaging(); err != nil { // A crash may have left it without stagingDir.
 		return err
 	}
-	if !l.series.Numbered() {
-		return nil
+	l := o.layout()
+	if o.isPartitioned() || o.isRotating() { // The sink of a single file fails if its directory is missing.
+		if err := (osDisk{}).MkdirAll(l.dir); err != nil {
+			return err
+		}
+	}
+	// Made among the files, the directory inherits their group and default ACL. It can leave only if files can be moved back.
+	if err := os.Mkdir(l.hiddenDir, 0o700); err != nil {
+		return err
+	}
+	if l.siblingDir != "" && os.Rename(l.hiddenDir, l.siblingDir) == nil {
+		l = o.layout()
+	}
+	err := cmp.Or(atomicfile.SyncDir(l.dir), atomicfile.SyncParent(l.hiddenDir), osDisk{}.MkdirAll(l.stagingDir))
+	if err != nil || l.hasFixedName || !l.series.Numbered() {
+		return err
 	}
 	// A link to each file of others makes the sink skip its number, as it would in place.
 	own, _, err := o.publishedFiles(l)
@@ -267,7 +298,7 @@ func (o Output) PlanPublication(keepsCopies bool) (p Publication, _ error) {
 	for _, name := range staged {
 		path := filepath.Join(l.dir, name)
 		if _, isOwn := own[name]; !isOwn && (osDisk{}).Exists(path) || isDirectory(path) {
-			return p, &stream.ConfigError{Err: fmt.Errorf("%s exists, and this pipeline has not written it: move it away, and run again", path)}
+			return p, &stream.ConfigError{Err: fmt.Errorf("%s exists, and this sink has not written it: move it away, and run again", path)}
 		}
 		if blocking := nonDirectoryParent(path, l.dir); blocking != "" {
 			return p, &stream.ConfigError{Err: fmt.Errorf("%s is not a directory, so it cannot hold %s: move it away, and run again", blocking, name)}
@@ -323,7 +354,7 @@ func (o Output) PlanPublication(keepsCopies bool) (p Publication, _ error) {
 	for _, name := range slices.Concat(staged, records) {
 		p.Steps = append(p.Steps, Step{From: filepath.Join(l.stagingDir, name), To: filepath.Join(l.dir, name)})
 	}
-	p.Steps, p.StagingDirs = append(p.Steps, removals...), []string{l.stagingDir}
+	p.Steps, p.StagingDirs = append(p.Steps, removals...), []string{l.hiddenDir}
 	return p, atomicfile.SyncDir(l.stagingDir)
 }
 
