@@ -38,6 +38,10 @@ import (
 	"weir/stream"
 )
 
+// singleTextLinger is how long text waits if all of it belongs to one output. No other output would share the syncs, and waiting
+// longer for its acks stalls the tap of a large file.
+const singleTextLinger = 5 * time.Millisecond
+
 // inputManifest is the stored state of a perInputSink. Its JSON form may only gain fields.
 type inputManifest struct {
 	LogStartedAt int64                  // identifies the log to which Staged belongs
@@ -247,6 +251,8 @@ func (s *perInputSink) Buffered() (bytes int, due time.Time) {
 		bytes += output.bufferedBytes()
 		if len(s.dirty) == 1 && output.fillsRowGroup() {
 			due = s.firstWriteAt.Add(min(s.lastWrite.Sub(s.firstWriteAt)+maxLinger, defaultFlushInterval))
+		} else if len(s.dirty) == 1 && !output.isParquet() {
+			due = s.firstWriteAt.Add(singleTextLinger)
 		}
 	}
 	return bytes, due
