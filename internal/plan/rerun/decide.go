@@ -164,7 +164,8 @@ func (f Facts) decideResume() Verdict {
 		return Verdict{Action: Reject, Refusal: withCaveats(v.Refusal, f.StartOverCaveats())}
 	}
 	rejection, warnings := f.checkReplacedFiles()
-	if rejection = cmp.Or(rejection, f.checkChangedCalls(), f.checkResentTotals(), f.checkRestartedTaps()); rejection != "" {
+	rejection = cmp.Or(rejection, f.checkChangedCalls(), f.checkResentTotals(), f.checkRestartedTaps(), f.checkNewPerInputSinks())
+	if rejection != "" {
 		return Verdict{Action: Reject, Refusal: rejection}
 	}
 	v.Notes, v.suggestsStartOver = append(v.Notes, warnings...), f.IsPreview && len(edits.Notes)+len(warnings) > 0
