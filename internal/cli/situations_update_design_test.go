@@ -18,7 +18,8 @@ type updateDesign struct {
 	isOnCluster bool
 	deleted     string   // the tap's key
 	reducer     string   // a key of updateReducers
-	sinks       []string // keys of updateSinks
+	sinks       []string // keys of updateSinks, or of perInputSinks if isPerInput is set
+	isPerInput  bool
 
 	minimum        int // the variable of the filter
 	script, module int // the versions of the signer's code
@@ -55,6 +56,12 @@ var (
 		"upsert":     "{sink: {sqlite: {file: out/upsert.db, table: t, columns: {k: json:k, body: body}, upsert: [k]}}}",
 		"directory":  "{sink: {directory: out/files}}",
 	}
+	// perInputSinks name an output like the directory sink's: the input's name, and another extension.
+	perInputSinks = map[string]string{
+		"file":    "{sink: {file: 'out/files/{input}.jsonl.txt'}}",
+		"csv":     "{sink: {file: 'out/files/{input}.jsonl.csv', csv: true}}",
+		"parquet": "{sink: {file: 'out/files/{input}.jsonl.parquet'}}",
+	}
 )
 
 func pickKey(rng *rand.Rand, choices map[string]string, more ...string) string {
@@ -63,14 +70,17 @@ func pickKey(rng *rand.Rand, choices map[string]string, more ...string) string {
 }
 
 // newUpdateDesign generates a design. A run on a cluster cannot have a role with state.
-func newUpdateDesign(rng *rand.Rand, isOnCluster bool) updateDesign {
+func newUpdateDesign(rng *rand.Rand, isOnCluster, isPerInput bool) updateDesign {
 	d := updateDesign{tap: pickKey(rng, updateTaps, "glob", "glob", perFileTap), signer: []string{"program", "function"}[rng.IntN(2)],
-		remember: rng.IntN(2) == 0, procs: 1, isOnCluster: isOnCluster}
+		remember: rng.IntN(2) == 0, procs: 1, isOnCluster: isOnCluster, isPerInput: isPerInput}
+	if isPerInput {
+		d.tap = "glob"
+	}
 	if d.tap == perFileTap {
 		d.remember, d.sinks = false, []string{"directory"}
 		return d
 	}
-	if !isOnCluster && d.tap != "followed" {
+	if !isOnCluster && !isPerInput && d.tap != "followed" {
 		d.reducer = pickKey(rng, updateReducers, "")
 	}
 	d.addSink(rng)
@@ -80,7 +90,7 @@ func newUpdateDesign(rng *rand.Rand, isOnCluster bool) updateDesign {
 
 // addSink adds a random sink, unless the design has that one, or cannot have it.
 func (d *updateDesign) addSink(rng *rand.Rand) {
-	sink := pickKey(rng, updateSinks)
+	sink := pickKey(rng, d.sinkChoices())
 	needsOrder := sink == "ordered" || sink == "upsert"
 	hasOrder := d.reducer == "" || d.reducer == "dedupe" || d.reducer == "aggregate" && sink == "upsert"
 	if sink == "directory" || needsOrder && !hasOrder {
@@ -90,6 +100,16 @@ func (d *updateDesign) addSink(rng *rand.Rand) {
 		d.sinks = append(slices.Clip(d.sinks), sink)
 	}
 }
+
+func (d updateDesign) sinkChoices() map[string]string {
+	if d.isPerInput {
+		return perInputSinks
+	}
+	return updateSinks
+}
+
+// hasOwnOutputs reports whether each input has outputs that no other input contributes to.
+func (d updateDesign) hasOwnOutputs() bool { return d.tap == perFileTap || d.isPerInput }
 
 // dependsOnOrder reports whether the results depend on the order in which the lines are read.
 func (d updateDesign) dependsOnOrder() bool {
@@ -159,7 +179,7 @@ func (d updateDesign) files() map[string]string {
 			from = "to-" + sink
 			f.chains, f.roles = append(f.chains, f.last+" -> "+from), append(f.roles, from+": {jq: '{n, k, by}'}")
 		}
-		f.chains, f.roles = append(f.chains, from+" -> "+sink), append(f.roles, sink+": "+updateSinks[sink])
+		f.chains, f.roles = append(f.chains, from+" -> "+sink), append(f.roles, sink+": "+d.sinkChoices()[sink])
 	}
 	// The variable is named like a credential, so that weir does not take the control files for a part of the programs.
 	const env = "{env: {CONTROL_TOKEN: '${CONTROL_TOKEN}'}, "

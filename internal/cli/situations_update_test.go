@@ -33,6 +33,8 @@ type updateScenario struct {
 	root    string   // holds the project, the control files of its programs, and the fresh runs
 	command []string // the subcommand, with its flags
 	env     []string
+	// isPerInput puts {input} into the name of each sink.
+	isPerInput bool
 	// afterPlainRun may plant a bug in the data directory.
 	afterPlainRun func(dataDir string)
 	// failingFlags are added to the updates that fail or are killed, and may plant a bug.
@@ -58,6 +60,7 @@ func runUpdateScenarios(t *testing.T, binary string, count uint64) {
 		t.Run(fmt.Sprint(seed, ",updates"), func(t *testing.T) {
 			parallelWithNodes(t, nodesPerSituation)
 			s := newUpdateScenario(t, binary, seed)
+			s.isPerInput = seed%5 == 0
 			switch seed % 6 {
 			case 4:
 				s.command = []string{"up", "--voters", "1"}
@@ -105,7 +108,7 @@ func (s *updateScenario) play() (violation string) {
 			violation = string(cause.(updateViolation))
 		}
 	}()
-	s.design = newUpdateDesign(s.rng, slices.Contains(s.command, "--join"))
+	s.design = newUpdateDesign(s.rng, slices.Contains(s.command, "--join"), s.isPerInput)
 	s.design.deleted = []string{"", "keep", "drop", "drop"}[s.rng.IntN(4)]
 	s.writeProject("project", nil)
 	s.setInput("50.jsonl", s.newLines(12))
@@ -173,7 +176,7 @@ func (s *updateScenario) change() {
 		s.setInput(name, s.newLines(7))
 	case roll == 6 && len(names) > 1 && (isRead || s.dropsDeleted()):
 		s.deleteInput(name)
-	case roll == 15 && s.dropsDeleted(), roll == 15 && isRead && d.tap != perFileTap:
+	case roll == 15 && s.dropsDeleted(), roll == 15 && isRead && !d.hasOwnOutputs():
 		s.renameInput(name, unusedName)
 	case roll > 15 && s.dropsDeleted(): // an export under a new name, with or without a change
 		s.setInput(unusedName, s.inputs[name]+s.newLines(s.rng.IntN(2)))
@@ -261,7 +264,7 @@ func (s *updateScenario) plainRun() {
 	if code != 0 && code != exitcode.Config {
 		s.violate("the plain run has failed:\n%s", output)
 	}
-	leavesOwnOutputs := s.dropsDeleted() && s.design.tap == perFileTap // Only an update removes those of deleted files.
+	leavesOwnOutputs := s.dropsDeleted() && s.design.hasOwnOutputs() // Only an update removes those of deleted files.
 	if code == 0 && !strings.Contains(output, "--update") && !s.design.dependsOnOrder() && s.afterPlainRun == nil && !leavesOwnOutputs {
 		s.compareWithFreshRun("after a plain run that does not name --update")
 	}
@@ -297,7 +300,7 @@ func (s *updateScenario) update() {
 	flags := []string{"--update"}
 	if s.rng.IntN(4) == 0 && s.design.remember {
 		flags = []string{"--redo-where", ".n % 10 >= 8"}
-	} else if s.rng.IntN(4) == 0 && s.design.tap == perFileTap {
+	} else if s.rng.IntN(4) == 0 && s.design.hasOwnOutputs() {
 		flags = []string{"--redo-file", "in/" + slices.Min(slices.Collect(maps.Keys(s.inputs)))}
 	}
 	before := s.outputVersions()
@@ -313,7 +316,8 @@ func (s *updateScenario) update() {
 			strings.Contains(output, "the earlier content of") && strings.Contains(output, "--allow-partial")
 		// Rotating files collect the lines of all runs of a program, which may differ.
 		collectsRuns := s.design.tap == "program" && slices.Contains(s.design.sinks, "rotating")
-		mayLackInput := collectsRuns || len(s.deleted) > 0 && !(s.design.deleted == "keep" && s.design.tap == perFileTap)
+		keepsOwnOutputs := s.design.deleted == "keep" && s.design.tap == perFileTap || s.isPerInput
+		mayLackInput := collectsRuns || len(s.deleted) > 0 && !keepsOwnOutputs
 		if !mayLackInput && !slices.Contains(s.design.sinks, "table") && !protectsTotals {
 			s.violate("the update is rejected without a reason:\n%s", output)
 		}
