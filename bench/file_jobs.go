@@ -42,7 +42,49 @@ func fileJobs() []benchJob {
 	if !canIsolateMounts() {
 		remote.name += ", with a shared disk"
 	}
-	return []benchJob{local, remote}
+	return append([]benchJob{local, remote}, perInputJobs()...)
+}
+
+// perInputJobs measure what {input} in a sink's name costs.
+func perInputJobs() []benchJob {
+	const run = "weir run weir.yaml --data-dir out.state"
+	small := benchJob{
+		name: "2,000 small files with {input}",
+		files: pipelineFiles("in -> out", `
+  in:  {tap: {glob: 'days/*'}}
+  out: {sink: {file: 'copies/{input}.jsonl'}}`),
+		setup:     "rm -rf days; mkdir days; seq 40000 | split -a 4 -l 20 - days/",
+		beforeRun: "rm -rf copies; mkdir copies; sync",
+		afterRun:  "cat copies/* >out; rm -r copies",
+		tools: []tool{
+			{"weir run", "weir", run, 0},
+			{"weir with records: file", "weir", "weir run whole.yaml --data-dir out.state", 1.5},
+		},
+	}
+	small.files["whole.yaml"] = pipelineFiles("in -> out", `
+  in:  {tap: {glob: 'days/*'}, records: file}
+  out: {sink: {directory: copies}}`)["weir.yaml"]
+
+	// Each reader may hold a file open, so the limit grows with the processors, but not with the inputs.
+	many := small
+	many.name, many.setup = "20,000 files with {input} and few descriptors", "rm -rf days; mkdir days; seq 20000 | split -a 4 -l 1 - days/"
+	many.afterRun = "find copies -name '*.jsonl' -exec cat {} + >out; rm -r copies; [ $(wc -l <out) = 20000 ]"
+	many.tools = []tool{{"weir run", "weir", "ulimit -n $((48 + 2 * $(getconf _NPROCESSORS_ONLN))); " + run, 0}}
+
+	large := benchJob{
+		name: "one large file with {input}",
+		files: pipelineFiles("in -> short -> out", `
+  in:    {tap: {file: in.jsonl}}
+  short: {jq: '{url, status, ms}'}
+  out:   {sink: {file: 'copies/${name}.jsonl'}}`),
+		beforeRun: small.beforeRun,
+		afterRun:  "mv copies/in.jsonl out; rm -r copies",
+		tools: []tool{
+			{"weir run", "weir", run + " --set 'name={input}'", 0},
+			{"weir with a fixed name", "weir", run + " --set name=in", 1.1},
+		},
+	}
+	return []benchJob{small, many, large}
 }
 
 func canIsolateMounts() bool { return exec.Command("unshare", "--mount", "true").Run() == nil }
