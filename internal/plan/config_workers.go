@@ -42,6 +42,7 @@ func (p *Plan) ProgramConfig(name string) worker.Config {
 	if r.Function != nil {
 		cfg.Function = new(*r.Function)
 		cfg.Function.Threads, cfg.Function.Shipped = r.Threads, p.file.IsShipped()
+		cfg.Function.HasResultPort = slices.ContainsFunc(p.index.Out(name), p.isResultPort)
 		cfg.Function.CallerExplains = p.file.Pipeline.Owner != ""
 		if p.file.HasProject() {
 			_, cfg.Function.ProjectDir = p.file.ProjectSettings()

@@ -105,6 +105,11 @@ func (r *roleInfo) lintFileVariables() (messages []string) {
 	return messages
 }
 
+// isResultPort reports whether an edge carries what a function with `output: files` returns.
+func (p *Plan) isResultPort(e topology.Edge) bool {
+	return e.Port == "result" && p.role(e.From).OutputFiles && p.role(e.From).Function != nil
+}
+
 // outputFileObstacle names the setting that keeps an edge from carrying the large files of `output: files`, or returns "". With
 // each of these settings, a record may outlive the scratch file that it refers to.
 func (p *Plan) outputFileObstacle(e topology.Edge) string {

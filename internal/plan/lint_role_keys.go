@@ -49,7 +49,7 @@ func (p *Plan) lintFunctionPorts(name string) (messages []string) {
 		return nil
 	}
 	for _, e := range p.index.Out(name) {
-		if e.Port != "" && IsResultEdge(e) {
+		if e.Port != "" && IsResultEdge(e) && !p.isResultPort(e) {
 			messages = append(messages, fmt.Sprintf("is a function, which cannot send to the port %s: add a role with route after it", e.Port))
 		}
 	}

@@ -29,6 +29,8 @@ type Function struct {
 	Threads int `json:"-"`
 	// Shipped is set if the role's files come from another machine, so that a missing one may not have been shipped.
 	Shipped bool `json:"-"`
+	// HasResultPort is set if a function with Config.OutputFiles sends its results to the port "result", instead of ignoring them.
+	HasResultPort bool `json:"-"`
 	// CallerExplains is set if the command that has shipped the role says why a file is missing, so that no hint is needed.
 	CallerExplains bool `json:"-"`
 	// ProjectDir, if not "", is the absolute path of a further folder whose Python modules come before installed ones.
@@ -80,7 +82,7 @@ func (p *program) resolveFunction(cfg Config) error {
 		File: cfg.Exec[0], Name: cfg.Function.Name, RecordMax: p.MaxOutput - 1, OneCall: cfg.NonIdempotent, Tombstones: cfg.Tombstones,
 		Args: cfg.Function.Args, VariableArgs: cfg.Function.VariableArgs, Threads: cfg.Function.Threads,
 		OutputFiles: cfg.OutputFiles, StdoutPipe: true, ReportsImports: true, ProjectDir: cfg.Function.ProjectDir,
-		AlignsResults: cfg.getsDocumentBlocks(), Table: tableSettings(cfg, p.Attempts, p.Deadline),
+		HasResultPort: cfg.Function.HasResultPort, AlignsResults: cfg.getsDocumentBlocks(), Table: tableSettings(cfg, p.Attempts, p.Deadline),
 	}
 	if cfg.Function.Shipped && !cfg.Function.CallerExplains {
 		settings.MissingFileHint = function.ShippedFileHint

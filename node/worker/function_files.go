@@ -61,7 +61,10 @@ func (h *fileFunctionHandler) handleFile(ctx context.Context, r stream.Record, e
 	if err := call.createFiles(ctx); err != nil {
 		return err
 	}
-	result := blockResult{Emitter: em}
+	result, returned := blockResult{Emitter: em}, resultCollector{Emitter: em}
+	if call.outputDir != "" {
+		result.Emitter = &returned
+	}
 	err := h.handleOne(frame.WithFiles(ctx, call), r, &result)
 	call.markFinished()
 	if call.outputDir != "" {
@@ -72,7 +75,10 @@ func (h *fileFunctionHandler) handleFile(ctx context.Context, r stream.Record, e
 	case err != nil:
 		return err
 	case call.outputDir != "":
-		return call.emitOutputDir(ctx, em)
+		if err := call.emitOutputDir(ctx, em); err != nil {
+			return err
+		}
+		return em.EmitBatch(ctx, returned.results)
 	case !result.hasOutput:
 		return call.checkForDiscardedWork(ctx)
 	}

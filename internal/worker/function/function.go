@@ -70,6 +70,8 @@ type Settings struct {
 	// OutputFiles means that each request has the field directory, and that results are ignored. Independently of it, a
 	// request may have the field path instead of a body.
 	OutputFiles bool `json:"output_files"`
+	// HasResultPort means that results are sent in spite of OutputFiles.
+	HasResultPort bool `json:"has_result_port"`
 	// ReportsImports asks for the messages "imported".
 	ReportsImports bool `json:"reports_imports"`
 	// AlignsResults means that a body of several lines, unless it is a file, has one valid JSON value on each. The response

@@ -31,6 +31,7 @@ const FURTHER_RESULT = "+";
  * @property {string} missing_file_hint
  * @property {string} args
  * @property {boolean} output_files
+ * @property {boolean} has_result_port
  * @property {boolean} reports_imports
  * @property {boolean} aligns_results
  */
@@ -211,7 +212,7 @@ export class Caller {
    */
   #toOutput(result) {
     if (result === undefined || result === null) return undefined;
-    if (this.#settings.output_files) return undefined; // Only the files count.
+    if (this.#settings.output_files && !this.#settings.has_result_port) return undefined; // Only the files count.
     if (result === DROP) return DROP;
     let text;
     try {

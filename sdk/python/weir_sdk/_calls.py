@@ -248,13 +248,13 @@ class Caller:
 
 
 class FileCaller(Caller):
-    """Handles the requests of a role with `output: files`. Only the files count, so any result is ignored."""
+    """Handles the requests of a role with `output: files`. A result is ignored unless the graph has a port for it."""
 
     def begin(self, frames: list[Frame], decode: Decoder) -> Coroutine[object, None, None]:
         return self.handle(frames, decode)
 
     def _encode(self, result: object) -> str:
-        return _NOTHING
+        return super()._encode(result) if self._settings["has_result_port"] else _NOTHING
 
 
 def _parse_record(frame: Frame, decode: Decoder) -> list[object]:

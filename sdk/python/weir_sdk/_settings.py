@@ -45,6 +45,7 @@ class Settings(TypedDict):
     variable_args: list[str] | None
     threads: int
     output_files: bool
+    has_result_port: bool
     reports_imports: bool
     aligns_results: bool
     table: TableSettings | None
