@@ -39,6 +39,20 @@ func (j *mapJournal) Find(_ context.Context, r responsecache.Record) []responsec
 	return slices.SortedFunc(slices.Values(j.chunks[r]), func(a, b responsecache.Piece) int { return a.First - b.First })
 }
 
+func (j *mapJournal) Missing(_ context.Context, records []responsecache.Record) map[responsecache.Record]bool {
+	time.Sleep(j.lookupTime / 2)
+	defer time.Sleep(j.lookupTime / 2)
+	j.mu.Lock()
+	defer j.mu.Unlock()
+	missing := make(map[responsecache.Record]bool)
+	for _, r := range records {
+		if missing[r] = len(j.chunks[r]) == 0; missing[r] {
+			j.lookups++
+		}
+	}
+	return missing
+}
+
 func (j *mapJournal) Add(r responsecache.Record, p responsecache.Piece) {
 	j.mu.Lock()
 	defer j.mu.Unlock()

@@ -96,6 +96,8 @@ type Piece struct {
 type Journal interface {
 	// Find returns the chunks of a record, ordered by their first line. They may overlap.
 	Find(ctx context.Context, r Record) []Piece
+	// Missing tests several records in one round trip. The result is true for those that certainly have no chunk.
+	Missing(ctx context.Context, records []Record) map[Record]bool
 	// Add stores a chunk in the background, and takes ownership of it. Within 100 ms the chunk is safe from the crash
 	// of any process.
 	Add(r Record, p Piece)

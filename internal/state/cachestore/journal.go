@@ -21,9 +21,12 @@ const (
 	// unreachableSkipPeriod is how long Find skips a store after a timeout, unless a write succeeds in the meantime.
 	unreachableSkipPeriod = time.Minute
 	// maxPendingChunkBytes limits the chunks that a node has in flight. Each is charged chunkOverheadBytes extra for
-	// its goroutine.
+	// its request, and for the goroutine that it may need.
 	maxPendingChunkBytes = 2 * responsecache.MaxResponseBytes
 	chunkOverheadBytes   = 8 << 10
+	// chunkLinger is how long a chunk waits for others while an earlier write is in flight. It is a small part of the 100 ms
+	// within which a chunk must be safe.
+	chunkLinger = 2 * time.Millisecond
 )
 
 // outputJournal implements responsecache.Journal. It saves a slow role's outputs until their records are acked, so that a
@@ -42,16 +45,21 @@ type outputJournal struct {
 	scope      string // key prefix: the pipeline's name, or "" in the store of a single run
 	roleSuffix []byte // the end of each key: a hash that identifies the version of the role, and the role's name
 
-	mu        sync.Mutex // protects pending and skipUntil
+	mu        sync.Mutex // protects the fields below
 	pending   map[responsecache.Record][]*pendingChunk
-	skipUntil map[uint64]time.Time // by source ID, when Find may query the store again
+	unsent    map[uint64][]*pendingChunk // by source ID, the pending chunks that no write has taken yet
+	skipUntil map[uint64]time.Time       // by source ID, when Find may query the store again
 }
 
 // pendingChunk is a chunk that was added, but whose write has not finished.
 type pendingChunk struct {
-	chunk responsecache.Piece
-	done  chan struct{}
+	record responsecache.Record
+	chunk  responsecache.Piece
+	done   chan struct{}
 }
+
+// size returns how much the chunk counts against maxPendingChunkBytes.
+func (p *pendingChunk) size() int64 { return int64(len(p.chunk.Outputs) + chunkOverheadBytes) }
 
 // Journal returns the output journal of a role, or nil if no node can store one. digest distinguishes versions of the
 // role. The pipeline must exist in the cluster state.
@@ -69,6 +77,7 @@ func (s *Service) Journal(pipeline, role string, digest [16]byte) responsecache.
 	return &outputJournal{
 		service: s, pipeline: pipeline, scope: scope, roleSuffix: varint.AppendBytes(digest[:], role),
 		pending: make(map[responsecache.Record][]*pendingChunk), skipUntil: make(map[uint64]time.Time),
+		unsent: make(map[uint64][]*pendingChunk),
 	}
 }
 
@@ -134,61 +143,110 @@ func (j *outputJournal) Find(ctx context.Context, r responsecache.Record) []resp
 	skipped := time.Now().Before(j.skipUntil[r.Source])
 	j.mu.Unlock()
 	if !skipped {
-		chunks = append(j.findStored(ctx, r), chunks...)
+		chunks = append(parseChunks(j.findStored(ctx, []responsecache.Record{r}, nil)[0].value), chunks...)
 	}
 	slices.SortStableFunc(chunks, func(a, b responsecache.Piece) int { return cmp.Compare(a.First, b.First) })
 	return chunks
 }
 
-func (j *outputJournal) findStored(ctx context.Context, r responsecache.Record) []responsecache.Piece {
-	s := j.service
-	locate := func() storeLocation { return s.locateJournal(j.pipeline, r.Source, false) }
+// Missing implements responsecache.Journal.
+func (j *outputJournal) Missing(ctx context.Context, records []responsecache.Record) map[responsecache.Record]bool {
+	missing := make(map[responsecache.Record]bool, len(records))
+	bySource := make(map[uint64][]responsecache.Record)
+	j.mu.Lock()
+	now := time.Now()
+	for _, r := range records {
+		if len(j.pending[r]) == 0 && !now.Before(j.skipUntil[r.Source]) {
+			bySource[r.Source] = append(bySource[r.Source], r)
+		}
+	}
+	j.mu.Unlock()
+	for _, group := range bySource {
+		for i, reply := range j.findStored(ctx, group, onlyPresence) {
+			missing[group[i]] = reply.op == opNotFound
+		}
+	}
+	return missing
+}
+
+// findStored looks up records of one source in one round trip, with the given value in each request. It returns a reply for
+// each, which is the zero message if the store is unreachable.
+func (j *outputJournal) findStored(ctx context.Context, records []responsecache.Record, value []byte) []message {
+	s, source := j.service, records[0].Source
+	locate := func() storeLocation { return s.locateJournal(j.pipeline, source, false) }
 	// If no node owns a store, there is nothing to find. The exception is a store that exists in this run's directory. It
 	// has no owner only while a node is taking it over, and the request waits for that.
-	location, key := locate(), j.key(r)
-	if location.node == "" && !(s.cfg.OfRun && s.dirStore.exists()) {
-		return nil
+	location := locate()
+	hasNoStore := location.node == "" && !(s.cfg.OfRun && s.dirStore.exists())
+	mayBeStored := func(r responsecache.Record) bool { return !s.dirStore.lacksChunks(j.key(r)) }
+	if hasNoStore || location == (storeLocation{node: s.cfg.Self}) && !slices.ContainsFunc(records, mayBeStored) {
+		return slices.Repeat([]message{{op: opNotFound}}, len(records))
 	}
-	if location == (storeLocation{node: s.cfg.Self}) && s.dirStore.lacksChunks(key) {
-		return nil
+	requests := make([]message, len(records))
+	for i, r := range records {
+		requests[i] = message{op: opFindChunks, key: j.key(r), value: value}
 	}
 	timeoutCtx, cancel := context.WithTimeout(ctx, journalTimeout)
 	defer cancel()
-	reply, err := s.sendWithRetry(timeoutCtx, locate, message{op: opFindChunks, key: key})
-	if err != nil && ctx.Err() == nil {
+	replies, err := s.sendGroupWithRetry(timeoutCtx, locate, requests)
+	if err == nil {
+		return replies
+	}
+	if ctx.Err() == nil {
 		j.mu.Lock()
-		j.skipUntil[r.Source] = time.Now().Add(unreachableSkipPeriod)
+		j.skipUntil[source] = time.Now().Add(unreachableSkipPeriod)
 		j.mu.Unlock()
 	}
-	return parseChunks(reply.value)
+	return make([]message, len(records))
 }
 
-// Add stores a chunk in the background, and creates the store if necessary.
+// Add stores a chunk in the background, and creates the store if necessary. The chunks of a source that are added before
+// its next write starts share that write.
 func (j *outputJournal) Add(r responsecache.Record, chunk responsecache.Piece) {
 	s := j.service
-	locate := func() storeLocation { return s.locateJournal(j.pipeline, r.Source, true) } // true: create a missing store
-	if len(chunk.Outputs) > responsecache.MaxResponseBytes || !s.cfg.OfRun && locate().node == "" {
+	if len(chunk.Outputs) > responsecache.MaxResponseBytes || !s.cfg.OfRun && s.locateJournal(j.pipeline, r.Source, true).node == "" {
 		return
 	}
-	size := int64(len(chunk.Outputs) + chunkOverheadBytes)
-	p := &pendingChunk{chunk: chunk, done: make(chan struct{})}
+	p := &pendingChunk{record: r, chunk: chunk, done: make(chan struct{})}
+	if s.pendingChunkBytes.Add(p.size()) > maxPendingChunkBytes {
+		s.pendingChunkBytes.Add(-p.size())
+		return
+	}
 	j.mu.Lock()
+	isBusy := len(j.pending) > 0
 	j.pending[r] = append(j.pending[r], p)
+	j.unsent[r.Source] = append(j.unsent[r.Source], p)
+	isFirst := len(j.unsent[r.Source]) == 1
 	j.mu.Unlock()
-	finish := func(stored bool) {
-		s.pendingChunkBytes.Add(-size)
-		j.completeAdd(r, p, stored)
+	if isFirst && !s.spawn(func() { j.writeChunks(r.Source, isBusy) }) {
+		j.writeChunks(r.Source, false) // The service has stopped, so this fails immediately.
 	}
-	send := func() {
-		key := binary.BigEndian.AppendUint32(j.key(r), uint32(chunk.First))
-		key = binary.BigEndian.AppendUint32(key, uint32(chunk.Lines))
-		ctx, cancel := context.WithTimeout(s.ctx, journalTimeout)
-		defer cancel()
-		_, err := s.sendWithRetry(ctx, locate, message{op: opAddChunk, key: key, value: appendChunk(nil, chunk)})
-		finish(err == nil)
+}
+
+// writeChunks sends the unsent chunks of a source in one round trip. If lingers is set, it first waits for more.
+func (j *outputJournal) writeChunks(source uint64, lingers bool) {
+	s := j.service
+	if lingers {
+		_ = wait.Sleep(s.ctx, chunkLinger) // The request below fails too.
 	}
-	if s.pendingChunkBytes.Add(size) > maxPendingChunkBytes || !s.spawn(send) {
-		finish(false)
+	j.mu.Lock()
+	group := j.unsent[source]
+	delete(j.unsent, source)
+	j.mu.Unlock()
+	requests := make([]message, len(group))
+	for i, p := range group {
+		key := binary.BigEndian.AppendUint32(j.key(p.record), uint32(p.chunk.First))
+		key = binary.BigEndian.AppendUint32(key, uint32(p.chunk.Lines))
+		requests[i] = message{op: opAddChunk, key: key, value: appendChunk(nil, p.chunk)}
+	}
+	ctx, cancel := context.WithTimeout(s.ctx, journalTimeout)
+	defer cancel()
+	locate := func() storeLocation { return s.locateJournal(j.pipeline, source, true) } // true: create a missing store
+	// The server commits and replies in order, so the last reply covers all.
+	_, err := s.sendGroupWithRetry(ctx, locate, requests)
+	for _, p := range group {
+		s.pendingChunkBytes.Add(-p.size())
+		j.completeAdd(p.record, p, err == nil)
 	}
 }
 

@@ -241,15 +241,22 @@ func (s *storeServer) closeSession(ses *session) {
 // handleFindChunks looks up a record in the output journal, which stores its outputs in one or more chunks. It replies
 // with the chunks whose keys start with r.key, as many as fit into a message.
 func (s *storeServer) handleFindChunks(r request) {
+	if s.storedChunks.excludes(r.key) {
+		r.reply(nil, false)
+		return
+	}
 	var chunks []byte
-	from := prefixJournal.key(r.key)
+	from, found := prefixJournal.key(r.key), false
 	err := s.store.Scan(from, store.PrefixEnd(from), func(_, chunk []byte) bool {
+		if found = true; bytes.Equal(r.value, onlyPresence) {
+			return false
+		}
 		if len(chunks)+len(chunk) <= responsecache.MaxResponseBytes {
 			chunks = append(chunks, chunk...)
 		}
 		return true
 	})
 	if s.stopOnError(err) {
-		r.reply(chunks, len(chunks) > 0)
+		r.reply(chunks, found)
 	}
 }

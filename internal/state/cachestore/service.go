@@ -8,7 +8,7 @@
 //	role ──> Memory, Journal ──> storeClient ══ one stream ══> session ──> storeServer ──> store
 //
 // A role reaches a store on its own node in the same way. Service.Run waits for the service's goroutines: one for each
-// storeServer, three for each storeClient, and one for each chunk of outputs that is on its way to a journal.
+// storeServer, three for each storeClient, and one for each group of outputs that is on its way to a journal.
 // Service.Serve has two more of its own.
 package cachestore
 

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io/fs"
 	"log/slog"
+	"maps"
 	"net"
 	"os"
 	"path/filepath"
@@ -354,6 +355,12 @@ func TestJournal(t *testing.T) {
 		expect(t, "the highest key", j.Find(t.Context(), responsecache.Record{Source: 8}), pieces)
 		expect(t, "a lower key", j.Find(t.Context(), record(4, 9)), pieces)
 		expect(t, "a higher key needs no request", a.dirStore.lacksChunks(journalKey("", 8, 0, 1)), true)
+		remote, absent := b.Journal("p", "model", [16]byte{1}), []responsecache.Record{record(5, 3), {Source: 9}}
+		remote.Add(record(5, 0), pieces[0]) // may still be in flight
+		missing := remote.Missing(t.Context(), append(absent, record(5, 0), record(5, 1), responsecache.Record{Source: 8}))
+		maps.DeleteFunc(missing, func(_ responsecache.Record, isMissing bool) bool { return !isMissing })
+		expect(t, "Missing", missing, map[responsecache.Record]bool{absent[0]: true, absent[1]: true})
+		expect(t, "Flush on another node", remote.Flush(t.Context()), nil)
 		_ = a.stop()
 		j = b.Journal("renamed", "model", [16]byte{1})
 		expect(t, "on another node", j.Find(t.Context(), record(5, 1)), pieces)
@@ -392,7 +399,7 @@ func TestJournalOfLongRunningPipeline(t *testing.T) {
 		tap.Removed("p")
 		expect(t, "pieces of a removed pipeline", countKeys(t, tap, prefixJournal), 0)
 		_ = tap.stop()
-		j.Find(t.Context(), kept)
+		expect(t, "missing from a dead node", j.Missing(t.Context(), []responsecache.Record{kept})[kept], false)
 		j.Find(t.Context(), kept)
 		expect(t, "the wait for a dead node", time.Since(began), journalTimeout)
 	})

@@ -49,7 +49,10 @@ const (
 //   - An opDeleteRole with a key, and without a role, deletes only the response for that key. With a value, it does so
 //     only if the response is older than that time (redo.go).
 //   - An opFindChunks with importsKey reports the modules of a function (import_reports.go). One with redoKey asks for the
-//     redo of the run.
+//     redo of the run. One with the value onlyPresence needs no chunks in its reply.
+
+// onlyPresence is the value of an opFindChunks that asks only whether a record has chunks.
+var onlyPresence = []byte{1}
 
 // deletesRole reports whether m deletes all responses of a role.
 func (m *message) deletesRole() bool { return m.op == opDeleteRole && len(m.key) == 0 }
