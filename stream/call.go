@@ -50,14 +50,17 @@ func withPanicRecovery(cfg *InletConfig, next callFunc) callFunc {
 
 // callState is what the admission rules and the output journal have recorded about one call.
 type callState struct {
-	halted        bool                  // the role has halted, so the records go back to their senders
-	probe         bool                  // the call tests whether an open breaker can close
-	probesLine    bool                  // the probe is a single line of the record
-	skipped       bool                  // an open breaker has passed over the record, which goes back to its sender
-	journal       responsecache.Journal // nil if the batch does not use the journal
-	entries       []journalEntry        // one for each record, if journal is set
-	replayed      int                   // records that need no call
-	replayedLines int
+	halted          bool                  // the role has halted, so the records go back to their senders
+	probe           bool                  // the call tests whether an open breaker can close
+	probesLine      bool                  // the probe is a single line of the record
+	skipped         bool                  // an open breaker has passed over the record, which goes back to its sender
+	journal         responsecache.Journal // nil if the batch does not use the journal
+	entries         []journalEntry        // one for each record, if journal is set
+	earlyLookups    []*earlyLookup        // those of the frames in which the records arrived
+	busyAtStart     int                   // records in handlers when the call started, including its own
+	finishedRecords int32                 // what the call has added to workStealer.finishedRecords
+	replayed        int                   // records that need no call
+	replayedLines   int
 	// lookupTime is the time spent on the journal. It is not counted as a cost of the role, because a slow journal
 	// would otherwise keep a cheap role classified as slow.
 	lookupTime time.Duration

@@ -132,7 +132,7 @@ func (p *plainEdge) pickSender(size int, exclude linkFilter) *Sender {
 		}
 		hasOtherNode = hasOtherNode || s.peer != exclude.avoidNode && !s.draining
 		if s.peer == exclude.avoidNode || exclude.withSuspect && s.suspects.count > 0 || exclude.withIsolated && s.suspects.hasIsolated ||
-			!s.canSend(size) || best != nil && !s.isLessLoaded(best) {
+			s.lacksCreditForBatch() || !s.canSend(size) || best != nil && !s.isLessLoaded(best) {
 			continue
 		}
 		best, bestIndex = s, i
@@ -147,12 +147,16 @@ func (p *plainEdge) pickSender(size int, exclude linkFilter) *Sender {
 	return best
 }
 
-// isLessLoaded reports whether s has fewer records than other that no handler has taken.
+// isLessLoaded reports whether s has fewer records than other that no handler has taken. Before that, the link whose
+// incomplete batch has more records counts as less loaded, so that batches fill one after another.
 //
 // In a pipeline of jobs, records seldom queue on a link, so the number of unacked records breaks a tie. The next job then
 // goes to a node whose last job has finished. Among roles with several receivers, only those of jobs set cfg.Stamp, a
 // callback that adds headers to outputs, so it serves to recognize them.
 func (s *Sender) isLessLoaded(other *Sender) bool {
+	if filled, otherFilled := s.batchRecords(), other.batchRecords(); filled != otherFilled {
+		return filled > otherFilled
+	}
 	if s.link.Untaken() == other.link.Untaken() && s.outlet.cfg.Stamp != nil {
 		return s.link.Unacked() < other.link.Unacked()
 	}
@@ -165,21 +169,31 @@ func (p *plainEdge) sendQueued() {
 	for n < len(p.unassigned) && p.trySend(&p.unassigned[n]) {
 		n++
 	}
-	p.unassigned = slices.Delete(p.unassigned, 0, n)
+	p.unassigned = dropFirst(p.unassigned, n)
 	p.sendNacked()
+}
+
+// dropFirst removes the first n records of a queue without moving the others, because it is called for each ack and nack.
+func dropFirst(queue []unassignedRecord, n int) []unassignedRecord {
+	if n == len(queue) {
+		return nil
+	}
+	clear(queue[:n])
+	return queue[n:]
 }
 
 // sendNacked assigns nacked and quarantined records to links. A record that must avoid a node does not block the
 // others.
 func (p *plainEdge) sendNacked() {
-	e, failedSends := p.edge, 0
-	p.nacked = slices.DeleteFunc(p.nacked, func(u unassignedRecord) bool {
-		if failedSends < maxFailedNackedSends && p.trySend(&u) {
-			return true
+	e, tried, failed := p.edge, 0, 0
+	for ; tried < len(p.nacked) && failed < maxFailedNackedSends; tried++ {
+		if u := p.nacked[tried]; !p.trySend(&u) {
+			p.nacked[failed] = p.nacked[tried]
+			failed++
 		}
-		failedSends++
-		return false
-	})
+	}
+	copy(p.nacked[tried-failed:], p.nacked[:failed]) // Move the failed records up to those that were not tried.
+	p.nacked = dropFirst(p.nacked, tried-failed)
 	if q := &e.quarantine; q.queuedCount() > 0 {
 		now := time.Now()
 		// Decide which quarantined records may be resent, and send those that are due. Each call returns when to try again.
@@ -202,6 +216,10 @@ func (p *plainEdge) trySend(u *unassignedRecord) bool {
 		exclude.lowerRanked = p.edge.health.prepareRetry(u)
 	}
 	s := p.pickSender(size, exclude)
+	if s == nil && u.wasReturned { // The node may have a free process before any other has credit.
+		exclude.avoidNode = ""
+		s = p.pickSender(size, exclude)
+	}
 	if s == nil {
 		p.edge.outlet.cfg.Hooks.Sometimes("a record without a link waits for one")
 		return false

@@ -11,6 +11,9 @@ import "time"
 //   - The node has a handler for each record of the run.
 //   - The edge has recently completed that many records in one flowSampleInterval. Slow records, and the first ones,
 //     are thus assigned one by one.
+//
+// A role with the key batch gets its records in runs of one batch instead, so that its calls are full and a recall moves
+// whole batches.
 
 // flowSampleInterval is the period over which an edge counts its acks.
 const flowSampleInterval = 250 * time.Millisecond
@@ -40,6 +43,39 @@ func (r *stickyRun) start(s *Sender) {
 		return
 	}
 	r.link, r.endsAt = s, s.link.Next()+min(s.balancer.speed.Latest().Width, r.flowRate)
+	if size := s.balancer.batch.size; size > 1 {
+		r.endsAt = s.link.Next() + size - s.batchRecords()
+	}
+}
+
+// linkBatch divides the records of a link into the batches of its receiver. Protected by Outlet.mu.
+type linkBatch struct {
+	size  uint64 // records in a full batch; 0 or 1 if there are no batches
+	start uint64 // a link sequence number at which a batch starts, plus the records that have come back since
+}
+
+// roundUp returns the size of the fewest whole batches that have that many records.
+func (b *linkBatch) roundUp(records uint64) uint64 {
+	size := max(b.size, 1)
+	return (records + size - 1) / size * size
+}
+
+// batchRecords returns how many records the link's incomplete batch has, or 0 if there is none.
+func (s *Sender) batchRecords() uint64 {
+	b := &s.balancer.batch
+	if b.size <= 1 {
+		return 0
+	}
+	if s.link.Unacked() == 0 { // Any incomplete batch has had its call.
+		b.start = s.link.Next()
+	}
+	return (s.link.Next() - b.start) % b.size
+}
+
+// lacksCreditForBatch reports whether a record would start a batch that the link cannot complete, although more credit is due.
+func (s *Sender) lacksCreditForBatch() bool {
+	size := s.balancer.batch.size
+	return size > 1 && s.link.Untaken() > 0 && s.link.CreditLimit()-s.link.Next() < size && s.batchRecords() == 0
 }
 
 // canContinue reports whether a record of size bytes belongs to the current run.

@@ -23,6 +23,7 @@ type unassignedRecord struct {
 	// isPostponed is set if the record came back only to wait, as for an open breaker. Sending it continues its delivery.
 	isPostponed bool
 	neverSent   bool // sending it does not count as a redelivery
+	wasReturned bool // avoidNode has not failed the record, but had no process for it
 }
 
 // copyFromWindow copies a record from a send window into a buffer of its own. It cannot take the old buffer along,

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"weir/internal/record/document"
+	"weir/internal/record/takeover"
 	"weir/stream/internal/acktrack"
 	"weir/stream/internal/batching"
 	"weir/stream/internal/lineage"
@@ -75,6 +76,7 @@ type Batch struct {
 	// When a record fails its last attempt, the inlet may hold back that failure until it knows whether this node or the
 	// record is at fault. heldFinalFailure is set if it did, in which case the call is already counted in the health stats.
 	heldFinalFailure bool
+	permit           takeover.Permit     // lets the handler return records that wait for a process
 	defersOutputs    bool                // a merge or an ordered role is downstream, so outputs are deferred
 	tombstones       []tombstoneRecord   // forwarded without going to the handler
 	parts            []Record            // backing array for Record.Parts, the inputs of a merged record

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"math"
 	"math/rand/v2"
 	"sync"
 	"time"
@@ -83,6 +84,7 @@ type Inlet struct {
 	marks             watermark.Low  // the low-water mark of each generation; the assembler shares this map
 	wg                sync.WaitGroup // handler loops and other goroutines that Run waits for
 
+	inputStart     inputStart
 	postponedFlush flushReason // a request to flush a buffered sink that waits until the handlers are idle
 
 	repeats repeatTracker // needs no lock
@@ -112,6 +114,7 @@ func NewInlet(cfg InletConfig) *Inlet {
 		credit:          link.NewCreditPool(cfg.Capacity),
 		intake:          plainIntake{},
 		sinkSeqs:        make(highestSeqs),
+		inputStart:      inputStart{started: make(chan struct{})},
 		incarnation:     rand.Uint64()>>2 | 1<<62, // fixed top bits give every incarnation the same encoded length
 	}
 	in.deadLetters = deadLetterWriter{cfg: &in.cfg, wg: &in.wg, sem: make(chan struct{}, min(cmp.Or(cfg.PendingDeadLetters, maxPendingDeadLetters), maxPendingDeadLetters))}
@@ -275,7 +278,7 @@ func (in *Inlet) removeLinkLocked(r *Receiver) {
 	r.link.Close()
 	in.keyed.dropLink(r)
 	r.cancel.set(link.RangeSet{{Hi: r.link.Next()}}) // all records received so far are orphans now
-	in.dropQueuedRecords(r)
+	in.dropQueuedRecords(r, math.MaxUint64)
 	in.exclusive.onLinkClosed(r)
 	in.stealer.cancelLinkTasks(r)
 	if in.links[r.key] == r {
@@ -296,6 +299,7 @@ func (in *Inlet) enqueue(rb *receivedBatch) bool {
 	if in.assembly != nil {
 		in.holdReceived(rb) // charges the batch to the memory budget, or moves it to disk
 	}
+	rb.lookup = in.prepareLookup(rb)
 	in.mu.Lock()
 	defer in.mu.Unlock()
 	if rb.receiver.closed {
@@ -306,6 +310,9 @@ func (in *Inlet) enqueue(rb *receivedBatch) bool {
 	rb.receiver.bufferedBytes += cap(rb.buffer.Data)
 	rb.receiver.claimCache = claimCache{} // the cluster may know a newer claim by now
 	in.queue = append(in.queue, rb)
+	if rb.lookup != nil {
+		in.startLookup(rb.lookup)
+	}
 	if in.linger.AddQueued(rb.remaining, cap(rb.buffer.Data), rb.receivedAt); in.linger.Active {
 		return true
 	}

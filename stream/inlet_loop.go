@@ -9,6 +9,7 @@ import (
 	"github.com/zeebo/xxh3"
 
 	"weir/internal/base/wait"
+	"weir/internal/record/takeover"
 	"weir/stream/internal/acktrack"
 	"weir/stream/internal/idpath"
 	"weir/stream/internal/link"
@@ -39,18 +40,25 @@ func (in *Inlet) dispatchOnce(ctx context.Context) {
 		delay = fullRoleDispatchDelay
 	} else if delay <= 0 || in.pool.JustifiesLoop(in.queue.records()+len(in.keyed.ready)) {
 		delay = maxDispatchDelay
-		if in.pool.Idle > 0 {
-			in.workCond.Signal()
-		} else {
-			in.pool.Loops++
-			in.pool.Idle++
-			in.wg.Add(1)
-			go in.handlerLoop(ctx) // exits when the inlet closes or the loop is surplus
-		}
+		in.wakeLoops(ctx, in.stealer.loopsWanted())
 	}
 	timer := in.afterFuncLocked(delay, in.dispatchCond.Signal) // takes in.mu, so that the signal cannot precede Wait
 	in.dispatchCond.Wait()
 	timer.Stop()
+}
+
+// wakeLoops wakes count idle handler loops, and starts as many as are lacking. The caller must hold in.mu.
+func (in *Inlet) wakeLoops(ctx context.Context, count int) {
+	woken := min(count, in.pool.Idle)
+	for range woken {
+		in.workCond.Signal()
+	}
+	for range min(count-woken, in.pool.MaxLoops()-in.pool.Loops) {
+		in.pool.Loops++
+		in.pool.Idle++
+		in.wg.Add(1)
+		go in.handlerLoop(ctx) // exits when the inlet closes or the loop is surplus
+	}
 }
 
 // intakeState returns what the admission rules need to know. The caller must hold in.mu.
@@ -83,12 +91,12 @@ func (in *Inlet) queuedSince() (since time.Time, hasQueued bool) {
 	return since, false
 }
 
-// dropQueuedRecords drops the records of a link that no handler has taken. The caller must hold in.mu.
-func (in *Inlet) dropQueuedRecords(r *Receiver) {
+// dropQueuedRecords drops the oldest count of a link's records that no handler has taken. The caller must hold in.mu.
+func (in *Inlet) dropQueuedRecords(r *Receiver, count uint64) {
 	if in.queue.isHeadExclusive() { // Other links' records may have been waiting only for that one.
 		in.dispatchCond.Signal()
 	}
-	in.queue.dropLink(r, in.cfg.Budget)
+	in.queue.dropOldest(r, count, in.cfg.Budget)
 }
 
 // handlerLoop repeatedly takes a batch, passes it to the handler, and acks or retries its records.
@@ -100,6 +108,8 @@ func (in *Inlet) handlerLoop(ctx context.Context) {
 		}
 	}()
 	b := &Batch{inlet: in, outlet: in.cfg.Outlet}
+	b.permit.IsPossible, b.permit.HasQueued = in.stealer.limitsIntake, in.stealer.hasQueued
+	ctx = takeover.WithPermit(ctx, &b.permit)
 	for in.takeBatch(ctx, b) {
 		in.forwardTombstones(ctx, b)
 		if b.Len() == 0 {
@@ -148,6 +158,7 @@ func (in *Inlet) handlerLoop(ctx context.Context) {
 		b.heldFinalFailure = in.holdFinalFailure(ctx, b, err)
 		switch {
 		case err == nil:
+			in.stealer.onHandlerReturned(b)
 			err = b.flushOutputs(ctx) // not part of took, because it may wait for credit
 		case b.Len() == 1 && isPartialFailure(err): // only some lines failed, so the others' outputs are sent
 			b.mu.Lock()
@@ -201,6 +212,7 @@ func (in *Inlet) takeBatch(ctx context.Context, b *Batch) bool {
 		b.call = callState{}
 		in.admission.onCallStart(b, state, now)
 		in.journal.attach(b)
+		in.attachLookups(b, now)
 		in.repeats.trackCalls(b) // counts the calls that a redelivery repeats
 		if in.cfg.Serial || b.call.journal != nil {
 			in.sinkSeqs.add(b)
@@ -335,6 +347,7 @@ func (in *Inlet) finishBatch(ctx context.Context, b *Batch, err error, took time
 // are handled one batch at a time. The caller must hold in.mu.
 func (in *Inlet) releaseBatch(b *Batch) {
 	in.pool.BusyRecords -= len(b.Records)
+	in.stealer.finishedRecords.Add(-b.call.finishedRecords)
 	in.keyed.releaseLanes(b)
 	in.breaker.endProbe(b)
 	in.exclusive.onBatchReleased(b)

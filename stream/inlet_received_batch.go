@@ -24,6 +24,7 @@ type receivedBatch struct {
 	decoder    wire.Batch
 	remaining  int // records not taken yet
 	receivedAt time.Time
+	lookup     *earlyLookup // nil unless the records are looked up in the output journal while they wait
 	refs       atomic.Int32 // one for the queue, and one for each call of the handler that has some of the records
 
 	rec     wire.Record // the next record; valid if peeked is set
@@ -72,13 +73,26 @@ func (q receivedQueue) bytes() (n int) {
 	return n
 }
 
-// dropLink drops the records of a link that no handler has taken.
-func (q *receivedQueue) dropLink(r *Receiver, budget *Budget) {
+// dropOldest drops the oldest count of a link's records that no handler has taken.
+func (q *receivedQueue) dropOldest(r *Receiver, count uint64, budget *Budget) {
 	*q = slices.DeleteFunc(*q, func(rb *receivedBatch) bool {
-		if rb.receiver == r {
-			rb.release(budget)
+		if rb.receiver != r {
+			return false
 		}
-		return rb.receiver == r
+		if uint64(rb.remaining) <= count {
+			count -= uint64(rb.remaining)
+			r.bufferedBytes -= cap(rb.buffer.Data)
+			rb.release(budget)
+			return true
+		}
+		for ; count > 0; count-- {
+			if rb.peek() == nil {
+				rb.take()
+			} else { // The handler loop that peeks next closes the link.
+				rb.remaining--
+			}
+		}
+		return false
 	})
 }
 
@@ -106,14 +120,14 @@ const (
 
 // canReadBatch reports whether the link may read its next batch. It normally may once all records of the previous batch
 // are taken. A sink also reads ahead while little is queued, so that everything that arrives during one Write goes into
-// the next. Work stealing and fast programs read ahead too, and so does an exclusive run that awaits a frame.
+// the next. Work stealing, fast programs and early lookups read ahead too, and so does an exclusive run that awaits a frame.
 func (r *Receiver) canReadBatch() bool {
 	in := r.inlet
 	in.mu.Lock()
 	defer in.mu.Unlock()
 	// A role with Serial set is a sink. While it lingers, it delays its next Write to collect a larger batch.
 	hasCapacity := r.bufferedBytes == 0 || in.cfg.Serial && (r.bufferedBytes < sinkReadAheadBytes || in.linger.Active || in.queue.needsMoreLargeRecords()) ||
-		in.stealer.shouldReadAhead() || r.shouldFillBatch()
+		in.stealer.shouldReadAhead() || r.shouldFillBatch() || in.looksUpEarly() && r.bufferedBytes < sinkReadAheadBytes
 	return hasCapacity && in.keyed.canReadLink(r) || in.exclusive.awaitsConfirmation(r)
 }
 

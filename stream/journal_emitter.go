@@ -70,8 +70,10 @@ func (oj *outputJournal) callAndStore(ctx context.Context, b *Batch, next callFu
 	if oj.wasCheapCall(view.Records, time.Since(b.startedAt)) {
 		return nil
 	}
+	anyHalted := false
 	for _, j := range view.journaling {
 		j.mu.Lock()
+		anyHalted = anyHalted || j.halted
 		if j.oversized && j.calls.IsUnrepeatable() {
 			b.addFailureToJournal(j.index, errOutputsNotStored)
 		}
@@ -88,6 +90,9 @@ func (oj *outputJournal) callAndStore(ctx context.Context, b *Batch, next callFu
 			}
 		}
 		j.mu.Unlock()
+	}
+	if anyHalted { // The next node looks the record up as soon as it arrives.
+		_ = call.journal.Flush(ctx) // After an error, the role is stopping, and the record counts as redelivered.
 	}
 	return nil
 }

@@ -101,13 +101,15 @@ func (oj *outputJournal) replay(ctx context.Context, b *Batch) bool {
 	defer func() { c.lookupTime = time.Since(b.startedAt) }()
 	c.entries = make([]journalEntry, b.Len())
 	for i, e := range b.emitters[:b.Len()] {
-		entry := &c.entries[i]
 		// A handler may attach a few bytes, an annotation, to each output for a downstream merge. NoteRoom returns their
 		// maximum size, which salts the key: after an edit of the graph, a new merge may need annotations that an older entry
 		// lacks.
 		annotationBytes, _ := e.NoteRoom()
-		entry.key = journalKey(&b.Records[i], uint64(annotationBytes))
-		entry.chunks = c.journal.Find(ctx, entry.key)
+		c.entries[i].key = journalKey(&b.Records[i], uint64(annotationBytes))
+	}
+	findChunks(ctx, b)
+	for i, e := range b.emitters[:b.Len()] {
+		entry := &c.entries[i]
 		complete := slices.IndexFunc(entry.chunks, func(p responsecache.Piece) bool { return p.Lines == 0 })
 		if complete < 0 {
 			continue

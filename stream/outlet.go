@@ -104,6 +104,7 @@ type Outlet struct {
 	failed      bool                  // the run must stop, so nacked records are not resent
 	closed      bool                  // Close has discarded the unacked records
 
+	hasInput    bool // AnnounceInput was called
 	lowOnMemory bool // memory was exhausted when an emitter last blocked
 }
 

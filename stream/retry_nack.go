@@ -126,6 +126,8 @@ func (s *Sender) requeueNacked(n wire.Nack) (stop bool) {
 	}
 	switch {
 	case isLoading: // The record has already waited at the receiver, and nothing has failed.
+		requeued.wasReturned = true
+		s.balancer.batch.start++
 	case isLocalStop(n) && s.edge.keyed == nil && s.edge.health.retryOnOtherNode(&requeued, nackDelay(n)):
 	case n.Code == wire.CodeStop:
 		stop = !o.failed

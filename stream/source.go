@@ -204,6 +204,7 @@ func (s *Source) readLoop(ctx, readCtx context.Context) (err error) {
 	item := &items[0] // reused for every record
 	var slab *acktrack.Slab
 	var positions []byte // backing array for the copies of many positions
+	var hasAnnounced bool
 	for used := sourceRecordsPerSlab; ; used++ {
 		var out Out
 		position, err := s.readNext(ctx, readCtx, &out)
@@ -271,6 +272,10 @@ func (s *Source) readLoop(ctx, readCtx context.Context) (err error) {
 			if err := s.cfg.Outlet.emit(ctx, items); err != nil {
 				return err
 			}
+		}
+		if !skip && !hasAnnounced {
+			hasAnnounced = true
+			s.cfg.Outlet.AnnounceInput()
 		}
 		s.cfg.Budget.slabs.ReleaseOne(item.tracker) // drop the tracker's initial reference
 	}

@@ -3,6 +3,7 @@ package stream
 import (
 	"context"
 	"fmt"
+	"sync/atomic"
 	"time"
 
 	"weir/internal/base/wait"
@@ -15,7 +16,7 @@ import (
 // Work stealing evens out the load among the nodes of a role, so that a slow node does not delay the end of a run. This
 // file is the side of the inlet, which receives a role's records on one node. The inlet:
 //
-//   - grants little credit, so that few records are committed to it in advance;
+//   - grants little credit, and gives its handler few records in advance (steal_intake.go);
 //   - reports to its senders when it is backlogged or idle, and how fast it is. A report of a backlog is called an offer,
 //     because it invites the sender to move that work to another node;
 //   - returns queued records when a sender recalls them.
@@ -37,9 +38,6 @@ const (
 	minCreditPerProcess = 128
 	// speedReportInterval is the minimum time between two speed reports on a link.
 	speedReportInterval = 100 * time.Millisecond
-	// warmupPeriod is how long a program that has not responded yet gets only one record per process. The other records stay in
-	// the inlet's queue meanwhile, from which a sender can recall them if the role's other nodes are much faster.
-	warmupPeriod = 500 * time.Millisecond
 )
 
 // The kinds of work that a node can offer to others, as bit flags.
@@ -62,10 +60,6 @@ type Sharing struct {
 	Speculate bool
 }
 
-// queueingHandler is implemented by a Handler whose processes may be given more records than they are working on, so that
-// records queue up inside it. Hungry reports whether some process has read all its input and wants more.
-type queueingHandler interface{ Hungry() bool }
-
 // workStealer is the work stealing state of an inlet. Protected by Inlet.mu.
 type workStealer struct {
 	inlet           *Inlet
@@ -86,6 +80,11 @@ type workStealer struct {
 	sizer         chunksize.Sizer // replaces chunkLines if Sharing.Blocks is set
 	splitDisabled bool            // a block's outputs were too large to buffer, so blocks are no longer split
 
+	lookahead batching.Lookahead // for a handler that reports its slots
+	// finishedRecords counts the busy records whose handler has returned, and whose outputs may be waiting for credit. It is
+	// raised without the lock.
+	finishedRecords atomic.Int32
+
 	handledHistory [2]uint64 // the total of records handled, as of the last two backlog checks, older first
 	wantsInput     bool      // some process had read all its input at the last check
 	inputLimitStep int       // how much inputLimit grows; doubles at each check at which the handler wants input
@@ -104,6 +103,8 @@ type linkStealState struct {
 	stolen        map[uint64]*workChunk         // this node's chunks that are at helpers, by task ID
 	executions    map[uint64]context.CancelFunc // tasks that this node runs as a helper, by task ID
 	speed         speedSample
+
+	reportedBatchSize int // the Count of the last wire.ShareBatchSize
 }
 
 // speedSample accumulates the handlers' work since the last speed report on a link.
@@ -145,16 +146,18 @@ func (ws *workStealer) isEnabled() bool {
 func (ws *workStealer) concurrency() int { return ws.inlet.pool.Meter.Handlers }
 
 // adjustMinCredit lowers the least credit that the inlet grants, so that slow records do not pile up on this node. The
-// minimum becomes a quarter of UsefulCredit, which is about what the handlers can finish in link.MaxCreditDuration. It never
-// rises above its default, and it has a floor that keeps the handlers busy. A role with a rate limit is left alone, because
-// Inlet.SetRate sets its minimum.
+// minimum becomes a part of what the handlers can finish in link.MaxCreditDuration. It never rises above its default, and it
+// has a floor that keeps the handlers busy. A role with a rate limit is left alone, because Inlet.SetRate sets its minimum.
 func (ws *workStealer) adjustMinCredit() {
 	in := ws.inlet
 	if in.rate.PerSecond > 0 {
 		return
 	}
 	in.credit.MinTotal = link.NewCreditPool(in.cfg.Capacity).MinTotal
-	if ws.enabled {
+	if slots := ws.slots(); slots.Calls > 0 {
+		records := max(ws.lookahead.RecordsIn(link.MaxCreditDuration/2, slots), 2*ws.lookahead.RoundRecords(slots))
+		in.credit.MinTotal = min(in.credit.MinTotal, uint64(records))
+	} else if ws.enabled {
 		in.credit.MinTotal = min(in.credit.MinTotal, max(in.pool.UsefulCredit()/4, uint64(2*ws.concurrency())))
 	} else if in.cfg.HandlerLoops > 0 && in.cfg.Procs > 0 {
 		// The role has a single node, and its processes receive records in batches. Its capacity, from which the default minimum
@@ -173,18 +176,12 @@ func (ws *workStealer) maxBatchSize() int {
 	return batching.MaxRecords
 }
 
-// isSaturated reports whether a queueingHandler holds enough records. It may hold three times as many as it has completed
-// since the second to last backlog check, so that the amount grows while it keeps up. With a factor of two or less, the
-// amount would never grow for a program that reads all available input before it responds.
-func (ws *workStealer) isSaturated() bool {
-	p := &ws.inlet.pool
-	return ws.enabled && ws.queueing != nil && p.BusyRecords >= max(ws.concurrency(), ws.inputLimit, 3*int(p.Handled-ws.handledHistory[0]))
-}
-
 // onBatchTaken is called when a handler loop has taken a batch. It sets b.receiver if the batch takes part in work
 // stealing.
 func (ws *workStealer) onBatchTaken(b *Batch, now time.Time) {
 	b.receiver = nil
+	b.permit.IsGranted.Store(ws.mayReturn(b))
+	b.call.busyAtStart = max(ws.heldRecords(), 1)
 	if !ws.enabled && !ws.canSplitBlocks() || b.hasKeyed {
 		return
 	}
@@ -196,6 +193,7 @@ func (ws *workStealer) onBatchTaken(b *Batch, now time.Time) {
 	if ws.firstBatchAt.IsZero() {
 		ws.firstBatchAt = now
 	}
+	ws.reportBatchSize(b)
 	ws.scheduleCheck()
 }
 
@@ -223,7 +221,7 @@ func (ws *workStealer) checkBacklog() {
 	defer in.mu.Unlock()
 	ws.checkScheduled = false
 	now := time.Now()
-	if queueing != nil {
+	if queueing != nil || ws.slots().Calls > 0 {
 		ws.adjustInputLimit(wantsInput && (in.pool.Handled > 0 || now.Sub(ws.firstBatchAt) >= warmupPeriod))
 	}
 	if in.closed || in.pool.BusyRecords == 0 || !ws.enabled && ws.stolenChunks == 0 {
@@ -237,22 +235,6 @@ func (ws *workStealer) checkBacklog() {
 		cb.cancelExpired(now)
 		ws.offerWork(cb.batch.receiver, cb.batch.startedAt, now)
 	}
-}
-
-// adjustInputLimit lets a queueingHandler that wants input have more records.
-func (ws *workStealer) adjustInputLimit(wantsInput bool) {
-	in := ws.inlet
-	ws.handledHistory = [2]uint64{ws.handledHistory[1], in.pool.Handled}
-	if wantsInput && len(in.queue) > 0 {
-		ws.inputLimitStep = min(max(2*ws.inputLimitStep, 1), in.cfg.Capacity)
-		ws.inputLimit = in.pool.BusyRecords + ws.inputLimitStep
-	} else {
-		ws.inputLimitStep = 0
-		ws.inputLimit = 0
-	}
-	ws.wantsInput = wantsInput
-	ws.reportIdle(false) // false: no handler has just returned
-	in.dispatchCond.Signal()
 }
 
 // offerWork reports to a link's sender that some of its work has been waiting since the given time. The reports become
@@ -279,8 +261,9 @@ func (ws *workStealer) offerWork(r *Receiver, since, now time.Time) {
 		}
 	}
 	if kinds != 0 && !ws.inlet.pause.isOn {
-		// Report the backlog: Count carries the kinds of work, and Width the number of handlers.
-		r.sendShare(wire.Share{Kind: wire.ShareBehind, Count: kinds, Width: uint64(ws.concurrency())})
+		// Report the backlog: Count carries the kinds of work, and Width the number of records that can run at a time.
+		width := max(ws.concurrency(), ws.lookahead.RoundRecords(ws.slots()))
+		r.sendShare(wire.Share{Kind: wire.ShareBehind, Count: kinds, Width: uint64(width)})
 	}
 }
 
@@ -304,6 +287,9 @@ func (ws *workStealer) shouldReadAhead() bool {
 
 // onBatchFinished records how long the handler took for a batch, of which it handled the given number of records.
 func (ws *workStealer) onBatchFinished(b *Batch, handled int, took time.Duration) {
+	if handled > 0 {
+		ws.lookahead.RecordCall(ws.slots(), took, b.call.busyAtStart)
+	}
 	if b.receiver != nil || ws.inlet.cfg.HandlerLoops > 0 && ws.inlet.cfg.Procs > 0 {
 		ws.adjustMinCredit()
 	}
@@ -352,12 +338,7 @@ func (ws *workStealer) reportIdle(handlerReturned bool) {
 		return
 	}
 	in := ws.inlet
-	// Count the calls of the handler that could start now. A call is occupied by a busy handler loop, by one that has missed its
-	// deadline (stuck), or by a chunk that runs here for another node. freeWorkers also accounts for this node's own chunks.
-	free := min(ws.freeWorkers(), ws.concurrency()-(in.pool.Loops-in.pool.Idle)-in.pool.Stuck-ws.remoteExecutions)
-	if ws.handlerHasSpareCapacity() {
-		free = 1
-	}
+	free := ws.freeRecords()
 	idle := free > 0 && len(in.queue) == 0 && !in.pause.isOn && !in.rate.throttled
 	ws.responsePending = false
 	for _, r := range in.links {
@@ -371,14 +352,6 @@ func (ws *workStealer) reportIdle(handlerReturned bool) {
 		}
 		ws.responsePending = ws.responsePending || r.steal.idleRequested || r.steal.recalled
 	}
-}
-
-// handlerHasSpareCapacity reports whether a queueingHandler could start another record although all its processes are busy.
-// That is assumed if a process wants input while they hold more than three records each, which suggests that they work on
-// several records concurrently.
-func (ws *workStealer) handlerHasSpareCapacity() bool {
-	busy := ws.inlet.pool.BusyRecords
-	return ws.wantsInput && busy > 3*ws.concurrency() && busy < ws.inlet.cfg.Capacity
 }
 
 func (*linkStealState) Handles(t wire.Type) bool { return t == wire.TypeShare }
@@ -401,7 +374,9 @@ func (l *linkStealState) HandleFrame(_ wire.Type, body []byte) error {
 		ws.responsePending = true
 		ws.reportIdle(false)
 	case wire.ShareRecall:
-		ws.returnQueued(r)
+		ws.returnQueued(r, m.Count)
+	case wire.ShareInputStarted:
+		r.inlet.inputStart.mark()
 	case wire.ShareBorrow: // a helper wants some of this node's work
 		ws.handleStealRequest(r, m)
 	case wire.ShareLoan: // the input of a task that this node runs as a helper
@@ -412,19 +387,21 @@ func (l *linkStealState) HandleFrame(_ wire.Type, body []byte) error {
 	return nil
 }
 
-// returnQueued responds to a recall by returning the link's records that no handler has taken. It ignores the recall if
-// the handlers are free to take them now.
-func (ws *workStealer) returnQueued(r *Receiver) {
+// returnQueued responds to a recall by returning the oldest count of the link's records that no handler has taken, or all if
+// count is 0. It ignores the recall if the handlers are free to take them now.
+func (ws *workStealer) returnQueued(r *Receiver, count uint64) {
 	in := ws.inlet
-	count := r.link.Queued()
-	if count == 0 || in.pause.isOn || in.pool.BusyRecords == 0 || ws.handlerHasSpareCapacity() && !in.isIntakeBlocked() {
+	if queued := r.link.Queued(); count == 0 || count > queued {
+		count = queued
+	}
+	if count == 0 || in.pause.isOn || in.pool.BusyRecords == 0 || ws.freeRecords() > 0 && !in.isIntakeBlocked() {
 		return
 	}
-	in.dropQueuedRecords(r)
+	in.dropQueuedRecords(r, count)
+	r.steal.offeredAt = time.Time{}                                                          // Offer the rest at the next check.
 	r.sendShare(wire.Share{Kind: wire.ShareReturned, ID: r.link.TakenBelow(), Count: count}) // ID is the first returned record
 	r.steal.recalled = true
 	ws.responsePending = true
-	r.bufferedBytes = 0
 	r.link.Take(count)
 	r.sendCredit()
 }

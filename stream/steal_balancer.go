@@ -21,7 +21,7 @@ import (
 //
 // On an edge that is neither keyed nor lossy, the sender reacts in one of three ways:
 //
-//  1. It recalls records that no handler has taken yet, and sends them to other links.
+//  1. It recalls half of the records that no handler has taken yet, and sends them to the idle node.
 //  2. It creates a stolen task for work that a handler has already taken. The node that has the record remains its
 //     owner. The sender relays the input to a helper node, and relays the outputs back.
 //  3. It throttles a node, which means that it sends the node no new records for a while. That happens after a recall,
@@ -55,6 +55,9 @@ const (
 var stealMechanism = link.Mechanism[*Sender, *Receiver]{
 	AtSender: func(s *Sender) link.Attachment {
 		s.balancer = linkBalancer{sender: s, edgeState: &s.edge.balancer}
+		if s.outlet.hasInput {
+			s.announceInput()
+		}
 		return &s.balancer
 	},
 	AtReceiver: func(r *Receiver) link.Attachment {
@@ -102,6 +105,8 @@ type linkBalancer struct {
 	recallTarget      *linkBalancer // gets the first of the recalled records; may be nil
 	recallTargetLimit uint64        // maximum number of records for recallTarget
 
+	batch linkBatch
+
 	maybeThrottled      bool      // recallThrottleUntil or coolDownUntil may be in the future
 	recallThrottleUntil time.Time // after a recall, the node gets no new records until this time
 	coolDownUntil       time.Time // a lagging node gets no new records until this time
@@ -142,7 +147,9 @@ func (b *linkBalancer) HandleFrame(_ wire.Type, body []byte) error {
 		b.handleBacklogged(m, now)
 	case wire.ShareIdle:
 		b.idleRequestedAt = time.Time{}
-		b.findWork(m.Count, now) // Count is the number of idle handlers
+		b.findWork(m.Count, now) // Count is the number of records that could start
+	case wire.ShareBatchSize:
+		b.batch.size = min(m.Count, link.MaxLANCredit)
 	case wire.ShareSpeed:
 		b.handleSpeedReport(m, now)
 	case wire.ShareReturned: // The node has given back recalled records.
@@ -202,8 +209,8 @@ func (b *linkBalancer) handleBacklogged(m wire.Share, now time.Time) {
 	b.offerKinds = m.Count
 	b.offeredAt = now
 	farBehind := handled-b.handledAtOffer >= recallAfterRecordsPerHandler*m.Width*uint64(len(e.senders))
-	if b.offerKinds&offerQueued != 0 && (farBehind || b.isThrottled(now)) && b.hasAvailablePeer(now) {
-		b.recallQueued(nil, 0) // no preferred target
+	if b.offerKinds&offerQueued != 0 && (farBehind || now.Before(b.coolDownUntil)) && b.hasAvailablePeer(now) {
+		b.recallQueued(nil, 0) // all records, with no preferred target
 	}
 	for _, other := range e.senders {
 		other.balancer.requestIdleReport(now)
@@ -250,7 +257,7 @@ func (b *linkBalancer) findWork(freeHandlers uint64, now time.Time) {
 		return
 	}
 	if mostBacklogged != nil && s.link.CanSend() {
-		mostBacklogged.recallQueued(b, freeHandlers)
+		mostBacklogged.recallQueued(b, b.batch.roundUp(max(freeHandlers, mostBacklogged.sender.link.Untaken()/2)))
 		return
 	}
 	freeHandlers -= min(freeHandlers, uint64(b.helpingCount))
@@ -265,13 +272,13 @@ func (b *linkBalancer) findWork(freeHandlers uint64, now time.Time) {
 	}
 }
 
-// recallQueued asks the node to return the records that no handler has taken. Up to limit of them will go to target,
-// which may be nil.
+// recallQueued asks the node to return up to limit records that no handler has taken, which will go to target. If target is
+// nil, limit is 0, which means all.
 func (b *linkBalancer) recallQueued(target *linkBalancer, limit uint64) {
 	b.offerKinds &^= offerQueued
 	b.recallTarget = target
 	b.recallTargetLimit = limit
-	b.queueMessage(wire.Share{Kind: wire.ShareRecall})
+	b.queueMessage(wire.Share{Kind: wire.ShareRecall, Count: limit})
 }
 
 // handleReturned sends the records that the node has returned after a recall to other nodes.
@@ -281,6 +288,7 @@ func (b *linkBalancer) handleReturned(m wire.Share, now time.Time) error {
 	if m.ID > s.link.SentBelow() || m.Count > s.link.SentBelow()-m.ID {
 		return fmt.Errorf("return of records that were never sent: %w", wire.ErrBad)
 	}
+	b.batch.start += m.Count
 	b.recallThrottleUntil = now.Add(maxRecallThrottle)
 	b.maybeThrottled = true
 	var target *Sender

@@ -104,6 +104,7 @@ func (ws *workStealer) runStealable(ctx context.Context, b *Batch) error {
 	} else if (b.Len() > 1 || lines == 1) && !in.cfg.Sharing.Speculate {
 		return b.callHandler(ctx)
 	}
+	b.permit.IsGranted.Store(false) // A helper may have started.
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	cb := &chunkedBatch{stealer: ws, batch: b, ctx: ctx, cancel: cancel}

@@ -227,7 +227,7 @@ func TestRecallSparesProgramWithFreeCapacity(t *testing.T) {
 					if len(in.queue) == 0 || in.pool.BusyRecords < cfg.Capacity/8 || (in.pool.BusyRecords == cfg.Capacity) != full {
 						return false
 					}
-					in.stealer.returnQueued(in.queue[0].receiver)
+					in.stealer.returnQueued(in.queue[0].receiver, 0)
 					returned = len(in.queue) == 0
 					return true
 				}

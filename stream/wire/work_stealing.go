@@ -32,17 +32,22 @@ const (
 	// ShareReturned is the response to ShareRecall. It gives Count consecutive records back to the sender, unprocessed. ID
 	// is the sequence number of the first one on this link.
 	ShareReturned ShareKind = 4
+	// ShareBatchSize reports that Count records fill one call of the receiver's program. Until it is sent, that is one.
+	ShareBatchSize ShareKind = 11
 )
 
 // The kinds that a sender sends.
 const (
 	// ShareAsk requests one ShareIdle, as soon as the receiver has idle handlers.
 	ShareAsk ShareKind = 5
-	// ShareRecall requests the return of all queued records that no handler has started.
+	// ShareRecall requests the return of Count queued records that no handler has started, or of all if Count is 0. A
+	// receiver before release 0.11.0 always returns all.
 	ShareRecall ShareKind = 6
 	// ShareBorrow is a steal request: it asks the backlogged receiver for a task, and assigns that task an ID. Count is a
 	// bit mask of the acceptable types of work, and Mean is the time per record of the helper that will run the task.
 	ShareBorrow ShareKind = 7
+	// ShareInputStarted reports that a tap upstream has read a record, so that the receiver's role will probably have work.
+	ShareInputStarted ShareKind = 12
 )
 
 // The kinds that a sender relays from one receiver to another.

@@ -1,5 +1,6 @@
-// Package takeover lets a handler that is not ready yet return a record, so that another node of its role can take it.
-// The inlet and the sender do not count that as a failure of the record or of the node.
+// Package takeover keeps records that have not started within the reach of all nodes of their role. A handler reports how
+// many it can work on, and returns one for which it is not ready or has no free process. The inlet and the sender do not
+// count that as a failure of the record or of the node.
 package takeover
 
 import (

@@ -180,6 +180,12 @@ func (p *HandlerPool) SequentialBatchRecords() int {
 	return 0
 }
 
+// HasBulkBatches reports whether the handler currently gets bulk batches.
+func (p *HandlerPool) HasBulkBatches() bool {
+	records, _ := p.bulkLimits()
+	return records > 1
+}
+
 // isSequential reports whether the handler's records only queue for a few processes.
 func (p *HandlerPool) isSequential() bool {
 	h, ok := p.Config.Handler.(sequentialHandler)
