@@ -364,6 +364,7 @@ func (rr *roleRunner) runInlet() error {
 	if h, ok := rr.cfg.Handler.(stream.HandlerRunner); ok {
 		g.Go(func() { _ = h.Run(rr.ctx) }) // runs until rr.ctx is done, and only returns its cause
 	}
+	g.Go(rr.preloadOnInput) // runs at most until rr.ctx is done
 	return rr.inlet.Run(rr.ctx)
 }
 

@@ -3,6 +3,7 @@ package runner
 import (
 	"slices"
 
+	"weir/internal/record/takeover"
 	"weir/topology"
 )
 
@@ -38,4 +39,9 @@ func (rn *Runner) updateWorkStealing(p topology.Pipeline, roster []topology.Node
 func (sw *swappableHandler) Hungry() bool {
 	h, ok := sw.oldestHandler().Handler.(interface{ Hungry() bool })
 	return !ok || h.Hungry()
+}
+
+// CallSlots forwards to the running handler. It implements takeover.SlotReporter.
+func (sw *swappableHandler) CallSlots() takeover.Slots {
+	return takeover.SlotsOf(sw.oldestHandler().Handler)
 }

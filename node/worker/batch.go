@@ -4,13 +4,16 @@ import (
 	"bytes"
 	"context"
 	"errors"
+	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"weir/internal/base/bisect"
 	"weir/internal/base/jsonl"
 	"weir/internal/base/wait"
 	"weir/internal/record/document"
+	"weir/internal/record/takeover"
 	"weir/internal/worker/pool"
 	"weir/internal/worker/proc"
 	"weir/stream"
@@ -47,6 +50,7 @@ type batchingHandler struct {
 	// blocks would advance together, and none would be acked for a long time.
 	blockSlots chan struct{}
 
+	unusedLines        atomic.Int64 // lines by which the batches in progress are not full
 	singleLinesWarning sync.Once
 }
 
@@ -71,12 +75,59 @@ func (h *batchingHandler) Run(ctx context.Context) error {
 	defer group.Wait()
 	for process := range h.queue.perProcess { // the queue has one list for each process
 		group.Go(func() {
-			for ctx.Err() == nil {
-				h.resolveBatch(ctx, process, h.queue.nextBatch(ctx, process))
+			for isFirst := true; ctx.Err() == nil; isFirst = false {
+				lines := h.queue.nextBatch(ctx, process, h.queue.limits.Lines)
+				if isFirst {
+					lines = h.fillFirstBatch(ctx, process, lines)
+				}
+				unused := int64(h.queue.limits.Lines - len(lines))
+				h.unusedLines.Add(unused)
+				h.resolveBatch(ctx, process, lines)
+				h.unusedLines.Add(-unused)
 			}
 		})
 	}
 	return h.target.Run(ctx)
+}
+
+// fillFirstBatch returns the first batch of a process, in place of lines. The lines that arrive while a function loads join
+// them. If the role has other nodes, so do those that this node takes over within firstBatchDelay.
+func (h *batchingHandler) fillFirstBatch(ctx context.Context, process int, lines []*batchLine) []*batchLine {
+	if isFunction := h.imports != nil; isFunction && len(lines) > 0 && !h.pool.IsLoaded(process) {
+		var err error
+		if lines, err = h.awaitLoad(ctx, process, lines); err != nil { // The batch meets that error itself.
+			return lines
+		}
+	}
+	if len(lines) == 0 || len(lines) == h.queue.limits.Lines {
+		return lines
+	}
+	dueAt := time.Now()
+	if takeover.IsPossible(lines[0].callerCtx) {
+		dueAt = dueAt.Add(firstBatchDelay)
+	}
+	h.queue.putBack(process, lines, dueAt)
+	return h.queue.nextBatch(ctx, process, h.queue.limits.Lines)
+}
+
+// awaitLoad loads a process for lines, and returns the lines that it has by then. If the load is slow and other nodes could
+// take them, they go back to their sender. The process then waits with one line at a time, so that no batches travel around.
+func (h *batchingHandler) awaitLoad(ctx context.Context, process int, lines []*batchLine) ([]*batchLine, error) {
+	err := h.pool.LoadProcess(ctx, lines[0].callerCtx, process)
+	unused := int64(h.queue.limits.Lines - 1)
+	h.unusedLines.Add(unused)
+	defer h.unusedLines.Add(-unused)
+	for errors.Is(err, takeover.ErrLoading) && !slices.ContainsFunc(lines, (*batchLine).hasKey) {
+		for _, l := range lines {
+			l.err = err
+			close(l.done)
+		}
+		if lines = h.queue.nextBatch(ctx, process, 1); lines == nil {
+			return nil, context.Cause(ctx)
+		}
+		err = h.pool.LoadProcess(ctx, lines[0].callerCtx, process)
+	}
+	return lines, err
 }
 
 // resolveBatch obtains a result for every line of a batch. A line that failed an earlier attempt is sent alone, so that
@@ -204,7 +255,7 @@ func (h *batchingHandler) handleLines(ctx context.Context, records []stream.Reco
 		lines[i].number, lines[i].sendAlone = 1, r.Attempt > 1
 	}
 	h.queue.add(lines)
-	if err := awaitLines(ctx, lines); err != nil {
+	if err := h.queue.awaitOrReturn(ctx, lines); err != nil {
 		return err
 	}
 	for i, l := range lines {
@@ -255,6 +306,11 @@ func (h *batchingHandler) handle(ctx context.Context, r stream.Record, em stream
 		journal = stream.PartsOf(ctx, &r) // the output journal for this record's documents
 	}
 	h.enqueueUnjournaled(journal, lines)
+	if len(lines) == 1 {
+		if err := h.queue.awaitOrReturn(ctx, lines); err != nil {
+			return err
+		}
+	}
 	retrier := lineRetrier{batchingHandler: h}
 	if err := retrier.awaitWithRetries(ctx, lines); err != nil {
 		return err

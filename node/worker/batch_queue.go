@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"weir/internal/base/wait"
+	"weir/internal/record/takeover"
 	"weir/internal/worker/calls"
 	"weir/internal/worker/endpoint"
 	"weir/internal/worker/proc"
@@ -25,10 +26,21 @@ type batchQueue struct {
 	limits     Batch           // how many lines fill a batch, and how long a line may wait
 	linesAdded []chan struct{} // for each process, signals that it should check the queue again
 
-	mu         sync.Mutex     // protects shared and perProcess
-	shared     []*batchLine   // lines without a key, which any process may take
-	perProcess [][]*batchLine // for each process, the lines of the keys that it owns
+	mu               sync.Mutex     // protects the fields below
+	waitingProcesses int            // those that are in nextBatch
+	shared           []*batchLine   // lines without a key, which any process may take
+	perProcess       [][]*batchLine // for each process, the lines of the keys that it owns
 }
+
+const (
+	// firstBatchDelay is how long the first batch of a process waits for lines that its node takes over from others.
+	firstBatchDelay = 250 * time.Millisecond
+	// maxFillDelay is how long a batch that is due may still wait for lines which are already on this node. The inlet passes
+	// them on one at a time, as those of the previous batch finish.
+	maxFillDelay = time.Second
+	// fillPollInterval is how often such a batch checks whether the inlet still has any.
+	fillPollInterval = 5 * time.Millisecond
+)
 
 func newBatchQueue(limits Batch, processes int) *batchQueue {
 	q := &batchQueue{limits: limits, perProcess: make([][]*batchLine, processes)}
@@ -59,6 +71,53 @@ func (q *batchQueue) add(lines []*batchLine) {
 	}
 }
 
+// putBack returns a batch of a process to the head of the queue, where it waits until dueAt for further lines.
+func (q *batchQueue) putBack(process int, lines []*batchLine, dueAt time.Time) {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	var keyed, shared []*batchLine
+	for _, l := range lines {
+		if l.dueAt = dueAt; l.hasKey() {
+			keyed = append(keyed, l)
+		} else {
+			shared = append(shared, l)
+		}
+	}
+	q.perProcess[process], q.shared = append(keyed, q.perProcess[process]...), append(shared, q.shared...)
+}
+
+// withdraw removes lines without keys that were added together, and reports whether it did. It leaves them if a batch has
+// any of them, or if a process is only waiting for its batch to fill.
+func (q *batchQueue) withdraw(lines []*batchLine) bool {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	start := slices.Index(q.shared, lines[0]) // near the head, because these have waited longest
+	end := start + len(lines)
+	if q.waitingProcesses > 0 || start < 0 || end > len(q.shared) || !slices.Equal(q.shared[start:end], lines) {
+		return false
+	}
+	copy(q.shared[len(lines):], q.shared[:start])
+	clear(q.shared[:len(lines)])
+	q.shared = q.shared[len(lines):]
+	return true
+}
+
+// awaitOrReturn is awaitLines for lines that were added together. If they wait long for a process, and other nodes could take
+// them, it fails with the error that returns their records to the sender.
+func (q *batchQueue) awaitOrReturn(ctx context.Context, lines []*batchLine) error {
+	overdue, stop := takeover.Claim(ctx).Overdue()
+	defer stop()
+	select {
+	case <-overdue:
+		if q.withdraw(lines) {
+			return stream.Retry(0, takeover.ErrBusy)
+		}
+	case <-lines[0].done:
+	case <-ctx.Done():
+	}
+	return awaitLines(ctx, lines)
+}
+
 // awaitLines blocks until every line has its result, or ctx is done.
 func awaitLines(ctx context.Context, lines []*batchLine) error {
 	for _, l := range lines {
@@ -69,33 +128,59 @@ func awaitLines(ctx context.Context, lines []*batchLine) error {
 	return nil
 }
 
-// nextBatch blocks until a batch for the process is full or its oldest line is due, and returns the batch. It returns
-// nil when ctx is done.
-func (q *batchQueue) nextBatch(ctx context.Context, process int) []*batchLine {
-	for {
-		lines, untilDue := q.tryDequeue(process)
-		if lines != nil {
-			return lines
+// nextBatch blocks until a batch for the process has size lines or its oldest line is due, and returns the batch. It
+// returns nil when ctx is done.
+func (q *batchQueue) nextBatch(ctx context.Context, process, size int) []*batchLine {
+	q.addWaitingProcesses(1)
+	defer q.addWaitingProcesses(-1)
+	for freeSince := time.Now(); ; {
+		pause := time.Duration(math.MaxInt64)
+		if count, dueAt, callerCtx := q.peek(process); count > 0 {
+			pause = time.Until(dueAt)
+			mayStillFill := min(-pause, time.Since(freeSince)) < maxFillDelay
+			if count < size && pause <= 0 && mayStillFill && takeover.HasQueued(callerCtx) {
+				pause = fillPollInterval
+			}
+			if count >= size || pause <= 0 {
+				if lines := q.tryDequeue(process, min(count, size), size); lines != nil {
+					return lines
+				}
+				continue
+			}
 		}
 		select {
 		case <-q.linesAdded[process]:
-		case <-time.After(untilDue):
+		case <-time.After(pause):
 		case <-ctx.Done():
 			return nil
 		}
 	}
 }
 
-// tryDequeue removes and returns a batch if one is ready. Otherwise it returns the time until one is due.
-func (q *batchQueue) tryDequeue(process int) (lines []*batchLine, untilDue time.Duration) {
+func (q *batchQueue) addWaitingProcesses(n int) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	n := min(len(q.shared)+len(q.perProcess[process]), q.limits.Lines)
-	if n == 0 {
-		return nil, math.MaxInt64
+	q.waitingProcesses += n
+}
+
+// peek returns how many lines wait for a process, and the due time and the context of the oldest.
+func (q *batchQueue) peek(process int) (count int, dueAt time.Time, callerCtx context.Context) {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	if count = len(q.shared) + len(q.perProcess[process]); count == 0 {
+		return 0, dueAt, nil
 	}
-	if untilDue := time.Until((*q.oldestListLocked(process))[0].dueAt); untilDue > 0 && n < q.limits.Lines {
-		return nil, untilDue
+	oldest := (*q.oldestListLocked(process))[0]
+	return count, oldest.dueAt, oldest.callerCtx
+}
+
+// tryDequeue removes and returns up to size lines. It returns nil if another process has left fewer than minLines.
+func (q *batchQueue) tryDequeue(process, minLines, size int) (lines []*batchLine) {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	n := min(len(q.shared)+len(q.perProcess[process]), size)
+	if n < minLines {
+		return nil
 	}
 	for range n {
 		list := q.oldestListLocked(process)
@@ -103,7 +188,7 @@ func (q *batchQueue) tryDequeue(process int) (lines []*batchLine, untilDue time.
 		(*list)[0] = nil
 		*list = (*list)[1:]
 	}
-	return lines, 0
+	return lines
 }
 
 // oldestListLocked returns the shared list or the process's own list, whichever starts with the older line. The
@@ -142,6 +227,8 @@ func newBatchLine(ctx context.Context, r stream.Record) *batchLine {
 	r.Header = maps.Clone(r.Header)
 	return &batchLine{record: r, callerCtx: ctx, done: make(chan struct{})}
 }
+
+func (l *batchLine) hasKey() bool { return l.record.KeySlot != 0 }
 
 func (l *batchLine) isAbandoned() bool { return l.callerCtx.Err() != nil }
 

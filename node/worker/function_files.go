@@ -7,7 +7,7 @@ import (
 	"cmp"
 	"context"
 
-	"weir/internal/base/wait"
+	"weir/internal/record/takeover"
 	"weir/internal/ship/largefile"
 	"weir/internal/worker/frame"
 	"weir/internal/worker/proc"
@@ -43,7 +43,7 @@ func (h *fileFunctionHandler) handleFile(ctx context.Context, r stream.Record, e
 	if scope == nil {
 		return errFilesNeedNode
 	}
-	if err := wait.Acquire(ctx, h.prepared); err != nil {
+	if err := acquireOrReturn(ctx, takeover.Peek(ctx), h.prepared); err != nil {
 		return err
 	}
 	defer func() { <-h.prepared }()

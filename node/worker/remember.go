@@ -10,7 +10,6 @@ import (
 	"sync/atomic"
 	"time"
 
-	"weir/internal/base/wait"
 	"weir/internal/record/document"
 	"weir/internal/responsecache"
 	"weir/internal/worker/calls"
@@ -65,6 +64,7 @@ type cachingHandler struct {
 	projectDir      string                   // cache keys have the paths of input files relative to this directory
 	splitsDocuments bool                     // the program takes lines, even those of a document
 	batched         bool                     // the role sends lines to its program or endpoint in batches
+	callsFrames     bool                     // the role is a function, or a program in mode frame
 	coalescer       *lineCoalescer           // groups waiting lines into one write to the program; nil if each is sent alone
 	versions        *remember.VersionTracker // tracks edits of the role's files, each of which starts a new version; nil if nothing is cached
 
@@ -80,6 +80,8 @@ type cachingHandler struct {
 	requestContent func(ctx context.Context, line []byte) []byte
 	// keyDocument is document with Remember.KeyBody as its body. It is nil unless a program's body has a credential.
 	keyDocument *Document
+
+	storeNanos atomic.Int64 // smoothed time that storing a response takes
 
 	callSlots chan struct{} // semaphore with one slot for each concurrent call
 	// largeBlockLock is held while the lines of a large block are being started. Without it, all such blocks would
@@ -110,7 +112,7 @@ func newProgramCachingHandler(p *program, cfg Config) *cachingHandler {
 	default:
 		h.call = p.handle
 	}
-	h.batched = cfg.Batch != nil
+	h.batched, h.callsFrames = cfg.Batch != nil, cfg.Frame
 	// In mode line the program receives no headers, and only in mode frame does it receive the record's key.
 	h.cacheKeyFields = remember.VisibleFields{Headers: !cfg.Line, Key: cfg.Frame}
 	if h.versions != nil {
@@ -355,10 +357,12 @@ func (h *cachingHandler) callAndStore(ctx context.Context, l *lineRequest, rejec
 	if remember.EntersAsReplay(&l.record) {
 		h.replayed.Add(&l.record, l.key)
 	}
+	startedAt := time.Now()
 	stored, err := v.Cache.Store(ctx, l.key, response)
 	if err != nil {
 		return err
 	}
+	h.recordStoreTime(time.Since(startedAt))
 	v.RecordReply()
 	l.record.Calls.Take(responsecache.AllCalls) // no longer pending: a retry finds the cached response
 	if rejected != nil && bytes.Equal(stored, rejected) {
@@ -441,7 +445,7 @@ func (h *cachingHandler) callWithSlot(ctx context.Context, l *lineRequest) error
 		l.record.Calls.Discard() // count the calls of the failed attempt as repeated
 		h.calls.WarnOfRerun(ctx)
 	}
-	if err := wait.Acquire(ctx, h.callSlots); err != nil {
+	if err := acquireOrReturn(ctx, l.permit(ctx), h.callSlots); err != nil {
 		return err
 	}
 	l.releaseSlot = sync.OnceFunc(func() { <-h.callSlots })

@@ -95,7 +95,7 @@ func (h *cachingHandler) resolveAll(ctx context.Context, lines iter.Seq[*lineReq
 	for l := range lines {
 		group = append(group, l)
 		unconsumed++
-		if len(group) >= cap(h.callSlots)/2 || !h.TakesGroups() || !h.canJoinGroup(&l.record) { // Four groups are in flight.
+		if len(group) >= cap(h.callSlots)/2 || !h.mayBeQuick() || !h.canJoinGroup(&l.record) { // Four groups are in flight.
 			startGroup()
 		}
 		if unconsumed > 2*cap(h.callSlots) || h.mustRunInOrder(&l.record) {

@@ -5,6 +5,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"weir/internal/record/takeover"
 	"weir/stream"
 )
 
@@ -85,7 +86,11 @@ func (ls taskLines) Nack(i int, err error) { ls[i].err = err }
 // shared task failed, and the line must be retried alone.
 func (h *cachingHandler) callCoalesced(ctx context.Context, l *lineRequest) (done bool, err error) {
 	w := waitingLine{l, make(chan bool, 1)}
+	overdue, stop := l.permit(ctx).Overdue()
+	defer stop()
 	select {
+	case <-overdue:
+		return true, stream.Retry(0, takeover.ErrBusy)
 	case h.coalescer.waiting <- w:
 		return <-w.succeeded, nil // ignores ctx, because the task uses the record until it completes
 	case <-ctx.Done():
@@ -97,6 +102,7 @@ func (h *cachingHandler) callCoalesced(ctx context.Context, l *lineRequest) (don
 	if err := l.awaitCallAllowed(ctx); err != nil {
 		return true, err
 	}
+	takeover.Claim(ctx) // The task may have the lines of other handlers, so the pool must not return it.
 	ranAlone, err := h.coalescer.callWithWaiters(ctx, l)
 	return ranAlone || err == nil, err
 }

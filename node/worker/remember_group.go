@@ -45,10 +45,21 @@ type groupState struct {
 }
 
 // TakesGroups reports whether the handler may be given many records at a time. It does not block.
-func (h *cachingHandler) TakesGroups() bool {
+func (h *cachingHandler) TakesGroups() bool { return h.mayBeQuick() || h.IsSequential() }
+
+// mayBeQuick reports whether lines may form groups, and no call has been too slow for that.
+func (h *cachingHandler) mayBeQuick() bool {
 	isQuick, isMeasured := h.callSpeed()
 	return h.allowsGroups && (isQuick || !isMeasured)
 }
+
+// IsSequential reports whether the role is a synchronous function. Its lines share their lookups even if they are not quick.
+func (h *cachingHandler) IsSequential() bool {
+	return h.allowsGroups && h.callsFrames && h.pool.CallSlots().Calls == h.pool.Procs
+}
+
+// HasDefaultCapacity reports false, because the capacity bounds the calls that a crash repeats.
+func (*cachingHandler) HasDefaultCapacity() bool { return false }
 
 // callSpeed reports whether recent calls were quick enough for groups, and whether there has been any call.
 func (h *cachingHandler) callSpeed() (isQuick, isMeasured bool) {
@@ -235,8 +246,10 @@ func (h *cachingHandler) storeGroup(ctx context.Context, lines []*lineRequest) {
 		}
 	}
 	if len(good) > 0 {
+		startedAt := time.Now()
 		err := v.Cache.(responsecache.GroupMemory).StoreGroup(ctx, keys, responses) // lookUpGroup has checked the type.
 		if err == nil {
+			h.recordStoreTime(time.Since(startedAt))
 			v.RecordReply()
 		}
 		for i, l := range good {

@@ -4,7 +4,7 @@ package pool
 // it was started must not depend on it:
 //
 //  1. If another process of the pool works, the task goes there.
-//  2. Otherwise, if other nodes could take the task, it goes back to its sender after maxLoadingWait.
+//  2. Otherwise, if other nodes could take the task, it goes back to its sender after takeover.MaxWait.
 //  3. If the role halts or the task's job ends, the task is withdrawn.
 //
 // The process keeps loading, and takes tasks as usual once it is ready.
@@ -12,14 +12,12 @@ package pool
 import (
 	"context"
 	"errors"
+	"slices"
 	"time"
 
 	"weir/internal/record/takeover"
 	"weir/stream"
 )
-
-// maxLoadingWait is how long a record waits for a loading process if other nodes could take it. Most functions load sooner.
-const maxLoadingWait = 500 * time.Millisecond
 
 // ErrCannotLoad is in the chain of the exit reason of a process that never reported that it was ready. No record can be
 // the cause.
@@ -27,12 +25,36 @@ var ErrCannotLoad = errors.New("cannot load")
 
 // Load waits until some process is ready, and starts one if necessary. It makes no call. Its error is the one that a record
 // would have got. ctx is the context of a handler.
-func (p *Pool) Load(ctx context.Context) error {
+func (p *Pool) Load(ctx context.Context) error { return p.load(ctx, ctx, p.sharedTasks) }
+
+// LoadProcess is Load for the process with the given index. callerCtx is the context of a handler.
+func (p *Pool) LoadProcess(ctx, callerCtx context.Context, process int) error {
+	return p.load(ctx, callerCtx, p.slots[process].tasks)
+}
+
+// IsLoaded reports whether the process with the given index is running, and has reported that it is ready.
+func (p *Pool) IsLoaded(process int) bool {
+	live := p.slots[process].live.Load()
+	return live != nil && live.conn.LoadTime() > 0
+}
+
+// Preload starts one process, unless the pool has one or has had a response. It does not wait until that is ready.
+func (p *Pool) Preload(ctx context.Context) {
+	if p.HasResponded() || slices.ContainsFunc(p.slots, func(s *slot) bool { return s.live.Load() != nil }) {
+		return
+	}
+	// The process withdraws the task at once. While it held one, it would return no record to another node.
+	withdrawn, cancel := context.WithCancel(ctx)
+	cancel()
+	_ = p.load(ctx, withdrawn, p.sharedTasks) // If the function cannot load, the first record reports that.
+}
+
+func (p *Pool) load(ctx, callerCtx context.Context, queue chan Task) error {
 	var result loadResult
-	s := &submission{results: &result, callerCtx: ctx, submittedAt: time.Now(), isLoadOnly: true}
+	s := &submission{results: &result, callerCtx: callerCtx, submittedAt: time.Now(), isLoadOnly: true}
 	s.open.Add(1)
 	select {
-	case p.sharedTasks <- Task{Records: []stream.Record{{Attempt: 1}}, submission: s}:
+	case queue <- Task{Records: []stream.Record{{Attempt: 1}}, submission: s}:
 	case <-ctx.Done():
 		return context.Cause(ctx)
 	}
@@ -67,6 +89,8 @@ func (q *Queue) AwaitReady(ctx context.Context) bool {
 			}
 		case q.withdrawPending(sibling == nil):
 			continue
+		case q.pending.isLoadOnly && time.Since(q.pending.submittedAt) < takeover.MaxWait:
+			// The processes of a pool tend to be ready together, and the batch that follows is best run by this one.
 		case !q.pending.hasKey():
 			moves.offerTo = sibling
 		}
@@ -99,7 +123,7 @@ func (q *Queue) withdrawPending(mayLeaveNode bool) bool {
 	if t.isBatch() && t.callerCtx.Err() != nil { // Only the caller of one record has given up.
 		err = nil
 	}
-	isOverdue := time.Since(t.submittedAt) >= maxLoadingWait
+	isOverdue := time.Since(t.submittedAt) >= takeover.MaxWait
 	if err == nil && mayLeaveNode && isOverdue && !t.hasKey() && takeover.IsPossible(t.callerCtx) {
 		err = stream.Retry(0, takeover.ErrLoading)
 	}

@@ -19,6 +19,7 @@ import (
 	"time"
 
 	"weir/internal/base/wait"
+	"weir/internal/record/takeover"
 	"weir/internal/worker/calls"
 	"weir/internal/worker/proc"
 	"weir/node/pipes"
@@ -211,3 +212,6 @@ func (p *Pool) MayHarmProcess(r *stream.Record) bool {
 // recordMayBreakProcess reports whether some record seems to leave its process failing all later ones. A program that has
 // never succeeded gives no reason to think so.
 func (p *Pool) recordMayBreakProcess() bool { return p.mayStayBroken.Load() && p.hasSucceeded.Load() }
+
+// CallSlots returns the slots that the protocol reports, if any.
+func (p *Pool) CallSlots() takeover.Slots { return takeover.SlotsOf(p.protocol) }

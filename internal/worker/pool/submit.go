@@ -9,6 +9,7 @@ import (
 	"sync"
 	"time"
 
+	"weir/internal/record/takeover"
 	"weir/stream"
 )
 
@@ -51,15 +52,19 @@ func (p *Pool) submitTo(ctx context.Context, queue chan Task, records []stream.R
 	s := &submission{results: results, callerCtx: ctx, submittedAt: time.Now()}
 	defer s.open.Wait() // the records are valid only until we return
 	all := Task{Records: records, submission: s, isMovable: queue == p.sharedTasks}
-	for from := 0; from < len(records); {
+	permit := takeover.Claim(ctx)
+	for from := 0; from < len(records); permit = nil { // A later task may follow one that has started.
 		t := all.Slice(from, from+p.protocol.TaskSize(records[from:]))
 		from += len(t.Records)
 		target := p.avoidFailingSlots(queue, &t)
-		select {
-		case target <- t:
-		case <-ctx.Done():
+		switch err := takeover.Send(ctx, permit, target, t); {
+		case err == takeover.ErrBusy:
+			t.Records = records
+			t.NackAll(stream.Retry(0, err))
+			return nil
+		case err != nil:
 			t.Done()
-			return context.Cause(ctx)
+			return err
 		}
 	}
 	return nil
