@@ -117,8 +117,10 @@ func TestRandomScenariosCheckEveryRule(t *testing.T) {
 		t.Fatal(err)
 	}
 	run(mustParse(t, "stateful", text, shape), statefulSeed, all)
-	// No random scenario has tags, a schedule or an expected throughput. These scenarios count only for those rules.
-	for name, rules := range map[string][]string{"needs": {"A25"}, "schedule": {"I27", "I28", "I29", "I36"}, "slow-disk": {"I25"}} {
+	// No random scenario has tags, a schedule, an expected throughput or procs. These scenarios count only for those rules.
+	for name, rules := range map[string][]string{
+		"needs": {"A25"}, "schedule": {"I27", "I28", "I29", "I36"}, "slow-disk": {"I25"}, "late-nodes": {"I37"},
+	} {
 		run(mustBuiltin(t, name), 1, func(rule string) bool { return slices.Contains(rules, rule) })
 	}
 	for rule, n := range checks {

@@ -31,6 +31,8 @@ import (
 //	role  work poisons 0.1% hangs 0.1% kills 0.01%    records that always fail, hang, or crash the node; needs "disks"
 //	role  work poisons 2% runs 200                    the bad records come in streaks of 200
 //	role  work varies 100                             one record in 100 takes 100 times as long
+//	role  work procs 2 batch 32                       records wait in the handler for one of 2 processes, each of which
+//	                                                  takes up to 32 at a time; needs a capacity for all of them
 //	role  work deadline 2s                            an attempt fails after 2 s without progress
 //	role  work pairs 5%                               5% of the records yield two outputs, in any order
 //	role  work drops 5%                               5% of the records yield no output

@@ -15,6 +15,7 @@ import (
 var roleOptions = []string{
 	"nodes", "capacity", "takes", "fails", "tagged", "deadline", "poisons", "hangs", "kills", "pairs", "drops",
 	"partitions", "shared", "live", "takeover", "mode", "every", "merges", "keeps", "expands", "runs", "varies",
+	"procs", "batch",
 }
 
 // parseRole parses the arguments of "role NAME [OPTION VALUE]...".
@@ -55,6 +56,10 @@ func setRoleOption(r *load.Role, option, value string) (err error) {
 		r.Runs, err = parseInt(value, 1, maxBurst)
 	case "varies": // one record in n takes n times as long
 		r.Varies, err = parseInt(value, 2, maxSlowdown)
+	case "procs":
+		r.Procs, err = parseInt(value, 1, 4096)
+	case "batch":
+		r.Batch, err = parseInt(value, 1, 4096)
 	case "hangs": // records whose handler blocks until it is canceled
 		r.Hangs, err = parsePercent(value)
 	case "kills": // records that crash their node
@@ -129,6 +134,12 @@ func checkRole(r *load.Role, s *Scenario) error {
 		return fail("only a role that handles single records expands them")
 	case r.Varies > 0 && r.Kind != topology.KindGo:
 		return fail("only a role that handles single records varies their cost")
+	case r.Batch > 0 && r.Procs == 0:
+		return fail("batch needs procs, such as procs 2")
+	case r.Procs > 0 && (r.Kind != topology.KindGo || r.Gather != "" || r.Deadline > 0):
+		return fail("only a role that handles single records has procs, and not with merges, keeps or deadline")
+	case r.Procs*max(r.Batch, 1) > r.Capacity:
+		return fail("procs needs a capacity of at least %d", r.Procs*max(r.Batch, 1))
 	case r.Hangs > 0 && r.Deadline == 0:
 		return fail("hangs needs a deadline, such as deadline 2s")
 	}

@@ -109,7 +109,7 @@ func TestScenarioErrors(t *testing.T) {
 		"disks on":                                        `line 1: disks: "on" has no meaning here`,
 		"size 1MiB":                                       "line 1: size 1MiB: at most 512KiB",
 		"memory 1000KiB":                                  "line 1: memory 1000KiB: at least 1MiB",
-		"role work nodes":                                 "line 1: expected: role NAME WORD VALUE..., with these words: nodes, capacity, takes, fails, tagged, deadline, poisons, hangs, kills, pairs, drops, partitions, shared, live, takeover, mode, every, merges, keeps, expands, runs, varies",
+		"role work nodes":                                 "line 1: expected: role NAME WORD VALUE..., with these words: nodes, capacity, takes, fails, tagged, deadline, poisons, hangs, kills, pairs, drops, partitions, shared, live, takeover, mode, every, merges, keeps, expands, runs, varies, procs, batch",
 		"role work kills 1%":                              `role work: dead letters need disks: add a line "disks"`,
 		"disks\nrole work hangs 1%":                       "role work: hangs needs a deadline, such as deadline 2s",
 		"disks\nrole work kills 60% fails 50%":            "role work: 100% of its records or more fail",

@@ -141,7 +141,7 @@ func Verify(h *History, x Expect) ([]Violation, []Property) {
 		newLinkChecker(run, faults), newFencingChecker(run),
 		newDetectionChecker(run, faults), newConsensusChecker(run), newTrafficChecker(run, faults),
 		newOrderChecker(run), newKeyOwnerChecker(run),
-		newLossyEdgeChecker(run, faults), newReplayChecker(run, faults), newThroughputChecker(run),
+		newLossyEdgeChecker(run, faults), newReplayChecker(run, faults), newThroughputChecker(run), newIdleChecker(run, faults),
 	)
 }
 
@@ -240,6 +240,8 @@ func (f *eventFilter) matches(e *Event) bool {
 	case e.Kind == EventReplayed, e.Kind == EventKept, e.Kind == EventFailed, e.Kind == EventSalvaged, e.Kind == EventGivenUp:
 		return f.record != nil && e.Record == *f.record
 	// This kind, for a sender that removes unacked records from a link, is likewise declared outside the link events.
+	case e.Kind == EventFreeProcs:
+		return slices.Contains(f.nodes, e.Node) && slices.Contains(f.kinds, e.Kind)
 	case e.Kind == EventWithdrawn:
 		return slices.Contains(f.links, e.Life) // Life is the incarnation of the link that an event concerns
 	// The administrator's actions, such as a replay, follow EventOver, which marks the end of the run.

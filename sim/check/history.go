@@ -93,6 +93,9 @@ const (
 	//
 	// Deprecated: No run adds it, and no check reads it. [EventKept] shows which dead letters are stored.
 	EventGivenUp
+
+	// EventFreeProcs says that N processes of role Text have no call. Only a role that gets each record of the taps reports it.
+	EventFreeProcs
 )
 
 // Event is one thing that happened in a simulated run, usually on one node. The meaning of the fields after Kind

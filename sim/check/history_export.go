@@ -51,6 +51,7 @@ type Entry struct {
 //	seen       the size of a sink's dedup set
 //	held       a new peak of the node's memory use
 //	left       the memory that was still in use at the end
+//	free_procs the number of a role's processes that have no call
 //	frozen     the node was suspended, as by SIGSTOP
 //	thawed     the node continued, as after SIGCONT
 //	over       the run ended
@@ -68,6 +69,7 @@ var kindNames = map[EventKind]string{
 	EventFaultEnd: "fault_end", EventOver: "over", EventAppended: "appended", EventRecovered: "recovered",
 	EventReplayAsked: "replay_asked", EventReplayEnded: "replay_ended", EventReplayed: "replayed", EventKept: "kept",
 	EventWithdrawn: "withdrawn", EventFailed: "failed", EventSalvaged: "salvaged", EventGivenUp: "given_up",
+	EventFreeProcs: "free_procs",
 }
 
 // Entries iterates over the events of the run in order, in their exported form.

@@ -48,11 +48,12 @@ var eventFormats = map[EventKind]string{
 	EventLate: "(%s) is stopped while it handles record %s", EventCrashed: "is ended by record %s",
 	EventSunk: "(%s) writes record %s, attempt %d", EventStored: "(%s) has record %s in its file",
 	EventLetter: "(%s) makes record %s a dead letter, attempt %d", EventBroken: "finds: %s",
-	EventFailed:   "(%s) is broken, and fails record %s",
-	EventSalvaged: "(%s) keeps record %s of an interrupted write",
-	EventGivenUp:  "(%s) will give up record %s",
-	EventParts:    "was given %s",
-	EventLinkOpen: "opens %s, limit %d", EventLinkClose: "ends %s: its un-acked records go to other links",
+	EventFailed:    "(%s) is broken, and fails record %s",
+	EventSalvaged:  "(%s) keeps record %s of an interrupted write",
+	EventGivenUp:   "(%s) will give up record %s",
+	EventFreeProcs: "(%s) has %d free processes",
+	EventParts:     "was given %s",
+	EventLinkOpen:  "opens %s, limit %d", EventLinkClose: "ends %s: its un-acked records go to other links",
 	EventSent: "sends on %s link seqs %d to %d, %d of them again", EventGranted: "learns on %s: taken %d, limit %d",
 	EventFreed:      "has acks on %s for link seqs %d to %d",
 	EventWithdrawn:  "withdraws from %s link seqs %d to %d",
@@ -74,7 +75,7 @@ var eventFormats = map[EventKind]string{
 // for each kind of event, as the formats show. e.Life identifies one incarnation of a link, from its opening to its end.
 func (h *History) formatArgs(e *Event) []any {
 	switch e.Kind {
-	case EventOpened:
+	case EventOpened, EventFreeProcs:
 		return []any{e.Text, e.N}
 	case EventRead, EventAcked, EventReadAll, EventCrashed:
 		return []any{recordName(e.Record)}

@@ -53,6 +53,7 @@ var propertySpecs = []struct{ code, unit, description string }{
 	{"I26", "state", "an ephemeral node never votes"},
 	{"I32", "sample", "records keep being acked while no fault is active, also on slow disks and long paths"},
 	{"I35", "letter", "a replay that reports success has delivered all dead letters"},
+	{"I37", "call", "without faults no process stays free for 2 s while a record of its role waits anywhere"},
 	{"F3", "link", "links to a dead node end soon"},
 	// A poison record crashes only a few nodes.
 	{"F24", "death", "a record that crashes its node takes down only a few nodes"},

@@ -52,6 +52,10 @@ type Role struct {
 
 	Runs   int // Failures come in runs of this many consecutive records. With 0, records fail independently.
 	Varies int // The service time varies: one in Varies records takes Varies times as long. 0 disables this.
+
+	// Procs, if not 0, makes records wait in the handler for one of that many processes, as those of a function do. Each
+	// process takes up to Batch records at a time, or one if Batch is 0.
+	Procs, Batch int
 }
 
 // assemblyConfig returns the stream configuration for a merge or an ordered role, and nil for other roles.

@@ -195,6 +195,12 @@ func (w *Workload) Role(name string, id topology.NodeID, mount *fault.Mount, dir
 		role.Sink = &checkedSink{fileSink: file, w: w, id: id, role: r, faults: faults, disk: mount}
 	default:
 		role.Handler = &roleHandler{w: w, id: id, role: r, faults: faults, hasOutputs: len(w.pipeline.Graph.Out(name)) > 0}
+		if r.Procs > 0 {
+			role.Handler = w.newProcessPool(id, r, role.Handler)
+		}
+		if r.Batch == 0 {
+			role.Procs = r.Procs
+		}
 	}
 	return role, nil
 }
@@ -339,7 +345,7 @@ func (w *Workload) Expect() check.Expect {
 		case topology.KindSink, topology.KindWhole:
 			x.Capacity[name] = sinkCapacity
 		default:
-			x.Capacity[name] = cmp.Or(r.Capacity, stream.CapacityDefault)
+			x.Capacity[name] = cmp.Or(r.Procs*max(r.Batch, 1), r.Capacity, stream.CapacityDefault)
 		}
 	}
 	return x
