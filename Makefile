@@ -1,7 +1,7 @@
 # What is typed often. Nothing here is needed to build: CGO_ENABLED=0 go install ./cmd/weir
 # contributing/testing.md explains the tiers of tests.
 
-.PHONY: build sim-exact dist test quick race lint gate e2e soak figures bench bench-functions bench-queues bench-links bench-sick bench-failover bench-nexmark bench-users page-lib model-check ci ci-full coverage
+.PHONY: build sim-exact dist test quick race lint gate e2e soak figures bench bench-functions bench-machines bench-queues bench-links bench-sick bench-failover bench-nexmark bench-users page-lib model-check ci ci-full coverage
 
 # As in the README's commands, so that all share one build.
 export CGO_ENABLED ?= 0
@@ -69,6 +69,11 @@ bench-functions:
 	python3 -m venv bench/bin/venv
 	bench/bin/venv/bin/pip install --quiet -r bench/functions/requirements.txt
 	PYTHONDONTWRITEBYTECODE=1 bench/bin/venv/bin/python bench/functions/main.py --weir bench/bin/weir $(BENCH)
+
+# How busy a run keeps many nodes, whose functions sleep. It needs Linux. BENCH has flags, such as --hosts 16 or --round-trip 50.
+bench-machines:
+	go build -o bench/bin/ ./cmd/weir
+	PYTHONDONTWRITEBYTECODE=1 python3 bench/machines/main.py --weir bench/bin/weir $(BENCH)
 
 # Empty jobs in weir, asynq and River. The rivals need Debian's redis-server and postgresql. BENCH has flags, such as -tools weir.
 bench-queues:
