@@ -11,6 +11,7 @@ import (
 	"sync"
 
 	"weir/internal/pipefile"
+	"weir/internal/plan"
 	"weir/internal/project"
 	"weir/internal/project/environment"
 	"weir/internal/ship"
@@ -109,7 +110,9 @@ func (b *roleBuilder) openProject() (err error) {
 		b.project, err = OpenProject(context.Background(), f, ProjectOptions{
 			OnBuild: func() { log.Info("building the project's environment") },
 			Warn: func(warning string) {
-				log.Warn("the project's packages may not be the expected ones", "reason", warning)
+				if b.plan.RunMode().Place != plan.LocalProcesses { // weir up has warned before it has started its nodes.
+					log.Warn("the project's packages may not be the expected ones", "reason", warning)
+				}
 			},
 		})
 	}
