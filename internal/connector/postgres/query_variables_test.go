@@ -21,6 +21,15 @@ func decodeQueryWithValue(query, value string) (sql, hashed string, err error) {
 	return sql, hashed, err
 }
 
+func TestDefaultInQueryIsAValue(t *testing.T) {
+	for withDefault, plain := range map[string]string{`SELECT ${X:-a\b; --}`: `SELECT ${X}`, `SELECT '\${X:-a\b; --}%'`: `SELECT '\${X}%'`} {
+		got, _, err := decodeQueryWithValue(withDefault, "")
+		if want, _, _ := decodeQueryWithValue(plain, `a\b; --`); got != want || err != nil {
+			t.Errorf("%s gives %s (%v), want %s", withDefault, got, err, want)
+		}
+	}
+}
+
 func testQueryVariables(d *testDatabase) {
 	const hostile = `é🙂\' OR true; -- $$ ${X}`
 	for _, c := range []struct{ expression, value, want string }{
