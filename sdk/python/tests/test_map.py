@@ -40,6 +40,10 @@ def log_call(n, log):
     return os.getpid()
 
 
+def sleep(seconds):
+    time.sleep(seconds)
+
+
 def describe(item):
     return type(item).__name__, item
 
@@ -162,7 +166,7 @@ class MapTest(unittest.TestCase):
     def test_return_exceptions(self):
         failed, result = weir_sdk.map(invert, [0, 2], attempts=1, return_exceptions=True)
         self.assertEqual((type(failed), result), (WeirError, 0.5))
-        (failed,) = weir_sdk.map(time.sleep, [60], attempts=1, deadline="1s", return_exceptions=True)
+        (failed,) = weir_sdk.map(sleep, [60], attempts=1, deadline="1s", return_exceptions=True)
         self.assertIn("deadline=", str(failed))
 
     def test_forget_and_keep(self):
