@@ -9,6 +9,7 @@ import (
 	"encoding/binary"
 	"errors"
 	"hash/crc32"
+	"math"
 	"math/bits"
 	"slices"
 
@@ -48,18 +49,26 @@ type chunkBuilder struct {
 	newIndexes   []uint32
 	sharesSource bool
 
-	pages    []byte // the finished data pages
-	metadata tableChunkMetadata
-	bounds   format.Statistics
-	scratch  pageWriter
-	value    []byte // the last converted value
+	pages            []byte // the finished data pages
+	metadata         tableChunkMetadata
+	minimum, maximum int64 // of signed integers; in the wrong order while there are none
+	scratch          pageWriter
+	value            []byte // the last converted value
+	file             []byte // the result of finish
 }
 
 func newChunkBuilder(leaf tableLeaf, maxBytes int64) *chunkBuilder {
 	return &chunkBuilder{leaf: leaf, maxBytes: maxBytes, isPlain: leaf.element.Type.V == format.Boolean,
-		dictionary: valueBuffer{offsets: []uint32{0}},
+		dictionary: valueBuffer{offsets: []uint32{0}}, minimum: math.MaxInt64, maximum: math.MinInt64,
 		metadata: tableChunkMetadata{Type: leaf.element.Type.V, Path: leaf.path, Codec: format.Zstd,
 			Encodings: []format.Encoding{format.Plain, format.RLE}, Statistics: chunkStatistics{NullCount: thrift.New[int64](0)}}}
+}
+
+// reuseMemoryOf takes the buffers of a builder whose chunk is no longer needed.
+func (b *chunkBuilder) reuseMemoryOf(old *chunkBuilder) {
+	b.defs, b.reps, b.indexes, b.plain, b.newIndexes = old.defs[:0], old.reps[:0], old.indexes[:0], old.plain[:0], old.newIndexes[:0]
+	b.dictionary.data, b.dictionary.offsets = old.dictionary.data[:0], old.dictionary.offsets[:1]
+	b.pages, b.scratch = old.pages[:0], old.scratch
 }
 
 // isCategorical reports whether readers take the dictionary for the list of a column's categories, in their order.
@@ -122,7 +131,7 @@ func (b *chunkBuilder) addEntries(c *chunkCursor, defs, reps []uint8, values int
 	return nil
 }
 
-// shareSource prepares the builder to be one of many that divide the rows of a cursor. Its memory then does not grow with
+// shareSource prepares the builder to be one of many that divide the rows of a cursor. Its cost then does not grow with
 // the cursor's dictionary.
 func (b *chunkBuilder) shareSource() { b.sharesSource, b.indexByValue = true, make(map[string]uint32) }
 
@@ -267,18 +276,21 @@ func (b *chunkBuilder) extendBounds(values []byte) {
 	if len(values) == 0 || !isSigned || b.metadata.Type != format.Int32 && b.metadata.Type != format.Int64 {
 		return
 	}
-	for value := range slices.Chunk(values, b.leaf.valueBytes()) {
-		extendBounds(&b.bounds, value)
+	for width := b.leaf.valueBytes(); len(values) > 0; values = values[width:] {
+		n := decodeInt(values[:width])
+		b.minimum, b.maximum = min(b.minimum, n), max(b.maximum, n)
 	}
-	b.bounds.MinValue, b.bounds.MaxValue = bytes.Clone(b.bounds.MinValue), bytes.Clone(b.bounds.MaxValue)
 }
 
 // appendPage compresses a page, and appends it with its completed header.
 func (b *chunkBuilder) appendPage(dst []byte, h format.PageHeader, page []byte) []byte {
-	compressed := zstdEncoder().EncodeAll(page, slices.Grow(b.scratch.compressed[:0], 1<<10))
+	compressed := page
+	if b.metadata.Codec == format.Zstd {
+		b.scratch.compressed = zstdEncoder().EncodeAll(page, slices.Grow(b.scratch.compressed[:0], 1<<10))
+		compressed = b.scratch.compressed
+	}
 	h.UncompressedPageSize, h.CompressedPageSize, h.CRC = int32(len(page)), int32(len(compressed)), int32(crc32.ChecksumIEEE(compressed))
 	header, _ := thrift.Marshal(new(thrift.CompactProtocol), &h) // A header has only numbers.
-	b.scratch.compressed = compressed
 	b.metadata.TotalUncompressedSize += int64(len(header) + len(page))
 	return append(append(dst, header...), compressed...)
 }
@@ -286,12 +298,13 @@ func (b *chunkBuilder) appendPage(dst []byte, h format.PageHeader, page []byte) 
 // finish returns the chunk, in a file that holds nothing else but the magic number.
 func (b *chunkBuilder) finish() storedChunk {
 	b.flushPage()
-	m, data := &b.metadata, []byte(magic)
+	m, data := &b.metadata, append(b.file[:0], magic...)
 	if d := &b.dictionary; d.count() > 0 {
 		page := b.scratch.uncompressed[:0]
 		for i := range d.count() {
 			page = b.appendPlain(page, d.valueAt(i))
 		}
+		b.scratch.uncompressed = page
 		b.extendBounds(page)
 		header := format.DictionaryPageHeader{NumValues: int32(d.count())}
 		m.DictionaryPageOffset, m.Encodings = int64(len(data)), append(m.Encodings, format.RLEDictionary)
@@ -299,9 +312,13 @@ func (b *chunkBuilder) finish() storedChunk {
 	}
 	m.DataPageOffset = int64(len(data))
 	data = append(data, b.pages...)
+	b.file = data
 	m.TotalCompressedSize = int64(len(data) - len(magic))
-	if b.bounds.MinValue != nil {
-		m.Statistics.MinValue, m.Statistics.MaxValue = thrift.New(string(b.bounds.MinValue)), thrift.New(string(b.bounds.MaxValue))
+	if b.minimum <= b.maximum {
+		encode := func(n int64) thrift.Null[string] {
+			return thrift.New(string(binary.LittleEndian.AppendUint64(nil, uint64(n))[:b.leaf.valueBytes()]))
+		}
+		m.Statistics.MinValue, m.Statistics.MaxValue = encode(b.minimum), encode(b.maximum)
 	}
 	return storedChunk{tableChunk{MetaData: *m}, sectionOf(data)}
 }

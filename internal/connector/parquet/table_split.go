@@ -14,6 +14,8 @@ import (
 	"slices"
 	"strconv"
 
+	"github.com/parquet-go/parquet-go/format"
+
 	"weir/internal/connector/text"
 	"weir/internal/record/tableslice"
 )
@@ -21,6 +23,13 @@ import (
 // splitTargetBytes is the average size, before compression, of the slices of a group that is split because of its size.
 // The margin to the limit allows for rows of uneven sizes.
 const splitTargetBytes = tableslice.MaxUncompressedBytes / 2
+
+// Slices with fewer than maxTinyRows, and on average fewer than maxTinyBytes, are not compressed. Their pages are too small
+// for that to pay, and a sink encodes them again when it joins them.
+const (
+	maxTinyRows  = 4 << 10
+	maxTinyBytes = 256 << 10
+)
 
 // A splitter makes the slices of one file.
 type splitter struct {
@@ -35,6 +44,9 @@ type splitter struct {
 	rowsPerSlice int64
 	leaves       []tableLeaf
 	cursors      []*chunkCursor // one for each leaf, at doneRows; nil while none is needed
+
+	lastBuilder *chunkBuilder // lends its buffers to the next; may be nil
+	chunkFiles  [][]byte      // the chunks of the last slice, by leaf, whose memory the next slice reuses
 }
 
 func newSplitter(in Input, selection *schemaNode) (*splitter, error) {
@@ -175,8 +187,14 @@ func (s *splitter) encodeRows(rows int64) (tablePart, error) {
 	}
 	slice := tablePart{schema: s.part.schema, rows: rows, chunks: make([]storedChunk, len(s.part.chunks))}
 	remainingBytes := int64(tableslice.MaxUncompressedBytes)
+	_, groupBytes := s.part.size()
+	isTiny := s.rowsPerSlice < maxTinyRows && groupBytes/s.part.rows*s.rowsPerSlice < maxTinyBytes
+	if len(s.chunkFiles) != len(s.leaves) {
+		s.chunkFiles = make([][]byte, len(s.leaves))
+	}
 	for i, leaf := range s.leaves {
-		b := newChunkBuilder(leaf, remainingBytes)
+		b := s.newBuilder(leaf, remainingBytes, isTiny)
+		b.file = s.chunkFiles[i]
 		err := s.cursors[i].copyRows(b, rows)
 		if err == nil && s.doneRows+rows == s.part.rows {
 			err = s.cursors[i].checkEnd()
@@ -185,6 +203,7 @@ func (s *splitter) encodeRows(rows int64) (tablePart, error) {
 			return slice, err
 		}
 		slice.chunks[leaf.chunkIndex] = b.finish()
+		s.chunkFiles[i] = b.file
 		if remainingBytes -= b.metadata.TotalUncompressedSize; remainingBytes < 0 {
 			return slice, errChunkTooLarge
 		}
@@ -192,9 +211,25 @@ func (s *splitter) encodeRows(rows int64) (tablePart, error) {
 	return slice, nil
 }
 
+func (s *splitter) newBuilder(leaf tableLeaf, maxBytes int64, isTiny bool) *chunkBuilder {
+	b := newChunkBuilder(leaf, maxBytes)
+	if s.lastBuilder != nil {
+		b.reuseMemoryOf(s.lastBuilder)
+	}
+	if isTiny {
+		b.metadata.Codec = format.Uncompressed
+		b.shareSource()
+	}
+	s.lastBuilder = b
+	return b
+}
+
 func (s *splitter) ensureCursors() error {
+	if s.cursors != nil {
+		return nil
+	}
 	stored, _ := s.part.size()
-	for _, leaf := range s.leaves[len(s.cursors):] {
+	for _, leaf := range s.leaves {
 		c, err := s.part.newCursor(leaf)
 		if err != nil {
 			return err

@@ -164,9 +164,12 @@ func TestSplitAndJoinKeepAllRows(t *testing.T) {
 // Positions and record IDs depend on the bytes of slices. If a new release of a compressor changes them, a run that an
 // earlier release of weir has started would read its files again.
 func TestSlicesNeverChange(t *testing.T) {
-	file := withSchema(sampleFile(t, 3000), func(s *tableSchema) { s.hasArrow = true })
-	parts := taptest.Must(split(file, Input{SliceRows: 1000, Hive: hivepath.ParseColumns("year=2024/f")}))
-	if got, want := xxh3.Hash(slices.Concat(parts...)), uint64(0x71e09de3d2378c3a); got != want {
+	file := withSchema(sampleFile(t, 6000), func(s *tableSchema) { s.hasArrow = true })
+	var parts [][]byte
+	for _, rows := range []int{1000, maxTinyRows, tableslice.DefaultRows} {
+		parts = append(parts, taptest.Must(split(file, Input{SliceRows: rows, Hive: hivepath.ParseColumns("year=2024/f")}))...)
+	}
+	if got, want := xxh3.Hash(slices.Concat(parts...)), uint64(0xe045f0b64271cdee); got != want {
 		t.Errorf("the slices have the hash %#x, want %#x", got, want)
 	}
 }
