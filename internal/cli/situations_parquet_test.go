@@ -2,6 +2,7 @@ package cli
 
 import (
 	"fmt"
+	"strings"
 
 	"weir/internal/connector"
 	"weir/internal/connector/parquet"
@@ -21,4 +22,10 @@ func parquetTap(r *connectorRig) (string, func(int, int)) {
 		r.writeFile(name, string(file))
 		r.logStep(`lines %d %d | duckdb -c "copy (from read_json('/dev/stdin')) to '%s'"`, first, end, name)
 	}
+}
+
+// slicesTap is parquetTap with `records: table`, and with slices that are smaller than most batches.
+func slicesTap(r *connectorRig) (string, func(int, int)) {
+	role, add := parquetTap(r)
+	return strings.TrimSuffix(role, "}") + ", records: table, rows: 7}", add
 }

@@ -34,6 +34,7 @@ var (
 	tapVariants = map[string]tapCase{
 		"file csv":          csvTap,
 		"glob parquet":      parquetTap,
+		"glob slices":       slicesTap,
 		"glob json":         documentsTap,
 		"glob cri":          containerTap("glob: 'in*.log'"),
 		"glob cri followed": containerTap("glob: 'in*.log', follow: true"),

@@ -88,8 +88,8 @@ type RowRouter struct {
 	// NameOf returns the name of the file for a row, given as a JSON line. If NameOf is nil, all rows have Name.
 	NameOf func(line []byte) (string, error)
 	Name   string
-	// Reject is called for each row that has no name, or does not fit the declared columns. It may retain line.
-	Reject func(index int, line []byte, err error)
+	// Reject is called for each row that has no name, or does not fit the declared columns. slice has only that row.
+	Reject func(index int, slice []byte, err error)
 }
 
 // NamedRows holds the rows of a slice that go to one file.

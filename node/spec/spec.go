@@ -28,7 +28,7 @@ type File pipefile.File
 // Merge is set, except that a role with a program may also have a Merge. With a Function, Exec is only its file or module.
 //
 // Env, Files, Document, Order, Mode, Nodes, Capacity, Procs, OK, Every, Zone, Deadline, Attempts, Backoff, Rate, Needs,
-// Records, Send, Origin, Shared, Takeover, Batch, Speculate, Idempotent, Remember, Body, Accept, InputPath, OutputFiles,
+// Records, Rows, Send, Origin, Shared, Takeover, Batch, Speculate, Idempotent, Remember, Body, Accept, InputPath, OutputFiles,
 // Threads, Outage and Copies hold the settings that a role has in the pipeline file, which docs/reference/pipeline.md
 // describes. Their zero values select the defaults. Rate is per second.
 // The file cannot set two other fields: Block, which fixes the size in bytes of a tap's blocks, and Local, which is true

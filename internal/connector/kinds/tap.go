@@ -8,6 +8,7 @@ import (
 	"weir/internal/connector/http"
 	"weir/internal/connector/jobs"
 	"weir/internal/connector/kafka"
+	"weir/internal/connector/parquet"
 	"weir/internal/connector/postgres"
 	"weir/internal/connector/redis"
 	"weir/internal/connector/s3"
@@ -128,6 +129,9 @@ func OpenTap(t *Tap, env connector.TapEnv) (stream.Tap, error) {
 	// files into rows, instead of making each file one record (Text.Files).
 	if TapTraits(t).WholeFiles && !env.Text.Files && t.Events == nil && (t.Hive || t.Columns == nil) {
 		env.Text = text.WithHive(env.Text, t.Hive, env.Dir)
+	}
+	if env.VolatilePositions {
+		env.Text = text.WithSliceShortener(env.Text, parquet.FirstRows)
 	}
 	return Taps.open(t, "tap", env)
 }

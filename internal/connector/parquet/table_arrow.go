@@ -155,6 +155,8 @@ func mergeArrowTypes(a, b, implied arrowType) (merged arrowType, ok bool) {
 		merged.arrowStorage = a.arrowStorage
 	case a.id == arrowDuration || b.id == arrowDuration:
 		return merged, false
+	case a.id == arrowTimestamp && a.timeZone == b.timeZone:
+		merged.timeZone = a.timeZone
 	case largeArrowTypes[a.id] != 0 || largeArrowTypes[b.id] != 0:
 		merged.id = max(largeArrowTypes[a.id], largeArrowTypes[b.id])
 	}

@@ -22,7 +22,11 @@ func (e *sliceEncoding) Divide(slice []byte, name string, rows connector.RowRout
 	if err != nil || schema == nil {
 		return nil, wrapReadError(name, err)
 	}
+	index, _ := schema.pandas.rangeIndex()
 	schema.pandas = schema.pandas.withoutRangeIndex()
+	if len(parts) == 1 {
+		parts[0].storeNamedIndex(index)
+	}
 	if len(parts) == 0 {
 		parts = []tablePart{{schema: schema, name: name}}
 	}
@@ -46,11 +50,21 @@ func (e *sliceEncoding) bufferOf(p tablePart, size int) *sliceBuffer {
 	return &sliceBuffer{encoding: e, parts: []tablePart{p}, size: size}
 }
 
+// maxRejectedRows is how many rejected rows in one slice stop the run, as they do in a function. Each is stored as a slice.
+const maxRejectedRows = 100
+
+// A rejection says why the sink cannot store a row.
+type rejection struct {
+	row int
+	err error
+}
+
 // appendDivided appends the rows of a part by their names, and rejects the misfits and the rows without a name.
 func (e *sliceEncoding) appendDivided(outputs []connector.NamedRows, p tablePart, misfits map[int]error, rows connector.RowRouter,
 	firstRow int) ([]connector.NamedRows, error) {
 	var destinations []int
 	var names []string
+	var rejections []rejection
 	indexByName := make(map[string]int)
 	err := p.forEachLine(func(row int, line []byte) {
 		name, err := rows.Name, misfits[row]
@@ -59,8 +73,7 @@ func (e *sliceEncoding) appendDivided(outputs []connector.NamedRows, p tablePart
 		}
 		index, isKnown := indexByName[name]
 		if err != nil {
-			index = -1
-			rows.Reject(firstRow+row, bytes.Clone(line), err)
+			index, rejections = -1, append(rejections, rejection{row, err})
 		} else if !isKnown {
 			index = len(names)
 			indexByName[name], names = index, append(names, name)
@@ -70,11 +83,24 @@ func (e *sliceEncoding) appendDivided(outputs []connector.NamedRows, p tablePart
 	if err != nil {
 		return nil, err
 	}
-	divided, err := p.divideRows(destinations, len(names))
+	if len(rejections) >= maxRejectedRows {
+		return nil, text.BadDataErrorf("%s has %d rows that cannot be stored, of which the first: %w", p.name, len(rejections), rejections[0].err)
+	}
+	for i, r := range rejections {
+		destinations[r.row] = len(names) + i
+	}
+	divided, err := p.divideRows(destinations, len(names)+len(rejections))
 	if err != nil {
 		return nil, wrapReadError(p.name, err)
 	}
-	for i, part := range divided {
+	for i, r := range rejections {
+		slice, err := encodeTable(p.schema, divided[len(names)+i])
+		if err != nil {
+			return nil, err
+		}
+		rows.Reject(firstRow+r.row, slice, r.err)
+	}
+	for i, part := range divided[:len(names)] {
 		if part, _, err = e.convertPart(part); err != nil {
 			return nil, err
 		}

@@ -5,8 +5,13 @@ package parquet
 
 import (
 	"bytes"
+	"cmp"
+	"encoding/binary"
 	"encoding/json"
+	"fmt"
 	"maps"
+	"math"
+	"slices"
 )
 
 const pandasKey = "pandas"
@@ -23,6 +28,13 @@ type rangeIndex struct {
 	Start int64           `json:"start"`
 	Stop  int64           `json:"stop"`
 	Step  int64           `json:"step"`
+}
+
+func (r rangeIndex) length() int64 {
+	if r.Step == 0 {
+		return 0
+	}
+	return (r.Stop - r.Start + r.Step - int64(cmp.Compare(r.Step, 0))) / r.Step
 }
 
 func (s *tableSchema) adoptPandasMetadata(text string) {
@@ -85,7 +97,7 @@ func (m pandasMetadata) forRows(first, rows, fileRows int64) pandasMetadata {
 	if !ok {
 		return m
 	}
-	if index.Step == 0 || (index.Stop-index.Start+index.Step-index.Step/max(index.Step, -index.Step))/index.Step != fileRows {
+	if index.length() != fileRows {
 		index = rangeIndex{Kind: index.Kind, Step: 1} // pandas ignores a range of the wrong length.
 	}
 	index.Start += first * index.Step
@@ -99,6 +111,27 @@ func (m pandasMetadata) withoutRangeIndex() pandasMetadata {
 		return m.with("index_columns", emptyJSONList)
 	}
 	return m
+}
+
+// storeNamedIndex adds a column for a range that has a name, such as consecutive IDs. pandas stores those only in its metadata,
+// which cannot describe the rows of several slices.
+func (p *tablePart) storeNamedIndex(index rangeIndex) {
+	var name string
+	if json.Unmarshal(index.Name, &name) != nil || name == "" || index.length() != p.rows || p.schema.root.child(name, 0) != nil {
+		return
+	}
+	column := newPrimitiveField(name, valueType{kind: kindBigint})
+	column.pandasEntry = fmt.Sprintf(`{"name":%s,"field_name":%[1]s,"pandas_type":"int64","numpy_type":"int64","metadata":null}`, index.Name)
+	b := newChunkBuilder(column.asOnlyLeaf(), math.MaxInt64)
+	for row := range p.rows {
+		b.defs, b.plain = append(b.defs, 1), binary.LittleEndian.AppendUint64(b.plain, uint64(index.Start+row*index.Step))
+		if len(b.plain) >= targetPageBytes {
+			b.flushPage()
+		}
+	}
+	column.chunkIndex, p.chunks = len(p.chunks), append(slices.Clip(p.chunks), b.finish())
+	p.schema = p.schema.withColumns(append(slices.Clip(p.schema.root.children), column))
+	p.schema.pandas = p.schema.pandas.with("index_columns", marshalVerbatim([]string{name}))
 }
 
 // mergePandasMetadata returns the members that are true of both frames.

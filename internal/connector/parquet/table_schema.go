@@ -342,6 +342,11 @@ type tableLeaf struct {
 // leaves returns the primitive fields in the order of their chunks in a row group.
 func (s *tableSchema) leaves() []tableLeaf { return appendLeaves(nil, tableLeaf{tableField: s.root}) }
 
+// asOnlyLeaf returns a primitive field as a top-level column.
+func (f *tableField) asOnlyLeaf() tableLeaf {
+	return appendLeaves(nil, tableLeaf{tableField: &tableField{children: []*tableField{f}}})[0]
+}
+
 func appendLeaves(leaves []tableLeaf, parent tableLeaf) []tableLeaf {
 	for i, f := range parent.children {
 		l := tableLeaf{tableField: f, ancestry: append(slices.Clip(parent.ancestry), f), indexes: append(slices.Clip(parent.indexes), i),

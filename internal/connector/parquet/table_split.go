@@ -125,7 +125,7 @@ func (p *tablePart) addConstantColumn(name string, value []byte) *tableField {
 		kind, plain = kindText, []byte(asText)
 	}
 	column := newPrimitiveField(name, valueType{kind: kind})
-	b := newChunkBuilder(appendLeaves(nil, tableLeaf{tableField: &tableField{children: []*tableField{column}}})[0], math.MaxInt64)
+	b := newChunkBuilder(column.asOnlyLeaf(), math.MaxInt64)
 	if kind != kindNull {
 		b.dictionary = valueBuffer{data: plain, offsets: []uint32{0, uint32(len(plain))}}
 	}

@@ -224,6 +224,18 @@ func TestSlicesHaveSelectedAndHiveColumns(t *testing.T) {
 	}
 }
 
+func TestNamedRangeIndexBecomesColumn(t *testing.T) {
+	file := withSchema(declaredFile(t, "a bigint", `{"a":1}`, `{"a":2}`, `{"a":3}`), func(s *tableSchema) {
+		s.adoptPandasMetadata(`{"columns":[{"name":"a"}],"index_columns":[{"kind":"range","name":"id","start":9,"stop":4,"step":-2}]}`)
+	})
+	parts := taptest.Must(split(file, Input{SliceRows: 2}))
+	joined := taptest.Must(flush(newSliceSink(), parts[1], parts[0]))
+	wantLines(t, joined, `{"a":3,"id":5}`, `{"a":1,"id":9}`, `{"a":2,"id":7}`)
+	if got := string(schemaOf(joined).pandas["index_columns"]); got != `["id"]` {
+		t.Errorf("the index is %s, want the column id", got)
+	}
+}
+
 func TestUnknownLogicalTypeSurvives(t *testing.T) {
 	const future rawStruct = "\x0c\xc8\x01\x18\x01x\x00\x00" // Member 100 of the union has one string.
 	file := rewritten(declaredFile(t, "v blob", `{"v":"a"}`, `{"v":"b"}`), func(f *tableFooter) {
@@ -313,6 +325,10 @@ func TestTypesDoNotDependOnOrder(t *testing.T) {
 			`{"a":null,"b":null,"c":"x"} {"a":null,"b":null,"c":null} {"a":null,"b":null,"c":null}`},
 		{[]string{`v null[]={"v":[null,null]}`, `v struct(a integer[])[]={"v":[{"a":[1,2]},null]}`, `v struct(b text)[]={"v":[{"b":"x"}]}`},
 			"v struct(a integer[], b text)[]", `{"v":[null,null]} {"v":[{"a":[1,2],"b":null},null]} {"v":[{"a":null,"b":"x"}]}`},
+		{[]string{`v timestamp(3)={"v":"2026-01-02T03:04:05.5"}`, `v timestamp={}`, `v int96={"v":"1970-01-01T00:00:01"}`}, "v timestamp(9)",
+			`{"v":"1970-01-01 00:00:01"} {"v":"2026-01-02 03:04:05.5"} {"v":null}`},
+		{[]string{`v time(3)={"v":"03:04:05.5"}`, `v time={}`}, "v time", `{"v":"03:04:05.5"} {"v":null}`},
+		{[]string{`v timestamp={"v":"2500-01-01T00:00:00"}`, `v timestamp(9)={}`}, "cannot hold", ""},
 		{[]string{`v bigint={"v":9007199254740993}`, `v double={}`}, "cannot hold 9007199254740993 exactly: declare its type with columns", ""},
 		{[]string{`v decimal(2,1)={"v":0.1}`, `v real={}`}, "cannot hold 0.1 exactly", ""},
 		{[]string{`v bigint[]={}`, `v text[]={}`}, `the column "v" is`, ""},
@@ -333,7 +349,7 @@ func TestTypesDoNotDependOnOrder(t *testing.T) {
 					}
 					continue
 				}
-				rows := strings.Join(slices.Sorted(strings.FieldsSeq(taptest.Must(readLines(file)))), " ")
+				rows := strings.Join(slices.Sorted(strings.SplitSeq(strings.TrimSpace(taptest.Must(readLines(file))), "\n")), " ")
 				if got := schemaOf(file).root.typeName(); got != "struct("+c.want+")" || rows != c.rows {
 					t.Errorf("%q: got %s with %s, want %s with %s", c.slices, got, rows, c.want, c.rows)
 				}
@@ -345,7 +361,7 @@ func TestTypesDoNotDependOnOrder(t *testing.T) {
 func TestMergingIsCommutativeAndAssociative(t *testing.T) {
 	var fields []*tableField
 	for _, typ := range strings.Fields("null tinyint utinyint smallint usmallint integer uinteger bigint ubigint float16 real double " +
-		"decimal(3,1) decimal(25,4) text int96 timestamp(9) timestamptz null[] text[] real[]") {
+		"decimal(3,1) decimal(25,4) text int96 timestamp timestamp(9) timestamptz timestamptz(3) time time(3) null[] text[] real[]") {
 		fields = append(fields, schemaOf(declaredFile(t, "v "+typ)).root.children[0])
 	}
 	for typ, arrows := range map[string][]arrowType{
@@ -419,7 +435,10 @@ func TestDivideAppliesColumnsAndNames(t *testing.T) {
 			}
 			return string(line[8:9]), nil
 		},
-		Reject: func(index int, _ []byte, _ error) { rejected = append(rejected, index) },
+		Reject: func(index int, row []byte, _ error) {
+			wantLines(t, row, strings.Split(taptest.Must(readLines(slice)), "\n")[index])
+			rejected = append(rejected, index)
+		},
 	}))
 	if len(outputs) != 2 || outputs[0].Name != "a" || !slices.Equal(rejected, []int{1, 2}) {
 		t.Fatalf("got %+v, and the rejected rows %v", outputs, rejected)

@@ -9,6 +9,7 @@ package parquet
 //	decimals, or one with an integer  the decimal with enough digits on both sides of the point; an integer has 20
 //	floats                            the wider one
 //	a float with any other number     double, which each value must then fit exactly
+//	times or timestamps               the finer unit, whose range each value must then fit
 //	structs, lists or maps            the same, with merged children
 //
 // Any other pair is a conflict.
@@ -43,8 +44,7 @@ var (
 		kindTinyint: {8, true}, kindSmallint: {16, true}, kindInteger: {32, true}, kindBigint: {64, true},
 		kindUTinyint: {8, false}, kindUSmallint: {16, false}, kindUInteger: {32, false}, kindUBigint: {64, false},
 	}
-	floatBits      = map[typeKind]int{kindFloat16: 16, kindReal: 32, kindDouble: 64}
-	nanosTimestamp = valueType{kind: kindTimestamp, secondDigits: 9}
+	floatBits = map[typeKind]int{kindFloat16: 16, kindReal: 32, kindDouble: 64}
 )
 
 // A typeConflict says that a column cannot have one type for all rows.
@@ -222,11 +222,27 @@ func widerType(a, b valueType) (_ valueType, ok bool) {
 		return valueType{kind: kindReal}, true
 	case (xBits > 0 || xIsExact) && (yBits > 0 || yIsExact):
 		return valueType{kind: kindDouble}, true
-	case a.kind == kindInt96 && b == nanosTimestamp, b.kind == kindInt96 && a == nanosTimestamp: // pyarrow reads both as the same type.
-		return nanosTimestamp, true
 	}
-	return valueType{}, false
+	a, b = a.withoutInt96(), b.withoutInt96()
+	if b.tick() < a.tick() {
+		a, b = b, a
+	}
+	return a, a.kind == b.kind && a.isTime()
 }
+
+// withoutInt96 returns the type as which pyarrow reads t.
+func (t valueType) withoutInt96() valueType {
+	if t.kind == kindInt96 {
+		return valueType{kind: kindTimestamp, secondDigits: 9}
+	}
+	return t
+}
+
+func (t valueType) isTime() bool {
+	return slices.Contains([]typeKind{kindTime, kindTimeTZ, kindTimestamp, kindTimestampTZ}, t.kind)
+}
+
+func (t valueType) tick() time.Duration { return t.fieldSchema().tick() }
 
 // wholeDigits returns how many digits an integer or a decimal may have before the point. isExact is false for other types.
 func (t valueType) wholeDigits() (_ int, isExact bool) {
@@ -256,8 +272,16 @@ type valueConverter func(dst, value []byte) (_ []byte, ok bool)
 // of merging from with other fields.
 func converterFor(from, to *tableField) valueConverter {
 	source, target := from.valueType, to.valueType
-	if from.element.Type == to.element.Type && from.valueBytes() == to.valueBytes() && source.scale == target.scale {
+	hasSameUnit := source.scale == target.scale && source.secondDigits == target.secondDigits
+	if from.element.Type == to.element.Type && from.valueBytes() == to.valueBytes() && hasSameUnit {
 		return nil
+	}
+	if source.isTime() {
+		factor := int64(source.tick() / target.tick())
+		return func(dst, value []byte) ([]byte, bool) {
+			n := decodeInt(value)
+			return binary.LittleEndian.AppendUint64(dst, uint64(n*factor)), n*factor/factor == n
+		}
 	}
 	scaleFactor, denominator := powerOfTen(max(target.scale-source.scale, 0)), powerOfTen(source.scale)
 	return func(dst, value []byte) ([]byte, bool) {

@@ -55,6 +55,7 @@ type Reader struct {
 	blockLimiter *BlockSizeLimiter
 	origin       *Origin           // adds headers that tell where a record came from; may be nil
 	numberer     *lineNumberer     // nil if records get no line numbers
+	shortenSlice SliceShortener    // may be nil
 	sliceNames   *lineNumberer     // shortens the names of files for the marks of slices; nil for text
 	pruneMarker  *pruneMarker      // marks the blocks that later roles may prune; may be nil
 	columnGate   *fieldprune.Gate  // knows which Parquet rows were pruned of unused columns; nil if none are
@@ -91,7 +92,7 @@ func NewReader(c Config, src Source, r FramingRule, bytesBefore int64) *Reader {
 		reader.readDecoded = reader.decoder.read
 	}
 	if r.Cut == FrameSlices {
-		reader.sliceNames = newLineNumberer(nil)
+		reader.sliceNames, reader.shortenSlice = newLineNumberer(nil), c.shortenSlice
 	} else if c.Numbered {
 		reader.numberer = newLineNumberer(reader.decoder)
 	}

@@ -12,6 +12,7 @@ import (
 	"io"
 	"strings"
 
+	"weir/internal/record/linelimit"
 	"weir/internal/record/tableslice"
 	"weir/stream"
 )
@@ -21,6 +22,15 @@ const sliceHeaderBytes = 3 * 8
 // WithSlices returns c configured to emit slices of Parquet files, with at most the given number of rows in each.
 func WithSlices(c Config, rows int) Config {
 	c.sliceRows = rows
+	return c
+}
+
+// A SliceShortener returns a slice with only its first rows. name describes the slice in errors.
+type SliceShortener func(slice []byte, name string, rows int) ([]byte, error)
+
+// WithSliceShortener lets a tap stop exactly at a --limit. No position lies within a slice, so no later run may resume this one.
+func WithSliceShortener(c Config, shorten SliceShortener) Config {
+	c.shortenSlice = shorten
 	return c
 }
 
@@ -54,7 +64,7 @@ func (r *Reader) nextSlice(ctx context.Context) (stream.Out, stream.Position, er
 	for {
 		pending := r.buf[r.head:]
 		if n := sliceFrameLen(pending); n <= len(pending) {
-			return r.sliceIn(pending[:n]), r.advance(n, pending[:n]), nil
+			return r.takeSlice(ctx, pending[:n])
 		}
 		if r.atEOF {
 			return r.handleBadFile(ctx, cmp.Or(r.corruptionErr, io.EOF))
@@ -65,11 +75,19 @@ func (r *Reader) nextSlice(ctx context.Context) (stream.Out, stream.Position, er
 	}
 }
 
-// sliceIn returns the record for the next frame.
-func (r *Reader) sliceIn(frame []byte) stream.Out {
+// takeSlice returns the record for the next frame.
+func (r *Reader) takeSlice(ctx context.Context, frame []byte) (_ stream.Out, _ stream.Position, err error) {
 	path, offset := r.src.Location()
 	body := SliceInFrame(frame)
 	info := tableslice.Info{FirstRow: int64(binary.LittleEndian.Uint64(frame[8:])), Rows: int64(binary.LittleEndian.Uint64(frame[16:])),
 		File: strings.TrimPrefix(r.sliceNames.formatName(path), " ")}
-	return stream.Out{Body: body, Header: tableslice.Mark(body, OriginHeader(r.origin, path, offset), info)}
+	if limit := linelimit.LineCap(ctx); r.shortenSlice != nil && 0 < limit && int64(limit) < info.Rows {
+		if body, err = r.shortenSlice(body, info.File, limit); err != nil {
+			return stream.Out{}, nil, err
+		}
+		// The shortened slice uses up the limit. Its frame stays pending, which shows that the input has not ended.
+		info.Rows, frame = int64(limit), nil
+	}
+	out := stream.Out{Body: body, Header: tableslice.Mark(body, OriginHeader(r.origin, path, offset), info)}
+	return out, r.advance(len(frame), frame), nil
 }

@@ -122,7 +122,8 @@ type Config struct {
 	tracking       FileTracking
 	upsertedFields []UpsertedField
 	functionFields FunctionFields
-	sliceRows      int // the most rows in a slice of a Parquet file; 0 unless the records are slices
+	sliceRows      int            // the most rows in a slice of a Parquet file; 0 unless the records are slices
+	shortenSlice   SliceShortener // nil if --limit must stop between slices
 }
 
 // Validate returns an error that names the first invalid field.

@@ -193,7 +193,7 @@ func (s *Session) reportLimit() (err error) {
 		linesRead, oversizeLines := stop.Lines, stop.OversizeLines
 		reason := fmt.Sprintf("the next record of role %s has %d lines and cannot be split", name, oversizeLines)
 		if s.Plan.EmitsSlices(name) {
-			reason = fmt.Sprintf("the next slice of role %s has %d rows, and only its key rows makes slices smaller", name, oversizeLines)
+			reason = fmt.Sprintf("the next slice of role %s has %d rows, and a run with a data directory stops only between slices", name, oversizeLines)
 		} else if s.limit.inFlight {
 			reason += ", since an earlier run has left it in flight"
 		}

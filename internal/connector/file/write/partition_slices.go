@@ -55,15 +55,17 @@ func describeSlice(r *stream.Record) string {
 
 // divideRecord returns the rows of a record for each partition, and those that cannot be stored.
 func (s *partitionedSink) divideRecord(r *stream.Record, now time.Time) (_ []connector.NamedRows, failed stream.FailedLines, _ error) {
-	if !tableslice.IsMarked(r.Body, r.Header) {
+	info, isSlice := tableslice.Of(r.Body, r.Header)
+	if !isSlice {
 		return s.divideLines(r, now)
 	}
 	nameOf := func(line []byte) (string, error) {
 		name, _, err := s.routeLine(s.nameExpander, line, now)
 		return string(name), err
 	}
-	router := connector.RowRouter{NameOf: nameOf, Reject: func(index int, line []byte, err error) {
-		failed = append(failed, stream.FailedLine{Index: index, Body: line, Err: err})
+	router := connector.RowRouter{NameOf: nameOf, Reject: func(index int, slice []byte, err error) {
+		row := tableslice.Info{Rows: 1, FirstRow: info.FirstRow + int64(index), File: info.File}
+		failed = append(failed, stream.FailedLine{Index: index, Body: slice, Header: tableslice.Mark(slice, nil, row), Err: fmt.Errorf("%v: %w", row, err)})
 	}}
 	if !s.readsFields() {
 		router.NameOf = nil
