@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"weir/internal/failure/breaker"
+	"weir/internal/record/tableslice"
 	"weir/internal/record/takeover"
 	"weir/stream/internal/acktrack"
 	"weir/stream/internal/retry"
@@ -223,6 +224,9 @@ func describeFinalFailure(cfg *InletConfig, rec *Record, err error) string {
 func describeRecord(rec *Record) string {
 	if path := rec.Header["path"]; rec.IsFile() && path != "" {
 		return "file " + path
+	}
+	if slice, ok := tableslice.Of(rec.Body, rec.Header); ok {
+		return slice.String()
 	}
 	if len(rec.Parts) > 0 {
 		rec = &rec.Parts[0] // a merged record has no body of its own

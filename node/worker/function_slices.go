@@ -12,6 +12,7 @@ import (
 	"maps"
 	"slices"
 	"strconv"
+	"strings"
 	"time"
 
 	"weir/internal/base/platform"
@@ -114,7 +115,7 @@ func (h *sliceFunctionHandler) handleSlice(ctx context.Context, r stream.Record,
 			return h.stopRun(input, errors.New(call.Unusable))
 		case err == nil:
 			return h.emitSlices(ctx, &r, input, &call.SliceResponse, em)
-		case call.IsAnswered || !h.isPermanentFailure(ctx, err, r.Attempt) || !narrowDownCrash(call, err):
+		case call.IsAnswered || !h.isPermanentFailure(ctx, err, r.Attempt) || !h.narrowDownCrash(call, err):
 			return fmt.Errorf("%s: %w", input, err)
 		}
 		r.Calls.Discard() // The calls so far count as repeated.
@@ -129,7 +130,7 @@ func (h *sliceFunctionHandler) stopRun(input tableslice.Info, err error) error {
 
 // narrowDownCrash changes the request of a slice whose process has died with err, so that the next process gets further.
 // It reports false if no call was at fault.
-func narrowDownCrash(call *frame.SliceCall, err error) bool {
+func (h *sliceFunctionHandler) narrowDownCrash(call *frame.SliceCall, err error) bool {
 	request, open := &call.Request, slices.Collect(maps.Keys(call.OpenCalls))
 	switch {
 	case !request.ReportsCalls:
@@ -137,7 +138,8 @@ func narrowDownCrash(call *frame.SliceCall, err error) bool {
 	case len(open) == 0:
 		return false
 	case len(open) == 1:
-		request.Crashes = append(request.Crashes, frame.Crash{Rows: open[0], Error: deadreason.Shorten(err.Error(), maxReasonBytes)})
+		reason := strings.TrimPrefix(err.Error(), h.Name+": ") // The dead letter adds the name again.
+		request.Crashes = append(request.Crashes, frame.Crash{Rows: open[0], Error: deadreason.Shorten(reason, maxReasonBytes)})
 	default:
 		request.Suspects = append(request.Suspects, open...)
 	}

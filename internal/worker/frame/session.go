@@ -176,8 +176,8 @@ func (s *session) write(t pool.Task, files *attachedFiles, skip int) bool {
 			slice = s.writeSliceRequest(&c)
 		} else {
 			writeRequest(&s.requestBuf, c.id, r, last, files)
+			s.maxBodyBytes.Store(max(s.maxBodyBytes.Load(), int64(s.cfg.MaxResponseSize(r))))
 		}
-		s.maxBodyBytes.Store(max(s.maxBodyBytes.Load(), int64(s.cfg.MaxResponseSize(r))))
 		added = append(added, c)
 	}
 	t.Done()
