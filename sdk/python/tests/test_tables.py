@@ -9,6 +9,7 @@ import dataclasses
 import io
 import json
 import os
+import re
 import subprocess
 import sys
 import threading
@@ -80,13 +81,14 @@ class Response:
     sent_columns: set = dataclasses.field(default_factory=set)
     bad: dict = dataclasses.field(default_factory=dict)  # the messages, by the number of their row
     unusable: str = ""
+    stderr: str = ""
     final: dict = dataclasses.field(default_factory=dict)
     calls: list = dataclasses.field(default_factory=list)
 
     @property
     def table(self):
         if not self.final.get("done") or self.unusable:
-            raise AssertionError(f"the slice has failed: {self.final} {self.unusable}")
+            raise AssertionError(f"the slice has failed: {self.final} {self.unusable} {self.stderr}")
         return pa.concat_tables(self.results)
 
 
@@ -104,8 +106,8 @@ def run(function, table, *, request=(), attempt=1, threads=0, **table_settings):
     line = json.dumps({"id": 1, "attempt": attempt, "table": fields | dict(request)})
     script = "import json, sys; from weir_sdk._runner import main; main(json.loads(sys.argv[1]))"
     command = [sys.executable, "-c", script, json.dumps(settings)]
-    output = io.BytesIO(subprocess.run(command, input=line.encode() + b"\n" + data, stdout=subprocess.PIPE).stdout)
-    response = Response()
+    process = subprocess.run(command, input=line.encode() + b"\n" + data, capture_output=True)
+    output, response = io.BytesIO(process.stdout), Response(stderr=process.stderr.decode())
     for message in map(json.loads, iter(output.readline, b"")):
         event, body = message.get("runner"), output.read(message.get("bytes", 0))
         if event == "result":
@@ -250,6 +252,11 @@ def exit_at_five(row):
         os._exit(1)
 
 
+async def exhaust_memory(row):
+    if row["id"] == 5:
+        raise MemoryError
+
+
 def ids_of(frame):
     import numpy
 
@@ -263,7 +270,7 @@ def add_twice(frame):
 
 
 def edit_in_pandas(frame):
-    frame["big"] = frame["big"].fillna(0)
+    frame["big"] = frame["big"].fillna(0).astype("int64")
     frame.loc[2, "float"] = 5
     frame["point"][0]["x"] = 1
     return frame
@@ -271,6 +278,14 @@ def edit_in_pandas(frame):
 
 def reverse(frame):
     return frame[::-1]
+
+
+def sort_down(frame):
+    return frame.sort_values("id", ascending=False, ignore_index=True)
+
+
+def make_new_frame(frame):
+    return type(frame)({"twice": frame["id"].to_numpy() * 2})
 
 
 def keep_even(frame):
@@ -314,7 +329,9 @@ class ValuesTest(unittest.TestCase):
                 self.assertEqual(repr(to_python(column)), repr(column.to_pylist()))
 
     def test_other_cells_of_a_changed_column_stay_exact(self):
-        got = run(change_first_row, hard_table()).table
+        response = run(change_first_row, hard_table())
+        self.assertEqual(response.stderr.count("the rows have nanoseconds"), 1)
+        got = response.table
         self.assert_same_columns(got.slice(1), hard_table().slice(1), got.column_names)
         first = got.select(["at", "size", "counts", "tags"]).to_pylist()[0]
         want = [datetime(2030, 1, 1, tzinfo=timezone.utc), "l", [("z", 2)], [2**62 + 1, None, 7]]
@@ -326,7 +343,9 @@ class ValuesTest(unittest.TestCase):
         self.assertEqual(got, ["int32", "string", "double", "decimal128(38, 18)", "int64"])
 
     def test_changes_in_pandas_do_not_round_other_cells(self):
-        got = run(edit_in_pandas, hard_table(), input="pandas").table
+        response = run(edit_in_pandas, hard_table(), input="pandas")
+        self.assertEqual(re.findall(r"pandas rounds .* '(\w+)'", response.stderr), ["big", "unsigned", "tags", "point"])
+        got = response.table
         self.assertEqual(got["big"].to_pylist(), [2**62 + 1, 0, 3])
         self.assertEqual(repr(got["float"].to_pylist()), "[nan, None, 5.0]")
         self.assertEqual(got["point"][0]["x"].as_py(), 1)
@@ -411,6 +430,9 @@ class RowsTest(unittest.TestCase):
         response = run(exit_at_five, numbers(8), request=request)
         self.assertEqual((len(response.table), response.bad[5]["error"]), (7, "exit 1"))
 
+    def test_error_that_ends_a_task_does_not_complete_the_slice(self):
+        self.assertEqual(run(exhaust_memory, numbers(8), request={"reports_calls": True}).final, {})
+
 
 class FramesTest(unittest.TestCase):
     def test_bad_rows_are_found_by_bisection(self):
@@ -428,6 +450,16 @@ class FramesTest(unittest.TestCase):
     def test_merge_needs_the_same_rows(self):
         self.assertIn("another pandas index", run(reverse, numbers(4), input="pandas").unusable)
         self.assertIn("2 rows for 4", run(keep_even, numbers(4), input="pandas").unusable)
+
+    def test_new_index_is_accepted_only_without_changed_columns(self):
+        later = pa.Table.from_pandas(numbers(8).to_pandas()[4:])  # Its index counts from 4.
+        self.assertEqual(run(make_new_frame, later, input="pandas").table["twice"].to_pylist(), [8, 10, 12, 14])
+        self.assertIn("another pandas index", run(sort_down, later, input="pandas").unusable)
+
+    def test_filter_in_pandas_keeps_exact_values(self):
+        table = hard_table().select(["id", "big", "float", "at", "size", "tags"])
+        got = run(keep_even, table, input="pandas", merges=False).table
+        self.assertTrue(canonical(got) == canonical(from_parquet(to_parquet(table)).take([0, 2])), got)
 
     def test_only_a_named_index_becomes_a_column(self):
         got = run(keep_even, numbers(9).take([0, 2, 8, 1]), input="pandas", merges=False).table

@@ -178,7 +178,10 @@ class Attempts:
         count = min(self._settings["concurrency"], len(self._pending))
         workers = {asyncio.ensure_future(self._work(self._pending)) for _ in range(count)}
         while workers:
-            _, workers = await asyncio.wait(workers, timeout=deadline / _HEARTBEATS_PER_DEADLINE)
+            ended, workers = await asyncio.wait(workers, timeout=deadline / _HEARTBEATS_PER_DEADLINE)
+            for worker in ended:
+                if not worker.cancelled():
+                    worker.result()  # Its row is not settled if it has raised an error.
             overdue_for = monotonic() - self.heartbeat.due_at - deadline
             if overdue_for < deadline / _HEARTBEATS_PER_DEADLINE:  # weir kills a process whose calls do not end.
                 self._keep_alive()

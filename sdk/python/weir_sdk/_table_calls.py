@@ -15,9 +15,7 @@ from ._loader import Target
 from ._settings import Settings, TableSettings
 from ._table_attempts import Attempts, Part, SliceFailed
 from ._table_columns import UnusableResult
-from ._table_frames import FramePart
 from ._table_results import ResultSender
-from ._table_rows import row_parts
 from ._table_slices import Slice
 
 
@@ -62,9 +60,8 @@ class SliceServer:
         settings = self._settings
         attempts = Attempts(self._target, self._channel, frame, settings, self._threads)
         sender = ResultSender(self._channel, frame, source, settings)
-        parts: Iterable[Part] = [FramePart(source, settings)] if settings["input"] else row_parts(source, settings)
         with attempts.heartbeat:
-            for part in parts:
+            for part in _parts_of(source, settings):
                 bad_rows = await attempts.settle(part)
                 for result in part.results(bad_rows):
                     sender.add(result)
@@ -72,3 +69,14 @@ class SliceServer:
                     error, attempt = format_error(bad_rows[row], self._hint), attempts.attempt_of(row)
                     self._channel.queue_report("bad", id=frame["id"], row=row, error=error, attempts=attempt)
             sender.flush()
+
+
+def _parts_of(source: Slice, settings: TableSettings) -> Iterable[Part]:
+    """Each process compiles the modules that it imports, so it imports only that of its function's form."""
+    if settings["input"]:
+        from ._table_frames import FramePart
+
+        return [FramePart(source, settings)]
+    from ._table_rows import row_parts
+
+    return row_parts(source, settings)

@@ -4,7 +4,9 @@ from __future__ import annotations
 
 import io
 import pickle
+import sys
 from collections.abc import Mapping, Sequence
+from functools import cache
 from typing import Any
 
 import pyarrow as pa
@@ -15,10 +17,11 @@ from ._settings import TableSettings
 from ._table_columns import UnusableResult, fit, replace_cells, single_array, with_columns
 from ._table_results import Result
 from ._table_slices import Slice, select_rows
-from ._table_values import CONVERSION_ERRORS, from_python, snapshot
+from ._table_values import CONVERSION_ERRORS, as_list, from_python, is_list, snapshot
 
 _RESULT_TYPES = "a table of pyarrow, a DataFrame of pandas or polars, a dict of arrays, or None"
 _SAME_ROWS = "with output: merge, it must return the same rows in the same order"
+_OTHER_INDEX = f"the function returned another pandas index than it got: {_SAME_ROWS}"
 
 
 class FramePart:
@@ -81,7 +84,12 @@ class FramePart:
     def _convert_to_pandas(self, rows: range) -> Any:
         source, picked = self._source, self._settings["picked"]
         needed = [each["column"] for each in picked] + source.stored_index() if picked else source.column_names
-        frame = select_rows(source.read(needed), rows).to_pandas(use_threads=False)
+        table = select_rows(source.read(needed), rows)
+        frame = table.to_pandas(use_threads=False)
+        for name, dtype in frame.dtypes.items():
+            is_plain = str(dtype) in ("float64", "object") and name in source.column_names
+            if is_plain and any(map(_has_rounded_integers, table[name].chunks)):
+                _warn_of_rounding(name)
         if picked:
             return frame[[]].assign(**{each["name"]: _column_or_level(frame, each["column"]) for each in picked})
         return frame
@@ -112,17 +120,18 @@ class FramePart:
             return
         if self._settings["merges"]:
             self._results[rows.start] = Result(self._merge(rows, {} if result is None else result), rows)
-        elif result is not None and len(table := self._to_table(result)):
+        elif result is not None and len(table := self._to_table(rows, result)):
             self._results[rows.start] = Result(table, None)
 
     def results(self, bad_rows: dict[int, BaseException]) -> list[Result]:
         return [self._results[start] for start in sorted(self._results)]
 
-    def _to_table(self, result: Any) -> pa.Table:
+    def _to_table(self, rows: range, result: Any) -> pa.Table:
         if is_instance(result, "pandas", "DataFrame"):
             is_stored = bool(self._source.stored_index())
             is_row_count = result.index.names == [None] and result.index.dtype.kind in "iu" and not is_stored
-            return pa.Table.from_pandas(result, preserve_index=not is_row_count, nthreads=1)
+            table = pa.Table.from_pandas(result, preserve_index=not is_row_count, nthreads=1)
+            return self._restore_kept_columns(rows, result, table)
         if isinstance(result, pa.Table):
             return with_columns(result, {})
         columns = {name: _to_column(values) for name, values in _columns_of(result).items()}
@@ -130,27 +139,50 @@ class FramePart:
             raise UnusableResult(f"the function returned columns of {min(lengths)} and of {max(lengths)} rows")
         return pa.table(columns)
 
+    def _restore_kept_columns(self, rows: range, result: Any, table: pa.Table) -> pa.Table:
+        """Give the input's exact values to the columns of a DataFrame that has only lost or reordered their rows."""
+        if self._settings["input"] != "pandas" or not self._given.index.is_unique:
+            return table
+        if result.index.nlevels != self._given.index.nlevels or not len(result):
+            return table
+        positions = self._given.index.get_indexer(result.index)
+        if positions.min() < 0:
+            return table
+        kept = {}
+        for name in set(result.columns).intersection(self._given.columns):
+            if (column := self._source_column(name)) is not None:
+                given = self._given[name].iloc[positions]
+                if _is_same_series(result[name].set_axis(given.index), given, column.type):
+                    kept[name] = column.take(positions + rows.start)
+        return with_columns(table, kept)
+
     def _merge(self, rows: range, result: object) -> pa.Table:
-        columns = {}
+        columns, has_new_index = {}, False
         for name, values in _columns_of(result).items():
             if len(values) != len(rows):
                 raise UnusableResult(f"the function returned {len(values)} rows for {len(rows)}: {_SAME_ROWS}")
-            if is_instance(values, "pandas", "Series") and not self._has_index_of(rows, values):
-                raise UnusableResult(f"the function returned another pandas index than it got: {_SAME_ROWS}")
+            if is_instance(values, "pandas", "Series") and not values.index.equals(self._given_index(rows)):
+                has_new_index = True
+                if not self._may_count_from_zero(rows, values):
+                    raise UnusableResult(_OTHER_INDEX)
             if name not in self._source.column_names:
                 columns[name] = _to_column(values)
             elif not self._is_unchanged(rows, name, values):
                 columns[name] = self._replace_column(rows, name, values)
+        if has_new_index and not self._source.column_names.isdisjoint(columns):  # The rows may have been sorted.
+            raise UnusableResult(_OTHER_INDEX)
         return pa.table(columns)
 
-    def _has_index_of(self, rows: range, series: Any) -> bool:
-        """A new frame counts from 0, which is right wherever the index of the input is only a count too."""
+    def _given_index(self, rows: range) -> Any:
         import pandas
 
-        got = self._given.index if self._settings["input"] == "pandas" else None
-        is_count = got is None or isinstance(got, pandas.RangeIndex)
-        if got is not None and series.index.equals(got):
-            return True
+        return self._given.index if self._settings["input"] == "pandas" else pandas.RangeIndex(len(rows))
+
+    def _may_count_from_zero(self, rows: range, series: Any) -> bool:
+        """A new frame counts from 0, as the input would if it were the entire file and had no index of its own."""
+        import pandas
+
+        is_count = isinstance(self._given_index(rows), pandas.RangeIndex)
         return is_count and bool(series.index.equals(pandas.RangeIndex(len(rows))))
 
     def _given_column(self, rows: range, name: str) -> Any:
@@ -177,14 +209,49 @@ class FramePart:
     def _replace_column(self, rows: range, name: str, values: Any) -> pa.Array | pa.ChunkedArray:
         old, given = select_rows(self._source.column(name), rows), self._given_column(rows, name)
         series = _as_series(values, given) if is_instance(given, "pandas", "Series") else None
-        if series is not None and series.dtype == given.dtype and str(given.dtype).startswith("float"):
-            # These floats may be rounded integers, or stand for null, so unchanged cells keep the old value.
-            before, after = given.to_numpy(), series.to_numpy()
-            is_changed = before.view(f"i{before.itemsize}") != after.view(f"i{after.itemsize}")
-            column = replace_cells(old, is_changed.tolist(), pa.array(after[is_changed], from_pandas=True))
+        if series is not None and (is_changed := _find_changed_floats(given, series)) is not None:
+            column = replace_cells(old, is_changed.tolist(), pa.array(series.to_numpy()[is_changed], from_pandas=True))
             if column is not None:
                 return column
         return fit(_to_column(values, old.type), old.type)
+
+
+def _find_changed_floats(given: Any, series: Any) -> Any:
+    """Return a mask of the cells that differ, or None unless given has floats, and series numbers of numpy.
+
+    pandas' floats may be rounded integers, or stand for null, so the other cells must keep their value from Arrow.
+    """
+    if not str(given.dtype).startswith("float"):
+        return None
+    before, after = given.to_numpy(), series.to_numpy()
+    if series.dtype == given.dtype:
+        return before.view(f"i{before.itemsize}") != after.view(f"i{after.itemsize}")
+    if str(series.dtype).startswith(("int", "uint")):
+        return before.astype(object) != after.astype(object)  # numpy would round the integers too.
+    return None
+
+
+def _has_rounded_integers(array: pa.Array) -> bool:
+    """Report whether pandas, which turns integers among nulls into floats, cannot hold all those of an array."""
+    if types.is_struct(array.type):
+        return any(map(_has_rounded_integers, array.flatten()))
+    if is_list(array.type) or types.is_map(array.type):
+        return _has_rounded_integers(as_list(array).flatten())
+    if array.null_count and types.is_integer(array.type):
+        try:
+            array.cast(pa.float64())
+        except pa.ArrowInvalid:
+            return True
+    return False
+
+
+@cache
+def _warn_of_rounding(name: str) -> None:
+    print(
+        f"pandas rounds the large integers of the column {name!r}, because it has nulls: "
+        "to compute with them, set input: arrow or polars",
+        file=sys.stderr,
+    )
 
 
 def _as_series(values: Any, given: Any) -> Any:

@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Sequence
+import gc
+from collections.abc import Iterable, Iterator, Sequence
+from contextlib import contextmanager
 from itertools import chain, compress
 from typing import Any
 
@@ -14,7 +16,7 @@ from ._settings import TableSettings
 from ._table_columns import UnusableResult, replace_cells
 from ._table_results import Result
 from ._table_slices import Slice, select_rows
-from ._table_values import CONVERSION_ERRORS, from_python, snapshot, to_dicts, to_python
+from ._table_values import CONVERSION_ERRORS, SIMPLE_TYPES, from_python, snapshot, to_dicts, to_python
 from .worker import BadDocument
 
 # Python's values take many times the memory of Arrow's, so only a part of a slice is converted at a time. A part
@@ -48,7 +50,7 @@ class RowPart:
         self._visible = select_rows(visible, rows)
         self._rows = rows
         self._settings = settings
-        self._start, self._is_batched = rows.start, settings["batch"] > 0
+        self._start, self._is_batched, self._under = rows.start, settings["batch"] > 0, settings["under"]
         # The argument for each row, or the error of its conversion. A function may change it, so it is used only once.
         self._documents: list[Any] = [_ABSENT] * len(rows)
         # For each row: None if it has no output, or else a Row, or a list of them.
@@ -60,7 +62,8 @@ class RowPart:
 
     def prepare(self, calls: Sequence[range]) -> None:
         if sum(map(len, calls)) == len(self._rows):
-            self._documents = self._convert(self._visible)
+            with _without_collections():
+                self._documents = self._convert(self._visible)
             return
         indexes = [row - self._start for rows in calls for row in rows]
         for index, document in zip(indexes, self._convert(select_rows(self._visible, indexes))):
@@ -80,7 +83,11 @@ class RowPart:
 
     def argument(self, rows: range) -> object:
         index = rows.start - self._start
-        if self._documents[index] is _ABSENT:  # The rows were in a batch that has failed.
+        document = self._documents[index]
+        if type(document) is dict and not self._is_batched:  # The most frequent case needs no further call.
+            self._documents[index] = _ABSENT
+            return document
+        if document is _ABSENT:  # The rows were in a batch that has failed.
             self.prepare([rows])
         if self._is_batched:
             return [self._take_document(row - self._start) for row in rows]
@@ -95,9 +102,8 @@ class RowPart:
     def capture(self, result: object) -> object:
         if result is None or type(result).__name__ == "WeirDrop":
             return result
-        under = self._settings["under"]
         try:
-            row = snapshot({under: result} if under else result)
+            row = snapshot({self._under: result} if self._under else result)
         except (*CONVERSION_ERRORS, RecursionError) as error:
             raise BadDocument(f"the result cannot be encoded: {error}") from None
         if type(row) is not dict:
@@ -105,10 +111,12 @@ class RowPart:
         return row
 
     def accept(self, rows: range, result: object) -> None:
-        if not self._is_batched:
+        if self._is_batched:
+            self.accept_generated(rows, list(map(self.capture, batch_items(result))))
+        elif type(result) is dict and not self._under and SIMPLE_TYPES.issuperset(map(type, result.values())):
+            self._outputs[rows.start - self._start] = result.copy()  # What the next case does, without its calls.
+        else:
             self._outputs[rows.start - self._start] = self._outputs_of(self.capture(result))
-            return
-        self.accept_generated(rows, list(map(self.capture, batch_items(result))))
 
     def accept_generated(self, rows: range, results: list[object]) -> None:
         index = rows.start - self._start
@@ -138,7 +146,9 @@ class RowPart:
                     columns[name] = column
             except CONVERSION_ERRORS as error:
                 if not self._reject_unencodable(name, sources, values, bad_rows):
-                    raise UnusableResult(f"no type fits the column {name!r} of the results: {error}") from None
+                    raise UnusableResult(
+                        f"no type fits the column {name!r} of the results: {error}: return one"
+                    ) from None
                 return self.results(bad_rows)
         if not columns and not self._settings["merges"]:
             raise UnusableResult("the results have no columns: return None for a row that has no output")
@@ -190,6 +200,18 @@ class RowPart:
                 self._outputs[row - self._start] = None
                 bad_rows[row] = BadDocument(f"the result cannot be encoded: {error}, at .{name}")
         return len(bad_rows) > count_before
+
+
+@contextmanager
+def _without_collections() -> Iterator[None]:
+    """New rows are no garbage, and searching them for some would take a fifth of the time of their conversion."""
+    was_enabled = gc.isenabled()
+    gc.disable()
+    try:
+        yield
+    finally:
+        if was_enabled:
+            gc.enable()
 
 
 def _fill_absent(values: list[Any]) -> list[Any]:

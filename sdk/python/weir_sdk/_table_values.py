@@ -7,10 +7,12 @@ datetime among dates loses its time, and for dates and decimals they are several
 from __future__ import annotations
 
 import dataclasses
+import sys
 from collections.abc import Callable, Mapping, Sequence
 from datetime import date, datetime, time, timedelta, timezone
 from decimal import Decimal
 from enum import Enum
+from functools import cache
 from itertools import accumulate, chain, repeat
 from typing import Any
 from uuid import UUID
@@ -23,7 +25,7 @@ from ._codec import frame_hint, is_instance
 _EPOCH = datetime(1970, 1, 1)
 _MICROSECONDS_PER_UNIT = {"s": 1_000_000, "ms": 1000, "us": 1}
 # Values of these types are immutable, and every one of them has a form in Arrow.
-_SIMPLE_TYPES = frozenset({type(None), bool, int, float, str, bytes, date, datetime, timedelta, UUID})
+SIMPLE_TYPES = frozenset({type(None), bool, int, float, str, bytes, date, datetime, timedelta, UUID})
 _ARROW_TYPES = {bool: pa.bool_(), float: pa.float64(), str: pa.string(), bytes: pa.binary(), date: pa.date32()}
 # What pyarrow raises for a value that it cannot convert.
 CONVERSION_ERRORS = (ValueError, TypeError, OverflowError, NotImplementedError)
@@ -66,7 +68,12 @@ def to_python(array: pa.Array | pa.ChunkedArray) -> list[Any]:
 
 def to_dicts(names: Sequence[str], columns: Sequence[Sequence[object]]) -> list[dict[str, object]]:
     """Return a dict for each row of the columns."""
-    return list(map(dict, map(zip, repeat(names), zip(*columns))))
+    # A copy of a dict that has all the keys never grows, which makes this a third faster than dict(zip(...)).
+    rows = list(map(dict.copy, repeat(dict.fromkeys(names), len(columns[0]))))
+    for name, column in zip(names, columns):
+        for row, value in zip(rows, column):
+            row[name] = value
+    return rows
 
 
 def _with_nulls(array: pa.Array, values: list[Any]) -> list[Any]:
@@ -91,8 +98,17 @@ def _scalars_to_python(array: pa.Array) -> list[Any]:
     if types.is_date(arrow_type):
         days = array.cast(pa.date32()).view(pa.int32()).to_pylist()
         return list(map(date.fromordinal, map(_EPOCH.toordinal().__add__, days)))
+    numpy = sys.modules.get("numpy")  # It makes these values several times faster, but is not worth an import.
+    if numpy and types.is_timestamp(arrow_type) and arrow_type.tz is None and arrow_type.unit != "ns":
+        ticks = numpy.frombuffer(
+            array.buffers()[1] or b"", f"datetime64[{arrow_type.unit}]", len(array), 8 * array.offset
+        )
+        if set(map(type, values := ticks.tolist())) == {datetime}:  # numpy gives a number for a year beyond 9999.
+            return list(values)
     counts = array.view(pa.int64() if arrow_type.bit_width == 64 else pa.int32()).to_pylist()
     if arrow_type.unit == "ns":
+        if any(count % 1000 for count in counts):
+            _warn_of_nanoseconds()
         counts = [count // 1000 for count in counts]
     elif (factor := _MICROSECONDS_PER_UNIT[arrow_type.unit]) > 1:
         counts = [count * factor for count in counts]
@@ -109,19 +125,28 @@ def _scalars_to_python(array: pa.Array) -> list[Any]:
     return list(map(datetime.astimezone, instants, repeat(pa.lib.string_to_tzinfo(arrow_type.tz))))
 
 
+@cache
+def _warn_of_nanoseconds() -> None:
+    print(
+        "the rows have nanoseconds, which Python's values lack: only a column's unchanged cells keep them; "
+        "to compute with them, set input: arrow",
+        file=sys.stderr,
+    )
+
+
 def snapshot(value: Any, path: str = "") -> Any:
     """Return a copy of value that from_python accepts, and that the user's code cannot change later.
 
     Raise a TypeError that names the field which a table cannot hold.
     """
-    if type(value) in _SIMPLE_TYPES:
+    if type(value) in SIMPLE_TYPES:
         return value
     if isinstance(value, (dict, Mapping)):
-        if type(value) is dict and _SIMPLE_TYPES.issuperset(map(type, value.values())):
+        if type(value) is dict and SIMPLE_TYPES.issuperset(map(type, value.values())):
             return value.copy()
         return {key: snapshot(item, f"{path}.{key}") for key, item in value.items()}
     if isinstance(value, (list, tuple)):
-        if _SIMPLE_TYPES.issuperset(map(type, value)):
+        if SIMPLE_TYPES.issuperset(map(type, value)):
             return list(value)
         return [snapshot(item, f"{path}[{index}]") for index, item in enumerate(value)]
     if isinstance(value, Decimal) and value.is_finite() or isinstance(value, time) and value.tzinfo is None:
@@ -194,18 +219,23 @@ def _decimals_from_python(values: Sequence[Any], _hint: object) -> pa.Array:
     return pa.array([Decimal(value) if type(value) is int else value for value in values])
 
 
+def _have_nanoseconds(values: Sequence[Any]) -> bool:
+    """Only pandas' values can. Their unit decides, and not their digits, so that all slices get the same type."""
+    return any(hasattr(value, "asm8") and value.asm8.dtype.name.endswith("[ns]") for value in values)
+
+
 def _datetimes_from_python(values: Sequence[Any], _hint: object) -> pa.Array:
     present = [value for value in values if value is not None]
     if len({value.tzinfo is None for value in present}) > 1:
         raise TypeError("it has datetimes with and without a time zone")
     array = pa.array(values)
-    if set(map(type, present)) != {datetime} and any(getattr(value, "nanosecond", 0) for value in present):
+    if set(map(type, present)) != {datetime} and _have_nanoseconds(present):
         return pa.array(values, pa.timestamp("ns", array.type.tz))
     return array
 
 
 def _durations_from_python(values: Sequence[Any], _hint: object) -> pa.Array:
-    return pa.array(values, pa.duration("ns" if any(getattr(value, "nanoseconds", 0) for value in values) else "us"))
+    return pa.array(values, pa.duration("ns" if _have_nanoseconds(values) else "us"))
 
 
 def _uuids_from_python(values: Sequence[Any], _hint: object) -> pa.Array:
@@ -241,10 +271,10 @@ def _dicts_from_python(values: Sequence[Any], hint: pa.DataType | None) -> pa.Ar
             raise TypeError("a key is None")
         return pa.MapArray.from_arrays(_offsets_of(values), keys, items)
     hints = {field.name: field.type for field in hint} if hint is not None and types.is_struct(hint) else {}
-    if not names:  # Parquet has no struct without fields.
+    if not names:  # Parquet has no struct without fields, so an empty dict is null, also among others.
         return pa.nulls(len(values))
     fields = [from_python([value.get(name) if value else None for value in values], hints.get(name)) for name in names]
-    return pa.StructArray.from_arrays(fields, names, mask=pa.array([value is None for value in values], pa.bool_()))
+    return pa.StructArray.from_arrays(fields, names, mask=pa.array([not value for value in values], pa.bool_()))
 
 
 # The first family that has all classes of a column's values decides its type.
