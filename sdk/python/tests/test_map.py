@@ -11,6 +11,7 @@ import time
 import unittest
 import warnings
 from decimal import Decimal
+from functools import partial
 from pathlib import Path
 
 import weir_sdk
@@ -199,6 +200,18 @@ class MapTest(unittest.TestCase):
         self.assertRegex(first[0], r"^True \(True, True, False, \d+, 1\)$", first[1])
         self.assertEqual(run_script(script % (1, False), PYTHONHASHSEED="2"), first)
         self.assertEqual(run_script(script % (2, True))[0], first[0])
+
+    @unittest.skipUnless(importlib.util.find_spec("cloudpickle"), "needs cloudpickle")
+    def test_keep_takes_no_other_function_s_results(self):
+        def adder(amount):
+            def add(n):
+                return n + amount
+
+            return add
+
+        for first, second in ((partial(pow, 2), partial(divmod, 2)), (adder(1), adder(2))):
+            self.assertEqual(list(weir_sdk.map(first, [1], data_dir="shared", keep=True)), [2])
+            self.assertRaisesRegex(ValueError, "top level", weir_sdk.map, second, [1], data_dir="shared", keep=True)
 
     def test_unguarded_script(self):
         Path("unguarded.py").write_text("import weir_sdk\ndef f(n): return n\nlist(weir_sdk.map(f, [1]))\n")

@@ -17,7 +17,7 @@ from typing import Any
 from ._codec import decode_exactly, encode
 from ._imports import ARGV_VARIABLE
 from ._map_pickle import StablePickler
-from ._map_results import ScriptArguments, inherit_results
+from ._map_results import ScriptArguments, claim_directory
 from ._map_source import FunctionPickler, PathText, locate
 from ._map_values import CHANGE_WARNING, PICKLE_FIELD, PICKLE_VARIABLE, find_json_change, to_text, unpickle
 from .errors import WeirError
@@ -80,8 +80,6 @@ def map(
         raise TypeError("accept cannot read a pickled result: raise an exception in the function instead")
     if keep and (forget or data_dir is None):
         raise ValueError("keep needs data_dir, and cannot be combined with forget")
-    if keep and getattr(function, "__name__", "") == "<lambda>":
-        raise ValueError("keep finds the earlier results by the function's name: replace the lambda by a def")
     executable = shutil.which("weir")
     if executable is None:
         raise WeirError("weir_sdk.map needs the program weir, which is not on the PATH")
@@ -107,8 +105,8 @@ def map(
         role["remember"] = True
         command += ["--from-start", "--data-dir=" + os.path.join(data_dir, source.name)]
         command += ["--forget=map"] * forget + ["--keep=map"] * keep
-        if keep and source.module_text:
-            inherit_results(data_dir, source)
+        if source.module_text:
+            claim_directory(data_dir, source, function, inherits=keep)
         if is_script:
             arguments = ScriptArguments(data_dir, source, starts_over=forget, keeps_results=keep)
     if arguments and arguments.have_changed():
