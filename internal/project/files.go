@@ -95,7 +95,7 @@ func (l *lister) visit(name string, entry fs.DirEntry, err error) error {
 	}
 	ignoreRule := l.ignored.match(name, info.IsDir())
 	rule := ignoreRule
-	if rule == "" || l.ignored.isTracked[name] {
+	if rule == "" || l.ignored.isTracked(name) {
 		rule = l.ownRuleAgainst(name, info)
 	}
 	switch {

@@ -100,6 +100,11 @@ func TestListInGitWorkTree(t *testing.T) {
 		"a subfolder": {script: "mkdir p; touch p/a p/b p/c; git add p/c; printf '/p/b\nc' >>.git/info/exclude", dir: "p", want: "a c"},
 		"an excluded project": {dir: "p", want: "a",
 			script: "mkdir p; touch p/a p/b p/k.pem; printf '/*\nb' >>.git/info/exclude; echo '*.pem' >.gitignore"},
+		"a tracked project in an ignored directory": {dir: "build/p", want: "a",
+			script: "mkdir -p build/p; touch build/p/a build/p/k.pem; git add build/p/a; echo build/ >.gitignore"},
+		"a tracked project that is excluded": {script: "mkdir p; touch p/a p/b; git add p/a; echo '*' >.git/info/exclude", dir: "p", want: "a"},
+		"core.ignoreCase": {want: "A.pem",
+			script: "git config core.ignoreCase true; touch A.pem K.PEM key; git add A.pem; printf '*.pem\\nKEY' >.gitignore"},
 		"a nested repository": {want: "b sub sub/a",
 			script: "touch b; echo a >.gitignore; git init -q sub; cd sub; touch a b; git add a; mkdir -p .git/info; echo b >.git/info/exclude"},
 		"a linked work tree": {dir: "tree", want: "a", script: "git -c user.name=n -c user.email=e commit -q --allow-empty -m m; " +

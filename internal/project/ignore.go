@@ -27,12 +27,13 @@ type ignoreRules struct {
 	dir        string
 	repoPrefix string // the path of dir in its repository, to which the names in matcher are relative
 	matcher    *gitignore.Matcher
-	isTracked  map[string]bool // by name in the project; also has the directories above tracked files
+	tracked    map[string]bool // by name in the project; also has the directories above tracked files
+	foldsCase  bool            // the repository has core.ignoreCase, so that patterns and names are in lower case
 }
 
 // newIgnoreRules returns the rules that apply from above dir, up to the top of its repository.
 func newIgnoreRules(dir string) (*ignoreRules, error) {
-	r := &ignoreRules{dir: dir, matcher: gitignore.New(""), isTracked: make(map[string]bool)}
+	r := &ignoreRules{dir: dir, matcher: gitignore.New(""), tracked: make(map[string]bool)}
 	var parents []string
 	for parent := dir; !isRepository(parent); {
 		if parent == filepath.Dir(parent) {
@@ -52,7 +53,8 @@ func newIgnoreRules(dir string) (*ignoreRules, error) {
 			return nil, err
 		}
 	}
-	if r.matcher.MatchPath(r.repoPrefix, true) { // A project that .gitignore names completely is no part of that repository.
+	// A project without a tracked file that .gitignore names completely is no part of that repository.
+	if len(r.tracked) == 0 && r.matcher.MatchPath(r.fold(r.repoPrefix), true) {
 		r.matcher = gitignore.New("")
 		r.addRepository(".", "")
 	}
@@ -81,7 +83,7 @@ func (r *ignoreRules) addPatterns(text []byte, path, scope string) {
 	if scope == "." {
 		scope = ""
 	}
-	r.matcher.AddPatternsWithSource(text, scope, strings.TrimPrefix(path, r.dir+"/"))
+	r.matcher.AddPatternsWithSource([]byte(r.fold(string(text))), r.fold(scope), strings.TrimPrefix(path, r.dir+"/"))
 }
 
 // addRepository adds what Git knows in the project's directory called name. scope is the top of that repository.
@@ -91,15 +93,19 @@ func (r *ignoreRules) addRepository(name, scope string) {
 	if err != nil {
 		return
 	}
+	if name == "." { // No pattern has been added yet.
+		value, _ := runGit(dir, "config", "--bool", "--get", "core.ignoreCase") // fails if the key is not set
+		r.foldsCase = value == "true"
+	}
 	for file := range strings.SplitSeq(tracked, "\x00") {
-		for file = filepath.Join(name, file); file != "." && !r.isTracked[file]; file = filepath.Dir(file) {
-			r.isTracked[file] = true
+		for file = r.fold(filepath.Join(name, file)); file != "." && !r.tracked[file]; file = filepath.Dir(file) {
+			r.tracked[file] = true
 		}
 	}
 	for _, path := range findExcludeFiles(dir) {
 		text, _, _ := readOptionalFile(os.DirFS(filepath.Dir(path)), filepath.Base(path)) // Git skips an unreadable one too.
-		if scope == "" {
-			text = withoutPatternsFor(r.repoPrefix, text)
+		if scope == "" && len(r.tracked) == 0 {
+			text = withoutPatternsFor(r.fold(r.repoPrefix), []byte(r.fold(string(text))))
 		}
 		r.addPatterns(text, path, scope)
 	}
@@ -155,7 +161,7 @@ func runGit(dir string, args ...string) (string, error) {
 // match returns the pattern that ignores an entry of the project, as a clause that follows "because". The result is "" if there
 // is none.
 func (r *ignoreRules) match(name string, isDir bool) string {
-	name = filepath.Join(r.repoPrefix, name)
+	name = r.fold(filepath.Join(r.repoPrefix, name))
 	if isDir {
 		name += "/"
 	}
@@ -163,4 +169,14 @@ func (r *ignoreRules) match(name string, isDir bool) string {
 		return fmt.Sprintf("line %d of %s has %q", result.Line, result.Source, result.Pattern)
 	}
 	return ""
+}
+
+// isTracked reports whether Git tracks an entry of the project, or a file below it.
+func (r *ignoreRules) isTracked(name string) bool { return r.tracked[r.fold(name)] }
+
+func (r *ignoreRules) fold(text string) string {
+	if r.foldsCase {
+		return strings.ToLower(text)
+	}
+	return text
 }

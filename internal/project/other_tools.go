@@ -42,7 +42,7 @@ var (
 
 // addOtherTools adds what the package managers read that a setup command may run.
 func (r *recipeReader) addOtherTools(step *Step) {
-	r.addFurtherLockFiles(step, "Pipfile", "poetry.toml", "pnpm-workspace.yaml")
+	r.addFurtherInputs(step, "Pipfile", "poetry.toml", "pnpm-workspace.yaml") // An ignored one may hold a password.
 	for _, tool := range otherTools {
 		r.addFurtherLockFiles(step, tool.lockFile)
 	}

@@ -101,6 +101,7 @@ func TestFurtherInputs(t *testing.T) {
 		"npm member":     {map[string]string{"package-lock.json": "", "package.json": `{"workspaces":["p/**"]}`}, "", "p/a/b/package.json", "", true},
 		"npm setting":    {map[string]string{"package-lock.json": ""}, "", ".npmrc", "omit[]=dev", true},
 		"npm token":      {map[string]string{"package-lock.json": ""}, "", ".npmrc", "//r.example/:_authToken=x", false},
+		"poetry.toml":    {map[string]string{}, "make", "poetry.toml", "", true},
 		"poetry.lock":    {map[string]string{}, "make", "poetry.lock", "", true},
 		"pnpm member":    {map[string]string{"pnpm-lock.yaml": "importers:\n\n  .: {}\n\n  p/a:\n    x: y\n"}, "make", "p/a/package.json", "", true},
 	} {
@@ -111,7 +112,8 @@ func TestFurtherInputs(t *testing.T) {
 		if hasChanged := before.Key(describe) != after.Key(describe); hasChanged != c.isRead || err != nil || errAfter != nil {
 			t.Errorf("%s: the key changes: %v (%v, %v), want %v", name, hasChanged, err, errAfter, c.isRead)
 		}
-		if !maps.Equal(before.LockFiles(), after.LockFiles()) || slices.Contains(after.RequiredFiles(), NPMSettingsFile) {
+		isPrivate := func(name string) bool { return name == NPMSettingsFile || name == "poetry.toml" }
+		if !maps.Equal(before.LockFiles(), after.LockFiles()) || slices.ContainsFunc(after.RequiredFiles(), isPrivate) {
 			t.Errorf("%s: got the lock files %v, of which %v are shipped, want %v", name, after.LockFiles(), after.RequiredFiles(), before.LockFiles())
 		}
 	}
