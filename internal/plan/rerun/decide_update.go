@@ -167,7 +167,7 @@ func repeatedSideEffects(role string) string {
 // besides that for which --from-start is rejected too.
 func (f Facts) harmOfStartingOver() string {
 	if lost := f.lostInput(); lost != "" {
-		return "lack " + lost + ": to accept that, use --from-start"
+		return "lack " + lost + ": to accept that, use --from-start" + f.adviceOnDeletedKey()
 	}
 	p, d, hasWritten := f.Results.Plan, f.diff(), f.hasUsed(func(r StoredRole) bool { return r.Kind == plan.KindSink })
 	for _, name := range p.Roles() {

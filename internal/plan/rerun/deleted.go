@@ -46,6 +46,21 @@ func (f Facts) MustFindDeleted() bool {
 	})
 }
 
+// adviceOnDeletedKey completes the rejection of a start over that would lack input, if a tap has not said what that means.
+func (f Facts) adviceOnDeletedKey() string {
+	p := f.Results.Plan
+	for _, tap := range p.Roles() {
+		if len(f.Inspections[tap].Changes.Deleted) == 0 || deletedKey(p, tap) != "" || p.Traits(tap).Tap.Follows {
+			continue
+		}
+		if RedoesFiles(p, tap) {
+			return "; or give role " + tap + " deleted: keep or deleted: drop"
+		}
+		return "; if that input was withdrawn, give role " + tap + " deleted: drop"
+	}
+	return ""
+}
+
 // checkDroppingTap rejects an update that would take a missing mount or a wrong pattern for withdrawn input.
 func (f Facts) checkDroppingTap(tap string) string {
 	problem := f.Results.Inputs[tap].Unlisted
