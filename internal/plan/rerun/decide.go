@@ -164,7 +164,7 @@ func (f Facts) decideResume() Verdict {
 		return Verdict{Action: Reject, Refusal: withCaveats(v.Refusal, f.StartOverCaveats())}
 	}
 	rejection, warnings := f.checkReplacedFiles()
-	rejection = cmp.Or(rejection, f.checkChangedCalls(), f.checkResentTotals(), f.checkRestartedTaps(), f.checkNewPerInputSinks())
+	rejection = cmp.Or(rejection, f.checkChangedCalls(), f.checkResentTotals(), f.checkRestartedTaps(), f.checkPerInputRereads())
 	if rejection != "" {
 		return Verdict{Action: Reject, Refusal: rejection}
 	}

@@ -95,7 +95,10 @@ func (f Facts) applyDeletedKeys(v Verdict) Verdict {
 		for _, path := range changes.Copied {
 			deleted = append(deleted, "the original of "+path)
 		}
-		if RedoesFiles(p, tap) {
+		// Beside shared outputs, only a start over removes those of {input}.
+		dropsOwnOutputs := deletedKey(p, tap) == connector.DropDeleted &&
+			(RedoesFiles(p, tap) || v.Action == StartOver && len(p.PerInputSinksOf(tap)) > 0)
+		if RedoesFiles(p, tap) || dropsOwnOutputs {
 			deleted = nil
 			for _, input := range f.Results.AbsentInputs[tap] {
 				deleted, outputs = append(deleted, input.Path), append(outputs, input.Outputs...)
@@ -103,7 +106,7 @@ func (f Facts) applyDeletedKeys(v Verdict) Verdict {
 		}
 		switch key := deletedKey(p, tap); {
 		case len(deleted) == 0 || p.Traits(tap).Tap.Follows:
-		case key == connector.DropDeleted && RedoesFiles(p, tap):
+		case dropsOwnOutputs:
 			v.DroppedInputs = append(v.DroppedInputs, deleted...)
 		case keepsOwnOutputs(p, tap):
 			if v.KeptInputs = append(v.KeptInputs, deleted...); key == "" {

@@ -6,21 +6,34 @@ import (
 	"slices"
 )
 
-// checkNewPerInputSinks rejects a plain run with a new name that has {input}. The tap would read all files again for that
-// sink, and the other roles would get them too.
-func (f Facts) checkNewPerInputSinks() string {
-	if f.Results == nil || f.Update || f.Old.Roles == nil {
+// checkPerInputRereads rejects resuming if a tap would read files again for its sinks with {input}, and another role would get
+// their lines twice.
+func (f Facts) checkPerInputRereads() string {
+	if f.Results == nil || f.AllowDuplicates || f.Old.Roles == nil {
 		return ""
 	}
-	p, oldRoles := f.Results.Plan, slices.Collect(maps.Values(f.Old.Roles))
-	for _, tap := range p.PerInputTaps() {
-		harmed := RoleHarmedByRepeats(p, tap)
-		for _, sink := range p.PerInputSinksOf(tap) {
-			isNew := !slices.ContainsFunc(oldRoles, func(old StoredRole) bool { return old.Output == f.New.Roles[sink].Output })
-			if isNew && harmed != "" && slices.Contains(f.Progress.Used, tap) {
-				return fmt.Sprintf("role %s needs all files of role %s, so role %s would get them twice: add --update", sink, tap, harmed)
-			}
+	for _, tap := range f.Results.Plan.PerInputTaps() {
+		harmed, cause := RoleHarmedByRepeats(f.Results.Plan, tap), f.causeOfRereads(tap)
+		if harmed != "" && cause != "" && slices.Contains(f.Progress.Used, tap) {
+			return fmt.Sprintf("%s, so role %s would get lines twice: add --update", cause, harmed)
 		}
+	}
+	return ""
+}
+
+// causeOfRereads says why some files that a tap has read may lack their outputs, or returns "".
+func (f Facts) causeOfRereads(tap string) string {
+	r, oldRoles := f.Results, slices.Collect(maps.Values(f.Old.Roles))
+	for _, sink := range r.Plan.PerInputSinksOf(tap) {
+		if !slices.ContainsFunc(oldRoles, func(old StoredRole) bool { return old.Output == f.New.Roles[sink].Output }) {
+			return fmt.Sprintf("role %s needs all files of role %s", sink, tap)
+		}
+	}
+	if r.Recorded != nil && r.hasOtherSelection(tap) {
+		return "the new pattern of role " + tap + " may give {input} other values"
+	}
+	if revised := r.Inputs[tap].Revised; len(revised) > 0 {
+		return formatSorted(revised) + " was changed or renamed, and {input} needs all of it"
 	}
 	return ""
 }

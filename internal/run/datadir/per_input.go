@@ -23,6 +23,7 @@ func (d *Dir) checkPerInputOutputs(sink string) (check NamedOutputs, _ error) {
 	root, _ := fileseries.Series{Name: template}.Split()
 	fitsTemplate, reads := fileseries.Matcher(template), kinds.TapTraits(d.plan.File().Roles[tap].Tap).FileMatcher()
 	isBelowRoot := func(out filetable.Output) bool { return out.IsPerInput && strings.HasPrefix(out.Location, root+"/") }
+	mayBeOfOtherTap := d.matchOutputsOfOtherTaps(tap)
 	err := d.FileTable().View(func(tx *filetable.Tx) {
 		for _, out := range tx.AllOutputs(isBelowRoot) {
 			switch row := tx.Input(tap, out.Source); {
@@ -30,13 +31,38 @@ func (d *Dir) checkPerInputOutputs(sink string) (check NamedOutputs, _ error) {
 				check.Obsolete = append(check.Obsolete, out.Location)
 			case row.Status != filetable.Done:
 			case row.ReadAt != out.ReadAt:
-				check.Stale = append(check.Stale, out.Location)
+				if !mayBeOfOtherTap(out.Location) {
+					check.Stale = append(check.Stale, out.Location)
+				}
 			case !out.HasNoFile && isAbsentFile(out.Location) && fitsTemplate(out.Location) && isCurrent(row, out, reads):
 				check.Missing = append(check.Missing, MissingOutput{out, tap})
 			}
 		}
 	})
 	return check, err
+}
+
+// matchOutputsOfOtherTaps returns a function that reports whether a path fits a name with {input} downstream of another tap, which
+// may read the same files.
+func (d *Dir) matchOutputsOfOtherTaps(tap string) func(path string) bool {
+	var matchers []func(path string) bool
+	for _, name := range d.plan.Roles() {
+		if other := d.plan.InputTapOf(name); other != "" && other != tap {
+			matchers = append(matchers, fileseries.Matcher(d.plan.Traits(name).Sink.File))
+		}
+	}
+	return func(path string) bool {
+		return slices.ContainsFunc(matchers, func(fits func(string) bool) bool { return fits(path) })
+	}
+}
+
+// RestartUnfinishedFiles makes a tap with {input} read its unfinished files from their start.
+func (d *Dir) RestartUnfinishedFiles(tap string) error {
+	log, err := d.FileTable().OpenLog(tap)
+	if log == nil {
+		return err
+	}
+	return errors.Join(log.Retire(), log.Close())
 }
 
 // outputRoot returns the directory below which a directory sink or a sink with {input} writes its files.
@@ -125,15 +151,15 @@ func (d *Dir) LetterInputs(all []dead.Letter) (_ map[string]LetterInput, err err
 		}
 	}
 	if len(attemptedAt) > 0 {
-		publishedAt := make(map[string]int64) // by input
+		publishedAt := make(map[string][]int64) // by input, which several taps may read
 		err = table.View(func(tx *filetable.Tx) {
 			for _, out := range tx.AllOutputs(func(out filetable.Output) bool { return out.IsPerInput }) {
-				publishedAt[out.Source] = max(publishedAt[out.Source], out.ReadAt)
+				publishedAt[out.Source] = append(publishedAt[out.Source], out.ReadAt)
 			}
 		})
 		for id, at := range attemptedAt {
 			path := inputs[id].Path
-			inputs[id] = LetterInput{path, publishedAt[path] != 0 && publishedAt[path] != at}
+			inputs[id] = LetterInput{path, publishedAt[path] != nil && !slices.Contains(publishedAt[path], at)}
 		}
 	}
 	return inputs, cmp.Or(err, table.RemoveRetiredLogs(func(gen uint64) bool { return logs[gen] != nil }))

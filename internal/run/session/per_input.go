@@ -4,6 +4,7 @@ package session
 // redone, and a file's dead letters are dropped once it has a newer output.
 
 import (
+	"errors"
 	"fmt"
 	"maps"
 	"math"
@@ -70,6 +71,16 @@ func (s *Session) dropPerInputLetters(matches func(datadir.LetterInput) bool) (d
 
 func (s *Session) dropLettersOfRedoneFiles() (dropped int, _ error) {
 	return s.dropPerInputLetters(func(in datadir.LetterInput) bool { return in.IsSuperseded })
+}
+
+// restartFilesOfEditedRoles prevents that --keep-results leaves an output with the rows of two versions of a role.
+func (s *Session) restartFilesOfEditedRoles(verdict rerun.Verdict) (err error) {
+	for _, tap := range s.Plan.PerInputTaps() {
+		if len(s.KeepResults) > 0 && verdict.Action == rerun.Continue && rerun.RoleHarmedByRepeats(s.Plan, tap) == "" {
+			err = errors.Join(err, s.Dir.RestartUnfinishedFiles(tap))
+		}
+	}
+	return err
 }
 
 // planReplayByFile takes the dead letters that would reach a sink with {input} out of --replay-dead, and into s.replayedByFile.

@@ -41,6 +41,9 @@ func (s *Session) snapshotOutputs() outputSnapshots {
 	// input. Only such output can have stale files.
 	for _, name := range rerun.MultiFileSnapshotSinks(s.Plan) {
 		sink := kinds.SinkTraits(s.Plan.File().Roles[name].Sink)
+		if sink.PerInput && s.DataDir != "" { // The file table knows which outputs are stale, and which are history.
+			continue
+		}
 		var before outputSnapshot
 		if sink.Stored != nil { // The sink writes to an object store, and Stored lists its objects.
 			before.objects, before.err = sink.Stored(context.Background())

@@ -343,7 +343,7 @@ func (p *pass) startTask(i int) {
 		return
 	}
 	p.tap.setUnreadable(p.partition, t.path, nil)
-	if t.replaced {
+	if t.replaced && !p.tap.hasPerInputSinks() {
 		text.Logger(p.tap.cfg).Warn("a file's content has changed since it was read: reading it from the beginning", "file", t.path)
 	}
 	p.tasks[i].started = true

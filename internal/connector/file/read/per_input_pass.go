@@ -112,7 +112,7 @@ func (t incrementalTap) newMatchedPass(ctx context.Context, partition, currentNa
 }
 
 // abandonGeneration retires the log of an unfinished generation, once the sinks have published its acked files. It returns the
-// paths of the files that had begun, or nil if there is no such log.
+// paths of the files that had begun and are not finished, or nil if there is no such log.
 func (t *filesTap) abandonGeneration(ctx context.Context) (begun map[string]bool, _ error) {
 	table, role := t.table()
 	log, err := table.OpenLog(role)
@@ -127,7 +127,9 @@ func (t *filesTap) abandonGeneration(ctx context.Context) (begun map[string]bool
 	}
 	begun = make(map[string]bool)
 	for _, in := range log.Inputs {
-		begun[in.Path] = true
+		if !log.IsFinished(in) || in.IsLost {
+			begun[in.Path] = true
+		}
 	}
 	return begun, log.Retire()
 }
@@ -138,6 +140,11 @@ func (p *pass) planDueFiles(ctx context.Context, begun map[string]bool) error {
 	owners, err := p.loadOutputOwners()
 	if err != nil {
 		return err
+	}
+	for path := range begun {
+		if _, isListed := p.rows[path]; !isListed {
+			text.Logger(p.tap.cfg).Warn("a file was removed before it was finished, and gets no new output", "file", path)
+		}
 	}
 	for _, f := range p.candidates {
 		row := p.rows[f.path]
@@ -206,7 +213,7 @@ func (p *pass) loadOutputOwners() (outputOwners, error) {
 		if _, isListed := p.rows[out.Source]; isListed { // After an edit of the pattern, the file may have another name.
 			return slices.Contains(p.tap.outputsOf(out.Source), out.Location)
 		}
-		return out.IsPerInput && !out.IsObsolete && !p.tap.perInputSinks().FreesNames
+		return out.IsPerInput && !out.IsObsolete && !p.tap.perInputSinks().FreesNames && !isMissing(out.Location)
 	}
 	return owners, table.View(func(tx *filetable.Tx) {
 		for _, out := range tx.AllOutputs(keepsName) {
@@ -226,7 +233,7 @@ func (p *pass) claimOutputs(path string, owners outputOwners) error {
 		for _, other := range owners[filetable.FoldName(location)] {
 			if other.Source != path && (other.Location == location || ignoresCase(location)) {
 				return fmt.Errorf("its output %s belongs to %s: rename or exclude one of the two, "+
-					"and set deleted: drop if the other is gone", location, other.Source)
+					"or delete that output if the other is gone", location, other.Source)
 			}
 		}
 	}
