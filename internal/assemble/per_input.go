@@ -67,7 +67,7 @@ func (b *roleBuilder) connectToInputTap(env *connector.SinkEnv) error {
 	}
 	env.InputTap = b.plan.InputTapOf(b.name)
 	if sinks := perInputSinks(b.plan, env.InputTap); sinks != nil {
-		env.InputSettingsDigest = sinks.SettingsDigest
+		env.InputSettingsDigest, env.KeepsEmptiedOutputs = sinks.SettingsDigest, !sinks.FreesNames
 	}
 	return nil
 }

@@ -131,7 +131,10 @@ func (s *perInputSink) moveIntoPlace(outputs []*stagedOutput) error {
 	root, dirs := filepath.Dir(s.stagingDir), make(map[string]bool)
 	for _, o := range outputs {
 		dir := filepath.Dir(o.location)
-		var err error
+		err := s.keepEmptiedOutput(o)
+		if err != nil {
+			return err
+		}
 		if o.state.HasNoFile {
 			if err = os.Remove(o.location); errors.Is(err, fs.ErrNotExist) {
 				continue
@@ -153,6 +156,25 @@ func (s *perInputSink) moveIntoPlace(outputs []*stagedOutput) error {
 		}
 	}
 	return s.syncPaths(nil, slices.Collect(maps.Keys(dirs)))
+}
+
+// keepEmptiedOutput hides the file that an output without rows is about to replace. An edit may have made all lines fail, and the
+// input may expire before the fix. The next output with rows removes the copy.
+func (s *perInputSink) keepEmptiedOutput(o *stagedOutput) error {
+	copyPath := filepath.Join(filepath.Dir(o.location), "."+filepath.Base(o.location)+".1")
+	if !o.state.HasNoRows || !s.cfg.KeepsEmptiedOutputs {
+		_ = os.Remove(copyPath) // There is rarely one, and no reader sees it.
+		return nil
+	}
+	old, err := os.Lstat(o.location)
+	if err != nil || !old.Mode().IsRegular() || old.Size() == o.state.Size || (osDisk{}).Exists(copyPath) {
+		return nil
+	}
+	s.cfg.Log.Warn("an output has no rows any more, so the earlier one is kept", "role", s.cfg.Role, "as", copyPath)
+	if os.Link(o.location, copyPath) == nil {
+		return nil
+	}
+	return os.Rename(o.location, copyPath) // The file system has no hard links.
 }
 
 // storeResults records the outputs as those of the present version of their inputs.

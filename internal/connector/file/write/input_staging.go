@@ -47,6 +47,8 @@ type stagedState struct {
 	Schema  []byte `json:",omitempty"` // the columns, unless IsSpool is set
 	// IsFinal is set once the staged file is the complete output. If the file is missing then, it has been renamed.
 	IsFinal bool `json:",omitempty"`
+	// HasNoRows is set with IsFinal for an input without results.
+	HasNoRows bool `json:",omitempty"`
 	// HasNoFile is set with IsFinal for a Parquet output without columns.
 	HasNoFile bool `json:",omitempty"`
 	// IsLost is set if some acked rows cannot be published, so that the input must be read again.
@@ -323,9 +325,11 @@ func (o *stagedOutput) finalize(ctx context.Context) error {
 	if err := o.load(ctx); err != nil || o.state.IsLost {
 		return err
 	}
+	hasNoRecords := o.state.Number == 0 && len(o.unstaged) == 0
 	if err := o.stageEncoded(ctx); err != nil || o.state.IsLost {
 		return err
 	}
+	hasNoRows := hasNoRecords || !o.hasOutputFile()
 	var err error
 	switch {
 	case o.isParquet() && o.hasOutputFile():
@@ -339,7 +343,7 @@ func (o *stagedOutput) finalize(ctx context.Context) error {
 	default: // The encoder has had no rows.
 		err = o.writeFile(false, stagedState{}, writeBytes(o.compress(o.encoder.format.header)))
 	}
-	o.state.IsFinal = err == nil
+	o.state.IsFinal, o.state.HasNoRows = err == nil, hasNoRows
 	return err
 }
 
