@@ -12,7 +12,8 @@ import (
 
 // recordLabels has the words with which Explain describes records. Ordinary records are described by their framing. Those
 // from the built-in ports "dead" and "err" are described by their port.
-var recordLabels = map[string]string{Lines: "lines", Blocks: "blocks", Files: "files", topology.PortDead: "dead letters", topology.PortErr: "stderr"}
+var recordLabels = map[string]string{Lines: "lines", Blocks: "blocks", Files: "files", Tables: "slices",
+	topology.PortDead: "dead letters", topology.PortErr: "stderr"}
 
 // Explain returns the output of `weir lint --explain`: a table with one row per role, followed by the reason for each
 // decision in it.

@@ -9,6 +9,7 @@ import (
 	"bytes"
 	"encoding/base64"
 	"encoding/binary"
+	"hash/fnv"
 	"slices"
 	"strings"
 )
@@ -89,6 +90,8 @@ type arrowType struct {
 	arrowStorage
 	dictionary arrowDictionary
 	metadata   []keyValue // sorted
+	// categoriesHash identifies the categories of an ordered categorical, in their order. It is 0 if they are unknown.
+	categoriesHash uint64
 }
 
 type arrowStorage struct {
@@ -161,7 +164,10 @@ func mergeArrowTypes(a, b, implied arrowType) (merged arrowType, ok bool) {
 		merged.id = max(largeArrowTypes[a.id], largeArrowTypes[b.id])
 	}
 	if x, y := a.dictionary, b.dictionary; x.indexBits > 0 && y.indexBits > 0 {
-		merged.dictionary = arrowDictionary{x.indexBits, x.isSigned, x.isOrdered && y.isOrdered}
+		// Readers would order the union of different categories by their first appearance, which means nothing.
+		haveSameCategories := a.categoriesHash == b.categoriesHash || min(a.categoriesHash, b.categoriesHash) == 0
+		merged.dictionary = arrowDictionary{x.indexBits, x.isSigned, x.isOrdered && y.isOrdered && haveSameCategories}
+		merged.categoriesHash = max(a.categoriesHash, b.categoriesHash)
 		if x.indexBits != y.indexBits || x.isSigned != y.isSigned {
 			merged.dictionary.indexBits, merged.dictionary.isSigned = 32, true
 		}
@@ -171,6 +177,30 @@ func mergeArrowTypes(a, b, implied arrowType) (merged arrowType, ok bool) {
 		merged.metadata = slices.DeleteFunc(merged.metadata, isExtensionKey)
 	}
 	return merged, true
+}
+
+// polarsEnumKey starts the key of a field's metadata in which polars lists the categories. Its dictionaries have only some.
+const polarsEnumKey = "_PL_ENUM_VALUES"
+
+// hashCategories sets arrowType.categoriesHash in the schema of parts, from the first dictionary of each column.
+func hashCategories(parts []tablePart) {
+	if len(parts) == 0 || !parts[0].schema.hasArrow {
+		return
+	}
+	for _, leaf := range parts[0].schema.leaves() {
+		t := &leaf.arrow
+		listsCategories := slices.ContainsFunc(t.metadata, func(p keyValue) bool { return strings.HasPrefix(p.Key, polarsEnumKey) })
+		for i := 0; i < len(parts) && t.dictionary.isOrdered && !listsCategories && t.categoriesHash == 0; i++ {
+			c, err := parts[i].newCursor(leaf)
+			if err != nil || c.reader.ensureEntry() != nil || c.reader.dictionary.count() == 0 {
+				continue // Damage is reported where the chunk is decoded.
+			}
+			hash := fnv.New64a()
+			_ = binary.Write(hash, binary.LittleEndian, c.reader.dictionary.offsets) // A hash cannot fail.
+			hash.Write(c.reader.dictionary.data)
+			t.categoriesHash = hash.Sum64()
+		}
+	}
 }
 
 func isExtensionKey(p keyValue) bool { return strings.HasPrefix(p.Key, arrowExtensionPrefix) }

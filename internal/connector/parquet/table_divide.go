@@ -22,6 +22,7 @@ func (e *sliceEncoding) Divide(slice []byte, name string, rows connector.RowRout
 	if err != nil || schema == nil {
 		return nil, wrapReadError(name, err)
 	}
+	hashCategories(parts)
 	index, _ := schema.pandas.rangeIndex()
 	schema.pandas = schema.pandas.withoutRangeIndex()
 	if len(parts) == 1 {

@@ -172,6 +172,7 @@ func (e *sliceEncoding) openFiles(schema *tableSchema, files []*io.SectionReader
 		if last, parts, err = openParts(file, footer, "the file"); err != nil || last == nil {
 			return nil, nil, errForeignFile
 		}
+		hashCategories(parts)
 		for _, p := range parts {
 			if p, err = e.convertStoredPart(p); err != nil {
 				return nil, nil, err
@@ -197,10 +198,11 @@ func (e *sliceEncoding) AppendableSuffix(file *io.SectionReader, newFiles []*io.
 	if err != nil {
 		return nil, err
 	}
-	stored, _, err := openParts(file, footer, "the file")
+	stored, lastParts, err := openParts(file, footer, "the file")
 	if err != nil || stored == nil {
 		return nil, errForeignFile
 	}
+	hashCategories(lastParts)
 	if !e.hasDeclaredTypes(stored) {
 		return nil, nil
 	}

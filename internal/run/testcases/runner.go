@@ -203,7 +203,11 @@ func (g *testGraph) buildRole(testPlan *plan.Plan, r topology.Role, dir string, 
 	case mocked:
 		return BuildMockRole(testPlan, r.Name, m, env)
 	}
-	return assemble.BuildRole(testPlan, r.Name, env)
+	role, err := assemble.BuildRole(testPlan, r.Name, env)
+	if len(g.testCase.Mocks) > 0 {
+		role = withSlicesForLines(testPlan, role)
+	}
+	return role, err
 }
 
 // runToEnd runs a node until its pipeline has finished. If ctx is canceled, it aborts the programs instead of draining

@@ -14,6 +14,8 @@ import (
 	"weir/internal/connector/parquet"
 	"weir/internal/pipefile"
 	"weir/internal/plan"
+	"weir/internal/record/tableslice"
+	"weir/node"
 	"weir/stream"
 )
 
@@ -76,4 +78,34 @@ func (m linesMock) Handle(ctx context.Context, b *stream.Batch) error {
 	}
 	copy(b.Records, records)
 	return m.Handler.Handle(ctx, b)
+}
+
+// withSlicesForLines lets a function that takes slices follow a mock, whose replies are lines.
+func withSlicesForLines(p *plan.Plan, role node.Role) node.Role {
+	if p.EmitsSlices(role.Name) {
+		role.Handler = slicesForLines{role.Handler}
+	}
+	return role
+}
+
+type slicesForLines struct{ stream.Handler }
+
+func (s slicesForLines) Handle(ctx context.Context, b *stream.Batch) (err error) {
+	for i := range b.Records {
+		r := &b.Records[i]
+		if tableslice.IsMarked(r.Body, r.Header) {
+			continue
+		}
+		info := tableslice.Info{Rows: int64(stream.Lines(r.Body)), File: "the reply of a mock"}
+		if r.Body, err = encodeLines(r.Body); err != nil {
+			return stream.Poison(err)
+		}
+		r.Header = tableslice.Mark(r.Body, r.Header, info)
+	}
+	return s.Handler.Handle(ctx, b)
+}
+
+// Run implements stream.HandlerRunner, which the handler of a function needs in order to start its processes.
+func (s slicesForLines) Run(ctx context.Context) error {
+	return s.Handler.(stream.HandlerRunner).Run(ctx)
 }

@@ -250,6 +250,8 @@ func (in *inputInspection) collectChangedText(ctx context.Context, expectedOnly 
 			case listed[o.statHash]:
 				in.unchanged[o.statHash] = true
 			case o.fileRange != nil && exists && hasRanges():
+			// A partly read file is untouched if it is no newer than its listing. Its slices may still differ, after an edit of `rows`.
+			case exists && f.object == nil && text.SliceRows(in.tap.cfg) > 0 && f.ctime <= o.ctime:
 			case exists && in.hasFollowedText(ctx, f, o.asDeparted()):
 			default:
 				if in.storeView != nil {
