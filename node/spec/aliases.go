@@ -35,7 +35,8 @@ type (
 	// Several fields control how input is converted to lines. CSV parses rows in a Dialect, Events joins log lines into
 	// multi-line events, JSON emits the values at a path, and Columns selects columns of CSV or Parquet. Encoding is the
 	// character encoding, and Hive adds columns from Hive-style directory names. Rows limits the rows of a slice, as
-	// Role.Rows does. Other holds the settings of a connector that has no field of its own, and only a pipeline file can set it.
+	// Role.Rows does. Deleted says what --update does with the results of input that no longer exists.
+	// Other holds the settings of a connector that has no field of its own, and only a pipeline file can set it.
 	Tap = kinds.Tap
 	// Sink configures where records are written: one of File, Directory, Stdout, Discard, Result (back to a job's
 	// submitter), Postgres, SQLite, Redis, HTTP, S3, Kafka, Exec and Sh. Append, Header, Rotate, Name, Time, Zone, CSV,
