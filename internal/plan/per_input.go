@@ -92,7 +92,7 @@ func (p *Plan) perInputTapObstacle(name string) string {
 		return fmt.Sprintf("but with follow no file of role %s is ever complete: remove follow", name)
 	case tap.Tap.Watch:
 		return fmt.Sprintf("which cannot be combined with watch in role %s: remove watch, and run --update periodically", name)
-	case tap.Shared || p.file.AsWritten(name).Nodes > 1:
+	case p.file.PartitionsInput(name):
 		return fmt.Sprintf("so one node must read all files of role %s: remove shared and nodes there", name)
 	case tap.Records == Files:
 		return fmt.Sprintf("but role %s has records: file: remove that, or use a directory sink with name: '{dir}/{stem}.EXT'", name)
