@@ -75,7 +75,10 @@ func (s *Sender) batchRecords() uint64 {
 // lacksCreditForBatch reports whether a record would start a batch that the link cannot complete, although more credit is due.
 func (s *Sender) lacksCreditForBatch() bool {
 	size := s.balancer.batch.size
-	return size > 1 && s.link.Untaken() > 0 && s.link.CreditLimit()-s.link.Next() < size && s.batchRecords() == 0
+	if size <= 1 || s.batchRecords() > 0 {
+		return false
+	}
+	return s.link.Untaken() > 0 && s.link.CreditLimit()-s.link.Next() < size
 }
 
 // canContinue reports whether a record of size bytes belongs to the current run.

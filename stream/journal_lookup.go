@@ -17,7 +17,9 @@ import (
 // frame together when it arrives, while the handler is still busy with earlier ones.
 //
 // The result only says which records are missing. A record that is marked as redelivered may still have a call in progress on
-// another node, so it is looked up again when a handler takes it.
+// another node, so it is looked up again when a handler takes it. The unmarked original of such a record may be waiting too,
+// if an upstream role has sent it and then failed. That needs a role with several outputs, since the last is held back. A role
+// with side effects therefore looks up early only the records that are the sole result of their source record.
 
 // maxEarlyLookupAge is how long the result of an early lookup is used. A frame that waits longer is looked up again when
 // a handler reaches it, since calls that long hardly notice the round trip.
@@ -34,13 +36,18 @@ type earlyLookup struct {
 
 // looksUpEarly reports whether queued records are looked up. The caller must hold in.mu.
 func (in *Inlet) looksUpEarly() bool {
-	return in.stealer.enabled && in.journal.store != nil && in.callCost.IsSlow() && in.stealer.ctx != nil && !in.closed
+	isRunning := in.stealer.ctx != nil && !in.closed
+	usesJournal := in.journal.store != nil && in.callCost.IsSlow()
+	return in.stealer.enabled && isRunning && usesJournal
 }
 
 // prepareLookup returns the lookup for a frame that is not queued yet, or nil if it gets none. It acquires in.mu.
 func (in *Inlet) prepareLookup(rb *receivedBatch) *earlyLookup {
 	in.mu.Lock()
-	journal, isWanted := in.journal.store, in.looksUpEarly()
+	journal, isWanted, mayHaveSideEffects := in.journal.store, in.looksUpEarly(), in.callCost.AlwaysSlow
+	if mayHaveSideEffects && !rb.receiver.steal.senderMarksReturns {
+		isWanted = false
+	}
 	in.mu.Unlock()
 	if !isWanted {
 		return nil
@@ -48,7 +55,7 @@ func (in *Inlet) prepareLookup(rb *receivedBatch) *earlyLookup {
 	var keys []responsecache.Record
 	var rec wire.Record
 	for decoder := rb.decoder; decoder.Left() > 0 && decoder.Next(&rec) == nil; { // The handler loop reports any error.
-		if rec.Claim != 0 {
+		if isSoleResult := rec.Lineage.Share == 0; rec.Claim != 0 && (isSoleResult || !mayHaveSideEffects) {
 			id := ID{Source: rec.Source, Gen: rec.Gen, Seq: rec.Seq, Path: rec.Path, Sum: xxh3.Hash(rec.Body)}
 			annotationBytes, _ := seqpath.Path(rec.Trail).AnnotationCapacity()
 			keys = append(keys, journalKey(&Record{ID: id, Out: Out{Key: rec.Key, Header: rec.Header}}, uint64(annotationBytes)))
@@ -60,6 +67,17 @@ func (in *Inlet) prepareLookup(rb *receivedBatch) *earlyLookup {
 	return &earlyLookup{journal: journal, keys: keys}
 }
 
+// markIfUnflushed marks a record as redelivered if a node before release 0.11.0 has returned it with the nack n. Such a node may
+// have halted after the call, and an early lookup could overtake its write to the journal. A role with side effects looks up
+// early only on links whose sender does this. The caller must hold Outlet.mu.
+func (s *Sender) markIfUnflushed(n wire.Nack, r *wire.Record) {
+	mayHaveHalted := n.Code == wire.CodeRetry && n.Exit != exitLoading && !isHeld(n)
+	hasAnnounced := s.outlet.hasInput && s.edge.spec.Port == ""
+	if mayHaveHalted && hasAnnounced && !s.balancer.flushesBeforeReturn {
+		r.Lineage.Redelivered = true
+	}
+}
+
 // attachLookups gives a batch that uses the journal the lookups of its frames. The caller must hold in.mu.
 func (in *Inlet) attachLookups(b *Batch, now time.Time) {
 	for _, rb := range b.received {
@@ -68,7 +86,8 @@ func (in *Inlet) attachLookups(b *Batch, now time.Time) {
 		}
 		if rb.lookup.journal != b.call.journal || now.Sub(rb.lookup.startedAt) >= maxEarlyLookupAge {
 			keys := rb.lookup.keys
-			rb.lookup = &earlyLookup{journal: b.call.journal, keys: keys[max(len(keys)-rb.remaining-b.Len(), 0):]}
+			keys = keys[max(len(keys)-rb.remaining-b.Len(), 0):] // Earlier batches have taken the others.
+			rb.lookup = &earlyLookup{journal: b.call.journal, keys: keys}
 			in.startLookup(rb.lookup)
 		}
 		b.call.earlyLookups = append(b.call.earlyLookups, rb.lookup)

@@ -5,7 +5,7 @@ import "weir/stream/wire"
 // In a chain of functions that load models, each would start to load only when the one before has produced a record. The
 // news that a tap has read a record therefore travels ahead of the records:
 //
-//  1. A source calls Outlet.AnnounceInput when it has sent its first record.
+//  1. A source calls Outlet.AnnounceInput when it has read its first record.
 //  2. The outlet sends wire.ShareInputStarted on each present and future link of its default port. Another port may never
 //     get a record.
 //  3. The inlet closes InputStarted. Its node then prepares the role, and announces the input further.

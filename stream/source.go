@@ -268,14 +268,14 @@ func (s *Source) readLoop(ctx, readCtx context.Context) (err error) {
 		if sequenced {
 			item.pos = seqpath.Position{ParentPath: seqpath.Root, IsRoot: true, NoOutput: skip, TombstoneKind: seqpath.TombstoneNoOutput, Last: true}
 		}
+		if !skip && !hasAnnounced {
+			hasAnnounced = true
+			s.cfg.Outlet.AnnounceInput()
+		}
 		if sequenced || !skip {
 			if err := s.cfg.Outlet.emit(ctx, items); err != nil {
 				return err
 			}
-		}
-		if !skip && !hasAnnounced {
-			hasAnnounced = true
-			s.cfg.Outlet.AnnounceInput()
 		}
 		s.cfg.Budget.slabs.ReleaseOne(item.tracker) // drop the tracker's initial reference
 	}

@@ -104,7 +104,8 @@ type linkStealState struct {
 	executions    map[uint64]context.CancelFunc // tasks that this node runs as a helper, by task ID
 	speed         speedSample
 
-	reportedBatchSize int // the Count of the last wire.ShareBatchSize
+	reportedBatchSize  int  // the Count of the last wire.ShareBatchSize
+	senderMarksReturns bool // the sender is known to call markIfUnflushed
 }
 
 // speedSample accumulates the handlers' work since the last speed report on a link.
@@ -377,6 +378,8 @@ func (l *linkStealState) HandleFrame(_ wire.Type, body []byte) error {
 		ws.returnQueued(r, m.Count)
 	case wire.ShareInputStarted:
 		r.inlet.inputStart.mark()
+		l.senderMarksReturns = true
+		r.sendShare(m)
 	case wire.ShareBorrow: // a helper wants some of this node's work
 		ws.handleStealRequest(r, m)
 	case wire.ShareLoan: // the input of a task that this node runs as a helper
@@ -394,7 +397,8 @@ func (ws *workStealer) returnQueued(r *Receiver, count uint64) {
 	if queued := r.link.Queued(); count == 0 || count > queued {
 		count = queued
 	}
-	if count == 0 || in.pause.isOn || in.pool.BusyRecords == 0 || ws.freeRecords() > 0 && !in.isIntakeBlocked() {
+	canStartNow := in.pool.BusyRecords == 0 || ws.freeRecords() > 0 && !in.isIntakeBlocked()
+	if count == 0 || in.pause.isOn || canStartNow {
 		return
 	}
 	in.dropQueuedRecords(r, count)

@@ -105,7 +105,8 @@ type linkBalancer struct {
 	recallTarget      *linkBalancer // gets the first of the recalled records; may be nil
 	recallTargetLimit uint64        // maximum number of records for recallTarget
 
-	batch linkBatch
+	batch               linkBatch
+	flushesBeforeReturn bool // the node is known to flush its output journal before it returns a halted record
 
 	maybeThrottled      bool      // recallThrottleUntil or coolDownUntil may be in the future
 	recallThrottleUntil time.Time // after a recall, the node gets no new records until this time
@@ -139,6 +140,7 @@ func (b *linkBalancer) HandleFrame(_ wire.Type, body []byte) error {
 	e := b.sender.edge
 	e.outlet.mu.Lock()
 	defer e.outlet.mu.Unlock()
+	b.flushesBeforeReturn = b.flushesBeforeReturn || m.Kind == wire.ShareInputStarted
 	if e.outlet.closed || e.keyed != nil || e.lossy != nil {
 		return nil
 	}

@@ -110,7 +110,8 @@ func (ws *workStealer) reportBatchSize(b *Batch) {
 	if lines == 0 {
 		return
 	}
-	if ws.lookahead.BlockLines = int(b.Records[0].lineCount()); ws.lookahead.BlockLines > 1 {
+	ws.lookahead.BlockLines = int(b.Records[0].lineCount())
+	if ws.lookahead.BlockLines > 1 {
 		lines = 1
 	}
 	if l := &b.receiver.steal; l.reportedBatchSize != lines {

@@ -2,6 +2,7 @@ package stream
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"sync"
@@ -12,6 +13,7 @@ import (
 
 	"weir/internal/base/wait"
 	"weir/internal/record/takeover"
+	"weir/stream/wire"
 	"weir/topology"
 )
 
@@ -181,6 +183,70 @@ func TestCallsDoNotWaitForJournal(t *testing.T) {
 			t.Errorf("two runs made %d calls, want the second to find all %d in the journal", calls.Load(), records)
 		}
 	})
+}
+
+// An upstream role sends an output and fails. The copy from its retry is called on one node while the original waits on another.
+func TestOriginalOfRetriedOutputIsLookedUpAtItsCall(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r, b, journal := newTestRig(t), NewBudget(0), newMapJournal()
+		defer r.stop()
+		tap, mid := r.outlet("tap", b, "", "split"), r.outlet("split", b, "", "mail")
+		split := r.inlet(InletConfig{Role: "split", Outlet: mid, Handler: Each(func(ctx context.Context, rec Record, e Emitter) error {
+			for _, body := range []string{"mail", "last"} {
+				if err := e.Emit(ctx, Out{Body: []byte(body)}); err != nil {
+					return err
+				}
+			}
+			if rec.Attempt == 1 {
+				time.Sleep(time.Second / 2)
+				return errors.New("the first attempt fails")
+			}
+			return nil
+		})})
+		r.link(tap, "tap", "split", split, "s")
+		var mails atomic.Int32
+		start := func(node topology.NodeID) *Inlet {
+			in := r.inlet(InletConfig{Role: "mail", Capacity: 1, Handler: Each(func(_ context.Context, rec Record, _ Emitter) error {
+				if string(rec.Body) == "mail" {
+					mails.Add(1)
+				}
+				return nil
+			})})
+			in.WatchCalls(journal, true)
+			in.Share(true)
+			r.link(mid, "split", "mail", in, node)
+			return in
+		}
+		mid.AnnounceInput()
+		waiting := start("w0")
+		waiting.Halt(HaltHolding)
+		time.AfterFunc(time.Second/4, func() { start("w1") })
+		time.AfterFunc(3*time.Second/2, func() { waiting.Halt(HaltNone) })
+		synctest.Wait()
+		source := NewSource(SourceConfig{ID: 1, Gen: 1, Claim: 1, Reader: &numberedReader{n: 1}, Outlet: tap, Budget: b})
+		err := source.Run(r.ctx, r.ctx)
+		if time.Sleep(time.Minute); err != nil || mails.Load() != 1 {
+			t.Errorf("got %v after %d mails, want one", err, mails.Load())
+		}
+	})
+}
+
+func TestRecordFromOlderHaltedNodeIsMarked(t *testing.T) {
+	halted := wire.Nack{Code: wire.CodeRetry, Exit: uint64(ExitCode(errHalted))}
+	for name, c := range map[string]struct {
+		nack            wire.Nack
+		isCurrent, want bool
+	}{
+		"an older node halts":  {nack: halted, want: true},
+		"a current node halts": {nack: halted, isCurrent: true},
+		"an older node loads":  {nack: wire.Nack{Code: wire.CodeRetry, Exit: exitLoading}},
+	} {
+		s := &Sender{outlet: &Outlet{hasInput: true}, edge: new(outboundEdge), balancer: linkBalancer{flushesBeforeReturn: c.isCurrent}}
+		var r wire.Record
+		if s.markIfUnflushed(c.nack, &r); r.Lineage.Redelivered != c.want {
+			t.Errorf("%s: the record is marked: %t, want %t", name, r.Lineage.Redelivered, c.want)
+		}
+	}
 }
 
 // An early lookup has missed, but the call of a lost link's node ends while the redelivered record waits in the queue.

@@ -77,7 +77,8 @@ func (q *batchQueue) putBack(process int, lines []*batchLine, dueAt time.Time) {
 	defer q.mu.Unlock()
 	var keyed, shared []*batchLine
 	for _, l := range lines {
-		if l.dueAt = dueAt; l.hasKey() {
+		l.dueAt = dueAt
+		if l.hasKey() {
 			keyed = append(keyed, l)
 		} else {
 			shared = append(shared, l)
@@ -93,7 +94,8 @@ func (q *batchQueue) withdraw(lines []*batchLine) bool {
 	defer q.mu.Unlock()
 	start := slices.Index(q.shared, lines[0]) // near the head, because these have waited longest
 	end := start + len(lines)
-	if q.waitingProcesses > 0 || start < 0 || end > len(q.shared) || !slices.Equal(q.shared[start:end], lines) {
+	areAllQueued := start >= 0 && end <= len(q.shared) && slices.Equal(q.shared[start:end], lines)
+	if !areAllQueued || q.waitingProcesses > 0 {
 		return false
 	}
 	copy(q.shared[len(lines):], q.shared[:start])
@@ -137,8 +139,8 @@ func (q *batchQueue) nextBatch(ctx context.Context, process, size int) []*batchL
 		pause := time.Duration(math.MaxInt64)
 		if count, dueAt, callerCtx := q.peek(process); count > 0 {
 			pause = time.Until(dueAt)
-			mayStillFill := min(-pause, time.Since(freeSince)) < maxFillDelay
-			if count < size && pause <= 0 && mayStillFill && takeover.HasQueued(callerCtx) {
+			isDueButShort, mayStillFill := pause <= 0 && count < size, min(-pause, time.Since(freeSince)) < maxFillDelay
+			if isDueButShort && mayStillFill && takeover.HasQueued(callerCtx) {
 				pause = fillPollInterval
 			}
 			if count >= size || pause <= 0 {

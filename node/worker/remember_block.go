@@ -9,6 +9,7 @@ import (
 
 	"weir/internal/base/jsonl"
 	"weir/internal/base/wait"
+	"weir/internal/record/takeover"
 	"weir/internal/worker/proc"
 	"weir/stream"
 )
@@ -70,6 +71,7 @@ func (h *cachingHandler) handleBlock(ctx context.Context, r *stream.Record, em s
 // concerns only one line, the later lines are still resolved, so that the record's next attempt finds them in the
 // cache.
 func (h *cachingHandler) resolveAll(ctx context.Context, lines iter.Seq[*lineRequest], consume func(*lineRequest) error) (err error) {
+	takeover.Claim(ctx)               // No line may return the record, since the others may have had calls.
 	var pending []chan []*lineRequest // each has capacity 1, so that its goroutine never blocks
 	var group []*lineRequest          // lines that are not started yet
 	unconsumed := 0

@@ -92,6 +92,7 @@ func (h *cachingHandler) callCoalesced(ctx context.Context, l *lineRequest) (don
 	case <-overdue:
 		return true, stream.Retry(0, takeover.ErrBusy)
 	case h.coalescer.waiting <- w:
+		takeover.Claim(ctx)       // The line has a call now, so its record no longer counts as unstarted.
 		return <-w.succeeded, nil // ignores ctx, because the task uses the record until it completes
 	case <-ctx.Done():
 		return true, context.Cause(ctx)

@@ -47,6 +47,7 @@ const (
 	// bit mask of the acceptable types of work, and Mean is the time per record of the helper that will run the task.
 	ShareBorrow ShareKind = 7
 	// ShareInputStarted reports that a tap upstream has read a record, so that the receiver's role will probably have work.
+	// The receiver echoes it, so that each end knows that the other runs release 0.11.0 or later.
 	ShareInputStarted ShareKind = 12
 )
 

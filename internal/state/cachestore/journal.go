@@ -143,7 +143,14 @@ func (j *outputJournal) Find(ctx context.Context, r responsecache.Record) []resp
 	skipped := time.Now().Before(j.skipUntil[r.Source])
 	j.mu.Unlock()
 	if !skipped {
-		chunks = append(parseChunks(j.findStored(ctx, []responsecache.Record{r}, nil)[0].value), chunks...)
+		switch replies, err := j.findStored(ctx, []responsecache.Record{r}, nil); {
+		case len(replies) > 0:
+			chunks = append(parseChunks(replies[0].value), chunks...)
+		case err != nil && ctx.Err() == nil:
+			j.mu.Lock()
+			j.skipUntil[r.Source] = time.Now().Add(unreachableSkipPeriod)
+			j.mu.Unlock()
+		}
 	}
 	slices.SortStableFunc(chunks, func(a, b responsecache.Piece) int { return cmp.Compare(a.First, b.First) })
 	return chunks
@@ -162,7 +169,8 @@ func (j *outputJournal) Missing(ctx context.Context, records []responsecache.Rec
 	}
 	j.mu.Unlock()
 	for _, group := range bySource {
-		for i, reply := range j.findStored(ctx, group, onlyPresence) {
+		replies, _ := j.findStored(ctx, group, onlyPresence) // Without replies, the caller uses Find for each record.
+		for i, reply := range replies {
 			missing[group[i]] = reply.op == opNotFound
 		}
 	}
@@ -170,34 +178,27 @@ func (j *outputJournal) Missing(ctx context.Context, records []responsecache.Rec
 }
 
 // findStored looks up records of one source in one round trip, with the given value in each request. It returns a reply for
-// each, which is the zero message if the store is unreachable.
-func (j *outputJournal) findStored(ctx context.Context, records []responsecache.Record, value []byte) []message {
+// each, or none if no node has a store.
+func (j *outputJournal) findStored(ctx context.Context, records []responsecache.Record, value []byte) ([]message, error) {
 	s, source := j.service, records[0].Source
 	locate := func() storeLocation { return s.locateJournal(j.pipeline, source, false) }
 	// If no node owns a store, there is nothing to find. The exception is a store that exists in this run's directory. It
 	// has no owner only while a node is taking it over, and the request waits for that.
 	location := locate()
-	hasNoStore := location.node == "" && !(s.cfg.OfRun && s.dirStore.exists())
+	if location.node == "" && !(s.cfg.OfRun && s.dirStore.exists()) {
+		return nil, nil
+	}
 	mayBeStored := func(r responsecache.Record) bool { return !s.dirStore.lacksChunks(j.key(r)) }
-	if hasNoStore || location == (storeLocation{node: s.cfg.Self}) && !slices.ContainsFunc(records, mayBeStored) {
-		return slices.Repeat([]message{{op: opNotFound}}, len(records))
+	if location == (storeLocation{node: s.cfg.Self}) && !slices.ContainsFunc(records, mayBeStored) {
+		return slices.Repeat([]message{{op: opNotFound}}, len(records)), nil
 	}
 	requests := make([]message, len(records))
 	for i, r := range records {
 		requests[i] = message{op: opFindChunks, key: j.key(r), value: value}
 	}
-	timeoutCtx, cancel := context.WithTimeout(ctx, journalTimeout)
+	ctx, cancel := context.WithTimeout(ctx, journalTimeout)
 	defer cancel()
-	replies, err := s.sendGroupWithRetry(timeoutCtx, locate, requests)
-	if err == nil {
-		return replies
-	}
-	if ctx.Err() == nil {
-		j.mu.Lock()
-		j.skipUntil[source] = time.Now().Add(unreachableSkipPeriod)
-		j.mu.Unlock()
-	}
-	return make([]message, len(records))
+	return s.sendGroupWithRetry(ctx, locate, requests)
 }
 
 // Add stores a chunk in the background, and creates the store if necessary. The chunks of a source that are added before

@@ -248,7 +248,8 @@ func (s *storeServer) handleFindChunks(r request) {
 	var chunks []byte
 	from, found := prefixJournal.key(r.key), false
 	err := s.store.Scan(from, store.PrefixEnd(from), func(_, chunk []byte) bool {
-		if found = true; bytes.Equal(r.value, onlyPresence) {
+		found = true
+		if bytes.Equal(r.value, onlyPresence) {
 			return false
 		}
 		if len(chunks)+len(chunk) <= responsecache.MaxResponseBytes {
