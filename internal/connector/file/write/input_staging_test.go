@@ -14,7 +14,8 @@ func FuzzSpool(f *testing.F) {
 	f.Fuzz(func(t *testing.T, name, value string, body []byte) {
 		decodeSpool(body) // Damage must not cause a panic.
 
-		want := stream.Record{Header: map[string]string{name: value}, Body: body}
+		var want stream.Record
+		want.Header, want.Body = map[string]string{name: value}, body
 		spool := appendSpooled(appendSpooled(nil, &stream.Record{}), &want)
 		got, isValid := decodeSpool(spool)
 		if !isValid || len(got) != 2 || !maps.Equal(got[1].Header, want.Header) || !bytes.Equal(got[1].Body, body) {
