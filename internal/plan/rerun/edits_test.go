@@ -197,7 +197,7 @@ func TestKeepResults(t *testing.T) {
 			steps: []func(*Facts){func(f *Facts) { f.Results.EditedInRun = []Finding{EditDuringRun("pick", "m.py")} }}},
 		{name: "advised", steps: []func(*Facts){deleteInput}, action: Reject, message: "add --keep-results pick"},
 		{name: "as advised", keep: "pick", steps: []func(*Facts){deleteInput}, action: Continue, message: "has changed"},
-		{name: "not advised in vain", steps: []func(*Facts){deleteInput, replaceInput}, action: Reject, message: "use --from-start"},
+		{name: "not advised in vain", steps: []func(*Facts){deleteInput, replaceInput}, action: Reject, message: "give role in deleted: drop"},
 		{name: "edit that cannot resume", before: applyEdits(t, copyPipeline, "jq: 'select(.ok)'", "dedupe: {key: .a}"),
 			now: applyEdits(t, copyPipeline, "jq: 'select(.ok)'", "dedupe: {key: .b}"), keep: "pick", action: Reject, message: "--from-start"},
 	} {
