@@ -45,6 +45,10 @@ def sleep(seconds):
     time.sleep(seconds)
 
 
+def count(items):
+    return len(items)
+
+
 def describe(item):
     return type(item).__name__, item
 
@@ -151,6 +155,20 @@ class MapTest(unittest.TestCase):
         self.assertIs(pair[0], pair[1])
         results = weir_sdk.map(stack, [b"a"], pickle=True, batch={"lines": 2})
         self.assertEqual(list(results), [(b"a", 1)])
+
+    def test_nested_sets_are_sorted_once(self):
+        nested = frozenset()
+        for _ in range(40):
+            nested = frozenset([(0, nested), (1, nested)])
+        self.assertEqual(list(weir_sdk.map(count, [nested], pickle=True)), [2])
+
+    @unittest.skipUnless(importlib.util.find_spec("cloudpickle"), "needs cloudpickle")
+    def test_result_of_a_local_class_fails_alone(self):
+        class Local:
+            pass
+
+        failed, result = weir_sdk.map(lambda n: n or Local(), [0, 1], pickle=True, return_exceptions=True)
+        self.assertEqual((type(failed), result), (WeirError, 1))
 
     def test_changed_values_warn_once(self):
         for function, items, want in (

@@ -331,8 +331,13 @@ class _Exchange:
             yield from self._dropped_before(index)
             self._yielded += 1
             if "error" not in document:
-                yield self._codec.decode_result(document.get("result"))
-                continue
+                try:
+                    result = self._codec.decode_result(document.get("result"))
+                except (AttributeError, ImportError) as cause:
+                    document["error"] = f"its result cannot be unpickled: {cause}; define its class at the top level"
+                else:
+                    yield result
+                    continue
             error = WeirError(f"item {index} failed: {_reword(document['error'])}")
             if not self._yields_errors:
                 raise error

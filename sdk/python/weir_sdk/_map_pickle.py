@@ -28,11 +28,11 @@ class StablePickler:
         self._protocol, self._names_classes = protocol, names_classes
         self._open_sets: set[int] = set()  # the ids of those that are being sorted
         self._ids_by_name: dict[str, list[str]] = {}
+        self._sets: dict[int, tuple[object, object]] = {}  # by id, each set and its persistent ID
         owner = self
 
         class Pickler(base):  # type: ignore[misc]
             class_ids: dict[str, str]
-            sets: dict[int, tuple[object, object]]  # by id, each set and its persistent ID
 
             def reducer_override(self, value: object) -> Any:
                 reduced = NotImplemented if base is pickle.Pickler else super().reducer_override(value)
@@ -44,17 +44,21 @@ class StablePickler:
             def persistent_id(self, value: Any) -> object:
                 if not sorts_sets or type(value) not in (set, frozenset) or len(value) < 2:
                     return None
-                if id(value) not in self.sets:
-                    self.sets[id(value)] = (value, owner._sort(value))
-                return self.sets[id(value)][1]
+                if id(value) not in owner._sets:
+                    owner._sets[id(value)] = (value, owner._sort(value))
+                return owner._sets[id(value)][1]
 
         self._pickler_class = Pickler
 
     def dumps(self, value: object) -> bytes:
         """Return the pickle of value."""
+        self._sets.clear()  # The caller may have changed them.
+        return self._dump(value)
+
+    def _dump(self, value: object) -> bytes:
         data = io.BytesIO()
         pickler = self._pickler_class(data, self._protocol)
-        pickler.class_ids, pickler.sets = {}, {}
+        pickler.class_ids = {}
         pickler.dump(value)
         return data.getvalue()
 
@@ -80,7 +84,7 @@ class StablePickler:
         is_outermost = not self._open_sets
         self._open_sets.add(id(elements))
         try:
-            ordered = sorted(elements, key=None if set(map(type, elements)) in ({str}, {int}) else self.dumps)
+            ordered = sorted(elements, key=None if set(map(type, elements)) in ({str}, {int}) else self._dump)
         except _SetContainsItself:
             if is_outermost:
                 return None
