@@ -7,7 +7,6 @@ import (
 	"context"
 	"log/slog"
 	"os/exec"
-	"slices"
 	"sync"
 
 	"weir/internal/pipefile"
@@ -56,7 +55,7 @@ func OpenProject(ctx context.Context, f *pipefile.File, options ProjectOptions) 
 		follower := &environment.Follower{
 			First: env, OnBuild: options.OnBuild, Warn: options.Warn,
 			NewConfig: func() environment.Config { return localEnvironmentConfig(f) },
-			ListCode:  func() []string { return listCode(f) },
+			ListCode:  f.EditableBuildFiles,
 		}
 		env.BeforeStart = follower.BeforeStart
 		return env, nil
@@ -86,12 +85,6 @@ func localEnvironmentConfig(f *pipefile.File) environment.Config {
 		return ""
 	}
 	return cfg
-}
-
-// listCode returns the source files of the project of f, relative to its folder.
-func listCode(f *pipefile.File) []string {
-	files, _ := f.BuildFiles() // A build reports the error.
-	return slices.DeleteFunc(files.Names, func(name string) bool { return !pipefile.IsSourceFile(name) })
 }
 
 func packBuildFiles(f *pipefile.File) (*ship.Bundle, error) {

@@ -65,6 +65,14 @@ func (f *File) BuildFiles() (files BundleFiles, err error) {
 	return files, err
 }
 
+// EditableBuildFiles returns the names of those BuildFiles that a user may edit: no directory, and no log or the like.
+func (f *File) EditableBuildFiles() []string {
+	files, _ := f.BuildFiles() // A build reports the error.
+	return slices.DeleteFunc(files.Names, func(name string) bool {
+		return isByproduct(name) || !f.hasFile(filepath.Join(f.project.Dir, name))
+	})
+}
+
 // npmSettingsIn returns the BundleFiles.Substitutes for a bundle that has the project at dir.
 func (f *File) npmSettingsIn(dir string) map[string][]byte {
 	_, folder := f.ProjectSettings()

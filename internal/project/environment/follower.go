@@ -38,7 +38,7 @@ var (
 type Follower struct {
 	First     *project.Environment // the commands are made for this one
 	NewConfig func() Config
-	ListCode  func() []string // returns the project's source files
+	ListCode  func() []string // returns the files that a build may read, without those that programs write
 	OnBuild   func()
 	Warn      func(string)
 
