@@ -104,7 +104,7 @@ func (in *Inlet) startLookup(l *earlyLookup) {
 	ctx := in.stealer.ctx
 	in.wg.Go(func() { // ends with ctx, or after the journal's timeout
 		defer close(l.done)
-		l.missing = l.journal.Missing(ctx, l.keys)
+		l.missing = responsecache.Missing(ctx, l.journal, l.keys)
 	})
 }
 
@@ -122,7 +122,7 @@ func findChunks(ctx context.Context, b *Batch) {
 	}
 	var missing map[responsecache.Record]bool
 	if len(keys) > 1 {
-		missing = c.journal.Missing(ctx, keys)
+		missing = responsecache.Missing(ctx, c.journal, keys)
 	}
 	for _, entry := range unknown {
 		if !missing[entry.key] {

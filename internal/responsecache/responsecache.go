@@ -96,11 +96,23 @@ type Piece struct {
 type Journal interface {
 	// Find returns the chunks of a record, ordered by their first line. They may overlap.
 	Find(ctx context.Context, r Record) []Piece
-	// Missing tests several records in one round trip. The result is true for those that certainly have no chunk.
-	Missing(ctx context.Context, records []Record) map[Record]bool
 	// Add stores a chunk in the background, and takes ownership of it. Within 100 ms the chunk is safe from the crash
 	// of any process.
 	Add(r Record, p Piece)
 	// Flush blocks until all chunks added so far would survive a crash.
 	Flush(ctx context.Context) error
+}
+
+// GroupJournal is implemented by a Journal that can test many records in one round trip.
+type GroupJournal interface {
+	// Missing returns a map that is true for the records which certainly have no chunk.
+	Missing(ctx context.Context, records []Record) map[Record]bool
+}
+
+// Missing calls GroupJournal.Missing. For any other journal, it reports no record as missing.
+func Missing(ctx context.Context, j Journal, records []Record) map[Record]bool {
+	if group, ok := j.(GroupJournal); ok {
+		return group.Missing(ctx, records)
+	}
+	return nil
 }

@@ -156,7 +156,7 @@ func (j *outputJournal) Find(ctx context.Context, r responsecache.Record) []resp
 	return chunks
 }
 
-// Missing implements responsecache.Journal.
+// Missing implements responsecache.GroupJournal.
 func (j *outputJournal) Missing(ctx context.Context, records []responsecache.Record) map[responsecache.Record]bool {
 	missing := make(map[responsecache.Record]bool, len(records))
 	bySource := make(map[uint64][]responsecache.Record)

@@ -357,7 +357,7 @@ func TestJournal(t *testing.T) {
 		expect(t, "a higher key needs no request", a.dirStore.lacksChunks(journalKey("", 8, 0, 1)), true)
 		remote, absent := b.Journal("p", "model", [16]byte{1}), []responsecache.Record{record(5, 3), {Source: 9}}
 		remote.Add(record(5, 0), pieces[0]) // may still be in flight
-		missing := remote.Missing(t.Context(), append(absent, record(5, 0), record(5, 1), responsecache.Record{Source: 8}))
+		missing := responsecache.Missing(t.Context(), remote, append(absent, record(5, 0), record(5, 1), responsecache.Record{Source: 8}))
 		maps.DeleteFunc(missing, func(_ responsecache.Record, isMissing bool) bool { return !isMissing })
 		expect(t, "Missing", missing, map[responsecache.Record]bool{absent[0]: true, absent[1]: true})
 		expect(t, "Flush on another node", remote.Flush(t.Context()), nil)
@@ -399,8 +399,8 @@ func TestJournalOfLongRunningPipeline(t *testing.T) {
 		tap.Removed("p")
 		expect(t, "pieces of a removed pipeline", countKeys(t, tap, prefixJournal), 0)
 		_ = tap.stop()
-		expect(t, "missing without a store", j.Missing(t.Context(), []responsecache.Record{old})[old], false)
-		expect(t, "missing from a dead node", j.Missing(t.Context(), []responsecache.Record{kept})[kept], false)
+		expect(t, "missing without a store", responsecache.Missing(t.Context(), j, []responsecache.Record{old})[old], false)
+		expect(t, "missing from a dead node", responsecache.Missing(t.Context(), j, []responsecache.Record{kept})[kept], false)
 		began = time.Now()
 		j.Find(t.Context(), kept)
 		j.Find(t.Context(), kept)
