@@ -229,7 +229,7 @@ func (j *nightlyJob) runAndKill(heldDay string, otherDays ...string) {
 		}
 	}
 	j.must(cmd.Process.Kill())
-	_ = cmd.Wait() // It was killed.
+	_ = cmd.Wait() // The process was killed.
 	j.must(os.Remove(filepath.Join(control, "hold-"+heldDay)))
 	j.must(awaitTaggedExit(j.root, time.Minute))
 	j.must(os.RemoveAll(filepath.Join(control, "held")))

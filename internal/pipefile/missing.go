@@ -174,7 +174,7 @@ func (e missingExplainer) explainVariable(text string) string {
 	}
 	words := wordPattern.FindAllString(text, -1)
 	for _, dir := range slices.Compact(dirs) {
-		values, _ := newVariableSources(dir, e.overrides).readDotEnv(filepath.Join(dir, ".env")) // It may be meant for another tool.
+		values, _ := newVariableSources(dir, e.overrides).readDotEnv(filepath.Join(dir, ".env")) // The file may be meant for another tool.
 		for _, name := range slices.Sorted(maps.Keys(values)) {
 			isMentioned := slices.Contains(words, name) || strings.Contains(name, "_") && slices.Contains(words, strings.ToLower(name))
 			if !isMentioned || e.passesVariable(name) {

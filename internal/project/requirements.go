@@ -82,7 +82,7 @@ func (r *recipeReader) addRequirements(step *Step) {
 
 // addArchivesIn adds the packed packages in a folder, if the project has it.
 func (r *recipeReader) addArchivesIn(step *Step, folder string) {
-	entries, _ := fs.ReadDir(r.files, folder) // It may be a URL.
+	entries, _ := fs.ReadDir(r.files, folder) // The folder may be a URL.
 	for _, entry := range entries {
 		if isArchive(entry.Name()) {
 			r.addArchive(step, path.Join(folder, entry.Name()))

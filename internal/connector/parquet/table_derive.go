@@ -212,7 +212,7 @@ func (s *sliceSource) Separate(rows []int32) ([]tableslice.Output, error) {
 		if outputs[i], err = s.encode(part, rows[i:i+1]); err != nil {
 			return nil, err
 		}
-		outputs[i].Body = bytes.Clone(outputs[i].Body) // Its buffer has space for a much larger footer.
+		outputs[i].Body = bytes.Clone(outputs[i].Body) // The original buffer has space for a much larger footer.
 	}
 	return outputs, nil
 }

@@ -15,7 +15,7 @@ func TypesDigest(file *io.SectionReader) uint64 {
 	}
 	digest := xxh3.New()
 	for i := range meta.Schema[1:] { // The first element only names the schema.
-		encoded, _ := thrift.Marshal(new(thrift.CompactProtocol), &meta.Schema[i+1]) // It was just decoded.
+		encoded, _ := thrift.Marshal(new(thrift.CompactProtocol), &meta.Schema[i+1]) // The element was just decoded.
 		_, _ = digest.Write(encoded)
 	}
 	return digest.Sum64()

@@ -31,7 +31,7 @@ func (v RoleVersion) edit(role string, now RoleVersion) string {
 	changed, addedOrRemoved := v.Modules.ChangedIn(now.Modules), ""
 	for _, name := range slices.Backward(files) {
 		switch before, after := v.fileDigest(name), now.fileDigest(name); {
-		case before == after && !slices.Contains(v.Outputs, name): // It only counts for another reason now.
+		case before == after && !slices.Contains(v.Outputs, name): // The file only counts for another reason now.
 		case before == "" || before == after:
 			addedOrRemoved = fmt.Sprintf("%s of role %s is new, or counts for the first time", name, role)
 		case after == "":

@@ -110,7 +110,7 @@ func TestVersionsMatchRelease010(t *testing.T) {
 		add(role, "snapshot", f.RoleSnapshot(role))
 		add(role, "untracked", f.UntrackedFiles(role))
 		add(role, "lacks a file", f.LacksProgramFile(role))
-		if role == "absolute" { // Its other digests cover the name of the temporary directory.
+		if role == "absolute" { // The other digests of this role cover the name of the temporary directory.
 			add(role, "run", []any{inRun.Roles[role].Scripts, len(f.RunFingerprints(role))})
 			continue
 		}
