@@ -54,6 +54,14 @@ func (p *Plan) ConvertsTapSlices(name string) bool {
 	return !slices.ContainsFunc(p.index.In(name), func(e topology.Edge) bool { return p.role(e.From).Tap == nil })
 }
 
+// MaxSliceRows returns the most rows in a slice of a tap, or 0 for any role but a tap with `records: table`.
+func (p *Plan) MaxSliceRows(name string) int {
+	if r := p.role(name); r.Tap != nil && r.Records == Tables {
+		return r.sliceRows()
+	}
+	return 0
+}
+
 // sliceRows returns the most rows in a slice of a tap.
 func (r *roleInfo) sliceRows() int { return cmp.Or(r.Rows, r.Tap.Rows, tableslice.DefaultRows) }
 

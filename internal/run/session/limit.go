@@ -28,6 +28,8 @@ import (
 // through a single program or endpoint, the limit counts the calls of that role instead. The run then ends as it would
 // after a Ctrl-C that left that role's queue unprocessed.
 
+const stopsBetweenSlices = "a run with a data directory stops only between slices"
+
 // limitState holds a session's state for --limit, including the blocks that earlier runs with a limit have truncated.
 type limitState struct {
 	quotaFactory *linelimit.Run                 // creates the taps' line quotas, and holds the log of blocks; nil if there is no limit and no such log
@@ -54,6 +56,12 @@ func (s *Session) checkLimit() error {
 	for _, name := range s.Plan.Roles() {
 		if reason := s.whyRoleCannotPause(name); reason != "" {
 			return exitcode.Errorf(exitcode.Config, "--limit: role %s %s", s.Plan.File().DeclaredName(name), reason)
+		}
+		// No stored position lies within a slice. A run that could not send its first one would still have opened the sinks.
+		if rows := s.Plan.MaxSliceRows(name); s.DataDir != "" && s.Limit < int64(rows) {
+			return exitcode.Errorf(exitcode.Config, "--limit %d: role %s emits slices of up to %d rows, and %s: "+
+				"give a limit of %[3]d or more, or set its rows to %[1]d and start over with --from-start",
+				s.Limit, name, rows, stopsBetweenSlices)
 		}
 	}
 	return nil
@@ -193,7 +201,7 @@ func (s *Session) reportLimit() (err error) {
 		linesRead, oversizeLines := stop.Lines, stop.OversizeLines
 		reason := fmt.Sprintf("the next record of role %s has %d lines and cannot be split", name, oversizeLines)
 		if s.Plan.EmitsSlices(name) {
-			reason = fmt.Sprintf("the next slice of role %s has %d rows, and a run with a data directory stops only between slices", name, oversizeLines)
+			reason = fmt.Sprintf("the next slice of role %s has %d rows, and %s", name, oversizeLines, stopsBetweenSlices)
 		} else if s.limit.inFlight {
 			reason += ", since an earlier run has left it in flight"
 		}
