@@ -23,6 +23,7 @@ import (
 	"weir/node/dead"
 	"weir/node/runner"
 	"weir/stream"
+	"weir/topology"
 )
 
 const (
@@ -143,7 +144,7 @@ func (ls *Letters) handleReplay(ctx context.Context, in json.RawMessage, send fu
 // replayRole replays the dead letters of one role.
 func (r *localReplay) replayRole(ctx context.Context, key runner.Key, ids []string) {
 	p, _ := r.letters.State().Pipeline(key.Pipeline)
-	ids = slices.DeleteFunc(ids, func(id string) bool { return ctx.Err() != nil || !r.checkReplayable(id, p.RecordMax) })
+	ids = slices.DeleteFunc(ids, func(id string) bool { return ctx.Err() != nil || !r.checkReplayable(id, p.Pipeline) })
 	if role, _ := p.Role(key.Role); step.KindOfRole(role).Stateful { // The step's result depends on the order of its lines.
 		r.sortByLine(ids)
 	}
@@ -206,8 +207,9 @@ func (r *localReplay) sortByLine(ids []string) {
 
 // checkReplayable reports whether a dead letter can be sent. If not, it adds a warning, unless the letter no longer
 // exists.
-func (r *localReplay) checkReplayable(id string, maxRecordBytes int) bool {
+func (r *localReplay) checkReplayable(id string, p topology.Pipeline) bool {
 	l, c, err := r.letters.Store.Get(id)
+	slice, isSlice := tableslice.Of(c.Body, c.Header)
 	switch {
 	case errors.Is(err, dead.ErrNone):
 	case err != nil:
@@ -216,12 +218,22 @@ func (r *localReplay) checkReplayable(id string, maxRecordBytes int) bool {
 		r.warnf("dead letter %s was emitted by role %s on port %s, which has no edge: there is no role to replay it into", id, l.Role, l.Port)
 	case c.Header[jobs.HeaderJob] != "": // Roles drop the records of a job that has finished.
 		r.warnf("dead letter %s belongs to a job: run weir jobs retry %s, and drop the dead letter", id, c.Header[jobs.HeaderJob])
-	case len(c.Body) > cmp.Or(max(maxRecordBytes, 0), stream.RecordBytesMax) && !tableslice.IsMarked(c.Body, c.Header):
+	case isSlice && getsLines(p, l.Role):
+		r.warnf("dead letter %s has %v as a slice, but role %s now gets lines: restore records: table to replay it", id, slice, l.Role)
+	case len(c.Body) > cmp.Or(max(p.RecordMax, 0), stream.RecordBytesMax) && !isSlice:
 		r.warnf("dead letter %s has %d bytes, more than a record of the pipeline may have: raise record-max", id, len(c.Body))
 	default:
 		return true
 	}
 	return false
+}
+
+// getsLines reports whether a role has an input that does not carry the slices of `records: table`.
+func getsLines(p topology.Pipeline, role string) bool {
+	return slices.ContainsFunc(p.Graph.In(role), func(e topology.Edge) bool {
+		from, _ := p.Role(e.From)
+		return from.Records != tableslice.Framing || e.Port == topology.PortErr
+	})
 }
 
 // deleteAcked deletes the dead letters whose records are acked.

@@ -135,7 +135,7 @@ func (r *localReplay) replayForks(ctx context.Context, pipeline string, locked [
 		case f.fragmentsToSend == nil:
 			incomplete += len(f.letters)
 		// Replay the fork only if all its fragments can be sent. Otherwise checkReplayable reports why not.
-		case !slices.ContainsFunc(f.fragmentsToSend, func(id string) bool { return ctx.Err() != nil || !r.checkReplayable(id, p.RecordMax) }):
+		case !slices.ContainsFunc(f.fragmentsToSend, func(id string) bool { return ctx.Err() != nil || !r.checkReplayable(id, p.Pipeline) }):
 			all := slices.Concat(f.letters, f.parts)
 			lead := all[max(slices.IndexFunc(all, func(id string) bool { return r.tickets[id] != dead.Ticket{} }), 0)]
 			forks[lead] = f
