@@ -38,7 +38,7 @@ func NewPartitionedConfig(name string, env connector.SinkEnv) write.PartitionedC
 }
 
 func sliceOptions(name string, env connector.SinkEnv) parquet.SliceOptions {
-	o := parquet.SliceOptions{Columns: env.Columns, KeepsOthers: env.InputTypes,
+	o := parquet.SliceOptions{Columns: env.Columns, KeepsOthers: env.InputTypes, Log: env.Log,
 		IsSeries: fileseries.Series{Name: name}.Numbered() && !strings.Contains(name, "{input}")}
 	if env.Hive {
 		o.Omitted = write.HiveKeys(env.Dir, name)

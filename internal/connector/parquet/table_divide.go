@@ -182,7 +182,7 @@ func (e *sliceEncoding) hasDeclaredTypes(schema *tableSchema) bool {
 	return err == nil && converted.schema.hasLayoutOf(schema)
 }
 
-// convertStoredPart is convertPart for rows that the sink has already accepted. It fails rather than lose a value.
+// convertStoredPart is convertPart for rows that the sink has already accepted. It fails rather than lose a row or a column.
 func (e *sliceEncoding) convertStoredPart(p tablePart) (tablePart, error) {
 	converted, misfits, err := e.convertPart(p)
 	if err != nil {
@@ -252,7 +252,7 @@ func (e *sliceEncoding) declaredColumnsOf(p *tablePart) (columns []*tableField, 
 	if len(changed) == 0 {
 		return columns, nil, nil
 	}
-	converted, misfits, err := p.convertThroughJSON(sources, changed)
+	converted, misfits, err := e.convertThroughJSON(p, sources, changed)
 	if err != nil || len(misfits) > 0 {
 		return nil, misfits, err
 	}
@@ -266,9 +266,10 @@ func (e *sliceEncoding) declaredColumnsOf(p *tablePart) (columns []*tableField, 
 }
 
 // convertThroughJSON returns a part with the given columns. Each has the values of the source of its name, or else nulls.
-func (p *tablePart) convertThroughJSON(sources []*tableField, columns []connector.Column) (_ tablePart, misfits map[int]error, _ error) {
+func (e *sliceEncoding) convertThroughJSON(p *tablePart, sources []*tableField, columns []connector.Column) (_ tablePart,
+	misfits map[int]error, _ error) {
 	rows := NewEncoding(columns).NewRowBuffer().(*rowBuffer)
-	rows.readsParquet = true
+	rows.readsParquet, rows.observeValue = true, e.warnIfRounded
 	misfits = make(map[int]error)
 	add := func(row int, line []byte) {
 		if err := rows.Add(line); err != nil {

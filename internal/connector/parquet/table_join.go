@@ -22,6 +22,7 @@ type SliceOptions struct {
 	KeepsOthers bool               // Columns overrides single types, and does not list all columns
 	Omitted     []string           // the columns that the names of directories hold instead
 	IsSeries    bool               // All files belong to one table, and each is published when it is written.
+	Log         *slog.Logger       // for warnings; may be nil
 }
 
 // sliceEncoding implements connector.SliceEncoding.
@@ -34,17 +35,19 @@ type sliceEncoding struct {
 	isPublished atomic.Bool
 	newest      *tableSchema           // of the last slice; may be nil
 	empty       connector.FileEncoding // writes a file without any slice
+	// roundedColumns has the paths of the columns of which warnIfRounded has warned. ForPublishedFile shares it.
+	roundedColumns *sync.Map
 }
 
 // NewSliceEncoding returns the encoding of a sink that receives slices.
 func NewSliceEncoding(o SliceOptions) connector.SliceEncoding {
-	return &sliceEncoding{SliceOptions: o, empty: NewEncoding(o.Columns),
+	return &sliceEncoding{SliceOptions: o, empty: NewEncoding(o.Columns), roundedColumns: new(sync.Map),
 		declared: sync.OnceValues(func() (*tableSchema, error) { return declaredSchema(o.Columns) })}
 }
 
 // ForPublishedFile implements connector.SliceEncoding.
 func (e *sliceEncoding) ForPublishedFile() connector.FileEncoding {
-	published := &sliceEncoding{SliceOptions: e.SliceOptions, declared: e.declared}
+	published := &sliceEncoding{SliceOptions: e.SliceOptions, declared: e.declared, roundedColumns: e.roundedColumns}
 	published.isPublished.Store(true)
 	return published
 }

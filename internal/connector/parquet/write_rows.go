@@ -29,6 +29,8 @@ type rowBuffer struct {
 	writer  pageWriter
 	// readsParquet is set if the lines are the rows of an existing output, which spell all bytes as a blob.
 	readsParquet bool
+	// observeValue is called for each value that has fit its column. It may be nil.
+	observeValue func(s *fieldSchema, text []byte)
 
 	unparsed   []byte // the rest of the line that is being added
 	numObjects int64  // JSON objects started so far; gives each one an ID
@@ -175,6 +177,9 @@ func (b *rowBuffer) parseValue(s *fieldSchema, rep uint8) error {
 	data, fits := converter.appendConverted(c.data, value, text, s.isDeclared)
 	if !fits {
 		return b.typeMismatchError(s, value)
+	}
+	if b.observeValue != nil {
+		b.observeValue(s, text)
 	}
 	c.data = data
 	b.appendLevels(s, s.def, rep)

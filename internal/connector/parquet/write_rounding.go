@@ -1,0 +1,48 @@
+package parquet
+
+// A declared type accepts numbers and times that it must round. This file finds those values, so that a sink of slices,
+// whose values are otherwise exact, can warn of them.
+
+import (
+	"bytes"
+	"fmt"
+	"math"
+	"strconv"
+)
+
+// rounds reports whether the column's type changes a value that it has accepted. text is as for appendConverted.
+func (s *fieldSchema) rounds(text []byte) bool {
+	var buf [8]byte
+	isExact := true
+	switch s.Kind {
+	case kindDouble:
+		isExact = fitsDouble(text)
+	case kindReal:
+		f, _ := strconv.ParseFloat(string(text), 64)
+		isExact = math.IsNaN(f) || fitsDouble(text) && float64(float32(f)) == f
+	case kindTimestamp, kindTimestampTZ:
+		_, isExact = s.appendTimestampValue(buf[:0], text, false)
+	case kindTime, kindTimeTZ:
+		_, isExact = s.appendTimeValue(buf[:0], text, false)
+	}
+	return !isExact
+}
+
+// fitsDouble reports whether a double holds an integer exactly, or any other number with all its digits.
+func fitsDouble(number []byte) bool {
+	f, _ := strconv.ParseFloat(string(number), 64)
+	if digits := bytes.TrimLeft(number, "+-0"); len(digits) > doublePrecision && !bytes.ContainsAny(digits, ".eE") {
+		return bytes.HasSuffix(strconv.AppendFloat(nil, f, 'f', 0, 64), digits)
+	}
+	return !losesDigits(number, f)
+}
+
+// warnIfRounded logs the first value of each column that its declared type rounds.
+func (e *sliceEncoding) warnIfRounded(s *fieldSchema, text []byte) {
+	if _, hasWarned := e.roundedColumns.Load(s.displayPath); hasWarned || e.Log == nil || !s.rounds(text) {
+		return
+	}
+	e.roundedColumns.Store(s.displayPath, true)
+	e.Log.Warn("the declared type of a column rounds its values", "column", s.displayPath, "type", s.typeName(),
+		"value", fmt.Sprintf("%.60s", text), "remedy", "to keep them, declare text, or omit the column from columns and set types: input")
+}
