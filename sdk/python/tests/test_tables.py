@@ -372,7 +372,7 @@ class ValuesTest(unittest.TestCase):
         self.assertEqual(run(describe, file.getvalue()).table["text"].to_pylist(), [repr({"at": late})])
 
     def test_mixed_types_name_the_column(self):
-        self.assertRegex(run(mix_types, numbers(2)).unusable, "'when'.*date and datetime")
+        self.assertRegex(run(mix_types, numbers(2)).unusable, "'when'.*date and datetime: make the function return")
 
     def test_large_result_is_divided(self):
         response = run(same, numbers(20_000), max_slice_bytes=20_000)

@@ -147,7 +147,8 @@ class RowPart:
             except CONVERSION_ERRORS as error:
                 if not self._reject_unencodable(name, sources, values, bad_rows):
                     raise UnusableResult(
-                        f"no type fits the column {name!r} of the results: {error}: return one"
+                        f"no type fits the column {name!r} of the results: {error}: "
+                        "make the function return one type, such as str, which columns on the sink can then convert"
                     ) from None
                 return self.results(bad_rows)
         if not columns and not self._settings["merges"]:
