@@ -85,13 +85,14 @@ func (e *NoInputError) Error() string {
 
 func (e *NoInputError) Unwrap() error { return e.Err }
 
-// CheckInputsExist returns an error if a run that starts over would fail because a tap has no input at all.
-func CheckInputsExist(p *plan.Plan) error {
+// CheckInputsExist returns an error if a run that starts over would fail because a tap has no input at all. The taps in
+// needsNoInput would not fail.
+func CheckInputsExist(p *plan.Plan, needsNoInput []string) error {
 	for _, name := range p.Roles() {
 		if err := p.File().CheckVariables(name); err != nil {
 			return err
 		}
-		if err := checkInputExists(kinds.TapTraits(p.File().Roles[name].Tap)); err != nil {
+		if err := checkInputExists(kinds.TapTraits(p.File().Roles[name].Tap)); err != nil && !slices.Contains(needsNoInput, name) {
 			return exitcode.Wrap(exitcode.Failed, &NoInputError{name, err})
 		}
 	}

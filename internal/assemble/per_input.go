@@ -26,7 +26,9 @@ func perInputSinks(p *plan.Plan, tap string) *text.PerInputSinks {
 		return nil
 	}
 	f := p.File()
-	sinks := &text.PerInputSinks{Roles: roles, FreesNames: !p.RunMode().DataDir || kinds.TapDeleted(f.Roles[tap].Tap) == connector.DropDeleted}
+	deleted := kinds.TapDeleted(f.Roles[tap].Tap)
+	sinks := &text.PerInputSinks{Roles: roles, FreesNames: !p.RunMode().DataDir || deleted == connector.DropDeleted,
+		KeepsDeleted: p.RunMode().DataDir && deleted == connector.KeepDeleted}
 	settings := []any{roles}
 	for _, role := range roles {
 		sink := *f.Roles[role].Sink
@@ -67,7 +69,7 @@ func (b *roleBuilder) connectToInputTap(env *connector.SinkEnv) error {
 	}
 	env.InputTap = b.plan.InputTapOf(b.name)
 	if sinks := perInputSinks(b.plan, env.InputTap); sinks != nil {
-		env.InputSettingsDigest, env.KeepsEmptiedOutputs = sinks.SettingsDigest, !sinks.FreesNames
+		env.InputSettingsDigest, env.WithholdsEmptyResults = sinks.SettingsDigest, b.plan.RunMode().DataDir
 	}
 	return nil
 }

@@ -124,8 +124,8 @@ type SinkEnv struct {
 	// InputTap is the tap of a sink with {input}, and InputSettingsDigest is that tap's text.PerInputSinks.SettingsDigest.
 	InputTap            string
 	InputSettingsDigest uint64
-	// KeepsEmptiedOutputs makes such a sink keep a hidden copy of an output that it replaces by one without rows.
-	KeepsEmptiedOutputs bool
+	// WithholdsEmptyResults makes such a sink leave it to the run whether a result without rows replaces an output with rows.
+	WithholdsEmptyResults bool
 
 	// IsStaged makes a file sink write to a hidden directory, from which its run publishes the files. PublishedName is then the
 	// name that the sink has in the pipeline file, which the connector fills in.

@@ -54,6 +54,8 @@ type InputChanges struct {
 	// have missed some.
 	Listed   []string
 	Unlisted string
+	// InputNames has the value of {input} for each of Listed, if some sink of the tap needs it.
+	InputNames []string
 }
 
 // DropMissing applies `deleted: drop`: the input that is gone was withdrawn, so no result may depend on it.

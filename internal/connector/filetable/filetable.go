@@ -94,6 +94,14 @@ type Output struct {
 	IsObsolete bool
 	// IsPerInput is set for the output of a sink with {input}. HasNoFile is set if its input has yielded no file.
 	IsPerInput, HasNoFile bool
+	// HasNoRows is set if such an output is known to be empty.
+	HasNoRows bool
+	// IsWithheld is set if this Version has yielded no rows, and the file at Location still has those of an earlier one.
+	IsWithheld bool
+	// AwaitsCheck is set with IsWithheld until the run has looked for dead letters of the input. Without any, it replaces the
+	// file by EmptyContent, such as a header, or removes it if HasNoFile is set.
+	AwaitsCheck  bool
+	EmptyContent string
 }
 
 // FoldName returns the same string for all names that a disk may take for one, because it ignores letter case or the
@@ -228,10 +236,13 @@ const (
 	flagObsolete
 	flagPerInput
 	flagNoFile
+	flagNoRows
+	flagWithheld
+	flagAwaitsCheck
 )
 
 // encodeOutputs returns, for each output, ReadAt, Digest, ContentDigest and the flags as uvarints, and then Location and
-// Source with their lengths.
+// Source with their lengths. With AwaitsCheck, EmptyContent follows likewise.
 func (t *Table) encodeOutputs(outputs []Output) (b []byte) {
 	for _, out := range outputs {
 		var flags uint64
@@ -247,10 +258,22 @@ func (t *Table) encodeOutputs(outputs []Output) (b []byte) {
 		if out.HasNoFile {
 			flags |= flagNoFile
 		}
+		if out.HasNoRows {
+			flags |= flagNoRows
+		}
+		if out.IsWithheld {
+			flags |= flagWithheld
+		}
+		if out.AwaitsCheck {
+			flags |= flagAwaitsCheck
+		}
 		for _, n := range [...]uint64{uint64(out.ReadAt), out.Digest, out.ContentDigest, flags} {
 			b = binary.AppendUvarint(b, n)
 		}
 		b = varint.AppendBytes(varint.AppendBytes(b, t.storedPath(out.Location)), t.storedPath(out.Source))
+		if out.AwaitsCheck {
+			b = varint.AppendBytes(b, out.EmptyContent)
+		}
 	}
 	return b
 }
@@ -261,8 +284,12 @@ func (t *Table) decodeOutputs(b []byte) (outputs []Output) {
 		flags := r.Uvarint()
 		out.IsFromFile, out.IsObsolete = flags&flagFromFile != 0, flags&flagObsolete != 0
 		out.IsPerInput, out.HasNoFile = flags&flagPerInput != 0, flags&flagNoFile != 0
+		out.HasNoRows, out.IsWithheld = flags&flagNoRows != 0, flags&flagWithheld != 0
 		out.Location = t.loadedPath(string(r.Bytes()))
 		out.Source = t.loadedPath(string(r.Bytes()))
+		if out.AwaitsCheck = flags&flagAwaitsCheck != 0; out.AwaitsCheck {
+			out.EmptyContent = string(r.Bytes())
+		}
 		if !r.Short {
 			outputs = append(outputs, out)
 		}

@@ -13,6 +13,7 @@ import (
 	"path/filepath"
 	"runtime/debug"
 	"slices"
+	"strings"
 	"sync"
 	"syscall"
 	"time"
@@ -67,6 +68,14 @@ func New(dataDir, pipeline, pipelineDir string) *Table {
 		t.path = filepath.Join(dataDir, DirName, pipeline+".db")
 	}
 	return t
+}
+
+// All returns the tables in a data directory.
+func All(dataDir, pipelineDir string) (tables []*Table) {
+	for _, path := range glob.FindIn(filepath.Join(dataDir, DirName), "*.db") {
+		tables = append(tables, New(dataDir, strings.TrimSuffix(filepath.Base(path), ".db"), pipelineDir))
+	}
+	return tables
 }
 
 // Tx is a transaction. A write that fails makes the entire transaction fail.

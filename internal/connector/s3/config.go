@@ -146,6 +146,9 @@ func decodeAddress(d *configkey.Decoder, n configkey.Node, _ string) (*SinkSetti
 
 // validateKeyTemplate returns an error if key is not a valid template for the keys of a sink's objects.
 func validateKeyTemplate(key string) error {
+	if fileseries.HasInput(key) {
+		return errors.New("{input} is only for file sinks: write to files and upload those, or use {n} to number the objects")
+	}
 	numbered := fileseries.Series{Name: key}.Numbered()
 	// Check a sample key, in which times, numbers and JSON fields are filled in. Only per-record placeholders remain.
 	sample := strings.ReplaceAll(fileseries.SampleName(key, time.Time{}), "{node}", "n")

@@ -37,6 +37,8 @@ type PerInputSinks struct {
 	NeedSchemas    bool // some sink has `types: input`
 	// FreesNames lets a file take the output of one that the tap no longer finds, as `deleted: drop` does.
 	FreesNames bool
+	// KeepsDeleted is set for `deleted: keep`. Once there are outputs, it is no error that all input has expired.
+	KeepsDeleted bool
 }
 
 // TracksEachFile reports whether results belong to single files. A file that has grown or was renamed is then read from

@@ -239,6 +239,9 @@ func (d *planDiff) editNotice(name string) string {
 	case newRole.Kind == plan.KindTotal:
 		return "" // The first role of its aggregate has the same settings, and gets the notice.
 	case newRole.Kind == plan.KindSink && (isNew || newRole.Output != d.oldPlan.Roles[name].Output):
+		if newRole.PerInput {
+			return ""
+		}
 		return fmt.Sprintf("role %s gets only the results of new input; %s", name, reprocessHint)
 	case !isNew && edited != "":
 		return fmt.Sprintf("the new %s of role %s applies only to new input; %s", edited, name, reprocessHint)

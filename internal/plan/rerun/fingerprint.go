@@ -101,6 +101,8 @@ type StoredRole struct {
 	// Output is a digest of a sink's destination, and Writes is how the sink treats existing output there.
 	Output string    `json:"output,omitempty"`
 	Writes WriteMode `json:"writes,omitempty"`
+	// PerInput is true for a sink with {input}, whose tap reads each file again that lacks an output.
+	PerInput bool `json:"per_input,omitempty"`
 }
 
 // A RetiredTap is a tap that read input and was then removed from the pipeline.
@@ -234,7 +236,7 @@ func storedRole(p *plan.Plan, index *topology.Index, name string) StoredRole {
 		}
 	case p.Kind(name) == plan.KindSink:
 		stored.Output = shortDigest(location...)
-		stored.Writes = writeMode(r, t.Sink)
+		stored.Writes, stored.PerInput = writeMode(r, t.Sink), t.Sink.PerInput
 		// Content also decides where a line is stored if several nodes serve the sink, or if files are named by record ID.
 		stored.Splits = stored.Splits || r.Nodes > 1 || strings.Contains(t.Sink.RecordName, "{id}")
 	}

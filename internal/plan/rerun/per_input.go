@@ -37,3 +37,6 @@ func (f Facts) causeOfRereads(tap string) string {
 	}
 	return ""
 }
+
+// IsIdle reports whether an update has found nothing to do. Its caller may still retry the inputs of withheld outputs.
+func (v Verdict) IsIdle() bool { return v.Summary == idleSummary }

@@ -10,9 +10,11 @@ import (
 	"slices"
 	"strings"
 
+	"weir/internal/connector"
 	"weir/internal/connector/fileseries"
 	"weir/internal/connector/filetable"
 	"weir/internal/connector/kinds"
+	"weir/internal/plan/rerun"
 	"weir/node/dead"
 )
 
@@ -54,6 +56,66 @@ func (d *Dir) matchOutputsOfOtherTaps(tap string) func(path string) bool {
 	return func(path string) bool {
 		return slices.ContainsFunc(matchers, func(fits func(string) bool) bool { return fits(path) })
 	}
+}
+
+// foreignOutputs returns the files that a start over would replace by outputs with {input}, and that no run has written.
+func (d *Dir) foreignOutputs(facts rerun.Facts) (foreign []string, _ error) {
+	for _, tap := range d.plan.PerInputTaps() {
+		names := d.inspectListing(facts, tap).InputNames
+		for _, sink := range d.plan.PerInputSinksOf(tap) {
+			for _, name := range names {
+				if location := fileseries.WithInput(d.plan.Traits(sink).Sink.File, name); !isAbsentFile(location) {
+					foreign = append(foreign, location)
+				}
+			}
+		}
+	}
+	// Each name that the pipeline has had has its own table.
+	for _, table := range filetable.All(d.Path, d.plan.File().Dir) {
+		if len(foreign) == 0 {
+			break
+		}
+		isAcked, err := d.locationsOfAckedInputs(table)
+		if err != nil {
+			return nil, err
+		}
+		err = table.View(func(tx *filetable.Tx) {
+			isWritten := func(out filetable.Output) bool { return !out.HasNoFile || out.IsWithheld }
+			foreign = slices.DeleteFunc(foreign, func(location string) bool {
+				return isAcked[location] || slices.ContainsFunc(tx.SimilarOutputs(location), isWritten)
+			})
+		})
+		if err != nil {
+			return nil, err
+		}
+	}
+	return foreign, nil
+}
+
+// locationsOfAckedInputs returns the outputs that a sink may have published just before a kill, without adding them to the table.
+func (d *Dir) locationsOfAckedInputs(table *filetable.Table) (map[string]bool, error) {
+	locations := make(map[string]bool)
+	for _, tap := range d.plan.PerInputTaps() {
+		log, err := table.OpenLog(tap)
+		if err = errors.Join(err, log.Close()); err != nil {
+			return nil, err
+		} else if log == nil {
+			continue
+		}
+		for _, sink := range d.plan.PerInputSinksOf(tap) {
+			for _, in := range log.Acked {
+				locations[fileseries.WithInput(d.plan.Traits(sink).Sink.File, in.Name)] = true
+			}
+		}
+	}
+	return locations, nil
+}
+
+// mayLackAllInput reports whether an update may start over although a tap finds no file, because it keeps all that tap's outputs.
+func (d *Dir) mayLackAllInput(tap string) bool {
+	keeps := kinds.TapDeleted(d.plan.File().Roles[tap].Tap) == connector.KeepDeleted
+	hasPattern := d.plan.Traits(tap).Tap.File == ""
+	return keeps && hasPattern && len(d.plan.PerInputSinksOf(tap)) > 0 && rerun.RedoesFiles(d.plan, tap)
 }
 
 // RestartUnfinishedFiles makes a tap with {input} read its unfinished files from their start.

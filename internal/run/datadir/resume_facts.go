@@ -42,12 +42,16 @@ func (d *Dir) Decide(request rerun.Request, responses rerun.StoredResponses, rep
 	if rejection := rerun.CheckPublishedInput(d.plan, published); rejection != "" && !request.FromStart && !d.hasFinishedWell() {
 		return rerun.Verdict{Action: rerun.Reject, Refusal: rejection}, nil
 	}
+	var needsNoInput []string // taps
+	if request.Update || d.ResetPending() {
+		needsNoInput = slices.DeleteFunc(d.plan.PerInputTaps(), func(tap string) bool { return !d.mayLackAllInput(tap) })
+	}
 	if d.ResetPending() { // The run that began the reset has passed the checks.
 		request = rerun.Request{FromStart: true, AllowDuplicates: true, AllowPartial: true}
 	}
 	prev, err := d.loadResumeState()
 	if request.FromStart { // A damaged resume state does not matter then.
-		err = assemble.CheckInputsExist(d.plan)
+		err = assemble.CheckInputsExist(d.plan, needsNoInput)
 	}
 	if err != nil {
 		return rerun.Verdict{}, err
@@ -91,9 +95,15 @@ func (d *Dir) Decide(request rerun.Request, responses rerun.StoredResponses, rep
 	if request.Update && verdict.Action == rerun.StartOver {
 		facts.New = rerun.FingerprintOf(d.plan) // without the framing of the earlier runs
 		verdict.Basis, err = facts.New, d.addListedModules(facts)
-		if missing, isMissing := errors.AsType[*assemble.NoInputError](assemble.CheckInputsExist(d.plan)); isMissing {
+		if missing, isMissing := errors.AsType[*assemble.NoInputError](assemble.CheckInputsExist(d.plan, needsNoInput)); isMissing {
 			return rerun.Verdict{Action: rerun.Reject, Refusal: fmt.Sprintf("it would start over, but role %s has no input (%v): "+
 				"update again once it has some", missing.Role, missing.Err)}, nil
+		}
+		if foreign, err := d.foreignOutputs(facts); err != nil {
+			return rerun.Verdict{}, err
+		} else if len(foreign) > 0 {
+			return rerun.Verdict{Action: rerun.Reject, Refusal: "it would start over and replace " + connector.FormatNames(foreign) +
+				", which the pipeline has not written: move that away, or replace it with --from-start"}, nil
 		}
 		for _, name := range d.plan.Roles() {
 			err = cmp.Or(err, d.plan.File().CheckVariables(name))

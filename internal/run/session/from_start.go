@@ -37,7 +37,10 @@ func (s *Session) decide() (verdict rerun.Verdict, err error) {
 	if verdict.Action == rerun.Reject {
 		err = RejectionError(s.DataDir, s.Request, verdict)
 	}
-	if err == nil && verdict.Summary != "" {
+	if err == nil {
+		s.failedInputs, err = s.inputsToRetry(verdict)
+	}
+	if retriesOnly := verdict.IsIdle() && len(s.failedInputs) > 0; err == nil && verdict.Summary != "" && !retriesOnly {
 		s.notifyRelative("update: " + verdict.Summary)
 	}
 	for _, warning := range verdict.Warnings {
@@ -144,7 +147,7 @@ func (s *Session) startOver(verdict rerun.Verdict) error {
 	if err := external.ResetFiles(ctx, verdict.KeepOutput, notify); err != nil {
 		return err
 	}
-	if err := s.discardStaging(); err != nil {
+	if err := cmp.Or(s.discardStaging(), s.discardEmptyResults()); err != nil {
 		return err
 	}
 	if !verdict.LacksInput {

@@ -109,6 +109,8 @@ type Session struct {
 	keepsDeletedOutputs bool
 	// replayedByFile has the dead letters for which --replay-dead redoes a file, by ID.
 	replayedByFile map[string]letterOfFile
+	// failedInputs has the result of inputsToRetry.
+	failedInputs []string
 
 	prevDeadLetters int  // how many dead letters the data directory had before the run; only set with --fail-on-dead
 	jobMadeDead     bool // the status at the end of the job of `weir up --submit` showed a dead letter
@@ -296,6 +298,7 @@ func (s *Session) finishRun(out supervisor.Outcome) error {
 	unreadErr := node.Unreadable(p)
 	s.outcome.AllFailed = s.hasAllFailed(st, stats)
 	publishErr := s.endRebuild(s.outcome.Complete && unreadErr == nil && !s.outcome.AllFailed && !s.Dir.HasSuspectResults())
+	withheldErr := s.endWithheldOutputs()
 	fileTableErr := s.applyFileTable(&stats)
 	replayErr = cmp.Or(s.finishReplayByFile(&stats), replayErr)
 	var importsErr error
@@ -323,7 +326,7 @@ func (s *Session) finishRun(out supervisor.Outcome) error {
 		updateErr = s.finishUpdate()
 	}
 	return cmp.Or(out.Err, publishErr, s.checkSchemaMismatches(p), replayErr, importsErr, unreadErr, allFailedErr, staleRowsErr,
-		fileTableErr, resultsErr, updateErr, s.reportLimit(), s.checkFailOnDead(st))
+		fileTableErr, resultsErr, updateErr, withheldErr, s.reportLimit(), s.checkFailOnDead(st))
 }
 
 // hasAllFailed reports whether every line has become a dead letter.

@@ -100,7 +100,7 @@ func (s *Session) beginUpdate(verdict rerun.Verdict, hasNewRedo bool) error {
 			return err
 		}
 	}
-	if err := cmp.Or(s.restartFilesOfEditedRoles(verdict), s.beginReplayByFile(verdict)); err != nil {
+	if err := cmp.Or(s.restartFilesOfEditedRoles(verdict), s.beginReplayByFile(verdict), s.retryFailedInputs()); err != nil {
 		return err
 	}
 	if err := s.settleDeletedInputs(verdict); err != nil {

@@ -96,6 +96,9 @@ func (in *inputInspection) describeListing(changes *connector.InputChanges, mayL
 	changes.MayLackInput = mayLackInput
 	for _, f := range in.files {
 		changes.Listed = append(changes.Listed, f.path)
+		if in.tap.hasPerInputSinks() {
+			changes.InputNames = append(changes.InputNames, in.tap.inputName(f.path))
+		}
 	}
 	if paths := slices.Sorted(maps.Keys(in.listing.unreadable)); len(paths) > 0 {
 		changes.Unlisted = fmt.Sprintf("%s: %v", paths[0], in.listing.unreadable[paths[0]])

@@ -72,6 +72,7 @@ type fileTask struct {
 	replaced    bool              // the file has other content than its history entry records
 	isNewInput  bool              // the file is replaced, but repeats no lines
 	isRepeated  bool              // the file is not known to be replaced, but some of its lines were sent before
+	isRedone    bool              // the file has had outputs with {input}, which the task replaces
 	isContinued bool              // the new text extends the last line or event that was read
 	skipped     bool              // the file could not be opened
 	started     bool              // the file has been opened and counted
@@ -356,7 +357,7 @@ func (p *pass) startTask(i int) {
 // addToCounts counts the task in a tap's file statistics, as a replaced, resumed or new file.
 func (t fileTask) addToCounts(in *stream.Input) {
 	switch {
-	case t.replaced:
+	case t.replaced, t.isRedone && t.from.offset == 0:
 		in.Replaced++
 	case t.from.offset > 0:
 		in.Resumed++

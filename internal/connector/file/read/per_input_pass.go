@@ -85,7 +85,9 @@ func (t incrementalTap) startLoggedPass(ctx context.Context, partition string, s
 	}
 	// Without a history, the pipeline is new or has started over, unless its first generation was abandoned before any checkpoint.
 	if len(t.history) == 0 && (abandoned == nil || !text.TrackingOf(t.cfg).IsComplete) {
-		_, _, err = t.listPartition(partition, false, true) // true makes a pattern without a match an error.
+		if _, _, err = t.listPartition(partition, false, true); err != nil && t.keepsEarlierOutputs() { // true requires a match.
+			err = nil
+		}
 		err, abandoned = errors.Join(err, p.forgetRows()), nil
 	}
 	if err == nil {
@@ -101,6 +103,18 @@ func (t incrementalTap) startLoggedPass(ctx context.Context, partition string, s
 		return nil, fmt.Errorf("start the log of input files: %w", err)
 	}
 	return t.newLoggingReader(ctx, p, log, 0, filePosition{ruleHash: start.ruleHash})
+}
+
+// keepsEarlierOutputs reports whether the tap has `deleted: keep`, and its pipeline has outputs with {input}.
+func (t *filesTap) keepsEarlierOutputs() (hasOutputs bool) {
+	if !t.perInputSinks().KeepsDeleted {
+		return false
+	}
+	table, _ := t.table()
+	err := table.View(func(tx *filetable.Tx) {
+		hasOutputs = len(tx.AllOutputs(func(out filetable.Output) bool { return out.IsPerInput })) > 0
+	})
+	return err == nil && hasOutputs
 }
 
 func (t incrementalTap) newMatchedPass(ctx context.Context, partition, currentName string) (*pass, error) {
@@ -160,7 +174,7 @@ func (p *pass) planDueFiles(ctx context.Context, begun map[string]bool) error {
 			p.tap.setUnreadable(p.partition, f.path, err)
 			continue
 		}
-		task := fileTask{listedFile: f, replaced: row.hasOutputs}
+		task := fileTask{listedFile: f, replaced: row.hasOutputs, isRedone: row.Status != 0}
 		// The user has asked for a Redo, and has confirmed its side effects.
 		task.isRepeated = row.Status != filetable.Redo && (isKnown || begun[f.path] || row.Status != 0)
 		if task.replaced && isKnown {
@@ -320,7 +334,7 @@ func (p *pass) planLoggedFiles(inputs []*filetable.LoggedInput) error {
 		if f.object == nil {
 			f.rotationIdentity = rotationIdentityOf(f)
 		}
-		p.tasks = append(p.tasks, fileTask{listedFile: f})
+		p.tasks = append(p.tasks, fileTask{listedFile: f, isRedone: p.rows[f.path].Status != 0})
 	}
 	p.initDigests()
 	return nil

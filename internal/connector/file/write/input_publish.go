@@ -3,7 +3,7 @@ package write
 // This file publishes the outputs of a perInputSink whose inputs are acked, many at a time:
 //
 //  1. Complete each staged file, and commit it as final.
-//  2. Rename the files into place.
+//  2. Rename the files into place. An empty one that would replace rows is withheld instead, since all its lines may have failed.
 //  3. Store the outputs in the table, and their inputs as done.
 //  4. Append Finish to the log, and drop the outputs from the manifest.
 //
@@ -83,11 +83,20 @@ func (s *perInputSink) publishAcked(ctx context.Context) (hasMore bool, _ error)
 }
 
 func (s *perInputSink) publish(ctx context.Context, outputs []*stagedOutput) error {
+	previous := make(map[string]filetable.Output, len(outputs)) // by location
+	err := s.cfg.FileTable.View(func(tx *filetable.Tx) {
+		for _, o := range outputs {
+			previous[o.location], _ = tx.Output(o.location)
+		}
+	})
+	if err != nil {
+		return err
+	}
 	// Rows that cannot be encoded would fail every later run, even after their input was corrected. They count as lost instead.
 	var encodingErr error
 	var once sync.Once
-	err := s.commit(outputs, func(o *stagedOutput) error {
-		err := o.finalize(ctx)
+	err = s.commit(outputs, func(o *stagedOutput) error {
+		err := o.finalize(ctx, previous[o.location])
 		if _, isDiskErr := errors.AsType[syscall.Errno](err); err == nil || isDiskErr || ctx.Err() != nil {
 			return err
 		}
@@ -115,7 +124,7 @@ func (s *perInputSink) publish(ctx context.Context, outputs []*stagedOutput) err
 	}
 	for _, o := range outputs {
 		s.compareSchema(o)
-		if o.state.IsLost || o.state.HasNoFile {
+		if o.state.IsLost || o.state.HasNoFile || o.state.IsWithheld {
 			o.replacedPaths = append(o.replacedPaths, o.path())
 			o.removeReplacedFiles()
 		}
@@ -130,11 +139,14 @@ func (s *perInputSink) publish(ctx context.Context, outputs []*stagedOutput) err
 func (s *perInputSink) moveIntoPlace(outputs []*stagedOutput) error {
 	root, dirs := filepath.Dir(s.stagingDir), make(map[string]bool)
 	for _, o := range outputs {
-		dir := filepath.Dir(o.location)
-		err := s.keepEmptiedOutput(o)
-		if err != nil {
-			return err
+		if o.state.IsWithheld {
+			if err := o.readEmptyContent(); err != nil {
+				return err
+			}
+			continue
 		}
+		dir := filepath.Dir(o.location)
+		var err error
 		if o.state.HasNoFile {
 			if err = os.Remove(o.location); errors.Is(err, fs.ErrNotExist) {
 				continue
@@ -158,25 +170,6 @@ func (s *perInputSink) moveIntoPlace(outputs []*stagedOutput) error {
 	return s.syncPaths(nil, slices.Collect(maps.Keys(dirs)))
 }
 
-// keepEmptiedOutput hides the file that an output without rows is about to replace. An edit may have made all lines fail, and the
-// input may expire before the fix. The next output with rows removes the copy.
-func (s *perInputSink) keepEmptiedOutput(o *stagedOutput) error {
-	copyPath := filepath.Join(filepath.Dir(o.location), "."+filepath.Base(o.location)+".1")
-	if !o.state.HasNoRows || !s.cfg.KeepsEmptiedOutputs {
-		_ = os.Remove(copyPath) // There is rarely one, and no reader sees it.
-		return nil
-	}
-	old, err := os.Lstat(o.location)
-	if err != nil || !old.Mode().IsRegular() || old.Size() == o.state.Size || (osDisk{}).Exists(copyPath) {
-		return nil
-	}
-	s.cfg.Log.Warn("an output has no rows any more, so the earlier one is kept", "role", s.cfg.Role, "as", copyPath)
-	if os.Link(o.location, copyPath) == nil {
-		return nil
-	}
-	return os.Rename(o.location, copyPath) // The file system has no hard links.
-}
-
 // storeResults records the outputs as those of the present version of their inputs.
 func (s *perInputSink) storeResults(tx *filetable.Tx, outputs []*stagedOutput) {
 	// bbolt is slow to insert many keys out of order.
@@ -186,7 +179,8 @@ func (s *perInputSink) storeResults(tx *filetable.Tx, outputs []*stagedOutput) {
 		}
 		in, version := o.input, filetable.Version{ReadAt: s.log.StartedAt, Digest: xxh3.Hash(o.input.Schema)}
 		tx.PutOutput(filetable.Output{Location: o.location, Source: in.Path, IsFromFile: true, Version: version,
-			IsPerInput: true, HasNoFile: o.state.HasNoFile})
+			IsPerInput: true, HasNoFile: o.state.HasNoFile, HasNoRows: o.state.HasNoRows && !o.state.IsWithheld,
+			IsWithheld: o.state.IsWithheld, AwaitsCheck: o.state.IsWithheld, EmptyContent: o.emptyContent})
 		tx.PutInput(s.cfg.InputTap, in.Path, filetable.Input{Version: version, Status: filetable.Done, Fingerprint: in.Fingerprint,
 			Size: in.Size, CRC: in.CRC})
 	}

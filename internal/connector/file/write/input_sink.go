@@ -364,7 +364,9 @@ func (s *perInputSink) Close() (err error) {
 	for hasMore := s.outputs != nil; hasMore && err == nil; {
 		hasMore, err = s.publishAcked(context.Background())
 	}
-	if s.cfg.IsRepeatable { // No run will resume.
+	// A short generation can end before the sink has seen its log, and so before followLog has cleaned up after the previous one.
+	hasNoGeneration := s.outputs != nil && s.log == nil && err == nil
+	if s.cfg.IsRepeatable || hasNoGeneration { // No run will resume the staged files.
 		s.removeStagedFiles()
 	}
 	_ = syscall.Rmdir(s.stagingDir) // fails unless the directory is empty

@@ -51,6 +51,8 @@ type stagedState struct {
 	HasNoRows bool `json:",omitempty"`
 	// HasNoFile is set with IsFinal for a Parquet output without columns.
 	HasNoFile bool `json:",omitempty"`
+	// IsWithheld is set with HasNoRows if the earlier output has rows. See filetable.Output.AwaitsCheck.
+	IsWithheld bool `json:",omitempty"`
 	// IsLost is set if some acked rows cannot be published, so that the input must be read again.
 	IsLost bool `json:",omitempty"`
 }
@@ -68,6 +70,8 @@ type stagedOutput struct {
 	replacedPaths []string
 	// typesDigest is a hash of the columns of a final output. It is 0 if they are unknown.
 	typesDigest uint64
+	// emptyContent is the content of a final output that is withheld.
+	emptyContent string
 
 	isLoaded bool
 	encoder  *partitionedSink // nil for text that is copied unchanged
@@ -317,8 +321,9 @@ func (o *stagedOutput) removeReplacedFiles() {
 	o.replacedPaths = nil
 }
 
-// finalize turns the staged file into the complete output, without syncing it.
-func (o *stagedOutput) finalize(ctx context.Context) error {
+// finalize turns the staged file into the complete output, without syncing it. previous is what the table has about
+// its location.
+func (o *stagedOutput) finalize(ctx context.Context, previous filetable.Output) error {
 	if o.state.IsFinal {
 		return nil
 	}
@@ -344,7 +349,29 @@ func (o *stagedOutput) finalize(ctx context.Context) error {
 		err = o.writeFile(false, stagedState{}, writeBytes(o.compress(o.encoder.format.header)))
 	}
 	o.state.IsFinal, o.state.HasNoRows = err == nil, hasNoRows
+	o.state.IsWithheld = hasNoRows && o.sink.cfg.WithholdsEmptyResults && o.replacesRows(previous)
 	return err
+}
+
+// replacesRows reports whether the file at the output's location may have rows that are still wanted.
+func (o *stagedOutput) replacesRows(previous filetable.Output) bool {
+	if previous.HasNoRows || previous.IsObsolete {
+		return false
+	}
+	info, err := os.Lstat(o.location)
+	return err == nil && info.Mode().IsRegular() && info.Size() > 0
+}
+
+// readEmptyContent sets o.emptyContent, or marks the output as lost.
+func (o *stagedOutput) readEmptyContent() error {
+	if o.state.HasNoFile {
+		return nil
+	}
+	return o.readFile(func(staged *io.SectionReader) error {
+		content, err := io.ReadAll(staged)
+		o.emptyContent = string(content)
+		return err
+	})
 }
 
 // sealParquet appends what a Parquet file needs before it is published.
