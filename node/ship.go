@@ -8,7 +8,6 @@ import (
 	"os"
 	"path/filepath"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	"weir/internal/assemble"
@@ -16,7 +15,6 @@ import (
 	"weir/internal/base/wait"
 	"weir/internal/pipefile"
 	"weir/internal/plan"
-	"weir/internal/project"
 	"weir/internal/ship"
 	"weir/internal/ship/largefile"
 	"weir/node/api"
@@ -119,6 +117,7 @@ type shipManager struct {
 	files *largefile.Service // serves the files above record-max that records refer to
 
 	failedBuilds     sync.Map               // buildID -> error, for each build of an environment that has failed recently
+	readyVersions    sync.Map               // runner.Key -> *roleVersion, the last one that prepareRole has prepared
 	reportedWarnings sync.Map               // the set of each recent reportedWarning
 	offerUV          func() (string, error) // see newUVOffer
 
@@ -200,13 +199,14 @@ func (sh *shipManager) prepareRole(ctx context.Context, p topology.Pipeline, r t
 		release()
 		return nil, nil, unwrapConfigError(err)
 	}
+	forgetVersion := sh.recordReadyVersion(p, r)
 	return func(topology.Pipeline, topology.Role) (Role, error) {
 		role, err := assemble.BuildRole(rolePlan, p.Name+"/"+r.Name, env)
 		// Premises returns the role's start-up dependencies: an encoding of what it reads from the pipeline in the Raft log only
 		// when it starts. The runner restarts the role when they change.
 		role.Premises = assemble.StartupDependencies(rolePlan, r.Name)
 		return role, err
-	}, release, nil
+	}, func() { forgetVersion(); release() }, nil
 }
 
 // unwrapConfigError strips the role's name from an error of assemble.BuildRole, since the code that displays it adds the
@@ -299,14 +299,7 @@ func (sh *shipManager) acquireWorkDir(ctx context.Context, key workDirKey) (dir 
 // latestProgramRunner returns the function that runs the program of a role in `mode: whole`. The function looks up
 // the program in the cluster state each time it is called, so the program can change without the role restarting and
 // losing its stored input. If the role has been removed or has changed its kind, the initial definition is used.
-// If the environment of the latest version cannot be built, the version that has run last is used.
 func (sh *shipManager) latestProgramRunner(initial topology.Pipeline, initialRole topology.Role) whole.Run {
-	type version struct {
-		pipeline topology.Pipeline
-		role     topology.Role
-	}
-	var lastBuilt atomic.Pointer[version]
-	lastBuilt.Store(&version{initial, initialRole})
 	return func(ctx context.Context, stdin, stdout *os.File) error {
 		stored, _ := sh.consensus.State().Pipeline(initial.Name)
 		p := stored.Whole() // includes removed roles that are still draining; unrelated to `mode: whole`
@@ -314,13 +307,7 @@ func (sh *shipManager) latestProgramRunner(initial topology.Pipeline, initialRol
 		if r.Spec == "" || r.Kind != initialRole.Kind {
 			p, r = initial, initialRole
 		}
-		rolePlan, release, err := sh.loadShippedPlan(ctx, p, r)
-		if _, hasFailedToBuild := errors.AsType[*project.BuildError](err); hasFailedToBuild {
-			previous := lastBuilt.Load()
-			rolePlan, release, err = sh.loadShippedPlan(ctx, previous.pipeline, previous.role)
-		} else if err == nil {
-			lastBuilt.Store(&version{p, r})
-		}
+		rolePlan, release, err := sh.loadBuiltPlan(ctx, p, r)
 		if err != nil {
 			return stream.Retry(time.Second, err)
 		}

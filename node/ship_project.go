@@ -19,6 +19,7 @@ import (
 	"weir/internal/project/environment"
 	"weir/internal/ship"
 	"weir/node/peers"
+	"weir/node/runner"
 	"weir/node/spec"
 	"weir/topology"
 )
@@ -66,6 +67,36 @@ func (sh *shipManager) openEnvironment(ctx context.Context, p topology.Pipeline,
 		err = sh.recordFailedBuild(id, err)
 	}
 	return nil, err
+}
+
+// A roleVersion is one version of a shipped role.
+type roleVersion struct {
+	pipeline topology.Pipeline
+	role     topology.Role
+}
+
+// recordReadyVersion makes r the version that loadBuiltPlan falls back on, until another is recorded or forget is called.
+func (sh *shipManager) recordReadyVersion(p topology.Pipeline, r topology.Role) (forget func()) {
+	key, version := runner.Key{Pipeline: p.Name, Role: r.Name}, &roleVersion{p, r}
+	sh.readyVersions.Store(key, version)
+	return func() { sh.readyVersions.CompareAndDelete(key, version) }
+}
+
+// loadBuiltPlan is like loadShippedPlan, but loads the role's last ready version while the environment of r is not built. It
+// leaves that build to prepareRole.
+func (sh *shipManager) loadBuiltPlan(ctx context.Context, p topology.Pipeline, r topology.Role) (*plan.Plan, func(), error) {
+	stored, _ := sh.readyVersions.Load(runner.Key{Pipeline: p.Name, Role: r.Name})
+	ready, hasReady := stored.(*roleVersion)
+	if !hasReady || ready.role.Kind != r.Kind {
+		return sh.loadShippedPlan(ctx, p, r)
+	}
+	untilBuild, cancel := context.WithCancel(ctx)
+	defer cancel()
+	rolePlan, release, err := sh.loadShippedPlan(project.WithBuildListener(untilBuild, cancel), p, r)
+	if _, isUnbuilt := errors.AsType[*project.BuildError](err); isUnbuilt {
+		return sh.loadShippedPlan(ctx, ready.pipeline, ready.role)
+	}
+	return rolePlan, release, err
 }
 
 // warnOfEnvironment passes on the warnings of a build, once for all the roles that open the environment at about the same time.
