@@ -61,7 +61,8 @@ why. Both exit 0 or 78.`,
 	})
 	runOnCluster := cmd.RunE
 	runOnDataDir := wrapRunE(func(cmd *cobra.Command, args []string) error {
-		return withFlagsToDrop(planAgainstDataDir(cmd, args[0], *dataDir, variables, request, keep), cmd.Flags())
+		request.FlagsToDrop = flagsToDrop(cmd.Flags())
+		return withAdviceOnFlags(planAgainstDataDir(cmd, args[0], *dataDir, variables, request, keep), request)
 	})
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		// --set, --keep or --update without --data-dir also takes the second path, which rejects it.

@@ -136,11 +136,12 @@ func (r *pipelineRunner) runWithTimeout(cmd *cobra.Command, file string, fn func
 	}
 	r.File, r.stdout, r.con = file, cmd.OutOrStdout(), terminal.NewConsole(cmd.ErrOrStderr())
 	r.notices = noticeWriter{out: r.con, isHolding: r.LogLevel >= slog.LevelError}
+	r.FlagsToDrop = flagsToDrop(cmd.Flags())
 	err := r.watchdog.Guard(cmd.Context(), fn, r.exitOnTimeout)
 	if err != nil {
 		r.notices.release()
 	}
-	return withFlagsToDrop(err, cmd.Flags())
+	return withAdviceOnFlags(err, r.Request)
 }
 
 func checkTimeout(timeout time.Duration) error {

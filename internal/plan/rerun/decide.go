@@ -21,6 +21,7 @@ import (
 	"cmp"
 	"maps"
 	"slices"
+	"strings"
 
 	"weir/internal/connector"
 	"weir/internal/plan"
@@ -38,6 +39,18 @@ type Request struct {
 	RedoWhere string   // the filter of --redo-where, which needs Update
 
 	KeepResults []string // the declared roles whose edits an update accepts
+
+	// FlagsToDrop lists the flags of the command that cannot be combined with --from-start.
+	FlagsToDrop []string
+}
+
+// AdviceOnFlags returns what must follow a message that suggests --from-start, so that the suggestion works with the rest of
+// the command. The result may be "".
+func (r Request) AdviceOnFlags() string {
+	if r.FromStart || len(r.FlagsToDrop) == 0 {
+		return ""
+	}
+	return " (give --from-start instead of " + strings.Join(r.FlagsToDrop, " and ") + ")"
 }
 
 // Facts is everything that a Verdict depends on.
@@ -119,7 +132,7 @@ type Verdict struct {
 	// Reminders has the warnings that an earlier run has already given, which a quiet run leaves out.
 	Reminders []string
 
-	// suggestsStartOver is set if a note of a preview names --from-start as a remedy.
+	// suggestsStartOver is set if Refusal, or a note of a preview, names --from-start as a remedy.
 	suggestsStartOver bool
 }
 
@@ -140,13 +153,19 @@ func Decide(f Facts) Verdict {
 	if f.Responses == nil {
 		f.Responses = f.responsesFromEdits()
 	}
+	var v Verdict
 	switch {
 	case f.FromStart:
-		return f.decideStartOver()
+		v = f.decideStartOver()
 	case f.Update:
-		return f.warnOfUncounted(f.decideKeepingResults())
+		v = f.warnOfUncounted(f.decideKeepingResults())
+	default:
+		v = f.decideResume()
 	}
-	return f.decideResume()
+	if v.Action == Reject && v.suggestsStartOver {
+		v.Refusal += f.AdviceOnFlags()
+	}
+	return v
 }
 
 func (f Facts) decideResume() Verdict {
@@ -161,10 +180,13 @@ func (f Facts) decideResume() Verdict {
 		f.Directory.applyRules(&v, edits.BeginFiles, harms)
 	}
 	if v.Refusal = cmp.Or(v.Refusal, f.checkRecount()); v.Refusal != "" {
-		return Verdict{Action: Reject, Refusal: withCaveats(v.Refusal, f.StartOverCaveats())}
+		return Verdict{Action: Reject, Refusal: withCaveats(v.Refusal, f.StartOverCaveats()), suggestsStartOver: true}
 	}
 	rejection, warnings := f.checkReplacedFiles()
-	rejection = cmp.Or(rejection, f.checkChangedCalls(), f.checkResentTotals(), f.checkRestartedTaps(), f.checkPerInputRereads())
+	if rejection != "" {
+		return Verdict{Action: Reject, Refusal: rejection, suggestsStartOver: true}
+	}
+	rejection = cmp.Or(f.checkChangedCalls(), f.checkResentTotals(), f.checkRestartedTaps(), f.checkPerInputRereads())
 	if rejection != "" {
 		return Verdict{Action: Reject, Refusal: rejection}
 	}

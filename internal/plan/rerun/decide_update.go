@@ -35,7 +35,7 @@ func (f Facts) decideUpdate() Verdict {
 	}
 	reason = cmp.Or(reason, f.reasonForRejection())
 	if harm := f.harmOfStartingOver(); harm != "" {
-		return Verdict{Action: Reject, Refusal: reason + "; starting over would " + harm}
+		return Verdict{Action: Reject, Refusal: reason + "; starting over would " + harm, suggestsStartOver: true}
 	}
 	f.Responses = slices.Clone(f.Responses)
 	stale := 0
@@ -46,7 +46,7 @@ func (f Facts) decideUpdate() Verdict {
 		}
 	}
 	if v = f.decideStartOver(); v.Action == Reject {
-		v.Refusal = reason + "; " + v.Refusal
+		v.Refusal, v.suggestsStartOver = reason+"; "+v.Refusal, true
 		return v
 	}
 	if v.Summary = "starting over, because " + reason; stale > 0 {
@@ -123,7 +123,8 @@ func (f Facts) resumeForUpdate(v Verdict) Verdict {
 		}
 		for _, tap := range taps {
 			if role := f.harmOfRepeats(f.diff(), tap).SideEffect; role != "" && len(reasons) > before && !f.AllowDuplicates {
-				return Verdict{Action: Reject, Refusal: "files must be redone, because " + reasons[len(reasons)-1] + "; that would " + repeatedSideEffects(role)}
+				rejection := "files must be redone, because " + reasons[len(reasons)-1] + "; that would " + repeatedSideEffects(role)
+				return Verdict{Action: Reject, Refusal: rejection, suggestsStartOver: true}
 			}
 		}
 	}

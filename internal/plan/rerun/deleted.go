@@ -145,7 +145,7 @@ func CheckPublishedInput(p *plan.Plan, published map[string]connector.Inspection
 		for _, tap := range tapsOf(p, name) {
 			if deleted := published[tap].Changes.Deleted; len(deleted) > 0 && storesOutput(p, name) && !keepsOwnOutputs(p, tap) {
 				return "the unfinished update would replace the last good output by one that lacks the deleted input " + formatSorted(deleted) +
-					": restore that input, or to accept the loss, use --from-start"
+					": restore that input, or to accept the loss, use --from-start without --update"
 			}
 		}
 	}

@@ -22,6 +22,7 @@ import (
 	"weir/internal/connector/file/write"
 	"weir/internal/connector/kinds"
 	"weir/internal/failure/exitcode"
+	"weir/internal/failure/reasoncode"
 	"weir/internal/plan/rerun"
 )
 
@@ -131,8 +132,8 @@ func (d *Dir) InspectPublishedInput() (map[string]connector.Inspection, error) {
 	dir := filepath.Join(d.Path, publishedDir)
 	text, err := os.ReadFile(filepath.Join(dir, publishedProgressFile))
 	if err = cmp.Or(err, json.Unmarshal(text, &progress)); err != nil {
-		return nil, exitcode.Errorf(exitcode.Disk, "--data-dir: cannot tell from which input the output was made (%w): "+
-			"start over with --from-start", err)
+		return nil, reasoncode.Wrap(reasoncode.NeedsFromStart, exitcode.Errorf(exitcode.Disk,
+			"--data-dir: cannot tell from which input the output was made (%w): start over with --from-start", err))
 	}
 	facts := rerun.Facts{Request: rerun.Request{Update: true}, Old: progress.Basis, New: rerun.FingerprintOf(d.plan)}
 	stored := assemble.StoredProgress{Pipeline: progress.Basis.Pipeline, Claims: progress.Claims, NodeDirs: glob.FindIn(dir, "*")}
@@ -172,7 +173,8 @@ func (d *Dir) FinishPublication() error {
 		return filepath.Join(d.plan.File().Dir, path)
 	})
 	if err != nil {
-		return exitcode.Errorf(exitcode.Disk, "--data-dir: read %s: %w: delete it, and start over with --from-start", publicationFile, err)
+		return reasoncode.Wrap(reasoncode.NeedsFromStart,
+			exitcode.Errorf(exitcode.Disk, "--data-dir: read %s: %w: delete it, and start over with --from-start", publicationFile, err))
 	}
 	if err := p.Apply(); err != nil {
 		return exitcode.Wrap(exitcode.Disk, fmt.Errorf("cannot move the new output into place: %w: fix that, and run again", err))

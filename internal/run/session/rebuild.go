@@ -26,6 +26,7 @@ import (
 	"weir/internal/connector/file/write"
 	"weir/internal/connector/kinds"
 	"weir/internal/failure/exitcode"
+	"weir/internal/failure/reasoncode"
 	"weir/internal/plan/rerun"
 	"weir/internal/run/datadir"
 )
@@ -136,8 +137,9 @@ func (s *Session) prepareStaging(sink string) error {
 func (s *Session) holdOutputs() error {
 	s.heldSinks = s.Dir.StagedSinks(s.pending.Rebuild)
 	if len(s.heldSinks) > 0 && s.Plan.Endless() {
-		return exitcode.Errorf(exitcode.Config, "an unfinished update publishes its output at the end of the input, which now has no end: "+
-			"first finish it with the earlier file, or start over with --from-start")
+		return reasoncode.Wrap(reasoncode.NeedsFromStart, exitcode.Errorf(exitcode.Config,
+			"an unfinished update publishes its output at the end of the input, which now has no end: "+
+				"first finish it with the earlier file, or start over with --from-start"))
 	}
 	for _, sink := range s.heldSinks {
 		if err := s.prepareStaging(sink); err != nil {
