@@ -20,6 +20,7 @@ func TestNoProcessIdlesWhileRecordsWait(t *testing.T) {
 	}{
 		"late nodes":        {"role work nodes %[2]d capacity 128 procs 2 takes 10s\nat 6s add %[3]d work", 1, true},
 		"long calls":        {"role work nodes %[2]d capacity 128 procs 2 takes 5s", 1, false},
+		"long uneven calls": {"role work nodes %[2]d capacity 128 procs 2 takes 10s varies 4", 1, false},
 		"uneven calls":      {"role work nodes %[2]d capacity 128 procs 2 takes 150ms varies 100", 8, false},
 		"batches":           {"role work nodes %[2]d capacity 64 procs 2 batch 16 takes 5s", 12, false},
 		"late with batches": {"role work nodes %[2]d capacity 64 procs 2 batch 16 takes 10s\nat 6s add %[3]d work", 8, true},
