@@ -35,7 +35,7 @@ roles:
   out: {sink: {directory: out}}
 `
 
-// fileScenarioFunction does the same as the program of fileScenarioPipeline.
+// fileScenarioFunction does the same as the program of fileScenarioPipeline, and returns the line that it has written.
 const fileScenarioFunction = `import os, time
 from pathlib import Path
 
@@ -48,6 +48,7 @@ def work(source, directory, context):
         (root / "waiting").touch()
         time.sleep(0.05)
     Path(directory, Path(source).name).write_text(line)
+    return line.strip()
 
 def is_stuck(root, version):
     try:
@@ -63,6 +64,7 @@ type fileScenario struct {
 	dir      string
 	command  string // run or up
 	pipeline string
+	hasList  bool              // the port result leads to the file "list"
 	versions int               // how many contents were generated
 	finished map[string]string // by input, the version whose result a run has stored before it stopped cleanly
 	steps    []string
@@ -76,10 +78,13 @@ func runFileScenarios(t *testing.T, binary string, count uint64) {
 			if seed%4 == 3 {
 				s.command = "up"
 			}
-			s.pipeline = fileScenarioPipeline
+			s.pipeline, s.hasList = fileScenarioPipeline, seed%6 == 5 && *situationEarlier == ""
 			if seed%3 == 2 && *situationEarlier == "" {
 				s.pipeline = regexp.MustCompile(`sh: \|\n(      .*\n)+`).ReplaceAllString(s.pipeline, "function: work.py:work\n")
 				s.must(os.WriteFile(s.path("work.py"), []byte(fileScenarioFunction), 0o600))
+			}
+			if s.hasList {
+				s.pipeline = strings.Replace(s.pipeline, "-> out\n", "-> out; work.result -> list\n", 1) + "  list: {sink: {file: list}}\n"
 			}
 			s.play(binary)
 		})
@@ -110,8 +115,26 @@ func (s *fileScenario) play(binary string) {
 	}
 	s.runAndCheck(binary)
 	s.checkOutputs(func(name string) bool { return s.firstLine("out/"+name) != "" })
-	s.runAndCheck(binary, "--redo-missing")
+	redoFlags := []string{"--redo-missing"}
+	if s.hasList { // The list gets the results of those files again.
+		redoFlags = append(redoFlags, "--allow-duplicates")
+	}
+	s.runAndCheck(binary, redoFlags...)
 	s.checkOutputs(func(string) bool { return true })
+	if s.hasList {
+		s.checkList()
+	}
+}
+
+// checkList fails unless the list has the result of each input. Those of earlier versions stay, since the sink appends.
+func (s *fileScenario) checkList() {
+	list, err := os.ReadFile(s.path("list"))
+	s.must(err)
+	for name, version := range s.inputs() {
+		if !slices.Contains(strings.Split(strings.ReplaceAll(string(list), `"`, ""), "\n"), name+" "+version) {
+			s.fail("the list lacks the result of %s in version %s:\n%s", name, version, list)
+		}
+	}
 }
 
 // checkOutputs compares the outputs of the selected inputs with those of a fresh run. An output that is not selected must

@@ -153,16 +153,19 @@ func (d updateDesign) files() map[string]string {
 		"py/unused.py":   fmt.Sprintf("NUMBER = %d\n", d.unusedModule),
 	}
 	files["py/sign.py"] += d.fault
+	if d.minimum == 0 { // The pipeline file has that default.
+		files[".env"] = ""
+	}
 	tap := updateTaps[d.tap]
 	if d.deleted != "" && strings.Contains(tap, "glob:") {
 		tap = strings.Replace(tap, "{glob:", "{deleted: "+d.deleted+", glob:", 1)
 	}
 	f := &fileBuilder{roles: []string{"in: " + tap}, last: "in"}
 	if d.tap == perFileTap {
-		f.appendRole("sign", "exec: [perl, files/files.pl, '${MINIMUM}'], output: files, procs: %d", d.procs)
+		f.appendRole("sign", "exec: [perl, files/files.pl, '${MINIMUM:-0}'], output: files, procs: %d", d.procs)
 	} else {
 		f.appendRole("gate", "exec: [perl, gate/gate.pl], mode: line, procs: 1")
-		f.appendRole("filter", "jq: 'select(.n %% 10 >= ${MINIMUM})'")
+		f.appendRole("filter", "jq: 'select(.n %% 10 >= ${MINIMUM:-0})'")
 		f.appendRole("label", "lookup: {file: labels.csv, csv: true, key: .k, match: '.k | tostring', into: row}")
 		command := map[string]string{"program": "exec: [perl, perl/sign.pl], mode: line", "function": "function: 'py/sign.py:sign'"}[d.signer]
 		if d.isOnCluster && d.signer == "function" {
