@@ -27,6 +27,16 @@ type projectLayout struct {
 	Edited string
 }
 
+// toolVersions pins the package managers in a layout's commands, so that a new release of one cannot fail the test.
+var toolVersions = strings.NewReplacer(
+	"run poetry ", "run poetry==2.5.4 ",
+	`run "pdm[locked]" `, `run "pdm[locked]==2.29.3" `,
+	"run pipenv ", "run pipenv==2027.1.3 ",
+	" pnpm@10 ", " pnpm@10.34.11 ",
+	" yarn@1 ", " yarn@1.22.22 ",
+	" @yarnpkg/cli-dist@4 ", " @yarnpkg/cli-dist@4.19.0 ",
+)
+
 // TestProjectLayouts shows that a host gives the result of a fresh clone, also when it has built the version before.
 func TestProjectLayouts(t *testing.T) {
 	tier.In(t, tier.E2E)
@@ -45,13 +55,13 @@ func TestProjectLayouts(t *testing.T) {
 
 func checkProjectLayout(t *testing.T, l layout, dir string) {
 	run := func(dir, command string) string {
-		return strings.TrimSpace(output(t, dir, []string{"sh", "-ec", command}, ""))
+		return strings.TrimSpace(output(t, dir, []string{"sh", "-ec", toolVersions.Replace(command)}, ""))
 	}
 	run(dir, l.Project.Lock+"\ngit init -q")
 	settings := "."
 	if l.Project.Setup != "" {
 		checkSetupIsSuggested(t, dir, l.Project.Setup)
-		settings = "{setup: '" + l.Project.Setup + "'}"
+		settings = "{setup: '" + toolVersions.Replace(l.Project.Setup) + "'}"
 	}
 	cache := ship.New(ship.Config{Dir: filepath.Join(t.TempDir(), "cache")})
 	for _, version := range []struct{ edit, want string }{{"", l.Want}, {l.Project.Edit, l.Project.Edited}} {
