@@ -60,7 +60,8 @@ func TestNoBannedWordsOrCitations(t *testing.T) {
 			if err != nil || path == "internal/cli/words_test.go" {
 				return err
 			}
-			if d.IsDir() && path != "." && strings.HasPrefix(d.Name(), ".") {
+			isHidden := path != "." && strings.HasPrefix(d.Name(), ".")
+			if d.IsDir() && (isHidden || path == "bench/bin") { // The benchmarks install other people's packages there.
 				return fs.SkipDir
 			}
 			if slices.Contains([]string{".go", ".md", ".sh", ".txt", ".txtar", ".yaml"}, filepath.Ext(path)) {
