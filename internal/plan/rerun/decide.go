@@ -123,6 +123,8 @@ type Verdict struct {
 	//
 	// Summary tells the user what was decided, and why.
 	Summary string
+	// IsIdle is set if there is nothing to do. The run may still retry the inputs of withheld outputs.
+	IsIdle bool
 	// RedoesMissing is set if Continue must process the files that lack an output.
 	RedoesMissing bool
 	// UpsertTables lists the sinks with upsert whose tables have rows, which StartOver may not replace.

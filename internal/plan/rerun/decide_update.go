@@ -138,7 +138,7 @@ func (f Facts) resumeForUpdate(v Verdict) Verdict {
 	case hasUnread:
 		v.Summary = "resuming, because the earlier results are still valid, and new ones can be added"
 	default:
-		v.Summary = idleSummary
+		v.Summary, v.IsIdle = idleSummary, true
 	}
 	return v
 }

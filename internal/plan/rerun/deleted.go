@@ -118,7 +118,7 @@ func (f Facts) applyDeletedKeys(v Verdict) Verdict {
 	}
 	v.DroppedInputs, v.KeptInputs = configkey.SortedUnique(v.DroppedInputs), configkey.SortedUnique(v.KeptInputs)
 	if len(v.DroppedInputs) > 0 && v.Action == Continue {
-		v.Summary = "removing the results of " + formatSorted(v.DroppedInputs) + ", which is gone, and resuming"
+		v.Summary, v.IsIdle = "removing the results of "+formatSorted(v.DroppedInputs)+", which is gone, and resuming", false
 	}
 	return v
 }
@@ -145,7 +145,7 @@ func CheckPublishedInput(p *plan.Plan, published map[string]connector.Inspection
 		for _, tap := range tapsOf(p, name) {
 			if deleted := published[tap].Changes.Deleted; len(deleted) > 0 && storesOutput(p, name) && !keepsOwnOutputs(p, tap) {
 				return "the unfinished update would replace the last good output by one that lacks the deleted input " + formatSorted(deleted) +
-					": restore that input, or to accept the loss, use --from-start without --update"
+					": restore that input, or to accept the loss, use --from-start"
 			}
 		}
 	}

@@ -31,7 +31,7 @@ func (f Facts) decideKeepingResults() Verdict {
 		v.Notes = append(v.Notes, "--keep-results has no effect, since the update starts over for another reason")
 	case len(accepted) > 0:
 		v.Notes = append(v.Notes, "--keep-results keeps the earlier results, although "+strings.Join(accepted, ", and "))
-		if v.Summary == idleSummary {
+		if v.IsIdle {
 			v.Summary = "nothing to do, because nothing else that counts has changed"
 		}
 	}

@@ -4,7 +4,6 @@ import (
 	"fmt"
 	"maps"
 	"slices"
-	"strings"
 )
 
 // checkPerInputRereads rejects resuming if a tap would read files again for its sinks with {input}, and another role would get
@@ -38,6 +37,3 @@ func (f Facts) causeOfRereads(tap string) string {
 	}
 	return ""
 }
-
-// IsIdle reports whether an update has found nothing to do. Its caller may still retry the inputs of withheld outputs.
-func (v Verdict) IsIdle() bool { return strings.HasPrefix(v.Summary, "nothing to do") }

@@ -40,7 +40,7 @@ func (d *Dir) Decide(request rerun.Request, responses rerun.StoredResponses, rep
 		return rerun.Verdict{}, err
 	}
 	if rejection := rerun.CheckPublishedInput(d.plan, published); rejection != "" && !request.FromStart && !d.hasFinishedWell() {
-		return rerun.Verdict{Action: rerun.Reject, Refusal: rejection}, nil
+		return rerun.Verdict{Action: rerun.Reject, Refusal: rejection + request.AdviceOnFlags()}, nil
 	}
 	var needsNoInput []string // taps
 	if request.Update || d.ResetPending() {
@@ -103,7 +103,7 @@ func (d *Dir) Decide(request rerun.Request, responses rerun.StoredResponses, rep
 			return rerun.Verdict{}, err
 		} else if len(foreign) > 0 {
 			return rerun.Verdict{Action: rerun.Reject, Refusal: "it would start over and replace " + connector.FormatNames(foreign) +
-				", which the pipeline has not written: move that away, or replace it with --from-start"}, nil
+				", which the pipeline has not written: move that away, or replace it with --from-start" + request.AdviceOnFlags()}, nil
 		}
 		for _, name := range d.plan.Roles() {
 			err = cmp.Or(err, d.plan.File().CheckVariables(name))

@@ -40,7 +40,7 @@ func (s *Session) decide() (verdict rerun.Verdict, err error) {
 	if err == nil {
 		s.failedInputs, err = s.inputsToRetry(verdict)
 	}
-	if retriesOnly := verdict.IsIdle() && len(s.failedInputs) > 0; err == nil && verdict.Summary != "" && !retriesOnly {
+	if retriesOnly := verdict.IsIdle && len(s.failedInputs) > 0; err == nil && verdict.Summary != "" && !retriesOnly {
 		s.notifyRelative("update: " + verdict.Summary)
 	}
 	for _, warning := range verdict.Warnings {

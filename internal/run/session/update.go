@@ -55,7 +55,8 @@ func CheckUpdate(p *plan.Plan, request rerun.Request) error {
 	case filterErr != nil:
 		return exitcode.Errorf(exitcode.Usage, "--redo-where: %w", errors.Unwrap(filterErr))
 	case request.RedoWhere != "" && !slices.ContainsFunc(p.Roles(), remembers):
-		return exitcode.Errorf(exitcode.Usage, "--redo-where needs a role with remember: to repeat all calls, use --from-start")
+		return exitcode.Errorf(exitcode.Usage, "--redo-where needs a role with remember: to repeat all calls, use --from-start%s",
+			request.AdviceOnFlags())
 	}
 	return nil
 }
