@@ -111,6 +111,8 @@ type Session struct {
 	replayedByFile map[string]letterOfFile
 	// failedInputs has the result of inputsToRetry.
 	failedInputs []string
+	// skipsFailedInputs is set if those inputs cannot be redone, so that their outputs stay outdated.
+	skipsFailedInputs bool
 
 	prevDeadLetters int  // how many dead letters the data directory had before the run; only set with --fail-on-dead
 	jobMadeDead     bool // the status at the end of the job of `weir up --submit` showed a dead letter

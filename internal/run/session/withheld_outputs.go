@@ -71,11 +71,13 @@ func containsSorted(sorted []string, text string) bool {
 // endWithheldOutputs follows a run whose nodes have stopped. It returns an error if some output keeps its earlier rows.
 func (s *Session) endWithheldOutputs() error {
 	kept, err := s.settleEmptyResults()
-	if err != nil || len(kept) == 0 {
+	if err != nil || len(kept) == 0 && !s.skipsFailedInputs {
 		return err
 	}
-	s.Verb.Warn(s.relativePaths("the earlier rows stay in " + connector.FormatNames(kept) + ", because the input has now yielded " +
-		"only dead letters: fix the cause and use --update, or delete the output to accept an empty one"))
+	if len(kept) > 0 {
+		s.Verb.Warn(s.relativePaths("the earlier rows stay in " + connector.FormatNames(kept) + ", because the input has now yielded " +
+			"only dead letters: fix the cause and use --update, or delete the output to accept an empty one"))
+	}
 	return exitcode.Errorf(exitcode.Data, "not every output was replaced: weir dead list --data-dir %s shows why", s.DataDir)
 }
 
@@ -110,6 +112,7 @@ func (s *Session) retryFailedInputs() error {
 		if role := rerun.RoleHarmedByRepeats(s.Plan, tap); role != "" {
 			s.Verb.Warn(s.relativePaths(fmt.Sprintf("%s, and is not repeated, because role %s would get lines twice: "+
 				"use --redo-file to replace the earlier rows", subject, role)))
+			s.skipsFailedInputs = true
 			return nil
 		}
 	}
