@@ -193,6 +193,7 @@ github.com/quic-go/quic-go         <- stream/mux, node/bench, bench/links
 github.com/klauspost/compress      <- internal/backupfile, stream/internal/linkio, internal/worker/endpoint, internal/connector/*, bench/links
 github.com/parquet-go/parquet-go   <- internal/connector/parquet
 github.com/andybalholm/brotli      <- internal/connector/parquet
+github.com/golang/snappy           <- internal/connector/parquet
 github.com/pierrec/lz4             <- internal/connector/parquet
 github.com/goccy/go-yaml           <- internal/configkey
 go.yaml.in/yaml                    <- internal/configkey

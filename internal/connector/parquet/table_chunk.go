@@ -13,6 +13,7 @@ import (
 	"math/bits"
 	"slices"
 
+	"github.com/golang/snappy"
 	"github.com/parquet-go/parquet-go/encoding/thrift"
 	"github.com/parquet-go/parquet-go/format"
 )
@@ -285,8 +286,12 @@ func (b *chunkBuilder) extendBounds(values []byte) {
 // appendPage compresses a page, and appends it with its completed header.
 func (b *chunkBuilder) appendPage(dst []byte, h format.PageHeader, page []byte) []byte {
 	compressed := page
-	if b.metadata.Codec == format.Zstd {
+	switch b.metadata.Codec {
+	case format.Zstd:
 		b.scratch.compressed = zstdEncoder().EncodeAll(page, slices.Grow(b.scratch.compressed[:0], 1<<10))
+		compressed = b.scratch.compressed
+	case format.Snappy: // Unlike that of klauspost/compress, this encoder writes the same bytes on every processor.
+		b.scratch.compressed = snappy.Encode(b.scratch.compressed[:cap(b.scratch.compressed)], page)
 		compressed = b.scratch.compressed
 	}
 	h.UncompressedPageSize, h.CompressedPageSize, h.CRC = int32(len(page)), int32(len(compressed)), int32(crc32.ChecksumIEEE(compressed))

@@ -219,6 +219,9 @@ func (s *splitter) newBuilder(leaf tableLeaf, maxBytes int64, isTiny bool) *chun
 	if isTiny {
 		b.metadata.Codec = format.Uncompressed
 		b.shareSource()
+	} else if s.part.chunks[leaf.chunkIndex].MetaData.Codec == format.Snappy {
+		// pandas writes Snappy and large groups by default. zstd would take longer than all other work on such a group.
+		b.metadata.Codec = format.Snappy
 	}
 	s.lastBuilder = b
 	return b

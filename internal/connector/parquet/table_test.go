@@ -173,6 +173,34 @@ func TestSlicesNeverChange(t *testing.T) {
 	}
 }
 
+func TestSplitKeepsSnappy(t *testing.T) {
+	file := sampleFile(t, 6000)
+	schema, parts, _ := openTable(sectionOf(file), "")
+	part := parts[0]
+	for _, leaf := range schema.leaves() {
+		b := newChunkBuilder(leaf, tableslice.MaxBytes)
+		b.metadata.Codec = format.Snappy
+		if err := taptest.Must(part.newCursor(leaf)).copyRows(b, part.rows); err != nil {
+			t.Fatal(err)
+		}
+		part.chunks[leaf.chunkIndex] = b.finish()
+	}
+	all := taptest.Must(split(taptest.Must(encodeTable(schema, part)), Input{SliceRows: maxTinyRows}))
+	var lines strings.Builder
+	for _, slice := range all {
+		if codec := footerOf(slice).RowGroups[0].Columns[0].MetaData.Codec; codec != format.Snappy {
+			t.Errorf("a slice has the codec %v, want Snappy", codec)
+		}
+		lines.WriteString(taptest.Must(readLines(slice)))
+	}
+	if lines.String() != taptest.Must(readLines(file)) {
+		t.Error("the slices have other rows than the file")
+	}
+	if got, want := xxh3.Hash(slices.Concat(all...)), uint64(0xd24dcf290a20a914); got != want { // TestSlicesNeverChange says why.
+		t.Errorf("the slices have the hash %#x, want %#x", got, want)
+	}
+}
+
 func TestLargeGroupsAreCopiedUndecoded(t *testing.T) {
 	file := sampleFile(t, 20_000)
 	chunk := footerOf(file).RowGroups[0].Columns[2].MetaData
