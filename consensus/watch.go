@@ -35,9 +35,12 @@ const (
 	// watchWriteTimeout is how long an observer may take to read a frame.
 	watchWriteTimeout = 5 * time.Second
 	// watchRetryDelay is the pause before the next node is tried. staleRetryDelay applies instead after a node that had
-	// nothing new, because the others probably have nothing newer either.
+	// no leader, because the others probably have none either.
 	watchRetryDelay = 100 * time.Millisecond
 	staleRetryDelay = time.Second
+	// maxPeerLag is how long an observer waits for a watched node that has applied less than itself. A follower is often
+	// briefly behind, and the next node might be a dead leader, or an observer that is watching this one.
+	maxPeerLag = time.Second
 	// replicationTimeout is how long a voter may go without contact from a leader before it assumes that raft has stopped
 	// replicating to it. It then starts to watch another node, like an observer.
 	replicationTimeout = time.Second
@@ -320,7 +323,7 @@ func (c *Consensus) watchPeer(ctx context.Context, p watchTarget) time.Duration 
 	if err != nil && ctx.Err() == nil {
 		c.log.Debug("watch ended, trying the next node", "peer", p.id, "addr", p.addr, "err", err)
 	}
-	if errors.Is(err, errPeerLagging) || errors.Is(err, errPeerLeaderless) || errors.Is(err, errRaftTookOver) {
+	if errors.Is(err, errPeerLeaderless) || errors.Is(err, errRaftTookOver) {
 		return staleRetryDelay
 	}
 	return watchRetryDelay
@@ -411,6 +414,7 @@ func (c *Consensus) runWatch(ctx context.Context, p watchTarget) error {
 		return fmt.Errorf("ask: %w", err)
 	}
 	needed := func() bool { return !c.isReplicating() || p.id != "" && p.id == c.leaderToWatch() }
+	inSyncAt := time.Now()
 	for timeout := watchReadTimeout; needed(); {
 		if err := conn.SetReadDeadline(time.Now().Add(c.queryTimeout(p, timeout, c.joinTimeouts))); err != nil {
 			return err
@@ -425,7 +429,9 @@ func (c *Consensus) runWatch(ctx context.Context, p watchTarget) error {
 		if err := c.readTrailingState(conn, &f); err != nil {
 			return fmt.Errorf("read: %w", err)
 		}
-		if err := c.applyFrame(&f, arrivedAt); err != nil {
+		if err := c.applyFrame(&f, arrivedAt); err == nil {
+			inSyncAt = arrivedAt
+		} else if !errors.Is(err, errPeerLagging) || arrivedAt.Sub(inSyncAt) >= maxPeerLag {
 			return err
 		}
 		if timeout = watchReadTimeout; f.Rests {
@@ -452,8 +458,8 @@ func (c *Consensus) readTrailingState(conn net.Conn, f *watchFrame) (err error) 
 	return err
 }
 
-// applyFrame applies the State or the entries in a frame, and updates the time of the last leader contact. After an
-// error, the caller must watch another node.
+// applyFrame applies the State or the entries in a frame, and updates the time of the last leader contact. After any
+// error but errPeerLagging, the caller must watch another node.
 func (c *Consensus) applyFrame(f *watchFrame, now time.Time) error {
 	defer c.applyLock.Acquire()()
 	s := c.State()
