@@ -2,9 +2,13 @@ package consensus
 
 import (
 	"bytes"
+	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"io"
+	"log/slog"
+	"net"
 	"slices"
 	"strings"
 	"testing"
@@ -107,6 +111,50 @@ func TestNewObserverReceivesCurrentState(t *testing.T) {
 			t.Errorf("it gets %d entries, and the State %v", len(f.Entries), f.State)
 		}
 	})
+}
+
+// scriptedPeer sends a heartbeat for each of its indexes, and then closes the stream.
+type scriptedPeer struct {
+	logID   uint64
+	indexes []uint64
+}
+
+func (p scriptedPeer) Open(context.Context, topology.NodeID, string, Stream) (net.Conn, error) {
+	ours, theirs := net.Pipe()
+	go func() {
+		defer theirs.Close()
+		err := wire.ReadFrame(theirs, maxWatchRequestBytes, new(watchRequest))
+		for i := 0; err == nil && i < len(p.indexes); i++ {
+			err = wire.WriteFrame(theirs, watchFrame{LogID: p.logID, Index: p.indexes[i]})
+			time.Sleep(watchHeartbeatInterval) // virtual time
+		}
+	}()
+	return ours, nil
+}
+
+func TestObserverWaitsBrieflyForLaggingPeer(t *testing.T) {
+	for _, tc := range []struct {
+		indexes []uint64 // The observer has applied 9.
+		want    error
+	}{
+		{[]uint64{8, 8, 8, 9, 8, 8, 8, 9}, io.EOF},
+		{[]uint64{8, 8, 8, 8, 8, 8, 8, 9}, errPeerLagging},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			peer := scriptedPeer{logID: 1, indexes: tc.indexes}
+			c, err := New(Config{ID: "observer", Net: peer, Seeds: []string{"voter:7411"}, Log: slog.New(slog.DiscardHandler)})
+			if err != nil {
+				t.Fatal(err)
+			}
+			if err := c.applyFrame(&watchFrame{LogID: 1, Index: 9, State: &State{LogID: 1, Index: 9}}, time.Now()); err != nil {
+				t.Fatal(err)
+			}
+			if err := c.runWatch(t.Context(), watchTarget{id: "voter"}); !errors.Is(err, tc.want) {
+				t.Errorf("the watch of a peer at %v ended with %v, want %v", tc.indexes, err, tc.want)
+			}
+			time.Sleep(time.Second) // lets the peer notice the end
+		})
+	}
 }
 
 func TestEntryHistory(t *testing.T) {
