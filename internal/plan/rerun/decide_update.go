@@ -113,6 +113,9 @@ func (f Facts) resumeForUpdate(v Verdict) Verdict {
 		if len(changes.Revised) > 0 { // A plain run is rejected if that repeats side effects.
 			reasons = append(reasons, formatSorted(changes.Revised)+" changed")
 		}
+		if cause := f.causeOfFullReread(name); cause != "" { // checkPerInputRereads covers the side effects.
+			reasons = append(reasons, cause)
+		}
 		taps, before := []string{name}, len(reasons)
 		if len(f.RedoFiles) > 0 && RedoesFiles(p, name) && !r.IsFirstRun {
 			reasons = append(reasons, "--redo-file names them")

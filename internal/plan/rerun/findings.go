@@ -32,7 +32,7 @@ func (f Facts) findings() (all []Finding) {
 	for _, name := range r.Plan.Roles() {
 		if _, isRecorded := r.Recorded.Roles[name]; !isRecorded {
 			finding := newFinding("role %s is new", r.Plan.File().DeclaredName(name))
-			finding.EditedRole = name
+			finding.EditedRole, finding.IsRedone = name, f.isRedoneForNewOutputs(name)
 			all = append(all, finding)
 		}
 	}
@@ -47,8 +47,9 @@ func (f Facts) findings() (all []Finding) {
 		}
 	}
 	// After a run that has failed before its first result, only lines that were filtered out may be affected.
+	hasNoResults := f.Directory.Unfinished && !f.hasUsed(func(r StoredRole) bool { return r.Kind == plan.KindSink || r.Keeps != "" })
 	for i := range all {
-		all[i].IsDoubt = all[i].IsDoubt || f.Directory.Unfinished && !f.hasUsed(func(r StoredRole) bool { return r.Kind == plan.KindSink || r.Keeps != "" })
+		all[i].IsDoubt = all[i].IsDoubt || all[i].IsRedone || hasNoResults
 	}
 	return all
 }
@@ -67,7 +68,7 @@ func (f Facts) findEdit(role string) []Finding {
 	}
 	isStateless := slices.Contains([]plan.Kind{plan.KindProgram, plan.KindEndpoint, plan.KindStep}, p.Kind(role))
 	return []Finding{{Reason: reason, ID: shortDigest(reason, fmt.Sprint(now.Settings, now.Program, now.Modules)), EditedRole: role,
-		IsUndoable: isStateless && old.Settings[edgesSetting] == now.Settings[edgesSetting]}}
+		IsUndoable: isStateless && old.Settings[edgesSetting] == now.Settings[edgesSetting], IsRedone: f.isRedoneForNewOutputs(role)}}
 }
 
 // SelectionChanged reports whether the pattern of some tap was edited. The verdict then depends on Facts.Inspections.

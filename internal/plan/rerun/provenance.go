@@ -183,6 +183,9 @@ type Finding struct {
 	IsDoubt bool
 	// IsUndoable is set for an edit that leaves no trace if no input is read before it is undone.
 	IsUndoable bool
+	// IsRedone is set for an edit after which a plain run redoes all input of the role, and so records its new settings. It stays
+	// a doubt, since that run may stop early.
+	IsRedone bool
 	// IfRead, unless nil, lists taps. The finding then applies only if one of them turns out to have input.
 	IfRead []string
 	// IsUnexpected is set with IfRead if those taps have nothing to read at present.
@@ -225,6 +228,9 @@ func (r *ResultFacts) provenanceAfter(findings []Finding) Provenance {
 	for _, finding := range findings {
 		switch {
 		case finding.IfRead != nil:
+		case finding.IsRedone:
+			next.recordSettings(finding.EditedRole, r.Versions[finding.EditedRole])
+			next.add(finding)
 		case finding.IsUndoable && !finding.IsDoubt:
 			next.addCause(finding)
 			next.DefectIfRead = cmp.Or(next.DefectIfRead, finding.Reason)
@@ -233,6 +239,16 @@ func (r *ResultFacts) provenanceAfter(findings []Finding) Provenance {
 		}
 	}
 	return next
+}
+
+// recordSettings gives a recorded role the settings of now, and a new role all of now.
+func (p *Provenance) recordSettings(role string, now RoleVersion) {
+	v, isRecorded := p.Roles[role]
+	if !isRecorded {
+		v = now
+	}
+	v.Settings = now.Settings
+	p.Roles[role] = v
 }
 
 // AddDoubt records a reason why the output may differ from that of a fresh run.
