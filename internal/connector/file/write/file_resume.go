@@ -71,47 +71,73 @@ func startRejectedError(path string) error {
 //
 // A journal entry is written together with the text that it describes, so a crash can leave the last entry without its
 // text. If those bytes are missing or changed, the entry is discarded. Its records then do not enter the dedup set, and
-// are written again when they are redelivered.
+// are written again when they are redelivered. If a sync marker shows that the text was durable, another process has
+// changed it, and nothing is truncated.
 func (s *fileSink) recoverOffset(ctx context.Context) (int64, error) {
-	length, err := s.f.Size()
-	if err != nil {
-		return 0, err
-	}
-	// validSize is the file size that the entries before lastEntry confirm.
-	journalBootID, lastEntry, validSize, err := s.journal.replay()
+	found, err := s.compareWithJournal()
 	if err = cmp.Or(err, s.checkJournalDamage()); err != nil {
 		return 0, err
 	}
-	if lastEntry == nil { // There is no journal.
-		if length > 0 {
+	if found.lastEntry == nil { // There is no journal.
+		if found.length > 0 {
 			s.cfg.Log.Warn("cannot tell which records the output contains: redelivered records will be duplicated", "file", s.cfg.Path, "gone", s.journal.path)
 		}
 		return s.findAppendOffset(ctx, false) // false: drop a partial last line
 	}
-	lastIsValid, err := s.matchesEntry(lastEntry, length)
-	if err != nil {
-		return 0, err
+	if found.lastIsValid {
+		s.journal.acceptEntry(found.lastEntry)
 	}
-	if lastIsValid {
-		validSize = lastEntry.endOffset
-		s.journal.acceptEntry(lastEntry)
+	if s.hasExternalChange(found) {
+		s.handleExternalChange(found.length, found.durableSize) // logs a warning, and updates ownedFrom
+		return s.findAppendOffset(ctx, true)
 	}
-	// Decide what to do with bytes beyond validSize. A power failure may have left unconfirmed bytes of the sink's own, which
-	// are cut off. But it also implies a reboot, which changes the machine's boot ID. If that ID is unchanged, all of the
-	// sink's writes are present and in order. Bytes that no entry accounts for then come from another process, and are kept.
-	mayHaveLostPower := s.cfg.bootID == "" || s.cfg.bootID != journalBootID
+	if found.length > found.durableSize {
+		s.cfg.Log.Warn("truncated unacked output, which will be redelivered", "file", s.cfg.Path, "bytes", found.length-found.durableSize)
+	}
+	return found.durableSize, nil
+}
+
+// journalComparison describes a file in relation to its journal.
+type journalComparison struct {
+	length      int64         // the size of the file
+	lastEntry   *journalEntry // nil if the journal has no entries; the fields below are then unset
+	lastIsValid bool          // the file has the bytes that lastEntry describes
+	durableSize int64         // the size that the file is known to have had
+	isSameBoot  bool          // the machine has not rebooted since the journal was written
+}
+
+// compareWithJournal replays the journal, and checks its last entry against the file.
+func (s *fileSink) compareWithJournal() (found journalComparison, err error) {
+	if found.length, err = s.f.Size(); err != nil {
+		return found, err
+	}
+	journalBootID, lastEntry, validSize, err := s.journal.replay()
+	if err != nil || lastEntry == nil {
+		return found, err
+	}
+	found.lastEntry, found.durableSize = lastEntry, validSize
+	found.isSameBoot = s.cfg.bootID != "" && s.cfg.bootID == journalBootID
+	if found.lastIsValid, err = s.matchesEntry(lastEntry, found.length); found.lastIsValid || s.journal.endsWithSyncMarker {
+		found.durableSize = lastEntry.endOffset
+	}
+	return found, err
+}
+
+// hasExternalChange reports whether the file differs from its journal in a way that no crash of the sink can explain.
+func (s *fileSink) hasExternalChange(found journalComparison) bool {
 	switch {
-	case length < validSize:
-		s.handleExternalChange(length, validSize) // logs a warning, and updates ownedFrom
-		return s.findAppendOffset(ctx, true)
-	case length == validSize:
-	case !mayHaveLostPower && (lastIsValid || length >= lastEntry.endOffset):
-		s.handleExternalChange(length, validSize)
-		return s.findAppendOffset(ctx, true)
-	default:
-		s.cfg.Log.Warn("truncated unacked output, which will be redelivered", "file", s.cfg.Path, "bytes", length-validSize)
+	case found.length < found.durableSize:
+		return true
+	case s.journal.endsWithSyncMarker && !found.lastIsValid: // Those bytes were durable.
+		return true
+	case found.length == found.durableSize:
+		return false
+	case s.journal.endsWithCloseMarker: // The sink has begun no further write.
+		return true
 	}
-	return validSize, nil
+	// A power failure may have left bytes of the sink's own without their entry. But it also implies a reboot. Without one,
+	// all of the sink's writes are present and in order, and only the last can be incomplete.
+	return found.isSameBoot && found.length >= found.lastEntry.endOffset
 }
 
 // matchesEntry reports whether the file, whose size is length, contains the bytes that a journal entry describes.
@@ -133,27 +159,13 @@ func (s *fileSink) matchesEntry(e *journalEntry, length int64) (bool, error) {
 // Begin, the method that prepares the sink for a run, tolerates changes that other processes have made to the file. That
 // suits a final output. A caller that reads the file back as an input must call Intact before Begin.
 func (s *fileSink) Intact() error {
-	length, err := s.f.Size()
-	if err != nil {
+	switch found, err := s.compareWithJournal(); {
+	case err != nil:
 		return err
-	}
-	journalBootID, lastEntry, validSize, err := s.journal.replay()
-	if err != nil {
-		return err
-	}
-	if lastEntry == nil || s.journal.damaged {
+	case found.lastEntry == nil || s.journal.damaged:
 		return errors.New("the list of its records is damaged")
-	}
-	lastIsValid, err := s.matchesEntry(lastEntry, length)
-	if err != nil {
-		return err
-	}
-	if lastIsValid {
-		validSize = lastEntry.endOffset
-	}
-	sameBoot := s.cfg.bootID != "" && s.cfg.bootID == journalBootID // After a reboot, a power failure may have left text without its entry.
-	if length < validSize || length > validSize && sameBoot && (lastIsValid || length >= lastEntry.endOffset) {
-		return fmt.Errorf("it does not match the %d bytes that were written", lastEntry.endOffset)
+	case s.hasExternalChange(found):
+		return fmt.Errorf("it does not match the %d bytes that were written", found.lastEntry.endOffset)
 	}
 	return nil
 }

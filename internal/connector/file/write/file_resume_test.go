@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"math/rand/v2"
 	"os"
 	"path/filepath"
 	"slices"
@@ -14,34 +15,78 @@ import (
 	"weir/stream"
 )
 
-// Changes that another process makes between two runs of the sink are kept and logged, while the sink's own torn writes
-// are truncated. A last write whose bytes are missing or changed does not enter the dedup set.
+// sinkEnd says how far a sink got before it stopped.
+type sinkEnd int
+
+const (
+	stoppedInWrite    sinkEnd = iota // before its last write was synced
+	stoppedAfterWrite                // after that, so a further write may have begun
+	closed
+)
+
+// rewindJournal makes the journal of a closed sink look as it did at that point.
+func rewindJournal(t *testing.T, path string, end sinkEnd) {
+	t.Helper()
+	j := newJournal(osDisk{}, path)
+	defer j.close()
+	_, lastEntry, _, err := j.replay()
+	if err != nil {
+		t.Fatal(err)
+	}
+	switch j.acceptEntry(lastEntry); end {
+	case stoppedInWrite:
+		err = j.discardEntry()
+	case stoppedAfterWrite:
+		err = j.writeSyncMarker()
+	}
+	if err != nil {
+		t.Fatal(err)
+	}
+}
+
+// Changes that another process makes between two runs of the sink are kept and logged, also across a reboot, while the
+// sink's own torn writes are truncated. A last write whose bytes are missing or changed does not enter the dedup set.
 func TestResumeAfterFileChanged(t *testing.T) {
+	const (
+		truncated = "truncated unacked output, which will be redelivered"
+		kept      = "another process has written to the output: its data is kept"
+		shorter   = "the output is shorter than what was written: the missing records will not be redelivered"
+	)
 	for _, tc := range []struct {
-		name      string
-		content   string // the file's content before the restart
-		powerLost bool
-		want      string
-		wantSeen  string // which of the records a and b are in the dedup set afterwards
-		wantLog   string
+		name     string
+		end      sinkEnd
+		content  string // the file's content before the restart
+		rebooted bool
+		want     string
+		wantSeen string // which of the records a and b are in the dedup set afterwards
+		wantLog  string
 	}{
-		{"nothing", "a\nb\n", false, "a\nb\nnew\n", "ab", ""},
-		{"nothing, power cut", "a\nb\n", true, "a\nb\nnew\n", "ab", ""},
-		{"a torn write, power cut", "a\nb\nc", true, "a\nb\nnew\n", "ab", "truncated unacked output, which will be redelivered"},
-		{"a write that was not acked, power cut", "a\nb\nc\n", true, "a\nb\nnew\n", "ab", "truncated unacked output, which will be redelivered"},
-		{"bytes that never came, power cut", "a\n\x00\x00", true, "a\nnew\n", "a", "truncated unacked output, which will be redelivered"},
-		{"the last write is gone in part", "a\nb", false, "a\nnew\n", "a", "truncated unacked output, which will be redelivered"},
-		{"the last write is gone", "a\n", false, "a\nnew\n", "a", ""},
-		{"others wrote", "a\nb\ntheirs\n", false, "a\nb\ntheirs\nnew\n", "ab", "another process has written to the output: its data is kept"},
-		{"others wrote no end", "a\nb\ntheirs", false, "a\nb\ntheirs\nnew\n", "ab", "another process has written to the output: its data is kept"},
-		{"others wrote over the last", "a\nB\n", false, "a\nB\nnew\n", "a", "another process has written to the output: its data is kept"},
-		{"no journal", "a\nb\n", false, "a\nb\nnew\n", "", "cannot tell which records the output contains"},
-		{"emptied", "", false, "new\n", "a", "the output is shorter than what was written: the missing records will not be redelivered"},
-		{"emptied, power cut", "", true, "new\n", "a", "the output is shorter than what was written: the missing records will not be redelivered"},
+		{"nothing", closed, "a\nb\n", false, "a\nb\nnew\n", "ab", ""},
+		{"nothing, power cut", stoppedAfterWrite, "a\nb\n", true, "a\nb\nnew\n", "ab", ""},
+		{"a torn write, power cut", stoppedAfterWrite, "a\nb\nc", true, "a\nb\nnew\n", "ab", truncated},
+		{"a write that was not acked, power cut", stoppedAfterWrite, "a\nb\nc\n", true, "a\nb\nnew\n", "ab", truncated},
+		{"bytes that never came, power cut", stoppedInWrite, "a\n\x00\x00", true, "a\nnew\n", "a", truncated},
+		{"the last write is gone in part", stoppedInWrite, "a\nb", false, "a\nnew\n", "a", truncated},
+		{"the last write is gone", stoppedInWrite, "a\n", false, "a\nnew\n", "a", ""},
+		{"others wrote", closed, "a\nb\ntheirs\n", false, "a\nb\ntheirs\nnew\n", "ab", kept},
+		{"others wrote after a kill", stoppedAfterWrite, "a\nb\ntheirs\n", false, "a\nb\ntheirs\nnew\n", "ab", kept},
+		{"others wrote, reboot", closed, "a\nb\ntheirs\n", true, "a\nb\ntheirs\nnew\n", "ab", kept},
+		{"others wrote no end", closed, "a\nb\ntheirs", false, "a\nb\ntheirs\nnew\n", "ab", kept},
+		{"others wrote over the last", closed, "a\nB\n", false, "a\nB\nnew\n", "a", kept},
+		{"others wrote over the last, reboot", closed, "a\nB\n", true, "a\nB\nnew\n", "a", kept},
+		{"others wrote over the last, power cut", stoppedAfterWrite, "a\nB\n", true, "a\nB\nnew\n", "a", kept},
+		{"others inserted a line, power cut", stoppedAfterWrite, "x\na\nb\n", true, "x\na\nb\nnew\n", "a", kept},
+		{"others shortened the last", closed, "a\nb", false, "a\nb\nnew\n", "a", shorter},
+		{"others shortened the last, power cut", stoppedAfterWrite, "a\nb", true, "a\nb\nnew\n", "a", shorter},
+		{"others removed the last", closed, "a\n", false, "a\nnew\n", "a", shorter},
+		{"no journal", closed, "a\nb\n", false, "a\nb\nnew\n", "", "cannot tell which records the output contains"},
+		{"emptied", closed, "", false, "new\n", "a", shorter},
+		{"emptied, power cut", stoppedInWrite, "", true, "new\n", "a", shorter},
 	} {
 		t.Run(tc.name, func(t *testing.T) {
 			path := filepath.Join(t.TempDir(), "out")
 			runSinkOnce(t, path, "one", true, "a", "b")
+			rewindJournal(t, path, tc.end)
 			if err := os.WriteFile(path, []byte(tc.content), 0o644); err != nil {
 				t.Fatal(err)
 			}
@@ -51,7 +96,7 @@ func TestResumeAfterFileChanged(t *testing.T) {
 				}
 			}
 			boot := "one"
-			if tc.powerLost {
+			if tc.rebooted {
 				boot = "two"
 			}
 			for restart := range 2 {
@@ -67,6 +112,34 @@ func TestResumeAfterFileChanged(t *testing.T) {
 				}
 			}
 		})
+	}
+}
+
+// The rollback of a failed Write is not synced, so a power failure can bring its text back although the sink was closed.
+func TestCloseAfterFailedWrite(t *testing.T) {
+	disk := &crashDisk{rnd: rand.New(rand.NewPCG(1, 1)), files: make(map[string]*crashInode)}
+	open := func(bootID string, fresh bool) stream.Sink {
+		s, err := OpenFile(FileConfig{Path: "out", Disk: disk, bootID: bootID})
+		if err == nil {
+			err = beginSink(t, s, fresh)
+		}
+		if err != nil {
+			t.Fatal(err)
+		}
+		return s
+	}
+	s := open("one", true)
+	disk.fullAt, disk.freeAt = disk.ops+2, disk.ops+3 // The entry is written, and the text fails.
+	if err := s.Write(t.Context(), makeRecords("a"), stream.Seen{Source: 1}); err == nil {
+		t.Fatal("the write has succeeded, want a full disk")
+	}
+	if err := s.Close(); err != nil {
+		t.Fatal(err)
+	}
+	disk.files["out"].data = []byte("a\n")
+	defer open("two", false).Close()
+	if got := disk.files["out"].data; len(got) > 0 {
+		t.Errorf("it holds %q, want nothing", got)
 	}
 }
 

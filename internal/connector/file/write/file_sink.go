@@ -490,6 +490,7 @@ func (s *fileSink) Close() error {
 	if f == nil {
 		return nil
 	}
+	_ = s.journal.writeCloseMarker() // Without it, the next run recovers as after a kill.
 	if err := errors.Join(s.journal.close(), f.Close()); err != nil {
 		return fmt.Errorf("close the output: %w", err)
 	}

@@ -43,6 +43,9 @@ import (
 // An entry is written only after the previous one is durable. An invalid entry is therefore a torn write if it is the
 // last one, and corruption if a valid entry follows it. To detect corruption of the last entry too, a sync marker is
 // appended as soon as that entry is durable. The marker is an entry without a body, and the next entry overwrites it.
+//
+// The marker also shows that the entry's output bytes were durable. A sink that is closed replaces it with a close marker,
+// which adds that no further write has begun. That is a sync marker with closeMarkerSource, so earlier releases can read it.
 type journal struct {
 	disk Disk
 	path string
@@ -56,6 +59,8 @@ type journal struct {
 	salt                    uint32                // the salt of this file's entries
 	damaged                 bool                  // a corrupt entry was found and skipped
 	endsWithSyncMarker      bool                  // the last valid entry that forEachEntry read was a sync marker
+	endsWithCloseMarker     bool                  // that sync marker was a close marker
+	hasWrittenMarker        bool                  // the last write to f was a sync marker, so no Write has failed since
 	size                    int64                 // total bytes of the accepted entries, and so the offset of the next one
 	liveBySource            map[uint64]*liveRange // where the entries that make up each source's dedup set are
 	nextCompactionCheckSize int64                 // the size at which needsCompaction next counts the live bytes
@@ -100,6 +105,8 @@ const (
 	// source.
 	entryHeaderBytes = 4 + 4 + 4
 	entryFixedBytes  = 1 + 8 + 8 + 4 + 8
+	// closeMarkerSource is the source field of a close marker. Other sync markers have 0.
+	closeMarkerSource = 1
 	// minJournalCompactBytes is the smallest journal that is compacted. It is small compared with the output, yet large
 	// enough that compactions are rare.
 	minJournalCompactBytes = 1 << 20
@@ -191,6 +198,7 @@ func (j *journal) forEachEntry(length int64, visit func(offset int64, e *journal
 		}
 		e := decodeEntry(buf[entryHeaderBytes:])
 		j.endsWithSyncMarker = e.kind == entrySyncMarker
+		j.endsWithCloseMarker = j.endsWithSyncMarker && e.source == closeMarkerSource
 		if !j.endsWithSyncMarker {
 			if err := visit(offset, &e); err != nil {
 				return err
@@ -283,6 +291,7 @@ func (j *journal) acceptEntry(e *journalEntry) {
 func (j *journal) writeEntry(e *journalEntry) (err error) {
 	j.buf = j.encodeEntry(e)
 	_, err = j.f.WriteAt(j.buf, j.size)
+	j.hasWrittenMarker = err == nil && e.kind == entrySyncMarker
 	if cap(j.buf) > MaxRetainedBufferBytes {
 		j.buf = nil
 	}
@@ -291,6 +300,15 @@ func (j *journal) writeEntry(e *journalEntry) (err error) {
 
 // writeSyncMarker writes the marker that declares all entries so far durable.
 func (j *journal) writeSyncMarker() error { return j.writeEntry(&journalEntry{kind: entrySyncMarker}) }
+
+// writeCloseMarker declares that the output gets no more bytes until the journal is rewritten. It does nothing after a failed
+// Write, whose bytes a power failure could bring back.
+func (j *journal) writeCloseMarker() error {
+	if !j.hasWrittenMarker {
+		return nil
+	}
+	return j.writeEntry(&journalEntry{kind: entrySyncMarker, source: closeMarkerSource})
+}
 
 // discardEntry removes an entry that was written but not accepted.
 func (j *journal) discardEntry() error { return j.f.Truncate(j.size) }
@@ -409,7 +427,7 @@ func (j *journal) loadDedupSet(source uint64) (seen []byte, err error) {
 
 func (j *journal) close() error {
 	f := j.f
-	j.f = nil
+	j.f, j.hasWrittenMarker = nil, false
 	if f == nil {
 		return nil
 	}

@@ -35,6 +35,7 @@ func TestChooseStartPolicy(t *testing.T) {
 func TestContinuePolicyTruncatesTornWrite(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "out")
 	runSinkOnce(t, path, "one", true, "a", "bbb")
+	rewindJournal(t, path, stoppedInWrite)
 	if err := os.Truncate(path, 3); err != nil {
 		t.Fatal(err)
 	}
