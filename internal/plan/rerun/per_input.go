@@ -38,8 +38,8 @@ func (f Facts) causeOfRereads(tap string) string {
 	return ""
 }
 
-// causeOfFullReread says which sink makes a tap read all its files again, because the last run did not have its name with
-// {input}. It returns "" if there is none.
+// causeOfFullReread says why a tap must read all its files again, or returns "". The cause is a sink with {input} that was added
+// since the last run, or writes to other files now.
 func (f Facts) causeOfFullReread(tap string) string {
 	if f.Old.Roles == nil {
 		return ""
@@ -54,7 +54,8 @@ func (f Facts) causeOfFullReread(tap string) string {
 }
 
 // isRedoneForNewOutputs reports whether a plain run redoes all input of a role for a sink with new outputs, and the role is new, or
-// differs only in its edges and the name of its file.
+// differs only in its edges and the name of its file. Any other edit leaves stale outputs for the files that are not redone,
+// because they have expired or the run stops early.
 func (f Facts) isRedoneForNewOutputs(role string) bool {
 	p, taps := f.Results.Plan, tapsOf(f.Results.Plan, role)
 	if p.Kind(role) == plan.KindTap {

@@ -183,8 +183,8 @@ type Finding struct {
 	IsDoubt bool
 	// IsUndoable is set for an edit that leaves no trace if no input is read before it is undone.
 	IsUndoable bool
-	// IsRedone is set for an edit after which a plain run redoes all input of the role, and so records its new settings. It stays
-	// a doubt, since that run may stop early.
+	// IsRedone is set for an edit after which a plain run redoes all input of the role, and so records its new settings. Such
+	// a finding is also a doubt, since that run may stop early.
 	IsRedone bool
 	// IfRead, unless nil, lists taps. The finding then applies only if one of them turns out to have input.
 	IfRead []string
@@ -241,7 +241,7 @@ func (r *ResultFacts) provenanceAfter(findings []Finding) Provenance {
 	return next
 }
 
-// recordSettings gives a recorded role the settings of now, and a new role all of now.
+// recordSettings replaces the recorded settings of a role with those of its present version. A new role gets that entire version.
 func (p *Provenance) recordSettings(role string, now RoleVersion) {
 	v, isRecorded := p.Roles[role]
 	if !isRecorded {

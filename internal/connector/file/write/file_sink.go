@@ -93,7 +93,8 @@ func OpenFile(cfg FileConfig) (stream.Sink, error) {
 //  3. Sync both files in parallel.
 //
 // After a crash, the last journal entry counts only if the file holds the bytes that it describes. Otherwise those
-// bytes are truncated, and their records are redelivered. The file and the dedup set therefore always agree.
+// bytes are truncated, and their records are redelivered. The file and the dedup set therefore always agree. Text that
+// the journal's markers show to be another process's change is kept instead (see hasExternalChange).
 type fileSink struct {
 	Format  // the header line and the compression
 	cfg     FileConfig

@@ -59,7 +59,7 @@ type journal struct {
 	salt                    uint32                // the salt of this file's entries
 	damaged                 bool                  // a corrupt entry was found and skipped
 	endsWithSyncMarker      bool                  // the last valid entry that forEachEntry read was a sync marker
-	endsWithCloseMarker     bool                  // that sync marker was a close marker
+	endsWithCloseMarker     bool                  // the last valid entry that forEachEntry read was a close marker
 	hasWrittenMarker        bool                  // the last write to f was a sync marker, so no Write has failed since
 	size                    int64                 // total bytes of the accepted entries, and so the offset of the next one
 	liveBySource            map[uint64]*liveRange // where the entries that make up each source's dedup set are
