@@ -1,6 +1,6 @@
 #!/bin/sh
 # make.sh RELEASE PROGRAM [RUN...] has the program of a release begin some runs, kills each half way, and packs what it left as
-# RELEASE-RUN.tar.gz beside this script. It needs Linux, GNU tar, curl, sqlite3, python3 and node.
+# RELEASE-RUN.tar.gz beside this script. It needs Linux, GNU tar, curl, sqlite3, strace, node, python3 and python-with-pyarrow.
 # Nothing that the program wrote is edited. The runs with a server also need Go, minio, kcat and Debian's pg_virtualenv.
 #
 # The log names inputs and outputs by their absolute paths. So the pipeline file is given as /proc/self/cwd/p.yaml, which is the
@@ -27,6 +27,10 @@ if [ $# = 0 ]; then
 			set -- "$@" run-files run-side-effects run-endpoint full-backup run-document glob-backup \
 				run-function run-patches watch-patches follow-patches
 			[ "$release" = 0.9.0 ] || set -- "$@" run-update run-stale run-restart
+			case $release in
+			0.9.0 | 0.10.0) ;;
+			*) set -- "$@" run-slices run-inputs run-input-publication run-publication ;;
+			esac
 			;;
 		esac
 		;;
@@ -133,6 +137,14 @@ add_files() {
 	for n in $(seq "$1" "$2"); do echo "$n" >"new/$n"; done
 	touch -d @1700000000 new/*
 	mv new/* in
+}
+
+# killed_before_rename FILE FLAG... runs the pipeline, and kills it just before it renames something to that file.
+killed_before_rename() {
+	file=$1
+	shift
+	! strace --follow-forks --output /dev/null --trace-path "/proc/self/cwd/$file" --trace /^rename \
+		--inject /^rename:error=EIO:signal=KILL "$weir" run /proc/self/cwd/p.yaml --data-dir d "$@"
 }
 
 # has_lines N FILE succeeds if the file has N lines.
@@ -627,6 +639,62 @@ for run; do
 			settle
 			;;
 		esac
+		;;
+	run-slices) # the first of four slices holds back the checkpoint, the others are written, and row 15 is a dead letter
+		python-with-pyarrow -c 'import pyarrow.parquet as pq, pyarrow as pa; pq.write_table(pa.table({"n": range(1, 41)}), "in.parquet", 20)'
+		cat >p.yaml <<-'END'
+			pipeline: p
+			graph: in -> work -> out
+			roles:
+			  in: {tap: {file: in.parquet}, records: table, rows: 10}
+			  work: {function: 'work.py:sign', interpreter: python-with-pyarrow, output: merge, procs: 2}
+			  out: {sink: {file: out.parquet}}
+		END
+		cat >work.py <<-'END'
+			import os, time
+			from weir_sdk import BadDocument
+			def sign(row):
+			    with open("worked", "a") as worked:
+			        print(row["n"], file=worked)
+			    while row["n"] == 1 and os.path.exists("held"):
+			        time.sleep(1)
+			    if row["n"] == 15 and os.path.exists("bad"):
+			        raise BadDocument("a bad row")
+			    with open("author") as author:
+			        return {"by": author.read().strip()}
+		END
+		echo release >author
+		touch held bad
+		touch -d @1700000000 in.parquet
+		"$weir" run /proc/self/cwd/p.yaml --data-dir d &
+		pid=$!
+		await grep -qx 40 worked
+		await sh -c "'$weir' dead list | grep -q p/work"
+		settle
+		;;
+	run-inputs | run-input-publication) # each of four files has its own output
+		signed 0 'in -> work -> out' 'procs: 2' "in: {tap: {glob: 'in/*'}, records: line}" "out: {sink: {file: 'out/{input}.txt'}}"
+		add_files 1 4
+		if [ "$run" = run-inputs ]; then # all outputs but the first are published
+			touch held
+			begin run
+			await ls out/2.txt out/3.txt out/4.txt
+			settle
+		else # the output of file 4 is complete, but lacks its name
+			killed_before_rename out/4.txt
+		fi
+		;;
+	run-publication) # an update has started over, and has replaced only some of the four files that an earlier author had made
+		signed 4 'in -> work -> json -> out' 'mode: line' 'in: {tap: {file: in.txt}}' \
+			"json: {parse: {regex: '(?P<n>[0-9]+) (?P<by>.*)'}}" "out: {sink: {file: 'out/{json:n}.txt'}}"
+		echo earlier >author
+		begin run
+		wait "$pid"
+		pid=
+		echo release >author
+		echo '# edited' >>work.sh
+		killed_before_rename out/3.txt --update
+		test -e d/weir-publication
 		;;
 	run-patches) # two runs have finished, and the third waits at file 1; the sink's manifest has a log, and the list of input files patches
 		signed 0 'in -> work -> json -> out' 'mode: line' "in: {tap: {glob: 'in/*'}}" "json: {parse: {regex: '(?P<n>[0-9]+) (?P<by>.*)'}}" \
