@@ -7,9 +7,6 @@ const (
 	pythonFunction = `def score(doc):
     return {"id": doc["id"], "slow": doc["ms"] > 500}
 `
-	functionWorker = pythonFunction + `from weir_frames import serve
-serve(score)
-`
 	// The pool has one process for each core, like weir. Its workers parse and encode, so that only strings are pickled. It
 	// sends large chunks, and keeps no order, since weir keeps none either.
 	functionPool = pythonFunction + `import json, multiprocessing
@@ -40,12 +37,12 @@ func pythonFunctionJob(name, records string, tools ...tool) benchJob {
 	pipeline := func(roleOptions string) map[string]string {
 		return pipelineFiles("in -> work -> out", `
   in:   {tap: {file: half.jsonl}, records: `+records+`}
-  work: {exec: [python3, worker.py], mode: frame`+roleOptions+`}
+  work: {function: 'worker.py:score'`+roleOptions+`}
   out:  {sink: {file: out}}`)
 	}
 	files := pipeline("")
 	files["remember.yaml"] = pipeline(", remember: true")["weir.yaml"]
-	files["worker.py"], files["pool.py"] = functionWorker, functionPool
+	files["worker.py"], files["pool.py"] = pythonFunction, functionPool
 	return benchJob{name: name, isJSON: true, requiredProgram: "python3", files: files, tools: tools,
-		setup: `cp "$EXAMPLES/../internal/compat/testdata/frames/weir_frames.py" .; head -n $(((N + 1) / 2)) in.jsonl >half.jsonl`, beforeRun: "rm -rf function-data"}
+		setup: `head -n $(((N + 1) / 2)) in.jsonl >half.jsonl`, beforeRun: "rm -rf function-data"}
 }

@@ -30,8 +30,6 @@ var (
 	// ErrNotEmpty is returned if a restore would overwrite a State that has pipelines, access tokens or processors
 	// (registered HTTP workers).
 	ErrNotEmpty = errors.New("it already has pipelines, tokens or processors")
-	// ErrCannotApply is returned if the backup was produced by a newer release, whose State this one does not understand.
-	ErrCannotApply = state.ErrCannotApply
 )
 
 // Backup is like StreamBackup, but returns the backup as a byte slice.
@@ -59,7 +57,7 @@ func (c *Consensus) StreamBackup(ctx context.Context) (write func(io.Writer) err
 
 // LeaderState returns the leader's State, which has the newest checkpoints. If no leader responds, it returns this node's
 // own, and stale is true.
-func (c *Consensus) LeaderState(ctx context.Context) (s *State, stale bool) {
+func (c *Consensus) LeaderState(ctx context.Context) (s *state.State, stale bool) {
 	s = c.State()
 	if !c.IsLeader() {
 		resp, err := c.queryLeader(ctx, s, queryState)
@@ -72,12 +70,12 @@ func (c *Consensus) LeaderState(ctx context.Context) (s *State, stale bool) {
 
 // ReadBackup decodes the output of Backup. The warnings tell the user about anything that will not simply resume
 // after a restore.
-func ReadBackup(backup []byte) (s *State, warnings []string, err error) {
+func ReadBackup(backup []byte) (s *state.State, warnings []string, err error) {
 	return DecodeBackup(bytes.NewReader(backup))
 }
 
 // DecodeBackup is like ReadBackup, but reads from a stream.
-func DecodeBackup(backup io.Reader) (s *State, warnings []string, err error) {
+func DecodeBackup(backup io.Reader) (s *state.State, warnings []string, err error) {
 	if s, err = state.Decode(backup, nil); err != nil {
 		return nil, nil, err
 	}
@@ -94,7 +92,7 @@ func DecodeBackup(backup io.Reader) (s *State, warnings []string, err error) {
 //
 // A node that already has a log replaces it with one in which it is the only voter. The cluster must be empty for that:
 // it must have no pipelines, access tokens or registered HTTP workers. Otherwise Restore returns ErrNotEmpty.
-func (c *Consensus) Restore(ctx context.Context, backup *State, extraAddrs ...string) error {
+func (c *Consensus) Restore(ctx context.Context, backup *state.State, extraAddrs ...string) error {
 	if c.restoring.Swap(true) {
 		return ErrNotEmpty // A concurrent restore is about to fill the cluster.
 	}
@@ -129,11 +127,11 @@ func (c *Consensus) Restore(ctx context.Context, backup *State, extraAddrs ...st
 }
 
 // loadStagedBackup reads the backup that was staged next to the store's file. It returns nil if there is none.
-func loadStagedBackup(s *logstore.Store) (*State, error) {
+func loadStagedBackup(s *logstore.Store) (*state.State, error) {
 	if s == nil {
 		return nil, nil
 	}
-	var backup *State
+	var backup *state.State
 	f, err := os.Open(s.Path() + StagedSuffix)
 	if err == nil {
 		defer f.Close()
@@ -146,7 +144,7 @@ func loadStagedBackup(s *logstore.Store) (*State, error) {
 }
 
 // restoreStagedBackup restores the backup that was staged next to the store's file, if any, and then deletes it.
-func (c *Consensus) restoreStagedBackup(ctx context.Context, backup *State) error {
+func (c *Consensus) restoreStagedBackup(ctx context.Context, backup *state.State) error {
 	if backup == nil {
 		return nil
 	}

@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"weir/consensus/state"
 	"weir/topology"
 )
 
@@ -15,17 +16,17 @@ func TestBackupRestoresOnAnyNode(t *testing.T) {
 	var backup []byte
 	withTestNetwork(t, func(t *testing.T, net *testNetwork) {
 		ms := net.startCluster(4, 3)
-		propose := func(c Command) {
+		propose := func(c state.Command) {
 			if err := ms[0].Propose(ms[0].ctx, c); err != nil {
 				t.Fatal(err)
 			}
 		}
-		propose(Create(topology.Pipeline{Name: "p", Roles: []topology.Role{{Name: "in", Kind: topology.KindTap}}}))
-		propose(Create(topology.Pipeline{Name: "owned", Owner: "n1"}))
-		propose(Claims("p", Claim{Role: "in", Partition: "n1:f", Holder: "n1", Boot: 1, Gen: 7}))
+		propose(state.Create(topology.Pipeline{Name: "p", Roles: []topology.Role{{Name: "in", Kind: topology.KindTap}}}))
+		propose(state.Create(topology.Pipeline{Name: "owned", Owner: "n1"}))
+		propose(state.Claims("p", state.Claim{Role: "in", Partition: "n1:f", Holder: "n1", Boot: 1, Gen: 7}))
 		p, _ := ms[0].State().Pipeline("p")
-		propose(Checkpoints(Checkpoint{Pipeline: "p", Role: "in", Partition: "n1:f", Claim: p.Claims[0].Number, Gen: 7, Next: 9, Position: []byte("x")}))
-		awaitState(t, ms[3], time.Second, "with the pipelines", func(s *State) bool { return len(s.Pipelines) == 2 })
+		propose(state.Checkpoints(state.Checkpoint{Pipeline: "p", Role: "in", Partition: "n1:f", Claim: p.Claims[0].Number, Gen: 7, Next: 9, Position: []byte("x")}))
+		awaitState(t, ms[3], time.Second, "with the pipelines", func(s *state.State) bool { return len(s.Pipelines) == 2 })
 		var stale bool
 		var err error
 		if backup, stale, err = ms[3].Backup(ms[3].ctx); stale || err != nil {
@@ -49,8 +50,8 @@ func TestBackupRestoresOnAnyNode(t *testing.T) {
 					t.Fatal(err)
 				}
 				for _, m := range ms {
-					awaitState(t, m, 30*time.Second, "restored", func(s *State) bool { return len(s.Pipelines) == 1 })
-					if c := m.State().Pipelines[0].Claims[0]; c.Next != 9 || c.Gen == 7 || c.Holder != "" || c.Heir != Vacant {
+					awaitState(t, m, 30*time.Second, "restored", func(s *state.State) bool { return len(s.Pipelines) == 1 })
+					if c := m.State().Pipelines[0].Claims[0]; c.Next != 9 || c.Gen == 7 || c.Holder != "" || c.Heir != state.Vacant {
 						t.Errorf("%s has %+v", m.node.ID, c)
 					}
 					if err := m.Restore(m.ctx, s); !errors.Is(err, ErrNotEmpty) {

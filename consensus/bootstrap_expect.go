@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"weir/consensus/internal/logstore"
+	"weir/consensus/state"
 	"weir/internal/base/rto"
 	"weir/internal/base/wait"
 	"weir/topology"
@@ -263,7 +264,7 @@ func (c *Consensus) handleBallot(b paxosBallot) watchFrame {
 }
 
 // initialVoters returns the chosen initial voters if this node is one of them and has no log yet, and nil otherwise.
-func (c *Consensus) initialVoters() []Server {
+func (c *Consensus) initialVoters() []state.Server {
 	own := c.formation.promise.Load()
 	if c.State().LogID != 0 || !own.Accepted.Chosen || !slices.Contains(own.Accepted.Voters, own.Server) {
 		return nil
@@ -281,7 +282,7 @@ func (c *Consensus) startInitialVoter(ctx context.Context) error {
 
 // nextServerID returns the ID for a new raft server on this node: the promised ID for an initial voter, and otherwise a
 // random one.
-func (c *Consensus) nextServerID() Server {
+func (c *Consensus) nextServerID() state.Server {
 	if c.initialVoters() != nil {
 		return c.formation.promise.Load().Server
 	}
@@ -296,7 +297,7 @@ func elapsedSinceFirstCall(since *time.Time) time.Duration {
 	return time.Since(*since)
 }
 
-func promisedServers(promises []paxosPromise) (servers []Server) {
+func promisedServers(promises []paxosPromise) (servers []state.Server) {
 	for _, p := range promises {
 		servers = append(servers, p.Server)
 	}
@@ -304,7 +305,7 @@ func promisedServers(promises []paxosPromise) (servers []Server) {
 }
 
 // formatNodes returns the sorted, comma-separated node IDs of servers, for use in messages.
-func formatNodes(servers []Server) string {
+func formatNodes(servers []state.Server) string {
 	var names []string
 	for _, s := range servers {
 		names = append(names, string(s.Node()))

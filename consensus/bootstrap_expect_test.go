@@ -7,6 +7,8 @@ import (
 	"slices"
 	"testing"
 	"time"
+
+	"weir/consensus/state"
 )
 
 // Three nodes propose concurrently, and any message may be lost or delayed. Every set of voters that two of them accept
@@ -21,7 +23,7 @@ func TestPaxosChoosesOneVoterSet(t *testing.T) {
 		dice := rand.New(rand.NewPCG(seed, 0))
 		nodes := []paxosPromise{{Server: "a/1"}, {Server: "b/1"}, {Server: "c/1"}}
 		proposers := make([]proposer, len(nodes))
-		var chosen []Server
+		var chosen []state.Server
 		for range 100 {
 			p := &proposers[dice.IntN(len(proposers))]
 			to := dice.IntN(len(nodes))
@@ -50,7 +52,7 @@ func TestPaxosChoosesOneVoterSet(t *testing.T) {
 
 func TestVotersToPropose(t *testing.T) {
 	all := []paxosPromise{{Server: "d/1", Disk: true}, {Server: "c/1"}, {Server: "b/1", Disk: true}, {Server: "a/1"}}
-	for voters, want := range map[int][]Server{1: {"b/1"}, 2: {"b/1"}, 3: {"b/1", "d/1", "a/1"}, 5: {"b/1", "d/1", "a/1"}} {
+	for voters, want := range map[int][]state.Server{1: {"b/1"}, 2: {"b/1"}, 3: {"b/1", "d/1", "a/1"}, 5: {"b/1", "d/1", "a/1"}} {
 		if got := votersToPropose(all, voters); !slices.Equal(got, want) {
 			t.Errorf("%d voters: got %v, want %v", voters, got, want)
 		}
@@ -80,7 +82,7 @@ func TestPromiseSurvivesRestart(t *testing.T) {
 		if got, want := second.Form(second.ctx, 2, 3, nil), "it sees 1 of 2 nodes with --expect: n2"; got != want {
 			t.Errorf("got %q, want %q", got, want)
 		}
-		first := []Server{"n1/away"}
+		first := []state.Server{"n1/away"}
 		second.handleBallot(paxosBallot{Number: 1, Voters: first})
 		if err := second.stop(); err != nil {
 			t.Fatal(err)
@@ -119,7 +121,7 @@ func TestInitialVotersYieldToExistingLog(t *testing.T) {
 		}
 		// All must run raft first. The members watch each other, and one that has received the State no longer starts raft.
 		for _, m := range members {
-			awaitState(t, m, time.Second, "running raft", func(*State) bool { return m.HasVote() })
+			awaitState(t, m, time.Second, "running raft", func(*state.State) bool { return m.HasVote() })
 		}
 		for _, m := range members {
 			if err := m.applyFrame(&watchFrame{LogID: s.LogID, Index: s.Index, State: s}, time.Now()); err != nil {

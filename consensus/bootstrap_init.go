@@ -9,6 +9,7 @@ import (
 	"slices"
 	"time"
 
+	"weir/consensus/state"
 	"weir/internal/base/wait"
 
 	"golang.org/x/sync/errgroup"
@@ -49,7 +50,7 @@ func (c *Consensus) Init(ctx context.Context, extraAddrs ...string) (logID uint6
 	if err != nil {
 		return 0, err
 	}
-	s, err := c.waitUntil(ctx, func(s *State) bool { return s.LogID != 0 })
+	s, err := c.waitUntil(ctx, func(s *state.State) bool { return s.LogID != 0 })
 	if err != nil {
 		return 0, err
 	}

@@ -4,6 +4,8 @@ import (
 	"errors"
 	"testing"
 	"time"
+
+	"weir/consensus/state"
 )
 
 // When Init runs on several nodes concurrently, one of them creates a cluster. The others return an error and join it.
@@ -32,9 +34,9 @@ func TestInitAtOnce(t *testing.T) {
 						t.Error(err)
 					}
 				}
-				log := awaitState(t, ms[0], 10*time.Second, "in a cluster", func(s *State) bool { return s.LogID != 0 }).LogID
+				log := awaitState(t, ms[0], 10*time.Second, "in a cluster", func(s *state.State) bool { return s.LogID != 0 }).LogID
 				for _, m := range ms[1:] {
-					awaitState(t, m, 10*time.Second, "in the same cluster", func(s *State) bool { return s.LogID == log })
+					awaitState(t, m, 10*time.Second, "in the same cluster", func(s *state.State) bool { return s.LogID == log })
 				}
 				if made != 1 {
 					t.Errorf("%v apart: %d nodes made a cluster", apart, made)

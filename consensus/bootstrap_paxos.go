@@ -3,6 +3,8 @@ package consensus
 import (
 	"cmp"
 	"slices"
+
+	"weir/consensus/state"
 )
 
 // Nodes that have no log yet agree on the initial Raft voters by single-decree Paxos (Lamport, "Paxos Made Simple",
@@ -14,7 +16,7 @@ type paxosBallot struct {
 	// Number is the ballot number, which is higher than any that the proposer has seen.
 	Number uint64 `json:"number,omitempty"`
 	// Voters are the proposed initial voters.
-	Voters []Server `json:"voters,omitempty"`
+	Voters []state.Server `json:"voters,omitempty"`
 	// Chosen reports that a quorum has accepted Voters.
 	Chosen bool `json:"chosen,omitempty"`
 }
@@ -23,7 +25,7 @@ type paxosBallot struct {
 // on it. Stored data and messages between nodes call it a pledge.
 type paxosPromise struct {
 	// Server identifies this node in raft, should it be chosen as an initial voter.
-	Server Server `json:"server"`
+	Server state.Server `json:"server"`
 	// Disk reports that the node stores its raft state on disk, so that the state survives a restart.
 	Disk bool `json:"disk,omitempty"`
 	// Promised is the lowest ballot number that the node still accepts.
@@ -63,7 +65,7 @@ func nextBallotNumber(promises []paxosPromise) uint64 {
 // accepted voters, those of the highest ballot may already be chosen, and must be proposed again. Otherwise the
 // function picks an odd number of nodes, and prefers those with a disk. It picks at most configuredVoters, and never more
 // than VotersMax, which is the limit for any cluster.
-func votersToPropose(promises []paxosPromise, configuredVoters int) []Server {
+func votersToPropose(promises []paxosPromise, configuredVoters int) []state.Server {
 	latest := slices.MaxFunc(promises, func(a, b paxosPromise) int { return cmp.Compare(a.Accepted.Number, b.Accepted.Number) })
 	if len(latest.Accepted.Voters) > 0 {
 		return latest.Accepted.Voters
@@ -73,7 +75,7 @@ func votersToPropose(promises []paxosPromise, configuredVoters int) []Server {
 	})
 	size := min(len(ranked), configuredVoters, VotersMax)
 	size -= 1 - size%2
-	var initial []Server
+	var initial []state.Server
 	for _, p := range ranked[:size] {
 		initial = append(initial, p.Server)
 	}

@@ -23,9 +23,9 @@ func needsCommitBroadcast(encoded []byte) bool {
 func (c *Consensus) commitBroadcastLoop(ctx context.Context) {
 	var calls sync.WaitGroup
 	defer calls.Wait()
-	callDone := make(chan Server)
-	inFlight := make(map[Server]bool)
-	pending := make(map[Server]bool)
+	callDone := make(chan state.Server)
+	inFlight := make(map[state.Server]bool)
+	pending := make(map[state.Server]bool)
 	for {
 		select {
 		case <-c.commandCommitted:

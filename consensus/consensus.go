@@ -102,7 +102,7 @@ type Config struct {
 	// from its roster. May be nil.
 	Others func() []topology.NodeID
 	// FirstRelease returns the nodes in a State's roster that still run weir's first release, 0.1.0. May be nil.
-	FirstRelease func(context.Context, *State) []topology.NodeID
+	FirstRelease func(context.Context, *state.State) []topology.NodeID
 	// Progress returns a counter that advances while the leader's other work, the orchestrator, makes progress. If the
 	// counter stalls, the leader steps down. Nil disables this check.
 	Progress func() uint64
@@ -123,7 +123,7 @@ type Consensus struct {
 	seeds         []string
 	net           Net
 	store         *logstore.Store // may be nil
-	stagedBackup  *State          // the backup file found next to the store, which Run restores; may be nil
+	stagedBackup  *state.State    // the backup file found next to the store, which Run restores; may be nil
 	log           *slog.Logger
 	hooks         *Hooks
 	untilTick     func(time.Duration) time.Duration
@@ -134,7 +134,7 @@ type Consensus struct {
 	clusterEnding func() bool                         // Config.ClusterEnds, may be nil
 	isLeaving     func() bool                         // Config.Leaving, may be nil
 
-	firstReleaseNodes func(context.Context, *State) []topology.NodeID // Config.FirstRelease, may be nil
+	firstReleaseNodes func(context.Context, *state.State) []topology.NodeID // Config.FirstRelease, may be nil
 	// electionWon wakes stepDownLoop, since an election changes the State only once its winner can commit.
 	electionWon chan struct{}
 	// applyLock is held while entries are applied or the State is replaced. It is acquired before mu.
@@ -164,7 +164,7 @@ type Consensus struct {
 	formation *formationState // this node's part in the protocol by which new nodes agree on a cluster's first voters
 
 	mu              sync.Mutex
-	state           *State
+	state           *state.State
 	stateReplacedAt time.Time // when state was last replaced
 	// Changes to the State are signaled on two channels, so that frequent ones wake fewer goroutines. The channel moved
 	// signals every change except to checkpoints. The channel changed signals fewer: it also leaves out changes to jobs.
@@ -264,7 +264,7 @@ func (c *Consensus) Run(ctx context.Context) error {
 }
 
 // State returns this node's latest State. It is never nil, and must not be modified.
-func (c *Consensus) State() *State {
+func (c *Consensus) State() *state.State {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return c.state
@@ -287,13 +287,13 @@ func (c *Consensus) Moved() <-chan struct{} {
 }
 
 // Wait blocks until this node has a State whose Index is greater than index, and returns that State.
-func (c *Consensus) Wait(ctx context.Context, index uint64) (*State, error) {
-	return c.waitUntil(ctx, func(s *State) bool { return s.Index > index })
+func (c *Consensus) Wait(ctx context.Context, index uint64) (*state.State, error) {
+	return c.waitUntil(ctx, func(s *state.State) bool { return s.Index > index })
 }
 
 // waitUntil blocks until this node has a State that satisfies ok, and returns that State.
-func (c *Consensus) waitUntil(ctx context.Context, ok func(*State) bool) (*State, error) {
-	var s *State
+func (c *Consensus) waitUntil(ctx context.Context, ok func(*state.State) bool) (*state.State, error) {
+	var s *state.State
 	reached := func() bool {
 		s = c.State()
 		return ok(s)
@@ -321,7 +321,7 @@ func (c *Consensus) ConfirmedLeader() bool {
 func (c *Consensus) HasVote() bool { return c.currentVoter() != nil }
 
 // Server returns this node's raft server ID, or "" if it has none. Raft need not be running yet.
-func (c *Consensus) Server() Server {
+func (c *Consensus) Server() state.Server {
 	if v := c.currentVoter(); v != nil {
 		return v.ID()
 	}

@@ -28,7 +28,7 @@ func withTestNetwork(t *testing.T, f func(t *testing.T, net *testNetwork)) {
 }
 
 // awaitState waits until the member's State satisfies ok.
-func awaitState(t *testing.T, m *testMember, limit time.Duration, what string, ok func(*State) bool) *State {
+func awaitState(t *testing.T, m *testMember, limit time.Duration, what string, ok func(*state.State) bool) *state.State {
 	t.Helper()
 	deadline := time.After(limit)
 	for {
@@ -71,14 +71,14 @@ func (f *testNetwork) startCluster(n, voters int) []*testMember {
 	for _, m := range ms {
 		nodes = append(nodes, m.node)
 	}
-	if err := first.Propose(first.ctx, Admit(nodes...)); err != nil {
+	if err := first.Propose(first.ctx, state.Admit(nodes...)); err != nil {
 		f.t.Fatal(err)
 	}
 	for _, m := range ms[1:voters] {
 		f.addVoter(first, m)
 	}
 	for _, m := range ms {
-		awaitState(f.t, m, 5*time.Second, fmt.Sprintf("%d nodes and %d voters", n, voters), func(s *State) bool {
+		awaitState(f.t, m, 5*time.Second, fmt.Sprintf("%d nodes and %d voters", n, voters), func(s *state.State) bool {
 			return len(s.Roster) == n && len(s.Voters) == voters
 		})
 	}
@@ -87,11 +87,11 @@ func (f *testNetwork) startCluster(n, voters int) []*testMember {
 
 func (f *testNetwork) addVoter(leader, m *testMember) {
 	f.t.Helper()
-	awaitState(f.t, m, 5*time.Second, "watching", func(s *State) bool { return s.Votes(leader.node.ID) })
+	awaitState(f.t, m, 5*time.Second, "watching", func(s *state.State) bool { return s.Votes(leader.node.ID) })
 	if _, err := leader.AddVoters(leader.ctx, []topology.NodeID{m.node.ID}, leader.State().ConfigIndex); err != nil {
 		f.t.Fatal(err)
 	}
-	awaitState(f.t, leader, 5*time.Second, "with another voter", func(s *State) bool { return s.Votes(m.node.ID) })
+	awaitState(f.t, leader, 5*time.Second, "with another voter", func(s *state.State) bool { return s.Votes(m.node.ID) })
 }
 
 func TestSingleNodeCluster(t *testing.T) {
@@ -104,7 +104,7 @@ func TestSingleNodeCluster(t *testing.T) {
 		if s.LogID == 0 || s.Leader != "n1" || s.Elections != 1 || !slices.Equal(s.Voters, []topology.NodeID{"n1"}) || len(s.Recent) != 1 {
 			t.Errorf("state %+v, want log, leader, one election, one voter", s)
 		}
-		if err := m.Propose(m.ctx, Admit(testNode(1, "tap"))); err != nil {
+		if err := m.Propose(m.ctx, state.Admit(testNode(1, "tap"))); err != nil {
 			t.Fatal(err)
 		}
 		if s := m.State(); s.Epoch != 1 || len(s.Roster) != 1 {
@@ -120,11 +120,11 @@ func TestEveryNodeHasTheSameStateAndMayPropose(t *testing.T) {
 	withTestNetwork(t, func(t *testing.T, net *testNetwork) {
 		ms := net.startCluster(10, 3)
 		for i, m := range ms {
-			if err := m.Propose(m.ctx, Create(topology.Pipeline{Name: fmt.Sprintf("p%d", i)})); err != nil {
+			if err := m.Propose(m.ctx, state.Create(topology.Pipeline{Name: fmt.Sprintf("p%d", i)})); err != nil {
 				t.Fatalf("%s: %v", m.node.ID, err)
 			}
 		}
-		if err := ms[9].Propose(ms[9].ctx, Fail("none", "", 1)); !matchesRejection(err, "the cluster has none of that name") {
+		if err := ms[9].Propose(ms[9].ctx, state.Fail("none", "", 1)); !matchesRejection(err, "the cluster has none of that name") {
 			t.Errorf("refused at the leader: %v", err)
 		}
 		time.Sleep(time.Second) // Let the last entry reach all nodes.
@@ -157,7 +157,7 @@ func TestNewLeaderCommitsWithinASecondOfAKill(t *testing.T) {
 			term := old.State().Term
 			killed := time.Now()
 			net.kill(old)
-			s := awaitState(t, ms[4], 5*time.Second, "under a new leader", func(s *State) bool { return s.Term > term })
+			s := awaitState(t, ms[4], 5*time.Second, "under a new leader", func(s *state.State) bool { return s.Term > term })
 			if s.Leader == old.node.ID {
 				t.Errorf("the dead node leads")
 			}
@@ -180,11 +180,11 @@ func TestCallOfAThawedNode(t *testing.T) {
 	withTestNetwork(t, func(t *testing.T, net *testNetwork) {
 		ms := net.startCluster(4, 3)
 		leader, frozen := ms[0], ms[3]
-		if err := leader.Propose(leader.ctx, Create(tapAndSink)); err != nil {
+		if err := leader.Propose(leader.ctx, state.Create(tapAndSink)); err != nil {
 			t.Fatal(err)
 		}
 		for _, m := range ms {
-			awaitState(t, m, time.Second, "the pipeline", func(s *State) bool { return len(s.Pipelines) == 1 })
+			awaitState(t, m, time.Second, "the pipeline", func(s *state.State) bool { return len(s.Pipelines) == 1 })
 		}
 		stream, err := frozen.Open(frozen.ctx, leader.node.ID, "", StreamPropose)
 		if err != nil {
@@ -192,7 +192,7 @@ func TestCallOfAThawedNode(t *testing.T) {
 		}
 		defer stream.Close()
 		net.blockDirection(frozen, leader, true)
-		b, err := json.Marshal(Pause("p", "", true, frozen.State().Index))
+		b, err := json.Marshal(state.Pause("p", "", true, frozen.State().Index))
 		if err == nil {
 			err = wire.WriteFrame(stream, proposeRequest{b})
 		}
@@ -200,10 +200,10 @@ func TestCallOfAThawedNode(t *testing.T) {
 			t.Fatal(err)
 		}
 		for _, on := range []bool{true, false} {
-			if err := ms[1].Propose(ms[1].ctx, Pause("p", "", on, ms[1].State().Index)); err != nil {
+			if err := ms[1].Propose(ms[1].ctx, state.Pause("p", "", on, ms[1].State().Index)); err != nil {
 				t.Fatal(err)
 			}
-			awaitState(t, ms[1], time.Second, "told", func(s *State) bool { return s.Pipelines[0].Paused == on })
+			awaitState(t, ms[1], time.Second, "told", func(s *state.State) bool { return s.Pipelines[0].Paused == on })
 		}
 		net.blockDirection(frozen, leader, false)
 		var v proposeResponse
@@ -232,10 +232,10 @@ func TestObserverSwitchesToReachableVoter(t *testing.T) {
 			}
 			start := time.Now()
 			name := fmt.Sprintf("p%d", i)
-			if err := ms[0].Propose(ms[0].ctx, Create(topology.Pipeline{Name: name})); err != nil {
+			if err := ms[0].Propose(ms[0].ctx, state.Create(topology.Pipeline{Name: name})); err != nil {
 				t.Fatal(err)
 			}
-			awaitState(t, w, 5*time.Second, "with "+name, func(s *State) bool { _, ok := s.Pipeline(name); return ok })
+			awaitState(t, w, 5*time.Second, "with "+name, func(s *state.State) bool { _, ok := s.Pipeline(name); return ok })
 			t.Logf("with one voter left to watch: after %v", time.Since(start))
 		}
 		w.mu.Lock()
@@ -250,9 +250,9 @@ func TestObserverSwitchesToReachableVoter(t *testing.T) {
 // learn of a new leader later.
 func TestWatchCandidatesOrder(t *testing.T) {
 	c := &Consensus{id: "n4", seeds: []string{testNode(1).Addr, "10.0.0.9:7411"}}
-	s := &State{
+	s := &state.State{
 		LogID: 1, Roster: []topology.Node{testNode(1), testNode(2), testNode(3), testNode(5)},
-		Servers: []Server{"n1/a", "n2/b", "n3/c"}, Voters: []topology.NodeID{"n1", "n2", "n3"},
+		Servers: []state.Server{"n1/a", "n2/b", "n3/c"}, Voters: []topology.NodeID{"n1", "n2", "n3"},
 	}
 	for _, last := range []watchTarget{{addr: testNode(1).Addr}, {id: "n1"}} {
 		for range 20 { // the voters are shuffled
@@ -277,10 +277,10 @@ func TestOneWayPartitionDoesNotRaiseTerm(t *testing.T) {
 			t.Errorf("term %d, leads %v; want term %d and the same leader", got, old.IsLeader(), term)
 		}
 		net.blockDirection(old, deaf, false)
-		if err := old.Propose(old.ctx, Create(topology.Pipeline{Name: "after"})); err != nil {
+		if err := old.Propose(old.ctx, state.Create(topology.Pipeline{Name: "after"})); err != nil {
 			t.Fatal(err)
 		}
-		awaitState(t, deaf, 3*time.Second, "caught up", func(s *State) bool { _, ok := s.Pipeline("after"); return ok })
+		awaitState(t, deaf, 3*time.Second, "caught up", func(s *state.State) bool { _, ok := s.Pipeline("after"); return ok })
 		if got := old.currentVoter().Term(); got != term {
 			t.Errorf("term %d after the cut is mended, want %d", got, term)
 		}
@@ -299,11 +299,11 @@ func TestVoterIsRemovedAndAddedAgain(t *testing.T) {
 		if err := lead.RemoveVoter(lead.ctx, m.node.ID, lead.State().ConfigIndex); err != nil {
 			t.Fatal(err)
 		}
-		awaitState(t, m, 5*time.Second, "without a vote", func(s *State) bool { return !s.Votes(m.node.ID) && m.currentVoter() == nil })
-		if err := lead.Propose(lead.ctx, Create(topology.Pipeline{Name: "p"})); err != nil {
+		awaitState(t, m, 5*time.Second, "without a vote", func(s *state.State) bool { return !s.Votes(m.node.ID) && m.currentVoter() == nil })
+		if err := lead.Propose(lead.ctx, state.Create(topology.Pipeline{Name: "p"})); err != nil {
 			t.Fatal(err)
 		}
-		awaitState(t, m, 3*time.Second, "watching", func(s *State) bool { _, ok := s.Pipeline("p"); return ok })
+		awaitState(t, m, 3*time.Second, "watching", func(s *state.State) bool { _, ok := s.Pipeline("p"); return ok })
 		net.addVoter(lead, m)
 		if id := m.currentVoter().ID(); id == first {
 			t.Errorf("the lost store's id %s votes again", id)
@@ -335,7 +335,7 @@ func TestVoterRemovedWhilePartitioned(t *testing.T) {
 			t.Error("an isolated voter knows what it cannot know")
 		}
 		net.isolate(m, false)
-		awaitState(t, m, 5*time.Second, "without a vote", func(s *State) bool { return m.currentVoter() == nil && !s.Votes(m.node.ID) && m.Quorum() })
+		awaitState(t, m, 5*time.Second, "without a vote", func(s *state.State) bool { return m.currentVoter() == nil && !s.Votes(m.node.ID) && m.Quorum() })
 		if got := lead.currentVoter().Term(); got != term {
 			t.Errorf("its return raised the term from %d to %d", term, got)
 		}
@@ -368,7 +368,7 @@ func TestNoQuorum(t *testing.T) {
 				t.Errorf("%s: quorum %v, age %v; want none", m.node.ID, ok, age)
 			}
 			start := time.Now()
-			err := m.Propose(m.ctx, Evict(false, "n1"))
+			err := m.Propose(m.ctx, state.Evict(false, "n1"))
 			if took := time.Since(start); !errors.Is(err, ErrNoLeader) || took > proposeTimeout+2*proposeCallTimeout {
 				t.Errorf("%s: propose: %v after %v, want %v", m.node.ID, err, took, ErrNoLeader)
 			}
@@ -385,7 +385,7 @@ func TestLateVoterReceivesSnapshot(t *testing.T) {
 		for boot := range uint64(entriesForSnapshot) {
 			n := testNode(1)
 			n.Boot = boot
-			if err := lead.Propose(lead.ctx, Admit(n)); err != nil {
+			if err := lead.Propose(lead.ctx, state.Admit(n)); err != nil {
 				t.Fatal(err)
 			}
 		}
@@ -445,7 +445,7 @@ func TestObserverIgnoresOtherCluster(t *testing.T) {
 	withTestNetwork(t, func(t *testing.T, net *testNetwork) {
 		a := awaitLeader(t, 5*time.Second, net.start(1))
 		b := net.start(2)
-		awaitState(t, b, 5*time.Second, "watching", func(s *State) bool { return s.LogID != 0 })
+		awaitState(t, b, 5*time.Second, "watching", func(s *state.State) bool { return s.LogID != 0 })
 		log := b.State().LogID
 		if err := a.stop(); err != nil {
 			t.Fatal(err)
@@ -484,7 +484,7 @@ func TestProposeUntilBacksOffAfterRejection(t *testing.T) {
 		ctx, cancel := context.WithTimeout(leader.ctx, 10*time.Second)
 		defer cancel()
 		most := leader.State().Index + 20
-		if leader.ProposeUntil(ctx, Reset("none", Claim{}, 1), func(s *State) bool { return s.Index > most }) == nil {
+		if leader.ProposeUntil(ctx, state.Reset("none", state.Claim{}, 1), func(s *state.State) bool { return s.Index > most }) == nil {
 			t.Error("more than 20 proposals in 10 s")
 		}
 	})

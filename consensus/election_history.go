@@ -3,6 +3,7 @@ package consensus
 import (
 	"slices"
 
+	"weir/consensus/state"
 	"weir/topology"
 )
 
@@ -13,15 +14,15 @@ const maxRecentElections = 64
 // the replicated log, so each node maintains its own. It prefers fromPeer, the history of the node that sent s, so that
 // an observer shows the same times as a voter, and a node that has just started learns of earlier elections. Otherwise a
 // new election is recorded with the given reason and time.
-func recentElections(s, prev *State, fromPeer []Election, reason string, nowMS int64) []Election {
+func recentElections(s, prev *state.State, fromPeer []state.Election, reason string, nowMS int64) []state.Election {
 	hasNewElection := s.Elections != prev.Elections // Elections counts the leaders so far.
 	recent := prev.Recent
 	if hasNewElection || len(fromPeer) > len(recent) {
-		fromPeer = slices.DeleteFunc(slices.Clone(fromPeer), func(x Election) bool { return x.Term > s.Term })
+		fromPeer = slices.DeleteFunc(slices.Clone(fromPeer), func(x state.Election) bool { return x.Term > s.Term })
 		if n := len(fromPeer); n > 0 && fromPeer[n-1].Term == s.Term && n >= len(recent) {
 			recent = fromPeer
 		} else if hasNewElection {
-			recent = append(slices.Clone(recent), Election{Term: s.Term, Leader: s.Leader, CommittedMS: nowMS, Reason: reason})
+			recent = append(slices.Clone(recent), state.Election{Term: s.Term, Leader: s.Leader, CommittedMS: nowMS, Reason: reason})
 			recent = recent[max(0, len(recent)-maxRecentElections):]
 		}
 	}
@@ -30,7 +31,7 @@ func recentElections(s, prev *State, fromPeer []Election, reason string, nowMS i
 
 // markGoneLeaders sets LeaderGone in the last election of each node that was evicted between prev and s without having
 // left. It does not modify recent, which published States share.
-func markGoneLeaders(recent []Election, s, prev *State) []Election {
+func markGoneLeaders(recent []state.Election, s, prev *state.State) []state.Election {
 	if s.Epoch == prev.Epoch { // Every change of the roster starts a new epoch.
 		return recent
 	}

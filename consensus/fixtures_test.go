@@ -15,9 +15,9 @@ import (
 )
 
 // stateAfter applies cmds to an empty State, and returns the result.
-func stateAfter(t testing.TB, cmds ...Command) *State {
+func stateAfter(t testing.TB, cmds ...state.Command) *state.State {
 	t.Helper()
-	s := &State{}
+	s := &state.State{}
 	for i, c := range cmds {
 		b, err := json.Marshal(c)
 		if err != nil {
@@ -44,8 +44,8 @@ var tapAndSink = topology.Pipeline{
 	Roles: []topology.Role{{Name: "a", Kind: topology.KindTap}, {Name: "z", Kind: topology.KindSink}},
 }
 
-func testCheckpoint(claim, gen, next uint64, position string) Checkpoint {
-	return Checkpoint{Pipeline: "p", Role: "a", Partition: "x", Claim: claim, Gen: gen, Next: next, Position: []byte(position)}
+func testCheckpoint(claim, gen, next uint64, position string) state.Checkpoint {
+	return state.Checkpoint{Pipeline: "p", Role: "a", Partition: "x", Claim: claim, Gen: gen, Next: next, Position: []byte(position)}
 }
 
 // entriesForSnapshot is enough entries to make a voter take a snapshot and delete the start of its log.
@@ -54,7 +54,7 @@ const entriesForSnapshot = 1536
 // commitDelay is the longest time for which raft leaves a follower unaware of a commit.
 const commitDelay = 160 * time.Millisecond
 
-func headerOf(sender Server) raft.RPCHeader {
+func headerOf(sender state.Server) raft.RPCHeader {
 	return raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax, ID: []byte(sender), Addr: []byte(sender)}
 }
 

@@ -4,6 +4,7 @@ import (
 	"context"
 
 	"weir/consensus/internal/raftnode"
+	"weir/consensus/state"
 )
 
 // Hooks let the cluster simulator observe a voter, and inject a bug that the simulator's checks must detect. No
@@ -19,10 +20,10 @@ type Hooks struct {
 // Wraps holds functions that wrap or precede a node's Raft operations, so that a test can inject faults. Each may be nil.
 type Wraps struct {
 	// Propose is called instead of Consensus.Propose. next is the real implementation.
-	Propose func(ctx context.Context, c Command, next func(context.Context, Command) error) error
+	Propose func(ctx context.Context, c state.Command, next func(context.Context, state.Command) error) error
 	// Snapshot returns the State that a voter writes to a snapshot instead of the real one. If it is set, the voter
 	// also compacts its log after only a few entries.
-	Snapshot func(*State) *State
+	Snapshot func(*state.State) *state.State
 	// Disk is called before a voter writes log entries, and before it checks that its disk works. A test sleeps in Disk
 	// to simulate a slow disk.
 	Disk func()

@@ -62,7 +62,7 @@ type proposeResponse struct {
 //     slow disks or long paths to at most 20 s. The command may still have been appended.
 //
 // Every command is safe to propose twice. On the leader, Propose waits for an appended command even after ctx is done.
-func (c *Consensus) Propose(ctx context.Context, cmd Command) error {
+func (c *Consensus) Propose(ctx context.Context, cmd state.Command) error {
 	// Tests and the simulator can intercept proposals.
 	if c.hooks != nil && c.hooks.Propose != nil {
 		return c.hooks.Propose(ctx, cmd, c.proposePreferringPatches)
@@ -70,7 +70,7 @@ func (c *Consensus) Propose(ctx context.Context, cmd Command) error {
 	return c.proposePreferringPatches(ctx, cmd)
 }
 
-func (c *Consensus) proposeWithRetry(ctx context.Context, cmd Command) error {
+func (c *Consensus) proposeWithRetry(ctx context.Context, cmd state.Command) error {
 	cmd, err := c.adaptForLegacyNodes(ctx, cmd)
 	if err != nil {
 		return fmt.Errorf("propose %s: %w", cmd.Kind, err)
@@ -84,7 +84,7 @@ func (c *Consensus) proposeWithRetry(ctx context.Context, cmd Command) error {
 	}
 	ctx, cancel := rto.WithTimeout(ctx, func() time.Duration { return c.electionWait(proposeTimeout) })
 	defer cancel()
-	timeouts := make(map[Server]int)
+	timeouts := make(map[state.Server]int)
 	for {
 		changed := c.Changed()
 		err := c.proposeOnce(ctx, b, timeouts)
@@ -106,7 +106,7 @@ func (c *Consensus) proposeWithRetry(ctx context.Context, cmd Command) error {
 
 // ProposeUntil proposes a command repeatedly, with backoff, until done reports that the local State shows its effect,
 // or until ctx is done.
-func (c *Consensus) ProposeUntil(ctx context.Context, cmd Command, done func(*State) bool) error {
+func (c *Consensus) ProposeUntil(ctx context.Context, cmd state.Command, done func(*state.State) bool) error {
 	for backoff := (wait.Backoff{Min: minProposeBackoff, Max: maxProposeBackoff}); ; {
 		// Moved returns a channel that is closed at the next change of the State, unless that change only advances checkpoints.
 		changed := c.Moved()
@@ -115,7 +115,7 @@ func (c *Consensus) ProposeUntil(ctx context.Context, cmd Command, done func(*St
 		}
 		if err := c.Propose(ctx, cmd); err != nil {
 			c.log.Debug("proposal failed, retrying", "err", err)
-			if _, rejected := errors.AsType[Refusal](err); rejected {
+			if _, rejected := errors.AsType[state.Refusal](err); rejected {
 				changed = nil // A rejected command is a log entry too, and would trigger an immediate retry.
 			}
 		}
@@ -130,7 +130,7 @@ func (c *Consensus) ProposeUntil(ctx context.Context, cmd Command, done func(*St
 
 // proposeOnce tries this node, then the last known leader, and then the other voters. timeouts counts, for each voter,
 // the calls with this command that it has not responded to in time.
-func (c *Consensus) proposeOnce(ctx context.Context, encoded []byte, timeouts map[Server]int) error {
+func (c *Consensus) proposeOnce(ctx context.Context, encoded []byte, timeouts map[state.Server]int) error {
 	err := c.proposeLocally(encoded)
 	if !errors.Is(err, ErrNotLeader) {
 		return err
@@ -154,7 +154,7 @@ func (c *Consensus) proposeOnce(ctx context.Context, encoded []byte, timeouts ma
 		case err != nil:
 			lastErr = fmt.Errorf("%w (%s: %v)", ErrNoLeader, server.Node(), err)
 		case resp.Refused != "":
-			return Refusal(resp.Refused)
+			return state.Refusal(resp.Refused)
 		case !resp.NotLeader:
 			return nil
 		}
@@ -162,14 +162,14 @@ func (c *Consensus) proposeOnce(ctx context.Context, encoded []byte, timeouts ma
 	return lastErr
 }
 
-func serversLeaderFirst(s *State) []Server {
-	return slices.SortedStableFunc(slices.Values(s.Servers), func(a, b Server) int {
+func serversLeaderFirst(s *state.State) []state.Server {
+	return slices.SortedStableFunc(slices.Values(s.Servers), func(a, b state.Server) int {
 		return boolToInt(b.Node() == s.Leader) - boolToInt(a.Node() == s.Leader)
 	})
 }
 
 // forwardProposal sends an encoded command to a voter, and returns its response.
-func (c *Consensus) forwardProposal(ctx context.Context, s Server, encoded []byte) (proposeResponse, error) {
+func (c *Consensus) forwardProposal(ctx context.Context, s state.Server, encoded []byte) (proposeResponse, error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	defer c.cancelOnNewLeader(ctx, s.Node(), cancel)()
@@ -246,7 +246,7 @@ func (c *Consensus) HandlePropose(ctx context.Context, from topology.NodeID, con
 	}
 	var resp proposeResponse
 	err := c.proposeForPeer(ctx, req.Command)
-	if rejection, isRejected := errors.AsType[Refusal](err); isRejected {
+	if rejection, isRejected := errors.AsType[state.Refusal](err); isRejected {
 		resp.Refused = string(rejection)
 	} else if err != nil { // This node does not lead, or has failed, as when its disk does.
 		c.log.Debug("cannot commit a proposal", "peer", from, "err", err)
@@ -261,15 +261,15 @@ func (c *Consensus) HandlePropose(ctx context.Context, from topology.NodeID, con
 // proposeForPeer validates a command from a peer and appends it. The validation is essential, because a log entry that
 // cannot be applied stops every node. The error is a Refusal if, and only if, the command is at fault.
 func (c *Consensus) proposeForPeer(ctx context.Context, encoded []byte) error {
-	var cmd Command
+	var cmd state.Command
 	if err := json.Unmarshal(encoded, &cmd); err != nil {
-		return Refusal(fmt.Sprintf("decode proposal: %v", err))
+		return state.Refusal(fmt.Sprintf("decode proposal: %v", err))
 	}
 	if len(encoded) > state.EntryBytesMax {
-		return Refusal(fmt.Sprintf("the proposal holds %d bytes; the limit is %d", len(encoded), state.EntryBytesMax))
+		return state.Refusal(fmt.Sprintf("the proposal holds %d bytes; the limit is %d", len(encoded), state.EntryBytesMax))
 	}
 	if err := state.CheckProposal(cmd); err != nil {
-		return Refusal(err.Error())
+		return state.Refusal(err.Error())
 	}
 	if !c.IsLeader() {
 		return ErrNotLeader
@@ -286,7 +286,7 @@ func (c *Consensus) proposeForPeer(ctx context.Context, encoded []byte) error {
 
 // adaptForLegacyNodes protects a cluster that still includes nodes of release 0.1.0, which supports fewer commands and
 // fields. It returns the command to propose instead of cmd, or a Refusal if those nodes would apply it differently.
-func (c *Consensus) adaptForLegacyNodes(ctx context.Context, cmd Command) (Command, error) {
+func (c *Consensus) adaptForLegacyNodes(ctx context.Context, cmd state.Command) (state.Command, error) {
 	s := c.State()
 	if s.Rules > 0 || c.firstReleaseNodes == nil { // A raised feature version proves that no node runs 0.1.0.
 		return cmd, nil

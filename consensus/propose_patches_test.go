@@ -18,20 +18,20 @@ func TestOutdatedPatchesFallBackToCompleteHistory(t *testing.T) {
 		members := net.startCluster(4, 3)
 		leader := members[0]
 		p := topology.Pipeline{Name: "p", Roles: []topology.Role{{Name: "in", Kind: topology.KindTap}}}
-		err := errors.Join(leader.Propose(leader.ctx, Raise(state.RulesHistoryPatches)), leader.Propose(leader.ctx, Create(p)),
-			leader.Propose(leader.ctx, Claims("p", Claim{Role: "in", Partition: "x"})))
+		err := errors.Join(leader.Propose(leader.ctx, state.Raise(state.RulesHistoryPatches)), leader.Propose(leader.ctx, state.Create(p)),
+			leader.Propose(leader.ctx, state.Claims("p", state.Claim{Role: "in", Partition: "x"})))
 		if err != nil {
 			t.Fatal(err)
 		}
-		claimOf := func(s *State) Claim { return s.Pipelines[0].Claims[0] }
+		claimOf := func(s *state.State) state.Claim { return s.Pipelines[0].Claims[0] }
 		oldFiles := bytes.Repeat([]byte("an old file;"), 100)
 		for round := range 5 {
 			var proposals sync.WaitGroup
 			for i, m := range members {
 				history := fmt.Appendf(nil, "%0*d%s%d", round+i, i, oldFiles, round)
-				cp := Checkpoint{Pipeline: "p", Role: "in", Partition: "x", Claim: claimOf(leader.State()).Number, Ledger: history}
+				cp := state.Checkpoint{Pipeline: "p", Role: "in", Partition: "x", Claim: claimOf(leader.State()).Number, Ledger: history}
 				proposals.Go(func() {
-					if err := m.Propose(m.ctx, Checkpoints(cp)); err != nil {
+					if err := m.Propose(m.ctx, state.Checkpoints(cp)); err != nil {
 						t.Error(err)
 					}
 				})

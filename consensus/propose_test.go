@@ -5,6 +5,7 @@ import (
 	"testing"
 	"time"
 
+	"weir/consensus/state"
 	"weir/topology"
 )
 
@@ -19,7 +20,7 @@ func TestProposeOutlastsOverloadedElection(t *testing.T) {
 				time.Sleep(time.Second) // virtual time, in which the voters select the long timeouts
 				net.kill(members[0])
 				m := members[proposer]
-				if err := m.Propose(m.ctx, Create(topology.Pipeline{Name: "p"})); err != nil {
+				if err := m.Propose(m.ctx, state.Create(topology.Pipeline{Name: "p"})); err != nil {
 					t.Errorf("got %v, want the next leader to commit the command", err)
 				}
 			})
@@ -36,7 +37,7 @@ func TestProposeOutlastsLeaderDiskFailure(t *testing.T) {
 				members := net.startCluster(4, 3)
 				leader, m := members[0], members[proposer]
 				leader.diskFull.Store(true)
-				if err := m.Propose(m.ctx, Create(topology.Pipeline{Name: "p"})); err != nil {
+				if err := m.Propose(m.ctx, state.Create(topology.Pipeline{Name: "p"})); err != nil {
 					t.Errorf("got %v, want the next leader to commit the command", err)
 				}
 				if err := leader.stop(); err == nil {
@@ -54,12 +55,12 @@ func TestProposeOutlastsLeaderDiskFailure(t *testing.T) {
 func TestForwardedInvalidCommandIsRejected(t *testing.T) {
 	withTestNetwork(t, func(t *testing.T, net *testNetwork) {
 		observer := net.startCluster(2, 1)[1]
-		unknownKind, newerVersion := Create(topology.Pipeline{Name: "p"}), Create(topology.Pipeline{Name: "p"})
+		unknownKind, newerVersion := state.Create(topology.Pipeline{Name: "p"}), state.Create(topology.Pipeline{Name: "p"})
 		unknownKind.Kind = "unknown"
 		newerVersion.Version++
-		for _, cmd := range []Command{unknownKind, newerVersion} {
+		for _, cmd := range []state.Command{unknownKind, newerVersion} {
 			err := observer.Propose(observer.ctx, cmd)
-			if _, isRejected := errors.AsType[Refusal](err); !isRejected {
+			if _, isRejected := errors.AsType[state.Refusal](err); !isRejected {
 				t.Errorf("%s of version %d: got %v, want a Refusal", cmd.Kind, cmd.Version, err)
 			}
 		}

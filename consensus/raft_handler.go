@@ -62,7 +62,7 @@ func (c *Consensus) receiveSnapshot(
 		_, err = io.CopyN(io.Discard, wire.TransferConn{Conn: conn}, size)
 		resp = c.dispatchRequest(ctx, peer, req)
 	} else {
-		resp, err = server.ReceiveSnapshot(req, func() (*State, error) { return c.receiveState(wire.TransferConn{Conn: conn}, size) })
+		resp, err = server.ReceiveSnapshot(req, func() (*state.State, error) { return c.receiveState(wire.TransferConn{Conn: conn}, size) })
 	}
 	if errors.Is(err, state.ErrCannotApply) { // The State comes from a newer release, so this node must stop.
 		c.abort(err)

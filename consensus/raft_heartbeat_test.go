@@ -4,6 +4,7 @@ import (
 	"testing"
 	"time"
 
+	"weir/consensus/state"
 	"weir/internal/tier"
 )
 
@@ -24,7 +25,7 @@ func TestSlowFollowerKeepsLeader(t *testing.T) {
 				failures := 0
 				for start := time.Now(); time.Since(start) < 10*time.Minute; time.Sleep(30 * time.Second) {
 					for range 3 {
-						if leader.Propose(leader.ctx, Admit(leader.node)) != nil || !slow.Quorum() {
+						if leader.Propose(leader.ctx, state.Admit(leader.node)) != nil || !slow.Quorum() {
 							failures++
 						}
 					}

@@ -8,6 +8,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"weir/consensus/internal/raftnode"
+	"weir/consensus/state"
 )
 
 // Overloaded voters, which have a non-zero Config.Slack, tolerate a leader that is silent for longer than the election
@@ -42,7 +43,7 @@ func TestSlackExtendsElectionTimeout(t *testing.T) {
 					}
 				}
 				for _, m := range ms[1:] { // The first node may find out later.
-					awaitState(t, m, test.recovery, "led again", func(s *State) bool { return (s.Term == term) == test.keepsTerm })
+					awaitState(t, m, test.recovery, "led again", func(s *state.State) bool { return (s.Term == term) == test.keepsTerm })
 				}
 				if stays := ms[1].State().Leader == first.node.ID; stays != test.stays {
 					t.Errorf("the same node leads: %t, want %t", stays, test.stays)
@@ -51,7 +52,7 @@ func TestSlackExtendsElectionTimeout(t *testing.T) {
 				net.kill(leader)
 				for _, m := range ms {
 					if m != leader {
-						awaitState(t, m, 10*time.Second, "led by another", func(s *State) bool { return s.Leader != leader.node.ID })
+						awaitState(t, m, 10*time.Second, "led by another", func(s *state.State) bool { return s.Leader != leader.node.ID })
 					}
 				}
 			})
@@ -79,7 +80,7 @@ func TestCandidateForgetsADeadLeader(t *testing.T) {
 		lead, stale, other := ms[0], ms[1], ms[2]
 		header, term := headerOf(lead.Server()), lead.State().Term
 		net.isolate(stale, true)
-		mustPropose(t, lead, Create(tapAndSink))
+		mustPropose(t, lead, state.Create(tapAndSink))
 		time.Sleep(5 * time.Millisecond) // virtual time: the other voter stores the entry
 		net.kill(lead)
 		stale.campaign()

@@ -37,14 +37,14 @@ var ErrQuorum = errors.New("a leader was active a moment ago")
 
 // recoverRequest asks raftLoop, the goroutine that owns the local raft server, to start a new log from state.
 type recoverRequest struct {
-	state  *State
+	state  *state.State
 	result chan<- error
 }
 
 // Newest returns the newest State that this node can contribute to a recovery. On a voter, the result includes all
 // entries in its log, even those that it does not know to be committed, because the dead leader may have acknowledged
 // them to a client. The node's own State is not changed.
-func (c *Consensus) Newest() (*State, error) {
+func (c *Consensus) Newest() (*state.State, error) {
 	v, s := c.currentVoter(), c.State()
 	if v == nil {
 		return s, nil
@@ -54,7 +54,7 @@ func (c *Consensus) Newest() (*State, error) {
 
 // NewestOf returns the result of Newest on another node, however large it is. That node must run release 0.4.0 or
 // later.
-func (c *Consensus) NewestOf(ctx context.Context, id topology.NodeID) (*State, error) {
+func (c *Consensus) NewestOf(ctx context.Context, id topology.NodeID) (*state.State, error) {
 	s := c.State()
 	// A watch request normally subscribes to a node's stream of log entries. Setting its field Ask turns it into a query
 	// with a single response.
@@ -81,7 +81,7 @@ func (c *Consensus) handleNewestQuery() watchFrame {
 // Recover starts a new log with this node as its only voter. The log starts from the newest of states, combined with
 // the highest checkpoints in any of them. Recover returns once the log has a leader. The other nodes follow the new log
 // as soon as they see it.
-func (c *Consensus) Recover(ctx context.Context, states ...*State) error {
+func (c *Consensus) Recover(ctx context.Context, states ...*state.State) error {
 	if c.Quorum() {
 		return ErrQuorum
 	}
@@ -89,7 +89,7 @@ func (c *Consensus) Recover(ctx context.Context, states ...*State) error {
 }
 
 // startNewLog is like Recover, but does not check that the quorum is lost.
-func (c *Consensus) startNewLog(ctx context.Context, states ...*State) error {
+func (c *Consensus) startNewLog(ctx context.Context, states ...*state.State) error {
 	var random [4]byte
 	rand.Read(random[:])
 	// Merge the states into the first State of the new log, with this node as the only voter.
@@ -103,13 +103,13 @@ func (c *Consensus) startNewLog(ctx context.Context, states ...*State) error {
 	case <-ctx.Done():
 		return ctx.Err()
 	}
-	_, err := c.waitUntil(ctx, func(s *State) bool { return s.Index > initial.Index && s.Term > initial.Term })
+	_, err := c.waitUntil(ctx, func(s *state.State) bool { return s.Index > initial.Index && s.Term > initial.Term })
 	return err
 }
 
 // handleRecoverRequest is the part of Recover that runs on raftLoop's goroutine. It replaces the local raft server with
 // a new one whose log starts with a snapshot of s.
-func (c *Consensus) handleRecoverRequest(ctx context.Context, s *State) error {
+func (c *Consensus) handleRecoverRequest(ctx context.Context, s *state.State) error {
 	// Wait for the goroutine that saves the State to disk in the background, since its save would overwrite s.
 	c.lastSave.writer.Wait()
 	if err := c.stopRaft(); err != nil {
@@ -142,6 +142,6 @@ func (c *Consensus) checkForNewerLog(ctx context.Context, peer watchTarget) {
 }
 
 // randomServerID returns a new raft server ID for a node: the node ID, a slash and a random suffix.
-func randomServerID(id topology.NodeID) Server {
-	return Server(string(id) + "/" + strings.ToLower(rand.Text()[:8]))
+func randomServerID(id topology.NodeID) state.Server {
+	return state.Server(string(id) + "/" + strings.ToLower(rand.Text()[:8]))
 }

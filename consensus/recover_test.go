@@ -7,13 +7,14 @@ import (
 	"testing"
 	"time"
 
+	"weir/consensus/state"
 	"weir/topology"
 )
 
 // recoverAt starts a new log on m, from the States of all surviving nodes.
 func recoverAt(t *testing.T, m *testMember, left ...*testMember) {
 	t.Helper()
-	var states []*State
+	var states []*state.State
 	for _, other := range append(left, m) {
 		s, err := other.Newest()
 		if err != nil {
@@ -37,11 +38,11 @@ func TestRecoverAfterQuorumLoss(t *testing.T) {
 			withTestNetwork(t, func(t *testing.T, net *testNetwork) {
 				net.addStores(test.disks)
 				ms := net.startCluster(5, 3)
-				if err := ms[0].Propose(ms[0].ctx, Create(topology.Pipeline{Name: "p"})); err != nil {
+				if err := ms[0].Propose(ms[0].ctx, state.Create(topology.Pipeline{Name: "p"})); err != nil {
 					t.Fatal(err)
 				}
 				here, other := ms[test.at-1], ms[4]
-				awaitState(t, here, time.Second, "with the pipeline", func(s *State) bool { return len(s.Pipelines) == 1 })
+				awaitState(t, here, time.Second, "with the pipeline", func(s *state.State) bool { return len(s.Pipelines) == 1 })
 				gone := slices.DeleteFunc(slices.Clone(ms[:3]), func(m *testMember) bool { return m == here })
 				if err := here.Recover(here.ctx, here.State()); !errors.Is(err, ErrQuorum) {
 					t.Errorf("recover with a quorum: %v", err)
@@ -50,10 +51,12 @@ func TestRecoverAfterQuorumLoss(t *testing.T) {
 				time.Sleep(quorumTimeout + time.Second)
 				before, start := here.State(), time.Now()
 				recoverAt(t, here, other)
-				if err := here.Propose(here.ctx, Create(topology.Pipeline{Name: "q"})); err != nil {
+				if err := here.Propose(here.ctx, state.Create(topology.Pipeline{Name: "q"})); err != nil {
 					t.Fatal(err)
 				}
-				follows := func(s *State) bool { return len(s.Pipelines) == 2 && s.Began > before.Index && s.LogID == before.LogID }
+				follows := func(s *state.State) bool {
+					return len(s.Pipelines) == 2 && s.Began > before.Index && s.LogID == before.LogID
+				}
 				awaitState(t, other, 5*time.Second, "with the new log", follows)
 				t.Logf("all follow after %v", time.Since(start))
 				if test.disks == 0 {
@@ -102,11 +105,11 @@ func TestConcurrentRecoveriesConverge(t *testing.T) {
 			}
 		}
 		lead := awaitLeader(t, time.Second, ms[2:]...)
-		if err := lead.Propose(lead.ctx, Create(topology.Pipeline{Name: "q"})); err != nil {
+		if err := lead.Propose(lead.ctx, state.Create(topology.Pipeline{Name: "q"})); err != nil {
 			t.Fatal(err)
 		}
 		for _, m := range ms[2:] {
-			s := awaitState(t, m, 10*time.Second, "with the log of "+string(lead.node.ID), func(s *State) bool { return len(s.Pipelines) == 1 })
+			s := awaitState(t, m, 10*time.Second, "with the log of "+string(lead.node.ID), func(s *state.State) bool { return len(s.Pipelines) == 1 })
 			if m != lead && m.HasVote() || s.Leader != lead.node.ID {
 				t.Errorf("%s stands: %v, has leader %s", m.node.ID, m.HasVote(), s.Leader)
 			}
@@ -120,7 +123,7 @@ func TestRecoverIncludesUncommittedEntries(t *testing.T) {
 		net.addStores(3)
 		ms := net.startCluster(3, 3)
 		for i := range 3 {
-			if err := ms[0].Propose(ms[0].ctx, Create(topology.Pipeline{Name: fmt.Sprint("p", i)})); err != nil {
+			if err := ms[0].Propose(ms[0].ctx, state.Create(topology.Pipeline{Name: fmt.Sprint("p", i)})); err != nil {
 				t.Fatal(err)
 			}
 		}

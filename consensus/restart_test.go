@@ -15,6 +15,7 @@ import (
 
 	"weir/consensus/internal/logstore"
 	"weir/consensus/internal/raftnode"
+	"weir/consensus/state"
 	"weir/topology"
 )
 
@@ -57,7 +58,7 @@ func TestAllRestartInAnyOrder(t *testing.T) {
 			withTestNetwork(t, func(t *testing.T, net *testNetwork) {
 				net.addStores(4)
 				ms := net.startCluster(4, 3)
-				if err := ms[0].Propose(ms[0].ctx, Create(topology.Pipeline{Name: "p"})); err != nil {
+				if err := ms[0].Propose(ms[0].ctx, state.Create(topology.Pipeline{Name: "p"})); err != nil {
 					t.Fatal(err)
 				}
 				before := ms[3].State() // The saved States lag by up to a second.
@@ -72,11 +73,11 @@ func TestAllRestartInAnyOrder(t *testing.T) {
 					time.Sleep(3 * time.Second)
 				}
 				leader := awaitLeader(t, time.Second, again...)
-				if err := leader.Propose(leader.ctx, Create(topology.Pipeline{Name: "q"})); err != nil {
+				if err := leader.Propose(leader.ctx, state.Create(topology.Pipeline{Name: "q"})); err != nil {
 					t.Fatal(err)
 				}
 				for _, m := range again {
-					s := awaitState(t, m, 2*time.Second, "up to date", func(s *State) bool { return len(s.Pipelines) == 2 })
+					s := awaitState(t, m, 2*time.Second, "up to date", func(s *state.State) bool { return len(s.Pipelines) == 2 })
 					if s.LogID != before.LogID || !slices.Equal(s.Servers, before.Servers) || s.Term <= before.Term {
 						t.Errorf("%s has log %x, servers %v, term %d, before %x, %v, %d", m.node.ID,
 							s.LogID, s.Servers, s.Term, before.LogID, before.Servers, before.Term)
@@ -167,7 +168,7 @@ func TestVoterStopsOnDiskFailure(t *testing.T) {
 		delete(net.members, bad.node.ID)
 		net.mu.Unlock()
 		leader := awaitLeader(t, 2*time.Second, ms[0], ms[2])
-		if err := leader.Propose(leader.ctx, Create(topology.Pipeline{Name: "p"})); err != nil {
+		if err := leader.Propose(leader.ctx, state.Create(topology.Pipeline{Name: "p"})); err != nil {
 			t.Error(err)
 		}
 	})
@@ -181,7 +182,7 @@ func TestRestartFromASnapshot(t *testing.T) {
 		for i := range entriesForSnapshot {
 			n := testNode(2)
 			n.Boot = uint64(i + 1)
-			if err := m.Propose(m.ctx, Admit(n)); err != nil {
+			if err := m.Propose(m.ctx, state.Admit(n)); err != nil {
 				t.Fatal(err)
 			}
 		}
@@ -264,9 +265,9 @@ func TestShortRunsCompactTheLog(t *testing.T) {
 				t.Fatalf("run %d starts with %d pipelines, want %d", run, got, run*pipelinesPerRun)
 			}
 			for i := range pipelinesPerRun {
-				mustPropose(t, m, Create(topology.Pipeline{Name: fmt.Sprintf("p%d-%d", run, i)}))
+				mustPropose(t, m, state.Create(topology.Pipeline{Name: fmt.Sprintf("p%d-%d", run, i)}))
 			}
-			mustPropose(t, m, slices.Repeat([]Command{Admit(m.node)}, 10)...)
+			mustPropose(t, m, slices.Repeat([]state.Command{state.Admit(m.node)}, 10)...)
 			if err := m.stop(); err != nil {
 				t.Fatal(err)
 			}

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"weir/consensus/internal/raftnode"
+	"weir/consensus/state"
 	"weir/internal/base/wait"
 	"weir/internal/tier"
 	"weir/topology"
@@ -48,7 +49,7 @@ func TestSlowVotersElectALeader(t *testing.T) {
 		slowDown()
 		net.kill(ms[0])
 		start := time.Now()
-		for ms[1].Propose(ms[1].ctx, Admit(ms[1].node)) != nil {
+		for ms[1].Propose(ms[1].ctx, state.Admit(ms[1].node)) != nil {
 			if time.Since(start) > 3*failover { // Raft's timers are random, and a single run may need several terms.
 				t.Fatalf("no commit after %v, in term %d", time.Since(start), ms[1].currentVoter().Term())
 			}
@@ -64,14 +65,14 @@ func TestSlowNodesJoinProposeAndTakeOver(t *testing.T) {
 		lead := awaitLeader(t, failover, ms[0])
 		term := lead.State().Term
 		for _, m := range ms {
-			awaitState(t, m, failover, "watching", func(s *State) bool { return s.Term == term })
+			awaitState(t, m, failover, "watching", func(s *state.State) bool { return s.Term == term })
 		}
-		awaitState(t, lead, 3*failover, "with three voters", func(s *State) bool {
+		awaitState(t, lead, 3*failover, "with three voters", func(s *state.State) bool {
 			_, err := lead.AddVoters(lead.ctx, []topology.NodeID{"n2", "n3"}, s.ConfigIndex)
 			return err == nil
 		})
 		for _, m := range ms {
-			mustPropose(t, m, Admit(m.node))
+			mustPropose(t, m, state.Admit(m.node))
 		}
 		if got := lead.currentVoter().Term(); got != term {
 			t.Fatalf("the term has risen from %d to %d under a healthy leader", term, got)
@@ -80,13 +81,13 @@ func TestSlowNodesJoinProposeAndTakeOver(t *testing.T) {
 		defer stopLoad()
 		net.handlers.Go(func() {
 			for wait.Sleep(ctx, 200*time.Millisecond) == nil {
-				_ = lead.Propose(ctx, Admit(lead.node)) // The proposal may time out during the transfer.
+				_ = lead.Propose(ctx, state.Admit(lead.node)) // The proposal may time out during the transfer.
 			}
 		})
 		if err := lead.TransferLeadership(lead.ctx, "n2"); err != nil {
 			t.Fatal(err)
 		}
-		awaitState(t, lead, 3*failover, "led by n2", func(s *State) bool { return s.Leader == "n2" })
+		awaitState(t, lead, 3*failover, "led by n2", func(s *state.State) bool { return s.Leader == "n2" })
 	})
 }
 
@@ -108,7 +109,7 @@ func TestSlowNodesFormACluster(t *testing.T) {
 			})
 		}
 		start := time.Now()
-		s := awaitState(t, ms[0], 8*failover, "led", func(s *State) bool { return s.Leader != "" && len(s.Voters) == nodes })
+		s := awaitState(t, ms[0], 8*failover, "led", func(s *state.State) bool { return s.Leader != "" && len(s.Voters) == nodes })
 		t.Logf("a commit after %v, in term %d", time.Since(start), s.Term)
 	})
 }
@@ -124,7 +125,7 @@ func TestIdleLeaderStaysWhenAllDisksTurnSlow(t *testing.T) {
 		for _, m := range ms {
 			net.slowNodes.Store(m.node.ID, slowness{sync: 500 * time.Millisecond})
 			proposals.Go(func() {
-				if err := m.Propose(m.ctx, Admit(m.node)); err != nil {
+				if err := m.Propose(m.ctx, state.Admit(m.node)); err != nil {
 					t.Errorf("%s: %v", m.node.ID, err)
 				}
 			})
@@ -144,7 +145,7 @@ func TestSlowSurvivorCatchesUp(t *testing.T) {
 		ms := net.startCluster(3, 3)
 		net.slowNodes.Store(ms[2].node.ID, slowness{sync: 500 * time.Millisecond})
 		for range 240 {
-			mustPropose(t, ms[0], Admit(ms[0].node))
+			mustPropose(t, ms[0], state.Admit(ms[0].node))
 		}
 		net.kill(ms[0])
 		awaitLeader(t, 20*time.Second, ms[1])

@@ -12,7 +12,7 @@ import (
 //
 // e is the entry that produced next, or nil if next is a complete State from a snapshot or another node. If next came
 // from another node, elections is that node's list of recent leader elections.
-func (c *Consensus) publish(next *State, e *state.Entry, elections []Election) {
+func (c *Consensus) publish(next *state.State, e *state.Entry, elections []state.Election) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if next.Index > c.state.Index { // Raft and a watch may deliver the same entries.
@@ -29,7 +29,7 @@ func (c *Consensus) publish(next *State, e *state.Entry, elections []Election) {
 //   - c.moved signals those too, and also every change to jobs.
 //
 // Neither signals a new checkpoint of a tap. c.changedIndex and c.movedIndex hold the log index of each one's last signal.
-func (c *Consensus) publishLocked(next *State, e *state.Entry, elections []Election) {
+func (c *Consensus) publishLocked(next *state.State, e *state.Entry, elections []state.Election) {
 	s := *next
 	// Extend the list of recent elections, which each node keeps outside the log. If the previous leader stepped down
 	// voluntarily, its reason is recorded with the election that followed.

@@ -67,7 +67,7 @@ func (c *Consensus) handleLeaderQuery(r watchRequest) watchFrame {
 }
 
 // queryLeader sends a query to the node that is the leader according to s.
-func (c *Consensus) queryLeader(ctx context.Context, s *State, query string) (watchFrame, error) {
+func (c *Consensus) queryLeader(ctx context.Context, s *state.State, query string) (watchFrame, error) {
 	r := newWatchRequest(s)
 	r.Ask = query
 	leader := watchTarget{id: s.Leader}
@@ -76,7 +76,7 @@ func (c *Consensus) queryLeader(ctx context.Context, s *State, query string) (wa
 
 // stateCheck records a node's last comparison with the leader.
 type stateCheck struct {
-	state           weak.Pointer[State] // weak, so that it does not keep an old job backlog in memory
+	state           weak.Pointer[state.State] // weak, so that it does not keep an old job backlog in memory
 	hash            string
 	lastChangeIndex uint64 // index of the last change other than a checkpoint, at the time
 	checkedAt       time.Time

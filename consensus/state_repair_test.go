@@ -12,7 +12,7 @@ import (
 
 // divergeState modifies a node's State as if it had applied an entry differently. A voter also takes a snapshot of the
 // modified State.
-func divergeState(t *testing.T, m *testMember, change func(*State)) {
+func divergeState(t *testing.T, m *testMember, change func(*state.State)) {
 	t.Helper()
 	release := m.applyLock.Acquire()
 	s, v := *m.State(), m.currentVoter()
@@ -31,13 +31,13 @@ func divergeState(t *testing.T, m *testMember, change func(*State)) {
 	}
 }
 
-func matchesStateOf(lead *testMember) func(*State) bool {
-	return func(s *State) bool {
+func matchesStateOf(lead *testMember) func(*state.State) bool {
+	return func(s *state.State) bool {
 		return s.Hash() == lead.State().Hash() && state.JobsHash(s) == state.JobsHash(lead.State())
 	}
 }
 
-func mustPropose(t *testing.T, m *testMember, cmds ...Command) {
+func mustPropose(t *testing.T, m *testMember, cmds ...state.Command) {
 	t.Helper()
 	for _, c := range cmds {
 		if err := m.Propose(m.ctx, c); err != nil {
@@ -53,23 +53,23 @@ func jobsPipeline() topology.Pipeline {
 }
 
 func TestStateRepairSurvivesRestart(t *testing.T) {
-	for name, change := range map[string]func(*State){
-		"epoch behind": func(s *State) { s.Epoch-- },
-		"epoch ahead":  func(s *State) { s.Epoch += 3 },
-		"no pipeline":  func(s *State) { s.Pipelines = nil },
-		"no jobs":      func(s *State) { s.Pipelines = slices.Clone(s.Pipelines); s.Pipelines[0].Jobs = nil },
+	for name, change := range map[string]func(*state.State){
+		"epoch behind": func(s *state.State) { s.Epoch-- },
+		"epoch ahead":  func(s *state.State) { s.Epoch += 3 },
+		"no pipeline":  func(s *state.State) { s.Pipelines = nil },
+		"no jobs":      func(s *state.State) { s.Pipelines = slices.Clone(s.Pipelines); s.Pipelines[0].Jobs = nil },
 	} {
 		t.Run(name, func(t *testing.T) {
 			withTestNetwork(t, func(t *testing.T, net *testNetwork) {
 				net.addStores(4)
 				ms := net.startCluster(4, 3)
 				lead := ms[0]
-				mustPropose(t, lead, Create(jobsPipeline()), Submit("p", Job{ID: "j", Doc: []byte("1")}))
+				mustPropose(t, lead, state.Create(jobsPipeline()), state.Submit("p", state.Job{ID: "j", Doc: []byte("1")}))
 				time.Sleep(300 * time.Millisecond)
 				for _, m := range ms[1:] {
 					divergeState(t, m, change)
 				}
-				mustPropose(t, lead, Submit("p", Job{ID: "k", Doc: []byte("2")}))
+				mustPropose(t, lead, state.Submit("p", state.Job{ID: "k", Doc: []byte("2")}))
 				time.Sleep(300 * time.Millisecond)
 				for _, m := range ms[1:] {
 					awaitState(t, m, time.Minute, "healed", matchesStateOf(lead))
@@ -97,13 +97,13 @@ func TestStateRepairDuringCommits(t *testing.T) {
 	withTestNetwork(t, func(t *testing.T, net *testNetwork) {
 		ms := net.startCluster(4, 3)
 		lead := ms[0]
-		mustPropose(t, lead, Create(jobsPipeline()))
+		mustPropose(t, lead, state.Create(jobsPipeline()))
 		time.Sleep(300 * time.Millisecond)
 		for _, m := range ms[1:] {
-			divergeState(t, m, func(s *State) { s.Epoch += 7 })
+			divergeState(t, m, func(s *state.State) { s.Epoch += 7 })
 		}
 		for i := range 200 {
-			mustPropose(t, lead, Submit("p", Job{ID: fmt.Sprint(i), Doc: []byte("1")}))
+			mustPropose(t, lead, state.Submit("p", state.Job{ID: fmt.Sprint(i), Doc: []byte("1")}))
 			time.Sleep(15 * time.Millisecond)
 		}
 		for _, m := range ms[1:] {
@@ -122,10 +122,10 @@ func TestMatchingStatesAreNotRepaired(t *testing.T) {
 	withTestNetwork(t, func(t *testing.T, net *testNetwork) {
 		ms := net.startCluster(4, 3)
 		lead, watcher := ms[0], ms[3]
-		mustPropose(t, lead, Create(jobsPipeline()), Claims("p", Claim{Role: "in", Partition: "x", Holder: "n1", Gen: 1}))
+		mustPropose(t, lead, state.Create(jobsPipeline()), state.Claims("p", state.Claim{Role: "in", Partition: "x", Holder: "n1", Gen: 1}))
 		number := lead.State().Pipelines[0].Claims[0].Number
 		for next := range uint64(10) {
-			mustPropose(t, lead, Checkpoints(Checkpoint{Pipeline: "p", Role: "in", Partition: "x", Claim: number, Gen: 1, Next: next + 1}))
+			mustPropose(t, lead, state.Checkpoints(state.Checkpoint{Pipeline: "p", Role: "in", Partition: "x", Claim: number, Gen: 1, Next: next + 1}))
 			time.Sleep(400 * time.Millisecond)
 		}
 		s := watcher.State()

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"weir/consensus/internal/logstore"
+	"weir/consensus/state"
 	"weir/internal/base/wait"
 )
 
@@ -78,7 +79,7 @@ func (c *Consensus) maybeSave(now time.Time) {
 	})
 }
 
-func newestShardEpoch(s *State) (epoch uint64) {
+func newestShardEpoch(s *state.State) (epoch uint64) {
 	for _, p := range s.Pipelines {
 		for _, sh := range p.Shards {
 			epoch = max(epoch, sh.Epoch)

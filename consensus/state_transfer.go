@@ -15,10 +15,10 @@ import (
 
 // StoreTime estimates how long a slow disk takes to write the backlogs of s. A caller that waits for s to be stored, as in
 // a recovery or a restore from a backup, adds this to its timeout.
-func StoreTime(s *State) time.Duration { return logstore.StoreTime(s) }
+func StoreTime(s *state.State) time.Duration { return logstore.StoreTime(s) }
 
 // receiveState reads and decodes a State of the given encoded size.
-func (c *Consensus) receiveState(from wire.TransferConn, size int64) (*State, error) {
+func (c *Consensus) receiveState(from wire.TransferConn, size int64) (*state.State, error) {
 	c.incomingStates.Add(1)
 	defer c.incomingStates.Add(-1)
 	logstore.LimitHeapForBacklog(size)
@@ -38,7 +38,7 @@ func sendWatchFrame(conn net.Conn, f watchFrame) error {
 	if err := conn.SetWriteDeadline(time.Now().Add(watchWriteTimeout)); err != nil {
 		return err
 	}
-	if f.State == nil || f.State.BacklogBytes() == 0 && f.State.Rules <= RulesQueue {
+	if f.State == nil || f.State.BacklogBytes() == 0 && f.State.Rules <= state.RulesQueue {
 		return wire.WriteFrame(conn, f)
 	}
 	encoded, err := state.Encode(f.State)

@@ -21,7 +21,7 @@ import (
 )
 
 // enqueueMiB returns commands that add slightly more than mib MiB to the job backlog of jobsPipeline.
-func enqueueMiB(prefix string, mib int) (cmds []Command) {
+func enqueueMiB(prefix string, mib int) (cmds []state.Command) {
 	doc := bytes.Repeat([]byte("1"), state.JobBytesMax)
 	for i := range 2 * mib {
 		jobs := make([]state.Job, 8)
@@ -36,7 +36,7 @@ func enqueueMiB(prefix string, mib int) (cmds []Command) {
 // startWithBacklog starts a single-node cluster with a job backlog of slightly more than mib MiB.
 func (f *testNetwork) startWithBacklog(mib int) *testMember {
 	m := f.startCluster(1, 1)[0]
-	mustPropose(f.t, m, Create(jobsPipeline()))
+	mustPropose(f.t, m, state.Create(jobsPipeline()))
 	mustPropose(f.t, m, enqueueMiB("a", mib)...)
 	return m
 }
@@ -60,7 +60,7 @@ func TestBacklogLargerThanAFrame(t *testing.T) {
 	tier.Slow(t)
 	var backup []byte
 	var size int64
-	whole := func(s *State) bool { return s.BacklogBytes() == size }
+	whole := func(s *state.State) bool { return s.BacklogBytes() == size }
 	withTestNetwork(t, func(t *testing.T, net *testNetwork) {
 		net.addStores(4)
 		lead := net.startWithBacklog(wire.MaxFrameBytes >> 20)
@@ -69,12 +69,12 @@ func TestBacklogLargerThanAFrame(t *testing.T) {
 		}
 		compactAll(t, lead)
 		ms := []*testMember{lead, net.start(2), net.start(3), net.start(4)}
-		mustPropose(t, lead, Admit(testNode(2), testNode(3), testNode(4)))
+		mustPropose(t, lead, state.Admit(testNode(2), testNode(3), testNode(4)))
 		awaitState(t, ms[3], 5*time.Second, "watching", whole)
 		for _, m := range ms[1:3] {
 			awaitState(t, m, 5*time.Second, "watching", whole)
 			watched := m.State().Pipelines[0].Jobs.Backlog
-			awaitState(t, lead, 5*time.Second, "with another voter", func(s *State) bool {
+			awaitState(t, lead, 5*time.Second, "with another voter", func(s *state.State) bool {
 				lags, err := lead.AddVoters(lead.ctx, []topology.NodeID{m.node.ID}, s.ConfigIndex)
 				if lags != "" {
 					t.Fatal(err)
@@ -86,7 +86,7 @@ func TestBacklogLargerThanAFrame(t *testing.T) {
 			}
 		}
 
-		divergeState(t, ms[3], func(s *State) { s.Pipelines = nil })
+		divergeState(t, ms[3], func(s *state.State) { s.Pipelines = nil })
 		awaitState(t, ms[3], time.Minute, "healed", matchesStateOf(lead))
 
 		var stale bool
@@ -107,7 +107,7 @@ func TestBacklogLargerThanAFrame(t *testing.T) {
 		}
 
 		net.crash(ms[:2]...)
-		awaitState(t, ms[3], time.Minute, "without a quorum", func(*State) bool { return !ms[3].Quorum() })
+		awaitState(t, ms[3], time.Minute, "without a quorum", func(*state.State) bool { return !ms[3].Quorum() })
 		newest, err := ms[3].NewestOf(ms[3].ctx, "n3")
 		if err == nil {
 			err = ms[3].Recover(ms[3].ctx, newest)
@@ -116,7 +116,7 @@ func TestBacklogLargerThanAFrame(t *testing.T) {
 			t.Fatal(err)
 		}
 		for _, m := range []*testMember{ms[2], net.restart(1), net.restart(2)} {
-			awaitState(t, m, time.Minute, "recovered", func(s *State) bool { return s.Began > 0 && whole(s) })
+			awaitState(t, m, time.Minute, "recovered", func(s *state.State) bool { return s.Began > 0 && whole(s) })
 		}
 	})
 	withTestNetwork(t, func(t *testing.T, net *testNetwork) {
@@ -129,7 +129,7 @@ func TestBacklogLargerThanAFrame(t *testing.T) {
 }
 
 func TestBacklogFileLifecycle(t *testing.T) {
-	var first, second *State
+	var first, second *state.State
 	withTestNetwork(t, func(t *testing.T, net *testNetwork) {
 		m := net.startWithBacklog(1)
 		first = m.State()
@@ -166,7 +166,7 @@ func TestBacklogFileLifecycle(t *testing.T) {
 			t.Errorf("%s file: %v, want damage", name, err)
 		}
 	}
-	wantFiles("a save without jobs", s.SaveState(&State{Version: state.VersionNow}), 0)
+	wantFiles("a save without jobs", s.SaveState(&state.State{Version: state.VersionNow}), 0)
 }
 
 // An observer takes longer than any fixed timeout to read a State, while more entries are committed than the entry
@@ -178,12 +178,12 @@ func TestSlowObserverReceivesStateOnce(t *testing.T) {
 		defer ours.Close()
 		cluster.handlers.Go(func() { lead.HandleWatch(lead.ctx, "n2", theirs) })
 		var f watchFrame
-		if err := errors.Join(wire.WriteFrame(ours, newWatchRequest(new(State))), wire.ReadFrame(ours, wire.MaxFrameBytes, &f)); err != nil {
+		if err := errors.Join(wire.WriteFrame(ours, newWatchRequest(new(state.State))), wire.ReadFrame(ours, wire.MaxFrameBytes, &f)); err != nil {
 			t.Fatal(err)
 		}
 		const entries = maxHistoryEntries + 200
 		for range entries {
-			mustPropose(t, lead, Admit(testNode(1)))
+			mustPropose(t, lead, state.Admit(testNode(1)))
 		}
 		slowly := func() error { time.Sleep(wire.StallTimeout / 10); return nil }
 		if _, err := lead.receiveState(wire.TransferConn{Conn: ours, CheckAbort: slowly}, f.StateBytes); err != nil {

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"weir/consensus/internal/raftnode"
+	"weir/consensus/state"
 	"weir/internal/base/wait"
 	"weir/internal/failure/health"
 	"weir/topology"
@@ -51,7 +52,7 @@ func (c *Consensus) stepDownLoop(ctx context.Context) {
 		// v is this node's running Raft instance.
 		for v := c.currentVoter(); c.leadsOthers(v); v = c.currentVoter() {
 			if next, reason := c.collectLeaderStats(v, stalled).ChooseSuccessor(); next != "" {
-				c.stepDown(v, Server(next), reason)
+				c.stepDown(v, state.Server(next), reason)
 				_ = wait.Sleep(ctx, backoff.Next()) // The outer loop checks ctx.
 				break
 			}
@@ -100,7 +101,7 @@ func (c *Consensus) collectLeaderStats(v *raftnode.Voter, stalled time.Duration)
 	stats.Stalled, stats.Slack = stalled, c.slack()
 	for i, follower := range stats.Followers {
 		// A follower that has just stepped down in favor of this leader does not get the leadership back.
-		stats.Followers[i].Resigned = last.leader == Server(follower.Node).Node() && last.electionCount+1 == s.Elections
+		stats.Followers[i].Resigned = last.leader == state.Server(follower.Node).Node() && last.electionCount+1 == s.Elections
 	}
 	return stats
 }
@@ -108,7 +109,7 @@ func (c *Consensus) collectLeaderStats(v *raftnode.Voter, stalled time.Duration)
 // stepDown sends the reason to all voters, and tells next to start an election. An orderly transfer of leadership would
 // first wait until next has applied all entries. That wait might never end here, because raft commits nothing while this
 // node is blocked in a write. If next lacks an entry, another voter wins the election.
-func (c *Consensus) stepDown(v *raftnode.Voter, next Server, reason string) {
+func (c *Consensus) stepDown(v *raftnode.Voter, next state.Server, reason string) {
 	c.recordStepDown(c.id, reason)
 	v.AnnounceStepDown(c.State(), reason)
 	if !v.IsLeader() {
@@ -149,7 +150,7 @@ func (c *Consensus) recordStepDown(leader topology.NodeID, cause string) {
 
 // electionReason returns the reason for the election that led to s, or "" if that election did not follow this
 // step-down.
-func (n stepDownNotice) electionReason(s *State) string {
+func (n stepDownNotice) electionReason(s *state.State) string {
 	if s.Elections != n.electionCount+1 || s.Leader == n.leader || time.Since(n.receivedAt) > stepDownReasonTTL {
 		return ""
 	}

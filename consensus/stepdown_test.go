@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"weir/consensus/state"
 	"weir/internal/tier"
 	"weir/topology"
 )
@@ -58,7 +59,7 @@ func TestUnhealthyLeaderStepsDown(t *testing.T) {
 				}
 				ms[0].stuck.Store(c.stuck)
 				for start := time.Now(); time.Since(start) < 25*time.Second; time.Sleep(time.Second) {
-					_ = client.Propose(client.ctx, Admit(client.node)) // The proposal may time out on slow disks.
+					_ = client.Propose(client.ctx, state.Admit(client.node)) // The proposal may time out on slow disks.
 				}
 				for _, m := range ms {
 					recent := m.State().Recent
@@ -82,7 +83,7 @@ func TestLeaderStepsDownBeforeFirstCommit(t *testing.T) {
 		hung, term := ms[2], ms[0].State().Term
 		hung.diskDelay.Store(int64(time.Hour))
 		hung.campaign()
-		s := awaitState(t, ms[0], 10*time.Second, "with a new leader", func(s *State) bool { return s.Term > term })
+		s := awaitState(t, ms[0], 10*time.Second, "with a new leader", func(s *state.State) bool { return s.Term > term })
 		if s.Leader == hung.node.ID || s.Term < term+2 {
 			t.Errorf("%s leads in term %d, want a successor of %s after term %d", s.Leader, s.Term, hung.node.ID, term+1)
 		}
@@ -103,11 +104,11 @@ func checkFastCommits(t *testing.T, ms []*testMember) {
 	client := ms[len(ms)-1]
 	for i := range 3 {
 		start := time.Now()
-		if err := client.Propose(client.ctx, Create(topology.Pipeline{Name: fmt.Sprint("p", i)})); err != nil {
+		if err := client.Propose(client.ctx, state.Create(topology.Pipeline{Name: fmt.Sprint("p", i)})); err != nil {
 			t.Fatal(err)
 		}
 		for _, m := range ms {
-			awaitState(t, m, 5*time.Second, "with the pipeline", func(s *State) bool { return len(s.Pipelines) > i })
+			awaitState(t, m, 5*time.Second, "with the pipeline", func(s *state.State) bool { return len(s.Pipelines) > i })
 		}
 		if took := time.Since(start); took > commitDelay*3/2 {
 			t.Errorf("command %d reaches all nodes after %v", i, took)

@@ -93,7 +93,7 @@ func (c *Consensus) voterConfig() raftnode.Config {
 			return c.net.Open(ctx, id, "", StreamRaft)
 		},
 		Latencies: c.latencies,
-		Publish:   func(s *State, e *state.Entry) { c.publish(s, e, nil) },
+		Publish:   func(s *state.State, e *state.Entry) { c.publish(s, e, nil) },
 	}
 }
 

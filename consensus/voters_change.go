@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"weir/consensus/internal/raftnode"
+	"weir/consensus/state"
 	"weir/internal/base/rto"
 	"weir/internal/base/wait"
 	"weir/topology"
@@ -68,7 +69,7 @@ func (c *Consensus) addVoters(ctx context.Context, nodes []topology.NodeID, prev
 	if v == nil || !c.IsLeader() {
 		return "", fmt.Errorf("add voters: %w", ErrNotLeader)
 	}
-	ids := make([]Server, len(nodes))
+	ids := make([]state.Server, len(nodes))
 	for i, n := range nodes {
 		if ids[i], _, err = c.requestStart(ctx, n); err != nil {
 			return n, fmt.Errorf("add voter %s: %w", n, err)
@@ -105,7 +106,7 @@ func (c *Consensus) addVoters(ctx context.Context, nodes []topology.NodeID, prev
 
 // awaitCaughtUp waits until a server has applied the entry at index. Without this check, raft could transfer leadership
 // to a voter with an empty log, which would leave the cluster without a leader.
-func (c *Consensus) awaitCaughtUp(ctx context.Context, n topology.NodeID, id Server, index uint64, timeout time.Duration) error {
+func (c *Consensus) awaitCaughtUp(ctx context.Context, n topology.NodeID, id state.Server, index uint64, timeout time.Duration) error {
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	for {
@@ -196,7 +197,7 @@ func (c *Consensus) TransferLeadership(ctx context.Context, to topology.NodeID) 
 
 // requestStart asks a node to start raft unless it is already running, and returns the node's server ID and last
 // applied index. The request is idempotent, so it also serves to poll the node's progress.
-func (c *Consensus) requestStart(ctx context.Context, n topology.NodeID) (id Server, applied uint64, err error) {
+func (c *Consensus) requestStart(ctx context.Context, n topology.NodeID) (id state.Server, applied uint64, err error) {
 	c.promotions.polls.Add(1)
 	timeout := awaitStart.Timeout(c.latencies.Slowest(n), c.promotions.doublings())
 	ctx, cancel := context.WithTimeout(ctx, timeout)

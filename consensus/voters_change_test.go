@@ -9,6 +9,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"weir/consensus/internal/raftnode"
+	"weir/consensus/state"
 	"weir/topology"
 )
 
@@ -23,7 +24,7 @@ func TestTransferToDeadVoterDoesNotBlock(t *testing.T) {
 			go func() { done <- lead.TransferLeadership(lead.ctx, dead.node.ID) }()
 			time.Sleep(50 * time.Millisecond)
 			proposed := time.Now()
-			if err := lead.Propose(lead.ctx, Create(topology.Pipeline{Name: string(rune('a' + i))})); err != nil {
+			if err := lead.Propose(lead.ctx, state.Create(topology.Pipeline{Name: string(rune('a' + i))})); err != nil {
 				t.Fatal(err)
 			}
 			if took := time.Since(proposed); took > 100*time.Millisecond {
@@ -62,7 +63,7 @@ func TestElectionWithDivergentConfigurations(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		awaitState(t, added, time.Second, "with its own vote", func(s *State) bool { return s.Votes(added.node.ID) })
+		awaitState(t, added, time.Second, "with its own vote", func(s *state.State) bool { return s.Votes(added.node.ID) })
 		// Only the log matters to an election. The isolated voter may have got the newer State by watching another node.
 		if last := old.currentVoter().LastIndex(); last >= promotion {
 			t.Fatalf("the isolated voter's log ends at %d, want it to lack the promotion at %d", last, promotion)
@@ -103,7 +104,7 @@ func TestRemovedVoterStillHelpsElectLeader(t *testing.T) {
 			sendRemovalEntry(t, lead, gone, false)
 			net.kill(lead)
 			next := awaitLeader(t, 3*time.Second, ms[1:]...)
-			mustPropose(t, next, Create(topology.Pipeline{Name: "p"}))
+			mustPropose(t, next, state.Create(topology.Pipeline{Name: "p"}))
 			if !gone.HasVote() || !next.State().Votes(gone.node.ID) {
 				t.Errorf("it has no vote, of %v", next.State().Voters)
 			}
@@ -160,7 +161,7 @@ func TestNodeWithoutLogIsNotPromoted(t *testing.T) {
 	withTestNetwork(t, func(t *testing.T, net *testNetwork) {
 		ms := net.startCluster(4, 1)
 		lead, dead := ms[0], ms[3]
-		awaitState(t, dead, 5*time.Second, "watching", func(s *State) bool { return s.Votes(lead.node.ID) })
+		awaitState(t, dead, 5*time.Second, "watching", func(s *state.State) bool { return s.Votes(lead.node.ID) })
 		id, _, err := lead.requestStart(lead.ctx, dead.node.ID)
 		if err != nil {
 			t.Fatal(err)
@@ -170,7 +171,7 @@ func TestNodeWithoutLogIsNotPromoted(t *testing.T) {
 		if _, err := lead.currentVoter().AddLearner(id, 0); err != nil {
 			t.Fatal(err)
 		}
-		awaitState(t, lead, time.Second, "teaching", func(s *State) bool { return s.ConfigIndex > 1 })
+		awaitState(t, lead, time.Second, "teaching", func(s *state.State) bool { return s.ConfigIndex > 1 })
 		lags, err := lead.AddVoters(lead.ctx, []topology.NodeID{ms[1].node.ID, dead.node.ID}, lead.State().ConfigIndex)
 		if err == nil || lags != dead.node.ID {
 			t.Errorf("add a dead voter: %v, %v", lags, err)
@@ -220,7 +221,7 @@ func TestPromotionCommitsAfterEarlyAck(t *testing.T) {
 		net.handlers.Go(func() { _, _ = v.Promote(id, 0) })
 		time.Sleep(20 * time.Millisecond)
 		net.blockDirection(lead, slow, false)
-		awaitState(t, lead, 5*time.Second, "with a fourth voter", func(s *State) bool { return s.Votes(next) })
+		awaitState(t, lead, 5*time.Second, "with a fourth voter", func(s *state.State) bool { return s.Votes(next) })
 	})
 }
 
@@ -236,7 +237,7 @@ func TestLeavingNodeIsNotPromoted(t *testing.T) {
 			t.Errorf("AddVoters: got %v, want a refusal", err)
 		}
 		net.kill(leaver)
-		if err := lead.Propose(lead.ctx, Create(topology.Pipeline{Name: "p"})); err != nil {
+		if err := lead.Propose(lead.ctx, state.Create(topology.Pipeline{Name: "p"})); err != nil {
 			t.Errorf("the quorum has gone with the node: %v", err)
 		}
 	})

@@ -5,6 +5,7 @@ import (
 	"maps"
 	"slices"
 
+	"weir/consensus/state"
 	"weir/topology"
 )
 
@@ -40,7 +41,7 @@ type Change struct {
 //   - left: nodes that shut down gracefully. Their votes are removed immediately.
 //   - storeLost: voters that restarted without their stored Raft log, and so can never vote again. These are removed first.
 //   - unresponsive: voters that are not responding at the moment.
-func ChooseVoters(s *State, self topology.NodeID, alive, left, storeLost, unresponsive map[topology.NodeID]bool, target int) Change {
+func ChooseVoters(s *state.State, self topology.NodeID, alive, left, storeLost, unresponsive map[topology.NodeID]bool, target int) Change {
 	return nextVoterChange(s, self, nodeLiveness{alive, left, storeLost, unresponsive}, target, func(int) []topology.NodeID {
 		// A vote moves to a better suited node only once the cluster has at least target nodes that may vote. Until then, the
 		// current voters rank first.
@@ -55,7 +56,7 @@ func ChooseVoters(s *State, self topology.NodeID, alive, left, storeLost, unresp
 // directory, in the zone and on the machine with the fewest voters. A live voter is replaced only if that improves
 // resilienceScore: more voters then have a disk, or the quorum survives the loss of more zones or machines.
 func SpreadVoters(
-	s *State, self topology.NodeID, locations map[topology.NodeID]topology.Place, alive, left, storeLost, unresponsive map[topology.NodeID]bool, target int,
+	s *state.State, self topology.NodeID, locations map[topology.NodeID]topology.Place, alive, left, storeLost, unresponsive map[topology.NodeID]bool, target int,
 ) Change {
 	return nextVoterChange(s, self, nodeLiveness{alive, left, storeLost, unresponsive}, target, func(size int) []topology.NodeID {
 		ranked := rankCandidates(s, alive, true)
@@ -76,7 +77,7 @@ type nodeLiveness struct{ alive, left, storeLost, unresponsive map[topology.Node
 
 // nextVoterChange returns one step towards the desired set of voters. Given the desired number of voters, rankNodes
 // returns the candidates, best first.
-func nextVoterChange(s *State, self topology.NodeID, liveness nodeLiveness, target int, rankNodes func(size int) []topology.NodeID) Change {
+func nextVoterChange(s *state.State, self topology.NodeID, liveness nodeLiveness, target int, rankNodes func(size int) []topology.NodeID) Change {
 	// The leader never removes itself. If it was declared lost, it is not in the roster, and is replaced below.
 	if i := slices.IndexFunc(s.Voters, func(id topology.NodeID) bool { return id != self && liveness.storeLost[id] }); i >= 0 {
 		return Change{Remove: s.Voters[i]}
@@ -108,7 +109,7 @@ func nextVoterChange(s *State, self topology.NodeID, liveness nodeLiveness, targ
 // chooseRemoval picks a voter that is not in wanted: a dead one first, then the one with the lowest rank, and the
 // leader last. Among voters that have left the roster it picks the one that left first. The last one to leave may still
 // be able to vote, because it delays its exit until the others have a majority without it.
-func chooseRemoval(s *State, self topology.NodeID, unresponsive map[topology.NodeID]bool, ranked, wanted []topology.NodeID) Change {
+func chooseRemoval(s *state.State, self topology.NodeID, unresponsive map[topology.NodeID]bool, ranked, wanted []topology.NodeID) Change {
 	surplus := slices.DeleteFunc(slices.Clone(s.Voters), func(id topology.NodeID) bool {
 		return slices.Contains(wanted, id) || !hasQuorumWithout(s, id, unresponsive)
 	})
@@ -119,7 +120,7 @@ func chooseRemoval(s *State, self topology.NodeID, unresponsive map[topology.Nod
 		return len(ranked)
 	}
 	departureOrder := func(id topology.NodeID) int { // -1 if the node has not left
-		return slices.IndexFunc(s.Departed, func(d Departure) bool { return d.ID == id })
+		return slices.IndexFunc(s.Departed, func(d state.Departure) bool { return d.ID == id })
 	}
 	slices.SortStableFunc(surplus, func(a, b topology.NodeID) int {
 		return cmp.Or(boolToInt(a == self)-boolToInt(b == self), rankOf(b)-rankOf(a), departureOrder(a)-departureOrder(b))
@@ -134,7 +135,7 @@ func chooseRemoval(s *State, self topology.NodeID, unresponsive map[topology.Nod
 }
 
 // hasQuorumWithout reports whether a majority of the voters other than id is responsive.
-func hasQuorumWithout(s *State, id topology.NodeID, unresponsive map[topology.NodeID]bool) bool {
+func hasQuorumWithout(s *state.State, id topology.NodeID, unresponsive map[topology.NodeID]bool) bool {
 	responsive, total := 0, 0
 	for _, v := range s.Voters {
 		if v != id {
@@ -151,7 +152,7 @@ func hasQuorumWithout(s *State, id topology.NodeID, unresponsive map[topology.No
 // With preferVoters, being a voter counts before the cost. Among the voters, one that is the only node of some role then
 // gets a higher cost, so that it is the first to lose its vote. The reason is that the orchestrator moves the leadership
 // off such a node by adding another voter. That makes one voter too many, and the ranking must not remove the new one.
-func rankCandidates(s *State, alive map[topology.NodeID]bool, preferVoters bool) []topology.NodeID {
+func rankCandidates(s *state.State, alive map[topology.NodeID]bool, preferVoters bool) []topology.NodeID {
 	var list []topology.NodeID
 	cost, hasDisk := make(map[topology.NodeID]int), make(map[topology.NodeID]bool)
 	for _, n := range s.Roster {
@@ -178,7 +179,7 @@ func rankCandidates(s *State, alive map[topology.NodeID]bool, preferVoters bool)
 // directory, the zone with the fewest nodes so far, and the machine with the fewest nodes so far. A node whose location
 // is unknown, as after a restart of the entire cluster, is assumed to share it with no other node.
 func spreadOverLocations(
-	s *State, ranked []topology.NodeID, locations map[topology.NodeID]topology.Place, n int, isPinned func(topology.NodeID) bool,
+	s *state.State, ranked []topology.NodeID, locations map[topology.NodeID]topology.Place, n int, isPinned func(topology.NodeID) bool,
 ) []topology.NodeID {
 	ranked = slices.Clone(ranked)
 	inZone := make(map[string]int)
@@ -205,7 +206,7 @@ func spreadOverLocations(
 
 // resilienceScore rates a set of voters, for lexicographic comparison. It returns how many of them have a disk, how
 // many zones their quorum can lose, and how many machines it can lose.
-func resilienceScore(s *State, voters []topology.NodeID, locations map[topology.NodeID]topology.Place) []int {
+func resilienceScore(s *state.State, voters []topology.NodeID, locations map[topology.NodeID]topology.Place) []int {
 	disks := 0
 	inZone := make(map[string]int)
 	onMachine := make(map[string]int)
@@ -237,7 +238,7 @@ func survivableFailures(voters int, perDomain map[string]int) (failures int) {
 
 // voterCost rates how undesirable n is as a voter: 2 if it runs a tap or a sink, 1 if it is the only live node of some
 // role, and 0 otherwise.
-func voterCost(n topology.Node, s *State, alive map[topology.NodeID]bool) int {
+func voterCost(n topology.Node, s *state.State, alive map[topology.NodeID]bool) int {
 	cost := 0
 	for _, p := range s.Pipelines {
 		for _, r := range p.Roles {
@@ -254,8 +255,8 @@ func voterCost(n topology.Node, s *State, alive map[topology.NodeID]bool) int {
 }
 
 // isOnlyNodeOfRole reports whether some role has no live node other than n.
-func isOnlyNodeOfRole(n topology.Node, s *State, alive map[topology.NodeID]bool) bool {
-	return slices.ContainsFunc(s.Pipelines, func(p Pipeline) bool {
+func isOnlyNodeOfRole(n topology.Node, s *state.State, alive map[topology.NodeID]bool) bool {
+	return slices.ContainsFunc(s.Pipelines, func(p state.Pipeline) bool {
 		return slices.ContainsFunc(p.Roles, func(r topology.Role) bool {
 			// A role with Put set needs no node, because clients push its records with the command `weir put`.
 			return !r.Put && p.ServedBy(n, r.Name) && !servedByOthers(n.ID, p, r.Name, s, alive)
@@ -264,7 +265,7 @@ func isOnlyNodeOfRole(n topology.Node, s *State, alive map[topology.NodeID]bool)
 }
 
 // servedByOthers reports whether a live node other than id serves the role.
-func servedByOthers(id topology.NodeID, p Pipeline, role string, s *State, alive map[topology.NodeID]bool) bool {
+func servedByOthers(id topology.NodeID, p state.Pipeline, role string, s *state.State, alive map[topology.NodeID]bool) bool {
 	return slices.ContainsFunc(s.Roster, func(m topology.Node) bool {
 		return m.ID != id && alive[m.ID] && p.ServedBy(m, role)
 	})

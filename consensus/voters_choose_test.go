@@ -9,6 +9,7 @@ import (
 
 	"pgregory.net/rapid"
 
+	"weir/consensus/state"
 	"weir/internal/tier"
 	"weir/topology"
 )
@@ -16,7 +17,7 @@ import (
 func init() { tier.SeedRapid() }
 
 // enrichPipeline has a tap, two processing roles and a sink.
-var enrichPipeline = Pipeline{Pipeline: topology.Pipeline{Name: "enrich", Roles: []topology.Role{
+var enrichPipeline = state.Pipeline{Pipeline: topology.Pipeline{Name: "enrich", Roles: []topology.Role{
 	{Name: "tap", Kind: topology.KindTap}, {Name: "fb", Kind: topology.KindEach},
 	{Name: "tw", Kind: topology.KindEach}, {Name: "db", Kind: topology.KindSink},
 }}}
@@ -102,7 +103,7 @@ func TestChooseVoters(t *testing.T) {
 		{"one leaves, another died just now", "a b c", "a b c", "", "b", "", "c", "a", Change{Remove: "c"}},
 		{"nobody while the one that stays does not answer", "a=tap b c", "a b c", "", "b", "", "c", "a", Change{}},
 	} {
-		s := &State{Roster: parseNodes(tt.roster), Voters: parseIDs(tt.voters), Pipelines: []Pipeline{enrichPipeline}}
+		s := &state.State{Roster: parseNodes(tt.roster), Voters: parseIDs(tt.voters), Pipelines: []state.Pipeline{enrichPipeline}}
 		left := idSet(parseIDs(tt.left))
 		alive := make(map[topology.NodeID]bool)
 		for _, n := range s.Roster {
@@ -141,7 +142,7 @@ func TestSpreadVoters(t *testing.T) {
 		{"a data dir before all", "x1a+ x1b+ x1c+ y2a", "x1a x1b x1c", Change{}},
 		{"voters that are not back yet", "u1a u2a x3a x4a", "x3a u1a u2a", Change{}},
 	} {
-		s := &State{Roster: parseNodes(tt.roster), Voters: parseIDs(tt.voters), Pipelines: []Pipeline{enrichPipeline}}
+		s := &state.State{Roster: parseNodes(tt.roster), Voters: parseIDs(tt.voters), Pipelines: []state.Pipeline{enrichPipeline}}
 		alive := make(map[topology.NodeID]bool)
 		places := make(map[topology.NodeID]topology.Place)
 		for _, n := range s.Roster {
@@ -162,7 +163,7 @@ func TestChooseVotersConverges(t *testing.T) {
 	tier.In(t, tier.Default, tier.Soak)
 	roles := []string{"", "tap", "fb", "tw", "db"}
 	rapid.Check(t, func(t *rapid.T) {
-		s := &State{Pipelines: []Pipeline{enrichPipeline}}
+		s := &state.State{Pipelines: []state.Pipeline{enrichPipeline}}
 		alive, lost := make(map[topology.NodeID]bool), make(map[topology.NodeID]bool)
 		places := make(map[topology.NodeID]topology.Place)
 		zones := []string{"", "y", "z"}[:rapid.IntRange(1, 3).Draw(t, "zones")]

@@ -8,18 +8,19 @@ import (
 	"time"
 
 	"weir/consensus/internal/raftnode"
+	"weir/consensus/state"
 	"weir/topology"
 )
 
 // addLearner makes m a non-voting server that has the entire log, as AddVoters does.
-func addLearner(t *testing.T, lead, m *testMember) Server {
+func addLearner(t *testing.T, lead, m *testMember) state.Server {
 	t.Helper()
-	awaitState(t, m, 5*time.Second, "watching", func(s *State) bool { return s.Votes(lead.node.ID) })
+	awaitState(t, m, 5*time.Second, "watching", func(s *state.State) bool { return s.Votes(lead.node.ID) })
 	id, _, err := lead.requestStart(lead.ctx, m.node.ID)
 	if err != nil {
 		t.Fatal(err)
 	}
-	lead.currentVoter().SetPromoting([]Server{id})
+	lead.currentVoter().SetPromoting([]state.Server{id})
 	if _, err := lead.currentVoter().AddLearner(id, 0); err != nil {
 		t.Fatal(err)
 	}
@@ -44,7 +45,7 @@ func TestNewVoterFailsBeforePromotionCommits(t *testing.T) {
 					if _, err := lead.currentVoter().Promote(id, 0); !errors.Is(err, raftnode.ErrFailedProbation) {
 						t.Errorf("the vote is given with %v", err)
 					}
-					mustPropose(t, lead, Create(topology.Pipeline{Name: "p"}))
+					mustPropose(t, lead, state.Create(topology.Pipeline{Name: "p"}))
 					if s := lead.State(); !slices.Equal(s.Servers, before.Servers) || s.Term != before.Term {
 						t.Errorf("voters %v in term %d, want %v in %d", s.Servers, s.Term, before.Servers, before.Term)
 					}

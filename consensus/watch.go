@@ -75,24 +75,24 @@ type watchRequest struct {
 }
 
 // newWatchRequest returns the request of a node whose current State is s.
-func newWatchRequest(s *State) watchRequest {
-	return watchRequest{Version: watchVersion, LogID: s.LogID, Index: s.Index, Rules: NewestRules(), Rests: true}
+func newWatchRequest(s *state.State) watchRequest {
+	return watchRequest{Version: watchVersion, LogID: s.LogID, Index: s.Index, Rules: state.NewestRules(), Rests: true}
 }
 
 // watchFrame is a message from the watched node: its status, plus any new entries.
 type watchFrame struct {
-	Err    string `json:"err,omitempty"`    // why the watch is rejected
-	Server Server `json:"server,omitempty"` // the sender's raft server ID, if any
-	LogID  uint64 `json:"log_id,omitempty"`
-	Index  uint64 `json:"index,omitempty"`  // index of the sender's State
-	AgeMS  int64  `json:"age_ms,omitempty"` // time since the sender's last contact with a leader; negative if never
+	Err    string       `json:"err,omitempty"`    // why the watch is rejected
+	Server state.Server `json:"server,omitempty"` // the sender's raft server ID, if any
+	LogID  uint64       `json:"log_id,omitempty"`
+	Index  uint64       `json:"index,omitempty"`  // index of the sender's State
+	AgeMS  int64        `json:"age_ms,omitempty"` // time since the sender's last contact with a leader; negative if never
 	// Making is nonzero while the sender is creating a new cluster. Its value is a nonce: if several nodes try to create a
 	// cluster at the same time, the others yield to the one with the highest nonce.
-	Making  uint64         `json:"making,omitempty"`
-	State   *State         `json:"state,omitempty"` // set if the sender no longer has all missing entries
-	Entries []*state.Entry `json:"entries,omitempty"`
-	Recent  []Election     `json:"recent,omitempty"` // the recent leader elections; sent with State or Entries
-	Rests   bool           `json:"rests,omitempty"`  // idle mode: the next heartbeat may take idleTickInterval
+	Making  uint64           `json:"making,omitempty"`
+	State   *state.State     `json:"state,omitempty"` // set if the sender no longer has all missing entries
+	Entries []*state.Entry   `json:"entries,omitempty"`
+	Recent  []state.Election `json:"recent,omitempty"` // the recent leader elections; sent with State or Entries
+	Rests   bool             `json:"rests,omitempty"`  // idle mode: the next heartbeat may take idleTickInterval
 
 	// Write is the slowest write among the voters and the sender, or 0 if all are quick. Releases before 0.9.0 send none.
 	Write time.Duration `json:"write,omitempty"`
@@ -354,7 +354,7 @@ func (c *Consensus) leaderToWatch() topology.NodeID {
 // watchCandidates returns the nodes to try, in order: the voters, a few non-voters, and the seeds. The node that was
 // tried last moves to the end of its group, but no further, because non-voters learn of a new leader a second or more
 // after the voters.
-func (c *Consensus) watchCandidates(s *State, last watchTarget) []watchTarget {
+func (c *Consensus) watchCandidates(s *state.State, last watchTarget) []watchTarget {
 	var voters, others, seeds []watchTarget
 	for _, server := range s.Servers {
 		if server.Node() != c.id {

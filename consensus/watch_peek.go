@@ -6,6 +6,7 @@ import (
 	"net"
 
 	"weir/consensus/internal/wire"
+	"weir/consensus/state"
 )
 
 // Peek fetches another node's replicated State once, without joining the cluster. The result omits the job backlogs.
@@ -14,8 +15,8 @@ import (
 // change. Peek sends the same request, but reads only the first response. conn must be a new stream to the other node's
 // handler for these requests, and the caller closes it. Peek returns nil if that node has no log, or a log that requires
 // a newer release of weir.
-func Peek(conn net.Conn) (*State, error) {
-	if err := wire.WriteFrame(conn, newWatchRequest(new(State))); err != nil {
+func Peek(conn net.Conn) (*state.State, error) {
+	if err := wire.WriteFrame(conn, newWatchRequest(new(state.State))); err != nil {
 		return nil, err
 	}
 	// The response frame either contains the State, or gives in StateBytes the size of a State that is sent after it.
@@ -24,6 +25,6 @@ func Peek(conn net.Conn) (*State, error) {
 		return f.State, err
 	}
 	// The encoded State starts with a JSON object that has everything but the backlogs. Decode only that.
-	partialState := new(State)
+	partialState := new(state.State)
 	return partialState, json.NewDecoder(io.LimitReader(conn, wire.MaxFrameBytes)).Decode(partialState)
 }

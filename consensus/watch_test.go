@@ -31,26 +31,26 @@ func TestCheckpointsDoNotNotify(t *testing.T) {
 	withTestNetwork(t, func(t *testing.T, net *testNetwork) {
 		ms := net.startCluster(5, 3)
 		ctx, voter, watcher := ms[0].ctx, ms[1], ms[4]
-		for _, c := range []Command{Apply(tapAndSink, 0), Claims("p", Claim{Role: "a", Partition: "x", Holder: "n9", Gen: 7})} {
+		for _, c := range []state.Command{state.Apply(tapAndSink, 0), state.Claims("p", state.Claim{Role: "a", Partition: "x", Holder: "n9", Gen: 7})} {
 			if err := watcher.Propose(ctx, c); err != nil {
 				t.Fatal(err)
 			}
 		}
-		held := func(by topology.NodeID) func(*State) bool {
-			return func(s *State) bool {
+		held := func(by topology.NodeID) func(*state.State) bool {
+			return func(s *state.State) bool {
 				p, _ := s.Pipeline("p")
 				c, _ := p.Claim("a", "x")
 				return c.Holder == by
 			}
 		}
-		at := func(m *testMember) Claim { return m.State().Pipelines[0].Claims[0] }
+		at := func(m *testMember) state.Claim { return m.State().Pipelines[0].Claims[0] }
 		awaitState(t, watcher, time.Second, "told of the claim", held("n9"))
 		awaitState(t, voter, time.Second, "told of the claim", held("n9"))
 		number := at(watcher).Number
 
 		changed, watched := voter.Changed(), watcher.State().Index
 		for next := range uint64(2000) { // more than the entry history retains
-			if err := watcher.Propose(ctx, Checkpoints(testCheckpoint(number, 7, next+1, "there"))); err != nil {
+			if err := watcher.Propose(ctx, state.Checkpoints(testCheckpoint(number, 7, next+1, "there"))); err != nil {
 				t.Fatal(err)
 			}
 		}
@@ -68,7 +68,7 @@ func TestCheckpointsDoNotNotify(t *testing.T) {
 			t.Errorf("a watcher got checkpoints: index %d, then %d, next %d", watched, s.Index, at(watcher).Next)
 		}
 
-		if err := watcher.Propose(ctx, Claims("p", Claim{Role: "a", Partition: "x", Number: number, Holder: "n5"})); err != nil {
+		if err := watcher.Propose(ctx, state.Claims("p", state.Claim{Role: "a", Partition: "x", Number: number, Holder: "n5"})); err != nil {
 			t.Fatal(err)
 		}
 		awaitState(t, watcher, time.Second, "told of the next claim", held("n5"))
@@ -77,10 +77,10 @@ func TestCheckpointsDoNotNotify(t *testing.T) {
 		}
 		done := testCheckpoint(at(watcher).Number, 7, 0, "")
 		done.Done = true
-		if err := watcher.Propose(ctx, Checkpoints(done)); err != nil {
+		if err := watcher.Propose(ctx, state.Checkpoints(done)); err != nil {
 			t.Fatal(err)
 		}
-		awaitState(t, watcher, time.Second, "told of the end", func(s *State) bool { return s.Pipelines[0].Claims[0].Done })
+		awaitState(t, watcher, time.Second, "told of the end", func(s *state.State) bool { return s.Pipelines[0].Claims[0].Done })
 	})
 }
 
@@ -88,12 +88,12 @@ func TestNewClusterStopsOutdatedObserver(t *testing.T) {
 	withTestNetwork(t, func(t *testing.T, net *testNetwork) {
 		for _, m := range net.startCluster(2, 1) {
 			s := m.State()
-			if s.Rules != RulesNow {
+			if s.Rules != state.RulesNow {
 				t.Errorf("%s has rules %d", m.node.ID, s.Rules)
 			}
 			for _, at := range []uint64{0, s.Index, s.Index + 5} {
 				f := m.nextWatchFrame(watchRequest{Version: watchVersion, Index: at}, at)
-				var c Command
+				var c state.Command
 				if f.State != nil || len(f.Entries) != 1 || json.Unmarshal(f.Entries[0].Command, &c) != nil ||
 					c.Kind != "rules" || f.Entries[0].Index <= at {
 					t.Errorf("an older watcher at index %d gets %+v", at, f)
@@ -107,7 +107,7 @@ func TestNewClusterStopsOutdatedObserver(t *testing.T) {
 func TestNewObserverReceivesCurrentState(t *testing.T) {
 	withTestNetwork(t, func(t *testing.T, net *testNetwork) {
 		m := net.startCluster(1, 1)[0]
-		if f := m.nextWatchFrame(watchRequest{Version: watchVersion, Rules: RulesNow}, 0); f.State == nil || len(f.Entries) > 0 {
+		if f := m.nextWatchFrame(watchRequest{Version: watchVersion, Rules: state.RulesNow}, 0); f.State == nil || len(f.Entries) > 0 {
 			t.Errorf("it gets %d entries, and the State %v", len(f.Entries), f.State)
 		}
 	})
@@ -146,7 +146,7 @@ func TestObserverWaitsBrieflyForLaggingPeer(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			if err := c.applyFrame(&watchFrame{LogID: 1, Index: 9, State: &State{LogID: 1, Index: 9}}, time.Now()); err != nil {
+			if err := c.applyFrame(&watchFrame{LogID: 1, Index: 9, State: &state.State{LogID: 1, Index: 9}}, time.Now()); err != nil {
 				t.Fatal(err)
 			}
 			if err := c.runWatch(t.Context(), watchTarget{id: "voter"}); !errors.Is(err, tc.want) {
@@ -229,7 +229,7 @@ func FuzzReadFrame(f *testing.F) {
 		if wire.ReadFrame(bytes.NewReader(b), 1<<16, &w) == nil {
 			for _, e := range w.Entries {
 				if e != nil {
-					_, _, _ = state.Next(new(State), e)
+					_, _, _ = state.Next(new(state.State), e)
 				}
 			}
 		}

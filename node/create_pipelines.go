@@ -3,7 +3,7 @@ package node
 import (
 	"context"
 
-	"weir/consensus"
+	"weir/consensus/state"
 	"weir/internal/base/wait"
 	"weir/internal/plan/rerun"
 	"weir/topology"
@@ -15,7 +15,7 @@ func (n *Node) createPipelines(ctx context.Context) error {
 		if err := n.waitForFeatureSupport(ctx, p); err != nil {
 			return err
 		}
-		has := func(s *consensus.State) bool { _, ok := s.Pipeline(p.Name); return ok }
+		has := func(s *state.State) bool { _, ok := s.Pipeline(p.Name); return ok }
 		if has(n.consensus.State()) {
 			continue
 		}
@@ -37,10 +37,10 @@ func (n *Node) createPipelines(ctx context.Context) error {
 
 // createCommand returns the command that creates p. If p has a stored plan, that plan protects the dead letters of an
 // earlier pipeline with the same name from a later start over.
-func (n *Node) createCommand(ctx context.Context, p topology.Pipeline) consensus.Command {
+func (n *Node) createCommand(ctx context.Context, p topology.Pipeline) state.Command {
 	fingerprint, hasPlan := rerun.ParseFingerprint(p.Basis)
 	if !hasPlan {
-		return consensus.Create(p)
+		return state.Create(p)
 	}
 	// Before this incarnation is admitted, the local roster may lack the nodes that store the dead letters.
 	_ = n.waitForAdmission(ctx) // If ctx is done, the proposal fails too.
@@ -48,5 +48,5 @@ func (n *Node) createCommand(ctx context.Context, p topology.Pipeline) consensus
 		fingerprint.LettersKeptMS = n.deadLetters.NewestTimeMS(ctx, p.Name)
 		p.Basis = fingerprint.Encode()
 	}
-	return consensus.Create(p)
+	return state.Create(p)
 }

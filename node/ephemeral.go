@@ -4,7 +4,7 @@ import (
 	"context"
 	"slices"
 
-	"weir/consensus"
+	"weir/consensus/state"
 	"weir/gossip"
 	"weir/internal/base/wait"
 	"weir/internal/failure/exitcode"
@@ -26,7 +26,7 @@ func (n *Node) checkEphemeralSupport(ctx context.Context) error {
 	for _, m := range voters {
 		// m.Rules is the voter's feature version. RulesQueue is the feature version of release 0.4.0, the last release without
 		// ephemeral nodes.
-		if m.Rules <= consensus.RulesQueue {
+		if m.Rules <= state.RulesQueue {
 			return exitcode.Errorf(exitcode.Config, "--ephemeral needs release 0.5.0 on all voters, and node %s has an older one: upgrade it first", m.ID)
 		}
 	}

@@ -6,7 +6,7 @@ import (
 	"sync"
 	"time"
 
-	"weir/consensus"
+	"weir/consensus/state"
 	"weir/internal/base/wait"
 	"weir/node/internal/quiesce"
 	"weir/node/peers"
@@ -107,7 +107,7 @@ func (h *haltCoordinator) runRound(ctx context.Context) (hasCalls, done bool) {
 }
 
 // livePeersServing returns the other nodes that are alive and serve a role of p.
-func (n *Node) livePeersServing(s *consensus.State, p topology.Pipeline) []topology.NodeID {
+func (n *Node) livePeersServing(s *state.State, p topology.Pipeline) []topology.NodeID {
 	return slices.DeleteFunc(n.liveRosterPeers(s), func(id topology.NodeID) bool {
 		node, _ := s.Node(id)
 		return !slices.ContainsFunc(p.Roles, func(r topology.Role) bool { return p.ServedBy(node, r.Name) })
@@ -126,7 +126,7 @@ func (n *Node) haltAllPipelines(ctx context.Context, runEnds bool) (finish func(
 		hasTap := slices.ContainsFunc(p.Roles, func(r topology.Role) bool { return r.Kind == topology.KindTap && p.ServedBy(n.self, r.Name) })
 		h := n.newHaltCoordinator(p.Name, runEnds && hasTap)
 		callsDone := func() {}
-		othersAreReading := slices.ContainsFunc(p.Claims, func(c consensus.Claim) bool { return !c.Done && c.Holder != n.self.ID })
+		othersAreReading := slices.ContainsFunc(p.Claims, func(c state.Claim) bool { return !c.Done && c.Holder != n.self.ID })
 		// finish waits for this pipeline only if its run ends, and if calls may be in flight for records that did not come from
 		// this node's taps. Such records come from partitions that other nodes have claimed, or from a replay of dead letters
 		// that this node coordinates.

@@ -9,6 +9,7 @@ import (
 	"github.com/zeebo/xxh3"
 
 	"weir/consensus"
+	"weir/consensus/state"
 	"weir/internal/base/wait"
 	"weir/stream"
 	"weir/topology"
@@ -36,7 +37,7 @@ type Hooks struct {
 	StallLeft func() time.Duration
 }
 
-// StateSeen is a summary of the consensus.State that one node has observed. The simulator compares those of different
+// StateSeen is a summary of the state.State that one node has observed. The simulator compares those of different
 // nodes.
 type StateSeen struct {
 	Index, Epoch, LogID, Term uint64
@@ -51,7 +52,7 @@ const (
 )
 
 // observeState reports s to the State hook. Like all unexported methods of Hooks, it accepts a nil receiver.
-func (h *Hooks) observeState(s *consensus.State) {
+func (h *Hooks) observeState(s *state.State) {
 	if h == nil {
 		return
 	}
@@ -98,7 +99,7 @@ func (h *Hooks) streamHooks() *stream.Hooks {
 	return &h.Hooks
 }
 
-func (h *Hooks) consensusHooks(currentState func() *consensus.State) *consensus.Hooks {
+func (h *Hooks) consensusHooks(currentState func() *state.State) *consensus.Hooks {
 	if h == nil {
 		return nil
 	}

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"weir/consensus"
+	"weir/consensus/state"
 	"weir/internal/failure/exitcode"
 	"weir/stream/mux"
 	"weir/topology"
@@ -71,11 +72,11 @@ func (n *Node) checkIDAvailable(ctx context.Context) error {
 
 // fetchSeedState contacts all seeds concurrently. It returns the first cluster state that arrives, or else an empty one.
 // If a seed is itself an earlier incarnation with this node's ID, holderAddr is its address.
-func (n *Node) fetchSeedState(ctx context.Context, guest *mux.Mux) (s *consensus.State, holderAddr string) {
+func (n *Node) fetchSeedState(ctx context.Context, guest *mux.Mux) (s *state.State, holderAddr string) {
 	addrs := n.candidateAddrs(ctx)
 	ctx, cancel := context.WithTimeout(ctx, idCheckTimeout)
 	defer cancel()
-	states := make([]*consensus.State, len(addrs))
+	states := make([]*state.State, len(addrs))
 	holderAddrs := make([]string, len(addrs))
 	var group sync.WaitGroup
 	for i, addr := range addrs {
@@ -94,7 +95,7 @@ func (n *Node) fetchSeedState(ctx context.Context, guest *mux.Mux) (s *consensus
 		})
 	}
 	group.Wait()
-	return cmp.Or(cmp.Or(states...), new(consensus.State)), cmp.Or(holderAddrs...)
+	return cmp.Or(cmp.Or(states...), new(state.State)), cmp.Or(holderAddrs...)
 }
 
 // identifyPeer returns the node at addr, or the zero value if none responds in time. Concurrently, probeUDP sends a plain
@@ -116,7 +117,7 @@ func (n *Node) identifyPeer(ctx context.Context, guest *mux.Mux, addr string) mu
 }
 
 // fetchPeerState returns the cluster state of a connected peer, or nil if the peer has none or does not send it.
-func fetchPeerState(ctx context.Context, guest *mux.Mux, peer mux.Peer) *consensus.State {
+func fetchPeerState(ctx context.Context, guest *mux.Mux, peer mux.Peer) *state.State {
 	// Open the kind of stream on which observers follow the state, and read just the current state from it.
 	conn, err := guest.Open(ctx, peer.ID, peer.Addr, mux.KindWatch)
 	if err != nil {
@@ -133,8 +134,8 @@ func fetchPeerState(ctx context.Context, guest *mux.Mux, peer mux.Peer) *consens
 
 // checkIncarnation returns an error if, according to s, the cluster will never admit this incarnation of the node: the
 // cluster has declared it lost, or has seen a later one.
-func (n *Node) checkIncarnation(s *consensus.State) error {
-	var lastDeparture consensus.Departure
+func (n *Node) checkIncarnation(s *state.State) error {
+	var lastDeparture state.Departure
 	for _, d := range s.Departed {
 		if d.ID == n.self.ID && d.Boot >= lastDeparture.Boot {
 			lastDeparture = d

@@ -10,7 +10,7 @@ import (
 	"testing"
 	"time"
 
-	"weir/consensus"
+	"weir/consensus/state"
 	"weir/internal/tier"
 	"weir/node/spec"
 	"weir/topology"
@@ -38,12 +38,12 @@ func startJobsNode(t testing.TB, w string) *Node {
 	ended := make(chan error)
 	go func() { ended <- n.Run(t.Context()) }() // stopped when the test ends
 	t.Cleanup(func() { <-ended })
-	awaitJobs(t, n, func(*consensus.Jobs) bool { return true })
+	awaitJobs(t, n, func(*state.Jobs) bool { return true })
 	return n
 }
 
 // awaitJobs waits until done accepts the jobs of pipeline p, and returns them.
-func awaitJobs(t testing.TB, n *Node, done func(*consensus.Jobs) bool) *consensus.Jobs {
+func awaitJobs(t testing.TB, n *Node, done func(*state.Jobs) bool) *state.Jobs {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
@@ -80,11 +80,11 @@ func TestUrgentJobOvertakesAtPrograms(t *testing.T) {
 			t.Parallel()
 			n := startJobsNode(t, w)
 			enqueueJobs(t, n, 10_000, 0)
-			awaitJobs(t, n, func(j *consensus.Jobs) bool { return j != nil && len(j.Ended) >= 3 && len(j.Open) <= 6 })
+			awaitJobs(t, n, func(j *state.Jobs) bool { return j != nil && len(j.Ended) >= 3 && len(j.Open) <= 6 })
 			submitUrgent(t, n)
-			opened := awaitJobs(t, n, func(j *consensus.Jobs) bool { return j.Tickets > 10_000 }).Last
-			isUrgent := func(j *consensus.Job) bool { return j.Priority > 0 && j.State == consensus.JobDone }
-			jobs := awaitJobs(t, n, func(j *consensus.Jobs) bool { return slices.ContainsFunc(j.Ended, isUrgent) })
+			opened := awaitJobs(t, n, func(j *state.Jobs) bool { return j.Tickets > 10_000 }).Last
+			isUrgent := func(j *state.Job) bool { return j.Priority > 0 && j.State == state.JobDone }
+			jobs := awaitJobs(t, n, func(j *state.Jobs) bool { return slices.ContainsFunc(j.Ended, isUrgent) })
 			if got := jobs.Ended[slices.IndexFunc(jobs.Ended, isUrgent)].Number; got > opened+1 {
 				t.Errorf("the urgent job was opened as number %d, want at most %d", got, opened+1)
 			}
@@ -103,8 +103,8 @@ func TestJobWindowGrowsForBatchingProgram(t *testing.T) {
 			t.Parallel()
 			n := startJobsNode(t, w)
 			enqueueJobs(t, n, 40, 0)
-			jobs := awaitJobs(t, n, func(j *consensus.Jobs) bool { return j != nil && len(j.Ended) == 40 })
-			if first := jobs.Ended[0]; first.State != consensus.JobDone {
+			jobs := awaitJobs(t, n, func(j *state.Jobs) bool { return j != nil && len(j.Ended) == 40 })
+			if first := jobs.Ended[0]; first.State != state.JobDone {
 				t.Errorf("a job has ended as %+v", first)
 			}
 		})
@@ -125,7 +125,7 @@ func BenchmarkBacklog(b *testing.B) {
 			n := startJobsNode(b, w)
 			for round := 0; b.Loop(); round++ {
 				enqueueJobs(b, n, count, round)
-				awaitJobs(b, n, func(j *consensus.Jobs) bool { return j != nil && j.Backlog.Len() == 0 })
+				awaitJobs(b, n, func(j *state.Jobs) bool { return j != nil && j.Backlog.Len() == 0 })
 			}
 			b.ReportMetric(count*float64(b.N)/b.Elapsed().Seconds(), "jobs/s")
 		})

@@ -8,7 +8,7 @@ import (
 	"sync"
 	"time"
 
-	"weir/consensus"
+	"weir/consensus/state"
 	"weir/gossip"
 	"weir/internal/base/wait"
 	"weir/internal/failure/exitcode"
@@ -77,7 +77,7 @@ func (n *Node) clusterReplacedError() error {
 // findOtherCluster returns the address of a node whose Raft log has a different ID than s. It tries the seeds, which are
 // the addresses from --join, and the voters in s. It returns "" if there is no such node, or if a majority of the voters
 // still has this node's log and can elect a leader.
-func (n *Node) findOtherCluster(ctx context.Context, s *consensus.State) string {
+func (n *Node) findOtherCluster(ctx context.Context, s *state.State) string {
 	addrs := resolveSeeds(ctx, n.cfg.Join)
 	for _, id := range s.Voters {
 		addrs = append(addrs, n.peerAddr(id))
@@ -99,7 +99,7 @@ func (n *Node) findOtherCluster(ctx context.Context, s *consensus.State) string 
 	for _, addr := range addrs {
 		queries.Go(func() { // bounded by logQueryTimeout
 			peer, err := n.mux.Resolve(ctx, addr)
-			var peerState *consensus.State
+			var peerState *state.State
 			// Resolve dials addr and identifies the peer. It usually rejects a peer with a different log, but can succeed over a
 			// connection that was opened before the peer had any log. So fetch the peer's state too.
 			if err == nil && peer.ID != n.self.ID {
@@ -127,7 +127,7 @@ func (n *Node) findOtherCluster(ctx context.Context, s *consensus.State) string 
 // wipedVoters returns the live voters that have lost their Raft data. A node that restarts with an empty disk can copy
 // the replicated state from a surviving node, but does not take part in Raft. The state then still lists it as a voter,
 // while its gossip (m.Voter) says that it is none.
-func wipedVoters(s *consensus.State, members []gossip.Member) (wiped []topology.NodeID) {
+func wipedVoters(s *state.State, members []gossip.Member) (wiped []topology.NodeID) {
 	for _, m := range members {
 		if s.Votes(m.ID) && m.State == gossip.StateAlive && m.LogID == s.LogID && !m.Voter {
 			wiped = append(wiped, m.ID)

@@ -9,7 +9,7 @@ import (
 	"testing"
 	"time"
 
-	"weir/consensus"
+	"weir/consensus/state"
 	"weir/internal/tier"
 	"weir/node/spec"
 	"weir/topology"
@@ -111,8 +111,8 @@ func processLargeFile(t testing.TB, dimension string, n int, done func(step stri
 		t.Errorf("%d links for %d edges", len(links), len(p.Graph.Edges))
 	}
 	done("layout")
-	old := consensus.Pipeline{Pipeline: p, Failed: &consensus.Failure{}}
-	if _, err := (&consensus.State{Roster: roster, Pipelines: []consensus.Pipeline{old}}).Revise(p); err != nil {
+	old := state.Pipeline{Pipeline: p, Failed: &state.Failure{}}
+	if _, err := (&state.State{Roster: roster, Pipelines: []state.Pipeline{old}}).Revise(p); err != nil {
 		t.Error(err)
 	}
 	done("revise")

@@ -7,7 +7,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"weir/consensus"
+	"weir/consensus/state"
 	"weir/gossip"
 	"weir/internal/base/wait"
 	"weir/node/orchestrator"
@@ -145,7 +145,7 @@ func (n *Node) handOffVote(ctx context.Context) {
 }
 
 // liveRosterPeers returns the other nodes of the roster that gossip reports as alive.
-func (n *Node) liveRosterPeers(s *consensus.State) (ids []topology.NodeID) {
+func (n *Node) liveRosterPeers(s *state.State) (ids []topology.NodeID) {
 	for _, m := range n.gossip.Members() {
 		if _, inRoster := s.Node(m.ID); inRoster && m.ID != n.self.ID && m.State == gossip.StateAlive {
 			ids = append(ids, m.ID)
@@ -156,7 +156,7 @@ func (n *Node) liveRosterPeers(s *consensus.State) (ids []topology.NodeID) {
 
 // hasLiveMajority reports whether nodes includes a majority of the voters, counting only those that respond to a ping
 // now. Gossip alone is not enough, because it reports a dead node as alive for several seconds.
-func (n *Node) hasLiveMajority(ctx context.Context, s *consensus.State, nodes []topology.NodeID) bool {
+func (n *Node) hasLiveMajority(ctx context.Context, s *state.State, nodes []topology.NodeID) bool {
 	voters := slices.DeleteFunc(slices.Clone(nodes), func(id topology.NodeID) bool { return !s.Votes(id) })
 	if 2*len(voters) <= len(s.Voters) {
 		return false

@@ -38,6 +38,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"weir/consensus"
+	"weir/consensus/state"
 	"weir/gossip"
 	"weir/internal/base/wait"
 	"weir/internal/jobserver/processor"
@@ -203,7 +204,7 @@ func (n *Node) buildComponents() error {
 	// of gossip, so that they share wake-ups.
 	n.consensus, err = consensus.New(consensus.Config{
 		ID: n.self.ID, Bootstrap: len(n.cfg.Join) == 0, Seeds: n.cfg.Join, Net: consensusTransport{n}, Store: n.dir.raftStore, Log: n.log,
-		Hooks: n.cfg.Hooks.consensusHooks(func() *consensus.State { return n.consensus.State() }),
+		Hooks: n.cfg.Hooks.consensusHooks(func() *state.State { return n.consensus.State() }),
 		Slack: n.slack.extraWait, PeerSlack: n.peerSlack.lookup,
 		Others: n.membersWithRaftLog, FirstRelease: n.newFirstReleaseFinder(), AwaitsRestore: fullbackup.IsStaged(n.cfg.DataDir),
 		Progress: func() uint64 { return n.orchestrator.Steps() }, ClusterEnds: n.isClusterStopping,
@@ -217,7 +218,7 @@ func (n *Node) buildComponents() error {
 		Self: gossip.Member{
 			ID: n.self.ID, Addr: n.self.Addr, Boot: n.self.Boot, Roles: n.self.Roles, Tags: n.self.Tags, Disk: n.self.Disk,
 			// Rules is the newest feature version that this node supports.
-			Host: n.hostName(), Zone: n.cfg.Zone, Version: Version, Rules: consensus.NewestRules(),
+			Host: n.hostName(), Zone: n.cfg.Zone, Version: Version, Rules: state.NewestRules(),
 		},
 		Net: gossipTransport{n.mux}, Secret: n.cfg.Secret, Seeds: n.cfg.Join, Log: n.log, ClusterEnds: n.isClusterStopping,
 	})
@@ -411,7 +412,7 @@ func (n *Node) updateIdle() bool {
 
 // startComponents starts in g everything that runs until ctx is done, except the roles and the API. initial is the
 // cluster state with which the node started.
-func (n *Node) startComponents(ctx context.Context, g *errgroup.Group, initial *consensus.State) {
+func (n *Node) startComponents(ctx context.Context, g *errgroup.Group, initial *state.State) {
 	g.Go(func() error { return wrapComponentError("answers", n.responseCache.Run(ctx)) }) // "answers" is the response cache
 	g.Go(func() error { return wrapComponentError("gossip", n.gossip.Run(ctx)) })
 	g.Go(func() error { return wrapComponentError("orchestrator", n.orchestrator.Run(ctx)) })

@@ -10,7 +10,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
-	"weir/consensus"
+	"weir/consensus/state"
 	"weir/node/api"
 	"weir/node/runner"
 	"weir/stream"
@@ -44,7 +44,7 @@ func TestTapAndSinkServeOnePipelineAtATime(t *testing.T) {
 		if got := second(st).Reason; got != want {
 			t.Errorf("reason %q, want %q", got, want)
 		}
-		if err := first.consensus.Propose(c.ctx, consensus.Fail("p", "enough", 1)); err != nil {
+		if err := first.consensus.Propose(c.ctx, state.Fail("p", "enough", 1)); err != nil {
 			t.Fatal(err)
 		}
 		c.waitFor("the second running", func(st api.Status) bool {
@@ -67,7 +67,7 @@ func TestRejectedFileOpenFailsTheRun(t *testing.T) {
 		g, ctx := errgroup.WithContext(c.ctx)
 		g.SetLimit(64) // the number of proposals that Raft accepts concurrently
 		for i, full := uint64(0), false; !full; i++ {
-			g.Go(func() error { return first.consensus.Propose(ctx, consensus.Open("p", consensus.Opening{File: i})) })
+			g.Go(func() error { return first.consensus.Propose(ctx, state.Open("p", state.Opening{File: i})) })
 			p, _ := first.consensus.State().Pipeline("p")
 			full = p.MayOpen() != nil || ctx.Err() != nil
 		}
@@ -114,7 +114,7 @@ func TestTapStartedDuringLeaveReadsNothing(t *testing.T) {
 			t.Fatal(err)
 		}
 		p := topology.Pipeline{Name: "q", Graph: g, Roles: []topology.Role{{Name: "late", Kind: topology.KindTap}, {Name: "end", Kind: topology.KindSink}}}
-		if err := c.nodes[0].consensus.Propose(c.ctx, consensus.Create(p)); err != nil {
+		if err := c.nodes[0].consensus.Propose(c.ctx, state.Create(p)); err != nil {
 			t.Fatal(err)
 		}
 		select {

@@ -9,7 +9,7 @@ import (
 	"sync"
 	"testing"
 
-	"weir/consensus"
+	"weir/consensus/state"
 	"weir/internal/tier"
 	"weir/node/api"
 	"weir/node/spec"
@@ -139,7 +139,7 @@ func (c *recoveryCluster) start(ids ...topology.NodeID) {
 	}
 }
 
-func (c *recoveryCluster) state() *consensus.State { return c.nodes[0].consensus.State() }
+func (c *recoveryCluster) state() *state.State { return c.nodes[0].consensus.State() }
 
 func (c *recoveryCluster) replicaCount() (n int) {
 	p, _ := c.state().Pipeline("p")

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"weir/consensus"
+	"weir/consensus/state"
 	"weir/gossip"
 	"weir/internal/base/wait"
 	"weir/node/orchestrator"
@@ -91,21 +92,21 @@ func (n *Node) nodeWithoutFileRefs() topology.NodeID {
 
 // allSupportV040 reports whether the roster, the voters and all live members support RulesQueue, the feature version
 // of release 0.4.0. skipUnseen ignores nodes that gossip has not seen.
-func (n *Node) allSupportV040(s *consensus.State, skipUnseen bool) bool {
-	return s.Rules >= consensus.RulesQueue || orchestrator.AllKnow(consensus.RulesQueue, s, n.gossip.Members(), skipUnseen)
+func (n *Node) allSupportV040(s *state.State, skipUnseen bool) bool {
+	return s.Rules >= state.RulesQueue || orchestrator.AllKnow(state.RulesQueue, s, n.gossip.Members(), skipUnseen)
 }
 
 // allSupportCacheFeatures reports whether the roster, the voters and all live members support the feature version
 // RulesCache. Nodes that gossip has not seen are not skipped.
-func (n *Node) allSupportCacheFeatures(s *consensus.State) bool {
+func (n *Node) allSupportCacheFeatures(s *state.State) bool {
 	return orchestrator.AllKnow(consensus.RulesCache, s, n.gossip.Members(), false)
 }
 
 // newFirstReleaseFinder returns a function that lists the nodes of a roster that respond and run the first release.
 // The function caches its result for releaseCacheTTL.
-func (n *Node) newFirstReleaseFinder() func(context.Context, *consensus.State) []topology.NodeID {
+func (n *Node) newFirstReleaseFinder() func(context.Context, *state.State) []topology.NodeID {
 	var cache atomic.Pointer[firstReleaseCache]
-	return func(ctx context.Context, s *consensus.State) []topology.NodeID {
+	return func(ctx context.Context, s *state.State) []topology.NodeID {
 		if f := cache.Load(); f != nil && f.epoch == s.Epoch && time.Since(f.cachedAt) < releaseCacheTTL {
 			return f.ids
 		}
@@ -142,7 +143,7 @@ func (n *Node) waitForFeatureSupport(ctx context.Context, p topology.Pipeline) e
 			return nil
 		// Fail only for a node that is known to be too old. The argument true makes AllKnow ignore the nodes that gossip has not
 		// seen yet, so for those the loop keeps waiting.
-		case !orchestrator.AllKnow(consensus.RulesQueue, s, members, true) && time.Since(waitingSince) > releaseProbeTimeout:
+		case !orchestrator.AllKnow(state.RulesQueue, s, members, true) && time.Since(waitingSince) > releaseProbeTimeout:
 			return &stream.ConfigError{Err: err}
 		}
 		if err := wait.Sleep(ctx, gossipPollInterval); err != nil {

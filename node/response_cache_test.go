@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"weir/consensus"
+	"weir/consensus/state"
 	"weir/internal/base/wait"
 	"weir/internal/responsecache"
 	"weir/topology"
@@ -37,7 +38,7 @@ func (c *responseCacheCluster) start(id topology.NodeID) {
 }
 
 // awaitShard waits until wanted accepts the shard of the response cache, and returns the shard.
-func (c *responseCacheCluster) awaitShard(what string, wanted func(*consensus.State, consensus.Shard) bool) (sh consensus.Shard) {
+func (c *responseCacheCluster) awaitShard(what string, wanted func(*state.State, state.Shard) bool) (sh state.Shard) {
 	c.t.Helper()
 	ctx, cancel := context.WithTimeout(c.ctx, time.Minute)
 	defer cancel()
@@ -55,9 +56,9 @@ func (c *responseCacheCluster) awaitShard(what string, wanted func(*consensus.St
 }
 
 // awaitBackup waits until the shard has a backup and is not being moved.
-func (c *responseCacheCluster) awaitBackup() consensus.Shard {
+func (c *responseCacheCluster) awaitBackup() state.Shard {
 	c.t.Helper()
-	return c.awaitShard("a copy", func(_ *consensus.State, sh consensus.Shard) bool { return sh.Backup.Node != "" && sh.Candidate == "" })
+	return c.awaitShard("a copy", func(_ *state.State, sh state.Shard) bool { return sh.Backup.Node != "" && sh.Candidate == "" })
 }
 
 // checkResponses looks up all stored responses, and then stores one more.
@@ -85,14 +86,14 @@ func TestCachedResponsesSurviveNodeLoss(t *testing.T) {
 		for _, id := range []topology.NodeID{"a", "b", "c"} {
 			c.start(id)
 		}
-		c.awaitShard("all nodes", func(s *consensus.State, _ consensus.Shard) bool { return len(s.Roster) == 4 })
+		c.awaitShard("all nodes", func(s *state.State, _ state.Shard) bool { return len(s.Roster) == 4 })
 		if c.caller.consensus.State().Rules >= consensus.RulesCache {
 			t.Error("older nodes are locked out before any answer is remembered")
 		}
 		c.checkResponses("at first")
 		c.caller.runner.StopReading() // It declines replicas from now on.
-		c.awaitShard("the caller to decline", func(s *consensus.State, sh consensus.Shard) bool {
-			h, _ := s.Answers.Host(consensus.AnswersName, c.caller.ID())
+		c.awaitShard("the caller to decline", func(s *state.State, sh state.Shard) bool {
+			h, _ := s.Answers.Host(state.AnswersName, c.caller.ID())
 			return h.Leaving && sh.Owner.Node != h.Node && sh.Backup.Node != h.Node
 		})
 
@@ -119,9 +120,9 @@ func TestCachedResponsesSurviveNodeLoss(t *testing.T) {
 		c.checkResponses("after --forget")
 
 		last := sh.Backup.Node
-		c.awaitShard("one copy", func(_ *consensus.State, sh consensus.Shard) bool { return sh.Backup.Node == "" })
+		c.awaitShard("one copy", func(_ *state.State, sh state.Shard) bool { return sh.Backup.Node == "" })
 		c.stops[last](ErrKilled)
-		c.must(c.caller.consensus.Propose(c.ctx, consensus.GiveUp(last, 0)))
+		c.must(c.caller.consensus.Propose(c.ctx, state.GiveUp(last, 0)))
 		c.start("d")
 		c.stored = 0
 		c.checkResponses("after the last copy was given up")

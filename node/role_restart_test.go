@@ -6,7 +6,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"weir/consensus"
+	"weir/consensus/state"
 	"weir/stream"
 	"weir/stream/mux"
 	"weir/topology"
@@ -31,7 +31,7 @@ func TestLinkEndsWithItsRole(t *testing.T) {
 			t.Fatalf("the link ended before its role: %v", err)
 		default:
 		}
-		if err := n.consensus.Propose(t.Context(), consensus.Fail("p", "a test", 1)); err != nil {
+		if err := n.consensus.Propose(t.Context(), state.Fail("p", "a test", 1)); err != nil {
 			t.Fatal(err)
 		}
 		time.Sleep(time.Second)

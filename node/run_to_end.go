@@ -6,7 +6,7 @@ import (
 	"fmt"
 	"time"
 
-	"weir/consensus"
+	"weir/consensus/state"
 	"weir/internal/cluster/runmonitor"
 	"weir/node/api"
 )
@@ -101,8 +101,8 @@ func RunToEnd(ctx context.Context, n runnable, pipeline string, interval time.Du
 // Dismiss returns once the removal is in the Raft log, which may be before the cluster has finished cleaning up.
 func (n *Node) Dismiss(ctx context.Context, pipeline string, abort bool) error {
 	p, exists := n.consensus.State().Pipeline(pipeline)
-	proposeUntil := func(c consensus.Command, done func(consensus.Pipeline) bool) error {
-		return n.consensus.ProposeUntil(ctx, c, func(s *consensus.State) bool {
+	proposeUntil := func(c state.Command, done func(state.Pipeline) bool) error {
+		return n.consensus.ProposeUntil(ctx, c, func(s *state.State) bool {
 			current, exists := s.Pipeline(pipeline)
 			return !exists || done(current)
 		})
@@ -111,13 +111,13 @@ func (n *Node) Dismiss(ctx context.Context, pipeline string, abort bool) error {
 		// The pipeline was left behind by the node of another command. Normally the leader removes such a pipeline, and declares
 		// its owner lost at the same time. Here this node removes the pipeline, so it must also declare the owner lost. A
 		// temporary node always has boot number 1. If the proposal fails, the only effect is a stale row in the status.
-		defer n.consensus.Propose(ctx, consensus.GiveUp(p.Owner, 1))
+		defer n.consensus.Propose(ctx, state.GiveUp(p.Owner, 1))
 	}
 	if exists && abort {
-		fail := consensus.Fail(pipeline, "the command that ran it has ended", 1) // 1 is the exit code
-		if err := proposeUntil(fail, func(p consensus.Pipeline) bool { return p.Failed != nil }); err != nil {
+		fail := state.Fail(pipeline, "the command that ran it has ended", 1) // 1 is the exit code
+		if err := proposeUntil(fail, func(p state.Pipeline) bool { return p.Failed != nil }); err != nil {
 			return err
 		}
 	}
-	return proposeUntil(consensus.Remove(pipeline, p.Version), func(p consensus.Pipeline) bool { return p.Removed })
+	return proposeUntil(state.Remove(pipeline, p.Version), func(p state.Pipeline) bool { return p.Removed })
 }

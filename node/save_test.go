@@ -6,7 +6,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"weir/consensus"
+	"weir/consensus/state"
 )
 
 // A running node saves the cluster state at most once a second, so it must save it again when it stops.
@@ -35,7 +35,7 @@ func TestNodeSavesStateOnShutdown(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := start(t)
 		run(t, n, func() {
-			for _, c := range []consensus.Command{consensus.Create(newTestPipeline(t, "tap -> sink")), consensus.Checkpoints()} {
+			for _, c := range []state.Command{state.Create(newTestPipeline(t, "tap -> sink")), state.Checkpoints()} {
 				if err := n.consensus.Propose(t.Context(), c); err != nil {
 					t.Error(err)
 				}

@@ -11,7 +11,6 @@ import (
 	"testing"
 	"time"
 
-	"weir/consensus"
 	"weir/consensus/state"
 	"weir/internal/base/wait"
 	"weir/internal/tier"
@@ -60,7 +59,7 @@ func (c *loopbackCluster) parse(text string) {
 
 func (c *loopbackCluster) apply(text string) {
 	c.parse(text)
-	p := c.waitFor("the pipeline is there", func(p consensus.Pipeline) bool { return p.Version > 0 })
+	p := c.waitFor("the pipeline is there", func(p state.Pipeline) bool { return p.Version > 0 })
 	_, err := c.first.Apply(c.t.Context(), api.Revision{Pipeline: c.file.Pipeline, Version: p.Version})
 	c.must(err)
 }
@@ -99,14 +98,14 @@ func (c *loopbackCluster) start(id topology.NodeID, roles ...string) (stop func(
 		group.Wait()
 	}
 	c.t.Cleanup(func() { stop(ErrKilled) })
-	c.waitFor("the node is admitted", func(p consensus.Pipeline) bool {
+	c.waitFor("the node is admitted", func(p state.Pipeline) bool {
 		known, _ := c.first.consensus.State().Node(id)
 		return known.Boot == n.self.Boot && p.Version > 0
 	})
 	return stop
 }
 
-func (c *loopbackCluster) waitFor(what string, cond func(consensus.Pipeline) bool) (p consensus.Pipeline) {
+func (c *loopbackCluster) waitFor(what string, cond func(state.Pipeline) bool) (p state.Pipeline) {
 	c.t.Helper()
 	ctx, cancel := context.WithTimeout(c.t.Context(), time.Minute)
 	defer cancel()
@@ -126,7 +125,7 @@ func (c *loopbackCluster) triggerRun(reason string) {
 	c.t.Helper()
 	before, _ := c.first.consensus.State().Pipeline("p")
 	c.must(c.first.consensus.Propose(c.t.Context(), state.StartNow(before, time.Now().UnixMilli())))
-	run := c.waitFor("the run ends", func(p consensus.Pipeline) bool {
+	run := c.waitFor("the run ends", func(p state.Pipeline) bool {
 		return p.Runs.Newest().Number > before.Runs.Newest().Number && !p.Runs.Running()
 	}).Runs.Newest()
 	if (run.State == state.RunDone) != (reason == "") || !strings.Contains(run.Reason, reason) {
@@ -296,9 +295,9 @@ func TestScheduledRunWaitsForAllTaps(t *testing.T) {
 	c.write("more", "4\n5\n")
 	p, _ := c.first.consensus.State().Pipeline("p")
 	c.must(c.first.consensus.Propose(t.Context(), state.StartNow(p, 1)))
-	c.waitFor("the first tap is done", func(now consensus.Pipeline) bool { return now.Claims[0].Done && now.Claims[0].Gen != p.Claims[0].Gen })
+	c.waitFor("the first tap is done", func(now state.Pipeline) bool { return now.Claims[0].Done && now.Claims[0].Gen != p.Claims[0].Gen })
 	c.start("b", "more")
-	c.waitFor("the run ends", consensus.Pipeline.BetweenRuns)
+	c.waitFor("the run ends", state.Pipeline.BetweenRuns)
 	c.checkOutput("2 3")
 }
 
@@ -309,7 +308,7 @@ func TestScheduledRunLogsItsDeadLetters(t *testing.T) {
 	c.start("a", "in", "work", "out") // Without its second tap, the run cannot finish.
 	p, _ := c.first.consensus.State().Pipeline("p")
 	c.must(c.first.consensus.Propose(t.Context(), state.StartNow(p, 1)))
-	c.waitFor("the log has the flaw", func(p consensus.Pipeline) bool { return p.Runs.Flaw.Reason != "" })
+	c.waitFor("the log has the flaw", func(p state.Pipeline) bool { return p.Runs.Flaw.Reason != "" })
 }
 
 func TestScheduleChangesAndIsRemoved(t *testing.T) {
@@ -318,19 +317,19 @@ func TestScheduleChangesAndIsRemoved(t *testing.T) {
 	c := newLoopbackCluster(t, leapDaySchedule+roles)
 	c.start("a", "in", "work", "out")
 	c.apply("schedule: '@every 1s'\n" + roles)
-	c.waitFor("two runs start", func(p consensus.Pipeline) bool { return len(p.Runs.Last) >= 2 })
+	c.waitFor("two runs start", func(p state.Pipeline) bool { return len(p.Runs.Last) >= 2 })
 	c.apply(leapDaySchedule + roles)
-	p := c.waitFor("the last run ends", consensus.Pipeline.BetweenRuns)
+	p := c.waitFor("the last run ends", state.Pipeline.BetweenRuns)
 	c.checkOutput(strings.Repeat("1 ", int(p.Runs.Newest().Number)))
-	c.must(c.first.consensus.Propose(t.Context(), consensus.Remove("p", p.Version)))
-	c.waitFor("it is removed", func(p consensus.Pipeline) bool { return p.Version == 0 })
+	c.must(c.first.consensus.Propose(t.Context(), state.Remove("p", p.Version)))
+	c.waitFor("it is removed", func(p state.Pipeline) bool { return p.Version == 0 })
 }
 
 func TestScheduleSubmitsItsDocument(t *testing.T) {
 	tier.Slow(t)
 	c := newLoopbackCluster(t, "graph: in -> out\nroles:\n  in: {tap: {jobs: {schedule: '@every 1s', document: {a: 1}}}}\n  out: {sink: result}\n")
 	c.start("a", "in", "out")
-	p := c.waitFor("two runs start", func(p consensus.Pipeline) bool { return len(p.Runs.Last) >= 2 })
+	p := c.waitFor("two runs start", func(p state.Pipeline) bool { return len(p.Runs.Last) >= 2 })
 	run, job := p.Runs.Last[0], p.Jobs.Ended[0]
 	if run.State != state.RunDone || run.Job != job.ID || string(job.Results[0].Body) != `{"a":1}` {
 		t.Errorf("the run is %+v, and its job %+v", run, job)

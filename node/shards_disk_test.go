@@ -8,7 +8,7 @@ import (
 	"testing"
 	"time"
 
-	"weir/consensus"
+	"weir/consensus/state"
 	"weir/internal/responsecache"
 	"weir/internal/tier"
 	"weir/node/api"
@@ -121,10 +121,10 @@ func TestResponseCacheMovesOffFullDisk(t *testing.T) {
 		c.start("a", "b")
 		c.waitSettled("a", "b")
 		voter := c.nodes[0]
-		c.must(voter.consensus.Propose(c.ctx, consensus.KeepAnswers()))
-		c.must(voter.consensus.Propose(c.ctx, consensus.Offer(consensus.AnswersName, consensus.AnswersName, voter.self, true)))
+		c.must(voter.consensus.Propose(c.ctx, state.KeepAnswers()))
+		c.must(voter.consensus.Propose(c.ctx, state.Offer(state.AnswersName, state.AnswersName, voter.self, true)))
 		voter.runner.StopReading() // The voter then keeps declining replicas, so the cache is on the other two nodes.
-		var sh consensus.Shard
+		var sh state.Shard
 		hasBackup := func(api.Status) bool {
 			sh = voter.consensus.State().Answers.Shards[0]
 			return disks[sh.Owner.Node] != nil && disks[sh.Backup.Node] != nil

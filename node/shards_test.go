@@ -14,7 +14,7 @@ import (
 	"testing"
 	"time"
 
-	"weir/consensus"
+	"weir/consensus/state"
 	"weir/internal/base/wait"
 	"weir/internal/failure/exitcode"
 	"weir/internal/state/store"
@@ -152,7 +152,7 @@ func (c *shardCluster) must(err error) {
 	}
 }
 
-func (c *shardCluster) pipeline() consensus.Pipeline {
+func (c *shardCluster) pipeline() state.Pipeline {
 	p, _ := c.nodes[0].consensus.State().Pipeline("p")
 	return p
 }
@@ -262,7 +262,7 @@ func TestStateIsEmittedWhenAllLeave(t *testing.T) {
 			c.dir = ""
 			c.start("a", "b")
 			c.waitFor("two copies", func(api.Status) bool {
-				return c.in.read.Load() > 20 && !slices.ContainsFunc(c.pipeline().Shards, func(sh consensus.Shard) bool { return sh.Backup.Node == "" })
+				return c.in.read.Load() > 20 && !slices.ContainsFunc(c.pipeline().Shards, func(sh state.Shard) bool { return sh.Backup.Node == "" })
 			})
 			c.in.idle.Store(true)
 			time.Sleep(time.Second) // enough virtual time for all records to arrive

@@ -10,7 +10,7 @@ import (
 	"strings"
 	"time"
 
-	"weir/consensus"
+	"weir/consensus/state"
 	"weir/internal/base/wait"
 	"weir/internal/connector/filetable"
 	"weir/internal/record/fileref"
@@ -50,7 +50,7 @@ func (n *Node) dropSupersededLetters(ctx context.Context, tap Role) {
 }
 
 // findSuperseded returns the IDs of the dead letters of files whose newer version this node has finished without one.
-func (n *Node) findSuperseded(p consensus.Pipeline, tap Role, list api.Letters) (ids []string) {
+func (n *Node) findSuperseded(p state.Pipeline, tap Role, list api.Letters) (ids []string) {
 	role := tap.Name[strings.LastIndexByte(tap.Name, '/')+1:]
 	isOwnSource := make(map[string]bool) // Another node may have a different file at the same path.
 	for _, c := range p.Claims {

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"weir/consensus"
+	clusterstate "weir/consensus/state"
 	"weir/gossip"
 	"weir/internal/jobs/admit"
 	"weir/internal/state"
@@ -124,7 +125,7 @@ const (
 // could not finish, and would use up the tap's limit on unfinished jobs.
 func (n *Node) isSuspectLeader(id topology.NodeID) bool {
 	s := n.consensus.State()
-	if !slices.ContainsFunc(s.Pipelines, func(p consensus.Pipeline) bool { return p.Jobs != nil && p.Jobs.Backlog.Len() > 0 }) {
+	if !slices.ContainsFunc(s.Pipelines, func(p clusterstate.Pipeline) bool { return p.Jobs != nil && p.Jobs.Backlog.Len() > 0 }) {
 		return false
 	}
 	if s.Leader == id {

@@ -3,7 +3,7 @@ package node
 import (
 	"slices"
 
-	"weir/consensus"
+	"weir/consensus/state"
 	"weir/node/api"
 	"weir/node/report"
 	"weir/topology"
@@ -29,7 +29,7 @@ type View struct {
 	// DeadLettersWait is true while a role on this node has dead letters that no node can store.
 	DeadLettersWait bool
 
-	Shards []consensus.Shard // which nodes own and back up each shard, for all pipelines
+	Shards []state.Shard // which nodes own and back up each shard, for all pipelines
 
 	Schedules map[string]api.Schedule // the status of each pipeline's cron schedule, by pipeline name
 }

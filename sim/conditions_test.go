@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"weir/consensus"
+	"weir/consensus/state"
 	"weir/internal/tier"
 	"weir/node"
 	"weir/sim/check"
@@ -51,10 +52,10 @@ func TestStallUnderAConditionIsFound(t *testing.T) {
 	t.Parallel()
 	plant := func(m *member, cfg *node.Config) {
 		track := cfg.Hooks.Log.Propose
-		cfg.Hooks.Log.Propose = func(ctx context.Context, c consensus.Command, next func(context.Context, consensus.Command) error) error {
+		cfg.Hooks.Log.Propose = func(ctx context.Context, c state.Command, next func(context.Context, state.Command) error) error {
 			start := time.Now()
 			if m.disk.Mount().AwaitSync(); time.Since(start) > 0 {
-				next = func(context.Context, consensus.Command) error { return consensus.ErrNoLeader }
+				next = func(context.Context, state.Command) error { return consensus.ErrNoLeader }
 			}
 			return track(ctx, c, next)
 		}

@@ -10,7 +10,7 @@ import (
 	"testing"
 	"time"
 
-	"weir/consensus"
+	"weir/consensus/state"
 	"weir/internal/tier"
 	"weir/node"
 	"weir/node/api"
@@ -144,7 +144,7 @@ func TestOldPositionOfAGlobIsNotUsed(t *testing.T) {
 			f.start(id)
 		}
 		f.waitFor("n1", "three voters", func(st api.Status) bool { return len(st.Voters) == 3 })
-		f.wraps.Propose = func(ctx context.Context, c consensus.Command, next func(context.Context, consensus.Command) error) error {
+		f.wraps.Propose = func(ctx context.Context, c state.Command, next func(context.Context, state.Command) error) error {
 			for i := range c.Checkpoints { // as if the tap were only halfway through
 				c.Checkpoints[i].Done, c.Checkpoints[i].Ledger = false, nil
 			}

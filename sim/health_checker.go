@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"weir/consensus"
+	"weir/consensus/state"
 	"weir/node"
 	"weir/sim/check"
 )
@@ -149,7 +150,7 @@ func (c *healthChecker) finish(res *Result) {
 type proposalTracker struct{ committed, failed atomic.Bool }
 
 // intercept implements consensus.Wraps.Propose.
-func (t *proposalTracker) intercept(ctx context.Context, cmd consensus.Command, next func(context.Context, consensus.Command) error) error {
+func (t *proposalTracker) intercept(ctx context.Context, cmd state.Command, next func(context.Context, state.Command) error) error {
 	err := next(ctx, cmd)
 	if !errors.Is(err, consensus.ErrNoLeader) { // A rejected command is a log entry too.
 		t.committed.Store(true)

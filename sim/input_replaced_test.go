@@ -10,7 +10,7 @@ import (
 	"testing"
 	"time"
 
-	"weir/consensus"
+	"weir/consensus/state"
 	"weir/internal/tier"
 	"weir/node"
 	"weir/node/api"
@@ -163,7 +163,7 @@ func (*resetOnceTap) Next(context.Context) (stream.Out, stream.Position, error) 
 func TestTapAdoptsCompetingReset(t *testing.T) {
 	withCluster(t, "tap -> sink", func(tc *testCluster) {
 		tc.dataRoot = t.TempDir()
-		tc.wraps.Propose = func(ctx context.Context, c consensus.Command, next func(context.Context, consensus.Command) error) error {
+		tc.wraps.Propose = func(ctx context.Context, c state.Command, next func(context.Context, state.Command) error) error {
 			if c.Gen != 0 {
 				c.Gen++
 				time.Sleep(time.Second)

@@ -9,7 +9,8 @@ import (
 	"testing"
 	"time"
 
-	"weir/consensus"
+	"weir/consensus/state"
+	"weir/internal/jobs"
 	"weir/internal/tier"
 	"weir/node/job"
 	"weir/stream"
@@ -43,18 +44,18 @@ func TestChecksFindPlantedJobBugs(t *testing.T) {
 	}
 }
 
-type proposeFunc = func(context.Context, consensus.Command) error
+type proposeFunc = func(context.Context, state.Command) error
 
 // plantStaleResults makes a node report the first result of a job for its later attempts too.
 func plantStaleResults(r *jobHarness) {
 	var first sync.Map // by job ID
-	r.wraps.Propose = func(ctx context.Context, c consensus.Command, next proposeFunc) error {
+	r.wraps.Propose = func(ctx context.Context, c state.Command, next proposeFunc) error {
 		c.News = slices.Clone(c.News)
 		for i, n := range c.News {
 			if n.Result != nil {
 				id, _ := r.ids.Load(n.Number)
-				old, _ := first.LoadOrStore(id, &consensus.JobResult{ID: n.Result.ID, Body: slices.Clone(n.Result.Body)})
-				c.News[i].Result = old.(*consensus.JobResult)
+				old, _ := first.LoadOrStore(id, &state.JobResult{ID: n.Result.ID, Body: slices.Clone(n.Result.Body)})
+				c.News[i].Result = old.(*state.JobResult)
 			}
 		}
 		return next(ctx, c)
@@ -62,12 +63,12 @@ func plantStaleResults(r *jobHarness) {
 }
 
 // withoutOpenJobs returns a copy of s that has only the finished jobs.
-func withoutOpenJobs(s *consensus.State) *consensus.State {
+func withoutOpenJobs(s *state.State) *state.State {
 	pruned := *s
 	pruned.Pipelines = slices.Clone(s.Pipelines)
 	for i, p := range pruned.Pipelines {
 		if p.Jobs != nil {
-			pruned.Pipelines[i].Jobs = &consensus.Jobs{Last: p.Jobs.Last, Ended: p.Jobs.Ended}
+			pruned.Pipelines[i].Jobs = &state.Jobs{Last: p.Jobs.Last, Ended: p.Jobs.Ended}
 		}
 	}
 	return &pruned
@@ -75,12 +76,12 @@ func withoutOpenJobs(s *consensus.State) *consensus.State {
 
 // plantResubmitRejected makes a node propose rejected jobs again later.
 func plantResubmitRejected(r *jobHarness) {
-	r.wraps.Propose = func(ctx context.Context, c consensus.Command, next proposeFunc) error {
+	r.wraps.Propose = func(ctx context.Context, c state.Command, next proposeFunc) error {
 		err := next(ctx, c)
-		if errors.Is(err, consensus.ErrBusy) && len(c.Jobs) > 0 {
+		if errors.Is(err, state.ErrBusy) && len(c.Jobs) > 0 {
 			r.clients.Go(func() { // bounded by the timeout of the proposal
 				time.Sleep(10 * time.Second)
-				_ = next(r.ctx, consensus.Submit(c.Name, consensus.Job{ID: c.Jobs[0].ID, Doc: []byte(`{}`)}))
+				_ = next(r.ctx, state.Submit(c.Name, state.Job{ID: c.Jobs[0].ID, Doc: []byte(`{}`)}))
 			})
 		}
 		return err
@@ -91,7 +92,7 @@ func plantResubmitRejected(r *jobHarness) {
 // nodes.
 type duplicatingJobTap struct{ *job.Tap }
 
-func (t duplicatingJobTap) In(log job.Log, pipeline string) stream.Tap {
+func (t duplicatingJobTap) In(log jobs.Log, pipeline string) stream.Tap {
 	return duplicatingJobTap{t.Tap.In(log, pipeline).(*job.Tap)}
 }
 

@@ -14,7 +14,8 @@ import (
 
 	"github.com/anishathalye/porcupine"
 
-	"weir/consensus"
+	"weir/consensus/state"
+	"weir/internal/jobs"
 	"weir/internal/tier"
 	"weir/node"
 	"weir/node/api"
@@ -84,7 +85,7 @@ func runJobs(t *testing.T, seed uint64, n int, prepare, injectFaults func(*jobHa
 		ctx, cancel := context.WithCancel(context.Background())
 		defer cancel()
 		r := &jobHarness{testCluster: tc, seed: seed, tap: new(job.Tap), ctx: ctx, jobs: make(map[string]*jobHistory)}
-		tc.wraps.Snapshot = func(s *consensus.State) *consensus.State { return s } // setting this hook makes the voters compact their logs often
+		tc.wraps.Snapshot = func(s *state.State) *state.State { return s } // setting this hook makes the voters compact their logs often
 		if prepare != nil {
 			prepare(r)
 		}
@@ -193,7 +194,7 @@ func (r *jobHarness) mayEndAs(id, state string) bool {
 // handle processes a job. The result is either the number of the attempt, or "true", which many other jobs have too.
 func (r *jobHarness) handle(ctx context.Context, in stream.Record, out stream.Emitter) error {
 	id, number := in.Header[job.HeaderJob], in.Header[job.HeaderJob+"-number"]
-	r.ids.Store(job.NumberOf(&in), id)
+	r.ids.Store(jobs.NumberOf(&in), id)
 	r.updateHistory(id, func(j *jobHistory) {
 		j.handled = append(j.handled, number)
 		j.roots[stream.ID{Source: in.ID.Source, Gen: in.ID.Gen, Seq: in.ID.Seq}] = true

@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"weir/internal/base/bytesize"
-	"weir/node/spec"
+	"weir/internal/base/spellcheck"
 )
 
 // A scenario is a text with one statement per line, such as "rate 100" or "at 5s kill leader". This file parses the values
@@ -52,7 +52,7 @@ func parseBytes(word string) (int, error) {
 // unknownWordError returns the error for an unknown word of the given kind, such as "role". It suggests the closest
 // known word, or lists all of them if none is close.
 func unknownWordError(kind, word string, known ...string) error {
-	if best := spec.Nearest(word, known); best != "" {
+	if best := spellcheck.Nearest(word, known); best != "" {
 		return fmt.Errorf("unknown %s %s: did you mean %s?", kind, word, best)
 	}
 	return fmt.Errorf("unknown %s %s: there are %s", kind, word, strings.Join(known, ", "))

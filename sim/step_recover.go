@@ -6,7 +6,7 @@ import (
 	"slices"
 	"sync/atomic"
 
-	"weir/consensus"
+	"weir/consensus/state"
 	"weir/node"
 	"weir/node/api"
 	"weir/sim/check"
@@ -114,7 +114,7 @@ const branchOutdatedState = "a recovered log names outdated state"
 
 // hasUnusableState reports whether a shard has lost its last replica, or a node has found a replica to be outdated.
 func (c *simCluster) hasUnusableState() bool {
-	isLost := func(sh consensus.Shard) bool { return sh.Lost }
+	isLost := func(sh state.Shard) bool { return sh.Lost }
 	return slices.ContainsFunc(c.shards(), isLost) || c.history.Reached()[branchOutdatedState] > 0
 }
 

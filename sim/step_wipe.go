@@ -7,7 +7,7 @@ import (
 	"slices"
 	"time"
 
-	"weir/consensus"
+	"weir/consensus/state"
 	"weir/sim/check"
 	"weir/sim/draw"
 	"weir/topology"
@@ -152,8 +152,8 @@ func (d *scenarioDriver) canWipe(m *member) bool {
 		return false
 	}
 	// A replica on an evicted node does not count, because the leader is about to remove it.
-	isSafe := func(r consensus.Replica) bool { return survives(r.Node) && slices.Contains(view.Roster, r.Node) }
-	return !slices.ContainsFunc(view.Shards, func(sh consensus.Shard) bool { return !isSafe(sh.Owner) && !isSafe(sh.Backup) })
+	isSafe := func(r state.Replica) bool { return survives(r.Node) && slices.Contains(view.Roster, r.Node) }
+	return !slices.ContainsFunc(view.Shards, func(sh state.Shard) bool { return !isSafe(sh.Owner) && !isSafe(sh.Backup) })
 }
 
 // canMoveToEmptyNode reports whether a node with an empty disk can take over the work of a role.
@@ -174,7 +174,7 @@ func (d *scenarioDriver) hasPendingRecovery() bool {
 }
 
 // shards returns the shards as the leader sees them. Without a leader, it uses the node with the most recent state.
-func (c *simCluster) shards() []consensus.Shard {
+func (c *simCluster) shards() []state.Shard {
 	leader, best := c.leader()
 	for _, m := range c.members {
 		if leader != nil || m.latest == nil {
@@ -189,7 +189,7 @@ func (c *simCluster) shards() []consensus.Shard {
 
 // isReplica reports whether m is the owner (for classOwner) or the backup (for classBackup) of any shard.
 func (c *simCluster) isReplica(m *member, class string) bool {
-	return m.latest != nil && slices.ContainsFunc(c.shards(), func(sh consensus.Shard) bool {
+	return m.latest != nil && slices.ContainsFunc(c.shards(), func(sh state.Shard) bool {
 		return class == classOwner && sh.Owner.Node == m.latest.id || class == classBackup && sh.Backup.Node == m.latest.id
 	})
 }

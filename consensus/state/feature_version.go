@@ -20,10 +20,6 @@ const (
 	// RulesNow is the feature version that a cluster adopts as soon as all its nodes support it. Higher versions are adopted
 	// only on demand; see NewestRules.
 	RulesNow = 1
-	// RulesKnown is the newest feature version that release 0.4.0 supports.
-	//
-	// Deprecated: Use NewestRules.
-	RulesKnown = featureBacklog
 	// RulesQueue is the feature version that nodes must support for shards, ejections, job backlogs and schedules.
 	RulesQueue = featureBacklog
 	// RulesCache is the feature version that nodes must support for the response cache, retired partitions, the IDs of past

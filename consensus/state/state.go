@@ -35,11 +35,6 @@ const (
 	// feature version RulesNow.
 	VersionFirst = 1
 	VersionNow   = VersionFirst + RulesNow
-	// VersionKnown is the highest State.Version that release 0.4.0 can read. That release supports feature versions up to
-	// featureBacklog, which introduced the job backlog.
-	//
-	// Deprecated: Use NewestVersion.
-	VersionKnown = VersionFirst + featureBacklog
 
 	// commandVersion is the version of the Command format.
 	commandVersion = 1

@@ -26,10 +26,6 @@ const (
 	// feature version 5, the header fits into one message between nodes. From that version on, each pipeline has
 	// additional space that is reserved for such jobs, and all pipelines together can add up to 80 MiB.
 	maxHeaderBytes = 128 << 20
-	// EncodedBytesMax is the maximum size of a State encoded by release 0.4.0.
-	//
-	// Deprecated: Use EncodedBytesLimit.
-	EncodedBytesMax int64 = 16<<20 + maxTotalBacklogBytes
 	// ioChunkBytes is the size of the reads and writes in which a State is streamed.
 	ioChunkBytes = 64 << 10
 )

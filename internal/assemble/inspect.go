@@ -11,7 +11,7 @@ import (
 	"slices"
 	"strings"
 
-	"weir/consensus"
+	"weir/consensus/state"
 	"weir/internal/base/glob"
 	"weir/internal/connector"
 	"weir/internal/connector/kinds"
@@ -22,7 +22,7 @@ import (
 // StoredProgress is what earlier runs have stored about the input of one tap.
 type StoredProgress struct {
 	Pipeline string // the name that the pipeline had in those runs
-	Claims   []consensus.Claim
+	Claims   []state.Claim
 	NodeDirs []string // the data directories of the nodes that may have read the input
 }
 
@@ -50,7 +50,7 @@ func Inspect(ctx context.Context, p *plan.Plan, name string, stored StoredProgre
 	for _, dir := range stored.NodeDirs {
 		query.HistoryDirs = append(query.HistoryDirs, glob.FindIn(filepath.Join(dir, "ledgers", stored.Pipeline), "*")...)
 	}
-	for _, c := range slices.SortedStableFunc(slices.Values(stored.Claims), func(a, b consensus.Claim) int { return cmp.Compare(a.Number, b.Number) }) {
+	for _, c := range slices.SortedStableFunc(slices.Values(stored.Claims), func(a, b state.Claim) int { return cmp.Compare(a.Number, b.Number) }) {
 		if !c.Shared { // A local partition is named NODE:PARTITION.
 			_, c.Partition, _ = strings.Cut(c.Partition, ":")
 		}
@@ -144,7 +144,7 @@ func matchesAnyFile(template string) bool {
 }
 
 // inspect implements runner.Role.Inspect.
-func (b *roleBuilder) inspect(ctx context.Context, claims []consensus.Claim) connector.Inspection {
+func (b *roleBuilder) inspect(ctx context.Context, claims []state.Claim) connector.Inspection {
 	stored := StoredProgress{Pipeline: b.plan.File().Pipeline.Name, Claims: claims}
 	if b.DataDir != "" {
 		stored.NodeDirs = []string{b.DataDir}

@@ -7,7 +7,7 @@ import (
 	"slices"
 	"strings"
 
-	"weir/consensus"
+	"weir/consensus/state"
 	"weir/internal/connector/file/read"
 	"weir/internal/plan"
 	"weir/internal/state/operator"
@@ -29,7 +29,7 @@ type windowInputTracker struct {
 	plan        *plan.Plan
 	stdinIsFile bool // All input is bounded, because stdin is a regular file.
 
-	cachedState *consensus.State // the state from which inputs was computed
+	cachedState *state.State // the state from which inputs was computed
 	inputs      *window.Inputs
 	feeds       map[string]window.Feed    // by upstream role: the kind of its input, which determines how its event time advances
 	cachedGraph graphVersion              // the graph from which feeds was computed
@@ -93,7 +93,7 @@ func (w *windowInputTracker) currentInputs() *window.Inputs {
 //
 // Each partition lists the legs of the path that its lines take. A leg leads from a role that originates records to the
 // next stateful role, so each dedupe step on the path adds one.
-func (w *windowInputTracker) upstreamPartitions(p consensus.Pipeline, index *topology.Index, to string) (partitions []window.Partition) {
+func (w *windowInputTracker) upstreamPartitions(p state.Pipeline, index *topology.Index, to string) (partitions []window.Partition) {
 	pipeline := p.Whole()
 	isRecordSource := func(name string) bool {
 		r, _ := pipeline.Role(name)
@@ -150,7 +150,7 @@ func (w *windowInputTracker) upstreamPartitions(p consensus.Pipeline, index *top
 
 // claimedPartitions returns the partitions of a role according to its claims. If there are fewer than the role needs,
 // it adds a placeholder for those that are still awaited, so the result is never empty.
-func (w *windowInputTracker) claimedPartitions(p consensus.Pipeline, role topology.Role) (partitions []window.Partition) {
+func (w *windowInputTracker) claimedPartitions(p state.Pipeline, role topology.Role) (partitions []window.Partition) {
 	kind, name := w.feeds[role.Name].Kind, "role "+role.Name
 	// A tap with `until: end` suspends: the end of its input is only a pause until the next run. If this node's pipeline
 	// file and the Raft log disagree about that setting, the tap might not stop at all, and MayRunOn is set.
@@ -161,7 +161,7 @@ func (w *windowInputTracker) claimedPartitions(p consensus.Pipeline, role topolo
 		if c.Role != role.Name || role.Kind == topology.KindTap && isAbandoned(w.cachedState, p, c) {
 			continue
 		}
-		if c.Done && slices.ContainsFunc(p.Claims, func(later consensus.Claim) bool { return supersedes(kind, later, c) }) {
+		if c.Done && slices.ContainsFunc(p.Claims, func(later state.Claim) bool { return supersedes(kind, later, c) }) {
 			continue
 		}
 		// Gen is the partition's generation.
@@ -203,21 +203,21 @@ func (w *windowInputTracker) claimedPartitions(p consensus.Pipeline, role topolo
 // isAbandoned reports whether the only node that can see a partition was evicted, or has restarted with a different
 // path. A node claims all of its partitions together, so a newer claim from another incarnation means that it has
 // dropped this one.
-func isAbandoned(s *consensus.State, p consensus.Pipeline, c consensus.Claim) bool {
+func isAbandoned(s *state.State, p state.Pipeline, c state.Claim) bool {
 	if c.Shared { // Every node of the role can read the partition.
 		return false
 	}
 	// Holder is the claim's node, and Boot its incarnation. GaveUp reports whether that node was declared lost. Heir is
 	// set if the cluster was restored from a backup, and another node is to continue the partition. Number is the index
 	// of the log entry that made the claim.
-	return s.GaveUp(c.Holder) && c.Heir == "" || slices.ContainsFunc(p.Claims, func(other consensus.Claim) bool {
+	return s.GaveUp(c.Holder) && c.Heir == "" || slices.ContainsFunc(p.Claims, func(other state.Claim) bool {
 		return other.Role == c.Role && other.Holder == c.Holder && other.Boot != c.Boot && other.Number > c.Number
 	})
 }
 
 // supersedes reports whether the claim c has replaced previous. That happens when a tap that has all its files in a
 // single partition is moved or edited, because the partition is named after the path.
-func supersedes(kind window.Kind, c, previous consensus.Claim) bool {
+func supersedes(kind window.Kind, c, previous state.Claim) bool {
 	// KindWatched is a tap that waits for new, complete files. If it is Shared, several nodes divide those files.
 	hasSinglePartition := kind == window.KindStream || kind == window.KindFollowed || kind == window.KindWatched && !c.Shared
 	// A partition that is named after a path looks like "/path" if all nodes can see it, and like "NODE:/path" if only

@@ -3,7 +3,7 @@ package assemble
 import (
 	"testing"
 
-	"weir/consensus"
+	"weir/consensus/state"
 	"weir/internal/pipefile"
 	"weir/internal/plan"
 	"weir/internal/state/shardhost"
@@ -26,9 +26,9 @@ roles:
 		t.Fatal(err)
 	}
 	for _, emitted := range []bool{false, true} {
-		claims := []consensus.Claim{{Role: "fresh", Done: emitted}, {Role: "log", Shared: true, Done: true}}
-		s := &consensus.State{Pipelines: []consensus.Pipeline{{Pipeline: f.Pipeline, Claims: claims}}}
-		shard := shardhost.Shard{Pipeline: "p", Role: "count", State: func() *consensus.State { return s }}
+		claims := []state.Claim{{Role: "fresh", Done: emitted}, {Role: "log", Shared: true, Done: true}}
+		s := &state.State{Pipelines: []state.Pipeline{{Pipeline: f.Pipeline, Claims: claims}}}
+		shard := shardhost.Shard{Pipeline: "p", Role: "count", State: func() *state.State { return s }}
 		if got := newWindowInputTracker(shard, plan.New((*pipefile.File)(f), plan.RunMode{}), false).currentInputs().Partitions; len(got) != 1 || got[0].Done != emitted {
 			t.Errorf("the dedupe is done: %v; the window sees %+v", emitted, got)
 		}

@@ -11,7 +11,7 @@ import (
 	"testing"
 	"time"
 
-	"weir/consensus"
+	"weir/consensus/state"
 	"weir/internal/tier"
 	"weir/node/api"
 )
@@ -78,7 +78,7 @@ func (tc *testCluster) awaitCheckpoint(beyond uint64) (acked uint64) {
 		if err != nil {
 			tc.t.Fatal(err)
 		}
-		var state consensus.State
+		var state state.State
 		if err := json.Unmarshal(backup.State, &state); err != nil {
 			tc.t.Fatal(err)
 		}

@@ -39,12 +39,12 @@ consensus/internal/wire            <-
 consensus/internal/logstore        <- consensus/state
 consensus/internal/raftnode        <- topology, consensus/state, consensus/internal/logstore, consensus/internal/wire
 consensus                          <- topology, consensus/state, consensus/internal/*
-internal/cluster/positionfile      <- consensus, consensus/state
+internal/cluster/positionfile      <- consensus/state
 internal/base/*                    <-
 internal/state                     <- stream, stream/wire
 internal/state/*                   <- stream, stream/wire, internal/state, internal/state/store
-internal/state/shardhost           <- topology, consensus, internal/state/replica
-internal/state/cachestore          <- topology, stream, consensus, internal/state/*
+internal/state/shardhost           <- topology, consensus/state, internal/state/replica
+internal/state/cachestore          <- topology, stream, consensus/state, internal/state/*
 internal/expr/*                    <- internal/expr/pattern
 internal/step, internal/step/*     <- topology, stream, internal/expr/*, internal/step/*, internal/state, internal/state/operator, internal/state/store, internal/connector/*
 node/post                          <- stream
@@ -71,8 +71,8 @@ internal/pipefile/roleversion      <-
 internal/pipefile                  <- topology, internal/project, internal/worker/function, internal/pipefile/casefile, internal/pipefile/roleversion, internal/connector, internal/connector/*, internal/step, internal/expr/jq, internal/step/kind, internal/step/window, node/worker
 internal/plan                      <- internal/worker/callfilter, internal/worker/function, internal/step/lookup, topology, stream, internal/pipefile, internal/connector, internal/connector/*, internal/step, internal/step/window, node/worker
 internal/plan/rerun                <- topology, internal/plan, internal/pipefile, internal/pipefile/roleversion, internal/connector, internal/connector/*, internal/step, internal/step/window
-node/spec                          <- topology, internal/pipefile, internal/plan, internal/connector, internal/connector/*, internal/step, internal/step/*, internal/expr/parse, node/worker
-node/tap, node/sink                <- stream, internal/connector/*, node/spec
+node/spec                          <- topology, internal/pipefile, internal/plan
+node/tap, node/sink                <- stream, internal/connector/*
 node/bench                         <- stream
 internal/assemble/cmdchain         <- stream, node/pipes, node/tap, node/worker
 internal/ship                      <- topology, stream/mux
@@ -84,55 +84,54 @@ node/servertest/withservers        <- node/servertest
 node/whole                         <- stream, node/sink, node/tap, node/pipes, internal/connector/file/write, internal/state/store
 node/dead                          <- stream/wire
 internal/jobs/admit                <- topology, stream
-internal/jobs                      <- internal/jobs/admit, topology, stream, consensus, consensus/state
+internal/jobs                      <- internal/jobs/admit, topology, stream, consensus/state
 node/job                           <- internal/jobs
 node/api                           <- topology, internal/jobs, node/dead
 internal/cluster/runmonitor        <- node/api
 node/page                          <- topology
 node/internal/healthreport         <- node/api
-node/internal/netpaths             <- topology, consensus, stream/mux, node/api
+node/internal/netpaths             <- topology, consensus/state, stream/mux, node/api
 node/internal/quiesce              <- topology
-node/report                        <- node/internal/healthreport, topology, stream, stream/mux, gossip, consensus, consensus/state, node/api
+node/report                        <- node/internal/healthreport, topology, stream, stream/mux, gossip, consensus/state, node/api
 node/host                          <- node/api
-node/why                           <- topology, stream, consensus, node/api, node/report
-node/metrics                       <- node/internal/healthreport, node/api, topology, stream, gossip, consensus, node/report
-node/peers                         <- topology, consensus, stream/mux, node/api
+node/why                           <- topology, stream, consensus/state, node/api, node/report
+node/metrics                       <- node/internal/healthreport, node/api, topology, stream, gossip, consensus/state, node/report
+node/peers                         <- topology, consensus/state, stream/mux, node/api
 node/orchestrator                  <- node/internal/netpaths, topology, gossip, consensus, node/report, consensus/state, internal/jobs
-node/names                         <- topology, consensus, node/api, node/spec
-node/links                         <- topology, stream, stream/mux, gossip, consensus
+node/names                         <- topology, consensus/state, node/api
+node/links                         <- topology, stream, stream/mux, gossip, consensus/state
 node/runner                        <- internal/project, internal/worker/frame, node/dead, internal/connector/filetable, internal/ship/largefile, internal/cluster/positionfile, internal/state/cachestore, internal/record/sendsplit, node/internal/quiesce, internal/jobs/admit, node/internal/healthreport, topology, stream, stream/mux, stream/wire, consensus, consensus/state, node/api, node/report, node/worker, node/links, internal/jobs, internal/connector, internal/state, internal/state/shardhost, internal/state/store, internal/step
-internal/cluster/proposal          <- gossip, consensus, node/api
+internal/cluster/proposal          <- gossip, consensus, consensus/state, node/api
 node/internal/secretrotation       <- topology, gossip, consensus, consensus/state, stream/mux, node/api, node/peers, internal/cluster/proposal
-internal/jobserver/processor       <- internal/cluster/proposal, topology, stream, consensus, node/api, internal/jobs, node/peers, internal/worker/endpoint
-node/processor                     <- internal/jobserver/processor
+internal/jobserver/processor       <- internal/cluster/proposal, topology, stream, consensus/state, node/api, internal/jobs, node/peers, internal/worker/endpoint
 internal/jobserver/queue           <- topology, gossip, consensus, node/api, internal/jobs, node/names, node/peers, internal/jobserver/processor, internal/cluster/proposal, internal/worker/endpoint, consensus/state, node/orchestrator, node/report
 internal/connector/deadrow         <- internal/connector/parquet, node/dead
-node/letters                       <- internal/connector/deadrow, internal/ship/largefile, internal/step, topology, stream, consensus, node/api, node/dead, internal/jobs, node/names, node/peers, node/runner
+node/letters                       <- internal/connector/deadrow, internal/ship/largefile, internal/step, topology, stream, consensus/state, node/api, node/dead, internal/jobs, node/names, node/peers, node/runner
 node/internal/fullbackup           <- internal/connector, internal/connector/filetable, topology, stream, stream/wire, gossip, consensus, consensus/state, node/api, node/dead, node/letters, node/runner, node/internal/quiesce, internal/cluster/proposal, internal/ship, internal/state/*
 node/admin                         <- node/internal/fullbackup, internal/connector/text, internal/connector, internal/pipefile, internal/plan, internal/plan/rerun, node/internal/quiesce, node/internal/healthreport, internal/jobserver/queue, internal/cluster/proposal, topology, stream, gossip, consensus, consensus/state, node/api, internal/jobs, node/dead, node/letters, node/names, node/orchestrator, node/peers, node/report, node/runner, node/tap, node/host, node/why, node/metrics, internal/step
-internal/assemble                  <- internal/project, internal/project/environment, internal/ship, topology, stream, consensus, internal/pipefile, internal/plan, internal/plan/rerun, internal/connector, internal/connector/*, internal/state/*, internal/step, internal/step/window, internal/jobs, node/runner, node/sink, node/tap, node/whole, node/worker
+internal/assemble                  <- internal/project, internal/project/environment, internal/ship, topology, stream, consensus/state, internal/pipefile, internal/plan, internal/plan/rerun, internal/connector, internal/connector/*, internal/state/*, internal/step, internal/step/window, internal/jobs, node/runner, node/sink, node/tap, node/whole, node/worker
 node                               <- all of the above
 internal/run/ssh                   <- topology, node
 internal/run/supervisor            <- internal/state/cachestore, node, node/api, internal/plan, internal/connector/kinds, internal/cluster/runmonitor
 internal/run                       <- topology, node, node/api, node/report, node/spec, node/tap, internal/plan, internal/assemble, internal/connector/kinds, internal/cluster/runmonitor, internal/run/ssh, internal/run/supervisor
-internal/run/datadir               <- internal/connector/file/write, internal/connector/deadrow, internal/connector/filetable, internal/assemble, internal/cluster/positionfile, internal/state/cachestore, topology, consensus, internal/state/upsertcheck, node, node/api, node/dead, internal/pipefile, internal/plan, internal/plan/rerun, internal/connector, internal/connector/kinds, internal/cluster/runmonitor
+internal/run/datadir               <- internal/connector/file/write, internal/connector/deadrow, internal/connector/filetable, internal/assemble, internal/cluster/positionfile, internal/state/cachestore, topology, consensus, consensus/state, internal/state/upsertcheck, node, node/api, node/dead, internal/pipefile, internal/plan, internal/plan/rerun, internal/connector, internal/connector/kinds, internal/cluster/runmonitor
 internal/run/session               <- internal/connector/file/write, internal/worker/function, internal/worker/callfilter, node/admin, internal/connector/filetable, internal/state/cachestore, topology, node, node/api, node/dead, node/letters, internal/pipefile, internal/plan, internal/plan/rerun, internal/assemble, stream, internal/state/upsertcheck, internal/connector, internal/connector/kinds, internal/cluster/runmonitor, internal/run, internal/run/datadir, internal/run/supervisor
 internal/run/testcases             <- internal/ship/largefile, topology, stream, node, node/api, node/job, node/spec, node/worker, internal/worker/callfilter, internal/worker/endpoint, internal/connector/*, internal/step, internal/expr/jq, internal/pipefile/casefile, internal/run, internal/pipefile, internal/plan, internal/assemble
 internal/run/dryrun                <- internal/ship/largefile, topology, stream, node, node/api, node/spec, internal/connector, internal/connector/kinds, internal/run, internal/pipefile, internal/plan, internal/assemble, internal/worker/callfilter
-internal/run/pipe                  <- topology, stream, node, node/spec, internal/run, internal/assemble/cmdchain, node/pipes, node/sink, node/tap, node/worker, internal/connector/text
+internal/run/pipe                  <- topology, stream, node, node/spec, internal/run, internal/assemble/cmdchain, node/pipes, node/sink, node/tap, node/worker, internal/connector/text, internal/connector/kinds
 mapreduce                          <- topology, stream, node, node/sink, node/tap, internal/run
 sim/draw                           <-
 sim/fault                          <- stream, node/sink, sim/draw
 sim/check                          <- topology
 sim/load                           <- topology, stream, node, node/dead, node/sink, node/whole, sim/draw, sim/fault, sim/check
-internal/simmodel                  <- topology, stream, node, node/api, node/spec, node/whole, internal/connector, internal/connector/kinds, internal/run/testcases, consensus, stream/wire, internal/state, internal/state/shardhost, internal/state/operator, internal/state/store, sim/fault, sim/check, sim/load, internal/pipefile, internal/plan, internal/assemble
+internal/simmodel                  <- topology, stream, node, node/api, node/spec, node/whole, node/worker, internal/connector, internal/connector/kinds, internal/run/testcases, consensus/state, stream/wire, internal/state, internal/state/shardhost, internal/state/operator, internal/state/store, sim/fault, sim/check, sim/load, internal/pipefile, internal/plan, internal/assemble
 internal/simmodel/*                <-
 sim/internal/exactbuild            <-
-sim                                <- internal/simmodel, internal/connector/kinds, consensus, topology, stream, node, node/api, node/links, node/runner, node/spec, sim/draw, sim/fault, sim/check, sim/load, internal/plan
+sim                                <- internal/simmodel, internal/connector/kinds, consensus, consensus/state, topology, stream, node, node/api, node/links, node/runner, node/spec, sim/draw, sim/fault, sim/check, sim/load, internal/plan
 internal/cli/simpage               <- internal/simmodel, node/api, node/page, sim, sim/check
 internal/cli/simcmd                <- topology, node, node/api, node/spec, sim, sim/check, internal/simmodel, internal/simmodel/*, internal/cli/simpage, internal/pipefile, internal/plan, internal/run/testcases
 internal/cli/benchmark             <- topology, node, node/api, node/bench
-internal/cli                       <- topology, internal/cli/*, internal/run, internal/run/*, internal/cluster/runmonitor, internal/assemble/cmdchain, internal/ship, internal/pipefile/casefile, internal/connector, internal/connector/kinds, node, node/*, internal/pipefile, internal/plan, internal/plan/rerun, internal/assemble
+internal/cli                       <- topology, internal/cli/*, internal/run, internal/run/*, internal/cluster/runmonitor, internal/assemble/cmdchain, internal/ship, internal/pipefile/casefile, internal/connector, internal/connector/file, internal/connector/kinds, node, node/*, internal/pipefile, internal/plan, internal/plan/rerun, internal/assemble
 cmd/weir, cmd/node, cmd/weir-sim   <- internal/cli
 internal/compat                    <-
 .                                  <- topology, stream, node, node/spec, internal/cli, internal/run, internal/pipefile, internal/plan, internal/plan/rerun, internal/assemble
@@ -331,7 +330,7 @@ func TestImportRulesForbidKnownEdges(t *testing.T) {
 		}
 	}
 	for from, to := range map[string]string{
-		"stream": "stream/wire", "node": "stream/mux", "node/tap": "node/spec", "internal/cli": "node/sink", "sim": "node",
+		"stream": "stream/wire", "node": "stream/mux", "node/tap": "stream", "internal/cli": "node/sink", "sim": "node",
 	} {
 		if !matchesPackage(rules[from], to) {
 			t.Errorf("the table does not let %s import %s", from, to)

@@ -8,10 +8,10 @@ import (
 	"os"
 
 	"weir/internal/assemble"
+	"weir/internal/connector/file"
 	"weir/internal/connector/kinds"
 	"weir/internal/pipefile"
 	"weir/internal/plan"
-	"weir/node/spec"
 	"weir/topology"
 )
 
@@ -77,7 +77,7 @@ func parseFromPipe(path, name string, variables map[string]string) (*pipefile.Fi
 func isReadOnce(path string) bool {
 	fi, err := os.Stat(path)
 	// A path such as /dev/stdin also counts, because it names each process's own stream, whatever kind of file that is.
-	return err == nil && (spec.OwnStream(path) || fi.Mode()&(fs.ModeNamedPipe|fs.ModeSocket) != 0)
+	return err == nil && (file.IsPerProcessStream(path) || fi.Mode()&(fs.ModeNamedPipe|fs.ModeSocket) != 0)
 }
 
 // openProject builds the environment of the pipeline's project, if it is missing and a role needs it on this machine. Call it before

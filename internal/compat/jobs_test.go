@@ -5,7 +5,7 @@ import (
 	"strings"
 	"testing"
 
-	"weir/consensus"
+	"weir/consensus/state"
 	"weir/internal/tier"
 )
 
@@ -75,7 +75,7 @@ func TestOpenJobsSurviveAnUpgrade(t *testing.T) {
 			c.kill(m)
 			m.program = currentBinary
 			c.join(m)
-			c.await("the newest rules", func() bool { return c.statusOf(m).Rules == consensus.RulesQueue })
+			c.await("the newest rules", func() bool { return c.statusOf(m).Rules == state.RulesQueue })
 			c.submit(m, 3, "--delay", "1ms")
 			c.runAt(m, "apply", "p.yaml")
 			if version := c.statusOf(m).Pipelines[0].Version; version > 1 != needsApply {

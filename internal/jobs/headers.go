@@ -9,7 +9,7 @@ import (
 	"strings"
 	"time"
 
-	"weir/consensus"
+	"weir/consensus/state"
 	"weir/stream"
 )
 
@@ -70,7 +70,7 @@ func trimTimingHeaders(header map[string]string) {
 
 // parseTimings decodes the timing headers of a record, ordered by their start times. Each result says which role
 // processed the record, on which node, when and for how long.
-func parseTimings(r *stream.Record) (timings []consensus.JobStep) {
+func parseTimings(r *stream.Record) (timings []state.JobStep) {
 	for name, value := range r.Header {
 		role, ok := strings.CutPrefix(name, headerTimingPrefix)
 		if !ok {
@@ -81,10 +81,10 @@ func parseTimings(r *stream.Record) (timings []consensus.JobStep) {
 		startMS, startErr := strconv.ParseInt(start, 10, 64)
 		tookMS, tookErr := strconv.ParseInt(took, 10, 64)
 		if startErr == nil && tookErr == nil {
-			timings = append(timings, consensus.JobStep{Role: role, Node: node, StartMS: startMS, TookMS: tookMS})
+			timings = append(timings, state.JobStep{Role: role, Node: node, StartMS: startMS, TookMS: tookMS})
 		}
 	}
-	slices.SortFunc(timings, func(a, b consensus.JobStep) int {
+	slices.SortFunc(timings, func(a, b state.JobStep) int {
 		return cmp.Or(cmp.Compare(a.StartMS, b.StartMS), cmp.Compare(a.Role, b.Role))
 	})
 	return timings

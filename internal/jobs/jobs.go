@@ -19,7 +19,7 @@ import (
 	"strconv"
 	"time"
 
-	"weir/consensus"
+	"weir/consensus/state"
 	"weir/internal/base/wait"
 	"weir/internal/record/brokermsg"
 	"weir/stream"
@@ -39,10 +39,10 @@ const jobsPartition = "jobs"
 
 // Log is the part of the cluster's Raft log that this package uses.
 type Log interface {
-	State() *consensus.State
+	State() *state.State
 	// Moved returns a channel that is closed on the next change of the State, including changes to jobs.
 	Moved() <-chan struct{}
-	Propose(context.Context, consensus.Command) error
+	Propose(context.Context, state.Command) error
 }
 
 // HasJobTap reports whether a pipeline accepts jobs.
@@ -52,7 +52,7 @@ func HasJobTap(p topology.Pipeline) bool {
 
 // BacklogLen returns the number of a pipeline's jobs that have not been opened yet. They never start if the job tap is
 // removed.
-func BacklogLen(p consensus.Pipeline) int {
+func BacklogLen(p state.Pipeline) int {
 	if p.Jobs == nil {
 		return 0
 	}
@@ -67,7 +67,7 @@ func NumberOf(r *stream.Record) uint64 {
 
 // hasEnded reports whether the job with this number has ended. It returns false for a number that this node has not
 // seen yet, because the node's State may lag.
-func hasEnded(jobs *consensus.Jobs, number uint64) bool {
+func hasEnded(jobs *state.Jobs, number uint64) bool {
 	// The job has ended if its number has been assigned, which is so up to Last, and OpenAt finds no open job with it.
 	return number > 0 && jobs != nil && number <= jobs.Last && jobs.OpenAt(number) == nil
 }
@@ -75,24 +75,24 @@ func hasEnded(jobs *consensus.Jobs, number uint64) bool {
 // proposeRetryDelay is the pause before a failed proposal is repeated.
 const proposeRetryDelay = 100 * time.Millisecond
 
-// proposeUpdates commits job updates to the log, in batches. Each update, a consensus.News, reports a result of a job, a
+// proposeUpdates commits job updates to the log, in batches. Each update, a state.News, reports a result of a job, a
 // failure, or that the job has ended. proposeUpdates retries until ctx is done. Updates that the log rejects permanently,
 // as for a deleted pipeline, are dropped.
 //
 // The space for results in the replicated state is limited, and Propose returns ErrBusy while it is full. If a batch
-// finds no space within spaceTimeout, its jobs fail, with consensus.NoRoom as the reason.
-func proposeUpdates(ctx context.Context, log Log, pipeline string, updates []consensus.News) error {
+// finds no space within spaceTimeout, its jobs fail, with state.NoRoom as the reason.
+func proposeUpdates(ctx context.Context, log Log, pipeline string, updates []state.News) error {
 	var fullSince time.Time // when the log first had no space for the current batch
 	for len(updates) > 0 {
 		batch := updates[:updateBatchLen(updates)]
-		err := log.Propose(ctx, consensus.Tell(pipeline, batch...)) // Tell builds the Raft command that carries the updates
-		if errors.Is(err, consensus.ErrBusy) {
+		err := log.Propose(ctx, state.Tell(pipeline, batch...)) // Tell builds the Raft command that carries the updates
+		if errors.Is(err, state.ErrBusy) {
 			if fullSince = cmp.Or(fullSince, time.Now()); !awaitResultSpace(ctx, log, &fullSince) && ctx.Err() == nil {
 				for i, n := range batch { // replace each update with a failure, which the log always accepts
-					batch[i] = consensus.News{Number: n.Number, Failure: &consensus.JobFailure{Reason: consensus.NoRoom}}
+					batch[i] = state.News{Number: n.Number, Failure: &state.JobFailure{Reason: state.NoRoom}}
 				}
 			}
-		} else if _, rejected := errors.AsType[consensus.Refusal](err); err == nil || rejected {
+		} else if _, rejected := errors.AsType[state.Refusal](err); err == nil || rejected {
 			fullSince = time.Time{}
 			updates = updates[len(batch):]
 			continue
@@ -140,15 +140,15 @@ const maxUpdateBatchBytes = 512 << 10
 const WriteBytes = maxUpdateBatchBytes / 2
 
 // updateBatchLen returns how many of the leading updates fit into one command.
-func updateBatchLen(updates []consensus.News) (n int) {
-	for bytes := 0; n < min(len(updates), consensus.NewsMax) && bytes < maxUpdateBatchBytes; n++ {
+func updateBatchLen(updates []state.News) (n int) {
+	for bytes := 0; n < min(len(updates), state.NewsMax) && bytes < maxUpdateBatchBytes; n++ {
 		bytes += updates[n].Bytes()
 	}
 	return n
 }
 
 // StripJobs returns a copy of a State without its jobs. The copy is cheap to retain, because it keeps no backlog alive.
-func StripJobs(s *consensus.State) *consensus.State {
+func StripJobs(s *state.State) *state.State {
 	stripped := *s
 	stripped.Pipelines = slices.Clone(s.Pipelines)
 	for i := range stripped.Pipelines {

@@ -8,7 +8,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"weir/consensus"
+	"weir/consensus/state"
 	"weir/stream"
 	"weir/stream/wire"
 )
@@ -45,14 +45,14 @@ func TestStampPropagatesJobHeaders(t *testing.T) {
 
 // Large results are split over several commands, because a log entry has a maximum size.
 func TestUpdateBatchLen(t *testing.T) {
-	large, small := make([]consensus.News, 100), make([]consensus.News, 1000)
+	large, small := make([]state.News, 100), make([]state.News, 1000)
 	for i := range large {
-		large[i].Result = &consensus.JobResult{Body: make([]byte, consensus.JobBytesMax)}
+		large[i].Result = &state.JobResult{Body: make([]byte, state.JobBytesMax)}
 	}
 	if n := updateBatchLen(large); n != 6 {
 		t.Errorf("%d large results go into one command", n)
 	}
-	if n := updateBatchLen(small); n != consensus.NewsMax {
+	if n := updateBatchLen(small); n != state.NewsMax {
 		t.Errorf("%d news without a result go into one command", n)
 	}
 }
@@ -71,15 +71,15 @@ func TestStampDropsOldestSteps(t *testing.T) {
 // fullLog is a Log that rejects results with ErrBusy until a given time.
 type fullLog struct {
 	until   time.Time
-	updates []consensus.News
+	updates []state.News
 }
 
-func (*fullLog) State() *consensus.State { return new(consensus.State) }
-func (*fullLog) Moved() <-chan struct{}  { return nil }
+func (*fullLog) State() *state.State    { return new(state.State) }
+func (*fullLog) Moved() <-chan struct{} { return nil }
 
-func (l *fullLog) Propose(_ context.Context, c consensus.Command) error {
+func (l *fullLog) Propose(_ context.Context, c state.Command) error {
 	if c.News[0].Result != nil && time.Now().Before(l.until) {
-		return consensus.ErrBusy
+		return state.ErrBusy
 	}
 	l.updates = slices.Concat(l.updates, c.News)
 	return nil
@@ -90,7 +90,7 @@ func TestResultWaitsForSpace(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		for _, full := range []time.Duration{spaceTimeout / 2, 2 * spaceTimeout} {
 			log := &fullLog{until: time.Now().Add(full)}
-			err := proposeUpdates(t.Context(), log, "p", []consensus.News{{Number: 1, Result: new(consensus.JobResult)}})
+			err := proposeUpdates(t.Context(), log, "p", []state.News{{Number: 1, Result: new(state.JobResult)}})
 			if err != nil || len(log.updates) != 1 || (log.updates[0].Failure != nil) != (full > spaceTimeout) {
 				t.Errorf("full for %v: %v, the log has %+v", full, err, log.updates)
 			}

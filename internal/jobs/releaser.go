@@ -5,7 +5,6 @@ import (
 	"sync/atomic"
 	"time"
 
-	"weir/consensus"
 	"weir/consensus/state"
 	"weir/internal/base/wait"
 	"weir/internal/jobs/admit"
@@ -72,7 +71,7 @@ func (reader *jobReader) runReleaser(ctx context.Context) {
 // runLoop calls iterate whenever the State changes, or when the delay that iterate returned has passed. It stays idle
 // until the first job has entered the backlog, because before that the cluster may have older nodes that do not know the
 // Release command.
-func (r *releaser) runLoop(ctx context.Context, iterate func(context.Context, consensus.Pipeline) time.Duration) {
+func (r *releaser) runLoop(ctx context.Context, iterate func(context.Context, state.Pipeline) time.Duration) {
 	for ctx.Err() == nil {
 		changed := r.tap.log.Moved() // a channel that is closed on the next change of the State
 		var timer <-chan time.Time
@@ -90,7 +89,7 @@ func (r *releaser) runLoop(ctx context.Context, iterate func(context.Context, co
 }
 
 // releaseDueJobs proposes a Release if a timer in the backlog has expired. It returns the delay until its next call.
-func (r *releaser) releaseDueJobs(ctx context.Context, p consensus.Pipeline) time.Duration {
+func (r *releaser) releaseDueJobs(ctx context.Context, p state.Pipeline) time.Duration {
 	// WakeMS is the backlog's earliest timer deadline.
 	if waitMS := p.Jobs.Backlog.WakeMS() - time.Now().UnixMilli(); waitMS > 0 {
 		return time.Duration(min(waitMS, maxLoopInterval.Milliseconds())) * time.Millisecond
@@ -101,7 +100,7 @@ func (r *releaser) releaseDueJobs(ctx context.Context, p consensus.Pipeline) tim
 
 // adjustOpenLimit recomputes the limit on open jobs, and proposes it if it has changed enough. It polls no node while
 // the queue is idle. It returns the delay until its next call.
-func (r *releaser) adjustOpenLimit(ctx context.Context, p consensus.Pipeline) time.Duration {
+func (r *releaser) adjustOpenLimit(ctx context.Context, p state.Pipeline) time.Duration {
 	delay := maxLoopInterval
 	progress := queueProgress{r.tap.log.State().Epoch, p.Jobs.Last, len(p.Jobs.Open)}
 	if p.Jobs.Backlog.Ready() > 0 || progress != r.lastProgress || !r.converged {
@@ -122,7 +121,7 @@ func (r *releaser) adjustOpenLimit(ctx context.Context, p consensus.Pipeline) ti
 }
 
 // computeOpenLimit polls the workers, and updates r.openLimit and the poll interval.
-func (r *releaser) computeOpenLimit(ctx context.Context, p consensus.Pipeline) {
+func (r *releaser) computeOpenLimit(ctx context.Context, p state.Pipeline) {
 	commitWait := min(commitsPerJob*r.commitLatency, maxLookahead)
 	// The sample is the sizer's input. p.Whole returns the pipeline including its draining roles. Ended is the number of jobs
 	// acked so far, and Ahead is the lookahead.
@@ -160,7 +159,7 @@ func shouldProposeLimit(old, wanted int, hasReadyJobs bool) bool {
 //
 // The wait is brief, because there may be no effect. The cluster may have no leader. Or a job that has timed out may be
 // unable to end yet, because it has a callback to send and the State has no space to retain it until then.
-func (r *releaser) proposeRelease(ctx context.Context, before *consensus.Jobs) {
+func (r *releaser) proposeRelease(ctx context.Context, before *state.Jobs) {
 	// The next iteration retries after an error.
 	_ = r.tap.log.Propose(ctx, state.Release(r.tap.pipeline, int(r.openLimit.Load()), time.Now().UnixMilli()))
 	ctx, cancel := context.WithTimeout(ctx, proposeRetryDelay)

@@ -8,7 +8,7 @@ import (
 	"slices"
 	"unicode/utf8"
 
-	"weir/consensus"
+	"weir/consensus/state"
 	"weir/internal/base/jsonl"
 	"weir/stream"
 	"weir/topology"
@@ -35,15 +35,15 @@ func (s *Sink) Load(context.Context, uint64) ([]byte, error) { return nil, nil }
 // Write commits the records as results, and returns once the log has them. Each JSON value in a record is one result. A
 // record that is not JSON, or is too large, causes a stream.Poison error.
 func (s *Sink) Write(ctx context.Context, records []stream.Record, _ stream.Seen) error {
-	var updates []consensus.News // job updates; here, the results
+	var updates []state.News // job updates; here, the results
 	for _, r := range records {
 		number := NumberOf(&r) // the job's sequence number, from the record's headers; 0 if they have none
 		switch {
 		case number == 0:
 			return stream.Poison(errors.New("the record does not belong to a job: forward the headers of the input record"))
-		case len(r.Body) > consensus.JobBytesMax:
+		case len(r.Body) > state.JobBytesMax:
 			return stream.Poison(fmt.Errorf("the result has %d bytes, at most %d are allowed: keep it in a file or a store, and return its location",
-				len(r.Body), consensus.JobBytesMax))
+				len(r.Body), state.JobBytesMax))
 		case !utf8.Valid(r.Body):
 			return stream.Poison(errors.New("the result is not JSON, since it is not UTF-8" + jsonl.ErrorHint(r.Body)))
 		}
@@ -59,11 +59,11 @@ func (s *Sink) Write(ctx context.Context, records []stream.Record, _ stream.Seen
 		first := len(updates)
 		for i, value := range values {
 			// ID.Path distinguishes the records that descend from one job, and is the same after a redelivery.
-			updates = append(updates, consensus.News{Number: number,
-				Result: &consensus.JobResult{ID: r.ID.Path + uint64(i)*resultIDStride, Body: value, Role: role}})
+			updates = append(updates, state.News{Number: number,
+				Result: &state.JobResult{ID: r.ID.Path + uint64(i)*resultIDStride, Body: value, Role: role}})
 		}
 		if len(values) == 0 {
-			updates = append(updates, consensus.News{Number: number}) // an empty update, to carry the timings
+			updates = append(updates, state.News{Number: number}) // an empty update, to carry the timings
 		}
 		// A job's Steps are its timings. Attach them to just one of the record's updates.
 		updates[first].Steps = timings
@@ -79,7 +79,7 @@ func (s *Sink) Close() error { return nil }
 //
 // A record normally carries its job number in a header. But a merge that received no output from any branch has no
 // headers to pass on, so its output has only an ID.
-func numberFromRecordID(p consensus.Pipeline, id stream.ID) uint64 {
+func numberFromRecordID(p state.Pipeline, id stream.ID) uint64 {
 	for _, r := range p.Whole().Roles { // Whole adds the removed roles that are still draining
 		if r.Jobs == nil || id.Source != stream.SourceID(p.Name, r.Name, jobsPartition) {
 			continue
@@ -108,10 +108,10 @@ func WithJobFailures(log Log, node string, next func(context.Context, stream.Let
 			return nil
 		}
 		if number > 0 {
-			f := consensus.JobFailure{Role: letter.Role, Node: node, Attempts: letter.Record.Attempt,
+			f := state.JobFailure{Role: letter.Role, Node: node, Attempts: letter.Record.Attempt,
 				Reason: truncateToTail(letter.Reason), Stderr: truncateToTail(letter.Stderr)}
 			if err := proposeUpdates(ctx, log, letter.Pipeline,
-				[]consensus.News{{Number: number, Failure: &f, Steps: parseTimings(&letter.Record)}}); err != nil {
+				[]state.News{{Number: number, Failure: &f, Steps: parseTimings(&letter.Record)}}); err != nil {
 				return err
 			}
 		}

@@ -9,7 +9,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"weir/consensus"
+	"weir/consensus/state"
 	"weir/internal/base/wait"
 	"weir/stream"
 )
@@ -65,11 +65,11 @@ func (t *Tap) Again(ctx context.Context, partition string, _ stream.Position) (s
 }
 
 // currentJobs returns the pipeline's jobs in the current State. The result is never nil.
-func (t *Tap) currentJobs() *consensus.Jobs {
+func (t *Tap) currentJobs() *state.Jobs {
 	if p, _ := t.log.State().Pipeline(t.pipeline); p.Jobs != nil {
 		return p.Jobs
 	}
-	return new(consensus.Jobs)
+	return new(state.Jobs)
 }
 
 // jobReader is the stream.Reader of a Tap.
@@ -156,7 +156,7 @@ func (r *jobReader) reportEndsLoop(ctx context.Context) {
 // endUpdates returns an update for each open job that should end now. A job is done if its number is in the sorted slice
 // acked. It is also done if the partition's checkpoint covers it, which means that the previous reader died between the
 // ack and the report. Any other job ends if its timeout has passed.
-func (r *jobReader) endUpdates(acked []uint64, now time.Time) (updates []consensus.News) {
+func (r *jobReader) endUpdates(acked []uint64, now time.Time) (updates []state.News) {
 	p, _ := r.tap.log.State().Pipeline(r.tap.pipeline)
 	checkpoint := uint64(0)
 	for _, c := range p.Claims {
@@ -170,16 +170,16 @@ func (r *jobReader) endUpdates(acked []uint64, now time.Time) (updates []consens
 		_, isAcked := slices.BinarySearch(acked, job.Number)
 		switch {
 		case isAcked || job.Number <= checkpoint:
-			updates = append(updates, consensus.News{Number: job.Number, Ended: consensus.JobDone, AtMS: now.UnixMilli()})
+			updates = append(updates, state.News{Number: job.Number, Ended: state.JobDone, AtMS: now.UnixMilli()})
 		case isOverdue(job, now):
-			updates = append(updates, consensus.News{Number: job.Number, Ended: consensus.JobTimedOut, AtMS: now.UnixMilli()})
+			updates = append(updates, state.News{Number: job.Number, Ended: state.JobTimedOut, AtMS: now.UnixMilli()})
 		}
 	}
 	return updates
 }
 
 // isOverdue reports whether a job's timeout has passed. It counts from the acceptance, or from the scheduled start (AtMS).
-func isOverdue(job *consensus.Job, now time.Time) bool {
+func isOverdue(job *state.Job, now time.Time) bool {
 	return job.TimeoutMS > 0 && max(job.AcceptedMS, job.AtMS)+job.TimeoutMS <= now.UnixMilli()
 }
 

@@ -8,7 +8,7 @@ import (
 	"strings"
 	"time"
 
-	"weir/consensus"
+	"weir/consensus/state"
 	"weir/internal/connector/kinds"
 	"weir/node/api"
 	"weir/sim/check"
@@ -87,7 +87,7 @@ type FinalState struct {
 	Stuck      string // see Outcome.Stuck
 	Leaderless bool
 	Anew       bool // the cluster has started anew, because its only node restarted without a data directory
-	Shards     []consensus.Shard
+	Shards     []state.Shard
 	Rewound    bool // "weir cluster recover" has rolled the Raft log back to before a change of a shard
 	Split      bool // split brain: voters have returned after a recovery, and extended their old log
 

@@ -7,10 +7,12 @@ import (
 	"slices"
 
 	"weir/internal/assemble"
+	"weir/internal/connector/kinds"
 	"weir/internal/plan"
 	"weir/internal/run/testcases"
 	"weir/node"
 	"weir/node/spec"
+	"weir/node/worker"
 	"weir/stream"
 	"weir/topology"
 )
@@ -75,14 +77,14 @@ func (p *Pipeline) buildRole(name string, env assemble.Env) (node.Role, error) {
 		// Remove the time for which the role waits for a batch to fill. Virtual time stands still while a program has records,
 		// so that wait would never end, and no more records would come.
 		if r.Batch != nil {
-			r.Batch = &spec.Batch{Lines: r.Batch.Lines}
+			r.Batch = &worker.Batch{Lines: r.Batch.Lines}
 			nodePlan = nodePlan.WithRole(name, r)
 		}
 		return assemble.BuildRole(nodePlan, name, env)
 	case implMock:
 		return testcases.BuildMockRole(nodePlan, name, testcases.Mock{Reply: p.opt.Replies[name]}, env)
 	case implModelTap:
-		return assemble.BuildRole(withTapAndDiscardSinks(nodePlan, name, spec.Role{Tap: &spec.Tap{Stdin: true}}), name, env)
+		return assemble.BuildRole(withTapAndDiscardSinks(nodePlan, name, spec.Role{Tap: &kinds.Tap{Stdin: true}}), name, env)
 	case implModelSink:
 		return assemble.BuildRole(nodePlan.WithDiscardSink(name), name, env)
 	}

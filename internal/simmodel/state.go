@@ -4,7 +4,7 @@ import (
 	"context"
 	"slices"
 
-	"weir/consensus"
+	clusterstate "weir/consensus/state"
 	"weir/internal/plan"
 	"weir/internal/state"
 	"weir/internal/state/operator"
@@ -99,7 +99,7 @@ func (r *Run) stateLossCause(role string) (c *differenceCause) {
 			continue
 		}
 		// The replica is lost if this node owned the shard and had created a store for it, and no backup is running.
-		replicaLost := slices.ContainsFunc(r.endState.Shards, func(sh consensus.Shard) bool {
+		replicaLost := slices.ContainsFunc(r.endState.Shards, func(sh clusterstate.Shard) bool {
 			return sh.Role == role && sh.Owner.Node == inc.id && sh.Owner.Store != 0 && !r.isRunning(sh.Backup.Node)
 		})
 		// The state is also lost if the only node has restarted without a data directory, and has thus started the cluster anew.

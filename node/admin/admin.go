@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"weir/consensus"
+	"weir/consensus/state"
 	"weir/gossip"
 	"weir/internal/cluster/proposal"
 	"weir/internal/jobs"
@@ -199,7 +200,7 @@ func (a *Admin) Recover(ctx context.Context, req api.Recover) (api.Recovery, err
 
 // WatchEvents records the events for `weir events` until ctx is done. They cover all changes of the replicated state,
 // starting from initial, and the unhealthy nodes that this node's senders detect. It also logs failed pipelines.
-func (a *Admin) WatchEvents(ctx context.Context, initial *consensus.State) error {
+func (a *Admin) WatchEvents(ctx context.Context, initial *state.State) error {
 	var group sync.WaitGroup
 	defer group.Wait()
 	group.Go(func() { a.broadcastHealth(ctx) }) // stops when ctx is done

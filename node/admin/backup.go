@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"weir/consensus"
+	"weir/consensus/state"
 	"weir/gossip"
 	"weir/internal/backupfile"
 	"weir/internal/base/atomicfile"
@@ -76,7 +77,7 @@ func (a *Admin) writeBackup(ctx context.Context, w io.Writer) error {
 
 // backupOmissions returns one sentence for each pipeline that has state outside the Raft log, which a backup therefore
 // does not contain. The dead letter counts come from st.
-func backupOmissions(s *consensus.State, st api.Status) []string {
+func backupOmissions(s *state.State, st api.Status) []string {
 	sentences := []string{}
 	for _, p := range s.Pipelines {
 		var missing []string
@@ -123,7 +124,7 @@ func (a *Admin) fullBackupOmissions() []string {
 	return sentences
 }
 
-func commandOmission(p consensus.Pipeline) string {
+func commandOmission(p state.Pipeline) string {
 	return fmt.Sprintf("pipeline %s: the backup does not contain it, since it belongs to a running command", p.Name)
 }
 
@@ -141,7 +142,7 @@ func statefulStepSuffix(r topology.Role) string {
 // calls keepAlive, so that the client does not time out.
 func (a *Admin) restoreBackup(ctx context.Context, body *api.Feed, keepAlive func()) (r api.Restored, err error) {
 	defer context.AfterFunc(ctx, body.Stop)()
-	var s *consensus.State
+	var s *state.State
 	_, scanErr := api.ScanBackup(body, "the request", func(state io.Reader) { s, r, err = decodeBackup(state) })
 	if err = cmp.Or(scanErr, err); err != nil {
 		return r, err
@@ -217,10 +218,10 @@ func stageBackup(dir, name string, content io.Reader) error {
 
 // decodeBackup decodes the state in a backup. It returns the initial State of the restored cluster and a summary for
 // the user.
-func decodeBackup(state io.Reader) (*consensus.State, api.Restored, error) {
-	s, warnings, err := consensus.DecodeBackup(state)
+func decodeBackup(current io.Reader) (*state.State, api.Restored, error) {
+	s, warnings, err := consensus.DecodeBackup(current)
 	switch {
-	case errors.Is(err, consensus.ErrCannotApply):
+	case errors.Is(err, state.ErrCannotApply):
 		return nil, api.Restored{}, api.BadData.Errorf("the backup was made by a newer weir: restore it with that one")
 	case err != nil:
 		return nil, api.Restored{}, api.BadData.Errorf("the backup cannot be read: %v", err)

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"weir/consensus"
+	"weir/consensus/state"
 	"weir/gossip"
 	"weir/internal/base/rto"
 	"weir/node/api"
@@ -117,7 +118,7 @@ func (a *Admin) Evict(ctx context.Context, req api.Evict) (api.Evicted, error) {
 	ctx, cancel := context.WithTimeout(ctx, recoverTimeout+a.cfg.Consensus.CommitSlack())
 	defer cancel()
 	// GaveUp also holds for a node that was evicted once, returned, and has left again with output files.
-	isEvicted := func(s *consensus.State) bool {
+	isEvicted := func(s *state.State) bool {
 		return s.GaveUp(id) && !slices.ContainsFunc(s.AbsentSinks, func(n topology.Node) bool { return n.ID == id })
 	}
 	switch {
@@ -131,7 +132,7 @@ func (a *Admin) Evict(ctx context.Context, req api.Evict) (api.Evicted, error) {
 	// Fail the affected pipelines first, and then record the eviction.
 	for name, reason := range failures {
 		// Mark the pipeline as failed with exit code 1, and wait until the local state shows that.
-		err := a.proposer.Propose(ctx, consensus.Fail(name, reason, 1), func(s *consensus.State) bool {
+		err := a.proposer.Propose(ctx, state.Fail(name, reason, 1), func(s *state.State) bool {
 			p, known := s.Pipeline(name)
 			return !known || p.Failed != nil
 		})
@@ -140,11 +141,11 @@ func (a *Admin) Evict(ctx context.Context, req api.Evict) (api.Evicted, error) {
 		}
 	}
 	// GiveUp declares this incarnation of the node lost, so that the cluster stops waiting for it.
-	return out, a.proposer.Propose(ctx, consensus.GiveUp(id, bootNumber), isEvicted)
+	return out, a.proposer.Propose(ctx, state.GiveUp(id, bootNumber), isEvicted)
 }
 
 // rolesLosingState returns the unfinished roles of p for which node id holds the only remaining copy of a state shard.
-func rolesLosingState(s *consensus.State, p consensus.Pipeline, id topology.NodeID) (roles []string) {
+func rolesLosingState(s *state.State, p state.Pipeline, id topology.NodeID) (roles []string) {
 	for _, sh := range p.Shards {
 		// Owner.Store is the ID of the owner's key-value store, or 0 if the shard has no state yet. A backup does not count if its
 		// node has been declared lost (GaveUp).
@@ -158,7 +159,7 @@ func rolesLosingState(s *consensus.State, p consensus.Pipeline, id topology.Node
 }
 
 // allNodesUpgraded reports whether every node supports the feature version RulesCache.
-func (a *Admin) allNodesUpgraded(s *consensus.State) bool {
+func (a *Admin) allNodesUpgraded(s *state.State) bool {
 	// s.Rules is the cluster's feature version, which is raised only after all nodes support the new one. Until then, AllKnow
 	// checks the versions that the nodes announce by gossip. With false as its last argument, it counts a node that gossip
 	// has not seen as not upgraded.

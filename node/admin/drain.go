@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"weir/consensus"
+	"weir/consensus/state"
 	"weir/gossip"
 	"weir/node/api"
 	"weir/node/names"
@@ -67,7 +68,7 @@ func (a *Admin) resolveNode(name string) topology.NodeID {
 
 // checkSafeToDrain returns an error if node id is a responding voter, or the last responding node that serves some
 // role. It is only called while there is no quorum, when neither a vote nor a role can be moved to another node.
-func (a *Admin) checkSafeToDrain(ctx context.Context, s *consensus.State, id topology.NodeID) error {
+func (a *Admin) checkSafeToDrain(ctx context.Context, s *state.State, id topology.NodeID) error {
 	// Find the roles that have no responding node, first with node id and then without it. report.Deserted lists such
 	// roles. p.Whole is the pipeline together with its removed roles that are still draining.
 	reports := a.monitor.pollNodes(ctx, s)
@@ -99,7 +100,7 @@ func (a *Admin) checkSafeToDrain(ctx context.Context, s *consensus.State, id top
 // hasSuccessor reports whether another node can take over the dead letters of n. The successor must be alive, have a
 // data directory, and support the cache's feature version. It must not be the temporary node of a CLI command, and it
 // may be ephemeral only if n is.
-func (a *Admin) hasSuccessor(s *consensus.State, n topology.Node) bool {
+func (a *Admin) hasSuccessor(s *state.State, n topology.Node) bool {
 	return slices.ContainsFunc(a.cfg.Gossip.Members(), func(m gossip.Member) bool {
 		peer, inRoster := s.Node(m.ID)
 		// A successor needs a data directory (Disk), and must lack TagCaller, the tag of a CLI command's node.
@@ -109,7 +110,7 @@ func (a *Admin) hasSuccessor(s *consensus.State, n topology.Node) bool {
 }
 
 // deadLetterWarnings returns a warning if n stores dead letters that no other node can take over.
-func (a *Admin) deadLetterWarnings(s *consensus.State, n topology.Node) []string {
+func (a *Admin) deadLetterWarnings(s *state.State, n topology.Node) []string {
 	if !a.cfg.Letters.Keeps(n.ID) || a.hasSuccessor(s, n) { // Keeps reports whether a node stores dead letters.
 		return nil
 	}
@@ -117,7 +118,7 @@ func (a *Admin) deadLetterWarnings(s *consensus.State, n topology.Node) []string
 }
 
 // unservedRoleWarnings returns a warning for each role that no node will serve once n has left.
-func unservedRoleWarnings(s *consensus.State, n topology.Node) (warnings []string) {
+func unservedRoleWarnings(s *state.State, n topology.Node) (warnings []string) {
 	for _, p := range s.Pipelines {
 		for _, r := range p.Roles {
 			switch {

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"weir/consensus"
+	"weir/consensus/state"
 	"weir/internal/base/wait"
 	"weir/internal/jobs"
 	"weir/internal/jobserver/queue"
@@ -42,7 +43,7 @@ type eventLog struct {
 }
 
 // watchState records the events for each state change after prev, until ctx is done.
-func (l *eventLog) watchState(ctx context.Context, prev *consensus.State) error {
+func (l *eventLog) watchState(ctx context.Context, prev *state.State) error {
 	// After a start, the node first replays old entries. The time at which those changes happened is unknown, so their
 	// events get no timestamp. The node has caught up once the roster lists its current boot number, or once it is the leader.
 	caughtUp := false
@@ -66,7 +67,7 @@ func (l *eventLog) watchState(ctx context.Context, prev *consensus.State) error 
 
 // eventsBetween returns the events that describe the changes from old to cur, without timestamps. It is a pure
 // function.
-func eventsBetween(old, cur *consensus.State) (events []api.Event) {
+func eventsBetween(old, cur *state.State) (events []api.Event) {
 	add := func(kind, name, text string, args ...any) {
 		events = append(events, api.Event{Index: cur.Index, Kind: kind, Name: name, Text: fmt.Sprintf(text, args...)})
 	}
@@ -137,7 +138,7 @@ func eventsBetween(old, cur *consensus.State) (events []api.Event) {
 // addElectionEvents calls add for each election that cur knows of and old does not. These are several if the node has
 // just joined or restarted. Such a node has not seen the earlier leaders disappear from the roster, so their loss is
 // reported here too.
-func addElectionEvents(old, cur *consensus.State, add func(kind, name, text string, args ...any)) {
+func addElectionEvents(old, cur *state.State, add func(kind, name, text string, args ...any)) {
 	previous := old.Leader
 	for i, e := range cur.Recent {
 		if i > 0 {
@@ -145,7 +146,7 @@ func addElectionEvents(old, cur *consensus.State, add func(kind, name, text stri
 		} else if e.Term <= old.Term {
 			previous = "" // old.Leader was elected later
 		}
-		if slices.ContainsFunc(old.Recent, func(known consensus.Election) bool { return known.Term == e.Term }) {
+		if slices.ContainsFunc(old.Recent, func(known state.Election) bool { return known.Term == e.Term }) {
 			continue
 		}
 		detail := ""
@@ -165,9 +166,9 @@ func addElectionEvents(old, cur *consensus.State, add func(kind, name, text stri
 
 // processorsOnlyIn returns the names of the processors that are available in s but not in other. A processor is an HTTP
 // endpoint that has registered itself with the cluster to do the work of a role.
-func processorsOnlyIn(s, other *consensus.State) (names []string) {
+func processorsOnlyIn(s, other *state.State) (names []string) {
 	for _, p := range s.Processors {
-		i, known := slices.BinarySearchFunc(other.Processors, p, consensus.Processor.Compare)
+		i, known := slices.BinarySearchFunc(other.Processors, p, state.Processor.Compare)
 		if p.AwayMS == 0 && (!known || other.Processors[i].AwayMS != 0) { // AwayMS is 0 while a processor is reachable
 			names = append(names, p.Name+"/"+p.ID)
 		}
@@ -176,7 +177,7 @@ func processorsOnlyIn(s, other *consensus.State) (names []string) {
 }
 
 // addPipelineEvents calls add for each change of a pipeline's version, failure, scheduled runs, pauses and removal.
-func addPipelineEvents(old, cur consensus.Pipeline, add func(name, text string, args ...any)) {
+func addPipelineEvents(old, cur state.Pipeline, add func(name, text string, args ...any)) {
 	if old.Version != cur.Version {
 		add(cur.Name, "is at version %d: %s", cur.Version, formatGraph(cur.Graph))
 	}
@@ -215,7 +216,7 @@ var pauseText = map[bool]string{true: "is paused", false: "is resumed"}
 
 // addClaimEvents calls add for each change of a partition's claim, which records the node that reads the partition and
 // whether it has reached the end.
-func addClaimEvents(old, cur consensus.Pipeline, add func(name, text string, args ...any)) {
+func addClaimEvents(old, cur state.Pipeline, add func(name, text string, args ...any)) {
 	// A partition is retired when its input no longer exists.
 	for _, c := range cur.Retired.Claims {
 		if _, known := old.Claim(c.Role, c.Partition); known {
@@ -273,11 +274,11 @@ const eventIDRange = 1 << 40
 // baseEventID returns the offset that turns an event's Raft index into its ID. The offset depends on the log's ID, so
 // that an event ID from another cluster is not mistaken for one from this log. IDs stay below 2^53, so JavaScript
 // represents them exactly.
-func baseEventID(s *consensus.State) uint64 { return eventIDRange + s.LogID%(1<<52) }
+func baseEventID(s *state.State) uint64 { return eventIDRange + s.LogID%(1<<52) }
 
 // lastSeenIndex returns the Raft index up to which the client has already received events. It returns 0 if the client's
 // Last-Event-ID does not belong to this log.
-func (in *eventsParams) lastSeenIndex(s *consensus.State) uint64 {
+func (in *eventsParams) lastSeenIndex(s *state.State) uint64 {
 	switch base := baseEventID(s); {
 	case in.After >= base && in.After < base+eventIDRange:
 		return in.After - base

@@ -6,7 +6,6 @@ import (
 	"slices"
 	"time"
 
-	"weir/consensus"
 	"weir/consensus/state"
 	"weir/internal/base/clockskew"
 	"weir/topology"
@@ -60,14 +59,14 @@ type failureLogger struct {
 // pipelineOutcome is the part of a pipeline that failureLogger compares. Retaining the entire pipeline would keep its
 // backlog of jobs from being garbage collected.
 type pipelineOutcome struct {
-	failed      *consensus.Failure
+	failed      *state.Failure
 	runs        state.Runs
 	ranInFuture bool
 }
 
 // logChanges logs what has failed since the previous call. Of the failures from before the node started, it logs only
 // pipelines that are still in the failed state.
-func (l *failureLogger) logChanges(pipelines []consensus.Pipeline) {
+func (l *failureLogger) logChanges(pipelines []state.Pipeline) {
 	outcomes := make(map[string]pipelineOutcome, len(pipelines))
 	for _, p := range pipelines {
 		lastStartMS := p.Runs.Newest().StartedMS
@@ -97,7 +96,7 @@ func (l *failureLogger) logChanges(pipelines []consensus.Pipeline) {
 }
 
 // logOverdue logs the runs that are due and cannot start, unless their pipeline is paused or being removed.
-func (l *failureLogger) logOverdue(pipelines []consensus.Pipeline, now time.Time) {
+func (l *failureLogger) logOverdue(pipelines []state.Pipeline, now time.Time) {
 	loggedDueMS := make(map[string]int64)
 	for _, p := range pipelines {
 		due := time.UnixMilli(p.Runs.NextMS)

@@ -8,7 +8,7 @@ import (
 	"slices"
 	"time"
 
-	"weir/consensus"
+	"weir/consensus/state"
 	"weir/internal/base/wait"
 	"weir/node/api"
 	"weir/node/peers"
@@ -66,7 +66,7 @@ func FlushState(ctx context.Context, a *Admin, pipeline string, roles []string) 
 		if !s.GoesOn(p) { // The state is lost already.
 			return nil
 		}
-		err := a.proposer.Propose(ctx, consensus.Apply(p.Pipeline, p.Version), func(s *consensus.State) bool {
+		err := a.proposer.Propose(ctx, state.Apply(p.Pipeline, p.Version), func(s *state.State) bool {
 			resumed, _ := s.Pipeline(pipeline)
 			return resumed.Version > p.Version
 		})

@@ -12,7 +12,7 @@ import (
 	"slices"
 	"time"
 
-	"weir/consensus"
+	"weir/consensus/state"
 	"weir/internal/connector"
 	"weir/internal/plan/rerun"
 	"weir/node/api"
@@ -128,7 +128,7 @@ func (a *Admin) markReplacedLetters(ctx context.Context, in *forgetRequest) erro
 }
 
 // checkNoneAbsent returns an error if the nodes in the roster cannot reach all output files and external offsets.
-func checkNoneAbsent(s *consensus.State, in *forgetRequest) error {
+func checkNoneAbsent(s *state.State, in *forgetRequest) error {
 	old, _ := s.Pipeline(in.Pipeline)
 	for _, role := range in.Body.Roles {
 		serves := func(n topology.Node) bool { return n.Serves(in.Pipeline, role) }
@@ -150,7 +150,7 @@ func unreachableNodeError(id topology.NodeID) error {
 }
 
 // decideReset returns the verdict on starting the pipeline over.
-func (a *Admin) decideReset(ctx context.Context, s *consensus.State, in *forgetRequest) (forgotten, error) {
+func (a *Admin) decideReset(ctx context.Context, s *state.State, in *forgetRequest) (forgotten, error) {
 	old, _ := s.Pipeline(in.Pipeline)
 	facts, isValid := storedFacts(old, in.Body.Basis)
 	if !isValid || facts.New.Pipeline != in.Pipeline {
@@ -174,7 +174,7 @@ func (a *Admin) decideReset(ctx context.Context, s *consensus.State, in *forgetR
 // checkSamePrograms returns an error if a node's program hash for a tap or sink differs from the one in the request. A
 // node builds these roles from the file that it was started with. After the reset, it would therefore read the old
 // input again, or write the new result to the old location. survey holds the status reports of all nodes.
-func checkSamePrograms(s *consensus.State, in *forgetRequest, survey report.Survey) error {
+func checkSamePrograms(s *state.State, in *forgetRequest, survey report.Survey) error {
 	for _, role := range in.Body.Roles {
 		for _, n := range s.Roster {
 			programs := survey.Last[n.ID].Programs // program hashes from the node's latest report

@@ -6,7 +6,7 @@ import (
 	"strings"
 	"testing"
 
-	"weir/consensus"
+	"weir/consensus/state"
 	"weir/node/api"
 	"weir/stream"
 	"weir/topology"
@@ -36,13 +36,13 @@ func TestStartOverNeedsNodes(t *testing.T) {
 		{"sink that never ran", sink, false, nil, nil, accepted},
 		{"sink with a second, stopped node", sink, true, running, stopped, "node stopped has a tap or a sink"},
 	} {
-		p := consensus.Pipeline{Pipeline: topology.Pipeline{Name: "p", Roles: []topology.Role{c.role}}}
+		p := state.Pipeline{Pipeline: topology.Pipeline{Name: "p", Roles: []topology.Role{c.role}}}
 		if c.hasRun {
-			p.Claims, p.Opened = []consensus.Claim{{Role: "r", Partition: "x"}}, []consensus.Opening{{File: 1}}
+			p.Claims, p.Opened = []state.Claim{{Role: "r", Partition: "x"}}, []state.Opening{{File: 1}}
 		}
 		request := &forgetRequest{Pipeline: "p"}
 		request.Body.Roles = []string{"r"}
-		err := checkNoneAbsent(&consensus.State{Pipelines: []consensus.Pipeline{p}, Roster: c.roster, AbsentSinks: c.absent}, request)
+		err := checkNoneAbsent(&state.State{Pipelines: []state.Pipeline{p}, Roster: c.roster, AbsentSinks: c.absent}, request)
 		if got := fmt.Sprint(err); !strings.HasPrefix(got, c.want) {
 			t.Errorf("%s: got %q, want %q", c.name, got, c.want)
 		}

@@ -9,7 +9,7 @@ import (
 	"strings"
 	"time"
 
-	"weir/consensus"
+	"weir/consensus/state"
 	"weir/internal/connector"
 	"weir/internal/plan"
 	"weir/internal/plan/rerun"
@@ -28,18 +28,18 @@ type inspectRequest struct {
 }
 
 // claims returns the claims that the request refers to.
-func (req inspectRequest) claims(s *consensus.State) []consensus.Claim {
+func (req inspectRequest) claims(s *state.State) []state.Claim {
 	p, _ := s.Pipeline(req.Pipeline)
-	return slices.DeleteFunc(slices.Concat(p.Retired.Claims, p.Claims), func(c consensus.Claim) bool { return !slices.Contains(req.ProgressOwners, c.Role) })
+	return slices.DeleteFunc(slices.Concat(p.Retired.Claims, p.Claims), func(c state.Claim) bool { return !slices.Contains(req.ProgressOwners, c.Role) })
 }
 
 // isVisibleTo reports whether a node sees the input of a claim. A local partition is named NODE:PARTITION.
-func isVisibleTo(node topology.NodeID, c consensus.Claim) bool {
+func isVisibleTo(node topology.NodeID, c state.Claim) bool {
 	return c.Shared || c.Holder == node || strings.HasPrefix(c.Partition, string(node)+":")
 }
 
 // inspectRoles returns Facts.Inspections, and the nodes that have not contributed to them.
-func (a *Admin) inspectRoles(ctx context.Context, s *consensus.State, facts rerun.Facts) (_ map[string]connector.Inspection, silent []topology.NodeID) {
+func (a *Admin) inspectRoles(ctx context.Context, s *state.State, facts rerun.Facts) (_ map[string]connector.Inspection, silent []topology.NodeID) {
 	inspections := make(map[string]connector.Inspection)
 	_, hasProgress := s.Pipeline(facts.New.Pipeline)
 	for name, r := range facts.New.Roles {
@@ -61,7 +61,7 @@ func (a *Admin) inspectRoles(ctx context.Context, s *consensus.State, facts reru
 				silent = append(silent, id)
 			}
 			merged = merged.Merge(result)
-			unchecked = slices.DeleteFunc(unchecked, func(c consensus.Claim) bool { return isVisibleTo(id, c) })
+			unchecked = slices.DeleteFunc(unchecked, func(c state.Claim) bool { return isVisibleTo(id, c) })
 		}
 		merged.Verified = merged.Verified && len(unchecked) == 0
 		if !facts.FromStart { // A running tap reads the replaced files whether or not an edit is applied.
@@ -76,7 +76,7 @@ func (a *Admin) inspectRoles(ctx context.Context, s *consensus.State, facts reru
 func (a *Admin) handleInspect(ctx context.Context, req inspectRequest) (connector.Inspection, error) {
 	ctx, cancel := context.WithTimeout(ctx, inspectTimeout)
 	defer cancel()
-	claims := slices.DeleteFunc(req.claims(a.cfg.Consensus.State()), func(c consensus.Claim) bool { return !isVisibleTo(a.cfg.Runner.Self.ID, c) })
+	claims := slices.DeleteFunc(req.claims(a.cfg.Consensus.State()), func(c state.Claim) bool { return !isVisibleTo(a.cfg.Runner.Self.ID, c) })
 	for _, r := range a.cfg.Runner.Roles {
 		if (r.Name == req.Role || r.Name == req.Pipeline+"/"+req.Role) && r.Inspect != nil {
 			return r.Inspect(ctx, claims), nil

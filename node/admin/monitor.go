@@ -14,7 +14,7 @@ import (
 
 	"golang.org/x/sync/singleflight"
 
-	"weir/consensus"
+	"weir/consensus/state"
 	"weir/gossip"
 	"weir/internal/base/exact"
 	"weir/internal/base/platform"
@@ -142,14 +142,14 @@ func (m *monitor) clusterStatus(ctx context.Context) (api.Status, error) {
 }
 
 // pollNodes requests a report from every voter and every node in the roster.
-func (m *monitor) pollNodes(ctx context.Context, s *consensus.State) report.Survey {
+func (m *monitor) pollNodes(ctx context.Context, s *state.State) report.Survey {
 	return m.mergeHistory(s, m.fetchReports(ctx, allNodes(s), reportRequest{}))
 }
 
 // mergeHistory stores the fresh reports, and combines them with the last reports of the nodes that did not respond. If
 // a departed node has handed over its dead letters, they are removed from its report so that they are not counted
 // twice.
-func (m *monitor) mergeHistory(s *consensus.State, fresh map[topology.NodeID]report.Node) report.Survey {
+func (m *monitor) mergeHistory(s *state.State, fresh map[topology.NodeID]report.Node) report.Survey {
 	// Keep stores the reports. In its result, Last has each node's latest report, and Answered says which are fresh.
 	survey := m.history.Keep(s, fresh)
 	for id, last := range survey.Last {
@@ -162,7 +162,7 @@ func (m *monitor) mergeHistory(s *consensus.State, fresh map[topology.NodeID]rep
 }
 
 // allNodes returns the IDs of the voters and of the nodes in the roster, without duplicates.
-func allNodes(s *consensus.State) []topology.NodeID {
+func allNodes(s *state.State) []topology.NodeID {
 	ids := slices.Clone(s.Voters) // A dead voter is evicted from the roster, but stays a voter until it can be replaced.
 	for _, node := range s.Roster {
 		if !slices.Contains(ids, node.ID) {

@@ -5,7 +5,7 @@ import (
 	"strings"
 	"time"
 
-	"weir/consensus"
+	"weir/consensus/state"
 	"weir/internal/jobs"
 	"weir/node/api"
 	"weir/node/names"
@@ -37,7 +37,7 @@ func (a *Admin) Pause(ctx context.Context, target string, paused bool) error {
 	proposer := a.proposer
 	// Wait is the proposer's timeout. Slack extends it while the machine is overloaded.
 	proposer.Wait = pauseApplyTimeout + a.cfg.Slack()
-	return proposer.Propose(ctx, consensus.Pause(name, role, paused, s.Index), func(cur *consensus.State) bool {
+	return proposer.Propose(ctx, state.Pause(name, role, paused, s.Index), func(cur *state.State) bool {
 		p, _ := cur.Pipeline(name)
 		return p.PausedAt > s.Index // PausedAt is the Raft index of the last pause or resume.
 	})
@@ -70,7 +70,7 @@ func (a *Admin) Remove(ctx context.Context, r api.Remove) (api.Removed, error) {
 			}
 		}
 	}
-	err := a.proposer.Propose(ctx, consensus.Remove(p.Name, p.Version), func(s *consensus.State) bool {
+	err := a.proposer.Propose(ctx, state.Remove(p.Name, p.Version), func(s *state.State) bool {
 		p, exists := s.Pipeline(p.Name)
 		return !exists || p.Removed
 	})
@@ -78,7 +78,7 @@ func (a *Admin) Remove(ctx context.Context, r api.Remove) (api.Removed, error) {
 		return removed, err
 	}
 	// The caller abandons the records in flight. Settle marks the drain as finished, which completes the removal.
-	return removed, a.proposer.Propose(ctx, consensus.Settle(p.Name, p.Version), func(s *consensus.State) bool {
+	return removed, a.proposer.Propose(ctx, state.Settle(p.Name, p.Version), func(s *state.State) bool {
 		_, exists := s.Pipeline(p.Name)
 		return !exists
 	})

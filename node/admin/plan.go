@@ -9,7 +9,6 @@ import (
 	"slices"
 	"time"
 
-	"weir/consensus"
 	"weir/consensus/state"
 	"weir/internal/base/cron"
 	"weir/internal/base/wait"
@@ -91,7 +90,7 @@ func (a *Admin) planRevision(ctx context.Context, r api.Revision, isPreview bool
 
 // checkStatefulSteps returns an error if p changes the settings of a stateful step, such as an aggregate, while nodes
 // serve it. They would mix state from both versions.
-func checkStatefulSteps(old consensus.Pipeline, p topology.Pipeline, roster []topology.Node) error {
+func checkStatefulSteps(old state.Pipeline, p topology.Pipeline, roster []topology.Node) error {
 	for _, r := range p.Roles {
 		prev, _ := old.Role(r.Name)
 		served := slices.ContainsFunc(roster, func(n topology.Node) bool { return n.Serves(p.Name, r.Name) || isShippedTo(n, prev) })
@@ -138,7 +137,7 @@ func (a *Admin) Apply(ctx context.Context, r api.Revision) (api.Plan, error) {
 	if old.Version == r.Version && plan.Version == plan.Next && (r.Pipeline.Basis == "" || r.Pipeline.Basis == old.Basis) {
 		return plan, nil
 	}
-	err = a.proposer.Propose(ctx, consensus.Apply(r.Pipeline, r.Version), func(s *consensus.State) bool {
+	err = a.proposer.Propose(ctx, state.Apply(r.Pipeline, r.Version), func(s *state.State) bool {
 		p, _ := s.Pipeline(r.Pipeline.Name)
 		return p.Version >= plan.Next && (plan.Version < plan.Next || p.Basis == r.Pipeline.Basis)
 	})
@@ -224,7 +223,7 @@ func editChangesProgramHash(prev, r topology.Role) bool {
 
 // nodeProblems describes what keeps the nodes from running a revision, such as a missing tag, a different program, or a
 // role that no node serves. The results become the fields Lacks and LackCodes of the plan.
-func (a *Admin) nodeProblems(ctx context.Context, s *consensus.State, r api.Revision, survey report.Survey) (
+func (a *Admin) nodeProblems(ctx context.Context, s *state.State, r api.Revision, survey report.Survey) (
 	list []string, codes map[string]reasoncode.Code,
 ) {
 	list, codes = []string{}, make(map[string]reasoncode.Code)

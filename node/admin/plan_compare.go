@@ -4,7 +4,7 @@ import (
 	"context"
 	"slices"
 
-	"weir/consensus"
+	"weir/consensus/state"
 	"weir/internal/plan"
 	"weir/internal/plan/rerun"
 	"weir/topology"
@@ -12,7 +12,7 @@ import (
 
 // storedFacts returns what the Raft log knows about replacing the pipeline old by one with the encoded fingerprint basis.
 // It returns false if basis is no fingerprint.
-func storedFacts(old consensus.Pipeline, basis string) (facts rerun.Facts, isValid bool) {
+func storedFacts(old state.Pipeline, basis string) (facts rerun.Facts, isValid bool) {
 	if oldPlan, ok := rerun.ParseFingerprint(old.Basis); ok {
 		facts.Old, facts.Progress = oldPlan, pipelineProgress(old, oldPlan)
 	}
@@ -22,7 +22,7 @@ func storedFacts(old consensus.Pipeline, basis string) (facts rerun.Facts, isVal
 
 // editFacts returns the facts about continuing the pipeline old with the edited definition p, without the inspections.
 // They are zero if p has no fingerprint, so that nothing is rejected.
-func editFacts(s *consensus.State, old consensus.Pipeline, p topology.Pipeline) rerun.Facts {
+func editFacts(s *state.State, old state.Pipeline, p topology.Pipeline) rerun.Facts {
 	facts, isValid := storedFacts(old, p.Basis)
 	switch {
 	case !isValid:
@@ -41,7 +41,7 @@ func editFacts(s *consensus.State, old consensus.Pipeline, p topology.Pipeline) 
 }
 
 // decideEdit returns the verdict on continuing the pipeline old with the edited definition p.
-func (a *Admin) decideEdit(ctx context.Context, s *consensus.State, old consensus.Pipeline, p topology.Pipeline, isPreview bool) rerun.Verdict {
+func (a *Admin) decideEdit(ctx context.Context, s *state.State, old state.Pipeline, p topology.Pipeline, isPreview bool) rerun.Verdict {
 	facts := editFacts(s, old, p)
 	facts.IsPreview = isPreview
 	if rerun.Decide(facts).MentionsStartOver() {
@@ -54,7 +54,7 @@ func (a *Admin) decideEdit(ctx context.Context, s *consensus.State, old consensu
 }
 
 // basisToStore returns the encoded fingerprint that goes into the Raft log with p, or "" if p has none.
-func (a *Admin) basisToStore(ctx context.Context, s *consensus.State, old consensus.Pipeline, p topology.Pipeline) string {
+func (a *Admin) basisToStore(ctx context.Context, s *state.State, old state.Pipeline, p topology.Pipeline) string {
 	facts := editFacts(s, old, p)
 	basis := rerun.Decide(facts).Basis
 	if basis.Roles == nil {
@@ -70,7 +70,7 @@ func (a *Admin) basisToStore(ctx context.Context, s *consensus.State, old consen
 // pipelineProgress derives from the replicated state which roles have handled input, and which of them have emitted
 // their results. It reports no records as in flight: the edit cannot lose any, because an edge that it removes stays
 // open until its records are acked.
-func pipelineProgress(p consensus.Pipeline, fingerprint rerun.Fingerprint) (progress rerun.Progress) {
+func pipelineProgress(p state.Pipeline, fingerprint rerun.Fingerprint) (progress rerun.Progress) {
 	claimed, hasRead := make(map[string]bool), make(map[string]bool)
 	// A claim is retired when the input of its partition no longer exists. It still shows that the role has read something.
 	for _, c := range slices.Concat(p.Claims, p.Retired.Claims) {

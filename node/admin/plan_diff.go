@@ -9,7 +9,7 @@ import (
 	"strings"
 	"time"
 
-	"weir/consensus"
+	"weir/consensus/state"
 	"weir/internal/jobs"
 	"weir/internal/step"
 	"weir/stream"
@@ -55,7 +55,7 @@ func diffRole(prev, r topology.Role) (list []string) {
 
 // diffPipelines describes the differences from old to p for the output of `weir apply`, one per line. A line starts
 // with "+" for an addition, "-" for a removal, and "~" for a change.
-func diffPipelines(old consensus.Pipeline, p topology.Pipeline) []string {
+func diffPipelines(old state.Pipeline, p topology.Pipeline) []string {
 	list := []string{}
 	add := func(format string, args ...any) { list = append(list, fmt.Sprintf(format, args...)) }
 	for _, r := range p.Roles {

@@ -8,7 +8,7 @@ import (
 	"strings"
 	"time"
 
-	"weir/consensus"
+	"weir/consensus/state"
 	"weir/internal/failure/reasoncode"
 	"weir/node/api"
 	"weir/node/peers"
@@ -34,7 +34,7 @@ func (a *Admin) handleDigests(_ context.Context, pipeline string) (map[string]ma
 
 // fileMismatches describes the nodes whose local copies of a role's files differ from those in revision, the pipeline
 // that the user wants to apply. It queries only the nodes in responded, which have just answered a status request.
-func (a *Admin) fileMismatches(ctx context.Context, s *consensus.State, revision api.Revision, responded map[topology.NodeID]bool) (list []string) {
+func (a *Admin) fileMismatches(ctx context.Context, s *state.State, revision api.Revision, responded map[topology.NodeID]bool) (list []string) {
 	// In revision.Programs, the hash of a file has a key of the form "role/file". Without any, there is nothing to compare.
 	if !slices.ContainsFunc(slices.Collect(maps.Keys(revision.Programs)), func(key string) bool { return strings.Contains(key, "/") }) {
 		return nil
@@ -69,7 +69,7 @@ func isShippedTo(n topology.Node, r topology.Role) bool {
 
 // startFailure returns the reason why node id cannot run a role that is shipped to it, according to its last report. It
 // returns "" if the node runs the role or is expected to. stored is the pipeline in the log, and p is its new version.
-func startFailure(stored consensus.Pipeline, p topology.Pipeline, r topology.Role, id topology.NodeID, last report.Node) string {
+func startFailure(stored state.Pipeline, p topology.Pipeline, r topology.Role, id topology.NodeID, last report.Node) string {
 	prev, _ := stored.Role(r.Name)
 	name := p.Name + "/" + r.Name
 	// Ignore a temporary reason, and one that concerns the previous definition or files. Also ignore a node that is not

@@ -4,7 +4,7 @@ import (
 	"fmt"
 	"slices"
 
-	"weir/consensus"
+	"weir/consensus/state"
 	"weir/topology"
 )
 
@@ -14,7 +14,7 @@ import (
 // p is the edited pipeline. If it raises `nodes` for a role whose state survives the edit, capShardCounts returns p with
 // the existing number, and a warning for each such role. Additional nodes are still of use: they hold replicas, and
 // pre-aggregate input before it goes to a shard. capShardCounts is a pure function.
-func capShardCounts(cluster *consensus.State, p topology.Pipeline) (_ topology.Pipeline, warnings []string) {
+func capShardCounts(cluster *state.State, p topology.Pipeline) (_ topology.Pipeline, warnings []string) {
 	deployed, _ := cluster.Pipeline(p.Name)
 	p.Roles = slices.Clone(p.Roles)
 	for i, r := range p.Roles {

@@ -6,7 +6,7 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 
-	"weir/consensus"
+	"weir/consensus/state"
 	"weir/node/api"
 	"weir/node/report"
 	"weir/topology"
@@ -21,9 +21,9 @@ func TestDiffPipelines(t *testing.T) {
 		return r
 	}
 	a, b := topology.Edge{From: "in", To: "a"}, topology.Edge{From: "a", Port: "err", To: "b"}
-	old := consensus.Pipeline{
+	old := state.Pipeline{
 		Pipeline: topology.Pipeline{Name: "p", Version: 4, Graph: topology.Graph{Edges: []topology.Edge{a}}, Roles: []topology.Role{role("a", nil), role("x", nil)}},
-		Failed:   &consensus.Failure{Reason: "a bug"},
+		Failed:   &state.Failure{Reason: "a bug"},
 	}
 	p := topology.Pipeline{Name: "p", RecordMax: 1 << 22, Graph: topology.Graph{Edges: []topology.Edge{b}}, Roles: []topology.Role{
 		role("a", func(r *topology.Role) {
@@ -47,7 +47,7 @@ func TestDiffReportsBranchOrder(t *testing.T) {
 		g, _ := topology.Parse(graph)
 		return topology.Pipeline{Graph: g, Roles: []topology.Role{{Name: "a"}, {Name: "b"}, {Name: "f"}, {Name: "m", Gather: topology.GatherParts}}}
 	}
-	got := diffPipelines(consensus.Pipeline{Pipeline: pipeline("f -> a, b -> m")}, pipeline("f -> b, a -> m"))
+	got := diffPipelines(state.Pipeline{Pipeline: pipeline("f -> a, b -> m")}, pipeline("f -> b, a -> m"))
 	if diff := cmp.Diff([]string{"~ role f: branches a, b -> b, a"}, got); diff != "" {
 		t.Errorf("changes (-want +got):\n%s", diff)
 	}
@@ -55,7 +55,7 @@ func TestDiffReportsBranchOrder(t *testing.T) {
 
 func TestDiffReportsLossyEdges(t *testing.T) {
 	a, b := topology.Edge{From: "in", To: "a"}, topology.Edge{From: "in", To: "b"}
-	old := consensus.Pipeline{Pipeline: topology.Pipeline{Graph: topology.Graph{Edges: []topology.Edge{a}}}}
+	old := state.Pipeline{Pipeline: topology.Pipeline{Graph: topology.Graph{Edges: []topology.Edge{a}}}}
 	got := diffPipelines(old, topology.Pipeline{
 		Graph: topology.Graph{Edges: []topology.Edge{a, b}},
 		Lossy: []topology.EdgeLossy{{Edge: a, Drops: topology.LossyOldest}, {Edge: b, Drops: topology.LossyNewest}},
@@ -71,7 +71,7 @@ func TestNodeProblems(t *testing.T) {
 		{Name: "b", Kind: topology.KindEach, Needs: []string{"gpu"}},
 		{Name: "c", Kind: topology.KindEach},
 	}}
-	s := &consensus.State{Roster: []topology.Node{
+	s := &state.State{Roster: []topology.Node{
 		{ID: "n1", Roles: []string{"a", "b"}},
 		{ID: "n2", Roles: []string{"p/a", "b"}, Tags: []string{"gpu"}},
 		{ID: "n3", Roles: []string{"q/a"}},
@@ -98,7 +98,7 @@ func TestAggregateCannotChangeWhileServed(t *testing.T) {
 	with := func(aggregate string) topology.Pipeline {
 		return topology.Pipeline{Name: "p", Roles: []topology.Role{{Name: "a", Settings: map[string]string{"aggregate": aggregate}}}}
 	}
-	old, serving := consensus.Pipeline{Pipeline: with("x")}, []topology.Node{{Roles: []string{"p/a"}}}
+	old, serving := state.Pipeline{Pipeline: with("x")}, []topology.Node{{Roles: []string{"p/a"}}}
 	if checkStatefulSteps(old, with("y"), serving) == nil {
 		t.Error("an aggregate may change while a node serves it")
 	}
@@ -116,7 +116,7 @@ func TestChangedLiveWindowNeedsFromStart(t *testing.T) {
 		return topology.Pipeline{Name: "p", Roles: []topology.Role{role}}
 	}
 	serving := []topology.Node{{Roles: []string{"p/a"}}}
-	err := checkStatefulSteps(consensus.Pipeline{Pipeline: with("1m")}, with("2m"), serving)
+	err := checkStatefulSteps(state.Pipeline{Pipeline: with("1m")}, with("2m"), serving)
 	if err == nil || !strings.HasSuffix(err.Error(), "--from-start") {
 		t.Errorf("got %v, want the advice to start over", err)
 	}

@@ -3,7 +3,7 @@ package admin
 import (
 	"slices"
 
-	"weir/consensus"
+	"weir/consensus/state"
 	"weir/gossip"
 	"weir/internal/pipefile"
 	"weir/node/api"
@@ -16,14 +16,14 @@ import (
 //
 // The check passes if the cache, which the state calls Answers, already exists. It also passes if a command such as
 // `weir run` is running the pipeline. p.Owner is then that command's own node, which stores the responses itself.
-func checkRememberSupported(p topology.Pipeline, s *consensus.State, members []gossip.Member) error {
+func checkRememberSupported(p topology.Pipeline, s *state.State, members []gossip.Member) error {
 	i := slices.IndexFunc(p.Roles, pipefile.IsShippedWithCache)
 	if i < 0 || p.Owner != "" || s.Answers != nil {
 		return nil
 	}
 	for _, m := range members {
 		// m.Rules is the node's feature version. Releases before 0.5.0 have at most RulesQueue, the one that added job backlogs.
-		if m.State == gossip.StateAlive && m.Rules <= consensus.RulesQueue {
+		if m.State == gossip.StateAlive && m.Rules <= state.RulesQueue {
 			return api.BadConfig.Errorf("role %s has remember, which needs release 0.5.0 on all nodes, and node %s has an older one: upgrade it first",
 				p.Roles[i].Name, m.ID)
 		}

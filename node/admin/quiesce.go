@@ -7,7 +7,7 @@ import (
 	"strings"
 	"time"
 
-	"weir/consensus"
+	"weir/consensus/state"
 	"weir/gossip"
 	"weir/node/api"
 	"weir/node/internal/quiesce"
@@ -113,7 +113,7 @@ func (a *Admin) handleQuiesce(_ context.Context, req quiesce.InFlightRequest) (q
 
 // newQuiesceRequest returns the request to send to the nodes. It returns an error if waiting is pointless, because the
 // target does not exist, has failed, or is not paused.
-func newQuiesceRequest(s *consensus.State, target string) (quiesce.InFlightRequest, error) {
+func newQuiesceRequest(s *state.State, target string) (quiesce.InFlightRequest, error) {
 	name, role, _ := strings.Cut(target, "/")
 	p, _ := s.Pipeline(name)
 	r, _ := p.Role(role)
@@ -130,7 +130,7 @@ func newQuiesceRequest(s *consensus.State, target string) (quiesce.InFlightReque
 
 // pausedRoleHint returns a suffix for the timeout message that names another paused step or sink, where records could
 // wait forever. It returns "" if there is none.
-func pausedRoleHint(s *consensus.State, req quiesce.InFlightRequest) string {
+func pausedRoleHint(s *state.State, req quiesce.InFlightRequest) string {
 	p, _ := s.Pipeline(req.Pipeline)
 	for _, r := range p.Roles {
 		if r.Name != req.Role && r.Kind != topology.KindTap && p.Pauses(r) {

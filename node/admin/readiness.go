@@ -9,7 +9,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"weir/consensus"
+	"weir/consensus/state"
 	"weir/node/api"
 	"weir/node/report"
 	"weir/topology"
@@ -80,7 +80,7 @@ func (p *readinessProbe) serveReady(_ context.Context, in *readyParams) (text []
 
 // awaitsPromotion reports whether a node that is in the roster has yet to become a working voter. Such a node must not
 // be ready, because a rolling update would then stop the next voter, which could cost the quorum.
-func (p *readinessProbe) awaitsPromotion(s *consensus.State, self topology.Node) bool {
+func (p *readinessProbe) awaitsPromotion(s *state.State, self topology.Node) bool {
 	if p.promotionSettled.Load() {
 		return false
 	}
@@ -107,7 +107,7 @@ func (p *readinessProbe) awaitsPromotion(s *consensus.State, self topology.Node)
 // hasVoterVacancy reports whether the leader is expected to make a node like self a voter. That is the case if the
 // cluster could have more voters without exceeding maxVoters, if a voter has left the roster, or if self has a data
 // directory and a voter has none.
-func hasVoterVacancy(s *consensus.State, self topology.Node, maxVoters int) bool {
+func hasVoterVacancy(s *state.State, self topology.Node, maxVoters int) bool {
 	eligible := 0
 	for _, n := range s.Roster {
 		// Ephemeral nodes never vote. Nor do callers, the temporary nodes that commands such as "weir run --join" start.
@@ -169,7 +169,7 @@ func (s readinessState) evaluate() []readinessCheck {
 }
 
 // rejectedRoles returns a message for each role that node n was assigned but does not run, sorted by role.
-func rejectedRoles(s *consensus.State, n report.Node) []string {
+func rejectedRoles(s *state.State, n report.Node) []string {
 	var msgs []string
 	reasons := report.Refused(s, n)
 	for _, name := range slices.Sorted(maps.Keys(reasons)) {

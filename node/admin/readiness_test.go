@@ -5,7 +5,7 @@ import (
 	"strings"
 	"testing"
 
-	"weir/consensus"
+	"weir/consensus/state"
 	"weir/topology"
 )
 
@@ -59,7 +59,7 @@ func TestHasVacantVote(t *testing.T) {
 		{"a voter is gone", "a b c", "b c d", 3, true},
 		{"a voter has no disk", "a+ b+ c+ d", "b c d", 3, true},
 	} {
-		s := new(consensus.State)
+		s := new(state.State)
 		for _, word := range strings.Fields(tt.roster) {
 			n := topology.Node{ID: topology.NodeID(word[:1]), Disk: strings.HasSuffix(word, "+")}
 			if strings.HasSuffix(word, "!") {

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"weir/consensus"
+	"weir/consensus/state"
 	"weir/internal/base/rto"
 	"weir/internal/cluster/proposal"
 	"weir/node/api"
@@ -34,7 +35,7 @@ const (
 //  4. Start the new log from those states.
 type quorumRecovery struct {
 	cfg       *Config
-	pollNodes func(context.Context, *consensus.State) report.Survey
+	pollNodes func(context.Context, *state.State) report.Survey
 	// running is set during a recovery, so that a node runs only one at a time. It is set before step 1, and other nodes
 	// see it in this node's status report.
 	running atomic.Bool
@@ -101,7 +102,7 @@ func errRecoveryRunning(id topology.NodeID) error {
 }
 
 // checkQuorumLost returns an error if the cluster has a quorum, or is about to regain one by itself.
-func checkQuorumLost(s *consensus.State, survey report.Survey) error {
+func checkQuorumLost(s *state.State, survey report.Survey) error {
 	for id := range survey.Answered {
 		if survey.Last[id].Quorum {
 			return api.Conflict.Errorf("the quorum is not lost: node %s has just heard from a leader", id)
@@ -118,7 +119,7 @@ func checkQuorumLost(s *consensus.State, survey report.Survey) error {
 // describeNodes describes all voters and roster nodes for the user. An api.Left says what remains of one node after the
 // loss of the quorum. For a node that responds, it includes the time since the last contact with a leader (Heard in its
 // report), which shows how stale its state may be.
-func describeNodes(s *consensus.State, survey report.Survey) (nodes []api.Left) {
+func describeNodes(s *state.State, survey report.Survey) (nodes []api.Left) {
 	voters := survey.Voters(s)
 	for _, id := range slices.Sorted(slices.Values(allNodes(s))) {
 		node := api.Left{ID: string(id), Voter: s.Votes(id), Answers: survey.Answered[id], AgeMS: -1} // -1: no known contact
@@ -136,7 +137,7 @@ func describeNodes(s *consensus.State, survey report.Survey) (nodes []api.Left) 
 // staleShardWarnings returns a warning for each role that has a shard of which only one of the two replicas responds.
 // That replica may be outdated. The cluster may have dropped it and let the other replica accept writes alone, and that
 // decision may be in log entries that only the lost voters had.
-func staleShardWarnings(s *consensus.State, survey report.Survey) (warnings []string) {
+func staleShardWarnings(s *state.State, survey report.Survey) (warnings []string) {
 	for _, p := range s.Pipelines {
 		for _, sh := range p.Shards {
 			up, down := sh.Owner.Node, sh.Backup.Node
@@ -155,7 +156,7 @@ func staleShardWarnings(s *consensus.State, survey report.Survey) (warnings []st
 
 // fetchStates collects the states to recover from: this node's, those of the responding voters, and the newest that any
 // node has.
-func (r *quorumRecovery) fetchStates(ctx context.Context, s *consensus.State, survey report.Survey) ([]*consensus.State, error) {
+func (r *quorumRecovery) fetchStates(ctx context.Context, s *state.State, survey report.Survey) ([]*state.State, error) {
 	// Newest returns this node's state with all entries of its log applied, even those not known to be committed.
 	own, err := r.cfg.Consensus.Newest()
 	if err != nil {
@@ -167,13 +168,13 @@ func (r *quorumRecovery) fetchStates(ctx context.Context, s *consensus.State, su
 			newest = id
 		}
 	}
-	states := []*consensus.State{own}
+	states := []*state.State{own}
 	for id := range survey.Answered {
 		if id == r.cfg.Self.ID || id != newest && !s.Votes(id) {
 			continue
 		}
 		rpcCtx, cancel := context.WithTimeout(ctx, stateFetchTimeout)
-		state, err := peers.AskOne[*consensus.State](rpcCtx, r.cfg.Peers, id, "state", struct{}{})
+		state, err := peers.AskOne[*state.State](rpcCtx, r.cfg.Peers, id, "state", struct{}{})
 		cancel()
 		if err == nil && state == nil { // too large to send inline; see handleState
 			state, err = r.cfg.Consensus.NewestOf(ctx, id)

@@ -5,7 +5,7 @@ import (
 	"maps"
 	"slices"
 
-	"weir/consensus"
+	"weir/consensus/state"
 	"weir/node/api"
 	"weir/node/report"
 	"weir/topology"
@@ -18,7 +18,7 @@ import (
 //
 // A command such as `weir run --join` adds a temporary node to the cluster, which has the tag topology.TagCaller. Such a
 // node is no risk and is ignored, because its pipeline is meant to end when the command does.
-func addLocationsAndRisks(st *api.Status, s *consensus.State, locations map[topology.NodeID]topology.Place, paths pathTable) {
+func addLocationsAndRisks(st *api.Status, s *state.State, locations map[topology.NodeID]topology.Place, paths pathTable) {
 	var live []topology.Node
 	zones := make(map[string]bool)
 	machines := make(map[string]bool)
@@ -69,7 +69,7 @@ func losesQuorum(st *api.Status, wouldFail func(topology.NodeID) bool) bool {
 // stoppedRoles returns the roles, as "pipeline/role", that would stop without the nodes that wouldFail selects. Those are
 // all nodes of the role, or all relays that can connect it to an upstream role. A tap with r.Put set is left out, since
 // any node can accept its records from `weir put`.
-func stoppedRoles(s *consensus.State, nodes []topology.Node, paths pathTable, wouldFail func(topology.NodeID) bool) (roles []string) {
+func stoppedRoles(s *state.State, nodes []topology.Node, paths pathTable, wouldFail func(topology.NodeID) bool) (roles []string) {
 	survivors := slices.DeleteFunc(slices.Clone(nodes), func(n topology.Node) bool { return wouldFail(n.ID) })
 	for _, p := range s.Pipelines {
 		serving := func(among []topology.Node, role string) []topology.Node {

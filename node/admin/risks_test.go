@@ -5,7 +5,7 @@ import (
 	"strings"
 	"testing"
 
-	"weir/consensus"
+	"weir/consensus/state"
 	"weir/node/api"
 	"weir/node/report"
 	"weir/topology"
@@ -25,9 +25,9 @@ func TestSinglePointsOfFailure(t *testing.T) {
 		{"a dead node", "x1 x2 x3 x1", "c", []api.Risk{{Machine: "1", Quorum: true, Roles: role}, {Machine: "2", Quorum: true}}},
 		{"no quorum to lose", "x1 x2 x3 x4", "a b", nil},
 	} {
-		s := &consensus.State{
+		s := &state.State{
 			Roster:    []topology.Node{{ID: "a"}, {ID: "b"}, {ID: "c", Roles: role}, {ID: "d", Roles: role}},
-			Pipelines: []consensus.Pipeline{{Pipeline: topology.Pipeline{Name: "p", Roles: []topology.Role{{Name: "w"}}}}},
+			Pipelines: []state.Pipeline{{Pipeline: topology.Pipeline{Name: "p", Roles: []topology.Role{{Name: "w"}}}}},
 		}
 		st := api.Status{Voters: []string{"a", "b", "c"}}
 		locations := make(map[topology.NodeID]topology.Place)
@@ -50,7 +50,7 @@ func TestSinglePointsOfFailure(t *testing.T) {
 // Nodes a and b reach each other only through hub. The test loses hub, and varies what the node spare can do.
 func TestOnlyRelayIsRisk(t *testing.T) {
 	nodes := []topology.Node{{ID: "a", Roles: []string{"p/in"}}, {ID: "b", Roles: []string{"p/out"}}, {ID: "hub"}, {ID: "spare"}}
-	s := &consensus.State{Pipelines: []consensus.Pipeline{{Pipeline: topology.Pipeline{
+	s := &state.State{Pipelines: []state.Pipeline{{Pipeline: topology.Pipeline{
 		Name: "p", Roles: []topology.Role{{Name: "in"}, {Name: "out"}}, Graph: topology.Graph{Edges: []topology.Edge{{From: "in", To: "out"}}},
 	}}}}
 	relayedToB := report.Node{Paths: map[topology.NodeID]report.Path{"b": {Relay: "hub"}}}

@@ -36,7 +36,6 @@ func (a *Admin) Routes(t *api.Table) {
 	// carbontube is another pipeline system. These routes imitate its HTTP API, so that its clients work with weir.
 	a.jobs.CarbontubeRoutes(t, a)
 	a.cfg.Letters.Routes(t) // dead letters
-	a.addDeprecatedRoutes(t)
 }
 
 // addMonitoringRoutes adds the read-only routes for readiness checks, metrics, bottlenecks, events, records and logs.

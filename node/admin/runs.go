@@ -7,7 +7,6 @@ import (
 	"strconv"
 	"time"
 
-	"weir/consensus"
 	"weir/consensus/state"
 	"weir/internal/base/wait"
 	"weir/node/api"
@@ -33,7 +32,7 @@ func (a *Admin) Trigger(ctx context.Context, pipeline string) (api.Run, error) {
 	number, nowMS := p.Runs.Newest().Number+1, time.Now().UnixMilli()
 	var run api.Run
 	// Propose the start, and wait until the run appears in the local state.
-	err = a.proposer.Propose(ctx, state.StartNow(p, nowMS), func(s *consensus.State) bool {
+	err = a.proposer.Propose(ctx, state.StartNow(p, nowMS), func(s *state.State) bool {
 		run, _ = findRun(s, pipeline, number) // zero until this node has applied the entry
 		return run.Number == number
 	})
@@ -63,7 +62,7 @@ func (a *Admin) WaitRun(ctx context.Context, pipeline string, number uint64) (ru
 }
 
 // scheduledPipeline looks up a pipeline, and returns an error unless it has a schedule.
-func scheduledPipeline(s *consensus.State, name string) (consensus.Pipeline, error) {
+func scheduledPipeline(s *state.State, name string) (state.Pipeline, error) {
 	p, known := s.Pipeline(name)
 	switch err := names.Check(s, name); { // an error unless name is that of an existing pipeline, or PIPELINE/ROLE
 	case err != nil:
@@ -78,7 +77,7 @@ func scheduledPipeline(s *consensus.State, name string) (consensus.Pipeline, err
 }
 
 // findRun looks up a run by number. The replicated state retains only a pipeline's most recent runs.
-func findRun(s *consensus.State, pipeline string, number uint64) (api.Run, error) {
+func findRun(s *state.State, pipeline string, number uint64) (api.Run, error) {
 	p, err := scheduledPipeline(s, pipeline)
 	if err != nil {
 		return api.Run{}, err

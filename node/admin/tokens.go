@@ -9,7 +9,7 @@ import (
 	"strings"
 	"time"
 
-	"weir/consensus"
+	"weir/consensus/state"
 	"weir/internal/cluster/proposal"
 	"weir/node/api"
 	"weir/node/names"
@@ -62,7 +62,7 @@ func (ts tokenStore) create(ctx context.Context, in *struct{ Body api.NewToken }
 	secret := secretPrefix + strings.ToLower(rand.Text())
 	hash := sha256.Sum256([]byte(secret))
 	// Can is the token's permission level.
-	t := consensus.Token{Name: req.Name, Hash: hash[:], Can: string(req.Can), Pipeline: req.Pipeline, CreatedMS: time.Now().UnixMilli()}
+	t := state.Token{Name: req.Name, Hash: hash[:], Can: string(req.Can), Pipeline: req.Pipeline, CreatedMS: time.Now().UnixMilli()}
 	if req.TTLMS > 0 {
 		t.ExpiresMS = t.CreatedMS + req.TTLMS
 	}
@@ -70,7 +70,7 @@ func (ts tokenStore) create(ctx context.Context, in *struct{ Body api.NewToken }
 	created.Secret = secret
 	// Propose the Raft command that adds the token, and wait until the local state has a token with the same secret. If
 	// that succeeds, api.Reply wraps created in an api.Answer, the type of all HTTP responses with a body.
-	return api.Reply(created, ts.proposer.Propose(ctx, consensus.Grant(t), func(s *consensus.State) bool { return slices.ContainsFunc(s.Tokens, t.Same) }))
+	return api.Reply(created, ts.proposer.Propose(ctx, state.Grant(t), func(s *state.State) bool { return slices.ContainsFunc(s.Tokens, t.Same) }))
 }
 
 // list serves GET /v1/tokens.
@@ -92,10 +92,10 @@ func (ts tokenStore) revoke(ctx context.Context, in *revokeParams) (*struct{}, e
 	if !known { // omit the name from the error, in case the caller passed a secret by mistake
 		return nil, api.NotFound.Errorf("no token has that name: weir token list shows the names")
 	}
-	return nil, ts.proposer.Propose(ctx, consensus.Revoke(t), func(s *consensus.State) bool { return !slices.ContainsFunc(s.Tokens, t.Same) })
+	return nil, ts.proposer.Propose(ctx, state.Revoke(t), func(s *state.State) bool { return !slices.ContainsFunc(s.Tokens, t.Same) })
 }
 
 // toAPIToken converts a stored token to its API form, which omits the hash.
-func toAPIToken(t consensus.Token) api.Token {
+func toAPIToken(t state.Token) api.Token {
 	return api.Token{Name: t.Name, Can: api.Right(t.Can), Pipeline: t.Pipeline, CreatedMS: t.CreatedMS, ExpiresMS: t.ExpiresMS}
 }

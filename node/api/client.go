@@ -99,8 +99,7 @@ func Do(ctx context.Context, addr, route string, body, out any) error {
 	}
 	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
-	// For compatibility, route may also be a bare NAME, a deprecated form that callRoute expands to "POST /v1/NAME".
-	resp, err := sendRequest(ctx, addr, callRoute(route), reqBody)
+	resp, err := sendRequest(ctx, addr, route, reqBody)
 	if err != nil {
 		return err
 	}
@@ -201,7 +200,7 @@ func sendRequest(ctx context.Context, addr, route string, body io.Reader) (*http
 	if failure := decodeProblem(respBody); failure != nil {
 		return nil, failure
 	}
-	line, _, _ := bytes.Cut(respBody, []byte("\n")) // not a Problem: the server is an older node, or no node at all
+	line, _, _ := bytes.Cut(respBody, []byte("\n")) // not a Problem: the server is no weir node
 	return nil, fmt.Errorf("%s at %s: %s: %.200s", route, addr, resp.Status, line)
 }
 

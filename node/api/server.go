@@ -79,9 +79,6 @@ func (t *Table) addStatusRoutes(ctx context.Context, src Source) {
 	})
 	// The final status needs a token with the permission to read data.
 	AddStream(t, RightRead, "GET /v1/status/end", "Wait until this node stops, and show its last status", finalStatusHandler(ctx, src))
-	// Also register the deprecated route for the final status, which needs no token. It gets its own handler, with its own
-	// limit of maxExitWaiters, so that anonymous clients cannot lock others out of the route above.
-	t.addStatusAtEndRoute(RightLook, finalStatusHandler(ctx, src))
 }
 
 // finalStatusHandler returns a handler that waits until ctx is done, and then sends the cluster's status. It allows up
@@ -142,7 +139,7 @@ func (t *Table) rootHandler(l net.Listener) http.Handler {
 				return
 			}
 		}
-		t.handlerFor(r).ServeHTTP(w, r)
+		t.mux.ServeHTTP(w, r)
 	})
 }
 

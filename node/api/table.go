@@ -29,10 +29,6 @@ type Table struct {
 	mux  *http.ServeMux
 	api  huma.API
 	auth *authorizer
-
-	// deprecated holds the routes that only clients of older releases use. It is a pointer, so that Table remains a
-	// comparable type.
-	deprecated *deprecatedRoutes
 }
 
 // maxBodyBytes limits the body of a request. A body may become a Raft log entry, which can hold 1 MiB.
@@ -61,7 +57,7 @@ func NewTable(ctx context.Context, deps Config) *Table {
 	cfg.RejectUnknownQueryParameters = true
 	// Convert each error to a "problem", the standard JSON body of an error response (RFC 9457).
 	cfg.Transformers = []huma.Transformer{func(_ huma.Context, _ string, v any) (any, error) { return errorToProblem(v), nil }}
-	t := &Table{mux: http.NewServeMux(), auth: newAuthorizer(deps), deprecated: &deprecatedRoutes{}}
+	t := &Table{mux: http.NewServeMux(), auth: newAuthorizer(deps)}
 	t.api = humago.New(t.mux, cfg)
 	// Plain registers an ordinary http.Handler. This one catches all paths that no other route matches.
 	t.Plain("/", http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {

@@ -8,7 +8,7 @@ import (
 	"strings"
 	"time"
 
-	"weir/consensus"
+	"weir/consensus/state"
 	"weir/node/dead"
 	"weir/node/peers"
 	"weir/topology"
@@ -37,7 +37,7 @@ type collectRequest struct {
 // Errors are ignored, because a replay reports the forks that remain incomplete.
 func (ls *Letters) collectForks(ctx context.Context, target string) {
 	pipeline, _, _ := strings.Cut(target, "/")
-	hasMerge := func(p consensus.Pipeline) bool {
+	hasMerge := func(p state.Pipeline) bool {
 		selected := pipeline == "" || p.Name == pipeline
 		return selected && slices.ContainsFunc(p.Roles, func(r topology.Role) bool { return r.Gather == topology.GatherParts }) // GatherParts marks a merge
 	}

@@ -23,7 +23,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"weir/consensus"
+	"weir/consensus/state"
 	"weir/internal/base/groupcommit"
 	"weir/internal/base/wait"
 	"weir/internal/ship/largefile"
@@ -51,7 +51,7 @@ const (
 type Config struct {
 	Self   topology.NodeID
 	Store  *dead.Store // nil if the node has no data directory
-	State  func() *consensus.State
+	State  func() *state.State
 	Peers  *peers.Peers
 	Runner *runner.Runner
 	Files  *largefile.Service  // fetches the files that dead letters refer to

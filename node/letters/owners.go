@@ -7,7 +7,7 @@ import (
 	"strings"
 	"sync"
 
-	"weir/consensus"
+	"weir/consensus/state"
 	"weir/node/peers"
 	"weir/topology"
 )
@@ -45,7 +45,7 @@ type ownerTracker struct {
 
 // observeRoster adds the possible owners in the roster, and discards what is known about nodes that left or were
 // evicted.
-func (t *ownerTracker) observeRoster(s *consensus.State) {
+func (t *ownerTracker) observeRoster(s *state.State) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	for _, n := range s.Roster {

@@ -9,7 +9,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"weir/consensus"
+	"weir/consensus/state"
 	"weir/node/dead"
 	"weir/stream"
 )
@@ -22,7 +22,7 @@ func TestConcurrentWritesShareTransactions(t *testing.T) {
 			t.Fatal(err)
 		}
 		defer store.Close()
-		state := func() *consensus.State { return new(consensus.State) }
+		state := func() *state.State { return new(state.State) }
 		ls := New(Config{Store: store, State: state, Log: slog.New(slog.DiscardHandler)})
 		write := func(ctx context.Context, seq uint64) error {
 			return ls.Write(ctx, stream.Letter{Pipeline: "p", Role: "r", Record: stream.Record{ID: stream.ID{Seq: seq}}})

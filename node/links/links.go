@@ -13,7 +13,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"weir/consensus"
+	"weir/consensus/state"
 	"weir/gossip"
 	"weir/internal/base/wait"
 	"weir/stream"
@@ -35,7 +35,7 @@ type Config struct {
 	Self    topology.Node
 	Mux     *mux.Mux // the node's QUIC transport
 	AddrOf  func(topology.NodeID) string
-	State   func() *consensus.State
+	State   func() *state.State
 	Members func() []gossip.Member
 	Hooks   *stream.Hooks // for the simulator; may be nil
 	Log     *slog.Logger

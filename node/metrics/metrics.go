@@ -16,7 +16,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus/collectors"
 	"github.com/prometheus/common/expfmt"
 
-	"weir/consensus"
+	"weir/consensus/state"
 	"weir/gossip"
 	"weir/node/api"
 	"weir/node/internal/healthreport"
@@ -28,7 +28,7 @@ import (
 // Scrape is the input of one Prometheus scrape: a snapshot of what a node knows. It implements prometheus.Collector.
 type Scrape struct {
 	Version string
-	State   *consensus.State
+	State   *state.State
 	Leads   bool // this node is the Raft leader
 	Quorum  bool // this node has had recent contact with a leader
 	Members []gossip.Member
@@ -162,7 +162,7 @@ func (s Scrape) Collect(ch chan<- prometheus.Metric) {
 // sampleWriter sends the samples of a scrape to the Prometheus registry.
 type sampleWriter chan<- prometheus.Metric
 
-func (out sampleWriter) writePipeline(p consensus.Pipeline) {
+func (out sampleWriter) writePipeline(p state.Pipeline) {
 	out.boolGauge(pipelineFailed, p.Failed != nil, p.Name)
 	if p.Schedule.Cron != "" {
 		out.gauge(lastSuccess, float64(p.Runs.SucceededMS)/1000, p.Name)
@@ -173,14 +173,14 @@ func (out sampleWriter) writePipeline(p consensus.Pipeline) {
 	if p.Jobs == nil {
 		return
 	}
-	states := map[consensus.JobState]int{
-		consensus.JobDone: 0, consensus.JobFailed: 0, consensus.JobTimedOut: 0, consensus.JobCancelled: 0,
+	states := map[state.JobState]int{
+		state.JobDone: 0, state.JobFailed: 0, state.JobTimedOut: 0, state.JobCancelled: 0,
 	}
 	ready := p.Jobs.Backlog.Ready()
 	// The state "accepted" covers the jobs in progress (Open), and those in the backlog that are due (Ready). The rest of the
 	// backlog is "scheduled" for a later time.
-	states[consensus.JobAccepted] = len(p.Jobs.Open) + ready
-	states[consensus.JobScheduled] = p.Jobs.Backlog.Len() - ready
+	states[state.JobAccepted] = len(p.Jobs.Open) + ready
+	states[state.JobScheduled] = p.Jobs.Backlog.Len() - ready
 	for _, job := range p.Jobs.Ended {
 		states[job.State]++
 	}
@@ -189,7 +189,7 @@ func (out sampleWriter) writePipeline(p consensus.Pipeline) {
 	}
 }
 
-func (out sampleWriter) writeNode(s *consensus.State, n report.Node) {
+func (out sampleWriter) writeNode(s *state.State, n report.Node) {
 	id := string(n.ID)
 	out.gauge(heldBytes, float64(n.Held), id) // bytes of unacked records
 	out.gauge(heldLimitBytes, float64(n.Memory), id)

@@ -9,9 +9,9 @@ import (
 	"slices"
 	"strings"
 
-	"weir/consensus"
+	"weir/consensus/state"
+	"weir/internal/base/spellcheck"
 	"weir/node/api"
-	"weir/node/spec"
 	"weir/topology"
 )
 
@@ -19,7 +19,7 @@ import (
 const maxListedEdges = 12
 
 // Check returns an error unless name, given as "pipeline" or "pipeline/role", exists in the cluster state s.
-func Check(s *consensus.State, name string) error {
+func Check(s *state.State, name string) error {
 	var names []string
 	for _, p := range s.Pipelines {
 		names = append(names, p.Name)
@@ -36,7 +36,7 @@ func Check(s *consensus.State, name string) error {
 		text = fmt.Sprintf("pipeline %s has no role %s", pipeline, role)
 	}
 	// Suggest the name with the most similar spelling. But if name is a role without its pipeline, suggest the full name.
-	suggestion := spec.Nearest(name, names)
+	suggestion := spellcheck.Nearest(name, names)
 	if i := slices.IndexFunc(names, func(known string) bool { return strings.HasSuffix(known, "/"+name) }); i >= 0 {
 		suggestion = names[i]
 	}
@@ -50,7 +50,7 @@ func Check(s *consensus.State, name string) error {
 }
 
 // Pipeline returns an error unless s has a pipeline with that name.
-func Pipeline(s *consensus.State, name string) error {
+func Pipeline(s *state.State, name string) error {
 	if strings.Contains(name, "/") {
 		return api.Invalid.Errorf("%.100s is not a valid pipeline name: weir status lists them", name)
 	}
@@ -58,7 +58,7 @@ func Pipeline(s *consensus.State, name string) error {
 }
 
 // Role looks up a role given as "role" or "pipeline/role", and returns its name without the pipeline.
-func Role(s *consensus.State, name string) (role string, err error) {
+func Role(s *state.State, name string) (role string, err error) {
 	if _, role, qualified := strings.Cut(name, "/"); qualified {
 		return role, Check(s, name)
 	}
@@ -73,7 +73,7 @@ func Role(s *consensus.State, name string) (role string, err error) {
 
 // NoNode returns the error for a node name that is not in the roster. The message suggests a similar name, or lists the
 // known ones. Those are the nodes of the roster, plus any that the caller passes in others.
-func NoNode(s *consensus.State, name string, others ...topology.NodeID) error {
+func NoNode(s *state.State, name string, others ...topology.NodeID) error {
 	var names []string
 	for _, id := range others {
 		names = append(names, string(id))
@@ -84,7 +84,7 @@ func NoNode(s *consensus.State, name string, others ...topology.NodeID) error {
 	slices.Sort(names)
 	names = slices.Compact(names)
 	text := fmt.Sprintf("there is no node %s", name)
-	switch suggestion := spec.Nearest(name, names); {
+	switch suggestion := spellcheck.Nearest(name, names); {
 	case s.HasLeft(topology.NodeID(name), 0): // boot number 0 matches any incarnation
 		text = fmt.Sprintf("node %s has left or is leaving", name)
 	case suggestion != "":
@@ -103,7 +103,7 @@ type At struct {
 
 // Edge looks up the edge "from -> to", for a user who wants to peek at its records. from is "role" or "role.port", and
 // may be prefixed with "pipeline/". to is "role".
-func Edge(s *consensus.State, from, to string) (At, error) {
+func Edge(s *state.State, from, to string) (At, error) {
 	pipeline, source, qualified := strings.Cut(from, "/")
 	if !qualified {
 		pipeline, source = "", from

@@ -5,7 +5,7 @@ import (
 	"log/slog"
 	"testing"
 
-	"weir/consensus"
+	"weir/consensus/state"
 	"weir/node/api"
 	"weir/node/report"
 	"weir/topology"
@@ -14,12 +14,12 @@ import (
 // fixedStateLog is a Ledger whose State never changes. It counts proposals.
 type fixedStateLog struct {
 	Ledger
-	state    *consensus.State
+	state    *state.State
 	proposed int
 }
 
-func (l *fixedStateLog) State() *consensus.State { return l.state }
-func (l *fixedStateLog) Propose(_ context.Context, c consensus.Command) error {
+func (l *fixedStateLog) State() *state.State { return l.state }
+func (l *fixedStateLog) Propose(_ context.Context, c state.Command) error {
 	l.proposed++
 	return nil
 }
@@ -28,10 +28,10 @@ func (l *fixedStateLog) Propose(_ context.Context, c consensus.Command) error {
 // them.
 func TestFinishDraining(t *testing.T) {
 	in, out := topology.Edge{From: "tap", To: "b"}, topology.Edge{From: "b", Port: "err", To: "sink"}
-	s := &consensus.State{Epoch: 7, Roster: []topology.Node{{ID: "n1"}, {ID: "n2"}}}
-	s.Pipelines = []consensus.Pipeline{{
+	s := &state.State{Epoch: 7, Roster: []topology.Node{{ID: "n1"}, {ID: "n2"}}}
+	s.Pipelines = []state.Pipeline{{
 		Pipeline: topology.Pipeline{Name: "p", Version: 3},
-		Leaving:  consensus.Leaving{Edges: []topology.Edge{in, out}, Roles: []topology.Role{{Name: "b"}, {Name: "tap", Kind: topology.KindTap}}},
+		Leaving:  state.Leaving{Edges: []topology.Edge{in, out}, Roles: []topology.Role{{Name: "b"}, {Name: "tap", Kind: topology.KindTap}}},
 	}}
 	edge := func(from, to string, inflight int64) report.Edge {
 		return report.Edge{Edge: api.Edge{From: from, To: to, InflightRecords: inflight}}
@@ -80,8 +80,8 @@ func TestFinishDraining(t *testing.T) {
 // another pipeline.
 func TestDrainingIgnoresOtherClientNodes(t *testing.T) {
 	caller := []string{topology.TagCaller}
-	s := &consensus.State{Epoch: 7, Roster: []topology.Node{{ID: "other", Tags: caller}, {ID: "owner", Tags: caller}, {ID: "worker"}}}
-	s.Pipelines = []consensus.Pipeline{{Pipeline: topology.Pipeline{Name: "p", Owner: "owner"}, Removed: true}}
+	s := &state.State{Epoch: 7, Roster: []topology.Node{{ID: "other", Tags: caller}, {ID: "owner", Tags: caller}, {ID: "worker"}}}
+	s.Pipelines = []state.Pipeline{{Pipeline: topology.Pipeline{Name: "p", Owner: "owner"}, Removed: true}}
 	for silent, ends := range map[topology.NodeID]bool{"other": true, "owner": false, "worker": false} {
 		l := &fixedStateLog{state: s}
 		o := New(Config{Ledger: l, Log: slog.New(slog.DiscardHandler)})

@@ -5,7 +5,7 @@ import (
 	"fmt"
 	"time"
 
-	"weir/consensus"
+	"weir/consensus/state"
 	"weir/gossip"
 	"weir/topology"
 )
@@ -46,7 +46,7 @@ func (o *Orchestrator) expireEphemeralNodes(ctx context.Context, members map[top
 }
 
 // trackEphemeralNodes updates o.ephemerals from gossip and from the State.
-func (o *Orchestrator) trackEphemeralNodes(s *consensus.State, members map[topology.NodeID]memberInfo, now time.Time) {
+func (o *Orchestrator) trackEphemeralNodes(s *state.State, members map[topology.NodeID]memberInfo, now time.Time) {
 	for id, m := range members {
 		if known := o.ephemerals[id]; m.node.Ephemeral() && known.boot < m.node.Boot {
 			// GaveUp reports whether the log has already declared the node lost.
@@ -71,21 +71,21 @@ func (o *Orchestrator) trackEphemeralNodes(s *consensus.State, members map[topol
 
 // declareLost records in the log that a node will never return. It first fails the pipelines that lose data with the
 // node.
-func (o *Orchestrator) declareLost(ctx context.Context, s *consensus.State, id topology.NodeID, boot uint64) error {
+func (o *Orchestrator) declareLost(ctx context.Context, s *state.State, id topology.NodeID, boot uint64) error {
 	for _, p := range s.Pipelines {
 		if reason := LostWith(p, id); reason != "" {
 			// The pipeline fails with exit code 1.
-			if err := o.cfg.Ledger.Propose(ctx, consensus.Fail(p.Name, reason, 1)); err != nil {
+			if err := o.cfg.Ledger.Propose(ctx, state.Fail(p.Name, reason, 1)); err != nil {
 				return err
 			}
 		}
 	}
-	return o.cfg.Ledger.Propose(ctx, consensus.GiveUp(id, boot)) // GiveUp is the command that declares a node lost.
+	return o.cfg.Ledger.Propose(ctx, state.GiveUp(id, boot)) // GiveUp is the command that declares a node lost.
 }
 
 // LostWith returns the reason why a pipeline must fail if a node is declared lost, or "" if it need not. A pipeline
 // must fail if the node holds the spool files of an unfinished role in `mode: whole`, since these have no second copy.
-func LostWith(p consensus.Pipeline, id topology.NodeID) string {
+func LostWith(p state.Pipeline, id topology.NodeID) string {
 	for _, c := range p.Claims {
 		r, _ := p.Role(c.Role)
 		// A whole-input role reads its results from its spool on each node, and holds a claim for each spool, as a tap does for a

@@ -4,7 +4,7 @@ import (
 	"testing"
 	"time"
 
-	"weir/consensus"
+	"weir/consensus/state"
 	"weir/gossip"
 	"weir/internal/tier"
 	"weir/topology"
@@ -26,9 +26,9 @@ func TestEphemeralNodesAreDeclaredLost(t *testing.T) {
 		b.expect(t, "admit [a]", "admit [b dies leaves returns]")
 
 		b.mu.Lock()
-		b.state.Pipelines = []consensus.Pipeline{{
+		b.state.Pipelines = []state.Pipeline{{
 			Pipeline: topology.Pipeline{Name: "p", Roles: []topology.Role{{Name: "sort", Kind: topology.KindWhole}}},
-			Claims:   []consensus.Claim{{Role: "sort", Holder: "dies"}},
+			Claims:   []state.Claim{{Role: "sort", Holder: "dies"}},
 		}}
 		b.mu.Unlock()
 		lasting.State = gossip.StateDead
@@ -49,7 +49,7 @@ func TestEphemeralNodesAreDeclaredLost(t *testing.T) {
 func TestEphemeralNodeIsDeclaredLostWithoutGossip(t *testing.T) {
 	withFakeCluster(t, func(t *testing.T, b *fakeCluster) {
 		b.mu.Lock()
-		b.state.Vanished = []consensus.Departure{{ID: "spot", Boot: 1}}
+		b.state.Vanished = []state.Departure{{ID: "spot", Boot: 1}}
 		b.mu.Unlock()
 		b.setMembers(liveMember("a"))
 		time.Sleep(ephemeralTimeout / 2)

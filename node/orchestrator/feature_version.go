@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"slices"
 
-	"weir/consensus"
 	"weir/consensus/state"
 	"weir/gossip"
 	"weir/internal/jobs"
@@ -18,7 +17,7 @@ import (
 //
 // Each node announces by gossip which version it supports. Gossip may not have seen a voter at all, or only an earlier
 // incarnation of a node of the roster. Such an unseen node makes AllKnow return false, unless skipUnseen is set.
-func AllKnow(version int, s *consensus.State, members []gossip.Member, skipUnseen bool) bool {
+func AllKnow(version int, s *state.State, members []gossip.Member, skipUnseen bool) bool {
 	seen := clusterMembers(members, s.LogID) // by ID, without the nodes that belong to another Raft log
 	for _, n := range s.Roster {
 		if skipUnseen && seen[n.ID].node.Boot < n.Boot {
@@ -47,10 +46,10 @@ func NewFeature(p topology.Pipeline) string {
 
 // CheckRelease rejects a pipeline that uses a feature of release 0.4.0, unless all nodes are known to support it. It may
 // be called on any node.
-func CheckRelease(p topology.Pipeline, s *consensus.State, members []gossip.Member) error {
+func CheckRelease(p topology.Pipeline, s *state.State, members []gossip.Member) error {
 	feature := NewFeature(p)
 	// RulesQueue is the feature version of release 0.4.0, which adds job backlogs and schedules.
-	if feature == "" || s.Rules >= consensus.RulesQueue || AllKnow(consensus.RulesQueue, s, members, false) {
+	if feature == "" || s.Rules >= state.RulesQueue || AllKnow(state.RulesQueue, s, members, false) {
 		return nil
 	}
 	return fmt.Errorf("pipeline %s has %s, which releases before 0.4.0 lack: upgrade all nodes first", p.Name, feature)
@@ -64,18 +63,18 @@ func CheckRelease(p topology.Pipeline, s *consensus.State, members []gossip.Memb
 //
 // The State has limited space for jobs. If the jobs of one pipeline use up the space that others need, NeedsReserves is
 // true. The cluster then needs RulesCache, which reserves space for each pipeline.
-func targetFeatureVersion(s *consensus.State, members map[topology.NodeID]memberInfo) int {
-	takesJobs := func(p consensus.Pipeline) bool { return jobs.HasJobTap(p.Pipeline) }
+func targetFeatureVersion(s *state.State, members map[topology.NodeID]memberInfo) int {
+	takesJobs := func(p state.Pipeline) bool { return jobs.HasJobTap(p.Pipeline) }
 	switch {
 	case s.Rules < state.RulesHistoryPatches && s.HasLargeHistories() && allSupport(state.RulesHistoryPatches, s, members):
 		return state.RulesHistoryPatches
 	case s.NeedsReserves() && allSupport(state.RulesCache, s, members):
 		return state.RulesCache
-	case s.Rules < consensus.RulesQueue && slices.ContainsFunc(s.Pipelines, takesJobs) && allSupport(consensus.RulesQueue, s, members):
-		return consensus.RulesQueue
+	case s.Rules < state.RulesQueue && slices.ContainsFunc(s.Pipelines, takesJobs) && allSupport(state.RulesQueue, s, members):
+		return state.RulesQueue
 	// RulesNow is the baseline version, which a cluster adopts as soon as all nodes support it.
-	case s.Rules < consensus.RulesNow && allSupport(consensus.RulesNow, s, members):
-		return consensus.RulesNow
+	case s.Rules < state.RulesNow && allSupport(state.RulesNow, s, members):
+		return state.RulesNow
 	}
 	return s.Rules
 }
@@ -87,7 +86,7 @@ func (o *Orchestrator) raiseFeatureVersion(ctx context.Context, members map[topo
 	if version == s.Rules {
 		return
 	}
-	if err := o.cfg.Ledger.Propose(ctx, consensus.Raise(version)); err != nil {
+	if err := o.cfg.Ledger.Propose(ctx, state.Raise(version)); err != nil {
 		o.cfg.Log.Info("feature version not raised, trying again", "err", err)
 		return
 	}
@@ -96,7 +95,7 @@ func (o *Orchestrator) raiseFeatureVersion(ctx context.Context, members map[topo
 
 // allSupport reports whether the nodes in the roster, the voters and all live members support a feature version. A
 // voter counts even while it is down, because the cluster may need its vote.
-func allSupport(version int, s *consensus.State, members map[topology.NodeID]memberInfo) bool {
+func allSupport(version int, s *state.State, members map[topology.NodeID]memberInfo) bool {
 	for _, m := range members {
 		if m.state == gossip.StateAlive && m.featureVersion < version {
 			return false

@@ -5,7 +5,6 @@ import (
 	"strings"
 	"testing"
 
-	"weir/consensus"
 	"weir/consensus/state"
 	"weir/gossip"
 	"weir/topology"
@@ -13,12 +12,12 @@ import (
 
 func upgradedMember(id string) gossip.Member {
 	m := liveMember(id)
-	m.Rules = consensus.RulesNow
+	m.Rules = state.RulesNow
 	return m
 }
 
 func TestFeatureVersionRisesWhenAllSupportIt(t *testing.T) {
-	s := &consensus.State{
+	s := &state.State{
 		Roster: []topology.Node{{ID: "a", Boot: 1}, {ID: "b", Boot: 1}}, Voters: []topology.NodeID{"a", "v"},
 	}
 	a, b, v, earlier := upgradedMember("a"), upgradedMember("b"), upgradedMember("v"), upgradedMember("b")
@@ -36,7 +35,7 @@ func TestFeatureVersionRisesWhenAllSupportIt(t *testing.T) {
 		{"an old voter is away", []gossip.Member{a, b, withState(liveMember("v"), gossip.StateDead)}, false},
 		{"an old node is about to join", []gossip.Member{a, b, v, liveMember("x")}, false},
 	} {
-		if got := allSupport(consensus.RulesNow, s, clusterMembers(c.members, 7)); got != c.want {
+		if got := allSupport(state.RulesNow, s, clusterMembers(c.members, 7)); got != c.want {
 			t.Errorf("%s: %v, want %v", c.what, got, c.want)
 		}
 	}
@@ -47,7 +46,7 @@ func TestAdmissionRespectsFeatureVersion(t *testing.T) {
 	withDisk.Disk = true
 	members := clusterMembers([]gossip.Member{withDisk, liveMember("old")}, 7)
 	for rules, want := range []topology.NodeID{"old", "a"} {
-		s := &consensus.State{Rules: rules, Roster: []topology.Node{{ID: "a", Boot: 1, Addr: "a:1"}}}
+		s := &state.State{Rules: rules, Roster: []topology.Node{{ID: "a", Boot: 1, Addr: "a:1"}}}
 		if got := nodeIDs(nodesToAdmit(s, members, members, "a")); len(got) != 1 || got[0] != want {
 			t.Errorf("rules %d: admits %v, want %s", rules, got, want)
 		}
@@ -77,11 +76,11 @@ func TestOnlyJobsRequireQueueFeatureVersion(t *testing.T) {
 		jobs        *topology.Jobs
 		known, want int
 	}{
-		{nil, consensus.RulesQueue, consensus.RulesNow},
-		{new(topology.Jobs), consensus.RulesQueue, consensus.RulesQueue},
-		{new(topology.Jobs), consensus.RulesNow, consensus.RulesNow},
+		{nil, state.RulesQueue, state.RulesNow},
+		{new(topology.Jobs), state.RulesQueue, state.RulesQueue},
+		{new(topology.Jobs), state.RulesNow, state.RulesNow},
 	} {
-		s := &consensus.State{Pipelines: []consensus.Pipeline{{Pipeline: topology.Pipeline{Roles: []topology.Role{{Jobs: tt.jobs}}}}}}
+		s := &state.State{Pipelines: []state.Pipeline{{Pipeline: topology.Pipeline{Roles: []topology.Role{{Jobs: tt.jobs}}}}}}
 		m := liveMember("a")
 		m.Rules = tt.known
 		if got := targetFeatureVersion(s, clusterMembers([]gossip.Member{m}, 7)); got != tt.want {
@@ -99,8 +98,8 @@ func TestOnlyLargeHistoriesRaiseFeatureVersion(t *testing.T) {
 	} {
 		m := liveMember("a")
 		m.Rules = c.supported
-		p := consensus.Pipeline{Claims: []consensus.Claim{{Ledger: make([]byte, c.historyBytes)}}}
-		s := &consensus.State{Rules: state.RulesNow, Pipelines: []consensus.Pipeline{p}}
+		p := state.Pipeline{Claims: []state.Claim{{Ledger: make([]byte, c.historyBytes)}}}
+		s := &state.State{Rules: state.RulesNow, Pipelines: []state.Pipeline{p}}
 		if got := targetFeatureVersion(s, clusterMembers([]gossip.Member{m}, 7)); got != c.want {
 			t.Errorf("%+v: got version %d", c, got)
 		}

@@ -5,7 +5,7 @@ import (
 	"slices"
 	"time"
 
-	"weir/consensus"
+	"weir/consensus/state"
 	"weir/gossip"
 	"weir/internal/base/wait"
 	"weir/topology"
@@ -42,7 +42,7 @@ func (o *Orchestrator) takeOverJobs(ctx context.Context, members map[topology.No
 		// A job partition normally moves to another node once its holder has been down for jobsTakeoverDelay. Plan the claims as
 		// if the previous leader had been down for that long. Then keep only the claims for the job partitions that it held.
 		claims := planAssignments(s, p, alive, func(topology.NodeID) time.Duration { return jobsTakeoverDelay })
-		claims = slices.DeleteFunc(claims, func(c consensus.Claim) bool {
+		claims = slices.DeleteFunc(claims, func(c state.Claim) bool {
 			role, _ := p.Role(c.Role)
 			old, _ := p.Claim(c.Role, c.Partition)
 			return role.Jobs == nil || old.Holder != prevLeader // role.Jobs is set only for `tap: jobs`

@@ -7,7 +7,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"weir/consensus"
+	"weir/consensus/state"
 	"weir/gossip"
 	"weir/topology"
 )
@@ -18,7 +18,7 @@ type claimRecorder struct {
 	respondsAt time.Time
 }
 
-func (b claimRecorder) Propose(_ context.Context, c consensus.Command) error {
+func (b claimRecorder) Propose(_ context.Context, c state.Command) error {
 	b.recordAction("to %s", c.Claims[0].Holder)
 	return nil
 }
@@ -49,12 +49,12 @@ func TestNewLeaderTakesOverJobs(t *testing.T) {
 				tt.role.Name, tt.role.Kind = "tap", topology.KindTap
 				members := clusterMembers([]gossip.Member{liveMember("a", "tap"), liveMember("b", "tap")}, 7)
 				b := claimRecorder{new(fakeCluster), time.Now().Add(tt.silent)}
-				b.state = consensus.State{
-					Leader: "b", Term: 2, Recent: []consensus.Election{{Leader: "a"}, {Leader: "b"}},
+				b.state = state.State{
+					Leader: "b", Term: 2, Recent: []state.Election{{Leader: "a"}, {Leader: "b"}},
 					Voters: []topology.NodeID{"a", "b"}, Roster: []topology.Node{members["a"].node, members["b"].node},
-					Pipelines: []consensus.Pipeline{{
+					Pipelines: []state.Pipeline{{
 						Pipeline: topology.Pipeline{Name: "p", Roles: []topology.Role{tt.role}},
-						Claims:   []consensus.Claim{{Role: "tap", Partition: "x", Shared: true, Holder: tt.holder, Boot: 1}},
+						Claims:   []state.Claim{{Role: "tap", Partition: "x", Shared: true, Holder: tt.holder, Boot: 1}},
 					}},
 				}
 				o := New(Config{Self: "b", Ledger: b, Electorate: b, Log: slog.New(slog.DiscardHandler)})

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"weir/consensus"
+	"weir/consensus/state"
 	"weir/internal/failure/health"
 	"weir/topology"
 )
@@ -57,7 +58,7 @@ const (
 )
 
 // lossImpactOf returns the worst impact that the failure of a node has on any pipeline.
-func lossImpactOf(s *consensus.State, id topology.NodeID) lossImpact {
+func lossImpactOf(s *state.State, id topology.NodeID) lossImpact {
 	node, admitted := s.Node(id)
 	if !admitted {
 		return impactNotInRoster
@@ -90,16 +91,16 @@ func lossImpactOf(s *consensus.State, id topology.NodeID) lossImpact {
 // hasFinished reports whether a pipeline has read all its input and will not run again, so that no records depend on
 // its nodes. The log shows the end of input only by marking the claim of a partition as done. A tap that cannot reread
 // its input has no claims, so a pipeline with such a tap never counts as finished.
-func hasFinished(p consensus.Pipeline) bool {
+func hasFinished(p state.Pipeline) bool {
 	lacksClaims := func(r topology.Role) bool { return r.Kind.Reads() && len(p.Partitions(r.Name)) == 0 }
-	isOpen := func(c consensus.Claim) bool { return !c.Done }
+	isOpen := func(c state.Claim) bool { return !c.Done }
 	// Schedule.Reads reports whether a cron schedule starts further runs of the pipeline.
 	return len(p.Claims) > 0 && !p.Schedule.Reads() && !slices.ContainsFunc(p.Claims, isOpen) && !slices.ContainsFunc(p.Roles, lacksClaims)
 }
 
 // betterLeaders returns the voters that would be better leaders than self, best first. If every voter is the only node
 // of some role, it instead returns the non-voters that would be. Both lists contain only available nodes.
-func betterLeaders(s *consensus.State, self topology.NodeID, available func(topology.NodeID) bool) (voters, nonVoters []topology.NodeID) {
+func betterLeaders(s *state.State, self topology.NodeID, available func(topology.NodeID) bool) (voters, nonVoters []topology.NodeID) {
 	own := lossImpactOf(s, self)
 	if own == impactNone {
 		return nil, nil
@@ -136,7 +137,7 @@ func betterLeaders(s *consensus.State, self topology.NodeID, available func(topo
 
 // choosePlacementStep returns the next step of leader placement: a leadership transfer, or one additional voter. The
 // change is empty if there is no better leader.
-func (o *Orchestrator) choosePlacementStep(s *consensus.State, members map[topology.NodeID]memberInfo, now time.Time) consensus.Change {
+func (o *Orchestrator) choosePlacementStep(s *state.State, members map[topology.NodeID]memberInfo, now time.Time) consensus.Change {
 	// storeLost has the nodes that have lost their stored Raft state.
 	alive, _, storeLost, unresponsive := o.classifyNodes(s, members, now)
 	available := func(id topology.NodeID) bool {
@@ -146,7 +147,7 @@ func (o *Orchestrator) choosePlacementStep(s *consensus.State, members map[topol
 	for _, id := range nonVoters[:min(len(nonVoters), maxNewVoterCandidates)] {
 		// Skip a node that still runs release 0.4.0, whose feature version is RulesQueue. As the leader it would select voters
 		// by other criteria, and could undo the change.
-		if members[id].featureVersion <= consensus.RulesQueue {
+		if members[id].featureVersion <= state.RulesQueue {
 			continue
 		}
 		// Adding the node makes one voter too many, so predict which one voter selection removes next. It removes the new
@@ -164,7 +165,7 @@ func (o *Orchestrator) choosePlacementStep(s *consensus.State, members map[topol
 
 // steppedDownRecently reports whether a node gave up the leadership because it performed badly, less than
 // stepDownExclusionPeriod ago.
-func steppedDownRecently(s *consensus.State, id topology.NodeID, now time.Time) bool {
+func steppedDownRecently(s *state.State, id topology.NodeID, now time.Time) bool {
 	// s.Recent lists the latest elections, oldest first. An election has a Reason only if the previous leader stepped down
 	// because it was unhealthy.
 	for i := 1; i < len(s.Recent); i++ {
@@ -179,7 +180,7 @@ func steppedDownRecently(s *consensus.State, id topology.NodeID, now time.Time) 
 // duePlacementStep returns the step of leader placement to take now, and schedules the next attempt. The step is empty
 // during the backoff. It leaves out nodes that are draining, have a slow disk, or do not respond to a request for their
 // status report.
-func (o *Orchestrator) duePlacementStep(ctx context.Context, s *consensus.State, members map[topology.NodeID]memberInfo, now time.Time) consensus.Change {
+func (o *Orchestrator) duePlacementStep(ctx context.Context, s *state.State, members map[topology.NodeID]memberInfo, now time.Time) consensus.Change {
 	if now.Before(o.nextPlacementAt) {
 		return consensus.Change{}
 	}

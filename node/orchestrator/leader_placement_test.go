@@ -10,7 +10,7 @@ import (
 	"testing"
 	"time"
 
-	"weir/consensus"
+	"weir/consensus/state"
 	"weir/gossip"
 	"weir/node/report"
 	"weir/topology"
@@ -31,7 +31,7 @@ type voterCluster struct {
 func newVoterCluster(nodes, voters string) *voterCluster {
 	c := &voterCluster{fakeCluster: new(fakeCluster), places: make(map[topology.NodeID]topology.Place), unhealthy: make(map[topology.NodeID]report.Node)}
 	c.state.LogID = 7
-	c.state.Pipelines = []consensus.Pipeline{
+	c.state.Pipelines = []state.Pipeline{
 		{Pipeline: topology.Pipeline{Name: "p", Roles: []topology.Role{
 			{Name: "kafka", Kind: topology.KindTap, Shared: true}, {Name: "sink", Kind: topology.KindSink}, {Name: "tap", Kind: topology.KindTap},
 			{Name: "total", Kind: topology.KindWhole}, {Name: "work", Kind: topology.KindEach},
@@ -43,7 +43,7 @@ func newVoterCluster(nodes, voters string) *voterCluster {
 		id, roles, _ := strings.Cut(traits[0], "=")
 		has := func(trait string) bool { return slices.Contains(traits[1:], trait) }
 		m := liveMember(id, strings.Split(roles, ",")...)
-		m.Disk, m.Rules, m.Since = has("disk"), consensus.NewestRules(), time.Now()
+		m.Disk, m.Rules, m.Since = has("disk"), state.NewestRules(), time.Now()
 		for _, trait := range traits[1:] {
 			switch {
 			case trait == "ephemeral", trait == "caller":
@@ -55,7 +55,7 @@ func newVoterCluster(nodes, voters string) *voterCluster {
 			case trait == "slow":
 				c.unhealthy[m.ID] = report.Node{LogWrite: time.Second}
 			case trait == "resigned":
-				c.state.Recent = []consensus.Election{{Leader: m.ID}, {Reason: "it stalled", CommittedMS: time.Now().UnixMilli()}}
+				c.state.Recent = []state.Election{{Leader: m.ID}, {Reason: "it stalled", CommittedMS: time.Now().UnixMilli()}}
 			case trait == "dead":
 				m.State = gossip.StateDead
 			case trait == "stopped":
@@ -65,7 +65,7 @@ func newVoterCluster(nodes, voters string) *voterCluster {
 			}
 		}
 		if has("leaving") || m.State == gossip.StateLeft {
-			c.state.Departed = append(c.state.Departed, consensus.Departure{ID: m.ID, Boot: m.Boot})
+			c.state.Departed = append(c.state.Departed, state.Departure{ID: m.ID, Boot: m.Boot})
 		} else if !has("dead") {
 			c.state.Roster = append(c.state.Roster, topology.Node{ID: m.ID, Boot: m.Boot, Roles: m.Roles, Tags: m.Tags, Disk: m.Disk})
 		}
@@ -147,9 +147,9 @@ func TestLeaderPlacement(t *testing.T) {
 func TestLeaderPlacementIgnoresFinishedPipelines(t *testing.T) {
 	for done, want := range map[bool]string{false: "", true: "transfer b"} {
 		c := newVoterCluster("a=tap b=batch c=sink", "a b c")
-		c.state.Pipelines = append(c.state.Pipelines, consensus.Pipeline{
+		c.state.Pipelines = append(c.state.Pipelines, state.Pipeline{
 			Pipeline: topology.Pipeline{Name: "r", Roles: []topology.Role{{Name: "batch", Kind: topology.KindTap}}},
-			Claims:   []consensus.Claim{{Role: "batch", Partition: "b", Done: done}},
+			Claims:   []state.Claim{{Role: "batch", Partition: "b", Done: done}},
 		})
 		if got := c.runUntilStable(); got != want {
 			t.Errorf("done = %v: got %q, want %q", done, got, want)

@@ -33,6 +33,7 @@ import (
 	"time"
 
 	"weir/consensus"
+	"weir/consensus/state"
 	"weir/gossip"
 	"weir/internal/base/wait"
 	"weir/node/report"
@@ -70,10 +71,10 @@ type Membership interface {
 // Ledger is the cluster's Raft log, and has nothing to do with a tap's read history. It is implemented by
 // consensus.Consensus.
 type Ledger interface {
-	State() *consensus.State
+	State() *state.State
 	Changed() <-chan struct{}
 	IsLeader() bool
-	Propose(context.Context, consensus.Command) error
+	Propose(context.Context, state.Command) error
 	Probe(context.Context, topology.NodeID) error
 }
 
@@ -251,13 +252,13 @@ func (o *Orchestrator) reconcile(ctx context.Context, now time.Time) {
 	left, maybeDead := nodesToEvict(s, members, o.cfg.Self, now.Sub(o.leaderSince))
 	o.prevMembers, o.prevEpoch = members, s.Epoch
 	if len(toAdmit) > 0 {
-		o.proposeRosterChange(ctx, consensus.Admit(toAdmit...), "admitted", nodeIDs(toAdmit))
+		o.proposeRosterChange(ctx, state.Admit(toAdmit...), "admitted", nodeIDs(toAdmit))
 	}
 	if len(left) > 0 {
-		o.proposeRosterChange(ctx, consensus.Evict(true, left...), "evicted nodes that left", left) // true: the nodes left gracefully
+		o.proposeRosterChange(ctx, state.Evict(true, left...), "evicted nodes that left", left) // true: the nodes left gracefully
 	}
 	if dead := o.confirmDead(ctx, maybeDead, now); len(dead) > 0 {
-		o.proposeRosterChange(ctx, consensus.Evict(false, dead...), "evicted dead nodes", dead)
+		o.proposeRosterChange(ctx, state.Evict(false, dead...), "evicted dead nodes", dead)
 		o.recordEvictions(s, dead)
 	}
 	o.expireEphemeralNodes(ctx, members, now)
@@ -283,7 +284,7 @@ func (o *Orchestrator) finishStabilityWait(now time.Time) bool {
 	return true
 }
 
-func (o *Orchestrator) proposeRosterChange(ctx context.Context, c consensus.Command, logMsg string, ids []topology.NodeID) {
+func (o *Orchestrator) proposeRosterChange(ctx context.Context, c state.Command, logMsg string, ids []topology.NodeID) {
 	if err := o.cfg.Ledger.Propose(ctx, c); err != nil {
 		o.cfg.Log.Info("membership not changed, trying again", "err", err)
 		return
@@ -361,14 +362,14 @@ func (o *Orchestrator) reconcileVoters(ctx context.Context, members map[topology
 }
 
 // nextVoterChange returns the next change to the voters, not counting leader placement.
-func (o *Orchestrator) nextVoterChange(s *consensus.State, members map[topology.NodeID]memberInfo, now time.Time) consensus.Change {
+func (o *Orchestrator) nextVoterChange(s *state.State, members map[topology.NodeID]memberInfo, now time.Time) consensus.Change {
 	alive, left, raftStateLost, unresponsive := o.classifyNodes(s, members, now)
 	return o.chooseVoters(s, alive, votersToRemove(s, members, left, now), raftStateLost, unresponsive, targetVoterCount(s, members, alive, left, o.cfg.Voters))
 }
 
 // chooseVoters selects the voters, and spreads them over zones and machines. Nodes that were launched as a group belong
 // to a single run on one machine, so there is no point in spreading them.
-func (o *Orchestrator) chooseVoters(s *consensus.State, alive, toRemove, raftStateLost, unresponsive map[topology.NodeID]bool, target int) consensus.Change {
+func (o *Orchestrator) chooseVoters(s *state.State, alive, toRemove, raftStateLost, unresponsive map[topology.NodeID]bool, target int) consensus.Change {
 	alive = o.directlyConnected(s, alive, target)
 	if o.cfg.Together > 0 {
 		return consensus.ChooseVoters(s, o.cfg.Self, alive, toRemove, raftStateLost, unresponsive, target)
@@ -391,7 +392,7 @@ func (o *Orchestrator) transferLeadership(ctx context.Context, candidates []topo
 // classifyNodes returns the sets that consensus.ChooseVoters needs: the nodes that are alive, those that have left, the
 // voters that have lost their raft state, and the voters that are not responding. A node whose promotion has failed
 // does not count as alive for a while, so that another node is tried.
-func (o *Orchestrator) classifyNodes(s *consensus.State, members map[topology.NodeID]memberInfo, now time.Time) (
+func (o *Orchestrator) classifyNodes(s *state.State, members map[topology.NodeID]memberInfo, now time.Time) (
 	alive, left, raftStateLost, unresponsive map[topology.NodeID]bool,
 ) {
 	alive, left = map[topology.NodeID]bool{o.cfg.Self: true}, make(map[topology.NodeID]bool)
@@ -436,7 +437,7 @@ func clusterMembers(all []gossip.Member, logID uint64) map[topology.NodeID]membe
 // nodesToAdmit returns the live members that are missing from the roster, or whose roster entry is outdated. A member
 // other than self must be unchanged since prev, the previous round, so that nodes that join together share one log
 // entry. A node that does not support the cluster's feature version is not admitted.
-func nodesToAdmit(s *consensus.State, members, prev map[topology.NodeID]memberInfo, self topology.NodeID) (nodes []topology.Node) {
+func nodesToAdmit(s *state.State, members, prev map[topology.NodeID]memberInfo, self topology.NodeID) (nodes []topology.Node) {
 	for id, m := range members {
 		known, ok := s.Node(id)
 		if s.Rules == 0 { // The feature version is 0, so nodes of release 0.1.0 may be present.
@@ -476,7 +477,7 @@ func limitToOneEntry(nodes []topology.Node) []topology.Node {
 // long this node has been the leader. A node that gossip does not know may be dead too, but a new leader first gives it
 // a grace period to appear. That period is shorter for a node with a replicated shard, because the shard's other replica
 // could take over.
-func nodesToEvict(s *consensus.State, members map[topology.NodeID]memberInfo, self topology.NodeID,
+func nodesToEvict(s *state.State, members map[topology.NodeID]memberInfo, self topology.NodeID,
 	leaderFor time.Duration) (left, maybeDead []topology.NodeID) {
 	for _, n := range s.Roster {
 		m, known := members[n.ID]

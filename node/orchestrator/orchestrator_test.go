@@ -12,7 +12,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"weir/consensus"
+	"weir/consensus/state"
 	"weir/gossip"
 	"weir/internal/base/wait"
 	"weir/topology"
@@ -22,7 +22,7 @@ import (
 // immediately.
 type fakeCluster struct {
 	mu             sync.Mutex
-	state          consensus.State
+	state          state.State
 	members        []gossip.Member
 	isLeader       bool
 	elected        chan struct{} // signaled when this node becomes the leader
@@ -42,7 +42,7 @@ func (b *fakeCluster) Members() []gossip.Member {
 	return slices.Clone(b.members)
 }
 
-func (b *fakeCluster) State() *consensus.State {
+func (b *fakeCluster) State() *state.State {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	s := b.state
@@ -58,14 +58,14 @@ func (b *fakeCluster) IsLeader() bool {
 	return b.isLeader
 }
 
-func (b *fakeCluster) Propose(_ context.Context, c consensus.Command) error {
+func (b *fakeCluster) Propose(_ context.Context, c state.Command) error {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	switch c.Kind {
-	case consensus.GiveUp("", 0).Kind:
+	case state.GiveUp("", 0).Kind:
 		b.recordAction("give up %s", nodeIDs(c.Nodes))
 		return nil
-	case consensus.Fail("", "", 0).Kind:
+	case state.Fail("", "", 0).Kind:
 		b.recordAction("fail %s", c.Name)
 		return nil
 	}
@@ -257,9 +257,9 @@ func TestEvictedNodeMustRespondToReturn(t *testing.T) {
 
 func TestVotersChangeOnceMembershipIsStable(t *testing.T) {
 	withFakeCluster(t, func(t *testing.T, b *fakeCluster) {
-		p := consensus.Pipeline{Pipeline: topology.Pipeline{Name: "p", Roles: []topology.Role{{Name: "tap", Kind: topology.KindTap}}}}
+		p := state.Pipeline{Pipeline: topology.Pipeline{Name: "p", Roles: []topology.Role{{Name: "tap", Kind: topology.KindTap}}}}
 		b.mu.Lock()
-		b.state.Pipelines = []consensus.Pipeline{p}
+		b.state.Pipelines = []state.Pipeline{p}
 		b.mu.Unlock()
 		b.setMembers(liveMember("a", "tap"))
 		for _, id := range []string{"bad", "b", "c", "d"} {
@@ -286,11 +286,11 @@ func TestVotersChangeOnceMembershipIsStable(t *testing.T) {
 }
 
 func TestEvictionWaitsForGossip(t *testing.T) {
-	s := &consensus.State{Roster: []topology.Node{{ID: "a", Boot: 1}, {ID: "b", Boot: 2}, {ID: "c", Boot: 1}}}
+	s := &state.State{Roster: []topology.Node{{ID: "a", Boot: 1}, {ID: "b", Boot: 2}, {ID: "c", Boot: 1}}}
 	members := map[topology.NodeID]memberInfo{
 		"b": {topology.Node{ID: "b", Boot: 1}, gossip.StateLeft, 0, time.Time{}}, // its previous incarnation
 	}
-	s.Pipelines = []consensus.Pipeline{{Shards: []consensus.Shard{{Owner: consensus.Replica{Node: "c"}, Backup: consensus.Replica{Node: "a"}}}}}
+	s.Pipelines = []state.Pipeline{{Shards: []state.Shard{{Owner: state.Replica{Node: "c"}, Backup: state.Replica{Node: "a"}}}}}
 	for led, want := range map[time.Duration]string{restartGrace: "[]", unseenNodeGrace: "[c]", time.Minute: "[b c]"} {
 		left, lost := nodesToEvict(s, members, "a", led)
 		if got := fmt.Sprint(lost); got != want || len(left) > 0 {
@@ -299,7 +299,7 @@ func TestEvictionWaitsForGossip(t *testing.T) {
 	}
 }
 
-func awaitState(t *testing.T, n *testNode, limit time.Duration, what string, ok func(*consensus.State) bool) *consensus.State {
+func awaitState(t *testing.T, n *testNode, limit time.Duration, what string, ok func(*state.State) bool) *state.State {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), limit)
 	defer cancel()
@@ -333,12 +333,12 @@ func TestTapAndDeadVotersAreReplaced(t *testing.T) {
 			}
 		}
 		tap := nodes[0]
-		if err := tap.log.Propose(tap.ctx, consensus.Create(p)); err != nil {
+		if err := tap.log.Propose(tap.ctx, state.Create(p)); err != nil {
 			t.Fatal(err)
 		}
 		better := []topology.NodeID{"n02", "n03", "n05"}
-		s := awaitState(t, tap, 20*time.Second, "without a vote", func(s *consensus.State) bool { return slices.Equal(s.Voters, better) })
-		awaitState(t, tap, 5*time.Second, "led by another", func(s *consensus.State) bool { return slices.Contains(better, s.Leader) })
+		s := awaitState(t, tap, 20*time.Second, "without a vote", func(s *state.State) bool { return slices.Equal(s.Voters, better) })
+		awaitState(t, tap, 5*time.Second, "led by another", func(s *state.State) bool { return slices.Contains(better, s.Leader) })
 		if len(s.Roster) != len(nodes) {
 			t.Errorf("%d nodes in the roster, want %d", len(s.Roster), len(nodes))
 		}
@@ -347,12 +347,12 @@ func TestTapAndDeadVotersAreReplaced(t *testing.T) {
 		dead := nodes[i]
 		term, killed := tap.log.State().Term, time.Now()
 		dead.kill()
-		awaitState(t, tap, 5*time.Second, "under a new leader", func(s *consensus.State) bool { return s.Term > term })
+		awaitState(t, tap, 5*time.Second, "under a new leader", func(s *state.State) bool { return s.Term > term })
 		if took := time.Since(killed); took > 2*time.Second {
 			t.Errorf("the tap sees a new leader after %v", took)
 		}
 		b.setMembers(gossip.Member{ID: dead.node.ID, Boot: 1, Addr: dead.node.Addr, Roles: dead.node.Roles, State: gossip.StateDead})
-		s = awaitState(t, tap, 15*time.Second, "with three living voters", func(s *consensus.State) bool {
+		s = awaitState(t, tap, 15*time.Second, "with three living voters", func(s *state.State) bool {
 			_, there := s.Node(dead.node.ID)
 			return !there && len(s.Voters) == 3 && !s.Votes(dead.node.ID)
 		})

@@ -6,7 +6,7 @@ import (
 	"slices"
 	"time"
 
-	"weir/consensus"
+	"weir/consensus/state"
 	"weir/gossip"
 	"weir/topology"
 )
@@ -51,9 +51,9 @@ func (o *Orchestrator) assignPartitions(ctx context.Context, members map[topolog
 }
 
 // proposeClaims proposes claims in batches, and reports whether all of them were committed.
-func (o *Orchestrator) proposeClaims(ctx context.Context, pipeline string, claims []consensus.Claim) bool {
-	for batch := range slices.Chunk(claims, consensus.CheckpointsMax) { // The limit for checkpoints in one command applies to claims too.
-		if err := o.cfg.Ledger.Propose(ctx, consensus.Claims(pipeline, batch...)); err != nil {
+func (o *Orchestrator) proposeClaims(ctx context.Context, pipeline string, claims []state.Claim) bool {
+	for batch := range slices.Chunk(claims, state.CheckpointsMax) { // The limit for checkpoints in one command applies to claims too.
+		if err := o.cfg.Ledger.Propose(ctx, state.Claims(pipeline, batch...)); err != nil {
 			o.cfg.Log.Info("partitions not assigned, trying again", "pipeline", pipeline, "err", err)
 			return false
 		}
@@ -67,8 +67,8 @@ func (o *Orchestrator) proposeClaims(ctx context.Context, pipeline string, claim
 // planAssignments returns the new claims for the shared partitions of p. A partition needs a new claim if it has no
 // holder, or if its holder has left, has restarted, or has been down for too long. Other partitions move so that all
 // live nodes of the role hold about the same number. The function is pure.
-func planAssignments(s *consensus.State, p consensus.Pipeline, alive func(topology.NodeID) bool, downFor func(topology.NodeID) time.Duration) (
-	claims []consensus.Claim,
+func planAssignments(s *state.State, p state.Pipeline, alive func(topology.NodeID) bool, downFor func(topology.NodeID) time.Duration) (
+	claims []state.Claim,
 ) {
 	if p.Failed != nil {
 		return nil
@@ -83,8 +83,8 @@ func planAssignments(s *consensus.State, p consensus.Pipeline, alive func(topolo
 		if len(eligible) == 0 {
 			continue
 		}
-		held := make(map[topology.NodeID][]consensus.Claim) // claims of the eligible nodes
-		var renewed, unassigned []consensus.Claim
+		held := make(map[topology.NodeID][]state.Claim) // claims of the eligible nodes
+		var renewed, unassigned []state.Claim
 		for _, c := range p.Claims {
 			if c.Role != r.Name || !c.Shared || c.Done {
 				continue
@@ -107,7 +107,7 @@ func planAssignments(s *consensus.State, p consensus.Pipeline, alive func(topolo
 
 // isClaimExpired reports whether a partition should stop waiting for its holder: the holder has restarted, no longer
 // serves the role, or has been down for longer than the takeover delay.
-func isClaimExpired(s *consensus.State, p consensus.Pipeline, r topology.Role, c consensus.Claim, downFor func(topology.NodeID) time.Duration) bool {
+func isClaimExpired(s *state.State, p state.Pipeline, r topology.Role, c state.Claim, downFor func(topology.NodeID) time.Duration) bool {
 	if n, admitted := s.Node(c.Holder); admitted && (n.Boot > c.Boot || !p.ServedBy(n, r.Name)) {
 		return true
 	}
@@ -121,18 +121,18 @@ func isClaimExpired(s *consensus.State, p consensus.Pipeline, r topology.Role, c
 // balancePartitions assigns each unassigned partition to the node that holds the fewest. It then moves partitions until
 // the nodes' counts differ by at most one. claims has the claims that are already due to be proposed, and the result is
 // that list with the new ones added. held is updated to match.
-func balancePartitions(eligible []topology.Node, held map[topology.NodeID][]consensus.Claim, claims, unassigned []consensus.Claim) []consensus.Claim {
+func balancePartitions(eligible []topology.Node, held map[topology.NodeID][]state.Claim, claims, unassigned []state.Claim) []state.Claim {
 	byHeld := func(a, b topology.Node) int { return cmp.Compare(len(held[a.ID]), len(held[b.ID])) }
 	for {
 		least, most := slices.MinFunc(eligible, byHeld), slices.MaxFunc(eligible, byHeld)
-		var c consensus.Claim
+		var c state.Claim
 		switch from := held[most.ID]; {
 		case len(unassigned) > 0:
 			c, unassigned = unassigned[0], unassigned[1:]
 		case len(from) >= len(held[least.ID])+2:
 			c, held[most.ID] = from[len(from)-1], from[:len(from)-1]
 			// The partition moves, so drop any claim that was about to be proposed for its present holder.
-			claims = slices.DeleteFunc(claims, func(g consensus.Claim) bool { return g.Partition == c.Partition && g.Role == c.Role })
+			claims = slices.DeleteFunc(claims, func(g state.Claim) bool { return g.Partition == c.Partition && g.Role == c.Role })
 		default:
 			return claims
 		}

@@ -8,7 +8,7 @@ import (
 	"testing"
 	"time"
 
-	"weir/consensus"
+	"weir/consensus/state"
 	"weir/topology"
 )
 
@@ -50,8 +50,8 @@ func TestPlanAssignments(t *testing.T) {
 		{"the role waits for ever", "n1:1- n2:1", topology.TakeoverNever, time.Hour, []string{"a n1:1"}, ""},
 		{"but not for who left", "n1:1! n2:1", topology.TakeoverNever, time.Hour, []string{"a n1:1"}, "a>n2:1"},
 	} {
-		s := &consensus.State{}
-		p := consensus.Pipeline{Pipeline: topology.Pipeline{Name: "p", Roles: []topology.Role{{Name: "tap", Kind: topology.KindTap, Takeover: tt.takeover}}}}
+		s := &state.State{}
+		p := state.Pipeline{Pipeline: topology.Pipeline{Name: "p", Roles: []topology.Role{{Name: "tap", Kind: topology.KindTap, Takeover: tt.takeover}}}}
 		gone := make(map[topology.NodeID]bool)
 		for _, f := range strings.Fields(tt.nodes) {
 			n := topology.Node{Roles: []string{"tap"}}
@@ -64,14 +64,14 @@ func TestPlanAssignments(t *testing.T) {
 			case "lazy":
 				n.Roles = []string{"rest"}
 			case "!":
-				s.Departed = append(s.Departed, consensus.Departure{ID: n.ID, Boot: n.Boot})
+				s.Departed = append(s.Departed, state.Departure{ID: n.ID, Boot: n.Boot})
 				continue
 			}
 			s.Roster = append(s.Roster, n)
 		}
 		for _, text := range tt.claims {
 			f := append(strings.Fields(text), "", "")
-			c := consensus.Claim{Role: "tap", Partition: f[0], Shared: f[2] != "local", Done: f[2] == "done", Number: 5}
+			c := state.Claim{Role: "tap", Partition: f[0], Shared: f[2] != "local", Done: f[2] == "done", Number: 5}
 			id, boot, _ := strings.Cut(f[1], ":")
 			c.Holder = topology.NodeID(id)
 			fmt.Sscan(boot, &c.Boot)
@@ -85,7 +85,7 @@ func TestPlanAssignments(t *testing.T) {
 			return tt.away
 		}
 		give := planAssignments(s, p, alive, away)
-		slices.SortFunc(give, func(a, b consensus.Claim) int { return cmp.Compare(a.Partition, b.Partition) })
+		slices.SortFunc(give, func(a, b state.Claim) int { return cmp.Compare(a.Partition, b.Partition) })
 		var got []string
 		for _, c := range give {
 			got = append(got, fmt.Sprintf("%s>%s:%d", c.Partition, c.Holder, c.Boot))
@@ -96,7 +96,7 @@ func TestPlanAssignments(t *testing.T) {
 		if strings.Join(got, " ") != tt.want {
 			t.Errorf("%s: got %s, want %s", tt.name, got, tt.want)
 		}
-		p.Failed = &consensus.Failure{}
+		p.Failed = &state.Failure{}
 		if give := planAssignments(s, p, alive, away); len(give) > 0 {
 			t.Errorf("%s: of a failed pipeline %v is given out", tt.name, give)
 		}

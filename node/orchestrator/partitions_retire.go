@@ -21,7 +21,7 @@ func (o *Orchestrator) retirePartitions(ctx context.Context, members map[topolog
 		if len(claims) == 0 || s.Rules < consensus.RulesCache && !allSupport(consensus.RulesCache, s, members) {
 			continue
 		}
-		for batch := range slices.Chunk(claims, consensus.CheckpointsMax) { // The limit for checkpoints in one command applies to claims too.
+		for batch := range slices.Chunk(claims, state.CheckpointsMax) { // The limit for checkpoints in one command applies to claims too.
 			if err := o.cfg.Ledger.Propose(ctx, state.Retire(p.Name, batch...)); err != nil {
 				o.cfg.Log.Info("partitions not retired, trying again", "pipeline", p.Name, "err", err)
 				return
@@ -37,7 +37,7 @@ func (o *Orchestrator) retirePartitions(ctx context.Context, members map[topolog
 // claimsToRetire returns the claims on the local input of nodes that have been declared lost. It returns none if p.Owner
 // is set, which means that a CLI command has started the pipeline and waits for its result. The pipeline could finish
 // once the claims are retired, and the command would then succeed with only part of its input.
-func claimsToRetire(s *consensus.State, p consensus.Pipeline) (claims []consensus.Claim) {
+func claimsToRetire(s *state.State, p state.Pipeline) (claims []state.Claim) {
 	if p.Owner != "" {
 		return nil
 	}

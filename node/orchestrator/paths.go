@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"weir/consensus"
+	"weir/consensus/state"
 	"weir/node/internal/netpaths"
 	"weir/topology"
 )
@@ -21,7 +22,7 @@ type evictedNode struct {
 	nextProbeAt time.Time
 }
 
-func (o *Orchestrator) recordEvictions(s *consensus.State, ids []topology.NodeID) {
+func (o *Orchestrator) recordEvictions(s *state.State, ids []topology.NodeID) {
 	for _, id := range ids {
 		node, _ := s.Node(id)
 		o.evicted[id] = evictedNode{boot: node.Boot}
@@ -53,7 +54,7 @@ func (o *Orchestrator) withoutUnreachable(
 
 // directlyConnected narrows alive, the candidates for a vote, to nodes that reach each other without a relay. If those
 // are too few for the number of voters that the cluster should have, it returns alive.
-func (o *Orchestrator) directlyConnected(s *consensus.State, alive map[topology.NodeID]bool, target int) map[topology.NodeID]bool {
+func (o *Orchestrator) directlyConnected(s *state.State, alive map[topology.NodeID]bool, target int) map[topology.NodeID]bool {
 	indirect := o.cfg.IndirectPeers(time.Now())
 	if len(indirect) == 0 {
 		return alive

@@ -6,7 +6,7 @@ import (
 	"slices"
 	"time"
 
-	"weir/consensus"
+	"weir/consensus/state"
 	"weir/gossip"
 	"weir/internal/failure/reasoncode"
 	"weir/topology"
@@ -43,7 +43,7 @@ func (o *Orchestrator) checkOwnedPipelines(ctx context.Context, members map[topo
 		}
 		if _, inRoster := s.Node(p.Owner); inRoster {
 			if reason := o.unstartableReason(ctx, s, p); reason != "" && problemAge(pipelineProblem{p.Created, true}) >= startGracePeriod {
-				_ = o.cfg.Ledger.Propose(ctx, consensus.Fail(p.Name, reason, exitUnstartable)) // On an error, the next call tries again.
+				_ = o.cfg.Ledger.Propose(ctx, state.Fail(p.Name, reason, exitUnstartable)) // On an error, the next call tries again.
 			}
 			continue
 		}
@@ -65,16 +65,16 @@ type pipelineProblem struct {
 
 // removeOwnerlessPipeline removes a pipeline whose owner is gone. Unless the owner left gracefully, it also declares the
 // owner lost.
-func (o *Orchestrator) removeOwnerlessPipeline(ctx context.Context, p consensus.Pipeline, owner memberInfo) {
+func (o *Orchestrator) removeOwnerlessPipeline(ctx context.Context, p state.Pipeline, owner memberInfo) {
 	var err error
 	if owner.state != gossip.StateLeft {
-		err = o.cfg.Ledger.Propose(ctx, consensus.GiveUp(p.Owner, owner.node.Boot)) // GiveUp declares this incarnation of the node lost.
+		err = o.cfg.Ledger.Propose(ctx, state.GiveUp(p.Owner, owner.node.Boot)) // GiveUp declares this incarnation of the node lost.
 	}
-	cmd := consensus.Remove(p.Name, p.Version)
+	cmd := state.Remove(p.Name, p.Version)
 	// p.Removed means that the pipeline was removed earlier and is still draining. That cannot finish, because its sinks ran on
 	// the owner. The command Settle deletes the pipeline without waiting further.
 	if p.Removed {
-		cmd = consensus.Settle(p.Name, p.Version)
+		cmd = state.Settle(p.Name, p.Version)
 	}
 	if err == nil {
 		err = o.cfg.Ledger.Propose(ctx, cmd)
@@ -88,7 +88,7 @@ func (o *Orchestrator) removeOwnerlessPipeline(ctx context.Context, p consensus.
 
 // unstartableReason looks for a shipped role that has permanently failed to start on every node that could run it. It
 // returns a message that describes the failure, or "" if there is no such role.
-func (o *Orchestrator) unstartableReason(ctx context.Context, s *consensus.State, p consensus.Pipeline) string {
+func (o *Orchestrator) unstartableReason(ctx context.Context, s *state.State, p state.Pipeline) string {
 	for _, r := range p.Roles {
 		if r.Spec == "" || p.Failed != nil { // Only a shipped role has a Spec.
 			continue
@@ -124,8 +124,8 @@ func (o *Orchestrator) unstartableReason(ctx context.Context, s *consensus.State
 
 // isCallerNode reports whether a node is the temporary node of a command, even before or after its pipeline exists.
 // Such a node is never made a voter, since it will soon be gone.
-func isCallerNode(s *consensus.State, id topology.NodeID) bool {
+func isCallerNode(s *state.State, id topology.NodeID) bool {
 	n, _ := s.Node(id)
 	// A command tags its node with TagCaller.
-	return slices.Contains(n.Tags, topology.TagCaller) || slices.ContainsFunc(s.Pipelines, func(p consensus.Pipeline) bool { return p.Owner == id })
+	return slices.Contains(n.Tags, topology.TagCaller) || slices.ContainsFunc(s.Pipelines, func(p state.Pipeline) bool { return p.Owner == id })
 }

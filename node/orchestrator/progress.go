@@ -4,7 +4,7 @@ import (
 	"context"
 	"sync/atomic"
 
-	"weir/consensus"
+	"weir/consensus/state"
 	"weir/node/report"
 	"weir/topology"
 )
@@ -33,7 +33,7 @@ type proposalCountingLog struct {
 	progress *atomic.Uint64
 }
 
-func (l proposalCountingLog) Propose(ctx context.Context, c consensus.Command) error {
+func (l proposalCountingLog) Propose(ctx context.Context, c state.Command) error {
 	l.progress.Add(1)
 	return l.Ledger.Propose(ctx, c)
 }

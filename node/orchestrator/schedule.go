@@ -5,7 +5,6 @@ import (
 	"slices"
 	"time"
 
-	"weir/consensus"
 	"weir/consensus/state"
 	"weir/internal/base/cron"
 	"weir/internal/failure/exitcode"
@@ -37,18 +36,18 @@ func (o *Orchestrator) reconcileSchedules(ctx context.Context) {
 
 // dueCommand returns the command that a pipeline's schedule requires now, if any: one that sets the next start time,
 // or one that starts a run. If several start times have been missed, only the latest is run. The function is pure.
-func dueCommand(p consensus.Pipeline, now time.Time) (_ consensus.Command, due bool) {
+func dueCommand(p state.Pipeline, now time.Time) (_ state.Command, due bool) {
 	hasNext := p.Runs.NextMS != 0 && !isDueTooLate(p, now)
 	// MayStart returns an error if no run can start now.
 	if p.Schedule.Cron == "" || hasNext && (now.UnixMilli() < p.Runs.NextMS || p.MayStart() != nil) {
-		return consensus.Command{}, false
+		return state.Command{}, false
 	}
 	schedule, err := cron.Parse(p.Schedule.Cron, p.Schedule.Zone)
 	switch {
 	// The schedule was valid on the node that applied the pipeline, but this node's time zone database may be older and lack
 	// the zone. Fail the pipeline, unless it has already failed.
 	case err != nil:
-		return consensus.Fail(p.Name, err.Error(), 1), p.Failed == nil // exit code 1
+		return state.Fail(p.Name, err.Error(), 1), p.Failed == nil // exit code 1
 	case !hasNext:
 		// The previous leader's clock may have been ahead. Avoid a time before the start of the last run.
 		from := max(now.UnixMilli(), p.Runs.Newest().StartedMS)
@@ -68,7 +67,7 @@ func dueCommand(p consensus.Pipeline, now time.Time) (_ consensus.Command, due b
 }
 
 // isDueTooLate reports whether the stored start time comes from a clock that was more than maxClockWait ahead.
-func isDueTooLate(p consensus.Pipeline, now time.Time) bool {
+func isDueTooLate(p state.Pipeline, now time.Time) bool {
 	due, limit := time.UnixMilli(p.Runs.NextMS), now.Add(maxClockWait)
 	if !due.After(limit) {
 		return false
@@ -82,7 +81,7 @@ func isDueTooLate(p consensus.Pipeline, now time.Time) bool {
 func (o *Orchestrator) endCompletedRuns(ctx context.Context) {
 	s := o.cfg.Ledger.State()
 	pollAll := time.Since(o.runsPolledAt) >= runPollInterval
-	var toPoll []consensus.Pipeline
+	var toPoll []state.Pipeline
 	for _, p := range s.Pipelines {
 		switch {
 		// Reads is true if the schedule runs the pipeline's taps.
@@ -90,7 +89,7 @@ func (o *Orchestrator) endCompletedRuns(ctx context.Context) {
 		case p.Failed != nil && o.fetchRunReports(ctx, s, p).Pipeline(s, p, nil).FinishingCalls:
 		case p.Failed != nil:
 			o.proposeRunChange(ctx, state.EndRun(p, time.Now().UnixMilli(), "")) // The pipeline's failure serves as the reason.
-		case pollAll || !slices.ContainsFunc(p.Claims, func(c consensus.Claim) bool { return !c.Done }):
+		case pollAll || !slices.ContainsFunc(p.Claims, func(c state.Claim) bool { return !c.Done }):
 			toPoll = append(toPoll, p)
 		}
 	}
@@ -104,7 +103,7 @@ func (o *Orchestrator) endCompletedRuns(ctx context.Context) {
 	for _, p := range toPoll {
 		// Unstartable returns a reason if a role has failed to start, and no other node can do its work.
 		if reason := reports.Unstartable(s, p); reason != "" {
-			o.proposeRunChange(ctx, consensus.Fail(p.Name, reason, 1))
+			o.proposeRunChange(ctx, state.Fail(p.Name, reason, 1))
 		} else if reports.RunFinished(s, p) {
 			o.finishRun(ctx, p.Name)
 		}
@@ -126,7 +125,7 @@ func (o *Orchestrator) finishRun(ctx context.Context, name string) {
 			case isPending: // The next poll finds the run finished again.
 				return
 			case reason != "":
-				failure = consensus.Failure{Reason: reason, ExitCode: exitcode.Config}
+				failure = state.Failure{Reason: reason, ExitCode: exitcode.Config}
 			}
 		}
 		c := state.EndRun(p, time.Now().UnixMilli(), failure.Reason)
@@ -137,10 +136,10 @@ func (o *Orchestrator) finishRun(ctx context.Context, name string) {
 
 // fetchRunReports fetches the status reports of all nodes that take part in the given pipelines. A report.Survey is
 // such a set of reports.
-func (o *Orchestrator) fetchRunReports(ctx context.Context, s *consensus.State, pipelines ...consensus.Pipeline) report.Survey {
+func (o *Orchestrator) fetchRunReports(ctx context.Context, s *state.State, pipelines ...state.Pipeline) report.Survey {
 	var ids []topology.NodeID
 	for _, n := range s.Roster {
-		if slices.ContainsFunc(pipelines, func(p consensus.Pipeline) bool { return report.TakesPart(n, p) }) {
+		if slices.ContainsFunc(pipelines, func(p state.Pipeline) bool { return report.TakesPart(n, p) }) {
 			ids = append(ids, n.ID)
 		}
 	}
@@ -148,7 +147,7 @@ func (o *Orchestrator) fetchRunReports(ctx context.Context, s *consensus.State, 
 	return o.runReports.Keep(s, o.cfg.Reports(ctx, ids))
 }
 
-func (o *Orchestrator) proposeRunChange(ctx context.Context, c consensus.Command) {
+func (o *Orchestrator) proposeRunChange(ctx context.Context, c state.Command) {
 	if err := o.cfg.Ledger.Propose(ctx, c); err != nil {
 		o.cfg.Log.Info("runs not changed, trying again", "pipeline", c.Name, "err", err)
 	}

@@ -4,7 +4,6 @@ import (
 	"testing"
 	"time"
 
-	"weir/consensus"
 	"weir/consensus/state"
 	"weir/gossip"
 	"weir/topology"
@@ -14,15 +13,15 @@ func TestDueCommand(t *testing.T) {
 	const minute = 60_000
 	running := []state.Run{{State: state.RunRunning}}
 	for name, tt := range map[string]struct {
-		p         consensus.Pipeline
+		p         state.Pipeline
 		due, next int64 // next is 0 if no command is expected
 	}{
-		"new":     {consensus.Pipeline{}, 0, 10 * minute},
-		"early":   {consensus.Pipeline{Runs: state.Runs{NextMS: 10 * minute}}, 0, 0},
-		"due":     {consensus.Pipeline{Runs: state.Runs{NextMS: 9 * minute}}, 9 * minute, 10 * minute},
-		"missed":  {consensus.Pipeline{Runs: state.Runs{NextMS: minute}}, 9 * minute, 10 * minute},
-		"paused":  {consensus.Pipeline{Runs: state.Runs{NextMS: minute}, Paused: true}, 0, 0},
-		"running": {consensus.Pipeline{Runs: state.Runs{NextMS: minute, Last: running}}, 0, 0},
+		"new":     {state.Pipeline{}, 0, 10 * minute},
+		"early":   {state.Pipeline{Runs: state.Runs{NextMS: 10 * minute}}, 0, 0},
+		"due":     {state.Pipeline{Runs: state.Runs{NextMS: 9 * minute}}, 9 * minute, 10 * minute},
+		"missed":  {state.Pipeline{Runs: state.Runs{NextMS: minute}}, 9 * minute, 10 * minute},
+		"paused":  {state.Pipeline{Runs: state.Runs{NextMS: minute}, Paused: true}, 0, 0},
+		"running": {state.Pipeline{Runs: state.Runs{NextMS: minute, Last: running}}, 0, 0},
 	} {
 		tt.p.Schedule.Cron = "* * * * *"
 		c, due := dueCommand(tt.p, time.UnixMilli(10*minute-1))
@@ -34,8 +33,8 @@ func TestDueCommand(t *testing.T) {
 
 func TestScheduleRequiresUpgradedNodes(t *testing.T) {
 	p := topology.Pipeline{Schedule: topology.Schedule{Cron: "@daily"}}
-	s := &consensus.State{Rules: 1, Roster: []topology.Node{{ID: "a"}}}
-	for rules, refused := range map[int]bool{1: true, consensus.RulesQueue: false} {
+	s := &state.State{Rules: 1, Roster: []topology.Node{{ID: "a"}}}
+	for rules, refused := range map[int]bool{1: true, state.RulesQueue: false} {
 		if err := CheckRelease(p, s, []gossip.Member{{ID: "a", State: gossip.StateAlive, Rules: rules}}); (err != nil) != refused {
 			t.Errorf("beside a node with rules %d: %v", rules, err)
 		}
@@ -54,7 +53,7 @@ func TestScheduleAfterWrongClock(t *testing.T) {
 		"already corrected":          {"@hourly", hour(26_000), hour(1), 0},
 		"a long period":              {"@monthly", hour(0), hour(31 * 24), 0},
 	} {
-		p := consensus.Pipeline{Runs: state.Runs{NextMS: tt.next, Last: []state.Run{{StartedMS: tt.lastRun}}}}
+		p := state.Pipeline{Runs: state.Runs{NextMS: tt.next, Last: []state.Run{{StartedMS: tt.lastRun}}}}
 		p.Schedule.Cron, p.Schedule.Zone = tt.cron, "UTC"
 		c, due := dueCommand(p, time.UnixMilli(hour(0)+1))
 		if due != (tt.wantNext != 0) || due && (c.Run.DueMS != 0 || c.Run.NextMS != tt.wantNext) {
@@ -67,7 +66,7 @@ func TestScheduleAfterWrongClock(t *testing.T) {
 func TestScheduleSkipsDueTimeInHistory(t *testing.T) {
 	day := func(n int) int64 { return time.Date(2030, 1, n, 0, 0, 0, 0, time.UTC).UnixMilli() }
 	history := []state.Run{{DueMS: day(20), State: state.RunDone}, {DueMS: day(1), State: state.RunDone}}
-	p := consensus.Pipeline{Runs: state.Runs{NextMS: day(2), Last: history}}
+	p := state.Pipeline{Runs: state.Runs{NextMS: day(2), Last: history}}
 	p.Schedule.Cron, p.Schedule.Zone = "@daily", "UTC"
 	for today, wantDue := range map[int]int64{20: 0, 21: day(21)} {
 		c, due := dueCommand(p, time.UnixMilli(day(today)+1))

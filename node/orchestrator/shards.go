@@ -6,7 +6,7 @@ import (
 	"slices"
 	"time"
 
-	"weir/consensus"
+	"weir/consensus/state"
 	"weir/topology"
 )
 
@@ -52,7 +52,7 @@ func (o *Orchestrator) reconcileShards(ctx context.Context, now time.Time) {
 				continue
 			}
 			// Regroup is the command that changes the replica sets of a role's shards.
-			if err := o.cfg.Ledger.Propose(ctx, consensus.Regroup(p.Name, pl.role, changes...)); err != nil {
+			if err := o.cfg.Ledger.Propose(ctx, state.Regroup(p.Name, pl.role, changes...)); err != nil {
 				o.cfg.Log.Info("shards not changed, trying again", "pipeline", p.Name, "role", pl.role, "err", err)
 				return
 			}
@@ -67,7 +67,7 @@ func (o *Orchestrator) reconcileShards(ctx context.Context, now time.Time) {
 // orchestrator's next periodic reconciliation.
 func (o *Orchestrator) placeNewShards(ctx context.Context) {
 	for _, p := range o.cfg.Ledger.State().Sharded() {
-		if slices.ContainsFunc(p.Shards, func(sh consensus.Shard) bool { return sh.Owner.Node == "" }) && o.cfg.Ledger.IsLeader() {
+		if slices.ContainsFunc(p.Shards, func(sh state.Shard) bool { return sh.Owner.Node == "" }) && o.cfg.Ledger.IsLeader() {
 			o.reconcileShards(ctx, time.Now())
 			return
 		}
@@ -91,9 +91,9 @@ func (o *Orchestrator) newReachabilityCheck(ctx context.Context) func(topology.N
 }
 
 // holdsReplicatedShard reports whether a node is the owner or the backup of a shard that has both.
-func holdsReplicatedShard(s *consensus.State, id topology.NodeID) bool {
-	return slices.ContainsFunc(s.Sharded(), func(p consensus.Pipeline) bool {
-		return slices.ContainsFunc(p.Shards, func(sh consensus.Shard) bool {
+func holdsReplicatedShard(s *state.State, id topology.NodeID) bool {
+	return slices.ContainsFunc(s.Sharded(), func(p state.Pipeline) bool {
+		return slices.ContainsFunc(p.Shards, func(sh state.Shard) bool {
 			return sh.Backup.Node == id || sh.Backup.Node != "" && sh.Owner.Node == id
 		})
 	})

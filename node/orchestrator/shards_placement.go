@@ -5,7 +5,7 @@ import (
 	"slices"
 	"time"
 
-	"weir/consensus"
+	"weir/consensus/state"
 	"weir/topology"
 )
 
@@ -24,8 +24,8 @@ import (
 //
 // A wrong decision costs time but never state, because the log allows only a backup to become the owner.
 type shardPlanner struct {
-	state     *consensus.State
-	pipeline  consensus.Pipeline
+	state     *state.State
+	pipeline  state.Pipeline
 	role      string
 	locations map[topology.NodeID]topology.Place
 	waitedFor func(pendingOffer) time.Duration // how long the leader has waited for a node's offer, or for all offers if no node is given
@@ -44,27 +44,27 @@ type shardPlanner struct {
 
 // planChanges returns at most one change for each shard. It updates the load counts as it goes, so that later decisions
 // take earlier ones into account.
-func (pl *shardPlanner) planChanges() (changes []consensus.ShardChange) {
+func (pl *shardPlanner) planChanges() (changes []state.ShardChange) {
 	pl.countLoad()
 	for _, sh := range pl.pipeline.ShardsOf(pl.role) {
 		kind, id := pl.nextChange(sh)
 		if id == "" {
 			continue
 		}
-		c := consensus.ShardChange{Kind: kind, Number: sh.Number, Epoch: sh.Epoch, Replica: consensus.Replica{Node: id}}
+		c := state.ShardChange{Kind: kind, Number: sh.Number, Epoch: sh.Epoch, Replica: state.Replica{Node: id}}
 		switch kind {
-		case consensus.ShardPlace:
+		case state.ShardPlace:
 			if pl.pipeline.Copies(pl.role) > 1 { // Copies is the desired number of replicas. With more than one, choose the first candidate too.
-				c.Candidate = pl.bestCopyTarget(consensus.Shard{Owner: c.Replica})
+				c.Candidate = pl.bestCopyTarget(state.Shard{Owner: c.Replica})
 				pl.backups[c.Candidate]++
 			}
 			pl.owned[id]++
-		case consensus.ShardSwap, consensus.ShardLost:
-			if kind == consensus.ShardSwap || id == sh.Owner.Node {
+		case state.ShardSwap, state.ShardLost:
+			if kind == state.ShardSwap || id == sh.Owner.Node {
 				pl.owned[sh.Owner.Node]--
 				pl.owned[sh.Backup.Node]++
 			}
-		case consensus.ShardCopy:
+		case state.ShardCopy:
 			pl.backups[id]++
 			pl.isCopying = true
 		}
@@ -104,33 +104,33 @@ func (pl *shardPlanner) countLoad() {
 //   - ShardDrop removes a backup or candidate that has failed. Its node is recorded in sh.Dropped, and is then avoided.
 //   - ShardLost removes a replica without recording its node. If that replica is the owner, the backup succeeds it.
 //     Despite the name, the shard itself is lost (sh.Lost) only if no replica remains.
-func (pl *shardPlanner) nextChange(sh consensus.Shard) (consensus.ShardChangeKind, topology.NodeID) {
+func (pl *shardPlanner) nextChange(sh state.Shard) (state.ShardChangeKind, topology.NodeID) {
 	owner, backup := sh.Owner.Node, sh.Backup.Node
 	hasStore, ownerStays := sh.Owner.Store != 0, pl.mayKeepReplica(sh, owner)
 	switch {
 	case sh.Lost, pl.pipeline.Obsolete(sh): // The last replica is lost, or the state will never be needed again.
 	case hasStore && !pl.inRoster(owner):
 		if pl.shouldAbandonOwner(sh) {
-			return consensus.ShardLost, owner
+			return state.ShardLost, owner
 		}
 	case pl.pipeline.Failed != nil: // The nodes of a failed pipeline do not copy state.
 	case !hasStore:
 		// The first placement waits for the offers of all nodes of the role, up to a timeout. The wait is tracked under sh.Born,
 		// the log index at which the role's shards were created, which is the same for all of them.
 		if !ownerStays && (owner != "" || pl.readyForFirstPlacement() || pl.waitedFor(pendingOffer{shardSetID: sh.Born}) >= initialPlacementTimeout) {
-			return consensus.ShardPlace, pl.bestOwner(pl.eligible)
+			return state.ShardPlace, pl.bestOwner(pl.eligible)
 		}
 	case backup != "" && !pl.inRoster(backup):
 		if pl.responds(owner) {
-			return consensus.ShardDrop, backup
+			return state.ShardDrop, backup
 		}
 	case sh.Candidate != "" && !pl.mayKeepReplica(sh, sh.Candidate):
-		return consensus.ShardDrop, sh.Candidate
+		return state.ShardDrop, sh.Candidate
 	case !ownerStays && slices.Contains(pl.eligible, backup):
-		return consensus.ShardSwap, backup
+		return state.ShardSwap, backup
 	case sh.Candidate != "":
 	case !ownerStays:
-		return consensus.ShardCopy, pl.bestCopyTarget(sh)
+		return state.ShardCopy, pl.bestCopyTarget(sh)
 	default:
 		return pl.nextRebalanceChange(sh)
 	}
@@ -139,7 +139,7 @@ func (pl *shardPlanner) nextChange(sh consensus.Shard) (consensus.ShardChangeKin
 
 // shouldAbandonOwner reports whether a shard should stop waiting for an owner that is no longer in the roster, the
 // log's list of nodes. If the shard has no backup, its pipeline then fails.
-func (pl *shardPlanner) shouldAbandonOwner(sh consensus.Shard) bool {
+func (pl *shardPlanner) shouldAbandonOwner(sh state.Shard) bool {
 	backup := sh.Backup.Node
 	// Emitted means that the shard's input has ended and all its output is acked. Giving up the owner could then only turn a
 	// finished pipeline into a failed one, so do it only if the backup can take over.
@@ -158,7 +158,7 @@ func (pl *shardPlanner) shouldAbandonOwner(sh consensus.Shard) bool {
 // nextRebalanceChange is the case of nextChange for a shard with a healthy owner and no candidate. It restores the
 // desired number of replicas, moves the backup to another failure domain, and evens out ownership. Only one shard at a
 // time is copied for the sake of balance.
-func (pl *shardPlanner) nextRebalanceChange(sh consensus.Shard) (consensus.ShardChangeKind, topology.NodeID) {
+func (pl *shardPlanner) nextRebalanceChange(sh state.Shard) (state.ShardChangeKind, topology.NodeID) {
 	owner, backup := sh.Owner.Node, sh.Backup.Node
 	isBetterOwner := func(id topology.NodeID) bool {
 		switch {
@@ -178,15 +178,15 @@ func (pl *shardPlanner) nextRebalanceChange(sh consensus.Shard) (consensus.Shard
 	)
 	switch {
 	case isBetterOwner(backup):
-		return consensus.ShardSwap, backup
+		return state.ShardSwap, backup
 	case singleReplica && backup != "":
 		if pl.responds(owner) {
-			return consensus.ShardLost, backup // Remove the surplus backup. Unlike after ShardDrop, its node is not avoided later.
+			return state.ShardLost, backup // Remove the surplus backup. Unlike after ShardDrop, its node is not avoided later.
 		}
 	case !singleReplica && best != "" && (!pl.mayKeepReplica(sh, backup) || bestIsFarther):
-		return consensus.ShardCopy, best
+		return state.ShardCopy, best
 	case isBetterOwner(leastLoaded) && leastLoaded != sh.Dropped && !pl.isCopying:
-		return consensus.ShardCopy, leastLoaded
+		return state.ShardCopy, leastLoaded
 	}
 	return "", ""
 }
@@ -205,7 +205,7 @@ func (pl *shardPlanner) isEphemeral(id topology.NodeID) bool {
 
 // mayKeepReplica reports whether a node may remain the owner, backup or candidate of a shard. A node that has made no
 // offer yet, for example after a restart, may do so for hostOfferTimeout.
-func (pl *shardPlanner) mayKeepReplica(sh consensus.Shard, id topology.NodeID) bool {
+func (pl *shardPlanner) mayKeepReplica(sh state.Shard, id topology.NodeID) bool {
 	if _, offered := pl.pipeline.Host(pl.role, id); offered {
 		return slices.Contains(pl.eligible, id)
 	}
@@ -223,7 +223,7 @@ func (pl *shardPlanner) readyForFirstPlacement() bool {
 }
 
 // nodesWithoutReplica returns the eligible nodes that are neither the owner nor the backup of a shard.
-func (pl *shardPlanner) nodesWithoutReplica(sh consensus.Shard) []topology.NodeID {
+func (pl *shardPlanner) nodesWithoutReplica(sh state.Shard) []topology.NodeID {
 	return slices.DeleteFunc(slices.Clone(pl.eligible), func(id topology.NodeID) bool { return id == sh.Owner.Node || id == sh.Backup.Node })
 }
 
@@ -238,7 +238,7 @@ func (pl *shardPlanner) bestOwner(among []topology.NodeID) topology.NodeID {
 
 // bestCopyTarget returns the best node for a new replica of a shard, or "". Among equals it picks the next ID after the
 // owner's, so that the replicas form a ring.
-func (pl *shardPlanner) bestCopyTarget(sh consensus.Shard) topology.NodeID {
+func (pl *shardPlanner) bestCopyTarget(sh state.Shard) topology.NodeID {
 	owner := sh.Owner.Node
 	return cheapestNode(pl.nodesWithoutReplica(sh), func(id topology.NodeID) []int {
 		n, _ := pl.state.Node(id)

@@ -10,7 +10,6 @@ import (
 	"testing"
 	"time"
 
-	"weir/consensus"
 	"weir/consensus/state"
 	"weir/topology"
 )
@@ -19,20 +18,20 @@ import (
 // node's name is its machine. A node whose name ends in "e" is ephemeral.
 type shardCluster struct {
 	t      *testing.T
-	s      *consensus.State
+	s      *state.State
 	places map[topology.NodeID]topology.Place
 	frozen topology.NodeID
 }
 
 func newShardCluster(t *testing.T, shards, copies int) *shardCluster {
-	c := &shardCluster{t: t, s: new(consensus.State), places: make(map[topology.NodeID]topology.Place)}
+	c := &shardCluster{t: t, s: new(state.State), places: make(map[topology.NodeID]topology.Place)}
 	role := topology.Role{Name: "sum", Kind: topology.KindWhole, Nodes: shards, Settings: map[string]string{"copies": strconv.Itoa(copies)}}
-	c.apply(consensus.Raise(consensus.RulesNow))
-	c.apply(consensus.Create(topology.Pipeline{Name: "p", Roles: []topology.Role{role}}))
+	c.apply(state.Raise(state.RulesNow))
+	c.apply(state.Create(topology.Pipeline{Name: "p", Roles: []topology.Role{role}}))
 	return c
 }
 
-func (c *shardCluster) apply(cmd consensus.Command) {
+func (c *shardCluster) apply(cmd state.Command) {
 	b, _ := json.Marshal(cmd)
 	next, refused, err := state.Next(c.s, &state.Entry{Index: c.s.Index + 1, Command: b})
 	if refused != nil || err != nil {
@@ -52,19 +51,19 @@ func (c *shardCluster) runEvent(event string) {
 		switch words[0] {
 		case "join":
 			c.places[n.ID] = topology.Place{Machine: name[:1]}
-			c.apply(consensus.Admit(n))
-			c.apply(consensus.Offer("p", "sum", n, false))
+			c.apply(state.Admit(n))
+			c.apply(state.Offer("p", "sum", n, false))
 		case "drain":
-			c.apply(consensus.Offer("p", "sum", n, true))
+			c.apply(state.Offer("p", "sum", n, true))
 		case "eject":
-			c.apply(consensus.Eject("p", "sum", n))
+			c.apply(state.Eject("p", "sum", n))
 		case "break": // The node restarts, and cannot run the role.
 			n.Boot++
-			c.apply(consensus.Admit(n))
+			c.apply(state.Admit(n))
 		case "kill":
-			c.apply(consensus.Evict(false, n.ID))
+			c.apply(state.Evict(false, n.ID))
 		case "evict":
-			c.apply(consensus.GiveUp(n.ID, 1))
+			c.apply(state.GiveUp(n.ID, 1))
 		case "freeze":
 			c.frozen = n.ID
 		}
@@ -85,15 +84,15 @@ func (c *shardCluster) runRound() bool {
 	}
 	changes := pl.planChanges()
 	for _, sh := range pl.pipeline.Shards {
-		kind, id := consensus.ShardCopied, sh.Candidate
+		kind, id := state.ShardCopied, sh.Candidate
 		if sh.Owner.Store == 0 {
-			kind, id = consensus.ShardBind, sh.Owner.Node
+			kind, id = state.ShardBind, sh.Owner.Node
 		}
 		if id != "" {
-			changes = append(changes, consensus.ShardChange{Kind: kind, Number: sh.Number, Epoch: sh.Epoch, Replica: consensus.Replica{Node: id, Store: 1}})
+			changes = append(changes, state.ShardChange{Kind: kind, Number: sh.Number, Epoch: sh.Epoch, Replica: state.Replica{Node: id, Store: 1}})
 		}
 	}
-	c.apply(consensus.Regroup("p", "sum", changes...))
+	c.apply(state.Regroup("p", "sum", changes...))
 	return len(changes) > 0
 }
 

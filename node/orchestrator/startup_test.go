@@ -8,7 +8,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"weir/consensus"
+	"weir/consensus/state"
 	"weir/gossip"
 	"weir/internal/tier"
 	"weir/topology"
@@ -38,7 +38,7 @@ func startPipeline(t *testing.T, b *fakeCluster, w *pipeNetwork) []*testNode {
 		{Name: "a", Kind: topology.KindEach}, {Name: "b", Kind: topology.KindEach},
 		{Name: "out", Kind: topology.KindSink}, {Name: "in", Kind: topology.KindTap}}}
 	first := w.start(t, b, 1, "in")
-	w.group.Go(func() { first.log.Propose(first.ctx, consensus.Create(p)) })
+	w.group.Go(func() { first.log.Propose(first.ctx, state.Create(p)) })
 	nodes := []*testNode{first}
 	for i, roles := range [][]string{{"a"}, {"b"}, {"out"}, nil} {
 		time.Sleep(73 * time.Millisecond)
@@ -48,7 +48,7 @@ func startPipeline(t *testing.T, b *fakeCluster, w *pipeNetwork) []*testNode {
 }
 
 // newestState returns the newest State on any of the nodes.
-func newestState(nodes []*testNode) *consensus.State {
+func newestState(nodes []*testNode) *state.State {
 	return slices.MaxFunc(nodes, func(a, b *testNode) int { return int(a.log.State().Index) - int(b.log.State().Index) }).log.State()
 }
 
@@ -106,7 +106,7 @@ func killAtStart(t *testing.T, victim int, at time.Duration) (took time.Duration
 	if 2*living <= len(voters) {
 		time.Sleep(maxStaleQuorum)
 		for _, n := range nodes {
-			if err := n.log.Propose(n.ctx, consensus.Create(topology.Pipeline{Name: string(n.node.ID)})); (err == nil) != n.log.Quorum() {
+			if err := n.log.Propose(n.ctx, state.Create(topology.Pipeline{Name: string(n.node.ID)})); (err == nil) != n.log.Quorum() {
 				t.Errorf("%s says quorum %v, and a command ends with %v; %d of the voters %v live", n.node.ID, n.log.Quorum(), err, living, voters)
 			}
 		}
@@ -115,7 +115,7 @@ func killAtStart(t *testing.T, victim int, at time.Duration) (took time.Duration
 	asker := nodes[len(nodes)-1]
 	ctx, cancel := context.WithTimeout(asker.ctx, maxCommitDelay)
 	defer cancel()
-	err := asker.log.Propose(ctx, consensus.Create(topology.Pipeline{Name: "after"}))
+	err := asker.log.Propose(ctx, state.Create(topology.Pipeline{Name: "after"}))
 	if took = time.Since(killed); err != nil || took > maxCommitDelay {
 		t.Fatalf("killed among the voters %v: a command took %v: %v; then %+v", voters, took, err, newestState(nodes))
 	}

@@ -3,7 +3,7 @@ package orchestrator
 import (
 	"time"
 
-	"weir/consensus"
+	"weir/consensus/state"
 	"weir/topology"
 )
 
@@ -16,7 +16,7 @@ const (
 
 // reportFailedPromotion logs why nodes have not become voters. If that keeps happening, it warns, because the cluster
 // tolerates fewer failures than its operator expects.
-func (o *Orchestrator) reportFailedPromotion(s *consensus.State, nodes []topology.NodeID, err error, now time.Time) {
+func (o *Orchestrator) reportFailedPromotion(s *state.State, nodes []topology.NodeID, err error, now time.Time) {
 	o.failedPromotions++
 	if o.failedPromotions < failedPromotionsBeforeWarning || now.Sub(o.warnedOfVotersAt) < missingVotersWarningInterval {
 		o.cfg.Log.Info("voters not added, trying again", "nodes", nodes, "err", err)

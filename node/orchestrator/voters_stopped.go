@@ -3,7 +3,7 @@ package orchestrator
 import (
 	"time"
 
-	"weir/consensus"
+	"weir/consensus/state"
 	"weir/gossip"
 	"weir/topology"
 )
@@ -32,7 +32,7 @@ const (
 
 // votersToRemove returns the voters that are to be removed even if no node replaces them (cases 1 and 3 above). It
 // picks them from stopped, the set of nodes that have shut down cleanly or are doing so.
-func votersToRemove(s *consensus.State, members map[topology.NodeID]memberInfo, stopped map[topology.NodeID]bool,
+func votersToRemove(s *state.State, members map[topology.NodeID]memberInfo, stopped map[topology.NodeID]bool,
 	now time.Time) map[topology.NodeID]bool {
 	toRemove := make(map[topology.NodeID]bool)
 	var longStopped []topology.NodeID
@@ -56,7 +56,7 @@ func votersToRemove(s *consensus.State, members map[topology.NodeID]memberInfo, 
 // targetVoterCount returns how many voters the cluster should have, which is normally the configured number. While a
 // voter is shutting down, it is capped at the largest number of which the remaining nodes are a majority (case 2 above).
 // Those are the nodes that are alive, not shutting down, and not ephemeral.
-func targetVoterCount(s *consensus.State, members map[topology.NodeID]memberInfo, alive, stopped map[topology.NodeID]bool, configured int) int {
+func targetVoterCount(s *state.State, members map[topology.NodeID]memberInfo, alive, stopped map[topology.NodeID]bool, configured int) int {
 	remaining, voterIsLeaving := 0, false
 	for id, isAlive := range alive {
 		if node, inRoster := s.Node(id); isAlive && !stopped[id] && !node.Ephemeral() && (inRoster || s.Votes(id)) {

@@ -28,7 +28,7 @@ import (
 	"sync"
 	"time"
 
-	"weir/consensus"
+	"weir/consensus/state"
 	"weir/internal/failure/reasoncode"
 	"weir/node/api"
 	"weir/stream/mux"
@@ -67,7 +67,7 @@ type Config struct {
 	Self   topology.NodeID
 	Mux    *mux.Mux // the QUIC transport
 	AddrOf func(topology.NodeID) string
-	State  func() *consensus.State
+	State  func() *state.State
 	Log    *slog.Logger
 }
 

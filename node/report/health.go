@@ -8,7 +8,7 @@ import (
 	"strings"
 	"time"
 
-	"weir/consensus"
+	"weir/consensus/state"
 	"weir/internal/failure/health"
 	"weir/node/api"
 	"weir/node/internal/healthreport"
@@ -25,7 +25,7 @@ const longWriteThreshold = 3 * time.Second
 // Each sender evaluates the nodes that it sends records to, and reports a finding about each one that fails or hangs.
 // It ejects those nodes, which then receive only probes. Some ejections are also recorded in the Raft log.
 // unhealthyNodes merges the findings and the log into one entry per role and node.
-func (v Survey) unhealthyNodes(s *consensus.State, p consensus.Pipeline) []api.SickNode {
+func (v Survey) unhealthyNodes(s *state.State, p state.Pipeline) []api.SickNode {
 	all := v.senderFindings(s, p.Name)
 	for _, e := range p.Ejected {
 		// A node that cannot start a role ejects itself, so there may be no sender that knows about it. Add a finding for each
@@ -50,7 +50,7 @@ func (v Survey) unhealthyNodes(s *consensus.State, p consensus.Pipeline) []api.S
 
 // isEjectedAndReplaced reports whether node id is ejected from a role, and another node that is not ejected serves that
 // role.
-func isEjectedAndReplaced(s *consensus.State, p consensus.Pipeline, all []api.SickNode, role string, id topology.NodeID) bool {
+func isEjectedAndReplaced(s *state.State, p state.Pipeline, all []api.SickNode, role string, id topology.NodeID) bool {
 	isEjected := func(id topology.NodeID) bool {
 		return slices.ContainsFunc(all, func(n api.SickNode) bool { return n.Role == role && n.Node == string(id) && n.State == api.SickOut })
 	}
@@ -59,7 +59,7 @@ func isEjectedAndReplaced(s *consensus.State, p consensus.Pipeline, all []api.Si
 
 // senderFindings returns what all senders of a pipeline have found about unhealthy nodes. The findings of a sender that
 // has left the roster are marked as recovered, because it can no longer update them.
-func (v Survey) senderFindings(s *consensus.State, pipeline string) (all []api.SickNode) {
+func (v Survey) senderFindings(s *state.State, pipeline string) (all []api.SickNode) {
 	for id, r := range v.roleReports(pipeline) {
 		_, inRoster := s.Node(id)
 		for _, e := range r.Edges {
@@ -74,7 +74,7 @@ func (v Survey) senderFindings(s *consensus.State, pipeline string) (all []api.S
 
 // describeLongWrites describes the sinks whose current write has exceeded longWriteThreshold. It returns "" if there
 // are none.
-func (v Survey) describeLongWrites(s *consensus.State, pipeline string) string {
+func (v Survey) describeLongWrites(s *state.State, pipeline string) string {
 	var texts []string
 	for _, node := range s.Roster {
 		for _, r := range v.Last[node.ID].Roles {
@@ -100,11 +100,11 @@ func (v Survey) SickDisks() (all []api.SickDisk) {
 
 // AwaitedDisk returns the unhealthy disk that a role is waiting for, if there is one. That is a disk which holds the
 // role's state, or the response cache of a role with `remember`.
-func (v Survey) AwaitedDisk(s *consensus.State, p consensus.Pipeline, role string) (api.SickDisk, bool) {
+func (v Survey) AwaitedDisk(s *state.State, p state.Pipeline, role string) (api.SickDisk, bool) {
 	for _, disk := range v.SickDisks() {
 		id := topology.NodeID(disk.Node)
 		// A shard no longer needs its disk once it has emitted all its output, and that output is acked.
-		owns := func(sh consensus.Shard) bool { return sh.Owner.Node == id && !p.Emitted(sh) }
+		owns := func(sh state.Shard) bool { return sh.Owner.Node == id && !p.Emitted(sh) }
 		if slices.ContainsFunc(p.ShardsOf(role), owns) || v.cachesResponses(p.Name, role) && storesResponseCache(s, p, id) {
 			return disk, true
 		}
@@ -124,19 +124,19 @@ func (v Survey) cachesResponses(pipeline, role string) bool {
 }
 
 // storesResponseCache reports whether the response cache that p uses is on the disk of node id.
-func storesResponseCache(s *consensus.State, p consensus.Pipeline, id topology.NodeID) bool {
+func storesResponseCache(s *state.State, p state.Pipeline, id topology.NodeID) bool {
 	switch {
 	case p.Owner != "": // p belongs to a CLI command, whose node p.Owner has the cache
 		return id == p.Owner
 	case s.Answers != nil: // Answers is the cluster-wide response cache, which is stored in shards
-		return slices.ContainsFunc(s.Answers.Shards, func(sh consensus.Shard) bool { return sh.Owner.Node == id })
+		return slices.ContainsFunc(s.Answers.Shards, func(sh state.Shard) bool { return sh.Owner.Node == id })
 	}
 	return true // the nodes of `weir run` and `weir up` share one data directory
 }
 
 // describeCacheWaits describes the roles with `remember` that have stopped calling their program or endpoint, because an
 // unhealthy disk could not store the responses.
-func (v Survey) describeCacheWaits(s *consensus.State, p consensus.Pipeline) (reasons []string) {
+func (v Survey) describeCacheWaits(s *state.State, p state.Pipeline) (reasons []string) {
 	// Leave out the roles downstream of a lossy edge. That edge drops records when they stall, so the rest of the pipeline
 	// does not wait for them.
 	afterLossy := p.LossyRoles()

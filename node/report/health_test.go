@@ -5,7 +5,6 @@ import (
 	"testing"
 	"time"
 
-	"weir/consensus"
 	"weir/consensus/state"
 	"weir/internal/failure/health"
 	"weir/stream"
@@ -37,7 +36,7 @@ func TestUnhealthyNodeFindingsAreMerged(t *testing.T) {
 		"keys have moved":  {bySender{"a": moving}, true, ejectedText + "no model"},
 		"ejected itself":   {nil, true, ejectedText + "cannot open"},
 	} {
-		p := consensus.Pipeline{Pipeline: topology.Pipeline{Name: "p"}}
+		p := state.Pipeline{Pipeline: topology.Pipeline{Name: "p"}}
 		if c.ejected {
 			p.Ejected = []state.Ejection{{Role: "w", Node: "d"}}
 		}
@@ -46,7 +45,7 @@ func TestUnhealthyNodeFindingsAreMerged(t *testing.T) {
 			edge := NewEdge("p", stream.EdgeStats{Edge: topology.Edge{From: "in", To: "w"}, Sick: []health.Finding{f}})
 			v.Last[id] = Node{Roles: []Role{{Pipeline: "p", Role: "in", Edges: []Edge{edge}}}}
 		}
-		s := &consensus.State{Roster: []topology.Node{{ID: "a"}, {ID: "b"}, {ID: "d"}}}
+		s := &state.State{Roster: []topology.Node{{ID: "a"}, {ID: "b"}, {ID: "d"}}}
 		if got := v.Pipeline(s, p, nil).Sick; len(got) != 1 || got[0].Text != c.want {
 			t.Errorf("%s: %+v, want %q", name, got, c.want)
 		}
@@ -65,7 +64,7 @@ func TestPipelineDoesNotWaitForEjectedNode(t *testing.T) {
 		"all are out":      {[]topology.NodeID{"c", "d"}, Role{Waits: "no model"}, "waiting"},
 		"it holds letters": {[]topology.NodeID{"d"}, Role{DeadWaits: "no disk"}, "waiting"},
 	} {
-		p := consensus.Pipeline{Pipeline: topology.Pipeline{Name: "p", Roles: []topology.Role{{Name: "w", Kind: topology.KindLine}}}}
+		p := state.Pipeline{Pipeline: topology.Pipeline{Name: "p", Roles: []topology.Role{{Name: "w", Kind: topology.KindLine}}}}
 		for _, id := range c.ejected {
 			p.Ejected = append(p.Ejected, state.Ejection{Role: "w", Node: id})
 		}
@@ -75,7 +74,7 @@ func TestPipelineDoesNotWaitForEjectedNode(t *testing.T) {
 			Last:     map[topology.NodeID]Node{"c": {Roles: []Role{{Pipeline: "p", Role: "w"}}}, "d": {Roles: []Role{c.role}}},
 			Answered: map[topology.NodeID]bool{"c": true, "d": true},
 		}
-		s := &consensus.State{Roster: []topology.Node{{ID: "c", Roles: []string{"w"}}, {ID: "d", Roles: []string{"w"}}}}
+		s := &state.State{Roster: []topology.Node{{ID: "c", Roles: []string{"w"}}, {ID: "d", Roles: []string{"w"}}}}
 		if got := v.Pipeline(s, p, nil); got.State != c.want || !strings.Contains(got.Reason, "role w on d") {
 			t.Errorf("%s: it is %s (%s), want %s", name, got.State, got.Reason, c.want)
 		}

@@ -5,7 +5,7 @@ import (
 	"slices"
 	"sync"
 
-	"weir/consensus"
+	"weir/consensus/state"
 	"weir/stream"
 	"weir/topology"
 )
@@ -24,7 +24,7 @@ type History struct {
 //
 // Keep also discards what the cache holds about removed pipelines. Of a pipeline that runs repeatedly on a schedule, it
 // retains only the reports of the current run.
-func (h *History) Keep(s *consensus.State, fresh map[topology.NodeID]Node) Survey {
+func (h *History) Keep(s *state.State, fresh map[topology.NodeID]Node) Survey {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	if h.last == nil {

@@ -6,7 +6,7 @@ import (
 	"slices"
 	"strings"
 
-	"weir/consensus"
+	"weir/consensus/state"
 	"weir/node/api"
 	"weir/topology"
 )
@@ -17,7 +17,7 @@ import (
 //
 // A Survey holds the result of polling all nodes. Its field Last has the latest report of each node, and Answered says
 // whether the node responded to this poll.
-func (survey Survey) InputEnded(s *consensus.State, p consensus.Pipeline, role string) bool {
+func (survey Survey) InputEnded(s *state.State, p state.Pipeline, role string) bool {
 	sources := 0
 	for _, name := range p.Upstream(role) {
 		// p.Whole is unrelated to whole-input roles. It returns the entire pipeline, including removed roles that still drain.
@@ -35,7 +35,7 @@ func (survey Survey) InputEnded(s *consensus.State, p consensus.Pipeline, role s
 
 // sourceEnded reports whether source r has ended on all nodes. This requires that all of its partitions are done, that
 // no node in the roster is still reading, and that every node which serves r has responded.
-func (survey Survey) sourceEnded(s *consensus.State, p consensus.Pipeline, r topology.Role) bool {
+func (survey Survey) sourceEnded(s *state.State, p state.Pipeline, r topology.Role) bool {
 	// A cron schedule can start the taps again and again, each time for one run. When a run begins, the partitions are still
 	// marked as done from the previous one. Those marks mean nothing until r has restarted for the current run.
 	if p.Schedule.Reads() && p.Runs.Running() && !survey.hasJoinedRun(s, p, r) {
@@ -59,7 +59,7 @@ func (survey Survey) sourceEnded(s *consensus.State, p consensus.Pipeline, r top
 	}
 	// Require positive evidence, because a source that has not started yet has no unfinished partitions either.
 	// p.Retired.Claims are the claims of partitions whose input no longer exists.
-	sawEnd := claims > 0 || slices.ContainsFunc(p.Retired.Claims, func(c consensus.Claim) bool { return c.Role == r.Name && c.Done })
+	sawEnd := claims > 0 || slices.ContainsFunc(p.Retired.Claims, func(c state.Claim) bool { return c.Role == r.Name && c.Done })
 	// Check the latest report of each node. Skip the entries marked Past, which only hold counters from before a restart.
 	for id, node := range survey.Last {
 		i := slices.IndexFunc(node.Roles, func(o Role) bool { return !o.Past && o.Pipeline == p.Name && o.Role == r.Name })
@@ -81,7 +81,7 @@ func (survey Survey) sourceEnded(s *consensus.State, p consensus.Pipeline, r top
 
 // describeCollecting describes, for each unfinished whole-input role, how much input it has collected and when its
 // program will run. It returns "" if there is no such role.
-func (survey Survey) describeCollecting(p consensus.Pipeline) string {
+func (survey Survey) describeCollecting(p state.Pipeline) string {
 	bytes, startsWhen := make(map[string]int64), make(map[string]string) // by role
 	for _, r := range survey.roleReports(p.Name) {
 		// Gathers is a phrase for the user that says when the program will run. Gathered is the bytes of input collected so far.
@@ -101,7 +101,7 @@ func (survey Survey) describeCollecting(p consensus.Pipeline) string {
 
 // describeBuffering describes the sinks that hold unacked records in an object that they are still writing, such as an
 // S3 upload in progress. It returns "" if there are none.
-func (survey Survey) describeBuffering(p consensus.Pipeline) string {
+func (survey Survey) describeBuffering(p state.Pipeline) string {
 	buffered := make(map[string]uint64) // by role
 	for _, r := range survey.roleReports(p.Name) {
 		if !r.Past {

@@ -3,7 +3,7 @@ package report
 import (
 	"testing"
 
-	"weir/consensus"
+	"weir/consensus/state"
 	"weir/topology"
 )
 
@@ -13,28 +13,28 @@ func TestInputEnded(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	p := consensus.Pipeline{Pipeline: topology.Pipeline{Name: "p", Graph: graph, Roles: []topology.Role{
+	p := state.Pipeline{Pipeline: topology.Pipeline{Name: "p", Graph: graph, Roles: []topology.Role{
 		{Name: "count", Kind: topology.KindWhole, Nodes: 2}, {Name: "read", Kind: topology.KindTap},
 		{Name: "sum", Kind: topology.KindWhole, Nodes: 1}, {Name: "write", Kind: topology.KindSink},
 	}}}
-	s := &consensus.State{Roster: []topology.Node{{ID: "a", Roles: []string{"read"}}, {ID: "b", Roles: []string{"count"}}}}
-	claim := func(role, partition string, done bool) consensus.Claim {
-		return consensus.Claim{Role: role, Partition: partition, Done: done}
+	s := &state.State{Roster: []topology.Node{{ID: "a", Roles: []string{"read"}}, {ID: "b", Roles: []string{"count"}}}}
+	claim := func(role, partition string, done bool) state.Claim {
+		return state.Claim{Role: role, Partition: partition, Done: done}
 	}
 	read := claim("read", "a", true)
 	for name, tt := range map[string]struct {
 		role         string
-		claims       []consensus.Claim
+		claims       []state.Claim
 		unresponsive bool // node a does not respond
 		want         bool
 	}{
 		"nobody has read yet":            {"count", nil, false, false},
-		"all is read":                    {"count", []consensus.Claim{read}, false, true},
-		"one of two files is read":       {"count", []consensus.Claim{read, claim("read", "b", false)}, false, false},
-		"a node may have more":           {"count", []consensus.Claim{read}, true, false},
-		"one of two counts is there":     {"sum", []consensus.Claim{read, claim("count", "a", true)}, false, false},
-		"both counts are there":          {"sum", []consensus.Claim{read, claim("count", "a", true), claim("count", "b", true)}, false, true},
-		"one of two counts is not acked": {"sum", []consensus.Claim{read, claim("count", "a", true), claim("count", "b", false)}, false, false},
+		"all is read":                    {"count", []state.Claim{read}, false, true},
+		"one of two files is read":       {"count", []state.Claim{read, claim("read", "b", false)}, false, false},
+		"a node may have more":           {"count", []state.Claim{read}, true, false},
+		"one of two counts is there":     {"sum", []state.Claim{read, claim("count", "a", true)}, false, false},
+		"both counts are there":          {"sum", []state.Claim{read, claim("count", "a", true), claim("count", "b", true)}, false, true},
+		"one of two counts is not acked": {"sum", []state.Claim{read, claim("count", "a", true), claim("count", "b", false)}, false, false},
 	} {
 		t.Run(name, func(t *testing.T) {
 			p.Claims = tt.claims

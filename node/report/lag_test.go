@@ -4,7 +4,7 @@ import (
 	"testing"
 	"time"
 
-	"weir/consensus"
+	"weir/consensus/state"
 	"weir/node/api"
 	"weir/stream"
 	"weir/topology"
@@ -27,13 +27,13 @@ func TestLagIsSummedOverPartitions(t *testing.T) {
 		"frozen":      {other: api.Tap{LagError: "no answer"}, want: "at least 300 rows behind: no answer"},
 		"dead":        {other: api.Tap{Lag: own}, dead: true, want: "70 % done with 2,000 rows, as last measured: node b does not respond", total: 2000},
 	} {
-		p := consensus.Pipeline{
+		p := state.Pipeline{
 			Pipeline: topology.Pipeline{Name: "p", Graph: graph, Roles: []topology.Role{
 				{Name: "in", Kind: topology.KindTap}, {Name: "out", Kind: topology.KindSink},
 			}},
-			Claims: []consensus.Claim{{Role: "in", Partition: "0", Holder: "a"}, {Role: "in", Partition: "1", Holder: "b"}}, Paused: c.paused,
+			Claims: []state.Claim{{Role: "in", Partition: "0", Holder: "a"}, {Role: "in", Partition: "1", Holder: "b"}}, Paused: c.paused,
 		}
-		s := &consensus.State{Roster: []topology.Node{{ID: "a", Roles: []string{"in", "out"}}, {ID: "b", Roles: []string{"in"}}}}
+		s := &state.State{Roster: []topology.Node{{ID: "a", Roles: []string{"in", "out"}}, {ID: "b", Roles: []string{"in"}}}}
 		tapNode := func(taps ...api.Tap) Node {
 			return Node{Roles: []Role{{Pipeline: "p", Role: "in", Tap: true, Taps: taps}}}
 		}
@@ -54,10 +54,10 @@ func TestLagIsSummedOverPartitions(t *testing.T) {
 // when it reached the end of its input.
 func TestProgressWithinABlock(t *testing.T) {
 	graph, _ := topology.Parse("in -> out")
-	p := consensus.Pipeline{Pipeline: topology.Pipeline{Name: "p", Graph: graph, Roles: []topology.Role{
+	p := state.Pipeline{Pipeline: topology.Pipeline{Name: "p", Graph: graph, Roles: []topology.Role{
 		{Name: "in", Kind: topology.KindTap}, {Name: "out", Kind: topology.KindSink},
 	}}}
-	s := &consensus.State{Roster: []topology.Node{{ID: "a", Roles: []string{"in", "out"}}}}
+	s := &state.State{Roster: []topology.Node{{ID: "a", Roles: []string{"in", "out"}}}}
 	tap := Role{
 		Pipeline: "p", Role: "in", Tap: true, Lines: 600, Times: stream.Times{Busy: time.Millisecond},
 		Taps:   []api.Tap{{Lag: api.Lag{Unit: "bytes", Behind: 600, Total: 600}}},

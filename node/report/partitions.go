@@ -5,7 +5,7 @@ import (
 	"fmt"
 	"slices"
 
-	"weir/consensus"
+	"weir/consensus/state"
 	"weir/node/api"
 	"weir/topology"
 )
@@ -19,7 +19,7 @@ const maxListedPartitions = 3
 // The status combines two sources. The claims in the Raft log say which node holds a partition and whether it has been
 // read to its end. The Survey, a poll of all nodes, supplies the counters: Last holds the latest report of each node, even
 // a dead one, and Answered marks the nodes that responded to this poll.
-func (survey Survey) partitionStatus(s *consensus.State, p consensus.Pipeline) []api.Tap {
+func (survey Survey) partitionStatus(s *state.State, p state.Pipeline) []api.Tap {
 	type key struct{ role, partition string }
 	statuses := make(map[key]api.Tap)
 	owners := make(map[key]topology.NodeID)
@@ -89,7 +89,7 @@ func (survey Survey) partitionStatus(s *consensus.State, p consensus.Pipeline) [
 //
 // s.GaveUp reports that a node was declared lost, but the state eventually forgets this. A retired partition in p remains
 // as a sign that some node may have been lost. If p has one, every unresponsive node outside the roster counts as lost.
-func (survey Survey) isPermanentlyLost(s *consensus.State, p consensus.Pipeline, id topology.NodeID) bool {
+func (survey Survey) isPermanentlyLost(s *state.State, p state.Pipeline, id topology.NodeID) bool {
 	_, inRoster := s.Node(id)
 	return !inRoster && !survey.Answered[id] && (s.GaveUp(id) || !p.Retired.IsZero())
 }
@@ -97,7 +97,7 @@ func (survey Survey) isPermanentlyLost(s *consensus.State, p consensus.Pipeline,
 // isAbandoned reports whether nobody will ever finish the partition of claim c. That happens if its holder was restarted
 // with a different input path: the holder then reports that it has read all its input, but does not list this partition.
 // A partition that all nodes of the role can read (c.Shared) is never abandoned, since any of them can take it over.
-func (survey Survey) isAbandoned(p consensus.Pipeline, c consensus.Claim) bool {
+func (survey Survey) isAbandoned(p state.Pipeline, c state.Claim) bool {
 	return !c.Done && !c.Shared && len(p.ShardsOf(c.Role)) == 0 && slices.ContainsFunc(survey.Last[c.Holder].Roles, func(r Role) bool {
 		return r.Pipeline == p.Name && r.Role == c.Role && r.Done &&
 			!slices.ContainsFunc(r.Taps, func(t api.Tap) bool { return t.Partition == c.Partition })
@@ -107,7 +107,7 @@ func (survey Survey) isAbandoned(p consensus.Pipeline, c consensus.Claim) bool {
 // claimedSinceStart reports whether a node holds partitions of a tap, and has claimed all of them since it last started.
 // It compares the boot number of each claim with that of the node's latest report. A finished claim with a lower number is
 // left over from an earlier run, and does not prove that the node has read its current input.
-func (survey Survey) claimedSinceStart(p consensus.Pipeline, tap string, id topology.NodeID) bool {
+func (survey Survey) claimedSinceStart(p state.Pipeline, tap string, id topology.NodeID) bool {
 	hasClaim := false
 	for _, c := range p.Claims {
 		if c.Role != tap || c.Holder != id {
@@ -122,7 +122,7 @@ func (survey Survey) claimedSinceStart(p consensus.Pipeline, tap string, id topo
 }
 
 // describeUnread describes the unfinished partitions and shards that no node in the roster holds.
-func describeUnread(s *consensus.State, p consensus.Pipeline) (reasons []string) {
+func describeUnread(s *state.State, p state.Pipeline) (reasons []string) {
 	for _, c := range p.Claims {
 		if len(reasons) == maxListedPartitions {
 			break
@@ -139,7 +139,7 @@ func describeUnread(s *consensus.State, p consensus.Pipeline) (reasons []string)
 }
 
 // strandedPartitions lists the unfinished partitions and shards that wait for a node outside the roster.
-func strandedPartitions(s *consensus.State, p consensus.Pipeline) (names []string) {
+func strandedPartitions(s *state.State, p state.Pipeline) (names []string) {
 	for _, c := range p.Claims {
 		_, inRoster := s.Node(c.Holder)
 		if holderLeft := c.Holder != "" && !inRoster; holderLeft && !c.Done && len(p.ShardsOf(c.Role)) == 0 {

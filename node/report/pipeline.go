@@ -7,7 +7,7 @@ import (
 	"slices"
 	"strings"
 
-	"weir/consensus"
+	"weir/consensus/state"
 	"weir/internal/base/fieldpath"
 	"weir/node/api"
 	"weir/topology"
@@ -27,7 +27,7 @@ import (
 //
 // The reason for the state "waiting" is built from messages that each say what one role is waiting for. The caller
 // provides some of them in unreachable, one for each role whose nodes do not respond.
-func (v Survey) Pipeline(s *consensus.State, p consensus.Pipeline, unreachable []string) api.Pipeline {
+func (v Survey) Pipeline(s *state.State, p state.Pipeline, unreachable []string) api.Pipeline {
 	// Ending lists the roles and edges that are draining, Missing the fields that most lines lack, Dead the dead letter
 	// counts, and Sick the unhealthy nodes.
 	out := api.Pipeline{
@@ -163,7 +163,7 @@ func splitLossy(p topology.Pipeline) (needed, lossy topology.Pipeline) {
 }
 
 // describeNotRunning describes the roles of p that run on no node, and why. It returns "" if all of them run.
-func (v Survey) describeNotRunning(s *consensus.State, p topology.Pipeline) string {
+func (v Survey) describeNotRunning(s *state.State, p topology.Pipeline) string {
 	// p.Unfit lists the nodes that have failed to start a role. Clear it, so that such a role does not count as unserved.
 	// Those nodes report a more specific reason, which notRunningReasons returns.
 	p.Unfit = nil
@@ -201,10 +201,10 @@ func addCounters(out *api.Pipeline, kind topology.Kind, r Role) {
 }
 
 // notRunningReasons returns the reasons that nodes report for each role which some of them serve, but none runs.
-func (v Survey) notRunningReasons(s *consensus.State, p topology.Pipeline) (all []string) {
+func (v Survey) notRunningReasons(s *state.State, p topology.Pipeline) (all []string) {
 	stored, _ := s.Pipeline(p.Name)
 	// AwaitedFor is not empty if a shard has no replica in the roster, and must wait for one to come back.
-	awaitsReplica := func(sh consensus.Shard) bool { return AwaitedFor(stored, sh, s.Roster) != "" }
+	awaitsReplica := func(sh state.Shard) bool { return AwaitedFor(stored, sh, s.Roster) != "" }
 	for _, role := range p.Roles {
 		// Skip a role that has such a shard. Its nodes are only standing by, and the shard is reported separately.
 		if slices.ContainsFunc(stored.ShardsOf(role.Name), awaitsReplica) {
@@ -230,7 +230,7 @@ func (v Survey) notRunningReasons(s *consensus.State, p topology.Pipeline) (all 
 }
 
 // Paused returns the paused parts of a pipeline, under the names that `weir resume` accepts.
-func Paused(p consensus.Pipeline) (names []string) {
+func Paused(p state.Pipeline) (names []string) {
 	if p.Paused {
 		names = append(names, p.Name)
 	}
@@ -241,7 +241,7 @@ func Paused(p consensus.Pipeline) (names []string) {
 }
 
 // drainingParts lists the roles and edges that the latest version has removed, but that still have records in flight.
-func drainingParts(p consensus.Pipeline) (parts []string) {
+func drainingParts(p state.Pipeline) (parts []string) {
 	for _, r := range p.Leaving.Roles {
 		parts = append(parts, "role "+r.Name)
 	}
@@ -276,7 +276,7 @@ func (v Survey) editedModules(pipeline string) (byRole map[string][]string) {
 }
 
 // describeLoading names the functions that are loading, with their nodes. It returns "" if there are none.
-func (v Survey) describeLoading(p consensus.Pipeline) string {
+func (v Survey) describeLoading(p state.Pipeline) string {
 	var loading []string
 	for id, r := range v.roleReports(p.Name) {
 		if r.Loading > 0 && !r.Past && v.Answered[id] {
@@ -288,7 +288,7 @@ func (v Survey) describeLoading(p consensus.Pipeline) string {
 }
 
 // describeRateLimited names the roles whose rate limit is delaying records. It returns "" if there are none.
-func (v Survey) describeRateLimited(p consensus.Pipeline) string {
+func (v Survey) describeRateLimited(p state.Pipeline) string {
 	roles := make(map[string]bool)
 	for id, r := range v.roleReports(p.Name) {
 		if r.RateLimited && v.Answered[id] {
@@ -336,7 +336,7 @@ func (r Role) fieldCounts(p topology.Pipeline) (counts []fieldpath.Count) {
 }
 
 // deadLetterCounts counts the dead letters of a pipeline by role, on all nodes that have not been declared lost.
-func (v Survey) deadLetterCounts(s *consensus.State, pipeline string) (all []api.DeadLetters) {
+func (v Survey) deadLetterCounts(s *state.State, pipeline string) (all []api.DeadLetters) {
 	dead := make(map[string]int)
 	for id, last := range v.Last {
 		if s.GaveUp(id) { // the node was declared lost

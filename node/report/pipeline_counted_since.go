@@ -3,7 +3,7 @@ package report
 import (
 	"time"
 
-	"weir/consensus"
+	"weir/consensus/state"
 	"weir/topology"
 )
 
@@ -17,7 +17,7 @@ const restartGapThreshold = 5 * time.Second
 //
 // The results are the latest start of a tap and the latest start of a sink, in Unix milliseconds. Both are 0 if all taps
 // and sinks have been running from the beginning, so that the totals are complete.
-func (survey Survey) countedSince(p consensus.Pipeline) (lastTapMS, lastSinkMS int64) {
+func (survey Survey) countedSince(p state.Pipeline) (lastTapMS, lastSinkMS int64) {
 	var firstStartMS int64
 	resumed := false
 	for _, r := range survey.roleReports(p.Name) {

@@ -3,7 +3,7 @@ package report
 import (
 	"testing"
 
-	"weir/consensus"
+	"weir/consensus/state"
 	"weir/node/api"
 	"weir/topology"
 )
@@ -15,14 +15,14 @@ func TestTapOutsideRosterKeepsPipelineUnfinished(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	p := consensus.Pipeline{Pipeline: topology.Pipeline{Name: "p", Graph: graph, Roles: []topology.Role{
+	p := state.Pipeline{Pipeline: topology.Pipeline{Name: "p", Graph: graph, Roles: []topology.Role{
 		{Name: "read", Kind: topology.KindTap}, {Name: "write", Kind: topology.KindSink},
 	}}}
 	for _, done := range []bool{false, true} {
 		v := Survey{Answered: map[topology.NodeID]bool{"a": true}, Last: map[topology.NodeID]Node{"a": {Roles: []Role{
 			{Pipeline: "p", Role: "read", Tap: true, Done: done}, {Pipeline: "p", Role: "write", Begun: true},
 		}}}}
-		if got := v.Pipeline(new(consensus.State), p, nil).State; (got == "finished") != done {
+		if got := v.Pipeline(new(state.State), p, nil).State; (got == "finished") != done {
 			t.Errorf("the tap is done: %v; the pipeline is %s", done, got)
 		}
 	}
@@ -35,18 +35,18 @@ func TestClaimOfEarlierIncarnationDoesNotFinish(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	p := consensus.Pipeline{
+	p := state.Pipeline{
 		Pipeline: topology.Pipeline{Name: "p", Graph: graph, Roles: []topology.Role{
 			{Name: "read", Kind: topology.KindTap}, {Name: "write", Kind: topology.KindSink},
 		}},
-		Claims: []consensus.Claim{{Role: "read", Partition: "a:in", Holder: "a", Boot: 1, Done: true}},
+		Claims: []state.Claim{{Role: "read", Partition: "a:in", Holder: "a", Boot: 1, Done: true}},
 	}
 	for boot, finished := range map[uint64]bool{1: true, 2: false} {
 		v := Survey{Answered: map[topology.NodeID]bool{"b": true}, Last: map[topology.NodeID]Node{
 			"a": {Boot: boot, Roles: []Role{{Pipeline: "p", Role: "read", Tap: true}}},
 			"b": {Roles: []Role{{Pipeline: "p", Role: "write", Begun: true}}},
 		}}
-		if got := v.Pipeline(new(consensus.State), p, nil).State; (got == "finished") != finished {
+		if got := v.Pipeline(new(state.State), p, nil).State; (got == "finished") != finished {
 			t.Errorf("with a report of start %d the pipeline is %s, want finished: %v", boot, got, finished)
 		}
 	}
@@ -60,18 +60,18 @@ func TestStandbyTapDoesNotFinishPipeline(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	p := consensus.Pipeline{
+	p := state.Pipeline{
 		Pipeline: topology.Pipeline{Name: "p", Graph: graph, Roles: []topology.Role{
 			{Name: "read", Kind: topology.KindTap, Shared: true}, {Name: "write", Kind: topology.KindSink},
 		}},
-		Claims: []consensus.Claim{{Role: "read", Partition: "in", Shared: true, Holder: "holder", Boot: 1, Done: true}},
+		Claims: []state.Claim{{Role: "read", Partition: "in", Shared: true, Holder: "holder", Boot: 1, Done: true}},
 	}
 	for boot, finished := range map[uint64]bool{1: true, 2: false} {
 		reading := Node{Boot: boot, Roles: []Role{{Pipeline: "p", Role: "read", Tap: true, Taps: []api.Tap{{Partition: "in"}}}}}
 		v := Survey{Answered: map[topology.NodeID]bool{"sink": true}, Last: map[topology.NodeID]Node{
 			"holder": reading, "standby": reading, "sink": {Roles: []Role{{Pipeline: "p", Role: "write", Begun: true}}},
 		}}
-		if got := v.Pipeline(new(consensus.State), p, nil).State; (got == "finished") != finished {
+		if got := v.Pipeline(new(state.State), p, nil).State; (got == "finished") != finished {
 			t.Errorf("with reports of start %d the pipeline is %s, want finished: %v", boot, got, finished)
 		}
 	}

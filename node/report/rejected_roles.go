@@ -1,7 +1,7 @@
 package report
 
 import (
-	"weir/consensus"
+	"weir/consensus/state"
 	"weir/internal/failure/reasoncode"
 )
 
@@ -10,7 +10,7 @@ import (
 //
 // Pipelines that have failed or are being removed are left out, because no node is expected to start their roles. So is
 // a pipeline with an Owner: it belongs to one CLI command, which reports its problems itself.
-func Refused(s *consensus.State, n Node) map[string]string {
+func Refused(s *state.State, n Node) map[string]string {
 	reasons := make(map[string]string)
 	entry, _ := s.Node(n.ID)
 	for _, p := range s.Pipelines {

@@ -5,7 +5,7 @@ import (
 	"slices"
 	"testing"
 
-	"weir/consensus"
+	"weir/consensus/state"
 	"weir/gossip"
 	"weir/topology"
 )
@@ -13,10 +13,10 @@ import (
 func TestRefusedListsOnlyAssignedRoles(t *testing.T) {
 	gpu := []string{"gpu"}
 	roles := []topology.Role{{Name: "given", Needs: gpu}, {Name: "shipped", Spec: "x"}, {Name: "unplaced"}, {Name: "other", Sh: "x", Needs: gpu}}
-	s := &consensus.State{Roster: []topology.Node{{ID: "a", Roles: []string{"given"}}}, Pipelines: []consensus.Pipeline{
+	s := &state.State{Roster: []topology.Node{{ID: "a", Roles: []string{"given"}}}, Pipelines: []state.Pipeline{
 		{Pipeline: topology.Pipeline{Name: "p", Roles: roles}},
 		{Pipeline: topology.Pipeline{Name: "run", Roles: roles, Owner: "caller"}},
-		{Pipeline: topology.Pipeline{Name: "failed", Roles: roles}, Failed: new(consensus.Failure)},
+		{Pipeline: topology.Pipeline{Name: "failed", Roles: roles}, Failed: new(state.Failure)},
 	}}
 	const reason = "a fault"
 	n := Node{ID: "a", Idle: map[string]string{
@@ -31,8 +31,8 @@ func TestRefusedListsOnlyAssignedRoles(t *testing.T) {
 // A rolling update gives the new node a different name. The old node's last report, in which the role still runs, must
 // not hide that the new node rejects the role.
 func TestReplacedNodeDoesNotHideRejection(t *testing.T) {
-	p := consensus.Pipeline{Pipeline: topology.Pipeline{Name: "p", Roles: []topology.Role{{Name: "work"}}}}
-	s := &consensus.State{Roster: []topology.Node{{ID: "new", Roles: []string{"work"}}}}
+	p := state.Pipeline{Pipeline: topology.Pipeline{Name: "p", Roles: []topology.Role{{Name: "work"}}}}
+	s := &state.State{Roster: []topology.Node{{ID: "new", Roles: []string{"work"}}}}
 	v := Survey{Answered: map[topology.NodeID]bool{"new": true}, Last: map[topology.NodeID]Node{
 		"old": {Roles: []Role{{Pipeline: "p", Role: "work"}}},
 		"new": {Idle: map[string]string{"p/work": "it has another mode"}},
@@ -46,14 +46,14 @@ func TestReplacedNodeDoesNotHideRejection(t *testing.T) {
 // Once ephemeral nodes are declared lost, their counters remain in the totals, but their reports and status rows go
 // away.
 func TestLostEphemeralNodesLeaveOnlyCounters(t *testing.T) {
-	p := consensus.Pipeline{Pipeline: topology.Pipeline{Name: "p", Roles: []topology.Role{{Name: "work"}}}}
-	s := &consensus.State{Pipelines: []consensus.Pipeline{p}}
+	p := state.Pipeline{Pipeline: topology.Pipeline{Name: "p", Roles: []topology.Role{{Name: "work"}}}}
+	s := &state.State{Pipelines: []state.Pipeline{p}}
 	var h History
 	var members []gossip.Member
-	for id, state := range map[topology.NodeID]gossip.State{"a": gossip.StateDead, "b": gossip.StateLeft} {
+	for id, current := range map[topology.NodeID]gossip.State{"a": gossip.StateDead, "b": gossip.StateLeft} {
 		h.Keep(s, map[topology.NodeID]Node{id: {Roles: []Role{{Pipeline: "p", Role: "work", FailedLines: 2}}}})
-		s.Departed = append(s.Departed, consensus.Departure{ID: id, GaveUp: true})
-		members = append(members, gossip.Member{ID: id, State: state, Tags: []string{topology.TagEphemeral}})
+		s.Departed = append(s.Departed, state.Departure{ID: id, GaveUp: true})
+		members = append(members, gossip.Member{ID: id, State: current, Tags: []string{topology.TagEphemeral}})
 	}
 	v := h.Keep(s, nil)
 	st := v.Status(s, "self", members, true)

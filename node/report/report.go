@@ -14,7 +14,7 @@ import (
 	"slices"
 	"time"
 
-	"weir/consensus"
+	"weir/consensus/state"
 	"weir/internal/base/fieldpath"
 	"weir/internal/failure/reasoncode"
 	"weir/internal/responsecache"
@@ -29,15 +29,15 @@ import (
 // resource usage and the reasons why roles are waiting. Nodes exchange reports as JSON, also between different
 // releases.
 type Node struct {
-	ID     topology.NodeID  `json:"id"`
-	Boot   uint64           `json:"boot"` // incarnation, which counts the node's starts
-	PID    int              `json:"pid"`
-	CPU    float64          `json:"cpu"`    // CPU time used, in seconds
-	RSS    int64            `json:"rss"`    // resident memory, in bytes
-	Held   int64            `json:"held"`   // bytes pinned by records in flight
-	Memory int64            `json:"memory"` // the limit on Held
-	Roles  []Role           `json:"roles"`
-	Server consensus.Server `json:"server,omitempty"` // Raft server ID; empty if the node is not a voter
+	ID     topology.NodeID `json:"id"`
+	Boot   uint64          `json:"boot"` // incarnation, which counts the node's starts
+	PID    int             `json:"pid"`
+	CPU    float64         `json:"cpu"`    // CPU time used, in seconds
+	RSS    int64           `json:"rss"`    // resident memory, in bytes
+	Held   int64           `json:"held"`   // bytes pinned by records in flight
+	Memory int64           `json:"memory"` // the limit on Held
+	Roles  []Role          `json:"roles"`
+	Server state.Server    `json:"server,omitempty"` // Raft server ID; empty if the node is not a voter
 
 	Index    uint64        `json:"index"`              // Raft index of its replicated state
 	Hash     string        `json:"hash,omitempty"`     // hash of its replicated state

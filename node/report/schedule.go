@@ -6,7 +6,6 @@ import (
 	"slices"
 	"strings"
 
-	"weir/consensus"
 	"weir/consensus/state"
 	"weir/internal/failure/exitcode"
 	"weir/node/api"
@@ -21,18 +20,18 @@ import (
 // CannotStart returns the prefix of the message with which a node reports that it could not create a role for the
 // current run. A node's report has such messages in its map Idle, which gives the reason for each role that is not
 // running.
-func CannotStart(p consensus.Pipeline) string {
+func CannotStart(p state.Pipeline) string {
 	return fmt.Sprintf("it cannot start for run %d", p.Runs.Newest().Number)
 }
 
 // TakesPart reports whether node n serves any role of p.
-func TakesPart(n topology.Node, p consensus.Pipeline) bool {
+func TakesPart(n topology.Node, p state.Pipeline) bool {
 	return slices.ContainsFunc(p.Roles, func(r topology.Role) bool { return p.ServedBy(n, r.Name) })
 }
 
 // RunFinished reports whether all input of the current run has been read and acked. It is false while a node of p has
 // not responded to the poll, or while p or a part of it is draining, which p.Ends reports.
-func (v Survey) RunFinished(s *consensus.State, p consensus.Pipeline) bool {
+func (v Survey) RunFinished(s *state.State, p state.Pipeline) bool {
 	unresponsive := func(n topology.Node) bool { return TakesPart(n, p) && !v.Answered[n.ID] }
 	// Kind.Reads is true of the roles at which records originate: taps and whole-input roles. sourceEnded reports whether
 	// all partitions of such a role are done. For the current run, that first requires hasJoinedRun.
@@ -42,7 +41,7 @@ func (v Survey) RunFinished(s *consensus.State, p consensus.Pipeline) bool {
 
 // hasJoinedRun reports whether role r has started for the current run on at least one node, and on every node that may
 // have input of its own.
-func (v Survey) hasJoinedRun(s *consensus.State, p consensus.Pipeline, r topology.Role) bool {
+func (v Survey) hasJoinedRun(s *state.State, p state.Pipeline, r topology.Role) bool {
 	// All roles restart for each run. Round counts those restarts, so it shows which run a role was started for.
 	inRun := func(reported Role) bool {
 		return reported.Pipeline == p.Name && reported.Role == r.Name && reported.Round == p.Round()
@@ -65,7 +64,7 @@ func (v Survey) hasJoinedRun(s *consensus.State, p consensus.Pipeline, r topolog
 // Unstartable returns the reason why the current run cannot start, or "" if there is none. A run cannot start if a role
 // has failed to start and no other node can do its work. A node can stand in for another one's tap only if the tap is
 // Shared, which means that all nodes see the same input.
-func (v Survey) Unstartable(s *consensus.State, p consensus.Pipeline) string {
+func (v Survey) Unstartable(s *state.State, p state.Pipeline) string {
 	for _, r := range p.Roles {
 		reason, hasFallback := "", false
 		for _, n := range s.Roster {
@@ -86,21 +85,21 @@ func (v Survey) Unstartable(s *consensus.State, p consensus.Pipeline) string {
 
 // RunLacks checks whether the output of a finished run is incomplete, because files were unreadable or lines failed. It
 // returns the Failure to record for such a run, or the zero Failure if the output is complete.
-func (v Survey) RunLacks(s *consensus.State, p consensus.Pipeline) consensus.Failure {
+func (v Survey) RunLacks(s *state.State, p state.Pipeline) state.Failure {
 	status := v.Pipeline(s, p, nil)
 	for _, t := range status.Taps {
 		if t.Files.Unreadable > 0 {
-			return consensus.Failure{Reason: fmt.Sprintf("role %s cannot read %s", t.Role, t.Unreadable), ExitCode: exitcode.Failed}
+			return state.Failure{Reason: fmt.Sprintf("role %s cannot read %s", t.Role, t.Unreadable), ExitCode: exitcode.Failed}
 		}
 	}
 	if status.FailedLines > 0 {
-		return consensus.Failure{Reason: api.Plural(status.FailedLines, "line") + " failed: see weir dead list", ExitCode: exitcode.Data}
+		return state.Failure{Reason: api.Plural(status.FailedLines, "line") + " failed: see weir dead list", ExitCode: exitcode.Data}
 	}
-	return consensus.Failure{}
+	return state.Failure{}
 }
 
 // Schedule returns the schedule of a pipeline with its recent runs, or nil if it has no schedule.
-func Schedule(p consensus.Pipeline) *api.Schedule {
+func Schedule(p state.Pipeline) *api.Schedule {
 	if p.Schedule.Cron == "" {
 		return nil
 	}

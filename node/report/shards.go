@@ -4,21 +4,21 @@ import (
 	"fmt"
 	"slices"
 
-	"weir/consensus"
+	"weir/consensus/state"
 	"weir/node/api"
 	"weir/topology"
 )
 
 // Shards returns the status of a pipeline's shards. A stateful role divides its state into shards. Each has an owner,
 // which receives its records, and normally a backup replica on a second node, which can take over.
-func Shards(s *consensus.State, p consensus.Pipeline) (all []api.Shard) {
+func Shards(s *state.State, p state.Pipeline) (all []api.Shard) {
 	for _, sh := range p.Shards {
 		out := api.Shard{
 			// A shard's output is read like a partition of a tap, and Partition is the name that it has as such.
 			Role: sh.Role, Number: sh.Number, Partition: sh.Partition(),
 			Owner: string(sh.Owner.Node), Backup: string(sh.Backup.Node), Candidate: string(sh.Candidate),
 		}
-		for _, r := range []consensus.Replica{sh.Owner, sh.Backup} {
+		for _, r := range []state.Replica{sh.Owner, sh.Backup} {
 			if _, inRoster := s.Node(r.Node); inRoster && !sh.Lost { // a shard is marked Lost once its last replica is gone for good
 				out.Copies++
 			}
@@ -29,7 +29,7 @@ func Shards(s *consensus.State, p consensus.Pipeline) (all []api.Shard) {
 }
 
 // describeUnderReplicated returns a message for each role whose state should be on two nodes, but is only on one.
-func describeUnderReplicated(p consensus.Pipeline, shards []api.Shard) (msgs []string) {
+func describeUnderReplicated(p state.Pipeline, shards []api.Shard) (msgs []string) {
 	lastRole := ""
 	for _, sh := range shards {
 		// Report a shard that has one replica (sh.Copies) although more are desired (p.Copies). Report each role only once, and
@@ -53,7 +53,7 @@ func describeUnderReplicated(p consensus.Pipeline, shards []api.Shard) (msgs []s
 
 // unavailableHost returns a node that could hold a replica of the shard if it were not unhealthy or leaving, or "" if
 // there is none.
-func unavailableHost(p consensus.Pipeline, sh api.Shard) string {
+func unavailableHost(p state.Pipeline, sh api.Shard) string {
 	// p.Hosts lists the nodes that serve a role with shards. Leaving is set on any that accepts no replicas at present,
 	// whether it is shutting down or unhealthy.
 	for _, h := range p.Hosts {
@@ -71,7 +71,7 @@ func unavailableHost(p consensus.Pipeline, sh api.Shard) string {
 //   - The shard has no state yet, because its owner has not created its key-value store (Owner.Store is 0).
 //   - All its output is acked (Emitted), and no more input is to come.
 //   - It has a replica on a node in the roster.
-func AwaitedFor(p consensus.Pipeline, sh consensus.Shard, roster []topology.Node) string {
+func AwaitedFor(p state.Pipeline, sh state.Shard, roster []topology.Node) string {
 	hasReplica := func(n topology.Node) bool { return n.ID == sh.Owner.Node || n.ID == sh.Backup.Node }
 	switch {
 	case sh.Owner.Store == 0, p.Emitted(sh) && !hasUnfinishedUpstream(p, sh.Role), slices.ContainsFunc(roster, hasReplica):
@@ -83,13 +83,13 @@ func AwaitedFor(p consensus.Pipeline, sh consensus.Shard, roster []topology.Node
 }
 
 // hasUnfinishedUpstream reports whether any partition upstream of a role is unfinished.
-func hasUnfinishedUpstream(p consensus.Pipeline, role string) bool {
+func hasUnfinishedUpstream(p state.Pipeline, role string) bool {
 	upstream := p.Upstream(role)
-	return slices.ContainsFunc(p.Claims, func(c consensus.Claim) bool { return !c.Done && slices.Contains(upstream, c.Role) })
+	return slices.ContainsFunc(p.Claims, func(c state.Claim) bool { return !c.Done && slices.Contains(upstream, c.Role) })
 }
 
 // describeOfflineShards describes the shards that have no replica on any node in the roster.
-func describeOfflineShards(s *consensus.State, p consensus.Pipeline) (reasons []string) {
+func describeOfflineShards(s *state.State, p state.Pipeline) (reasons []string) {
 	for _, sh := range p.Shards {
 		if nodes := AwaitedFor(p, sh, s.Roster); nodes != "" && len(reasons) < maxListedPartitions {
 			reasons = append(reasons, fmt.Sprintf("%s of role %s waits for node %s", sh.Partition(), sh.Role, nodes))

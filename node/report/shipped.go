@@ -5,7 +5,7 @@ import (
 	"slices"
 	"strings"
 
-	"weir/consensus"
+	"weir/consensus/state"
 	"weir/internal/failure/reasoncode"
 	"weir/topology"
 )
@@ -17,7 +17,7 @@ const Arriving = "its files are on their way"
 
 // describeStartFailures describes the nodes that cannot start a role which is shipped to them, and why. It returns ""
 // if there are none. A Survey is the result of polling all nodes, and its field Last holds the latest report of each.
-func (v Survey) describeStartFailures(s *consensus.State, p consensus.Pipeline) string {
+func (v Survey) describeStartFailures(s *state.State, p state.Pipeline) string {
 	var reasons []string
 	for _, r := range p.Roles {
 		for _, n := range s.Roster {
@@ -34,7 +34,7 @@ func (v Survey) describeStartFailures(s *consensus.State, p consensus.Pipeline) 
 }
 
 // describeOutdated describes the nodes on which a role keeps an earlier version, and why. It returns "" if there are none.
-func (v Survey) describeOutdated(s *consensus.State, p consensus.Pipeline) string {
+func (v Survey) describeOutdated(s *state.State, p state.Pipeline) string {
 	var reasons []string
 	for _, r := range p.Roles {
 		for _, n := range s.Roster {
@@ -48,7 +48,7 @@ func (v Survey) describeOutdated(s *consensus.State, p consensus.Pipeline) strin
 
 // rolesOfNode returns the roles that a node was started with, followed by those that it runs because they were shipped
 // to it.
-func (v Survey) rolesOfNode(s *consensus.State, n topology.Node) []string {
+func (v Survey) rolesOfNode(s *state.State, n topology.Node) []string {
 	var shipped []string
 	for _, r := range v.Last[n.ID].Roles {
 		p, _ := s.Pipeline(r.Pipeline)

@@ -7,7 +7,7 @@ import (
 	"slices"
 	"strings"
 
-	"weir/consensus"
+	"weir/consensus/state"
 	"weir/gossip"
 	"weir/node/api"
 	"weir/stream"
@@ -36,7 +36,7 @@ func (v Survey) roleReports(pipeline string) iter.Seq2[topology.NodeID, Role] {
 
 // Status returns the status of the cluster, as `weir status` displays it. members is the gossip membership and quorum
 // the quorum state, both as seen by node self.
-func (v Survey) Status(s *consensus.State, self topology.NodeID, members []gossip.Member, quorum bool) api.Status {
+func (v Survey) Status(s *state.State, self topology.NodeID, members []gossip.Member, quorum bool) api.Status {
 	// VotersThere lists the available voters.
 	st := api.Status{
 		Epoch: s.Epoch, Term: s.Term, Quorum: quorum,
@@ -66,7 +66,7 @@ func (v Survey) Status(s *consensus.State, self topology.NodeID, members []gossi
 
 // Voters returns the voters that responded and can still vote. A node that has lost its Raft state responds under the
 // same node ID, but no longer reports the Raft server ID under which s.Servers lists it, and so has lost its vote.
-func (v Survey) Voters(s *consensus.State) []string {
+func (v Survey) Voters(s *state.State) []string {
 	voters := []string{}
 	for _, server := range s.Servers {
 		if id := server.Node(); v.Answered[id] && v.Last[id].Server == server {
@@ -78,7 +78,7 @@ func (v Survey) Voters(s *consensus.State) []string {
 }
 
 // nodeStatus lists the nodes in the roster, and the members that only gossip knows, sorted by ID.
-func (v Survey) nodeStatus(s *consensus.State, self topology.NodeID, memberList []gossip.Member) []api.Node {
+func (v Survey) nodeStatus(s *state.State, self topology.NodeID, memberList []gossip.Member) []api.Node {
 	members := make(map[topology.NodeID]gossip.Member)
 	listed := make(map[topology.NodeID]topology.Node)
 	for _, m := range memberList {
@@ -126,7 +126,7 @@ func (v Survey) nodeStatus(s *consensus.State, self topology.NodeID, memberList 
 }
 
 // Roles returns the status of each role on each node in the roster, in graph order.
-func (v Survey) Roles(s *consensus.State) []api.Role {
+func (v Survey) Roles(s *state.State) []api.Role {
 	all := []api.Role{}
 	for _, p := range s.Pipelines {
 		full := p.Whole() // includes removed roles that still have records in flight
@@ -159,7 +159,7 @@ func (v Survey) Roles(s *consensus.State) []api.Role {
 }
 
 // edgeStatus adds up the senders' reports for each edge, in graph order.
-func (v Survey) edgeStatus(s *consensus.State) []api.Edge {
+func (v Survey) edgeStatus(s *state.State) []api.Edge {
 	sums := []api.Edge{}
 	for _, p := range s.Pipelines {
 		full := p.Whole()
@@ -196,7 +196,7 @@ func (v Survey) edgeStatus(s *consensus.State) []api.Edge {
 }
 
 // Deserted returns the unreachable roles of p: those that some node in the roster serves, but none that responded.
-func Deserted(s *consensus.State, p topology.Pipeline, responded map[topology.NodeID]bool) (roles []string) {
+func Deserted(s *state.State, p topology.Pipeline, responded map[topology.NodeID]bool) (roles []string) {
 	for _, r := range p.Roles {
 		runsRole := func(n topology.Node) bool { return p.ServedBy(n, r.Name) }
 		if slices.ContainsFunc(s.Roster, runsRole) &&
@@ -209,7 +209,7 @@ func Deserted(s *consensus.State, p topology.Pipeline, responded map[topology.No
 
 // Unserved describes the roles of p that no node in the roster serves. If nodes are configured with the role but lack a
 // tag that it needs, the description names the tag.
-func Unserved(s *consensus.State, p topology.Pipeline) (roles []string) {
+func Unserved(s *state.State, p topology.Pipeline) (roles []string) {
 	for _, r := range p.Roles {
 		if r.Put {
 			continue // Clients push this tap's records with `weir put`, through any node, so no node serves it.

@@ -4,14 +4,14 @@ import (
 	"maps"
 	"slices"
 
-	"weir/consensus"
+	"weir/consensus/state"
 	"weir/node/api"
 )
 
 // roleWatermarks returns the event-time watermark of each role that computes windows over unbounded input, for
 // `weir status`. A Survey holds the last status report of every node, and Answered says which nodes responded to the
 // latest poll. Only their reports are used.
-func (survey Survey) roleWatermarks(p consensus.Pipeline) (all []api.Watermark) {
+func (survey Survey) roleWatermarks(p state.Pipeline) (all []api.Watermark) {
 	byRole := make(map[string]api.Watermark)
 	for id, r := range survey.roleReports(p.Name) {
 		// Skip a report with Past set. It only sums up the counters of a node's earlier incarnations.

@@ -13,6 +13,7 @@ import (
 	"sync"
 
 	"weir/consensus"
+	"weir/consensus/state"
 	"weir/internal/base/atomicfile"
 	"weir/internal/base/wait"
 	"weir/internal/cluster/positionfile"
@@ -48,8 +49,8 @@ type positionFile struct {
 
 	mu       sync.Mutex // protects the fields below
 	restored bool       // the log has everything that the file contained
-	claims   map[partitionKey]consensus.Claim
-	opened   []consensus.Opening
+	claims   map[partitionKey]state.Claim
+	opened   []state.Opening
 }
 
 func newPositionFile(cfg Config) *positionFile {
@@ -57,7 +58,7 @@ func newPositionFile(cfg Config) *positionFile {
 		return nil
 	}
 	return &positionFile{
-		path: cfg.PositionsFile, pipeline: cfg.OwnPipeline, raft: cfg.Consensus, self: cfg.Self, claims: make(map[partitionKey]consensus.Claim),
+		path: cfg.PositionsFile, pipeline: cfg.OwnPipeline, raft: cfg.Consensus, self: cfg.Self, claims: make(map[partitionKey]state.Claim),
 	}
 }
 
@@ -71,16 +72,16 @@ func (f *positionFile) restore(ctx context.Context) error {
 }
 
 // load reads the file, omitting the claims of taps that are no longer in the pipeline.
-func (f *positionFile) load(p consensus.Pipeline) (positionfile.Positions, error) {
+func (f *positionFile) load(p state.Pipeline) (positionfile.Positions, error) {
 	saved, err := positionfile.Read(f.path)
 	if err != nil {
 		return saved, err
 	}
-	saved.Claims = slices.DeleteFunc(saved.Claims, func(c consensus.Claim) bool {
+	saved.Claims = slices.DeleteFunc(saved.Claims, func(c state.Claim) bool {
 		r, exists := p.Role(c.Role)
 		return !exists || !r.Kind.Reads() // Reads holds for a source of records: a tap, or a whole-input role.
 	})
-	slices.SortStableFunc(saved.Claims, func(a, b consensus.Claim) int { return cmp.Compare(a.Number, b.Number) })
+	slices.SortStableFunc(saved.Claims, func(a, b state.Claim) int { return cmp.Compare(a.Number, b.Number) })
 	return saved, nil
 }
 
@@ -96,7 +97,7 @@ func (f *positionFile) proposeSaved(ctx context.Context) error {
 	}
 	for _, o := range saved.Opened {
 		// Restore the entry which tells a sink to append to its file instead of emptying it.
-		err := f.proposeAndWait(ctx, consensus.Open(f.pipeline, o), func(p consensus.Pipeline) bool {
+		err := f.proposeAndWait(ctx, state.Open(f.pipeline, o), func(p state.Pipeline) bool {
 			_, inRaftLog := p.OpenedBy(o.File)
 			return inRaftLog
 		})
@@ -126,12 +127,12 @@ func (f *positionFile) proposeSaved(ctx context.Context) error {
 // proposeClaim restores a saved claim in three steps. It claims the partition, proposes the saved position as a
 // checkpoint, and claims the partition again. The last step is needed because this node may be an observer. Observers are
 // not sent each checkpoint, and see the latest one only when the partition is next claimed.
-func (f *positionFile) proposeClaim(ctx context.Context, saved consensus.Claim) error {
+func (f *positionFile) proposeClaim(ctx context.Context, saved state.Claim) error {
 	current, _ := f.replicatedPipeline().Claim(saved.Role, saved.Partition)
 	claim := func() error {
 		// A Claims command must name the number of the claim that it replaces, or 0 for a new one.
 		saved.Number = current.Number
-		return f.proposeAndWait(ctx, consensus.Claims(f.pipeline, saved), func(p consensus.Pipeline) bool {
+		return f.proposeAndWait(ctx, state.Claims(f.pipeline, saved), func(p state.Pipeline) bool {
 			current, _ = p.Claim(saved.Role, saved.Partition)
 			return current.Number > saved.Number
 		})
@@ -142,12 +143,12 @@ func (f *positionFile) proposeClaim(ctx context.Context, saved consensus.Claim) 
 	saved.Number = current.Number
 	checkpoint := newCheckpoint(Key{f.pipeline, saved.Role}, saved, saved.Next, saved.Position)
 	checkpoint.Done, checkpoint.Ledger = saved.Done, saved.Ledger // Ledger is the read history.
-	err := f.proposeAndWait(ctx, consensus.Checkpoints(checkpoint), nil)
+	err := f.proposeAndWait(ctx, state.Checkpoints(checkpoint), nil)
 	// saved.Next is the sequence number of the first unacked record. If it is 0, nothing is acked, and saved.Position has a
 	// different meaning: it is the position after the first record, by which the tap recognizes its input. The log ignores
 	// such a position in a checkpoint, and accepts it only in a Begin command.
 	if err == nil && saved.Next == 0 && len(saved.Position) > 0 {
-		err = f.proposeAndWait(ctx, consensus.Begin(f.pipeline, saved), nil)
+		err = f.proposeAndWait(ctx, state.Begin(f.pipeline, saved), nil)
 	}
 	if err == nil {
 		err = claim()
@@ -161,7 +162,7 @@ func (f *positionFile) proposeClaim(ctx context.Context, saved consensus.Claim) 
 
 // proposeAndWait proposes a command, retrying while there is no leader. Unless applied is nil, it then waits until
 // applied is true for the local cluster state.
-func (f *positionFile) proposeAndWait(ctx context.Context, cmd consensus.Command, applied func(consensus.Pipeline) bool) error {
+func (f *positionFile) proposeAndWait(ctx context.Context, cmd state.Command, applied func(state.Pipeline) bool) error {
 	err := f.raft.Propose(ctx, cmd)
 	for errors.Is(err, consensus.ErrNoLeader) && wait.Sleep(ctx, minRetryDelay) == nil {
 		err = f.raft.Propose(ctx, cmd)
@@ -172,7 +173,7 @@ func (f *positionFile) proposeAndWait(ctx context.Context, cmd consensus.Command
 	return wait.Until(ctx, f.raft.Changed, func() bool { return applied(f.replicatedPipeline()) })
 }
 
-func (f *positionFile) replicatedPipeline() consensus.Pipeline {
+func (f *positionFile) replicatedPipeline() state.Pipeline {
 	p, _ := f.raft.State().Pipeline(f.pipeline)
 	return p
 }
@@ -180,7 +181,7 @@ func (f *positionFile) replicatedPipeline() consensus.Pipeline {
 // recordCheckpoint updates the local copy of a claim with a checkpoint, as the Raft log would. It ignores a checkpoint of
 // another generation (Gen). A checkpoint whose Next is 0 acks nothing, and carries the position after the first record,
 // by which the tap recognizes its input.
-func (f *positionFile) recordCheckpoint(cp consensus.Checkpoint) {
+func (f *positionFile) recordCheckpoint(cp state.Checkpoint) {
 	if f == nil {
 		return
 	}
@@ -207,7 +208,7 @@ func (f *positionFile) recordCheckpoint(cp consensus.Checkpoint) {
 
 // mergeClaimLocked merges a claim from the log. Within one generation it keeps the local position, which is more
 // recent.
-func (f *positionFile) mergeClaimLocked(raftClaim consensus.Claim) {
+func (f *positionFile) mergeClaimLocked(raftClaim state.Claim) {
 	key := partitionKey{raftClaim.Role, raftClaim.Partition}
 	c, known := f.claims[key]
 	if !known || c.Gen != raftClaim.Gen {
@@ -257,7 +258,7 @@ func (f *positionFile) current() *positionfile.Positions {
 	if len(p.Opened) > len(f.opened) {
 		f.opened = p.Opened
 	}
-	claims := slices.SortedFunc(maps.Values(f.claims), func(a, b consensus.Claim) int {
+	claims := slices.SortedFunc(maps.Values(f.claims), func(a, b state.Claim) int {
 		return cmp.Or(cmp.Compare(a.Role, b.Role), cmp.Compare(a.Partition, b.Partition))
 	})
 	return &positionfile.Positions{Claims: claims, Opened: f.opened}

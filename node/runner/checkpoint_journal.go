@@ -4,14 +4,14 @@ import (
 	"context"
 	"math"
 
-	"weir/consensus"
+	"weir/consensus/state"
 	"weir/stream"
 )
 
 // checkpointAndTrimJournals proposes a batch of checkpoints to the Raft log, and then trims the output journals. A slow
 // role journals its outputs so that a redelivered record does not repeat its call. Records before a committed checkpoint
 // are never read again, so their entries can be deleted.
-func (cfg Config) checkpointAndTrimJournals(ctx context.Context, cmd consensus.Command) error {
+func (cfg Config) checkpointAndTrimJournals(ctx context.Context, cmd state.Command) error {
 	err := cfg.Consensus.Propose(ctx, cmd)
 	// cfg.Answers is the node's store for the outputs of slow roles. It holds both the response cache and the output
 	// journals, but only the journals are trimmed here.
@@ -31,7 +31,7 @@ func (cfg Config) checkpointAndTrimJournals(ctx context.Context, cmd consensus.C
 }
 
 // trimOldGenerations deletes the journal entries of a partition's earlier generations, if the role still has the claim c.
-func (rr *roleRunner) trimOldGenerations(ctx context.Context, c consensus.Claim) {
+func (rr *roleRunner) trimOldGenerations(ctx context.Context, c state.Claim) {
 	p, _ := rr.Consensus.State().Pipeline(rr.key.Pipeline)
 	if logged, _ := p.Claim(c.Role, c.Partition); rr.Answers != nil && logged.Number == c.Number {
 		rr.Answers.BeginGeneration(ctx, p.Name, stream.SourceID(p.Name, c.Role, c.Partition), logged.Gen)

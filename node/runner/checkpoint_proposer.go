@@ -8,7 +8,7 @@ import (
 	"sync"
 	"time"
 
-	"weir/consensus"
+	"weir/consensus/state"
 	"weir/internal/base/wait"
 )
 
@@ -27,7 +27,7 @@ const maxBatchHistoryBytes = 128 << 10
 // pending. Its methods may be called concurrently.
 type checkpointProposer struct {
 	log     *slog.Logger
-	propose func(context.Context, consensus.Command) error
+	propose func(context.Context, state.Command) error
 	// positionFile also saves the checkpoints on the local disk, for a command such as "weir run --join", whose pipeline
 	// the cluster deletes when the command exits. It is nil on other nodes, and its methods then do nothing.
 	positionFile *positionFile
@@ -37,30 +37,30 @@ type checkpointProposer struct {
 	flushRequests   chan chan bool // run proposes all of pending, then reports on the channel whether that succeeded
 
 	mu        sync.Mutex
-	pending   map[checkpointKey]consensus.Checkpoint // not yet in the log; protected by mu
-	proposing []consensus.Checkpoint                 // taken from pending, and on their way to the log; protected by mu
-	committed map[checkpointKey]consensus.Checkpoint // the last ones that the log accepted; protected by mu
+	pending   map[checkpointKey]state.Checkpoint // not yet in the log; protected by mu
+	proposing []state.Checkpoint                 // taken from pending, and on their way to the log; protected by mu
+	committed map[checkpointKey]state.Checkpoint // the last ones that the log accepted; protected by mu
 }
 
 type checkpointKey struct{ pipeline, role, partition string }
 
-func newCheckpointProposer(propose func(context.Context, consensus.Command) error, log *slog.Logger) *checkpointProposer {
+func newCheckpointProposer(propose func(context.Context, state.Command) error, log *slog.Logger) *checkpointProposer {
 	return &checkpointProposer{
 		log: log, propose: propose, checkpointAdded: make(chan struct{}, 1), partitionDone: make(chan struct{}, 1), flushRequests: make(chan chan bool),
-		pending: make(map[checkpointKey]consensus.Checkpoint), committed: make(map[checkpointKey]consensus.Checkpoint),
+		pending: make(map[checkpointKey]state.Checkpoint), committed: make(map[checkpointKey]state.Checkpoint),
 	}
 }
 
 // newCheckpoint returns the checkpoint of the partition that is read under claim c. key names the tap and its pipeline,
 // and next is the sequence number of the first unacked record.
-func newCheckpoint(key Key, c consensus.Claim, next uint64, position []byte) consensus.Checkpoint {
-	return consensus.Checkpoint{
+func newCheckpoint(key Key, c state.Claim, next uint64, position []byte) state.Checkpoint {
+	return state.Checkpoint{
 		Pipeline: key.Pipeline, Role: key.Role, Partition: c.Partition, Claim: c.Number, Gen: c.Gen, Next: next, Position: position,
 	}
 }
 
 // add queues a checkpoint for the next proposal. It does not block.
-func (p *checkpointProposer) add(cp consensus.Checkpoint) {
+func (p *checkpointProposer) add(cp state.Checkpoint) {
 	p.positionFile.recordCheckpoint(cp)
 	p.mu.Lock()
 	p.pending[checkpointKey{cp.Pipeline, cp.Role, cp.Partition}] = p.mergeWithPendingLocked(cp)
@@ -73,7 +73,7 @@ func (p *checkpointProposer) add(cp consensus.Checkpoint) {
 
 // mergeWithPendingLocked returns cp combined with the pending checkpoint of the same partition, claim and generation,
 // so that no progress is lost.
-func (p *checkpointProposer) mergeWithPendingLocked(cp consensus.Checkpoint) consensus.Checkpoint {
+func (p *checkpointProposer) mergeWithPendingLocked(cp state.Checkpoint) state.Checkpoint {
 	old, ok := p.pending[checkpointKey{cp.Pipeline, cp.Role, cp.Partition}]
 	if !ok || old.Claim != cp.Claim || old.Gen != cp.Gen {
 		return cp
@@ -88,7 +88,7 @@ func (p *checkpointProposer) mergeWithPendingLocked(cp consensus.Checkpoint) con
 }
 
 // requeue makes checkpoints pending again, except where one of another claim or generation has been added since.
-func (p *checkpointProposer) requeue(batch []consensus.Checkpoint) {
+func (p *checkpointProposer) requeue(batch []state.Checkpoint) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	for _, cp := range batch {
@@ -140,7 +140,7 @@ func (p *checkpointProposer) proposePending(ctx context.Context) (allAccepted bo
 	p.mu.Unlock()
 	allAccepted = true
 	for _, batch := range splitIntoBatches(all) {
-		if err := p.propose(ctx, consensus.Checkpoints(batch...)); err != nil {
+		if err := p.propose(ctx, state.Checkpoints(batch...)); err != nil {
 			p.log.Debug("checkpoints not proposed, trying again", "err", err)
 			p.requeue(batch)
 			allAccepted = false
@@ -163,14 +163,14 @@ func (p *checkpointProposer) hasUncommitted(key Key) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	all := slices.AppendSeq(slices.Clip(p.proposing), maps.Values(p.pending))
-	return slices.ContainsFunc(all, func(cp consensus.Checkpoint) bool { return key == Key{cp.Pipeline, cp.Role} })
+	return slices.ContainsFunc(all, func(cp state.Checkpoint) bool { return key == Key{cp.Pipeline, cp.Role} })
 }
 
 // splitIntoBatches groups checkpoints so that each batch fits into one Raft command.
-func splitIntoBatches(all []consensus.Checkpoint) (batches [][]consensus.Checkpoint) {
+func splitIntoBatches(all []state.Checkpoint) (batches [][]state.Checkpoint) {
 	for len(all) > 0 {
 		n, bytes := 1, len(all[0].Ledger)
-		for ; n < min(len(all), consensus.CheckpointsMax); n++ {
+		for ; n < min(len(all), state.CheckpointsMax); n++ {
 			if bytes += len(all[n].Ledger); bytes > maxBatchHistoryBytes {
 				break
 			}
@@ -183,20 +183,20 @@ func splitIntoBatches(all []consensus.Checkpoint) (batches [][]consensus.Checkpo
 // lastCommitted returns the last checkpoint that the log accepted under a claim, or the zero value if there is none.
 // Callers cannot read it from the cluster state. To save traffic, the log entries with routine checkpoints are not sent
 // to non-voting nodes, so the state of such a node has outdated checkpoints.
-func (p *checkpointProposer) lastCommitted(key Key, c consensus.Claim) consensus.Checkpoint {
+func (p *checkpointProposer) lastCommitted(key Key, c state.Claim) state.Checkpoint {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if cp := p.committed[checkpointKey{key.Pipeline, key.Role, c.Partition}]; cp.Claim == c.Number && cp.Gen == c.Gen {
 		return cp
 	}
-	return consensus.Checkpoint{}
+	return state.Checkpoint{}
 }
 
 // dropPipeline keeps resendCommitted from proposing the checkpoints of a removed pipeline.
 func (p *checkpointProposer) dropPipeline(pipeline string) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	maps.DeleteFunc(p.committed, func(key checkpointKey, _ consensus.Checkpoint) bool { return key.pipeline == pipeline })
+	maps.DeleteFunc(p.committed, func(key checkpointKey, _ state.Checkpoint) bool { return key.pipeline == pipeline })
 }
 
 // resendCommitted proposes the last accepted checkpoints again. It is needed after the cluster has lost its quorum and

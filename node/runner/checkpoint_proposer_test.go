@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"weir/consensus"
+	"weir/consensus/state"
 )
 
 // fakeLog stands in for the Raft log, and records the checkpoints that are proposed.
@@ -21,7 +22,7 @@ type fakeLog struct {
 	proposals  []string // "time: partition claim.gen next, …"
 }
 
-func (l *fakeLog) propose(_ context.Context, c consensus.Command) error {
+func (l *fakeLog) propose(_ context.Context, c state.Command) error {
 	if l.leaderless.Load() {
 		time.Sleep(3 * time.Second) // as long as the real Propose waits for a leader
 		return consensus.ErrNoLeader
@@ -41,7 +42,7 @@ func (l *fakeLog) propose(_ context.Context, c consensus.Command) error {
 
 func TestCheckpointsAreProposedOncePerSecond(t *testing.T) {
 	put := func(m *checkpointProposer, partition string, claim, gen, next uint64, done bool) {
-		c := consensus.Claim{Role: "tap", Partition: partition, Number: claim, Gen: gen}
+		c := state.Claim{Role: "tap", Partition: partition, Number: claim, Gen: gen}
 		x := newCheckpoint(Key{"p", "tap"}, c, next, nil)
 		x.Done = done
 		m.add(x)

@@ -3,7 +3,7 @@ package runner
 import (
 	"sync"
 
-	"weir/consensus"
+	"weir/consensus/state"
 	"weir/internal/connector"
 	"weir/stream/wire"
 )
@@ -15,7 +15,7 @@ type runCheckpoints struct {
 	reader   connector.ReaderCapabilities
 
 	mu   sync.Mutex // held until a checkpoint is queued, so that an older history cannot replace a newer one
-	last consensus.Checkpoint
+	last state.Checkpoint
 }
 
 // advance queues the checkpoint of a new low-water mark.
@@ -39,11 +39,11 @@ func (c *runCheckpoints) queueDelayedHistory() {
 	}
 }
 
-func (c *runCheckpoints) withHistoryLocked() consensus.Checkpoint {
+func (c *runCheckpoints) withHistoryLocked() state.Checkpoint {
 	checkpoint := c.last
 	if c.reader.Interim != nil {
 		history := c.reader.Interim()
-		checkpoint.Ledger = history[:min(len(history), consensus.LedgerBytesMax)]
+		checkpoint.Ledger = history[:min(len(history), state.LedgerBytesMax)]
 	}
 	return checkpoint
 }

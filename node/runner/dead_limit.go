@@ -7,7 +7,7 @@ import (
 	"sync"
 	"sync/atomic"
 
-	"weir/consensus"
+	"weir/consensus/state"
 	"weir/stream"
 )
 
@@ -71,7 +71,7 @@ func (rr *roleRunner) admitDeadLetter(l stream.Letter, mayReject bool) bool {
 }
 
 // shardDeadLetterFunc returns the function that stores the dead letters of a shard, which do not pass the inlet.
-func (rr *roleRunner) shardDeadLetterFunc(p consensus.Pipeline) func(context.Context, stream.Letter) error {
+func (rr *roleRunner) shardDeadLetterFunc(p state.Pipeline) func(context.Context, stream.Letter) error {
 	store := rr.countFailedLines(rr.deadLetterFunc(p))
 	if store == nil || rr.MaxDead == nil {
 		return store

@@ -8,7 +8,7 @@ import (
 	"sync"
 	"time"
 
-	"weir/consensus"
+	"weir/consensus/state"
 	"weir/internal/base/wait"
 	"weir/node/worker"
 	"weir/topology"
@@ -108,7 +108,7 @@ func (rn *Runner) Drain(ctx context.Context) error {
 
 // classifyRoles updates the progress of all roles and sorts them into three groups: taps with unacked records, roles
 // that other nodes still send to, and roles that have finished or timed out. A role may be in none of the groups.
-func (rn *Runner) classifyRoles(s *consensus.State, roles map[*roleRunner]*drainProgress) (busyTaps, receiving, done []*roleRunner) {
+func (rn *Runner) classifyRoles(s *state.State, roles map[*roleRunner]*drainProgress) (busyTaps, receiving, done []*roleRunner) {
 	for _, rr := range rn.allRoles() {
 		if roles[rr] == nil {
 			roles[rr] = newDrainProgress(rr.finishedRecords())
@@ -156,7 +156,7 @@ func (rn *Runner) requestLinkDrain(ctx context.Context, roles []*roleRunner) {
 
 // othersCanTakeOver reports whether other nodes can resume the partitions of these taps, and serve all roles of this
 // node.
-func (rn *Runner) othersCanTakeOver(s *consensus.State, taps []*roleRunner) bool {
+func (rn *Runner) othersCanTakeOver(s *state.State, taps []*roleRunner) bool {
 	// Other nodes can resume a tap only if it is Shared, which means that they see the same input.
 	return !slices.ContainsFunc(taps, func(rr *roleRunner) bool { return !rr.caps.Shared }) &&
 		!slices.ContainsFunc(rn.allRoles(), func(rr *roleRunner) bool {
@@ -211,7 +211,7 @@ func (p *drainProgress) warnIfStalled(log *slog.Logger, role string, limit time.
 }
 
 // shouldAbandon updates p and reports whether the node stops waiting for the role.
-func (rn *Runner) shouldAbandon(s *consensus.State, rr *roleRunner, p *drainProgress) bool {
+func (rn *Runner) shouldAbandon(s *state.State, rr *roleRunner, p *drainProgress) bool {
 	idle := p.observe(rr.finishedRecords())
 	if p.stuck = rn.isStuck(s, rr); !p.stuck {
 		p.unstuckAt = time.Now()
@@ -243,7 +243,7 @@ func (rr *roleRunner) drainTimeout() time.Duration {
 // of a role downstream, has no link or leads to a role that no node serves. Edges from the port "dead" are ignored,
 // because few records take them. Records that can be neither resent nor reread never count as stuck, because this node
 // has to finish them.
-func (rn *Runner) isStuck(s *consensus.State, rr *roleRunner) bool {
+func (rn *Runner) isStuck(s *state.State, rr *roleRunner) bool {
 	if rr.inlet == nil && rr.caps.ReadsOnce {
 		return false
 	}
@@ -294,15 +294,15 @@ func (rn *Runner) commitContext(ctx context.Context) (context.Context, context.C
 func (rn *Runner) Withdraw(ctx context.Context) error {
 	ctx, cancel := rn.commitContext(ctx)
 	defer cancel()
-	hasLeft := func(s *consensus.State) bool { _, inRoster := s.Node(rn.Self.ID); return !inRoster }
+	hasLeft := func(s *state.State) bool { _, inRoster := s.Node(rn.Self.ID); return !inRoster }
 	// The argument true marks the eviction as a graceful departure.
-	if err := rn.Consensus.ProposeUntil(ctx, consensus.Evict(true, rn.Self.ID), hasLeft); err != nil {
+	if err := rn.Consensus.ProposeUntil(ctx, state.Evict(true, rn.Self.ID), hasLeft); err != nil {
 		return fmt.Errorf("leave the cluster: no leader has responded in time: %w", err)
 	}
 	return nil
 }
 
 // Served reports whether any node of the roster other than except serves a role. An empty except excludes no node.
-func Served(s *consensus.State, p topology.Pipeline, role string, except topology.NodeID) bool {
+func Served(s *state.State, p topology.Pipeline, role string, except topology.NodeID) bool {
 	return slices.ContainsFunc(s.Roster, func(n topology.Node) bool { return n.ID != except && p.ServedBy(n, role) })
 }

@@ -6,7 +6,7 @@ import (
 	"slices"
 	"time"
 
-	"weir/consensus"
+	"weir/consensus/state"
 	"weir/internal/base/wait"
 	"weir/stream"
 )
@@ -64,7 +64,7 @@ func (rr *roleRunner) pendingWork() (hasInput, hasResults bool) {
 //
 // unfinished has the periodic roles that have not finished. leaveBlockers has those among them that the node must wait
 // for before it leaves the roster.
-func (rn *Runner) flushWindows(s *consensus.State, roles map[*roleRunner]*drainProgress,
+func (rn *Runner) flushWindows(s *state.State, roles map[*roleRunner]*drainProgress,
 	unackedTaps, receiving []*roleRunner, isPutOrReplaying, cannotLeave bool) (leaveBlockers, unfinished []*roleRunner) {
 	for _, rr := range rn.allRoles() {
 		progress := roles[rr]
@@ -116,7 +116,7 @@ func (rn *Runner) flushWindows(s *consensus.State, roles map[*roleRunner]*drainP
 
 // resultsReturnHere reports whether the results of a role may pass through another node on their way to a role of this
 // one.
-func (rn *Runner) resultsReturnHere(s *consensus.State, p consensus.Pipeline, rr *roleRunner) bool {
+func (rn *Runner) resultsReturnHere(s *state.State, p state.Pipeline, rr *roleRunner) bool {
 	return slices.ContainsFunc(rn.allRoles(), func(local *roleRunner) bool {
 		return local.key.Pipeline == p.Name && slices.ContainsFunc(p.Upstream(local.key.Role), func(between string) bool {
 			// Served reports whether a node other than this one serves the role. p.Whole() is the pipeline with its draining roles.
@@ -173,7 +173,7 @@ func (rr *roleRunner) hasRemoteTap() bool {
 // hasVolatileState reports whether this is an unfinished role whose state is deleted when the node exits.
 func (rr *roleRunner) hasVolatileState() bool {
 	p, _ := rr.Consensus.State().Pipeline(rr.key.Pipeline)
-	claimed := slices.ContainsFunc(p.Claims, func(c consensus.Claim) bool {
+	claimed := slices.ContainsFunc(p.Claims, func(c state.Claim) bool {
 		return c.Role == rr.key.Role && c.Holder == rr.Self.ID && (!c.Done || rr.hasPendingOutput(c.Partition))
 	})
 	// Kept means that the state survives a restart of the node. isInputDone looks at the role's tap half, and so reports that

@@ -7,7 +7,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"weir/consensus"
+	"weir/consensus/state"
 	"weir/internal/jobs"
 	"weir/internal/responsecache"
 	"weir/node/internal/quiesce"
@@ -46,9 +46,9 @@ type haltState struct {
 }
 
 // Haltable returns the roles of a pipeline that can halt without losing any record.
-func (rn *Runner) Haltable(p consensus.Pipeline) []string { return rn.haltableRoles(p) }
+func (rn *Runner) Haltable(p state.Pipeline) []string { return rn.haltableRoles(p) }
 
-func (env *nodeEnv) haltableRoles(p consensus.Pipeline) []string {
+func (env *nodeEnv) haltableRoles(p state.Pipeline) []string {
 	full := p.Whole() // the complete pipeline, including the roles that are draining
 	hasState := slices.ContainsFunc(full.Roles, func(r topology.Role) bool { return r.Kind == topology.KindWhole })
 	takesJobs := jobs.HasJobTap(full)

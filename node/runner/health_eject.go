@@ -6,7 +6,7 @@ import (
 	"slices"
 	"time"
 
-	"weir/consensus"
+	"weir/consensus/state"
 	"weir/internal/base/wait"
 	"weir/stream"
 	"weir/topology"
@@ -50,7 +50,7 @@ func (b *ejectionBackoff) extend(now time.Time) {
 }
 
 // allUpgraded reports whether all nodes run a release that supports ejections and shards.
-func (env *nodeEnv) allUpgraded(s *consensus.State) bool {
+func (env *nodeEnv) allUpgraded(s *state.State) bool {
 	// The second argument of Upgraded says whether to skip the nodes that gossip has not seen yet, whose release is unknown.
 	// Here they count as not upgraded.
 	return env.Upgraded != nil && env.Upgraded(s, false)
@@ -59,14 +59,14 @@ func (env *nodeEnv) allUpgraded(s *consensus.State) bool {
 // canEject reports whether slots may move away from an unhealthy node, which requires that all nodes support ejections.
 // Unlike allUpgraded, it skips the nodes that gossip has not seen yet. Otherwise each joining node would briefly prevent
 // all slots from moving.
-func (env *nodeEnv) canEject(s *consensus.State) bool {
+func (env *nodeEnv) canEject(s *state.State) bool {
 	return hasSlots(s) && env.Upgraded != nil && env.Upgraded(s, true)
 }
 
 // hasSlots reports whether any role has slots from which a node could be ejected. Callers check it first, so that a
 // cluster without slots does not check the release of every node on each change of the state.
-func hasSlots(s *consensus.State) bool {
-	return slices.ContainsFunc(s.Pipelines, func(p consensus.Pipeline) bool {
+func hasSlots(s *state.State) bool {
+	return slices.ContainsFunc(s.Pipelines, func(p state.Pipeline) bool {
 		full := p.Whole() // including the removed roles and edges that are still draining
 		// Records are routed by slot on keyed edges, and into a merge or an ordered role (Gather).
 		return len(full.Keys) > 0 || slices.ContainsFunc(full.Roles, func(r topology.Role) bool { return r.Gather != "" })
@@ -75,7 +75,7 @@ func hasSlots(s *consensus.State) bool {
 
 // pinRoutes sets Pinned on the routes whose slots must stay with their owners, because no node can be ejected from the
 // downstream role. A route describes how an edge distributes its records. pinRoutes modifies routes and returns it.
-func pinRoutes(routes map[topology.Edge]topology.Route, s *consensus.State, p consensus.Pipeline, canEject bool) map[topology.Edge]topology.Route {
+func pinRoutes(routes map[topology.Edge]topology.Route, s *state.State, p state.Pipeline, canEject bool) map[topology.Edge]topology.Route {
 	full := p.Whole()
 	for e, route := range routes {
 		to, _ := full.Role(e.To)
@@ -89,11 +89,11 @@ func pinRoutes(routes map[topology.Edge]topology.Route, s *consensus.State, p co
 
 // reviewEjections proposes the ejections and reinstatements that are due. It reports whether it must be called again
 // even if the cluster state does not change.
-func (rn *Runner) reviewEjections(ctx context.Context, s *consensus.State) (pollAgain bool) {
+func (rn *Runner) reviewEjections(ctx context.Context, s *state.State) (pollAgain bool) {
 	maps.DeleteFunc(rn.backoffs, func(_ Key, b ejectionBackoff) bool { return time.Since(b.retryAt) > backoffResetDelay })
 	upgraded := hasSlots(s) && rn.allUpgraded(s)
 	unreachable := rn.Links.Unreachable()
-	var due []consensus.Command
+	var due []state.Command
 	for _, p := range s.Pipelines {
 		if p.Failed != nil {
 			continue
@@ -112,13 +112,13 @@ func (rn *Runner) reviewEjections(ctx context.Context, s *consensus.State) (poll
 				rn.stopCutOffRole(key, missing.cutOffFrom)
 				pollAgain = true
 			case ejected && !missing.lacksKeyedPath && rn.canRejoin(key, e.Index):
-				due = append(due, consensus.Reinstate(p.Name, e))
+				due = append(due, state.Reinstate(p.Name, e))
 			// Check again later if this node must stay ejected for now, or if some node does not count as upgraded. In the latter
 			// case, gossip may just not have reported a new node's release yet.
 			case ejected, keyed && !upgraded:
 				pollAgain = true
 			case keyed && rn.startFailed[key] && s.MayEject(p.Name, r.Name, rn.Self.ID):
-				due = append(due, consensus.Withdraw(p.Name, r.Name, rn.Self)) // a withdrawal after a failed start
+				due = append(due, state.Withdraw(p.Name, r.Name, rn.Self)) // a withdrawal after a failed start
 			}
 		}
 	}
@@ -139,7 +139,7 @@ func (rn *Runner) reviewEjections(ctx context.Context, s *consensus.State) (poll
 }
 
 // peerEjections returns an ejection for each unhealthy node whose slots a sender on this node wants to move.
-func (rn *Runner) peerEjections(s *consensus.State) (ejections []consensus.Command) {
+func (rn *Runner) peerEjections(s *state.State) (ejections []state.Command) {
 	// Collect all outlets on this node. Besides those of the roles, there is one for each injection, which is a temporary
 	// source that sends records into a pipeline without a tap, for "weir put" or to replay dead letters.
 	outlets := make(map[*stream.Outlet]string) // the pipeline of each outlet
@@ -156,7 +156,7 @@ func (rn *Runner) peerEjections(s *consensus.State) (ejections []consensus.Comma
 			// Sick lists the edge's unhealthy receivers. Move is set for those whose slots should be reassigned.
 			for _, f := range st.Sick {
 				if n, _ := s.Node(topology.NodeID(f.Node)); f.Move && s.MayEject(pipeline, st.Edge.To, n.ID) {
-					ejections = append(ejections, consensus.Eject(pipeline, st.Edge.To, n))
+					ejections = append(ejections, state.Eject(pipeline, st.Edge.To, n))
 				}
 			}
 		}

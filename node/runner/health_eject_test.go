@@ -4,7 +4,7 @@ import (
 	"testing"
 	"time"
 
-	"weir/consensus"
+	"weir/consensus/state"
 	"weir/topology"
 )
 
@@ -33,9 +33,9 @@ func TestPinnedRoutes(t *testing.T) {
 		"an older node": {topology.KindEach, 2, false, true},
 		"a whole role":  {topology.KindWhole, 2, true, true},
 	} {
-		p := consensus.Pipeline{Pipeline: topology.Pipeline{Name: "p", Roles: []topology.Role{{Name: "work", Kind: c.kind}}}}
+		p := state.Pipeline{Pipeline: topology.Pipeline{Name: "p", Roles: []topology.Role{{Name: "work", Kind: c.kind}}}}
 		routes := map[topology.Edge]topology.Route{edge: {Owners: new(topology.Owners)}}
-		if got := pinRoutes(routes, &consensus.State{Roster: roster[:c.nodes]}, p, c.upgraded)[edge].Pinned; got != c.want {
+		if got := pinRoutes(routes, &state.State{Roster: roster[:c.nodes]}, p, c.upgraded)[edge].Pinned; got != c.want {
 			t.Errorf("%s: pinned is %v", name, got)
 		}
 	}

@@ -4,7 +4,7 @@ import (
 	"fmt"
 	"slices"
 
-	"weir/consensus"
+	"weir/consensus/state"
 	"weir/internal/base/wait"
 	"weir/topology"
 )
@@ -26,7 +26,7 @@ type missingPaths struct {
 
 // findMissingPaths examines the links of a role on the node self. It ignores lossy edges and ejected peers, for which no
 // record waits.
-func findMissingPaths(p consensus.Pipeline, role string, self topology.NodeID, links []topology.Link,
+func findMissingPaths(p state.Pipeline, role string, self topology.NodeID, links []topology.Link,
 	unreachable map[topology.NodeID]bool) (missing missingPaths) {
 	if len(unreachable) == 0 {
 		return missing
@@ -64,18 +64,18 @@ func findMissingPaths(p consensus.Pipeline, role string, self topology.NodeID, l
 // ReviewPaths notifies the runner that some peer has no path. It does not block.
 func (rn *Runner) ReviewPaths() { wait.Notify(rn.reconcileDue) }
 
-func (rn *Runner) missingPathsOf(p consensus.Pipeline, role string, unreachable map[topology.NodeID]bool) missingPaths {
+func (rn *Runner) missingPathsOf(p state.Pipeline, role string, unreachable map[topology.NodeID]bool) missingPaths {
 	return findMissingPaths(p, role, rn.Self.ID, rn.layout.Links, unreachable)
 }
 
 // pathEjections returns the ejections that the missing paths of a role call for.
-func (rn *Runner) pathEjections(s *consensus.State, key Key, missing missingPaths) (ejections []consensus.Command) {
+func (rn *Runner) pathEjections(s *state.State, key Key, missing missingPaths) (ejections []state.Command) {
 	if missing.cutOffFrom != "" && s.MayEject(key.Pipeline, key.Role, rn.Self.ID) {
-		ejections = append(ejections, consensus.Withdraw(key.Pipeline, key.Role, rn.Self))
+		ejections = append(ejections, state.Withdraw(key.Pipeline, key.Role, rn.Self))
 	} else {
 		for _, l := range missing.slotOwners {
 			if owner, _ := s.Node(l.To); s.MayEject(key.Pipeline, l.Edge.To, l.To) {
-				ejections = append(ejections, consensus.Eject(key.Pipeline, l.Edge.To, owner))
+				ejections = append(ejections, state.Eject(key.Pipeline, l.Edge.To, owner))
 			}
 		}
 	}

@@ -5,7 +5,7 @@ import (
 	"errors"
 	"time"
 
-	"weir/consensus"
+	"weir/consensus/state"
 	"weir/internal/base/wait"
 	"weir/internal/connector"
 	"weir/internal/failure/health"
@@ -49,7 +49,7 @@ func (rr *roleRunner) tryWithdraw(err error) {
 	})
 	// Propose the ejection until it is committed, the state machine would reject it, or some node's release is too old to
 	// support ejections.
-	_ = rr.Consensus.ProposeUntil(rr.ctx, consensus.Withdraw(rr.key.Pipeline, rr.key.Role, rr.Self), func(s *consensus.State) bool {
+	_ = rr.Consensus.ProposeUntil(rr.ctx, state.Withdraw(rr.key.Pipeline, rr.key.Role, rr.Self), func(s *state.State) bool {
 		p, _ := s.Pipeline(rr.key.Pipeline)
 		_, ejected = p.Ejection(rr.key.Role, rr.Self.ID)
 		return ejected || !s.MayEject(p.Name, rr.key.Role, rr.Self.ID) || !rr.allUpgraded(s)

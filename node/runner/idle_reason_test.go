@@ -3,7 +3,7 @@ package runner
 import (
 	"testing"
 
-	"weir/consensus"
+	"weir/consensus/state"
 	"weir/internal/failure/reasoncode"
 	"weir/topology"
 )
@@ -12,9 +12,9 @@ import (
 func TestIdleReasonsAreClassifiedCorrectly(t *testing.T) {
 	whole := topology.Role{Name: "r", Kind: topology.KindWhole, Nodes: 1}
 	ordered := topology.Role{Name: "r", Gather: topology.GatherOrder}
-	sharded := consensus.Pipeline{Shards: []consensus.Shard{{Role: "r"}}}
-	kept := consensus.Pipeline{Keepers: map[string]topology.NodeID{"r": "other"}}
-	claimed := consensus.Pipeline{Claims: []consensus.Claim{{Role: "r", Holder: "other"}}}
+	sharded := state.Pipeline{Shards: []state.Shard{{Role: "r"}}}
+	kept := state.Pipeline{Keepers: map[string]topology.NodeID{"r": "other"}}
+	claimed := state.Pipeline{Claims: []state.Claim{{Role: "r", Holder: "other"}}}
 	for _, c := range []struct {
 		why              error
 		final, rejection bool

@@ -12,7 +12,7 @@ import (
 
 	"github.com/zeebo/xxh3"
 
-	"weir/consensus"
+	"weir/consensus/state"
 	"weir/node/api"
 	"weir/node/links"
 	"weir/node/report"
@@ -177,7 +177,7 @@ func (reg *injectionRegistry) reservePort(in *Injection, stop context.CancelFunc
 }
 
 // edges returns the edges that the records take, with the injection's port.
-func (in *Injection) edges(p consensus.Pipeline) (edges []topology.Edge) {
+func (in *Injection) edges(p state.Pipeline) (edges []topology.Edge) {
 	if in.Tap == "" {
 		for _, role := range in.entryRoles(p) {
 			edges = append(edges, topology.Edge{Port: in.Port, To: role})
@@ -195,7 +195,7 @@ func (in *Injection) edges(p consensus.Pipeline) (edges []topology.Edge) {
 
 // entryRoles returns the roles at which the records of a replay enter. Replayed forks can enter at the merge, and at
 // any role on the branches that lead to it.
-func (in *Injection) entryRoles(p consensus.Pipeline) []string {
+func (in *Injection) entryRoles(p state.Pipeline) []string {
 	if _, replaysForks := in.Reader.(forkReader); !replaysForks {
 		return []string{in.Role}
 	}
@@ -207,7 +207,7 @@ func (in *Injection) entryRoles(p consensus.Pipeline) []string {
 
 // routes returns the routes of the injection's edges. A record that enters at a role with a keyed edge goes to the same
 // node as it would over that edge.
-func (in *Injection) routes(s *consensus.State, p consensus.Pipeline) map[topology.Edge]topology.Route {
+func (in *Injection) routes(s *state.State, p state.Pipeline) map[topology.Edge]topology.Route {
 	routes := make(map[topology.Edge]topology.Route)
 	if in.Tap != "" {
 		for e, route := range p.Routes(in.Tap, s.Roster) {
@@ -230,7 +230,7 @@ func (in *Injection) routes(s *consensus.State, p consensus.Pipeline) map[topolo
 }
 
 // validate returns an error if the pipeline cannot accept the injection's records.
-func (in *Injection) validate(p consensus.Pipeline, exists bool) error {
+func (in *Injection) validate(p state.Pipeline, exists bool) error {
 	role := cmp.Or(in.Tap, in.Role)
 	r, has := p.Role(role)
 	_, replaysForks := in.Reader.(forkReader)
@@ -356,7 +356,7 @@ func (reg *injectionRegistry) syncLoop(linksCtx, syncCtx context.Context, in *In
 
 // updateEdges gives the outlet the pipeline's current edges. It reports false if records remain on an edge that was
 // removed or changed.
-func (in *Injection) updateEdges(s *consensus.State, p consensus.Pipeline, canEject bool) bool {
+func (in *Injection) updateEdges(s *state.State, p state.Pipeline, canEject bool) bool {
 	from, _ := p.Role(in.Tap)
 	// Tell the outlet which node owns each slot of a keyed edge. If unhealthy nodes cannot be ejected from the downstream
 	// role, pinRoutes marks the route so that its slots never move to another node.
@@ -374,7 +374,7 @@ func (in *Injection) updateEdges(s *consensus.State, p consensus.Pipeline, canEj
 
 // wantedLinks returns the links that an injection needs. A keyed edge needs one to every node of its role. Other edges
 // get at most maxInjectionLinks, chosen by rendezvous hashing.
-func (reg *injectionRegistry) wantedLinks(s *consensus.State, p consensus.Pipeline, in *Injection) map[topology.Link]bool {
+func (reg *injectionRegistry) wantedLinks(s *state.State, p state.Pipeline, in *Injection) map[topology.Link]bool {
 	full := p.Whole()
 	want, routes := make(map[topology.Link]bool), in.routes(s, p)
 	for _, st := range in.outlet.Stats() { // includes closing edges, which need links while they hold records

@@ -5,7 +5,7 @@ import (
 	"slices"
 	"time"
 
-	"weir/consensus"
+	"weir/consensus/state"
 	"weir/internal/jobs"
 	"weir/internal/step"
 	"weir/stream"
@@ -21,7 +21,7 @@ type jobTap interface {
 
 // bindJobs connects the ends of a pipeline that processes jobs to the Raft log, which is where jobs and their results
 // are stored. It applies to roles with "tap: jobs" or "sink: result", and returns other roles unchanged.
-func (rn *Runner) bindJobs(p consensus.Pipeline, cfg Role) Role {
+func (rn *Runner) bindJobs(p state.Pipeline, cfg Role) Role {
 	if t, ok := cfg.Tap.(jobTap); ok {
 		cfg.Tap = t.In(jobTapCluster{rn.Consensus, rn}, p.Name)
 	}
@@ -34,7 +34,7 @@ func (rn *Runner) bindJobs(p consensus.Pipeline, cfg Role) Role {
 // jobHeaderFunc returns a function that computes the headers of a role's output. It copies the job's headers from the
 // input record, and adds one that says when and on which node the role processed the job. jobHeaderFunc returns nil if
 // the pipeline takes no jobs.
-func (env *nodeEnv) jobHeaderFunc(p consensus.Pipeline, role string) func(*stream.Record, map[string]string, time.Time) map[string]string {
+func (env *nodeEnv) jobHeaderFunc(p state.Pipeline, role string) func(*stream.Record, map[string]string, time.Time) map[string]string {
 	if !jobs.HasJobTap(p.Pipeline) {
 		return nil
 	}
@@ -43,7 +43,7 @@ func (env *nodeEnv) jobHeaderFunc(p consensus.Pipeline, role string) func(*strea
 
 // wrapJobHandler wraps h so that the node tracks the jobs it works on. It returns h itself if the pipeline takes no
 // jobs.
-func (env *nodeEnv) wrapJobHandler(p consensus.Pipeline, role string, h stream.Handler) stream.Handler {
+func (env *nodeEnv) wrapJobHandler(p state.Pipeline, role string, h stream.Handler) stream.Handler {
 	if h == nil || !jobs.HasJobTap(p.Pipeline) {
 		return h
 	}
@@ -62,12 +62,12 @@ const maxStatefulBatchBytes = 1 << 20
 //
 // A role with side effects also gets one record at a time. Outputs are journaled when their batch ends, so a kill during
 // one slow call would repeat the finished calls of its batch.
-func batchLimits(p consensus.Pipeline, r topology.Role, cfg Role) (records, bytes int) {
+func batchLimits(p state.Pipeline, r topology.Role, cfg Role) (records, bytes int) {
 	if step.KindOfRole(r).Stateful {
 		return 0, maxStatefulBatchBytes
 	}
 	if _, isResultSink := cfg.Sink.(*jobs.Sink); isResultSink {
-		return consensus.NewsMax, jobs.WriteBytes // the most job results that one Raft command can hold, and their total size
+		return state.NewsMax, jobs.WriteBytes // the most job results that one Raft command can hold, and their total size
 	}
 	if cfg.Handler != nil && (cfg.NonIdempotent || jobs.HasJobTap(p.Pipeline)) {
 		return 1, 0
@@ -76,7 +76,7 @@ func batchLimits(p consensus.Pipeline, r topology.Role, cfg Role) (records, byte
 }
 
 // deadLetterFunc returns the function that stores the dead letters of a pipeline, or nil if they cannot be stored.
-func (env *nodeEnv) deadLetterFunc(p consensus.Pipeline) func(context.Context, stream.Letter) error {
+func (env *nodeEnv) deadLetterFunc(p state.Pipeline) func(context.Context, stream.Letter) error {
 	// If a CLI command such as "weir run" is running the pipeline, p.Owner is that command's own node, called the caller.
 	// The dead letters can then be stored only there, and only if the caller has a data directory.
 	if p.Owner != "" {

@@ -9,7 +9,7 @@ import (
 	"sync"
 	"time"
 
-	"weir/consensus"
+	"weir/consensus/state"
 	"weir/stream"
 	"weir/stream/mux"
 	"weir/stream/wire"
@@ -106,7 +106,7 @@ func (rn *Runner) awaitLinkTarget(ctx context.Context, l *stream.Incoming, sende
 }
 
 // validateLink returns an error unless s contains the link's edge, and the nodes at both ends serve their roles.
-func (rn *Runner) validateLink(s *consensus.State, l *stream.Incoming, sender topology.NodeID) error {
+func (rn *Runner) validateLink(s *state.State, l *stream.Incoming, sender topology.NodeID) error {
 	p, ok := s.Pipeline(l.Pipeline)
 	full := p.Whole() // includes the draining roles and edges
 	switch {
@@ -150,7 +150,7 @@ func isInjectionLink(p topology.Pipeline, fromRole string) bool {
 
 // validateInjectionLink validates the link of a dead-letter replay or of weir put. Its sender must be in the roster, but
 // need not serve a role.
-func validateInjectionLink(s *consensus.State, p topology.Pipeline, edge topology.Edge, sender topology.NodeID) error {
+func validateInjectionLink(s *state.State, p topology.Pipeline, edge topology.Edge, sender topology.NodeID) error {
 	to, has := p.Role(edge.To)
 	switch {
 	case !has || to.Kind == topology.KindTap:

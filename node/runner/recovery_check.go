@@ -7,7 +7,7 @@ import (
 	"slices"
 	"time"
 
-	"weir/consensus"
+	"weir/consensus/state"
 	"weir/internal/base/wait"
 	"weir/topology"
 )
@@ -30,13 +30,13 @@ const ownerReturnTimeout = 15 * time.Second
 
 // logCorrection is a command that the recovered log needs.
 type logCorrection struct {
-	cmd            consensus.Command
-	failedPipeline *consensus.Pipeline // non-nil if the command is a step in failing this pipeline
+	cmd            state.Command
+	failedPipeline *state.Pipeline // non-nil if the command is a step in failing this pipeline
 }
 
 // checkRecoveredLog corrects the recovered log. It returns when that log no longer relies on replicas that oldState shows
 // to be outdated, or when ctx is done. oldState is this node's last cluster state from before the recovery.
-func (rn *Runner) checkRecoveredLog(ctx context.Context, oldState *consensus.State) {
+func (rn *Runner) checkRecoveredLog(ctx context.Context, oldState *state.State) {
 	if !rn.proposeCorrections(ctx, oldState, false) { // false: ownerReturnTimeout has not passed
 		return
 	}
@@ -50,7 +50,7 @@ func (rn *Runner) checkRecoveredLog(ctx context.Context, oldState *consensus.Sta
 
 // proposeCorrections proposes corrections until none is needed, and reports whether it has removed a backup. timedOut
 // means that ownerReturnTimeout has passed.
-func (rn *Runner) proposeCorrections(ctx context.Context, oldState *consensus.State, timedOut bool) (removedBackup bool) {
+func (rn *Runner) proposeCorrections(ctx context.Context, oldState *state.State, timedOut bool) (removedBackup bool) {
 	for backoff := (wait.Backoff{Min: minRetryDelay, Max: maxRetryDelay}); ctx.Err() == nil; {
 		corrections := neededCorrections(oldState, rn.Consensus.State(), rn.Self, timedOut)
 		// Outdated backups are removed only once. A backup that exists after that is a new copy of its owner, and must stay.
@@ -87,7 +87,7 @@ var errOutdatedReplica = errors.New("the cluster was recovered with an outdated 
 
 // neededCorrections returns the next commands that the recovered state newState needs, given the state oldState that
 // this node had before the recovery. It is pure.
-func neededCorrections(oldState, newState *consensus.State, self topology.Node, timedOut bool) (corrections []logCorrection) {
+func neededCorrections(oldState, newState *state.State, self topology.Node, timedOut bool) (corrections []logCorrection) {
 	for _, prev := range oldState.Pipelines {
 		p, known := newState.Pipeline(prev.Name)
 		if !known || p.Created != prev.Created {
@@ -101,21 +101,21 @@ func neededCorrections(oldState, newState *consensus.State, self topology.Node, 
 			outdated, staleBackups := findOutdatedState(newState, prev, p, r.Name, timedOut)
 			switch {
 			case outdated && p.Failed == nil:
-				corrections = append(corrections, logCorrection{consensus.Fail(p.Name, outdatedReason(p, r.Name), 1), &p}) // 1 is the exit code.
+				corrections = append(corrections, logCorrection{state.Fail(p.Name, outdatedReason(p, r.Name), 1), &p}) // 1 is the exit code.
 			case outdated: // Remove the shards, so that neither weir apply nor a schedule can resume the pipeline.
 				if changes := replicaRemovals(p.ShardsOf(r.Name)); len(changes) > 0 {
 					// A Regroup command changes the replicas of a role's shards.
-					corrections = append(corrections, logCorrection{consensus.Regroup(p.Name, r.Name, changes...), &p})
+					corrections = append(corrections, logCorrection{state.Regroup(p.Name, r.Name, changes...), &p})
 				}
 			case len(staleBackups) > 0:
-				corrections = append(corrections, logCorrection{cmd: consensus.Regroup(p.Name, r.Name, replicaRemovals(staleBackups)...)})
+				corrections = append(corrections, logCorrection{cmd: state.Regroup(p.Name, r.Name, replicaRemovals(staleBackups)...)})
 			}
 		}
 	}
 	return corrections
 }
 
-func outdatedReason(p consensus.Pipeline, role string) string {
+func outdatedReason(p state.Pipeline, role string) string {
 	remedy := "read all input again with weir apply --from-start"
 	if p.Owner != "" { // The pipeline belongs to a foreground command such as weir run, and was not started by weir apply.
 		remedy = "run this again"
@@ -125,7 +125,7 @@ func outdatedReason(p consensus.Pipeline, role string) string {
 
 // findOutdatedState reports whether the recovered pipeline p would resume a role from different spool files or shard
 // owners than prev used. staleBackups has the shards of which only the backup is outdated.
-func findOutdatedState(newState *consensus.State, prev, p consensus.Pipeline, role string, timedOut bool) (outdated bool, staleBackups []consensus.Shard) {
+func findOutdatedState(newState *state.State, prev, p state.Pipeline, role string, timedOut bool) (outdated bool, staleBackups []state.Shard) {
 	// A role that keeps its state in spool files has a claim on each node's spool, as a tap has on a partition. A claim's
 	// Number is the index of its log entry, and Before is the index of the claim that it replaced. Lacks reports whether the
 	// recovery lost the entry with an index. The spool is outdated if both entries were lost, unless the new log has a claim
@@ -161,14 +161,14 @@ func findOutdatedState(newState *consensus.State, prev, p consensus.Pipeline, ro
 // hasReplica reports whether r is the owner or the backup of a shard. Replica.Store is the ID of the key-value store on
 // the replica's disk. It is 0 until the shard's first owner has reported it, and the recovery may have lost that report.
 // If r.Store is 0, the node alone is compared, because that node will report the same store again.
-func hasReplica(sh consensus.Shard, r consensus.Replica) bool {
+func hasReplica(sh state.Shard, r state.Replica) bool {
 	return r.Node != "" && (r == sh.Owner || r == sh.Backup || r.Store == 0 && r.Node == sh.Owner.Node)
 }
 
 // wouldSkipLostInput reports whether, now that this node is back, the pipeline would resume beyond input that is missing
 // from a role's state. If not, the taps reread that input from the positions in the recovered log, and no correction is
 // needed.
-func wouldSkipLostInput(oldState *consensus.State, prev, p consensus.Pipeline, role string, self topology.Node) bool {
+func wouldSkipLostInput(oldState *state.State, prev, p state.Pipeline, role string, self topology.Node) bool {
 	upstream := prev.Upstream(role)
 	return slices.ContainsFunc(prev.Roles, func(r topology.Role) bool {
 		isUpstream := slices.Contains(upstream, r.Name)
@@ -190,13 +190,13 @@ func wouldSkipLostInput(oldState *consensus.State, prev, p consensus.Pipeline, r
 }
 
 // usesStateOnNode reports whether p still uses stored state of a role that the given node had in prev.
-func usesStateOnNode(prev, p consensus.Pipeline, role string, id topology.NodeID) bool {
+func usesStateOnNode(prev, p state.Pipeline, role string, id topology.NodeID) bool {
 	if prev.Spooled(role) {
-		return slices.ContainsFunc(prev.Claims, func(c consensus.Claim) bool { return c.Role == role && c.Holder == id })
+		return slices.ContainsFunc(prev.Claims, func(c state.Claim) bool { return c.Role == role && c.Holder == id })
 	}
 	for _, prevShard := range prev.ShardsOf(role) {
-		for _, own := range []consensus.Replica{prevShard.Owner, prevShard.Backup} {
-			if own.Node == id && slices.ContainsFunc(p.ShardsOf(role), func(sh consensus.Shard) bool { return hasReplica(sh, own) }) {
+		for _, own := range []state.Replica{prevShard.Owner, prevShard.Backup} {
+			if own.Node == id && slices.ContainsFunc(p.ShardsOf(role), func(sh state.Shard) bool { return hasReplica(sh, own) }) {
 				return true
 			}
 		}
@@ -206,9 +206,9 @@ func usesStateOnNode(prev, p consensus.Pipeline, role string, id topology.NodeID
 
 // replicaRemovals returns the changes that remove one replica from each shard: the backup if there is one, and
 // otherwise the owner.
-func replicaRemovals(shards []consensus.Shard) (changes []consensus.ShardChange) {
+func replicaRemovals(shards []state.Shard) (changes []state.ShardChange) {
 	for _, sh := range shards {
-		c := consensus.ShardChange{Kind: consensus.ShardLost, Number: sh.Number, Epoch: sh.Epoch, Replica: sh.Backup}
+		c := state.ShardChange{Kind: state.ShardLost, Number: sh.Number, Epoch: sh.Epoch, Replica: sh.Backup}
 		if sh.Backup.Node == "" {
 			c.Replica = sh.Owner
 		}

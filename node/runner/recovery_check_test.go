@@ -5,37 +5,36 @@ import (
 	"strings"
 	"testing"
 
-	"weir/consensus"
 	"weir/consensus/state"
 	"weir/topology"
 )
 
 // In every case, the recovery has lost the log entries from 11 to 99.
 func TestCorrectionsAfterRecovery(t *testing.T) {
-	replica := func(id topology.NodeID) consensus.Replica {
+	replica := func(id topology.NodeID) state.Replica {
 		if id == "" {
-			return consensus.Replica{}
+			return state.Replica{}
 		}
-		return consensus.Replica{Node: id, Store: uint64(id[0])}
+		return state.Replica{Node: id, Store: uint64(id[0])}
 	}
-	shard := func(born, epoch uint64, owner, backup topology.NodeID) []consensus.Shard {
-		return []consensus.Shard{{Role: "win", Born: born, Epoch: epoch, Owner: replica(owner), Backup: replica(backup)}}
+	shard := func(born, epoch uint64, owner, backup topology.NodeID) []state.Shard {
+		return []state.Shard{{Role: "win", Born: born, Epoch: epoch, Owner: replica(owner), Backup: replica(backup)}}
 	}
 	graph, _ := topology.Parse("in -> win -> out")
-	stateOf := func(shards []consensus.Shard, claims ...consensus.Claim) *consensus.State {
-		return &consensus.State{Pipelines: []consensus.Pipeline{{
+	stateOf := func(shards []state.Shard, claims ...state.Claim) *state.State {
+		return &state.State{Pipelines: []state.Pipeline{{
 			Pipeline: topology.Pipeline{Name: "p", Graph: graph, Roles: []topology.Role{
 				{Name: "in", Kind: topology.KindTap}, {Name: "out", Kind: topology.KindSink}, {Name: "win", Kind: topology.KindWhole},
 			}},
 			Shards: shards, Claims: claims,
 		}}}
 	}
-	read := consensus.Claim{Role: "in", Partition: "f"}
-	spool := consensus.Claim{Role: "win", Partition: "o:result", Number: 20, Gen: 7}
+	read := state.Claim{Role: "in", Partition: "f"}
+	spool := state.Claim{Role: "win", Partition: "o:result", Number: 20, Gen: 7}
 	alone := stateOf(shard(5, 20, "o", ""), read)
 	for name, tc := range map[string]struct {
-		old    *consensus.State
-		now    []consensus.Shard
+		old    *state.State
+		now    []state.Shard
 		serves string
 		ranOn  bool
 		failed bool
@@ -64,7 +63,7 @@ func TestCorrectionsAfterRecovery(t *testing.T) {
 			old.Roster = []topology.Node{self}
 		}
 		if tc.failed {
-			now.Pipelines[0].Failed = new(consensus.Failure)
+			now.Pipelines[0].Failed = new(state.Failure)
 		}
 		var got []string
 		for _, c := range neededCorrections(&old, now, self, tc.late) {

@@ -4,7 +4,7 @@ import (
 	"context"
 	"time"
 
-	"weir/consensus"
+	"weir/consensus/state"
 	"weir/internal/connector"
 	"weir/internal/connector/filetable"
 	"weir/internal/failure/breaker"
@@ -60,7 +60,7 @@ type Role struct {
 	Digests func() map[string]string
 	// Inspect compares the input of a Tap with what was read under the claims, or examines the table of a Sink. Any
 	// goroutine may call it. It is set by weir.
-	Inspect func(context.Context, []consensus.Claim) connector.Inspection
+	Inspect func(context.Context, []state.Claim) connector.Inspection
 	// Remembers means that the role has the setting `remember`, so its Handler needs a response cache. It is set by weir.
 	Remembers bool
 	// NonIdempotent means that the role has `idempotent: false`, so it has an output journal even if it is quick. It is set by weir.

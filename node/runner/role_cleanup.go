@@ -4,7 +4,7 @@ import (
 	"fmt"
 	"maps"
 
-	"weir/consensus"
+	"weir/consensus/state"
 	"weir/internal/base/wait"
 )
 
@@ -12,7 +12,7 @@ import (
 // run on a cluster would add to the memory of its nodes, and to the status reports that they send.
 //
 // The first call cancels the roles of a removed pipeline, and a later call deletes them once they have exited.
-func (rn *Runner) cleanUpRemoved(s *consensus.State) {
+func (rn *Runner) cleanUpRemoved(s *state.State) {
 	for _, role := range rn.allRoles() {
 		if _, has := s.Pipeline(role.key.Pipeline); !has && role.ctx.Err() == nil {
 			rn.Log.Info("role ends", "pipeline", role.key.Pipeline, "role", role.key.Role)

@@ -5,7 +5,7 @@ import (
 	"slices"
 	"testing"
 
-	"weir/consensus"
+	"weir/consensus/state"
 	"weir/topology"
 )
 
@@ -21,7 +21,7 @@ func TestRolesOfRemovedPipelinesAreDropped(t *testing.T) {
 			close(rn.roles[key].exited)
 		}
 	}
-	rn.cleanUpRemoved(&consensus.State{Pipelines: []consensus.Pipeline{{Pipeline: topology.Pipeline{Name: "kept"}}}})
+	rn.cleanUpRemoved(&state.State{Pipelines: []state.Pipeline{{Pipeline: topology.Pipeline{Name: "kept"}}}})
 	var got []Key
 	for _, rr := range rn.allRoles() {
 		got = append(got, rr.key)

@@ -5,7 +5,7 @@ import (
 	"errors"
 	"slices"
 
-	"weir/consensus"
+	"weir/consensus/state"
 	"weir/internal/failure/reasoncode"
 	"weir/internal/state/shardhost"
 	"weir/topology"
@@ -62,7 +62,7 @@ var errUndeliverable = errors.New("records are on an edge that was removed or ch
 
 // hasUndeliverable reports whether the cluster has already deleted one of closingEdges. These are edges that an edit has
 // removed or changed, and on which this node still has records.
-func hasUndeliverable(closingEdges []topology.Edge, p consensus.Pipeline) bool {
+func hasUndeliverable(closingEdges []topology.Edge, p state.Pipeline) bool {
 	// p.Leaving has the edges that the cluster is still draining.
 	return slices.ContainsFunc(closingEdges, func(e topology.Edge) bool { return !slices.Contains(p.Leaving.Edges, e) })
 }

@@ -3,7 +3,7 @@ package runner
 import (
 	"slices"
 
-	"weir/consensus"
+	"weir/consensus/state"
 	"weir/internal/failure/reasoncode"
 	"weir/topology"
 )
@@ -13,8 +13,8 @@ import (
 //
 // The check matters only for a whole-input role (KindWhole) with its state in spool files, because that state stays on
 // the nodes that claim the role first. State in shards needs no check, since the leader chooses the nodes for shards.
-func checkEphemeralMayClaim(s *consensus.State, p consensus.Pipeline, r topology.Role, self topology.Node) error {
-	claimed := slices.ContainsFunc(p.Claims, func(c consensus.Claim) bool { return c.Role == r.Name && c.Holder == self.ID })
+func checkEphemeralMayClaim(s *state.State, p state.Pipeline, r topology.Role, self topology.Node) error {
+	claimed := slices.ContainsFunc(p.Claims, func(c state.Claim) bool { return c.Role == r.Name && c.Holder == self.ID })
 	if !self.Ephemeral() || r.Kind != topology.KindWhole || claimed || len(p.ShardsOf(r.Name)) > 0 {
 		return nil
 	}

@@ -3,7 +3,7 @@ package runner
 import (
 	"testing"
 
-	"weir/consensus"
+	"weir/consensus/state"
 	"weir/internal/failure/reasoncode"
 	"weir/topology"
 )
@@ -24,8 +24,8 @@ func TestEphemeralNodeDefersToPersistentNodes(t *testing.T) {
 		"the node stays":           {server, spot, topology.KindWhole, "", false},
 	} {
 		r := topology.Role{Name: "sort", Kind: c.kind, Nodes: 1}
-		p := consensus.Pipeline{Pipeline: topology.Pipeline{Name: "p", Roles: []topology.Role{r}}, Claims: []consensus.Claim{{Role: "sort", Holder: c.holder}}}
-		err := checkEphemeralMayClaim(&consensus.State{Roster: []topology.Node{c.self, c.other}}, p, r, c.self)
+		p := state.Pipeline{Pipeline: topology.Pipeline{Name: "p", Roles: []topology.Role{r}}, Claims: []state.Claim{{Role: "sort", Holder: c.holder}}}
+		err := checkEphemeralMayClaim(&state.State{Roster: []topology.Node{c.self, c.other}}, p, r, c.self)
 		if (err != nil) != c.yields || err != nil && reasoncode.IsPermanent(reasoncode.Of(err)) {
 			t.Errorf("%s: got %v, want it to yield: %v", name, err, c.yields)
 		}

@@ -3,7 +3,7 @@ package runner
 import (
 	"slices"
 
-	"weir/consensus"
+	"weir/consensus/state"
 	"weir/internal/jobs"
 	"weir/stream"
 	"weir/topology"
@@ -13,7 +13,7 @@ import (
 // several branches, and the merge joins their outputs, the parts. If one branch turns the record into a dead letter, the
 // merge stores the parts of the other branches alongside the dead letters. A replay can then join them with the missing
 // part. Pipelines that take jobs do not need this, because a failed job is retried from the start.
-func (rr *roleRunner) enablePartStorage(p consensus.Pipeline) {
+func (rr *roleRunner) enablePartStorage(p state.Pipeline) {
 	writeDeadLetter := rr.deadLetterFunc(p)
 	if rr.inlet == nil || writeDeadLetter == nil || jobs.HasJobTap(p.Pipeline) {
 		return

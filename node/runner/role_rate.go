@@ -1,14 +1,14 @@
 package runner
 
 import (
-	"weir/consensus"
+	"weir/consensus/state"
 	"weir/stream"
 	"weir/topology"
 )
 
 // updateRateLimits sets the rate limit of each role of a pipeline that runs on this node. The "rate" in the pipeline file
 // is a limit for all nodes of the role together, so each of them gets an equal share.
-func (rn *Runner) updateRateLimits(s *consensus.State, p topology.Pipeline) {
+func (rn *Runner) updateRateLimits(s *state.State, p topology.Pipeline) {
 	for _, role := range rn.allRoles() {
 		if role.key.Pipeline == p.Name && role.cfg.Rate.PerSecond > 0 {
 			role.inlet.SetRate(ratePerNode(role.cfg.Rate, p, role.key.Role, s.Roster))

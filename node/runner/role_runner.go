@@ -14,7 +14,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
-	"weir/consensus"
+	clusterstate "weir/consensus/state"
 	"weir/internal/connector"
 	"weir/internal/record/sendsplit"
 	"weir/internal/record/tableslice"
@@ -54,7 +54,7 @@ type roleRunner struct {
 	fileScope *largefile.Scope // the role's scratch files; nil without Config.Files
 
 	// shardsChanged reports whether the Raft log assigns this node other shards than the role started with.
-	shardsChanged func(consensus.Pipeline) bool
+	shardsChanged func(clusterstate.Pipeline) bool
 
 	ctx    context.Context // lifetime of the role and its links
 	cancel context.CancelCauseFunc
@@ -123,13 +123,13 @@ func maxSliceBytes(roles ...topology.Role) int {
 
 // newRoleRunner builds the inlet and outlet of a role, without starting it. The role stops when ctx is done, when its
 // pipeline fails, or when a new version of the pipeline removes it.
-func newRoleRunner(ctx context.Context, env *nodeEnv, s *consensus.State, p consensus.Pipeline, r topology.Role, cfg Role) *roleRunner {
+func newRoleRunner(ctx context.Context, env *nodeEnv, s *clusterstate.State, p clusterstate.Pipeline, r topology.Role, cfg Role) *roleRunner {
 	rr := &roleRunner{nodeEnv: env, key: Key{p.Name, r.Name}, cfg: cfg, createdIndex: p.Created, exited: make(chan struct{}), ready: make(chan struct{})}
 	rr.scheduledRunID = p.Round()
 	rr.startedAt = time.Now()
 	// A claim with Next > 0 has a checkpoint, so some input was acked. A pipeline whose taps read on a schedule never counts
 	// as resumed.
-	rr.resumed = !p.Schedule.Reads() && slices.ContainsFunc(p.Claims, func(c consensus.Claim) bool { return c.Next > 0 })
+	rr.resumed = !p.Schedule.Reads() && slices.ContainsFunc(p.Claims, func(c clusterstate.Claim) bool { return c.Next > 0 })
 	rr.recoveryIndex = s.Began
 	rr.openState(p, r)
 	cfg = rr.cfg
@@ -196,7 +196,7 @@ func newRoleRunner(ctx context.Context, env *nodeEnv, s *consensus.State, p cons
 
 // loadDeadLetters tells the inlet of a role with a keyed edge which records became dead letters before a restart. This
 // preserves the order within each key: such a record must not succeed after later records with the same key.
-func (rr *roleRunner) loadDeadLetters(p consensus.Pipeline) {
+func (rr *roleRunner) loadDeadLetters(p clusterstate.Pipeline) {
 	keyed := slices.ContainsFunc(p.Keys, func(k topology.EdgeKey) bool { return k.Edge.To == rr.key.Role })
 	if !keyed || rr.cfg.Gather != nil || rr.DeadBefore == nil {
 		return
@@ -212,7 +212,7 @@ func (rr *roleRunner) loadDeadLetters(p consensus.Pipeline) {
 //
 // It reports false if the role has records that the new version cannot deliver. The node has then missed a version, and
 // the role must stop.
-func (rr *roleRunner) applyPipeline(s *consensus.State, p consensus.Pipeline, r topology.Role) bool {
+func (rr *roleRunner) applyPipeline(s *clusterstate.State, p clusterstate.Pipeline, r topology.Role) bool {
 	if rr.createdIndex != p.Created {
 		return false
 	}
@@ -370,7 +370,7 @@ func (rr *roleRunner) runInlet() error {
 
 // generationID returns the ID for a new generation of a source. A generation is one numbering of a partition's records,
 // and its ID is part of every record ID.
-func (env *nodeEnv) generationID(p consensus.Pipeline) uint64 {
+func (env *nodeEnv) generationID(p clusterstate.Pipeline) uint64 {
 	if env.Hooks.Has(BugEpochGen) { // a planted bug that the simulator must find
 		return p.Version
 	}
@@ -400,7 +400,7 @@ func (rr *roleRunner) failPipeline(reason string, exitCode int) {
 
 // proposeFailure returns when the cluster state shows the pipeline as failed or removed, or when ctx is done.
 func (env *nodeEnv) proposeFailure(ctx context.Context, pipeline, reason string, exitCode int) {
-	_ = env.Consensus.ProposeUntil(ctx, consensus.Fail(pipeline, reason, exitCode), func(s *consensus.State) bool {
+	_ = env.Consensus.ProposeUntil(ctx, clusterstate.Fail(pipeline, reason, exitCode), func(s *clusterstate.State) bool {
 		p, known := s.Pipeline(pipeline)
 		return !known || p.Failed != nil
 	})

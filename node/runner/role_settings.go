@@ -3,7 +3,7 @@ package runner
 import (
 	"errors"
 
-	"weir/consensus"
+	"weir/consensus/state"
 	"weir/topology"
 )
 
@@ -27,7 +27,7 @@ type settingsSnapshots struct {
 // adoptFunc returns the function that rebuilds a role with the pipeline's settings (Role.Adopt). It returns nil if the
 // role has no such function or is not configured on this node. It also returns nil for a pipeline with a Home, which is
 // a single node that runs all its roles.
-func (rn *Runner) adoptFunc(p consensus.Pipeline, r topology.Role) func(topology.Pipeline, topology.Role) (Role, error) {
+func (rn *Runner) adoptFunc(p state.Pipeline, r topology.Role) func(topology.Pipeline, topology.Role) (Role, error) {
 	if i := rn.configuredIndex(p, r); i >= 0 && p.Home == "" {
 		return rn.Roles[i].Adopt
 	}
@@ -40,7 +40,7 @@ func (rn *Runner) adoptFunc(p consensus.Pipeline, r topology.Role) func(topology
 // Only a role with a Handler restarts for this reason. Taps, sinks and whole-input roles keep their settings until
 // their node restarts, unless startupDepsChanged applies. If the new settings are incompatible with the program that
 // the role has on this node, the role keeps running with the old ones, so that its nodes can be replaced one at a time.
-func (rn *Runner) needsNewSettings(rr *roleRunner, p consensus.Pipeline, r topology.Role) bool {
+func (rn *Runner) needsNewSettings(rr *roleRunner, p state.Pipeline, r topology.Role) bool {
 	rn.mu.Lock()
 	snapshots, tracked := rn.settings[rr.key]
 	if tracked {
@@ -76,7 +76,7 @@ type startupDeps struct {
 //
 // The result is false until the edges of earlier versions have drained. A restart causes unacked records to be sent
 // again, and a record that is still on an old edge would then travel along the new edges as well.
-func (rn *Runner) startupDepsChanged(rr *roleRunner, p consensus.Pipeline, r topology.Role) bool {
+func (rn *Runner) startupDepsChanged(rr *roleRunner, p state.Pipeline, r topology.Role) bool {
 	prev := rr.deps
 	// p.Ends reports whether some part of the pipeline is draining.
 	if rr.cfg.Premises == nil || p.Ends() || prev.version == p.Version && prev.storedPlan == p.Basis && !prev.wasDraining {

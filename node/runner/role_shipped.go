@@ -12,7 +12,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"weir/consensus"
+	"weir/consensus/state"
 	"weir/internal/base/wait"
 	"weir/internal/failure/reasoncode"
 	"weir/internal/project"
@@ -133,14 +133,14 @@ func (sh *shipment) makeSwappable(cfg Role) (_ Role, replaced <-chan struct{}) {
 
 // usesShippedRole reports whether this node serves a role from its Spec. That takes precedence over a role of the same
 // name in the node's own pipeline file.
-func (rn *Runner) usesShippedRole(p consensus.Pipeline, r topology.Role) bool {
+func (rn *Runner) usesShippedRole(p state.Pipeline, r topology.Role) bool {
 	// p.Home, if set, is the one node that runs the entire pipeline. r.Lacks returns a required tag that this node lacks.
 	return r.Spec != "" && rn.Receive != nil && p.Home == "" && r.Lacks(rn.Self) == ""
 }
 
 // ensureShipment returns the shipment from which a role should run, and starts fetching its current version if that is new. It
 // returns nil if the role is not shipped to this node.
-func (rn *Runner) ensureShipment(ctx context.Context, p consensus.Pipeline, r topology.Role) *shipment {
+func (rn *Runner) ensureShipment(ctx context.Context, p state.Pipeline, r topology.Role) *shipment {
 	// r.Records is the role's framing: whether its records are lines or blocks.
 	key, wanted := Key{p.Name, r.Name}, shipmentID{p.Created, r.Spec, p.BundleOf(r), r.Records}
 	sh := rn.shipments[key]
@@ -181,7 +181,7 @@ func (rn *Runner) setOutdatedReason(key Key, reason error) {
 }
 
 // startShipment starts fetching the version id of a role. replaced is the shipment of the version before, or nil.
-func (rn *Runner) startShipment(ctx context.Context, p consensus.Pipeline, r topology.Role, id shipmentID, replaced *shipment) *shipment {
+func (rn *Runner) startShipment(ctx context.Context, p state.Pipeline, r topology.Role, id shipmentID, replaced *shipment) *shipment {
 	key, receive := Key{p.Name, r.Name}, rn.Receive
 	sh := &shipment{shipmentID: id, releasePrevious: func() {}}
 	if replaced != nil && replaced.createdIndex == id.createdIndex {
@@ -236,7 +236,7 @@ func (rn *Runner) startShipment(ctx context.Context, p consensus.Pipeline, r top
 // ctx is done.
 func (env *nodeEnv) proposeCanStart(ctx context.Context, key Key, canStart bool) {
 	// p.Unfit lists the nodes that cannot start a shipped role. The command of the same name adds this node, or removes it.
-	_ = env.Consensus.ProposeUntil(ctx, consensus.Unfit(key.Pipeline, key.Role, env.Self.ID, !canStart), func(s *consensus.State) bool {
+	_ = env.Consensus.ProposeUntil(ctx, state.Unfit(key.Pipeline, key.Role, env.Self.ID, !canStart), func(s *state.State) bool {
 		p, exists := s.Pipeline(key.Pipeline)
 		return !exists || slices.Contains(p.Unfit, topology.Unfit{Role: key.Role, Node: env.Self.ID}) != canStart
 	})
@@ -248,7 +248,7 @@ func (env *nodeEnv) proposeCanStart(ctx context.Context, key Key, canStart bool)
 // The role keeps running while the new files are being fetched, and usually afterwards too (see tryHotSwap). A
 // whole-input role never restarts here, because it has acked its input, and nobody would resend that. It picks up the
 // newest program each time that it runs one.
-func (rn *Runner) switchProgram(rr *roleRunner, sh *shipment, p consensus.Pipeline, r topology.Role) error {
+func (rn *Runner) switchProgram(rr *roleRunner, sh *shipment, p state.Pipeline, r topology.Role) error {
 	switch {
 	case rr.shipment == sh, rr.cfg.Handler == nil, rn.draining.Load():
 		return nil
@@ -266,7 +266,7 @@ func (rn *Runner) switchProgram(rr *roleRunner, sh *shipment, p consensus.Pipeli
 // tryHotSwap directs the role's further records to a handler built from sh, and reports whether it could. It cannot if
 // the new handler needs a differently configured inlet. It also declines if the old program keeps crashing: the new one
 // may be the fix, so the old one should not be left to finish its records.
-func (rr *roleRunner) tryHotSwap(sh *shipment, p consensus.Pipeline, r topology.Role) bool {
+func (rr *roleRunner) tryHotSwap(sh *shipment, p state.Pipeline, r topology.Role) bool {
 	sw, ok := rr.cfg.Handler.(*swappableHandler)
 	// sw.Waits returns why the program cannot take records, and is not empty while the program keeps failing.
 	if !ok || sw.Waits() != "" {
@@ -306,7 +306,7 @@ func (rr *roleRunner) retainShipment(sh *shipment, replaced <-chan struct{}) {
 }
 
 // cancelUnusedShipments cancels the shipments of removed roles, and of failed pipelines.
-func (rn *Runner) cancelUnusedShipments(s *consensus.State) {
+func (rn *Runner) cancelUnusedShipments(s *state.State) {
 	maps.DeleteFunc(rn.shipments, func(key Key, sh *shipment) bool {
 		p, _ := s.Pipeline(key.Pipeline)
 		_, has := p.Whole().Role(key.Role)

@@ -8,7 +8,7 @@ import (
 	"log/slog"
 	"slices"
 
-	"weir/consensus"
+	"weir/consensus/state"
 	"weir/topology"
 )
 
@@ -21,7 +21,7 @@ import (
 
 // reconcileRole makes one role match the cluster state s. If the role is running, it applies the new version of its
 // pipeline, and restarts or stops the role if needed. Otherwise it starts the role if this node serves it.
-func (rn *Runner) reconcileRole(ctx context.Context, s *consensus.State, p consensus.Pipeline, r topology.Role) {
+func (rn *Runner) reconcileRole(ctx context.Context, s *state.State, p state.Pipeline, r topology.Role) {
 	key := Key{p.Name, r.Name}
 	running, sh := rn.findRole(key), rn.ensureShipment(ctx, p, r)
 	if running != nil && running.ctx.Err() == nil {
@@ -69,7 +69,7 @@ func (rn *Runner) reconcileRole(ctx context.Context, s *consensus.State, p conse
 
 // updateRunningRole applies s to a running role as far as that is possible without a restart, and returns the changes
 // that remain. sh is nil unless the role is shipped.
-func (rn *Runner) updateRunningRole(rr *roleRunner, sh *shipment, s *consensus.State, p consensus.Pipeline, r topology.Role) roleChanges {
+func (rn *Runner) updateRunningRole(rr *roleRunner, sh *shipment, s *state.State, p state.Pipeline, r topology.Role) roleChanges {
 	// p.Round changes with each run of a pipeline that has a schedule.
 	c := roleChanges{shardsMoved: rr.shardsChanged(p), nextRunStarted: rr.scheduledRunID != p.Round(), rejection: p.MayServe(r, rn.Self.ID)}
 	if c.shardsMoved || c.nextRunStarted {
@@ -97,7 +97,7 @@ func (rn *Runner) updateRunningRole(rr *roleRunner, sh *shipment, s *consensus.S
 //     it has yet to try.
 //   - The role is an ordered role, which runs on one node, and this node is a standby for it. If the standby could not
 //     take over, a rolling upgrade must learn that before it stops the active node.
-func (rn *Runner) prepareRole(build Maker, s *consensus.State, p consensus.Pipeline, r topology.Role, rejection error) (Role, error) {
+func (rn *Runner) prepareRole(build Maker, s *state.State, p state.Pipeline, r topology.Role, rejection error) (Role, error) {
 	key := Key{p.Name, r.Name}
 	if err := rn.enforceWithdrawalBackoff(rn.findRole(key)); err != nil {
 		return Role{}, err
@@ -118,7 +118,7 @@ func (rn *Runner) prepareRole(build Maker, s *consensus.State, p consensus.Pipel
 }
 
 // launchRole starts a role, replacing its previous incarnation if there was one. sh is nil unless the role is shipped.
-func (rn *Runner) launchRole(ctx context.Context, built Role, sh *shipment, s *consensus.State, p consensus.Pipeline, r topology.Role) {
+func (rn *Runner) launchRole(ctx context.Context, built Role, sh *shipment, s *state.State, p state.Pipeline, r topology.Role) {
 	key := Key{p.Name, r.Name}
 	// The previous incarnation's links have closed, but the layout may still list them. Remove them, so that they are
 	// opened again.
@@ -191,7 +191,7 @@ func (rn *Runner) setIdleReason(ctx context.Context, key Key, reason error, harm
 }
 
 // makerFor returns the Maker that builds a role on this node, or nil if the node does not serve the role.
-func (rn *Runner) makerFor(p consensus.Pipeline, r topology.Role) func(topology.Pipeline, topology.Role) (Role, error) {
+func (rn *Runner) makerFor(p state.Pipeline, r topology.Role) func(topology.Pipeline, topology.Role) (Role, error) {
 	i := rn.configuredIndex(p, r)
 	switch {
 	// A pipeline of HTTP workers that register themselves runs entirely on one node, its Home. rn.Process builds the roles
@@ -217,7 +217,7 @@ func (rn *Runner) makerFor(p consensus.Pipeline, r topology.Role) func(topology.
 }
 
 // configuredIndex returns the index of a role in Config.Roles, or -1.
-func (rn *Runner) configuredIndex(p consensus.Pipeline, r topology.Role) int {
+func (rn *Runner) configuredIndex(p state.Pipeline, r topology.Role) int {
 	// A command that runs its pipeline several times adds a suffix to the pipeline's name after the first time. FirstPass
 	// returns the name without that suffix.
 	qualified := topology.FirstPass(p.Name) + "/" + r.Name

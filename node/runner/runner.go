@@ -2,7 +2,7 @@
 // weir do not need this package.
 //
 // The runner keeps making what runs on the node match what should run. Its input is the cluster state
-// (consensus.State), which is the result of applying the Raft log. For each new state, such as the one after
+// (state.State), which is the result of applying the Raft log. For each new state, such as the one after
 // "weir apply", Runner.reconcile starts and stops roles, and opens and drains links. In this package "the log" always
 // means the Raft log.
 //
@@ -34,6 +34,7 @@ import (
 	"time"
 
 	"weir/consensus"
+	"weir/consensus/state"
 	"weir/internal/base/wait"
 	"weir/internal/jobs"
 	"weir/internal/jobs/admit"
@@ -90,9 +91,9 @@ type Config struct {
 	Older func(topology.NodeID) bool
 	// Upgraded reports whether all nodes run a release that supports shards, ejections, job backlogs and schedules. With
 	// skipUnseen, it ignores nodes that gossip has not seen yet. A nil function means false.
-	Upgraded func(s *consensus.State, skipUnseen bool) bool
+	Upgraded func(s *state.State, skipUnseen bool) bool
 	// KnowNewestRules reports whether all nodes support the feature version RulesCache. A nil function means false.
-	KnowNewestRules func(*consensus.State) bool
+	KnowNewestRules func(*state.State) bool
 	// InputEnded reports whether a role has received all of its input.
 	InputEnded func(ctx context.Context, pipeline, role string) bool
 	// AskLoads asks other nodes how busy the roles of a pipeline are there. It omits the nodes that take longer than wait to
@@ -162,7 +163,7 @@ type Runner struct {
 	shardOffers map[Key]uint64
 
 	// The remaining fields are used only by the goroutine of Run.
-	lastState       *consensus.State // the state of the previous pass of Run, without its jobs, so as not to keep them in memory
+	lastState       *state.State // the state of the previous pass of Run, without its jobs, so as not to keep them in memory
 	layout          topology.Layout
 	links           *links.Set
 	shipments       map[Key]*shipment       // the files of shipped roles that this node is fetching or has fetched
@@ -249,7 +250,7 @@ func (rn *Runner) drainRoleLinks(key Key) {
 }
 
 // reconcile starts, updates and stops roles, and opens and drains links, so that this node matches s.
-func (rn *Runner) reconcile(ctx context.Context, s *consensus.State) {
+func (rn *Runner) reconcile(ctx context.Context, s *state.State) {
 	defer rn.reconciledEpoch.Store(s.Epoch)
 	defer rn.reconciledIndex.Store(s.Index)
 	rn.claimNumbers.Store(claimNumbersOf(s))
@@ -318,7 +319,7 @@ func (rn *Runner) openLink(l topology.Link) bool {
 func (env *nodeEnv) claimNumber(source uint64) uint64 { return (*env.claimNumbers.Load())[source] }
 
 // claimNumbersOf returns the numbers of all claims in s, by source ID.
-func claimNumbersOf(s *consensus.State) *map[uint64]uint64 {
+func claimNumbersOf(s *state.State) *map[uint64]uint64 {
 	claims := make(map[uint64]uint64)
 	for _, p := range s.Pipelines {
 		for _, c := range p.Claims {

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 
-	"weir/consensus"
 	"weir/consensus/state"
 	"weir/internal/failure/exitcode"
 	"weir/node/report"
@@ -24,7 +23,7 @@ var errNextRun = errors.New("the pipeline begins another run")
 // mustWaitForRun reports whether a role must not start yet. All roles wait for the pipeline's first run, and a tap also
 // waits between runs. A tap waits for an up-to-date cluster state too, because a state that was loaded from disk may
 // show a run as in progress that ended long ago.
-func (rn *Runner) mustWaitForRun(s *consensus.State, p consensus.Pipeline, r topology.Role) bool {
+func (rn *Runner) mustWaitForRun(s *state.State, p state.Pipeline, r topology.Role) bool {
 	if !p.Schedule.Reads() {
 		return false
 	}
@@ -41,13 +40,13 @@ type runStartError struct {
 
 func (e *runStartError) Unwrap() error { return e.error }
 
-func newRunStartError(p consensus.Pipeline, cause error) error {
+func newRunStartError(p state.Pipeline, cause error) error {
 	return &runStartError{fmt.Errorf("%s: %w", report.CannotStart(p), cause), p.Runs.Newest().Number}
 }
 
 // buildRole creates a role with factory, and attaches its response cache. In a pipeline with scheduled runs, an error
 // becomes a runStartError.
-func (rn *Runner) buildRole(factory Maker, p consensus.Pipeline, r topology.Role) (Role, error) {
+func (rn *Runner) buildRole(factory Maker, p state.Pipeline, r topology.Role) (Role, error) {
 	cfg, err := factory(p.Whole(), r) // Whole returns the pipeline including the removed roles that are still draining.
 	if err == nil {
 		err = rn.attachResponseCache(Key{p.Name, r.Name}, cfg)
@@ -64,7 +63,7 @@ func (rn *Runner) buildRole(factory Maker, p consensus.Pipeline, r topology.Role
 
 // isInSameRun reports whether this role belongs to the same scheduled run as an upstream node that opens a link to it.
 // senderEpoch is the epoch of that node's cluster state.
-func (rr *roleRunner) isInSameRun(s *consensus.State, senderEpoch uint64) bool {
+func (rr *roleRunner) isInSameRun(s *state.State, senderEpoch uint64) bool {
 	p, _ := s.Pipeline(rr.key.Pipeline)
 	// p.Round() is the ID of the current run according to s. If s is older than the sender's state, the sender may already
 	// be in a later run.
@@ -79,8 +78,8 @@ func (rr *roleRunner) recordRunHadDeadLetter(ctx context.Context) error {
 	}
 	p, _ := rr.Consensus.State().Pipeline(rr.key.Pipeline)
 	// The command stores a deferred failure, called a flaw: the run continues, but is reported as failed when it ends.
-	cmd := state.FlawRun(p, consensus.Failure{Reason: "lines failed: see weir dead list", ExitCode: exitcode.Data})
-	return rr.Consensus.ProposeUntil(ctx, cmd, func(s *consensus.State) bool {
+	cmd := state.FlawRun(p, state.Failure{Reason: "lines failed: see weir dead list", ExitCode: exitcode.Data})
+	return rr.Consensus.ProposeUntil(ctx, cmd, func(s *state.State) bool {
 		latest, _ := s.Pipeline(p.Name)
 		return latest.Round() != rr.scheduledRunID || !latest.Runs.Running() || latest.Runs.Flaw.Reason != ""
 	})

@@ -9,7 +9,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
-	"weir/consensus"
+	"weir/consensus/state"
 	"weir/internal/base/fieldpath"
 	"weir/internal/base/platform"
 	"weir/internal/base/wait"
@@ -94,7 +94,7 @@ func (in sinkInput) openFile(sink stream.FileSink) error {
 	file := sinkFile{rr.key.Role, path, rr.cfg.Dir}
 	var opened bool
 	var rejection error
-	isOpenedOrRejected := func(s *consensus.State) bool {
+	isOpenedOrRejected := func(s *state.State) bool {
 		p, _ := s.Pipeline(rr.key.Pipeline)
 		if opened = file.wasOpened(p); !opened {
 			rejection = p.MayOpen() // fails if the pipeline has reached its limit of opened files
@@ -148,7 +148,7 @@ func (in sinkInput) proposeFileOpened(file sinkFile) error {
 		return nil
 	}
 	var rejection error
-	err := rr.Consensus.ProposeUntil(rr.ctx, consensus.Open(rr.key.Pipeline, entry), func(s *consensus.State) bool {
+	err := rr.Consensus.ProposeUntil(rr.ctx, state.Open(rr.key.Pipeline, entry), func(s *state.State) bool {
 		p, _ := s.Pipeline(rr.key.Pipeline)
 		_, logged := p.OpenedBy(entry.File)
 		if !logged {

@@ -7,11 +7,11 @@ import (
 
 	"github.com/zeebo/xxh3"
 
-	"weir/consensus"
+	"weir/consensus/state"
 )
 
 // A file sink must empty its file when a pipeline starts from scratch, and append to it after a restart. To tell the
-// two apart, the Raft log has an entry, a consensus.Opening, for each file that the pipeline has opened. This file
+// two apart, the Raft log has an entry, a state.Opening, for each file that the pipeline has opened. This file
 // computes and looks up those entries. It is pure.
 //
 // An entry identifies its file by two hashes. The field File is a hash of the absolute path, which all releases use. The
@@ -32,8 +32,8 @@ func (f sinkFile) relativePath() string {
 }
 
 // missingOpening returns the entry that the log still needs for the file, if any.
-func (f sinkFile) missingOpening(p consensus.Pipeline) (_ consensus.Opening, missing bool) {
-	ours := consensus.Opening{File: f.hash(f.path), By: f.hash(f.relativePath())}
+func (f sinkFile) missingOpening(p state.Pipeline) (_ state.Opening, missing bool) {
+	ours := state.Opening{File: f.hash(f.path), By: f.hash(f.relativePath())}
 	if _, logged := p.OpenedBy(ours.File); !logged { // looks up the entry by its File
 		return ours, true
 	}
@@ -45,14 +45,14 @@ func (f sinkFile) missingOpening(p consensus.Pipeline) (_ consensus.Opening, mis
 }
 
 // hasRelativeEntry reports whether the log has an entry for the file's relative path.
-func (f sinkFile) hasRelativeEntry(p consensus.Pipeline) bool {
+func (f sinkFile) hasRelativeEntry(p state.Pipeline) bool {
 	by := f.hash(f.relativePath())
-	return slices.ContainsFunc(p.Opened, func(other consensus.Opening) bool { return other.By == by })
+	return slices.ContainsFunc(p.Opened, func(other state.Opening) bool { return other.By == by })
 }
 
 // wasOpened reports whether this run of the pipeline has opened the file, either at its present path or before its
 // directory was moved.
-func (f sinkFile) wasOpened(p consensus.Pipeline) bool {
+func (f sinkFile) wasOpened(p state.Pipeline) bool {
 	if _, logged := p.OpenedBy(f.hash(f.path)); logged || f.hasRelativeEntry(p) {
 		return true
 	}

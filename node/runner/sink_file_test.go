@@ -3,22 +3,22 @@ package runner
 import (
 	"testing"
 
-	"weir/consensus"
+	"weir/consensus/state"
 )
 
 func TestSinkFileIsRecognizedAfterMove(t *testing.T) {
 	first := sinkFile{"out", "/a/p/out.txt", "/a/p"}
-	noted, _ := first.missingOpening(consensus.Pipeline{})
-	now := consensus.Pipeline{Opened: []consensus.Opening{noted}}
-	old := consensus.Pipeline{Opened: []consensus.Opening{{File: noted.File, By: 7}}}
+	noted, _ := first.missingOpening(state.Pipeline{})
+	now := state.Pipeline{Opened: []state.Opening{noted}}
+	old := state.Pipeline{Opened: []state.Opening{{File: noted.File, By: 7}}}
 	oldWithFiles := old
-	oldWithFiles.Claims = []consensus.Claim{{Partition: "run:/a/p/in/*.log"}}
+	oldWithFiles.Claims = []state.Claim{{Partition: "run:/a/p/in/*.log"}}
 	upgraded := old
 	second, _ := first.missingOpening(old)
 	upgraded.Opened = append(upgraded.Opened, second)
 	moved := sinkFile{"out", "/b/q/out.txt", "/b/q"}
 	for name, c := range map[string]struct {
-		log  consensus.Pipeline
+		log  state.Pipeline
 		file sinkFile
 		want bool
 	}{

@@ -6,7 +6,7 @@ import (
 	"slices"
 	"time"
 
-	"weir/consensus"
+	"weir/consensus/state"
 	"weir/stream/wire"
 )
 
@@ -87,7 +87,7 @@ type emptySkipper interface{ SkipEmpty() }
 func (rr *roleRunner) hasEarlierRun() bool {
 	p, _ := rr.Consensus.State().Pipeline(rr.key.Pipeline)
 	// Delivered is set on a claim once a scheduled run has finished after reading its partition.
-	return slices.ContainsFunc(p.Claims, func(c consensus.Claim) bool { return c.Delivered })
+	return slices.ContainsFunc(p.Claims, func(c state.Claim) bool { return c.Delivered })
 }
 
 // awaitUpstream waits while the log has unfinished partitions upstream, so that the polling of hundreds of roles does
@@ -193,7 +193,7 @@ func (t *tapRunner) resumeFromSavedMark(run *partitionRun) (isMarkCurrent bool, 
 	// A recovery since the mark was saved has rolled the log back to another generation. Propose the mark's generation, so
 	// that its results are not delivered twice.
 	if mark.Next > 0 && mark.Gen != run.claim.Gen && recoveryIndex < t.role.Consensus.State().Began {
-		return false, t.restoreGeneration(run, consensus.Claim{Gen: mark.Gen})
+		return false, t.restoreGeneration(run, state.Claim{Gen: mark.Gen})
 	}
 	run.part.lowWater = newestLowWater(run.claim, run.part.lowWater, mark)
 	// Save nothing in a generation that is about to be replaced. Nor is a leaderless run's position saved: no Raft leader has
@@ -207,7 +207,7 @@ func (t *tapRunner) reopenClaim(run *partitionRun) {
 	rr := t.role
 	p, _ := rr.Consensus.State().Pipeline(rr.key.Pipeline)
 	if c, _ := p.Claim(run.claim.Role, run.claim.Partition); c.Done && rr.hasNewWork(run.part.name) {
-		_ = rr.Consensus.Propose(run.ctx, consensus.Reset(p.Name, run.claim, run.claim.Gen)) // The caller retries.
+		_ = rr.Consensus.Propose(run.ctx, state.Reset(p.Name, run.claim, run.claim.Gen)) // The caller retries.
 	}
 }
 

@@ -7,7 +7,7 @@ import (
 	"testing"
 	"testing/synctest"
 
-	"weir/consensus"
+	clusterstate "weir/consensus/state"
 	"weir/internal/state"
 	"weir/internal/state/operator"
 	"weir/internal/state/store"
@@ -75,7 +75,7 @@ func TestVerifiedFirstRecordStaysUnread(t *testing.T) {
 func TestLeaderlessOutputRejectsOutdatedGeneration(t *testing.T) {
 	withStoredOutput(t, func(t *testing.T, runner *tapRunner, _ state.StepSink) {
 		const oldGen, recoveryIndex = 7, 900
-		run := &partitionRun{part: new(tapPartition), claim: consensus.Claim{Gen: oldGen}, leaderless: true}
+		run := &partitionRun{part: new(tapPartition), claim: clusterstate.Claim{Gen: oldGen}, leaderless: true}
 		for _, next := range []uint64{0, 5} {
 			if err := runner.saveMarkAt(recoveryIndex, run, wire.LowWater{Gen: recoveryIndex, Next: next}); err != nil {
 				t.Fatal(err)

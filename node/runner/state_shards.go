@@ -6,7 +6,7 @@ import (
 	"slices"
 	"time"
 
-	"weir/consensus"
+	clusterstate "weir/consensus/state"
 	"weir/internal/base/wait"
 	"weir/internal/state"
 	"weir/internal/state/shardhost"
@@ -35,7 +35,7 @@ const (
 // chooseStorage decides whether a newly built role uses shards or local spool files. For shards, it has offerLoop make an
 // offer. For spool files, it clears cfg.Shard, the function that opens the role on a shard. It returns an error if the
 // role cannot run at present.
-func (rn *Runner) chooseStorage(s *consensus.State, p consensus.Pipeline, r topology.Role, cfg *Role) error {
+func (rn *Runner) chooseStorage(s *clusterstate.State, p clusterstate.Pipeline, r topology.Role, cfg *Role) error {
 	// A role that can use spool files has a Tap, through which it emits its results.
 	facts := storageFacts{canShard: cfg.Shard != nil, canSpool: cfg.Tap != nil, hasShards: len(p.ShardsOf(r.Name)) > 0, hasSpool: p.Spooled(r.Name)}
 	facts.hasPreShardNode = facts.canShard && !facts.hasShards && rn.hasPreShardNode(s)
@@ -58,7 +58,7 @@ func (rn *Runner) chooseStorage(s *consensus.State, p consensus.Pipeline, r topo
 // hasPreShardNode reports whether the cluster has a node whose release may not support shards. Such a node makes a role
 // start with spool files, and the role's state is then never replicated. To avoid that needlessly, a node whose release
 // is merely unknown counts only after releaseDiscoveryTimeout, when offerLoop sets offerOverdue.
-func (rn *Runner) hasPreShardNode(s *consensus.State) bool {
+func (rn *Runner) hasPreShardNode(s *clusterstate.State) bool {
 	predatesShards := func(n topology.Node) bool { return rn.Older != nil && rn.Older(n.ID) }
 	// isStateCurrent is false if s does not list this incarnation of the node, and so may be far behind the log.
 	// allUpgraded is true if all nodes are known to support shards.
@@ -67,7 +67,7 @@ func (rn *Runner) hasPreShardNode(s *consensus.State) bool {
 
 // needsOfferCheck reports whether this node has yet to find out if it can run a sharded role in this version of its
 // pipeline.
-func (rn *Runner) needsOfferCheck(p consensus.Pipeline, role string) bool {
+func (rn *Runner) needsOfferCheck(p clusterstate.Pipeline, role string) bool {
 	rn.mu.Lock()
 	defer rn.mu.Unlock()
 	return len(p.ShardsOf(role)) > 0 && rn.shardOffers[Key{p.Name, role}] != p.Version
@@ -108,7 +108,7 @@ func (rn *Runner) offerLoop(ctx context.Context) {
 
 // pendingOffers returns the commands that bring this node's offers in s up to date. An offer that is marked as leaving
 // asks the leader to move shards away.
-func (rn *Runner) pendingOffers(s *consensus.State) (pending []consensus.Command) {
+func (rn *Runner) pendingOffers(s *clusterstate.State) (pending []clusterstate.Command) {
 	if !isStateCurrent(s, rn.Self) {
 		return nil
 	}
@@ -116,10 +116,10 @@ func (rn *Runner) pendingOffers(s *consensus.State) (pending []consensus.Command
 	unavailable := rn.draining.Load() || rn.diskUnhealthy.Load()
 	// The response cache has a shard too. The cluster state lists it as a pseudo-pipeline, s.Answers.
 	if s.Answers != nil {
-		h, isHost := s.Answers.Host(consensus.AnswersName, rn.Self.ID)
+		h, isHost := s.Answers.Host(clusterstate.AnswersName, rn.Self.ID)
 		leaving := unavailable || diskBroken
 		if isHost && h.Leaving != leaving {
-			pending = append(pending, consensus.Offer(consensus.AnswersName, consensus.AnswersName, rn.Self, leaving))
+			pending = append(pending, clusterstate.Offer(clusterstate.AnswersName, clusterstate.AnswersName, rn.Self, leaving))
 		}
 	}
 	rn.mu.Lock()
@@ -131,14 +131,14 @@ func (rn *Runner) pendingOffers(s *consensus.State) (pending []consensus.Command
 		hasOtherHost := slices.ContainsFunc(p.Takers(key.Role), func(id topology.NodeID) bool { return id != rn.Self.ID })
 		leaving := unavailable || diskBroken && hasOtherHost
 		if h, offered := p.Host(key.Role, rn.Self.ID); p.Failed == nil && (!offered || h.Leaving != leaving) {
-			pending = append(pending, consensus.Offer(key.Pipeline, key.Role, rn.Self, leaving))
+			pending = append(pending, clusterstate.Offer(key.Pipeline, key.Role, rn.Self, leaving))
 		}
 	}
 	return pending
 }
 
 // pruneOffersLocked drops the offers for roles that cannot have shards on this node.
-func (rn *Runner) pruneOffersLocked(s *consensus.State) {
+func (rn *Runner) pruneOffersLocked(s *clusterstate.State) {
 	maps.DeleteFunc(rn.shardOffers, func(key Key, _ uint64) bool {
 		p, _ := s.Pipeline(key.Pipeline)
 		r, _ := p.Whole().Role(key.Role) // Whole returns the pipeline including its draining roles.
@@ -173,9 +173,9 @@ func (rn *Runner) awaitShardsMoved(ctx context.Context) {
 }
 
 // isCopyingShard reports whether a shard with a replica on the given node is being copied to another node.
-func isCopyingShard(s *consensus.State, id topology.NodeID) bool {
-	return slices.ContainsFunc(s.Sharded(), func(p consensus.Pipeline) bool {
-		return slices.ContainsFunc(p.Shards, func(sh consensus.Shard) bool {
+func isCopyingShard(s *clusterstate.State, id topology.NodeID) bool {
+	return slices.ContainsFunc(s.Sharded(), func(p clusterstate.Pipeline) bool {
+		return slices.ContainsFunc(p.Shards, func(sh clusterstate.Shard) bool {
 			return sh.Candidate != "" && (sh.Owner.Node == id || sh.Backup.Node == id)
 		})
 	})
@@ -183,10 +183,10 @@ func isCopyingShard(s *consensus.State, id topology.NodeID) bool {
 
 // openState sets rr.input and rr.state for a sink or a role with state. No other code needs to know whether a running
 // role uses shards or spool files.
-func (rr *roleRunner) openState(p consensus.Pipeline, r topology.Role) {
+func (rr *roleRunner) openState(p clusterstate.Pipeline, r topology.Role) {
 	if rr.cfg.Shard == nil {
 		// The role was started without shards, so any shard that the log lists for it is a change.
-		rr.shardsChanged = func(p consensus.Pipeline) bool { return len(p.ShardsOf(r.Name)) > 0 }
+		rr.shardsChanged = func(p clusterstate.Pipeline) bool { return len(p.ShardsOf(r.Name)) > 0 }
 		if rr.cfg.Sink != nil {
 			rr.input = newSinkInput(rr)
 		}
@@ -204,7 +204,7 @@ func (rr *roleRunner) openState(p consensus.Pipeline, r topology.Role) {
 			wait.Notify(rr.reconcileDue)
 		},
 	})
-	rr.shardsChanged = func(p consensus.Pipeline) bool { return !shards.Current(p) }
+	rr.shardsChanged = func(p clusterstate.Pipeline) bool { return !shards.Current(p) }
 	rr.input, rr.state = shards, shards
 	// The shards store the role's input, so no sink is needed. They also act as the tap from which its output is read.
 	rr.cfg.Tap, rr.cfg.Sink = shards, nil

@@ -3,7 +3,7 @@ package runner
 import (
 	"testing"
 
-	"weir/consensus"
+	"weir/consensus/state"
 	"weir/topology"
 )
 
@@ -19,10 +19,10 @@ func TestHasPreShardNode(t *testing.T) {
 		rn := &Runner{nodeEnv: &nodeEnv{Config: Config{
 			Self:     self,
 			Older:    func(id topology.NodeID) bool { return c.older && id == "other" },
-			Upgraded: func(*consensus.State, bool) bool { return c.upgraded },
+			Upgraded: func(*state.State, bool) bool { return c.upgraded },
 		}}}
 		rn.offerOverdue.Store(c.overdue)
-		s := &consensus.State{Roster: []topology.Node{{ID: "other"}, self}}
+		s := &state.State{Roster: []topology.Node{{ID: "other"}, self}}
 		if c.saved {
 			s.Roster[1].Boot--
 		}

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"weir/consensus"
+	"weir/consensus/state"
 	"weir/internal/base/wait"
 	"weir/internal/connector"
 	"weir/stream"
@@ -177,7 +178,7 @@ func (t *tapRunner) syncPartitionScheme(ctx context.Context) error {
 }
 
 // findOldReleaseNode returns a node of the role that runs a release before 0.4.0, or "" if there is none.
-func (t *tapRunner) findOldReleaseNode(s *consensus.State, p consensus.Pipeline) topology.NodeID {
+func (t *tapRunner) findOldReleaseNode(s *state.State, p state.Pipeline) topology.NodeID {
 	for _, n := range s.Roster {
 		// Older reports whether a node runs such a release.
 		if t.role.Older != nil && p.ServedBy(n, t.role.key.Role) && t.role.Older(n.ID) {
@@ -189,7 +190,7 @@ func (t *tapRunner) findOldReleaseNode(s *consensus.State, p consensus.Pipeline)
 
 // checkPartitionScheme returns an error if this node reads the input as one partition, while a node with an old release
 // has divided it into several. The old node cannot adapt, so the input would be read twice.
-func (t *tapRunner) checkPartitionScheme(s *consensus.State) error {
+func (t *tapRunner) checkPartitionScheme(s *state.State) error {
 	rr := t.role
 	if rr.caps.Conform == nil {
 		return nil
@@ -244,7 +245,7 @@ func (t *tapRunner) listPartitions(ctx context.Context) error {
 //     before this node listed the glob, or were created afterwards and listed by another node.
 //   - Some taps may divide their input differently at each start. Such a tap has caps.Keeper, whose method Keep selects
 //     the logged partitions that are still valid. These replace the listed ones, and the tap reads nothing before that.
-func (t *tapRunner) useLoggedPartitionsLocked(p consensus.Pipeline) {
+func (t *tapRunner) useLoggedPartitionsLocked(p state.Pipeline) {
 	if t.role.caps.Shared && t.role.caps.Rereads != nil && t.role.caps.Keeper == nil {
 		t.addPartitionsLocked(t.otherLoggedPartitions(p, nil))
 	}
@@ -258,7 +259,7 @@ func (t *tapRunner) useLoggedPartitionsLocked(p consensus.Pipeline) {
 }
 
 // otherLoggedPartitions returns the partitions of this tap that are in the log but not in names.
-func (t *tapRunner) otherLoggedPartitions(p consensus.Pipeline, names []string) []string {
+func (t *tapRunner) otherLoggedPartitions(p state.Pipeline, names []string) []string {
 	return slices.DeleteFunc(p.Partitions(t.role.key.Role), func(name string) bool {
 		// Rereads.Input describes a partition's input. It is zero for a name that does not belong to this tap.
 		return slices.Contains(names, name) || t.role.caps.Rereads.Input(name) == stream.Input{}
@@ -293,7 +294,7 @@ func (t *tapRunner) reconcile(ctx context.Context) {
 	p, _ := s.Pipeline(rr.key.Pipeline)
 	expired := t.isLeaseExpired(s, p)
 	leaderless := !expired && time.Since(t.startedAt) > leaderlessReadDelay && !rr.Consensus.Quorum()
-	var toPropose []consensus.Claim
+	var toPropose []state.Claim
 	rr.mu.Lock()
 	t.useLoggedPartitionsLocked(p)
 	t.dropRetiredLocked(p)
@@ -335,7 +336,7 @@ func (t *tapRunner) reconcile(ctx context.Context) {
 	}
 	t.claimPending = true
 	t.group.Go(func() { // bounded by ctx and the timeout of Propose
-		err := rr.Consensus.Propose(ctx, consensus.Claims(rr.key.Pipeline, toPropose...))
+		err := rr.Consensus.Propose(ctx, state.Claims(rr.key.Pipeline, toPropose...))
 		select {
 		case t.claimResult <- err:
 		case <-ctx.Done():
@@ -345,7 +346,7 @@ func (t *tapRunner) reconcile(ctx context.Context) {
 
 // applyDecisionLocked has the pure function decidePartition choose what to do with a partition, and does it. If
 // mustPropose is true, the caller must propose the returned claim.
-func (t *tapRunner) applyDecisionLocked(ctx context.Context, facts partitionFacts) (_ consensus.Claim, mustPropose bool) {
+func (t *tapRunner) applyDecisionLocked(ctx context.Context, facts partitionFacts) (_ state.Claim, mustPropose bool) {
 	c, part := facts.claim, facts.partition
 	if c.Holder != "" && (c.Holder != facts.self.ID || c.Boot != facts.self.Boot) {
 		part.previousClaim = c
@@ -397,7 +398,7 @@ func (t *tapRunner) applyDecisionLocked(ctx context.Context, facts partitionFact
 // recordClaimResult records for status, and logs, why a proposal of claims failed. reconcile retries the proposal.
 func (t *tapRunner) recordClaimResult(err error) {
 	rr, reason := t.role, ""
-	rejection, rejected := errors.AsType[consensus.Refusal](err)
+	rejection, rejected := errors.AsType[state.Refusal](err)
 	switch {
 	case rejected:
 		reason = string(rejection)
@@ -417,7 +418,7 @@ func (t *tapRunner) recordClaimResult(err error) {
 }
 
 // claimFor returns the partition's claim from the log. If there is none, it returns a new one to propose.
-func (t *tapRunner) claimFor(p consensus.Pipeline, part *tapPartition) (c consensus.Claim, inLog bool) {
+func (t *tapRunner) claimFor(p state.Pipeline, part *tapPartition) (c state.Claim, inLog bool) {
 	if c, inLog = p.Claim(t.role.key.Role, part.name); inLog {
 		return c, true
 	}
@@ -426,11 +427,11 @@ func (t *tapRunner) claimFor(p consensus.Pipeline, part *tapPartition) (c consen
 	// partitions, so that only one node's listing is adopted. Partitions from before an edit of the tap would always cause
 	// that, so All stays unset if there are any.
 	listsAll := t.role.caps.Keeper != nil && len(t.previousClaims(p)) == 0
-	return consensus.Claim{Role: t.role.key.Role, Partition: part.name, Shared: t.role.caps.Shared, Gen: gen, All: listsAll}, false
+	return state.Claim{Role: t.role.key.Role, Partition: part.name, Shared: t.role.caps.Shared, Gen: gen, All: listsAll}, false
 }
 
 // isLeaseExpired reports whether the leader may have given this node's shared partitions to another node.
-func (t *tapRunner) isLeaseExpired(s *consensus.State, p consensus.Pipeline) bool {
+func (t *tapRunner) isLeaseExpired(s *state.State, p state.Pipeline) bool {
 	r, _ := p.Whole().Role(t.role.key.Role) // Whole includes the roles that are draining.
 	// With "takeover: never" in the pipeline file, the leader does not reassign the partitions of an unresponsive node.
 	if !t.role.caps.Shared || r.Takeover == topology.TakeoverNever {

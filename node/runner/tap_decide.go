@@ -1,7 +1,7 @@
 package runner
 
 import (
-	"weir/consensus"
+	"weir/consensus/state"
 	"weir/internal/connector"
 	"weir/stream"
 	"weir/topology"
@@ -44,11 +44,11 @@ const (
 // partitionFacts is what a node knows about a partition.
 type partitionFacts struct {
 	self      topology.Node
-	state     *consensus.State
+	state     *state.State
 	caps      connector.TapCapabilities
 	partition *tapPartition // what this node has recorded about the partition
 	input     stream.Input  // the tap's description of the partition's files
-	claim     consensus.Claim
+	claim     state.Claim
 
 	isStatefulRole bool // the role is not a plain tap, but emits the output of its stored state
 	claimInLog     bool // the claim comes from the log, and is not just one to propose
@@ -126,18 +126,18 @@ func decidePartition(f partitionFacts) partitionAction {
 
 // isStateCurrent reports whether s lists the present incarnation of this node. If not, s may have been loaded from
 // disk, and be far behind the log.
-func isStateCurrent(s *consensus.State, self topology.Node) bool {
+func isStateCurrent(s *state.State, self topology.Node) bool {
 	logged, _ := s.Node(self.ID)
 	return logged.Boot == self.Boot
 }
 
 // isHolderActive reports whether the holder of a claim has neither restarted nor left since it got the claim.
-func isHolderActive(s *consensus.State, c consensus.Claim) bool {
+func isHolderActive(s *state.State, c state.Claim) bool {
 	holder, admitted := s.Node(c.Holder)
 	return admitted && holder.Boot == c.Boot
 }
 
-func isInRoster(s *consensus.State, id topology.NodeID) bool {
+func isInRoster(s *state.State, id topology.NodeID) bool {
 	_, ok := s.Node(id)
 	return ok
 }

@@ -3,7 +3,7 @@ package runner
 import (
 	"testing"
 
-	"weir/consensus"
+	"weir/consensus/state"
 	"weir/stream"
 	"weir/topology"
 )
@@ -13,11 +13,11 @@ func TestDecidePartition(t *testing.T) {
 	claimed := func(holder topology.NodeID, boot uint64) func(*partitionFacts) {
 		return func(s *partitionFacts) {
 			s.claimInLog = true
-			s.claim = consensus.Claim{Holder: holder, Boot: boot, Number: 7}
+			s.claim = state.Claim{Holder: holder, Boot: boot, Number: 7}
 		}
 	}
 	reading := func(claim uint64) func(*partitionFacts) {
-		return func(s *partitionFacts) { s.partition.run = &partitionRun{claim: consensus.Claim{Number: claim}} }
+		return func(s *partitionFacts) { s.partition.run = &partitionRun{claim: state.Claim{Number: claim}} }
 	}
 	seenDone := func(claim uint64) func(*partitionFacts) {
 		return func(s *partitionFacts) { s.partition.firstDoneClaim = claim }
@@ -93,7 +93,7 @@ func TestDecidePartition(t *testing.T) {
 		{"it shows it as unfinished", facts{shared, otherNode, forgotten, rolledBack}, doNothing},
 		{"another node has finished it since", facts{shared, otherNode, done, forgotten}, doMarkDone},
 	} {
-		s := partitionFacts{self: topology.Node{ID: "a", Boot: 2}, state: new(consensus.State), partition: new(tapPartition)}
+		s := partitionFacts{self: topology.Node{ID: "a", Boot: 2}, state: new(state.State), partition: new(tapPartition)}
 		s.state.Roster = []topology.Node{s.self, {ID: "b", Boot: 1}}
 		for _, fact := range c.facts {
 			fact(&s)
@@ -107,13 +107,13 @@ func TestDecidePartition(t *testing.T) {
 func TestPartitionMustFinishAgainUnderNewerClaim(t *testing.T) {
 	part, self := tapPartition{done: true, doneClaim: 7}, topology.Node{ID: "a", Boot: 2}
 	for _, c := range []struct {
-		claim consensus.Claim
+		claim state.Claim
 		again bool
 	}{
-		{consensus.Claim{Number: 9, Holder: "a", Boot: 2}, true},
-		{consensus.Claim{Number: 9, Holder: "a", Boot: 2, Done: true}, false},
-		{consensus.Claim{Number: 7, Holder: "a", Boot: 2}, false},
-		{consensus.Claim{Number: 9, Holder: "b", Boot: 2}, false},
+		{state.Claim{Number: 9, Holder: "a", Boot: 2}, true},
+		{state.Claim{Number: 9, Holder: "a", Boot: 2, Done: true}, false},
+		{state.Claim{Number: 7, Holder: "a", Boot: 2}, false},
+		{state.Claim{Number: 9, Holder: "b", Boot: 2}, false},
 	} {
 		if got := part.mustReadToEndAgain(c.claim, self); got != c.again {
 			t.Errorf("under %+v it reads again: %v", c.claim, got)

@@ -1,7 +1,7 @@
 package runner
 
 import (
-	"weir/consensus"
+	"weir/consensus/state"
 	"weir/node/api"
 	"weir/stream"
 )
@@ -12,17 +12,17 @@ import (
 // Both stream.Input and api.Files hold numbers of files, by how they were read: as New, as Resumed from an earlier
 // position, or from the start again because they were Replaced.
 type fileCountCorrector struct {
-	lastClaim consensus.Claim // the claim under which this node last read the partition
-	lastDone  bool            // whether it then reached the end
-	openFiles stream.Input    // how many files were open when it stopped reading
-	recounted api.Files       // how many files were counted again under later claims, and must be subtracted
+	lastClaim state.Claim  // the claim under which this node last read the partition
+	lastDone  bool         // whether it then reached the end
+	openFiles stream.Input // how many files were open when it stopped reading
+	recounted api.Files    // how many files were counted again under later claims, and must be subtracted
 }
 
 // observeClaim is called with the partition's current claim. If c is newer than this node's last claim and continues the
 // same generation, the node that holds c reopens the files that were open here, and counts them too. They are therefore
 // added to recounted. The exception is a partition that was read to its end, and is recorded as done in the Raft log:
 // nobody opens its files again.
-func (f *fileCountCorrector) observeClaim(c consensus.Claim) {
+func (f *fileCountCorrector) observeClaim(c state.Claim) {
 	if c.Gen == f.lastClaim.Gen && c.Number > f.lastClaim.Number && !(f.lastDone && c.Done) {
 		f.recounted = f.recounted.Plus(api.Files{New: f.openFiles.New, Resumed: f.openFiles.Resumed, Replaced: f.openFiles.Replaced})
 		f.openFiles = stream.Input{}

@@ -7,7 +7,7 @@ import (
 	"path/filepath"
 	"slices"
 
-	"weir/consensus"
+	"weir/consensus/state"
 	"weir/node/report"
 	"weir/stream"
 	"weir/topology"
@@ -61,7 +61,7 @@ func (rr *roleRunner) trackHighWater(cfg *stream.SourceConfig, readerLost bool) 
 
 // mayHaveLostReader reports whether the node that read a partition before the claim c may have crashed with records in
 // flight. previous is the last claim of another incarnation that this node has seen, if any.
-func mayHaveLostReader(s *consensus.State, previous, c consensus.Claim) bool {
+func mayHaveLostReader(s *state.State, previous, c state.Claim) bool {
 	switch {
 	case c.Before == 0, c.Next == 0 && len(c.Position) == 0: // Nothing of this generation has been sent.
 		return false

@@ -10,7 +10,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
-	"weir/consensus"
+	"weir/consensus/state"
 	"weir/internal/base/wait"
 	"weir/internal/connector"
 	"weir/stream"
@@ -133,7 +133,7 @@ func (m *lagMeter) request(maxAge, timeout time.Duration) <-chan struct{} {
 func (t *tapRunner) measureLags(ctx context.Context) error {
 	role, s := t.role, t.role.Consensus.State()
 	p, _ := s.Pipeline(role.key.Pipeline)
-	claims := make(map[*tapPartition]consensus.Claim)
+	claims := make(map[*tapPartition]state.Claim)
 	sources := make(map[*tapPartition]*stream.Source)
 	role.mu.Lock()
 	for _, part := range role.partitions {
@@ -191,7 +191,7 @@ func (t *tapRunner) measureLags(ctx context.Context) error {
 //
 // If the tap is Shared, all nodes of the role see the same partitions. A partition is then measured by the holder of its
 // claim or, if no node of the roster holds it, by the first node in the roster that serves the role.
-func (t *tapRunner) shouldMeasure(s *consensus.State, p consensus.Pipeline, c consensus.Claim) bool {
+func (t *tapRunner) shouldMeasure(s *state.State, p state.Pipeline, c state.Claim) bool {
 	if !t.role.caps.Shared || isInRoster(s, c.Holder) {
 		return !t.role.caps.Shared || c.Holder == t.role.Self.ID
 	}

@@ -5,7 +5,7 @@ import (
 	"sync"
 	"time"
 
-	"weir/consensus"
+	"weir/consensus/state"
 	"weir/node/api"
 	"weir/node/report"
 	"weir/stream"
@@ -115,7 +115,7 @@ func (g *lagGauge) clearLag() {
 }
 
 // measure takes a new sample for the partition with claim c. lagAfter queries the tap for the lag after a position.
-func (g *lagGauge) measure(c consensus.Claim, lagAfter func(stream.Position) (stream.Lag, error)) (err error) {
+func (g *lagGauge) measure(c state.Claim, lagAfter func(stream.Position) (stream.Lag, error)) (err error) {
 	now := time.Now()
 	g.mu.Lock()
 	last, acked, oldAck := g.last, g.acked, g.ackTrend.older

@@ -8,7 +8,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"weir/consensus"
+	"weir/consensus/state"
 	"weir/node/api"
 	"weir/stream"
 	"weir/stream/wire"
@@ -33,7 +33,7 @@ func (q *fakeQueue) simulate(seconds int, arrivals, acks int64) {
 }
 
 func (q *fakeQueue) measureNow() (api.Lag, string) {
-	_ = q.measure(consensus.Claim{Gen: 1, Position: []byte("1")}, func(at stream.Position) (stream.Lag, error) { // status returns the error
+	_ = q.measure(state.Claim{Gen: 1, Position: []byte("1")}, func(at stream.Position) (stream.Lag, error) { // status returns the error
 		acked, _ := strconv.ParseInt(string(at), 10, 64)
 		lag := stream.Lag{Unit: stream.LagEntries, Behind: q.entries - acked}
 		if q.finite {

@@ -7,7 +7,7 @@ import (
 	"slices"
 	"strings"
 
-	"weir/consensus"
+	"weir/consensus/state"
 	"weir/internal/connector"
 	"weir/stream"
 	"weir/stream/wire"
@@ -31,7 +31,7 @@ import (
 // the log names each partition NODE:PARTITION.
 
 // progressOfClaim returns what has been read under a claim, with the partition named as the tap names it.
-func progressOfClaim(c consensus.Claim) connector.PartitionProgress {
+func progressOfClaim(c state.Claim) connector.PartitionProgress {
 	progress := connector.PartitionProgress{Partition: c.Partition, Ledger: c.Ledger}
 	if !c.Shared {
 		_, progress.Partition, _ = strings.Cut(c.Partition, ":")
@@ -45,7 +45,7 @@ func progressOfClaim(c consensus.Claim) connector.PartitionProgress {
 
 // previousClaims returns the claims under which the role has read this node's input by another name, oldest first.
 // Files that only another node can see count as a different input, whatever they contain.
-func (t *tapRunner) previousClaims(p consensus.Pipeline) (claims []consensus.Claim) {
+func (t *tapRunner) previousClaims(p state.Pipeline) (claims []state.Claim) {
 	role := t.role
 	// A role with state, such as an aggregate, is also run as a tap, in order to read its own stored output. Unlike a real
 	// tap, it has an inlet. Its output is never migrated.
@@ -66,14 +66,14 @@ func (t *tapRunner) previousClaims(p consensus.Pipeline) (claims []consensus.Cla
 			claims = append(claims, c)
 		}
 	}
-	slices.SortStableFunc(claims, func(a, b consensus.Claim) int { return cmp.Compare(a.Number, b.Number) })
+	slices.SortStableFunc(claims, func(a, b state.Claim) int { return cmp.Compare(a.Number, b.Number) })
 	return claims
 }
 
 // addPreviousLocked adds the unfinished previous partitions to the role, and reports whether the tap's own partitions
 // must wait for any. Once there are none left, it stops looking. Another node may start later with a different pipeline
 // file, and this node would otherwise mistake that node's partitions for previous ones, and finish them.
-func (t *tapRunner) addPreviousLocked(s *consensus.State, p consensus.Pipeline) (mustWait bool) {
+func (t *tapRunner) addPreviousLocked(s *state.State, p state.Pipeline) (mustWait bool) {
 	if t.migrated {
 		return false
 	}
@@ -185,7 +185,7 @@ func (t *tapRunner) commitFinalHistory(run *partitionRun, history []byte) error 
 	if !run.part.isPrevious {
 		return t.startGeneration(run, t.nextGenerationID(), history)
 	}
-	run.history = history[:min(len(history), consensus.LedgerBytesMax)]
+	run.history = history[:min(len(history), state.LedgerBytesMax)]
 	run.done = true
 	return nil
 }

@@ -3,7 +3,7 @@ package runner
 import (
 	"context"
 
-	"weir/consensus"
+	"weir/consensus/state"
 	"weir/internal/connector"
 	"weir/internal/connector/badinput"
 	"weir/stream"
@@ -41,10 +41,10 @@ type tapPartition struct {
 	// firstDoneClaim is the number of the claim under which this node first saw the partition done. Not every node receives
 	// every checkpoint, so only a later claim is sure to carry the final position.
 	firstDoneClaim uint64
-	lastClaim      consensus.Claim // the claim under which this node last read it; zero if the log has a newer generation
-	previousClaim  consensus.Claim // the last claim of another node or incarnation that this node has seen
-	recoveryIndex  uint64          // first log index after the last cluster recovery (State.Began), as last seen
-	genRolledBack  bool            // a recovery has rolled the log back to before the generation of lastClaim
+	lastClaim      state.Claim // the claim under which this node last read it; zero if the log has a newer generation
+	previousClaim  state.Claim // the last claim of another node or incarnation that this node has seen
+	recoveryIndex  uint64      // first log index after the last cluster recovery (State.Began), as last seen
+	genRolledBack  bool        // a recovery has rolled the log back to before the generation of lastClaim
 
 	counts fileCountCorrector // the files read, for the status; avoids counting one twice when the partition moves to another node
 
@@ -66,7 +66,7 @@ type tapPartition struct {
 // After a cluster recovery, the log may have the generation but not that position. resumePoint then returns the copy in
 // firstRecord. Without it, a different input could be read under the same record IDs, and sinks would drop it as
 // duplicates.
-func (p *tapPartition) resumePoint(c consensus.Claim, downstream wire.LowWater) wire.LowWater {
+func (p *tapPartition) resumePoint(c state.Claim, downstream wire.LowWater) wire.LowWater {
 	from := newestLowWater(c, downstream, p.lowWater)
 	switch {
 	case from.Next > 0:
@@ -94,7 +94,7 @@ func (p *tapPartition) stats() stream.SourceStats {
 // partitionRun is one attempt to read a partition under one claim.
 type partitionRun struct {
 	part        *tapPartition
-	claim       consensus.Claim // Number is 0 if the tap makes no claims
+	claim       state.Claim     // Number is 0 if the tap makes no claims
 	ctx         context.Context // canceled with errClaimLost if the claim is lost
 	cancel      context.CancelCauseFunc
 	source      *stream.Source  // nil until the partition is open; protected by roleRunner.mu
@@ -148,6 +148,6 @@ func verifyPosition(ctx context.Context, tap stream.Tap, name string, position s
 // mustReadToEndAgain reports whether the log gave this node a newer claim before it received the checkpoint that marks
 // the partition done. That checkpoint carries the older claim, so the log ignores it. The node must read to the end
 // once more, under the new claim.
-func (p *tapPartition) mustReadToEndAgain(c consensus.Claim, self topology.Node) bool {
+func (p *tapPartition) mustReadToEndAgain(c state.Claim, self topology.Node) bool {
 	return !c.Done && c.Number > p.doneClaim && c.Holder == self.ID && c.Boot == self.Boot
 }

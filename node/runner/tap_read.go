@@ -9,7 +9,7 @@ import (
 	"slices"
 	"time"
 
-	"weir/consensus"
+	"weir/consensus/state"
 	"weir/internal/base/wait"
 	"weir/internal/connector"
 	"weir/stream"
@@ -225,15 +225,15 @@ func (t *tapRunner) commitFirstPosition(ctx context.Context, run *partitionRun, 
 	c := run.claim
 	c.Position = bytes.Clone(end)
 	for backoff := (wait.Backoff{Min: minRetryDelay, Max: maxRetryDelay}); ; {
-		// consensus.Begin builds the Raft command that stores the position.
-		err := role.Consensus.Propose(ctx, consensus.Begin(role.key.Pipeline, c))
+		// state.Begin builds the Raft command that stores the position.
+		err := role.Consensus.Propose(ctx, state.Begin(role.key.Pipeline, c))
 		if err == nil {
 			break
 		}
 		if err := wait.Sleep(ctx, backoff.Next()); err != nil {
 			return err
 		}
-		if _, ok := errors.AsType[consensus.Refusal](err); ok {
+		if _, ok := errors.AsType[state.Refusal](err); ok {
 			return errRestartRead // The log has rejected the command, so the main loop must check the claim again.
 		}
 		t.setBlockedReason(reasonNoLeader)
@@ -271,7 +271,7 @@ func (t *tapRunner) setBlockedReason(reason string) {
 
 // downstreamLowWater returns the highest low-water mark that downstream nodes know for a source, if it was read under
 // an earlier claim. It waits up to downstreamMarkTimeout for the links to those nodes.
-func (t *tapRunner) downstreamLowWater(ctx context.Context, c consensus.Claim, source uint64) (mark wire.LowWater) {
+func (t *tapRunner) downstreamLowWater(ctx context.Context, c state.Claim, source uint64) (mark wire.LowWater) {
 	if c.Before == 0 { // Before is the number of the previous claim, so there was none.
 		return mark
 	}
@@ -368,13 +368,13 @@ func (t *tapRunner) startGeneration(run *partitionRun, gen uint64, history []byt
 	}
 	role.mu.Lock()
 	// Forget the claim of the old generation, and whether a cluster recovery had removed that generation from the log.
-	run.part.lastClaim, run.part.genRolledBack = consensus.Claim{}, false
+	run.part.lastClaim, run.part.genRolledBack = state.Claim{}, false
 	role.mu.Unlock()
 	ctx, cancel := context.WithCancel(run.ctx)
 	defer cancel()
 	defer context.AfterFunc(role.readCtx, cancel)()
 	// Propose the new generation, and wait until the local state shows it or the claim has changed.
-	err := role.Consensus.ProposeUntil(ctx, consensus.Continue(role.key.Pipeline, c, gen, history), func(s *consensus.State) bool {
+	err := role.Consensus.ProposeUntil(ctx, state.Continue(role.key.Pipeline, c, gen, history), func(s *state.State) bool {
 		p, _ := s.Pipeline(role.key.Pipeline)
 		logged, _ := p.Claim(c.Role, c.Partition)
 		return logged.Number != c.Number || logged.Gen != c.Gen // An earlier incarnation of this node may have been first.

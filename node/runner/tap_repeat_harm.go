@@ -9,7 +9,7 @@ import (
 	"fmt"
 	"slices"
 
-	"weir/consensus"
+	"weir/consensus/state"
 	"weir/internal/connector"
 	"weir/node/dead"
 	"weir/stream"
@@ -76,7 +76,7 @@ func (t *tapRunner) openUnlessHarmful(run *partitionRun, tap stream.Tap, cfg *st
 
 // currentRecordPrefixes returns the prefixes of the record IDs that no earlier version of a tap's files can have: those of
 // the tap's unfinished generations, and those of other taps.
-func currentRecordPrefixes(p consensus.Pipeline, tap string) (prefixes []string) {
+func currentRecordPrefixes(p state.Pipeline, tap string) (prefixes []string) {
 	for _, c := range p.Claims {
 		source := stream.SourceID(p.Name, c.Role, c.Partition)
 		switch r, _ := p.Role(c.Role); {
@@ -92,7 +92,7 @@ func currentRecordPrefixes(p consensus.Pipeline, tap string) (prefixes []string)
 // guardResentTotals returns a reader that fails at its first record if that would make a total repeat side effects.
 func (rr *roleRunner) guardResentTotals(reader stream.Reader, harm connector.RepeatHarm) stream.Reader {
 	p, _ := rr.Consensus.State().Pipeline(rr.key.Pipeline)
-	hasEmitted := slices.ContainsFunc(p.Claims, func(c consensus.Claim) bool { return c.Role == harm.ResentTotal && c.Next > 0 })
+	hasEmitted := slices.ContainsFunc(p.Claims, func(c state.Claim) bool { return c.Role == harm.ResentTotal && c.Next > 0 })
 	if err := rejectionError(harm.RejectResentTotals()); err != nil && hasEmitted {
 		return rejectingReader{reader, err}
 	}

@@ -5,7 +5,7 @@ import (
 	"slices"
 	"time"
 
-	"weir/consensus"
+	"weir/consensus/state"
 	"weir/stream"
 	"weir/stream/wire"
 )
@@ -40,7 +40,7 @@ func (t *tapRunner) inputStats(part *tapPartition) stream.Input {
 
 // reconcilePartitionLocked corrects this node's view of a partition where the cluster state contradicts it. In particular,
 // it clears part.done if there may be more to read. c is the partition's claim, and inLog says whether the log has one.
-func (t *tapRunner) reconcilePartitionLocked(s *consensus.State, p consensus.Pipeline, part *tapPartition, c consensus.Claim, inLog bool) {
+func (t *tapRunner) reconcilePartitionLocked(s *state.State, p state.Pipeline, part *tapPartition, c state.Claim, inLog bool) {
 	// A tap that cannot read a record again has no claims.
 	if t.role.caps.ReadsOnce {
 		return
@@ -83,9 +83,9 @@ func (t *tapRunner) reconcilePartitionLocked(s *consensus.State, p consensus.Pip
 }
 
 // upstreamGenSum returns a checksum that changes whenever a tap upstream of a role starts a new generation.
-func upstreamGenSum(p consensus.Pipeline, role string) (sum uint64) {
+func upstreamGenSum(p state.Pipeline, role string) (sum uint64) {
 	upstream := p.Upstream(role)
-	for _, claims := range [2][]consensus.Claim{p.Claims, p.Retired.Claims} { // Retired has the claims of removed partitions.
+	for _, claims := range [2][]state.Claim{p.Claims, p.Retired.Claims} { // Retired has the claims of removed partitions.
 		for _, c := range claims {
 			if slices.Contains(upstream, c.Role) {
 				sum += c.Gen
@@ -120,7 +120,7 @@ func (t *tapRunner) checkForNewInput(run *partitionRun) (err error) {
 // or if checkUnread is set and there is unread input. It also sets run.history, the read history that is to be written to
 // the log, provided that the cluster's feature version supports read histories (KeepsLedgers).
 func (t *tapRunner) finishGeneration(run *partitionRun, history []byte, checkUnread bool) (err error) {
-	history = history[:min(len(history), consensus.LedgerBytesMax)]
+	history = history[:min(len(history), state.LedgerBytesMax)]
 	if !bytes.Equal(history, run.claim.Ledger) && t.role.Consensus.State().KeepsLedgers() {
 		run.history = history
 	}
@@ -213,21 +213,21 @@ func (t *tapRunner) concludeRead(run *partitionRun, historyReader stream.LedgerR
 	case done:
 		return t.finishGeneration(run, history, resumed)
 	case run.acked.Next > 0:
-		run.history = history[:min(len(history), consensus.LedgerBytesMax)]
+		run.history = history[:min(len(history), state.LedgerBytesMax)]
 	}
 	return err
 }
 
 // restoreGeneration is called after a recovery has rolled back the log. It writes the generation that this node read last
 // to the log again. Otherwise everything that was read since the log's older generation would be delivered twice.
-func (t *tapRunner) restoreGeneration(run *partitionRun, last consensus.Claim) error {
+func (t *tapRunner) restoreGeneration(run *partitionRun, last state.Claim) error {
 	t.role.Hooks.Sometimes("the log has forgotten a generation")
 	return t.startGeneration(run, last.Gen, last.Ledger)
 }
 
 // newestLowWater returns the highest low-water mark of the claim's generation. The candidates are the claim's own
 // checkpoint and the given marks.
-func newestLowWater(c consensus.Claim, marks ...wire.LowWater) wire.LowWater {
+func newestLowWater(c state.Claim, marks ...wire.LowWater) wire.LowWater {
 	best := wire.LowWater{Gen: c.Gen, Next: c.Next, Position: c.Position}
 	for _, m := range marks {
 		if m.Gen == c.Gen && m.Next > best.Next && len(m.Position) > 0 {

@@ -4,7 +4,7 @@ import (
 	"context"
 	"slices"
 
-	"weir/consensus"
+	"weir/consensus/state"
 	"weir/stream"
 	"weir/topology"
 )
@@ -14,14 +14,14 @@ import (
 // This file makes the tap fail instead.
 
 // tapHasFinished reports whether a tap has been read to its end, and all whole-input roles have emitted their results.
-func tapHasFinished(p consensus.Pipeline, tap string) bool {
+func tapHasFinished(p state.Pipeline, tap string) bool {
 	// The tap has one claim for each partition. The claim is Done when the partition has been read to its end. In a
 	// pipeline on a cron schedule, the claim is later marked as Delivered, which means that the results computed from the
 	// partition have been emitted.
-	resultPending := slices.ContainsFunc(p.Claims, func(c consensus.Claim) bool { return c.Role == tap && !c.Delivered })
+	resultPending := slices.ContainsFunc(p.Claims, func(c state.Claim) bool { return c.Role == tap && !c.Delivered })
 	// A whole-input role reads its own result as a tap reads a partition, so it has claims too. If a result may be
 	// pending, those claims must also be Done.
-	return len(p.Partitions(tap)) > 0 && !slices.ContainsFunc(p.Claims, func(c consensus.Claim) bool {
+	return len(p.Partitions(tap)) > 0 && !slices.ContainsFunc(p.Claims, func(c state.Claim) bool {
 		r, _ := p.Role(c.Role)
 		return !c.Done && (c.Role == tap || resultPending && r.Kind == topology.KindWhole)
 	})

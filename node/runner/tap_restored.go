@@ -3,7 +3,7 @@ package runner
 import (
 	"strings"
 
-	"weir/consensus"
+	"weir/consensus/state"
 )
 
 // takeOverRestoredLocked lets this node resume local partitions after the cluster was restored from a backup. A
@@ -13,7 +13,7 @@ import (
 // have different names after a restore, so a partition's NODE may no longer exist. Another node whose tap has the same
 // NAME then continues from that partition's checkpoint, and the first to claim it is recorded as its successor
 // (Claim.Heir). If a node with the old name returns, it takes the partition back, and the successor starts one of its own.
-func (t *tapRunner) takeOverRestoredLocked(p consensus.Pipeline) {
+func (t *tapRunner) takeOverRestoredLocked(p state.Pipeline) {
 	role := t.role
 	// There is nothing to take over if every node can read the tap's partitions (Shared), or if the tap cannot resume
 	// (ReadsOnce). A tapRunner also reads the results of a role with state. Such a role has an inlet, and is skipped too.
@@ -27,7 +27,7 @@ func (t *tapRunner) takeOverRestoredLocked(p consensus.Pipeline) {
 			for _, c := range p.Claims {
 				_, claimedName, _ := strings.Cut(c.Partition, ":")
 				// The partition is available if it has no successor yet (Vacant), or if this node already is its successor.
-				if c.Role == role.key.Role && prefix+claimedName == logName && (c.Heir == consensus.Vacant || c.Heir == role.Owner) {
+				if c.Role == role.key.Role && prefix+claimedName == logName && (c.Heir == state.Vacant || c.Heir == role.Owner) {
 					logName = c.Partition
 				}
 			}

@@ -44,8 +44,8 @@ func (t *tapRunner) retireDeleted(ctx context.Context, listed []string) {
 	}
 	t.lastDeletionCheck = deletionCheck{names, time.Now()}
 	deleted := role.caps.Deleted(ctx, names)
-	claims = slices.DeleteFunc(claims, func(c consensus.Claim) bool { return !slices.Contains(deleted, c.Partition) })
-	for batch := range slices.Chunk(claims, consensus.CheckpointsMax) { // CheckpointsMax is how many claims fit into one log entry.
+	claims = slices.DeleteFunc(claims, func(c state.Claim) bool { return !slices.Contains(deleted, c.Partition) })
+	for batch := range slices.Chunk(claims, state.CheckpointsMax) { // CheckpointsMax is how many claims fit into one log entry.
 		t.lastDeletionCheck = deletionCheck{} // The next call retries whatever remains, without waiting for the interval.
 		if err := t.proposeRetire(ctx, batch); err != nil {
 			role.Log.Debug("partitions not retired, trying again", "role", role.key.Role, "err", err)
@@ -68,7 +68,7 @@ func (t *tapRunner) canRetire() bool {
 // retirableClaims returns the claims that this node may retire, and the names of their partitions. Only partitions that
 // are missing from listed qualify. If a node is still reading one, retiring it is normally left to that node. That node
 // waits until all records that it has read are acked, because with the input deleted, nobody could read them again.
-func (t *tapRunner) retirableClaims(listed []string) (claims []consensus.Claim, names []string) {
+func (t *tapRunner) retirableClaims(listed []string) (claims []state.Claim, names []string) {
 	role, s := t.role, t.role.Consensus.State()
 	p, _ := s.Pipeline(role.key.Pipeline)
 	keep := make(map[string]bool, len(listed))
@@ -97,13 +97,13 @@ func (t *tapRunner) retirableClaims(listed []string) (claims []consensus.Claim, 
 
 // proposeRetire returns when the cluster state no longer has the claims. The leader may reassign one meanwhile, so each
 // attempt uses the newest claim numbers.
-func (t *tapRunner) proposeRetire(ctx context.Context, claims []consensus.Claim) error {
+func (t *tapRunner) proposeRetire(ctx context.Context, claims []state.Claim) error {
 	role := t.role
 	ctx, cancel := context.WithTimeout(ctx, maxRetryDelay) // The longest delay between retries also serves as the timeout.
 	defer cancel()
 	for {
 		p, _ := role.Consensus.State().Pipeline(role.key.Pipeline)
-		var remaining []consensus.Claim
+		var remaining []state.Claim
 		for _, c := range claims {
 			if logged, known := p.Claim(c.Role, c.Partition); known {
 				remaining = append(remaining, logged)
@@ -121,7 +121,7 @@ func (t *tapRunner) proposeRetire(ctx context.Context, claims []consensus.Claim)
 
 // dropRetiredLocked removes retired shared partitions from the role once their reading has stopped. Their stats are
 // added to the role's totals.
-func (t *tapRunner) dropRetiredLocked(p consensus.Pipeline) {
+func (t *tapRunner) dropRetiredLocked(p state.Pipeline) {
 	role := t.role
 	// The log also retires the partitions that only an evicted node can read. If that node returns, it may see them as retired
 	// until it is readmitted, and must not drop them. Only shared taps therefore drop partitions here.
@@ -131,7 +131,7 @@ func (t *tapRunner) dropRetiredLocked(p consensus.Pipeline) {
 	role.partitions = slices.DeleteFunc(role.partitions, func(part *tapPartition) bool {
 		_, known := p.Claim(role.key.Role, part.name)
 		part.claimSeen = part.claimSeen || known
-		same := func(c consensus.Claim) bool { return c.Role == role.key.Role && c.Partition == part.name }
+		same := func(c state.Claim) bool { return c.Role == role.key.Role && c.Partition == part.name }
 		// Drop a partition only if this node has seen its claim, the claim has since moved to p.Retired, and reading has stopped.
 		// If this node is still reading it, the tap's main loop stops that first.
 		if known || !part.claimSeen || part.run != nil || !slices.ContainsFunc(p.Retired.Claims, same) {
@@ -152,7 +152,7 @@ func (rr *roleRunner) awaitsPartitionsLocked() bool {
 // warnIfPositionLost warns that the node may repeat or skip input that only it can see. The partitions of an evicted node
 // are retired too, and the log keeps only a limited number of retired positions. If it has discarded any (Forgotten), a
 // local partition that looks new may be one whose position was lost.
-func (t *tapRunner) warnIfPositionLost(c consensus.Claim) {
+func (t *tapRunner) warnIfPositionLost(c state.Claim) {
 	role := t.role
 	p, _ := role.Consensus.State().Pipeline(role.key.Pipeline)
 	isNew := c.Before == 0 && len(c.Position) == 0 && len(c.Ledger) == 0 // Before is the previous claim's number, and Ledger the read history.

@@ -4,7 +4,7 @@ import (
 	"context"
 	"testing"
 
-	"weir/consensus"
+	"weir/consensus/state"
 	"weir/internal/failure/exitcode"
 	"weir/stream"
 	"weir/topology"
@@ -49,9 +49,9 @@ func TestTapFailsIfOldReleaseSplitsItsInput(t *testing.T) {
 		rr := &roleRunner{nodeEnv: new(nodeEnv), key: Key{Pipeline: "p", Role: "in"}, partitions: []*tapPartition{{name: c.reads}}}
 		rr.caps.Conform = func([]string, bool) {}
 		rr.Older = func(topology.NodeID) bool { return c.older }
-		p := consensus.Pipeline{Claims: []consensus.Claim{{Role: "in", Partition: c.reads}, {Role: "in", Partition: c.logged}}}
+		p := state.Pipeline{Claims: []state.Claim{{Role: "in", Partition: c.reads}, {Role: "in", Partition: c.logged}}}
 		p.Name = "p"
-		s := &consensus.State{Roster: []topology.Node{{ID: "a", Roles: []string{"in"}}}, Pipelines: []consensus.Pipeline{p}}
+		s := &state.State{Roster: []topology.Node{{ID: "a", Roles: []string{"in"}}}, Pipelines: []state.Pipeline{p}}
 		if err := newTapRunner(rr).checkPartitionScheme(s); (stream.ExitCode(err) == exitcode.Config) != c.stops {
 			t.Errorf("%+v: got %v", c, err)
 		}

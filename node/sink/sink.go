@@ -62,8 +62,7 @@ type (
 	// HTTPConfig configures HTTP with the URL, Method (default POST), Header and Timeout (default 30 s) of the requests. If
 	// Ordered is set, the sink posts one record at a time. The status codes in Dead make the record a dead letter, and those in
 	// Retry cause a later retry. Attempts is how often the role tries a record. If a failure could be the fault of either the
-	// endpoint or the record, the sink blames the record only at the last attempt. StopsWhenStalled stops the run if all
-	// requests keep failing.
+	// endpoint or the record, the sink blames the record only at the last attempt.
 	HTTPConfig = http.SinkConfig
 )
 

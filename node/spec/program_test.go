@@ -4,6 +4,8 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"weir/internal/base/shellcmd"
 )
 
 func TestDefaultOK(t *testing.T) {
@@ -55,7 +57,7 @@ func TestDefaultOK(t *testing.T) {
 		{sh: "", want: zeroOnly},
 		{want: zeroOnly},
 	} {
-		if got := DefaultOK(c.exec, c.sh); !slices.Equal(got, c.want) {
+		if got := shellcmd.DefaultOKCodes(c.exec, c.sh); !slices.Equal(got, c.want) {
 			t.Errorf("DefaultOK(%q, %q) = %v, want %v", c.exec, c.sh, got, c.want)
 		}
 	}
@@ -88,11 +90,11 @@ func TestUnbuffered(t *testing.T) {
 		{"./mine.py # sed", ""},
 		{"", ""},
 	} {
-		if got := Unbuffered(nil, c.sh); got != c.want {
+		if got := shellcmd.UnbufferedHint(nil, c.sh); got != c.want {
 			t.Errorf("Unbuffered(%q) = %q, want %q", c.sh, got, c.want)
 		}
 	}
-	if got := Unbuffered([]string{"/usr/bin/sed", "-E", "s/u/-u/"}, ""); got != "sed -u" {
+	if got := shellcmd.UnbufferedHint([]string{"/usr/bin/sed", "-E", "s/u/-u/"}, ""); got != "sed -u" {
 		t.Errorf("of exec: %q", got)
 	}
 }

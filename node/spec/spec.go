@@ -57,6 +57,15 @@ type Remember = pipefile.Remember
 // the node's default.
 type Backoff = pipefile.Backoff
 
+// An Error is a problem in a pipeline file. It has the position Pos, and the sentence Text.
+type Error = configkey.Error
+
+// A NotYetError reports the use of a planned feature, What, that this release does not implement.
+type NotYetError = configkey.NotYetError
+
+// Pos is a position in a pipeline file, with the fields File, Line and Col.
+type Pos = configkey.Pos
+
 // A Problem is a lint finding: something in a File that is valid but works badly. Role is the affected role, and Pos is
 // the position of its name. Severity indicates whether the pipeline may run, and Text is one sentence that names the
 // role.

@@ -15,6 +15,8 @@ import (
 	"github.com/google/go-cmp/cmp"
 	"github.com/google/go-cmp/cmp/cmpopts"
 
+	"weir/internal/connector/generate"
+	"weir/internal/connector/kinds"
 	"weir/internal/tier"
 	"weir/node/spec"
 	"weir/topology"
@@ -134,17 +136,17 @@ func TestParse(t *testing.T) {
 			},
 		},
 		Roles: map[string]spec.Role{
-			"parser": {Tap: &spec.Tap{File: "/etc/weir/users.jsonl"}, Records: "line", Nodes: 1},
-			"again":  {Tap: &spec.Tap{Glob: []string{"/etc/weir/a/**/*.txt", "/abs/this-*.txt"}}, Records: "block", AnyRecords: true, Nodes: 1},
-			"made": {Tap: &spec.Tap{Generate: &spec.Generate{Records: 1000, Size: 1024, Rate: 50}},
+			"parser": {Tap: &kinds.Tap{File: "/etc/weir/users.jsonl"}, Records: "line", Nodes: 1},
+			"again":  {Tap: &kinds.Tap{Glob: []string{"/etc/weir/a/**/*.txt", "/abs/this-*.txt"}}, Records: "block", AnyRecords: true, Nodes: 1},
+			"made": {Tap: &kinds.Tap{Generate: &generate.TapSettings{Records: 1000, Size: 1024, Rate: 50}},
 				Records: "line", AnyRecords: true, Nodes: 1, Send: topology.SendSplit},
-			"typed": {Tap: &spec.Tap{Stdin: true}, Records: "block", AnyRecords: true, Nodes: 1},
+			"typed": {Tap: &kinds.Tap{Stdin: true}, Records: "block", AnyRecords: true, Nodes: 1},
 			"facebook": {Exec: []string{"/etc/weir/facebook.sh", "-n", "1", "true", "this", "${WHAT}", "./x"},
 				Mode: each, Nodes: 2, Capacity: 2, Procs: 3, OK: []int{0, 2, 3}, Needs: []string{"gpu", "pipe-29"}, Rate: 1.5},
 			"twitter": {Sh: "grep -v \"$X\" | # keep\ngrep ${Y}\n", Mode: each, Nodes: 1, OK: []int{0, 1}},
-			"out":     {Sink: &spec.Sink{File: "/etc/weir/out-{node}.jsonl"}, Nodes: 2},
-			"nothing": {Sink: &spec.Sink{Discard: true}, Nodes: 1},
-			"shown":   {Sink: &spec.Sink{Stdout: true}, Nodes: 1},
+			"out":     {Sink: &kinds.Sink{File: "/etc/weir/out-{node}.jsonl"}, Nodes: 2},
+			"nothing": {Sink: &kinds.Sink{Discard: true}, Nodes: 1},
+			"shown":   {Sink: &kinds.Sink{Stdout: true}, Nodes: 1},
 		},
 	}
 	if diff := cmp.Diff(want, f, cmpopts.IgnoreUnexported(spec.File{}), cmpopts.IgnoreFields(topology.Role{}, "Settings")); diff != "" {
@@ -257,9 +259,9 @@ func TestResolve(t *testing.T) {
 	f := &spec.File{
 		Pipeline: topology.Pipeline{Name: "pipe", Graph: g},
 		Roles: map[string]spec.Role{
-			"in":   {Tap: &spec.Tap{Stdin: true}},
+			"in":   {Tap: &kinds.Tap{Stdin: true}},
 			"work": {Sh: "sort | grep x"},
-			"out":  {Sink: &spec.Sink{Stdout: true}},
+			"out":  {Sink: &kinds.Sink{Stdout: true}},
 		},
 	}
 	for range 2 { // The second call must change nothing.

@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"weir/internal/expr/jq"
+	"weir/internal/step"
 	"weir/node/spec"
 	"weir/topology"
 )
@@ -146,7 +147,7 @@ func TestRouteOrderIsSignificant(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if routes := got.Roles["r"].Step.Routes; !slices.Equal(routes, []spec.Route{{Port: "b", Filter: ".y"}, {Port: "a", Filter: ".x"}}) {
+	if routes := got.Roles["r"].Step.Routes; !slices.Equal(routes, []step.Route{{Port: "b", Filter: ".y"}, {Port: "a", Filter: ".x"}}) {
 		t.Errorf("the node has the routes %v", routes)
 	}
 	if local.Program("r") == cluster.Program("r") || got.Program("r") != cluster.Program("r") {

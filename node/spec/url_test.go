@@ -5,6 +5,7 @@ import (
 	"strings"
 	"testing"
 
+	"weir/internal/connector"
 	"weir/node/spec"
 )
 
@@ -52,7 +53,7 @@ func TestVariablesInURLsAreEscaped(t *testing.T) {
 		default:
 			got = string(s.HTTP.URL)
 		}
-		if shown := spec.URL(got).String(); strings.Contains(shown, "cret") {
+		if shown := connector.URL(got).String(); strings.Contains(shown, "cret") {
 			t.Errorf("%s is shown as %s", tc.url, shown)
 		}
 		if got != tc.want {

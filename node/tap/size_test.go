@@ -3,18 +3,19 @@ package tap
 import (
 	"testing"
 
+	"weir/internal/connector/generate"
+	"weir/internal/connector/kinds"
 	"weir/internal/connector/taptest"
-	"weir/node/spec"
 )
 
 func TestSizeIsKnownOnlyForBoundedPlainText(t *testing.T) {
 	dir := t.TempDir()
 	a, compressed := taptest.WriteFile(t, dir, "a.txt", "12345\n"), taptest.WriteFile(t, dir, "b.txt.gz", "no size")
 	taptest.WriteFile(t, dir, "c.txt", "123\n")
-	for want, specs := range map[int64][]spec.Tap{
+	for want, specs := range map[int64][]kinds.Tap{
 		6:  {{File: a}},
-		10: {{Glob: []string{dir + "/*.txt"}}, {Generate: &spec.Generate{Records: 2, Size: 4}}},
-		0:  {{File: compressed}, {File: dir}, {File: a, Follow: true}, {File: a, CSV: true}, {Glob: []string{dir + "/*"}}, {Glob: []string{dir + "/x*"}}, {Stdin: true}, {Generate: &spec.Generate{}}},
+		10: {{Glob: []string{dir + "/*.txt"}}, {Generate: &generate.TapSettings{Records: 2, Size: 4}}},
+		0:  {{File: compressed}, {File: dir}, {File: a, Follow: true}, {File: a, CSV: true}, {Glob: []string{dir + "/*"}}, {Glob: []string{dir + "/x*"}}, {Stdin: true}, {Generate: &generate.TapSettings{}}},
 	} {
 		for _, tapSpec := range specs {
 			if got := Size(&tapSpec); got != want {

@@ -18,7 +18,6 @@ import (
 	"weir/internal/connector/program"
 	"weir/internal/connector/redis"
 	"weir/internal/connector/text"
-	"weir/node/spec"
 	"weir/stream"
 )
 
@@ -155,7 +154,7 @@ func Unread(f *os.File) int64 { return text.RemainingBytes(f) }
 
 // Size returns how many bytes a tap will read. It returns 0 if the tap is unbounded or the size is unknown, as for
 // compressed files and CSV.
-func Size(t *spec.Tap) int64 {
+func Size(t *kinds.Tap) int64 {
 	if traits := kinds.TapTraits(t); traits.Size != nil && !traits.Endless && !t.CSV && t.Events == nil && t.JSON == "" {
 		return traits.Size()
 	}

@@ -4,7 +4,7 @@ import (
 	"strings"
 	"testing"
 
-	"weir/consensus"
+	"weir/consensus/state"
 	"weir/node/report"
 	"weir/stream"
 	"weir/topology"
@@ -15,7 +15,7 @@ func TestInterpretedFilterIsNamedOnlyAtBottleneck(t *testing.T) {
 	p := topology.Pipeline{Name: "p", Graph: graph, Roles: []topology.Role{
 		{Name: "in", Kind: topology.KindTap}, {Name: "out", Kind: topology.KindSink}, {Name: "w"},
 	}}
-	s := &consensus.State{Pipelines: []consensus.Pipeline{{Pipeline: p}}, Roster: []topology.Node{{ID: "n", Roles: []string{"in", "out", "w"}}}}
+	s := &state.State{Pipelines: []state.Pipeline{{Pipeline: p}}, Roster: []topology.Node{{ID: "n", Roles: []string{"in", "out", "w"}}}}
 	blocked := stream.Times{Handlers: 1, Blocked: Window}
 	busy := stream.Times{Handlers: 1, Busy: Window}
 	for name, c := range map[string]struct {

@@ -6,7 +6,7 @@ import (
 	"slices"
 	"time"
 
-	"weir/consensus"
+	"weir/consensus/state"
 	"weir/node/api"
 	"weir/node/report"
 	"weir/stream"
@@ -17,12 +17,12 @@ import (
 // status reports from the start and the end of the period. This file turns the differences between their counters into
 // a graph of roles and edges with rates and utilizations, in which the rest of the package looks for the bottleneck.
 type pipelineLoad struct {
-	consensus.Pipeline
-	allRoles      []*roleLoad           // in graph order
-	blockingRoles []*roleLoad           // the roles whose backpressure can block the taps: those that are not downstream of a lossy edge
-	roster        []topology.Node       // all nodes of the cluster
-	unresponsive  []topology.Node       // the nodes in the roster that sent no sample
-	processors    []consensus.Processor // the HTTP workers that are registered with the cluster
+	state.Pipeline
+	allRoles      []*roleLoad       // in graph order
+	blockingRoles []*roleLoad       // the roles whose backpressure can block the taps: those that are not downstream of a lossy edge
+	roster        []topology.Node   // all nodes of the cluster
+	unresponsive  []topology.Node   // the nodes in the roster that sent no sample
+	processors    []state.Processor // the HTTP workers that are registered with the cluster
 }
 
 // workStats is the work that a set of handlers did during the period.
@@ -68,7 +68,7 @@ type edgeLoad struct {
 }
 
 // measureLoad computes the load of a pipeline from the nodes' samples.
-func measureLoad(def consensus.Pipeline, samples map[topology.NodeID]Sample) *pipelineLoad {
+func measureLoad(def state.Pipeline, samples map[topology.NodeID]Sample) *pipelineLoad {
 	// full includes the removed roles and edges that are still draining.
 	p, full, byName := &pipelineLoad{Pipeline: def}, def.Whole(), make(map[string]*roleLoad)
 	nodes := slices.Sorted(maps.Keys(samples))

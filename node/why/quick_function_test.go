@@ -4,7 +4,7 @@ import (
 	"strings"
 	"testing"
 
-	"weir/consensus"
+	"weir/consensus/state"
 	"weir/node/report"
 	"weir/stream"
 	"weir/topology"
@@ -29,7 +29,7 @@ func TestBlocksAndBodyAreAdvisedForQuickFunction(t *testing.T) {
 			{Name: "in", Kind: topology.KindTap, Records: c.records}, {Name: "out", Kind: topology.KindSink},
 			{Name: "w", Kind: topology.KindFrame, Settings: map[string]string{"output": c.output}},
 		}}
-		s := &consensus.State{Pipelines: []consensus.Pipeline{{Pipeline: p}}, Roster: []topology.Node{{ID: "n", Roles: []string{"in", "out", "w"}}}}
+		s := &state.State{Pipelines: []state.Pipeline{{Pipeline: p}}, Roster: []topology.Node{{ID: "n", Roles: []string{"in", "out", "w"}}}}
 		after := report.Node{ID: "n", Roles: []report.Role{
 			{Pipeline: "p", Role: "in", Tap: true, Records: c.calls, Times: stream.Times{Handlers: 1, Blocked: Window}},
 			{Pipeline: "p", Role: "w", Handled: c.calls, IsFunction: c.isFunction, HasBody: c.hasBody, Times: stream.Times{Handlers: 1, Busy: Window}},

@@ -7,7 +7,7 @@ import (
 	"strings"
 	"time"
 
-	"weir/consensus"
+	"weir/consensus/state"
 	"weir/node/api"
 	"weir/node/report"
 	"weir/stream"
@@ -162,7 +162,7 @@ func (p *pipelineLoad) checkLostInputNode(r *roleLoad) *api.Limit {
 		return p.checkLostShardOwner(r)
 	}
 	// Each node's part of the input is a partition with a claim. Look for an unfinished one whose node has left the roster.
-	c, lost := find(p.Claims, func(c consensus.Claim) bool {
+	c, lost := find(p.Claims, func(c state.Claim) bool {
 		return c.Role == r.Name && !c.Done && !slices.ContainsFunc(p.roster, func(n topology.Node) bool { return n.ID == c.Holder })
 	})
 	if !lost || r.Kind != topology.KindWhole {
@@ -204,7 +204,7 @@ func (p *pipelineLoad) checkPaused(r *roleLoad) *api.Limit {
 // checkNoNode detects a role that runs on no node, or whose node or processor (a registered HTTP worker) does not
 // respond.
 func (p *pipelineLoad) checkNoNode(r *roleLoad) *api.Limit {
-	available := func(other consensus.Processor) bool { return other.Name == r.Processor && other.AwayMS == 0 } // AwayMS is 0 if reachable
+	available := func(other state.Processor) bool { return other.Name == r.Processor && other.AwayMS == 0 } // AwayMS is 0 if reachable
 	if r.Processor != "" && !slices.ContainsFunc(p.processors, available) {
 		return &api.Limit{Cause: api.CauseNoNode, Role: r.Name, Text: "no processor " + r.Processor + " responds.", Advice: "Start one."}
 	}

@@ -7,7 +7,7 @@ import (
 	"slices"
 	"time"
 
-	"weir/consensus"
+	"weir/consensus/state"
 	"weir/node/api"
 	"weir/topology"
 )
@@ -56,7 +56,7 @@ func (p *pipelineLoad) checkJobBacklog() *api.Limit {
 }
 
 // withBacklog appends to a bottleneck diagnosis the number of waiting jobs, and the highest priority that is starving.
-func withBacklog(limit api.Limit, jobs *consensus.Jobs) api.Limit {
+func withBacklog(limit api.Limit, jobs *state.Jobs) api.Limit {
 	if jobs == nil || jobs.Backlog.Ready() == 0 {
 		return limit
 	}
@@ -80,12 +80,12 @@ func withBacklog(limit api.Limit, jobs *consensus.Jobs) api.Limit {
 
 // isPassedOver reports whether all jobs that completed recently had a higher priority than the waiting one. A single
 // urgent job in a long queue does not starve the others.
-func isPassedOver(jobs *consensus.Jobs, waiting *consensus.Job) bool {
+func isPassedOver(jobs *state.Jobs, waiting *state.Job) bool {
 	for _, job := range slices.Backward(jobs.Ended) {
 		if job.EndedMS < jobs.EndedMS-starvationThreshold.Milliseconds() {
 			break
 		}
-		if job.Priority <= waiting.Priority && (job.State == consensus.JobDone || job.State == consensus.JobFailed) {
+		if job.Priority <= waiting.Priority && (job.State == state.JobDone || job.State == state.JobFailed) {
 			return false
 		}
 	}
@@ -93,16 +93,16 @@ func isPassedOver(jobs *consensus.Jobs, waiting *consensus.Job) bool {
 }
 
 // nextLowerPriority returns the first ready job with a priority below the given one.
-func nextLowerPriority(jobs *consensus.Jobs, priority int32) (consensus.Job, bool) {
+func nextLowerPriority(jobs *state.Jobs, priority int32) (state.Job, bool) {
 	if priority > math.MinInt32 {
 		// InTurn yields the ready jobs up to a priority, in the order in which they will start.
 		for job := range jobs.Backlog.InTurn(priority - 1) {
 			return job, true
 		}
 	}
-	return consensus.Job{}, false
+	return state.Job{}, false
 }
 
 // dueAtMS returns when a job became eligible to start, in Unix milliseconds: when it was accepted or, if that is later,
 // at the time for which it was scheduled (AtMS).
-func dueAtMS(j *consensus.Job) int64 { return max(j.AcceptedMS, j.AtMS) }
+func dueAtMS(j *state.Job) int64 { return max(j.AcceptedMS, j.AtMS) }

@@ -5,7 +5,7 @@ import (
 	"testing"
 	"time"
 
-	"weir/consensus"
+	"weir/consensus/state"
 	"weir/internal/failure/health"
 	"weir/node/api"
 	"weir/node/report"
@@ -17,8 +17,8 @@ import (
 func TestHungWriteDiagnosis(t *testing.T) {
 	graph, _ := topology.Parse("in -> out")
 	p := topology.Pipeline{Name: "p", Graph: graph, Roles: []topology.Role{{Name: "in", Kind: topology.KindTap}, {Name: "out", Kind: topology.KindSink}}}
-	s := &consensus.State{
-		Pipelines: []consensus.Pipeline{{Pipeline: p}},
+	s := &state.State{
+		Pipelines: []state.Pipeline{{Pipeline: p}},
 		Roster:    []topology.Node{{ID: "a", Roles: []string{"in"}}, {ID: "c", Roles: []string{"out"}}, {ID: "d", Roles: []string{"out"}}},
 	}
 	for name, c := range map[string]struct {
@@ -51,12 +51,12 @@ func TestHungWriteDiagnosis(t *testing.T) {
 func TestFullResponseCacheDiskIsBlamed(t *testing.T) {
 	graph, _ := topology.Parse("in -> ask")
 	p := topology.Pipeline{Name: "p", Graph: graph, Roles: []topology.Role{{Name: "in", Kind: topology.KindTap}, {Name: "ask", Kind: topology.KindLine}}}
-	on := func(id topology.NodeID) *consensus.Pipeline {
-		return &consensus.Pipeline{Shards: []consensus.Shard{{Owner: consensus.Replica{Node: id}}}}
+	on := func(id topology.NodeID) *state.Pipeline {
+		return &state.Pipeline{Shards: []state.Shard{{Owner: state.Replica{Node: id}}}}
 	}
 	full := api.SickDisk{Node: "b", Cause: "full", Text: "the disk of node b is full"}
 	for name, c := range map[string]struct {
-		cache  *consensus.Pipeline
+		cache  *state.Pipeline
 		caller topology.NodeID
 		named  bool
 	}{
@@ -67,8 +67,8 @@ func TestFullResponseCacheDiskIsBlamed(t *testing.T) {
 		"another is caller": {on("b"), "a", false},
 	} {
 		p.Owner = c.caller
-		s := &consensus.State{
-			Pipelines: []consensus.Pipeline{{Pipeline: p}}, Answers: c.cache,
+		s := &state.State{
+			Pipelines: []state.Pipeline{{Pipeline: p}}, Answers: c.cache,
 			Roster: []topology.Node{{ID: "a", Roles: []string{"in", "ask"}}, {ID: "b"}},
 		}
 		roles := []report.Role{{Pipeline: "p", Role: "in", Tap: true}, {Pipeline: "p", Role: "ask", Remembers: true}}

@@ -4,7 +4,7 @@ import (
 	"strings"
 	"testing"
 
-	"weir/consensus"
+	"weir/consensus/state"
 	"weir/node/api"
 	"weir/node/report"
 	"weir/stream"
@@ -32,8 +32,8 @@ func TestDiagnosisIncludesLag(t *testing.T) {
 		"frozen": {tap: api.Tap{LagError: "no answer"}, cause: api.CauseUnknown, suffix: "The lag of the tap in is not known: no answer."},
 	} {
 		p := topology.Pipeline{Name: "p", Graph: graph, Roles: []topology.Role{{Name: "in", Kind: topology.KindTap}, {Name: "out", Kind: topology.KindSink}}}
-		s := &consensus.State{
-			Pipelines: []consensus.Pipeline{{Pipeline: p, Paused: c.paused}}, Roster: []topology.Node{{ID: "n", Roles: []string{"in", "out"}}},
+		s := &state.State{
+			Pipelines: []state.Pipeline{{Pipeline: p, Paused: c.paused}}, Roster: []topology.Node{{ID: "n", Roles: []string{"in", "out"}}},
 		}
 		in, out := stream.Times{Handlers: 1, Idle: Window}, stream.Times{Handlers: 1, Idle: Window}
 		if c.slow {
@@ -52,10 +52,10 @@ func TestDiagnosisIncludesLag(t *testing.T) {
 // Records that are buffered in a sink's open object do not count as stalled, either at the sink or upstream of it.
 func TestOpenObjectIsNotABottleneck(t *testing.T) {
 	graph, _ := topology.Parse("in -> work -> out")
-	p := consensus.Pipeline{Pipeline: topology.Pipeline{Name: "p", Graph: graph, Roles: []topology.Role{
+	p := state.Pipeline{Pipeline: topology.Pipeline{Name: "p", Graph: graph, Roles: []topology.Role{
 		{Name: "in", Kind: topology.KindTap}, {Name: "work", Kind: topology.KindEach}, {Name: "out", Kind: topology.KindSink},
 	}}}
-	s := &consensus.State{Pipelines: []consensus.Pipeline{p}, Roster: []topology.Node{{ID: "n", Roles: graph.Roles()}}}
+	s := &state.State{Pipelines: []state.Pipeline{p}, Roster: []topology.Node{{ID: "n", Roles: graph.Roles()}}}
 	edge := func(from, to string) []report.Edge {
 		return []report.Edge{{Edge: api.Edge{From: from, To: to, InflightRecords: 250}}}
 	}

@@ -4,7 +4,7 @@ import (
 	"testing"
 	"time"
 
-	"weir/consensus"
+	"weir/consensus/state"
 	"weir/node/api"
 	"weir/node/report"
 	"weir/stream"
@@ -19,7 +19,7 @@ func TestTightestRateLimitIsBlamed(t *testing.T) {
 		{Name: "in", Kind: topology.KindTap}, {Name: "out", Kind: topology.KindSink},
 		{Name: "wide", Kind: topology.KindHTTP}, {Name: "narrow", Kind: topology.KindHTTP},
 	}}
-	s := &consensus.State{Pipelines: []consensus.Pipeline{{Pipeline: p}}, Roster: []topology.Node{{ID: "n", Roles: graph.Roles()}}}
+	s := &state.State{Pipelines: []state.Pipeline{{Pipeline: p}}, Roster: []topology.Node{{ID: "n", Roles: graph.Roles()}}}
 	times := func(all, throttled time.Duration, busyPercent time.Duration) stream.Times {
 		busy := all * busyPercent / 100
 		return stream.Times{Handlers: 1, Busy: busy, Idle: all - busy, Paced: throttled}

@@ -4,7 +4,7 @@ import (
 	"strings"
 	"testing"
 
-	"weir/consensus"
+	"weir/consensus/state"
 	"weir/node/report"
 	"weir/stream"
 	"weir/topology"
@@ -22,7 +22,7 @@ func TestRowsIsNamedForFewerSlicesThanProcesses(t *testing.T) {
 			{Name: "in", Kind: topology.KindTap, Records: c.records}, {Name: "out", Kind: topology.KindSink},
 			{Name: "w", Kind: topology.KindFrame, Records: c.records},
 		}}
-		s := &consensus.State{Pipelines: []consensus.Pipeline{{Pipeline: p}}, Roster: []topology.Node{{ID: "n", Roles: []string{"in", "out", "w"}}}}
+		s := &state.State{Pipelines: []state.Pipeline{{Pipeline: p}}, Roster: []topology.Node{{ID: "n", Roles: []string{"in", "out", "w"}}}}
 		var edge report.Edge
 		edge.From, edge.To, edge.InflightRecords = "in", "w", c.inFlight
 		node := report.Node{ID: "n", Roles: []report.Role{

@@ -5,7 +5,7 @@ import (
 	"slices"
 	"strings"
 
-	"weir/consensus"
+	"weir/consensus/state"
 	"weir/internal/failure/health"
 	"weir/node/api"
 	"weir/topology"
@@ -19,7 +19,7 @@ import (
 //
 // samples has an entry for each node that responded to a short measurement. Its field After is the node's status report
 // from the end of that measurement.
-func attributeToSlowVoters(bottleneck api.Limit, s *consensus.State, p consensus.Pipeline, samples map[topology.NodeID]Sample) api.Limit {
+func attributeToSlowVoters(bottleneck api.Limit, s *state.State, p state.Pipeline, samples map[topology.NodeID]Sample) api.Limit {
 	hasJobs := slices.ContainsFunc(p.Roles, func(r topology.Role) bool { return r.Jobs != nil })
 	replaceableCauses := []api.Cause{api.CauseSlowSink, api.CauseSlowTap, api.CauseSickNode, api.CauseUnknown, api.CauseNone}
 	if !hasJobs || !slices.Contains(replaceableCauses, bottleneck.Cause) {

@@ -5,14 +5,14 @@ import (
 	"testing"
 	"time"
 
-	"weir/consensus"
+	"weir/consensus/state"
 	"weir/node/api"
 	"weir/node/report"
 	"weir/topology"
 )
 
 func TestSlowVotersAreBlamedWhenTheyDelayCommits(t *testing.T) {
-	s := &consensus.State{Leader: "a", Voters: []topology.NodeID{"a", "b", "c"}}
+	s := &state.State{Leader: "a", Voters: []topology.NodeID{"a", "b", "c"}}
 	for _, c := range []struct {
 		slow  string
 		jobs  *topology.Jobs
@@ -28,7 +28,7 @@ func TestSlowVotersAreBlamedWhenTheyDelayCommits(t *testing.T) {
 		for id := range strings.FieldsSeq(c.slow) {
 			samples[topology.NodeID(id)] = Sample{After: report.Node{LogWrite: time.Second}}
 		}
-		p := consensus.Pipeline{Pipeline: topology.Pipeline{Roles: []topology.Role{{Jobs: c.jobs}}}}
+		p := state.Pipeline{Pipeline: topology.Pipeline{Roles: []topology.Role{{Jobs: c.jobs}}}}
 		got := attributeToSlowVoters(api.Limit{Cause: api.CauseSlowSink}, s, p, samples)
 		if (got.Cause == api.CauseSlowVoter) != (c.named != "") || !strings.Contains(got.Text, c.named) {
 			t.Errorf("%+v: %+v", c, got)

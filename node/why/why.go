@@ -20,7 +20,7 @@ import (
 	"slices"
 	"time"
 
-	"weir/consensus"
+	"weir/consensus/state"
 	"weir/node/api"
 	"weir/node/report"
 	"weir/topology"
@@ -41,7 +41,7 @@ type Sample struct {
 }
 
 // Explain returns the load and the bottleneck of the named pipeline, or of all pipelines if pipelineName is empty.
-func Explain(s *consensus.State, samples map[topology.NodeID]Sample, pipelineName string) api.Why {
+func Explain(s *state.State, samples map[topology.NodeID]Sample, pipelineName string) api.Why {
 	// Limits has one bottleneck diagnosis (api.Limit) for each pipeline.
 	out := api.Why{Limits: []api.Limit{}, Roles: []api.RoleLoad{}, Edges: []api.EdgeLoad{}, Nodes: []api.NodeLoad{}}
 	out.Sick = make(map[string][]api.SickNode) // unhealthy nodes

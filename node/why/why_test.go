@@ -5,7 +5,7 @@ import (
 	"testing"
 	"time"
 
-	"weir/consensus"
+	"weir/consensus/state"
 	"weir/node/api"
 	"weir/node/report"
 	"weir/stream"
@@ -23,7 +23,7 @@ func TestBlocksAreAdvisedForProgramPerLine(t *testing.T) {
 		p := topology.Pipeline{Name: "p", Graph: graph, Roles: []topology.Role{
 			{Name: "in", Kind: topology.KindTap, Records: c.records}, {Name: "out", Kind: topology.KindSink}, {Name: "w", Kind: c.mode},
 		}}
-		s := &consensus.State{Pipelines: []consensus.Pipeline{{Pipeline: p}}, Roster: []topology.Node{{ID: "n", Roles: []string{"in", "out", "w"}}}}
+		s := &state.State{Pipelines: []state.Pipeline{{Pipeline: p}}, Roster: []topology.Node{{ID: "n", Roles: []string{"in", "out", "w"}}}}
 		after := report.Node{ID: "n", Roles: []report.Role{
 			{Pipeline: "p", Role: "in", Tap: true, Records: 50, Times: stream.Times{Handlers: 1, Blocked: Window}},
 			{Pipeline: "p", Role: "w", Handled: 50, Times: stream.Times{Handlers: 1, Busy: Window}},
@@ -41,7 +41,7 @@ func TestStalledPipelineIsNotReportedHealthy(t *testing.T) {
 	graph, _ := topology.Parse("in -> w -> out")
 	for name, c := range map[string]struct {
 		edge   api.Edge
-		claims []consensus.Claim
+		claims []state.Claim
 		idle   string
 		want   string
 	}{
@@ -49,14 +49,14 @@ func TestStalledPipelineIsNotReportedHealthy(t *testing.T) {
 		"idle":          {want: "nothing limits it"},
 		"keys wait":     {edge: api.Edge{WaitingSlots: 3}, want: "wait for their node"},
 		"none is acked": {edge: api.Edge{InflightRecords: 1}, want: "It is stalled"},
-		"holder gone":   {claims: []consensus.Claim{{Role: "w", Partition: "c:result", Holder: "c"}}, want: "w waits for node c"},
-		"reader gone":   {claims: []consensus.Claim{{Role: "in", Partition: "c:x", Holder: "c"}}, want: "it waits: c:x of role in waits for node c"},
+		"holder gone":   {claims: []state.Claim{{Role: "w", Partition: "c:result", Holder: "c"}}, want: "w waits for node c"},
+		"reader gone":   {claims: []state.Claim{{Role: "in", Partition: "c:x", Holder: "c"}}, want: "it waits: c:x of role in waits for node c"},
 	} {
 		p := topology.Pipeline{Name: "p", Graph: graph, Roles: []topology.Role{
 			{Name: "in", Kind: topology.KindTap}, {Name: "out", Kind: topology.KindSink}, {Name: "w", Kind: topology.KindWhole, Nodes: 1},
 		}}
-		s := &consensus.State{
-			Pipelines: []consensus.Pipeline{{Pipeline: p, Claims: c.claims}}, Roster: []topology.Node{{ID: "n", Roles: []string{"in", "out", "w"}}},
+		s := &state.State{
+			Pipelines: []state.Pipeline{{Pipeline: p, Claims: c.claims}}, Roster: []topology.Node{{ID: "n", Roles: []string{"in", "out", "w"}}},
 		}
 		c.edge.From, c.edge.To = "in", "w"
 		times := stream.Times{Handlers: 1}
@@ -75,8 +75,8 @@ func TestStalledPipelineIsNotReportedHealthy(t *testing.T) {
 func TestMemoryLimitedLinkIsBlamedFirst(t *testing.T) {
 	graph, _ := topology.Parse("in -> out")
 	p := topology.Pipeline{Name: "p", Graph: graph, Roles: []topology.Role{{Name: "in", Kind: topology.KindTap}, {Name: "out", Kind: topology.KindSink}}}
-	s := &consensus.State{
-		Pipelines: []consensus.Pipeline{{Pipeline: p}},
+	s := &state.State{
+		Pipelines: []state.Pipeline{{Pipeline: p}},
 		Roster:    []topology.Node{{ID: "a", Roles: []string{"in"}}, {ID: "b", Roles: []string{"out"}}},
 	}
 	const trip = 50 * time.Millisecond

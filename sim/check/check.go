@@ -237,7 +237,7 @@ func (h *History) evidence(v *Violation) (events []Event) {
 func (f *eventFilter) matches(e *Event) bool {
 	switch {
 	// These kinds concern a record, but are declared outside the group of record events.
-	case e.Kind == EventReplayed, e.Kind == EventKept, e.Kind == EventFailed, e.Kind == EventSalvaged, e.Kind == EventGivenUp:
+	case e.Kind == EventReplayed, e.Kind == EventKept, e.Kind == EventFailed, e.Kind == EventSalvaged:
 		return f.record != nil && e.Record == *f.record
 	// This kind, for a sender that removes unacked records from a link, is likewise declared outside the link events.
 	case e.Kind == EventFreeProcs:

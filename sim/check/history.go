@@ -89,11 +89,6 @@ const (
 	EventFailed    // a broken node failed Record in role Text; N = attempt, M = records that the handler has completed
 	EventSalvaged  // on startup, role Text found Record from an interrupted write in its file, and synced it
 
-	// EventGivenUp says that role Text starts the last attempt of a Record that cannot succeed.
-	//
-	// Deprecated: No run adds it, and no check reads it. [EventKept] shows which dead letters are stored.
-	EventGivenUp
-
 	// EventFreeProcs says that N processes of role Text have no call. Only a role that gets each record of the taps reports it.
 	EventFreeProcs
 )

@@ -68,7 +68,7 @@ var kindNames = map[EventKind]string{
 	EventPauseAsked: "pause_asked", EventPaused: "paused", EventResumed: "resumed", EventFaultBegin: "fault_begin",
 	EventFaultEnd: "fault_end", EventOver: "over", EventAppended: "appended", EventRecovered: "recovered",
 	EventReplayAsked: "replay_asked", EventReplayEnded: "replay_ended", EventReplayed: "replayed", EventKept: "kept",
-	EventWithdrawn: "withdrawn", EventFailed: "failed", EventSalvaged: "salvaged", EventGivenUp: "given_up",
+	EventWithdrawn: "withdrawn", EventFailed: "failed", EventSalvaged: "salvaged",
 	EventFreeProcs: "free_procs",
 }
 
@@ -98,7 +98,7 @@ func (e *Event) hasRecord() bool {
 	switch e.Kind {
 	// kindNames explains these kinds.
 	case EventRead, EventAcked, EventHandled, EventLate, EventCrashed, EventSunk, EventLetter, EventStored, EventParts,
-		EventReplayed, EventKept, EventFailed, EventSalvaged, EventGivenUp:
+		EventReplayed, EventKept, EventFailed, EventSalvaged:
 		return true
 	}
 	return false

@@ -41,7 +41,6 @@ func (h *History) formatEvent(e *Event) string {
 //   - EventLeft: a node still has this many bytes of records in memory at the end of the run.
 //   - EventSalvaged: a restarted sink found a record from an interrupted write in its file.
 //   - EventKept: a dead letter is still stored at the end of the run.
-//   - EventGivenUp: deprecated, and no longer recorded.
 var eventFormats = map[EventKind]string{
 	EventOpened: "opens %s (opening %d)", EventRead: "reads record %s", EventReadAll: "has read all before record %s",
 	EventAcked: "gets the ack of record %s", EventHandled: "(%s) gets record %s, attempt %d",
@@ -50,7 +49,6 @@ var eventFormats = map[EventKind]string{
 	EventLetter: "(%s) makes record %s a dead letter, attempt %d", EventBroken: "finds: %s",
 	EventFailed:    "(%s) is broken, and fails record %s",
 	EventSalvaged:  "(%s) keeps record %s of an interrupted write",
-	EventGivenUp:   "(%s) will give up record %s",
 	EventFreeProcs: "(%s) has %d free processes",
 	EventParts:     "was given %s",
 	EventLinkOpen:  "opens %s, limit %d", EventLinkClose: "ends %s: its un-acked records go to other links",
@@ -79,7 +77,7 @@ func (h *History) formatArgs(e *Event) []any {
 		return []any{e.Text, e.N}
 	case EventRead, EventAcked, EventReadAll, EventCrashed:
 		return []any{recordName(e.Record)}
-	case EventStored, EventLate, EventReplayed, EventKept, EventFailed, EventSalvaged, EventGivenUp:
+	case EventStored, EventLate, EventReplayed, EventKept, EventFailed, EventSalvaged:
 		return []any{e.Text, recordName(e.Record)}
 	case EventHandled, EventSunk, EventLetter:
 		return []any{e.Text, recordName(e.Record), e.N}

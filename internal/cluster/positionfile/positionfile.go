@@ -10,7 +10,6 @@ import (
 	"os"
 	"path/filepath"
 
-	"weir/consensus"
 	"weir/consensus/state"
 	"weir/internal/base/atomicfile"
 	"weir/internal/base/delta"
@@ -29,9 +28,9 @@ const (
 // Positions is the content of the file. A claim gets a new number when it is restored, so the saved numbers only
 // determine the order in which the claims are restored.
 type Positions struct {
-	Version int                 `json:"version"` // 0 if there is no file
-	Claims  []consensus.Claim   `json:"claims"`
-	Opened  []consensus.Opening `json:"opened"` // the output files that sinks have already truncated, and must now append to
+	Version int             `json:"version"` // 0 if there is no file
+	Claims  []state.Claim   `json:"claims"`
+	Opened  []state.Opening `json:"opened"` // the output files that sinks have already truncated, and must now append to
 	// HistoriesID names the version of the detached read histories.
 	HistoriesID uint64 `json:"histories,omitempty"`
 }

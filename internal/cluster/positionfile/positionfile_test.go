@@ -7,14 +7,14 @@ import (
 	"reflect"
 	"testing"
 
-	"weir/consensus"
+	"weir/consensus/state"
 	"weir/internal/base/delta"
 )
 
 func TestOnlyLargeHistoriesAreDetached(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "p.json")
 	for _, size := range []int{10, delta.MinValueBytes, delta.MinValueBytes + 1, 10, delta.MinValueBytes} {
-		want := []consensus.Claim{{Partition: "a"}, {Partition: "b", Ledger: bytes.Repeat([]byte{7}, size)}}
+		want := []state.Claim{{Partition: "a"}, {Partition: "b", Ledger: bytes.Repeat([]byte{7}, size)}}
 		if err := (Positions{Claims: want}).Write(path); err != nil {
 			t.Fatal(err)
 		}

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"weir/consensus"
+	"weir/consensus/state"
 	"weir/gossip"
 	"weir/internal/base/wait"
 	"weir/node/api"
@@ -20,8 +21,8 @@ const NoClusterMessage = "this node belongs to no cluster yet: waiting for a --j
 
 // Log is the part of consensus.Consensus that a Proposer needs.
 type Log interface {
-	State() *consensus.State
-	Propose(context.Context, consensus.Command) error
+	State() *state.State
+	Propose(context.Context, state.Command) error
 }
 
 // Proposer proposes commands, and waits for them to become visible on the local node. It is safe for concurrent use.
@@ -37,13 +38,13 @@ type Proposer struct {
 
 // Propose appends a command to the log, and waits until isVisible reports that the local State reflects it. If Wait
 // elapses or ctx is done before that, Propose still returns nil, because the command is committed.
-func (p Proposer) Propose(ctx context.Context, cmd consensus.Command, isVisible func(*consensus.State) bool) error {
+func (p Proposer) Propose(ctx context.Context, cmd state.Command, isVisible func(*state.State) bool) error {
 	err := p.Log.Propose(ctx, cmd)
 	// A Refusal means that the state machine rejected the command. It becomes api.NotYet, which is HTTP 409: the current
 	// state does not allow the command, but a later one may.
 	//
 	// The exception is ErrBusy, the Refusal that says that the job queue is full. Explain converts that one.
-	if rejection, ok := errors.AsType[consensus.Refusal](err); ok && !errors.Is(err, consensus.ErrBusy) {
+	if rejection, ok := errors.AsType[state.Refusal](err); ok && !errors.Is(err, state.ErrBusy) {
 		return api.NotYet.Errorf("%s", string(rejection))
 	}
 	if err != nil {
@@ -69,7 +70,7 @@ func New(log *consensus.Consensus, members *gossip.Gossip) Proposer {
 	// log.Moved returns a channel that is closed on the next change to the State, other than a new checkpoint.
 	return Proposer{Log: log, Changed: log.Moved, Wait: time.Second, slack: log.CommitSlack, Explain: func(err error) error {
 		switch {
-		case errors.Is(err, consensus.ErrBusy):
+		case errors.Is(err, state.ErrBusy):
 			return api.ErrBusy
 		case errors.Is(err, consensus.ErrNoLeader):
 			return NoLeaderError(log, members)

@@ -35,11 +35,6 @@ type SinkConfig struct {
 	// Attempts is the role's number of attempts. A failure that may be the fault of either the endpoint or the record makes a
 	// dead letter only at the last one. With 0, every attempt counts as the last.
 	Attempts int
-	// StopsWhenStalled gives the sink's role the circuit breaker of a batch run, which stops the run if all requests keep
-	// failing.
-	//
-	// Deprecated: weir sets the OnOutage of the role instead.
-	StopsWhenStalled bool
 }
 
 const (
@@ -93,7 +88,7 @@ type sink struct {
 
 // CalledService gives the sink's role a breaker. The sink reports each request itself, because a Write has thousands.
 func (s *sink) CalledService() (breaker.Service, bool) {
-	return breaker.Service{IsEndpoint: true, Caches: true, ProbesBlocks: true, IsBatch: s.cfg.StopsWhenStalled}, true
+	return breaker.Service{IsEndpoint: true, Caches: true, ProbesBlocks: true}, true
 }
 
 // A cachedOutcome is the result of posting one record in a Write that failed.

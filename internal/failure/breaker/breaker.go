@@ -88,7 +88,7 @@ func (b *Breaker) IsOpen() bool { return b.streak > b.maxStreak && !b.isAllTried
 // PausedUntil returns the end of the latest pause that the service has asked for.
 func (b *Breaker) PausedUntil() time.Time { return b.pausedUntil }
 
-func (b *Breaker) isBatch() bool { return b.cfg.Policy == StopWhenStalled || b.cfg.IsBatch }
+func (b *Breaker) isBatch() bool { return b.cfg.Policy == StopWhenStalled }
 
 // WatchesInput reports whether rule 4 depends on the input at present. The caller must then keep calling SetAllTried.
 func (b *Breaker) WatchesInput() bool { return b.isBatch() && b.streak > b.maxStreak }

@@ -55,15 +55,6 @@ type Config struct {
 	Policy Policy
 	Limits Limits
 	Service
-
-	// Deprecated: IsSink has no effect.
-	IsSink bool
-	// Deprecated: NoChecks has no effect, because no breaker makes checks.
-	NoChecks bool
-	// Deprecated: ServesJobs has no effect.
-	ServesJobs bool
-	// Deprecated: StatePath has no effect, because a breaker stores nothing.
-	StatePath string
 }
 
 // Service describes what a handler calls.
@@ -75,8 +66,6 @@ type Service struct {
 	Caches bool
 	// ProbesBlocks is set if the handler calls Guard.ProbeBlock itself, so that it can keep the line's response.
 	ProbesBlocks bool
-	// IsBatch selects the policy StopWhenStalled, for a sink whose own configuration asks for that.
-	IsBatch bool
 }
 
 // Caller is implemented by a handler or a sink whose role needs a breaker.

@@ -9,7 +9,7 @@ import (
 	"strings"
 	"time"
 
-	"weir/consensus"
+	"weir/consensus/state"
 	"weir/internal/base/jsonl"
 	"weir/node/api"
 	"weir/node/peers"
@@ -78,10 +78,10 @@ func (ps *Processors) submitAction(ctx context.Context, r *actionRequest) (*acti
 	if err := submit.Check(); err != nil { // validate before creating the pipeline
 		return nil, err
 	}
-	exists := func(s *consensus.State) bool { _, ok := s.Pipeline(p.Name); return ok }
+	exists := func(s *state.State) bool { _, ok := s.Pipeline(p.Name); return ok }
 	if !exists(s) {
 		// Propose waits until exists is true of this node's State.
-		if err := cmp.Or(ps.proposer.Propose(ctx, consensus.Create(p), exists), context.Cause(ctx)); err != nil {
+		if err := cmp.Or(ps.proposer.Propose(ctx, state.Create(p), exists), context.Cause(ctx)); err != nil {
 			return nil, err
 		}
 	}
@@ -114,12 +114,12 @@ func (ps *Processors) submitAction(ctx context.Context, r *actionRequest) (*acti
 }
 
 // validate returns an error if the action names an unregistered processor, or exceeds a limit.
-func (a action) validate(registered []consensus.Processor) error {
+func (a action) validate(registered []state.Processor) error {
 	if len(a.Jobs) == 0 || len(a.Jobs) > maxProcessorsPerAction {
 		return api.Invalid.Errorf("jobs: name 1 to %d processors", maxProcessorsPerAction)
 	}
 	for _, name := range a.Jobs {
-		if !slices.ContainsFunc(registered, func(p consensus.Processor) bool { return p.Name == name }) {
+		if !slices.ContainsFunc(registered, func(p state.Processor) bool { return p.Name == name }) {
 			return api.NotFound.Errorf("jobs: no processor %.64q has registered", name)
 		}
 	}
@@ -130,7 +130,7 @@ func (a action) validate(registered []consensus.Processor) error {
 }
 
 // OutcomeOf converts a job of a processor pipeline into an Outcome. The result is that of the last completed step.
-func OutcomeOf(p topology.Pipeline, j *consensus.Job) Outcome {
+func OutcomeOf(p topology.Pipeline, j *state.Job) Outcome {
 	out := Outcome{ID: j.ID, State: string(j.State)}
 	if f := j.Failure; f != nil {
 		out.Error = f.Role + ": " + f.Reason

@@ -14,7 +14,7 @@ import (
 	"slices"
 	"time"
 
-	"weir/consensus"
+	"weir/consensus/state"
 	"weir/internal/base/dialerror"
 	"weir/internal/base/jsonl"
 	"weir/internal/base/wait"
@@ -36,7 +36,7 @@ const (
 	avoidAfterFailure = 5 * time.Second
 	// maxResponseBytes is the maximum size of a processor's response body: the largest result that a job may have, and 1 KiB
 	// for the JSON around it.
-	maxResponseBytes = consensus.JobBytesMax + 1<<10
+	maxResponseBytes = state.JobBytesMax + 1<<10
 )
 
 // item is one document of a job. It is the body of POST /process, which weir sends to a processor, and of POST
@@ -56,7 +56,7 @@ type item struct {
 type activeCall struct {
 	pipeline  string
 	jobNumber uint64
-	processor consensus.Processor // zero until one is picked; guarded by Processors.mu
+	processor state.Processor // zero until one is picked; guarded by Processors.mu
 	cancel    context.CancelCauseFunc
 	// completion receives the result from POST /complete. It is buffered, because that request may arrive before the
 	// response to POST /process does.
@@ -140,19 +140,19 @@ func (ps *Processors) callProcessor(ctx context.Context, pipeline, name string, 
 
 // pickProcessor waits until a processor of the given name is reachable, and assigns one to c. It avoids processors that
 // have failed recently, and otherwise picks the one with the fewest active calls.
-func (ps *Processors) pickProcessor(ctx context.Context, c *activeCall, name string) (consensus.Processor, error) {
-	var available []consensus.Processor
+func (ps *Processors) pickProcessor(ctx context.Context, c *activeCall, name string) (state.Processor, error) {
+	var available []state.Processor
 	if err := wait.Until(ctx, ps.cfg.Log.Changed, func() bool {
-		available = slices.DeleteFunc(slices.Clone(ps.cfg.Log.State().Processors), func(p consensus.Processor) bool {
+		available = slices.DeleteFunc(slices.Clone(ps.cfg.Log.State().Processors), func(p state.Processor) bool {
 			return p.Name != name || p.AwayMS > 0 // AwayMS is set while the processor is unreachable
 		})
 		return len(available) > 0
 	}); err != nil {
-		return consensus.Processor{}, err
+		return state.Processor{}, err
 	}
 	ps.mu.Lock()
 	defer ps.mu.Unlock()
-	c.processor = slices.MinFunc(available, func(a, b consensus.Processor) int {
+	c.processor = slices.MinFunc(available, func(a, b state.Processor) int {
 		sa, sb := ps.statsLocked(keyOf(a)), ps.statsLocked(keyOf(b))
 		if time.Since(sa.failedAt) < avoidAfterFailure || time.Since(sb.failedAt) < avoidAfterFailure {
 			return sa.failedAt.Compare(sb.failedAt)
@@ -166,7 +166,7 @@ func (ps *Processors) pickProcessor(ctx context.Context, c *activeCall, name str
 
 // postItem sends an item to a processor, and returns the resulting data. If the processor responds with status 202,
 // postItem waits for the data to arrive through POST /complete.
-func (ps *Processors) postItem(ctx context.Context, p consensus.Processor, c *activeCall, payload item) ([]byte, error) {
+func (ps *Processors) postItem(ctx context.Context, p state.Processor, c *activeCall, payload item) ([]byte, error) {
 	body, err := json.Marshal(payload)
 	if err != nil {
 		return nil, stream.Poison(err) // no retry can help, so the record becomes a dead letter
@@ -223,7 +223,7 @@ func compactJSON(data json.RawMessage) ([]byte, error) {
 
 // cancelStaleCalls cancels the calls whose jobs have ended, and those whose processors are unreachable, unregistered or
 // have a new URL. It reports whether any call is active.
-func (ps *Processors) cancelStaleCalls(s *consensus.State) bool {
+func (ps *Processors) cancelStaleCalls(s *state.State) bool {
 	ps.mu.Lock()
 	defer ps.mu.Unlock()
 	for _, c := range ps.calls {
@@ -234,7 +234,7 @@ func (ps *Processors) cancelStaleCalls(s *consensus.State) bool {
 		if c.processor.Name == "" { // no processor has been picked yet
 			continue
 		}
-		i, registered := slices.BinarySearchFunc(s.Processors, c.processor, consensus.Processor.Compare)
+		i, registered := slices.BinarySearchFunc(s.Processors, c.processor, state.Processor.Compare)
 		if !registered || s.Processors[i].AwayMS > 0 || s.Processors[i].URL != c.processor.URL {
 			c.cancel(errUnreachable)
 		}

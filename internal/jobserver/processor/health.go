@@ -9,7 +9,7 @@ import (
 	"net/http"
 	"time"
 
-	"weir/consensus"
+	"weir/consensus/state"
 	"weir/internal/base/jsonl"
 	"weir/internal/expr/urltemplate"
 )
@@ -62,7 +62,7 @@ func (ps *Processors) fetchMeta(ctx context.Context, url string) (m metaResponse
 }
 
 // tryStartHealthCheck marks a health check of p as in progress. It returns false if the previous one is still running.
-func (ps *Processors) tryStartHealthCheck(p consensus.Processor) bool {
+func (ps *Processors) tryStartHealthCheck(p state.Processor) bool {
 	ps.mu.Lock()
 	defer ps.mu.Unlock()
 	stats := ps.statsLocked(keyOf(p))
@@ -76,7 +76,7 @@ func (ps *Processors) tryStartHealthCheck(p consensus.Processor) bool {
 //
 // A processor becomes unreachable after maxMissedChecks failures, and reachable after one success. Only these
 // transitions are committed to the Raft log, from which all nodes learn to stop or resume calling the processor.
-func (ps *Processors) checkHealth(ctx context.Context, p consensus.Processor) {
+func (ps *Processors) checkHealth(ctx context.Context, p state.Processor) {
 	m, err := ps.fetchMeta(ctx, p.URL)
 	if err == nil && (m.Name != p.Name || m.ID != p.ID) {
 		err = fmt.Errorf("it is %s %s now", m.Name, m.ID)
@@ -97,7 +97,7 @@ func (ps *Processors) checkHealth(ctx context.Context, p consensus.Processor) {
 		}
 		ps.cfg.Slog.Info("processor availability changed", "processor", p.Name, "id", p.ID, "away", down, "err", err)
 		// Store the new times by registering p again. cfg.Log is the Raft log, not a logger.
-		if err := ps.cfg.Log.Propose(ctx, consensus.Register(p)); err != nil {
+		if err := ps.cfg.Log.Propose(ctx, state.Register(p)); err != nil {
 			ps.cfg.Slog.Info("cannot record the processor's availability yet", "processor", p.Name, "err", err) // the next check proposes it again
 		}
 	}

@@ -25,7 +25,7 @@ import (
 	"sync"
 	"time"
 
-	"weir/consensus"
+	"weir/consensus/state"
 	"weir/internal/cluster/proposal"
 	"weir/node/api"
 	"weir/node/peers"
@@ -34,12 +34,12 @@ import (
 
 // Log is the part of the cluster's Raft log that this package uses.
 type Log interface {
-	State() *consensus.State
+	State() *state.State
 	Changed() <-chan struct{}
 	// Await makes the node retain the outcome of a job until release is called. Awaited returns that outcome.
 	Await(pipeline, id string) (release func())
-	Awaited(pipeline, id string) *consensus.Job
-	Propose(context.Context, consensus.Command) error
+	Awaited(pipeline, id string) *state.Job
+	Propose(context.Context, state.Command) error
 }
 
 // Jobs submits jobs and waits for them to end.
@@ -74,7 +74,7 @@ type Processors struct {
 // processorKey identifies a processor.
 type processorKey struct{ name, id string }
 
-func keyOf(p consensus.Processor) processorKey { return processorKey{p.Name, p.ID} }
+func keyOf(p state.Processor) processorKey { return processorKey{p.Name, p.ID} }
 
 // processorStats holds what this node has measured about one processor. It is guarded by Processors.mu.
 type processorStats struct {
@@ -168,11 +168,11 @@ func (ps *Processors) statsLocked(k processorKey) *processorStats {
 }
 
 // pruneStats drops the statistics of unregistered processors that have no call or health check in progress.
-func (ps *Processors) pruneStats(s *consensus.State) {
+func (ps *Processors) pruneStats(s *state.State) {
 	ps.mu.Lock()
 	defer ps.mu.Unlock()
 	maps.DeleteFunc(ps.stats, func(k processorKey, stats *processorStats) bool {
-		return stats.activeCalls == 0 && !stats.checking && !slices.ContainsFunc(s.Processors, func(p consensus.Processor) bool { return keyOf(p) == k })
+		return stats.activeCalls == 0 && !stats.checking && !slices.ContainsFunc(s.Processors, func(p state.Processor) bool { return keyOf(p) == k })
 	})
 }
 

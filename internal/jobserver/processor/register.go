@@ -9,7 +9,7 @@ import (
 	"strings"
 	"time"
 
-	"weir/consensus"
+	"weir/consensus/state"
 	"weir/internal/base/jsonl"
 	"weir/internal/base/platform"
 	"weir/internal/expr/urltemplate"
@@ -76,11 +76,11 @@ func (ps *Processors) register(ctx context.Context, r *struct{ Body registration
 		return nil, api.Errorf(http.StatusConflict, 65, "%s/meta reports that it is %.64q with the id %.64q, not %q with the id %q",
 			in.URL, m.Name, m.ID, in.Name, in.ID)
 	}
-	p := consensus.Processor{Name: in.Name, ID: in.ID, URL: in.URL, Node: ps.cfg.Self, SinceMS: time.Now().UnixMilli()}
+	p := state.Processor{Name: in.Name, ID: in.ID, URL: in.URL, Node: ps.cfg.Self, SinceMS: time.Now().UnixMilli()}
 	// Propose waits until this node's State lists the processor as reachable. AwayMS is the time at which a processor
 	// became unreachable, and is 0 while it is reachable.
-	err = ps.proposer.Propose(ctx, consensus.Register(p), func(s *consensus.State) bool {
-		return slices.ContainsFunc(s.Processors, func(other consensus.Processor) bool {
+	err = ps.proposer.Propose(ctx, state.Register(p), func(s *state.State) bool {
+		return slices.ContainsFunc(s.Processors, func(other state.Processor) bool {
 			return other.Compare(p) == 0 && other.URL == p.URL && other.AwayMS == 0
 		})
 	})
@@ -97,13 +97,13 @@ type unregisterRequest struct {
 
 // unregister removes a processor from the registry. Its active calls are retried on other processors.
 func (ps *Processors) unregister(ctx context.Context, in *unregisterRequest) (*struct{}, error) {
-	isUnregistered := func(s *consensus.State) bool {
-		return !slices.ContainsFunc(s.Processors, func(p consensus.Processor) bool { return keyOf(p) == processorKey{in.Name, in.ID} })
+	isUnregistered := func(s *state.State) bool {
+		return !slices.ContainsFunc(s.Processors, func(p state.Processor) bool { return keyOf(p) == processorKey{in.Name, in.ID} })
 	}
 	if isUnregistered(ps.cfg.Log.State()) { // cfg.Log is the Raft log
 		return nil, api.NotFound.Errorf("there is no processor %.64q with the id %.64q: GET /meta lists them", in.Name, in.ID)
 	}
-	return nil, ps.proposer.Propose(ctx, consensus.Unregister(in.Name, in.ID), isUnregistered)
+	return nil, ps.proposer.Propose(ctx, state.Unregister(in.Name, in.ID), isUnregistered)
 }
 
 // shown is the status of one processor, as weir's GET /meta shows it.

@@ -15,7 +15,7 @@ import (
 	"sync"
 	"time"
 
-	"weir/consensus"
+	"weir/consensus/state"
 	"weir/internal/base/dialerror"
 	"weir/internal/base/wait"
 	"weir/internal/cluster/proposal"
@@ -119,12 +119,12 @@ func (cs *Callbacks) Run(ctx context.Context) error {
 			continue
 		}
 		for _, p := range cs.raftLog.State().Pipelines {
-			var updates []consensus.News         // job updates; the field Called of each holds the outcome of the job's callback
+			var updates []state.News             // job updates; the field Called of each holds the outcome of the job's callback
 			for job := range p.Jobs.Uncalled() { // ended jobs whose callbacks are pending
 				key := deliveryKey{p.Name, p.Created, job.Number}
 				switch outcome, started := unmatched[key]; {
 				case outcome != "":
-					updates = append(updates, consensus.News{Number: job.Number, Called: outcome})
+					updates = append(updates, state.News{Number: job.Number, Called: outcome})
 				case !started && isLeader:
 					// Pass only the pipeline's definition, or a slow delivery would keep all of the pipeline's jobs in memory.
 					host, p := cs.startDelivery(key, job), p.Pipeline
@@ -154,9 +154,9 @@ func (cs *Callbacks) hasWork() bool {
 }
 
 // proposeOutcomes commits the outcomes of callbacks to the log. After an error, the next scan proposes the rest again.
-func (cs *Callbacks) proposeOutcomes(ctx context.Context, pipeline string, updates []consensus.News) {
-	for batch := range slices.Chunk(updates, consensus.NewsMax) {
-		if err := cs.raftLog.Propose(ctx, consensus.Tell(pipeline, batch...)); err != nil { // Tell is the command for job updates
+func (cs *Callbacks) proposeOutcomes(ctx context.Context, pipeline string, updates []state.News) {
+	for batch := range slices.Chunk(updates, state.NewsMax) {
+		if err := cs.raftLog.Propose(ctx, state.Tell(pipeline, batch...)); err != nil { // Tell is the command for job updates
 			cs.logger.Debug("outcomes of callbacks not proposed, trying again", "pipeline", pipeline, "err", err)
 			return
 		}
@@ -164,7 +164,7 @@ func (cs *Callbacks) proposeOutcomes(ctx context.Context, pipeline string, updat
 }
 
 // startDelivery records that a job's delivery is in progress, and returns the limiter for its host.
-func (cs *Callbacks) startDelivery(key deliveryKey, job *consensus.Job) *callbackHost {
+func (cs *Callbacks) startDelivery(key deliveryKey, job *state.Job) *callbackHost {
 	name := "" // stays empty for an invalid URL, which postOnce reports
 	if u, err := neturl.Parse(job.Callback); err == nil {
 		name = u.Host
@@ -192,7 +192,7 @@ func (cs *Callbacks) finishDelivery(key deliveryKey, host *callbackHost, outcome
 
 // deliver posts a job until the receiver accepts it or the attempts are used up, and returns the outcome to store. It
 // returns "" if ctx is done first, in which case the next leader starts over.
-func (cs *Callbacks) deliver(ctx context.Context, host *callbackHost, p topology.Pipeline, job *consensus.Job) string {
+func (cs *Callbacks) deliver(ctx context.Context, host *callbackHost, p topology.Pipeline, job *state.Job) string {
 	var payload any = toAPIJob(p.Name, job, true) // true: with the document and the result
 	// A processor is an HTTP worker that registers itself with weir. The jobs of a pipeline with processors are submitted
 	// through a separate API, POST /action, whose clients expect another payload.

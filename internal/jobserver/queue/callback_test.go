@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"weir/consensus"
+	"weir/consensus/state"
 	"weir/topology"
 )
 
@@ -23,7 +24,7 @@ type fakeCallbackLog struct {
 	isLeader, failProposals atomic.Bool
 
 	mu       sync.Mutex
-	jobs     []*consensus.Job
+	jobs     []*state.Job
 	posts    map[string]int // by path
 	outcomes map[uint64]string
 }
@@ -32,14 +33,14 @@ func (l *fakeCallbackLog) IsLeader() bool { return l.isLeader.Load() }
 
 func (l *fakeCallbackLog) Moved() <-chan struct{} { return nil }
 
-func (l *fakeCallbackLog) State() *consensus.State {
+func (l *fakeCallbackLog) State() *state.State {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	jobs := slices.DeleteFunc(slices.Clone(l.jobs), func(job *consensus.Job) bool { return l.outcomes[job.Number] != "" })
-	return &consensus.State{Pipelines: []consensus.Pipeline{{Pipeline: topology.Pipeline{Name: "p"}, Jobs: &consensus.Jobs{Calling: jobs}}}}
+	jobs := slices.DeleteFunc(slices.Clone(l.jobs), func(job *state.Job) bool { return l.outcomes[job.Number] != "" })
+	return &state.State{Pipelines: []state.Pipeline{{Pipeline: topology.Pipeline{Name: "p"}, Jobs: &state.Jobs{Calling: jobs}}}}
 }
 
-func (l *fakeCallbackLog) Propose(_ context.Context, c consensus.Command) error {
+func (l *fakeCallbackLog) Propose(_ context.Context, c state.Command) error {
 	if l.failProposals.Load() {
 		return consensus.ErrNoLeader
 	}
@@ -68,7 +69,7 @@ func TestCallbacksRetryConcurrently(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			l := &fakeCallbackLog{status: c.status, posts: make(map[string]int), outcomes: make(map[uint64]string)}
 			for i := range uint64(3 * maxCallbacksPerHost) {
-				l.jobs = append(l.jobs, &consensus.Job{Number: i + 1, Callback: fmt.Sprint("http://hook.invalid/", i+1)})
+				l.jobs = append(l.jobs, &state.Job{Number: i + 1, Callback: fmt.Sprint("http://hook.invalid/", i+1)})
 			}
 			cs := NewCallbacks(l, slog.New(slog.DiscardHandler))
 			cs.client.Transport = l

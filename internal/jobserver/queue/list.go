@@ -8,7 +8,6 @@ import (
 	"slices"
 	"time"
 
-	"weir/consensus"
 	"weir/consensus/state"
 	"weir/gossip"
 	"weir/internal/base/jsonl"
@@ -47,7 +46,7 @@ func (m *Manager) List(ctx context.Context, query api.PickJobs) (api.Jobs, error
 }
 
 // pipelinesWithJobs returns the pipelines that have job state, restricted to the named one unless name is "".
-func (m *Manager) pipelinesWithJobs(s *consensus.State, name string) (found []consensus.Pipeline, err error) {
+func (m *Manager) pipelinesWithJobs(s *state.State, name string) (found []state.Pipeline, err error) {
 	if name != "" {
 		if _, err := m.jobPipeline(s, name); err != nil {
 			return nil, err
@@ -63,7 +62,7 @@ func (m *Manager) pipelinesWithJobs(s *consensus.State, name string) (found []co
 
 // evictedFailures returns the latest failed jobs that have left the history of the named pipeline, or of any pipeline if
 // name is "".
-func evictedFailures(s *consensus.State, name string) (failed []api.Job) {
+func evictedFailures(s *state.State, name string) (failed []api.Job) {
 	for _, p := range s.Pipelines {
 		if p.Jobs == nil || name != "" && p.Name != name {
 			continue
@@ -91,8 +90,8 @@ func withRunning(job api.Job, activeRoles []api.JobStep) api.Job {
 
 // runningJobs returns the roles that are processing each job, and the nodes that did not respond. It queries the nodes
 // only if a pipeline has an open job: one that has left the backlog and has not ended.
-func (m *Manager) runningJobs(ctx context.Context, pipelines []consensus.Pipeline) (running map[jobKey][]api.JobStep, unresponsive []string) {
-	if !slices.ContainsFunc(pipelines, func(p consensus.Pipeline) bool { return len(p.Jobs.Open) > 0 }) {
+func (m *Manager) runningJobs(ctx context.Context, pipelines []state.Pipeline) (running map[jobKey][]api.JobStep, unresponsive []string) {
+	if !slices.ContainsFunc(pipelines, func(p state.Pipeline) bool { return len(p.Jobs.Open) > 0 }) {
 		return nil, nil
 	}
 	return m.queryRunningJobs(ctx)
@@ -134,12 +133,12 @@ func (m *Manager) HandleWorkQuery(context.Context, struct{}) ([]jobs.Work, error
 
 // toAPIJob converts a job to its API form. Unless withUserData is set, it omits everything that may contain user data,
 // such as the document, the result and the failure text, because listing jobs requires no access token.
-func toAPIJob(pipeline string, j *consensus.Job, withUserData bool) api.Job {
+func toAPIJob(pipeline string, j *state.Job, withUserData bool) api.Job {
 	out := api.Job{
 		ID: j.ID, Pipeline: pipeline, State: string(j.State), Attempt: j.Attempt, AcceptedMS: j.AcceptedMS, EndedMS: j.EndedMS,
 		// Partial means done despite a failure, and Skipped lists the roles that the failure kept the job from reaching. AtMS is
 		// the job's scheduled start.
-		Partial: j.State == consensus.JobDone && j.Failure != nil, Skipped: j.Skipped, AtMS: j.AtMS, Priority: int(j.Priority),
+		Partial: j.State == state.JobDone && j.Failure != nil, Skipped: j.Skipped, AtMS: j.AtMS, Priority: int(j.Priority),
 	}
 	if f := j.Failure; f != nil {
 		out.Failure = &api.JobFailure{Role: f.Role, Node: f.Node, Attempts: f.Attempts}
@@ -154,7 +153,7 @@ func toAPIJob(pipeline string, j *consensus.Job, withUserData bool) api.Job {
 		for _, s := range j.Steps {
 			out.Steps = append(out.Steps, api.JobStep(s))
 		}
-		if j.State == consensus.JobDone {
+		if j.State == state.JobDone {
 			out.Result = jsonl.FixUnicode(combineResults(j.Results))
 		}
 	}
@@ -163,7 +162,7 @@ func toAPIJob(pipeline string, j *consensus.Job, withUserData bool) api.Job {
 
 // combineResults returns a job's results as one JSON value: null for none, the result itself for one, and otherwise an
 // array.
-func combineResults(results []consensus.JobResult) json.RawMessage {
+func combineResults(results []state.JobResult) json.RawMessage {
 	switch len(results) {
 	case 0:
 		return json.RawMessage("null")

@@ -81,10 +81,10 @@ func New(self topology.NodeID, log *consensus.Consensus, members *gossip.Gossip,
 
 // proposeJobChange proposes a command that concerns one job, and waits until isApplied is true of the job in this node's
 // State. It returns the job as it is then.
-func (m *Manager) proposeJobChange(ctx context.Context, c consensus.Command, id string, isApplied func(*consensus.Job) bool) (api.Job, error) {
+func (m *Manager) proposeJobChange(ctx context.Context, c state.Command, id string, isApplied func(*state.Job) bool) (api.Job, error) {
 	defer m.log.Await(c.Name, id)()
-	var job *consensus.Job
-	err := m.proposer.Propose(ctx, c, func(s *consensus.State) bool {
+	var job *state.Job
+	err := m.proposer.Propose(ctx, c, func(s *state.State) bool {
 		job = m.findAwaitedJob(s, c.Name, id)
 		return job != nil && isApplied(job)
 	})
@@ -135,7 +135,7 @@ func (m *Manager) Wait(ctx context.Context, name string) (api.Job, error) {
 
 // lookupJob finds a job by "ID" or "PIPELINE/ID". Another node may have accepted the job just now, so it waits briefly
 // for an unknown job to appear, and then checks with the leader.
-func (m *Manager) lookupJob(ctx context.Context, name string) (pipeline string, job *consensus.Job, err error) {
+func (m *Manager) lookupJob(ctx context.Context, name string) (pipeline string, job *state.Job, err error) {
 	// proposer.Wait is the time that a committed change may take to reach this node.
 	ctx, cancel := m.proposer.WithTimeout(ctx)
 	defer cancel()
@@ -162,8 +162,8 @@ func (m *Manager) lookupJob(ctx context.Context, name string) (pipeline string, 
 }
 
 // lookupOnLeader looks up a job that this node's State lacks, which can lag by seconds after a restart. It proposes a
-// consensus.Probe, a command that changes nothing and succeeds only if the job exists.
-func (m *Manager) lookupOnLeader(ctx context.Context, name string) (pipeline string, job *consensus.Job, err error) {
+// state.Probe, a command that changes nothing and succeeds only if the job exists.
+func (m *Manager) lookupOnLeader(ctx context.Context, name string) (pipeline string, job *state.Job, err error) {
 	select {
 	case m.lookupSlots <- struct{}{}:
 		defer func() { <-m.lookupSlots }()
@@ -171,7 +171,7 @@ func (m *Manager) lookupOnLeader(ctx context.Context, name string) (pipeline str
 		return "", nil, api.Unavailable.Errorf("this node has too many requests for unknown jobs: try again")
 	}
 	wantPipeline, id := splitJobName(name)
-	switch proposeErr := m.proposer.Propose(ctx, consensus.Probe(wantPipeline, id), func(s *consensus.State) bool {
+	switch proposeErr := m.proposer.Propose(ctx, state.Probe(wantPipeline, id), func(s *state.State) bool {
 		pipeline, job, err = findJob(s, name)
 		return job != nil || err != nil
 	}); {
@@ -186,7 +186,7 @@ func (m *Manager) lookupOnLeader(ctx context.Context, name string) (pipeline str
 }
 
 // findAwaitedJob returns a job, or nil. It also finds a job that has left the history, if Await was called for it.
-func (m *Manager) findAwaitedJob(s *consensus.State, pipeline, id string) *consensus.Job {
+func (m *Manager) findAwaitedJob(s *state.State, pipeline, id string) *state.Job {
 	p, _ := s.Pipeline(pipeline)
 	return cmp.Or(p.Jobs.Find(id), m.log.Awaited(pipeline, id))
 }
@@ -197,16 +197,16 @@ func (m *Manager) Retry(ctx context.Context, name string) (api.Job, error) {
 	if err != nil {
 		return api.Job{}, err
 	}
-	if job.State == consensus.JobAccepted { // the job is ready to be opened, or is open
+	if job.State == state.JobAccepted { // the job is ready to be opened, or is open
 		return api.Job{}, api.Conflict.Errorf("job %s has not ended: weir jobs cancel %s first", job.ID, name)
 	}
 	nowMS := time.Now().UnixMilli()
 	// While some nodes run a release without backlogs, the job is opened again directly. Otherwise it goes to the backlog.
-	c := consensus.Retry(pipeline, job.ID, job.Number, nowMS)
+	c := state.Retry(pipeline, job.ID, job.Number, nowMS)
 	if m.supportsBacklog(m.log.State()) {
 		c = state.Requeue(pipeline, nowMS, *job)
 	}
-	return m.proposeJobChange(ctx, c, job.ID, func(cur *consensus.Job) bool { return cur.Attempt > job.Attempt || cur.State != job.State })
+	return m.proposeJobChange(ctx, c, job.ID, func(cur *state.Job) bool { return cur.Attempt > job.Attempt || cur.State != job.State })
 }
 
 // Cancel ends a job as cancelled. name is "ID" or "PIPELINE/ID". Any results that the job produces later are dropped.
@@ -218,15 +218,15 @@ func (m *Manager) Cancel(ctx context.Context, name string) (api.Job, error) {
 	if job.Ended() {
 		return api.Job{}, alreadyEndedError(job.ID, string(job.State))
 	}
-	// To cancel an open job, propose a status update that ends it. consensus.News is such an update, and consensus.Tell
+	// To cancel an open job, propose a status update that ends it. state.News is such an update, and state.Tell
 	// builds the command for it.
-	update := consensus.News{Number: job.Number, Ended: consensus.JobCancelled, AtMS: time.Now().UnixMilli()}
-	c := consensus.Tell(pipeline, update)
+	update := state.News{Number: job.Number, Ended: state.JobCancelled, AtMS: time.Now().UnixMilli()}
+	c := state.Tell(pipeline, update)
 	if job.Number == 0 { // the job is still in the backlog
 		c = state.Cancel(pipeline, update.AtMS, *job)
 	}
-	result, err := m.proposeJobChange(ctx, c, job.ID, func(cur *consensus.Job) bool { return cur.Attempt > job.Attempt || cur.Ended() })
-	if err == nil && result.State != string(consensus.JobCancelled) {
+	result, err := m.proposeJobChange(ctx, c, job.ID, func(cur *state.Job) bool { return cur.Attempt > job.Attempt || cur.Ended() })
+	if err == nil && result.State != string(state.JobCancelled) {
 		return api.Job{}, alreadyEndedError(result.ID, result.State)
 	}
 	return result, err
@@ -247,9 +247,9 @@ func noSuchJobError(name string) error {
 
 // checkEvicted returns an error if s remembers the ID of a job that has left the history. name is "ID" or "PIPELINE/ID",
 // and must not be that of a job in s.
-func checkEvicted(s *consensus.State, name string) error {
+func checkEvicted(s *state.State, name string) error {
 	wantPipeline, id := splitJobName(name)
-	query := consensus.Job{ID: id, Nonce: 1, AcceptedMS: time.Now().UnixMilli()} // Any nonce marks an ID as chosen.
+	query := state.Job{ID: id, Nonce: 1, AcceptedMS: time.Now().UnixMilli()} // Any nonce marks an ID as chosen.
 	for _, p := range s.Pipelines {
 		if wantPipeline != "" && p.Name != wantPipeline {
 			continue
@@ -273,7 +273,7 @@ func splitJobName(name string) (pipeline, id string) {
 
 // findJob finds a job in s by "ID" or "PIPELINE/ID". It returns a nil job if there is none, and an error if the name is
 // ambiguous.
-func findJob(s *consensus.State, name string) (pipeline string, job *consensus.Job, err error) {
+func findJob(s *state.State, name string) (pipeline string, job *state.Job, err error) {
 	wantPipeline, id := splitJobName(name)
 	for _, p := range s.Pipelines {
 		found := p.Jobs.Find(id)
@@ -291,7 +291,7 @@ func findJob(s *consensus.State, name string) (pipeline string, job *consensus.J
 }
 
 // jobPipeline returns the named pipeline, or an error if it does not exist or does not accept jobs.
-func (m *Manager) jobPipeline(s *consensus.State, name string) (p consensus.Pipeline, err error) {
+func (m *Manager) jobPipeline(s *state.State, name string) (p state.Pipeline, err error) {
 	if err := names.Check(s, name); err != nil { // fails if the cluster has nothing of that name
 		if predatesCurrentBoot(s, m.self, m.members.Members()) {
 			return p, api.Unavailable.Errorf("this node knows no pipeline %s, but has not caught up with the cluster yet: try again", name)
@@ -307,7 +307,7 @@ func (m *Manager) jobPipeline(s *consensus.State, name string) (p consensus.Pipe
 // predatesCurrentBoot reports whether s dates from before node self last started. A restarted node begins with the state
 // that it last saved, which may lack pipelines that the cluster has had all along. The roster of such a state lacks the
 // node's current boot number.
-func predatesCurrentBoot(s *consensus.State, self topology.NodeID, members []gossip.Member) bool {
+func predatesCurrentBoot(s *state.State, self topology.NodeID, members []gossip.Member) bool {
 	i := slices.IndexFunc(members, func(m gossip.Member) bool { return m.ID == self })
 	if s.LogID == 0 || i < 0 {
 		return false

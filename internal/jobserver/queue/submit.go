@@ -13,7 +13,6 @@ import (
 	"time"
 	"unicode/utf8"
 
-	"weir/consensus"
 	"weir/consensus/state"
 	"weir/gossip"
 	"weir/internal/base/jsonl"
@@ -45,7 +44,7 @@ const (
 // The state keeps ended jobs in a list of bounded size, the job history, from which the oldest drop out.
 type submission struct {
 	pipeline    string
-	job         consensus.Job
+	job         state.Job
 	hasClientID bool          // the client supplied the ID, and may have submitted it before
 	done        chan struct{} // closed once err is set
 	err         error
@@ -53,8 +52,8 @@ type submission struct {
 	previous     *submission // the job before this one in SubmitAll; if that is rejected as busy, so is this one, to keep their order
 	rejectedBusy bool        // the pipeline had no capacity for the job
 
-	replace  bool           // the job replaces any existing job with its ID
-	replaced *consensus.Job // the job that it replaced, or nil
+	replace  bool       // the job replaces any existing job with its ID
+	replaced *state.Job // the job that it replaced, or nil
 }
 
 // needsIDRetention reports whether the cluster should keep the job's ID for deduplication even after the job has dropped
@@ -172,7 +171,7 @@ func (m *Manager) newSubmission(id string, j api.Submit) (*submission, error) {
 			"the document has %d bytes, and pipeline %s has a record-max of %d", doc.Len(), p.Name, p.RecordMax)
 	}
 	now := time.Now()
-	sub := &submission{pipeline: j.Pipeline, hasClientID: j.ID != "", replace: j.Replace, done: make(chan struct{}), job: consensus.Job{
+	sub := &submission{pipeline: j.Pipeline, hasClientID: j.ID != "", replace: j.Replace, done: make(chan struct{}), job: state.Job{
 		ID: id, Doc: doc.Bytes(), AcceptedMS: now.UnixMilli(), TimeoutMS: j.Timeout.Milliseconds(),
 		Callback: j.Callback, AllowPartial: j.AllowPartial, AtMS: dueMS(j, now), Priority: int32(j.Priority),
 	}}
@@ -192,9 +191,9 @@ func (m *Manager) submitResult(sub *submission) (api.Job, error) {
 	job := m.existingFullJob(m.log.State(), sub)
 	if job == nil { // committed, but not yet visible in this node's State
 		job = &sub.job
-		job.State, job.Attempt = consensus.JobAccepted, 1
+		job.State, job.Attempt = state.JobAccepted, 1
 		if job.AtMS > 0 {
-			job.State = consensus.JobScheduled
+			job.State = state.JobScheduled
 		}
 	}
 	// Only a job that has ended and dropped out of the job history lacks its document.
@@ -255,7 +254,7 @@ func (m *Manager) submitBatch(ctx context.Context, subs []*submission) {
 			return
 		}
 	}
-	pipeline, jobs := subs[0].pipeline, make([]consensus.Job, len(subs))
+	pipeline, jobs := subs[0].pipeline, make([]state.Job, len(subs))
 	for i, sub := range subs {
 		jobs[i] = sub.job
 	}
@@ -266,14 +265,14 @@ func (m *Manager) submitBatch(ctx context.Context, subs []*submission) {
 	useBacklog := m.supportsBacklog(s)
 	// The Raft command Submit passes jobs straight to the tap, and Enqueue puts them into the backlog. s.Accepts is the dry
 	// run of the first, and s.Enqueues that of the second. Both return the rejection of each job, if any.
-	dryRun, command := s.Accepts, consensus.Submit(pipeline)
+	dryRun, command := s.Accepts, state.Submit(pipeline)
 	if useBacklog {
 		dryRun, command = s.Enqueues, state.Enqueue(pipeline)
 	}
 	rejections, err := dryRun(pipeline, jobs) // the log would reject the same jobs, but at the cost of an entry
 	var accepted, busy []*submission
 	for i, sub := range subs {
-		sub.rejectedBusy = err == nil && (errors.Is(rejections[i], consensus.ErrBusy) || sub.previous != nil && sub.previous.rejectedBusy)
+		sub.rejectedBusy = err == nil && (errors.Is(rejections[i], state.ErrBusy) || sub.previous != nil && sub.previous.rejectedBusy)
 		switch {
 		case err != nil:
 			finishSubmissions(api.NotYet.Errorf("%v", err), sub) // the pipeline accepts no jobs at present
@@ -297,7 +296,7 @@ func (m *Manager) submitBatch(ctx context.Context, subs []*submission) {
 
 // proposeJobs proposes jobs of one pipeline in a single entry. If the log rejects the entry, another node has changed
 // the queue since the dry run. Some of the jobs may still fit, so each half is then submitted separately.
-func (m *Manager) proposeJobs(ctx context.Context, command consensus.Command, subs []*submission) {
+func (m *Manager) proposeJobs(ctx context.Context, command state.Command, subs []*submission) {
 	if len(subs) == 0 {
 		return
 	}
@@ -314,7 +313,7 @@ func (m *Manager) proposeJobs(ctx context.Context, command consensus.Command, su
 			awaited = append(awaited, sub)
 		}
 	}
-	err := m.proposer.Propose(ctx, c, func(s *consensus.State) bool {
+	err := m.proposer.Propose(ctx, c, func(s *state.State) bool {
 		for len(awaited) > 0 && m.existingFullJob(s, awaited[0]) != nil {
 			awaited = awaited[1:]
 		}
@@ -330,9 +329,9 @@ func (m *Manager) proposeJobs(ctx context.Context, command consensus.Command, su
 
 // rejectUnlessKnown handles jobs with client IDs for which this node sees no capacity. Such a job may be a repeat of one
 // that the log already has, which needs no capacity. This node's state may be stale, so rejectUnlessKnown asks the log
-// with consensus.Probe, a command that adds nothing and fails with ErrBusy if none of the IDs exists. If one does, the
+// with state.Probe, a command that adds nothing and fails with ErrBusy if none of the IDs exists. If one does, the
 // jobs are proposed after all.
-func (m *Manager) rejectUnlessKnown(ctx context.Context, command consensus.Command, subs []*submission) {
+func (m *Manager) rejectUnlessKnown(ctx context.Context, command state.Command, subs []*submission) {
 	if len(subs) == 0 {
 		return
 	}
@@ -340,8 +339,8 @@ func (m *Manager) rejectUnlessKnown(ctx context.Context, command consensus.Comma
 	for _, sub := range subs {
 		ids = append(ids, sub.job.ID)
 	}
-	probe := consensus.Probe(subs[0].pipeline, ids...).Fenced(m.log.State())
-	err := m.proposer.Propose(ctx, probe, func(*consensus.State) bool { return true })
+	probe := state.Probe(subs[0].pipeline, ids...).Fenced(m.log.State())
+	err := m.proposer.Propose(ctx, probe, func(*state.State) bool { return true })
 	if err == nil {
 		m.proposeJobs(ctx, command, subs)
 		return
@@ -354,22 +353,22 @@ const featureWaitTimeout = 3 * time.Second
 
 // supportsBacklog reports whether all nodes support job backlogs. Until they do, jobs go straight to the tap, as older
 // releases expect.
-func (m *Manager) supportsBacklog(s *consensus.State) bool {
+func (m *Manager) supportsBacklog(s *state.State) bool {
 	// s.Rules is the cluster's feature version, and RulesQueue is the version that introduced backlogs. If the cluster has
 	// not reached that version yet, it suffices that all nodes support it, which AllKnow checks. Its last argument is false,
 	// so a node that gossip has not seen counts as lacking support.
-	return s.Rules >= consensus.RulesQueue || orchestrator.AllKnow(consensus.RulesQueue, s, m.members.Members(), false)
+	return s.Rules >= state.RulesQueue || orchestrator.AllKnow(state.RulesQueue, s, m.members.Members(), false)
 }
 
 // needsBacklog reports whether a job has a delay or a priority, which releases without a backlog would ignore.
-func needsBacklog(j consensus.Job) bool { return j.AtMS != 0 || j.Priority != 0 }
+func needsBacklog(j state.Job) bool { return j.AtMS != 0 || j.Priority != 0 }
 
 // awaitBacklogSupport waits until the cluster supports backlogs, or until gossip shows a live node that does not. The
 // leader may need time to raise the feature version, and a node that has just started may not know all the others yet.
 func (m *Manager) awaitBacklogSupport(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, featureWaitTimeout)
 	defer cancel()
-	isOutdated := func(n gossip.Member) bool { return n.State == gossip.StateAlive && n.Rules < consensus.RulesQueue }
+	isOutdated := func(n gossip.Member) bool { return n.State == gossip.StateAlive && n.Rules < state.RulesQueue }
 	_ = wait.Until(ctx, m.log.Changed, func() bool { // the caller checks the State again
 		return m.supportsBacklog(m.log.State()) || slices.ContainsFunc(m.members.Members(), isOutdated)
 	})

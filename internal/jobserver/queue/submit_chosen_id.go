@@ -30,14 +30,14 @@ const maxReplaceAttempts = 100
 
 // existingJob returns the job in s that has the submission's ID, or nil. If the job has left the history of ended jobs,
 // the result is a stub without a document.
-func existingJob(s *consensus.State, sub *submission) *consensus.Job {
+func existingJob(s *state.State, sub *submission) *state.Job {
 	p, _ := s.Pipeline(sub.pipeline)
 	return p.Jobs.Holder(&sub.job) // Holder finds the job that has the same ID.
 }
 
 // existingFullJob is like existingJob, but returns the complete job instead of a stub if this node has a copy. The node
 // copies a job when it ends, if a caller is waiting for it, and m.log.Awaited returns that copy.
-func (m *Manager) existingFullJob(s *consensus.State, sub *submission) *consensus.Job {
+func (m *Manager) existingFullJob(s *state.State, sub *submission) *state.Job {
 	job := existingJob(s, sub)
 	if job != nil && job.Doc != nil {
 		return job
@@ -52,7 +52,7 @@ func (m *Manager) existingFullJob(s *consensus.State, sub *submission) *consensu
 
 // isCreatorOf reports whether job was created by this submission. Older feature versions drop the Nonce, in which case
 // the acceptance time is compared instead.
-func (sub *submission) isCreatorOf(job *consensus.Job) bool {
+func (sub *submission) isCreatorOf(job *state.Job) bool {
 	if job.Nonce == 0 {
 		return job.AcceptedMS == sub.job.AcceptedMS
 	}
@@ -60,10 +60,10 @@ func (sub *submission) isCreatorOf(job *consensus.Job) bool {
 }
 
 // toExistingJob returns a job's state, together with the time that is relevant to that state.
-func toExistingJob(job *consensus.Job) *api.ExistingJob {
+func toExistingJob(job *state.Job) *api.ExistingJob {
 	existing := &api.ExistingJob{State: string(job.State), TimeMS: job.AcceptedMS}
 	switch {
-	case job.State == consensus.JobScheduled:
+	case job.State == state.JobScheduled:
 		existing.TimeMS = job.AtMS // when the job is due
 	case job.Ended():
 		existing.TimeMS = job.EndedMS
@@ -72,9 +72,9 @@ func toExistingJob(job *consensus.Job) *api.ExistingJob {
 }
 
 // describeState formats the result of toExistingJob for an error message.
-func describeState(job *consensus.Job) string {
+func describeState(job *state.Job) string {
 	existing := toExistingJob(job)
-	if job.State == consensus.JobScheduled {
+	if job.State == state.JobScheduled {
 		return existing.State + " for " + formatUTC(existing.TimeMS)
 	}
 	return existing.State + " at " + formatUTC(existing.TimeMS)
@@ -83,7 +83,7 @@ func describeState(job *consensus.Job) string {
 func formatUTC(ms int64) string { return time.UnixMilli(ms).UTC().Format(time.RFC3339) }
 
 // docConflictError converts the rejection of a job whose ID exists with a different document into an API error.
-func docConflictError(rejection error, existing *consensus.Job) error {
+func docConflictError(rejection error, existing *state.Job) error {
 	if existing == nil { // the conflicting job is in the same batch
 		// 65 is the exit code for a command-line client (EX_DATAERR).
 		return api.Errorf(http.StatusConflict, 65, "%v: choose another id", rejection)
@@ -100,7 +100,7 @@ func (m *Manager) enableIDRetention(ctx context.Context) (bool, error) {
 	if !m.awaitJobIDSupport(ctx) {
 		return false, nil
 	}
-	err := m.proposer.Propose(ctx, state.RememberIDs(), (*consensus.State).RemembersIDs)
+	err := m.proposer.Propose(ctx, state.RememberIDs(), (*state.State).RemembersIDs)
 	return err == nil, err
 }
 
@@ -149,7 +149,7 @@ func (m *Manager) replaceJob(ctx context.Context, sub *submission) error {
 		// A proposal may be sent more than once, and the copies may reach the log out of order. If the log rejects one copy
 		// because the pipeline is too busy, an older copy must not succeed afterwards. Fenced adds a fencing token to prevent
 		// that. Propose's last argument tests whether a State reflects the command.
-		err = m.proposer.Propose(ctx, state.Replace(sub.pipeline, sub.job, version).Fenced(s), func(s *consensus.State) bool {
+		err = m.proposer.Propose(ctx, state.Replace(sub.pipeline, sub.job, version).Fenced(s), func(s *state.State) bool {
 			visible = existingJob(s, sub).Version().Nonce != version.Nonce
 			return visible
 		})

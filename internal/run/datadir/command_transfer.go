@@ -17,7 +17,7 @@ import (
 	"slices"
 	"strings"
 
-	"weir/consensus"
+	"weir/consensus/state"
 	"weir/internal/base/atomicfile"
 	"weir/internal/base/glob"
 	"weir/internal/cluster/callerdir"
@@ -105,10 +105,10 @@ func (d *Dir) storedPositions() (positionfile.Positions, error) {
 			return all, reasoncode.Errorf(reasoncode.NeedsFromStart,
 				"the log of node %s is unreadable: put it back, or start over with --from-start", id)
 		}
-		all.Claims = append(slices.DeleteFunc(all.Claims, func(c consensus.Claim) bool {
-			return slices.ContainsFunc(pending.Claims, func(p consensus.Claim) bool { return p.Role == c.Role })
+		all.Claims = append(slices.DeleteFunc(all.Claims, func(c state.Claim) bool {
+			return slices.ContainsFunc(pending.Claims, func(p state.Claim) bool { return p.Role == c.Role })
 		}), pending.Claims...)
-		all.Opened = append(all.Opened, slices.DeleteFunc(pending.Opened, func(o consensus.Opening) bool { return slices.Contains(all.Opened, o) })...)
+		all.Opened = append(all.Opened, slices.DeleteFunc(pending.Opened, func(o state.Opening) bool { return slices.Contains(all.Opened, o) })...)
 	}
 	return all, nil
 }

@@ -15,6 +15,7 @@ import (
 	"syscall"
 
 	"weir/consensus"
+	"weir/consensus/state"
 	"weir/internal/base/glob"
 	"weir/internal/cluster/callerdir"
 	"weir/internal/plan"
@@ -90,15 +91,15 @@ func (d *Dir) missingNodeError(node string) error {
 
 // newestClusterState returns the most recent replicated state that any node has, which is empty if there is none. It skips
 // a node whose log cannot be read. That node reports the problem itself when it starts.
-func (d *Dir) newestClusterState() *consensus.State {
+func (d *Dir) newestClusterState() *state.State {
 	newest, _ := d.readClusterStates(d.NodeIDs()...)
 	return newest
 }
 
 // readClusterStates returns the most recent state with which one of nodes would start, and the first error. It modifies
 // nothing, and skips the nodes that are running or have no log.
-func (d *Dir) readClusterStates(nodes ...string) (newest *consensus.State, firstErr error) {
-	newest = new(consensus.State)
+func (d *Dir) readClusterStates(nodes ...string) (newest *state.State, firstErr error) {
+	newest = new(state.State)
 	for _, node := range nodes {
 		path := filepath.Join(d.Path, node, "log")
 		if _, err := os.Stat(path); os.IsNotExist(err) || isLocked(filepath.Join(d.Path, node, "lock")) {
@@ -169,6 +170,6 @@ func isLocked(path string) bool {
 }
 
 // StoredPipeline returns the pipeline as the nodes of the last run have stored it. They must have stopped.
-func (d *Dir) StoredPipeline() (_ consensus.Pipeline, found bool) {
+func (d *Dir) StoredPipeline() (_ state.Pipeline, found bool) {
 	return d.newestClusterState().Pipeline(cmp.Or(d.PreviousPipelineName(), d.plan.File().Pipeline.Name))
 }

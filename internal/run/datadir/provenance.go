@@ -11,7 +11,7 @@ import (
 	"slices"
 	"sync"
 
-	"weir/consensus"
+	"weir/consensus/state"
 	"weir/internal/assemble"
 	"weir/internal/cluster/callerdir"
 	"weir/internal/cluster/runmonitor"
@@ -138,7 +138,7 @@ func (d *Dir) inputChanges(facts rerun.Facts, stored assemble.StoredProgress, is
 // inspectRole inspects a tap or a sink. all has the progress of every role.
 func (d *Dir) inspectRole(facts rerun.Facts, name string, all assemble.StoredProgress, rereadOnly bool) connector.Inspection {
 	stored, owners := all, facts.ProgressOwners(name)
-	stored.Claims = slices.DeleteFunc(slices.Clone(all.Claims), func(c consensus.Claim) bool { return !slices.Contains(owners, c.Role) })
+	stored.Claims = slices.DeleteFunc(slices.Clone(all.Claims), func(c state.Claim) bool { return !slices.Contains(owners, c.Role) })
 	ctx, cancel := inspectionContext(facts)
 	defer cancel()
 	return assemble.Inspect(ctx, d.plan, name, stored, rereadOnly)

@@ -14,7 +14,7 @@ import (
 	"slices"
 	"strconv"
 
-	"weir/consensus"
+	"weir/consensus/state"
 	"weir/internal/assemble"
 	"weir/internal/base/atomicfile"
 	"weir/internal/base/glob"
@@ -75,7 +75,7 @@ func (d *Dir) followMove(r *Rebuild) {
 // publishedProgress is the progress of the last run before a Rebuild.
 type publishedProgress struct {
 	Basis  rerun.Fingerprint `json:"basis"`
-	Claims []consensus.Claim `json:"claims"`
+	Claims []state.Claim     `json:"claims"`
 }
 
 // OutputName returns how a Rebuild names the output of a file sink.

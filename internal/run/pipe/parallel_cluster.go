@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"weir/internal/assemble/cmdchain"
+	"weir/internal/connector/kinds"
 	"weir/internal/run"
 	"weir/node"
 	"weir/node/spec"
@@ -41,7 +42,7 @@ func prepareDeployment(cluster run.Cluster, pipeSpec cmdchain.PipeSpec, patterns
 	}
 	// Describe the step as a pipeline file, only so that the code for such files can find what has to be shipped.
 	f := &spec.File{Pipeline: topology.Pipeline{Name: run.UniquePipelineName(pipelineName), Graph: graph}, Files: patterns, Roles: map[string]spec.Role{
-		"input": {Tap: &spec.Tap{Stdin: true}}, commandRoleName: {Sh: strings.Join(texts, "\n")}, "write": {Sink: &spec.Sink{Stdout: true}},
+		"input": {Tap: &kinds.Tap{Stdin: true}}, commandRoleName: {Sh: strings.Join(texts, "\n")}, "write": {Sink: &kinds.Sink{Stdout: true}},
 	}}
 	if f.Dir, err = os.Getwd(); err != nil {
 		return nil, fmt.Errorf("find the current directory: %w", err)

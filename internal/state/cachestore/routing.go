@@ -3,7 +3,7 @@ package cachestore
 import (
 	"slices"
 
-	"weir/consensus"
+	"weir/consensus/state"
 	"weir/stream"
 	"weir/topology"
 )
@@ -59,7 +59,7 @@ func (s *Service) locateRunStore(pipeline string, create bool) storeLocation {
 }
 
 // locateDirectory returns the directory store of a node, or the zero location if it has no data directory.
-func (s *Service) locateDirectory(state *consensus.State, id topology.NodeID) storeLocation {
+func (s *Service) locateDirectory(state *state.State, id topology.NodeID) storeLocation {
 	n, _ := state.Node(id)
 	if !n.Disk && !slices.Contains(n.Tags, topology.TagKeeps) { // TagKeeps marks a CLI command's node that has a data directory
 		return storeLocation{}
@@ -96,7 +96,7 @@ type sourceIndex struct {
 	readers  map[uint64]topology.NodeID
 }
 
-func (s *Service) buildSourceIndex(state *consensus.State) *sourceIndex {
+func (s *Service) buildSourceIndex(state *state.State) *sourceIndex {
 	predatesJournal := make(map[topology.NodeID]bool)
 	for _, n := range state.Roster {
 		predatesJournal[n.ID] = s.cfg.Older(n.ID) // Older reports whether the node's release has no journal

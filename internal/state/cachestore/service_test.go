@@ -17,7 +17,7 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 
-	"weir/consensus"
+	"weir/consensus/state"
 	"weir/internal/failure/exitcode"
 	"weir/internal/responsecache"
 	"weir/internal/state/store"
@@ -29,7 +29,7 @@ import (
 type testCluster struct {
 	tb    testing.TB
 	dir   string
-	state consensus.State
+	state state.State
 
 	mu    sync.Mutex
 	nodes map[topology.NodeID]*testNode
@@ -44,9 +44,9 @@ func newTestCluster(tb testing.TB) *testCluster {
 	return &testCluster{tb: tb, dir: DirPath(tb.TempDir()), nodes: make(map[topology.NodeID]*testNode)}
 }
 
-func (c *testCluster) State() *consensus.State                          { return &c.state }
-func (c *testCluster) Changed() <-chan struct{}                         { return nil }
-func (c *testCluster) Propose(context.Context, consensus.Command) error { return nil }
+func (c *testCluster) State() *state.State                          { return &c.state }
+func (c *testCluster) Changed() <-chan struct{}                     { return nil }
+func (c *testCluster) Propose(context.Context, state.Command) error { return nil }
 
 // start starts a node that belongs to a single run.
 func (c *testCluster) start(id topology.NodeID) *testNode {
@@ -380,9 +380,9 @@ func TestJournal(t *testing.T) {
 func TestJournalOfLongRunningPipeline(t *testing.T) {
 	runInVirtualTime(t, func(t *testing.T, c *testCluster) {
 		c.state.Roster = []topology.Node{{ID: "old", Disk: true}, {ID: "tap", Disk: true}, {ID: "worker"}}
-		c.state.Pipelines = []consensus.Pipeline{{
+		c.state.Pipelines = []state.Pipeline{{
 			Pipeline: topology.Pipeline{Name: "p"},
-			Claims:   []consensus.Claim{{Role: "in", Partition: "1", Holder: "tap"}, {Role: "in", Partition: "2", Holder: "old"}},
+			Claims:   []state.Claim{{Role: "in", Partition: "1", Holder: "tap"}, {Role: "in", Partition: "2", Holder: "old"}},
 		}}
 		tap, worker := c.startWith(Config{Self: "tap", Dir: c.dir}), c.startWith(Config{Self: "worker"})
 		expect(t, "a memory beside an older node", worker.cache("model", 1), nil)

@@ -5,7 +5,7 @@ import (
 	"sync"
 	"time"
 
-	"weir/consensus"
+	"weir/consensus/state"
 	"weir/internal/base/wait"
 )
 
@@ -28,11 +28,11 @@ type shardStore struct {
 }
 
 // cacheShard returns the response cache's shard in a cluster state, or the zero value if there is none.
-func cacheShard(state *consensus.State) consensus.Shard {
-	if state.Answers == nil || len(state.Answers.Shards) == 0 {
-		return consensus.Shard{}
+func cacheShard(current *state.State) state.Shard {
+	if current.Answers == nil || len(current.Answers.Shards) == 0 {
+		return state.Shard{}
 	}
-	return state.Answers.Shards[0]
+	return current.Answers.Shards[0]
 }
 
 // locate returns the location of the shard's owner. If the shard does not exist yet, it triggers its creation.
@@ -50,7 +50,7 @@ func (sh *shardStore) locate() storeLocation {
 func (sh *shardStore) proposeCreation(ctx context.Context) {
 	cfg := &sh.service.cfg
 	if cfg.Ledger.State().Answers == nil && cfg.Upgraded() { // Upgraded: all nodes support the cache's feature version
-		err := cfg.Ledger.Propose(ctx, consensus.KeepAnswers()) // the log entry that creates the cache's shard
+		err := cfg.Ledger.Propose(ctx, state.KeepAnswers()) // the log entry that creates the cache's shard
 		cfg.Log.Debug("a shard for responses was proposed", "err", err)
 	}
 }
@@ -61,7 +61,7 @@ func (sh *shardStore) currentServer(ctx context.Context) (*storeServer, error) {
 	s := sh.service
 	ctx, cancel := context.WithTimeout(ctx, ownershipTimeout)
 	defer cancel()
-	var assigned consensus.Shard
+	var assigned state.Shard
 	err := wait.Until(ctx, s.cfg.Ledger.Changed, func() bool {
 		assigned = cacheShard(s.cfg.Ledger.State())
 		return assigned.Owner.Node == s.cfg.Self
@@ -70,7 +70,7 @@ func (sh *shardStore) currentServer(ctx context.Context) (*storeServer, error) {
 		return nil, errNotOwner
 	}
 	// Wait until this node, as the shard's owner, may use the shard's replicated store.
-	ownedStore, err := s.cfg.Stores.Own(ctx, consensus.AnswersName, assigned)
+	ownedStore, err := s.cfg.Stores.Own(ctx, state.AnswersName, assigned)
 	if err != nil {
 		return nil, err
 	}

@@ -4,7 +4,7 @@ import (
 	"context"
 	"math/rand/v2"
 
-	"weir/consensus"
+	"weir/consensus/state"
 	"weir/internal/state/store"
 	"weir/stream/wire"
 )
@@ -12,7 +12,7 @@ import (
 // This file connects shards to a full backup of the cluster, which is unrelated to the backup replica of a shard.
 
 // Snapshot returns the committed content of a shard. It waits until this node is the shard's owner.
-func (h *Host) Snapshot(ctx context.Context, pipeline string, sh consensus.Shard) (*store.Snapshot, error) {
+func (h *Host) Snapshot(ctx context.Context, pipeline string, sh state.Shard) (*store.Snapshot, error) {
 	hosted, _, err := h.awaitOwnedReplica(ctx, storeName(pipeline, sh))
 	if err != nil {
 		return nil, err
@@ -51,7 +51,7 @@ func (h *Host) BeginImport() *Import {
 }
 
 // Add returns an empty store for a shard, which the caller fills with WriteStaging.
-func (im *Import) Add(pipeline string, sh consensus.Shard) (*store.Local, error) {
+func (im *Import) Add(pipeline string, sh state.Shard) (*store.Local, error) {
 	h, name := im.host, storeName(pipeline, sh)
 	if err := h.openDB(); err != nil {
 		return nil, err

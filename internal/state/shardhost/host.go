@@ -22,7 +22,7 @@ import (
 	"sync"
 	"time"
 
-	"weir/consensus"
+	clusterstate "weir/consensus/state"
 	"weir/internal/base/wait"
 	"weir/internal/state"
 	"weir/internal/state/store"
@@ -33,9 +33,9 @@ import (
 // ClusterLog is the node's view of the cluster's Raft log: the current state, a channel that is closed when that state
 // changes, and a way to propose entries.
 type ClusterLog interface {
-	State() *consensus.State
+	State() *clusterstate.State
 	Changed() <-chan struct{}
-	Propose(context.Context, consensus.Command) error
+	Propose(context.Context, clusterstate.Command) error
 }
 
 // Config holds what a Host needs from its node.
@@ -158,19 +158,19 @@ func (h *Host) setDiskStatus(status store.DiskStatus) {
 
 // storeName returns the name of a shard's store, which is the same on all nodes. It includes the index of the log entry
 // that created the shard (Born), so a pipeline that starts over gets new stores.
-func storeName(pipeline string, sh consensus.Shard) string {
+func storeName(pipeline string, sh clusterstate.Shard) string {
 	return fmt.Sprintf("%s/%s/%d/%d", pipeline, sh.Role, sh.Number, sh.Born)
 }
 
 // isInGroup reports whether a node is the owner, the backup or the candidate of a shard.
-func isInGroup(sh consensus.Shard, id topology.NodeID) bool {
+func isInGroup(sh clusterstate.Shard, id topology.NodeID) bool {
 	return sh.Owner.Node == id || sh.Backup.Node == id || sh.Candidate == id
 }
 
 // reconcile starts, updates and stops replicas until they match the cluster state s.
-func (h *Host) reconcile(ctx context.Context, s *consensus.State) {
+func (h *Host) reconcile(ctx context.Context, s *clusterstate.State) {
 	running := h.snapshotReplicas()
-	shards := make(map[string]consensus.Shard)
+	shards := make(map[string]clusterstate.Shard)
 	for _, p := range s.Sharded() { // all pipelines that can have shards
 		for _, sh := range p.Shards {
 			name := storeName(p.Name, sh)
@@ -195,7 +195,7 @@ func (h *Host) reconcile(ctx context.Context, s *consensus.State) {
 }
 
 // removeObsoleteStores deletes the stores of shards that were deleted or have moved to other nodes.
-func (h *Host) removeObsoleteStores(shards map[string]consensus.Shard) error {
+func (h *Host) removeObsoleteStores(shards map[string]clusterstate.Shard) error {
 	for _, name := range h.db.Names() {
 		sh, exists := shards[name]
 		if isInGroup(sh, h.cfg.Self.ID) {

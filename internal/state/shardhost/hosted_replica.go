@@ -8,7 +8,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"weir/consensus"
+	"weir/consensus/state"
 	"weir/internal/base/wait"
 	"weir/internal/state/replica"
 	"weir/internal/state/store"
@@ -26,11 +26,11 @@ var ErrMoved = errors.New("the owner of a shard has changed")
 //
 // Each replica keeps its data in a store, a key-value store on its node's disk. The Raft log records the ID of that
 // store, so a node that has lost its disk is no longer taken for the same replica.
-var changeKinds = map[replica.ChangeKind]consensus.ShardChangeKind{
-	replica.BindStore:    consensus.ShardBind,   // record the store ID of a new shard's owner
-	replica.CopyComplete: consensus.ShardCopied, // make the candidate the backup
-	replica.DropFollower: consensus.ShardDrop,   // remove an unreachable backup or candidate
-	replica.StateLost:    consensus.ShardLost,   // report that a replica has lost its state
+var changeKinds = map[replica.ChangeKind]state.ShardChangeKind{
+	replica.BindStore:    state.ShardBind,   // record the store ID of a new shard's owner
+	replica.CopyComplete: state.ShardCopied, // make the candidate the backup
+	replica.DropFollower: state.ShardDrop,   // remove an unreachable backup or candidate
+	replica.StateLost:    state.ShardLost,   // report that a replica has lost its state
 }
 
 // hostedReplica is this node's copy of one shard, whether as owner, backup or candidate (a future backup). These three
@@ -39,9 +39,9 @@ var changeKinds = map[replica.ChangeKind]consensus.ShardChangeKind{
 type hostedReplica struct {
 	host       *Host
 	pipeline   string
-	shard      atomic.Pointer[consensus.Shard] // the shard as last seen in the Raft log
-	replica    *replica.Replica                // nil if the store could not be opened
-	localStore *store.Local                    // nil if the store could not be opened
+	shard      atomic.Pointer[state.Shard] // the shard as last seen in the Raft log
+	replica    *replica.Replica            // nil if the store could not be opened
+	localStore *store.Local                // nil if the store could not be opened
 
 	// ctx is canceled when the replica stops. The cause is ErrMoved, unless the disk has failed and this node has the only
 	// copy of the shard. The cause is then the disk error.
@@ -53,7 +53,7 @@ type hostedReplica struct {
 }
 
 // startReplica opens the store of a shard, and runs its replica in a new goroutine.
-func (h *Host) startReplica(ctx context.Context, pipeline string, sh consensus.Shard) {
+func (h *Host) startReplica(ctx context.Context, pipeline string, sh state.Shard) {
 	name := storeName(pipeline, sh)
 	hr := &hostedReplica{host: h, pipeline: pipeline}
 	hr.ctx, hr.cancel = context.WithCancelCause(ctx)
@@ -108,7 +108,7 @@ func (hr *hostedReplica) openStore(name string) error {
 }
 
 // updateGroup passes the shard's replica group from the Raft log to the replica, if the shard has changed.
-func (hr *hostedReplica) updateGroup(sh consensus.Shard) {
+func (hr *hostedReplica) updateGroup(sh state.Shard) {
 	if old := hr.shard.Swap(&sh); hr.replica == nil || old != nil && *old == sh {
 		return
 	}
@@ -123,12 +123,12 @@ func (hr *hostedReplica) updateGroup(sh consensus.Shard) {
 // proposeChange proposes a change of the shard's replica group to the Raft log.
 func (hr *hostedReplica) proposeChange(ctx context.Context, c replica.Change) error {
 	sh := hr.shard.Load()
-	// cfg.Ledger is the Raft log. consensus.Regroup builds the command that changes a replica group.
-	return hr.host.cfg.Ledger.Propose(ctx, consensus.Regroup(hr.pipeline, sh.Role, consensus.ShardChange{
+	// cfg.Ledger is the Raft log. state.Regroup builds the command that changes a replica group.
+	return hr.host.cfg.Ledger.Propose(ctx, state.Regroup(hr.pipeline, sh.Role, state.ShardChange{
 		Kind:    changeKinds[c.Kind],
 		Number:  sh.Number,
 		Epoch:   c.Epoch,
-		Replica: consensus.Replica{Node: topology.NodeID(c.Member.Node), Store: c.Member.Store},
+		Replica: state.Replica{Node: topology.NodeID(c.Member.Node), Store: c.Member.Store},
 	}))
 }
 
@@ -154,7 +154,7 @@ func (hr *hostedReplica) leaveGroup(diskErr error) {
 
 // Own waits until the Raft log has made this node the owner of a shard and the replica is ready for use. It returns the
 // handle for accessing the shard's store. Own is for shards that belong to no role, such as the response cache.
-func (h *Host) Own(ctx context.Context, pipeline string, sh consensus.Shard) (*replica.Owner, error) {
+func (h *Host) Own(ctx context.Context, pipeline string, sh state.Shard) (*replica.Owner, error) {
 	_, owner, err := h.awaitOwnedReplica(ctx, storeName(pipeline, sh))
 	return owner, err
 }

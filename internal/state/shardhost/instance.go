@@ -6,7 +6,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"weir/consensus"
+	clusterstate "weir/consensus/state"
 	"weir/internal/base/wait"
 	"weir/internal/state"
 	"weir/internal/state/replica"
@@ -29,7 +29,7 @@ type Instance struct {
 
 // openInstance waits until this node owns the shard and its disk accepts writes, and then opens the role's sink and tap
 // over the shard's store.
-func (r *Role) openInstance(ctx context.Context, sh consensus.Shard) (*Instance, error) {
+func (r *Role) openInstance(ctx context.Context, sh clusterstate.Shard) (*Instance, error) {
 	cfg := &r.host.cfg
 	pipeline := r.cfg.Pipeline.Name
 	hosted, owner, err := r.host.awaitOwnedReplica(ctx, storeName(pipeline, sh))
@@ -66,7 +66,7 @@ func (r *Role) openInstance(ctx context.Context, sh consensus.Shard) (*Instance,
 
 // isDurable reports whether the state of a shard would survive the end of this process. It would if this node has a data
 // directory, if the shard has a backup, or if it has meanwhile moved to another node.
-func (h *Host) isDurable(sh consensus.Shard) bool {
+func (h *Host) isDurable(sh clusterstate.Shard) bool {
 	return h.cfg.Dir != "" || sh.Backup.Node != "" || sh.Owner.Node != h.cfg.Self.ID
 }
 

@@ -4,7 +4,7 @@ import (
 	"context"
 	"log/slog"
 
-	"weir/consensus"
+	clusterstate "weir/consensus/state"
 	"weir/internal/state"
 	"weir/internal/state/store"
 	"weir/stream"
@@ -31,10 +31,10 @@ type Open func(store.Store, Shard) (stream.SpoolTap, stream.Sink, error)
 // concurrent use.
 type Shard struct {
 	Pipeline, Role string
-	Index          int                     // the shard's number within its role, from 0
-	Records        string                  // the framing of the output according to the Raft log: "line", "block" or ""
-	Kept           func() bool             // reports whether the state is durable, in a data directory or on a backup
-	State          func() *consensus.State // returns the current cluster state
+	Index          int                        // the shard's number within its role, from 0
+	Records        string                     // the framing of the output according to the Raft log: "line", "block" or ""
+	Kept           func() bool                // reports whether the state is durable, in a data directory or on a backup
+	State          func() *clusterstate.State // returns the current cluster state
 	// Flow returns a snapshot of the pipeline's progress: how far each source has been read and acked, and how far each
 	// stateful role has received it. The snapshot comes from the last poll of the nodes, and the call triggers another poll.
 	// Flow may be nil.

@@ -11,7 +11,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
-	"weir/consensus"
+	"weir/consensus/state"
 	"weir/stream"
 	"weir/stream/wire"
 	"weir/topology"
@@ -22,7 +22,7 @@ var errMisrouted = errors.New("another node owns the record's shard")
 
 // RoleConfig specifies a role to run over the shards that this node owns in Pipeline.
 type RoleConfig struct {
-	Pipeline consensus.Pipeline
+	Pipeline state.Pipeline
 	Role     topology.Role
 	Open     Open // a function that creates the role's sink and tap over one shard
 	// Moved is called when a shard has moved to another node. It must cancel the contexts of Begin and Run before it
@@ -46,8 +46,8 @@ type RoleConfig struct {
 type Role struct {
 	cfg            RoleConfig
 	host           *Host
-	shards         []consensus.Shard // the shards that this node owns
-	shardIndex     []int             // maps a shard number to its index in shards, or to -1 if another node owns it
+	shards         []state.Shard // the shards that this node owns
+	shardIndex     []int         // maps a shard number to its index in shards, or to -1 if another node owns it
 	createdAt      time.Time
 	lateRecords    chan struct{}               // signaled when an instance receives records although its input had ended
 	progressPoller *progressPoller             // polls how far upstream nodes have got, which steps with time windows need
@@ -77,15 +77,15 @@ func (h *Host) Role(cfg RoleConfig) *Role {
 }
 
 // ownedShards returns the role's shards that this node owns in p.
-func (r *Role) ownedShards(p consensus.Pipeline) []consensus.Shard {
-	ownedElsewhere := func(sh consensus.Shard) bool { return sh.Owner.Node != r.host.cfg.Self.ID }
+func (r *Role) ownedShards(p state.Pipeline) []state.Shard {
+	ownedElsewhere := func(sh state.Shard) bool { return sh.Owner.Node != r.host.cfg.Self.ID }
 	return slices.DeleteFunc(slices.Clone(p.ShardsOf(r.cfg.Role.Name)), ownedElsewhere)
 }
 
 // Current reports whether the role is still up to date: this node still owns exactly the role's shards in p, and no
 // other node has owned one of them in between.
-func (r *Role) Current(p consensus.Pipeline) bool {
-	return slices.EqualFunc(r.shards, r.ownedShards(p), func(a, b consensus.Shard) bool {
+func (r *Role) Current(p state.Pipeline) bool {
+	return slices.EqualFunc(r.shards, r.ownedShards(p), func(a, b state.Shard) bool {
 		// Born is the log index at which the shard was created, and Term changes with each new owner.
 		return a.Number == b.Number && a.Born == b.Born && a.Term == b.Term
 	})
@@ -156,7 +156,7 @@ func (r *Role) Handle(ctx context.Context, b *stream.Batch) error {
 	for i := range b.Records {
 		target := 0                                 // Any shard can accept a record without a key.
 		if slot := b.Records[i].KeySlot; slot > 0 { // KeySlot is the key's slot plus one, or 0 without a key.
-			target = r.shardIndex[consensus.ShardOf(slot-1, len(r.shardIndex))]
+			target = r.shardIndex[state.ShardOf(slot-1, len(r.shardIndex))]
 		}
 		if target < 0 {
 			r.cfg.Misrouted()

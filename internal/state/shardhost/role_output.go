@@ -7,7 +7,7 @@ import (
 	"slices"
 	"time"
 
-	"weir/consensus"
+	clusterstate "weir/consensus/state"
 	"weir/internal/base/fieldpath"
 	"weir/internal/state"
 	"weir/internal/state/store"
@@ -58,7 +58,7 @@ func (r *Role) Late() <-chan struct{} { return r.lateRecords }
 
 // Kept reports whether the state of all owned shards is durable, so that it would survive the end of this process.
 func (r *Role) Kept() bool {
-	return !slices.ContainsFunc(r.currentShards(), func(sh consensus.Shard) bool { return !r.host.isDurable(sh) })
+	return !slices.ContainsFunc(r.currentShards(), func(sh clusterstate.Shard) bool { return !r.host.isDurable(sh) })
 }
 
 // Periodic reports whether the role divides its input into periods of time and produces a result for each, instead of
@@ -158,7 +158,7 @@ func (r *Role) Stalled() string {
 }
 
 // currentShards returns the role's shards as the Raft log has them at present, or nil if their ownership has changed.
-func (r *Role) currentShards() []consensus.Shard {
+func (r *Role) currentShards() []clusterstate.Shard {
 	p, _ := r.host.cfg.Ledger.State().Pipeline(r.cfg.Pipeline.Name) // Here, Ledger is the cluster's Raft log.
 	// Current reports whether this node still owns the shards that the Role was created with.
 	if !r.Current(p) {

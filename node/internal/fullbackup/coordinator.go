@@ -12,7 +12,6 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
-	"weir/consensus"
 	"weir/consensus/state"
 	"weir/internal/backupfile"
 	"weir/internal/base/wait"
@@ -33,8 +32,8 @@ const (
 // attempt is one try to take the snapshots of a backup. Its streams stay open until they are exported.
 type attempt struct {
 	*Service
-	part                         // the current one
-	saved       *consensus.State // what belongs to the current part, and in the end the entire backup
+	part                     // the current one
+	saved       *state.State // what belongs to the current part, and in the end the entire backup
 	takenAt     time.Time
 	nodes       []topology.NodeID
 	conns       []net.Conn // parallel to nodes
@@ -67,14 +66,14 @@ func (s *Service) backUp(ctx context.Context, timeout time.Duration, w io.Writer
 
 // takeSnapshots saves all parts. Another attempt may help unless the error is an *api.Error.
 func (a *attempt) takeSnapshots(ctx context.Context, maxPause time.Duration) error {
-	var pipelines []consensus.Pipeline
+	var pipelines []state.Pipeline
 	for isLast := false; !isLast; isLast = a.held == "" {
 		if err := a.snapshotNextPart(ctx, namesOf(pipelines), time.Now().Add(maxPause)); err != nil {
 			return err
 		}
 		pipelines = append(pipelines, a.saved.Pipelines...)
 	}
-	slices.SortFunc(pipelines, func(p, q consensus.Pipeline) int { return cmp.Compare(p.Name, q.Name) })
+	slices.SortFunc(pipelines, func(p, q state.Pipeline) int { return cmp.Compare(p.Name, q.Name) })
 	a.saved.Pipelines = pipelines
 	return nil
 }
@@ -132,14 +131,14 @@ func (a *attempt) snapshotNextPart(ctx context.Context, earlier []string, deadli
 	return nil
 }
 
-func namesOf(pipelines []consensus.Pipeline) (names []string) {
+func namesOf(pipelines []state.Pipeline) (names []string) {
 	for _, p := range pipelines {
 		names = append(names, p.Name)
 	}
 	return names
 }
 
-func (a *attempt) leaderState(ctx context.Context) (*consensus.State, error) {
+func (a *attempt) leaderState(ctx context.Context) (*state.State, error) {
 	s, stale := a.cfg.Consensus.LeaderState(ctx)
 	if stale {
 		return nil, errors.New("the cluster has no leader")
@@ -149,7 +148,7 @@ func (a *attempt) leaderState(ctx context.Context) (*consensus.State, error) {
 
 // connect opens a stream to each node that may have records, including draining nodes, which have left the roster. The
 // streams close when ctx is done.
-func (a *attempt) connect(ctx context.Context, s *consensus.State) error {
+func (a *attempt) connect(ctx context.Context, s *state.State) error {
 	add := func(id topology.NodeID, tags []string) { // The node of a command has only that command's pipeline.
 		if !slices.Contains(a.nodes, id) && !slices.Contains(tags, topology.TagCaller) {
 			a.nodes = append(a.nodes, id)

@@ -15,7 +15,7 @@ import (
 	"slices"
 	"strings"
 
-	"weir/consensus"
+	"weir/consensus/state"
 	"weir/internal/backupfile"
 	"weir/internal/base/atomicfile"
 	"weir/internal/base/glob"
@@ -76,13 +76,13 @@ func (s *Service) fetchRestoredFiles(ctx context.Context, key runner.Key) error 
 }
 
 // needsRestoredFiles reports whether a role is from a backup, and a node has not read its own input for it since.
-func needsRestoredFiles(s *consensus.State, key runner.Key, node topology.NodeID) bool {
+func needsRestoredFiles(s *state.State, key runner.Key, node topology.NodeID) bool {
 	p, _ := s.Pipeline(key.Pipeline)
-	hasRead := func(c consensus.Claim) bool { return c.Role == key.Role && !c.Shared && c.Holder == node }
+	hasRead := func(c state.Claim) bool { return c.Role == key.Role && !c.Shared && c.Holder == node }
 	return s.RestoredOn != "" && p.Created <= s.RestoredUpTo && !slices.ContainsFunc(p.Claims, hasRead)
 }
 
-func (s *Service) fetchOnce(ctx context.Context, state *consensus.State, key runner.Key) error {
+func (s *Service) fetchOnce(ctx context.Context, state *state.State, key runner.Key) error {
 	if err := wait.Acquire(ctx, s.fetchSlot); err != nil {
 		return err
 	}

@@ -7,7 +7,7 @@ import (
 	"net"
 	"time"
 
-	"weir/consensus"
+	"weir/consensus/state"
 	"weir/internal/backupfile"
 	"weir/node/internal/quiesce"
 	"weir/node/runner"
@@ -60,7 +60,7 @@ type letterSelection struct {
 // shardRequest names a shard, with the checkpoints of the unfinished partitions whose records may reach it.
 type shardRequest struct {
 	Pipeline    string
-	Shard       consensus.Shard
+	Shard       state.Shard
 	Checkpoints []wire.LowWater
 }
 

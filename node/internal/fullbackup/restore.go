@@ -191,7 +191,7 @@ func (s *Service) failOnFullDisk(ctx context.Context, load func(context.Context)
 }
 
 // ReadState returns the replicated state in a verified file, and a summary for the user.
-func ReadState(f io.ReaderAt) (saved *consensus.State, summary api.Restored, _ error) {
+func ReadState(f io.ReaderAt) (saved *state.State, summary api.Restored, _ error) {
 	var header api.Backup
 	errDone := errors.New("done")
 	err := backupfile.Read(io.NewSectionReader(f, 0, math.MaxInt64), func(_ backupfile.Section, r io.Reader) (err error) {
@@ -200,13 +200,13 @@ func ReadState(f io.ReaderAt) (saved *consensus.State, summary api.Restored, _ e
 		return cmp.Or(err, decodeErr, errDone)
 	})
 	switch {
-	case errors.Is(err, consensus.ErrCannotApply):
+	case errors.Is(err, state.ErrCannotApply):
 		return nil, summary, backupfile.ErrNewer
 	case err != errDone:
 		return nil, summary, classifyReadError(cmp.Or(err, io.ErrUnexpectedEOF))
 	}
 	summary = api.Restored{Pipelines: len(saved.Pipelines), Tokens: len(saved.Tokens), TakenMS: header.TakenMS}
-	_, summary.Notes = state.RestoredInFull(saved, 0, func(_ string, sh consensus.Shard) (consensus.Replica, uint64) { return sh.Owner, sh.Born })
+	_, summary.Notes = state.RestoredInFull(saved, 0, func(_ string, sh state.Shard) (state.Replica, uint64) { return sh.Owner, sh.Born })
 	return saved, summary, nil
 }
 
@@ -221,7 +221,7 @@ func classifyReadError(err error) error {
 // loader stores the sections of one backup on this node.
 type loader struct {
 	*Service
-	saved *consensus.State
+	saved *state.State
 	// born replaces Shard.Born, so that the restored stores do not get the names of stores that the cluster already has.
 	born         uint64
 	shards       *shardhost.Import
@@ -255,12 +255,12 @@ func (l *loader) run(ctx context.Context, f io.ReaderAt, beforeCommit func() err
 		time.AfterFunc(bundlePinDuration, unpin)
 	}
 	// The offset gives the records of each tap new IDs, because sinks may have seen the old ones after the backup.
-	next, _ := state.RestoredInFull(l.saved, 1+rand.Uint64N(math.MaxUint64), func(pipeline string, sh consensus.Shard) (consensus.Replica, uint64) {
+	next, _ := state.RestoredInFull(l.saved, 1+rand.Uint64N(math.MaxUint64), func(pipeline string, sh state.Shard) (state.Replica, uint64) {
 		id := l.storeIDs[shardName(pipeline, sh)]
 		if id == 0 && err == nil {
 			err = api.BadData.Errorf("the backup lacks %s", describeShard(pipeline, sh))
 		}
-		return consensus.Replica{Node: l.cfg.Self, Store: id}, l.born
+		return state.Replica{Node: l.cfg.Self, Store: id}, l.born
 	})
 	if err == nil {
 		err = cmp.Or(l.shards.Commit(ctx), beforeCommit(), ctx.Err())
@@ -306,7 +306,7 @@ func (l *loader) loadSection(ctx context.Context, s backupfile.Section, r io.Rea
 	return api.BadData.Errorf("the backup has an unknown section %.40q named %.200q", s.Kind, s.Name)
 }
 
-func (l *loader) loadShard(ctx context.Context, pipeline string, sh consensus.Shard, r io.Reader) error {
+func (l *loader) loadShard(ctx context.Context, pipeline string, sh state.Shard, r io.Reader) error {
 	sh.Born = l.born
 	local, err := l.shards.Add(pipeline, sh)
 	if err != nil {

@@ -22,6 +22,7 @@ import (
 	"slices"
 
 	"weir/consensus"
+	"weir/consensus/state"
 	"weir/gossip"
 	"weir/internal/connector"
 	"weir/internal/ship"
@@ -84,13 +85,13 @@ func (s *Service) liveMembers() []gossip.Member {
 }
 
 // shardName returns the name of a shard's section.
-func shardName(pipeline string, sh consensus.Shard) string {
+func shardName(pipeline string, sh state.Shard) string {
 	return fmt.Sprintf("%s/%s/%d", pipeline, sh.Role, sh.Number)
 }
 
 // describeShard returns what messages call the content of a shard.
-func describeShard(pipeline string, sh consensus.Shard) string {
-	if pipeline == consensus.AnswersName {
+func describeShard(pipeline string, sh state.Shard) string {
+	if pipeline == state.AnswersName {
 		return "the responses that remember has stored"
 	}
 	return "the state of role " + pipeline + "/" + sh.Role

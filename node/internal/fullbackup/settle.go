@@ -4,7 +4,7 @@ import (
 	"fmt"
 	"slices"
 
-	"weir/consensus"
+	"weir/consensus/state"
 	"weir/node/api"
 	"weir/node/runner"
 	"weir/stream"
@@ -26,7 +26,7 @@ func roleLabel(key runner.Key) string {
 //
 // The output of a stateful role must be held because a window also closes by the clock. It cannot be held any sooner,
 // because the role may ack its input only after its output has been acked.
-func nextHolds(pipelines []consensus.Pipeline, held map[runner.Key]bool, inFlight map[string]int) (next []runner.Key) {
+func nextHolds(pipelines []state.Pipeline, held map[runner.Key]bool, inFlight map[string]int) (next []runner.Key) {
 	for _, p := range pipelines {
 		keyOf := func(role string) runner.Key { return runner.Key{Pipeline: p.Name, Role: role} }
 		isSettled := func(role string) bool { return held[keyOf(role)] && inFlight[roleLabel(keyOf(role))] == 0 }
@@ -50,7 +50,7 @@ func nextHolds(pipelines []consensus.Pipeline, held map[runner.Key]bool, inFligh
 }
 
 // savedState returns the part of s that a full backup contains.
-func savedState(s *consensus.State) *consensus.State {
+func savedState(s *state.State) *state.State {
 	saved := s.Lasting()
 	saved.Answers = s.Answers
 	return saved
@@ -62,7 +62,7 @@ type part struct {
 	earlier []string // the pipelines of the earlier parts
 }
 
-func nextPart(s *consensus.State, earlier []string) part {
+func nextPart(s *state.State, earlier []string) part {
 	for _, p := range s.Lasting().Pipelines {
 		if len(p.Shards) > 0 && !slices.Contains(earlier, p.Name) {
 			return part{p.Name, earlier}
@@ -72,9 +72,9 @@ func nextPart(s *consensus.State, earlier []string) part {
 }
 
 // selectFrom returns what the part saves of s.
-func (pt part) selectFrom(s *consensus.State) *consensus.State {
+func (pt part) selectFrom(s *state.State) *state.State {
 	saved := savedState(s)
-	saved.Pipelines = slices.DeleteFunc(saved.Pipelines, func(p consensus.Pipeline) bool {
+	saved.Pipelines = slices.DeleteFunc(saved.Pipelines, func(p state.Pipeline) bool {
 		return pt.held != "" && p.Name != pt.held || slices.Contains(pt.earlier, p.Name)
 	})
 	if pt.held != "" {
@@ -84,7 +84,7 @@ func (pt part) selectFrom(s *consensus.State) *consensus.State {
 }
 
 // waitingRolesHint names the roles at which the records in flight have stopped, given the edges that they are on.
-func waitingRolesHint(p consensus.Pipeline, busy []topology.Edge) (hint string) {
+func waitingRolesHint(p state.Pipeline, busy []topology.Edge) (hint string) {
 	for _, r := range p.Roles {
 		receives := slices.ContainsFunc(busy, func(e topology.Edge) bool { return e.To == r.Name })
 		sends := slices.ContainsFunc(busy, func(e topology.Edge) bool { return e.From == r.Name })
@@ -98,7 +98,7 @@ func waitingRolesHint(p consensus.Pipeline, busy []topology.Edge) (hint string) 
 }
 
 // checkSavable returns an error if some state of s is out of a backup's reach.
-func checkSavable(s *consensus.State) error {
+func checkSavable(s *state.State) error {
 	for _, p := range savedState(s).Sharded() {
 		if p.Ends() {
 			return api.NotYet.Errorf("pipeline %s is still draining what an edit has removed: try again afterwards", p.Name)
@@ -128,13 +128,13 @@ func checkSavable(s *consensus.State) error {
 
 // checkJobsEnded returns an error if a job's record is acked, and so may be part of some state, while the job is still
 // open. A restore would run that job again.
-func checkJobsEnded(s *consensus.State) error {
+func checkJobsEnded(s *state.State) error {
 	for _, p := range s.Pipelines {
 		if p.Jobs == nil || len(p.Shards) == 0 {
 			continue
 		}
 		for _, c := range p.Claims {
-			isAcked := func(job *consensus.Job) bool { return job.Number <= p.Jobs.Base()+c.Next }
+			isAcked := func(job *state.Job) bool { return job.Number <= p.Jobs.Base()+c.Next }
 			if r, _ := p.Role(c.Role); r.Jobs != nil && slices.ContainsFunc(p.Jobs.Open, isAcked) {
 				return fmt.Errorf("role %s/%s has jobs whose end is not recorded yet", p.Name, c.Role)
 			}
@@ -144,7 +144,7 @@ func checkJobsEnded(s *consensus.State) error {
 }
 
 // shardsOwnedBy returns the shards of which a node must take snapshots.
-func shardsOwnedBy(s *consensus.State, id topology.NodeID) (shards []shardRequest) {
+func shardsOwnedBy(s *state.State, id topology.NodeID) (shards []shardRequest) {
 	for _, p := range s.Sharded() {
 		for _, sh := range p.Shards {
 			if sh.HasContent() && sh.Owner.Node == id {
@@ -156,7 +156,7 @@ func shardsOwnedBy(s *consensus.State, id topology.NodeID) (shards []shardReques
 }
 
 // upstreamCheckpoints returns the checkpoints from which the taps upstream of a role would resume.
-func upstreamCheckpoints(p consensus.Pipeline, role string) (marks []wire.LowWater) {
+func upstreamCheckpoints(p state.Pipeline, role string) (marks []wire.LowWater) {
 	upstream := p.Upstream(role)
 	for _, c := range p.Claims {
 		if r, _ := p.Role(c.Role); r.Kind == topology.KindTap && !c.Done && slices.Contains(upstream, c.Role) {

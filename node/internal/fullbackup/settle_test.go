@@ -6,24 +6,24 @@ import (
 	"strings"
 	"testing"
 
-	"weir/consensus"
+	"weir/consensus/state"
 	"weir/node/runner"
 	"weir/topology"
 )
 
-func windowPipeline(t *testing.T) consensus.Pipeline {
+func windowPipeline(t *testing.T) state.Pipeline {
 	graph, err := topology.Parse("in -> once -> count -> out")
 	if err != nil {
 		t.Fatal(err)
 	}
-	return consensus.Pipeline{Pipeline: topology.Pipeline{Name: "p", Graph: graph, Roles: []topology.Role{
+	return state.Pipeline{Pipeline: topology.Pipeline{Name: "p", Graph: graph, Roles: []topology.Role{
 		{Name: "count", Kind: topology.KindWhole}, {Name: "in", Kind: topology.KindTap},
 		{Name: "once", Kind: topology.KindWhole}, {Name: "out", Kind: topology.KindSink},
 	}}}
 }
 
 func TestSourcesAreHeldFromTheTapsDownstream(t *testing.T) {
-	pipelines, held := []consensus.Pipeline{windowPipeline(t)}, make(map[runner.Key]bool)
+	pipelines, held := []state.Pipeline{windowPipeline(t)}, make(map[runner.Key]bool)
 	for i, round := range []struct {
 		busy string
 		want []string
@@ -43,12 +43,12 @@ func TestSourcesAreHeldFromTheTapsDownstream(t *testing.T) {
 
 func TestUnreachableStateIsNamed(t *testing.T) {
 	down, spooled := windowPipeline(t), windowPipeline(t)
-	down.Shards = []consensus.Shard{{Role: "once", Owner: consensus.Replica{Node: "b", Store: 1}}}
-	spooled.Claims = []consensus.Claim{{Role: "count"}}
-	for want, p := range map[string]consensus.Pipeline{
+	down.Shards = []state.Shard{{Role: "once", Owner: state.Replica{Node: "b", Store: 1}}}
+	spooled.Claims = []state.Claim{{Role: "count"}}
+	for want, p := range map[string]state.Pipeline{
 		"node b has the state of role p/once, and is down": down, "role p/count keeps its state in local files": spooled,
 	} {
-		if err := checkSavable(&consensus.State{Pipelines: []consensus.Pipeline{p}}); !strings.Contains(fmt.Sprint(err), want) {
+		if err := checkSavable(&state.State{Pipelines: []state.Pipeline{p}}); !strings.Contains(fmt.Sprint(err), want) {
 			t.Errorf("got %v, want %q", err, want)
 		}
 	}

@@ -9,7 +9,7 @@ import (
 	"slices"
 	"time"
 
-	"weir/consensus"
+	"weir/consensus/state"
 	"weir/node/api"
 	"weir/stream/mux"
 	"weir/topology"
@@ -24,7 +24,7 @@ type Report struct {
 }
 
 // NeededPeers returns the nodes to which self needs a path, each with the most important reason.
-func NeededPeers(s *consensus.State, self topology.NodeID) map[topology.NodeID]string {
+func NeededPeers(s *state.State, self topology.NodeID) map[topology.NodeID]string {
 	needed := make(map[topology.NodeID]string)
 	for _, n := range s.Roster {
 		switch {
@@ -57,7 +57,7 @@ func NeededPeers(s *consensus.State, self topology.NodeID) map[topology.NodeID]s
 }
 
 // Summarize describes each pair of nodes that needs a path. reports lacks the nodes that did not respond.
-func Summarize(s *consensus.State, reports map[topology.NodeID]Report) api.Network {
+func Summarize(s *state.State, reports map[topology.NodeID]Report) api.Network {
 	network := api.Network{Paths: []api.NetworkPath{}, Relays: []api.NetworkRelay{}}
 	roster := slices.SortedFunc(slices.Values(s.Roster), func(a, b topology.Node) int { return cmp.Compare(a.ID, b.ID) })
 	for _, node := range roster {

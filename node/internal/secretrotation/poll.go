@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"slices"
 
-	"weir/consensus"
 	"weir/consensus/state"
 	"weir/gossip"
 	"weir/node/peers"
@@ -55,7 +54,7 @@ type pollResult struct {
 
 // pollLiveNodes sends confirmCall to all live nodes, and offers them secret unless it is nil. Gossip members with
 // feature version 0 are skipped, because they do not support rotation.
-func (r *Rotator) pollLiveNodes(ctx context.Context, s *consensus.State, secret []byte) pollResult {
+func (r *Rotator) pollLiveNodes(ctx context.Context, s *state.State, secret []byte) pollResult {
 	ids := append(r.cfg.Peers.Roster(), r.cfg.Self)
 	for _, m := range r.cfg.Gossip.Members() {
 		if m.State == gossip.StateAlive && m.Rules >= 1 && !s.HasLeft(m.ID, m.Boot) { // Rules is the feature version.
@@ -76,7 +75,7 @@ func (r *Rotator) callNodes(ctx context.Context, ids []topology.NodeID, secret [
 
 // blockers returns the reasons why the rotation cannot leave its current phase, with one sentence for each node. It
 // is a pure function.
-func (p pollResult) blockers(s *consensus.State, rot state.Rotation) (reasons []string) {
+func (p pollResult) blockers(s *state.State, rot state.Rotation) (reasons []string) {
 	votes := 0
 	for _, id := range p.live {
 		switch resp, ok := p.responses[id]; {

@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"slices"
 
-	"weir/consensus"
 	"weir/consensus/state"
 	"weir/gossip"
 	"weir/internal/cluster/proposal"
@@ -119,7 +118,7 @@ func (r *Rotator) proposeRotation(ctx context.Context, secret []byte) error {
 	if rot.Phase == state.PhaseSpread && from == rot.To {
 		return api.Conflict.Errorf("this node has only the secret of the change that is under way: use another node")
 	}
-	return proposal.New(r.cfg.Log, r.cfg.Gossip).Propose(ctx, state.Rotate(next), func(s *consensus.State) bool {
+	return proposal.New(r.cfg.Log, r.cfg.Gossip).Propose(ctx, state.Rotate(next), func(s *state.State) bool {
 		return s.Rotation.Step >= next.Step // Step grows with every phase of every rotation
 	})
 }
