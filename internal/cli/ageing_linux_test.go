@@ -42,6 +42,8 @@ type ageingCase struct {
 	oneAtATime bool
 	// runEach means that each unit of history has a run of its own.
 	runEach bool
+	// delaysHistory means that the tap stores its read history only at intervals of 30 s or more.
+	delaysHistory bool
 }
 
 const (
@@ -85,6 +87,7 @@ func ageingCases(t *testing.T) map[string]ageingCase {
 		if strings.HasPrefix(name, "glob followed") {
 			c.history = 900 // A tap follows at most 10,000 files.
 		}
+		c.delaysHistory = name == "glob followed"
 		cases["tap "+name] = c
 	}
 	for name, sink := range allSinkCases(t) {
@@ -193,6 +196,10 @@ func (r *ageingRig) bytesPerUnitAfter(history int) float64 {
 	}
 	// The first units still pay for the history that came all at once. Short runs need more, to span compactions.
 	warmUp, samples := 3, 5
+	if r.delaysHistory {
+		r.awaitStoredHistory()
+		warmUp = 5 // bbolt rewrites the page of that large log entry until the page has five entries.
+	}
 	if r.process == nil {
 		warmUp, samples = 4, 10
 		if r.oneAtATime {
@@ -207,6 +214,14 @@ func (r *ageingRig) bytesPerUnitAfter(history int) float64 {
 		r.work(1)
 	}
 	return float64(r.written-before) / float64(samples)
+}
+
+// awaitStoredHistory waits until the Raft log has the read history of all units so far, so that no sample pays for them.
+// A full backup waits for just that, and makes the tap store it without delay.
+func (r *ageingRig) awaitStoredHistory() {
+	if output, code := r.runWeir("cluster", "backup", "--full", filepath.Join(r.t.TempDir(), "backup")); code != 0 {
+		r.t.Fatalf("the backup has exited with %d:\n%s", code, output)
+	}
 }
 
 // work adds units, waits until they are stored, and updates r.written.
