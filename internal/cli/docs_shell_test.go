@@ -3,6 +3,7 @@ package cli
 import (
 	"crypto/rand"
 	"fmt"
+	"maps"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -65,9 +66,9 @@ func TestIntroPagesShell(t *testing.T) {
 			for i := range snippets {
 				snippets[i].maxTime = maxReadmeBlockTime
 			}
-			t.Run(name+" in zsh", func(t *testing.T) { runInOneShell(t, "zsh", snippets) })
+			t.Run(name+" in zsh", func(t *testing.T) { runInOneShell(t, repoRoot, "zsh", snippets) })
 		}
-		t.Run(name, func(t *testing.T) { runInOneShell(t, "bash", snippets) })
+		t.Run(name, func(t *testing.T) { runInOneShell(t, repoRoot, "bash", snippets) })
 	}
 }
 
@@ -107,37 +108,56 @@ func TestReadmeEndsWithoutNodes(t *testing.T) {
 func TestDocsShell(t *testing.T) {
 	tier.In(t, tier.E2E)
 	parallelUnlessMeasuring(t)
-	for name, page := range readDocPages(t) {
-		switch {
-		case slices.Contains(introPages, name):
-		case filepath.Base(name) == "cookbook.md":
-			for _, recipe := range strings.Split(page, "\n## ") {
-				if title, _, _ := strings.Cut(recipe, "\n"); len(parseSnippets(recipe)) > 0 {
-					t.Run(name+"/"+title, func(t *testing.T) {
-						runInOneShell(t, "bash", append(parseSnippets(recipe), snippet{script: "weir test *.yaml\n"}))
-					})
-				}
-			}
-		default:
-			if len(parseSnippets(page)) > 0 {
-				t.Run(name, func(t *testing.T) { runInSeparateShells(t, parseSnippets(page)) })
-			}
+	for name, snippets := range groupSnippets(readDocPages(t)) {
+		if !slices.Contains(introPages, name) {
+			t.Run(name, func(t *testing.T) { runSnippetGroup(t, repoRoot, name, snippets) })
 		}
 	}
 }
 
+const cookbookPage = "docs/learn/cookbook.md"
+
+// groupSnippets returns the snippets that share a directory: those of one page, or of one recipe of the cookbook.
+func groupSnippets(pages map[string]string) map[string][]snippet {
+	groups := make(map[string][]snippet)
+	for name, page := range pages {
+		if name != cookbookPage {
+			groups[name] = parseSnippets(page)
+			continue
+		}
+		for _, recipe := range strings.Split(page, "\n## ") {
+			title, _, _ := strings.Cut(recipe, "\n")
+			groups[name+"/"+title] = parseSnippets(recipe)
+		}
+	}
+	maps.DeleteFunc(groups, func(_ string, snippets []snippet) bool { return len(snippets) == 0 })
+	return groups
+}
+
+// runSnippetGroup runs a group of groupSnippets, with the examples of the checkout at root.
+func runSnippetGroup(t *testing.T, root, name string, snippets []snippet) {
+	switch {
+	case slices.Contains(introPages, name):
+		runInOneShell(t, root, "bash", snippets)
+	case strings.HasPrefix(name, cookbookPage):
+		runInOneShell(t, root, "bash", append(snippets, snippet{script: "weir test *.yaml\n"}))
+	default:
+		runInSeparateShells(t, root, snippets)
+	}
+}
+
 // runInSeparateShells runs each snippet in a new shell, all in the same directory.
-func runInSeparateShells(t *testing.T, snippets []snippet) {
-	env := newDocsEnv(t, snippets)
+func runInSeparateShells(t *testing.T, root string, snippets []snippet) {
+	env := newDocsEnv(t, root, snippets)
 	for _, s := range snippets {
 		env.runSnippets(t, "sh", "kill ${!-}", []snippet{s})
 	}
 }
 
 // runInOneShell runs all snippets in one shell. They must stop every process that they start.
-func runInOneShell(t *testing.T, shell string, snippets []snippet) {
+func runInOneShell(t *testing.T, root, shell string, snippets []snippet) {
 	tier.Need(t, shell)
-	env := newDocsEnv(t, snippets)
+	env := newDocsEnv(t, root, snippets)
 	tag := rand.Text()
 	awaitTaggedOnCleanup(t, tag)
 	env.env = append(env.env, processTagEnv+"="+tag, "TMPDIR="+t.TempDir())
@@ -153,7 +173,7 @@ type docsEnv struct {
 	ports map[string]string // maps each port of docPorts to a free one
 }
 
-func newDocsEnv(t *testing.T, snippets []snippet) docsEnv {
+func newDocsEnv(t *testing.T, root string, snippets []snippet) docsEnv {
 	var all string
 	for _, s := range snippets {
 		all += s.script
@@ -161,7 +181,7 @@ func newDocsEnv(t *testing.T, snippets []snippet) docsEnv {
 	needTools(t, all)
 	parallelWithNodes(t, nodesInScript(all))
 	e := docsEnv{dir: t.TempDir(), ports: make(map[string]string), env: append(os.Environ(), "XDG_RUNTIME_DIR="+shortTempDir(t))}
-	if err := os.CopyFS(filepath.Join(e.dir, "examples"), os.DirFS(filepath.Join(repoRoot, "examples"))); err != nil {
+	if err := os.CopyFS(filepath.Join(e.dir, "examples"), os.DirFS(filepath.Join(root, "examples"))); err != nil {
 		t.Fatal(err)
 	}
 	if strings.Contains(all, "$DATABASE_URL") {

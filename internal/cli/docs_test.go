@@ -18,10 +18,13 @@ var repoRoot = filepath.Join("..", "..")
 
 // readDocPages returns the text of the README, the contributors' guide, the list of examples and every page under docs
 // and contributing, keyed by its path from repoRoot.
-func readDocPages(t *testing.T) map[string]string {
+func readDocPages(t *testing.T) map[string]string { return readDocPagesIn(t, repoRoot) }
+
+// readDocPagesIn is readDocPages for the checkout at root.
+func readDocPagesIn(t *testing.T, root string) map[string]string {
 	t.Helper()
-	paths, _ := filepath.Glob(filepath.Join(repoRoot, "contributing", "*.md")) // The pattern is valid.
-	err := filepath.WalkDir(filepath.Join(repoRoot, "docs"), func(path string, _ os.DirEntry, err error) error {
+	paths, _ := filepath.Glob(filepath.Join(root, "contributing", "*.md")) // The pattern is valid.
+	err := filepath.WalkDir(filepath.Join(root, "docs"), func(path string, _ os.DirEntry, err error) error {
 		if filepath.Ext(path) == ".md" {
 			paths = append(paths, path)
 		}
@@ -31,7 +34,7 @@ func readDocPages(t *testing.T) map[string]string {
 		t.Fatal(err)
 	}
 	for _, name := range []string{"README.md", "CONTRIBUTING.md", "examples/README.md"} {
-		paths = append(paths, filepath.Join(repoRoot, name))
+		paths = append(paths, filepath.Join(root, name))
 	}
 	texts := make(map[string]string)
 	for _, path := range paths {
@@ -39,7 +42,7 @@ func readDocPages(t *testing.T) map[string]string {
 		if err != nil {
 			t.Fatal(err)
 		}
-		name, _ := filepath.Rel(repoRoot, path)
+		name, _ := filepath.Rel(root, path)
 		texts[name] = string(text)
 	}
 	return texts
@@ -60,9 +63,11 @@ func codeBlocks(page, language string) (blocks []string) {
 var promptPattern = regexp.MustCompile(`^\w*\$ (.*)`)
 
 // TestDocsConsole checks that the weir commands after a $ prompt in console blocks have valid subcommands and flags.
-func TestDocsConsole(t *testing.T) {
+func TestDocsConsole(t *testing.T) { checkConsoleBlocks(t, readDocPages(t)) }
+
+func checkConsoleBlocks(t *testing.T, pages map[string]string) {
 	commands := 0
-	for name, page := range readDocPages(t) {
+	for name, page := range pages {
 		for _, block := range codeBlocks(page, "console") {
 			for line := range strings.Lines(block) {
 				m := promptPattern.FindStringSubmatch(line)
@@ -109,8 +114,9 @@ func validateCommandLine(line string) error {
 
 // TestDocsYAML lints each pipeline file in the documentation, and each role key in the first column of the tables in
 // docs/reference/pipeline.md.
-func TestDocsYAML(t *testing.T) {
-	all := readDocPages(t)
+func TestDocsYAML(t *testing.T) { lintDocPages(t, readDocPages(t)) }
+
+func lintDocPages(t *testing.T, all map[string]string) {
 	for name, page := range all {
 		for _, block := range codeBlocks(page, "yaml") {
 			lintText(t, name, block)

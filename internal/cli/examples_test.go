@@ -52,6 +52,10 @@ func TestExamples(t *testing.T) {
 // fails.
 func TestExamplesPassTheirOwnTests(t *testing.T) {
 	tier.In(t, tier.E2E)
+	runExampleTests(t, repoRoot)
+}
+
+func runExampleTests(t *testing.T, root string) {
 	tier.Need(t, "factor", "jq", "perl", "python3", "shuf")
-	runInSeparateShells(t, []snippet{{script: "weir test --timeout 5m $(grep -l '^pipeline:' examples/*/*.yaml)\n"}})
+	runInSeparateShells(t, root, []snippet{{script: "weir test --timeout 5m $(grep -l '^pipeline:' examples/*/*.yaml)\n"}})
 }
