@@ -20,6 +20,7 @@ import (
 	"unicode/utf8"
 
 	"github.com/bmatcuk/doublestar/v4"
+	"mvdan.cc/sh/v3/syntax"
 )
 
 var wildcardEscaper = strings.NewReplacer(`\`, `\\`, `*`, `\*`, `?`, `\?`, `[`, `\[`)
@@ -29,7 +30,7 @@ var wildcardEscaper = strings.NewReplacer(`\`, `\\`, `*`, `\*`, `?`, `\?`, `[`, 
 // which the tap's position is stored.
 func Quote(path string) string {
 	quoted := wildcardEscaper.Replace(path)
-	if _, _, choices := splitAtFirstBraces(quoted); choices != nil || strings.Count(path, "{") != strings.Count(path, "}") {
+	if syntax.SplitBraces(shellWord(quoted)) || strings.Count(path, "{") != strings.Count(path, "}") {
 		return strings.ReplaceAll(quoted, "{", `\{`)
 	}
 	return quoted
