@@ -8,7 +8,6 @@ import (
 	"regexp"
 	"slices"
 	"strings"
-	"unicode/utf8"
 
 	"weir/internal/base/colname"
 	"weir/internal/base/rawjson"
@@ -171,9 +170,6 @@ func (f *FileFormat) detectEncoding(text []byte, dialect Dialect) (bomBytes int,
 		return 0, &RowError{Why: fmt.Sprintf("has NUL bytes: if it is UTF-16 without a byte order mark, write %s", dialect)}
 	case charset != nil && name != "utf-8":
 		f.decoder = charset.NewDecoder()
-		if utf8.Valid(text) && utf8.RuneCount(text) < len(text) {
-			f.Doubts = append(f.Doubts, "it looks like UTF-8, and is read as "+name+": remove encoding if the text is garbled")
-		}
 	}
 	return 0, nil
 }

@@ -6,9 +6,6 @@ import (
 	"errors"
 	"io"
 	"slices"
-	"unicode/utf8"
-
-	"golang.org/x/text/encoding/charmap"
 )
 
 // A charsetDecoder converts a tap's input to UTF-8, if the tap has the `encoding` key (Config.Encoding). It sits
@@ -31,8 +28,6 @@ type charsetDecoder struct {
 	decoderFileState
 
 	warnedOfInvalidBytes bool
-	utf8CheckDone        bool // updateUTF8Check has decided whether the input is really UTF-8, despite `encoding`.
-	utf8CharsSeen        int  // characters so far that suggest UTF-8
 }
 
 // decoderFileState is the part of a charsetDecoder that is reset for each file.
@@ -160,50 +155,15 @@ func (d *charsetDecoder) decodePending() {
 	raw = raw[:n]
 	d.text = text
 	d.decodedBytes += n
-	if !d.utf8CheckDone && d.updateUTF8Check(raw) {
-		d.warn("the input looks like UTF-8, and is decoded as another encoding", "remove encoding if the text is garbled")
-	}
 	if !d.warnedOfInvalidBytes && d.charset.hasUndecodableBytes(text, raw) {
 		d.warnedOfInvalidBytes = true
-		d.warn("bytes that do not fit the encoding become U+FFFD", "correct the encoding setting of the tap")
+		name, _ := d.location()
+		d.cfg.warnOnce("bytes that do not fit the encoding become U+FFFD", "file", name, "encoding", d.charset.name,
+			"remedy", "correct the encoding setting of the tap")
 	}
 	if d.src == nil {
 		d.consume(d.decodedBytes)
 	}
-}
-
-func (d *charsetDecoder) warn(message, remedy string) {
-	name, _ := d.location()
-	d.cfg.warnOnce(message, "file", name, "encoding", d.charset.name, "remedy", remedy)
-}
-
-// minUTF8Chars is how many valid UTF-8 characters it takes to suspect UTF-8 when the configured encoding has multi-byte
-// sequences. One is not enough, because one in seven GBK characters is valid UTF-8 by chance.
-const minUTF8Chars = 6
-
-// updateUTF8Check examines the next raw bytes for signs that the user has configured the wrong encoding. It returns true
-// once the bytes seen so far are more likely UTF-8. When it has decided either way, it sets utf8CheckDone.
-func (d *charsetDecoder) updateUTF8Check(raw []byte) bool {
-	isUTF16 := d.charset.isUTF16()
-	if d.charset.bom != "" || d.charset.name == "utf-8" { // A byte order mark leaves no doubt about the encoding.
-		return false
-	}
-	if !utf8.Valid(raw) || isUTF16 && bytes.IndexByte(raw, 0) >= 0 {
-		d.utf8CheckDone = true
-		return false
-	}
-	for _, r := range string(raw) {
-		// A valid multi-byte character suggests UTF-8. If UTF-16 is configured, so does ASCII: there it would come with NUL
-		// bytes, and raw has none.
-		if isUTF16 || r >= utf8.RuneSelf {
-			d.utf8CharsSeen++
-		}
-	}
-	_, isSingleByte := d.charset.encoding.(*charmap.Charmap)
-	// With a single-byte encoding, one such character is enough. With UTF-16, also require a newline byte, since real UTF-16
-	// would have a NUL next to it.
-	d.utf8CheckDone = (d.utf8CharsSeen >= minUTF8Chars || isSingleByte && d.utf8CharsSeen > 0) && (!isUTF16 || bytes.Contains(raw, newline))
-	return d.utf8CheckDone
 }
 
 // rawBytesOf returns the file bytes from which text was decoded. text must be the next text that the reader consumes.
