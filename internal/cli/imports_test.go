@@ -194,7 +194,6 @@ github.com/parquet-go/parquet-go   <- internal/connector/parquet
 github.com/andybalholm/brotli      <- internal/connector/parquet
 github.com/golang/snappy           <- internal/connector/parquet
 github.com/pierrec/lz4             <- internal/connector/parquet
-github.com/goccy/go-yaml           <- internal/configkey
 go.yaml.in/yaml                    <- internal/configkey
 github.com/DataDog/sketches-go     <- internal/step/aggregate
 github.com/compose-spec            <- internal/pipefile
@@ -203,7 +202,7 @@ github.com/sirupsen/logrus         <- internal/pipefile
 github.com/itchyny/gojq            <- internal/expr/jq
 github.com/itchyny/timefmt-go      <- internal/expr/jq
 github.com/robfig/cron             <- internal/base/cron
-mvdan.cc/sh                        <- internal/base/shellcmd
+mvdan.cc/sh                        <- internal/base/glob, internal/base/shellcmd
 github.com/bmatcuk/doublestar      <- internal/base/glob
 github.com/pelletier/go-toml       <- internal/project
 golang.org/x/text                  <- internal/project, internal/configkey, internal/connector/csv, internal/connector/text, internal/connector/filetable

@@ -1,7 +1,6 @@
 package configkey
 
 import (
-	"errors"
 	"fmt"
 	"hash/crc32"
 	"path/filepath"
@@ -26,16 +25,9 @@ type Decoder struct {
 	// HasDefaults is set once a variable has a default, as in ${NAME:-text}.
 	HasDefaults bool
 	Warnings    []Error // text that YAML interprets differently from how it looks, and similar hazards
-
-	// lenientMayDiffer is set if the more lenient YAML parser that release 0.1.0 used may read this text differently.
-	lenientMayDiffer bool
 }
 
 // Parse parses text as YAML, and returns the result of calling decode on its document.
-//
-// Parse first uses a strict YAML parser. For compatibility with release 0.1.0, it falls back to that release's lenient
-// parser if parsing or decoding fails, or if the two parsers may disagree about the text. It then calls decode a second
-// time with a fresh Decoder, and prefers that result.
 func Parse[T any](name string, text []byte, decode func(*Decoder, Node) (*T, error)) (*T, error) {
 	dir, err := filepath.Abs(filepath.Dir(name))
 	if err != nil {
@@ -45,31 +37,15 @@ func Parse[T any](name string, text []byte, decode func(*Decoder, Node) (*T, err
 	if d.Source, err = d.decodeText(text); err != nil {
 		return nil, err
 	}
-	strict, lenient := d, d
-	var result *T
-	doc, err := strict.ParseDocument()
-	if err == nil {
-		result, err = decode(&strict, doc)
+	doc, err := d.ParseDocument()
+	if err != nil {
+		return nil, d.addLookalikeHint(err)
 	}
-	if err == nil && !strict.lenientMayDiffer {
-		return result, nil
+	result, err := decode(&d, doc)
+	if err != nil {
+		return nil, d.addLookalikeHint(err)
 	}
-	doc, lenientErr := lenient.parseLeniently()
-	if lenientErr == nil {
-		var lenientResult *T
-		if lenientResult, lenientErr = decode(&lenient, doc); lenientErr == nil {
-			return lenientResult, nil
-		}
-	}
-	if err == nil {
-		return result, nil
-	}
-	if _, isSyntaxErr := errors.AsType[syntaxError](err); isSyntaxErr && !errors.Is(lenientErr, errLenientParseFailed) {
-		err = lenientErr // The lenient parser accepts the syntax, so its error is the relevant one.
-	}
-	// The hint points out a character, such as a typographic quote, that was probably typed in place of the ASCII character
-	// that it looks like.
-	return nil, d.addLookalikeHint(err)
+	return result, nil
 }
 
 func (d *Decoder) warn(pos Pos, text string) { d.Warnings = append(d.Warnings, Error{pos, text}) }

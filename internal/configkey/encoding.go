@@ -5,7 +5,6 @@ package configkey
 // needs.
 
 import (
-	"bytes"
 	"errors"
 	"fmt"
 	"strings"
@@ -14,32 +13,22 @@ import (
 
 	"go.yaml.in/yaml/v4"
 	xunicode "golang.org/x/text/encoding/unicode"
+	"golang.org/x/text/transform"
 )
 
 // decodeText converts a file to UTF-8 with LF line endings and without a byte order mark. It accepts UTF-8, and UTF-16
 // with a byte order mark.
 func (d *Decoder) decodeText(file []byte) (string, error) {
-	startsWith := func(bom string) bool { return bytes.HasPrefix(file, []byte(bom)) }
-	switch {
-	case len(file) > MaxFileBytes:
+	if len(file) > MaxFileBytes {
 		return "", d.errorAt(1, 1, "the file is larger than %d bytes", MaxFileBytes)
-	case startsWith("\xff\xfe\x00\x00"), startsWith("\x00\x00\xfe\xff"):
-		return "", d.errorAt(1, 1, "the file is UTF-32: save it as UTF-8")
-	case startsWith("\xff\xfe"), startsWith("\xfe\xff"):
-		var err error
-		file, err = xunicode.UTF16(xunicode.BigEndian, xunicode.ExpectBOM).NewDecoder().Bytes(file)
-		if err != nil || bytes.ContainsRune(file, utf8.RuneError) {
-			return "", d.errorAt(1, 1, "the file has a UTF-16 byte order mark but is not valid UTF-16: save it as UTF-8")
-		}
-	case len(file) >= 4 && (file[0] == 0 && file[2] == 0 || file[1] == 0 && file[3] == 0):
-		return "", d.errorAt(1, 1, "the file looks like UTF-16 without a byte order mark: save it as UTF-8")
 	}
+	file, _, _ = transform.Bytes(xunicode.BOMOverride(transform.Nop), file) // These decoders never fail.
 	text := strings.NewReplacer("\r\n", "\n", "\r", "\n").Replace(strings.TrimLeft(string(file), "\ufeff"))
 	for i, line := range strings.Split(text, "\n") {
 		for offset, r := range line {
 			if _, n := utf8.DecodeRuneInString(line[offset:]); r == utf8.RuneError && n == 1 {
 				return "", d.errorAt(i+1, columnOf(line, offset),
-					"the byte 0x%02x is not UTF-8, but perhaps Windows-1252 (ANSI): save the file as UTF-8", line[offset])
+					"the byte 0x%02x is not UTF-8: save the file as UTF-8", line[offset])
 			} else if r == 0 {
 				return "", d.errorAt(i+1, columnOf(line, offset), "the byte 0x00 is not allowed in text: save the file as UTF-8")
 			}
@@ -106,9 +95,6 @@ func (d *Decoder) warnAboutLookalike(n Node) {
 // addLookalikeHint extends an error with the lookalike that may have caused it: one on the error's line, or else the
 // first in the file.
 func (d *Decoder) addLookalikeHint(err error) error {
-	if n, ok := err.(syntaxError); ok { // A syntaxError only marks the *Error inside it as one of YAML syntax.
-		err = n.error
-	}
 	fileErr, ok := errors.AsType[*Error](err)
 	if !ok {
 		return err

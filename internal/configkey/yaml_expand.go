@@ -51,9 +51,6 @@ func (e *expander) expand(n Node, depth int) (Node, error) {
 		// Warn about characters that only look like YAML syntax, such as a typographic quote in place of an ASCII one.
 		e.warnAboutLookalike(n)
 	}
-	// Release 0.1.0 had a more lenient parser than YAML allows. Record whether it may have read this scalar differently. If
-	// so, the file is later parsed with that parser too, so that old files keep their meaning.
-	e.lenientMayDiffer = e.lenientMayDiffer || lenientScalarDiffers(n)
 	expanded := *n
 	expanded.Content = make([]Node, len(n.Content))
 	for i, child := range n.Content {

@@ -16,11 +16,6 @@ import (
 	"go.yaml.in/yaml/v4"
 )
 
-// A syntaxError wraps an *Error, so that callers can tell invalid YAML from valid YAML with wrong keys or values.
-type syntaxError struct{ error }
-
-func (e syntaxError) Unwrap() error { return e.error }
-
 // ParseDocument parses d.Source, which must contain exactly one document, and returns that document with its aliases
 // expanded.
 func (d *Decoder) ParseDocument() (Node, error) {
@@ -28,9 +23,6 @@ func (d *Decoder) ParseDocument() (Node, error) {
 	if err != nil {
 		return nil, err
 	}
-	// Release 0.1.0 had a more lenient YAML parser. Record whether that parser might read this text differently. If so, the
-	// caller tries it too, so that old files keep their meaning.
-	d.lenientMayDiffer = lenientSourceDiffers(d.Source)
 	var docs []Node
 	for {
 		var doc yaml.Node
@@ -38,7 +30,7 @@ func (d *Decoder) ParseDocument() (Node, error) {
 		case errors.Is(err, io.EOF):
 			return d.singleDocument(docs)
 		case err != nil:
-			return nil, syntaxError{d.explainSyntaxError(err)}
+			return nil, d.explainSyntaxError(err)
 		}
 		docs = append(docs, doc.Content...)
 	}
@@ -121,6 +113,7 @@ func (d *Decoder) explainSyntaxError(err error) error {
 var friendlyMessages = map[string]string{
 	"mapping values are not allowed in this context": "unexpected colon: indent the line like its neighbors, or put text that has \": \" in quotes",
 	"did not find expected key":                      "expected a key: indent the line like its neighbors, or put the whole value in quotes",
+	"found incompatible YAML document":               "remove the line with %YAML",
 	"found unknown escape character":                 backslashRemedy,
 	"did not find expected hexadecimal number":       backslashRemedy,
 }

@@ -104,7 +104,6 @@ var misplacedKeyHints = map[string]string{
 func (d *Decoder) DecodeMapping(n Node, subject string, known Set, unimplemented ...string) error {
 	return d.ForEachPair(n, subject, func(key string, keyNode, value Node) error {
 		if k, ok := known[key]; ok {
-			d.warnAboutMissingComma(key, value, known)
 			return k.Read(d, value, key)
 		}
 		if slices.Contains(unimplemented, key) {
@@ -133,22 +132,6 @@ func (d *Decoder) DecodeMapping(n Node, subject string, known Set, unimplemented
 		}
 		return d.Errorf(keyNode, "%s has no setting %q: the valid settings are %s", subject, key, JoinOr(names))
 	})
-}
-
-// warnAboutMissingComma adds a warning if an unquoted value contains another known key. That happens if the user has
-// left out a comma, or typed a semicolon for it, as in {file: a.txt; follow: true}.
-func (d *Decoder) warnAboutMissingComma(key string, value Node, known Set) {
-	text, _ := Scalar(value)
-	if !isPlain(value) {
-		return
-	}
-	for _, other := range slices.Sorted(maps.Keys(known)) {
-		before, _, containsKey := strings.Cut(text, other+": ")
-		if containsKey && strings.TrimRight(before, " ;\t") != before {
-			d.warn(d.Pos(value), fmt.Sprintf("%s is %q, with %s: in it: put a comma before a setting, or quotes around the text", key, text, other))
-			return
-		}
-	}
 }
 
 // ForEachPair calls f for each key and value of n. It returns an error if n is not a mapping.

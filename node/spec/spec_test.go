@@ -168,8 +168,8 @@ func TestUnprintableInputErrors(t *testing.T) {
 	for text, want := range map[string]string{
 		"":                               "f.yaml:1:1: the file is empty: it needs pipeline, graph and roles",
 		"\n \n":                          "f.yaml:1:1: the file is empty: it needs pipeline, graph and roles",
-		"p\x00i\x00":                     "f.yaml:1:1: the file looks like UTF-16 without a byte order mark: save it as UTF-8",
-		"pipeline: p\n# é\xe9\n":         "f.yaml:2:4: the byte 0xe9 is not UTF-8, but perhaps Windows-1252 (ANSI): save the file as UTF-8",
+		"p\x00i\x00":                     "f.yaml:1:2: the byte 0x00 is not allowed in text: save the file as UTF-8",
+		"pipeline: p\n# é\xe9\n":         "f.yaml:2:4: the byte 0xe9 is not UTF-8: save the file as UTF-8",
 		"pipeline: p\x00\n":              "f.yaml:1:12: the byte 0x00 is not allowed in text: save the file as UTF-8",
 		"pipeline: \"p\\0\"\n":           "f.yaml:1:11: pipeline has a NUL character in it",
 		"pipeline: p\nroles:\n\ta: b\n":  "f.yaml:3:1: a tab cannot indent YAML: use spaces",

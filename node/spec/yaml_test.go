@@ -49,7 +49,7 @@ func TestFileEncodingsAreEquivalent(t *testing.T) {
 	for _, text := range []string{
 		"\ufeff" + clean, "\ufeff" + crlf, strings.ReplaceAll(clean, "\n", "\r"),
 		encodeUTF16(crlf, binary.LittleEndian), encodeUTF16(clean, binary.BigEndian),
-		"---\n" + clean + "...\n", "%YAML 1.2\n---\n" + clean, "%YAML 1.1\n---\n" + clean, clean + "---\n", "\t\n# a\n" + clean,
+		"---\n" + clean + "...\n", "%YAML 1.1\n---\n" + clean, clean + "---\n", "\t\n# a\n" + clean,
 	} {
 		assertEquivalent(t, text, clean)
 	}
@@ -69,14 +69,6 @@ func TestYAMLSpellingsAreEquivalent(t *testing.T) {
 		"\n    exec:\n    - cut\n    - é:":                         " {exec: [cut, 'é:']}",
 		"\n    sh: tr '\t' ,":                                      ` {sh: "tr '\t' ,"}`,
 		" {exec: [x, 007, 1.10, no, 0x10, 1e3, True, 2001-01-01]}": " {exec: [x, '007', '1.10', 'no', '0x10', '1e3', 'True', '2001-01-01']}",
-
-		// Release 0.1.0 interpreted the following this way, although the YAML specification does not.
-		" {sh:cat}":                 " {sh: cat}",
-		" {exec: [cat, -]}":         " {exec: [cat, '-']}",
-		" {exec: [a\tb, *word, -]}": ` {exec: ["a\tb", grep, '-']}`,
-		"\n    sh: echo \x1b[0m":    ` {sh: "echo \e[0m"}`,
-		"\n    sh: |-\n      cat ":  " {sh: cat}",
-		" {sh: 'a\u0085b'}":         ` {sh: "a\u0085b"}`,
 	} {
 		assertEquivalent(t, shared+withRole(text), withRole(clean))
 	}
@@ -89,28 +81,32 @@ func TestInvalidYAMLIsRejected(t *testing.T) {
 	}
 	long := "x-0: &a " + strings.Repeat("x", 1e5) + "\nx-1: [" + strings.Repeat("*a, ", 50) + "]\n"
 	for text, want := range map[string]string{
-		billionLaughs:                            "with its aliases expanded, the file has more than 200000 values",
-		long:                                     "2:167: with its aliases expanded",
-		"x-a: &a [*a]":                           "1:10: the alias *a is part of its own anchor",
-		withRole(" {sh: cat}\n---\npipeline: q"): "8:1: found a second YAML document",
-		withRole(" {sh: cat, 'sh': tac}"):        `6:16: the key "sh" is duplicated`,
-		withRole(" {<<: cat}"):                   "6:7: << merges mappings",
-		withRole(" {exec: [ls, *.log]}"):         "put text that begins with * in quotes",
-		withRole("\n    sh: ! grep x"):           "7:9: YAML reads ! as a tag",
-		withRole(" {sh: !ENV x}"):                "6:11: YAML reads !ENV as a tag",
-		withRole(" {exec: [a, b :]}"):            "6:17: an argument of exec must be text",
-		withRole(" {exec: [a, {b}]}"):            "6:17: an argument of exec must be text",
-		withRole(" {exec: [a, ${V}]}"):           "6:18: this is not YAML: a comma or ']' must come here",
-		withRole("\n    sh: 'cat"):               "7:9: this is not YAML: this quote is not closed",
-		withRole("\n    sh: \"C:\\dir\""):        "use single quotes",
-		withRole("\n    sh: @x"):                 `7:9: this is not YAML: unquoted text cannot begin with "@"`,
-		withRole("\n\tsh: cat"):                  "7:1: a tab cannot indent YAML",
-		withRole("\n    sh: cat\n\tprocs: 1"):    "8:1: a tab cannot indent YAML",
-		withRole(" {sh: cat, mode: “line”}"):     "column 22 has the typographic quote “",
-		withRole("\n\u00a0\u00a0sh: cat"):        "line 7, column 1 has a no-break space",
-		"pipeline:\u00a0p\ngraph: a -> b\n":      "column 10 has a no-break space",
-		withRole(" {sh: \x93cat\x94}"):           "6:11: the byte 0x93 is not UTF-8, but perhaps Windows-1252",
-		"\xff\xfe\x00\x00p\x00\x00\x00":          "the file is UTF-32: save it as UTF-8",
+		billionLaughs: "with its aliases expanded, the file has more than 200000 values",
+		long:          "2:167: with its aliases expanded",
+		"%YAML 1.2\n---\n" + withRole(" {sh: cat}"): "1:1: this is not YAML: remove the line with %YAML",
+		withRole(" {sh:cat}"):                       `has no setting "sh:cat"`,
+		withRole(" {exec: [cat, -]}"):               `6:19: this is not YAML: unquoted text cannot begin with "-": put it in quotes`,
+		withRole("\n    sh: echo \x1b[0m"):          "7:14: this is not YAML: control characters are not allowed",
+		"x-a: &a [*a]":                              "1:10: the alias *a is part of its own anchor",
+		withRole(" {sh: cat}\n---\npipeline: q"):    "8:1: found a second YAML document",
+		withRole(" {sh: cat, 'sh': tac}"):           `6:16: the key "sh" is duplicated`,
+		withRole(" {<<: cat}"):                      "6:7: << merges mappings",
+		withRole(" {exec: [ls, *.log]}"):            "put text that begins with * in quotes",
+		withRole("\n    sh: ! grep x"):              "7:9: YAML reads ! as a tag",
+		withRole(" {sh: !ENV x}"):                   "6:11: YAML reads !ENV as a tag",
+		withRole(" {exec: [a, b :]}"):               "6:17: an argument of exec must be text",
+		withRole(" {exec: [a, {b}]}"):               "6:17: an argument of exec must be text",
+		withRole(" {exec: [a, ${V}]}"):              "6:18: this is not YAML: a comma or ']' must come here",
+		withRole("\n    sh: 'cat"):                  "7:9: this is not YAML: this quote is not closed",
+		withRole("\n    sh: \"C:\\dir\""):           "use single quotes",
+		withRole("\n    sh: @x"):                    `7:9: this is not YAML: unquoted text cannot begin with "@"`,
+		withRole("\n\tsh: cat"):                     "7:1: a tab cannot indent YAML",
+		withRole("\n    sh: cat\n\tprocs: 1"):       "8:1: a tab cannot indent YAML",
+		withRole(" {sh: cat, mode: “line”}"):        "column 22 has the typographic quote “",
+		withRole("\n\u00a0\u00a0sh: cat"):           "line 7, column 1 has a no-break space",
+		"pipeline:\u00a0p\ngraph: a -> b\n":         "column 10 has a no-break space",
+		withRole(" {sh: \x93cat\x94}"):              "6:11: the byte 0x93 is not UTF-8: save the file as UTF-8",
+		"\xff\xfe\x00\x00p\x00\x00\x00":             "save the file as UTF-8",
 	} {
 		if _, err := Parse("p.yaml", []byte(text), nil); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%.200q: the error is %v, want %s", text, err, want)
