@@ -2,6 +2,7 @@ package compat
 
 import (
 	"fmt"
+	"os"
 	"os/exec"
 	"path/filepath"
 	"slices"
@@ -59,20 +60,23 @@ func TestStoredPublication(t *testing.T) {
 	}
 }
 
-// TestStoredSlices finishes a run over four slices of ten rows. The first was unfinished, and row 15 is a dead letter.
+// TestStoredSlices finishes a run over four slices of ten rows. Only the last two are in the journal, and row 15 is a dead letter.
 func TestStoredSlices(t *testing.T) {
 	if _, err := exec.LookPath("python-with-pyarrow"); err != nil {
 		t.Skip("python-with-pyarrow is missing: run .ci/tables")
 	}
-	const rows, rowsInSlice, deadRow = 40, 10, 15
+	const rows, unfinishedRows = 40, 20
 	for _, release := range publicationReleases {
 		t.Run(release, func(t *testing.T) {
 			s := unpackResultFixture(t, release+"-run-slices")
+			s.write("bad", "")
+			s.wait(s.start(currentBinary, append(slices.Clone(runArgs), "--max-dead=1")...))
+			must(t, os.Remove(s.path("bad")))
 			s.wait(s.start(currentBinary, append(slices.Clone(runArgs), "--replay-dead")...))
 			s.write("read.yaml", "pipeline: read\ngraph: in -> out\nroles: {in: {tap: {file: out.parquet}}, out: {sink: stdout}}\n")
 			checkEachLineOnce(t, s.run(currentBinary, "run", "read.yaml"), rows, func(i int) string {
 				author := "release"
-				if i <= rowsInSlice || i == deadRow {
+				if i <= unfinishedRows {
 					author = "current"
 				}
 				return fmt.Sprintf(`{"n":%d,"by":%q}`+"\n", i, author)

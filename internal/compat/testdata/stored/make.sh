@@ -640,7 +640,7 @@ for run; do
 			;;
 		esac
 		;;
-	run-slices) # the first of four slices holds back the checkpoint, the others are written, and row 15 is a dead letter
+	run-slices) # the first of four slices holds back the checkpoint, the last two are in the journal, and row 15 is a dead letter
 		python-with-pyarrow -c 'import pyarrow.parquet as pq, pyarrow as pa; pq.write_table(pa.table({"n": range(1, 41)}), "in.parquet", 20)'
 		cat >p.yaml <<-'END'
 			pipeline: p
