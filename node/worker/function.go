@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strings"
 
+	"weir/internal/base/shellcmd"
 	"weir/internal/responsecache/importlist"
 	"weir/internal/worker/frame"
 	"weir/internal/worker/function"
@@ -43,8 +44,10 @@ func (p *program) DescribeFunction() (isFunction, hasBody bool) { return p.calls
 // resolveCommand finds the executable of the role, and sets the arguments and the environment of its processes.
 func (p *program) resolveCommand(cfg Config) (err error) {
 	p.Argv, p.Env = cfg.Exec, buildEnv(cfg)
-	if cfg.Sh != "" {
+	if cfg.Sh != "" && cfg.IgnoresPipeFailures {
 		p.Argv = []string{"/bin/sh", "-c", cfg.Sh}
+	} else if cfg.Sh != "" {
+		p.Argv = []string{"/bin/sh", "-c", shellcmd.WithPipefail(cfg.Sh, cfg.OK)}
 	}
 	p.Name = filepath.Base(p.Argv[0])
 	if cfg.Function != nil {

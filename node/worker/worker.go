@@ -55,6 +55,8 @@ import (
 type Config struct {
 	Exec []string // program and arguments, run without a shell
 	Sh   string   // a command for /bin/sh -c
+	// IgnoresPipeFailures makes only the last command of a pipe in Sh count, as it does in a shell.
+	IgnoresPipeFailures bool
 
 	// Function, if not nil, makes Exec the path of a source file, one of whose functions handles each JSON document. It
 	// requires Frame.

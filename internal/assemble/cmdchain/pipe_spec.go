@@ -33,7 +33,7 @@ type Command struct {
 func (c Command) NewStep(cfg worker.Config) (Step, error) {
 	// cfg normally describes the program of a role. Sh is its shell command, and Role is the name that appears in messages.
 	cfg.Sh, cfg.OK, cfg.Role = c.Text, c.OK, cmp.Or(c.Name, "command")
-	cfg.LogAllStderr = true
+	cfg.LogAllStderr, cfg.IgnoresPipeFailures = true, true
 	step, err := newCommandStep(cfg)
 	if c.Argv != nil {
 		cfg.Sh, cfg.Exec = "", c.Argv

@@ -8,7 +8,8 @@ import (
 )
 
 // HiddenFailure returns the name of a program whose failure a command would hide, because a pipe follows it, or "". The
-// command is the argument list argv or, if that is empty, the shell text. A command that mentions pipefail hides nothing.
+// command is the argument list argv or, if that is empty, the shell text. A command that mentions pipefail hides nothing,
+// and neither do the pipes of a text to which WithPipefail applies.
 //
 // For a long-running command, only pipes in loops count. Elsewhere, the exit of the left side ends the right side too.
 func HiddenFailure(argv []string, text string, longRunning bool) string {
@@ -23,6 +24,12 @@ func HiddenFailure(argv []string, text string, longRunning bool) string {
 		return ""
 	}
 	var loops []syntax.Node
+	isChecked := make(map[*syntax.Stmt]bool) // the commands of the pipes that WithPipefail rewrites
+	for _, pipe := range topLevelPipes(file.Stmts...) {
+		for _, part := range append(pipelineParts(pipe.X), pipelineParts(pipe.Y)...) {
+			isChecked[part] = len(argv) == 0
+		}
+	}
 	for node := range syntax.Preorder(file) {
 		name := ""
 		switch node := node.(type) {
@@ -30,11 +37,11 @@ func HiddenFailure(argv []string, text string, longRunning bool) string {
 			loops = append(loops, node)
 		case *syntax.CallExpr:
 			if script := classifyCall(node).script; script != "" {
-				name = HiddenFailure(nil, script, longRunning)
+				name = HiddenFailure([]string{"sh", "-c", script}, "", longRunning)
 			}
 		case *syntax.BinaryCmd:
 			isInLoop := slices.ContainsFunc(loops, func(loop syntax.Node) bool { return loop.End().After(node.Pos()) })
-			if (node.Op == syntax.Pipe || node.Op == syntax.PipeAll) && (isInLoop || !longRunning) {
+			if (node.Op == syntax.Pipe || node.Op == syntax.PipeAll) && (isInLoop || !longRunning) && !isChecked[node.Y] {
 				name = firstFallibleProgram(node.X)
 			}
 		}

@@ -9,8 +9,9 @@ func TestHiddenFailure(t *testing.T) {
 		longRunning bool
 		want        string
 	}{
-		{text: "./ask | cut -f 2", want: "ask"},
-		{text: "tr a b | timeout 5 curl -f x | jq .a", want: "curl"},
+		{text: "./ask | cut -f 2 | cat"},
+		{text: "sh -c './ask | cut -f 2'", want: "ask"},
+		{text: "(tr a b | timeout 5 curl -f x | jq .a)", want: "curl"},
 		{text: `echo "$(curl x | jq .a)"`, want: "curl"},
 		{argv: []string{"bash", "-c", "./ask | cat"}, want: "ask"},
 		{text: "while read -r l; do curl x | jq -c .; done", longRunning: true, want: "curl"},
