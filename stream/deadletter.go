@@ -82,9 +82,9 @@ func (w *deadLetterWriter) usesPort() bool {
 	return w.cfg.Outlet != nil && w.cfg.Outlet.hasOpenEdge(PortDead)
 }
 
-// reportIfDeadLetter calls OutletConfig.OnDeadLetter if item is a dead letter that the handler has emitted.
+// reportIfDeadLetter calls OutletConfig.OnDeadLetter if item is a record for PortDead.
 func (o *Outlet) reportIfDeadLetter(item *outputItem) {
-	if o.cfg.OnDeadLetter != nil && item.port == PortDead && !item.pos.NoOutput && item.pos.TombstoneKind != seqpath.TombstoneDeadLetter {
+	if o.cfg.OnDeadLetter != nil && item.port == PortDead && !item.pos.NoOutput {
 		o.cfg.OnDeadLetter(Out{Body: item.rec.Body, Header: item.rec.Header})
 	}
 }
@@ -92,7 +92,8 @@ func (o *Outlet) reportIfDeadLetter(item *outputItem) {
 // admit reports whether a dead letter may be written. A record is left for the next run only if mayReject says that no
 // part of it has succeeded, because that run would repeat the part.
 func (w *deadLetterWriter) admit(l *pendingDeadLetter, mayReject bool) bool {
-	l.isAdmitted = l.isAdmitted || w.cfg.AdmitDeadLetter == nil || w.cfg.AdmitDeadLetter(l.Letter, mayReject)
+	isUnlimited := w.cfg.AdmitDeadLetter == nil || l.Record.Port == "" && w.usesPort()
+	l.isAdmitted = l.isAdmitted || isUnlimited || w.cfg.AdmitDeadLetter(l.Letter, mayReject)
 	return l.isAdmitted
 }
 

@@ -47,7 +47,7 @@ type InletConfig struct {
 	BatchRecords, BatchBytes int
 	// PendingDeadLetters limits the concurrent writes of dead letters, each for one record or batch. 0 means the default.
 	PendingDeadLetters int
-	// AdmitDeadLetter, if not nil, is called once for each dead letter before it is written. If mayReject is set, it may
+	// AdmitDeadLetter, if not nil, is called once for each dead letter before it is stored. If mayReject is set, it may
 	// report false. The record then stays unacked, and the function must have called StopIntake.
 	AdmitDeadLetter func(l Letter, mayReject bool) bool
 	// Gather configures an assembling role: a merge or an ordered role, which waits for records that belong

@@ -321,7 +321,7 @@ func TestStoppedRunRepeatsNoCall(t *testing.T) {
 					args = []string{"run", "p.yaml", "--data-dir", "d", "--join", addr}
 				}
 				if words[1] == "letters" {
-					r.mustRun(t, "99", args...)
+					r.mustRun(t, "99", append(args, fmt.Sprint("--max-dead=", meteredLines))...)
 					args = append(args, "--replay-dead")
 				}
 				r.runAndStop(t, words[2], args...)

@@ -84,6 +84,10 @@ func (j *nightlyJob) play(night int) {
 	j.export(today, "first", "")
 	delete(j.inputs, dayName(night-retentionDays))
 	j.must(os.RemoveAll(j.inputPath("project", dayName(night-retentionDays))))
+	code := 0
+	if night > 17 { // The bad row of that night stays a dead letter.
+		code = 65
+	}
 	switch night {
 	case 7:
 		j.export(yesterday, "corrected", "")
@@ -98,32 +102,32 @@ func (j *nightlyJob) play(night int) {
 			delete(j.inputs, first)
 			j.must(os.Remove(j.inputPath("project", first)))
 		}
-		j.run(0, []string{second}, "--update")
+		j.run(code, []string{second}, "--update")
 	case 12:
 		j.edit()
 		j.run(0, slices.Collect(maps.Keys(j.inputs)), "--update")
 	case 14, 17:
 		j.export(today, "first", `{"day":"`+today+`","n":"bad"}`+"\n")
-		j.run(65, []string{today}, "--update", "--fail-on-dead")
+		j.run(65, []string{today}, "--update")
 	case 15:
 		j.export(yesterday, "corrected", "")
-		j.run(0, []string{yesterday, today}, "--update", "--fail-on-dead")
+		j.run(0, []string{yesterday, today}, "--update")
 	case 18:
 		j.run(65, []string{yesterday, today}, "--replay-dead")
 	case 20: // an edit, which is killed after its first days
 		j.edit()
 		days := slices.Sorted(maps.Keys(j.inputs))
 		j.runAndKill(days[len(days)-1], days[:len(days)-1]...)
-		j.run(0, days[len(days)-1:], "--update")
+		j.run(code, days[len(days)-1:], "--update")
 	case 24: // The day with the bad row has expired.
 		j.run(1, []string{today}, "--replay-dead")
 	case 26:
-		j.run(0, []string{yesterday, today}, "--redo-file", "exports/*/"+yesterday+"*")
+		j.run(code, []string{yesterday, today}, "--redo-file", "exports/*/"+yesterday+"*")
 	case 28:
 		j.must(os.Remove(j.outputPath("project", "table", yesterday)))
-		j.run(0, []string{yesterday, today}, "--update")
+		j.run(code, []string{yesterday, today}, "--update")
 	default:
-		j.run(0, []string{today}, "--update", "--fail-on-dead")
+		j.run(code, []string{today}, "--update")
 	}
 	listed, err := j.newCommand("project", "dead", "list", "--data-dir", "../state").Output()
 	j.must(err)
@@ -279,7 +283,7 @@ func (j *nightlyJob) freshRows(day string, made madeOutput) []string {
 	j.writeProject("fresh", made.version)
 	j.write(filepath.Join(j.root, "fresh/p.yaml"), []byte(strings.ReplaceAll(nightsPipeline, "/{input}", "")))
 	j.writeInput("fresh", day, made.input)
-	if output, err := j.newCommand("fresh", "run", "p.yaml", "--data-dir", "state").CombinedOutput(); err != nil {
+	if output, err := j.newCommand("fresh", "run", "p.yaml", "--data-dir", "state", "--max-dead", "1").CombinedOutput(); err != nil {
 		j.t.Fatalf("the fresh run has failed: %v\n%s", err, output)
 	}
 	return j.readRows(filepath.Join(j.root, "fresh/text.jsonl"))

@@ -320,6 +320,11 @@ func (p *randomPipeline) runAndCheck(pathEnv string) error {
 	timer := time.AfterFunc(randomRunTimeout, func() { _ = cmd.Process.Kill() }) // The exit status reports the timeout.
 	err := cmd.Wait()
 	timer.Stop()
+	if p.bad > 0 && err == nil {
+		return fmt.Errorf("weir %q exits 0 despite %d dead letters", args, p.bad)
+	} else if p.bad > 0 && strings.Contains(stderr.String(), "weir: the output is incomplete") {
+		err = nil
+	}
 	if err != nil && !p.skips {
 		return fmt.Errorf("weir %q: %w\n%s", args, err, &stderr)
 	}

@@ -84,8 +84,8 @@ func (r *pipelineRunner) addFlags(cmd *cobra.Command) {
 	flags.VarPF(replayFlag{&r.Options}, "replay-dead", "",
 		"also replay the dead letters that earlier runs have left in --data-dir, or with =ID,... only those").NoOptDefVal = "true"
 	flags.BoolVar(&r.RedoMissing, "redo-missing", false, "also process the files whose outputs have gone missing since an earlier run in --data-dir")
-	flags.Var(optionalCountFlag{&r.MaxDead}, "max-dead", "stop, and exit 65, when more than `NUMBER` lines have become dead letters in this run")
-	flags.BoolVar(&r.FailOnDead, "fail-on-dead", false, "finish the run, and then exit 65 if it has made a dead letter")
+	flags.Var(optionalCountFlag{&r.MaxDead}, "max-dead", "exit 0 with up to `NUMBER` lines in stored dead letters, and stop a run that makes more")
+	flags.BoolVar(&r.FailOnDead, "fail-on-dead", false, "count the lines that go to a dead port as dead letters")
 	addFromStartFlags(flags, &r.Request)
 	addUpdateFlags(flags, &r.Request)
 	addForgetFlag(flags, &r.Forget)

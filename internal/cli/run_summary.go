@@ -210,9 +210,6 @@ func formatDeadLetterSummary(stats session.RunStats, command *pipelineRunner) (t
 		}
 		text += formatReplayAdvice(stats.DeadLetters, command.unreplayableCount(stats))
 	}
-	if stats.FailedLines > 0 && !command.FailOnDead {
-		text += "         with --fail-on-dead, a run that makes dead letters exits 65\n"
-	}
 	return text
 }
 

@@ -24,7 +24,7 @@ func (s *faultScenario) runRounds() {
 		deadLine := -1
 		for _, i := range round {
 			if i == badLine && s.dataDir {
-				deadLine = line
+				deadLine, s.hasBadLine = line, true
 				s.sh("touch bad-%d", deadLine)
 				s.batches[len(s.batches)-1] = slices.DeleteFunc(s.batches[len(s.batches)-1], func(r modelRow) bool { return r.n == deadLine })
 			} else {
@@ -39,6 +39,7 @@ func (s *faultScenario) runRounds() {
 		s.finishAndCheck()
 		if deadLine >= 0 {
 			s.sh("rm bad-%d", deadLine)
+			s.hasBadLine = false
 			s.batches = append(s.batches, inputRows(deadLine, deadLine+1))
 			s.finishAndCheck("--replay-dead")
 		}
@@ -166,6 +167,9 @@ func (s *faultScenario) awaitLines(flags ...string) bool {
 	}
 	p := s.startRun(s.lines, flags...)
 	codes := []int{exitcode.OK}
+	if s.hasBadLine {
+		codes = []int{exitcode.Data}
+	}
 	if s.tap.Endless {
 		want := s.expectedLines()
 		s.logStep("sleep 5 # until the sink has %d lines", len(want))
@@ -205,7 +209,8 @@ var remedyPattern = regexp.MustCompile(`(?m)^weir: .*(--from-start|--data-dir)`)
 func (s *faultScenario) expectExit(p *weirProcess, codes ...int) bool {
 	s.t.Helper()
 	output := s.waitForRun(p)
-	if slices.Contains(codes, p.code) {
+	endsIncomplete := s.hasBadLine && p.code == exitcode.Data && slices.Contains(codes, exitcode.OK)
+	if slices.Contains(codes, p.code) || endsIncomplete {
 		return true
 	}
 	if p.code == exitcode.OK || !s.mayReject() || !remedyPattern.MatchString(output) {

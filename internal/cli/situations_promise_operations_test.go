@@ -331,7 +331,11 @@ func (s *promiseScenario) replayDeadLetters() {
 			s.expectExit(s.startCommand(fmt.Sprint("jobs retry ", n)), exitcode.OK)
 		}
 	case s.runMode == "cluster":
-		s.expectExit(s.startCommand("dead replay --all"), s.batchExitCodes()...)
+		codes := []int{exitcode.OK}
+		if s.roleRejectsFormat() || s.sinkRejectsFormat() {
+			codes = append(codes, exitcode.Data)
+		}
+		s.expectExit(s.startCommand("dead replay --all"), codes...)
 	default:
 		s.resume("--replay-dead")
 	}

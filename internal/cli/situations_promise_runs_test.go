@@ -290,6 +290,11 @@ func (s *promiseScenario) settle() {
 		}
 		s.expectExit(s.main, s.batchExitCodes()...)
 		s.must(s.missingOutcome())
+		letters, err := s.listDeadLetters()
+		s.must(err)
+		if (len(letters) > 0) != (s.main.code == exitcode.Data) {
+			s.t.Fatalf("weir has exited with code %d, and has %d dead letters", s.main.code, len(letters))
+		}
 	} else {
 		s.await(s.main, s.pendingWork)
 		if s.main.hasExited() {
@@ -313,11 +318,7 @@ func (s *promiseScenario) pendingWork() error {
 }
 
 func (s *promiseScenario) batchExitCodes() []int {
-	codes := []int{exitcode.OK}
-	if s.roleRejectsFormat() || s.sinkRejectsFormat() { // Every record of a role may have failed.
-		codes = append(codes, exitcode.Data)
-	}
-	return codes
+	return []int{exitcode.OK, exitcode.Data} // settle checks which of them is right.
 }
 
 // catchUp settles a pipeline after an operation. An unbounded tap first gets another batch, whose results show that weir

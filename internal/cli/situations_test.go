@@ -221,6 +221,8 @@ type faultScenario struct {
 	batches        [][]modelRow // the input, grouped by the run that should finish it
 	allowed        outputTolerance
 	runAndCheckRSS int
+
+	hasBadLine bool // the input has a line that becomes a dead letter
 }
 
 func (s *faultScenario) pickOne(texts ...string) string { return texts[s.IntN(len(texts))] }

@@ -64,13 +64,7 @@ func (s *updateScenario) updateWithBrokenSigner() string {
 	s.logf("append %q to the function", s.design.fault)
 	s.writeProject("project", nil)
 	stateBefore, _ := os.ReadFile(s.path("state/unfinished.json")) // There may have been no run.
-	flags := append([]string{"--update"}, s.failingFlags...)
-	if !slices.Contains(s.command, "--join") { // The nodes of another cluster cannot count dead letters.
-		flags = append(flags, "--max-dead=0")
-	} else if s.design.fault == callFault {
-		s.design.fault = "def sign(doc):\n    raise ValueError\n"
-		s.writeProject("project", nil)
-	}
+	flags := append([]string{"--update", "--max-dead=0"}, s.failingFlags...)
 	cmd := s.newCommand(s.t.Context(), "project", s.projectArgs(flags...)...)
 	output, _ := cmd.CombinedOutput() // The exit code has the error.
 	code, startsOver := cmd.ProcessState.ExitCode(), strings.Contains(string(output), "update: starting over")

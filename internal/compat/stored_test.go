@@ -161,7 +161,7 @@ func TestStoredUp(t *testing.T) {
 			before, _ := r.storedProgress(s)
 			r.checkDeadLetters(s, "--data-dir", "d")
 			s.write("bad", "")
-			s.wait(s.start(currentBinary, "up", pipelineFile, "--data-dir", "d"))
+			s.wait(s.start(currentBinary, "up", pipelineFile, "--data-dir", "d", "--max-dead", "2"))
 			out := s.read("out.txt")
 			checkEachLineOnce(t, out+r.checkDeadLetters(s, "--data-dir", "d"), r.lines, r.line)
 			if !strings.HasPrefix(out, before) {

@@ -212,9 +212,11 @@ type Pipeline struct {
 
 	LongestFile *RunningFile `json:"longest_file,omitempty" doc:"the file that has been running longest; absent if no program works on a file"`
 
-	// NewDeadLines counts the lines in the dead letters that the run has added to the store or sent through a port "dead".
+	// NewDeadLines counts the lines in the dead letters that the run has added to the store.
 	// Only a run with --max-dead counts them.
 	NewDeadLines uint64 `json:"new_dead_lines,omitempty"`
+	// DeadPortLines counts the lines that roles have sent through a port "dead".
+	DeadPortLines uint64 `json:"dead_port_lines,omitempty"`
 
 	// InSinceMS and OutSinceMS are the start times of the input and output counters, which a restart resets.
 	InSinceMS  int64 `json:"in_since_ms,omitempty" doc:"after a restart: since when the counts of its taps are complete"`

@@ -184,6 +184,7 @@ func addCounters(out *api.Pipeline, kind topology.Kind, r Role) {
 	out.ErrLost += r.ErrLost // dropped lines of stderr
 	out.FailedLines += r.FailedLines
 	out.NewDeadLines += r.NewDeadLines
+	out.DeadPortLines += r.DeadPortLines
 	out.Deduped += r.Deduped
 	out.Nondeterministic += r.Others // records that were redelivered with different content
 	switch {

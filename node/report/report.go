@@ -160,7 +160,8 @@ type Role struct {
 	NoSuccess   bool         `json:"no_success,omitempty"`   // it is known that no line has succeeded; false if one has, or if that is unknown
 	LacksMemory bool         `json:"lacks_memory,omitempty"` // the last time that it blocked, it was waiting for memory
 
-	NewDeadLines uint64 `json:"new_dead_lines,omitempty"` // lines that count towards --max-dead
+	NewDeadLines  uint64 `json:"new_dead_lines,omitempty"`  // lines that count towards --max-dead
+	DeadPortLines uint64 `json:"dead_port_lines,omitempty"` // lines that went to the port "dead"
 
 	Calls     responsecache.Calls `json:"calls,omitzero"`      // calls to its program or endpoint
 	Remembers bool                `json:"remembers,omitempty"` // the role caches responses, and makes no call whose response cannot be stored
@@ -282,6 +283,7 @@ func (r Role) Plus(o Role) Role {
 	r.Calls = r.Calls.Plus(o.Calls)
 	r.FailedLines += o.FailedLines
 	r.NewDeadLines += o.NewDeadLines
+	r.DeadPortLines += o.DeadPortLines
 	r.NoSuccess = r.NoSuccess && o.NoSuccess
 	r.Fields = fieldpath.SumCounts(r.Fields, o.Fields)
 	r.Times = r.Times.Plus(o.Times)

@@ -28,7 +28,8 @@ const (
 
 // deadLimit is a role's progress towards Config.MaxDead.
 type deadLimit struct {
-	lines     atomic.Uint64 // lines in the dead letters that are new, whether stored or sent through the port "dead"
+	lines     atomic.Uint64 // lines in the dead letters that are new
+	portLines atomic.Uint64 // lines that went to the port "dead", which only the command counts towards the limit
 	stopOnce  sync.Once
 	isStopped bool // set by stopOnce
 }
@@ -82,12 +83,9 @@ func (rr *roleRunner) shardDeadLetterFunc(p state.Pipeline) func(context.Context
 	}
 }
 
-// deadPortCallback returns the role's stream.OutletConfig.OnDeadLetter.
-func (rr *roleRunner) deadPortCallback() func(stream.Out) {
-	if rr.MaxDead == nil {
-		return nil
-	}
-	return func(letter stream.Out) { rr.countTowardsDeadLimit(letter, false) }
+// countDeadPortLines is the role's stream.OutletConfig.OnDeadLetter.
+func (rr *roleRunner) countDeadPortLines(letter stream.Out) {
+	rr.deadLimit.portLines.Add(failedLinesOf(letter))
 }
 
 // applyDeadLimit connects an inlet to the limit. The lines of a block count only when they are written, so few such

@@ -131,6 +131,7 @@ func (rr *roleRunner) report() report.Role {
 		// Times is how long the handlers have been busy, blocked and idle.
 		out.Times, out.Handled, out.Bytes, out.Dead = rr.inlet.Times(), st.Handled, st.Bytes, st.Dead
 		out.FailedLines, out.NewDeadLines = rr.failedLines.Load(), rr.deadLimit.lines.Load()
+		out.DeadPortLines = rr.deadLimit.portLines.Load()
 		out.Hung = st.Hung // how long a sink's current write has been running, if it is slow
 		rr.reportHalt(&out)
 		// Stuck counts the handlers that have missed their deadline and not returned. That matters only if st.Hangs is set,

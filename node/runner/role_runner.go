@@ -159,7 +159,7 @@ func newRoleRunner(ctx context.Context, env *nodeEnv, s *clusterstate.State, p c
 			// Share is the outlet's memory limit. Stamp adds a header to a job's records, which says that it has passed this role.
 			Share: rr.memoryShare(), RecordMax: p.RecordMax, BlockMax: max(caps.BlockMax, maxSliceBytes(r)), Hooks: env.Hooks, Stamp: stamp,
 			// Awaited means that a client waits for each ack, as for a job, so sinks must not delay acks by buffering.
-			Awaited: caps.Awaited || r.Jobs != nil, Fail: rr.failPipeline, OnHealth: env.healthCallback(p.Name), OnDeadLetter: rr.deadPortCallback(),
+			Awaited: caps.Awaited || r.Jobs != nil, Fail: rr.failPipeline, OnHealth: env.healthCallback(p.Name), OnDeadLetter: rr.countDeadPortLines,
 		})
 	}
 	if r.Kind == topology.KindTap {

@@ -13,6 +13,7 @@ import (
 	"weir/internal/failure/exitcode"
 	"weir/node/api"
 	"weir/node/dead"
+	"weir/stream"
 )
 
 // DeadLetters gives offline access to the dead letters in a data directory whose nodes are not running, as after
@@ -123,6 +124,22 @@ func (dl *DeadLetters) All(f dead.Filter) (all []dead.Letter, _ error) {
 		all = append(all, l)
 	})
 	return all, err
+}
+
+// Count returns the number of dead letters that match f, and of their lines. A file or a document counts as one line.
+func (dl *DeadLetters) Count(f dead.Filter) (letters int, lines uint64, _ error) {
+	storeOf, err := dl.IDs(f)
+	for id, i := range storeOf {
+		_, content, err := dl.stores[i].Get(id)
+		if err != nil {
+			return 0, 0, err
+		}
+		lines++
+		if record := (stream.Out{Header: content.Header, Body: content.Body}); !record.IsIndivisible() {
+			lines += max(stream.Lines(record.Body), 1) - 1
+		}
+	}
+	return len(storeOf), lines, err
 }
 
 // List returns the dead letters of the pipeline or role that filter names, newest first. If filter.Limit is positive,

@@ -6,59 +6,78 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"strings"
 
 	"weir/internal/cluster/runmonitor"
 	"weir/internal/failure/exitcode"
 	"weir/internal/plan"
+	"weir/internal/run/datadir"
 	"weir/node/api"
+	"weir/node/dead"
 	"weir/topology"
 )
 
-// This file implements --fail-on-dead and --max-dead. When a status shows too many dead letters for the latter, the run
-// drains as it does after Ctrl-C, so the calls in flight are finished, and the next run resumes in the same way. Only the
-// result differs, which is exit code 65. Between two polls, each node enforces the limit for itself
-// (node/runner/dead_limit.go).
+// This file decides whether dead letters fail a run. At its end, a run fails if more lines are missing from the output than
+// --max-dead allows, which by default is none. Those are the lines of all stored dead letters, also of earlier runs. With
+// --fail-on-dead, so are those that this run has sent through a port "dead".
+//
+// --max-dead also stops a run early, once a status shows that this run alone has exceeded it. The run drains as it does after
+// Ctrl-C, so the calls in flight are finished, and the next run resumes in the same way. Between two polls, each node that the
+// run has started enforces the limit for itself (node/runner/dead_limit.go).
 
-// checkFailOnDead returns the error of --fail-on-dead if the run that has ended with st has made a dead letter.
-func (s *Session) checkFailOnDead(st api.Status) error {
-	// The counters of a node that has died may be incomplete, so the stored dead letters are counted too.
-	stored := s.countStoredDeadLetters()
-	madeAny := s.jobMadeDead || madeDeadLetters(st, s.Name) || stored > s.prevDeadLetters
-	if !s.FailOnDead || !madeAny {
+// deadTotal counts what is missing from the output.
+type deadTotal struct {
+	letters int    // stored dead letters
+	lines   uint64 // their lines, and those that count of a port "dead"
+}
+
+// countDead must be called while no node runs.
+func (s *Session) countDead() (total deadTotal, err error) {
+	if s.DataDir != "" {
+		err = withDeadLetters(s.DataDir, func(store *datadir.DeadLetters) (err error) {
+			total.letters, total.lines, err = store.Count(dead.Filter{Name: s.Name})
+			return err
+		})
+	}
+	total.lines += s.deadPortLines.Load()
+	return total, err
+}
+
+// allowsDead reports whether the user has accepted an output that lacks so many lines.
+func (s *Session) allowsDead(total deadTotal) bool {
+	return total.lines == 0 || s.MaxDead != nil && total.lines <= *s.MaxDead
+}
+
+// hasAllowedDead reports whether --max-dead is set, and covers all dead letters.
+func (s *Session) hasAllowedDead() bool {
+	if s.MaxDead == nil {
+		return false
+	}
+	total, err := s.countDead()
+	return err == nil && s.allowsDead(total)
+}
+
+// checkNothingMissing returns the error of a run that has ended, if its output lacks some input.
+func (s *Session) checkNothingMissing(stats RunStats) error {
+	total, err := s.countDead()
+	switch {
+	case err != nil:
+		return err
+	case stats.SetAside > 0:
+		return exitcode.Errorf(exitcode.Data, "the output lacks %s of invalid input that this run has skipped",
+			api.Plural(int(stats.SetAside), "item"))
+	case s.allowsDead(total):
 		return nil
+	case total.letters == 0:
+		return exitcode.Errorf(exitcode.Data, "%s went to a dead port, and --fail-on-dead is set", api.Plural(int(total.lines), "line"))
 	}
-	text := "the run has made dead letters, and --fail-on-dead is set"
-	if stored > 0 {
-		text += ": weir dead list --data-dir " + s.DataDir + " shows why"
-	}
-	return exitcode.Errorf(exitcode.Data, "%s", text)
-}
-
-// madeDeadLetters reports whether the roles of a pipeline have stored a dead letter, or sent one through a port "dead".
-func madeDeadLetters(st api.Status, pipeline string) bool {
-	return runmonitor.PipelineOf(st, pipeline).FailedLines > 0 || slices.ContainsFunc(st.Edges, func(e api.Edge) bool {
-		return e.Pipeline == pipeline && strings.HasSuffix(e.From, "."+topology.PortDead) && e.RecordsTotal > 0
-	})
-}
-
-// countStoredDeadLetters returns the number of dead letters in the data directory, or 0 without --fail-on-dead.
-func (s *Session) countStoredDeadLetters() (total int) {
-	if s.FailOnDead {
-		for _, c := range s.CountCauses() {
-			total += c.Letters
-		}
-	}
-	return total
+	return exitcode.Errorf(exitcode.Data, "the output is incomplete, since the data directory has %s: fix the cause and run "+
+		"with --replay-dead, allow that with --max-dead %d, or run weir dead drop --all %s --data-dir %s",
+		api.Plural(total.letters, "dead letter"), total.lines, s.Name, s.DataDir)
 }
 
 // checkMaxDead rejects --max-dead for a run that could not honor it.
 func (s *Session) checkMaxDead() error {
-	switch {
-	case s.MaxDead == nil:
-	case s.Plan.RunMode().Place == plan.RemoteCluster:
-		return exitcode.Errorf(exitcode.Usage, "--max-dead works only in weir run and weir up, without --join and --on")
-	case *s.MaxDead > 0 && s.DataDir == "" && !survivesDeadLetters(s.Plan.Pipeline()):
+	if s.MaxDead != nil && *s.MaxDead > 0 && s.DataDir == "" && !survivesDeadLetters(s.Plan.Pipeline()) {
 		return exitcode.Errorf(exitcode.Usage, "--max-dead %d needs --data-dir: without it, a run stops at its first dead letter", *s.MaxDead)
 	}
 	return nil
@@ -72,7 +91,15 @@ func survivesDeadLetters(p topology.Pipeline) bool {
 
 // observeDeadLetters evaluates a status, and reports whether the run has exceeded --max-dead.
 func (s *Session) observeDeadLetters(st api.Status) (exceeded bool) {
-	if s.MaxDead != nil && runmonitor.PipelineOf(st, s.Name).NewDeadLines > *s.MaxDead {
+	p := runmonitor.PipelineOf(st, s.Name)
+	lines := p.NewDeadLines
+	if s.Plan.RunMode().Place == plan.RemoteCluster { // Its nodes do not know the limit.
+		lines = p.FailedLines
+	}
+	if s.FailOnDead { // A status lacks the counts of a node that has stopped.
+		s.deadPortLines.Store(max(s.deadPortLines.Load(), p.DeadPortLines))
+	}
+	if s.MaxDead != nil && lines+s.deadPortLines.Load() > *s.MaxDead {
 		s.tooManyDead.Store(true)
 	}
 	return s.tooManyDead.Load()
@@ -87,7 +114,6 @@ func (s *Session) jobWithFinalCount() func(context.Context) error {
 		jobErr := s.Job(ctx)
 		st, err := api.Get(ctx, "unix:"+s.Socket)
 		s.observeDeadLetters(st)
-		s.jobMadeDead = madeDeadLetters(st, s.Name)
 		return cmp.Or(jobErr, err)
 	}
 }

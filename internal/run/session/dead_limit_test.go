@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	"weir/internal/failure/exitcode"
+	"weir/internal/plan"
 	"weir/node/api"
 )
 
@@ -22,7 +23,7 @@ func TestDeadLimitResult(t *testing.T) {
 		"drained above it":     {new(uint64(2)), 3, exitcode.ErrInterrupted, exitcode.Data},
 		"a failure of its own": {new(uint64(2)), 3, diskErr, exitcode.Disk},
 	} {
-		s := &Session{Config: Config{Name: "p", Options: Options{MaxDead: tt.limit}}}
+		s := &Session{Config: Config{Name: "p", Plan: new(plan.Plan), Options: Options{MaxDead: tt.limit}}}
 		s.observeDeadLetters(api.Status{Pipelines: []api.Pipeline{{Name: "p", NewDeadLines: tt.lines}}})
 		err, code := s.translateDeadLimit(tt.err), exitcode.OK
 		if exitErr, ok := errors.AsType[*exitcode.Error](err); ok {

@@ -155,8 +155,8 @@ func (s *Session) beginReplayByFile(verdict rerun.Verdict) error {
 	return s.Dir.RedoPerInputFiles(func(path string) bool { return isDue[path] }, math.MaxInt64)
 }
 
-// finishReplayByFile adds the results to stats. It returns an error unless the files were redone without a dead letter. The
-// dead letters of the redone files must have been dropped.
+// finishReplayByFile adds the results to stats. It returns an error unless the files were redone. The dead letters of
+// the redone files must have been dropped.
 func (s *Session) finishReplayByFile(stats *RunStats) error {
 	if len(s.replayedByFile) == 0 {
 		return nil
@@ -193,8 +193,6 @@ func (s *Session) finishReplayByFile(stats *RunStats) error {
 	case len(remaining) > 0:
 		return exitcode.Errorf(exitcode.Failed, "%s could not be replayed, because their input file is unknown: %s",
 			api.Plural(len(remaining), "dead letter"), list)
-	case again > 0:
-		return exitcode.Errorf(exitcode.Data, "%s resulted from the replay: %s", api.Plural(again, "dead letter"), list)
 	}
 	return nil
 }

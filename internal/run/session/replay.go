@@ -191,7 +191,7 @@ func replayAll(want int, request func() (api.Replayed, error)) (sum api.Replayed
 }
 
 // finish inspects the data directory after the last node has stopped, and adds the results to stats. It returns an
-// error unless all dead letters were replayed successfully. r may be nil.
+// error unless all dead letters were replayed, whether or not they have failed again. r may be nil.
 func (r *deadLetterReplay) finish(stats *RunStats, notify func(string)) error {
 	if r == nil {
 		return nil
@@ -221,8 +221,6 @@ func (r *deadLetterReplay) finish(stats *RunStats, notify func(string)) error {
 	switch {
 	case r.err != nil:
 		return fmt.Errorf("replay the dead letters: %w", r.err)
-	case r.progress.Again > 0:
-		return exitcode.Errorf(exitcode.Data, "%s resulted from the replay: %s", api.Plural(r.progress.Again, "dead letter"), list)
 	case remaining > 0:
 		return exitcode.Errorf(exitcode.Failed, "%s could not be replayed: %s", api.Plural(remaining, "dead letter"), list)
 	}

@@ -55,8 +55,8 @@ type Options struct {
 	ReplayIDs   []string   // --replay-dead=ID,...: only the dead letters whose IDs have these prefixes
 	RedoMissing bool       // --redo-missing: also process the files whose outputs have gone missing
 	Limit       int64      // number of lines to read from each tap; 0 means all input
-	MaxDead     *uint64    // most lines that may become dead letters in this run; nil means no limit
-	FailOnDead  bool       // a run that has made a dead letter ends with exit code 65
+	MaxDead     *uint64    // most lines that the dead letters may have; nil allows none, but does not stop the run
+	FailOnDead  bool       // lines that go to a port "dead" count as dead letters
 	Forget      []string   // roles whose cached responses are deleted first
 	Keep        []string   // roles whose cached responses outlive their last edit
 	Funcs       node.Funcs // the code of the roles with the key go
@@ -114,8 +114,7 @@ type Session struct {
 	// skipsFailedInputs is set if those inputs cannot be redone, so that their outputs stay outdated.
 	skipsFailedInputs bool
 
-	prevDeadLetters int  // how many dead letters the data directory had before the run; only set with --fail-on-dead
-	jobMadeDead     bool // the status at the end of the job of `weir up --submit` showed a dead letter
+	deadPortLines atomic.Uint64 // the lines that went to a port "dead"; only counted with --fail-on-dead
 
 	prevOutputs outputSnapshots     // the output files before the run, to warn later about those that it did not overwrite
 	prevRowKeys map[string][]string // by sink, the keys of the rows that were upserted before --from-start
@@ -213,7 +212,6 @@ func Open(cfg Config) (s *Session, err error) {
 		s.Verb.Notify("warning: the first request that fails in role " + role + " will end this run: add --data-dir to keep it as a dead letter")
 	}
 	s.prevOutputs = s.snapshotOutputs()
-	s.prevDeadLetters = s.countStoredDeadLetters()
 	// A run on a cluster counts as not started until its pipeline is applied there.
 	s.outcome.Unstarted = s.Plan.RunMode().Place == plan.RemoteCluster
 	return s, nil
@@ -298,7 +296,7 @@ func (s *Session) finishRun(out supervisor.Outcome) error {
 	p := runmonitor.PipelineOf(st, s.Name)
 	// The run fails if the taps have skipped files that they could not read.
 	unreadErr := node.Unreadable(p)
-	s.outcome.AllFailed = s.hasAllFailed(st, stats)
+	s.outcome.AllFailed = s.hasAllFailed(st, stats) && !s.hasAllowedDead()
 	publishErr := s.endRebuild(s.outcome.Complete && unreadErr == nil && !s.outcome.AllFailed && !s.Dir.HasSuspectResults())
 	withheldErr := s.endWithheldOutputs()
 	fileTableErr := s.applyFileTable(&stats)
@@ -328,7 +326,7 @@ func (s *Session) finishRun(out supervisor.Outcome) error {
 		updateErr = s.finishUpdate()
 	}
 	return cmp.Or(out.Err, publishErr, s.checkSchemaMismatches(p), replayErr, importsErr, unreadErr, allFailedErr, staleRowsErr,
-		fileTableErr, resultsErr, updateErr, withheldErr, s.reportLimit(), s.checkFailOnDead(st))
+		fileTableErr, resultsErr, updateErr, withheldErr, s.reportLimit(), s.checkNothingMissing(stats))
 }
 
 // hasAllFailed reports whether every line has become a dead letter.

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"weir/internal/cluster/runmonitor"
+	"weir/internal/failure/exitcode"
 	"weir/internal/run"
 	"weir/internal/run/supervisor"
 	"weir/internal/state/cachestore"
@@ -37,6 +38,8 @@ func (s *Session) RunOnCluster(ctx context.Context, cfg run.Config, target run.C
 	// the run as started.
 	target.Applying = func() { s.outcome.Unstarted = false }
 	target.Drained = func() { result.Cut = false }
+	ctx, drain := context.WithCancelCause(ctx)
+	defer drain(nil)
 	// cfg.Look is called with each status that is polled from the cluster.
 	cfg.Look = func(st api.Status) error {
 		// The cluster may be shared. Reduce the status to this run's pipeline, its nodes, and the elections during the run.
@@ -49,6 +52,9 @@ func (s *Session) RunOnCluster(ctx context.Context, cfg run.Config, target run.C
 			st.Elections = st.Elections[1:]
 		}
 		p := runmonitor.PipelineOf(st, s.Name)
+		if s.observeDeadLetters(st) {
+			drain(exitcode.ErrInterrupted)
+		}
 		// Keep the status for the run's summary. Its counts are exact only if the pipeline has finished.
 		result.Last, result.Exact = &st, p.State == "finished"
 		s.nodeCount = max(s.nodeCount, len(st.Nodes))
