@@ -464,6 +464,9 @@ func (s *multiFileSource) readCurrent(ctx context.Context, p []byte) (int, error
 			s.catalogEntry.addText(p[:n], textID{s.readOffset, s.readCRC}, s.tap.cfg.CSV)
 		}
 		if n == 0 && err == io.EOF {
+			if err := s.checkUnchanged(ctx); err != nil {
+				return 0, err
+			}
 			s.pass.finishTask(s.readIndex, s.readOffset, s.readCRC)
 		}
 	}
