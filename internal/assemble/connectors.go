@@ -68,6 +68,7 @@ func (b *roleBuilder) buildTap() error {
 		cfg.Env.Env = b.connectorEnv()
 		cfg.Env.Stdin = cmp.Or[io.Reader](b.Stdin, os.Stdin)
 		cfg.Env.Text = b.textConfig(cfg)
+		cfg.Env.Harm = func() connector.RepeatHarm { return b.result.HarmOfRepeats(topology.Pipeline{}) }
 		opened, err := kinds.OpenTap(r.Tap, cfg.Env)
 		if err != nil {
 			return nil, nil, err
@@ -88,7 +89,7 @@ func (b *roleBuilder) harmOfRepeatsFunc() func(topology.Pipeline) connector.Repe
 			fingerprint = fromFile()
 		}
 		harm := fingerprint.HarmOfRepeats(b.name)
-		harm.IsConfirmed = b.AllowDuplicates
+		harm.IsConfirmed, harm.Deleted = b.AllowDuplicates, kinds.TapDeleted(b.plan.File().Roles[b.name].Tap)
 		if b.plan.RunMode().Place == plan.LongRunning {
 			harm.Confirmation = "start over with weir apply --from-start"
 		}
@@ -101,6 +102,9 @@ func (b *roleBuilder) harmOfRepeatsFunc() func(topology.Pipeline) connector.Repe
 func (b *roleBuilder) textConfig(tapConfig plan.TapConfig) text.Config {
 	f, cfg := b.plan.File(), tapConfig.Env.Text
 	cfg.Log = b.Log
+	if kinds.TapDeleted(f.Roles[b.name].Tap) != "" {
+		cfg = text.WithReplacementExpected(cfg)
+	}
 	cfg = text.WithSharedWarnings(cfg) // all readers of the tap together log each warning only once
 	if tapConfig.Pruned.Last != "" {
 		cfg = text.WithPruning(cfg, b.result.Pruning, tapConfig.Pruned.Fields)

@@ -36,7 +36,7 @@ func Inspect(ctx context.Context, p *plan.Plan, name string, stored StoredProgre
 		return result
 	}
 	if t := kinds.TapTraits(r.Tap); t.File == "" && len(t.Globs)+len(t.Objects) == 0 {
-		return connector.Inspection{Verified: !t.Remote} // A server may have deleted old messages or rows.
+		return connector.Inspection{Verified: !t.Remote || t.IsSnapshot} // A server may have deleted old messages or rows.
 	}
 	tap, err := openForInspection(p, name)
 	if err != nil {

@@ -65,10 +65,6 @@ func (b *roleBuilder) wholeConfig(dir, framing string) (whole.Config, error) {
 		return whole.Config{}, &stream.ConfigError{Err: err}
 	}
 	latePolicy := b.plan.LateInputPolicy(b.name)
-	if latePolicy == plan.RerunRejectsInput && b.DataDir != "" && b.Log != nil {
-		b.Log.Warn("a later run in this data directory will reject new lines, since it cannot update the totals in the upsert table",
-			"role", f.DeclaredName(b.name), "remedy", "give all input to each run, without --data-dir")
-	}
 	cfg := whole.Config{
 		Node: string(b.Node), Every: r.Every, Zone: zone, Attempts: r.Attempts, Backoff: stream.Backoff(r.Backoff).OrDefault(), Log: b.Log,
 		Tap: tap.Config{Block: framing == plan.Blocks, RecordMax: f.Pipeline.RecordMax, Log: b.Log},

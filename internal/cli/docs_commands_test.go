@@ -26,7 +26,7 @@ var commandDocPages = map[string]string{
 	"pause":     "../tasks/operate.md#manage-pipelines",
 	"peek":      "../tasks/watch.md",
 	"pipe":      "../tasks/pipe.md",
-	"plan":      "../tasks/change.md",
+	"plan":      "../tasks/resume.md",
 	"remove":    "../tasks/operate.md#manage-pipelines",
 	"resume":    "../tasks/operate.md#manage-pipelines",
 	"run":       "pipeline.md#ways-to-run-a-file",

@@ -13,7 +13,7 @@ import (
 	"weir/internal/tier"
 )
 
-// TestIdleUpdateFigure compares an update that has nothing to do with a plain rerun.
+// TestIdleUpdateFigure compares an update that has nothing to do with --resume.
 func TestIdleUpdateFigure(t *testing.T) {
 	tier.In(t, tier.Figures)
 	for _, c := range []struct {
@@ -43,10 +43,10 @@ func TestIdleUpdateFigure(t *testing.T) {
 			return time.Since(startedAt).Round(time.Millisecond)
 		}
 		run("--update")
-		var plain, update []time.Duration
+		var resumed, update []time.Duration
 		for range 7 {
-			plain, update = append(plain, run("--update=false")), append(update, run("--update"))
+			resumed, update = append(resumed, run("--resume")), append(update, run("--update"))
 		}
-		tier.AtMost(t, "an update with nothing to do, of "+c.name+", beside 1.2 plain reruns", slices.Min(update), slices.Min(plain)*12/10)
+		tier.AtMost(t, "an update with nothing to do, of "+c.name+", beside 1.2 runs with --resume", slices.Min(update), slices.Min(resumed)*12/10)
 	}
 }

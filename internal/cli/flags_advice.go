@@ -12,7 +12,7 @@ import (
 )
 
 // flagsExcludedByFromStart are the flags that cannot be combined with --from-start.
-var flagsExcludedByFromStart = []string{"update", "redo-file", "redo-where", "keep-results", "replay-dead"}
+var flagsExcludedByFromStart = []string{"update", "resume", "redo-file", "redo-where", "keep-results", "replay-dead"}
 
 // flagsToDrop returns the rerun.Request.FlagsToDrop of a command.
 func flagsToDrop(flags *pflag.FlagSet) (given []string) {

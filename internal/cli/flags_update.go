@@ -12,10 +12,11 @@ import (
 	"weir/internal/plan/rerun"
 )
 
-// addUpdateFlags adds --update, and the flags that imply it, to run, up or plan.
+// addUpdateFlags adds --resume, --update, and the flags that imply an update, to run, up or plan.
 func addUpdateFlags(flags *pflag.FlagSet, request *rerun.Request) {
 	const noEnv = "; no environment variable sets this flag"
-	flags.BoolVar(&request.Update, "update", false, "resume or start over, so that the output is what a fresh run would write"+noEnv)
+	flags.BoolVar(&request.Resume, "resume", false, "only add the results of unread input, even after an edit"+noEnv)
+	flags.BoolVar(&request.Update, "update", false, "start over if the output is outdated, even where a plain run would stop or resume"+noEnv)
 	flags.Func("redo-file", "like --update, and process the input files that match `PATTERN` again; may be repeated"+noEnv, func(pattern string) error {
 		absolute, err := absolutePattern(pattern)
 		request.Update, request.RedoFiles = true, append(request.RedoFiles, absolute)
@@ -28,11 +29,13 @@ func addUpdateFlags(flags *pflag.FlagSet, request *rerun.Request) {
 		request.Update, request.RedoWhere = true, filter
 		return nil
 	})
-	flags.Func("keep-results", "like --update, and keep the results that `ROLE` made before its edit; may be repeated"+noEnv, func(roles string) error {
-		request.Update, request.KeepResults = true, append(request.KeepResults, strings.Split(roles, ",")...)
+	flags.Func("keep-results", "update, but keep the results that `ROLE` made before its edit; may be repeated"+noEnv, func(roles string) error {
+		request.KeepResults = append(request.KeepResults, strings.Split(roles, ",")...)
 		return nil
 	})
-	flags.Lookup("keep-results").Annotations = map[string][]string{noEnvAnnotation: {"a variable would hide every later edit"}}
+	for _, name := range []string{"keep-results", "resume"} {
+		flags.Lookup(name).Annotations = map[string][]string{noEnvAnnotation: {"a variable would hide every later edit"}}
+	}
 	for _, name := range []string{"update", "redo-file", "redo-where"} {
 		flags.Lookup(name).Annotations = map[string][]string{noEnvAnnotation: {"WEIR_UPDATE belongs to weir test, and a redo must not repeat"}}
 	}

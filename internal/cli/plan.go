@@ -32,12 +32,11 @@ differ from those in the file or beside it. It exits 0 if the cluster matches th
 78 for an edit that would lose records or give a wrong result, and 1 if apply would reject the file for another
 reason. Give it --ship if you give that to apply.
 
-With --data-dir, plan needs no cluster. It reports whether weir run or weir up can continue in that directory with the
-file, and exits 0 or 78.
+With --data-dir, plan needs no cluster. It reports whether weir run or weir up with the same flags would continue in
+that directory or start over, and why. It exits 0 or 78.
 
 With --from-start, plan reports what starting over would do: which input is missing, which calls are repeated, and
-whether a table prevents it. With --update, it reports whether a run with that flag would resume or start over, and
-why. Both exit 0 or 78.`,
+whether a table prevents it. It exits 0 or 78.`,
 		Example: "  weir plan enrich.yaml\n  weir plan enrich.yaml --data-dir state",
 	}
 	dataDir := cmd.Flags().String("data-dir", "", "compare with the earlier runs in `DIR`; no environment variable sets this flag")
@@ -66,7 +65,7 @@ why. Both exit 0 or 78.`,
 	})
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		// --set, --keep or --update without --data-dir also takes the second path, which rejects it.
-		if *dataDir == "" && len(variables)+len(keep) == 0 && !request.Update {
+		if *dataDir == "" && len(variables)+len(keep)+len(request.KeepResults) == 0 && !request.Update && !request.Resume {
 			return runOnCluster(cmd, args)
 		}
 		return runOnDataDir(cmd, args)
@@ -76,8 +75,8 @@ why. Both exit 0 or 78.`,
 
 // planAgainstDataDir reports whether "weir run" or "weir up" could resume from dataDir with the pipeline file at path.
 func planAgainstDataDir(cmd *cobra.Command, path, dataDir string, variables map[string]string, request rerun.Request, keep []string) error {
-	if dataDir == "" && request.Update {
-		return exitcode.Errorf(exitcode.Usage, "--update, --keep-results, --redo-file and --redo-where need the --data-dir of the earlier runs")
+	if dataDir == "" && (request.Update || request.Resume || len(request.KeepResults) > 0) {
+		return exitcode.Errorf(exitcode.Usage, "--update, --resume, --keep-results, --redo-file and --redo-where need the --data-dir of the earlier runs")
 	}
 	if dataDir == "" && len(keep) > 0 {
 		return exitcode.Errorf(exitcode.Usage, "--keep needs the --data-dir that has the responses")
@@ -94,7 +93,7 @@ func planAgainstDataDir(cmd *cobra.Command, path, dataDir string, variables map[
 		return err
 	}
 	request.IsPreview = true
-	verdict, err := datadir.PreviewResume(dataDir, f, assemble.ThisMachine(), request, keep)
+	verdict, err := datadir.PreviewResume(dataDir, f, assemble.ThisMachine(), &request, keep)
 	if err != nil {
 		return err
 	}

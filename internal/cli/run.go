@@ -37,9 +37,10 @@ func newRunCommand(funcs node.Funcs) *cobra.Command {
 acknowledged. The first Ctrl-C stops the taps and finishes the records in flight. A second one stops immediately.
 
 A record that a role cannot process stops the run. With --data-dir the record becomes a dead letter instead, and the
-run continues. The next run with that directory resumes where this one ended, even after a failure or kill -9: it
-reads only new files, replaced files and appended lines. With --update it starts over if that is needed to give the
-output of a fresh run, as after an edit, a new variable, a replaced input or a deleted output.
+run continues. The next run with that directory leaves the output of a fresh run, even after a failure or kill -9. It
+adds what is new, or starts over, as after an edit, a corrected input or a deleted output. If that needs a decision, it
+changes nothing, names the choices and exits 78. With --resume, stdin, a tap program, a stream or a stdout sink, it only
+adds what is new.
 
 With --from-start, run reads all input again in any case: it deletes positions, state and the offsets of a Kafka
 group, and replaces the files that the pipeline has written.

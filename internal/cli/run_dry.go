@@ -38,7 +38,7 @@ func (d *dryRunFlags) validate(cmd *cobra.Command) error {
 	case hasLimit && d.limit < 1:
 		return exitcode.Errorf(exitcode.Usage, "--limit %d: choose 1 or more", d.limit)
 	}
-	for _, flag := range []string{"join", "on", "submit", "replay-dead", "redo-missing", "update", "redo-file", "redo-where", "max-dead", "fail-on-dead", "http", "json"} {
+	for _, flag := range []string{"join", "on", "submit", "replay-dead", "redo-missing", "update", "resume", "keep-results", "redo-file", "redo-where", "max-dead", "fail-on-dead", "http", "json"} {
 		if d.enabled && cmd.Flags().Changed(flag) {
 			return exitcode.Errorf(exitcode.Usage, "--dry cannot be combined with --%s: remove one of them", flag)
 		}

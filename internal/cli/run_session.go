@@ -204,6 +204,7 @@ func (r *pipelineRunner) withSession(cfg session.Config, fn func(*session.Sessio
 		return err
 	}
 	// s.Dir.Again is true if an earlier run has used the data directory.
+	r.Update = s.Update // A plain run may be an update.
 	r.resumed, r.recordsAreFiles = s.Dir.Again, allTapsEmitFiles(cfg.Plan.File())
 	r.meter.Name, r.meter.Nodes = cfg.Name, len(cfg.Nodes)
 	// r.con.Live is true if the console displays a progress line.

@@ -62,7 +62,7 @@ func writeRunSummary(w io.Writer, stats session.RunStats, status api.Status, lea
 	if command.resumed && stats.Files != (api.Files{}) {
 		fmt.Fprintf(b, "  files  %s\n", formatFileCounts(stats))
 	}
-	b.WriteString(formatOutputProblems(stats))
+	b.WriteString(formatOutputProblems(stats, command.AdviceToUpdate()))
 	fmt.Fprintf(b, "  wrote  %s%s", atLeast, amount(stats.LinesOut, stats.RecordsOut))
 	// Duplicates counts the redelivered records that sinks dropped, and Deduped the lines that dedupe steps dropped. If a
 	// dedupe step has dropped lines, "0 duplicates dropped" would look wrong to the user, so it is omitted.
@@ -136,18 +136,18 @@ func formatFileCounts(stats session.RunStats) string {
 }
 
 // formatOutputProblems returns the lines of the summary about outputs that no longer exist, or are out of date.
-func formatOutputProblems(stats session.RunStats) (text string) {
+func formatOutputProblems(stats session.RunStats, remedy string) (text string) {
 	if n := len(stats.MissingOutputs); n > 0 {
-		text = fmt.Sprintf("  missing %s of earlier runs: %s\n         to make %s again, add --update\n",
-			formatPlural(uint64(n), "output"), formatLocations(stats.MissingOutputs), []string{"it", "them"}[min(n, 2)-1])
+		text = fmt.Sprintf("  missing %s of earlier runs: %s\n         to make %s again, %s\n",
+			formatPlural(uint64(n), "output"), formatLocations(stats.MissingOutputs), []string{"it", "them"}[min(n, 2)-1], remedy)
 	}
 	if n := len(stats.StaleOutputs); n > 0 {
-		text += fmt.Sprintf("  stale  %s that only an earlier version of the input has made: %s\n         to remove %s, add --update\n",
-			formatPlural(uint64(n), "output"), formatLocations(stats.StaleOutputs), []string{"it", "them"}[min(n, 2)-1])
+		text += fmt.Sprintf("  stale  %s that only an earlier version of the input has made: %s\n         to remove %s, %s\n",
+			formatPlural(uint64(n), "output"), formatLocations(stats.StaleOutputs), []string{"it", "them"}[min(n, 2)-1], remedy)
 	}
 	for _, c := range stats.ChangedCode {
-		text += fmt.Sprintf("  mixed  role %s has loaded other code than the run began with: %s\n         to use one version for all input, add --update\n",
-			c.Role, formatLocations(c.Files))
+		text += fmt.Sprintf("  mixed  role %s has loaded other code than the run began with: %s\n         to use one version for all input, %s\n",
+			c.Role, formatLocations(c.Files), remedy)
 	}
 	return text
 }

@@ -222,7 +222,7 @@ func (s *editScenario) runAndKill() {
 	hold := fmt.Sprint("hold-", line)
 	s.append(hold, "")
 	before := s.readSinks(s.design)
-	c := s.start(s.runCommand + " weir.yaml --data-dir data")
+	c := s.start(s.runCommand + " weir.yaml --data-dir data --resume")
 	s.logStep("while [ ! -e held ] && kill -0 $!; do sleep 0.02; done; sleep 0.1")
 	s.await(c, func() error {
 		_, err := os.Stat(s.path("held"))
@@ -248,10 +248,11 @@ func (s *editScenario) runAndKill() {
 	s.history[len(s.history)-1].killed = true
 }
 
-// runToEnd runs the pipeline until it exits. An unbounded run is stopped once its output matches one of the candidate
+// runToEnd runs the pipeline until it exits, with --resume unless there are flags.
+// An unbounded run is stopped once its output matches one of the candidate
 // histories.
 func (s *editScenario) runToEnd(flags string, candidates ...[]runPass) *loggedProcess {
-	c := s.start(s.runCommand + " weir.yaml --data-dir data" + flags)
+	c := s.start(s.runCommand + " weir.yaml --data-dir data" + cmp.Or(flags, " --resume"))
 	if s.design.readMode != followForever {
 		return s.wait(c)
 	}
@@ -345,7 +346,7 @@ func (s *editScenario) resume(ed pipelineEdit, old pipelineDesign) bool {
 	}
 	var planCmd *loggedProcess
 	if len(s.history) > 0 && s.oneIn(3) {
-		planCmd = s.wait(s.start("plan weir.yaml --data-dir data"))
+		planCmd = s.wait(s.start("plan weir.yaml --data-dir data --resume"))
 	}
 	c := s.runToEnd("", candidates...)
 	if planCmd != nil && planCmd.code != c.code && len(predictOutcome(s.historyIfResumed()).stale) == 0 {

@@ -227,6 +227,9 @@ func (s *fileScenario) inputs() map[string]string {
 }
 
 func (s *fileScenario) newCommand(ctx context.Context, binary string, flags ...string) *exec.Cmd {
+	if binary != *situationEarlier {
+		flags = append(flags, "--resume")
+	}
 	s.steps = append(s.steps, filepath.Base(binary)+" "+s.command+" "+strings.Join(flags, " "))
 	cmd := exec.CommandContext(ctx, binary, append([]string{s.command, "p.yaml", "--data-dir", "state", "--timeout", "3m"}, flags...)...)
 	cmd.Dir, cmd.Env = s.dir, append(os.Environ(), "DIR="+s.dir, "XDG_CACHE_HOME="+s.path("cache"), processTagEnv+"="+s.dir)

@@ -143,7 +143,7 @@ func (s *promiseScenario) resume(flags string) {
 // expectRejectedRun checks that weir plan and the next run both exit with code 78, and that no call was repeated.
 func (s *promiseScenario) expectRejectedRun() {
 	s.t.Helper()
-	preview := s.wait(s.start("plan weir.yaml --data-dir data"))
+	preview := s.wait(s.start("plan weir.yaml --data-dir data --resume"))
 	s.launch("")
 	if s.wait(s.main).code != exitcode.Config || preview.code != exitcode.Config {
 		s.t.Errorf("weir plan exits %d and the run %d, want 78", preview.code, s.main.code)
@@ -182,6 +182,9 @@ func (s *promiseScenario) launch(flags string) {
 		return
 	}
 	command := map[string]string{"run": "run", "up": "up --voters 1", "join": "run --join " + s.nodeAddrs["main"]}[s.runMode]
+	if !strings.Contains(flags, "--from-start") {
+		flags += " --resume"
+	}
 	s.main = s.start(command + " weir.yaml --data-dir data " + flags + s.redirections())
 }
 

@@ -196,9 +196,9 @@ func (s *remedyScenario) addInput() {
 // runFollowingRemedies runs the pipeline, and does what each rejection advises until a run succeeds.
 func (s *remedyScenario) runFollowingRemedies(fromStart, mayReject, checkPlan bool) {
 	for tablesEmptied := false; ; {
-		args := " weir.yaml --data-dir data"
+		args := " weir.yaml --data-dir data --resume"
 		if fromStart {
-			args += " --from-start"
+			args = " weir.yaml --data-dir data --from-start"
 		}
 		before := s.storedRows()
 		var preview *loggedProcess

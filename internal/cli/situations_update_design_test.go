@@ -157,8 +157,8 @@ func (d updateDesign) files() map[string]string {
 		files[".env"] = ""
 	}
 	tap := updateTaps[d.tap]
-	if d.deleted != "" && strings.Contains(tap, "glob:") {
-		tap = strings.Replace(tap, "{glob:", "{deleted: "+d.deleted+", glob:", 1)
+	if d.deleted != "" && d.tap != "followed" && d.tap != "program" {
+		tap = strings.Replace(tap, "{tap: {", "{tap: {deleted: "+d.deleted+", ", 1)
 	}
 	f := &fileBuilder{roles: []string{"in: " + tap}, last: "in"}
 	if d.tap == perFileTap {

@@ -24,8 +24,8 @@ import (
 // updateRounds is how often a scenario changes its project and updates it.
 const updateRounds = 4
 
-// An updateScenario changes a project at random, with plain runs and kills in between. After each update, it compares the outputs
-// with those of a fresh run, whose input also has the files that were deleted after they were read.
+// An updateScenario changes a project at random, and repeats the plain command, with --resume and kills in between. After each round,
+// it compares the outputs with those of a fresh run, whose input also has the files that were deleted after they were read.
 type updateScenario struct {
 	t       *testing.T
 	rng     *rand.Rand
@@ -35,8 +35,8 @@ type updateScenario struct {
 	env     []string
 	// isPerInput puts {input} into the name of each sink.
 	isPerInput bool
-	// afterPlainRun may plant a bug in the data directory.
-	afterPlainRun func(dataDir string)
+	// afterResume may plant a bug in the data directory.
+	afterResume func(dataDir string)
 	// failingFlags are added to the updates that fail or are killed, and may plant a bug.
 	failingFlags []string
 
@@ -47,6 +47,10 @@ type updateScenario struct {
 	deleted map[string]string // the inputs that were deleted after they were read
 	calls   map[string]bool   // the calls whose responses must be stored
 	steps   []string
+	// copiesBeforeDrop counts the copies of the output that were kept before the tap got `deleted: drop`.
+	copiesBeforeDrop int
+	// since has what has happened since the output was last known to be that of a fresh run.
+	since struct{ hasResumed, hasAppended, hasReplaced, hasMovedParts bool }
 }
 
 // updateViolation is the panic by which a scenario reports that weir has broken a promise.
@@ -74,7 +78,7 @@ func runUpdateScenarios(t *testing.T, binary string, count uint64) {
 	}
 }
 
-// TestUpdateScenariosFindPlantedBug lets each plain run forget the changes that it has seen.
+// TestUpdateScenariosFindPlantedBug lets each run with --resume forget the changes that it has seen.
 func TestUpdateScenariosFindPlantedBug(t *testing.T) {
 	tier.In(t, tier.E2E)
 	tier.Need(t, "perl")
@@ -83,17 +87,17 @@ func TestUpdateScenariosFindPlantedBug(t *testing.T) {
 	const firstSeed, maxSeeds = 45, 40 // The first seed finds the bug, until the generator changes.
 	for _, seed := range tier.Range(firstSeed, maxSeeds) {
 		s := newUpdateScenario(t, "weir", seed)
-		s.afterPlainRun = func(dataDir string) {
+		s.afterResume = func(dataDir string) {
 			path := filepath.Join(dataDir, "unfinished.json")
 			text, _ := os.ReadFile(path) // The run may have been rejected.
 			s.must(os.WriteFile(path, regexp.MustCompile(`"(defect|doubt)":`).ReplaceAll(text, []byte(`"forgotten_$1":`)), 0o600))
 		}
-		if violation := s.play(); strings.HasPrefix(violation, "after the update") {
+		if violation := s.play(); strings.HasPrefix(violation, "after the ") {
 			t.Logf("seed %d: %.200s", seed, violation)
 			return
 		}
 	}
-	t.Errorf("%d scenarios have not noticed that plain runs hide changes", maxSeeds)
+	t.Errorf("%d scenarios have not noticed that --resume hides changes", maxSeeds)
 }
 
 func newUpdateScenario(t *testing.T, binary string, seed uint64) *updateScenario {
@@ -120,9 +124,10 @@ func (s *updateScenario) play() (violation string) {
 			s.change()
 			switch s.rng.IntN(9) {
 			case 0, 1:
-				s.plainRun()
+				s.resume()
 			case 2:
-				s.runAndKill("--update=false")
+				s.since.hasResumed = true
+				s.runAndKill("--resume")
 			case 3:
 				s.checkAllOldOrAllNew(func() string { return s.runAndKill("--update") })
 			case 4:
@@ -131,7 +136,13 @@ func (s *updateScenario) play() (violation string) {
 				s.checkAllOldOrAllNew(s.updateAndKillWhilePublishing)
 			}
 		}
-		s.update()
+		if !s.plainRun() {
+			s.update()
+		}
+		s.read, s.since = maps.Clone(s.inputs), updateScenario{}.since
+		if copies := s.copiesKept(); s.dropsDeleted() && len(copies) > s.copiesBeforeDrop {
+			s.violate("an update with deleted: drop has kept %v", copies)
+		}
 		if s.rng.IntN(2) == 0 {
 			s.idleUpdate()
 		}
@@ -166,13 +177,16 @@ func (s *updateScenario) change() {
 	isRead := isCompared && !isLog && s.readsSeveralFiles() && s.read[name] == s.inputs[name]
 	switch roll := s.rng.IntN(18); {
 	case roll < 2:
+		s.since.hasAppended = true
 		s.setInput(name, s.inputs[name]+s.newLines(4))
 	case roll < 4 && s.readsSeveralFiles():
 		s.setInput(unusedName, s.newLines(5))
 	case roll == 4 && !isLog: // a corrected export, with fewer lines
+		s.since.hasReplaced = true
 		_, rest, _ := strings.Cut(s.inputs[name], "\n")
 		s.setInput(name, rest[min(len(rest), strings.Index(rest, "\n")+1):]+s.newLines(1))
 	case roll == 5 && !isLog:
+		s.since.hasReplaced = true
 		s.setInput(name, s.newLines(7))
 	case roll == 6 && len(names) > 1 && (isRead || s.dropsDeleted()):
 		s.deleteInput(name)
@@ -199,7 +213,9 @@ func (s *updateScenario) damageOutput() {
 	if len(names) == 0 {
 		return
 	}
-	switch name := names[s.rng.IntN(len(names))]; {
+	name := names[s.rng.IntN(len(names))]
+	s.since.hasMovedParts = s.since.hasMovedParts || strings.HasPrefix(name, "part-")
+	switch {
 	case name == "all.jsonl" && s.rng.IntN(2) == 0 && !strings.Contains(s.steps[len(s.steps)-1], "kill"):
 		s.logf("empty out/%s", name)
 		s.write("project/out/"+name, "")
@@ -258,21 +274,6 @@ func (s *updateScenario) takeCalls() []string {
 	return strings.FieldsFunc(string(text), func(r rune) bool { return r == '\n' })
 }
 
-// plainRun checks that a run without --update names that flag, unless it leaves the output of a fresh run.
-func (s *updateScenario) plainRun() {
-	code, output := s.run()
-	if code != 0 && code != exitcode.Config {
-		s.violate("the plain run has failed:\n%s", output)
-	}
-	leavesOwnOutputs := s.dropsDeleted() && s.design.hasOwnOutputs() // Only an update removes those of deleted files.
-	if code == 0 && !strings.Contains(output, "--update") && !s.design.dependsOnOrder() && s.afterPlainRun == nil && !leavesOwnOutputs {
-		s.compareWithFreshRun("after a plain run that does not name --update")
-	}
-	if s.afterPlainRun != nil {
-		s.afterPlainRun(s.path("state"))
-	}
-}
-
 // runAndKill kills a run at its gate, or a few moments after its start, unless it ends first.
 func (s *updateScenario) runAndKill(flag string) (output string) {
 	s.write("project-control/hold", "")
@@ -307,6 +308,11 @@ func (s *updateScenario) update() {
 	code, output := s.run(flags...)
 	switch {
 	case code == 0, code == exitcode.Failed && strings.Contains(output, "matched no input of a role"):
+		if s.addsReplacedInput() {
+			s.startOver()
+		}
+	case code == exitcode.Config && s.setDeletedAsAdvised(output):
+		s.update()
 	case code == exitcode.Config && strings.Contains(output, "nothing was changed"):
 		if after := s.outputVersions(); !maps.Equal(before, after) {
 			s.violate("a rejected update has changed the output from %v to %v", before, after)
@@ -317,15 +323,11 @@ func (s *updateScenario) update() {
 		// Rotating files collect the lines of all runs of a program, which may differ.
 		collectsRuns := s.design.tap == "program" && slices.Contains(s.design.sinks, "rotating")
 		keepsOwnOutputs := s.design.deleted == "keep" && s.design.tap == perFileTap || s.isPerInput
-		mayLackInput := collectsRuns || len(s.deleted) > 0 && !keepsOwnOutputs
+		mayLackInput := collectsRuns || len(s.deleted) > 0 && !keepsOwnOutputs || s.addsReplacedInput()
 		if !mayLackInput && !slices.Contains(s.design.sinks, "table") && !protectsTotals {
 			s.violate("the update is rejected without a reason:\n%s", output)
 		}
-		s.logf("rm -r out/*")
-		s.must(errors.Join(os.RemoveAll(s.path("project/out")), os.Mkdir(s.path("project/out"), 0o700)))
-		clear(s.deleted)
-		code, output = s.run("--from-start")
-		s.requireSuccess(code, output)
+		s.startOver()
 	case code == exitcode.Config && strings.Contains(output, "since upsert deletes none"):
 		s.logf("rm out/upsert.db")
 		s.must(os.Remove(s.path("project/out/upsert.db")))
@@ -334,10 +336,15 @@ func (s *updateScenario) update() {
 		s.requireSuccess(code, output)
 	}
 	s.compareWithFreshRun("after the update")
-	s.read = maps.Clone(s.inputs)
-	if copies := s.copiesKept(); s.dropsDeleted() && len(copies) > 0 {
-		s.violate("an update with deleted: drop has kept %v", copies)
-	}
+}
+
+// startOver gives up the earlier output.
+func (s *updateScenario) startOver() {
+	s.logf("rm -r out/*")
+	s.must(errors.Join(os.RemoveAll(s.path("project/out")), os.Mkdir(s.path("project/out"), 0o700)))
+	clear(s.deleted)
+	s.requireSuccess(s.run("--from-start"))
+	s.since = updateScenario{}.since
 }
 
 func (s *updateScenario) requireSuccess(code int, output string) {
@@ -355,7 +362,7 @@ func (s *updateScenario) idleUpdate() {
 	s.logf("edit procs and an unused module, and touch the input")
 	s.writeProject("project", s.inputs)
 	before := s.outputVersions()
-	code, output := s.run("--update")
+	code, output := s.run()
 	s.requireSuccess(code, output)
 	if after := s.outputVersions(); !maps.Equal(before, after) || strings.Contains(output, "starting over") {
 		s.violate("an update with nothing to do has changed the output from %v to %v:\n%s", before, after, output)

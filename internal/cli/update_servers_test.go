@@ -10,16 +10,17 @@ import (
 )
 
 // updateScriptPrelude defines the commands of a script that checks updates. "pipeline TAP SINK" writes a pipeline that multiplies
-// the field n by $FACTOR. "update CODE TEXT FLAG..." expects an exit code and a part of the log. "expect WANT COMMAND..."
+// the field n by $FACTOR. "update CODE TEXT FLAG..." expects an exit code and a part of the log, and so does "plain". "expect WANT COMMAND..."
 // compares the sorted lines of a command.
 const updateScriptPrelude = `set -e; export FACTOR=1
 pipeline() {
   printf 'pipeline: p\ngraph: in -> mid -> out\nroles:\n  in: {tap: {%s}}\n  out: {sink: {%s}}\n' "$1" "$2" >p.yaml
   echo '  mid: {jq: "{id, n: (.n * ${FACTOR})}"}' >>p.yaml
 }
-update() {
+update() { plain "$@" --update; }
+plain() {
   want=$1 text=$2 code=0; shift 2
-  weir run p.yaml --data-dir d --update "$@" 2>log || code=$?
+  weir run p.yaml --data-dir d "$@" 2>log || code=$?
   [ $code = $want ] && grep -q -- "$text" log || { cat log; echo "got exit code $code, want $want and: $text"; exit 1; }
 }
 expect() {
@@ -49,12 +50,35 @@ add() { echo "{\"id\":$1,\"n\":$1}" >>in.jsonl; }
 		"table": `sql 'CREATE TABLE orders (id int PRIMARY KEY, n int); INSERT INTO orders VALUES (1, 1)'
 			pipeline "postgres: {url: '$URL', table: orders}" 'file: out.jsonl'
 			update 0 'no earlier results'
-			sql 'INSERT INTO orders VALUES (2, 2)'; update 0 'read   1 '; expect '1 2' jq .n out.jsonl
-			FACTOR=10; update 0 'starting over'; expect '10 20' jq .n out.jsonl`,
+			sql 'INSERT INTO orders VALUES (2, 2)'; update 78 'cursor: none'; plain 78 'cursor: none'
+			pipeline "postgres: {url: '$URL', table: orders, cursor: [n]}" 'file: out.jsonl'; plain 78 'get rows twice'
+			pipeline "postgres: {url: '$URL', table: orders, cursor: [id]}" 'file: out.jsonl'
+			plain 0 'read   1 '; expect '1 2' jq .n out.jsonl
+			sql 'ALTER TABLE orders ALTER id TYPE bigint'; plain 78 'get rows twice'; expect '1 2' jq .n out.jsonl
+			plain 0 'read   2 ' --from-start
+			sql 'TRUNCATE orders; INSERT INTO orders VALUES (3, 3)'; plain 0 'read   1 '; expect '1 2 3' jq .n out.jsonl
+			FACTOR=10; plain 78 'add --update'; update 0 'starting over'; expect 30 jq .n out.jsonl`,
+		"key of two columns": `sql 'CREATE TABLE pairs (id int, n int, PRIMARY KEY (id, n)); INSERT INTO pairs VALUES (1, 1), (1, 2)'
+			pipeline "postgres: {url: '$URL', table: pairs}" 'file: out.jsonl'; plain 0 'read   2 '
+			sql 'INSERT INTO pairs VALUES (1, 3), (2, 4)'
+			pipeline "postgres: {url: '$URL', table: pairs, cursor: [id, n]}" 'file: out.jsonl'
+			plain 0 'read   2 '; expect '1 2 3 4' jq .n out.jsonl`,
+		"no cursor": `sql 'CREATE TABLE stock (id int PRIMARY KEY, n int); INSERT INTO stock VALUES (1, 1), (2, 2), (3, 3)'
+			pipeline "postgres: {url: '$URL', table: stock}" 'file: out.jsonl'; plain 0 'read   3 '
+			sql 'UPDATE stock SET n = 9 WHERE id = 1; DELETE FROM stock WHERE id = 2; CREATE VIEW stocked AS TABLE stock'
+			for from in 'table: stock' 'table: stock' 'table: stocked' 'query: TABLE stock'; do
+				pipeline "postgres: {url: '$URL', $from, cursor: none}" 'file: out.jsonl'
+				plain 0 'starting over'; expect '3 9' jq .n out.jsonl; expect '' find . -name '*out.jsonl.[0-9]*'
+			done`,
+		"poll": `sql 'CREATE TABLE tokens (id uuid PRIMARY KEY, n int)'
+			pipeline "postgres: {url: '$URL', table: tokens, poll: 1s}" 'file: out.jsonl'; plain 78 'poll needs a cursor'
+			sql 'CREATE TABLE tickets (id int GENERATED ALWAYS AS IDENTITY PRIMARY KEY, n int); INSERT INTO tickets (n) VALUES (1)'
+			pipeline "postgres: {url: '$URL', table: tickets, poll: 1s}" 'file: out.jsonl'; plain 0 'read   1 ' --limit 1`,
 		"query": `sql 'CREATE TABLE prices AS SELECT 1 AS id, 1 AS n'
 			pipeline "postgres: {url: '$URL', query: 'SELECT * FROM prices'}" 'file: out.jsonl'
 			update 0 'no earlier results'
-			sql 'UPDATE prices SET n = 5'; update 0 'starting over'; expect 5 jq .n out.jsonl`,
+			sql 'UPDATE prices SET n = 5'; plain 78 'add --resume'; plain 0 'read   0 ' --resume; expect 1 jq .n out.jsonl
+			update 0 'starting over'; expect 5 jq .n out.jsonl`,
 		"inserts": `pipeline 'file: in.jsonl' "postgres: {url: '$URL', table: added, columns: {n: json:n}}"
 			add 1; update 0 'no earlier results'
 			add 2; update 0 'read   1 '

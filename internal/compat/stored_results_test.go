@@ -184,7 +184,7 @@ func TestStoredSideEffects(t *testing.T) {
 				t.Fatalf("the fixture's sink has %q, want nothing", out)
 			}
 			s.write("work.sh", s.read("work.sh")+"# edited\n")
-			s.wait(s.start(currentBinary, runArgs...))
+			s.wait(s.start(currentBinary, resumeArgs...))
 			checkEachLineOnce(t, s.read("out.txt"), lines, byReleaseExcept(1))
 			s.checkCalls(1)
 		})
@@ -197,7 +197,7 @@ func TestStoredJournal(t *testing.T) {
 	t.Parallel()
 	const lines = 40
 	finishRun := map[string]func(*sandbox){
-		"run": func(s *sandbox) { s.wait(s.start(currentBinary, runArgs...)) },
+		"run": func(s *sandbox) { s.wait(s.start(currentBinary, resumeArgs...)) },
 		"start": func(s *sandbox) {
 			p := s.start(currentBinary, slices.Concat(startArgs, []string{"--role", "gate"})...)
 			s.await("the pipeline to finish", func() bool { return pipelineState(s) == "finished" })

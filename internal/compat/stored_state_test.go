@@ -88,8 +88,12 @@ func TestStoredStateOfRun(t *testing.T) {
 			t.Run(release+"-"+r.name, func(t *testing.T) {
 				t.Parallel()
 				s := unpackFixture(t, release+"-run-"+r.name)
+				args := runArgs
+				if r.name == "result" || r.name == "dedupe" {
+					args = resumeArgs
+				}
 				for range 2 {
-					s.wait(s.start(currentBinary, runArgs...))
+					s.wait(s.start(currentBinary, args...))
 					s.checkFileLines(r.want)
 				}
 				s.checkNotReread(numDocuments / 4)
@@ -112,7 +116,7 @@ func TestStoredStateOfUp(t *testing.T) {
 					for _, dir := range []string{"state", "whole"} {
 						must(t, os.RemoveAll(s.path(filepath.Join("d", lost, dir))))
 					}
-					s.wait(s.start(currentBinary, "up", pipelineFile, "--data-dir", "d"))
+					s.wait(s.start(currentBinary, "up", pipelineFile, "--data-dir", "d", "--resume"))
 					s.checkFileLines(r.want)
 				})
 			}

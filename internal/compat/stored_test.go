@@ -41,6 +41,9 @@ var startArgs = []string{
 // runArgs is the command line for a fixture of weir run.
 var runArgs = []string{"run", pipelineFile, "--data-dir", "d"}
 
+// resumeArgs replace runArgs where a test releases a program by changing a file that the program names, which is an edit.
+var resumeArgs = append(slices.Clip(runArgs), "--resume")
+
 // storedRun describes a run over numbered lines that was killed halfway. Two lines are dead letters. The tap's
 // position is before the middle line, and some lines after that one have already arrived, unless the run is stalled.
 type storedRun struct {
@@ -161,7 +164,7 @@ func TestStoredUp(t *testing.T) {
 			before, _ := r.storedProgress(s)
 			r.checkDeadLetters(s, "--data-dir", "d")
 			s.write("bad", "")
-			s.wait(s.start(currentBinary, "up", pipelineFile, "--data-dir", "d", "--max-dead", "2"))
+			s.wait(s.start(currentBinary, "up", pipelineFile, "--data-dir", "d", "--resume", "--max-dead", "2"))
 			out := s.read("out.txt")
 			checkEachLineOnce(t, out+r.checkDeadLetters(s, "--data-dir", "d"), r.lines, r.line)
 			if !strings.HasPrefix(out, before) {

@@ -31,13 +31,13 @@ func TestStoredTotalOfRun(t *testing.T) {
 			s := unpackFixture(t, release+"-run-total")
 			s.checkInFlight()
 			if !slices.Contains(resultReleases, release) {
-				s.checkOtherSumsRejected(rejectedByHashes, "run", "other.yaml", "--data-dir", "d")
+				s.checkOtherSumsRejected(rejectedByHashes, "run", "other.yaml", "--data-dir", "d", "--resume")
 			}
 			s.wait(s.start(currentBinary, runArgs...))
 			s.checkTotals(numDocuments)
 			s.checkNotReread(numDocuments / 4)
 
-			s.checkOtherSumsRejected(rejectedByPlan, "run", "other.yaml", "--data-dir", "d")
+			s.checkOtherSumsRejected(rejectedByPlan, "run", "other.yaml", "--data-dir", "d", "--resume")
 			s.write("in.txt", s.read("in.txt")+document(numDocuments+1)+"\n")
 			s.wait(s.start(currentBinary, runArgs...))
 			s.checkTotals(numDocuments + 1)
@@ -78,7 +78,7 @@ func TestStoredPlan(t *testing.T) {
 		t.Run(release+"-run", func(t *testing.T) {
 			t.Parallel()
 			s := unpackFixture(t, release+"-run-total")
-			s.checkOtherSumsRejected(rejectedByPlan, "run", "other.yaml", "--data-dir", "d")
+			s.checkOtherSumsRejected(rejectedByPlan, "run", "other.yaml", "--data-dir", "d", "--resume")
 		})
 		t.Run(release+"-start", func(t *testing.T) {
 			t.Parallel()

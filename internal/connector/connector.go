@@ -90,6 +90,8 @@ type TapEnv struct {
 	Text    text.Config // how text is split into records
 	Stdin   io.Reader
 	Counted DownstreamAccumulators // the downstream roles that count or otherwise accumulate the tap's lines
+	// Harm returns what happens if the tap delivers lines again. It may be nil.
+	Harm func() RepeatHarm
 
 	Alone        bool     // This node is the only one that serves the role.
 	Divided      bool     // The role's nodes are to divide its input among them, because its key "nodes" is above 1 or "shared" is set.

@@ -39,6 +39,8 @@ type InputChanges struct {
 	Revised []string
 	// Misplaced lists the files with new lines that come before lines which were already read.
 	Misplaced []string
+	// Grown lists the files to which lines were appended.
+	Grown []string
 	// Renamed lists the files that were read under another name.
 	Renamed []string
 	// Copied lists the files that the tap takes for new, although they start with the text of one that it no longer lists.
@@ -46,7 +48,10 @@ type InputChanges struct {
 	Copied []string
 	// Deleted is the part of Inspection.Missing that was neither replaced in place, nor has only left the tap's pattern.
 	Deleted []string
-	// Dropped replaces Inspection.Missing and Deleted for a tap with `deleted: drop`.
+	// Replaced lists the files that have taken the place of missing input, now or before an earlier run. Overwritten has those that
+	// the tap has yet to read, and that share no lines with what it has read there.
+	Replaced, Overwritten []string
+	// Dropped replaces Inspection.Missing, Deleted and Replaced for a tap with `deleted: drop`.
 	Dropped []string
 	// MayLackInput is set unless the tap is known to find all that it has read. InputQuery.RereadOnly does not affect it.
 	MayLackInput bool
@@ -61,7 +66,7 @@ type InputChanges struct {
 // DropMissing applies `deleted: drop`: the input that is gone was withdrawn, so no result may depend on it.
 func (i *Inspection) DropMissing() {
 	i.Changes.Dropped = append(i.Changes.Dropped, i.Missing...)
-	i.Missing, i.Changes.Deleted = nil, nil
+	i.Missing, i.Changes.Deleted, i.Changes.Replaced = nil, nil, nil
 }
 
 // Merge combines the inspections that two nodes have made of the same role.

@@ -61,7 +61,7 @@ func (o *TapOptions) Keys() configkey.Set {
 		"exclude": configkey.NewType(configkey.TextOrListSchema, readExclude).Bind(&o.Exclude, configkey.ChangesResults,
 			"The patterns of the files and directories that a glob or directory tap leaves out, as in '*.tmp'."),
 		"deleted": configkey.Enum(DropDeleted, KeepDeleted).Bind(&o.Deleted, configkey.TuningOnly,
-			"Whether --update drops or keeps the results of input that was read and no longer exists (default: keeps them, with a warning)."),
+			"Whether to drop or keep the results of input that was read, and is gone or replaced by other lines (default: the run stops)."),
 		"rows": BindSliceRows(&o.Rows),
 	}.With(text.EventKeys(&o.Events))
 }

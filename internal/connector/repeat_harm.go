@@ -1,6 +1,9 @@
 package connector
 
-import "fmt"
+import (
+	"cmp"
+	"fmt"
+)
 
 // RepeatHarm names the roles that are harmed if a tap delivers lines a second time. Everything that can repeat input
 // consults it first. Package rerun computes it, and the zero value means that repeats do no harm.
@@ -9,6 +12,8 @@ type RepeatHarm struct {
 	SideEffect string
 	// Tables lists the tables without upsert, which would get their rows twice.
 	Tables []string
+	// Doubled is a sink of any kind that would store the lines twice.
+	Doubled string
 	// Total is a role whose totals in a table would count the lines twice.
 	Total string
 	// ResentTotal is a role that emits all its totals again after any input, even new input. ResentTo is a role with
@@ -18,10 +23,15 @@ type RepeatHarm struct {
 	// dead letters of the earlier lines would then overwrite newer rows.
 	BeforeUpsert []string
 
+	// Deleted is the tap's key "deleted".
+	Deleted string
 	// Confirmation tells the user how to accept repeated calls. IsConfirmed means that the user has done so.
 	Confirmation string
 	IsConfirmed  bool
 }
+
+// ConfirmByFlag is the Confirmation of weir run and weir up.
+const ConfirmByFlag = "confirm with --allow-duplicates"
 
 // RejectRepeat returns the message for input that would repeat the calls of h.SideEffect, or "" if it may be read. cause
 // is a clause that says what would happen.
@@ -40,4 +50,18 @@ func (h RepeatHarm) RejectResentTotals() string {
 	}
 	return fmt.Sprintf("more lines would send all totals for the upsert table through role %s again, which has idempotent: false: "+
 		"to repeat those calls, %s", h.ResentTo, h.Confirmation)
+}
+
+// RejectDoubling returns the message for rows that some role would get twice, or "" if they may be read. cause is a clause that
+// says what would happen.
+func (h RepeatHarm) RejectDoubling(cause string) string {
+	role := cmp.Or(h.Doubled, h.SideEffect)
+	if role == "" || h.IsConfirmed {
+		return ""
+	}
+	remedy := h.Confirmation
+	if remedy == ConfirmByFlag {
+		remedy = "start over with --from-start, or " + remedy
+	}
+	return fmt.Sprintf("%s, so role %s would get rows twice: %s", cause, role, remedy)
 }

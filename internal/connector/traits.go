@@ -25,6 +25,10 @@ type TapTraits struct {
 	// Spent is a message for a tap whose input is exhausted by the first run, so that a second run would read nothing. It
 	// explains this, and gives the remedy. It is "" if a second run may find more input.
 	Spent string
+	// LacksCursor is set if the tap continues after its last row, although the user has not said that rows are only added there.
+	LacksCursor bool
+	// IsSnapshot is set if the user wants each run to read all input, and to replace the earlier results.
+	IsSnapshot bool
 
 	// Sharable means that the role's nodes can divide the input among them, provided that the pipeline file declares that they
 	// all see the same input, as on a shared file system.

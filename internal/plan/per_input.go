@@ -75,7 +75,7 @@ func (p *Plan) PerInputObstacle(sink string) string {
 	case len(taps) > 1:
 		return fmt.Sprintf("but gets rows from both role %s and role %s: give each tap a sink of its own", taps[0], taps[1])
 	case p.file.Pipeline.Schedule.Reads():
-		return "which cannot be combined with schedule: let cron start weir run --update instead"
+		return "which cannot be combined with schedule: let cron start weir run instead"
 	case p.runMode.Keep:
 		return "which works only under weir run and weir up: use one of those, with --join for the nodes of a cluster"
 	case len(taps) == 0: // The graph is invalid.
@@ -91,7 +91,7 @@ func (p *Plan) perInputTapObstacle(name string) string {
 	case tap.Tap.Follow:
 		return fmt.Sprintf("but with follow no file of role %s is ever complete: remove follow", name)
 	case tap.Tap.Watch:
-		return fmt.Sprintf("which cannot be combined with watch in role %s: remove watch, and run --update periodically", name)
+		return fmt.Sprintf("which cannot be combined with watch in role %s: remove watch, and start weir run periodically", name)
 	case p.file.PartitionsInput(name):
 		return fmt.Sprintf("so one node must read all files of role %s: remove shared and nodes there", name)
 	case tap.Records == Files:

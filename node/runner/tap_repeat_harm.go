@@ -33,14 +33,16 @@ func rejectionError(message string) error {
 	return &stream.ConfigError{Err: errors.New(message)}
 }
 
-// openUnlessHarmful is openReader, but fails if the reader would repeat side effects. If the reader brings a new version
+// openUnlessHarmful is openReader, but fails if the reader would repeat side effects, or double rows on a schedule.
+// If the reader brings a new version
 // of a file to an upsert table, it first marks the dead letters of the earlier versions.
 func (t *tapRunner) openUnlessHarmful(run *partitionRun, tap stream.Tap, cfg *stream.SourceConfig, harm connector.RepeatHarm) error {
 	rr, partition := t.role, run.part.localName
-	if rr.caps.Replaced == nil || harm.SideEffect == "" && len(harm.BeforeUpsert) == 0 {
+	p, _ := rr.Consensus.State().Pipeline(rr.key.Pipeline)
+	mayDouble := p.Schedule.Reads() && harm.Doubled != ""
+	if rr.caps.Replaced == nil || harm.SideEffect == "" && len(harm.BeforeUpsert) == 0 && !mayDouble {
 		return t.openReader(run, tap, cfg)
 	}
-	p, _ := rr.Consensus.State().Pipeline(rr.key.Pipeline)
 	replacedBefore := rr.caps.Replaced(partition)
 	if err := t.openReader(run, tap, cfg); err != nil {
 		// After a reset, the records that a failed run has left in flight get IDs that no output journal knows.
@@ -65,6 +67,11 @@ func (t *tapRunner) openUnlessHarmful(run *partitionRun, tap stream.Tap, cfg *st
 	if rejection := harm.RejectRepeat("it would read the replaced " + replaced.Input + " again"); rejection != "" && !isNewCall {
 		return errors.Join(rejectionError(rejection), cfg.Reader.Close())
 	}
+	if mayDouble {
+		if err := rejectionError(checkScheduledReread(run.ctx, rr.key.Role, replaced.Input, cfg.Reader, harm)); err != nil {
+			return errors.Join(err, cfg.Reader.Close())
+		}
+	}
 	if len(replaced.Roles) > 0 && rr.MarkReplaced != nil {
 		replaced.ExceptRecords = currentRecordPrefixes(p, rr.key.Role)
 		if err := rr.MarkReplaced(run.ctx, replaced); err != nil {
@@ -72,6 +79,19 @@ func (t *tapRunner) openUnlessHarmful(run *partitionRun, tap stream.Tap, cfg *st
 		}
 	}
 	return nil
+}
+
+// checkScheduledReread rejects the scheduled run of a reader that would add the rows of replaced files to their earlier ones. As in
+// weir run, `deleted: keep` makes a file with other lines new input.
+func checkScheduledReread(ctx context.Context, tap, files string, reader stream.Reader, harm connector.RepeatHarm) string {
+	repeatsLines := connector.ReaderCapabilitiesOf(reader).RepeatsLines
+	switch {
+	case harm.Deleted == "":
+		return connector.RejectReplacedInput(tap, files) + "; on a cluster, only weir apply --from-start replaces it"
+	case harm.Deleted == connector.KeepDeleted && repeatsLines != nil && !repeatsLines(ctx):
+		return ""
+	}
+	return harm.RejectDoubling("lines of " + files + " have changed since they were read")
 }
 
 // currentRecordPrefixes returns the prefixes of the record IDs that no earlier version of a tap's files can have: those of

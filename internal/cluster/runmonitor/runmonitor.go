@@ -116,7 +116,7 @@ func (e AuditError) Error() string { return string(e) }
 type CloseError string
 
 func (e CloseError) Error() string {
-	return string(e) + "\nits records are acked, so a plain rerun skips them: fix the cause, and start over with --from-start"
+	return string(e) + "\nits records are acked, so resuming skips them: fix the cause, and start over with --from-start"
 }
 
 // AwaitAudit is the last step of a successful run. It returns an error if a program in mode line has printed more lines

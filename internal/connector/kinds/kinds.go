@@ -24,7 +24,7 @@ import (
 // the general-purpose field Tap.Other.
 //
 // Each row also declares what the kind keeps in its node's data directory, even if that is nothing, and what
-// --update does with it.
+// an update does with it.
 var Taps = tapRegistry{
 	NewTapRow(file.TapKind, func(t *Tap) *string { return &t.File }).keeps(fileTapDirs...).updates(connector.InputCompared),
 	NewTapRow(file.GlobTapKind, func(t *Tap) *[]string { return &t.Glob }).keeps(fileTapDirs...).updates(connector.InputCompared),

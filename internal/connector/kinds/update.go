@@ -8,13 +8,13 @@ import (
 	"weir/internal/connector/file/write"
 )
 
-// updates declares what --update does with a kind.
+// updates declares what an update does with a kind.
 func (r registryRow[C, O, T, Env, Instance]) updates(behavior connector.UpdateBehavior) registryRow[C, O, T, Env, Instance] {
 	r.update = behavior
 	return r
 }
 
-// TapUpdate returns what --update does with a tap, or "" for nil.
+// TapUpdate returns what an update does with a tap, or "" for nil.
 func TapUpdate(t *Tap) connector.UpdateBehavior {
 	switch row := Taps.find(t); {
 	case row == nil:
@@ -26,7 +26,7 @@ func TapUpdate(t *Tap) connector.UpdateBehavior {
 	}
 }
 
-// SinkUpdate returns what --update does with a sink, or "" for nil.
+// SinkUpdate returns what an update does with a sink, or "" for nil.
 func SinkUpdate(s *Sink) connector.UpdateBehavior {
 	switch row, name := Sinks.find(s), SinkTraits(s).RecordName; {
 	case row == nil:

@@ -30,13 +30,18 @@ type TapSettings struct {
 	Query  string        `json:",omitempty"` // with its variables already substituted as SQL strings
 }
 
+// noCursor is the only element of TapSettings.Cursor for `cursor: none`. No column can have this name.
+const noCursor = "\x00"
+
+func (s *TapSettings) hasCursorNone() bool { return slices.Equal(s.Cursor, []string{noCursor}) }
+
 func (s *TapSettings) configKeys() configkey.Set {
 	return configkey.Set{
 		"url": urlConfigKey(&s.URL, configkey.ResetsPosition),
 		"table": configkey.NewType(configkey.TextSchema, decodeTableName).Bind(&s.Table, configkey.ChangesLocation,
 			"The table or view, as NAME or SCHEMA.NAME."),
 		"cursor": configkey.NewType(configkey.TextOrListSchema, decodeCursor).Bind(&s.Cursor,
-			configkey.ResetsPosition, "The columns whose values grow with each new or changed row (default: the primary key)."),
+			configkey.ResetsPosition, "The columns whose values grow with each new or changed row, or none to read everything in each run."),
 		"poll": configkey.Duration(maxPollInterval).Bind(&s.Poll, configkey.TuningOnly,
 			"How often to poll for new rows, as in 5s (default: the tap reads the table once and ends)."),
 		"query": configkey.NewType(configkey.TextSchema, decodeQuery).Bind(&s.Query, configkey.ResetsPosition,
@@ -57,10 +62,14 @@ var TapKind = connector.Tap[*TapSettings]{
 		// The tap is unbounded if it polls, and it can resume from a stored position. Remote says that its input is on a server
 		// that all nodes can reach.
 		t := connector.TapTraits{Endless: s.Poll > 0, Resumes: true, StableIDs: true, Ordered: true, Remote: true, HasTypes: true}
-		t.Rereadable = s.Query == "" && s.Poll == 0 // checkRowCount notices a row that would come twice.
-		if s.Query != "" {
-			// The first run uses up a query, so a second run would read nothing. Spent is the message that tells the user so.
+		switch { // The first run uses up a query, so a second run would read nothing. Spent is the message that tells the user so.
+		case s.hasCursorNone():
+			t.IsSnapshot, t.Spent = true, "has cursor: none, for which each run must start over: let cron start weir run instead"
+		case s.Query != "":
 			t.Spent = "reads its query only once: make a view of it, and read that by table and cursor"
+		default:
+			t.Rereadable = s.Poll == 0 // checkRowCount notices a row that would come twice.
+			t.LacksCursor = s.Poll == 0 && s.Cursor == nil
 		}
 		return t
 	},
@@ -68,6 +77,7 @@ var TapKind = connector.Tap[*TapSettings]{
 		cfg := Config{
 			URL: string(s.URL), Table: s.Table, Cursor: s.Cursor, Poll: s.Poll, Query: s.Query, text: env.Text,
 			Block: env.Text.Block, BlockBytes: env.Text.BlockBytes, RecordMax: env.Text.RecordMax, Dir: env.DataDir, Log: env.Log,
+			IsSnapshot: s.hasCursorNone(), Harm: env.Harm,
 		}
 		if env.Counted.ForEver {
 			cfg.TotalRole = strings.TrimSuffix(env.Counted.By, "-total") // the name of an aggregate as the user wrote it
@@ -86,7 +96,9 @@ func validateTapSettings(d *configkey.Decoder, n configkey.Node, t *TapSettings)
 		return d.Errorf(n, "postgres needs url, and table or query, as in {url: 'postgres://${USER}:${PASSWORD}@db.example/app', table: orders}")
 	case t.Table != "" && t.Query != "":
 		return d.Errorf(present["query"], "postgres has table and query: remove one of them")
-	case t.Query != "" && t.Cursor != nil:
+	case t.hasCursorNone() && t.Poll > 0:
+		return d.Errorf(present["poll"], "postgres has poll, which needs a cursor other than none: name the columns that grow, or remove poll")
+	case t.Query != "" && t.Cursor != nil && !t.hasCursorNone():
 		return d.Errorf(present["cursor"], "postgres has cursor, which is valid only with table: make a view of the query, and name that as the table")
 	case t.Query != "" && t.Poll > 0:
 		return d.Errorf(present["poll"], "postgres has poll, which is valid only with table: make a view of the query, and name that as the table")
@@ -105,10 +117,13 @@ func decodeTableName(d *configkey.Decoder, n configkey.Node, _ string) (string, 
 	return s, err
 }
 
-// decodeCursor decodes the key "cursor", which is a column name or a list of distinct column names.
+// decodeCursor decodes the key "cursor", which is none, a column name or a list of distinct column names.
 func decodeCursor(d *configkey.Decoder, n configkey.Node, _ string) ([]string, error) {
 	if _, isScalar := configkey.Scalar(n); isScalar {
 		name, err := d.Text(n, "cursor")
+		if name == "none" {
+			name = noCursor
+		}
 		return []string{name}, err
 	}
 	var previous []string

@@ -21,6 +21,7 @@ import (
 
 	"github.com/jackc/pgx/v5/pgconn"
 
+	"weir/internal/connector"
 	"weir/internal/connector/text"
 	"weir/stream"
 )
@@ -35,6 +36,10 @@ type Config struct {
 	Cursor []string      // the columns by which Table is ordered, and whose values tell how far it was read; nil means its primary key
 	Poll   time.Duration // interval between checks for new rows of Table; 0 means read it once
 	Query  string
+	// IsSnapshot makes the tap read all of Table with one SELECT, like a Query.
+	IsSnapshot bool
+	// Harm returns what happens if the tap reads rows again. nil means that this does no harm.
+	Harm func() connector.RepeatHarm
 	// TotalRole names a downstream role that adds each run's rows to those of earlier runs, or is "". See checkRowCount.
 	TotalRole string
 	// text has the fields that an upsert stores, and that the rows must therefore have.
@@ -60,7 +65,7 @@ func NewTap(cfg Config) (stream.Tap, error) {
 	switch {
 	case err != nil:
 		return nil, err
-	case cfg.Query != "":
+	case cfg.Query != "" || cfg.IsSnapshot:
 		return &queryTap{dataSource: src}, nil
 	}
 	// The lagMeter counts the rows that are not yet acked, over a connection of its own.

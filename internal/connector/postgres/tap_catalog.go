@@ -195,7 +195,7 @@ func (info *tableInfo) chooseSortKey(cursor []string, columns []tableColumn, ind
 		info.sortKey = append(info.sortKey, columns[i])
 	}
 	if len(cursor) == 0 && (len(indexes) == 0 || !indexes[0].primary) {
-		return configErrorf("it has no primary key: name the columns to read it by with cursor, or read it once with query")
+		return configErrorf("it has no primary key: name the columns to read it by with cursor, or set cursor: none to read all of it in each run")
 	}
 	info.cursorIsPrimaryKey = len(indexes) > 0 && indexes[0].primary &&
 		!slices.ContainsFunc(info.sortKey, func(col tableColumn) bool { return !slices.Contains(indexes[0].attnums, col.attnum) })

@@ -51,7 +51,7 @@ func parseQueryPosition(encoded stream.Position) (pos queryPosition, err error) 
 
 // Partitions implements stream.Tap. The name contains a hash of the query, so an edited query counts as a new input.
 func (t *queryTap) Partitions(context.Context) ([]string, error) {
-	sum := sha256.Sum256([]byte(t.Query))
+	sum := sha256.Sum256([]byte(t.Query + t.Table))
 	return []string{fmt.Sprintf("%s/query-%x", t.databaseURL, sum[:6])}, nil
 }
 
@@ -162,7 +162,10 @@ func (r *queryReader) runQuery(ctx context.Context) error {
 // fetchResult makes one attempt to read the complete result into the buffer, and returns its fingerprint.
 func (r *queryReader) fetchResult(ctx context.Context, s *session) (resultFingerprint, error) {
 	r.reset()
-	sql := strings.TrimRight(s.Query, "; \t\r\n")
+	sql, err := s.snapshotSQL(ctx)
+	if err != nil {
+		return resultFingerprint{}, err
+	}
 	encoder, err := s.newRowEncoder(ctx, sql)
 	if err != nil {
 		return resultFingerprint{}, err

@@ -25,7 +25,7 @@ func (ts *tableSession) countUpToBounds(ctx context.Context, lower, upper roundB
 // checkRowCount returns an error if the total of Config.TotalRole would be wrong after a round from pos up to next.
 // Otherwise it returns the value of tablePosition.rowCount for that round. next is zero if there are no new rows.
 func (ts *tableSession) checkRowCount(ctx context.Context, pos tablePosition, next roundBound) (rowCount int64, err error) {
-	const remedy = "run without --data-dir to compute the totals from the entire table each time, or start over with --from-start"
+	const remedy = "set cursor: none to compute the totals from the entire table each time, or start over with --from-start"
 	var passed int64
 	switch {
 	case next.key != "":

@@ -37,7 +37,7 @@ func (ts *tableSession) newFilter() *rowFilter {
 }
 
 // checkTable reads the current state of the table, and reloads its definition if its data files have changed. If pos
-// no longer applies to the table, checkTable rewinds it to the start and returns the reason.
+// no longer applies to the table, checkTable rewinds it to the start and returns the reason, unless that would double rows.
 func (ts *tableSession) checkTable(ctx context.Context, pos *tablePosition) (restartReason string, err error) {
 	wasLoaded := ts.info != nil
 	if !wasLoaded {
@@ -45,6 +45,10 @@ func (ts *tableSession) checkTable(ctx context.Context, pos *tablePosition) (res
 			return "", err
 		}
 	}
+	if err := ts.checkPolledKey(); err != nil {
+		return "", err
+	}
+	ts.adoptNamedKey(pos)
 	// partitionTreeCTE defines "tree" as the table and all its Postgres partitions. The last subquery locks the table, so it
 	// cannot be altered during the transaction.
 	//
@@ -76,6 +80,9 @@ func (ts *tableSession) checkTable(ctx context.Context, pos *tablePosition) (res
 		}
 	}
 	if restartReason != "" {
+		if err := ts.checkRewind(ctx, *pos, restartReason); err != nil {
+			return "", err
+		}
 		// Forget which rows were read, but keep the tap's crash recovery journal and its numbering of records.
 		*pos = tablePosition{journalID: pos.journalID, nextRecord: pos.nextRecord}
 	}

@@ -16,6 +16,7 @@ import (
 // orderingRisks lists the ways, according to the catalog, in which rows may enter a table out of cursor order.
 type orderingRisks struct {
 	isSubscriber bool // the table is filled by logical replication
+	hasSequence  bool // a sequence is attached to the cursor's first column
 	// unorderedSequence names a sequence that may supply the cursor's values and does not return them in ascending order.
 	// It is "" if there is no such sequence.
 	unorderedSequence string
@@ -39,12 +40,13 @@ func (s *session) loadOrderingRisks(ctx context.Context, info *tableInfo) (order
 				JOIN pg_sequence ON seqrelid = refobjid WHERE adrelid = $1::regclass AND adnum = $2::int)
 		SELECT EXISTS (SELECT FROM pg_subscription_rel WHERE srrelid IN (TABLE sources)),
 			(SELECT min(seqrelid::regclass::text) FROM pg_sequence WHERE (seqcache > 1 OR seqcycle OR seqincrement < 0)
-				AND (seqrelid IN (TABLE own) OR $3 AND NOT EXISTS (TABLE own) AND seqrelid NOT IN (SELECT objid FROM owned)))`,
+				AND (seqrelid IN (TABLE own) OR $3 AND NOT EXISTS (TABLE own) AND seqrelid NOT IN (SELECT objid FROM owned))),
+			EXISTS (TABLE own)`,
 		[]byte(info.quotedName), []byte(info.sortKey[0].attnum), fmt.Append(nil, info.sortKey[0].typeCategory == categoryNumber))
 	if err != nil {
 		return orderingRisks{}, err
 	}
-	return orderingRisks{isSubscriber: row[0] == "t", unorderedSequence: row[1]}, nil
+	return orderingRisks{isSubscriber: row[0] == "t", unorderedSequence: row[1], hasSequence: row[2] == "t"}, nil
 }
 
 // logTableWarnings logs the properties of the table and its server that make reading slow, or may make the tap miss rows.

@@ -53,3 +53,12 @@ func WithFileTracking(c Config, tracking FileTracking) Config {
 
 // TrackingOf returns the value of WithFileTracking, or the zero value.
 func TrackingOf(c Config) FileTracking { return c.tracking }
+
+// WithReplacementExpected returns c for a tap whose user has said what becomes of the results of a replaced file.
+func WithReplacementExpected(c Config) Config {
+	c.expectsReplacement = true
+	return c
+}
+
+// WarnsOfReplacement reports whether reading a replaced file again may surprise the user.
+func WarnsOfReplacement(c Config) bool { return !c.expectsReplacement && !TracksEachFile(c) }

@@ -66,6 +66,8 @@ type Config struct {
 	// the Raft log. If it is empty, the history is held in memory. A tap that follows files also keeps its journal
 	// there.
 	LedgerDir string
+	// expectsReplacement is set if the user has said what becomes of the results of a file that is replaced.
+	expectsReplacement bool
 	// Log receives the tap's log messages. If it is nil, they are discarded.
 	Log *slog.Logger
 

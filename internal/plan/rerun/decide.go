@@ -7,7 +7,7 @@
 //  2. Before the next run, the caller collects Facts: the stored and the new fingerprint, how far each role got, and
 //     what has happened to the input, the tables and the stored responses.
 //  3. Decide returns a Verdict: continue, start over or reject. Compare has its rules for edits of the file, and the
-//     files named decide_* have those for the other facts. With --update, Decide itself chooses whether to start over.
+//     files named decide_* have those for the other facts. In an update, Decide itself chooses whether to start over.
 //  4. The caller acts on the verdict, and stores Verdict.Basis for the next decision.
 //
 // No verdict lets a run silently lose a line, count one twice, or delete output that cannot be made again. It either
@@ -34,11 +34,17 @@ type Request struct {
 	AllowPartial    bool // totals in a table may be replaced by those of a part of the input
 	IsPreview       bool // the verdict is for weir plan
 
+	Resume bool // only add what is new, whatever else has changed
+	// IsPlain is set together with Update if the update is the default, and no flag has asked for it. See WithDefault.
+	IsPlain bool
+
 	Update    bool     // resume or start over, whichever gives the output of a fresh run
 	RedoFiles []string // the absolute patterns of --redo-file, which needs Update
 	RedoWhere string   // the filter of --redo-where, which needs Update
 
 	KeepResults []string // the declared roles whose edits an update accepts
+	// KeepsForReplay is set if KeepResults has the roles with dead letters, because of --replay-dead.
+	KeepsForReplay bool
 
 	// FlagsToDrop lists the flags of the command that cannot be combined with --from-start.
 	FlagsToDrop []string
@@ -131,8 +137,6 @@ type Verdict struct {
 	UpsertTables []string
 	// DroppedInputs and KeptInputs list the deleted files that have outputs of their own, which the run must remove or leave.
 	DroppedInputs, KeptInputs []string
-	// Reminders has the warnings that an earlier run has already given, which a quiet run leaves out.
-	Reminders []string
 
 	// suggestsStartOver is set if Refusal, or a note of a preview, names --from-start as a remedy.
 	suggestsStartOver bool
@@ -160,8 +164,9 @@ func Decide(f Facts) Verdict {
 	case f.FromStart:
 		v = f.decideStartOver()
 	case f.Update:
-		v = f.warnOfUncounted(f.decideKeepingResults())
+		v = f.warnOfUncounted(f.withAssumedProvenance().withoutPastDefects().decideKeepingResults())
 	default:
+		f, _ = f.acceptEdits(f.KeepResults)
 		v = f.decideResume()
 	}
 	if v.Action == Reject && v.suggestsStartOver {
@@ -170,12 +175,16 @@ func Decide(f Facts) Verdict {
 	return v
 }
 
-func (f Facts) decideResume() Verdict {
-	edits := CompareResult{Basis: f.New}
-	if f.Old.Roles != nil {
-		edits = Compare(f.Old, f.Progress, f.New)
+// compare applies Compare, unless no fingerprint is stored.
+func (f Facts) compare() CompareResult {
+	if f.Old.Roles == nil {
+		return CompareResult{Basis: f.New}
 	}
-	edits = edits.checkFraming(f.Old, func(role string) string { return cmp.Or(f.Framings[role], f.New.Roles[role].Records) })
+	return Compare(f.withoutTriedCursors(), f.Progress, f.New)
+}
+
+func (f Facts) decideResume() Verdict {
+	edits := f.compare().checkFraming(f.Old, func(role string) string { return cmp.Or(f.Framings[role], f.New.Roles[role].Records) })
 	v := Verdict{Refusal: edits.Refusal, Notes: edits.Notes, Basis: edits.Basis, Replaced: f.replacedBeforeUpsert()}
 	if f.Directory != nil {
 		_, harms := f.harmByTap()

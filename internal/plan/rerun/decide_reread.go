@@ -177,13 +177,18 @@ func (f Facts) inputOfOutput(d *planDiff, sink string) earlierInput {
 	previous := f.inputOf(d, f.Old.upstream(d.previousWriter(sink), neverStop))
 	input.missing, input.unverified = append(input.missing, previous.missing...), append(input.unverified, previous.unverified...)
 
-	// Output that the last run did not write may be older than the read history, which each --from-start deletes.
-	hasSameOutput := func(r StoredRole) bool { return r.Output == f.New.Roles[sink].Output }
-	exists := f.Inspections[sink].HasRows || f.Inspections[sink].HasFiles
-	if exists && len(f.Progress.Used) > 0 && !slices.ContainsFunc(slices.Collect(maps.Values(f.Old.Roles)), hasSameOutput) {
+	if f.hasOlderOutput(sink) {
 		input.unverified = append(input.unverified, slices.DeleteFunc(upstream, func(role string) bool { return f.New.Roles[role].Kind != plan.KindTap })...)
 	}
 	return input
+}
+
+// hasOlderOutput reports whether a sink has output that the last run did not write. That may be older than the read history, which
+// each start over deletes.
+func (f Facts) hasOlderOutput(sink string) bool {
+	hasSameOutput := func(r StoredRole) bool { return r.Output == f.New.Roles[sink].Output }
+	exists := f.Inspections[sink].HasRows || f.Inspections[sink].HasFiles
+	return exists && len(f.Progress.Used) > 0 && !slices.ContainsFunc(slices.Collect(maps.Values(f.Old.Roles)), hasSameOutput)
 }
 
 // inputOf describes the input of the taps among roles. The input of a removed tap counts as missing for all roles,
@@ -206,21 +211,33 @@ func (f Facts) inputOf(d *planDiff, roles []string) (input earlierInput) {
 			input.missing = append(input.missing, "the lines that role "+name+" has received")
 		}
 	}
+	unread := f.unreadTaps(d)
+	for _, tap := range unread {
+		input.missing = append(input.missing, "the input of the removed role "+tap)
+	}
+	for _, tap := range f.Old.Retired { // An earlier edit has deleted their read histories.
+		if !slices.Contains(unread, tap.Role) {
+			input.unverified = append(input.unverified, tap.Role)
+		}
+	}
+	input.missing = configkey.SortedUnique(input.missing)
+	return input
+}
+
+// unreadTaps returns the removed taps whose input no present tap reads.
+func (f Facts) unreadTaps(d *planDiff) (taps []string) {
 	removed := slices.Clone(f.Old.Retired)
 	for _, name := range slices.Sorted(maps.Keys(f.Old.Roles)) {
 		if r := f.Old.Roles[name]; r.Kind == plan.KindTap && d.hasProgress(name) && f.New.Roles[name].Kind != plan.KindTap && (r.Transient || len(r.Inputs) > 0) {
 			removed = append(removed, RetiredTap{name, r.Inputs})
 		}
 	}
-	for i, tap := range removed {
+	for _, tap := range removed {
 		if !slices.ContainsFunc(d.names, func(name string) bool { return inputsMayOverlap(tap.Inputs, f.New.Roles[name].Inputs) }) {
-			input.missing = append(input.missing, "the input of the removed role "+tap.Role)
-		} else if i < len(f.Old.Retired) { // An earlier edit has deleted the tap's read history.
-			input.unverified = append(input.unverified, tap.Role)
+			taps = append(taps, tap.Role)
 		}
 	}
-	input.missing = configkey.SortedUnique(input.missing)
-	return input
+	return taps
 }
 
 // checkReplacedFiles rejects a run that would read a replaced file into a table that may already have some of its lines,
@@ -239,6 +256,7 @@ func (f Facts) checkReplacedFiles() (rejection string, warnings []string) {
 		for _, sink := range harms[tap].Tables {
 			switch table := f.Inspections[sink]; {
 			case table.Table == "": // The table was not inspected.
+			case f.addsReplacedFiles(tap):
 			case table.HasRows:
 				remedy := duplicatesRemedy("empty the table and use --from-start", len(f.inputOf(d, d.newPlan.upstream(sink, neverStop)).missing) > 0)
 				rejection = fmt.Sprintf("role %s would read the replaced %s again, and may duplicate rows in %s: %s", tap, files, describeTable(table), remedy)

@@ -1,10 +1,11 @@
 package rerun
 
-// This file has the rules of --update, which chooses between the two other verdicts:
+// This file has the rules of an update, which chooses between the two other verdicts:
 //
-//   - It continues if there is no finding, and a plain run would continue. A tap that satisfies RedoesFiles then also processes
+//   - It continues if there is no finding, and --resume would continue. A tap that satisfies RedoesFiles then also processes
 //     the files that have changed or lack an output.
 //   - Otherwise it starts over, unless that would repeat a side effect, duplicate what a sink has sent, or lack input.
+//     A plain run has further reasons not to (plain.go).
 
 import (
 	"cmp"
@@ -24,7 +25,7 @@ func (f Facts) decideUpdate() Verdict {
 		if problem := f.Results.Inputs[tap].ListError; problem != "" {
 			return Verdict{Action: Reject, Refusal: "role " + tap + " cannot list its input: " + problem}
 		}
-		if rejection := f.checkDroppingTap(tap); rejection != "" {
+		if rejection := cmp.Or(f.checkDeletedKey(tap), f.checkPositions(tap)); rejection != "" {
 			return Verdict{Action: Reject, Refusal: rejection}
 		}
 	}
@@ -33,9 +34,14 @@ func (f Facts) decideUpdate() Verdict {
 	if reason == "" && v.Action == Continue {
 		return f.applyDeletedKeys(f.resumeForUpdate(v))
 	}
-	reason = cmp.Or(reason, f.reasonForRejection())
-	if harm := f.harmOfStartingOver(); harm != "" {
-		return Verdict{Action: Reject, Refusal: reason + "; starting over would " + harm, suggestsStartOver: true}
+	harm := f.harmOfStartingOver()
+	isOtherCommand := f.Directory.CommandObstacle != "" && f.hasUnfinishedResults()
+	if reason == "" && f.IsPlain && (harm != "" || isOtherCommand) { // The rejection of resuming has the milder remedy.
+		return v
+	}
+	if reason = cmp.Or(reason, f.reasonForRejection()); harm != "" {
+		rejection := reason + "; starting over would " + harm + f.adviseUpdating() + f.adviseResuming()
+		return Verdict{Action: Reject, Refusal: rejection, suggestsStartOver: true}
 	}
 	f.Responses = slices.Clone(f.Responses)
 	stale := 0
@@ -46,8 +52,11 @@ func (f Facts) decideUpdate() Verdict {
 		}
 	}
 	if v = f.decideStartOver(); v.Action == Reject {
-		v.Refusal, v.suggestsStartOver = reason+"; "+v.Refusal, true
+		v.Refusal, v.suggestsStartOver = reason+"; "+v.Refusal+f.adviseResuming(), true
 		return v
+	}
+	if harm := f.checkPlainStartOver(); harm != "" {
+		return Verdict{Action: Reject, Refusal: reason + "; starting over would " + harm + f.adviseResuming()}
 	}
 	if v.Summary = "starting over, because " + reason; stale > 0 {
 		v.Summary += "; " + countStaleResponses(stale)
@@ -68,12 +77,15 @@ func (f Facts) reasonToStartOver() string {
 		return ""
 	}
 	for _, finding := range f.findings() {
-		if !finding.IsUnexpected {
+		if !finding.IsUnexpected && !(finding.IsOrderOnly && f.IsPlain) {
 			return finding.Reason
 		}
 	}
 	if defect := cmp.Or(r.Recorded.Defect, r.Recorded.DefectIfRead, r.Recorded.Doubt); defect != "" {
 		return defect
+	}
+	if r.Recorded.Disorder != "" && !f.IsPlain {
+		return r.Recorded.Disorder
 	}
 	if f.RedoWhere != "" && !slices.Contains(r.PendingFilters, f.RedoWhere) {
 		return "--redo-where repeats some calls"
@@ -90,7 +102,7 @@ func (f Facts) reasonToStartOver() string {
 	return ""
 }
 
-// reasonForRejection explains why a plain run is rejected although there is no finding.
+// reasonForRejection explains why the run cannot resume although there is no finding.
 func (f Facts) reasonForRejection() string {
 	for _, tap := range f.Results.Plan.Roles() {
 		if files := f.Results.Inputs[tap].Revised; len(files) > 0 {
@@ -100,7 +112,7 @@ func (f Facts) reasonForRejection() string {
 	return "the last run cannot be resumed"
 }
 
-// resumeForUpdate completes v, the verdict that lets a plain run continue.
+// resumeForUpdate completes v, the verdict that lets the run resume.
 func (f Facts) resumeForUpdate(v Verdict) Verdict {
 	r, p := f.Results, f.Results.Plan
 	v.Notes = f.Responses.Notes() // The other notes are about edits that no result depends on.
@@ -110,7 +122,7 @@ func (f Facts) resumeForUpdate(v Verdict) Verdict {
 		v.warnOfCredentials(name, r.Versions[name])
 		behavior, changes := kinds.TapUpdate(p.File().Roles[name].Tap), r.Inputs[name]
 		hasUnread = hasUnread || changes.HasUnread || behavior == connector.InputContinued || behavior == connector.InputStreamed
-		if len(changes.Revised) > 0 { // A plain run is rejected if that repeats side effects.
+		if len(changes.Revised) > 0 && !f.addsReplacedFiles(name) { // decideResume has checked the side effects.
 			reasons = append(reasons, formatSorted(changes.Revised)+" changed")
 		}
 		if cause := f.causeOfFullReread(name); cause != "" { // checkPerInputRereads covers the side effects.
@@ -120,7 +132,7 @@ func (f Facts) resumeForUpdate(v Verdict) Verdict {
 		if len(f.RedoFiles) > 0 && RedoesFiles(p, name) && !r.IsFirstRun {
 			reasons = append(reasons, "--redo-file names them")
 		}
-		if missing := r.Outputs[name].Missing; len(missing) > 0 {
+		if missing := r.Outputs[name].Missing; len(missing) > 0 && !f.hasMovedFiles(name) {
 			reasons, taps = append(reasons, formatSorted(missing)+" went missing"), tapsOf(p, name)
 			v.RedoesMissing = true
 		}
@@ -132,6 +144,7 @@ func (f Facts) resumeForUpdate(v Verdict) Verdict {
 		}
 	}
 	switch {
+	case r.IsFirstRun && f.IsPlain:
 	case r.IsFirstRun:
 		v.Summary = "reading all input, because there are no earlier results"
 	case len(reasons) > 0:
@@ -171,7 +184,7 @@ func repeatedSideEffects(role string) string {
 // besides that for which --from-start is rejected too.
 func (f Facts) harmOfStartingOver() string {
 	if lost := f.lostInput(); lost != "" {
-		return "lack " + lost + ": to accept that, use --from-start" + f.adviceOnDeletedKey()
+		return "lack " + lost + ": " + f.adviceOnKeptInput() + "to accept that, use --from-start"
 	}
 	p, d, hasWritten := f.Results.Plan, f.diff(), f.hasUsed(func(r StoredRole) bool { return r.Kind == plan.KindSink })
 	for _, name := range p.Roles() {
@@ -179,6 +192,9 @@ func (f Facts) harmOfStartingOver() string {
 		switch {
 		case output.HasReplacedInput:
 			return "lack the input that role " + name + " has overwritten: to accept that, use --from-start"
+		// A command may have --allow-duplicates for a single replaced file, or for totals. That must not repeat every call.
+		case f.IsPlain && d.mayHaveHadSideEffects(name):
+			return "repeat the side effects of role " + name + ": confirm with --update --allow-duplicates, or use --from-start"
 		case f.AllowDuplicates:
 		case d.mayHaveHadSideEffects(name):
 			return repeatedSideEffects(name)
@@ -206,6 +222,9 @@ func (f Facts) lostInput() string {
 			if deleted := f.Inspections[tap].Changes.Deleted; len(deleted) > 0 && !(f.Update && keepsOwnOutputs(p, tap)) {
 				return "the deleted input " + formatSorted(deleted)
 			}
+			if replaced := f.keptReplacedFiles(tap); len(replaced) > 0 {
+				return "the earlier content of " + formatSorted(replaced)
+			}
 		}
 		if p.HasUnrepeatableInput(name) {
 			return "the lines that role " + name + " has collected from earlier runs"
@@ -219,8 +238,8 @@ func storesOutput(p *plan.Plan, role string) bool {
 	return behavior != "" && behavior != connector.OutputPrinted && behavior != connector.OutputDiscarded
 }
 
-// WarnsOfDefects reports whether a plain run of p warns of a defect of its output. isNew is the result of Provenance.EndRun. A
-// pipeline that --update cannot start over is warned only once, and one without an end has no final output.
+// WarnsOfDefects reports whether a plain run of p that is no update warns of a defect of its output. isNew is the result of
+// Provenance.EndRun. A pipeline that --update cannot start over is warned only once, and one without an end has no final output.
 func WarnsOfDefects(p *plan.Plan, isNew bool) bool {
 	cannotStartOver := func(name string) bool {
 		r := p.File().Roles[name]

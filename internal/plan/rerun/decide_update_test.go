@@ -57,6 +57,7 @@ func TestDecideUpdate(t *testing.T) {
 		with       = func(pairs ...string) string { return applyEdits(t, copyPipeline, pairs...) }
 		edit       = []string{".ok", ".fine"}
 		totals     = applyEdits(t, upsertPipeline, "{sqlite: {file: o.db, table: t, columns: {user: json:user, n: json:n}, upsert: [user]}}", "{file: o}")
+		keeping    = with("{glob:", "{deleted: keep, glob:")
 		mailing    = with("jq: 'select(.ok)'", "sh: mail .ok, idempotent: false")
 		calling    = with("jq: 'select(.ok)'", "http: {url: 'http://h/?m=1', header: {Authorization: one}}")
 		topic      = with("glob: 'in/*.jsonl'", "kafka: {brokers: ['b:9092'], topic: t, until: end}")
@@ -72,9 +73,10 @@ func TestDecideUpdate(t *testing.T) {
 		{"first run", copyPipeline, nil, func(f *Facts) { f.Results.IsFirstRun = true }, Continue, "no earlier results"},
 		{"older release", copyPipeline, nil, func(f *Facts) { f.Results.Recorded = nil }, StartOver, "older release"},
 		{"new lines", copyPipeline, nil, grown, Continue, "can be added"},
-		{"deleted input", copyPipeline, nil, deleted, Continue, "nothing to do"},
+		{"deleted input", copyPipeline, nil, deleted, Reject, "deleted: keep to keep those results, or deleted: drop"},
+		{"expired input", keeping, nil, deleted, Continue, "nothing to do"},
 		{"edit", copyPipeline, edit, nil, StartOver, "role pick has a different jq"},
-		{"edit after a deletion", copyPipeline, edit, deleted, Reject, "deleted input a: to accept that, use --from-start"},
+		{"edit after a deletion", keeping, edit, deleted, Reject, "deleted input a: restore it"},
 		{"tuning", calling, []string{"{http: {", "{rate: 5/s, http: {"}, nil, Continue, "nothing to do"},
 		{"new credential", calling, []string{"one", "two"}, nil, Continue, "nothing to do"},
 		{"new query", calling, []string{"m=1", "m=2"}, nil, StartOver, "different URL"},
@@ -87,7 +89,7 @@ func TestDecideUpdate(t *testing.T) {
 		{"shorter output", copyPipeline, nil, func(f *Facts) { f.Results.Recorded.OutputBytes = map[string]int64{"out": 1} }, StartOver, "modified"},
 		{"new output", copyPipeline, []string{"-> out", "-> out, more", "roles:\n", "roles:\n  more: {sink: {file: m}}\n"}, nil, StartOver, "more is new"},
 		{"failed close", copyPipeline, nil, func(f *Facts) { f.Results.Failure = "the close failed" }, StartOver, "close failed"},
-		{"defect of a plain run", copyPipeline, nil, func(f *Facts) { f.Results.Recorded.Defect = "it is so" }, StartOver, "it is so"},
+		{"defect of a resumed run", copyPipeline, nil, func(f *Facts) { f.Results.Recorded.Defect = "it is so" }, StartOver, "it is so"},
 		{"killed run after an edit", copyPipeline, nil, func(f *Facts) { f.Results.Recorded.DefectIfRead = "it is so" }, StartOver, "it is so"},
 		{"earlier file, any order", copyPipeline, nil, misplaced, Continue, "can be added"},
 		{"earlier file, source order", with("out.jsonl}", "out.jsonl}, order: source"), nil, misplaced, StartOver, "order"},
@@ -126,7 +128,7 @@ func TestDecideUpdate(t *testing.T) {
 	}
 }
 
-func TestPlainRunRecordsEditOnlyIfItReads(t *testing.T) {
+func TestResumeRecordsEditOnlyIfItReads(t *testing.T) {
 	for _, readers := range [][]string{nil, {"in"}} {
 		v := Decide(factsAfterRun(t, copyPipeline, applyEdits(t, copyPipeline, ".ok", ".fine")))
 		if v.Provenance.DefectIfRead == "" {
@@ -145,7 +147,7 @@ func TestPlainRunRecordsEditOnlyIfItReads(t *testing.T) {
 	}
 }
 
-func TestPlainRunRecordsForgottenResponses(t *testing.T) {
+func TestResumeRecordsForgottenResponses(t *testing.T) {
 	f := factsAfterRun(t, copyPipeline, copyPipeline)
 	f.Responses = StoredResponses{{Role: "pick", Forget: true}}
 	f.Results.Recorded = new(Decide(f).Provenance)

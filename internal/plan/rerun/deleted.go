@@ -1,18 +1,19 @@
 package rerun
 
-// This file has the rules for input that a tap has read and no longer finds. weir cannot tell an expired file from a withdrawn
-// one, so the tap's key "deleted" says which it is:
+// This file has the rules for input that a tap has read and no longer finds, because its file is gone or has other lines. weir
+// cannot tell expired input from withdrawn input, so the tap's key "deleted" says which it is:
 //
-//	         outputs that files share            outputs of a single file (RedoesFiles)
-//	drop     a finding, so an update starts over  they are removed
-//	keep     they stay, and prevent a start over  they stay, also in a start over
-//	not set  they stay, and prevent a start over, with a warning
+//	         outputs that files share              outputs of a single file (RedoesFiles)
+//	drop     a finding, so an update starts over   they are removed
+//	keep     they stay, and prevent a start over   they stay, also in a start over
+//	not set  an update is rejected                 an update is rejected
 //
-// The outputs of a sink with {input} stay in a start over unless the key is drop. So do those of a file that has only left the
-// tap's pattern.
+// The outputs of a single file are always replaced together with that file. For a sink with {input}, a file that has only left the
+// tap's pattern counts as gone.
 
 import (
 	"fmt"
+	"maps"
 	"slices"
 
 	"weir/internal/configkey"
@@ -21,18 +22,21 @@ import (
 	"weir/internal/plan"
 )
 
-// An AbsentInput is a file in the file table that its tap no longer lists, with the locations of its outputs.
-type AbsentInput struct {
-	Path    string
-	Outputs []string
-}
-
 func deletedKey(p *plan.Plan, tap string) string { return kinds.TapDeleted(p.File().Roles[tap].Tap) }
+
+// dropsInput reports whether the user wants only the results of a tap's present input.
+func dropsInput(p *plan.Plan, tap string) bool {
+	return deletedKey(p, tap) == connector.DropDeleted || p.Traits(tap).Tap.IsSnapshot
+}
 
 // keepsOwnOutputs reports whether a start over leaves the outputs of a tap's deleted files in place.
 func keepsOwnOutputs(p *plan.Plan, tap string) bool {
-	key := deletedKey(p, tap)
-	return (key == connector.KeepDeleted || key == "" && len(p.PerInputSinksOf(tap)) > 0) && RedoesFiles(p, tap)
+	return deletedKey(p, tap) == connector.KeepDeleted && RedoesFiles(p, tap)
+}
+
+// keepsSharedResults reports whether an update must keep the results of a tap's lost input, which no start over can do.
+func (f Facts) keepsSharedResults(tap string) bool {
+	return f.Update && deletedKey(f.Results.Plan, tap) == connector.KeepDeleted && !RedoesFiles(f.Results.Plan, tap)
 }
 
 // MustFindDeleted reports whether the verdict depends on which input is gone, and so on Facts.Inspections.
@@ -46,29 +50,64 @@ func (f Facts) MustFindDeleted() bool {
 	})
 }
 
-// adviceOnDeletedKey completes the rejection of a start over that would lack input, if a tap has not said what that means.
-func (f Facts) adviceOnDeletedKey() string {
-	p := f.Results.Plan
-	for _, tap := range p.Roles() {
-		if len(f.Inspections[tap].Changes.Deleted) == 0 || deletedKey(p, tap) != "" || p.Traits(tap).Tap.Follows {
-			continue
-		}
-		if RedoesFiles(p, tap) {
-			return "; or give role " + tap + " deleted: keep or deleted: drop"
-		}
-		return "; if that input was withdrawn, give role " + tap + " deleted: drop"
+// checkDeletedKey rejects an update that depends on the key "deleted" of a tap that lacks it. It also rejects one that would take
+// a missing mount or a wrong pattern for withdrawn input.
+func (f Facts) checkDeletedKey(tap string) string {
+	p, changes := f.Results.Plan, f.Inspections[tap].Changes
+	gone := slices.Clone(changes.Deleted)
+	for _, path := range changes.Copied {
+		gone = append(gone, "the original of "+path)
+	}
+	if RedoesFiles(p, tap) {
+		gone, changes.Replaced = f.Results.AbsentInputs[tap], nil
+	}
+	switch key, unlisted := deletedKey(p, tap), f.Results.Inputs[tap].Unlisted; {
+	case key == connector.DropDeleted && unlisted != "":
+		return fmt.Sprintf("role %s has deleted: drop, and cannot find all its input (%s): restore the input, or correct the pattern",
+			tap, unlisted)
+	case key != "" || p.Traits(tap).Tap.Follows || !storesResultsOf(p, tap) || f.hasNoResults():
+	case len(gone) > 0:
+		return connector.RejectGoneInput(tap, formatSorted(gone))
+	case len(changes.Replaced) > 0 && f.IsPlain:
+		return connector.RejectReplacedInput(tap, formatSorted(changes.Replaced))
 	}
 	return ""
 }
 
-// checkDroppingTap rejects an update that would take a missing mount or a wrong pattern for withdrawn input.
-func (f Facts) checkDroppingTap(tap string) string {
-	problem := f.Results.Inputs[tap].Unlisted
-	if problem == "" || deletedKey(f.Results.Plan, tap) != connector.DropDeleted {
-		return ""
+// addsReplacedFiles reports whether the files that a tap reads again are new input, as a nightly export is. Once other files of the
+// tap have expired, a replaced one may as well be a correction. So may one that has changed since an unfinished run began.
+func (f Facts) addsReplacedFiles(tap string) bool {
+	if !f.keepsSharedResults(tap) {
+		return false
 	}
-	return fmt.Sprintf("role %s has deleted: drop, and cannot find all its input (%s): restore the input, or correct the pattern",
-		tap, problem)
+	p, changes := f.Results.Plan, f.Inspections[tap].Changes
+	mayBeCorrection := len(changes.Deleted) > 0 || f.hasUnfinishedResults() && !f.Directory.HasSameFiles
+	if len(changes.Replaced) == 0 || mayBeCorrection {
+		return false
+	}
+	return len(p.PerInputSinksOf(tap)) == 0 && isSubset(changes.Revised, changes.Overwritten) || RoleHarmedByRepeats(p, tap) == ""
+}
+
+// keptReplacedFiles returns the files whose earlier lines have results that must stay. --update takes a file that still has many
+// of its lines for a correction, even if it is shorter. So it does any file that has an output with {input}.
+func (f Facts) keptReplacedFiles(tap string) []string {
+	if !f.keepsSharedResults(tap) || !f.IsPlain && len(f.Results.Plan.PerInputSinksOf(tap)) > 0 {
+		return nil
+	}
+	changes := f.Inspections[tap].Changes
+	return slices.DeleteFunc(slices.Clone(changes.Replaced), func(path string) bool {
+		return !f.IsPlain && slices.Contains(changes.Revised, path) && !slices.Contains(changes.Overwritten, path)
+	})
+}
+
+// adviceOnKeptInput returns the first remedies for a start over that would lack the input of a tap with `deleted: keep`, or "".
+func (f Facts) adviceOnKeptInput() string {
+	for _, tap := range f.Results.Plan.Roles() {
+		if f.keepsSharedResults(tap) && len(f.Inspections[tap].Changes.Deleted) > 0 {
+			return "restore it, or put {input} into the name of each sink's file, so that each input has its own output; "
+		}
+	}
+	return ""
 }
 
 func (f Facts) findDroppedInput(tap string) []Finding {
@@ -83,37 +122,20 @@ func (f Facts) findDroppedInput(tap string) []Finding {
 	return nil
 }
 
-// applyDeletedKeys completes the verdict on an update.
+// applyDeletedKeys completes the verdict on an update with the deleted files that have outputs of their own.
 func (f Facts) applyDeletedKeys(v Verdict) Verdict {
 	if v.Action == Reject {
 		return v
 	}
 	p := f.Results.Plan
 	for _, tap := range p.Roles() {
-		changes := f.Inspections[tap].Changes
-		deleted, outputs := slices.Clone(changes.Deleted), []string(nil)
-		for _, path := range changes.Copied {
-			deleted = append(deleted, "the original of "+path)
-		}
 		// Beside shared outputs, only a start over removes those of {input}.
-		dropsOwnOutputs := deletedKey(p, tap) == connector.DropDeleted &&
-			(RedoesFiles(p, tap) || v.Action == StartOver && len(p.PerInputSinksOf(tap)) > 0)
-		if RedoesFiles(p, tap) || dropsOwnOutputs {
-			deleted = nil
-			for _, input := range f.Results.AbsentInputs[tap] {
-				deleted, outputs = append(deleted, input.Path), append(outputs, input.Outputs...)
-			}
-		}
-		switch key := deletedKey(p, tap); {
-		case len(deleted) == 0 || p.Traits(tap).Tap.Follows:
-		case dropsOwnOutputs:
-			v.DroppedInputs = append(v.DroppedInputs, deleted...)
+		removesOwnOutputs := RedoesFiles(p, tap) || v.Action == StartOver && len(p.PerInputSinksOf(tap)) > 0
+		switch {
+		case deletedKey(p, tap) == connector.DropDeleted && removesOwnOutputs:
+			v.DroppedInputs = append(v.DroppedInputs, f.Results.AbsentInputs[tap]...)
 		case keepsOwnOutputs(p, tap):
-			if v.KeptInputs = append(v.KeptInputs, deleted...); key == "" {
-				v.warnOfDeleted(tap, deleted, outputs)
-			}
-		case key == "" && v.Action == Continue:
-			v.warnOfDeleted(tap, deleted, outputs)
+			v.KeptInputs = append(v.KeptInputs, f.Results.AbsentInputs[tap]...)
 		}
 	}
 	v.DroppedInputs, v.KeptInputs = configkey.SortedUnique(v.DroppedInputs), configkey.SortedUnique(v.KeptInputs)
@@ -123,31 +145,24 @@ func (f Facts) applyDeletedKeys(v Verdict) Verdict {
 	return v
 }
 
-func (v *Verdict) warnOfDeleted(tap string, deleted, outputs []string) {
-	results := "the results stay in the output"
-	if len(outputs) > 0 {
-		results = "the results stay in " + formatSorted(outputs)
-	}
-	warning := fmt.Sprintf("warning: role %s no longer finds %s, which it has read, and %s: "+
-		"give the tap deleted: drop to remove them, or deleted: keep", tap, formatSorted(deleted), results)
-	if slices.Contains(v.Provenance.WarnedOfDeleted, tap) {
-		v.Reminders = append(v.Reminders, warning)
-		return
-	}
-	v.Notes = append(v.Notes, warning)
-	v.Provenance.WarnedOfDeleted = append(slices.Clip(v.Provenance.WarnedOfDeleted), tap)
-}
-
 // CheckPublishedInput returns why an unfinished update must not replace the published output, or "". published is
-// Facts.Published.
-func CheckPublishedInput(p *plan.Plan, published map[string]connector.Inspection) string {
-	for _, name := range p.Roles() {
-		for _, tap := range tapsOf(p, name) {
-			if deleted := published[tap].Changes.Deleted; len(deleted) > 0 && storesOutput(p, name) && !keepsOwnOutputs(p, tap) {
-				return "the unfinished update would replace the last good output by one that lacks the deleted input " + formatSorted(deleted) +
-					": restore that input, or to accept the loss, use --from-start"
-			}
+// Facts.Published. A check that has failed stops a plain run. With --update, the publisher then keeps a copy of the output.
+func (r Request) CheckPublishedInput(p *plan.Plan, published map[string]connector.Inspection) string {
+	const subject = "the unfinished update would replace the last good output"
+	for _, tap := range p.Roles() {
+		switch inspection, isCompared := published[tap]; {
+		case !isCompared || !storesResultsOf(p, tap) || keepsOwnOutputs(p, tap) || dropsInput(p, tap):
+		case len(inspection.Changes.Deleted) > 0:
+			return subject + " by one that lacks the deleted input " + formatSorted(inspection.Changes.Deleted) +
+				": restore that input, or to accept the loss, use --from-start" + r.AdviceOnFlags()
+		case !inspection.Verified && (r.IsPlain || !r.Update):
+			return subject + ", and weir cannot check that role " + tap + " still has all its input: to accept that, " + r.AdviceToUpdate()
 		}
 	}
 	return ""
+}
+
+// storesResultsOf reports whether the lines of a tap reach some output that outlasts the run.
+func storesResultsOf(p *plan.Plan, tap string) bool {
+	return slices.ContainsFunc(slices.Collect(maps.Keys(p.Downstream(tap))), func(name string) bool { return storesOutput(p, name) })
 }

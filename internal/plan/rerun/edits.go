@@ -14,9 +14,28 @@ import (
 	"weir/internal/responsecache"
 )
 
+// cursorKey is no edit when it is added, because it may only name the key by which the table was read before. The tap checks that.
+const cursorKey = "tap.postgres.cursor"
+
+// withoutTriedCursors returns f.Old without the cursors that were added since the results were begun. The tap may have rejected
+// one, and the next must be judged like the first.
+func (f Facts) withoutTriedCursors() Fingerprint {
+	old := f.Old
+	old.Roles = maps.Clone(old.Roles)
+	for name, role := range old.Roles {
+		if f.Results != nil && f.Results.Recorded != nil && f.Results.Recorded.Roles[name].Settings[cursorKey] == "" {
+			role.Keys = maps.Clone(role.Keys)
+			delete(role.Keys, cursorKey)
+			old.Roles[name] = role
+		}
+	}
+	return old
+}
+
 // edit describes the first difference between v and now, or returns "".
 func (v RoleVersion) edit(role string, now RoleVersion) string {
-	if keys := v.Settings.ChangedIn(now.Settings); len(keys) > 0 {
+	isFirstCursor := func(key string) bool { return key == cursorKey && v.Settings[key] == "" }
+	if keys := slices.DeleteFunc(v.Settings.ChangedIn(now.Settings), isFirstCursor); len(keys) > 0 {
 		return fmt.Sprintf("role %s has a different %s", role, keys[len(keys)-1]) // the most specific of nested keys
 	}
 	// A file that the role was taken to write counts again once `files` lists it.

@@ -170,6 +170,7 @@ func TestUpdateWarnsOfUncountedOnce(t *testing.T) {
 
 func TestKeepResults(t *testing.T) {
 	edited := applyEdits(t, copyPipeline, ".ok", ".fine")
+	keeping := applyEdits(t, edited, "{glob:", "{deleted: keep, glob:")
 	plainRun := func(f *Facts) {
 		v := Decide(*f)
 		v.Provenance.EndRun(v.Findings, []string{"in"}, true)
@@ -195,9 +196,9 @@ func TestKeepResults(t *testing.T) {
 			action: StartOver, message: "lines of a have changed since they were read"},
 		{name: "edit during a run", keep: "pick", action: Continue, message: "has changed",
 			steps: []func(*Facts){func(f *Facts) { f.Results.EditedInRun = []Finding{EditDuringRun("pick", "m.py")} }}},
-		{name: "advised", steps: []func(*Facts){deleteInput}, action: Reject, message: "add --keep-results pick"},
-		{name: "as advised", keep: "pick", steps: []func(*Facts){deleteInput}, action: Continue, message: "has changed"},
-		{name: "not advised in vain", steps: []func(*Facts){deleteInput, replaceInput}, action: Reject, message: "give role in deleted: drop"},
+		{name: "advised", now: keeping, steps: []func(*Facts){deleteInput}, action: Reject, message: "add --keep-results pick"},
+		{name: "as advised", now: keeping, keep: "pick", steps: []func(*Facts){deleteInput}, action: Continue, message: "has changed"},
+		{name: "not advised in vain", now: keeping, steps: []func(*Facts){deleteInput, replaceInput}, action: Reject, message: "use --from-start"},
 		{name: "edit that cannot resume", before: applyEdits(t, copyPipeline, "jq: 'select(.ok)'", "dedupe: {key: .a}"),
 			now: applyEdits(t, copyPipeline, "jq: 'select(.ok)'", "dedupe: {key: .b}"), keep: "pick", action: Reject, message: "--from-start"},
 	} {

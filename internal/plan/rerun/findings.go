@@ -1,7 +1,7 @@
 package rerun
 
-// This file finds the reasons why resuming would not give the output of a fresh run. A plain run warns of them, and --update
-// starts over because of them.
+// This file finds the reasons why resuming would not give the output of a fresh run. An update starts over because of
+// them, and any other run records them.
 
 import (
 	"fmt"
@@ -46,12 +46,16 @@ func (f Facts) findings() (all []Finding) {
 			all = append(all, newFinding("--forget repeats the calls of role %s", responses.Role).asDoubt())
 		}
 	}
-	// After a run that has failed before its first result, only lines that were filtered out may be affected.
-	hasNoResults := f.Directory.Unfinished && !f.hasUsed(func(r StoredRole) bool { return r.Kind == plan.KindSink || r.Keeps != "" })
+	hasNoResults := f.Directory.Unfinished && f.hasNoResults() // Then only lines that were filtered out may be affected.
 	for i := range all {
 		all[i].IsDoubt = all[i].IsDoubt || all[i].IsRedone || hasNoResults
 	}
 	return all
+}
+
+// hasNoResults reports whether no line has reached a sink or a role with state.
+func (f Facts) hasNoResults() bool {
+	return !f.hasUsed(func(r StoredRole) bool { return r.Kind == plan.KindSink || r.Keeps != "" })
 }
 
 // hasUsed reports whether some role of the last run that satisfies matches may have processed a line.
@@ -85,6 +89,9 @@ func (f Facts) findChangedInput(tap string) (all []Finding) {
 	r, p := f.Results, f.Results.Plan
 	switch kinds.TapUpdate(p.File().Roles[tap].Tap) {
 	case connector.InputRepeated:
+		if f.IsPlain && f.isQuery(tap) { // checkPositions has found that the query can continue.
+			return nil
+		}
 		finding := newFinding("role %s cannot tell new input from old", tap)
 		finding.IfRead = []string{tap}
 		return []Finding{finding}
@@ -101,7 +108,7 @@ func (f Facts) findChangedInput(tap string) (all []Finding) {
 	if RedoesFiles(p, tap) {
 		return nil
 	}
-	if len(changes.Revised) > 0 {
+	if len(changes.Revised) > 0 && !f.addsReplacedFiles(tap) {
 		all = append(all, newFinding("lines of %s have changed since they were read", formatSorted(changes.Revised)))
 	}
 	ordered, usesNames := orderedRole(p, tap), p.File().Roles[tap].Origin || p.TapConfig(tap, p.File().Roles[tap].Records).NamesFiles ||
@@ -117,7 +124,9 @@ func (f Facts) findChangedInput(tap string) (all []Finding) {
 		all = append(all, newFinding("%s had another name when it was read", formatSorted(changes.Renamed)).asDoubt())
 	}
 	if ordered != "" && (len(changes.Misplaced) > 0 || f.Directory.Unfinished && r.hasFileWithinListing()) {
-		all = append(all, newFinding("role %s depends on the order of its input, and new lines come before old ones", ordered).asDoubt())
+		finding := newFinding("role %s depends on the order of its input, and new lines come before old ones", ordered).asDoubt()
+		finding.IsOrderOnly = isSubset(changes.Misplaced, changes.Grown) && !(f.Directory.Unfinished && r.hasFileWithinListing())
+		all = append(all, finding)
 	}
 	return all
 }
@@ -132,6 +141,11 @@ func (f Facts) findNewSchema(sink string) []Finding {
 		return nil
 	}
 	return []Finding{newFinding("the input of role %s has other columns or types", sink).asDoubt()}
+}
+
+func isSubset(part, all []string) bool {
+	all = slices.Sorted(slices.Values(all))
+	return !slices.ContainsFunc(part, func(name string) bool { _, found := slices.BinarySearch(all, name); return !found })
 }
 
 func formatSorted(names []string) string { return connector.FormatNames(configkey.SortedUnique(names)) }
@@ -180,6 +194,7 @@ func (f Facts) findChangedOutput(sink string) []Finding {
 	recordedJournal := r.Recorded.JournalDigests[sink]
 	hasOtherJournal := recordedJournal != 0 && output.JournalDigest != 0 && output.JournalDigest != recordedJournal
 	switch {
+	case f.hasMovedFiles(sink) && !output.HasLostRecord:
 	case len(output.Missing) > 0 && !isRedoneByFile(p, sink):
 		return []Finding{newFinding("output of role %s is missing from %s", sink, formatSorted(output.Missing))}
 	case isMeasured && (output.Bytes < recordedBytes && !mayHaveShrunk || output.Bytes > recordedBytes && !mayHaveGrown):
@@ -196,7 +211,9 @@ func (f Facts) findLateInput(role string) (all []Finding) {
 	r, p := f.Results, f.Results.Plan
 	isReplayed := slices.ContainsFunc(f.Directory.ReplayedRoles, func(name string) bool { return name == role || p.Upstream(role)[name] })
 	if isReplayed && p.File().Roles[role].Order {
-		all = append(all, newFinding("role %s depends on the order of its input, and gets dead letters late", p.File().DeclaredName(role)).asDoubt())
+		finding := newFinding("role %s depends on the order of its input, and gets dead letters late", p.File().DeclaredName(role)).asDoubt()
+		finding.IsOrderOnly = true
+		all = append(all, finding)
 	}
 	hasEmitted := slices.Contains(f.Progress.Emitted, role) || slices.Contains(r.Emitting, role)
 	if keeps := f.New.Roles[role].Keeps; !hasEmitted || keeps != RetainUntilEmitted && keeps != RetainUntilFinal {

@@ -16,7 +16,7 @@ import (
 // harmOfRepeats returns what happens if the role from emits lines again. A dedupe that knows all earlier lines protects
 // the roles after it.
 func (f Facts) harmOfRepeats(d *planDiff, from string) connector.RepeatHarm {
-	harm := connector.RepeatHarm{Confirmation: "confirm with --allow-duplicates", IsConfirmed: f.AllowDuplicates}
+	harm := connector.RepeatHarm{Confirmation: connector.ConfirmByFlag, IsConfirmed: f.AllowDuplicates}
 	isUpsert := func(name string) bool { return f.New.Roles[name].hasSinkKey("upsert") }
 	for _, name := range reachable(from, d.successors, d.isCompleteDedupe) {
 		switch r := f.New.Roles[name]; {
@@ -26,6 +26,9 @@ func (f Facts) harmOfRepeats(d *planDiff, from string) connector.RepeatHarm {
 			harm.Tables = append(harm.Tables, name)
 		case d.resumes(name) && (r.Keeps == RetainAllInput || r.Upserts):
 			harm.Total = cmp.Or(harm.Total, name)
+		}
+		if f.New.Roles[name].Writes != WriteIdempotent {
+			harm.Doubled = cmp.Or(harm.Doubled, name)
 		}
 		if isUpsert(name) || slices.ContainsFunc(reachable(name, d.successors, neverStop), isUpsert) {
 			harm.BeforeUpsert = append(harm.BeforeUpsert, name)

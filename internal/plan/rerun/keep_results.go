@@ -16,10 +16,14 @@ const idleSummary = "nothing to do, because nothing that counts has changed"
 
 // decideKeepingResults is decideUpdate after the edits of the roles in KeepResults were accepted.
 func (f Facts) decideKeepingResults() Verdict {
+	flag := "--keep-results"
+	if f.KeepsForReplay {
+		flag = "--replay-dead"
+	}
 	f, accepted := f.acceptEdits(f.KeepResults)
 	if len(accepted) > 0 && f.reasonToStartOver() == "" {
 		if v := f.decideResume(); v.Action == Reject { // An update would otherwise start over.
-			v.Refusal = "--keep-results cannot accept that " + accepted[0] + ": " + v.Refusal
+			v.Refusal = flag + " cannot accept that " + accepted[0] + ": " + v.Refusal
 			return v
 		}
 	}
@@ -27,10 +31,10 @@ func (f Facts) decideKeepingResults() Verdict {
 	switch {
 	case v.Action == Reject:
 		v.Refusal += f.adviseKeepingResults()
-	case v.Action == StartOver && len(f.KeepResults) > 0:
+	case v.Action == StartOver && len(f.KeepResults) > 0 && !f.KeepsForReplay:
 		v.Notes = append(v.Notes, "--keep-results has no effect, since the update starts over for another reason")
-	case len(accepted) > 0:
-		v.Notes = append(v.Notes, "--keep-results keeps the earlier results, although "+strings.Join(accepted, ", and "))
+	case v.Action == Continue && len(accepted) > 0:
+		v.Notes = append(v.Notes, flag+" keeps the earlier results, although "+strings.Join(accepted, ", and "))
 		if v.IsIdle {
 			v.Summary = "nothing to do, because nothing else that counts has changed"
 		}

@@ -17,7 +17,7 @@ func (f Facts) checkPerInputRereads() string {
 	for _, tap := range f.Results.Plan.PerInputTaps() {
 		harmed, cause := RoleHarmedByRepeats(f.Results.Plan, tap), f.causeOfRereads(tap)
 		if harmed != "" && cause != "" && slices.Contains(f.Progress.Used, tap) {
-			return fmt.Sprintf("%s, so role %s would get lines twice: add --update", cause, harmed)
+			return fmt.Sprintf("%s, so role %s would get lines twice: %s", cause, harmed, f.AdviceToUpdate())
 		}
 	}
 	return ""
@@ -53,7 +53,7 @@ func (f Facts) causeOfFullReread(tap string) string {
 	return ""
 }
 
-// isRedoneForNewOutputs reports whether a plain run redoes all input of a role for a sink with new outputs, and the role is new, or
+// isRedoneForNewOutputs reports whether a run that resumes redoes all input of a role for a sink with new outputs, and the role is new, or
 // differs only in its edges and the name of its file. Any other edit leaves stale outputs for the files that are not redone,
 // because they have expired or the run stops early.
 func (f Facts) isRedoneForNewOutputs(role string) bool {

@@ -7,8 +7,8 @@ package rerun
 //  2. Before each later run, findings compares that, the input and the output with the present.
 //  3. A run that continues in spite of a finding stores it as the defect, before it changes anything.
 //
-// Only a start over or --keep-results replaces a version or clears the defect. So neither a plain run nor a kill hides a change
-// from --update.
+// Only a start over or --keep-results replaces a version or clears the defect. So neither --resume nor a kill hides a change
+// from an update.
 
 import (
 	"cmp"
@@ -45,12 +45,12 @@ type Provenance struct {
 	Doubt  string `json:"doubt,omitempty"`
 	// DefectIfRead becomes the Defect, unless the run that has stored it ends without reading anything.
 	DefectIfRead string `json:"defect_if_read,omitempty"`
+	// Disorder says why lines may be in another order than after a fresh run. Only --update starts over for that.
+	Disorder string `json:"disorder,omitempty"`
 	// Causes has all that has led to those three: the first edit of each role by its name, and the first other reason by "".
 	Causes map[string]string `json:"causes,omitempty"`
 	// Reported has the IDs of the findings that a run has warned of, the newest last.
 	Reported []string `json:"reported,omitempty"`
-	// WarnedOfDeleted lists the taps of whose deleted input an update has warned.
-	WarnedOfDeleted []string `json:"warned_of_deleted,omitempty"`
 	// OutputBytes has the size of each file sink's output at the end of the last finished run.
 	OutputBytes map[string]int64 `json:"output_bytes,omitempty"`
 	// JournalDigests has each file sink's connector.WrittenFiles.JournalDigest at the end of the last run, unless that was killed.
@@ -150,7 +150,7 @@ type ResultFacts struct {
 	// HasVanishedFiles is set if an input file of an unfinished run no longer exists.
 	HasVanishedFiles bool
 	// AbsentInputs has, in an update, the files in the file table that no longer exist, by tap.
-	AbsentInputs map[string][]AbsentInput
+	AbsentInputs map[string][]string
 	// Outputs describes the output of each sink that can be examined.
 	Outputs map[string]OutputFacts
 	// Emitting lists the roles that have begun to emit their totals.
@@ -165,6 +165,8 @@ type ResultFacts struct {
 type OutputFacts struct {
 	Missing []string // what the sink has written, and no longer exists
 	Bytes   int64    // the size of a file sink's output
+	// HasLostRecord is set if a file sink's own list of its files is gone too, as with their entire directory.
+	HasLostRecord bool
 	// JournalDigest is that of connector.WrittenFiles.
 	JournalDigest uint64
 	// HasReplacedInput is set if the sink has written over the input that it was made from.
@@ -181,6 +183,8 @@ type Finding struct {
 	EditedRole string
 	// IsDoubt is set if the output may differ, but is not known to be stale, doubled or incomplete.
 	IsDoubt bool
+	// IsOrderOnly is set if appended or replayed lines merely come later than in a fresh run.
+	IsOrderOnly bool
 	// IsUndoable is set for an edit that leaves no trace if no input is read before it is undone.
 	IsUndoable bool
 	// IsRedone is set for an edit after which a plain run redoes all input of the role, and so records its new settings. Such
@@ -255,6 +259,10 @@ func (p *Provenance) recordSettings(role string, now RoleVersion) {
 func (p *Provenance) AddDoubt(reason string) { p.add(Finding{Reason: reason, IsDoubt: true}) }
 
 func (p *Provenance) add(finding Finding) {
+	if finding.IsOrderOnly {
+		p.Disorder = cmp.Or(p.Disorder, finding.Reason)
+		return
+	}
 	p.addCause(finding)
 	if finding.IsDoubt {
 		p.Doubt = cmp.Or(p.Doubt, finding.Reason)

@@ -117,7 +117,7 @@ func TestEditAfterRunIsAcceptedOrRejected(t *testing.T) {
 				rejection = strings.ReplaceAll(c.rejection, "FOLDER", folder) + ", or start over with --from-start" + repeatsCalls
 			}
 
-			if v, err := PreviewResume(path, parsePipeline(t, folder, text), testMachine, rerun.Request{}, nil); err != nil || v.Refusal != rejection {
+			if v, err := PreviewResume(path, parsePipeline(t, folder, text), testMachine, &rerun.Request{Resume: true}, nil); err != nil || v.Refusal != rejection {
 				t.Errorf("Preview: got %q, %v, want %q", v.Refusal, err, rejection)
 			}
 			d := lockDir(t, path, planOf(t, folder, text, c.target))

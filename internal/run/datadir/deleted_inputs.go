@@ -24,7 +24,7 @@ func setOf(paths []string) map[string]bool {
 
 // absentInputs returns rerun.ResultFacts.AbsentInputs. A start over deletes the rows of the inputs, so an output whose input has
 // no row belongs to the first tap that does not drop deleted input, if there is one.
-func (d *Dir) absentInputs(facts rerun.Facts) (map[string][]rerun.AbsentInput, error) {
+func (d *Dir) absentInputs(facts rerun.Facts) (map[string][]string, error) {
 	taps := d.plan.FileTaps()
 	if !facts.Update || len(taps) == 0 {
 		return nil, nil
@@ -50,31 +50,29 @@ func (d *Dir) absentInputs(facts rerun.Facts) (map[string][]rerun.AbsentInput, e
 	if defaultTap == "" {
 		defaultTap = taps[0]
 	}
-	absent := make(map[string][]rerun.AbsentInput)
+	absent := make(map[string][]string)
 	err := d.FileTable().View(func(tx *filetable.Tx) {
-		outputs := make(map[string][]string) // by input
+		hasOutput := make(map[string]bool) // by input
 		for _, out := range tx.AllOutputs(func(out filetable.Output) bool { return out.IsFromFile && !isListed[out.Source] }) {
 			if out.Source != out.Location { // A tap does not list an output that has replaced its own input.
-				outputs[out.Source] = append(outputs[out.Source], out.Location)
+				hasOutput[out.Source] = true
 			}
 		}
 		for _, tap := range taps {
 			for _, path := range tx.InputPaths(tap) {
 				_, isOutput := tx.Output(path)
-				wasDropped := tx.Input(tap, path).Status == filetable.Redo && outputs[path] == nil
+				wasDropped := tx.Input(tap, path).Status == filetable.Redo && !hasOutput[path]
 				if !isListed[path] && !isOutput && !wasDropped {
-					absent[tap] = append(absent[tap], rerun.AbsentInput{Path: path, Outputs: outputs[path]})
-					delete(outputs, path)
+					absent[tap] = append(absent[tap], path)
+					delete(hasOutput, path)
 				}
 			}
 		}
-		for _, path := range slices.Sorted(maps.Keys(outputs)) {
-			absent[defaultTap] = append(absent[defaultTap], rerun.AbsentInput{Path: path, Outputs: outputs[path]})
-		}
+		absent[defaultTap] = append(absent[defaultTap], slices.Sorted(maps.Keys(hasOutput))...)
 	})
 	for tap, inputs := range absent { // A file that exists but is not listed is not deleted, although a fresh run lacks it too.
 		if kinds.TapDeleted(d.plan.File().Roles[tap].Tap) != connector.DropDeleted && len(d.plan.PerInputSinksOf(tap)) == 0 {
-			absent[tap] = slices.DeleteFunc(inputs, func(in rerun.AbsentInput) bool { return filepath.IsAbs(in.Path) && !filetable.IsGone(in.Path) })
+			absent[tap] = slices.DeleteFunc(inputs, func(path string) bool { return filepath.IsAbs(path) && !filetable.IsGone(path) })
 		}
 	}
 	return absent, err

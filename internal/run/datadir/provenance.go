@@ -54,9 +54,7 @@ func (d *Dir) resultFacts(facts rerun.Facts, prev resumeState, paths []string) (
 	}
 	r.FindUncounted()
 	stored, hasProgress, progressErr := d.loadProgress(cmp.Or(facts.Old.Pipeline, facts.New.Pipeline))
-	for _, c := range stored.Claims {
-		r.Emitting = append(r.Emitting, c.Role)
-	}
+	r.Emitting = d.emittingRoles(stored.Claims)
 	var inputs sync.WaitGroup // Both parts mostly wait for the file system.
 	inputs.Go(func() { r.Inputs = d.inputChanges(facts, stored, progressErr == nil && (hasProgress || prev.Open)) })
 	r.HasVanishedFiles = len(prev.vanishedFiles(d.plan.File().Dir)) > 0
@@ -163,7 +161,7 @@ func (d *Dir) outputFacts(facts rerun.Facts, role string, hasClaims bool, record
 		output.Missing, output.Bytes, output.JournalDigest = written.Missing, written.Bytes, written.JournalDigest
 		// The sink reports a damaged record itself, and a start over removes it.
 		if _, wasInPlan := facts.Old.Roles[role]; wasInPlan && len(written.Missing) == 0 && (err != nil || hasClaims && !written.HasRecord) {
-			output.Missing = []string{traits.Shown}
+			output.Missing, output.HasLostRecord = []string{traits.Shown}, true
 		}
 		for i, path := range output.Missing {
 			output.Missing[i] = relativeToFolder(d.plan.File().Dir, path)

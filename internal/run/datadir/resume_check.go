@@ -27,11 +27,11 @@ import (
 )
 
 // PreviewResume returns the verdict on a run of f in the data directory of `weir run` or `weir up` at path.
-// It modifies nothing and needs no lock. keep lists the roles of --keep.
-func PreviewResume(path string, f *pipefile.File, machine plan.Machine, request rerun.Request, keep []string) (rerun.Verdict, error) {
+// It applies the default to request, modifies nothing else, and needs no lock. keep lists the roles of --keep.
+func PreviewResume(path string, f *pipefile.File, machine plan.Machine, request *rerun.Request, keep []string) (rerun.Verdict, error) {
 	d := &Dir{Path: path}
 	nodes := d.NodeIDs()
-	if len(nodes) == 0 && !request.Update {
+	if len(nodes) == 0 && !request.Update && len(request.KeepResults) == 0 {
 		return rerun.Verdict{}, exitcode.Errorf(exitcode.Usage, "--data-dir %s: neither weir run nor weir up has run there", path)
 	}
 	// Work out where the earlier runs ran, from the node directories that they have left.
@@ -52,7 +52,8 @@ func PreviewResume(path string, f *pipefile.File, machine plan.Machine, request 
 	if err != nil {
 		return rerun.Verdict{}, err
 	}
-	return d.Decide(request, responses.Facts, false)
+	*request = d.ApplyDefault(*request, false)
+	return d.Decide(*request, responses.Facts, false)
 }
 
 // IsResuming reports whether an earlier run of the same pipeline has used the directory. Call it after BeginRun.

@@ -13,11 +13,13 @@ import (
 	"strings"
 	"time"
 
+	"weir/consensus/state"
 	"weir/internal/assemble"
 	"weir/internal/cluster/callerdir"
 	"weir/internal/cluster/positionfile"
 	"weir/internal/connector"
 	"weir/internal/connector/kinds"
+	"weir/internal/pipefile"
 	"weir/internal/plan"
 	"weir/internal/plan/rerun"
 	"weir/node/dead"
@@ -27,10 +29,40 @@ import (
 // that was not verified by then counts as possibly missing.
 const inspectionTimeout = time.Minute
 
-// updateInspectionTimeout replaces inspectionTimeout for --update, which would otherwise start over whenever its input is large.
+// updateInspectionTimeout replaces inspectionTimeout for an update, which would otherwise start over whenever its input is large.
 const updateInspectionTimeout = 24 * time.Hour
 
-// Decide returns the verdict on a run of d's plan. replayDead is the flag --replay-dead.
+// ApplyDefault returns request with the mode that a run of d's plan has unless a flag chooses one. replayDead is the flag
+// --replay-dead, which accepts the edits of the roles that have dead letters, since those are the fix.
+func (d *Dir) ApplyDefault(request rerun.Request, replayDead bool) rerun.Request {
+	isChosen := request.Update || request.FromStart
+	if d.Path == "" || isChosen || d.ResetPending() { // A run that finds a reset only completes that.
+		return request
+	}
+	request = request.WithDefault(d.plan, usesPipes(d.plan.File()))
+	if replayDead {
+		request.KeepsForReplay = len(request.KeepResults) == 0
+		for _, role := range d.rolesWithDeadLetters() {
+			request.KeepResults = append(request.KeepResults, d.plan.File().DeclaredName(role))
+		}
+	}
+	return request
+}
+
+// usesPipes reports whether a tap or a sink of f has the path of a pipe or a device, whose lines cannot be compared.
+func usesPipes(f *pipefile.File) bool {
+	for _, r := range f.Roles {
+		path := cmp.Or(kinds.TapTraits(r.Tap).File, kinds.SinkTraits(r.Sink).File)
+		info, err := os.Stat(path)
+		isDescriptor := strings.HasPrefix(path, "/dev/std") || strings.HasPrefix(path, "/dev/fd/") // Each run may get another file there.
+		if isDescriptor || err == nil && !info.Mode().IsRegular() && !info.IsDir() && path != os.DevNull {
+			return true
+		}
+	}
+	return false
+}
+
+// Decide returns the verdict on a run of d's plan. request must have its default. replayDead is the flag --replay-dead.
 func (d *Dir) Decide(request rerun.Request, responses rerun.StoredResponses, replayDead bool) (rerun.Verdict, error) {
 	if d.Path == "" && !request.FromStart {
 		return rerun.Verdict{}, nil
@@ -39,8 +71,8 @@ func (d *Dir) Decide(request rerun.Request, responses rerun.StoredResponses, rep
 	if err != nil && !request.FromStart {
 		return rerun.Verdict{}, err
 	}
-	if rejection := rerun.CheckPublishedInput(d.plan, published); rejection != "" && !request.FromStart && !d.hasFinishedWell() {
-		return rerun.Verdict{Action: rerun.Reject, Refusal: rejection + request.AdviceOnFlags()}, nil
+	if rejection := request.CheckPublishedInput(d.plan, published); rejection != "" && !request.FromStart && !d.hasFinishedWell() {
+		return rerun.Verdict{Action: rerun.Reject, Refusal: rejection}, nil
 	}
 	var needsNoInput []string // taps
 	if request.Update || d.ResetPending() {
@@ -125,6 +157,7 @@ func (d *Dir) directoryFacts(p *plan.Plan, prev, cur resumeState) *rerun.Directo
 	facts := &rerun.DirectoryFacts{Plan: p, Unfinished: prev.Open, SinksHaveRecords: prev.Stored, StoppedAtBadLine: prev.Rejected,
 		FolderMoved: len(prev.Ways) > 0 && prev.folderMoved(cur), CommandObstacle: d.CommandChangeObstacle(), HasKeptLetters: !d.LettersKeptAt().IsZero()}
 	facts.ChangedFile, facts.AddedFile = prev.changedFile(p, cur)
+	facts.HasSameFiles = prev.Files != nil && facts.ChangedFile == ""
 	if prev.Basis == nil { // A hash is empty if there was nothing to protect.
 		facts.LegacyTotalsChanged = prev.Sums != "" && prev.Sums != cur.Sums
 		facts.LegacyIDsChanged = prev.Flow != "" && prev.Flow != cur.Flow
@@ -145,9 +178,27 @@ func (d *Dir) directoryFacts(p *plan.Plan, prev, cur resumeState) *rerun.Directo
 	return facts
 }
 
+// emittingRoles returns rerun.ResultFacts.Emitting. A role claims its result as soon as it starts, but emits nothing before the
+// taps upstream are done.
+func (d *Dir) emittingRoles(claims []state.Claim) (roles []string) {
+	for _, c := range claims {
+		if !d.plan.IsTotaling(c.Role) {
+			continue
+		}
+		upstream := d.plan.Upstream(c.Role)
+		isReading := func(other state.Claim) bool {
+			return upstream[other.Role] && d.plan.Kind(other.Role) == plan.KindTap && !other.Done
+		}
+		if c.Next > 0 || c.Done || !slices.ContainsFunc(claims, isReading) {
+			roles = append(roles, c.Role)
+		}
+	}
+	return roles
+}
+
 // rolesWithDeadLetters returns the roles at which a replay would enter. The replay itself reports an unreadable store.
 func (d *Dir) rolesWithDeadLetters() []string {
-	letters, err := d.openDeadLettersOf(d.NodeIDs())
+	letters, err := OpenDeadLetters(d.Path)
 	if err != nil {
 		return nil
 	}

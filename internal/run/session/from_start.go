@@ -36,6 +36,10 @@ func (s *Session) decide() (verdict rerun.Verdict, err error) {
 	verdict, err = s.Dir.Decide(s.Request, s.responses.Facts, s.ReplayDead)
 	if verdict.Action == rerun.Reject {
 		err = RejectionError(s.DataDir, s.Request, verdict)
+		if s.IsPlain && s.Dir.Again { // A damaged secret hides the nodes' progress, and is then the real cause.
+			_, secretErr := s.FindSecret(s.Dir)
+			err = cmp.Or(secretErr, err)
+		}
 	}
 	if err == nil {
 		s.failedInputs, err = s.inputsToRetry(verdict)
@@ -55,9 +59,6 @@ func (s *Session) decide() (verdict rerun.Verdict, err error) {
 			s.notifyRelative(note)
 		}
 	}
-	for _, reminder := range verdict.Reminders {
-		s.notifyRelative(reminder)
-	}
 	if s.Update && verdict.Action == rerun.StartOver { // The lines of the dead letters are read again.
 		s.FromStart, s.ReplayDead, s.RedoMissing = !s.Dir.ResetPending(), false, false
 		s.responses.StartOver()
@@ -67,7 +68,7 @@ func (s *Session) decide() (verdict rerun.Verdict, err error) {
 
 // RejectionError returns the error for a verdict that rejects a run in dataDir.
 func RejectionError(dataDir string, request rerun.Request, verdict rerun.Verdict) error {
-	if request.Update {
+	if verdict.Refusal = relativeToWorkDir(verdict.Refusal); request.Update {
 		return exitcode.Errorf(exitcode.Config, "cannot update, so nothing was changed: %s", verdict.Refusal)
 	}
 	if request.FromStart {
@@ -196,7 +197,9 @@ func (s *Session) startOver(verdict rerun.Verdict) error {
 // notifyRelative prints a message in which paths below the current directory are made relative.
 func (s *Session) notifyRelative(msg string) { s.Verb.Notify(s.relativePaths(msg)) }
 
-func (s *Session) relativePaths(msg string) string {
+func (s *Session) relativePaths(msg string) string { return relativeToWorkDir(msg) }
+
+func relativeToWorkDir(msg string) string {
 	if cwd, err := os.Getwd(); err == nil {
 		msg = strings.NewReplacer(" "+cwd+"/", " ", "("+cwd+"/", "(").Replace(msg)
 	}

@@ -48,7 +48,7 @@ type Reporter interface {
 
 // Options holds what the user has chosen for a run.
 type Options struct {
-	rerun.Request // --from-start or --update, and their confirmations
+	rerun.Request // --from-start, --update or --resume, and their confirmations
 
 	DataDir     string     // if "", nothing is persisted
 	ReplayDead  bool       // --replay-dead: also replay the dead letters of earlier runs
@@ -146,8 +146,9 @@ func Open(cfg Config) (s *Session, err error) {
 		s.Dir.Unlock()
 		return nil, err
 	}
+	s.Request = s.Dir.ApplyDefault(s.Request, s.ReplayDead)
 	var verdict rerun.Verdict
-	if err = s.planReplayByFile(); err == nil {
+	if err = cmp.Or(s.checkNumberedFiles(), s.planReplayByFile()); err == nil {
 		verdict, err = s.decide()
 	}
 	s.prevRowKeys = s.rowKeysBeforeReset()

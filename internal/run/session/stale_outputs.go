@@ -1,7 +1,9 @@
 package session
 
 import (
+	"cmp"
 	"context"
+	"fmt"
 	"maps"
 	"os"
 	"slices"
@@ -11,6 +13,7 @@ import (
 	"weir/internal/connector"
 	"weir/internal/connector/fileseries"
 	"weir/internal/connector/kinds"
+	"weir/internal/failure/exitcode"
 	"weir/internal/plan/rerun"
 )
 
@@ -30,11 +33,32 @@ type outputSnapshot struct {
 	err     error                  // why the objects could not be listed
 }
 
+// checkNumberedFiles rejects a run without a data directory that would number its files after those of an earlier one.
+func (s *Session) checkNumberedFiles() (err error) {
+	for _, name := range s.fileSinks() {
+		if sink := s.Plan.Traits(name).Sink; sink.Rotates {
+			err = cmp.Or(err, s.checkLeftoverFiles(name, slices.Collect(maps.Keys(s.snapshotFiles(sink)))))
+		}
+	}
+	return err
+}
+
+// checkLeftoverFiles rejects leaving paths, which an earlier run has written, beside the complete output of a sink. Readers would
+// take them for a part of it.
+func (s *Session) checkLeftoverFiles(sink string, paths []string) error {
+	if len(paths) == 0 || s.DataDir != "" || s.Resume || s.FromStart || !rerun.RewritesFromFiles(s.Plan, sink) {
+		return nil
+	}
+	return exitcode.Errorf(exitcode.Config, "%s", s.relativePaths(fmt.Sprintf("nothing was changed, because %s of an earlier run would stay "+
+		"beside the new files of role %s: add --from-start to replace that output, or --resume to add to it",
+		connector.FormatNames(slices.Sorted(slices.Values(paths))), sink)))
+}
+
 // snapshotOutputs lists the existing output of the sinks that write several files or objects and will receive all
 // their lines again. The result is empty for a run that resumes, is unbounded, or keeps the outputs of deleted files.
 func (s *Session) snapshotOutputs() outputSnapshots {
 	all := make(outputSnapshots)
-	if s.Dir.IsResuming() || s.Plan.Endless() || s.keepsDeletedOutputs {
+	if s.Resume || s.Dir.IsResuming() || s.Plan.Endless() || s.keepsDeletedOutputs {
 		return all
 	}
 	// The plan calls a sink's output a snapshot too, if it is meant to hold the result of exactly one pass over the entire

@@ -1,7 +1,7 @@
 package session
 
-// This file carries out the verdict on --update, --redo-file and --redo-where, apart from the start over itself. It also warns of
-// the output that a run without them leaves.
+// This file carries out the verdict on an update, apart from the start over itself. It also warns of the output that a plain run
+// leaves where it can only resume.
 
 import (
 	"cmp"
@@ -41,8 +41,9 @@ func CheckUpdate(p *plan.Plan, request rerun.Request) error {
 		return exitcode.Errorf(exitcode.Usage, "--keep-results needs --data-dir, which records what has made the output")
 	case len(request.KeepResults) > 0 && request.FromStart:
 		return exitcode.Errorf(exitcode.Usage, "--keep-results cannot be combined with --from-start: remove one of them")
-	case len(request.KeepResults) > 0 && !request.Update:
-		return exitcode.Errorf(exitcode.Usage, "--keep-results implies --update: remove --update=false")
+	case request.Resume && (request.Update || request.FromStart || len(request.KeepResults) > 0):
+		return exitcode.Errorf(exitcode.Usage, "--resume cannot be combined with --update, --from-start, --keep-results, --redo-file or "+
+			"--redo-where: remove one of them")
 	case !request.Update && (request.RedoWhere != "" || len(request.RedoFiles) > 0):
 		return exitcode.Errorf(exitcode.Usage, "--redo-file and --redo-where imply --update: remove --update=false")
 	case !request.Update:
@@ -210,8 +211,8 @@ func (s *Session) endResults(stats RunStats) error {
 	switch message := "the output is not what a fresh run would write, because " + report.Defect; {
 	case report.Defect == "":
 	case s.Update: // The input has changed since the decision.
-		return exitcode.Errorf(exitcode.Failed, "%s: run --update again", message)
-	case !rerun.WarnsOfDefects(s.Plan, report.IsNew):
+		return exitcode.Errorf(exitcode.Failed, "%s: run the same command again", message)
+	case s.Resume, !rerun.WarnsOfDefects(s.Plan, report.IsNew):
 	case report.IsNew:
 		s.Verb.Warn(s.relativePaths(message) + "; to fix that, add --update")
 	default:

@@ -66,9 +66,18 @@ func isMostlyDistinct(sample []uint32) bool {
 
 // isNewInput reports whether f is a rotated log, and has other lines than the completely read file of e, which it has replaced.
 func (p *pass) isNewInput(ctx context.Context, f listedFile, e historyEntry) bool {
-	if !p.rotations.wasRotated(ctx, p.tap, f, e.asDeparted()) {
-		return false
-	}
+	return p.rotations.wasRotated(ctx, p.tap, f, e.asDeparted()) && p.hasOtherLines(ctx, f, e)
+}
+
+// RepeatsLines reports whether some of RereadFiles may share lines with the text that they have replaced.
+func (p *pass) RepeatsLines(ctx context.Context) bool {
+	return slices.ContainsFunc(p.tasks, func(t fileTask) bool {
+		return t.isRepeated || t.replaced && !t.isNewInput && !p.hasOtherLines(ctx, t.listedFile, t.earlier)
+	})
+}
+
+// hasOtherLines reports whether f is known not to overlap the completely read file of e.
+func (p *pass) hasOtherLines(ctx context.Context, f listedFile, e historyEntry) bool {
 	if p.catalog.byText == nil && p.tap.cfg.LedgerDir != "" {
 		p.catalog = loadCatalog([]string{p.tap.cfg.LedgerDir})
 	}

@@ -91,6 +91,9 @@ func (pm positionMigrator) InspectInput(ctx context.Context, query connector.Inp
 		if hasSuccessor && len(entry.Tail) > 0 && (isExpected || isSameText && !isMissingAt[f.path]) {
 			overlaps, isCorrection = pm.tap.compareLines(ctx, in.storeView, f, entry)
 		}
+		if hasSuccessor && isExpected && entry.Path != "" && !overlaps {
+			result.Changes.Overwritten = append(result.Changes.Overwritten, f.path)
+		}
 		// A followed file is a log, so other lines are new lines. A file in ranges must show that it was rotated.
 		needsComparison := isExpected && !readsInPasses
 		if needsComparison && (overlaps || pm.ranges != nil && !(isSameText && rotations.wasRotated(ctx, pm.tap, f, old))) {
@@ -103,6 +106,8 @@ func (pm positionMigrator) InspectInput(ctx context.Context, query connector.Inp
 			result.Missing = append(result.Missing, "the earlier content of "+f.path)
 			if pm.format != formatPass && !overlaps || rotations.wasRotated(ctx, pm.tap, f, old) {
 				result.Changes.Deleted = append(result.Changes.Deleted, "the earlier content of "+f.path)
+			} else {
+				result.Changes.Replaced = append(result.Changes.Replaced, f.path)
 			}
 		case name != "":
 			result.Missing = append(result.Missing, name)

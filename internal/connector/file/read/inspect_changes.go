@@ -47,6 +47,9 @@ func (in *inputInspection) changesOf(ctx context.Context, p *pass) connector.Inp
 		case readingOrder(t.listedFile, lastRead) < 0:
 			changes.Misplaced = append(changes.Misplaced, t.path)
 		}
+		if isKnown && !t.replaced {
+			changes.Grown = append(changes.Grown, t.path)
+		}
 	}
 	for _, f := range p.candidates {
 		old, wasAtPath := p.oldEntries[f.pathHash]

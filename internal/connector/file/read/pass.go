@@ -70,6 +70,7 @@ type fileTask struct {
 	listedFile
 	from        checksummedOffset // where reading starts
 	replaced    bool              // the file has other content than its history entry records
+	earlier     historyEntry      // that entry
 	isNewInput  bool              // the file is replaced, but repeats no lines
 	isRepeated  bool              // the file is not known to be replaced, but some of its lines were sent before
 	isRedone    bool              // the file has had outputs with {input}, which the task replaces
@@ -272,7 +273,7 @@ func (p *pass) addTask(ctx context.Context, f listedFile) error {
 		// Remember the old content, in case it reappears under another path.
 		p.addDeparted(e)
 		isNewInput := p.tap.isGuarded.Load() && !p.tap.hasPerInputSinks() && p.isNewInput(ctx, f, e)
-		p.tasks = append(p.tasks, fileTask{listedFile: f, replaced: true, isNewInput: isNewInput})
+		p.tasks = append(p.tasks, fileTask{listedFile: f, replaced: true, isNewInput: isNewInput, earlier: e})
 	}
 	return nil
 }
@@ -344,7 +345,7 @@ func (p *pass) startTask(i int) {
 		return
 	}
 	p.tap.setUnreadable(p.partition, t.path, nil)
-	if t.replaced && !p.tap.hasPerInputSinks() {
+	if t.replaced && text.WarnsOfReplacement(p.tap.cfg) {
 		text.Logger(p.tap.cfg).Warn("a file's content has changed since it was read: reading it from the beginning", "file", t.path)
 	}
 	p.tasks[i].started = true

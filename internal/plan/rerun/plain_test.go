@@ -1,0 +1,154 @@
+package rerun
+
+import (
+	"cmp"
+	"strings"
+	"testing"
+
+	"weir/internal/connector"
+)
+
+const postgresTap = "postgres: {url: 'postgres://h/db', "
+
+func TestDefaultMode(t *testing.T) {
+	const glob, file = "{glob: 'in/*.jsonl'}", "{file: out.jsonl}"
+	for _, c := range []struct {
+		tap, sink string
+		updates   bool
+	}{
+		{glob, file, true},
+		{glob, "discard", true},
+		{"{" + postgresTap + "table: t}}", file, true},
+		{"{" + postgresTap + "query: SELECT 1}}", file, true},
+		{"{" + postgresTap + "table: t, cursor: none}}", "stdout", true},
+		{"{" + postgresTap + "table: t, poll: 1s}}", file, false},
+		{glob, "stdout", false},
+		{"stdin", file, false},
+		{"{sh: cat in}", file, false},
+		{"{glob: 'in/*', watch: true}", file, false},
+		{"{file: in, follow: true, until: end}", file, false},
+		{"{kafka: {brokers: ['b:9092'], topic: t, until: end}}", file, false},
+	} {
+		text := applyEdits(t, copyPipeline, glob, c.tap, file, c.sink)
+		p := factsAfterRun(t, text, text).Results.Plan
+		if got := (Request{}).WithDefault(p, false); got.Update != c.updates || got.IsPlain != c.updates {
+			t.Errorf("from %s to %s, got %+v, want an update: %t", c.tap, c.sink, got, c.updates)
+		}
+		if got := (Request{Resume: true}).WithDefault(p, false); got.Update {
+			t.Errorf("from %s to %s, --resume is an update", c.tap, c.sink)
+		}
+	}
+}
+
+func TestPlainRunAndUpdate(t *testing.T) {
+	// input returns a change that gives the tap an inspection with missing input, unless changes has only revised files.
+	input := func(changes connector.InputChanges) func(*Facts) {
+		changes.IsComplete, changes.HasUnread = true, true
+		return func(f *Facts) {
+			f.Results.Inputs["in"] = changes
+			f.Inspections["in"] = connector.Inspection{Verified: true, Missing: append(changes.Deleted, changes.Replaced...), Changes: changes}
+		}
+	}
+	both := func(a, b func(*Facts)) func(*Facts) { return func(f *Facts) { a(f); b(f) } }
+	a, b := []string{"a"}, []string{"b"}
+	var (
+		corrected   = input(connector.InputChanges{Revised: a})
+		shortened   = input(connector.InputChanges{Revised: a, Replaced: a})
+		overwritten = input(connector.InputChanges{Revised: a, Replaced: a, Overwritten: a})
+		expired     = input(connector.InputChanges{Deleted: b})
+		unchecked   = func(f *Facts) { f.Inspections["in"] = connector.Inspection{} }
+		pastDefect  = func(f *Facts) { f.Results.Recorded.add(Finding{Reason: "it was so"}) }
+		unfinished  = func(f *Facts) {
+			f.Directory.Unfinished, f.Directory.SinksHaveRecords, f.Progress.Emitted = true, true, nil
+		}
+		lostOutput = func(f *Facts) { f.Results.Outputs["out"] = OutputFacts{Missing: []string{"o-1"}} }
+		replayed   = func(f *Facts) { f.KeepResults, f.Directory.ReplayedRoles = []string{"pick"}, []string{"pick"} }
+		with       = func(pairs ...string) string { return applyEdits(t, copyPipeline, pairs...) }
+		edit       = []string{".ok", ".fine"}
+		keeping    = with("{glob:", "{deleted: keep, glob:")
+		ordered    = with("out.jsonl}", "out.jsonl}, order: source")
+		numbered   = with("{file: out.jsonl}", "{file: 'o-{n}', rotate: {size: 1MiB}}")
+		calling    = with("jq: 'select(.ok)'", "http: {url: 'http://h/'}")
+		postgres   = func(keys string) string { return with("glob: 'in/*.jsonl'", postgresTap+keys+"}") }
+	)
+	const resumes, startsOver = "resuming", "starting over, because"
+	for _, c := range []struct {
+		name, file    string
+		edit          []string
+		change        func(*Facts)
+		plain, update string // a part of the summary or of the rejection
+	}{
+		{"edit", copyPipeline, edit, nil, startsOver, startsOver},
+		{"correction", copyPipeline, nil, corrected, startsOver, startsOver},
+		{"gone", copyPipeline, nil, expired, "no longer finds b", "no longer finds b"},
+		{"other lines", copyPipeline, nil, overwritten, "deleted: keep to add", startsOver},
+		{"other lines, kept", keeping, nil, overwritten, resumes, resumes},
+		{"other lines after an unfinished run", keeping, nil, both(overwritten, unfinished), "lack the earlier content of a", "lack the earlier"},
+		{"fewer lines, kept", keeping, nil, shortened, "lack the earlier content of a", startsOver},
+		{"edit after kept lines", keeping, edit, input(connector.InputChanges{Replaced: a}), "--keep-results pick", "--keep-results pick"},
+		{"correction after an expiry", keeping, nil, input(connector.InputChanges{Revised: a, Deleted: b}), "{input}", "{input}"},
+		{"other lines after an expiry", keeping, nil, input(connector.InputChanges{Revised: a, Replaced: a, Overwritten: a, Deleted: b}),
+			"{input}", "{input}"},
+		{"past defect", keeping, nil, pastDefect, startsOver, startsOver},
+		{"past defect in history", keeping, nil, both(expired, pastDefect), resumes, "lack the deleted input"},
+		{"unchecked input", copyPipeline, edit, unchecked, "cannot check that role in", startsOver},
+		{"older release", copyPipeline, nil, func(f *Facts) { f.Results.Recorded = nil }, "nothing to do", startsOver},
+		{"edit after an older release", copyPipeline, edit, func(f *Facts) { f.Results.Recorded = nil }, startsOver, startsOver},
+		{"endpoint", calling, nil, corrected, "remember: true", startsOver},
+		{"rate", with("jq: 'select(.ok)'", "sh: ask, rate: 5/s"), nil, corrected, "repeat all calls of role pick", startsOver},
+		{"remembered endpoint", applyEdits(t, calling, "{http:", "{remember: true, http:"), nil, corrected, startsOver, startsOver},
+		{"side effects", with("jq: 'select(.ok)'", "sh: mail .ok, idempotent: false"), edit, func(f *Facts) { f.AllowDuplicates = true },
+			"--update --allow-duplicates", startsOver},
+		{"edit of an unfinished run", copyPipeline, edit, unfinished, "add --update", startsOver},
+		{"replay after a fix", copyPipeline, edit, replayed, resumes, resumes},
+		{"replay out of order", ordered, edit, replayed, resumes, startsOver},
+		{"appended out of order", ordered, nil, input(connector.InputChanges{Misplaced: a, Grown: a}), resumes, startsOver},
+		{"new file out of order", ordered, nil, input(connector.InputChanges{Misplaced: a}), startsOver, startsOver},
+		{"moved files", numbered, nil, lostOutput, "nothing to do", startsOver},
+		{"edit after moved files", numbered, edit, lostOutput, "numbered files of role out", startsOver},
+		{"table", postgres("table: t"), nil, nil, "cursor: [KEY]", "cursor: [KEY]"},
+		{"unfinished table", postgres("table: t"), nil, unfinished, resumes, resumes},
+		{"first cursor", postgres("table: t"), []string{"table: t", "table: t, cursor: [id]"}, nil, resumes, resumes},
+		{"no cursor", postgres("table: t"), []string{"table: t", "table: t, cursor: none"}, unchecked, startsOver, startsOver},
+		{"query", postgres("query: SELECT 1"), nil, nil, "add --resume", startsOver},
+		{"unfinished query", postgres("query: SELECT 1"), nil, unfinished, resumes, startsOver},
+		{"changed query", postgres("query: SELECT 1"), []string{"SELECT 1", "SELECT 2"}, unfinished, "add --update", startsOver},
+		{"query without a cursor", postgres("query: SELECT 1, cursor: none"), nil, unchecked, startsOver, startsOver},
+	} {
+		for isPlain, want := range map[bool]string{true: c.plain, false: c.update} {
+			f := factsAfterRun(t, c.file, applyEdits(t, c.file, c.edit...))
+			if f.Update, f.IsPlain = true, isPlain; c.change != nil {
+				c.change(&f)
+			}
+			v := Decide(f)
+			mayRun := want == resumes || want == startsOver || want == "nothing to do"
+			if got := cmp.Or(v.Refusal, v.Summary); !strings.Contains(got, want) || mayRun != (v.Action != Reject) {
+				t.Errorf("%s, plain: %t: got action %d and %q, want %q", c.name, isPlain, v.Action, got, want)
+			}
+		}
+	}
+}
+
+func TestOnlyUpdateRestoresOrder(t *testing.T) {
+	ordered := applyEdits(t, copyPipeline, "out.jsonl}", "out.jsonl}, order: source")
+	f := factsAfterRun(t, ordered, ordered)
+	f.Update, f.IsPlain = true, true
+	f.Results.Inputs["in"] = connector.InputChanges{IsComplete: true, Misplaced: []string{"a"}, Grown: []string{"a"}}
+	f.Results.Recorded = new(Decide(f).Provenance)
+	f.Results.Inputs["in"] = connector.InputChanges{IsComplete: true}
+	for isPlain, want := range map[bool]Action{true: Continue, false: StartOver} {
+		if f.IsPlain = isPlain; Decide(f).Action != want {
+			t.Errorf("after lines were added out of order, plain: %t: got %q, want action %d", isPlain, Decide(f).Summary, want)
+		}
+	}
+}
+
+func TestFailedCheckOfPublishedInput(t *testing.T) {
+	p := factsAfterRun(t, copyPipeline, copyPipeline).Results.Plan
+	for _, isVerified := range []bool{false, true} {
+		got := Request{Update: true, IsPlain: true}.CheckPublishedInput(p, map[string]connector.Inspection{"in": {Verified: isVerified}})
+		if (got == "") != isVerified {
+			t.Errorf("with verified input: %t, got the rejection %q", isVerified, got)
+		}
+	}
+}
